@@ -120,7 +120,7 @@ func (p *Producer) finish(s *session, first, count uint64, result func(uint64, *
 				n = k
 				break
 			}
-			u.tellBulk()
+			u.answer()
 			s.flying--
 			s.flyingSize -= int64(len(u.body))
 		}
@@ -164,7 +164,7 @@ func (p *Producer) tell(first, n uint64, result func(uint64, *unanswered) Result
 
 // tellUnder answers one message, with mu held but for the call of done.
 func (p *Producer) tellUnder(seq uint64, u *unanswered, r Result) {
-	u.tellBulk()
+	u.answer()
 	p.mu.Unlock()
 	p.tell(seq, 1, func(uint64, *unanswered) Result { return r })
 	p.mu.Lock()
@@ -173,8 +173,10 @@ func (p *Producer) tellUnder(seq uint64, u *unanswered, r Result) {
 	p.moved.Broadcast()
 }
 
-// tellBulk lets Send go, with the producer's mu held: nothing is changed of a body that has its answer.
-func (u *unanswered) tellBulk() {
+// answer notes, with the producer's mu held, that done is about to be called. It lets Send go: nothing is changed of a
+// body that has its answer.
+func (u *unanswered) answer() {
+	u.answered = true
 	if u.large != nil {
 		u.large.told = true
 	}

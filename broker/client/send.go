@@ -67,6 +67,10 @@ func (p *Producer) waitRoom(ctx context.Context, seq uint64, size int64) (uint64
 	if seq == 0 {
 		seq = p.window.next
 	}
+	// Whoever was told by done that it may be sent again can be here before done has returned.
+	if err := p.wait(ctx, func() bool { u := p.window.get(seq); return u == nil || !u.answered }); err != nil {
+		return 0, err
+	}
 	if refused := p.window.refusal(seq); refused != nil {
 		return 0, refused
 	}

@@ -29,8 +29,9 @@ type unanswered struct {
 	stream uint64 // number of the stream that it was last written to; 0 is none
 	// doubt is why it may be stored, or wire.OK: a stream before ended without its answer, or a first time, of the same
 	// sequence, ended as indeterminate
-	doubt wire.Code
-	held  bool // it ends as a gap
+	doubt    wire.Code
+	held     bool // it ends as a gap
+	answered bool // its done is being called
 }
 
 // spareMax is how many bytes of memory a slot keeps for its next message.

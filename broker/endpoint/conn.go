@@ -51,8 +51,11 @@ func clientConfig() *quic.Config {
 	c := quicConfig()
 	c.MaxIdleTimeout, c.KeepAlivePeriod = ClientIdleMax, clientKeepAlive
 	c.MaxIncomingStreams = -1
-	c.InitialStreamReceiveWindow, c.MaxStreamReceiveWindow = 1<<20, 6<<20
-	c.InitialConnectionReceiveWindow, c.MaxConnectionReceiveWindow = 2<<20, 12<<20
+	c.InitialStreamReceiveWindow, c.MaxStreamReceiveWindow = 1<<20, 2<<20
+	// Memory is bounded by the streams' windows. That of the connection is never reached, or bodies that a program has
+	// not come to yet would hold up the answers that it waits for first; twice, for it is renewed late.
+	c.InitialConnectionReceiveWindow = 2 * (StreamsMax + BodyStreamsMax) * c.MaxStreamReceiveWindow
+	c.MaxConnectionReceiveWindow = c.InitialConnectionReceiveWindow
 	return c
 }
 

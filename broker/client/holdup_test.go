@@ -1,0 +1,69 @@
+package client_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/endpoint"
+	"weida/broker/wire"
+)
+
+// Bodies that nobody has come to yet do not take the connection's window from what else is on it.
+func TestUnreadBodiesHoldNothingUp(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // of a hang
+	defer cancel()
+	c := node(t)
+	p, err := c.Producer(ctx, "demo", client.ProducerOptions{Want: written})
+	if err != nil {
+		t.Fatal(err)
+	}
+	body := pattern(1 << 20)
+	for i := range endpoint.BodyStreamsMax {
+		res, err := p.Publish(ctx, client.Message{Body: bytes.NewReader(body), Length: int64(len(body))})
+		if err != nil || res.Outcome != client.OK {
+			t.Fatalf("beside %d bodies that are not read: %+v, %v", i, res, err)
+		}
+		k, err := c.Consumer(ctx, "demo", client.ConsumerOptions{Subscription: fmt.Sprint("s", i), Limit: 1})
+		if err != nil {
+			t.Fatalf("beside %d bodies that are not read: %v", i, err)
+		}
+		defer k.Close()
+	}
+	if err := p.Close(ctx); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Who has heard that a message was refused may send it again at once, though its done has not returned yet.
+func TestSentAgainWhileDoneRuns(t *testing.T) {
+	s := newScript(t)
+	p, b := s.identified(client.ProducerOptions{Window: 2}, 0, 1)
+	heard, goOn := make(chan struct{}), make(chan struct{})
+	if err := p.Send(s.ctx, numbered(1, "x"), func(client.Result) { close(heard); <-goOn }); err != nil {
+		t.Fatal(err)
+	}
+	b.publish(1)
+	b.send(&wire.Refused{Seq: 1, Code: wire.DiskFull})
+	<-heard
+	ended, cancel := context.WithCancel(s.ctx)
+	cancel()
+	r := s.results()
+	for range 32 { // a context that has ended may be seen before the window is
+		if err := p.Send(ended, numbered(1, "x"), r.done); !errors.Is(err, context.Canceled) {
+			t.Errorf("it does not wait for its place: %v", err)
+		}
+	}
+	close(goOn)
+	if err := p.Send(s.ctx, numbered(1, "x"), r.done); err != nil {
+		t.Fatal(err)
+	}
+	b.publish(1)
+	b.send(&wire.EvidenceFrame{First: 1, Count: 1, Evidence: written, Term: 1})
+	r.next(1, client.OK)
+	b.close()
+}
