@@ -113,7 +113,7 @@ func (p *producer) unreceived(m message, err *wire.Error) {
 		if p.slot != 0 {
 			return
 		}
-		err = p.session.node.away(p.queue) // it was not stored, whoever leads now
+		err = p.session.node.moved(p.queue) // it was not stored, whoever leads now
 	}
 	p.answered(1, m.size)
 	p.refused(m.seq, err)

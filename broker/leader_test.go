@@ -457,6 +457,19 @@ func TestAskedInAnElection(t *testing.T) {
 	})
 }
 
+// A message that meets the move of a leadership is not told that too few replicas reach each other (T-51).
+func TestRefusedInTheMoveOfALeadership(t *testing.T) {
+	d := newDesk(t, 3)
+	d.leads(5)
+	p := d.producer("", wire.Replicated(2, wire.Flushed))
+	d.full = &raftstore.NotLeaderError{Group: 9, Term: 6}
+	d.follows(6, 0)
+	p.publish(wire.Publish{Seq: 1})
+	if f := one[*wire.Refused](p); f.Code != wire.LeaderChanged {
+		t.Errorf("%+v", f)
+	}
+}
+
 // Whoever names a queue while a node learns that it was deleted, and made again, gets the new one (T-19).
 func TestFindWhatWasMadeAgain(t *testing.T) {
 	r := newRig(t, nil)

@@ -155,19 +155,12 @@ func noQuorum(l leadership) *wire.Error {
 	return &wire.Error{Code: wire.NoQuorum, Detail: detail}
 }
 
-// away says why a request that came to a queue is not done here: another node leads it, or none.
-func (n *Node) away(q *nodeQueue) *wire.Error {
+// moved says why a stream ends, or a request is not done, that came in a reign that is over. That nobody is known to
+// lead in that moment is no want of a quorum: find says so, when it has waited.
+func (n *Node) moved(q *nodeQueue) *wire.Error {
 	l := q.leadership()
 	if at, ok := n.router.Node(l.leader.Node); ok && l.leader.Node != 0 {
 		return at.redirect(q.name, l.term)
-	}
-	return noQuorum(l)
-}
-
-// moved says why a stream ends that was served in a reign that is over.
-func (n *Node) moved(q *nodeQueue) *wire.Error {
-	if why := n.away(q); why.To != nil {
-		return why
 	}
 	return &wire.Error{Code: wire.LeaderChanged, Detail: "Who leads now is not known here yet"}
 }
@@ -188,7 +181,7 @@ func (n *Node) gone(q *nodeQueue) *wire.Error {
 func (s *session) told(q *nodeQueue, err error) *wire.Error {
 	switch {
 	case notLeading(err):
-		return s.node.away(q)
+		return s.node.moved(q)
 	case s.node.closedHere(err):
 		return &wire.Error{Code: wire.LeaderChanged, Detail: "Its replica on this node was given up, or is opened anew"}
 	}
