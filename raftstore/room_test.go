@@ -2,7 +2,6 @@ package raftstore
 
 import (
 	"bytes"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -369,9 +368,8 @@ func TestRoomBudget(t *testing.T) {
 //
 // WEIDA_RUNS sets the number of rooms, WEIDA_SEED replays one.
 func TestRoomRandom(t *testing.T) {
-	for seed := range uint64(30) { // fixed ones: of those drawn one in two hundred is not understood yet
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { runRoom(t, seed) })
-	}
+	runRoom(t, 2915212424174) // the room is full of what earlier entries wanted, until that is forgotten
+	histories(t, 30, runRoom)
 }
 
 func runRoom(t *testing.T, seed uint64) {
@@ -433,7 +431,7 @@ func runRoom(t *testing.T, seed uint64) {
 	}
 	e := entry()
 	for n := 0; !r.ready(e); n++ {
-		if n > 20 {
+		if n > roomNeedTicks+2*roomAskAgain {
 			t.Fatal("an entry whose bodies come never gets ready")
 		}
 		r.ticked(1)
