@@ -328,7 +328,7 @@ func (r *NodeReconciler) absent(t *task, q *Queue, out outcome, n int) outcome {
 		out.status = nil // it was away before; it is not well before it is there
 		out.wait = left
 	default:
-		out.wait = left
+		out.wait = min(left, r.o.Poll) // nobody tells when they have caught up, and one of them may be the one to lead
 	}
 	return out
 }
