@@ -190,8 +190,8 @@ func decodePayload(f Frame, payload []byte) error {
 	return nil
 }
 
-// readMax is how far a Reader's memory grows while the other side is ahead of it, in bytes.
-const readMax = 128 << 10
+// readMax is how far a Reader's memory grows while the other side is ahead of it, in bytes: the largest frame.
+const readMax = headMax + FrameMax
 
 // Reader takes frames off a stream.
 type Reader struct {
@@ -288,7 +288,7 @@ func (r *Reader) more() error {
 		r.at = 0
 	}
 	if r.end == len(r.buf) || r.filled && len(r.buf) < readMax {
-		grown := make([]byte, min(2*len(r.buf), FrameMax+headMax))
+		grown := make([]byte, min(2*len(r.buf), readMax))
 		copy(grown, r.buf)
 		r.buf = grown
 	}
