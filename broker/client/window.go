@@ -1,6 +1,7 @@
 package client
 
 import (
+	"sync"
 	"time"
 
 	"weida/broker/wire"
@@ -36,6 +37,20 @@ type unanswered struct {
 
 // spareMax is how many bytes of memory a slot keeps for its next message.
 const spareMax = 4 << 10
+
+// spares is the memory of bodies above spareMax, as *[]byte: a producer that is busy uses it again, and one that is
+// idle holds none.
+var spares sync.Pool
+
+// keep copies a body into the slot's memory, or into a spare that is not much larger.
+func (u *unanswered) keep(body []byte) []byte {
+	if len(body) > spareMax {
+		if b, ok := spares.Get().(*[]byte); ok && cap(*b) <= 2*len(body) {
+			return append(*b, body...)
+		}
+	}
+	return append(u.body[:0], body...)
+}
 
 // window holds the messages with sequences [low, high): from the lowest that is not resolved on. An
 // answer may come out of turn; its place is free once all before it have theirs, so that low bounds
@@ -113,7 +128,7 @@ func (w *window) add(seq uint64, start time.Time, body []byte, done func(Result)
 	if u.place == gap {
 		doubt = u.doubt
 	}
-	*u = unanswered{place: waiting, start: start, done: done, body: append(u.body[:0], body...), doubt: doubt}
+	*u = unanswered{place: waiting, start: start, done: done, body: u.keep(body), doubt: doubt}
 	w.size += int64(len(body))
 	w.count++
 	w.high = max(w.high, seq+1)
@@ -172,6 +187,7 @@ func (w *window) release(seq uint64) {
 	w.count--
 	left := unanswered{body: u.body[:0]}
 	if cap(left.body) > spareMax {
+		spares.Put(new(left.body))
 		left.body = nil
 	}
 	if u.held {
