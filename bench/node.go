@@ -84,7 +84,8 @@ func (g *errgroup) Wait() error {
 }
 
 // brokerChild is a node in a process of its own. Told "profile FILE" it begins a CPU profile, told "profiled" it ends
-// that, told "queues N REPLICAS" it makes queues, told "groups" it says how its groups are.
+// that, told "queues N REPLICAS" it makes queues, told "groups" it says how its groups are, told "unled" how many it
+// has yet to lead.
 type brokerChild struct {
 	Addr  string `json:"addr"`
 	Admin string `json:"admin"`
@@ -113,10 +114,7 @@ func openBroker(dir string, n []int, scrub time.Duration) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	data, err := os.MkdirTemp(parent, "node-")
-	if err != nil {
-		return nil, err
-	}
+	data := filepath.Join(parent, "data-"+nodeKey(n[0]))
 	c := broker.Config{
 		Dir: data, Listen: "127.0.0.1:0", Admin: "127.0.0.1:0", Identity: id, Trust: trust, Name: nodeKey(n[0]),
 		ScrubEvery: scrub,
@@ -157,6 +155,8 @@ func (b *brokerChild) say(line string) (any, error) {
 		return true, withQueues(b.node, n, replicas)
 	case "groups":
 		return b.node.Local().Groups, nil
+	case "unled":
+		return unled(b.node), nil
 	case "profiled":
 		pprof.StopCPUProfile()
 		return true, b.file.Close()
@@ -227,11 +227,18 @@ func startNodesAs(child, dir string, queues, replicas int, before func() error) 
 		n.o.Addrs = append(n.o.Addrs, ready.Addr)
 	}
 	n.o.Identity, n.o.Trust = id, endpoint.NewTrust(keys)
-	var ok bool
-	if err := n.ask(&ok, fmt.Sprintf("queues %d %d", queues, replicas)); err != nil {
+	if err := n.makeQueues(queues, replicas); err != nil {
+		return nil, errors.Join(err, n.end())
+	}
+	if err := n.awaitLeaders(context.Background()); err != nil {
 		return nil, errors.Join(err, n.end())
 	}
 	return n, nil
+}
+
+// makeQueues returns when so many queues serve.
+func (n *nodeProcess) makeQueues(queues, replicas int) error {
+	return n.ask(new(bool), fmt.Sprintf("queues %d %d", queues, replicas))
 }
 
 // processes are those of all nodes.

@@ -200,9 +200,15 @@ func (t *large) play(ctx context.Context, _ int, _ time.Duration) error {
 			return err
 		}
 	}
-	_, err = k.Flush(ctx)
-	return err
+	if _, err := k.Flush(ctx); err != nil {
+		return err
+	}
+	// Its files are removed now. That is part of the trouble: in the next phase it would raise what is compared with.
+	return pause(ctx, time.Second+time.Duration(t.b.o.body>>20)*removalPerMiB)
 }
+
+// removalPerMiB is the time that nodes are given for the file of a body that is settled.
+const removalPerMiB = 4 * time.Millisecond
 
 func (t *large) over(context.Context) error { return nil }
 func (t *large) end() error                 { return nil }
