@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -171,14 +172,7 @@ func corruptAt(path string, g segment.GroupID, pos int64, cause string) error {
 	return &segment.CorruptError{Path: path, Group: g, At: segment.Position{Pos: pos}, Cause: cause}
 }
 
-func zeros(b []byte) bool {
-	for _, c := range b {
-		if c != 0 {
-			return false
-		}
-	}
-	return true
-}
+func zeros(b []byte) bool { return bytes.Count(b, []byte{0}) == len(b) }
 
 // withFile opens a file for reading, forgets what the page cache says about it, and closes it after
 // fn. A cache may show bytes whose flush went wrong in the process before.

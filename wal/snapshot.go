@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"sync"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -60,15 +61,25 @@ func newSnapshot(fs fsync.FS, fl *fsync.Flusher, dir string, g segment.GroupID, 
 	if s.w, err = newFramed(fs, fl, s.tmpPath(), segment.File{Group: g, Salt: salt}, head, 0); err != nil {
 		return nil, s.wrap("begin", err)
 	}
-	s.z, err = zstd.NewWriter(s.w,
+	if s.z, err = newCompressor(s.w); err != nil {
+		return nil, s.wrap("begin", errors.Join(err, s.w.abort()))
+	}
+	return s, nil
+}
+
+// compressors are used again: to make one costs more than all else of the snapshot with which a group begins.
+var compressors sync.Pool
+
+func newCompressor(w io.Writer) (*zstd.Encoder, error) {
+	if z, ok := compressors.Get().(*zstd.Encoder); ok {
+		z.Reset(w)
+		return z, nil
+	}
+	return zstd.NewWriter(w,
 		zstd.WithEncoderConcurrency(1), // no goroutine
 		zstd.WithWindowSize(snapshotWindow),
 		zstd.WithLowerEncoderMem(true),
 		zstd.WithEncoderLevel(zstd.SpeedFastest))
-	if err != nil {
-		return nil, s.wrap("begin", errors.Join(err, s.w.abort()))
-	}
-	return s, nil
 }
 
 func (s *SnapshotWriter) path() string    { return filepath.Join(s.dir, snapshotName(s.mark.Index)) }
@@ -127,6 +138,9 @@ func (s *SnapshotWriter) finish() (framedTail, error) {
 	if err := s.z.Close(); err != nil {
 		return framedTail{}, err
 	}
+	s.z.Reset(nil)
+	compressors.Put(s.z)
+	s.z = nil
 	return s.w.finish(s.plain)
 }
 
