@@ -32,7 +32,7 @@ func (r *replica) yield() {
 		r.transferring() {
 		return
 	}
-	next, disk := r.heir(func(pr *tracker.Progress) bool { return pr.State == tracker.StateReplicate })
+	next, disk := r.heir(func(pr tracker.Progress) bool { return pr.State == tracker.StateReplicate })
 	better := disk < own && (disk&DiskSlow < own&DiskSlow || r.host.disk.isOut() || r.roomElsewhere())
 	if next == 0 || !better && !(stalled && disk <= max(own, DiskSlow)) {
 		return

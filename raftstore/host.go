@@ -19,7 +19,8 @@ type Host struct {
 	beats  beats
 	far    far
 	disk   disk
-	clock  atomic.Int64 // ticks, also those that no group was awake for
+	clock  atomic.Int64  // ticks, also those that no group was awake for
+	inline atomic.Uint64 // bodies written into logs
 	scrub  scrubber
 
 	mu sync.RWMutex
@@ -185,3 +186,7 @@ func (h *Host) freeSnapshotSlot() {
 }
 
 func (h *Host) shardOf(g GroupID) *shard { return h.shards[uint64(g)%uint64(len(h.shards))] }
+
+// InlineBodies counts the inline bodies that this node's groups have written since the host was made, as owners,
+// leaders or followers. Work that can wait sees from it that messages are under way.
+func (h *Host) InlineBodies() uint64 { return h.inline.Load() }

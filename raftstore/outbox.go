@@ -112,7 +112,7 @@ func (r *replica) commitOnly(m *raftpb.Message) bool {
 		return false
 	}
 	streams := false
-	r.progress(func(other ReplicaID, pr *tracker.Progress) {
+	r.progress(func(other ReplicaID, pr tracker.Progress) {
 		streams = streams || other == id && pr.State == tracker.StateReplicate
 	})
 	return streams

@@ -164,8 +164,8 @@ func (r *replica) unreachable(n NodeID) {
 }
 
 // progress calls fn for every member that raft tracks.
-func (r *replica) progress(fn func(ReplicaID, *tracker.Progress)) {
-	r.node.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) { fn(ReplicaID(id), &pr) })
+func (r *replica) progress(fn func(ReplicaID, tracker.Progress)) {
+	r.node.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) { fn(ReplicaID(id), pr) })
 }
 
 // reached notes how far a member is. Under a load that never pauses it is at the end of the log at no moment; it was
@@ -194,7 +194,7 @@ func (r *replica) heldBy() (held [MaxVoters]Index) {
 	var on [len(match)]NodeID
 	n := 0
 	last := r.log.Last().Index
-	r.progress(func(id ReplicaID, pr *tracker.Progress) {
+	r.progress(func(id ReplicaID, pr tracker.Progress) {
 		m, ok := r.conf.find(id)
 		if id == r.rid || !ok {
 			return

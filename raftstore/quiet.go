@@ -42,7 +42,7 @@ func (r *replica) mayHush() bool {
 	}
 	voters, up := 0, 0
 	all := true
-	r.progress(func(id ReplicaID, pr *tracker.Progress) {
+	r.progress(func(id ReplicaID, pr tracker.Progress) {
 		m, ok := r.conf.find(id)
 		if !ok {
 			return
@@ -182,6 +182,9 @@ func (r *replica) campaignSoon(n int) {
 	}
 	if r.eager && r.now < int64(r.host.o.ElectionTicks) {
 		r.campaign = eagerTicks
+	}
+	if r.soft.RaftState == raft.StateCandidate {
+		return // a majority is there, and its votes wait for disks: to begin again would throw them away
 	}
 	r.guard(func() { _ = r.node.Campaign() }) // the election timeout comes anyhow
 }

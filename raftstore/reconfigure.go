@@ -233,14 +233,14 @@ func (r *replica) takeKnown(l *letter) {
 // successor is the other voter of the configuration, or of that to come, that has most of those who answer, whose disks
 // do best and whose nodes are up; 0 if there is none.
 func (r *replica) successor() ReplicaID {
-	best, _ := r.heir(func(*tracker.Progress) bool { return true })
+	best, _ := r.heir(func(tracker.Progress) bool { return true })
 	return best
 }
 
 // heir is the successor among those that may, and what ails its disk.
-func (r *replica) heir(may func(*tracker.Progress) bool) (best ReplicaID, disk DiskState) {
+func (r *replica) heir(may func(tracker.Progress) bool) (best ReplicaID, disk DiskState) {
 	most, answers := Index(0), false
-	r.progress(func(id ReplicaID, pr *tracker.Progress) {
+	r.progress(func(id ReplicaID, pr tracker.Progress) {
 		m, ok := r.conf.find(id)
 		if !ok || id == r.rid || !slices.Contains(r.conf.state.Voters, id) || !may(pr) {
 			return
@@ -348,7 +348,7 @@ func (r *replica) progressRows(rep *Replication) []Progress {
 		}
 		rows[i].Disk = r.host.DiskOf(m.Node)
 	}
-	r.progress(func(id ReplicaID, pr *tracker.Progress) {
+	r.progress(func(id ReplicaID, pr tracker.Progress) {
 		i := slices.IndexFunc(rows, func(p Progress) bool { return p.Replica == id })
 		if i < 0 || id == r.rid {
 			return

@@ -120,6 +120,7 @@ func (r *replica) write(h *heldAppend) bool {
 func (r *replica) wroteBatch(b *batch) {
 	r.appends = true
 	r.host.disk.spend(b.app.Size())
+	r.host.inline.Add(uint64(len(b.app.Bodies)))
 	r.fullOver()
 	if t := b.app.Truncate; t != 0 {
 		r.truncated(t)
