@@ -103,7 +103,7 @@ func (d *delivery) large(ctx context.Context, f *wire.Deliver, body raftstore.Bo
 	}
 	err = write(to, wire.Append(nil, &wire.BodyHead{Length: f.Length}))
 	if err == nil {
-		_, err = io.CopyBuffer(struct{ io.Writer }{to}, struct{ io.Reader }{body}, make([]byte, streamPiece))
+		_, err = io.CopyBuffer(d.session.node.paced(to), struct{ io.Reader }{body}, make([]byte, streamPiece))
 	}
 	if err == nil {
 		err = write(to, large.Digest[:])

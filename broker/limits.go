@@ -59,7 +59,7 @@ const (
 	bodyPace  = 30 << 10
 	bodyStall = 30 * time.Second
 	// streamPiece is the memory for one large body under way, in bytes.
-	streamPiece = 128 << 10
+	streamPiece = 64 << 10
 )
 
 // LimitRow is one number of the profile: its default and what happens beyond it.
@@ -77,6 +77,11 @@ func queueLimits() []LimitRow {
 		{
 			"message size", size(messageMaxDefault) + ", or the queue's `messageBytes`",
 			code(wire.TooLarge) + ", before the body is read",
+		},
+		{
+			"large body at full speed while the node writes small messages", "its first " + size(yieldFree),
+			fmt.Sprintf("it rests for up to %v after each %s, unless the node file has `hurryLargeBodies`", yieldMost,
+				size(streamPiece)),
 		},
 		{
 			"in flight per producer", fmt.Sprintf("%d messages and %s", inFlightMessagesMax, size(inFlightBytesMax)),

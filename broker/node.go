@@ -43,6 +43,8 @@ type Config struct {
 	Profile bool
 	// MessageMax is the largest message in bytes; 1 GiB if zero.
 	MessageMax int64
+	// HurryLargeBodies lets large bodies go as fast as they can beside small messages, too; by default they yield.
+	HurryLargeBodies bool
 	// Seeds are the nodes that the cluster begins with, the same list on every one of them; one, or three and more.
 	// Without seeds this node is a cluster of its own.
 	Seeds []control.Seed

@@ -41,7 +41,7 @@ func (p *producer) receive(m *wire.Publish) (raftstore.BodyWriter, *wire.Error) 
 		p.heed(err)
 		return nil, p.session.told(p.queue, err)
 	}
-	digest, werr := copyBody(body, stream, m.Length)
+	digest, werr := copyBody(p.session.node.paced(body), stream, m.Length)
 	if why := p.whyEnded(); werr != nil && why != nil {
 		werr = why
 	}
@@ -78,7 +78,7 @@ func (r *pacedReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func copyBody(w raftstore.BodyWriter, stream *quic.ReceiveStream, length uint64) (
+func copyBody(w io.Writer, stream *quic.ReceiveStream, length uint64) (
 	digest segment.Digest, _ *wire.Error,
 ) {
 	r := wire.NewReader(&pacedReader{ReceiveStream: stream})

@@ -8,7 +8,7 @@ import (
 )
 
 // bulkPiece is how much a bulk writer gathers before it starts write-back, in bytes.
-const bulkPiece = 1 << 20
+const bulkPiece = 256 << 10
 
 // bulkAhead is how much a bulk writer writes before it waits until that is durable, in bytes. What a disk
 // has taken and not made durable is what the next flush of anybody waits for; without a bound that is as
@@ -37,7 +37,7 @@ func (f *Flusher) NewBulk() *Bulk {
 	return b
 }
 
-// Wrote says that [off, off+n) of file was just written. It starts write-back in pieces of 1 MiB, or
+// Wrote says that [off, off+n) of file was just written. It starts write-back in pieces of 256 KiB, or
 // at once while all bulk writers together have more than Options.BulkDirtyMax unstarted; every 2 MiB it
 // waits until they are durable. An error that wraps ErrPoisoned means that written bytes are lost: give
 // the file up.

@@ -12,7 +12,7 @@ import (
 )
 
 func TestStrategyByFilesAndBulk(t *testing.T) {
-	r := newRig(t, fsync.Options{BulkDirtyMax: 3 << 20})
+	r := newRig(t, fsync.Options{BulkDirtyMax: 768 << 10})
 	list := r.groups(5)
 	round := func(n int, want faultfs.Op) {
 		t.Helper()
@@ -31,12 +31,12 @@ func TestStrategyByFilesAndBulk(t *testing.T) {
 	round(2, faultfs.OpSync)
 	round(3, faultfs.OpSyncFS)
 	var bulks []*fsync.Bulk
-	for i := range 4 { // 3.6 MiB, no piece of 1 MiB complete
+	for i := range 4 { // 900 KiB, no piece of 256 KiB complete
 		f, err := r.fs.Create(fmt.Sprintf("/bulk%d", i))
 		r.ok(err)
 		b := r.NewBulk()
 		bulks = append(bulks, b)
-		r.ok(b.Wrote(f, 0, 900<<10))
+		r.ok(b.Wrote(f, 0, 225<<10))
 	}
 	if n := r.calls(faultfs.OpStartWrite, ""); n != 1 {
 		t.Fatalf("%d write-backs were started beyond the limit, want 1", n)
@@ -61,7 +61,7 @@ func (stuckWriteBack) StartWrite(_, _ int64) error {
 // The dirty-bytes rule: SyncFS would have to write what bulk writers left, so while that is too much,
 // rounds go file by file.
 func TestBulkBytesForceFiles(t *testing.T) {
-	r := newRig(t, fsync.Options{BulkDirtyMax: 1 << 20})
+	r := newRig(t, fsync.Options{BulkDirtyMax: 1 << 18})
 	list := r.groups(5)
 	round := func(want int) {
 		t.Helper()
@@ -77,16 +77,16 @@ func TestBulkBytesForceFiles(t *testing.T) {
 	r.ok(err)
 	gate := r.fs.Gate(faultfs.Match{Op: faultfs.OpStartWrite})
 	bulks := []*fsync.Bulk{r.NewBulk(), r.NewBulk()}
-	r.ok(bulks[0].Wrote(f, 0, 1<<20-1))
+	r.ok(bulks[0].Wrote(f, 0, 1<<18-1))
 	round(1)
 	var wg sync.WaitGroup
-	wg.Go(func() { r.ok(bulks[1].Wrote(f, 1<<20, 1<<19)) })
+	wg.Go(func() { r.ok(bulks[1].Wrote(f, 1<<18, 1<<17)) })
 	<-gate.Entered() // above the limit it starts at once, and the device takes its time
 	round(1)
 	gate.Open()
 	wg.Wait()
 	round(2)
-	r.ok(bulks[1].Wrote(f, 1<<21, 1<<19)) // more starts are needed for more bytes only
+	r.ok(bulks[1].Wrote(f, 1<<19, 1<<17)) // more starts are needed for more bytes only
 	for _, b := range bulks {
 		b.Done()
 	}

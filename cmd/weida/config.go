@@ -38,6 +38,8 @@ type nodeFile struct {
 	Number uint64 `yaml:"number,omitempty"`
 	// Trust is last, so that an entry can be written to the end of a file.
 	Trust []trustEntry `yaml:"trust"`
+	// HurryLargeBodies keeps large bodies from yielding to small messages.
+	HurryLargeBodies bool `yaml:"hurryLargeBodies,omitempty"`
 	// Connectors lets this node run connectors.
 	Connectors *connectorsEntry `yaml:"connectors,omitempty"`
 	// Scrub says how what is stored is read again to find damage.
