@@ -39,10 +39,14 @@ const (
 	SnapshotRefused EventKind = "snapshot_refused"
 	// SnapshotNotSent: a snapshot for another replica did not arrive; it is sent again while it is needed.
 	SnapshotNotSent EventKind = "snapshot_not_sent"
-	// DamageFound: something on the disk is not what was written; Err says what, where and what it means.
+	// DamageFound: something on the disk is not what was written; Err says what, where and what it means. More in
+	// the same file is counted and not told, for a minute.
 	DamageFound EventKind = "damage_found"
 	// DamageMended: what was told of by DamageFound is whole again, or nothing needs it any more.
 	DamageMended EventKind = "damage_mended"
+	// DamageHarmless: bytes that nothing needs are not what was written; they go with their file. Told once for a file:
+	// the disk is to be watched.
+	DamageHarmless EventKind = "damage_harmless"
 	// DamageStays: the group could not mend itself; Err says why this replica has to be made anew.
 	DamageStays EventKind = "damage_stays"
 	// CloseFailed: a log could not be flushed or closed in order.

@@ -31,6 +31,8 @@ const (
 	mendAsideTicks = 100
 	// MendFailTicks is after how long a replica that could not mend itself says so.
 	MendFailTicks = 100
+	// mendQuietTicks is for how long more damage in a file counts as the same event.
+	mendQuietTicks = 60 * ticksPerSecond
 	// hurtsMax bounds what was found and is not taken up yet; what is more is found again.
 	hurtsMax = 4096
 )
@@ -79,11 +81,33 @@ type hurt struct {
 
 // mends is the damage of one group, owned by its shard.
 type mends struct {
-	open   []*mend // oldest first
+	open   []*mend          // oldest first
+	quiet  map[string]int64 // files that were told of, and until which tick of the host that is enough
 	found  uint64
 	mended uint64
 	aside  int64 // tick from which on the leadership may be handed over again
 	failed bool  // an event told that it has to be made anew
+}
+
+// news reports whether damage is to be told, and notes that. A file is told of once, however many records it had, and
+// again only for needed bytes and after mendQuietTicks: what was mended lies where it was, and is met in every pass.
+func (ms *mends) news(d *wal.Damage, now int64) bool {
+	until, known := ms.quiet[d.Path]
+	if known && (!d.Needed || now < until || ms.in(d.Path)) {
+		return false
+	}
+	if ms.quiet == nil || len(ms.quiet) >= hurtsMax {
+		ms.quiet = make(map[string]int64)
+	}
+	if ms.quiet[d.Path] = now; d.Needed {
+		ms.quiet[d.Path] += mendQuietTicks
+	}
+	return true
+}
+
+// in reports whether something in a file is being mended.
+func (ms *mends) in(path string) bool {
+	return slices.ContainsFunc(ms.open, func(m *mend) bool { return m.Path == path })
 }
 
 // mend is one damage that is being mended.
@@ -165,8 +189,12 @@ func (o *seat) takeDamage(now int64) {
 }
 
 func (o *seat) noteDamage(h *hurt, now int64) {
+	tell := o.mends.news(&h.Damage, o.host.clock.Load())
 	if !h.Needed {
 		if h.Segment == 0 || o.log.HasSegment(h.Segment, true) || !o.log.HasSegment(h.Segment, false) {
+			if tell {
+				o.host.o.Event(Event{Kind: DamageHarmless, Group: o.id, Index: h.Index, Err: describe(&h.Damage)})
+			}
 			return // it goes with its file, and no opening looks at it
 		}
 		h.Kind, h.Needed = wal.DamagedFraming, true
@@ -180,6 +208,9 @@ func (o *seat) noteDamage(h *hurt, now int64) {
 			return
 		}
 	}
+	if tell {
+		o.host.o.Event(Event{Kind: DamageFound, Group: o.id, Index: h.Index, Err: describe(&h.Damage)})
+	}
 	o.mends.found++
 	o.host.scrub.found.Add(1)
 	o.mends.open = append(o.mends.open, &mend{hurt: *h, since: now})
@@ -189,7 +220,6 @@ func (o *seat) noteDamage(h *hurt, now int64) {
 	if h.Kind == wal.DamagedSmall {
 		o.log.MendSmall()
 	}
-	o.host.o.Event(Event{Kind: DamageFound, Group: o.id, Index: h.Index, Err: describe(&h.Damage)})
 }
 
 // mendedOne closes one: it is whole again, or nothing needs it any more.
@@ -197,7 +227,9 @@ func (o *seat) mendedOne(m *mend) {
 	o.mends.open = slices.DeleteFunc(o.mends.open, func(x *mend) bool { return x == m })
 	o.mends.mended++
 	o.host.scrub.mended.Add(1)
-	o.host.o.Event(Event{Kind: DamageMended, Group: o.id, Index: m.Index, Err: describe(&m.Damage)})
+	if !o.mends.in(m.Path) {
+		o.host.o.Event(Event{Kind: DamageMended, Group: o.id, Index: m.Index, Err: describe(&m.Damage)})
+	}
 	if len(o.mends.open) == 0 {
 		o.mends.failed = false
 	}

@@ -30,6 +30,9 @@ func FindEntry(r io.ReaderAt, t Footer, i Index) (Row, bool, error) {
 	})
 }
 
+// LastEntry is the row of the last entry of a footer that has one. Errors as FindEntry.
+func LastEntry(r io.ReaderAt, t Footer) (Row, error) { return readRow(r, t, int(t.Entries)-1) }
+
 // FindBody looks for the row of a body in a sealed segment's footer, as FindEntry does.
 func FindBody(r io.ReaderAt, t Footer, ref BodyRef) (Row, bool, error) {
 	return search(r, t, bodyRows, func(row Row) int { return compareRef(row.Ref, ref) })

@@ -28,7 +28,7 @@ var foreignNames = []string{"node.key", "node.crt", "lost+found"}
 
 // nodeFiles are the regular files of the store in a data directory, besides the marks of a running
 // process.
-var nodeFiles = []string{lockName, diskName, incarnationName, cleanName}
+var nodeFiles = []string{lockName, diskName, incarnationName, cleanName, spareName}
 
 // InitStore makes dir a data directory unless it is one. OpenStore does it too; a caller that needs a
 // descriptor of the directory for its Flusher calls InitStore before.
@@ -49,7 +49,7 @@ func InitStore(fs fsync.FS, dir string, random io.Reader) error {
 		return buildBeside(fs, dir, random)
 	case err != nil:
 		return fmt.Errorf("wal: open %s: %w", dir, err)
-	case hasName(list, diskName):
+	case hasName(list, diskName), hasName(list, spareName) && hasName(list, groupsName):
 		return nil
 	}
 	if err := checkUnfinished(fs, dir, list, foreignNames); err != nil {

@@ -78,6 +78,7 @@ func goldens() []golden {
 			},
 		},
 		{name: diskName, make: func(t *testing.T, b *bench) { node(t, b) }, read: readNode},
+		{name: spareName, make: func(t *testing.T, b *bench) { must(t, writeSpare(b.fs, benchDir, id)) }, read: readNode},
 		{name: incarnationName, make: func(t *testing.T, b *bench) { node(t, b) }, read: readNode},
 		{name: cleanName, make: func(t *testing.T, b *bench) { node(t, b) }, read: readNode},
 		{

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -16,6 +17,8 @@ import (
 //	disk         16 random bytes, made once with the directory
 //	incarnation  how often the directory was opened, 16 random bytes drawn for this time, and those that
 //	             were drawn before, newest first
+//	spare        what disk and incarnation say, once more: two copies in one file go together when the
+//	             file is lost. Written at every opening, before anybody hears of the new incarnation
 //	clean        written when the store is closed in order: disk, incarnation, and the groups it does
 //	             not speak for
 const (
@@ -23,10 +26,12 @@ const (
 	diskName        = "disk"
 	incarnationName = "incarnation"
 	cleanName       = "clean"
+	spareName       = "spare"
 
 	headDisk        headType = 3
 	headIncarnation headType = 4
 	headClean       headType = 5
+	headSpare       headType = 6
 
 	nodeFileMax = segment.BatchMax // of one copy, in bytes
 	// cleanGroupsMax bounds the list in a clean marker; with more there is no marker.
@@ -61,7 +66,14 @@ func loadNode(fs fsync.FS, dir, name string, t headType, n int) (body []byte, re
 // readIdentity reads what the directory says about itself. It changes nothing. held says for which
 // groups a clean stop does not hold. repair names files with a damaged copy.
 func readIdentity(fs fsync.FS, dir string) (id Identity, held []segment.GroupID, repair []string, err error) {
+	spare, bad, err := loadNode(fs, dir, spareName, headSpare, len(id.Disk)+8+len(id.Nonce))
+	if bad || err != nil && !isAbsent(err) {
+		repair = append(repair, spareName)
+	}
 	body, bad, err := loadNode(fs, dir, diskName, headDisk, len(id.Disk))
+	if (isAbsent(err) || isCorrupt(err)) && spare != nil {
+		body, bad, err = spare, true, nil
+	}
 	if err != nil {
 		return id, nil, nil, identityError(dir, diskName, err)
 	}
@@ -70,6 +82,9 @@ func readIdentity(fs fsync.FS, dir string) (id Identity, held []segment.GroupID,
 		repair = append(repair, diskName)
 	}
 	body, bad, err = loadNode(fs, dir, incarnationName, headIncarnation, 8+len(id.Nonce))
+	if rest, ours := bytes.CutPrefix(spare, id.Disk[:]); (isAbsent(err) || isCorrupt(err)) && ours {
+		body, bad, err = rest, true, nil
+	}
 	if err != nil {
 		return id, nil, nil, identityError(dir, incarnationName, err)
 	}
@@ -140,13 +155,21 @@ func writeDisk(fs fsync.FS, dir string, disk [16]byte) error {
 }
 
 func writeIncarnation(fs fsync.FS, dir string, n uint64, nonce [16]byte, before [][16]byte) error {
-	w := words{}
+	return saveNode(fs, dir, incarnationName, headIncarnation, appendLives(nil, n, nonce, before))
+}
+
+func writeSpare(fs fsync.FS, dir string, id Identity) error {
+	return saveNode(fs, dir, spareName, headSpare, appendLives(id.Disk[:], id.Incarnation, id.Nonce, id.Before))
+}
+
+func appendLives(dst []byte, n uint64, nonce [16]byte, before [][16]byte) []byte {
+	w := words{b: dst}
 	w.u64(n)
 	w.b = append(w.b, nonce[:]...)
 	for i := range before {
 		w.b = append(w.b, before[i][:]...)
 	}
-	return saveNode(fs, dir, incarnationName, headIncarnation, w.b)
+	return w.b
 }
 
 // Follows says whether this life comes after, or is, the one with that incarnation and nonce of the same disk. A

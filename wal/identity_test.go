@@ -129,10 +129,10 @@ func TestIdentityOneBit(t *testing.T) {
 	}
 }
 
-// TestIdentityLost: without a whole copy, or without the file, the store does not open, says what to do
-// and changes nothing.
+// TestIdentityLost: without a whole copy, or without the file, the spare stands in. Without that, too,
+// the store does not open, says what to do and changes nothing.
 func TestIdentityLost(t *testing.T) {
-	old, _ := oldStore(t, 3)
+	old, id := oldStore(t, 3)
 	for _, name := range []string{diskName, incarnationName} {
 		for what, spoil := range map[string]func(*memfs.FS) error{
 			"rotten": func(m *memfs.FS) error {
@@ -143,6 +143,8 @@ func TestIdentityLost(t *testing.T) {
 		} {
 			disk := old.disk.Clone()
 			must(t, spoil(disk))
+			opensAs(t, disk.Clone(), id, name)
+			must(t, disk.Remove(under(spareName)))
 			before := snapshotOf(t, disk)
 			b, err := newBench(disk, disk, fsync.Files)
 			must(t, err)
@@ -398,5 +400,23 @@ func TestLogsOpenSideBySide(t *testing.T) {
 	}
 	if names := strings.Join(namesIn(t, fs, dir+"/node/groups/7"), " "); names != "hardstate manifest" {
 		t.Fatal(names)
+	}
+}
+
+// opensAs fails unless a store opens as the life after id, and mends and reports one file.
+func opensAs(t *testing.T, disk *memfs.FS, id Identity, mended string) {
+	t.Helper()
+	b, err := newBench(disk, disk, fsync.Files)
+	must(t, err)
+	var events []Event
+	s := mustOpenAt(t, b, benchDir, &events)
+	now := s.Identity()
+	if now.Disk != id.Disk || now.Incarnation != id.Incarnation+1 || !now.Follows(id.Incarnation, id.Nonce) {
+		t.Fatalf("%s: %+v after %+v", mended, now, id)
+	}
+	must(t, s.Abandon())
+	_, _, bad, err := readIdentity(disk, benchDir)
+	if err != nil || len(bad) > 0 || len(events) != 1 || events[0].Path != under(mended) {
+		t.Fatalf("%s: %v, %v, %+v", mended, bad, err, events)
 	}
 }

@@ -47,7 +47,7 @@ func VerifyStore(fs fsync.FS, dir string, report func(Finding)) (Verified, error
 	if err != nil {
 		sum.note(finding(0, dir, err), report)
 	}
-	for _, name := range []string{diskName, incarnationName} {
+	for _, name := range []string{diskName, incarnationName, spareName} {
 		if err == nil {
 			verifyNode(fs, in.Dir, name, &sum, report)
 		}
@@ -67,13 +67,20 @@ func VerifyStore(fs fsync.FS, dir string, report func(Finding)) (Verified, error
 }
 
 func verifyNode(fs fsync.FS, dir, name string, sum *Verified, report func(Finding)) {
-	t := headDisk
-	if name == incarnationName {
-		t = headIncarnation
+	t := map[string]headType{diskName: headDisk, incarnationName: headIncarnation, spareName: headSpare}[name]
+	_, repaired, err := loadNode(fs, dir, name, t, 16)
+	if isAbsent(err) {
+		if name == spareName {
+			return // the next start writes it
+		}
+		err = corruptAt(filepath.Join(dir, name), 0, 0, "the file is missing")
 	}
 	sum.Files++
-	_, repaired, err := loadNode(fs, dir, name, t, 16)
 	switch {
+	case isCorrupt(err): // the identity was read all the same: from the spare, or without it
+		f := finding(0, filepath.Join(dir, name), err)
+		f.Survived = true
+		sum.note(f, report)
 	case err != nil:
 		sum.note(finding(0, filepath.Join(dir, name), err), report)
 	case repaired:

@@ -137,6 +137,11 @@ func (l *Log) openLarge(c segment.Commit) (*BodyReader, error) {
 		open = openBodyRef
 	}
 	f, err := open(l.fs, l.dir, l.group, c)
+	l.mu.Lock()
+	if isAbsent(err) && b.live > 0 { // no trim took it
+		err = corruptAt(filepath.Join(l.dir, bodyName(c.Ref)), l.group, 0, "the file is missing, and its body is needed")
+	}
+	l.mu.Unlock()
 	if errors.Is(err, iofs.ErrNotExist) || isCorrupt(err) && (settled || unproved && c.Length < 0) {
 		return nil, l.absentBody(c.Ref)
 	}

@@ -213,7 +213,7 @@ func (r *recovery) read(boot segment.Boot, limit *segment.Position) error {
 		}
 	}
 	if lo, hi := l.live(); lo < hi {
-		term, err := l.termOnDisk(hi - 1)
+		term, err := r.termOf(hi - 1)
 		if err != nil {
 			return err
 		}
@@ -260,8 +260,9 @@ func (r *recovery) reset() error {
 	}
 	l.segs = sealed
 	for _, s := range sealed {
-		// Live entries of one segment are dense. Footer.Last may be a snapshot's index.
-		s.lo, s.hi = s.footer.First, s.footer.First+segment.Index(s.footer.Entries)
+		if err := r.sealedEntries(s); err != nil {
+			return err
+		}
 		if s.bodies > 0 && l.maxRef.Less(s.maxRef) {
 			l.maxRef = s.maxRef
 		}

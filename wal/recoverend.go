@@ -52,6 +52,9 @@ func (r *recovery) fit() error {
 	case lo == hi:
 		l.base = later(l.base, l.snap)
 		l.last = l.base
+	case lo > later(l.base, l.snap).Index+1 && len(r.passed) > 0:
+		return fmt.Errorf("the log begins with entry %d and no whole snapshot covers what was before: %w", uint64(lo),
+			r.passed[0].err)
 	case lo > later(l.base, l.snap).Index+1:
 		return corruptAt(l.dir, l.group, 0, fmt.Sprintf("the log begins with entry %d, but what was dropped or is "+
 			"covered by a snapshot ends with entry %d", uint64(lo), uint64(later(l.base, l.snap).Index)))
@@ -83,23 +86,6 @@ func later(a, b Mark) Mark {
 	return a
 }
 
-// contiguous sees that the live entries of the segments follow each other.
-func (r *recovery) contiguous() error {
-	l := r.l
-	var next segment.Index
-	for _, s := range l.segs {
-		if s.lo == s.hi {
-			continue
-		}
-		if next != 0 && s.lo != next {
-			return corruptAt(l.segPath(s.file.Segment), l.group, 0, fmt.Sprintf(
-				"its first entry is %d, but the segments before it end with entry %d", uint64(s.lo), uint64(next-1)))
-		}
-		next = s.hi
-	}
-	return nil
-}
-
 // contradiction reports whether the log, whose live entries are [lo, hi), has another entry than the
 // snapshot where the snapshot ends: then the snapshot came from a leader whose log replaced this one.
 func (r *recovery) contradiction(lo, hi segment.Index) (bool, error) {
@@ -112,7 +98,7 @@ func (r *recovery) contradiction(lo, hi segment.Index) (bool, error) {
 	if n > 0 {
 		return l.terms[n-1].term != l.snap.Term, nil
 	}
-	term, err := l.termOnDisk(i)
+	term, err := r.termOf(i)
 	return term != l.snap.Term, err
 }
 

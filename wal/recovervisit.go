@@ -55,7 +55,7 @@ func (r *recovery) segOf(n segment.Number) *seg {
 
 func (r *recovery) entry(s *seg, row segment.Row, e *segment.Entry) error {
 	l := r.l
-	if lo, hi := l.live(); lo < hi && e.Index != hi {
+	if lo, hi := l.live(); lo < hi && e.Index != hi && (s.lo < s.hi || !r.follows(e.Index, hi)) {
 		return r.corruptEntry(s, row, fmt.Sprintf("entry %d stands behind entry %d", uint64(e.Index), uint64(hi-1)))
 	}
 	if e.Term < r.scan.last.Term {

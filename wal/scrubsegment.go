@@ -189,7 +189,7 @@ func (s *Scrub) unreadable(t *scrubFile, f fsync.File, v *scrubSegment, to int64
 		return nil
 	})
 	if err != nil { // the footer is damaged, too, and is told of when its turn comes
-		next = v.end
+		next, told = v.end, true
 	}
 	if !told {
 		s.tell(t, Damage{Kind: DamagedFraming, Pos: from, Err: cause})

@@ -58,6 +58,12 @@ func (l *Log) acquireLocked(s *seg) (*handle, error) {
 			l.closeSealedLocked(sealedOpenMax - 1)
 		}
 		f, err := l.fs.Open(l.segPath(s.file.Segment), access)
+		if isAbsent(err) && (s.state != segSealed || s.live > 0) { // no trim took it
+			err = &segment.CorruptError{
+				Path: l.segPath(s.file.Segment), Group: l.group, At: segment.Position{Segment: s.file.Segment},
+				Cause: "the file is missing, but the manifest names it",
+			}
+		}
 		if err != nil {
 			return nil, err
 		}

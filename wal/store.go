@@ -97,7 +97,7 @@ func (l *lockedReader) Read(p []byte) (int, error) {
 //  2. Identity and clean marker are read.
 //  3. After an unclean stop everything on the file system is flushed: what the last process wrote and
 //     renamed, and this one is about to see, must not go in a power cut after it was acted upon.
-//  4. The incarnation is raised, which voids the marker.
+//  4. The incarnation is raised, which voids the marker, and the spare is written.
 //  5. What interrupted operations left is removed, unknown files are moved aside.
 func (s *Store) open() error {
 	if err := fsync.MkdirAll(s.fs, s.dir); err != nil {
@@ -117,6 +117,9 @@ func (s *Store) open() error {
 	}
 	if err := raise(s.fs, s.dir, &s.id, s.o.Rand); err != nil {
 		return err
+	}
+	if err := writeSpare(s.fs, s.dir, s.id); err != nil {
+		return fmt.Errorf("wal: open %s: %w", s.dir, err)
 	}
 	if err := s.repairIdentity(repair); err != nil {
 		return err
@@ -138,7 +141,7 @@ func (s *Store) open() error {
 
 func (s *Store) repairIdentity(names []string) error {
 	for _, name := range names {
-		if name == diskName { // the incarnation was written anew when it was raised
+		if name == diskName { // the others are written anew at every opening
 			if err := writeDisk(s.fs, s.dir, s.id.Disk); err != nil {
 				return fmt.Errorf("wal: open %s: %w", s.dir, err)
 			}

@@ -316,7 +316,7 @@ func TestUnknownFiles(t *testing.T) {
 	b = nextLife(t, b, cutNone)
 	want := []string{
 		lockName, "backup", "clean", "control", "disk", "groups", "incarnation", "lost+found", "node.key",
-		"quarantine", "trust.yaml",
+		"quarantine", "spare", "trust.yaml",
 	}
 	if d := cmp.Diff(want, namesIn(t, b.fs, benchDir)); d != "" {
 		t.Error(d)

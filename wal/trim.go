@@ -219,6 +219,7 @@ func (l *Log) dropped(p trimPlan) {
 	if p.upto.Index > l.base.Index {
 		l.base = p.upto
 		l.dropTerms()
+		l.tryAgain() // a damaged entry that kept its segment from being sealed may be among those that went
 		l.mu.Lock()
 		l.voids.dropBelow(l.base.Term) // entries of lower terms are gone, and with them who asks for these
 		l.mu.Unlock()
