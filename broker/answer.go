@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"errors"
 
 	"weida/broker/wire"
 	"weida/raftstore"
@@ -79,8 +78,7 @@ func (p *producer) below(m *message, e wire.Evidence, detail string) {
 // heed lets the stream end if an error says that another node leads or will, as it does when the log of a replica has
 // failed, or that the replica here was closed while the node goes on.
 func (p *producer) heed(err error) {
-	failed := p.queue.replicated.Load() && errors.Is(err, raftstore.ErrReadOnly)
-	if failed || notLeading(err) || p.session.node.closedHere(err) {
+	if p.queue.ledOn(err) || p.session.node.closedHere(err) {
 		p.leaving.Do(func() { close(p.left) })
 	}
 }

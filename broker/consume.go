@@ -77,7 +77,7 @@ func (s *session) consume(ctx context.Context, stream *quic.Stream, r *wire.Read
 	q.mu.Unlock()
 	err := c.attach(ctx, open.Credit)
 	switch {
-	case notLeading(err):
+	case q.ledOn(err):
 		s.refuse(stream, s.passed(ctx, q))
 	case err != nil:
 		s.refuse(stream, s.told(q, err))
@@ -190,12 +190,7 @@ func (c *consumer) stuck(why error) { c.fail(uncommitted(why)) }
 
 // told is why the stream ends on which a command was not taken. One that was served here, and whose leadership has just
 // moved, is not told that nobody can serve it: who comes back by its patience finds the next leader.
-func (c *consumer) told(err error) *wire.Error {
-	if notLeading(err) {
-		return c.session.node.moved(c.queue)
-	}
-	return c.session.told(c.queue, err)
-}
+func (c *consumer) told(err error) *wire.Error { return c.session.told(c.queue, err) }
 
 // fail ends the stream with a reason; the first one counts.
 func (c *consumer) fail(err *wire.Error) {

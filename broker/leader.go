@@ -158,6 +158,12 @@ func notLeading(err error) bool {
 	return errors.As(err, &elsewhere)
 }
 
+// ledOn says that an error is this replica's alone, and the queue goes on under another: this one does not lead, or its
+// log has failed.
+func (q *nodeQueue) ledOn(err error) bool {
+	return notLeading(err) || q.replicated.Load() && errors.Is(err, raftstore.ErrReadOnly)
+}
+
 // lostLead is how a message ends that was under way when the leadership moved.
 func lostLead(why error) *wire.Error {
 	detail := "Who leads now is not known here yet"

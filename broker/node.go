@@ -71,6 +71,8 @@ type Config struct {
 	files  fsync.FS      // the operating system's; tests make it fail
 	router Router        // that of a node that knows no other, if nil
 	absent time.Duration // the reconciler's patience, if not zero; tests have less
+
+	segmentBytes int64 // where segments are rolled, if not zero; tests have small ones
 }
 
 // Node is a running broker node.
@@ -193,15 +195,15 @@ func (n *Node) openStorage() error {
 	n.flusher.Start()
 	n.store, err = wal.OpenStore(n.c.files, n.c.Dir,
 		wal.Options{
-			Flusher: n.flusher, Boot: segment.Boot(boot),
-			Keep: append(slices.Clone(n.c.Keep), joinedFile, begunFile), Event: n.walEvent,
+			Flusher: n.flusher, Boot: segment.Boot(boot), SegmentBytes: n.c.segmentBytes,
+			Keep: append(slices.Clone(n.c.Keep), joinedFile, begunFile, spareKeyFile), Event: n.walEvent,
 		})
 	if err != nil {
 		return err
 	}
 	n.sessions.Store(n.firstSession())
 	if n.c.Identity == nil {
-		if n.c.Identity, err = endpoint.LoadOrCreateIdentity(n.c.files, n.c.Dir, "node"); err != nil {
+		if n.c.Identity, err = nodeKey(n.c.files, n.c.Dir, n.c.Log); err != nil {
 			return err
 		}
 	}
@@ -338,6 +340,9 @@ func (n *Node) groupEvent(e raftstore.Event) {
 		return
 	}
 	tell := n.c.Log.Info
+	if e.Kind == raftstore.DamageHarmless {
+		tell = n.c.Log.Warn
+	}
 	if e.Kind == raftstore.DamageFound || e.Kind == raftstore.DamageStays {
 		tell = n.c.Log.Error
 	}

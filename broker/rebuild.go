@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"slices"
 	"sync"
@@ -42,7 +43,7 @@ func damage(err error) string {
 		return reasonMissing
 	case errors.Is(err, raftstore.ErrForgot):
 		return reasonForgot
-	case errors.As(err, &corrupt):
+	case errors.As(err, &corrupt), errors.Is(err, fs.ErrNotExist):
 		return reasonCorrupt
 	case errors.Is(err, fsync.ErrPoisoned):
 		return reasonPoisoned

@@ -180,7 +180,7 @@ func (n *Node) gone(q *nodeQueue) *wire.Error {
 // told is the refusal of an error that says that nothing was stored.
 func (s *session) told(q *nodeQueue, err error) *wire.Error {
 	switch {
-	case notLeading(err):
+	case q.ledOn(err):
 		return s.node.moved(q)
 	case s.node.closedHere(err):
 		return &wire.Error{Code: wire.LeaderChanged, Detail: "Its replica on this node was given up, or is opened anew"}
@@ -197,7 +197,10 @@ func (n *Node) closedHere(err error) bool {
 // ask is nodeQueue.ask, for a client.
 func (s *session) ask(ctx context.Context, q *nodeQueue, c queue.Command) (queue.Effect, *wire.Error) {
 	e, err := q.ask(ctx, c)
-	if err != nil && err.Code == wire.LedElsewhere && err.To == nil {
+	if err == nil {
+		return e, nil
+	}
+	if err.Code == wire.LedElsewhere && err.To == nil || err.Code == wire.ReadOnly && q.replicated.Load() {
 		err = s.passed(ctx, q)
 	}
 	return e, err

@@ -1,0 +1,259 @@
+package broker_test
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"weida/broker"
+	"weida/broker/admin"
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/wire"
+)
+
+// harms are what can happen to any file.
+var harms = []string{"flipped", "cut", "lost"}
+
+// harm does one of them, in place: the file may be in use.
+func harm(t *testing.T, how, path string) {
+	t.Helper()
+	b, n := written(t, path)
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	switch how {
+	case "flipped":
+		_, err = f.WriteAt([]byte{b[n/2] ^ 1}, int64(n/2))
+	case "cut":
+		err = f.Truncate(int64(n / 100))
+	case "lost":
+		err = os.Remove(path)
+	}
+	if err := errors.Join(err, f.Close()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// journal keeps the lines of a node's log.
+type journal struct {
+	mu    sync.Mutex
+	lines []string // guarded by mu
+}
+
+func (j *journal) Write(b []byte) (int, error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.lines = append(j.lines, string(b))
+	return len(b), nil
+}
+
+// with are the lines that have all of some texts.
+func (j *journal) with(texts ...string) []string {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(j.lines), func(line string) bool {
+		return slices.ContainsFunc(texts, func(s string) bool { return !strings.Contains(line, s) })
+	})
+}
+
+// victim is a queue of which one file is harmed on one node.
+type victim struct {
+	name, how string
+	group     uint64
+	path      string
+	producer  *client.Producer
+	sent      []string
+}
+
+// publish says whether a message is on so many replicas. It is in the queue in any case.
+func (v *victim) publish(r *clusterRig, size int, replicas uint32) bool {
+	r.t.Helper()
+	body := fmt.Sprint(v.name, len(v.sent), strings.Repeat("x", size))
+	res, err := v.producer.Publish(r.ctx, client.Message{
+		Body: strings.NewReader(body), Length: int64(len(body)), Want: wire.Replicated(replicas, wire.Flushed),
+	})
+	if err != nil || !res.Committed {
+		r.t.Fatalf("%s: %+v, %v", v.name, res, err)
+	}
+	v.sent = append(v.sent, body)
+	return res.Outcome == client.OK
+}
+
+// replicaFiles are the kinds of files of a replica: what they are called, and the size of messages that leads to one.
+var replicaFiles = map[string]struct {
+	pattern string
+	size    int
+}{
+	"sealed": {"*.seg", 60_000}, "open": {"*.seg", 2000}, "body": {"*.body", 0}, "snapshot": {"*.snap", 0},
+	"manifest": {"manifest", 0}, "hardstate": {"hardstate", 0},
+}
+
+// victim makes a queue and fills it, so that a node has a file of some kind.
+func (r *clusterRig) victim(c *client.Client, kind, how string, node, leader int) *victim {
+	r.t.Helper()
+	v := &victim{name: kind + "-" + how, how: how}
+	r.make(v.name, control.QueueSpec{
+		Replicas: 3, Placement: control.PlacementSpec{PreferredLeader: r.configs[leader].Name},
+	})
+	var err error
+	v.producer, err = c.Producer(r.ctx, v.name, client.ProducerOptions{
+		ID: "p", Want: wire.Replicated(2, wire.Flushed), Patience: clusterPatience,
+	})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	for range 12 {
+		v.publish(r, replicaFiles[kind].size, 2)
+	}
+	r.until("all three have it", func() bool { return v.publish(r, 2*wire.InlineMax, 3) })
+	for _, q := range r.any().Registry().Queues {
+		if q.Metadata.Name == v.name {
+			v.group = q.Metadata.UID
+		}
+	}
+	dir := filepath.Join(r.configs[node].Dir, "groups", fmt.Sprint(v.group))
+	files, err := filepath.Glob(filepath.Join(dir, replicaFiles[kind].pattern))
+	if err != nil || len(files) == 0 || kind == "sealed" && len(files) < 2 {
+		r.t.Fatal(v.name, files, err)
+	}
+	v.path = files[0]
+	return v
+}
+
+// victims are one for each harm to each kind of file; the node leads every other one.
+func (r *clusterRig) victims(c *client.Client, node int) (list []*victim) {
+	for _, kind := range slices.Sorted(maps.Keys(replicaFiles)) {
+		for _, how := range harms {
+			list = append(list, r.victim(c, kind, how, node, (node+len(list)%2)%3))
+		}
+	}
+	return list
+}
+
+// A bit flips in each kind of file of a replica, the file is cut short, it is lost, on one of three nodes, while that
+// runs and while it is stopped. Every publish is confirmed meanwhile, each harm is told, and in the end that node has
+// every message on its own disk again (T-52, D-18).
+func TestDamageEverywhere(t *testing.T) {
+	t.Parallel()
+	for _, state := range []string{"running", "stopped"} {
+		t.Run(state, func(t *testing.T) {
+			t.Parallel()
+			const hurt = 1
+			said := new(journal)
+			r := newClusterWith(t, 3, func(c *broker.Config) {
+				broker.Impatient(c)
+				broker.SmallSegments(c)
+				if c.Name == "n2" {
+					c.Log, c.ScrubEvery = slog.New(slog.NewTextHandler(said, nil)), time.Second
+				}
+			})
+			c := r.client()
+			list := r.victims(c, hurt)
+			if state == "stopped" {
+				r.stop(hurt)
+			}
+			for _, v := range list {
+				harm(t, v.how, v.path)
+			}
+			if state == "stopped" {
+				r.start(hurt)
+			}
+			began := time.Now()
+			for _, v := range list {
+				v.publish(r, 10, 2)
+			}
+			for _, v := range list {
+				r.healed(v, hurt, said)
+			}
+			t.Log("all are whole again after", time.Since(began).Round(time.Millisecond))
+			r.holdsAll(c, list, hurt)
+		})
+	}
+}
+
+// healed waits until a harm was told, nothing of it is open, and the replica counts again. It is found once, and
+// where that is not mended in place the replica is replaced once.
+func (r *clusterRig) healed(v *victim, node int, said *journal) {
+	r.t.Helper()
+	dir := filepath.Dir(v.path) + "/"
+	r.until(v.name+" is told", func() bool { return len(said.with(dir, "damage"))+len(said.with(dir, "repaired")) > 0 })
+	r.until(v.name+" is whole", func() bool {
+		time.Sleep(50 * time.Millisecond)
+		return slices.ContainsFunc(r.nodes[node].Local().Groups, func(g admin.Group) bool {
+			return g.ID == v.group && g.Trouble == "" && (g.Damage == nil || g.Damage.Open == 0)
+		}) && v.publish(r, 10, 3)
+	})
+	found, replaced := append(said.with(dir, "damage_found"), said.with(dir, "damage_harmless")...),
+		said.with(dir, "replica damaged")
+	if len(found) > 1 || len(replaced) > 1 {
+		r.t.Errorf("%s is not told once: %q", v.name, said.with(dir))
+	}
+	if kept, err := filepath.Glob(filepath.Dir(v.path) + ".lost-*/" + filepath.Base(v.path)); len(replaced) > 0 &&
+		v.how != "lost" && len(kept) != 1 {
+		r.t.Errorf("%s: the damaged file does not lie aside: %v, %v", v.name, kept, err)
+	}
+}
+
+// holdsAll has a node start again and deliver everything from its own disk, without finding any damage.
+func (r *clusterRig) holdsAll(c *client.Client, list []*victim, node int) {
+	r.t.Helper()
+	passes := r.nodes[node].Counters().Scrub.Passes
+	r.until("a whole scrub leaves nothing open", func() bool {
+		s := r.nodes[node].Counters().Scrub
+		return s.Passes > passes+1 && s.Open == 0
+	})
+	for _, v := range list {
+		r.until(v.name+" is on all three", func() bool { return v.publish(r, 10, 3) })
+	}
+	r.stop(node)
+	r.start(node)
+	for _, v := range list {
+		r.ledBy(v.name, node)
+		if got := r.consume(c, v.name, len(v.sent)); !slices.Equal(got, v.sent) {
+			r.t.Errorf("%s: the %d messages are not the %d that were sent", v.name, len(got), len(v.sent))
+		}
+	}
+	if k := r.nodes[node].Counters(); k.Scrub.Found > 0 || len(k.Damaged) > 0 {
+		r.t.Errorf("damage was left: %+v, %v", k.Scrub, k.Damaged)
+	}
+}
+
+// A file with bodies is lost under a leader, and no scrub comes by: who reads finds it, and every message is delivered.
+func TestLostFileIsFoundByReading(t *testing.T) {
+	t.Parallel()
+	r := newClusterWith(t, 3, func(c *broker.Config) {
+		broker.Impatient(c)
+		broker.SmallSegments(c)
+		c.ScrubBytes = -1
+	})
+	c := r.client()
+	for _, kind := range []string{"body", "sealed", "open"} {
+		v := r.victim(c, kind, "lost", 0, 0)
+		r.ledBy(v.name, 0)
+		r.until("its files are closed", func() bool { return !isOpen(t, v.path) })
+		harm(t, v.how, v.path)
+		got := r.consume(c, v.name, len(v.sent)) // one that waited for its body comes later
+		if slices.Sort(got); !slices.Equal(got, slices.Sorted(slices.Values(v.sent))) {
+			t.Errorf("%s: the %d messages are not the %d that were sent", v.name, len(got), len(v.sent))
+		}
+	}
+}
+
+// isOpen says whether this process has a descriptor of a file.
+func isOpen(t *testing.T, path string) bool {
+	time.Sleep(50 * time.Millisecond)
+	return slices.ContainsFunc(names(t, "/proc/self/fd"), func(fd string) bool {
+		to, err := os.Readlink("/proc/self/fd/" + fd)
+		return err == nil && to == path
+	})
+}
