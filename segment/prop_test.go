@@ -23,8 +23,6 @@ type disk struct {
 	batches int // whole batches before the last write if that was a batch, else all
 }
 
-const sectorSize = 512
-
 func (d *disk) flush() {
 	d.image = d.image[:0]
 	for _, p := range d.parts {

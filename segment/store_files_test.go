@@ -164,6 +164,11 @@ func TestStoreFiles(t *testing.T) {
 		case "hardstate":
 			want(t, name, head, map[string]uint64{"kind": 10, "group": 7, "salt": 10})
 			checkHardState(t, tables, b)
+		case "spare":
+			twin()
+			want(t, name, head, map[string]uint64{"kind": 11, "group": 0, "salt": 6})
+			got, _ := fields(t, tables, "spare", body)
+			want(t, name, got, map[string]uint64{"type": 6, "incarnation": 1})
 		case "manifest":
 			twin()
 			want(t, name, head, map[string]uint64{"kind": 9, "group": 7, "salt": 9})

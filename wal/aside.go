@@ -95,7 +95,11 @@ func (s *Store) setAside(a Aside, known bool) error {
 	var err error
 	if known {
 		err = renameFlushed(s.fs, s.o.Flusher, dir, groupName(a.Group), name)
-	} else if err = s.fs.Mkdir(filepath.Join(dir, name)); err == nil {
+	}
+	if !known || isAbsent(err) { // it may have gone while the store was open
+		if err = s.fs.Mkdir(filepath.Join(dir, name)); err != nil {
+			return err
+		}
 		if err = flushDir(s.fs, s.o.Flusher, dir); err != nil {
 			err = fmt.Errorf("%w: %w", errHalfway, err)
 		}

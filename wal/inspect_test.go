@@ -222,7 +222,7 @@ func TestVerifySeesMissingFiles(t *testing.T) {
 	source, _ := fullGroup(t)
 	for _, path := range source.Files() {
 		base := filepath.Base(path)
-		if base == lockName {
+		if base == lockName || base == spareName { // every start makes them
 			continue
 		}
 		disk := source.Clone()
@@ -237,7 +237,7 @@ func TestVerifySeesMissingFiles(t *testing.T) {
 			}
 		case len(list) == 0:
 			t.Errorf("%s: nothing found", base)
-		case strings.HasSuffix(base, snapshotSuffix) != list[0].Survived:
+		case (strings.HasSuffix(base, snapshotSuffix) || base == diskName || base == incarnationName) != list[0].Survived:
 			t.Errorf("%s: %+v", base, list[0])
 		}
 	}

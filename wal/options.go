@@ -16,6 +16,7 @@ type Options struct {
 	// SegmentBytes is where a segment is rolled; 16 MiB if zero, at least 512 KiB.
 	SegmentBytes int64
 	// FirstBytes is the first preallocation of a segment, doubled when used up; 64 KiB if zero.
+	// A multiple of 512 that is not raised for an existing store: recovery knows a cut file by its size.
 	FirstBytes int64
 	// Rand is the source of salts and ids; crypto/rand.Reader if nil.
 	Rand io.Reader

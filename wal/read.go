@@ -198,15 +198,9 @@ func (l *Log) collect(s *seg, c *collector) error {
 // windows are shared by all logs, so that an idle one holds none.
 var windows = sync.Pool{New: func() any { b := make([]byte, windowBytes); return &b }}
 
-// walk calls fn for every record of the extent, which begins at a record and lies in the valid log, so
-// that a record that does not verify is damage. fn says whether to go on. Records are valid during
-// the call.
-func walk(r io.ReaderAt, f segment.File, x extent, fn func(segment.Record) (bool, error)) error {
-	return walkOver(r, f, x, func(segment.Kind, error) bool { return false }, fn)
-}
-
-// walkOver is walk for who can do without some records: pass says whether one of that kind may be passed over that is
-// damaged behind its header.
+// walkOver calls fn for every record of the extent, which begins at a record and lies in the valid log, so that a
+// record that does not verify is damage. fn says whether to go on; records are valid during the call. pass says whether
+// one of that kind may be passed over that is damaged behind its header.
 func walkOver(r io.ReaderAt, f segment.File, x extent, pass func(segment.Kind, error) bool,
 	fn func(segment.Record) (bool, error),
 ) error {

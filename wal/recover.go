@@ -156,6 +156,12 @@ func (r *recovery) readLog() error {
 	if err := r.read(r.l.boot, nil); err != nil {
 		return err
 	}
+	sizes := segment.Sizes{First: r.l.firstBytes, Full: r.l.segBytes}
+	for i, p := range r.parts {
+		if err := segment.CheckFileEnd(p, r.end.Parts[i].End, r.l.boot, sizes); err != nil {
+			return withPath(err, r.l.segPath(p.File.Segment))
+		}
+	}
 	if r.l.clean {
 		return r.checkBodies()
 	}

@@ -175,7 +175,8 @@ func (r *recovery) checkLarge(b lost) error {
 	return err
 }
 
-// sealedLarges names and checks the large bodies of the live entries of a sealed segment.
+// sealedLarges names and checks the large bodies of the live entries of a sealed segment. It goes by the footer: what
+// stands between the entries may be damaged, and mended elsewhere.
 func (r *recovery) sealedLarges(s *seg) error {
 	l := r.l
 	h, err := l.acquire(s)
@@ -183,24 +184,35 @@ func (r *recovery) sealedLarges(s *seg) error {
 		return err
 	}
 	defer l.release(h)
-	return walk(h.f, s.file, extent{segment.FirstBatch, s.footer.Pos}, func(rec segment.Record) (bool, error) {
-		if rec.Kind != segment.KindEntry {
-			return true, nil
+	var buf []byte
+	for i := max(s.lo, l.man.Dropped.Upto.Index+1); i < s.hi; i++ {
+		row, err := l.entryRow(s, i)
+		if err != nil {
+			return err
 		}
-		e, err := segment.ParseEntry(rec.Body)
-		if err != nil || e.Type != segment.EntryNormal || e.Index < s.lo || e.Index >= s.hi ||
-			rec.Pos < s.after(e.Index) {
-			return err == nil, err
+		var rec segment.Record
+		if rec, buf, err = segment.ReadRecord(h.f, s.file, row, buf); err != nil {
+			return withPath(err, l.segPath(s.file.Segment))
 		}
-		return true, segment.EachCommit(e.Data, func(c segment.Commit) error {
-			if !c.Large {
-				return nil
-			}
-			if b := l.large[c.Ref]; b != nil {
-				b.index = max(b.index, e.Index)
-			}
-			at := segment.Position{Segment: s.file.Segment, Pos: rec.Pos}
-			return r.checkLarge(lost{e.Index, c, at})
-		})
+		if err := r.entryLarges(s, rec); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *recovery) entryLarges(s *seg, rec segment.Record) error {
+	e, err := segment.ParseEntry(rec.Body)
+	if err != nil || e.Type != segment.EntryNormal {
+		return err
+	}
+	return segment.EachCommit(e.Data, func(c segment.Commit) error {
+		if !c.Large {
+			return nil
+		}
+		if b := r.l.large[c.Ref]; b != nil {
+			b.index = max(b.index, e.Index)
+		}
+		return r.checkLarge(lost{e.Index, c, segment.Position{Segment: s.file.Segment, Pos: rec.Pos}})
 	})
 }
