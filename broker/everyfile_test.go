@@ -249,6 +249,19 @@ func TestLostFileIsFoundByReading(t *testing.T) {
 	}
 }
 
+// The whole directory of a replica goes while its node runs: another replica takes its place.
+func TestDirectoryIsLostInUse(t *testing.T) {
+	t.Parallel()
+	r := newClusterWith(t, 3, broker.Impatient)
+	v := r.victim(r.client(), "open", "lost", 1, 0)
+	r.until("its files are closed", func() bool { return !isOpen(t, v.path) })
+	if err := os.RemoveAll(filepath.Dir(v.path)); err != nil {
+		t.Fatal(err)
+	}
+	r.until("it is set aside", func() bool { return v.publish(r, 10, 2) && r.nodes[1].Counters().SetAside == 1 })
+	r.until("all three have it", func() bool { return v.publish(r, 10, 3) })
+}
+
 // isOpen says whether this process has a descriptor of a file.
 func isOpen(t *testing.T, path string) bool {
 	time.Sleep(50 * time.Millisecond)

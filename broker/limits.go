@@ -163,8 +163,9 @@ func nodeLimits() []LimitRow {
 		},
 		{
 			"reading again what is stored, to find damage",
-			fmt.Sprintf("%s in a second, all of it at most once in %dh; `scrub` in the node file",
-				size(raftstore.ScrubBytesDefault), raftstore.ScrubEveryDefault*tickTime/time.Hour), "it takes longer",
+			fmt.Sprintf("%s in a second, and again after %d times what that took, or after %dh; `scrub` in the node file",
+				size(raftstore.ScrubBytesDefault), raftstore.ScrubRest, raftstore.ScrubEveryDefault*tickTime/time.Hour),
+			"it takes longer",
 		},
 		{
 			"damage that a replica mends by itself",

@@ -59,8 +59,8 @@ type Config struct {
 	// Connectors is the directory in which the files of file connectors lie; "" runs no connectors on this node.
 	Connectors string
 	// ScrubBytes is how many bytes a second are read again of what the node stores, to find damage, at most; 8 MiB if
-	// zero, nothing below. ScrubEvery is the least time from the beginning of one pass over everything to the next; a
-	// day if zero.
+	// zero, nothing below. ScrubEvery is the least time from the beginning of one pass over everything to the next; if
+	// zero, 300 times what a pass takes, from half a minute to a day.
 	ScrubBytes int64
 	ScrubEvery time.Duration
 	// Keep names files of the process in the data directory that are no concern of the store.

@@ -115,7 +115,7 @@ func TestDamageHealsItself(t *testing.T) {
 		}
 		b, err := io.ReadAll(d.Body())
 		if err != nil { // a large one is found damaged on the way, and comes again
-			if !strings.Contains(err.Error(), "3003") || d.Offset != 20 {
+			if !strings.Contains(err.Error(), "E3003") || d.Offset != 20 {
 				t.Fatalf("message %d: %v", d.Offset, err)
 			}
 			time.Sleep(20 * time.Millisecond)
@@ -191,7 +191,7 @@ func TestDamageOfTheOnlyReplica(t *testing.T) {
 		}
 		b, err := io.ReadAll(d.Body())
 		switch {
-		case i == 4 && (err == nil || !strings.Contains(err.Error(), "3003")):
+		case i == 4 && (err == nil || !strings.Contains(err.Error(), "E3003")):
 			t.Errorf("the damaged message: %q, %v", b, err)
 		case i != 4 && (err != nil || string(b) != text(i)):
 			t.Errorf("message %d is another: %v", i, err)

@@ -24,6 +24,12 @@ var (
 var ErrForgot = errors.New("the log ends before what this replica has confirmed: its data directory was put back to " +
 	"an older state; the others have what is missing; remove this node with what is on its disk, and add it anew")
 
+// ErrDiverged means that a leader's log has another entry where this replica has a committed one. The replica is
+// read-only and counts for nothing; it is not replaced by itself, for it may hold the last copy.
+var ErrDiverged = errors.New("the leader's log contradicts what is committed here: other replicas have lost what " +
+	"they had confirmed, and those messages may be on this disk alone; nothing here was changed; stop this node, " +
+	"move the group's directory to a safe place, and start it again")
+
 // errOpening refuses proposals of a machine that is still being replayed.
 var errOpening = errors.New("the group is being opened; nothing was stored; try again")
 

@@ -1,10 +1,12 @@
 package raftstore
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 
 	"weida/fsync/memfs"
+	"weida/segment"
 )
 
 // Whichever entry of the segment in use is damaged, the segment is sealed without it, and the log opens again with the
@@ -50,5 +52,50 @@ func TestLogOpensAfterAnEntryWasMended(t *testing.T) {
 				r.stop()
 			})
 		}
+	}
+}
+
+// An opening looks through a sealed segment that names a large body. A small body that was mended is still damaged
+// there, and is none of its business.
+func TestLogOpensAfterABodyWasMended(t *testing.T) {
+	c, lead := scrubbed(t, 3, 3, 3000)
+	body := []byte(textOf(9, 100_000))
+	w, err := lead.kvs[1].group.NewBody(int64(len(body)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = w.Write(body)
+	if err := errors.Join(err, w.Finish(segment.DigestOf(body))); err != nil {
+		t.Fatal(err)
+	}
+	item := put("large", "")
+	item.Inline, item.Large = nil, w
+	lead.kvs[1].must(item)
+	c.tick(10)
+	lead.flip(1, textOf(1, 3000), 700)
+	c.until("it is mended", func() bool { return lead.damage(1).Found > 0 && lead.damage(1).Open == 0 })
+	c.tick(5)
+	c.crash(lead, false, 0)
+	c.start(lead)
+	c.open(lead, 1, nil)
+	c.leader(1)
+	c.tick(10)
+	c.bodies(1)
+}
+
+// Unless an operator says how often, a store that is read in a moment is read every half minute.
+func TestSmallStoreIsScrubbedOften(t *testing.T) {
+	for every, want := range map[int]uint64{0: 3, ScrubEveryDefault: 1} {
+		r := &rig{t: t, disk: memfs.New(), opts: HostOptions{Shards: 1, ScrubEvery: every}}
+		r.boot()
+		r.open(1, newKV(t, "a"))
+		for range scrubBeginsTicks + 2*ScrubRest + 10 {
+			r.host.Tick()
+			r.settle()
+		}
+		if got := r.host.Scrub().Passes; got != want {
+			t.Errorf("every %d ticks: %d passes, want %d", every, got, want)
+		}
+		r.stop()
 	}
 }

@@ -41,8 +41,9 @@ type HostOptions struct {
 	RoomBytes int64
 	// ScrubBytes is how many bytes of what the logs hold are read again in a second, to find damage; 8 MiB if zero.
 	ScrubBytes int64
-	// ScrubEvery is after how many ticks at the earliest the next pass over all groups begins; those of a day if zero.
-	// The first one begins after a minute, or after as many ticks if they are fewer.
+	// ScrubEvery is after how many ticks at the earliest the next pass over all groups begins. If zero, after
+	// ScrubRest times what the last one took, or after a day. The first one begins after a minute, or after as many
+	// ticks if they are fewer.
 	ScrubEvery int
 	// ScrubOff keeps damage from being looked for; what a reader meets is mended all the same.
 	ScrubOff bool
@@ -93,7 +94,6 @@ func (o HostOptions) withDefaults() HostOptions {
 	setDefault(&o.TransferBytes, defaultTransferBytes)
 	setDefault(&o.RoomBytes, defaultRoomBytes)
 	setDefault(&o.ScrubBytes, ScrubBytesDefault)
-	setDefault(&o.ScrubEvery, ScrubEveryDefault)
 	if o.Event == nil {
 		o.Event = func(Event) {}
 	}

@@ -106,8 +106,15 @@ func (r *replica) receive(l *letter) (cost int) {
 		if r.supply.install != nil {
 			return 0 // a snapshot takes the place of what it would be appended to
 		}
+		if r.diverges(l.m) {
+			r.halt(ErrDiverged)
+			return 0
+		}
 		return r.offer(*l)
 	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp:
+		if r.overstates(l.m) {
+			return 0
+		}
 		r.heardOf(l, l.m.GetType() == raftpb.MsgAppResp)
 	case raftpb.MsgHeartbeat:
 		if r.forgot(l.m) {
@@ -120,16 +127,6 @@ func (r *replica) receive(l *letter) (cost int) {
 	}
 	r.step(l.m)
 	return 0
-}
-
-// forgot says that a leader goes by more than this log has: a heartbeat commits what its replica confirmed in the same
-// term, and no more. Raft would panic, and the node with it.
-func (r *replica) forgot(m *raftpb.Message) bool {
-	last := r.log.Last().Index
-	if n := len(r.held); n > 0 {
-		last = max(last, r.held[n-1].last)
-	}
-	return Term(m.GetTerm()) >= r.term && Index(m.GetCommit()) > last && !off.forgot
 }
 
 // giveTicks lets time pass. A replica that was not served for long takes no more than two ticks at once: its own delay

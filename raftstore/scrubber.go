@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -24,6 +25,7 @@ type scrubber struct {
 	credit  int64 // bytes that may be read
 	now     int64 // ticks
 	begins  int64 // tick at which the next pass may begin
+	began   int64 // tick at which the last one did
 	inPass  bool
 	left    []*seat    // of this pass; the first is under way
 	scrub   *wal.Scrub // of the first; the worker's while it runs
@@ -38,6 +40,10 @@ const (
 	ScrubBytesDefault = 8 << 20
 	// ScrubEveryDefault is that of HostOptions: ticks.
 	ScrubEveryDefault = 24 * 3600 * ticksPerSecond
+
+	// ScrubRest is how many times as long as a pass took the scrub rests by default, if that is less than a day: damage
+	// in a small store is found within a minute, at a cost that no size raises.
+	ScrubRest = 300
 
 	scrubBeginsTicks = 60 * 10 // after how many ticks of a node's life the first pass begins, at most
 )
@@ -62,7 +68,8 @@ type ScrubStats struct {
 }
 
 func (s *scrubber) init(h *Host) {
-	s.host, s.perTick, s.every = h, max(h.o.ScrubBytes/ticksPerSecond, 1), int64(h.o.ScrubEvery)
+	s.host, s.perTick = h, max(h.o.ScrubBytes/ticksPerSecond, 1)
+	s.every = int64(cmp.Or(h.o.ScrubEvery, ScrubEveryDefault))
 	s.begins = min(s.every, scrubBeginsTicks)
 }
 
@@ -89,7 +96,7 @@ func (s *scrubber) beginLocked() bool {
 	}
 	s.left = s.host.seats()
 	s.inPass = len(s.left) > 0
-	s.begins = s.now + s.every
+	s.began, s.begins = s.now, s.now+s.every
 	return s.inPass
 }
 
@@ -156,6 +163,9 @@ func (s *scrubber) stopLocked() {
 		s.inPass, s.left = false, nil
 		s.passes++
 		s.ended = s.now
+		if s.host.o.ScrubEvery == 0 {
+			s.begins = min(s.begins, s.now+ScrubRest*max(1, s.now-s.began))
+		}
 	}
 }
 

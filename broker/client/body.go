@@ -36,14 +36,22 @@ func (b *largeBody) Read(p []byte) (int, error) {
 	}
 	if b.rest == nil {
 		if err := b.begin(); err != nil {
-			return 0, err
+			return 0, bodyEnded(err)
 		}
 	}
 	n, err := b.rest.Read(p)
 	if err != nil && b.gone.Load() {
 		return n, ErrBodyGone
 	}
-	return n, err
+	return n, bodyEnded(err)
+}
+
+// bodyEnded is err, or the broker's reason if it gave the body's stream up because the body is damaged.
+func bodyEnded(err error) error {
+	if e, ok := errors.AsType[*quic.StreamError](err); ok && e.Remote && wire.Code(e.ErrorCode) == wire.BodyDamaged {
+		return &wire.Error{Code: wire.BodyDamaged}
+	}
+	return err
 }
 
 func (b *largeBody) begin() error {

@@ -58,7 +58,7 @@ type consensusEntry struct {
 // scrubEntry says how much is read again, and how often.
 type scrubEntry struct {
 	BytesPerSecond int64            `yaml:"bytesPerSecond,omitempty"` // 8 MiB if it is not there; below 0 is not at all
-	Every          control.Duration `yaml:"every,omitempty"`          // from one beginning to the next; 24h if not there
+	Every          control.Duration `yaml:"every,omitempty"`          // from one beginning to the next; else 30s to 24h
 }
 
 func (c consensusEntry) numbers() broker.Consensus {
