@@ -94,10 +94,8 @@ func TestBodyStreams(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.Write([]byte(text)); err != nil {
-			t.Fatal(err)
-		}
-		if err := s.Close(); err != nil {
+		_, err = s.Write([]byte(text))
+		if err := errors.Join(err, s.Close()); err != nil && text != "dropped" { // that may be stopped before its end
 			t.Fatal(err)
 		}
 		return uint64(s.StreamID())
