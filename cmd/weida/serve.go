@@ -97,8 +97,9 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 		return heldBy(data, err)
 	}
 	pid := filepath.Join(data, "pid")
-	err = os.WriteFile(pid, []byte(strconv.Itoa(os.Getpid())+"\n"), 0o600)
-	if err == nil {
+	if err = os.WriteFile(pid, []byte(strconv.Itoa(os.Getpid())+"\n"), 0o600); err != nil {
+		err = &exitError{statusStorage, fmt.Errorf("%w; the node ends, and nothing is lost; free some space", err)}
+	} else {
 		err = ready(n, &f)
 	}
 	if err == nil {

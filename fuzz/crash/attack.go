@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -32,6 +34,7 @@ type seat struct {
 	mu      sync.Mutex
 	flipped bool   // guarded by mu; a bit of it was flipped
 	full    bool   // guarded by mu; its disk is
+	wasFull bool   // guarded by mu; at some time in this life
 	out     string // guarded by mu; why it takes no part, "" if it does
 	frozen  bool   // guarded by mu
 	foreign bool   // guarded by mu; its directory is not its own
@@ -156,7 +159,7 @@ func (r *run) begin(b *bar) (err error) {
 		return r.limit(b)
 	case diskfull:
 		return r.each(b.Nodes, func(_ *run, s *seat) error {
-			s.set(func() { s.full = true })
+			s.set(func() { s.full, s.wasFull = true, true })
 			return s.disk.fill()
 		})
 	case partition:
@@ -242,6 +245,7 @@ func (s *seat) freeze(on bool) (err error) {
 
 // launch begins a life and does not wait.
 func (r *run) launch(s *seat) error {
+	s.set(func() { s.wasFull = s.full })
 	if err := s.Launch(); err != nil {
 		return err
 	}
@@ -348,10 +352,10 @@ func (r *run) watch() {
 }
 
 // ended notes that a node ended, or did not start, though nobody ended it. One with a flipped bit may refuse to work
-// with it, and one without room to begin.
+// with it, and one without room to begin; that may be seen only when the room is back.
 func (r *run) ended(s *seat, err error) {
 	s.mu.Lock()
-	excused := s.flipped || s.full
+	excused := s.flipped || s.full || s.wasFull && strings.Contains(s.Said(1000), syscall.ENOSPC.Error())
 	if excused {
 		s.out = err.Error()
 	}

@@ -139,15 +139,17 @@ func (d device) close() error { return d.d.Close() }
 // volume is a disk with the lock that those who write to it beside the node share with its power.
 type volume struct {
 	disk
-	mu sync.Mutex
+	mu   sync.Mutex
+	full bool // guarded by mu; it is meant to be
 }
 
-func (v *volume) fill() error { return v.alone(v.disk.fill) }
-func (v *volume) free() error { return v.alone(v.disk.free) }
+func (v *volume) fill() error { return v.set(true, v.disk.fill) }
+func (v *volume) free() error { return v.set(false, v.disk.free) }
 
-func (v *volume) alone(do func() error) error {
+func (v *volume) set(full bool, do func() error) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	v.full = full
 	return do()
 }
 
@@ -159,5 +161,8 @@ func (v *volume) lose(how string, kill func() error) error {
 	if err := kill(); err != nil {
 		return err
 	}
-	return v.back()
+	if err := v.back(); err != nil || v.full {
+		return err
+	}
+	return v.disk.free() // what had filled it is back if its removal was not flushed
 }

@@ -25,8 +25,8 @@ const (
 )
 
 // flip changes one bit of one file below a data directory, cuts its end off or moves it away, and says which and where.
-// The number decides. Files of one kind are as likely as those of another. What says who the node is stays: that is an
-// operator's to mend.
+// The number decides. Files of one kind are as likely as those of another. What says who the node is stays: with its
+// spare hit, too, that would be a lost disk (package broker harms each of them alone).
 func flip(dir, how, away string, roll uint64) (what string, err error) {
 	rng := rand.New(rand.NewPCG(roll, 0))
 	byKind := make(map[string][]string)

@@ -250,6 +250,9 @@ func (r *run) wrong(format string, args ...any) {
 	if len(r.problems) < problemsMax {
 		r.problems = append(r.problems, fmt.Sprintf(format, args...))
 	}
+	if len(r.problems) == 1 && r.o.live != nil { // nobody should wait half an hour to learn what it is
+		fmt.Fprintf(r.o.live, "\nVIOLATION %s\n", r.problems[0])
+	}
 }
 
 // trouble notes what went wrong with the harness itself.

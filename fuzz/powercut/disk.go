@@ -224,8 +224,12 @@ func (d *Disk) Fill(leave int64) error {
 	return errors.Join(err, f.Close())
 }
 
-// Free takes away what Fill put there.
-func (d *Disk) Free() error { return os.Remove(filepath.Join(d.mount, fillerName)) }
+// Free takes away what Fill put there; a cut may bring it back. The room is there when it returns: of a file that is
+// only removed, xfs gives it back later.
+func (d *Disk) Free() error {
+	path := filepath.Join(d.mount, fillerName)
+	return errors.Join(os.Truncate(path, 0), os.Remove(path))
+}
 
 // Stats counts what the device was asked.
 func (d *Disk) Stats() Stats {
