@@ -1,12 +1,10 @@
 package raftstore
 
 import (
-	"errors"
 	"fmt"
 	"testing"
 
 	"weida/fsync/memfs"
-	"weida/segment"
 )
 
 // Whichever entry of the segment in use is damaged, the segment is sealed without it, and the log opens again with the
@@ -59,18 +57,7 @@ func TestLogOpensAfterAnEntryWasMended(t *testing.T) {
 // there, and is none of its business.
 func TestLogOpensAfterABodyWasMended(t *testing.T) {
 	c, lead := scrubbed(t, 3, 3, 3000)
-	body := []byte(textOf(9, 100_000))
-	w, err := lead.kvs[1].group.NewBody(int64(len(body)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, err = w.Write(body)
-	if err := errors.Join(err, w.Finish(segment.DigestOf(body))); err != nil {
-		t.Fatal(err)
-	}
-	item := put("large", "")
-	item.Inline, item.Large = nil, w
-	lead.kvs[1].must(item)
+	putLarge(t, lead.kvs[1], "large", textOf(9, 100_000))
 	c.tick(10)
 	lead.flip(1, textOf(1, 3000), 700)
 	c.until("it is mended", func() bool { return lead.damage(1).Found > 0 && lead.damage(1).Open == 0 })
@@ -97,5 +84,16 @@ func TestSmallStoreIsScrubbedOften(t *testing.T) {
 			t.Errorf("every %d ticks: %d passes, want %d", every, got, want)
 		}
 		r.stop()
+	}
+}
+
+// The header of each body in turn is damaged, so also of one whose record ends beyond what the scrub has read.
+func TestScrubSkipsBeyondItsWindow(t *testing.T) {
+	const keys = 12 // eight in a sealed segment
+	for key := range keys {
+		c, lead := scrubbed(t, 1, keys, 60_000)
+		lead.flip(1, textOf(key, 60_000), -30)
+		c.until("it is mended", func() bool { return lead.damage(1).Found > 0 && lead.damage(1).Open == 0 })
+		c.bodies(1)
 	}
 }

@@ -120,7 +120,7 @@ func (s *Scrub) records(t *scrubFile, f fsync.File, v *scrubSegment) (n int64, e
 		s.unreadable(t, f, v, from+int64(len(buf)), fmt.Errorf("read %d bytes at %v: %w", len(buf), at, noEOF(err)))
 		return s.pos - from, nil
 	}
-	for s.pos < s.end {
+	for s.pos < s.end && s.pos < from+int64(len(buf)) { // what is passed over for damage may end behind buf
 		s.enter(t, f, v)
 		b := buf[s.pos-from:]
 		rec, _, err := segment.ParseRecord(b, v.file, s.pos)

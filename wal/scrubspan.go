@@ -35,7 +35,7 @@ func (s *Scrub) enter(t *scrubFile, f fsync.File, v *scrubSegment) {
 	if v.sealed {
 		return
 	}
-	h := &hurtSpan{seen: map[segment.Index]bool{}}
+	h := &hurtSpan{end: s.end, seen: map[segment.Index]bool{}}
 	l := s.log
 	l.mu.Lock()
 	for k := len(v.spans) - 1; k >= 0; k-- {
