@@ -356,6 +356,7 @@ func (r *run) watch() {
 func (r *run) ended(s *seat, err error) {
 	s.mu.Lock()
 	excused := s.flipped || s.full || s.wasFull && strings.Contains(s.Said(1000), syscall.ENOSPC.Error())
+	excused = excused && !strings.Contains(s.Said(8000), "\ngoroutine ") // nothing excuses a panic
 	if excused {
 		s.out = err.Error()
 	}
