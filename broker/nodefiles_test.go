@@ -35,7 +35,11 @@ func TestNodeFilesDamagedEverywhere(t *testing.T) {
 		name     string
 		optional bool // that it is not there is no news
 	}{
-		{"disk", false}, {"incarnation", false}, {"spare", true}, {"node.key", false}, {"node.crt", false},
+		{"disk", false},
+		{"incarnation", false},
+		{"spare", true},
+		{"node.key", false},
+		{"node.crt", false},
 		{"node.spare", true},
 	} {
 		path := filepath.Join(r.configs[hurt].Dir, file.name)
