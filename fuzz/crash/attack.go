@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -139,7 +140,7 @@ func (r *run) begin(b *bar) (err error) {
 		return r.each(b.Nodes, func(r *run, s *seat) error {
 			if s.Alive() {
 				// What it would write from now on would be lost in any case.
-				if err := s.Freeze(); err != nil && s.Alive() {
+				if err := s.Freeze(); err != nil && !s.wasGone(err) {
 					return err
 				}
 			}
@@ -237,11 +238,14 @@ func (s *seat) freeze(on bool) (err error) {
 	} else {
 		err = s.Thaw()
 	}
-	if err != nil && !s.Alive() {
+	if err != nil && s.wasGone(err) {
 		return nil // it ended by itself, which is seen elsewhere
 	}
 	return err
 }
+
+// wasGone says that a signal failed because the process had ended; Alive learns of that a moment later.
+func (s *seat) wasGone(err error) bool { return errors.Is(err, os.ErrProcessDone) || !s.Alive() }
 
 // launch begins a life and does not wait.
 func (r *run) launch(s *seat) error {
