@@ -202,7 +202,8 @@ func (w *wild) holds(t *rapid.T, c Command, old map[uint64][]Replica, epochs map
 				t.Fatalf("%d has %d replicas on node %d: %+v", uid, n, number, rows)
 			}
 		}
-		if steps[uid] == Switching && (voters == 2 || voters == 0) {
+		q, _ := w.s.QueueOf(uid) // of one that is being destroyed the replicas go one by one, and nothing is switched
+		if steps[uid] == Switching && !q.Status.Destroying && (voters == 2 || voters == 0) {
 			t.Fatalf("%d is switched to %d voters", uid, voters)
 		}
 		for _, p := range rows {
