@@ -15,7 +15,7 @@ type Keep int
 // What a cut may leave.
 const (
 	Nothing    Keep = iota // none of it
-	Some                   // a subset of sectors, drawn by the disk's seed
+	Some                   // a subset of sectors, drawn by the disk's seed; under xfs, of blocks of 4 KiB
 	Everything             // all of it
 )
 
@@ -47,6 +47,7 @@ type media interface {
 type cache struct {
 	media  media
 	limit  int64            // of held
+	whole  int64            // sectors, aligned, that a cut keeps or loses of a write together
 	held   int64            // bytes in writes
 	writes []write          // no flush has reached them; oldest first
 	newest map[int64][]byte // by sector number: what a read sees of writes
@@ -58,7 +59,7 @@ type write struct {
 }
 
 func newCache(m media, limit int64) *cache {
-	return &cache{media: m, limit: limit, newest: make(map[int64][]byte)}
+	return &cache{media: m, limit: limit, whole: 1, newest: make(map[int64][]byte)}
 }
 
 // read fills b from off on, both of whole sectors.
@@ -131,9 +132,13 @@ func (c *cache) drop() {
 func (c *cache) cut(k Keep, rng *rand.Rand) (l Loss, err error) {
 	chance := map[Keep]float64{Nothing: 0, Some: rng.Float64(), Everything: 1}[k]
 	for _, w := range c.writes {
+		kept := false
 		w.each(func(sector int64, s []byte) {
 			l.Unflushed++
-			if err != nil || rng.Float64() >= chance {
+			if sector == w.off/Sector || sector%c.whole == 0 {
+				kept = rng.Float64() < chance
+			}
+			if err != nil || !kept {
 				return
 			}
 			l.Kept++

@@ -80,6 +80,9 @@ func New(dir string, o Options) (d *Disk, err error) {
 	}
 	if err == nil {
 		d.v = newDevice(d.media, o.Size, o.Cache, o.Seed)
+		if o.FS == "xfs" { // it does not always mount again with a directory block that is torn inside
+			d.v.cache.whole = 4096 / Sector
+		}
 		d.fuse, err = serve(d.fuseDir, sourceOf(os.Getpid()), d.v)
 	}
 	if err != nil {
@@ -205,6 +208,9 @@ func (d *Disk) Fill(leave int64) error {
 	var s unix.Statfs_t
 	if err := unix.Statfs(d.mount, &s); err != nil {
 		return fmt.Errorf("powercut: statfs %s: %w", d.mount, err)
+	}
+	if int64(s.Blocks)*s.Bsize > d.o.Size {
+		return fmt.Errorf("powercut: the disk is not mounted at %s; the machine's own is not filled", d.mount)
 	}
 	f, err := os.OpenFile(filepath.Join(d.mount, fillerName), os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
