@@ -23,13 +23,15 @@ func (r *replica) yield() {
 	if r.answers.stalled(r.now - election*2/3) {
 		r.host.disk.late.Store(true)
 	}
+	if r.soft.RaftState != raft.StateLeader || r.now-r.yielded >= yieldTicks*election {
+		r.yielded = 0 // also who is given the leadership back by one that does not know of its disk yet tries at once
+	}
 	if r.soft.RaftState != raft.StateLeader || r.halted != nil {
 		return
 	}
 	own := r.host.DiskOf(r.host.o.Node)
 	stalled := r.leads() && r.answers.stalled(r.now-election) && !off.yield
-	if !stalled && (own == 0 || off.ailing) || r.yielded != 0 && r.now-r.yielded < yieldTicks*election ||
-		r.transferring() {
+	if !stalled && (own == 0 || off.ailing) || r.yielded != 0 || r.transferring() {
 		return
 	}
 	next, disk := r.heir(func(pr tracker.Progress) bool { return pr.State == tracker.StateReplicate })

@@ -36,7 +36,7 @@ func (r *replica) mayHush() bool {
 	last := r.log.Last()
 	busy := !r.leads() || r.conf.joint() || len(r.changes) > 0 || r.next < len(r.pending) || len(r.held) > 0 ||
 		len(r.answers.list) > 0 || len(r.waiting) > 0 || !r.hard.durable() || r.snap.wanted ||
-		len(r.confirms.waiting) > 0
+		len(r.confirms.waiting) > 0 || r.yielded != 0
 	if busy || r.commit != last.Index || r.last.Index != last.Index || r.rest < quietAfter*r.host.o.ElectionTicks {
 		return false
 	}
