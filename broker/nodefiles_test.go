@@ -76,3 +76,18 @@ func TestNodeKeyIsReplaced(t *testing.T) {
 		harm(t, "lost", filepath.Join(r.configs[0].Dir, "node.key"))
 	}
 }
+
+// A key with a flipped bit is a key, too. Without its certificate it is nobody's choice, and the spare stands.
+func TestOtherKeyWithoutCertificateIsDamage(t *testing.T) {
+	t.Parallel()
+	r := newClusterWith(t, 1, func(c *broker.Config) { c.Identity, c.Seeds = nil, nil })
+	want := r.nodes[0].Fingerprint()
+	r.stop(0)
+	r.identity("other")
+	r.giveKey(0, "other")
+	harm(t, "lost", filepath.Join(r.configs[0].Dir, "node.crt"))
+	r.start(0)
+	if got := r.nodes[0].Fingerprint(); got != want {
+		t.Errorf("it is %v, want %v", got, want)
+	}
+}

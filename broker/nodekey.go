@@ -65,7 +65,8 @@ func restoreKey(files fsync.FS, dir string, spare []byte, log *slog.Logger) erro
 		return err
 	}
 	oldKey, oldCert, _ := bytes.Cut(spare, []byte{0})
-	if _, err := endpoint.ParseKey(key); err == nil && !bytes.Equal(key, oldKey) && !bytes.Equal(cert, oldCert) {
+	replaced := len(cert) > 0 && !bytes.Equal(cert, oldCert) && !bytes.Equal(key, oldKey)
+	if _, err := endpoint.ParseKey(key); err == nil && replaced {
 		return nil
 	}
 	put := func(name string, is, was []byte) error {
