@@ -83,7 +83,18 @@ func spared[T any](open func() (T, error)) (T, error) {
 
 func none(err error) bool { return errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) }
 
-// openFile is os.OpenFile with a spare descriptor, if need be.
-func openFile(name string, flag int, perm os.FileMode) (*os.File, error) {
-	return spared(func() (*os.File, error) { return os.OpenFile(name, flag, perm) })
+// openFile is os.OpenFile with a spare descriptor, if need be, and without the five calls by which that finds out that
+// a file can't be polled.
+func openFile(name string, flag int, perm uint32) (*os.File, error) {
+	return spared(func() (*os.File, error) {
+		for {
+			fd, err := unix.Open(name, flag|unix.O_CLOEXEC, perm)
+			if err == nil {
+				return os.NewFile(uintptr(fd), name), nil
+			}
+			if !errors.Is(err, unix.EINTR) {
+				return nil, err
+			}
+		}
+	})
 }

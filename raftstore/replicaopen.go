@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 
@@ -40,21 +41,27 @@ func (h *Host) openReplica(g GroupID, m Machine, o ReplicaOptions) (*replica, er
 	if o.Self == 0 || isLocalID(uint64(o.Self)) {
 		return nil, fmt.Errorf("%w: replica %d is none", errGenesis, uint64(o.Self))
 	}
-	if ok, err := h.o.Store.HasLog(g); err != nil {
+	here, err := h.o.Store.HasLog(g)
+	if err != nil {
 		return nil, err
-	} else if !ok && o.Genesis == nil {
+	}
+	if !here && o.Genesis == nil {
 		return nil, ErrNoSuchGroup
 	}
 	if err := o.Genesis.check(o.Self); err != nil {
 		return nil, err
 	}
-	log, err := h.o.Store.OpenLog(g)
+	origin, err := o.Genesis.origin()
+	if err != nil {
+		return nil, err
+	}
+	log, err := h.o.Store.OpenLogFrom(g, origin)
 	if err != nil {
 		return nil, err
 	}
 	r := &replica{rid: o.Self}
 	r.sit(r, h, g, log, m)
-	if err := r.start(o.Genesis); err != nil {
+	if err := r.start(o.Genesis, !here); err != nil {
 		return nil, errors.Join(err, log.Close())
 	}
 	if err := h.admit(r); err != nil {
@@ -90,13 +97,25 @@ func (g *Genesis) check(self ReplicaID) error {
 	return fmt.Errorf("%w: replica %d is not among its members; one that joins later has none", errGenesis, uint64(self))
 }
 
-// start is steps 1 to 3.
-func (r *replica) start(g *Genesis) error {
+// origin is the snapshot with which every replica of a new group begins; nil for one that joins later.
+func (g *Genesis) origin() (o *wal.Origin, err error) {
+	if g != nil && len(g.Members) > 0 {
+		head := newConfig(g.Index, g.Members).head()
+		head.Empty = true
+		var b bytes.Buffer
+		_, err = writeSnapshot(&b, &head, nil)
+		o = &wal.Origin{Mark: wal.Mark{Term: g.Term, Index: g.Index}, Snapshot: b.Bytes()}
+	}
+	return o, err
+}
+
+// start is steps 1 to 3; made says that the log was not there before.
+func (r *replica) start(g *Genesis, made bool) error {
 	if a, ok := r.machine.(Attacher); ok {
 		a.Attach(r)
 	}
 	r.supply.init(r)
-	fresh, err := r.takeLog(g)
+	fresh, err := r.takeLog(g, made)
 	if err != nil {
 		return err
 	}
@@ -125,7 +144,10 @@ func (r *replica) start(g *Genesis) error {
 }
 
 // takeLog brings machine and configuration to the newest snapshot, and makes that if the group begins here.
-func (r *replica) takeLog(g *Genesis) (fresh bool, err error) {
+func (r *replica) takeLog(g *Genesis, made bool) (fresh bool, err error) {
+	if made {
+		return true, r.restore()
+	}
 	owned, err := r.owned()
 	if err != nil {
 		return false, err
@@ -142,15 +164,17 @@ func (r *replica) takeLog(g *Genesis) (fresh bool, err error) {
 	return fresh, r.restore()
 }
 
-// begin makes the snapshot with which every replica of a new group begins.
+// begin gives the origin to a log that is there and empty: that of an owner who never appended.
 func (r *replica) begin(g *Genesis) error {
-	w, err := r.log.NewSnapshot(wal.Mark{Term: g.Term, Index: g.Index})
+	o, err := g.origin()
 	if err != nil {
 		return err
 	}
-	head := newConfig(g.Index, g.Members).head()
-	head.Empty = true
-	if _, err := writeSnapshot(w, &head, nil); err != nil {
+	w, err := r.log.NewSnapshot(o.Mark)
+	if err != nil {
+		return err
+	}
+	if _, err := w.Write(o.Snapshot); err != nil {
 		return errors.Join(err, w.Abort())
 	}
 	if err := w.Commit(); err != nil {

@@ -72,7 +72,7 @@ func writeSnapshot(w io.Writer, h *snapshotHead, src Source) (int64, error) {
 		panic("bug: raftstore: a snapshot is empty or has a source")
 	}
 	c := &counting{w: w}
-	b := bufio.NewWriterSize(c, 16<<10)
+	b := bufio.NewWriter(c)
 	if err := errors.Join(writeHead(b, h), writeRuns(b, src)); err != nil {
 		return c.n, err
 	}
@@ -161,7 +161,7 @@ type snapshotFile struct {
 
 // readSnapshot reads the head. Errors of r are passed on; content that this build can't read wraps errSnapshotFile.
 func readSnapshot(r io.Reader) (*snapshotFile, error) {
-	f := &snapshotFile{b: bufio.NewReaderSize(r, 16<<10)}
+	f := &snapshotFile{b: bufio.NewReader(r)}
 	var fixed [len(snapshotMagic) + 2]byte
 	if _, err := io.ReadFull(f.b, fixed[:]); err != nil {
 		return nil, short(err)

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"errors"
+	"slices"
 
 	"weida/fsync"
 	"weida/segment"
@@ -39,11 +40,35 @@ type framedHead struct {
 	Word [3]uint64
 }
 
+func (h framedHead) encode() []byte {
+	w := words{b: make([]byte, 0, framedHeadLen)}
+	w.u64(uint64(h.Type), h.Word[0], h.Word[1], h.Word[2])
+	return w.b
+}
+
 // framedTail is what the tail record says.
 type framedTail struct {
 	Length int64 // of the content as framed
 	Digest segment.Digest
 	Plain  int64 // of the content before compression
+}
+
+func (t framedTail) encode() []byte {
+	w := words{b: make([]byte, 0, framedTailLen)}
+	w.u64(uint64(t.Length))
+	w.b = append(w.b, t.Digest[:]...)
+	w.u64(uint64(t.Plain))
+	return w.b
+}
+
+// framedFile is the whole file of content that is in memory.
+func framedFile(f segment.File, h framedHead, content []byte, t framedTail) []byte {
+	data, chain := segment.AppendRecord(nil, f, 0, segment.KindFileHead, 0, h.encode())
+	for frame := range slices.Chunk(content, segment.FrameMax) {
+		data, chain = segment.AppendRecord(data, f, int64(len(data)), segment.KindFrame, chain, frame)
+	}
+	data, _ = segment.AppendRecord(data, f, int64(len(data)), segment.KindFileTail, chain, t.encode())
+	return data
 }
 
 // framedSize is the size of the file with n bytes of content.
@@ -84,9 +109,7 @@ func newFramed(fs fsync.FS, fl *fsync.Flusher, path string, f segment.File, h fr
 		return nil, err
 	}
 	w.bulk = fl.NewBulk()
-	words := words{b: make([]byte, 0, framedHeadLen)}
-	words.u64(uint64(h.Type), h.Word[0], h.Word[1], h.Word[2])
-	if err := w.put(segment.KindFileHead, words.b); err != nil {
+	if err := w.put(segment.KindFileHead, h.encode()); err != nil {
 		return nil, errors.Join(err, w.abort())
 	}
 	return w, nil
@@ -169,11 +192,7 @@ func (w *framedWriter) finish(plain int64) (framedTail, error) {
 		return framedTail{}, err
 	}
 	t := framedTail{Length: w.length, Digest: w.digest.Sum(), Plain: plain}
-	b := words{b: make([]byte, 0, framedTailLen)}
-	b.u64(uint64(t.Length))
-	b.b = append(b.b, t.Digest[:]...)
-	b.u64(uint64(t.Plain))
-	err := w.put(segment.KindFileTail, b.b)
+	err := w.put(segment.KindFileTail, t.encode())
 	w.content, w.record = nil, nil
 	return t, err
 }

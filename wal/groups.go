@@ -25,65 +25,6 @@ func parseGroupName(name string) (segment.GroupID, bool) {
 	return g, err == nil && g != 0 && groupName(g) == name
 }
 
-// createGroup builds the group's directory under a temporary name, with an empty manifest and a zero
-// hard state, everything flushed, and then gives it its name. So a group's directory without a
-// manifest is never an unfinished one: it is damage.
-func (s *Store) createGroup(g segment.GroupID) error {
-	dir := s.groupDir(g)
-	tmp := dir + newSuffix
-	err := s.removeTree(tmp) // of an attempt that met a full disk
-	if err == nil {
-		err = s.fs.Mkdir(tmp)
-	}
-	if err == nil {
-		err = s.fillGroup(tmp, g)
-	}
-	if err == nil {
-		err = renameFlushed(s.fs, s.o.Flusher, filepath.Dir(dir), filepath.Base(tmp), filepath.Base(dir))
-	}
-	if err != nil && !errors.Is(err, errHalfway) {
-		return errors.Join(err, s.removeTree(tmp))
-	}
-	// It may be found after a crash, so it is known, flushed or not.
-	s.mu.Lock()
-	s.known[g] = true
-	s.mu.Unlock()
-	return err
-}
-
-// fillGroup writes the files of a new group and flushes them together with their names.
-func (s *Store) fillGroup(dir string, g segment.GroupID) (err error) {
-	var targets []fsync.Syncer
-	write := func(name string, data []byte) error {
-		f, err := s.fs.Create(filepath.Join(dir, name))
-		if err != nil {
-			return err
-		}
-		targets = append(targets, f)
-		_, err = f.WriteAt(data, 0)
-		return err
-	}
-	d, err := s.fs.OpenDir(dir)
-	if err != nil {
-		return err
-	}
-	targets = append(targets, d)
-	m := manifest{Seq: 1, Next: 1}
-	err = write(manifestName, encodeTwin(plainFile(g, segment.KindManifest), segment.KindManifest, encodeManifest(&m)))
-	if err == nil {
-		err = write(hardStateName, firstHardState(g))
-	}
-	if err == nil {
-		err = flush(s.o.Flusher, dir, targets...)
-	}
-	for _, t := range targets {
-		if c, ok := t.(interface{ Close() error }); ok {
-			err = joinClose(err, c)
-		}
-	}
-	return err
-}
-
 // removeGroup is RemoveLog once the group is reserved.
 func (s *Store) removeGroup(g segment.GroupID) error {
 	dir := s.groupDir(g)

@@ -51,10 +51,10 @@ type hardStateFile struct {
 // State is the newest flushed hard state.
 func (h *hardStateFile) State() HardState { return h.state }
 
-// firstHardState is the content of the file of a new group: the zero state in both slots.
-func firstHardState(g segment.GroupID) []byte {
+// firstHardState is the content of the file of a new group: one state in both slots.
+func firstHardState(g segment.GroupID, s HardState) []byte {
 	data := make([]byte, 0, hardStateBytes)
-	return appendSlot(appendSlot(data, g, 0, HardState{}), g, 1, HardState{})
+	return appendSlot(appendSlot(data, g, 0, s), g, 1, s)
 }
 
 // appendSlot appends both copies of version seq.

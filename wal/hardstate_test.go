@@ -22,7 +22,7 @@ func firstState(b *bench) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteAt(firstHardState(fileGroup), 0)
+	_, err = f.WriteAt(firstHardState(fileGroup, HardState{}), 0)
 	return errors.Join(err, f.Sync(), f.Close(), syncDirs(b.fs, benchDir))
 }
 

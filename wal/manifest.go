@@ -97,6 +97,11 @@ func loadManifest(fs fsync.FS, dir string, g segment.GroupID) (m manifest, repai
 	return m, repaired, nil
 }
 
+// manifestFile is the content of the file that holds m.
+func manifestFile(g segment.GroupID, m *manifest) []byte {
+	return encodeTwin(plainFile(g, segment.KindManifest), segment.KindManifest, encodeManifest(m))
+}
+
 // saveManifest replaces the manifest in dir by m and raises m.Seq. It blocks on flush rounds. After
 // fsync.ErrDiskFull, without fsync.ErrPoisoned, the old manifest stands; after any other error see
 // replaceFile.
@@ -105,7 +110,7 @@ func saveManifest(fs fsync.FS, fl *fsync.Flusher, dir string, g segment.GroupID,
 		panic("bug: wal: saving a wrong manifest: " + flaw)
 	}
 	m.Seq++
-	data := encodeTwin(plainFile(g, segment.KindManifest), segment.KindManifest, encodeManifest(m))
+	data := manifestFile(g, m)
 	if len(data) > 2*manifestMax {
 		panic(fmt.Sprintf("bug: wal: manifest of %d bytes", len(data)))
 	}

@@ -20,7 +20,7 @@ type Recovery struct {
 	Boot      segment.Boot  // of the last batch; zero if there was none to read
 }
 
-// newLog recovers the log of a group in dir.
+// recoverLog opens the log that a group has.
 //
 // Recovery, in order; it changes nothing on the disk before step 7:
 //
@@ -36,9 +36,20 @@ type Recovery struct {
 //  6. Fit log and snapshot together: no gap, and where they contradict each other the snapshot stands.
 //  7. After a cut, make a new segment; it and the cut become true with one record of the manifest.
 //     Remove what the manifest says is dropped, move unknown files aside, mend damaged copies.
-func newLog(s *Store, g segment.GroupID, dir string) (*Log, error) {
+func (s *Store) recoverLog(g segment.GroupID) (*Log, error) {
+	r := &recovery{l: newLog(s, g)}
+	err := r.run()
+	if err = errors.Join(err, r.closeFiles()); err != nil {
+		r.l.closeHandles()
+		return nil, err
+	}
+	return r.l, nil
+}
+
+// newLog is a log that knows nothing of its files yet.
+func newLog(s *Store, g segment.GroupID) *Log {
 	c := logConfig{
-		fs: s.fs, fl: s.o.Flusher, group: g, dir: dir, boot: s.o.Boot, clean: s.cleanStop(g),
+		fs: s.fs, fl: s.o.Flusher, group: g, dir: s.groupDir(g), boot: s.o.Boot, clean: s.cleanStop(g),
 		rand: s.o.Rand, event: s.o.Event, segBytes: s.o.SegmentBytes, firstBytes: s.o.FirstBytes,
 	}
 	if c.segBytes == 0 {
@@ -49,14 +60,7 @@ func newLog(s *Store, g segment.GroupID, dir string) (*Log, error) {
 	}
 	c.segBytes = max(c.segBytes, segmentBytesMin)
 	c.firstBytes = min(max(c.firstBytes, blockBytes), c.segBytes)
-	l := &Log{logConfig: c, large: map[segment.BodyRef]*largeBody{}}
-	r := &recovery{l: l}
-	err := r.run()
-	if err = errors.Join(err, r.closeFiles()); err != nil {
-		l.closeHandles()
-		return nil, err
-	}
-	return l, nil
+	return &Log{logConfig: c, large: map[segment.BodyRef]*largeBody{}}
 }
 
 // Defaults of Options, and the least size of a segment: two batches.

@@ -51,13 +51,7 @@ func (l *Log) createSegment(facts []segFacts, promise segment.Position, base seg
 	number, seq := max(l.man.Next, l.numbered+1), l.man.Seq+1
 	l.numbered = number // a number that was tried is never tried again: its file may still be there
 	l.manMu.Unlock()
-	s := &seg{
-		file:  segment.File{Group: l.group, Segment: number, Salt: salt},
-		base:  base,
-		end:   segment.FirstBatch,
-		limit: 0,
-		size:  max(l.firstBytes, segment.FirstBatch),
-	}
+	s := l.emptySegment(number, salt, base)
 	save := func() error {
 		return l.change(facts, promise, func(m *manifest) {
 			m.Next = number + 1
@@ -82,6 +76,21 @@ func (l *Log) createSegment(facts []segFacts, promise segment.Position, base seg
 	return s, nil
 }
 
+// emptySegment is a segment whose file is yet to be made.
+func (l *Log) emptySegment(n segment.Number, salt segment.Salt, base segment.Index) *seg {
+	return &seg{
+		file: segment.File{Group: l.group, Segment: n, Salt: salt},
+		base: base,
+		end:  segment.FirstBatch,
+		size: max(l.firstBytes, segment.FirstBatch),
+	}
+}
+
+// header is what the file of s begins with; seq is that of the first manifest that names it.
+func (s *seg) header(seq uint64) []byte {
+	return segment.EncodeHeader(s.file, segment.Header{Base: s.base, Manifest: seq})
+}
+
 // writeSegment makes the file of s, durably. If the disk is full it leaves no file behind.
 func (l *Log) writeSegment(s *seg, seq uint64) error {
 	path := l.segPath(s.file.Segment)
@@ -91,7 +100,7 @@ func (l *Log) writeSegment(s *seg, seq uint64) error {
 	}
 	err = f.Allocate(0, s.size)
 	if err == nil {
-		_, err = f.WriteAt(segment.EncodeHeader(s.file, segment.Header{Base: s.base, Manifest: seq}), 0)
+		_, err = f.WriteAt(s.header(seq), 0)
 	}
 	if errors.Is(err, fsync.ErrDiskFull) {
 		return errors.Join(err, f.Close(), l.fs.Remove(path))

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -57,14 +58,37 @@ func newSnapshot(fs fsync.FS, fl *fsync.Flusher, dir string, g segment.GroupID, 
 	if err := removeIfThere(fs, s.tmpPath()); err != nil {
 		return nil, s.wrap("begin", err)
 	}
-	head := framedHead{Type: headSnapshot, Word: [3]uint64{uint64(m.Term), uint64(m.Index), 0}}
-	if s.w, err = newFramed(fs, fl, s.tmpPath(), segment.File{Group: g, Salt: salt}, head, 0); err != nil {
+	if s.w, err = newFramed(fs, fl, s.tmpPath(), segment.File{Group: g, Salt: salt}, snapshotHead(m), 0); err != nil {
 		return nil, s.wrap("begin", err)
 	}
 	if s.z, err = newCompressor(s.w); err != nil {
 		return nil, s.wrap("begin", errors.Join(err, s.w.abort()))
 	}
 	return s, nil
+}
+
+func snapshotHead(m Mark) framedHead {
+	return framedHead{Type: headSnapshot, Word: [3]uint64{uint64(m.Term), uint64(m.Index), 0}}
+}
+
+// snapshotFile is the whole file of a snapshot whose content is in memory, and what the manifest says of it.
+func snapshotFile(g segment.GroupID, m Mark, content []byte, rand io.Reader) ([]byte, snapInfo, error) {
+	salt, err := segment.NewSalt(rand)
+	if err != nil {
+		return nil, snapInfo{}, err
+	}
+	var packed bytes.Buffer
+	z, err := newCompressor(&packed)
+	if err != nil {
+		return nil, snapInfo{}, err
+	}
+	_, err = z.Write(content)
+	if err := errors.Join(err, endCompressor(z)); err != nil {
+		return nil, snapInfo{}, err
+	}
+	t := framedTail{Length: int64(packed.Len()), Digest: segment.DigestOf(packed.Bytes()), Plain: int64(len(content))}
+	data := framedFile(segment.File{Group: g, Salt: salt}, snapshotHead(m), packed.Bytes(), t)
+	return data, snapInfo{Mark: m, Size: int64(len(data)), Salt: salt, Length: t.Plain, Digest: t.Digest}, nil
 }
 
 // compressors are used again: to make one costs more than all else of the snapshot with which a group begins.
@@ -80,6 +104,16 @@ func newCompressor(w io.Writer) (*zstd.Encoder, error) {
 		zstd.WithWindowSize(snapshotWindow),
 		zstd.WithLowerEncoderMem(true),
 		zstd.WithEncoderLevel(zstd.SpeedFastest))
+}
+
+// endCompressor ends the stream and gives z away.
+func endCompressor(z *zstd.Encoder) error {
+	if err := z.Close(); err != nil {
+		return err
+	}
+	z.Reset(nil)
+	compressors.Put(z)
+	return nil
 }
 
 func (s *SnapshotWriter) path() string    { return filepath.Join(s.dir, snapshotName(s.mark.Index)) }
@@ -135,11 +169,9 @@ func (s *SnapshotWriter) Commit() error {
 
 // finish completes the content of the file.
 func (s *SnapshotWriter) finish() (framedTail, error) {
-	if err := s.z.Close(); err != nil {
+	if err := endCompressor(s.z); err != nil {
 		return framedTail{}, err
 	}
-	s.z.Reset(nil)
-	compressors.Put(s.z)
 	s.z = nil
 	return s.w.finish(s.plain)
 }
@@ -207,7 +239,7 @@ func openSnapshot(fs fsync.FS, dir string, g segment.GroupID, info snapInfo) (*S
 	if err != nil {
 		return nil, err
 	}
-	head := framedHead{Type: headSnapshot, Word: [3]uint64{uint64(info.Mark.Term), uint64(info.Mark.Index), 0}}
+	head := snapshotHead(info.Mark)
 	if r.head != head || r.file.Salt != info.Salt || r.tail.Digest != info.Digest || r.tail.Plain != info.Length {
 		return nil, joinClose(corruptAt(path, g, 0, "it is not the snapshot that the manifest names"), r)
 	}

@@ -210,7 +210,11 @@ func (s *Store) cleanStop(g segment.GroupID) bool {
 // OpenLog opens the log of a group, made durably first if the group has none here. A damaged log is
 // *segment.CorruptError, one of another version *segment.VersionError; other groups open all the same.
 // A log that is open is ErrOpen. Logs may be opened side by side.
-func (s *Store) OpenLog(g segment.GroupID) (*Log, error) {
+func (s *Store) OpenLog(g segment.GroupID) (*Log, error) { return s.OpenLogFrom(g, nil) }
+
+// OpenLogFrom is OpenLog, but a log that has to be made begins with o, and with a segment to append to. After a crash
+// there is all of that or no log. A log that is there is opened as it is.
+func (s *Store) OpenLogFrom(g segment.GroupID, o *Origin) (*Log, error) {
 	if g == 0 {
 		panic("bug: wal: group 0 is no group")
 	}
@@ -218,12 +222,11 @@ func (s *Store) OpenLog(g segment.GroupID) (*Log, error) {
 	if err != nil {
 		return nil, fmt.Errorf("wal: open group %d: %w", uint64(g), err)
 	}
-	if !known {
-		err = s.createGroup(g)
-	}
 	var l *Log
-	if err == nil {
-		l, err = newLog(s, g, s.groupDir(g))
+	if known {
+		l, err = s.recoverLog(g)
+	} else {
+		l, err = s.createLog(g, o)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
