@@ -19,7 +19,7 @@ type HostOptions struct {
 	// JobWorkers bounds the slow jobs that run at a time, at most one per group; 64 if zero.
 	JobWorkers int
 	// SnapshotBytes is by how much a group's log, or what it could free, has to grow before its machine
-	// is asked for a snapshot; 16 MiB if zero.
+	// is asked for a snapshot; 16 MiB if zero. A log in which nothing is settled grows sixteen times as far.
 	SnapshotBytes int64
 	// ParkTicks is after how many ticks without work a group gives its descriptors back; 10 if zero.
 	ParkTicks int

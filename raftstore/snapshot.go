@@ -40,7 +40,7 @@ func (o *seat) snapshotDue() bool {
 	if o.givesRoom() {
 		limit = 1
 	}
-	if !s.wanted && s.freed < limit && (s.grown < limit || !o.couldTrim()) {
+	if !s.wanted && s.freed < limit && (s.grown < limit || !o.couldTrim() && !o.longReplay()) {
 		return false
 	}
 	if !o.host.takeSnapshotSlot() {
@@ -69,6 +69,20 @@ func (o *seat) givesRoom() bool {
 func (o *seat) couldTrim() bool {
 	st := o.log.Stats()
 	return st.Segments > 1 && (o.releases.any() || st.LiveBodies == 0)
+}
+
+// A snapshot that frees nothing still shortens the next start, which applies every entry behind the newest one.
+const (
+	// replayTimes SnapshotBytes is how far a log grows without one.
+	replayTimes = 16
+	// replayPerBody is how many bytes it has to grow for each live body besides: a snapshot names them all, and so its
+	// cost stays a fixed share of what is appended, however long the backlog.
+	replayPerBody = 32
+)
+
+// longReplay reports whether a snapshot is due for the sake of the next start.
+func (o *seat) longReplay() bool {
+	return o.snap.grown >= replayTimes*o.host.o.SnapshotBytes && o.snap.grown >= replayPerBody*o.log.Stats().LiveBodies
 }
 
 // beginSnapshot takes the machine's view and lets a worker write it.

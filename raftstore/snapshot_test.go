@@ -69,6 +69,27 @@ func TestSnapshotTrims(t *testing.T) {
 	r.stop()
 }
 
+// A backlog of which nothing is settled is not replayed as a whole at every start, and keeps all its bodies.
+func TestBacklogOpensFromASnapshot(t *testing.T) {
+	r, m := snapRig(t)
+	const n = 300 // 19 MiB
+	for i := range n {
+		m.must(put(fmt.Sprint("k", i), strings.Repeat("x", segment.InlineMax)))
+		r.settle()
+	}
+	r.kill()
+	again := newKV(t, "a again")
+	r.open(1, again)
+	r.settle()
+	if len(again.entries) > n/4 || len(again.state) != n {
+		t.Fatalf("%d entries were replayed, %d keys are there", len(again.entries), len(again.state))
+	}
+	for _, k := range sortedKeys(again.state) {
+		again.read(k)
+	}
+	r.stop()
+}
+
 // A trim that a crash prevented is made up for at the next open.
 func TestTrimAfterCrash(t *testing.T) {
 	r, m := snapRig(t)
