@@ -45,18 +45,25 @@ func trusting(dir, name string, role endpoint.Role) (*endpoint.Trust, error) {
 
 func queueName(i int) string { return fmt.Sprintf("q%04d", i+1) }
 
-// withQueues gives the node n queues.
+// withQueues gives the node n queues the way `weida apply --wait` does: it asks for 64 at a time, and then waits until
+// each of them serves.
 func withQueues(node *broker.Node, n, replicas int) error {
-	var made errgroup
-	turns := make(chan struct{}, 64)
-	for i := range n {
-		turns <- struct{}{}
-		made.Go(func() error {
-			defer func() { <-turns }()
-			return node.MakeQueue(context.Background(), queueName(i), control.QueueSpec{Replicas: replicas})
-		})
+	ctx := context.Background()
+	for from := 0; from < n; from += 64 {
+		var asked errgroup
+		for i := from; i < min(from+64, n); i++ {
+			asked.Go(func() error { return node.ApplyQueue(ctx, queueName(i), control.QueueSpec{Replicas: replicas}) })
+		}
+		if err := asked.Wait(); err != nil {
+			return err
+		}
 	}
-	return made.Wait()
+	for i := range n {
+		if err := node.AwaitQueue(ctx, queueName(i)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // errgroup waits for what it runs and keeps all errors.

@@ -162,6 +162,14 @@ func (n *Node) untakable(m *control.Mutation) *control.Error {
 // MakeQueue applies a queue and waits until its spec is true. A refusal is a *control.Error; what keeps
 // it from being ready is told by its conditions, when ctx ends.
 func (n *Node) MakeQueue(ctx context.Context, name string, spec control.QueueSpec) error {
+	if err := n.ApplyQueue(ctx, name, spec); err != nil {
+		return err
+	}
+	return n.AwaitQueue(ctx, name)
+}
+
+// ApplyQueue is the first half of MakeQueue: it returns when the spec is committed.
+func (n *Node) ApplyQueue(ctx context.Context, name string, spec control.QueueSpec) error {
 	result, err := n.Mutate(ctx, control.Mutation{
 		Verb: control.Apply, Kind: control.KindQueue, Name: name, Queue: &spec,
 	})
@@ -171,6 +179,11 @@ func (n *Node) MakeQueue(ctx context.Context, name string, spec control.QueueSpe
 	if result.Err != nil {
 		return result.Err
 	}
+	return nil
+}
+
+// AwaitQueue is the second half: it returns when the queue serves as its spec says, or with ctx.
+func (n *Node) AwaitQueue(ctx context.Context, name string) error {
 	return n.registry.await(ctx, func(s *control.State) bool {
 		q, ok := s.Queue(name)
 		return ok && q.Status.ObservedGeneration == q.Metadata.Generation && n.admitted(q)

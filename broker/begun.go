@@ -152,12 +152,10 @@ func (n *Node) begunIsOver(group, replica uint64) bool {
 	if !n.upToDate.Load() {
 		return false
 	}
-	q, ok := n.registry.queueOf(group)
-	if !ok {
-		return true
-	}
-	i := slices.IndexFunc(q.Status.Placement, func(p control.Replica) bool { return p.Replica == replica })
-	return i < 0 || q.Status.Placement[i].Made
+	r := n.registry
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return !r.state.Unmade(group, replica)
 }
 
 // newestReplica is the last id that may have been given out, by this node's copy of the registry.

@@ -104,9 +104,8 @@ func (c *controller) busy(uid uint64) bool {
 
 // row is this node's replica of a queue, on this disk; nil if it has none that may be opened.
 func (n *Node) row(k *control.Queue) *control.Replica {
-	me, disk := n.Fingerprint().String(), n.disk()
 	for i := range k.Status.Placement {
-		if p := &k.Status.Placement[i]; p.Node == me && p.Disk == disk && p.Lost == "" {
+		if p := &k.Status.Placement[i]; p.Node == n.me && p.Disk == n.diskID && p.Lost == "" {
 			return p
 		}
 	}

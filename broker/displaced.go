@@ -51,7 +51,7 @@ func (n *Node) nonce() string { return fmt.Sprintf("%x", n.store.Identity().Nonc
 // nothing, nor does what was registered without a nonce.
 func (n *Node) follows(s *control.NodeStatus) bool {
 	nonce, err := randomID(s.Nonce)
-	if err != nil || s.Nonce == "" || s.Disk != n.disk() {
+	if err != nil || s.Nonce == "" || s.Disk != n.diskID {
 		return true
 	}
 	id := n.store.Identity()

@@ -85,6 +85,8 @@ type Node struct {
 	registry *registry
 	cluster  *cluster           // nil without seeds
 	inner    *endpoint.Identity // of this process, as a client of its own node
+	// me and diskID are its fingerprint and the id of its data directory's disk, as the registry has them.
+	me, diskID string
 	// hostStopped belongs to who opens and closes the node.
 	hostStopped bool
 	router      Router
@@ -207,6 +209,7 @@ func (n *Node) openStorage() error {
 			return err
 		}
 	}
+	n.me, n.diskID = n.Fingerprint().String(), fmt.Sprintf("%x", n.store.Identity().Disk)
 	if n.inner, err = endpoint.NewIdentity("inner"); err != nil {
 		return err
 	}
@@ -231,17 +234,14 @@ func (n *Node) openStorage() error {
 	return nil
 }
 
-// disk is the id of the data directory's disk, as the registry has it.
-func (n *Node) disk() string { return fmt.Sprintf("%x", n.store.Identity().Disk) }
-
 // whoAmI is what the reconciler has to know of this node.
 func (n *Node) whoAmI() control.Options {
 	o := control.Options{
-		Node: n.c.Identity.Fingerprint().String(), Name: n.c.Name, Disk: n.disk(),
+		Node: n.c.Identity.Fingerprint().String(), Name: n.c.Name, Disk: n.diskID,
 		Incarnation: n.store.Identity().Incarnation, Nonce: n.nonce(), Connectors: newConnectors(n),
 		Patience: n.c.absent.Milliseconds(),
 		Follows: func(incarnation uint64, nonce string) bool {
-			return n.follows(&control.NodeStatus{Disk: n.disk(), Incarnation: incarnation, Nonce: nonce})
+			return n.follows(&control.NodeStatus{Disk: n.diskID, Incarnation: incarnation, Nonce: nonce})
 		},
 	}
 	if c := n.cluster; c != nil {

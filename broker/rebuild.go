@@ -113,7 +113,7 @@ func whereDamaged(err error) (file string, pos int64) {
 // unset are those of some replicas of a queue that are lost, are on this node and disk, and do not lie aside yet, the
 // oldest first: what is in the group's directory is the first one's, for nothing else is made there before.
 func (n *Node) unset(group uint64, rows []control.Replica) (list []control.Replica) {
-	me, disk := n.Fingerprint().String(), n.disk()
+	me, disk := n.Fingerprint().String(), n.diskID
 	for _, p := range rows {
 		a := wal.Aside{Group: raftstore.GroupID(group), Replica: p.Replica}
 		if p.Node == me && p.Disk == disk && p.Lost != "" && !n.store.IsAside(a) {

@@ -20,7 +20,7 @@ type Options struct {
 	Node string
 	// Profile serves net/http/pprof under /debug/pprof. Default: no.
 	Profile bool
-	// MutationsMax bounds the mutations under way; one more is answered 503. Default: 64.
+	// MutationsMax bounds the mutations under way; one more is answered 503. Default: 128.
 	MutationsMax int
 	// MutationTime is how long a mutation may take to be committed; then it is answered 504. Default: 30 s.
 	MutationTime time.Duration
@@ -38,7 +38,7 @@ type Version struct {
 
 func (o Options) withDefaults() Options {
 	if o.MutationsMax == 0 {
-		o.MutationsMax = 64
+		o.MutationsMax = 128
 	}
 	if o.MutationTime == 0 {
 		o.MutationTime = 30 * time.Second

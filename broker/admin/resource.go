@@ -135,6 +135,11 @@ func (h *handler) all(w http.ResponseWriter, c *call, k kind) error {
 			next = k.meta(&reg, to-1).Name
 		}
 	}
+	if local, err := c.flag("local"); err != nil {
+		return err
+	} else if local {
+		c = nil
+	}
 	seen := h.look(c, reg)
 	w.Header().Set("Content-Type", "application/json")
 	b := []byte(`{"kind":"` + k.list + `","resourceVersion":` + strconv.FormatUint(reg.Version, 10) + `,"items":[`)
@@ -365,7 +370,7 @@ type answerOf struct{ changed, dry *bool }
 func (h *handler) result(res *control.Result, how answerOf) (view any, meta *control.Metadata) {
 	switch {
 	case res.Queue != nil:
-		return h.look(nil, h.node.Registry()).queue(res.Queue, how), &res.Queue.Metadata
+		return h.look(nil, Registry{}).queue(res.Queue, how), &res.Queue.Metadata
 	case res.Connector != nil:
 		return viewConnector(res.Connector, how), &res.Connector.Metadata
 	case res.Node != nil:

@@ -84,6 +84,7 @@ func (h *handler) resourceRoutes(k kind, one, list, body any) []route {
 	paramsList := []param{
 		{"limit", "at most so many"},
 		{"after", "only names behind this one"},
+		{"local", "1 asks no other node: live is there only of what this one serves"},
 		{"watch", "1 answers with every change behind resourceVersion, as server-sent events"},
 		{"resourceVersion", "where a watch begins"},
 	}

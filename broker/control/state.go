@@ -59,6 +59,14 @@ func (s *State) Connector(name string) (Connector, bool) {
 	return c.clone(), true
 }
 
+// Unmade says whether a queue has a replica of that id which is not known to be made yet. It copies nothing.
+func (s *State) Unmade(uid, replica uint64) bool {
+	q := s.objectOf(uid).queue
+	return q != nil && slices.ContainsFunc(q.Status.Placement, func(p Replica) bool {
+		return p.Replica == replica && !p.Made
+	})
+}
+
 // QueueOf returns a copy of the queue with that uid, whatever its name.
 func (s *State) QueueOf(uid uint64) (Queue, bool) {
 	if n, ok := s.names[uid]; ok && n.kind == KindQueue {

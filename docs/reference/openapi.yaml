@@ -20,6 +20,11 @@ paths:
         description: only names behind this one
         schema:
           type: string
+      - name: local
+        in: query
+        description: "1 asks no other node: live is there only of what this one serves"
+        schema:
+          type: string
       - name: watch
         in: query
         description: 1 answers with every change behind resourceVersion, as server-sent events
@@ -218,6 +223,11 @@ paths:
       - name: after
         in: query
         description: only names behind this one
+        schema:
+          type: string
+      - name: local
+        in: query
+        description: "1 asks no other node: live is there only of what this one serves"
         schema:
           type: string
       - name: watch
