@@ -185,7 +185,7 @@ func adminOf(cmd *cobra.Command) (*api, error) {
 func newAPI(bases ...string) *api {
 	return &api{bases: bases, http: &http.Client{
 		Timeout:   apiPatience,
-		Transport: &http.Transport{}, // no proxy: the address is on this machine
+		Transport: &http.Transport{MaxIdleConnsPerHost: togetherMax}, // no proxy: the address is on this machine
 		// What answers with another address is no node.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
@@ -212,7 +212,12 @@ func (a *api) list(ctx context.Context, k kindInfo) (items []*item, err error) {
 
 // listAt is list, and the version behind which a watch tells of everything that may be missing in it.
 func (a *api) listAt(ctx context.Context, k kindInfo) (items []*item, at uint64, err error) {
-	q := url.Values{"limit": {strconv.Itoa(apiPage)}}
+	return a.pages(ctx, k, url.Values{})
+}
+
+// pages is listAt with the parameters q, which it changes.
+func (a *api) pages(ctx context.Context, k kindInfo, q url.Values) (items []*item, at uint64, err error) {
+	q.Set("limit", strconv.Itoa(apiPage))
 	for first := true; ; first = false {
 		b, _, err := a.do(ctx, http.MethodGet, k.path(""), q, nil)
 		if err != nil {

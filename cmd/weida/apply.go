@@ -24,7 +24,8 @@ func newApply() *cobra.Command {
 		Long: "Reads resources, as many as there are in the files, and asks the node for each in order. The same again\n" +
 			"changes nothing. What a spec leaves out is the default, not what it was. Files are YAML or JSON; of a\n" +
 			"directory all .yaml, .yml and .json files are read. A file with a slip in it is refused before anything\n" +
-			"is sent; after that every resource is tried, and the worst answer is the exit status.\n\n" +
+			"is sent; after that every resource is tried, and the worst answer is the exit status. Of a long list,\n" +
+			"neighbours of one kind are asked for together; the answers stand in the order of the list.\n\n" +
 			"The answer says that the change is committed, which is not that it is done: --wait returns when it is, and\n" +
 			"`describe` shows why it is not.",
 		Example: "  weida apply -f orders.yaml\n  weida get queue orders -o yaml | weida apply -f -\n" +
@@ -92,31 +93,27 @@ func putAll(cmd *cobra.Command, all []*manifest, o putOptions, asJSON bool) erro
 	}
 	r := &answers{out: os.Stdout, json: asJSON}
 	var under []*item
-	for _, m := range all {
-		if cmd.Context().Err() != nil {
-			break
-		}
-		it, err := a.put(cmd.Context(), m, o.verb, o.expected, o.dry)
-		if err != nil {
-			err = addVersions(err, o.expected, m.version)
-		}
-		if !r.tell(m.kind, m.name, outcomeOf(it, o.dry), it, err) {
-			break
-		}
-		if it != nil {
-			under = append(under, it)
-		}
-	}
-	if o.wait {
-		for _, it := range under {
-			now, err := done(cmd.Context(), a, it)
-			if err != nil && cmd.Context().Err() != nil {
-				return errors.New("interrupted; the change is committed, and the node goes on with it without this command")
+	ctx := cmd.Context()
+	for goOn := true; goOn && r.told < len(all) && ctx.Err() == nil; {
+		next := all[r.told:][:independent(all, r.told)]
+		put := func(a *api, m *manifest) (*item, error) { return a.put(ctx, m, o.verb, o.expected, o.dry) }
+		for i, x := range together(a, next, put) {
+			m := next[i]
+			goOn = r.tell(m.kind, m.name, outcomeOf(x.item, o.dry), x.item, addVersions(x.err, o.expected, m.version)) && goOn
+			if x.item != nil && o.wait {
+				under = append(under, x.item)
 			}
-			r.follow(kindOf(it.Kind), it.Metadata.Name, "ready", now, err)
 		}
 	}
-	return r.end(cmd.Context(), len(all))
+	listed := make(listing)
+	for i, it := range under {
+		now, err := listed.done(ctx, a, it, len(under)-i)
+		if err != nil && ctx.Err() != nil {
+			return errors.New("interrupted; the change is committed, and the node goes on with it without this command")
+		}
+		r.follow(kindOf(it.Kind), it.Metadata.Name, "ready", now, err)
+	}
+	return r.end(ctx, len(all))
 }
 
 // patienceTold is how often a node is asked before people are told why it takes so long: about a second.
@@ -133,7 +130,7 @@ func done(ctx context.Context, a *api, asked *item) (it *item, err error) {
 			return false, err
 		case it.Metadata.UID != asked.Metadata.UID:
 			return false, fmt.Errorf("it was deleted meanwhile, and another one stands in its place")
-		case it.Status.ObservedGeneration >= asked.Metadata.Generation && it.Status.Phase != control.Pending:
+		case it.fulfils(asked):
 			return true, nil
 		}
 		tries++
@@ -144,6 +141,11 @@ func done(ctx context.Context, a *api, asked *item) (it *item, err error) {
 		return false, nil
 	})
 	return it, err
+}
+
+// fulfils says whether the generation that was asked for, or a later one, is done.
+func (it *item) fulfils(asked *item) bool {
+	return it != nil && it.Status.ObservedGeneration >= asked.Metadata.Generation && it.Status.Phase != control.Pending
 }
 
 const (
