@@ -7,7 +7,7 @@
 // clients. Ticks, flushes, packets and faults are events of one clock; the same seed gives the same run, event by
 // event.
 //
-//	go run ./fuzz/sim --seeds 2000          many seeds, a progress line, a table at the end
+//	go run ./fuzz/sim --seeds 2000          many seeds, a progress line, a table at the end; --jobs 2 on two cores
 //	go run ./fuzz/sim --seed 17 --verbose   one seed again, with its transcript
 //	go run ./fuzz/sim --mutations all       leaves out each rule in turn: how many seeds until it is noticed, and by what
 //

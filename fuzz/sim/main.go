@@ -25,6 +25,7 @@ func command(args []string, out io.Writer) error {
 	seed := f.Uint64("seed", 0, "the first one; 0: a random one, printed")
 	broken := f.String("mutations", "", "leave out each of these rules in turn (a,b,…), or all")
 	verbose := f.Bool("verbose", false, "print the transcript of each run")
+	jobs := f.Int("jobs", 1, "how many processes share the seeds; one with --verbose and --mutations")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
@@ -38,6 +39,9 @@ func command(args []string, out io.Writer) error {
 	}
 	if *broken != "" {
 		return runMutations(max(*seed, 1), *seeds, strings.TrimPrefix(*broken, "all"), out)
+	}
+	if n := min(*jobs, *seeds); n > 1 && !*verbose {
+		return runJobs(first, *seeds, n, out)
 	}
 	return runMany(first, *seeds, *verbose, out)
 }
