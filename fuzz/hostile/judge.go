@@ -22,7 +22,7 @@ const (
 // What a node may hold in an attack of the default size, whatever the attacker does.
 const (
 	connsMax = 256 + 8   // of the attacker's key, and the good client's
-	filesMax = 320       // the HTTP side takes 256 connections
+	filesMax = 256 + 32  // more than before it: the HTTP side takes 256 connections
 	rssMax   = 384 << 20 // bytes
 )
 
@@ -71,7 +71,7 @@ func (p *played) judge() {
 		}
 	}
 	limit("connections", p.during.most.Conns, connsMax)
-	limit("files", p.during.most.Files, filesMax)
+	limit("more files", p.during.most.Files-p.before.most.Files, filesMax)
 	limit("bytes of memory", p.during.most.RSS, rssMax)
 	if p.refused > 0 && !p.attack.fills {
 		p.problems = append(p.problems, fmt.Errorf("%d of %d newcomers did not get in", p.refused, p.newcomers))
