@@ -42,10 +42,12 @@ func TestRollingRestart(t *testing.T) {
 	for _, l := range ledgers {
 		r.await(l, "some are confirmed", func(c tally) bool { return c.confirmed > 10 })
 	}
+	var began time.Time
 	for _, x := range r.nodes {
 		r.stop(x)
 		r.start(x)
-		began, most := time.Now(), hang
+		began = time.Now()
+		most := hang
 		if long {
 			most = electionMax
 		}
@@ -54,6 +56,7 @@ func TestRollingRestart(t *testing.T) {
 		r.healthy(hang)
 	}
 	r.within(hang, "the leaders are spread", func() error { return r.spread(names) })
+	t.Logf("the leaders are spread %v after the last restart", time.Since(began).Round(time.Millisecond))
 	stop()
 	for _, l := range ledgers {
 		r.finish(l)
@@ -170,7 +173,7 @@ func TestLargeBesideSmall(t *testing.T) {
 	for _, x := range r.nodes {
 		peak := r.memory(x, "VmHWM")
 		t.Logf("%s: at most %d MiB of memory", x.Name, peak>>20)
-		if limit := int64(count(256, 512)) << 20; peak > limit { // the bound that is stated elsewhere is judged by people
+		if peak >= 192<<20 {
 			t.Errorf("%s used %d MiB of memory", x.Name, peak>>20)
 		}
 	}
