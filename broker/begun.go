@@ -16,9 +16,12 @@ import (
 
 // begunFile names the replicas that were begun on this node and that the registry does not say are made yet: 8 bytes of
 // an id up to which all replicas may have been, for an earlier file was damaged, else 0; 8 of the group and 8 of the
-// replica each, big-endian, in that order; and the digest of all. One that an earlier life named, or this one opened,
-// and that is not here, was here: it may have voted and confirmed, and is never begun again under its id. The registry
-// alone cannot tell, for a queue serves before it is told that its replicas are made.
+// replica each, big-endian, in that order; and the digest of all. One that is named and is not here, was here: it may
+// have voted and confirmed, and is never begun again under its id. The registry alone cannot tell, for a queue serves
+// before it is told that its replicas are made.
+//
+// A replica is named after its log is durable and before it takes part in anything. Named earlier, a crash would make a
+// lost replica of one that never was, and of a majority of them a queue that never serves.
 const begunFile = "begun"
 
 // begunReplica is one of them.
@@ -30,7 +33,7 @@ type begunSet struct {
 	dir   string
 
 	mu    sync.Mutex
-	set   map[begunReplica]bool // guarded by mu; whether it may have been made: a life before named it, or it was opened
+	set   map[begunReplica]bool // guarded by mu; false until the file has it
 	asked uint64                // guarded by mu; counts changes of set
 	// unknown says that the file was damaged: whatever the registry had placed then may have been begun, which is
 	// replicas up to this id.
@@ -76,36 +79,32 @@ func (b *begunSet) has(group raftstore.GroupID, id, newest raftstore.ReplicaID) 
 	return id <= b.below || b.set[begunReplica{uint64(group), uint64(id)}]
 }
 
-// add names a replica, durably, before anything of it is made; those that over says are over go. Calls at the same time
+// add names a replica, durably, unless it counts as named; those that over says are over go. Calls at the same time
 // share a write.
 func (b *begunSet) add(group raftstore.GroupID, id raftstore.ReplicaID, over func(group, replica uint64) bool) error {
+	x := begunReplica{uint64(group), uint64(id)}
 	b.mu.Lock()
-	if x := (begunReplica{uint64(group), uint64(id)}); !b.set[x] {
-		b.set[x] = false
+	if b.unknown || id <= b.below || b.set[x] {
+		b.mu.Unlock()
+		return nil
 	}
+	b.set[x] = false
 	b.asked++
 	mine := b.asked
 	b.mu.Unlock()
 	b.writing.Lock()
 	defer b.writing.Unlock()
-	if b.written >= mine {
-		return nil
+	if b.written < mine {
+		text, upTo := b.text(over)
+		if err := fsync.WriteFileAtomic(b.files, b.dir, begunFile, text); err != nil {
+			return err
+		}
+		b.written = upTo
 	}
-	text, upTo := b.text(over)
-	if err := fsync.WriteFileAtomic(b.files, b.dir, begunFile, text); err != nil {
-		return err
-	}
-	b.written = upTo
-	return nil
-}
-
-// opened says that a replica that add named is made. Where its making failed it is tried again.
-func (b *begunSet) opened(group raftstore.GroupID, id raftstore.ReplicaID) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if x := (begunReplica{uint64(group), uint64(id)}); !b.set[x] {
-		b.set[x] = true
-	}
+	b.set[x] = true
+	return nil
 }
 
 func (b *begunSet) text(over func(group, replica uint64) bool) (text []byte, upTo uint64) {
@@ -134,7 +133,7 @@ func (b *begunSet) text(over func(group, replica uint64) bool) (text []byte, upT
 }
 
 // beginning is asked before a replica is opened that the registry does not call made. It refuses one that was begun
-// here and is gone, and names one that is to be begun.
+// here and is gone.
 func (n *Node) beginning(group raftstore.GroupID, id raftstore.ReplicaID) error {
 	here, err := n.store.HasLog(group)
 	if err != nil || here {
@@ -143,7 +142,7 @@ func (n *Node) beginning(group raftstore.GroupID, id raftstore.ReplicaID) error 
 	if n.begunHere.has(group, id, n.newestReplica()) {
 		return raftstore.ErrNoSuchGroup
 	}
-	return n.begunHere.add(group, id, n.begunIsOver)
+	return nil
 }
 
 // begunIsOver says that the registry tells of a replica itself: it is made, or is none any more. A node whose copy may

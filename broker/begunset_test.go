@@ -79,7 +79,7 @@ func TestBegunFile(t *testing.T) {
 	}
 }
 
-// A replica whose making failed is tried again under its id, in the same life; one that was opened is not.
+// A replica counts as begun once the file names it, and from then on opens on a full disk too.
 func TestBegunFails(t *testing.T) {
 	dir := t.TempDir()
 	files := faultfs.New(fsync.OS())
@@ -96,10 +96,11 @@ func TestBegunFails(t *testing.T) {
 	if b.has(1, 10, 20) {
 		t.Error("what could not be named counts as begun")
 	}
-	if err := b.add(1, 10, never); err != nil || b.has(1, 10, 20) {
-		t.Errorf("what was named and not made counts as made, %v", err)
+	if err := b.add(1, 10, never); err != nil || !b.has(1, 10, 20) {
+		t.Errorf("what was named does not count as begun, %v", err)
 	}
-	if b.opened(1, 10); !b.has(1, 10, 20) {
-		t.Error("what was opened does not count as made")
+	files.SetFull(true)
+	if err := b.add(1, 10, never); err != nil {
+		t.Errorf("what was named is written again: %v", err)
 	}
 }

@@ -139,10 +139,10 @@ func (n *Node) openReplica(q *nodeQueue, c *control.Queue, row *control.Replica)
 			})
 		}
 	}
-	_, err := n.host.OpenReplica(q.id, q, o)
-	if err == nil && !row.Made {
-		n.begunHere.opened(q.id, o.Self)
+	if !row.Made {
+		o.Stored = func() error { return n.begunHere.add(q.id, o.Self, n.begunIsOver) }
 	}
+	_, err := n.host.OpenReplica(q.id, q, o)
 	return err
 }
 

@@ -59,6 +59,11 @@ func (h *Host) openReplica(g GroupID, m Machine, o ReplicaOptions) (*replica, er
 	if err != nil {
 		return nil, err
 	}
+	if o.Stored != nil {
+		if err := o.Stored(); err != nil {
+			return nil, errors.Join(err, log.Close())
+		}
+	}
 	r := &replica{rid: o.Self}
 	r.sit(r, h, g, log, m)
 	if err := r.start(o.Genesis, !here); err != nil {
