@@ -111,6 +111,12 @@ func putAll(cmd *cobra.Command, all []*manifest, o putOptions, asJSON bool) erro
 		if err != nil && ctx.Err() != nil {
 			return errors.New("interrupted; the change is committed, and the node goes on with it without this command")
 		}
+		if err != nil && status(err) == statusUnreachable {
+			fmt.Fprintf(os.Stderr, "no node answers at %s any more; changes that are committed, and not waited for: %d; "+
+				"the nodes go on with them\n", a.base(), len(under)-i)
+			r.worst = worse(r.worst, statusUnreachable)
+			break
+		}
 		r.follow(kindOf(it.Kind), it.Metadata.Name, "ready", now, err)
 	}
 	return r.end(ctx, len(all))

@@ -88,6 +88,9 @@ func unescape(s string) (string, error) {
 }
 
 func (f *fakeAdmin) get(w http.ResponseWriter, r *http.Request, name string, one bool) {
+	if name == "last-words" {
+		panic(http.ErrAbortHandler) // as a node that dies after its answer to the change
+	}
 	if one {
 		if q := f.queues[name]; q != nil {
 			f.answer(w, 200, q)

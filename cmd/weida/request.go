@@ -108,12 +108,13 @@ func (a *api) unanswered(method string, err error) error {
 	if errors.As(err, &wrapped) {
 		err = wrapped.Err
 	}
-	unreachable := &endpoint.UnreachableError{Addr: a.base(), Err: err}
-	if dial {
-		return unreachable
+	if dial || changesNothing(method) {
+		return &endpoint.UnreachableError{Addr: a.base(), Err: err}
 	}
-	return a.unsure(method, unreachable)
+	return a.unsure(method, fmt.Errorf("%s did not answer: %w", a.base(), err))
 }
+
+func changesNothing(method string) bool { return method == http.MethodGet || method == asking }
 
 // strange is an answer that no node gives.
 func (a *api) strange(err error) error {
@@ -123,7 +124,7 @@ func (a *api) strange(err error) error {
 
 // unsure makes an error of a request that changes something indeterminate.
 func (a *api) unsure(method string, err error) error {
-	if method == http.MethodGet || method == asking {
+	if changesNothing(method) {
 		return err
 	}
 	return &wire.Error{Code: wire.MutationIndeterminate, Detail: strings.TrimSuffix(err.Error(), ".")}
