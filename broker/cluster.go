@@ -233,7 +233,7 @@ func (c *cluster) openMember() error {
 	if c.founder && uint64(c.self) == uint64(c.number) {
 		g.Members = c.members()
 	}
-	o := raftstore.ReplicaOptions{Self: c.self, Genesis: g}
+	o := raftstore.ReplicaOptions{Self: c.self, Genesis: g, Prompt: true}
 	_, err := c.node.host.OpenReplica(controlGroup, c.node.registry, o)
 	return err
 }

@@ -107,6 +107,9 @@ func (r *replica) commitOnly(m *raftpb.Message) bool {
 	if off.commitOnly || len(r.changes) > 0 || m.GetType() != raftpb.MsgApp || len(m.GetEntries()) > 0 {
 		return false
 	}
+	if r.prompt && Index(m.GetCommit()) == r.log.Last().Index {
+		return false
+	}
 	id := ReplicaID(m.GetTo())
 	if one := r.peers.list[id]; one == nil || one.probed || r.soft.RaftState != raft.StateLeader {
 		return false

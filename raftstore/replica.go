@@ -61,6 +61,7 @@ type replica struct {
 	settled  bool  // the end of the last joint step is written down as committed
 	removed  bool  // an applied configuration is without this replica
 	hushed   bool  // the group is quiet: not ticked
+	prompt   bool  // ReplicaOptions.Prompt
 	eager    bool  // the first member of a new group
 	left     bool  // the others were told that this replica falls silent
 	calmed   int   // ticks for which raft was not ticked, before the quiet

@@ -26,6 +26,7 @@ type cluster struct {
 	streamed  int64 // bytes of all streams
 	streams   int
 	opts      HostOptions
+	prompt    bool // of every replica
 }
 
 // node is one node: its rig, and the machines of this life.
@@ -129,7 +130,8 @@ func (c *cluster) open(nd *node, g GroupID, gen *Genesis) *kv {
 	m := newKV(c.t, fmt.Sprintf("node %d group %d life %d", nd.id, g, nd.life))
 	m.replica = true
 	m.name = fmt.Sprintf("n%d", nd.id)
-	if _, err := nd.host.OpenReplica(g, m, ReplicaOptions{Self: replicaOn(nd.id), Genesis: gen}); err != nil {
+	o := ReplicaOptions{Self: replicaOn(nd.id), Genesis: gen, Prompt: c.prompt}
+	if _, err := nd.host.OpenReplica(g, m, o); err != nil {
 		c.t.Fatalf("node %d: %v", nd.id, err)
 	}
 	nd.kvs[g] = m

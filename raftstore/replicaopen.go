@@ -64,7 +64,7 @@ func (h *Host) openReplica(g GroupID, m Machine, o ReplicaOptions) (*replica, er
 			return nil, errors.Join(err, log.Close())
 		}
 	}
-	r := &replica{rid: o.Self}
+	r := &replica{rid: o.Self, prompt: o.Prompt}
 	r.sit(r, h, g, log, m)
 	if err := r.start(o.Genesis, !here); err != nil {
 		return nil, errors.Join(err, log.Close())

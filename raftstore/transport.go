@@ -119,6 +119,9 @@ type ReplicaOptions struct {
 	// Genesis makes the replica if this node does not have it; nil refuses with ErrNoSuchGroup. It has to be the same
 	// on all members of the beginning.
 	Genesis *Genesis
+	// Prompt has a leader tell its followers at once when everything is committed, not with the next append or heartbeat:
+	// for a group whose followers act on what they apply.
+	Prompt bool
 	// Stored, if not nil, is called on the caller's goroutine when the log is durably there, made or found, and before
 	// the replica takes part in anything. Its error is that of the opening; the log stays.
 	Stored func() error
