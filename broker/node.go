@@ -100,6 +100,7 @@ type Node struct {
 	begunHere   *begunSet
 	upToDate    atomic.Bool // the copy of the registry has had, once in this life, all that was committed
 	damages     damages
+	suspecting  atomic.Bool // the file system is being looked at
 
 	sessions atomic.Uint64   // the last session number given out, above all of earlier lives
 	work     context.Context // ends when the node takes no more work
@@ -334,6 +335,7 @@ func (n *Node) walEvent(e wal.Event) {
 }
 
 func (n *Node) groupEvent(e raftstore.Event) {
+	n.suspect(e.Err)
 	if e.Kind == raftstore.DiskAils || e.Kind == raftstore.DiskWell {
 		n.c.Log.Warn("group: "+string(e.Kind), withErr(e.Err, "node", uint64(e.Node))...)
 		go n.registry.wakeAll() // the host may be called with the registry locked

@@ -35,7 +35,7 @@ func (f *Flusher) spoil(s Syncer, name string, err error) {
 		f.emit(Event{Kind: EventFlushFailed, Target: name, Path: pathOf(s), Err: err})
 	}
 	if errors.Is(err, ErrReadOnlyFS) {
-		f.fail(err)
+		f.Fail(err)
 	}
 }
 
@@ -58,7 +58,7 @@ func (f *Flusher) poison(t *Target, cause error) {
 	// The round's own wake may be over, or the target in no round.
 	wakeAll([]*Target{t})
 	if many {
-		f.fail(fmt.Errorf("%d targets were poisoned within %v, the last: %w", poisonsMax, poisonWindow, cause))
+		f.Fail(fmt.Errorf("%d targets were poisoned within %v, the last: %w", poisonsMax, poisonWindow, cause))
 	}
 }
 
@@ -154,7 +154,7 @@ func (r *round) refuseSpoiled() {
 func (r *round) attribute(report error, known uint64) {
 	f := r.f
 	if errors.Is(report, ErrReadOnlyFS) {
-		f.fail(report)
+		f.Fail(report)
 		r.verdict(false)
 		return
 	}
@@ -164,7 +164,7 @@ func (r *round) attribute(report error, known uint64) {
 		r.verdict(true)
 		return
 	}
-	f.fail(fmt.Errorf("%w: %w", ErrUnclaimed, report))
+	f.Fail(fmt.Errorf("%w: %w", ErrUnclaimed, report))
 	r.verdict(false)
 }
 

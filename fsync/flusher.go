@@ -341,8 +341,8 @@ func (f *Flusher) choose(parts []part) Strategy {
 	return Whole
 }
 
-// fail ends the node's storage. The first reason stays.
-func (f *Flusher) fail(reason error) {
+// Fail ends the node's storage: see Err. The first reason stays. Any goroutine.
+func (f *Flusher) Fail(reason error) {
 	err := fmt.Errorf("fsync: storage of this node failed: %w; what was confirmed as flushed before stays true, "+
 		"nothing more will be confirmed; check the disk and the kernel log, then start the node again", reason)
 	f.mu.Lock()

@@ -122,7 +122,7 @@ func (r *round) tick(now time.Time) (active bool) {
 		f.emit(e)
 	}
 	if stalled != "" {
-		f.fail(NewError("flush", stalled, ErrStalled))
+		f.Fail(NewError("flush", stalled, ErrStalled))
 		return false
 	}
 	if help {
