@@ -1,16 +1,16 @@
 package broker
 
 import (
-	"errors"
 	"fmt"
-	"syscall"
+
+	"weida/fsync"
 )
 
 // suspect is told of an error of one group, and ends the node's storage if the whole file system is behind it. One that
 // has shut itself down, as xfs does after a failed write of its journal, refuses every write: then nothing is flushed
 // any more, the flusher learns nothing, and the node would stay up with no replica that works. It does not block.
 func (n *Node) suspect(err error) {
-	if !errors.Is(err, syscall.EIO) || !n.suspecting.CompareAndSwap(false, true) {
+	if !fsync.IsIO(err) || !n.suspecting.CompareAndSwap(false, true) {
 		return
 	}
 	go func() {
@@ -19,7 +19,7 @@ func (n *Node) suspect(err error) {
 		if err == nil {
 			err = d.Close()
 		}
-		if errors.Is(err, syscall.EIO) {
+		if fsync.IsIO(err) {
 			n.flusher.Fail(fmt.Errorf("its file system has ended: %w", err))
 		}
 	}()

@@ -172,3 +172,6 @@ func control(f *os.File, op, name string, call func(fd int) error) error {
 	}
 	return osError(op, name, callErr)
 }
+
+// IsIO reports whether err is the system's input/output error, by which a device or a file system says that it failed.
+func IsIO(err error) bool { return errors.Is(err, unix.EIO) }
