@@ -217,9 +217,12 @@ func (c *cuts) serve() {
 	c.service = max(c.service, time.Since(began))
 }
 
-// end stops the load and judges.
+// end stops the load and judges. A cut can fall on a moment at which all is flushed; where all did, more are made.
 func (c *cuts) end() {
 	c.r.t.Helper()
+	for more := 0; c.total.Unflushed == 0 && more < 10; more++ {
+		c.once()
+	}
 	c.stop()
 	confirmed := 0
 	for _, l := range c.queues {
