@@ -37,7 +37,8 @@ func (r *replica) mayHush() bool {
 	busy := !r.leads() || r.conf.joint() || len(r.changes) > 0 || r.next < len(r.pending) || len(r.held) > 0 ||
 		len(r.answers.list) > 0 || len(r.waiting) > 0 || !r.hard.durable() || r.snap.wanted ||
 		len(r.confirms.waiting) > 0 || r.yielded != 0
-	if busy || r.commit != last.Index || r.last.Index != last.Index || r.rest < quietAfter*r.host.o.ElectionTicks {
+	rested := r.unused || r.rest >= quietAfter*r.host.o.ElectionTicks
+	if busy || !rested || r.commit != last.Index || r.last.Index != last.Index {
 		return false
 	}
 	voters, up := 0, 0
@@ -81,7 +82,7 @@ func (r *replica) hushAll() {
 		q := quiet{from: r.rid, to: m.Replica, term: r.term, commit: last.Index}
 		r.send(m.Node, func(dst []byte) []byte { return appendQuiet(dst, q) })
 	}
-	r.hushed = true
+	r.hushed, r.unused = true, false
 }
 
 // hush takes the leader's word that the group is quiet, if this replica has all that the leader has. It is stepped as

@@ -337,6 +337,11 @@ func union(a, b []Member) []Member {
 	return list
 }
 
+// stateNames are those of Progress.State.
+var stateNames = [...]string{
+	tracker.StateProbe: "probe", tracker.StateReplicate: "replicate", tracker.StateSnapshot: "snapshot",
+}
+
 // progressRows is one row per member of Current.
 func (r *replica) progressRows(rep *Replication) []Progress {
 	rows := make([]Progress, len(rep.Current))
@@ -355,7 +360,7 @@ func (r *replica) progressRows(rep *Replication) []Progress {
 		}
 		row := &rows[i]
 		row.Match = Index(pr.Match)
-		row.State = strings.ToLower(strings.TrimPrefix(pr.State.String(), "State"))
+		row.State = stateNames[pr.State]
 		one := r.peers.of(id)
 		if one.heard >= 0 {
 			row.HeardTicks = now - one.heardAt

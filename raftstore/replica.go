@@ -63,6 +63,7 @@ type replica struct {
 	hushed   bool  // the group is quiet: not ticked
 	prompt   bool  // ReplicaOptions.Prompt
 	eager    bool  // the first member of a new group
+	unused   bool  // and it has been asked for nothing since: it need not stay awake for what may follow
 	left     bool  // the others were told that this replica falls silent
 	calmed   int   // ticks for which raft was not ticked, before the quiet
 	mute     bool  // answers to heartbeats are not sent

@@ -27,6 +27,7 @@ type cluster struct {
 	streams   int
 	opts      HostOptions
 	prompt    bool // of every replica
+	unused    bool // new groups may be quiet at once; else they begin as awake as groups in use
 }
 
 // node is one node: its rig, and the machines of this life.
@@ -135,6 +136,9 @@ func (c *cluster) open(nd *node, g GroupID, gen *Genesis) *kv {
 		c.t.Fatalf("node %d: %v", nd.id, err)
 	}
 	nd.kvs[g] = m
+	if !c.unused {
+		c.group(nd, g).unused = false
+	}
 	return m
 }
 

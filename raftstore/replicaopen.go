@@ -51,7 +51,7 @@ func (h *Host) openReplica(g GroupID, m Machine, o ReplicaOptions) (*replica, er
 	if err := o.Genesis.check(o.Self); err != nil {
 		return nil, err
 	}
-	origin, err := o.Genesis.origin()
+	origin, err := o.Genesis.origin(o.Self)
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +84,7 @@ var (
 
 // check says whether a group can begin like this.
 func (g *Genesis) check(self ReplicaID) error {
-	if g == nil || len(g.Members) == 0 {
+	if !g.founds() {
 		return nil
 	}
 	if err := checkMembers(g.Members); err != nil {
@@ -102,14 +102,22 @@ func (g *Genesis) check(self ReplicaID) error {
 	return fmt.Errorf("%w: replica %d is not among its members; one that joins later has none", errGenesis, uint64(self))
 }
 
-// origin is the snapshot with which every replica of a new group begins; nil for one that joins later.
-func (g *Genesis) origin() (o *wal.Origin, err error) {
-	if g != nil && len(g.Members) > 0 {
+// founds reports whether the replica is one with which the group begins.
+func (g *Genesis) founds() bool { return g != nil && len(g.Members) > 0 }
+
+// origin is the snapshot with which every replica of a new group begins; nil for one that joins later. The others begin
+// having voted for the first member in the term that it is about to ask for: a vote may be given before it is asked
+// for, and this one costs no flush of its own. If that member never asks, the term has no leader.
+func (g *Genesis) origin(self ReplicaID) (o *wal.Origin, err error) {
+	if g.founds() {
 		head := newConfig(g.Index, g.Members).head()
 		head.Empty = true
 		var b bytes.Buffer
 		_, err = writeSnapshot(&b, &head, nil)
 		o = &wal.Origin{Mark: wal.Mark{Term: g.Term, Index: g.Index}, Snapshot: b.Bytes()}
+		if first := g.Members[0].Replica; first != self {
+			o.HardState = wal.HardState{Term: g.Term + 1, Vote: uint64(first)}
+		}
 	}
 	return o, err
 }
@@ -140,7 +148,8 @@ func (r *replica) start(g *Genesis, made bool) error {
 	}
 	r.settled = true // what was replayed is known to be committed
 	r.moved()
-	r.eager = fresh && g != nil && len(g.Members) > 0 && g.Members[0].Replica == r.rid
+	r.eager = fresh && g.founds() && g.Members[0].Replica == r.rid
+	r.unused = r.eager
 	if (r.eager || len(r.conf.state.Voters) == 1) && r.conf.votes(r.rid) {
 		r.campaign = eagerTicks
 		r.guard(func() { _ = r.node.Campaign() }) // the election timeout comes anyhow
@@ -150,6 +159,10 @@ func (r *replica) start(g *Genesis, made bool) error {
 
 // takeLog brings machine and configuration to the newest snapshot, and makes that if the group begins here.
 func (r *replica) takeLog(g *Genesis, made bool) (fresh bool, err error) {
+	if made && g.founds() { // what was just written is not read again
+		r.standAt(wal.Mark{Term: g.Term, Index: g.Index}, newConfig(g.Index, g.Members).head())
+		return true, nil
+	}
 	if made {
 		return true, r.restore()
 	}
@@ -161,7 +174,7 @@ func (r *replica) takeLog(g *Genesis, made bool) (fresh bool, err error) {
 		return false, r.adopt(g)
 	}
 	fresh = r.log.Recovered().Snapshot.Index == 0
-	if fresh && g != nil && len(g.Members) > 0 {
+	if fresh && g.founds() {
 		if err := r.begin(g); err != nil {
 			return fresh, err
 		}
@@ -171,7 +184,7 @@ func (r *replica) takeLog(g *Genesis, made bool) (fresh bool, err error) {
 
 // begin gives the origin to a log that is there and empty: that of an owner who never appended.
 func (r *replica) begin(g *Genesis) error {
-	o, err := g.origin()
+	o, err := g.origin(r.rid)
 	if err != nil {
 		return err
 	}
@@ -206,20 +219,25 @@ func (r *replica) restore() error {
 	return nil
 }
 
+// standAt takes the place and the configuration of a snapshot.
+func (r *replica) standAt(m wal.Mark, h snapshotHead) {
+	r.last = m
+	r.conf = &config{index: m.Index, term: m.Term, state: h.Conf, members: h.Members}
+	r.store.snap, r.store.conf, r.store.now = m, r.conf, r.conf
+	r.snap.taken, r.snap.done = m.Index, m.Index
+	r.marks.Applied, r.marks.Committed = m.Index, m.Index
+}
+
 // restoreFrom makes a snapshot the state of the machine.
 func (r *replica) restoreFrom(s *wal.SnapshotReader) error {
 	f, err := readSnapshot(s)
 	if err != nil {
 		return err
 	}
-	r.last = s.Mark()
-	if r.last.Index > r.log.Last().Index {
+	if s.Mark().Index > r.log.Last().Index {
 		return errNoHead
 	}
-	r.conf = &config{index: r.last.Index, term: r.last.Term, state: f.head.Conf, members: f.head.Members}
-	r.store.snap, r.store.conf, r.store.now = r.last, r.conf, r.conf
-	r.snap.taken, r.snap.done = r.last.Index, r.last.Index
-	r.marks.Applied, r.marks.Committed = r.last.Index, r.last.Index
+	r.standAt(s.Mark(), f.head)
 	if f.head.Empty {
 		return nil // the machine is as it was made
 	}

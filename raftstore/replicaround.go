@@ -227,6 +227,7 @@ func (r *replica) proposeAll(p *plan, budget int) (cost int) {
 		return 0
 	}
 	r.wake()
+	r.unused = false
 	if !r.leads() {
 		r.refuseAll(r.notLeader())
 		return 0

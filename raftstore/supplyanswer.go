@@ -16,7 +16,8 @@ func (s *supply) beginFetch() {
 	if s.r.stopping || s.r.halted != nil || s.r.closed() {
 		return
 	}
-	if j, ok := s.fetch.next(); ok {
+	if next, ok := s.fetch.next(); ok {
+		j := next // on the heap only if there is one
 		s.r.host.pool.submit(func() { s.deliver(parcel{kind: parcelFetched, fetched: j.run(s.r.log)}) })
 	}
 }

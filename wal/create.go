@@ -20,6 +20,8 @@ type Origin struct {
 	Mark Mark
 	// Snapshot is the content of that snapshot. It is not kept.
 	Snapshot []byte
+	// HardState is the first one, if its term is above that of Mark.
+	HardState HardState
 }
 
 // createLog makes the log of a group that has none, empty if o is nil.
@@ -84,6 +86,9 @@ func (c *creation) write(o *Origin) error {
 		}
 	}
 	l.state = HardState{Term: l.last.Term}
+	if o != nil && o.HardState.Term > l.state.Term {
+		l.state = o.HardState
+	}
 	l.hard = &hardStateFile{path: filepath.Join(l.dir, hardStateName), group: l.group, seq: 1, state: l.state}
 	l.asked, l.promised = true, true
 	l.recovered = Recovery{First: l.First(), Last: l.last, Commit: l.commit, HardState: l.state, Snapshot: l.snap}

@@ -14,7 +14,9 @@ import (
 	"weida/segment"
 )
 
-var testOrigin = &Origin{Mark: Mark{Term: 2, Index: 9}, Snapshot: []byte("three members")}
+var testOrigin = &Origin{
+	Mark: Mark{Term: 2, Index: 9}, Snapshot: []byte("three members"), HardState: HardState{Term: 3, Vote: 7},
+}
 
 // createFromOrigin: 1 the log is made.
 func createFromOrigin() everyOp {
@@ -54,6 +56,9 @@ func beginsWith(l *Log, o *Origin) error {
 	got, err := io.ReadAll(r)
 	if err == nil && (r.Mark() != o.Mark || l.Last() != o.Mark || !bytes.Equal(got, o.Snapshot)) {
 		err = fmt.Errorf("a snapshot of %d bytes at %v, the last entry %v", len(got), r.Mark(), l.Last())
+	}
+	if err == nil && o.HardState.Term != 0 && l.HardState() != o.HardState {
+		err = fmt.Errorf("the hard state %+v", l.HardState())
 	}
 	return errors.Join(err, r.Close())
 }

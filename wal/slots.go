@@ -72,7 +72,7 @@ func parseCopy(raw []byte, file segment.File, k segment.Kind, pos int64) slotCop
 
 // encodeTwin returns a file that holds one record in two copies, each in blocks of its own.
 func encodeTwin(f segment.File, k segment.Kind, body []byte) []byte {
-	data := appendCopy(nil, f, 0, k, body)
+	data := appendCopy(make([]byte, 0, 2*blocksFor(segment.SizeOf(len(body)))), f, 0, k, body)
 	return appendCopy(data, f, int64(len(data)), k, body)
 }
 

@@ -163,6 +163,7 @@ func (s *State) hopeless(r *Replica) bool {
 func (s *State) relocate(rows []Replica, want []Spot) (to, gone []Replica) {
 	fresh := uint64(0)
 	kept := make(map[uint64]bool, len(want))
+	to = slices.Grow(to, len(want))
 	for _, r := range rows {
 		i := slices.IndexFunc(want, func(w Spot) bool { return w.Number == r.Number })
 		switch {

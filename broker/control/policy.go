@@ -108,7 +108,7 @@ func (s *State) pinned(q *Queue) (pick []uint64, why *Condition) {
 
 // staying are the replicas that may stay: voters first, of those who can be reached, of those who is to lead.
 func (s *State) staying(rows []Replica, reach func(uint64) bool) []Replica {
-	var list []Replica
+	list := make([]Replica, 0, len(rows))
 	for _, r := range rows {
 		if s.good(&r) && (!r.Learner || r.Made || reach(r.Number)) {
 			list = append(list, r)

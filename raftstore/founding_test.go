@@ -1,0 +1,70 @@
+package raftstore
+
+import (
+	"testing"
+
+	"weida/fsync/memfs"
+	"weida/wal"
+)
+
+// The votes of a new group's first election are on the disks with the logs, and cost no write of their own.
+func TestFoundersHaveVoted(t *testing.T) {
+	c := newCluster(t, 3, 41)
+	c.openAll(1, 3)
+	lead := c.leader(1)
+	if lead != c.node(1) {
+		t.Fatalf("node %d leads", lead.id)
+	}
+	want := wal.HardState{Term: lead.kvs[1].term, Vote: uint64(replicaOn(1))}
+	for _, n := range c.rest(lead) {
+		if writes := c.group(n, 1).hard.version; writes != 0 {
+			t.Errorf("node %d wrote %d hard states", n.id, writes)
+		}
+		c.crash(n, true, memfs.KeepNone)
+		c.start(n)
+		c.open(n, 1, nil)
+		if got := c.group(n, 1).log.HardState(); got != want {
+			t.Errorf("node %d has %+v after a power cut, not %+v", n.id, got, want)
+		}
+	}
+}
+
+// The member for which the others have voted does not come: they elect in a later term, and it follows when it comes.
+func TestFirstFounderIsLate(t *testing.T) {
+	c := newCluster(t, 3, 42)
+	for _, n := range c.nodes[1:] {
+		c.open(n, 1, genesis(3))
+	}
+	lead := c.leader(1)
+	if term := lead.kvs[1].term; term <= genesis(3).Term+1 {
+		t.Errorf("node %d leads in term %d, whose votes were given", lead.id, term)
+	}
+	lead.kvs[1].must(put("k", "body"))
+	c.open(c.node(1), 1, genesis(3))
+	c.tick(40)
+	c.same(1, true)
+	if c.leads(1) != lead {
+		t.Error("the late one took the leadership")
+	}
+}
+
+// A new group that nobody uses is quiet without waiting for an election timeout; one that is used waits.
+func TestUnusedGroupIsQuietAtOnce(t *testing.T) {
+	for _, used := range []bool{false, true} {
+		c := newCluster(t, 3, 43)
+		c.unused = true
+		c.openAll(1, 3)
+		lead := c.leader(1)
+		if used {
+			lead.kvs[1].must(note("work"))
+		}
+		c.tick(quietCalm + 3)
+		for _, n := range c.nodes {
+			if quiet := c.replication(n).Quiesced; quiet == used {
+				t.Errorf("used: %v; node %d is quiet: %v", used, n.id, quiet)
+			}
+		}
+		c.crash(lead, true, memfs.KeepNone)
+		c.leader(1)
+	}
+}
