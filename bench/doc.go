@@ -7,8 +7,8 @@
 // `bench wal` measures the store: flush rounds, appends, memory, reopening after kill -9. `bench pub` measures the
 // broker: messages confirmed per second and their latency, between a client and a node that are separate processes,
 // beside what QUIC does alone. `bench beside` measures one queue beside another's trouble, `bench scale` many queues
-// and many messages. With --gate each ends with status 1 if a target is missed. Parts that need a process of their
-// own run this binary again with a hidden command.
+// and many messages, `bench sub` consumers. With --gate those that have targets end with status 1 if one is missed.
+// Parts that need a process of their own run this binary again with a hidden command.
 //
 // A failing call ends the run with its error; nothing is retried. The design of what is measured is explained in
 // docs/explanation/flush-rounds.md and docs/reference/bench.md.

@@ -29,6 +29,7 @@ type report struct {
 	Reopen     *reopen     `json:"reopen,omitempty"`
 	Publish    []pubCell   `json:"publish,omitempty"`
 	Beside     *beside     `json:"beside,omitempty"`
+	Consume    []subRow    `json:"consume,omitempty"`
 	Queues     *manyQueues `json:"queues,omitempty"`
 	Backlog    *backlog    `json:"backlog,omitempty"`
 	Profile    *profile    `json:"profile,omitempty"`
@@ -105,6 +106,7 @@ func (r *report) writeText(w io.Writer) error {
 		fmt.Fprintf(w, "\nreopen after kill -9: %d groups of %d messages of %d B: median %.2f s (%.2f to %.2f)\n",
 			o.Groups, o.Messages, o.MessageBytes, o.Seconds.Median, o.Seconds.Min, o.Seconds.Max)
 	}
+	r.subLines(w)
 	r.scaleLines(w)
 	if p := r.Profile; p != nil {
 		p.write(w)

@@ -28,3 +28,17 @@ func TestScale(t *testing.T) {
 		t.Errorf("%s", out.Bytes())
 	}
 }
+
+// Every message of every pass is settled, or the run ends.
+func TestSub(t *testing.T) {
+	var out bytes.Buffer
+	c := &cobra.Command{}
+	c.SetContext(t.Context())
+	c.SetOut(&out)
+	c.SetErr(io.Discard)
+	measured(t, runSub(c, subOptions{dir: t.TempDir(), output: "json", consumers: []int{3}, messages: 1000}))
+	var r report
+	if err := json.Unmarshal(out.Bytes(), &r); err != nil || len(r.Consume) != 1 || r.Consume[0].Rate.N != 3 {
+		t.Errorf("%s: %v", out.Bytes(), err)
+	}
+}

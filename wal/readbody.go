@@ -168,7 +168,8 @@ type where struct {
 type readHint struct {
 	s    *seg
 	pos  int64
-	size int64 // of the last body's record
+	size int64  // of the last body's record
+	seq  uint64 // of its ref
 }
 
 // readBody returns the payload of an inline body, nil if it is not here.
@@ -180,9 +181,13 @@ func (l *Log) readBody(ref segment.BodyRef) ([]byte, error) {
 	defer l.release(w.h)
 	body := w.readAhead(ref)
 	if body == nil {
+		inOrder := w.hint.s == nil || ref.Seq == w.hint.seq+1
 		l.look(&w, ref)
 		if body, err = w.read(ref); err != nil {
 			return nil, l.readError(w.s, err)
+		}
+		if body != nil && !inOrder {
+			w.survey()
 		}
 	}
 	if body != nil {
@@ -221,14 +226,18 @@ func (l *Log) look(w *where, ref segment.BodyRef) {
 	}
 }
 
-// readAhead looks for the body at the hint, with one small read, and proves its record as read does. nil
-// is "not there", whatever the reason: read finds it, or the damage.
+// readAhead looks for the body at its noted place, or else at the hint, with one small read, and proves its record as
+// read does. nil is "not there", whatever the reason: read finds it, or the damage.
 func (w *where) readAhead(ref segment.BodyRef) []byte {
-	from := w.hint.pos
-	if w.hint.s != w.s || from >= w.end {
-		return nil
+	x, noted := w.h.places.Load().get(ref)
+	if !noted {
+		from := w.hint.pos
+		if w.hint.s != w.s || from >= w.end {
+			return nil
+		}
+		x = extent{from, min(from+2*w.hint.size+segment.HeaderSize, w.end)}
 	}
-	body, err := w.find(ref, extent{from, min(from+2*w.hint.size+segment.HeaderSize, w.end)})
+	body, err := w.find(ref, x)
 	if err != nil {
 		return nil
 	}
@@ -246,7 +255,7 @@ func (w *where) read(ref segment.BodyRef) (body []byte, err error) {
 			return nil, err
 		}
 		_, payload, err := segment.ParseBody(rec.Body)
-		w.hint = readHint{w.s, row.Pos + row.Size, row.Size}
+		w.hint = readHint{w.s, row.Pos + row.Size, row.Size, ref.Seq}
 		return payload, err
 	}
 	var damage error
@@ -284,7 +293,7 @@ func (w *where) find(ref segment.BodyRef, x extent) (body []byte, err error) {
 			return true, err
 		}
 		body = append([]byte{}, payload...)
-		w.hint = readHint{w.s, r.Pos + r.Size, r.Size}
+		w.hint = readHint{w.s, r.Pos + r.Size, r.Size, ref.Seq}
 		return false, nil
 	})
 	if body == nil && err == nil {

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"path/filepath"
+	"sync/atomic"
 
 	"weida/fsync"
 	"weida/segment"
@@ -30,8 +31,9 @@ type seg struct {
 
 // handle is an open file of a segment, shared by readers. Guarded by Log.mu.
 type handle struct {
-	f     fsync.File
-	users int
+	f      fsync.File
+	users  int
+	places atomic.Pointer[places] // needs no lock; nil until the file is read out of order
 }
 
 // sealedOpenMax bounds the descriptors one log keeps open for sealed segments nobody reads just now.
