@@ -47,7 +47,7 @@ func command(args []string, out, live io.Writer) (err error) {
 	flags.IntVar(&o.rate, "rate", 200, "messages a second of the good client")
 	flags.IntVar(&o.size, "size", 8, "how many connections an attack uses; some use a multiple")
 	flags.IntVar(&o.processors, "processors", 1, "how many processors an attacker may use")
-	flags.IntVar(&o.yield, "yield", 19, "how far attackers step back: their nice value above this process's")
+	flags.BoolVar(&o.yield, "yield", true, "attackers run only where a processor is idle")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}

@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"weida/broker/admin"
 )
 
@@ -31,7 +33,7 @@ type options struct {
 	// patience is how long to wait for a quiet machine before each attack
 	patience   time.Duration
 	processors int       // that an attacker may use
-	yield      int       // how much nicer than this process the attackers are
+	yield      bool      // attackers run only where a processor is idle
 	kill       bool      // attackers that vanish are killed; else they leave
 	live       io.Writer // how far it is
 }
@@ -172,7 +174,7 @@ func (r *run) attack(a attack, bait string) (*attacker, error) {
 	f.cmd.Env = append(os.Environ(), orderEnv+"="+string(text), "QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING=true",
 		"GOMAXPROCS="+strconv.Itoa(max(1, r.o.processors)))
 	f.cmd.Stderr = os.Stderr
-	f.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setsid: r.o.yield > 0}
+	f.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	out, err := f.cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
@@ -190,39 +192,25 @@ func (r *run) attack(a attack, bait string) (*attacker, error) {
 	return f, nil
 }
 
-// start starts the process at a lower priority than this one's. It inherits that of the thread that starts it, which
-// is kept as long as the process lives: the system kills the process when that thread ends.
-func (f *attacker) start(yield int) error {
-	if yield == 0 {
+// start starts the process, with yield in the idle class: one that is merely nice keeps a processor for its whole slice
+// while the node waits. It inherits the class of the thread that starts it, which is kept as long as the process lives:
+// the system kills the process when that thread ends.
+func (f *attacker) start(yield bool) error {
+	if !yield {
 		return f.cmd.Start()
 	}
 	started := make(chan error)
 	f.ended = make(chan struct{})
 	go func() {
 		runtime.LockOSThread() // and never unlock: the thread ends with this function
-		id := syscall.Gettid()
-		mine, err := syscall.Getpriority(syscall.PRIO_PROCESS, id)
-		const zero = 20 // the system call gives 20 less the nice value
-		if err == nil {
-			err = syscall.Setpriority(syscall.PRIO_PROCESS, id, min(zero-mine+yield, 19))
-		}
+		err := unix.SchedSetAttr(0, &unix.SchedAttr{Policy: unix.SCHED_IDLE, Nice: 19}, 0)
 		if err == nil {
 			err = f.cmd.Start()
 		}
 		started <- err
 		<-f.ended
 	}()
-	if err := <-started; err != nil {
-		return err
-	}
-	// Where the system shares the processors out among sessions first, the nice value of a process counts within its
-	// session only, and a session has one of its own.
-	path := filepath.Join("/proc", strconv.Itoa(f.cmd.Process.Pid), "autogroup")
-	err := os.WriteFile(path, []byte(strconv.Itoa(min(yield, 19))), 0)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	return err
+	return <-started
 }
 
 // end ends the attack and takes its tally; a killed attacker has none.
