@@ -2,8 +2,11 @@ package broker
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
+
+	"weida/broker/wire"
 )
 
 // What work costs the node that brings nobody a message, in time of one processor: estimates, of which only the order
@@ -13,9 +16,11 @@ const (
 	messageCost = 10 * time.Microsecond  // a message looked at
 	byteCost    = 3 * time.Nanosecond    // of such a message
 	againCost   = 25 * time.Microsecond  // a message that was delivered and given back
+	faultCost   = time.Millisecond       // on top, a stream that no client in order would have opened
+	crumbWait   = 200 * time.Millisecond // between reads of a frame that is trickled
 	voidCost    = 2 * time.Microsecond   // a frame without effect
 	voidFrames  = 64                     // that are paid for together
-	brakeSlack  = 20 * time.Millisecond  // that a key may be behind with paying
+	brakeSlack  = 5 * time.Millisecond   // that a key may be behind with paying
 	brakeShare  = 4                      // a key gets the node's time for this once in so much time
 	brakeMost   = 2 * time.Second        // that a key can owe for what it gave back
 )
@@ -57,8 +62,22 @@ func (b *brake) owe(cost time.Duration) {
 }
 
 // pay notes work and waits for it, as long as ctx allows.
-func (b *brake) pay(ctx context.Context, cost time.Duration) {
-	d := b.charge(cost)
+func (b *brake) pay(ctx context.Context, cost time.Duration) { linger(ctx, b.charge(cost)) }
+
+// blame makes a key owe for a stream that ends by its own fault. What an honest client tries again, such as a queue
+// without a leader, is none.
+func (b *brake) blame(code wire.Code) {
+	if slices.Contains(faults, code) {
+		b.owe(faultCost)
+	}
+}
+
+var faults = []wire.Code{
+	wire.Malformed, wire.BadSequence, wire.NotAllowed, wire.NotOffered, wire.TooManyProducers, wire.TooManySubs,
+}
+
+// linger waits for d, as long as ctx allows.
+func linger(ctx context.Context, d time.Duration) {
 	if d <= 0 {
 		return
 	}

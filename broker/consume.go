@@ -37,6 +37,7 @@ type consumer struct {
 	events   []queue.Effect // guarded by mu; at most UnsettledMax deliveries and a few more
 	open     int            // guarded by mu; deliveries of this stream whose settle is not known to have had effect
 	owed     int            // guarded by mu; of open, those that the key owes for
+	ahead    int            // guarded by mu; deliveries that were free, less two for each that was settled
 	settling int            // guarded by mu; settles without an answer
 	room     *sync.Cond     // of mu: settling fell, ended, or failure
 	ended    bool           // guarded by mu
@@ -229,23 +230,25 @@ func (c *consumer) end() {
 	c.room.Broadcast()
 }
 
-// event is called on the shard.
-func (c *consumer) event(e queue.Effect) {
+// event is called on the shard. It returns how many wait to be written.
+func (c *consumer) event(e queue.Effect) (waiting int) {
 	if e.Kind == queue.Superseded {
 		c.mu.Lock()
 		c.events = nil // another has them now
 		c.mu.Unlock()
 		c.oweForOpen()
 		c.fail(&wire.Error{Code: wire.Superseded}) // also if nothing can be written to the client
-		return
+		return 0
 	}
 	c.mu.Lock()
 	c.events = append(c.events, e)
 	if e.Kind == queue.Assigned {
 		c.open++
 	}
+	waiting = len(c.events)
 	c.mu.Unlock()
 	c.ring()
+	return waiting
 }
 
 // oweForOpen makes the consumer's key owe for what somebody will be given once more. It does so once.
@@ -286,6 +289,15 @@ func (c *consumer) deliver(ctx context.Context, stream io.Writer) {
 		buf = buf[:0]
 		for i, e := range events {
 			giveWay(i)
+			if wait := c.chargeAhead(&e); wait > 0 {
+				if err := write(stream, buf); err != nil { // it can settle these meanwhile
+					return
+				}
+				buf = buf[:0]
+				if linger(ctx, wait); ctx.Err() != nil {
+					return
+				}
+			}
 			var err error
 			if buf, err = c.eventFrame(ctx, stream, buf, e); err != nil {
 				c.queue.log.Debug("delivery ended", "subscription", c.sub, "err", err)

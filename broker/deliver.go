@@ -64,7 +64,8 @@ func (d *delivery) append(ctx context.Context, buf []byte, f *wire.Deliver, ref 
 		}
 		return buf[:0], d.large(ctx, f, body, large)
 	}
-	if f.Body, err = io.ReadAll(body); err != nil {
+	f.Body = make([]byte, body.Length())
+	if _, err := io.ReadFull(body, f.Body); err != nil {
 		return nil, err
 	}
 	f.Digest = segment.DigestOf(f.Body)

@@ -131,7 +131,8 @@ func (q *nodeQueue) depose(r *reign, why *raftstore.NotLeaderError, final bool) 
 			r.absent.Stop()
 		}
 	})
-	q.reigns, q.going, q.goingAt = false, false, 0
+	q.reigns, q.goingAt = false, 0
+	q.going.Store(false)
 	kept := q.placed[:0]
 	for _, p := range q.placed {
 		switch {

@@ -143,7 +143,7 @@ func nodeLimits() []LimitRow {
 			fmt.Sprintf("%d; %d", connectionsMax, endpoint.OneAddressDefault), "refused before any work for TLS",
 		},
 		{
-			"streams, peeks, frames without effect and deliveries given back, per key",
+			"streams, peeks, frames without effect, deliveries given back or far ahead of settles, per key",
 			fmt.Sprintf("1/%d of a processor, as estimated", brakeShare), "the key waits; publishing and settling do not",
 		},
 		{"connections per key", fmt.Sprint(oneKeyMax), code(wire.Overloaded) + ", and closed; other keys go on"},

@@ -131,8 +131,8 @@ func (q *nodeQueue) act(i raftstore.Index) {
 			}
 			q.settles = append(q.settles, settleAnswer{i, c, f})
 		case queue.Attached, queue.Superseded, queue.Ended, queue.Assigned, queue.Crowded:
-			if c := q.consumer(e.Session); c != nil {
-				c.event(e)
+			if c := q.consumer(e.Session); c != nil && c.event(e) > crammedFrom {
+				q.crammed = true
 			}
 		default: // the answer to a proposal, which has it by now
 		}
@@ -189,23 +189,6 @@ func (q *nodeQueue) answer(p *proposal, durable raftstore.Index) (done bool) {
 	}
 	q.late.add(p)
 	return true
-}
-
-// goOn asks for the next assignments where one command did not make all of them. One is asked for at a time, and the
-// next when it is durable: a subscription that takes all there is, and gives it back, must leave the shard to other
-// queues, and whoever settles what it gets has more assigned by that.
-func (q *nodeQueue) goOn(durable raftstore.Index) {
-	if q.going && q.goingAt > 0 && q.goingAt <= durable {
-		q.going, q.goingAt = false, 0
-	}
-	// Before it serves, whoever is attached is of an earlier life and gone.
-	if q.going || q.halted != nil || !q.reigns || !q.serves.Load() || !q.state.Behind() {
-		return
-	}
-	q.going = true
-	if err := q.insist([]queue.Command{queue.Continue()}); err != nil {
-		q.going = false // nothing is assigned on a queue that takes no entries
-	}
 }
 
 // keptMax is how many places a list of the shard keeps for its next use.

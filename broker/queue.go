@@ -56,8 +56,9 @@ type nodeQueue struct {
 	placed  []*proposal // appended, in order of index, not finished
 	settles []settleAnswer
 	effects []queue.Effect
-	going   bool            // a command that continues assigning is under way
+	going   atomic.Bool     // a command that continues assigning is under way
 	goingAt raftstore.Index // of its entry; 0: it has none yet
+	crammed bool            // since the last such command a consumer was assigned more than it has written
 	halted  error           // why nothing will be flushed any more
 	reigns  bool            // this node serves the queue
 	// as of the last Moved

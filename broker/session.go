@@ -146,6 +146,7 @@ func (s *session) stream(ctx context.Context, stream *quic.Stream) {
 	defer context.AfterFunc(s.node.work, func() { stream.CancelRead(quic.StreamErrorCode(wire.Stopping)) })()
 	s.brake.pay(ctx, streamCost)
 	r := wire.NewReader(stream)
+	r.Trickled = func() { linger(ctx, crumbWait) } // many bytes for one waking
 	if err := stream.SetReadDeadline(time.Now().Add(openTimeout)); err != nil {
 		return
 	}
@@ -155,6 +156,9 @@ func (s *session) stream(ctx context.Context, stream *quic.Stream) {
 		return
 	}
 	if f == nil {
+		if s.role != endpoint.RoleNode && s.conn.Context().Err() == nil {
+			s.brake.owe(faultCost)
+		}
 		return
 	}
 	if err := stream.SetReadDeadline(time.Time{}); err != nil {
@@ -217,8 +221,9 @@ func (s *session) dispatch(ctx context.Context, stream *quic.Stream, r *wire.Rea
 	}
 }
 
-// ending is an error as the frame that ends a stream of this client's.
+// ending is an error as the frame that ends a stream of this client's, whose key owes if it is to blame.
 func (s *session) ending(err *wire.Error) wire.Frame {
+	s.brake.blame(err.Code)
 	if s.single && err.To != nil {
 		return &wire.ErrorFrame{Code: err.Code, Detail: clip(err.Detail)}
 	}

@@ -124,6 +124,7 @@ func (c *consumer) settled(f wire.Settled) {
 	c.settling--
 	if f.Code == wire.OK {
 		c.open--
+		c.ahead -= 2
 	}
 	c.mu.Unlock()
 	c.room.Signal()

@@ -33,8 +33,10 @@ func (n *newcomers) tooMany(now time.Time) bool {
 }
 
 // handshakePace is how far apart handshakes begin, and handshakeWait how long one waits at most for its turn: many at
-// once must not take the processors from the connections that are there.
+// once must not take the processors from the connections that are there. One that fails puts the next off by
+// handshakeFine, so strangers who try again and again get a small share.
 const (
+	handshakeFine = 20 * time.Millisecond
 	handshakePace = 2 * time.Millisecond
 	handshakeWait = time.Second
 )
@@ -64,6 +66,14 @@ func (t *turns) take(ctx context.Context) {
 	case <-time.After(wait):
 	case <-ctx.Done():
 	}
+}
+
+// fine notes a handshake that failed.
+func (t *turns) fine() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := time.Now()
+	t.next = now.Add(min(max(t.next.Sub(now), 0)+handshakeFine, handshakeWait))
 }
 
 // errFull is a connection too many; quic-go answers it with CONNECTION_REFUSED before any work for TLS.

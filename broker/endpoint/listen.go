@@ -159,8 +159,10 @@ func serverTLS(o ListenOptions) *tls.Config {
 	var begin turns
 	base.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		from := hello.Conn.RemoteAddr()
+		pardon := func() bool { return false }
 		if !o.Peers.near(from) {
 			begin.take(hello.Context())
+			pardon = context.AfterFunc(hello.Context(), begin.fine) // which ends with the handshake
 		}
 		c := base.Clone()
 		c.GetConfigForClient = nil
@@ -168,8 +170,10 @@ func serverTLS(o ListenOptions) *tls.Config {
 			err := check(s)
 			if err != nil {
 				o.OnRefused(&RefusedError{from, err})
+				return err
 			}
-			return err
+			pardon()
+			return nil
 		}
 		return c, nil
 	}

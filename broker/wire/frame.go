@@ -195,12 +195,16 @@ const readMax = headMax + FrameMax
 
 // Reader takes frames off a stream.
 type Reader struct {
+	// Trickled, if set, is called before each further read of a frame that comes in crumbs. It may wait.
+	Trickled func()
+
 	r   io.Reader
 	buf []byte
 	at  int // first byte not yet taken
 	end int
 
 	filled  bool // the last read left no room: whoever writes is ahead
+	crumbs  int  // reads in a row, for this frame, that brought less than crumbBytes
 	dec     dec
 	publish Publish // lent out by Next
 }
@@ -208,8 +212,15 @@ type Reader struct {
 // headMax is the most that stands before a frame's payload: its type and its length, in their shortest form.
 const headMax = 16
 
+const (
+	// readFirst is the memory that a Reader begins with, in bytes: most streams that are opened in floods say little.
+	readFirst = 1 << 10
+	// A frame comes in crumbs when crumbReads reads in a row brought less than crumbBytes each, and it is not whole.
+	crumbReads, crumbBytes = 3, 64
+)
+
 // NewReader returns a Reader of r. It may read ahead: what follows the last frame is had by Rest.
-func NewReader(r io.Reader) *Reader { return &Reader{r: r, buf: make([]byte, 16<<10)} }
+func NewReader(r io.Reader) *Reader { return &Reader{r: r, buf: make([]byte, readFirst)} }
 
 // Next returns the next frame. It and its byte fields are valid until the next call. io.EOF means that the
 // stream ended between two frames, io.ErrUnexpectedEOF inside one.
@@ -218,7 +229,7 @@ func (r *Reader) Next() (Frame, error) {
 		if r.end > r.at {
 			f, n, err := r.parse(r.buf[r.at:r.end])
 			if err == nil {
-				r.at += n
+				r.at, r.crumbs = r.at+n, 0
 				return f, nil
 			}
 			if !errors.Is(err, io.ErrUnexpectedEOF) {
@@ -288,14 +299,20 @@ func (r *Reader) more() error {
 		r.at = 0
 	}
 	if r.end == len(r.buf) || r.filled && len(r.buf) < readMax {
-		grown := make([]byte, min(2*len(r.buf), readMax))
+		grown := make([]byte, min(4*len(r.buf), readMax))
 		copy(grown, r.buf)
 		r.buf = grown
+	}
+	if r.crumbs >= crumbReads && r.Trickled != nil {
+		r.Trickled()
 	}
 	for range 100 {
 		n, err := r.r.Read(r.buf[r.end:])
 		r.end += n
 		r.filled = r.end == len(r.buf)
+		if r.crumbs++; n >= crumbBytes {
+			r.crumbs = 0
+		}
 		if n > 0 {
 			return nil
 		}

@@ -1,6 +1,12 @@
 package wire
 
-import "testing"
+import (
+	"bytes"
+	"errors"
+	"io"
+	"testing"
+	"testing/iotest"
+)
 
 // ahead is a stream of one frame without end, whose writer is always ahead.
 type ahead struct {
@@ -29,5 +35,27 @@ func TestReaderKeepsItsMemory(t *testing.T) {
 	}
 	if before := memory(); before != memory() || len(r.buf) > readMax {
 		t.Errorf("it reads into other memory, of %d bytes", len(r.buf))
+	}
+}
+
+// A frame that comes byte by byte is told of; short frames that come whole, one by one, are not.
+func TestTrickledFrame(t *testing.T) {
+	var whole []io.Reader
+	for k := range uint64(10) {
+		whole = append(whole, bytes.NewReader(Append(nil, &Credit{Limit: k})))
+	}
+	long := Append(nil, &Publish{Seq: 1, Low: 1, Body: make([]byte, 100)})
+	for want, from := range map[int]io.Reader{
+		0: io.MultiReader(whole...), len(long) - crumbReads: iotest.OneByteReader(bytes.NewReader(long)),
+	} {
+		r, told := NewReader(from), 0
+		r.Trickled = func() { told++ }
+		var err error
+		for err == nil {
+			_, err = r.Next()
+		}
+		if !errors.Is(err, io.EOF) || told != want {
+			t.Errorf("told %d times, want %d; %v", told, want, err)
+		}
 	}
 }

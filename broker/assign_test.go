@@ -1,0 +1,77 @@
+package broker
+
+import (
+	"log/slog"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/raftstore"
+)
+
+// unread is a consumer whose deliveries nobody writes.
+func unread() *consumer {
+	c := &consumer{session: &session{node: new(Node), caller: caller{brake: new(brake)}}, out: newOutbox()}
+	c.room = sync.NewCond(&c.mu)
+	return c
+}
+
+// A consumer that settles nothing pays for its deliveries; one that settles half of them does not.
+func TestDeliveriesAheadArePaidFor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const many = 10_000
+		for settles, want := range map[bool]time.Duration{
+			true: 0, false: (many-aheadFree)*messageCost*brakeShare - brakeSlack,
+		} {
+			c, began := unread(), time.Now()
+			for k := range many {
+				linger(t.Context(), c.chargeAhead(&queue.Effect{Kind: queue.Assigned}))
+				if settles && k%2 == 0 {
+					c.settled(wire.Settled{})
+				}
+			}
+			if took := time.Since(began); took != want {
+				t.Errorf("settles: %v; it waited %v, want %v", settles, took, want)
+			}
+		}
+	})
+}
+
+// While deliveries pile up before a consumer, the next assignments wait; they do come.
+func TestAssignmentsWaitForACrammedConsumer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newNodeQueue("crammed", 1, control.QueueSpec{}, slog.New(slog.DiscardHandler), func(uint64) {})
+		group := new(counted)
+		q.group = group
+		q.Role(raftstore.Owner, 1, raftstore.Leader{})
+		q.serves.Store(true)
+		q.consumers[1] = unread()
+		for seq := range uint64(4 * queue.AssignMax) {
+			q.state.Apply(queue.Command{Kind: queue.Publish, Body: queue.Ref{Term: 1, Seq: seq + 1}}, nil)
+		}
+		attach, more := queue.Command{Kind: queue.Attach, Subscription: "s", Session: 1, Limit: 1 << 40}, queue.Continue()
+		q.Apply(1, 1, []raftstore.Item{{Command: attach.Append(nil)}, {Command: more.Append(nil)}})
+		if q.goOn(1); group.proposals != 0 {
+			t.Error("more is assigned at once")
+		}
+		synctest.Wait()
+		time.Sleep(crammedWait)
+		if synctest.Wait(); group.proposals != 1 {
+			t.Errorf("%d proposals after the wait", group.proposals)
+		}
+	})
+}
+
+// A key owes for a stream that ends by its own fault, and not for one that it is right to try again.
+func TestOnlyFaultsAreBlamed(t *testing.T) {
+	for code, owes := range map[wire.Code]bool{wire.Malformed: true, wire.NotReady: false, wire.LeaderChanged: false} {
+		s := unread().session
+		if s.ending(&wire.Error{Code: code}); s.brake.paid.IsZero() == owes {
+			t.Errorf("%v: the key is to owe: %v", code, owes)
+		}
+	}
+}
