@@ -55,13 +55,12 @@ func TestAssignmentsWaitForACrammedConsumer(t *testing.T) {
 		}
 		attach, more := queue.Command{Kind: queue.Attach, Subscription: "s", Session: 1, Limit: 1 << 40}, queue.Continue()
 		q.Apply(1, 1, []raftstore.Item{{Command: attach.Append(nil)}, {Command: more.Append(nil)}})
-		if q.goOn(1); group.proposals != 0 {
+		if q.goOn(1); group.proposals.Load() != 0 {
 			t.Error("more is assigned at once")
 		}
-		synctest.Wait()
 		time.Sleep(crammedWait)
-		if synctest.Wait(); group.proposals != 1 {
-			t.Errorf("%d proposals after the wait", group.proposals)
+		if synctest.Wait(); group.proposals.Load() != 1 {
+			t.Errorf("%d proposals after the wait", group.proposals.Load())
 		}
 	})
 }

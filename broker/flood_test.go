@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 	"weak"
@@ -171,10 +172,10 @@ func TestCreditForMoreThanOneCommandAssigns(t *testing.T) {
 // counted is a group that takes proposals and does nothing with them.
 type counted struct {
 	raftstore.Group
-	proposals int
+	proposals atomic.Int64
 }
 
-func (g *counted) Propose(*raftstore.Batch) error { g.proposals++; return nil }
+func (g *counted) Propose(*raftstore.Batch) error { g.proposals.Add(1); return nil }
 
 // The next assignments wait until the last ones are flushed: credit for everything does not fill the shard.
 func TestAssignmentsGoOnOncePerFlush(t *testing.T) {
@@ -186,10 +187,10 @@ func TestAssignmentsGoOnOncePerFlush(t *testing.T) {
 		q.state.Apply(queue.Command{Kind: queue.Publish, Body: queue.Ref{Term: 1, Seq: seq + 1}}, nil)
 	}
 	q.state.Apply(queue.Command{Kind: queue.Attach, Subscription: "s", Session: 1, Limit: 1 << 40}, nil)
-	proposed := func(flushed raftstore.Index, want int) {
+	proposed := func(flushed raftstore.Index, want int64) {
 		t.Helper()
-		if q.goOn(flushed); group.proposals != want {
-			t.Errorf("%d proposals when %d is flushed, want %d", group.proposals, flushed, want)
+		if q.goOn(flushed); group.proposals.Load() != want {
+			t.Errorf("%d proposals when %d is flushed, want %d", group.proposals.Load(), flushed, want)
 		}
 	}
 	proposed(1, 0) // whoever is attached is of an earlier life

@@ -111,10 +111,7 @@ func putAll(cmd *cobra.Command, all []*manifest, o putOptions, asJSON bool) erro
 		if err != nil && ctx.Err() != nil {
 			return errors.New("interrupted; the change is committed, and the node goes on with it without this command")
 		}
-		if err != nil && status(err) == statusUnreachable {
-			fmt.Fprintf(os.Stderr, "no node answers at %s any more; changes that are committed, and not waited for: %d; "+
-				"the nodes go on with them\n", a.base(), len(under)-i)
-			r.worst = worse(r.worst, statusUnreachable)
+		if r.gaveUp(a, err, len(under)-i) {
 			break
 		}
 		r.follow(kindOf(it.Kind), it.Metadata.Name, "ready", now, err)
@@ -269,6 +266,17 @@ func (r *answers) tell(k kindInfo, name, result string, it *item, err error) boo
 		}
 	}
 	return err == nil || status(err) != statusUnreachable
+}
+
+// gaveUp says whether a wait has ended because no node answers, and tells that so many changes hold all the same.
+func (r *answers) gaveUp(a *api, err error, left int) bool {
+	if err == nil || status(err) != statusUnreachable {
+		return false
+	}
+	fmt.Fprintf(os.Stderr, "no node answers at %s any more; changes that are committed, and not waited for: %d; "+
+		"the nodes go on with them\n", a.base(), left)
+	r.worst = worse(r.worst, statusUnreachable)
+	return true
 }
 
 // follow prints what became of a resource that was answered for already.

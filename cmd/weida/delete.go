@@ -95,10 +95,13 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 		}
 	}
 	if d.wait {
-		for _, it := range under {
+		for i, it := range under {
 			err := gone(cmd.Context(), a, t.kind, it)
 			if err != nil && cmd.Context().Err() != nil {
 				return errors.New("interrupted; the deletion is committed and goes on without this command")
+			}
+			if r.gaveUp(a, err, len(under)-i) {
+				break
 			}
 			r.follow(t.kind, it.Metadata.Name, "deleted", nil, err)
 		}

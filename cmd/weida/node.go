@@ -156,7 +156,9 @@ func (f nodeFlags) change(cmd *cobra.Command, verb control.Verb, name, path stri
 	if err != nil && cmd.Context().Err() != nil {
 		return errors.New("interrupted; the change is committed, and the cluster goes on with it without this command")
 	}
-	r.follow(nodeKind, name, "drained", nil, err)
+	if !r.gaveUp(a, err, 1) {
+		r.follow(nodeKind, name, "drained", nil, err)
+	}
 	return r.end(cmd.Context(), 1)
 }
 
