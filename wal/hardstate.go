@@ -14,7 +14,8 @@ import (
 //
 // What is read after a crash:
 //
-//  1. A copy that verifies is what was written. A slot holds the newer of its two copies.
+//  1. A copy that verifies is what was written. A slot holds the newer of its two copies. What stands
+//     behind a record, in place of zeros, calls for a repair and takes nothing from it.
 //  2. Both slots hold a version: the newer one counts. They must be neighbours, else a flushed write
 //     was lost: corrupt.
 //  3. One slot holds version n and neither copy of the other verifies. It held n-1 or was to hold
@@ -107,7 +108,7 @@ func (h *hardStateFile) decide(c [4]slotCopy) error {
 		if err != nil {
 			return err
 		}
-		h.repaired = h.repaired || !ok
+		h.repaired = h.repaired || c[i].err != nil
 		if ok && (!held[i/2] || v.seq > slot[i/2].seq) { // rule 1
 			h.repaired = h.repaired || held[i/2]
 			slot[i/2], held[i/2] = v, true
@@ -128,7 +129,7 @@ func (h *hardStateFile) decide(c [4]slotCopy) error {
 
 // decode reads one copy; ok is false if it does not verify.
 func (h *hardStateFile) decode(c slotCopy, block int) (v version, ok bool, err error) {
-	if c.err != nil {
+	if c.err != nil && c.body == nil {
 		return version{}, false, nil
 	}
 	pos := int64(block) * blockBytes

@@ -156,6 +156,23 @@ func slotOf(sets, ago int) [2]int64 {
 	return [2]int64{pos, pos + blockBytes}
 }
 
+// Sectors that a power cut has put behind the records of all copies take nothing from what these say (row 4 of the
+// fault matrix).
+func TestHardStateWithStraySectors(t *testing.T) {
+	b := benchState(t, 4)
+	for pos := int64(0); pos < hardStateBytes; pos += blockBytes {
+		flip(t, b.disk, under(hardStateName), pos+1024)
+	}
+	h := mustLoadState(t, b.fs)
+	if !h.repaired || h.State() != stateOf(4) {
+		t.Fatalf("%+v", h)
+	}
+	must(t, h.repair(b.fs, b.fl))
+	if again := mustLoadState(t, b.fs); again.repaired || again.State() != stateOf(4) {
+		t.Fatalf("after the repair: %+v", again)
+	}
+}
+
 // TestHardStateNewestSlotRotten: both copies of the newest version are damaged, the older one is whole.
 // Going back could give a vote twice.
 func TestHardStateNewestSlotRotten(t *testing.T) {

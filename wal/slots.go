@@ -34,7 +34,7 @@ func appendCopy(dst []byte, f segment.File, pos int64, k segment.Kind, body []by
 
 // slotCopy is what stands at one place: a record's body, or the reason why there is none.
 type slotCopy struct {
-	body []byte
+	body []byte // beside an error too, if the damage is behind the record
 	raw  []byte // the bytes read
 	err  error  // *segment.CorruptError, *segment.VersionError or the system's; nil for a whole copy
 }
@@ -65,7 +65,9 @@ func parseCopy(raw []byte, file segment.File, k segment.Kind, pos int64) slotCop
 	case r.Kind != k:
 		return bad("the record is of kind " + r.Kind.String() + ", not " + k.String())
 	case !zeros(raw[r.Size:]):
-		return bad("what follows the record is not zero")
+		c := bad("what follows the record is not zero")
+		c.body = r.Body
+		return c
 	}
 	return slotCopy{body: r.Body, raw: raw}
 }
