@@ -74,3 +74,12 @@ func TestOnlyFaultsAreBlamed(t *testing.T) {
 		}
 	}
 }
+
+// Who guesses deliveries that it does not read, and releases them, would have more and more of them pile up.
+func TestUnwrittenDeliveriesCannotBeSettled(t *testing.T) {
+	c := unread()
+	c.event(queue.Effect{Kind: queue.Assigned})
+	if room, stale := c.settleRoom(false); room || !stale {
+		t.Errorf("a settle has room: %v, is stale: %v", room, stale)
+	}
+}

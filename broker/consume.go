@@ -36,6 +36,7 @@ type consumer struct {
 	bell     chan struct{}  // holds one: events wait
 	events   []queue.Effect // guarded by mu; at most UnsettledMax deliveries and a few more
 	open     int            // guarded by mu; deliveries of this stream whose settle is not known to have had effect
+	unsent   int            // guarded by mu; of open, those that the client cannot have seen
 	owed     int            // guarded by mu; of open, those that the key owes for
 	ahead    int            // guarded by mu; deliveries that were free, less two for each that was settled
 	settling int            // guarded by mu; settles without an answer
@@ -244,6 +245,7 @@ func (c *consumer) event(e queue.Effect) (waiting int) {
 	c.events = append(c.events, e)
 	if e.Kind == queue.Assigned {
 		c.open++
+		c.unsent++
 	}
 	waiting = len(c.events)
 	c.mu.Unlock()
@@ -338,9 +340,17 @@ func (c *consumer) eventFrame(ctx context.Context, stream io.Writer, buf []byte,
 	}
 	f := &wire.Deliver{Offset: e.Offset, Attempt: e.Attempt, Term: e.Ref.Term, Producer: e.Producer, Seq: e.Seq}
 	d := delivery{session: c.session, queue: c.queue, stream: stream, length: e.Length}
+	c.countUnsent(-1) // before: the settle may come while the body is being written
 	buf, err := d.append(ctx, buf, f, e.Ref, e.Large)
 	if d.later {
+		c.countUnsent(1)
 		c.later = append(c.later, e)
 	}
 	return buf, err
+}
+
+func (c *consumer) countUnsent(n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.unsent += n
 }

@@ -95,6 +95,7 @@ func (c *consumer) grant(cmds []queue.Command, limit uint64) []queue.Command {
 // settleRoom says whether one more settle may go into the log, and counts it there. No more are under way than
 // deliveries of this stream are open: the others cannot have an effect, and the log is not for them. With no delivery
 // open the settle is stale. Without wait it may be neither yet; with it, neither means that the stream ends.
+// Deliveries that wait to be written do not count: each release of one would make another wait, without end.
 func (c *consumer) settleRoom(wait bool) (room, stale bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -102,9 +103,9 @@ func (c *consumer) settleRoom(wait bool) (room, stale bool) {
 		switch {
 		case c.ended:
 			return false, false
-		case c.open == 0:
+		case c.open <= c.unsent && c.settling == 0:
 			return false, true // and none is under way whose answer would have to come first
-		case c.settling < min(c.open, settlesMax):
+		case c.settling < min(c.open-c.unsent, settlesMax):
 			c.settling++
 			return true, false
 		case !wait || c.failure != nil: // the answers that would make room may not come

@@ -211,8 +211,9 @@ var Codes = []Info{
 	},
 	{
 		LeaderChanged, "leader_changed", "The queue's leadership moved while the message was under way.",
-		"The message may or may not be in the queue.",
-		"Send it again; without a producer id a second copy is possible.", RetryOther,
+		"A message that is indeterminate may or may not be in the queue; one that is refused is not.",
+		"Send it again; without a producer id a second copy is possible. A consumer with a subscription id goes on.",
+		RetryOther,
 	},
 	{
 		ForwardBroken, "forward_broken", "The node that forwards the stream lost its way to the queue's leader.",
