@@ -3,9 +3,12 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
+	"fmt"
 	"sync"
 
 	"weida/broker/client"
+	"weida/broker/wire"
 )
 
 // taker settles deliveries once what was printed of them has left the process. While it flushes and
@@ -14,6 +17,7 @@ type taker struct {
 	ctx    context.Context
 	out    *bufio.Writer
 	settle settler
+	stale  int // run's: deliveries whose stream had ended before their settle
 
 	mu      sync.Mutex
 	moved   *sync.Cond         // of mu
@@ -51,14 +55,18 @@ func (t *taker) take(d *client.Delivery, print func(*bufio.Writer) error) error 
 	return t.err
 }
 
-// end settles what is left and returns the first error.
+// end settles what is left and returns the first error, or else one that tells of stale deliveries.
 func (t *taker) end() error {
 	t.mu.Lock()
 	t.ending = true
 	t.moved.Broadcast()
 	t.mu.Unlock()
 	t.ended.Wait()
-	return t.err // nobody else is there any more
+	if t.err == nil && t.stale > 0 { // nobody else is there any more
+		return &wire.Error{Code: wire.StaleSettle, Detail: fmt.Sprintf("Deliveries that were printed, and went back to the "+
+			"queue because their stream ended before they were settled: %d; they may have been printed again", t.stale)}
+	}
+	return t.err
 }
 
 func (t *taker) run() {
@@ -68,7 +76,10 @@ func (t *taker) run() {
 			return
 		}
 		for _, d := range batch {
-			if err := t.settle(d, t.ctx); err != nil {
+			err := t.settle(d, t.ctx)
+			if why, ok := errors.AsType[*wire.Error](err); ok && why.Code == wire.StaleSettle {
+				t.stale++ // it comes again, and the consumer goes on
+			} else if err != nil {
 				t.fail(err)
 				return
 			}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"weida/broker/client"
+	"weida/broker/wire"
 )
 
 // sink counts the lines that have left, and may fail.
@@ -95,6 +96,27 @@ func TestTakerFails(t *testing.T) {
 				t.Errorf("%d settled, %v", settled, err)
 			}
 		})
+	}
+}
+
+// Deliveries of a stream that has ended, as with a change of the leader, end nothing; they are told of at the end.
+func TestTakerGoesOnAfterStaleSettles(t *testing.T) {
+	const n, stale = 3 * takerMax, 10
+	settled := 0
+	tk := newTaker(t.Context(), bufio.NewWriter(&sink{}), func(d *client.Delivery, _ context.Context) error {
+		if d.Offset < stale {
+			return &wire.Error{Code: wire.StaleSettle}
+		}
+		settled++
+		return nil
+	})
+	for i := range n {
+		if err := tk.take(&client.Delivery{Offset: uint64(i)}, lineOf(i)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := tk.end(); err == nil || status(err) != statusRefused || settled != n-stale {
+		t.Errorf("%d settled, %v", settled, err)
 	}
 }
 
