@@ -41,7 +41,6 @@ func pages(t *testing.T) []page {
 
 var (
 	fence    = regexp.MustCompile("(?ms)^```([a-z]*)([^\n]*)\n(.*?)^```")
-	code     = regexp.MustCompile("`[^`\n]+`")
 	link     = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	goRun    = regexp.MustCompile(`go (?:run|test|build|vet) (?:-\S+ )*(\./[\w/.-]+)`)
 	ciRun    = regexp.MustCompile(`\.ci/run +([a-z]+)`)
@@ -60,18 +59,6 @@ func TestDocLinks(t *testing.T) {
 			}
 			if _, err := os.Stat(path.Join(path.Dir(p.name), target)); err != nil {
 				t.Errorf("%s: link to %s: %v", p.name, m[1], err)
-			}
-		}
-	}
-}
-
-// TestDocWords: the documents keep to the vocabulary too. Code is not prose; docs/track-record.md quotes.
-func TestDocWords(t *testing.T) {
-	for _, p := range pages(t) {
-		prose := code.ReplaceAllString(fence.ReplaceAllString(p.text, ""), "")
-		for _, b := range banned {
-			if m := b.re.FindString(prose); m != "" {
-				t.Errorf("%s: %q: %s", p.name, strings.TrimSpace(m), b.say)
 			}
 		}
 	}

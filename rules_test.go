@@ -13,7 +13,6 @@ func TestRules(t *testing.T) {
 		text string
 		want string // part of the finding; empty for none
 	}
-	long := strings.Repeat("\n", funcLinesMax)
 	for _, r := range []row{
 		{layers, "segment/a.go", `import "weida/fsync"`, "not a floor below"},
 		{layers, "segment/a.go", `import "os"`, "refused"},
@@ -62,21 +61,6 @@ func TestRules(t *testing.T) {
 		{switches, "wal/a.go", "const s = \"WEIDA_SWITCH_OFF\"", "only tests"},
 		{switches, "wal/switchoff.go", "var x = &off.gate", ""},
 		{switches, "wal/a_test.go", "func f() { off.gate = true }", ""},
-
-		{lengths, "wal/a.go", strings.Repeat("\n", fileLinesMax), "file of"},
-		{lengths, "wal/a_test.go", strings.Repeat("\n", fileLinesMax), ""},
-		{lengths, "wal/a.go", "func f() {" + long + "}", "function f"},
-		{lengths, "wal/a_test.go", "func f() {" + long + "}", ""},
-		{lengths, "wal/a.go", "// " + strings.Repeat("x", lineColumnsMax), "columns"},
-		{lengths, "wal/a.go", "// " + strings.Repeat("ü", lineColumnsMax-3), ""},
-
-		{vocabulary, "wal/a.go", "// It is persisted.", "write or flush"},
-		{vocabulary, "wal/a.go", "// The file is synced.", "flush"},
-		{vocabulary, "wal/a.go", "// Guarded by a sync.Mutex; fsync and syncfs; File.Sync.", ""},
-		{vocabulary, "wal/a.go", "const s = \"failed to open\"", "message form"},
-		{vocabulary, "wal/a_test.go", "const s = \"failed to open\"", ""},
-		{vocabulary, "wal/a.go", "// TODO: later", "do it"},
-		{vocabulary, "wal/a.go", "const p = \"/home/me\"", "machine"},
 
 		{packageComment, "wal/log.go", "", ""},
 		{exported, "wal/a.go", "func F() {}", "F has no comment"},

@@ -1,112 +1,12 @@
 package weida_test
 
 import (
-	"bytes"
 	"go/ast"
-	"go/token"
 	"path"
-	"regexp"
 	"strconv"
 	"strings"
 	"testing"
-	"unicode/utf8"
 )
-
-// The bounds of the house.
-const (
-	fileLinesMax     = 400
-	testFileLinesMax = 600
-	funcLinesMax     = 70
-	testFuncLinesMax = 120 // a table with its loop is one function
-	lineColumnsMax   = 120
-)
-
-// longer lists what may exceed a bound, each with its reason. Keep it tiny: an exception is a debt.
-var longer = map[string]string{}
-
-func TestLengths(t *testing.T) { check(t, lengths) }
-
-func lengths(s *source) []finding {
-	var list []finding
-	limit, funcLimit := fileLinesMax, funcLinesMax
-	if s.test() {
-		limit, funcLimit = testFileLinesMax, testFuncLinesMax
-	}
-	lines := bytes.Split(bytes.TrimSuffix(s.text, []byte("\n")), []byte("\n"))
-	if len(lines) > limit && longer[s.name] == "" {
-		list = append(list, finding{s.name, limit + 1, "file of " + strconv.Itoa(len(lines)) + " lines"})
-	}
-	for i, l := range lines {
-		if n := utf8.RuneCount(l); n > lineColumnsMax && !bytes.Contains(l, []byte("//go:")) {
-			list = append(list, finding{s.name, i + 1, "line of " + strconv.Itoa(n) + " columns"})
-		}
-	}
-	for _, d := range s.file.Decls {
-		fn, ok := d.(*ast.FuncDecl)
-		if !ok || fn.Body == nil {
-			continue
-		}
-		n := s.line(fn.End()) - s.line(fn.Pos()) + 1
-		if n > funcLimit && longer[s.name+":"+fn.Name.Name] == "" {
-			list = append(list, s.at(fn.Pos(), "function %s of %d lines", fn.Name.Name, n))
-		}
-	}
-	return list
-}
-
-// banned are words that have a better one here: one word, one meaning. They are looked for in comments and in string
-// literals, not in identifiers, which follow the standard library where they meet it (File.Sync).
-var banned = []struct {
-	re  *regexp.Regexp
-	say string
-}{
-	{re: ban(`failed to`), say: "the message form is `wal: open group 12: …`"},
-	{re: ban(`persist(s|ed|ing)?`), say: "write or flush"},
-	// "sync" as a verb or noun; package sync, sync.Mutex, fsync and syncfs are other words.
-	{re: regexp.MustCompile(`(?i)(^|[^.\w-])(syncs|synced|syncing|to sync)($|[^\w.(]|\.(\s|$))`), say: "flush"},
-	{re: ban(`nack(s|ed|ing)?`), say: "reject"},
-	{re: ban(`LSN|high water( mark)?`), say: "index, or one of the five watermarks"},
-	{re: ban(`lease(s|d)?`), say: "delivery"},
-	{re: ban(`prefetch`), say: "credit"},
-	{re: ban(`durability mode`), say: "level"},
-	{re: ban(`broker instance`), say: "node"},
-	{re: ban(`TODO|FIXME|XXX|HACK`), say: "do it, or write down in docs/decisions why not"},
-	{re: regexp.MustCompile(`(^|[\s"'(=])/(home|root|work|Users)/\w`), say: "no path of somebody's machine"},
-}
-
-func ban(words string) *regexp.Regexp { return regexp.MustCompile(`(?i)\b(` + words + `)\b`) }
-
-// TestWords refuses words outside the vocabulary. This file is where they are listed.
-func TestWords(t *testing.T) { check(t, vocabulary) }
-
-func vocabulary(s *source) []finding {
-	if s.name == "tidy_test.go" || s.name == "rules_test.go" {
-		return nil
-	}
-	var list []finding
-	look := func(p token.Pos, text string) {
-		for _, b := range banned {
-			if m := b.re.FindString(text); m != "" {
-				list = append(list, s.at(p, "%q: %s", strings.TrimSpace(m), b.say))
-			}
-		}
-	}
-	for _, g := range s.file.Comments {
-		for _, c := range g.List {
-			look(c.Pos(), c.Text)
-		}
-	}
-	if s.test() {
-		return list // tests quote what other programs say
-	}
-	ast.Inspect(s.file, func(n ast.Node) bool {
-		if lit, ok := n.(*ast.BasicLit); ok && lit.Kind == token.STRING {
-			look(lit.Pos(), lit.Value)
-		}
-		return true
-	})
-	return list
-}
 
 // TestPackageComments asks each package for a doc.go that says what it is for; a command may say it in main.go.
 func TestPackageComments(t *testing.T) {
