@@ -57,6 +57,7 @@ var floors = []floor{
 		"bench", "bench broker raftstore wal segment fsync fuzz/powercut",
 		"github.com/HdrHistogram/hdrhistogram-go github.com/spf13/cobra golang.org/x/sys/unix", "",
 	},
+	{"internal/testseed", "", "", ""},
 	{"fuzz", "fuzz broker raftstore wal segment fsync", "*", ""},
 }
 

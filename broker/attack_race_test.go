@@ -11,6 +11,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
+	"weida/internal/testseed"
 )
 
 // attacker is a client that expects nothing: every stream may end at any moment, but must end.
@@ -50,8 +51,7 @@ func (a *attacker) stream(first []wire.Frame, see func(wire.Frame, io.Writer) bo
 func TestLivesOfOneName(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, nil)
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testseed.First(t)
 	roles := map[endpoint.Fingerprint]endpoint.Role{r.client.Fingerprint(): endpoint.RoleAdmin}
 	r.close()
 	r.config.Trust = r.config.Trust.With(roles)

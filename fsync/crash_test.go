@@ -10,6 +10,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/internal/testseed"
 )
 
 // journal is a target whose marks can be looked for on the disk: mark m is byte m at position m%perFile
@@ -140,8 +141,7 @@ var strategies = []fsync.Strategy{fsync.Auto, fsync.Files, fsync.Whole}
 
 // The power fails after every operation that changes the disk; no flushed mark is lost.
 func TestPowerCutAfterEveryOperation(t *testing.T) {
-	base := rand.Uint64()
-	t.Logf("base seed %d", base)
+	base := testseed.First(t)
 	for i := range runs(t, 6) {
 		seed := base + uint64(i)
 		for _, strategy := range strategies {
@@ -171,8 +171,7 @@ func TestPowerCutAfterEveryOperation(t *testing.T) {
 // Every flush call fails in turn, once or from then on, and lost write-backs come at any time; no
 // flushed mark is lost.
 func TestFailureOfEveryFlush(t *testing.T) {
-	base := rand.Uint64()
-	t.Logf("base seed %d", base)
+	base := testseed.First(t)
 	poisoned, failed := 0, 0
 	for i := range runs(t, 6) {
 		seed := base + uint64(i)
@@ -205,8 +204,7 @@ func TestFailureOfEveryFlush(t *testing.T) {
 
 // lossy makes write-backs fail at random, whichever call causes them.
 func TestLostWriteBacks(t *testing.T) {
-	base := rand.Uint64()
-	t.Logf("base seed %d", base)
+	base := testseed.First(t)
 	poisoned := 0
 	for i := range runs(t, 300) {
 		seed := base + uint64(i)

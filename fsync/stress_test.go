@@ -11,13 +11,13 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/memfs"
+	"weida/internal/testseed"
 )
 
 // Owners, rounds, rescues and departures at once, with lost write-backs in between: no wake is lost,
 // no flushed mark is lost, and only those who lost something are poisoned.
 func TestStressWithLosses(t *testing.T) {
-	base := rand.Uint64()
-	t.Logf("base seed %d", base)
+	base := testseed.First(t)
 	for i := range runs(t, 20) {
 		// A round is late at once, so that everything that is done about it happens all the time.
 		o := fsync.Options{Now: time.Now, LateAfter: time.Microsecond, Workers: 3, FewFiles: 1}

@@ -5,13 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"testing"
 
 	"weida/fsync"
 	"weida/fsync/memfs"
+	"weida/internal/testseed"
 	"weida/segment"
 )
 
@@ -32,25 +31,8 @@ type life struct {
 //
 // WEIDA_RUNS sets the number of histories, WEIDA_SEED replays one.
 func TestCrash(t *testing.T) {
-	if s := os.Getenv("WEIDA_SEED"); s != "" {
-		seed, err := strconv.ParseUint(s, 10, 64)
-		if err != nil {
-			t.Fatal(err)
-		}
-		crashHistory(t, seed)
-		return
-	}
-	runs := 25
-	if s := os.Getenv("WEIDA_RUNS"); s != "" {
-		var err error
-		if runs, err = strconv.Atoi(s); err != nil {
-			t.Fatal(err)
-		}
-	}
-	first := rand.Uint64()
-	t.Logf("seeds %d to %d", first, first+uint64(runs)-1)
-	for i := range uint64(runs) {
-		if crashHistory(t, first+i); t.Failed() {
+	for _, seed := range testseed.Range(t, 25) {
+		if crashHistory(t, seed); t.Failed() {
 			return
 		}
 	}

@@ -5,9 +5,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -15,6 +13,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/internal/testseed"
 	"weida/segment"
 	"weida/wal"
 )
@@ -47,24 +46,8 @@ func TestReplicaHistory(t *testing.T) { histories(t, 12, runHistory) }
 
 // histories runs some, by default so many.
 func histories(t *testing.T, runs int, run func(*testing.T, uint64)) {
-	if s := os.Getenv("WEIDA_SEED"); s != "" {
-		seed, err := strconv.ParseUint(s, 10, 64)
-		if err != nil {
-			t.Fatal(err)
-		}
-		run(t, seed)
-		return
-	}
-	if s := os.Getenv("WEIDA_RUNS"); s != "" {
-		var err error
-		if runs, err = strconv.Atoi(s); err != nil {
-			t.Fatal(err)
-		}
-	}
-	first := rand.Uint64() >> 16
-	t.Logf("seeds %d to %d", first, first+uint64(runs)-1)
-	for i := range uint64(runs) {
-		t.Run(fmt.Sprint(first+i), func(t *testing.T) { run(t, first+i) })
+	for _, seed := range testseed.Range(t, runs) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { run(t, seed) })
 		if t.Failed() {
 			return
 		}

@@ -16,6 +16,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/fsync"
+	"weida/internal/testseed"
 )
 
 // errand is what a child process runs. Its keys are in Keys.
@@ -125,7 +126,6 @@ func TestKillSink(t *testing.T) {
 }
 
 func seeded(t *testing.T) *rand.Rand {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testseed.First(t)
 	return rand.New(rand.NewPCG(seed, 0))
 }

@@ -4,30 +4,18 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"testing"
+
+	"weida/internal/testseed"
 )
 
 // TestRandomFleets lets users, operators, nodes and the control group do anything at any time, with copies of the
 // registry that are behind, two that lead at once, lost proposals, deaths and lost disks, and then holds what is
 // there to the registry. WEIDA_RUNS is the number of lives.
 func TestRandomFleets(t *testing.T) {
-	seeds := 150
-	if v := os.Getenv("WEIDA_RUNS"); v != "" {
-		n, err := strconv.Atoi(v)
-		if err != nil {
-			t.Fatal(err)
-		}
-		seeds = n
-	}
-	first := 0
-	if v := os.Getenv("WEIDA_SEED"); v != "" {
-		first, _ = strconv.Atoi(v)
-	}
-	for seed := first; seed < first+seeds; seed++ {
-		randomFleet(t, uint64(seed))
+	for _, seed := range testseed.Range(t, 150) {
+		randomFleet(t, seed)
 	}
 }
 

@@ -3,11 +3,11 @@ package control
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"weida/internal/testseed"
 )
 
 // life is a script with everything in it: making, changing, deleting with and without messages, making
@@ -141,16 +141,8 @@ func TestDeadlineBroughtNearer(t *testing.T) {
 // TestRandomLives lets a user do anything at any time while calls err and the node dies, and then holds
 // what is there to the registry. WEIDA_RUNS is the number of lives.
 func TestRandomLives(t *testing.T) {
-	seeds := 300
-	if v := os.Getenv("WEIDA_RUNS"); v != "" {
-		n, err := strconv.Atoi(v)
-		if err != nil {
-			t.Fatal(err)
-		}
-		seeds = n
-	}
-	for seed := range seeds {
-		randomLife(t, uint64(seed))
+	for _, seed := range testseed.Range(t, 300) {
+		randomLife(t, seed)
 	}
 }
 

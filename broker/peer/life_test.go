@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weida/broker/endpoint"
+	"weida/internal/testseed"
 	"weida/raftstore"
 )
 
@@ -296,8 +297,7 @@ func TestNothingIsLeftBehind(t *testing.T) {
 // W0(v): however a node ends and comes back, what it sends under one incarnation arrives between the words that this
 // incarnation is up and that it is down, or never.
 func TestIncarnationsNeverMix(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testseed.First(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	r := newRig(t, 2, nil)
 	r.meet()

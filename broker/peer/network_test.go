@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"weida/internal/testseed"
 	"weida/raftstore"
 )
 
@@ -115,8 +116,7 @@ func (w *network) set(f func()) {
 
 // Matrix 23: packets that are lost, come twice, late or changed cost time and nothing else.
 func TestTalkOverABadNetwork(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testseed.First(t)
 	r := newRig(t, 2, func(o *Options) { o.GapWait = patience })
 	a, b := r.nodes[0], r.nodes[1]
 	w := between(t, a, b, seed)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"weida/internal/testseed"
 	"weida/raftstore"
 )
 
@@ -131,8 +132,7 @@ func TestWhatWaitsIsBounded(t *testing.T) {
 // Frames of many groups in any order, some twice, some lost: each group gets each of its frames at most once, in order;
 // those that came in time, and nothing waits in the end.
 func TestOrderOfAnything(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testseed.First(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 200 {
 		s := newSorter(t)

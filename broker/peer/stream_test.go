@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"weida/internal/testseed"
 	"weida/raftstore"
 )
 
@@ -286,8 +287,7 @@ func TestNewerHeartbeatReplacesTheOneThatWaits(t *testing.T) {
 // Everything at once, from both sides, while the link is cut again and again: what comes is unchanged, of its own
 // group, and in order; and in the end all is well.
 func TestTalkThroughCuts(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testseed.First(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	r := newRig(t, 2, nil)
 	a, b := r.nodes[0], r.nodes[1]

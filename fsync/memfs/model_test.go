@@ -11,6 +11,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/memfs"
+	"weida/internal/testseed"
 )
 
 // runs is how many random histories a test plays: def, or WEIDA_RUNS.
@@ -93,8 +94,7 @@ func (m *model) check(got []byte, keep memfs.Keep) error {
 // Random histories of one file against the model, with power cuts of clones on the way and of the
 // file system itself, after which the history goes on.
 func TestAgainstModel(t *testing.T) {
-	base := rand.Uint64()
-	t.Logf("base seed %d", base)
+	base := testseed.First(t)
 	for i := range runs(t, 300) {
 		seed := base + uint64(i)
 		if err := playModel(t, seed); err != nil {

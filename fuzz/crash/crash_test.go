@@ -1,13 +1,13 @@
 package main
 
 import (
-	"math/rand/v2"
 	"os"
 	"testing"
 	"time"
 
 	"weida/fuzz/internal/history"
 	"weida/fuzz/powercut"
+	"weida/internal/testseed"
 )
 
 // Disks that say that they flushed and did not lose what was confirmed when all lose power, and the run says so: what
@@ -21,11 +21,10 @@ func TestLyingDisksAreFound(t *testing.T) {
 	}
 	o := options{
 		nodes: 3, queues: 5, duration: 20 * time.Second, fs: "ext4", rate: 200, heal: time.Minute, dir: t.TempDir(),
-		kinds: []kind{powerOff}, seed: rand.Uint64() >> 16, lieAt: 5 * time.Second,
+		kinds: []kind{powerOff}, seed: testseed.First(t), lieAt: 5 * time.Second,
 	}
 	o.plan = []fault{{At: 12 * time.Second, For: time.Second, Kind: powerOff, How: "none", Nodes: []int{0, 1, 2}}}
 	o.again = o.repeat()
-	t.Logf("seed %d", o.seed)
 	if err := o.build(); err != nil {
 		t.Fatal(err)
 	}

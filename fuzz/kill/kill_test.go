@@ -2,28 +2,23 @@ package main
 
 import (
 	"errors"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"testing"
+
+	"weida/internal/testseed"
 )
 
 // TestKill kills a real node a few times under everything that can be done to it (D-1, D-17, D-18, T-33; field
 // case 6: nats-server 6888). WEIDA_KILLS sets how often, WEIDA_SEED repeats a load.
 func TestKill(t *testing.T) {
-	o := options{kills: 6, seed: rand.Uint64() >> 16, dir: os.TempDir(), loadMS: 2000}
-	for name, set := range map[string]func(uint64){
-		"WEIDA_KILLS": func(v uint64) { o.kills = int(v) },
-		"WEIDA_SEED":  func(v uint64) { o.seed = v },
-	} {
-		if text := os.Getenv(name); text != "" {
-			v, err := strconv.ParseUint(text, 10, 63)
-			if err != nil {
-				t.Fatal(err)
-			}
-			set(v)
+	o := options{kills: 6, seed: testseed.First(t), dir: os.TempDir(), loadMS: 2000}
+	if text := os.Getenv("WEIDA_KILLS"); text != "" {
+		var err error
+		if o.kills, err = strconv.Atoi(text); err != nil {
+			t.Fatal(err)
 		}
 	}
 	t.Logf("seed %d; repeat with WEIDA_SEED=%d WEIDA_KILLS=%d go test -run TestKill ./fuzz/kill", o.seed, o.seed, o.kills)
@@ -57,7 +52,7 @@ func TestKillSeesLoss(t *testing.T) {
 		}
 		return errors.Join(os.RemoveAll(data), exec.Command("cp", "-a", saved, data).Run())
 	}
-	o := options{kills: 6, seed: rand.Uint64() >> 16, dir: t.TempDir(), loadMS: 2000, tamper: rollBack}
+	o := options{kills: 6, seed: testseed.First(t), dir: t.TempDir(), loadMS: 2000, tamper: rollBack}
 	_, err := crash(o)
 	var found *violation
 	if !errors.As(err, &found) {

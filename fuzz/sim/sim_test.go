@@ -1,41 +1,19 @@
 package main
 
 import (
-	"math/rand/v2"
-	"os"
-	"strconv"
 	"testing"
+
+	"weida/internal/testseed"
 )
 
-// TestSeeds runs some fixed seeds and one that is new. WEIDA_SEED runs another one, WEIDA_RUNS so many new ones.
+// TestSeeds runs a few seeds. Each of the first three has found a defect.
 func TestSeeds(t *testing.T) {
-	seeds := []uint64{98, 1028, 1116, 2003} // each of the first three found something
-	fresh := 1
-	if s := os.Getenv("WEIDA_SEED"); s != "" {
-		seeds, fresh = []uint64{number(t, s)}, 0
-	} else if s := os.Getenv("WEIDA_RUNS"); s != "" {
-		fresh = int(number(t, s))
-	}
-	first := rand.Uint64() >> 20
-	t.Logf("new seeds from %d on", first)
-	for i := range uint64(fresh) {
-		seeds = append(seeds, first+i)
-	}
-	for _, seed := range seeds {
+	for _, seed := range append([]uint64{98, 1028, 1116, 2003}, testseed.Range(t, 1)...) {
 		out := runSeed(seed, nil)
 		if len(out.problems) > 0 {
 			t.Fatal(out.report(false))
 		}
 	}
-}
-
-func number(t *testing.T, s string) uint64 {
-	t.Helper()
-	n, err := strconv.ParseUint(s, 10, 64)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return n
 }
 
 // Two runs of one seed are the same, event by event.

@@ -1,0 +1,5 @@
+package client_test
+
+import "weida/internal/testseed"
+
+func init() { testseed.FixRapid() }

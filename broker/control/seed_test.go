@@ -1,0 +1,5 @@
+package control
+
+import "weida/internal/testseed"
+
+func init() { testseed.FixRapid() }

@@ -1,0 +1,5 @@
+package queue
+
+import "weida/internal/testseed"
+
+func init() { testseed.FixRapid() }

@@ -1,0 +1,5 @@
+package broker
+
+import "weida/internal/testseed"
+
+func init() { testseed.FixRapid() }

@@ -1,0 +1,5 @@
+package wire_test
+
+import "weida/internal/testseed"
+
+func init() { testseed.FixRapid() }

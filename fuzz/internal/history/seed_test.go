@@ -1,0 +1,5 @@
+package history
+
+import "weida/internal/testseed"
+
+func init() { testseed.FixRapid() }

@@ -1,0 +1,67 @@
+// Package testseed gives random tests their seeds. The seeds are fixed, so a test that passes once passes again.
+//
+// WEIDA_SEED sets the first seed and WEIDA_RUNS the number of runs. WEIDA_SEED alone repeats one run.
+package testseed
+
+import (
+	"flag"
+	"os"
+	"strconv"
+	"testing"
+)
+
+const (
+	seedVariable = "WEIDA_SEED"
+	runsVariable = "WEIDA_RUNS"
+)
+
+// First returns WEIDA_SEED, or 1 if it is not set, and logs the seed.
+func First(t testing.TB) uint64 {
+	t.Helper()
+	seed := number(t, seedVariable, 1)
+	t.Logf("repeat with %s=%d", seedVariable, seed)
+	return seed
+}
+
+// Range returns consecutive seeds that start at First. It returns n of them unless the environment says otherwise.
+func Range(t testing.TB, n int) []uint64 {
+	t.Helper()
+	if os.Getenv(seedVariable) != "" {
+		n = 1
+	}
+	first := number(t, seedVariable, 1)
+	seeds := make([]uint64, number(t, runsVariable, uint64(n)))
+	for i := range seeds {
+		seeds[i] = first + uint64(i)
+	}
+	t.Logf("%d seeds from %d; %s repeats one", len(seeds), first, seedVariable)
+	return seeds
+}
+
+// FixRapid makes the property tests of package rapid start at WEIDA_SEED, or at 1. A test package calls it from init.
+// RAPID_SEED and the flag -rapid.seed take precedence.
+func FixRapid() {
+	if os.Getenv("RAPID_SEED") != "" {
+		return
+	}
+	seed := os.Getenv(seedVariable)
+	if seed == "" {
+		seed = "1"
+	}
+	if err := flag.Set("rapid.seed", seed); err != nil {
+		panic("bug: testseed: set the seed of rapid: " + err.Error())
+	}
+}
+
+func number(t testing.TB, variable string, fallback uint64) uint64 {
+	t.Helper()
+	text := os.Getenv(variable)
+	if text == "" {
+		return fallback
+	}
+	n, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		t.Fatalf("%s=%q is not a whole number", variable, text)
+	}
+	return n
+}

@@ -1,0 +1,5 @@
+package raftstore
+
+import "weida/internal/testseed"
+
+func init() { testseed.FixRapid() }

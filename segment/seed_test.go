@@ -1,0 +1,5 @@
+package segment
+
+import "weida/internal/testseed"
+
+func init() { testseed.FixRapid() }

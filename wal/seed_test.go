@@ -1,0 +1,5 @@
+package wal
+
+import "weida/internal/testseed"
+
+func init() { testseed.FixRapid() }
