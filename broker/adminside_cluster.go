@@ -2,6 +2,7 @@ package broker
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"encoding/json"
@@ -52,7 +53,7 @@ func (r *registry) try(m control.Mutation) control.Result {
 
 // Local implements admin.Node.
 func (n *Node) Local() admin.Facts {
-	f := admin.Facts{Node: n.number(), Name: n.c.Name, At: time.Now().UnixMilli()}
+	f := admin.Facts{Node: n.number(), Name: n.c.Name, At: time.Now().UnixMilli(), MaxClusterVersion: n.c.maxVersion()}
 	disk := admin.DiskOf(n.host.Disk())
 	f.Disk = &disk
 	f.Groups = append(f.Groups, admin.GroupOf(n.registry.group.Status(), "", tickTime))
@@ -159,6 +160,9 @@ func (n *Node) Others(ctx context.Context) []admin.Facts {
 		facts = append(facts, f)
 		all.Go(func() {
 			a, err := n.ask(ctx, m.Metadata.UID, nodeAsk{Op: "groups"})
+			if err != nil && n.cluster != nil {
+				err = cmp.Or(n.cluster.links.Outdated(raftstore.NodeID(m.Number())), err)
+			}
 			switch {
 			case err != nil:
 				f.Why = err.Error()

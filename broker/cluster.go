@@ -76,7 +76,7 @@ func newCluster(n *Node) (*cluster, error) {
 	c.links = peer.New(peer.Options{
 		Cluster: birth.ClusterID, Node: c.number, Fingerprint: n.c.Identity.Fingerprint(), Disk: id.Disk,
 		Incarnation: id.Incarnation, Nonce: id.Nonce, Follows: id.Follows, RaftStreams: n.c.Consensus.Streams,
-		Serve: c.serve, Event: c.event,
+		Serve: c.serve, Event: c.event, Version: n.c.maxVersion(), RequiredVersion: n.registry.versions.required,
 	})
 	c.table.Store(&table{})
 	return c, c.meet(nil)

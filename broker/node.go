@@ -72,7 +72,8 @@ type Config struct {
 	router Router        // that of a node that knows no other, if nil
 	absent time.Duration // the reconciler's patience, if not zero; tests have less
 
-	segmentBytes int64 // where segments are rolled, if not zero; tests have small ones
+	segmentBytes int64  // where segments are rolled, if not zero; tests have small ones
+	versionLimit uint32 // the highest cluster version that the node supports, if not zero; tests act as older builds
 }
 
 // Node is a running broker node.
@@ -151,6 +152,10 @@ func Open(c Config) (_ *Node, err error) {
 	if err := n.openStorage(); err != nil {
 		return nil, err
 	}
+	versions := &versionKeeper{node: n}
+	if err := versions.load(); err != nil {
+		return nil, err
+	}
 	if err := n.cluster.join(); err != nil {
 		return nil, err
 	}
@@ -170,6 +175,7 @@ func Open(c Config) (_ *Node, err error) {
 		cancel()
 		return nil, err
 	}
+	versions.start()
 	n.cluster.start()
 	n.served.Go(func() { n.accept(ctx) })
 	n.control.start()
@@ -199,7 +205,7 @@ func (n *Node) openStorage() error {
 	n.store, err = wal.OpenStore(n.c.files, n.c.Dir,
 		wal.Options{
 			Flusher: n.flusher, Boot: segment.Boot(boot), SegmentBytes: n.c.segmentBytes,
-			Keep: append(slices.Clone(n.c.Keep), joinedFile, begunFile, spareKeyFile), Event: n.walEvent,
+			Keep: append(slices.Clone(n.c.Keep), joinedFile, begunFile, spareKeyFile, versionFile), Event: n.walEvent,
 		})
 	if err != nil {
 		return err

@@ -19,7 +19,7 @@ import (
 // first is taken by genesis, so no queue has this one.
 const controlGroup raftstore.GroupID = 1
 
-// genesis is the first entry of a control log; it changes nothing.
+// genesis is the first entry of a control log that began at cluster version 1; it changes nothing.
 var genesis = []byte{0}
 
 // registry is the control group on this node: the committed resources, those who wait for an entry, and
@@ -28,6 +28,8 @@ type registry struct {
 	log   *slog.Logger
 	group raftstore.Group
 	bell  chan struct{} // holds one: the reconciler may have work
+
+	versions clusterVersions
 
 	mu         sync.Mutex
 	state      *control.State      // guarded by mu
@@ -68,12 +70,16 @@ func newRegistry(log *slog.Logger) *registry {
 	}
 }
 
-// begin makes sure of the first entry.
-func (r *registry) begin(ctx context.Context) error {
+// begin makes sure of the first entry of a node without seeds. That entry sets the cluster version.
+func (r *registry) begin(ctx context.Context, version uint32) error {
 	if r.group.Status().Marks.Committed > 0 {
 		return nil
 	}
-	_, err := r.put(ctx, genesis)
+	first := genesis
+	if version > control.FirstClusterVersion {
+		first = control.Command{Raise: &control.Raise{To: version}}.Append(nil)
+	}
+	_, err := r.put(ctx, first)
 	return err
 }
 
@@ -149,6 +155,7 @@ func (r *registry) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.
 			r.news = append(r.news, news{i, c, result})
 		}
 	}
+	r.versions.applied.Store(r.state.ClusterVersion())
 	r.decidedLocked(t, i, result)
 }
 
@@ -221,6 +228,7 @@ func (r *registry) Restore(s raftstore.Source) error {
 	}
 	r.mu.Lock()
 	r.state = state
+	r.versions.applied.Store(state.ClusterVersion())
 	r.news = nil
 	r.undecidedLocked()
 	if r.reconciler != nil { // a leader's snapshot
@@ -246,7 +254,7 @@ func (n *Node) openControl() error {
 	if _, err := n.host.OpenOwner(controlGroup, n.registry, raftstore.OwnerOptions{Create: true}); err != nil {
 		return fmt.Errorf("control log: %w", err)
 	}
-	return n.registry.begin(context.Background())
+	return n.registry.begin(context.Background(), n.c.maxVersion())
 }
 
 // queues returns the committed queues.
@@ -275,7 +283,7 @@ func (r *registry) copy() admin.Registry {
 	if r.copied.Version != r.state.Version() {
 		r.copied = admin.Registry{
 			Version: r.state.Version(), Nodes: byName(r.state.Nodes()), Queues: r.state.Queues(),
-			Connectors: r.state.Connectors(),
+			Connectors: r.state.Connectors(), ClusterVersion: r.state.ClusterVersion(),
 		}
 	}
 	return r.copied

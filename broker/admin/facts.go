@@ -34,6 +34,8 @@ type Facts struct {
 	Why    string  `json:"why"`  // there are none, "" if there are
 	Disk   *Disk   `json:"disk"` // nil: not known
 	Groups []Group `json:"groups"`
+	// MaxClusterVersion is the highest cluster version that the node supports. A node of version 1 leaves it out.
+	MaxClusterVersion uint32 `json:"maxClusterVersion,omitempty"`
 }
 
 // Role is a replica's part in its group.

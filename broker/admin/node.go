@@ -70,6 +70,8 @@ type Registry struct {
 	Nodes      []control.Node
 	Queues     []control.Queue
 	Connectors []control.Connector
+	// ClusterVersion is the committed cluster version; 0 means 1.
+	ClusterVersion uint32
 }
 
 // Live is a queue as it runs. Every message is counted once: In = Ready + Unsettled + the outs.

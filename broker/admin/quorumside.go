@@ -300,6 +300,7 @@ type ClusterStatus struct {
 	Counts          map[GroupHealth]int `json:"counts"` // of groups
 	Nodes           []Member            `json:"nodes"`
 	Groups          []GroupState        `json:"groups"`
+	ClusterVersion  ClusterVersion      `json:"clusterVersion"`
 }
 
 // status tells how everything is.
@@ -312,7 +313,7 @@ func (h *handler) clusterStatus(w http.ResponseWriter, c *call) error {
 func (c *Cluster) Status() ClusterStatus {
 	s := ClusterStatus{
 		Healthy: true, ResourceVersion: c.Registry.Version, Counts: make(map[GroupHealth]int), Nodes: []Member{},
-		Groups: c.Groups(),
+		Groups: c.Groups(), ClusterVersion: c.clusterVersion(),
 	}
 	for _, x := range healths {
 		s.Counts[x] = 0

@@ -420,7 +420,7 @@ func FuzzRestore(f *testing.F) {
 			return
 		}
 		got := s.Snapshot()
-		if b[0] == snapshotVersion && string(got) != string(b) {
+		if b[0] >= unraisedSnapshotVersion && string(got) != string(b) {
 			t.Errorf("%x becomes %x", b, got)
 		}
 		// One of an older build becomes one of this build, and stays that.
@@ -439,7 +439,7 @@ func FuzzRestore(f *testing.F) {
 
 // TestAllocationIsBounded: a few bytes that claim to be much cost little.
 func TestAllocationIsBounded(t *testing.T) {
-	huge := []byte{snapshotVersion, 9, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x7f}
+	huge := []byte{unraisedSnapshotVersion, 9, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x7f}
 	list := append([]byte{commandVersion, numberObserve, 0, 1, 1, 1, 1, 0, 0}, 0xff, 0xff, 0xff, 0xff, 0x7f)
 	for _, f := range []func(){
 		func() { _, _ = Restore(huge) },

@@ -29,6 +29,7 @@ type Command struct {
 	Gone     *Gone     // of the replica's node
 	Lost     *Lost     // likewise
 	Stuck    *Stuck    // of whoever leads the group
+	Raise    *Raise    // of the control leader
 }
 
 // Observe records what a controller found and did. Of a node it takes Status.Conditions alone; of the control
@@ -71,6 +72,7 @@ const (
 	numberAnew     = 11 // a Place that is
 	numberLife     = 12 // a Register with a nonce
 	numberDamaged  = 13 // a Lost with a kind
+	numberRaise    = 14
 )
 
 // What is present in a mutation.
@@ -96,6 +98,9 @@ func (c Command) rules() int {
 // Append encodes the command behind dst. Every command can be encoded, also one that will be refused.
 func (c Command) Append(dst []byte) []byte {
 	c.one()
+	if c.Raise != nil {
+		return c.Raise.append(dst)
+	}
 	dst = append(dst, byte(c.rules()))
 	switch {
 	case c.Mutation != nil:
@@ -137,7 +142,7 @@ func (c Command) one() {
 	n := 0
 	for _, set := range []bool{
 		c.Mutation != nil, c.Observe != nil, c.Remove != nil, c.Found != nil, c.Register != nil, c.Place != nil,
-		c.Reached != nil, c.Gone != nil, c.Lost != nil, c.Stuck != nil,
+		c.Reached != nil, c.Gone != nil, c.Lost != nil, c.Stuck != nil, c.Raise != nil,
 	} {
 		if set {
 			n++
@@ -187,8 +192,11 @@ func Decode(b []byte) (Command, error) {
 	if len(b) == 0 {
 		return Command{}, errors.New("control: command: cut short")
 	}
+	if b[0] == raiseCommandVersion {
+		return decodeRaise(b[1:])
+	}
 	if b[0] == 0 || b[0] > commandVersion {
-		return Command{}, fmt.Errorf("control: command of version %d, this build reads 1 to %d", b[0], commandVersion)
+		return Command{}, fmt.Errorf("control: command of version %d, this build reads 1 to %d", b[0], raiseCommandVersion)
 	}
 	d := decoder{b: b[1:]}
 	var c Command

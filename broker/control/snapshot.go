@@ -9,12 +9,19 @@ import (
 )
 
 // snapshotVersion is the first byte of every snapshot. Version 1 had neither nodes nor steps of placements, version 2
-// no nonces of nodes.
-const snapshotVersion = 3
+// no nonces of nodes. Version 4 adds the cluster version, and is written only once that has been raised.
+const (
+	snapshotVersion         = 4
+	unraisedSnapshotVersion = 3
+)
 
 // Snapshot encodes the whole registry. The same state gives the same bytes.
 func (s *State) Snapshot() []byte {
-	b := binary.AppendUvarint([]byte{snapshotVersion}, s.version)
+	b := []byte{unraisedSnapshotVersion}
+	if s.ClusterVersion() > FirstClusterVersion {
+		b = appendUints([]byte{snapshotVersion}, uint64(s.clusterVersion))
+	}
+	b = binary.AppendUvarint(b, s.version)
 	b = appendCluster(b, &s.cluster)
 	b = binary.AppendUvarint(b, uint64(len(s.nodes)))
 	for _, name := range slices.Sorted(maps.Keys(s.nodes)) {
@@ -49,7 +56,11 @@ func Restore(b []byte) (*State, error) {
 		return nil, fmt.Errorf("control: snapshot of version %d, this build reads 1 to %d", b[0], snapshotVersion)
 	}
 	d := decoder{b: b[1:]}
-	s := &State{version: d.uint()}
+	s := new(State)
+	if b[0] > unraisedSnapshotVersion {
+		s.clusterVersion = d.clusterVersion()
+	}
+	s.version = d.uint()
 	s.history.floor = s.version
 	if b[0] >= 2 {
 		d.members(s, b[0])

@@ -23,6 +23,8 @@ type State struct {
 	names      map[uint64]named // every resource by uid
 	cluster    Cluster
 	retired    map[uint64][]Retired // by uid, which may be gone
+	// clusterVersion is that of the highest Raise, 0 before the first.
+	clusterVersion uint32
 
 	// What follows from the rest.
 	retiredCount int
@@ -128,6 +130,8 @@ func (s *State) apply(c Command) Result {
 		return s.gone(c.Gone)
 	case c.Lost != nil:
 		return s.lost(c.Lost)
+	case c.Raise != nil:
+		return s.raise(c.Raise)
 	default:
 		return s.remove(c.Remove, c.rules())
 	}

@@ -82,8 +82,13 @@ func (e *RefusedError) Error() string {
 	if e.Remote {
 		by = "was refused by it"
 	}
-	return fmt.Sprintf("peer: the connection with node %d (%v at %s) %s: %v; no message was taken on it",
-		e.Node, e.Peer, e.Addr, by, e.Why)
+	why := e.Why.String()
+	var outdated *VersionError
+	if errors.As(e.Err, &outdated) {
+		why = outdated.Error()
+	}
+	return fmt.Sprintf("peer: the connection with node %d (%v at %s) %s: %s; no message was taken on it",
+		e.Node, e.Peer, e.Addr, by, why)
 }
 
 // DownError is a node that cannot be reached now. Nothing was sent.

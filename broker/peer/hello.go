@@ -37,6 +37,9 @@ type hello struct {
 	streams uint32 // bidirectional streams that the other side may have open
 	window  uint32 // bytes that may come before they are read
 	known   life   // of the reader, as the sender knows it; zero if it knows none
+
+	// The highest cluster version that each side supports; see versionByte.
+	dialerVersion, acceptorVersion uint8
 }
 
 var be = binary.BigEndian
@@ -47,7 +50,7 @@ func (h *hello) encode() []byte {
 	b = be.AppendUint64(b, uint64(h.from))
 	b = be.AppendUint64(b, uint64(h.to))
 	b = h.life.append(b)
-	b = be.AppendUint64(b, h.attempt)
+	b = be.AppendUint64(b, uint64(h.dialerVersion)<<56|uint64(h.acceptorVersion)<<attemptBits|h.attempt)
 	b = be.AppendUint32(b, h.streams)
 	b = be.AppendUint32(b, h.window)
 	return h.known.append(b)
@@ -65,7 +68,7 @@ func parseHello(b []byte) (h hello, err error) {
 	h.from, h.to = raftstore.NodeID(be.Uint64(b)), raftstore.NodeID(be.Uint64(b[8:]))
 	h.life = parseLife(b[16:])
 	b = b[16+lifeLen:]
-	h.attempt = be.Uint64(b)
+	h.dialerVersion, h.acceptorVersion, h.attempt = b[0], b[1], be.Uint64(b)&(1<<attemptBits-1)
 	h.streams, h.window = be.Uint32(b[8:]), be.Uint32(b[12:])
 	h.known = parseLife(b[16:])
 	if h.from == 0 || h.to == 0 || h.incarnation == 0 || h.streams == 0 || h.window == 0 {
@@ -130,6 +133,7 @@ func (l *Links) exchangeHellos(c *endpoint.Conn, k *link, attempt uint64) (h hel
 		return h, err
 	}
 	own := l.mine(k, attempt, c.Share())
+	own.dialerVersion = versionByte(l.o.Version)
 	if _, err := s.Write(own.encode()); err != nil {
 		return h, err
 	}
@@ -181,6 +185,9 @@ func (l *Links) answerHello(c *endpoint.Conn, k *link) (h hello, err error) {
 		return h, k.refusal(c, DialBack)
 	}
 	own := l.mine(k, h.attempt, c.Share())
+	if h.dialerVersion != 0 { // a node of version 1 expects its own bytes back
+		own.dialerVersion, own.acceptorVersion = h.dialerVersion, versionByte(l.o.Version)
+	}
 	if _, err := s.Write(own.encode()); err != nil {
 		return h, err
 	}

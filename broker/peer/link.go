@@ -51,6 +51,7 @@ type link struct {
 	attempt  uint64                // guarded by mu; the last that was begun
 	half     [kinds]*endpoint.Conn // guarded by mu; the connections of that attempt
 	hello    [kinds]hello          // guarded by mu; what was said on them
+	version  uint32                // guarded by mu; supported by the node, as of its last hello
 	gone     bool                  // guarded by mu
 	news     []func()              // guarded by mu; what is to be told, in order
 
@@ -135,6 +136,11 @@ func (k *link) join(c *endpoint.Conn, h *hello) error {
 	kind := kindOf(c)
 	k.mu.Lock()
 	why, bad := examine(h, &k.links.o, &k.node, k.seen)
+	var outdated error
+	if !bad {
+		k.version = h.version(k.dials)
+		outdated = k.outdatedLocked()
+	}
 	switch {
 	case k.gone:
 		why, bad = NotMember, true
@@ -142,6 +148,10 @@ func (k *link) join(c *endpoint.Conn, h *hello) error {
 			why = Stopping
 		}
 	case bad:
+	case outdated != nil:
+		k.mu.Unlock()
+		// Malformed is the code that a node of version 1 explains as a difference of versions.
+		return &RefusedError{Peer: k.key, Node: k.id, Addr: c.RemoteAddr().String(), Why: Malformed, Err: outdated}
 	case h.life != k.seen: // a later one: whatever the earlier had is void
 		k.drop(OldIncarnation)
 		k.seen, k.attempt = h.life, h.attempt

@@ -57,6 +57,11 @@ type Options struct {
 	// Follows says whether this incarnation comes after, or is, another one of the same disk. nil compares the numbers,
 	// and the nonces of the same number.
 	Follows func(incarnation uint64, nonce [16]byte) bool
+	// Version is the highest cluster version that this node supports, at most 255; 1 if zero.
+	Version uint32
+	// RequiredVersion returns the cluster version that another node must support to be linked; nil links all. It must not
+	// block.
+	RequiredVersion func() uint32
 
 	// RaftStreams is raft_streams_max: how many exchanges are on their way to a node, and from it; 1024 if zero.
 	RaftStreams int
@@ -123,6 +128,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.Event == nil {
 		o.Event = func(Event) {}
+	}
+	if o.RequiredVersion == nil {
+		o.RequiredVersion = func() uint32 { return 1 }
 	}
 	if o.Follows == nil {
 		own, drawn := o.Incarnation, o.Nonce

@@ -193,6 +193,7 @@ func statusText(c *admin.ClusterStatus, all bool) []byte {
 	}
 	fmt.Fprintf(&b, "%s: %d of %d groups are healthy, %d of %d nodes answer\n", word, len(c.Groups)-ill, len(c.Groups),
 		len(c.Nodes)-away, len(c.Nodes))
+	writeVersion(&b, &c.ClusterVersion)
 	for i := range c.Nodes {
 		n := &c.Nodes[i]
 		if n.Live != nil && !n.Live.Reached {
@@ -225,6 +226,23 @@ func statusText(c *admin.ClusterStatus, all bool) []byte {
 		fmt.Fprintf(&b, "and %d more that are healthy; --all shows them\n", hidden)
 	}
 	return b.Bytes()
+}
+
+// writeVersion shows the cluster version and the nodes that hold it back.
+func writeVersion(b *bytes.Buffer, v *admin.ClusterVersion) {
+	if v.Current == 0 {
+		return // a node of version 1 answered
+	}
+	fmt.Fprintf(b, "cluster version %d", v.Current)
+	for i, h := range v.HeldBackBy {
+		if i == 0 {
+			fmt.Fprintf(b, "; version %d is held back by", v.Target)
+		} else {
+			b.WriteByte(',')
+		}
+		fmt.Fprintf(b, " %s (%s)", h.Node, h.Why)
+	}
+	b.WriteByte('\n')
 }
 
 // count is a number that may not be known.

@@ -1008,12 +1008,32 @@ components:
           type: array
           items:
             $ref: "#/components/schemas/GroupState"
+        clusterVersion:
+          $ref: "#/components/schemas/ClusterVersion"
       required:
       - healthy
       - resourceVersion
       - counts
       - nodes
       - groups
+      - clusterVersion
+    ClusterVersion:
+      type: object
+      properties:
+        current:
+          type: integer
+          format: uint32
+        target:
+          type: integer
+          format: uint32
+        heldBackBy:
+          type: array
+          items:
+            $ref: "#/components/schemas/VersionHold"
+      required:
+      - current
+      - target
+      - heldBackBy
     Condition:
       type: object
       properties:
@@ -1311,6 +1331,9 @@ components:
           type: array
           items:
             $ref: "#/components/schemas/Group"
+        maxClusterVersion:
+          type: integer
+          format: uint32
       required:
       - node
       - name
@@ -2533,3 +2556,13 @@ components:
       - commit
       - go
       - store_format
+    VersionHold:
+      type: object
+      properties:
+        node:
+          type: string
+        why:
+          type: string
+      required:
+      - node
+      - why

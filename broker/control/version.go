@@ -1,0 +1,61 @@
+package control
+
+import (
+	"fmt"
+	"math"
+)
+
+// Cluster versions. The cluster version says which log commands, records, snapshots and frames nodes may send to each
+// other. A node decodes everything up to MaxClusterVersion, whatever the current cluster version is.
+const (
+	// FirstClusterVersion is the version of a cluster whose log has no Raise.
+	FirstClusterVersion uint32 = 1
+	// MaxClusterVersion is the highest cluster version that this build supports.
+	MaxClusterVersion uint32 = 2
+)
+
+// raiseCommandVersion is the first byte of a Raise. It is above commandVersion, so that a build of cluster version 1
+// reports a command that is too new instead of a malformed one.
+const raiseCommandVersion = 3
+
+// Raise raises the cluster version. The control leader proposes it only when every node supports that version, because
+// an entry is sent to every node even if it changes nothing.
+type Raise struct{ To uint32 }
+
+// ClusterVersion returns the cluster version. It never decreases.
+func (s *State) ClusterVersion() uint32 { return max(s.clusterVersion, FirstClusterVersion) }
+
+// raise applies a Raise. A version that is not above the current one changes nothing.
+func (s *State) raise(c *Raise) Result {
+	if c.To <= s.ClusterVersion() {
+		return Result{}
+	}
+	s.clusterVersion = c.To
+	return Result{Changed: true}
+}
+
+func (c *Raise) append(b []byte) []byte {
+	return appendUints(append(b, raiseCommandVersion, numberRaise), uint64(c.To))
+}
+
+// decodeRaise decodes a command of raiseCommandVersion, without its first byte.
+func decodeRaise(b []byte) (Command, error) {
+	d := decoder{b: b}
+	if n := d.byte(); n != numberRaise {
+		d.fail(fmt.Sprintf("unknown number %d", n))
+	}
+	c := Command{Raise: &Raise{To: d.clusterVersion()}}
+	if err := d.end(); err != nil {
+		return Command{}, fmt.Errorf("control: command: %w", err)
+	}
+	return c, nil
+}
+
+// clusterVersion decodes a raised cluster version that this build supports.
+func (d *decoder) clusterVersion() uint32 {
+	v := uint32(min(d.uint(), math.MaxUint32))
+	if v <= FirstClusterVersion || v > MaxClusterVersion {
+		d.fail(fmt.Sprintf("cluster version %d, this build raises to at most %d", v, MaxClusterVersion))
+	}
+	return v
+}
