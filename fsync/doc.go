@@ -14,6 +14,10 @@
 // error, every target of the round must prove itself by its own files; if no file accounts for the
 // report, the node has failed.
 //
+// One call for all files is used only where it is known to be enough: on ext4 and xfs, from Linux 5.17
+// on, as syncfs followed by a flush of the device's cache (syncfs_linux.go). Elsewhere rounds go file by
+// file.
+//
 // Rounds have no timer: requests gather while a round runs, and when it ends the next begins with all
 // that wait. A target whose flush is late leaves the round and is flushed alone, so that the others
 // do not wait for it; while it is being flushed, rounds go file by file, because SyncFS would wait

@@ -70,6 +70,9 @@ func NewFlusher(o Options) *Flusher {
 	if o.Root == nil && o.Strategy != Files {
 		panic("bug: fsync: Flusher without Root")
 	}
+	if o.Strategy != Files && MethodOf(o.Root).Strategy != Whole {
+		o.Strategy = Files
+	}
 	return &Flusher{
 		o:        o.withDefaults(),
 		failed:   make(chan struct{}),
@@ -325,9 +328,21 @@ func (f *Flusher) drop(t *Target) {
 
 // choose picks the strategy of a shared round.
 func (f *Flusher) choose(parts []part) Strategy {
-	if f.o.Strategy != Auto {
-		return f.o.Strategy
+	if f.o.Strategy == Files || f.o.Strategy == Auto && !f.wholePays(parts) {
+		return Files
 	}
+	for i := range parts {
+		for _, s := range parts[i].syncers {
+			if !covers(f.o.Root, s) {
+				return Files
+			}
+		}
+	}
+	return Whole
+}
+
+// wholePays reports whether one SyncFS is likely to be faster than flushing the parts file by file.
+func (f *Flusher) wholePays(parts []part) bool {
 	files := 0
 	for i := range parts {
 		files += len(parts[i].syncers)
@@ -335,10 +350,7 @@ func (f *Flusher) choose(parts []part) Strategy {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	// SyncFS also writes what bulk writers left dirty, and waits for the file of a late target.
-	if files <= f.o.FewFiles || f.bulkSum.Load() > f.o.BulkDirtyMax || f.apart > 0 || f.wholeBusy {
-		return Files
-	}
-	return Whole
+	return files > f.o.FewFiles && f.bulkSum.Load() <= f.o.BulkDirtyMax && f.apart == 0 && !f.wholeBusy
 }
 
 // Fail ends the node's storage: see Err. The first reason stays. Any goroutine.

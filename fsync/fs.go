@@ -8,7 +8,7 @@ import "io"
 // Durability follows the strictest reading of POSIX, not what one file system happens to do: the
 // bytes of a file are durable after File.Sync, its name only after Dir.Sync on its directory, and a
 // rename or removal only after Dir.Sync on each directory it touched. Dir.SyncFS makes everything
-// on the file system durable.
+// on the file system durable, but only where MethodOf says so.
 //
 // All methods may be called from any goroutine. Every error is an *Error.
 type FS interface {
@@ -101,7 +101,8 @@ type Dir interface {
 	// Sync makes the directory's entries (creations, renames, removals) durable.
 	Sync() error
 	// SyncFS makes everything on the directory's file system durable (syncfs) and reports, once for
-	// this descriptor, any write-back error since it was opened or last reported.
+	// this descriptor, any write-back error since it was opened or last reported. Its success is
+	// proof only if MethodOf returns Whole; Flusher and SyncTree check that.
 	SyncFS() error
 }
 

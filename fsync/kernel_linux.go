@@ -23,22 +23,35 @@ func (e *KernelError) Error() string {
 // CheckKernel returns nil on Linux 5.8 or later, the first that reports write-back errors through
 // syncfs, and a *KernelError otherwise.
 func CheckKernel() error {
+	release, err := kernelRelease()
+	if err != nil {
+		return err
+	}
+	return checkRelease(release)
+}
+
+func kernelRelease() (string, error) {
 	var u unix.Utsname
 	if err := unix.Uname(&u); err != nil {
-		return NewError("uname", "kernel", err)
+		return "", NewError("uname", "kernel", err)
 	}
-	return checkRelease(unix.ByteSliceToString(u.Release[:]))
+	return unix.ByteSliceToString(u.Release[:]), nil
 }
 
 func checkRelease(release string) error {
-	var major, minor int
-	if n, err := fmt.Sscanf(release, "%d.%d", &major, &minor); n != 2 || err != nil {
+	if !releaseAtLeast(release, 5, 8) {
 		return &KernelError{Release: release}
 	}
-	if major > 5 || major == 5 && minor >= 8 {
-		return nil
+	return nil
+}
+
+// releaseAtLeast compares a kernel release with a version. A release that cannot be parsed counts as older.
+func releaseAtLeast(release string, wantMajor, wantMinor int) bool {
+	var major, minor int
+	if n, err := fmt.Sscanf(release, "%d.%d", &major, &minor); n != 2 || err != nil {
+		return false
 	}
-	return &KernelError{Release: release}
+	return major > wantMajor || major == wantMajor && minor >= wantMinor
 }
 
 const bootIDPath = "/proc/sys/kernel/random/boot_id"

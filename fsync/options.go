@@ -6,11 +6,12 @@ import "time"
 type Strategy uint8
 
 // The strategies. Auto picks per round: Files when few files are dirty or bulk writers have more
-// than BulkDirtyMax unstarted, Whole otherwise.
+// than BulkDirtyMax unstarted, Whole otherwise. Where SyncFS is not enough (see MethodOf), and for
+// files on another file system than Root's, every strategy means Files.
 const (
 	Auto  Strategy = iota
 	Files          // one fdatasync per file, up to Workers at a time
-	Whole          // one syncfs
+	Whole          // one Dir.SyncFS
 )
 
 // Options of a Flusher. The zero value works except for Root.

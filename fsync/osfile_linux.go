@@ -1,6 +1,7 @@
 package fsync
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"os"
@@ -16,6 +17,7 @@ type unixStat = syscall.Stat_t
 type osFile struct {
 	f    *os.File
 	name string
+	dev  deviceID
 }
 
 func (o *osFile) ReadAt(p []byte, off int64) (int, error) {
@@ -84,8 +86,10 @@ func (o *osFile) DropCache(off, n int64) error {
 
 // osDir is an open directory; a held lock is one too, of which only Close is used.
 type osDir struct {
-	f    *os.File
-	name string
+	f       *os.File
+	name    string
+	dev     deviceID
+	barrier barrier
 }
 
 func (o *osDir) call(op string, call func(fd int) error) error {
@@ -95,8 +99,9 @@ func (o *osDir) call(op string, call func(fd int) error) error {
 // Path is the name the directory was opened by.
 func (o *osDir) Path() string { return o.name }
 
-func (o *osDir) Close() error { return osError("close", o.name, o.f.Close()) }
+func (o *osDir) Close() error {
+	err := osError("close", o.name, o.barrier.close())
+	return cmp.Or(osError("close", o.name, o.f.Close()), err)
+}
 
 func (o *osDir) Sync() error { return o.call("fsync", unix.Fsync) }
-
-func (o *osDir) SyncFS() error { return o.call("syncfs", unix.Syncfs) }

@@ -95,7 +95,7 @@ func (l *lockedReader) Read(p []byte) (int, error) {
 //
 //  1. The directory's own name is flushed: a first start may have died before that.
 //  2. Identity and clean marker are read.
-//  3. After an unclean stop everything on the file system is flushed: what the last process wrote and
+//  3. After an unclean stop everything in the directory is flushed: what the last process wrote and
 //     renamed, and this one is about to see, must not go in a power cut after it was acted upon.
 //  4. The incarnation is raised, which voids the marker, and the spare is written.
 //  5. What interrupted operations left is removed, unknown files are moved aside.
@@ -109,7 +109,7 @@ func (s *Store) open() error {
 	}
 	s.id = id
 	if !id.CleanStop {
-		if err := s.syncFS(); err != nil {
+		if err := fsync.SyncTree(s.fs, s.dir); err != nil {
 			return fmt.Errorf("wal: open %s: flush what the last process left: %w; nothing was changed, and what was "+
 				"confirmed as flushed stays true; look at the disk and start again: a start counts only what the disk "+
 				"gives back", s.dir, err)
@@ -149,15 +149,6 @@ func (s *Store) repairIdentity(names []string) error {
 		s.o.Event(Event{Kind: EventCopyRepaired, Path: filepath.Join(s.dir, name)})
 	}
 	return nil
-}
-
-// syncFS makes everything on the directory's file system durable. For opening and closing.
-func (s *Store) syncFS() error {
-	d, err := s.fs.OpenDir(s.dir)
-	if err != nil {
-		return err
-	}
-	return joinClose(d.SyncFS(), d)
 }
 
 // Identity is what the directory says about disk and process life.
@@ -326,7 +317,7 @@ func (s *Store) mark(logs map[segment.GroupID]*Log) error {
 	if err := s.o.Flusher.Err(); err != nil {
 		return err
 	}
-	if err := s.syncFS(); err != nil {
+	if err := fsync.SyncTree(s.fs, s.dir); err != nil {
 		return err
 	}
 	s.mu.Lock()

@@ -119,6 +119,9 @@ func (d *faultDir) SyncFS() error {
 	return d.fs.do(Call{Op: OpSyncFS, Path: d.name}, d.inner.SyncFS)
 }
 
+// FlushMethod is that of the wrapped directory.
+func (d *faultDir) FlushMethod() fsync.Method { return fsync.MethodOf(d.inner) }
+
 type faultLock struct {
 	fs    *FS
 	inner io.Closer

@@ -14,6 +14,8 @@ import (
 type Options struct {
 	// FS is the kind of file system: ext4, xfs or btrfs. Default ext4.
 	FS string
+	// Format holds more arguments for mkfs, separated by spaces.
+	Format string
 	// Size is the device's, in bytes; what is not written takes no room. Default 320 MiB, which is enough for xfs.
 	Size int64
 	// Cache bounds the writes that no flush has reached, in bytes. Default 32 MiB, all of it in memory.
@@ -76,7 +78,7 @@ func New(dir string, o Options) (d *Disk, err error) {
 		return nil, err
 	}
 	if err = d.media.Truncate(o.Size); err == nil {
-		err = format(o.FS, d.image)
+		err = format(o.FS, o.Format, d.image)
 	}
 	if err == nil {
 		d.v = newDevice(d.media, o.Size, o.Cache, o.Seed)

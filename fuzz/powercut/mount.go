@@ -6,8 +6,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -75,8 +77,8 @@ func bound(loop int) error {
 }
 
 // format makes a file system in an image.
-func format(kind, image string) error {
-	args := append(systems[kind].make[1:], image)
+func format(kind, more, image string) error {
+	args := slices.Concat(systems[kind].make[1:], strings.Fields(more), []string{image})
 	if out, err := exec.Command(systems[kind].make[0], args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("powercut: %s %s: %w\n%s", systems[kind].make[0], image, err, out)
 	}
@@ -107,8 +109,13 @@ func unmount(dir string) error {
 // sourceOf is what a FUSE mount of this package says it is of: which process serves it.
 func sourceOf(pid int) string { return fmt.Sprintf("weida-powercut-%d", pid) }
 
+// sweeping keeps disks that are made at the same time from unmounting the same leftovers.
+var sweeping sync.Mutex
+
 // sweep takes away what processes that are no more left mounted.
 func sweep() error {
+	sweeping.Lock()
+	defer sweeping.Unlock()
 	list, err := mounts()
 	if err != nil {
 		return err

@@ -1,0 +1,212 @@
+package fsync
+
+import (
+	"errors"
+	"fmt"
+	iofs "io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// syncfs alone is not proof of durability on any file system that the store runs on:
+//
+//   - xfs only forces its log (xfs_fs_sync_fs). If no metadata is dirty, the data stays in the device's cache.
+//   - ext4 flushes the device (ext4_sync_fs), but without a journal its metadata is written after that flush
+//     (sync_blockdev in sync_filesystem).
+//   - syncfs returns success at once on a file system that an error has turned read-only (sync_filesystem).
+//
+// On ext4 and xfs, fdatasync of a clean regular file always flushes the cache of the data device, also with an external
+// log, and fails once the file system has shut down (ext4_sync_file, xfs_file_fsync). An fsync of a directory does not
+// flush the cache. So SyncFS is syncfs followed by fdatasync of an empty, unnamed file: the barrier file.
+
+// fileSystem is what decides the flush method of a directory.
+type fileSystem struct {
+	release  string // of the kernel
+	magic    uint32 // f_type of statfs
+	realtime bool   // xfs with a realtime device, or of which that is not known
+}
+
+// zfsMagic is OpenZFS's f_type, which the kernel's headers do not have.
+const zfsMagic = 0x2fc12fc1
+
+// whyNotSyncFS holds the reason for each known file system on which syncfs is not used.
+var whyNotSyncFS = map[uint32]string{
+	unix.BTRFS_SUPER_MAGIC:     "on btrfs, syncfs does not flush the device when no transaction is open",
+	unix.OVERLAYFS_SUPER_MAGIC: "overlayfs does not pass write-back errors on to syncfs",
+	unix.FUSE_SUPER_MAGIC:      "most FUSE mounts do not pass syncfs on to their server",
+	unix.NFS_SUPER_MAGIC:       "on NFS, syncfs is not known to report every write that the server lost",
+	unix.TMPFS_MAGIC:           "tmpfs has no disk, so no flush makes anything durable",
+	zfsMagic:                   "some versions of ZFS return success from syncfs while the pool is suspended",
+}
+
+func (s fileSystem) method() Method {
+	name := "ext4"
+	switch s.magic {
+	case unix.EXT4_SUPER_MAGIC:
+	case unix.XFS_SUPER_MAGIC:
+		name = "xfs"
+	default:
+		if why, ok := whyNotSyncFS[s.magic]; ok {
+			return Method{Files, why}
+		}
+		return Method{Files, fmt.Sprintf("syncfs is not known to be enough on a file system of type %#x", s.magic)}
+	}
+	switch {
+	case !releaseAtLeast(s.release, 5, 17):
+		return Method{Files, "before Linux 5.17, syncfs can hide a failed journal write or device flush"}
+	case s.realtime:
+		return Method{Files, "this xfs may keep files on a realtime device, whose cache syncfs does not flush"}
+	}
+	return Method{Whole, "on " + name + ", syncfs writes all files and one fdatasync then flushes the device's cache"}
+}
+
+// DetectMethod returns the flush method that the kernel and the file system of dir allow. It writes nothing.
+func DetectMethod(dir string) (Method, error) {
+	f, err := openFile(dir, os.O_RDONLY|unix.O_DIRECTORY, 0)
+	if err != nil {
+		return Method{}, osError("opendir", dir, err)
+	}
+	s, err := fileSystemOf(f, dir)
+	if err = errors.Join(err, osError("close", dir, f.Close())); err != nil {
+		return Method{}, err
+	}
+	return s.method(), nil
+}
+
+func fileSystemOf(dir *os.File, name string) (s fileSystem, err error) {
+	if s.release, err = kernelRelease(); err != nil {
+		return s, err
+	}
+	err = control(dir, "statfs", name, func(fd int) error {
+		var st unix.Statfs_t
+		if err := unix.Fstatfs(fd, &st); err != nil {
+			return err
+		}
+		s.magic = uint32(st.Type)
+		s.realtime = s.magic == unix.XFS_SUPER_MAGIC && mayHaveRealtime(fd)
+		return nil
+	})
+	return s, err
+}
+
+// mayHaveRealtime asks xfs for its geometry. It is false only if xfs says that it has no realtime blocks.
+func mayHaveRealtime(fd int) bool {
+	const getGeometry = 0x8100587e // XFS_IOC_FSGEOMETRY
+	// The 256 bytes of struct xfs_fsop_geom.
+	var geometry struct {
+		_              [40]byte
+		realtimeBlocks uint64
+		_              [208]byte
+	}
+	_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), getGeometry, uintptr(unsafe.Pointer(&geometry)))
+	return errno != 0 || geometry.realtimeBlocks != 0
+}
+
+// barrier holds a directory's flush method and its barrier file. Both are set up on first use.
+type barrier struct {
+	once   sync.Once
+	method Method
+	file   *os.File // nil unless the method is Whole
+}
+
+func (b *barrier) open(dir *os.File, name string) {
+	s, err := fileSystemOf(dir, name)
+	if err != nil {
+		b.method = Method{Files, "the file system is not known: " + err.Error()}
+		return
+	}
+	if b.method = s.method(); b.method.Strategy != Whole {
+		return
+	}
+	b.file, err = spared(func() (f *os.File, err error) {
+		err = control(dir, "create a barrier file in", name, func(fd int) error {
+			made, err := unix.Openat(fd, ".", unix.O_TMPFILE|unix.O_RDWR|unix.O_EXCL|unix.O_CLOEXEC, 0o600)
+			if err == nil {
+				f = os.NewFile(uintptr(made), name)
+			}
+			return err
+		})
+		return f, err
+	})
+	if err != nil { // the disk may be full
+		b.method = Method{Files, err.Error()}
+	}
+}
+
+func (b *barrier) close() error {
+	b.once.Do(func() { b.method = Method{Files, "the directory is closed"} })
+	if b.file == nil {
+		return nil
+	}
+	return b.file.Close()
+}
+
+// FlushMethod is what MethodOf returns.
+func (o *osDir) FlushMethod() Method {
+	o.barrier.once.Do(func() { o.barrier.open(o.f, o.name) })
+	return o.barrier.method
+}
+
+func (o *osDir) SyncFS() error {
+	whole := o.FlushMethod().Strategy == Whole
+	if err := o.call("syncfs", unix.Syncfs); err != nil || !whole {
+		return err
+	}
+	return control(o.barrier.file, "flush the device of", o.name, unix.Fdatasync)
+}
+
+// hasMountBelow reports whether a directory below o is on another file system.
+func (o *osDir) hasMountBelow() bool {
+	own, known := o.device()
+	if !known {
+		return true
+	}
+	found := false
+	// The separator makes the walk follow a root that is a symbolic link.
+	err := filepath.WalkDir(o.name+string(filepath.Separator), func(_ string, e iofs.DirEntry, err error) error {
+		if err == nil && e.IsDir() {
+			var info iofs.FileInfo
+			if info, err = e.Info(); err == nil {
+				id, known := deviceIn(info)
+				found = found || !known || id != own
+			}
+		}
+		if errors.Is(err, iofs.ErrPermission) || errors.Is(err, iofs.ErrNotExist) {
+			return nil
+		}
+		return err
+	})
+	return found || err != nil
+}
+
+// deviceID remembers which file system an open file is on.
+type deviceID struct {
+	once  sync.Once
+	id    uint64
+	known bool
+}
+
+func (d *deviceID) of(f *os.File) (id uint64, known bool) {
+	d.once.Do(func() {
+		if info, err := f.Stat(); err == nil {
+			d.id, d.known = deviceIn(info)
+		}
+	})
+	return d.id, d.known
+}
+
+func deviceIn(info iofs.FileInfo) (id uint64, known bool) {
+	st, ok := info.Sys().(*unixStat)
+	if !ok {
+		return 0, false
+	}
+	return st.Dev, true
+}
+
+func (o *osDir) device() (id uint64, known bool) { return o.dev.of(o.f) }
+
+func (o *osFile) device() (id uint64, known bool) { return o.dev.of(o.f) }
