@@ -13,11 +13,13 @@ import (
 // yieldTicks is after how many election timeouts a leader tries again to hand over: raft gives an attempt up after one.
 const yieldTicks = 2
 
-// yield hands the leadership over to a voter that is being kept up and whose disk does better: from a disk that has no
-// room, or flushes slowly; and from one that has stalled to any that is not known to be worse, for a leader whose
-// flushes do not end applies nothing, while its heartbeats keep everybody else from leading. Where no disk does better
-// it stays; and so it does with what is kept for commands, where the other one could take messages no more than it can,
-// for want of others with room.
+// hungTimeouts is after how many election timeouts a flush that has not ended is worse than a slow disk.
+const hungTimeouts = 5
+
+// yield transfers the leadership to a voter that is being replicated to and whose disk is better than a full or slow
+// one. A leader whose flush has stalled also transfers (stallTransferee): it applies nothing, and its heartbeats
+// prevent an election. The leader stays where no disk is better. A full leader with space left for commands also stays
+// if too few other voters have space for messages.
 func (r *replica) yield() {
 	election := int64(r.host.o.ElectionTicks)
 	if r.answers.stalled(r.now - election*2/3) {
@@ -36,12 +38,31 @@ func (r *replica) yield() {
 	}
 	next, disk := r.heir(func(pr tracker.Progress) bool { return pr.State == tracker.StateReplicate })
 	better := disk < own && (disk&DiskSlow < own&DiskSlow || r.host.disk.isOut() || r.roomElsewhere())
-	if next == 0 || !better && !(stalled && disk <= max(own, DiskSlow)) {
-		return
+	if next == 0 || !better {
+		if !stalled {
+			return
+		}
+		if next = r.stallTransferee(own); next == 0 {
+			return
+		}
 	}
 	r.wake()
 	r.yielded = max(r.now, 1)
 	r.guard(func() { r.node.TransferLeader(uint64(next)) })
+}
+
+// stallTransferee is the voter that takes over from a leader whose flush has stalled, or 0. It has flushed entries that
+// the leader has not. If its own disk is slow, the leader's flush must have stalled for hungTimeouts: otherwise slow
+// nodes would pass the leadership around at every flush.
+func (r *replica) stallTransferee(own DiskState) ReplicaID {
+	next, disk := r.heir(func(pr tracker.Progress) bool {
+		return pr.State == tracker.StateReplicate && Index(pr.Match) > r.marks.Flushed
+	})
+	hung := r.answers.stalled(r.now - hungTimeouts*int64(r.host.o.ElectionTicks))
+	if disk > max(own, DiskSlow) || disk&DiskSlow != 0 && !hung {
+		return 0
+	}
+	return next
 }
 
 // roomElsewhere says whether most of the voters have room without this one.

@@ -132,26 +132,13 @@ func damaged(err error) bool {
 	return errors.As(err, &c)
 }
 
-// stepAside gives the leadership, if this replica has it, to the voter that is farthest: it can't supply a body
-// that it should have.
+// stepAside transfers the leadership, if this replica has it, because it cannot supply a body that it should have.
 func (s *supply) stepAside() {
 	r := s.r
-	if r.soft.RaftState != raft.StateLeader {
+	if r.soft.RaftState != raft.StateLeader || r.transferring() {
 		return
 	}
-	best, match := ReplicaID(0), uint64(0)
-	r.guard(func() {
-		for id, pr := range r.node.Status().Progress {
-			at := ReplicaID(id)
-			if at == r.rid || pr.IsLearner || !r.conf.votes(at) {
-				continue
-			}
-			if best == 0 || pr.Match > match || pr.Match == match && at < best {
-				best, match = at, pr.Match
-			}
-		}
-	})
-	if best != 0 {
-		r.guard(func() { r.node.TransferLeader(uint64(best)) })
+	if next := r.successor(); next != 0 {
+		r.guard(func() { r.node.TransferLeader(uint64(next)) })
 	}
 }
