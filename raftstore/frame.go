@@ -36,7 +36,7 @@ const (
 	raftFrameMax = 2*segment.BatchMax + 64<<10
 	// beatFrameMax bounds a frame of heartbeats.
 	beatFrameMax = 4 << 20
-	// raftContextMax bounds the context of a message: raft writes only the name of a campaign.
+	// raftContextMax bounds the context of a message: raft writes the name of a campaign or a read position.
 	raftContextMax = 64
 )
 
@@ -115,7 +115,7 @@ func checkMessage(m *raftpb.Message) error {
 		return fmt.Errorf("%w: a message without sender, receiver or term", errFrame)
 	case isLocalID(m.GetFrom()) || isLocalID(m.GetTo()):
 		return fmt.Errorf("%w: a message of or for replica %d", errFrame, m.GetFrom())
-	case len(m.GetContext()) > raftContextMax:
+	case len(m.GetContext()) > raftContextMax || shortReadContext(m):
 		return fmt.Errorf("%w: a context of %d bytes", errFrame, len(m.GetContext()))
 	case len(m.GetEntries()) > 0 && m.GetType() != raftpb.MsgApp:
 		return fmt.Errorf("%w: a message of kind %v with entries", errFrame, m.GetType())
@@ -132,6 +132,13 @@ func checkMessage(m *raftpb.Message) error {
 		term = e.GetTerm()
 	}
 	return nil
+}
+
+// shortReadContext reports whether a heartbeat or its response has a context that is too short for the 64-bit position
+// that raft reads from it.
+func shortReadContext(m *raftpb.Message) bool {
+	heartbeat := m.GetType() == raftpb.MsgHeartbeat || m.GetType() == raftpb.MsgHeartbeatResp
+	return heartbeat && len(m.GetContext()) > 0 && len(m.GetContext()) < 8
 }
 
 // isLocalID reports whether an id is one that raft uses for itself.

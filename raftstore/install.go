@@ -60,7 +60,7 @@ func (s *supply) beginInstall(a *arrivedSnapshot) {
 	}
 	r.wake()
 	r.gate.drop()
-	if t, err := r.log.Term(a.mark.Index); err == nil && t == a.mark.Term {
+	if r.stores(a.mark) {
 		// The log holds all of it. Raft hears that it is committed, and goes on in the log.
 		s.giveUp(a, nil)
 		r.step(r.snapshotMessage(a))

@@ -19,7 +19,7 @@ type peers struct {
 
 // peer is one member, as its leader sees it.
 type peer struct {
-	acked uint64 // epoch of its node at its last answer to an append; 0: none in this leadership
+	acked uint64 // epoch of its node when it last accepted an append; 0: none in this leadership
 	heard int64  // tick of its last answer; -1: none
 	// heardAt and caughtUp are on the clock of the host, which goes on while the group is quiet.
 	heardAt  int64
@@ -63,7 +63,9 @@ func (r *replica) heardOf(l *letter, toAppend bool) {
 	one := r.peers.of(id)
 	one.heard, one.heardAt = r.now, r.host.clock.Load()
 	if toAppend {
-		one.acked = l.epoch
+		if !l.m.GetReject() && Term(l.m.GetTerm()) == r.term {
+			one.acked = l.epoch
+		}
 		one.takes(Index(l.m.GetIndex()))
 	} else {
 		one.probed = true

@@ -4,6 +4,8 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
+
+	"weida/wal"
 )
 
 // This file holds quiescence: a group that has nothing to do is not ticked, sends nothing and costs nothing.
@@ -70,36 +72,43 @@ func (r *replica) mayHush() bool {
 // transferring reports whether the leadership is on its way to another voter.
 func (r *replica) transferring() bool { return r.node.BasicStatus().LeadTransferee != raft.None }
 
-// hushAll says to every other member that the group is quiet, and is quiet.
+// hushAll quiesces the group. The quiesce frame carries the commit index, so it goes only to members whose match index
+// has reached it: raft's sendHeartbeat has the same rule. Any other member's node is down, and its return wakes the
+// leader.
 func (r *replica) hushAll() {
-	last := r.log.Last()
-	for _, m := range r.conf.members {
-		if m.Replica == r.rid {
-			continue
+	last := r.log.Last().Index
+	r.progress(func(id ReplicaID, pr tracker.Progress) {
+		m, ok := r.conf.find(id)
+		if !ok || id == r.rid || Index(pr.Match) != last {
+			return
 		}
-		one := r.peers.of(m.Replica)
-		_, one.lives = r.host.epochOf(m.Node)
-		q := quiet{from: r.rid, to: m.Replica, term: r.term, commit: last.Index}
+		_, r.peers.of(id).lives = r.host.epochOf(m.Node)
+		q := quiet{from: r.rid, to: id, term: r.term, commit: last}
 		r.send(m.Node, func(dst []byte) []byte { return appendQuiet(dst, q) })
-	}
+	})
 	r.hushed, r.unused = true, false
 }
 
 // hush takes the leader's word that the group is quiet, if this replica has all that the leader has. It is stepped as
 // the heartbeat that it is; the answer is sent only if the replica goes on ticking, and then it wakes the leader.
+//
+// A leader quiesces only after it has committed an entry of its own term, so its last entry is (q.term, q.commit). The
+// replica commits only if it stores that entry. A leader of the first release also sends the frame to members whose
+// logs differ from its own.
 func (r *replica) hush(l *letter) {
 	q := l.quiet
 	if q.to != r.rid || !r.placed(q.from, l.from) {
 		r.peers.misplaced++
 		return
 	}
-	last := r.log.Last().Index
-	equal := q.term == r.term && ReplicaID(r.soft.Lead) == q.from && last == q.commit && len(r.answers.list) == 0 &&
-		len(r.held) == 0 && len(r.waiting) == 0 && r.hard.durable() && len(r.gate.waiting) == 0
+	matched := r.stores(wal.Mark{Term: q.term, Index: q.commit})
+	equal := matched && q.term == r.term && ReplicaID(r.soft.Lead) == q.from && r.log.Last().Index == q.commit &&
+		len(r.answers.list) == 0 && len(r.held) == 0 && len(r.waiting) == 0 && r.hard.durable() &&
+		len(r.gate.waiting) == 0
 	equal = equal || off.quietEqual
 	r.mute = equal
 	commit := q.commit
-	if last < commit {
+	if !matched {
 		commit = 0
 	}
 	r.step(&raftpb.Message{

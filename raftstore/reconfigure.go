@@ -8,6 +8,8 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
+
+	"weida/wal"
 )
 
 // askedChange is a change that was asked for and is not in the log yet; guarded by seat.mu.
@@ -214,10 +216,10 @@ func (r *replica) takeKnown(l *letter) {
 		return
 	}
 	r.ready()
-	if r.halted != nil || r.soft.Lead != raft.None || q.commit <= r.commit || q.commit > r.log.Last().Index {
+	if r.halted != nil || r.soft.Lead != raft.None || q.commit <= r.commit {
 		return
 	}
-	if t, err := r.log.Term(q.commit); err != nil || t != q.term {
+	if !r.stores(wal.Mark{Term: q.term, Index: q.commit}) {
 		return
 	}
 	r.mute = true

@@ -46,6 +46,7 @@ type replica struct {
 	waiting  []*raftpb.Message // depend on a hard state that is not durable
 	planned  planned           // the proposal that raft was just given
 	held     []heldAppend      // raft's appends for which there is no room, oldest first
+	replaced Index             // first entry of the log that a held append replaces; 0 if there is none
 	applies  []*raftpb.Message // of this round
 	appends  bool              // something was appended in this round
 	blocked  bool              // raft takes no proposals now; tried again when something moved

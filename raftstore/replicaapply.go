@@ -87,7 +87,7 @@ func (r *replica) settle() {
 	if r.settled || r.halted != nil {
 		return
 	}
-	r.log.Committed(min(r.commit, r.log.Last().Index))
+	r.log.Committed(r.storedCommit())
 	if err := r.log.Append(&wal.Append{}); err != nil {
 		return // no room, or a job first: tried again with the next round
 	}
@@ -148,7 +148,7 @@ func (r *replica) moved() {
 		r.marks.Term = r.term
 		r.marks.Written = r.log.Last().Index
 		r.marks.Flushed = min(r.log.Flushed().Index, r.marks.Written)
-		r.marks.Committed = max(r.marks.Committed, min(r.commit, r.marks.Written))
+		r.marks.Committed = max(r.marks.Committed, r.storedCommit())
 		r.marks.Held = r.heldBy()
 		r.supply.aim()
 	}
@@ -193,7 +193,7 @@ func (r *replica) beginTask() {
 	}
 	if r.stopping && r.task == noTask && !r.gone && r.halted == nil {
 		// As before parking: who stops in order and starts alone knows what was committed.
-		r.log.Committed(min(r.commit, r.log.Last().Index))
+		r.log.Committed(r.storedCommit())
 	}
 	r.seat.beginTask()
 }
@@ -208,7 +208,7 @@ func (r *replica) tick(n int) bool {
 		r.next < len(r.pending) || len(r.held) > 0 || len(r.answers.list) > 0 || r.mending()
 	if !busy && !r.parked && r.rest > r.host.o.ParkTicks {
 		// A node that starts where nobody can be asked knows then what the last entries say.
-		r.log.Committed(min(r.commit, r.log.Last().Index))
+		r.log.Committed(r.storedCommit())
 		r.parked = r.park()
 	}
 	return !r.hushed || !r.parked || busy

@@ -58,7 +58,7 @@ func (r *replica) batches(h *heldAppend, list []*raftpb.Entry) {
 		last = r.held[n-1].last
 	}
 	if first <= last {
-		h.truncate = first
+		h.truncate, r.replaced = first, first
 	}
 	h.last = Index(list[len(list)-1].GetIndex())
 	b := batch{app: wal.Append{Truncate: h.truncate}}
@@ -146,6 +146,29 @@ func (r *replica) truncated(from Index) {
 		r.changes = r.changes[:n-1]
 	}
 	r.store.truncate(from)
+	r.replaced = 0
+}
+
+// storedLast is the last index up to which the log on disk equals raft's log. The two differ while an append that
+// replaces entries is held back. The gate admits no further append meanwhile.
+func (r *replica) storedLast() Index {
+	if r.replaced != 0 {
+		return r.replaced - 1
+	}
+	return r.log.Last().Index
+}
+
+// storedCommit is the last entry on disk that is known to be committed.
+func (r *replica) storedCommit() Index { return min(r.commit, r.storedLast()) }
+
+// stores reports whether an entry is both on disk and in raft's log. By the Log Matching Property, all entries before
+// it then equal those of any other log that has it.
+func (r *replica) stores(entry wal.Mark) bool {
+	if entry.Index > r.storedLast() {
+		return false
+	}
+	term, err := r.log.Term(entry.Index)
+	return err == nil && term == entry.Term
 }
 
 // noteChange keeps a change of configuration in mind until it is applied or truncated.
