@@ -247,6 +247,10 @@ func (n *Node) whoAmI() control.Options {
 		Node: n.c.Identity.Fingerprint().String(), Name: n.c.Name, Disk: n.diskID,
 		Incarnation: n.store.Identity().Incarnation, Nonce: n.nonce(), Connectors: newConnectors(n),
 		Patience: n.c.absent.Milliseconds(),
+		LeaderStays: func(queue, node string) {
+			n.c.Log.Warn("leadership stays on a drained node because the other replicas' nodes are drained too",
+				"queue", queue, "leader", node)
+		},
 		Follows: func(incarnation uint64, nonce string) bool {
 			return n.follows(&control.NodeStatus{Disk: n.diskID, Incarnation: incarnation, Nonce: nonce})
 		},

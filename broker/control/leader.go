@@ -12,11 +12,13 @@ import (
 type LeaderReconciler struct {
 	loop
 	rt LeaderRuntime
+	// drainedLeaders are the nodes that were reported to Options.LeaderStays.
+	drainedLeaders map[uint64]bool
 }
 
 // NewLeaderReconciler returns one that knows nothing yet.
 func NewLeaderReconciler(rt Runtime, o Options) *LeaderReconciler {
-	r := &LeaderReconciler{loop: newLoop(o), rt: rt}
+	r := &LeaderReconciler{loop: newLoop(o), rt: rt, drainedLeaders: make(map[uint64]bool)}
 	r.loop.work, r.loop.propose = r.work, rt.Propose
 	return r
 }
@@ -40,6 +42,9 @@ func (r *LeaderReconciler) Applied(c Command, res Result) {
 	r.answered(c, res.Err != nil)
 	if !res.Changed {
 		return
+	}
+	if res.Node != nil && takes(res.Node) {
+		delete(r.drainedLeaders, res.Node.Number())
 	}
 	cluster := c.Found != nil || c.Stuck != nil && c.Stuck.Kind == KindCluster ||
 		c.Lost != nil && c.Lost.Kind == KindCluster ||
@@ -126,6 +131,7 @@ func (r *LeaderReconciler) queue(t *task, q *Queue, s *State) outcome {
 	if st.Step == Adding {
 		wait = r.o.BackoffMax // a learner may go
 	}
+	r.reportDrainedLeader(q, want, s)
 	place, lead := s.differs(base, want)
 	if !place && (!lead || st.Step != Steady) {
 		return outcome{wait: wait}

@@ -11,12 +11,14 @@ import (
 // of its group, takes its group through the steps of a change as well.
 type NodeReconciler struct {
 	loop
-	rt NodeRuntime
+	rt        NodeRuntime
+	transfers transferBackoff
 }
 
 // NewNodeReconciler returns one that knows nothing yet.
 func NewNodeReconciler(rt NodeRuntime, o Options) *NodeReconciler {
 	r := &NodeReconciler{loop: newLoop(o), rt: rt}
+	r.transfers = transferBackoff{first: r.o.Poll, limit: r.o.BackoffMax}
 	r.loop.work, r.loop.propose = r.work, rt.Propose
 	return r
 }
@@ -280,11 +282,7 @@ func (r *NodeReconciler) report(t *task, q *Queue, s *State, g *Group) outcome {
 			out.wait = r.o.BackoffMax // it would not keep the leadership; when its disk is well again all is looked at
 		case p.Lead && !r.mine(p):
 			// The next one to serve reports the rest; until then this one does. An error is one to come back to.
-			if err := r.rt.Transfer(*q, *p); err != nil {
-				out.wait = r.failed(t)
-			} else {
-				out.wait = r.o.Poll
-			}
+			out.wait = r.transferLeadership(t, q, p)
 		}
 		if m != nil && m.Held && !p.Made {
 			out.made = append(out.made, p.Replica)

@@ -168,14 +168,16 @@ func (s *State) tooFew(n int) *Condition {
 }
 
 // led are the nodes with the one among them that is to lead: the preferred one, else the one that is to lead
-// now, else the one that leads the fewest.
+// now, else the one that leads the fewest. A drained node gives up the lead only to a node that is not drained.
 func (s *State) led(q *Queue, pick []uint64, reach func(uint64) bool) []Spot {
 	var lead uint64
 	if p := s.nodeNamed(q.Spec.Placement.PreferredLeader); p != nil && slices.Contains(pick, p.Number()) && takes(p) {
 		lead = p.Number()
 	}
+	allDrained := !slices.ContainsFunc(pick, func(n uint64) bool { return takes(s.nodeOf(n)) })
 	for _, r := range q.Status.Placement {
-		if r.Lead && lead == 0 && slices.Contains(pick, r.Number) && s.good(&r) && takes(s.nodeOf(r.Number)) {
+		if r.Lead && lead == 0 && slices.Contains(pick, r.Number) && s.good(&r) &&
+			(allDrained || takes(s.nodeOf(r.Number))) {
 			lead = r.Number
 		}
 	}

@@ -17,6 +17,9 @@ type Options struct {
 	Admin   string // host:port of the admin port; none if empty
 
 	Connectors ConnectorRuntime // runs connectors; none if nil: they stay pending
+	// LeaderStays is called on the control leader when a drained node keeps leading a queue because all of the queue's
+	// nodes are drained. It is called once per node, and must not block. It may be nil.
+	LeaderStays func(queue, node string)
 
 	BackoffMin int64 // milliseconds before the first repetition of what was in error; 100 if 0
 	BackoffMax int64 // milliseconds between repetitions at most; 30,000 if 0
