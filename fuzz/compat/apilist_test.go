@@ -1,0 +1,251 @@
+package compat
+
+import (
+	"fmt"
+	"go/types"
+	"iter"
+	"reflect"
+	"slices"
+	"strings"
+)
+
+// apiList describes exported identifiers, one fact a line, in the style of the api directory of Go itself.
+//
+// Types are named as the release named them. A type may therefore move to another package, an internal one too, if
+// an alias stays behind.
+type apiList struct {
+	declared facts // what a released list holds
+	implied  facts // weaker facts that follow, such as a pointer having the methods of its value
+
+	names    map[*types.TypeName]string // released names of today's types
+	unnamed  []*types.Named             // the types without an exported name that are being described
+	isPublic func(*types.Package) bool  // whether a package is one of those listed, or belongs to another module
+}
+
+// listAPI describes pkgs. The type names of released, which may be nil, take precedence over today's.
+func listAPI(pkgs []*types.Package, released facts) *apiList {
+	l := &apiList{declared: facts{}, implied: facts{}, names: map[*types.TypeName]string{}}
+	module, _, _ := strings.Cut(pkgs[0].Path(), "/")
+	l.isPublic = func(p *types.Package) bool {
+		return p == nil || slices.Contains(pkgs, p) || !strings.HasPrefix(p.Path(), module+"/")
+	}
+	for _, p := range pkgs {
+		for _, name := range p.Scope().Names() {
+			qualified := p.Path() + "." + name
+			named, ok := types.Unalias(p.Scope().Lookup(name).Type()).(*types.Named)
+			if _, isType := p.Scope().Lookup(name).(*types.TypeName); ok && isType && released[qualified+" type"] {
+				l.names[named.Obj()] = qualified
+			}
+		}
+	}
+	for _, p := range pkgs {
+		for _, name := range p.Scope().Names() {
+			if obj := p.Scope().Lookup(name); obj.Exported() {
+				l.object(p.Path()+"."+name, obj)
+			}
+		}
+	}
+	return l
+}
+
+// breaks returns the facts of released that no longer hold.
+func (l *apiList) breaks(released facts) []string {
+	return slices.DeleteFunc(missing(released, l.declared), func(line string) bool { return l.implied[line] })
+}
+
+func (l *apiList) object(name string, obj types.Object) {
+	switch obj := obj.(type) {
+	case *types.Const:
+		l.declared.add("%s const %s = %s", name, l.typ(obj.Type()), obj.Val().ExactString())
+	case *types.Var:
+		l.declared.add("%s var %s", name, l.typ(obj.Type()))
+	case *types.Func:
+		l.declared.add("%s func%s", name, l.signature(obj.Signature()))
+	case *types.TypeName:
+		named, ok := types.Unalias(obj.Type()).(*types.Named)
+		if !ok || obj.IsAlias() && l.names[named.Obj()] != name {
+			l.declared.add("%s alias of %s", name, l.typ(obj.Type()))
+			return
+		}
+		l.declared.add("%s type", name)
+		l.members(name, named)
+	}
+}
+
+// members describes what a program can do with a defined type.
+func (l *apiList) members(name string, t *types.Named) {
+	if t.TypeParams().Len() > 0 {
+		l.declared.add("%s has type parameters %s", name, l.typeParams(t.TypeParams()))
+	}
+	switch u := t.Underlying().(type) {
+	case *types.Struct:
+		l.declared.add("%s is struct", name)
+		if types.Comparable(t) {
+			l.declared.add("%s is comparable", name)
+		}
+		l.fields(name, t, u)
+	case *types.Interface:
+		l.declared.add("%s is interface { %s }", name, strings.Join(methodNames(u), ", "))
+	default:
+		l.declared.add("%s is %s", name, l.typ(u))
+	}
+	ofValue := types.NewMethodSet(t)
+	for m := range ofValue.Methods() {
+		if m.Obj().Exported() {
+			sig := l.signature(m.Type().(*types.Signature))
+			l.declared.add("%s.%s method%s", name, m.Obj().Name(), sig)
+			l.implied.add("%s.%s pointer method%s", name, m.Obj().Name(), sig)
+		}
+	}
+	for m := range types.NewMethodSet(types.NewPointer(t)).Methods() {
+		if m.Obj().Exported() && ofValue.Lookup(nil, m.Obj().Name()) == nil {
+			l.declared.add("%s.%s pointer method%s", name, m.Obj().Name(), l.signature(m.Type().(*types.Signature)))
+		}
+	}
+}
+
+// methodNames lists what an implementation of an interface needs. Any new name breaks the existing implementations.
+func methodNames(t *types.Interface) (names []string) {
+	for m := range t.Methods() {
+		if m.Exported() {
+			names = append(names, m.Name())
+		} else {
+			names = append(names, "unexported")
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// fields describes the exported fields of a struct. A direct field must stay direct, because composite literals name
+// it. A promoted field may become direct.
+func (l *apiList) fields(name string, t types.Type, s *types.Struct) {
+	for i := range s.NumFields() {
+		if f := s.Field(i); f.Exported() {
+			l.declared.add("%s.%s field %s", name, f.Name(), l.typ(f.Type()))
+			l.implied.add("%s.%s promoted field %s", name, f.Name(), l.typ(f.Type()))
+			if key, _, _ := strings.Cut(reflect.StructTag(s.Tag(i)).Get("json"), ","); key != "" {
+				l.declared.add("%s.%s has JSON key %s", name, f.Name(), key)
+			}
+		}
+	}
+	for _, field := range fieldNames(s, map[*types.Struct]bool{}) {
+		obj, path, _ := types.LookupFieldOrMethod(t, true, nil, field)
+		if f, ok := obj.(*types.Var); ok && len(path) > 1 {
+			l.declared.add("%s.%s promoted field %s", name, field, l.typ(f.Type()))
+		}
+	}
+}
+
+// fieldNames lists the exported field names of s and of the structs that it embeds.
+func fieldNames(s *types.Struct, seen map[*types.Struct]bool) (names []string) {
+	seen[s] = true
+	for f := range s.Fields() {
+		if f.Exported() {
+			names = append(names, f.Name())
+		}
+		inner := f.Type().Underlying()
+		if p, ok := inner.(*types.Pointer); ok {
+			inner = p.Elem().Underlying()
+		}
+		if embedded, ok := inner.(*types.Struct); ok && f.Embedded() && !seen[embedded] {
+			names = append(names, fieldNames(embedded, seen)...)
+		}
+	}
+	return names
+}
+
+// typ prints a type without aliases and parameter names. types.TypeString cannot rename types.
+func (l *apiList) typ(t types.Type) string {
+	switch t := types.Unalias(t).(type) {
+	case *types.Basic:
+		return types.Typ[t.Kind()].Name() // byte is uint8
+	case *types.Pointer:
+		return "*" + l.typ(t.Elem())
+	case *types.Slice:
+		return "[]" + l.typ(t.Elem())
+	case *types.Array:
+		return fmt.Sprintf("[%d]%s", t.Len(), l.typ(t.Elem()))
+	case *types.Map:
+		return fmt.Sprintf("map[%s]%s", l.typ(t.Key()), l.typ(t.Elem()))
+	case *types.Chan:
+		prefix := map[types.ChanDir]string{types.SendRecv: "chan", types.SendOnly: "chan<-", types.RecvOnly: "<-chan"}
+		return fmt.Sprintf("%s(%s)", prefix[t.Dir()], l.typ(t.Elem()))
+	case *types.Signature:
+		return "func" + l.signature(t)
+	case *types.TypeParam:
+		return fmt.Sprintf("$%d", t.Index())
+	case *types.Union:
+		return join(t.Terms(), " | ", func(term *types.Term) string {
+			if term.Tilde() {
+				return "~" + l.typ(term.Type())
+			}
+			return l.typ(term.Type())
+		})
+	case *types.Struct:
+		field := func(f *types.Var) string { return f.Name() + " " + l.typ(f.Type()) }
+		return "struct{" + join(t.Fields(), "; ", field) + "}"
+	case *types.Interface:
+		text := join(t.Methods(), "; ", func(m *types.Func) string { return m.Name() + l.signature(m.Signature()) })
+		if !t.IsMethodSet() {
+			text += join(t.EmbeddedTypes(), "; ", l.typ)
+		}
+		return "interface{" + text + "}"
+	case *types.Named:
+		return l.named(t)
+	default:
+		return t.String()
+	}
+}
+
+// named prints a defined type. A program cannot spell an unexported one, so its name is left out, and its members are
+// listed instead.
+func (l *apiList) named(t *types.Named) string {
+	obj := t.Obj()
+	name, ok := l.names[obj]
+	switch {
+	case ok:
+	case obj.Pkg() == nil:
+		name = obj.Name()
+	case obj.Exported() && l.isPublic(obj.Pkg()):
+		name = obj.Pkg().Path() + "." + obj.Name()
+	default:
+		name = "unexported"
+		if !slices.Contains(l.unnamed, t) {
+			l.unnamed = append(l.unnamed, t)
+			l.members(name, t)
+		}
+	}
+	if t.TypeArgs().Len() > 0 {
+		name += "[" + join(t.TypeArgs().Types(), ", ", l.typ) + "]"
+	}
+	return name
+}
+
+func (l *apiList) typeParams(list *types.TypeParamList) string {
+	return "[" + join(list.TypeParams(), ", ", func(p *types.TypeParam) string { return l.typ(p.Constraint()) }) + "]"
+}
+
+func (l *apiList) signature(s *types.Signature) (text string) {
+	typeOf := func(v *types.Var) string { return l.typ(v.Type()) }
+	if s.TypeParams().Len() > 0 {
+		text = l.typeParams(s.TypeParams())
+	}
+	text += "(" + join(s.Params().Variables(), ", ", typeOf)
+	if s.Variadic() {
+		text += "..."
+	}
+	text += ")"
+	if s.Results().Len() > 0 {
+		text += " (" + join(s.Results().Variables(), ", ", typeOf) + ")"
+	}
+	return text
+}
+
+func join[T any](items iter.Seq[T], separator string, format func(T) string) string {
+	var parts []string
+	for item := range items {
+		parts = append(parts, format(item))
+	}
+	return strings.Join(parts, separator)
+}

@@ -1,0 +1,19 @@
+// Package compat tests today's code against release e8dceff. It has tests only. They use the binary, the wire and the
+// exported API, so they stay the same when code moves.
+//
+// A plain `go test` needs no git history. It compares today's code with the files in testdata:
+//
+//	stores.tar.zst  data directories that the released binary wrote, with a record of what they hold
+//	api.txt         the exported Go identifiers
+//	surface.txt     commands, flags, exit codes, admin routes, JSON keys and metric names
+//
+// The keys in stores.tar.zst were made for it and protect nothing.
+//
+// With WEIDA_CLUSTER=1 the tests also run released nodes and clients beside today's. They build the release from git
+// and keep it in the user's cache directory. WEIDA_RELEASE_SOURCE names a directory with the release's sources
+// instead, and WEIDA_RELEASE_BINARY a ready binary. WEIDA_LONG=1 raises the load.
+//
+// This command writes testdata again. It reads the release, so it cannot hide a break in today's code:
+//
+//	go test ./fuzz/compat -run TestGenerate -generate
+package compat
