@@ -73,8 +73,12 @@ func (r *Restorer) subsCount(d *decoder) {
 }
 
 func (r *Restorer) nextSub() {
-	r.step = (*Restorer).sub
-	if r.left == 0 {
+	switch {
+	case r.left > 0:
+		r.step = (*Restorer).sub
+	case r.claims:
+		r.step = (*Restorer).claimsCount
+	default:
 		r.step, r.ended = (*Restorer).end, true
 	}
 }

@@ -8,8 +8,8 @@ import (
 // Kind tells commands apart on disk. Numbers are never reused.
 type Kind uint8
 
-// The commands. Publish and PublishFrom carry a body, the others none. Limit is Grant by whoever asks,
-// and DetachAll spares nobody; they are no longer written.
+// The commands. Publish, PublishFrom and PublishClaimed carry a body, the others none. Limit is Grant by whoever asks,
+// and DetachAll spares nobody; they are no longer written. Claim and PublishClaimed need cluster version 2.
 const (
 	Publish Kind = iota + 1
 	Attach
@@ -25,6 +25,8 @@ const (
 	Purge
 	Grant
 	DetachBelow
+	Claim          // Register that fences the previous holder of the producer id
+	PublishClaimed // PublishFrom with the epoch of a Claim
 )
 
 // Verb is how a delivery is settled.
@@ -48,8 +50,8 @@ const (
 type Command struct {
 	Kind         Kind
 	Subscription string
-	// Session is, of Attach, Detach and Grant, who holds the subscription; of Settle, Register, Retire and Purge, who
-	// asks; of DetachBelow, the lowest one that is spared.
+	// Session is, of Attach, Detach and Grant, who holds the subscription; of Settle, Register, Claim, Retire and Purge,
+	// who asks; of DetachBelow, the lowest one that is spared.
 	Session uint64
 	Limit   uint64 // of Attach, Grant, Limit: absolute number of deliveries allowed
 	Offset  uint64 // of Settle, with Attempt and Term
@@ -57,11 +59,15 @@ type Command struct {
 	Term    uint64
 	Verb    Verb
 
-	Producer string   // of Register, Retire: 1 to ProducerMax bytes
-	Identity [32]byte // of Register, Retire: whose producer it is
+	Producer string   // of Register, Claim, Retire: 1 to ProducerMax bytes
+	Identity [32]byte // of Register, Claim, Retire: whose producer it is
 	Slot     uint64   // of PublishFrom, from Registered
 	Seq      uint64   // of PublishFrom: 1 is the lowest
 	Low      uint64   // of PublishFrom: the producer's lowest sequence without an answer; never falls
+
+	Instance uint64 // of Claim: the client's producer instance; 0 if the client names none
+	Resume   uint64 // of Claim: 0 takes the id over; otherwise above every sequence that the instance has used
+	Epoch    uint64 // of PublishClaimed, from Registered; that command also has the fields of PublishFrom
 
 	MaxMessages uint64 // of Configure: 0 means no limit
 	MaxBytes    uint64 // of Configure, in bytes, MessageCost per message included: 0 means no limit
@@ -70,9 +76,11 @@ type Command struct {
 	Body   Ref    // of Publish, PublishFrom, from the commit record
 	Length int64  // of the body in bytes, from the commit record
 	Large  *Large // if the body is large
+
+	Digest [16]byte // of the body, from the commit record; zero if unknown
 }
 
-// Append encodes the command behind dst; Body, Length and Large are not part of it, the log has them.
+// Append encodes the command behind dst; Body, Length, Large and Digest are not part of it, the log has them.
 func (c *Command) Append(dst []byte) []byte {
 	dst = append(dst, byte(c.Kind))
 	switch c.Kind {
@@ -91,10 +99,15 @@ func (c *Command) Append(dst []byte) []byte {
 		dst = appendText(dst, c.Subscription)
 		dst = appendNumbers(dst, c.Session, c.Offset, c.Attempt, c.Term)
 		dst = append(dst, byte(c.Verb))
-	case Register, Retire:
+	case Register, Retire, Claim:
 		dst = appendText(dst, c.Producer)
 		dst = append(dst, c.Identity[:]...)
 		dst = appendNumbers(dst, c.Session)
+		if c.Kind == Claim {
+			dst = appendNumbers(dst, c.Instance, c.Resume)
+		}
+	case PublishClaimed:
+		dst = appendNumbers(dst, c.Slot, c.Seq, c.Low, c.Epoch)
 	case PublishFrom:
 		dst = appendNumbers(dst, c.Slot, c.Seq, c.Low)
 	case Configure:
@@ -135,15 +148,20 @@ func Decode(b []byte) (Command, error) {
 		if c.Verb < Accept || c.Verb > Reject {
 			d.fail("an undefined verb")
 		}
-	case Register, Retire:
+	case Register, Retire, Claim:
 		c.Producer = d.text()
 		copy(c.Identity[:], d.take(len(c.Identity)))
 		c.Session = d.uint()
+		if c.Kind == Claim {
+			c.Instance, c.Resume = d.uint(), d.uint()
+		}
 		if c.Producer == "" {
 			d.fail("a producer without an id")
 		}
 	case PublishFrom:
 		c.Slot, c.Seq, c.Low = d.uint(), d.uint(), d.uint()
+	case PublishClaimed:
+		c.Slot, c.Seq, c.Low, c.Epoch = d.uint(), d.uint(), d.uint(), d.uint()
 	case Configure:
 		c.MaxMessages, c.MaxBytes, c.Closed = d.uint(), d.uint(), d.bool()
 	case Purge, DetachBelow:

@@ -4,6 +4,8 @@
 //
 // A State is the deterministic state machine of one queue. It is driven by the queue's log alone: the
 // same commands in the same order give the same state, the same effects and the same snapshot on every replica.
+// One effect may differ: a replica restored from a snapshot lacks the digests of what PublishFrom stored, and reports
+// Duplicate where another reports SeqConflict.
 //
 // # What it promises
 //
@@ -17,7 +19,9 @@
 //     ones are refused (W-27).
 //   - A producer's sequence stands for one message: as long as it is at or above the producer's low, a repetition is
 //     answered with the offset and term of the first one. What was refused is no outcome and can come again. There is
-//     no window of time.
+//     no window of time. A repetition with another digest is refused.
+//   - A claimed producer id has one holder. A Claim by another instance raises the epoch, and publishes of earlier
+//     epochs are refused.
 //   - In = ready + unsettled + out by reason, always (Counts).
 //
 // # Memory
@@ -25,8 +29,8 @@
 // A ready message costs at most 16 bytes of heap, and next to none where messages are alike: they stand in runs in
 // which offset, ref and sequence rise together; a run of up to 64 has a column for what differs, as wide as the
 // differences. A large message is a run alone, about 150 bytes. A message under delivery, or one that came back, costs
-// some 30 bytes more. A producer costs about 200 bytes and 32 for each stretch of sequences that it has not left
-// behind, of which it has at most SequencesMax.
+// some 30 bytes more. A producer costs about 260 bytes, 8 for each sequence that it has not left behind, and 32 for
+// each stretch of those. It has at most SequencesMax such sequences.
 //
 // # Who may call what
 //

@@ -14,8 +14,8 @@ const (
 	Freed                                 // Count bodies from Ref on, in rising Seq, are of no more use
 	Crowded                               // Session's subscription was not made: there are SubscriptionsMax
 	Duplicate                             // it stands at Offset since Term; its second body is freed
-	Refused                               // a publish changed nothing: Reason, Low; its body is freed
-	Registered                            // Session's producer has Slot; Next, Low
+	Refused                               // a publish or Claim changed nothing: Reason, Low; a body is freed
+	Registered                            // Session's producer has Slot; Next, Low, Epoch
 	Owned                                 // Session's producer id belongs to another identity; nothing changed
 	ProducersFull                         // Session's producer was not registered: there are ProducersMax
 	RetiredProducer                       // Session's producer is retired; Slot is 0 if it was unknown
@@ -23,7 +23,7 @@ const (
 	Ended                                 // Session's subscription is no more
 )
 
-// Reason says why a publish was refused.
+// Reason says why a publish or a Claim was refused.
 type Reason uint8
 
 // The reasons. Nothing was recorded: the same sequence may come again.
@@ -33,10 +33,12 @@ const (
 	UnknownProducer                   // the slot is not, or no more, registered
 	SeqRetired                        // the sequence is lower than the lowest unresolved one that the producer named
 	SeqTooFar                         // the sequence is SequencesMax or more above it
+	Fenced                            // another instance has claimed the producer id
+	SeqConflict                       // the sequence stands for a message with another digest
 )
 
-// Effect is one consequence of a command, in the order it happened. The first one of a Publish or PublishFrom tells
-// its result: Published, Duplicate or Refused.
+// Effect is one consequence of a command, in the order it happened. The first one of a publish tells its
+// result: Published, Duplicate or Refused.
 type Effect struct {
 	Kind      EffectKind
 	Reason    Reason
@@ -54,6 +56,7 @@ type Effect struct {
 	Slot      uint64 // of the producer
 	Next      uint64 // the sequence that the producer has not used yet
 	Low       uint64 // the lowest sequence that is remembered or may still come
+	Epoch     uint64 // of the producer; 0 if it was never claimed
 	Delivered uint64 // deliveries to the subscription so far
 	Limit     uint64 // deliveries allowed
 }

@@ -25,6 +25,13 @@ type producer struct {
 	present  uint64 // messages that are in the queue
 	low      uint64 // at least 1
 	known    []outcomes
+
+	epoch    uint64  // rises when a Claim changes the holder; 0 before the first Claim
+	instance uint64  // the holder; 0 if its client named no instance
+	digests  digests // of the sequences that PublishClaimed stored
+	// localDigests are those of the sequences that PublishFrom stored. No snapshot has them, so replicas may differ in
+	// them. They only choose between Duplicate and SeqConflict, and both leave the same state.
+	localDigests digests
 }
 
 // outcomes are what became of the sequences [seq, seq+count): messages at [offset, offset+count) of one term.
@@ -59,6 +66,8 @@ func (p *producer) forget(low uint64) {
 	if low = min(low, seqMax); low <= p.low {
 		return
 	}
+	p.digests.drop(low - p.low)
+	p.localDigests.drop(low - p.low)
 	p.low = low
 	i, in := p.find(low)
 	if in {
@@ -89,6 +98,7 @@ func (s *State) producer(slot uint64) *producer {
 	if p := *at; p.gen != s.producers.gen {
 		q := *p
 		q.gen, q.known = s.producers.gen, slices.Clone(p.known)
+		q.digests, q.localDigests = slices.Clone(p.digests), slices.Clone(p.localDigests)
 		*at = &q
 	}
 	return *at
@@ -114,7 +124,7 @@ func (s *State) register(c Command, out []Effect) []Effect {
 			e.Kind = Owned
 			return append(out, e)
 		}
-		e.Slot, e.Next, e.Low = slot, p.next(), p.low
+		e.Slot, e.Next, e.Low, e.Epoch = slot, p.next(), p.low, p.epoch
 		return append(out, e)
 	}
 	if len(s.slots) >= ProducersMax || s.producers.len >= 2*ProducersMax {
@@ -145,7 +155,10 @@ func (s *State) retire(c Command, out []Effect) []Effect {
 	}
 	e.Slot = slot
 	delete(s.slots, c.Producer)
-	p.retired, p.known, p.low, p.identity = true, nil, 0, [32]byte{}
+	if p.epoch != 0 {
+		s.claimed--
+	}
+	*p = producer{gen: p.gen, id: p.id, retired: true, present: p.present}
 	s.leave(slot, 0)
 	return append(out, e)
 }

@@ -15,9 +15,13 @@ func (s *State) publish(c Command, out []Effect) []Effect {
 	m := message{ref: c.Body, length: uint64(c.Length), large: c.Large}
 	e := Effect{Kind: Refused}
 	var p *producer
-	if c.Kind == PublishFrom {
+	if c.Kind != Publish {
 		if p = s.producer(c.Slot); p == nil || p.retired {
 			e.Reason = UnknownProducer
+			return append(out, e, freed(c.Body))
+		}
+		if c.Epoch != p.epoch { // checked first: a fenced holder must not make the queue forget sequences
+			e.Reason = Fenced
 			return append(out, e, freed(c.Body))
 		}
 		p.forget(c.Low)
@@ -26,6 +30,8 @@ func (s *State) publish(c Command, out []Effect) []Effect {
 		switch {
 		case c.Seq < p.low:
 			e.Reason = SeqRetired
+		case known && p.conflicts(c.Seq, c.Digest):
+			e.Reason = SeqConflict
 		case known:
 			o := p.known[i]
 			e.Kind, e.Offset, e.Term = Duplicate, o.offset+(c.Seq-o.seq), o.term
@@ -45,6 +51,7 @@ func (s *State) publish(c Command, out []Effect) []Effect {
 	s.present.add(offset, m)
 	if p != nil {
 		p.record(c.Seq, offset, c.Body.Term)
+		p.recordDigest(c.Seq, c.Digest)
 		p.present++
 	}
 	return append(out, Effect{Kind: Published, Offset: offset, Term: c.Body.Term})

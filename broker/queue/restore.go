@@ -25,6 +25,7 @@ type Restorer struct {
 	below  uint64            // present messages below the cursor
 	first  bool              // no offset of this list was read
 	offset uint64            // the last one of this list
+	claims bool              // the snapshot ends with a list of claims
 	ended  bool
 }
 
@@ -68,6 +69,9 @@ func (r *Restorer) Finish() (*State, error) {
 		return nil, r.err
 	}
 	err := errShort
+	if r.claims {
+		err = fmt.Errorf("version %d: %w", snapshotVersionClaims, errShort)
+	}
 	if r.ended {
 		err = r.check()
 	}
@@ -92,11 +96,11 @@ func Restore(b []byte) (*State, error) {
 func (r *Restorer) version(d *decoder) {
 	switch v := d.byte(); {
 	case d.err != nil:
-	case v != snapshotVersion:
-		d.fail(fmt.Sprintf("it is of version %d and this build reads version %d; nothing was read or changed: "+
-			"start the build that wrote it", v, snapshotVersion))
+	case v != snapshotVersion && v != snapshotVersionClaims:
+		d.fail(fmt.Sprintf("it is of version %d and this build reads versions %d and %d; nothing was read or changed: "+
+			"start the build that wrote it", v, snapshotVersion, snapshotVersionClaims))
 	default:
-		r.step = (*Restorer).head
+		r.step, r.claims = (*Restorer).head, v == snapshotVersionClaims
 	}
 }
 

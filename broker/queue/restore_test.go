@@ -324,6 +324,8 @@ func TestRestoreRefusesBytes(t *testing.T) {
 		{whole, ""},
 		{"01" + whole[2:], "version 1"},
 		{"03" + whole[2:], "version 3"},
+		{"03" + whole[2:] + "00", "version 3"},
+		{"04" + whole[2:], "version 4"},
 		{"02" + "0100" + "00000000" + "000000000200" + whole[len(head):], "neither"},
 		{head + "02" + tail, "an undefined flag"},
 		{head + "3b" + "00" + "01" + "01" + "02" + "0a" + tail, "a difference that is none"}, // no gap

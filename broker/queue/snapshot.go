@@ -2,8 +2,12 @@ package queue
 
 import "encoding/binary"
 
-// snapshotVersion is the first byte of every snapshot.
-const snapshotVersion = 2
+// The first byte of a snapshot is its version. A state without a claimed producer is written as snapshotVersion, which
+// nodes of cluster version 1 read.
+const (
+	snapshotVersion       = 2
+	snapshotVersionClaims = 3
+)
 
 // pieceBytes is about how large the pieces of a snapshot are.
 const pieceBytes = 32 << 10
@@ -15,6 +19,7 @@ const pieceBytes = 32 << 10
 //	messages    stretches of one kind, each the ways in which it differs from the one before (see flags); a zero byte
 //	returned    count, each: offset less the offset before, attempts
 //	subs        count, each: id, session, limit, delivered, count of open deliveries, each: as returned
+//	claims      only in version 3: count, each: slot, epoch, instance, number of digests, each: 8 bytes, big-endian
 //
 // What can be derived is not in it. The same state gives the same bytes, however it came about.
 
@@ -42,6 +47,7 @@ func (v *View) Pieces(yield func([]byte) bool) {
 	w.messages(&v.s)
 	w.returned(&v.s)
 	w.subs(&v.s)
+	w.claims(&v.s)
 	if !w.done && len(w.b) > 0 {
 		yield(w.b)
 	}
@@ -74,7 +80,11 @@ func (w *pieces) more() bool {
 }
 
 func (w *pieces) head(s *State) {
-	w.b = append(w.b, snapshotVersion)
+	version := byte(snapshotVersion)
+	if s.claimed > 0 {
+		version = snapshotVersionClaims
+	}
+	w.b = append(w.b, version)
 	w.b = appendNumbers(w.b,
 		s.next, s.cursor, s.counts.Accepted, s.counts.Rejected, s.counts.Purged, s.counts.Released,
 		s.limits.messages, s.limits.bytes, s.slotsUsed, uint64(s.turn))

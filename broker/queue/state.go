@@ -19,6 +19,8 @@ type State struct {
 	slots map[string]uint64        // of registered producers, by id
 	byID  map[string]*subscription // by id
 	idle  bool                     // nobody takes a message until a command says otherwise
+
+	claimed int // derived: registered producers with an epoch
 }
 
 // Counts returns the books.
@@ -47,10 +49,12 @@ func (s *State) Bodies(yield func(Ref) bool) {
 // Apply does one command and appends its effects to out.
 func (s *State) Apply(c Command, out []Effect) []Effect {
 	switch c.Kind {
-	case Publish, PublishFrom:
+	case Publish, PublishFrom, PublishClaimed:
 		return s.assign(s.publish(c, out))
 	case Register:
 		return s.register(c, out)
+	case Claim:
+		return s.claim(c, out)
 	case Retire:
 		return s.retire(c, out)
 	case Configure:

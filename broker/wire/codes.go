@@ -37,6 +37,8 @@ const (
 	QueueClosing     Code = 1012
 	SequenceTooFar   Code = 1013
 	NotReached       Code = 1014
+	ProducerFenced   Code = 1015
+	SequenceConflict Code = 1016
 	Malformed        Code = 1101
 	BodyMismatch     Code = 1102
 	BodyBroken       Code = 1103
@@ -117,7 +119,8 @@ var Codes = []Info{
 		"Number messages from 1 without going back.", RetryFix,
 	},
 	{
-		SequenceRetired, "sequence_retired", "The sequence is below the producer's lowest unresolved one.", notStored,
+		SequenceRetired, "sequence_retired", "The sequence is below the producer's lowest unresolved one.",
+		"The message was not stored this time; an earlier attempt may have stored it.",
 		"It was resolved or passed over before: what is below is no longer remembered. Go on above the highest sequence " +
 			"used; whoever opens the queue with the id is told the next one.",
 		RetryNever,
@@ -153,6 +156,16 @@ var Codes = []Info{
 		"The message is in the queue, with the evidence that is attached.",
 		"Bring the missing replicas back, or ask for fewer. Sent again with its producer id and sequence, it is answered " +
 			"with the evidence reached by then, and there is no second copy.", RetryLater,
+	},
+	{
+		ProducerFenced, "producer_fenced", "Another producer opened the queue with the same id, and this one is ended.",
+		"Messages that were confirmed are in the queue; those that were refused are not.",
+		"Give each process its own producer id. Opening the queue again with this id ends the other producer.", RetryNever,
+	},
+	{
+		SequenceConflict, "sequence_conflict", "The queue has stored a different body under this producer id and sequence.",
+		"The message was not stored. The earlier one is unchanged.",
+		"Send a new message with a new sequence; repeat a sequence only with the same body.", RetryFix,
 	},
 	{
 		Malformed, "malformed", "A frame could not be read; the stream is closed.",

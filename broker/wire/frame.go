@@ -39,6 +39,7 @@ const (
 	TypeForwarded     Type = 23
 	TypeSingle        Type = 24
 	TypePublishWithin Type = 25
+	TypeOpenInstance  Type = 26
 )
 
 // Bounds of what a frame may carry, in bytes.
@@ -75,6 +76,7 @@ var frameNames = [...]string{
 	TypeOpenPeek: "OPEN_PEEK", TypePeekEnd: "PEEK_END", TypePurge: "PURGE", TypePurged: "PURGED",
 	TypeUnsubscribe: "UNSUBSCRIBE", TypeRetire: "RETIRE", TypeDone: "DONE",
 	TypeRedirect: "REDIRECT", TypeForwarded: "FORWARDED", TypeSingle: "SINGLE", TypePublishWithin: "PUBLISH_WITHIN",
+	TypeOpenInstance: "OPEN_INSTANCE",
 }
 
 func (t Type) String() string {
@@ -111,6 +113,7 @@ var makers = [...]func() Frame{
 	TypeForwarded:     func() Frame { return new(Forwarded) },
 	TypeSingle:        func() Frame { return new(Single) },
 	TypePublishWithin: func() Frame { return &Publish{Within: 1} },
+	TypeOpenInstance:  func() Frame { return &OpenProducer{Instance: 1} },
 }
 
 func newFrame(t Type) Frame { return makers[t]() }

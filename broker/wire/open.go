@@ -1,25 +1,54 @@
 package wire
 
-// OpenProducer is the first frame of a stream that publishes to one queue.
+// OpenProducer is the first frame of a stream that publishes to one queue. With Instance it is an OPEN_INSTANCE on the
+// wire.
 type OpenProducer struct {
 	Queue    string
 	Producer string // empty: sequences are local to the stream, nothing is remembered of them
-	Want     Want   // default of the stream's messages; refused here if the queue cannot offer it (D-14)
+	Want     Want   // default of the stream's messages; refused here if the queue cannot offer it
+	// Instance tells apart the users of one producer id. A producer draws it at random, from 1 to InstanceMax, and
+	// names it on each of its streams. It is 0 without a producer id.
+	Instance uint64
+	// Resume is 0 on an instance's first stream, which takes the id over. On later streams it is above every sequence
+	// that the instance has sent, and at least the first stream's Opened.Next.
+	Resume uint64
 }
 
-// Type is TypeOpenProducer.
-func (*OpenProducer) Type() Type { return TypeOpenProducer }
+// InstanceMax bounds OpenProducer.Instance.
+const InstanceMax = 1<<62 - 1
+
+// Type is TypeOpenProducer, or TypeOpenInstance.
+func (f *OpenProducer) Type() Type {
+	if f != nil && f.Instance != 0 {
+		return TypeOpenInstance
+	}
+	return TypeOpenProducer
+}
 
 func (f *OpenProducer) encode(e *enc) {
 	e.text(f.Queue)
 	e.text(f.Producer)
 	e.evidence(f.Want)
+	if f.Instance != 0 {
+		e.uint(f.Instance)
+		e.uint(f.Resume)
+	}
 }
 
+// decode reads the frame whose type f has.
 func (f *OpenProducer) decode(d *dec) {
 	f.Queue = d.text(QueueMax, "queue name")
 	f.Producer = d.text(IDMax, "producer id")
 	f.Want = d.evidence(false)
+	if f.Instance == 0 {
+		return
+	}
+	instance := d.uint()
+	if f.Resume = d.uint(); instance == 0 || f.Producer == "" {
+		d.fail("the instance is 0 or the producer id is empty")
+		return
+	}
+	f.Instance = instance
 }
 
 // OpenConsumer is the first frame of a stream that consumes from one queue.

@@ -20,6 +20,7 @@ var digest = [16]byte{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}
 var samples = []sample{
 	{"open producer", &wire.OpenProducer{Queue: "demo", Want: wire.Stored(wire.Flushed)}},
 	{"open producer with id", &wire.OpenProducer{Queue: "a/b", Producer: "p1", Want: wire.Accepted()}},
+	{"open instance", &wire.OpenProducer{Queue: "demo", Producer: "p1", Want: wire.Accepted(), Instance: 300, Resume: 7}},
 	{"open consumer", &wire.OpenConsumer{Queue: "demo", Subscription: "s", Credit: 256}},
 	{"opened", &wire.Opened{
 		Offer: wire.Stored(wire.Flushed), MessageMax: 1 << 30, InFlight: 1024,
