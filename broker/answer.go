@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 
 	"weida/broker/wire"
 	"weida/raftstore"
@@ -102,6 +103,10 @@ func (p *producer) turnedAway(m message, err error) {
 		return
 	}
 	p.answered(1, m.size)
+	if errors.Is(err, errFenced) {
+		p.refused(m.seq, fenced(p.holder.key.id))
+		return
+	}
 	p.refused(m.seq, p.session.told(p.queue, err))
 }
 

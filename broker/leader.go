@@ -22,6 +22,7 @@ type reign struct {
 	sessions atomic.Uint64
 	first    uint64
 	absent   *time.Timer // guarded by nodeQueue.mu; takes their deliveries back; nil in an owner's
+	holders  holders
 }
 
 // session returns a number for who attaches, or asks.

@@ -64,7 +64,7 @@ func (q *nodeQueue) Apply(t raftstore.Term, i raftstore.Index, items []raftstore
 		}
 		if item.HasBody {
 			c.Body = queue.Ref{Term: uint64(item.Body.Ref.Term), Seq: item.Body.Ref.Seq}
-			c.Length = item.Body.Length
+			c.Length, c.Digest = item.Body.Length, item.Body.Digest
 			if item.Body.Large {
 				c.Large = &queue.Large{Length: item.Body.Length, Digest: item.Body.Digest}
 			}

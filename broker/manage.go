@@ -49,6 +49,9 @@ func (s *session) retire(ctx context.Context, w io.Writer, f wire.Retire) {
 		s.refuse(w, err)
 		return
 	}
+	if p, _ := r.holders.current(holderKey{f.Producer, s.peer}); p != nil {
+		p.retired.Store(true)
+	}
 	e, err := s.ask(ctx, q, queue.Command{
 		Kind: queue.Retire, Producer: f.Producer, Identity: [32]byte(s.peer), Session: r.session(),
 	})

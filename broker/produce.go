@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -30,6 +31,13 @@ type producer struct {
 	left    chan struct{}   // closed when a message was not answered because another node leads; the stream ends
 	leaving sync.Once
 
+	// of a producer with an id; set when the stream opens
+	holder   *holder
+	instance uint64 // 0 if the client names none
+	epoch    uint64 // 0 at cluster version 1
+	fence    fence
+	retired  atomic.Bool // a client has asked to retire the id
+
 	mu    sync.Mutex
 	count int   // guarded by mu; messages without an answer
 	bytes int64 // guarded by mu
@@ -37,7 +45,8 @@ type producer struct {
 	// owned by the reading goroutine
 	slot  uint64 // of a producer with an id; 0 without
 	known uint64 // of a producer with an id: above what the queue had seen when the stream was opened
-	last  uint64 // highest sequence so far, of one without an id
+	// highest is the highest sequence that the stream has carried before the message at hand.
+	highest uint64
 	*parcel
 	messages []message
 	size     int64
@@ -60,12 +69,19 @@ func (p *parcel) free() {
 }
 
 func (s *session) produce(ctx context.Context, stream *quic.Stream, r *wire.Reader, open wire.OpenProducer) {
-	p, opened, refused := s.openProducer(ctx, open)
+	opening, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if open.Producer != "" { // an attempt that the client has given up must not fence the client's next one
+		defer context.AfterFunc(stream.Context(), cancel)()
+	}
+	p, opened, refused := s.openProducer(opening, open)
 	if refused != nil {
-		s.refuse(stream, refused)
+		if stream.Context().Err() == nil {
+			s.refuse(stream, refused)
+		}
 		return
 	}
-	defer p.queue.leave()
+	defer p.leave()
 	reading, stop := context.WithCancel(ctx)
 	p.reading = reading
 	defer stop()
@@ -80,21 +96,7 @@ func (s *session) produce(ctx context.Context, stream *quic.Stream, r *wire.Read
 		}
 	})
 	ended := make(chan struct{})
-	watch.Go(func() { // when the queue goes, what has arrived is answered and no more is read
-		code := wire.QueueDeleted
-		select {
-		case <-p.queue.gone:
-		case <-p.reign.over:
-			code = wire.LeaderChanged
-		case <-p.left:
-			code = wire.LeaderChanged
-		case <-ended:
-			return
-		}
-		stop()
-		stream.CancelRead(quic.StreamErrorCode(code))
-		hurry(stream)
-	})
+	watch.Go(func() { p.watch(stream, stop, ended) })
 	err := p.read(ctx, r)
 	if answered := p.drain(ctx); err == nil && answered {
 		err = p.whyEnded()
@@ -106,6 +108,34 @@ func (s *session) produce(ctx context.Context, stream *quic.Stream, r *wire.Read
 	writer.Wait()
 	close(ended)
 	watch.Wait()
+}
+
+// watch stops the reading when the stream is fenced, the leadership ends or the queue goes. What has arrived is
+// answered. It returns when ended is closed, at the latest.
+func (p *producer) watch(stream *quic.Stream, stopBodies func(), ended <-chan struct{}) {
+	code := wire.LeaderChanged
+	for closed := p.fence.done; ; closed = nil {
+		select {
+		case <-closed:
+			// A client whose writes fail stops waiting for answers soon, and reconnects. It has to learn that it is
+			// fenced, so the stream stays intact until the last answer.
+			stopBodies()
+			if err := stream.SetReadDeadline(time.Now()); err != nil {
+				stream.CancelRead(quic.StreamErrorCode(wire.ProducerFenced))
+			}
+			continue
+		case <-p.queue.gone:
+			code = wire.QueueDeleted
+		case <-p.reign.over:
+		case <-p.left:
+		case <-ended:
+			return
+		}
+		stopBodies()
+		stream.CancelRead(quic.StreamErrorCode(code))
+		hurry(stream)
+		return
+	}
 }
 
 // hurry gives the client stopPatience to read what is written to it: it must not hold up what waits for
@@ -127,13 +157,16 @@ func (p *producer) whyEnded() *wire.Error {
 		return p.session.node.moved(p.queue)
 	default:
 	}
+	if p.fence.closed() {
+		return fenced(p.holder.key.id) // like Stopping, it says that what has no answer was not stored
+	}
 	if p.session.node.work.Err() != nil {
 		return stopping() // which says that what has no answer was not read
 	}
 	return nil
 }
 
-// openProducer admits the stream. A producer with an id is registered first, which is in the log (W-31).
+// openProducer admits the stream. A producer with an id is registered first, which is in the log.
 func (s *session) openProducer(ctx context.Context, open wire.OpenProducer) (*producer, *wire.Opened, *wire.Error) {
 	q, r, refused := s.find(ctx, open.Queue)
 	if refused != nil {
@@ -147,7 +180,7 @@ func (s *session) openProducer(ctx context.Context, open wire.OpenProducer) (*pr
 	}
 	p := &producer{
 		session: s, queue: q, reign: r, want: open.Want, out: newOutbox(), parcel: parcels.Get().(*parcel),
-		left: make(chan struct{}),
+		left: make(chan struct{}), fence: fence{done: make(chan struct{})},
 	}
 	opened := &wire.Opened{
 		Offer: q.offer(), MessageMax: uint64(q.messageMax(s.node.c.MessageMax)),
@@ -157,29 +190,12 @@ func (s *session) openProducer(ctx context.Context, open wire.OpenProducer) (*pr
 		return nil, nil, s.node.gone(q)
 	}
 	if open.Producer != "" {
-		if refused := p.register(ctx, open.Producer, opened); refused != nil {
-			q.leave()
+		if refused := p.register(ctx, open, opened); refused != nil {
+			p.leave()
 			return nil, nil, refused
 		}
 	}
 	return p, opened, nil
-}
-
-// register makes the producer's id known to the queue, or finds it there.
-func (p *producer) register(ctx context.Context, id string, opened *wire.Opened) *wire.Error {
-	e, err := p.session.ask(ctx, p.queue, queue.Command{
-		Kind: queue.Register, Producer: id, Identity: [32]byte(p.session.peer), Session: p.reign.session(),
-	})
-	switch {
-	case err != nil:
-		return err
-	case e.Kind == queue.Owned:
-		return &wire.Error{Code: wire.ProducerOwned, Detail: "The id was " + quote(id)}
-	case e.Kind == queue.ProducersFull:
-		return &wire.Error{Code: wire.TooManyProducers, Detail: fmt.Sprintf("The limit is %d", queue.ProducersMax)}
-	}
-	p.slot, p.known, opened.Low, opened.Next = e.Slot, e.Next, e.Low, e.Next
-	return nil
 }
 
 // read takes messages off the stream until it ends; the error is what the client did wrong.
@@ -199,12 +215,12 @@ func (p *producer) read(ctx context.Context, r *wire.Reader) *wire.Error {
 			p.propose(ctx)
 			return &wire.Error{Code: wire.Malformed, Detail: "a producer's stream carries PUBLISH frames only"}
 		}
-		if p.slot == 0 && m.Seq <= p.last {
+		if p.slot == 0 && m.Seq <= p.highest {
 			p.propose(ctx)
-			return &wire.Error{Code: wire.BadSequence, Detail: fmt.Sprintf("%d came after %d", m.Seq, p.last)}
+			return &wire.Error{Code: wire.BadSequence, Detail: fmt.Sprintf("%d came after %d", m.Seq, p.highest)}
 		}
-		p.last = m.Seq
 		p.publish(ctx, m)
+		p.highest = max(p.highest, m.Seq)
 	}
 }
 
@@ -216,6 +232,9 @@ func (p *producer) publish(ctx context.Context, m *wire.Publish) {
 	if msg.want.IsZero() {
 		msg.want = p.want
 	}
+	if msg.want.Replicas == 0 && p.needsLookup(m) {
+		msg.want = wire.Stored(wire.Written)
+	}
 	if err := p.admit(m, msg); err != nil {
 		p.refused(msg.seq, err)
 		if p.void++; p.void%voidFrames == 0 {
@@ -226,11 +245,7 @@ func (p *producer) publish(ctx context.Context, m *wire.Publish) {
 		}
 		return
 	}
-	item := raftstore.Item{Command: publishCommand, HasBody: true}
-	if p.slot != 0 {
-		c := queue.Command{Kind: queue.PublishFrom, Slot: p.slot, Seq: m.Seq, Low: m.Low}
-		item.Command = c.Append(nil)
-	}
+	item := raftstore.Item{Command: p.command(m), HasBody: true}
 	if m.Large {
 		p.propose(ctx) // what came before it does not wait for the body
 		body, err := p.receive(m)
@@ -274,7 +289,7 @@ func (p *producer) admit(m *wire.Publish, msg message) *wire.Error {
 			Code: wire.BadSequence, Detail: fmt.Sprintf("%d with a lowest unresolved sequence of %d", m.Seq, m.Low),
 		}
 	}
-	if p.slot == 0 || m.Seq >= p.known { // what may be there already has its answer from the queue
+	if !p.needsLookup(m) { // what may be there already has its answer from the queue
 		if err := p.queue.full(max(int64(m.Length), msg.size)); err != nil {
 			return err
 		}
@@ -298,7 +313,7 @@ func (p *producer) propose(ctx context.Context) {
 	taken, items, messages := p.parcel, p.items, p.messages
 	p.parcel, p.messages, p.size, p.before = parcels.Get().(*parcel), nil, 0, len(items)
 	pr := &proposal{items: len(items), messages: messages, to: p, free: taken.free}
-	if err := p.queue.proposeWaiting(ctx, pr, items); err != nil {
+	if err := p.submit(ctx, pr, items); err != nil {
 		for i, msg := range messages {
 			if items[i].Large != nil {
 				items[i].Large.Abort()

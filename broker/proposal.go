@@ -91,8 +91,16 @@ var refusedByQueue = map[queue.Reason]wire.Code{
 	queue.SeqRetired:      wire.SequenceRetired,
 	queue.SeqTooFar:       wire.SequenceTooFar,
 	queue.UnknownProducer: wire.UnknownProducer,
+	queue.Fenced:          wire.ProducerFenced,
+	queue.SeqConflict:     wire.SequenceConflict,
 	queue.Full:            wire.QueueFull,
 	queue.Closed:          wire.QueueClosing,
+}
+
+// refusalDetails explain the codes that older clients do not know. Those clients show only the detail.
+var refusalDetails = map[wire.Code]string{
+	wire.ProducerFenced:   "A newer producer uses the id",
+	wire.SequenceConflict: "This sequence was stored with another digest",
 }
 
 // advance answers the messages whose want e covers, e being what their entry has reached by now, and says whether none
@@ -122,7 +130,7 @@ func (p *proposal) refuse() {
 		case m.code != wire.OK:
 			m.done = true
 			p.to.answered(1, m.size)
-			p.to.refused(m.seq, &wire.Error{Code: m.code})
+			p.to.refused(m.seq, &wire.Error{Code: m.code, Detail: refusalDetails[m.code]})
 		default:
 			p.open++
 		}

@@ -149,7 +149,7 @@ func (c *Client) tryAt(ctx context.Context, queue string, l *link, dead error, e
 	last := l
 	_, _, err = c.follow(greeting, queue, l, true, func(l *link) error {
 		last = l
-		o, err = l.open(greeting, first)
+		o, err = l.negotiate(greeting, first)
 		return err
 	})
 	if isStopping(err) || errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {

@@ -150,6 +150,9 @@ func (p *Producer) tell(first, n uint64, result func(uint64, *unanswered) Result
 	for k := range n {
 		u := p.window.at(first + k)
 		r := result(first+k, u)
+		if r.Outcome == Refused && first+k < p.inherited {
+			r = refusedRepetition(r)
+		}
 		r.Seq, r.Latency = first+k, now.Sub(u.start)
 		u.held = p.o.ID != "" && !r.Committed && r.Outcome != OK
 		if r.Outcome == Indeterminate {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -17,6 +18,8 @@ type link struct {
 	addr   string
 	bodies endpoint.BodyStreams
 	single bool // its streams ask to be forwarded
+
+	noInstances atomic.Bool // the node does not know OPEN_INSTANCE
 
 	mu    sync.Mutex
 	users int  // guarded by mu; streams that have not ended

@@ -17,6 +17,9 @@ type ProducerOptions struct {
 	// forgotten with the producer, and what a lost connection leaves unanswered is indeterminate.
 	// A program that starts again sends first, in order and with their Seq, the messages that it is in doubt
 	// about: the first message that is sent gives up what is older.
+	//
+	// An id has one producer at a time. Opening a producer ends an older one of the same id, in any process, with
+	// wire.ProducerFenced.
 	ID string
 	// Window is how many messages may lie between the oldest without an answer and the newest, both
 	// counted; 1024 if zero, never more than the broker allows.
@@ -58,6 +61,9 @@ type Producer struct {
 	end   context.CancelFunc
 	ended sync.WaitGroup
 
+	instance  uint64 // tells this producer from others of its id; 0 without an id
+	inherited uint64 // sequences below it may have been stored by an earlier producer of the id
+
 	order chan struct{} // holds one token: who has it may send
 	small []byte        // owned by who has the token
 	piece []byte        // likewise
@@ -70,6 +76,7 @@ type Producer struct {
 	window  window       // guarded by mu
 	s       *session     // guarded by mu; the stream in use, or nil
 	streams uint64       // guarded by mu; number of streams so far
+	unsent  uint64       // guarded by mu; above every sequence that was written to a stream, and at least inherited
 	closing bool         // guarded by mu
 	left    error        // guarded by mu; why messages became indeterminate since the last Flush
 	err     error        // guarded by mu; why nothing is sent any more
@@ -89,6 +96,9 @@ func (c *Client) Producer(ctx context.Context, queue string, o ProducerOptions) 
 	opening := openingPatience(o.Patience)
 	o.defaults()
 	p := &Producer{c: c, queue: queue, o: o, order: make(chan struct{}, 1)}
+	if o.ID != "" {
+		p.instance = newInstance()
+	}
 	first, err := c.begin(ctx, queue, opening, p.opening())
 	if err != nil {
 		return nil, err
@@ -100,6 +110,10 @@ func (c *Client) Producer(ctx context.Context, queue string, o ProducerOptions) 
 	messages := min(uint64(o.Window), first.answer.InFlight, windowMax)
 	bytes := min(uint64(o.WindowBytes), first.answer.InFlightSize)
 	p.window = newWindow(int(messages), int64(bytes), max(first.answer.Next, 1))
+	if o.ID != "" {
+		p.inherited = p.window.next
+		p.unsent = p.inherited
+	}
 	p.moved, p.work = sync.NewCond(&p.mu), sync.NewCond(&p.mu)
 	p.life, p.end = context.WithCancel(context.Background())
 	p.enter(first)
@@ -108,7 +122,13 @@ func (c *Client) Producer(ctx context.Context, queue string, o ProducerOptions) 
 }
 
 func (p *Producer) opening() *wire.OpenProducer {
-	return &wire.OpenProducer{Queue: p.queue, Producer: p.o.ID, Want: p.o.Want}
+	open := &wire.OpenProducer{Queue: p.queue, Producer: p.o.ID, Want: p.o.Want}
+	if p.instance != 0 {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		open.Instance, open.Resume = p.instance, min(p.unsent, wire.InstanceMax)
+	}
+	return open
 }
 
 // checkOpened refuses a stream on which nothing could ever be sent.

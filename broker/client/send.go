@@ -12,7 +12,7 @@ import (
 // is called exactly once, with the message's sequence and result.
 //
 // Errors: *wire.Error for what cannot be sent (wire.NoLevel; wire.BadSequence and wire.SequenceRetired for a
-// Seq that was passed); ErrClosed; why the producer ended, such as *LostError; ctx's.
+// Seq that was passed); ErrClosed; why the producer ended, such as *LostError or wire.ProducerFenced; ctx's.
 func (p *Producer) Send(ctx context.Context, m Message, done func(Result)) error {
 	if done == nil {
 		done = func(Result) {}
@@ -156,6 +156,7 @@ func (p *Producer) appendUnder(s *session, out []byte, u *unanswered) []byte {
 	}
 	out = wire.Append(out, &p.frame)
 	p.frame.Body = nil
+	p.unsent = max(p.unsent, p.frame.Seq+1)
 	p.window.pop()
 	u.stream = s.number
 	s.flying++

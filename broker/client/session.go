@@ -104,7 +104,7 @@ func (p *Producer) leave(s *session, was error) bool {
 		if u == nil || u.stream != s.number {
 			continue
 		}
-		if u.doubt == wire.OK && !stopping && (u.large == nil || u.large.whole) {
+		if u.doubt == wire.OK && !stopping && !isFenced(was) && (u.large == nil || u.large.whole) {
 			u.doubt = wire.ConnectionLost
 		}
 	}
@@ -138,7 +138,7 @@ func (p *Producer) needed() bool {
 }
 
 // recognized looks whether the queue still knows the producer: to one that has forgotten what it
-// stored, everything sent again would be new.
+// stored, everything sent again would be new. It also looks whether another producer has used the id meanwhile.
 func (p *Producer) recognized(o *opened) error {
 	if err := checkOpened(o); err != nil {
 		return err
@@ -146,6 +146,10 @@ func (p *Producer) recognized(o *opened) error {
 	if p.o.ID != "" && o.answer.Next <= p.highest {
 		o.finish()
 		return &wire.Error{Code: wire.UnknownProducer, Detail: "It had stored more than it now knows of"}
+	}
+	if p.overtaken(o.answer.Next) {
+		o.finish()
+		return &wire.Error{Code: wire.ProducerFenced, Detail: "The queue has sequences that this producer did not send"}
 	}
 	return nil
 }
@@ -177,11 +181,13 @@ func (p *Producer) finishUnder(kind func(*unanswered) bool, was, err error) {
 
 // unfinished is the result of a message without an answer.
 func unfinished(u *unanswered, was, err error) Result {
-	var stopping *wire.Error
+	var stopping, fenced *wire.Error
 	switch b := u.large; {
 	case u.doubt != wire.OK:
 	case b != nil && b.cause != nil:
 		return Result{Outcome: Refused, Err: &wire.Error{Code: wire.BodyBroken, Detail: bodyCause(b.cause)}}
+	case isFenced(err) && errors.As(err, &fenced):
+		return Result{Outcome: Refused, Err: fenced}
 	case isStopping(was) && errors.As(was, &stopping): // it has answered all that it read
 		return Result{Outcome: Refused, Err: stopping}
 	case b != nil: // never whole, or in doubt

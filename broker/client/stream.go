@@ -27,7 +27,7 @@ func (c *Client) begin(ctx context.Context, queue string, patience time.Duration
 	asked := make(map[*link]bool)
 	err = c.do(ctx, queue, true, func(l *link) error {
 		asked[l] = true
-		o, err = l.open(ctx, first)
+		o, err = l.negotiate(ctx, first)
 		return err
 	})
 	if err == nil || patience <= 0 || ctx.Err() != nil || !moving(err) && !unserved(err) {

@@ -120,13 +120,18 @@ func anyCode(t *rapid.T) wire.Code {
 
 // anyFrame draws a frame whose every field is within its bounds.
 func anyFrame(t *rapid.T) wire.Frame {
-	kind := rapid.IntRange(1, int(wire.TypePublishWithin)).Draw(t, "type")
+	kind := rapid.IntRange(1, int(wire.TypeOpenInstance)).Draw(t, "type")
 	detail := string(blob(t, 300, "detail"))
 	switch wire.Type(kind) {
 	case wire.TypeOpenProducer:
 		return &wire.OpenProducer{
 			Queue:    string(blob(t, wire.QueueMax, "queue")),
 			Producer: string(blob(t, wire.IDMax, "producer")), Want: anyEvidence(t),
+		}
+	case wire.TypeOpenInstance:
+		return &wire.OpenProducer{
+			Queue: string(blob(t, wire.QueueMax, "queue")), Producer: "p" + string(blob(t, wire.IDMax-1, "producer")),
+			Want: anyEvidence(t), Instance: max(1, number(t, "instance")), Resume: number(t, "resume"),
 		}
 	case wire.TypeOpenConsumer:
 		return &wire.OpenConsumer{

@@ -1,0 +1,89 @@
+package client_test
+
+import (
+	"errors"
+	"testing"
+
+	"weida/broker/client"
+	"weida/broker/wire"
+)
+
+// sendOne sends a message and returns where its result arrives.
+func sendOne(s *script, p *client.Producer, seq uint64) <-chan client.Result {
+	s.t.Helper()
+	done := make(chan client.Result, 1)
+	if err := p.Send(s.ctx, client.Message{Seq: seq}, func(r client.Result) { done <- r }); err != nil {
+		s.t.Fatal(err)
+	}
+	return done
+}
+
+func expectFenced(s *script, p *client.Producer) {
+	s.t.Helper()
+	var refused *wire.Error
+	if err := p.Send(s.ctx, client.Message{}, nil); !errors.As(err, &refused) || refused.Code != wire.ProducerFenced {
+		s.t.Errorf("the next message: %v", err)
+	}
+}
+
+// A fenced stream has answered all that it read, and the producer does not connect again.
+func TestFencedProducerEnds(t *testing.T) {
+	s := newScript(t)
+	p, b := s.stubborn()
+	done := sendOne(s, p, 0)
+	b.publish(1)
+	b.send(&wire.ErrorFrame{Code: wire.ProducerFenced})
+	if r := <-done; r.Outcome != client.Refused || r.Err.Code != wire.ProducerFenced {
+		t.Errorf("%+v", r)
+	}
+	expectFenced(s, p)
+}
+
+// The producer resumes with what it has sent. A node that does not know instances is asked again without one, and
+// its next sequence shows that another producer has published.
+func TestOvertakenOnOlderNode(t *testing.T) {
+	s := newScript(t)
+	p, b := s.stubborn()
+	done := sendOne(s, p, 0)
+	b.publish(1)
+	s.conn.Close()
+	s.connected()
+	b, f := s.accept()
+	if open, ok := f.(*wire.OpenProducer); !ok || open.Instance == 0 || open.Resume != 2 {
+		t.Fatalf("opened again with %+v", f)
+	}
+	b.send(&wire.ErrorFrame{Code: wire.Malformed, Detail: "wire: malformed frame: unknown type 26"})
+	b.close()
+	if b, f = s.accept(); f.Type() != wire.TypeOpenProducer {
+		t.Fatalf("asked again with %+v", f)
+	}
+	b.send(knows(1, 3))
+	if r := <-done; r.Outcome != client.Indeterminate {
+		t.Errorf("%+v", r)
+	}
+	expectFenced(s, p)
+}
+
+// A program that starts again repeats sequences. A refusal says nothing of the first time, unless the queue looked.
+func TestRefusedRepetitionOfEarlierProducer(t *testing.T) {
+	s := newScript(t)
+	p, b := s.opened(client.ProducerOptions{ID: "p1", Want: written, Patience: -1}, knows(1, 3))
+	for _, c := range []struct {
+		seq  uint64
+		code wire.Code
+		want client.Outcome
+	}{
+		{1, wire.DiskFull, client.Indeterminate}, {2, wire.QueueFull, client.Refused}, {3, wire.DiskFull, client.Refused},
+	} {
+		done := sendOne(s, p, c.seq)
+		b.publish(c.seq)
+		b.send(&wire.Refused{Seq: c.seq, Code: c.code})
+		if r := <-done; r.Outcome != c.want {
+			t.Errorf("sequence %d refused with %v: %+v", c.seq, c.code, r)
+		}
+	}
+	b.close()
+	if err := p.Close(s.ctx); err != nil {
+		t.Error(err)
+	}
+}

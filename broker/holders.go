@@ -1,0 +1,94 @@
+package broker
+
+import (
+	"context"
+	"sync"
+
+	"weida/broker/endpoint"
+	"weida/broker/queue"
+)
+
+// holders records which stream holds each producer id of a queue during one term of leadership. The zero value is
+// ready.
+type holders struct {
+	mu   sync.Mutex
+	byID map[holderKey]*holder // guarded by mu
+}
+
+// holderKey includes the client's key, so that a client that does not own an id cannot fence its owner.
+type holderKey struct {
+	id     string
+	client endpoint.Fingerprint
+}
+
+// holder is the leader's record of one producer id.
+type holder struct {
+	key  holderKey
+	turn chan struct{} // holds a token while a registration runs, so that registrations reach the log in order
+
+	// guarded by holders.mu
+	refs   int       // registrations that run or wait, and streams that have not ended
+	stream *producer // nil if the last one has ended
+	// instance is the last one that registered, while the log does not record holders (cluster version 1); else 0.
+	instance uint64
+}
+
+// acquire returns the record of an id. The caller releases it.
+func (t *holders) acquire(key holderKey) *holder {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	h := t.byID[key]
+	if h == nil {
+		if t.byID == nil {
+			t.byID = make(map[holderKey]*holder)
+		}
+		h = &holder{key: key, turn: make(chan struct{}, 1)}
+		t.byID[key] = h
+	}
+	h.refs++
+	return h
+}
+
+// release ends p's use of a record. An unused record stays only to remember an instance, for a bounded number of ids.
+func (t *holders) release(h *holder, p *producer) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if h.stream == p {
+		h.stream = nil
+	}
+	if h.refs--; h.refs == 0 && (h.instance == 0 || len(t.byID) > queue.ProducersMax) {
+		delete(t.byID, h.key)
+	}
+}
+
+// current returns the stream that holds an id, or nil, and the remembered instance.
+func (t *holders) current(key holderKey) (stream *producer, instance uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if h := t.byID[key]; h != nil {
+		return h.stream, h.instance
+	}
+	return nil, 0
+}
+
+// set makes p the holder.
+func (t *holders) set(h *holder, p *producer, instance uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	h.stream, h.instance = p, instance
+}
+
+// lock waits for the turn to register; false if ctx has ended.
+func (h *holder) lock(ctx context.Context) bool {
+	if ctx.Err() != nil {
+		return false
+	}
+	select {
+	case h.turn <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func (h *holder) unlock() { <-h.turn }
