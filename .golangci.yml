@@ -110,7 +110,7 @@ linters:
     warn-unused: false
     rules:
       # Tests, tools and commands talk to the operating system; tests may build what the core may not.
-      - path: '(_test\.go$|^cmd/|^bench/|^fuzz/|^fsync/)'
+      - path: '(_test\.go$|^cmd/|^bench/|^fuzz/|^fsync/|^internal/)'
         linters: [forbidigo]
       # Outside the core, time is the operating system's.
       - path: '^broker/(client|connector|endpoint|peer|admin)/|^broker/[a-z_]+\.go$'

@@ -30,10 +30,13 @@ var floors = []floor{
 		"go.etcd.io/raft/v3 google.golang.org/protobuf github.com/zeebo/xxh3", machine,
 	},
 
+	{"internal/input", "internal/input", "go.yaml.in/yaml/v4", "net log syscall"},
+	{"internal/asynclog", "internal/asynclog", "", "os net syscall"},
+
 	{"broker/queue", "broker/queue", "", "time io/fs io/ioutil sync context" + machine},
 	{"broker/control", "broker/control", "github.com/goccy/go-yaml", machine},
 	{"broker/wire", "broker/wire", "github.com/quic-go/quic-go/quicvarint", machine},
-	{"broker/endpoint", "broker/endpoint fsync", "github.com/quic-go/quic-go", "log syscall"},
+	{"broker/endpoint", "broker/endpoint fsync internal/input", "github.com/quic-go/quic-go", "log syscall"},
 	{"broker/peer", "broker/peer broker/wire broker/endpoint raftstore segment", "github.com/quic-go/quic-go", "os log"},
 	{
 		"broker/client", "broker/client broker/wire broker/endpoint", "github.com/quic-go/quic-go github.com/zeebo/xxh3",
@@ -44,14 +47,14 @@ var floors = []floor{
 		"github.com/zeebo/xxh3", "os log syscall",
 	},
 	{
-		"broker", "broker raftstore wal segment fsync",
+		"broker", "broker raftstore wal segment fsync internal",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3 github.com/prometheus/client_golang github.com/goccy/go-yaml",
 		"syscall",
 	},
 
 	{
-		"cmd", "cmd broker raftstore wal segment fsync",
-		"github.com/spf13/cobra github.com/goccy/go-yaml github.com/vbauerster/mpb/v8 golang.org/x/sys/unix", "",
+		"cmd", "cmd broker raftstore wal segment fsync internal",
+		"github.com/spf13 github.com/goccy/go-yaml github.com/vbauerster/mpb/v8 golang.org/x/sys/unix", "",
 	},
 	{
 		"bench", "bench broker raftstore wal segment fsync fuzz/powercut",
@@ -129,10 +132,11 @@ var fileCalls = words(`Chdir Chmod Chown Chtimes CopyFS Create CreateTemp DirFS 
 
 // TestFileCalls keeps file-system calls in package fsync, so that one place decides what is durable, and so that memfs
 // and faultfs see everything the store does. Commands, benches and the adversaries in fuzz talk to the real one.
+// So does internal/input, which reads users' files and follows their links.
 func TestFileCalls(t *testing.T) { check(t, fileSystem) }
 
 func fileSystem(s *source) []finding {
-	if s.test() || s.in("fsync", "cmd", "bench", "fuzz") {
+	if s.test() || s.in("fsync", "cmd", "bench", "fuzz", "internal/input") {
 		return nil
 	}
 	var list []finding

@@ -31,6 +31,11 @@ func unmarshal(body []byte, into any) error {
 
 // wellFormed checks that body is one JSON document of Unicode text, not too deep.
 func wellFormed(body []byte) error {
+	for _, mark := range []string{"\uFEFF", "\xff\xfe", "\xfe\xff"} {
+		if bytes.HasPrefix(body, []byte(mark)) {
+			return wrongField("", "line 1, column 1: the body begins with a byte order mark; send UTF-8 without one")
+		}
+	}
 	if !utf8.Valid(body) {
 		return wrongField("", "the body is not UTF-8")
 	}

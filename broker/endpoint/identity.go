@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"weida/fsync"
+	"weida/internal/input"
 )
 
 // Fingerprint is the SHA-256 of a public key in its SubjectPublicKeyInfo form: the identity of a node or client.
@@ -62,9 +63,13 @@ func (e *KeyError) Error() string {
 const keyFileMax = 16 << 10
 
 // LoadOrCreateIdentity reads dir/name.key and dir/name.crt, or makes both, flushed, if there is no key.
-// A key that others can read is refused.
+// A key that others can read is refused. Both files may be symbolic links, as in a mounted Kubernetes secret.
 func LoadOrCreateIdentity(files fsync.FS, dir, name string) (*Identity, error) {
-	keyPath := filepath.Join(dir, name+".key")
+	keyName := filepath.Join(dir, name+".key")
+	keyPath, err := input.FollowLink(keyName)
+	if err != nil {
+		return nil, err
+	}
 	keyPEM, err := fsync.ReadFile(files, keyPath, keyFileMax)
 	if errors.Is(err, fs.ErrNotExist) {
 		if keyPEM, err = createKey(files, dir, name); err != nil {
@@ -81,7 +86,7 @@ func LoadOrCreateIdentity(files fsync.FS, dir, name string) (*Identity, error) {
 	if err != nil {
 		return nil, &KeyError{keyPath, err.Error() + "; restore it from a copy, or move it away and a new identity is made"}
 	}
-	return loadCertificate(files, dir, name, key)
+	return loadCertificate(files, dir, name, key, keyPath == keyName)
 }
 
 // private refuses a key file that group or others may read.
@@ -113,7 +118,7 @@ func createKey(files fsync.FS, dir, name string) ([]byte, error) {
 // ParseKey reads a secret key as it stands in a file NAME.key: PKCS #8 in a PEM block. The error does not show its
 // bytes.
 func ParseKey(b []byte) (ed25519.PrivateKey, error) {
-	block, _ := pem.Decode(b)
+	block := firstPEMBlock(b)
 	if block == nil {
 		return nil, errors.New("it holds no PEM block")
 	}
@@ -128,19 +133,32 @@ func ParseKey(b []byte) (ed25519.PrivateKey, error) {
 	return key, nil
 }
 
-// loadCertificate reads the certificate, or makes it: it says nothing that the key does not.
-func loadCertificate(files fsync.FS, dir, name string, key ed25519.PrivateKey) (*Identity, error) {
-	path := filepath.Join(dir, name+".crt")
+// firstPEMBlock returns the first PEM block of a file, whatever its byte order mark and line ends, or nil.
+func firstPEMBlock(b []byte) *pem.Block {
+	if text, err := input.Text(b); err == nil { // PEM allows any bytes around the block
+		b = text
+	}
+	block, _ := pem.Decode(b)
+	return block
+}
+
+// loadCertificate reads the certificate, or makes it: it says nothing that the key does not. A new one is written
+// only if store is set. The directory of a linked key is usually read-only.
+func loadCertificate(files fsync.FS, dir, name string, key ed25519.PrivateKey, store bool) (*Identity, error) {
+	path, err := input.FollowLink(filepath.Join(dir, name+".crt"))
+	if err != nil {
+		return nil, err
+	}
 	b, err := fsync.ReadFile(files, path, keyFileMax)
 	if errors.Is(err, fs.ErrNotExist) {
-		if b, err = createCertificate(key, name); err == nil {
+		if b, err = createCertificate(key, name); err == nil && store {
 			err = fsync.WriteFileAtomic(files, dir, name+".crt", b)
 		}
 	}
 	if err != nil {
 		return nil, err
 	}
-	block, _ := pem.Decode(b)
+	block := firstPEMBlock(b)
 	if block == nil {
 		return nil, &KeyError{path, "it holds no PEM block; remove it and it is made again from the key"}
 	}

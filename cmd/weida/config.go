@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -9,12 +8,9 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"regexp"
 	"strings"
 	"time"
 
-	"github.com/goccy/go-yaml"
-	"github.com/goccy/go-yaml/parser"
 	"github.com/spf13/cobra"
 
 	"weida/broker"
@@ -22,6 +18,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/fsync"
+	"weida/internal/input"
+	"weida/internal/input/document"
 )
 
 // nodeFile is a node's configuration: identity, paths, addresses and node-wide numbers, never a queue (T-26).
@@ -98,42 +96,40 @@ const configFileMax = 1 << 20
 
 // readYAML decodes a file strictly: an unknown key is shown with its line and the nearest known one.
 func readYAML(path string, into any) error {
-	b, err := fsync.ReadFile(fsync.OS(), path, configFileMax)
+	b, err := input.ReadFile(path, configFileMax)
 	if err != nil {
 		return err
 	}
 	return decodeYAML(path, b, into)
 }
 
+var configSchema = document.Schema{
+	Tag: "yaml", Sizes: []string{"messageMax", "bytesPerSecond"}, Signed: []string{"bytesPerSecond"},
+}
+
 // decodeYAML is readYAML for a file's bytes.
 func decodeYAML(path string, b []byte, into any) error {
-	dec := yaml.NewDecoder(bytes.NewReader(b), yaml.DisallowUnknownField())
-	if err := dec.Decode(into); err != nil {
-		if file, unread := parser.ParseBytes(b, 0); unread == nil && len(file.Docs) > 0 && file.Docs[0].Body != nil {
-			// What is wrong with a value is told better here.
-			if slip := (valueCheck{tag: "yaml"}).check(file.Docs[0].Body, reflect.TypeOf(into), ""); slip != nil {
-				err = slip
-			}
-		}
-		return fmt.Errorf("%s: %w%s\nnothing was started or changed", path, err, nearest(err.Error(), into))
+	doc, err := document.One(b)
+	if err == nil {
+		err = configSchema.Decode(doc, into)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w%s\nnothing was started or changed", path, err, nearest(unknownField(err), into))
 	}
 	return nil
 }
 
-var unknownField = regexp.MustCompile(`unknown field "([^"]+)"`)
-
 // nearest names the known key that an unknown one is most like.
-func nearest(message string, into any) string {
-	m := unknownField.FindStringSubmatch(message)
-	if m == nil {
+func nearest(unknown string, into any) string {
+	if unknown == "" {
 		return ""
 	}
-	if m[1] == "queues" || m[1] == "queue" {
+	if unknown == "queues" || unknown == "queue" {
 		return "\nqueues are not configured in a node file"
 	}
 	best, distance := "", 4
 	for _, k := range keys(reflect.TypeOf(into)) {
-		if d := editDistance(m[1], k); d < distance {
+		if d := editDistance(strings.ToLower(unknown), strings.ToLower(k)); d < distance {
 			best, distance = k, d
 		}
 	}
@@ -179,7 +175,7 @@ func editDistance(a, b string) int {
 }
 
 func writeYAML(path string, v any) error {
-	b, err := yaml.Marshal(v)
+	b, err := document.Marshal(v)
 	if err != nil {
 		return err
 	}

@@ -13,9 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/goccy/go-yaml"
-
 	"weida/broker"
+	"weida/internal/input/document"
 )
 
 // A node file never names a queue, and an unknown key is shown with the nearest known one (T-26).
@@ -70,7 +69,7 @@ func FuzzNodeFile(f *testing.F) {
 		if err := decodeYAML("node.yaml", b, &file); err != nil {
 			return
 		}
-		again, err := yaml.Marshal(file)
+		again, err := document.Marshal(file)
 		if err != nil {
 			t.Fatalf("%+v cannot be written: %v", file, err)
 		}
@@ -83,6 +82,9 @@ func FuzzNodeFile(f *testing.F) {
 		}
 		if len(back.Trust) == 0 {
 			back.Trust = nil
+		}
+		if len(file.Seeds) == 0 {
+			file.Seeds = nil
 		}
 		if !reflect.DeepEqual(file, back) {
 			t.Fatalf("%+v came back as %+v by %q", file, back, again)

@@ -6,13 +6,12 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"weida/broker/control"
+	"weida/internal/input"
 )
 
 func newCreate() *cobra.Command {
@@ -59,7 +58,7 @@ func (f *createFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVarP(&f.files, "file", "f", nil, "`FILE`, directory, or - for standard input, instead of flags")
 	cmd.Flags().Uint64Var(&f.messages, "messages", 0, "limit: `N` messages; 0 is the default")
 	cmd.Flags().StringVar(&f.bytes, "bytes", "",
-		"limit: `N` bytes of bodies, with 256 more for each; KiB, MiB and GiB are understood")
+		"limit: `N` bytes of bodies, with 256 more for each; units such as 512Mi, 512MiB and 1GB are understood")
 	cmd.Flags().StringVar(&f.messageBytes, "message-bytes", "", "limit: `N` bytes of one body")
 	cmd.Flags().IntVar(&f.replicas, "replicas", 1, "`N` copies")
 	cmd.Flags().StringVar(&f.durability, "durability", "flushed", "`LEVEL` that replicas reach: flushed or written")
@@ -136,16 +135,13 @@ func (f *createFlags) spec(cmd *cobra.Command) ([]byte, error) {
 
 // parseSize reads a number of bytes, with a unit or without.
 func parseSize(s string) (uint64, error) {
-	factor := uint64(1)
-	for i, unit := range []string{"KiB", "MiB", "GiB", "TiB"} {
-		if rest, ok := strings.CutSuffix(s, unit); ok {
-			s, factor = strings.TrimSpace(rest), 1<<(10*(i+1))
-			break
-		}
+	n, err := input.ParseSize(s)
+	if err == nil {
+		return n, nil
 	}
-	n, err := strconv.ParseUint(s, 10, 64)
-	if err != nil || n > (1<<63-1)/factor {
-		return 0, fmt.Errorf("%q is no number of bytes, as 65536, 64KiB or 2GiB", s)
+	wrong := fmt.Errorf("%q is no number of bytes, as 65536, 64KiB or 2GiB", s)
+	if errors.Is(err, input.ErrNotNumber) {
+		return 0, wrong
 	}
-	return n * factor, nil
+	return 0, fmt.Errorf("%w; %w", wrong, err)
 }

@@ -12,10 +12,10 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/goccy/go-yaml"
 	"github.com/spf13/cobra"
 
 	"weida/broker/control"
+	"weida/internal/input/document"
 )
 
 func newGet() *cobra.Command {
@@ -200,11 +200,7 @@ func printItems(out io.Writer, items []*item, form string, now time.Time) error 
 
 // printYAML prints a JSON object as YAML, in the same order.
 func printYAML(out io.Writer, raw []byte) error {
-	var v any
-	if err := yaml.UnmarshalWithOptions(raw, &v, yaml.UseOrderedMap()); err != nil {
-		return err
-	}
-	b, err := yaml.Marshal(v)
+	b, err := document.FromJSON(raw)
 	if err != nil {
 		return err
 	}

@@ -103,6 +103,7 @@ func newRoot() *cobra.Command {
 		newSub(), newPeek(), newPurge(), newDiff(), newStatus(), newCheck(), newQuorum(), newNode(),
 		newUnsubscribe(), newRetire(), newKey(), newLog(), newDoctor(), newExplain(), newVersion())
 	plainArgs(root)
+	decimalFlags(root)
 	return root
 }
 

@@ -1,23 +1,18 @@
 package main
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
 
-	"github.com/goccy/go-yaml"
-	"github.com/goccy/go-yaml/ast"
-	"github.com/goccy/go-yaml/parser"
-
 	"weida/broker/control"
-	"weida/fsync"
+	"weida/internal/input"
+	"weida/internal/input/document"
 )
 
 // manifest is one resource that a user wants, as it was written down.
@@ -31,35 +26,18 @@ type manifest struct {
 // manifestMax bounds one file, in bytes.
 const manifestMax = 16 << 20
 
-// queueManifest and connectorManifest name every key that may stand in a document. What only a node sets
-// is not looked at, so that the output of get can be applied.
-type queueManifest struct {
-	Kind     control.Kind      `json:"kind"`
-	Metadata control.Metadata  `json:"metadata"`
-	Spec     control.QueueSpec `json:"spec"`
-	Status   any               `json:"status"`
-	Live     any               `json:"live"`
-	Changed  any               `json:"changed"`
-}
-
-// manifestHead are the keys of every document.
-type manifestHead struct {
+// manifestOf names every key that a document may have. What only a node sets is ignored, so that the output of get
+// can be applied.
+type manifestOf[Spec any] struct {
 	Kind     control.Kind     `json:"kind"`
 	Metadata control.Metadata `json:"metadata"`
-	Spec     any              `json:"spec"`
-	Status   any              `json:"status"`
-	Live     any              `json:"live"`
-	Changed  any              `json:"changed"`
+	Spec     Spec             `json:"spec"`
+	Status   document.Value   `json:"status"`
+	Live     document.Value   `json:"live"`
+	Changed  document.Value   `json:"changed"`
 }
 
-type connectorManifest struct {
-	Kind     control.Kind          `json:"kind"`
-	Metadata control.Metadata      `json:"metadata"`
-	Spec     control.ConnectorSpec `json:"spec"`
-	Status   any                   `json:"status"`
-	Live     any                   `json:"live"`
-	Changed  any                   `json:"changed"`
-}
+var manifestSchema = document.Schema{Tag: "json", Sizes: []string{"bytes", "messageBytes"}}
 
 // body is what is sent for it.
 func (m *manifest) body() ([]byte, error) {
@@ -130,180 +108,72 @@ func manifestFiles(path string) (files []string, err error) {
 }
 
 func readManifestFile(path string) (b []byte, name string, err error) {
-	if path != "-" {
-		b, err = fsync.ReadFile(fsync.OS(), path, manifestMax)
-		return b, path, err
+	if path == "-" {
+		name = "standard input"
+		b, err = input.Read(os.Stdin, name, manifestMax)
+		return b, name, err
 	}
-	b, err = io.ReadAll(io.LimitReader(os.Stdin, manifestMax+1))
-	if err == nil && len(b) > manifestMax {
-		err = fmt.Errorf("standard input has more than %d bytes", manifestMax)
-	}
-	return b, "standard input", err
+	b, err = input.ReadFile(path, manifestMax)
+	return b, path, err
 }
 
 // parseManifests reads the documents of one file: YAML, or JSON objects one after another.
 func parseManifests(b []byte) (all []*manifest, err error) {
-	if !bytes.HasPrefix(bytes.TrimSpace(b), []byte("{")) {
-		return parseYAML(b)
-	}
-	dec := json.NewDecoder(bytes.NewReader(b))
-	for {
-		var one json.RawMessage
-		err := dec.Decode(&one)
-		switch {
-		case errors.Is(err, io.EOF):
-			return all, nil
-		case err != nil && len(all) == 0:
-			return parseYAML(b) // YAML in flow style, or a slip that its parser shows better
-		case err != nil:
-			return nil, fmt.Errorf("document %d: %w", len(all)+1, err)
-		}
-		// JSON is YAML but for tabs; lines and columns stay what they are in the file.
-		before := b[:int(dec.InputOffset())-len(one)]
-		some, err := parseYAML(append(blank(before), bytes.ReplaceAll(one, []byte("\t"), []byte(" "))...))
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, some...)
-	}
-}
-
-// blank is as many lines, and columns in the last, as b.
-func blank(b []byte) []byte {
-	lines := bytes.Count(b, []byte("\n"))
-	return append(bytes.Repeat([]byte("\n"), lines), bytes.Repeat([]byte(" "), len(b)-bytes.LastIndexByte(b, '\n')-1)...)
-}
-
-// parseYAML reads documents. They are taken apart here: the parser drops the one that follows a document
-// of comments only.
-func parseYAML(b []byte) (all []*manifest, err error) {
-	begin := 0
-	for _, end := range append(documentEnds(b), len(b)) {
-		text := append(blank(b[:begin]), b[begin:end]...)
-		begin = end
-		if bytes.HasPrefix(b[begin:], []byte("---")) {
-			begin += len("---")
-		}
-		if !hasContent(text) {
-			continue
-		}
-		file, err := parser.ParseBytes(text, 0)
-		if err != nil {
-			return nil, err
-		}
-		if len(file.Docs) != 1 || file.Docs[0].Body == nil {
-			return nil, fmt.Errorf("document %d cannot be read: it is no single YAML mapping", len(all)+1)
-		}
-		m, err := parseDocument(file.Docs[0].Body)
-		if err != nil {
-			return nil, err
-		}
+	err = document.Each(b, func(doc document.Value) error {
+		m, err := parseDocument(doc)
 		all = append(all, m)
+		return err
+	})
+	if err != nil {
+		return nil, err
 	}
 	return all, nil
 }
 
-// documentEnds are the positions of the lines that begin with ---, which nothing else does in YAML.
-func documentEnds(b []byte) (ends []int) {
-	pos := 0
-	for line := range bytes.Lines(b) {
-		rest, ok := bytes.CutPrefix(line, []byte("---"))
-		if ok && (len(rest) == 0 || bytes.ContainsAny(rest[:1], " \t\r\n")) {
-			ends = append(ends, pos)
-		}
-		pos += len(line)
+func parseDocument(doc document.Value) (*manifest, error) {
+	var head manifestOf[document.Value]
+	whole, spec := reflect.TypeFor[manifestOf[control.QueueSpec]](), reflect.TypeFor[control.QueueSpec]()
+	if err := manifestSchema.Decode(doc, &head); err != nil {
+		return nil, fmt.Errorf("%w%s", err, nearestPath(unknownField(err), whole))
 	}
-	return ends
-}
-
-// hasContent tells a document from blank lines and comments.
-func hasContent(b []byte) bool {
-	for line := range bytes.Lines(b) {
-		line = bytes.TrimSpace(line)
-		if len(line) > 0 && line[0] != '#' && string(line) != "..." {
-			return true
-		}
+	if head.Kind == control.KindConnector {
+		whole, spec = reflect.TypeFor[manifestOf[control.ConnectorSpec]](), reflect.TypeFor[control.ConnectorSpec]()
 	}
-	return false
-}
-
-var manifestValues = valueCheck{tag: "json", units: true}
-
-func parseDocument(node ast.Node) (*manifest, error) {
-	at := node.GetToken().Position
-	if m, ok := node.(*ast.MappingNode); ok && len(m.Values) > 0 { // its own token is the first colon
-		at = m.Values[0].Key.GetToken().Position
+	switch {
+	case head.Kind != control.KindQueue && head.Kind != control.KindConnector:
+		return nil, doc.Errorf("kind is %.80q; the kinds are Queue and Connector", head.Kind)
+	case head.Metadata.Name == "":
+		return nil, doc.Errorf("metadata.name is missing; a name such as null, ~ or #1 needs quotes")
+	case head.Spec.IsNull():
+		return nil, doc.Errorf("spec is missing; `spec: {}` takes every default")
 	}
-	where := fmt.Sprintf("[%d:%d]", at.Line, at.Column)
-	var head manifestHead
-	if err := manifestValues.check(node, reflect.TypeFor[manifestHead](), ""); err != nil {
-		return nil, err
-	}
-	if err := yaml.NodeToValue(node, &head, yaml.DisallowUnknownField()); err != nil {
-		return nil, fmt.Errorf("%w%s", err, nearestPath(err.Error(), reflect.TypeFor[queueManifest]()))
-	}
-	var whole any
-	var meta *control.Metadata
-	switch head.Kind {
-	case control.KindQueue:
-		q := &queueManifest{}
-		whole, meta = q, &q.Metadata
-	case control.KindConnector:
-		c := &connectorManifest{}
-		whole, meta = c, &c.Metadata
-	default:
-		return nil, fmt.Errorf("%s kind is %q; the kinds are Queue and Connector", where, head.Kind)
-	}
-	if err := manifestValues.check(node, reflect.TypeOf(whole), ""); err != nil {
-		return nil, err
-	}
-	if err := yaml.NodeToValue(node, whole, yaml.DisallowUnknownField()); err != nil {
-		return nil, fmt.Errorf("%w%s", err, nearestPath(err.Error(), reflect.TypeOf(whole)))
-	}
-	if meta.Name == "" {
-		return nil, fmt.Errorf("%s metadata.name is missing", where)
-	}
-	m := &manifest{kind: kindOf(head.Kind), name: meta.Name, version: meta.ResourceVersion}
-	return m, m.takeSpec(node, where, whole)
-}
-
-// takeSpec keeps the spec as it was written. The types are checked a second time: to YAML 1.5 may be an
-// integer, to a node it is none.
-func (m *manifest) takeSpec(node ast.Node, where string, whole any) error {
-	var written struct {
-		Spec map[string]any `json:"spec"`
-	}
-	if err := yaml.NodeToValue(node, &written); err != nil {
-		return err
-	}
-	if written.Spec == nil {
-		return fmt.Errorf("%s spec is missing; `spec: {}` takes every default", where)
-	}
-	b, err := json.Marshal(written.Spec)
+	// Only what was written is sent: the defaults are the node's.
+	written, err := manifestSchema.JSON(head.Spec, spec)
 	if err != nil {
-		return fmt.Errorf("%s spec: %w", where, err)
+		return nil, fmt.Errorf("%w%s", err, nearestPath(unknownField(err), whole))
 	}
-	m.spec = b
-	full, err := json.Marshal(map[string]any{"spec": written.Spec})
-	if err != nil {
-		return fmt.Errorf("%s spec: %w", where, err)
+	return &manifest{
+		kind: kindOf(head.Kind), name: head.Metadata.Name, version: head.Metadata.ResourceVersion, spec: written,
+	}, nil
+}
+
+// unknownField returns the key that err reports as unknown, or "".
+func unknownField(err error) string {
+	if e, ok := errors.AsType[*document.Error](err); ok {
+		return e.UnknownField
 	}
-	if err := json.Unmarshal(full, whole); err != nil {
-		return fmt.Errorf("%s %w", where, err)
-	}
-	return nil
+	return ""
 }
 
 // nearestPath names the known key, with its path, that an unknown one is most like.
-func nearestPath(message string, t reflect.Type) string {
-	m := unknownField.FindStringSubmatch(message)
-	if m == nil {
+func nearestPath(unknown string, t reflect.Type) string {
+	if unknown == "" {
 		return ""
 	}
 	best, distance := "", 4
 	for _, path := range keyPaths(t, "") {
 		key := path[strings.LastIndexByte(path, '.')+1:]
-		if d := editDistance(strings.ToLower(m[1]), strings.ToLower(key)); d < distance && d < len(key) {
+		if d := editDistance(strings.ToLower(unknown), strings.ToLower(key)); d < distance && d < len(key) {
 			best, distance = path, d
 		}
 	}

@@ -60,6 +60,9 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 	if err == nil {
 		err = f.seeds()
 	}
+	if err == nil {
+		err = checkNumericData(config, f.Data)
+	}
 	scrubBytes, scrubEvery := f.scrub()
 	if err != nil {
 		return fmt.Errorf("%s: %w; nothing was started", config, err)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/internal/input"
 )
 
 // source gives messages one after another.
@@ -113,21 +113,27 @@ func fileSource(path string) (*source, error) {
 	return s, err
 }
 
+// lineSource gives each line as a message. It warns of the first line that does not look like UTF-8 text.
 func lineSource(r io.Reader, size int64, closer func()) *source {
-	in := bufio.NewReaderSize(r, lineMax+1)
-	number := 0
+	lines := input.NewLines(r, lineMax)
+	warned := false
 	return &source{total: size, close: closer, next: func() (client.Message, error) {
-		line, err := in.ReadSlice('\n')
-		number++
+		line, err := lines.Next()
+		var long *input.LineTooLongError
 		switch {
-		case errors.Is(err, bufio.ErrBufferFull):
-			return client.Message{}, fmt.Errorf("line %d has more than %d bytes; it and those behind it were not sent; "+
-				"send such bodies with --file", number, lineMax)
-		case errors.Is(err, io.EOF) && len(line) > 0:
-		case err != nil:
+		case errors.As(err, &long):
+			return client.Message{}, fmt.Errorf("%w; it and those behind it were not sent; send such bodies with --file", err)
+		case errors.Is(err, io.EOF):
 			return client.Message{}, err
+		case err != nil:
+			return client.Message{}, fmt.Errorf("%w; the rest was not sent", err)
 		}
-		line = bytes.TrimSuffix(line, []byte{'\n'})
+		if !warned {
+			if why := input.NotText(line); why != "" {
+				warned = true
+				fmt.Fprintf(os.Stderr, "weida: warning: line %d %s; its bytes are sent unchanged\n", lines.Number(), why)
+			}
+		}
 		return client.Message{Body: bytes.NewReader(line), Length: int64(len(line))}, nil
 	}}
 }

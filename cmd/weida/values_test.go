@@ -43,10 +43,10 @@ func TestManifestValues(t *testing.T) {
 	}
 }
 
-// TestNodeFileValues: the same of a node file, whose numbers have no units.
+// TestNodeFileValues: the same of a node file.
 func TestNodeFileValues(t *testing.T) {
 	for text, want := range map[string]string{
-		"messageMax: 4KiB\n": "[1:13] messageMax is 4KiB; it has to be a number of bytes without a unit",
+		"messageMax: lots\n": "[1:13] messageMax is lots; it has to be a number of bytes, as 65536, 64KiB or 2GiB",
 		"trust: yes\n":       "[1:8] trust is yes; it has to be a list",
 		"trust: [a]\n":       "[1:9] trust[0] is a; it has to be fields with values",
 	} {

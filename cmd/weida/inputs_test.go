@@ -1,0 +1,224 @@
+package main
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+	"unicode/utf16"
+)
+
+const (
+	bom        = "\uFEFF"
+	ordersYAML = "kind: Queue\nmetadata:\n  name: orders\nspec:\n  limits:\n    messages: 1000\n"
+	ordersJSON = `{"kind": "Queue", "metadata": {"name": "orders"}, "spec": {"limits": {"messages": 1000}}}` + "\n"
+	ordersRead = `orders {"limits":{"messages":1000}}`
+)
+
+func crlf(s string) string { return strings.ReplaceAll(s, "\n", "\r\n") }
+
+func inUTF16(s string, order binary.AppendByteOrder) string {
+	var b []byte
+	for _, unit := range utf16.Encode([]rune(s)) {
+		b = order.AppendUint16(b, unit)
+	}
+	return string(b)
+}
+
+func queueYAML(name, spec string) string {
+	return "kind: Queue\nmetadata:\n  name: " + name + "\nspec: " + spec + "\n"
+}
+
+func writeInput(t testing.TB, path, text string) string {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// namesAndSpecs returns what apply would send for a file.
+func namesAndSpecs(text string) (string, error) {
+	all, err := parseManifests([]byte(text))
+	var list []string
+	for _, m := range all {
+		list = append(list, m.name+" "+string(m.spec))
+	}
+	return strings.Join(list, "; "), err
+}
+
+func TestManifestsAsUsersSaveThem(t *testing.T) {
+	for name, c := range map[string]struct{ text, want string }{
+		"byte order mark":         {bom + ordersYAML, ordersRead},
+		"byte order mark in JSON": {bom + ordersJSON, ordersRead},
+		"CRLF":                    {crlf(ordersYAML), ordersRead},
+		"CR":                      {strings.ReplaceAll(ordersYAML, "\n", "\r"), ordersRead},
+		"UTF-16LE":                {inUTF16(bom+crlf(ordersYAML), binary.LittleEndian), ordersRead},
+		"UTF-16BE":                {inUTF16(bom+ordersJSON, binary.BigEndian), ordersRead},
+		"UTF-16 without a mark":   {inUTF16(ordersYAML, binary.LittleEndian), ordersRead},
+		"concatenated files":      {bom + ordersYAML + "---\n" + bom + ordersYAML, ordersRead + "; " + ordersRead},
+		"JSON between markers":    {ordersJSON + "---\n" + ordersJSON, ordersRead + "; " + ordersRead},
+		"directive":               {"%YAML 1.2\n---\n" + ordersYAML + "...\n", ordersRead},
+		"digits": {
+			queueYAML("007", "{}") + "---\n" + queueYAML("1.10", "{}") + "---\n" +
+				queueYAML("padded", "{limits: {messages: 0100}}"),
+			`007 {}; 1.10 {}; padded {"limits":{"messages":100}}`,
+		},
+		"quoted number":    {queueYAML("orders", `{replicas: "1"}`), `orders {"replicas":1}`},
+		"exponent":         {queueYAML("a", `{limits: {messages: 1e+06}}`), `a {"limits":{"messages":1000000}}`},
+		"hexadecimal":      {queueYAML("a", `{limits: {bytes: 0x1B}}`), `a {"limits":{"bytes":27}}`},
+		"underscores":      {queueYAML("a", `{limits: {bytes: 1_000}}`), `a {"limits":{"bytes":1000}}`},
+		"numbers as nodes": {queueYAML("a", `{placement: {nodes: [01, 1.0]}}`), `a {"placement":{"nodes":["01","1.0"]}}`},
+		"sizes": {
+			queueYAML("a", `{limits: {bytes: 1GB, messageBytes: 512Mi}}`),
+			`a {"limits":{"bytes":1000000000,"messageBytes":536870912}}`,
+		},
+		"aliases": {
+			queueYAML("&n 007", `{placement: {preferredLeader: *n}, limits: {bytes: &b 1Ki, messageBytes: *b}}`),
+			`007 {"limits":{"bytes":1024,"messageBytes":1024},"placement":{"preferredLeader":"007"}}`,
+		},
+		"merge key": {
+			"status: &d {replicas: 3, durability: written}\n" + queueYAML("a", "{replicas: 1, <<: *d}"),
+			`a {"durability":"written","replicas":1}`,
+		},
+		"connector": {
+			"kind: Connector\nmetadata: {name: c}\nspec: {queue: 007, policy: {follow: true}}\n",
+			`c {"policy":{"follow":"true"},"queue":"007"}`,
+		},
+		"JSON escapes": {`{"kind":"Queue","metadata":{"name":"a\/\ud83d\ude00\ufffd"},"spec":{}}`, "a/😀\ufffd {}"},
+	} {
+		if got, err := namesAndSpecs(c.text); err != nil || got != c.want {
+			t.Errorf("%s: got %s, %v; want %s", name, got, err, c.want)
+		}
+	}
+}
+
+// oddNames look like values of other types.
+var oddNames = strings.Fields("007 08 1.10 1e3 0x1F 0o17 1_000 +1 -0 .5 .inf .NaN True FALSE no on 2024-01-02 1:20 " +
+	"123456789012345678901234567890 café")
+
+func TestNamesAreReadAsWritten(t *testing.T) {
+	for _, name := range oddNames {
+		if got, err := namesAndSpecs(queueYAML(name, "{}")); err != nil || got != name+" {}" {
+			t.Errorf("queue %s: got %s, %v", name, got, err)
+		}
+		var c contextFile
+		if err := decodeYAML("c.yaml", []byte("name: "+name), &c); err != nil || c.Name != name {
+			t.Errorf("key %s: got %s, %v", name, c.Name, err)
+		}
+	}
+}
+
+// What get prints as YAML, and what dev writes, is read back with the same names.
+func TestNamesSurviveYAMLOutput(t *testing.T) {
+	names := append([]string{
+		"null", "~", "<<", "a: b", "a #b", " a ", "- a", "? a", "*a", "!a", "{a}", `"a"`, "'", "“a”", "a\u00a0",
+		"a\tb", "a\nb", "a\u2028b", "a\u0085b", "😀", "---", strings.Repeat("long name ", 40) + "x",
+	}, oddNames...)
+	path := filepath.Join(t.TempDir(), "context.yaml")
+	for _, name := range names {
+		quoted, err := json.Marshal(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var out bytes.Buffer
+		raw := fmt.Appendf(nil, `{"kind":"Queue","metadata":{"name":%s},"spec":{}}`, quoted)
+		if err := printYAML(&out, raw); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := namesAndSpecs(out.String()); err != nil || got != name+" {}" {
+			t.Errorf("%q was printed as %q and read as %q, %v", name, out.String(), got, err)
+		}
+		if err := writeYAML(path, contextFile{Name: name}); err != nil {
+			t.Fatal(err)
+		}
+		var c contextFile
+		if err := readYAML(path, &c); err != nil || c.Name != name {
+			t.Errorf("%q came back from a context file as %q, %v", name, c.Name, err)
+		}
+	}
+}
+
+func TestManifestRefusalsNameCauseAndLine(t *testing.T) {
+	limit := func(key, value string) string { return queueYAML("a", "\n  limits:\n    "+key+": "+value) }
+	for _, c := range []struct{ text, line, cause string }{
+		{queueYAML("caf\xe9", "{}"), "line 3", "is not UTF-8"},
+		{inUTF16(bom+"a: b\nc", binary.LittleEndian) + "\x00\xd8", "line 2", "half a character"},
+		{"\xff\xfe\x00\x00k\x00\x00\x00", "the file", "UTF-32"},
+		{queueYAML("a\x1b[31m", "{}"), "[3:10]", "control character U+001B"},
+		{queueYAML("orders\u00a0", "{}"), "[3:9]", "invisible character U+00A0"},
+		{queueYAML("“orders”", "{}"), "[3:9]", "typographic quote"},
+		{queueYAML("null", "{}"), "[1:1]", "needs quotes"},
+		{queueYAML("!Ref a", "{}"), "[3:9]", "tag !Ref"},
+		{queueYAML("{{ .name }}", "{}"), "[3:10]", "placeholder"},
+		{queueYAML(`"a`, "{}"), "[3:9]", "ends too early"},
+		{"kind: Queue\nmetadata:\n\tname: a\n", "[3:1]", "has a tab"},
+		{ordersYAML + ordersYAML, "[7:1]", `key "kind" already defined at [1:1]`},
+		{"{\"kind\": \"Queue\",\n \"kind\": \"Queue\"}", "[2:2]", "already defined"},
+		{`{"metadata": {"name": "a\ud83d"}}`, "[1:23]", "half a character"},
+		{ordersJSON + ordersJSON + "{\n  oops}", "[4:3]", "document 3"},
+		{limit("messages", "1.000"), "[6:15]", "without separators"},
+		{limit("messages", "1,000"), "[6:15]", "without separators"},
+		{limit("messages", "18446744073709551616"), "[6:15]", "too large"},
+		{limit("bytes", "512M"), "[6:12]", "write MiB for powers of 1024 or MB"},
+		{limit("bytes", "1.5Gi"), "[6:12]", "smaller unit"},
+	} {
+		got, err := namesAndSpecs(c.text)
+		if err == nil || !strings.HasPrefix(err.Error(), c.line) || !strings.Contains(err.Error(), c.cause) {
+			t.Errorf("%q: got %s, %v; want %s and %q", c.text, got, err, c.line, c.cause)
+		}
+	}
+}
+
+func TestNodeFilesAsUsersSaveThem(t *testing.T) {
+	const text = "name: 01\ndata: data\nmessageMax: 1MiB\nnumber: \"010\"\nhurryLargeBodies: yes\n" +
+		"scrub: {bytesPerSecond: -1}\n"
+	want := nodeFile{
+		Name: "01", Data: "data", MessageMax: 1 << 20, Number: 10, HurryLargeBodies: true,
+		Scrub: &scrubEntry{BytesPerSecond: -1},
+	}
+	for _, saved := range []string{
+		text, bom + crlf(text), inUTF16(bom+text, binary.LittleEndian), "---\n" + text + "---\n",
+	} {
+		var got nodeFile
+		if err := decodeYAML("n.yaml", []byte(saved), &got); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%q: got %+v, %v", saved, got, err)
+		}
+	}
+	for saved, cause := range map[string]string{text + "---\nname: n2\n": "[8:1] a second document", "# a\n": "is empty"} {
+		if err := decodeYAML("n.yaml", []byte(saved), new(nodeFile)); err == nil || !strings.Contains(err.Error(), cause) {
+			t.Errorf("%q: got %v, want %q", saved, err, cause)
+		}
+	}
+}
+
+// BenchmarkReadManifests measures all the reading that apply does. The time per item must not grow with the count.
+func BenchmarkReadManifests(b *testing.B) {
+	const connector = "kind: Connector\nmetadata: {name: c}\nspec:\n  policy:\n"
+	for _, shape := range []struct{ name, head, item string }{
+		{"yaml-documents", "", "---\n# a queue\n" + queueYAML("q%d", "{limits: {bytes: 512Mi}}")},
+		{"json-documents", "", `{"kind":"Queue","metadata":{"name":"q%d"},"spec":{"replicas":1}}`},
+		{"keys", connector, "    k%d: v # a key\n"},
+	} {
+		for _, count := range []int{4_000, 40_000} {
+			b.Run(fmt.Sprintf("%s/%d", shape.name, count), func(b *testing.B) {
+				text := []byte(shape.head)
+				for i := range count {
+					text = fmt.Appendf(text, shape.item, i)
+				}
+				path := writeInput(b, filepath.Join(b.TempDir(), "all.yaml"), string(text))
+				for b.Loop() {
+					if _, err := readManifests([]string{path}); err != nil {
+						b.Fatal(err)
+					}
+				}
+				b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*count), "ns/item")
+			})
+		}
+	}
+}

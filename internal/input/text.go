@@ -1,0 +1,98 @@
+// Package input reads what users write: text files, lines, numbers and sizes.
+//
+// A file gives the same result however an editor or a shell saved it, or an error names the cause and the line.
+// Package document builds YAML and JSON on top of it. It is separate so that the client library links no YAML parser.
+package input
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"unicode/utf8"
+)
+
+// ReadFile returns the bytes of a file that has at most limit bytes. It follows symbolic links and reads pipes.
+func ReadFile(path string, limit int) (_ []byte, err error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	return Read(f, path, limit)
+}
+
+// Read returns all bytes of r, which has at most limit bytes. The name is for the error.
+func Read(r io.Reader, name string, limit int) ([]byte, error) {
+	b, err := io.ReadAll(io.LimitReader(r, int64(limit)+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(b) > limit {
+		return nil, fmt.Errorf("%s has more than %d bytes, which is the limit", name, limit)
+	}
+	return b, nil
+}
+
+// FollowLink returns the file that a symbolic link leads to. Any other path is returned unchanged. A broken link is
+// an error, but not fs.ErrNotExist, so that a caller does not create a file in its place.
+func FollowLink(path string) (string, error) {
+	if info, err := os.Lstat(path); err == nil && info.Mode()&fs.ModeSymlink != 0 {
+		target, err := filepath.EvalSymlinks(path)
+		if err != nil {
+			return "", fmt.Errorf("%s is a symbolic link that cannot be followed: %s", path, err.Error())
+		}
+		return target, nil
+	}
+	return path, nil
+}
+
+// byteOrderMark is U+FEFF in UTF-8.
+const byteOrderMark = "\uFEFF"
+
+// Text converts the bytes of a text file to UTF-8 without byte order marks, with LF as the only line end.
+// It accepts UTF-8 and UTF-16. The result may share memory with b.
+func Text(b []byte) ([]byte, error) {
+	enc, mark := markedEncoding(b)
+	if mark == 0 {
+		enc = unmarkedEncoding(b)
+	}
+	b = b[mark:]
+	switch enc {
+	case encodingUTF32:
+		return nil, errUTF32
+	case encodingUTF16LE, encodingUTF16BE:
+		var err error
+		if b, err = io.ReadAll(newUTF16Reader(bufio.NewReader(bytes.NewReader(b)), enc)); err != nil {
+			return nil, err
+		}
+	case encodingUTF8:
+	}
+	b = replace(replace(b, "\r\n", "\n"), "\r", "\n")
+	// Concatenated files have a mark at the start of each part.
+	b = replace(bytes.TrimPrefix(b, []byte(byteOrderMark)), "\n"+byteOrderMark, "\n")
+	if utf8.Valid(b) {
+		return b, nil
+	}
+	at := 0
+	for {
+		r, size := utf8.DecodeRune(b[at:])
+		if r == utf8.RuneError && size == 1 {
+			return nil, fmt.Errorf("line %d is not UTF-8: it has the byte %#x; save the file as UTF-8",
+				bytes.Count(b[:at], []byte("\n"))+1, b[at])
+		}
+		at += size
+	}
+}
+
+// replace is bytes.ReplaceAll without a copy when there is nothing to replace.
+func replace(b []byte, from, to string) []byte {
+	if !bytes.Contains(b, []byte(from)) {
+		return b
+	}
+	return bytes.ReplaceAll(b, []byte(from), []byte(to))
+}
