@@ -25,7 +25,9 @@ func MethodOf(d Dir) Method {
 }
 
 // onDevice is an open file or directory that knows which file system it is on.
-type onDevice interface{ device() (id uint64, known bool) }
+type onDevice interface {
+	device() (id uint64, known bool)
+}
 
 // covers reports whether s is on the file system of root, so that root's SyncFS reaches it.
 func covers(root Dir, s Syncer) bool {
