@@ -51,6 +51,15 @@ type Facts struct {
 	Seeds    Seeds     `json:"seeds"`
 	Ports    []Port    `json:"ports"`
 	Peers    []Peer    `json:"peers"`
+
+	FlushMethod FlushMethod `json:"flushMethod"`
+}
+
+// FlushMethod says how a node makes the files of many queues durable on this file system and kernel.
+type FlushMethod struct {
+	Why    string `json:"why"`
+	SyncFS bool   `json:"syncfs"` // one call covers all files; false is one fdatasync for each file
+	Reason string `json:"reason"`
 }
 
 // Running says whether a node has the data directory open.

@@ -24,6 +24,7 @@ func Gather(ctx context.Context, t Target, progress func(string)) *Facts {
 	f.Kernel = lookKernel()
 	f.Mount = lookMount(t.Data)
 	f.Devices = lookDevices("/sys", &f.Mount)
+	f.FlushMethod = lookFlushMethod(&f.Mount)
 	f.Space = lookSpace(&f.Mount, &t)
 	probeDisk(ctx, f, busy, progress)
 	f.Files = lookFiles(f.Running.PID)

@@ -54,6 +54,7 @@ func Judge(f *Facts) []Check {
 	add("file system", fileSystem(&f.Mount))
 	add("mount options", mountOptions(&f.Mount))
 	add("own file system", ownFileSystem(&f.Mount))
+	add("flush method", flushMethod(&f.FlushMethod))
 	add("write cache", writeCache(&f.Devices))
 	add("flush honesty", flushHonesty(&f.Flush, &f.Devices))
 	add("flush speed", flushSpeed(&f.Flush))

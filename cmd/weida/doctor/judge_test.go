@@ -35,6 +35,8 @@ func sound() *Facts {
 			Name: "n1", Listen: "0.0.0.0:7443",
 			List: []Seed{{"n1", "10.0.0.1:7443", "sha256:a"}, {"n2", "10.0.0.2:7443", "sha256:b"}, {"n3", "c:1", "sha256:c"}},
 		},
+		FlushMethod: FlushMethod{SyncFS: true, Reason: "on xfs it is enough"},
+
 		Ports: []Port{{Network: "udp", Address: "0.0.0.0:7443"}, {Network: "tcp", Address: "127.0.0.1:7444"}},
 		Peers: []Peer{{
 			Seed: Seed{"n2", "10.0.0.2:7443", "sha256:b"}, Answered: true, Proved: "sha256:b", Took: time.Millisecond,
@@ -80,6 +82,8 @@ var badDisks = []badRow{
 	{"own file system", func(f *Facts) { f.Mount.Others = 3 }, Warn, "3 other names"},
 	{"own file system", func(f *Facts) { f.Mount.Root = "/volumes/x" }, Warn, "part of a file system"},
 	{"own file system", func(f *Facts) { f.Mount.Why = "no" }, Skipped, "no"},
+	{"flush method", func(f *Facts) { f.FlushMethod = FlushMethod{Reason: "FUSE"} }, Warn, "for each file: FUSE"},
+	{"flush method", func(f *Facts) { f.FlushMethod.Why = "no" }, Skipped, "no"},
 	{"write cache", func(f *Facts) { f.Devices.List[0].Memory = true }, Fail, "gone with the power"},
 	{"write cache", func(f *Facts) { f.Devices.List[0].DriveCache = "write back, no read (daft)" }, Fail, "never reach " +
 		"it"},

@@ -36,7 +36,7 @@ func TestMachineMounts(t *testing.T) {
 	}{
 		{"own", []string{"-o", "loop", image}, map[string]Verdict{
 			"file system": OK, "mount options": OK, "own file system": OK, "write cache": OK, "preallocation": OK,
-			"space": Fail, "inodes": Fail,
+			"space": Fail, "inodes": Fail, "flush method": OK,
 		}, ""},
 		{"nobarrier", []string{"-o", "loop,nobarrier", image}, map[string]Verdict{
 			"file system": OK, "mount options": Fail,
@@ -45,7 +45,7 @@ func TestMachineMounts(t *testing.T) {
 			"mount options": Fail, "preallocation": Skipped, "flush speed": Skipped,
 		}, "nothing can be written there"},
 		{"memory", []string{"-t", "tmpfs", "-o", "size=16m", "weida"}, map[string]Verdict{
-			"file system": Fail, "write cache": Skipped, "flush honesty": Fail, "space": Fail,
+			"file system": Fail, "write cache": Skipped, "flush honesty": Fail, "space": Fail, "flush method": Warn,
 		}, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
