@@ -8,11 +8,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"testing"
 
 	"weida/fsync"
 	"weida/fsync/faultfs"
+	"weida/internal/testseed"
 	"weida/segment"
 	"weida/wal"
 )
@@ -154,20 +154,21 @@ func (b *box) entry(g int, i segment.Index) error {
 // seeded returns the randomness of a test and prints its seed.
 func seeded(t *testing.T) *rand.Rand {
 	t.Helper()
-	seed := rand.Uint64() >> 16
-	if s := os.Getenv("WEIDA_SEED"); s != "" {
-		var err error
-		if seed, err = strconv.ParseUint(s, 10, 63); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("seed %d", seed)
-	return rand.New(rand.NewPCG(seed, 2))
+	return rand.New(rand.NewPCG(testseed.First(t), 2))
 }
 
-const cuts = 12
+// cutsMax bounds the cuts of a test that waits for a cut to take something.
+const cutsMax = 240
 
-// TestMachinePowerCut takes the power from real file systems (D-3, T-30): what the block device holds at a random
+// cutCount is how many cuts each file system and strategy gets.
+func cutCount() int {
+	if os.Getenv("WEIDA_LONG") != "" {
+		return 12
+	}
+	return 3
+}
+
+// TestMachinePowerCut takes the power from real file systems: what the block device holds at a random
 // moment is copied, mounted and opened. What was flushed is there; what was not is there whole or not at all; nothing
 // is called corrupt.
 func TestMachinePowerCut(t *testing.T) {
@@ -178,7 +179,7 @@ func TestMachinePowerCut(t *testing.T) {
 			t.Run(fmt.Sprintf("%s/%d", kind, s), func(t *testing.T) {
 				p := newPowerCut(t, fsync.OS(), kind, s)
 				// The moments are random: where none took anything yet, there are more of them.
-				for i := 0; i < cuts || p.taken == 0 && i < 20*cuts; i++ {
+				for i := 0; i < cutCount() || p.taken == 0 && i < cutsMax; i++ {
 					if err := p.cut(t, rng); err != nil {
 						t.Fatal(err)
 					}
@@ -208,7 +209,7 @@ func TestMachinePowerCutSeesLies(t *testing.T) {
 				liar.IgnoreSyncFS()
 			}
 			var found error
-			for i := 0; i < cuts && found == nil; i++ {
+			for i := 0; i < 12 && found == nil; i++ {
 				found = p.cut(t, rng)
 			}
 			if found == nil {
