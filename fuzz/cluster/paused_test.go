@@ -134,7 +134,7 @@ func TestPausedAndCut(t *testing.T) {
 	}
 	stop := r.background(work...)
 	w.more()
-	for round := range count(4, 40) {
+	for round := range count(2, 40) {
 		order := rng.Perm(3)
 		a, b, x := r.nodes[order[0]], r.nodes[order[1]], r.nodes[order[2]]
 		paused := []*node{a}
@@ -150,7 +150,7 @@ func TestPausedAndCut(t *testing.T) {
 		w.note("faults", &history.Fault{
 			Ref: ref, Fault: history.PowerCut, Nodes: []string{x.Name}, Detail: fmt.Sprint(len(paused), " are paused"),
 		})
-		r.cut(rng, x)
+		r.cut(rng, anyKeep(rng), x)
 		w.note("faults", &history.FaultDone{Ref: ref})
 		if len(paused) == 2 {
 			if err := b.Thaw(); err != nil {

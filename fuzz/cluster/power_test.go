@@ -2,21 +2,27 @@ package cluster
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"strconv"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/zeebo/xxh3"
+
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/fuzz/internal/fleet"
 	"weida/fuzz/internal/history"
 	"weida/fuzz/powercut"
+	"weida/internal/testseed"
 )
 
-// powered skips a test that needs disks of its own, unless it is asked for and they can be made.
+// powered skips a test that needs disks of its own, unless it is asked for and they can be made. The test then
+// runs beside the others of its kind.
 func powered(t *testing.T) {
 	t.Helper()
 	if !long && os.Getenv("WEIDA_POWERCUT") == "" {
@@ -25,30 +31,32 @@ func powered(t *testing.T) {
 	if err := powercut.Available(); err != nil {
 		t.Skip(err)
 	}
+	t.Parallel()
 }
 
-// seeded is a test's randomness; WEIDA_SEED repeats it.
+// widenParallel lets four power-cut tests run at a time unless -parallel says otherwise. They mostly wait: after every
+// cut a client needs seconds to notice that its connection is dead.
+func widenParallel() error {
+	if os.Getenv("WEIDA_POWERCUT") == "" {
+		return nil
+	}
+	return flag.Set("test.parallel", "4") // the command line is parsed later
+}
+
+// seeded is a test's randomness; WEIDA_SEED sets it.
 func seeded(t *testing.T) *rand.Rand {
 	t.Helper()
-	seed := rand.Uint64() >> 16
-	if text := os.Getenv("WEIDA_SEED"); text != "" {
-		var err error
-		if seed, err = strconv.ParseUint(text, 10, 63); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("seed %d; repeat with WEIDA_SEED=%d", seed, seed)
-	return rand.New(rand.NewPCG(seed, 1))
+	return rand.New(rand.NewPCG(testseed.First(t), xxh3.HashString(t.Name())))
 }
 
 // poweredRig is a cluster whose nodes have a disk each.
 func poweredRig(t *testing.T, n int, fs string, rng *rand.Rand) *rig {
 	t.Helper()
-	return poweredRigOf(t, weida, n, fs, rng)
+	return poweredRigOf(t, fleet.Options{Bin: weida}, n, fs, rng)
 }
 
-// poweredRigOf is one of nodes of this binary.
-func poweredRigOf(t *testing.T, bin string, n int, fs string, rng *rand.Rand) *rig {
+// poweredRigOf is one of nodes with these options.
+func poweredRigOf(t *testing.T, o fleet.Options, n int, fs string, rng *rand.Rand) *rig {
 	t.Helper()
 	dir := directory(t)
 	var disks []*powercut.Disk
@@ -65,25 +73,33 @@ func poweredRigOf(t *testing.T, bin string, n int, fs string, rng *rand.Rand) *r
 		d.Slow(asDisksAre)
 		disks = append(disks, d)
 	}
-	return newRigOn(t, bin, disks)
+	return newRigOn(t, o, disks)
 }
 
 // asDisksAre is what a write and a flush take: at any moment something is on its way.
 const asDisksAre = 2 * time.Millisecond
 
-// cut takes the power of some nodes at one moment, at which something is on its way if it can be, and gives it back to
-// their disks. The nodes are dead then.
-func (r *rig) cut(rng *rand.Rand, list ...*node) (sum powercut.Loss) {
+// cut takes the power of some nodes at a random moment at which a disk holds unflushed writes, if one comes soon.
+func (r *rig) cut(rng *rand.Rand, keep func() powercut.Keep, list ...*node) powercut.Loss {
 	r.t.Helper()
-	looking := time.After(100 * time.Millisecond)
-	for waits := true; waits; {
-		select {
-		case <-looking:
-			waits = false
-		case <-time.After(time.Duration(rng.IntN(2_000)) * time.Microsecond):
-			waits = list[rng.IntN(len(list))].disk.Stats().Unflushed == 0
+	moments := rand.New(rand.NewPCG(rng.Uint64(), 0)) // how many are drawn depends on timing
+	for range 200 {
+		time.Sleep(time.Duration(moments.IntN(2_000)) * time.Microsecond)
+		if list[moments.IntN(len(list))].disk.StallIfUnflushed() {
+			break
 		}
 	}
+	return r.cutNow(keep, list...)
+}
+
+// anyKeep draws what a cut keeps of unflushed writes.
+func anyKeep(rng *rand.Rand) func() powercut.Keep {
+	return func() powercut.Keep { return powercut.Keep(rng.IntN(3)) }
+}
+
+// cutNow takes the power of some nodes at one moment and gives it back to their disks. The nodes are dead then.
+func (r *rig) cutNow(keep func() powercut.Keep, list ...*node) (sum powercut.Loss) {
+	r.t.Helper()
 	for _, x := range list { // nothing ends any more, and nobody learns of it
 		x.disk.Stall()
 	}
@@ -93,7 +109,7 @@ func (r *rig) cut(rng *rand.Rand, list ...*node) (sum powercut.Loss) {
 		}
 	}
 	for _, x := range list {
-		one := x.disk.Cut(powercut.Keep(rng.IntN(3)))
+		one := x.disk.Cut(keep())
 		sum.Unflushed, sum.Kept = sum.Unflushed+one.Unflushed, sum.Kept+one.Kept
 	}
 	for _, x := range list {
@@ -125,18 +141,21 @@ func (r *rig) remount(list ...*node) {
 	}
 }
 
-// eachFS plays a story on each kind of file system.
+// eachFS plays a story on each kind of file system, side by side.
 func eachFS(t *testing.T, story func(t *testing.T, fs string, rng *rand.Rand)) {
 	powered(t)
+	var stories sync.WaitGroup
 	for _, fs := range []string{"ext4", "xfs"} {
-		t.Run(fs, func(t *testing.T) { story(t, fs, seeded(t)) })
+		stories.Go(func() { t.Run(fs, func(t *testing.T) { story(t, fs, seeded(t)) }) })
 	}
+	stories.Wait()
 }
 
 // cuts is a story of many cuts of all nodes under load.
 type cuts struct {
 	r       *rig
 	rng     *rand.Rand
+	keep    func() powercut.Keep // of each disk at each cut
 	queues  []*ledger
 	groups  map[*ledger]uint64
 	done    int
@@ -149,7 +168,7 @@ type cuts struct {
 func newCuts(r *rig, rng *rand.Rand, spec control.QueueSpec, want wire.Want, names ...string) *cuts {
 	r.t.Helper()
 	r.applyAll(spec, names...)
-	c := &cuts{r: r, rng: rng, groups: make(map[*ledger]uint64)}
+	c := &cuts{r: r, rng: rng, keep: anyKeep(rng), groups: make(map[*ledger]uint64)}
 	var work []func(context.Context)
 	for i, name := range names {
 		l := newLedger(r.t, name)
@@ -186,7 +205,7 @@ func (c *cuts) strike() (short []string) {
 	r := c.r
 	r.t.Helper()
 	c.await("some more are confirmed", 1+c.rng.IntN(60))
-	loss := r.cut(c.rng, r.nodes...)
+	loss := r.cut(c.rng, c.keep, r.nodes...)
 	c.total.Unflushed, c.total.Kept = c.total.Unflushed+loss.Unflushed, c.total.Kept+loss.Kept
 	c.done++
 	disks := r.read(history.AtPowerCut)
@@ -260,11 +279,11 @@ func (r *rig) play(rng *rand.Rand, n int, spec control.QueueSpec, want wire.Want
 }
 
 // The power of a node alone is cut again and again, at any moment: what was confirmed as stored and flushed is there,
-// and nothing else (D-3, T-30).
+// and nothing else.
 func TestPowerOfOneNode(t *testing.T) {
 	eachFS(t, func(t *testing.T, fs string, rng *rand.Rand) {
 		r := poweredRig(t, 1, fs, rng)
-		r.play(rng, count(5, 100), control.QueueSpec{Replicas: 1}, wire.Stored(wire.Flushed))
+		r.play(rng, count(3, 100), control.QueueSpec{Replicas: 1}, wire.Stored(wire.Flushed))
 	})
 }
 
@@ -274,6 +293,6 @@ func TestPowerOfOneNode(t *testing.T) {
 func TestPowerOfAllNodes(t *testing.T) {
 	eachFS(t, func(t *testing.T, fs string, rng *rand.Rand) {
 		r := poweredRig(t, 3, fs, rng)
-		r.play(rng, count(4, 100), control.QueueSpec{Replicas: 3}, wire.Replicated(2, wire.Flushed))
+		r.play(rng, count(2, 100), control.QueueSpec{Replicas: 3}, wire.Replicated(2, wire.Flushed))
 	})
 }

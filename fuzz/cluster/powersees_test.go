@@ -5,7 +5,9 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/fuzz/internal/fleet"
 	"weida/fuzz/internal/process"
+	"weida/fuzz/powercut"
 )
 
 // Nodes that confirm before the flush are found out by a few cuts: what the tests of this file's neighbours find to be
@@ -25,10 +27,11 @@ func TestPowerSeesWhatIsNotFlushed(t *testing.T) {
 		{"raftstore.answersWait", 3, wire.Replicated(2, wire.Flushed)},
 	} {
 		t.Run(s.rule, func(t *testing.T) {
-			t.Setenv(process.OffVariable, s.rule)
 			rng := seeded(t)
-			r := poweredRigOf(t, bin, s.nodes, "ext4", rng)
+			o := fleet.Options{Bin: bin, Env: []string{process.OffVariable + "=" + s.rule}}
+			r := poweredRigOf(t, o, s.nodes, "ext4", rng)
 			c := newCuts(r, rng, control.QueueSpec{Replicas: s.nodes}, s.want, "a", "b")
+			c.keep = func() powercut.Keep { return powercut.Nothing }
 			for c.done < 10 {
 				if list := c.strike(); len(list) > 0 { // who still publishes ends with the test: there is nobody to answer
 					t.Logf("after %d cuts %d messages are missing: %s", c.done, len(list), list[0])

@@ -33,6 +33,9 @@ func run(m *testing.M) int {
 		defer func() { _ = os.RemoveAll(dir) }() // what is left is in the system's own place for it
 		weida, err = process.Build(dir)
 	}
+	if err == nil {
+		err = widenParallel()
+	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
@@ -73,25 +76,25 @@ type rig struct {
 	nodes []*node
 }
 
-func newRig(t *testing.T, n int) *rig { return newRigOn(t, weida, make([]*powercut.Disk, n)) }
+func newRig(t *testing.T, n int) *rig {
+	return newRigOn(t, fleet.Options{Bin: weida}, make([]*powercut.Disk, n))
+}
 
-// newRigOn has a node, of this binary, for each disk, which holds its data directory; nil is the disk of everybody.
-func newRigOn(t *testing.T, bin string, disks []*powercut.Disk) *rig {
+// newRigOn has a node with these options for each disk, which holds its data directory; nil is the disk of everybody.
+func newRigOn(t *testing.T, o fleet.Options, disks []*powercut.Disk) *rig {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	t.Cleanup(cancel)
 	r := &rig{t: t, ctx: ctx, dir: directory(t)}
+	o.Dir, o.Nodes = r.dir, len(disks)
+	o.Data = func(i int, name string) string {
+		if disks[i] == nil {
+			return filepath.Join(r.dir, name)
+		}
+		return filepath.Join(disks[i].Mount(), name)
+	}
 	var err error
-	r.Fleet, err = fleet.New(fleet.Options{
-		Bin: bin, Dir: r.dir, Nodes: len(disks),
-		Data: func(i int, name string) string {
-			if disks[i] == nil {
-				return filepath.Join(r.dir, name)
-			}
-			return filepath.Join(disks[i].Mount(), name)
-		},
-	})
-	if err != nil {
+	if r.Fleet, err = fleet.New(o); err != nil {
 		t.Fatal(err)
 	}
 	for i, x := range r.Nodes {

@@ -5,7 +5,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"weida/internal/testseed"
 )
 
 // memory is media in memory.
@@ -25,9 +28,7 @@ func sector(n int) []byte { return bytes.Repeat(fmt.Appendf(nil, "%08d", n), Sec
 // TestCut: a sector is, after a cut, as one of the writes since the last flush made it, or as it was at the flush; with
 // Nothing as at the flush, with Everything as the last write. Reads see the last write at any time.
 func TestCut(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 1))
+	rng := rand.New(rand.NewPCG(testseed.First(t), 1))
 	for _, k := range []Keep{Nothing, Some, Everything} {
 		var l Loss
 		for range 200 {
@@ -182,4 +183,30 @@ func TestFaults(t *testing.T) {
 	if s := d.Stats(); s.Failed != 5 {
 		t.Errorf("%+v", s)
 	}
+}
+
+// A flush that is under way on a slow device does not complete once the device is stalled.
+func TestStallHoldsRequestsUnderWay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := newDevice(make(memory, sectors*Sector), sectors*Sector, 1<<20, 0)
+		d := &Disk{v: v}
+		if d.StallIfUnflushed() {
+			t.Fatal("a device with an empty cache was stalled")
+		}
+		must(t, v.write(1, sector(1), 0))
+		d.Slow(time.Second)
+		done := make(chan error)
+		go func() { done <- v.flush(1) }()
+		synctest.Wait()
+		if !d.StallIfUnflushed() {
+			t.Error("a device with an unflushed write was not stalled")
+		}
+		time.Sleep(time.Minute)
+		if loss := d.Cut(Nothing); loss.Unflushed != 1 {
+			t.Errorf("the cut found %+v, want one unflushed sector", loss)
+		}
+		if err := <-done; err == nil {
+			t.Error("the flush succeeded")
+		}
+	})
 }

@@ -54,12 +54,17 @@ func newDevice(m media, size, cache int64, seed uint64) *device {
 	}
 }
 
-// wait is what a request has to wait for while the device is slow or stalled.
-func (v *device) wait(life uint64, reads bool) error {
+// admit waits while the device is slow or stalled. If it returns nil it holds mu, and the device is neither stalled nor
+// cut: no request takes effect after Stall has returned.
+func (v *device) admit(life uint64, reads bool) error {
+	delayed := reads // reads are never slow
 	for {
 		v.mu.Lock()
 		dead, stall, slow := v.dead, v.stall, v.slow
 		over := life != v.life
+		if !over && stall == nil && (delayed || slow == 0) {
+			return nil
+		}
 		v.mu.Unlock()
 		switch {
 		case over:
@@ -67,27 +72,24 @@ func (v *device) wait(life uint64, reads bool) error {
 		case stall != nil:
 			select {
 			case <-stall:
-				continue
 			case <-dead:
-				return errIO
 			}
-		case slow > 0 && !reads:
+		default:
+			delayed = true
 			select {
 			case <-time.After(slow):
 			case <-dead:
 			}
 		}
-		return nil
 	}
 }
 
 func (v *device) read(life uint64, b []byte, off int64) error {
-	if err := v.wait(life, true); err != nil {
+	if err := v.admit(life, true); err != nil {
 		return err
 	}
-	v.mu.Lock()
 	defer v.mu.Unlock()
-	if life != v.life || !v.whole(b, off) {
+	if !v.whole(b, off) {
 		return errIO
 	}
 	return v.mark(v.cache.read(b, off))
@@ -113,13 +115,12 @@ func (v *device) holdBack(data []byte) {
 // write takes a copy of data.
 func (v *device) write(life uint64, data []byte, off int64) error {
 	v.holdBack(data)
-	if err := v.wait(life, false); err != nil {
+	if err := v.admit(life, false); err != nil {
 		return err
 	}
-	v.mu.Lock()
 	defer v.mu.Unlock()
 	switch {
-	case life != v.life || !v.whole(data, off):
+	case !v.whole(data, off):
 		return errIO
 	case v.refuses(data):
 		v.stats.Failed++
@@ -161,15 +162,11 @@ func (v *device) refuses(data []byte) bool {
 }
 
 func (v *device) flush(life uint64) error {
-	if err := v.wait(life, false); err != nil {
+	if err := v.admit(life, false); err != nil {
 		return err
 	}
-	v.mu.Lock()
 	defer v.mu.Unlock()
-	switch {
-	case life != v.life:
-		return errIO
-	case v.bad > 0:
+	if v.bad > 0 {
 		v.bad--
 		v.stats.Failed++
 		return errIO

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -16,6 +17,8 @@ type Options struct {
 	FS string
 	// Format holds more arguments for mkfs, separated by spaces.
 	Format string
+	// MountOptions holds more options for the mount, separated by commas.
+	MountOptions string
 	// Size is the device's, in bytes; what is not written takes no room. Default 320 MiB, which is enough for xfs.
 	Size int64
 	// Cache bounds the writes that no flush has reached, in bytes. Default 32 MiB, all of it in memory.
@@ -102,7 +105,8 @@ func (d *Disk) on(flags uintptr) error {
 	if err != nil {
 		return err
 	}
-	err = unix.Mount(device, d.mount, d.o.FS, flags, systems[d.o.FS].options)
+	options := strings.Trim(systems[d.o.FS].options+","+d.o.MountOptions, ",")
+	err = unix.Mount(device, d.mount, d.o.FS, flags, options)
 	if err := errors.Join(err, unix.Close(fd)); err != nil {
 		return fmt.Errorf("powercut: mount %s: %w", d.mount, err)
 	}
@@ -186,6 +190,17 @@ func (d *Disk) Stall() {
 			d.v.stall = make(chan struct{})
 		}
 	})
+}
+
+// StallIfUnflushed stalls the disk if its cache holds writes now, and reports whether it did. A cut that follows then
+// has something to take.
+func (d *Disk) StallIfUnflushed() (stalled bool) {
+	d.v.order(func() {
+		if stalled = d.v.cache.held > 0; stalled && d.v.stall == nil {
+			d.v.stall = make(chan struct{})
+		}
+	})
+	return stalled
 }
 
 // HoldWrites lets no write end that has pattern in its bytes, until Heal or a cut; all others go on. A second call

@@ -84,12 +84,28 @@ func (s *fileSet) survived(t *testing.T, d *Disk, dir string) {
 	}
 }
 
+// secondDevice returns a loop device of 64 MiB that keeps whatever is written to it.
+func secondDevice(t *testing.T) string {
+	t.Helper()
+	if err := Available(); err != nil {
+		t.Skip(err)
+	}
+	image := filepath.Join(t.TempDir(), "image")
+	must(t, errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, 64<<20)))
+	device, fd, err := attach(image)
+	must(t, err)
+	t.Cleanup(func() { must(t, unix.Close(fd)) })
+	return device
+}
+
 // A round of many files is one SyncFS on ext4 and xfs, and what it flushed survives a power cut.
 func TestSharedRoundSurvivesCut(t *testing.T) {
+	log := secondDevice(t)
 	for name, o := range map[string]Options{
-		"ext4":                   {FS: "ext4"},
-		"ext4 without a journal": {FS: "ext4", Format: "-O ^has_journal"},
-		"xfs":                    {FS: "xfs"},
+		"xfs with an external log": {FS: "xfs", Format: "-l logdev=" + log, MountOptions: "logdev=" + log},
+		"ext4":                     {FS: "ext4"},
+		"ext4 without a journal":   {FS: "ext4", Format: "-O ^has_journal"},
+		"xfs":                      {FS: "xfs"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := newDisk(t, o)

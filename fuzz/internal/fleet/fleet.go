@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/goccy/go-yaml"
@@ -28,6 +29,10 @@ type Options struct {
 	Data func(node int, name string) string
 	// Scrub is how often the nodes read again what they store, to find damage; their default if zero.
 	Scrub time.Duration
+	// Election and Heartbeat are the nodes' consensus timers; their defaults if zero.
+	Election, Heartbeat time.Duration
+	// Env is added to the nodes' environment, as NAME=VALUE.
+	Env []string
 	// Ports are the nodes' addresses; free ones of the loopback interface if nil.
 	Ports []Ports
 	// By is the command that starts a node's lives, see process.Node.By; HTTP asks it. Both may be nil.
@@ -57,11 +62,13 @@ type Fleet struct {
 	Key   *endpoint.Identity
 	Trust *endpoint.Trust
 	scrub time.Duration
+
+	election, heartbeat time.Duration
 }
 
 // New makes everything that nodes need and starts none.
 func New(o Options) (*Fleet, error) {
-	f := &Fleet{Dir: o.Dir, scrub: o.Scrub}
+	f := &Fleet{Dir: o.Dir, scrub: o.Scrub, election: o.Election, heartbeat: o.Heartbeat}
 	var err error
 	if f.Key, err = identity(filepath.Join(o.Dir, "keys"), "client"); err != nil {
 		return nil, err
@@ -120,6 +127,7 @@ func (f *Fleet) make(o Options) (keys []endpoint.Fingerprint, err error) {
 			return nil, err
 		}
 		x.Node = process.New(o.Bin, x.config, x.said)
+		x.With(o.Env...)
 		if o.By != nil {
 			x.By(o.By(i)...)
 		}
@@ -159,14 +167,25 @@ func identity(dir, name string) (*endpoint.Identity, error) {
 	return endpoint.LoadOrCreateIdentity(fsync.OS(), dir, name)
 }
 
+// given holds the ports of this process's fleets. A port looks free while its node is down, and must not go to a fleet
+// that runs at the same time.
+var given sync.Map
+
 // freePorts finds ports on the loopback interface that nobody has, and that nobody is given while a node is down.
 func freePorts(n int) (list []Ports, err error) {
-	ports, err := endpoint.FreePorts(n)
-	for _, p := range ports {
-		addr := fmt.Sprint("127.0.0.1:", p)
-		list = append(list, Ports{addr, addr})
+	for len(list) < n {
+		ports, err := endpoint.FreePorts(n - len(list))
+		if err != nil {
+			return nil, err
+		}
+		for _, p := range ports {
+			if _, taken := given.LoadOrStore(p, true); !taken {
+				addr := fmt.Sprint("127.0.0.1:", p)
+				list = append(list, Ports{addr, addr})
+			}
+		}
 	}
-	return list, err
+	return list, nil
 }
 
 func (f *Fleet) configure(x *Node, seeds []map[string]string) error {
@@ -177,6 +196,9 @@ func (f *Fleet) configure(x *Node, seeds []map[string]string) error {
 	}
 	if f.scrub > 0 {
 		file["scrub"] = map[string]string{"every": f.scrub.String()}
+	}
+	if f.election > 0 || f.heartbeat > 0 {
+		file["consensus"] = map[string]string{"election": f.election.String(), "heartbeat": f.heartbeat.String()}
 	}
 	b, err := yaml.Marshal(file)
 	if err != nil {
