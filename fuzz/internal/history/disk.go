@@ -9,6 +9,7 @@ import (
 
 	machine "weida/broker/queue"
 	"weida/fsync"
+	"weida/fsync/faultfs"
 	"weida/raftstore"
 	"weida/segment"
 	"weida/wal"
@@ -54,7 +55,12 @@ func DumpDisk(dir string, o DiskOptions, note func(Event)) (err error) {
 			return err
 		}
 	}
-	s, err := wal.OpenStore(fsync.OS(), data, wal.Options{
+	// The copy is thrown away, and a flush would wait for whatever else is written to its file system.
+	files := faultfs.New(fsync.OS())
+	files.IgnoreSync("")
+	files.IgnoreDirSync("")
+	files.IgnoreSyncFS()
+	s, err := wal.OpenStore(files, data, wal.Options{
 		Flusher: fsync.NewFlusher(fsync.Options{Strategy: fsync.Files}), Boot: boot,
 	})
 	if err != nil {
