@@ -36,7 +36,10 @@ var floors = []floor{
 	{"broker/queue", "broker/queue", "", "time io/fs io/ioutil sync context" + machine},
 	{"broker/control", "broker/control", "github.com/goccy/go-yaml", machine},
 	{"broker/wire", "broker/wire", "github.com/quic-go/quic-go/quicvarint", machine},
-	{"broker/endpoint", "broker/endpoint fsync internal/input", "github.com/quic-go/quic-go", "log syscall"},
+	{
+		"broker/endpoint", "broker/endpoint fsync internal/input", "github.com/quic-go/quic-go golang.org/x/net/ipv4",
+		"log syscall",
+	},
 	{"broker/peer", "broker/peer broker/wire broker/endpoint raftstore segment", "github.com/quic-go/quic-go", "os log"},
 	{
 		"broker/client", "broker/client broker/wire broker/endpoint", "github.com/quic-go/quic-go github.com/zeebo/xxh3",

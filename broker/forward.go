@@ -65,7 +65,7 @@ func (o *onward) to(ctx context.Context, at *wire.Redirect) (*endpoint.Conn, *en
 	if r.conn != nil && r.conn.Context().Err() == nil {
 		return r.conn, r.bodies, nil
 	}
-	conn, err := endpoint.Dial(ctx, at.Addr(), endpoint.DialOptions{
+	conn, err := endpoint.DialForwarding(ctx, at.Addr(), endpoint.DialOptions{
 		Identity: o.node.c.Identity,
 		Trust:    endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{key: endpoint.RoleNode}),
 	})
@@ -155,7 +155,10 @@ type relay struct {
 	up     *quic.Stream // at the node that leads
 	conn   *endpoint.Conn
 	theirs *endpoint.BodyStreams // of conn
+	frames *endpoint.FrameStream // reads up
 	bodies sync.WaitGroup
+	// delivered is closed when the last body so far has been passed to the client. It is nil before the first.
+	delivered chan struct{}
 }
 
 // forward serves a stream by one at another node.
@@ -170,6 +173,7 @@ func (s *session) forward(
 		s.refuse(down, refused)
 		return
 	}
+	defer r.frames.End()
 	defer context.AfterFunc(ctx, func() {
 		r.up.CancelRead(0)
 		r.up.CancelWrite(0)
@@ -183,7 +187,13 @@ func (s *session) forward(
 		}
 		_ = r.up.Close() // after an error there is nothing to end
 	})
-	ended := r.answer(ctx, out, answer)
+	listening, left := context.WithCancel(ctx)
+	defer left()
+	defer context.AfterFunc(down.Context(), left)()
+	ended := r.answer(listening, out, answer)
+	if _, peek := first.(*wire.OpenPeek); peek && ended == nil && r.delivered != nil {
+		<-r.delivered // the leader is done before the client has read the last bodies
+	}
 	down.CancelRead(0)
 	asking.Wait()
 	s.refuse(down, ended)
@@ -226,14 +236,16 @@ func (r *relay) openAt(ctx context.Context, first wire.Frame, to *wire.Redirect)
 	if _, err := up.Write(wire.Append(b, first)); err != nil {
 		return nil, nil, err
 	}
-	out := wire.NewReader(up)
+	r.frames = theirs.Frames(up)
+	r.frames.Watch()
+	out := wire.NewReader(r.frames)
 	answer, err := out.Next()
-	if err != nil {
+	if _, redirected := answer.(*wire.Redirect); err != nil || redirected {
+		r.frames.End()
 		up.CancelRead(0)
 		up.CancelWrite(0)
-		return nil, nil, err
 	}
-	return out, answer, nil
+	return out, answer, err
 }
 
 // ask passes on what the client says, until it ends.
@@ -248,12 +260,18 @@ func (r *relay) ask(ctx context.Context, in *wire.Reader) error {
 			return errors.Join(err, write(r.up, buf))
 		}
 		if p, ok := f.(*wire.Publish); ok && p.Large {
+			// The leader frees a body's slot only after it has read the frame, so no frame may be held back here.
+			if err := write(r.up, buf); err != nil {
+				return err
+			}
+			buf = buf[:0]
 			to, err := r.conn.OpenUniStreamSync(ctx)
 			if err != nil {
 				return err
 			}
 			from := p.Stream
 			p.Stream = uint64(to.StreamID())
+			r.session.bodies.Claim(from)
 			r.bodies.Go(func() { pass(ctx, r.session.bodies, from, to) })
 		}
 		buf = wire.Append(buf, f)
@@ -277,13 +295,12 @@ func (r *relay) answer(ctx context.Context, out *wire.Reader, f wire.Frame) *wir
 			if !f.Large {
 				break
 			}
-			to, err := r.session.conn.OpenUniStreamSync(ctx)
-			if err != nil {
+			// The client frees a body's slot only after it has read the frame, so no frame may be held back here.
+			if write(r.down, buf) != nil || r.deliverBody(ctx, f) != nil {
+				r.up.CancelRead(0)
 				return nil
 			}
-			from := f.Stream
-			f.Stream = uint64(to.StreamID())
-			r.bodies.Go(func() { pass(ctx, r.theirs, from, to) })
+			buf = buf[:0]
 		case *wire.Redirect:
 			return r.flush(buf, f.AsError())
 		case *wire.ErrorFrame:
@@ -307,6 +324,26 @@ func (r *relay) answer(ctx context.Context, out *wire.Reader, f wire.Frame) *wir
 			return r.flush(buf, &wire.Error{Code: wire.ForwardBroken, Detail: clip(err.Error())})
 		}
 	}
+}
+
+// deliverBody starts to pass a delivery's body to the client, and names its new stream in the frame. A body is read
+// only after the one before it. That holds the leader back, so a slow consumer cannot take the slots of the others.
+func (r *relay) deliverBody(ctx context.Context, f *wire.Deliver) error {
+	to, err := r.session.conn.OpenUniStreamSync(ctx)
+	if err != nil {
+		return err
+	}
+	from, previous, done := f.Stream, r.delivered, make(chan struct{})
+	f.Stream, r.delivered = uint64(to.StreamID()), done
+	r.theirs.Claim(from)
+	r.bodies.Go(func() {
+		defer close(done)
+		if previous != nil {
+			<-previous // it ends with ctx
+		}
+		pass(ctx, r.theirs, from, to)
+	})
+	return nil
 }
 
 func (r *relay) flush(buf []byte, end *wire.Error) *wire.Error {

@@ -209,8 +209,8 @@ func (n *Node) listen() (err error) {
 	}
 	n.listener, err = endpoint.Listen(endpoint.ListenOptions{
 		Addr: n.c.Listen, Identity: n.c.Identity, Trust: n.trust(), Connections: connectionsMax,
-		OnRefused: n.turnedAway,
-		Nodes:     true, Peers: n.cluster.peers(),
+		OnRefused: n.turnedAway, WindowBudget: windowBudget,
+		Nodes: true, Peers: n.cluster.peers(),
 	})
 	return err
 }

@@ -21,9 +21,13 @@ const (
 	connectionsMax      = 1024
 	// oneKeyMax bounds the connections of one key, from wherever they come.
 	oneKeyMax = 256
+	// windowBudget bounds what the stream windows of all clients hold beyond their minimum, in bytes.
+	windowBudget = 1 << 30
 
 	// peekMax bounds the messages of one answer to a peek.
 	peekMax = 1000
+	// peekBodiesMax bounds the large bodies among them. A peek has no credit, so the client has to buffer them all.
+	peekBodiesMax = 8
 	// settlesMax bounds the settles of one consumer that have no answer yet.
 	settlesMax = 2 * queue.UnsettledMax
 	// outboxMax is how many bytes of answers may wait, besides those to what is unanswered already.
@@ -102,7 +106,10 @@ func queueLimits() []LimitRow {
 		},
 		{"subscriptions per queue", fmt.Sprint(queue.SubscriptionsMax), code(wire.TooManySubs)},
 		{"open deliveries per subscription", fmt.Sprint(queue.UnsettledMax), "no more are made until some are settled"},
-		{"messages in one answer to a peek", fmt.Sprint(peekMax), "the client asks again"},
+		{
+			"messages in one answer to a peek", fmt.Sprintf("%d, and %d large bodies", peekMax, peekBodiesMax),
+			"the client asks again",
+		},
 		{"queues; connectors", fmt.Sprintf("%d; %d", control.QueuesMax, control.ConnectorsMax), code(wire.RegistryFull)},
 		{"replicas of a queue", fmt.Sprintf("1, or 3 to %d", control.ReplicasMax), code(wire.InvalidResource)},
 		{
@@ -148,12 +155,14 @@ func nodeLimits() []LimitRow {
 		},
 		{"connections per key", fmt.Sprint(oneKeyMax), code(wire.Overloaded) + ", and closed; other keys go on"},
 		{
-			"receive windows of all connections beyond their first", size(endpoint.WindowBudgetDefault),
-			"they stay as they are, and their clients are slower",
+			"unread bytes on one stream of a client",
+			fmt.Sprintf("%s, and a share of %s for all streams of all connections",
+				size(endpoint.StreamWindowMin), size(windowBudget)),
+			"the sender of that stream waits; other streams go on",
 		},
 		{
 			"streams per connection", fmt.Sprintf("%d and %d bodies", endpoint.StreamsMax, endpoint.BodyStreamsMax),
-			"the client waits",
+			"the Go client opens another connection; a body waits",
 		},
 		{
 			"handshake; silent connection; first frame; pace of a large body",

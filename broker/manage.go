@@ -83,13 +83,26 @@ func (s *session) peek(ctx context.Context, stream *quic.Stream, f wire.OpenPeek
 		s.refuse(stream, refused)
 		return
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(stream.Context(), cancel)() // a client that left reads no more bodies
 	d := delivery{session: s, queue: q, stream: stream, peek: true}
 	end := wire.PeekEnd{Next: f.From, More: true}
 	var buf []byte
+	bodies := 0
 	for left := min(f.Count, peekMax); ; {
 		piece := min(left, peekPiece)
 		var found []queue.Message
 		found, end.Next, end.More = q.peek(end.Next, int(piece))
+		for i, m := range found {
+			if bodies == peekBodiesMax {
+				found, end.Next, end.More = found[:i], m.Offset, true
+				break
+			}
+			if m.Large != nil {
+				bodies++
+			}
+		}
 		s.brake.pay(ctx, costOf(found))
 		for i, m := range found {
 			giveWay(i)
@@ -101,7 +114,7 @@ func (s *session) peek(ctx context.Context, stream *quic.Stream, f wire.OpenPeek
 				return
 			}
 		}
-		if left -= piece; left == 0 || !end.More {
+		if left -= piece; left == 0 || !end.More || bodies == peekBodiesMax {
 			break
 		}
 	}

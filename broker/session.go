@@ -145,7 +145,8 @@ func (s *session) stream(ctx context.Context, stream *quic.Stream) {
 	// A node that stops reads on to the end of what has arrived, and no further.
 	defer context.AfterFunc(s.node.work, func() { stream.CancelRead(quic.StreamErrorCode(wire.Stopping)) })()
 	s.brake.pay(ctx, streamCost)
-	r := wire.NewReader(stream)
+	frames := s.bodies.Frames(stream)
+	r := wire.NewReader(frames)
 	r.Trickled = func() { linger(ctx, crumbWait) } // many bytes for one waking
 	if err := stream.SetReadDeadline(time.Now().Add(openTimeout)); err != nil {
 		return
@@ -163,6 +164,10 @@ func (s *session) stream(ctx context.Context, stream *quic.Stream) {
 	}
 	if err := stream.SetReadDeadline(time.Time{}); err != nil {
 		return
+	}
+	if _, publishes := f.(*wire.OpenProducer); publishes {
+		frames.Watch()
+		defer frames.End()
 	}
 	if as.single {
 		if to := as.elsewhere(ctx, f); to != nil {

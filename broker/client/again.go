@@ -146,14 +146,17 @@ func (c *Client) tryAt(ctx context.Context, queue string, l *link, dead error, e
 	}
 	greeting, cancel := context.WithTimeout(ctx, max(2*each, greetMin)) // it may be a node that was about to go
 	defer cancel()
-	last := l
+	last, opened := l, l.opened.Load()
 	_, _, err = c.follow(greeting, queue, l, true, func(l *link) error {
-		last = l
+		last, opened = l, l.opened.Load()
 		o, err = l.negotiate(greeting, first)
 		return err
 	})
 	if isStopping(err) || errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-		c.leave(last)
+		// A connection on which the node has opened other streams meanwhile is only busy.
+		if isStopping(err) || last.opened.Load() == opened {
+			c.leave(last)
+		}
 		err = &endpoint.UnreachableError{Addr: last.addr, Err: err}
 	}
 	return o, err

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"sync/atomic"
+	"time"
 
 	"github.com/quic-go/quic-go"
 	"github.com/zeebo/xxh3"
@@ -58,15 +59,17 @@ func (b *largeBody) begin() error {
 	if b.taken.Swap(true) {
 		return ErrBodyGone // discarded at this moment
 	}
-	stream, err := b.from.bodies.Take(b.from.life, b.id)
+	waiting, cancel := context.WithTimeoutCause(b.from.life, patienceDefault, noAnswer(patienceDefault))
+	defer cancel()
+	stream, err := b.from.bodies.Take(waiting, b.id)
 	if err != nil {
-		return b.from.lost(context.Cause(b.from.life))
+		return b.from.lost(context.Cause(waiting))
 	}
 	b.stream.Store(stream)
 	if b.gone.Load() {
 		stream.CancelRead(0)
 	}
-	r := wire.NewReader(stream)
+	r := wire.NewReader(boundedReader{stream})
 	head, err := r.Next()
 	if err != nil {
 		return err
@@ -77,6 +80,16 @@ func (b *largeBody) begin() error {
 	}
 	b.rest = r.Rest()
 	return nil
+}
+
+// boundedReader fails a read that brings nothing for patienceDefault.
+type boundedReader struct{ stream *quic.ReceiveStream }
+
+func (r boundedReader) Read(p []byte) (int, error) {
+	if err := r.stream.SetReadDeadline(time.Now().Add(patienceDefault)); err != nil {
+		return 0, err
+	}
+	return r.stream.Read(p)
 }
 
 // discard may be called by another goroutine than the reader, and more than once.

@@ -31,8 +31,9 @@ type Options struct {
 	Lost func(was error, patience time.Duration)
 }
 
-// Client speaks to a broker over one connection at a time, and to a cluster over one more for each node that
-// leads a queue it uses. When one has ended and something is asked for, it makes another.
+// Client has a connection to one node, and one to each other node that leads a queue it uses. It opens further
+// connections to a node when it has more producers and consumers than one connection carries. A connection that has
+// ended is replaced when it is next needed.
 type Client struct {
 	o    Options
 	life context.Context // ends with Close
@@ -43,6 +44,7 @@ type Client struct {
 	home   *link                                  // guarded by mu; at hand where nothing better is known, or nil
 	links  map[endpoint.Fingerprint]*link         // guarded by mu; by node, home among them
 	gates  map[endpoint.Fingerprint]chan struct{} // guarded by mu; each holds the token of who may dial
+	extras []*link                                // guarded by mu; opened because a link was full
 	leads  map[string]lead                        // guarded by mu; by queue
 	turn   int                                    // guarded by mu; the address that answered last
 	closed bool                                   // guarded by mu

@@ -45,6 +45,7 @@ func newDelivery(queue string, f *wire.Deliver, from *origin) *Delivery {
 	}
 	if f.Large {
 		d.Length = int64(f.Length)
+		from.bodies.Claim(f.Stream)
 		d.large = &largeBody{from: from, id: f.Stream, offset: f.Offset, length: f.Length}
 		d.proved = newProved(d.large, d.Length, d.Digest)
 	} else {

@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,7 +19,9 @@ type link struct {
 	conn   *endpoint.Conn
 	addr   string
 	bodies endpoint.BodyStreams
-	single bool // its streams ask to be forwarded
+	single bool          // its streams ask to be forwarded
+	idle   *time.Timer   // closes an extra connection; nil for the others
+	opened atomic.Uint64 // counts the streams that the node has opened
 
 	noInstances atomic.Bool // the node does not know OPEN_INSTANCE
 
@@ -38,6 +42,9 @@ func (l *link) finish() {
 	l.mu.Lock()
 	l.users--
 	over := l.left && l.users == 0
+	if l.users == 0 && l.idle != nil {
+		l.idle.Reset(extraIdle)
+	}
 	l.mu.Unlock()
 	if over {
 		l.conn.Close()
@@ -174,10 +181,21 @@ func (c *Client) gate(ctx context.Context, node endpoint.Fingerprint) (release f
 	select {
 	case g <- struct{}{}:
 		return func() { <-g }, nil
+	case <-c.life.Done():
+		return nil, ErrClosed
+	case <-time.After(patienceDefault): // each caller ahead may dial in vain for dialMax
+		return nil, c.silent(patienceDefault)
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
+
+// silent is the error of a wait in which no node answered.
+func (c *Client) silent(waited time.Duration) error {
+	return &endpoint.UnreachableError{Addr: strings.Join(c.o.Addrs, ", "), Err: noAnswer(waited)}
+}
+
+func noAnswer(waited time.Duration) error { return fmt.Errorf("no answer within %v", waited) }
 
 func (c *Client) dial(ctx context.Context, addr string, trust *endpoint.Trust, each time.Duration) (*link, error) {
 	ctx, cancel := context.WithTimeout(ctx, each)
@@ -237,15 +255,20 @@ func (c *Client) keep(l *link) bool {
 	}
 	old := c.links[l.conn.Peer()]
 	c.links[l.conn.Peer()] = l
-	c.open.Go(func() {
-		l.bodies.Serve(c.life, l.conn) // until the connection ends, or the client closes
-		l.conn.Close()
-	})
+	c.serveUnder(l)
 	c.mu.Unlock()
 	if old != nil {
 		c.leave(old)
 	}
 	return true
+}
+
+// serveUnder accepts a connection's bodies until it ends or the client closes. mu is held.
+func (c *Client) serveUnder(l *link) {
+	c.open.Go(func() {
+		l.bodies.Serve(c.life, l.conn)
+		l.conn.Close()
+	})
 }
 
 // endedBy says whether the connection has ended, given why one of its streams did: the connection says so

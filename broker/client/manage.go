@@ -72,11 +72,11 @@ func (l *link) request(ctx context.Context, request wire.Frame) (wire.Frame, err
 	if err != nil {
 		return nil, err
 	}
-	defer o.finish()
+	defer o.end()
 	defer context.AfterFunc(ctx, func() { abandon(o.stream) })()
-	f, err := o.reader.Next()
+	f, err := o.next(ctx)
 	if err != nil {
-		return nil, l.unanswered(ctx, err)
+		return nil, err
 	}
 	switch f := f.(type) {
 	case *wire.ErrorFrame:

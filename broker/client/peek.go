@@ -77,12 +77,12 @@ func (p *peek) run(ctx context.Context, l *link, yield func(*Delivery, error) bo
 	if err != nil {
 		return nil, err
 	}
-	defer o.finish()
+	defer o.end()
 	defer context.AfterFunc(ctx, func() { abandon(o.stream) })()
 	for {
-		f, err := o.reader.Next()
+		f, err := o.next(ctx)
 		if err != nil {
-			return nil, l.unanswered(ctx, err)
+			return nil, err
 		}
 		switch f := f.(type) {
 		case *wire.PeekEnd:
@@ -108,5 +108,8 @@ func (p *peek) run(ctx context.Context, l *link, yield func(*Delivery, error) bo
 func (p *peek) show(ctx context.Context, l *link, f *wire.Deliver, yield func(*Delivery, error) bool) bool {
 	d := newDelivery(p.queue, f, &origin{bodies: &l.bodies, life: ctx, lost: l.lost})
 	defer d.discard()
+	if f.Large {
+		defer context.AfterFunc(ctx, d.discard)()
+	}
 	return yield(d, nil)
 }

@@ -227,7 +227,9 @@ func (p *Producer) Close(ctx context.Context) error {
 	p.mu.Unlock()
 	p.wakeAll()
 	stop := context.AfterFunc(ctx, p.end)
+	late := time.AfterFunc(closePatience, p.end) // the broker has only the stream left to end
 	p.ended.Wait()
+	late.Stop()
 	stop()
 	p.end()
 	return err

@@ -78,13 +78,19 @@ func (c *Client) start(ctx context.Context, queue string) (l *link, fresh bool, 
 	return c.connect(ctx)
 }
 
-// follow does something on a connection, and where a redirect leads. It returns the connection of the last try; none if
-// the error is that one could not be made.
+// follow does something on a connection, and where a redirect leads. One stream is reserved while f runs. follow
+// returns the connection of the last try, or nil if the error is that one could not be made.
 func (c *Client) follow(ctx context.Context, queue string, l *link, fresh bool, f func(*link) error) (
 	*link, bool, error,
 ) {
 	for hops := 0; ; hops++ {
-		err := f(l)
+		used, err := c.reserveAt(ctx, l)
+		if err != nil {
+			return nil, false, err
+		}
+		l, fresh = used, fresh && used == l
+		err = f(l)
+		l.finish()
 		var refused *wire.Error
 		if err == nil || !errors.As(err, &refused) || refused.To == nil || c.o.Single || hops == HopsMax {
 			return l, fresh, err

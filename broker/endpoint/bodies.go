@@ -3,6 +3,7 @@ package endpoint
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"github.com/quic-go/quic-go"
 )
@@ -11,8 +12,21 @@ import (
 // either may come first. QUIC's stream credit bounds how many wait. The zero value is ready.
 type BodyStreams struct {
 	mu      sync.Mutex
-	arrived map[uint64]*quic.ReceiveStream      // guarded by mu
+	arrived map[uint64]arrival                  // guarded by mu
 	wanted  map[uint64]chan *quic.ReceiveStream // guarded by mu; nil: to be dropped when it comes
+	claimed map[uint64]bool                     // guarded by mu; named by a frame, and not yet taken or dropped
+
+	// The search for orphans, see sweep.
+	tick         atomic.Uint64         // advances only while sweeping
+	watched      map[*FrameStream]bool // guarded by mu
+	suspectUntil uint64                // guarded by mu; a body that arrives after this tick is no orphan
+	sweeping     bool                  // guarded by mu
+}
+
+// arrival is a stream that nobody has taken yet.
+type arrival struct {
+	stream *quic.ReceiveStream
+	tick   uint64
 }
 
 // Serve takes streams in until the connection or ctx ends.
@@ -39,9 +53,9 @@ func (b *BodyStreams) arrive(stream *quic.ReceiveStream) {
 		drop(stream)
 	default:
 		if b.arrived == nil {
-			b.arrived = make(map[uint64]*quic.ReceiveStream)
+			b.arrived = make(map[uint64]arrival)
 		}
-		b.arrived[id] = stream
+		b.arrived[id] = arrival{stream, b.tick.Load()}
 	}
 }
 
@@ -51,15 +65,26 @@ func drop(s *quic.ReceiveStream) {
 	s.ReleaseStreamCredit()
 }
 
+// Claim says that a frame has named the stream of that number. The caller takes or drops it later.
+func (b *BodyStreams) Claim(id uint64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.claimed == nil {
+		b.claimed = make(map[uint64]bool)
+	}
+	b.claimed[id] = true
+}
+
 // Take waits for the stream of that number as long as ctx allows; then it is dropped when it comes.
 // Whoever takes a stream reads it to its end, or cancels it, and calls its ReleaseStreamCredit. A
 // stream is taken or dropped once.
 func (b *BodyStreams) Take(ctx context.Context, id uint64) (*quic.ReceiveStream, error) {
 	b.mu.Lock()
-	if s, ok := b.arrived[id]; ok {
+	delete(b.claimed, id)
+	if a, ok := b.arrived[id]; ok {
 		delete(b.arrived, id)
 		b.mu.Unlock()
-		return s, nil
+		return a.stream, nil
 	}
 	ch := make(chan *quic.ReceiveStream, 1)
 	b.wantLocked(id, ch)
@@ -84,9 +109,10 @@ func (b *BodyStreams) Take(ctx context.Context, id uint64) (*quic.ReceiveStream,
 func (b *BodyStreams) Drop(id uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if s, ok := b.arrived[id]; ok {
+	delete(b.claimed, id)
+	if a, ok := b.arrived[id]; ok {
 		delete(b.arrived, id)
-		drop(s)
+		drop(a.stream)
 		return
 	}
 	b.wantLocked(id, nil)

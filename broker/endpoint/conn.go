@@ -14,8 +14,7 @@ import (
 // ALPNMessaging is the protocol between clients and nodes. Peers have protocols of their own.
 const ALPNMessaging = "weida/1"
 
-// The limits of a connection (docs/reference/limits.md). Windows are bytes that may come before they
-// are read; they grow from initial to max while the reader keeps up.
+// The limits of a connection (docs/reference/limits.md).
 const (
 	// StreamsMax and BodyStreamsMax bound the streams that a client may have open.
 	StreamsMax     = 64
@@ -42,34 +41,40 @@ func quicConfig() *quic.Config {
 		Allow0RTT:                        false,
 		EnableDatagrams:                  false,
 		EnableStreamResetPartialDelivery: false,
-		DisablePathMTUDiscovery:          false,
+		DisablePathMTUDiscovery:          true,
+		InitialPacketSize:                packetSize,
 	}
 }
 
-// clientConfig trusts the node with more memory, and lets it open no stream but those of bodies.
+// clientConfig lets the node open no streams but those of bodies. Their number is no limit in practice, so the unread
+// bodies of one consumer cannot take the slots of another.
 func clientConfig() *quic.Config {
 	c := quicConfig()
 	c.MaxIdleTimeout, c.KeepAlivePeriod = ClientIdleMax, clientKeepAlive
-	c.MaxIncomingStreams = -1
-	c.InitialStreamReceiveWindow, c.MaxStreamReceiveWindow = 1<<20, 2<<20
-	// Memory is bounded by the streams' windows. That of the connection is never reached, or bodies that a program has
-	// not come to yet would hold up the answers that it waits for first; twice, for it is renewed late.
-	c.InitialConnectionReceiveWindow = 2 * (StreamsMax + BodyStreamsMax) * c.MaxStreamReceiveWindow
-	c.MaxConnectionReceiveWindow = c.InitialConnectionReceiveWindow
+	c.MaxIncomingStreams, c.MaxIncomingUniStreams = -1, deliveryStreamsMax
+	setWindows(c, streamWindowInitial, streamWindowMax)
 	return c
 }
 
-// clientWindow is what a client may send on a connection before it is read, in bytes, until its window grows.
+// forwardConfig is for a node that forwards a client's streams, and must not buffer whatever that client's credit
+// allows. The leader sends the bodies of a stream one after another, and no body fits the initial window. A stream
+// therefore has at most two bodies open: the one being read and the next.
+func forwardConfig() *quic.Config {
+	c := clientConfig()
+	c.MaxIncomingUniStreams = 4 * StreamsMax
+	setWindows(c, forwardWindowInitial, forwardWindowMax)
+	return c
+}
+
+// clientWindow is how many unread bytes a node from an unknown address is told that it may send on a connection.
 const clientWindow = 512 << 10
 
-// nodeConfig bounds what one client may cost. A stream's place is given back by who served it, so that
-// opening and resetting streams gains nothing.
-func nodeConfig(b *windows) *quic.Config {
+// nodeConfig bounds what one client may cost; window is the limit of its stream windows. A stream's slot is given back
+// by the code that served it, so opening and resetting streams gains nothing.
+func nodeConfig(window uint64) *quic.Config {
 	c := quicConfig()
 	c.RequireStreamCreditRelease = true
-	c.InitialStreamReceiveWindow, c.MaxStreamReceiveWindow = 256<<10, 4<<20
-	c.InitialConnectionReceiveWindow, c.MaxConnectionReceiveWindow = clientWindow, 8<<20
-	c.AllowConnectionWindowIncrease = b.allow
+	setWindows(c, streamWindowInitial, window)
 	return c
 }
 
@@ -165,6 +170,16 @@ func (e *UnreachableError) Unwrap() error { return e.Err }
 
 // Dial connects to a node. Errors: *UntrustedError, *UnreachableError.
 func Dial(ctx context.Context, addr string, o DialOptions) (*Conn, error) {
+	return dialNode(ctx, addr, o, clientConfig())
+}
+
+// DialForwarding is Dial for a node that forwards the streams of a client. The caller reads the bodies of one stream in
+// the order of their frames, one at a time.
+func DialForwarding(ctx context.Context, addr string, o DialOptions) (*Conn, error) {
+	return dialNode(ctx, addr, o, forwardConfig())
+}
+
+func dialNode(ctx context.Context, addr string, o DialOptions, limits *quic.Config) (*Conn, error) {
 	to, err := net.ResolveUDPAddr("udp", addr)
 	if err != nil {
 		return nil, &UnreachableError{addr, ALPNMessaging, err}
@@ -173,9 +188,9 @@ func Dial(ctx context.Context, addr string, o DialOptions) (*Conn, error) {
 	if err != nil {
 		return nil, &UnreachableError{addr, ALPNMessaging, err}
 	}
-	t := &quic.Transport{Conn: udp, ConnectionIDLength: connectionIDLength}
+	t := &quic.Transport{Conn: newSocket(udp), ConnectionIDLength: connectionIDLength}
 	check := verify(o.Trust, func(r Role) bool { return r == RoleNode }, "node")
-	q, err := dial(ctx, t, to, dialing{o.Identity, ALPNMessaging, check, clientConfig()})
+	q, err := dial(ctx, t, to, dialing{o.Identity, ALPNMessaging, check, limits})
 	var c *Conn
 	if err == nil {
 		c, err = newConn(q, o.Trust)

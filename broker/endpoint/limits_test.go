@@ -69,28 +69,33 @@ func (d *door) open() int {
 	return d.count
 }
 
-// What windows grow by is shared, and comes back when a connection ends.
+// The stream windows of any number of connections stay within the budget, which comes back when they end.
 func TestWindowBudget(t *testing.T) {
-	w := newWindows(100)
-	a, b, stranger := new(quic.Conn), new(quic.Conn), new(quic.Conn)
-	w.of[a], w.of[b] = 0, 0
-	for _, step := range []struct {
-		conn  *quic.Conn
-		delta uint64
-		want  bool
-	}{{a, 60, true}, {b, 41, false}, {b, 40, true}, {a, 1, false}, {stranger, 0, false}} {
-		if got := w.allow(step.conn, step.delta); got != step.want {
-			t.Errorf("growing by %d: %v", step.delta, got)
+	synctest.Test(t, func(t *testing.T) {
+		const budget = 1 << 30
+		b := &windowBudget{left: budget}
+		first := b.offer()
+		ctx, end := context.WithCancel(t.Context())
+		var held uint64
+		for range ConnectionsDefault {
+			window := b.offer()
+			b.reserve(ctx, window)
+			c := nodeConfig(window)
+			full := uint64(c.MaxIncomingStreams+c.MaxIncomingUniStreams) * c.MaxStreamReceiveWindow
+			if window < StreamWindowMin || full >= c.InitialConnectionReceiveWindow*3/4 {
+				t.Fatalf("streams of %d bytes in a connection of %d", window, c.InitialConnectionReceiveWindow)
+			}
+			held += full - connectionStreams*StreamWindowMin
 		}
-	}
-	w.close(a)
-	if !w.allow(b, 60) || w.allow(b, 1) {
-		t.Error("what a connection had is not given again, or twice")
-	}
-	w.close(b)
-	if w.left != 100 || len(w.of) > 0 {
-		t.Errorf("%d left, %d connections", w.left, len(w.of))
-	}
+		if held > budget || held < budget/2 {
+			t.Errorf("the windows hold %d bytes of a budget of %d", held, budget)
+		}
+		end()
+		synctest.Wait()
+		if got := b.offer(); got != first {
+			t.Errorf("after all connections ended the offer is %d, want %d", got, first)
+		}
+	})
 }
 
 // A client that names body after body and sends none leaves only so many numbers behind, however often it does.

@@ -35,7 +35,8 @@ type ListenOptions struct {
 	Connections int
 	// OneAddress bounds those from one address that is not this machine's loopback; 256 if zero.
 	OneAddress int
-	// WindowBudget bounds, in bytes and over all connections, what receive windows grow by; 64 MiB if zero.
+	// WindowBudget bounds, in bytes and over all connections, what stream windows hold beyond StreamWindowMin each;
+	// 64 MiB if zero.
 	WindowBudget int64
 	// Peers says who the other nodes are; nil speaks to clients alone.
 	Peers *Peers
@@ -74,7 +75,6 @@ type Listener struct {
 	udp       *net.UDPConn
 	transport *quic.Transport
 	listener  *quic.Listener
-	windows   *windows
 }
 
 // AddressError is a local address that could not be listened on.
@@ -125,21 +125,20 @@ func Listen(o ListenOptions) (*Listener, error) {
 	}
 	var fresh newcomers
 	d := &door{max: o.Connections, oneMax: o.OneAddress, reserve: peerConnections}
-	near := &nearby{peers: o.Peers}
+	near := &nearby{peers: o.Peers, budget: &windowBudget{left: uint64(o.WindowBudget)}}
 	// A client of an earlier life of this node is told so at once: the reset key is the same.
 	t := &quic.Transport{
-		Conn: udp, ConnectionIDLength: connectionIDLength, MaxTokenAge: tokenAgeMax,
+		Conn: newSocket(udp), ConnectionIDLength: connectionIDLength, MaxTokenAge: tokenAgeMax,
 		StatelessResetKey: (*quic.StatelessResetKey)(&reset), TokenGeneratorKey: (*quic.TokenGeneratorKey)(&tokens),
 		VerifySourceAddress: fresh.verify, ConnContext: near.enter(d),
 	}
-	w := newWindows(o.WindowBudget)
-	conf := nodeConfig(w)
-	conf.GetConfigForClient = near.config(nodeConfig(w))
+	conf := nodeConfig(StreamWindowMin)
+	conf.GetConfigForClient = near.config
 	l, err := t.Listen(serverTLS(o), conf)
 	if err != nil {
 		return nil, errors.Join(err, t.Close(), udp.Close())
 	}
-	return &Listener{o: o, udp: udp, transport: t, listener: l, windows: w}, nil
+	return &Listener{o: o, udp: udp, transport: t, listener: l}, nil
 }
 
 // serverTLS makes a configuration for each handshake, so that a refusal can say where it came from.
@@ -200,7 +199,6 @@ func (l *Listener) open(q *quic.Conn) (*Conn, error) {
 	if betweenNodes(q.ConnectionState().TLS.NegotiatedProtocol) {
 		return l.newPeer(q)
 	}
-	l.windows.open(q)
 	if certs := q.ConnectionState().TLS.PeerCertificates; len(certs) > 0 {
 		if key := fingerprintOf(certs[0]); l.o.forwards(key) {
 			return &Conn{Conn: q, peer: key, role: RoleNode}, nil

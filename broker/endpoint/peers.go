@@ -92,31 +92,31 @@ func (p *Peers) verify(s tls.ConnectionState) error {
 // nearby carries one answer of Peers.Near through the two calls that quic-go makes for a newcomer, so that what the
 // connection may do is what is said of it.
 type nearby struct {
-	peers *Peers
+	peers  *Peers
+	budget *windowBudget
 
-	mu   sync.Mutex
-	info *quic.ClientInfo // guarded by mu; whom the answer is about
-	near bool             // guarded by mu
+	mu     sync.Mutex
+	info   *quic.ClientInfo // guarded by mu; whom the answer is about
+	near   bool             // guarded by mu
+	window uint64           // guarded by mu; the budget's offer
 }
 
 // config is quic-go's GetConfigForClient, which comes first.
-func (n *nearby) config(client *quic.Config) func(*quic.ClientInfo) (*quic.Config, error) {
-	return func(info *quic.ClientInfo) (*quic.Config, error) {
-		near := n.peers.near(info.RemoteAddr)
-		n.mu.Lock()
-		n.info, n.near = info, near
-		n.mu.Unlock()
-		if near {
-			return n.peers.peerConfig(), nil
-		}
-		return client, nil
+func (n *nearby) config(info *quic.ClientInfo) (*quic.Config, error) {
+	near, window := n.peers.near(info.RemoteAddr), n.budget.offer()
+	n.mu.Lock()
+	n.info, n.near, n.window = info, near, window
+	n.mu.Unlock()
+	if near {
+		return n.peers.peerConfig(), nil
 	}
+	return nodeConfig(window), nil
 }
 
-func (n *nearby) of(info *quic.ClientInfo) bool {
+func (n *nearby) of(info *quic.ClientInfo) (near bool, window uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.info == info && n.near
+	return n.info == info && n.near, n.window
 }
 
 // nearKey marks the context of a connection that has a node's limits.
@@ -125,12 +125,16 @@ type nearKey struct{}
 // enter is quic-go's ConnContext.
 func (n *nearby) enter(d *door) func(context.Context, *quic.ClientInfo) (context.Context, error) {
 	return func(ctx context.Context, info *quic.ClientInfo) (context.Context, error) {
-		near := n.of(info)
+		near, window := n.of(info)
 		ctx, err := d.enter(ctx, info, near)
-		if err == nil && near {
-			ctx = context.WithValue(ctx, nearKey{}, true)
+		switch {
+		case err != nil:
+			return nil, err
+		case near:
+			return context.WithValue(ctx, nearKey{}, true), nil
 		}
-		return ctx, err
+		n.budget.reserve(ctx, window)
+		return ctx, nil
 	}
 }
 

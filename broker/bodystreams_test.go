@@ -1,0 +1,76 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"time"
+
+	"weida/broker/endpoint"
+	"weida/broker/wire"
+	"weida/segment"
+)
+
+// Bodies that wait for their turn leave room on the connection for the body that the node is reading.
+func TestWaitingBodiesLeaveRoomForTheFirst(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, nil)
+	l := r.producer(storedWritten)
+	body := pattern(262_140)
+	length, digest := uint64(len(body)), segment.DigestOf(body)
+	whole := append(append(wire.Append(nil, &wire.BodyHead{Length: length}), body...), digest[:]...)
+	first := l.large(1, length)
+	var rest sync.WaitGroup
+	defer rest.Wait()
+	defer l.conn.Close()
+	for seq := uint64(2); seq <= endpoint.BodyStreamsMax; seq++ {
+		s := l.large(seq, length)
+		r.filled(s.SetWriteDeadline(time.Now().Add(time.Minute)))
+		_, err := s.Write(whole[:length])
+		r.filled(err)
+		rest.Go(func() {
+			_, err := s.Write(whole[length:])
+			if err := errors.Join(err, s.Close()); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	r.filled(fill(first, length, body, digest))
+	for confirmed := uint64(0); confirmed < endpoint.BodyStreamsMax; {
+		confirmed += frame[*wire.EvidenceFrame](l).Count
+	}
+	rest.Wait()
+}
+
+// A producer's stream can end before the node has read the frames that name its bodies, as at a change of leader.
+// The connection gets the slots of those bodies back, also while another producer stays open.
+func TestBodiesOfAnEndedProducerAreDropped(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, nil)
+	stays := r.producer(storedWritten)
+	ends := r.line(stays.conn, &wire.OpenProducer{Queue: "other", Want: storedWritten})
+	frame[*wire.Opened](ends)
+	body := pattern(wire.InlineMax + 1)
+	length, digest := uint64(len(body)), segment.DigestOf(body)
+	for range endpoint.BodyStreamsMax {
+		s, err := ends.conn.OpenUniStreamSync(r.ctx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = s.Write(wire.Append(nil, &wire.BodyHead{Length: length}))
+		r.filled(err)
+	}
+	ends.stream.CancelWrite(0)
+	ends.stream.CancelRead(0)
+
+	ctx, cancel := context.WithTimeout(r.ctx, time.Minute)
+	defer cancel()
+	s, err := stays.conn.OpenUniStreamSync(ctx)
+	if err != nil {
+		t.Fatalf("no slot came back: %v", err)
+	}
+	stays.send(&wire.Publish{Seq: 1, Low: 1, Large: true, Stream: uint64(s.StreamID()), Length: length})
+	r.filled(fill(s, length, body, digest))
+	frame[*wire.EvidenceFrame](stays)
+}

@@ -1,0 +1,40 @@
+package endpoint
+
+import (
+	"net"
+
+	"golang.org/x/net/ipv4"
+)
+
+// quic-go raises its packet size after a successful probe and never lowers it. When the path MTU then drops, every full
+// packet is lost, while small keep-alives hold the connection open. Path MTU discovery is therefore off.
+const (
+	// packetSize is the UDP payload of a full packet. Every path that carries QUIC carries this size.
+	packetSize = 1200
+	// acceptedPacketMax is the largest packet that is accepted after the handshake. Earlier releases start at this size.
+	acceptedPacketMax = 1280
+)
+
+// socket is a UDP socket that discards packets above acceptedPacketMax. The probes of a peer that still discovers the
+// path MTU fail, so that peer keeps its initial packet size. QUIC's max_udp_payload_size parameter would do the same,
+// but quic-go does not let it be set.
+type socket struct {
+	*net.UDPConn
+	batches *ipv4.PacketConn // reads both address families
+}
+
+func newSocket(udp *net.UDPConn) *socket {
+	return &socket{UDPConn: udp, batches: ipv4.NewPacketConn(udp)}
+}
+
+// ReadBatch is how quic-go reads from a socket that has this method. quic-go ignores a datagram of length zero.
+func (s *socket) ReadBatch(messages []ipv4.Message, flags int) (int, error) {
+	const longHeader = 0x80 // marks the packets of the handshake
+	n, err := s.batches.ReadBatch(messages, flags)
+	for i := range n {
+		if m := &messages[i]; m.N > acceptedPacketMax && m.Buffers[0][0]&longHeader == 0 {
+			m.N = 0
+		}
+	}
+	return n, err
+}

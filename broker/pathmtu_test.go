@@ -1,0 +1,191 @@
+package broker_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"weida/broker"
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/wire"
+)
+
+// ipv6UDPHeaders is what a datagram needs besides its payload, in the worse of the two address families.
+const ipv6UDPHeaders = 40 + 8
+
+// narrowPath relays UDP datagrams on loopback, and silently drops those that exceed its MTU.
+type narrowPath struct {
+	t   *testing.T
+	mtu atomic.Int64
+}
+
+// relay returns an address that leads to target until the test ends.
+func (p *narrowPath) relay(target string) string {
+	front, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	var copies sync.WaitGroup
+	copies.Go(func() {
+		to := netip.MustParseAddrPort(target)
+		backs := make(map[netip.AddrPort]*net.UDPConn)
+		p.receive(front, func(b []byte, from netip.AddrPort) {
+			if backs[from] == nil {
+				back, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+				if err != nil {
+					p.t.Error(err)
+					return
+				}
+				backs[from] = back
+				copies.Go(func() { p.receive(back, func(b []byte, _ netip.AddrPort) { p.send(front, b, from) }) })
+			}
+			p.send(backs[from], b, to)
+		})
+		for _, back := range backs {
+			p.check(back.Close())
+		}
+	})
+	p.t.Cleanup(func() {
+		p.check(front.Close())
+		copies.Wait()
+	})
+	return front.LocalAddr().String()
+}
+
+func (p *narrowPath) receive(c *net.UDPConn, handle func([]byte, netip.AddrPort)) {
+	p.check(c.SetReadBuffer(4 << 20))
+	b := make([]byte, 2048)
+	for {
+		n, from, err := c.ReadFromUDPAddrPort(b)
+		if err != nil {
+			p.check(err)
+			return
+		}
+		handle(b[:n], from)
+	}
+}
+
+func (p *narrowPath) send(c *net.UDPConn, b []byte, to netip.AddrPort) {
+	if int64(len(b)+ipv6UDPHeaders) <= p.mtu.Load() {
+		_, err := c.WriteToUDPAddrPort(b, to)
+		p.check(err)
+	}
+}
+
+func (p *narrowPath) check(err error) {
+	if err != nil && !errors.Is(err, net.ErrClosed) {
+		p.t.Error(err)
+	}
+}
+
+// serveWhileMTUShrinks publishes and consumes at each MTU. The producer and the consumer have no id, so they end if
+// their connection does.
+func serveWhileMTUShrinks(t *testing.T, r *clusterRig, setMTU func(int)) {
+	t.Helper()
+	r.make("q", control.QueueSpec{Replicas: 3})
+	ctx, cancel := context.WithTimeout(r.ctx, stallLimit)
+	defer cancel()
+	o := client.Options{Identity: r.key, Trust: r.trust}
+	for _, seed := range r.configs[0].Seeds {
+		o.Addrs = append(o.Addrs, seed.Address)
+	}
+	c, err := client.Dial(ctx, o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	defer context.AfterFunc(ctx, c.Close)()
+	p, err := c.Producer(ctx, "q", client.ProducerOptions{Want: wire.Replicated(3, wire.Flushed)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	k, err := c.Consumer(ctx, "q", client.ConsumerOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer k.Close()
+	source := newBodySource(t)
+	for _, mtu := range []int{1500, 1340, 1280} {
+		setMTU(mtu)
+		for _, body := range append(source.sized(20, 8<<10), source.sized(2, 300_000)...) {
+			m := client.Message{Body: bytes.NewReader(body), Length: int64(len(body)), Within: stallLimit}
+			if result, err := p.Publish(ctx, m); err != nil || result.Outcome != client.OK {
+				t.Fatalf("at MTU %d: %+v, %v", mtu, result, err)
+			}
+			for d, err := range k.Deliveries(ctx) {
+				if err != nil {
+					t.Fatalf("at MTU %d: %v", mtu, err)
+				}
+				compareBody(t, d, body)
+				break
+			}
+		}
+	}
+	if err := errors.Join(p.Close(ctx), ctx.Err()); err != nil {
+		t.Fatal(err)
+	}
+	late, err := client.Dial(ctx, o)
+	if err != nil {
+		t.Fatalf("a new connection at the smallest MTU: %v", err)
+	}
+	late.Close()
+}
+
+// All paths, between nodes and to the client, begin to drop large datagrams without notice.
+func TestPathMTUShrinks(t *testing.T) {
+	t.Parallel()
+	path := &narrowPath{t: t}
+	path.mtu.Store(1500)
+	var once sync.Once
+	r := newClusterWith(t, 3, func(c *broker.Config) {
+		once.Do(func() { // the nodes share one list of seeds
+			for i := range c.Seeds {
+				c.Seeds[i].Address = path.relay(c.Seeds[i].Address)
+			}
+		})
+	})
+	serveWhileMTUShrinks(t, r, func(mtu int) { path.mtu.Store(int64(mtu)) })
+}
+
+// The MTU of a real interface shrinks, so the kernel refuses large datagrams. The test runs itself again in a new
+// network namespace.
+func TestInterfaceMTUShrinks(t *testing.T) {
+	const inside = "WEIDA_MTU_NAMESPACE"
+	if os.Getenv(inside) != "" {
+		setMTU := func(mtu int) {
+			cmd := exec.CommandContext(t.Context(), "ip", "link", "set", "lo", "up", "mtu", strconv.Itoa(mtu))
+			if out, err := cmd.CombinedOutput(); err != nil {
+				t.Fatalf("%v: %v: %s", cmd, err, out)
+			}
+		}
+		setMTU(1500)
+		serveWhileMTUShrinks(t, newCluster(t, 3), setMTU)
+		return
+	}
+	if os.Getenv("WEIDA_CLUSTER") == "" && os.Getenv("WEIDA_LONG") == "" {
+		t.Skip("WEIDA_CLUSTER=1 runs the tests in network namespaces")
+	}
+	if _, err := exec.LookPath("ip"); err != nil || os.Geteuid() != 0 {
+		t.Skip("a network namespace needs root and the command ip")
+	}
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
+	cmd.Env = append(os.Environ(), inside+"=1")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
+	out, err := cmd.CombinedOutput()
+	if errors.Is(err, syscall.EPERM) {
+		t.Skipf("this process may not make a network namespace: %v", err)
+	}
+	if err != nil {
+		t.Fatalf("%v:\n%s", err, out)
+	}
+}
