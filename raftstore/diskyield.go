@@ -112,8 +112,11 @@ func (r *replica) crowding() error {
 	if r.soft.RaftState != raft.StateLeader || off.crowded || !r.host.diskAils() {
 		return nil
 	}
-	if r.host.disk.isLow() && !r.transferring() {
-		return fmt.Errorf("raftstore: group %d: %w", uint64(r.id), ErrDiskFull)
+	if r.host.disk.isLow() {
+		// The disk may have turned low since this round called yield.
+		if r.yield(); !r.transferring() {
+			return fmt.Errorf("raftstore: group %d: %w", uint64(r.id), ErrDiskFull)
+		}
 	}
 	room, full, voters := r.rooms()
 	if m, ok := r.conf.find(r.rid); ok && !m.Learner {
