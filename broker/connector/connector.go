@@ -122,9 +122,11 @@ func (c *file) Run(ctx context.Context) error {
 		case err == nil || ctx.Err() != nil && errors.Is(err, ctx.Err()):
 			return nil
 		}
-		c.troubled(err)
 		if c.Status().Messages > before {
 			n = 0
+		}
+		if n > 0 || !errors.Is(err, errRotated) { // a rotation is trouble only if the next attempt moves nothing either
+			c.troubled(err)
 		}
 		pause(ctx, c.backoff(n))
 		if ctx.Err() != nil {

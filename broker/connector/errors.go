@@ -103,7 +103,7 @@ func judge(err error) (control.Phase, string) {
 		return control.Pending, "SpecRefused"
 	case errors.As(err, &path):
 		return control.Pending, "PathRefused"
-	case errors.As(err, &changed):
+	case errors.As(err, &changed), errors.Is(err, errRotated):
 		return control.Degraded, "FileChanged"
 	case errors.As(err, &forgotten):
 		return control.Degraded, "PositionForgotten"

@@ -23,7 +23,11 @@ type lines struct {
 }
 
 func newLines(f fsync.File, at int64) *lines {
-	r := io.NewSectionReader(f, at, math.MaxInt64-at)
+	return linesFrom(io.NewSectionReader(f, at, math.MaxInt64-at), at)
+}
+
+// linesFrom reads lines from r, which starts at position at of the file.
+func linesFrom(r io.Reader, at int64) *lines {
 	return &lines{at: at, r: bufio.NewReaderSize(r, wire.InlineMax+1)}
 }
 

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/zeebo/xxh3"
+
 	"weida/broker/client"
 	"weida/broker/wire"
 	"weida/fsync"
@@ -22,12 +24,21 @@ type writer struct {
 	f       fsync.File
 	framing framing
 	buf     []byte
+	digest  *xxh3.Hasher // of the record that was written last
+}
+
+// record is a message that is in the file and is not accepted yet.
+type record struct {
+	delivery *client.Delivery
+	end      int64
+	digest   uint64 // of the record's bytes
 }
 
 // append writes a message behind end and returns where its record ends. On an error the file may have bytes behind end.
 // Errors: errNewline; the body's, as of client.Delivery; *fsync.Error.
 func (w *writer) append(d *client.Delivery, end int64) (int64, error) {
 	w.buf = w.buf[:0]
+	w.digest.Reset()
 	if w.framing == framedByLength {
 		w.buf = fmt.Appendf(w.buf, "%d\n", d.Length)
 	}
@@ -54,6 +65,9 @@ func (w *writer) newlineIn(p []byte) bool {
 // flush writes the buffer at pos and returns the position behind it.
 func (w *writer) flush(pos int64) (int64, error) {
 	if _, err := w.f.WriteAt(w.buf, pos); err != nil {
+		return pos, err
+	}
+	if _, err := w.digest.Write(w.buf); err != nil {
 		return pos, err
 	}
 	pos += int64(len(w.buf))

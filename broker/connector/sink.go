@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"sync"
 
+	"github.com/zeebo/xxh3"
+
 	"weida/broker/client"
 	"weida/fsync"
 )
@@ -29,14 +31,16 @@ type sink struct {
 	k  *client.Consumer
 	w  writer
 	st state
+	// wrote says that this attempt has begun to write a record.
+	wrote bool
 
 	mu      sync.Mutex
 	moved   *sync.Cond
-	end     int64              // guarded by mu; behind the last whole record
-	settled int64              // guarded by mu; behind the last record whose message was accepted
-	ready   []*client.Delivery // guarded by mu; whose records lie before end, and which are not accepted yet
-	over    bool               // guarded by mu; nothing is written any more
-	failed  error              // guarded by mu; why nothing is accepted any more
+	end     int64    // guarded by mu; behind the last whole record
+	settled int64    // guarded by mu; behind the last record whose message was accepted
+	ready   []record // guarded by mu; whose records lie before end, and which are not accepted yet
+	over    bool     // guarded by mu; nothing is written any more
+	failed  error    // guarded by mu; why nothing is accepted any more
 }
 
 // consume runs a sink until ctx ends.
@@ -46,7 +50,7 @@ func (c *file) consume(ctx context.Context, cl *client.Client, at place) (err er
 	if err := s.open(); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, s.f.Close()) }()
+	defer func() { err = errors.Join(err, s.finish(), s.f.Close()) }()
 	s.k, err = cl.Consumer(ctx, c.plan.queue, client.ConsumerOptions{
 		Subscription: c.id(), Credit: creditMax, Patience: -1, // the one way back is a new attempt
 	})
@@ -71,7 +75,40 @@ func (c *file) consume(ctx context.Context, cl *client.Client, at place) (err er
 	if s.failed != nil && !errors.Is(err, s.failed) {
 		err = errors.Join(err, s.failed)
 	}
-	return errors.Join(err, s.cut())
+	return err
+}
+
+// finish removes what this attempt wrote behind the flushed records, also from a file that was renamed.
+func (s *sink) finish() error {
+	if s.wrote {
+		if err := s.cutUnaccepted(); err != nil {
+			return err
+		}
+	}
+	if s.st.End == 0 {
+		// Such a state matches any file, and the next attempt would cut a file that has taken the name to nothing.
+		return s.c.removeState(s.at)
+	}
+	return nil
+}
+
+// cutUnaccepted cuts the open file at the state's end. It leaves the file alone if another program has rewritten it.
+func (s *sink) cutUnaccepted() error {
+	hole, err := holeBefore(s.f, s.st.End)
+	if err != nil {
+		return err
+	}
+	if hole {
+		return fsync.Cut(s.f, 0)
+	}
+	var changed *ChangedError
+	if err := s.st.holds(s.at.file, s.f); errors.As(err, &changed) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	s.end = s.st.End
+	return s.cut()
 }
 
 // open opens the file or makes it, and cuts what belongs to messages that come again.
@@ -83,7 +120,7 @@ func (s *sink) open() (err error) {
 	s.f, err = s.c.o.Files.Open(s.at.file, fsync.ReadWrite)
 	if errors.Is(err, fs.ErrNotExist) {
 		st = nil // moved away as a whole: it begins anew
-		s.f, err = s.create()
+		s.f, err = s.c.o.Files.Create(s.at.file)
 	}
 	if err != nil {
 		return err
@@ -91,19 +128,8 @@ func (s *sink) open() (err error) {
 	if err := s.begin(st); err != nil {
 		return errors.Join(err, s.f.Close())
 	}
-	s.w = writer{f: s.f, framing: s.c.plan.framing}
+	s.w = writer{f: s.f, framing: s.c.plan.framing, digest: xxh3.New()}
 	return nil
-}
-
-func (s *sink) create() (fsync.File, error) {
-	f, err := s.c.o.Files.Create(s.at.file)
-	if err != nil {
-		return nil, err
-	}
-	if err := s.entry(); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
 }
 
 // entry makes the file's name durable.
@@ -129,6 +155,9 @@ func (s *sink) begin(st *state) error {
 	}
 	s.end, s.settled, s.st.End = size, size, size
 	if err := s.finished(size); err != nil {
+		return err
+	}
+	if err := s.entry(); err != nil { // also of a file that log rotation has made
 		return err
 	}
 	return s.c.save(s.at, s.f, &s.st) // what is there now is never cut
@@ -167,6 +196,12 @@ func (s *sink) write(ctx context.Context) error {
 		if !s.room(ctx) {
 			return nil // the message stays in the queue
 		}
+		if size, err := s.f.Size(); err != nil {
+			return err
+		} else if size != s.end {
+			return errRotated
+		}
+		s.wrote = true
 		end, err := s.w.append(d, s.end) // only this goroutine moves end
 		if errors.Is(err, errNewline) {
 			err = s.unframed(ctx, d)
@@ -179,7 +214,7 @@ func (s *sink) write(ctx context.Context) error {
 		}
 		s.mu.Lock()
 		s.end = end
-		s.ready = append(s.ready, d)
+		s.ready = append(s.ready, record{d, end, s.w.digest.Sum64()})
 		s.moved.Broadcast()
 		s.mu.Unlock()
 	}
@@ -229,7 +264,7 @@ func (s *sink) settle(ctx context.Context) {
 		err := s.accept(ctx, batch, end)
 		s.mu.Lock()
 		s.failed = err
-		s.ready = append([]*client.Delivery(nil), s.ready[len(batch):]...)
+		s.ready = append([]record(nil), s.ready[len(batch):]...)
 		s.settled = end
 		s.moved.Broadcast()
 		s.mu.Unlock()
@@ -239,9 +274,12 @@ func (s *sink) settle(ctx context.Context) {
 	}
 }
 
-// accept makes durable what lies before end, and only then accepts its messages.
-func (s *sink) accept(ctx context.Context, batch []*client.Delivery, end int64) error {
+// accept flushes the records before end, finds them under the sink's name, and accepts their messages.
+func (s *sink) accept(ctx context.Context, batch []record, end int64) error {
 	if err := s.f.Sync(); err != nil { // what is behind st.End is cut by the next attempt, and written anew
+		return err
+	}
+	if err := verifyRecords(s.c.o.Files, s.at.file, &s.st, batch); err != nil {
 		return err
 	}
 	s.st.End = end
@@ -250,8 +288,8 @@ func (s *sink) accept(ctx context.Context, batch []*client.Delivery, end int64) 
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closePatience) // also when the sink is to end
 	defer cancel()
-	for _, d := range batch {
-		if err := d.Accept(ctx); err != nil {
+	for _, rec := range batch {
+		if err := rec.delivery.Accept(ctx); err != nil {
 			return err
 		}
 	}

@@ -29,12 +29,13 @@ type source struct {
 	line  uint64 // lines read
 	pos   int64  // behind them
 	seen  int64  // of the file; nothing was behind it
+	tail  tail
 	track *tracker
 }
 
 // publish runs a source until ctx ends, or the file does and is not followed.
 func (c *file) publish(ctx context.Context, cl *client.Client, at place) (err error) {
-	s := &source{c: c, at: at}
+	s := &source{c: c, at: at, tail: tail{path: at.file}}
 	st, err := c.load(at)
 	if err != nil {
 		return err
@@ -187,7 +188,14 @@ func (s *source) through(ctx context.Context) error {
 	if err := s.unbroken(); err != nil {
 		return err
 	}
-	for l := newLines(s.f, s.pos); ; {
+	r, err := newTailReader(s.f, s.pos, &s.tail)
+	if err != nil {
+		return err
+	}
+	if err := s.st.holds(s.at.file, s.f); err != nil { // the reader's first bytes are those of the same file
+		return err
+	}
+	for l := linesFrom(r, s.pos); ; {
 		ln, err := l.next()
 		last := errors.Is(err, io.EOF)
 		if err != nil && !last {
@@ -243,6 +251,12 @@ func (s *source) one(ctx context.Context, ln line) error {
 	if err := s.p.Send(ctx, m, s.track.result); err != nil {
 		return &LineError{s.line, err}
 	}
+	if s.st.End == 0 { // without an anchor, the next attempt would take any file for this one
+		if err := s.track.drained(ctx); err != nil {
+			return err
+		}
+		return s.save()
+	}
 	if s.line-s.st.Lines >= saveEvery {
 		return s.save()
 	}
@@ -256,33 +270,41 @@ func (s *source) save() error {
 	if lines == s.st.Lines {
 		return nil
 	}
+	if err := s.tail.check(s.f); err != nil { // the state must not take its anchor from another file's content
+		return err
+	}
 	s.st.Lines, s.st.End = lines, end
 	return s.c.save(s.at, s.f, &s.st)
 }
 
-// grown waits until the file of that name has more than was read. It is opened anew each time: another file may have
-// taken the name.
+// grown waits until there is more to read. Lines that were written just before the file lost its name are read first.
 func (s *source) grown(ctx context.Context) error {
 	for {
 		pause(ctx, s.c.o.Poll)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		f, err := s.c.o.Files.Open(s.at.file, fsync.ReadOnly)
-		if err != nil {
-			return err
-		}
-		if err := s.st.holds(s.at.file, f); err != nil {
-			return errors.Join(err, f.Close())
-		}
-		was := s.f
-		s.f = f
-		if err := was.Close(); err != nil {
-			return err
-		}
-		size, err := f.Size()
+		replaced := s.reopen()
+		size, err := s.f.Size()
 		if err != nil || size > s.seen {
 			return err
 		}
+		if replaced != nil {
+			return replaced
+		}
 	}
+}
+
+// reopen switches to the file that has the name now, if it continues what was read. Otherwise the old one stays open.
+func (s *source) reopen() error {
+	f, err := s.c.o.Files.Open(s.at.file, fsync.ReadOnly)
+	if err != nil {
+		return err
+	}
+	if err := s.st.holds(s.at.file, f); err != nil {
+		return errors.Join(err, f.Close())
+	}
+	was := s.f
+	s.f = f
+	return was.Close()
 }
