@@ -37,10 +37,9 @@ func newPeek() *cobra.Command {
 		if err := checkNames(args[0], "", ""); err != nil {
 			return err
 		}
-		if *dir != "-" {
-			if err := os.MkdirAll(*dir, 0o700); err != nil {
-				return err
-			}
+		bodies, err := openOutDir(*dir, false)
+		if err != nil {
+			return err
 		}
 		waits := awaitQueue(cmd, args[0])
 		c, err := dial(cmd)
@@ -51,7 +50,7 @@ func newPeek() *cobra.Command {
 		out := bufio.NewWriterSize(os.Stdout, 64<<10)
 		for d, perr := range c.Peek(cmd.Context(), args[0], client.PeekOptions{From: *from, Count: *count}) {
 			if err = asRead(waits.end(cmd.Context(), perr)); err == nil {
-				err = write(d, out, *dir, asJSON)
+				err = write(d, out, bodies, asJSON)
 			}
 			if err != nil {
 				break

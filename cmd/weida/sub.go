@@ -9,8 +9,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -26,6 +24,9 @@ type subFlags struct {
 	credit                    int
 	json                      bool
 }
+
+// removes reports whether settling takes the messages out of the queue.
+func (f subFlags) removes() bool { return f.settle == "accept" || f.settle == "reject" }
 
 func newSub() *cobra.Command {
 	var f subFlags
@@ -78,10 +79,9 @@ func sub(cmd *cobra.Command, name string, f subFlags) error {
 	if err := checkNames(name, "subscription", f.subscription); err != nil {
 		return err
 	}
-	if f.out != "-" {
-		if err := os.MkdirAll(f.out, 0o700); err != nil {
-			return err
-		}
+	dir, err := openOutDir(f.out, f.removes())
+	if err != nil {
+		return err
 	}
 	opening := awaitQueue(cmd, name)
 	c, err := dial(cmd)
@@ -96,14 +96,30 @@ func sub(cmd *cobra.Command, name string, f subFlags) error {
 	}
 	defer k.Close()
 	out := bufio.NewWriterSize(os.Stdout, 64<<10)
-	err = consume(cmd.Context(), k, out, f, settle)
+	err = consume(cmd.Context(), k, out, dir, f, settle)
 	stale, ferr := k.Flush(context.WithoutCancel(cmd.Context()))
 	return consumerWords(distinct(err, out.Flush(), ferr, tellStale(os.Stderr, name, stale)))
 }
 
+// outputSync returns the call that makes written bodies durable before they are settled, or nil if none is needed.
+func outputSync(dir *outDir, f subFlags) func() error {
+	if !f.removes() {
+		return nil
+	}
+	if dir != nil {
+		return dir.sync
+	}
+	if info, err := os.Stdout.Stat(); err != nil || !info.Mode().IsRegular() {
+		return nil
+	}
+	return func() error { return syncFile(os.Stdout) }
+}
+
 // consume prints and settles until the deliveries end. Only what left this process is settled.
-func consume(ctx context.Context, k *client.Consumer, out *bufio.Writer, f subFlags, settle settler) (err error) {
-	t := newTaker(context.WithoutCancel(ctx), out, settle)
+func consume(
+	ctx context.Context, k *client.Consumer, out *bufio.Writer, dir *outDir, f subFlags, settle settler,
+) (err error) {
+	t := newTaker(context.WithoutCancel(ctx), out, settle, outputSync(dir, f))
 	defer func() { err = distinct(err, t.end()) }()
 	open := 0
 	waiting := time.AfterFunc(barDelay, func() {
@@ -117,7 +133,7 @@ func consume(ctx context.Context, k *client.Consumer, out *bufio.Writer, f subFl
 			return err
 		}
 		waiting.Stop()
-		err = t.take(d, func(out *bufio.Writer) error { return write(d, out, f.out, f.json) })
+		err = t.take(d, func(out *bufio.Writer) error { return write(d, out, dir, f.json) })
 		if err != nil {
 			return err
 		}
@@ -131,10 +147,10 @@ func consume(ctx context.Context, k *client.Consumer, out *bufio.Writer, f subFl
 }
 
 // write prints a body, or its description, or puts it into a file.
-func write(d *client.Delivery, out *bufio.Writer, dir string, asJSON bool) error {
+func write(d *client.Delivery, out *bufio.Writer, dir *outDir, asJSON bool) error {
 	switch {
-	case dir != "-":
-		return writeFile(d, filepath.Join(dir, strconv.FormatUint(d.Offset, 10)), out, asJSON)
+	case dir != nil:
+		return writeFile(d, dir, out, asJSON)
 	case asJSON:
 		return writeJSON(d, out, true)
 	}
@@ -144,13 +160,9 @@ func write(d *client.Delivery, out *bufio.Writer, dir string, asJSON bool) error
 	return out.WriteByte('\n')
 }
 
-func writeFile(d *client.Delivery, path string, out *bufio.Writer, asJSON bool) (err error) {
-	file, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
+func writeFile(d *client.Delivery, dir *outDir, out *bufio.Writer, asJSON bool) error {
+	path, err := dir.store(d.Offset, bodyOf{d})
 	if err != nil {
-		return err
-	}
-	_, err = io.Copy(file, bodyOf{d})
-	if err = errors.Join(err, file.Close()); err != nil {
 		return err
 	}
 	if asJSON {

@@ -17,7 +17,8 @@ type taker struct {
 	ctx    context.Context
 	out    *bufio.Writer
 	settle settler
-	stale  int // run's: deliveries whose stream had ended before their settle
+	sync   func() error // makes what has left the process durable; nil if that is not needed
+	stale  int          // run's: deliveries whose stream had ended before their settle
 
 	mu      sync.Mutex
 	moved   *sync.Cond         // of mu
@@ -31,8 +32,8 @@ type taker struct {
 const takerMax = 256
 
 // newTaker starts one; ctx bounds its settles.
-func newTaker(ctx context.Context, out *bufio.Writer, settle settler) *taker {
-	t := &taker{ctx: ctx, out: out, settle: settle}
+func newTaker(ctx context.Context, out *bufio.Writer, settle settler, syncOutput func() error) *taker {
+	t := &taker{ctx: ctx, out: out, settle: settle, sync: syncOutput}
 	t.moved = sync.NewCond(&t.mu)
 	t.ended.Go(t.run)
 	return t
@@ -74,6 +75,12 @@ func (t *taker) run() {
 		batch := t.flush()
 		if len(batch) == 0 {
 			return
+		}
+		if t.sync != nil {
+			if err := t.sync(); err != nil {
+				t.fail(err)
+				return
+			}
 		}
 		for _, d := range batch {
 			err := t.settle(d, t.ctx)

@@ -53,7 +53,7 @@ func TestTaker(t *testing.T) {
 		}
 		next++
 		return nil
-	})
+	}, nil)
 	const n = 10_000
 	for i := range n {
 		if err := tk.take(&client.Delivery{Offset: uint64(i)}, lineOf(i)); err != nil {
@@ -82,7 +82,7 @@ func TestTakerFails(t *testing.T) {
 			tk := newTaker(t.Context(), bufio.NewWriter(&sink{fail: c.write}), func(*client.Delivery, context.Context) error {
 				settled++
 				return c.settle
-			})
+			}, nil)
 			var err error
 			for i := 0; err == nil && i < 3*takerMax; i++ { // it must not wait for room for ever
 				err = tk.take(&client.Delivery{}, func(w *bufio.Writer) error {
@@ -109,7 +109,7 @@ func TestTakerGoesOnAfterStaleSettles(t *testing.T) {
 		}
 		settled++
 		return nil
-	})
+	}, nil)
 	for i := range n {
 		if err := tk.take(&client.Delivery{Offset: uint64(i)}, lineOf(i)); err != nil {
 			t.Fatal(err)

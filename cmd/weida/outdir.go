@@ -1,0 +1,145 @@
+package main
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+)
+
+// outDir is the directory of --out. Each body becomes the file DIR/OFFSET. A file appears whole or not at all, and an
+// existing file is never changed, so several processes may share the directory.
+type outDir struct {
+	path string
+	// durable flushes each file before it gets its name. The names are durable after sync.
+	durable bool
+}
+
+// openOutDir makes the directory. It returns nil for "-", which is standard output.
+func openOutDir(path string, durable bool) (*outDir, error) {
+	if path == "-" {
+		return nil, nil
+	}
+	var parents []string // of the directories that are missing
+	for dir := filepath.Clean(path); durable && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+		parents = append(parents, filepath.Dir(dir))
+	}
+	if err := os.MkdirAll(path, 0o700); err != nil {
+		return nil, err
+	}
+	for _, dir := range parents {
+		if err := syncPath(dir); err != nil {
+			return nil, err
+		}
+	}
+	return &outDir{path: path, durable: durable}, nil
+}
+
+// store writes a body and returns the file's path. A file that is there already must have the same content.
+func (o *outDir) store(offset uint64, body io.Reader) (path string, err error) {
+	path = filepath.Join(o.path, strconv.FormatUint(offset, 10))
+	tmp, err := os.CreateTemp(o.path, ".weida-*.tmp")
+	if err != nil {
+		return "", err
+	}
+	renamed := false
+	defer func() {
+		if !renamed {
+			err = errors.Join(err, os.Remove(tmp.Name()))
+		}
+	}()
+	if _, err = io.Copy(tmp, body); err == nil && o.durable {
+		err = syncFile(tmp)
+	}
+	if err = errors.Join(err, tmp.Close()); err != nil {
+		return "", err
+	}
+	renamed, err = nameFile(tmp.Name(), path)
+	if errors.Is(err, fs.ErrExist) {
+		err = o.keep(path, tmp.Name())
+	}
+	return path, err
+}
+
+// nameFile gives a file a name that must not exist. renamed reports whether the old name is gone.
+func nameFile(from, to string) (renamed bool, err error) {
+	err = unix.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, unix.RENAME_NOREPLACE)
+	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOSYS) { // the file system does not have the flag
+		return false, os.Link(from, to)
+	}
+	if err != nil {
+		return false, &os.LinkError{Op: "rename", Old: from, New: to, Err: err}
+	}
+	return true, nil
+}
+
+// keep accepts an existing file in place of the new one if their contents are equal.
+func (o *outDir) keep(existing, fresh string) error {
+	same, err := sameContent(existing, fresh)
+	switch {
+	case err != nil:
+		return err
+	case !same:
+		return fmt.Errorf("%s exists with other content and was not changed; the message stays in the queue; "+
+			"move the file away, or give each queue its own --out directory", existing)
+	case o.durable:
+		return syncPath(existing) // whoever wrote it may not have flushed it
+	}
+	return nil
+}
+
+// sync makes the names of the stored files durable.
+func (o *outDir) sync() error { return syncPath(o.path) }
+
+// sameContent reports whether a is a regular file with the content of b.
+func sameContent(a, b string) (same bool, err error) {
+	if info, err := os.Stat(a); err != nil || !info.Mode().IsRegular() {
+		return false, err
+	}
+	fa, err := os.Open(a)
+	if err != nil {
+		return false, err
+	}
+	defer func() { err = errors.Join(err, fa.Close()) }()
+	fb, err := os.Open(b)
+	if err != nil {
+		return false, err
+	}
+	defer func() { err = errors.Join(err, fb.Close()) }()
+	const piece = 64 << 10
+	for {
+		x, errA := io.ReadAll(io.LimitReader(fa, piece))
+		y, errB := io.ReadAll(io.LimitReader(fb, piece))
+		if err := errors.Join(errA, errB); err != nil || !bytes.Equal(x, y) {
+			return false, err
+		}
+		if len(x) < piece {
+			return true, nil
+		}
+	}
+}
+
+func syncPath(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(syncFile(f), f.Close())
+}
+
+// syncFile flushes a file or directory. A pipe, a terminal or a file system without fsync has nothing to flush.
+func syncFile(f *os.File) error {
+	if err := f.Sync(); !errors.Is(err, unix.EINVAL) && !errors.Is(err, errors.ErrUnsupported) {
+		return err
+	}
+	return nil
+}
