@@ -36,6 +36,7 @@ type Options struct {
 // ended is replaced when it is next needed.
 type Client struct {
 	o    Options
+	srv  srvOrder
 	life context.Context // ends with Close
 	end  context.CancelFunc
 	open sync.WaitGroup // connections that have not ended

@@ -1,14 +1,15 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"weida/broker/endpoint"
 )
@@ -18,6 +19,8 @@ const (
 	PortDefault = 7443
 	// AddressesMax bounds what names resolve to, all together (W-41).
 	AddressesMax = 8
+	// targetsMax bounds the targets of SRV records that are looked up for one name.
+	targetsMax = 4 * AddressesMax
 )
 
 // Resolver looks names up. *net.Resolver is one.
@@ -26,23 +29,23 @@ type Resolver interface {
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
-// addresses are what Options.Addrs stand for now, at most AddressesMax. A name without a port is where
-// _weida._udp.NAME says, by priority, else the name's own addresses with PortDefault. It is no authority: who answers
-// there has to prove a trusted key (W-44).
+// addresses are what Options.Addrs stand for now, at most AddressesMax. A name without a port stands for the targets
+// of _weida._udp.NAME, by priority and weight, or else for its own addresses with PortDefault. DNS decides nothing
+// about trust: the node at an address has to prove a trusted key.
 func (c *Client) addresses(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialMax)
 	defer cancel()
-	var list []string
-	var errs []error
-	for _, addr := range c.o.Addrs {
-		found, err := c.resolve(ctx, addr)
+	found, errs := resolveAll(c.o.Addrs, func(addr string) ([]string, error) {
+		some, err := c.resolve(ctx, addr)
 		if err != nil {
-			errs = append(errs, &endpoint.UnreachableError{Addr: addr, Err: err})
+			return nil, &endpoint.UnreachableError{Addr: addr, Err: err}
 		}
-		for _, at := range found {
-			if len(list) < AddressesMax && !slices.Contains(list, at) {
-				list = append(list, at)
-			}
+		return some, nil
+	})
+	var list []string
+	for _, at := range slices.Concat(found...) {
+		if len(list) < AddressesMax && !slices.Contains(list, at) {
+			list = append(list, at)
 		}
 	}
 	switch {
@@ -72,29 +75,46 @@ func (c *Client) resolve(ctx context.Context, addr string) ([]string, error) {
 
 // discover finds the addresses of a name without a port.
 func (c *Client) discover(ctx context.Context, name string) ([]string, error) {
-	_, found, err := c.o.Resolver.LookupSRV(ctx, "weida", "udp", name)
-	if err != nil || len(found) == 0 {
+	// A resolver returns the valid records together with an error about malformed ones, so only the records count.
+	_, records, _ := c.o.Resolver.LookupSRV(ctx, "weida", "udp", name)
+	if len(records) == 0 {
 		return c.lookup(ctx, name, strconv.Itoa(PortDefault))
 	}
-	slices.SortStableFunc(found, func(a, b *net.SRV) int {
-		return cmp.Or(cmp.Compare(a.Priority, b.Priority), cmp.Compare(a.Target, b.Target), cmp.Compare(a.Port, b.Port))
+	records = c.srv.sorted(records)
+	found, errs := resolveAll(records[:min(len(records), targetsMax)], func(srv *net.SRV) ([]string, error) {
+		if srv.Target == "." {
+			return nil, fmt.Errorf("the SRV record of %s says that it does not offer the service", name)
+		}
+		return c.lookup(ctx, strings.TrimSuffix(srv.Target, "."), strconv.Itoa(int(srv.Port)))
 	})
+	if len(found) == 0 {
+		return nil, errors.Join(errs...)
+	}
+	// A target with many addresses leaves a place for each later target.
 	var list []string
-	var errs []error
-	for _, srv := range found[:min(len(found), AddressesMax)] {
-		some, err := c.lookup(ctx, strings.TrimSuffix(srv.Target, "."), strconv.Itoa(int(srv.Port)))
-		list = append(list, some...)
-		errs = append(errs, err)
+	for i, some := range found {
+		places := max(AddressesMax-len(list)-len(found[i+1:]), 1)
+		list = append(list, some[:min(len(some), places)]...)
 	}
-	if len(list) > 0 {
-		return list, nil
+	return list, nil
+}
+
+// resolveAll resolves names concurrently, so that one without an answer does not use up the time of the others.
+// It returns the results that are not empty, and the errors, in the order of the names.
+func resolveAll[Name any](names []Name, resolve func(Name) ([]string, error)) ([][]string, []error) {
+	found, errs := make([][]string, len(names)), make([]error, len(names))
+	var lookups sync.WaitGroup
+	for i, name := range names {
+		lookups.Go(func() { found[i], errs[i] = resolve(name) })
 	}
-	return nil, errors.Join(errs...)
+	lookups.Wait()
+	return slices.DeleteFunc(found, func(some []string) bool { return len(some) == 0 }),
+		slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 }
 
 func (c *Client) lookup(ctx context.Context, host, port string) ([]string, error) {
 	found, err := c.o.Resolver.LookupNetIP(ctx, "ip", host)
-	if err != nil {
+	if err != nil && len(found) == 0 {
 		return nil, err
 	}
 	list := make([]string, 0, len(found))

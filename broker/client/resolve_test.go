@@ -132,7 +132,7 @@ func (z *zone) records(name string, kind uint16) (list [][]byte, known bool) {
 // port is of a node's address.
 func (m *member) port() uint16 { return netip.MustParseAddrPort(m.addr).Port() }
 
-// W-41: a name without a port is where its SRV record says, by priority, whatever the weights are.
+// W-41: a name without a port is where its SRV record says, by priority before weight.
 func TestDiscoveryBySRV(t *testing.T) {
 	h := newHall(t, 4)
 	z := newZone(t)
