@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"time"
@@ -37,6 +38,7 @@ func (n *Node) listenAdmin() error {
 	n.admin = admin.NewServer(admin.NewHandler(n, admin.Options{
 		Version: n.c.Version, Node: n.c.Name, Profile: n.c.Profile, Log: n.c.Log,
 	}))
+	n.admin.ErrorLog = slog.NewLogLogger(n.c.Log.Handler(), slog.LevelWarn)
 	n.adminServed.Go(func() {
 		if err := n.admin.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 			n.c.Log.Error("the admin side ended; messages go on", "err", err)

@@ -67,7 +67,7 @@ func (n *Node) Counters() admin.Counters {
 			"below_request":                    c.below.Load(),
 		},
 		Indeterminate: c.indeterminate.Load(), Delivered: c.delivered.Load(), Settled: c.settled.Load(),
-		BodyBytes: uint64(max(0, c.bodyBytes.Load())),
+		BodyBytes: uint64(max(0, c.bodyBytes.Load())), LogDropped: n.log.handler.Dropped(),
 	}
 	c.mu.Lock()
 	for code, k := range c.refusals {

@@ -65,7 +65,9 @@ type Config struct {
 	ScrubEvery time.Duration
 	// Keep names files of the process in the data directory that are no concern of the store.
 	Keep []string
-	// Log receives what an operator should know; nil is silent.
+	// Log receives what an operator should know; nil is silent. Its handler is called from a background goroutine and
+	// may block: up to 8,192 records wait, and further ones are dropped and counted. Open and Close wait up to two
+	// seconds for the records so far.
 	Log *slog.Logger
 
 	files  fsync.FS      // the operating system's; tests make it fail
@@ -79,6 +81,7 @@ type Config struct {
 // Node is a running broker node.
 type Node struct {
 	c        Config
+	log      nodeLog
 	flusher  *fsync.Flusher
 	store    *wal.Store
 	host     *raftstore.Host
@@ -121,9 +124,9 @@ type Node struct {
 
 // Open opens the data directory and the queues, and listens. What it returned is to be closed.
 func Open(c Config) (_ *Node, err error) {
-	if c.Log == nil {
-		c.Log = slog.New(slog.DiscardHandler)
-	}
+	log := newNodeLog(c.Log)
+	c.Log = slog.New(log.handler)
+	defer log.flush()
 	if c.files == nil {
 		c.files = fsync.OS()
 	}
@@ -137,6 +140,7 @@ func Open(c Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n := &Node{c: c, router: c.router, queues: make(map[string]*nodeQueue), conns: make(map[*endpoint.Conn]bool)}
+	n.log = log
 	n.displaced.ended = make(chan struct{})
 	n.keys = make(map[endpoint.Fingerprint]*guest)
 	defer func() {
@@ -292,6 +296,7 @@ func (n *Node) Err() error { return n.host.Err() }
 // Close stops in order: no new work, what is under way is answered as far as stopPatience allows,
 // sessions end, logs are flushed, the directory is marked clean.
 func (n *Node) Close() error {
+	defer n.log.close()
 	n.control.close()
 	err := n.listener.Refuse() // first: who is told that the node stops may dial again at once
 	n.stopWork()

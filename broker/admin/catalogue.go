@@ -42,6 +42,10 @@ var sumFamilies = []metric{
 	{"weida_deliveries_total", counter, nil, "Deliveries sent to consumers since the node started, repeated ones too."},
 	{"weida_settles_total", counter, nil, "Settles answered since the node started."},
 	{"weida_bodies_in_flight_bytes", gauge, nil, "Memory that large bodies take on their way in and out."},
+	{
+		"weida_log_dropped_total", counter, nil,
+		"Log lines dropped since the node started, because the log's reader was stalled or gone.",
+	},
 
 	{"weida_flush_rounds_total", counter, nil, "Flush rounds since the node started."},
 	{"weida_flush_files_total", counter, nil, "Files made durable in flush rounds since the node started."},

@@ -118,7 +118,8 @@ type Counters struct {
 	Indeterminate    uint64            `json:"indeterminate"`
 	Delivered        uint64            `json:"delivered"`
 	Settled          uint64            `json:"settled"`
-	BodyBytes        uint64            `json:"bodyBytes"` // in flight, of large bodies
+	BodyBytes        uint64            `json:"bodyBytes"`  // in flight, of large bodies
+	LogDropped       uint64            `json:"logDropped"` // log lines that the log's reader did not take
 
 	FlushRounds  uint64    `json:"flushRounds"`
 	FlushFiles   uint64    `json:"flushFiles"` // files made durable in these rounds

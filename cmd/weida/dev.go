@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -48,14 +49,16 @@ func newDev() *cobra.Command {
 				return err
 			}
 		}
+		con := openConsole(cmd)
+		defer con.close()
 		n, err := devCount(*dir, *nodes, cmd.Flags().Changed("nodes"))
 		switch {
 		case err != nil:
 			return err
 		case n == 1:
-			return dev(cmd.Context(), *dir)
+			return dev(cmd.Context(), con, *dir)
 		}
-		return devFleet(cmd.Context(), *dir, n)
+		return devFleet(cmd.Context(), con, *dir, n)
 	}
 	cmd.AddCommand(newDevRestart())
 	return cmd
@@ -93,7 +96,7 @@ func nodeName(i int) string { return fmt.Sprintf("n%d", i) }
 
 func nodeConfig(dir string, i int) string { return filepath.Join(dir, nodeName(i)+".yaml") }
 
-func dev(ctx context.Context, dir string) error {
+func dev(ctx context.Context, con *console, dir string) error {
 	config, contextPath := nodeConfig(dir, 1), filepath.Join(dir, "context.yaml")
 	if err := prepare(dir, config); err != nil {
 		return err
@@ -120,29 +123,29 @@ func dev(ctx context.Context, dir string) error {
 		if err := writeYAML(contextPath, c); err != nil {
 			return err
 		}
-		announce(n, dir, contextPath)
+		announce(con.out, n, dir, contextPath)
 		return nil
 	})
 }
 
 // announce prints lines that work as they stand.
-func announce(n *broker.Node, dir, contextPath string) {
+func announce(w io.Writer, n *broker.Node, dir, contextPath string) {
 	with, me := "", self()
 	if dir != defaultDev || os.Getenv("WEIDA_CONTEXT") != "" {
 		with = " --context " + quoted(contextPath)
 	}
 	data := filepath.Join(dir, "n1")
-	fmt.Printf("weida n1 is ready at %v, loopback only, data in %s\n\n", n.Addr(), data)
+	fmt.Fprintf(w, "weida n1 is ready at %v, loopback only, data in %s\n\n", n.Addr(), data)
 	if !hasDemo(n) { // somebody deleted it, and that stays so
-		fmt.Printf("a queue   %s create queue demo%s --wait   # it was deleted\n", me, with)
+		fmt.Fprintf(w, "a queue   %s create queue demo%s --wait   # it was deleted\n", me, with)
 	}
-	fmt.Printf("publish   %s pub demo 'hello'%s --want stored:flushed\n", me, with)
-	fmt.Printf("a file    %s pub demo%s --file README.md --want stored:flushed\n", me, with)
-	fmt.Printf("consume   %s sub demo%s --count 2\n", me, with)
-	fmt.Printf("kill -9   kill -9 $(cat %s)     # then start dev again: what was confirmed is there\n",
+	fmt.Fprintf(w, "publish   %s pub demo 'hello'%s --want stored:flushed\n", me, with)
+	fmt.Fprintf(w, "a file    %s pub demo%s --file README.md --want stored:flushed\n", me, with)
+	fmt.Fprintf(w, "consume   %s sub demo%s --count 2\n", me, with)
+	fmt.Fprintf(w, "kill -9   kill -9 $(cat %s)     # then start dev again: what was confirmed is there\n",
 		quoted(filepath.Join(data, "pid")))
-	fmt.Printf("look      %s log stat %s\n", me, quoted(data))
-	fmt.Printf("admin     http://%v/     # a page for your browser\n\nCtrl-C stops the node in order.\n", n.AdminAddr())
+	fmt.Fprintf(w, "look      %s log stat %s\n", me, quoted(data))
+	fmt.Fprintf(w, "admin     http://%v/     # a page for your browser\n\nCtrl-C stops the node in order.\n", n.AdminAddr())
 }
 
 func hasDemo(n *broker.Node) bool {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/http"
 	"os"
@@ -24,14 +25,14 @@ import (
 const devReplicated = true
 
 // devFleet runs several nodes, each a process of its own, until ctx ends.
-func devFleet(ctx context.Context, dir string, nodes int) (err error) {
+func devFleet(ctx context.Context, con *console, dir string, nodes int) (err error) {
 	door, err := listenDev(dir)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, door.close()) }()
 	for i := range nodes {
-		if err := awaitLeft(ctx, nodeName(i+1), filepath.Join(dir, nodeName(i+1)), os.Stderr); err != nil {
+		if err := awaitLeft(ctx, nodeName(i+1), filepath.Join(dir, nodeName(i+1)), con.err); err != nil {
 			return err
 		}
 	}
@@ -39,7 +40,7 @@ func devFleet(ctx context.Context, dir string, nodes int) (err error) {
 	if err != nil {
 		return err
 	}
-	f := newFleet(dir, files)
+	f := newFleet(dir, files, con.err)
 	defer func() { err = errors.Join(err, f.stop()) }()
 	if err := f.startAll(ctx); err != nil {
 		return err
@@ -55,8 +56,8 @@ func devFleet(ctx context.Context, dir string, nodes int) (err error) {
 	if err := writeYAML(contextPath, c); err != nil {
 		return err
 	}
-	awaitLeaders(ctx, c)
-	announceFleet(dir, contextPath, files)
+	awaitLeaders(ctx, con.err, c)
+	announceFleet(con.out, dir, contextPath, files)
 	door.serve(f)
 	<-ctx.Done()
 	return nil
@@ -210,7 +211,7 @@ const leadersPatience = 15 * time.Second
 
 // awaitLeaders waits until the lines that are printed work: nodes that have just come up elect first. Where that takes
 // too long it is told why, and the nodes go on.
-func awaitLeaders(ctx context.Context, c contextFile) {
+func awaitLeaders(ctx context.Context, w io.Writer, c contextFile) {
 	ctx, cancel := context.WithTimeout(ctx, leadersPatience)
 	defer cancel()
 	a := newAPI(append([]string{c.Admin}, c.Admins...)...)
@@ -223,13 +224,13 @@ func awaitLeaders(ctx context.Context, c contextFile) {
 		return err == nil && v.OK, err
 	})
 	if err != nil {
-		fmt.Fprintf(os.Stderr, "weida: not every group has a leader yet: %v\n", err)
-		tellVerdict(os.Stderr, &v, pauseAway)
+		fmt.Fprintf(w, "weida: not every group has a leader yet: %v\n", err)
+		tellVerdict(w, &v, pauseAway)
 	}
 }
 
 // announceFleet prints lines that work as they stand.
-func announceFleet(dir, contextPath string, nodes []devNode) {
+func announceFleet(w io.Writer, dir, contextPath string, nodes []devNode) {
 	with, me, where := "", self(), ""
 	if dir != defaultDev || os.Getenv("WEIDA_CONTEXT") != "" {
 		with = " --context " + quoted(contextPath)
@@ -238,7 +239,7 @@ func announceFleet(dir, contextPath string, nodes []devNode) {
 		where = " --data " + quoted(dir)
 	}
 	for _, n := range nodes {
-		fmt.Printf("weida %s is ready at %s, loopback only, data in %s\n", n.file.Name, n.file.Listen,
+		fmt.Fprintf(w, "weida %s is ready at %s, loopback only, data in %s\n", n.file.Name, n.file.Listen,
 			filepath.Join(dir, n.file.Name))
 	}
 	want := "stored:flushed"
@@ -246,13 +247,13 @@ func announceFleet(dir, contextPath string, nodes []devNode) {
 		want = "replicated:2:flushed"
 	}
 	pid := quoted(filepath.Join(dir, nodes[0].file.Name, "pid"))
-	fmt.Printf("\npublish   %s pub demo 'hello'%s --want %s\n", me, with, want)
-	fmt.Printf("consume   %s sub demo%s --count 1\n", me, with)
-	fmt.Printf("who leads %s get queues -o wide%s\n", me, with)
-	fmt.Printf("watch     %s status --watch%s\n", me, with)
-	fmt.Printf("kill -9   kill -9 $(cat %s)     # a node; the others go on\n", pid)
-	fmt.Printf("again     %s dev restart %s%s\n", me, nodes[0].file.Name, where)
-	fmt.Printf("admin     http://%s/     # a page for your browser\n\nCtrl-C stops all %d nodes in order.\n",
+	fmt.Fprintf(w, "\npublish   %s pub demo 'hello'%s --want %s\n", me, with, want)
+	fmt.Fprintf(w, "consume   %s sub demo%s --count 1\n", me, with)
+	fmt.Fprintf(w, "who leads %s get queues -o wide%s\n", me, with)
+	fmt.Fprintf(w, "watch     %s status --watch%s\n", me, with)
+	fmt.Fprintf(w, "kill -9   kill -9 $(cat %s)     # a node; the others go on\n", pid)
+	fmt.Fprintf(w, "again     %s dev restart %s%s\n", me, nodes[0].file.Name, where)
+	fmt.Fprintf(w, "admin     http://%s/     # a page for your browser\n\nCtrl-C stops all %d nodes in order.\n",
 		nodes[0].file.Admin, len(nodes))
 }
 

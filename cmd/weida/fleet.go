@@ -53,8 +53,8 @@ type child struct {
 // endPatience is how long a node that is to be started again may take to have ended: whoever kills one asks at once.
 const endPatience = 3 * time.Second
 
-func newFleet(dir string, nodes []devNode) *fleet {
-	return &fleet{dir: dir, nodes: nodes, talk: os.Stderr, children: make(map[string]*child)}
+func newFleet(dir string, nodes []devNode, talk io.Writer) *fleet {
+	return &fleet{dir: dir, nodes: nodes, talk: talk, children: make(map[string]*child)}
 }
 
 // startAll starts every node and returns when all are ready; nodes of one cluster need each other for that.
@@ -141,9 +141,10 @@ func (f *fleet) attend(c *child, out, talk io.Reader) {
 	var reading sync.WaitGroup
 	last := ""
 	reading.Go(func() {
-		lines := bufio.NewScanner(talk)
-		for lines.Scan() {
-			last = lines.Text()
+		// A Scanner would stop at a long line and leave the pipe unread. ReadLine returns such a line in parts.
+		lines := bufio.NewReaderSize(talk, bufio.MaxScanTokenSize)
+		for line, _, err := lines.ReadLine(); err == nil; line, _, err = lines.ReadLine() {
+			last = string(line)
 			f.say("%s | %s", c.name, last)
 		}
 	})

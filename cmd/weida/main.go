@@ -59,7 +59,7 @@ func run() int {
 	err = whoAnswers(cmd, ownKey(cmd, err))
 	var exit *exitError
 	if !errors.As(err, &exit) || exit.err != nil {
-		fmt.Fprintln(os.Stderr, "weida: "+err.Error())
+		printError(cmd, err)
 	}
 	return status(err)
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"os"
@@ -239,7 +240,7 @@ func orDash(v string) string {
 const pauseAway = "its only copy is there: nobody serves it while the node is away"
 
 // tellVerdict says what a check found, and what the one-replica queues of the node have to expect.
-func tellVerdict(out *os.File, v *admin.Verdict, pause string) {
+func tellVerdict(out io.Writer, v *admin.Verdict, pause string) {
 	for _, f := range v.Findings {
 		fmt.Fprintf(out, "  %s: %s; needed: %s\n", f.Group, f.Why, f.Needed)
 	}

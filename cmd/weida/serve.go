@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -36,10 +35,12 @@ func newServe() *cobra.Command {
 		if *child {
 			ctx = untilEOF(ctx, os.Stdin)
 		}
+		con := openConsole(cmd)
+		defer con.close()
 		return serve(ctx, *config, func(n *broker.Node, f *nodeFile) error {
-			fmt.Printf("weida %s is ready at %v, key %v\n", f.Name, n.Addr(), n.Fingerprint())
+			fmt.Fprintf(con.out, "weida %s is ready at %v, key %v\n", f.Name, n.Addr(), n.Fingerprint())
 			if a := n.AdminAddr(); a != nil {
-				fmt.Printf("admin     http://%v\n", a)
+				fmt.Fprintf(con.out, "admin     http://%v\n", a)
 			}
 			return nil
 		})
@@ -80,13 +81,15 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 				err)
 		}
 	}
+	log, closeLog := openNodeLog()
+	defer closeLog()
 	n, err := broker.Open(broker.Config{
 		Dir: data, Listen: f.Listen, Trust: trust, MessageMax: f.MessageMax, Keep: []string{"pid"},
 		Name: f.Name, Admin: f.Admin, Version: buildVersion(), Seeds: f.cluster(), Number: raftstore.NodeID(f.Number),
 		Wait:       ctx,
 		Connectors: f.connectors(config), ScrubBytes: scrubBytes, ScrubEvery: scrubEvery,
 		Consensus: f.Consensus.numbers(), HurryLargeBodies: f.HurryLargeBodies,
-		Log: slog.New(slog.NewTextHandler(os.Stderr, nil)),
+		Log: log,
 	})
 	var displaced *peer.DisplacedError
 	if errors.As(err, &displaced) {

@@ -1194,6 +1194,9 @@ components:
         bodyBytes:
           type: integer
           format: uint64
+        logDropped:
+          type: integer
+          format: uint64
         flushRounds:
           type: integer
           format: uint64
@@ -1235,6 +1238,7 @@ components:
       - delivered
       - settled
       - bodyBytes
+      - logDropped
       - flushRounds
       - flushFiles
       - flushErrors

@@ -1,0 +1,59 @@
+package main
+
+import (
+	"fmt"
+	"log"
+	"log/slog"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"weida/internal/asynclog"
+)
+
+// console is the standard output and standard error of a command that runs nodes. Such a command goes on, and can be
+// stopped, when the reader of either stalls or exits.
+type console struct{ out, err *asynclog.Writer }
+
+// consoleAnnotation marks a command that has opened a console.
+const consoleAnnotation = "console"
+
+func openConsole(cmd *cobra.Command) *console {
+	// A write to a closed pipe now fails with EPIPE. Unlike signal.Ignore, this is not inherited by child processes.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+	cmd.Annotations = map[string]string{consoleAnnotation: "open"}
+	return &console{out: asynclog.NewWriter(os.Stdout), err: asynclog.NewWriter(os.Stderr)}
+}
+
+// close waits a bounded time for what was written.
+func (c *console) close() {
+	c.out.Close()
+	c.err.Close()
+}
+
+// openNodeLog returns the log of a node on standard error, and a function that closes it. Until then it also takes
+// what libraries such as quic-go write with package log.
+func openNodeLog() (_ *slog.Logger, closeLog func()) {
+	h := asynclog.NewHandler(slog.NewTextHandler(os.Stderr, nil))
+	writer, flags := log.Writer(), log.Flags()
+	log.SetOutput(slog.NewLogLogger(h, slog.LevelWarn).Writer())
+	log.SetFlags(0)
+	return slog.New(h), func() {
+		h.Close()
+		log.SetOutput(writer)
+		log.SetFlags(flags)
+	}
+}
+
+// printError prints the error with which a command ends. After a console, it waits for a bounded time only.
+func printError(cmd *cobra.Command, err error) {
+	if cmd == nil || cmd.Annotations[consoleAnnotation] == "" {
+		fmt.Fprintln(os.Stderr, "weida: "+err.Error())
+		return
+	}
+	w := asynclog.NewWriter(os.Stderr)
+	fmt.Fprintln(w, "weida: "+err.Error())
+	w.Close()
+}
