@@ -38,6 +38,13 @@ func TestMain(m *testing.M) {
 	os.Exit(status)
 }
 
+func needCluster(t *testing.T) {
+	t.Helper()
+	if os.Getenv("WEIDA_CLUSTER") == "" {
+		t.Skip("runs clusters of real processes; set WEIDA_CLUSTER=1")
+	}
+}
+
 func needGenerate(t *testing.T) {
 	t.Helper()
 	if !*generate {

@@ -266,6 +266,37 @@ func (c *cluster) awaitHealthy() {
 	}
 }
 
+// joinAndRemove lets a fourth node join and removes it again. The control group's leader takes a snapshot and sends it
+// to that node.
+func (c *cluster) joinAndRemove(bin string) *node {
+	c.t.Helper()
+	c.run(bin, "key", "new", "n4/node")
+	ports, err := endpoint.FreePorts(1)
+	must(c.t, err)
+	n := c.newNode("n4", ports[0])
+	c.run(bin, "node", "add", n.name, "--fingerprint", n.key.String(), "--address", n.address)
+	added, err := getJSON[resource](c.nodes[0], "/v1/nodes/n4")
+	must(c.t, err)
+	c.writeNodeFile(n, fmt.Sprintf("number: %d\n", added.Metadata.UID))
+	c.start(bin, n)
+	eventually(c.t, "n4 is a member", func() error {
+		r, err := getJSON[struct{ Status struct{ State string } }](n, "/v1/nodes/n4")
+		if err == nil && r.Status.State != "member" {
+			err = errors.New(r.Status.State)
+		}
+		return err
+	})
+	c.awaitHealthy()
+	c.run(bin, "node", "drain", n.name, "--wait")
+	c.run(bin, "node", "remove", n.name)
+	c.awaitHealthy()
+	if err := n.cmd.Process.Kill(); !errors.Is(err, os.ErrProcessDone) { // a removed node may end by itself
+		must(c.t, err)
+	}
+	<-n.exited
+	return n
+}
+
 // result is how a command ended.
 type result struct {
 	stdout, stderr string

@@ -2,7 +2,6 @@ package compat
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -14,7 +13,6 @@ import (
 	"testing"
 
 	"weida/broker/client"
-	"weida/broker/endpoint"
 	"weida/broker/wire"
 )
 
@@ -77,7 +75,7 @@ func generateStore(t *testing.T, prefix string, size int) {
 	}
 	g.createConnector()
 	if size > 1 {
-		g.snapshotControlGroup()
+		g.want.Addresses = []string{g.joinAndRemove(g.bin).address}
 	}
 	g.awaitHealthy()
 	g.recordResources()
@@ -227,34 +225,6 @@ func (g *generator) publishAndSettle(queue string) {
 	g.publish(queue, "till", 64, wire.InlineMax, 7)
 	g.publish(queue, "scanner", 9, wire.InlineMax+1)
 	g.consume(queue, "lllalra")
-}
-
-// snapshotControlGroup lets a fourth node join and removes it again. The leader takes a snapshot to bring it up.
-func (g *generator) snapshotControlGroup() {
-	g.run(g.bin, "key", "new", "n4/node")
-	ports, err := endpoint.FreePorts(1)
-	must(g.t, err)
-	n := g.newNode("n4", ports[0])
-	g.want.Addresses = append(g.want.Addresses, n.address)
-	g.run(g.bin, "node", "add", n.name, "--fingerprint", n.key.String(), "--address", n.address)
-	added, err := getJSON[resource](g.nodes[0], "/v1/nodes/n4")
-	must(g.t, err)
-	g.writeNodeFile(n, fmt.Sprintf("number: %d\n", added.Metadata.UID))
-	g.start(g.bin, n)
-	eventually(g.t, "n4 is a member", func() error {
-		r, err := getJSON[struct{ Status struct{ State string } }](n, "/v1/nodes/n4")
-		if err == nil && r.Status.State != "member" {
-			err = errors.New(r.Status.State)
-		}
-		return err
-	})
-	g.awaitHealthy()
-	g.run(g.bin, "node", "drain", n.name, "--wait")
-	g.run(g.bin, "node", "remove", n.name)
-	g.awaitHealthy()
-	if n.running() {
-		g.kill(n)
-	}
 }
 
 // save copies the data directories, the admin key and the contents to dir.

@@ -1,0 +1,210 @@
+package compat
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/wire"
+)
+
+// bulkProducer is the producer id of the messages that are large enough to cause a snapshot.
+const bulkProducer = "bulk"
+
+// TestRollingUpgrade replaces the binaries of three released nodes one by one under load. Nothing that was confirmed
+// may be lost or stored twice, and the cluster version rises only after the last node.
+func TestRollingUpgrade(t *testing.T) {
+	needCluster(t)
+	t.Parallel()
+	released, current := releasedBinary(t), currentBinary(t)
+	c := newCluster(t, released, t.TempDir(), "127.0.0.1", 3)
+	n1, n2, n3 := c.nodes[0], c.nodes[1], c.nodes[2]
+	c.start(released, c.nodes...)
+	c.awaitHealthy()
+
+	l := newLoad(c)
+	addQueue := func(cli, name string, replicas int) *ledger {
+		c.run(cli, "create", "queue", name, "--replicas", strconv.Itoa(replicas), "--wait")
+		q := l.newLedger(name)
+		l.publish(q, "till", wire.Stored(wire.Flushed))
+		return q
+	}
+	orders, backlog := addQueue(released, "orders", 3), addQueue(released, "backlog", 3)
+	l.publish(orders, "scanner", wire.Replicated(2, wire.Flushed))
+	l.publishLines(orders, released)
+	l.consume(orders)
+	l.consume(addQueue(released, "solo", 1))
+	l.awaitProgress("before the upgrade")
+
+	c.stop(n1)
+	c.start(current, n1)
+	c.lead(n1, "control", "orders", "backlog")
+	l.consume(addQueue(released, "made-by-current", 3))
+	l.awaitProgress("while an upgraded node leads")
+	if n4 := c.joinAndRemove(released); c.snapshotIndexes(released, n4)[controlGroup] <= foundingIndex {
+		t.Error("n4 got no snapshot of the control group")
+	}
+	catchUpBySnapshot(l, n1, n3)
+	c.expectVersion(1, n1)
+
+	c.lead(n2, "control", "orders")
+	l.consume(addQueue(current, "made-by-released", 3))
+	l.awaitProgress("while a released node leads")
+	c.kill(n2)
+	c.start(current, n2)
+	c.lead(n2, "control")
+	c.lead(n3, "orders")
+	l.awaitProgress("with one released node")
+	c.expectVersion(1, n1, n2)
+
+	// Until the version rises, a node can go back to the released binary.
+	c.stop(n1)
+	c.start(released, n1)
+	c.lead(n1, "backlog")
+	l.awaitProgress("after a node went back")
+	c.stop(n1)
+	c.start(current, n1)
+	c.awaitHealthy()
+
+	c.stop(n3)
+	c.run(current, "create", "queue", "made-while-down") // commits after any raise that the stop could have caused
+	c.expectVersion(1, n1, n2)                           // a node that is down may come back with the released binary
+	c.start(current, n3)
+	c.awaitVersion(2, c.nodes...)
+	l.consume(addQueue(released, "made-after", 3))
+	c.lead(n3, "backlog")
+	l.awaitProgress("after the upgrade")
+
+	l.consume(backlog) // its messages were stored by every mix of versions
+	l.finish()
+	c.awaitHealthy()
+	c.stop(c.nodes...)
+	c.verifyStores(current)
+}
+
+// catchUpBySnapshot stops a released node until the others have dropped entries that it needs. The node then gets a
+// snapshot from an upgraded leader, leads the queue, and must serve what the snapshot holds.
+func catchUpBySnapshot(l *load, leader, lagging *node) {
+	c, t, released := l.c, l.c.t, releasedBinary(l.c.t)
+	c.run(released, "create", "queue", "lagging", "--replicas", "3", "--wait")
+	c.lead(leader, "lagging")
+	before, err := lagging.group("lagging")
+	must(t, err)
+	c.stop(lagging)
+
+	ctx, q := bounded(t), l.newLedger("lagging")
+	kept := []messageID{{"till", 1}, {"till", 2}, {"till", 3}, {"till", 4}, {"till", 5}}
+	for _, id := range append(kept, messageID{bulkProducer, 1}) {
+		publishAlone(l, q, id)
+	}
+	k, err := l.conn.Consumer(ctx, q.queue, client.ConsumerOptions{Subscription: "billing", Limit: uint64(len(kept) + 1)})
+	must(t, err)
+	for d, err := range k.Deliveries(ctx) {
+		must(t, err)
+		must(t, q.deliver(d))
+		if d.Producer == bulkProducer {
+			must(t, d.Accept(ctx))
+		}
+	}
+	_, err = k.Flush(ctx)
+	must(t, err)
+	k.Close()
+	eventually(t, "the leader drops the entries that "+lagging.name+" needs", func() error {
+		g, err := leader.group(q.queue)
+		// A few entries may have reached the lagging node between the look at its log and its stop.
+		if err == nil && (g.Role != "leader" || g.First <= before.Written+uint64(len(kept))) {
+			err = fmt.Errorf("leader: %+v; %s: %+v", g, lagging.name, before)
+		}
+		return err
+	})
+
+	c.start(released, lagging)
+	c.lead(lagging, q.queue)
+	publishAlone(l, q, kept[len(kept)-1]) // a retry, which the snapshot must make known
+	var got []messageID
+	for d, err := range l.conn.Peek(ctx, q.queue, client.PeekOptions{}) {
+		must(t, err)
+		must(t, q.deliver(d))
+		got = append(got, messageID{d.Producer, d.Seq})
+	}
+	if !slices.Equal(got, kept) {
+		t.Errorf("after the snapshot %s serves %v, want %v", lagging.name, got, kept)
+	}
+	l.publish(q, "scanner", wire.Stored(wire.Flushed))
+	l.consume(q)
+}
+
+// publishAlone sends one message through a producer of its own.
+func publishAlone(l *load, q *ledger, id messageID) {
+	t, ctx := l.c.t, bounded(l.c.t)
+	t.Helper()
+	p, err := l.conn.Producer(ctx, q.queue, client.ProducerOptions{ID: id.producer, Want: wire.Stored(wire.Flushed)})
+	must(t, err)
+	must(t, errors.Join(publishOne(ctx, p, q, id), p.Close(ctx)))
+}
+
+// groupState is what a node says of its replica of a group.
+type groupState struct {
+	Queue, Role    string
+	First, Written uint64
+}
+
+// group returns the node's replica of a queue, or of "control".
+func (n *node) group(name string) (groupState, error) {
+	local, err := getJSON[struct{ Groups []groupState }](n, "/v1/local/groups")
+	for _, g := range local.Groups {
+		if cmp.Or(g.Queue, "control") == name {
+			return g, nil
+		}
+	}
+	return groupState{}, errors.Join(err, fmt.Errorf("%s has no replica of %s", n.name, name))
+}
+
+// lead moves the leadership of groups to a node. The request is refused until the node has caught up.
+func (c *cluster) lead(n *node, groups ...string) {
+	c.t.Helper()
+	for _, name := range groups {
+		eventually(c.t, n.name+" leads "+name, func() error {
+			g, err := n.group(name)
+			if err != nil || g.Role == "leader" {
+				return err
+			}
+			r := c.try(releasedBinary(c.t), "quorum", "transfer-leader", name, n.name)
+			time.Sleep(50 * time.Millisecond)
+			return fmt.Errorf("it is %s; transfer-leader: %+v", g.Role, r)
+		})
+	}
+}
+
+func (n *node) clusterVersion() (int, error) {
+	status, err := getJSON[struct{ ClusterVersion struct{ Current int } }](n, "/v1/cluster")
+	return status.ClusterVersion.Current, err
+}
+
+func (c *cluster) expectVersion(want int, nodes ...*node) {
+	c.t.Helper()
+	for _, n := range nodes {
+		if got, err := n.clusterVersion(); err != nil || got != want {
+			c.t.Fatalf("the cluster version on %s is %d, want %d (error: %v)", n.name, got, want, err)
+		}
+	}
+}
+
+// awaitVersion waits until the nodes have reached at least the given cluster version.
+func (c *cluster) awaitVersion(want int, nodes ...*node) {
+	c.t.Helper()
+	for _, n := range nodes {
+		eventually(c.t, n.name+" raises the cluster version", func() error {
+			got, err := n.clusterVersion()
+			if err == nil && got < want {
+				err = fmt.Errorf("it is %d, want %d", got, want)
+			}
+			return err
+		})
+	}
+}
