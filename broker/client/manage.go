@@ -13,7 +13,7 @@ type Purged struct {
 }
 
 // Purge takes every message out of a queue that is not under delivery; what comes meanwhile may go too.
-// It is in effect, and flushed, when Purge returns. Errors: *wire.Error, such as wire.UnknownQueue or
+// It is in effect, at the queue's durability, when Purge returns. Errors: *wire.Error, such as wire.UnknownQueue or
 // wire.NotAllowed (it needs the role admin); *LostError when nobody knows whether it was done.
 func (c *Client) Purge(ctx context.Context, queue string) (Purged, error) {
 	if err := checkNames(queue, ""); err != nil {

@@ -35,6 +35,11 @@ var commands = []struct {
 	{Command{Kind: Purge, Session: 300}, "0cac02"},
 	{Command{Kind: DetachBelow, Session: 300}, "0eac02"},
 	{Command{Kind: Grant, Subscription: "s", Session: 300, Limit: 9}, "0d0173ac0209"},
+	{
+		Command{Kind: Claim, Producer: "p", Identity: [32]byte{1, 31: 2}, Session: 5, Instance: 300, Resume: 7},
+		"0f0170" + "01" + strings.Repeat("00", 30) + "02" + "05" + "ac02" + "07",
+	},
+	{Command{Kind: PublishClaimed, Slot: 1, Seq: 300, Low: 2, Epoch: 4}, "1001ac020204"},
 }
 
 // The bytes of commands stand in logs: they never change.
@@ -57,7 +62,7 @@ func TestCommandBytes(t *testing.T) {
 		}
 	}
 	for _, raw := range []string{
-		"", "00", "0f", "ff", "0601730311010600", "0601730311010604",
+		"", "00", "0f", "11", "ff", "0601730311010600", "0601730311010604",
 		"0c8000", "0cffffffffffffffffff02", // a number too long, one too large
 		"0b000002", "0800" + strings.Repeat("00", 33), // a flag of neither kind, no id
 	} {

@@ -58,7 +58,7 @@ func (b *both) apply(t *rapid.T, c Command) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	back.Body, back.Length, back.Large = c.Body, c.Length, c.Large
+	back.Body, back.Length, back.Large, back.Digest = c.Body, c.Length, c.Large, c.Digest
 	if back != c {
 		t.Fatalf("decoded %+v as %+v", c, back)
 	}
@@ -81,6 +81,7 @@ func (b *both) body(t *rapid.T, c Command) Command {
 	}
 	b.ref.Seq++
 	c.Body, c.Length = b.ref, int64(rapid.SampledFrom([]int{0, 10, 10, 300, 70_000}).Draw(t, "length"))
+	c.Digest[0] = rapid.ByteRange(0, 2).Draw(t, "digest")
 	if c.Large != nil {
 		c.Large.Length = c.Length
 	}
@@ -93,13 +94,20 @@ func (b *both) publish(t *rapid.T) {
 	}
 }
 
-// publishFrom publishes new sequences, old ones again, retired ones, ones too far and by unknown slots.
+// publishFrom publishes new sequences, old ones again, retired ones, ones too far, by unknown slots and in
+// earlier epochs.
 func (b *both) publishFrom(t *rapid.T) {
 	p := b.m.producers[ids.Draw(t, "id")]
 	c := Command{Kind: PublishFrom, Slot: rapid.Uint64Range(0, 9).Draw(t, "slot"), Seq: 1}
 	next := uint64(1)
 	if p != nil {
-		c.Slot, c.Low = p.slot, p.low
+		c.Slot, c.Low, c.Epoch = p.slot, p.low, p.epoch
+		if rapid.IntRange(0, 5).Draw(t, "fenced") == 0 {
+			c.Epoch = rapid.Uint64Range(0, p.epoch).Draw(t, "epoch")
+		}
+		if c.Epoch != 0 {
+			c.Kind = PublishClaimed
+		}
 		for seq := range p.done {
 			next = max(next, seq+1)
 		}
@@ -124,6 +132,15 @@ func (b *both) register(t *rapid.T) {
 	b.apply(t, Command{
 		Kind: rapid.SampledFrom([]Kind{Register, Register, Retire}).Draw(t, "kind"), Producer: ids.Draw(t, "id"),
 		Identity: identities.Draw(t, "identity"), Session: sessions.Draw(t, "session"),
+	})
+}
+
+// claim lets a few instances, and clients without one, take ids from each other and resume.
+func (b *both) claim(t *rapid.T) {
+	b.apply(t, Command{
+		Kind: Claim, Producer: ids.Draw(t, "id"), Identity: identities.Draw(t, "identity"),
+		Session: sessions.Draw(t, "session"), Instance: rapid.Uint64Range(0, 3).Draw(t, "instance"),
+		Resume: rapid.SampledFrom([]uint64{0, 0, 1, 3, 5000}).Draw(t, "resume"),
 	})
 }
 
@@ -222,6 +239,7 @@ func (b *both) save(t *rapid.T) {
 // restore goes on with what comes out of a snapshot.
 func (b *both) restore(t *rapid.T) {
 	b.s = restored(t, b.s.Snapshot(), rapid.IntRange(1, 100).Draw(t, "piece"))
+	b.m.restore()
 }
 
 // restored restores a snapshot that comes in pieces of n bytes.
@@ -294,7 +312,7 @@ func TestQueueModel(t *testing.T) {
 		b := &both{s: &State{}, m: newModel(), ref: Ref{Term: 1}}
 		t.Repeat(map[string]func(*rapid.T){
 			"publish": b.publish, "publish from": b.publishFrom, "publish from 2": b.publishFrom,
-			"register": b.register, "configure": b.configure, "purge": b.purge,
+			"register": b.register, "claim": b.claim, "configure": b.configure, "purge": b.purge,
 			"attach": b.attach, "detach": b.detach, "leave": b.leave, "limit": b.limit, "settle": b.settle,
 			"settle 2": b.settle, "save": b.save, "restore": b.restore, "replay": b.replay, "": b.check,
 		})

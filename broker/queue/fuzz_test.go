@@ -11,6 +11,7 @@ import (
 func FuzzRestore(f *testing.F) {
 	f.Add((&State{}).Snapshot())
 	f.Add(rich().Snapshot())
+	f.Add(claimed().Snapshot())
 	s := &State{}
 	for i := range uint64(300) {
 		s.Apply(Command{Kind: Publish, Body: Ref{1 + i/100, i + 1}, Length: int64(i % 3 * i)}, nil)

@@ -37,9 +37,23 @@ type modelProducer struct {
 	slot, low uint64
 	identity  [32]byte
 	done      map[uint64]modelDone // by sequence
+
+	epoch, instance uint64
 }
 
-type modelDone struct{ offset, term uint64 }
+type modelDone struct {
+	offset, term uint64
+	digest       [16]byte
+	local        bool // a snapshot does not have the digest
+}
+
+func (p *modelProducer) next() uint64 {
+	next := p.low
+	for seq := range p.done {
+		next = max(next, seq+1)
+	}
+	return next
+}
 
 func newModel() *model {
 	return &model{messages: map[uint64]*modelMessage{}, producers: map[string]*modelProducer{}}
@@ -49,10 +63,12 @@ func newModel() *model {
 func (m *model) apply(c Command) []Effect {
 	var out []Effect
 	switch c.Kind {
-	case Publish, PublishFrom:
+	case Publish, PublishFrom, PublishClaimed:
 		out = m.publish(c)
 	case Register:
 		out = []Effect{m.register(c)}
+	case Claim:
+		out = []Effect{m.claim(c)}
 	case Retire:
 		out = []Effect{m.retire(c)}
 	case Configure:
@@ -92,7 +108,7 @@ func (m *model) apply(c Command) []Effect {
 		}
 	}
 	switch c.Kind {
-	case Register, Retire, Configure, Purge: // which let nobody take more
+	case Register, Claim, Retire, Configure, Purge: // which let nobody take more
 		return out
 	}
 	return m.assign(out)
@@ -109,7 +125,7 @@ func (m *model) publish(c Command) []Effect {
 		}
 		return []Effect{e, free}
 	}
-	if c.Kind == PublishFrom {
+	if c.Kind != Publish {
 		for name, x := range m.producers {
 			if x.slot == c.Slot {
 				id, p = name, x
@@ -118,12 +134,18 @@ func (m *model) publish(c Command) []Effect {
 		if p == nil {
 			return refused(UnknownProducer)
 		}
+		if c.Epoch != p.epoch {
+			return []Effect{{Kind: Refused, Reason: Fenced}, free}
+		}
 		p.low = max(p.low, c.Low)
 		maps.DeleteFunc(p.done, func(seq uint64, _ modelDone) bool { return seq < p.low })
 		if c.Seq < p.low {
 			return refused(SeqRetired)
 		}
 		if d, ok := p.done[c.Seq]; ok {
+			if none := [16]byte{}; d.digest != none && c.Digest != none && d.digest != c.Digest {
+				return refused(SeqConflict)
+			}
 			return []Effect{{Kind: Duplicate, Offset: d.offset, Term: d.term, Low: p.low}, free}
 		}
 		if c.Seq >= p.low+SequencesMax {
@@ -142,7 +164,7 @@ func (m *model) publish(c Command) []Effect {
 		body: c.Body, length: uint64(c.Length), large: c.Large, producer: id, seq: c.Seq,
 	}
 	if p != nil {
-		p.done[c.Seq] = modelDone{m.next, c.Body.Term}
+		p.done[c.Seq] = modelDone{m.next, c.Body.Term, c.Digest, c.Kind == PublishFrom}
 	}
 	m.next++
 	return []Effect{{Kind: Published, Offset: m.next - 1, Term: c.Body.Term}}
@@ -158,11 +180,35 @@ func (m *model) register(c Command) Effect {
 	if p.identity != c.Identity {
 		return Effect{Kind: Owned, Session: c.Session}
 	}
-	next := p.low
-	for seq := range p.done {
-		next = max(next, seq+1)
+	return Effect{Kind: Registered, Session: c.Session, Slot: p.slot, Next: p.next(), Low: p.low, Epoch: p.epoch}
+}
+
+func (m *model) claim(c Command) Effect {
+	switch p := m.producers[c.Producer]; {
+	case c.Resume == 0:
+	case p == nil || p.identity != c.Identity:
+		return Effect{Kind: Refused, Reason: UnknownProducer, Session: c.Session}
+	case p.epoch > 0 && p.instance != c.Instance, p.epoch == 0 && p.next() > c.Resume:
+		return Effect{Kind: Refused, Reason: Fenced, Session: c.Session}
 	}
-	return Effect{Kind: Registered, Session: c.Session, Slot: p.slot, Next: next, Low: p.low}
+	e := m.register(c)
+	if p := m.producers[c.Producer]; e.Kind == Registered && (c.Instance == 0 || c.Instance != p.instance) {
+		p.epoch, p.instance = p.epoch+1, c.Instance
+		e.Epoch = p.epoch
+	}
+	return e
+}
+
+// restore forgets what a snapshot does not have.
+func (m *model) restore() {
+	for _, p := range m.producers {
+		for seq, d := range p.done {
+			if d.local {
+				d.digest = [16]byte{}
+				p.done[seq] = d
+			}
+		}
+	}
 }
 
 func (m *model) retire(c Command) Effect {

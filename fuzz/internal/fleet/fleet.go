@@ -61,7 +61,9 @@ type Fleet struct {
 	Nodes []*Node
 	Key   *endpoint.Identity
 	Trust *endpoint.Trust
-	scrub time.Duration
+	// NodeKeys are the fingerprints of Nodes, in the same order.
+	NodeKeys []endpoint.Fingerprint
+	scrub    time.Duration
 
 	election, heartbeat time.Duration
 }
@@ -91,7 +93,7 @@ func New(o Options) (*Fleet, error) {
 		trust[keys[i]] = endpoint.RoleNode
 		seeds = append(seeds, map[string]string{"name": x.Name, "address": x.Listen, "fingerprint": keys[i].String()})
 	}
-	f.Trust = endpoint.NewTrust(trust)
+	f.Trust, f.NodeKeys = endpoint.NewTrust(trust), keys
 	for _, x := range f.Nodes {
 		if err := f.configure(x, seeds); err != nil {
 			return nil, errors.Join(err, f.End())
