@@ -168,7 +168,9 @@ func (s *session) forward(
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r := &relay{session: s, down: down}
-	out, answer, refused := r.open(ctx, first, to)
+	opening, opened := openingContext(ctx, down, first)
+	out, answer, refused := r.open(opening, first, to)
+	opened()
 	if refused != nil {
 		s.refuse(down, refused)
 		return

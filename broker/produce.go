@@ -69,11 +69,8 @@ func (p *parcel) free() {
 }
 
 func (s *session) produce(ctx context.Context, stream *quic.Stream, r *wire.Reader, open wire.OpenProducer) {
-	opening, cancel := context.WithCancel(ctx)
+	opening, cancel := openingContext(ctx, stream, &open)
 	defer cancel()
-	if open.Producer != "" { // an attempt that the client has given up must not fence the client's next one
-		defer context.AfterFunc(stream.Context(), cancel)()
-	}
 	p, opened, refused := s.openProducer(opening, open)
 	if refused != nil {
 		if stream.Context().Err() == nil {
@@ -98,7 +95,8 @@ func (s *session) produce(ctx context.Context, stream *quic.Stream, r *wire.Read
 	ended := make(chan struct{})
 	watch.Go(func() { p.watch(stream, stop, ended) })
 	err := p.read(ctx, r)
-	if answered := p.drain(ctx); err == nil && answered {
+	answered := p.drain(ctx)
+	if err == nil && answered {
 		err = p.whyEnded()
 	}
 	if err != nil {
@@ -106,6 +104,9 @@ func (s *session) produce(ctx context.Context, stream *quic.Stream, r *wire.Read
 	}
 	p.out.close()
 	writer.Wait()
+	if err == nil && !answered { // to a node that forwards, an orderly end says that everything has its answer
+		stream.CancelWrite(0)
+	}
 	close(ended)
 	watch.Wait()
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/quic-go/quic-go"
+
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
@@ -83,6 +85,20 @@ func (p *producer) replaceBy(instance uint64) {
 // not know the code shows nothing else.
 func fenced(id string) *wire.Error {
 	return &wire.Error{Code: wire.ProducerFenced, Detail: "A newer producer uses the id " + quote(id)}
+}
+
+// openingContext bounds the opening of a stream. For a producer with an id it ends when the client gives the stream up:
+// a late registration would fence the client's next stream.
+func openingContext(ctx context.Context, stream *quic.Stream, first wire.Frame) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	if open, ok := first.(*wire.OpenProducer); !ok || open.Producer == "" {
+		return ctx, cancel
+	}
+	if stream.Context().Err() != nil {
+		cancel()
+	}
+	stop := context.AfterFunc(stream.Context(), cancel)
+	return ctx, func() { stop(); cancel() }
 }
 
 // register makes the stream the holder of its producer id. The caller releases p.holder, also after an error.

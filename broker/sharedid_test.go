@@ -218,3 +218,36 @@ func TestFencedAcrossLeaderChange(t *testing.T) {
 	newer.say(1, 1, "y")
 	newer.refused(1, wire.SequenceConflict)
 }
+
+// A client gives up an attempt to open, at the leader or through a node that forwards. The attempt fences nobody.
+func TestAbandonedOpeningFencesNobody(t *testing.T) {
+	tr := newTrio(t)
+	leader := tr.leader()
+	open := func(node int) *line {
+		r := &rig{t: t, ctx: tr.ctx, client: tr.dial.Identity, trust: tr.dial.Trust, node: tr.seats[node].node}
+		return r.line(r.dial(), &wire.Single{}, &wire.OpenProducer{
+			Queue: "far", Producer: "svc", Want: wire.Stored(wire.Flushed),
+		})
+	}
+	p := open(leader).admitted()
+	table := &tr.seats[leader].q.leadership().reign.holders
+	h := table.acquire(holderKey{"svc", tr.dial.Identity.Fingerprint()})
+	refs := func(n int) func() bool {
+		return func() bool {
+			table.mu.Lock()
+			defer table.mu.Unlock()
+			return h.refs == n
+		}
+	}
+	h.lock(tr.ctx) // attempts wait
+	for _, node := range []int{leader, (leader + 1) % 3} {
+		attempt := open(node)
+		p.until("the attempt waits", refs(3))
+		attempt.stream.CancelRead(0)
+		attempt.stream.CancelWrite(0)
+		p.until("the attempt has ended", refs(2))
+	}
+	h.unlock()
+	p.say(1, 1, "x")
+	p.stands(1, 0)
+}
