@@ -127,9 +127,7 @@ func (c *cluster) meet(nodes []control.Node) error {
 		if err != nil {
 			return fmt.Errorf("node %q: %w", n.Metadata.Name, err)
 		}
-		if n.Spec.Address != "" {
-			p.Addresses = []string{n.Spec.Address}
-		}
+		p.Addresses = c.addressesOf(&n.Spec)
 		list = append(list, p)
 		t.keys[key] = id
 		if host, port, ok := splitAddress(n.Spec.Address); ok {
@@ -141,6 +139,20 @@ func (c *cluster) meet(nodes []control.Node) error {
 	}
 	c.table.Store(t)
 	return nil
+}
+
+// addressesOf are the addresses at which a node is dialled: the one that it registered last, and the one in this node's
+// file. Either may be out of date.
+func (c *cluster) addressesOf(spec *control.NodeSpec) (list []string) {
+	if spec.Address != "" {
+		list = append(list, spec.Address)
+	}
+	for _, seed := range c.node.c.Seeds {
+		if seed.Fingerprint == spec.Fingerprint && seed.Address != "" && seed.Address != spec.Address {
+			list = append(list, seed.Address)
+		}
+	}
+	return list
 }
 
 // randomID reads a disk's id, or a life's nonce, as it was registered; none is zero. With them the links know a node

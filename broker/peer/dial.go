@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,9 @@ const (
 
 // knockGrace is how long an attempt goes on when the other side was seen meanwhile: it may be about to succeed.
 const knockGrace = 100 * time.Millisecond
+
+// knockEvery is how often the side that does not dial shows itself while the link is down.
+const knockEvery = 3 * time.Second
 
 // dialOneOfSome bounds the attempt at one of several addresses.
 const dialOneOfSome = time.Second
@@ -56,24 +60,42 @@ func (k *link) run() {
 	}
 }
 
-// knock is what the side does that does not dial: once, when it begins or the other's address changes, it shows itself,
-// so that the other, which may be in a long pause, dials at once.
+// knock runs on the side that does not dial. While the link is down it shows itself to the other side: at once, when
+// that side's address changes, and every knockEvery. The other side may be in a long pause, or know only an old address
+// of this node.
 func (k *link) knock() {
+	again := time.NewTicker(knockEvery)
+	defer again.Stop()
+	var told *RefusedError
 	for k.ctx.Err() == nil {
-		if addrs, err := k.resolve(); err == nil && k.pair.Load() == nil {
-			// It ends with DialBack, or nobody is there to hear it, who will dial when it begins.
-			var refused *RefusedError
-			if c, _, err := k.greetAt(k.ctx, kindRaft, addrs, 0); err == nil {
-				refuse(c, DialBack)
-			} else if errors.As(err, &refused) && (refused.displaces() || refused.Why == NotMember) {
-				k.tellRefused(refused)
-			}
+		if k.pair.Load() != nil {
+			told = nil
+		} else if refused := k.knockOnce(); refused != nil && (told == nil || told.Why != refused.Why) {
+			told = refused
+			k.tellRefused(refused)
 		}
 		select {
 		case <-k.wake:
+		case <-again.C:
 		case <-k.ctx.Done():
 		}
 	}
+}
+
+// knockOnce returns the other side's refusal if this node has to act on it. A knock usually ends with DialBack, or
+// nobody is there to hear it.
+func (k *link) knockOnce() *RefusedError {
+	addrs, err := k.resolve()
+	if err != nil {
+		return nil
+	}
+	var refused *RefusedError
+	if c, _, err := k.greetAt(k.ctx, kindRaft, addrs, 0); err == nil {
+		refuse(c, DialBack)
+	} else if errors.As(err, &refused) && (refused.displaces() || refused.Why == NotMember) {
+		return refused
+	}
+	return nil
 }
 
 // report tells of an attempt that came to nothing.
@@ -169,12 +191,12 @@ func (k *link) unlessWoken() (ctx context.Context, stop func()) {
 func (k *link) greetAt(
 	ctx context.Context, kind int, addrs []string, attempt uint64,
 ) (*endpoint.Conn, hello, error) {
-	var err error
+	var err, refusal error // a refusal says more than the silence at another address
 	for _, addr := range addrs {
 		c, derr := k.dialOne(ctx, addr, kind, len(addrs) > 1)
 		var away *endpoint.UnreachableError
 		if errors.As(derr, &away) && away.TurnedAway() {
-			err = &RefusedError{Peer: k.key, Node: k.id, Addr: addr, Why: NotMember, Remote: true, Err: derr}
+			refusal = &RefusedError{Peer: k.key, Node: k.id, Addr: addr, Why: NotMember, Remote: true, Err: derr}
 			continue
 		}
 		if derr != nil {
@@ -185,9 +207,13 @@ func (k *link) greetAt(
 		if herr == nil {
 			return c, h, nil
 		}
-		err = k.turnAway(c, herr)
+		refused := k.turnAway(c, herr)
+		if refused.Why == DialBack {
+			return nil, hello{}, refused // the knock was heard
+		}
+		refusal = refused
 	}
-	return nil, hello{}, err
+	return nil, hello{}, cmp.Or(refusal, err)
 }
 
 // dialOne dials one address, for a shorter time if there are others.
