@@ -43,10 +43,11 @@ func (c *cluster) serve(ctx context.Context, from raftstore.NodeID, request []by
 	}
 	switch kind, content := request[0], request[1:]; kind {
 	case callCommand:
-		if _, err := control.Decode(content); err != nil {
+		cmd, err := control.Decode(content)
+		if err != nil {
 			return nil, err
 		}
-		return json.Marshal(c.command(ctx, content))
+		return json.Marshal(c.command(ctx, cmd, content))
 	case callJoin:
 		return c.replicaFor(from), nil
 	case callVersion:
@@ -60,13 +61,17 @@ func (c *cluster) serve(ctx context.Context, from raftstore.NodeID, request []by
 }
 
 // command puts another node's command into the log, if this one leads.
-func (c *cluster) command(ctx context.Context, content []byte) callAnswer {
+func (c *cluster) command(ctx context.Context, cmd control.Command, content []byte) callAnswer {
 	r := c.node.registry
 	r.mu.Lock()
 	leads := r.leads
+	result, futile := r.state.Futile(cmd)
 	r.mu.Unlock()
 	if !leads {
 		return callAnswer{NotLeading: true}
+	}
+	if futile {
+		return callAnswer{Result: &result}
 	}
 	result, err := r.putHere(ctx, content)
 	var why *wire.Error

@@ -32,6 +32,7 @@
 //   - The observed generation rises only after the work is done (T-24).
 //   - A reconciler may be interrupted anywhere and forgotten at any time: all that matters is in the
 //     registry or on disk. One resource's trouble holds up no other; a step costs what has changed.
+//   - A lasting error is written once, and a command that changed nothing is not repeated on the same registry.
 //   - A watch from a version gets every later change once and in order, or is told to list again (B-229.3).
 //
 // # Who may call what

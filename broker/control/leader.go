@@ -2,6 +2,7 @@ package control
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 )
 
@@ -32,6 +33,7 @@ func (r *LeaderReconciler) fit(number uint64) bool {
 
 // Load puts every resource on the list, and the control group.
 func (r *LeaderReconciler) Load(s *State) {
+	r.changes++
 	r.fresh(keyCluster)
 	r.fresh(keyBalance)
 	r.load(s)
@@ -39,7 +41,7 @@ func (r *LeaderReconciler) Load(s *State) {
 
 // Applied tells of an entry: the command and what it did, whoever proposed it.
 func (r *LeaderReconciler) Applied(c Command, res Result) {
-	r.answered(c, res.Err != nil)
+	r.applied(c, res)
 	if !res.Changed {
 		return
 	}
@@ -235,6 +237,9 @@ func (r *LeaderReconciler) connector(c *Connector, s *State) outcome {
 	}}}
 }
 
+// ReasonBlocked is the reason of the condition that says why a node cannot be emptied.
+const ReasonBlocked = "Blocked"
+
 // blockedMax is at how many queues of a node one looks for what keeps them there.
 const blockedMax = 64
 
@@ -270,11 +275,22 @@ func (r *LeaderReconciler) node(n *Node, s *State) outcome {
 		}
 		want, why := s.wanted(q, anywhere)
 		if why != nil {
-			return say("Blocked", fmt.Sprintf("queue %q cannot leave it: %s", q.Metadata.Name, why.Message))
+			return say(ReasonBlocked, fmt.Sprintf("queue %q cannot leave it: %s", q.Metadata.Name, why.Message))
 		}
 		if slices.ContainsFunc(want, func(w Spot) bool { return w.Number == n.Number() }) {
-			return say("Blocked", fmt.Sprintf("queue %q cannot leave it: it is pinned there, or %s", q.Metadata.Name,
+			return say(ReasonBlocked, fmt.Sprintf("queue %q cannot leave it: it is pinned there, or %s", q.Metadata.Name,
 				s.tooFew(q.Spec.Replicas).Message))
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.connectors)) {
+		c := s.connectors[name]
+		if at := c.Status.Placement; len(at) == 0 || at[0].Number != n.Number() || c.Metadata.DeletionTimestamp != 0 {
+			continue
+		}
+		if to, why := s.connectorWanted(c, anywhere); why != nil {
+			return say(ReasonBlocked, fmt.Sprintf("connector %q cannot leave it: %s", name, why.Message))
+		} else if to == n.Number() {
+			return say(ReasonBlocked, fmt.Sprintf("connector %q cannot leave it: spec.policy.node pins it there", name))
 		}
 	}
 	return say("Draining", "what is on it moves to other nodes")

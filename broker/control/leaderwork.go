@@ -16,7 +16,7 @@ func (r *LeaderReconciler) cluster(t *task, s *State) outcome {
 	g, err := r.rt.ControlGroup()
 	switch {
 	case err != nil:
-		return outcome{wait: r.failed(t)}
+		return outcome{wait: r.failedWith(t, err)}
 	case !g.Serves:
 		return outcome{wait: r.o.Poll}
 	}
@@ -47,7 +47,7 @@ func (r *LeaderReconciler) cluster(t *task, s *State) outcome {
 	case c.Step != Steady:
 		return outcome{command: &Command{Reached: &Reached{Kind: KindCluster, Epoch: c.Epoch}}}
 	}
-	t.fails = 0
+	t.succeeded()
 	if slices.ContainsFunc(c.Replicas, func(p Replica) bool { return !p.Made }) {
 		return outcome{wait: r.o.Poll} // one that learns is a member when it has caught up
 	}
@@ -57,8 +57,9 @@ func (r *LeaderReconciler) cluster(t *task, s *State) outcome {
 // members asks the control group for its members.
 func (r *LeaderReconciler) members(t *task, list []Replica) outcome {
 	if err := r.rt.ReconfigureControl(list); err != nil {
-		return outcome{wait: r.failed(t)}
+		return outcome{wait: r.failedWith(t, err)}
 	}
+	t.succeeded()
 	return outcome{wait: r.o.Poll}
 }
 

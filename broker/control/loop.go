@@ -29,6 +29,9 @@ type loop struct {
 	all     bool             // everything is to be looked at: the members have changed
 	moved   map[string]bool  // names of queues that came, are leaving or went: connectors depend on them
 	now     int64            // of the last step
+
+	dampers map[uint64]*statusDamper // by uid; of resources that had an error
+	changes uint64                   // counts entries that changed the registry, and loads of it
 }
 
 // task is a resource on which something is outstanding.
@@ -46,6 +49,8 @@ type task struct {
 	asked     bool  // last is set
 	since     int64 // when something was first not as it should be; 0 if nothing is
 	madeAt    int64 // when replicas were first seen to be made that are not known to be; 0 if none are
+	failure   failure
+	futile    futile
 }
 
 // outcome is what came of working on a resource: what the registry should say, or the entry that is called for.
@@ -69,7 +74,10 @@ func newLoop(o Options) loop {
 	if o.StepMax <= 0 {
 		o.StepMax = 256
 	}
-	return loop{o: o, tasks: make(map[uint64]*task), answers: make(map[string]*task), moved: make(map[string]bool)}
+	return loop{
+		o: o, tasks: make(map[uint64]*task), answers: make(map[string]*task), moved: make(map[string]bool),
+		dampers: make(map[uint64]*statusDamper),
+	}
 }
 
 // load puts every resource on the list, in order.
@@ -98,29 +106,40 @@ func (r *loop) forget(uid uint64) {
 	}
 }
 
-// answered ends the wait for a proposal. What others proposed is nobody's.
-func (r *loop) answered(c Command, failed bool) {
+// applied is told of every entry.
+func (r *loop) applied(c Command, res Result) {
+	if res.Changed {
+		r.changes++
+	}
+	if t := r.answered(c, res.Err != nil); t != nil && !res.Changed {
+		t.futile = futile{futileKey(c), r.changes}
+	}
+}
+
+// answered ends the wait for a proposal and returns its task, or nil if another node or incarnation proposed it.
+func (r *loop) answered(c Command, failed bool) *task {
 	if len(r.answers) == 0 {
-		return
+		return nil
 	}
 	key := string(c.Append(nil))
 	t := r.answers[key]
 	if t == nil {
-		return // of another life, or of another node
+		return nil
 	}
 	delete(r.answers, key)
 	t.underWay = ""
 	if failed {
 		r.notNow(t)
-		r.touch(t.uid)
-		return
+		return r.touch(t.uid)
 	}
 	t.drops = 0
 	if c.Observe != nil && c.Observe.Kind != KindCluster {
+		r.wrote(t, &c.Observe.Status)
 		r.touch(t.uid)
 	} else {
 		r.fresh(t.uid)
 	}
+	return t
 }
 
 // Dropped tells that a proposal got no entry, or one that was lost. It is made again after a back-off if
@@ -231,11 +250,14 @@ func (r *loop) run(t *task, s *State) {
 		return
 	}
 	if !t.asked || r.now >= t.notBefore {
+		t.failure.fresh = false
 		out, ok := r.work(t, s)
 		if !ok {
+			delete(r.dampers, t.uid)
 			r.forget(t.uid)
 			return
 		}
+		r.damp(t, s.objectOf(t.uid), &out)
 		t.last, t.asked = out, true
 		t.notBefore = 0
 		if out.wait > 0 {
@@ -290,6 +312,10 @@ func (out *outcome) entry(o object) *Command {
 
 // ask proposes an entry.
 func (r *loop) ask(t *task, c Command) {
+	if t.futile.command != "" && t.futile == (futile{futileKey(c), r.changes}) {
+		r.notNow(t)
+		return
+	}
 	key := string(c.Append(nil))
 	t.underWay, r.answers[key] = key, t // before: the answer may come from within
 	if err := r.propose(c); err != nil && t.underWay == key {

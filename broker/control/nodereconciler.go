@@ -25,13 +25,14 @@ func NewNodeReconciler(rt NodeRuntime, o Options) *NodeReconciler {
 
 // Load puts every resource on the list, and this node's own record.
 func (r *NodeReconciler) Load(s *State) {
+	r.changes++
 	r.fresh(keySelf)
 	r.load(s)
 }
 
 // Applied tells of an entry: the command and what it did, whoever proposed it.
 func (r *NodeReconciler) Applied(c Command, res Result) {
-	r.answered(c, res.Err != nil)
+	r.applied(c, res)
 	if !res.Changed {
 		return
 	}
@@ -146,11 +147,11 @@ func (r *NodeReconciler) retired(t *task, list []Retired) (outcome, bool) {
 		}
 		switch {
 		case err != nil:
-			return outcome{wait: r.failed(t)}, false
+			return outcome{wait: r.failedWith(t, err)}, false
 		case !done:
 			return outcome{wait: r.o.Poll}, false
 		}
-		t.fails = 0
+		t.succeeded()
 		return outcome{command: &Command{Gone: &Gone{x.Kind, x.UID, x.Replica.Replica}}}, false
 	}
 	return outcome{}, true
@@ -168,7 +169,7 @@ func (r *NodeReconciler) queue(t *task, q *Queue, s *State) outcome {
 			row = p
 		default:
 			if done, err := r.rt.SetAside(c, *p); err != nil {
-				return outcome{wait: r.failed(t)}
+				return outcome{wait: r.failedWith(t, err)}
 			} else if !done {
 				return outcome{wait: r.o.Poll}
 			}
@@ -194,7 +195,7 @@ func (r *NodeReconciler) ensure(t *task, q Queue, row *Replica, s *State) outcom
 		return outcome{wait: r.o.Poll}
 	}
 	if row.Owner {
-		t.fails = 0
+		t.succeeded()
 		return r.report(t, &q, s, nil)
 	}
 	g, err := r.rt.Group(q)
@@ -203,18 +204,19 @@ func (r *NodeReconciler) ensure(t *task, q Queue, row *Replica, s *State) outcom
 		return r.trouble(t, &q, row, err, s)
 	case !g.Serves, s.lostData(&q.Status) != nil:
 		// Whoever serves does the rest, and is told when that is this one. What is lost is the control leader's to say.
-		t.fails, t.since = 0, 0
+		t.succeeded()
+		t.since = 0
 		return outcome{}
 	}
 	out, over, err := r.steer(t, &q, row, &g, s)
 	if err != nil {
-		wait := r.failed(t)
+		wait := r.failedWith(t, err)
 		if long, _ := r.lasted(t); !long {
 			return outcome{wait: wait} // as while another one begins to lead
 		}
 		return outcome{wait: wait, status: q.Status.with(q.Status.Phase, condition(err))}
 	}
-	t.fails = 0
+	t.succeeded()
 	if over {
 		return out
 	}
@@ -237,7 +239,7 @@ func (r *NodeReconciler) trouble(t *task, q *Queue, row *Replica, err error, s *
 		}
 		err = &Trouble{Reason: reason, Message: too.Message + ": " + why.Message}
 	}
-	out := outcome{wait: r.failed(t)}
+	out := outcome{wait: r.failedWith(t, err)}
 	if !row.Owner && !row.Lead {
 		return out
 	}

@@ -18,7 +18,7 @@ func (r *NodeReconciler) removal(t *task, q Queue, row *Replica) outcome {
 	done, err := r.rt.Destroy(uid, *row)
 	switch {
 	case err != nil:
-		out := outcome{wait: r.failed(t)}
+		out := outcome{wait: r.failedWith(t, err)}
 		if row.Owner || len(st.Placement) == 1 {
 			// The first condition says how draining ended; it stays.
 			head := cloneList(st.Conditions[:min(len(st.Conditions), 1)])
@@ -28,7 +28,7 @@ func (r *NodeReconciler) removal(t *task, q Queue, row *Replica) outcome {
 	case !done:
 		return outcome{wait: r.o.Poll}
 	}
-	t.fails = 0
+	t.succeeded()
 	if len(st.Placement) == 1 {
 		return outcome{command: &Command{Remove: &Remove{KindQueue, uid, row.Replica}}}
 	}
@@ -61,11 +61,11 @@ func (r *NodeReconciler) drain(t *task, q Queue, row *Replica) outcome {
 	done, d, err := r.rt.Disconnect(q)
 	switch {
 	case err != nil:
-		return outcome{status: st.with(Deleting, draining, condition(err)), wait: r.failed(t)}
+		return outcome{status: st.with(Deleting, draining, condition(err)), wait: r.failedWith(t, err)}
 	case !done:
 		return outcome{wait: r.o.Poll}
 	}
-	t.fails = 0
+	t.succeeded()
 	to := st.with(Deleting, Condition{CondRemoval, reason, fmt.Sprintf(
 		"draining is over: %d settled, %d unsettled, %d requeued; %d messages go with the queue",
 		d.Settled, d.Unsettled, d.Requeued, d.Left)})
@@ -81,9 +81,9 @@ func (r *NodeReconciler) emptied(t *task, q Queue, row *Replica) (outcome, bool)
 	}
 	d, err := r.rt.Drained(q)
 	if err != nil {
-		return outcome{status: st.with(Deleting, draining, condition(err)), wait: r.failed(t)}, false
+		return outcome{status: st.with(Deleting, draining, condition(err)), wait: r.failedWith(t, err)}, false
 	}
-	t.fails = 0
+	t.succeeded()
 	if d.Left > 0 {
 		return outcome{status: st.with(Deleting, draining), wait: r.o.Poll}, false
 	}
@@ -95,7 +95,7 @@ func (r *NodeReconciler) closed(t *task, q Queue, row *Replica) (out outcome, se
 	for _, call := range []func(Queue) (bool, error){r.rt.StopAdmission, r.rt.Ensure} {
 		done, err := call(q)
 		if err != nil {
-			out.wait = r.failed(t)
+			out.wait = r.failedWith(t, err)
 			if row.Owner || row.Lead {
 				out.status = q.Status.with(Deleting, draining, condition(err))
 			}
@@ -110,7 +110,7 @@ func (r *NodeReconciler) closed(t *task, q Queue, row *Replica) (out outcome, se
 	}
 	g, err := r.rt.Group(q)
 	if err != nil {
-		return outcome{wait: r.failed(t)}, false
+		return outcome{wait: r.failedWith(t, err)}, false
 	}
 	return outcome{}, g.Serves
 }
@@ -141,9 +141,9 @@ func (r *NodeReconciler) connector(t *task, c *Connector, s *State) outcome {
 		done, err := rt.Stop(k.Metadata.UID)
 		switch {
 		case err != nil && deleting:
-			return outcome{status: k.Status.with(Deleting, condition(err)), wait: r.failed(t)}
+			return outcome{status: k.Status.with(Deleting, condition(err)), wait: r.failedWith(t, err)}
 		case err != nil:
-			return outcome{status: k.Status.with(Degraded, condition(err)), wait: r.failed(t)}
+			return outcome{status: k.Status.with(Degraded, condition(err)), wait: r.failedWith(t, err)}
 		case !done:
 			return outcome{wait: r.o.Poll}
 		case deleting:
@@ -161,11 +161,11 @@ func (r *NodeReconciler) connector(t *task, c *Connector, s *State) outcome {
 	running, err := rt.Start(k)
 	switch {
 	case err != nil:
-		return outcome{status: k.Status.with(Degraded, condition(err)), wait: r.failed(t)}
+		return outcome{status: k.Status.with(Degraded, condition(err)), wait: r.failedWith(t, err)}
 	case !running:
 		return outcome{wait: r.o.Poll}
 	}
-	t.fails = 0
+	t.succeeded()
 	st := k.Status.with(Ready)
 	st.ObservedGeneration = k.Metadata.Generation
 	return outcome{status: st}
