@@ -294,6 +294,11 @@ func (n *Node) queueTrouble(c control.Queue) string {
 		if n.elsewhere(&c) {
 			return ""
 		}
+		if row := n.row(&c); row != nil {
+			if d, ok := n.divergence(nil, c.Metadata.UID, row.Replica); ok {
+				return n.divergedTrouble(&d).Error()
+			}
+		}
 		for _, condition := range c.Status.Conditions {
 			return condition.Message
 		}

@@ -68,10 +68,27 @@ func (n *Node) Local() admin.Facts {
 		g := admin.GroupOf(q.group.Status(), q.name, tickTime)
 		if l, ok := n.Live(g.ID); ok {
 			g.Live = &l
+			if g.Replication != nil {
+				g.TermStarts = q.latestTerms()
+			}
 		}
 		f.Groups = append(f.Groups, g)
 	}
+	f.Diverged, f.Failures = n.divergences(), n.registry.failures(f.At)
 	return f
+}
+
+// failures are the lasting errors of this node's reconciler.
+func (r *registry) failures(now int64) (list []admin.Failure) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.reconciler == nil {
+		return nil
+	}
+	for _, f := range r.reconciler.Failures(now) {
+		list = append(list, admin.Failure{UID: max(f.UID, uint64(controlGroup)), Reason: f.Reason, Message: f.Message})
+	}
+	return list
 }
 
 // askNode asks another node something, and returns what its answerNode said; nil where there is no other node. Set

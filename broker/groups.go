@@ -19,6 +19,9 @@ func (c *controller) Group(k control.Queue) (control.Group, error) {
 	if q == nil {
 		return control.Group{}, errors.New("the queue is not open here")
 	}
+	if d, ok := c.node.divergenceOf(q); ok {
+		return control.Group{}, c.closeDiverged(q, d)
+	}
 	if row := c.node.row(&k); row != nil {
 		why := q.why()
 		if d := q.group.Status().Damaged; why == nil && damage(d) != "" && c.majorityUp(&k, row) {

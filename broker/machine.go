@@ -70,6 +70,7 @@ func (q *nodeQueue) Apply(t raftstore.Term, i raftstore.Index, items []raftstore
 			}
 		}
 		q.stateMu.Lock()
+		q.terms.note(t, q.state.Next())
 		q.effects = q.state.Apply(c, q.effects[:0])
 		q.stateMu.Unlock()
 		mine.applied(q.effects)
@@ -312,7 +313,7 @@ func (q *nodeQueue) Restore(s raftstore.Source) error {
 		return err
 	}
 	q.stateMu.Lock()
-	q.state = state
+	q.state, q.terms = state, nil
 	q.stateMu.Unlock()
 	return nil
 }

@@ -104,6 +104,7 @@ type Node struct {
 	begunHere   *begunSet
 	upToDate    atomic.Bool // the copy of the registry has had, once in this life, all that was committed
 	damages     damages
+	diverged    divergedSet
 	suspecting  atomic.Bool // the file system is being looked at
 
 	sessions atomic.Uint64   // the last session number given out, above all of earlier lives
@@ -209,7 +210,8 @@ func (n *Node) openStorage() error {
 	n.store, err = wal.OpenStore(n.c.files, n.c.Dir,
 		wal.Options{
 			Flusher: n.flusher, Boot: segment.Boot(boot), SegmentBytes: n.c.segmentBytes,
-			Keep: append(slices.Clone(n.c.Keep), joinedFile, begunFile, spareKeyFile, versionFile), Event: n.walEvent,
+			Keep:  append(slices.Clone(n.c.Keep), joinedFile, begunFile, spareKeyFile, versionFile, divergedFile),
+			Event: n.walEvent,
 		})
 	if err != nil {
 		return err
@@ -228,6 +230,9 @@ func (n *Node) openStorage() error {
 		return err
 	}
 	if n.begunHere, err = readBegun(n.c.files, n.c.Dir, n.c.Log); err != nil {
+		return err
+	}
+	if err := n.diverged.load(&n.c); err != nil {
 		return err
 	}
 	o := raftstore.HostOptions{

@@ -51,6 +51,7 @@ type nodeQueue struct {
 
 	stateMu sync.Mutex   // held for moments: by Apply, and by who reads
 	state   *queue.State // guarded by stateMu; changed by the shard alone
+	terms   termStarts   // guarded by stateMu
 
 	// owned by the shard
 	placed  []*proposal // appended, in order of index, not finished

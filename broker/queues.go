@@ -12,6 +12,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
+	"weida/wal"
 )
 
 // This file is the queues of a node: which are open, and how they come and go.
@@ -64,6 +65,9 @@ func (n *Node) openQueue(c control.Queue) (*nodeQueue, error) {
 	if row == nil {
 		return nil, errors.New("no replica of the queue is placed on this node and disk")
 	}
+	if d, ok := n.divergence(nil, c.Metadata.UID, row.Replica); ok {
+		return nil, n.divergedTrouble(&d)
+	}
 	q, err := n.openRow(&c, row)
 	if err != nil {
 		return nil, n.lost(&c, row, err)
@@ -114,6 +118,9 @@ func (n *Node) coming(name string) <-chan struct{} {
 	if !ok || q.Metadata.DeletionTimestamp != 0 || n.row(&q) == nil {
 		return nil
 	}
+	if _, diverged := n.divergence(nil, q.Metadata.UID, n.row(&q).Replica); diverged {
+		return nil
+	}
 	return n.registry.moved
 }
 
@@ -158,13 +165,23 @@ func (n *Node) close(q *nodeQueue) {
 }
 
 // destroy closes this node's replica of a group and takes its directory away; a committed entry has given it up. Of
-// one that is lost, what is left lies aside and stays.
+// one that is lost or has diverged, what is left lies aside and stays.
 func (n *Node) destroy(group uint64, r control.Replica) error {
 	if err := n.setAside(group); err != nil || r.Lost != "" {
 		return err
 	}
-	if open := n.open(group); open != nil {
+	open := n.open(group)
+	d, diverged := n.divergence(open, group, r.Replica)
+	if diverged {
+		if err := n.diverged.add(&n.c, d); err != nil {
+			return err
+		}
+	}
+	if open != nil {
 		n.close(open)
+	}
+	if diverged {
+		return n.store.SetAside(wal.Aside{Group: raftstore.GroupID(group), Replica: r.Replica})
 	}
 	return n.store.RemoveLog(raftstore.GroupID(group))
 }

@@ -47,8 +47,10 @@ type registry struct {
 	applied    raftstore.Index
 	// durable is the last entry that outlives every crash: flushed by an owner, committed by a group.
 	durable raftstore.Index
-	news    []news // guarded by mu; applied entries of which the reconciler has not been told
-	halted  error  // guarded by mu
+	// raisedAt is the entry that set the cluster version; guarded by mu.
+	raisedAt raftstore.Index
+	news     []news // guarded by mu; applied entries of which the reconciler has not been told
+	halted   error  // guarded by mu
 	// meet is told of the state when it is another one; nil where there is no other node.
 	meet    func(*control.State)
 	nodesAt uint64         // guarded by mu; version that meet was told of
@@ -155,7 +157,9 @@ func (r *registry) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.
 			r.news = append(r.news, news{i, c, result})
 		}
 	}
-	r.versions.applied.Store(r.state.ClusterVersion())
+	if v := r.state.ClusterVersion(); r.versions.applied.Swap(v) != v {
+		r.raisedAt = i
+	}
 	r.decidedLocked(t, i, result)
 }
 

@@ -123,7 +123,7 @@ func (k *versionKeeper) adopt() (err error) {
 	n, r := k.node, k.node.registry
 	version := n.clusterVersion()
 	r.mu.Lock()
-	if r.applied <= r.durable || r.replicated {
+	if r.raisedAt <= r.durable || r.replicated {
 		version = max(version, r.state.ClusterVersion())
 	}
 	r.mu.Unlock()

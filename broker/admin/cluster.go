@@ -76,6 +76,8 @@ type view struct {
 	word *Group
 	// damaged are the replicas that know of damage on their disk that is not mended.
 	damaged []damagedOn
+	// problems are what the nodes report of their own replicas.
+	problems []replicaProblem
 	// several says that somebody knows of a consensus group, whatever is wanted by now.
 	several bool
 }
@@ -109,6 +111,7 @@ func (c *Cluster) views() []*view {
 		byID[v.id] = v
 	}
 	for i := range c.Facts {
+		noteProblems(&c.Facts[i], byID)
 		for j := range c.Facts[i].Groups {
 			g := &c.Facts[i].Groups[j]
 			if v := byID[g.ID]; v != nil {
@@ -155,7 +158,9 @@ func (c *Cluster) Groups() []GroupState {
 	views := c.views()
 	list := make([]GroupState, 0, len(views))
 	for _, v := range views {
-		list = append(list, c.state(v))
+		s := c.state(v)
+		c.judgeDiverged(v, &s)
+		list = append(list, s)
 	}
 	slices.SortStableFunc(list, func(a, b GroupState) int {
 		return cmp.Or(

@@ -35,7 +35,9 @@ type Facts struct {
 	Disk   *Disk   `json:"disk"` // nil: not known
 	Groups []Group `json:"groups"`
 	// MaxClusterVersion is the highest cluster version that the node supports. A node of version 1 leaves it out.
-	MaxClusterVersion uint32 `json:"maxClusterVersion,omitempty"`
+	MaxClusterVersion uint32       `json:"maxClusterVersion,omitempty"`
+	Diverged          []Divergence `json:"diverged,omitempty"`
+	Failures          []Failure    `json:"failures,omitempty"`
 }
 
 // Role is a replica's part in its group.
@@ -74,6 +76,8 @@ type Group struct {
 	// Replication is nil in a group with one owner.
 	Replication *Replication `json:"replication"`
 	Live        *Live        `json:"live"` // of a queue that this node leads or owns
+	// TermStarts are the latest terms of a queue that this node leads, the oldest first.
+	TermStarts []TermStart `json:"termStarts,omitempty"`
 }
 
 // GroupDamage is what of a replica's disk was not what had been written there, since the group was opened.

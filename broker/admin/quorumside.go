@@ -301,6 +301,7 @@ type ClusterStatus struct {
 	Nodes           []Member            `json:"nodes"`
 	Groups          []GroupState        `json:"groups"`
 	ClusterVersion  ClusterVersion      `json:"clusterVersion"`
+	Notices         []Notice            `json:"notices"`
 }
 
 // status tells how everything is.
@@ -313,7 +314,10 @@ func (h *handler) clusterStatus(w http.ResponseWriter, c *call) error {
 func (c *Cluster) Status() ClusterStatus {
 	s := ClusterStatus{
 		Healthy: true, ResourceVersion: c.Registry.Version, Counts: make(map[GroupHealth]int), Nodes: []Member{},
-		Groups: c.Groups(), ClusterVersion: c.clusterVersion(),
+		Groups: c.Groups(), ClusterVersion: c.clusterVersion(), Notices: c.notices(),
+	}
+	for _, n := range s.Notices {
+		s.Healthy = s.Healthy && !n.Unhealthy
 	}
 	for _, x := range healths {
 		s.Counts[x] = 0

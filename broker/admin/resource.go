@@ -82,7 +82,7 @@ var connectors = kind{
 	list:  "ConnectorList",
 	count: func(r *Registry) int { return len(r.Connectors) },
 	meta:  func(r *Registry, i int) *control.Metadata { return &r.Connectors[i].Metadata },
-	view:  func(s *sight, i int) any { return viewConnector(&s.reg.Connectors[i], answerOf{}) },
+	view:  func(s *sight, i int) any { return s.connector(&s.reg.Connectors[i]) },
 }
 
 func viewConnector(c *control.Connector, how answerOf) *Connector {

@@ -67,9 +67,23 @@ func (s *sight) queue(q *control.Queue, how answerOf) *Queue {
 		out.Status.Leader = out.Live.Leader
 	}
 	if v != nil {
+		out.Status.Conditions = s.k.withProblems(v, q.Status.Conditions)
 		if said, ok := s.k.unseen(v); ok {
-			out.Status.Conditions = append(slices.Clone(q.Status.Conditions), said)
+			out.Status.Conditions = append(slices.Clone(out.Status.Conditions), said)
 		}
+	}
+	return out
+}
+
+// connector is one as it is answered.
+func (s *sight) connector(c *control.Connector) *Connector {
+	out := viewConnector(c, answerOf{})
+	switch {
+	case c.Status.Phase != control.Degraded:
+	case s.k != nil:
+		out.Status.Conditions = s.k.connectorConditions(c)
+	case s.alone != nil:
+		out.Status.Conditions = s.alone().connectorConditions(c)
 	}
 	return out
 }

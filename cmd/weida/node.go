@@ -71,7 +71,7 @@ func newNodeAdd() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return f.change(cmd, control.NodeAdd, args[0], "/v1/nodes", body, nil)
+		return f.change(cmd, control.NodeAdd, args[0], "/v1/nodes", body, false)
 	}
 	return cmd
 }
@@ -87,11 +87,7 @@ func newNodeVerb(verb control.Verb, short, long, example string) *cobra.Command 
 		wait = cmd.Flags().Bool("wait", false, "return when it has no replica of a queue any more")
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		var until func(*nodeItem) bool
-		if *wait && !*f.dry {
-			until = func(n *nodeItem) bool { return n.Live != nil && n.Live.Reached && n.Live.Replicas == 0 }
-		}
-		return f.change(cmd, verb, args[0], nodeKind.path(args[0])+"/"+string(verb), nil, until)
+		return f.change(cmd, verb, args[0], nodeKind.path(args[0])+"/"+string(verb), nil, *wait && !*f.dry)
 	}
 	return cmd
 }
@@ -110,10 +106,8 @@ var nodeResults = map[control.Verb]string{
 	control.NodeRemove: "removed",
 }
 
-// change asks for a change of a member and answers for it; until, if not nil, is waited for.
-func (f nodeFlags) change(cmd *cobra.Command, verb control.Verb, name, path string, body []byte,
-	until func(*nodeItem) bool,
-) error {
+// change asks for a change of a member and answers for it; with wait it returns when the node is drained.
+func (f nodeFlags) change(cmd *cobra.Command, verb control.Verb, name, path string, body []byte, wait bool) error {
 	asJSON, err := f.output()
 	if err != nil {
 		return err
@@ -147,13 +141,10 @@ func (f nodeFlags) change(cmd *cobra.Command, verb control.Verb, name, path stri
 		}
 		tellVerdict(os.Stdout, &answer.Verdict, pause)
 	}
-	if until == nil {
+	if !wait {
 		return r.end(cmd.Context(), 1)
 	}
-	err = poll(cmd.Context(), func() (bool, error) {
-		n, err := a.node(cmd.Context(), name)
-		return err == nil && until(n), err
-	})
+	err = (&drainWait{api: a, name: name, talk: os.Stderr}).run(cmd.Context())
 	if err != nil && cmd.Context().Err() != nil {
 		return errors.New("interrupted; the change is committed, and the cluster goes on with it without this command")
 	}

@@ -222,6 +222,7 @@ func statusText(c *admin.ClusterStatus, all bool) []byte {
 	}
 	_ = w.Flush() // a buffer takes everything
 	writeRemarks(&b, c)
+	writeNotices(&b, c.Notices, all)
 	if hidden > 0 {
 		fmt.Fprintf(&b, "and %d more that are healthy; --all shows them\n", hidden)
 	}
@@ -243,6 +244,25 @@ func writeVersion(b *bytes.Buffer, v *admin.ClusterVersion) {
 		fmt.Fprintf(b, " %s (%s)", h.Node, h.Why)
 	}
 	b.WriteByte('\n')
+}
+
+// noticesShown is how many notices are shown unless all are asked for. Those that make the cluster not healthy always
+// are.
+const noticesShown = 20
+
+// writeNotices shows the connectors that do not run, the drains that are blocked and the nodes' lasting errors.
+func writeNotices(b *bytes.Buffer, list []admin.Notice, all bool) {
+	hidden := 0
+	for i, n := range list {
+		if i >= noticesShown && !all && !n.Unhealthy {
+			hidden++
+			continue
+		}
+		fmt.Fprintf(b, "! %s is %s (%s): %s\n", n.Object, n.State, n.Reason, n.Message)
+	}
+	if hidden > 0 {
+		fmt.Fprintf(b, "! and %d more; --all shows them\n", hidden)
+	}
 }
 
 // count is a number that may not be known.

@@ -1010,6 +1010,10 @@ components:
             $ref: "#/components/schemas/GroupState"
         clusterVersion:
           $ref: "#/components/schemas/ClusterVersion"
+        notices:
+          type: array
+          items:
+            $ref: "#/components/schemas/Notice"
       required:
       - healthy
       - resourceVersion
@@ -1017,6 +1021,7 @@ components:
       - nodes
       - groups
       - clusterVersion
+      - notices
     ClusterVersion:
       type: object
       properties:
@@ -1268,6 +1273,37 @@ components:
       - freeBytes
       - totalBytes
       - reserveBytes
+    Divergence:
+      type: object
+      properties:
+        group:
+          type: integer
+          format: uint64
+        replica:
+          type: integer
+          format: uint64
+        dir:
+          type: string
+        index:
+          type: integer
+          format: uint64
+        term:
+          type: integer
+          format: uint64
+        nextOffset:
+          type: integer
+          format: uint64
+        messages:
+          type: integer
+          format: uint64
+      required:
+      - group
+      - replica
+      - dir
+      - index
+      - term
+      - nextOffset
+      - messages
     ErrorBody:
       type: object
       properties:
@@ -1338,6 +1374,14 @@ components:
         maxClusterVersion:
           type: integer
           format: uint32
+        diverged:
+          type: array
+          items:
+            $ref: "#/components/schemas/Divergence"
+        failures:
+          type: array
+          items:
+            $ref: "#/components/schemas/Failure"
       required:
       - node
       - name
@@ -1345,6 +1389,20 @@ components:
       - why
       - disk
       - groups
+    Failure:
+      type: object
+      properties:
+        uid:
+          type: integer
+          format: uint64
+        reason:
+          type: string
+        message:
+          type: string
+      required:
+      - uid
+      - reason
+      - message
     Finding:
       type: object
       properties:
@@ -1480,6 +1538,10 @@ components:
           anyOf:
           - $ref: "#/components/schemas/Live"
           - type: "null"
+        termStarts:
+          type: array
+          items:
+            $ref: "#/components/schemas/TermStart"
       required:
       - id
       - queue
@@ -1971,6 +2033,25 @@ components:
       - voter
       - disk
       - incarnation
+    Notice:
+      type: object
+      properties:
+        object:
+          type: string
+        state:
+          type: string
+        reason:
+          type: string
+        message:
+          type: string
+        unhealthy:
+          type: boolean
+      required:
+      - object
+      - state
+      - reason
+      - message
+      - unhealthy
     Placement:
       type: object
       properties:
@@ -2494,6 +2575,18 @@ components:
       - subscriptions
       - consumers
       - producers
+    TermStart:
+      type: object
+      properties:
+        term:
+          type: integer
+          format: uint64
+        offset:
+          type: integer
+          format: uint64
+      required:
+      - term
+      - offset
     TransferRequest:
       type: object
       properties:
