@@ -74,6 +74,9 @@ func (l *Log) nextWork() *work {
 	if l.mending {
 		return l.mendWork()
 	}
+	if w := l.checkpointWork(); w != nil {
+		return w
+	}
 	if l.restoring && !off.restoreFirst || !l.trim && !l.copying.due || !l.voidsFlushed() {
 		return nil
 	}
@@ -159,5 +162,6 @@ func (l *Log) change(facts []segFacts, promise segment.Position, edit func(m *ma
 		return err
 	}
 	l.man = m
+	l.checkpoints.note(m.Promise)
 	return nil
 }

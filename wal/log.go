@@ -106,6 +106,8 @@ type Log struct {
 	promised bool
 	active   bool // appended to since it was opened or parked
 
+	checkpoints checkpoints
+
 	work      *work
 	wanted    bool         // an append waits for a segment
 	stalled   bool         // a job failed: try again after the next append or trim

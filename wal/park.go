@@ -10,7 +10,8 @@ import (
 // Park closes the descriptors of an idle log; the next use opens them again. It returns nil when that
 // is done and ErrNotReady while a flush or job has to end first: the owner calls it again after a
 // wake. Before, if the last batch's flush is promised nowhere, it writes a batch that only promises,
-// so that damage in an idle log is never taken for a torn tail. That batch says as well what is committed. Owner only.
+// so that damage in an idle log is never taken for a torn tail. That batch says as well what is committed.
+// Park also asks for a checkpoint, which Job offers and for which Park does not wait. Owner only.
 func (l *Log) Park() error {
 	if err := l.Advance(); err != nil {
 		return err
@@ -25,6 +26,7 @@ func (l *Log) Park() error {
 	if err != nil {
 		return err
 	}
+	l.checkpoints.wanted = l.checkpoints.behind(l.safe)
 	if !settled {
 		return ErrNotReady
 	}
@@ -89,7 +91,7 @@ func (l *Log) parkLocked() error {
 	return nil
 }
 
-// Close makes everything durable, promises it and closes the log; it blocks on flush rounds. No job
+// Close makes everything durable, promises it in the manifest and closes the log; it blocks on flush rounds. No job
 // may be running. If it returns an error, or the log was poisoned, the next opening decides as after
 // a crash. Owner only; readers that are open keep what they have, and get fsync.ErrClosed for more.
 func (l *Log) Close() error {
@@ -102,6 +104,9 @@ func (l *Log) Close() error {
 	}
 	l.copying = copying{}
 	err := l.drain()
+	if err == nil && l.checkpoints.behind(l.safe) {
+		err = l.checkpoint(l.facts(), l.safe)
+	}
 	if l.target != nil {
 		l.target.Close()
 	}

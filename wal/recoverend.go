@@ -151,6 +151,10 @@ func (r *recovery) settle() error {
 	l.asked = true
 	end := segment.Position{Segment: r.batchEnd.Segment, Pos: r.batchEnd.Pos + segment.SizeOf(8)}
 	l.promised = r.batchEnd.Segment == 0 || !r.end.Promise.Less(end)
+	if r.batchEnd.Segment != 0 {
+		l.checkpoints.records = end
+	}
+	l.checkpoints.note(l.man.Promise)
 	l.recovered = Recovery{
 		First: l.First(), Last: l.last, Commit: l.commit, HardState: l.state, Snapshot: l.snap, Boot: r.end.Boot,
 	}
