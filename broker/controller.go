@@ -126,7 +126,7 @@ func (c *controller) Ensure(k control.Queue) (bool, error) {
 	if left := c.node.unset(uid, k.Status.Placement); len(left) > 0 {
 		return false, fmt.Errorf("what is left of replica %d is to be set aside first", left[0].Replica)
 	}
-	if q == nil || q.owned != row.Owner || q.replica != row.Replica {
+	if q == nil || q.owned != row.Owner || q.replica != row.Replica || q.haltedByShortage() {
 		return false, c.do(uid, func() error {
 			if q != nil {
 				c.node.close(q)

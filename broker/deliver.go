@@ -40,7 +40,7 @@ func giveWay(i int) {
 func (d *delivery) append(ctx context.Context, buf []byte, f *wire.Deliver, ref queue.Ref, large *queue.Large) (
 	[]byte, error,
 ) {
-	body, err := d.queue.group.OpenBody(commit(ref, large))
+	body, err := d.queue.openBody(ctx, commit(ref, large))
 	if d.peek && errors.Is(err, wal.ErrAbsent) {
 		return buf, nil
 	}

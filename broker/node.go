@@ -205,11 +205,16 @@ func (n *Node) openStorage() error {
 	if err != nil {
 		return err
 	}
+	limit, err := fsync.DescriptorLimit()
+	if err != nil {
+		return errors.Join(err, root.Close())
+	}
+	budget := budgetFor(limit)
 	n.flusher = fsync.NewFlusher(fsync.Options{Root: root, Event: n.flushEvent})
 	n.flusher.Start()
 	n.store, err = wal.OpenStore(n.c.files, n.c.Dir,
 		wal.Options{
-			Flusher: n.flusher, Boot: segment.Boot(boot), SegmentBytes: n.c.segmentBytes,
+			Flusher: n.flusher, Boot: segment.Boot(boot), SegmentBytes: n.c.segmentBytes, OpenFiles: budget.openFiles,
 			Keep:  append(slices.Clone(n.c.Keep), joinedFile, begunFile, spareKeyFile, versionFile, divergedFile),
 			Event: n.walEvent,
 		})
@@ -236,7 +241,8 @@ func (n *Node) openStorage() error {
 		return err
 	}
 	o := raftstore.HostOptions{
-		Store: n.store, Event: n.groupEvent, Retired: n.retired,
+		Store: n.store, Event: n.groupEvent, Retired: n.retired, JobWorkers: budget.jobWorkers,
+		Pause:      func() { time.Sleep(shortagePause) },
 		ScrubBytes: max(n.c.ScrubBytes, 0), ScrubOff: n.c.ScrubBytes < 0,
 		ScrubEvery:    int((n.c.ScrubEvery + tickTime - 1) / tickTime),
 		ElectionTicks: ticks(n.c.Consensus.Election), HeartbeatTicks: ticks(n.c.Consensus.Heartbeat),
@@ -362,7 +368,7 @@ func (n *Node) groupEvent(e raftstore.Event) {
 		return
 	}
 	tell := n.c.Log.Info
-	if e.Kind == raftstore.DamageHarmless {
+	if e.Kind == raftstore.DamageHarmless || e.Kind == raftstore.Shortage {
 		tell = n.c.Log.Warn
 	}
 	if e.Kind == raftstore.DamageFound || e.Kind == raftstore.DamageStays {

@@ -63,7 +63,7 @@ type hardState struct {
 	version uint64 // of want
 	done    uint64 // the version that is durable
 	running uint64 // the version that a worker is making durable; 0 for none
-	full    bool   // the disk was full; tried again at the next tick
+	full    bool   // the disk was full, or there was a shortage; tried again at the next tick
 	end     taskEnd
 }
 
@@ -107,6 +107,8 @@ func (r *replica) takeHard() {
 		h.full = false
 	case errors.Is(end.err, fsync.ErrDiskFull):
 		r.diskFull(end.err)
+		h.full = true
+	case fsync.IsShortage(end.err):
 		h.full = true
 	}
 	h.running = 0

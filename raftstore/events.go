@@ -31,6 +31,9 @@ const (
 	// JobFailed: slow work of a log failed without harm to what is stored; it is tried again later. Told
 	// once until a job succeeds.
 	JobFailed EventKind = "job_failed"
+	// Shortage: a write waits because the process or the system has no descriptors or memory left. It is repeated by
+	// itself, and nothing is damaged. Reported at most once a minute by each shard.
+	Shortage EventKind = "shortage"
 	// BadFrame: a node sent what this build can't read; nothing of it was used.
 	BadFrame EventKind = "bad_frame"
 	// SnapshotInstalled: this replica was brought up by a snapshot of the node named.

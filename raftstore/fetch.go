@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 
+	"weida/fsync"
 	"weida/segment"
 	"weida/wal"
 )
@@ -117,6 +118,9 @@ func (f *fetched) read(log *wal.Log, w *want) (n int) {
 }
 
 func (f *fetched) hurt(w *want, err error) {
+	if fsync.IsShortage(err) {
+		return // it gets no answer, and is asked for again
+	}
 	f.damaged, f.why = append(f.damaged, *w), append(f.why, err)
 }
 

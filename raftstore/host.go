@@ -176,6 +176,13 @@ func (h *Host) takeSnapshotSlot() bool {
 	return true
 }
 
+// snapshotSlotFree reports whether takeSnapshotSlot would succeed now.
+func (h *Host) snapshotSlotFree() bool {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	return !h.snapshotting
+}
+
 func (h *Host) freeSnapshotSlot() {
 	h.mu.Lock()
 	defer h.mu.Unlock()

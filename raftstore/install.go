@@ -329,11 +329,15 @@ func (r *replica) installed(a *arrivedSnapshot) error {
 	r.store.forget()
 	r.changes = nil
 	f, err := r.log.OpenSnapshot()
+	for try := 0; r.host.awaitShortage(err, try); try++ {
+		f, err = r.log.OpenSnapshot()
+	}
 	if err != nil {
 		return fmt.Errorf("snapshot: %w", err)
 	}
 	r.log.ReleaseAll()
 	r.releases, r.snap.large, r.snap.grown, r.snap.freed = releases{}, nil, 0, 0
+	r.space.changed = true
 	was := r.marks
 	if err := errors.Join(r.restoreFrom(f), f.Close()); err != nil {
 		r.marks = was // of a machine that is half of one thing and half of another nothing is said

@@ -50,6 +50,9 @@ type HostOptions struct {
 	// Retired says whether a group was taken down for good, which is what is answered to those who still ask for it;
 	// nil is never. Any goroutine calls it.
 	Retired func(GroupID) bool
+	// Pause blocks for a few milliseconds. It is called between attempts at a call that met a shortage of descriptors or
+	// memory and cannot wait for a later round, such as a read for Raft. nil repeats the call at once.
+	Pause func()
 	// Event receives what an operator should know; nil drops it. Must not block or call the host.
 	Event func(Event)
 }

@@ -65,7 +65,7 @@ func (o *owner) NewBody(n int64) (BodyWriter, error) {
 		return nil, err
 	}
 	ref := o.refs.give()
-	f, err := o.log.NewBody(ref, n)
+	f, err := o.newBodyFile(ref, n)
 	if err != nil {
 		return nil, fmt.Errorf("raftstore: group %d: body %v: %w", uint64(o.id), ref, storeError(err))
 	}

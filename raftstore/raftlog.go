@@ -15,6 +15,8 @@ import (
 // heard to be flushed. It lives on the shard.
 type raftLog struct {
 	log *wal.Log
+	// host lets a read wait for a shortage to pass, because raft cannot be told to ask again later.
+	host *Host
 	// recent are the entries from recent[0] on up to the last one that were written in this life and not yet applied,
 	// so that what is committed need not be read back. Bounded by recentBytes.
 	recent []*raftpb.Entry
@@ -53,7 +55,11 @@ func (l *raftLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	if list, ok := l.fromRecent(Index(lo), Index(hi), maxSize); ok {
 		return list, nil
 	}
-	entries, err := l.log.Entries(Index(lo), Index(hi), int64(min(maxSize, raftMessageBytes)))
+	limit := int64(min(maxSize, raftMessageBytes))
+	entries, err := l.log.Entries(Index(lo), Index(hi), limit)
+	for try := 0; l.host.awaitShortage(err, try); try++ {
+		entries, err = l.log.Entries(Index(lo), Index(hi), limit)
+	}
 	if err != nil {
 		return nil, l.raftError(err)
 	}
@@ -135,6 +141,9 @@ func (l *raftLog) forget() { l.recent, l.bytes = nil, 0 }
 // Term implements raft.Storage.
 func (l *raftLog) Term(i uint64) (uint64, error) {
 	t, err := l.log.Term(Index(i))
+	for try := 0; l.host.awaitShortage(err, try); try++ {
+		t, err = l.log.Term(Index(i))
+	}
 	return uint64(t), l.raftError(err)
 }
 

@@ -43,4 +43,15 @@ func (r *releases) drop(release func(BodyRef)) {
 	r.cut = 0
 }
 
+// all yields every settled body.
+func (r *releases) all(yield func(BodyRef) bool) {
+	for _, run := range r.runs {
+		for i := range run.n {
+			if !yield(BodyRef{Term: run.ref.Term, Seq: run.ref.Seq + i}) {
+				return
+			}
+		}
+	}
+}
+
 func (r *releases) any() bool { return len(r.runs) > 0 }

@@ -144,7 +144,7 @@ func (r *replica) NewBody(n int64) (BodyWriter, error) {
 		return nil, err
 	}
 	ref := lead.give()
-	f, err := r.log.NewBody(ref, n)
+	f, err := r.newBodyFile(ref, n)
 	if err != nil {
 		return nil, fmt.Errorf("raftstore: group %d: body %v: %w", uint64(r.id), ref, storeError(err))
 	}

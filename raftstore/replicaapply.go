@@ -196,6 +196,7 @@ func (r *replica) beginTask() {
 		r.log.Committed(r.storedCommit())
 	}
 	r.seat.beginTask()
+	r.parked = r.parked && r.task == noTask // a job opens files again
 }
 
 // tick counts idle time. A replica needs ticks until it is quiet.

@@ -271,7 +271,7 @@ func (r *replica) restoreFrom(s *wal.SnapshotReader) error {
 func (r *replica) startRaft() error {
 	rec := r.log.Recovered()
 	last := r.log.Last()
-	r.store.log, r.store.wanted = r.log, &r.snap.wanted
+	r.store.log, r.store.host, r.store.wanted = r.log, r.host, &r.snap.wanted
 	r.store.hard = r.log.HardState()
 	if r.store.hard.Term < last.Term {
 		r.store.hard = wal.HardState{Term: last.Term}

@@ -82,6 +82,11 @@ type seat struct {
 	mends    mends
 	noted    segment.Position // up to there the log is to be flushed, besides its entries
 	noting   bool             // as of the last time that the log was asked, it is not
+
+	space      spaceState
+	checkpoint checkpointTimer
+	wait       waitState
+	idleBefore int // idle before this round's work set it back
 }
 
 func (o *seat) common() *seat { return o }
@@ -90,6 +95,7 @@ func (o *seat) common() *seat { return o }
 func (o *seat) sit(as member, h *Host, g GroupID, log *wal.Log, m Machine) {
 	o.as, o.host, o.shard, o.id, o.log, o.machine = as, h, h.shardOf(g), g, log, m
 	o.stopped = make(chan struct{})
+	o.space.changed = true // the last run may have ended before it returned the space
 	o.in.close(errOpening)
 	log.SetWaker(o.shard)
 }
@@ -138,6 +144,15 @@ func (o *seat) take(p proposal) error {
 	}
 	o.shard.enqueue(o.as)
 	return nil
+}
+
+// newBodyFile creates the file of a large body, on the caller's goroutine. It waits for a shortage to pass.
+func (o *seat) newBodyFile(ref BodyRef, n int64) (*wal.BodyFile, error) {
+	for try := 0; ; try++ {
+		if f, err := o.log.NewBody(ref, n); !o.host.awaitShortage(err, try) {
+			return f, err
+		}
+	}
 }
 
 // OpenBody implements Group.

@@ -24,6 +24,9 @@ type shard struct {
 	members  []member // all
 	plan     plan
 	out      outbox
+
+	waits       waitLists
+	checkpoints checkpointSpread
 }
 
 func newShard(h *Host, id int) *shard {
@@ -121,6 +124,7 @@ func (s *shard) round() bool {
 	// 8. Begin slow work; groups with work left come again, those for which nothing was left first.
 	for _, m := range s.groups {
 		m.beginTask()
+		s.waits.note(m)
 		m.common().inRound = false
 	}
 	s.again(s.groups[served:])
@@ -157,7 +161,7 @@ func (s *shard) drain() (ticks int, work bool) {
 	for _, m := range s.groups {
 		g := m.common()
 		g.inRound = true
-		g.idle = 0
+		g.idleBefore, g.idle = g.idle, 0
 		if !g.seated {
 			g.seated, g.place = true, len(s.members)
 			s.members = append(s.members, m)
@@ -165,6 +169,10 @@ func (s *shard) drain() (ticks int, work bool) {
 		s.wake(m)
 		g.pending = g.in.take(g.pending)
 	}
+	s.waits.resume(s.host, ticks > 0, flushed, func(m member) {
+		s.wake(m)
+		s.join(m)
+	})
 	if flushed {
 		for _, m := range s.flushing {
 			if m.common().log.FlushEnded() { // not those that wait for the next one
@@ -187,6 +195,7 @@ func (s *shard) drain() (ticks int, work bool) {
 			}
 		}
 	}
+	s.groups = s.waits.shortageFirst(s.groups)
 	return ticks, flushed || ticks > 0 || len(s.groups) > 0
 }
 
@@ -249,7 +258,7 @@ func (s *shard) houseKeep(ticks int) {
 		})
 	}
 	s.mu.Lock()
-	s.awoken = len(s.awake) > 0
+	s.awoken = len(s.awake) > 0 || s.waits.any()
 	s.mu.Unlock()
 }
 

@@ -44,8 +44,10 @@ func (o *seat) snapshotDue() bool {
 		return false
 	}
 	if !o.host.takeSnapshotSlot() {
+		o.wait.snapshotSlot = true
 		return false
 	}
+	o.wait.snapshotSlot = false
 	if !o.as.maySnapshot() {
 		o.host.freeSnapshotSlot()
 		return false
@@ -178,6 +180,7 @@ func (o *seat) noteLarge(c segment.Commit) {
 // Release implements Group.
 func (o *seat) Release(ref BodyRef) {
 	o.releases.add(ref)
+	o.space.changed = true
 	if n, ok := o.snap.large[ref]; ok {
 		delete(o.snap.large, ref)
 		o.snap.freed += n

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"weida/fsync"
+	"weida/wal"
 )
 
 // This file holds the slow work of one group: at most one task at a time, run by a worker of the host
@@ -75,11 +76,28 @@ func (o *seat) beginTask() {
 	case o.snap.writer != nil && o.snap.mark.Index <= o.marks.Flushed:
 		o.begin(commitTask, o.snap.writer.Commit)
 	default:
-		if j := o.log.Job(); j != nil {
-			o.begin(logTask, j.Run)
-		} else if o.snapshotDue() {
-			o.beginSnapshot()
-		}
+		o.beginUpkeep(o.host.clock.Load())
+	}
+}
+
+// beginUpkeep begins the log's next job, or else a snapshot.
+func (o *seat) beginUpkeep(now int64) {
+	if now < o.wait.jobsAfter {
+		return
+	}
+	o.wait.jobsAfter = 0
+	o.returnSpace(now)
+	allowed := o.checkpoint.reached(now)
+	o.log.HoldCheckpoint(!allowed)
+	j := o.log.Job()
+	o.checkpoint.running = j != nil && j.Kind == wal.JobCheckpoint
+	if allowed && (j == nil || o.checkpoint.running) {
+		o.checkpoint.due = 0
+	}
+	if j != nil {
+		o.begin(logTask, j.Run)
+	} else if o.snapshotDue() {
+		o.beginSnapshot()
 	}
 }
 
@@ -87,6 +105,9 @@ func (o *seat) beginTask() {
 func (o *seat) finishTask(kind taskKind, err error) {
 	switch kind {
 	case logTask:
+		if o.checkpoint.running && o.idleBefore > o.host.o.ParkTicks && o.next == len(o.pending) {
+			o.idle = o.idleBefore // the end of a checkpoint is no work that keeps the group awake
+		}
 		if err != nil {
 			o.jobFailed(err)
 		} else {
@@ -111,7 +132,12 @@ func (o *seat) finishTask(kind taskKind, err error) {
 
 // jobFailed refuses what waited for the job: it was not written. The log offers the job again after
 // the next append. A failed flush shows in the log's Advance and halts the group there.
+// After a shortage the proposals keep waiting, and the job is repeated at the next tick.
 func (o *seat) jobFailed(err error) {
+	if fsync.IsShortage(err) {
+		o.wait.jobsAfter = o.host.clock.Load() + 1
+		return
+	}
 	if errors.Is(err, fsync.ErrDiskFull) {
 		o.diskFull(err)
 	} else if !o.jobTold {
@@ -174,6 +200,10 @@ func (o *seat) park() bool {
 		return true
 	case err != nil: // a flush has to end first, or there is no room for its promise
 		return false
+	}
+	if o.log.CheckpointDue() {
+		o.checkpoint.schedule(o.host.clock.Load(), &o.shard.checkpoints)
+		o.shard.waits.note(o.as)
 	}
 	o.pending, o.written = nil, nil
 	o.as.shrink()

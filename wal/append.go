@@ -40,7 +40,7 @@ func (l *Log) append(a *Append, spare int64) error {
 	}
 	if len(a.Large) > 0 {
 		if err := l.openDir(); err != nil {
-			return fmt.Errorf("wal: group %d: append: %w; nothing was written", uint64(l.group), err)
+			return l.notWritten(err)
 		}
 	}
 	if err := l.room(p.size + spare); err != nil {
@@ -77,7 +77,7 @@ func (l *Log) plan(a *Append) (*appendPlan, error) {
 		p.void, p.before = a.Truncate, Mark{Term: term, Index: a.Truncate - 1}
 	}
 	p.after = p.before
-	if l.voidAll && len(a.Entries) > 0 {
+	if l.voidAll && (len(a.Entries) > 0 || a.voidAll) {
 		p.void = 1
 		p.size += voidAllSize
 	}
@@ -180,14 +180,17 @@ func (l *Log) allocate(s *seg, n int64) error {
 		size *= 2
 	}
 	size = max(min(size, l.segBytes), s.end+n)
-	h, err := l.acquire(s)
+	h, err := l.acquireToAppend(s)
 	if err != nil {
-		return fmt.Errorf("wal: group %d: append: %w; nothing was written", uint64(l.group), err)
+		return l.notWritten(err)
 	}
 	defer l.release(h)
 	if err := h.f.Allocate(s.size, size-s.size); err != nil {
 		if errors.Is(err, fsync.ErrDiskFull) {
 			return l.diskFull(err)
+		}
+		if fsync.IsShortage(err) {
+			return l.notWritten(err)
 		}
 		l.poison(fmt.Errorf("preallocate at %v: %w", segment.Position{Segment: s.file.Segment, Pos: s.size}, err))
 		return l.failure()
@@ -235,9 +238,9 @@ func (l *Log) build(b *segment.Builder, a *Append, void segment.Index) ([]byte, 
 // write puts the batch behind the log's end.
 func (l *Log) write(p []byte) error {
 	s := l.cur
-	h, err := l.acquire(s)
+	h, err := l.acquireToAppend(s)
 	if err != nil {
-		return fmt.Errorf("wal: group %d: append: %w; nothing was written", uint64(l.group), err)
+		return l.notWritten(err)
 	}
 	defer l.release(h)
 	n, err := h.f.WriteAt(p, s.end)
@@ -248,7 +251,7 @@ func (l *Log) write(p []byte) error {
 	switch {
 	case err == nil:
 		return nil
-	case !errors.Is(err, fsync.ErrDiskFull) && !errors.Is(err, io.ErrShortWrite):
+	case !harmless(err) && !errors.Is(err, io.ErrShortWrite):
 		l.poison(fmt.Errorf("write a batch at %v: %w", segment.Position{Segment: s.file.Segment, Pos: s.end}, err))
 		return l.failure()
 	}
@@ -257,6 +260,9 @@ func (l *Log) write(p []byte) error {
 			l.poison(fmt.Errorf("clear a batch that was cut short: %w", zerr))
 			return l.failure()
 		}
+	}
+	if fsync.IsShortage(err) {
+		return l.notWritten(err)
 	}
 	return l.diskFull(err)
 }
@@ -279,6 +285,7 @@ func clearBack(f fsync.File, from, n int64) error {
 func (l *Log) dirty(s fsync.Syncer) {
 	if l.target == nil {
 		l.target = l.fl.NewTarget(l.dir, l.waker)
+		l.sharedTarget.Store(l.target)
 	}
 	l.target.Dirty(s)
 	l.asked = false

@@ -31,7 +31,11 @@ func (c *checkpoints) behind(flushed segment.Position) bool {
 }
 
 // note records the promise of a manifest that is durable.
-func (c *checkpoints) note(promise segment.Position) { c.saved.Store(&promise) }
+func (c *checkpoints) note(promise segment.Position) {
+	if promise != (segment.Position{}) {
+		c.saved.Store(&promise)
+	}
+}
 
 // CheckpointDue reports whether Park has asked for a checkpoint that Job has not handed out yet. Owner only.
 func (l *Log) CheckpointDue() bool { return l.checkpoints.wanted && l.checkpoints.behind(l.safe) }

@@ -131,6 +131,9 @@ func (l *Log) readWork(s *seg, refs []segment.BodyRef) *work {
 		kind: JobCompact,
 		run: func() error {
 			c = l.readCopies(s, refs)
+			if fsync.IsShortage(c.damage) {
+				return c.damage
+			}
 			return nil
 		},
 		take: func() {
@@ -161,6 +164,9 @@ func (l *Log) readCopies(s *seg, refs []segment.BodyRef) (c copies) {
 	var bytes int64
 	for _, ref := range refs {
 		body, size, err := copyOf(h.f, s, ref)
+		if fsync.IsShortage(err) {
+			return copies{damage: l.readError(s, err)}
+		}
 		if err != nil {
 			c.unread = append(c.unread, ref)
 			if c.damage == nil {
@@ -216,7 +222,7 @@ func (l *Log) copyForward() {
 	}
 	err := l.append(&Append{Bodies: c.list, copies: true}, l.reserved)
 	if errors.Is(err, ErrNotReady) {
-		return // a job makes the next segment
+		return // a job makes the next segment, or a shortage has to pass
 	}
 	list := c.list
 	c.list = nil

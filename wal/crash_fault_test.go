@@ -24,6 +24,7 @@ var faultKinds = []faultKind{
 	{"short write and ENOSPC", syscall.ENOSPC, 100},
 	{"long short write and ENOSPC", syscall.ENOSPC, 5000},
 	{"short write and EIO", syscall.EIO, 100},
+	{"ENOMEM", syscall.ENOMEM, -1},
 }
 
 func (k faultKind) inject(f *faultfs.FS, n int) {

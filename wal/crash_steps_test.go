@@ -20,16 +20,14 @@ func (w *world) setHardBeside() error {
 		return errors.Join(err, j.Run())
 	}
 	slow := w.log.Job()
-	if err := j.Run(); err != nil {
-		return err
+	err := j.Run()
+	if err == nil {
+		w.hard = w.hardNext
 	}
-	w.hard = w.hardNext
 	if slow != nil {
-		if err := slow.Run(); err != nil {
-			return err
-		}
+		err = errors.Join(err, slow.Run())
 	}
-	return w.log.Advance()
+	return errors.Join(err, w.log.Advance())
 }
 
 // confChange appends configuration changes, whose data is raft's and names no bodies.

@@ -287,6 +287,8 @@ func (w *world) step(c byte) error {
 		return w.park()
 	case 'z':
 		return w.reopen()
+	case 'e': // leave the active segment early, as a log does whose bodies are settled
+		return w.rollEarly()
 	default:
 		panic("no such step: " + string(c))
 	}

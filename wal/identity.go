@@ -67,6 +67,9 @@ func loadNode(fs fsync.FS, dir, name string, t headType, n int) (body []byte, re
 // groups a clean stop does not hold. repair names files with a damaged copy.
 func readIdentity(fs fsync.FS, dir string) (id Identity, held []segment.GroupID, repair []string, err error) {
 	spare, bad, err := loadNode(fs, dir, spareName, headSpare, len(id.Disk)+8+len(id.Nonce))
+	if fsync.IsShortage(err) {
+		return id, nil, nil, identityError(dir, spareName, err)
+	}
 	if bad || err != nil && !isAbsent(err) {
 		repair = append(repair, spareName)
 	}

@@ -41,15 +41,19 @@ const findingsMax = 1000
 func VerifyStore(fs fsync.FS, dir string, report func(Finding)) (Verified, error) {
 	var sum Verified
 	in, err := InspectStore(fs, dir)
-	if errors.Is(err, ErrNotStore) || err != nil && len(in.Groups) == 0 && !isCorrupt(err) && !isVersion(err) {
+	if errors.Is(err, ErrNotStore) || fsync.IsShortage(err) ||
+		err != nil && len(in.Groups) == 0 && !isCorrupt(err) && !isVersion(err) {
 		return sum, err
 	}
 	if err != nil {
 		sum.note(finding(0, dir, err), report)
 	}
 	for _, name := range []string{diskName, incarnationName, spareName} {
-		if err == nil {
-			verifyNode(fs, in.Dir, name, &sum, report)
+		if err != nil {
+			break
+		}
+		if err := verifyNode(fs, in.Dir, name, &sum, report); err != nil {
+			return sum, err
 		}
 	}
 	for _, g := range in.Groups {
@@ -66,12 +70,16 @@ func VerifyStore(fs fsync.FS, dir string, report func(Finding)) (Verified, error
 	return sum, nil
 }
 
-func verifyNode(fs fsync.FS, dir, name string, sum *Verified, report func(Finding)) {
+// verifyNode reads one identity file. It returns an error only for a shortage.
+func verifyNode(fs fsync.FS, dir, name string, sum *Verified, report func(Finding)) error {
 	t := map[string]headType{diskName: headDisk, incarnationName: headIncarnation, spareName: headSpare}[name]
 	_, repaired, err := loadNode(fs, dir, name, t, 16)
+	if fsync.IsShortage(err) {
+		return err
+	}
 	if isAbsent(err) {
 		if name == spareName {
-			return // the next start writes it
+			return nil // the next start writes it
 		}
 		err = corruptAt(filepath.Join(dir, name), 0, 0, "the file is missing")
 	}
@@ -86,6 +94,7 @@ func verifyNode(fs fsync.FS, dir, name string, sum *Verified, report func(Findin
 	case repaired:
 		sum.note(oneCopy(0, filepath.Join(dir, name), 0), report)
 	}
+	return nil
 }
 
 func (v *Verified) add(w Verified) {
@@ -147,6 +156,11 @@ func VerifyGroup(fs fsync.FS, dir string, g segment.GroupID, report func(Finding
 	})
 	if err != nil && len(x.found) == 0 {
 		return x.sum, err
+	}
+	for _, f := range x.found {
+		if fsync.IsShortage(f.Err) { // the other findings may follow from what was not read
+			return x.sum, f.Err
+		}
 	}
 	for _, f := range x.found {
 		x.sum.note(f, report)

@@ -37,7 +37,7 @@ type work struct {
 }
 
 // Job returns the next slow work, or nil if there is none or one is still under way. A job that
-// failed is offered again after the next append or trim.
+// failed is offered again after the next append or trim, or at once after a shortage: see TakeShortage.
 func (l *Log) Job() *Job {
 	if l.work != nil || l.stalled || l.closed || l.failure() != nil {
 		return nil
@@ -65,7 +65,8 @@ func (w *work) job() *Job {
 
 func (l *Log) nextWork() *work {
 	half := l.cur != nil && l.active && l.cur.end >= l.segBytes/2
-	if len(l.ready) == 0 && (l.wanted || half) {
+	if len(l.ready) == 0 && (l.wanted || half || l.earlyRoll.create) {
+		l.earlyRoll.create = false
 		return l.createWork()
 	}
 	if s := l.fullSegment(); s != nil {
@@ -100,6 +101,12 @@ func (l *Log) takeWork() {
 		w.take()
 		return
 	}
+	if fsync.IsShortage(w.err) { // the same work is offered again
+		l.shortage = w.err
+		l.trim = l.trim || w.kind == JobTrim
+		l.earlyRoll.create = l.earlyRoll.create || w.kind == JobCreate && l.Rolling()
+		return
+	}
 	l.stalled = true
 	l.copying.list, l.copying.due = nil, false // the next trim begins anew
 	if errors.Is(w.err, fsync.ErrDiskFull) {
@@ -107,8 +114,8 @@ func (l *Log) takeWork() {
 	}
 }
 
-// fault judges an error of a job or of recovery's writing: only a full disk leaves the log usable,
-// because then it is certain what is on the disk. Any goroutine.
+// fault judges an error of a job or of recovery's writing: only a full disk or a shortage leaves the log
+// usable, because then it is certain what is on the disk. Any goroutine.
 func (l *Log) fault(doing string, err error) error {
 	err = fmt.Errorf("wal: group %d: %s: %w", uint64(l.group), doing, err)
 	if !harmless(err) {
@@ -117,10 +124,11 @@ func (l *Log) fault(doing string, err error) error {
 	return err
 }
 
-// harmless reports whether an error says that the disk is full and nothing else: met at a write it is
-// certain what is on the disk, met at a flush it is not.
+// harmless reports whether an error says that the disk is full, or that there is a shortage, and nothing else: met at
+// an open or a write it is certain what is on the disk, met at a flush it is not.
 func harmless(err error) bool {
-	return errors.Is(err, fsync.ErrDiskFull) && !errors.Is(err, fsync.ErrPoisoned) && !errors.Is(err, errHalfway)
+	lack := errors.Is(err, fsync.ErrDiskFull) || fsync.IsShortage(err)
+	return lack && !errors.Is(err, fsync.ErrPoisoned) && !errors.Is(err, errHalfway)
 }
 
 // errHalfway marks an error behind the point where a replaced file may have got its new content.

@@ -110,7 +110,7 @@ type holder struct {
 }
 
 // holderLocked returns the newest segment that holds the inline body, nil if none does. The runs of a
-// sealed segment are read from its footer when they are first asked for. Log.mu is held.
+// sealed segment are read from its footer at opening, or here if that failed. Log.mu is held.
 func (l *Log) holderLocked(ref segment.BodyRef) (*seg, error) {
 	if h := &l.holder; h.s != nil && !ref.Less(h.from) && (!h.ends || ref.Less(h.to)) && h.s.refs.has(ref) {
 		return h.s, nil

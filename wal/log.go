@@ -18,7 +18,7 @@ var (
 	// ErrAbsent means there is no such entry, body or snapshot here.
 	ErrAbsent = errors.New("wal: absent")
 	// ErrNotReady means that slow work has to be done first: run Log.Job, call Advance, then again.
-	// Nothing was written.
+	// Nothing was written. If the error is also a shortage (fsync.IsShortage), try again after a pause.
 	ErrNotReady = errors.New("wal: not ready")
 	// ErrTooLarge means an Append does not fit into one batch of segment.BatchMax bytes. Nothing was
 	// written.
@@ -54,6 +54,7 @@ type logConfig struct {
 	event      func(Event)
 	segBytes   int64
 	firstBytes int64
+	files      *fileCache
 }
 
 // Log is one group's segmented log. See the package comment for who may call what.
@@ -65,6 +66,8 @@ type Log struct {
 	hardWork  *work     // makes the next hard state durable; beside it another job may run
 
 	poisoned atomic.Pointer[error]
+	// sharedTarget is target for other goroutines, which ask it whether a file may be closed.
+	sharedTarget atomic.Pointer[fsync.Target]
 
 	// The fields below belong to the owner. What readers on other goroutines look at is changed only
 	// with mu held: segs and their indexes, handles, voids, large, closed.
@@ -107,6 +110,9 @@ type Log struct {
 	active   bool // appended to since it was opened or parked
 
 	checkpoints checkpoints
+	earlyRoll   earlyRoll
+	shortage    error // met since the last TakeShortage
+	closing     bool  // Close is under way: its appends do not wait for the file cache
 
 	work      *work
 	wanted    bool         // an append waits for a segment
@@ -227,6 +233,7 @@ func (l *Log) Advance() error {
 		}
 	}
 	l.closeRetired()
+	l.rollEarly()
 	l.copyForward()
 	err := l.failure()
 	if err != nil && !l.told {

@@ -19,9 +19,9 @@ func (l *Log) SetHardState(h HardState) error {
 // HardStateJob returns the work that makes term and vote durable. Run blocks on a flush; it may run on
 // any goroutine beside one other job, a SnapshotWriter and the owner, who goes on meanwhile. After Run
 // returned nil it is durable, and HardState shows it from the owner's next Advance on; only then may
-// another one be made, or the log be closed. On fsync.ErrDiskFull without fsync.ErrPoisoned the old
-// state stands; after any other error the log is poisoned and only opening it again says which of the
-// two stands. Owner only.
+// another one be made, or the log be closed. After a shortage, or fsync.ErrDiskFull without
+// fsync.ErrPoisoned, the old state stands; after any other error the log is poisoned and only opening it again says
+// which of the two stands. Owner only.
 func (l *Log) HardStateJob(h HardState) *Job {
 	if l.hardWork != nil {
 		panic("bug: wal: a hard state is set while another one is under way")

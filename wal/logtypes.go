@@ -25,8 +25,9 @@ type Append struct {
 	Large    []*BodyFile     // finished files named by the entries; flushed with this batch
 	Commit   segment.Index   // the commit index known, a hint for recovery; 0 for none
 
-	copies bool // Bodies stand in older segments too
-	apart  bool // they are found without reading what stands before them
+	copies  bool // Bodies stand in older segments too
+	apart   bool // they are found without reading what stands before them
+	voidAll bool // void the entries that a snapshot has replaced, although no entry follows
 }
 
 // Void is a tombstone: the body is settled, as of a committed index.

@@ -18,6 +18,9 @@ type Options struct {
 	// FirstBytes is the first preallocation of a segment, doubled when used up; 64 KiB if zero.
 	// A multiple of 512 that is not raised for an existing store: recovery knows a cut file by its size.
 	FirstBytes int64
+	// OpenFiles bounds the files that all logs together keep open between calls; no bound if zero. It also bounds how
+	// many logs are opened or removed at a time, to a sixteenth of it.
+	OpenFiles int
 	// Rand is the source of salts and ids; crypto/rand.Reader if nil.
 	Rand io.Reader
 	// Keep names files of others at the top of the data directory that are left alone; none if nil.

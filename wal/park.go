@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"weida/fsync"
 	"weida/segment"
 )
 
@@ -74,7 +75,7 @@ func (l *Log) parkLocked() error {
 		if s.h.users > 0 || l.busy(s.h.f) {
 			return ErrNotReady
 		}
-		l.closeFile(s.h.f)
+		l.closeHandle(s.h)
 		s.h = nil
 	}
 	if l.dirFile != nil {
@@ -102,7 +103,7 @@ func (l *Log) Close() error {
 		w.err = errClosed // it was offered and never run
 		w.done.Store(true)
 	}
-	l.copying = copying{}
+	l.copying, l.earlyRoll, l.closing = copying{}, earlyRoll{}, true
 	err := l.drain()
 	if err == nil && l.checkpoints.behind(l.safe) {
 		err = l.checkpoint(l.facts(), l.safe)
@@ -132,10 +133,14 @@ func (l *Log) drain() error {
 			return err
 		}
 		// This flush begins no earlier than the one just asked for; when it is through, so is that.
-		if err := l.openDir(); err != nil {
+		var dir []fsync.Syncer
+		switch err := l.openDir(); {
+		case err == nil:
+			dir = append(dir, l.dirFile)
+		case !fsync.IsShortage(err): // a round without the directory serves as well
 			return err
 		}
-		if err := l.fl.Flush(l.dir, l.dirFile); err != nil {
+		if err := l.fl.Flush(l.dir, dir...); err != nil {
 			l.poison(err)
 			return l.failure()
 		}

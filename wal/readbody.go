@@ -351,7 +351,7 @@ func (l *Log) takeLarge(f *BodyFile) {
 	}
 	f.handOver()
 	f.state = bodyGone
-	l.retireLocked(&handle{f: file})
+	l.retireLocked(l.files.add(l, &handle{f: file}))
 }
 
 // openDir opens the directory as a flush target, once.
@@ -360,6 +360,8 @@ func (l *Log) openDir() error {
 		return nil
 	}
 	d, err := l.fs.OpenDir(l.dir)
-	l.dirFile = d
+	if err == nil {
+		l.dirFile = d
+	}
 	return err
 }

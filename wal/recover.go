@@ -51,6 +51,7 @@ func newLog(s *Store, g segment.GroupID) *Log {
 	c := logConfig{
 		fs: s.fs, fl: s.o.Flusher, group: g, dir: s.groupDir(g), boot: s.o.Boot, clean: s.cleanStop(g),
 		rand: s.o.Rand, event: s.o.Event, segBytes: s.o.SegmentBytes, firstBytes: s.o.FirstBytes,
+		files: &s.files,
 	}
 	if c.segBytes == 0 {
 		c.segBytes = segmentBytes
@@ -120,7 +121,24 @@ func (r *recovery) run() error {
 	if err := r.fit(); err != nil { // step 6
 		return err
 	}
+	if err := r.loadRefs(); err != nil {
+		return err
+	}
 	return r.settle() // step 7
+}
+
+// loadRefs reads which bodies the sealed segments hold. Retain and Release cannot report a shortage, so they must not
+// need a descriptor later. Damage is left to whoever asks for a body of that segment.
+func (r *recovery) loadRefs() error {
+	l := r.l
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, s := range l.segs {
+		if err := l.loadRefsLocked(s); fsync.IsShortage(err) {
+			return err
+		}
+	}
+	return nil
 }
 
 func (r *recovery) closeFiles() error {

@@ -22,11 +22,12 @@ func (r *recovery) flushTail(promise segment.Position) error {
 		}
 	}
 	var opened []io.Closer
-	defer func() {
+	closeOpened := func() {
 		for _, c := range opened {
 			l.closeFile(c)
 		}
-	}()
+	}
+	defer closeOpened()
 	if !off.recoverDirFlush {
 		d, err := l.fs.OpenDir(l.dir)
 		if err != nil {
@@ -35,6 +36,13 @@ func (r *recovery) flushTail(promise segment.Position) error {
 		opened, syncers = append(opened, d), append(syncers, d)
 	}
 	for _, b := range r.tailBodies(promise) {
+		if len(opened) == tailFilesMax {
+			if err := r.flushLeft(syncers); err != nil {
+				return err
+			}
+			closeOpened()
+			opened, syncers = nil, nil
+		}
 		f, err := l.fs.Open(filepath.Join(l.dir, bodyName(b.commit.Ref)), fsync.ReadOnly)
 		if errors.Is(err, iofs.ErrNotExist) {
 			continue // verifyTail sees it
@@ -49,13 +57,22 @@ func (r *recovery) flushTail(promise segment.Position) error {
 		return err
 	}
 	opened, syncers = append(opened, f), append(syncers, f)
-	if len(syncers) > 0 {
-		if err := l.fl.Flush(l.dir, syncers...); err != nil {
-			return fmt.Errorf("flush what the last run left: %w; it is not known what of it is on the disk; "+
-				"nothing was changed", err)
-		}
+	if err := r.flushLeft(syncers); err != nil {
+		return err
 	}
 	return r.dropTail(promise)
+}
+
+// tailFilesMax bounds the body files that flushTail has open at a time.
+const tailFilesMax = 16
+
+// flushLeft flushes files that the last run wrote.
+func (r *recovery) flushLeft(syncers []fsync.Syncer) error {
+	if err := r.l.fl.Flush(r.l.dir, syncers...); err != nil {
+		return fmt.Errorf("flush what the last run left: %w; it is not known what of it is on the disk; "+
+			"nothing was changed", err)
+	}
+	return nil
 }
 
 func (r *recovery) dropTail(promise segment.Position) error {

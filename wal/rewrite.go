@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"weida/fsync"
 	"weida/segment"
 )
 
@@ -40,7 +41,7 @@ func (l *Log) MarkDamaged(ref segment.BodyRef) bool {
 
 // Replace puts a finished file of NewBody in the place of the damaged one, which is moved to quarantine. The file is
 // the log's then, or removed if the body is not needed any more. It is flushed; its name is with the next flush that is
-// asked for. After an error the log is poisoned. Owner only.
+// asked for. After an error other than ErrNotReady the log is poisoned. Owner only.
 func (l *Log) Replace(f *BodyFile) error {
 	if err := l.failure(); err != nil {
 		return errors.Join(err, f.Abort())
@@ -62,6 +63,9 @@ func (l *Log) Replace(f *BodyFile) error {
 	}
 	if err == nil || isAbsent(err) {
 		err = l.fs.Rename(f.w.path, path)
+	}
+	if fsync.IsShortage(err) { // the body is still marked as damaged, and can come again
+		return errors.Join(l.notWritten(err), f.Abort())
 	}
 	if err != nil {
 		l.poison(fmt.Errorf("replace the damaged %s: %w", path, err))

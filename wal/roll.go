@@ -67,10 +67,13 @@ func (l *Log) createSegment(facts []segFacts, promise segment.Position, base seg
 		}
 		save = func() error { return nil }
 	}
-	if err := l.writeSegment(s, seq); err != nil {
-		return nil, l.fault("make "+segmentName(number), err)
+	if err = l.writeSegment(s, seq); err == nil {
+		err = save()
 	}
-	if err := save(); err != nil {
+	if harmless(err) && fsync.IsShortage(err) { // every retry would leave another file that no manifest names
+		l.unlink([]string{segmentName(number)})
+	}
+	if err != nil {
 		return nil, l.fault("make "+segmentName(number), err)
 	}
 	return s, nil
@@ -234,7 +237,7 @@ func (l *Log) seal(s *seg, end int64, chain segment.Chain, last Mark, records in
 	}
 	raw := segment.EncodeFooter(s.file, end, rows, chain, last.Index)
 	if n, err := h.f.WriteAt(raw, end); err != nil {
-		if errors.Is(err, fsync.ErrDiskFull) && s.limit == 0 {
+		if harmless(err) && s.limit == 0 {
 			err = errors.Join(err, clearBack(h.f, end, int64(n)))
 		}
 		return segment.Footer{}, err

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"weida/fsync"
 	"weida/segment"
 )
 
@@ -54,6 +55,8 @@ type Scrub struct {
 	hurt  *hurtSpan     // the stretch of an unsealed segment in which pos is, if something in it is damaged
 	open  *framedReader // of the file at left[0]
 	buf   []byte
+	// shortage is why a read of the file at left[0] failed that says nothing about the file.
+	shortage error
 }
 
 // scrubFile is one file to be looked at.
@@ -109,6 +112,11 @@ func (s *Scrub) Step(limit int64) (n int64, done bool, err error) {
 		}
 		k, over, err := s.look(&s.left[0], limit-n)
 		n += k
+		if s.shortage != nil { // the file is read again from its beginning
+			s.Close()
+			err, s.shortage = s.shortage, nil
+			s.pos, s.end, s.hurt = 0, 0, nil
+		}
 		if err != nil {
 			return n, false, fmt.Errorf("wal: group %d: scrub %s: %w", uint64(s.log.group), s.left[0].name, err)
 		}
@@ -149,6 +157,12 @@ func (s *Scrub) path(t *scrubFile) string { return filepath.Join(s.log.dir, t.na
 
 // tell reports damage of the file t. Its place is that of the record that does not verify.
 func (s *Scrub) tell(t *scrubFile, d Damage) {
+	if fsync.IsShortage(d.Err) {
+		s.shortage = d.Err
+	}
+	if s.shortage != nil {
+		return
+	}
 	d.Path, d.Segment = s.path(t), t.segment
 	d.Err = withPath(d.Err, d.Path)
 	if c, ok := errors.AsType[*segment.CorruptError](d.Err); ok && d.Pos == 0 {

@@ -116,6 +116,9 @@ func (s *Scrub) records(t *scrubFile, f fsync.File, v *scrubSegment) (n int64, e
 		}
 	}
 	if k, err := f.ReadAt(buf, from); k < len(buf) {
+		if fsync.IsShortage(err) {
+			return 0, err
+		}
 		at := segment.Position{Segment: v.n, Pos: from}
 		s.unreadable(t, f, v, from+int64(len(buf)), fmt.Errorf("read %d bytes at %v: %w", len(buf), at, noEOF(err)))
 		return s.pos - from, nil
@@ -188,6 +191,9 @@ func (s *Scrub) unreadable(t *scrubFile, f fsync.File, v *scrubSegment, to int64
 		s.tellRow(t, f, v, row, err)
 		return nil
 	})
+	if fsync.IsShortage(err) {
+		s.shortage = err
+	}
 	if err != nil { // the footer is damaged, too, and is told of when its turn comes
 		next, told = v.end, true
 	}

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"container/list"
 	"path/filepath"
 	"sync/atomic"
 
@@ -34,6 +35,11 @@ type handle struct {
 	f      fsync.File
 	users  int
 	places atomic.Pointer[places] // needs no lock; nil until the file is read out of order
+
+	log    *Log
+	seg    *seg          // nil for a body file
+	slot   *list.Element // in the store's file cache
+	wanted bool          // another log waits for the descriptor: no more appends go through it
 }
 
 // sealedOpenMax bounds the descriptors one log keeps open for sealed segments nobody reads just now.
@@ -52,6 +58,28 @@ func (l *Log) acquire(s *seg) (*handle, error) {
 	return l.acquireLocked(s)
 }
 
+// acquireToAppend is acquire within the limit of the file cache: fsync.ErrShortage if no file can be closed for it.
+// Owner only.
+func (l *Log) acquireToAppend(s *seg) (*handle, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed {
+		return nil, errClosed
+	}
+	if l.closing {
+		return l.acquireLocked(s)
+	}
+	if h := s.h; h != nil && h.wanted {
+		l.retireLocked(h)
+		s.h = nil
+		l.RequestFlush()
+	}
+	if s.h == nil && !l.files.makeRoom(l) {
+		return nil, fsync.ErrShortage
+	}
+	return l.acquireLocked(s)
+}
+
 func (l *Log) acquireLocked(s *seg) (*handle, error) {
 	if s.h == nil {
 		access := fsync.ReadWrite
@@ -59,7 +87,11 @@ func (l *Log) acquireLocked(s *seg) (*handle, error) {
 			access = fsync.ReadOnly
 			l.closeSealedLocked(sealedOpenMax - 1)
 		}
+		l.files.makeRoom(l) // a reader goes ahead also without room
 		f, err := l.fs.Open(l.segPath(s.file.Segment), access)
+		if fsync.IsShortage(err) && l.files.shed(l) {
+			f, err = l.fs.Open(l.segPath(s.file.Segment), access)
+		}
 		if isAbsent(err) && (s.state != segSealed || s.live > 0) { // no trim took it
 			err = &segment.CorruptError{
 				Path: l.segPath(s.file.Segment), Group: l.group, At: segment.Position{Segment: s.file.Segment},
@@ -69,7 +101,7 @@ func (l *Log) acquireLocked(s *seg) (*handle, error) {
 		if err != nil {
 			return nil, err
 		}
-		s.h = &handle{f: f}
+		s.h = l.files.add(l, &handle{f: f, seg: s})
 	}
 	s.h.users++
 	return s.h, nil
@@ -83,7 +115,7 @@ func (l *Log) release(h *handle) {
 		panic("bug: wal: a segment's file was given back twice")
 	}
 	if l.closed && h.users == 0 {
-		l.closeFile(h.f)
+		l.closeHandle(h)
 	}
 }
 
@@ -100,7 +132,7 @@ func (l *Log) closeSealedLocked(keep int) {
 			open++
 			continue
 		}
-		l.closeFile(s.h.f)
+		l.closeHandle(s.h)
 		s.h = nil
 	}
 }
@@ -122,10 +154,14 @@ func (l *Log) closeRetired() {
 			kept = append(kept, h)
 			continue
 		}
-		l.closeFile(h.f)
+		l.closeHandle(h)
 	}
 	clear(l.retired[len(kept):])
 	l.retired = kept
+	if l.dirFile != nil && l.files.full() && !l.busy(l.dirFile) { // the cache does not count it
+		l.closeFile(l.dirFile)
+		l.dirFile = nil
+	}
 }
 
 // closeUnused closes all retired files at the end; one that a reader still holds is closed when it is
@@ -133,7 +169,7 @@ func (l *Log) closeRetired() {
 func (l *Log) closeUnused() {
 	for _, h := range l.retired {
 		if h.users == 0 {
-			l.closeFile(h.f)
+			l.closeHandle(h)
 		}
 	}
 	l.retired = nil
@@ -141,7 +177,14 @@ func (l *Log) closeUnused() {
 
 // busy reports whether a flush of s is due or running: then it must stay open.
 func (l *Log) busy(s fsync.Syncer) bool {
-	return l.target != nil && l.target.Err() == nil && l.target.Busy(s)
+	t := l.sharedTarget.Load()
+	return t != nil && t.Err() == nil && t.Busy(s)
+}
+
+// closeHandle closes a file that the cache counts. Log.mu is held.
+func (l *Log) closeHandle(h *handle) {
+	l.files.remove(h)
+	l.closeFile(h.f)
 }
 
 func (l *Log) closeFile(f interface{ Close() error }) {

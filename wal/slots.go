@@ -189,7 +189,9 @@ func withFile(fs fsync.FS, path string, fn func(f fsync.File, size int64) error)
 		size, err = f.Size()
 	}
 	if err == nil {
-		err = fn(f, size)
+		watched := &watchedFile{File: f}
+		err = fn(watched, size)
+		err = first(watched.shortage, err)
 	}
 	return joinClose(err, f)
 }

@@ -26,6 +26,9 @@ type Store struct {
 	lock io.Closer
 	id   Identity
 
+	files   fileCache
+	opening semaphore // of logs being opened or removed, each of which needs a few descriptors
+
 	mu     sync.Mutex
 	closed bool
 	known  map[segment.GroupID]bool // groups that have a directory
@@ -61,6 +64,9 @@ func OpenStore(fs fsync.FS, dir string, o Options) (*Store, error) {
 		logs:  make(map[segment.GroupID]*Log),
 
 		asides: make(map[Aside]bool),
+	}
+	if o.OpenFiles > 0 {
+		s.files.limit, s.opening = o.OpenFiles, make(semaphore, max(1, o.OpenFiles/16))
 	}
 	if err := s.open(); err != nil {
 		return nil, joinClose(err, lock)
@@ -209,6 +215,7 @@ func (s *Store) OpenLogFrom(g segment.GroupID, o *Origin) (*Log, error) {
 	if g == 0 {
 		panic("bug: wal: group 0 is no group")
 	}
+	defer s.opening.enter()()
 	known, err := s.reserve(g)
 	if err != nil {
 		return nil, fmt.Errorf("wal: open group %d: %w", uint64(g), err)
@@ -259,6 +266,7 @@ func (s *Store) settleLocked(g segment.GroupID, l *Log) {
 // that says so, flushed, before the first file goes, so a deletion that was begun is completed by the
 // next OpenStore and never undone. A group that has no log here is no error.
 func (s *Store) RemoveLog(g segment.GroupID) error {
+	defer s.opening.enter()()
 	known, err := s.reserve(g)
 	if err == nil && known {
 		err = s.removeGroup(g)

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"weida/fsync"
 	"weida/segment"
 )
 
@@ -82,6 +83,7 @@ func (l *Log) planTrim() trimPlan {
 		if s.lo < s.hi && s.hi-1 > p.upto.Index {
 			term, err := l.Term(s.hi - 1)
 			if err != nil {
+				l.retryTrim(err)
 				break // it stays; what can't be read now may be readable then
 			}
 			p.upto = Mark{Term: term, Index: s.hi - 1}
@@ -100,6 +102,7 @@ func (l *Log) planTrim() trimPlan {
 		switch {
 		case b.index > 0 && b.index <= l.snap.Index:
 			term, err := l.Term(b.index)
+			l.retryTrim(err)
 			if b.index > p.upto.Index && err == nil {
 				p.upto = Mark{Term: term, Index: b.index}
 			}
@@ -123,6 +126,13 @@ func (l *Log) planTrim() trimPlan {
 		return 1
 	})
 	return p
+}
+
+// retryTrim keeps the trim due if a shortage left its plan incomplete.
+func (l *Log) retryTrim(err error) {
+	if fsync.IsShortage(err) {
+		l.trim, l.shortage = true, err
+	}
 }
 
 // droppable reports whether nothing in a segment is needed any more.

@@ -1,0 +1,185 @@
+package raftstore
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"weida/fsync/faultfs"
+	"weida/fsync/memfs"
+	"weida/segment"
+)
+
+const (
+	spaceLimitTicks = 20 * ticksPerSecond
+	// emptyLogMax is what a log without live bodies may take: the segment in use, and one made ahead.
+	emptyLogMax = 2 * 64 << 10
+)
+
+// pass lets n ticks go by.
+func (r *rig) pass(n int) {
+	for range n {
+		r.host.Tick()
+		r.settle()
+	}
+}
+
+// putBodies puts n bodies of one size under the keys k0, k1 and so on.
+func putBodies(t *testing.T, m *kv, n, size int, settle func()) {
+	t.Helper()
+	body := strings.Repeat("x", size)
+	for i := range n {
+		it := put(fmt.Sprint("k", i), body)
+		if size > segment.InlineMax {
+			it.Inline, it.Large = nil, writeBody(t, m.group, []byte(body))
+		}
+		m.must(it)
+		settle()
+	}
+}
+
+// consume deletes the first n keys of putBodies in one entry.
+func consume(m *kv, n int) {
+	var items []Item
+	for i := range n {
+		items = append(items, del(fmt.Sprint("k", i)))
+	}
+	m.must(items...)
+}
+
+func wantSpace(t *testing.T, m *kv, most int64) {
+	t.Helper()
+	if st := m.group.Status().Store; st.PhysicalBytes > most {
+		t.Errorf("%s: %+v, want at most %d bytes", m.name, st, most)
+	}
+}
+
+// The space of settled bodies is back within 20 s although nothing more is appended, whatever their size, also if they
+// fill less than a segment and if the node restarts in between.
+func TestSpaceReturnsWhenIdle(t *testing.T) {
+	for _, c := range []struct{ n, size int }{
+		{60, 4 << 10}, {400, 4 << 10}, {5, segment.InlineMax}, {5, segment.InlineMax + 1}, {1, 300 << 10},
+	} {
+		for _, restartAt := range []int{-1, 0, spaceLimitTicks/4 + 1} {
+			t.Run(fmt.Sprintf("%d of %d bytes, restart at tick %d", c.n, c.size, restartAt), func(t *testing.T) {
+				r := &rig{t: t, disk: memfs.New(), opts: HostOptions{Shards: 1}}
+				r.wal.SegmentBytes = 512 << 10
+				r.boot()
+				m := newKV(t, "a")
+				r.open(1, m)
+				putBodies(t, m, c.n, c.size, r.settle)
+				consume(m, c.n)
+				r.settle()
+				if restartAt >= 0 {
+					r.pass(restartAt)
+					r.kill()
+					m = newKV(t, "a again")
+					r.open(1, m)
+				}
+				r.pass(spaceLimitTicks)
+				wantSpace(t, m, emptyLogMax)
+				if r.host.Tick(); r.host.Step() {
+					t.Error("a tick is still work for the idle group")
+				}
+				r.stop()
+			})
+		}
+	}
+}
+
+// Messages that keep coming neither postpone the return of space nor are lost by it.
+func TestSpaceReturnsUnderTrickle(t *testing.T) {
+	r := newRig(t)
+	m := newKV(t, "a")
+	r.open(1, m)
+	m.must(put("old", "stays"))
+	putBodies(t, m, 40, segment.InlineMax, r.settle)
+	consume(m, 40)
+	for i := range spaceLimitTicks {
+		m.must(put("trickle", fmt.Sprint(i)))
+		r.pass(1)
+	}
+	wantSpace(t, m, emptyLogMax)
+	if m.read("old") != "stays" || m.read("trickle") != fmt.Sprint(spaceLimitTicks-1) {
+		t.Error("a body differs")
+	}
+	if n := r.told(SnapshotTaken); n != 1 {
+		t.Errorf("%d snapshots, want one", n)
+	}
+	r.stop()
+}
+
+// Groups that go idle together take turns at the host's one snapshot slot, faster than one a tick.
+func TestSpaceReturnsInManyGroups(t *testing.T) {
+	r := newRig(t)
+	var all []*kv
+	for g := range GroupID(20) {
+		m := newKV(t, fmt.Sprint("g", g+1))
+		r.open(g+1, m)
+		putBodies(t, m, 3, segment.InlineMax, r.settle)
+		consume(m, 3)
+		all = append(all, m)
+	}
+	r.settle()
+	r.pass(spaceLimitTicks/4 + 5)
+	for _, m := range all {
+		wantSpace(t, m, emptyLogMax)
+	}
+	r.stop()
+}
+
+// Every replica returns the space, also one that was away and is brought up by a snapshot after which nothing follows.
+func TestSpaceReturnsOnEveryReplica(t *testing.T) {
+	c := newCluster(t, 3, 1)
+	c.openAll(1, 3)
+	leader := c.leader(1)
+	putBodies(t, leader.kvs[1], 300, 4<<10, c.settle)
+	c.tick(2)
+	away := c.nodes[int(leader.id)%3]
+	c.crash(away, false, memfs.KeepAll)
+	consume(leader.kvs[1], 300)
+	c.tick(spaceLimitTicks)
+	c.start(away)
+	c.open(away, 1, genesis(3))
+	c.tick(spaceLimitTicks)
+	if away.told(SnapshotInstalled) != 1 {
+		t.Errorf("the replica was not brought up by a snapshot: %+v", away.events)
+	}
+	for _, nd := range c.nodes {
+		wantSpace(t, nd.kvs[1], emptyLogMax)
+		c.crash(nd, true, memfs.KeepNone)
+		c.start(nd)
+		c.open(nd, 1, genesis(3))
+		c.leader(1)
+	}
+	c.leader(1).kvs[1].must(put("after", "all"))
+	c.tick(5)
+	c.same(1, true)
+	c.bodies(1)
+}
+
+// A group that goes idle after every message saves its flushed end, but not once for each message.
+func TestCheckpointsAreLimited(t *testing.T) {
+	r := newRig(t)
+	m := newKV(t, "a")
+	r.open(1, m)
+	m.must(note("first"))
+	r.settle()
+	r.fs.Count(faultfs.OpRename)
+	before := r.fs.Ops()
+	if r.pass(2 * defaultParkTicks); r.fs.Ops()-before != 1 {
+		t.Fatalf("%d manifests were saved when the group went idle, want one", r.fs.Ops()-before)
+	}
+	for range 30 { // for a minute
+		m.must(note("x"))
+		r.pass(2 * defaultParkTicks)
+	}
+	if n := r.fs.Ops() - before; n > 5 {
+		t.Fatalf("%d manifests were saved for 31 messages", n)
+	}
+	r.pass(31 * ticksPerSecond)
+	if log := m.group.(*owner).log; log.CheckpointDue() {
+		t.Fatal("the last checkpoint was never taken")
+	}
+	r.stop()
+}
