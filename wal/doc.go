@@ -44,7 +44,8 @@
 //	(woken) Advance             take up confirmed flushes, the finished job, a committed snapshot
 //	Retain, Release, Trim       what is live, and when a snapshot lets the rest go; a few bodies that
 //	                            stay are copied forward, so that what they stood in goes too
-//	Park                        when idle: promise, flush, close the descriptors
+//	Park                        when idle: promise, flush, close the descriptors; a job then saves the
+//	                            flushed end in the manifest
 //
 // A replica is brought up by its leader in this order, and then nothing of it is lost in between:
 //
@@ -57,7 +58,8 @@
 //
 // # On failure
 //
-// A full disk at a write is fsync.ErrDiskFull: that call was not carried out, all others go on. After a
+// A full disk at a write is fsync.ErrDiskFull: that call was not carried out, all others go on. The same
+// holds for a shortage of descriptors or memory (fsync.IsShortage), which an append reports as ErrNotReady. After a
 // failed flush, or a write that failed in any other way, the log is poisoned: it takes no more appends,
 // its marks stand still, reads go on, and only opening it again, which believes nothing but the disk,
 // says what is left. One group's damage or poison is its own.
@@ -70,7 +72,8 @@
 //	log.go, append.go, note.go, reserve.go, read.go, readbody.go,
 //	holds.go, index.go, refset.go, segments.go, live.go               the log
 //	job.go, roll.go, trim.go, compact.go, park.go, logsnapshot.go,
-//	loghard.go                                                        its slow work
+//	loghard.go, checkpoint.go, reclaim.go                             its slow work
+//	filecache.go, shortage.go                                         the limit of open files
 //	scrub.go, scrubsegment.go, scrubspan.go, rewrite.go, salvage.go   what rots is found, and mended
 //	recover.go, recoverfiles.go, recovervisit.go,
 //	recovertail.go, recoverend.go                                     opening it
