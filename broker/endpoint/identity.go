@@ -135,7 +135,7 @@ func ParseKey(b []byte) (ed25519.PrivateKey, error) {
 
 // firstPEMBlock returns the first PEM block of a file, whatever its byte order mark and line ends, or nil.
 func firstPEMBlock(b []byte) *pem.Block {
-	if text, err := input.Text(b); err == nil { // PEM allows any bytes around the block
+	if text, err := input.Text(b); err == nil {
 		b = text
 	}
 	block, _ := pem.Decode(b)

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/spf13/cobra"
 
@@ -245,6 +246,9 @@ func (r *answers) tell(k kindInfo, name, result string, it *item, err error) boo
 		}
 		r.worst = worse(r.worst, status(err))
 		if !r.json {
+			if strings.ContainsFunc(name, unicode.IsControl) {
+				name = strconv.Quote(name)
+			}
 			fmt.Fprintf(os.Stderr, "%s/%s %s: %v\n", k.word, name, line.Result, err)
 		}
 	}

@@ -238,6 +238,9 @@ func loadContext(cmd *cobra.Command) (client.Options, error) {
 		}
 		roles[f] = endpoint.RoleNode
 	}
+	if c.Name == "" {
+		return client.Options{}, fmt.Errorf("%s: name is missing: it names the key to use; nothing was sent", path)
+	}
 	// A client never makes a key: nobody would trust it.
 	key := filepath.Join(beside(path, c.Keys), c.Name+".key")
 	if _, err := fsync.Mode(key); err != nil {

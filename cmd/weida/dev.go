@@ -145,7 +145,8 @@ func announce(w io.Writer, n *broker.Node, dir, contextPath string) {
 	fmt.Fprintf(w, "kill -9   kill -9 $(cat %s)     # then start dev again: what was confirmed is there\n",
 		quoted(filepath.Join(data, "pid")))
 	fmt.Fprintf(w, "look      %s log stat %s\n", me, quoted(data))
-	fmt.Fprintf(w, "admin     http://%v/     # a page for your browser\n\nCtrl-C stops the node in order.\n", n.AdminAddr())
+	fmt.Fprintf(w, "admin     http://%v/     # a page for your browser\n\nCtrl-C stops the node in order.\n",
+		n.AdminAddr())
 }
 
 func hasDemo(n *broker.Node) bool {

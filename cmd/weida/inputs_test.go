@@ -54,16 +54,20 @@ func namesAndSpecs(text string) (string, error) {
 
 func TestManifestsAsUsersSaveThem(t *testing.T) {
 	for name, c := range map[string]struct{ text, want string }{
-		"byte order mark":         {bom + ordersYAML, ordersRead},
-		"byte order mark in JSON": {bom + ordersJSON, ordersRead},
-		"CRLF":                    {crlf(ordersYAML), ordersRead},
-		"CR":                      {strings.ReplaceAll(ordersYAML, "\n", "\r"), ordersRead},
-		"UTF-16LE":                {inUTF16(bom+crlf(ordersYAML), binary.LittleEndian), ordersRead},
-		"UTF-16BE":                {inUTF16(bom+ordersJSON, binary.BigEndian), ordersRead},
-		"UTF-16 without a mark":   {inUTF16(ordersYAML, binary.LittleEndian), ordersRead},
-		"concatenated files":      {bom + ordersYAML + "---\n" + bom + ordersYAML, ordersRead + "; " + ordersRead},
-		"JSON between markers":    {ordersJSON + "---\n" + ordersJSON, ordersRead + "; " + ordersRead},
-		"directive":               {"%YAML 1.2\n---\n" + ordersYAML + "...\n", ordersRead},
+		"byte order mark":           {bom + ordersYAML, ordersRead},
+		"byte order mark in JSON":   {bom + ordersJSON, ordersRead},
+		"CRLF":                      {crlf(ordersYAML), ordersRead},
+		"CR":                        {strings.ReplaceAll(ordersYAML, "\n", "\r"), ordersRead},
+		"UTF-16LE":                  {inUTF16(bom+crlf(ordersYAML), binary.LittleEndian), ordersRead},
+		"UTF-16BE":                  {inUTF16(bom+ordersJSON, binary.BigEndian), ordersRead},
+		"UTF-16 without a mark":     {inUTF16(ordersYAML, binary.LittleEndian), ordersRead},
+		"concatenated files":        {bom + ordersYAML + "---\n" + bom + ordersYAML, ordersRead + "; " + ordersRead},
+		"JSON between markers":      {ordersJSON + "---\n" + ordersJSON, ordersRead + "; " + ordersRead},
+		"directive":                 {"%YAML 1.2\n---\n" + ordersYAML + "...\n", ordersRead},
+		"Windows-1252 in a comment": {"# caf\xe9\x0c\n" + ordersYAML, ordersRead},
+		"no space after a colon":    {queueYAML("orders", "{limits: {messages:1000}}"), ordersRead},
+		"surrogate pair":            {queueYAML(`"\ud83d\ude00"`, "{}"), "😀 {}"},
+		"backslashes":               {queueYAML(`\ud83d\ude00`, "{}"), `\ud83d\ude00 {}`},
 		"digits": {
 			queueYAML("007", "{}") + "---\n" + queueYAML("1.10", "{}") + "---\n" +
 				queueYAML("padded", "{limits: {messages: 0100}}"),
@@ -148,6 +152,12 @@ func TestManifestRefusalsNameCauseAndLine(t *testing.T) {
 	limit := func(key, value string) string { return queueYAML("a", "\n  limits:\n    "+key+": "+value) }
 	for _, c := range []struct{ text, line, cause string }{
 		{queueYAML("caf\xe9", "{}"), "line 3", "is not UTF-8"},
+		{"# \xe9\n" + queueYAML("caf\xe9", "{}"), "line 4", "is not UTF-8"},
+		{ordersJSON + "{\"kind\": \"\xe9\"}", "line 2", "is not UTF-8"},
+		{"kind:\u00a0Queue\nspec: {}\n", "[2:5]", "line 1 has a no-break space"},
+		{"```yaml\n" + ordersYAML + "```\n", "[1:1]", "Markdown fence"},
+		{queueYAML("a", "{limits:{messages: 1}}"), "[4:15]", "without a space"},
+		{"// a queue\n" + ordersJSON, "[2:8]", "line 1 begins with //"},
 		{inUTF16(bom+"a: b\nc", binary.LittleEndian) + "\x00\xd8", "line 2", "half a character"},
 		{"\xff\xfe\x00\x00k\x00\x00\x00", "the file", "UTF-32"},
 		{queueYAML("a\x1b[31m", "{}"), "[3:10]", "control character U+001B"},

@@ -61,6 +61,9 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 	if err == nil {
 		err = f.seeds()
 	}
+	if err == nil && f.Data == "" {
+		err = errors.New("data is missing: it names the data directory")
+	}
 	if err == nil {
 		err = checkNumericData(config, f.Data)
 	}

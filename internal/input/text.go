@@ -55,7 +55,8 @@ func FollowLink(path string) (string, error) {
 const byteOrderMark = "\uFEFF"
 
 // Text converts the bytes of a text file to UTF-8 without byte order marks, with LF as the only line end.
-// It accepts UTF-8 and UTF-16. The result may share memory with b.
+// It accepts UTF-8 and UTF-16. Bytes that are not UTF-8 are kept, because they do no harm in a comment;
+// CheckUTF8 finds them. The result may share memory with b.
 func Text(b []byte) ([]byte, error) {
 	enc, mark := markedEncoding(b)
 	if mark == 0 {
@@ -74,19 +75,29 @@ func Text(b []byte) ([]byte, error) {
 	}
 	b = replace(replace(b, "\r\n", "\n"), "\r", "\n")
 	// Concatenated files have a mark at the start of each part.
-	b = replace(bytes.TrimPrefix(b, []byte(byteOrderMark)), "\n"+byteOrderMark, "\n")
-	if utf8.Valid(b) {
-		return b, nil
-	}
-	at := 0
-	for {
-		r, size := utf8.DecodeRune(b[at:])
+	return replace(bytes.TrimPrefix(b, []byte(byteOrderMark)), "\n"+byteOrderMark, "\n"), nil
+}
+
+// NotUTF8Error reports a byte that is not UTF-8.
+type NotUTF8Error struct {
+	Line int
+	Byte byte
+}
+
+func (e *NotUTF8Error) Error() string {
+	return fmt.Sprintf("line %d is not UTF-8: it has the byte %#x; save the file as UTF-8", e.Line, e.Byte)
+}
+
+// CheckUTF8 returns a *NotUTF8Error for the first byte of text that is not UTF-8, or nil.
+func CheckUTF8(text []byte) error {
+	for at := 0; at < len(text); {
+		r, size := utf8.DecodeRune(text[at:])
 		if r == utf8.RuneError && size == 1 {
-			return nil, fmt.Errorf("line %d is not UTF-8: it has the byte %#x; save the file as UTF-8",
-				bytes.Count(b[:at], []byte("\n"))+1, b[at])
+			return &NotUTF8Error{bytes.Count(text[:at], []byte("\n")) + 1, text[at]}
 		}
 		at += size
 	}
+	return nil
 }
 
 // replace is bytes.ReplaceAll without a copy when there is nothing to replace.

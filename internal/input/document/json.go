@@ -11,6 +11,8 @@ import (
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v4"
+
+	"weida/internal/input"
 )
 
 // JSON has a parser of its own, because YAML parsers refuse some of it: objects one after another, and the surrogate
@@ -23,6 +25,9 @@ var errNotJSON = errors.New("not JSON")
 func eachJSON(text source, visit func(*yaml.Node) error) error {
 	count, err := countJSON(text)
 	if err != nil {
+		return err
+	}
+	if err := input.CheckUTF8(text); err != nil {
 		return err
 	}
 	p := newJSONParser(text)

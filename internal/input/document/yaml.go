@@ -3,7 +3,9 @@ package document
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
+	"strings"
 	"unicode"
 
 	"go.yaml.in/yaml/v4"
@@ -11,16 +13,11 @@ import (
 
 // eachYAML calls visit with the root of each YAML document.
 func eachYAML(text source, visit func(*yaml.Node) error) error {
-	if at := bytes.IndexFunc(text, forbidden); at >= 0 {
-		return text.errorAtOffset(at, "YAML does not allow the control character %U",
-			bytes.Runes(text[at:min(at+3, len(text))])[0])
-	}
 	if err := checkPunctuation(text); err != nil {
 		return err
 	}
-	// The parser reads YAML 1.2, but refuses a directive that says so.
-	parsed := bytes.ReplaceAll(append([]byte("\n"), text...), []byte("\n%YAML 1.2"), []byte("\n%YAML 1.1"))[1:]
-	loader, err := yaml.NewLoader(bytes.NewReader(parsed), yaml.WithPlugin(parserLimits{}))
+	m := mask(text)
+	loader, err := yaml.NewLoader(bytes.NewReader(m.masked), yaml.WithPlugin(parserLimits{}))
 	if err != nil {
 		return err
 	}
@@ -30,9 +27,12 @@ func eachYAML(text source, visit func(*yaml.Node) error) error {
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:
-			return syntaxError(text, err)
+			return syntaxError(m, err)
 		}
 		for _, root := range doc.Content {
+			if err := m.restore(root); err != nil {
+				return err
+			}
 			if err := visit(root); err != nil {
 				return err
 			}
@@ -40,18 +40,16 @@ func eachYAML(text source, visit func(*yaml.Node) error) error {
 	}
 }
 
-// forbidden reports the characters that the parser refuses without naming a line.
-func forbidden(r rune) bool {
-	return unicode.IsControl(r) && r != '\n' && r != '\t' && r != 0x85 || r == 0xfffe || r == 0xffff
-}
-
 // syntaxError gives an error of the parser the form of all others.
-func syntaxError(text source, err error) error {
+func syntaxError(m maskedText, err error) error {
 	e, ok := errors.AsType[*yaml.LoadError](err)
 	if !ok || e.Mark.Line == 0 {
 		return err
 	}
-	at, message := e.Mark, shown(e.Message)
+	if err := m.unreadableError(e.Mark.Line, e.Mark.Line); err != nil {
+		return err
+	}
+	text, at, message := m.original, e.Mark, shown(e.Message)
 	if end := len(bytes.TrimRight(text, " \t\n")); at.Line > bytes.Count(text[:end], []byte("\n"))+1 {
 		// The end of the file is no place to look. What was left open is, or else the last character.
 		message = "the file ends too early: " + message
@@ -61,11 +59,32 @@ func syntaxError(text source, err error) error {
 	} else if from := e.ContextMark; from.Line != 0 && from.Line != at.Line {
 		message += " (" + e.ContextMsg + " that begins at " + from.String() + ")"
 	}
-	line := text.line(at.Line)
-	if indent := line[:len(line)-len(bytes.TrimLeft(line, " \t"))]; bytes.IndexByte(indent, '\t') >= 0 {
-		message += "; YAML is indented with spaces, and this line has a tab"
+	return text.errorAtLine(at.Line, at.Column, message+syntaxHint(text, at.Line))
+}
+
+// syntaxHint names a common cause of a syntax error on a line. The parser often fails one line after the cause.
+func syntaxHint(text source, failed int) string {
+	for _, number := range []int{failed, failed - 1} {
+		line := string(text.line(number))
+		content := strings.TrimLeft(line, " \t")
+		cause := ""
+		switch {
+		case strings.Contains(line[:len(line)-len(content)], "\t"):
+			cause = "has a tab in its indentation; YAML is indented with spaces"
+		case strings.Contains(line, "\u00a0"):
+			cause = "has a no-break space (U+00A0); replace it with a plain space"
+		case strings.HasPrefix(content, "```"):
+			cause = "is a Markdown fence; remove it"
+		case strings.HasPrefix(content, "//"):
+			cause = "begins with //; a comment begins with #"
+		case strings.Contains(line, ":{") || strings.Contains(line, ":["):
+			cause = "has a colon without a space after it"
+		default:
+			continue
+		}
+		return fmt.Sprintf("; line %d %s", number, cause)
 	}
-	return text.errorAtLine(at.Line, at.Column, message)
+	return ""
 }
 
 // Marshal writes a struct with yaml tags, or a node, as YAML.
@@ -97,7 +116,7 @@ func setStyles(n *yaml.Node) {
 	if n.Kind == yaml.ScalarNode && n.ShortTag() == "!!str" {
 		n.Style = 0
 		_, boolean := parseBool(n.Value)
-		unprintable := bytes.ContainsFunc([]byte(n.Value), func(r rune) bool { return !unicode.IsPrint(r) })
+		unprintable := strings.ContainsFunc(n.Value, func(r rune) bool { return !unicode.IsPrint(r) })
 		if boolean || unprintable || n.Value == "<<" || pastedCharacter(n.Value) != "" {
 			n.Style = yaml.DoubleQuotedStyle
 		}
