@@ -19,8 +19,6 @@ func (l *link) negotiate(ctx context.Context, first wire.Frame) (*opened, error)
 	if !ok || open.Instance == 0 {
 		return l.open(ctx, first)
 	}
-	l.begin() // the connection stays open between the two attempts
-	defer l.finish()
 	if !l.noInstances.Load() {
 		o, err := l.open(ctx, first)
 		if !hasCode(err, wire.Malformed) {
