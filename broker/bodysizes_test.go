@@ -255,6 +255,17 @@ func TestUnreadBodiesStallNoOtherConsumer(t *testing.T) {
 					break
 				}
 			}
+			peeked := 0
+			for d, err := range rt.client.Peek(ctx, rt.queue, client.PeekOptions{}) {
+				if err != nil {
+					t.Fatal(err)
+				}
+				compareBody(t, d, held[d.Offset])
+				peeked++
+			}
+			if peeked != count {
+				t.Fatalf("a peek showed %d of %d messages", peeked, count)
+			}
 			slow, err := rt.client.Consumer(ctx, rt.queue, client.ConsumerOptions{Limit: count})
 			if err != nil {
 				t.Fatal(err)

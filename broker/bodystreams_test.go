@@ -74,3 +74,22 @@ func TestBodiesOfAnEndedProducerAreDropped(t *testing.T) {
 	r.filled(fill(s, length, body, digest))
 	frame[*wire.EvidenceFrame](stays)
 }
+
+// A body whose frame waits behind a slow body is kept, although another producer of the connection has ended.
+func TestBodyBehindASlowOneIsKept(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, nil)
+	l := r.producer(storedWritten)
+	body := pattern(wire.InlineMax + 1)
+	length, digest := uint64(len(body)), segment.DigestOf(body)
+	slow := l.large(1, length)
+	r.filled(fill(l.large(2, length), length, body, digest))
+	ends := r.line(l.conn, &wire.OpenProducer{Queue: "other", Want: storedWritten})
+	frame[*wire.Opened](ends)
+	r.filled(ends.stream.Close())
+	time.Sleep(3 * time.Second) // orphans are dropped after 2 s
+	r.filled(fill(slow, length, body, digest))
+	for confirmed := uint64(0); confirmed < 2; {
+		confirmed += frame[*wire.EvidenceFrame](l).Count
+	}
+}

@@ -30,9 +30,10 @@ type pair struct {
 	calling   chan struct{} // of calls on their way out
 	answering chan struct{} // of calls on their way in: twice as many
 
-	shardsMu sync.Mutex
-	shards   []*shardQueue // guarded by shardsMu
-	shut     bool          // guarded by shardsMu
+	shardsMax int // bounds shards
+	shardsMu  sync.Mutex
+	shards    []*shardQueue // guarded by shardsMu
+	shut      bool          // guarded by shardsMu
 
 	gate sync.RWMutex // held for reading while the receiver is called
 	dead bool         // guarded by gate
@@ -48,6 +49,7 @@ func newPair(k *link, conn [kinds]*endpoint.Conn, h [kinds]hello) *pair {
 	p.exchanges.open(p, &h[kindRaft])
 	p.arrivals.open(p)
 	p.beats.p = p
+	p.shardsMax = payloadStreams(&h[kindPayload])
 	return p
 }
 

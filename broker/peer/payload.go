@@ -37,11 +37,21 @@ type shardQueue struct {
 	spare  []byte           // of whoever writes
 }
 
-// shard is the queue of a shard, made when it is first used.
+// payloadStreams is how many payload streams the other node allows, by its hello. A node that does not know this
+// node's address applies a client's limits, and says so with a smaller window.
+func payloadStreams(h *hello) int {
+	if h.window < endpoint.PeerWindow {
+		return endpoint.BodyStreamsMax
+	}
+	return endpoint.PeerUniStreamsMax
+}
+
+// shard is the queue of a shard, made when it is first used. Shards share queues if they outnumber the streams.
 func (p *pair) shard(n int) *shardQueue {
-	if n < 0 || n >= endpoint.PeerUniStreamsMax {
+	if n < 0 {
 		panic(fmt.Sprintf("bug: peer: shard %d", n))
 	}
+	n %= p.shardsMax
 	p.shardsMu.Lock()
 	defer p.shardsMu.Unlock()
 	for len(p.shards) <= n {
