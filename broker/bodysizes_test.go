@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// stallLimit bounds one step of a test that stalls. It is no statement about speed.
+	// stallLimit is how long a test waits for progress. It is no statement about speed.
 	stallLimit  = 90 * time.Second
 	largestBody = 4 << 20
 )
@@ -129,10 +129,40 @@ func (r *clusterRig) nonLeader(queue string) string {
 	}
 }
 
+// stallWatch ends a context when nothing has moved for stallLimit.
+type stallWatch struct {
+	timer *time.Timer
+
+	mu      sync.Mutex
+	last    time.Time     // guarded by mu
+	longest time.Duration // guarded by mu
+}
+
+// watchStalls returns a context that ends at a stall. stop ends it too, and logs the longest pause.
+func watchStalls(t *testing.T, what string) (ctx context.Context, w *stallWatch, stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	w = &stallWatch{timer: time.AfterFunc(stallLimit, cancel), last: time.Now()}
+	return ctx, w, func() {
+		w.moved()
+		w.timer.Stop()
+		cancel()
+		t.Logf("longest pause in %s: %v", what, w.longest.Round(time.Millisecond))
+	}
+}
+
+func (w *stallWatch) moved() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.longest, w.last = max(w.longest, time.Since(w.last)), time.Now()
+	w.timer.Reset(stallLimit)
+}
+
 // publish sends the bodies on several producers, inFlight at a time, and returns them by offset.
 func (rt route) publish(t *testing.T, bodies [][]byte, producers, inFlight int) map[uint64][]byte {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), stallLimit)
+	ctx, watch, stop := watchStalls(t, "publishing")
+	defer stop()
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var open []*client.Producer
 	for range producers {
@@ -153,6 +183,7 @@ func (rt route) publish(t *testing.T, bodies [][]byte, producers, inFlight int) 
 					t.Errorf("body %d of %d bytes: %+v, %v", i, m.Length, results[i], err)
 					cancel()
 				}
+				watch.moved()
 			}
 		})
 	}
@@ -178,8 +209,8 @@ func (rt route) publish(t *testing.T, bodies [][]byte, producers, inFlight int) 
 // consume reads, compares and accepts the stored bodies.
 func (rt route) consume(t *testing.T, stored map[uint64][]byte) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), stallLimit)
-	defer cancel()
+	ctx, watch, stop := watchStalls(t, "consuming")
+	defer stop()
 	k, err := rt.client.Consumer(ctx, rt.queue, client.ConsumerOptions{Limit: uint64(len(stored))})
 	if err != nil {
 		t.Fatal(err)
@@ -192,6 +223,7 @@ func (rt route) consume(t *testing.T, stored map[uint64][]byte) {
 		}
 		compareBody(t, d, stored[d.Offset])
 		delete(stored, d.Offset)
+		watch.moved()
 		if err := d.Accept(ctx); err != nil {
 			t.Fatal(err)
 		}
