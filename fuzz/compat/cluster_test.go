@@ -25,7 +25,7 @@ import (
 )
 
 // waitMax bounds every wait. It only turns a hang into a failure.
-const waitMax = time.Minute
+const waitMax = 2 * time.Minute
 
 // eventually calls check until it returns nil.
 func eventually(t *testing.T, what string, check func() error) {

@@ -205,9 +205,9 @@ func (g *generator) fillThroughSnapshot(queue string) {
 	var spec struct{ Replicas int }
 	must(g.t, json.Unmarshal(q.Spec, &spec))
 	g.publish(queue, "till", 30, 200_000, 500, 40)
-	for _, verbs := range []string{"llala", "llla"} {
+	for _, verbs := range []string{"llalaa", "lllaa"} {
 		before := snapshots()
-		g.publish(queue, "bulk", snapshotBytes)
+		g.publish(queue, "bulk", snapshotBytes, 5) // the last one is small, because the test sends it again
 		g.consume(queue, verbs)
 		eventually(g.t, "each replica of "+queue+" takes a snapshot", func() error {
 			added := slices.DeleteFunc(snapshots(), func(file string) bool { return slices.Contains(before, file) })

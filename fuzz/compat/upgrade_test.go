@@ -69,11 +69,13 @@ func TestRollingUpgrade(t *testing.T) {
 	l.awaitProgress("after a node went back")
 	c.stop(n1)
 	c.start(current, n1)
+	c.lead(n1, "control")
 	c.awaitHealthy()
 
+	// A node that is down holds the version back. The new queue would commit after a raise that the stop had caused.
 	c.stop(n3)
-	c.run(current, "create", "queue", "made-while-down") // commits after any raise that the stop could have caused
-	c.expectVersion(1, n1, n2)                           // a node that is down may come back with the released binary
+	c.run(current, "create", "queue", "made-while-down")
+	c.expectVersion(1, n1, n2)
 	c.start(current, n3)
 	c.awaitVersion(2, c.nodes...)
 	l.consume(addQueue(released, "made-after", 3))
