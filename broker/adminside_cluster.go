@@ -68,8 +68,8 @@ func (n *Node) Local() admin.Facts {
 		g := admin.GroupOf(q.group.Status(), q.name, tickTime)
 		if l, ok := n.Live(g.ID); ok {
 			g.Live = &l
-			if g.Replication != nil {
-				g.TermStarts = q.latestTerms()
+			if terms := []admin.TermStart(q.latestTerms()); g.Replication != nil && len(terms) > 0 {
+				g.TermStarts = &terms
 			}
 		}
 		f.Groups = append(f.Groups, g)

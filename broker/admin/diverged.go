@@ -30,9 +30,11 @@ func (d *Divergence) firstLost(leader *Group) uint64 {
 	if leader == nil || leader.Live == nil {
 		return d.NextOffset
 	}
-	for _, t := range leader.TermStarts {
-		if t.Term > d.Term {
-			return t.Offset
+	if leader.TermStarts != nil {
+		for _, t := range *leader.TermStarts {
+			if t.Term > d.Term {
+				return t.Offset
+			}
 		}
 	}
 	return leader.Live.In

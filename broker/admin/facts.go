@@ -76,8 +76,9 @@ type Group struct {
 	// Replication is nil in a group with one owner.
 	Replication *Replication `json:"replication"`
 	Live        *Live        `json:"live"` // of a queue that this node leads or owns
-	// TermStarts are the latest terms of a queue that this node leads, the oldest first.
-	TermStarts []TermStart `json:"termStarts,omitempty"`
+	// TermStarts are the latest terms of a queue that this node leads, the oldest first. It is a pointer so that Group
+	// stays comparable.
+	TermStarts *[]TermStart `json:"termStarts,omitempty"`
 }
 
 // GroupDamage is what of a replica's disk was not what had been written there, since the group was opened.

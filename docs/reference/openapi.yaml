@@ -1539,9 +1539,11 @@ components:
           - $ref: "#/components/schemas/Live"
           - type: "null"
         termStarts:
-          type: array
-          items:
-            $ref: "#/components/schemas/TermStart"
+          anyOf:
+          - type: array
+            items:
+              $ref: "#/components/schemas/TermStart"
+          - type: "null"
       required:
       - id
       - queue
