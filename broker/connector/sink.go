@@ -157,6 +157,11 @@ func (s *sink) begin(st *state) error {
 	if err := s.finished(size); err != nil {
 		return err
 	}
+	if size > 0 { // another program wrote it, and the state must not name bytes that a power cut can take
+		if err := s.f.Sync(); err != nil {
+			return err
+		}
+	}
 	if err := s.entry(); err != nil { // also of a file that log rotation has made
 		return err
 	}

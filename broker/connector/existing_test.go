@@ -1,0 +1,32 @@
+package connector_test
+
+import (
+	"slices"
+	"testing"
+
+	"weida/broker/connector"
+	"weida/fsync"
+	"weida/fsync/faultfs"
+)
+
+// A sink flushes what its file already holds before it records the file's end. Otherwise a power cut could leave the
+// file shorter than the state says, and the sink would stop with FileChanged.
+func TestSinkFlushesExistingContentFirst(t *testing.T) {
+	r := newRig(t)
+	r.write("f", "before\n")
+	r.publish("one")
+	disk := faultfs.New(fsync.OS())
+	o := r.options(sinkSpec())
+	o.Files = disk
+	u := r.run(o)
+	u.until("done", func(s connector.Status) bool { return s.Messages == 1 })
+	u.stop()
+	calls := disk.Trace()
+	flushed := slices.IndexFunc(calls, func(c faultfs.Call) bool {
+		return c.Op == faultfs.OpSync && c.Path == r.path("f")
+	})
+	saved := slices.IndexFunc(calls, func(c faultfs.Call) bool { return c.Op == faultfs.OpRename })
+	if flushed < 0 || saved < flushed {
+		t.Errorf("the state was saved in call %d, and the file first flushed in call %d", saved, flushed)
+	}
+}
