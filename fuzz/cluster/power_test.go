@@ -180,7 +180,7 @@ func newCuts(r *rig, rng *rand.Rand, spec control.QueueSpec, want wire.Want, nam
 		c.queues, c.groups[l] = append(c.queues, l), q.Metadata.UID
 		for k := range 2 {
 			p := &producing{r: r, l: l, id: fmt.Sprintf("p%d", k), want: want, size: 100 + 9900*k, window: 32}
-			p.every = 5 * time.Millisecond
+			p.every = time.Duration(count(25, 5)) * time.Millisecond // several clusters share the processors
 			work = append(work, p.run)
 		}
 		if i == len(names)-1 {
