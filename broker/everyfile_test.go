@@ -163,6 +163,10 @@ func TestDamageEverywhere(t *testing.T) {
 				r.stop(hurt)
 			}
 			for _, v := range list {
+				if filepath.Base(v.path) == "manifest" { // it is replaced when the log goes idle, before that closes its files
+					active := filepath.Join(filepath.Dir(v.path), "00000001.seg")
+					r.until(v.name+" is idle", func() bool { return !isOpen(t, active) })
+				}
 				harm(t, v.how, v.path)
 			}
 			if state == "stopped" {

@@ -51,9 +51,11 @@ func (r *replica) mendBodies() {
 			f := it.file
 			it.file = nil
 			r.gate.room.remove(it)
-			if err := r.log.Replace(f); errors.Is(err, wal.ErrNotReady) {
+			err := r.log.Replace(f)
+			if errors.Is(err, wal.ErrNotReady) {
 				continue // the body is asked for again
-			} else if err != nil {
+			}
+			if err != nil {
 				r.halt(err)
 				return
 			}

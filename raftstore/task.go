@@ -193,17 +193,18 @@ func (o *owner) tick(n int) bool {
 
 // park gives the descriptors and the idle memory back. It returns false if that takes another try.
 func (o *seat) park() bool {
-	switch err := o.log.Park(); {
+	err := o.log.Park()
+	if o.log.CheckpointDue() { // unless its rate is limited, it is taken before the next try closes the files
+		o.checkpoint.schedule(o.host.clock.Load(), &o.shard.checkpoints)
+		o.shard.waits.note(o.as)
+	}
+	switch {
 	case errors.Is(err, fsync.ErrPoisoned):
 		o.halt(err)
 		o.publish()
 		return true
 	case err != nil: // a flush has to end first, or there is no room for its promise
 		return false
-	}
-	if o.log.CheckpointDue() {
-		o.checkpoint.schedule(o.host.clock.Load(), &o.shard.checkpoints)
-		o.shard.waits.note(o.as)
 	}
 	o.pending, o.written = nil, nil
 	o.as.shrink()

@@ -1,8 +1,10 @@
 package wal
 
 import (
+	"path/filepath"
 	"sync/atomic"
 
+	"weida/fsync"
 	"weida/segment"
 )
 
@@ -55,9 +57,14 @@ func (l *Log) checkpointWork() *work {
 }
 
 // checkpoint saves the flushed end in the manifest. A full disk or a shortage is no error, because no append depends on
-// a checkpoint: the next Park or Close tries again.
+// a checkpoint: the next Park or Close tries again. Damage to the manifest that it replaces is reported, for no scrub
+// could find it afterwards.
 func (l *Log) checkpoint(facts []segFacts, flushed segment.Position) error {
+	_, oneCopy, readErr := loadManifest(l.fs, l.dir, l.group)
 	err := l.change(facts, flushed, func(*manifest) {})
+	if err == nil && (oneCopy || readErr != nil && !fsync.IsShortage(readErr)) {
+		l.emit(Event{Kind: EventCopyRepaired, Path: filepath.Join(l.dir, manifestName), Err: readErr})
+	}
 	if err == nil || harmless(err) {
 		return nil
 	}

@@ -138,3 +138,21 @@ func TestCheckpointOnFullDisk(t *testing.T) {
 	l.appendFlushed(t, 1, 10)
 	must(t, l.log.Close())
 }
+
+// A checkpoint that replaces a damaged manifest says so.
+func TestCheckpointReportsDamagedManifest(t *testing.T) {
+	disk := memfs.New()
+	l := mustLife(t, disk, lifeOptions{})
+	l.appendFlushed(t, 1, 10)
+	if l.idle(t); l.event(EventCopyRepaired) {
+		t.Fatalf("a sound manifest was reported: %+v", l.events)
+	}
+	rewriteFile(t, disk, filepath.Join(testGroupDir, manifestName), func(b []byte) []byte { return b[:10] })
+	l.appendFlushed(t, 1, 10)
+	if l.idle(t); !l.event(EventCopyRepaired) {
+		t.Fatalf("the damage was not reported: %+v", l.events)
+	}
+	if list, _ := findingsOf(t, disk); len(list) != 0 {
+		t.Fatalf("findings: %+v", list)
+	}
+}

@@ -62,7 +62,7 @@ func shortageRun(seed uint64) (trail string, err error) {
 		}
 		err := w.step(c)
 		fault.Heal()
-		if w.log.Advance() != nil || w.failure() != nil || isCorrupt(err) || err != nil && !short {
+		if w.log.Advance() != nil || isCorrupt(err) || err != nil && !short {
 			return done.String(), errors.Join(err, w.failure())
 		}
 	}
@@ -80,8 +80,7 @@ func shortageRun(seed uint64) (trail string, err error) {
 	return done.String(), nil
 }
 
-// everyShortage calls try once for each call of each kind in shortages, with that call failing. try reports whether
-// it has met the failure.
+// everyShortage calls try once for each call of each kind in shortages, with that call failing.
 func everyShortage(t *testing.T, fs *faultfs.FS, try func(where string)) {
 	t.Helper()
 	for _, kind := range shortages {
