@@ -30,8 +30,7 @@ func TestExportedAPI(t *testing.T) {
 	}
 }
 
-func TestGenerateAPI(t *testing.T) {
-	needGenerate(t)
+func generateAPI(t *testing.T) {
 	writeFacts(t, apiFile, listAPI(loadPackages(t, releasedSource(t)), nil).declared)
 }
 

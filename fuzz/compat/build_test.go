@@ -45,11 +45,14 @@ func needCluster(t *testing.T) {
 	}
 }
 
-func needGenerate(t *testing.T) {
-	t.Helper()
+// TestGenerate writes testdata from the release.
+func TestGenerate(t *testing.T) {
 	if !*generate {
 		t.Skip("writes testdata; run it with -generate")
 	}
+	t.Run("stores", generateStores)
+	t.Run("api", generateAPI)
+	t.Run("surface", generateSurface)
 }
 
 func must(t *testing.T, err error) {

@@ -24,9 +24,8 @@ const (
 	snapshotBytes = 16<<20 + 1
 )
 
-// TestGenerateStores has the released binary write the fixtures of TestReleasedStoreOpens.
-func TestGenerateStores(t *testing.T) {
-	needGenerate(t)
+// generateStores has the released binary write the fixtures of TestReleasedStoreOpens.
+func generateStores(t *testing.T) {
 	out := t.TempDir()
 	generateStore(t, filepath.Join(out, "single"), 1)
 	generateStore(t, filepath.Join(out, "cluster"), 3)

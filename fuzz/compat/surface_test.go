@@ -23,8 +23,7 @@ func TestSurface(t *testing.T) {
 	}
 }
 
-func TestGenerateSurface(t *testing.T) {
-	needGenerate(t)
+func generateSurface(t *testing.T) {
 	writeFacts(t, surfaceFile, surface(t, releasedBinary(t)))
 }
 
