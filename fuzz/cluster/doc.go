@@ -11,4 +11,8 @@
 //
 // The first has small counts, the second large ones; without either only the first scenarios run. What a cluster is
 // and what it promises is in docs/explanation/architecture.md and docs/explanation/fault-model.md.
+//
+// The tests on disks whose power is cut need root, and run side by side:
+//
+//	WEIDA_POWERCUT=1 go test -v -run '^TestPower|^TestPausedAndCut$' ./fuzz/cluster
 package cluster

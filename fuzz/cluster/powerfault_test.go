@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -46,20 +47,33 @@ var troubles = []trouble{
 // when the disk does, by itself or after a start. Nothing that was confirmed is missing, also not after a power cut of
 // all (rows 6, 8 and 17 of the fault matrix).
 func TestPowerTroubles(t *testing.T) {
-	eachFS(t, func(t *testing.T, fs string, rng *rand.Rand) {
-		r := poweredRig(t, 3, fs, rng)
-		for _, x := range troubles {
-			t.Run(x.name, func(t *testing.T) {
-				outer := r.t
-				r.t = t
-				defer func() { r.t = outer }()
-				r.suffer(rng, x)
+	eachFS(t, func(t *testing.T, fs string, _ *rand.Rand) {
+		// Each trouble mostly waits, so two clusters share them.
+		var clusters sync.WaitGroup
+		for i, list := range [][]trouble{troubles[:2], troubles[2:]} {
+			clusters.Go(func() {
+				t.Run(fmt.Sprint("cluster", i+1), func(t *testing.T) { sufferAll(t, fs, list) })
 			})
-			if t.Failed() {
-				return
-			}
 		}
+		clusters.Wait()
 	})
+}
+
+// sufferAll plays troubles on one cluster, one after the other.
+func sufferAll(t *testing.T, fs string, list []trouble) {
+	rng := seeded(t)
+	r := poweredRig(t, 3, fs, rng)
+	for _, x := range list {
+		t.Run(x.name, func(t *testing.T) {
+			outer := r.t
+			r.t = t
+			defer func() { r.t = outer }()
+			r.suffer(rng, x)
+		})
+		if t.Failed() {
+			return
+		}
+	}
 }
 
 // suffer plays one of the troubles.
