@@ -28,7 +28,10 @@ func NewTrust(roles map[Fingerprint]Role) *Trust { return &Trust{maps.Clone(role
 
 // With returns a trust set of these keys besides.
 func (t *Trust) With(roles map[Fingerprint]Role) *Trust {
-	all := maps.Clone(t.roles)
+	all := map[Fingerprint]Role{}
+	if t != nil {
+		maps.Copy(all, t.roles)
+	}
 	maps.Copy(all, roles)
 	return &Trust{all}
 }
