@@ -2,6 +2,8 @@ package raftstore
 
 import (
 	"go.etcd.io/raft/v3/raftpb"
+
+	"weida/wal"
 )
 
 // Raft takes for granted that no disk forgets. This file holds what is asked of a message before raft gets it, so that
@@ -32,11 +34,43 @@ func (r *replica) diverges(m *raftpb.Message) bool {
 	if n := min(len(m.GetEntries()), int(r.last.Index-i)); n > 0 {
 		i, theirs = i+Index(n), Term(m.GetEntries()[n-1].GetTerm())
 	}
-	own, err := r.log.Term(i)
-	if err != nil { // trimmed, or damaged: terms never fall
-		return theirs > r.last.Term
+	return r.contradicts(wal.Mark{Term: theirs, Index: i})
+}
+
+// contradicts reports whether no log can hold both an entry and the entries that are applied here. Where this log does
+// not have the index, it goes by the rule that terms never fall.
+func (r *replica) contradicts(entry wal.Mark) bool {
+	if entry.Index > r.last.Index {
+		return entry.Term < r.last.Term
 	}
-	return own != theirs
+	if own, err := r.log.Term(entry.Index); err == nil {
+		return own != entry.Term
+	}
+	if base := r.log.First() - 1; entry.Index < base {
+		if own, err := r.log.Term(base); err == nil {
+			return entry.Term > own
+		}
+	}
+	return entry.Term > r.last.Term
+}
+
+// refusesSnapshot reports whether a snapshot contradicts the entries that are applied here. It halts the replica unless
+// the sender has been deposed.
+func (r *replica) refusesSnapshot(a *arrivedSnapshot) bool {
+	if r.halted != nil || r.stopping || r.closed() || r.supply.frozen() || !r.contradicts(a.mark) {
+		return false
+	}
+	if a.term >= r.term && r.placed(a.sender, a.from) {
+		r.halt(ErrDiverged)
+	}
+	return true
+}
+
+// knownDiverges reports whether a known frame shows that this replica has diverged. A diverged member sends such frames
+// too, so a contradiction counts only if it comes from the leader or names a later term than any applied here.
+func (r *replica) knownDiverges(q quiet) bool {
+	newer := q.from == ReplicaID(r.soft.Lead) || q.term > r.last.Term
+	return newer && r.contradicts(wal.Mark{Term: q.term, Index: q.commit})
 }
 
 // overstates says that a member confirms entries that this leader never had.

@@ -16,7 +16,7 @@ import (
 //
 //	1  a raft message: its protobuf encoding, without snapshot and without nested messages
 //	2  quiet: uvarints of from, to, term, commit; the leader of an idle group stops ticking (see quiet.go)
-//	3  known: the same, of a configuration that is applied: the entry at commit, which has this term, is committed
+//	3  known: the same, of an applied configuration or change of term: the entry at commit has this term and is committed
 //
 // A frame of heartbeats is a version byte, one that says what ails the sender's disk (DiskState), then per heartbeat
 // uvarints of group, 2*from + 1 if it is a response, to, term, commit.

@@ -53,6 +53,10 @@ func (s *supply) beginInstall(a *arrivedSnapshot) {
 		s.known(a)
 		return
 	}
+	if r.refusesSnapshot(a) {
+		s.giveUp(a, ErrDiverged)
+		return
+	}
 	why := r.installable(a)
 	if s.install != nil || why != nil {
 		s.giveUp(a, why)
@@ -73,6 +77,9 @@ func (s *supply) beginInstall(a *arrivedSnapshot) {
 // not know it, for what this replica had said was lost with a connection, would send it for ever.
 func (s *supply) known(a *arrivedSnapshot) {
 	r := s.r
+	if r.refusesSnapshot(a) {
+		return
+	}
 	lead := ReplicaID(r.soft.Lead)
 	if off.knownSnapshot || a.mark.Index > r.commit || r.halted != nil || r.stopping || r.closed() || lead == 0 ||
 		lead == r.rid || s.frozen() {

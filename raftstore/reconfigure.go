@@ -197,8 +197,27 @@ func (r *replica) leaveJoint() {
 // tellKnown tells whoever wants to be elected which configuration is applied here. One that does not know that the
 // joint step is over needs the votes of those who went, and these, whose logs may be longer, neither vote for it nor
 // stand for election: only they can tell it.
+//
+// The frame does not say in which term the entry was committed, and a leader of an earlier term may lack the entry. A
+// candidate whose term is behind is therefore first brought up to this replica's term, and is told when it asks again.
 func (r *replica) tellKnown(l *letter) {
 	if r.conf.term == 0 || r.soft.RaftState == raft.StateLeader || off.known {
+		return
+	}
+	r.ready()
+	theirs := Term(l.m.GetTerm())
+	if l.m.GetType() == raftpb.MsgPreVote {
+		theirs-- // a pre-vote names the next term
+	}
+	if theirs < r.term {
+		if r.hard.want.Vote == l.m.GetFrom() {
+			return // the first member of a new group, or a late message
+		}
+		reject := &raftpb.Message{
+			Type: raftpb.MsgPreVoteResp.Enum(), From: new(uint64(r.rid)), To: l.m.From, Term: new(uint64(r.term)),
+			Reject: new(true),
+		}
+		r.send(l.from, func(dst []byte) []byte { return appendMessage(dst, reject) })
 		return
 	}
 	q := quiet{
@@ -216,6 +235,9 @@ func (r *replica) takeKnown(l *letter) {
 		return
 	}
 	r.ready()
+	if r.halted == nil && r.knownDiverges(q) {
+		r.halt(ErrDiverged)
+	}
 	if r.halted != nil || r.soft.Lead != raft.None || q.commit <= r.commit {
 		return
 	}

@@ -72,6 +72,9 @@ type replica struct {
 	yielded  int64 // tick at which it began to hand over for its disk; 0 when it may try again
 	late     overdue
 
+	bounds       termBounds
+	commitWrites tickQuota
+
 	snapConf *config // of the snapshot that is being written
 }
 

@@ -39,6 +39,7 @@ func (r *replica) apply(p *plan) {
 func (r *replica) applyOne(p *plan, e *raftpb.Entry) {
 	t, i := Term(e.GetTerm()), Index(e.GetIndex())
 	if t > r.last.Term {
+		r.bounds.note(r.last, wal.Mark{Term: t, Index: i})
 		r.log.DropUnnamed(t)
 		r.supply.committed(t)
 	}
@@ -84,7 +85,7 @@ func (r *replica) applyChange(t Term, i Index, data []byte) {
 // configuration is discarded once Status says that it is over; a replica that had forgotten it in a crash could then
 // ask nobody any more.
 func (r *replica) settle() {
-	if r.settled || r.halted != nil {
+	if r.settled || r.halted != nil || !r.hard.durable() {
 		return
 	}
 	r.log.Committed(r.storedCommit())
@@ -193,7 +194,7 @@ func (r *replica) beginTask() {
 	}
 	if r.stopping && r.task == noTask && !r.gone && r.halted == nil {
 		// As before parking: who stops in order and starts alone knows what was committed.
-		r.log.Committed(r.storedCommit())
+		r.log.Committed(r.recordableCommit())
 	}
 	r.seat.beginTask()
 	r.parked = r.parked && r.task == noTask // a job opens files again
@@ -205,11 +206,14 @@ func (r *replica) tick(n int) bool {
 		return false
 	}
 	r.rest += n
+	if r.rest > 1 && !r.parked {
+		r.writeCommitIndex() // one that the quotas put off
+	}
 	busy := r.task != noTask || r.supply.busy() || r.hard.running != 0 || r.stopping || r.flushing ||
 		r.next < len(r.pending) || len(r.held) > 0 || len(r.answers.list) > 0 || r.mending()
 	if !busy && !r.parked && r.rest > r.host.o.ParkTicks {
 		// A node that starts where nobody can be asked knows then what the last entries say.
-		r.log.Committed(r.storedCommit())
+		r.log.Committed(r.recordableCommit())
 		r.parked = r.park()
 	}
 	return !r.hushed || !r.parked || busy

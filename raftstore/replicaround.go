@@ -70,6 +70,7 @@ func (r *replica) writeAll(p *plan, budget int) (cost int) {
 	}
 	r.releaseAnswers() // what waits for nothing more
 	r.ready()
+	r.writeCommitIndex()
 	r.peers.unprobe()
 	r.supply.expect()
 	if cost > 0 {

@@ -25,8 +25,9 @@ type shard struct {
 	plan     plan
 	out      outbox
 
-	waits       waitLists
-	checkpoints checkpointSpread
+	waits        waitLists
+	checkpoints  checkpointSpread
+	commitWrites tickQuota
 }
 
 func newShard(h *Host, id int) *shard {

@@ -86,7 +86,10 @@ func (r *replica) batches(h *heldAppend, list []*raftpb.Entry) {
 func (r *replica) write(h *heldAppend) bool {
 	for len(h.batches) > 0 {
 		b := &h.batches[0]
-		b.app.Commit = min(r.commit, b.app.Entries[len(b.app.Entries)-1].Index)
+		b.app.Commit = 0
+		if r.hard.durable() { // see recordableCommit
+			b.app.Commit = min(r.commit, b.app.Entries[len(b.app.Entries)-1].Index)
+		}
 		err := r.log.Append(&b.app)
 		switch {
 		case err == nil:

@@ -167,6 +167,7 @@ func (s *supply) send(to NodeID, data []byte) {
 // sendSnapshot sends the newest snapshot to a member that the log does not reach any more.
 func (r *replica) sendSnapshot(to NodeID, m *raftpb.Message) {
 	id := ReplicaID(m.GetTo())
+	r.sendTermBounds(to, id)
 	t := &transfer{key: transferKey{group: r.id, to: to}}
 	head := streamHead{kind: snapshotStream, group: r.id, from: r.rid, to: id, term: Term(m.GetTerm())}
 	t.open = func() (*streamHead, io.ReadCloser, error) {
@@ -275,7 +276,7 @@ func (s *supply) close() {
 		switch {
 		case p.file != nil:
 			s.dropFile(p.file)
-		case p.snapshot != nil:
+		case p.kind == parcelSnapshot: // one that is known here has no file
 			s.told(p.snapshot.writer.Abort())
 			s.landing.leave()
 		}

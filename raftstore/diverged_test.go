@@ -1,0 +1,212 @@
+package raftstore
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"weida/fsync/memfs"
+	"weida/wal"
+)
+
+// outvote lets the leader and one follower run confirm, and kills both at once. The follower then starts from an older
+// copy of its disk and elects a leader with the third node, which was down. The full replica stays down.
+func outvote(t *testing.T, confirm func(c *cluster, m *kv)) (c *cluster, full, next *node) {
+	t.Helper()
+	c = newClusterWith(t, 3, 2, HostOptions{Shards: 1, SnapshotBytes: 300_000})
+	c.openAll(1, 3)
+	full = c.leader(1)
+	c.tick(4)
+	second, third := c.rest(full)[0], c.rest(full)[1]
+	backup := second.disk.Clone()
+	c.crash(third, false, 0)
+	confirm(c, full.kvs[1])
+	c.crash(full, false, 0)
+	c.crash(second, false, 0)
+	second.disk = backup
+	second.disk.Kill()
+	for _, n := range c.rest(full) {
+		c.start(n)
+		c.open(n, 1, nil)
+	}
+	return c, full, c.leader(1)
+}
+
+// reopen starts a node that is down and gives it time to hear from the leader.
+func (c *cluster) reopen(n *node) *kv {
+	c.t.Helper()
+	c.start(n)
+	m := c.open(n, 1, nil)
+	c.tick(40)
+	return m
+}
+
+// putEach commits the keys k0, k1, … one entry at a time, without a tick in between.
+func putEach(c *cluster, m *kv, n int) {
+	for i := range n {
+		m.must(put(fmt.Sprint("k", i), "confirmed"))
+		c.settle()
+	}
+}
+
+// No later append carries the commit index of a burst, and no tick passes before the kill.
+func TestDivergenceIsNoticedAfterKillBehindBurst(t *testing.T) {
+	c, full, _ := outvote(t, func(c *cluster, m *kv) {
+		for i := range 20 {
+			m.must(put(fmt.Sprint("k", i), "confirmed"))
+		}
+		c.settle()
+	})
+	if m := c.reopen(full); !errors.Is(m.halted, ErrDiverged) || m.read("k19") != "confirmed" {
+		t.Errorf("the full replica says %v", m.halted)
+	}
+}
+
+// A busy group writes few batches for its commit index alone, and catches up within two ticks. None is flushed.
+func TestCommitIndexWritesAreLimited(t *testing.T) {
+	c, lead := threeNodes(t, 3)
+	m, r := lead.kvs[1], c.group(lead, 1)
+	extra := 0
+	for range 50 {
+		putEach(c, m, 1)
+		if r.log.FlushedEnd().Less(r.log.End()) {
+			extra++
+		}
+	}
+	if extra == 0 || extra > 10 {
+		t.Errorf("%d of 50 entries were followed by an unflushed batch", extra)
+	}
+	c.tick(2)
+	want := m.now().Committed
+	c.crash(lead, false, 0)
+	c.start(lead)
+	if got := c.open(lead, 1, nil).now().Committed; got != want {
+		t.Errorf("commit index %d after the kill, %d before", got, want)
+	}
+}
+
+// Whatever a crash keeps of the unflushed batches, a deposed leader's own entries do not come back as committed.
+func TestStoredCommitIndexCausesNoFalseAlarm(t *testing.T) {
+	for _, keep := range []memfs.Keep{memfs.KeepNone, memfs.KeepAll} {
+		c, old, next := deposedLeader(t)
+		c.crash(old, true, keep)
+		c.crash(next, true, keep)
+		c.isolate(old, false)
+		for _, n := range []*node{old, next} {
+			if m := c.reopen(n); m.halted != nil {
+				t.Errorf("node %d: %v", n.id, m.halted)
+			}
+		}
+		c.tick(30)
+		c.same(1, true)
+	}
+}
+
+// The new leader has compacted its log and sends a snapshot, which ends before or after the full replica's log.
+func TestSnapshotDoesNotReplaceCommittedEntries(t *testing.T) {
+	for _, entries := range []int{1, 60} {
+		t.Run(fmt.Sprint(entries, " lost entries"), func(t *testing.T) {
+			c, full, next := outvote(t, func(c *cluster, m *kv) {
+				putEach(c, m, entries)
+				c.tick(15)
+			})
+			c.trimmed(next, next.kvs[1].lastI+1)
+			if m := c.reopen(full); !errors.Is(m.halted, ErrDiverged) || m.read("k0") != "confirmed" {
+				t.Errorf("the full replica says %v", m.halted)
+			}
+		})
+	}
+}
+
+// The snapshot's own term and index contradict the replica, and the frames that precede it are lost.
+func TestOlderSnapshotShowsDivergence(t *testing.T) {
+	c, full, next := outvote(t, func(c *cluster, m *kv) { putEach(c, m, 60) })
+	c.trimmed(next, next.kvs[1].lastI+1)
+	c.drop = func(p *packet) bool { return p.kind == "raft" && p.to == full.id }
+	if m := c.reopen(full); !errors.Is(m.halted, ErrDiverged) {
+		t.Errorf("the full replica says %v", m.halted)
+	}
+}
+
+// A deposed leader whose tail was never committed takes the snapshot.
+func TestSnapshotReplacesUncommittedEntries(t *testing.T) {
+	c, old, next := deposedLeader(t)
+	c.group(next, 1).host.o.SnapshotBytes = 300_000
+	c.trimmed(next, next.kvs[1].lastI+3)
+	c.reconnect(old)
+	c.tick(40)
+	if m := old.kvs[1]; m.halted != nil || m.lastI != next.kvs[1].lastI {
+		t.Errorf("applied %d of %d: %v", m.lastI, next.kvs[1].lastI, m.halted)
+	}
+}
+
+// An entry can be committed in a later term than its own, and a leader of a term in between may have another entry at
+// its index (figure 8 of the Raft paper). A replica that learns of the commit must therefore refuse that leader.
+func TestKnownFrameThenStaleAppend(t *testing.T) {
+	c, lead := threeNodes(t, 4)
+	slow, other := c.rest(lead)[0], c.rest(lead)[1]
+	r := c.group(slow, 1)
+	term, before := r.term, r.last
+	lead.kvs[1].must(note("committed later"))
+	c.settle()
+	entry := r.log.Last()
+	if r.commit != before.Index || entry.Index != before.Index+1 {
+		t.Fatalf("commit index %d, last entry %+v", r.commit, entry)
+	}
+	// The old leader moves on two terms. Its configuration stands for a change in the entry.
+	c.isolate(slow, true)
+	c.crash(other, false, 0)
+	deliver := func(from, to *node, m *raftpb.Message) {
+		m.From, m.To = new(uint64(replicaOn(from.id))), new(uint64(replicaOn(to.id)))
+		to.host.ReceiveRaft(from.id, []Frame{{Group: 1, Data: appendMessage(nil, m)}})
+		c.settle()
+	}
+	deliver(other, lead, &raftpb.Message{Type: raftpb.MsgAppResp.Enum(), Term: new(uint64(term + 2))})
+	conf := *c.group(lead, 1).conf
+	conf.index, conf.term = entry.Index, entry.Term
+	c.group(lead, 1).conf = &conf
+	c.isolate(slow, false)
+	c.drop = func(p *packet) bool { // what is sent together with a known frame is lost
+		var known []Frame
+		for _, f := range p.frames {
+			if p.kind == "raft" && f.Data[0] == knownFrame {
+				known = append(known, f)
+			}
+		}
+		if len(known) > 0 {
+			p.frames = known
+		}
+		return false
+	}
+	slow.host.PeerDown(lead.id)
+	for i := 0; r.commit < entry.Index; i++ {
+		if i == 100 {
+			t.Fatal("the replica does not learn of the commit")
+		}
+		slow.host.Tick()
+		c.settle()
+	}
+	stale := wal.Mark{Term: term + 1, Index: entry.Index}
+	deliver(other, slow, &raftpb.Message{
+		Type: raftpb.MsgApp.Enum(), Term: new(uint64(stale.Term)), Index: new(uint64(before.Index)),
+		LogTerm: new(uint64(before.Term)),
+		Entries: []*raftpb.Entry{{Term: new(uint64(stale.Term)), Index: new(uint64(stale.Index))}},
+	})
+	if err := slow.kvs[1].halted; err != nil || !r.stores(entry) {
+		t.Errorf("the sound replica says %v", err)
+	}
+}
+
+// A replica ends while the notice of a snapshot that it has no use for still waits for its shard.
+func TestStopWithKnownSnapshotWaiting(t *testing.T) {
+	c, lead := threeNodes(t, 5)
+	n := c.rest(lead)[0]
+	r := c.group(n, 1)
+	r.supply.deliver(parcel{kind: parcelKnown, from: lead.id, snapshot: &arrivedSnapshot{mark: r.last}})
+	c.close(n, 1)
+	if err := r.closeErr; err != nil || !r.finished {
+		t.Errorf("finished %v: %v", r.finished, err)
+	}
+}
