@@ -1,0 +1,62 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"weida/broker/control"
+)
+
+// The leader is killed right after it confirmed a burst. The one follower that has the burst is restored from an older
+// copy, and elects a leader with the node that was down. The status names the old leader's replica.
+func TestDivergenceAfterKill(t *testing.T) {
+	every(t)
+	t.Parallel()
+	r := newRig(t, 3)
+	r.apply("q", control.QueueSpec{Replicas: 3, Placement: control.PlacementSpec{PreferredLeader: "n1"}})
+	r.voters(3)
+	publish := func(copies, n int) {
+		c := r.client()
+		defer c.Close()
+		if err := r.publishCopies(c, "q", copies, n, []byte("message")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	publish(3, 5)
+	full, restored, behind := r.nodes[0], r.nodes[1], r.nodes[2]
+	dir, backup := r.groupDir(restored, "q"), filepath.Join(r.dir, "backup")
+	r.stop(restored)
+	if err := os.CopyFS(backup, os.DirFS(dir)); err != nil {
+		t.Fatal(err)
+	}
+	r.start(restored)
+	r.stop(behind)
+	r.within(hang, "n1 leads", func() error {
+		if x := r.leader("q"); x != full {
+			return fmt.Errorf("%s leads", x.Name)
+		}
+		return nil
+	})
+	publish(2, 1000)
+	r.kill(full, restored)
+	if err := errors.Join(os.RemoveAll(dir), os.Rename(backup, dir)); err != nil {
+		t.Fatal(err)
+	}
+	r.start(restored, behind)
+	publish(2, 3)
+	r.start(full)
+	r.within(hang, "the status names the diverged replica", func() error {
+		g, err := r.group("queue/q")
+		if err == nil && !strings.Contains(g.Why, "on "+full.Name+" has diverged: the other replicas lost at least") {
+			err = fmt.Errorf("it says %q", g.Why)
+		}
+		if err == nil {
+			t.Log(g.Why)
+		}
+		return err
+	})
+}
