@@ -187,7 +187,7 @@ func (d *diskGroup) item(line *Entry, it *raftstore.Item) error {
 	}
 	if it.HasBody {
 		c.Body = machine.Ref{Term: uint64(it.Body.Ref.Term), Seq: it.Body.Ref.Seq}
-		c.Length = it.Body.Length
+		c.Length, c.Digest = it.Body.Length, it.Body.Digest
 		if it.Body.Large {
 			c.Large = &machine.Large{Length: it.Body.Length, Digest: it.Body.Digest}
 		}
@@ -198,7 +198,7 @@ func (d *diskGroup) item(line *Entry, it *raftstore.Item) error {
 		return nil
 	}
 	s := Stored{offset, c.Body.Term, Message{Length: it.Body.Length, Digest: Digest(it.Body.Digest)}}
-	if c.Kind == machine.PublishFrom {
+	if c.Kind == machine.PublishFrom || c.Kind == machine.PublishClaimed {
 		s.Seq = c.Seq
 		s.Producer = d.state.ProducerIn(c.Slot)
 	}
