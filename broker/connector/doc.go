@@ -17,8 +17,8 @@
 //
 // As a sink: a message is accepted only when its record is flushed and the state file says so; at-least-once. What a
 // crash left behind that mark is cut at the next start, so the file holds whole records only: the file belongs to the
-// sink alone. Before it accepts, the sink reads the records back from the file that has its name. If they are not there,
-// the file was rotated: the messages stay in the queue, and the sink opens that name again.
+// sink alone. Before it accepts, the sink reads the records back from the file that has its name. If they are not
+// there, the file was rotated: the messages stay in the queue, and the sink opens that name again.
 //
 // Who may call: Run once at a time; Status and Forget from any goroutine, Forget while Run does not run. Options.Wake
 // is called by Run's goroutines and must not block.
