@@ -3,6 +3,7 @@ package admin
 import (
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // Verdict is the answer of a check.
@@ -146,9 +147,10 @@ func (c *Cluster) UnderReplicated() Verdict {
 		s := c.state(g)
 		if s.InStep < s.Factor {
 			why := fmt.Sprintf("%d of %d voters are in step", s.InStep, s.Factor)
-			switch s.Why {
-			case why:
-			case "":
+			switch {
+			case strings.HasPrefix(s.Why, why):
+				why = s.Why
+			case s.Why == "":
 				why += ": its members are being changed"
 			default:
 				why += ": " + s.Why

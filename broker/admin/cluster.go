@@ -185,16 +185,16 @@ func (c *Cluster) state(v *view) GroupState {
 	}
 	s.Leader, s.LeaderNode, s.Term = c.nameOf(v.node), v.node.Node, g.Term
 	s.Committed, s.Waiting, s.StalledMS = g.Committed, g.Waiting, g.StalledMS
-	heard := 1
+	present := attendance{heard: 1, answering: 1}
 	if r := g.Replication; r != nil {
 		s.CommittedVoters, s.CurrentVoters = voterNodes(r.CommittedMembers), voterNodes(r.CurrentMembers)
 		s.Changing = changing(r)
-		heard = c.follow(&s, g)
+		present = c.follow(&s, g)
 	} else {
 		s.InStep, s.BehindEntries, s.BehindMS = 1, 0, 0
 		s.CommittedVoters, s.CurrentVoters = []uint64{s.LeaderNode}, []uint64{s.LeaderNode}
 	}
-	s.judge(g, heard)
+	s.judge(g, present)
 	if s.Health == Healthy && v.queue != nil {
 		s.await(v.queue)
 	}
@@ -256,12 +256,13 @@ func voterNodes(list []Replica) []uint64 {
 	return nodes
 }
 
-// judge says how a group that has a leader is. heard is how many voters its leader counts on; those whose nodes do not
-// answer now are not in step, for nobody has shown that they are.
-func (s *GroupState) judge(g *Group, heard int) {
+// judge says how a group that has a leader is. The voters that answer decide whether it has a majority. Those
+// that are in step decide whether it is degraded.
+func (s *GroupState) judge(g *Group, a attendance) {
 	say := func(h GroupHealth, why, remedy string, args ...any) {
 		s.Health, s.Why, s.Remedy = h, fmt.Sprintf(why, args...), remedy
 	}
+	const bringBack = "bring back the voters that do not answer"
 	voters := len(s.CommittedVoters)
 	switch {
 	case g.Trouble != "" && g.DiskFull:
@@ -269,14 +270,26 @@ func (s *GroupState) judge(g *Group, heard int) {
 	case g.Trouble != "":
 		say(Unavailable, "it takes no proposals on %s: %s", "mend the disk, then restart that node", s.Leader, g.Trouble)
 	case s.StalledMS >= stalledMax:
-		say(Unavailable, "%d proposals wait and nothing was committed for %d ms", "bring back the voters that do not answer",
-			s.Waiting, s.StalledMS)
-	case g.Replication != nil && s.InStep < voters/2+1 && heard >= voters/2+1:
+		remedy := bringBack
+		if a.answering >= voters {
+			remedy = "all voters answer; check the load, disks and network of their nodes"
+		}
+		say(Unavailable, "%d proposals wait and nothing was committed for %d ms", remedy, s.Waiting, s.StalledMS)
+	case g.Replication != nil && a.answering < voters/2+1 && a.heard >= voters/2+1:
 		say(Unknown, "%d of %d voters answer now, a majority is %d", "bring back the nodes of the voters that do not answer",
-			s.InStep, voters, voters/2+1)
-	case g.Replication != nil && s.InStep < voters/2+1:
-		say(Unavailable, "%d of %d voters answer, a majority is %d", "bring back the voters that do not answer",
-			s.InStep, voters, voters/2+1)
+			a.answering, voters, voters/2+1)
+	case g.Replication != nil && a.answering < voters/2+1:
+		say(Unavailable, "%d of %d voters answer, a majority is %d", bringBack, a.answering, voters, voters/2+1)
+	case a.answering > s.InStep && s.InStep < max(min(s.Factor, voters), voters/2+1):
+		remedy, verbs := bringBack, "answer and are"
+		if a.answering >= voters {
+			remedy = "wait; if it lasts, check the load, disks and network of the voters' nodes"
+		}
+		if a.answering-s.InStep == 1 {
+			verbs = "answers and is"
+		}
+		say(Degraded, "%d of %d voters are in step, %d more %s catching up", remedy, s.InStep, voters,
+			a.answering-s.InStep, verbs)
 	case s.InStep < min(s.Factor, voters):
 		say(Degraded, "%d of %d voters are in step", "bring back the node of the voter that is not, or wait until it has "+
 			"caught up", s.InStep, voters)

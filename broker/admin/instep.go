@@ -2,16 +2,25 @@ package admin
 
 // This file counts the voters that somebody has shown to be there.
 
-// follow adds up how far the voters are, and returns how many their leader counts on. A voter whose node did not answer
-// this very request is not in step, however lately its leader heard of it.
-func (c *Cluster) follow(s *GroupState, g *Group) (heard int) {
+// attendance counts the voters of a group that answer, whether they are in step or catching up.
+type attendance struct {
+	heard     int // by their leader, lately
+	answering int // of those, the ones whose nodes also answered this request
+}
+
+// follow adds up how far the voters are, and returns how many answer. A voter whose node did not answer this very
+// request is not in step, however lately its leader heard of it.
+func (c *Cluster) follow(s *GroupState, g *Group) (a attendance) {
 	unknown := false
 	for _, f := range g.Replication.Followers {
 		if f.Learner {
 			continue
 		}
-		if counted(g, f) {
-			heard++
+		if heardLately(g, f) {
+			a.heard++
+			if f.Replica.Replica == g.Replication.Self || c.answers(f.Node) {
+				a.answering++
+			}
 		}
 		if c.inStep(g, f) {
 			s.InStep++
@@ -41,7 +50,7 @@ func (c *Cluster) follow(s *GroupState, g *Group) (heard int) {
 	case unknown: // one that is not known hides none that is, and none that is not behind hides it
 		s.BehindEntries, s.BehindMS = nought(s.BehindEntries), nought(s.BehindMS)
 	}
-	return heard
+	return a
 }
 
 // nought is a distance of which it is not known whether it is the largest: 0 says nothing then.
@@ -59,10 +68,16 @@ func (c *Cluster) inStep(g *Group, f Follower) bool {
 
 // counted says whether a leader counts on a member: it hears it, and it is being kept up, not brought up.
 func counted(g *Group, f Follower) bool {
+	return heardLately(g, f) && (f.Replica.Replica == g.Replication.Self || f.State == "replicate")
+}
+
+// heardLately says whether a leader hears a member. Raft's progress state does not matter: a follower that is probed
+// answers, and its answers commit entries.
+func heardLately(g *Group, f Follower) bool {
 	if f.Replica.Replica == g.Replication.Self {
 		return g.Trouble == ""
 	}
-	return f.HeardMS >= 0 && f.HeardMS <= HeardMaxMS && f.State == "replicate"
+	return f.HeardMS >= 0 && f.HeardMS <= HeardMaxMS
 }
 
 // answers says whether a node answered what was asked now.
