@@ -278,8 +278,7 @@ func (r *LeaderReconciler) node(n *Node, s *State) outcome {
 			return say(ReasonBlocked, fmt.Sprintf("queue %q cannot leave it: %s", q.Metadata.Name, why.Message))
 		}
 		if slices.ContainsFunc(want, func(w Spot) bool { return w.Number == n.Number() }) {
-			return say(ReasonBlocked, fmt.Sprintf("queue %q cannot leave it: it is pinned there, or %s", q.Metadata.Name,
-				s.tooFew(q.Spec.Replicas).Message))
+			return say(ReasonBlocked, fmt.Sprintf("queue %q cannot leave it: %s", q.Metadata.Name, s.whyStays(q, n)))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.connectors)) {

@@ -156,15 +156,37 @@ func (s *State) byLoad(reach func(uint64) bool) []uint64 {
 	return list
 }
 
-func (s *State) tooFew(n int) *Condition {
-	have := 0
+// takers counts the nodes that take replicas.
+func (s *State) takers() (n int) {
 	for _, o := range s.nodes {
 		if takes(o) {
-			have++
+			n++
 		}
 	}
+	return n
+}
+
+// whyStays says what keeps a queue on a node that is to be emptied: a pin, too few other nodes, or both.
+func (s *State) whyStays(q *Queue, n *Node) string {
+	const pin = "spec.placement.nodes pins it there; take the node out of that list"
+	few := fmt.Sprintf("it has %d replicas, each needs a node of its own, and the other nodes can hold only %d; "+
+		"add or undrain a node, or lower spec.replicas", q.Spec.Replicas, s.takers())
+	if s.takers() == 0 {
+		few = "no other node takes replicas; add or undrain a node"
+	}
+	pins, _ := s.pinned(q) // the caller has reported pins that cannot be met
+	switch {
+	case !slices.Contains(pins, n.Number()):
+		return few
+	case s.takers() < q.Spec.Replicas:
+		return pin + "; also, " + few
+	}
+	return pin
+}
+
+func (s *State) tooFew(n int) *Condition {
 	return &Condition{CondPlacement, "NotEnoughNodes", fmt.Sprintf("%d replicas need %d nodes, and %d take any: add "+
-		"nodes, or ask for fewer replicas", n, n, have)}
+		"nodes, or ask for fewer replicas", n, n, s.takers())}
 }
 
 // led are the nodes with the one among them that is to lead: the preferred one, else the one that is to lead
