@@ -31,6 +31,16 @@ func (e *ChangedError) Error() string {
 		"it was, or delete the connector and make it again: it begins anew", e.Path, e.Why)
 }
 
+// foreignFileError is a ChangedError of a sink. A sink, unlike a source, can go on in a new file.
+type foreignFileError struct{ changed *ChangedError }
+
+func (e *foreignFileError) Error() string {
+	return fmt.Sprintf("connector: %s %s; the file was not touched, and the messages stay in the queue; move this file "+
+		"away, and the sink goes on in a new one; or put the sink's own file back", e.changed.Path, e.changed.Why)
+}
+
+func (e *foreignFileError) Unwrap() error { return e.changed }
+
 // ForgottenError is a queue that does not know a source's producer any more.
 type ForgottenError struct {
 	Queue string

@@ -126,6 +126,10 @@ func (s *sink) open() (err error) {
 		return err
 	}
 	if err := s.begin(st); err != nil {
+		var changed *ChangedError
+		if errors.As(err, &changed) {
+			err = &foreignFileError{changed}
+		}
 		return errors.Join(err, s.f.Close())
 	}
 	s.w = writer{f: s.f, framing: s.c.plan.framing, digest: xxh3.New()}
