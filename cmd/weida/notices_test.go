@@ -33,6 +33,14 @@ func TestStatusShowsTroubleWithItsReason(t *testing.T) {
 		{"! connector/in is Degraded (FileChanged): stored text\n", false, func(c *admin.Cluster) {
 			connector(c, control.Degraded)
 		}},
+		{"1 of 1 nodes answer; connector/in is Degraded\n", false, func(c *admin.Cluster) {
+			connector(c, control.Degraded)
+		}},
+		{"1 of 1 nodes answer; connector/in is Degraded (and 1 more)\n", false, func(c *admin.Cluster) {
+			connector(c, control.Degraded)
+			c.Registry.Connectors = append(c.Registry.Connectors, c.Registry.Connectors[0])
+		}},
+		{"1 of 1 nodes answer\n", true, func(c *admin.Cluster) { connector(c, control.Pending) }},
 		{"! connector/in is Degraded (FileChanged): current text\n", false, func(c *admin.Cluster) {
 			connector(c, control.Degraded)
 			c.Facts[0].Failures = []admin.Failure{{UID: 7, Reason: "FileChanged", Message: "current text"}}

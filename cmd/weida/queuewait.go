@@ -188,7 +188,7 @@ func whyOf(it *item, members map[string]string) string {
 		parts = append(parts, "it is not placed on any node yet")
 	case it.Leader != "":
 		if len(parts) > 0 {
-			parts = append(parts, it.Leader+" has it")
+			parts = append(parts, "the queue's leader is "+it.Leader)
 		}
 	case len(where) == 1:
 		parts = append(parts, "nobody serves it; its only copy is on "+where[0])

@@ -96,6 +96,10 @@ func TestWhyOf(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("%q", got)
 	}
+	led.Live = damaged.Live
+	if got := whyOf(led, members); got != "its file is damaged; the queue's leader is n1" {
+		t.Errorf("%q", got)
+	}
 }
 
 // A look does not speak of a message that was not stored.

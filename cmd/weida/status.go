@@ -191,8 +191,8 @@ func statusText(c *admin.ClusterStatus, all bool) []byte {
 	if !c.Healthy {
 		word = "not healthy"
 	}
-	fmt.Fprintf(&b, "%s: %d of %d groups are healthy, %d of %d nodes answer\n", word, len(c.Groups)-ill, len(c.Groups),
-		len(c.Nodes)-away, len(c.Nodes))
+	fmt.Fprintf(&b, "%s: %d of %d groups are healthy, %d of %d nodes answer%s\n", word, len(c.Groups)-ill,
+		len(c.Groups), len(c.Nodes)-away, len(c.Nodes), otherCauses(c))
 	writeVersion(&b, &c.ClusterVersion)
 	for i := range c.Nodes {
 		n := &c.Nodes[i]
@@ -227,6 +227,30 @@ func statusText(c *admin.ClusterStatus, all bool) []byte {
 		fmt.Fprintf(&b, "and %d more that are healthy; --all shows them\n", hidden)
 	}
 	return b.Bytes()
+}
+
+// otherCauses names, for the headline, what makes a cluster not healthy and is in neither of the headline's counts.
+func otherCauses(c *admin.ClusterStatus) string {
+	var causes []string
+	for _, n := range c.Notices {
+		if n.Unhealthy {
+			causes = append(causes, n.Object+" is "+n.State)
+		}
+	}
+	for i := range c.Nodes {
+		if n := &c.Nodes[i]; n.Live != nil && n.Live.Reached {
+			if what, _ := n.Trouble(); what != "" {
+				causes = append(causes, n.Metadata.Name+" has disk trouble")
+			}
+		}
+	}
+	switch {
+	case c.Healthy || len(causes) == 0:
+		return ""
+	case len(causes) == 1:
+		return "; " + causes[0]
+	}
+	return fmt.Sprintf("; %s (and %d more)", causes[0], len(causes)-1)
 }
 
 // writeVersion shows the cluster version and the nodes that hold it back.
