@@ -46,7 +46,7 @@ func (q *quicProbe) calls(ctx context.Context, d time.Duration) (float64, error)
 	err := pause(ctx, d/5)
 	began, before := time.Now(), answered.Load()
 	if err == nil {
-		err = pause(ctx, d)
+		err = measureFor(ctx, d, func() bool { return answered.Load() > before })
 	}
 	n, took := answered.Load()-before, time.Since(began)
 	stop()

@@ -129,7 +129,8 @@ func (s *loadSpec) measured(ctx context.Context, lanes []*lane, measuring *atomi
 	}
 	began, before := time.Now(), answers(lanes)
 	measuring.Store(true)
-	if err := pause(ctx, s.measure); err != nil {
+	enough := int64(samplesMin * max(s.window, 1))
+	if err := measureFor(ctx, s.measure, func() bool { return answers(lanes)-before >= enough }); err != nil {
 		return f, err
 	}
 	measuring.Store(false)
@@ -142,6 +143,21 @@ func answers(lanes []*lane) (n int64) {
 		n += l.answered.Load()
 	}
 	return n
+}
+
+// samplesMin is how many windows of messages a measurement needs to have a rate.
+const samplesMin = 4
+
+// measureFor sleeps for d, and then until enough reports true. A machine that stalls for all of d therefore gives a
+// low rate instead of none.
+func measureFor(ctx context.Context, d time.Duration, enough func() bool) error {
+	err := pause(ctx, d)
+	for end := time.Now().Add(time.Minute); err == nil && !enough(); err = pause(ctx, time.Millisecond) {
+		if time.Now().After(end) {
+			return errors.New("too few messages were answered within a minute")
+		}
+	}
+	return err
 }
 
 // pause sleeps, unless ctx ends.

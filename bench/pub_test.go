@@ -105,3 +105,12 @@ func TestJudgePub(t *testing.T) {
 		}
 	}
 }
+
+// A measurement goes on after its time until it has enough samples.
+func TestMeasureForWaitsForSamples(t *testing.T) {
+	asked := 0
+	err := measureFor(t.Context(), 0, func() bool { asked++; return asked == 3 })
+	if err != nil || asked != 3 {
+		t.Errorf("it asked %d times and ended with %v, want 3 times and no error", asked, err)
+	}
+}

@@ -182,7 +182,7 @@ func (q *quicProbe) bulk(ctx context.Context, d time.Duration) (float64, error) 
 	write := func(d time.Duration) (rate float64, err error) {
 		var bytes int
 		began := time.Now()
-		for time.Since(began) < d {
+		for bytes == 0 || time.Since(began) < d {
 			n, err := s.Write(piece)
 			if err != nil {
 				return 0, err
@@ -237,7 +237,7 @@ func (q *quicProbe) framed(ctx context.Context, d time.Duration, edge func() err
 	err = errors.Join(pause(ctx, d/5), edge())
 	began, before := time.Now(), answered.Load()
 	if err == nil {
-		err = pause(ctx, d)
+		err = measureFor(ctx, d, func() bool { return answered.Load() > before })
 	}
 	f.took, f.messages = time.Since(began), answered.Load()-before
 	err = errors.Join(err, edge())
