@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
+	"strings"
 	"testing"
 
 	"weida/fsync"
@@ -117,7 +119,13 @@ func (s *suite) crashAll(op string, m mid) {
 		return
 	}
 	s.forks++
-	for kind := range crashKinds {
+	kinds := []crashKind{killed, powerNone, powerRandom, powerAll}
+	if strings.HasPrefix(op, "fsync ") {
+		// A directory is about to be flushed, and any subset of its changes may survive. One draw meets a given subset
+		// too seldom.
+		kinds = append(kinds, slices.Repeat([]crashKind{powerRandom}, 4)...)
+	}
+	for _, kind := range kinds {
 		if m != nil && kind == powerNone {
 			continue // the same as before the call
 		}
