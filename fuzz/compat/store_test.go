@@ -11,11 +11,13 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
+	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/wire"
 )
@@ -76,6 +78,7 @@ func TestReleasedStoreOpens(t *testing.T) {
 			c.verifyStores(bin)
 			c.start(bin, c.nodes...)
 			c.awaitHealthy()
+			awaitPreferredLeaders(c, want)
 			checkContents(c, want)
 			conn := c.dial()
 			for queue, q := range want.Queues {
@@ -88,6 +91,7 @@ func TestReleasedStoreOpens(t *testing.T) {
 			c.verifyStores(bin)
 			c.start(bin, c.nodes...)
 			c.awaitHealthy()
+			awaitPreferredLeaders(c, want)
 			checkContents(c, want)
 			conn = c.dial()
 			for queue, q := range want.Queues {
@@ -126,6 +130,27 @@ func occupy(t *testing.T, address string) {
 		t.Skipf("the fixture's nodes would send packets to another program: %v", err)
 	}
 	t.Cleanup(func() { conn.Close() })
+}
+
+// awaitPreferredLeaders waits until each queue is led by the node that its placement prefers. After a start the
+// leadership moves there, and the move ends the queue's streams.
+func awaitPreferredLeaders(c *cluster, want *contents) {
+	c.t.Helper()
+	for queue := range want.Queues {
+		eventually(c.t, "the preferred node leads "+queue, func() error {
+			q, err := getJSON[admin.Queue](c.nodes[0], "/v1/queues/"+queue)
+			if err != nil {
+				return err
+			}
+			for _, r := range q.Status.Placement {
+				leads := func(n *node) bool { return n.key.String() == r.Node && n.name == q.Status.Leader }
+				if r.Lead && !slices.ContainsFunc(c.nodes, leads) {
+					return fmt.Errorf("%q leads, and %s is preferred", q.Status.Leader, r.Node)
+				}
+			}
+			return nil
+		})
+	}
 }
 
 // checkContents compares resources, counters and unsettled messages with want. It changes nothing.
