@@ -113,7 +113,9 @@ func (e *CorruptError) Error() string {
 			"node join again with an empty directory and rebuild its replicas from their peers", path, e.At.Pos, e.Cause)
 	}
 	return fmt.Sprintf("%s is corrupt at byte %d: %s; nothing was cut or deleted; "+
-		"other groups are not affected; restore the whole directory it lies in from one copy", path, e.At.Pos, e.Cause)
+		"other groups are not affected; if the group's other replicas are a majority, restore nothing: the running node "+
+		"rebuilds this replica from them; otherwise, as on a single node, stop the node and restore the whole directory "+
+		"of this group from one copy", path, e.At.Pos, e.Cause)
 }
 
 // VersionError is a record of a format version this build does not know; it is not damage.
