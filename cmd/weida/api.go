@@ -156,8 +156,7 @@ func adminOf(cmd *cobra.Command) (*api, error) {
 	var c contextFile
 	err = readYAML(path, &c)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, &exitError{statusUnreachable, fmt.Errorf("no context file at %s, so there is no address to go to; "+
-			"nothing was sent; start a node with `%s dev`, or name a file with --context", path, self())}
+		return nil, missingContext(path, err)
 	}
 	if err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -107,9 +108,18 @@ var configSchema = document.Schema{
 	Tag: "yaml", Sizes: []string{"messageMax", "bytesPerSecond"}, Signed: []string{"bytesPerSecond"},
 }
 
+// warnedFiles holds the paths whose second document was reported. Some commands read a file more than once.
+var warnedFiles sync.Map
+
 // decodeYAML is readYAML for a file's bytes.
 func decodeYAML(path string, b []byte, into any) error {
-	doc, err := document.One(b)
+	doc, ignored, err := document.First(b)
+	if ignored != 0 {
+		if _, warned := warnedFiles.LoadOrStore(path, true); !warned {
+			fmt.Fprintf(os.Stderr, "weida: warning: %s: the document at line %d is ignored; only the first one is read\n",
+				path, ignored)
+		}
+	}
 	if err == nil {
 		err = configSchema.Decode(doc, into)
 	}
@@ -219,10 +229,18 @@ func readContext(cmd *cobra.Command) (c contextFile, path string, err error) {
 	}
 	err = readYAML(path, &c)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = &exitError{statusUnreachable, fmt.Errorf("no context file at %s, so there is no "+
-			"address to go to; nothing was sent; start a node with `%s dev`, or name a file with --context", path, self())}
+		err = missingContext(path, err)
 	}
 	return c, path, err
+}
+
+// missingContext returns the error for a context file that does not exist.
+func missingContext(path string, cause error) error {
+	if _, broken := errors.AsType[*input.BrokenLinkError](cause); broken {
+		return &exitError{statusUnreachable, fmt.Errorf("%w; nothing was sent", cause)}
+	}
+	return &exitError{statusUnreachable, fmt.Errorf("no context file at %s, so there is no "+
+		"address to go to; nothing was sent; start a node with `%s dev`, or name a file with --context", path, self())}
 }
 
 func loadContext(cmd *cobra.Command) (client.Options, error) {

@@ -66,6 +66,11 @@ func TestManifestsAsUsersSaveThem(t *testing.T) {
 		"directive":                 {"%YAML 1.2\n---\n" + ordersYAML + "...\n", ordersRead},
 		"Windows-1252 in a comment": {"# caf\xe9\x0c\n" + ordersYAML, ordersRead},
 		"no space after a colon":    {queueYAML("orders", "{limits: {messages:1000}}"), ordersRead},
+		"no space before a brace": {
+			ordersYAML + "---\n" + queueYAML("orders", "{limits:{messages: 1000}}"), ordersRead + "; " + ordersRead,
+		},
+		"no space before a quote":   {queueYAML("a", `{durability:"written"}`), `a {"durability":"written"}`},
+		"no space before a comment": {queueYAML(`"a"#b`, "{}#c"), "a {}"},
 		"surrogate pair":            {queueYAML(`"\ud83d\ude00"`, "{}"), "😀 {}"},
 		"backslashes":               {queueYAML(`\ud83d\ude00`, "{}"), `\ud83d\ude00 {}`},
 		"digits": {
@@ -156,13 +161,17 @@ func TestManifestRefusalsNameCauseAndLine(t *testing.T) {
 		{ordersJSON + "{\"kind\": \"\xe9\"}", "line 2", "is not UTF-8"},
 		{"kind:\u00a0Queue\nspec: {}\n", "[2:5]", "line 1 has a no-break space"},
 		{"```yaml\n" + ordersYAML + "```\n", "[1:1]", "Markdown fence"},
-		{queueYAML("a", "{limits:{messages: 1}}"), "[4:15]", "without a space"},
+		{"kind: Queue\nspec:{}\nstatus: 1\n", "[", "line 2 has a colon without a space"},
+		{queueYAML("a", "{limits:{messages: x}}"), "[4:26]", "spec.limits.messages is x"},
+		{queueYAML("%q", "{}"), "[3:9]", "begins with %; put the value in quotes"},
+		{queueYAML("@q", "{}"), "[3:9]", "begins with @; put the value in quotes"},
+		{queueYAML("*q", "{}"), "[3:9]", "begins with *; put the value in quotes"},
 		{"// a queue\n" + ordersJSON, "[2:8]", "line 1 begins with //"},
 		{inUTF16(bom+"a: b\nc", binary.LittleEndian) + "\x00\xd8", "line 2", "half a character"},
 		{"\xff\xfe\x00\x00k\x00\x00\x00", "the file", "UTF-32"},
 		{queueYAML("a\x1b[31m", "{}"), "[3:10]", "control character U+001B"},
 		{queueYAML("orders\u00a0", "{}"), "[3:9]", "invisible character U+00A0"},
-		{queueYAML("“orders”", "{}"), "[3:9]", "typographic quote"},
+		{queueYAML("“orders”", "{}"), "[3:9]", `typographic quote at each end; remove it, or put the value in "straight`},
 		{queueYAML("null", "{}"), "[1:1]", "needs quotes"},
 		{queueYAML("!Ref a", "{}"), "[3:9]", "tag !Ref"},
 		{queueYAML("{{ .name }}", "{}"), "[3:10]", "placeholder"},
@@ -194,13 +203,14 @@ func TestNodeFilesAsUsersSaveThem(t *testing.T) {
 	}
 	for _, saved := range []string{
 		text, bom + crlf(text), inUTF16(bom+text, binary.LittleEndian), "---\n" + text + "---\n",
+		text + "---\nname: n2\nunknown: 1\n", text + "...\nname: n2\n",
 	} {
 		var got nodeFile
 		if err := decodeYAML("n.yaml", []byte(saved), &got); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%q: got %+v, %v", saved, got, err)
 		}
 	}
-	for saved, cause := range map[string]string{text + "---\nname: n2\n": "[8:1] a second document", "# a\n": "is empty"} {
+	for saved, cause := range map[string]string{"  name: a\ndata: b\n": "[2:1]", "# a\n": "is empty"} {
 		if err := decodeYAML("n.yaml", []byte(saved), new(nodeFile)); err == nil || !strings.Contains(err.Error(), cause) {
 			t.Errorf("%q: got %v, want %q", saved, err, cause)
 		}

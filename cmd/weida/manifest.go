@@ -87,7 +87,7 @@ func manifestFiles(path string) (files []string, err error) {
 	}
 	info, err := os.Stat(path)
 	if err != nil {
-		return nil, err
+		return nil, input.ExplainMissing(path, err)
 	}
 	if !info.IsDir() {
 		return []string{path}, nil

@@ -16,10 +16,30 @@ import (
 func ReadFile(path string, limit int) (_ []byte, err error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, err
+		return nil, ExplainMissing(path, err)
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	return Read(f, path, limit)
+}
+
+// BrokenLinkError reports a symbolic link whose target is missing. It matches fs.ErrNotExist.
+type BrokenLinkError struct{ Path, Target string }
+
+func (e *BrokenLinkError) Error() string {
+	return fmt.Sprintf("%s is a symbolic link to %s, and its target is missing", e.Path, e.Target)
+}
+
+func (e *BrokenLinkError) Unwrap() error { return fs.ErrNotExist }
+
+// ExplainMissing returns a *BrokenLinkError if err says that path does not exist and path is a symbolic link.
+// Otherwise it returns err.
+func ExplainMissing(path string, err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		if target, linkErr := os.Readlink(path); linkErr == nil {
+			return &BrokenLinkError{path, target}
+		}
+	}
+	return err
 }
 
 // Read returns all bytes of r, which has at most limit bytes. The name is for the error.

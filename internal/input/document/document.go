@@ -50,20 +50,21 @@ func Each(file []byte, visit func(Value) error) error {
 	return eachYAML(text, each)
 }
 
-// One returns the only document of a file.
-func One(file []byte) (Value, error) {
-	var one Value
-	err := Each(file, func(v Value) error {
-		if one.node != nil {
-			return v.Errorf("a second document begins here; this file has only one")
+// First returns the first document of a file. ignored is the line of the second document, or 0 if there is none.
+// Empty documents do not count.
+func First(file []byte) (first Value, ignored int, err error) {
+	err = Each(file, func(v Value) error {
+		if first.node == nil {
+			first = v
+		} else if ignored == 0 {
+			ignored = v.node.Line
 		}
-		one = v
 		return nil
 	})
-	if err == nil && one.node == nil {
+	if err == nil && first.node == nil {
 		err = errors.New("the file is empty")
 	}
-	return one, err
+	return first, ignored, err
 }
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!!null" }

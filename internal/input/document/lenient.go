@@ -26,13 +26,14 @@ var (
 	escapedPair = regexp.MustCompile(`\\(u[dD][89abAB][[:xdigit:]]{2})\\(u[dD][c-fC-F][[:xdigit:]]{2})`)
 	maskedPair  = regexp.MustCompile(maskedBackslash + `u([[:xdigit:]]{4})` + maskedBackslash + `u([[:xdigit:]]{4})`)
 	// tightEntry matches replicas:3, which YAML takes for a key without a value.
-	tightEntry = regexp.MustCompile(`^(\w+):([\w.:/-]+)$`)
+	tightEntry = regexp.MustCompile(`^(\w+):([\w.:/-]+|"[^"\\]*"|'[^']*')$`)
 )
 
 // maskedText is a file as the parser gets it.
 type maskedText struct {
 	original, masked  source
 	unreadable, pairs bool // whether any were masked
+	spaces            addedSpaces
 }
 
 func mask(text source) maskedText {
@@ -115,13 +116,16 @@ func decodePair(masked string) string {
 	return string(utf16.DecodeRune(rune(high), rune(low)))
 }
 
-// splitTightEntry reads {replicas:3} as {replicas: 3}.
+// splitTightEntry reads {replicas:3} as {replicas: 3}, and {name:"a"} as {name: "a"}.
 func splitTightEntry(key, value *yaml.Node) {
 	if key.Style != 0 || !isNull(value) || value.Value != "" {
 		return
 	}
 	if parts := tightEntry.FindStringSubmatch(key.Value); parts != nil && !strings.EqualFold(parts[2], "null") {
 		key.Value, value.Value, value.Tag = parts[1], parts[2], "!!str"
+		if quote := parts[2][0]; quote == '"' || quote == '\'' {
+			value.Value, value.Style = parts[2][1:len(parts[2])-1], yaml.DoubleQuotedStyle
+		}
 		value.Line, value.Column = key.Line, key.Column+len(key.Value)+1
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
 	"unicode"
 
@@ -16,7 +17,27 @@ func eachYAML(text source, visit func(*yaml.Node) error) error {
 	if err := checkPunctuation(text); err != nil {
 		return err
 	}
-	m := mask(text)
+	m, visited := mask(text), 0
+	err := loadYAML(m, func(root *yaml.Node) error {
+		visited++
+		return visit(root)
+	})
+	if _, ok := errors.AsType[*yaml.LoadError](err); !ok {
+		return err
+	}
+	// Spaces are added only after a syntax error, so valid YAML is always read as it is.
+	if m.masked, m.spaces = addSpaces(m.masked); len(m.spaces) > 0 {
+		err = loadYAML(m, func(root *yaml.Node) error {
+			if visited--; visited >= 0 {
+				return nil
+			}
+			return visit(root)
+		})
+	}
+	return syntaxError(m, err)
+}
+
+func loadYAML(m maskedText, visit func(*yaml.Node) error) error {
 	loader, err := yaml.NewLoader(bytes.NewReader(m.masked), yaml.WithPlugin(parserLimits{}))
 	if err != nil {
 		return err
@@ -27,12 +48,13 @@ func eachYAML(text source, visit func(*yaml.Node) error) error {
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:
-			return syntaxError(m, err)
+			return err
 		}
 		for _, root := range doc.Content {
 			if err := m.restore(root); err != nil {
 				return err
 			}
+			m.spaces.restore(root)
 			if err := visit(root); err != nil {
 				return err
 			}
@@ -49,6 +71,11 @@ func syntaxError(m maskedText, err error) error {
 	if err := m.unreadableError(e.Mark.Line, e.Mark.Line); err != nil {
 		return err
 	}
+	e.Mark.Column = m.spaces.column(e.Mark.Line, e.Mark.Column)
+	e.ContextMark.Column = m.spaces.column(e.ContextMark.Line, e.ContextMark.Column)
+	if strings.Contains(e.Message, errTooDeep.Error()) {
+		return m.original.errorAtLine(e.Mark.Line, e.Mark.Column, errTooDeep.Error())
+	}
 	text, at, message := m.original, e.Mark, shown(e.Message)
 	if end := len(bytes.TrimRight(text, " \t\n")); at.Line > bytes.Count(text[:end], []byte("\n"))+1 {
 		// The end of the file is no place to look. What was left open is, or else the last character.
@@ -61,6 +88,13 @@ func syntaxError(m maskedText, err error) error {
 	}
 	return text.errorAtLine(at.Line, at.Column, message+syntaxHint(text, at.Line))
 }
+
+var (
+	// tightKey matches a key outside braces that a bracket follows without a space.
+	tightKey = regexp.MustCompile(`^(- +)?\w+:[{\[]`)
+	// reservedStart matches an unquoted value whose first character has a meaning in YAML.
+	reservedStart = regexp.MustCompile(`(?:^- +|: +|[\[,] *)([%@*\x60])`)
+)
 
 // syntaxHint names a common cause of a syntax error on a line. The parser often fails one line after the cause.
 func syntaxHint(text source, failed int) string {
@@ -77,8 +111,10 @@ func syntaxHint(text source, failed int) string {
 			cause = "is a Markdown fence; remove it"
 		case strings.HasPrefix(content, "//"):
 			cause = "begins with //; a comment begins with #"
-		case strings.Contains(line, ":{") || strings.Contains(line, ":["):
+		case tightKey.MatchString(content):
 			cause = "has a colon without a space after it"
+		case number == failed && reservedStart.MatchString(content):
+			cause = "has a value that begins with " + reservedStart.FindStringSubmatch(content)[1] + "; put the value in quotes"
 		default:
 			continue
 		}
