@@ -134,6 +134,7 @@ func groupDirs(dir string) (list []uint64, err error) {
 // Every node is killed at once, in the middle of publishes, and started again: what was confirmed is there (T-52, D-1).
 func TestAllAreKilledAtOnce(t *testing.T) {
 	every(t)
+	t.Parallel()
 	r := newRig(t, 3)
 	names := []string{"a", "b", "c", "d"}
 	r.applyAll(control.QueueSpec{Replicas: 3}, names...)

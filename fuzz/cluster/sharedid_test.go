@@ -186,6 +186,7 @@ func checkShared(t *testing.T, queue string, processes []*pubProcess, stored map
 // ok is one stored message, the newest process publishes all that it has, and the others end as fenced.
 func TestProcessesShareProducerID(t *testing.T) {
 	every(t)
+	t.Parallel()
 	r := newRig(t, 3)
 	context, c := r.contextFile(), r.client()
 	for round := range count(2, 20) {
