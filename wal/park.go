@@ -20,6 +20,7 @@ func (l *Log) Park() error {
 	if l.closed {
 		return errClosed
 	}
+	l.reserved = 0 // no append follows, and the next segment would be allocated for it
 	if l.work != nil {
 		return ErrNotReady
 	}

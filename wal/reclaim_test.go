@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -77,5 +78,20 @@ func TestReclaimActiveSegment(t *testing.T) {
 				t.Fatalf("%d bytes freed, %d estimated: %+v", freed, gain.Bytes, after)
 			}
 		})
+	}
+}
+
+// A reservation that was never used does not make the next segment of an idle log larger.
+func TestParkEndsReservation(t *testing.T) {
+	l := mustLife(t, memfs.New(), lifeOptions{})
+	l.appendFlushed(t, 100, 4000)
+	must(t, l.log.Reserve(segment.BatchMax))
+	if err := l.log.Park(); err != nil && !errors.Is(err, ErrNotReady) {
+		t.Fatal(err)
+	}
+	l.log.Roll()
+	must(t, l.jobs())
+	if s := l.log.cur; l.log.Rolling() || s.size != l.log.firstBytes {
+		t.Errorf("segment %d has %d bytes, want a new one of %d", s.file.Segment, s.size, l.log.firstBytes)
 	}
 }

@@ -27,7 +27,7 @@ func (a *Append) Size() int64 {
 // fail for want of room: a replica takes from its peers only what it can keep. Nothing is written.
 // ErrNotReady: run Job, call Advance, then again. fsync.ErrDiskFull: there is no room; the log stays
 // usable. ErrTooLarge: n is more than one batch and more than a segment holds. A reservation replaces
-// the one before and lasts until it is used up. Owner only.
+// the one before and lasts until it is used up or the log parks. Owner only.
 func (l *Log) Reserve(n int64) error {
 	if err := l.failure(); err != nil {
 		return err
