@@ -1,6 +1,5 @@
-// Package weida_test holds the tests of the house: which package may import what (layers_test.go), where a
-// system call may stand (layers_test.go), which declarations need a comment (tidy_test.go), and
-// whether the documents point at things that exist (docs_test.go).
+// Package weida_test holds the tests of the house: which package may import what and where a system call may appear
+// (layers_test.go), and whether the documents point at things that exist (docs_test.go).
 //
 // They read the syntax trees of the module's own sources and need nothing but Go. Each rule is a function from one
 // source file to findings, and each has a row in rules_test.go that breaks it.

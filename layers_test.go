@@ -3,7 +3,9 @@ package weida_test
 import (
 	"go/ast"
 	"go/token"
+	"os"
 	"path"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -198,6 +200,18 @@ func deterministic(s *source) []finding {
 	return list
 }
 
+// goStatements finds every go statement.
+func goStatements(s *source) []finding {
+	var list []finding
+	ast.Inspect(s.file, func(n ast.Node) bool {
+		if g, ok := n.(*ast.GoStmt); ok {
+			list = append(list, s.at(g.Pos(), "a go statement: the core is driven by its owner"))
+		}
+		return true
+	})
+	return list
+}
+
 // TestRulesStayOn: what a rule of the store or of replicas can be left out with is reached by tests and suites alone.
 // Nothing that users run has a flag, a variable or a build that does it; that the binary holds nothing of it, whoever
 // builds one for a suite sees (fuzz/internal/process).
@@ -241,6 +255,19 @@ func switches(s *source) []finding {
 		return true
 	})
 	return list
+}
+
+// TestSwitchedRules checks that fuzz/crash --break can disable each of these safety rules.
+func TestSwitchedRules(t *testing.T) {
+	text, err := os.ReadFile("fuzz/crash/broken.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, rule := range []string{"flush-before-ack", "body-before-entry", "digest", "directory-flush", "incarnation"} {
+		if !strings.Contains(string(text), strconv.Quote(rule)) {
+			t.Errorf("fuzz/crash --break does not know %s", rule)
+		}
+	}
 }
 
 func words(s string) map[string]bool {

@@ -61,22 +61,6 @@ func TestRules(t *testing.T) {
 		{switches, "wal/a.go", "const s = \"WEIDA_SWITCH_OFF\"", "only tests"},
 		{switches, "wal/switchoff.go", "var x = &off.gate", ""},
 		{switches, "wal/a_test.go", "func f() { off.gate = true }", ""},
-
-		{packageComment, "wal/log.go", "", ""},
-		{exported, "wal/a.go", "func F() {}", "F has no comment"},
-		{exported, "wal/a.go", "// F does.\nfunc F() {}", ""},
-		{exported, "wal/a.go", "type t int\nfunc (t) F() {}", ""},
-		{exported, "wal/a.go", "type T int", "T has no comment"},
-		{exported, "wal/a.go", "var E = 1", "E has no comment"},
-		{exported, "wal/a.go", "// Conditions.\nvar (\n\tE = 1\n)", ""},
-		{exported, "wal/a.go", "// Options.\ntype Options struct {\n\tA int\n}", "option A"},
-		{exported, "wal/a.go", "// Options.\ntype Options struct {\n\tA int // 3 if zero\n}", ""},
-
-		{panics, "wal/a.go", "func f() { panic(\"oops\") }", "begins with"},
-		{panics, "wal/a.go", "func f() { panic(\"bug: fsync: oops\") }", "begins with"},
-		{panics, "wal/a.go", "import \"fmt\"\nfunc f() { panic(fmt.Sprintf(\"bug: wal: %d\", 1)) }", ""},
-		{panics, "wal/a.go", "func f(err error) { panic(err) }", "begins with"},
-		{panics, "wal/a.go", "func f(err error) { panic(\"bug: wal: \" + err.Error()) }", ""},
 	} {
 		s, err := parse(r.name, []byte("package wal\n\n"+r.text+"\n"))
 		if err != nil {
@@ -89,21 +73,6 @@ func TestRules(t *testing.T) {
 		all := strings.Join(got, "\n")
 		if r.want == "" && all != "" || r.want != "" && !strings.Contains(all, r.want) {
 			t.Errorf("%s:\n%s\nfound %q, want %q", r.name, r.text, all, r.want)
-		}
-	}
-	for _, c := range []struct{ name, text, want string }{
-		{"wal/log.go", "// Package wal is.\npackage wal", "doc.go"},
-		{"wal/doc.go", "// It is.\npackage wal", "begins with"},
-		{"wal/doc.go", "// Package wal is.\npackage wal", ""},
-		{"cmd/weida/main.go", "// Weida is.\npackage main", ""},
-	} {
-		s, err := parse(c.name, []byte(c.text))
-		if err != nil {
-			t.Fatal(err)
-		}
-		got := packageComment(s)
-		if (len(got) > 0) != (c.want != "") || len(got) > 0 && !strings.Contains(got[0].what, c.want) {
-			t.Errorf("%s: %q: found %v, want %q", c.name, c.text, got, c.want)
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestLimitsPage: docs/reference/limits.md shows the broker profile as it is, row by row (G-3).
+// TestLimitsPage: docs/reference/limits.md shows the broker profile as it is, row by row.
 func TestLimitsPage(t *testing.T) {
 	b, err := os.ReadFile("../docs/reference/limits.md")
 	if err != nil {

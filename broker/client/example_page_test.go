@@ -7,13 +7,13 @@ import (
 	"testing"
 )
 
-// TestProgramOnThePage: the program of the how-to is the one that is compiled here, word for word.
+// TestProgramOnThePage checks that the manual's Go program is identical to the example that is compiled here.
 func TestProgramOnThePage(t *testing.T) {
 	compiled, err := os.ReadFile("example_program_test.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile("../../docs/how-to/write-a-program.md")
+	page, err := os.ReadFile("../../docs/queues-and-clients.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,20 +15,20 @@ import (
 )
 
 func Example() {
-	addrs := flag.String("addrs", "", "HOST:PORT of some nodes, with commas: addresses in the context file")
-	nodes := flag.String("nodes", "", "fingerprints of all nodes' keys, with commas: nodes in the context file")
+	addrs := flag.String("addrs", "", "comma-separated HOST:PORT of some nodes")
+	nodes := flag.String("nodes", "", "comma-separated key fingerprints of all nodes")
 	keys := flag.String("keys", "keys", "directory of this program's key pair")
-	name := flag.String("name", "client", "name of the key pair in it")
+	name := flag.String("name", "client", "name of the key pair")
 	flag.Parse()
 	ctx := context.Background()
 
-	// The program's own key. If there is none it is made, and a node lets nobody in before it trusts it.
+	// Load or create the program's key. The nodes must trust it.
 	id, err := endpoint.LoadOrCreateIdentity(fsync.OS(), *keys, *name)
 	if err != nil {
 		log.Fatal(err)
 	}
 	fmt.Println("this program's key is", id.Fingerprint())
-	// All nodes of the cluster: the one that is asked names the one that leads the queue, and no other is followed.
+	// Trust every node: the client follows a redirect to the queue's leader only if it trusts that node.
 	trust := make(map[endpoint.Fingerprint]endpoint.Role)
 	for _, s := range strings.Split(*nodes, ",") {
 		f, err := endpoint.ParseFingerprint(s)
@@ -54,7 +54,7 @@ func Example() {
 	}
 	r, err := p.Publish(ctx, client.Message{Bytes: []byte("hello from a program")})
 	if err != nil {
-		log.Print(err) // it was not taken
+		log.Print(err) // the message was not sent
 		return
 	}
 	if r.Outcome != client.OK {
@@ -89,7 +89,7 @@ func Example() {
 			return
 		}
 	}
-	if _, err := k.Flush(ctx); err != nil { // what was accepted does not come again
+	if _, err := k.Flush(ctx); err != nil { // after Flush, accepted messages are not redelivered
 		log.Print(err)
 	}
 }

@@ -14,10 +14,13 @@ var (
 	number   = regexp.MustCompile(`[0-9.]+`)
 )
 
-// TestDocCommands does what the pages for a new user tell them to do, block by block. A block marked
-// `background` starts the node, one marked `refused` has to end with status 3, any other with 0; a `text`
-// block is what the block before it prints, but for numbers; a `yaml` block is the file that it is marked
-// with.
+// TestDocCommands runs the manual's fenced blocks in order against one `weida dev` cluster:
+//
+//   - `sh background` starts the cluster.
+//   - `sh refused` must exit with status 3, and any other `sh` block with status 0.
+//   - `text` must match the output of the previous block, ignoring numbers.
+//   - `yaml NAME` is written to the file NAME.
+//   - `go main.go` is skipped, because TestProgramOnThePage in broker/client checks it.
 func TestDocCommands(t *testing.T) {
 	t.Parallel()
 	n := &node{dir: t.TempDir(), env: os.Environ()}
@@ -26,11 +29,7 @@ func TestDocCommands(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	pages := []string{
-		"docs/start/first-message.md", "docs/how-to/inspect-a-store.md", "docs/how-to/queues.md",
-		"docs/how-to/clusters.md", "docs/how-to/trust-a-client.md",
-		"docs/how-to/connectors.md",
-	}
+	pages := []string{"docs/getting-started.md", "docs/queues-and-clients.md", "docs/operations.md"}
 	for _, page := range pages {
 		text, err := os.ReadFile(filepath.Join("..", "..", page))
 		if err != nil {
@@ -64,6 +63,8 @@ func playBlock(t *testing.T, n *node, page, kind, mark, text, before string) str
 		if err := os.WriteFile(filepath.Join(n.dir, mark), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
+		return ""
+	case kind == "go" && mark == "main.go":
 		return ""
 	case kind != "sh":
 		t.Fatalf("%s: a block of %s", page, kind)
