@@ -56,6 +56,6 @@ func (d *Divergence) Why(node string, leader *Group) string {
 
 // Remedy says where the replica's files are and how to go on.
 func (d *Divergence) Remedy(node string) string {
-	return fmt.Sprintf("its files are kept in %s, and `weida log dump` reads them; to get a new replica, stop %s, move "+
-		"that directory to a safe place, and start the node", d.Dir, node)
+	return fmt.Sprintf("its files are kept in %s, and `weida log dump` lists their records; to get a new replica, "+
+		"stop %s, move that directory to a safe place, and start the node", d.Dir, node)
 }
