@@ -11,5 +11,5 @@
 // Parts that need a process of their own run this binary again with a hidden command.
 //
 // A failing call ends the run with its error; nothing is retried. The design of what is measured is explained in
-// docs/explanation/flush-rounds.md and docs/reference/bench.md.
+// docs/architecture.md and docs/reference/benchmarks.md.
 package main

@@ -64,10 +64,9 @@ func voterIDs(list []admin.ReplicaState) string {
 	return fmt.Sprint(ids)
 }
 
-// Over real replicas: only the leader answers for its group, and the others name it; current and committed are
-// one in a steady state; a change that nobody has committed is in the current members and not in the committed
-// ones, a node may not be stopped meanwhile, and taken back it never was in the committed ones
-//
+// Over real replicas: only the leader answers for its group, and the others name it; current and committed are
+// one in a steady state; a change that nobody has committed is in the current members and not in the committed
+// ones, a node may not be stopped meanwhile, and taken back it never was in the committed ones.
 func TestQuorumOfReplicas(t *testing.T) {
 	t.Parallel()
 	tr := newTrio(t)

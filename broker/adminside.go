@@ -83,7 +83,7 @@ func (n *Node) Mutate(ctx context.Context, m control.Mutation) (control.Result, 
 	return res, err
 }
 
-// shut keeps messages out of a queue whose deletion is about to be answered, before the reconciler comes by (T-19).
+// shut keeps messages out of a queue whose deletion is about to be answered, before the reconciler comes by.
 func (n *Node) shut(k *control.Queue) {
 	if k == nil || k.Metadata.DeletionTimestamp == 0 {
 		return

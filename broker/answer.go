@@ -67,7 +67,7 @@ func (p *producer) indeterminate(m message, err *wire.Error) {
 	p.out.add(&wire.Indeterminate{Seq: m.seq, Code: err.Code, Detail: clip(err.Detail)})
 }
 
-// below answers a message that is in the queue with less than its want.
+// below answers a message that is in the queue with less than its want.
 func (p *producer) below(m *message, e wire.Evidence, detail string) {
 	p.answered(1, m.size)
 	p.session.node.counters.below.Add(1)

@@ -16,7 +16,7 @@ func (r *rig) deletes() {
 	r.gone("demo")
 }
 
-// A consumer that reads nothing cannot hold up a deletion (W-28).
+// A consumer that reads nothing cannot hold up a deletion.
 func TestDeletionPastAnUnreadingConsumer(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, nil)
@@ -29,7 +29,7 @@ func TestDeletionPastAnUnreadingConsumer(t *testing.T) {
 	r.deletes()
 }
 
-// A producer that reads no answers cannot hold up a deletion (W-28).
+// A producer that reads no answers cannot hold up a deletion.
 func TestDeletionPastAnUnreadingProducer(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, nil)
@@ -40,7 +40,7 @@ func TestDeletionPastAnUnreadingProducer(t *testing.T) {
 	r.deletes()
 }
 
-// A large body that comes as slowly as is allowed cannot hold up a deletion (W-28).
+// A large body that comes as slowly as is allowed cannot hold up a deletion.
 func TestDeletionPastASlowBody(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, nil)
@@ -77,7 +77,7 @@ func TestDeletionPastASlowBody(t *testing.T) {
 	p.end(wire.QueueDeleted)
 }
 
-// Messages whose bodies never come cannot hold up a deletion (W-28).
+// Messages whose bodies never come cannot hold up a deletion.
 func TestDeletionPastBodiesThatDoNotCome(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(c *Config) { c.MessageMax = 1 << 20 })

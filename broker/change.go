@@ -43,7 +43,7 @@ func (r *registry) propose(ctx context.Context, c control.Command) (control.Resu
 }
 
 // put is propose for an encoded command, on whichever node: while nobody is known to lead it waits, but no longer than
-// leaderPatience (T-47).
+// leaderPatience.
 func (r *registry) put(ctx context.Context, command []byte) (control.Result, error) {
 	patience, cancel := context.WithTimeout(ctx, leaderPatience)
 	defer cancel()

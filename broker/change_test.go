@@ -34,7 +34,7 @@ func begun(t *testing.T) (*registry, *change) {
 }
 
 // A change whose leader was deposed ends by what stands at its index: its own entry, another one, or a snapshot in
-// whose shade nobody knows. Only the first is done (W-72).
+// whose shade nobody knows. Only the first is done.
 func TestChangeOfADeposedLeader(t *testing.T) {
 	moved := raftstore.Marks{Term: 3, Committed: 71, Applied: 71}
 	r, c := begun(t)

@@ -226,7 +226,7 @@ func TestReadyWithoutAReplica(t *testing.T) {
 }
 
 // A queue of three replicas becomes one of one, and of three again, while a producer goes on: everything that is
-// confirmed is there once and in order (B-229.8, T-34).
+// confirmed is there once and in order.
 func TestFactorChanges(t *testing.T) {
 	t.Parallel()
 	r := newCluster(t, 3)

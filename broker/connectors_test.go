@@ -81,7 +81,7 @@ func first(text string) string {
 }
 
 // A file goes line by line into a replicated queue and out of it into another file, by connectors that the registry
-// places; they go on when the nodes are stopped and started one after the other (T-10, T-49, D-19).
+// places; they go on when the nodes are stopped and started one after the other.
 func TestFileConnectors(t *testing.T) {
 	t.Parallel()
 	files := t.TempDir()
@@ -144,7 +144,7 @@ func TestFileConnectors(t *testing.T) {
 	}
 }
 
-// A connector that nothing could make run is refused when it is applied, with the field and what to state (T-11, D-19).
+// A connector that nothing could make run is refused when it is applied, with the field and what to state.
 func TestConnectorsThatCannotRunAreRefused(t *testing.T) {
 	t.Parallel()
 	r := newCluster(t, 1)

@@ -9,7 +9,7 @@ import (
 )
 
 // Consensus holds the numbers of replicated groups that are a node's own: one setting for all of its groups, the same
-// on every node of a cluster; a queue has no other (T-54, T-55, B-231). Zero values take the defaults.
+// on every node of a cluster; a queue has no other. Zero values take the defaults.
 type Consensus struct {
 	// Election is for how long nothing is heard of a leader before another replica calls an election, up to twice that;
 	// 1.5 s if zero. From three heartbeats to a minute, in steps of 100 ms.

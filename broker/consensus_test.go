@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// One setting per node: defaults, and a named refusal for what cannot be (T-55, B-231.1, B-231.2).
+// One setting per node: defaults, and a named refusal for what cannot be.
 func TestConsensusSettings(t *testing.T) {
 	c, err := Consensus{}.withDefaults()
 	if err != nil || c != (Consensus{1500 * time.Millisecond, 200 * time.Millisecond, 1024}) {

@@ -9,8 +9,8 @@
 //
 // # What it promises
 //
-//   - An acknowledgement names the evidence that was achieved when it was sent, never what was asked
-//     (D-17), and is not sent before that covers what was asked. What the queue cannot offer is refused (D-11, T-33).
+//   - An acknowledgement names the evidence that was achieved when it was sent, never what was asked, and is not sent
+//     before that covers what was asked. What the queue cannot offer is refused.
 //   - Every message that was read from a producer ends in exactly one of: evidence, refused (not stored),
 //     below request, indeterminate; the last also when the connection ends before the answer.
 //   - A settle is answered when it is committed, applied, and as durable as the queue is.

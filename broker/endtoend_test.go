@@ -338,7 +338,7 @@ func offsetOf(s string) (n int) {
 	return n
 }
 
-// TestRefusals: each typed, each without a trace in the queue (T-33, D-11).
+// TestRefusals: each typed, each without a trace in the queue.
 func TestRefusals(t *testing.T) {
 	r := newRig(t)
 	c := r.client()
@@ -370,7 +370,7 @@ func TestRefusals(t *testing.T) {
 	res, err = p.Publish(t.Context(),
 		client.Message{Body: strings.NewReader("x"), Length: 1, Want: wire.Replicated(3, wire.Flushed)})
 	if err != nil || res.Outcome != client.Refused || res.Err.Code != wire.NotOffered {
-		t.Errorf("%+v %v (D-15)", res, err)
+		t.Errorf("%+v %v", res, err)
 	}
 	if res := publish(t, p, "fine"); res.Outcome != client.OK || res.Offset != 0 {
 		t.Errorf("a refused message took an offset: %+v", res)

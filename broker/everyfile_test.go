@@ -142,7 +142,7 @@ func (r *clusterRig) victims(c *client.Client, node int) (list []*victim) {
 
 // A bit flips in each kind of file of a replica, the file is cut short, it is lost, on one of three nodes, while that
 // runs and while it is stopped. Every publish is confirmed meanwhile, each harm is told, and in the end that node has
-// every message on its own disk again (T-52, D-18).
+// every message on its own disk again.
 func TestDamageEverywhere(t *testing.T) {
 	t.Parallel()
 	for _, state := range []string{"running", "stopped"} {

@@ -61,7 +61,7 @@ func (q *nodeQueue) watch(m *raftstore.Marks) {
 }
 
 // reached is the evidence of the applied entry at i as of now: counted here, at its release, and never copied from
-// a request (D-10, D-17). The zero value is none: too few have it, or none is known to.
+// a request. The zero value is none: too few have it, or none is known to.
 func (q *nodeQueue) reached(i raftstore.Index) wire.Evidence {
 	if !q.replicated.Load() {
 		if i <= q.flushed {

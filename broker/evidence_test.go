@@ -20,7 +20,7 @@ var (
 
 func replicated(n uint32) wire.Evidence { return wire.Replicated(n, wire.Flushed) }
 
-// Stored is answered at the commit, and not before, with what a majority holds by then (D-10, D-17, X-15).
+// Stored is answered at the commit, and not before, with what a majority holds by then.
 func TestStoredIsReplicatedAtCommit(t *testing.T) {
 	d := newDesk(t, 3)
 	d.leads(5)
@@ -66,7 +66,7 @@ func TestReplicasAreCountedAtTheRelease(t *testing.T) {
 	}
 }
 
-// what is not reached in time ends below request, each message at its own time, with what it has then.
+// What is not reached in time ends below request, each message at its own time, with what it has then.
 func TestBelowRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDesk(t, 3)
@@ -133,7 +133,7 @@ func TestRetryOfAMessageBelowRequest(t *testing.T) {
 	})
 }
 
-// D-13 to D-16, T-33: a want is held against the offer on each axis, when the producer opens and for each message; what
+// A want is held against the offer on each axis, when the producer opens and for each message; what
 // is refused stores nothing.
 func TestOfferByConfiguration(t *testing.T) {
 	for _, c := range []struct {

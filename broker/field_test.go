@@ -17,7 +17,7 @@ import (
 	"weida/fsync/memfs"
 )
 
-// Field case 8 (nats-server 5876): the power is cut as soon as a hundred queues are made: all are there, and take
+// Field report nats-server 5876: the power is cut as soon as a hundred queues are made: all are there, and take
 // messages.
 func TestPowerCutAfterCreating(t *testing.T) {
 	disk := memfs.New()
@@ -50,7 +50,7 @@ func TestPowerCutAfterCreating(t *testing.T) {
 	}
 }
 
-// Field case 9 (rabbitmq-server 4251): a last record that is torn is cut in silence; a damaged one in the middle keeps
+// Field report rabbitmq-server 4251: a last record that is torn is cut in silence; a damaged one in the middle keeps
 // its queue alone from opening. The node starts and other queues serve, both times.
 func TestDamagedLogIsAlone(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -96,7 +96,7 @@ func TestDamagedLogIsAlone(t *testing.T) {
 	}
 }
 
-// Field case 52 (nats-server 5382): a node whose disk is full up to what is kept from messages is killed and starts on
+// Field report nats-server 5382: a node whose disk is full up to what is kept from messages is killed and starts on
 // it: it serves what is there, refuses messages with the reason, deletes nothing, and takes messages again when there
 // is room. On a disk on which not even a small file has room, as others may leave it, a node does not start, says why,
 // and changes nothing.
@@ -194,7 +194,7 @@ func filesOf(disk *memfs.FS) (list []string) {
 	return list
 }
 
-// Field case 54 (nats-server 5905, nats-server 6258): a queue shows the bytes of its bodies and those that it has on
+// Field reports nats-server 5905, nats-server 6258: a queue shows the bytes of its bodies and those that it has on
 // the disk, and refuses by the first, with 256 more for each message, whatever the second are.
 func TestLimitCountsLogicalBytes(t *testing.T) {
 	r := newRig(t, nil)

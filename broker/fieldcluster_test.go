@@ -54,7 +54,7 @@ func everySnapshot(t *testing.T, dir string, do func(path string)) {
 	}
 }
 
-// Field cases 4 and 5 (nats-server 7556, nats-server 4410, nats-server 6188): the control log of one node is damaged,
+// Field reports nats-server 7556, nats-server 4410, nats-server 6188: the control log of one node is damaged,
 // whatever of it, so that the node does not know which queues there are. Nobody deletes anything for that: the others
 // serve every queue, and of the node's own replicas not a file is gone, whether it starts or says why it does not.
 func TestDamagedControlLogDeletesNothing(t *testing.T) {
@@ -144,7 +144,7 @@ func (r *clusterRig) publish(p *client.Producer, from, n int) {
 	}
 }
 
-// Field case 11 (ra 175): nodes are stopped and started one after the other under load, and every byte of each is
+// Field report ra 175: nodes are stopped and started one after the other under load, and every byte of each is
 // verified while it is down. WEIDA_RUNS sets how many times each.
 func TestRollingRestartsVerified(t *testing.T) {
 	t.Parallel()

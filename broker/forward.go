@@ -12,11 +12,11 @@ import (
 	"weida/broker/wire"
 )
 
-// This file is what a node does for clients that know it alone (W-42, W-76): it opens the stream that they want at the
+// This file is what a node does for clients that know it alone: it opens the stream that they want at the
 // node that leads the queue, says for whom, and passes frames and bodies on in both directions, in pieces.
 
 const (
-	// hopsMax is how many redirects are followed for one request (W-43).
+	// hopsMax is how many redirects are followed for one request.
 	hopsMax = 2
 	// relayPiece is how many bytes of frames are gathered into one write.
 	relayPiece = 64 << 10

@@ -82,7 +82,7 @@ func (p *pair) single(f wire.Frame) *line {
 	return p.line(p.dial(), &wire.Single{}, f)
 }
 
-// W-42: a stream for a queue elsewhere is answered with a redirect, whatever it is for.
+// A stream for a queue elsewhere is answered with a redirect, whatever it is for.
 func TestRedirect(t *testing.T) {
 	p := newPair(t, true)
 	want := addressOf(p.far)
@@ -100,7 +100,7 @@ func TestRedirect(t *testing.T) {
 	p.line(p.dial(), &wire.OpenPeek{Queue: "nowhere"}).end(wire.UnknownQueue)
 }
 
-// W-42, W-76: a client that knows one node publishes to, consumes from and manages a queue elsewhere, small bodies and
+// A client that knows one node publishes to, consumes from and manages a queue elsewhere, small bodies and
 // large ones, and both nodes agree on who it is.
 func TestForwarded(t *testing.T) {
 	p := newPair(t, true)
@@ -248,7 +248,7 @@ func (n *Node) openConns() map[*endpoint.Conn]bool {
 	return maps.Clone(n.conns)
 }
 
-// Who forwards is a node, and whom for is known to the node that leads (T-7).
+// Who forwards is a node, and whom for is known to the node that leads.
 func TestForwardedIdentity(t *testing.T) {
 	p := newPair(t, false)
 	p.single(&wire.OpenPeek{Queue: "far"}).end(wire.NotAllowed) // this node trusts the client, the other does not
@@ -269,7 +269,7 @@ func TestForwardedIdentity(t *testing.T) {
 	p.line(asNode, &wire.Forwarded{Client: node}, &wire.OpenPeek{Queue: "far"}).end(wire.NotAllowed) // a node for a node
 }
 
-// A redirect to a key that is no member's is not followed, and after two there is an end (W-43, W-44).
+// A redirect to a key that is no member's is not followed, and after two there is an end.
 func TestForwardedRedirects(t *testing.T) {
 	p := newPair(t, true)
 	q := p.far.lookup("far")

@@ -18,7 +18,7 @@ import (
 
 // This file is how a node comes into a cluster that it did not begin with. The cluster knows its key and its number,
 // for an operator has added it. It says that it is there, is made a learner of the control log, and asks as which
-// replica; that it keeps in a file, so that it starts again without anybody's help.
+// replica; that it keeps in a file, so that it starts again without anybody's help.
 
 // joinedFile holds the id of a joined node's replica of the control log, twice: 8 bytes, big-endian, and the digest of
 // them. A node that took a damaged id for its own would vote as somebody else.

@@ -77,8 +77,8 @@ func (q *nodeQueue) turn(f func()) {
 	}
 }
 
-// enthrone begins a reign. What a leader before it had attached may come back with its subscription, and go on
-// what has not done so after reattachGrace is detached, so that others get its messages.
+// enthrone begins a reign. What a leader before it had attached may come back with its subscription, and go on; what
+// has not done so after reattachGrace is detached, so that others get its messages.
 func (q *nodeQueue) enthrone(t raftstore.Term) {
 	r := &reign{term: t, over: make(chan struct{})}
 	held, ends := false, []queue.Command(nil)

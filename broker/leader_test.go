@@ -310,7 +310,7 @@ func (d *desk) put(term raftstore.Term, c queue.Command) {
 	d.commit(d.last())
 }
 
-// what the leader before had attached, or an owner before it, may come back; what does not is detached when its
+// What the leader before had attached, or an owner before it, may come back; what does not is detached when its
 // time is up, and what ended with its stream is ended at once. A follower proposes nothing of this.
 func TestReattachGrace(t *testing.T) {
 	for _, back := range []bool{false, true} {
@@ -376,7 +376,7 @@ func TestDeposedWithinTheGrace(t *testing.T) {
 }
 
 // A request waits for a leader no longer than it has to, and never for ever: it is served here, sent there, or told
-// that there is no quorum.
+// that there is no quorum.
 func TestFindLeader(t *testing.T) {
 	find := func(d *desk, name string) chan *wire.Error {
 		ch := make(chan *wire.Error, 1)
@@ -424,7 +424,7 @@ func TestFindLeader(t *testing.T) {
 }
 
 // What meets the beginning of an election is not done, and told who leads as soon as that is known: that nobody does at
-// that moment is no want of a quorum (T-51).
+// that moment is no want of a quorum.
 func TestAskedInAnElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDesk(t, 3)
@@ -457,7 +457,7 @@ func TestAskedInAnElection(t *testing.T) {
 	})
 }
 
-// A message that meets the move of a leadership is not told that too few replicas reach each other (T-51).
+// A message that meets the move of a leadership is not told that too few replicas reach each other.
 func TestRefusedInTheMoveOfALeadership(t *testing.T) {
 	d := newDesk(t, 3)
 	d.leads(5)
@@ -470,7 +470,7 @@ func TestRefusedInTheMoveOfALeadership(t *testing.T) {
 	}
 }
 
-// Whoever names a queue while a node learns that it was deleted, and made again, gets the new one (T-19).
+// Whoever names a queue while a node learns that it was deleted, and made again, gets the new one.
 func TestFindWhatWasMadeAgain(t *testing.T) {
 	r := newRig(t, nil)
 	fresh := r.node.lookup("demo")

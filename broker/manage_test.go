@@ -89,8 +89,8 @@ func TestUnsubscribe(t *testing.T) {
 	}
 }
 
-// What a queue has no room for is refused and never makes room by dropping what was confirmed (W-22,
-// W-27); the refused sequence can be filled later.
+// What a queue has no room for is refused and never makes room by dropping what was confirmed; the refused sequence can
+// be filled later.
 func TestLimits(t *testing.T) {
 	r := newRig(t, nil)
 	r.make("demo", control.QueueSpec{Limits: control.QueueLimits{Messages: 2}})

@@ -33,7 +33,7 @@ type Config struct {
 	Identity *endpoint.Identity
 	// Trust says which keys may connect, and as what.
 	Trust *endpoint.Trust
-	// Name is what people call the node; its identity is its key (T-7).
+	// Name is what people call the node; its identity is its key.
 	Name string
 	// Admin is the TCP address of the HTTP side, on the loopback interface; port 0 takes a free one, ""
 	// is none.

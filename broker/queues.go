@@ -200,7 +200,7 @@ func (n *Node) serving(c control.Queue) *nodeQueue {
 	return nil
 }
 
-// queue finds the queue that a stream names. Publishing and consuming never make one (T-25).
+// queue finds the queue that a stream names. Publishing and consuming never make one.
 func (s *session) queue(name string) (*nodeQueue, *wire.Error) {
 	if q := s.node.lookup(name); q != nil && q.serves.Load() {
 		return q, nil

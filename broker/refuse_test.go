@@ -32,7 +32,7 @@ func TestStreamsThatAreRefused(t *testing.T) {
 		{"unknown queue, consumer", &wire.OpenConsumer{Queue: "nope"}, wire.UnknownQueue},
 		{"no queue", &wire.OpenProducer{Want: stored}, wire.UnknownQueue},
 		{
-			"T-33: replicated of one replica", &wire.OpenProducer{Queue: "demo", Want: wire.Replicated(2, wire.Written)},
+			"replicated of one replica", &wire.OpenProducer{Queue: "demo", Want: wire.Replicated(2, wire.Written)},
 			wire.NotOffered,
 		},
 		{"a broker's subscription id", &wire.OpenConsumer{Queue: "demo", Subscription: "~1"}, wire.NotAllowed},
@@ -48,8 +48,8 @@ func TestStreamsThatAreRefused(t *testing.T) {
 		name string
 		raw  []byte
 	}{
-		{"D-4: stored without a level", []byte{1, 8, 4, 'd', 'e', 'm', 'o', 0, 2, 0}},
-		{"D-6: replicated of one", []byte{1, 9, 4, 'd', 'e', 'm', 'o', 0, 3, 2, 1}},
+		{"stored without a level", []byte{1, 8, 4, 'd', 'e', 'm', 'o', 0, 2, 0}},
+		{"replicated of one", []byte{1, 9, 4, 'd', 'e', 'm', 'o', 0, 3, 2, 1}},
 		{"unknown frame", []byte{63, 0}},
 		{"giant length", []byte{1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}},
 	} {
@@ -159,8 +159,8 @@ func TestLeaving(t *testing.T) {
 	}
 }
 
-// A full disk refuses messages as not stored, nothing else ends, and admission resumes by itself (field case 51:
-// nats-server 2221, nats-server 7654).
+// A full disk refuses messages as not stored, nothing else ends, and admission resumes by itself (nats-server 2221,
+// nats-server 7654).
 func TestDiskFull(t *testing.T) {
 	files := faultfs.New(fsync.OS())
 	r := newRig(t, func(c *Config) { c.files = files })
@@ -316,7 +316,7 @@ func move(t *testing.T, from, to string) {
 }
 
 // A queue whose flush failed refuses, tells who waited for the flush that it is unknown, and is read
-// on; another queue of the node goes on (T-30).
+// on; another queue of the node goes on.
 func TestFlushFails(t *testing.T) {
 	t.Parallel()
 	files := faultfs.New(fsync.OS())

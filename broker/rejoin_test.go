@@ -20,7 +20,7 @@ import (
 
 // A node whose control log or control snapshot is damaged, cut short or gone learns it anew under another id, without
 // anybody's help and without touching a queue: one with three replicas, and one whose only copy is on that very node,
-// are there with all that was confirmed (field cases 4 and 5).
+// are there with all that was confirmed.
 func TestDamagedControlLogIsLearnedAnew(t *testing.T) {
 	t.Parallel()
 	said := &damageLog{lines: make(map[string][]string)}

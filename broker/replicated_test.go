@@ -72,7 +72,7 @@ func TestReplicatedQueue(t *testing.T) {
 
 // The leadership moves while messages come and go, by order and by the loss of a node: every message is confirmed, is
 // in the queue once and in order, and is delivered; a client that is led about and one that knows one node only are no
-// different in this (W-42, W-43, W-76, X-3).
+// different in this.
 func TestLeadershipMovesUnderLoad(t *testing.T) {
 	const messages = 3000
 	for name, single := range map[string]bool{"aware": false, "single": true} {
@@ -178,7 +178,7 @@ func (tr *trio) large(lead int) {
 	}
 }
 
-// a leader that is cut off shows nothing while it still takes itself for one: the others may have another by
+// A leader that is cut off shows nothing while it still takes itself for one: the others may have another by
 // then.
 func TestStaleLeaderShowsNothing(t *testing.T) {
 	t.Parallel()

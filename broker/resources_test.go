@@ -45,7 +45,7 @@ func (r *rig) gone(name string) {
 	}
 }
 
-// Connecting, publishing and consuming never make a queue (T-25).
+// Connecting, publishing and consuming never make a queue.
 func TestNothingIsDeclared(t *testing.T) {
 	r := newRig(t, nil)
 	before := r.node.Registry().Version
@@ -60,7 +60,7 @@ func TestNothingIsDeclared(t *testing.T) {
 	}
 }
 
-// Queues survive the node with their ids and their messages; a stale expectation changes nothing (T-14, T-15).
+// Queues survive the node with their ids and their messages; a stale expectation changes nothing.
 func TestRegistrySurvives(t *testing.T) {
 	r := newRig(t, nil)
 	r.producer(wire.Stored(wire.Flushed)).put(1, "x")
@@ -72,7 +72,7 @@ func TestRegistrySurvives(t *testing.T) {
 		t.Errorf("%+v, was %+v", after, before)
 	}
 	if p := after.Status.Placement; len(p) != 1 || !p[0].Owner || p[0].Node != r.node.Fingerprint().String() {
-		t.Errorf("placement %+v (T-32)", p)
+		t.Errorf("placement %+v", p)
 	}
 	stale := before.Metadata.ResourceVersion - 1
 	result, err := r.node.Mutate(r.ctx, control.Mutation{
@@ -86,7 +86,7 @@ func TestRegistrySurvives(t *testing.T) {
 }
 
 // A queue that is deleted takes nothing new, serves what is there until the deadline, ends its streams
-// with the reason, leaves no file, and shares nothing with the next of its name (T-19 to T-21, W-28).
+// with the reason, leaves no file, and shares nothing with the next of its name.
 func TestDeleteAndMakeAgain(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, nil)
@@ -137,7 +137,7 @@ func TestDeleteAndMakeAgain(t *testing.T) {
 	r.consumer("s", 5).get(0, 1, "new")
 }
 
-// A deletion that was asked for just before the node went goes on in its next life (T-20).
+// A deletion that was asked for just before the node went goes on in its next life.
 func TestDeletionGoesOn(t *testing.T) {
 	r := newRig(t, nil)
 	r.producer(wire.Stored(wire.Flushed)).put(1, "x")

@@ -33,7 +33,7 @@ func (l *line) stands(seq, offset uint64) *wire.EvidenceFrame {
 }
 
 // The same sequence again gives the evidence of the first message and never a second copy: on the same
-// stream, on another one, after a restart, and when the message is settled.
+// stream, on another one, after a restart, and when the message is settled.
 func TestRetriesAreSafe(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.named("p")
@@ -92,7 +92,7 @@ func TestRetiredSequences(t *testing.T) {
 	}
 }
 
-// An id belongs to the identity that used it first (W-31, X-16).
+// An id belongs to the identity that used it first.
 func TestProducerIdsAreBound(t *testing.T) {
 	other, err := endpoint.LoadOrCreateIdentity(fsync.OS(), t.TempDir(), "other")
 	if err != nil {

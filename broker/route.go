@@ -52,7 +52,7 @@ func (a NodeAddress) redirect(name string, term raftstore.Term) *wire.Error {
 
 // find returns a queue that this node serves, and its reign, or says why it does not: a redirect where another
 // node is known to lead. While nobody is known to lead, it waits, but no longer than leaderPatience. Neither reads nor
-// deliveries are answered by a replica that does not lead (X-11, T-64).
+// deliveries are answered by a replica that does not lead.
 func (s *session) find(ctx context.Context, name string) (*nodeQueue, *reign, *wire.Error) {
 	late := time.NewTimer(leaderPatience)
 	defer late.Stop()

@@ -7,7 +7,7 @@ import (
 
 // A large body that goes as fast as it can fills every queue on its way: processors, sockets, disks, of all replicas.
 // Small messages then wait in each. So while this node writes small ones, for whichever queue and in whichever role, a
-// large body rests after each piece, for a multiple of what its pieces take (T-4). That needs no rate that somebody has
+// large body rests after each piece, for a multiple of what its pieces take. That needs no rate that somebody has
 // to know, and costs a slow client nothing: what it sends or reads during a rest makes the next piece quick.
 const (
 	yieldFree  = 1 << 20                // bytes at the beginning of a body that never rest

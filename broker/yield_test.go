@@ -14,7 +14,7 @@ func (s slowly) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// A large body rests while small messages are written, by what its pieces take and within a bound, and only then (T-4).
+// A large body rests while small messages are written, by what its pieces take and within a bound, and only then.
 func TestLargeBodyYields(t *testing.T) {
 	const pieces, quick = 1000, 64 * time.Microsecond
 	for _, c := range []struct {

@@ -196,7 +196,7 @@ func TestReportOfAKnownFailureIsExplained(t *testing.T) {
 }
 
 // What a poisoned target wrote since is lost too, and is no reason to stop the node: not while its
-// file is open, and not when it has been closed. T-30.
+// file is open, and not when it has been closed.
 func TestPoisonedTargetAccountsForLaterLosses(t *testing.T) {
 	for _, closed := range []bool{false, true} {
 		r := newRig(t, whole())

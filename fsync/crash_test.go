@@ -57,7 +57,7 @@ func (j *journal) write(fs fsync.FS) error {
 	return nil
 }
 
-// check looks for every flushed mark on the disk. D-3.
+// check looks for every flushed mark on the disk.
 func (j *journal) check(disk *memfs.FS) error {
 	for m := uint64(1); m <= j.target.Flushed(); m++ {
 		p, err := disk.Bytes(j.path(m))

@@ -17,7 +17,7 @@ func bubble(t *testing.T, test func(t *testing.T)) {
 
 func auto() fsync.Options { return fsync.Options{Now: time.Now} }
 
-// T-30: one group's flush is stuck, the others go on, under the disk's own rules.
+// One group's flush is stuck, the others go on, under the disk's own rules.
 func TestStuckFileLeavesTheRound(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t, auto())

@@ -7,7 +7,7 @@ import (
 )
 
 // FuzzEvidence: any text is evidence in exactly one form, or refused; `stored` without a level and
-// `replicated` of one never pass (D-4, D-6).
+// `replicated` of one never pass.
 func FuzzEvidence(f *testing.F) {
 	for _, s := range []string{
 		"accepted", "stored", "stored:written", "stored:flushed", "replicated:1", "replicated:3", "replicated:3:flushed",

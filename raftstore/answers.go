@@ -10,8 +10,7 @@ import (
 )
 
 // answers are what raft wants said once what it had stored is durable: acknowledgements to the leader, votes, and what
-// it tells itself. They leave in order: each waits for its own append and for all before it, also where it has none
-// (W-5, W-50).
+// it tells itself. They leave in order: each waits for its own append and for all before it, also where it has none.
 type answers struct{ list []owed }
 
 // owed is said when the entry at need is flushed and the hard state of version hard is durable.
@@ -57,7 +56,7 @@ func (a *answers) next(flushed Index, hard uint64) (owed, bool) {
 }
 
 // hardState is the term and the vote on their way to the disk. They have a worker of their own: nothing that depends on
-// them may leave before they are durable, so they wait for no snapshot and no job (W-3).
+// them may leave before they are durable, so they wait for no snapshot and no job.
 type hardState struct {
 	want    wal.HardState
 	version uint64 // of want

@@ -12,7 +12,7 @@ import (
 const compactDiskMax = 8 * 512 << 10 // bytes of a group with segments of 512 KiB
 
 // One old body that stays does not keep what is settled behind it: its segment is compacted. Also in the
-// second life. (T-58)
+// second life.
 func TestOneOldBodyDoesNotKeepTheRest(t *testing.T) {
 	r, m := snapRig(t)
 	m.must(put("pinned", "old but alive"))
@@ -34,7 +34,7 @@ func TestOneOldBodyDoesNotKeepTheRest(t *testing.T) {
 	r.stop()
 }
 
-// The same on every replica of a group, of which each in turn loses its power. (T-58)
+// The same on every replica of a group, of which each in turn loses its power.
 func TestOneOldBodyOnReplicas(t *testing.T) {
 	c := newClusterWith(t, 3, 1, HostOptions{Shards: 1, SnapshotBytes: 1 << 20})
 	c.openAll(1, 3)

@@ -263,7 +263,7 @@ func parseMembers(b []byte) ([]Member, error) {
 	return list, checkMembers(list)
 }
 
-// checkMembers refuses what no configuration may be, whatever was before (T-36, T-37). A node has one replica; beside
+// checkMembers refuses what no configuration may be, whatever was before. A node has one replica; beside
 // one that it has lost, which votes until it is replaced, another one may learn there.
 func checkMembers(list []Member) error {
 	voters := 0

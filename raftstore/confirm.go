@@ -10,7 +10,7 @@ import (
 // Confirmer is implemented by replicated groups. A group with one owner needs no confirmation: nobody else can lead it.
 type Confirmer interface {
 	// Confirm calls done once, on the shard, when a majority has said after the call that this replica leads, and
-	// everything that was committed at the call is applied here: what the machine then shows is not stale. done
+	// everything that was committed at the call is applied here: what the machine then shows is not stale. done
 	// gets an error if the leadership is lost before, a *NotLeaderError or why the group stopped. On an error of Confirm
 	// itself done is never called.
 	Confirm(done func(error)) error

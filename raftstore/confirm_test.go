@@ -16,7 +16,7 @@ func (c *cluster) asked(n *node) *[]error {
 }
 
 // A leader that a majority hears may show what it has; one that was cut off may not, and hears so in bounded time
-// (X-11, row 19 of the fault matrix).
+// (row 19 of the fault matrix).
 func TestConfirm(t *testing.T) {
 	c, lead := threeNodes(t, 81)
 	lead.kvs[1].must(put("k", "x"))

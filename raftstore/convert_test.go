@@ -29,7 +29,7 @@ func (c *cluster) close(nd *node, g GroupID) {
 }
 
 // A group with an owner grows to three replicas, shrinks to one, has an owner again, and grows again: nothing is lost,
-// nothing twice, terms rise and refs are never used again (X-1, X-5, G-4).
+// nothing twice, terms rise and refs are never used again.
 func TestOwnerAndReplicas(t *testing.T) {
 	c := newCluster(t, 3, 61)
 	home := c.node(1)

@@ -22,7 +22,7 @@ func twoOfThree(c *cluster, lead *node) (second, third *node) {
 }
 
 // The segment in use is cut short while its node is down, and with it go all promises of what was flushed. That is no
-// torn tail: the replica would vote as if it had never confirmed what is gone (D-3, matrix 15).
+// torn tail: the replica would vote as if it had never confirmed what is gone (matrix 15).
 func TestCutFileIsNoTornTail(t *testing.T) {
 	const path = rigDir + "/groups/1/00000001.seg"
 	for _, x := range []struct {
@@ -60,7 +60,7 @@ func TestCutFileIsNoTornTail(t *testing.T) {
 }
 
 // A majority has forgotten what was committed, and goes on with other entries. The one replica that remembers is not
-// counted as holding those, says why, and keeps what it has (D-7).
+// counted as holding those, says why, and keeps what it has.
 func TestDivergedReplicaIsNotCounted(t *testing.T) {
 	c, lead := threeNodes(t, 2)
 	old := c.rest(lead)[0].disk.Clone()

@@ -106,5 +106,5 @@
 //	supply.go and the files that it names                                     bodies and snapshots between nodes
 //	off.go                                                                    rules that tests switch off
 //
-// The reasons are in docs/explanation; the bytes on disk are in STORE.md.
+// The reasons are in docs/architecture.md and docs/reference/design.md; the bytes on disk are in STORE.md.
 package raftstore

@@ -92,7 +92,7 @@ func TestDiskFullAtFirstSegment(t *testing.T) {
 	r.stop()
 }
 
-// A failed flush poisons its group alone (T-30): evidence given stands, nothing more is taken, the
+// A failed flush poisons its group alone: evidence given stands, nothing more is taken, the
 // others go on, and the log opens again.
 func TestPoisonIsLocal(t *testing.T) {
 	r := newRig(t)
@@ -208,7 +208,7 @@ func TestNodeFailureIsSurfaced(t *testing.T) {
 	m.complete()
 }
 
-// A damaged log is refused with the place of the damage; the other groups open (T-30).
+// A damaged log is refused with the place of the damage; the other groups open.
 func TestCorruptLogIsLocal(t *testing.T) {
 	r := newRig(t)
 	a, b := newKV(t, "a"), newKV(t, "b")

@@ -141,7 +141,7 @@ func TestMisplaced(t *testing.T) {
 	}
 }
 
-// A group that is not here is refused, and whether it was taken down for good; the sender hears of it (T-42).
+// A group that is not here is refused, and whether it was taken down for good; the sender hears of it.
 func TestRefusals(t *testing.T) {
 	c := newClusterWith(t, 3, 42, HostOptions{Shards: 1, Retired: func(g GroupID) bool { return g == 9 }})
 	frame := appendMessage(nil, sample()[1])

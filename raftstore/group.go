@@ -39,7 +39,7 @@ type Group interface {
 	Release(BodyRef)
 	// Reconfigure asks the leader for a change of membership or of leadership; that it was done shows in
 	// Status. Nothing was begun on an error: ErrNoGroup (a group with one owner), *NotLeaderError,
-	// ErrChangePending (one at a time, W-51), *ChangeError.
+	// ErrChangePending (one at a time), *ChangeError.
 	Reconfigure(Change) error
 	// Status is a consistent picture, never older than the last round.
 	Status() Status
@@ -154,7 +154,7 @@ type Leader struct {
 
 // Change is a change of membership, or of leadership: one of the two.
 type Change struct {
-	// Members is the whole configuration wanted. One joint step leads there, whatever the difference.
+	// Members is the whole configuration wanted. One joint step leads there, whatever the difference.
 	Members []Member
 	// TransferTo is the voter that is to lead.
 	TransferTo ReplicaID
@@ -184,7 +184,7 @@ type Replication struct {
 	Self   ReplicaID
 	Leader Leader
 	// Committed are the members of the newest configuration entry at or below the commit index; Current includes
-	// a change that is under way. Joint says that the change is between its two steps.
+	// a change that is under way. Joint says that the change is between its two steps.
 	Committed []Member
 	Current   []Member
 	Joint     bool

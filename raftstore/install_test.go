@@ -69,7 +69,7 @@ func (n *node) leftovers() (list []string) {
 }
 
 // A follower that is behind the trimmed log is brought up by a snapshot with its live bodies; what it had is read
-// from its own log, and it goes on to count (W-10, row 29).
+// from its own log, and it goes on to count (row 29).
 func TestInstall(t *testing.T) {
 	c, lead, gone := behind(t, 31)
 	c.start(gone)
@@ -168,7 +168,7 @@ func TestInstallCut(t *testing.T) {
 }
 
 // The node is killed, or its power is cut, at every step of being brought up: it begins again with what it had, or
-// is up, and in the end it has everything (field case 12: rabbitmq-server 2499). WEIDA_EVERY=1 takes every operation on
+// is up, and in the end it has everything (rabbitmq-server 2499). WEIDA_EVERY=1 takes every operation on
 // the disk, the default some.
 func TestInstallCrash(t *testing.T) {
 	stride := 7

@@ -24,8 +24,7 @@ func bodyFilesOf(n *node) (list []string) {
 	return list
 }
 
-// A large body is at the other members before its entry is proposed, each got it once, and it counts like any other
-// (T-45, X-8).
+// A large body is at the other members before its entry is proposed, each got it once, and it counts like any other.
 func TestLargePush(t *testing.T) {
 	c, lead := threeNodes(t, 41)
 	m := lead.kvs[1]

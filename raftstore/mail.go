@@ -19,7 +19,7 @@ type letter struct {
 }
 
 // mailbox is where letters wait for the shard. It is bounded by itself and by what waits for bodies: what does not fit
-// is dropped as if the network had lost it (T-40).
+// is dropped as if the network had lost it.
 type mailbox struct {
 	mu sync.Mutex
 	// guarded by mu

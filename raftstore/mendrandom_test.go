@@ -30,7 +30,7 @@ func putLarge(t *testing.T, m *kv, key, body string) {
 }
 
 // Bits flip anywhere in the files of a replica, and files are cut, between writes and starts. A replica either says
-// that it has to be made anew, or what it calls mended is: it opens again, with every body (T-52).
+// that it has to be made anew, or what it calls mended is: it opens again, with every body.
 func TestMendHistory(t *testing.T) {
 	mendHistory(t, 118205373249698) // a segment that has nothing but batches without records
 	histories(t, 20, mendHistory)

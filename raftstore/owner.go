@@ -7,7 +7,7 @@ import (
 	"weida/segment"
 )
 
-// owner is the Group with one replica: no term but its epoch, no vote, no peer (T-3). What is written
+// owner is the Group with one replica: no term but its epoch, no vote, no peer. What is written
 // is committed; what is flushed follows.
 type owner struct {
 	seat

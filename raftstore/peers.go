@@ -115,7 +115,7 @@ func (r *replica) nodeOf(id ReplicaID) (NodeID, bool) {
 	return n, ok
 }
 
-// placed reports whether a message of a replica may come from a node (T-42). Whoever is in no configuration known here
+// placed reports whether a message of a replica may come from a node. Whoever is in no configuration known here
 // is taken at its word, and held to it.
 func (r *replica) placed(id ReplicaID, from NodeID) bool {
 	if n, ok := r.nodeOf(id); ok {
@@ -187,7 +187,7 @@ func (p *peer) reached(match, last Index, now int64) {
 }
 
 // heldBy is Marks.Held: the leader's own flushed entries, and of the other voters what raft knows to match, if it was
-// said in the present incarnation of their node (W7): a node that came back has to say it again.
+// said in the present incarnation of their node: a node that came back has to say it again.
 func (r *replica) heldBy() (held [MaxVoters]Index) {
 	if !r.leads() || !r.conf.votes(r.rid) {
 		return held

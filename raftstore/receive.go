@@ -23,7 +23,7 @@ type nodes struct {
 type nodeState struct {
 	up          bool
 	incarnation uint64
-	// epoch rises whenever the node comes or goes: what was said in an earlier one is no evidence (W7).
+	// epoch rises whenever the node comes or goes: what was said in an earlier one is no evidence.
 	epoch uint64
 	// disk is what ails its disk, as it said at the tick diskAt.
 	disk   DiskState

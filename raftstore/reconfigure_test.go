@@ -63,8 +63,8 @@ func grown(t *testing.T, seed uint64) (c *cluster, lead *node) {
 	return c, lead
 }
 
-// A group of one grows to three: learners are brought up by a snapshot, and one joint step makes both of them voters
-// . Then it shrinks to one again, and replaces a member.
+// A group of one grows to three: learners are brought up by a snapshot, and one joint step makes both of them voters.
+// Then it shrinks to one again, and replaces a member.
 func TestGrowAndShrink(t *testing.T) {
 	c, lead := grown(t, 21)
 	c.config(lead, []int{11, -12, -13}, []int{11, -12, -13}, false)
@@ -108,7 +108,7 @@ func TestGrowAndShrink(t *testing.T) {
 	}
 }
 
-// A change that is under way is in Current and not in Committed; a second one is refused meanwhile (W-51, Q-15, Q-20).
+// A change that is under way is in Current and not in Committed; a second one is refused meanwhile.
 // One that a new leader rolls back was never in Committed.
 func TestPendingChange(t *testing.T) {
 	c := newCluster(t, 4, 22)
@@ -169,7 +169,7 @@ func TestPendingChangeSurvives(t *testing.T) {
 	c.config(lead, []int{11, 12, 13}, []int{11, 12, 13, -14}, false)
 }
 
-// What can never be is refused with its reason, and nothing is begun (T-36, T-37).
+// What can never be is refused with its reason, and nothing is begun.
 func TestRefusedChanges(t *testing.T) {
 	c, lead := threeNodes(t, 24)
 	m3 := members(3)

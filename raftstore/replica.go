@@ -11,7 +11,7 @@ import (
 	"weida/wal"
 )
 
-// replica is the Group that a majority decides for (T-2). What raft may be told it is told on the shard, and only
+// replica is the Group that a majority decides for. What raft may be told it is told on the shard, and only
 // what this replica can keep: the input gate stands before it.
 //
 //	mailbox ─▶ gate ─▶ raft ─▶ Ready ─┬─▶ wal.Append ─▶ flush ─▶ answers wait for it, in order (answers)

@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Three replicas elect a leader; what it takes is on all of them, bodies included, and the evidence says so (T-2, X-8).
+// Three replicas elect a leader; what it takes is on all of them, bodies included, and the evidence says so.
 func TestReplicate(t *testing.T) {
 	c := newCluster(t, 3, 1)
 	c.openAll(1, 3)

@@ -197,7 +197,7 @@ func TestLeaderStops(t *testing.T) {
 }
 
 // Groups have nothing in common but the flush call: one's leader is deposed, another one's log fails, and a third does
-// not notice (T-30).
+// not notice.
 func TestGroupsApart(t *testing.T) {
 	c := newCluster(t, 3, 57)
 	for g := range GroupID(3) {
@@ -234,7 +234,7 @@ func TestGroupsApart(t *testing.T) {
 }
 
 // With the majority gone for good nobody leads, however long it takes: what can't be committed is not confirmed, and
-// proposals are refused (T-53). Another group, on the nodes that are left, goes on.
+// proposals are refused. Another group, on the nodes that are left, goes on.
 func TestMajorityLost(t *testing.T) {
 	c := newCluster(t, 3, 58)
 	c.openAll(1, 3)

@@ -136,7 +136,7 @@ func (c *cluster) pump(flush func(*node) bool) {
 	c.t.Fatal("the cluster does not come to rest")
 }
 
-// What a follower has written and not flushed is no evidence, and is not acknowledged (W-5, X-8).
+// What a follower has written and not flushed is no evidence, and is not acknowledged.
 func TestAnswerWaitsForFlush(t *testing.T) {
 	c, lead := threeNodes(t, 2)
 	m := lead.kvs[1]
@@ -161,7 +161,7 @@ func TestAnswerWaitsForFlush(t *testing.T) {
 }
 
 // A suffix that a deposed leader left on one follower is replaced, and what was to be said about it does not keep the
-// follower from ever speaking again. It is flushed by what replaces it (W-6).
+// follower from ever speaking again. It is flushed by what replaces it.
 func TestConflict(t *testing.T) {
 	c := newCluster(t, 5, 3)
 	c.openAll(1, 5)
@@ -252,7 +252,7 @@ func messages(t *testing.T, p *packet) (list []*raftpb.Message) {
 	return list
 }
 
-// No vote, and nothing else of a new term, leaves a node before term and vote are on its disk (W-3, W-50).
+// No vote, and nothing else of a new term, leaves a node before term and vote are on its disk.
 func TestVoteIsDurable(t *testing.T) {
 	c := newCluster(t, 3, 4)
 	votes := 0
@@ -281,7 +281,7 @@ func TestVoteIsDurable(t *testing.T) {
 }
 
 // Two followers that lack a body do not acknowledge its entry, and when its leader is gone they elect one of
-// them and go on without it: it was committed nowhere (T-45).
+// them and go on without it: it was committed nowhere.
 func TestFollowersWithoutBody(t *testing.T) {
 	c, lead := threeNodes(t, 5)
 	m := lead.kvs[1]
@@ -316,7 +316,7 @@ func TestFollowersWithoutBody(t *testing.T) {
 	c.bodies(1)
 }
 
-// A follower that is late with a body gets it from whoever has it, and then acknowledges (T-45).
+// A follower that is late with a body gets it from whoever has it, and then acknowledges.
 func TestLateBody(t *testing.T) {
 	c, lead := threeNodes(t, 6)
 	m := lead.kvs[1]
@@ -340,7 +340,7 @@ func TestLateBody(t *testing.T) {
 	c.bodies(1)
 }
 
-// What a node acknowledged counts no more when it is gone, and when it is back only once it says it again (W7).
+// What a node acknowledged counts no more when it is gone, and when it is back only once it says it again.
 func TestIncarnation(t *testing.T) {
 	c, lead := threeNodes(t, 7)
 	m := lead.kvs[1]

@@ -16,7 +16,7 @@ import (
 //  1. The log is opened. A new one begins with a flushed snapshot at the genesis, which holds the members and an empty
 //     machine; without members it begins empty and waits for the leader's snapshot.
 //  2. The machine gets the newest snapshot, and then every entry that is known to be committed: the commit index that
-//     the log has heard of is a hint (W-4). Entries behind it stay undecided.
+//     the log has heard of is a hint. Entries behind it stay undecided.
 //  3. Role, Moved; then the group is on its shard, and a group with one voter elects it.
 //
 // All of it runs on the caller's goroutine; open many groups from many goroutines. Errors: ErrOpen, ErrNoSuchGroup,

@@ -169,7 +169,7 @@ func TestRoundIsFair(t *testing.T) {
 }
 
 // The inbox is bounded by messages and bytes; what was refused was not taken, and room comes back when
-// proposals are written (W-75).
+// proposals are written.
 func TestProposeFull(t *testing.T) {
 	r := newRigWith(t, HostOptions{Shards: 1, InboxMessages: 3})
 	m := newKV(t, "a")

@@ -284,8 +284,7 @@ func TestStopUnderLoad(t *testing.T) {
 	}
 }
 
-// While the flush of one group hangs, another group of the same shard is written, applied and flushed
-// (T-30).
+// While the flush of one group hangs, another group of the same shard is written, applied and flushed.
 func TestStalledFlushDelaysNobody(t *testing.T) {
 	fs := faultfs.New(memfs.New())
 	root, err := fs.OpenDir("/")

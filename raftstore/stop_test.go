@@ -121,7 +121,7 @@ func TestNoProposalsWhileOpening(t *testing.T) {
 }
 
 // Another life of the process never gives out a ref or a (term, index) of an earlier one, whatever was
-// flushed (T-3).
+// flushed.
 func TestEpochRises(t *testing.T) {
 	r := newRig(t)
 	var last Term

@@ -59,7 +59,7 @@ func (c *cluster) stops() {
 	}
 }
 
-// A missing body is asked for of the leader; when that does not answer, of the other members (T-45, W-13).
+// A missing body is asked for of the leader; when that does not answer, of the other members.
 func TestFetchElsewhere(t *testing.T) {
 	c, lead := threeNodes(t, 21)
 	late, other := c.rest(lead)[0], c.rest(lead)[1]
@@ -171,7 +171,7 @@ func TestTombstones(t *testing.T) {
 	c.stops()
 }
 
-// T-4, T-44: no byte of a body is in an entry, in a raft message, in a heartbeat or in a snapshot, and an entry is
+// No byte of a body is in an entry, in a raft message, in a heartbeat or in a snapshot, and an entry is
 // as long for 16 bytes as for 64 KiB.
 func TestNoPayloadInRaft(t *testing.T) {
 	const mark = "MARKED-PAYLOAD-"

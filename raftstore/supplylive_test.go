@@ -90,7 +90,7 @@ func (m lockedKV) propose(item Item) (tag uint64, err error) {
 }
 
 // Hosts with goroutines: a large body goes to the members while small ones pass; a member that is away is brought
-// up by a snapshot with its live bodies, large ones by streams; nothing waits for anything for ever (T-46, W-10).
+// up by a snapshot with its live bodies, large ones by streams; nothing waits for anything for ever.
 func TestSupplyLive(t *testing.T) {
 	var installed atomic.Int64
 	net := liveCluster(t, 3, HostOptions{

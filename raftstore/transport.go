@@ -69,7 +69,7 @@ const (
 // Receiver is what a transport hands to: a *Host. Any goroutine. Only Stream blocks.
 type Receiver interface {
 	// ReceiveRaft takes frames of one exchange. The data is the receiver's from then on. What is returned goes back to
-	// the sender's ReceiveRefusals: a message for a group that is not here is answered, not dropped in silence (T-42).
+	// the sender's ReceiveRefusals: a message for a group that is not here is answered, not dropped in silence.
 	ReceiveRaft(from NodeID, frames []Frame) []Refusal
 	// ReceiveRefusals takes the answer to an exchange.
 	ReceiveRefusals(from NodeID, list []Refusal)

@@ -6,7 +6,7 @@ import (
 )
 
 // TestEntryHoldsNoBody: an entry names its body and holds nothing of it. It is as long for 16 bytes as for the longest
-// inline body, and what only the body says stands in the body's own record (T-4, W-1, X-9).
+// inline body, and what only the body says stands in the body's own record.
 func TestEntryHoldsNoBody(t *testing.T) {
 	mark := []byte("only the body says this")
 	var length int64

@@ -12,7 +12,7 @@ import (
 
 // TestBringUp brings up an empty replica: the bodies that a snapshot needs come first, over several
 // segments, then the snapshot, far ahead. Nothing of it goes while the state is restored in pieces, and
-// all of it is there behind a power cut at each stage. (W-10, W-13)
+// all of it is there behind a power cut at each stage.
 func TestBringUp(t *testing.T) {
 	if err := bringUpEmpty(t); err != nil {
 		t.Fatal(err)
@@ -185,7 +185,7 @@ func TestSnapshotsSideBySide(t *testing.T) {
 }
 
 // TestUnprovedLarge: what a crash left of a large body is no body, whatever names it, until it has come
-// again. (W-13)
+// again.
 func TestUnprovedLarge(t *testing.T) {
 	fs := memfs.New()
 	l := mustLife(t, fs, lifeOptions{seed: 1})

@@ -10,7 +10,7 @@ import (
 	"weida/segment"
 )
 
-// The log comes back after a stop in order, a kill and a power cut (D-1, D-3).
+// The log comes back after a stop in order, a kill and a power cut.
 func TestAppendReadReopen(t *testing.T) {
 	smallSegments(t, 8<<10)
 	fs := memfs.New()
@@ -79,7 +79,7 @@ func TestEndOfASealedLog(t *testing.T) {
 	}
 }
 
-// A truncation removes a suffix, across segments and openings, and leaves no hole (W-6).
+// A truncation removes a suffix, across segments and openings, and leaves no hole.
 func TestTruncate(t *testing.T) {
 	smallSegments(t, 8<<10)
 	fs := memfs.New()
@@ -128,7 +128,7 @@ func TestTruncate(t *testing.T) {
 	check()
 }
 
-// A trim removes a prefix only, keeps what is live, and survives a crash (W-8).
+// A trim removes a prefix only, keeps what is live, and survives a crash.
 func TestLargeTrimSnapshotPark(t *testing.T) {
 	smallSegments(t, 8<<10)
 	fs := memfs.New()
@@ -199,7 +199,7 @@ func TestLargeTrimSnapshotPark(t *testing.T) {
 	checkEntries(t, l.log)
 }
 
-// An idle log says which of its entries are committed, also the last one, for which no later batch does (B-230.2).
+// An idle log says which of its entries are committed, also the last one, for which no later batch does.
 func TestParkedLogKnowsWhatIsCommitted(t *testing.T) {
 	fs := memfs.New()
 	l := mustLife(t, fs, lifeOptions{})
@@ -268,8 +268,7 @@ func TestSnapshotReplacesLog(t *testing.T) {
 	}
 }
 
-// A log that holds nothing still names its end, and a range that is not empty gives one entry at least
-// (W-2, W-7).
+// A log that holds nothing still names its end, and a range that is not empty gives one entry at least.
 func TestEntriesBounds(t *testing.T) {
 	fs := memfs.New()
 	l := mustLife(t, fs, lifeOptions{})
@@ -294,7 +293,7 @@ func TestEntriesBounds(t *testing.T) {
 	}
 }
 
-// A failed flush ends its own log and no other: that one stays readable, the others go on (T-30, T-58).
+// A failed flush ends its own log and no other: that one stays readable, the others go on.
 func TestPoisonIsOneGroups(t *testing.T) {
 	fs := memfs.New()
 	l := mustLife(t, fs, lifeOptions{})

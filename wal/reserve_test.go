@@ -10,7 +10,7 @@ import (
 )
 
 // TestReserveHolds fills a disk after Reserve: what was reserved is taken, in one append or in several,
-// and what was not is refused. (T-58, D-3)
+// and what was not is refused.
 func TestReserveHolds(t *testing.T) {
 	for _, pieces := range []int{1, 3} {
 		fs := memfs.New()
@@ -123,7 +123,7 @@ func TestFlushedEnd(t *testing.T) {
 }
 
 // TestOpenRef asks for bodies by ref alone, inline and large, appended and not, before and after a
-// restart. (W-13)
+// restart.
 func TestOpenRef(t *testing.T) {
 	fs := memfs.New()
 	l := mustLife(t, fs, lifeOptions{seed: 1})

@@ -43,7 +43,7 @@ func (v *Verdict) done() Verdict {
 	return *v
 }
 
-// CanStop says whether every group keeps a majority of its committed voters while a node is stopped. What cannot
+// CanStop says whether every group keeps a majority of its committed voters while a node is stopped. What cannot
 // be shown is not so: a group whose members are being changed, or whose leader did not answer, is a finding.
 func (c *Cluster) CanStop(node uint64) Verdict {
 	v := newVerdict(CheckCanStop)

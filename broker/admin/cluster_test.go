@@ -256,7 +256,7 @@ func TestAilingDisk(t *testing.T) {
 	}
 }
 
-// whether a node may stop is judged by the committed voters, and refused while they are not the current ones.
+// Whether a node may stop is judged by the committed voters, and refused while they are not the current ones.
 func TestCanStop(t *testing.T) {
 	for _, row := range []struct {
 		name   string

@@ -8,7 +8,7 @@
 //
 // # What it promises
 //
-//   - A mutation is answered when it is committed: what is wanted stands, whether or not it is done (T-23).
+//   - A mutation is answered when it is committed: what is wanted stands, whether or not it is done.
 //   - Refusals carry a code of the one error table, what stands now, and what would be needed.
 //   - Leader, term and depth are merged in when they are read and are never kept in the registry.
 //   - What GET answers can be sent back: what only the node sets is passed over. Everything else that is

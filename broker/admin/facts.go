@@ -111,7 +111,7 @@ type Replication struct {
 	LeaderReplica uint64 `json:"leaderReplica"` // 0 is unknown
 	LeaderNode    uint64 `json:"leaderNode"`
 	// CommittedMembers are those of the newest configuration at or below the commit index, CurrentMembers have a change
-	// that is under way (Q-6, Q-7, Q-15). Joint says that it is between its two steps.
+	// that is under way. Joint says that it is between its two steps.
 	CommittedMembers []Replica  `json:"committedMembers"`
 	CurrentMembers   []Replica  `json:"currentMembers"`
 	Joint            bool       `json:"joint"`

@@ -131,7 +131,7 @@ func (h *handler) changeNode(w http.ResponseWriter, c *call, m control.Mutation)
 }
 
 // leaving judges whether a node may go: to be drained it may be needed, that is what draining is for; to be removed it
-// may not.
+// may not.
 func (c *Cluster) leaving(m control.Mutation, dry bool) (Verdict, error) {
 	n := c.nodeNamed(m.Name)
 	if n == nil {

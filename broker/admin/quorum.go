@@ -11,7 +11,7 @@ import (
 	"weida/broker/wire"
 )
 
-// QuorumInfo is what is known of one group's membership, in the order of fields that KIP-1204 gives (Q-12).
+// QuorumInfo is what is known of one group's membership, in the order of fields that KIP-1204 gives.
 type QuorumInfo struct {
 	LeaderID        int32 // -1 is unknown
 	LeaderEpoch     int32
@@ -23,7 +23,7 @@ type QuorumInfo struct {
 }
 
 // QuorumVersion is the newest version of the answer. Version 1 added the timestamps, 2 error texts, nodes and
-// directories, 3 the committed voters; the request never changed (Q-2, Q-13).
+// directories, 3 the committed voters; the request never changed.
 const QuorumVersion = 3
 
 // sinceVersion says with which version a field came; the others are of version 0.
@@ -56,7 +56,7 @@ type GroupQuorum struct {
 	LeaderID      int32   `json:"leaderId"`
 	LeaderEpoch   int32   `json:"leaderEpoch"`
 	HighWatermark int64   `json:"highWatermark"`
-	// CurrentVoters have a change that is not committed, CommittedVoters have not (Q-6 to Q-8).
+	// CurrentVoters have a change that is not committed, CommittedVoters have not.
 	CurrentVoters   []ReplicaState `json:"currentVoters"`
 	CommittedVoters []ReplicaState `json:"committedVoters"`
 	Observers       []ReplicaState `json:"observers"`
@@ -65,11 +65,11 @@ type GroupQuorum struct {
 // ReplicaState is one replica of the answer. Times are in milliseconds since 1970 on the leader's clock; -1 is unknown.
 type ReplicaState struct {
 	ReplicaID          int32  `json:"replicaId"`          // the node's number
-	ReplicaDirectoryID string `json:"replicaDirectoryId"` // the disk, as a uuid (Q-17)
+	ReplicaDirectoryID string `json:"replicaDirectoryId"` // the disk, as a uuid
 	LogEndOffset       int64  `json:"logEndOffset"`       // Match + 1, -1 is unknown
-	// LastFetchTimestamp is when it answered last; -1 for the leader itself (Q-14).
+	// LastFetchTimestamp is when it answered last; -1 for the leader itself.
 	LastFetchTimestamp int64 `json:"lastFetchTimestamp"`
-	// LastCaughtUpTimestamp is when it was at the end of the log last; now for the leader itself (Q-16).
+	// LastCaughtUpTimestamp is when it was at the end of the log last; now for the leader itself.
 	LastCaughtUpTimestamp int64 `json:"lastCaughtUpTimestamp"`
 	// Disk is what ails the node's disk, as the leader knows: ok, slow, full, or full and slow.
 	Disk string `json:"disk"`
@@ -120,7 +120,7 @@ func (r *QuorumResponse) Info(group string) (QuorumInfo, error) {
 }
 
 // Describe answers for groups as one node, or as all that answered, know them. Only a leader's word counts: whoever
-// knows only of another leader says so (Q-3, Q-4).
+// knows only of another leader says so.
 func (c *Cluster) Describe(groups []string) QuorumResponse {
 	r := QuorumResponse{Version: QuorumVersion, Groups: []GroupQuorum{}, Nodes: []QuorumNode{}}
 	views := make(map[string]*view)

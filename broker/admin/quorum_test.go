@@ -32,7 +32,7 @@ func describe(t *testing.T, r *rig, query, body string) QuorumResponse {
 	return decoded[QuorumResponse](t, r.want(http.StatusOK, "POST", "/v1/quorum/describe"+query, body))
 }
 
-// what the leader tells of its group.
+// What the leader tells of its group.
 func TestDescribeLeader(t *testing.T) {
 	c := town(3)
 	g := c.queueOn(1)
@@ -77,7 +77,7 @@ func TestDescribeLeader(t *testing.T) {
 		"LeaderID", "LeaderEpoch", "HighWatermark", "Voters", "CommittedVoters", "Observers", "Nodes",
 	}
 	if !slices.Equal(names, order) {
-		t.Errorf("Q-12: the fields are in the order %v", names)
+		t.Errorf("the fields are in the order %v", names)
 	}
 }
 
@@ -98,7 +98,7 @@ func TestDescribeLost(t *testing.T) {
 	}
 }
 
-// a change that is pending is in current and not in committed; taken back it was never there.
+// A change that is pending is in current and not in committed; taken back it was never there.
 func TestDescribePendingChange(t *testing.T) {
 	c := town(3)
 	r := c.queueOn(1).Replication
@@ -125,7 +125,7 @@ func ids(list []ReplicaState) string {
 	return fmt.Sprint(all)
 }
 
-// only the leader answers; the others say who it is and in which epoch. Q-3: without one it is -1.
+// Only the leader answers; the others say who it is and in which epoch. Without one it is -1.
 func TestDescribeOnlyTheLeaderAnswers(t *testing.T) {
 	c := town(3)
 	for node := 2; node <= 3; node++ {
@@ -150,7 +150,7 @@ func TestDescribeOnlyTheLeaderAnswers(t *testing.T) {
 	}
 }
 
-// a group that is not there, or is none, has its own answer, and the others are answered.
+// A group that is not there, or is none, has its own answer, and the others are answered.
 func TestDescribeMixed(t *testing.T) {
 	c := town(3)
 	r := quorumRig(t, c, 1)
@@ -170,7 +170,7 @@ func TestDescribeMixed(t *testing.T) {
 	}
 }
 
-// each version of the answer has what it had, and nothing that came later; the request is one.
+// Each version of the answer has what it had, and nothing that came later; the request is one.
 func TestDescribeVersions(t *testing.T) {
 	r := quorumRig(t, town(3), 1)
 	for version := range QuorumVersion + 1 {
@@ -206,7 +206,7 @@ func TestDescribeVersions(t *testing.T) {
 	}
 }
 
-// the time a follower was caught up never goes back under one leader, though ticks are coarse.
+// The time a follower was caught up never goes back under one leader, though ticks are coarse.
 func TestDescribeTimesDoNotGoBack(t *testing.T) {
 	c := town(3)
 	r := quorumRig(t, c, 1)

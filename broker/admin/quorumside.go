@@ -131,7 +131,7 @@ func (f *filter) fields() {
 }
 
 // fetches keep the times of replicas from going back: a leader counts them in ticks, and a tick is not over when its
-// count is read.
+// count is read.
 type fetches struct {
 	mu   sync.Mutex
 	last map[fetchKey]fetchTimes

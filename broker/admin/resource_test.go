@@ -20,7 +20,7 @@ import (
 const connectorSpec = `{"protocol":"file","direction":"sink","address":"/var/out","queue":"a","evidence":"written",` +
 	`"loss":"none","policy":{"rotate":"day"}}`
 
-// T-14, T-22, T-23: a change is answered with what was committed, at the index of its entry.
+// A change is answered with what was committed, at the index of its entry.
 func TestApplyMakesChangesAndRepeats(t *testing.T) {
 	r := newRig(t, Options{})
 	made := decoded[Queue](t, r.want(http.StatusCreated, "PUT", "/v1/queues/a", `{"spec":{}}`))
@@ -33,7 +33,7 @@ func TestApplyMakesChangesAndRepeats(t *testing.T) {
 	}
 	again := decoded[Queue](t, r.want(http.StatusOK, "PUT", "/v1/queues/a", `{"spec":{}}`))
 	if *again.Changed || again.Metadata != m {
-		t.Errorf("T-17: the same again is %+v, was %+v", again.Metadata, m)
+		t.Errorf("the same again is %+v, was %+v", again.Metadata, m)
 	}
 	changed := decoded[Queue](t, r.want(http.StatusOK, "PUT", "/v1/queues/a", `{"spec":{"limits":{"messages":9}}}`))
 	if !*changed.Changed || changed.Metadata.Generation != 2 || changed.Metadata.ResourceVersion != r.version() ||
@@ -46,7 +46,7 @@ func TestApplyMakesChangesAndRepeats(t *testing.T) {
 	}
 }
 
-// T-18: create refuses a taken name; two kinds share one.
+// Create refuses a taken name; two kinds share one.
 func TestCreate(t *testing.T) {
 	r := newRig(t, Options{})
 	r.want(http.StatusCreated, "POST", "/v1/queues", `{"kind":"Queue","metadata":{"name":"a"},"spec":{}}`)
@@ -65,7 +65,7 @@ func TestCreate(t *testing.T) {
 	}
 }
 
-// T-15, T-16: of two changes that expect the same version one wins, and the loser is told both versions.
+// Of two changes that expect the same version one wins, and the loser is told both versions.
 func TestExpectedVersion(t *testing.T) {
 	r := newRig(t, Options{})
 	v := decoded[Queue](t, r.want(http.StatusCreated, "PUT", "/v1/queues/a?expectedVersion=0", `{"spec":{}}`)).
@@ -123,7 +123,7 @@ func TestApplyWhatGetGave(t *testing.T) {
 	}
 }
 
-// T-20: a deletion is an intent that is seen; asked again it may only end sooner.
+// A deletion is an intent that is seen; asked again it may only end sooner.
 func TestDelete(t *testing.T) {
 	r := newRig(t, Options{})
 	r.want(http.StatusCreated, "PUT", "/v1/queues/a", `{"spec":{}}`)
@@ -151,7 +151,7 @@ func TestDelete(t *testing.T) {
 		t.Errorf("refused for %q", e.Field)
 	}
 
-	// T-19: the record goes; a queue of that name is another one.
+	// The record goes; a queue of that name is another one.
 	r.apply(control.Command{Rules: 1, Remove: &control.Remove{Kind: control.KindQueue, UID: q.Metadata.UID}})
 	r.refused(http.StatusNotFound, "E5004", "GET", "/v1/queues/a", "")
 	again := decoded[Queue](t, r.want(http.StatusCreated, "PUT", "/v1/queues/a", `{"spec":{}}`))

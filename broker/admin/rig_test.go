@@ -169,7 +169,7 @@ func (r *rig) Live(uid uint64) (Live, bool) {
 func (r *rig) Health() Health     { return r.health }
 func (r *rig) Counters() Counters { return r.counters }
 
-// version is the index of the last entry: a refused mutation has one too (T-22).
+// version is the index of the last entry: a refused mutation has one too.
 func (r *rig) version() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 
 // A watch tells of every change of one kind behind a version, exactly once and in order, from the history that the
 // registry keeps: nothing is buffered for a watcher. Who reads so slowly that the history has moved on is told so, and
-// lists again (B-229.3).
+// lists again.
 
 const (
 	// watchesMax bounds the watches of a node: each is a connection that is never given up for another.

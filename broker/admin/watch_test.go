@@ -112,7 +112,7 @@ func (r *rig) randomly(rng *rand.Rand) {
 	}
 }
 
-// B-229.3: whatever a watcher's connection does, following the events from any version leads to what stands, each
+// Whatever a watcher's connection does, following the events from any version leads to what stands, each
 // change is told once, and in order.
 func TestWatchFollows(t *testing.T) {
 	for seed := range uint64(20) {

@@ -39,7 +39,7 @@ func TestUnreadBodiesHoldNothingUp(t *testing.T) {
 	}
 }
 
-// Who has heard that a message was refused may send it again at once, though its done has not returned yet.
+// Who has heard that a message was refused may send it again at once, though its done has not returned yet.
 func TestSentAgainWhileDoneRuns(t *testing.T) {
 	s := newScript(t)
 	p, b := s.identified(client.ProducerOptions{Window: 2}, 0, 1)

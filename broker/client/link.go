@@ -54,7 +54,7 @@ func (l *link) finish() {
 const (
 	// dialMax is how long one address may take to answer.
 	dialMax = 5 * time.Second
-	// dialFirst is how long the first attempt of several addresses may take (W-41); each round over them has twice as
+	// dialFirst is how long the first attempt of several addresses may take; each round over them has twice as
 	// long as the one before.
 	dialFirst = 250 * time.Millisecond
 )

@@ -54,7 +54,7 @@ func (s *script) send(p *client.Producer, r *results, bodies ...string) {
 	}
 }
 
-// The four outcomes, each with what it must carry (X-4, D-17).
+// The four outcomes, each with what it must carry.
 func TestOutcomes(t *testing.T) {
 	s := newScript(t)
 	p, b := s.producer(client.ProducerOptions{Want: written}, 100, 1<<20)
@@ -101,7 +101,7 @@ func TestOutcomes(t *testing.T) {
 	}
 }
 
-// what a lost connection leaves without an answer is indeterminate, each message once; never refused.
+// What a lost connection leaves without an answer is indeterminate, each message once; never refused.
 func TestLostConnection(t *testing.T) {
 	s := newScript(t)
 	p, b := s.producer(client.ProducerOptions{Want: written}, 100, 1<<20)
@@ -174,7 +174,7 @@ func TestBrokerStops(t *testing.T) {
 	}
 }
 
-// D-17: less than was asked is never a success; a broker that answers wrongly is not listened to any more.
+// Less than was asked is never a success; a broker that answers wrongly is not listened to any more.
 func TestBrokerBreaksTheProtocol(t *testing.T) {
 	cases := []struct {
 		name   string
@@ -390,7 +390,7 @@ func TestRefusedLocally(t *testing.T) {
 	}
 	_, err := s.c.Producer(s.ctx, "demo", client.ProducerOptions{})
 	if code(err) != wire.NoLevel {
-		t.Errorf("D-4: no want: %v", err)
+		t.Errorf("no want: %v", err)
 	}
 	_, err = s.c.Producer(s.ctx, strings.Repeat("q", wire.QueueMax+1), client.ProducerOptions{Want: written})
 	if code(err) != wire.UnknownQueue {

@@ -153,7 +153,7 @@ func (b *side) nothing() {
 	}
 }
 
-// W-72: a refusal of what was sent again says nothing of the first sending. Of what a broker that stops
+// A refusal of what was sent again says nothing of the first sending. Of what a broker that stops
 // did not read there is no first sending.
 func TestRefusedWhenSentAgain(t *testing.T) {
 	s := newScript(t)

@@ -17,7 +17,7 @@ import (
 const (
 	// PortDefault is the UDP port of an address that names none.
 	PortDefault = 7443
-	// AddressesMax bounds what names resolve to, all together (W-41).
+	// AddressesMax bounds what names resolve to, all together.
 	AddressesMax = 8
 	// targetsMax bounds the targets of SRV records that are looked up for one name.
 	targetsMax = 4 * AddressesMax

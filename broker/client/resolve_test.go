@@ -132,7 +132,7 @@ func (z *zone) records(name string, kind uint16) (list [][]byte, known bool) {
 // port is of a node's address.
 func (m *member) port() uint16 { return netip.MustParseAddrPort(m.addr).Port() }
 
-// W-41: a name without a port is where its SRV record says, by priority before weight.
+// A name without a port is where its SRV record says, by priority before weight.
 func TestDiscoveryBySRV(t *testing.T) {
 	h := newHall(t, 4)
 	z := newZone(t)
@@ -158,7 +158,7 @@ func TestDiscoveryBySRV(t *testing.T) {
 	h.asked(1, 1)
 }
 
-// W-41: without an SRV record a name stands for its own addresses, with the default port; with a port no record is
+// Without an SRV record a name stands for its own addresses, with the default port; with a port no record is
 // asked for; and an address is an address.
 func TestDiscoveryByAddress(t *testing.T) {
 	h := newHall(t, 2)
@@ -202,7 +202,7 @@ func (z *zone) questions() []string {
 	return slices.Clone(z.asked)
 }
 
-// W-41: of what names resolve to, eight addresses are used.
+// Of what names resolve to, eight addresses are used.
 func TestAtMostEightAddresses(t *testing.T) {
 	z := newZone(t)
 	for i := range 6 {

@@ -15,7 +15,7 @@ func stands(delivered, limit uint64) *wire.Opened {
 	return &wire.Opened{Offer: flushed, Delivered: delivered, Limit: limit}
 }
 
-// a durable consumer goes on from where its subscription stands. What it had and did not settle
+// A durable consumer goes on from where its subscription stands. What it had and did not settle
 // is stale, what it had not even handed over is not handed over, and all of that comes again.
 func TestConsumerGoesOn(t *testing.T) {
 	s := newScript(t)

@@ -13,7 +13,7 @@ import (
 // This file is how a request finds the node that leads its queue.
 
 const (
-	// HopsMax is how many redirects one operation follows (W-43).
+	// HopsMax is how many redirects one operation follows.
 	HopsMax = 2
 	// leaderTry is how long a node that is said to lead may take to answer, before others are asked.
 	leaderTry = 2 * time.Second
@@ -106,7 +106,7 @@ func (c *Client) follow(ctx context.Context, queue string, l *link, fresh bool, 
 	}
 }
 
-// heed takes a redirect for what it is: a hint, which may be old (W-43), and leads nowhere but to trusted nodes (W-44).
+// heed takes a redirect for what it is: a hint, which may be old, and leads nowhere but to trusted nodes.
 func (c *Client) heed(queue string, to *wire.Redirect) (nodeAt, error) {
 	at := nodeAt{to.Addr(), endpoint.Fingerprint(to.Node)}
 	if to.Queue != queue {

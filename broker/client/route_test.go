@@ -13,7 +13,7 @@ import (
 // ask is a request that has one answer.
 func (h *hall) ask(c *client.Client) error { return c.Unsubscribe(h.ctx, "demo", "s") }
 
-// W-43: two redirects are followed, and what was learned is used the next time.
+// Two redirects are followed, and what was learned is used the next time.
 func TestRedirectsAreFollowed(t *testing.T) {
 	h := newHall(t, 4)
 	h.nodes[0].says(h.nodes[1].to(0)) // has no replica, and knows one
@@ -33,7 +33,7 @@ func TestRedirectsAreFollowed(t *testing.T) {
 	h.asked(2, 1, 2, 0)
 }
 
-// W-43: after two redirects there is an end, also in a ring, and the last error says where it led.
+// After two redirects there is an end, also in a ring, and the last error says where it led.
 func TestThirdRedirectIsTheEnd(t *testing.T) {
 	h := newHall(t, 4)
 	h.nodes[0].says(h.nodes[1].to(5))
@@ -47,7 +47,7 @@ func TestThirdRedirectIsTheEnd(t *testing.T) {
 	h.asked(1, 1, 1, 0)
 }
 
-// W-43: what is said of an older term than is known leads nowhere.
+// What is said of an older term than is known leads nowhere.
 func TestOlderTermIsDiscarded(t *testing.T) {
 	h := newHall(t, 4)
 	h.nodes[0].says(h.nodes[1].to(6))
@@ -65,7 +65,7 @@ func TestOlderTermIsDiscarded(t *testing.T) {
 	h.asked(1, 3, 1, 0)
 }
 
-// W-44: a redirect to a key that is not trusted fails without a try, and so does one to a node that proves another key.
+// A redirect to a key that is not trusted fails without a try, and so does one to a node that proves another key.
 func TestUntrustedRedirect(t *testing.T) {
 	h := newHall(t, 4)
 	stranger := h.nodes[3]
@@ -112,7 +112,7 @@ func TestLeaderIsGone(t *testing.T) {
 	h.asked(3, 1, 1, 0)
 }
 
-// W-40: a client that knows one node only says so, and is not led away.
+// A client that knows one node only says so, and is not led away.
 func TestSingle(t *testing.T) {
 	h := newHall(t, 3)
 	h.dial.Single = true
@@ -221,7 +221,7 @@ func TestLeaderDiesUnderAProducer(t *testing.T) {
 	r.next(1, client.OK)
 }
 
-// a consumer goes on with its subscription at the new leader; one without ends, and is told where the queue is.
+// A consumer goes on with its subscription at the new leader; one without ends, and is told where the queue is.
 func TestLeadershipMovesUnderAConsumer(t *testing.T) {
 	for _, sub := range []string{"s", ""} {
 		h := newHall(t, 3)
@@ -264,7 +264,7 @@ func TestLeadershipMovesUnderAConsumer(t *testing.T) {
 	}
 }
 
-// A stream that ends with a redirect to a stranger is the producer's end: there is no second try (W-44).
+// A stream that ends with a redirect to a stranger is the producer's end: there is no second try.
 func TestUntrustedRedirectUnderAProducer(t *testing.T) {
 	h := newHall(t, 3)
 	h.nodes[0].says(hallOpened)

@@ -1,10 +1,10 @@
 // Package connector moves messages between a queue and something that is not weida.
 //
 // What it is for: a Connector of the registry names a foreign source or sink, its address, its policy and the
-// queue it attaches to (T-10), and says which evidence it gives and what may be lost (T-11, D-19). This package
+// queue it attaches to, and says which evidence it gives and what may be lost. This package
 // runs one. The one protocol is "file": a source publishes the lines of a local file, a sink appends messages to
 // one. A connector is a client like any other: it speaks through broker/client, with an address and an identity
-// that it is given, and needs nothing of the control group while it runs (T-49, B-230.2).
+// that it is given, and needs nothing of the control group while it runs.
 //
 // What it promises, as a source: every finished line of the file is in the queue once, with at least the evidence of
 // the spec, under the producer id connector-UID and its line number as sequence. The position is what the broker has

@@ -42,7 +42,7 @@ func (u *run) wantFile(n uint64, text string) {
 	}
 }
 
-// messages are appended in order behind what is there, and are gone from the queue when they were accepted.
+// Messages are appended in order behind what is there, and are gone from the queue when they were accepted.
 func TestSinkAppends(t *testing.T) {
 	r := newRig(t)
 	r.write("f", "before\n")
@@ -166,7 +166,7 @@ func TestSinkMeetsFailingDisk(t *testing.T) {
 	}
 }
 
-// T-49: the sink goes on over restarts of itself and of its node. A message may be there twice, and none is missing.
+// The sink goes on over restarts of itself and of its node. A message may be there twice, and none is missing.
 func TestSinkRestarts(t *testing.T) {
 	const n, phases = 6000, 6
 	r := newRig(t)

@@ -11,7 +11,7 @@ import (
 	"weida/broker/wire"
 )
 
-// T-10, X-13: every finished line is published once, in order, whatever its length; the file is followed.
+// Every finished line is published once, in order, whatever its length; the file is followed.
 func TestSourceFollows(t *testing.T) {
 	r := newRig(t)
 	long := strings.Repeat("x", 300_000)
@@ -49,7 +49,7 @@ func TestSourceOnce(t *testing.T) {
 	r.holds(1, "one", "two")
 }
 
-// B-230.2: the connector goes on over restarts of itself and of its node, with and without its state file: nothing is
+// The connector goes on over restarts of itself and of its node, with and without its state file: nothing is
 // lost, nothing is doubled, the order holds.
 func TestSourceRestarts(t *testing.T) {
 	const n, phases = 9000, 6
@@ -121,7 +121,7 @@ func TestSourceStartsAtEnd(t *testing.T) {
 	r.holds(11, "unfinished", "12", "13")
 }
 
-// T-10: a queue that does not exist is waited for; a file, too.
+// A queue that does not exist is waited for; a file, too.
 func TestSourceWaits(t *testing.T) {
 	r := newRig(t)
 	spec := sourceSpec()

@@ -12,7 +12,7 @@ import (
 	"weida/broker/control"
 )
 
-// T-11, D-19: evidence and loss are words of closed lists, and a spec that promises more than its connector can is
+// Evidence and loss are words of closed lists, and a spec that promises more than its connector can is
 // refused with what it leaves out.
 func TestSpecs(t *testing.T) {
 	for _, c := range []struct {

@@ -119,7 +119,7 @@ func (s *State) note(uid uint64, n named) {
 	s.names[uid] = n
 }
 
-// change gives a resource another spec, and says whether it is one (T-17).
+// change gives a resource another spec, and says whether it is one.
 func (s *State) change(m *Mutation, o object) bool {
 	if o.queue != nil {
 		spec := m.Queue.WithDefaults()
@@ -139,7 +139,7 @@ func (s *State) change(m *Mutation, o object) bool {
 	return true
 }
 
-// delete notes that a deletion is wanted, and says whether that is news (T-20). A deletion that stands
+// delete notes that a deletion is wanted, and says whether that is news. A deletion that stands
 // may only end sooner; without a deadline of its own a second one changes nothing.
 func (s *State) delete(m *Mutation, o object) bool {
 	drain := Duration(DrainDefault)

@@ -20,7 +20,7 @@ type Cluster struct {
 }
 
 const (
-	// ControlVotersMax bounds the voters of the control group; the other nodes learn its log (T-27).
+	// ControlVotersMax bounds the voters of the control group; the other nodes learn its log.
 	ControlVotersMax = 5
 	// GenesisIndex is the index at which a cluster's control log begins: everything below is the number of no
 	// resource, so that the first nodes can have numbers from 1.
@@ -56,7 +56,7 @@ type Birth struct {
 	seeds   []Seed
 }
 
-// Genesis is the beginning of a cluster of these nodes. One is fine, and three or more are; two are refused (T-37).
+// Genesis is the beginning of a cluster of these nodes. One is fine, and three or more are; two are refused.
 func Genesis(seeds []Seed) (Birth, error) {
 	list := slices.Clone(seeds)
 	slices.SortFunc(list, func(a, b Seed) int { return strings.Compare(a.Fingerprint, b.Fingerprint) })

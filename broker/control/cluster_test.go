@@ -43,7 +43,7 @@ func (f *fleet) keeps(name string, n int) {
 	f.check(f.stored(q.Metadata.UID) >= n, "%s keeps %d of %d", name, f.stored(q.Metadata.UID), n)
 }
 
-// TestGrowAndShrink: 1→3 and 3→1 and other factors, with messages (T-34, X-1, X-5, B-229.8).
+// TestGrowAndShrink: 1→3 and 3→1 and other factors, with messages.
 func TestGrowAndShrink(t *testing.T) {
 	f := newFleet(t, 5, 0)
 	n := 0
@@ -68,7 +68,7 @@ func TestGrowAndShrink(t *testing.T) {
 }
 
 // TestChangesWithFaults lets every call of a life with all kinds of changes err, before and after its effect, lose
-// its entry, and kill the node that makes it: whoever comes goes on from there (T-20, T-21, T-24, T-34).
+// its entry, and kill the node that makes it: whoever comes goes on from there.
 func TestChangesWithFaults(t *testing.T) {
 	clean := changes(t, 0, 0)
 	if clean < 60 {
@@ -137,7 +137,7 @@ func (f *fleet) lead(name string) string {
 }
 
 // TestLostReplicaIsReplaced: a replica whose directory is gone, and one whose disk is, never come back under their
-// ids; others take their places, on the same nodes if there are no more.
+// ids; others take their places, on the same nodes if there are no more.
 func TestLostReplicaIsReplaced(t *testing.T) {
 	f := newFleet(t, 3, 0)
 	f.apply("a", QueueSpec{Replicas: 3})
@@ -179,7 +179,7 @@ func TestLostReplicaIsReplaced(t *testing.T) {
 }
 
 // TestMajorityLost: a queue without a majority of its disks stays as it is, says so, and can be deleted; others do
-// not notice (T-31, T-53).
+// not notice.
 func TestMajorityLost(t *testing.T) {
 	f := newFleet(t, 5, 0)
 	f.apply("a", QueueSpec{Replicas: 3, Placement: PlacementSpec{Nodes: []string{"n1", "n2", "n3"}}})
@@ -221,7 +221,7 @@ func TestNobodyServes(t *testing.T) {
 	f.settle("deleted")
 	f.is("a", "absent")
 	f.check(len(f.truth.RetiredOf(uid)) == 2 && f.truth.GroupRetired(uid), "%+v", f.truth.retired)
-	// Made again under its name while two hold the old one: they share nothing with it (T-19).
+	// Made again under its name while two hold the old one: they share nothing with it.
 	f.apply("a", QueueSpec{Replicas: 3, Placement: PlacementSpec{Nodes: []string{"n1", "n2", "n4"}}})
 	f.settle("made again")
 	f.puts("a", 1)
@@ -237,7 +237,7 @@ func TestNobodyServes(t *testing.T) {
 }
 
 // TestServesWithoutControl: every replica is opened from the node's own copy, with no control quorum, also after a
-// cold start of all (X-6, T-48, T-50, B-230.2).
+// cold start of all.
 func TestServesWithoutControl(t *testing.T) {
 	f := newFleet(t, 3, 0)
 	f.apply("a", QueueSpec{Replicas: 3})
@@ -288,7 +288,7 @@ func TestBackFromAdding(t *testing.T) {
 }
 
 // TestLeadersAreBalanced within a tenth, after nodes came and went, by moves of leadership alone; preferred ones
-// stay.
+// stay.
 func TestLeadersAreBalanced(t *testing.T) {
 	f := newFleet(t, 3, 0)
 	for i := range 30 {
@@ -409,8 +409,8 @@ func TestConnectorMoves(t *testing.T) {
 	}
 }
 
-// TestFactorsAndNodes: a factor above the number of nodes is taken and pending with the reason until they are there
-// (T-23); an even one is taken with a warning (T-38), two are refused however they are asked for (T-36).
+// TestFactorsAndNodes: a factor above the number of nodes is taken and pending with the reason until they are there; an
+// even one is taken with a warning, two are refused however they are asked for.
 func TestFactorsAndNodes(t *testing.T) {
 	f := newFleet(t, 1, 3)
 	f.apply("a", QueueSpec{Replicas: 3})
@@ -466,7 +466,7 @@ func TestWakeAll(t *testing.T) {
 	}
 	f.settle("one is away")
 	q, _ = f.truth.Queue("a")
-	f.check(q.Status.Phase == Degraded && q.Status.Conditions[0].Reason == "ReplicaAbsent", "%+v", q.Status) // T-13
+	f.check(q.Status.Phase == Degraded && q.Status.Conditions[0].Reason == "ReplicaAbsent", "%+v", q.Status)
 	f.down = nil
 	gone.boot()
 	for _, n := range f.nodes {

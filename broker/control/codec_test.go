@@ -190,7 +190,7 @@ func TestStrict(t *testing.T) {
 	}
 }
 
-// TestResourcesSurviveJSON: every field, by the names that users write (T-9, T-10).
+// TestResourcesSurviveJSON: every field, by the names that users write.
 func TestResourcesSurviveJSON(t *testing.T) {
 	for _, v := range []any{filled[Queue](), filled[Connector](), filled[Mutation]()} {
 		b, err := json.Marshal(v)
@@ -308,8 +308,7 @@ var emptyIsNil = cmp.FilterValues(func(a, b any) bool {
 	return x.IsValid() && y.IsValid() && x.Kind() == reflect.Map && y.Kind() == reflect.Map && x.Len() == 0 && y.Len() == 0
 }, cmp.Ignore())
 
-// TestRestoreRefuses what no history leads to: nothing is opened, and nothing destroyed, on such a word
-// (field cases 4, 5).
+// TestRestoreRefuses what no history leads to: nothing is opened, and nothing destroyed, on such a word.
 func TestRestoreRefuses(t *testing.T) {
 	for why, spoil := range map[string]func(s *State, q *Queue){
 		"empty name":            func(_ *State, q *Queue) { q.Metadata.Name = "" },

@@ -48,7 +48,7 @@ type Observe struct {
 	Made []uint64
 }
 
-// Remove takes the record of a deleted resource away: the last step of a deletion (T-21).
+// Remove takes the record of a deleted resource away: the last step of a deletion.
 type Remove struct {
 	Kind Kind
 	UID  uint64

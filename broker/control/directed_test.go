@@ -69,7 +69,7 @@ func ids(q Queue) (list []uint64) {
 	return list
 }
 
-// TestSteps takes a queue through one change, entry by entry (T-34, X-1, X-5).
+// TestSteps takes a queue through one change, entry by entry.
 func TestSteps(t *testing.T) {
 	r := newRegistry(t)
 	n := r.nodes(4)
@@ -178,7 +178,7 @@ func TestStaleDecisions(t *testing.T) {
 }
 
 // TestNeverOpened: a queue that nobody could put anything in begins anew where its owner's disk is lost, and begins
-// as a group of one where it grows before it was opened. One with messages stays (T-19, T-32).
+// as a group of one where it grows before it was opened. One with messages stays.
 func TestNeverOpened(t *testing.T) {
 	r := newRegistry(t)
 	n := r.nodes(3)

@@ -76,7 +76,7 @@ func (h *history) push(c Change) {
 func (h *history) at(i int) *Change { return &h.list[(h.first+i)%len(h.list)] }
 
 // Changes are those behind a version, oldest first and at most so many, but never a part of one entry's. False says
-// that some behind it are not held any more: whoever watches lists again (B-229.3).
+// that some behind it are not held any more: whoever watches lists again.
 func (s *State) Changes(after uint64, most int) ([]Change, bool) {
 	h := &s.history
 	if after < h.floor {

@@ -66,7 +66,7 @@ func (f *follow) take(list []Change) string {
 }
 
 // TestWatch: from any version on, every later change comes exactly once and in order, and leads to what a list
-// shows then; what is not held any more is refused (B-229.3).
+// shows then; what is not held any more is refused.
 func TestWatch(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWild()

@@ -3,7 +3,7 @@ package control
 import "testing"
 
 // Nobody is told when a replica has caught up. One that is to lead and came late is looked for soon: ten seconds
-// later its move would fall into the middle of the load.
+// later its move would fall into the middle of the load.
 func TestLeaderToBeComesLate(t *testing.T) {
 	f := newFleet(t, 3, 0)
 	f.apply("a", QueueSpec{Replicas: 3})

@@ -178,7 +178,7 @@ func (r *LeaderReconciler) mostReached(at []Spot) bool {
 }
 
 // removal ends the deletion of a queue where nobody else can: there is no replica, or nobody serves, or the
-// nodes that have still to destroy theirs are away. They do so when they come back (T-19).
+// nodes that have still to destroy theirs are away. They do so when they come back.
 func (r *LeaderReconciler) removal(q *Queue, s *State) outcome {
 	st := &q.Status
 	remove := outcome{command: &Command{Remove: &Remove{Kind: KindQueue, UID: q.Metadata.UID}}}

@@ -78,7 +78,7 @@ func held(rows []Replica, have []Member) []uint64 {
 type hop struct{ from, to uint64 }
 
 // balance evens out who leads how much: no node that takes replicas is to lead more than a tenth of the
-// average more than another, if that can be had by moving leaderships alone. Preferred leaders stay.
+// average more than another, if that can be had by moving leaderships alone. Preferred leaders stay.
 // It decides on one at a time.
 func (r *LeaderReconciler) balance(s *State) outcome {
 	var nodes []uint64

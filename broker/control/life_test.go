@@ -29,7 +29,7 @@ func life() []act {
 }
 
 // TestLifeWithFaults lets every call of a whole life err, before and after its effect, lose its entry, and
-// kill the node before and after it (T-20, T-21, T-24). The world checks the order of things in each call.
+// kill the node before and after it. The world checks the order of things in each call.
 func TestLifeWithFaults(t *testing.T) {
 	for _, consumers := range []bool{true, false} {
 		for _, slow := range []bool{true, false} {
@@ -58,7 +58,7 @@ func lifeWith(t *testing.T, consumers, slow bool, at int, f fault) *world {
 	w.check(ok && len(w.s.Queues()) == 1, "queues left: %+v", w.s.Queues())
 	w.check(len(w.disk) == 1 && w.disk[uid] && !w.gone[uid] && w.left[uid] == 0, "the second a shares with the first")
 	w.check(q.Status.Phase == Ready && q.Status.ObservedGeneration == 1 && len(q.Status.Conditions) == 0, "%+v", q)
-	p := q.Status.Placement[0] // T-32
+	p := q.Status.Placement[0]
 	w.check(len(q.Status.Placement) == 1 && p.Node == "n-key" && p.Disk == "d1" && p.Number == 1 && p.Owner,
 		"placement %+v", q.Status.Placement)
 	w.check(w.admitting[uid] && len(w.open) == 1, "a is ready and does not take messages")
@@ -82,7 +82,7 @@ func TestLifeWithManyDeaths(t *testing.T) {
 	}
 }
 
-// TestDrainEnds tells what users see of a deletion (T-20, W-28).
+// TestDrainEnds tells what users see of a deletion.
 func TestDrainEnds(t *testing.T) {
 	for _, tc := range []struct {
 		name   string

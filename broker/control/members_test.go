@@ -16,7 +16,7 @@ func seeds(n int) []Seed {
 }
 
 // TestGenesis: the same beginning whatever the order of the seeds, with numbers in order of the fingerprints; two
-// seeds are refused with the reason (T-37).
+// seeds are refused with the reason.
 func TestGenesis(t *testing.T) {
 	for n, voters := range map[int]int{1: 1, 3: 3, 4: 3, 5: 5, 6: 5, 7: 5, 64: 5} {
 		list := seeds(n)
@@ -72,8 +72,8 @@ func TestGenesis(t *testing.T) {
 	}
 }
 
-// TestTwoAreNeverCounted: a second node joins and waits; with the third both become members and voters in one step
-// (X-5, T-37). From three none can be removed, from four one can.
+// TestTwoAreNeverCounted: a second node joins and waits; with the third both become members and voters in one step.
+// From three none can be removed, from four one can.
 func TestTwoAreNeverCounted(t *testing.T) {
 	r := newRegistry(t)
 	n := r.nodes(2)
@@ -241,7 +241,7 @@ func TestFoundBeforeRegistered(t *testing.T) {
 	}
 }
 
-// TestRegister: identity is the key, and a replica's is the disk (T-7, Q-17).
+// TestRegister: identity is the key, and a replica's is the disk.
 func TestRegister(t *testing.T) {
 	r := newRegistry(t)
 	r.nodes(3)
@@ -277,7 +277,7 @@ func TestRegister(t *testing.T) {
 }
 
 // TestBegunElsewhere: a queue that was placed on nodes that died before anybody could put anything in begins anew on
-// others, as an owner's and as a group's; one that was ready stays bound to its node (T-13, T-32).
+// others, as an owner's and as a group's; one that was ready stays bound to its node.
 func TestBegunElsewhere(t *testing.T) {
 	f := newFleet(t, 5, 0)
 	f.apply("ready", QueueSpec{Placement: PlacementSpec{Nodes: []string{"n5"}}})

@@ -7,11 +7,11 @@ type Verb string
 
 // The verbs of users. Controllers have commands of their own.
 const (
-	// Apply makes the resource or changes its spec; the same spec again changes nothing (T-17).
+	// Apply makes the resource or changes its spec; the same spec again changes nothing.
 	Apply Verb = "apply"
-	// Create is refused where the name is taken (T-18).
+	// Create is refused where the name is taken.
 	Create Verb = "create"
-	// Delete asks for the deletion; asked again it may only bring the end of draining nearer (T-20).
+	// Delete asks for the deletion; asked again it may only bring the end of draining nearer.
 	Delete Verb = "delete"
 )
 
@@ -37,7 +37,7 @@ type Mutation struct {
 	// Want is where a queue that this makes is to be, as Prepare says; set by the node that leads the control group. What
 	// does not fit when the entry is applied is left to a decision of its own.
 	Want []Spot `json:"want,omitempty"`
-	// Expected is the resource version the user has seen; nil does not check (T-15, T-16). 0 is "there is none".
+	// Expected is the resource version the user has seen; nil does not check. 0 is "there is none".
 	Expected *uint64 `json:"expected,omitempty"`
 	// Drain is how long a deletion lets consumers drain; nil takes the spec's.
 	Drain *Duration `json:"drain,omitempty"`

@@ -21,7 +21,7 @@ const (
 	NodeRemoving NodeState = "removing" // likewise, and then it leaves the cluster
 )
 
-// NodeSpec says who a node is and where. Its identity is the fingerprint of its key, nothing else (T-7).
+// NodeSpec says who a node is and where. Its identity is the fingerprint of its key, nothing else.
 type NodeSpec struct {
 	Fingerprint string `json:"fingerprint"`
 	Address     string `json:"address"` // host:port of the messaging port
@@ -221,7 +221,7 @@ func (s *State) addNode(m *Mutation, o object) Result {
 	return o.result(true, nil)
 }
 
-// removalFlaw is why a node cannot be removed, "" if it can (T-37).
+// removalFlaw is why a node cannot be removed, "" if it can.
 func (s *State) removalFlaw(n *Node) string {
 	stay := 0
 	for _, o := range s.nodes {

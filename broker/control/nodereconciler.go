@@ -6,7 +6,7 @@ import (
 )
 
 // NodeReconciler makes true on one node what the registry says of it: it opens, changes and destroys the
-// replicas that are placed there, with or without a quorum of the control group (T-48 to T-50, X-6), runs its
+// replicas that are placed there, with or without a quorum of the control group, runs its
 // connectors, and writes down what it found of what it serves. Who serves a queue, as its owner or the leader
 // of its group, takes its group through the steps of a change as well.
 type NodeReconciler struct {
@@ -309,7 +309,7 @@ func (r *NodeReconciler) lateMade(t *task, q *Queue, out outcome) outcome {
 	return out
 }
 
-// absent has a queue be degraded when replicas have been away for a while (T-13).
+// absent has a queue be degraded when replicas have been away for a while.
 func (r *NodeReconciler) absent(t *task, q *Queue, out outcome, n int) outcome {
 	if n == 0 {
 		t.since = 0

@@ -29,7 +29,7 @@ func (s *State) mostLost(rows []Replica) bool {
 }
 
 // lostData is why a queue cannot go on, and nothing can take over from it: its messages are on disks that are not
-// there (T-19, T-32, T-53). nil if that is not so.
+// there. nil if that is not so.
 func (s *State) lostData(st *Status) *Condition {
 	if len(st.Placement) == 0 || s.base(st) == nil || !s.mostLost(st.Placement) {
 		return nil

@@ -16,7 +16,7 @@ import (
 // A switching that lost one of those that are to rise goes back to adding (Stuck).
 //
 // Behind switching what Leaves is retired: only then is it destroyed, replica by replica. A group that is
-// down to one replica is an owner's again. No step stops at two voters (X-1, X-5).
+// down to one replica is an owner's again. No step stops at two voters.
 type Step string
 
 // The steps.
@@ -47,7 +47,7 @@ type Replica struct {
 	Number  uint64 `json:"number,omitempty"` // the node's
 	Node    string `json:"node"`             // its fingerprint
 	Disk    string `json:"disk"`             // id of the data directory's disk
-	Owner   bool   `json:"owner"`            // of a queue with one replica (T-32): there is no group
+	Owner   bool   `json:"owner"`            // of a queue with one replica: there is no group
 	Learner bool   `json:"learner,omitempty"`
 	// Lead says that it is to lead the group whenever it can: leadership is moved to it.
 	Lead bool `json:"lead,omitempty"`

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// This file is the policy of placement: where a queue is to be, as a consequence of the registry and
+// This file is the policy of placement: where a queue is to be, as a consequence of the registry and
 // of which nodes can be reached. A replica stays where it is as long as it may; one that takes the place of a
 // damaged one is made on the same disk; any other goes to the least loaded node that has none of the queue,
 // which is the one with the fewest replicas, then the fewest to lead, then the smallest number. Pins come first.
@@ -261,7 +261,7 @@ func (s *State) warnings(q *Queue) []Condition {
 }
 
 // controlWanted are the members that the control group is to have: every node that has come and is not being
-// removed. Of those an odd number votes, at most ControlVotersMax and never two (X-5, T-37): first who does so
+// removed. Of those an odd number votes, at most ControlVotersMax and never two: first who does so
 // already, then who can be reached; who is to be emptied only if there is nobody else. nil leaves what is.
 func (s *State) controlWanted(reach func(uint64) bool) []Spot {
 	votes, here := make(map[uint64]bool), make(map[uint64]bool)

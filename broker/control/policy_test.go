@@ -9,7 +9,7 @@ import (
 )
 
 // TestPlacementsAreEven: whatever number of queues of whatever factors on whatever number of nodes, no node has two
-// replicas of one, none is without a leader, and a new one goes to nodes that have the fewest.
+// replicas of one, none is without a leader, and a new one goes to nodes that have the fewest.
 func TestPlacementsAreEven(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.SampledFrom([]int{1, 3, 4, 5, 7}).Draw(t, "nodes")

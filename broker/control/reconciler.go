@@ -28,7 +28,7 @@ type Options struct {
 	StepMax    int   // resources worked on in one step; 256 if 0
 }
 
-// Reconciler makes true what the registry says, and writes down what it found (T-21, T-23, T-24). It is a
+// Reconciler makes true what the registry says, and writes down what it found. It is a
 // NodeReconciler, and a LeaderReconciler while this node leads the control group, as one thing. It is stepped
 // by its owner, who also guards it and the State together: one goroutine at a time.
 //

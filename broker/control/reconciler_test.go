@@ -30,7 +30,7 @@ func TestErrorsBackOff(t *testing.T) {
 	q, _ := n.s.Queue("a")
 	want := Condition{CondGroup, "DiskFull", "opening: " + full.Message}
 	if q.Status.Phase != Pending || q.Status.ObservedGeneration != 0 || q.Status.Conditions[0] != want {
-		t.Errorf("%+v", q.Status) // T-23: pending, with the reason
+		t.Errorf("%+v", q.Status) // Pending, with the reason
 	}
 	if n.proposed != 1 {
 		t.Errorf("one reason took %d entries", n.proposed)
@@ -58,7 +58,7 @@ func TestErrorsBackOff(t *testing.T) {
 	n.apply("a", QueueSpec{Limits: QueueLimits{Messages: 1}})
 	n.settle()
 	if q, _ = n.s.Queue("a"); q.Status.ObservedGeneration != 1 || q.Metadata.Generation != 2 {
-		t.Errorf("observed before it was done: %+v", q) // T-24
+		t.Errorf("observed before it was done: %+v", q)
 	}
 	delete(n.err, 2)
 	n.now += 60
@@ -117,7 +117,7 @@ func TestIdleCostsNothing(t *testing.T) {
 	if allocs := testing.AllocsPerRun(100, func() { n.r.Step(n.now, n.s) }); allocs != 0 || n.ensures != before {
 		t.Errorf("an idle step makes %v allocations and %d calls", allocs, n.ensures-before)
 	}
-	n.apply("q7", QueueSpec{}) // the same again (T-17)
+	n.apply("q7", QueueSpec{}) // the same again
 	if n.settle() != Idle || n.ensures != before || n.s.Version() != version+1 {
 		t.Errorf("%d calls for an apply that changed nothing", n.ensures-before)
 	}
@@ -125,7 +125,7 @@ func TestIdleCostsNothing(t *testing.T) {
 	if n.settle() != Idle || n.ensures != before+2 { // to do it, and when it is in the registry
 		t.Errorf("%d calls for one change", n.ensures-before)
 	}
-	// A new life asks for each queue once, and writes nothing (T-17: also after a restart).
+	// A new life asks for each queue once, and writes nothing (also after a restart).
 	n.ensures, n.order, version = 0, nil, n.s.Version()
 	n.start(t, Options{})
 	if n.settle() != Idle || n.ensures != 1000 || n.s.Version() != version {
@@ -165,7 +165,7 @@ func TestLoadIsInOrder(t *testing.T) {
 }
 
 // TestErrorOfSlowWorkIsWrittenOnce: work that is started, errs, and is started again says so once, also
-// while draining; the log does not grow with the attempts (field case 39).
+// while draining; the log does not grow with the attempts.
 func TestErrorOfSlowWorkIsWrittenOnce(t *testing.T) {
 	n := &node{turns: true, err: map[uint64]error{2: errors.New("broken")}}
 	n.start(t, Options{})
@@ -410,7 +410,7 @@ func TestPins(t *testing.T) {
 }
 
 // TestOwnerElsewhere: a queue whose messages are on another disk is never made anew here, and can still be
-// deleted (T-19, T-32; field cases 18, 72a).
+// deleted.
 func TestOwnerElsewhere(t *testing.T) {
 	n := &node{}
 	n.start(t, Options{Node: "key", Disk: "d1"})
@@ -499,7 +499,7 @@ func TestStuckDestruction(t *testing.T) {
 }
 
 // TestConnectors: a connector of an unknown queue is pending with the reason, and follows what becomes of
-// the queue (T-10); nothing is said to be done that is not.
+// the queue; nothing is said to be done that is not.
 func TestConnectors(t *testing.T) {
 	n := &node{}
 	n.start(t, Options{})

@@ -2,7 +2,7 @@ package control
 
 import "time"
 
-// Kind is a kind of resource. Names are unique within one (T-18).
+// Kind is a kind of resource. Names are unique within one.
 type Kind string
 
 // The kinds.
@@ -19,18 +19,18 @@ const (
 type Metadata struct {
 	Name string `json:"name"`
 	// UID is the control-log index of the entry that made the resource: it is never used again, and
-	// it is the group id of a queue (T-12, T-19).
+	// it is the group id of a queue.
 	UID uint64 `json:"uid,omitempty"`
 	// Generation counts changes of the spec, from 1.
 	Generation uint64 `json:"generation,omitempty"`
-	// ResourceVersion is the control-log index of the last change of spec, deletion or status (T-14).
+	// ResourceVersion is the control-log index of the last change of spec, deletion or status.
 	ResourceVersion uint64 `json:"resourceVersion,omitempty"`
 	// CreationTimestamp and DeletionTimestamp are in milliseconds since 1970, from the command that
 	// made the resource or asked for its deletion; 0 is never.
 	CreationTimestamp int64 `json:"creationTimestamp,omitempty"`
 	DeletionTimestamp int64 `json:"deletionTimestamp,omitempty"`
 	// DrainUntil is when draining ends at the latest, in milliseconds since 1970. It stands with
-	// DeletionTimestamp (W-28: mandatory and finite).
+	// DeletionTimestamp (mandatory and finite).
 	DrainUntil int64 `json:"drainUntil,omitempty"`
 }
 
@@ -56,7 +56,7 @@ type QueueSpec struct {
 // QueueLimits bound what is in a queue; 0 is the default, which the profile of limits names.
 type QueueLimits struct {
 	Messages     uint64 `json:"messages"`     // messages in the queue
-	Bytes        uint64 `json:"bytes"`        // of their bodies, with 256 bytes more for each (W-26)
+	Bytes        uint64 `json:"bytes"`        // of their bodies, with 256 bytes more for each
 	MessageBytes uint64 `json:"messageBytes"` // of one body
 }
 
@@ -66,7 +66,7 @@ type PlacementSpec struct {
 	PreferredLeader string   `json:"preferredLeader,omitempty"`
 }
 
-// ConnectorSpec is what a user wants of a connector (T-10, T-11). Evidence and loss are mandatory.
+// ConnectorSpec is what a user wants of a connector. Evidence and loss are mandatory.
 type ConnectorSpec struct {
 	Protocol  string            `json:"protocol"`
 	Direction string            `json:"direction"` // source or sink
@@ -77,7 +77,7 @@ type ConnectorSpec struct {
 	Loss      string            `json:"loss"`
 }
 
-// Phase says in one word where a resource stands (T-13).
+// Phase says in one word where a resource stands.
 type Phase string
 
 // The phases.
@@ -90,7 +90,7 @@ const (
 
 // Status is what controllers found and did. It never changes the spec.
 type Status struct {
-	// ObservedGeneration is the generation whose work is done (T-24).
+	// ObservedGeneration is the generation whose work is done.
 	ObservedGeneration uint64 `json:"observedGeneration"`
 	Phase              Phase  `json:"phase"`
 	// Destroying says that draining is over and the data goes: what has it is never opened again, also

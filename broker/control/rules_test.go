@@ -17,7 +17,7 @@ func connectorSpec() ConnectorSpec {
 	}
 }
 
-// queueRules are specs with the field that is refused, "" if none is (T-9).
+// queueRules are specs with the field that is refused, "" if none is.
 var queueRules = []struct {
 	why   string
 	name  string
@@ -125,7 +125,7 @@ func judge(t *testing.T, why string, err *Error, field, says string) {
 	}
 }
 
-// TestConnectorRules: evidence and loss are mandatory (T-10, T-11, D-19).
+// TestConnectorRules: evidence and loss are mandatory.
 func TestConnectorRules(t *testing.T) {
 	big := map[string]string{}
 	for i := range 65 {

@@ -101,7 +101,7 @@ type LeaderRuntime interface {
 }
 
 // ConnectorRuntime runs connectors on this node. The rules of NodeRuntime hold. What they have got done is
-// kept by them, never in the control log (T-6).
+// kept by them, never in the control log.
 type ConnectorRuntime interface {
 	// Start runs the connector as its spec says, in place of what ran under that uid with another one.
 	Start(c Connector) (running bool, err error)
@@ -109,7 +109,7 @@ type ConnectorRuntime interface {
 	Stop(uid uint64) (done bool, err error)
 }
 
-// Drain is what draining came to, in messages (W-28).
+// Drain is what draining came to, in messages.
 type Drain struct {
 	Settled   uint64 // accepted or rejected since admission stopped, as far as this life of the node knows
 	Unsettled uint64 // with a consumer now

@@ -120,7 +120,6 @@ func expect(v uint64) *uint64 { return &v }
 
 func limited(n uint64) QueueSpec { return QueueSpec{Limits: QueueLimits{Messages: n}} }
 
-// TestVersionIsIndex: T-12, T-14, T-22.
 func TestVersionIsIndex(t *testing.T) {
 	r := newRegistry(t)
 	q := r.must(r.apply("a", limited(1)))
@@ -146,7 +145,6 @@ func TestVersionIsIndex(t *testing.T) {
 	}
 }
 
-// TestNewIsPendingWithReason: T-13, T-23.
 func TestNewIsPendingWithReason(t *testing.T) {
 	r := newRegistry(t)
 	q := r.must(r.apply("a", QueueSpec{}))
@@ -155,7 +153,7 @@ func TestNewIsPendingWithReason(t *testing.T) {
 	}
 }
 
-// TestOneOfTwoWins: two with the same expected version (T-15), for all verbs.
+// TestOneOfTwoWins: two with the same expected version, for all verbs.
 func TestOneOfTwoWins(t *testing.T) {
 	r := newRegistry(t)
 	v := r.must(r.apply("a", limited(1))).Metadata.ResourceVersion
@@ -198,7 +196,7 @@ func TestOneOfTwoWins(t *testing.T) {
 	}
 }
 
-// TestApplyAgain: 1000 times the same, also with its defaults written out, changes nothing (T-16, T-17).
+// TestApplyAgain: 1000 times the same, also with its defaults written out, changes nothing.
 func TestApplyAgain(t *testing.T) {
 	r := newRegistry(t)
 	q := r.must(r.apply("a", QueueSpec{}))
@@ -227,7 +225,7 @@ func TestDefaultsAreShown(t *testing.T) {
 	}
 }
 
-// TestCreate is refused where the name is taken, also by one that is being deleted (T-18).
+// TestCreate is refused where the name is taken, also by one that is being deleted.
 func TestCreate(t *testing.T) {
 	r := newRegistry(t)
 	r.must(r.create("a", limited(1)))
@@ -250,7 +248,7 @@ func TestCreate(t *testing.T) {
 	}
 }
 
-// TestDelete is an intent that stands, and may only end sooner (T-20, W-28).
+// TestDelete is an intent that stands, and may only end sooner.
 func TestDelete(t *testing.T) {
 	r := newRegistry(t)
 	_ = r.refused(r.delete("a"), NotFound)
@@ -299,7 +297,7 @@ func TestDrainIsNotCutShort(t *testing.T) {
 	}
 }
 
-// TestRecreate: a new id, nothing of the old (T-19).
+// TestRecreate: a new id, nothing of the old.
 func TestRecreate(t *testing.T) {
 	r := newRegistry(t)
 	old := r.must(r.apply("a", limited(1))).Metadata.UID
@@ -377,7 +375,7 @@ func TestStatusIsBounded(t *testing.T) {
 	}
 }
 
-// TestRemove takes only what a committed deletion names (T-21).
+// TestRemove takes only what a committed deletion names.
 func TestRemove(t *testing.T) {
 	r := newRegistry(t)
 	uid := r.must(r.apply("a", QueueSpec{})).Metadata.UID

@@ -13,11 +13,11 @@ import (
 
 // Bounds of resources (docs/reference/limits.md).
 const (
-	NameMax         = 512                 // bytes of a name (W-20)
+	NameMax         = 512                 // bytes of a name
 	ReplicasMax     = 7                   // of a queue
-	DrainMax        = 30 * 24 * time.Hour // of draining; it always ends (W-28)
+	DrainMax        = 30 * 24 * time.Hour // of draining; it always ends
 	DrainDefault    = 5 * time.Minute     // of draining, where neither spec nor deletion says
-	MessageOverhead = 256                 // bytes a message counts beside its body (W-26)
+	MessageOverhead = 256                 // bytes a message counts beside its body
 
 	memberMax     = 128 // bytes of a node's name or fingerprint in a spec
 	wordMax       = 128 // bytes of protocol, direction and keys of a policy
@@ -273,7 +273,7 @@ func validatePlacement(s QueueSpec, refuse func(string, string, ...any) *Error) 
 }
 
 // ValidateConnector refuses a spec that the registry would not take, by the first bad field; nil if it
-// would. Evidence and loss are texts of the connector's own: nothing is taken over by analogy (T-11, D-19).
+// would. Evidence and loss are texts of the connector's own: nothing is taken over by analogy.
 func ValidateConnector(name string, s ConnectorSpec) *Error {
 	refuse := func(field, format string, args ...any) *Error {
 		return invalid(KindConnector, name, field, field+" "+format, args...)

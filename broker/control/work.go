@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 )
 
-// removal takes a queue down, in the order of T-21. What is over is in the registry where it matters and
+// removal takes a queue down, step by step. What is over is in the registry where it matters and
 // asked for again where it does not, so it goes on from wherever a crash left it.
 func (r *NodeReconciler) removal(t *task, q Queue, row *Replica) outcome {
 	st := q.Status

@@ -242,7 +242,7 @@ func (w *world) raw(conf *tls.Config) error {
 	return w.echo(c)
 }
 
-// T-7: what is proved is a key. A certificate alone, no certificate, another protocol, an older TLS: no connection.
+// What is proved is a key. A certificate alone, no certificate, another protocol, an older TLS: no connection.
 func TestNodeRefusesHandshakes(t *testing.T) {
 	w := newWorld(t, nil)
 	go w.accept(nil)

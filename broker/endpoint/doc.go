@@ -4,7 +4,7 @@
 //
 // Client and broker, and broker and broker, meet over QUIC with TLS 1.3 and a certificate on both sides. A
 // certificate is only a vessel for a key: who somebody is, is the SHA-256 fingerprint of the public
-// key that was proved in the handshake (T-7), and what it may do is the role that the trust set gives it.
+// key that was proved in the handshake, and what it may do is the role that the trust set gives it.
 //
 // # What it promises
 //

@@ -25,7 +25,7 @@ func identity(t *testing.T, dir, name string) *endpoint.Identity {
 	return id
 }
 
-// T-7: a key keeps its name for ever, and the certificate is only its vessel.
+// A key keeps its name for ever, and the certificate is only its vessel.
 func TestIdentityStays(t *testing.T) {
 	dir := t.TempDir()
 	first := identity(t, dir, "n1").Fingerprint()

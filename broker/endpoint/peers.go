@@ -11,7 +11,7 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-// The protocols between nodes: consensus and bodies never share a connection (T-44, W-52).
+// The protocols between nodes: consensus and bodies never share a connection.
 const (
 	ALPNRaft    = "weida-raft/1"
 	ALPNPayload = "weida-payload/1"

@@ -30,7 +30,7 @@ const knockEvery = 3 * time.Second
 // dialOneOfSome bounds the attempt at one of several addresses.
 const dialOneOfSome = time.Second
 
-// resolvedMax bounds the addresses that one name stands for (W-41).
+// resolvedMax bounds the addresses that one name stands for.
 const resolvedMax = 8
 
 // run keeps the link up until it ends.

@@ -2,8 +2,8 @@
 //
 // # What it is for
 //
-// Two nodes share two connections, one for consensus and one for bodies, however many groups they have in common
-// (T-39, T-44). The node with the smaller fingerprint dials both, to the one UDP port that clients use as well.
+// Two nodes share two connections, one for consensus and one for bodies, however many groups they have in common. The
+// node with the smaller fingerprint dials both, to the one UDP port that clients use as well.
 //
 //	raft connection     an exchange: one shard's messages of one round        a bidirectional stream each
 //	                    heartbeats of all groups, one frame per tick          one stream, newest first
@@ -15,11 +15,11 @@
 //   - Nothing is decoded before both sides have proved who they are: key, cluster, node number, disk and incarnation.
 //     Nothing of an earlier incarnation is handed over once a later one has shown itself.
 //   - Frames of one group come in the order in which they were sent. A frame waits for a gap in its own group's
-//     numbers only, and not longer than one heartbeat; then what is missing counts as lost.
+//     numbers only, and not longer than one heartbeat; then what is missing counts as lost.
 //   - A stream that nobody reads delays no other: every stream is read to its end within a bound and waits for no
-//     group, and what is on its way on a raft connection never fills its window (T-40, T-41).
+//     group, and what is on its way on a raft connection never fills its window.
 //   - At most raft_streams_max exchanges are on their way to a node; what comes beyond is merged into later ones, the
-//     oldest is dropped beyond a bound, and both are counted (T-43).
+//     oldest is dropped beyond a bound, and both are counted.
 //   - Nothing that comes from the wire is believed before its bound, and memory per node is bounded in both directions.
 //
 // # Who may call what

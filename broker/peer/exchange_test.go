@@ -17,7 +17,7 @@ func holding() (held chan struct{}, release func()) {
 	return held, sync.OnceFunc(func() { close(held) })
 }
 
-// T-40, T-41: the reading side stops reading one stream. Frames of other groups and heartbeats come all the same, the
+// The reading side stops reading one stream. Frames of other groups and heartbeats come all the same, the
 // group's own later frames once the gap is older than one heartbeat, and the late one never.
 func TestStalledStreamStallsNothingElse(t *testing.T) {
 	held, release := holding()
@@ -65,7 +65,7 @@ func TestStalledStreamStallsNothingElse(t *testing.T) {
 	b.got.until(t, "the third frame", func() bool { return slices.Equal(b.got.frames[1], []string{"second", "third"}) })
 }
 
-// T-41: streams that nobody reads hold as much of the connection's window as they may. Heartbeats come all the same.
+// Streams that nobody reads hold as much of the connection's window as they may. Heartbeats come all the same.
 func TestHeartbeatsComeBesideAFullWindow(t *testing.T) {
 	held, release := holding()
 	defer release()
@@ -126,7 +126,7 @@ func TestHeartbeatsComeBesideAFlood(t *testing.T) {
 	flood.Wait()
 }
 
-// T-43: with a budget of 8, calls of 100 groups beyond it are merged, counted, and all arrive in order.
+// With a budget of 8, calls of 100 groups beyond it are merged, counted, and all arrive in order.
 func TestBudgetOfExchanges(t *testing.T) {
 	const budget, groups, rounds = 8, 100, 20
 	held, release := holding()
@@ -220,7 +220,7 @@ func TestOldestIsDroppedBeyondTheBound(t *testing.T) {
 	}
 }
 
-// T-39: two connections between two nodes, from one port to one port, however many groups.
+// Two connections between two nodes, from one port to one port, however many groups.
 func TestConnectionsDoNotGrowWithGroups(t *testing.T) {
 	r := newRig(t, 2, nil)
 	a, b := r.nodes[0], r.nodes[1]

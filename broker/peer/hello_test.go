@@ -108,7 +108,7 @@ func reason(t testing.TB, c *endpoint.Conn, err error) Why {
 	return why
 }
 
-// Matrix 44, W0: whoever is not the member that its key stands for is refused, with a code and a typed event, and
+// Matrix 44: whoever is not the member that its key stands for is refused, with a code and a typed event, and
 // nothing that follows on the connection is read.
 func TestWrongIdentitiesAreRefused(t *testing.T) {
 	r := newRig(t, 2, nil)
@@ -267,7 +267,7 @@ func TestIncarnations(t *testing.T) {
 	there.got.await(t, "up 1 in 1")
 }
 
-// W0(v): what an earlier incarnation sent is not handed over once a later one is there, even if it was read before.
+// What an earlier incarnation sent is not handed over once a later one is there, even if it was read before.
 func TestFramesOfEarlierIncarnationsAreDropped(t *testing.T) {
 	read := make(chan struct{}, 1)
 	held, release := holding()
@@ -438,7 +438,7 @@ func (s *stranger) answer(change func(*hello)) (Why, error) {
 	return reason(s.t, c, nil), nil
 }
 
-// W0: the side that dials examines the other as strictly, and goes on trying.
+// The side that dials examines the other as strictly, and goes on trying.
 func TestDiallerRefusesWrongIdentities(t *testing.T) {
 	r := newRig(t, 2, nil)
 	me, there := r.nodes[0], r.nodes[1]

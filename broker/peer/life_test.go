@@ -294,7 +294,7 @@ func TestNothingIsLeftBehind(t *testing.T) {
 	}
 }
 
-// W0(v): however a node ends and comes back, what it sends under one incarnation arrives between the words that this
+// However a node ends and comes back, what it sends under one incarnation arrives between the words that this
 // incarnation is up and that it is down, or never.
 func TestIncarnationsNeverMix(t *testing.T) {
 	seed := testseed.First(t)

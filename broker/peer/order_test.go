@@ -50,7 +50,7 @@ func (s *sorter) want(group raftstore.GroupID, want ...string) {
 	}
 }
 
-// a frame waits for a gap in its own group's numbers only.
+// A frame waits for a gap in its own group's numbers only.
 func TestFrameWaitsForItsOwnGroupOnly(t *testing.T) {
 	s := newSorter(t)
 	s.comes(1, 2)
@@ -65,7 +65,7 @@ func TestFrameWaitsForItsOwnGroupOnly(t *testing.T) {
 	}
 }
 
-// a gap older than one heartbeat counts as lost, not a moment earlier; what comes too late is dropped.
+// A gap older than one heartbeat counts as lost, not a moment earlier; what comes too late is dropped.
 func TestGapCountsAsLostAfterOneHeartbeat(t *testing.T) {
 	s := newSorter(t)
 	s.comes(1, 1)

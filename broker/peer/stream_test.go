@@ -17,7 +17,7 @@ import (
 	"weida/raftstore"
 )
 
-// T-44, T-46: heartbeats and exchanges come while a long transfer is held half-way, and none of its bytes travels on
+// Heartbeats and exchanges come while a long transfer is held half-way, and none of its bytes travels on
 // the raft connection.
 func TestHeartbeatsComeBesideALongTransfer(t *testing.T) {
 	const size, beats = 64 << 20, 50

@@ -22,7 +22,7 @@ func TestSettleIsAnsweredToWhoAsked(t *testing.T) {
 	}
 }
 
-// A second Attach takes the subscription over, with what was open and all that was delivered.
+// A second Attach takes the subscription over, with what was open and all that was delivered.
 func TestSecondAttach(t *testing.T) {
 	q := newTable(t)
 	q.publish(Command{Kind: Publish}, Effect{Kind: Published})
@@ -42,7 +42,7 @@ func TestSecondAttach(t *testing.T) {
 	q.do(attach, Effect{Kind: Attached, Session: 3, Delivered: 2, Limit: 3}, assigned(3, 3))
 }
 
-// Credit starts at 0, is absolute, never falls, and nothing is delivered beyond it (W-23).
+// Credit starts at 0, is absolute, never falls, and nothing is delivered beyond it.
 func TestCredit(t *testing.T) {
 	q := newTable(t)
 	for i := range uint64(5) {
@@ -162,7 +162,7 @@ func TestUnsettledIsBounded(t *testing.T) {
 	}
 }
 
-// Subscriptions take turns, and none gets what another has (W-25).
+// Subscriptions take turns, and none gets what another has.
 func TestTurns(t *testing.T) {
 	q := newTable(t)
 	q.attach("a", 1, 9)
@@ -220,7 +220,7 @@ func TestLostTailSettle(t *testing.T) {
 	}
 }
 
-// A settle that names anything but the very delivery that is open changes nothing (W-55).
+// A settle that names anything but the very delivery that is open changes nothing.
 func TestStaleSettles(t *testing.T) {
 	q := newTable(t)
 	q.publish(Command{Kind: Publish}, Effect{Kind: Published})

@@ -11,12 +11,12 @@
 //
 //   - Offsets are dense and follow the order of commit. One queue, one order.
 //   - A message is assigned to one subscription at a time, lowest offset first, and never beyond the
-//     subscription's credit, which is an absolute limit: it starts at 0 and the highest one named stands (W-23). One
+//     subscription's credit, which is an absolute limit: it starts at 0 and the highest one named stands. One
 //     command assigns AssignMax at most; Behind asks for another.
-//   - What was settled by accept or reject is never assigned again; what was not is, with the next attempt (W-55).
+//   - What was settled by accept or reject is never assigned again; what was not is, with the next attempt.
 //   - A settle names offset, attempt and term; one that is not the open delivery changes nothing.
 //   - A message that was published is discarded by nobody but who settles it or purges the queue; beyond a limit, new
-//     ones are refused (W-27).
+//     ones are refused.
 //   - A producer's sequence stands for one message: as long as it is at or above the producer's low, a repetition is
 //     answered with the offset and term of the first one. What was refused is no outcome and can come again. There is
 //     no window of time. A repetition with another digest is refused.

@@ -306,7 +306,7 @@ func (b *both) check(t *rapid.T) {
 	}
 }
 
-// TestQueueModel compares every effect, count and peek with the model's, through restores and views (W-20 to W-31).
+// TestQueueModel compares every effect, count and peek with the model's, through restores and views.
 func TestQueueModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := &both{s: &State{}, m: newModel(), ref: Ref{Term: 1}}

@@ -12,7 +12,7 @@ func (t *table) counts(want Counts) {
 	}
 }
 
-// Beyond a limit a publish is refused and its body freed; nothing that was confirmed makes room (W-26, W-27).
+// Beyond a limit a publish is refused and its body freed; nothing that was confirmed makes room.
 func TestLimits(t *testing.T) {
 	full := Effect{Kind: Refused, Reason: Full}
 	plain := Command{Kind: Publish, Length: 44}
@@ -76,7 +76,7 @@ func TestNegativeLength(t *testing.T) {
 	new(State).Apply(Command{Kind: Publish, Length: -1}, nil)
 }
 
-// A closed queue takes nothing and delivers what it has (W-28).
+// A closed queue takes nothing and delivers what it has.
 func TestClosed(t *testing.T) {
 	q := newTable(t)
 	q.register("p", 1, Effect{Kind: Registered, Slot: 1, Next: 1, Low: 1})

@@ -70,7 +70,7 @@ func (t *table) settle(id string, offset, attempt, term uint64, verb Verb) Effec
 	}, nil)[0].Kind
 }
 
-// A producer id belongs to who used it first, as long as it is registered; its slot is never given again (W-31, X-16).
+// A producer id belongs to who used it first, as long as it is registered; its slot is never given again.
 func TestProducerBelongsToItsIdentity(t *testing.T) {
 	q := newTable(t)
 	q.register("p", 1, Effect{Kind: Registered, Slot: 1, Next: 1, Low: 1})
@@ -98,7 +98,7 @@ func TestUnknownProducer(t *testing.T) {
 }
 
 // A duplicate is answered with the offset and term of the original, whether that is there, under delivery, settled or
-// purged, and never is a second copy.
+// purged, and never is a second copy.
 func TestDuplicate(t *testing.T) {
 	q := newTable(t)
 	q.register("p", 1, Effect{Kind: Registered, Slot: 1, Next: 1, Low: 1})

@@ -42,7 +42,7 @@ func (f *Deliver) decode(d *dec) {
 	f.Large, f.Stream, f.Length, f.Body = d.body()
 }
 
-// Credit raises the absolute delivery limit; the highest wins, a lower one changes nothing (W-23).
+// Credit raises the absolute delivery limit; the highest wins, a lower one changes nothing.
 type Credit struct{ Limit uint64 }
 
 // Type is TypeCredit.

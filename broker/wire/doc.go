@@ -9,10 +9,10 @@
 //
 //   - Decoding is strict: an unknown type, an undefined value, a length beyond the frame's bound or
 //     bytes left over is a *FormatError, never a guess. `Stored` without a level and `Replicated`
-//     of fewer than two cannot be decoded (D-4, D-6).
+//     of fewer than two cannot be decoded.
 //   - Decoding allocates at most the bytes that arrived; no length from the wire is trusted before its bound.
 //   - Decode(Encode(f)) = f for every frame that Encode takes.
-//   - Evidence has a partial order and no total one: Covers compares per axis (D-12, D-13).
+//   - Evidence has a partial order and no total one: Covers compares per axis.
 //
 // # Who may call what
 //

@@ -46,7 +46,7 @@ const (
 const (
 	// InlineMax is the largest body inside a frame; a larger one has a stream of its own.
 	InlineMax = 64 << 10
-	// QueueMax is the longest queue name (W-20).
+	// QueueMax is the longest queue name.
 	QueueMax = 512
 	// IDMax is the longest producer or subscription id.
 	IDMax = 64

@@ -62,7 +62,7 @@ func (e Evidence) Validate() error {
 }
 
 // Covers says that e is at least w on both axes. Stored(Flushed) and Replicated(3, written) do not
-// cover each other: the order is partial (D-12).
+// cover each other: the order is partial.
 func (e Evidence) Covers(w Want) bool {
 	return e.Validate() == nil && e.Persistence >= w.Persistence && e.Replicas >= w.Replicas
 }

@@ -9,7 +9,7 @@ import (
 	"weida/broker/wire"
 )
 
-// Covers is the product of two orders: reflexive, antisymmetric, transitive, and not total (D-12, D-13).
+// Covers is the product of two orders: reflexive, antisymmetric, transitive, and not total.
 func TestEvidenceIsPartiallyOrdered(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b, c := anyEvidence(t), anyEvidence(t), anyEvidence(t)
@@ -65,12 +65,12 @@ func TestWantsAsText(t *testing.T) {
 	})
 	for text, says := range map[string]string{
 		"":                     "is no evidence",
-		"stored":               "stored:written", // D-4: no default level
+		"stored":               "stored:written", // No default level
 		"stored:":              "is no evidence",
 		"flushed":              "is no evidence",
 		"replicated":           "is no evidence",
 		"replicated:":          "between 2 and",
-		"replicated:1":         "not replicated", // D-6
+		"replicated:1":         "not replicated",
 		"replicated:0:flushed": "not replicated",
 		"replicated:256":       "between 2 and",
 		"replicated:-3":        "between 2 and",

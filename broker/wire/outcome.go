@@ -4,7 +4,7 @@ package wire
 // together with their sequences, from Offset on. Accepted evidence has neither offset nor term.
 type EvidenceFrame struct {
 	First, Count uint64
-	Evidence     Evidence // achieved, not requested (D-17)
+	Evidence     Evidence // achieved, not requested
 	Offset, Term uint64
 }
 
@@ -51,7 +51,7 @@ func (f *Refused) decode(d *dec) {
 	f.Detail = d.text(DetailMax, "detail")
 }
 
-// Below says that a message is in the queue with less than its want. It is not success.
+// Below says that a message is in the queue with less than its want. It is not success.
 type Below struct {
 	Seq          uint64
 	Evidence     Evidence

@@ -23,7 +23,7 @@ import (
 	"weida/internal/input/document"
 )
 
-// nodeFile is a node's configuration: identity, paths, addresses and node-wide numbers, never a queue (T-26).
+// nodeFile is a node's configuration: identity, paths, addresses and node-wide numbers, never a queue.
 type nodeFile struct {
 	Name       string `yaml:"name"`
 	Data       string `yaml:"data"`            // data directory, relative to the file
@@ -272,7 +272,7 @@ func loadContext(cmd *cobra.Command) (client.Options, error) {
 	return client.Options{Addrs: c.Addresses, Identity: id, Trust: endpoint.NewTrust(roles)}, nil
 }
 
-// seeds checks the seeds: a cluster of two is refused (T-37), and so is a list in which a node stands twice, or lacks
+// seeds checks the seeds: a cluster of two is refused, and so is a list in which a node stands twice, or lacks
 // what makes it one. Whether this node is among them is a matter of its key.
 func (n *nodeFile) seeds() error {
 	if len(n.Seeds) == 2 {

@@ -17,7 +17,7 @@ import (
 	"weida/internal/input/document"
 )
 
-// A node file never names a queue, and an unknown key is shown with the nearest known one (T-26).
+// A node file never names a queue, and an unknown key is shown with the nearest known one.
 func TestNodeFileKeys(t *testing.T) {
 	for text, want := range map[string]string{
 		"name: n1\nqueues: [demo]\n":       "queues are not configured in a node file",
@@ -32,7 +32,7 @@ func TestNodeFileKeys(t *testing.T) {
 	}
 }
 
-// The numbers of consensus are the node's, and what cannot be is refused before anything starts (T-55).
+// The numbers of consensus are the node's, and what cannot be is refused before anything starts.
 func TestConsensusOfANodeFile(t *testing.T) {
 	var f nodeFile
 	text := "name: n1\nconsensus:\n  election: 3s\n  heartbeat: 300ms\n  streams: 64\n"
@@ -92,7 +92,7 @@ func FuzzNodeFile(f *testing.F) {
 	})
 }
 
-// What may stand as seeds (T-37).
+// What may stand as seeds.
 func TestSeeds(t *testing.T) {
 	one := func(i int) seedEntry {
 		return seedEntry{fmt.Sprintf("n%d", i), fmt.Sprintf("h:%d", i), "sha256:" + strings.Repeat(fmt.Sprint(i), 64)}

@@ -10,7 +10,7 @@ import (
 var x, o, z = strings.Repeat("x", 512), strings.Repeat("o", 512), strings.Repeat("\x00", 512)
 
 // powerCuts is what was done, and every state that a power cut may leave: the first is what KeepNone
-// leaves, the last what KeepAll leaves. D-2, D-3.
+// leaves, the last what KeepAll leaves.
 var powerCuts = []struct {
 	name string
 	do   func(d disk)

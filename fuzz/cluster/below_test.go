@@ -16,7 +16,7 @@ import (
 
 // One node of three is dead: what asks for three replicas ends as committed below request with two, and two disks hold
 // it; what asks for two is ok. Two are dead: it is refused as no quorum, in bounded time, and a queue that has one
-// replica goes on. Both come back, and it goes on by itself (D-11, X-4, T-51, T-52).
+// replica goes on. Both come back, and it goes on by itself.
 func TestNodesAreMissing(t *testing.T) {
 	every(t)
 	t.Parallel() // mostly it waits for elections and for what is silent

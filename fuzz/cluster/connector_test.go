@@ -13,7 +13,7 @@ import (
 )
 
 // The majority of the control group is killed: a connector that runs goes on with what it was told last, and so it does
-// after its node was killed and started again with nobody to ask (B-230.2, T-49).
+// after its node was killed and started again with nobody to ask.
 func TestConnectorGoesOnWithoutControl(t *testing.T) {
 	every(t)
 	t.Parallel() // mostly it waits for elections and for what is silent

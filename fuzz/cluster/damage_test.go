@@ -15,8 +15,8 @@ import (
 
 // While a producer and a consumer never pause, nodes are killed, a byte in the middle of a log is changed, a directory
 // goes, and they are started again: the leader's replica of the queue, a follower's, and a node's control log. Every
-// group is healthy again without anybody's help, nothing that was confirmed is missing, and what was damaged lies aside
-// (field cases 3, 4, 9, 10, 18; T-52).
+// group is healthy again without anybody's help, nothing that was confirmed is missing, and what was damaged lies
+// aside.
 func TestDamageHealsInUse(t *testing.T) {
 	every(t)
 	t.Parallel() // mostly it waits for elections and for what is silent

@@ -10,7 +10,7 @@
 //	WEIDA_LONG=1 go test -timeout 60m -v ./fuzz/cluster
 //
 // The first has small counts, the second large ones; without either only the first scenarios run. What a cluster is
-// and what it promises is in docs/explanation/architecture.md and docs/explanation/fault-model.md.
+// and what it promises is in docs/architecture.md and docs/guarantees.md.
 //
 // The tests on disks whose power is cut need root, and run side by side:
 //

@@ -18,7 +18,7 @@ import (
 )
 
 // A queue is made with three replicas, brought to one and to three again, while a producer and a consumer never pause:
-// nothing is lost, nothing comes twice, and nothing is refused that is not done when it is tried again (B-229.8, T-34).
+// nothing is lost, nothing comes twice, and nothing is refused that is not done when it is tried again.
 func TestFactorFallsAndRisesInUse(t *testing.T) {
 	r := newRig(t, 3)
 	r.apply("q", control.QueueSpec{Replicas: 3})
@@ -70,7 +70,7 @@ func (r *rig) owned(l *ledger) {
 }
 
 // A queue is deleted and made again under its name while a node is down that has a replica of it. When that node
-// returns, nothing of the old queue appears, and nothing of it is left there (T-19).
+// returns, nothing of the old queue appears, and nothing of it is left there.
 func TestNameIsTakenAgainWhileANodeIsDown(t *testing.T) {
 	every(t)
 	t.Parallel() // mostly it waits for elections and for what is silent
@@ -131,7 +131,7 @@ func groupDirs(dir string) (list []uint64, err error) {
 	return list, err
 }
 
-// Every node is killed at once, in the middle of publishes, and started again: what was confirmed is there (T-52, D-1).
+// Every node is killed at once, in the middle of publishes, and started again: what was confirmed is there.
 func TestAllAreKilledAtOnce(t *testing.T) {
 	every(t)
 	t.Parallel()

@@ -8,7 +8,7 @@ import (
 )
 
 // The leader is killed in the middle of publishes: every message ends as ok, and is there once and in order, on as
-// many disks as its evidence says (T-52, B-229, D-1).
+// many disks as its evidence says.
 func TestLeaderIsKilledWhilePublishing(t *testing.T) {
 	r := newRig(t, 3)
 	r.apply("q", control.QueueSpec{Replicas: 3})

@@ -24,7 +24,7 @@ import (
 const electionMax = 10 * time.Second
 
 // Three nodes are stopped and started, one after the other, under load: every group has a leader soon after each, no
-// message that was confirmed is lost, and in the end the leaders are spread evenly (T-52, X-10).
+// message that was confirmed is lost, and in the end the leaders are spread evenly.
 func TestRollingRestart(t *testing.T) {
 	every(t)
 	r := newRig(t, 3)

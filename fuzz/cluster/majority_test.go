@@ -20,7 +20,7 @@ func pinned(names ...string) control.QueueSpec {
 
 // The majority of the control group is killed. Every change of resources and members is refused, with the reason, and
 // every queue that has its own majority takes and delivers messages, also after a survivor was killed and started
-// again, with nobody to ask (B-230.1, B-230.2, B-230.4, T-47, T-48, T-50).
+// again, with nobody to ask.
 func TestControlMajorityIsKilled(t *testing.T) {
 	every(t)
 	t.Parallel() // mostly it waits for elections and for what is silent
@@ -129,7 +129,7 @@ func (r *rig) refusals() {
 }
 
 // The majority of one queue's replicas is killed: it alone takes and delivers nothing. Another queue goes on, and
-// queues are made and deleted. When the nodes are back, it goes on by itself (B-230.3, B-230.4, T-51, T-53).
+// queues are made and deleted. When the nodes are back, it goes on by itself.
 func TestQueueMajorityIsKilled(t *testing.T) {
 	every(t)
 	t.Parallel() // mostly it waits for elections and for what is silent

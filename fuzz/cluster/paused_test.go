@@ -115,7 +115,7 @@ func (w *witness) disks() {
 	}
 }
 
-// Field case 2 (nats-server 7567): two nodes stand still, the third loses its power and comes back; then one stands
+// Field report nats-server 7567: two nodes stand still, the third loses its power and comes back; then one stands
 // still and another loses its power; again and again, whoever leads. Everything that was confirmed is there, on as
 // many disks as was said, and the replicas agree on every entry.
 func TestPausedAndCut(t *testing.T) {

@@ -17,5 +17,5 @@
 // moments hit is the operating system's.
 //
 // Power cuts, full disks and partitions need root; --target attacks nobody and only loads and judges a cluster of one's
-// own. The page docs/how-to/attack-a-cluster.md shows all of it.
+// own. The page docs/reference/crash-test.md shows all of it.
 package main

@@ -15,5 +15,5 @@
 // A live line shows how far it is. At the first contradiction it stops, prints the history of what it is about, keeps
 // the data directory, what the node said and the last events in kill-artefacts-SEED, and ends with status 1. A seed
 // decides load and moments; what the moments hit is the operating system's. `go test ./fuzz/kill` does a few kills;
-// WEIDA_KILLS sets how many, WEIDA_SEED repeats a load. The fault model is in docs/explanation/fault-model.md.
+// WEIDA_KILLS sets how many, WEIDA_SEED repeats a load. The fault model is in docs/guarantees.md.
 package main

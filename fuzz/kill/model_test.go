@@ -160,7 +160,7 @@ func TestMessages(t *testing.T) {
 	}
 }
 
-// TestEvidence shows the model answers (D-6, D-17, T-33).
+// TestEvidence shows the model answers.
 func TestEvidence(t *testing.T) {
 	strong := send(1, "", 0)
 	strong.Want = flushedE
@@ -193,7 +193,7 @@ func TestEvidence(t *testing.T) {
 	want(t, "answered twice", "ANSWER", tale(strong, with(func(*answered) {}), with(func(*answered) {})))
 }
 
-// TestRetries: a sequence that is sent again has one place and no second copy (T-33, Q6).
+// TestRetries: a sequence that is sent again has one place and no second copy (Q6).
 func TestRetries(t *testing.T) {
 	again := func(n int, seq uint64) sent {
 		s := send(n, "p", seq)
@@ -232,7 +232,7 @@ func TestRetries(t *testing.T) {
 	}
 }
 
-// TestDeliveries: what is settled stays so, and what is not returns with a higher attempt (W-55, Q6c, Q7).
+// TestDeliveries: what is settled stays so, and what is not returns with a higher attempt (Q6c, Q7).
 func TestDeliveries(t *testing.T) {
 	stored := []event{send(1, "", 0), ok(1, 0)}
 	in, out := books{In: 1, Ready: 1}, books{In: 1, Accepted: 1}

@@ -99,7 +99,7 @@ func leaves(version uint64) *resource {
 	return r
 }
 
-// TestRegistry: versions and generations rise, what is asked is what stands, and nothing else changes (T-14 to T-21).
+// TestRegistry: versions and generations rise, what is asked is what stands, and nothing else changes.
 func TestRegistry(t *testing.T) {
 	apply := func(f fate, now *resource) []event {
 		return []event{
@@ -154,7 +154,7 @@ func TestRegistry(t *testing.T) {
 	}
 }
 
-// TestDeletions: a deletion that was confirmed stays, and a queue that is made again shares nothing (T-19 to T-21).
+// TestDeletions: a deletion that was confirmed stays, and a queue that is made again shares nothing.
 func TestDeletions(t *testing.T) {
 	deletion := func(f fate) []event {
 		list := []event{mutating{Op: 5, Queue: "q", Verb: "delete"}, mutated{Op: 5, Queue: "q", Fate: f}}

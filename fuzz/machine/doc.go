@@ -6,5 +6,5 @@
 // mount of its own in its temporary directory and takes both away again. One process at a time; nothing outside the
 // test's directory is touched but one loop device.
 //
-// The faults that it makes are those of docs/explanation/fault-model.md.
+// The faults that it makes are those of docs/guarantees.md.
 package machine

@@ -28,5 +28,5 @@
 // disk that is cut, stalled or failing are errors of the caller's, or wait: whoever stalls a disk must let it go on.
 //
 // A device that reports a flush that it did not carry out is what Lie makes: then losses are the device's, and a suite
-// has to see them. The faults themselves are those of docs/explanation/fault-model.md.
+// has to see them. The faults themselves are those of docs/guarantees.md.
 package powercut

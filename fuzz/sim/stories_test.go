@@ -7,7 +7,7 @@ import (
 	"weida/wal"
 )
 
-// A follower loses power under its leader, and has lost nothing that it acknowledged (reliability D1).
+// A follower loses power under its leader, and has lost nothing that it acknowledged.
 func TestFollowerLosesPower(t *testing.T) {
 	stage(t, 3, func(s *scene) {
 		one := s.Publish(1, onThree)
@@ -19,8 +19,8 @@ func TestFollowerLosesPower(t *testing.T) {
 	})
 }
 
-// Two stand still, the third loses power, they go on without it: what was acknowledged is there (D2; field case
-// 2: nats-server 7567).
+// Two stand still, the third loses power, they go on without it: what was acknowledged is there
+// (nats-server 7567).
 func TestPausesAndPowerCut(t *testing.T) {
 	stage(t, 3, func(s *scene) {
 		for range 20 {
@@ -100,7 +100,7 @@ func TestBridge(t *testing.T) {
 	})
 }
 
-// A follower is away while messages come, are settled, and their bodies are gone: it catches up (T-45).
+// A follower is away while messages come, are settled, and their bodies are gone: it catches up.
 func TestAwayLongerThanPayload(t *testing.T) {
 	stage(t, 3, func(s *scene) {
 		s.Kill(3)
@@ -160,7 +160,7 @@ func TestMembershipInPartition(t *testing.T) {
 	})
 }
 
-// twoVotes is the story of a vote that is given, forgotten in a power cut, and given again (D3).
+// twoVotes is the story of a vote that is given, forgotten in a power cut, and given again.
 func twoVotes(s *scene) {
 	voter := s.node(3)
 	s.Isolate(1)
