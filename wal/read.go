@@ -96,6 +96,9 @@ func (l *Log) readError(s *seg, err error) error {
 	if err == nil {
 		return nil
 	}
+	if isAbsent(err) && s.trimming.Load() {
+		return fmt.Errorf("wal: group %d: %w: %w", uint64(l.group), ErrTrimmed, err)
+	}
 	return fmt.Errorf("wal: group %d: %w", uint64(l.group), withPath(err, l.segPath(s.file.Segment)))
 }
 

@@ -45,7 +45,7 @@ func (s *Scrub) segment(t *scrubFile, limit int64) (n int64, over bool, err erro
 	}
 	f, err := s.log.fs.Open(s.path(t), fsync.ReadOnly)
 	if isAbsent(err) {
-		if s.segmentNow(t.segment) != nil {
+		if !v.trimming.Load() {
 			err = corruptAt("", s.log.group, 0, "the file is missing, but the manifest names it")
 			s.tell(t, Damage{Kind: DamagedIndex, Needed: true, Err: err})
 		}

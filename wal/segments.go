@@ -28,6 +28,8 @@ type seg struct {
 	copied segment.Position  // end of the last batch with copies of what is in it
 	flawed bool              // full, and what is needed in it can't be read: it is sealed when that is mended
 	h      *handle
+	// trimming is set when a trim job takes the segment. The job removes the file before the owner forgets the segment.
+	trimming atomic.Bool
 }
 
 // handle is an open file of a segment, shared by readers. Guarded by Log.mu.

@@ -60,6 +60,7 @@ func (l *Log) trimWork() *work {
 	numbers := make([]segment.Number, 0, len(p.segs))
 	for _, s := range p.segs {
 		numbers = append(numbers, s.file.Segment)
+		s.trimming.Store(true)
 	}
 	return &work{
 		kind: JobTrim,
