@@ -11,7 +11,7 @@ import (
 
 // bodyWriter is a large body on its way into its own file.
 type bodyWriter struct {
-	group *seat
+	group *groupBase
 	file  *wal.BodyFile
 	// admits says why the group takes no messages now, nil if it does: a body under way is one
 	admits func() error

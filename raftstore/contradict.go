@@ -57,7 +57,7 @@ func (r *replica) contradicts(entry wal.Mark) bool {
 // refusesSnapshot reports whether a snapshot contradicts the entries that are applied here. It halts the replica unless
 // the sender has been deposed.
 func (r *replica) refusesSnapshot(a *arrivedSnapshot) bool {
-	if r.halted != nil || r.stopping || r.closed() || r.supply.frozen() || !r.contradicts(a.mark) {
+	if r.halted != nil || r.stopping || r.closed() || r.bodyReplicator.frozen() || !r.contradicts(a.mark) {
 		return false
 	}
 	if a.term >= r.term && r.placed(a.sender, a.from) {

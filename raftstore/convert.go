@@ -37,14 +37,14 @@ type heritage struct {
 
 // load gives the machine everything that an owner's log holds: the newest snapshot and every entry behind it, for
 // written is committed.
-func (o *seat) load() (h heritage, err error) {
+func (o *groupBase) load() (h heritage, err error) {
 	if err := o.loadSnapshot(&h); err != nil {
 		return h, err
 	}
 	return h, o.loadEntries(&h)
 }
 
-func (o *seat) loadSnapshot(h *heritage) error {
+func (o *groupBase) loadSnapshot(h *heritage) error {
 	r, err := o.log.OpenSnapshot()
 	if errors.Is(err, wal.ErrAbsent) {
 		return nil
@@ -70,7 +70,7 @@ func (o *seat) loadSnapshot(h *heritage) error {
 }
 
 // loadContent makes a snapshot, of an owner or of a replica, the state of the machine.
-func (o *seat) loadContent(r io.Reader, h *heritage) error {
+func (o *groupBase) loadContent(r io.Reader, h *heritage) error {
 	b := bufio.NewReader(r)
 	var src Source = source{b}
 	if begin, err := b.Peek(len(snapshotMagic)); err == nil && string(begin) == snapshotMagic {
@@ -92,7 +92,7 @@ func (o *seat) loadContent(r io.Reader, h *heritage) error {
 }
 
 // loadEntries applies every entry behind the snapshot.
-func (o *seat) loadEntries(h *heritage) error {
+func (o *groupBase) loadEntries(h *heritage) error {
 	var p plan
 	end := o.log.Last().Index + 1
 	for o.last.Index+1 < end {
@@ -112,7 +112,7 @@ func (o *seat) loadEntries(h *heritage) error {
 	return nil
 }
 
-func (o *seat) loadEntry(p *plan, e *segment.Entry, h *heritage) error {
+func (o *groupBase) loadEntry(p *plan, e *segment.Entry, h *heritage) error {
 	o.snap.grown += int64(len(e.Data))
 	if e.Type == segment.EntryNormal {
 		return o.applyRead(p, e.Term, e.Index, e.Data)
@@ -138,7 +138,7 @@ func (s source) WriteTo(w io.Writer) (int64, error) { return io.Copy(w, s.r) }
 // turn ends the log as it was: an empty entry of term t, flushed, and a snapshot at it with which the other kind
 // begins.
 // The hard state of term t is durable, for the flush of the entry is waited for by making it so.
-func (o *seat) turn(t Term, wrap func(Source) Source) error {
+func (o *groupBase) turn(t Term, wrap func(Source) Source) error {
 	if _, ok := o.machine.(Holder); !ok {
 		return errNoHolder
 	}
@@ -180,7 +180,7 @@ func (o *seat) turn(t Term, wrap func(Source) Source) error {
 }
 
 // appendNow appends while the group is being opened: what the log has to do first is done here.
-func (o *seat) appendNow(a *wal.Append) error {
+func (o *groupBase) appendNow(a *wal.Append) error {
 	for {
 		err := o.log.Append(a)
 		if !errors.Is(err, wal.ErrNotReady) {

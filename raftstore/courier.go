@@ -14,7 +14,7 @@ import (
 // replica asked for. It is one per node: some transfers at a time, and so many bytes a tick together, so that
 // bringing up a node does not take the others' messages their disk and their network. A transfer is carried on by
 // jobs of the host's pool, each as far as the tick's bytes go; none waits for anything but its stream.
-type courier struct {
+type transferSender struct {
 	transport Transport
 	submit    func(func()) // to the pool for jobs that may wait for a peer
 	atATime   int
@@ -76,14 +76,14 @@ var (
 	errWrongBytes = errors.New("raftstore: the content has another length than was announced")
 )
 
-func newCourier(t Transport, submit func(func()), atATime int, perTick int64) *courier {
-	c := &courier{transport: t, submit: submit, atATime: atATime, perTick: perTick, credit: perTick}
+func newCourier(t Transport, submit func(func()), atATime int, perTick int64) *transferSender {
+	c := &transferSender{transport: t, submit: submit, atATime: atATime, perTick: perTick, credit: perTick}
 	c.ctx, c.cancelAll = context.WithCancel(context.Background())
 	return c
 }
 
 // send takes a transfer; on an error it was not taken, and ended is not called.
-func (c *courier) send(t *transfer) error {
+func (c *transferSender) send(t *transfer) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -105,7 +105,7 @@ func (c *courier) send(t *transfer) error {
 }
 
 // tick gives the bytes of the next tick. What was not used is not saved up.
-func (c *courier) tick() {
+func (c *transferSender) tick() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.credit = c.perTick
@@ -134,7 +134,7 @@ func (t *transfer) giveUp(why error) {
 }
 
 // pumpLocked begins what may begin and goes on with what has bytes to go on.
-func (c *courier) pumpLocked() {
+func (c *transferSender) pumpLocked() {
 	for len(c.active) < c.atATime && len(c.waiting) > 0 {
 		c.active = append(c.active, c.waiting[0])
 		c.waiting[0] = nil
@@ -149,7 +149,7 @@ func (c *courier) pumpLocked() {
 }
 
 // giveUp ends the transfers that match: those of a replica that stops or leads no more, or to a node that is gone.
-func (c *courier) giveUp(match func(transferKey) bool) {
+func (c *transferSender) giveUp(match func(transferKey) bool) {
 	var ended []*transfer
 	c.mu.Lock()
 	kept := c.waiting[:0]
@@ -175,7 +175,7 @@ func (c *courier) giveUp(match func(transferKey) bool) {
 }
 
 // close gives everything up; nothing is taken any more.
-func (c *courier) close() {
+func (c *transferSender) close() {
 	c.mu.Lock()
 	c.closed = true
 	c.mu.Unlock()
@@ -184,7 +184,7 @@ func (c *courier) close() {
 }
 
 // carry goes on with a transfer as far as the tick's bytes go.
-func (c *courier) carry(t *transfer) {
+func (c *transferSender) carry(t *transfer) {
 	done, err := c.carryOn(t)
 	if !done && err == nil {
 		c.mu.Lock()
@@ -218,7 +218,7 @@ func (c *courier) carry(t *transfer) {
 }
 
 // carryOn returns done when the receiver has all of it.
-func (c *courier) carryOn(t *transfer) (done bool, err error) {
+func (c *transferSender) carryOn(t *transfer) (done bool, err error) {
 	if t.stream == nil {
 		if err := c.begin(t); err != nil {
 			return false, err
@@ -252,7 +252,7 @@ func (c *courier) carryOn(t *transfer) (done bool, err error) {
 }
 
 // begin opens content and stream.
-func (c *courier) begin(t *transfer) (err error) {
+func (c *transferSender) begin(t *transfer) (err error) {
 	h, content, err := t.open()
 	if err != nil {
 		return err
@@ -277,7 +277,7 @@ func (c *courier) begin(t *transfer) (err error) {
 }
 
 // allowance is how many bytes the transfer may send now.
-func (c *courier) allowance(t *transfer) (int64, error) {
+func (c *transferSender) allowance(t *transfer) (int64, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if t.given != nil {
@@ -290,7 +290,7 @@ func (c *courier) allowance(t *transfer) (int64, error) {
 }
 
 // sending says whether something is under way or waits.
-func (c *courier) sending() bool {
+func (c *transferSender) sending() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.active)+len(c.waiting) > 0

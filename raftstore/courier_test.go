@@ -11,7 +11,7 @@ import (
 
 // courierRig is a courier whose jobs run when the test says so.
 type courierRig struct {
-	*courier
+	*transferSender
 	t     *testing.T
 	net   *streamNet
 	pool  pool
@@ -37,7 +37,7 @@ func newCourierRig(t *testing.T, atATime int, perTick int64) *courierRig {
 			return c.fail
 		}
 	}
-	c.courier = newCourier(c.net, c.pool.submit, atATime, perTick)
+	c.transferSender = newCourier(c.net, c.pool.submit, atATime, perTick)
 	return c
 }
 

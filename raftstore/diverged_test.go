@@ -204,7 +204,7 @@ func TestStopWithKnownSnapshotWaiting(t *testing.T) {
 	c, lead := threeNodes(t, 5)
 	n := c.rest(lead)[0]
 	r := c.group(n, 1)
-	r.supply.deliver(parcel{kind: parcelKnown, from: lead.id, snapshot: &arrivedSnapshot{mark: r.last}})
+	r.bodyReplicator.deliver(bodyEvent{kind: bodyEventKnown, from: lead.id, snapshot: &arrivedSnapshot{mark: r.last}})
 	c.close(n, 1)
 	if err := r.closeErr; err != nil || !r.finished {
 		t.Errorf("finished %v: %v", r.finished, err)

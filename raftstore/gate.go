@@ -16,7 +16,7 @@ import (
 // group, and so would holding back the answers to an append that was stepped.
 type gate struct {
 	room    *room
-	waiting []letter // appends for which something is missing, in order of their coming
+	waiting []inboundMessage // appends for which something is missing, in order of their coming
 	bytes   int
 	now     int // ticks
 	since   []int
@@ -50,7 +50,7 @@ func entryCost(e *raftpb.Entry) int64 {
 }
 
 // offer takes an append that came. It is stepped behind those that wait.
-func (r *replica) offer(l letter) (cost int) {
+func (r *replica) offer(l inboundMessage) (cost int) {
 	g := &r.gate
 	if Term(l.m.GetTerm()) < r.term {
 		r.step(l.m) // of a deposed leader: nothing of it is taken, but it is told
@@ -92,13 +92,13 @@ func (r *replica) again() (cost int) {
 }
 
 // admit steps as much of an append as can be kept, from its beginning, and returns the rest.
-func (r *replica) admit(l letter) (cost int, rest letter) {
+func (r *replica) admit(l inboundMessage) (cost int, rest inboundMessage) {
 	m := l.m
 	for {
 		n, size, why := r.fitting(m)
 		if n == 0 && len(m.GetEntries()) > 0 {
 			if errors.Is(why, fsync.ErrDiskFull) {
-				return cost, letter{}
+				return cost, inboundMessage{}
 			}
 			l.m, l.size = m, messageSize(m)
 			return cost, l
@@ -108,7 +108,7 @@ func (r *replica) admit(l letter) (cost int, rest letter) {
 		r.ready()
 		cost += int(size)
 		if tail == nil || r.halted != nil {
-			return cost, letter{}
+			return cost, inboundMessage{}
 		}
 		m = tail
 	}
@@ -212,7 +212,7 @@ func messageSize(m *raftpb.Message) (n int) {
 }
 
 // keep lets an append wait, if there is a place.
-func (g *gate) keep(l letter) {
+func (g *gate) keep(l inboundMessage) {
 	if len(g.waiting) >= gateLettersMax || g.bytes > 0 && g.bytes+l.size > gateBytesMax {
 		return
 	}
@@ -222,7 +222,7 @@ func (g *gate) keep(l letter) {
 }
 
 func (g *gate) shift() {
-	g.waiting[0] = letter{}
+	g.waiting[0] = inboundMessage{}
 	g.waiting, g.since = g.waiting[1:], g.since[1:]
 	if len(g.waiting) == 0 {
 		g.waiting, g.since = nil, nil

@@ -25,7 +25,7 @@ type Host struct {
 
 	mu sync.RWMutex
 	// guarded by mu
-	groups       map[GroupID]member // nil while a group is being opened
+	groups       map[GroupID]shardGroup // nil while a group is being opened
 	started      bool
 	stopping     bool
 	snapshotting bool // a group holds the node's one place for a snapshot
@@ -38,10 +38,10 @@ type Host struct {
 
 // NewHost returns a host without groups. Nothing runs before Start; without Start it is stepped.
 func NewHost(o HostOptions) *Host {
-	h := &Host{o: o.withDefaults(), groups: make(map[GroupID]member), stop: make(chan struct{})}
+	h := &Host{o: o.withDefaults(), groups: make(map[GroupID]shardGroup), stop: make(chan struct{})}
 	h.pool.limit, h.disk.looks.limit, h.disk.host = h.o.JobWorkers, 1, h
 	h.far.init(&h.o)
-	h.far.dock.written = h.disk.spend
+	h.far.receiveLimit.written = h.disk.spend
 	h.scrub.init(h)
 	for i := range h.o.Shards {
 		h.shards = append(h.shards, newShard(h, i))
@@ -91,7 +91,7 @@ func (h *Host) Err() error { return h.o.Store.Flusher().Err() }
 func (h *Host) Stop() error {
 	h.mu.Lock()
 	h.stopping = true
-	var open []*seat
+	var open []*groupBase
 	for _, m := range h.groups {
 		if m != nil {
 			open = append(open, m.common())
@@ -140,7 +140,7 @@ func (h *Host) reserve(g GroupID) error {
 }
 
 // admit hands an opened group to its shard.
-func (h *Host) admit(m member) error {
+func (h *Host) admit(m shardGroup) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	g := m.common().id

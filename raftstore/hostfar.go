@@ -8,11 +8,11 @@ import (
 type far struct {
 	// pool runs the jobs that may wait for a peer, apart from those that wait for a disk: a peer that takes nothing
 	// must not keep a log from its next segment.
-	pool    pool
-	courier *courier
-	pushes  pushes
-	dock    dock
-	rooms   roomBudget
+	pool           pool
+	transferSender *transferSender
+	pushes         pushes
+	receiveLimit   receiveLimit
+	rooms          roomBudget
 }
 
 const (
@@ -28,32 +28,32 @@ const (
 func (f *far) init(o *HostOptions) {
 	f.pool.limit = farWorkers
 	perTick := max(o.TransferBytes/ticksPerSecond, pieceBytes)
-	f.courier = newCourier(o.Transport, f.pool.submit, o.Transfers, perTick)
+	f.transferSender = newCourier(o.Transport, f.pool.submit, o.Transfers, perTick)
 	f.pushes.transport, f.pushes.pool = o.Transport, &f.pool
-	f.dock.bodiesMax, f.dock.snapshotsMax = dockBodies, dockSnapshots
+	f.receiveLimit.bodiesMax, f.receiveLimit.snapshotsMax = dockBodies, dockSnapshots
 	f.rooms.limit = o.RoomBytes
 }
 
 func (f *far) tick() {
-	f.courier.tick()
+	f.transferSender.tick()
 	f.pushes.tick()
 }
 
 // leave gives up what goes to a node that is gone.
 func (f *far) leave(n NodeID) {
-	f.courier.giveUp(func(k transferKey) bool { return k.to == n })
+	f.transferSender.giveUp(func(k transferKey) bool { return k.to == n })
 	f.pushes.leave(n)
 }
 
 // end gives up what goes out for a group that stops.
 func (f *far) end(g GroupID) {
-	f.courier.giveUp(func(k transferKey) bool { return k.group == g })
+	f.transferSender.giveUp(func(k transferKey) bool { return k.group == g })
 	f.pushes.stop(g)
 }
 
 // close gives everything up, so that no job waits for a peer any more.
 func (f *far) close() {
-	f.courier.close()
+	f.transferSender.close()
 	f.pushes.close()
 }
 
@@ -68,7 +68,7 @@ func (h *Host) ReceiveStream(from NodeID, head []byte, r io.Reader) error {
 	if g == nil {
 		return errNotHere
 	}
-	return g.supply.landing.receive(from, &d, r)
+	return g.bodyReplicator.transferReceiver.receive(from, &d, r)
 }
 
 // ReceivePayload implements Receiver. The digest of a body is checked on the caller's goroutine.
@@ -83,6 +83,6 @@ func (h *Host) ReceivePayload(from NodeID, frames []Frame) {
 			h.badFrame(from, f.Group, err)
 			continue
 		}
-		r.supply.deliver(parcel{kind: parcelFrame, from: from, payload: p})
+		r.bodyReplicator.deliver(bodyEvent{kind: bodyEventFrame, from: from, payload: p})
 	}
 }

@@ -21,7 +21,7 @@ import (
 // so that they are there when the log goes on behind the snapshot. While the snapshot is being committed nothing
 // else reaches raft: what raft and the log know of each other changes in one step.
 type install struct {
-	s    *supply
+	s    *bodyReplicator
 	from *arrivedSnapshot
 	run  int    // of from.runs, and
 	off  uint64 // the place in it: what comes next
@@ -46,7 +46,7 @@ const (
 var errInstall = errors.New("raftstore: a snapshot was given up; the replica is as it was, and gets another")
 
 // beginInstall takes a snapshot that came, if this replica has use for it.
-func (s *supply) beginInstall(a *arrivedSnapshot) {
+func (s *bodyReplicator) beginInstall(a *arrivedSnapshot) {
 	r := s.r
 	if a.mark.Index <= r.commit {
 		s.giveUp(a, nil)
@@ -75,7 +75,7 @@ func (s *supply) beginInstall(a *arrivedSnapshot) {
 
 // known tells the leader that a snapshot is older than what is committed here, as raft answers one: a leader that does
 // not know it, for what this replica had said was lost with a connection, would send it for ever.
-func (s *supply) known(a *arrivedSnapshot) {
+func (s *bodyReplicator) known(a *arrivedSnapshot) {
 	r := s.r
 	if r.refusesSnapshot(a) {
 		return
@@ -113,23 +113,23 @@ func (r *replica) installable(a *arrivedSnapshot) error {
 }
 
 // giveUp removes the content of a snapshot.
-func (s *supply) giveUp(a *arrivedSnapshot, why error) {
+func (s *bodyReplicator) giveUp(a *arrivedSnapshot, why error) {
 	s.told(a.writer.Abort())
-	s.landing.leave()
+	s.transferReceiver.leave()
 	if why != nil {
 		s.refused(a, why)
 	}
 }
 
 // refused tells why a snapshot came to nothing. For a while no other is taken.
-func (s *supply) refused(a *arrivedSnapshot, why error) {
+func (s *bodyReplicator) refused(a *arrivedSnapshot, why error) {
 	s.resting = snapshotRestTicks
-	s.landing.rest(true)
+	s.transferReceiver.rest(true)
 	s.r.host.o.Event(Event{Kind: SnapshotRefused, Group: s.r.id, Index: a.mark.Index, Node: a.from, Err: why})
 }
 
 // endInstall gives the snapshot up. The bodies that were appended for it are no longer retained for it.
-func (s *supply) endInstall(why error) {
+func (s *bodyReplicator) endInstall(why error) {
 	in := s.install
 	s.install = nil
 	s.giveUp(in.from, why)
@@ -246,12 +246,12 @@ func (in *install) ticked(n int) {
 }
 
 // frozen reports whether raft is to hear nothing now.
-func (s *supply) frozen() bool { return s.install != nil && s.install.committing }
+func (s *bodyReplicator) frozen() bool { return s.install != nil && s.install.committing }
 
 // beginCommit lets a worker commit the snapshot once everything that it needs is flushed, and nothing of this replica
 // is on its way: no job of the log, no append that is not answered, no hard state. It reports whether the replica is
 // not to begin anything else.
-func (s *supply) beginCommit() bool {
+func (s *bodyReplicator) beginCommit() bool {
 	in, r := s.install, s.r
 	switch {
 	case in == nil || r.halted != nil:
@@ -277,7 +277,7 @@ func (s *supply) beginCommit() bool {
 
 // takeCommit takes the end of that up, before the log does: the snapshot becomes the state of raft, of the log and of
 // the machine.
-func (s *supply) takeCommit() {
+func (s *bodyReplicator) takeCommit() {
 	in, r := s.install, s.r
 	if in == nil || !in.committing || r.closed() {
 		return
@@ -290,7 +290,7 @@ func (s *supply) takeCommit() {
 	}
 	in.committing = false
 	s.install = nil
-	s.landing.leave()
+	s.transferReceiver.leave()
 	if r.halted != nil {
 		return
 	}

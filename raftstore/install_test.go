@@ -261,7 +261,7 @@ func TestInstallTombstone(t *testing.T) {
 	c.start(gone)
 	m := c.open(gone, 1, nil)
 	c.tick(3)
-	in := c.group(gone, 1).supply.install
+	in := c.group(gone, 1).bodyReplicator.install
 	if in == nil || len(in.open) != 1 || !in.open[0].Large {
 		t.Fatalf("it does not wait for the large body: %+v", in)
 	}

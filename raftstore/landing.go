@@ -17,24 +17,24 @@ import (
 //
 // A goroutine of the transport may be stuck in a read for as long as the transport likes. close does not wait for
 // it: it removes what is unfinished itself.
-type landing struct {
-	log  *wal.Log
-	self ReplicaID
-	dock *dock // of the node
+type transferReceiver struct {
+	log          *wal.Log
+	self         ReplicaID
+	receiveLimit *receiveLimit // of the node
 	// give hands what is complete to the shard, false if the replica has ended.
-	give func(parcel) bool
+	give func(bodyEvent) bool
 
 	mu sync.Mutex
 	// guarded by mu
 	closed   bool
-	bodies   map[BodyRef]*craft
-	snapshot *craft
+	bodies   map[BodyRef]*inboundStream
+	snapshot *inboundStream
 	resting  bool // one was given up: none is taken for a while
 	own      bool // a snapshot of this replica's own is being written: it may be of the same entry
 }
 
 // dock bounds what a node receives at a time.
-type dock struct {
+type receiveLimit struct {
 	mu sync.Mutex
 	// guarded by mu
 	bodies, snapshots       int
@@ -43,7 +43,7 @@ type dock struct {
 }
 
 // spend accounts for n bytes that are about to be written.
-func (d *dock) spend(n int64) {
+func (d *receiveLimit) spend(n int64) {
 	if d.written != nil {
 		d.written(n)
 	}
@@ -61,7 +61,7 @@ var (
 )
 
 // craft is one stream on its way in. Whoever sets gone first owns what there is of it.
-type craft struct {
+type inboundStream struct {
 	mu    sync.Mutex
 	gone  bool
 	write func([]byte) (int, error)
@@ -69,7 +69,7 @@ type craft struct {
 }
 
 // Write implements io.Writer.
-func (c *craft) Write(p []byte) (int, error) {
+func (c *inboundStream) Write(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.gone {
@@ -79,7 +79,7 @@ func (c *craft) Write(p []byte) (int, error) {
 }
 
 // finish ends the stream with last, unless it was given up.
-func (c *craft) finish(last func() error) error {
+func (c *inboundStream) finish(last func() error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.gone {
@@ -93,7 +93,7 @@ func (c *craft) finish(last func() error) error {
 }
 
 // giveUp removes what came so far.
-func (c *craft) giveUp() error {
+func (c *inboundStream) giveUp() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.gone {
@@ -107,7 +107,7 @@ func (c *craft) giveUp() error {
 }
 
 // enter takes a place; leave gives it back.
-func (d *dock) enter(k streamKind) bool {
+func (d *receiveLimit) enter(k streamKind) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	n, limit := d.countLocked(k)
@@ -118,7 +118,7 @@ func (d *dock) enter(k streamKind) bool {
 	return true
 }
 
-func (d *dock) leave(k streamKind) {
+func (d *receiveLimit) leave(k streamKind) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	n, _ := d.countLocked(k)
@@ -127,7 +127,7 @@ func (d *dock) leave(k streamKind) {
 	}
 }
 
-func (d *dock) countLocked(k streamKind) (*int, int) {
+func (d *receiveLimit) countLocked(k streamKind) (*int, int) {
 	if k == bodyStream {
 		return &d.bodies, d.bodiesMax
 	}
@@ -135,27 +135,27 @@ func (d *dock) countLocked(k streamKind) (*int, int) {
 }
 
 // receive takes one stream to its end.
-func (l *landing) receive(from NodeID, h *streamHead, r io.Reader) error {
+func (l *transferReceiver) receive(from NodeID, h *streamHead, r io.Reader) error {
 	if h.to != l.self {
 		return errNotHere
 	}
-	if !l.dock.enter(h.kind) {
+	if !l.receiveLimit.enter(h.kind) {
 		return errDockFull
 	}
 	in := &streamReader{r: r, left: h.length}
 	if h.kind == bodyStream {
-		defer l.dock.leave(bodyStream)
+		defer l.receiveLimit.leave(bodyStream)
 		err := l.receiveBody(from, h, in)
 		if err != nil && !errors.Is(err, errOnItsWay) {
-			l.give(parcel{kind: parcelLost, from: from, ref: h.ref})
+			l.give(bodyEvent{kind: bodyEventLost, from: from, ref: h.ref})
 		}
 		return err
 	}
 	return l.receiveSnapshot(from, h, in)
 }
 
-func (l *landing) receiveBody(from NodeID, h *streamHead, in *streamReader) error {
-	c := &craft{}
+func (l *transferReceiver) receiveBody(from NodeID, h *streamHead, in *streamReader) error {
+	c := &inboundStream{}
 	if err := l.claimBody(h.ref, c); err != nil {
 		return err
 	}
@@ -164,7 +164,7 @@ func (l *landing) receiveBody(from NodeID, h *streamHead, in *streamReader) erro
 	if err != nil {
 		return storeError(err)
 	}
-	f.Account(l.dock.spend)
+	f.Account(l.receiveLimit.spend)
 	if !c.open(f.Write, f.Abort) {
 		return errors.Join(errNoLanding, f.Abort())
 	}
@@ -174,14 +174,14 @@ func (l *landing) receiveBody(from NodeID, h *streamHead, in *streamReader) erro
 	if err := c.finish(func() error { return f.Finish(in.sum) }); err != nil {
 		return errors.Join(storeError(err), c.giveUp())
 	}
-	if !l.give(parcel{kind: parcelFile, from: from, file: f}) {
+	if !l.give(bodyEvent{kind: bodyEventFile, from: from, file: f}) {
 		return errors.Join(errNoLanding, f.Abort())
 	}
 	return nil
 }
 
 // open says what a stream writes to; it is false if the replica gave it up before.
-func (c *craft) open(write func([]byte) (int, error), abort func() error) bool {
+func (c *inboundStream) open(write func([]byte) (int, error), abort func() error) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.gone {
@@ -207,12 +207,12 @@ type arrivedSnapshot struct {
 	writer *wal.SnapshotWriter
 }
 
-func (l *landing) receiveSnapshot(from NodeID, h *streamHead, in *streamReader) error {
-	c := &craft{}
+func (l *transferReceiver) receiveSnapshot(from NodeID, h *streamHead, in *streamReader) error {
+	c := &inboundStream{}
 	l.mu.Lock()
 	if l.closed || l.resting || l.snapshot != nil || l.own {
 		l.mu.Unlock()
-		l.dock.leave(snapshotStream)
+		l.receiveLimit.leave(snapshotStream)
 		return errNoLanding
 	}
 	l.snapshot = c
@@ -225,7 +225,7 @@ func (l *landing) receiveSnapshot(from NodeID, h *streamHead, in *streamReader) 
 }
 
 // ownBegins keeps snapshots from arriving while this replica writes one of its own; false if one is arriving.
-func (l *landing) ownBegins() bool {
+func (l *transferReceiver) ownBegins() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.snapshot != nil {
@@ -236,31 +236,31 @@ func (l *landing) ownBegins() bool {
 }
 
 // rest says whether snapshots are refused for a while.
-func (l *landing) rest(yes bool) {
+func (l *transferReceiver) rest(yes bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.resting = yes
 }
 
-func (l *landing) ownEnds() {
+func (l *transferReceiver) ownEnds() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.own = false
 }
 
 // leave says that the snapshot that was received is installed or given up: another may come.
-func (l *landing) leave() {
+func (l *transferReceiver) leave() {
 	l.mu.Lock()
 	l.snapshot = nil
 	l.mu.Unlock()
-	l.dock.leave(snapshotStream)
+	l.receiveLimit.leave(snapshotStream)
 }
 
-func (l *landing) landSnapshot(from NodeID, h *streamHead, in *streamReader, c *craft) error {
+func (l *transferReceiver) landSnapshot(from NodeID, h *streamHead, in *streamReader, c *inboundStream) error {
 	w, err := l.log.NewSnapshot(h.mark)
 	s := &arrivedSnapshot{from: from, sender: h.from, term: h.term, mark: h.mark, writer: w}
 	if errors.Is(err, wal.ErrSurpassed) {
-		l.give(parcel{kind: parcelKnown, from: from, snapshot: s})
+		l.give(bodyEvent{kind: bodyEventKnown, from: from, snapshot: s})
 	}
 	if err != nil {
 		return storeError(err)
@@ -274,7 +274,7 @@ func (l *landing) landSnapshot(from NodeID, h *streamHead, in *streamReader, c *
 	if err := c.finish(func() error { return nil }); err != nil {
 		return err
 	}
-	if !l.give(parcel{kind: parcelSnapshot, from: from, snapshot: s}) {
+	if !l.give(bodyEvent{kind: bodyEventSnapshot, from: from, snapshot: s}) {
 		return errors.Join(errNoLanding, w.Abort())
 	}
 	return nil
@@ -302,7 +302,7 @@ func (s *arrivedSnapshot) read(w io.Writer, in io.Reader) error {
 }
 
 // claimBody makes the ref one that is being received.
-func (l *landing) claimBody(ref BodyRef, c *craft) error {
+func (l *transferReceiver) claimBody(ref BodyRef, c *inboundStream) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
@@ -312,13 +312,13 @@ func (l *landing) claimBody(ref BodyRef, c *craft) error {
 		return fmt.Errorf("%w: body %v", errOnItsWay, ref)
 	}
 	if l.bodies == nil {
-		l.bodies = make(map[BodyRef]*craft)
+		l.bodies = make(map[BodyRef]*inboundStream)
 	}
 	l.bodies[ref] = c
 	return nil
 }
 
-func (l *landing) doneBody(ref BodyRef) {
+func (l *transferReceiver) doneBody(ref BodyRef) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if delete(l.bodies, ref); len(l.bodies) == 0 {
@@ -327,7 +327,7 @@ func (l *landing) doneBody(ref BodyRef) {
 }
 
 // receiving reports whether the body is on its way in.
-func (l *landing) receiving(ref BodyRef) bool {
+func (l *transferReceiver) receiving(ref BodyRef) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.bodies[ref] != nil
@@ -335,7 +335,7 @@ func (l *landing) receiving(ref BodyRef) bool {
 
 // dropBodies gives up the bodies of terms below t: no entry to come names them, and one that this log lacks asks for
 // its own again.
-func (l *landing) dropBodies(t Term) error {
+func (l *transferReceiver) dropBodies(t Term) error {
 	l.mu.Lock()
 	list := l.craftsLocked(func(ref BodyRef) bool { return ref.Term < t })
 	l.mu.Unlock()
@@ -343,7 +343,7 @@ func (l *landing) dropBodies(t Term) error {
 }
 
 // close gives up everything and takes nothing any more.
-func (l *landing) close() error {
+func (l *transferReceiver) close() error {
 	l.mu.Lock()
 	l.closed = true
 	list := l.craftsLocked(func(BodyRef) bool { return true })
@@ -355,7 +355,7 @@ func (l *landing) close() error {
 }
 
 // craftsLocked are those of the bodies that match, in the order of refs.
-func (l *landing) craftsLocked(match func(BodyRef) bool) []*craft {
+func (l *transferReceiver) craftsLocked(match func(BodyRef) bool) []*inboundStream {
 	refs := make([]BodyRef, 0, len(l.bodies))
 	for ref := range l.bodies {
 		if match(ref) {
@@ -363,7 +363,7 @@ func (l *landing) craftsLocked(match func(BodyRef) bool) []*craft {
 		}
 	}
 	slices.SortFunc(refs, compareRefs)
-	list := make([]*craft, 0, len(refs))
+	list := make([]*inboundStream, 0, len(refs))
 	for _, ref := range refs {
 		list = append(list, l.bodies[ref])
 	}
@@ -374,7 +374,7 @@ func compareRefs(a, b BodyRef) int {
 	return cmp.Or(cmp.Compare(a.Term, b.Term), cmp.Compare(a.Seq, b.Seq))
 }
 
-func giveUpAll(list []*craft) (err error) {
+func giveUpAll(list []*inboundStream) (err error) {
 	for _, c := range list {
 		err = errors.Join(err, c.giveUp())
 	}

@@ -13,10 +13,10 @@ import (
 
 // landingRig is a landing over a real log, and what came out of it.
 type landingRig struct {
-	*landing
+	*transferReceiver
 	t    *testing.T
 	rig  *rig
-	came []parcel
+	came []bodyEvent
 	lost int // streams of bodies that came to nothing
 	full bool
 }
@@ -24,12 +24,12 @@ type landingRig struct {
 func newLandingRig(t *testing.T) *landingRig {
 	r, log, _ := fetchLog(t)
 	l := &landingRig{t: t, rig: r}
-	d := &dock{bodiesMax: dockBodies, snapshotsMax: dockSnapshots}
-	l.landing = &landing{log: log, self: 2, dock: d, give: func(p parcel) bool {
+	d := &receiveLimit{bodiesMax: dockBodies, snapshotsMax: dockSnapshots}
+	l.transferReceiver = &transferReceiver{log: log, self: 2, receiveLimit: d, give: func(p bodyEvent) bool {
 		if l.full {
 			return false
 		}
-		if p.kind == parcelLost {
+		if p.kind == bodyEventLost {
 			l.lost++
 		} else {
 			l.came = append(l.came, p)
@@ -55,8 +55,8 @@ func (l *landingRig) clean() {
 	if list := l.leftovers(); len(list) > 0 {
 		l.t.Fatalf("left behind: %v", list)
 	}
-	if l.dock.bodies+l.dock.snapshots != 0 || len(l.bodies) != 0 || l.snapshot != nil {
-		l.t.Fatalf("dock %+v, %d bodies", l.dock, len(l.bodies))
+	if l.receiveLimit.bodies+l.receiveLimit.snapshots != 0 || len(l.bodies) != 0 || l.snapshot != nil {
+		l.t.Fatalf("dock %+v, %d bodies", l.receiveLimit, len(l.bodies))
 	}
 }
 
@@ -202,11 +202,11 @@ func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
 func TestLandingDock(t *testing.T) {
 	l := newLandingRig(t)
-	l.dock.bodiesMax = 0
+	l.receiveLimit.bodiesMax = 0
 	if err := l.receive(1, bodyHead(100_000), bytes.NewReader(nil)); !errors.Is(err, errDockFull) {
 		t.Fatalf("no bound: %v", err)
 	}
-	l.dock.bodiesMax = 1
+	l.receiveLimit.bodiesMax = 1
 	l.rig.disk.SetCapacity(l.rig.disk.Used() + 50_000)
 	whole := stream(fill(bref(3, 1), 200_000))
 	if err := l.receive(1, bodyHead(200_000), bytes.NewReader(whole)); !errors.Is(err, ErrDiskFull) {
@@ -272,18 +272,18 @@ func TestLandingSnapshot(t *testing.T) {
 
 // What peers can send is bounded before the shard looks at it: frames, and words of snapshots that are known here.
 func TestParcelsAreBounded(t *testing.T) {
-	for _, kind := range []parcelKind{parcelFrame, parcelLost, parcelKnown} {
-		var b parcels
-		for range parcelFramesMax {
-			if taken, _ := b.put(parcel{kind: kind}); !taken {
+	for _, kind := range []bodyEventKind{bodyEventFrame, bodyEventLost, bodyEventKnown} {
+		var b bodyEvents
+		for range bodyEventFramesMax {
+			if taken, _ := b.put(bodyEvent{kind: kind}); !taken {
 				t.Fatalf("kind %d: refused too early", kind)
 			}
 		}
-		if taken, _ := b.put(parcel{kind: kind}); taken {
+		if taken, _ := b.put(bodyEvent{kind: kind}); taken {
 			t.Errorf("kind %d is not bounded", kind)
 		}
 		n := len(b.take(nil))
-		if taken, _ := b.put(parcel{kind: kind}); n != parcelFramesMax || !taken {
+		if taken, _ := b.put(bodyEvent{kind: kind}); n != bodyEventFramesMax || !taken {
 			t.Errorf("kind %d: %d taken, and no room after it", kind, n)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // letter is one thing that came for a replica from a peer, decoded.
-type letter struct {
+type inboundMessage struct {
 	from NodeID
 	// epoch is that of the sender's node when the letter came: what an earlier incarnation said is no evidence.
 	epoch uint64
@@ -20,11 +20,11 @@ type letter struct {
 
 // mailbox is where letters wait for the shard. It is bounded by itself and by what waits for bodies: what does not fit
 // is dropped as if the network had lost it.
-type mailbox struct {
+type receiveQueue struct {
 	mu sync.Mutex
 	// guarded by mu
 	closed  bool
-	arrived []letter
+	arrived []inboundMessage
 	bytes   int
 	dropped uint64
 }
@@ -36,7 +36,7 @@ const (
 )
 
 // put takes a letter; false if it was dropped.
-func (b *mailbox) put(l letter) bool {
+func (b *receiveQueue) put(l inboundMessage) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	full := len(b.arrived) >= mailLettersMax || l.size > 0 && b.bytes > 0 && b.bytes+l.size > mailBytesMax
@@ -50,7 +50,7 @@ func (b *mailbox) put(l letter) bool {
 }
 
 // take empties the box; list is given back for the letters to come.
-func (b *mailbox) take(list []letter) []letter {
+func (b *receiveQueue) take(list []inboundMessage) []inboundMessage {
 	clear(list)
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -59,7 +59,7 @@ func (b *mailbox) take(list []letter) []letter {
 	return list
 }
 
-func (b *mailbox) close() {
+func (b *receiveQueue) close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.closed, b.arrived, b.bytes = true, nil, 0

@@ -160,7 +160,7 @@ func (e *described) Error() string { return e.text }
 func (e *described) Unwrap() error { return e.err }
 
 // hurt notes damage. Any goroutine.
-func (o *seat) hurt(d wal.Damage) {
+func (o *groupBase) hurt(d wal.Damage) {
 	o.mu.Lock()
 	took := len(o.hurts) < hurtsMax
 	if took {
@@ -173,7 +173,7 @@ func (o *seat) hurt(d wal.Damage) {
 }
 
 // takeDamage takes up what was found, and lets go of what a whole pass did not find any more.
-func (o *seat) takeDamage(now int64) {
+func (o *groupBase) takeDamage(now int64) {
 	o.mu.Lock()
 	list, done := o.hurts, o.scrub.done
 	o.hurts = nil
@@ -188,7 +188,7 @@ func (o *seat) takeDamage(now int64) {
 	}
 }
 
-func (o *seat) noteDamage(h *hurt, now int64) {
+func (o *groupBase) noteDamage(h *hurt, now int64) {
 	tell := o.mends.news(&h.Damage, o.host.clock.Load())
 	if !h.Needed {
 		if h.Segment == 0 || o.log.HasSegment(h.Segment, true) || !o.log.HasSegment(h.Segment, false) {
@@ -223,7 +223,7 @@ func (o *seat) noteDamage(h *hurt, now int64) {
 }
 
 // mendedOne closes one: it is whole again, or nothing needs it any more.
-func (o *seat) mendedOne(m *mend) {
+func (o *groupBase) mendedOne(m *mend) {
 	o.mends.open = slices.DeleteFunc(o.mends.open, func(x *mend) bool { return x == m })
 	o.mends.mended++
 	o.host.scrub.mended.Add(1)
@@ -236,7 +236,7 @@ func (o *seat) mendedOne(m *mend) {
 }
 
 // mendLocal goes on with what needs no other replica. It reports whether something was appended.
-func (o *seat) mendLocal() (wrote bool) {
+func (o *groupBase) mendLocal() (wrote bool) {
 	if len(o.mends.open) == 0 || o.halted != nil || o.stopping || o.closed() || off.mend {
 		return false
 	}
@@ -250,7 +250,7 @@ func (o *seat) mendLocal() (wrote bool) {
 }
 
 // leaveDamaged has the log go on behind the segment in which something is damaged.
-func (o *seat) leaveDamaged(m *mend) bool {
+func (o *groupBase) leaveDamaged(m *mend) bool {
 	if m.Segment == 0 || o.log.Leave(m.Segment) {
 		return false
 	}
@@ -262,7 +262,7 @@ func (o *seat) leaveDamaged(m *mend) bool {
 }
 
 // mendOne reports whether nothing is left to do about one.
-func (o *seat) mendOne(m *mend) (done bool) {
+func (o *groupBase) mendOne(m *mend) (done bool) {
 	switch m.Kind {
 	case wal.DamagedBody, wal.DamagedLarge:
 		return m.end != segment.Position{} && !o.log.FlushedEnd().Less(m.end) || !o.log.Live(m.Ref)
@@ -297,14 +297,14 @@ func (o *seat) mendOne(m *mend) (done bool) {
 }
 
 // snapshotMended says that a snapshot was taken: those that were damaged are not needed.
-func (o *seat) snapshotMended() {
+func (o *groupBase) snapshotMended() {
 	for _, m := range o.mends.open {
 		m.covered = m.covered || m.Kind == wal.DamagedSnapshot && m.asked && m.Index <= o.snap.done
 	}
 }
 
 // damage is what Status says, and why the group can't mend itself; mu is held.
-func (o *seat) damage(now int64, alone bool) (d Damage, failed error) {
+func (o *groupBase) damage(now int64, alone bool) (d Damage, failed error) {
 	d = Damage{Found: o.mends.found, Mended: o.mends.mended, Open: len(o.mends.open)}
 	if d.Open == 0 {
 		return d, nil

@@ -164,7 +164,7 @@ func (r *replica) asideIfDamaged() {
 	}
 	r.mends.aside = r.now + mendAsideTicks
 	r.wake()
-	r.supply.stepAside()
+	r.bodyReplicator.stepAside()
 }
 
 // alone reports whether there is no other replica to get something from.
@@ -177,19 +177,19 @@ func (r *replica) alone() bool {
 // watchedBody is a large body that is being read: damage met on the way is noted.
 type watchedBody struct {
 	*wal.BodyReader
-	seat *seat
+	groupBase *groupBase
 }
 
 // Read implements io.Reader.
 func (b watchedBody) Read(p []byte) (int, error) {
 	n, err := b.BodyReader.Read(p)
-	return n, b.seat.readDamage(b.Commit(), err)
+	return n, b.groupBase.readDamage(b.Commit(), err)
 }
 
 // WriteTo implements io.WriterTo.
 func (b watchedBody) WriteTo(w io.Writer) (int64, error) {
 	n, err := b.BodyReader.WriteTo(w)
-	return n, b.seat.readDamage(b.Commit(), err)
+	return n, b.groupBase.readDamage(b.Commit(), err)
 }
 
 // damageOf is the damage that an error of reading a body says, if it says one.
@@ -212,7 +212,7 @@ func damageOf(c segment.Commit, err error) (d wal.Damage, ok bool) {
 }
 
 // readDamage notes that a body could not be read because it is damaged, and says so.
-func (o *seat) readDamage(c segment.Commit, err error) error {
+func (o *groupBase) readDamage(c segment.Commit, err error) error {
 	d, ok := damageOf(c, err)
 	if !ok {
 		return err

@@ -10,14 +10,14 @@ import (
 // owner is the Group with one replica: no term but its epoch, no vote, no peer. What is written
 // is committed; what is flushed follows.
 type owner struct {
-	seat
+	groupBase
 	refs // the term is the epoch: raised and flushed by every open, so refs are never used twice
 
 	// owned by the shard goroutine
 	entries []roundData // written in this round, to be applied
 }
 
-var _ member = (*owner)(nil)
+var _ shardGroup = (*owner)(nil)
 
 // refs gives out the body refs of one term, for inline and large bodies alike. Any goroutine.
 type refs struct {
@@ -70,7 +70,7 @@ func (o *owner) NewBody(n int64) (BodyWriter, error) {
 		return nil, fmt.Errorf("raftstore: group %d: body %v: %w", uint64(o.id), ref, storeError(err))
 	}
 	f.Account(o.host.disk.spend)
-	return &bodyWriter{group: &o.seat, file: f, admits: o.reserveKept}, nil
+	return &bodyWriter{group: &o.groupBase, file: f, admits: o.reserveKept}, nil
 }
 
 // Reconfigure implements Group.

@@ -7,22 +7,22 @@ import (
 )
 
 // parcelKind says what came for the payload side of a replica.
-type parcelKind uint8
+type bodyEventKind uint8
 
 const (
-	parcelFrame    parcelKind = iota // a frame of the payload connection
-	parcelFile                       // a large body, finished
-	parcelSnapshot                   // a snapshot, its content here
-	parcelFetched                    // a job has read what somebody asked for
-	parcelSent                       // a snapshot for a member was sent, or not
-	parcelLost                       // a stream with a large body came to nothing
-	parcelNotSent                    // one that somebody asked for was not sent
-	parcelKnown                      // a snapshot that is older than one that is here; it has no content
+	bodyEventFrame    bodyEventKind = iota // a frame of the payload connection
+	bodyEventFile                          // a large body, finished
+	bodyEventSnapshot                      // a snapshot, its content here
+	bodyEventFetched                       // a job has read what somebody asked for
+	bodyEventSent                          // a snapshot for a member was sent, or not
+	bodyEventLost                          // a stream with a large body came to nothing
+	bodyEventNotSent                       // one that somebody asked for was not sent
+	bodyEventKnown                         // a snapshot that is older than one that is here; it has no content
 )
 
 // parcel is one thing that came for the payload side of a replica, from a peer or from a worker.
-type parcel struct {
-	kind     parcelKind
+type bodyEvent struct {
+	kind     bodyEventKind
 	from     NodeID
 	payload  payload
 	file     *wal.BodyFile
@@ -35,13 +35,13 @@ type parcel struct {
 
 // parcels is where they wait for the shard. What peers send is bounded, and dropped as if the network had lost it;
 // what workers say is not: there is at most one of a kind.
-type parcels struct {
+type bodyEvents struct {
 	budget *roomBudget // the node's part of the bound; nil for none
 
 	mu sync.Mutex
 	// guarded by mu
 	closed  bool
-	arrived []parcel
+	arrived []bodyEvent
 	frames  int
 	bytes   int64
 	dropped uint64
@@ -49,23 +49,23 @@ type parcels struct {
 }
 
 const (
-	parcelFramesMax = 4096
-	parcelBytesMax  = 4 << 20
+	bodyEventFramesMax = 4096
+	parcelBytesMax     = 4 << 20
 	// parcelsQuietly is how many frames may come before the shard is woken although nobody waits for a body.
 	parcelsQuietly = 64
 )
 
 // put takes a parcel, and says whether the shard is to be woken; not taken means that it was dropped: what it holds is
 // the caller's then.
-func (b *parcels) put(p parcel) (taken, wake bool) {
+func (b *bodyEvents) put(p bodyEvent) (taken, wake bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed {
 		return false, false
 	}
-	if p.kind == parcelFrame || p.kind == parcelLost || p.kind == parcelKnown {
+	if p.kind == bodyEventFrame || p.kind == bodyEventLost || p.kind == bodyEventKnown {
 		n := int64(len(p.payload.bytes)) + int64(len(p.payload.wants)*wantSize+len(p.payload.refs)*refSize)
-		full := b.frames >= parcelFramesMax || b.bytes > 0 && b.bytes+n > parcelBytesMax
+		full := b.frames >= bodyEventFramesMax || b.bytes > 0 && b.bytes+n > parcelBytesMax
 		if full || !b.budget.fits(b.bytes, n) {
 			b.dropped++
 			return false, false
@@ -75,12 +75,12 @@ func (b *parcels) put(p parcel) (taken, wake bool) {
 		b.bytes += n
 	}
 	b.arrived = append(b.arrived, p)
-	body := p.kind == parcelFrame && p.payload.kind == bodyFrame
+	body := p.kind == bodyEventFrame && p.payload.kind == bodyFrame
 	return true, !body || b.waits || b.frames >= parcelsQuietly
 }
 
 // expect says whether somebody waits for a body, and returns whether something is here that may be one.
-func (b *parcels) expect(waits bool) bool {
+func (b *bodyEvents) expect(waits bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.waits = waits
@@ -88,7 +88,7 @@ func (b *parcels) expect(waits bool) bool {
 }
 
 // take empties the box; list is given back for what is to come.
-func (b *parcels) take(list []parcel) []parcel {
+func (b *bodyEvents) take(list []bodyEvent) []bodyEvent {
 	clear(list)
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -99,7 +99,7 @@ func (b *parcels) take(list []parcel) []parcel {
 }
 
 // close takes nothing any more and returns what was not seen.
-func (b *parcels) close() []parcel {
+func (b *bodyEvents) close() []bodyEvent {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	list := b.arrived

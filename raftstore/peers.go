@@ -55,7 +55,7 @@ func (p *peers) of(id ReplicaID) *peer {
 }
 
 // heard notes an answer of a member.
-func (r *replica) heardOf(l *letter, toAppend bool) {
+func (r *replica) heardOf(l *inboundMessage, toAppend bool) {
 	id := ReplicaID(l.m.GetFrom())
 	if _, ok := r.conf.find(id); !ok {
 		return

@@ -20,7 +20,7 @@ type plan struct {
 
 // build plans the next entry of o: as many of its pending proposals as one batch holds, at least one,
 // at the given index. The answer is how many proposals it covers and what they cost.
-func (p *plan) build(o *seat, refs *refs, index Index) (proposals, size int) {
+func (p *plan) build(o *groupBase, refs *refs, index Index) (proposals, size int) {
 	items := 0
 	for _, q := range o.pending[o.next:] {
 		if proposals > 0 && (size+q.size > MaxBatchBytes || q.batch.Alone) {

@@ -95,7 +95,7 @@ func (r *replica) hushAll() {
 // A leader quiesces only after it has committed an entry of its own term, so its last entry is (q.term, q.commit). The
 // replica commits only if it stores that entry. A leader of the first release also sends the frame to members whose
 // logs differ from its own.
-func (r *replica) hush(l *letter) {
+func (r *replica) hush(l *inboundMessage) {
 	q := l.quiet
 	if q.to != r.rid || !r.placed(q.from, l.from) {
 		r.peers.misplaced++

@@ -119,7 +119,7 @@ func (h *Host) ReceiveRaft(from NodeID, frames []Frame) (refused []Refusal) {
 			}
 			continue
 		}
-		l := letter{from: from, epoch: epoch}
+		l := inboundMessage{from: from, epoch: epoch}
 		var err error
 		if len(f.Data) > 0 && (f.Data[0] == quietFrame || f.Data[0] == knownFrame) {
 			l.quiet, err = parseQuiet(f.Data)
@@ -153,7 +153,7 @@ func (h *Host) badFrame(from NodeID, g GroupID, err error) {
 // ReceiveRefusals implements Receiver.
 func (h *Host) ReceiveRefusals(from NodeID, list []Refusal) {
 	for _, f := range list {
-		if r, _ := h.served(f.Group); r != nil && r.mail.put(letter{from: from, refused: f.Why}) {
+		if r, _ := h.served(f.Group); r != nil && r.mail.put(inboundMessage{from: from, refused: f.Why}) {
 			r.shard.enqueue(r)
 		}
 	}
@@ -163,7 +163,7 @@ func (h *Host) ReceiveRefusals(from NodeID, list []Refusal) {
 func (h *Host) ReceiveBeat(from NodeID, data []byte) {
 	epoch, _ := h.epochOf(from)
 	disk, err := parseBeats(data, func(g GroupID, m *raftpb.Message) {
-		if r, _ := h.served(g); r != nil && r.mail.put(letter{from: from, epoch: epoch, m: m}) {
+		if r, _ := h.served(g); r != nil && r.mail.put(inboundMessage{from: from, epoch: epoch, m: m}) {
 			r.shard.enqueue(r)
 		}
 	})

@@ -200,7 +200,7 @@ func (r *replica) leaveJoint() {
 //
 // The frame does not say in which term the entry was committed, and a leader of an earlier term may lack the entry. A
 // candidate whose term is behind is therefore first brought up to this replica's term, and is told when it asks again.
-func (r *replica) tellKnown(l *letter) {
+func (r *replica) tellKnown(l *inboundMessage) {
 	if r.conf.term == 0 || r.soft.RaftState == raft.StateLeader || off.known {
 		return
 	}
@@ -228,7 +228,7 @@ func (r *replica) tellKnown(l *letter) {
 
 // takeKnown takes another member's word that an entry is committed, if it is the one that stands here. Raft hears it as
 // from a leader, whom it forgets again.
-func (r *replica) takeKnown(l *letter) {
+func (r *replica) takeKnown(l *inboundMessage) {
 	q := l.quiet
 	if q.to != r.rid || !r.placed(q.from, l.from) {
 		r.peers.misplaced++

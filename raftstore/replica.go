@@ -18,13 +18,13 @@ import (
 //	proposals ─▶ plan ─▶              ├─▶ outbox ─▶ Transport
 //	                                  └─▶ Apply ─▶ machine
 type replica struct {
-	seat
+	groupBase
 	rid  ReplicaID
-	mail mailbox
+	mail receiveQueue
 	// lead gives out refs while this replica leads; nil while it does not. Any goroutine.
 	lead atomic.Pointer[refs]
 	// supply is the payload side.
-	supply supply
+	bodyReplicator bodyReplicator
 	// who is the leader that the last round knew, for refusals. Any goroutine.
 	who atomic.Pointer[NotLeaderError]
 	// crowded is why a leader takes no messages: too few voters have room. nil if it does. Any goroutine.
@@ -37,7 +37,7 @@ type replica struct {
 	node     *raft.RawNode
 	store    raftLog
 	gate     gate
-	letters  []letter
+	letters  []inboundMessage
 	soft     raft.SoftState
 	term     Term  // of the last Ready
 	commit   Index // raft's
@@ -78,7 +78,7 @@ type replica struct {
 	snapConf *config // of the snapshot that is being written
 }
 
-var _ member = (*replica)(nil)
+var _ shardGroup = (*replica)(nil)
 
 // roleTold is what the machine was told last.
 type roleTold struct {
@@ -152,8 +152,8 @@ func (r *replica) NewBody(n int64) (BodyWriter, error) {
 		return nil, fmt.Errorf("raftstore: group %d: body %v: %w", uint64(r.id), ref, storeError(err))
 	}
 	f.Account(r.host.disk.spend)
-	w := &bodyWriter{group: &r.seat, file: f, admits: r.uncrowded}
-	w.push = r.host.far.pushes.begin(r.id, ref, n, r.supply.pushTo.Load())
+	w := &bodyWriter{group: &r.groupBase, file: f, admits: r.uncrowded}
+	w.push = r.host.far.pushes.begin(r.id, ref, n, r.bodyReplicator.pushTo.Load())
 	return w, nil
 }
 
@@ -188,7 +188,7 @@ func (r *replica) onHalt() {
 	r.resign()
 	r.mail.close()
 	r.gate.clear()
-	r.supply.close()
+	r.bodyReplicator.close()
 }
 
 // goodbye tells the others that this leader is about to fall silent, once: the one that has most is to call an
@@ -219,7 +219,7 @@ func (r *replica) resign() {
 	if r.lead.Swap(nil) == nil {
 		return
 	}
-	r.supply.pushTo.Store(nil)
+	r.bodyReplicator.pushTo.Store(nil)
 	r.host.far.pushes.stop(r.id) // a change of leadership ends every stream of a body
 	if r.halted == nil {
 		r.tellRole()

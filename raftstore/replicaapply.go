@@ -41,7 +41,7 @@ func (r *replica) applyOne(p *plan, e *raftpb.Entry) {
 	if t > r.last.Term {
 		r.bounds.note(r.last, wal.Mark{Term: t, Index: i})
 		r.log.DropUnnamed(t)
-		r.supply.committed(t)
+		r.bodyReplicator.committed(t)
 	}
 	if e.GetType() == raftpb.EntryNormal {
 		if err := r.applyRead(p, t, i, e.GetData()); err != nil {
@@ -151,7 +151,7 @@ func (r *replica) moved() {
 		r.marks.Flushed = min(r.log.Flushed().Index, r.marks.Written)
 		r.marks.Committed = max(r.marks.Committed, r.storedCommit())
 		r.marks.Held = r.heldBy()
-		r.supply.aim()
+		r.bodyReplicator.aim()
 	}
 	r.publish()
 	r.publishReplication()
@@ -184,11 +184,11 @@ func (r *replica) checkMarks() {
 
 // beginTask is step 8. The hard state goes before everything else, and closing waits for it.
 func (r *replica) beginTask() {
-	if r.supply.beginCommit() {
+	if r.bodyReplicator.beginCommit() {
 		return
 	}
 	r.beginHard()
-	r.supply.beginFetch()
+	r.bodyReplicator.beginFetch()
 	if r.stopping && r.hard.running != 0 {
 		return
 	}
@@ -196,7 +196,7 @@ func (r *replica) beginTask() {
 		// As before parking: who stops in order and starts alone knows what was committed.
 		r.log.Committed(r.recordableCommit())
 	}
-	r.seat.beginTask()
+	r.groupBase.beginTask()
 	r.parked = r.parked && r.task == noTask // a job opens files again
 }
 
@@ -209,7 +209,7 @@ func (r *replica) tick(n int) bool {
 	if r.rest > 1 && !r.parked {
 		r.writeCommitIndex() // one that the quotas put off
 	}
-	busy := r.task != noTask || r.supply.busy() || r.hard.running != 0 || r.stopping || r.flushing ||
+	busy := r.task != noTask || r.bodyReplicator.busy() || r.hard.running != 0 || r.stopping || r.flushing ||
 		r.next < len(r.pending) || len(r.held) > 0 || len(r.answers.list) > 0 || r.mending()
 	if !busy && !r.parked && r.rest > r.host.o.ParkTicks {
 		// A node that starts where nobody can be asked knows then what the last entries say.
@@ -243,7 +243,7 @@ func (r *replica) wrapSnapshot(src Source) Source {
 	return replicaSource{head: r.conf.head(), src: src}
 }
 
-func (r *replica) maySnapshot() bool { return r.supply.landing.ownBegins() }
-func (r *replica) snapshotOver()     { r.supply.landing.ownEnds() }
+func (r *replica) maySnapshot() bool { return r.bodyReplicator.transferReceiver.ownBegins() }
+func (r *replica) snapshotOver()     { r.bodyReplicator.transferReceiver.ownEnds() }
 
 func (r *replica) snapshotTaken() { r.store.snap, r.store.conf = r.snap.mark, r.snapConf }

@@ -127,7 +127,7 @@ func (r *replica) start(g *Genesis, made bool) error {
 	if a, ok := r.machine.(Attacher); ok {
 		a.Attach(r)
 	}
-	r.supply.init(r)
+	r.bodyReplicator.init(r)
 	fresh, err := r.takeLog(g, made)
 	if err != nil {
 		return err

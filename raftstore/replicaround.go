@@ -16,7 +16,7 @@ import (
 // advance is step 2: what is durable by now is said.
 func (r *replica) advance() {
 	r.takeHard()
-	r.supply.takeCommit()
+	r.bodyReplicator.takeCommit()
 	if !r.takeUp() {
 		return
 	}
@@ -35,17 +35,17 @@ func (r *replica) writeAll(p *plan, budget int) (cost int) {
 		r.goodbye()
 		r.failConfirms(why)
 		r.mail.close()
-		r.supply.close()
+		r.bodyReplicator.close()
 		r.loseHeld(why)
 		r.refuseAll(why)
 		return 0
 	}
-	if r.supply.frozen() {
+	if r.bodyReplicator.frozen() {
 		r.letters, r.ticks = r.mail.take(r.letters), 0
 		return 0
 	}
 	r.retryHeld()
-	r.supply.take()
+	r.bodyReplicator.take()
 	r.mendAll()
 	r.letters = r.mail.take(r.letters)
 	for i := range r.letters {
@@ -72,7 +72,7 @@ func (r *replica) writeAll(p *plan, budget int) (cost int) {
 	r.ready()
 	r.writeCommitIndex()
 	r.peers.unprobe()
-	r.supply.expect()
+	r.bodyReplicator.expect()
 	if cost > 0 {
 		r.active()
 	}
@@ -83,7 +83,7 @@ func (r *replica) writeAll(p *plan, budget int) (cost int) {
 func (r *replica) active() { r.rest, r.parked = 0, false }
 
 // receive gives raft one letter, if this replica can keep what it says.
-func (r *replica) receive(l *letter) (cost int) {
+func (r *replica) receive(l *inboundMessage) (cost int) {
 	if l.refused != 0 {
 		r.unreachable(l.from)
 		return 0
@@ -104,7 +104,7 @@ func (r *replica) receive(l *letter) (cost int) {
 	r.wake()
 	switch l.m.GetType() {
 	case raftpb.MsgApp:
-		if r.supply.install != nil {
+		if r.bodyReplicator.install != nil {
 			return 0 // a snapshot takes the place of what it would be appended to
 		}
 		if r.diverges(l.m) {
@@ -139,7 +139,7 @@ func (r *replica) giveTicks() {
 	}
 	r.gate.now += n
 	r.gate.room.ticked(n)
-	r.supply.ticked(n)
+	r.bodyReplicator.ticked(n)
 	r.hard.full = false
 	r.blocked = false
 	r.asideIfDamaged()
@@ -208,7 +208,7 @@ func (r *replica) takeReady(rd *raft.Ready) {
 
 // canWrite reports whether the next round has something to do.
 func (r *replica) canWrite() bool {
-	if r.halted != nil || r.stopping || r.gone || r.supply.frozen() {
+	if r.halted != nil || r.stopping || r.gone || r.bodyReplicator.frozen() {
 		return false
 	}
 	if r.next < len(r.pending) && !r.stuck && !r.blocked && len(r.held) == 0 {
@@ -247,7 +247,7 @@ func (r *replica) proposeAll(p *plan, budget int) (cost int) {
 func (r *replica) proposeOne(p *plan) (cost int, ok bool) {
 	index := r.log.Last().Index + 1
 	lead := r.lead.Load()
-	n, size := p.build(&r.seat, lead, index)
+	n, size := p.build(&r.groupBase, lead, index)
 	if err := r.log.Reserve(p.app.Size()); err != nil {
 		p.discard()
 		switch {

@@ -35,7 +35,7 @@ func (o *owner) writeAll(p *plan, budget int) (used int) {
 }
 
 // refusal is why the group writes nothing any more, nil if it does.
-func (o *seat) refusal() error {
+func (o *groupBase) refusal() error {
 	switch {
 	case o.halted != nil:
 		return o.halted
@@ -48,7 +48,7 @@ func (o *seat) refusal() error {
 // writeOne writes one entry. It returns false when the group can't go on in this round.
 func (o *owner) writeOne(p *plan) (size int, ok bool) {
 	index := o.marks.Written + 1
-	n, size := p.build(&o.seat, &o.refs, index)
+	n, size := p.build(&o.groupBase, &o.refs, index)
 	err := o.log.Append(&p.app)
 	switch {
 	case err == nil:
@@ -94,7 +94,7 @@ func (o *owner) accept(p *plan, index Index, n, size int) {
 
 // pop takes the n oldest pending proposals out. The answer is valid until the inbox is
 // taken again; clear it after use, so that no batch is kept.
-func (o *seat) pop(n int) []proposal {
+func (o *groupBase) pop(n int) []proposal {
 	list := o.pending[o.next : o.next+n]
 	o.next += n
 	if o.next == len(o.pending) {
@@ -104,7 +104,7 @@ func (o *seat) pop(n int) []proposal {
 }
 
 // drop answers the n oldest pending proposals without an entry and gives their buffers back.
-func (o *seat) drop(n int, out Outcome) {
+func (o *groupBase) drop(n int, out Outcome) {
 	list := o.pop(n)
 	for _, q := range list {
 		o.dropOne(q, out)
@@ -112,7 +112,7 @@ func (o *seat) drop(n int, out Outcome) {
 	clear(list)
 }
 
-func (o *seat) dropOne(q proposal, out Outcome) {
+func (o *groupBase) dropOne(q proposal, out Outcome) {
 	o.in.answered(q)
 	if out.Kind == Refused {
 		freeBodies(q.batch.Items)
@@ -122,7 +122,7 @@ func (o *seat) dropOne(q proposal, out Outcome) {
 }
 
 // refuseAll answers everything that waits; nothing of it was written.
-func (o *seat) refuseAll(why error) {
+func (o *groupBase) refuseAll(why error) {
 	o.pending = o.in.take(o.pending)
 	o.drop(len(o.pending)-o.next, Outcome{Kind: Refused, Err: why})
 }
@@ -135,7 +135,7 @@ func (p proposal) free() {
 }
 
 // diskFull notes that there is no room; told once.
-func (o *seat) diskFull(err error) {
+func (o *groupBase) diskFull(err error) {
 	o.host.disk.refuse()
 	if !o.full {
 		o.full = true
@@ -144,7 +144,7 @@ func (o *seat) diskFull(err error) {
 }
 
 // fullOver notes that something was written, whatever was refused before.
-func (o *seat) fullOver() {
+func (o *groupBase) fullOver() {
 	if o.full {
 		o.full = false
 		o.host.disk.took()
@@ -153,7 +153,7 @@ func (o *seat) fullOver() {
 }
 
 // halt makes the group read-only until it is opened anew. What was answered stands.
-func (o *seat) halt(cause error) {
+func (o *groupBase) halt(cause error) {
 	if o.halted != nil {
 		return
 	}
@@ -195,7 +195,7 @@ func (o *owner) lookAt() (now int64, alone bool) { return 0, true }
 
 // takeUp takes up the finished task and confirmed flushes. It returns false when the log is not to be used any
 // more.
-func (o *seat) takeUp() bool {
+func (o *groupBase) takeUp() bool {
 	if kind, err, done := o.takeTask(); done {
 		o.stuck = false
 		o.finishTask(kind, err)
@@ -212,7 +212,7 @@ func (o *seat) takeUp() bool {
 }
 
 // closed reports whether the log is being closed or is closed: only its worker may touch it.
-func (o *seat) closed() bool { return o.task == closeTask || o.gone }
+func (o *groupBase) closed() bool { return o.task == closeTask || o.gone }
 
 // apply is step 6.
 func (o *owner) apply(p *plan) {
@@ -225,14 +225,14 @@ func (o *owner) apply(p *plan) {
 
 // applyEntry gives one committed entry to the machine. The data was written by this build or verified
 // by its checksum, so what can't be decoded is a defect.
-func (o *seat) applyEntry(p *plan, t Term, i Index, data []byte) {
+func (o *groupBase) applyEntry(p *plan, t Term, i Index, data []byte) {
 	if err := o.applyRead(p, t, i, data); err != nil {
 		panic("bug: raftstore: an entry just written can't be read: " + err.Error())
 	}
 }
 
 // applyRead is applyEntry for data that comes from the log.
-func (o *seat) applyRead(p *plan, t Term, i Index, data []byte) error {
+func (o *groupBase) applyRead(p *plan, t Term, i Index, data []byte) error {
 	if i != o.last.Index+1 {
 		panic("bug: raftstore: entries applied out of order")
 	}
@@ -266,7 +266,7 @@ func (o *owner) moved() {
 }
 
 // freeWritten gives back the buffers of what was answered in this round.
-func (o *seat) freeWritten() {
+func (o *groupBase) freeWritten() {
 	for i, q := range o.written {
 		q.free()
 		o.written[i] = proposal{}

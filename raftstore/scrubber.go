@@ -27,8 +27,8 @@ type scrubber struct {
 	begins  int64 // tick at which the next pass may begin
 	began   int64 // tick at which the last one did
 	inPass  bool
-	left    []*seat    // of this pass; the first is under way
-	scrub   *wal.Scrub // of the first; the worker's while it runs
+	left    []*groupBase // of this pass; the first is under way
+	scrub   *wal.Scrub   // of the first; the worker's while it runs
 	bytes   uint64
 	passes  uint64
 	ended   int64 // tick at which the last whole pass ended
@@ -129,7 +129,7 @@ func (s *scrubber) run() {
 }
 
 // read counts what was read of a group; over says that its scrub is over, whole that it came to the end.
-func (s *scrubber) read(o *seat, n int64, whole, over bool) {
+func (s *scrubber) read(o *groupBase, n int64, whole, over bool) {
 	s.mu.Lock()
 	s.credit -= n
 	s.bytes += uint64(n)
@@ -198,7 +198,7 @@ func (h *Host) Scrub() ScrubStats {
 }
 
 // seats are the groups that are open, in order.
-func (h *Host) seats() (list []*seat) {
+func (h *Host) seats() (list []*groupBase) {
 	h.mu.RLock()
 	for _, m := range h.groups {
 		if m != nil {

@@ -10,8 +10,8 @@ import (
 
 // member is a group on a shard, as a round sees it: an *owner or a *replica. The methods are called by
 // the shard, in the order of a round's steps.
-type member interface {
-	common() *seat
+type shardGroup interface {
+	common() *groupBase
 	advance()                                // 2. takes up what finished since the last round
 	writeAll(p *plan, budget int) (cost int) // 3. and 4.
 	wrote() bool                             // 5. something was appended whose flush is to be asked for
@@ -33,8 +33,8 @@ type member interface {
 
 // seat is what every group on a shard has, whoever decides for it: its log, its machine, its inbox, the
 // slow work and the snapshots.
-type seat struct {
-	as      member // this group
+type groupBase struct {
+	as      shardGroup // this group
 	host    *Host
 	shard   *shard
 	id      GroupID
@@ -89,10 +89,10 @@ type seat struct {
 	idleBefore int // idle before this round's work set it back
 }
 
-func (o *seat) common() *seat { return o }
+func (o *groupBase) common() *groupBase { return o }
 
 // sit gives a group its place; until its inbox is opened, proposals are refused.
-func (o *seat) sit(as member, h *Host, g GroupID, log *wal.Log, m Machine) {
+func (o *groupBase) sit(as shardGroup, h *Host, g GroupID, log *wal.Log, m Machine) {
 	o.as, o.host, o.shard, o.id, o.log, o.machine = as, h, h.shardOf(g), g, log, m
 	o.stopped = make(chan struct{})
 	o.space.changed = true // the last run may have ended before it returned the space
@@ -102,7 +102,7 @@ func (o *seat) sit(as member, h *Host, g GroupID, log *wal.Log, m Machine) {
 
 // check is what Propose may refuse about a batch on the caller's goroutine. It computes the digests of inline
 // bodies and what the batch costs.
-func (o *seat) check(b *Batch) (p proposal, err error) {
+func (o *groupBase) check(b *Batch) (p proposal, err error) {
 	p.batch = b
 	for i := range b.Items {
 		it := &b.Items[i]
@@ -134,7 +134,7 @@ func (o *seat) check(b *Batch) (p proposal, err error) {
 }
 
 // take puts a checked proposal into the inbox.
-func (o *seat) take(p proposal) error {
+func (o *groupBase) take(p proposal) error {
 	if err := claimBodies(p.batch.Items); err != nil {
 		return fmt.Errorf("raftstore: group %d: %w", uint64(o.id), err)
 	}
@@ -147,7 +147,7 @@ func (o *seat) take(p proposal) error {
 }
 
 // newBodyFile creates the file of a large body, on the caller's goroutine. It waits for a shortage to pass.
-func (o *seat) newBodyFile(ref BodyRef, n int64) (*wal.BodyFile, error) {
+func (o *groupBase) newBodyFile(ref BodyRef, n int64) (*wal.BodyFile, error) {
 	for try := 0; ; try++ {
 		if f, err := o.log.NewBody(ref, n); !o.host.awaitShortage(err, try) {
 			return f, err
@@ -156,7 +156,7 @@ func (o *seat) newBodyFile(ref BodyRef, n int64) (*wal.BodyFile, error) {
 }
 
 // OpenBody implements Group.
-func (o *seat) OpenBody(c segment.Commit) (BodyReader, error) {
+func (o *groupBase) OpenBody(c segment.Commit) (BodyReader, error) {
 	r, err := o.log.OpenBody(c)
 	if err != nil {
 		return nil, fmt.Errorf("raftstore: group %d: body %v: %w", uint64(o.id), c.Ref, o.readDamage(c, err))
@@ -168,7 +168,7 @@ func (o *seat) OpenBody(c segment.Commit) (BodyReader, error) {
 }
 
 // Status implements Group.
-func (o *seat) Status() Status {
+func (o *groupBase) Status() Status {
 	o.mu.Lock()
 	st := o.status
 	scrub := o.scrub
@@ -186,19 +186,19 @@ func (o *seat) Status() Status {
 }
 
 // Stop implements Group. It must not be called from the machine.
-func (o *seat) Stop() {
+func (o *groupBase) Stop() {
 	o.beginStop()
 	o.host.drive(o.stopped)
 	<-o.stopped
 }
 
-func (o *seat) beginStop() {
+func (o *groupBase) beginStop() {
 	o.in.close(fmt.Errorf("raftstore: group %d: %w", uint64(o.id), ErrStopped))
 	o.shard.requestStop(o.as)
 }
 
 // publish makes the round's outcome visible to Status.
-func (o *seat) publish() {
+func (o *groupBase) publish() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.status.Marks = o.marks

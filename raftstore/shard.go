@@ -11,17 +11,17 @@ type shard struct {
 
 	mu sync.Mutex
 	// guarded by mu
-	ready   []member // groups with work, each at most once
-	flushed bool     // the flusher finished a round with one of our logs
-	ticks   int      // not yet seen
-	news    []NodeID // that came or went
-	awoken  bool     // some group is not parked, or is a replica that is not quiet: ticks matter
+	ready   []shardGroup // groups with work, each at most once
+	flushed bool         // the flusher finished a round with one of our logs
+	ticks   int          // not yet seen
+	news    []NodeID     // that came or went
+	awoken  bool         // some group is not parked, or is a replica that is not quiet: ticks matter
 
 	// owned by the shard goroutine
-	groups   []member // of this round
-	flushing []member // wait for a flush
-	awake    []member // hold descriptors, or have to be ticked
-	members  []member // all
+	groups   []shardGroup // of this round
+	flushing []shardGroup // wait for a flush
+	awake    []shardGroup // hold descriptors, or have to be ticked
+	members  []shardGroup // all
 	plan     plan
 	out      outbox
 
@@ -51,21 +51,21 @@ func (s *shard) poke() {
 }
 
 // enqueue says that the group has work.
-func (s *shard) enqueue(m member) {
+func (s *shard) enqueue(m shardGroup) {
 	s.mu.Lock()
 	s.enqueueLocked(m)
 	s.mu.Unlock()
 	s.poke()
 }
 
-func (s *shard) enqueueLocked(m member) {
+func (s *shard) enqueueLocked(m shardGroup) {
 	if g := m.common(); !g.queued {
 		g.queued = true
 		s.ready = append(s.ready, m)
 	}
 }
 
-func (s *shard) requestStop(m member) {
+func (s *shard) requestStop(m shardGroup) {
 	s.mu.Lock()
 	m.common().stopReq = true
 	s.enqueueLocked(m)
@@ -135,7 +135,7 @@ func (s *shard) round() bool {
 	return true
 }
 
-func (s *shard) again(list []member) {
+func (s *shard) again(list []shardGroup) {
 	for _, m := range list {
 		if m.canWrite() {
 			s.enqueue(m)
@@ -170,7 +170,7 @@ func (s *shard) drain() (ticks int, work bool) {
 		s.wake(m)
 		g.pending = g.in.take(g.pending)
 	}
-	s.waits.resume(s.host, ticks > 0, flushed, func(m member) {
+	s.waits.resume(s.host, ticks > 0, flushed, func(m shardGroup) {
 		s.wake(m)
 		s.join(m)
 	})
@@ -201,7 +201,7 @@ func (s *shard) drain() (ticks int, work bool) {
 }
 
 // wake puts a group on the list of those that matter to ticks.
-func (s *shard) wake(m member) {
+func (s *shard) wake(m shardGroup) {
 	if g := m.common(); !g.awake {
 		g.awake = true
 		s.awake = append(s.awake, m)
@@ -209,7 +209,7 @@ func (s *shard) wake(m member) {
 }
 
 // leave takes a group that ended off the list of all.
-func (s *shard) leave(g *seat) {
+func (s *shard) leave(g *groupBase) {
 	if !g.seated {
 		return
 	}
@@ -230,14 +230,14 @@ func (s *shard) nodeNews(n NodeID) {
 }
 
 // join takes a group into the round that did not ask itself.
-func (s *shard) join(m member) {
+func (s *shard) join(m shardGroup) {
 	if g := m.common(); !g.inRound {
 		g.inRound = true
 		s.groups = append(s.groups, m)
 	}
 }
 
-func (s *shard) awaitFlush(m member) {
+func (s *shard) awaitFlush(m shardGroup) {
 	if g := m.common(); !g.flushing {
 		g.flushing = true
 		s.flushing = append(s.flushing, m)
@@ -246,13 +246,13 @@ func (s *shard) awaitFlush(m member) {
 
 // houseKeep drops groups from the lists that have no more business there, and counts idle ticks.
 func (s *shard) houseKeep(ticks int) {
-	s.flushing = keep(s.flushing, func(m member) bool {
+	s.flushing = keep(s.flushing, func(m shardGroup) bool {
 		g := m.common()
 		g.flushing = g.awaitsFlush()
 		return g.flushing
 	})
 	if ticks > 0 {
-		s.awake = keep(s.awake, func(m member) bool {
+		s.awake = keep(s.awake, func(m shardGroup) bool {
 			g := m.common()
 			g.awake = m.tick(ticks)
 			return g.awake
@@ -264,7 +264,7 @@ func (s *shard) houseKeep(ticks int) {
 }
 
 // keep filters list in place.
-func keep(list []member, want func(member) bool) []member {
+func keep(list []shardGroup, want func(shardGroup) bool) []shardGroup {
 	kept := list[:0]
 	for _, m := range list {
 		if want(m) {

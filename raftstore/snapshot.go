@@ -28,7 +28,7 @@ type snapshotState struct {
 }
 
 // snapshotDue reports whether a snapshot is worth its cost, and then takes the host's slot for it.
-func (o *seat) snapshotDue() bool {
+func (o *groupBase) snapshotDue() bool {
 	s := &o.snap
 	if again := s.wanted && (o.marks.Applied > s.done || s.again); s.held || o.marks.Applied == s.taken && !again {
 		return false
@@ -61,14 +61,14 @@ const snapshotPauseTicks = 10
 
 // givesRoom reports whether a snapshot is due for want of room on the disk, whatever it costs: what is settled takes
 // room until one covers it.
-func (o *seat) givesRoom() bool {
+func (o *groupBase) givesRoom() bool {
 	return o.host.DiskOf(o.host.o.Node)&DiskNoRoom != 0 && o.releases.any() && !off.givesRoom &&
 		o.host.clock.Load()-o.snap.at >= snapshotPauseTicks
 }
 
 // couldTrim reports whether a snapshot might let a segment go: there is more than the one in use, and
 // bodies were settled since the last snapshot, or there are none.
-func (o *seat) couldTrim() bool {
+func (o *groupBase) couldTrim() bool {
 	st := o.log.Stats()
 	return st.Segments > 1 && (o.releases.any() || st.LiveBodies == 0)
 }
@@ -83,12 +83,12 @@ const (
 )
 
 // longReplay reports whether a snapshot is due for the sake of the next start.
-func (o *seat) longReplay() bool {
+func (o *groupBase) longReplay() bool {
 	return o.snap.grown >= replayTimes*o.host.o.SnapshotBytes && o.snap.grown >= replayPerBody*o.log.Stats().LiveBodies
 }
 
 // beginSnapshot takes the machine's view and lets a worker write it.
-func (o *seat) beginSnapshot() {
+func (o *groupBase) beginSnapshot() {
 	s := &o.snap
 	s.mark, s.taken, s.grown, s.freed, s.wanted, s.again = o.last, o.last.Index, 0, 0, false, false
 	s.at = o.host.clock.Load()
@@ -107,14 +107,14 @@ func (o *seat) beginSnapshot() {
 	})
 }
 
-func (o *seat) snapshotWritten(err error) {
+func (o *groupBase) snapshotWritten(err error) {
 	if err != nil {
 		o.snapshotFailed(err)
 	}
 }
 
 // snapshotCommitted trims: what the snapshot covers and nobody holds may go.
-func (o *seat) snapshotCommitted(err error) {
+func (o *groupBase) snapshotCommitted(err error) {
 	s := &o.snap
 	s.writer = nil
 	if err != nil {
@@ -136,13 +136,13 @@ func (o *owner) maySnapshot() bool              { return true }
 func (o *owner) snapshotOver()                  {}
 func (o *owner) snapshotTaken()                 {}
 
-func (o *seat) snapshotFailed(err error) {
+func (o *groupBase) snapshotFailed(err error) {
 	o.endSnapshot()
 	o.host.o.Event(Event{Kind: SnapshotFailed, Group: o.id, Index: o.snap.mark.Index, Err: err})
 }
 
 // abortSnapshot gives up a snapshot of a group that turned read-only.
-func (o *seat) abortSnapshot() {
+func (o *groupBase) abortSnapshot() {
 	w := o.snap.writer
 	if w == nil {
 		o.endSnapshot()
@@ -153,7 +153,7 @@ func (o *seat) abortSnapshot() {
 }
 
 // endSnapshot gives the host's slot back.
-func (o *seat) endSnapshot() {
+func (o *groupBase) endSnapshot() {
 	if o.snap.held {
 		o.snap.held = false
 		o.host.freeSnapshotSlot()
@@ -162,7 +162,7 @@ func (o *seat) endSnapshot() {
 }
 
 // retain counts an applied body as live.
-func (o *seat) retain(c segment.Commit) {
+func (o *groupBase) retain(c segment.Commit) {
 	o.log.Retain(c.Ref)
 	if c.Large {
 		o.noteLarge(c)
@@ -170,7 +170,7 @@ func (o *seat) retain(c segment.Commit) {
 }
 
 // noteLarge notes how much space a large body takes.
-func (o *seat) noteLarge(c segment.Commit) {
+func (o *groupBase) noteLarge(c segment.Commit) {
 	if o.snap.large == nil {
 		o.snap.large = make(map[BodyRef]int64)
 	}
@@ -178,7 +178,7 @@ func (o *seat) noteLarge(c segment.Commit) {
 }
 
 // Release implements Group.
-func (o *seat) Release(ref BodyRef) {
+func (o *groupBase) Release(ref BodyRef) {
 	o.releases.add(ref)
 	o.space.changed = true
 	if n, ok := o.snap.large[ref]; ok {

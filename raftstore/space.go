@@ -43,7 +43,7 @@ type spaceState struct {
 }
 
 // returnSpace takes the next step of returning space, if one is due. No task of the group is running.
-func (o *seat) returnSpace(now int64) {
+func (o *groupBase) returnSpace(now int64) {
 	s := &o.space
 	if s.changed {
 		s.changed, s.last, s.retry = false, now, spaceQuietTicks
@@ -77,7 +77,7 @@ func (o *seat) returnSpace(now int64) {
 }
 
 // mayHoldGarbage reports whether the log is large enough for a pass to be worth considering.
-func (o *seat) mayHoldGarbage() bool {
+func (o *groupBase) mayHoldGarbage() bool {
 	if _, ok := o.machine.(Holder); !ok {
 		return false
 	}
@@ -86,7 +86,7 @@ func (o *seat) mayHoldGarbage() bool {
 }
 
 // beginSpacePass begins a pass if one is worth its cost. Otherwise it sets the time of the next look.
-func (o *seat) beginSpacePass(now int64) bool {
+func (o *groupBase) beginSpacePass(now int64) bool {
 	s := &o.space
 	quietAt := s.last + spaceQuietTicks
 	if s.due = min(quietAt, s.since+spaceBusyTicks); now < s.due {

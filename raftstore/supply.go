@@ -21,14 +21,14 @@ import (
 // The files are payload.go and streamhead.go (what goes over the connection), parcel.go, room.go, roomask.go and
 // roombound.go (what waits), fetch.go and supplyanswer.go (what others ask for), landing.go, install.go and
 // snapshotfile.go (what comes as a stream), largepush.go, courier.go and hostfar.go (what goes as one).
-type supply struct {
-	r       *replica
-	box     parcels
-	parcels []parcel // of this round
-	waits   bool     // for a body, as the box was told
-	fetch   fetcher
-	landing landing
-	install *install
+type bodyReplicator struct {
+	r                *replica
+	box              bodyEvents
+	bodyEvents       []bodyEvent // of this round
+	waits            bool        // for a body, as the box was told
+	fetch            fetcher
+	transferReceiver transferReceiver
+	install          *install
 	// pushTo is where the bodies of this leadership go; nil while this replica does not lead. Any goroutine.
 	pushTo  atomic.Pointer[pushTo]
 	retries []retry
@@ -37,20 +37,20 @@ type supply struct {
 	change  int
 }
 
-func (s *supply) init(r *replica) {
+func (s *bodyReplicator) init(r *replica) {
 	s.r = r
 	s.box.budget = &r.host.far.rooms
-	s.landing = landing{log: r.log, self: r.rid, dock: &r.host.far.dock, give: s.deliver}
+	s.transferReceiver = transferReceiver{log: r.log, self: r.rid, receiveLimit: &r.host.far.receiveLimit, give: s.deliver}
 	r.gate.room = newRoom(roomOptions{
 		here:      r.holds,
-		streaming: s.landing.receiving,
+		streaming: s.transferReceiver.receiving,
 		dropFile:  s.dropFile,
 		budget:    &r.host.far.rooms,
 	})
 }
 
 // deliver puts a parcel into the box and wakes the shard. Any goroutine.
-func (s *supply) deliver(p parcel) bool {
+func (s *bodyReplicator) deliver(p bodyEvent) bool {
 	taken, wake := s.box.put(p)
 	if wake {
 		s.r.shard.enqueue(s.r)
@@ -60,7 +60,7 @@ func (s *supply) deliver(p parcel) bool {
 
 // expect tells the box whether something waits for a body. One that nobody waits for comes before its entry, and needs
 // no round of its own.
-func (s *supply) expect() {
+func (s *bodyReplicator) expect() {
 	waits := len(s.r.gate.waiting) > 0 || s.install != nil || s.r.gate.room.needed.len > 0 || s.r.mending()
 	if waits != s.waits {
 		s.waits = waits
@@ -71,38 +71,38 @@ func (s *supply) expect() {
 }
 
 // dropFile removes a large body that is not needed.
-func (s *supply) dropFile(f *wal.BodyFile) { s.told(f.Abort()) }
+func (s *bodyReplicator) dropFile(f *wal.BodyFile) { s.told(f.Abort()) }
 
 // told tells of an error that harms nothing that is stored.
-func (s *supply) told(err error) {
+func (s *bodyReplicator) told(err error) {
 	if err != nil {
 		s.r.host.o.Event(Event{Kind: JobFailed, Group: s.r.id, Err: err})
 	}
 }
 
 // take is the payload side's part of step 3: what came is taken up.
-func (s *supply) take() {
-	s.parcels = s.box.take(s.parcels)
-	for i := range s.parcels {
-		p := &s.parcels[i]
+func (s *bodyReplicator) take() {
+	s.bodyEvents = s.box.take(s.bodyEvents)
+	for i := range s.bodyEvents {
+		p := &s.bodyEvents[i]
 		switch p.kind {
-		case parcelFrame:
+		case bodyEventFrame:
 			s.frame(p)
-		case parcelFile:
+		case bodyEventFile:
 			if !s.r.gate.room.putFile(p.from, p.file) {
 				s.dropFile(p.file)
 			}
-		case parcelSnapshot:
+		case bodyEventSnapshot:
 			s.beginInstall(p.snapshot)
-		case parcelKnown:
+		case bodyEventKnown:
 			s.known(p.snapshot)
-		case parcelFetched:
+		case bodyEventFetched:
 			s.answer(p.fetched)
-		case parcelSent:
+		case bodyEventSent:
 			s.sent(p)
-		case parcelLost:
+		case bodyEventLost:
 			s.r.gate.room.putAbsent(p.ref)
-		case parcelNotSent:
+		case bodyEventNotSent:
 			s.send(p.from, encodeAbsent([]BodyRef{p.ref}))
 			if damaged(p.err) {
 				s.stepAside()
@@ -115,7 +115,7 @@ func (s *supply) take() {
 }
 
 // frame takes what a peer sent on the payload connection.
-func (s *supply) frame(p *parcel) {
+func (s *bodyReplicator) frame(p *bodyEvent) {
 	room := s.r.gate.room
 	switch f := &p.payload; f.kind {
 	case bodyFrame:
@@ -136,7 +136,7 @@ func (s *supply) frame(p *parcel) {
 }
 
 // ask asks for what is missing. Each tick, and while a snapshot is being installed each round.
-func (s *supply) ask() {
+func (s *bodyReplicator) ask() {
 	r := s.r
 	room := r.gate.room
 	if room.needed.len == 0 {
@@ -159,7 +159,7 @@ func (s *supply) ask() {
 	}
 }
 
-func (s *supply) send(to NodeID, data []byte) {
+func (s *bodyReplicator) send(to NodeID, data []byte) {
 	g := s.r.shard.out.to(to)
 	g.payload = append(g.payload, Frame{Group: s.r.id, Data: data})
 }
@@ -178,9 +178,9 @@ func (r *replica) sendSnapshot(to NodeID, m *raftpb.Message) {
 		head.mark, head.length = f.Mark(), f.Length()
 		return &head, f, nil
 	}
-	t.ended = func(err error) { r.supply.deliver(parcel{kind: parcelSent, to: id, err: err}) }
-	if err := r.host.far.courier.send(t); err != nil {
-		r.supply.deliver(parcel{kind: parcelSent, to: id, err: err})
+	t.ended = func(err error) { r.bodyReplicator.deliver(bodyEvent{kind: bodyEventSent, to: id, err: err}) }
+	if err := r.host.far.transferSender.send(t); err != nil {
+		r.bodyReplicator.deliver(bodyEvent{kind: bodyEventSent, to: id, err: err})
 	}
 }
 
@@ -199,7 +199,7 @@ const (
 )
 
 // sent tells raft how the transfer of a snapshot ended: the member is probed then, or gets another after a while.
-func (s *supply) sent(p *parcel) {
+func (s *bodyReplicator) sent(p *bodyEvent) {
 	if p.err != nil {
 		s.r.host.o.Event(Event{Kind: SnapshotNotSent, Group: s.r.id, Err: p.err})
 		s.retries = append(s.retries, retry{p.to, snapshotRetryTicks})
@@ -209,10 +209,10 @@ func (s *supply) sent(p *parcel) {
 }
 
 // retry lets time pass for what is to be tried again.
-func (s *supply) retry(n int) {
+func (s *bodyReplicator) retry(n int) {
 	if s.resting > 0 {
 		if s.resting -= n; s.resting <= 0 {
-			s.landing.rest(false)
+			s.transferReceiver.rest(false)
 		}
 	}
 	kept := s.retries[:0]
@@ -227,7 +227,7 @@ func (s *supply) retry(n int) {
 }
 
 // aim keeps pushTo what the configuration says.
-func (s *supply) aim() {
+func (s *bodyReplicator) aim() {
 	r := s.r
 	if !r.leads() {
 		s.aimed = nil
@@ -247,7 +247,7 @@ func (s *supply) aim() {
 }
 
 // ticked lets time pass.
-func (s *supply) ticked(n int) {
+func (s *bodyReplicator) ticked(n int) {
 	if s.install != nil {
 		s.install.ticked(n)
 	}
@@ -256,19 +256,19 @@ func (s *supply) ticked(n int) {
 }
 
 // busy reports whether the payload side needs the log or time to go by.
-func (s *supply) busy() bool {
+func (s *bodyReplicator) busy() bool {
 	return s.install != nil || s.fetch.running || len(s.retries) > 0 && s.r.soft.RaftState == raft.StateLeader ||
 		s.r.gate.room.needed.len > 0
 }
 
 // committed says that an entry of a term is applied: bodies of lower terms that none here names are dead.
-func (s *supply) committed(t Term) {
+func (s *bodyReplicator) committed(t Term) {
 	s.r.gate.room.committed(t)
-	s.told(s.landing.dropBodies(t))
+	s.told(s.transferReceiver.dropBodies(t))
 }
 
 // close ends the payload side: the replica takes no part any more. Nothing unfinished stays.
-func (s *supply) close() {
+func (s *bodyReplicator) close() {
 	if s.install != nil && !s.install.committing {
 		s.endInstall(nil)
 	}
@@ -276,12 +276,12 @@ func (s *supply) close() {
 		switch {
 		case p.file != nil:
 			s.dropFile(p.file)
-		case p.kind == parcelSnapshot: // one that is known here has no file
+		case p.kind == bodyEventSnapshot:
 			s.told(p.snapshot.writer.Abort())
-			s.landing.leave()
+			s.transferReceiver.leave()
 		}
 	}
-	s.told(s.landing.close())
+	s.told(s.transferReceiver.close())
 	s.r.gate.room.clear()
 	s.pushTo.Store(nil)
 	s.r.host.far.end(s.r.id)

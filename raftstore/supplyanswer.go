@@ -12,18 +12,18 @@ import (
 // This file holds how a replica answers those who ask for bodies.
 
 // beginFetch lets a worker read what somebody asked for.
-func (s *supply) beginFetch() {
+func (s *bodyReplicator) beginFetch() {
 	if s.r.stopping || s.r.halted != nil || s.r.closed() {
 		return
 	}
 	if next, ok := s.fetch.next(); ok {
 		j := next // on the heap only if there is one
-		s.r.host.pool.submit(func() { s.deliver(parcel{kind: parcelFetched, fetched: j.run(s.r.log)}) })
+		s.r.host.pool.submit(func() { s.deliver(bodyEvent{kind: bodyEventFetched, fetched: j.run(s.r.log)}) })
 	}
 }
 
 // answer sends what was found, says what was not, and lets the courier carry what is large.
-func (s *supply) answer(f *fetched) {
+func (s *bodyReplicator) answer(f *fetched) {
 	s.fetch.running = false
 	r := s.r
 	st := standing{
@@ -61,10 +61,10 @@ func (s *supply) answer(f *fetched) {
 		}
 		ended := func(err error) {
 			if err != nil { // whoever asked may ask another
-				s.deliver(parcel{kind: parcelNotSent, from: f.to, ref: c.Ref, err: err})
+				s.deliver(bodyEvent{kind: bodyEventNotSent, from: f.to, ref: c.Ref, err: err})
 			}
 		}
-		if err := r.host.far.courier.send(&transfer{key: key, open: open, ended: ended}); errors.Is(err, errBusy) {
+		if err := r.host.far.transferSender.send(&transfer{key: key, open: open, ended: ended}); errors.Is(err, errBusy) {
 			ended(err)
 		}
 	}
@@ -133,7 +133,7 @@ func damaged(err error) bool {
 }
 
 // stepAside transfers the leadership, if this replica has it, because it cannot supply a body that it should have.
-func (s *supply) stepAside() {
+func (s *bodyReplicator) stepAside() {
 	r := s.r
 	if r.soft.RaftState != raft.StateLeader || r.transferring() {
 		return

@@ -29,7 +29,7 @@ type taskEnd struct {
 }
 
 // begin hands work to the host's workers.
-func (o *seat) begin(kind taskKind, run func() error) {
+func (o *groupBase) begin(kind taskKind, run func() error) {
 	if o.task != noTask {
 		panic("bug: raftstore: two tasks of one group")
 	}
@@ -38,7 +38,7 @@ func (o *seat) begin(kind taskKind, run func() error) {
 }
 
 // submit runs work on a worker; its end is noted in end, guarded by o.mu, and wakes the group.
-func (o *seat) submit(run func() error, end *taskEnd) {
+func (o *groupBase) submit(run func() error, end *taskEnd) {
 	o.host.pool.submit(func() {
 		err := run()
 		o.mu.Lock()
@@ -49,7 +49,7 @@ func (o *seat) submit(run func() error, end *taskEnd) {
 }
 
 // takeTask reports the end of the running task, once.
-func (o *seat) takeTask() (kind taskKind, err error, done bool) {
+func (o *groupBase) takeTask() (kind taskKind, err error, done bool) {
 	if o.task == noTask {
 		return noTask, nil, false
 	}
@@ -64,7 +64,7 @@ func (o *seat) takeTask() (kind taskKind, err error, done bool) {
 }
 
 // beginTask is the group's part of step 8.
-func (o *seat) beginTask() {
+func (o *groupBase) beginTask() {
 	switch {
 	case o.gone:
 		o.finish()
@@ -81,7 +81,7 @@ func (o *seat) beginTask() {
 }
 
 // beginUpkeep begins the log's next job, or else a snapshot.
-func (o *seat) beginUpkeep(now int64) {
+func (o *groupBase) beginUpkeep(now int64) {
 	if now < o.wait.jobsAfter {
 		return
 	}
@@ -102,7 +102,7 @@ func (o *seat) beginUpkeep(now int64) {
 }
 
 // finishTask takes a finished task up.
-func (o *seat) finishTask(kind taskKind, err error) {
+func (o *groupBase) finishTask(kind taskKind, err error) {
 	switch kind {
 	case logTask:
 		if o.checkpoint.running && o.idleBefore > o.host.o.ParkTicks && o.next == len(o.pending) {
@@ -133,7 +133,7 @@ func (o *seat) finishTask(kind taskKind, err error) {
 // jobFailed refuses what waited for the job: it was not written. The log offers the job again after
 // the next append. A failed flush shows in the log's Advance and halts the group there.
 // After a shortage the proposals keep waiting, and the job is repeated at the next tick.
-func (o *seat) jobFailed(err error) {
+func (o *groupBase) jobFailed(err error) {
 	if fsync.IsShortage(err) {
 		o.wait.jobsAfter = o.host.clock.Load() + 1
 		return
@@ -148,7 +148,7 @@ func (o *seat) jobFailed(err error) {
 }
 
 // closeLog flushes and closes the log; a worker runs it, as the group's last task.
-func (o *seat) closeLog() error {
+func (o *groupBase) closeLog() error {
 	var err error
 	if w := o.snap.writer; w != nil {
 		err = w.Abort()
@@ -157,7 +157,7 @@ func (o *seat) closeLog() error {
 }
 
 // finish ends the group: the machine was called for the last time.
-func (o *seat) finish() {
+func (o *groupBase) finish() {
 	if o.finished {
 		return
 	}
@@ -172,7 +172,7 @@ func (o *seat) finish() {
 }
 
 // awaitsFlush reports whether a finished flush would be news for the group.
-func (o *seat) awaitsFlush() bool {
+func (o *groupBase) awaitsFlush() bool {
 	behind := o.marks.Flushed < o.marks.Written || o.noting
 	return !o.closed() && o.halted == nil && (behind || o.expects)
 }
@@ -192,7 +192,7 @@ func (o *owner) tick(n int) bool {
 }
 
 // park gives the descriptors and the idle memory back. It returns false if that takes another try.
-func (o *seat) park() bool {
+func (o *groupBase) park() bool {
 	err := o.log.Park()
 	if o.log.CheckpointDue() { // unless its rate is limited, it is taken before the next try closes the files
 		o.checkpoint.schedule(o.host.clock.Load(), &o.shard.checkpoints)

@@ -25,7 +25,7 @@ func (r *replica) ailing() bool {
 
 // engaged reports whether something waits that a round would try again.
 func (r *replica) engaged() bool {
-	return r.stopping || r.closed() || r.supply.busy() || r.supply.frozen() || r.removed || r.campaign > 0 ||
+	return r.stopping || r.closed() || r.bodyReplicator.busy() || r.bodyReplicator.frozen() || r.removed || r.campaign > 0 ||
 		len(r.held) > 0 || len(r.gate.waiting) > 0 || r.blocked || !r.hard.durable() || len(r.waiting) > 0 ||
 		r.next < len(r.pending) || r.conf.joint() || len(r.changes) > 0 || r.unsettled() || len(r.confirms.waiting) > 0
 }

@@ -10,9 +10,9 @@ import (
 // waitLists are the groups of a shard that need another round although no message or proposal may come for them. The
 // shard's goroutine owns them.
 type waitLists struct {
-	timers   []member // wait for a tick of the host's clock
-	shortage []member // wait for descriptors or memory, the longest first
-	snapshot []member // wait for the host's snapshot slot, the longest first
+	timers   []shardGroup // wait for a tick of the host's clock
+	shortage []shardGroup // wait for descriptors or memory, the longest first
+	snapshot []shardGroup // wait for the host's snapshot slot, the longest first
 	// quietUntil is the tick before which no further shortage is reported.
 	quietUntil int64
 }
@@ -33,7 +33,7 @@ const shortageQuietTicks = 60 * ticksPerSecond
 func (w *waitLists) any() bool { return len(w.timers)+len(w.shortage)+len(w.snapshot) > 0 }
 
 // note puts a group, at the end of its round, into the lists for what it waits for.
-func (w *waitLists) note(m member) {
+func (w *waitLists) note(m shardGroup) {
 	g := m.common()
 	st := &g.wait
 	if g.closed() || g.halted != nil {
@@ -55,7 +55,7 @@ func (w *waitLists) note(m member) {
 	}
 }
 
-func enlist(list []member, m member, waits bool, listed *bool) []member {
+func enlist(list []shardGroup, m shardGroup, waits bool, listed *bool) []shardGroup {
 	if !waits || *listed {
 		return list
 	}
@@ -73,8 +73,8 @@ func earliest(a, b int64) int64 {
 
 // resume calls join for the groups whose wait is over. A shortage is tried again at every tick, and after every flush,
 // which frees descriptors.
-func (w *waitLists) resume(h *Host, ticked, flushed bool, join func(member)) {
-	w.shortage = keep(w.shortage, func(m member) bool {
+func (w *waitLists) resume(h *Host, ticked, flushed bool, join func(shardGroup)) {
+	w.shortage = keep(w.shortage, func(m shardGroup) bool {
 		st := &m.common().wait
 		if st.inShortage = st.shortage; st.shortage && (ticked || flushed) {
 			join(m)
@@ -83,7 +83,7 @@ func (w *waitLists) resume(h *Host, ticked, flushed bool, join func(member)) {
 	})
 	if ticked {
 		now := h.clock.Load()
-		w.timers = keep(w.timers, func(m member) bool {
+		w.timers = keep(w.timers, func(m shardGroup) bool {
 			st := &m.common().wait
 			if st.timer != 0 && st.timer <= now {
 				join(m)
@@ -106,12 +106,12 @@ func (w *waitLists) resume(h *Host, ticked, flushed bool, join func(member)) {
 }
 
 // shortageFirst reorders the groups of a round so that those which have waited longest for a descriptor come first.
-func (w *waitLists) shortageFirst(groups []member) []member {
+func (w *waitLists) shortageFirst(groups []shardGroup) []shardGroup {
 	if len(w.shortage) == 0 {
 		return groups
 	}
-	first := slices.DeleteFunc(slices.Clone(w.shortage), func(m member) bool { return !m.common().inRound })
-	return slices.Insert(slices.DeleteFunc(groups, func(m member) bool { return m.common().wait.inShortage }), 0, first...)
+	first := slices.DeleteFunc(slices.Clone(w.shortage), func(m shardGroup) bool { return !m.common().inRound })
+	return slices.Insert(slices.DeleteFunc(groups, func(m shardGroup) bool { return m.common().wait.inShortage }), 0, first...)
 }
 
 // shortageTries bounds how often a call is repeated that cannot wait for a later round.
