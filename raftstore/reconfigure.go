@@ -398,3 +398,19 @@ func (r *replica) progressRows(rep *Replication) []Progress {
 	})
 	return rows
 }
+
+// replicaOn is the other member on a node.
+func (r *replica) replicaOn(n NodeID) (id ReplicaID, ok bool) {
+	look := func(list []Member) {
+		for _, m := range list {
+			if m.Node == n && m.Replica != r.rid {
+				id = max(id, m.Replica)
+			}
+		}
+	}
+	look(r.conf.members)
+	for _, c := range r.changes {
+		look(c.members)
+	}
+	return id, id != 0
+}

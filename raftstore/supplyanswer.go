@@ -110,22 +110,6 @@ func (r *replica) names(w *want) (yes bool) {
 	return yes && err == nil
 }
 
-// replicaOn is the other member on a node.
-func (r *replica) replicaOn(n NodeID) (id ReplicaID, ok bool) {
-	look := func(list []Member) {
-		for _, m := range list {
-			if m.Node == n && m.Replica != r.rid {
-				id = max(id, m.Replica)
-			}
-		}
-	}
-	look(r.conf.members)
-	for _, c := range r.changes {
-		look(c.members)
-	}
-	return id, id != 0
-}
-
 // damaged reports whether an error says that what should be on this disk is something else.
 func damaged(err error) bool {
 	var c *segment.CorruptError
