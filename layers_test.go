@@ -37,6 +37,7 @@ var floors = []floor{
 
 	{"broker/queue", "broker/queue", "", "time io/fs io/ioutil sync context" + machine},
 	{"broker/control", "broker/control", "github.com/goccy/go-yaml", machine},
+	{"broker/engine", "broker/queue broker/control broker/wire raftstore segment", "", "os net syscall math/rand"},
 	{"broker/wire", "broker/wire", "github.com/quic-go/quic-go/quicvarint", machine},
 	{
 		"broker/endpoint", "broker/endpoint fsync internal/input", "github.com/quic-go/quic-go golang.org/x/net/ipv4",
@@ -163,7 +164,7 @@ var (
 // stepped says which files are driven by their owner: no clock, no goroutine, no randomness that was not handed in.
 // raftstore starts its goroutines in edgeFiles.
 func stepped(s *source) bool {
-	return !s.test() && s.in("segment", "wal", "raftstore", "broker/queue", "broker/control")
+	return !s.test() && s.in("segment", "wal", "raftstore", "broker/queue", "broker/control", "broker/engine")
 }
 
 // edgeFiles are the files of raftstore that own goroutines and the ticker: the host's start and its workers.

@@ -23,7 +23,7 @@ func (tr *trio) look(seats ...int) *admin.Cluster {
 		if len(seats) == 0 || slices.Contains(seats, i) {
 			c.Facts = append(c.Facts, admin.Facts{
 				Node: uint64(i + 1), Name: fmt.Sprint("n", i+1), At: c.Now,
-				Groups: []admin.Group{admin.GroupOf(tr.seats[i].q.group.Status(), "far", tickTime)},
+				Groups: []admin.Group{admin.GroupOf(tr.seats[i].q.Group().Status(), "far", tickTime)},
 			})
 		}
 	}
@@ -90,7 +90,7 @@ func TestQuorumOfReplicas(t *testing.T) {
 
 	// The leader is alone, and does not know it yet.
 	tr.net.cut(raftstore.NodeID(l + 1))
-	group := tr.seats[l].q.group
+	group := tr.seats[l].q.Group()
 	members := slices.Clone(group.Status().Replication.Current)
 	members = append(members, raftstore.Member{Replica: 9, Node: 4, Learner: true})
 	if err := group.Reconfigure(raftstore.Change{Members: members}); err != nil {
@@ -117,12 +117,12 @@ func TestQuorumOfReplicas(t *testing.T) {
 	tr.net.plug(tr.seats)
 	tr.until("it is healthy again", func() bool {
 		for i := range tr.seats {
-			if r := tr.seats[i].q.group.Status().Replication; len(r.Committed) != 3 {
+			if r := tr.seats[i].q.Group().Status().Replication; len(r.Committed) != 3 {
 				t.Fatalf("n%d: a change that was taken back is committed: %+v", i+1, r)
 			}
 		}
 		s := tr.state()
-		return s.Health == admin.Healthy && s.InStep == 3 && len(tr.seats[l].q.group.Status().Replication.Current) == 3
+		return s.Health == admin.Healthy && s.InStep == 3 && len(tr.seats[l].q.Group().Status().Replication.Current) == 3
 	})
 }
 

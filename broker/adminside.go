@@ -89,7 +89,7 @@ func (n *Node) shut(k *control.Queue) {
 		return
 	}
 	if q := n.serving(*k); q != nil {
-		q.closed.Store(true)
+		q.StopAdmission()
 	}
 }
 
@@ -201,9 +201,9 @@ func (n *Node) admitted(c control.Queue) bool {
 		return false
 	}
 	if c.Metadata.DeletionTimestamp == 0 {
-		q.admit() // as it is for who comes to use it, also before the reconciler comes by again
+		q.SetReady() // as it is for who comes to use it, also before the reconciler comes by again
 	}
-	return q.serves.Load()
+	return q.Ready()
 }
 
 // Try implements admin.Node.
@@ -228,22 +228,20 @@ func (n *Node) Live(uid uint64) (admin.Live, bool) {
 	if q == nil {
 		return admin.Live{}, false
 	}
-	status := q.group.Status()
+	status := q.Group().Status()
 	if status.Role != raftstore.Owner && status.Role != raftstore.LeaderRole {
 		return admin.Live{}, false // who leads it knows
 	}
 	var k queue.Counts
 	live := admin.Live{Leader: n.c.Name}
-	q.read(func(s *queue.State) {
+	q.Read(func(s *queue.State) {
 		k = s.Counts()
 		live.Subscriptions, live.Producers = s.Subscriptions(), s.Producers()
 	})
 	live.In, live.Ready, live.Unsettled = k.In, k.Ready, k.Unsettled
 	live.Accepted, live.Rejected, live.Purged = k.Accepted, k.Rejected, k.Purged
 	live.Released, live.Bytes = k.Released, k.Bytes-queue.MessageCost*(k.Ready+k.Unsettled)
-	q.mu.Lock()
-	live.Consumers = len(q.consumers)
-	q.mu.Unlock()
+	live.Consumers = q.Stats().Consumers
 	live.Term, live.DiskBytes = uint64(status.Marks.Term), uint64(status.Store.PhysicalBytes)
 	if status.ReadOnly != nil {
 		live.Trouble = status.ReadOnly.Error()
@@ -304,7 +302,7 @@ func (n *Node) queueTrouble(c control.Queue) string {
 		}
 		return "it is not open yet"
 	}
-	status := q.group.Status()
+	status := q.Group().Status()
 	switch r := status.Replication; {
 	case status.ReadOnly != nil:
 		return status.ReadOnly.Error()

@@ -16,6 +16,7 @@ import (
 
 	"weida/broker/admin"
 	"weida/broker/control"
+	"weida/broker/engine"
 	"weida/broker/wire"
 	"weida/raftstore"
 )
@@ -58,17 +59,21 @@ func (n *Node) Local() admin.Facts {
 	f.Disk = &disk
 	f.Groups = append(f.Groups, admin.GroupOf(n.registry.group.Status(), "", tickTime))
 	n.queuesMu.RLock()
-	open := make([]*nodeQueue, 0, len(n.queues))
+	open := make([]*engine.Queue, 0, len(n.queues))
 	for _, q := range n.queues {
 		open = append(open, q)
 	}
 	n.queuesMu.RUnlock()
-	slices.SortFunc(open, func(a, b *nodeQueue) int { return strings.Compare(a.name, b.name) })
+	slices.SortFunc(open, func(a, b *engine.Queue) int { return strings.Compare(a.Name(), b.Name()) })
 	for _, q := range open {
-		g := admin.GroupOf(q.group.Status(), q.name, tickTime)
+		g := admin.GroupOf(q.Group().Status(), q.Name(), tickTime)
 		if l, ok := n.Live(g.ID); ok {
 			g.Live = &l
-			if terms := []admin.TermStart(q.latestTerms()); g.Replication != nil && len(terms) > 0 {
+			var terms []admin.TermStart
+			for _, t := range q.TermStarts() {
+				terms = append(terms, admin.TermStart(t))
+			}
+			if g.Replication != nil && len(terms) > 0 {
 				g.TermStarts = &terms
 			}
 		}
@@ -229,7 +234,7 @@ func (n *Node) transferNow(ctx context.Context, group, to uint64, stay bool) err
 		g = n.registry.group
 	} else if c, ok := n.registry.queueOf(group); ok {
 		if q := n.serving(c); q != nil {
-			g = q.group
+			g = q.Group()
 		}
 	}
 	var leader raftstore.Leader

@@ -1,16 +1,13 @@
 package broker
 
 import (
-	"log/slog"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/raftstore"
 )
 
 // unread is a consumer whose deliveries nobody writes.
@@ -31,36 +28,12 @@ func TestDeliveriesAheadArePaidFor(t *testing.T) {
 			for k := range many {
 				linger(t.Context(), c.chargeAhead(&queue.Effect{Kind: queue.Assigned}))
 				if settles && k%2 == 0 {
-					c.settled(wire.Settled{})
+					c.Settled(wire.Settled{})
 				}
 			}
 			if took := time.Since(began); took != want {
 				t.Errorf("settles: %v; it waited %v, want %v", settles, took, want)
 			}
-		}
-	})
-}
-
-// While deliveries pile up before a consumer, the next assignments wait; they do come.
-func TestAssignmentsWaitForACrammedConsumer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		q := newNodeQueue("crammed", 1, control.QueueSpec{}, slog.New(slog.DiscardHandler), func(uint64) {})
-		group := new(counted)
-		q.group = group
-		q.Role(raftstore.Owner, 1, raftstore.Leader{})
-		q.serves.Store(true)
-		q.consumers[1] = unread()
-		for seq := range uint64(4 * queue.AssignMax) {
-			q.state.Apply(queue.Command{Kind: queue.Publish, Body: queue.Ref{Term: 1, Seq: seq + 1}}, nil)
-		}
-		attach, more := queue.Command{Kind: queue.Attach, Subscription: "s", Session: 1, Limit: 1 << 40}, queue.Continue()
-		q.Apply(1, 1, []raftstore.Item{{Command: attach.Append(nil)}, {Command: more.Append(nil)}})
-		if q.goOn(1); group.proposals.Load() != 0 {
-			t.Error("more is assigned at once")
-		}
-		time.Sleep(crammedWait)
-		if synctest.Wait(); group.proposals.Load() != 1 {
-			t.Errorf("%d proposals after the wait", group.proposals.Load())
 		}
 	})
 }
@@ -78,7 +51,7 @@ func TestOnlyFaultsAreBlamed(t *testing.T) {
 // Who guesses deliveries that it does not read, and releases them, would have more and more of them pile up.
 func TestUnwrittenDeliveriesCannotBeSettled(t *testing.T) {
 	c := unread()
-	c.event(queue.Effect{Kind: queue.Assigned})
+	c.Event(queue.Effect{Kind: queue.Assigned})
 	if room, stale := c.settleRoom(false); room || !stale {
 		t.Errorf("a settle has room: %v, is stale: %v", room, stale)
 	}

@@ -76,9 +76,7 @@ func TestHaltBeforeARefusalIsApplied(t *testing.T) {
 	}
 	r.until("the stream comes to its end", func() bool {
 		q := r.node.lookup("demo")
-		q.mu.Lock()
-		defer q.mu.Unlock()
-		return q.streams == 0
+		return q.Stats().Streams == 0
 	})
 	r.closeBroken()
 }

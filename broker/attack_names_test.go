@@ -58,7 +58,7 @@ func TestNamesAreNoPaths(t *testing.T) {
 			t.Errorf("%.20q: %d %.200s", name, made, answer)
 			continue
 		}
-		r.until("it takes messages", func() bool { q := r.node.lookup(name); return q != nil && q.serves.Load() })
+		r.until("it takes messages", func() bool { q := r.node.lookup(name); return q != nil && q.Ready() })
 		p := r.line(r.dial(), &wire.OpenProducer{Queue: name, Want: wire.Stored(wire.Written)})
 		frame[*wire.Opened](p)
 		if e := p.put(1, "x"); e.Offset != 0 {

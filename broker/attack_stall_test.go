@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/engine"
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/fsync/faultfs"
@@ -59,9 +60,7 @@ func TestNothingIsLeftOfClients(t *testing.T) {
 		conn.Close()
 		q := r.node.lookup("demo")
 		r.until("everybody has left", func() bool {
-			q.mu.Lock()
-			defer q.mu.Unlock()
-			return q.streams == 0 && len(q.consumers) == 0 && len(q.asked) == 0 && len(q.again) == 0
+			return q.Stats() == engine.Stats{}
 		})
 		r.until("their subscriptions have ended", func() bool { return r.subscriptions() == 0 })
 	}

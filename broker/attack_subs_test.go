@@ -34,7 +34,7 @@ func (r *rig) crash(fault func()) {
 }
 
 func (r *rig) subscriptions() (n int) {
-	r.node.lookup("demo").read(func(s *queue.State) { n = s.Subscriptions() })
+	r.node.lookup("demo").Read(func(s *queue.State) { n = s.Subscriptions() })
 	return n
 }
 
@@ -64,7 +64,7 @@ func TestLateDetachSparesTheLiving(t *testing.T) {
 	segments := filepath.Join(r.groupDir("demo"), "*.seg")
 	r.crash(func() { files.Fail(faultfs.Match{Op: faultfs.OpWrite, Path: segments}, 1, 1, fsync.ErrDiskFull) })
 	r.until("the first command meets the full disk", func() bool {
-		return errors.Is(r.node.lookup("demo").group.Status().ReadOnly, raftstore.ErrDiskFull)
+		return errors.Is(r.node.lookup("demo").Group().Status().ReadOnly, raftstore.ErrDiskFull)
 	})
 	c := r.consumer("s", 10)
 	one := c.get(0, 2, "one")
@@ -107,9 +107,7 @@ func TestAttachingToAFullDisk(t *testing.T) {
 		r.line(conn, &wire.OpenConsumer{Queue: "demo", Subscription: "s"}).end(wire.DiskFull)
 	}
 	q := r.node.lookup("demo")
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if len(q.again) > 0 {
-		t.Errorf("%d commands wait for room", len(q.again))
+	if q.Stats().Retries > 0 {
+		t.Errorf("%d commands wait for room", q.Stats().Retries)
 	}
 }

@@ -102,7 +102,7 @@ func TestLeavingWithDeliveriesUnread(t *testing.T) {
 	}
 	first := r.consumer("s", 1000)
 	frame[*wire.Deliver](first)
-	r.until("the first has all", func() bool { return r.node.lookup("demo").drained().Unsettled == 400 })
+	r.until("the first has all", func() bool { return r.node.lookup("demo").Drained().Unsettled == 400 })
 	if err := first.stream.Close(); err != nil {
 		t.Fatal(err)
 	}

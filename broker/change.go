@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weida/broker/control"
+	"weida/broker/engine"
 	"weida/broker/wire"
 	"weida/raftstore"
 )
@@ -123,7 +124,7 @@ func (r *registry) nextLocked() {
 		})
 		switch {
 		case err == nil:
-		case notLeading(err):
+		case engine.IsNotLeader(err):
 			r.endLocked(c, errNotLeading)
 		default:
 			r.endLocked(c, notCommitted(err))
@@ -238,7 +239,7 @@ func (r *registry) Dropped(tag uint64, o raftstore.Outcome) {
 	defer r.mu.Unlock()
 	c := r.tagged(tag)
 	switch {
-	case o.Kind == raftstore.Refused && notLeading(o.Err):
+	case o.Kind == raftstore.Refused && engine.IsNotLeader(o.Err):
 		r.endLocked(c, errNotLeading)
 	case o.Kind == raftstore.Refused:
 		r.endLocked(c, notCommitted(o.Err))

@@ -4,32 +4,29 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/quic-go/quic-go"
 
+	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/raftstore"
 )
 
 const (
 	// deliverPiece is how many bytes of small deliveries are gathered into one write.
 	deliverPiece = 64 << 10
-	// ephemeral starts the ids of subscriptions that end with their stream; clients cannot use it.
-	ephemeral = "~"
+	// aheadFree is how many deliveries of a stream are free before it has settled any.
+	aheadFree = 8
 )
 
 // consumer is one stream that consumes from one queue.
 type consumer struct {
 	session *session
-	queue   *nodeQueue
-	reign   *reign
-	id      uint64
-	sub     string
+	queue   *engine.Queue
+	term    *engine.LeaderTerm
+	engine  *engine.Consumer
 	out     *outbox // answers to settles; deliveries are written between them
 
 	mu       sync.Mutex
@@ -44,7 +41,6 @@ type consumer struct {
 	ended    bool           // guarded by mu
 	failure  *wire.Error    // guarded by mu; why the stream ends
 	abort    func()         // ends the reading
-	absent   atomic.Bool    // its subscription did not get into the log
 	later    []queue.Effect // deliver's: messages whose body is damaged here and comes again from another replica
 }
 
@@ -55,11 +51,11 @@ func (s *session) consume(ctx context.Context, stream *quic.Stream, r *wire.Read
 		return
 	}
 	q := c.queue
-	if !q.enter() {
+	if !q.Enter() {
 		s.refuse(stream, s.node.gone(q))
 		return
 	}
-	defer q.leave()
+	defer q.Leave()
 	c.abort = func() {
 		stream.CancelRead(0)
 		hurry(stream)
@@ -67,19 +63,16 @@ func (s *session) consume(ctx context.Context, stream *quic.Stream, r *wire.Read
 	ctx, cancel := context.WithCancel(ctx)
 	go func() { // ends with ctx
 		select {
-		case <-q.gone:
+		case <-q.Gone():
 			c.fail(s.node.gone(q))
-		case <-c.reign.over:
+		case <-c.term.Done():
 			c.fail(s.node.moved(q))
 		case <-ctx.Done():
 		}
 	}()
-	q.mu.Lock()
-	q.consumers[c.id] = c
-	q.mu.Unlock()
-	err := c.attach(ctx, open.Credit)
+	err := q.RetryWhileFull(ctx, func() error { return c.engine.Attach(open.Credit) })
 	switch {
-	case q.ledOn(err):
+	case q.LedElsewhere(err):
 		s.refuse(stream, s.passed(ctx, q))
 	case err != nil:
 		s.refuse(stream, s.told(q, err))
@@ -87,24 +80,8 @@ func (s *session) consume(ctx context.Context, stream *quic.Stream, r *wire.Read
 		s.refuse(stream, c.run(ctx, cancel, stream, r))
 	}
 	cancel()
-	q.mu.Lock()
-	delete(q.consumers, c.id)
-	q.mu.Unlock()
+	c.engine.Close()
 	c.oweForOpen()
-	if err == nil && !c.absent.Load() {
-		c.leave()
-	}
-}
-
-// attach puts the subscription into the log; on an error it is not there. Where too few have room for it, the stream
-// ends like any other: the subscription may be attached yet, and what leave proposes comes behind it.
-func (c *consumer) attach(ctx context.Context, credit uint64) error {
-	cmd := queue.Command{Kind: queue.Attach, Subscription: c.sub, Session: c.id, Limit: credit}
-	p := &proposal{items: 1, stuck: c.stuck, dropped: func(err error) {
-		c.absent.Store(true)
-		c.refused(err)
-	}}
-	return c.queue.proposeWaiting(ctx, p, []raftstore.Item{{Command: cmd.Append(nil)}})
 }
 
 // run reads the client's frames while two goroutines write: one deliveries, one the answers to
@@ -155,40 +132,26 @@ func (s *session) openConsumer(ctx context.Context, open wire.OpenConsumer) (*co
 	if refused != nil {
 		return nil, refused
 	}
-	c := &consumer{
-		session: s, queue: q, reign: r, id: r.session(), sub: open.Subscription,
-		out: newOutbox(), bell: make(chan struct{}, 1),
-	}
+	c := &consumer{session: s, queue: q, term: r, out: newOutbox(), bell: make(chan struct{}, 1)}
 	c.room = sync.NewCond(&c.mu)
-	switch {
-	case c.sub == "":
-		c.sub = fmt.Sprintf("%s%x", ephemeral, c.id)
-	case c.sub[:1] == ephemeral:
-		return nil, &wire.Error{Code: wire.NotAllowed, Detail: "A subscription id does not start with " + ephemeral}
+	if c.engine, refused = q.NewConsumer(r, open.Subscription, c); refused != nil {
+		return nil, refused
 	}
 	return c, nil
 }
 
-// isEphemeral says whether a subscription ends with its stream.
-func isEphemeral(subscription string) bool { return strings.HasPrefix(subscription, ephemeral) }
+// Dropped implements engine.ConsumerStream.
+func (c *consumer) Dropped(err error) { c.fail(c.told(err)) }
 
-func (c *consumer) command(ctx context.Context, cmds ...queue.Command) error {
-	items := make([]raftstore.Item, len(cmds))
-	for i := range cmds {
-		items[i].Command = cmds[i].Append(nil)
-	}
-	return c.queue.proposeWaiting(ctx, &proposal{items: len(items), stuck: c.stuck, dropped: c.refused}, items)
+// Overdue implements engine.ConsumerStream.
+func (c *consumer) Overdue(why *wire.Error) { c.fail(why) }
+
+// PendingSettles implements engine.ConsumerStream.
+func (c *consumer) PendingSettles() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.settling
 }
-
-// refused is called on the shard when a command of this consumer got no entry: its stream ends with the
-// reason, so that a settle without an answer is not taken for one that is still under way.
-func (c *consumer) refused(err error) {
-	c.fail(c.told(err))
-}
-
-// stuck is called on the shard when a command of this consumer waits too long for room on other disks: its stream ends,
-// for a settle whose answer may not come for hours holds up whoever waits for it.
-func (c *consumer) stuck(why error) { c.fail(uncommitted(why)) }
 
 // told is why the stream ends on which a command was not taken. One that was served here, and whose leadership has just
 // moved, is not told that nobody can serve it: who comes back by its patience finds the next leader.
@@ -211,19 +174,6 @@ func (c *consumer) failed() *wire.Error {
 	return c.failure
 }
 
-// leave gives what was not settled back to the queue. A node that stops does so at its next start, and for one that
-// does not lead any more the new leader does.
-func (c *consumer) leave() {
-	cmd := queue.Command{Kind: queue.Detach, Subscription: c.sub, Session: c.id}
-	if isEphemeral(c.sub) {
-		cmd = queue.Command{Kind: queue.Unsubscribe, Subscription: c.sub}
-	}
-	if err := c.queue.insist([]queue.Command{cmd}); err != nil && !notLeading(err) {
-		c.queue.log.Info("a consumer left without a trace in the log; the next start detaches it",
-			"subscription", c.sub, "err", err)
-	}
-}
-
 func (c *consumer) end() {
 	c.mu.Lock()
 	c.ended = true
@@ -231,8 +181,8 @@ func (c *consumer) end() {
 	c.room.Broadcast()
 }
 
-// event is called on the shard. It returns how many wait to be written.
-func (c *consumer) event(e queue.Effect) (waiting int) {
+// Event implements engine.ConsumerStream.
+func (c *consumer) Event(e queue.Effect) (waiting int) {
 	if e.Kind == queue.Superseded {
 		c.mu.Lock()
 		c.events = nil // another has them now
@@ -302,7 +252,7 @@ func (c *consumer) deliver(ctx context.Context, stream io.Writer) {
 			}
 			var err error
 			if buf, err = c.eventFrame(ctx, stream, buf, e); err != nil {
-				c.queue.log.Debug("delivery ended", "subscription", c.sub, "err", err)
+				c.queue.Log().Debug("delivery ended", "subscription", c.engine.Subscription(), "err", err)
 				return
 			}
 		}
@@ -325,14 +275,14 @@ func (c *consumer) eventFrame(ctx context.Context, stream io.Writer, buf []byte,
 	switch e.Kind {
 	case queue.Attached:
 		return wire.Append(buf, &wire.Opened{
-			Offer: c.queue.offer(), MessageMax: uint64(c.queue.messageMax(c.session.node.c.MessageMax)),
+			Offer: c.queue.Offer(), MessageMax: uint64(c.queue.MessageMax(c.session.node.c.MessageMax)),
 			Delivered: e.Delivered, Limit: e.Limit,
 		}), nil
 	case queue.Crowded:
 		c.fail(&wire.Error{Code: wire.TooManySubs, Detail: fmt.Sprintf("The limit is %d", queue.SubscriptionsMax)})
 		return buf, nil
 	case queue.Ended:
-		c.fail(&wire.Error{Code: wire.Unsubscribed, Detail: "Its id was " + quote(c.sub)})
+		c.fail(&wire.Error{Code: wire.Unsubscribed, Detail: "Its id was " + quote(c.engine.Subscription())})
 		return buf, nil
 	case queue.Assigned:
 	default:
@@ -353,4 +303,19 @@ func (c *consumer) countUnsent(n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.unsent += n
+}
+
+// chargeAhead makes a delivery cost what a look at its message does, on a stream that takes far more than it settles,
+// and returns how long it has to wait. One that settles earns two for each, and is soon free whatever its credit.
+func (c *consumer) chargeAhead(e *queue.Effect) time.Duration {
+	if e.Kind != queue.Assigned {
+		return 0
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.ahead < aheadFree {
+		c.ahead++
+		return 0
+	}
+	return c.session.brake.charge(costOf([]queue.Message{{Length: e.Length, Large: e.Large}}))
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/broker/queue"
+	"weida/fsync"
 )
 
 // controller makes true on this node what the registry says: it steps the reconciler and is its Runtime, here and in
@@ -126,7 +126,8 @@ func (c *controller) Ensure(k control.Queue) (bool, error) {
 	if left := c.node.unset(uid, k.Status.Placement); len(left) > 0 {
 		return false, fmt.Errorf("what is left of replica %d is to be set aside first", left[0].Replica)
 	}
-	if q == nil || q.owned != row.Owner || q.replica != row.Replica || q.haltedByShortage() {
+	// A replica that halted for want of descriptors or memory has sound files, and only needs to be opened again.
+	if q == nil || q.Owned() != row.Owner || q.Replica() != row.Replica || fsync.IsShortage(q.Err()) {
 		return false, c.do(uid, func() error {
 			if q != nil {
 				c.node.close(q)
@@ -143,14 +144,16 @@ func (c *controller) Ensure(k control.Queue) (bool, error) {
 			return err
 		})
 	}
-	switch {
-	case q.leadership().reign == nil: // who serves puts the spec into the log
-		q.spec.Store(&k.Spec)
-	case !q.configured(k.Spec, leaving):
-		return false, c.do(uid, func() error { return q.configure(c.life, k.Spec, leaving) })
+	if configure, adopted := q.SetSpec(k.Spec, leaving); !adopted {
+		return false, c.do(uid, func() error {
+			if _, err := q.Ask(c.life, configure); err != nil {
+				return err
+			}
+			return nil
+		})
 	}
 	if !leaving && k.Status.ObservedGeneration > 0 {
-		q.admit()
+		q.SetReady()
 	}
 	return true, nil
 }
@@ -158,8 +161,7 @@ func (c *controller) Ensure(k control.Queue) (bool, error) {
 // StopAdmission implements control.NodeRuntime.
 func (c *controller) StopAdmission(k control.Queue) (bool, error) {
 	if q := c.node.serving(k); q != nil {
-		q.closed.Store(true)
-		q.settledBefore.CompareAndSwap(0, q.settledNow()+1)
+		q.StartDrain()
 	}
 	return true, nil // Ensure puts it into the queue's log
 }
@@ -170,7 +172,7 @@ func (c *controller) Drained(k control.Queue) (control.Drain, error) {
 	if q == nil {
 		return control.Drain{}, errors.New("the queue is not open here")
 	}
-	return q.drained(), nil
+	return q.Drained(), nil
 }
 
 // Disconnect implements control.NodeRuntime.
@@ -179,12 +181,7 @@ func (c *controller) Disconnect(k control.Queue) (bool, control.Drain, error) {
 	if q == nil {
 		return !c.busy(k.Metadata.UID), control.Drain{}, nil
 	}
-	d := q.drained()
-	if open := d.Unsettled; open > 0 {
-		q.requeued.CompareAndSwap(0, open)
-	}
-	ended := q.disconnect()
-	d.Requeued = q.requeued.Load() - min(d.Unsettled, q.requeued.Load())
+	ended, d := q.Disconnect()
 	return ended, d, nil
 }
 
@@ -228,61 +225,4 @@ func (c *controller) Propose(cmd control.Command) error {
 		}
 	})
 	return nil
-}
-
-// configured says whether the queue's log has these limits and this admission.
-func (q *nodeQueue) configured(spec control.QueueSpec, closed bool) bool {
-	var have queue.Limits
-	q.read(func(s *queue.State) { have = s.Limits() })
-	want := queue.Limits{MaxMessages: spec.Limits.Messages, MaxBytes: spec.Limits.Bytes, Closed: closed}
-	if have != want {
-		return false
-	}
-	q.spec.Store(&spec) // what is not in the log
-	return true
-}
-
-// configure puts limits and admission into the queue's log, and waits until they hold.
-func (q *nodeQueue) configure(ctx context.Context, spec control.QueueSpec, closed bool) error {
-	_, err := q.ask(ctx, queue.Command{
-		Kind: queue.Configure, MaxMessages: spec.Limits.Messages, MaxBytes: spec.Limits.Bytes, Closed: closed,
-	})
-	if err != nil {
-		return err
-	}
-	return nil
-}
-
-// settledNow counts what consumers took out for good.
-func (q *nodeQueue) settledNow() uint64 {
-	var k queue.Counts
-	q.read(func(s *queue.State) { k = s.Counts() })
-	return k.Accepted + k.Rejected
-}
-
-// drained says how far consumers have come. A settle that has no answer yet counts as a message that is
-// left: who sent it has to learn of it before the streams end.
-func (q *nodeQueue) drained() control.Drain {
-	unanswered := q.unansweredSettles() // first: a settle is counted here until it is answered
-	var k queue.Counts
-	q.read(func(s *queue.State) { k = s.Counts() })
-	d := control.Drain{Unsettled: k.Unsettled, Left: k.Ready + k.Unsettled}
-	if before := q.settledBefore.Load(); before > 0 {
-		d.Settled = k.Accepted + k.Rejected - (before - 1)
-	}
-	if d.Left == 0 {
-		d.Left = unanswered
-	}
-	return d
-}
-
-func (q *nodeQueue) unansweredSettles() (n uint64) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for _, c := range q.consumers {
-		c.mu.Lock()
-		n += uint64(c.settling)
-		c.mu.Unlock()
-	}
-	return n
 }

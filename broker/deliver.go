@@ -8,6 +8,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
@@ -18,7 +19,7 @@ import (
 // delivery writes messages to a stream, of a consumer or of a peek.
 type delivery struct {
 	session *session
-	queue   *nodeQueue
+	queue   *engine.Queue
 	stream  io.Writer
 	peek    bool // what is gone was settled meanwhile
 	// later is set by append if the message was held back, and its body comes again from another replica.
@@ -40,7 +41,7 @@ func giveWay(i int) {
 func (d *delivery) append(ctx context.Context, buf []byte, f *wire.Deliver, ref queue.Ref, large *queue.Large) (
 	[]byte, error,
 ) {
-	body, err := d.queue.openBody(ctx, commit(ref, large))
+	body, err := openBody(ctx, d.queue, ref, large)
 	if d.peek && errors.Is(err, wal.ErrAbsent) {
 		return buf, nil
 	}
@@ -50,10 +51,10 @@ func (d *delivery) append(ctx context.Context, buf []byte, f *wire.Deliver, ref 
 		case d.later:
 			return buf, nil
 		case damaged != nil && !d.peek:
-			d.queue.log.Error("a message is damaged", "offset", f.Offset, "err", err)
+			d.queue.Log().Error("a message is damaged", "offset", f.Offset, "err", err)
 			return d.unreadable(ctx, buf, f)
 		}
-		d.queue.log.Error("a message cannot be read and is held back", "offset", f.Offset, "err", err)
+		d.queue.Log().Error("a message cannot be read and is held back", "offset", f.Offset, "err", err)
 		return buf, nil
 	}
 	defer func() { _ = body.Close() }() // read only
@@ -117,7 +118,7 @@ func (d *delivery) large(ctx context.Context, f *wire.Deliver, body raftstore.Bo
 	switch {
 	case errors.As(err, &corrupt):
 		to.CancelWrite(quic.StreamErrorCode(wire.BodyDamaged))
-		d.queue.log.Error("a message is damaged and is held back", "offset", f.Offset, "err", err)
+		d.queue.Log().Error("a message is damaged and is held back", "offset", f.Offset, "err", err)
 		return nil
 	case errors.As(err, &stopped) && stopped.Remote:
 		return nil // the consumer does not want this body; it settles the delivery all the same

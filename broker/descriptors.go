@@ -4,9 +4,10 @@ import (
 	"context"
 	"time"
 
+	"weida/broker/engine"
+	"weida/broker/queue"
 	"weida/fsync"
 	"weida/raftstore"
-	"weida/segment"
 )
 
 // shortagePause is the time between two attempts at a call that found no descriptor or no memory.
@@ -25,16 +26,12 @@ func budgetFor(limit int) descriptorBudget {
 
 // openBody opens a body for a delivery. It waits while descriptors or memory are short, so that the message is neither
 // held back nor overtaken.
-func (q *nodeQueue) openBody(ctx context.Context, c segment.Commit) (raftstore.BodyReader, error) {
+func openBody(ctx context.Context, q *engine.Queue, r queue.Ref, large *queue.Large) (raftstore.BodyReader, error) {
 	for {
-		body, err := q.group.OpenBody(c)
+		body, err := q.OpenBody(r, large)
 		if !fsync.IsShortage(err) || ctx.Err() != nil {
 			return body, err
 		}
 		linger(ctx, shortagePause)
 	}
 }
-
-// haltedByShortage reports whether the replica stopped because a read met a shortage for too long. Its files are
-// sound, and opening it again is all it needs.
-func (q *nodeQueue) haltedByShortage() bool { return fsync.IsShortage(q.why()) }

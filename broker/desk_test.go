@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"weida/broker/control"
+	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
@@ -18,7 +19,8 @@ import (
 type desk struct {
 	t    deskT
 	node *Node
-	q    *nodeQueue
+	q    *engine.Queue
+	m    *engine.Machine
 
 	mu    sync.Mutex
 	asked []*raftstore.Batch // guarded by mu
@@ -45,12 +47,25 @@ type deskEntry struct {
 // newDesk is a queue with so many replicas, which this node does not lead yet.
 func newDesk(t deskT, replicas int) *desk {
 	t.Helper()
+	return newDeskWith(t, control.QueueSpec{Replicas: replicas}, systemClock{})
+}
+
+// newQueue is a queue that no reconciler watches.
+func newQueue(name string, id raftstore.GroupID, spec control.QueueSpec, clock engine.Clock) *engine.Queue {
+	return engine.New(engine.Options{
+		Name: name, ID: id, Spec: spec, Log: slog.New(slog.DiscardHandler), Clock: clock, Changed: func(uint64) {},
+	})
+}
+
+func newDeskWith(t deskT, spec control.QueueSpec, clock engine.Clock) *desk {
+	t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	d := &desk{t: t, node: &Node{c: Config{Log: log, MessageMax: 1 << 20}, router: alone{}, registry: newRegistry(log)}}
-	d.q = newNodeQueue("demo", 9, control.QueueSpec{Replicas: replicas}, log, func(uint64) {})
-	d.q.Attach(d)
-	d.q.admit()
-	d.node.queues = map[string]*nodeQueue{"demo": d.q}
+	d.q = newQueue("demo", 9, spec, clock)
+	d.m = engine.NewMachine(d.q)
+	d.m.Attach(d)
+	d.q.SetReady()
+	d.node.queues = map[string]*engine.Queue{"demo": d.q}
 	return d
 }
 
@@ -84,7 +99,7 @@ func (d *desk) follows(term raftstore.Term, leader raftstore.NodeID) {
 
 func (d *desk) role(r raftstore.Role, t raftstore.Term, l raftstore.NodeID) {
 	d.term = t
-	d.q.Role(r, t, raftstore.Leader{Node: l})
+	d.m.Role(r, t, raftstore.Leader{Node: l})
 }
 
 // last is the index of the last entry.
@@ -110,7 +125,7 @@ func (d *desk) append() (n int) {
 			e.items = append(e.items, item)
 		}
 		d.log = append(d.log, e)
-		d.q.Appended(b.Tag, d.term, d.last())
+		d.m.Appended(b.Tag, d.term, d.last())
 		if b.Free != nil {
 			b.Free()
 		}
@@ -133,7 +148,7 @@ func (d *desk) commit(i raftstore.Index) {
 	for d.marks.Applied < i {
 		d.marks.Applied++
 		e := d.log[d.marks.Applied-1]
-		d.q.Apply(e.term, d.marks.Applied, e.items)
+		d.m.Apply(e.term, d.marks.Applied, e.items)
 	}
 	d.moved()
 }
@@ -149,35 +164,33 @@ func (d *desk) held(list ...raftstore.Index) {
 
 func (d *desk) moved() {
 	d.marks.Term = d.term
-	d.q.Moved(d.marks)
+	d.m.Moved(d.marks)
 }
 
 // producer is one of the queue's, whose stream is its outbox.
 func (d *desk) producer(id string, want wire.Want) *deskProducer {
 	s := &session{node: d.node, caller: caller{brake: new(brake)}}
 	p := &producer{
-		session: s, queue: d.q, reign: d.q.leadership().reign, want: want, out: newOutbox(), left: make(chan struct{}),
-		parcel: new(parcel), reading: d.t.Context(),
+		session: s, queue: d.q, term: d.q.Leadership().Local, out: newOutbox(), parcel: new(parcel), reading: d.t.Context(),
 	}
-	if id != "" {
-		p.slot = d.register(id)
+	var err *wire.Error
+	if p.engine, err = d.q.NewProducer(p.term, want, p); err == nil && id != "" {
+		_, _, err = p.engine.Register(d.t.Context(), engine.Claim{ID: id}, d.ask)
+	}
+	if err != nil {
+		d.t.Fatal(err)
 	}
 	return &deskProducer{p, d}
 }
 
-// register puts a producer's id into the log.
-func (d *desk) register(id string) (slot uint64) {
-	c := queue.Command{Kind: queue.Register, Producer: id, Session: 1}
-	p := &proposal{items: 1, reply: func(e queue.Effect) { slot = e.Slot }}
-	if err := d.q.propose(p, []raftstore.Item{{Command: c.Append(nil)}}); err != nil {
+// ask commits a command at once.
+func (d *desk) ask(_ context.Context, c queue.Command) (effect queue.Effect, refused *wire.Error) {
+	if err := d.q.Propose(c, func(e queue.Effect, err *wire.Error) { effect, refused = e, err }); err != nil {
 		d.t.Fatal(err)
 	}
 	d.append()
 	d.commit(d.last())
-	if slot == 0 {
-		d.t.Fatal("the producer was not registered")
-	}
-	return slot
+	return effect, refused
 }
 
 type deskProducer struct {

@@ -10,6 +10,7 @@ import (
 
 	"weida/broker/admin"
 	"weida/broker/control"
+	"weida/broker/engine"
 	"weida/fsync"
 	"weida/raftstore"
 )
@@ -20,31 +21,6 @@ import (
 // divergedFile lists the diverged replicas of this node as JSON. Without it a restarted replica could be overwritten by
 // the leader's snapshot before it notices the divergence again.
 const divergedFile = "diverged"
-
-// termStartsMax bounds the terms that a replica remembers.
-const termStartsMax = 4
-
-// termStarts remembers the queue's next offset at the start of the latest terms that were applied. The leader's list
-// tells how many messages of a diverged replica the queue lacks.
-type termStarts []admin.TermStart
-
-// note is called before an entry is applied.
-func (l *termStarts) note(term raftstore.Term, offset uint64) {
-	list := *l
-	if len(list) > 0 && list[len(list)-1].Term == uint64(term) {
-		return
-	}
-	if len(list) == termStartsMax {
-		list = slices.Delete(list, 0, 1)
-	}
-	*l = append(list, admin.TermStart{Term: uint64(term), Offset: offset})
-}
-
-func (q *nodeQueue) latestTerms() termStarts {
-	q.stateMu.Lock()
-	defer q.stateMu.Unlock()
-	return slices.Clone(q.terms)
-}
 
 // divergedSet is the content of divergedFile. An entry has no effect once its replica has left the node.
 type divergedSet struct {
@@ -110,27 +86,25 @@ func (n *Node) groupDir(group uint64) string {
 }
 
 // divergenceOf describes an open replica that has halted because it diverged.
-func (n *Node) divergenceOf(q *nodeQueue) (admin.Divergence, bool) {
-	if q == nil || !errors.Is(q.why(), raftstore.ErrDiverged) {
+func (n *Node) divergenceOf(q *engine.Queue) (admin.Divergence, bool) {
+	if q == nil || !errors.Is(q.Err(), raftstore.ErrDiverged) {
 		return admin.Divergence{}, false
 	}
-	marks := q.group.Status().Marks
+	marks := q.Group().Status().Marks
 	d := admin.Divergence{
-		Group: uint64(q.id), Replica: q.replica, Dir: n.groupDir(uint64(q.id)), Index: uint64(marks.Applied),
+		Group: uint64(q.ID()), Replica: q.Replica(), Dir: n.groupDir(uint64(q.ID())), Index: uint64(marks.Applied),
 		Term: uint64(marks.Term),
 	}
-	q.stateMu.Lock()
-	defer q.stateMu.Unlock()
-	if len(q.terms) > 0 {
-		d.Term = q.terms[len(q.terms)-1].Term
+	if terms := q.TermStarts(); len(terms) > 0 {
+		d.Term = terms[len(terms)-1].Term
 	}
-	counts := q.state.Counts()
+	counts := q.Counts()
 	d.NextOffset, d.Messages = counts.In, counts.Ready+counts.Unsettled
 	return d, true
 }
 
 // divergence describes a replica of this node that has diverged, open or not, while its files are in place.
-func (n *Node) divergence(open *nodeQueue, group, replica uint64) (admin.Divergence, bool) {
+func (n *Node) divergence(open *engine.Queue, group, replica uint64) (admin.Divergence, bool) {
 	if d, ok := n.divergenceOf(open); ok && d.Replica == replica {
 		return d, true
 	}
@@ -171,7 +145,7 @@ func (n *Node) divergedTrouble(d *admin.Divergence) error {
 
 // closeDiverged records a divergence and closes the replica in the background, so that clients are sent to the others.
 // It returns the replica's error.
-func (c *controller) closeDiverged(q *nodeQueue, d admin.Divergence) error {
+func (c *controller) closeDiverged(q *engine.Queue, d admin.Divergence) error {
 	n := c.node
 	err := c.do(d.Group, func() error {
 		if err := n.diverged.add(&n.c, d); err != nil {

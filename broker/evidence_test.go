@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"weida/broker/control"
+	"weida/broker/engine"
 	"weida/broker/wire"
 	"weida/raftstore"
 )
@@ -87,7 +88,7 @@ func TestBelowRequest(t *testing.T) {
 			!strings.Contains(f.Detail, "replicated:3:flushed") || !strings.Contains(f.Detail, "1.5s") {
 			t.Errorf("%+v", f)
 		}
-		time.Sleep(wantPatience - 1501*time.Millisecond)
+		time.Sleep(engine.WantTimeout - 1501*time.Millisecond)
 		synctest.Wait()
 		if f := one[*wire.Below](p); f.Seq != 1 {
 			t.Errorf("%+v", f)
@@ -97,7 +98,7 @@ func TestBelowRequest(t *testing.T) {
 		if f := one[*wire.EvidenceFrame](p); f.First != 3 || f.Evidence != replicated(3) {
 			t.Errorf("%+v", f)
 		}
-		if p.count != 0 || p.bytes != 0 || d.q.late.stop != nil || len(d.q.late.list) > 0 {
+		if p.count != 0 || p.bytes != 0 {
 			t.Errorf("%d messages of %d bytes are under way", p.count, p.bytes)
 		}
 		if n := d.node.counters.below.Load(); n != 2 {
@@ -116,7 +117,7 @@ func TestRetryOfAMessageBelowRequest(t *testing.T) {
 		d.append()
 		d.held(2, 2)
 		d.commit(2)
-		time.Sleep(wantPatience)
+		time.Sleep(engine.WantTimeout)
 		synctest.Wait()
 		below := one[*wire.Below](p)
 		p.publish(wire.Publish{Seq: 1})
@@ -127,7 +128,7 @@ func TestRetryOfAMessageBelowRequest(t *testing.T) {
 		if f.First != 1 || f.Evidence != replicated(3) || f.Offset != below.Offset || f.Term != below.Term {
 			t.Errorf("%+v after %+v", f, below)
 		}
-		if n := d.q.state.Counts().In; n != 1 {
+		if n := d.q.Counts().In; n != 1 {
 			t.Errorf("%d messages are stored", n)
 		}
 	})
@@ -155,14 +156,13 @@ func TestOfferByConfiguration(t *testing.T) {
 		{5, control.Flushed, false, replicated(5), map[wire.Want]string{replicated(6): "it has 5 replicas"}},
 		{1, control.Flushed, false, storedFlushed, map[wire.Want]string{replicated(2): "cannot report Replicated"}},
 	} {
-		d := newDesk(t, c.replicas)
-		d.q.spec.Store(&control.QueueSpec{Replicas: c.replicas, Durability: c.durability})
+		d := newDeskWith(t, control.QueueSpec{Replicas: c.replicas, Durability: c.durability}, systemClock{})
 		if c.owner {
 			d.role(raftstore.Owner, 1, 1)
 		} else {
 			d.leads(1)
 		}
-		if got := d.q.offer(); got != c.offer {
+		if got := d.q.Offer(); got != c.offer {
 			t.Errorf("%d replicas, %s: the offer is %v, want %v", c.replicas, c.durability, got, c.offer)
 		}
 		wants := []wire.Want{wire.Accepted(), storedWritten, storedFlushed}
@@ -176,7 +176,7 @@ func TestOfferByConfiguration(t *testing.T) {
 			s := &session{node: d.node, caller: caller{brake: new(brake)}}
 			opened, _, why := s.openProducer(t.Context(), wire.OpenProducer{Queue: "demo", Want: want})
 			if opened != nil {
-				d.q.leave()
+				d.q.Leave()
 			}
 			if (why != nil) != refused || refused && (why.Code != wire.NotOffered || !strings.Contains(why.Detail, says)) {
 				t.Errorf("%d replicas, %s: open with %v: %v", c.replicas, c.durability, want, why)
@@ -216,21 +216,22 @@ type evidenceModel struct {
 
 func newEvidenceModel(t *rapid.T) *evidenceModel {
 	replicas := rapid.SampledFrom([]int{3, 5, 7}).Draw(t, "replicas")
-	d := newDesk(t, replicas)
-	d.leads(7)
 	m := &evidenceModel{
-		t: t, d: d, p: d.producer("", wire.Accepted()), flushed: make([]raftstore.Index, replicas),
+		t: t, flushed: make([]raftstore.Index, replicas),
 		wants: make(map[uint64]wire.Want), entry: make(map[uint64]raftstore.Index), due: make(map[uint64]time.Time),
 		within: make(map[uint64]time.Duration), now: time.Unix(1_000_000, 0),
 	}
-	d.q.late.clock = clock{
-		now: func() time.Time { return m.now },
-		after: func(wait time.Duration, f func()) func() bool {
-			m.timer, m.at = f, m.now.Add(wait)
-			return func() bool { m.timer = nil; return true }
-		},
-	}
+	m.d = newDeskWith(t, control.QueueSpec{Replicas: replicas}, m)
+	m.d.leads(7)
+	m.p = m.d.producer("", wire.Accepted())
 	return m
+}
+
+func (m *evidenceModel) Now() time.Time { return m.now }
+
+func (m *evidenceModel) AfterFunc(wait time.Duration, f func()) func() bool {
+	m.timer, m.at = f, m.now.Add(wait)
+	return func() bool { m.timer = nil; return true }
 }
 
 // pass lets time go by.
@@ -281,7 +282,7 @@ func (m *evidenceModel) publish() {
 		f.Within = rapid.SampledFrom([]uint64{0, 0, 1, 2500, 60_000}).Draw(m.t, "within")
 		m.within[f.Seq] = time.Duration(f.Within) * time.Millisecond
 		if f.Within == 0 {
-			m.within[f.Seq] = wantPatience
+			m.within[f.Seq] = engine.WantTimeout
 		}
 		m.wants[f.Seq] = f.Want
 		list, batch = append(list, f), append(batch, f.Seq)

@@ -208,7 +208,7 @@ func TestLimitCountsLogicalBytes(t *testing.T) {
 	}
 	p.send(&wire.Publish{Seq: fit + 1, Low: 1, Body: []byte(body)})
 	p.refused(fit+1, wire.QueueFull)
-	live, ok := r.node.Live(uint64(r.node.lookup("demo").id))
+	live, ok := r.node.Live(uint64(r.node.lookup("demo").ID()))
 	if !ok || live.Bytes != fit*size {
 		t.Errorf("there are %d bytes, of which the limit counts %d more each, and the queue shows %d", fit*size,
 			queue.MessageCost, live.Bytes)

@@ -3,61 +3,19 @@ package broker
 import (
 	"context"
 	"errors"
-	"log/slog"
-	"runtime"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
-	"weak"
 
 	"github.com/quic-go/quic-go"
 
-	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/queue"
 	"weida/broker/wire"
-	"weida/raftstore"
 )
 
 // This file is what a hostile client must not get: memory that stays, or a shard for itself.
-
-// A consumer that is gone leaves nothing behind, also on a queue to which nothing comes any more: the list of
-// settles that were answered kept it, with all the answers that it had not read.
-func TestConsumerThatIsGoneIsForgotten(t *testing.T) {
-	r := newRig(t, nil)
-	c := r.consumer("s", 0)
-	q := r.node.lookup("demo")
-	q.mu.Lock()
-	var gone weak.Pointer[consumer]
-	for _, k := range q.consumers {
-		gone = weak.Make(k)
-	}
-	q.mu.Unlock()
-	c.settle(&wire.Deliver{Offset: 7, Attempt: 1, Term: 1}, wire.Accept, wire.StaleSettle)
-	c.conn.Close()
-	for until := time.Now().Add(patience); gone.Value() != nil; runtime.GC() {
-		if time.Now().After(until) {
-			t.Fatal("the queue still holds a consumer that is gone")
-		}
-		time.Sleep(time.Millisecond)
-	}
-}
-
-// The lists of the shard give back what one command had much of.
-func TestListsOfTheShardShrink(t *testing.T) {
-	list := make([]settleAnswer, 5*keptMax)
-	if list = behind(list, 1); len(list) != 5*keptMax-1 {
-		t.Fatalf("%d are left", len(list))
-	}
-	if list = behind(list, len(list)); list != nil {
-		t.Errorf("an empty list keeps %d places", cap(list))
-	}
-	if cap(behind(make([]settleAnswer, 3), 3)) == 0 {
-		t.Error("a short list is made anew for each settle")
-	}
-}
 
 // A settle of a delivery that was never made is answered without the log: nobody else waits for it.
 func TestSettlesOfNothingStayOutOfTheLog(t *testing.T) {
@@ -101,7 +59,7 @@ func TestSettlesOfNothingStayOutOfTheLog(t *testing.T) {
 func TestCreditIsGathered(t *testing.T) {
 	r := newRig(t, nil)
 	c := r.consumer("s", 0)
-	size := func() int64 { return r.node.lookup("demo").group.Status().Store.LogBytes }
+	size := func() int64 { return r.node.lookup("demo").Group().Status().Store.LogBytes }
 	const credits = 4000
 	before := size()
 	var flood []wire.Frame
@@ -123,7 +81,7 @@ func TestCreditIsGathered(t *testing.T) {
 // index is the last entry that a queue applied.
 func (r *rig) index(queue string) uint64 {
 	r.t.Helper()
-	return uint64(r.node.lookup(queue).group.Status().Marks.Applied)
+	return uint64(r.node.lookup(queue).Group().Status().Marks.Applied)
 }
 
 // Who lost a subscription holds none of its deliveries any more and is on its way out, whether it reads or not.
@@ -135,9 +93,9 @@ func TestSupersededConsumerLetsGo(t *testing.T) {
 	c.room = sync.NewCond(&c.mu)
 	c.room = sync.NewCond(&c.mu)
 	for k := range uint64(1000) {
-		c.event(queue.Effect{Kind: queue.Assigned, Offset: k})
+		c.Event(queue.Effect{Kind: queue.Assigned, Offset: k})
 	}
-	c.event(queue.Effect{Kind: queue.Superseded})
+	c.Event(queue.Effect{Kind: queue.Superseded})
 	if len(c.events) > 0 || !aborted || c.failed() == nil || c.failed().Code != wire.Superseded {
 		t.Errorf("%d deliveries are kept, stream ended: %v, because of %v", len(c.events), aborted, c.failed())
 	}
@@ -167,43 +125,6 @@ func TestCreditForMoreThanOneCommandAssigns(t *testing.T) {
 	if n := r.index("demo") - before; n > 3*(2+messages/queue.AssignMax) {
 		t.Errorf("%d entries in the log for three consumers of %d messages", n, messages)
 	}
-}
-
-// counted is a group that takes proposals and does nothing with them.
-type counted struct {
-	raftstore.Group
-	proposals atomic.Int64
-}
-
-func (g *counted) Propose(*raftstore.Batch) error { g.proposals.Add(1); return nil }
-
-// The next assignments wait until the last ones are flushed: credit for everything does not fill the shard.
-func TestAssignmentsGoOnOncePerFlush(t *testing.T) {
-	q := newNodeQueue("paced", 1, control.QueueSpec{}, slog.New(slog.DiscardHandler), func(uint64) {})
-	group := new(counted)
-	q.group = group
-	q.Role(raftstore.Owner, 1, raftstore.Leader{})
-	for seq := range uint64(4 * queue.AssignMax) {
-		q.state.Apply(queue.Command{Kind: queue.Publish, Body: queue.Ref{Term: 1, Seq: seq + 1}}, nil)
-	}
-	q.state.Apply(queue.Command{Kind: queue.Attach, Subscription: "s", Session: 1, Limit: 1 << 40}, nil)
-	proposed := func(flushed raftstore.Index, want int64) {
-		t.Helper()
-		if q.goOn(flushed); group.proposals.Load() != want {
-			t.Errorf("%d proposals when %d is flushed, want %d", group.proposals.Load(), flushed, want)
-		}
-	}
-	proposed(1, 0) // whoever is attached is of an earlier life
-	q.serves.Store(true)
-	proposed(1, 1)
-	proposed(9, 1) // it has no entry yet
-	more := queue.Continue()
-	q.Apply(1, 10, []raftstore.Item{{Command: more.Append(nil)}})
-	proposed(9, 1)
-	proposed(10, 2)
-	q.Apply(1, 11, []raftstore.Item{{Command: more.Append(nil)}})
-	q.Apply(1, 12, []raftstore.Item{{Command: more.Append(nil)}})
-	proposed(12, 2) // all of it is assigned
 }
 
 // A peek that is not read keeps only some of what it asked for, and one that is read shows everything in order.

@@ -14,6 +14,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/fsync"
@@ -119,7 +120,7 @@ func TestForwarded(t *testing.T) {
 	cut := l.large(4, uint64(len(big)))
 	cut.CancelWrite(7)
 	l.refused(4, wire.BodyBroken)
-	p.far.lookup("far").read(func(s *queue.State) {
+	p.far.lookup("far").Read(func(s *queue.State) {
 		if n := s.Counts().In; n != 2 {
 			t.Errorf("%d messages", n)
 		}
@@ -195,9 +196,7 @@ func TestForwardedEnds(t *testing.T) {
 	c.stream.CancelWrite(0)
 	q := p.far.lookup("far")
 	p.until("the deliveries go back", func() bool {
-		q.mu.Lock()
-		defer q.mu.Unlock()
-		return q.streams == 0
+		return q.Stats().Streams == 0
 	})
 	again := p.single(&wire.OpenConsumer{Queue: "far", Subscription: "s", Credit: 10})
 	frame[*wire.Opened](again)
@@ -216,13 +215,11 @@ func TestForwardedStreamIsLost(t *testing.T) {
 	}
 	l := open()
 	q := p.far.lookup("far")
-	r := q.leadership().reign
-	q.turn(func() { q.reign, q.leader = nil, raftstore.Leader{Node: 3} })
 	p.there.set(town{3: second})
-	close(r.over)
+	roles := engine.NewMachine(q) // a second machine, because only the shard may call the group's
+	roles.Role(raftstore.Follower, 8, raftstore.Leader{Node: 3})
 	l.end(wire.LedElsewhere) // and not REDIRECT: it asked for none
-	again := &reign{term: 9, over: make(chan struct{})}
-	q.turn(func() { q.reign = again })
+	roles.Role(raftstore.Owner, 9, raftstore.Leader{})
 	l = open()
 	for c := range p.far.openConns() {
 		c.Close()
@@ -273,7 +270,7 @@ func TestForwardedIdentity(t *testing.T) {
 func TestForwardedRedirects(t *testing.T) {
 	p := newPair(t, true)
 	q := p.far.lookup("far")
-	q.turn(func() { q.reign, q.leader, q.term = nil, raftstore.Leader{Node: 3}, 9 })
+	engine.NewMachine(q).Role(raftstore.Follower, 9, raftstore.Leader{Node: 3})
 	p.there.set(town{3: second}) // whom this node does not know
 	why := frame[*wire.ErrorFrame](p.single(&wire.OpenPeek{Queue: "far"}))
 	if why.Code != wire.ForwardBroken || !strings.Contains(why.Detail, "not in the trust list") {

@@ -23,17 +23,17 @@ func (c *controller) Group(k control.Queue) (control.Group, error) {
 		return control.Group{}, c.closeDiverged(q, d)
 	}
 	if row := c.node.row(&k); row != nil {
-		why := q.why()
-		if d := q.group.Status().Damaged; why == nil && damage(d) != "" && c.majorityUp(&k, row) {
+		why := q.Err()
+		if d := q.Group().Status().Damaged; why == nil && damage(d) != "" && c.majorityUp(&k, row) {
 			why = d // it has served what is whole, and others can take over
 		}
 		if why != nil {
 			return control.Group{}, c.node.lost(&k, row, why)
 		}
 	}
-	g := groupOf(q.group.Status())
-	g.Serves = g.Serves && q.leadership().reign != nil
-	why := q.group.Status().ReadOnly
+	g := groupOf(q.Group().Status())
+	g.Serves = g.Serves && q.Leadership().Local != nil
+	why := q.Group().Status().ReadOnly
 	if !g.Serves && errors.Is(why, raftstore.ErrDiskFull) {
 		why = nil // the queue does without this one
 	}
@@ -96,7 +96,7 @@ func (c *controller) Reconfigure(k control.Queue, want []control.Replica) error 
 	if q == nil {
 		return errors.New("the queue is not open here")
 	}
-	return pending(q.group.Reconfigure(raftstore.Change{Members: members(want)}))
+	return pending(q.Group().Reconfigure(raftstore.Change{Members: members(want)}))
 }
 
 // Transfer implements control.NodeRuntime.
@@ -105,7 +105,7 @@ func (c *controller) Transfer(k control.Queue, to control.Replica) error {
 	if q == nil {
 		return errors.New("the queue is not open here")
 	}
-	return q.group.Reconfigure(raftstore.Change{TransferTo: raftstore.ReplicaID(to.Replica)})
+	return q.Group().Reconfigure(raftstore.Change{TransferTo: raftstore.ReplicaID(to.Replica)})
 }
 
 // pending is nil where a change is under way already: it is asked for again when that is over.

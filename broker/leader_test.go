@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"runtime"
 	"slices"
 	"sync"
 	"testing"
@@ -11,6 +10,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
@@ -122,9 +122,6 @@ func TestLostLeadership(t *testing.T) {
 			why.To.Node != [32]byte(second.Fingerprint) {
 			t.Errorf("the stream ends with %+v", why)
 		}
-		if len(d.q.placed) > 0 || len(d.q.late.list) > 0 {
-			t.Errorf("kept: %d, %d", len(d.q.placed), len(d.q.late.list))
-		}
 	}
 }
 
@@ -161,7 +158,7 @@ func TestCommittedBeforeTheLeadershipEnded(t *testing.T) {
 	if f, ok := list[1].(*wire.Below); !ok || f.Seq != 2 || f.Evidence != replicated(2) || f.Offset != 1 {
 		t.Errorf("%+v", list[1])
 	}
-	if n := d.q.state.Counts().In; n != 3 {
+	if n := d.q.Counts().In; n != 3 {
 		t.Errorf("%d messages in the queue", n)
 	}
 }
@@ -173,21 +170,21 @@ func TestLeadershipAgain(t *testing.T) {
 	p := d.producer("", storedFlushed)
 	p.publish(wire.Publish{Seq: 1})
 	d.append()
-	first := d.q.leadership().reign
+	first := d.q.Leadership().Local
 	d.leads(5)
-	if d.q.leadership().reign != first {
+	if d.q.Leadership().Local != first {
 		t.Error("the same term made another reign")
 	}
 	d.leads(7)
 	select {
-	case <-first.over:
+	case <-first.Done():
 	default:
 		t.Error("streams of the first reign go on")
 	}
 	if f := one[*wire.Indeterminate](p); f.Seq != 1 || f.Code != wire.LeaderChanged {
 		t.Errorf("%+v", f)
 	}
-	if now := d.q.leadership().reign; now == nil || now.session() <= first.session() {
+	if now := d.q.Leadership().Local; now == nil || now.NewSession() <= first.NewSession() {
 		t.Error("the second reign gives out numbers of the first")
 	}
 }
@@ -207,7 +204,7 @@ func TestGroupStops(t *testing.T) {
 	p.nothing()
 	d.marks.Committed = 2 // and it will not be applied
 	d.moved()
-	d.q.group.Stop()
+	d.q.Group().Stop()
 	list := p.answers()
 	if len(list) != 2 {
 		t.Fatalf("%+v", list)
@@ -218,7 +215,7 @@ func TestGroupStops(t *testing.T) {
 	if f, ok := list[1].(*wire.Below); !ok || f.Seq != 1 || f.Evidence != replicated(2) {
 		t.Errorf("%+v", list[1])
 	}
-	if !p.drain(t.Context()) || p.whyEnded() == nil || d.q.leadership().reign != nil {
+	if !p.drain(t.Context()) || p.whyEnded() == nil || d.q.Leadership().Local != nil {
 		t.Errorf("the stream goes on: %v", p.whyEnded())
 	}
 }
@@ -230,7 +227,7 @@ func TestQueueIsGone(t *testing.T) {
 	if why := r.node.gone(q); why.Code != wire.LeaderChanged {
 		t.Errorf("%v", why)
 	}
-	q = newNodeQueue("demo", q.id+1, control.QueueSpec{}, r.node.c.Log, func(uint64) {}) // an older one of that name
+	q = newQueue("demo", q.ID()+1, control.QueueSpec{}, systemClock{}) // an older one of that name
 	if why := r.node.gone(q); why.Code != wire.QueueDeleted {
 		t.Errorf("%v", why)
 	}
@@ -271,12 +268,13 @@ func TestSettleInTheMoveOfALeadership(t *testing.T) {
 	d.leads(5)
 	c := &consumer{session: &session{node: d.node}, queue: d.q, abort: func() {}}
 	c.room = sync.NewCond(&c.mu)
+	c.engine, _ = d.q.NewConsumer(d.q.Leadership().Local, "s", c)
 	d.full = &raftstore.NotLeaderError{Group: 9, Term: 6}
 	settle := []queue.Command{{Kind: queue.Settle}}
 	if err := c.propose(t.Context(), &settle); err == nil || err.Code != wire.LeaderChanged {
 		t.Errorf("not taken: %v", err)
 	}
-	c.refused(d.full)
+	c.Dropped(d.full)
 	if err := c.failed(); err == nil || err.Code != wire.LeaderChanged {
 		t.Errorf("dropped: %v", err)
 	}
@@ -318,7 +316,7 @@ func TestReattachGrace(t *testing.T) {
 			d := newDesk(t, 3)
 			d.follows(5, 2)
 			d.put(5, queue.Command{Kind: queue.Attach, Subscription: "s", Session: 900<<32 + 70, Limit: 10})
-			d.put(5, queue.Command{Kind: queue.Attach, Subscription: ephemeral + "46", Session: 5<<32 + 71, Limit: 1})
+			d.put(5, queue.Command{Kind: queue.Attach, Subscription: "~46", Session: 5<<32 + 71, Limit: 1})
 			d.put(5, queue.Command{Kind: queue.Publish})
 			d.put(5, queue.Command{Kind: queue.Publish})
 			time.Sleep(time.Hour)
@@ -327,16 +325,16 @@ func TestReattachGrace(t *testing.T) {
 			}
 			d.leads(6)
 			list := d.commands()
-			if len(list) != 1 || list[0].Kind != queue.Unsubscribe || list[0].Subscription != ephemeral+"46" {
+			if len(list) != 1 || list[0].Kind != queue.Unsubscribe || list[0].Subscription != "~46" {
 				t.Fatalf("proposed at first: %+v", list)
 			}
 			d.append()
 			d.commit(d.last())
-			r := d.q.leadership().reign
+			r := d.q.Leadership().Local
 			if back {
-				d.put(6, queue.Command{Kind: queue.Attach, Subscription: "s", Session: r.session()})
+				d.put(6, queue.Command{Kind: queue.Attach, Subscription: "s", Session: r.NewSession()})
 			}
-			time.Sleep(reattachGrace - time.Millisecond)
+			time.Sleep(engine.ReattachGrace - time.Millisecond)
 			synctest.Wait()
 			if list := d.commands(); len(list) > 0 {
 				t.Fatalf("proposed within the grace: %+v", list)
@@ -349,7 +347,9 @@ func TestReattachGrace(t *testing.T) {
 			d.append()
 			d.commit(d.last())
 			attached := false
-			d.q.state.Attachments(func(_ string, session uint64) { attached = attached || session != 0 })
+			d.q.Read(func(s *queue.State) {
+				s.Attachments(func(_ string, session uint64) { attached = attached || session != 0 })
+			})
 			if attached != back {
 				t.Errorf("it came back: %v, and is attached: %v", back, attached)
 			}
@@ -365,9 +365,9 @@ func TestDeposedWithinTheGrace(t *testing.T) {
 		d.follows(5, 2)
 		d.put(5, queue.Command{Kind: queue.Attach, Subscription: "s", Session: 5<<32 + 70, Limit: 10})
 		d.leads(6)
-		time.Sleep(reattachGrace / 2)
+		time.Sleep(engine.ReattachGrace / 2)
 		d.follows(7, 2)
-		time.Sleep(reattachGrace)
+		time.Sleep(engine.ReattachGrace)
 		synctest.Wait()
 		if list := d.commands(); len(list) > 0 {
 			t.Errorf("proposed: %+v", list)
@@ -474,31 +474,41 @@ func TestRefusedInTheMoveOfALeadership(t *testing.T) {
 func TestFindWhatWasMadeAgain(t *testing.T) {
 	r := newRig(t, nil)
 	fresh := r.node.lookup("demo")
-	old := newNodeQueue("demo", fresh.id-1, control.QueueSpec{}, r.node.c.Log, func(uint64) {})
-	old.admit()
-	put := func(q *nodeQueue) {
+	old := newQueue("demo", fresh.ID()-1, control.QueueSpec{}, systemClock{})
+	old.SetReady()
+	put := func(q *engine.Queue) {
 		r.node.queuesMu.Lock()
 		r.node.queues["demo"] = q
 		r.node.queuesMu.Unlock()
 	}
 	put(old)
 	found := make(chan *wire.Error, 1)
+	waits := watchedContext{r.ctx, make(chan struct{}, 1)}
 	go func() {
-		q, _, err := (&session{node: r.node}).find(r.ctx, "demo")
+		q, _, err := (&session{node: r.node}).find(waits, "demo")
 		if err == nil && q != fresh {
-			t.Errorf("queue %d", q.id)
+			t.Errorf("queue %d", q.ID())
 		}
 		found <- err
 	}()
-	for waits := false; !waits; { // for the old one's leader
-		old.mu.Lock()
-		waits = old.turned != nil
-		old.mu.Unlock()
-		runtime.Gosched()
-	}
+	<-waits.asked // for the old one's leader
 	put(fresh)
-	close(old.gone)
+	old.Disconnect()
 	if err := <-found; err != nil {
 		t.Error(err)
 	}
+}
+
+// watchedContext reports that somebody is about to wait on it.
+type watchedContext struct {
+	context.Context
+	asked chan struct{}
+}
+
+func (c watchedContext) Done() <-chan struct{} {
+	select {
+	case c.asked <- struct{}{}:
+	default:
+	}
+	return c.Context.Done()
 }

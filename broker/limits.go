@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
@@ -43,14 +44,8 @@ const (
 	changesUnderWay = 64
 	// commitPatience is how long a change of the registry may take to be committed, before it is called indeterminate.
 	commitPatience = 10 * time.Second
-	// wantPatience is how long a message that is committed waits for the replicas it wants, unless it says so itself.
-	wantPatience = 5 * time.Second
-	// reattachGrace is how long a new leader keeps for a subscription what its consumer had not settled.
-	reattachGrace = 10 * time.Second
 	// laterAgain is how long a message whose body is damaged waits to be looked for again.
 	laterAgain = 250 * time.Millisecond
-	// againAfter is how long what had no room in a queue's log waits for another try, if nothing else is written.
-	againAfter = time.Second
 	// asideRest is how long after one replica of a queue the next one is set aside on the same node.
 	asideRest = 10 * time.Minute
 	// stopPatience is how long a node that stops waits for answers to be given and read.
@@ -130,11 +125,11 @@ func queueLimits() []LimitRow {
 		},
 		{
 			"time for replicas beyond the commit",
-			fmt.Sprintf("%v; a message may say up to %v", wantPatience, wire.WithinMax*time.Millisecond),
+			fmt.Sprintf("%v; a message may say up to %v", engine.WantTimeout, wire.WithinMax*time.Millisecond),
 			code(wire.NotReached) + ", with the evidence reached",
 		},
 		{
-			"time for a consumer to come back under a new leader", reattachGrace.String(),
+			"time for a consumer to come back under a new leader", engine.ReattachGrace.String(),
 			"what it had not settled is offered to others",
 		},
 		{"redirects that are followed for one request", fmt.Sprint(hopsMax), code(wire.LedElsewhere)},

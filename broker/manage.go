@@ -9,6 +9,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"weida/broker/endpoint"
+	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
 )
@@ -24,14 +25,14 @@ func (s *session) purge(ctx context.Context, w io.Writer, f wire.Purge) {
 		s.refuse(w, err)
 		return
 	}
-	e, err := s.ask(ctx, q, queue.Command{Kind: queue.Purge, Session: r.session()})
+	e, err := s.ask(ctx, q, queue.Command{Kind: queue.Purge, Session: r.NewSession()})
 	s.reply(w, &wire.Purged{Count: e.Count, Left: e.Left}, err)
 }
 
 // unsubscribe ends a subscription for good; whoever is attached with it loses it.
 func (s *session) unsubscribe(ctx context.Context, w io.Writer, f wire.Unsubscribe) {
 	q, _, err := s.find(ctx, f.Queue)
-	if err == nil && (f.Subscription == "" || f.Subscription[:1] == ephemeral) {
+	if err == nil && (f.Subscription == "" || engine.IsEphemeral(f.Subscription)) {
 		err = &wire.Error{Code: wire.NotAllowed, Detail: "That is no durable subscription"}
 	}
 	if err != nil {
@@ -49,12 +50,7 @@ func (s *session) retire(ctx context.Context, w io.Writer, f wire.Retire) {
 		s.refuse(w, err)
 		return
 	}
-	if p, _ := r.holders.current(holderKey{f.Producer, s.peer}); p != nil {
-		p.retired.Store(true)
-	}
-	e, err := s.ask(ctx, q, queue.Command{
-		Kind: queue.Retire, Producer: f.Producer, Identity: [32]byte(s.peer), Session: r.session(),
-	})
+	e, err := s.ask(ctx, q, r.Retire(f.Producer, s.peer))
 	if err == nil && e.Kind == queue.Owned {
 		err = &wire.Error{Code: wire.ProducerOwned, Detail: "The id was " + quote(f.Producer)}
 	}
@@ -75,7 +71,7 @@ func (s *session) reply(w io.Writer, f wire.Frame, err *wire.Error) {
 // peek shows messages as they are in the queue now, and changes nothing.
 func (s *session) peek(ctx context.Context, stream *quic.Stream, f wire.OpenPeek) {
 	q, _, refused := s.find(ctx, f.Queue)
-	if refused == nil && q.replicated.Load() {
+	if refused == nil && q.Replicated() {
 		// Once an entry of this leader's is committed, nobody else has led, and no state is newer than its own.
 		_, refused = s.ask(ctx, q, queue.Continue())
 	}
@@ -93,7 +89,7 @@ func (s *session) peek(ctx context.Context, stream *quic.Stream, f wire.OpenPeek
 	for left := min(f.Count, peekMax); ; {
 		piece := min(left, peekPiece)
 		var found []queue.Message
-		found, end.Next, end.More = q.peek(end.Next, int(piece))
+		found, end.Next, end.More = q.Peek(end.Next, int(piece))
 		for i, m := range found {
 			if bodies == peekBodiesMax {
 				found, end.Next, end.More = found[:i], m.Offset, true
@@ -110,7 +106,7 @@ func (s *session) peek(ctx context.Context, stream *quic.Stream, f wire.OpenPeek
 			if buf, err = d.append(ctx, buf, &wire.Deliver{
 				Offset: m.Offset, Attempt: m.Attempt, Term: m.Ref.Term, Producer: m.Producer, Seq: m.Seq,
 			}, m.Ref, m.Large); err != nil {
-				q.log.Debug("peek ended", "err", err)
+				q.Log().Debug("peek ended", "err", err)
 				return
 			}
 		}
@@ -119,7 +115,7 @@ func (s *session) peek(ctx context.Context, stream *quic.Stream, f wire.OpenPeek
 		}
 	}
 	if err := write(stream, wire.Append(buf, &end)); err != nil {
-		q.log.Debug("peek ended", "err", err)
+		q.Log().Debug("peek ended", "err", err)
 	}
 }
 
@@ -136,17 +132,6 @@ func costOf(list []queue.Message) (cost time.Duration) {
 
 // peekPiece is how many messages a peek looks up at a time: what a client has not read yet is not kept for it.
 const peekPiece = 32
-
-// peek finds the first n messages from an offset on, and says where to go on, and whether there is more.
-func (q *nodeQueue) peek(from uint64, n int) (found []queue.Message, next uint64, more bool) {
-	var v *queue.View
-	q.read(func(state *queue.State) { v = state.View() })
-	found = v.Peek(from, n+1)
-	if len(found) > n {
-		return found[:n], found[n].Offset, true
-	}
-	return found, max(v.Next(), from), false
-}
 
 // quote shows a name of a client's choosing, cut to what a person can read.
 func quote(name string) string { return fmt.Sprintf("%.80q", name) }

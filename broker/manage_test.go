@@ -69,7 +69,7 @@ func TestPurge(t *testing.T) {
 	c.get(0, 2, "x")
 	r.producer(wire.Stored(wire.Flushed)).put(1, "y")
 	c.get(5, 1, "y")
-	live, ok := r.node.Live(uint64(r.node.lookup("demo").id))
+	live, ok := r.node.Live(uint64(r.node.lookup("demo").ID()))
 	if !ok || live.In != 6 || live.Purged != 3 || live.Accepted != 1 || live.Unsettled != 2 || live.Ready != 0 {
 		t.Errorf("%+v", live)
 	}

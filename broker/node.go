@@ -17,6 +17,7 @@ import (
 	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/broker/engine"
 	"weida/fsync"
 	"weida/raftstore"
 	"weida/segment"
@@ -120,7 +121,7 @@ type Node struct {
 	keys  map[endpoint.Fingerprint]*guest // guarded by mu; every key that came, which is one of the trusted
 
 	queuesMu sync.RWMutex
-	queues   map[string]*nodeQueue // guarded by queuesMu; open here, by name
+	queues   map[string]*engine.Queue // guarded by queuesMu; open here, by name
 }
 
 // Open opens the data directory and the queues, and listens. What it returned is to be closed.
@@ -140,7 +141,7 @@ func Open(c Config) (_ *Node, err error) {
 	if c.Consensus, err = c.Consensus.withDefaults(); err != nil {
 		return nil, err
 	}
-	n := &Node{c: c, router: c.router, queues: make(map[string]*nodeQueue), conns: make(map[*endpoint.Conn]bool)}
+	n := &Node{c: c, router: c.router, queues: make(map[string]*engine.Queue), conns: make(map[*endpoint.Conn]bool)}
 	n.log = log
 	n.displaced.ended = make(chan struct{})
 	n.keys = make(map[endpoint.Fingerprint]*guest)

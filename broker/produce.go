@@ -2,53 +2,32 @@ package broker
 
 import (
 	"context"
-	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/quic-go/quic-go"
 
-	"weida/broker/queue"
+	"weida/broker/engine"
 	"weida/broker/wire"
 	"weida/raftstore"
 )
 
-// batchItems bounds the messages of one proposal.
-const batchItems = 256
-
-// publishCommand is what every message's log command looks like: the body's commit record stands beside it.
-var publishCommand = (&queue.Command{Kind: queue.Publish}).Append(nil)
-
 // producer is one stream that publishes to one queue.
 type producer struct {
 	session *session
-	queue   *nodeQueue
-	reign   *reign
-	want    wire.Want
+	queue   *engine.Queue
+	term    *engine.LeaderTerm
+	engine  *engine.Producer
 	out     *outbox
 	reading context.Context // ends when no more bodies are read: with the session, the node's work or the queue
-	left    chan struct{}   // closed when a message was not answered because another node leads; the stream ends
-	leaving sync.Once
-
-	// of a producer with an id; set when the stream opens
-	holder   *holder
-	instance uint64 // 0 if the client names none
-	epoch    uint64 // 0 at cluster version 1
-	fence    fence
-	retired  atomic.Bool // a client has asked to retire the id
 
 	mu    sync.Mutex
 	count int   // guarded by mu; messages without an answer
 	bytes int64 // guarded by mu
 
 	// owned by the reading goroutine
-	slot  uint64 // of a producer with an id; 0 without
-	known uint64 // of a producer with an id: above what the queue had seen when the stream was opened
-	// highest is the highest sequence that the stream has carried before the message at hand.
-	highest uint64
 	*parcel
-	messages []message
+	messages []engine.Message
 	size     int64
 	before   int // messages of the last proposal
 	void     int // messages refused at once
@@ -84,7 +63,7 @@ func (s *session) produce(ctx context.Context, stream *quic.Stream, r *wire.Read
 	defer stop()
 	defer context.AfterFunc(s.node.work, stop)()
 	p.out.add(opened)
-	p.wake()
+	p.Flush()
 	var writer, watch sync.WaitGroup
 	writer.Go(func() {
 		if err := p.out.run(stream); err != nil {
@@ -115,7 +94,7 @@ func (s *session) produce(ctx context.Context, stream *quic.Stream, r *wire.Read
 // answered. It returns when ended is closed, at the latest.
 func (p *producer) watch(stream *quic.Stream, stopBodies func(), ended <-chan struct{}) {
 	code := wire.LeaderChanged
-	for closed := p.fence.done; ; closed = nil {
+	for closed := p.engine.Fenced(); ; closed = nil {
 		select {
 		case <-closed:
 			// A client whose writes fail stops waiting for answers soon, and reconnects. It has to learn that it is
@@ -125,10 +104,10 @@ func (p *producer) watch(stream *quic.Stream, stopBodies func(), ended <-chan st
 				stream.CancelRead(quic.StreamErrorCode(wire.ProducerFenced))
 			}
 			continue
-		case <-p.queue.gone:
+		case <-p.queue.Gone():
 			code = wire.QueueDeleted
-		case <-p.reign.over:
-		case <-p.left:
+		case <-p.term.Done():
+		case <-p.engine.Moved():
 		case <-ended:
 			return
 		}
@@ -150,16 +129,16 @@ func hurry(stream *quic.Stream) {
 // whyEnded says why this side ended a stream on which everything that was read has its answer.
 func (p *producer) whyEnded() *wire.Error {
 	select {
-	case <-p.queue.gone:
+	case <-p.queue.Gone():
 		return p.session.node.gone(p.queue)
-	case <-p.reign.over:
+	case <-p.term.Done():
 		return p.session.node.moved(p.queue)
-	case <-p.left:
+	case <-p.engine.Moved():
 		return p.session.node.moved(p.queue)
 	default:
 	}
-	if p.fence.closed() {
-		return fenced(p.holder.key.id) // like Stopping, it says that what has no answer was not stored
+	if err := p.engine.FenceErr(); err != nil {
+		return err // like Stopping, it says that what has no answer was not stored
 	}
 	if p.session.node.work.Err() != nil {
 		return stopping() // which says that what has no answer was not read
@@ -173,21 +152,15 @@ func (s *session) openProducer(ctx context.Context, open wire.OpenProducer) (*pr
 	if refused != nil {
 		return nil, nil, refused
 	}
-	if !q.offer().Covers(open.Want) {
-		return nil, nil, notOffered(q, open.Want)
-	}
-	if q.closed.Load() {
-		return nil, nil, &wire.Error{Code: wire.QueueClosing}
-	}
-	p := &producer{
-		session: s, queue: q, reign: r, want: open.Want, out: newOutbox(), parcel: parcels.Get().(*parcel),
-		left: make(chan struct{}), fence: fence{done: make(chan struct{})},
+	p := &producer{session: s, queue: q, term: r, out: newOutbox(), parcel: parcels.Get().(*parcel)}
+	if p.engine, refused = q.NewProducer(r, open.Want, p); refused != nil {
+		return nil, nil, refused
 	}
 	opened := &wire.Opened{
-		Offer: q.offer(), MessageMax: uint64(q.messageMax(s.node.c.MessageMax)),
+		Offer: q.Offer(), MessageMax: uint64(q.MessageMax(s.node.c.MessageMax)),
 		InFlight: inFlightMessagesMax, InFlightSize: inFlightBytesMax,
 	}
-	if !q.enter() {
+	if !q.Enter() {
 		return nil, nil, s.node.gone(q)
 	}
 	if open.Producer != "" {
@@ -216,28 +189,23 @@ func (p *producer) read(ctx context.Context, r *wire.Reader) *wire.Error {
 			p.propose(ctx)
 			return &wire.Error{Code: wire.Malformed, Detail: "a producer's stream carries PUBLISH frames only"}
 		}
-		if p.slot == 0 && m.Seq <= p.highest {
+		if err := p.engine.CheckOrder(m.Seq); err != nil {
 			p.propose(ctx)
-			return &wire.Error{Code: wire.BadSequence, Detail: fmt.Sprintf("%d came after %d", m.Seq, p.highest)}
+			return err
 		}
 		p.publish(ctx, m)
-		p.highest = max(p.highest, m.Seq)
 	}
 }
 
 // publish admits one message or refuses it at once.
 func (p *producer) publish(ctx context.Context, m *wire.Publish) {
-	msg := message{
-		seq: m.Seq, size: int64(len(m.Body)), want: m.Want, within: time.Duration(m.Within) * time.Millisecond,
+	msg, err := p.engine.Admit(m, p.session.node.c.MessageMax)
+	if err == nil {
+		err = p.reserve(msg.Size)
 	}
-	if msg.want.IsZero() {
-		msg.want = p.want
-	}
-	if msg.want.Replicas == 0 && p.needsLookup(m) {
-		msg.want = wire.Stored(wire.Written)
-	}
-	if err := p.admit(m, msg); err != nil {
-		p.refused(msg.seq, err)
+	if err != nil {
+		p.refused(msg.Seq, err)
+		p.Flush()
 		if p.void++; p.void%voidFrames == 0 {
 			p.session.brake.pay(ctx, voidFrames*voidCost)
 		}
@@ -246,12 +214,13 @@ func (p *producer) publish(ctx context.Context, m *wire.Publish) {
 		}
 		return
 	}
-	item := raftstore.Item{Command: p.command(m), HasBody: true}
+	item := raftstore.Item{Command: p.engine.Command(m), HasBody: true}
 	if m.Large {
 		p.propose(ctx) // what came before it does not wait for the body
 		body, err := p.receive(m)
 		if err != nil {
-			p.unreceived(msg, err)
+			p.engine.RefuseBody(msg, err)
+			p.Flush()
 			return
 		}
 		item.Large = body
@@ -259,7 +228,7 @@ func (p *producer) publish(ctx context.Context, m *wire.Publish) {
 		item.Inline = m.Body // copied below, once it is clear into which parcel
 	}
 	cost := int64(item.Size())
-	if len(p.items) == batchItems || p.size+cost > raftstore.MaxBatchBytes {
+	if len(p.items) == engine.BatchMax || p.size+cost > raftstore.MaxBatchBytes {
 		p.propose(ctx)
 	}
 	if !m.Large {
@@ -268,40 +237,22 @@ func (p *producer) publish(ctx context.Context, m *wire.Publish) {
 		item.Inline = p.bodies[start:len(p.bodies):len(p.bodies)]
 	}
 	if p.messages == nil {
-		p.messages = make([]message, 0, p.before)
+		p.messages = make([]engine.Message, 0, p.before)
 	}
 	p.items = append(p.items, item)
 	p.messages = append(p.messages, msg)
 	p.size += cost
 }
 
-func (p *producer) admit(m *wire.Publish, msg message) *wire.Error {
-	limit := p.queue.messageMax(p.session.node.c.MessageMax)
-	switch {
-	case !p.queue.offer().Covers(msg.want):
-		return notOffered(p.queue, msg.want)
-	case m.Large && m.Length > uint64(limit) || msg.size > limit:
-		size := max(m.Length, uint64(msg.size))
-		return &wire.Error{Code: wire.TooLarge, Detail: fmt.Sprintf("%d bytes, at most %d", size, limit)}
-	case len(m.Headers) > 0:
-		return &wire.Error{Code: wire.NotOffered, Detail: "Headers are not built yet; publish without them"}
-	case p.slot != 0 && (m.Seq == 0 || m.Low > m.Seq):
-		return &wire.Error{
-			Code: wire.BadSequence, Detail: fmt.Sprintf("%d with a lowest unresolved sequence of %d", m.Seq, m.Low),
-		}
-	}
-	if !p.needsLookup(m) { // what may be there already has its answer from the queue
-		if err := p.queue.full(max(int64(m.Length), msg.size)); err != nil {
-			return err
-		}
-	}
+// reserve counts a message against the window of the stream.
+func (p *producer) reserve(size int64) *wire.Error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.count >= inFlightMessagesMax || p.bytes+msg.size > inFlightBytesMax {
+	if p.count >= inFlightMessagesMax || p.bytes+size > inFlightBytesMax {
 		return &wire.Error{Code: wire.InFlightExceeded}
 	}
 	p.count++
-	p.bytes += msg.size
+	p.bytes += size
 	return nil
 }
 
@@ -313,35 +264,5 @@ func (p *producer) propose(ctx context.Context) {
 	}
 	taken, items, messages := p.parcel, p.items, p.messages
 	p.parcel, p.messages, p.size, p.before = parcels.Get().(*parcel), nil, 0, len(items)
-	pr := &proposal{items: len(items), messages: messages, to: p, free: taken.free}
-	if err := p.submit(ctx, pr, items); err != nil {
-		for i, msg := range messages {
-			if items[i].Large != nil {
-				items[i].Large.Abort()
-			}
-			p.turnedAway(msg, err)
-		}
-		taken.free()
-		return
-	}
-	if p.accept(messages) {
-		p.wake()
-	}
-}
-
-// accept answers those that want no more than a place in the group's inbox, which they have.
-func (p *producer) accept(messages []message) (any bool) {
-	var run evidenceRun
-	for i := range messages {
-		if messages[i].want.Replicas > 0 {
-			continue
-		}
-		m := message{seq: messages[i].seq, size: messages[i].size, offset: messages[i].seq}
-		if !run.extend(&m) {
-			p.evidence(wire.Accepted(), run)
-			run = newRun(&m)
-		}
-	}
-	p.evidence(wire.Accepted(), run)
-	return run.count > 0
+	p.engine.Publish(ctx, engine.Batch{Messages: messages, Items: items, Free: taken.free})
 }

@@ -7,9 +7,10 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"time"
 
 	"weida/broker/control"
-	"weida/broker/queue"
+	"weida/broker/engine"
 	"weida/broker/wire"
 	"weida/raftstore"
 	"weida/wal"
@@ -40,7 +41,7 @@ func (n *Node) openQueues() {
 			case err != nil:
 				n.c.Log.Error("queue not opened", "queue", q.Metadata.Name, "err", err)
 			case q.Status.ObservedGeneration > 0:
-				open.admit()
+				open.SetReady()
 			}
 		})
 	}
@@ -56,9 +57,9 @@ func (r *registry) gives(q *control.Queue) bool {
 
 // openQueue opens this node's replica of the queue, which is made if no controller has found it made before, and takes
 // the spec's limits over. A queue that is open stays as it is.
-func (n *Node) openQueue(c control.Queue) (*nodeQueue, error) {
+func (n *Node) openQueue(c control.Queue) (*engine.Queue, error) {
 	name := c.Metadata.Name
-	if q := n.lookup(name); q != nil && uint64(q.id) == c.Metadata.UID {
+	if q := n.lookup(name); q != nil && uint64(q.ID()) == c.Metadata.UID {
 		return q, nil
 	}
 	row := n.row(&c)
@@ -79,13 +80,17 @@ func (n *Node) openQueue(c control.Queue) (*nodeQueue, error) {
 }
 
 // openRow opens a replica of a queue.
-func (n *Node) openRow(c *control.Queue, row *control.Replica) (*nodeQueue, error) {
-	q := newNodeQueue(c.Metadata.Name, raftstore.GroupID(c.Metadata.UID), c.Spec, n.c.Log, n.registry.wake)
-	q.owned, q.replica = row.Owner, row.Replica
-	q.closed.Store(c.Metadata.DeletionTimestamp != 0)
+func (n *Node) openRow(c *control.Queue, row *control.Replica) (*engine.Queue, error) {
+	q := engine.New(engine.Options{
+		Name: c.Metadata.Name, ID: raftstore.GroupID(c.Metadata.UID), Spec: c.Spec, Replica: row.Replica, Owned: row.Owner,
+		Log: n.c.Log, Clock: systemClock{}, Changed: n.registry.wake,
+	})
+	if c.Metadata.DeletionTimestamp != 0 {
+		q.StopAdmission()
+	}
 	var err error
 	if row.Owner {
-		_, err = n.host.OpenOwner(q.id, q, raftstore.OwnerOptions{
+		_, err = n.host.OpenOwner(q.ID(), engine.NewMachine(q), raftstore.OwnerOptions{
 			Create:    !row.Made && c.Status.ObservedGeneration == 0 && c.Metadata.DeletionTimestamp == 0,
 			Dissolved: true, // the registry says that its group is over
 		})
@@ -94,13 +99,13 @@ func (n *Node) openRow(c *control.Queue, row *control.Replica) (*nodeQueue, erro
 	}
 	if errors.Is(err, raftstore.ErrNoSuchGroup) {
 		err = fmt.Errorf("the directory %s is missing, though the queue was made here; nothing was made or changed: %w",
-			filepath.Join(n.c.Dir, "groups", fmt.Sprint(uint64(q.id))), err)
+			filepath.Join(n.c.Dir, "groups", fmt.Sprint(uint64(q.ID()))), err)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if err := q.begin(n.firstSession()); err != nil {
-		q.group.Stop()
+	if err := q.Start(n.firstSession()); err != nil {
+		q.Group().Stop()
 		return nil, err
 	}
 	return q, nil
@@ -126,18 +131,18 @@ func (n *Node) coming(name string) <-chan struct{} {
 
 // openReplica opens a replica. One that is not here begins as one of the founders, or learns if it joined later; one
 // that was made has its log, which may be that of the owner that the queue had before.
-func (n *Node) openReplica(q *nodeQueue, c *control.Queue, row *control.Replica) error {
+func (n *Node) openReplica(q *engine.Queue, c *control.Queue, row *control.Replica) error {
 	o := raftstore.ReplicaOptions{
 		Self: raftstore.ReplicaID(row.Replica), Genesis: &raftstore.Genesis{Term: 1, Index: 1},
 	}
 	if row.Made {
-		if here, err := n.store.HasLog(q.id); err != nil {
+		if here, err := n.store.HasLog(q.ID()); err != nil {
 			return err
 		} else if !here {
 			return raftstore.ErrNoSuchGroup
 		}
 		o.Genesis.Members = []raftstore.Member{{Replica: o.Self, Node: raftstore.NodeID(row.Number)}}
-	} else if err := n.beginning(q.id, o.Self); err != nil {
+	} else if err := n.beginning(q.ID(), o.Self); err != nil {
 		return err
 	} else if slices.ContainsFunc(c.Status.Founders, func(f control.Founder) bool { return f.Replica == row.Replica }) {
 		for _, f := range c.Status.Founders {
@@ -147,20 +152,19 @@ func (n *Node) openReplica(q *nodeQueue, c *control.Queue, row *control.Replica)
 		}
 	}
 	if !row.Made {
-		o.Stored = func() error { return n.begunHere.add(q.id, o.Self, n.begunIsOver) }
+		o.Stored = func() error { return n.begunHere.add(q.ID(), o.Self, n.begunIsOver) }
 	}
-	_, err := n.host.OpenReplica(q.id, q, o)
+	_, err := n.host.OpenReplica(q.ID(), engine.NewMachine(q), o)
 	return err
 }
 
 // close stops a queue's replica on this node.
-func (n *Node) close(q *nodeQueue) {
-	q.disconnect()
-	q.group.Stop()
+func (n *Node) close(q *engine.Queue) {
+	q.Stop()
 	n.queuesMu.Lock()
 	defer n.queuesMu.Unlock()
-	if n.queues[q.name] == q {
-		delete(n.queues, q.name)
+	if n.queues[q.Name()] == q {
+		delete(n.queues, q.Name())
 	}
 }
 
@@ -186,30 +190,30 @@ func (n *Node) destroy(group uint64, r control.Replica) error {
 	return n.store.RemoveLog(raftstore.GroupID(group))
 }
 
-func (n *Node) lookup(name string) *nodeQueue {
+func (n *Node) lookup(name string) *engine.Queue {
 	n.queuesMu.RLock()
 	defer n.queuesMu.RUnlock()
 	return n.queues[name]
 }
 
 // serving returns the queue if it is the one with that uid.
-func (n *Node) serving(c control.Queue) *nodeQueue {
-	if q := n.lookup(c.Metadata.Name); q != nil && uint64(q.id) == c.Metadata.UID {
+func (n *Node) serving(c control.Queue) *engine.Queue {
+	if q := n.lookup(c.Metadata.Name); q != nil && uint64(q.ID()) == c.Metadata.UID {
 		return q
 	}
 	return nil
 }
 
 // queue finds the queue that a stream names. Publishing and consuming never make one.
-func (s *session) queue(name string) (*nodeQueue, *wire.Error) {
-	if q := s.node.lookup(name); q != nil && q.serves.Load() {
+func (s *session) queue(name string) (*engine.Queue, *wire.Error) {
+	if q := s.node.lookup(name); q != nil && q.Ready() {
 		return q, nil
 	}
 	detail := "The name was " + quote(name)
 	if c, ok := s.node.registry.queue(name); ok {
 		// Whoever has seen that it is ready finds it so, also before the reconciler comes by again.
 		if q := s.node.serving(c); q != nil && c.Status.ObservedGeneration > 0 && c.Metadata.DeletionTimestamp == 0 {
-			q.admit()
+			q.SetReady()
 			return q, nil
 		}
 		for _, condition := range c.Status.Conditions {
@@ -220,24 +224,9 @@ func (s *session) queue(name string) (*nodeQueue, *wire.Error) {
 	return nil, &wire.Error{Code: wire.UnknownQueue, Detail: detail}
 }
 
-// full refuses at the door what the queue has no room for, before its body is read. The state machine
-// decides; this is as of now.
-func (q *nodeQueue) full(length int64) *wire.Error {
-	limits := q.spec.Load().Limits
-	if q.closed.Load() {
-		return &wire.Error{Code: wire.QueueClosing}
-	}
-	if limits.Messages == 0 && limits.Bytes == 0 {
-		return nil
-	}
-	var c queue.Counts
-	q.read(func(s *queue.State) { c = s.Counts() })
-	switch messages := c.Ready + c.Unsettled; {
-	case limits.Messages > 0 && messages >= limits.Messages:
-		return &wire.Error{Code: wire.QueueFull, Detail: fmt.Sprintf("It holds %d messages of %d", messages, limits.Messages)}
-	case limits.Bytes > 0 && c.Bytes+uint64(length)+queue.MessageCost > limits.Bytes:
-		return &wire.Error{Code: wire.QueueFull, Detail: fmt.Sprintf("It holds %d bytes of %d; %d more do not fit",
-			c.Bytes, limits.Bytes, length)}
-	}
-	return nil
-}
+// systemClock is the engine.Clock of a running node.
+type systemClock struct{}
+
+func (systemClock) Now() time.Time { return time.Now() }
+
+func (systemClock) AfterFunc(d time.Duration, f func()) func() bool { return time.AfterFunc(d, f).Stop }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weida/broker/control"
+	"weida/broker/engine"
 	"weida/fsync"
 	"weida/raftstore"
 	"weida/segment"
@@ -195,11 +196,11 @@ func (d *damages) set(group uint64) {
 }
 
 // open is the queue of a group that is open here, nil if it is not.
-func (n *Node) open(group uint64) *nodeQueue {
+func (n *Node) open(group uint64) *engine.Queue {
 	n.queuesMu.RLock()
 	defer n.queuesMu.RUnlock()
 	for _, q := range n.queues {
-		if uint64(q.id) == group {
+		if uint64(q.ID()) == group {
 			return q
 		}
 	}

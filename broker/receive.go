@@ -9,6 +9,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"weida/broker/engine"
 	"weida/broker/wire"
 	"weida/raftstore"
 	"weida/segment"
@@ -35,10 +36,9 @@ func (p *producer) receive(m *wire.Publish) (raftstore.BodyWriter, *wire.Error) 
 		}
 		stream.CancelRead(quic.StreamErrorCode(code))
 	})()
-	body, err := p.queue.group.NewBody(int64(m.Length))
+	body, err := p.engine.NewBody(int64(m.Length))
 	if err != nil {
-		stream.CancelRead(quic.StreamErrorCode(refusal(err)))
-		p.heed(err)
+		stream.CancelRead(quic.StreamErrorCode(engine.Refusal(err).Code))
 		return nil, p.session.told(p.queue, err)
 	}
 	digest, werr := copyBody(p.session.node.paced(body), stream, m.Length)
@@ -98,7 +98,7 @@ func copyBody(w io.Writer, stream *quic.ReceiveStream, length uint64) (
 		if n > 0 {
 			h.Write(piece[:n])
 			if _, err := w.Write(piece[:n]); err != nil {
-				return digest, &wire.Error{Code: refusal(err), Detail: err.Error()}
+				return digest, &wire.Error{Code: engine.Refusal(err).Code, Detail: err.Error()}
 			}
 			left -= uint64(n)
 		}

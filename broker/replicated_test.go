@@ -122,7 +122,7 @@ func TestLeadershipMovesUnderLoad(t *testing.T) {
 func (tr *trio) transfer(from, to int) {
 	tr.t.Helper()
 	q := tr.seats[from].q
-	if err := q.group.Reconfigure(raftstore.Change{TransferTo: raftstore.ReplicaID(to + 1)}); err != nil {
+	if err := q.Group().Reconfigure(raftstore.Change{TransferTo: raftstore.ReplicaID(to + 1)}); err != nil {
 		tr.t.Fatal(err)
 	}
 	for tr.leader() == from && tr.ctx.Err() == nil {
@@ -192,7 +192,7 @@ func TestStaleLeaderShowsNothing(t *testing.T) {
 	}
 	lead := tr.leader()
 	stale := tr.client(tr.dial.Addrs[lead])
-	l := tr.seats[lead].q.leadership()
+	l := tr.seats[lead].q.Leadership()
 	tr.net.cut(raftstore.NodeID(lead + 1))
 	tr.seats[lead].post.set(nil) // it hears of nobody else
 	for d, err := range stale.Peek(tr.ctx, "far", client.PeekOptions{}) {
@@ -201,7 +201,7 @@ func TestStaleLeaderShowsNothing(t *testing.T) {
 			t.Errorf("it showed %+v, %v", d, err)
 		}
 	}
-	if l.reign != nil {
-		<-l.reign.over
+	if l.Local != nil {
+		<-l.Local.Done()
 	}
 }

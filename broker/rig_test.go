@@ -84,7 +84,7 @@ func (r *rig) make(name string, spec control.QueueSpec) {
 
 // groupDir is where a queue lies.
 func (r *rig) groupDir(name string) string {
-	return filepath.Join(r.config.Dir, "groups", fmt.Sprint(uint64(r.node.lookup(name).id)))
+	return filepath.Join(r.config.Dir, "groups", fmt.Sprint(uint64(r.node.lookup(name).ID())))
 }
 
 // close hangs up first, so that the node need not wait for its clients to leave.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weida/broker/endpoint"
+	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
@@ -53,7 +54,7 @@ func (a NodeAddress) redirect(name string, term raftstore.Term) *wire.Error {
 // find returns a queue that this node serves, and its reign, or says why it does not: a redirect where another
 // node is known to lead. While nobody is known to lead, it waits, but no longer than leaderPatience. Neither reads nor
 // deliveries are answered by a replica that does not lead.
-func (s *session) find(ctx context.Context, name string) (*nodeQueue, *reign, *wire.Error) {
+func (s *session) find(ctx context.Context, name string) (*engine.Queue, *engine.LeaderTerm, *wire.Error) {
 	late := time.NewTimer(leaderPatience)
 	defer late.Stop()
 	for {
@@ -69,7 +70,7 @@ func (s *session) find(ctx context.Context, name string) (*nodeQueue, *reign, *w
 }
 
 // here is the queue of a name, once its replica on this node is open.
-func (s *session) here(ctx context.Context, name string, late <-chan time.Time) (*nodeQueue, *wire.Error) {
+func (s *session) here(ctx context.Context, name string, late <-chan time.Time) (*engine.Queue, *wire.Error) {
 	q, refused := s.queue(name)
 	for refused != nil {
 		coming := s.node.coming(name)
@@ -101,22 +102,22 @@ func (s *session) here(ctx context.Context, name string, late <-chan time.Time) 
 }
 
 // led is the reign of a queue on this node, or why there is none.
-func (s *session) led(ctx context.Context, q *nodeQueue, late <-chan time.Time) (*reign, *wire.Error) {
+func (s *session) led(ctx context.Context, q *engine.Queue, late <-chan time.Time) (*engine.LeaderTerm, *wire.Error) {
 	for {
-		l := q.leadership()
+		l := q.Leadership()
 		switch {
-		case l.reign != nil:
-			return l.reign, nil
-		case l.leader.Node != 0:
-			if at, ok := s.node.router.Node(l.leader.Node); ok {
-				return nil, at.redirect(q.name, l.term)
+		case l.Local != nil:
+			return l.Local, nil
+		case l.Leader.Node != 0:
+			if at, ok := s.node.router.Node(l.Leader.Node); ok {
+				return nil, at.redirect(q.Name(), l.Term)
 			}
 		}
 		select {
-		case <-l.changed:
+		case <-l.Changed:
 		case <-late:
 			return nil, noQuorum(l)
-		case <-q.gone:
+		case <-q.Gone():
 			return nil, s.node.gone(q)
 		case <-ctx.Done():
 			return nil, stopping()
@@ -126,66 +127,66 @@ func (s *session) led(ctx context.Context, q *nodeQueue, late <-chan time.Time) 
 
 // madeAgain says that a queue was closed here because it was deleted, and that there is another one of its name by
 // now. A node that was down learns of both at once, and whoever names the queue means the new one.
-func (s *session) madeAgain(q *nodeQueue) bool {
+func (s *session) madeAgain(q *engine.Queue) bool {
 	select {
-	case <-q.gone:
+	case <-q.Gone():
 	default:
 		return false
 	}
-	c, ok := s.node.registry.queue(q.name)
-	return ok && c.Metadata.UID != uint64(q.id) && c.Metadata.DeletionTimestamp == 0 && s.node.lookup(q.name) != q
+	c, ok := s.node.registry.queue(q.Name())
+	return ok && c.Metadata.UID != uint64(q.ID()) && c.Metadata.DeletionTimestamp == 0 && s.node.lookup(q.Name()) != q
 }
 
 // passed is told whoever asked for something that was not done because the leadership ended: who leads now, as soon as
 // that is known. Right after an election began nobody is known, which is no want of a quorum yet.
-func (s *session) passed(ctx context.Context, q *nodeQueue) *wire.Error {
-	if _, _, refused := s.find(ctx, q.name); refused != nil {
+func (s *session) passed(ctx context.Context, q *engine.Queue) *wire.Error {
+	if _, _, refused := s.find(ctx, q.Name()); refused != nil {
 		return refused
 	}
 	return &wire.Error{Code: wire.LeaderChanged, Detail: "This node leads it again"}
 }
 
 // noQuorum says that nobody is there to serve a queue.
-func noQuorum(l leadership) *wire.Error {
-	detail := fmt.Sprintf("In term %d no leader is known here", uint64(l.term))
-	if l.leader.Node != 0 {
-		detail = fmt.Sprintf("Node %d leads in term %d, and its address is not known here", uint64(l.leader.Node),
-			uint64(l.term))
+func noQuorum(l engine.Leadership) *wire.Error {
+	detail := fmt.Sprintf("In term %d no leader is known here", uint64(l.Term))
+	if l.Leader.Node != 0 {
+		detail = fmt.Sprintf("Node %d leads in term %d, and its address is not known here", uint64(l.Leader.Node),
+			uint64(l.Term))
 	}
 	return &wire.Error{Code: wire.NoQuorum, Detail: detail}
 }
 
 // moved says why a stream ends, or a request is not done, that came in a reign that is over. That nobody is known to
 // lead in that moment is no want of a quorum: find says so, when it has waited.
-func (n *Node) moved(q *nodeQueue) *wire.Error {
-	l := q.leadership()
-	if at, ok := n.router.Node(l.leader.Node); ok && l.leader.Node != 0 {
-		return at.redirect(q.name, l.term)
+func (n *Node) moved(q *engine.Queue) *wire.Error {
+	l := q.Leadership()
+	if at, ok := n.router.Node(l.Leader.Node); ok && l.Leader.Node != 0 {
+		return at.redirect(q.Name(), l.Term)
 	}
 	return &wire.Error{Code: wire.LeaderChanged, Detail: "Who leads now is not known here yet"}
 }
 
 // gone says why the streams of a queue end, or don't begin: it was deleted, or it is no more here, or not as it was.
-func (n *Node) gone(q *nodeQueue) *wire.Error {
-	c, ok := n.registry.queue(q.name)
-	if !ok || c.Metadata.UID != uint64(q.id) || c.Metadata.DeletionTimestamp != 0 {
-		return q.deleted()
+func (n *Node) gone(q *engine.Queue) *wire.Error {
+	c, ok := n.registry.queue(q.Name())
+	if !ok || c.Metadata.UID != uint64(q.ID()) || c.Metadata.DeletionTimestamp != 0 {
+		return &wire.Error{Code: wire.QueueDeleted, Detail: "Its name was " + quote(q.Name())}
 	}
-	if at, ok := n.router.Queue(q.name); ok {
-		return at.redirect(q.name, 0)
+	if at, ok := n.router.Queue(q.Name()); ok {
+		return at.redirect(q.Name(), 0)
 	}
 	return &wire.Error{Code: wire.LeaderChanged, Detail: "Its replica on this node was given up, or is opened anew"}
 }
 
 // told is the refusal of an error that says that nothing was stored.
-func (s *session) told(q *nodeQueue, err error) *wire.Error {
+func (s *session) told(q *engine.Queue, err error) *wire.Error {
 	switch {
-	case q.ledOn(err):
+	case q.LedElsewhere(err):
 		return s.node.moved(q)
 	case s.node.closedHere(err):
 		return &wire.Error{Code: wire.LeaderChanged, Detail: "Its replica on this node was given up, or is opened anew"}
 	}
-	return &wire.Error{Code: refusal(err), Detail: clip(err.Error())}
+	return engine.Refusal(err)
 }
 
 // closedHere says that an error is that of a group that was closed on a node that goes on: it is deleted, elsewhere,
@@ -194,13 +195,13 @@ func (n *Node) closedHere(err error) bool {
 	return n.work.Err() == nil && errors.Is(err, raftstore.ErrStopped)
 }
 
-// ask is nodeQueue.ask, for a client.
-func (s *session) ask(ctx context.Context, q *nodeQueue, c queue.Command) (queue.Effect, *wire.Error) {
-	e, err := q.ask(ctx, c)
+// ask is engine.Queue.Ask, for a client.
+func (s *session) ask(ctx context.Context, q *engine.Queue, c queue.Command) (queue.Effect, *wire.Error) {
+	e, err := q.Ask(ctx, c)
 	if err == nil {
 		return e, nil
 	}
-	if err.Code == wire.LedElsewhere && err.To == nil || err.Code == wire.ReadOnly && q.replicated.Load() {
+	if err.Code == wire.LedElsewhere && err.To == nil || err.Code == wire.ReadOnly && q.Replicated() {
 		err = s.passed(ctx, q)
 	}
 	return e, err

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 
+	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
 )
@@ -20,7 +21,7 @@ func (c *consumer) read(ctx context.Context, r *wire.Reader) *wire.Error {
 		}
 	}
 	for {
-		if len(cmds) == batchItems || !r.Buffered() {
+		if len(cmds) == engine.BatchMax || !r.Buffered() {
 			if err := c.propose(ctx, &cmds); err != nil {
 				return err
 			}
@@ -60,8 +61,7 @@ func (c *consumer) read(ctx context.Context, r *wire.Reader) *wire.Error {
 				return nil
 			default:
 				cmds = append(cmds, queue.Command{
-					Kind: queue.Settle, Subscription: c.sub, Session: c.id,
-					Offset: f.Offset, Attempt: f.Attempt, Term: f.Term, Verb: queue.Verb(f.Verb),
+					Kind: queue.Settle, Offset: f.Offset, Attempt: f.Attempt, Term: f.Term, Verb: queue.Verb(f.Verb),
 				})
 			}
 		default:
@@ -75,7 +75,7 @@ func (c *consumer) propose(ctx context.Context, cmds *[]queue.Command) *wire.Err
 	if len(*cmds) == 0 {
 		return nil
 	}
-	err := c.command(ctx, *cmds...)
+	err := c.queue.RetryWhileFull(ctx, func() error { return c.engine.Propose(*cmds...) })
 	*cmds = (*cmds)[:0]
 	if err != nil {
 		return c.told(err)
@@ -89,7 +89,7 @@ func (c *consumer) grant(cmds []queue.Command, limit uint64) []queue.Command {
 		cmds[n-1].Limit = limit
 		return cmds
 	}
-	return append(cmds, queue.Command{Kind: queue.Grant, Subscription: c.sub, Session: c.id, Limit: limit})
+	return append(cmds, queue.Command{Kind: queue.Grant, Limit: limit})
 }
 
 // settleRoom says whether one more settle may go into the log, and counts it there. No more are under way than
@@ -115,8 +115,8 @@ func (c *consumer) settleRoom(wait bool) (room, stale bool) {
 	}
 }
 
-// settled is called on the shard, once the settle's entry is flushed.
-func (c *consumer) settled(f wire.Settled) {
+// Settled implements engine.ConsumerStream.
+func (c *consumer) Settled(f wire.Settled) {
 	c.out.add(&f)
 	if f.Code == wire.OK {
 		c.session.node.counters.settled.Add(1)

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"weida/broker/client"
+	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/segment"
@@ -15,7 +17,7 @@ import (
 
 // atEachVersion runs a test on one node at cluster version 1 and at 2.
 func atEachVersion(t *testing.T, test func(t *testing.T, r *rig, version uint32)) {
-	for version := uint32(1); version <= claimsVersion; version++ {
+	for version := uint32(1); version <= engine.ClaimsVersion; version++ {
 		t.Run(fmt.Sprint("version ", version), func(t *testing.T) {
 			r := newRig(t, func(c *Config) { c.versionLimit = version })
 			r.until("the version is in effect", func() bool { return r.node.clusterVersion() == version })
@@ -50,7 +52,7 @@ func TestNewerRegistrationFencesOlder(t *testing.T) {
 		newer.say(2, 2, "x")
 		newer.stands(2, 1)
 		older.end(wire.ProducerFenced)
-		r.node.lookup("demo").read(func(s *queue.State) {
+		r.node.lookup("demo").Read(func(s *queue.State) {
 			if got, want := s.Snapshot()[0], byte(version+1); got != want {
 				t.Errorf("the snapshot has version %d, want %d", got, want)
 			}
@@ -109,7 +111,7 @@ func TestFencedInstanceStaysFenced(t *testing.T) {
 		r.close()
 		r.open()
 		r.instance(1, 1).end(wire.ProducerFenced)
-		if version >= claimsVersion { // it had sent sequence 1 too, and only the log tells whose is stored
+		if version >= engine.ClaimsVersion { // it had sent sequence 1 too, and only the log tells whose is stored
 			r.instance(1, 2).end(wire.ProducerFenced)
 		}
 		again = r.instance(2, 2).admitted()
@@ -161,16 +163,12 @@ func TestSharedIDUnderLoad(t *testing.T) {
 		}
 		all.Wait()
 		q := r.node.lookup("demo")
-		q.read(func(s *queue.State) {
+		q.Read(func(s *queue.State) {
 			if n := s.Counts().In; n == 0 || n != uint64(len(offsets)) {
 				t.Errorf("%d messages are stored, and %d were ok", n, len(offsets))
 			}
 		})
-		table := &q.leadership().reign.holders
-		r.until("no stream holds the id", func() bool {
-			p, _ := table.current(holderKey{"svc", r.client.Fingerprint()})
-			return p == nil
-		})
+		r.until("no stream holds the id", func() bool { return q.Stats().Streams == 0 })
 	})
 }
 
@@ -208,7 +206,7 @@ func TestFencedAcrossLeaderChange(t *testing.T) {
 	tr.lose(first)
 	second := tr.leader()
 	follower := 3 - first - second
-	for tr.seats[follower].q.leadership().leader != tr.seats[second].q.leadership().leader && tr.ctx.Err() == nil {
+	for tr.seats[follower].q.Leadership().Leader != tr.seats[second].q.Leadership().Leader && tr.ctx.Err() == nil {
 		time.Sleep(time.Millisecond)
 	}
 	open(follower, 1, 2).end(wire.ProducerFenced)
@@ -230,24 +228,33 @@ func TestAbandonedOpeningFencesNobody(t *testing.T) {
 		})
 	}
 	p := open(leader).admitted()
-	table := &tr.seats[leader].q.leadership().reign.holders
-	h := table.acquire(holderKey{"svc", tr.dial.Identity.Fingerprint()})
-	refs := func(n int) func() bool {
-		return func() bool {
-			table.mu.Lock()
-			defer table.mu.Unlock()
-			return h.refs == n
-		}
+	q := tr.seats[leader].q
+	streams := func(n int) func() bool { return func() bool { return q.Stats().Streams == n } }
+	// A stale instance that is being refused has the id's turn, so attempts wait. It does not disturb the holder.
+	stale, refused := q.NewProducer(q.Leadership().Local, wire.Accepted(), nil)
+	if refused != nil {
+		t.Fatal(refused)
 	}
-	h.lock(tr.ctx) // attempts wait
+	defer stale.Close()
+	asks, answer := make(chan struct{}), make(chan *wire.Error)
+	go func() {
+		claim := engine.Claim{ID: "svc", Client: tr.dial.Identity.Fingerprint(), Instance: 7, Resume: 9}
+		_, _, err := stale.Register(tr.ctx, claim, func(context.Context, queue.Command) (queue.Effect, *wire.Error) {
+			close(asks)
+			return queue.Effect{}, <-answer
+		})
+		answer <- err
+	}()
+	<-asks
 	for _, node := range []int{leader, (leader + 1) % 3} {
 		attempt := open(node)
-		p.until("the attempt waits", refs(3))
+		p.until("the attempt waits", streams(2))
 		attempt.stream.CancelRead(0)
 		attempt.stream.CancelWrite(0)
-		p.until("the attempt has ended", refs(2))
+		p.until("the attempt has ended", streams(1))
 	}
-	h.unlock()
+	answer <- stopping()
+	<-answer
 	p.say(1, 1, "x")
 	p.stands(1, 0)
 }

@@ -14,6 +14,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/broker/engine"
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
@@ -36,7 +37,7 @@ type trio struct {
 type seat struct {
 	node   *Node
 	post   *signpost
-	q      *nodeQueue
+	q      *engine.Queue
 	host   *raftstore.Host
 	store  *wal.Store
 	flush  *fsync.Flusher
@@ -121,17 +122,17 @@ func (tr *trio) sit(dir string, id *endpoint.Identity, trust *endpoint.Trust) {
 func (tr *trio) open(i int) {
 	tr.t.Helper()
 	s := tr.seats[i]
-	s.q = newNodeQueue("far", trioGroup, control.QueueSpec{Replicas: 3}, s.node.c.Log, func(uint64) {})
+	s.q = newQueue("far", trioGroup, control.QueueSpec{Replicas: 3}, systemClock{})
 	var members []raftstore.Member
 	for k := range tr.seats {
 		members = append(members, raftstore.Member{Replica: raftstore.ReplicaID(k + 1), Node: raftstore.NodeID(k + 1)})
 	}
-	if _, err := s.host.OpenReplica(trioGroup, s.q, raftstore.ReplicaOptions{
+	if _, err := s.host.OpenReplica(trioGroup, engine.NewMachine(s.q), raftstore.ReplicaOptions{
 		Self: raftstore.ReplicaID(i + 1), Genesis: &raftstore.Genesis{Term: 1, Index: 1, Members: members},
 	}); err != nil {
 		tr.t.Fatal(err)
 	}
-	s.q.admit()
+	s.q.SetReady()
 	s.node.queuesMu.Lock()
 	s.node.queues["far"] = s.q
 	s.node.queuesMu.Unlock()
@@ -171,8 +172,8 @@ func (tr *trio) leader() int {
 	for tr.ctx.Err() == nil {
 		best, term := -1, raftstore.Term(0)
 		for i, s := range tr.seats {
-			if l := s.q.leadership(); !s.gone && l.reign != nil && l.reign.term > term {
-				best, term = i, l.reign.term
+			if l := s.q.Leadership(); !s.gone && l.Local != nil && l.Term > term {
+				best, term = i, l.Term
 			}
 		}
 		if best >= 0 {

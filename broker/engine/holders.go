@@ -1,10 +1,9 @@
-package broker
+package engine
 
 import (
 	"context"
 	"sync"
 
-	"weida/broker/endpoint"
 	"weida/broker/queue"
 )
 
@@ -18,7 +17,7 @@ type holders struct {
 // holderKey includes the client's key, so that a client that does not own an id cannot fence its owner.
 type holderKey struct {
 	id     string
-	client endpoint.Fingerprint
+	client [32]byte
 }
 
 // holder is the leader's record of one producer id.
@@ -28,7 +27,7 @@ type holder struct {
 
 	// guarded by holders.mu
 	refs   int       // registrations that run or wait, and streams that have not ended
-	stream *producer // nil if the last one has ended
+	stream *Producer // nil if the last one has ended
 	// instance is the last one that registered, while the log does not record holders (cluster version 1); else 0.
 	instance uint64
 }
@@ -50,7 +49,7 @@ func (t *holders) acquire(key holderKey) *holder {
 }
 
 // release ends p's use of a record. An unused record stays only to remember an instance, for a bounded number of ids.
-func (t *holders) release(h *holder, p *producer) {
+func (t *holders) release(h *holder, p *Producer) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if h.stream == p {
@@ -62,7 +61,7 @@ func (t *holders) release(h *holder, p *producer) {
 }
 
 // current returns the stream that holds an id, or nil, and the remembered instance.
-func (t *holders) current(key holderKey) (stream *producer, instance uint64) {
+func (t *holders) current(key holderKey) (stream *Producer, instance uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if h := t.byID[key]; h != nil {
@@ -72,7 +71,7 @@ func (t *holders) current(key holderKey) (stream *producer, instance uint64) {
 }
 
 // set makes p the holder.
-func (t *holders) set(h *holder, p *producer, instance uint64) {
+func (t *holders) set(h *holder, p *Producer, instance uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	h.stream, h.instance = p, instance

@@ -1,0 +1,141 @@
+package engine
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/raftstore"
+)
+
+// Offer returns the strongest evidence that the queue can give. A queue that still has an owner offers one replica,
+// even if its spec asks for more.
+func (q *Queue) Offer() wire.Evidence {
+	spec := q.spec.Load()
+	switch {
+	case q.Replicated() && spec.Replicas > 1:
+		return wire.Replicated(uint32(min(spec.Replicas, raftstore.MaxVoters)), wire.Flushed)
+	case !q.Replicated() && spec.Durability == control.Written:
+		return wire.Stored(wire.Written)
+	}
+	return wire.Stored(wire.Flushed)
+}
+
+// checkWant refuses a want that exceeds the offer, and says whether replicas or persistence fall short.
+func (q *Queue) checkWant(want wire.Want) *wire.Error {
+	offer, why := q.Offer(), ""
+	switch {
+	case offer.Covers(want):
+		return nil
+	case want.Replicas > offer.Replicas && offer.Replicas == 1:
+		why = "it has one replica, which cannot report Replicated, and falls short in replicas"
+	case want.Replicas > offer.Replicas:
+		why = fmt.Sprintf("it has %d replicas and falls short in replicas", offer.Replicas)
+	default:
+		why = "its durability is written, so that it falls short in persistence"
+	}
+	return &wire.Error{Code: wire.NotOffered, Detail: fmt.Sprintf("Wanted %v, the queue offers up to %v; %s",
+		want, offer, why)}
+}
+
+// durable returns the index up to which commands are as durable as the queue is. In a replicated group a committed
+// entry is flushed on a majority.
+func (m *Machine) durable() raftstore.Index {
+	if m.q.Replicated() || m.q.spec.Load().Durability == control.Written {
+		return m.marks.Applied
+	}
+	return m.marks.Flushed
+}
+
+// reached returns the evidence that the applied entry i has now. It is derived from the watermarks and never copied
+// from a request. The zero value means that no replica is known to hold the entry.
+func (m *Machine) reached(i raftstore.Index) wire.Evidence {
+	if !m.q.Replicated() {
+		if i <= m.marks.Flushed {
+			return wire.Stored(wire.Flushed)
+		}
+		return wire.Stored(wire.Written)
+	}
+	switch n := m.marks.HeldBy(i); {
+	case n > 1:
+		return wire.Replicated(uint32(n), wire.Flushed)
+	case n == 1 || i <= m.marks.Flushed:
+		return wire.Stored(wire.Flushed)
+	}
+	return wire.Evidence{}
+}
+
+// replicaWait holds the committed proposals that want more replicas than have them. The shard visits them when the
+// watermarks move, and a timer visits them at the earliest deadline.
+type replicaWait struct {
+	clock   Clock
+	expired func() // called after the timer has answered messages
+
+	mu        sync.Mutex
+	proposals []*proposal // guarded by mu, with their messages
+	stopTimer func() bool // guarded by mu; nil while there are no proposals
+	timerAt   time.Time   // guarded by mu
+}
+
+// add starts the timeouts of a proposal that has just been committed.
+func (w *replicaWait) add(p *proposal) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	p.committed = w.clock.Now()
+	p.updateDeadline()
+	w.proposals = append(w.proposals, p)
+	w.setTimerLocked()
+}
+
+// advance answers the messages that have reached their want.
+func (w *replicaWait) advance(reached func(raftstore.Index) wire.Evidence) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.removeLocked(func(p *proposal) bool { return p.advance(reached(p.index)) })
+}
+
+// clear removes all proposals and returns them.
+func (w *replicaWait) clear() []*proposal {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	list := w.proposals
+	w.proposals = nil
+	w.setTimerLocked()
+	return list
+}
+
+// expire answers the messages whose deadline has passed with the evidence that they have reached.
+func (w *replicaWait) expire() {
+	now := w.clock.Now()
+	w.mu.Lock()
+	w.removeLocked(func(p *proposal) bool { return !p.deadline.After(now) && p.expire(now) })
+	w.stopTimer = nil
+	w.setTimerLocked()
+	w.mu.Unlock()
+	w.expired()
+}
+
+func (w *replicaWait) removeLocked(finished func(*proposal) bool) {
+	if w.proposals = slices.DeleteFunc(w.proposals, finished); len(w.proposals) == 0 {
+		w.proposals = nil
+		w.setTimerLocked()
+	}
+}
+
+// setTimerLocked makes the timer fire no later than the earliest deadline; firing early is harmless. Timeouts differ
+// between messages, so the proposal added last may have the earliest deadline.
+func (w *replicaWait) setTimerLocked() {
+	n := len(w.proposals)
+	if w.stopTimer != nil && (n == 0 || w.proposals[n-1].deadline.Before(w.timerAt)) {
+		w.stopTimer()
+		w.stopTimer = nil
+	}
+	if w.stopTimer != nil || n == 0 {
+		return
+	}
+	w.timerAt = slices.MinFunc(w.proposals, func(a, b *proposal) int { return a.deadline.Compare(b.deadline) }).deadline
+	w.stopTimer = w.clock.AfterFunc(w.timerAt.Sub(w.clock.Now()), w.expire)
+}

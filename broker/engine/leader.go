@@ -1,0 +1,175 @@
+package engine
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weida/broker/queue"
+	"weida/raftstore"
+)
+
+// ReattachGrace is how long a new leader keeps the unsettled deliveries of a subscription for its consumer to return.
+const ReattachGrace = 10 * time.Second
+
+// LeaderTerm is one period in which this node serves a queue, as its owner or as the Raft leader of one term.
+// Producers and consumers belong to one LeaderTerm and end with it.
+type LeaderTerm struct {
+	term raftstore.Term
+	done chan struct{}
+	// sessions is the last session number given out. It starts above every session that was attached before this term.
+	sessions atomic.Uint64
+	holders  holders
+}
+
+// Done is closed when the term ends.
+func (t *LeaderTerm) Done() <-chan struct{} { return t.done }
+
+// NewSession returns an unused session number for a command.
+func (t *LeaderTerm) NewSession() uint64 { return t.sessions.Add(1) }
+
+// Leadership is what this node knows about the leader of a queue.
+type Leadership struct {
+	Local   *LeaderTerm // nil unless this node serves the queue
+	Leader  raftstore.Leader
+	Term    raftstore.Term
+	Changed <-chan struct{} // closed when any other field is out of date
+}
+
+// Leadership returns who leads the queue now.
+func (q *Queue) Leadership() Leadership { return q.leader.get() }
+
+// leaderState publishes the leadership from the shard to other goroutines.
+type leaderState struct {
+	mu      sync.Mutex
+	now     Leadership // guarded by mu
+	changed signal     // guarded by mu
+}
+
+func (s *leaderState) get() Leadership {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l := s.now
+	l.Changed = s.changed.next()
+	return l
+}
+
+func (s *leaderState) set(local *LeaderTerm, leader raftstore.Leader, term raftstore.Term) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.now = Leadership{Local: local, Leader: leader, Term: term}
+	s.changed.fire()
+}
+
+// leftovers describes the consumers that were attached before this node began to serve the queue.
+type leftovers struct {
+	attached    bool            // at least one subscription has a session
+	above       uint64          // a session number above all of theirs
+	unsubscribe []queue.Command // removes the ephemeral subscriptions, whose streams are gone
+}
+
+// leftovers returns a result whose session number is at least atLeast.
+func (q *Queue) leftovers(atLeast uint64) leftovers {
+	l := leftovers{above: atLeast}
+	q.Read(func(s *queue.State) {
+		s.Attachments(func(subscription string, session uint64) {
+			l.attached = l.attached || session != 0
+			l.above = max(l.above, session+1)
+			if IsEphemeral(subscription) {
+				l.unsubscribe = append(l.unsubscribe, queue.Command{Kind: queue.Unsubscribe, Subscription: subscription})
+			}
+		})
+	})
+	return l
+}
+
+// Start is called once, after the group is opened and before SetReady. For a queue with an owner, it detaches the
+// consumers of the node's earlier incarnations. Sessions from firstSession on are not affected, however late the
+// commands reach the log. In a replicated queue each new leader does this instead.
+func (q *Queue) Start(firstSession uint64) error {
+	if q.Replicated() {
+		return nil
+	}
+	l := q.leftovers(firstSession)
+	if t := q.Leadership().Local; t != nil && t.sessions.Load() < l.above {
+		t.sessions.Store(l.above)
+	}
+	var commands []queue.Command
+	if l.attached { // detach all first, so that an unsubscribe assigns nothing to another departed consumer
+		commands = append(commands, queue.Command{Kind: queue.DetachBelow, Session: l.above})
+	}
+	return q.proposer.proposeWithRetry(append(commands, l.unsubscribe...)...)
+}
+
+// Role implements raftstore.Machine.
+func (m *Machine) Role(r raftstore.Role, term raftstore.Term, leader raftstore.Leader) {
+	q := m.q
+	serves := r == raftstore.Owner || r == raftstore.LeaderRole
+	q.replicated.Store(r != raftstore.Owner)
+	local := q.Leadership().Local
+	if local != nil && (!serves || local.term != term) {
+		m.stepDown(local, leader, term, false)
+		local = nil
+	}
+	if serves && local == nil {
+		m.becomeLeader(leader, term)
+	} else {
+		q.leader.set(local, leader, term)
+	}
+	q.o.Changed(uint64(q.o.ID))
+}
+
+// becomeLeader starts a LeaderTerm. A consumer of the previous leader has ReattachGrace to return to its subscription.
+// After that it is detached, so that other consumers get its messages.
+func (m *Machine) becomeLeader(self raftstore.Leader, term raftstore.Term) {
+	q := m.q
+	l := q.leftovers(uint64(term) << 32)
+	t := &LeaderTerm{term: term, done: make(chan struct{})}
+	t.sessions.Store(l.above)
+	m.leading, m.marks.Held = true, [raftstore.MaxVoters]raftstore.Index{}
+	q.leader.set(t, self, term)
+	if !q.Replicated() {
+		return // Start cleans up for an owner
+	}
+	if l.attached {
+		m.stopGrace = q.o.Clock.AfterFunc(ReattachGrace, func() {
+			if !closed(t.done) {
+				q.proposer.proposeCleanup(queue.Command{Kind: queue.DetachBelow, Session: l.above + 1})
+			}
+		})
+	}
+	q.proposer.proposeCleanup(l.unsubscribe...)
+}
+
+// stepDown ends a LeaderTerm. An entry that is not known to be committed may or may not survive, and a committed entry
+// gains no more evidence on this node. Their proposals are answered accordingly before the streams learn that the term
+// is over. If final is set, the group will apply nothing more.
+func (m *Machine) stepDown(t *LeaderTerm, leader raftstore.Leader, term raftstore.Term, final bool) {
+	q := m.q
+	why := &raftstore.NotLeaderError{Group: q.o.ID, Leader: leader, Term: term}
+	q.leader.set(nil, leader, term)
+	q.proposer.takeRetries()
+	if m.stopGrace != nil {
+		m.stopGrace()
+		m.stopGrace = nil
+	}
+	m.leading = false
+	m.pacer.reset()
+	m.appended = slices.DeleteFunc(m.appended, func(p *proposal) bool {
+		switch {
+		case p.index <= m.marks.Applied && p.producer != nil: // of an owner, waiting for its flush
+			p.conclude(m.reached(p.index), why)
+		case p.index <= m.marks.Committed && !final:
+			return false // it is answered when it is applied
+		default:
+			p.abandon(why)
+		}
+		return true
+	})
+	for _, p := range m.waiting.clear() {
+		p.conclude(m.reached(p.index), why)
+	}
+	close(t.done)
+	q.proposer.signalProgress()
+}

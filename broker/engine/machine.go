@@ -1,0 +1,284 @@
+package engine
+
+import (
+	"slices"
+
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/raftstore"
+)
+
+// reusedMax is the largest capacity that a list of the Machine keeps for its next use.
+const reusedMax = 1024
+
+// Machine is the raftstore.Machine of a Queue. It applies the log to the queue's state and answers proposals. Only the
+// group's shard calls its methods.
+type Machine struct {
+	q *Queue
+
+	leading   bool        // this node serves the queue
+	stopGrace func() bool // stops the ReattachGrace timer; nil if there is none
+	// marks are those of the last Moved, except that Committed never falls and Held is the last one seen as leader.
+	marks raftstore.Marks
+
+	appended []*proposal     // have an entry and are not finished; in index order
+	waiting  replicaWait     // are committed and want more replicas
+	settles  []pendingSettle // in index order
+	pacer    assignPacer
+	effects  []queue.Effect // of the command being applied
+}
+
+// pendingSettle is the answer to a settle. It is sent when the settle's entry is as durable as the queue is.
+type pendingSettle struct {
+	index raftstore.Index
+	to    ConsumerStream
+	frame wire.Settled
+}
+
+// NewMachine returns the state machine with which the group of q is opened.
+func NewMachine(q *Queue) *Machine {
+	return &Machine{q: q, waiting: replicaWait{clock: q.o.Clock, expired: q.proposer.signalProgress}}
+}
+
+// Attach implements raftstore.Attacher.
+func (m *Machine) Attach(g raftstore.Group) { m.q.proposer.group = &attachedGroup{g, m} }
+
+// attachedGroup is a group whose Stop also ends the leader term.
+type attachedGroup struct {
+	raftstore.Group
+	m *Machine
+}
+
+// Stop implements raftstore.Group. A stopped group answers no more proposals, so the machine answers those left.
+func (g *attachedGroup) Stop() {
+	g.Group.Stop()
+	g.m.resign()
+}
+
+// resign ends the leader term, if there is one, of a group that will apply nothing more.
+func (m *Machine) resign() {
+	if l := m.q.Leadership(); l.Local != nil {
+		m.stepDown(l.Local, raftstore.Leader{}, l.Term, true)
+	}
+}
+
+// Appended implements raftstore.Machine.
+func (m *Machine) Appended(tag uint64, t raftstore.Term, i raftstore.Index) {
+	p := m.q.proposer.take(tag)
+	p.index, p.term = i, t
+	if !m.leading {
+		p.abandon(&raftstore.NotLeaderError{Group: m.q.o.ID, Term: t})
+		return
+	}
+	m.appended = append(m.appended, p)
+}
+
+// Dropped implements raftstore.Machine.
+func (m *Machine) Dropped(tag uint64, o raftstore.Outcome) {
+	switch p := m.q.proposer.take(tag); {
+	case p.producer != nil:
+		p.producer.dropped(p.messages, o)
+	case o.Kind != raftstore.Refused && p.unknown != nil:
+		p.unknown(o.Err)
+	case p.dropped != nil:
+		p.dropped(o.Err)
+	}
+	m.q.proposer.signalProgress()
+}
+
+// Apply implements raftstore.Machine.
+func (m *Machine) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.Item) {
+	q := m.q
+	own := m.proposalsOf(t, i)
+	for _, item := range items {
+		c, err := queue.Decode(item.Command)
+		if err != nil {
+			// The log holds a command that this build does not know. Skipping it would let the replicas diverge.
+			panic("bug: engine: queue " + q.o.Name + ": " + err.Error())
+		}
+		if item.HasBody {
+			c.Body = queue.Ref{Term: uint64(item.Body.Ref.Term), Seq: item.Body.Ref.Seq}
+			c.Length, c.Digest = item.Body.Length, item.Body.Digest
+			if item.Body.Large {
+				c.Large = &queue.Large{Length: item.Body.Length, Digest: item.Body.Digest}
+			}
+		}
+		q.stateMu.Lock()
+		q.terms.note(t, q.state.Next())
+		m.effects = q.state.Apply(c, m.effects[:0])
+		q.stateMu.Unlock()
+		own.applied(m.effects)
+		m.dispatch(i)
+		if c.Continues() {
+			m.pacer.index = i
+		}
+	}
+	clear(m.effects)
+	if cap(m.effects) > reusedMax {
+		m.effects = nil
+	}
+}
+
+// itemCursor matches the items of an entry, as they are applied, with the proposals that they came from.
+type itemCursor struct {
+	proposals []*proposal
+	next      int // item of proposals[0]
+}
+
+// proposalsOf returns a cursor over the proposals that make up an entry. It is empty for another leader's entry.
+func (m *Machine) proposalsOf(t raftstore.Term, i raftstore.Index) itemCursor {
+	end := len(m.appended)
+	for end > 0 && m.appended[end-1].index > i {
+		end--
+	}
+	start := end
+	for start > 0 && m.appended[start-1].index == i && m.appended[start-1].term == t {
+		start--
+	}
+	return itemCursor{proposals: m.appended[start:end]}
+}
+
+func (c *itemCursor) applied(effects []queue.Effect) {
+	if len(c.proposals) == 0 {
+		return
+	}
+	p := c.proposals[0]
+	p.applied(c.next, effects)
+	if c.next++; c.next == p.items {
+		c.proposals, c.next = c.proposals[1:], 0
+	}
+}
+
+// dispatch passes the effects of a command in entry i to the group and to the consumers on this node.
+func (m *Machine) dispatch(i raftstore.Index) {
+	for _, e := range m.effects {
+		switch e.Kind {
+		case queue.Freed:
+			for k := range e.Count {
+				m.q.Group().Release(raftstore.BodyRef{Term: raftstore.Term(e.Ref.Term), Seq: e.Ref.Seq + k})
+			}
+		case queue.Settled, queue.Stale:
+			c := m.q.streams.consumer(e.Session)
+			if c == nil {
+				continue
+			}
+			f := wire.Settled{Offset: e.Offset, Attempt: e.Attempt}
+			if e.Kind == queue.Stale {
+				f.Code = wire.StaleSettle
+			}
+			m.settles = append(m.settles, pendingSettle{i, c, f})
+		case queue.Attached, queue.Superseded, queue.Ended, queue.Assigned, queue.Crowded:
+			if c := m.q.streams.consumer(e.Session); c != nil && c.Event(e) > backlogMax {
+				m.pacer.backlogged = true
+			}
+		default: // the result of a proposal, which itemCursor has recorded
+		}
+	}
+}
+
+// Moved implements raftstore.Machine. Evidence of storage is sent from here, from stepDown and from the timer of
+// replicaWait, and from nowhere else.
+func (m *Machine) Moved(marks raftstore.Marks) {
+	q := m.q
+	marks.Committed = max(marks.Committed, m.marks.Committed)
+	if !m.leading {
+		// Only a leader knows how many replicas hold an entry. What it knew last stays true of committed entries.
+		marks.Held = m.marks.Held
+	}
+	m.marks = marks
+	durable := m.durable()
+	m.appended = slices.DeleteFunc(m.appended, func(p *proposal) bool {
+		return p.index <= marks.Applied && m.answer(p, durable)
+	})
+	m.waiting.advance(m.reached)
+	n := 0
+	for n < len(m.settles) && m.settles[n].index <= durable {
+		m.settles[n].to.Settled(m.settles[n].frame)
+		n++
+	}
+	m.settles = dropFirst(m.settles, n)
+	m.failUnflushed()
+	q.proposer.retry()
+	m.continueAssigning(durable)
+	q.proposer.signalProgress()
+	if q.closing.Load() && q.Drained().Left == 0 {
+		q.o.Changed(uint64(q.o.ID))
+	}
+}
+
+// answer sends the answers that an applied proposal can have now, and reports whether it may leave m.appended.
+func (m *Machine) answer(p *proposal, durable raftstore.Index) (done bool) {
+	switch {
+	case p.producer == nil && p.durable == nil:
+		return true
+	case p.producer == nil:
+		if p.index <= durable {
+			p.durable(p.effect)
+		}
+		return p.index <= durable
+	case p.advance(m.reached(p.index)):
+		return true
+	case !m.q.Replicated():
+		return false // either the flush comes or the group halts
+	case !m.leading:
+		l := m.q.Leadership()
+		p.conclude(m.reached(p.index), &raftstore.NotLeaderError{Group: m.q.o.ID, Leader: l.Leader, Term: l.Term})
+		return true
+	}
+	m.waiting.add(p)
+	return true
+}
+
+// dropFirst removes the first n settles. It zeroes the freed elements, which would keep departed consumers alive, and
+// frees a large empty list.
+func dropFirst(list []pendingSettle, n int) []pendingSettle {
+	list = slices.Delete(list, 0, n)
+	if len(list) == 0 && cap(list) > reusedMax {
+		return nil
+	}
+	return list
+}
+
+// Halted implements raftstore.Halter. Nothing will be flushed any more, so what waits for a flush is indeterminate.
+func (m *Machine) Halted(err error) {
+	q := m.q
+	q.o.Log.Error("queue is read-only", "err", err)
+	q.halted.Store(&err)
+	m.failUnflushed()
+	if q.Replicated() { // another replica takes over
+		m.resign()
+	}
+	q.proposer.signalProgress()
+	q.o.Changed(uint64(q.o.ID))
+}
+
+// failUnflushed answers what is applied and waits for a flush, if the group of an owner has halted. Moved calls it too,
+// because an entry that is written in the round in which the group halts is applied after Halted.
+func (m *Machine) failUnflushed() {
+	err := m.q.Err()
+	if err == nil || m.q.Replicated() {
+		return
+	}
+	m.appended = slices.DeleteFunc(m.appended, func(p *proposal) bool {
+		if p.index > m.marks.Applied {
+			return false
+		}
+		p.failFlush(err)
+		return true
+	})
+	for _, s := range m.settles {
+		s.frame.Code = wire.StoreFailed
+		s.to.Settled(s.frame)
+	}
+	m.settles = nil
+}
+
+// Overdue implements raftstore.Waiter.
+func (m *Machine) Overdue(last raftstore.Index, why error) {
+	for _, p := range m.appended {
+		if p.index > m.marks.Committed && p.index <= last {
+			p.reportOverdue(why)
+		}
+	}
+	m.q.proposer.signalProgress()
+}

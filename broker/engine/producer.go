@@ -1,0 +1,283 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/raftstore"
+)
+
+// WantTimeout is how long a committed message waits for the replicas that it wants, unless it names its own timeout.
+const WantTimeout = 5 * time.Second
+
+// ProducerStream receives the answers to a producer's messages: at most one for each message. Its methods are called
+// from any goroutine, including the shard, and must not block.
+type ProducerStream interface {
+	// Evidence answers consecutive messages that reached their want. bytes is the sum of their sizes.
+	Evidence(f wire.EvidenceFrame, bytes int64)
+	// Below answers a message that is stored with less evidence than it wanted.
+	Below(m Message, f *wire.Below)
+	// Refused answers a message that is not stored.
+	Refused(m Message, why *wire.Error)
+	// Indeterminate answers a message that may or may not be stored.
+	Indeterminate(m Message, why *wire.Error)
+	// Flush follows a series of answers.
+	Flush()
+	// Explain converts an error of the group into a refusal. moved reports that the client should open a new stream,
+	// because another replica serves the queue or soon will.
+	Explain(err error) (why *wire.Error, moved bool)
+}
+
+// Message is an admitted message that waits for its answer.
+type Message struct {
+	Seq  uint64
+	Size int64 // of an inline body, in bytes
+
+	want         wire.Want
+	timeout      time.Duration // for want, from the commit on
+	offset, term uint64        // set when it is applied
+	refusal      wire.Code     // set when it is applied and the state machine refuses it
+	answered     bool
+}
+
+// unanswered reports whether the message still needs an answer after it was proposed. One that wants only Accepted got
+// its answer then.
+func (m *Message) unanswered() bool { return m.want.Replicas > 0 && !m.answered }
+
+// Batch is the messages of one proposal.
+type Batch struct {
+	Messages []Message
+	Items    []raftstore.Item // one per message
+	Free     func()           // called once, when Items are no longer read
+}
+
+// Producer publishes the messages of one stream during one LeaderTerm. One goroutine at a time calls its methods.
+type Producer struct {
+	q      *Queue
+	term   *LeaderTerm
+	stream ProducerStream
+	want   wire.Want // of messages that name none
+
+	moved     chan struct{}
+	closeOnce sync.Once     // closes moved
+	fenceMu   sync.Mutex    // held while the producer proposes
+	fenced    chan struct{} // closed under fenceMu
+	retired   atomic.Bool   // a client has asked to retire the id
+
+	highest uint64 // the highest sequence that Admit has seen
+
+	// Set by Register.
+	holder   *holder
+	instance uint64 // 0 if the client names none
+	slot     uint64 // 0 without an id
+	epoch    uint64 // 0 at cluster version 1
+	firstNew uint64 // above every sequence that the queue had seen at the registration
+}
+
+// NewProducer returns a producer without an id, or refuses the want. The caller closes the producer.
+func (q *Queue) NewProducer(t *LeaderTerm, want wire.Want, stream ProducerStream) (*Producer, *wire.Error) {
+	if err := q.checkWant(want); err != nil {
+		return nil, err
+	}
+	if q.closing.Load() {
+		return nil, &wire.Error{Code: wire.QueueClosing}
+	}
+	return &Producer{
+		q: q, term: t, stream: stream, want: want, moved: make(chan struct{}), fenced: make(chan struct{}),
+	}, nil
+}
+
+// Close releases the producer's id.
+func (p *Producer) Close() {
+	if p.holder != nil {
+		p.term.holders.release(p.holder, p)
+	}
+}
+
+func (p *Producer) hasID() bool { return p.slot != 0 }
+
+// Moved is closed when the stream must end although its LeaderTerm has not. The client then opens a new stream and
+// sends its unanswered messages again.
+func (p *Producer) Moved() <-chan struct{} { return p.moved }
+
+func (p *Producer) markMoved() { p.closeOnce.Do(func() { close(p.moved) }) }
+
+func (p *Producer) over() bool { return closed(p.term.done) || closed(p.moved) }
+
+// CheckOrder returns the error that ends the stream if the sequences of a producer without an id do not rise.
+func (p *Producer) CheckOrder(seq uint64) *wire.Error {
+	if !p.hasID() && seq <= p.highest {
+		return &wire.Error{Code: wire.BadSequence, Detail: fmt.Sprintf("%d came after %d", seq, p.highest)}
+	}
+	return nil
+}
+
+// Admit checks a message before its large body is read. nodeMax is the node's limit for a body, in bytes. The caller
+// sends a refusal itself.
+func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) {
+	m := Message{
+		Seq: f.Seq, Size: int64(len(f.Body)), want: f.Want,
+		timeout: cmp.Or(time.Duration(f.Within)*time.Millisecond, WantTimeout),
+	}
+	if m.want.IsZero() {
+		m.want = p.want
+	}
+	// Only the state machine can answer a message whose sequence may be stored already or whose producer is retired.
+	// Such a message is answered after it is applied, even if it wants only Accepted.
+	lookup := p.hasID() && (f.Seq < p.firstNew || f.Seq <= p.highest || p.retired.Load())
+	if lookup && m.want.Replicas == 0 {
+		m.want = wire.Stored(wire.Written)
+	}
+	p.highest = max(p.highest, f.Seq)
+	if err := p.q.checkWant(m.want); err != nil {
+		return m, err
+	}
+	switch limit := p.q.MessageMax(nodeMax); {
+	case f.Large && f.Length > uint64(limit) || m.Size > limit:
+		size := max(f.Length, uint64(m.Size))
+		return m, &wire.Error{Code: wire.TooLarge, Detail: fmt.Sprintf("%d bytes, at most %d", size, limit)}
+	case len(f.Headers) > 0:
+		return m, &wire.Error{Code: wire.NotOffered, Detail: "Headers are not built yet; publish without them"}
+	case p.hasID() && (f.Seq == 0 || f.Low > f.Seq):
+		return m, &wire.Error{
+			Code: wire.BadSequence, Detail: fmt.Sprintf("%d with a lowest unresolved sequence of %d", f.Seq, f.Low),
+		}
+	case lookup: // a duplicate needs no capacity
+		return m, nil
+	}
+	return m, p.q.checkCapacity(max(int64(f.Length), m.Size))
+}
+
+// anonymousPublish is the log command of every message of a producer without an id.
+var anonymousPublish = (&queue.Command{Kind: queue.Publish}).Append(nil)
+
+// publishCommandBytes is enough for the usual command of a producer with an id.
+const publishCommandBytes = 16
+
+// Command returns the log command that publishes f. The caller must not change it.
+func (p *Producer) Command(f *wire.Publish) []byte {
+	if !p.hasID() {
+		return anonymousPublish
+	}
+	c := queue.Command{Kind: queue.PublishFrom, Slot: p.slot, Seq: f.Seq, Low: f.Low}
+	if p.epoch != 0 {
+		c.Kind, c.Epoch = queue.PublishClaimed, p.epoch
+	}
+	return c.Append(make([]byte, 0, publishCommandBytes))
+}
+
+// NewBody starts the file of a large body of n bytes.
+func (p *Producer) NewBody(n int64) (raftstore.BodyWriter, error) {
+	body, err := p.q.Group().NewBody(n)
+	if err != nil {
+		p.explain(err)
+	}
+	return body, err
+}
+
+// explain converts an error of the group into a refusal, and ends the stream if the queue has moved.
+func (p *Producer) explain(err error) *wire.Error {
+	why, moved := p.stream.Explain(err)
+	if moved {
+		p.markMoved()
+	}
+	return why
+}
+
+// RefuseBody answers an admitted message whose large body did not arrive or was not stored.
+func (p *Producer) RefuseBody(m Message, why *wire.Error) {
+	if p.over() {
+		why = p.explain(new(raftstore.NotLeaderError))
+	}
+	p.refuse(m, why)
+}
+
+// refuse answers a message that has no entry. If the queue has moved, a producer with an id gets no answer: its stream
+// ends, and the client sends the message to the new leader.
+func (p *Producer) refuse(m Message, why *wire.Error) {
+	if !p.over() || !p.hasID() {
+		p.stream.Refused(m, why)
+	}
+}
+
+// Publish proposes a batch, and waits while the group's inbox is full. The answers go to the stream.
+func (p *Producer) Publish(ctx context.Context, b Batch) {
+	p.proposed(b, p.q.RetryWhileFull(ctx, func() error { return p.propose(b) }))
+}
+
+// TryPublish is Publish without waiting. If the inbox is full it does nothing and returns false.
+func (p *Producer) TryPublish(b Batch) bool {
+	err := p.propose(b)
+	if errors.Is(err, raftstore.ErrFull) {
+		return false
+	}
+	p.proposed(b, err)
+	return true
+}
+
+var errFenced = errors.New("the producer is fenced")
+
+func (p *Producer) propose(b Batch) error {
+	p.fenceMu.Lock()
+	defer p.fenceMu.Unlock()
+	if closed(p.fenced) {
+		return errFenced
+	}
+	return p.q.proposer.propose(&proposal{producer: p, messages: b.Messages, free: b.Free}, b.Items)
+}
+
+// proposed refuses the batch if err is set. Otherwise it answers the messages that want only Accepted, which means a
+// place in the group's inbox. The shard may be using the messages by then, so only their constant fields are read.
+func (p *Producer) proposed(b Batch, err error) {
+	if err != nil {
+		why := p.FenceErr()
+		if !errors.Is(err, errFenced) {
+			why = p.explain(err)
+		}
+		for i, m := range b.Messages {
+			if large := b.Items[i].Large; large != nil {
+				large.Abort()
+			}
+			p.refuse(m, why)
+		}
+		b.Free()
+		p.stream.Flush()
+		return
+	}
+	run := evidenceRun{to: p.stream, frame: wire.EvidenceFrame{Evidence: wire.Accepted()}}
+	for i := range b.Messages {
+		if m := &b.Messages[i]; m.want.Replicas == 0 {
+			run.add(m.Seq, m.Size, 0, 0)
+		}
+	}
+	if run.send(); run.frame.Count > 0 {
+		p.stream.Flush()
+	}
+}
+
+// dropped answers messages that the group took and then dropped.
+func (p *Producer) dropped(messages []Message, o raftstore.Outcome) {
+	var why *wire.Error
+	for _, m := range messages {
+		if !m.unanswered() {
+			continue
+		}
+		if why == nil {
+			why = p.explain(o.Err)
+		}
+		switch {
+		case o.Kind == raftstore.Refused:
+			p.refuse(m, why)
+		case !p.over() || !p.hasID():
+			p.stream.Indeterminate(m, storeFailed(o.Err))
+		}
+	}
+	p.stream.Flush()
+}

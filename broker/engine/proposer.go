@@ -1,0 +1,203 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/raftstore"
+)
+
+// BatchMax bounds the messages or commands of one proposal.
+const BatchMax = 256
+
+// retryAfter is how long a command that the log did not take waits for its next attempt, if nothing else is written.
+const retryAfter = time.Second
+
+// proposer hands proposals to the group and remembers each one until the group appends or drops it.
+type proposer struct {
+	group raftstore.Group
+	clock Clock
+	log   *slog.Logger
+	tags  atomic.Uint64
+
+	mu       sync.Mutex
+	pending  map[uint64]*proposal // guarded by mu; by tag
+	retries  []queue.Command      // guarded by mu
+	timerSet bool                 // guarded by mu; a timer will propose the retries
+	progress signal               // guarded by mu
+}
+
+// propose hands items to the group. If it returns nil, the proposal is appended or dropped exactly once.
+func (r *proposer) propose(p *proposal, items []raftstore.Item) error {
+	tag := r.tags.Add(1)
+	p.items = len(items)
+	r.mu.Lock()
+	r.pending[tag] = p
+	r.mu.Unlock()
+	err := r.group.Propose(&raftstore.Batch{Tag: tag, Items: items, Free: p.free})
+	if err != nil {
+		r.take(tag)
+	}
+	return err
+}
+
+func (r *proposer) proposeCommands(p *proposal, commands ...queue.Command) error {
+	items := make([]raftstore.Item, len(commands))
+	for i := range commands {
+		items[i].Command = commands[i].Append(nil)
+	}
+	return r.propose(p, items)
+}
+
+// take removes a pending proposal and returns it.
+func (r *proposer) take(tag uint64) *proposal {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	p := r.pending[tag]
+	if p == nil {
+		panic("bug: engine: the group answered a proposal that is not pending")
+	}
+	delete(r.pending, tag)
+	return p
+}
+
+// proposeWithRetry proposes commands that must reach the log eventually. If the inbox is full or the group drops them,
+// they are proposed again after the next write, and every retryAfter. On any other error they are given up.
+func (r *proposer) proposeWithRetry(commands ...queue.Command) error {
+	for len(commands) > 0 {
+		batch := commands[:min(len(commands), BatchMax)]
+		err := r.proposeCommands(&proposal{dropped: func(error) { r.retryLater(batch) }}, batch...)
+		switch {
+		case errors.Is(err, raftstore.ErrFull):
+			r.retryLater(commands)
+			return nil
+		case err != nil:
+			return err
+		}
+		commands = commands[len(batch):]
+	}
+	return nil
+}
+
+// proposeCleanup is proposeWithRetry for commands that the next leader, or the next start, proposes again if they fail.
+func (r *proposer) proposeCleanup(commands ...queue.Command) {
+	if err := r.proposeWithRetry(commands...); err != nil && !IsNotLeader(err) {
+		r.log.Info("cannot detach departed consumers; the next leader or the next start detaches them", "err", err)
+	}
+}
+
+func (r *proposer) retryLater(commands []queue.Command) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.retries = append(r.retries, commands...)
+	if r.timerSet {
+		return
+	}
+	r.timerSet = true
+	r.clock.AfterFunc(retryAfter, func() {
+		r.mu.Lock()
+		r.timerSet = false
+		r.mu.Unlock()
+		r.retry()
+	})
+}
+
+func (r *proposer) retry() { r.proposeCleanup(r.takeRetries()...) }
+
+func (r *proposer) takeRetries() []queue.Command {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	commands := r.retries
+	r.retries = nil
+	return commands
+}
+
+func (r *proposer) nextProgress() <-chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.progress.next()
+}
+
+func (r *proposer) signalProgress() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.progress.fire()
+}
+
+func (r *proposer) counts() (pending, retries int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.pending), len(r.retries)
+}
+
+// signal wakes all waiters by closing a channel, which exists only while somebody waits. Its owner locks it.
+type signal struct{ c chan struct{} }
+
+func (s *signal) next() <-chan struct{} {
+	if s.c == nil {
+		s.c = make(chan struct{})
+	}
+	return s.c
+}
+
+func (s *signal) fire() {
+	if s.c != nil {
+		close(s.c)
+		s.c = nil
+	}
+}
+
+// Progress returns a channel that is closed the next time proposals may have been answered or a full inbox may have
+// free space.
+func (q *Queue) Progress() <-chan struct{} { return q.proposer.nextProgress() }
+
+// RetryWhileFull calls propose until it returns something other than raftstore.ErrFull, and waits for Progress between
+// calls. It returns raftstore.ErrStopped if ctx ends first.
+func (q *Queue) RetryWhileFull(ctx context.Context, propose func() error) error {
+	for {
+		progress := q.Progress()
+		if err := propose(); !errors.Is(err, raftstore.ErrFull) {
+			return err
+		}
+		select {
+		case <-progress:
+		case <-ctx.Done():
+			return raftstore.ErrStopped
+		}
+	}
+}
+
+// Propose puts one command into the log. Unless Propose fails, done is called once, on the shard, and must not block.
+// It gets the command's first effect once the entry is as durable as the queue is; the zero Effect means there is none.
+func (q *Queue) Propose(c queue.Command, done func(queue.Effect, *wire.Error)) error {
+	return q.proposer.proposeCommands(&proposal{
+		durable: func(e queue.Effect) { done(e, nil) },
+		dropped: func(err error) { done(queue.Effect{}, Refusal(err)) },
+		unknown: func(err error) { done(queue.Effect{}, indeterminate(err)) },
+	}, c)
+}
+
+// Ask is the blocking form of Propose.
+func (q *Queue) Ask(ctx context.Context, c queue.Command) (queue.Effect, *wire.Error) {
+	type result struct {
+		effect queue.Effect
+		err    *wire.Error
+	}
+	results := make(chan result, 1)
+	done := func(e queue.Effect, err *wire.Error) { results <- result{e, err} }
+	if err := q.RetryWhileFull(ctx, func() error { return q.Propose(c, done) }); err != nil {
+		return queue.Effect{}, Refusal(err)
+	}
+	select {
+	case r := <-results:
+		return r.effect, r.err
+	case <-ctx.Done():
+		return queue.Effect{}, &wire.Error{Code: wire.Stopping}
+	}
+}

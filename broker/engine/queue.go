@@ -1,0 +1,218 @@
+package engine
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/raftstore"
+)
+
+// Clock is the engine's source of time.
+type Clock interface {
+	Now() time.Time
+	// AfterFunc calls f once after d, on any goroutine, unless stop is called first.
+	AfterFunc(d time.Duration, f func()) (stop func() bool)
+}
+
+// Options describe this node's replica of a queue. Log, Clock and Changed are required.
+type Options struct {
+	Name    string
+	ID      raftstore.GroupID
+	Spec    control.QueueSpec
+	Replica uint64 // the replica's id in the queue's placement
+	Owned   bool   // the placement gives the queue a single owner and no Raft group
+	Log     *slog.Logger
+	Clock   Clock
+	// Changed tells the reconciler to look at the queue again. It must not block.
+	Changed func(uid uint64)
+}
+
+// Queue is one queue on this node. Its methods may be called from any goroutine.
+type Queue struct {
+	o          Options
+	spec       atomic.Pointer[control.QueueSpec]
+	ready      atomic.Bool
+	closing    atomic.Bool
+	replicated atomic.Bool
+	halted     atomic.Pointer[error]
+	// drainBase is one more than the number of messages settled when the drain started; 0 before it starts.
+	drainBase atomic.Uint64
+	requeued  atomic.Uint64 // deliveries that were unsettled when the streams were told to end
+
+	proposer proposer
+	leader   leaderState
+	streams  streamSet
+
+	stateMu sync.Mutex   // held briefly, by Apply and by readers
+	state   *queue.State // guarded by stateMu; only the shard changes it
+	terms   termStarts   // guarded by stateMu
+}
+
+// New returns an empty queue. The caller opens the queue's group with NewMachine(q) before it uses the queue.
+func New(o Options) *Queue {
+	o.Log = o.Log.With("queue", o.Name)
+	q := &Queue{
+		o: o, state: new(queue.State),
+		proposer: proposer{clock: o.Clock, log: o.Log, pending: make(map[uint64]*proposal)},
+		streams:  streamSet{gone: make(chan struct{}), consumers: make(map[uint64]ConsumerStream)},
+	}
+	q.spec.Store(&o.Spec)
+	return q
+}
+
+// Name returns Options.Name.
+func (q *Queue) Name() string { return q.o.Name }
+
+// ID returns Options.ID.
+func (q *Queue) ID() raftstore.GroupID { return q.o.ID }
+
+// Replica returns Options.Replica.
+func (q *Queue) Replica() uint64 { return q.o.Replica }
+
+// Owned returns Options.Owned.
+func (q *Queue) Owned() bool { return q.o.Owned }
+
+// Log returns a logger that names the queue.
+func (q *Queue) Log() *slog.Logger { return q.o.Log }
+
+// Group returns the queue's log. Stopping it also ends this node's leader term.
+func (q *Queue) Group() raftstore.Group { return q.proposer.group }
+
+// Replicated reports whether the group runs Raft.
+func (q *Queue) Replicated() bool { return q.replicated.Load() }
+
+// SetReady records that the registry lists the queue as ready, so streams may be opened.
+func (q *Queue) SetReady() { q.ready.Store(true) }
+
+// Ready reports whether SetReady was called.
+func (q *Queue) Ready() bool { return q.ready.Load() }
+
+// Err returns the error that made the group read-only, or nil.
+func (q *Queue) Err() error {
+	if err := q.halted.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// SetSpec adopts a new spec. Limits and admission are replicated state: while the leader's log has other values,
+// SetSpec adopts nothing and returns the command that the caller must propose first.
+func (q *Queue) SetSpec(spec control.QueueSpec, closing bool) (configure queue.Command, adopted bool) {
+	want := queue.Limits{MaxMessages: spec.Limits.Messages, MaxBytes: spec.Limits.Bytes, Closed: closing}
+	var have queue.Limits
+	q.Read(func(s *queue.State) { have = s.Limits() })
+	if have != want && q.Leadership().Local != nil {
+		return queue.Command{
+			Kind: queue.Configure, MaxMessages: want.MaxMessages, MaxBytes: want.MaxBytes, Closed: closing,
+		}, false
+	}
+	q.spec.Store(&spec)
+	return queue.Command{}, true
+}
+
+// MessageMax returns the largest body that the queue takes, given the node's own limit. Both are in bytes.
+func (q *Queue) MessageMax(nodeMax int64) int64 {
+	if m := q.spec.Load().Limits.MessageBytes; m > 0 && m < uint64(nodeMax) {
+		return int64(m)
+	}
+	return nodeMax
+}
+
+// checkCapacity refuses a message that would not fit now, before its body is read. The state machine checks again when
+// it applies the message, and that check decides.
+func (q *Queue) checkCapacity(length int64) *wire.Error {
+	limits := q.spec.Load().Limits
+	if q.closing.Load() {
+		return &wire.Error{Code: wire.QueueClosing}
+	}
+	if limits.Messages == 0 && limits.Bytes == 0 {
+		return nil
+	}
+	c := q.Counts()
+	switch messages := c.Ready + c.Unsettled; {
+	case limits.Messages > 0 && messages >= limits.Messages:
+		return &wire.Error{Code: wire.QueueFull, Detail: fmt.Sprintf("It holds %d messages of %d", messages, limits.Messages)}
+	case limits.Bytes > 0 && c.Bytes+uint64(length)+queue.MessageCost > limits.Bytes:
+		return &wire.Error{Code: wire.QueueFull, Detail: fmt.Sprintf("It holds %d bytes of %d; %d more do not fit",
+			c.Bytes, limits.Bytes, length)}
+	}
+	return nil
+}
+
+// Read calls f with the queue's state locked. f must be quick, must not change the state and may keep only a View.
+func (q *Queue) Read(f func(*queue.State)) {
+	q.stateMu.Lock()
+	defer q.stateMu.Unlock()
+	f(q.state)
+}
+
+// Counts returns the state's message counts.
+func (q *Queue) Counts() (c queue.Counts) {
+	q.Read(func(s *queue.State) { c = s.Counts() })
+	return c
+}
+
+// Peek returns up to n messages from an offset on, the offset to continue at, and whether more messages follow.
+func (q *Queue) Peek(from uint64, n int) (found []queue.Message, next uint64, more bool) {
+	var v *queue.View
+	q.Read(func(state *queue.State) { v = state.View() })
+	found = v.Peek(from, n+1)
+	if len(found) > n {
+		return found[:n], found[n].Offset, true
+	}
+	return found, max(v.Next(), from), false
+}
+
+// OpenBody opens the body of a message. large is nil for an inline body.
+func (q *Queue) OpenBody(r queue.Ref, large *queue.Large) (raftstore.BodyReader, error) {
+	return q.Group().OpenBody(bodyCommit(r, large))
+}
+
+// TermStart is the queue's next offset at the start of a term.
+type TermStart struct{ Term, Offset uint64 }
+
+// TermStarts returns the starts of the latest applied terms, oldest first. The leader's list shows how many messages of
+// a diverged replica the queue lacks.
+func (q *Queue) TermStarts() []TermStart {
+	q.stateMu.Lock()
+	defer q.stateMu.Unlock()
+	return slices.Clone(q.terms)
+}
+
+const termStartsMax = 4
+
+type termStarts []TermStart
+
+// note is called before an entry is applied.
+func (l *termStarts) note(term raftstore.Term, offset uint64) {
+	list := *l
+	if len(list) > 0 && list[len(list)-1].Term == uint64(term) {
+		return
+	}
+	if len(list) == termStartsMax {
+		list = slices.Delete(list, 0, 1)
+	}
+	*l = append(list, TermStart{Term: uint64(term), Offset: offset})
+}
+
+// Stats counts what a queue holds in memory for its clients.
+type Stats struct {
+	Streams   int // between Enter and Leave
+	Consumers int
+	Proposals int // proposed, and neither appended nor dropped yet
+	Retries   int // commands that wait to be proposed again
+}
+
+// Stats returns the current counts.
+func (q *Queue) Stats() (s Stats) {
+	s.Streams, s.Consumers = q.streams.counts()
+	s.Proposals, s.Retries = q.proposer.counts()
+	return s
+}

@@ -1,0 +1,139 @@
+package engine
+
+import (
+	"context"
+	"fmt"
+
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/raftstore"
+)
+
+// ClaimsVersion is the cluster version from which queue.Claim and queue.PublishClaimed may be written.
+const ClaimsVersion = 2
+
+// Claim asks for a producer id.
+type Claim struct {
+	ID             string
+	Client         [32]byte // the fingerprint of the client's key
+	Instance       uint64   // as in wire.OpenProducer
+	Resume         uint64   // as in wire.OpenProducer
+	ClusterVersion uint32
+}
+
+// AskFunc puts a command into the queue's log and waits for its result, as Queue.Ask does.
+type AskFunc func(context.Context, queue.Command) (queue.Effect, *wire.Error)
+
+// Register gives the producer an id and fences the producer that had it. It returns the id's lowest unresolved sequence
+// and its next unused one. Registrations of one id run one at a time.
+//
+// The older producer is fenced before the registration is proposed. All of its messages therefore precede the
+// registration in the log, and next is really unused. This holds at every cluster version. From ClaimsVersion on the
+// log also records the holder, so a fenced instance stays fenced under the next leader.
+func (p *Producer) Register(ctx context.Context, claim Claim, ask AskFunc) (low, next uint64, _ *wire.Error) {
+	table := &p.term.holders
+	p.instance = claim.Instance
+	p.holder = table.acquire(holderKey{claim.ID, claim.Client})
+	if !p.holder.lock(ctx) {
+		return 0, 0, &wire.Error{Code: wire.Stopping}
+	}
+	defer p.holder.unlock()
+	c := queue.Command{
+		Kind: queue.Register, Producer: claim.ID, Identity: claim.Client, Session: p.term.NewSession(),
+		Instance: claim.Instance, Resume: claim.Resume,
+	}
+	older, instance := table.current(p.holder.key)
+	if err := p.checkResume(ctx, c, instance, ask); err != nil {
+		return 0, 0, err
+	}
+	if older != nil {
+		older.fence(claim.Instance)
+	}
+	if claim.ClusterVersion >= ClaimsVersion {
+		c.Kind = queue.Claim
+	}
+	e, err := askRegistration(ctx, c, ask)
+	if err != nil {
+		return 0, 0, err
+	}
+	p.slot, p.epoch, p.firstNew = e.Slot, e.Epoch, e.Next
+	if instance = claim.Instance; e.Epoch != 0 {
+		instance = 0 // the log records it
+	}
+	table.set(p.holder, p, instance)
+	return e.Low, e.Next, nil
+}
+
+// checkResume refuses an instance that returns after it has lost its id. The present holder is not disturbed.
+func (p *Producer) checkResume(ctx context.Context, c queue.Command, holder uint64, ask AskFunc) *wire.Error {
+	var reason queue.Reason
+	p.q.Read(func(s *queue.State) { reason = s.CheckClaim(c) })
+	if reason == 0 && c.Resume != 0 && holder != 0 && holder != c.Instance {
+		reason = queue.Fenced
+	}
+	if reason == 0 {
+		return nil
+	}
+	if p.q.Replicated() { // the refusal is final, so a commit must first prove that this node still leads
+		if _, err := ask(ctx, queue.Continue()); err != nil {
+			return err
+		}
+	}
+	if p.over() {
+		return p.explain(new(raftstore.NotLeaderError))
+	}
+	return idError(refusalCodes[reason], c.Producer)
+}
+
+func askRegistration(ctx context.Context, c queue.Command, ask AskFunc) (queue.Effect, *wire.Error) {
+	e, err := ask(ctx, c)
+	if err == nil && c.Kind == queue.Register && e.Epoch != 0 { // an earlier leader learned of ClaimsVersion first
+		c.Kind = queue.Claim
+		e, err = ask(ctx, c)
+	}
+	switch {
+	case err != nil:
+	case e.Kind == queue.Refused:
+		err = idError(refusalCodes[e.Reason], c.Producer)
+	case e.Kind == queue.Owned:
+		err = idError(wire.ProducerOwned, c.Producer)
+	case e.Kind == queue.ProducersFull:
+		err = &wire.Error{Code: wire.TooManyProducers, Detail: fmt.Sprintf("The limit is %d", queue.ProducersMax)}
+	}
+	return e, err
+}
+
+// fence stops the producer because an instance registers its id. When it returns, the producer proposes nothing more.
+// If the new producer is of the same instance, the stream ends as it does on a change of leader, so a client that still
+// reads it opens a new one.
+func (p *Producer) fence(instance uint64) {
+	if instance != 0 && instance == p.instance {
+		p.markMoved()
+	}
+	p.fenceMu.Lock()
+	if !closed(p.fenced) {
+		close(p.fenced)
+	}
+	p.fenceMu.Unlock()
+	p.q.proposer.signalProgress() // Publish may be waiting for a full inbox
+}
+
+// Fenced is closed when another producer takes this one's id.
+func (p *Producer) Fenced() <-chan struct{} { return p.fenced }
+
+// FenceErr returns the error for the client once Fenced is closed, and nil before.
+func (p *Producer) FenceErr() *wire.Error {
+	if !closed(p.fenced) {
+		return nil
+	}
+	return idError(wire.ProducerFenced, p.holder.key.id)
+}
+
+// Retire returns the command that makes the queue forget a client's producer id. From this call on, the producer that
+// holds the id gets no answer before its message is applied.
+func (t *LeaderTerm) Retire(id string, client [32]byte) queue.Command {
+	if p, _ := t.holders.current(holderKey{id, client}); p != nil {
+		p.retired.Store(true)
+	}
+	return queue.Command{Kind: queue.Retire, Producer: id, Identity: client, Session: t.NewSession()}
+}

@@ -1,0 +1,134 @@
+package engine
+
+import (
+	"sync"
+
+	"weida/broker/control"
+)
+
+// streamSet tracks the open streams of a queue, so that a deletion can end them and wait for them.
+type streamSet struct {
+	gone chan struct{} // closed by disconnect
+
+	mu        sync.Mutex
+	open      int                       // guarded by mu
+	consumers map[uint64]ConsumerStream // guarded by mu; by session
+}
+
+func (s *streamSet) enter() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if closed(s.gone) {
+		return false
+	}
+	s.open++
+	return true
+}
+
+func (s *streamSet) leave() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.open--
+}
+
+// disconnect tells every stream to end, and reports whether all have.
+func (s *streamSet) disconnect() (ended bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !closed(s.gone) {
+		close(s.gone)
+	}
+	return s.open == 0
+}
+
+func (s *streamSet) addConsumer(session uint64, c ConsumerStream) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.consumers[session] = c
+}
+
+func (s *streamSet) removeConsumer(session uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.consumers, session)
+}
+
+// consumer returns nil if the session has no stream on this node.
+func (s *streamSet) consumer(session uint64) ConsumerStream {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.consumers[session]
+}
+
+func (s *streamSet) pendingSettles() (n uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.consumers {
+		n += uint64(c.PendingSettles())
+	}
+	return n
+}
+
+func (s *streamSet) counts() (streams, consumers int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.open, len(s.consumers)
+}
+
+func closed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// Enter counts the stream of a producer or consumer until Leave. It returns false once Gone is closed.
+func (q *Queue) Enter() bool { return q.streams.enter() }
+
+// Leave ends what Enter began.
+func (q *Queue) Leave() { q.streams.leave() }
+
+// Gone is closed when the queue's streams must end, because the queue is deleted or this replica stops.
+func (q *Queue) Gone() <-chan struct{} { return q.streams.gone }
+
+// Stop tells the streams to end and stops the group.
+func (q *Queue) Stop() {
+	q.streams.disconnect()
+	q.Group().Stop()
+}
+
+// StopAdmission refuses further messages, because the queue is being deleted.
+func (q *Queue) StopAdmission() { q.closing.Store(true) }
+
+// StartDrain stops admission and starts counting the settles that Drained reports.
+func (q *Queue) StartDrain() {
+	q.StopAdmission()
+	k := q.Counts()
+	q.drainBase.CompareAndSwap(0, k.Accepted+k.Rejected+1)
+}
+
+// Drained reports how far consumers have emptied the queue. An unanswered settle counts as a message that is left,
+// because its consumer must get the answer before the streams end.
+func (q *Queue) Drained() control.Drain {
+	unanswered := q.streams.pendingSettles() // read first: a settle is pending from before it is applied
+	k := q.Counts()
+	d := control.Drain{Unsettled: k.Unsettled, Left: k.Ready + k.Unsettled}
+	if base := q.drainBase.Load(); base > 0 {
+		d.Settled = k.Accepted + k.Rejected - (base - 1)
+	}
+	if d.Left == 0 {
+		d.Left = unanswered
+	}
+	return d
+}
+
+// Disconnect closes Gone. It reports whether all streams have ended, and the state of the drain.
+func (q *Queue) Disconnect() (ended bool, d control.Drain) {
+	d = q.Drained()
+	q.requeued.CompareAndSwap(0, d.Unsettled)
+	ended = q.streams.disconnect()
+	d.Requeued = q.requeued.Load() - min(d.Unsettled, q.requeued.Load())
+	return ended, d
+}
