@@ -1,11 +1,13 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -13,73 +15,93 @@ import (
 	"weida/broker/wire"
 )
 
-// Options say whom to connect to and as whom. Addrs, Identity and Trust are required.
+// Options configure a Client. Addrs, Identity and Trust are required.
 type Options struct {
-	// Addrs are tried in order: NAME:PORT, or NAME, whose _weida._udp record, or else port 7443, is used. At most 8
-	// addresses are what they resolve to.
+	// Addrs are tried in order. Each is NAME:PORT or NAME. A NAME alone uses its _weida._udp SRV record, or else port
+	// 7443. At most 8 resolved addresses are used.
 	Addrs    []string
 	Identity *endpoint.Identity // required
-	Trust    *endpoint.Trust    // the nodes; a redirect to any other is not followed
-	// Single asks the node that answers to forward what is for others, instead of going to them.
+	Trust    *endpoint.Trust    // the trusted nodes; the client follows no redirect to another node
+	// Single makes the client use one node, which forwards streams to their queue's leader instead of redirecting.
 	Single bool
-	// Resolver looks names up; the system's if nil.
+	// Resolver looks up names. If nil, the system's resolver is used.
 	Resolver Resolver
-	// Jitter gives numbers in [0, 1) that spread attempts to connect again; a random one if nil.
+	// Jitter returns numbers in [0, 1) that scale the pauses between reconnects. If nil, they are random.
 	Jitter func() float64
-	// Lost, if not nil, is told that a producer or consumer lost its stream, and for how long it tries to have
-	// another. It is called by that one's goroutine, by several at a time, and must not block.
-	Lost func(was error, patience time.Duration)
+	// Lost, if not nil, is called when a producer or consumer has lost its stream and will try to reopen it for timeout.
+	// It may be called concurrently, and must not block.
+	Lost func(cause error, timeout time.Duration)
 }
 
 // Client has a connection to one node, and one to each other node that leads a queue it uses. It opens further
 // connections to a node when it has more producers and consumers than one connection carries. A connection that has
 // ended is replaced when it is next needed.
 type Client struct {
-	o    Options
-	srv  srvOrder
-	life context.Context // ends with Close
-	end  context.CancelFunc
-	open sync.WaitGroup // connections that have not ended
+	o      Options
+	srv    srvOrder
+	ctx    context.Context // ends with Close
+	cancel context.CancelFunc
+	open   sync.WaitGroup // connections that have not ended
 
-	mu     sync.Mutex
-	home   *link                                  // guarded by mu; at hand where nothing better is known, or nil
-	links  map[endpoint.Fingerprint]*link         // guarded by mu; by node, home among them
-	gates  map[endpoint.Fingerprint]chan struct{} // guarded by mu; each holds the token of who may dial
-	extras []*link                                // guarded by mu; opened because a link was full
-	leads  map[string]lead                        // guarded by mu; by queue
-	turn   int                                    // guarded by mu; the address that answered last
-	closed bool                                   // guarded by mu
+	mu        sync.Mutex
+	home      *link                                  // guarded by mu; used for queues with no known leader; may be nil
+	links     map[endpoint.Fingerprint]*link         // guarded by mu; by node, including home
+	dialLocks map[endpoint.Fingerprint]chan struct{} // guarded by mu; see lockDial
+	extras    []*link                                // guarded by mu; opened because a link was full
+	leaders   map[string]leaderHint                  // guarded by mu; by queue
+	turn      int                                    // guarded by mu; index of the address that answered last
+	closed    bool                                   // guarded by mu
 }
 
-// LostError is a connection that ended while it was in use.
+// LostError reports a connection that ended while it was in use.
 type LostError struct {
 	Addr string
 	Err  error
 }
 
 func (e *LostError) Error() string {
-	return fmt.Sprintf("the connection to %s ended: %v; what had no answer may or may not have been done; "+
+	return fmt.Sprintf("the connection to %s ended: %v; unanswered requests may or may not have been done; "+
 		"connect again", e.Addr, e.Err)
 }
 
 // Unwrap returns the network's error.
 func (e *LostError) Unwrap() error { return e.Err }
 
-// ProtocolError is a broker that broke the protocol. Its stream is of no more use.
+// ProtocolError reports that the broker violated the protocol. The stream has ended.
 type ProtocolError struct{ Cause string }
 
 func (e *ProtocolError) Error() string {
-	return "client: the broker broke the protocol: " + e.Cause +
-		"; what had no answer may or may not have been done; use a client of the broker's version"
+	return "client: protocol violation by the broker: " + e.Cause +
+		"; unanswered requests may or may not have been done; use a client of the broker's version"
 }
 
-func broke(format string, args ...any) error { return &ProtocolError{fmt.Sprintf(format, args...)} }
+func protocolError(format string, args ...any) error {
+	return &ProtocolError{fmt.Sprintf(format, args...)}
+}
 
-// ErrClosed is what a closed Client, Producer or Consumer says; nothing was taken.
-var ErrClosed = errors.New("client: it is closed")
+// frameError returns the error for a frame other than the expected ones: the broker's error or redirect, or else a
+// *ProtocolError that says where the frame arrived.
+func frameError(f wire.Frame, where string) error {
+	switch f := f.(type) {
+	case *wire.ErrorFrame:
+		return &wire.Error{Code: f.Code, Detail: f.Detail}
+	case *wire.Redirect:
+		return f.AsError()
+	}
+	return protocolError("unexpected %v frame %s", f.Type(), where)
+}
 
-// Dial connects to the first address that answers, giving each of several 250 ms at first. Errors:
-// *endpoint.UnreachableError, *endpoint.UntrustedError; for several addresses one of each, joined.
+// hasCode reports whether err is a *wire.Error with one of the codes.
+func hasCode(err error, codes ...wire.Code) bool {
+	e, ok := errors.AsType[*wire.Error](err)
+	return ok && slices.Contains(codes, e.Code)
+}
+
+// ErrClosed is returned by a closed Client, Producer or Consumer. The call had no effect.
+var ErrClosed = errors.New("client: the client, producer or consumer is closed")
+
+// Dial connects to the first address that answers. With several addresses, each gets 250 ms in the first round. The
+// error is an *endpoint.UnreachableError or *endpoint.UntrustedError, or one for each address, joined.
 func Dial(ctx context.Context, o Options) (*Client, error) {
 	if len(o.Addrs) == 0 {
 		return nil, &endpoint.UnreachableError{Addr: "(none)", Err: errors.New("no address was given")}
@@ -90,10 +112,10 @@ func Dial(ctx context.Context, o Options) (*Client, error) {
 	if o.Resolver == nil {
 		o.Resolver = net.DefaultResolver
 	}
-	life, end := context.WithCancel(context.Background())
+	lifetime, end := context.WithCancel(context.Background())
 	c := &Client{
-		o: o, life: life, end: end, links: make(map[endpoint.Fingerprint]*link), leads: make(map[string]lead),
-		gates: make(map[endpoint.Fingerprint]chan struct{}),
+		o: o, ctx: lifetime, cancel: end, links: make(map[endpoint.Fingerprint]*link), leaders: make(map[string]leaderHint),
+		dialLocks: make(map[endpoint.Fingerprint]chan struct{}),
 	}
 	if _, _, err := c.connect(ctx); err != nil {
 		end()
@@ -102,20 +124,39 @@ func Dial(ctx context.Context, o Options) (*Client, error) {
 	return c, nil
 }
 
-// Close ends the connection. What was not answered is indeterminate.
+// Close closes all connections. Unanswered messages become indeterminate.
 func (c *Client) Close() {
-	c.end()
+	c.cancel()
 	c.mu.Lock()
 	c.closed = true
 	c.mu.Unlock()
 	c.open.Wait()
 }
 
-// checkNames refuses what no frame can carry.
+// checkNames rejects a queue name or id that is too long for a frame.
 func checkNames(queue, id string) error {
 	if len(queue) > wire.QueueMax || len(id) > wire.IDMax {
 		return &wire.Error{Code: wire.UnknownQueue, Detail: fmt.Sprintf(
 			"A queue name has at most %d bytes, an id %d", wire.QueueMax, wire.IDMax)}
+	}
+	return nil
+}
+
+// waitFor waits on cond, whose lock is held, until ready returns true, *failed is set or ctx ends.
+func waitFor(ctx context.Context, cond *sync.Cond, failed *error, ready func() bool) error {
+	if ready() {
+		return nil
+	}
+	defer context.AfterFunc(ctx, func() {
+		cond.L.Lock()
+		defer cond.L.Unlock()
+		cond.Broadcast()
+	})()
+	for !ready() {
+		if err := cmp.Or(*failed, ctx.Err()); err != nil {
+			return err
+		}
+		cond.Wait()
 	}
 	return nil
 }

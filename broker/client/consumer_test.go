@@ -75,7 +75,8 @@ func read(t *testing.T, d *client.Delivery, want []byte) {
 	}
 }
 
-// Credit is an absolute limit, granted again as deliveries are taken, from where the subscription stands.
+// Credit is an absolute limit, granted again as deliveries are taken, counted from the subscription's deliveries so
+// far.
 func TestCreditIsGrantedAgain(t *testing.T) {
 	s := newScript(t)
 	k, b := s.consumer(client.ConsumerOptions{Subscription: "s", Credit: 4, Patience: -1}, 100, 0)

@@ -4,15 +4,19 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"sync/atomic"
+	"time"
 
+	"github.com/quic-go/quic-go"
 	"github.com/zeebo/xxh3"
 
 	"weida/broker/endpoint"
 	"weida/broker/wire"
 )
 
-// Delivery is one message, unsettled until it is settled.
+// Delivery is one delivery of a message. Settle it with Accept, Release or Reject.
 type Delivery struct {
 	Queue   string
 	Offset  uint64
@@ -20,22 +24,22 @@ type Delivery struct {
 	Term    uint64
 	Length  int64 // of the body, in bytes
 	Digest  [16]byte
-	// Producer and Seq are who published it, and as which of its messages; empty and 0 without a producer id.
+	// Producer and Seq are the message's producer id and sequence. They are empty and 0 without a producer id.
 	Producer string
 	Seq      uint64
 
-	consumer *Consumer   // nil: peeked at
-	on       *attachment // of consumer; the stream it came on
-	large    *largeBody  // or nil
-	proved   *proved     // of large
-	small    smallBody   // without large
+	consumer *Consumer       // nil for a peeked message
+	stream   *consumerStream // the stream that delivered it
+	large    *largeBody      // nil for a small body
+	verified *verifiedBody   // reads large
+	small    smallBody       // used if large is nil
 }
 
-// origin is where the bodies of deliveries come from.
+// origin is the connection on which large bodies arrive.
 type origin struct {
 	bodies *endpoint.BodyStreams
-	life   context.Context   // ends when no body comes any more
-	lost   func(error) error // says why
+	ctx    context.Context   // ends when no more bodies can arrive
+	lost   func(error) error // wraps the error of a body that did not arrive
 }
 
 func newDelivery(queue string, f *wire.Deliver, from *origin) *Delivery {
@@ -47,29 +51,29 @@ func newDelivery(queue string, f *wire.Deliver, from *origin) *Delivery {
 		d.Length = int64(f.Length)
 		from.bodies.Claim(f.Stream)
 		d.large = &largeBody{from: from, id: f.Stream, offset: f.Offset, length: f.Length}
-		d.proved = newProved(d.large, d.Length, d.Digest)
+		d.verified = newVerifiedBody(d.large, d.Length, d.Digest)
 	} else {
 		d.small = smallBody{left: bytes.Clone(f.Body), digest: f.Digest}
 	}
 	return d
 }
 
-// Body gives the message's bytes, once. The last of them are given only if the whole has its digest,
-// else the error is a *DigestError.
+// Body returns the message's body, which can be read once. If the body does not match its digest, the reader returns a
+// *DigestError instead of the last bytes.
 func (d *Delivery) Body() io.Reader {
 	if d.large != nil {
-		return d.proved
+		return d.verified
 	}
 	return &d.small
 }
 
-// Accept says that the message is done with; it takes effect when the broker has written that down (Flush).
+// Accept removes the message from the queue as processed. Consumer.Flush waits until the broker has stored that.
 func (d *Delivery) Accept(ctx context.Context) error { return d.settle(ctx, wire.Accept) }
 
-// Release gives the message back: it is offered again, with the next attempt.
+// Release returns the message to the queue. It is delivered again, with the next attempt number.
 func (d *Delivery) Release(ctx context.Context) error { return d.settle(ctx, wire.Release) }
 
-// Reject takes the message out of the queue without having been done with.
+// Reject removes the message from the queue as not processed.
 func (d *Delivery) Reject(ctx context.Context) error { return d.settle(ctx, wire.Reject) }
 
 func (d *Delivery) settle(ctx context.Context, v wire.Verb) error {
@@ -79,24 +83,24 @@ func (d *Delivery) settle(ctx context.Context, v wire.Verb) error {
 	return d.consumer.settle(ctx, d, v)
 }
 
-// discard gives a large body's stream back. A small body is memory and stays.
+// discard cancels the stream of a large body. A small body stays readable.
 func (d *Delivery) discard() {
 	if d.large != nil {
 		d.large.discard()
 	}
 }
 
-// smallBody is a body that came with its delivery. It is looked at before its first byte is given.
+// smallBody is a body that arrived in its DELIVER frame. The first Read checks the digest.
 type smallBody struct {
-	left   []byte
-	digest [16]byte
-	proved bool
-	err    error // stays
+	left     []byte
+	digest   [16]byte
+	verified bool
+	err      error // sticky
 }
 
 func (b *smallBody) Read(p []byte) (int, error) {
-	if !b.proved {
-		b.proved = true
+	if !b.verified {
+		b.verified = true
 		if xxh3.Hash128(b.left).Bytes() != b.digest {
 			b.err = &DigestError{int64(len(b.left))}
 		}
@@ -112,7 +116,7 @@ func (b *smallBody) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// WriteTo saves io.Copy its buffer.
+// WriteTo lets io.Copy work without a buffer.
 func (b *smallBody) WriteTo(w io.Writer) (int64, error) {
 	if _, err := b.Read(nil); err != nil {
 		if errors.Is(err, io.EOF) {
@@ -123,4 +127,160 @@ func (b *smallBody) WriteTo(w io.Writer) (int64, error) {
 	n, err := w.Write(b.left)
 	b.left = b.left[n:]
 	return int64(n), err
+}
+
+// ErrBodyGone is returned by a large body that is read after the next delivery was requested, or after Close.
+var ErrBodyGone = errors.New("client: the large body is no longer available; read it before the next delivery, " +
+	"or release the message to receive it again")
+
+// largeBody is a body on its own stream. The first Read takes the stream from the connection.
+type largeBody struct {
+	from   *origin
+	id     uint64
+	offset uint64
+	length uint64
+
+	gone   atomic.Bool
+	taken  atomic.Bool
+	stream atomic.Pointer[quic.ReceiveStream]
+	rest   io.Reader // used only by Read
+}
+
+func (b *largeBody) Read(p []byte) (int, error) {
+	if b.gone.Load() {
+		return 0, ErrBodyGone
+	}
+	if b.rest == nil {
+		if err := b.begin(); err != nil {
+			return 0, bodyEnded(err)
+		}
+	}
+	n, err := b.rest.Read(p)
+	if err != nil && b.gone.Load() {
+		return n, ErrBodyGone
+	}
+	return n, bodyEnded(err)
+}
+
+// bodyEnded returns wire.BodyDamaged if the broker reset the body's stream with that code, and otherwise err.
+func bodyEnded(err error) error {
+	if e, ok := errors.AsType[*quic.StreamError](err); ok && e.Remote && wire.Code(e.ErrorCode) == wire.BodyDamaged {
+		return &wire.Error{Code: wire.BodyDamaged}
+	}
+	return err
+}
+
+func (b *largeBody) begin() error {
+	if b.taken.Swap(true) {
+		return ErrBodyGone // discard got there first
+	}
+	waiting, cancel := context.WithTimeoutCause(b.from.ctx, defaultTimeout, noAnswer(defaultTimeout))
+	defer cancel()
+	stream, err := b.from.bodies.Take(waiting, b.id)
+	if err != nil {
+		return b.from.lost(context.Cause(waiting))
+	}
+	b.stream.Store(stream)
+	if b.gone.Load() {
+		stream.CancelRead(0)
+	}
+	r := wire.NewReader(boundedReader{stream})
+	head, err := r.Next()
+	if err != nil {
+		return err
+	}
+	if h, ok := head.(*wire.BodyHead); !ok || h.Length != b.length {
+		stream.CancelRead(0)
+		return protocolError("the body of offset %d has no BODY_HEAD with the announced length", b.offset)
+	}
+	b.rest = r.Rest()
+	return nil
+}
+
+// boundedReader fails a read that receives nothing for defaultTimeout.
+type boundedReader struct{ stream *quic.ReceiveStream }
+
+func (r boundedReader) Read(p []byte) (int, error) {
+	if err := r.stream.SetReadDeadline(time.Now().Add(defaultTimeout)); err != nil {
+		return 0, err
+	}
+	return r.stream.Read(p)
+}
+
+// discard cancels the body's stream. It may be called concurrently with Read, and more than once.
+func (b *largeBody) discard() {
+	if b.gone.Swap(true) {
+		return
+	}
+	if !b.taken.Swap(true) {
+		b.from.bodies.Drop(b.id)
+	} else if s := b.stream.Load(); s != nil {
+		s.CancelRead(0) // has no effect on a stream that was read to its end
+	}
+}
+
+// DigestError reports a body that does not match its digest.
+type DigestError struct{ Length int64 }
+
+func (e *DigestError) Error() string {
+	return fmt.Sprintf("client: the body of %d bytes does not match its digest; discard it, "+
+		"and release the message to receive it again", e.Length)
+}
+
+// verifiedBody reads a large body. It returns the last bytes only if the whole body matches the digest.
+type verifiedBody struct {
+	body   *largeBody
+	left   int64
+	length int64
+	want   [16]byte
+	h      *xxh3.Hasher128
+	err    error // sticky
+}
+
+func newVerifiedBody(body *largeBody, length int64, want [16]byte) *verifiedBody {
+	return &verifiedBody{body: body, left: length, length: length, want: want, h: xxh3.New128()}
+}
+
+func (p *verifiedBody) Read(b []byte) (int, error) {
+	if p.err != nil {
+		return 0, p.err
+	}
+	n, err := p.body.Read(b[:min(int64(len(b)), p.left)])
+	_, _ = p.h.Write(b[:n]) // a hash never fails
+	p.left -= int64(n)
+	switch {
+	case p.left == 0:
+		if p.err = p.end(); !errors.Is(p.err, io.EOF) {
+			return 0, p.err
+		}
+		return n, nil
+	case err != nil:
+		p.err = fmt.Errorf("client: the body ended %d bytes early: %w", p.left, noEOF(err))
+		return n, p.err
+	}
+	return n, nil
+}
+
+// end returns io.EOF if the body matches its digest. The digest is repeated after the body, and must be read for the
+// stream to end.
+func (p *verifiedBody) end() error {
+	if p.h.Sum128().Bytes() != p.want {
+		return &DigestError{p.length}
+	}
+	return p.body.trailer(p.want)
+}
+
+// trailer reads the digest that follows the body, and the end of the stream.
+func (b *largeBody) trailer(want [16]byte) error {
+	var got [17]byte
+	n, err := io.ReadFull(b, got[:])
+	switch {
+	case n < 16:
+		return fmt.Errorf("client: read the digest after the body: %w", noEOF(err))
+	case n == 17:
+		return protocolError("the body of offset %d has extra bytes after its digest", b.offset)
+	case [16]byte(got[:16]) != want:
+		return &DigestError{int64(b.length)}
+	}
+	return io.EOF
 }

@@ -1,45 +1,45 @@
-// Package client is how a Go program publishes to and consumes from weida.
+// Package client is the Go client of weida. It owns a program's connections, finds each queue's leader, and reopens
+// lost streams.
 //
-// # A short tour
+// # Overview
 //
-// Dial connects with a key to nodes that are trusted by theirs. A Producer publishes to one queue:
-// Publish waits for the Result of one message, Send calls back with it, and the Result's Outcome is ok with
-// Evidence, refused, below_request or indeterminate. A Producer with an ID sends again what a lost
-// connection left unanswered, and no message is stored twice. A Consumer yields Deliveries, each of which
-// is settled by Accept, Release or Reject; with a Subscription it goes on where it stopped. Peek looks
-// without taking, Purge empties a queue, Unsubscribe and Retire forget what is not needed any more. Queues are
-// made by an administrator: publishing and consuming never make one. The package's example is a whole program;
-// docs/queues-and-clients.md has it ready for copying, with how to use this module from another.
+// Dial connects with the client's key to nodes whose keys it trusts. A Producer publishes to one queue: Publish waits
+// for a message's Result, and Send passes it to a callback. The Result's Outcome is ok (with Evidence), refused,
+// below_request or indeterminate. A Consumer receives Deliveries, each of which is settled by Accept, Release or
+// Reject. With a Subscription it resumes where it stopped.
 //
-// # What it promises
+// Peek reads messages without taking them, and Purge empties a queue. Unsubscribe and Retire delete a subscription
+// and a producer id. An administrator creates queues; publishing and consuming never do. The package example is a
+// complete program, and docs/queues-and-clients.md shows how to use this module from another.
 //
-//   - Every message that Send took ends in exactly one Result. What is indeterminate is never called
-//     refused, nor the reverse: a refusal of what was sent again says nothing of the first time.
-//   - With an ID everything unanswered is sent again, in order, under the same sequences, naming the
-//     lowest that is not resolved. Without, nothing is sent twice.
-//   - Evidence is what the broker achieved; it covers what was asked, or the outcome is not ok. A broker
-//     that says otherwise, or answers twice, breaks the protocol and is not listened to any further.
-//   - A delivery's body is checked against its digest before its last byte is given.
-//   - Memory is bounded by the windows; a large body is streamed.
+// # Guarantees
 //
-// # Who may call what
+//   - Every message that Send took gets exactly one Result. An indeterminate message is never reported as refused,
+//     nor the reverse. A refused retry is indeterminate, because the first attempt may have stored the message.
+//   - A Producer with an ID resends unanswered messages in order, with the same sequences, and no message is stored
+//     twice. A Producer without an ID sends nothing twice.
+//   - Evidence is what the broker achieved. The outcome is ok only if it covers the request. A broker that confirms
+//     less, or answers twice, violates the protocol, and the stream ends.
+//   - A delivery's body is checked against its digest before its last byte is returned.
+//   - Windows bound the memory. A large body is streamed.
 //
-// Client, Producer and Consumer: any goroutine, but a Producer's messages get their order from the order of
-// Send, and one goroutine at a time iterates over a Consumer's Deliveries. The done function of Send is
-// called on the producer's own goroutine, one at a time, before the message's place in the window is free: it
-// must not block, nor call Send, Flush or Close.
+// # Concurrency
+//
+// Client, Producer and Consumer are safe for concurrent use. Messages are ordered by their calls to Send. One
+// goroutine at a time may iterate over a Consumer's Deliveries. The producer's goroutine calls the done callbacks one
+// at a time, before it frees the message's slot in the window. A callback must not block, or call Send, Flush or Close.
 //
 // # Lifecycle
 //
-// Dial, then any number of producers and consumers; each is closed by who opened it, then the Client. A
-// connection that ended is made again when something is asked for, and by a Producer with an ID or a
-// Consumer with a Subscription also by itself, within its Patience.
+// Close the producers and consumers, then the Client. The next request replaces a connection that has ended. A
+// Producer with an ID and a Consumer with a Subscription also reconnect by themselves, within their timeout.
 //
-// # On failure
+// # Errors
 //
-// Errors are *wire.Error from the broker, whose Code tells them apart (errors.As; wire.Codes is the table of
-// what each means for the data and what to do); *endpoint.UnreachableError and *endpoint.UntrustedError from
-// connecting; *LostError when a connection ends in use, or could not be made again; *ProtocolError from a
-// broker that breaks the protocol; ErrClosed; ctx's. A Producer or Consumer that has ended stays so; open
-// another. The protocol, byte by byte, is in docs/reference/protocol.md.
+// The broker's errors are *wire.Error; wire.Codes says what each Code means for the data and what to do. Connecting
+// fails with *endpoint.UnreachableError or *endpoint.UntrustedError. *LostError means that a connection ended in use
+// and was not replaced, and *ProtocolError that the broker violated the protocol. Calls also return ErrClosed and
+// ctx's error. A Producer or Consumer that has ended stays ended; open another one.
+//
+// docs/reference/protocol.md specifies the protocol.
 package client

@@ -12,27 +12,27 @@ import (
 	"weida/broker/wire"
 )
 
-// pieceSize is the memory for a large body under way, in bytes.
+// pieceSize is the size in bytes of the buffer that copies a large body.
 const pieceSize = 256 << 10
 
-// bulk is a large body to be sent. Send copies it to its stream while it waits; what is sent again after
-// that is copied by the writer.
-type bulk struct {
+// outgoingBody is a large body to be sent. The caller's Send copies it to its stream. If the body must be sent again
+// after Send has returned, the writer goroutine copies it.
+type outgoingBody struct {
 	body   io.Reader
 	length int64
-	seeker io.Seeker // or nil
-	start  int64     // where the body stands in seeker
+	seeker io.Seeker // nil if the body cannot be read again
+	start  int64     // the body's offset in seeker
 
-	attended bool             // guarded by Producer.mu; Send waits for its turn
-	turn     *quic.SendStream // guarded by Producer.mu; what Send is to copy to, until it has done so
-	begun    bool             // guarded by Producer.mu; read from
-	whole    bool             // guarded by Producer.mu; a stream was given everything
-	cause    error            // guarded by Producer.mu; why it will never be whole
-	told     bool             // guarded by Producer.mu; it has its answer, and nothing here changes any more
+	senderWaiting bool             // guarded by Producer.mu; Send is waiting to copy the body
+	target        *quic.SendStream // guarded by Producer.mu; the stream that Send is to copy to, until it has
+	begun         bool             // guarded by Producer.mu; reading has started
+	whole         bool             // guarded by Producer.mu; all bytes were written to some stream
+	cause         error            // guarded by Producer.mu; why the body can never be sent completely
+	answered      bool             // guarded by Producer.mu; the message has its result, and no field changes any more
 }
 
-func (p *Producer) newBulk(m *Message) *bulk {
-	b := &bulk{body: m.Body, length: m.Length, attended: true}
+func (p *Producer) newOutgoingBody(m *Message) *outgoingBody {
+	b := &outgoingBody{body: m.Body, length: m.Length, senderWaiting: true}
 	if p.o.ID == "" {
 		return b
 	}
@@ -44,15 +44,15 @@ func (p *Producer) newBulk(m *Message) *bulk {
 	return b
 }
 
-// sendLarge waits for a place in the window, and then for the writer to come to it and open the body's
-// stream, so that the body's frame is sure to be written: a stream that no frame names would hold its
-// place at the broker for ever.
+// sendLarge waits for a slot in the window, and then for the writer to reach the message and open the body's stream.
+// The writer opens it so that the PUBLISH frame is certain to follow: the broker would keep a stream that no frame
+// names for ever.
 func (p *Producer) sendLarge(ctx context.Context, m Message, done func(Result)) (uint64, error) {
-	b := p.newBulk(&m)
+	b := p.newOutgoingBody(&m)
 	start := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	seq, err := p.waitRoom(ctx, m.Seq, 0)
+	seq, err := p.waitForSlot(ctx, m.Seq, 0)
 	if err != nil {
 		return 0, err
 	}
@@ -60,28 +60,28 @@ func (p *Producer) sendLarge(ctx context.Context, m Message, done func(Result)) 
 	u.want, u.within, u.large = p.wanted(&m), m.within(), b
 	p.work.Signal()
 	defer context.AfterFunc(ctx, p.wakeAll)()
-	for b.attended && !b.told {
+	for b.senderWaiting && !b.answered {
 		switch {
-		case b.turn != nil:
-			p.attendUnder(ctx, b)
+		case b.target != nil:
+			p.copyLocked(ctx, b)
 		case ctx.Err() != nil:
 			b.cause = ctx.Err()
-			b.attended = false
+			b.senderWaiting = false
 		default:
-			p.moved.Wait()
+			p.changed.Wait()
 		}
 	}
-	if b.turn != nil { // its answer came first
-		b.turn.CancelWrite(0)
-		b.turn = nil
+	if b.target != nil { // the result arrived before the copy began
+		b.target.CancelWrite(0)
+		b.target = nil
 		p.work.Broadcast()
 	}
 	return seq, nil
 }
 
-// attendUnder is Send's turn to copy; mu is held before and after.
-func (p *Producer) attendUnder(ctx context.Context, b *bulk) {
-	to := b.turn
+// copyLocked copies the body on the goroutine of Send. It releases mu while it copies.
+func (p *Producer) copyLocked(ctx context.Context, b *outgoingBody) {
+	to := b.target
 	p.mu.Unlock()
 	stop := context.AfterFunc(ctx, func() { to.CancelWrite(0) })
 	err := p.copyOut(to, b, &p.piece)
@@ -90,31 +90,31 @@ func (p *Producer) attendUnder(ctx context.Context, b *bulk) {
 		err = &readFailed{ctx.Err()}
 	}
 	p.mu.Lock()
-	b.turn = nil
+	b.target = nil
 	p.work.Broadcast()
 	var local *readFailed
 	var unwanted *quic.StreamError
 	switch {
-	case b.told:
+	case b.answered:
 	case errors.As(err, &local):
 		b.cause = local.error
-		b.attended = false
-	case err == nil, errors.As(err, &unwanted) && unwanted.Remote: // the broker says why it does not want it
-		b.attended = false
+		b.senderWaiting = false
+	case err == nil, errors.As(err, &unwanted) && unwanted.Remote: // the broker's response gives its reason
+		b.senderWaiting = false
 	}
-	// else the stream failed; another may take its place
+	// Otherwise the stream failed, and Send waits for the next one.
 }
 
-// writeLarge writes a large message's frame, and sees to its body; false if the stream failed.
-func (p *Producer) writeLarge(s *session, seq uint64) bool {
-	to, err := s.link.conn.OpenUniStreamSync(s.life)
+// writeLarge writes a large message's frame and has its body copied. It returns false if the stream failed.
+func (p *Producer) writeLarge(s *producerStream, seq uint64) bool {
+	to, err := s.link.conn.OpenUniStreamSync(s.ctx)
 	if err != nil {
 		s.endReading()
 		return false
 	}
 	p.mu.Lock()
 	u := p.window.get(seq)
-	for !s.over && u != nil && u.large.turn != nil { // of the stream before
+	for !s.over && u != nil && u.large.target != nil { // Send is still copying to the previous stream
 		p.work.Wait()
 	}
 	if s.over {
@@ -126,7 +126,7 @@ func (p *Producer) writeLarge(s *session, seq uint64) bool {
 	p.frame = wire.Publish{
 		Seq: seq, Low: p.window.low, Within: u.within, Large: true, Stream: uint64(to.StreamID()), Length: uint64(b.length),
 	}
-	out := p.appendUnder(s, nil, u)
+	out := p.appendLocked(s, nil, u)
 	s.body = to
 	p.mu.Unlock()
 	defer p.endBody(s, to)
@@ -136,15 +136,15 @@ func (p *Producer) writeLarge(s *session, seq uint64) bool {
 		return false
 	}
 	p.mu.Lock()
-	if b.told { // Send is gone, and nobody wants the body
+	if b.answered { // the message has its result, so the body is not needed
 		p.mu.Unlock()
 		to.CancelWrite(0)
 		return true
 	}
-	if b.attended && b.cause == nil {
-		b.turn = to
-		p.moved.Broadcast()
-		for b.turn != nil && !s.over {
+	if b.senderWaiting && b.cause == nil {
+		b.target = to
+		p.changed.Broadcast()
+		for b.target != nil && !s.over {
 			p.work.Wait()
 		}
 		p.mu.Unlock()
@@ -155,7 +155,7 @@ func (p *Producer) writeLarge(s *session, seq uint64) bool {
 	return true
 }
 
-func (p *Producer) endBody(s *session, to *quic.SendStream) {
+func (p *Producer) endBody(s *producerStream, to *quic.SendStream) {
 	p.mu.Lock()
 	s.body = nil
 	failed := s.over
@@ -165,27 +165,26 @@ func (p *Producer) endBody(s *session, to *quic.SendStream) {
 	}
 }
 
-// resendBody copies a body that nobody attends.
-func (p *Producer) resendBody(s *session, to *quic.SendStream, b *bulk) {
+// resendBody copies a body whose Send is no longer waiting.
+func (p *Producer) resendBody(s *producerStream, to *quic.SendStream, b *outgoingBody) {
 	err := p.copyOut(to, b, &s.piece)
 	var local *readFailed
 	if errors.As(err, &local) {
 		p.mu.Lock()
-		if !b.told {
+		if !b.answered {
 			b.cause = local.error
 		}
 		p.mu.Unlock()
 	}
 }
 
-// readFailed is a body that could not be read, or was not to be sent any further, on this side.
+// readFailed is a local reason for not sending a body: a read error, or a cancelled Send.
 type readFailed struct{ error }
 
 func (e *readFailed) Unwrap() error { return e.error }
 
-// copyOut copies the body from its beginning. On an error the stream is cancelled: the broker answers
-// for a body that is not whole.
-func (p *Producer) copyOut(to *quic.SendStream, b *bulk, memory *[]byte) (err error) {
+// copyOut copies the body from its start. On an error it cancels the stream, and the broker refuses the message.
+func (p *Producer) copyOut(to *quic.SendStream, b *outgoingBody, memory *[]byte) (err error) {
 	defer func() {
 		if err != nil {
 			to.CancelWrite(0)
@@ -222,8 +221,8 @@ func (p *Producer) copyOut(to *quic.SendStream, b *bulk, memory *[]byte) (err er
 	return to.Close()
 }
 
-// rewind brings the body to its beginning.
-func (p *Producer) rewind(b *bulk) error {
+// rewind seeks to the start of the body if it was read before.
+func (p *Producer) rewind(b *outgoingBody) error {
 	p.mu.Lock()
 	begun, cause := b.begun, b.cause
 	b.begun = true
@@ -232,7 +231,7 @@ func (p *Producer) rewind(b *bulk) error {
 	case cause != nil:
 		return cause
 	case begun && b.seeker == nil:
-		return errors.New("it cannot be read twice")
+		return errors.New("the body is not an io.Seeker and cannot be sent again")
 	case begun:
 		_, err := b.seeker.Seek(b.start, io.SeekStart)
 		return err
@@ -240,4 +239,4 @@ func (p *Producer) rewind(b *bulk) error {
 	return nil
 }
 
-func bodyCause(err error) string { return "It ended on the sender's side: " + err.Error() }
+func bodyCause(err error) string { return "The sender could not send the body: " + err.Error() }

@@ -148,7 +148,7 @@ func TestLargeRefusedAtOnce(t *testing.T) {
 }
 
 // A body whose message has no place in the window has no stream either: nobody would ever read it.
-func TestLargeBodyWithoutRoom(t *testing.T) {
+func TestLargeBodyWithFullWindow(t *testing.T) {
 	s := newScript(t)
 	p, b := s.producer(client.ProducerOptions{Want: written, Window: 1}, 100, 1<<20)
 	r := s.results()
@@ -160,10 +160,10 @@ func TestLargeBodyWithoutRoom(t *testing.T) {
 		sent := make(chan error, 1)
 		go func() { sent <- p.Send(ctx, client.Message{Body: zeros{}, Length: 1 << 20}, r.done) }()
 		<-ctx.waits // for its turn
-		<-ctx.waits // for room
+		<-ctx.waits // for a slot
 		cancel()
 		if err := <-sent; !errors.Is(err, context.Canceled) {
-			t.Fatalf("Send without room: %v", err)
+			t.Fatalf("Send with a full window: %v", err)
 		}
 	}
 	b.send(&wire.EvidenceFrame{First: 1, Count: 1, Evidence: written, Term: 1})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -14,7 +15,7 @@ import (
 	"weida/broker/endpoint"
 )
 
-// link is one connection.
+// link is one QUIC connection to a node.
 type link struct {
 	conn   *endpoint.Conn
 	addr   string
@@ -25,9 +26,9 @@ type link struct {
 
 	noInstances atomic.Bool // the node does not know OPEN_INSTANCE
 
-	mu    sync.Mutex
-	users int  // guarded by mu; streams that have not ended
-	left  bool // guarded by mu; no more are opened
+	mu      sync.Mutex
+	users   int  // guarded by mu; streams that have not ended
+	retired bool // guarded by mu; the link is retired and opens no more streams
 }
 
 func (l *link) begin() {
@@ -36,12 +37,11 @@ func (l *link) begin() {
 	l.users++
 }
 
-// finish is the end of a stream. With the last one a connection that was left ends, too: a broker that
-// stops waits for that.
+// finish records the end of a stream. A retired link closes with its last stream, which a stopping broker waits for.
 func (l *link) finish() {
 	l.mu.Lock()
 	l.users--
-	over := l.left && l.users == 0
+	over := l.retired && l.users == 0
 	if l.users == 0 && l.idle != nil {
 		l.idle.Reset(extraIdle)
 	}
@@ -54,53 +54,48 @@ func (l *link) finish() {
 const (
 	// dialMax is how long one address may take to answer.
 	dialMax = 5 * time.Second
-	// dialFirst is how long the first attempt of several addresses may take; each round over them has twice as
-	// long as the one before.
+	// dialFirst limits the first attempt on each of several addresses. The limit doubles each round.
 	dialFirst = 250 * time.Millisecond
 )
 
-// connect returns the connection at hand, a fresh one if there is none that is alive: addresses are tried in
-// turn, from the one that answered last on, until one answers or each has had dialMax.
+// connect returns the home connection, and dials one if it has ended. It tries the addresses in turn, starting with the
+// one that answered last, until one answers or each has had dialMax.
 func (c *Client) connect(ctx context.Context) (l *link, fresh bool, err error) {
-	release, err := c.gate(ctx, endpoint.Fingerprint{})
+	release, err := c.lockDial(ctx, endpoint.Fingerprint{})
 	if err != nil {
 		return nil, false, err
 	}
 	defer release()
-	if l := c.alive(); l != nil {
+	if l := c.liveHome(); l != nil {
 		return l, false, nil
 	}
 	addrs, err := c.addresses(ctx)
 	if err != nil {
-		return nil, false, c.ended(err)
+		return nil, false, c.orClosed(err)
 	}
-	for each := c.tryFirst(len(addrs)); ; each = min(2*each, dialMax) {
-		l, err := c.sweep(ctx, addrs, each)
+	each := dialFirst
+	if len(addrs) == 1 {
+		each = dialMax // there is no other address to try
+	}
+	for ; ; each = min(2*each, dialMax) {
+		l, err := c.dialAny(ctx, addrs, each)
 		if err == nil || each == dialMax || ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
 			return l, true, err
 		}
 	}
 }
 
-// tryFirst is how long the first attempt may take: a single address has all the time, as there is no other to try.
-func (c *Client) tryFirst(addrs int) time.Duration {
-	if addrs == 1 {
-		return dialMax
-	}
-	return dialFirst
-}
-
-// sweep tries addresses once each, for so long.
-func (c *Client) sweep(ctx context.Context, addrs []string, each time.Duration) (*link, error) {
+// dialAny tries each address once, with the time limit each.
+func (c *Client) dialAny(ctx context.Context, addrs []string, each time.Duration) (*link, error) {
 	from := c.lastTurn()
 	var errs []error
 	for k := range addrs {
 		turn := (from + k) % len(addrs)
 		l, err := c.dial(ctx, addrs[turn], c.o.Trust, each)
-		if err == nil && c.use(l, turn) {
+		if err == nil && c.setHome(l, turn) {
 			return l, nil
 		}
-		if c.life.Err() != nil {
+		if c.ctx.Err() != nil {
 			return nil, ErrClosed
 		}
 		errs = append(errs, err)
@@ -114,17 +109,17 @@ func (c *Client) sweep(ctx context.Context, addrs []string, each time.Duration) 
 	return nil, errors.Join(errs...)
 }
 
-// connectAt returns the connection at hand if it is not among those that were tried, else one to an address, which is
-// at hand from then on. Neither: the address is that of one that was tried.
+// connectAt returns the home connection if it is not in tried. Otherwise it dials addrs[turn] and makes that the home
+// connection. It returns nil, nil if that is the address of the home connection, which was tried.
 func (c *Client) connectAt(ctx context.Context, addrs []string, turn int, each time.Duration, tried map[*link]bool) (
 	*link, error,
 ) {
-	release, err := c.gate(ctx, endpoint.Fingerprint{})
+	release, err := c.lockDial(ctx, endpoint.Fingerprint{})
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	if l := c.alive(); l != nil && (!tried[l] || l.addr == addrs[turn]) {
+	if l := c.liveHome(); l != nil && (!tried[l] || l.addr == addrs[turn]) {
 		if tried[l] {
 			return nil, nil
 		}
@@ -132,66 +127,66 @@ func (c *Client) connectAt(ctx context.Context, addrs []string, turn int, each t
 	}
 	l, err := c.dial(ctx, addrs[turn], c.o.Trust, each)
 	if err != nil {
-		return nil, c.ended(err)
+		return nil, c.orClosed(err)
 	}
-	if !c.use(l, turn) {
+	if !c.setHome(l, turn) {
 		return nil, ErrClosed
 	}
 	return l, nil
 }
 
-// connectNode returns a connection to a node, which has to prove its key.
+// connectNode returns a connection to one node, which must prove its key.
 func (c *Client) connectNode(ctx context.Context, at nodeAt, each time.Duration) (l *link, fresh bool, err error) {
-	release, err := c.gate(ctx, at.node)
+	release, err := c.lockDial(ctx, at.node)
 	if err != nil {
 		return nil, false, err
 	}
 	defer release()
-	if l := c.aliveNode(at.node); l != nil {
+	if l := c.liveLink(at.node); l != nil {
 		return l, false, nil
 	}
 	trust := endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{at.node: endpoint.RoleNode})
 	l, err = c.dial(ctx, at.addr, trust, each)
 	if err != nil {
-		return nil, false, c.ended(err)
+		return nil, false, c.orClosed(err)
 	}
-	if !c.keep(l) {
+	if !c.addLink(l) {
 		return nil, false, ErrClosed
 	}
 	return l, true, nil
 }
 
-// ended is err, or ErrClosed if that is why.
-func (c *Client) ended(err error) error {
-	if c.life.Err() != nil {
+// orClosed returns ErrClosed if the client is closed, and otherwise err.
+func (c *Client) orClosed(err error) error {
+	if c.ctx.Err() != nil {
 		return ErrClosed
 	}
 	return err
 }
 
-// gate lets one dial a node at a time; the zero key stands for whoever answers first.
-func (c *Client) gate(ctx context.Context, node endpoint.Fingerprint) (release func(), err error) {
+// lockDial allows one dial per node at a time. The zero fingerprint is the lock for the home connection.
+func (c *Client) lockDial(ctx context.Context, node endpoint.Fingerprint) (release func(), err error) {
 	c.mu.Lock()
-	g := c.gates[node]
+	g := c.dialLocks[node]
 	if g == nil {
 		g = make(chan struct{}, 1)
-		c.gates[node] = g
+		c.dialLocks[node] = g
 	}
 	c.mu.Unlock()
 	select {
 	case g <- struct{}{}:
 		return func() { <-g }, nil
-	case <-c.life.Done():
+	case <-c.ctx.Done():
 		return nil, ErrClosed
-	case <-time.After(patienceDefault): // each caller ahead may dial in vain for dialMax
-		return nil, c.silent(patienceDefault)
+	case <-time.After(defaultTimeout): // each caller ahead may dial in vain for dialMax
+		return nil, c.timedOut(defaultTimeout)
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-// silent is the error of a wait in which no node answered.
-func (c *Client) silent(waited time.Duration) error {
+// timedOut returns the error for a wait in which no node answered.
+func (c *Client) timedOut(waited time.Duration) error {
 	return &endpoint.UnreachableError{Addr: strings.Join(c.o.Addrs, ", "), Err: noAnswer(waited)}
 }
 
@@ -200,7 +195,7 @@ func noAnswer(waited time.Duration) error { return fmt.Errorf("no answer within 
 func (c *Client) dial(ctx context.Context, addr string, trust *endpoint.Trust, each time.Duration) (*link, error) {
 	ctx, cancel := context.WithTimeout(ctx, each)
 	defer cancel()
-	defer context.AfterFunc(c.life, cancel)()
+	defer context.AfterFunc(c.ctx, cancel)()
 	conn, err := endpoint.Dial(ctx, addr, endpoint.DialOptions{Identity: c.o.Identity, Trust: trust})
 	if err != nil {
 		return nil, err
@@ -208,8 +203,8 @@ func (c *Client) dial(ctx context.Context, addr string, trust *endpoint.Trust, e
 	return &link{conn: conn, addr: addr, single: c.o.Single}, nil
 }
 
-// alive is the connection at hand, unless it is known to have ended.
-func (c *Client) alive() *link {
+// liveHome returns the home connection, or nil if it has ended.
+func (c *Client) liveHome() *link {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.home != nil && c.home.conn.Context().Err() == nil {
@@ -218,8 +213,8 @@ func (c *Client) alive() *link {
 	return nil
 }
 
-// aliveNode is a connection to that node.
-func (c *Client) aliveNode(node endpoint.Fingerprint) *link {
+// liveLink returns the connection to node, or nil if it has ended.
+func (c *Client) liveLink(node endpoint.Fingerprint) *link {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if l := c.links[node]; l != nil && l.conn.Context().Err() == nil {
@@ -234,9 +229,9 @@ func (c *Client) lastTurn() int {
 	return c.turn
 }
 
-// use makes l the connection at hand; false if the client was closed.
-func (c *Client) use(l *link, turn int) bool {
-	if !c.keep(l) {
+// setHome makes l the home connection. It returns false if the client is closed.
+func (c *Client) setHome(l *link, turn int) bool {
+	if !c.addLink(l) {
 		return false
 	}
 	c.mu.Lock()
@@ -245,8 +240,8 @@ func (c *Client) use(l *link, turn int) bool {
 	return true
 }
 
-// keep makes l the connection to its node; false if the client was closed.
-func (c *Client) keep(l *link) bool {
+// addLink makes l the connection to its node. It returns false if the client is closed.
+func (c *Client) addLink(l *link) bool {
 	c.mu.Lock()
 	if c.closed {
 		c.mu.Unlock()
@@ -255,24 +250,24 @@ func (c *Client) keep(l *link) bool {
 	}
 	old := c.links[l.conn.Peer()]
 	c.links[l.conn.Peer()] = l
-	c.serveUnder(l)
+	c.serveLocked(l)
 	c.mu.Unlock()
 	if old != nil {
-		c.leave(old)
+		c.retire(old)
 	}
 	return true
 }
 
-// serveUnder accepts a connection's bodies until it ends or the client closes. mu is held.
-func (c *Client) serveUnder(l *link) {
+// serveLocked accepts a connection's body streams until it ends or the client closes.
+func (c *Client) serveLocked(l *link) {
 	c.open.Go(func() {
-		l.bodies.Serve(c.life, l.conn)
+		l.bodies.Serve(c.ctx, l.conn)
 		l.conn.Close()
 	})
 }
 
-// endedBy says whether the connection has ended, given why one of its streams did: the connection says so
-// itself only a moment later.
+// endedBy reports whether the connection has ended, given the error of one of its streams. A stream fails slightly
+// before its connection's context ends, so endedBy waits for the context after a connection-level error.
 func (l *link) endedBy(err error) bool {
 	var closed *quic.ApplicationError
 	var broken *quic.TransportError
@@ -284,8 +279,8 @@ func (l *link) endedBy(err error) bool {
 	return l.conn.Context().Err() != nil
 }
 
-// leave opens no more streams on a connection. Those that it has go on to their end.
-func (c *Client) leave(l *link) {
+// retire stops opening streams on l. Its open streams continue.
+func (c *Client) retire(l *link) {
 	c.mu.Lock()
 	if c.home == l {
 		c.home = nil
@@ -295,8 +290,81 @@ func (c *Client) leave(l *link) {
 	}
 	c.mu.Unlock()
 	l.mu.Lock()
-	l.left = true
+	l.retired = true
 	l.mu.Unlock()
 	l.begin()
 	l.finish()
+}
+
+// A node allows endpoint.StreamsMax streams on a connection. When a connection is full, the client opens extra
+// connections to the same address. It closes an extra connection that has been unused for a while.
+const (
+	// linkStreams leaves some slots spare, because the node frees a slot a little later than the client does.
+	linkStreams = endpoint.StreamsMax - 4
+	extraIdle   = 5 * time.Second
+)
+
+// reserve counts one more stream on a connection that is open and has a free slot. finish ends the reservation.
+func (l *link) reserve() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.retired || l.users >= linkStreams {
+		return false
+	}
+	l.users++
+	return true
+}
+
+// reserveAt reserves a stream on l, or on an extra connection to l's address if l is full.
+func (c *Client) reserveAt(ctx context.Context, l *link) (*link, error) {
+	if l.reserve() {
+		return l, nil
+	}
+	if extra := c.reserveExtra(l.addr); extra != nil {
+		return extra, nil
+	}
+	release, err := c.lockDial(ctx, l.conn.Peer())
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	if extra := c.reserveExtra(l.addr); extra != nil { // the previous holder of the dial lock dialed it
+		return extra, nil
+	}
+	extra, err := c.dial(ctx, l.addr, c.o.Trust, dialMax)
+	if err != nil {
+		return nil, c.orClosed(err)
+	}
+	extra.users, extra.idle = 1, time.AfterFunc(extraIdle, extra.closeIfUnused)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed {
+		extra.conn.Close()
+		return nil, ErrClosed
+	}
+	c.extras = append(c.extras, extra)
+	c.serveLocked(extra)
+	return extra, nil
+}
+
+func (c *Client) reserveExtra(addr string) *link {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.extras = slices.DeleteFunc(c.extras, func(l *link) bool { return l.conn.Context().Err() != nil })
+	for _, l := range c.extras {
+		if l.addr == addr && l.reserve() {
+			return l
+		}
+	}
+	return nil
+}
+
+func (l *link) closeIfUnused() {
+	l.mu.Lock()
+	unused := l.users == 0
+	l.retired = l.retired || unused
+	l.mu.Unlock()
+	if unused {
+		l.conn.Close()
+	}
 }

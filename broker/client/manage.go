@@ -6,15 +6,16 @@ import (
 	"weida/broker/wire"
 )
 
-// Purged says what a purge did.
+// Purged is the result of Purge.
 type Purged struct {
-	Count uint64 // messages that went
-	Left  uint64 // messages that stayed, being under delivery
+	Count uint64 // messages removed
+	Left  uint64 // messages kept because they are being delivered
 }
 
-// Purge takes every message out of a queue that is not under delivery; what comes meanwhile may go too.
-// It is in effect, at the queue's durability, when Purge returns. Errors: *wire.Error, such as wire.UnknownQueue or
-// wire.NotAllowed (it needs the role admin); *LostError when nobody knows whether it was done.
+// Purge removes all messages that are not being delivered. It may also remove messages that arrive meanwhile. When it
+// returns, the purge is stored at the queue's durability. It needs the role admin.
+//
+// The error is a *wire.Error (such as wire.UnknownQueue or wire.NotAllowed), or a *LostError if the outcome is unknown.
 func (c *Client) Purge(ctx context.Context, queue string) (Purged, error) {
 	if err := checkNames(queue, ""); err != nil {
 		return Purged{}, err
@@ -25,21 +26,20 @@ func (c *Client) Purge(ctx context.Context, queue string) (Purged, error) {
 	}
 	p, ok := f.(*wire.Purged)
 	if !ok {
-		return Purged{}, broke("it answered PURGE with %v", f.Type())
+		return Purged{}, frameError(f, "in response to PURGE")
 	}
 	return Purged{p.Count, p.Left}, nil
 }
 
-// Unsubscribe ends a subscription for good: what it has unsettled goes back to its place, and a consumer
-// that holds it ends. It may be asked for again, also when there is no such subscription. Errors as
-// for Purge, but the role client is enough.
+// Unsubscribe deletes a subscription, ends its consumer, and returns its unsettled messages to the queue. It is safe to
+// repeat, and succeeds if there is no such subscription. It needs the role client. The errors are those of Purge.
 func (c *Client) Unsubscribe(ctx context.Context, queue, id string) error {
 	return c.done(ctx, queue, id, &wire.Unsubscribe{Queue: queue, Subscription: id})
 }
 
-// Retire forgets a producer id and its sequences, and makes room for another; what was under way with the
-// id is not recognized afterwards. It may be asked for again, also when there is no such producer. Errors
-// as for Purge; wire.ProducerOwned if the id is another identity's.
+// Retire deletes a producer id and its sequences, which frees a slot for another id. Messages resent under the id are
+// then not recognized as duplicates. Retire is safe to repeat, and succeeds if there is no such producer. The errors
+// are those of Purge, and wire.ProducerOwned if the id belongs to another identity.
 func (c *Client) Retire(ctx context.Context, queue, producer string) error {
 	return c.done(ctx, queue, producer, &wire.Retire{Queue: queue, Producer: producer})
 }
@@ -53,14 +53,16 @@ func (c *Client) done(ctx context.Context, queue, id string, request wire.Frame)
 		return err
 	}
 	if _, ok := f.(*wire.Done); !ok {
-		return broke("it answered %v with %v", request.Type(), f.Type())
+		return frameError(f, "in response to "+request.Type().String())
 	}
 	return nil
 }
 
-// request sends one frame and returns the one that answers it. It may be sent twice if that is safe.
-func (c *Client) request(ctx context.Context, queue string, safe bool, request wire.Frame) (f wire.Frame, err error) {
-	err = c.do(ctx, queue, safe, func(l *link) error {
+// request sends one frame and returns the response. If idempotent is set, it may send the frame twice.
+func (c *Client) request(ctx context.Context, queue string, idempotent bool, request wire.Frame) (
+	f wire.Frame, err error,
+) {
+	err = c.do(ctx, queue, idempotent, func(l *link) error {
 		f, err = l.request(ctx, request)
 		return err
 	})
@@ -78,11 +80,9 @@ func (l *link) request(ctx context.Context, request wire.Frame) (wire.Frame, err
 	if err != nil {
 		return nil, err
 	}
-	switch f := f.(type) {
-	case *wire.ErrorFrame:
-		return nil, &wire.Error{Code: f.Code, Detail: f.Detail}
-	case *wire.Redirect:
-		return nil, f.AsError()
+	switch f.(type) {
+	case *wire.ErrorFrame, *wire.Redirect:
+		return nil, frameError(f, "")
 	}
 	return f, nil
 }

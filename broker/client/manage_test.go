@@ -80,11 +80,11 @@ func TestPeekThatFails(t *testing.T) {
 		frames []wire.Frame
 	}{
 		{"no queue of that name", []wire.Frame{&wire.ErrorFrame{Code: wire.UnknownQueue}}},
-		{"offset 6, which was not asked for", []wire.Frame{delivery(6, "below")}},
-		{"offset 8, which was not asked for", []wire.Frame{delivery(8, "a"), delivery(8, "twice")}},
-		{"offset 10, which was not asked for", []wire.Frame{delivery(8, "a"), delivery(9, "b"), delivery(10, "too many")}},
-		{"went on at 7", []wire.Frame{&wire.PeekEnd{Next: 7, More: true}}},
-		{"with PURGED", []wire.Frame{&wire.Purged{}}},
+		{"offset 6, which was not requested", []wire.Frame{delivery(6, "below")}},
+		{"offset 8, which was not requested", []wire.Frame{delivery(8, "a"), delivery(8, "twice")}},
+		{"offset 10, which was not requested", []wire.Frame{delivery(8, "a"), delivery(9, "b"), delivery(10, "too many")}},
+		{"the next offset is 7", []wire.Frame{&wire.PeekEnd{Next: 7, More: true}}},
+		{"unexpected PURGED frame", []wire.Frame{&wire.Purged{}}},
 		{"the connection to", nil},
 	}
 	s := newScript(t)
@@ -144,10 +144,10 @@ func TestRequests(t *testing.T) {
 	}{
 		{purge, &wire.Purge{Queue: "demo"}, &wire.Purged{Count: 300, Left: 2}, ""},
 		{purge, &wire.Purge{Queue: "demo"}, &wire.ErrorFrame{Code: wire.NotAllowed}, "may not do that"},
-		{purge, &wire.Purge{Queue: "demo"}, &wire.Done{}, "it answered PURGE with DONE"},
+		{purge, &wire.Purge{Queue: "demo"}, &wire.Done{}, "unexpected DONE frame in response to PURGE"},
 		{purge, &wire.Purge{Queue: "demo"}, nil, "may or may not have been done"},
 		{unsubscribe, &wire.Unsubscribe{Queue: "demo", Subscription: "s"}, &wire.Done{}, ""},
-		{unsubscribe, &wire.Unsubscribe{Queue: "demo", Subscription: "s"}, &wire.Purged{}, "with PURGED"},
+		{unsubscribe, &wire.Unsubscribe{Queue: "demo", Subscription: "s"}, &wire.Purged{}, "unexpected PURGED frame"},
 		{retire, &wire.Retire{Queue: "demo", Producer: "p1"}, &wire.Done{}, ""},
 		{
 			retire, &wire.Retire{Queue: "demo", Producer: "p1"},

@@ -10,24 +10,24 @@ import (
 	"weida/broker/wire"
 )
 
-// Message is what is published. Its body is Bytes, or what is read from Body.
+// Message is a message to publish. Its body is Bytes, or is read from Body.
 type Message struct {
-	// Bytes is the body if Body is nil; at most wire.InlineMax. It is copied.
+	// Bytes is the body if Body is nil. It is copied, and must not exceed wire.InlineMax.
 	Bytes []byte
-	// Body is read once, before Send returns. A large one of a producer with an id that is an io.Seeker
-	// may be read again from where it stood, until the message's result.
+	// Body is read before Send returns. If the body is large, the producer has an ID and Body is an io.Seeker, it may be
+	// read again from the same offset until the message has its result.
 	Body   io.Reader
-	Length int64     // of Body in bytes; below 0 means "until its end", which has to come within wire.InlineMax
-	Want   wire.Want // zero: the producer's
-	// Within is how long, from its commit on, a message waits for the replicas that its want asks for; then its outcome is
-	// below_request. Zero is the node's own time, 5 s; a minute is the most.
+	Length int64     // of Body, in bytes; if negative, Body is read to its end, at most wire.InlineMax bytes
+	Want   wire.Want // the evidence to request; if zero, the producer's
+	// Within is how long after its commit the message waits for the requested replicas, before it ends as below_request.
+	// Zero means the node's default of 5 s. The maximum is a minute.
 	Within time.Duration
-	// Seq is the message's sequence; 0 is the producer's next. A sequence that was sent is sent again
-	// under the same number only if it was refused or indeterminate.
+	// Seq is the message's sequence; 0 means the producer's next one. Reuse a sequence only for a message that was refused
+	// or indeterminate.
 	Seq uint64
 }
 
-// within is Within as frames have it.
+// within returns Within in milliseconds, clamped to what a frame can carry.
 func (m *Message) within() uint64 {
 	if m.Within <= 0 {
 		return 0
@@ -35,14 +35,14 @@ func (m *Message) within() uint64 {
 	return uint64(min(max(m.Within.Milliseconds(), 1), wire.WithinMax))
 }
 
-// large says that the body has a stream of its own.
+// large reports whether the body needs its own stream.
 func (m *Message) large() bool { return m.Body != nil && m.Length > wire.InlineMax }
 
-// appendBody reads a body that is not large behind dst.
+// appendBody appends a small body to dst.
 func (m *Message) appendBody(dst []byte) ([]byte, error) {
 	if m.Body == nil {
 		if len(m.Bytes) > wire.InlineMax {
-			return dst, fmt.Errorf("client: a body above %d bytes is given as a reader with its length", wire.InlineMax)
+			return dst, fmt.Errorf("client: Message.Bytes exceeds %d bytes; use Body and Length", wire.InlineMax)
 		}
 		return append(dst, m.Bytes...), nil
 	}
@@ -59,7 +59,7 @@ func (m *Message) appendBody(dst []byte) ([]byte, error) {
 	case err != nil:
 		return dst, fmt.Errorf("client: read the message's body: %w", err)
 	case len(b) > wire.InlineMax:
-		return dst, fmt.Errorf("client: a body above %d bytes needs its length to be given", wire.InlineMax)
+		return dst, fmt.Errorf("client: Message.Body exceeds %d bytes; set Length", wire.InlineMax)
 	}
 	return append(dst, b...), nil
 }
@@ -78,18 +78,18 @@ type Outcome string
 const (
 	OK            Outcome = "ok"
 	Refused       Outcome = "refused"       // definitely not stored
-	BelowRequest  Outcome = "below_request" // stored, with less than was asked
-	Indeterminate Outcome = "indeterminate" // nobody knows
+	BelowRequest  Outcome = "below_request" // stored, with weaker evidence than requested
+	Indeterminate Outcome = "indeterminate" // may or may not be stored
 )
 
-// Result is the end of one publish.
+// Result describes how one publish ended.
 type Result struct {
 	Seq       uint64
 	Outcome   Outcome
-	Evidence  wire.Evidence // with ok and below_request
+	Evidence  wire.Evidence // set if the outcome is ok or below_request
 	Committed bool          // Offset and Term are known
 	Offset    uint64
 	Term      uint64
-	Err       *wire.Error // unless ok
+	Err       *wire.Error // nil if the outcome is ok
 	Latency   time.Duration
 }

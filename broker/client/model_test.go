@@ -45,7 +45,7 @@ type memory struct {
 
 func newModel(t *testing.T) *model {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	dir := t.TempDir()
 	id := func(name string) *endpoint.Identity {
@@ -311,7 +311,7 @@ func (f *flight) publish(p *wire.Publish, body string) {
 	f.open = append(f.open, &wire.EvidenceFrame{First: p.Seq, Count: 1, Evidence: written, Offset: offset, Term: 1})
 }
 
-// answer sends what is owed, runs as one frame.
+// answer sends the pending responses, one frame per run of messages.
 func (f *flight) answer() {
 	var run *wire.EvidenceFrame
 	for _, a := range f.open {

@@ -8,24 +8,23 @@ import (
 	"weida/broker/wire"
 )
 
-// PeekOptions say what to look at. The zero value is everything that is in the queue.
+// PeekOptions select the messages to peek at. The zero value selects all.
 type PeekOptions struct {
 	From  uint64 // lowest offset
-	Count uint64 // at most so many messages; no bound if zero
+	Count uint64 // the most messages to return; no limit if zero
 }
 
-// ErrPeeked is a settle of a message that was only looked at.
-var ErrPeeked = errors.New("client: a message that was peeked at is nobody's delivery and cannot be settled; " +
-	"nothing was changed; consume the queue instead")
+// ErrPeeked is returned by an attempt to settle a message from Peek.
+var ErrPeeked = errors.New("client: a peeked message cannot be settled; nothing was changed; use a Consumer")
 
-// peekPage bounds the messages asked for at once.
+// peekPage limits the messages requested on one stream.
 const peekPage = 1024
 
-// Peek yields messages of a queue in order of offset, without taking them: nothing changes by it, and
-// they cannot be settled (ErrPeeked). A Delivery's Attempt is the number of deliveries made so far. Messages
-// that come or go meanwhile may be seen or not. Only the last comes with an error: *wire.Error, such as
-// wire.UnknownQueue, or that of the connection, or ctx's. A large body has to be read before the next message
-// is asked for.
+// Peek iterates over a queue's messages in offset order, without changing anything. They cannot be settled (ErrPeeked).
+// A Delivery's Attempt is the number of deliveries so far. Messages that are added or removed meanwhile may or may not
+// appear. Read a large body before requesting the next message.
+//
+// An error ends the iteration: a *wire.Error (such as wire.UnknownQueue), a connection error or ctx's error.
 func (c *Client) Peek(ctx context.Context, queue string, o PeekOptions) iter.Seq2[*Delivery, error] {
 	return func(yield func(*Delivery, error) bool) {
 		if err := checkNames(queue, ""); err != nil {
@@ -47,10 +46,10 @@ func (c *Client) Peek(ctx context.Context, queue string, o PeekOptions) iter.Seq
 			case err != nil:
 				yield(nil, err)
 				return
-			case end == nil || !end.More: // nobody wants more, or there is none
+			case end == nil || !end.More: // the caller stopped, or the queue has no more
 				return
 			case end.Next <= from:
-				yield(nil, broke("a peek from offset %d went on at %d", from, end.Next))
+				yield(nil, protocolError("a peek from offset %d did not advance: the next offset is %d", from, end.Next))
 				return
 			}
 			from, left = end.Next, left-page.seen
@@ -58,15 +57,15 @@ func (c *Client) Peek(ctx context.Context, queue string, o PeekOptions) iter.Seq
 	}
 }
 
-// peek is one stream that shows messages.
+// peek is the progress of one page of a Peek.
 type peek struct {
 	queue       string
 	from, count uint64
 	seen        uint64
 }
 
-// run yields what one stream shows; when that is lost, another run goes on from there. No end and no
-// error: the caller wants no more.
+// run passes the messages of one stream to yield. If the stream is lost, another run resumes after the last message. It
+// returns nil, nil if the caller stopped iterating.
 func (p *peek) run(ctx context.Context, l *link, yield func(*Delivery, error) bool) (*wire.PeekEnd, error) {
 	ctx, cancel := context.WithCancel(ctx) // the bodies end with the page
 	defer cancel()
@@ -87,26 +86,22 @@ func (p *peek) run(ctx context.Context, l *link, yield func(*Delivery, error) bo
 		switch f := f.(type) {
 		case *wire.PeekEnd:
 			return f, nil
-		case *wire.ErrorFrame:
-			return nil, &wire.Error{Code: f.Code, Detail: f.Detail}
-		case *wire.Redirect:
-			return nil, f.AsError()
 		case *wire.Deliver:
 			if p.seen == p.count || f.Offset < p.from {
-				return nil, broke("it answered a peek with offset %d, which was not asked for", f.Offset)
+				return nil, protocolError("a peek returned offset %d, which was not requested", f.Offset)
 			}
 			p.from, p.seen = f.Offset+1, p.seen+1
 			if !p.show(ctx, l, f, yield) {
 				return nil, nil
 			}
 		default:
-			return nil, broke("it answered a peek with %v", f.Type())
+			return nil, frameError(f, "in response to a peek")
 		}
 	}
 }
 
 func (p *peek) show(ctx context.Context, l *link, f *wire.Deliver, yield func(*Delivery, error) bool) bool {
-	d := newDelivery(p.queue, f, &origin{bodies: &l.bodies, life: ctx, lost: l.lost})
+	d := newDelivery(p.queue, f, &origin{bodies: &l.bodies, ctx: ctx, lost: l.lost})
 	defer d.discard()
 	if f.Large {
 		defer context.AfterFunc(ctx, d.discard)()

@@ -48,7 +48,7 @@ func TestManyProducersAndConsumers(t *testing.T) {
 		return err
 	}
 	each(producers, func(i int) (err error) {
-		o := client.ProducerOptions{Want: written, ID: fmt.Sprint("p", i), Window: 1, Patience: patience}
+		o := client.ProducerOptions{Want: written, ID: fmt.Sprint("p", i), Window: 1, Patience: testTimeout}
 		ps[i], err = c.Producer(ctx, "demo", o)
 		return err
 	})
@@ -57,7 +57,7 @@ func TestManyProducersAndConsumers(t *testing.T) {
 	h.start()
 	each(producers, publish)
 	each(consumers, func(i int) (err error) {
-		ks[i], err = c.Consumer(ctx, "demo", client.ConsumerOptions{Limit: 1, Patience: patience})
+		ks[i], err = c.Consumer(ctx, "demo", client.ConsumerOptions{Limit: 1, Patience: testTimeout})
 		return err
 	})
 	each(consumers, func(i int) error {
@@ -76,8 +76,8 @@ func TestManyProducersAndConsumers(t *testing.T) {
 	each(producers, func(i int) error { return ps[i].Close(ctx) })
 }
 
-// A node that keeps the connection alive and answers nothing holds no opening beyond its patience.
-func TestOpeningEndsWithPatience(t *testing.T) {
+// A node that keeps the connection alive and answers nothing cannot delay an open beyond its timeout.
+func TestOpenTimesOut(t *testing.T) {
 	t.Parallel()
 	s := newScript(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

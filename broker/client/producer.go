@@ -8,28 +8,27 @@ import (
 	"weida/broker/wire"
 )
 
-// ProducerOptions say how to publish. Want is required.
+// ProducerOptions configure a Producer. Want is required.
 type ProducerOptions struct {
 	Want wire.Want // required
-	// ID is the producer id, at most 64 bytes, bound to the identity that uses it first. With one the
-	// queue knows a message that it has by its sequence and never stores it twice, so that everything
-	// unanswered is sent again when a connection is lost. Without, sequences count from 1 and are
-	// forgotten with the producer, and what a lost connection leaves unanswered is indeterminate.
-	// A program that starts again sends first, in order and with their Seq, the messages that it is in doubt
-	// about: the first message that is sent gives up what is older.
+	// ID is the producer id, of at most 64 bytes. It belongs to the identity that uses it first. With an ID, the queue
+	// detects duplicates by their sequence, and the producer resends unanswered messages after a lost connection.
+	// Without one, sequences start at 1, and a lost connection leaves the unanswered messages indeterminate.
+	//
+	// After a restart, a program first resends the messages whose outcome it does not know, in order and with their
+	// Seq. The first message sent retires all lower sequences.
 	//
 	// An id has one producer at a time. Opening a producer ends an older one of the same id, in any process, with
 	// wire.ProducerFenced.
 	ID string
-	// Window is how many messages may lie between the oldest without an answer and the newest, both
-	// counted; 1024 if zero, never more than the broker allows.
+	// Window limits the span of sequences from the oldest unanswered message to the newest, inclusive. The default is
+	// 1024. The broker's limit applies if it is lower.
 	Window int
-	// WindowBytes bounds the bytes of their inline bodies; 16 MiB if zero, never more than the broker allows.
+	// WindowBytes limits the bytes of their inline bodies. The default is 16 MiB; a lower limit of the broker applies.
 	WindowBytes int64
-	// Patience is how long a lost connection is tried to be made again, from when something waits for
-	// it. If zero it is 30 s with an ID, and without one the producer ends with its connection. Below
-	// zero it does so in any case.
-	// Opening the first one takes as long at most, and 30 s if this is zero.
+	// Patience is how long the producer tries to reconnect, counted from when a message is waiting. The default is 30 s
+	// with an ID. If it is negative, or zero without an ID, the producer ends with its connection. It also limits opening
+	// the producer, to 30 s by default.
 	Patience time.Duration
 }
 
@@ -47,45 +46,45 @@ func (o *ProducerOptions) defaults() {
 		o.WindowBytes = windowBytesDefault
 	}
 	if o.Patience == 0 && o.ID != "" {
-		o.Patience = patienceDefault
+		o.Patience = defaultTimeout
 	}
 }
 
 // Producer publishes to one queue.
 type Producer struct {
-	c     *Client
-	queue string
-	o     ProducerOptions
-	offer wire.Evidence
-	life  context.Context // ends when nothing is waited for any more
-	end   context.CancelFunc
-	ended sync.WaitGroup
+	c      *Client
+	queue  string
+	o      ProducerOptions
+	offer  wire.Evidence
+	ctx    context.Context // ends when the producer has ended
+	cancel context.CancelFunc
+	ended  sync.WaitGroup
 
-	instance  uint64 // tells this producer from others of its id; 0 without an id
+	instance  uint64 // distinguishes this producer from others with its id; 0 without an id
 	inherited uint64 // sequences below it may have been stored by an earlier producer of the id
 
-	order chan struct{} // holds one token: who has it may send
-	small []byte        // owned by who has the token
-	piece []byte        // likewise
+	order chan struct{} // a lock that orders the calls of Send, and can be awaited with a context
+	small []byte        // guarded by order; buffer for a small body
+	piece []byte        // guarded by order; buffer for copying a large body
 
-	highest uint64 // owned by run; highest sequence that is known to be in the queue
+	highest uint64 // used only by run; the highest sequence known to be committed
 
-	mu      sync.Mutex
-	moved   *sync.Cond   // of mu: window, closing, err or a large body's turn changed
-	work    *sync.Cond   // of mu: there may be something to write, or nothing will be any more
-	window  window       // guarded by mu
-	s       *session     // guarded by mu; the stream in use, or nil
-	streams uint64       // guarded by mu; number of streams so far
-	unsent  uint64       // guarded by mu; above every sequence that was written to a stream, and at least inherited
-	closing bool         // guarded by mu
-	left    error        // guarded by mu; why messages became indeterminate since the last Flush
-	err     error        // guarded by mu; why nothing is sent any more
-	frame   wire.Publish // guarded by mu; memory of the one that is written
+	mu       sync.Mutex
+	changed  *sync.Cond      // on mu: window, closing, err or a large body's target changed
+	work     *sync.Cond      // on mu: there may be something to write, or the writer must stop
+	window   window          // guarded by mu
+	stream   *producerStream // guarded by mu; the current stream, or nil
+	streams  uint64          // guarded by mu; number of streams so far
+	unsent   uint64          // guarded by mu; above every sequence that was written to a stream, and at least inherited
+	closing  bool            // guarded by mu
+	flushErr error           // guarded by mu; why messages became indeterminate since the last Flush
+	err      error           // guarded by mu; why the producer ended
+	frame    wire.Publish    // guarded by mu; reused for encoding
 }
 
-// Producer opens a stream to a queue. Errors: *wire.Error with wire.UnknownQueue, wire.NotOffered or
-// wire.NoLevel (the want), wire.ProducerOwned or wire.TooManyProducers (the id), or another code;
-// *endpoint.UnreachableError; *ProtocolError; ctx's.
+// Producer opens a producer on a queue. The error is a *wire.Error, an *endpoint.UnreachableError, a *ProtocolError or
+// ctx's error. Common codes are wire.UnknownQueue, wire.NotOffered and wire.NoLevel for the requested evidence, and
+// wire.ProducerOwned and wire.TooManyProducers for the id.
 func (c *Client) Producer(ctx context.Context, queue string, o ProducerOptions) (*Producer, error) {
 	if err := o.Want.Validate(); err != nil {
 		return nil, &wire.Error{Code: wire.NoLevel, Detail: err.Error()}
@@ -93,7 +92,7 @@ func (c *Client) Producer(ctx context.Context, queue string, o ProducerOptions) 
 	if err := checkNames(queue, o.ID); err != nil {
 		return nil, err
 	}
-	opening := openingPatience(o.Patience)
+	opening := openTimeout(o.Patience)
 	o.defaults()
 	p := &Producer{c: c, queue: queue, o: o, order: make(chan struct{}, 1)}
 	if o.ID != "" {
@@ -114,9 +113,9 @@ func (c *Client) Producer(ctx context.Context, queue string, o ProducerOptions) 
 		p.inherited = p.window.next
 		p.unsent = p.inherited
 	}
-	p.moved, p.work = sync.NewCond(&p.mu), sync.NewCond(&p.mu)
-	p.life, p.end = context.WithCancel(context.Background())
-	p.enter(first)
+	p.changed, p.work = sync.NewCond(&p.mu), sync.NewCond(&p.mu)
+	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.attach(first)
 	p.ended.Go(p.run)
 	return p, nil
 }
@@ -131,28 +130,28 @@ func (p *Producer) opening() *wire.OpenProducer {
 	return open
 }
 
-// checkOpened refuses a stream on which nothing could ever be sent.
+// checkOpened closes a stream whose in-flight limit allows no message.
 func checkOpened(o *opened) error {
 	if o.answer.InFlight == 0 || o.answer.InFlightSize == 0 {
 		o.finish()
-		return broke("it lets no message be under way")
+		return protocolError("the in-flight limit is zero")
 	}
 	return nil
 }
 
-// Offer is the strongest evidence the queue gives.
+// Offer returns the strongest evidence that the queue gives.
 func (p *Producer) Offer() wire.Evidence { return p.offer }
 
-// Next is the sequence of the next message that names none: for a producer with an id one above all that
-// the queue has seen of it, or that were sent since.
+// Next returns the sequence that the next message without a Seq gets. With an ID, it is above every sequence that the
+// queue has seen from that id or that was sent since.
 func (p *Producer) Next() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.window.next
 }
 
-// Publish sends one message and waits for its result. When ctx ends first the result is indeterminate; the
-// message still goes its way. The error is Send's.
+// Publish sends one message and waits for its result. If ctx ends first, the result is indeterminate and the message is
+// still sent. The errors are those of Send.
 func (p *Producer) Publish(ctx context.Context, m Message) (Result, error) {
 	done := make(chan Result, 1)
 	start := time.Now()
@@ -166,39 +165,20 @@ func (p *Producer) Publish(ctx context.Context, m Message) (Result, error) {
 	case <-ctx.Done():
 		return Result{
 			Seq: seq, Outcome: Indeterminate, Latency: time.Since(start),
-			Err: &wire.Error{Code: wire.ConnectionLost, Detail: "Nobody waited for the answer: " + ctx.Err().Error()},
+			Err: &wire.Error{Code: wire.ConnectionLost, Detail: "The caller stopped waiting: " + ctx.Err().Error()},
 		}, nil
 	}
 }
 
-// wait waits, with mu held, until ready holds, nothing is sent any more or ctx ends.
-func (p *Producer) wait(ctx context.Context, ready func() bool) error {
-	if ready() {
-		return nil
-	}
-	stop := context.AfterFunc(ctx, p.wakeAll)
-	defer stop()
-	for !ready() {
-		if p.err != nil {
-			return p.err
-		}
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		p.moved.Wait()
-	}
-	return nil
-}
-
 func (p *Producer) wakeAll() {
 	p.mu.Lock()
-	p.moved.Broadcast()
+	p.changed.Broadcast()
 	p.work.Broadcast()
 	p.mu.Unlock()
 }
 
-// Flush waits until everything sent so far has its result and its done has returned. An error is ctx's, or
-// why messages became indeterminate since the last Flush: *LostError, *ProtocolError, *wire.Error.
+// Flush waits until every message sent so far has its result and its done callback has returned. The error is ctx's, or
+// the reason why messages became indeterminate since the last Flush: a *LostError, *ProtocolError or *wire.Error.
 func (p *Producer) Flush(ctx context.Context) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -209,28 +189,28 @@ func (p *Producer) Flush(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		p.moved.Wait()
+		p.changed.Wait()
 	}
-	left := p.left
+	left := p.flushErr
 	if p.err == nil {
-		p.left = nil
+		p.flushErr = nil
 	}
 	return left
 }
 
-// Close waits for what is unanswered, as long as ctx allows, and ends the stream. What is then still
-// unanswered is indeterminate. Its error is Flush's.
+// Close waits for the unanswered messages until ctx ends, and closes the stream. Messages that are still unanswered
+// become indeterminate. The errors are those of Flush.
 func (p *Producer) Close(ctx context.Context) error {
 	err := p.Flush(ctx)
 	p.mu.Lock()
 	p.closing = true
 	p.mu.Unlock()
 	p.wakeAll()
-	stop := context.AfterFunc(ctx, p.end)
-	late := time.AfterFunc(closePatience, p.end) // the broker has only the stream left to end
+	stop := context.AfterFunc(ctx, p.cancel)
+	late := time.AfterFunc(closeTimeout, p.cancel) // all that remains is for the broker to end the stream
 	p.ended.Wait()
 	late.Stop()
 	stop()
-	p.end()
+	p.cancel()
 	return err
 }

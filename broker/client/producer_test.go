@@ -68,7 +68,7 @@ func TestOutcomes(t *testing.T) {
 	}
 	b.send(
 		&wire.EvidenceFrame{First: 1, Count: 2, Evidence: flushed, Offset: 17, Term: 6},
-		&wire.Refused{Seq: 4, Code: wire.DiskFull, Detail: "no room"},
+		&wire.Refused{Seq: 4, Code: wire.DiskFull, Detail: "no space"},
 		&wire.Indeterminate{Seq: 3, Code: wire.StoreFailed, Detail: "flush"},
 		&wire.Below{Seq: 5, Evidence: written, Offset: 19, Term: 6, Code: wire.NotOffered},
 		&wire.EvidenceFrame{First: 6, Count: 1, Evidence: written, Offset: 20, Term: 7})
@@ -77,7 +77,7 @@ func TestOutcomes(t *testing.T) {
 			t.Errorf("%+v", res)
 		}
 	}
-	if res := r.next(4, client.Refused); res.Committed || res.Err.Code != wire.DiskFull || res.Err.Detail != "no room" {
+	if res := r.next(4, client.Refused); res.Committed || res.Err.Code != wire.DiskFull || res.Err.Detail != "no space" {
 		t.Errorf("%+v", res)
 	}
 	if res := r.next(3, client.Indeterminate); res.Committed || res.Err.Code != wire.StoreFailed {

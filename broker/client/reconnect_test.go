@@ -46,7 +46,7 @@ func knows(low, next uint64) *wire.Opened {
 // stubborn is a producer with an id that does not end with its connection.
 func (s *script) stubborn() (*client.Producer, *side) {
 	s.t.Helper()
-	p, b := s.identified(client.ProducerOptions{Patience: patience}, 1, 1)
+	p, b := s.identified(client.ProducerOptions{Patience: testTimeout}, 1, 1)
 	s.t.Cleanup(func() {
 		ended, cancel := context.WithCancel(s.ctx)
 		cancel()
@@ -194,12 +194,12 @@ func TestStoppingBrokerIsLeft(t *testing.T) {
 	b.send(&wire.ErrorFrame{Code: wire.Stopping})
 	b.givenUp()
 	s.send(p, r, "a")
-	old, quiet := s.conn, make(chan bool)
+	old, drained := s.conn, make(chan bool)
 	go func() {
 		if _, err := old.AcceptStream(s.ctx); err == nil {
 			t.Error("a broker that stops is asked once more")
 		}
-		close(quiet)
+		close(drained)
 	}()
 	b = s.reopened(knows(1, 1))
 	b.publish(1)
@@ -214,7 +214,7 @@ func TestStoppingBrokerIsLeft(t *testing.T) {
 	case <-s.ctx.Done():
 		t.Error("the old connection does not end")
 	}
-	<-quiet
+	<-drained
 }
 
 // givenUp expects the client to have given its side up.
@@ -282,8 +282,9 @@ func TestBrokenProtocolIsFinal(t *testing.T) {
 	}
 }
 
-// Patience ends: what was under way is indeterminate, and the error says what was lost and what was tried.
-func TestPatienceEnds(t *testing.T) {
+// When reconnecting times out, unanswered messages are indeterminate, and the error says what was lost and what was
+// tried.
+func TestReconnectTimesOut(t *testing.T) {
 	s := newScript(t)
 	p, b := s.identified(client.ProducerOptions{Patience: time.Millisecond}, 1, 1)
 	r := s.results()
@@ -292,7 +293,7 @@ func TestPatienceEnds(t *testing.T) {
 	s.gone()
 	r.next(1, client.Indeterminate)
 	var lost *client.LostError
-	if err := p.Close(s.ctx); !errors.As(err, &lost) || !strings.Contains(err.Error(), "could not be made again") {
+	if err := p.Close(s.ctx); !errors.As(err, &lost) || !strings.Contains(err.Error(), "reconnecting failed") {
 		t.Errorf("Close: %v", err)
 	}
 	if err := p.Send(s.ctx, message("b"), r.done); !errors.As(err, &lost) {
@@ -360,10 +361,10 @@ func TestClientClosesWhileLost(t *testing.T) {
 	}
 }
 
-// Without an id nothing is sent twice, with patience or without; with it, later messages have a stream again.
+// Without an id nothing is sent twice, even if the producer reconnects; only later messages use the new stream.
 func TestWithoutIDNothingIsSentAgain(t *testing.T) {
 	s := newScript(t)
-	p, b := s.producer(client.ProducerOptions{Want: written, Patience: patience}, 100, 1<<20)
+	p, b := s.producer(client.ProducerOptions{Want: written, Patience: testTimeout}, 100, 1<<20)
 	r := s.results()
 	s.send(p, r, "a", "b")
 	b.publish(1)

@@ -1,9 +1,12 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
+	"math"
 	"net"
 	"net/netip"
 	"slices"
@@ -17,21 +20,21 @@ import (
 const (
 	// PortDefault is the UDP port of an address that names none.
 	PortDefault = 7443
-	// AddressesMax bounds what names resolve to, all together.
+	// AddressesMax limits the resolved addresses of all names together.
 	AddressesMax = 8
 	// targetsMax bounds the targets of SRV records that are looked up for one name.
 	targetsMax = 4 * AddressesMax
 )
 
-// Resolver looks names up. *net.Resolver is one.
+// Resolver looks up names. *net.Resolver implements it.
 type Resolver interface {
 	LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error)
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
-// addresses are what Options.Addrs stand for now, at most AddressesMax. A name without a port stands for the targets
-// of _weida._udp.NAME, by priority and weight, or else for its own addresses with PortDefault. DNS decides nothing
-// about trust: the node at an address has to prove a trusted key.
+// addresses resolves Options.Addrs to at most AddressesMax addresses. A name without a port resolves to the targets of
+// _weida._udp.NAME, by priority and weight, or else to its own addresses with PortDefault. DNS is not trusted: the node
+// at an address must prove a trusted key.
 func (c *Client) addresses(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialMax)
 	defer cancel()
@@ -122,4 +125,31 @@ func (c *Client) lookup(ctx context.Context, host, port string) ([]string, error
 		list = append(list, net.JoinHostPort(ip.Unmap().String(), port))
 	}
 	return list, nil
+}
+
+// srvOrder orders SRV records as RFC 2782 asks: by priority, and within a priority at random in proportion to weight.
+// Each client draws its order once. It gets the same order at every lookup, because it remembers the address that
+// answered by its position. The zero value is ready.
+type srvOrder struct {
+	once sync.Once
+	seed maphash.Seed
+}
+
+// sorted returns the records in the order in which to try them.
+func (o *srvOrder) sorted(records []*net.SRV) []*net.SRV {
+	o.once.Do(func() { o.seed = maphash.MakeSeed() })
+	return slices.SortedStableFunc(slices.Values(records), func(a, b *net.SRV) int {
+		return cmp.Or(cmp.Compare(a.Priority, b.Priority), cmp.Compare(o.rank(a), o.rank(b)))
+	})
+}
+
+// zeroWeight replaces weight 0, giving it a very small chance to come before a greater weight.
+const zeroWeight = 1e-6
+
+// rank is exponentially distributed with the record's weight as the rate. Among such values, each is the smallest
+// with a probability proportional to its rate.
+func (o *srvOrder) rank(r *net.SRV) float64 {
+	hash := maphash.Comparable(o.seed, net.SRV{Target: r.Target, Port: r.Port})
+	uniform := float64(hash>>11+1) / (1 << 53) // in (0, 1]
+	return -math.Log(uniform) / max(float64(r.Weight), zeroWeight)
 }

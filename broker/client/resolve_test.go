@@ -71,7 +71,7 @@ const (
 	dnsSRV  = 33
 )
 
-// answer reads the question behind the header and appends the records that it asks for.
+// answer reads the question after the header and appends the records that it asks for.
 func (z *zone) answer(q []byte) ([]byte, bool) {
 	at, labels := 12, []string(nil)
 	for at < len(q) && q[at] > 0 {
@@ -158,7 +158,7 @@ func TestDiscoveryBySRV(t *testing.T) {
 	h.asked(1, 1)
 }
 
-// Without an SRV record a name stands for its own addresses, with the default port; with a port no record is
+// Without an SRV record a name resolves to its own addresses, with the default port; with a port no record is
 // asked for; and an address is an address.
 func TestDiscoveryByAddress(t *testing.T) {
 	h := newHall(t, 2)

@@ -16,14 +16,14 @@ import (
 func TestNodeRestarts(t *testing.T) {
 	const n, restarts = 4000, 3
 	h := newHome(t)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	p, err := h.client().Producer(ctx, "demo", client.ProducerOptions{Want: written, ID: "p1", Patience: patience})
+	p, err := h.client().Producer(ctx, "demo", client.ProducerOptions{Want: written, ID: "p1", Patience: testTimeout})
 	if err != nil {
 		t.Fatal(err)
 	}
 	k, err := h.client().Consumer(ctx, "demo", client.ConsumerOptions{
-		Subscription: "s", Credit: 100, Patience: patience,
+		Subscription: "s", Credit: 100, Patience: testTimeout,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -11,11 +11,11 @@ import (
 	"weida/broker/wire"
 )
 
-func stands(delivered, limit uint64) *wire.Opened {
+func openedAt(delivered, limit uint64) *wire.Opened {
 	return &wire.Opened{Offer: flushed, Delivered: delivered, Limit: limit}
 }
 
-// A durable consumer goes on from where its subscription stands. What it had and did not settle
+// A durable consumer resumes at its subscription's position. What it had and did not settle
 // is stale, what it had not even handed over is not handed over, and all of that comes again.
 func TestConsumerGoesOn(t *testing.T) {
 	s := newScript(t)
@@ -33,7 +33,7 @@ func TestConsumerGoesOn(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.conn.Close()
-	b = s.reopened(stands(3, 6))
+	b = s.reopened(openedAt(3, 6))
 	refusedWith(t, open.Accept(s.ctx), wire.StaleSettle)
 	again := delivery(1, "b")
 	again.Attempt = 2
@@ -89,7 +89,7 @@ func TestSettlesLostInBetween(t *testing.T) {
 		stale[0].Err.Code != wire.ConnectionLost {
 		t.Errorf("Flush: %+v, %v", stale, err)
 	}
-	b = s.reopened(stands(3, 4))
+	b = s.reopened(openedAt(3, 4))
 	b.send(delivery(7, "c"))
 	p.get(7)
 	b.send(&wire.Settled{Offset: 1, Attempt: 1}) // of the stream before: not on this one
@@ -106,7 +106,7 @@ func TestLimitOverTwoStreams(t *testing.T) {
 	p := s.pull(k)
 	p.get(0)
 	s.conn.Close()
-	b = s.reopened(stands(103, 103))
+	b = s.reopened(openedAt(103, 103))
 	b.credit(105)
 	b.send(delivery(1, "b"), delivery(2, "c"))
 	p.get(1)
@@ -132,7 +132,7 @@ func TestLargeDeliveryOverTwoStreams(t *testing.T) {
 	if _, err := io.ReadAll(d.Body()); err == nil {
 		t.Error("the body was whole")
 	}
-	b = s.reopened(stands(1, 256))
+	b = s.reopened(openedAt(1, 256))
 	b.deliverLarge(0, body, digest, whole(head, body, digest[:]))
 	read(t, p.get(0), body)
 	b.closes(k)
@@ -160,7 +160,7 @@ func TestConsumersThatEnd(t *testing.T) {
 	s.gone()
 	var lost *client.LostError
 	p := s.pull(k)
-	if _, err, ok := p.next(); !ok || !errors.As(err, &lost) || !strings.Contains(err.Error(), "could not be made again") {
+	if _, err, ok := p.next(); !ok || !errors.As(err, &lost) || !strings.Contains(err.Error(), "reconnecting failed") {
 		t.Errorf("got %v", err)
 	}
 	k.Close()

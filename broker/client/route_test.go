@@ -155,7 +155,7 @@ func TestLeadershipMovesUnderAProducer(t *testing.T) {
 		h.nodes[0].says(hallOpened)
 		h.nodes[1].says(knows(1, 4))
 		p, err := h.client().Producer(h.ctx, "demo", client.ProducerOptions{
-			Want: wire.Replicated(2, wire.Flushed), ID: id, Patience: patience,
+			Want: wire.Replicated(2, wire.Flushed), ID: id, Patience: testTimeout,
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -204,7 +204,7 @@ func TestLeaderDiesUnderAProducer(t *testing.T) {
 	h.nodes[0].says(hallOpened)
 	h.nodes[1].says(quorum, &wire.ErrorFrame{Code: wire.LeaderChanged}, h.nodes[0].to(5), h.nodes[2].to(6))
 	h.nodes[2].says(quorum, h.nodes[1].to(0), hallOpened)
-	p, err := h.client().Producer(h.ctx, "demo", client.ProducerOptions{Want: written, ID: "p1", Patience: patience})
+	p, err := h.client().Producer(h.ctx, "demo", client.ProducerOptions{Want: written, ID: "p1", Patience: testTimeout})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -268,7 +268,7 @@ func TestLeadershipMovesUnderAConsumer(t *testing.T) {
 func TestUntrustedRedirectUnderAProducer(t *testing.T) {
 	h := newHall(t, 3)
 	h.nodes[0].says(hallOpened)
-	p, err := h.client().Producer(h.ctx, "demo", client.ProducerOptions{Want: written, ID: "p1", Patience: patience})
+	p, err := h.client().Producer(h.ctx, "demo", client.ProducerOptions{Want: written, ID: "p1", Patience: testTimeout})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,8 +15,8 @@ import (
 	"weida/fsync"
 )
 
-// patience bounds a hang and decides nothing else.
-const patience = 5 * time.Minute
+// testTimeout only ends a test that hangs.
+const testTimeout = 5 * time.Minute
 
 // script is a broker that does what the test says, frame by frame, over real QUIC.
 type script struct {
@@ -51,7 +51,7 @@ func newScripts(t *testing.T) (*script, *endpoint.Listener) {
 
 func newScriptAt(t *testing.T, more ...func(func() *endpoint.Listener) string) *script {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	dir := t.TempDir()
 	id := func(name string) *endpoint.Identity {
@@ -135,7 +135,7 @@ func (s *script) accept() (*side, wire.Frame) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	if err := stream.SetDeadline(time.Now().Add(patience)); err != nil {
+	if err := stream.SetDeadline(time.Now().Add(testTimeout)); err != nil {
 		s.t.Fatal(err)
 	}
 	b := &side{s, stream, wire.NewReader(stream)}

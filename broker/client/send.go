@@ -7,12 +7,12 @@ import (
 	"weida/broker/wire"
 )
 
-// Send takes one message and waits only for a place in the window; a small body is copied, and a large
-// one is sent, before it returns. On an error nothing was taken and done will not be called; else done
-// is called exactly once, with the message's sequence and result.
+// Send queues one message, waiting only for a slot in the window. Before it returns, it copies a small body or sends
+// a large one. If it returns an error, the message was not taken and done is not called. Otherwise done is called
+// exactly once, with the message's result.
 //
-// Errors: *wire.Error for what cannot be sent (wire.NoLevel; wire.BadSequence and wire.SequenceRetired for a
-// Seq that was passed); ErrClosed; why the producer ended, such as *LostError or wire.ProducerFenced; ctx's.
+// The error is ErrClosed, ctx's error, the reason why the producer ended (such as a *LostError or
+// wire.ProducerFenced), or a *wire.Error for an invalid message (wire.NoLevel, wire.BadSequence, wire.SequenceRetired).
 func (p *Producer) Send(ctx context.Context, m Message, done func(Result)) error {
 	if done == nil {
 		done = func(Result) {}
@@ -44,7 +44,7 @@ func (p *Producer) send(ctx context.Context, m Message, done func(Result)) (uint
 	start := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	seq, err := p.waitRoom(ctx, m.Seq, int64(len(body)))
+	seq, err := p.waitForSlot(ctx, m.Seq, int64(len(body)))
 	if err != nil {
 		return 0, err
 	}
@@ -61,20 +61,23 @@ func (p *Producer) wanted(m *Message) wire.Want {
 	return m.Want
 }
 
-// waitRoom waits, with mu held, until the window has a place for seq, or for the next sequence if that is 0.
-// Only the holder of the order token adds to the window, so the place stays.
-func (p *Producer) waitRoom(ctx context.Context, seq uint64, size int64) (uint64, error) {
+// waitForSlot waits, with mu held, until the window has a slot for seq, or for the next sequence if seq is 0. The slot
+// stays free afterwards, because only the holder of order adds to the window.
+func (p *Producer) waitForSlot(ctx context.Context, seq uint64, size int64) (uint64, error) {
 	if seq == 0 {
 		seq = p.window.next
 	}
-	// Whoever was told by done that it may be sent again can be here before done has returned.
-	if err := p.wait(ctx, func() bool { u := p.window.get(seq); return u == nil || !u.answered }); err != nil {
+	// A caller that done told to resend can get here before done has returned.
+	released := func() bool { u := p.window.get(seq); return u == nil || !u.answered }
+	if err := waitFor(ctx, p.changed, &p.err, released); err != nil {
 		return 0, err
 	}
 	if refused := p.window.refusal(seq); refused != nil {
 		return 0, refused
 	}
-	err := p.wait(ctx, func() bool { return p.closing || p.err != nil || p.window.room(seq, size) })
+	err := waitFor(ctx, p.changed, &p.err, func() bool {
+		return p.closing || p.err != nil || p.window.makeSpace(seq, size)
+	})
 	switch {
 	case err != nil:
 		return 0, err
@@ -86,12 +89,12 @@ func (p *Producer) waitRoom(ctx context.Context, seq uint64, size int64) (uint64
 	return seq, nil
 }
 
-// write moves messages from the window to the stream, as far as the broker lets them be under way.
-func (p *Producer) write(s *session) {
+// write moves messages from the window to the stream, within the broker's in-flight limit.
+func (p *Producer) write(s *producerStream) {
 	var out []byte
 	for {
 		p.mu.Lock()
-		seq, u := p.nextUnder(s)
+		seq, u := p.nextLocked(s)
 		if u == nil {
 			p.mu.Unlock()
 			if err := s.stream.Close(); err != nil {
@@ -106,7 +109,7 @@ func (p *Producer) write(s *session) {
 			}
 			continue
 		}
-		out = p.gatherUnder(s, out[:0])
+		out = p.gatherLocked(s, out[:0])
 		p.mu.Unlock()
 		if _, err := s.stream.Write(out); err != nil {
 			s.endReading()
@@ -115,8 +118,8 @@ func (p *Producer) write(s *session) {
 	}
 }
 
-// nextUnder waits, with mu held, for the message to be written next; nil if none will come.
-func (p *Producer) nextUnder(s *session) (uint64, *unanswered) {
+// nextLocked waits for the next message to write. It returns nil if the writer must stop.
+func (p *Producer) nextLocked(s *producerStream) (uint64, *slot) {
 	for !s.over {
 		seq, u := p.window.head()
 		if u != nil && s.takes(u) {
@@ -130,27 +133,27 @@ func (p *Producer) nextUnder(s *session) (uint64, *unanswered) {
 	return 0, nil
 }
 
-// takes says whether the broker lets the message be under way beside the others.
-func (s *session) takes(u *unanswered) bool {
-	return s.flying == 0 || uint64(s.flying) < s.answer.InFlight &&
-		uint64(s.flyingSize)+uint64(len(u.body)) <= s.answer.InFlightSize
+// takes reports whether the broker's in-flight limit allows one more message, u.
+func (s *producerStream) takes(u *slot) bool {
+	return s.inFlight == 0 || uint64(s.inFlight) < s.answer.InFlight &&
+		uint64(s.inFlightSize)+uint64(len(u.body)) <= s.answer.InFlightSize
 }
 
-// gatherUnder encodes, with mu held, the small messages at the head.
-func (p *Producer) gatherUnder(s *session, out []byte) []byte {
+// gatherLocked encodes the small messages at the head of the write queue.
+func (p *Producer) gatherLocked(s *producerStream, out []byte) []byte {
 	for len(out) < writeMax {
 		seq, u := p.window.head()
 		if u == nil || u.large != nil || !s.takes(u) {
 			break
 		}
 		p.frame = wire.Publish{Seq: seq, Low: p.window.low, Within: u.within, Body: u.body}
-		out = p.appendUnder(s, out, u)
+		out = p.appendLocked(s, out, u)
 	}
 	return out
 }
 
-// appendUnder encodes p.frame, with mu held, for the message at the head, which is then under way.
-func (p *Producer) appendUnder(s *session, out []byte, u *unanswered) []byte {
+// appendLocked encodes p.frame for u, the head of the write queue, and counts u as in flight.
+func (p *Producer) appendLocked(s *producerStream, out []byte, u *slot) []byte {
 	if u.want != p.o.Want {
 		p.frame.Want = u.want
 	}
@@ -159,15 +162,14 @@ func (p *Producer) appendUnder(s *session, out []byte, u *unanswered) []byte {
 	p.unsent = max(p.unsent, p.frame.Seq+1)
 	p.window.pop()
 	u.stream = s.number
-	s.flying++
-	s.flyingSize += int64(len(u.body))
+	s.inFlight++
+	s.inFlightSize += int64(len(u.body))
 	return out
 }
 
-// endReading gives the broker a while to answer what it read before the stream failed. The reader then
-// ends.
-func (s *session) endReading() {
-	if err := s.stream.SetReadDeadline(time.Now().Add(answerPatience)); err != nil {
+// endReading ends the reader after drainTimeout. Until then the broker can answer what it read before a write failed.
+func (s *producerStream) endReading() {
+	if err := s.stream.SetReadDeadline(time.Now().Add(drainTimeout)); err != nil {
 		s.stream.CancelRead(0)
 	}
 }

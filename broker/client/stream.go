@@ -11,7 +11,7 @@ import (
 	"weida/broker/wire"
 )
 
-// opened is a stream whose first frame was answered.
+// opened is a bidirectional stream to a node. For a producer or consumer, answer is the broker's OPENED frame.
 type opened struct {
 	link   *link
 	stream *quic.Stream
@@ -20,14 +20,14 @@ type opened struct {
 	answer wire.Opened
 }
 
-// begin starts a stream with its first frame and reads the answer. Nothing was published or taken when
-// it fails. It takes patience at most, but a node that is connected has greetMin to answer.
-func (c *Client) begin(ctx context.Context, queue string, patience time.Duration, first wire.Frame) (
+// begin opens the first stream of a producer or consumer. If it fails, nothing was published or delivered. It takes at
+// most timeout, except that a connected node has openMin to answer.
+func (c *Client) begin(ctx context.Context, queue string, timeout time.Duration, first wire.Frame) (
 	o *opened, err error,
 ) {
-	began, limit := time.Now(), max(patience, greetMin)
-	if patience < 0 {
-		limit = patienceDefault
+	began, limit := time.Now(), max(timeout, openMin)
+	if timeout < 0 {
+		limit = defaultTimeout
 	}
 	within, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -38,16 +38,16 @@ func (c *Client) begin(ctx context.Context, queue string, patience time.Duration
 		return err
 	})
 	if errors.Is(err, context.DeadlineExceeded) && within.Err() != nil && ctx.Err() == nil {
-		return nil, c.silent(limit)
+		return nil, c.timedOut(limit)
 	}
-	if err == nil || patience <= 0 || ctx.Err() != nil || !moving(err) && !unserved(err) {
+	if err == nil || timeout <= 0 || ctx.Err() != nil || !leaderMoving(err) && !unserved(err) {
 		return o, err
 	}
-	return c.askAround(ctx, queue, patience-time.Since(began), first, asked, err)
+	return c.openElsewhere(ctx, queue, timeout-time.Since(began), first, asked, err)
 }
 
-// says is the frame that starts a stream, and what goes before it.
-func (l *link) says(first wire.Frame) []byte {
+// encodeFirst encodes a stream's first frame, preceded by SINGLE if the link asks for forwarding.
+func (l *link) encodeFirst(first wire.Frame) []byte {
 	var b []byte
 	if l.single {
 		b = wire.Append(b, &wire.Single{})
@@ -55,11 +55,11 @@ func (l *link) says(first wire.Frame) []byte {
 	return wire.Append(b, first)
 }
 
-// newStream opens a stream for its first frame, within a reservation.
+// newStream opens a stream that will start with first. The caller holds a reservation on l.
 func (l *link) newStream(ctx context.Context, first wire.Frame) (*opened, error) {
 	stream, err := l.conn.OpenStreamSync(ctx)
 	if err != nil {
-		return nil, l.unopened(ctx, err)
+		return nil, l.openError(ctx, err)
 	}
 	o := &opened{link: l, stream: stream, frames: l.bodies.Frames(stream)}
 	o.reader = wire.NewReader(o.frames)
@@ -70,20 +70,20 @@ func (l *link) newStream(ctx context.Context, first wire.Frame) (*opened, error)
 	return o, nil
 }
 
-// open opens the stream of a producer or consumer. The stream outlives the reservation, until its finish.
+// open opens the stream of a producer or consumer. The stream keeps a slot on l until its finish is called.
 func (l *link) open(ctx context.Context, first wire.Frame) (*opened, error) {
 	o, err := l.newStream(ctx, first)
 	if err != nil {
 		return nil, err
 	}
 	stop := context.AfterFunc(ctx, func() { abandon(o.stream) })
-	err = o.greet(first)
-	if !stop() { // ctx ended, and the stream with it
+	err = o.handshake(first)
+	if !stop() { // ctx ended and cancelled the stream
 		err = ctx.Err()
 	}
 	if err != nil {
 		o.end()
-		return nil, l.unopened(ctx, err)
+		return nil, l.openError(ctx, err)
 	}
 	l.begin()
 	l.opened.Add(1)
@@ -102,67 +102,63 @@ func (o *opened) finish() {
 	o.link.finish()
 }
 
-func (o *opened) greet(first wire.Frame) error {
-	if _, err := o.stream.Write(o.link.says(first)); err != nil {
+func (o *opened) handshake(first wire.Frame) error {
+	if _, err := o.stream.Write(o.link.encodeFirst(first)); err != nil {
 		return err
 	}
 	f, err := o.reader.Next()
 	if err != nil {
 		return err
 	}
-	switch f := f.(type) {
-	case *wire.Opened:
-		o.answer = *f
-		return nil
-	case *wire.ErrorFrame:
-		return &wire.Error{Code: f.Code, Detail: f.Detail}
-	case *wire.Redirect:
-		return f.AsError()
+	answer, ok := f.(*wire.Opened)
+	if !ok {
+		return frameError(f, "instead of OPENED")
 	}
-	return broke("it opened a stream with %v", f.Type())
+	o.answer = *answer
+	return nil
 }
 
-// ask sends the one frame of a request and leaves the answer to be read. The caller ends the stream.
+// ask sends the only frame of a request. The caller reads the response and ends the stream.
 func (l *link) ask(ctx context.Context, request wire.Frame) (*opened, error) {
-	within, cancel := context.WithTimeout(ctx, patienceDefault)
+	within, cancel := context.WithTimeout(ctx, defaultTimeout)
 	defer cancel()
 	o, err := l.newStream(within, request)
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-		err = &endpoint.UnreachableError{Addr: l.addr, Err: noAnswer(patienceDefault)}
+		err = &endpoint.UnreachableError{Addr: l.addr, Err: noAnswer(defaultTimeout)}
 	}
 	if err != nil {
 		return nil, err
 	}
-	if _, err := o.stream.Write(l.says(request)); err != nil {
+	if _, err := o.stream.Write(l.encodeFirst(request)); err != nil {
 		o.end()
-		return nil, l.unanswered(ctx, err)
+		return nil, l.requestError(ctx, err)
 	}
-	_ = o.stream.Close() // a broker that has read the request may want no more of the stream; its answer tells
+	_ = o.stream.Close() // fails if the broker has read the request and stopped the stream; its response still counts
 	return o, nil
 }
 
-// next reads a frame of a request's answer. It waits until ctx's deadline, or for patienceDefault if there is none.
+// next reads a frame of a response. It waits until ctx's deadline, or for defaultTimeout if there is none.
 func (o *opened) next(ctx context.Context) (wire.Frame, error) {
 	if _, bounded := ctx.Deadline(); !bounded && !o.reader.Buffered() {
-		if err := o.stream.SetReadDeadline(time.Now().Add(patienceDefault)); err != nil {
+		if err := o.stream.SetReadDeadline(time.Now().Add(defaultTimeout)); err != nil {
 			return nil, o.link.lost(err)
 		}
 	}
 	f, err := o.reader.Next()
 	if err != nil {
-		return nil, o.link.unanswered(ctx, err)
+		return nil, o.link.requestError(ctx, err)
 	}
 	return f, nil
 }
 
-// abandon gives a stream back in both directions.
+// abandon cancels a stream in both directions.
 func abandon(s *quic.Stream) {
 	s.CancelRead(0)
 	s.CancelWrite(0)
 }
 
-// unopened says why a stream could not be opened.
-func (l *link) unopened(ctx context.Context, err error) error {
+// openError classifies an error from opening a stream.
+func (l *link) openError(ctx context.Context, err error) error {
 	var refused *wire.Error
 	var protocol *ProtocolError
 	var format *wire.FormatError
@@ -170,24 +166,24 @@ func (l *link) unopened(ctx context.Context, err error) error {
 	case errors.As(err, &refused), errors.As(err, &protocol):
 		return err
 	case errors.As(err, &format):
-		return broke("%v", format)
+		return protocolError("%v", format)
 	case ctx.Err() != nil:
 		return ctx.Err()
 	}
 	return &endpoint.UnreachableError{Addr: l.addr, Err: err}
 }
 
-// lost says why a stream in use came to its end.
+// lost classifies an error from a stream that was in use.
 func (l *link) lost(err error) error {
 	var format *wire.FormatError
 	if errors.As(err, &format) {
-		return broke("%v", format)
+		return protocolError("%v", format)
 	}
 	return &LostError{Addr: l.addr, Err: err}
 }
 
-// unanswered says why a request has no answer.
-func (l *link) unanswered(ctx context.Context, err error) error {
+// requestError classifies an error from sending a request or reading its response.
+func (l *link) requestError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}

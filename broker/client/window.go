@@ -7,43 +7,41 @@ import (
 	"weida/broker/wire"
 )
 
-// place says what is known of one sequence of the window.
-type place uint8
+// slotState is the state of one sequence in the window.
+type slotState uint8
 
 const (
-	free    place = iota // never sent, or resolved
-	waiting              // no answer yet, or its done has not returned yet
-	gap                  // answered, but it is not in the queue for certain: it may be sent again
+	free    slotState = iota // never sent, or resolved
+	waiting                  // unanswered, or its done callback has not returned
+	gap                      // refused or indeterminate, so it may be sent again
 )
 
-// unanswered is a message that has no answer yet.
-type unanswered struct {
-	place place
-	start time.Time
-	want  wire.Want
-	// within is Message.Within as frames have it
-	within uint64
-	body   []byte // of a small message; the memory stays for the next message of the slot
-	large  *bulk  // of a large one
+// slot holds one message of the window.
+type slot struct {
+	state  slotState
+	start  time.Time
+	want   wire.Want
+	within uint64        // Message.Within in milliseconds
+	body   []byte        // a small body; the slot's next message reuses the memory
+	large  *outgoingBody // a large body
 	done   func(Result)
 
-	stream uint64 // number of the stream that it was last written to; 0 is none
-	// doubt is why it may be stored, or wire.OK: a stream before ended without its answer, or a first time, of the same
-	// sequence, ended as indeterminate
+	stream uint64 // the number of the stream that it was last written to, or 0
+	// doubt is the reason why an earlier attempt may have stored the message, or wire.OK. That attempt's stream ended
+	// before the response, or the attempt ended as indeterminate.
 	doubt    wire.Code
-	held     bool // it ends as a gap
-	answered bool // its done is being called
+	keepGap  bool // the slot becomes a gap when it is released
+	answered bool // its done callback is running
 }
 
-// spareMax is how many bytes of memory a slot keeps for its next message.
+// spareMax is the most bytes that a slot keeps for its next message.
 const spareMax = 4 << 10
 
-// spares is the memory of bodies above spareMax, as *[]byte: a producer that is busy uses it again, and one that is
-// idle holds none.
+// spares pools the buffers larger than spareMax, as *[]byte. A busy producer reuses them, and an idle one holds none.
 var spares sync.Pool
 
 // keep copies a body into the slot's memory, or into a spare that is not much larger.
-func (u *unanswered) keep(body []byte) []byte {
+func (u *slot) keep(body []byte) []byte {
 	if len(body) > spareMax {
 		if b, ok := spares.Get().(*[]byte); ok && cap(*b) <= 2*len(body) {
 			return append(*b, body...)
@@ -52,83 +50,83 @@ func (u *unanswered) keep(body []byte) []byte {
 	return append(u.body[:0], body...)
 }
 
-// window holds the messages with sequences [low, high): from the lowest that is not resolved on. An
-// answer may come out of turn; its place is free once all before it have theirs, so that low bounds
-// what a broker has to remember. Gaps hold low as long as nobody needs their place.
+// window holds the messages with sequences in [low, high), where low is the lowest unresolved sequence. Responses may
+// arrive out of order, but low passes only resolved messages, so it bounds what the broker must remember. A gap holds
+// low back until a new message needs its slot.
 type window struct {
-	slots     []unanswered // by sequence, modulo its length
+	slots     []slot // by sequence, modulo its length
 	low, high uint64
-	next      uint64 // the sequence of a message that names none; never below high
-	fresh     bool   // nothing was added yet: the first message may be older than next
-	size      int64  // bytes of small messages that wait or whose done runs
-	count     int    // of messages that wait or whose done runs
+	next      uint64 // the sequence for a message without a Seq; never below high
+	fresh     bool   // nothing was added yet, so the first message may be below next
+	size      int64  // bytes of the small bodies in the state waiting
+	count     int    // slots in the state waiting
 	sizeMax   int64
 
-	queued      []uint64 // ring of messages to be written, in order; as long as slots
-	first       int      // of queued
+	queued      []uint64 // the write queue: a ring of sequences, as long as slots
+	first       int      // index of the head of queued
 	queuedCount int
 }
 
 func newWindow(messages int, bytes int64, next uint64) window {
 	return window{
-		slots: make([]unanswered, messages), low: next, high: next, next: next, fresh: true, sizeMax: bytes,
+		slots: make([]slot, messages), low: next, high: next, next: next, fresh: true, sizeMax: bytes,
 		queued: make([]uint64, messages),
 	}
 }
 
-func (w *window) at(seq uint64) *unanswered { return &w.slots[seq%uint64(len(w.slots))] }
+func (w *window) at(seq uint64) *slot { return &w.slots[seq%uint64(len(w.slots))] }
 
-// room says whether the message fits, giving gaps up for it if it must. A message larger than the
-// whole window goes alone.
-func (w *window) room(seq uint64, size int64) bool {
+// makeSpace reports whether a message fits, and drops gaps to make it fit. A message larger than sizeMax fits only into
+// an empty window.
+func (w *window) makeSpace(seq uint64, size int64) bool {
 	if w.size > 0 && w.size+size > w.sizeMax {
 		return false
 	}
 	for w.low < w.high && seq >= w.low+uint64(len(w.slots)) {
-		if w.at(w.low).place != gap {
+		if w.at(w.low).state != gap {
 			return false
 		}
-		w.at(w.low).place = free
+		w.at(w.low).state = free
 		w.trim()
 	}
 	return true
 }
 
-// refusal says why a sequence cannot be sent, or nil. Its place is not taken by another message while
-// the sender has the order token.
+// refusal returns the reason why seq cannot be sent, or nil. The result stays valid while the caller holds
+// Producer.order.
 func (w *window) refusal(seq uint64) *wire.Error {
 	switch {
 	case seq >= w.high || w.fresh:
 		return nil
 	case seq < w.low:
-		return &wire.Error{Code: wire.SequenceRetired, Detail: "What is older than the window was given up"}
+		return &wire.Error{Code: wire.SequenceRetired, Detail: "The sequence is below the producer's window"}
 	}
-	switch w.at(seq).place {
+	switch w.at(seq).state {
 	case waiting:
-		return &wire.Error{Code: wire.BadSequence, Detail: "The sequence is under way"}
+		return &wire.Error{Code: wire.BadSequence, Detail: "The sequence is still in flight"}
 	case free:
-		return &wire.Error{Code: wire.BadSequence, Detail: "The sequence was answered, or passed over"}
+		return &wire.Error{Code: wire.BadSequence, Detail: "The sequence was already confirmed or was skipped"}
 	default: // a gap, which may be filled
 		return nil
 	}
 }
 
-// add takes a message in, for which there must be room, and puts it last among those to be written. The doubt about a
-// gap that it fills is about the message, too.
-func (w *window) add(seq uint64, start time.Time, body []byte, done func(Result)) *unanswered {
+// add stores a message, which must fit, and appends it to the write queue. A message that fills a gap inherits the
+// gap's doubt.
+func (w *window) add(seq uint64, start time.Time, body []byte, done func(Result)) *slot {
 	if w.fresh || w.low == w.high && seq >= w.high {
 		w.fresh = false
 		w.low, w.high = seq, seq
 	}
 	u := w.at(seq)
-	if seq < w.low || seq >= w.low+uint64(len(w.slots)) || seq < w.high && u.place != gap {
-		panic("bug: client: no room in the window")
+	if seq < w.low || seq >= w.low+uint64(len(w.slots)) || seq < w.high && u.state != gap {
+		panic("bug: client: no free slot in the window")
 	}
 	doubt := wire.OK
-	if u.place == gap {
+	if u.state == gap {
 		doubt = u.doubt
 	}
-	*u = unanswered{place: waiting, start: start, done: done, body: u.keep(body), doubt: doubt}
+	*u = slot{state: waiting, start: start, done: done, body: u.keep(body), doubt: doubt}
 	w.size += int64(len(body))
 	w.count++
 	w.high = max(w.high, seq+1)
@@ -142,8 +140,8 @@ func (w *window) push(seq uint64) {
 	w.queuedCount++
 }
 
-// head is the message to be written next, or nil. One that was answered meanwhile is skipped.
-func (w *window) head() (uint64, *unanswered) {
+// head returns the next message to write, or nil. It skips messages that were answered meanwhile.
+func (w *window) head() (uint64, *slot) {
 	for w.queuedCount > 0 {
 		seq := w.queued[w.first]
 		if u := w.get(seq); u != nil {
@@ -159,59 +157,59 @@ func (w *window) pop() {
 	w.queuedCount--
 }
 
-// rewrite makes every message that waits one to be written, in order of sequence.
+// rewrite resets the write queue to all waiting messages, in sequence order.
 func (w *window) rewrite() {
 	w.first, w.queuedCount = 0, 0
 	for seq := w.low; seq < w.high; seq++ {
-		if w.at(seq).place == waiting {
+		if w.at(seq).state == waiting {
 			w.push(seq)
 		}
 	}
 }
 
-// get returns the message of that sequence if it waits for an answer, or nil.
-func (w *window) get(seq uint64) *unanswered {
+// get returns the slot of seq if its state is waiting, or nil.
+func (w *window) get(seq uint64) *slot {
 	if seq < w.low || seq >= w.high {
 		return nil
 	}
-	if u := w.at(seq); u.place == waiting {
+	if u := w.at(seq); u.state == waiting {
 		return u
 	}
 	return nil
 }
 
-// release ends a message whose done has returned.
+// release frees the slot of a message whose done callback has returned.
 func (w *window) release(seq uint64) {
 	u := w.at(seq)
 	w.size -= int64(len(u.body))
 	w.count--
-	left := unanswered{body: u.body[:0]}
+	left := slot{body: u.body[:0]}
 	if cap(left.body) > spareMax {
 		spares.Put(new(left.body))
 		left.body = nil
 	}
-	if u.held {
-		left.place, left.doubt = gap, u.doubt
+	if u.keepGap {
+		left.state, left.doubt = gap, u.doubt
 	}
 	*u = left
 }
 
-// busy says whether a message below limit waits, or its done runs.
+// busy reports whether a message below limit is in the state waiting.
 func (w *window) busy(limit uint64) bool {
 	if w.count == 0 {
 		return false
 	}
 	for seq := w.low; seq < min(limit, w.high); seq++ {
-		if w.at(seq).place == waiting {
+		if w.at(seq).state == waiting {
 			return true
 		}
 	}
 	return false
 }
 
-// trim moves low to the first message that is not resolved.
+// trim advances low to the first unresolved message.
 func (w *window) trim() {
-	for w.low < w.high && w.at(w.low).place == free {
+	for w.low < w.high && w.at(w.low).state == free {
 		w.low++
 	}
 }

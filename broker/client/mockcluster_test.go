@@ -40,7 +40,7 @@ type member struct {
 
 func newHall(t *testing.T, nodes int) *hall {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	dir := t.TempDir()
 	id := func(name string) *endpoint.Identity {
@@ -204,7 +204,7 @@ func (m *member) stream() *side {
 	m.h.t.Helper()
 	select {
 	case b := <-m.opened:
-		if err := b.stream.SetDeadline(time.Now().Add(patience)); err != nil {
+		if err := b.stream.SetDeadline(time.Now().Add(testTimeout)); err != nil {
 			m.h.t.Fatal(err)
 		}
 		return b

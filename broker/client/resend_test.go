@@ -167,7 +167,7 @@ func TestRandomEnds(t *testing.T) {
 		m.mu.Unlock()
 		identified := rapid.Bool().Draw(t, "with an id")
 		o := client.ProducerOptions{
-			Want: written, Window: rapid.IntRange(1, 9).Draw(t, "window"), Patience: patience,
+			Want: written, Window: rapid.IntRange(1, 9).Draw(t, "window"), Patience: testTimeout,
 		}
 		if identified {
 			o.ID = "p1"

@@ -57,7 +57,7 @@ func TestFirstOpeningAsksTheOthers(t *testing.T) {
 	}
 }
 
-// Who must not wait says so: by his own time, or by no patience at all.
+// A caller limits the wait with its context, or disables it with a negative timeout.
 func TestFirstOpeningEnds(t *testing.T) {
 	t.Parallel()
 	h := newHall(t, 4)

@@ -76,9 +76,9 @@ func leanly(t *testing.T, o client.ProducerOptions) (*client.Producer, func()) {
 	}
 }
 
-// TestSendIsLean: a small message costs no allocation of its own, with an id or without: its body is
+// TestSendDoesNotAllocate: a small message costs no allocation of its own, with an id or without: its body is
 // copied into memory that stays.
-func TestSendIsLean(t *testing.T) {
+func TestSendDoesNotAllocate(t *testing.T) {
 	for _, id := range []string{"", "p1"} {
 		p, end := leanly(t, client.ProducerOptions{ID: id, Patience: -1})
 		body := pattern(16) // many in a packet: what a packet costs is not what this is about

@@ -17,13 +17,13 @@ func TestPause(t *testing.T) {
 		0: 50 * time.Millisecond, 1: 100 * time.Millisecond, 5: 1600 * time.Millisecond, 6: 2 * time.Second,
 		1 << 40: 2 * time.Second,
 	} {
-		if got := pause(n, 1); got != want {
+		if got := backoff(n, 1); got != want {
 			t.Errorf("pause %d is %v, want %v", n, got, want)
 		}
-		if got := pause(n, 0); got != 0 {
+		if got := backoff(n, 0); got != 0 {
 			t.Errorf("without jitter pause %d is %v", n, got)
 		}
-		if got := pause(n, 0.5); got != want/2 {
+		if got := backoff(n, 0.5); got != want/2 {
 			t.Errorf("half of pause %d is %v", n, got)
 		}
 	}
@@ -48,7 +48,7 @@ func TestPassing(t *testing.T) {
 		{ErrClosed, false},
 	}
 	for _, c := range cases {
-		if got := passing(c.err); got != c.want {
+		if got := retryable(c.err); got != c.want {
 			t.Errorf("%v: %v", c.err, got)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"weida/fsync"
 )
 
-// home is where a real node lives: its directory, address and keys outlive it.
+// home is where a real node runs: its directory, address and keys outlive it.
 type home struct {
 	t        testing.TB
 	c        broker.Config

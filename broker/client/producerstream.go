@@ -1,0 +1,261 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/quic-go/quic-go"
+
+	"weida/broker/wire"
+)
+
+// producerStream is one stream of a Producer.
+type producerStream struct {
+	*opened
+	number uint64
+	ctx    context.Context // ends when reading ends
+	cancel context.CancelFunc
+
+	inFlight     int              // guarded by Producer.mu; messages written and unanswered
+	inFlightSize int64            // guarded by Producer.mu; their inline bytes
+	over         bool             // guarded by Producer.mu; reading has ended
+	piece        []byte           // used only by the writer; buffer for resending large bodies
+	body         *quic.SendStream // guarded by Producer.mu; the stream of the large body being sent
+}
+
+const (
+	// drainTimeout is how long the broker may take to end a stream after a write to it failed.
+	drainTimeout = 5 * time.Second
+	// writeMax is the size in bytes at which the writer stops gathering messages into one write.
+	writeMax = 64 << 10
+)
+
+// attach makes o the current stream, and queues all unanswered messages for writing.
+func (p *Producer) attach(o *opened) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.streams++
+	s := &producerStream{opened: o, number: p.streams}
+	s.ctx, s.cancel = context.WithCancel(p.ctx)
+	p.stream = s
+	p.window.rewrite()
+}
+
+// run serves the current stream and its replacements, until one ends for good.
+func (p *Producer) run() {
+	for {
+		s := p.stream
+		cause := p.serve(s)
+		if !p.detach(s, cause) || !p.waitForMessage() {
+			p.fail(cause, cause)
+			return
+		}
+		o, err := p.c.reopen(p.ctx, p.queue, p.o.Patience, s.link, cause, p.opening())
+		if err == nil {
+			err = p.checkResumed(o)
+		}
+		if err != nil {
+			p.fail(cause, err)
+			return
+		}
+		p.attach(o)
+	}
+}
+
+// serve writes and reads until the stream ends, and returns the reason.
+func (p *Producer) serve(s *producerStream) error {
+	stop := context.AfterFunc(p.ctx, func() { abandon(s.stream) })
+	defer stop()
+	var writer sync.WaitGroup
+	writer.Go(func() { p.write(s) })
+	err := p.readResponses(s)
+	s.cancel()
+	p.mu.Lock()
+	s.over = true
+	if s.body != nil {
+		s.body.CancelWrite(0) // the broker no longer reads it
+	}
+	p.changed.Broadcast()
+	p.work.Broadcast()
+	p.mu.Unlock()
+	abandon(s.stream)
+	writer.Wait()
+	s.link.finish()
+	return err
+}
+
+// detach cleans up after a stream that ended with cause, and reports whether to reopen it. It gives their result to the
+// written messages that cannot be resent without the risk of a duplicate.
+func (p *Producer) detach(s *producerStream, cause error) bool {
+	var lost *LostError
+	stopping := isStopping(cause)
+	again := p.o.Patience > 0 && (stopping || leaderLost(cause) || errors.As(cause, &lost))
+	if stopping {
+		p.c.retire(s.link)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.stream = nil
+	again = again && !(p.closing && p.window.count == 0) && p.ctx.Err() == nil
+	for seq := p.window.low; seq < p.window.high; seq++ {
+		u := p.window.get(seq)
+		if u == nil || u.stream != s.number {
+			continue
+		}
+		if u.doubt == wire.OK && !stopping && !isFenced(cause) && (u.large == nil || u.large.whole) {
+			u.doubt = wire.ConnectionLost
+		}
+	}
+	if again {
+		p.finishLocked(func(u *slot) bool { return u.stream == s.number && !p.resendable(u) }, cause, cause)
+	}
+	return again
+}
+
+// resendable reports whether a message that was written to one stream may be written to the next.
+func (p *Producer) resendable(u *slot) bool {
+	switch {
+	case p.o.ID == "":
+		return false
+	case u.large != nil:
+		return u.large.cause == nil && u.large.seeker != nil
+	}
+	return true
+}
+
+// waitForMessage waits until a message needs a new stream. It returns false if the producer closes first.
+func (p *Producer) waitForMessage() bool {
+	stop := context.AfterFunc(p.ctx, p.wakeAll)
+	defer stop()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for p.window.count == 0 && !p.closing && p.ctx.Err() == nil {
+		p.work.Wait()
+	}
+	return p.window.count > 0 && p.ctx.Err() == nil
+}
+
+// checkResumed checks that the producer can resume on o. The queue must still know the sequences that it confirmed, or
+// resent messages would be stored twice. No other producer may have used the id meanwhile.
+func (p *Producer) checkResumed(o *opened) error {
+	if err := checkOpened(o); err != nil {
+		return err
+	}
+	if p.o.ID != "" && o.answer.Next <= p.highest {
+		o.finish()
+		return &wire.Error{Code: wire.UnknownProducer, Detail: "The queue has forgotten sequences that it confirmed"}
+	}
+	if p.overtaken(o.answer.Next) {
+		o.finish()
+		return &wire.Error{Code: wire.ProducerFenced, Detail: "The queue has sequences that this producer did not send"}
+	}
+	return nil
+}
+
+// fail ends the producer with err, and gives every unanswered message its result.
+func (p *Producer) fail(cause, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.err = err
+	p.finishLocked(func(*slot) bool { return true }, cause, err)
+	p.changed.Broadcast()
+	p.cancel()
+}
+
+// finishLocked gives their result to the unanswered messages that match. It releases mu while done runs.
+func (p *Producer) finishLocked(match func(*slot) bool, cause, err error) {
+	for seq := p.window.low; seq < p.window.high; seq++ {
+		u := p.window.get(seq)
+		if u == nil || !match(u) {
+			continue
+		}
+		r := unfinished(u, cause, err)
+		if r.Outcome == Indeterminate && p.flushErr == nil {
+			p.flushErr = err
+		}
+		p.reportLocked(seq, u, r)
+	}
+}
+
+// unfinished returns the result of a message that the broker did not answer.
+func unfinished(u *slot, cause, err error) Result {
+	var stopping, fenced *wire.Error
+	switch b := u.large; {
+	case u.doubt != wire.OK:
+	case b != nil && b.cause != nil:
+		return Result{Outcome: Refused, Err: &wire.Error{Code: wire.BodyBroken, Detail: bodyCause(b.cause)}}
+	case isFenced(err) && errors.As(err, &fenced):
+		return Result{Outcome: Refused, Err: fenced}
+	case isStopping(cause) && errors.As(cause, &stopping): // the broker answered all that it read
+		return Result{Outcome: Refused, Err: stopping}
+	case b != nil: // the body was never sent completely
+		return Result{Outcome: Refused, Err: &wire.Error{Code: wire.BodyBroken, Detail: causeOf(err)}}
+	}
+	code := wire.ConnectionLost
+	if leaderLost(cause) {
+		code = wire.LeaderChanged
+	}
+	return Result{Outcome: Indeterminate, Err: &wire.Error{Code: code, Detail: causeOf(err)}}
+}
+
+// causeOf describes the end of a stream for an indeterminate message. It omits the code's standard text, which may say
+// that the message was not stored.
+func causeOf(err error) string {
+	var lost *LostError
+	var refused *wire.Error
+	if !errors.As(err, &lost) && errors.As(err, &refused) {
+		return "The broker ended the stream with " + refused.Code.String() + ": " + refused.Detail
+	}
+	return err.Error()
+}
+
+// newInstance draws the number that distinguishes a producer from others with the same id. It is not a secret.
+func newInstance() uint64 { return 1 + rand.Uint64N(wire.InstanceMax) }
+
+// negotiate opens a stream. An older node refuses OPEN_INSTANCE as malformed, and is then sent OPEN_PRODUCER.
+func (l *link) negotiate(ctx context.Context, first wire.Frame) (*opened, error) {
+	open, ok := first.(*wire.OpenProducer)
+	if !ok || open.Instance == 0 {
+		return l.open(ctx, first)
+	}
+	if !l.noInstances.Load() {
+		o, err := l.open(ctx, first)
+		if !hasCode(err, wire.Malformed) {
+			return o, err
+		}
+		l.noInstances.Store(!l.single) // a forwarded stream may have been refused by a leader that is replaced later
+	}
+	return l.open(ctx, &wire.OpenProducer{Queue: open.Queue, Producer: open.Producer, Want: open.Want})
+}
+
+// isFenced reports whether a newer producer has taken the id. The broker has then answered all that it read.
+func isFenced(err error) bool {
+	var lost *LostError
+	return !errors.As(err, &lost) && hasCode(err, wire.ProducerFenced)
+}
+
+// overtaken reports whether the queue's next sequence shows messages from another producer with the same id. An older
+// node gives no other sign of that producer.
+func (p *Producer) overtaken(next uint64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.instance != 0 && next > p.unsent
+}
+
+// refusedRepetition corrects the refusal of a sequence that an earlier producer with the same id may have stored. The
+// refusal is definite only if the queue has looked the sequence up.
+func refusedRepetition(r Result) Result {
+	switch r.Err.Code {
+	case wire.QueueFull, wire.QueueClosing, wire.SequenceRetired, wire.SequenceTooFar, wire.SequenceConflict:
+		return r
+	default:
+		return Result{Outcome: Indeterminate, Err: &wire.Error{
+			Code: wire.ConnectionLost,
+			Detail: "An earlier producer of this id may have stored the sequence. This attempt was refused with " +
+				r.Err.Code.String() + " (" + r.Err.Detail + ")",
+		}}
+	}
+}

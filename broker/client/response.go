@@ -1,0 +1,183 @@
+package client
+
+import (
+	"errors"
+	"io"
+	"time"
+
+	"weida/broker/wire"
+)
+
+// answerBatch limits how many messages are answered per acquisition of the lock.
+const answerBatch = 256
+
+// readResponses reads the broker's responses until the stream ends, and returns the reason.
+func (p *Producer) readResponses(s *producerStream) error {
+	for {
+		f, err := s.reader.Next()
+		if err != nil {
+			return p.readEnded(s, err)
+		}
+		switch f := f.(type) {
+		case *wire.EvidenceFrame:
+			err = p.evidence(s, f)
+		case *wire.Refused:
+			err = p.finish(s, f.Seq, 1, func(_ uint64, u *slot) Result { return refused(f, u) })
+		case *wire.Below:
+			r := Result{
+				Outcome: BelowRequest, Evidence: f.Evidence, Committed: true, Offset: f.Offset,
+				Term: f.Term, Err: &wire.Error{Code: f.Code, Detail: f.Detail},
+			}
+			err = p.finish(s, f.Seq, 1, func(uint64, *slot) Result { return r })
+		case *wire.Indeterminate:
+			r := Result{Outcome: Indeterminate, Err: &wire.Error{Code: f.Code, Detail: f.Detail}}
+			err = p.finish(s, f.Seq, 1, func(uint64, *slot) Result { return r })
+		default:
+			err = frameError(f, "on a producer stream")
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// readEnded classifies a read error. It returns ErrClosed if this side closed the stream.
+func (p *Producer) readEnded(s *producerStream, err error) error {
+	switch {
+	case p.ctx.Err() != nil:
+		return ErrClosed
+	case !errors.Is(err, io.EOF):
+		return s.link.lost(err)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closing {
+		return ErrClosed
+	}
+	return s.link.lost(errors.New("the broker ended the stream"))
+}
+
+// refused returns the result for a REFUSED frame. It is indeterminate if an earlier attempt may have stored the
+// message, because a broker refuses before it checks for a duplicate.
+func refused(f *wire.Refused, u *slot) Result {
+	detail := f.Detail
+	if u.large != nil && u.large.cause != nil && f.Code == wire.BodyBroken {
+		detail = bodyCause(u.large.cause)
+	}
+	if u.doubt != wire.OK {
+		return Result{Outcome: Indeterminate, Err: &wire.Error{
+			Code: u.doubt,
+			Detail: "The message was sent again and refused with " + f.Code.String() + " (" + detail +
+				"), but the first attempt may have stored it",
+		}}
+	}
+	return Result{Outcome: Refused, Err: &wire.Error{Code: f.Code, Detail: detail}}
+}
+
+// evidence answers the range of messages in f. Evidence that does not cover a message's request is never a success, and
+// is a protocol error.
+func (p *Producer) evidence(s *producerStream, f *wire.EvidenceFrame) error {
+	committed := f.Evidence.Replicas > 0
+	short := false
+	err := p.finish(s, f.First, f.Count, func(seq uint64, u *slot) Result {
+		r := Result{Outcome: OK, Evidence: f.Evidence, Committed: committed, Term: f.Term}
+		if committed {
+			r.Offset = f.Offset + (seq - f.First)
+		}
+		if f.Evidence.Covers(u.want) {
+			return r
+		}
+		short = true
+		r.Outcome = BelowRequest
+		r.Err = &wire.Error{
+			Code:   wire.Malformed,
+			Detail: "the broker confirmed " + f.Evidence.String() + " where " + u.want.String() + " was requested",
+		}
+		if !committed {
+			r.Outcome = Indeterminate // an accepted message may still be lost
+		}
+		return r
+	})
+	if err == nil && short {
+		err = protocolError("the evidence is weaker than requested")
+	}
+	return err
+}
+
+// finish answers count messages, in order, starting at the sequence first. It fails if one of them is not in flight on
+// s. A message's slot in the window is freed after its done callback returns.
+func (p *Producer) finish(s *producerStream, first, count uint64, result func(uint64, *slot) Result) error {
+	for count > 0 {
+		n := min(count, answerBatch)
+		p.mu.Lock()
+		for k := range n {
+			u := p.window.get(first + k)
+			if u == nil || u.stream != s.number {
+				n = k
+				break
+			}
+			u.markAnswered()
+			s.inFlight--
+			s.inFlightSize -= int64(len(u.body))
+		}
+		p.mu.Unlock()
+		p.report(first, n, result)
+		p.mu.Lock()
+		for k := range n {
+			p.window.release(first + k)
+		}
+		p.window.trim()
+		p.changed.Broadcast()
+		if p.window.queuedCount > 0 { // the writer may be waiting for the in-flight limit
+			p.work.Signal()
+		}
+		p.mu.Unlock()
+		if n < min(count, answerBatch) {
+			return protocolError("response for sequence %d, which is not in flight", first+n)
+		}
+		first, count = first+n, count-n
+	}
+	return nil
+}
+
+// report calls done for n messages starting at the sequence first. It runs without mu: nothing else touches their slots
+// until they are released.
+func (p *Producer) report(first, n uint64, result func(uint64, *slot) Result) {
+	now := time.Now()
+	for k := range n {
+		u := p.window.at(first + k)
+		r := result(first+k, u)
+		if r.Outcome == Refused && first+k < p.inherited {
+			r = refusedRepetition(r)
+		}
+		r.Seq, r.Latency = first+k, now.Sub(u.start)
+		u.keepGap = p.o.ID != "" && !r.Committed && r.Outcome != OK
+		if r.Outcome == Indeterminate {
+			u.doubt = r.Err.Code
+		}
+		if r.Committed {
+			p.highest = max(p.highest, r.Seq)
+		}
+		u.done(r)
+	}
+}
+
+// reportLocked answers one message. It releases mu while done runs.
+func (p *Producer) reportLocked(seq uint64, u *slot, r Result) {
+	u.markAnswered()
+	p.mu.Unlock()
+	p.report(seq, 1, func(uint64, *slot) Result { return r })
+	p.mu.Lock()
+	p.window.release(seq)
+	p.window.trim()
+	p.changed.Broadcast()
+}
+
+// markAnswered records that done is about to be called, which lets a Send of a large body return. The caller holds
+// Producer.mu.
+func (u *slot) markAnswered() {
+	u.answered = true
+	if u.large != nil {
+		u.large.answered = true
+	}
+}
