@@ -29,7 +29,7 @@ func TestSpecs(t *testing.T) {
 		{sourceSpec(), "replicated:3", "none", "spec.loss", `leaves out "power-cut"`},
 		{sourceSpec(), "accepted", "power-cut", "spec.evidence", "no place in the queue"},
 		{sourceSpec(), "stored", "none", "spec.evidence", "names no level"},
-		{sourceSpec(), "flushed", "none", "spec.evidence", "is no evidence"},
+		{sourceSpec(), "flushed", "none", "spec.evidence", "is not an evidence level"},
 		{sourceSpec(), "stored:flushed", "nothing", "spec.loss", `"nothing" is not known here: use none, or power-cut`},
 		{sourceSpec(), "stored:flushed", "none,power-cut", "spec.loss", `"none" is not known here`},
 		{sourceSpec(), "stored:flushed", "", "spec.loss", `"" is not known here`},

@@ -7,7 +7,7 @@ import (
 	"github.com/quic-go/quic-go/quicvarint"
 )
 
-// FormatError is a frame that this build cannot read. The stream is of no more use.
+// FormatError reports a frame that this build cannot decode. The stream is unusable afterwards.
 type FormatError struct {
 	Frame string // name of the frame, or "" if its type is unknown
 	Cause string
@@ -37,8 +37,8 @@ func (e *enc) bool(v bool) {
 	}
 }
 
-// evidence: one byte of kind (0 unspecified, 1 accepted, 2 stored, 3 replicated), one of
-// persistence, and the count if replicated.
+// evidence encodes one byte of kind (0 unspecified, 1 accepted, 2 stored, 3 replicated). Stored and replicated add one
+// byte of persistence, and replicated adds the count.
 func (e *enc) evidence(v Evidence) {
 	switch v.Level() {
 	case "":
@@ -58,7 +58,7 @@ func (e *enc) evidence(v Evidence) {
 	}
 }
 
-// dec takes fields off a payload; the first error stays.
+// dec reads fields from a payload. It keeps the first error.
 type dec struct {
 	b   []byte
 	err error
@@ -77,7 +77,7 @@ func (d *dec) uint() uint64 {
 	}
 	v, n, err := quicvarint.Parse(d.b)
 	if err != nil {
-		d.fail("a number is cut short")
+		d.fail("a number is truncated")
 		return 0
 	}
 	if quicvarint.Len(v) != n {
@@ -159,7 +159,7 @@ func (d *dec) evidence(unspecified bool) Evidence {
 	case 3:
 		n := d.uint()
 		if n < 2 || n > ReplicasMax {
-			d.fail(fmt.Sprintf("replicated %d", n))
+			d.fail(fmt.Sprintf("invalid replica count %d", n))
 			return Evidence{}
 		}
 		return Replicated(uint32(n), p)

@@ -5,7 +5,7 @@ import (
 	"strconv"
 )
 
-// Code is a number of the one error table. Numbers are never reused; 0 is "no error".
+// Code identifies an error in the table Codes. Numbers are never reused; 0 means no error.
 type Code uint64
 
 // Retry says when the same request may be sent again.
@@ -92,46 +92,46 @@ type Info struct {
 
 const notStored = "The message was not stored."
 
-// Codes is the table, in order of code. Callers must not change it.
+// Codes is the table of errors, ordered by code. Callers must not change it.
 var Codes = []Info{
 	{
 		UnknownQueue, "unknown_queue", "There is no queue of that name.", "Nothing was stored or changed.",
-		"Check the name, or make the queue first: publishing and subscribing never make one.", RetryFix,
+		"Check the name, or create the queue first: publishing and subscribing never create one.", RetryFix,
 	},
 	{
 		TooLarge, "too_large", "The message is larger than the queue takes; its body was not read.", notStored,
 		"Send a smaller message, or raise the queue's message size.", RetryFix,
 	},
 	{
-		NotOffered, "not_offered", "The queue cannot give the evidence that was asked for, on one of the two axes.",
-		notStored, "Ask for evidence within the offer named in the detail; it is never weakened for you.", RetryFix,
+		NotOffered, "not_offered", "The queue cannot provide the requested persistence or number of replicas.",
+		notStored, "Request at most the evidence named in the detail; weida never lowers a request.", RetryFix,
 	},
 	{
 		NoLevel, "no_level", "Stored was asked for without a level.", notStored,
 		"Ask for stored:written or stored:flushed.", RetryFix,
 	},
 	{
-		InFlightExceeded, "in_flight_exceeded", "More messages or bytes are unanswered than the stream may have.",
+		InFlightExceeded, "in_flight_exceeded", "The stream has too many unanswered messages or bytes.",
 		notStored, "Wait for answers before sending more; the client library does so.", RetryNow,
 	},
 	{
-		BadSequence, "bad_sequence", "A sequence does not rise within its stream.", notStored,
+		BadSequence, "bad_sequence", "The sequence is not above the previous one on its stream.", notStored,
 		"Number messages from 1 without going back.", RetryFix,
 	},
 	{
 		SequenceRetired, "sequence_retired", "The sequence is below the producer's lowest unresolved one.",
 		"The message was not stored this time; an earlier attempt may have stored it.",
-		"It was resolved or passed over before: what is below is no longer remembered. Go on above the highest sequence " +
-			"used; whoever opens the queue with the id is told the next one.",
+		"The queue no longer remembers it. Continue above the highest sequence used; a producer learns the next one " +
+			"when it opens the queue with its id.",
 		RetryNever,
 	},
 	{
 		UnknownProducer, "unknown_producer", "The queue does not know the producer: it was retired.", notStored,
-		"Open the queue again with the producer's id; what was under way is then not recognized as sent before.", RetryFix,
+		"Open the queue again with the producer's id; resent messages are then not recognized as duplicates.", RetryFix,
 	},
 	{
-		TooManyProducers, "too_many_producers", "The queue has as many producers with an id as it may have.",
-		"Nothing was changed.", "Retire one that is not used any more, or publish without an id.", RetryFix,
+		TooManyProducers, "too_many_producers", "The queue has reached its limit of producer ids.",
+		"Nothing was changed.", "Retire an unused id, or publish without an id.", RetryFix,
 	},
 	{
 		ProducerOwned, "producer_owned", "The producer's id belongs to another identity, which used it first.",
@@ -139,23 +139,22 @@ var Codes = []Info{
 	},
 	{
 		QueueFull, "queue_full", "The queue holds as many messages or bytes as it may.", notStored,
-		"Consume or purge messages, or raise the queue's limits. What was confirmed is never dropped to make room.",
+		"Consume or purge messages, or raise the queue's limits. Confirmed messages are never dropped to free space.",
 		RetryLater,
 	},
 	{
 		QueueClosing, "queue_closing", "The queue is being deleted and takes no messages.", notStored,
-		"Publish to another queue, or make it again when it is gone.", RetryFix,
+		"Publish to another queue, or create it again after the deletion.", RetryFix,
 	},
 	{
-		SequenceTooFar, "sequence_too_far", "The sequence is further above the producer's lowest unresolved one than the " +
-			"queue remembers.", notStored, "Wait for answers, and name the lowest unresolved sequence with each message.",
-		RetryFix,
+		SequenceTooFar, "sequence_too_far", "The sequence is too far above the producer's lowest unresolved one.",
+		notStored, "Wait for answers, and name the lowest unresolved sequence with each message.", RetryFix,
 	},
 	{
-		NotReached, "not_reached", "Fewer replicas than asked held the message when its time was up.",
+		NotReached, "not_reached", "Fewer replicas than requested held the message at its deadline.",
 		"The message is in the queue, with the evidence that is attached.",
-		"Bring the missing replicas back, or ask for fewer. Sent again with its producer id and sequence, it is answered " +
-			"with the evidence reached by then, and there is no second copy.", RetryLater,
+		"Bring the missing replicas back, or request fewer. Resending it with its producer id and sequence returns " +
+			"the current evidence and stores no second copy.", RetryLater,
 	},
 	{
 		ProducerFenced, "producer_fenced", "Another producer opened the queue with the same id, and this one is ended.",
@@ -170,14 +169,14 @@ var Codes = []Info{
 	{
 		Malformed, "malformed", "A frame could not be read; the stream is closed.",
 		"Messages of this stream without an answer are indeterminate.",
-		"Use a client of the same protocol version; report it if you do.", RetryNever,
+		"Use a client of the same protocol version; if you already do, report a bug.", RetryNever,
 	},
 	{
 		BodyMismatch, "body_mismatch", "A large body's length or digest is not what was announced.", notStored,
 		"Send it again from the start.", RetryNow,
 	},
 	{
-		BodyBroken, "body_broken", "A large body's stream ended before its end.", notStored,
+		BodyBroken, "body_broken", "A large body's stream ended before the body was complete.", notStored,
 		"Send it again from the start.", RetryNow,
 	},
 	{
@@ -185,13 +184,13 @@ var Codes = []Info{
 		"Add its fingerprint to the node file's trust list with a role that may.", RetryFix,
 	},
 	{
-		DiskFull, "disk_full", "The node's disk has no room.", notStored,
-		"Free space on the node; it takes messages and settles again by itself. Reading goes on.", RetryLater,
+		DiskFull, "disk_full", "The node's disk is full.", notStored,
+		"Free space on the node; it then accepts messages and settles again. Reading still works.", RetryLater,
 	},
 	{
 		ReadOnly, "read_only", "The queue takes no messages on this node: a flush of its log failed, or it is damaged.",
-		"The message was not stored. Evidence given before stands.",
-		"Look at the node's log for the file, mend the disk, and restart the node.", RetryLater,
+		"The message was not stored. Earlier evidence is still valid.",
+		"Look at the node's log for the file, repair the disk, and restart the node.", RetryLater,
 	},
 	{
 		Overloaded, "overloaded", "The queue's inbox or the node's memory for bodies is full.", notStored,
@@ -199,18 +198,18 @@ var Codes = []Info{
 	},
 	{Stopping, "stopping", "The node is stopping.", notStored, "Try again when it is back.", RetryLater},
 	{
-		StoreFailed, "store_failed", "The node's storage failed while the message was under way.",
+		StoreFailed, "store_failed", "The node's storage failed while the message was in flight.",
 		"The message may or may not be in the queue.",
-		"Mend the storage and read the queue, or send it again and expect a second copy.", RetryLater,
+		"Repair the storage and read the queue, or send it again and expect a second copy.", RetryLater,
 	},
 	{
 		StoreRefused, "store_refused", "The node's storage failed before the message was written.", notStored,
-		"Look at the node's log for the file and mend the storage, then send it again.", RetryLater,
+		"Look at the node's log for the file and repair the storage, then send it again.", RetryLater,
 	},
 	{
-		NotReady, "not_ready", "The queue is not served here: it is being made, it cannot be opened, or this node is behind.",
+		NotReady, "not_ready", "The queue is not served here: it is being created, it cannot be opened, or this node lags.",
 		notStored,
-		"`weida describe queue NAME` shows what stands in the way; try again when its phase is Ready.", RetryLater,
+		"`weida describe queue NAME` shows the reason; try again when its phase is Ready.", RetryLater,
 	},
 	{
 		NoQuorum, "no_quorum", "The queue has no leader that could commit: too few of its replicas reach each other.",
@@ -219,28 +218,28 @@ var Codes = []Info{
 	},
 	{
 		LedElsewhere, "led_elsewhere", "Another node leads the queue.", "This node stored and changed nothing.",
-		"Ask the node that the redirect names; the client library does so. With --single the node asks it for you.",
+		"Ask the node that the redirect names; the client library does so. With --single, this node forwards instead.",
 		RetryOther,
 	},
 	{
-		LeaderChanged, "leader_changed", "The queue's leadership moved while the message was under way.",
+		LeaderChanged, "leader_changed", "The queue's leadership moved while the message was in flight.",
 		"A message that is indeterminate may or may not be in the queue; one that is refused is not.",
-		"Send it again; without a producer id a second copy is possible. A consumer with a subscription id goes on.",
+		"Send it again; without a producer id a second copy is possible. A consumer with a subscription id resumes.",
 		RetryOther,
 	},
 	{
-		ForwardBroken, "forward_broken", "The node that forwards the stream lost its way to the queue's leader.",
-		"What has no answer may or may not have been done.",
+		ForwardBroken, "forward_broken", "The node that forwards the stream lost its connection to the queue's leader.",
+		"Unanswered requests may or may not have been done.",
 		"Open the stream again; the client library does so. Without a producer id a second copy is possible.", RetryLater,
 	},
 	{
-		Uncommitted, "uncommitted", "Too few of the queue's replicas have room on their disks for what its leader wrote.",
-		"It is on the leader's disk and not committed: it is done when there is room, or lost if the leader is.",
+		Uncommitted, "uncommitted", "Too few of the queue's replicas have the free space to store what its leader wrote.",
+		"It is on the leader's disk but not committed. It commits when space is freed, or is lost with the leader.",
 		"Free space on the nodes that `weida status` names as full. Sent again with its producer id and sequence, a " +
 			"message has no second copy; without an id expect one.", RetryLater,
 	},
 	{
-		StaleSettle, "stale_settle", "The delivery named is not the one that is open.",
+		StaleSettle, "stale_settle", "The settle does not name the message's current delivery.",
 		"Nothing was changed: the message was settled before, or was offered again under a later attempt.",
 		"Settle the latest delivery of the message.", RetryNever,
 	},
@@ -250,22 +249,22 @@ var Codes = []Info{
 	},
 	{
 		BodyDamaged, "body_damaged", "The message's body on disk is damaged.",
-		"Nothing of it was shown as whole, and nothing was deleted; the queue goes on with the others. A replica gets it " +
-			"from another one.",
-		"Release the message: with several replicas it comes whole. With one, look at the node's log for the file; " +
-			"restore it from a copy, or reject the message.", RetryNever,
+		"The body was not delivered as valid, and nothing was deleted; the queue continues with other messages. " +
+			"A replicated queue repairs the body from another replica.",
+		"In a replicated queue, release the message to receive the repaired body. With one replica, find the file in " +
+			"the node's log and restore it from a copy, or reject the message.", RetryNever,
 	},
 	{
-		TooManySubs, "too_many_subscriptions", "The queue has as many subscriptions as it may have.",
-		"Nothing was changed.", "Use one that exists, or one that ends with its stream.", RetryFix,
+		TooManySubs, "too_many_subscriptions", "The queue has reached its limit of subscriptions.",
+		"Nothing was changed.", "Use an existing subscription, or consume without an id.", RetryFix,
 	},
 	{
-		QueueDeleted, "queue_deleted", "The queue was deleted.", "What was not settled went with it.",
-		"Use another queue, or make it again: it begins empty.", RetryFix,
+		QueueDeleted, "queue_deleted", "The queue was deleted.", "Its unsettled messages were deleted too.",
+		"Use another queue, or create it again; it starts empty.", RetryFix,
 	},
 	{
-		Unsubscribed, "unsubscribed", "The subscription was ended, by an unsubscribe.",
-		"What it had not settled went back to the queue.", "Attach again: that makes a new subscription.", RetryFix,
+		Unsubscribed, "unsubscribed", "The subscription was deleted by an unsubscribe.",
+		"Its unsettled messages returned to the queue.", "Attach again to create a new subscription.", RetryFix,
 	},
 	{
 		ConnectionLost, "connection_lost", "The connection ended before the answer came.",
@@ -279,15 +278,15 @@ var Codes = []Info{
 	},
 	{
 		Conflict, "conflict", "The resource changed since the version that was expected.", "Nothing was changed.",
-		"Look at the resource as it stands, and ask again with its version.", RetryFix,
+		"Get the current resource, and repeat the request with its version.", RetryFix,
 	},
 	{
 		AlreadyExists, "already_exists", "There is a resource of that kind and name.", "Nothing was changed.",
 		"Use apply to change it, or another name.", RetryFix,
 	},
 	{
-		InvalidResource, "invalid_resource", "The resource is not one this version can make true.", "Nothing was changed.",
-		"Correct the field that the detail names.", RetryFix,
+		InvalidResource, "invalid_resource", "The resource is invalid, or this version does not support it.",
+		"Nothing was changed.", "Correct the field that the detail names.", RetryFix,
 	},
 	{
 		NoSuchResource, "no_such_resource", "There is no resource of that kind and name.", "Nothing was read or changed.",
@@ -295,15 +294,15 @@ var Codes = []Info{
 	},
 	{
 		BeingDeleted, "being_deleted", "The resource is being deleted and cannot be changed.", "Nothing was changed.",
-		"Wait until it is gone, then make it again: it begins empty.", RetryLater,
+		"Wait until it is gone, then create it again; it starts empty.", RetryLater,
 	},
 	{
-		RegistryFull, "registry_full", "There are as many resources of that kind as there may be.", "Nothing was changed.",
+		RegistryFull, "registry_full", "The limit of resources of that kind is reached.", "Nothing was changed.",
 		"Delete one that is not used any more.", RetryFix,
 	},
 	{
 		NotCommitted, "not_committed", "The change could not be committed.", "Nothing was changed.",
-		"See the detail for the reason; queues that exist go on meanwhile.", RetryLater,
+		"See the detail for the reason; existing queues keep working.", RetryLater,
 	},
 	{
 		MutationIndeterminate, "mutation_indeterminate", "The answer to the change did not come in time.",
@@ -311,19 +310,19 @@ var Codes = []Info{
 		RetryNow,
 	},
 	{
-		BadRequest, "bad_request", "The admin request is not one that a node answers.", "Nothing was changed.",
+		BadRequest, "bad_request", "The admin request is invalid.", "Nothing was changed.",
 		"Correct what the detail names.", RetryFix,
 	},
 	{
-		WatchCompacted, "watch_compacted", "The changes behind that version are not held any more.", "Nothing was changed.",
+		WatchCompacted, "watch_compacted", "The changes after that version are no longer kept.", "Nothing was changed.",
 		"List the resources again, and watch from the list's resourceVersion.", RetryFix,
 	},
 	{
-		ChangePending, "change_pending", "A change of membership is under way.", "Nothing was changed.",
+		ChangePending, "change_pending", "A membership change is in progress.", "Nothing was changed.",
 		"Try again when the current voters are the committed ones: `weida quorum describe` shows both.", RetryLater,
 	},
 	{
-		Unsafe, "unsafe", "It would leave a group without a majority, or it cannot be shown that it would not.",
+		Unsafe, "unsafe", "The change could leave a group without a majority.",
 		"Nothing was changed.", "See the detail for the groups, and for what would be needed.", RetryLater,
 	},
 	{
@@ -356,14 +355,14 @@ func (c Code) String() string {
 	return fmt.Sprintf("code %d", uint64(c))
 }
 
-// Error is a code with what was particular to the case.
+// Error is a code with the details of one occurrence.
 type Error struct {
 	Code   Code
 	Detail string
-	To     *Redirect // of LedElsewhere, if the node is known
+	To     *Redirect // with LedElsewhere, the node to ask, if it is known
 }
 
-// Frame is e as a frame that ends a stream: a Redirect if it leads somewhere.
+// Frame returns the frame that ends a stream with e: a Redirect if e names a node, otherwise an ErrorFrame.
 func (e *Error) Frame() Frame {
 	if e.To != nil {
 		return e.To
@@ -371,7 +370,7 @@ func (e *Error) Frame() Frame {
 	return &ErrorFrame{Code: e.Code, Detail: e.Detail[:min(len(e.Detail), DetailMax)]}
 }
 
-// AsError is the redirect as the error of a request.
+// AsError returns the redirect as a LedElsewhere error.
 func (f *Redirect) AsError() *Error {
 	detail := "A replica of it is at " + f.Addr()
 	if f.Term > 0 {
@@ -402,7 +401,7 @@ func (d *dec) codeOrOK() Code {
 	return Code(d.uint())
 }
 
-// code takes an error's code; one that this build does not know is shown as its number.
+// code reads an error's code, which must not be 0. A code that this build does not know is valid.
 func (d *dec) code() Code {
 	c := d.codeOrOK()
 	if d.err == nil && c == OK {

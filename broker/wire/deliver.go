@@ -7,7 +7,7 @@ type Deliver struct {
 	Attempt uint64 // from 1; in the answer to a peek, the deliveries made so far
 	Term    uint64 // of the message's entry; a settle names it again
 	Digest  [16]byte
-	// Producer and Seq are who published it and as which of its messages; empty and 0 without an id.
+	// Producer and Seq are the message's producer id and sequence. They are empty and 0 without a producer id.
 	Producer string
 	Seq      uint64
 	Headers  []byte
@@ -42,7 +42,7 @@ func (f *Deliver) decode(d *dec) {
 	f.Large, f.Stream, f.Length, f.Body = d.body()
 }
 
-// Credit raises the absolute delivery limit; the highest wins, a lower one changes nothing.
+// Credit raises the absolute delivery limit. A limit below the current one has no effect.
 type Credit struct{ Limit uint64 }
 
 // Type is TypeCredit.
@@ -51,7 +51,7 @@ func (*Credit) Type() Type { return TypeCredit }
 func (f *Credit) encode(e *enc) { e.uint(f.Limit) }
 func (f *Credit) decode(d *dec) { f.Limit = d.uint() }
 
-// Verb is a consumer's final word on a delivery.
+// Verb says how a consumer settles a delivery.
 type Verb uint8
 
 // The verbs.
@@ -73,7 +73,7 @@ func (v Verb) String() string {
 	return "undefined"
 }
 
-// Settle is the consumer's word on one delivery, named so that it can never hit another message.
+// Settle settles one delivery. Offset, attempt and term together can never match another message.
 type Settle struct {
 	Offset  uint64
 	Attempt uint64
@@ -101,8 +101,8 @@ func (f *Settle) decode(d *dec) {
 	}
 }
 
-// Settled answers one Settle when it is committed and applied at the queue's durability. Code 0 is
-// done; anything else refused it and changed nothing.
+// Settled answers one Settle after it is committed and applied at the queue's durability. A Code other than 0 means
+// that the settle was refused and changed nothing.
 type Settled struct {
 	Offset  uint64
 	Attempt uint64

@@ -1,25 +1,16 @@
-// Package wire is the bytes on every messaging stream, and the one table of error codes.
+// Package wire owns the frames of the client protocol, the evidence levels and the table of error codes.
 //
-// # What it is for
+// A stream is a sequence of frames. Each has a type, a payload length and a payload; the first two are QUIC varints.
+// docs/reference/protocol.md specifies every frame.
 //
-// A stream carries frames one after another: a varint type, a varint payload length, the payload.
-// Varints are QUIC's. Client and broker share this package and nothing else.
+// # Guarantees
 //
-// # What it promises
+//   - Decoding is strict. An unknown type, an undefined value, a length above its limit or trailing bytes give a
+//     *FormatError. So do Stored without a level and Replicated with fewer than two replicas.
+//   - Decoding checks each length against its limit, and allocates at most the bytes that arrived.
+//   - Parse returns the frame that was given to Append.
+//   - Evidence is only partially ordered: Covers compares persistence and replicas separately.
 //
-//   - Decoding is strict: an unknown type, an undefined value, a length beyond the frame's bound or
-//     bytes left over is a *FormatError, never a guess. `Stored` without a level and `Replicated`
-//     of fewer than two cannot be decoded.
-//   - Decoding allocates at most the bytes that arrived; no length from the wire is trusted before its bound.
-//   - Decode(Encode(f)) = f for every frame that Encode takes.
-//   - Evidence has a partial order and no total one: Covers compares per axis.
-//
-// # Who may call what
-//
-// Frames are plain values. A Reader or Writer belongs to one goroutine at a time.
-//
-// # On failure
-//
-// After an error from a Reader the stream is unusable: nothing is known of where the next frame
-// begins. The frames, byte by byte, are in docs/reference/protocol.md.
+// Frames are plain values. One goroutine at a time may use a Reader. After an error from a Reader the stream is
+// unusable, because the start of the next frame is unknown.
 package wire

@@ -9,7 +9,7 @@ import (
 	"github.com/quic-go/quic-go/quicvarint"
 )
 
-// Type tells frames apart. Numbers are never reused.
+// Type is a frame's number on the wire. Numbers are never reused.
 type Type uint64
 
 // The frame types.
@@ -42,7 +42,7 @@ const (
 	TypeOpenInstance  Type = 26
 )
 
-// Bounds of what a frame may carry, in bytes.
+// Limits of a frame's fields, in bytes.
 const (
 	// InlineMax is the largest body inside a frame; a larger one has a stream of its own.
 	InlineMax = 64 << 10
@@ -86,7 +86,7 @@ func (t Type) String() string {
 	return fmt.Sprintf("type %d", uint64(t))
 }
 
-// makers give an empty frame of each type.
+// makers create an empty frame of each type.
 var makers = [...]func() Frame{
 	TypeOpenProducer:  func() Frame { return new(OpenProducer) },
 	TypeOpenConsumer:  func() Frame { return new(OpenConsumer) },
@@ -118,10 +118,10 @@ var makers = [...]func() Frame{
 
 func newFrame(t Type) Frame { return makers[t]() }
 
-// Append encodes f behind dst. Fields beyond their bounds are a bug of the caller.
+// Append appends the encoding of f to dst. The caller must keep f's fields within their limits.
 func Append(dst []byte, f Frame) []byte {
 	dst = quicvarint.Append(dst, uint64(f.Type()))
-	at := len(dst) // of the payload's length, whose own length is known behind the payload only
+	at := len(dst) // where the payload length goes; its size is known only after encoding
 	e := encoders.Get().(*enc)
 	e.b = append(dst, 0, 0, 0, 0)
 	f.encode(e)
@@ -135,18 +135,18 @@ func Append(dst []byte, f Frame) []byte {
 	return dst[:head+copy(dst[head:], dst[at+4:])]
 }
 
-// encoders keeps what would be made anew for each frame.
+// encoders avoids allocating an enc for each frame.
 var encoders = sync.Pool{New: func() any { return new(enc) }}
 
-// Parse decodes the first frame of b and returns how many bytes it took. io.ErrUnexpectedEOF means
-// that b ends inside the frame; a *FormatError that it never will be one. Byte fields alias b.
+// Parse decodes the first frame of b and returns its size. It returns io.ErrUnexpectedEOF if b ends inside the frame,
+// and a *FormatError if the frame is invalid. The frame's byte fields alias b.
 func Parse(b []byte) (Frame, int, error) {
 	t, size, err := frameSize(b)
 	if err != nil {
 		return nil, 0, err
 	}
 	f := newFrame(t)
-	if err := decodePayload(f, b[size.head:size.limit]); err != nil {
+	if err := (&dec{b: b[size.head:size.limit]}).frame(f); err != nil {
 		return nil, 0, err
 	}
 	return f, size.limit, nil
@@ -155,7 +155,7 @@ func Parse(b []byte) (Frame, int, error) {
 // extent is where the payload of a frame lies: [head, limit).
 type extent struct{ head, limit int }
 
-// frameSize reads a frame's type and length; nil means that its payload is there as a whole.
+// frameSize reads a frame's type and length. It returns no error only if b holds the whole payload.
 func frameSize(b []byte) (Type, extent, error) {
 	v, n, err := quicvarint.Parse(b)
 	if err != nil {
@@ -184,21 +184,21 @@ func frameSize(b []byte) (Type, extent, error) {
 	return t, extent{n + m, n + m + int(length)}, nil
 }
 
-func decodePayload(f Frame, payload []byte) error {
-	d := dec{b: payload}
-	f.decode(&d)
+// frame decodes the whole payload into f.
+func (d *dec) frame(f Frame) error {
+	f.decode(d)
 	if err := d.end(); err != nil {
 		return &FormatError{f.Type().String(), err.Error()}
 	}
 	return nil
 }
 
-// readMax is how far a Reader's memory grows while the other side is ahead of it, in bytes: the largest frame.
+// readMax limits a Reader's buffer to the largest frame, in bytes.
 const readMax = headMax + FrameMax
 
-// Reader takes frames off a stream.
+// Reader reads frames from a stream.
 type Reader struct {
-	// Trickled, if set, is called before each further read of a frame that comes in crumbs. It may wait.
+	// Trickled, if set, is called before each further read of a frame that arrives in tiny pieces. It may block.
 	Trickled func()
 
 	r   io.Reader
@@ -206,23 +206,23 @@ type Reader struct {
 	at  int // first byte not yet taken
 	end int
 
-	filled  bool // the last read left no room: whoever writes is ahead
-	crumbs  int  // reads in a row, for this frame, that brought less than crumbBytes
-	dec     dec
-	publish Publish // lent out by Next
+	filled    bool // the last read filled the buffer, so the sender is ahead
+	tinyReads int  // consecutive reads of this frame that returned less than tinyReadBytes
+	dec       dec
+	publish   Publish // reused for each PUBLISH that Next returns
 }
 
-// headMax is the most that stands before a frame's payload: its type and its length, in their shortest form.
+// headMax is the most bytes that a frame's type and length take.
 const headMax = 16
 
 const (
-	// readFirst is the memory that a Reader begins with, in bytes: most streams that are opened in floods say little.
+	// readFirst is a Reader's initial buffer size in bytes. It is small, so that a flood of streams costs little.
 	readFirst = 1 << 10
-	// A frame comes in crumbs when crumbReads reads in a row brought less than crumbBytes each, and it is not whole.
-	crumbReads, crumbBytes = 3, 64
+	// A frame trickles if it is incomplete after tinyReadsMax consecutive reads of less than tinyReadBytes.
+	tinyReadsMax, tinyReadBytes = 3, 64
 )
 
-// NewReader returns a Reader of r. It may read ahead: what follows the last frame is had by Rest.
+// NewReader returns a Reader of r. It reads ahead, so use Rest for the bytes after the last frame.
 func NewReader(r io.Reader) *Reader { return &Reader{r: r, buf: make([]byte, readFirst)} }
 
 // Next returns the next frame. It and its byte fields are valid until the next call. io.EOF means that the
@@ -232,7 +232,7 @@ func (r *Reader) Next() (Frame, error) {
 		if r.end > r.at {
 			f, n, err := r.parse(r.buf[r.at:r.end])
 			if err == nil {
-				r.at, r.crumbs = r.at+n, 0
+				r.at, r.tinyReads = r.at+n, 0
 				return f, nil
 			}
 			if !errors.Is(err, io.ErrUnexpectedEOF) {
@@ -248,7 +248,7 @@ func (r *Reader) Next() (Frame, error) {
 	}
 }
 
-// parse is Parse with memory that is used again.
+// parse is like Parse, but reuses r's memory.
 func (r *Reader) parse(b []byte) (Frame, int, error) {
 	t, size, err := frameSize(b)
 	if err != nil {
@@ -266,21 +266,20 @@ func (r *Reader) parse(b []byte) (Frame, int, error) {
 		f = newFrame(t)
 	}
 	r.dec = dec{b: b[size.head:size.limit]}
-	f.decode(&r.dec)
-	if err := r.dec.end(); err != nil {
-		return nil, 0, &FormatError{f.Type().String(), err.Error()}
+	if err := r.dec.frame(f); err != nil {
+		return nil, 0, err
 	}
 	return f, size.limit, nil
 }
 
-// Buffered says whether Next answers without reading the stream: with a frame, or with its error.
-// While it does not, what was gathered must not wait for the next frame: its rest may never come.
+// Buffered reports whether Next can return without reading the stream. If not, the caller must first process what it
+// has gathered, because the rest of the next frame may never arrive.
 func (r *Reader) Buffered() bool {
 	_, _, err := frameSize(r.buf[r.at:r.end])
 	return !errors.Is(err, io.ErrUnexpectedEOF)
 }
 
-// Rest continues with the raw bytes behind the last frame.
+// Rest returns the raw bytes after the last frame.
 func (r *Reader) Rest() io.Reader {
 	return io.MultiReader(&leftover{r}, r.r)
 }
@@ -306,15 +305,15 @@ func (r *Reader) more() error {
 		copy(grown, r.buf)
 		r.buf = grown
 	}
-	if r.crumbs >= crumbReads && r.Trickled != nil {
+	if r.tinyReads >= tinyReadsMax && r.Trickled != nil {
 		r.Trickled()
 	}
 	for range 100 {
 		n, err := r.r.Read(r.buf[r.end:])
 		r.end += n
 		r.filled = r.end == len(r.buf)
-		if r.crumbs++; n >= crumbBytes {
-			r.crumbs = 0
+		if r.tinyReads++; n >= tinyReadBytes {
+			r.tinyReads = 0
 		}
 		if n > 0 {
 			return nil

@@ -7,19 +7,18 @@ import (
 	"strings"
 )
 
-// Persistence is how far a message is on the disk of each counted replica.
+// Persistence says how durably each counted replica stores a message.
 type Persistence uint8
 
-// The persistence levels. None belongs to Accepted alone.
+// The persistence levels. Only Accepted has None.
 const (
 	None Persistence = iota
 	Written
 	Flushed
 )
 
-// Evidence is what a producer asks for and what the broker achieved: two axes, persistence and
-// replicas. The valid values are those of Accepted, Stored and Replicated; the zero value is none of
-// them and means "not asked" in a Want.
+// Evidence is what a producer requests and what the broker achieved: a persistence level and a number of replicas.
+// Accepted, Stored and Replicated return the valid values. As a Want, the zero value means unspecified.
 type Evidence struct {
 	Persistence Persistence
 	// Replicas that hold body and commit record at that persistence, the leader included. 0 for
@@ -45,10 +44,10 @@ func Replicated(n uint32, p Persistence) Evidence {
 	return Evidence{Persistence: p, Replicas: n, accepted: true}
 }
 
-// IsZero tells "nothing said" from every level.
+// IsZero reports whether e is unspecified.
 func (e Evidence) IsZero() bool { return e == Evidence{} }
 
-// Validate refuses values that no broker may report: stored without a level, replicated of one.
+// Validate rejects values that no broker may report, such as stored without a level.
 func (e Evidence) Validate() error {
 	switch {
 	case !e.accepted || e.Persistence > Flushed || e.Replicas > ReplicasMax:
@@ -61,8 +60,8 @@ func (e Evidence) Validate() error {
 	return nil
 }
 
-// Covers says that e is at least w on both axes. Stored(Flushed) and Replicated(3, written) do not
-// cover each other: the order is partial.
+// Covers reports whether e has at least w's persistence and w's replicas. The order is partial: Stored(Flushed) and
+// Replicated(3, Written) do not cover each other.
 func (e Evidence) Covers(w Want) bool {
 	return e.Validate() == nil && e.Persistence >= w.Persistence && e.Replicas >= w.Replicas
 }
@@ -117,7 +116,7 @@ func ParseWant(s string) (Want, error) {
 	rest, ok := strings.CutPrefix(s, "replicated:")
 	if !ok {
 		return Want{}, fmt.Errorf(
-			"%q is no evidence: use accepted, stored:written, stored:flushed or replicated:N[:flushed]", s)
+			"%q is not an evidence level: use accepted, stored:written, stored:flushed or replicated:N[:flushed]", s)
 	}
 	number, flushed := strings.CutSuffix(rest, ":flushed")
 	n, err := strconv.ParseUint(number, 10, 32)

@@ -64,11 +64,11 @@ func TestWantsAsText(t *testing.T) {
 		}
 	})
 	for text, says := range map[string]string{
-		"":                     "is no evidence",
+		"":                     "is not an evidence level",
 		"stored":               "stored:written", // No default level
-		"stored:":              "is no evidence",
-		"flushed":              "is no evidence",
-		"replicated":           "is no evidence",
+		"stored:":              "is not an evidence level",
+		"flushed":              "is not an evidence level",
+		"replicated":           "is not an evidence level",
 		"replicated:":          "between 2 and",
 		"replicated:1":         "not replicated",
 		"replicated:0:flushed": "not replicated",
@@ -76,7 +76,7 @@ func TestWantsAsText(t *testing.T) {
 		"replicated:-3":        "between 2 and",
 		"replicated:3:FLUSHED": "between 2 and",
 		"replicated:3:written": "between 2 and",
-		"processed":            "is no evidence", // reserved, never given to a producer
+		"processed":            "is not an evidence level", // reserved, never given to a producer
 	} {
 		if got, err := wire.ParseWant(text); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%q: %v, error %v; want one that says %q", text, got, err, says)

@@ -2,12 +2,11 @@ package wire
 
 // The frames of this file each start a stream of their own, which ends with the answer.
 
-// OpenPeek asks for messages without taking them: Deliver frames in order of offset, then a PeekEnd.
-// Nothing changes by it.
+// OpenPeek requests messages without changing the queue. The response is Deliver frames in offset order, then PeekEnd.
 type OpenPeek struct {
 	Queue string
 	From  uint64 // lowest offset to show
-	Count uint64 // at most so many
+	Count uint64 // the most messages to return
 }
 
 // Type is TypeOpenPeek.
@@ -21,8 +20,8 @@ func (f *OpenPeek) decode(d *dec) {
 	f.Count = d.uint()
 }
 
-// PeekEnd ends the answer to OpenPeek. Next is where to go on from; it is above every message that was
-// there if More is false.
+// PeekEnd ends the response to OpenPeek. Next is the offset to continue from. If More is false, the queue had no
+// message at or above Next.
 type PeekEnd struct {
 	Next uint64
 	More bool
@@ -34,7 +33,7 @@ func (*PeekEnd) Type() Type { return TypePeekEnd }
 func (f *PeekEnd) encode(e *enc) { e.uint(f.Next); e.bool(f.More) }
 func (f *PeekEnd) decode(d *dec) { f.Next = d.uint(); f.More = d.bool() }
 
-// Purge takes every message out of a queue that is not under delivery. It needs the role admin.
+// Purge removes all messages that are not being delivered. It needs the role admin.
 type Purge struct{ Queue string }
 
 // Type is TypePurge.
@@ -45,8 +44,8 @@ func (f *Purge) decode(d *dec) { f.Queue = d.text(QueueMax, "queue name") }
 
 // Purged answers Purge once that is committed, applied and flushed.
 type Purged struct {
-	Count uint64 // messages that went
-	Left  uint64 // messages that stayed, being under delivery
+	Count uint64 // messages removed
+	Left  uint64 // messages kept because they are being delivered
 }
 
 // Type is TypePurged.
@@ -55,8 +54,8 @@ func (*Purged) Type() Type { return TypePurged }
 func (f *Purged) encode(e *enc) { e.uint(f.Count); e.uint(f.Left) }
 func (f *Purged) decode(d *dec) { f.Count = d.uint(); f.Left = d.uint() }
 
-// Unsubscribe ends a subscription for good; what it has unsettled goes back to its place. Answered by
-// Done, also if there is no such subscription.
+// Unsubscribe deletes a subscription and returns its unsettled messages to the queue. Done answers it, even if there is
+// no such subscription.
 type Unsubscribe struct {
 	Queue        string
 	Subscription string
@@ -72,8 +71,8 @@ func (f *Unsubscribe) decode(d *dec) {
 	f.Subscription = d.text(IDMax, "subscription id")
 }
 
-// Retire forgets a producer and its sequences. Only the identity that first used the id may. Answered
-// by Done, also if there is no such producer.
+// Retire deletes a producer id and its sequences. Only the identity that first used the id may send it. Done answers
+// it, even if there is no such producer.
 type Retire struct {
 	Queue    string
 	Producer string
@@ -89,7 +88,7 @@ func (f *Retire) decode(d *dec) {
 	f.Producer = d.text(IDMax, "producer id")
 }
 
-// Done answers a request that has nothing more to tell: it is committed, applied and flushed.
+// Done says that a request is committed, applied and flushed.
 type Done struct{}
 
 // Type is TypeDone.

@@ -4,8 +4,8 @@ package wire
 // wire.
 type OpenProducer struct {
 	Queue    string
-	Producer string // empty: sequences are local to the stream, nothing is remembered of them
-	Want     Want   // default of the stream's messages; refused here if the queue cannot offer it
+	Producer string // if empty, sequences are local to the stream and the queue does not remember them
+	Want     Want   // the default for the stream's messages; the open fails if the queue cannot offer it
 	// Instance tells apart the users of one producer id. A producer draws it at random, from 1 to InstanceMax, and
 	// names it on each of its streams. It is 0 without a producer id.
 	Instance uint64
@@ -35,7 +35,7 @@ func (f *OpenProducer) encode(e *enc) {
 	}
 }
 
-// decode reads the frame whose type f has.
+// decode reads OPEN_INSTANCE if f.Instance is set, and otherwise OPEN_PRODUCER.
 func (f *OpenProducer) decode(d *dec) {
 	f.Queue = d.text(QueueMax, "queue name")
 	f.Producer = d.text(IDMax, "producer id")
@@ -73,9 +73,9 @@ func (f *OpenConsumer) decode(d *dec) {
 	f.Credit = d.uint()
 }
 
-// Opened answers both of them.
+// Opened answers OpenProducer and OpenConsumer.
 type Opened struct {
-	Offer        Evidence // strongest evidence the queue can give on both axes
+	Offer        Evidence // the highest persistence and the most replicas that the queue can provide
 	MessageMax   uint64   // bytes
 	InFlight     uint64   // messages a producer may have unanswered
 	InFlightSize uint64   // their bytes

@@ -1,7 +1,7 @@
 package wire
 
-// EvidenceFrame confirms Count messages from First on: their wants are reached. Their offsets rise
-// together with their sequences, from Offset on. Accepted evidence has neither offset nor term.
+// EvidenceFrame confirms that Count messages, starting at the sequence First, have the evidence they requested. Their
+// offsets are consecutive, starting at Offset. Accepted evidence has no offset or term.
 type EvidenceFrame struct {
 	First, Count uint64
 	Evidence     Evidence // achieved, not requested
@@ -30,7 +30,7 @@ func (f *EvidenceFrame) decode(d *dec) {
 		f.Term = d.uint()
 	}
 	if d.err == nil && (f.Count == 0 || f.First+f.Count < f.First) {
-		d.fail("an empty or endless range")
+		d.fail("the range is empty or overflows")
 	}
 }
 
@@ -51,7 +51,7 @@ func (f *Refused) decode(d *dec) {
 	f.Detail = d.text(DetailMax, "detail")
 }
 
-// Below says that a message is in the queue with less than its want. It is not success.
+// Below says that a message is in the queue with weaker evidence than it requested. It is not a success.
 type Below struct {
 	Seq          uint64
 	Evidence     Evidence
@@ -102,8 +102,8 @@ func (f *Indeterminate) decode(d *dec) {
 	f.Detail = d.text(DetailMax, "detail")
 }
 
-// ErrorFrame ends a stream: nothing more will be answered on it. With Stopping and ProducerFenced every message
-// that was read has its answer, so what has none was not stored; with any other code it is indeterminate.
+// ErrorFrame is the last frame of a stream. With Stopping or ProducerFenced, the node has answered every message that
+// it read, so an unanswered message was not stored. With any other code, an unanswered message is indeterminate.
 type ErrorFrame struct {
 	Code   Code
 	Detail string

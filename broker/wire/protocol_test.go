@@ -108,7 +108,7 @@ func TestPageHasTheBounds(t *testing.T) {
 	for level, code := range map[string]wire.Evidence{
 		"accepted": wire.Accepted(), "stored:written": wire.Stored(wire.Written), "stored:flushed": wire.Stored(wire.Flushed),
 	} {
-		bytes := wire.Append(nil, &wire.OpenProducer{Want: code})[4:] // behind type, length and two empty texts
+		bytes := wire.Append(nil, &wire.OpenProducer{Want: code})[4:] // after type, length and two empty texts
 		if row := fmt.Sprintf("| `%s` | `% x` |", level, bytes); !strings.Contains(text, row) {
 			t.Errorf("the page does not say %q", row)
 		}
@@ -123,8 +123,8 @@ func TestPageHasTheBounds(t *testing.T) {
 	}
 }
 
-// Read by the tables of the page alone, every golden vector gives the fields of the frame that it stands
-// for: names, order, encodings, and nothing left over.
+// Read by the tables of the page alone, every golden vector gives the fields of the frame that it encodes: names,
+// order, encodings, and nothing left over.
 func TestPageReadsTheVectors(t *testing.T) {
 	_, frames := protocolPage(t)
 	bounds := map[string]uint64{
@@ -256,7 +256,7 @@ func (v *vector) evidence(mayBeNone bool) wire.Evidence {
 	return level[kind]()
 }
 
-// Every encoding that a table names stands in the table of encodings.
+// Every encoding that a table names is in the table of encodings.
 func TestPageDescribesTheEncodings(t *testing.T) {
 	text, frames := protocolPage(t)
 	var names []string

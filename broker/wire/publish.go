@@ -6,7 +6,7 @@ type Publish struct {
 	Seq  uint64
 	Low  uint64 // the producer's lowest unresolved sequence
 	Want Want   // unspecified: the stream's default
-	// Within is how many milliseconds after its commit the message's want may take; 0: as long as the node allows.
+	// Within is how many milliseconds after its commit the message waits for its Want; 0 is the node's default.
 	Within  uint64
 	Headers []byte // opaque to the broker
 	Large   bool
@@ -37,7 +37,7 @@ func (f *Publish) encode(e *enc) {
 	e.body(f.Large, f.Stream, f.Length, f.Body)
 }
 
-// decode reads the frame whose type f has.
+// decode reads PUBLISH_WITHIN if f.Within is set, and otherwise PUBLISH.
 func (f *Publish) decode(d *dec) {
 	within := f.Within > 0
 	f.Seq = d.uint()
@@ -45,7 +45,7 @@ func (f *Publish) decode(d *dec) {
 	f.Want = d.evidence(true)
 	if within {
 		if f.Within = d.uint(); d.err == nil && (f.Within == 0 || f.Within > WithinMax) {
-			d.fail("a time that is none, or too long")
+			d.fail("within is 0 or above its limit")
 		}
 	}
 	f.Headers = d.bytes(HeadersMax, "headers")
@@ -55,7 +55,7 @@ func (f *Publish) decode(d *dec) {
 	}
 }
 
-// body: a flag, then stream and length of a large body or the bytes of a small one.
+// body encodes a flag, then the stream and length of a large body or the bytes of a small one.
 func (e *enc) body(large bool, stream, length uint64, small []byte) {
 	e.bool(large)
 	if large {

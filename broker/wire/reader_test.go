@@ -46,7 +46,7 @@ func TestTrickledFrame(t *testing.T) {
 	}
 	long := Append(nil, &Publish{Seq: 1, Low: 1, Body: make([]byte, 100)})
 	for want, from := range map[int]io.Reader{
-		0: io.MultiReader(whole...), len(long) - crumbReads: iotest.OneByteReader(bytes.NewReader(long)),
+		0: io.MultiReader(whole...), len(long) - tinyReadsMax: iotest.OneByteReader(bytes.NewReader(long)),
 	} {
 		r, told := NewReader(from), 0
 		r.Trickled = func() { told++ }

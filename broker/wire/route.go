@@ -5,12 +5,12 @@ import (
 	"strings"
 )
 
-// Redirect names the node that leads a queue, or one that knows more. It answers a stream's first frame, or ends
-// a stream whose queue has another leader now: what has no answer is then indeterminate.
+// Redirect names the leader of a queue, or a replica that may know the leader. It answers a stream's first frame, or
+// ends a stream after a leader change. Unanswered messages are then indeterminate.
 type Redirect struct {
 	Queue string
-	Term  uint64   // of that leadership; 0: the node is a replica, and who leads is not known here
-	Node  [32]byte // fingerprint of the key that the node proves; nobody else is to be believed at the address
+	Term  uint64   // the leader's term; 0 if Node is a replica and the leader is unknown
+	Node  [32]byte // fingerprint of the key that the node at the address must prove
 	Host  string   // name or address
 	Port  uint64   // UDP
 }
@@ -18,10 +18,10 @@ type Redirect struct {
 // Type is TypeRedirect.
 func (*Redirect) Type() Type { return TypeRedirect }
 
-// Addr is host and port as one.
+// Addr returns host:port.
 func (f *Redirect) Addr() string {
 	port := ":" + strconv.FormatUint(f.Port, 10)
-	if strings.Contains(f.Host, ":") { // an address of IP version 6
+	if strings.Contains(f.Host, ":") { // IPv6
 		return "[" + f.Host + "]" + port
 	}
 	return f.Host + port
@@ -46,8 +46,7 @@ func (f *Redirect) decode(d *dec) {
 	}
 }
 
-// Forwarded goes before the first frame of a stream that a node opens for a client of its own: the stream is
-// that client's. Only nodes may say so.
+// Forwarded precedes the first frame of a stream that a node opens on behalf of a client. Only a node may send it.
 type Forwarded struct {
 	Client [32]byte // fingerprint of the key that the client proved to the node
 }
@@ -58,8 +57,7 @@ func (*Forwarded) Type() Type { return TypeForwarded }
 func (f *Forwarded) encode(e *enc) { e.raw(f.Client[:]) }
 func (f *Forwarded) decode(d *dec) { f.Client = d.fingerprint() }
 
-// Single goes before the first frame of a stream whose client knows one node only: instead of a redirect, the
-// node forwards the stream.
+// Single precedes a stream's first frame. It asks the node to forward the stream instead of redirecting the client.
 type Single struct{}
 
 // Type is TypeSingle.

@@ -8,7 +8,7 @@ import (
 	"weida/broker/wire"
 )
 
-// sample is a named frame; the names and bytes stand in testdata/golden.txt.
+// sample is a named frame; the names and bytes are in testdata/golden.txt.
 type sample struct {
 	name  string
 	frame wire.Frame

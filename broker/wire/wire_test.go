@@ -17,7 +17,7 @@ import (
 	"weida/broker/wire"
 )
 
-var update = flag.Bool("update", false, "write testdata/golden.txt anew: only with a new protocol version")
+var update = flag.Bool("update", false, "write testdata/golden.txt again: only with a new protocol version")
 
 // The bytes of every frame are fixed: a client of this version must understand a broker of the next.
 func TestGolden(t *testing.T) {
@@ -108,13 +108,13 @@ func TestMalformed(t *testing.T) {
 		{"redirect to no port", "no address", frame(22, append(make([]byte, 2+32), 1, 'h', 0)...)},
 		{"redirect beyond every port", "no address", frame(22, append(make([]byte, 2+32), 1, 'h', 0x80, 1, 0, 0)...)},
 		{"a fingerprint cut short", "bytes are missing", frame(23, make([]byte, 31)...)},
-		{"PUBLISH_WITHIN without a time", "a time that is none", frame(25, 1, 1, 0, 0, 0, 0, 0)},
-		{"PUBLISH_WITHIN beyond its bound", "too long", frame(25, 1, 1, 0, 0x80, 0, 0xea, 0x61, 0, 0, 0)},
+		{"PUBLISH_WITHIN without a time", "within is 0", frame(25, 1, 1, 0, 0, 0, 0, 0)},
+		{"PUBLISH_WITHIN beyond its bound", "above its limit", frame(25, 1, 1, 0, 0x80, 0, 0xea, 0x61, 0, 0, 0)},
 		{"type not in its shortest form", "shortest", []byte{0x40, 10, 1, 5}},
 		{"length not in its shortest form", "shortest", []byte{10, 0x40, 1, 5}},
 		{"payload beyond every bound", "at most", []byte{publish, 0x80, 0xff, 0xff, 0xff}},
 		{"number not in its shortest form", "shortest", frame(10, 0x40, 1)},
-		{"number cut short", "cut short", frame(10, 0x40)},
+		{"number cut short", "truncated", frame(10, 0x40)},
 		{
 			"queue name beyond its bound", "queue name of 513 bytes",
 			append([]byte{opener, 0x42, 0x10, 0x42, 0x01}, make([]byte, 526)...),
@@ -124,9 +124,9 @@ func TestMalformed(t *testing.T) {
 		{"stored without a level", "without a level", frame(opener, 1, 'a', 0, 2, 0)},
 		{"replicated without a level", "without a level", frame(opener, 1, 'a', 0, 3, 0, 3)},
 		{"persistence unknown", "without a level", frame(opener, 1, 'a', 0, 2, 3)},
-		{"replicated of one", "replicated 1", frame(opener, 1, 'a', 0, 3, 2, 1)},
-		{"replicated of none", "replicated 0", frame(evidence, 1, 1, 3, 2, 0, 0, 0)},
-		{"replicated of too many", "replicated 256", frame(opener, 1, 'a', 0, 3, 2, 0x41, 0)},
+		{"replicated of one", "replica count 1", frame(opener, 1, 'a', 0, 3, 2, 1)},
+		{"replicated of none", "replica count 0", frame(evidence, 1, 1, 3, 2, 0, 0, 0)},
+		{"replicated of too many", "replica count 256", frame(opener, 1, 'a', 0, 3, 2, 0x41, 0)},
 		{"evidence of unknown kind", "unknown kind 9", frame(opener, 1, 'a', 0, 9, 1)},
 		{"flag neither 0 nor 1", "flag", frame(publish, 1, 1, 0, 0, 2)},
 		{"large body that is small", "would fit", frame(publish, 1, 1, 0, 0, 1, 2, 5)},
