@@ -82,7 +82,7 @@ linters:
           list-mode: strict
           allow: [$gostd, weida/fsync, weida/segment, github.com/klauspost/compress]
         raftstore:
-          files: ["**/raftstore/*.go", "!$test"]
+          files: ["**/raftstore/*.go", "**/raftstore/internal/**/*.go", "!$test"]
           deny:
             - {pkg: weida/broker, desc: no upward arrow}
             - {pkg: github.com/quic-go, desc: raftstore knows no transport}

@@ -61,9 +61,9 @@ func (c *config) target() []Member {
 	for _, m := range c.members {
 		switch {
 		case slices.Contains(c.state.Voters, m.Replica):
-			list = append(list, Member{m.Replica, m.Node, false})
+			list = append(list, Member{Replica: m.Replica, Node: m.Node, Learner: false})
 		case slices.Contains(c.state.Learners, m.Replica), slices.Contains(c.state.LearnersNext, m.Replica):
-			list = append(list, Member{m.Replica, m.Node, true})
+			list = append(list, Member{Replica: m.Replica, Node: m.Node, Learner: true})
 		}
 	}
 	return list
@@ -255,7 +255,7 @@ func parseMembers(b []byte) ([]Member, error) {
 		if b, ok = uvarints(b, v[:]); !ok {
 			return nil, fmt.Errorf("%w: it is cut short", errMembers)
 		}
-		list = append(list, Member{ReplicaID(v[0]), NodeID(v[1] >> 1), v[1]&1 == 1})
+		list = append(list, Member{Replica: ReplicaID(v[0]), Node: NodeID(v[1] >> 1), Learner: v[1]&1 == 1})
 	}
 	if len(b) != 0 {
 		return nil, fmt.Errorf("%w: %d bytes too many", errMembers, len(b))

@@ -6,6 +6,7 @@ import (
 	"io"
 	"testing"
 
+	"weida/raftstore/internal/base"
 	"weida/wal"
 )
 
@@ -14,7 +15,7 @@ type courierRig struct {
 	*transferSender
 	t     *testing.T
 	net   *streamNet
-	pool  pool
+	pool  base.Pool
 	ended map[transferKey][]error
 	got   map[NodeID][][]byte
 	fail  error // of receivers
@@ -37,7 +38,7 @@ func newCourierRig(t *testing.T, atATime int, perTick int64) *courierRig {
 			return c.fail
 		}
 	}
-	c.transferSender = newCourier(c.net, c.pool.submit, atATime, perTick)
+	c.transferSender = newCourier(c.net, c.pool.Submit, atATime, perTick)
 	return c
 }
 
@@ -69,7 +70,7 @@ func (c *courierRig) transfer(to NodeID, n, announced int) (t *transfer, closed 
 }
 
 func (c *courierRig) run() {
-	for c.pool.runInline() {
+	for c.pool.RunInline() {
 	}
 }
 

@@ -7,32 +7,18 @@ import (
 	"sync/atomic"
 
 	"weida/fsync"
+	"weida/raftstore/internal/base"
 )
 
-// DiskState says what ails a node's disk, as bits; zero is nothing. The greater one is worse.
-type DiskState uint8
+// DiskState is a bit set of the ways in which a node's disk is degraded. Zero is healthy, and a greater value is worse.
+type DiskState = base.DiskState
 
 const (
-	// DiskSlow: flushes have taken longer than two thirds of an election timeout for a while.
-	DiskSlow DiskState = 1 << iota
-	// DiskNoRoom: messages are not taken any more. What is left is kept for settles and other commands, and for what
-	// gives room back; or there is nothing left.
-	DiskNoRoom
-
-	diskStates = DiskSlow | DiskNoRoom
+	// DiskSlow means that flushes have taken more than two thirds of an election timeout for some time.
+	DiskSlow = base.DiskSlow
+	// DiskNoRoom means that messages are refused for lack of free space.
+	DiskNoRoom = base.DiskNoSpace
 )
-
-func (d DiskState) String() string {
-	switch slow, full := d&DiskSlow != 0, d&DiskNoRoom != 0; {
-	case slow && full:
-		return "full and slow"
-	case full:
-		return "full"
-	case slow:
-		return "slow"
-	}
-	return "ok"
-}
 
 // DiskStatus is how a node's own disk is.
 type DiskStatus struct {
@@ -72,7 +58,7 @@ type disk struct {
 	host  *Host
 	state atomic.Uint32 // DiskState
 	late  atomic.Bool   // somebody waits for a flush for long, as of this tick
-	looks pool          // of one worker: a disk that does not answer holds up nobody else
+	looks base.Pool     // of one worker: a disk that does not answer holds up nobody else
 	spent spending
 
 	mu sync.Mutex
@@ -131,7 +117,7 @@ func (d *disk) tick() {
 	d.mu.Unlock()
 	d.host.nodes.forgetDisks(d.host, now)
 	if look {
-		d.looks.submit(d.look)
+		d.looks.Submit(d.look)
 	}
 }
 
@@ -270,7 +256,7 @@ func (h *Host) diskNews(n NodeID, now DiskState, why error) {
 
 // hearDisk takes what a node says of its disk.
 func (h *Host) hearDisk(n NodeID, state DiskState) {
-	state &= diskStates
+	state &= base.DiskStates
 	if state == 0 && !h.nodes.ailing.Load() {
 		return
 	}

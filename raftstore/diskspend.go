@@ -48,7 +48,7 @@ func (d *disk) lookEarly() {
 	}
 	d.mu.Unlock()
 	if look {
-		d.looks.submit(d.look)
+		d.looks.Submit(d.look)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"weida/raftstore/internal/base"
 	"weida/segment"
 )
 
@@ -275,7 +276,7 @@ func parseBeats(b []byte, give func(GroupID, *raftpb.Message)) (DiskState, error
 	if len(b) < beatHeadBytes || len(b) > beatFrameMax || b[0] != beatVersion {
 		return 0, fmt.Errorf("%w: %d bytes of heartbeats", errFrame, len(b))
 	}
-	disk := DiskState(b[1]) & diskStates
+	disk := DiskState(b[1]) & base.DiskStates
 	for b = b[beatHeadBytes:]; len(b) > 0; {
 		var v [5]uint64
 		rest, ok := uvarints(b, v[:])

@@ -128,13 +128,13 @@ func TestMisplaced(t *testing.T) {
 		Type: raftpb.MsgAppResp.Enum(), From: new(uint64(replicaOn(other.id))), To: new(uint64(r.rid)),
 		Term: new(uint64(term) + 7),
 	}
-	lead.host.ReceiveRaft(c.rest(lead)[1].id, []Frame{{1, appendMessage(nil, m)}})
+	lead.host.ReceiveRaft(c.rest(lead)[1].id, []Frame{{Group: 1, Data: appendMessage(nil, m)}})
 	c.settle()
 	if r.term != term || r.peers.misplaced != 1 {
 		t.Errorf("term %d after %d, %d misplaced", r.term, term, r.peers.misplaced)
 	}
 	// Of the right node it is believed.
-	lead.host.ReceiveRaft(other.id, []Frame{{1, appendMessage(nil, m)}})
+	lead.host.ReceiveRaft(other.id, []Frame{{Group: 1, Data: appendMessage(nil, m)}})
 	c.settle()
 	if r.term <= term {
 		t.Errorf("term %d after %d", r.term, term)
@@ -145,7 +145,7 @@ func TestMisplaced(t *testing.T) {
 func TestRefusals(t *testing.T) {
 	c := newClusterWith(t, 3, 42, HostOptions{Shards: 1, Retired: func(g GroupID) bool { return g == 9 }})
 	frame := appendMessage(nil, sample()[1])
-	list := c.node(1).host.ReceiveRaft(2, []Frame{{8, frame}, {9, frame}})
+	list := c.node(1).host.ReceiveRaft(2, []Frame{{Group: 8, Data: frame}, {Group: 9, Data: frame}})
 	if len(list) != 2 || list[0] != (Refusal{8, UnknownGroup}) || list[1] != (Refusal{9, RetiredGroup}) {
 		t.Errorf("refused: %v", list)
 	}

@@ -409,7 +409,7 @@ func (o *groupBase) begin(kind taskKind, run func() error) {
 
 // submit runs work on a worker; its end is noted in end, guarded by o.mu, and wakes the group.
 func (o *groupBase) submit(run func() error, end *taskEnd) {
-	o.host.pool.submit(func() {
+	o.host.pool.Submit(func() {
 		err := run()
 		o.mu.Lock()
 		end.done, end.err = true, err

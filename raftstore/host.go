@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"weida/raftstore/internal/base"
 )
 
 // Host runs the groups of one node on its shards. Methods may be called from any goroutine; Step and
@@ -14,7 +16,7 @@ import (
 type Host struct {
 	o      HostOptions
 	shards []*shard
-	pool   pool
+	pool   base.Pool
 	nodes  nodes
 	beats  beats
 	far    far
@@ -39,7 +41,7 @@ type Host struct {
 // NewHost returns a host without groups. Nothing runs before Start; without Start it is stepped.
 func NewHost(o HostOptions) *Host {
 	h := &Host{o: o.withDefaults(), groups: make(map[GroupID]shardGroup), stop: make(chan struct{})}
-	h.pool.limit, h.disk.looks.limit, h.disk.host = h.o.JobWorkers, 1, h
+	h.pool.Limit, h.disk.looks.Limit, h.disk.host = h.o.JobWorkers, 1, h
 	h.far.init(&h.o)
 	h.far.receiveLimit.written = h.disk.spend
 	h.scrub.init(h)
@@ -53,13 +55,13 @@ func NewHost(o HostOptions) *Host {
 // goroutine and in a fixed order. It returns false if there was nothing to do. A flush is not part of
 // it: the flusher is stepped by itself.
 func (h *Host) Step() bool {
-	h.disk.looks.runInline() // work for others only if it found something
+	h.disk.looks.RunInline() // work for others only if it found something
 	worked := false
 	for _, s := range h.shards {
 		worked = s.round() || worked
 	}
-	worked = h.pool.runInline() || worked
-	return h.far.pool.runInline() || worked
+	worked = h.pool.RunInline() || worked
+	return h.far.pool.RunInline() || worked
 }
 
 // Tick lets time pass by one tick (100 ms by convention): replicas hear of it, and groups that did nothing

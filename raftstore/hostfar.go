@@ -2,13 +2,15 @@ package raftstore
 
 import (
 	"io"
+
+	"weida/raftstore/internal/base"
 )
 
 // far is what a host has for what is long and goes to other nodes or comes from them.
 type far struct {
 	// pool runs the jobs that may wait for a peer, apart from those that wait for a disk: a peer that takes nothing
 	// must not keep a log from its next segment.
-	pool           pool
+	pool           base.Pool
 	transferSender *transferSender
 	pushes         pushes
 	receiveLimit   receiveLimit
@@ -26,9 +28,9 @@ const (
 )
 
 func (f *far) init(o *HostOptions) {
-	f.pool.limit = farWorkers
+	f.pool.Limit = farWorkers
 	perTick := max(o.TransferBytes/ticksPerSecond, pieceBytes)
-	f.transferSender = newCourier(o.Transport, f.pool.submit, o.Transfers, perTick)
+	f.transferSender = newCourier(o.Transport, f.pool.Submit, o.Transfers, perTick)
 	f.pushes.transport, f.pushes.pool = o.Transport, &f.pool
 	f.receiveLimit.bodiesMax, f.receiveLimit.snapshotsMax = dockBodies, dockSnapshots
 	f.rooms.limit = o.RoomBytes

@@ -116,7 +116,7 @@ func TestInstallJoins(t *testing.T) {
 			}
 			fresh := c.node(4)
 			joined := c.open(fresh, 1, &Genesis{})
-			if err := m.group.Reconfigure(Change{Members: append(members(3), Member{14, 4, true})}); err != nil {
+			if err := m.group.Reconfigure(Change{Members: append(members(3), Member{Replica: 14, Node: 4, Learner: true})}); err != nil {
 				t.Fatal(err)
 			}
 			c.until("it is up", func() bool { return joined.lastI == m.lastI && joined.lastI > 100 })

@@ -3,6 +3,8 @@ package raftstore
 import (
 	"context"
 	"sync"
+
+	"weida/raftstore/internal/base"
 )
 
 // push sends a large body to the other members while it comes in, so that they have it when its entry reaches them.
@@ -59,7 +61,7 @@ const (
 // pushes are those of one node.
 type pushes struct {
 	transport Transport
-	pool      *pool // for jobs that may wait for a peer
+	pool      *base.Pool // for jobs that may wait for a peer
 
 	mu sync.Mutex
 	// guarded by mu
@@ -197,12 +199,12 @@ func (p *push) pacedLocked() bool {
 
 // waitLocked waits for a lane to move. In a stepped host nobody else runs the jobs.
 func (p *push) waitLocked() {
-	if p.pushes.pool.spawned() {
+	if p.pushes.pool.Spawned() {
 		p.moved.Wait()
 		return
 	}
 	p.mu.Unlock()
-	worked := p.pushes.pool.runInline()
+	worked := p.pushes.pool.RunInline()
 	p.mu.Lock()
 	if worked {
 		return
@@ -290,7 +292,7 @@ func (p *push) doneLocked() {
 func (p *push) runLocked(l *lane) {
 	if !l.running && !l.over {
 		l.running = true
-		p.pushes.pool.submit(func() { p.carry(l) })
+		p.pushes.pool.Submit(func() { p.carry(l) })
 	}
 }
 
@@ -352,11 +354,4 @@ func (p *push) next(l *lane) (piece []byte, last, ok bool) {
 	}
 	l.running = false
 	return nil, false, false
-}
-
-// spawned says whether goroutines run the jobs; else whoever waits for one has to run it.
-func (p *pool) spawned() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.workers != nil
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"testing"
 
+	"weida/raftstore/internal/base"
 	"weida/segment"
 )
 
@@ -16,7 +17,7 @@ import (
 type pushRig struct {
 	t      *testing.T
 	net    *streamNet
-	pool   pool
+	pool   base.Pool
 	pushes *pushes
 	mu     sync.Mutex
 	got    map[NodeID][]byte
@@ -53,7 +54,7 @@ func (p *pushRig) begin(n int64, need int, nodes ...NodeID) *push {
 }
 
 func (p *pushRig) run() {
-	for p.pool.runInline() {
+	for p.pool.RunInline() {
 	}
 }
 
@@ -119,8 +120,8 @@ func TestPushPace(t *testing.T) {
 	const n = 20 << 20
 	p := newPushRig(t)
 	p.net.stalled[3] = true
-	var running pool
-	running.limit = 8
+	var running base.Pool
+	running.Limit = 8
 	p.pushes.pool = &running
 	spawnPool(t, &running, func() { p.pushes.close() })
 	x := p.begin(n, 1, 2, 3)
@@ -187,8 +188,8 @@ func TestPushWaits(t *testing.T) {
 	const n = 20 << 20
 	p := newPushRig(t)
 	p.net.slow = map[NodeID]chan struct{}{3: make(chan struct{})}
-	var running pool
-	running.limit = 8
+	var running base.Pool
+	running.Limit = 8
 	p.pushes.pool = &running
 	spawnPool(t, &running, func() { p.pushes.close() })
 	x := p.begin(n, 1, 2, 3)
@@ -214,8 +215,8 @@ func TestPushWaits(t *testing.T) {
 func TestPushStall(t *testing.T) {
 	p := newPushRig(t)
 	p.net.stalled[2], p.net.stalled[3] = true, true
-	var running pool
-	running.limit = 8
+	var running base.Pool
+	running.Limit = 8
 	p.pushes.pool = &running
 	spawnPool(t, &running, func() { p.pushes.close() })
 	x := p.begin(4<<20, 1, 2, 3)

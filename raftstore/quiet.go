@@ -5,6 +5,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
+	"weida/raftstore/internal/base"
 	"weida/wal"
 )
 
@@ -169,7 +170,7 @@ func (r *replica) news(n NodeID) bool {
 // firstUp reports whether this replica is the first voter whose node is up, of those whose disks do best, but for a
 // node that has just come or gone.
 func (r *replica) firstUp(but NodeID) bool {
-	first, least := ReplicaID(0), diskStates+1
+	first, least := ReplicaID(0), base.DiskStates+1
 	for _, m := range r.conf.members {
 		if m.Learner || m.Node == but {
 			continue

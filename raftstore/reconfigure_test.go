@@ -186,7 +186,7 @@ func TestRefusedChanges(t *testing.T) {
 		{"same node", Change{Members: with(m3, Member{Replica: 15, Node: 3})}, "beside"},
 		{"moved", Change{Members: with(m3[:2], Member{Replica: 13, Node: 5})}, "can't be moved"},
 		{"empty voter", Change{Members: with(m3, Member{Replica: 14, Node: 4})}, "add it as a learner first"},
-		{"no voter", Change{Members: []Member{{11, 1, true}}}, "0 voters"},
+		{"no voter", Change{Members: []Member{{Replica: 11, Node: 1, Learner: true}}}, "0 voters"},
 		{"stranger", Change{TransferTo: 99}, "not one of its members"},
 	} {
 		err := lead.kvs[1].group.Reconfigure(x.c)

@@ -86,7 +86,7 @@ func (s *scrubber) tick() {
 		return
 	}
 	s.running = true
-	s.host.pool.submit(s.run)
+	s.host.pool.Submit(s.run)
 }
 
 // beginLocked begins a pass if it is time.

@@ -210,7 +210,8 @@ func (f *snapshotFile) members() error {
 		if v[2] > 1 {
 			return fmt.Errorf("%w: a member is neither voter nor learner", errSnapshotFile)
 		}
-		f.head.Members = append(f.head.Members, Member{ReplicaID(v[0]), NodeID(v[1]), v[2] == 1})
+		m := Member{Replica: ReplicaID(v[0]), Node: NodeID(v[1]), Learner: v[2] == 1}
+		f.head.Members = append(f.head.Members, m)
 	}
 	return nil
 }

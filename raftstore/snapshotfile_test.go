@@ -40,7 +40,10 @@ func sampleHead() snapshotHead {
 			Voters: []ReplicaID{1, 2, 900}, Learners: []ReplicaID{7}, VotersOutgoing: []ReplicaID{1, 2, 3},
 			LearnersNext: []ReplicaID{3}, AutoLeave: true,
 		},
-		Members: []Member{{1, 10, false}, {2, 20, false}, {3, 30, false}, {7, 40, true}, {900, 50, false}},
+		Members: []Member{
+			{Replica: 1, Node: 10}, {Replica: 2, Node: 20}, {Replica: 3, Node: 30},
+			{Replica: 7, Node: 40, Learner: true}, {Replica: 900, Node: 50},
+		},
 	}
 }
 

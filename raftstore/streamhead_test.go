@@ -11,6 +11,7 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"weida/raftstore/internal/base"
 	"weida/segment"
 	"weida/wal"
 )
@@ -210,9 +211,9 @@ func TestStreamReader(t *testing.T) {
 }
 
 // spawnPool runs a pool's jobs on goroutines until the test ends; unblock makes those end that wait.
-func spawnPool(t *testing.T, p *pool, unblock func()) {
+func spawnPool(t *testing.T, p *base.Pool, unblock func()) {
 	var wg sync.WaitGroup
-	p.spawn(&wg)
+	p.Spawn(&wg)
 	t.Cleanup(func() {
 		unblock()
 		wg.Wait()

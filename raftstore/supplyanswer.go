@@ -18,7 +18,7 @@ func (s *bodyReplicator) beginFetch() {
 	}
 	if next, ok := s.fetch.next(); ok {
 		j := next // on the heap only if there is one
-		s.r.host.pool.submit(func() { s.deliver(bodyEvent{kind: bodyEventFetched, fetched: j.run(s.r.log)}) })
+		s.r.host.pool.Submit(func() { s.deliver(bodyEvent{kind: bodyEventFetched, fetched: j.run(s.r.log)}) })
 	}
 }
 

@@ -1,69 +1,34 @@
 package raftstore
 
 import (
-	"context"
 	"fmt"
 	"io"
+
+	"weida/raftstore/internal/base"
 )
 
-// NodeID is a node's number in its cluster: an index of the control log, never used twice. The nodes that
-// a cluster begins with are 1, 2, … in the order of their fingerprints. 0 is no node.
-type NodeID uint64
-
-// ReplicaID is a replica's raft id: an index of the control log, never used twice, so that a node that
-// returns with another disk is another replica. 0 is no replica.
-type ReplicaID uint64
-
-// MaxVoters bounds the voters of one group.
-const MaxVoters = 7
-
-// Member is one replica of a group: on a node, voting or learning.
-type Member struct {
-	Replica ReplicaID
-	Node    NodeID
-	Learner bool
-}
-
-// Frame is one message for one group. Its bytes are raftstore's own; a transport looks only at the group.
-type Frame struct {
-	Group GroupID
-	Data  []byte
-}
-
-// Transport carries what hosts say to each other. It may lose anything and may deliver twice, but delivers
-// nothing changed, and nothing that an earlier incarnation of either side sent. Raft, Beat and Payload are called
-// on shards: they never block, and when they return the frames are the caller's again. A node that cannot be
-// reached, or whose buffer is full, loses what is sent to it.
-type Transport interface {
-	// Raft sends the messages of one shard and round to one node: one exchange on the raft connection. Frames of one
-	// group are kept in order as long as none is lost.
-	Raft(to NodeID, shard int, frames []Frame)
-	// Beat sends the heartbeats of all groups of a peer pair, one frame per tick, on a stream of its own. A newer one
-	// overtakes and replaces those that wait.
-	Beat(to NodeID, data []byte)
-	// Payload sends bodies, requests for bodies and their answers on the payload connection, in order per shard. Data of
-	// one frame is at most PayloadFrameMax bytes.
-	Payload(to NodeID, shard int, frames []Frame)
-	// Stream opens a stream of its own on the payload connection for what is long: a large body, a snapshot. It may
-	// block until ctx ends and is never called on a shard. Receiver.Stream gets head and then what is written. Close
-	// says that it is complete and returns the receiver's answer; Cancel gives it up.
-	Stream(ctx context.Context, to NodeID, head []byte) (Stream, error)
-}
-
-// Stream is one long transfer on its way out. One goroutine at a time, but for Cancel.
-type Stream interface {
-	io.Writer
-	// Close ends the transfer and returns nil when the receiver has said that it took all of it.
-	Close() error
-	// Cancel gives the transfer up; the receiver reads an error. It may be called at any moment, more than once.
-	Cancel()
-}
+type (
+	// NodeID identifies a node in its cluster. It is never reused, and 0 means no node.
+	NodeID = base.NodeID
+	// ReplicaID is a replica's Raft ID. It is never reused, and 0 means no replica.
+	ReplicaID = base.ReplicaID
+	// Member is one replica of a group: its ID, its node, and whether it is a learner.
+	Member = base.Member
+	// Frame is one message for one group.
+	Frame = base.Frame
+	// Transport carries messages between hosts. It may lose or duplicate a message, but never alters one.
+	Transport = base.Transport
+	// Stream is one outgoing transfer of a large body or a snapshot.
+	Stream = base.Stream
+)
 
 const (
-	// PayloadFrameMax bounds Frame.Data of Transport.Payload: one inline body and its header, in bytes.
-	PayloadFrameMax = 128 << 10
-	// StreamHeadMax bounds the head of a Stream, in bytes.
-	StreamHeadMax = 1 << 10
+	// MaxVoters is the largest number of voters in one group.
+	MaxVoters = base.MaxVoters
+	// PayloadFrameMax is the size limit of a frame of Transport.Payload, in bytes.
+	PayloadFrameMax = base.PayloadFrameMax
+	// StreamHeadMax is the size limit of the head of a Stream, in bytes.
+	StreamHeadMax = base.StreamHeadMax
 )
 
 // Receiver is what a transport hands to: a *Host. Any goroutine. Only Stream blocks.
