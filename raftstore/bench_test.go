@@ -6,6 +6,8 @@ import (
 	"runtime"
 	"sync"
 	"testing"
+
+	"weida/raftstore/internal/fixture"
 )
 
 // nothing is a machine that keeps nothing, so that only the group's own cost is measured.
@@ -25,7 +27,7 @@ func (n *nothing) Appended(uint64, Term, Index) {}
 func (n *nothing) Dropped(_ uint64, o Outcome)  { panic(o.Err) }
 func (n *nothing) Apply(Term, Index, []Item)    {}
 func (n *nothing) Role(Role, Term, Leader)      {}
-func (n *nothing) Snapshot() Source             { return frozen(nil) }
+func (n *nothing) Snapshot() Source             { return fixture.Snapshot{} }
 func (n *nothing) Restore(Source) error         { return nil }
 func (n *nothing) Bodies(func(BodyRef) bool)    {}
 func (n *nothing) Moved(m Marks) {

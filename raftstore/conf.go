@@ -2,13 +2,12 @@ package raftstore
 
 import (
 	"cmp"
-	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/proto"
+
+	"weida/raftstore/internal/codec"
 )
 
 // config is the configuration of a group as of one entry: who votes, who learns, and on which node each of them is.
@@ -16,7 +15,7 @@ import (
 type config struct {
 	index   Index // of the entry that made it, or of the snapshot that holds it
 	term    Term  // of that entry; 0 if it is not known
-	state   confState
+	state   codec.ConfState
 	members []Member // one row per replica of state, by replica
 }
 
@@ -70,7 +69,9 @@ func (c *config) target() []Member {
 }
 
 // head is what a snapshot of this configuration begins with.
-func (c *config) head() snapshotHead { return snapshotHead{Conf: c.state, Members: c.members} }
+func (c *config) head() codec.SnapshotHead {
+	return codec.SnapshotHead{Conf: c.state, Members: c.members}
+}
 
 // next is the configuration after a change: state is what raft made of it, and rows of the change, if it names
 // members, and of this configuration say where they are.
@@ -95,7 +96,7 @@ func (c *config) next(i Index, state *raftpb.ConfState, rows []Member) *config {
 			sortMembers(n.members)
 		}
 	}
-	for _, list := range n.state.lists() {
+	for _, list := range n.state.Lists() {
 		add(*list)
 	}
 	return n
@@ -119,8 +120,8 @@ func newConfig(i Index, members []Member) *config {
 	return c
 }
 
-func fromRaft(s *raftpb.ConfState) confState {
-	return confState{
+func fromRaft(s *raftpb.ConfState) codec.ConfState {
+	return codec.ConfState{
 		Voters:         idsOf(s.GetVoters()),
 		Learners:       idsOf(s.GetLearners()),
 		VotersOutgoing: idsOf(s.GetVotersOutgoing()),
@@ -138,43 +139,11 @@ func idsOf(list []uint64) []ReplicaID {
 	return ids
 }
 
-// raft is the configuration as raft takes it.
-func (s *confState) raft() *raftpb.ConfState {
-	numbers := func(list []ReplicaID) (ids []uint64) {
-		for _, id := range list {
-			ids = append(ids, uint64(id))
-		}
-		return ids
-	}
-	return &raftpb.ConfState{
-		Voters:         numbers(s.Voters),
-		Learners:       numbers(s.Learners),
-		VotersOutgoing: numbers(s.VotersOutgoing),
-		LearnersNext:   numbers(s.LearnersNext),
-		AutoLeave:      new(s.AutoLeave),
-	}
-}
-
-// change is a change of configuration in an entry.
-type change struct {
-	raft    *raftpb.ConfChangeV2
-	members []Member // the whole table afterwards; nil if it ends a joint step
-}
-
-const (
-	// membersMax bounds the rows of a change: seven voters and those who are to take their place.
-	membersMax = 4 * MaxVoters
-
-	membersVersion = 1
-)
-
-var errMembers = errors.New("raftstore: a table of members is not one of this version")
-
 // changeTo is the one joint step from a configuration to exactly these members. It is ended by replica.leaveJoint.
 func changeTo(from *config, members []Member) *raftpb.ConfChangeV2 {
 	cc := &raftpb.ConfChangeV2{
 		Transition: raftpb.ConfChangeTransition_ConfChangeTransitionJointExplicit.Enum(),
-		Context:    appendMembers(nil, members),
+		Context:    codec.AppendMembers(nil, members),
 	}
 	add := func(k raftpb.ConfChangeType, id ReplicaID) {
 		cc.Changes = append(cc.Changes, &raftpb.ConfChangeSingle{Type: k.Enum(), NodeId: new(uint64(id))})
@@ -195,94 +164,4 @@ func changeTo(from *config, members []Member) *raftpb.ConfChangeV2 {
 		}
 	}
 	return cc
-}
-
-// parseChange reads the data of an entry of kind EntryConfChangeV2 and sees that raft can apply it to some
-// configuration.
-func parseChange(data []byte) (change, error) {
-	if err := scanChange(data); err != nil {
-		return change{}, err
-	}
-	c := change{raft: &raftpb.ConfChangeV2{}}
-	if err := proto.Unmarshal(data, c.raft); err != nil {
-		return change{}, fmt.Errorf("%w: %w", errMembers, err)
-	}
-	if len(c.raft.GetContext()) == 0 {
-		if len(c.raft.GetChanges()) != 0 {
-			return change{}, fmt.Errorf("%w: a change without its table", errMembers)
-		}
-		return c, nil
-	}
-	var err error
-	c.members, err = parseMembers(c.raft.GetContext())
-	return c, err
-}
-
-// scanChange bounds what decoding a change allocates.
-func scanChange(data []byte) error {
-	if len(data) > 16<<10 {
-		return fmt.Errorf("%w: a change of %d bytes", errMembers, len(data))
-	}
-	return nil
-}
-
-func appendMembers(dst []byte, list []Member) []byte {
-	dst = append(dst, membersVersion)
-	dst = binary.AppendUvarint(dst, uint64(len(list)))
-	for _, m := range list {
-		dst = binary.AppendUvarint(dst, uint64(m.Replica))
-		node := uint64(m.Node) << 1
-		if m.Learner {
-			node |= 1
-		}
-		dst = binary.AppendUvarint(dst, node)
-	}
-	return dst
-}
-
-func parseMembers(b []byte) ([]Member, error) {
-	var count [1]uint64
-	if len(b) == 0 || b[0] != membersVersion {
-		return nil, errMembers
-	}
-	b, ok := uvarints(b[1:], count[:])
-	if !ok || count[0] == 0 || count[0] > membersMax {
-		return nil, fmt.Errorf("%w: %d rows", errMembers, count[0])
-	}
-	list := make([]Member, 0, count[0])
-	for range count[0] {
-		var v [2]uint64
-		if b, ok = uvarints(b, v[:]); !ok {
-			return nil, fmt.Errorf("%w: it is cut short", errMembers)
-		}
-		list = append(list, Member{Replica: ReplicaID(v[0]), Node: NodeID(v[1] >> 1), Learner: v[1]&1 == 1})
-	}
-	if len(b) != 0 {
-		return nil, fmt.Errorf("%w: %d bytes too many", errMembers, len(b))
-	}
-	return list, checkMembers(list)
-}
-
-// checkMembers refuses what no configuration may be, whatever was before. A node has one replica; beside
-// one that it has lost, which votes until it is replaced, another one may learn there.
-func checkMembers(list []Member) error {
-	voters := 0
-	for i, m := range list {
-		if m.Replica == 0 || isLocalID(uint64(m.Replica)) || m.Node == 0 {
-			return fmt.Errorf("%w: replica %d on node %d is none", errMembers, uint64(m.Replica), uint64(m.Node))
-		}
-		for _, o := range list[:i] {
-			if o.Replica == m.Replica || o.Node == m.Node && o.Learner == m.Learner {
-				return fmt.Errorf("%w: replica %d on node %d stands beside replica %d on node %d", errMembers,
-					uint64(m.Replica), uint64(m.Node), uint64(o.Replica), uint64(o.Node))
-			}
-		}
-		if !m.Learner {
-			voters++
-		}
-	}
-	if voters == 0 || voters > MaxVoters || len(list) > membersMax {
-		return fmt.Errorf("%w: %d voters of %d members", errMembers, voters, len(list))
-	}
-	return nil
 }

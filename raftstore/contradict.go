@@ -3,6 +3,7 @@ package raftstore
 import (
 	"go.etcd.io/raft/v3/raftpb"
 
+	"weida/raftstore/internal/codec"
 	"weida/wal"
 )
 
@@ -68,9 +69,9 @@ func (r *replica) refusesSnapshot(a *arrivedSnapshot) bool {
 
 // knownDiverges reports whether a known frame shows that this replica has diverged. A diverged member sends such frames
 // too, so a contradiction counts only if it comes from the leader or names a later term than any applied here.
-func (r *replica) knownDiverges(q quiet) bool {
-	newer := q.from == ReplicaID(r.soft.Lead) || q.term > r.last.Term
-	return newer && r.contradicts(wal.Mark{Term: q.term, Index: q.commit})
+func (r *replica) knownDiverges(q codec.Notice) bool {
+	newer := q.From == ReplicaID(r.soft.Lead) || q.Term > r.last.Term
+	return newer && r.contradicts(wal.Mark{Term: q.Term, Index: q.Commit})
 }
 
 // overstates says that a member confirms entries that this leader never had.

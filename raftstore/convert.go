@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"weida/raftstore/internal/codec"
 	"weida/segment"
 	"weida/wal"
 )
@@ -73,14 +74,14 @@ func (o *groupBase) loadSnapshot(h *heritage) error {
 func (o *groupBase) loadContent(r io.Reader, h *heritage) error {
 	b := bufio.NewReader(r)
 	var src Source = source{b}
-	if begin, err := b.Peek(len(snapshotMagic)); err == nil && string(begin) == snapshotMagic {
-		f, err := readSnapshot(b)
+	if begin, err := b.Peek(len(codec.SnapshotMagic)); err == nil && string(begin) == codec.SnapshotMagic {
+		f, err := codec.ReadSnapshot(b)
 		if err != nil {
 			return err
 		}
-		c := config{state: f.head.Conf, members: f.head.Members}
+		c := config{state: f.Head.Conf, members: f.Head.Members}
 		h.replicas, h.members, h.joint = true, c.target(), c.joint()
-		if f.head.Empty {
+		if f.Head.Empty {
 			return nil
 		}
 		src = f
@@ -117,12 +118,12 @@ func (o *groupBase) loadEntry(p *plan, e *segment.Entry, h *heritage) error {
 	if e.Type == segment.EntryNormal {
 		return o.applyRead(p, e.Term, e.Index, e.Data)
 	}
-	c, err := parseChange(e.Data)
+	c, err := codec.ParseConfChange(e.Data)
 	if err != nil {
 		return err
 	}
-	if h.replicas, h.joint = true, c.members != nil; h.joint {
-		h.members = c.members
+	if h.replicas, h.joint = true, c.Members != nil; h.joint {
+		h.members = c.Members
 	}
 	return o.applyRead(p, e.Term, e.Index, nil)
 }
@@ -230,10 +231,10 @@ func (r *replica) owned() (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("snapshot: %w", err)
 	}
-	begin := make([]byte, len(snapshotMagic))
+	begin := make([]byte, len(codec.SnapshotMagic))
 	_, err = io.ReadFull(s, begin)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = nil
 	}
-	return string(begin) != snapshotMagic, errors.Join(err, s.Close())
+	return string(begin) != codec.SnapshotMagic, errors.Join(err, s.Close())
 }

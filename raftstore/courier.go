@@ -7,6 +7,7 @@ import (
 	"io"
 	"sync"
 
+	"weida/raftstore/internal/codec"
 	"weida/segment"
 )
 
@@ -30,6 +31,8 @@ type transferSender struct {
 	closed  bool
 }
 
+const pieceBytes = 64 << 10
+
 // courierWaitMax bounds the transfers that wait: what is more is refused, and asked for again.
 const courierWaitMax = 1024
 
@@ -40,7 +43,7 @@ const courierStallTicks = 100
 type transfer struct {
 	key transferKey
 	// open returns the head and the content, whose length the head names. On a worker, once.
-	open func() (*streamHead, io.ReadCloser, error)
+	open func() (*codec.StreamHead, io.ReadCloser, error)
 	// ended is told once how it ended, on any goroutine: nil when the receiver has said that it has all of it.
 	ended func(error)
 
@@ -257,7 +260,7 @@ func (c *transferSender) begin(t *transfer) (err error) {
 	if err != nil {
 		return err
 	}
-	t.content, t.left, t.piece = content, h.length, make([]byte, pieceBytes)
+	t.content, t.left, t.piece = content, h.Length, make([]byte, pieceBytes)
 	c.mu.Lock()
 	ctx, stop := context.WithCancel(c.ctx)
 	t.stop = stop
@@ -265,7 +268,7 @@ func (c *transferSender) begin(t *transfer) (err error) {
 		stop()
 	}
 	c.mu.Unlock()
-	stream, err := c.transport.Stream(ctx, t.key.to, h.encode())
+	stream, err := c.transport.Stream(ctx, t.key.to, h.Encode())
 	if err != nil {
 		return err
 	}

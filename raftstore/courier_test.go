@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"weida/raftstore/internal/base"
+	"weida/raftstore/internal/codec"
+	"weida/raftstore/internal/fixture"
 	"weida/wal"
 )
 
@@ -26,11 +28,11 @@ func newCourierRig(t *testing.T, atATime int, perTick int64) *courierRig {
 	c.net = &streamNet{t: t, to: map[NodeID]func(NodeID, []byte, io.Reader) error{}}
 	for to := NodeID(1); to < 10; to++ {
 		c.net.to[to] = func(_ NodeID, head []byte, r io.Reader) error {
-			h, err := parseStreamHead(head)
+			h, err := codec.ParseStreamHead(head)
 			if err != nil {
 				t.Error(err)
 			}
-			b, err := io.ReadAll(&streamReader{r: r, left: h.length})
+			b, err := io.ReadAll(codec.NewStreamReader(r, h.Length))
 			if err != nil {
 				return err
 			}
@@ -58,12 +60,12 @@ func (c *courierRig) transfer(to NodeID, n, announced int) (t *transfer, closed 
 	key := transferKey{group: 1, to: to}
 	return &transfer{
 		key: key,
-		open: func() (*streamHead, io.ReadCloser, error) {
-			h := &streamHead{
-				kind: snapshotStream, group: 1, from: 1, to: 2, term: 4, mark: wal.Mark{Term: 3, Index: 77},
-				length: int64(announced),
+		open: func() (*codec.StreamHead, io.ReadCloser, error) {
+			h := &codec.StreamHead{
+				Kind: codec.SnapshotStream, Group: 1, From: 1, To: 2, Term: 4, Mark: wal.Mark{Term: 3, Index: 77},
+				Length: int64(announced),
 			}
-			return h, closer{bytes.NewReader(fill(bref(2, 9), n)), closed}, nil
+			return h, closer{bytes.NewReader(fixture.Body(fixture.Ref(2, 9), n)), closed}, nil
 		},
 		ended: func(err error) { c.ended[key] = append(c.ended[key], err) },
 	}, closed
@@ -103,7 +105,7 @@ func TestCourierBounds(t *testing.T) {
 	for ; c.sending(); ticks++ {
 		before := c.net.written.Load()
 		c.run()
-		if d := c.net.written.Load() - before; d > perTick+2*int64(digestSize) {
+		if d := c.net.written.Load() - before; d > perTick+2*int64(len(Digest{})) {
 			t.Fatalf("%d bytes in a tick of %d", d, perTick)
 		}
 		if n := int(c.net.opened.Load()) - len(c.ended); n > 2 {
@@ -121,7 +123,7 @@ func TestCourierBounds(t *testing.T) {
 		if err, ok := c.endedOnce(to); err != nil || !ok {
 			t.Fatalf("to %d: %v %v", to, err, ok)
 		}
-		if len(c.got[to]) != 1 || !bytes.Equal(c.got[to][0], fill(bref(2, 9), n)) {
+		if len(c.got[to]) != 1 || !bytes.Equal(c.got[to][0], fixture.Body(fixture.Ref(2, 9), n)) {
 			t.Fatalf("to %d came something else", to)
 		}
 	}
@@ -134,7 +136,7 @@ func TestCourierFails(t *testing.T) {
 		"no stream": func(c *courierRig, _ *transfer) { c.net.refuse = errNet },
 		"refused":   func(c *courierRig, _ *transfer) { c.fail = errDockFull },
 		"no content": func(_ *courierRig, tr *transfer) {
-			tr.open = func() (*streamHead, io.ReadCloser, error) { return nil, nil, errNet }
+			tr.open = func() (*codec.StreamHead, io.ReadCloser, error) { return nil, nil, errNet }
 		},
 		"too short": func(c *courierRig, tr *transfer) { o, _ := c.transfer(1, n-1, n); tr.open = o.open },
 		"too long":  func(c *courierRig, tr *transfer) { o, _ := c.transfer(1, n+1, n); tr.open = o.open },
@@ -159,7 +161,7 @@ func TestCourierFails(t *testing.T) {
 			t.Fatalf("after %s: %v %v", name, err, ok)
 		}
 	}
-	for at := int64(1); at < n+int64(digestSize); at += 30_000 {
+	for at := int64(1); at < n+int64(len(Digest{})); at += 30_000 {
 		c := newCourierRig(t, 1, 1<<30)
 		c.net.cutAt = at
 		tr, closed := c.transfer(1, n, n)

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"weida/fsync/memfs"
+	"weida/raftstore/internal/codec"
 	"weida/wal"
 )
 
@@ -160,7 +161,7 @@ func TestKnownFrameThenStaleAppend(t *testing.T) {
 	c.crash(other, false, 0)
 	deliver := func(from, to *node, m *raftpb.Message) {
 		m.From, m.To = new(uint64(replicaOn(from.id))), new(uint64(replicaOn(to.id)))
-		to.host.ReceiveRaft(from.id, []Frame{{Group: 1, Data: appendMessage(nil, m)}})
+		to.host.ReceiveRaft(from.id, []Frame{{Group: 1, Data: codec.AppendMessage(nil, m)}})
 		c.settle()
 	}
 	deliver(other, lead, &raftpb.Message{Type: raftpb.MsgAppResp.Enum(), Term: new(uint64(term + 2))})
@@ -171,7 +172,7 @@ func TestKnownFrameThenStaleAppend(t *testing.T) {
 	c.drop = func(p *packet) bool { // what is sent together with a known frame is lost
 		var known []Frame
 		for _, f := range p.frames {
-			if p.kind == "raft" && f.Data[0] == knownFrame {
+			if p.kind == "raft" && f.Data[0] == codec.KnownFrame {
 				known = append(known, f)
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"io"
 
 	"weida/fsync"
+	"weida/raftstore/internal/codec"
 	"weida/segment"
 	"weida/wal"
 )
@@ -12,7 +13,7 @@ import (
 // fetcher answers requests for bodies: from the log, read by a job, or from the room. It is owned by the shard, but
 // for what a job reads.
 //
-//	want{refs} ─▶ take ─▶ job: read from the log ─▶ answer: body frames
+//	codec.Want{refs} ─▶ take ─▶ job: read from the log ─▶ answer: body frames
 //	                                             ├▶ settled, if an entry here names it and the log let it go
 //	                                             ├▶ absent
 //	                                             └▶ a stream, for a large body
@@ -28,7 +29,7 @@ type fetcher struct {
 // fetchJob is what one node asked for at a time.
 type fetchJob struct {
 	to    NodeID
-	wants []want
+	wants []codec.Want
 }
 
 // fetched is what a job found.
@@ -36,10 +37,10 @@ type fetched struct {
 	to      NodeID
 	frames  [][]byte
 	large   []segment.Commit // here, to be streamed
-	missing []want           // the log does not have them
-	damaged []want           // the log has them, and they are not what they should be
+	missing []codec.Want     // the log does not have them
+	damaged []codec.Want     // the log has them, and they are not what they should be
 	why     []error          // of these
-	rest    []want           // not read: the answer is large enough
+	rest    []codec.Want     // not read: the answer is large enough
 }
 
 const (
@@ -50,7 +51,7 @@ const (
 )
 
 // take queues a request; it is false if the request was dropped.
-func (f *fetcher) take(from NodeID, wants []want) bool {
+func (f *fetcher) take(from NodeID, wants []codec.Want) bool {
 	if len(f.queue) >= fetchQueueMax {
 		return false
 	}
@@ -87,7 +88,7 @@ func (j *fetchJob) run(log *wal.Log) *fetched {
 }
 
 // read looks for one body.
-func (f *fetched) read(log *wal.Log, w *want) (n int) {
+func (f *fetched) read(log *wal.Log, w *codec.Want) (n int) {
 	open := func() (*wal.BodyReader, error) {
 		if w.Loose && !w.Body.Large {
 			return log.OpenRef(w.Body.Ref)
@@ -107,7 +108,7 @@ func (f *fetched) read(log *wal.Log, w *want) (n int) {
 	default:
 		var body []byte
 		if body, err = io.ReadAll(r); err == nil {
-			f.frames = append(f.frames, appendBodyFrame(nil, w.Body.Ref, segment.DigestOf(body), body))
+			f.frames = append(f.frames, codec.AppendBody(nil, w.Body.Ref, segment.DigestOf(body), body))
 			n = len(body)
 		}
 	}
@@ -117,7 +118,7 @@ func (f *fetched) read(log *wal.Log, w *want) (n int) {
 	return n
 }
 
-func (f *fetched) hurt(w *want, err error) {
+func (f *fetched) hurt(w *codec.Want, err error) {
 	if fsync.IsShortage(err) {
 		return // it gets no answer, and is asked for again
 	}
@@ -139,7 +140,7 @@ func (f *fetched) answers(s *standing) [][]byte {
 	var settled, absent []BodyRef
 	for _, w := range f.missing {
 		if body, d, ok := s.held(w.Body.Ref); ok && (w.Loose || d == w.Body.Digest) {
-			f.frames = append(f.frames, appendBodyFrame(nil, w.Body.Ref, d, body))
+			f.frames = append(f.frames, codec.AppendBody(nil, w.Body.Ref, d, body))
 		} else if s.letGo(&w) {
 			settled = append(settled, w.Body.Ref)
 		} else {
@@ -150,17 +151,17 @@ func (f *fetched) answers(s *standing) [][]byte {
 		absent = append(absent, w.Body.Ref)
 	}
 	if len(settled) > 0 {
-		f.frames = append(f.frames, encodeSettled(s.claim(), settled))
+		f.frames = append(f.frames, codec.EncodeSettled(s.claim(), settled))
 	}
 	if len(absent) > 0 {
-		f.frames = append(f.frames, encodeAbsent(absent))
+		f.frames = append(f.frames, codec.EncodeAbsent(absent))
 	}
 	return f.frames
 }
 
 // letGo says whether a body that is not here was here and is settled: this replica leads, and the entry that names
 // it is in its log, or applied and trimmed.
-func (s *standing) letGo(w *want) bool {
+func (s *standing) letGo(w *codec.Want) bool {
 	if !s.leads || off.tombstones {
 		return false
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"weida/raftstore/internal/codec"
+	"weida/raftstore/internal/fixture"
 	"weida/segment"
 	"weida/wal"
 )
@@ -22,25 +24,25 @@ func fetchLog(t *testing.T) (*rig, *wal.Log, []segment.Commit) {
 	var commits []segment.Commit
 	app := wal.Append{}
 	for i := range uint64(5) {
-		c := commitOf(bref(2, 1+i), 1000)
+		c := fixture.Commit(fixture.Ref(2, 1+i), 1000)
 		commits = append(commits, c)
-		app.Bodies = append(app.Bodies, wal.Body{Ref: c.Ref, Payload: fill(c.Ref, 1000)})
+		app.Bodies = append(app.Bodies, wal.Body{Ref: c.Ref, Payload: fixture.Body(c.Ref, 1000)})
 	}
-	big := commitOf(bref(2, 6), 100_000)
+	big := fixture.Commit(fixture.Ref(2, 6), 100_000)
 	big.Large = true
 	commits = append(commits, big)
 	f, err := log.NewBody(big.Ref, big.Length)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.Write(fill(big.Ref, 100_000)); err != nil {
+	if _, err := f.Write(fixture.Body(big.Ref, 100_000)); err != nil {
 		t.Fatal(err)
 	}
 	if err := f.Finish(big.Digest); err != nil {
 		t.Fatal(err)
 	}
 	app.Large = append(app.Large, f)
-	app.Entries = []segment.Entry{*entryOf(1, 2, commits...)}
+	app.Entries = []segment.Entry{*fixture.Entry(1, 2, commits...)}
 	for err = log.Append(&app); errors.Is(err, wal.ErrNotReady); err = log.Append(&app) {
 		if err := log.Job().Run(); err != nil {
 			t.Fatal(err)
@@ -63,21 +65,21 @@ func fetchLog(t *testing.T) (*rig, *wal.Log, []segment.Commit) {
 func kindsOf(t *testing.T, frames [][]byte) (bodies []BodyRef, settled, absent []BodyRef, at Index) {
 	t.Helper()
 	for _, b := range frames {
-		p, err := decodePayload(b)
+		p, err := codec.ParsePayload(b)
 		if err != nil {
 			t.Fatal(err)
 		}
-		switch p.kind {
-		case bodyFrame:
-			if !bytes.Equal(p.bytes, fill(p.body.Ref, len(p.bytes))) {
-				t.Fatalf("body %v is another", p.body.Ref)
+		switch p.Kind {
+		case codec.BodyFrame:
+			if !bytes.Equal(p.Bytes, fixture.Body(p.Body.Ref, len(p.Bytes))) {
+				t.Fatalf("body %v is another", p.Body.Ref)
 			}
-			bodies = append(bodies, p.body.Ref)
-		case settledFrame:
-			settled, at = append(settled, p.refs...), p.settle
-		case absentFrame:
-			absent = append(absent, p.refs...)
-		case wantFrame:
+			bodies = append(bodies, p.Body.Ref)
+		case codec.SettledFrame:
+			settled, at = append(settled, p.Refs...), p.Settled
+		case codec.AbsentFrame:
+			absent = append(absent, p.Refs...)
+		case codec.WantFrame:
 			t.Fatal("an answer that asks")
 		}
 	}
@@ -86,20 +88,22 @@ func kindsOf(t *testing.T, frames [][]byte) (bodies []BodyRef, settled, absent [
 
 func TestFetch(t *testing.T) {
 	_, log, commits := fetchLog(t)
-	gone, later, never := commitOf(bref(2, 9), 10), commitOf(bref(3, 1), 10), commitOf(bref(3, 7), 10)
+	gone := fixture.Commit(fixture.Ref(2, 9), 10)
+	later, never := fixture.Commit(fixture.Ref(3, 1), 10), fixture.Commit(fixture.Ref(3, 7), 10)
 	wrong := commits[4]
 	wrong.Digest[0] ^= 1
-	waits := commitOf(bref(3, 2), 10)
+	waits := fixture.Commit(fixture.Ref(3, 2), 10)
 	job := fetchJob{to: 7}
 	for _, c := range commits[:4] {
-		job.wants = append(job.wants, want{Index: 1, Body: c})
+		job.wants = append(job.wants, codec.Want{Index: 1, Body: c})
 	}
-	job.wants[3] = want{Index: 1, Body: segment.Commit{Ref: commits[3].Ref}, Loose: true}
-	job.wants = append(job.wants, want{Index: 1, Body: wrong}, want{Index: 1, Body: commits[5]},
-		want{Index: 1, Body: gone}, want{Index: 9, Body: later}, want{Index: 12, Body: never}, want{Index: 5, Body: waits},
-		want{Index: 3, Body: segment.Commit{Ref: bref(2, 30)}, Loose: true},
+	job.wants[3] = codec.Want{Index: 1, Body: segment.Commit{Ref: commits[3].Ref}, Loose: true}
+	job.wants = append(job.wants, codec.Want{Index: 1, Body: wrong}, codec.Want{Index: 1, Body: commits[5]},
+		codec.Want{Index: 1, Body: gone}, codec.Want{Index: 9, Body: later},
+		codec.Want{Index: 12, Body: never}, codec.Want{Index: 5, Body: waits},
+		codec.Want{Index: 3, Body: segment.Commit{Ref: fixture.Ref(2, 30)}, Loose: true},
 		// The snapshot's entry is in the log, and of another term than a body that the snapshot holds.
-		want{Index: 1, Body: segment.Commit{Ref: bref(1, 3), Length: 90_000, Large: true}, Loose: true})
+		codec.Want{Index: 1, Body: segment.Commit{Ref: fixture.Ref(1, 3), Length: 90_000, Large: true}, Loose: true})
 	found := job.run(log)
 	if len(found.large) != 1 || found.large[0] != commits[5] || len(found.rest) != 0 {
 		t.Fatalf("large %+v", found.large)
@@ -108,7 +112,7 @@ func TestFetch(t *testing.T) {
 		leads: true, settled: 8, applied: 8, last: 10,
 		term: func(i Index) (Term, bool) { return map[Index]Term{1: 2, 9: 3, 10: 3}[i], i == 1 || i == 9 || i == 10 },
 		held: func(r BodyRef) ([]byte, Digest, bool) {
-			return fill(r, 10), segment.DigestOf(fill(r, 10)), r == waits.Ref
+			return fixture.Body(r, 10), segment.DigestOf(fixture.Body(r, 10)), r == waits.Ref
 		},
 	}
 	bodies, settled, absent, at := kindsOf(t, found.answers(&s))
@@ -116,7 +120,7 @@ func TestFetch(t *testing.T) {
 	if !slices.Equal(bodies, here) {
 		t.Fatalf("bodies %v, want %v", bodies, here)
 	}
-	if !slices.Equal(settled, []BodyRef{gone.Ref, later.Ref, bref(2, 30), bref(1, 3)}) || at != 8 {
+	if !slices.Equal(settled, []BodyRef{gone.Ref, later.Ref, fixture.Ref(2, 30), fixture.Ref(1, 3)}) || at != 8 {
 		t.Fatalf("settled %v as of %d", settled, at)
 	}
 	if !slices.Equal(absent, []BodyRef{never.Ref, wrong.Ref}) {
@@ -135,7 +139,7 @@ func TestFetch(t *testing.T) {
 		t.Fatalf("settled as of %d", at)
 	}
 	// An entry of another term at that index is another entry.
-	other := fetchJob{wants: []want{{Index: 9, Body: commitOf(bref(2, 40), 5)}}}
+	other := fetchJob{wants: []codec.Want{{Index: 9, Body: fixture.Commit(fixture.Ref(2, 40), 5)}}}
 	if _, settled, absent, _ = kindsOf(t, other.run(log).answers(&s)); len(settled) != 0 || len(absent) != 1 {
 		t.Fatalf("settled %v, absent %v", settled, absent)
 	}
@@ -160,7 +164,7 @@ func TestFetchBounds(t *testing.T) {
 	}
 	var job fetchJob
 	for range 2000 {
-		job.wants = append(job.wants, want{Index: 1, Body: commits[0]})
+		job.wants = append(job.wants, codec.Want{Index: 1, Body: commits[0]})
 	}
 	found := job.run(log)
 	if len(found.rest) == 0 || len(found.frames)+len(found.rest) != 2000 {

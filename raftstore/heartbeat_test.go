@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"weida/raftstore/internal/codec"
 )
 
 // An append that a member has taken stands for a heartbeat, so that groups which take messages all the time send none.
@@ -13,7 +15,7 @@ func TestAppendsStandForHeartbeats(t *testing.T) {
 	beats := 0
 	c.drop = func(p *packet) bool {
 		if p.kind == "beat" && p.from == lead.id {
-			_, err := parseBeats(p.data, func(GroupID, *raftpb.Message) { beats++ })
+			_, err := codec.ParseBeats(p.data, func(GroupID, *raftpb.Message) { beats++ })
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -4,6 +4,7 @@ import (
 	"io"
 
 	"weida/raftstore/internal/base"
+	"weida/raftstore/internal/codec"
 )
 
 // far is what a host has for what is long and goes to other nodes or comes from them.
@@ -61,12 +62,12 @@ func (f *far) close() {
 
 // ReceiveStream implements Receiver.
 func (h *Host) ReceiveStream(from NodeID, head []byte, r io.Reader) error {
-	d, err := parseStreamHead(head)
+	d, err := codec.ParseStreamHead(head)
 	if err != nil {
 		h.badFrame(from, 0, err)
 		return err
 	}
-	g, _ := h.served(d.group)
+	g, _ := h.served(d.Group)
 	if g == nil {
 		return errNotHere
 	}
@@ -80,7 +81,7 @@ func (h *Host) ReceivePayload(from NodeID, frames []Frame) {
 		if r == nil {
 			continue
 		}
-		p, err := decodePayload(f.Data)
+		p, err := codec.ParsePayload(f.Data)
 		if err != nil {
 			h.badFrame(from, f.Group, err)
 			continue

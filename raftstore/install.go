@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"weida/fsync"
+	"weida/raftstore/internal/codec"
 	"weida/segment"
 	"weida/wal"
 )
@@ -192,7 +193,7 @@ func (in *install) append() error {
 	var a wal.Append
 	var here, left []segment.Commit
 	for _, c := range in.open {
-		if a.Size()+segment.SizeOf(refSize+segment.InlineMax) <= segment.BatchMax && r.gate.room.giveLoose(c.Ref, &a) {
+		if a.Size()+segment.SizeOf(codec.RefSize+segment.InlineMax) <= segment.BatchMax && r.gate.room.giveLoose(c.Ref, &a) {
 			here = append(here, c)
 		} else {
 			left = append(left, c)
@@ -220,9 +221,9 @@ func (in *install) look() {
 	}
 	for n := 0; n < installLook && len(in.open) < installOpen && in.run < len(in.from.runs); n++ {
 		run := &in.from.runs[in.run]
-		c := run.large
-		c.Ref = BodyRef{Term: run.first.Term, Seq: run.first.Seq + in.off}
-		if in.off++; in.off == run.n {
+		c := run.Large
+		c.Ref = BodyRef{Term: run.First.Term, Seq: run.First.Seq + in.off}
+		if in.off++; in.off == run.N {
 			in.run, in.off = in.run+1, 0
 		}
 		in.still = 0
@@ -314,7 +315,7 @@ func (r *replica) snapshotMessage(a *arrivedSnapshot) *raftpb.Message {
 		Type: raftpb.MsgSnap.Enum(),
 		To:   new(uint64(r.rid)), From: new(st.Lead), Term: new(st.GetTerm()),
 		Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
-			ConfState: a.head.Conf.raft(), Index: new(uint64(a.mark.Index)), Term: new(uint64(a.mark.Term)),
+			ConfState: a.head.Conf.Raft(), Index: new(uint64(a.mark.Index)), Term: new(uint64(a.mark.Term)),
 		}},
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/raftstore/internal/codec"
 	"weida/segment"
 )
 
@@ -116,7 +117,8 @@ func TestInstallJoins(t *testing.T) {
 			}
 			fresh := c.node(4)
 			joined := c.open(fresh, 1, &Genesis{})
-			if err := m.group.Reconfigure(Change{Members: append(members(3), Member{Replica: 14, Node: 4, Learner: true})}); err != nil {
+			learner := Member{Replica: 14, Node: 4, Learner: true}
+			if err := m.group.Reconfigure(Change{Members: append(members(3), learner)}); err != nil {
 				t.Fatal(err)
 			}
 			c.until("it is up", func() bool { return joined.lastI == m.lastI && joined.lastI > 100 })
@@ -140,7 +142,7 @@ func TestInstallCut(t *testing.T) {
 		c, lead, gone := behind(t, 33)
 		cut := 0
 		c.cutStream = func(s *nodeStream) int {
-			if s.head[0] != byte(snapshotStream) {
+			if s.head[0] != byte(codec.SnapshotStream) {
 				return -1
 			}
 			whole = max(whole, s.b.Len())
@@ -253,7 +255,7 @@ func TestInstallFlush(t *testing.T) {
 func TestInstallTombstone(t *testing.T) {
 	c, lead, gone := behind(t, 38)
 	c.cutStream = func(s *nodeStream) int {
-		if s.head[0] == byte(bodyStream) {
+		if s.head[0] == byte(codec.BodyStream) {
 			return 0
 		}
 		return -1
@@ -286,7 +288,7 @@ func TestInstallTombstone(t *testing.T) {
 // replica is as it was.
 func TestInstallWaitsForBodies(t *testing.T) {
 	c, lead, gone := behind(t, 35)
-	c.drop = c.without(bodyFrame, gone.id)
+	c.drop = c.without(codec.BodyFrame, gone.id)
 	c.start(gone)
 	m := c.open(gone, 1, nil)
 	had := c.group(gone, 1).log.Last().Index

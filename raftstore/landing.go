@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"weida/raftstore/internal/codec"
 	"weida/wal"
 )
 
@@ -107,7 +108,7 @@ func (c *inboundStream) giveUp() error {
 }
 
 // enter takes a place; leave gives it back.
-func (d *receiveLimit) enter(k streamKind) bool {
+func (d *receiveLimit) enter(k codec.StreamKind) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	n, limit := d.countLocked(k)
@@ -118,7 +119,7 @@ func (d *receiveLimit) enter(k streamKind) bool {
 	return true
 }
 
-func (d *receiveLimit) leave(k streamKind) {
+func (d *receiveLimit) leave(k codec.StreamKind) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	n, _ := d.countLocked(k)
@@ -127,40 +128,40 @@ func (d *receiveLimit) leave(k streamKind) {
 	}
 }
 
-func (d *receiveLimit) countLocked(k streamKind) (*int, int) {
-	if k == bodyStream {
+func (d *receiveLimit) countLocked(k codec.StreamKind) (*int, int) {
+	if k == codec.BodyStream {
 		return &d.bodies, d.bodiesMax
 	}
 	return &d.snapshots, d.snapshotsMax
 }
 
 // receive takes one stream to its end.
-func (l *transferReceiver) receive(from NodeID, h *streamHead, r io.Reader) error {
-	if h.to != l.self {
+func (l *transferReceiver) receive(from NodeID, h *codec.StreamHead, r io.Reader) error {
+	if h.To != l.self {
 		return errNotHere
 	}
-	if !l.receiveLimit.enter(h.kind) {
+	if !l.receiveLimit.enter(h.Kind) {
 		return errDockFull
 	}
-	in := &streamReader{r: r, left: h.length}
-	if h.kind == bodyStream {
-		defer l.receiveLimit.leave(bodyStream)
+	in := codec.NewStreamReader(r, h.Length)
+	if h.Kind == codec.BodyStream {
+		defer l.receiveLimit.leave(codec.BodyStream)
 		err := l.receiveBody(from, h, in)
 		if err != nil && !errors.Is(err, errOnItsWay) {
-			l.give(bodyEvent{kind: bodyEventLost, from: from, ref: h.ref})
+			l.give(bodyEvent{kind: bodyEventLost, from: from, ref: h.Ref})
 		}
 		return err
 	}
 	return l.receiveSnapshot(from, h, in)
 }
 
-func (l *transferReceiver) receiveBody(from NodeID, h *streamHead, in *streamReader) error {
+func (l *transferReceiver) receiveBody(from NodeID, h *codec.StreamHead, in *codec.StreamReader) error {
 	c := &inboundStream{}
-	if err := l.claimBody(h.ref, c); err != nil {
+	if err := l.claimBody(h.Ref, c); err != nil {
 		return err
 	}
-	defer l.doneBody(h.ref)
-	f, err := l.log.NewBody(h.ref, h.length)
+	defer l.doneBody(h.Ref)
+	f, err := l.log.NewBody(h.Ref, h.Length)
 	if err != nil {
 		return storeError(err)
 	}
@@ -171,7 +172,7 @@ func (l *transferReceiver) receiveBody(from NodeID, h *streamHead, in *streamRea
 	if _, err := copyPieces(c, in); err != nil {
 		return errors.Join(storeError(err), c.giveUp())
 	}
-	if err := c.finish(func() error { return f.Finish(in.sum) }); err != nil {
+	if err := c.finish(func() error { return f.Finish(in.Digest()) }); err != nil {
 		return errors.Join(storeError(err), c.giveUp())
 	}
 	if !l.give(bodyEvent{kind: bodyEventFile, from: from, file: f}) {
@@ -202,17 +203,17 @@ type arrivedSnapshot struct {
 	sender ReplicaID
 	term   Term // of the sender
 	mark   wal.Mark
-	head   snapshotHead
-	runs   []bodyRun
+	head   codec.SnapshotHead
+	runs   []codec.BodyRun
 	writer *wal.SnapshotWriter
 }
 
-func (l *transferReceiver) receiveSnapshot(from NodeID, h *streamHead, in *streamReader) error {
+func (l *transferReceiver) receiveSnapshot(from NodeID, h *codec.StreamHead, in *codec.StreamReader) error {
 	c := &inboundStream{}
 	l.mu.Lock()
 	if l.closed || l.resting || l.snapshot != nil || l.own {
 		l.mu.Unlock()
-		l.receiveLimit.leave(snapshotStream)
+		l.receiveLimit.leave(codec.SnapshotStream)
 		return errNoLanding
 	}
 	l.snapshot = c
@@ -253,12 +254,12 @@ func (l *transferReceiver) leave() {
 	l.mu.Lock()
 	l.snapshot = nil
 	l.mu.Unlock()
-	l.receiveLimit.leave(snapshotStream)
+	l.receiveLimit.leave(codec.SnapshotStream)
 }
 
-func (l *transferReceiver) landSnapshot(from NodeID, h *streamHead, in *streamReader, c *inboundStream) error {
-	w, err := l.log.NewSnapshot(h.mark)
-	s := &arrivedSnapshot{from: from, sender: h.from, term: h.term, mark: h.mark, writer: w}
+func (l *transferReceiver) landSnapshot(from NodeID, h *codec.StreamHead, in *codec.StreamReader, c *inboundStream) error {
+	w, err := l.log.NewSnapshot(h.Mark)
+	s := &arrivedSnapshot{from: from, sender: h.From, term: h.Term, mark: h.Mark, writer: w}
 	if errors.Is(err, wal.ErrSurpassed) {
 		l.give(bodyEvent{kind: bodyEventKnown, from: from, snapshot: s})
 	}
@@ -282,13 +283,13 @@ func (l *transferReceiver) landSnapshot(from NodeID, h *streamHead, in *streamRe
 
 // read copies the content to w and keeps what it says about members and bodies.
 func (s *arrivedSnapshot) read(w io.Writer, in io.Reader) error {
-	f, err := readSnapshot(io.TeeReader(in, w))
+	f, err := codec.ReadSnapshot(io.TeeReader(in, w))
 	if err != nil {
 		return err
 	}
-	s.head = f.head
+	s.head = f.Head
 	for {
-		run, ok, err := f.nextRun()
+		run, ok, err := f.NextRun()
 		if err != nil {
 			return err
 		}
@@ -297,7 +298,7 @@ func (s *arrivedSnapshot) read(w io.Writer, in io.Reader) error {
 		}
 		s.runs = append(s.runs, run)
 	}
-	_, err = copyPieces(io.Discard, f.b)
+	_, err = f.WriteTo(io.Discard)
 	return err
 }
 

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"weida/raftstore/internal/codec"
+	"weida/raftstore/internal/fixture"
 	"weida/segment"
 	"weida/wal"
 )
@@ -66,14 +68,14 @@ func stream(content []byte) []byte {
 }
 
 // bodyHead is the head of a stream with body 3.1 of n bytes.
-func bodyHead(n int) *streamHead {
-	return &streamHead{kind: bodyStream, group: 1, from: 1, to: 2, ref: bref(3, 1), length: int64(n)}
+func bodyHead(n int) *codec.StreamHead {
+	return &codec.StreamHead{Kind: codec.BodyStream, Group: 1, From: 1, To: 2, Ref: fixture.Ref(3, 1), Length: int64(n)}
 }
 
 func TestLandingBody(t *testing.T) {
 	l := newLandingRig(t)
 	const n = 200_000
-	body := fill(bref(3, 1), n)
+	body := fixture.Body(fixture.Ref(3, 1), n)
 	whole := stream(body)
 	// Cut at every piece, and inside: nothing stays, and the same ref can come again.
 	for at := 0; at < len(whole); at += pieceBytes / 2 {
@@ -82,7 +84,7 @@ func TestLandingBody(t *testing.T) {
 			if end != nil {
 				r = io.MultiReader(r, errReader{end})
 			}
-			if err := l.receive(1, bodyHead(n), r); !errors.Is(err, errCut) && !errors.Is(err, errNet) {
+			if err := l.receive(1, bodyHead(n), r); !errors.Is(err, codec.ErrStreamLength) && !errors.Is(err, errNet) {
 				t.Fatalf("cut at %d: %v", at, err)
 			}
 			l.clean()
@@ -90,7 +92,7 @@ func TestLandingBody(t *testing.T) {
 	}
 	bad := bytes.Clone(whole)
 	bad[1000] ^= 1
-	if err := l.receive(1, bodyHead(n), bytes.NewReader(bad)); !errors.Is(err, errStreamDigest) {
+	if err := l.receive(1, bodyHead(n), bytes.NewReader(bad)); !errors.Is(err, codec.ErrStreamDigest) {
 		t.Fatalf("changed: %v", err)
 	}
 	l.clean()
@@ -98,7 +100,7 @@ func TestLandingBody(t *testing.T) {
 		t.Fatal("something came that was not whole")
 	}
 	other := bodyHead(n)
-	other.to = 3
+	other.To = 3
 	if err := l.receive(1, other, bytes.NewReader(whole)); !errors.Is(err, errNotHere) {
 		t.Fatalf("for another replica: %v", err)
 	}
@@ -112,7 +114,7 @@ func TestLandingBody(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := l.came[0].file
-	if f.Ref() != bref(3, 1) || f.Digest() != segment.DigestOf(body) {
+	if f.Ref() != fixture.Ref(3, 1) || f.Digest() != segment.DigestOf(body) {
 		t.Fatalf("came %+v", f)
 	}
 	// A second copy is refused, and does not touch the first.
@@ -120,7 +122,7 @@ func TestLandingBody(t *testing.T) {
 		t.Fatal("received twice")
 	}
 	c := segment.Commit{Ref: f.Ref(), Length: n, Digest: f.Digest(), Large: true}
-	a := &wal.Append{Entries: []segment.Entry{*entryOf(2, 3, c)}, Large: []*wal.BodyFile{f}}
+	a := &wal.Append{Entries: []segment.Entry{*fixture.Entry(2, 3, c)}, Large: []*wal.BodyFile{f}}
 	if err := l.log.Append(a); err != nil {
 		t.Fatal(err)
 	}
@@ -146,7 +148,7 @@ func TestLandingGivesUp(t *testing.T) {
 	for _, how := range []string{"close", "term"} {
 		l := newLandingRig(t)
 		const n = 200_000
-		whole := stream(fill(bref(3, 1), n))
+		whole := stream(fixture.Body(fixture.Ref(3, 1), n))
 		done := false
 		r := io.MultiReader(bytes.NewReader(whole[:70_000]), readerFunc(func(p []byte) (int, error) {
 			if done {
@@ -156,7 +158,7 @@ func TestLandingGivesUp(t *testing.T) {
 			if err := l.receive(1, bodyHead(n), bytes.NewReader(whole)); !errors.Is(err, errOnItsWay) {
 				t.Fatalf("received twice at a time: %v", err)
 			}
-			if !l.receiving(bref(3, 1)) {
+			if !l.receiving(fixture.Ref(3, 1)) {
 				t.Fatal("not receiving")
 			}
 			if len(l.leftovers()) != 1 {
@@ -208,7 +210,7 @@ func TestLandingDock(t *testing.T) {
 	}
 	l.receiveLimit.bodiesMax = 1
 	l.rig.disk.SetCapacity(l.rig.disk.Used() + 50_000)
-	whole := stream(fill(bref(3, 1), 200_000))
+	whole := stream(fixture.Body(fixture.Ref(3, 1), 200_000))
 	if err := l.receive(1, bodyHead(200_000), bytes.NewReader(whole)); !errors.Is(err, ErrDiskFull) {
 		t.Fatalf("full disk: %v", err)
 	}
@@ -216,26 +218,43 @@ func TestLandingDock(t *testing.T) {
 	l.rig.disk.SetCapacity(0)
 }
 
+// sampleSnapshot returns a snapshot with five members and three runs.
+func sampleSnapshot(t *testing.T) []byte {
+	var head codec.SnapshotHead
+	for id := ReplicaID(1); id <= 5; id++ {
+		head.Conf.Voters = append(head.Conf.Voters, id)
+		head.Members = append(head.Members, Member{Replica: id, Node: NodeID(id)})
+	}
+	var b bytes.Buffer
+	_, err := codec.WriteSnapshot(&b, &head, fixture.Snapshot{
+		State: bytes.Repeat([]byte("machine"), 30_000),
+		Runs:  []fixture.Run{{First: fixture.Ref(1, 4), N: 3}, {First: fixture.Ref(2, 1), N: 1 << 40}},
+		Large: []segment.Commit{{Ref: fixture.Ref(2, 500), Length: 1 << 30, Large: true}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b.Bytes()
+}
+
 // A snapshot's stream, cut at every place, leaves nothing and harms nothing; the whole one says what it needs.
 func TestLandingSnapshot(t *testing.T) {
 	l := newLandingRig(t)
-	head, src := sampleHead(), sampleHolder()
-	src.frozen = frozen(bytes.Repeat([]byte("machine"), 30_000))
-	content := encodeSnapshot(t, head, src)
+	content := sampleSnapshot(t)
 	whole := stream(content)
-	h := &streamHead{
-		kind: snapshotStream, group: 1, from: 1, to: 2, term: 4, mark: wal.Mark{Term: 3, Index: 77},
-		length: int64(len(content)),
+	h := &codec.StreamHead{
+		Kind: codec.SnapshotStream, Group: 1, From: 1, To: 2, Term: 4, Mark: wal.Mark{Term: 3, Index: 77},
+		Length: int64(len(content)),
 	}
 	for at := 0; at < len(whole); at += 1 + at/10 {
-		if err := l.receive(1, h, bytes.NewReader(whole[:at])); !errors.Is(err, errCut) {
+		if err := l.receive(1, h, bytes.NewReader(whole[:at])); !errors.Is(err, codec.ErrStreamLength) {
 			t.Fatalf("cut at %d: %v", at, err)
 		}
 		l.clean()
 		bad := bytes.Clone(whole)
 		bad[at] ^= 4
 		err := l.receive(1, h, bytes.NewReader(bad))
-		if !errors.Is(err, errStreamDigest) && !errors.Is(err, errSnapshotFile) {
+		if !errors.Is(err, codec.ErrStreamDigest) && !errors.Is(err, codec.ErrSnapshot) {
 			t.Fatalf("changed at %d: %v", at, err)
 		}
 		l.clean()
@@ -254,7 +273,7 @@ func TestLandingSnapshot(t *testing.T) {
 		t.Fatal("a snapshot of its own beside one that arrives")
 	}
 	s := l.came[0].snapshot
-	if s.mark != h.mark || s.sender != 1 || s.term != 4 || len(s.runs) != 3 || len(s.head.Members) != 5 {
+	if s.mark != h.Mark || s.sender != 1 || s.term != 4 || len(s.runs) != 3 || len(s.head.Members) != 5 {
 		t.Fatalf("came %+v", s)
 	}
 	if _, err := l.log.OpenSnapshot(); !errors.Is(err, wal.ErrAbsent) {

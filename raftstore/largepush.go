@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"weida/raftstore/internal/base"
+	"weida/raftstore/internal/codec"
 )
 
 // push sends a large body to the other members while it comes in, so that they have it when its entry reaches them.
@@ -90,8 +91,8 @@ func (ps *pushes) begin(g GroupID, ref BodyRef, n int64, to *pushTo) *push {
 	p.moved.L = &p.mu
 	p.ctx, p.stopAll = context.WithCancel(context.Background())
 	for _, m := range to.members {
-		h := streamHead{kind: bodyStream, group: g, from: to.self, to: m.Replica, ref: ref, length: n}
-		p.lanes = append(p.lanes, &lane{to: m.Node, head: h.encode()})
+		h := codec.StreamHead{Kind: codec.BodyStream, Group: g, From: to.self, To: m.Replica, Ref: ref, Length: n}
+		p.lanes = append(p.lanes, &lane{to: m.Node, head: h.Encode()})
 	}
 	ps.list = append(ps.list, p)
 	return p

@@ -41,7 +41,7 @@ func TestLargePush(t *testing.T) {
 	if n := lead.heldBy(i); n != 3 {
 		t.Errorf("%d replicas hold it", n)
 	}
-	if want := 2 * int64(len(largeBody())+digestSize); c.streamed != want {
+	if want := 2 * int64(len(largeBody())+len(Digest{})); c.streamed != want {
 		t.Errorf("%d bytes streamed, want %d", c.streamed, want)
 	}
 	for _, n := range c.nodes {

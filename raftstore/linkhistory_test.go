@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"weida/raftstore/internal/codec"
 	"weida/segment"
 )
 
@@ -186,6 +187,6 @@ func (h *linkHistory) bodySize() int {
 	if h.rng.IntN(5) > 0 {
 		return h.rng.IntN(3)
 	}
-	thresholds := []int{4 << 10, segment.InlineMax, 2 * segment.InlineMax, raftMessageBytes}
+	thresholds := []int{4 << 10, segment.InlineMax, 2 * segment.InlineMax, codec.MessageBytes}
 	return thresholds[h.rng.IntN(len(thresholds))] - 2 + h.rng.IntN(5)
 }

@@ -4,16 +4,18 @@ import (
 	"sync"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"weida/raftstore/internal/codec"
 )
 
 // letter is one thing that came for a replica from a peer, decoded.
 type inboundMessage struct {
 	from NodeID
 	// epoch is that of the sender's node when the letter came: what an earlier incarnation said is no evidence.
-	epoch uint64
-	m     *raftpb.Message // nil: one of the others
-	quiet quiet
-	size  int // bytes of entries
+	epoch  uint64
+	m      *raftpb.Message // nil: one of the others
+	notice codec.Notice
+	size   int // bytes of entries
 	// refused says that the node does not serve this group.
 	refused RefusalKind
 }

@@ -136,7 +136,7 @@ func TestReaderMeetsDamage(t *testing.T) {
 	asked := 0
 	c.drop = func(p *packet) bool { // by what the commit record says, for it is in the log
 		for _, one := range payloads(t, p) {
-			for _, w := range one.wants {
+			for _, w := range one.Wants {
 				if asked++; w.Loose || w.Body.Length != 3000 || w.Body.Digest != segment.DigestOf([]byte(textOf(1, 3000))) {
 					t.Errorf("asked for %+v", w)
 				}

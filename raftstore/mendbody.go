@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"weida/fsync"
+	"weida/raftstore/internal/codec"
 	"weida/segment"
 	"weida/wal"
 )
@@ -61,7 +62,7 @@ func (r *replica) mendBodies() {
 			}
 			m.end, r.appends = r.log.End(), true
 		default:
-			if n := segment.SizeOf(refSize + len(it.payload)); size+n <= segment.BatchMax {
+			if n := segment.SizeOf(codec.RefSize + len(it.payload)); size+n <= segment.BatchMax {
 				size += n
 				again, of = append(again, wal.Body{Ref: m.Ref, Payload: it.payload}), append(of, m)
 			}

@@ -6,6 +6,8 @@ import (
 	"sync"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"weida/raftstore/internal/codec"
 )
 
 // outbox is what a shard says to the other nodes in one round: one exchange per node.
@@ -73,8 +75,8 @@ func (b *beats) add(to NodeID, g GroupID, m *raftpb.Message) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	t := b.to(to)
-	if len(t.data) < beatFrameMax-64 {
-		t.data = appendBeat(t.data, g, m)
+	if len(t.data) < codec.BeatFrameMax-64 {
+		t.data = codec.AppendBeat(t.data, g, m)
 	}
 }
 
@@ -84,14 +86,12 @@ func (b *beats) send(t Transport, disk DiskState, also []NodeID) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, n := range also {
-		if to := b.to(n); len(to.data) == 0 {
-			to.data = beatHead(to.data, disk)
-		}
+		to := b.to(n)
+		to.data = codec.SetBeatDisk(to.data, disk)
 	}
 	for _, to := range b.list {
 		if len(to.data) > 0 {
-			to.data[beatHeadBytes-1] = byte(disk)
-			t.Beat(to.node, to.data)
+			t.Beat(to.node, codec.SetBeatDisk(to.data, disk))
 			to.data = to.data[:0]
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+
+	"weida/raftstore/internal/codec"
 )
 
 // This file is for who reads a log from outside, while no group runs on it.
@@ -18,19 +20,19 @@ func ReadItems(data []byte) ([]Item, error) { return decodeItems(nil, data) }
 // an owner's or a replica's. known is false if the snapshot holds nothing of a machine: the group begins with it.
 func ReadMachine(r io.Reader, w io.Writer) (known bool, err error) {
 	b := bufio.NewReaderSize(r, 16<<10)
-	magic, err := b.Peek(len(snapshotMagic))
+	magic, err := b.Peek(len(codec.SnapshotMagic))
 	switch {
 	case err != nil && !errors.Is(err, io.EOF):
 		return false, fmt.Errorf("raftstore: read a snapshot: %w", err)
-	case !bytes.Equal(magic, []byte(snapshotMagic)): // an owner's is the machine's bytes and nothing else
+	case !bytes.Equal(magic, []byte(codec.SnapshotMagic)): // an owner's is the machine's bytes and nothing else
 		_, err := b.WriteTo(w)
 		return true, err
 	}
-	f, err := readSnapshot(b)
+	f, err := codec.ReadSnapshot(b)
 	if err != nil {
 		return false, fmt.Errorf("raftstore: read a snapshot: %w", err)
 	}
-	if f.head.Empty {
+	if f.Head.Empty {
 		return false, nil
 	}
 	_, err = f.WriteTo(w)

@@ -3,6 +3,7 @@ package raftstore
 import (
 	"sync"
 
+	"weida/raftstore/internal/codec"
 	"weida/wal"
 )
 
@@ -24,7 +25,7 @@ const (
 type bodyEvent struct {
 	kind     bodyEventKind
 	from     NodeID
-	payload  payload
+	payload  codec.Payload
 	file     *wal.BodyFile
 	snapshot *arrivedSnapshot
 	fetched  *fetched
@@ -64,7 +65,7 @@ func (b *bodyEvents) put(p bodyEvent) (taken, wake bool) {
 		return false, false
 	}
 	if p.kind == bodyEventFrame || p.kind == bodyEventLost || p.kind == bodyEventKnown {
-		n := int64(len(p.payload.bytes)) + int64(len(p.payload.wants)*wantSize+len(p.payload.refs)*refSize)
+		n := p.payload.Size()
 		full := b.frames >= bodyEventFramesMax || b.bytes > 0 && b.bytes+n > parcelBytesMax
 		if full || !b.budget.fits(b.bytes, n) {
 			b.dropped++
@@ -75,7 +76,7 @@ func (b *bodyEvents) put(p bodyEvent) (taken, wake bool) {
 		b.bytes += n
 	}
 	b.arrived = append(b.arrived, p)
-	body := p.kind == bodyEventFrame && p.payload.kind == bodyFrame
+	body := p.kind == bodyEventFrame && p.payload.Kind == codec.BodyFrame
 	return true, !body || b.waits || b.frames >= parcelsQuietly
 }
 

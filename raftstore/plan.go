@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"weida/raftstore/internal/codec"
 	"weida/segment"
 	"weida/wal"
 )
@@ -34,7 +35,7 @@ func (p *plan) build(o *groupBase, refs *refs, index Index) (proposals, size int
 		}
 	}
 	p.clear()
-	p.command = appendCommandsHead(p.command[:0], items)
+	p.command = codec.AppendCommandCount(p.command[:0], items)
 	for _, q := range o.pending[o.next : o.next+proposals] {
 		for i := range q.batch.Items {
 			p.add(refs, &q.batch.Items[i])
@@ -54,7 +55,7 @@ func (p *plan) build(o *groupBase, refs *refs, index Index) (proposals, size int
 
 // add plans one item. Inline refs are given out here, on the shard, so that they rise in the log.
 func (p *plan) add(refs *refs, it *Item) {
-	p.command = appendCommand(p.command, it)
+	p.command = codec.AppendCommand(p.command, it.Command, it.HasBody)
 	if !it.HasBody {
 		return
 	}

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"weida/raftstore/internal/base"
+	"weida/raftstore/internal/codec"
+	"weida/raftstore/internal/fixture"
 	"weida/segment"
 )
 
@@ -28,11 +30,11 @@ func newPushRig(t *testing.T) *pushRig {
 	p.net = &streamNet{t: t, to: map[NodeID]func(NodeID, []byte, io.Reader) error{}, stalled: map[NodeID]bool{}}
 	for to := NodeID(2); to <= 5; to++ {
 		p.net.to[to] = func(_ NodeID, head []byte, r io.Reader) error {
-			h, err := parseStreamHead(head)
-			if err != nil || h.to != ReplicaID(to*10) || h.ref != bref(3, 1) {
+			h, err := codec.ParseStreamHead(head)
+			if err != nil || h.To != ReplicaID(to*10) || h.Ref != fixture.Ref(3, 1) {
 				t.Errorf("head %+v, %v", h, err)
 			}
-			b, err := io.ReadAll(&streamReader{r: r, left: h.length})
+			b, err := io.ReadAll(codec.NewStreamReader(r, h.Length))
 			if err == nil {
 				p.mu.Lock()
 				p.got[to] = b
@@ -50,7 +52,7 @@ func (p *pushRig) begin(n int64, need int, nodes ...NodeID) *push {
 	for _, m := range nodes {
 		to.members = append(to.members, Member{Replica: ReplicaID(m * 10), Node: m})
 	}
-	return p.pushes.begin(1, bref(3, 1), n, to)
+	return p.pushes.begin(1, fixture.Ref(3, 1), n, to)
 }
 
 func (p *pushRig) run() {
@@ -60,7 +62,7 @@ func (p *pushRig) run() {
 
 func TestPush(t *testing.T) {
 	const n = 3 << 20
-	body := fill(bref(3, 1), n)
+	body := fixture.Body(fixture.Ref(3, 1), n)
 	p := newPushRig(t)
 	x := p.begin(n, 1, 2, 3)
 	for piece := range slices.Chunk(body, 50_000) {
@@ -71,7 +73,7 @@ func TestPush(t *testing.T) {
 	if !bytes.Equal(p.got[2], body) || !bytes.Equal(p.got[3], body) || len(p.pushes.list) != 0 {
 		t.Fatalf("got %d and %d bytes, %d pushes left", len(p.got[2]), len(p.got[3]), len(p.pushes.list))
 	}
-	if p.begin(n, 1) != nil || p.pushes.begin(1, bref(3, 1), n, nil) != nil {
+	if p.begin(n, 1) != nil || p.pushes.begin(1, fixture.Ref(3, 1), n, nil) != nil {
 		t.Fatal("a push to nobody")
 	}
 	var none *push
@@ -97,7 +99,7 @@ func TestPush(t *testing.T) {
 // A member whose stream fails at any piece is left; the body goes on to the others, and to the own disk.
 func TestPushCut(t *testing.T) {
 	const n = 500_000
-	body := fill(bref(3, 1), n)
+	body := fixture.Body(fixture.Ref(3, 1), n)
 	for at := int64(1); at < n; at += 60_000 {
 		p := newPushRig(t)
 		p.net.cutAt = at

@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"weida/raftstore/internal/base"
+	"weida/raftstore/internal/codec"
 	"weida/wal"
 )
 
@@ -13,7 +14,7 @@ import (
 //
 //	leader                                              follower
 //	idle for quietAfter ticks, everything committed,
-//	every member that is up has it all  ──▶ quiet{term, last} ──▶ equal?  yes: not ticked any more
+//	every member that is up has it all  ──▶ codec.Notice{term, last} ──▶ equal?  yes: not ticked any more
 //	not ticked any more                 ◀── MsgHeartbeatResp ◀──────────  no: the answer wakes the leader
 //
 // Any message of raft's, a proposal or a change wakes a replica. So does the news that a node came or went: what
@@ -84,8 +85,8 @@ func (r *replica) hushAll() {
 			return
 		}
 		_, r.peers.of(id).lives = r.host.epochOf(m.Node)
-		q := quiet{from: r.rid, to: id, term: r.term, commit: last}
-		r.send(m.Node, func(dst []byte) []byte { return appendQuiet(dst, q) })
+		q := codec.Notice{From: r.rid, To: id, Term: r.term, Commit: last}
+		r.send(m.Node, func(dst []byte) []byte { return codec.AppendNotice(dst, q) })
 	})
 	r.hushed, r.unused = true, false
 }
@@ -97,23 +98,23 @@ func (r *replica) hushAll() {
 // replica commits only if it stores that entry. A leader of the first release also sends the frame to members whose
 // logs differ from its own.
 func (r *replica) hush(l *inboundMessage) {
-	q := l.quiet
-	if q.to != r.rid || !r.placed(q.from, l.from) {
+	q := l.notice
+	if q.To != r.rid || !r.placed(q.From, l.from) {
 		r.peers.misplaced++
 		return
 	}
-	matched := r.stores(wal.Mark{Term: q.term, Index: q.commit})
-	equal := matched && q.term == r.term && ReplicaID(r.soft.Lead) == q.from && r.log.Last().Index == q.commit &&
+	matched := r.stores(wal.Mark{Term: q.Term, Index: q.Commit})
+	equal := matched && q.Term == r.term && ReplicaID(r.soft.Lead) == q.From && r.log.Last().Index == q.Commit &&
 		len(r.answers.list) == 0 && len(r.held) == 0 && len(r.waiting) == 0 && r.hard.durable() &&
 		len(r.gate.waiting) == 0
 	equal = equal || off.quietEqual
 	r.mute = equal
-	commit := q.commit
+	commit := q.Commit
 	if !matched {
 		commit = 0
 	}
 	r.step(&raftpb.Message{
-		Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(q.from)), To: new(uint64(r.rid)), Term: new(uint64(q.term)),
+		Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(q.From)), To: new(uint64(r.rid)), Term: new(uint64(q.Term)),
 		Commit: new(uint64(commit)),
 	})
 	r.ready()

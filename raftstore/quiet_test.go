@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"weida/fsync/memfs"
+	"weida/raftstore/internal/codec"
 )
 
 // quietCluster is a group of three that is quiet on all nodes.
@@ -112,7 +113,7 @@ func TestLateQuiet(t *testing.T) {
 	c, lead := threeNodes(t, 35)
 	var late []packet
 	c.drop = func(p *packet) bool {
-		if p.kind == "raft" && len(p.frames) == 1 && p.frames[0].Data[0] == quietFrame {
+		if p.kind == "raft" && len(p.frames) == 1 && p.frames[0].Data[0] == codec.QuiesceFrame {
 			late = append(late, *p)
 			return true
 		}

@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"weida/raftstore/internal/codec"
 	"weida/segment"
 	"weida/wal"
 )
@@ -47,7 +48,7 @@ func (l *raftLog) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 		Vote:   new(l.hard.Vote),
 		Commit: new(uint64(l.hint)),
 	}
-	return hs, l.conf.state.raft(), nil
+	return hs, l.conf.state.Raft(), nil
 }
 
 // Entries implements raft.Storage.
@@ -55,7 +56,7 @@ func (l *raftLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	if list, ok := l.fromRecent(Index(lo), Index(hi), maxSize); ok {
 		return list, nil
 	}
-	limit := int64(min(maxSize, raftMessageBytes))
+	limit := int64(min(maxSize, codec.MessageBytes))
 	entries, err := l.log.Entries(Index(lo), Index(hi), limit)
 	for try := 0; l.host.awaitShortage(err, try); try++ {
 		entries, err = l.log.Entries(Index(lo), Index(hi), limit)
@@ -166,7 +167,7 @@ func (l *raftLog) Snapshot() (*raftpb.Snapshot, error) {
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
 	return &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
-		ConfState: l.conf.state.raft(),
+		ConfState: l.conf.state.Raft(),
 		Index:     new(uint64(l.snap.Index)),
 		Term:      new(uint64(l.snap.Term)),
 	}}, nil

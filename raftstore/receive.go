@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"weida/raftstore/internal/codec"
 )
 
 var _ Receiver = (*Host)(nil)
@@ -121,9 +123,9 @@ func (h *Host) ReceiveRaft(from NodeID, frames []Frame) (refused []Refusal) {
 		}
 		l := inboundMessage{from: from, epoch: epoch}
 		var err error
-		if len(f.Data) > 0 && (f.Data[0] == quietFrame || f.Data[0] == knownFrame) {
-			l.quiet, err = parseQuiet(f.Data)
-		} else if l.m, err = parseMessage(f.Data); err == nil {
+		if codec.IsNotice(f.Data) {
+			l.notice, err = codec.ParseNotice(f.Data)
+		} else if l.m, err = codec.ParseMessage(f.Data); err == nil {
 			l.size = messageSize(l.m)
 		}
 		if err != nil {
@@ -162,7 +164,7 @@ func (h *Host) ReceiveRefusals(from NodeID, list []Refusal) {
 // ReceiveBeat implements Receiver.
 func (h *Host) ReceiveBeat(from NodeID, data []byte) {
 	epoch, _ := h.epochOf(from)
-	disk, err := parseBeats(data, func(g GroupID, m *raftpb.Message) {
+	disk, err := codec.ParseBeats(data, func(g GroupID, m *raftpb.Message) {
 		if r, _ := h.served(g); r != nil && r.mail.put(inboundMessage{from: from, epoch: epoch, m: m}) {
 			r.shard.enqueue(r)
 		}

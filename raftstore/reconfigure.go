@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
+	"weida/raftstore/internal/codec"
 	"weida/wal"
 )
 
@@ -70,8 +71,8 @@ func (r *replica) judge(c *Change, st *Status) (begin bool, err error) {
 		}
 		return true, nil
 	}
-	if err := checkMembers(c.Members); err != nil {
-		return refuse("%s", strings.TrimPrefix(err.Error(), errMembers.Error()+": "))
+	if err := codec.CheckMembers(c.Members); err != nil {
+		return refuse("%s", strings.TrimPrefix(err.Error(), codec.ErrMembers.Error()+": "))
 	}
 	if voters(c.Members) == 2 {
 		return refuse("two voters are refused: the loss of either would stop the group; use one, or three and more")
@@ -217,20 +218,20 @@ func (r *replica) tellKnown(l *inboundMessage) {
 			Type: raftpb.MsgPreVoteResp.Enum(), From: new(uint64(r.rid)), To: l.m.From, Term: new(uint64(r.term)),
 			Reject: new(true),
 		}
-		r.send(l.from, func(dst []byte) []byte { return appendMessage(dst, reject) })
+		r.send(l.from, func(dst []byte) []byte { return codec.AppendMessage(dst, reject) })
 		return
 	}
-	q := quiet{
-		known: true, from: r.rid, to: ReplicaID(l.m.GetFrom()), term: r.conf.term, commit: r.conf.index,
+	q := codec.Notice{
+		Known: true, From: r.rid, To: ReplicaID(l.m.GetFrom()), Term: r.conf.term, Commit: r.conf.index,
 	}
-	r.send(l.from, func(dst []byte) []byte { return appendQuiet(dst, q) })
+	r.send(l.from, func(dst []byte) []byte { return codec.AppendNotice(dst, q) })
 }
 
 // takeKnown takes another member's word that an entry is committed, if it is the one that stands here. Raft hears it as
 // from a leader, whom it forgets again.
 func (r *replica) takeKnown(l *inboundMessage) {
-	q := l.quiet
-	if q.to != r.rid || !r.placed(q.from, l.from) {
+	q := l.notice
+	if q.To != r.rid || !r.placed(q.From, l.from) {
 		r.peers.misplaced++
 		return
 	}
@@ -238,16 +239,16 @@ func (r *replica) takeKnown(l *inboundMessage) {
 	if r.halted == nil && r.knownDiverges(q) {
 		r.halt(ErrDiverged)
 	}
-	if r.halted != nil || r.soft.Lead != raft.None || q.commit <= r.commit {
+	if r.halted != nil || r.soft.Lead != raft.None || q.Commit <= r.commit {
 		return
 	}
-	if !r.stores(wal.Mark{Term: q.term, Index: q.commit}) {
+	if !r.stores(wal.Mark{Term: q.Term, Index: q.Commit}) {
 		return
 	}
 	r.mute = true
 	r.step(&raftpb.Message{
-		Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(q.from)), To: new(uint64(r.rid)), Term: new(uint64(r.term)),
-		Commit: new(uint64(q.commit)),
+		Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(q.From)), To: new(uint64(r.rid)), Term: new(uint64(r.term)),
+		Commit: new(uint64(q.Commit)),
 	})
 	r.guard(func() { _ = r.node.ForgetLeader() }) // it leads nothing
 	r.ready()

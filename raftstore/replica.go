@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"weida/raftstore/internal/codec"
 	"weida/segment"
 	"weida/wal"
 )
@@ -210,7 +211,7 @@ func (r *replica) goodbye() {
 		bye := &raftpb.Message{
 			Type: kind.Enum(), From: new(uint64(r.rid)), To: new(uint64(m.Replica)), Term: new(uint64(r.term)),
 		}
-		r.send(m.Node, func(dst []byte) []byte { return appendMessage(dst, bye) })
+		r.send(m.Node, func(dst []byte) []byte { return codec.AppendMessage(dst, bye) })
 	}
 }
 

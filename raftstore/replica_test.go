@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"weida/raftstore/internal/codec"
 )
 
 // Three replicas elect a leader; what it takes is on all of them, bodies included, and the evidence says so.
@@ -62,7 +64,7 @@ func TestAnswerAtOnce(t *testing.T) {
 		Term: new(uint64(r.term)), Index: new(uint64(last.Index)), LogTerm: new(uint64(last.Term)),
 		Commit: new(uint64(last.Index)),
 	}
-	n.host.ReceiveRaft(lead.id, []Frame{{Group: 1, Data: appendMessage(nil, m)}})
+	n.host.ReceiveRaft(lead.id, []Frame{{Group: 1, Data: codec.AppendMessage(nil, m)}})
 	n.host.shardOf(1).round()
 	if len(c.net) != 1 || c.net[0].from != n.id || len(messages(t, &c.net[0])) != 1 {
 		t.Errorf("said in one round: %+v", c.net)

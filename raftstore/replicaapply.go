@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"weida/raftstore/internal/codec"
 	"weida/wal"
 )
 
@@ -58,16 +59,16 @@ func (r *replica) applyOne(p *plan, e *raftpb.Entry) {
 
 // applyChange makes a change of configuration count.
 func (r *replica) applyChange(t Term, i Index, data []byte) {
-	c, err := parseChange(data)
+	c, err := codec.ParseConfChange(data)
 	if err != nil {
 		r.halt(fmt.Errorf("entry %d: %w", uint64(i), err))
 		return
 	}
 	var state *raftpb.ConfState
-	if !r.guard(func() { state = r.node.ApplyConfChange(c.raft) }) {
+	if !r.guard(func() { state = r.node.ApplyConfChange(c.Raft) }) {
 		return
 	}
-	r.conf = r.conf.next(i, state, c.members)
+	r.conf = r.conf.next(i, state, c.Members)
 	r.conf.term = t
 	r.store.now = r.conf
 	for len(r.changes) > 0 && r.changes[0].index <= i {
@@ -231,12 +232,14 @@ func (r *replica) ticked(n int) bool {
 
 // snapshots: what stands before the machine's bytes.
 type replicaSource struct {
-	head snapshotHead
+	head codec.SnapshotHead
 	src  Source
 }
 
 // WriteTo implements Source.
-func (s replicaSource) WriteTo(w io.Writer) (int64, error) { return writeSnapshot(w, &s.head, s.src) }
+func (s replicaSource) WriteTo(w io.Writer) (int64, error) {
+	return codec.WriteSnapshot(w, &s.head, s.src)
+}
 
 func (r *replica) wrapSnapshot(src Source) Source {
 	r.snapConf = r.conf

@@ -191,7 +191,7 @@ func TestLeaderStops(t *testing.T) {
 	if next := c.leads(1); next == nil {
 		t.Error("nobody leads")
 	}
-	if list := lead.host.ReceiveRaft(2, []Frame{{Group: 1, Data: appendMessage(nil, sample()[1])}}); len(list) != 1 {
+	if list := lead.host.ReceiveRaft(2, []Frame{{Group: 1, Data: appendResponse()}}); len(list) != 1 {
 		t.Errorf("after it stopped: %v", list)
 	}
 }

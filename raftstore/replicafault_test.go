@@ -11,6 +11,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/memfs"
+	"weida/raftstore/internal/codec"
 	"weida/segment"
 	"weida/wal"
 )
@@ -240,8 +241,8 @@ func messages(t *testing.T, p *packet) (list []*raftpb.Message) {
 		return nil
 	}
 	for _, f := range p.frames {
-		if f.Data[0] == messageFrame {
-			m, err := parseMessage(f.Data)
+		if f.Data[0] == codec.MessageFrame {
+			m, err := codec.ParseMessage(f.Data)
 			if err != nil {
 				t.Errorf("a frame that can't be read: %v", err)
 				continue

@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 
+	"weida/raftstore/internal/codec"
 	"weida/segment"
 	"weida/wal"
 )
@@ -38,7 +39,7 @@ func (h *Host) OpenReplica(g GroupID, m Machine, o ReplicaOptions) (Group, error
 }
 
 func (h *Host) openReplica(g GroupID, m Machine, o ReplicaOptions) (*replica, error) {
-	if o.Self == 0 || isLocalID(uint64(o.Self)) {
+	if o.Self == 0 || codec.IsLocalID(uint64(o.Self)) {
 		return nil, fmt.Errorf("%w: replica %d is none", errGenesis, uint64(o.Self))
 	}
 	here, err := h.o.Store.HasLog(g)
@@ -87,7 +88,7 @@ func (g *Genesis) check(self ReplicaID) error {
 	if !g.founds() {
 		return nil
 	}
-	if err := checkMembers(g.Members); err != nil {
+	if err := codec.CheckMembers(g.Members); err != nil {
 		return fmt.Errorf("%w: %w", errGenesis, err)
 	}
 	if g.Term == 0 || g.Index == 0 {
@@ -113,7 +114,7 @@ func (g *Genesis) origin(self ReplicaID) (o *wal.Origin, err error) {
 		head := newConfig(g.Index, g.Members).head()
 		head.Empty = true
 		var b bytes.Buffer
-		_, err = writeSnapshot(&b, &head, nil)
+		_, err = codec.WriteSnapshot(&b, &head, nil)
 		o = &wal.Origin{Mark: wal.Mark{Term: g.Term, Index: g.Index}, Snapshot: b.Bytes()}
 		if first := g.Members[0].Replica; first != self {
 			o.HardState = wal.HardState{Term: g.Term + 1, Vote: uint64(first)}
@@ -220,7 +221,7 @@ func (r *replica) restore() error {
 }
 
 // standAt takes the place and the configuration of a snapshot.
-func (r *replica) standAt(m wal.Mark, h snapshotHead) {
+func (r *replica) standAt(m wal.Mark, h codec.SnapshotHead) {
 	r.last = m
 	r.conf = &config{index: m.Index, term: m.Term, state: h.Conf, members: h.Members}
 	r.store.snap, r.store.conf, r.store.now = m, r.conf, r.conf
@@ -230,15 +231,15 @@ func (r *replica) standAt(m wal.Mark, h snapshotHead) {
 
 // restoreFrom makes a snapshot the state of the machine.
 func (r *replica) restoreFrom(s *wal.SnapshotReader) error {
-	f, err := readSnapshot(s)
+	f, err := codec.ReadSnapshot(s)
 	if err != nil {
 		return err
 	}
 	if s.Mark().Index > r.log.Last().Index {
 		return errNoHead
 	}
-	r.standAt(s.Mark(), f.head)
-	if f.head.Empty {
+	r.standAt(s.Mark(), f.Head)
+	if f.Head.Empty {
 		return nil // the machine is as it was made
 	}
 	holder, ok := r.machine.(Holder)
@@ -246,15 +247,15 @@ func (r *replica) restoreFrom(s *wal.SnapshotReader) error {
 		return errNoHolder
 	}
 	for {
-		run, ok, err := f.nextRun()
+		run, ok, err := f.NextRun()
 		if err != nil {
 			return err
 		}
 		if !ok {
 			break
 		}
-		if run.large.Large {
-			r.noteLarge(run.large)
+		if run.Large.Large {
+			r.noteLarge(run.Large)
 		}
 	}
 	if err := r.machine.Restore(f); err != nil {
@@ -293,7 +294,7 @@ func (r *replica) startRaft() error {
 			Storage:                   &r.store,
 			Applied:                   uint64(r.last.Index),
 			AsyncStorageWrites:        true,
-			MaxSizePerMsg:             raftMessageBytes,
+			MaxSizePerMsg:             codec.MessageBytes,
 			MaxCommittedSizePerReady:  applyBytes,
 			MaxUncommittedEntriesSize: uncommittedBytes,
 			MaxInflightMsgs:           inflightMessages,
@@ -347,11 +348,11 @@ func (r *replica) findChanges() error {
 			if e.Type == segment.EntryNormal {
 				continue
 			}
-			c, err := parseChange(e.Data)
+			c, err := codec.ParseConfChange(e.Data)
 			if err != nil {
 				return fmt.Errorf("entry %d: %w", uint64(e.Index), err)
 			}
-			r.changes = append(r.changes, pendingConfig{index: e.Index, members: c.members})
+			r.changes = append(r.changes, pendingConfig{index: e.Index, members: c.Members})
 		}
 		i += Index(len(entries))
 	}

@@ -89,7 +89,7 @@ func (r *replica) receive(l *inboundMessage) (cost int) {
 		return 0
 	}
 	if l.m == nil {
-		if l.quiet.known {
+		if l.notice.Known {
 			r.takeKnown(l)
 		} else {
 			r.hush(l)

@@ -4,9 +4,10 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"io"
 	"maps"
 	"slices"
+
+	"weida/raftstore/internal/fixture"
 )
 
 func sortedKeys[V any](m map[string]V) []string {
@@ -21,11 +22,6 @@ type kvState struct {
 	Applied []string
 }
 
-// frozen is a consistent view: bytes made when it was taken.
-type frozen []byte
-
-func (f frozen) WriteTo(w io.Writer) (int64, error) { return io.Copy(w, bytes.NewReader(f)) }
-
 func (m *kv) Snapshot() Source {
 	b, err := json.Marshal(kvState{m.lastI, m.lastRef, m.state, m.applied})
 	if err != nil {
@@ -35,23 +31,23 @@ func (m *kv) Snapshot() Source {
 }
 
 // holderOf is a view with the bodies of a state, in runs as long as they can be.
-func holderOf(b []byte, state map[string]held) bodyHolder {
-	h := bodyHolder{frozen: b}
+func holderOf(b []byte, state map[string]held) fixture.Snapshot {
+	h := fixture.Snapshot{State: b}
 	var refs []BodyRef
 	for _, k := range sortedKeys(state) {
 		if c := state[k].Body; c.Large {
-			h.large = append(h.large, c)
+			h.Large = append(h.Large, c)
 		} else {
 			refs = append(refs, c.Ref)
 		}
 	}
 	slices.SortFunc(refs, compareRefs)
 	for _, ref := range refs {
-		if n := len(h.runs); n > 0 && h.runs[n-1].first.Term == ref.Term && h.runs[n-1].first.Seq+h.runs[n-1].n == ref.Seq {
-			h.runs[n-1].n++
+		if n := len(h.Runs); n > 0 && ref == fixture.Ref(h.Runs[n-1].First.Term, h.Runs[n-1].First.Seq+h.Runs[n-1].N) {
+			h.Runs[n-1].N++
 			continue
 		}
-		h.runs = append(h.runs, bodyRun{first: ref, n: 1})
+		h.Runs = append(h.Runs, fixture.Run{First: ref, N: 1})
 	}
 	return h
 }

@@ -62,7 +62,7 @@ const (
 	roomAskAgain = 3
 	// roomAskLargeAgain is the same for a large body, whose stream has to begin in between.
 	roomAskLargeAgain = 20
-	// roomAskBytes and payloadRefsMax bound the bodies asked for and not yet here.
+	// roomAskBytes and codec.RefsMax bound the bodies asked for and not yet here.
 	roomAskBytes = 1 << 20
 	// roomLooseCost is what a body of unknown length is reckoned at.
 	roomLooseCost = 16 << 10

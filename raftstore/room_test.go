@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"weida/raftstore/internal/fixture"
 	"weida/segment"
 	"weida/wal"
 )
@@ -24,22 +25,8 @@ func newRoomRig(t *testing.T, o roomOptions) *roomRig {
 	return r
 }
 
-func bref(t Term, seq uint64) BodyRef { return BodyRef{Term: t, Seq: seq} }
-
-func fill(ref BodyRef, n int) []byte {
-	return bytes.Repeat([]byte{byte(ref.Seq), byte(ref.Term)}, n)[:n]
-}
-
-func commitOf(ref BodyRef, n int) segment.Commit {
-	return segment.Commit{Ref: ref, Length: int64(n), Digest: segment.DigestOf(fill(ref, n))}
-}
-
-func entryOf(i Index, term Term, commits ...segment.Commit) *segment.Entry {
-	return &segment.Entry{Index: i, Term: term, Data: segment.AppendData(nil, commits, nil)}
-}
-
 func (r *roomRig) body(from NodeID, ref BodyRef, n int) bool {
-	return r.putBody(from, ref, segment.DigestOf(fill(ref, n)), fill(ref, n))
+	return r.putBody(from, ref, segment.DigestOf(fixture.Body(ref, n)), fixture.Body(ref, n))
 }
 
 // check fails unless the room's books are right.
@@ -78,8 +65,8 @@ func (r *roomRig) check() {
 
 func TestRoomBodyBeforeAndAfterEntry(t *testing.T) {
 	r := newRoomRig(t, roomOptions{})
-	a, b, c := bref(2, 1), bref(2, 2), bref(2, 3)
-	e := entryOf(5, 2, commitOf(a, 10), commitOf(b, 20), commitOf(c, 30))
+	a, b, c := fixture.Ref(2, 1), fixture.Ref(2, 2), fixture.Ref(2, 3)
+	e := fixture.Entry(5, 2, fixture.Commit(a, 10), fixture.Commit(b, 20), fixture.Commit(c, 30))
 	r.log[c] = true
 	r.body(1, a, 10)
 	if r.ready(e) || r.missing() != 1 {
@@ -91,7 +78,7 @@ func TestRoomBodyBeforeAndAfterEntry(t *testing.T) {
 	r.check()
 	var app wal.Append
 	r.give(e, &app)
-	if len(app.Bodies) != 2 || !bytes.Equal(app.Bodies[1].Payload, fill(b, 20)) || len(r.items) != 0 {
+	if len(app.Bodies) != 2 || !bytes.Equal(app.Bodies[1].Payload, fixture.Body(b, 20)) || len(r.items) != 0 {
 		t.Fatalf("gave %+v, kept %d", app.Bodies, len(r.items))
 	}
 	r.check()
@@ -105,10 +92,10 @@ func TestRoomBodyBeforeAndAfterEntry(t *testing.T) {
 
 // Row 47: bytes that are not what the entry's digest names are dropped, counted, and asked for elsewhere.
 func TestRoomWrongBody(t *testing.T) {
-	ref := bref(2, 1)
+	ref := fixture.Ref(2, 1)
 	for _, before := range []bool{true, false} {
 		r := newRoomRig(t, roomOptions{})
-		e := entryOf(5, 2, commitOf(ref, 10))
+		e := fixture.Entry(5, 2, fixture.Commit(ref, 10))
 		put := func() { r.putBody(3, ref, segment.DigestOf([]byte("wrong")), []byte("wrong")) }
 		if before {
 			put()
@@ -139,8 +126,8 @@ func TestRoomWrongBody(t *testing.T) {
 // not have it, and only as long as an entry needs it.
 func TestRoomAsks(t *testing.T) {
 	r := newRoomRig(t, roomOptions{})
-	ref := bref(2, 1)
-	e := entryOf(5, 2, commitOf(ref, 10))
+	ref := fixture.Ref(2, 1)
+	e := fixture.Entry(5, 2, fixture.Commit(ref, 10))
 	r.ready(e)
 	others := []NodeID{1, 2, 4}
 	if list := r.asks(2, others); list != nil {
@@ -152,7 +139,7 @@ func TestRoomAsks(t *testing.T) {
 		r.ready(e)
 		for _, a := range r.asks(2, others) {
 			asked = append(asked, a.to)
-			if len(a.wants) != 1 || a.wants[0].Index != 5 || a.wants[0].Body != commitOf(ref, 10) {
+			if len(a.wants) != 1 || a.wants[0].Index != 5 || a.wants[0].Body != fixture.Commit(ref, 10) {
 				t.Fatalf("asks %+v", a)
 			}
 		}
@@ -186,13 +173,13 @@ func TestRoomAsks(t *testing.T) {
 // A tombstone counts only for a body that an entry asked for, from that entry on.
 func TestRoomTombstone(t *testing.T) {
 	r := newRoomRig(t, roomOptions{})
-	a, b := bref(2, 1), bref(2, 2)
+	a, b := fixture.Ref(2, 1), fixture.Ref(2, 2)
 	if r.putSettled(1, a, 9) {
 		t.Fatal("took a tombstone that nobody asked for")
 	}
-	big := commitOf(b, 100)
+	big := fixture.Commit(b, 100)
 	big.Large = true
-	e := entryOf(5, 2, commitOf(a, 10), big)
+	e := fixture.Entry(5, 2, fixture.Commit(a, 10), big)
 	r.ready(e)
 	if r.putSettled(1, a, 9) {
 		t.Fatal("took a tombstone of a node that was not asked")
@@ -216,7 +203,7 @@ func TestRoomTombstone(t *testing.T) {
 // A body of a snapshot, which no commit record proves, counts only from a node that was asked for it.
 func TestRoomLoose(t *testing.T) {
 	r := newRoomRig(t, roomOptions{})
-	a := bref(2, 1)
+	a := fixture.Ref(2, 1)
 	r.body(3, a, 10)
 	var app wal.Append
 	r.want(7, segment.Commit{Ref: a})
@@ -238,7 +225,7 @@ func TestRoomLoose(t *testing.T) {
 	if !r.body(1, a, 30) || !r.giveLoose(a, &app) || len(app.Bodies[0].Payload) != 30 { // late, and asked
 		t.Fatal("did not take the body of a node that was asked")
 	}
-	big := segment.Commit{Ref: bref(2, 2), Length: 100_000, Digest: Digest{1}, Large: true}
+	big := segment.Commit{Ref: fixture.Ref(2, 2), Length: 100_000, Digest: Digest{1}, Large: true}
 	r.want(7, big)
 	if list = r.asks(1, nil); !list[0].wants[0].Loose || list[0].wants[0].Body != big {
 		t.Fatalf("asks %+v", list)
@@ -253,15 +240,15 @@ func TestRoomBounds(t *testing.T) {
 	const n = 60 << 10
 	var needed []segment.Commit
 	for i := range uint64(8) {
-		needed = append(needed, commitOf(bref(2, 100+i), n))
+		needed = append(needed, fixture.Commit(fixture.Ref(2, 100+i), n))
 	}
-	first, second := entryOf(5, 2, needed[:4]...), entryOf(6, 2, needed[4:]...)
+	first, second := fixture.Entry(5, 2, needed[:4]...), fixture.Entry(6, 2, needed[4:]...)
 	r.ready(second)
 	for i := range 4 {
 		r.body(1, needed[4+i].Ref, n)
 	}
 	for i := range uint64(200) {
-		r.body(1, bref(2, 1000+i), n)
+		r.body(1, fixture.Ref(2, 1000+i), n)
 		r.check()
 	}
 	if !r.ready(second) {
@@ -277,16 +264,16 @@ func TestRoomBounds(t *testing.T) {
 	// The needs of later entries fill the rest; those of an earlier one still get in.
 	var later []segment.Commit
 	for i := range uint64(40) {
-		later = append(later, commitOf(bref(2, 2000+i), n))
+		later = append(later, fixture.Commit(fixture.Ref(2, 2000+i), n))
 	}
-	last := entryOf(9, 2, later...)
+	last := fixture.Entry(9, 2, later...)
 	r.ready(last)
 	for _, c := range later {
 		r.body(1, c.Ref, n)
 		r.check()
 	}
-	early := commitOf(bref(2, 50), n)
-	r.ready(entryOf(4, 2, early))
+	early := fixture.Commit(fixture.Ref(2, 50), n)
+	r.ready(fixture.Entry(4, 2, early))
 	if !r.body(1, early.Ref, n) || !r.ready(first) || !r.ready(second) || r.ready(last) {
 		t.Fatal("later entries came first")
 	}
@@ -297,13 +284,13 @@ func TestRoomBounds(t *testing.T) {
 func TestRoomStale(t *testing.T) {
 	r := newRoomRig(t, roomOptions{count: 3})
 	for i := range uint64(3) {
-		r.body(1, bref(2, 1+i), 10)
+		r.body(1, fixture.Ref(2, 1+i), 10)
 	}
-	if r.body(1, bref(2, 9), 10) {
+	if r.body(1, fixture.Ref(2, 9), 10) {
 		t.Fatal("a newer body drove out one that is needed before it")
 	}
 	r.ticked(roomStaleTicks)
-	if !r.body(1, bref(2, 9), 10) || r.items[bref(2, 1)] != nil || r.items[bref(2, 2)] == nil {
+	if !r.body(1, fixture.Ref(2, 9), 10) || r.items[fixture.Ref(2, 1)] != nil || r.items[fixture.Ref(2, 2)] == nil {
 		t.Fatal("a stale body did not make way")
 	}
 	r.check()
@@ -312,16 +299,16 @@ func TestRoomStale(t *testing.T) {
 // Refs are bound to terms.
 func TestRoomTerms(t *testing.T) {
 	r := newRoomRig(t, roomOptions{})
-	old, needed, now := bref(2, 1), bref(2, 2), bref(3, 1)
+	old, needed, now := fixture.Ref(2, 1), fixture.Ref(2, 2), fixture.Ref(3, 1)
 	r.body(1, old, 10)
 	r.body(1, now, 10)
-	e := entryOf(5, 2, commitOf(needed, 10))
+	e := fixture.Entry(5, 2, fixture.Commit(needed, 10))
 	r.ready(e)
 	r.committed(3)
 	if r.items[old] != nil || r.items[now] == nil {
 		t.Fatal("the wrong bodies were dropped")
 	}
-	if r.body(1, bref(2, 7), 10) {
+	if r.body(1, fixture.Ref(2, 7), 10) {
 		t.Fatal("took a body of a dead term that nobody asked for")
 	}
 	if !r.body(1, needed, 10) || !r.ready(e) { // of an entry that this log still lacks
@@ -337,16 +324,16 @@ func TestRoomBudget(t *testing.T) {
 	b := &roomBudget{limit: 1 << 20}
 	one, two := newRoomRig(t, roomOptions{budget: b}), newRoomRig(t, roomOptions{budget: b})
 	for i := range uint64(100) {
-		one.body(1, bref(2, 1+i), 60<<10)
+		one.body(1, fixture.Ref(2, 1+i), 60<<10)
 	}
 	if one.bytes > 1<<20 {
 		t.Fatalf("%d bytes", one.bytes)
 	}
 	var list []segment.Commit
 	for i := range uint64(4) {
-		list = append(list, commitOf(bref(2, 1+i), 60<<10))
+		list = append(list, fixture.Commit(fixture.Ref(2, 1+i), 60<<10))
 	}
-	e := entryOf(5, 2, list...)
+	e := fixture.Entry(5, 2, list...)
 	two.ready(e)
 	for _, c := range list {
 		if !two.body(1, c.Ref, 60<<10) {
@@ -381,16 +368,16 @@ func runRoom(t *testing.T, seed uint64) {
 	rng := rand.New(rand.NewPCG(seed, 4))
 	b := &roomBudget{limit: 700 << 10}
 	r := newRoomRig(t, roomOptions{bytes: 600 << 10, count: 50, budget: b})
-	ref := func() BodyRef { return bref(Term(2+rng.IntN(2)), 1+rng.Uint64N(80)) }
+	ref := func() BodyRef { return fixture.Ref(Term(2+rng.IntN(2)), 1+rng.Uint64N(80)) }
 	size := func(ref BodyRef) int { return int(ref.Seq*977) % 60_000 }
 	entry := func() *segment.Entry {
 		i, term := Index(1+rng.IntN(20)), Term(2)
 		var list []segment.Commit
 		for k := range uint64(1 + rng.IntN(4)) {
-			x := bref(term, uint64(i)*4+k)
-			list = append(list, commitOf(x, size(x)))
+			x := fixture.Ref(term, uint64(i)*4+k)
+			list = append(list, fixture.Commit(x, size(x)))
 		}
-		return entryOf(i, term, list...)
+		return fixture.Entry(i, term, list...)
 	}
 	answer := func(all bool) {
 		for _, a := range r.asks(1, []NodeID{1, 2}) {
@@ -421,7 +408,7 @@ func runRoom(t *testing.T, seed uint64) {
 				var app wal.Append
 				r.give(e, &app)
 				for _, b := range app.Bodies {
-					if !bytes.Equal(b.Payload, fill(b.Ref, size(b.Ref))) {
+					if !bytes.Equal(b.Payload, fixture.Body(b.Ref, size(b.Ref))) {
 						t.Fatalf("gave a wrong body %v", b.Ref)
 					}
 				}

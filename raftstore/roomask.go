@@ -1,11 +1,15 @@
 package raftstore
 
-import "slices"
+import (
+	"slices"
+
+	"weida/raftstore/internal/codec"
+)
 
 // ask is what one node is asked for.
 type ask struct {
 	to    NodeID
-	wants []want
+	wants []codec.Want
 }
 
 // ticked lets time pass: needs that no entry repeated are forgotten, and what came for them waits like any other
@@ -57,7 +61,7 @@ func (r *room) committed(t Term) {
 func (r *room) asks(leader NodeID, others []NodeID) []ask {
 	var list []ask
 	open, bytes := r.outstanding()
-	for it := r.needed.first; it != nil && open < payloadRefsMax && bytes < roomAskBytes; it = it.next {
+	for it := r.needed.first; it != nil && open < codec.RefsMax && bytes < roomAskBytes; it = it.next {
 		n := it.need
 		if it.arrived() || r.tick < n.next || r.o.streaming != nil && n.body.Large && r.o.streaming(it.ref) {
 			continue
@@ -80,7 +84,7 @@ func (r *room) asks(leader NodeID, others []NodeID) []ask {
 			bytes += n.cost()
 		}
 		open++
-		list = addAsk(list, to, want{Index: n.index, Body: n.body, Loose: n.loose})
+		list = addAsk(list, to, codec.Want{Index: n.index, Body: n.body, Loose: n.loose})
 	}
 	return list
 }
@@ -139,14 +143,14 @@ func whom(leader NodeID, others []NodeID, turn int) (to NodeID, n int) {
 	panic("bug: raftstore: nobody's turn")
 }
 
-func addAsk(list []ask, to NodeID, w want) []ask {
+func addAsk(list []ask, to NodeID, w codec.Want) []ask {
 	for i := range list {
 		if list[i].to == to {
 			list[i].wants = append(list[i].wants, w)
 			return list
 		}
 	}
-	return append(list, ask{to: to, wants: []want{w}})
+	return append(list, ask{to: to, wants: []codec.Want{w}})
 }
 
 // missing counts the bodies that entries need and that are not here.

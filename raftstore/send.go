@@ -4,6 +4,8 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
+
+	"weida/raftstore/internal/codec"
 )
 
 // waitingMax bounds the messages that wait for a hard state; what is more is lost.
@@ -32,7 +34,7 @@ func (r *replica) post(m *raftpb.Message) {
 		if list := m.GetEntries(); len(list) > 0 {
 			r.peers.of(ReplicaID(m.GetTo())).sends(Index(list[len(list)-1].GetIndex()), r.now)
 		}
-		r.send(to, func(dst []byte) []byte { return appendMessage(dst, m) })
+		r.send(to, func(dst []byte) []byte { return codec.AppendMessage(dst, m) })
 	}
 }
 
@@ -79,7 +81,7 @@ func (r *replica) pushBodies(items []Item) {
 		var data []byte
 		r.others(func(n NodeID) {
 			if data == nil {
-				data = o.add(func(dst []byte) []byte { return appendBodyFrame(dst, it.Body.Ref, it.Body.Digest, it.Inline) })
+				data = o.add(func(dst []byte) []byte { return codec.AppendBody(dst, it.Body.Ref, it.Body.Digest, it.Inline) })
 			}
 			g := o.to(n)
 			g.payload = append(g.payload, Frame{Group: r.id, Data: data})

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"weida/fsync"
+	"weida/raftstore/internal/codec"
 	"weida/segment"
 	"weida/wal"
 )
@@ -176,11 +177,11 @@ func (r *replica) stores(entry wal.Mark) bool {
 
 // noteChange keeps a change of configuration in mind until it is applied or truncated.
 func (r *replica) noteChange(i Index, data []byte) {
-	c, err := parseChange(data)
+	c, err := codec.ParseConfChange(data)
 	if err != nil {
 		panic(fmt.Sprintf("bug: raftstore: the change in entry %d can't be read: %v", uint64(i), err))
 	}
-	r.changes = append(r.changes, pendingConfig{index: i, members: c.members})
+	r.changes = append(r.changes, pendingConfig{index: i, members: c.Members})
 }
 
 // accept answers the proposals: they are entry (term, index), written.

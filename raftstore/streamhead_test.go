@@ -12,8 +12,6 @@ import (
 	"testing/iotest"
 
 	"weida/raftstore/internal/base"
-	"weida/segment"
-	"weida/wal"
 )
 
 // streamNet is a Transport whose streams reach their receiver when they are closed, on the caller's goroutine:
@@ -115,100 +113,6 @@ func (s *netStream) Close() error {
 }
 
 func (s *netStream) Cancel() { s.stop() }
-
-func TestStreamHead(t *testing.T) {
-	heads := []streamHead{
-		{kind: bodyStream, group: 7, from: 1, to: 2, ref: bref(3, 4), length: 1 << 40},
-		{kind: snapshotStream, group: 7, from: 1, to: 2, term: 9, mark: wal.Mark{Term: 8, Index: 100}, length: 0},
-	}
-	for _, h := range heads {
-		b := h.encode()
-		if got, err := parseStreamHead(b); err != nil || got != h {
-			t.Fatalf("%+v, %v", got, err)
-		}
-		for n := range b {
-			if _, err := parseStreamHead(b[:n]); !errors.Is(err, errStreamHead) {
-				t.Fatalf("cut to %d bytes: %v", n, err)
-			}
-		}
-		if _, err := parseStreamHead(append(b, 0)); !errors.Is(err, errStreamHead) {
-			t.Fatalf("a byte more: %v", err)
-		}
-	}
-	for _, change := range []func(*streamHead){
-		func(h *streamHead) { h.group = 0 },
-		func(h *streamHead) { h.to = h.from },
-		func(h *streamHead) { h.length = segment.InlineMax },
-		func(h *streamHead) { h.ref.Seq = 0 },
-		func(h *streamHead) { h.kind = 3 },
-	} {
-		h := heads[0]
-		change(&h)
-		if _, err := parseStreamHead(h.encode()); !errors.Is(err, errStreamHead) {
-			t.Fatalf("%+v: %v", h, err)
-		}
-	}
-	h := heads[1]
-	h.mark.Term = 10
-	if _, err := parseStreamHead(h.encode()); !errors.Is(err, errStreamHead) {
-		t.Fatalf("a snapshot of a later term than its sender: %v", err)
-	}
-}
-
-func FuzzStreamHead(f *testing.F) {
-	f.Add((&streamHead{kind: bodyStream, group: 7, from: 1, to: 2, ref: bref(3, 4), length: 1 << 40}).encode())
-	f.Fuzz(func(t *testing.T, b []byte) {
-		h, err := parseStreamHead(b)
-		if err == nil && h.length < 0 {
-			t.Fatalf("%+v", h)
-		}
-		if err == nil {
-			if again, err := parseStreamHead(h.encode()); err != nil || again != h {
-				t.Fatalf("%+v, then %+v, %v", h, again, err)
-			}
-		}
-	})
-}
-
-// A stream counts only when its whole content came with its digest and nothing after it: cut at every byte, changed
-// at every byte or with one too many it is an error.
-func TestStreamReader(t *testing.T) {
-	content := fill(bref(3, 5), 300)
-	sum := segment.DigestOf(content)
-	whole := append(slices.Clone(content), sum[:]...)
-	read := func(r io.Reader) error {
-		s := &streamReader{r: r, left: int64(len(content))}
-		b, err := io.ReadAll(s)
-		if err == nil && (!bytes.Equal(b, content) || s.sum != sum) {
-			t.Fatal("other bytes")
-		}
-		return err
-	}
-	for _, r := range []io.Reader{
-		bytes.NewReader(whole), iotest.OneByteReader(bytes.NewReader(whole)), iotest.DataErrReader(bytes.NewReader(whole)),
-	} {
-		if err := read(r); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for n := range whole {
-		if err := read(bytes.NewReader(whole[:n])); !errors.Is(err, errCut) {
-			t.Fatalf("cut to %d: %v", n, err)
-		}
-		broken := io.MultiReader(bytes.NewReader(whole[:n]), iotest.ErrReader(errNet))
-		if err := read(broken); !errors.Is(err, errNet) {
-			t.Fatalf("broken at %d: %v", n, err)
-		}
-		bad := slices.Clone(whole)
-		bad[n] ^= 1
-		if err := read(bytes.NewReader(bad)); !errors.Is(err, errStreamDigest) {
-			t.Fatalf("changed at %d: %v", n, err)
-		}
-	}
-	if err := read(bytes.NewReader(append(whole, 0))); !errors.Is(err, errCut) {
-		t.Fatalf("a byte more: %v", err)
-	}
-}
 
 // spawnPool runs a pool's jobs on goroutines until the test ends; unblock makes those end that wait.
 func spawnPool(t *testing.T, p *base.Pool, unblock func()) {

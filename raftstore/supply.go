@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"weida/raftstore/internal/codec"
 	"weida/wal"
 )
 
@@ -103,7 +104,7 @@ func (s *bodyReplicator) take() {
 		case bodyEventLost:
 			s.r.gate.room.putAbsent(p.ref)
 		case bodyEventNotSent:
-			s.send(p.from, encodeAbsent([]BodyRef{p.ref}))
+			s.send(p.from, codec.EncodeAbsent([]BodyRef{p.ref}))
 			if damaged(p.err) {
 				s.stepAside()
 			}
@@ -117,19 +118,19 @@ func (s *bodyReplicator) take() {
 // frame takes what a peer sent on the payload connection.
 func (s *bodyReplicator) frame(p *bodyEvent) {
 	room := s.r.gate.room
-	switch f := &p.payload; f.kind {
-	case bodyFrame:
-		room.putBody(p.from, f.body.Ref, f.body.Digest, f.bytes)
-	case wantFrame:
+	switch f := &p.payload; f.Kind {
+	case codec.BodyFrame:
+		room.putBody(p.from, f.Body.Ref, f.Body.Digest, f.Bytes)
+	case codec.WantFrame:
 		if _, ok := s.r.replicaOn(p.from); ok { // a member, or one on its way in
-			s.fetch.take(p.from, f.wants)
+			s.fetch.take(p.from, f.Wants)
 		}
-	case settledFrame:
-		for _, ref := range f.refs {
-			room.putSettled(p.from, ref, f.settle)
+	case codec.SettledFrame:
+		for _, ref := range f.Refs {
+			room.putSettled(p.from, ref, f.Settled)
 		}
-	case absentFrame:
-		for _, ref := range f.refs {
+	case codec.AbsentFrame:
+		for _, ref := range f.Refs {
 			room.putAbsent(ref)
 		}
 	}
@@ -152,8 +153,8 @@ func (s *bodyReplicator) ask() {
 	}
 	for _, a := range room.asks(leader, others) {
 		for len(a.wants) > 0 {
-			n := min(len(a.wants), payloadRefsMax)
-			s.send(a.to, encodeWants(a.wants[:n]))
+			n := min(len(a.wants), codec.RefsMax)
+			s.send(a.to, codec.EncodeWants(a.wants[:n]))
 			a.wants = a.wants[n:]
 		}
 	}
@@ -169,13 +170,13 @@ func (r *replica) sendSnapshot(to NodeID, m *raftpb.Message) {
 	id := ReplicaID(m.GetTo())
 	r.sendTermBounds(to, id)
 	t := &transfer{key: transferKey{group: r.id, to: to}}
-	head := streamHead{kind: snapshotStream, group: r.id, from: r.rid, to: id, term: Term(m.GetTerm())}
-	t.open = func() (*streamHead, io.ReadCloser, error) {
+	head := codec.StreamHead{Kind: codec.SnapshotStream, Group: r.id, From: r.rid, To: id, Term: Term(m.GetTerm())}
+	t.open = func() (*codec.StreamHead, io.ReadCloser, error) {
 		f, err := r.log.OpenSnapshot()
 		if err != nil {
 			return nil, nil, err
 		}
-		head.mark, head.length = f.Mark(), f.Length()
+		head.Mark, head.Length = f.Mark(), f.Length()
 		return &head, f, nil
 	}
 	t.ended = func(err error) { r.bodyReplicator.deliver(bodyEvent{kind: bodyEventSent, to: id, err: err}) }

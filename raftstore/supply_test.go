@@ -6,17 +6,18 @@ import (
 	"strings"
 	"testing"
 
+	"weida/raftstore/internal/codec"
 	"weida/segment"
 )
 
 // payloads are the frames of a packet of the payload connection.
-func payloads(t testing.TB, p *packet) (list []payload) {
+func payloads(t testing.TB, p *packet) (list []codec.Payload) {
 	t.Helper()
 	if p.kind != "payload" {
 		return nil
 	}
 	for _, f := range p.frames {
-		one, err := decodePayload(f.Data)
+		one, err := codec.ParsePayload(f.Data)
 		if err != nil {
 			t.Fatalf("node %d sends what can't be read: %v", p.from, err)
 		}
@@ -26,10 +27,10 @@ func payloads(t testing.TB, p *packet) (list []payload) {
 }
 
 // without drops the frames of a kind on their way to a node.
-func (c *cluster) without(kind payloadKind, to NodeID) func(*packet) bool {
+func (c *cluster) without(kind codec.PayloadKind, to NodeID) func(*packet) bool {
 	return func(p *packet) bool {
 		for _, one := range payloads(c.t, p) {
-			if one.kind == kind && p.to == to {
+			if one.Kind == kind && p.to == to {
 				return true
 			}
 		}
@@ -66,7 +67,7 @@ func TestFetchElsewhere(t *testing.T) {
 	asked := map[NodeID]int{}
 	c.drop = func(p *packet) bool {
 		for _, one := range payloads(t, p) {
-			if one.kind == wantFrame {
+			if one.Kind == codec.WantFrame {
 				asked[p.to]++
 			}
 		}
@@ -96,9 +97,9 @@ func TestWrongBytes(t *testing.T) {
 			return false
 		}
 		for i, one := range payloads(t, p) {
-			if one.kind == bodyFrame {
-				wrong := bytes.Repeat([]byte("!"), len(one.bytes))
-				p.frames[i].Data = appendBodyFrame(nil, one.body.Ref, segment.DigestOf(wrong), wrong)
+			if one.Kind == codec.BodyFrame {
+				wrong := bytes.Repeat([]byte("!"), len(one.Bytes))
+				p.frames[i].Data = codec.AppendBody(nil, one.Body.Ref, segment.DigestOf(wrong), wrong)
 				lies++
 			}
 		}
@@ -144,7 +145,7 @@ func TestTombstones(t *testing.T) {
 	late := c.rest(lead)[0]
 	m := lead.kvs[1]
 	// The late one gets appends, and no bodies: it waits for the first of them.
-	c.drop = c.without(bodyFrame, late.id)
+	c.drop = c.without(codec.BodyFrame, late.id)
 	tag := m.must(put("k", "gone before it came"))
 	m.must(del("k"))
 	c.settle()
@@ -196,7 +197,7 @@ func TestNoPayloadInRaft(t *testing.T) {
 		return false
 	}
 	c.cutStream = func(s *nodeStream) int {
-		if s.head[0] == byte(snapshotStream) && bytes.Contains(s.b.Bytes(), []byte(mark)) {
+		if s.head[0] == byte(codec.SnapshotStream) && bytes.Contains(s.b.Bytes(), []byte(mark)) {
 			t.Error("a snapshot carries a payload")
 		}
 		return -1

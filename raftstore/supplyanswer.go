@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 
+	"weida/raftstore/internal/codec"
 	"weida/segment"
 )
 
@@ -51,8 +52,8 @@ func (s *bodyReplicator) answer(f *fetched) {
 		if !ok {
 			continue
 		}
-		head := streamHead{kind: bodyStream, group: r.id, from: r.rid, to: to, ref: c.Ref, length: c.Length}
-		open := func() (*streamHead, io.ReadCloser, error) {
+		head := codec.StreamHead{Kind: codec.BodyStream, Group: r.id, From: r.rid, To: to, Ref: c.Ref, Length: c.Length}
+		open := func() (*codec.StreamHead, io.ReadCloser, error) {
 			b, err := r.log.OpenBody(c)
 			if err != nil {
 				return nil, nil, err
@@ -90,7 +91,7 @@ func (s *bodyReplicator) answer(f *fetched) {
 }
 
 // names reports whether an entry in the log names the body that somebody asked for, as he asked for it.
-func (r *replica) names(w *want) (yes bool) {
+func (r *replica) names(w *codec.Want) (yes bool) {
 	if w.Index < r.log.First() || w.Index > r.log.Last().Index {
 		return false
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"weida/raftstore/internal/codec"
 	"weida/segment"
 	"weida/wal"
 )
@@ -76,10 +77,10 @@ func (h *history) spoil(p *packet, lies bool) bool {
 		return true
 	case 1:
 		for i, one := range payloads(h.t, p) {
-			if lies && one.kind == bodyFrame && len(one.bytes) > 0 {
-				wrong := append([]byte(nil), one.bytes...)
+			if lies && one.Kind == codec.BodyFrame && len(one.Bytes) > 0 {
+				wrong := append([]byte(nil), one.Bytes...)
 				wrong[len(wrong)/2] ^= 1
-				p.frames[i].Data = appendBodyFrame(nil, one.body.Ref, segment.DigestOf(wrong), wrong)
+				p.frames[i].Data = codec.AppendBody(nil, one.Body.Ref, segment.DigestOf(wrong), wrong)
 			}
 		}
 	}
@@ -155,17 +156,17 @@ func (c *cluster) snapshotHolds(nd *node, log *wal.Log) bool {
 		return false
 	}
 	defer s.Close()
-	f, err := readSnapshot(s)
+	f, err := codec.ReadSnapshot(s)
 	for err == nil {
-		var run bodyRun
+		var run codec.BodyRun
 		var ok bool
-		if run, ok, err = f.nextRun(); err != nil || !ok {
+		if run, ok, err = f.NextRun(); err != nil || !ok {
 			break
 		}
-		for i := range run.n {
-			b := segment.Commit{Ref: BodyRef{Term: run.first.Term, Seq: run.first.Seq + i}, Length: -1}
-			if run.large.Large {
-				b = run.large
+		for i := range run.N {
+			b := segment.Commit{Ref: BodyRef{Term: run.First.Term, Seq: run.First.Seq + i}, Length: -1}
+			if run.Large.Large {
+				b = run.Large
 			}
 			log.Retain(b.Ref) // a file that only the snapshot names
 			if err = onDisk(log, b); err != nil {

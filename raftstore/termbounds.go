@@ -3,6 +3,7 @@ package raftstore
 import (
 	"slices"
 
+	"weida/raftstore/internal/codec"
 	"weida/wal"
 )
 
@@ -30,7 +31,7 @@ func (b *termBounds) note(last, next wal.Mark) {
 // sendTermBounds tells a member of committed entries that the snapshot for it no longer names.
 func (r *replica) sendTermBounds(node NodeID, to ReplicaID) {
 	for _, entry := range r.bounds {
-		q := quiet{known: true, from: r.rid, to: to, term: entry.Term, commit: entry.Index}
-		r.send(node, func(dst []byte) []byte { return appendQuiet(dst, q) })
+		q := codec.Notice{Known: true, From: r.rid, To: to, Term: entry.Term, Commit: entry.Index}
+		r.send(node, func(dst []byte) []byte { return codec.AppendNotice(dst, q) })
 	}
 }

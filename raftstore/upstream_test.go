@@ -9,6 +9,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/faultfs"
+	"weida/raftstore/internal/codec"
 )
 
 // These tests hold the messages that raftstore makes or filters to the rules of etcd-raft.
@@ -59,7 +60,7 @@ func TestQuiesceSkipsUnmatchedMember(t *testing.T) {
 	}
 	c.drop = func(p *packet) bool {
 		for _, f := range p.frames {
-			if p.kind == "raft" && p.to == old.id && f.Data[0] == quietFrame {
+			if p.kind == "raft" && p.to == old.id && f.Data[0] == codec.QuiesceFrame {
 				t.Error("a quiesce frame was sent to a member whose log does not match")
 			}
 		}
@@ -81,7 +82,8 @@ func TestQuiesceFrameCommitsOnlyMatchingEntry(t *testing.T) {
 	c, old, next := deposedLeader(t)
 	lead := c.group(next, 1)
 	before := old.kvs[1].now().Committed
-	frame := appendQuiet(nil, quiet{from: lead.rid, to: replicaOn(old.id), term: lead.term, commit: lead.commit})
+	notice := codec.Notice{From: lead.rid, To: replicaOn(old.id), Term: lead.term, Commit: lead.commit}
+	frame := codec.AppendNotice(nil, notice)
 	for range 2 { // the second frame finds the term and the leader known
 		old.host.ReceiveRaft(next.id, []Frame{{Group: 1, Data: frame}})
 		c.settle()
@@ -150,7 +152,7 @@ func TestOnlyAcceptedAppendRenewsEvidence(t *testing.T) {
 				Term: new(uint64(m.term)), Index: new(uint64(index)),
 			}
 			change(resp)
-			lead.host.ReceiveRaft(other.id, []Frame{{Group: 1, Data: appendMessage(nil, resp)}})
+			lead.host.ReceiveRaft(other.id, []Frame{{Group: 1, Data: codec.AppendMessage(nil, resp)}})
 			c.settle()
 			if now := m.now(); now.HeldBy(index) != 2 {
 				t.Errorf("%d replicas count, want 2", now.HeldBy(index))
@@ -162,11 +164,11 @@ func TestOnlyAcceptedAppendRenewsEvidence(t *testing.T) {
 // Raft reads eight bytes from the context of a heartbeat response, and panics if there are fewer.
 func TestShortHeartbeatContextIsRefused(t *testing.T) {
 	for _, kind := range []raftpb.MessageType{raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp} {
-		for size, want := range map[int]error{0: nil, 1: errFrame, 7: errFrame, 8: nil} {
+		for size, want := range map[int]error{0: nil, 1: codec.ErrFrame, 7: codec.ErrFrame, 8: nil} {
 			m := &raftpb.Message{
 				Type: kind.Enum(), From: new(uint64(1)), To: new(uint64(2)), Term: new(uint64(1)), Context: make([]byte, size),
 			}
-			if _, err := parseMessage(appendMessage(nil, m)); !errors.Is(err, want) {
+			if _, err := codec.ParseMessage(codec.AppendMessage(nil, m)); !errors.Is(err, want) {
 				t.Errorf("%v with a context of %d bytes: %v, want %v", kind, size, err, want)
 			}
 		}

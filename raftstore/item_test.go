@@ -7,14 +7,15 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
+	"weida/raftstore/internal/codec"
 	"weida/segment"
 )
 
 func encodeItems(items []Item) []byte {
 	var commits []segment.Commit
-	cmds := appendCommandsHead(nil, len(items))
+	cmds := codec.AppendCommandCount(nil, len(items))
 	for i := range items {
-		cmds = appendCommand(cmds, &items[i])
+		cmds = codec.AppendCommand(cmds, items[i].Command, items[i].HasBody)
 		if items[i].HasBody {
 			commits = append(commits, items[i].Body)
 		}
@@ -90,13 +91,13 @@ func TestDamagedItemsAreBounded(t *testing.T) {
 
 func TestItemsRefused(t *testing.T) {
 	one := segment.Commit{Ref: BodyRef{Term: 1, Seq: 1}, Length: 3}
-	body := func() []byte { return appendCommand(appendCommandsHead(nil, 1), &Item{HasBody: true}) }
+	body := func() []byte { return codec.AppendCommand(codec.AppendCommandCount(nil, 1), nil, true) }
 	for name, data := range map[string][]byte{
-		"commit without item":      segment.AppendData(nil, []segment.Commit{one}, appendCommandsHead(nil, 0)),
+		"commit without item":      segment.AppendData(nil, []segment.Commit{one}, codec.AppendCommandCount(nil, 0)),
 		"two commits, one item":    segment.AppendData(nil, []segment.Commit{one, one}, body()),
 		"item without its commit":  segment.AppendData(nil, nil, body()),
-		"bytes behind the items":   append(segment.AppendData(nil, nil, appendCommandsHead(nil, 0)), 0),
-		"fewer items than told":    segment.AppendData(nil, nil, appendCommandsHead(nil, 1)),
+		"bytes behind the items":   append(segment.AppendData(nil, nil, codec.AppendCommandCount(nil, 0)), 0),
+		"fewer items than told":    segment.AppendData(nil, nil, codec.AppendCommandCount(nil, 1)),
 		"command longer than data": segment.AppendData(nil, nil, []byte{1, 200}),
 		"endless count":            segment.AppendData(nil, nil, bytes.Repeat([]byte{0xff}, 12)),
 		"no count":                 segment.AppendData(nil, nil, nil),

@@ -1,0 +1,190 @@
+// Package codec owns the byte formats of raftstore: the frames of the Raft and payload connections, transfer streams,
+// the data of log entries, and the header of a replica's snapshot. It opens no file or connection.
+//
+// Input from a peer is untrusted. Every parser rejects what no replica would send, and bounds its allocations by the
+// size of the input.
+package codec
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"weida/raftstore/internal/base"
+	"weida/segment"
+)
+
+// The data of a normal entry is segment's commit table, followed by the commands of its items:
+//
+//	uvarint   number of items
+//	per item: uvarint of 2*len(command), plus 1 if the item has a body; then the command
+//
+// The n-th item with a body owns the n-th commit record. An entry with empty data has no items.
+
+// ErrCommands means that the commands of an entry are malformed or do not match its commit table.
+var ErrCommands = errors.New("raftstore: malformed commands in entry")
+
+// AppendCommandCount appends the number of commands that follow.
+func AppendCommandCount(dst []byte, n int) []byte { return binary.AppendUvarint(dst, uint64(n)) }
+
+// AppendCommand appends the command of one item.
+func AppendCommand(dst, command []byte, hasBody bool) []byte {
+	head := uint64(len(command)) << 1
+	if hasBody {
+		head |= 1
+	}
+	return append(binary.AppendUvarint(dst, head), command...)
+}
+
+// EachCommand calls fn for each item in the data of a normal entry. command aliases data.
+func EachCommand(data []byte, fn func(command []byte, hasBody bool)) error {
+	b, err := segment.Commands(data)
+	if err != nil {
+		return err
+	}
+	count, n := binary.Uvarint(b)
+	if n <= 0 || count > uint64(len(b)-n) {
+		return ErrCommands
+	}
+	b = b[n:]
+	for range count {
+		head, n := binary.Uvarint(b)
+		size := head >> 1
+		if n <= 0 || size > uint64(len(b)-n) {
+			return ErrCommands
+		}
+		b = b[n:]
+		fn(b[:size:size], head&1 == 1)
+		b = b[size:]
+	}
+	if len(b) != 0 {
+		return ErrCommands
+	}
+	return nil
+}
+
+// checkItems verifies the data of a normal entry without allocating: each item with a body has a valid commit record.
+func checkItems(data []byte) error {
+	if len(data) == 0 {
+		return nil
+	}
+	bodies := 0
+	err := EachCommand(data, func(_ []byte, hasBody bool) {
+		if hasBody {
+			bodies++
+		}
+	})
+	if err != nil {
+		return err
+	}
+	err = segment.EachCommit(data, func(c segment.Commit) error {
+		bodies--
+		if !validRef(c.Ref) || c.Length < 0 || !c.Large && c.Length > segment.InlineMax {
+			return ErrCommands
+		}
+		return nil
+	})
+	if err == nil && bodies != 0 {
+		err = ErrCommands
+	}
+	return err
+}
+
+// ConfChange is the data of an entry that changes the configuration.
+type ConfChange struct {
+	Raft    *raftpb.ConfChangeV2
+	Members []base.Member // all members after the change; nil if the entry leaves joint consensus
+}
+
+const (
+	// membersMax limits the members of a change. It allows for all voters and their replacements.
+	membersMax     = 4 * base.MaxVoters
+	membersVersion = 1
+	// confChangeMax limits the encoded size of a change, and with it what decoding allocates.
+	confChangeMax = 16 << 10
+)
+
+// ErrMembers means that a member table is malformed or describes no valid configuration.
+var ErrMembers = errors.New("raftstore: invalid member table")
+
+// ParseConfChange decodes and validates the data of an EntryConfChangeV2.
+func ParseConfChange(data []byte) (c ConfChange, err error) {
+	if len(data) > confChangeMax {
+		return c, fmt.Errorf("%w: configuration change of %d bytes", ErrMembers, len(data))
+	}
+	c.Raft = &raftpb.ConfChangeV2{}
+	if err := proto.Unmarshal(data, c.Raft); err != nil {
+		return ConfChange{}, fmt.Errorf("%w: %w", ErrMembers, err)
+	}
+	if table := c.Raft.GetContext(); len(table) > 0 {
+		c.Members, err = parseMembers(table)
+	} else if len(c.Raft.GetChanges()) > 0 {
+		return ConfChange{}, fmt.Errorf("%w: missing from a configuration change", ErrMembers)
+	}
+	return c, err
+}
+
+// AppendMembers appends a member table, which a configuration change carries as its context.
+func AppendMembers(dst []byte, list []base.Member) []byte {
+	dst = append(dst, membersVersion)
+	dst = binary.AppendUvarint(dst, uint64(len(list)))
+	for _, m := range list {
+		dst = binary.AppendUvarint(dst, uint64(m.Replica))
+		node := uint64(m.Node) << 1
+		if m.Learner {
+			node |= 1
+		}
+		dst = binary.AppendUvarint(dst, node)
+	}
+	return dst
+}
+
+func parseMembers(b []byte) ([]base.Member, error) {
+	var count [1]uint64
+	if len(b) == 0 || b[0] != membersVersion {
+		return nil, ErrMembers
+	}
+	b, ok := uvarints(b[1:], count[:])
+	if !ok || count[0] == 0 || count[0] > membersMax {
+		return nil, fmt.Errorf("%w: %d members", ErrMembers, count[0])
+	}
+	list := make([]base.Member, 0, count[0])
+	for range count[0] {
+		var v [2]uint64
+		if b, ok = uvarints(b, v[:]); !ok {
+			return nil, fmt.Errorf("%w: truncated", ErrMembers)
+		}
+		list = append(list, base.Member{Replica: base.ReplicaID(v[0]), Node: base.NodeID(v[1] >> 1), Learner: v[1]&1 == 1})
+	}
+	if len(b) != 0 {
+		return nil, fmt.Errorf("%w: %d trailing bytes", ErrMembers, len(b))
+	}
+	return list, CheckMembers(list)
+}
+
+// CheckMembers rejects a member list that no configuration may have. A node has one replica, with one exception: a lost
+// replica remains a voter until it is replaced, so its replacement may be a learner on the same node.
+func CheckMembers(list []base.Member) error {
+	voters := 0
+	for i, m := range list {
+		if m.Replica == 0 || IsLocalID(uint64(m.Replica)) || m.Node == 0 {
+			return fmt.Errorf("%w: replica %d on node %d has an invalid ID", ErrMembers, uint64(m.Replica), uint64(m.Node))
+		}
+		for _, o := range list[:i] {
+			if o.Replica == m.Replica || o.Node == m.Node && o.Learner == m.Learner {
+				return fmt.Errorf("%w: replica %d on node %d conflicts with replica %d on node %d", ErrMembers,
+					uint64(m.Replica), uint64(m.Node), uint64(o.Replica), uint64(o.Node))
+			}
+		}
+		if !m.Learner {
+			voters++
+		}
+	}
+	if voters == 0 || voters > base.MaxVoters || len(list) > membersMax {
+		return fmt.Errorf("%w: %d voters of %d members", ErrMembers, voters, len(list))
+	}
+	return nil
+}
