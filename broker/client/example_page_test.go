@@ -17,7 +17,7 @@ func TestProgramOnThePage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	blocks := regexp.MustCompile("(?ms)^```go main.go\n(.*?)^```").FindAllStringSubmatch(string(page), -1)
+	blocks := regexp.MustCompile("(?ms)^```go hello/main.go\n(.*?)^```").FindAllStringSubmatch(string(page), -1)
 	if len(blocks) != 1 {
 		t.Fatalf("the page has %d blocks of main.go, want one", len(blocks))
 	}
