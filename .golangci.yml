@@ -113,7 +113,7 @@ linters:
       - path: '(_test\.go$|^cmd/|^bench/|^fuzz/|^fsync/|^internal/)'
         linters: [forbidigo]
       # Outside the core, time is the operating system's.
-      - path: '^broker/(client|connector|endpoint|peer|admin)/|^broker/[a-z_]+\.go$'
+      - path: '^broker/(client|connector|endpoint|peer|admin|internal)/|^broker/[a-z_]+\.go$'
         text: 'the core is given its time'
         linters: [forbidigo]
       # The host's start owns the ticker.

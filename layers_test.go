@@ -53,6 +53,10 @@ var floors = []floor{
 		"github.com/zeebo/xxh3", "os log syscall",
 	},
 	{
+		"broker/internal/session", "broker/engine broker/queue broker/wire broker/endpoint broker/admin raftstore wal " +
+			"segment fsync", "github.com/quic-go/quic-go golang.org/x/time/rate", "os syscall",
+	},
+	{
 		"broker", "broker raftstore wal segment fsync internal",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3 github.com/prometheus/client_golang github.com/goccy/go-yaml",
 		"syscall",

@@ -13,6 +13,7 @@ import (
 	"weida/broker/connector"
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/broker/internal/session"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
@@ -51,7 +52,7 @@ func (n *Node) closeAdmin() error {
 	if n.admin == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), stopPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), session.StopTimeout)
 	defer cancel()
 	err := n.admin.Shutdown(ctx)
 	if errors.Is(err, context.DeadlineExceeded) { // as with the sessions of clients
@@ -259,7 +260,7 @@ func (n *Node) Health() admin.Health {
 			Remedy: "mend the storage, then start the node again",
 		})
 	}
-	if n.work.Err() != nil {
+	if n.clients.Context().Err() != nil {
 		h.Ready = append(h.Ready, admin.Problem{
 			Object: "node", What: "the node is stopping", Effect: "new work is refused", Remedy: "wait until it is back",
 		})
@@ -321,12 +322,4 @@ func (n *Node) elsewhere(c *control.Queue) bool {
 		}
 	}
 	return len(c.Status.Placement) > 0
-}
-
-// turnedAway counts and tells of a peer that showed a key which is not trusted, at most once a second.
-func (n *Node) turnedAway(err error) {
-	n.counters.refused(wire.NotAllowed)
-	if n.quiet.pass(time.Now()) {
-		n.c.Log.Warn("a peer was turned away", "err", err)
-	}
 }

@@ -38,7 +38,7 @@ func (n *Node) number() uint64 {
 }
 
 // Done implements admin.Node.
-func (n *Node) Done() <-chan struct{} { return n.work.Done() }
+func (n *Node) Done() <-chan struct{} { return n.clients.Context().Done() }
 
 // try applies a mutation to a copy of the state.
 func (r *registry) try(m control.Mutation) control.Result {

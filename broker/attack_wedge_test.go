@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/internal/session"
 	"weida/broker/wire"
 )
 
@@ -57,7 +58,7 @@ func TestDeletionPastASlowBody(t *testing.T) {
 			if _, err := s.Write(piece); err != nil {
 				return // nobody reads it any more
 			}
-			piece = make([]byte, bodyPace)
+			piece = make([]byte, session.BodyPace)
 			select {
 			case <-stop:
 				return
@@ -65,7 +66,7 @@ func TestDeletionPastASlowBody(t *testing.T) {
 			}
 		}
 	})
-	for r.node.counters.bodyBytes.Load() == 0 { // until it is being read
+	for r.node.Counters().BodyBytes == 0 { // until it is being read
 		select {
 		case <-r.ctx.Done():
 			t.Fatal("the body is not read")

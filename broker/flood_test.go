@@ -1,16 +1,10 @@
 package broker
 
 import (
-	"context"
-	"errors"
-	"strings"
-	"sync"
 	"testing"
 	"time"
 
-	"github.com/quic-go/quic-go"
-
-	"weida/broker/endpoint"
+	"weida/broker/internal/session"
 	"weida/broker/queue"
 	"weida/broker/wire"
 )
@@ -84,26 +78,6 @@ func (r *rig) index(queue string) uint64 {
 	return uint64(r.node.lookup(queue).Group().Status().Marks.Applied)
 }
 
-// Who lost a subscription holds none of its deliveries any more and is on its way out, whether it reads or not.
-func TestSupersededConsumerLetsGo(t *testing.T) {
-	var aborted bool
-	key := new(brake)
-	s := &session{caller: caller{brake: key}}
-	c := &consumer{session: s, bell: make(chan struct{}, 1), abort: func() { aborted = true }}
-	c.room = sync.NewCond(&c.mu)
-	c.room = sync.NewCond(&c.mu)
-	for k := range uint64(1000) {
-		c.Event(queue.Effect{Kind: queue.Assigned, Offset: k})
-	}
-	c.Event(queue.Effect{Kind: queue.Superseded})
-	if len(c.events) > 0 || !aborted || c.failed() == nil || c.failed().Code != wire.Superseded {
-		t.Errorf("%d deliveries are kept, stream ended: %v, because of %v", len(c.events), aborted, c.failed())
-	}
-	if owed := time.Until(key.paid); owed < 1000*againCost {
-		t.Errorf("the key owes %v for 1000 deliveries that were given back", owed)
-	}
-}
-
 // Who has credit for all gets all, though one command assigns only some: nobody has to ask for the rest.
 func TestCreditForMoreThanOneCommandAssigns(t *testing.T) {
 	r := newRig(t, nil)
@@ -131,7 +105,7 @@ func TestCreditForMoreThanOneCommandAssigns(t *testing.T) {
 func TestUnreadPeeksAreSmall(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.producer(wire.Stored(wire.Written))
-	const messages = peekMax + 10
+	const messages = session.PeekMax + 10
 	body := pattern(8 << 10)
 	for seq := range uint64(messages) {
 		p.send(&wire.Publish{Seq: seq + 1, Low: seq + 1, Body: body})
@@ -140,10 +114,10 @@ func TestUnreadPeeksAreSmall(t *testing.T) {
 		n += frame[*wire.EvidenceFrame](p).Count
 	}
 	l := r.line(r.dial(), &wire.OpenPeek{Queue: "demo", From: 5, Count: 1 << 40})
-	for offset := range uint64(peekMax) {
+	for offset := range uint64(session.PeekMax) {
 		l.get(5+offset, 0, string(body))
 	}
-	if e := frame[*wire.PeekEnd](l); !e.More || e.Next != 5+peekMax {
+	if e := frame[*wire.PeekEnd](l); !e.More || e.Next != 5+session.PeekMax {
 		t.Errorf("it ends with %+v", e)
 	}
 	l = r.line(r.dial(), &wire.OpenPeek{Queue: "demo", From: 900, Count: 1 << 40})
@@ -163,42 +137,6 @@ func TestUnreadPeeksAreSmall(t *testing.T) {
 	l.get(messages, 0, "late")
 }
 
-// One key does not get all connections: beyond its share it is told so, and others come in.
-func TestConnectionsOfOneKeyAreBounded(t *testing.T) {
-	r := newRig(t, nil)
-	var crowd []*endpoint.Conn // of a key of zeroes, who never came over the network
-	for range oneKeyMax {
-		crowd = append(crowd, new(endpoint.Conn))
-		if _, why := r.node.enter(crowd[len(crowd)-1]); why != nil {
-			t.Fatalf("connection %d is refused: %v", len(crowd), why)
-		}
-	}
-	if _, why := r.node.enter(new(endpoint.Conn)); why == nil || why.Code != wire.Overloaded {
-		t.Errorf("one more: %v", why)
-	}
-	r.producer(wire.Stored(wire.Written)).put(1, "of another key")
-
-	r.node.mu.Lock()
-	r.node.keys[r.client.Fingerprint()].conns += oneKeyMax
-	r.node.mu.Unlock()
-	conn := r.dial()
-	<-conn.Context().Done()
-	var closed *quic.ApplicationError
-	if err := context.Cause(conn.Context()); !errors.As(err, &closed) || closed.ErrorCode != 2003 ||
-		!strings.Contains(closed.ErrorMessage, "256") {
-		t.Errorf("the connection ended with %v", err)
-	}
-	r.node.mu.Lock()
-	r.node.keys[r.client.Fingerprint()].conns -= oneKeyMax
-	r.node.mu.Unlock()
-	for _, c := range crowd {
-		r.node.leave(c)
-	}
-	if n := r.node.keys[endpoint.Fingerprint{}].conns; n != 0 {
-		t.Errorf("%d connections are counted of a key that has none", n)
-	}
-}
-
 // A connection that ended is let go at once, whatever its streams were waiting for: its streams learn of the end a
 // moment before the connection says so, and were then waited for as if the node stopped.
 func TestConnectionThatEndedIsLetGo(t *testing.T) {
@@ -210,7 +148,7 @@ func TestConnectionThatEndedIsLetGo(t *testing.T) {
 		frame[*wire.Opened](p)
 		conn.Close()
 	}
-	for until := time.Now().Add(bodyStall / 2); ; time.Sleep(time.Millisecond) {
+	for until := time.Now().Add(session.BodyStall / 2); ; time.Sleep(time.Millisecond) {
 		n := r.node.Counters().Connections
 		if n == 0 {
 			return

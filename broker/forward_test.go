@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"errors"
 	"io"
-	"maps"
 	"net/netip"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/quic-go/quic-go"
@@ -15,6 +15,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/engine"
+	"weida/broker/internal/session"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/fsync"
@@ -221,9 +222,7 @@ func TestForwardedStreamIsLost(t *testing.T) {
 	l.end(wire.LedElsewhere) // and not REDIRECT: it asked for none
 	roles.Role(raftstore.Owner, 9, raftstore.Leader{})
 	l = open()
-	for c := range p.far.openConns() {
-		c.Close()
-	}
+	p.far.clients.Disconnect()
 	l.end(wire.ForwardBroken)
 	l = open()
 	closed := make(chan error)
@@ -236,13 +235,6 @@ func TestForwardedStreamIsLost(t *testing.T) {
 		t.Error(err)
 	}
 	p.node = nil
-}
-
-// openConns are a node's connections.
-func (n *Node) openConns() map[*endpoint.Conn]bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return maps.Clone(n.conns)
 }
 
 // Who forwards is a node, and whom for is known to the node that leads.
@@ -279,7 +271,7 @@ func TestForwardedRedirects(t *testing.T) {
 	p.redirects(1)
 	p.there.set(town{3: addressOf(p.far)}) // itself, for ever
 	p.single(&wire.OpenPeek{Queue: "far"}).end(wire.LedElsewhere)
-	p.redirects(1 + hopsMax)
+	p.redirects(1 + session.HopsMax)
 }
 
 // redirects expects the node that has the queue to have told so often who leads it.
@@ -291,3 +283,63 @@ func (p *pair) redirects(want int) {
 		p.t.Errorf("it told %d times who leads, want %d", p.there.asked, want)
 	}
 }
+
+var (
+	storedWritten = wire.Stored(wire.Written)
+	storedFlushed = wire.Stored(wire.Flushed)
+)
+
+func replicated(n uint32) wire.Evidence { return wire.Replicated(n, wire.Flushed) }
+
+// town is a Router of a few nodes, by number.
+type town map[raftstore.NodeID]NodeAddress
+
+func (t town) Node(id raftstore.NodeID) (NodeAddress, bool) { a, ok := t[id]; return a, ok }
+
+func (t town) Queue(name string) (NodeAddress, bool) {
+	if name != "far" {
+		return NodeAddress{}, false
+	}
+	return t.Node(2)
+}
+
+func (t town) Member(key endpoint.Fingerprint) bool {
+	for _, a := range t {
+		if a.Fingerprint == key {
+			return true
+		}
+	}
+	return false
+}
+
+// signpost is a town that changes.
+type signpost struct {
+	mu sync.Mutex
+	town
+	asked int // guarded by mu; for a node
+}
+
+func (s *signpost) set(t town) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.town = t
+}
+
+func (s *signpost) now() town {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.town
+}
+
+func (s *signpost) Node(id raftstore.NodeID) (NodeAddress, bool) {
+	s.mu.Lock()
+	s.asked++
+	s.mu.Unlock()
+	return s.now().Node(id)
+}
+
+func (s *signpost) Queue(name string) (NodeAddress, bool) { return s.now().Queue(name) }
+
+func (s *signpost) Member(key endpoint.Fingerprint) bool { return s.now().Member(key) }
+
+var second = NodeAddress{Fingerprint: endpoint.Fingerprint{2}, Host: "n2.example", Port: 7443}

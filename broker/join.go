@@ -10,6 +10,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/broker/internal/session"
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/raftstore"
@@ -208,8 +209,8 @@ func (n *Node) listen() (err error) {
 		return nil
 	}
 	n.listener, err = endpoint.Listen(endpoint.ListenOptions{
-		Addr: n.c.Listen, Identity: n.c.Identity, Trust: n.trust(), Connections: connectionsMax,
-		OnRefused: n.turnedAway, WindowBudget: windowBudget,
+		Addr: n.c.Listen, Identity: n.c.Identity, Trust: n.trust(), Connections: session.ConnectionsMax,
+		OnRefused: n.clients.HandshakeRefused, WindowBudget: windowBudget,
 		Nodes: true, Peers: n.cluster.peers(),
 	})
 	return err

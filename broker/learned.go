@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/broker/wire"
 	"weida/raftstore"
 )
 
@@ -73,12 +72,4 @@ func (r *registry) led() []byte {
 		return nil
 	}
 	return binary.BigEndian.AppendUint64(nil, r.state.Version())
-}
-
-// unlearned is the refusal of a name that this node cannot say anything about.
-func unlearned() *wire.Error {
-	return &wire.Error{
-		Code: wire.NotReady, Detail: "This node has no queue of that name in its copy of the registry, and no leader of " +
-			"the control group tells it whether that is the latest; another node may know more",
-	}
 }

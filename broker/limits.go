@@ -8,6 +8,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/engine"
+	"weida/broker/internal/session"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
@@ -16,26 +17,13 @@ import (
 // The numbers of the broker profile that this package keeps. Those of other packages stand where they
 // are kept to; Limits is the table of all.
 const (
-	messageMaxDefault   = 1 << 30
-	inFlightMessagesMax = 1024
-	inFlightBytesMax    = 16 << 20
-	connectionsMax      = 1024
-	// oneKeyMax bounds the connections of one key, from wherever they come.
-	oneKeyMax = 256
+	messageMaxDefault = 1 << 30
+
 	// windowBudget bounds what the stream windows of all clients hold beyond their minimum, in bytes.
 	windowBudget = 1 << 30
 
-	// peekMax bounds the messages of one answer to a peek.
-	peekMax = 1000
-	// peekBodiesMax bounds the large bodies among them. A peek has no credit, so the client has to buffer them all.
-	peekBodiesMax = 8
-	// settlesMax bounds the settles of one consumer that have no answer yet.
-	settlesMax = 2 * queue.UnsettledMax
-	// outboxMax is how many bytes of answers may wait, besides those to what is unanswered already.
-	outboxMax = 32 << 10
-
-	// leaderPatience is how long a request waits for a queue's leader to be known.
-	leaderPatience = 5 * time.Second
+	// leaderPatience is how long a request waits for a leader to be known.
+	leaderPatience = session.LeaderTimeout
 	// leaderAgain is how long a change waits to ask again who leads the control group, if nothing is heard of it.
 	leaderAgain = 250 * time.Millisecond
 	// joinTell is how often a node that joins says that it waits.
@@ -44,21 +32,8 @@ const (
 	changesUnderWay = 64
 	// commitPatience is how long a change of the registry may take to be committed, before it is called indeterminate.
 	commitPatience = 10 * time.Second
-	// laterAgain is how long a message whose body is damaged waits to be looked for again.
-	laterAgain = 250 * time.Millisecond
 	// asideRest is how long after one replica of a queue the next one is set aside on the same node.
 	asideRest = 10 * time.Minute
-	// stopPatience is how long a node that stops waits for answers to be given and read.
-	stopPatience = 5 * time.Second
-	// stopLinger is how long a session waits for its client to leave once everything is answered.
-	stopLinger = time.Second
-	// openTimeout is how long a new stream may take to say what it is for.
-	openTimeout = 10 * time.Second
-	// bodyPace is how many bytes of a large body have to come within bodyStall, unless it ends.
-	bodyPace  = 30 << 10
-	bodyStall = 30 * time.Second
-	// streamPiece is the memory for one large body under way, in bytes.
-	streamPiece = 64 << 10
 )
 
 // LimitRow is one number of the profile: its default and what happens beyond it.
@@ -78,12 +53,13 @@ func queueLimits() []LimitRow {
 			code(wire.TooLarge) + ", before the body is read",
 		},
 		{
-			"large body at full speed while the node writes small messages", "its first " + size(yieldFree),
-			fmt.Sprintf("it rests for up to %v after each %s, unless the node file has `hurryLargeBodies`", yieldMost,
-				size(streamPiece)),
+			"large body at full speed while the node writes small messages", "its first " + size(session.PacingFree),
+			fmt.Sprintf("it rests for up to %v after each %s, unless the node file has `hurryLargeBodies`",
+				session.PacingPauseMax, size(session.StreamPiece)),
 		},
 		{
-			"in flight per producer", fmt.Sprintf("%d messages and %s", inFlightMessagesMax, size(inFlightBytesMax)),
+			"in flight per producer",
+			fmt.Sprintf("%d messages and %s", session.InFlightMessagesMax, size(session.InFlightBytesMax)),
 			code(wire.InFlightExceeded) + "; the client library waits",
 		},
 		{"producers with an id per queue", fmt.Sprint(queue.ProducersMax), code(wire.TooManyProducers)},
@@ -102,7 +78,7 @@ func queueLimits() []LimitRow {
 		{"subscriptions per queue", fmt.Sprint(queue.SubscriptionsMax), code(wire.TooManySubs)},
 		{"open deliveries per subscription", fmt.Sprint(queue.UnsettledMax), "no more are made until some are settled"},
 		{
-			"messages in one answer to a peek", fmt.Sprintf("%d, and %d large bodies", peekMax, peekBodiesMax),
+			"messages in one answer to a peek", fmt.Sprintf("%d, and %d large bodies", session.PeekMax, session.PeekBodiesMax),
 			"the client asks again",
 		},
 		{"queues; connectors", fmt.Sprintf("%d; %d", control.QueuesMax, control.ConnectorsMax), code(wire.RegistryFull)},
@@ -132,23 +108,30 @@ func queueLimits() []LimitRow {
 			"time for a consumer to come back under a new leader", engine.ReattachGrace.String(),
 			"what it had not settled is offered to others",
 		},
-		{"redirects that are followed for one request", fmt.Sprint(hopsMax), code(wire.LedElsewhere)},
+		{"redirects that are followed for one request", fmt.Sprint(session.HopsMax), code(wire.LedElsewhere)},
 	}
 }
 
 func nodeLimits() []LimitRow {
 	return []LimitRow{
-		{"answers that a client has not read", size(outboxMax), "the node reads no more of its requests"},
-		{"stop in order", fmt.Sprintf("%v for answers to be given and read", stopPatience), "the rest is indeterminate"},
+		{"answers that a client has not read", size(session.OutboxMax), "the node reads no more of its requests"},
+		{
+			"stop in order", fmt.Sprintf("%v for answers to be given and read", session.StopTimeout),
+			"the rest is indeterminate",
+		},
 		{
 			"connections per node; per address, loopback exempt",
-			fmt.Sprintf("%d; %d", connectionsMax, endpoint.OneAddressDefault), "refused before any work for TLS",
+			fmt.Sprintf("%d; %d", session.ConnectionsMax, endpoint.OneAddressDefault), "refused before any work for TLS",
 		},
 		{
 			"streams, peeks, frames without effect, deliveries given back or far ahead of settles, per key",
-			fmt.Sprintf("1/%d of a processor, as estimated", brakeShare), "the key waits; publishing and settling do not",
+			fmt.Sprintf("1/%d of a processor, as estimated", session.ThrottleShare),
+			"the key waits; publishing and settling do not",
 		},
-		{"connections per key", fmt.Sprint(oneKeyMax), code(wire.Overloaded) + ", and closed; other keys go on"},
+		{
+			"connections per key", fmt.Sprint(session.KeyConnectionsMax),
+			code(wire.Overloaded) + ", and closed; other keys go on",
+		},
 		{
 			"unread bytes on one stream of a client",
 			fmt.Sprintf("%s, and a share of %s for all streams of all connections",
@@ -162,7 +145,7 @@ func nodeLimits() []LimitRow {
 		{
 			"handshake; silent connection; first frame; pace of a large body",
 			fmt.Sprintf("%v; %v; %v; %s in %v",
-				endpoint.HandshakeIdle, endpoint.IdleMax, openTimeout, size(bodyPace), bodyStall),
+				endpoint.HandshakeIdle, endpoint.IdleMax, session.OpenTimeout, size(session.BodyPace), session.BodyStall),
 			"closed; what had no answer is indeterminate",
 		},
 		{

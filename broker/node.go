@@ -18,6 +18,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/engine"
+	"weida/broker/internal/session"
 	"weida/fsync"
 	"weida/raftstore"
 	"weida/segment"
@@ -44,7 +45,7 @@ type Config struct {
 	Profile bool
 	// MessageMax is the largest message in bytes; 1 GiB if zero.
 	MessageMax int64
-	// HurryLargeBodies lets large bodies go as fast as they can beside small messages, too; by default they yield.
+	// HurryLargeBodies lets large bodies go as fast as they can beside small messages, too; by default they pause.
 	HurryLargeBodies bool
 	// Seeds are the nodes that the cluster begins with, the same list on every one of them; one, or three and more.
 	// Without seeds this node is a cluster of its own.
@@ -99,8 +100,7 @@ type Node struct {
 	admin       *http.Server // nil if there is none
 	adminAddr   net.Addr
 	askNode     askNode // of the HTTP side
-	quiet       quiet
-	counters    counters
+	clients     *session.Server
 	displaced   displaced
 	begunHere   *begunSet
 	upToDate    atomic.Bool // the copy of the registry has had, once in this life, all that was committed
@@ -108,17 +108,9 @@ type Node struct {
 	diverged    divergedSet
 	suspecting  atomic.Bool // the file system is being looked at
 
-	sessions atomic.Uint64   // the last session number given out, above all of earlier lives
-	work     context.Context // ends when the node takes no more work
-	stopWork context.CancelFunc
-	cancel   context.CancelFunc // ends the sessions that are left
-	served   sync.WaitGroup
+	sessions atomic.Uint64 // the last session number given out, above all of earlier lives
 	// adminServed is the HTTP side, which goes on while sessions end.
 	adminServed sync.WaitGroup
-
-	mu    sync.Mutex
-	conns map[*endpoint.Conn]bool         // guarded by mu
-	keys  map[endpoint.Fingerprint]*guest // guarded by mu; every key that came, which is one of the trusted
 
 	queuesMu sync.RWMutex
 	queues   map[string]*engine.Queue // guarded by queuesMu; open here, by name
@@ -141,10 +133,9 @@ func Open(c Config) (_ *Node, err error) {
 	if c.Consensus, err = c.Consensus.withDefaults(); err != nil {
 		return nil, err
 	}
-	n := &Node{c: c, router: c.router, queues: make(map[string]*engine.Queue), conns: make(map[*endpoint.Conn]bool)}
+	n := &Node{c: c, router: c.router, queues: make(map[string]*engine.Queue)}
 	n.log = log
 	n.displaced.ended = make(chan struct{})
-	n.keys = make(map[endpoint.Fingerprint]*guest)
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, n.closeStorage())
@@ -158,6 +149,7 @@ func Open(c Config) (_ *Node, err error) {
 	if err := n.openStorage(); err != nil {
 		return nil, err
 	}
+	n.clients = n.newSessionServer()
 	versions := &versionKeeper{node: n}
 	if err := versions.load(); err != nil {
 		return nil, err
@@ -174,16 +166,12 @@ func Open(c Config) (_ *Node, err error) {
 	if err := n.listen(); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	n.cancel = cancel
-	n.work, n.stopWork = context.WithCancel(ctx)
-	if err := n.listenAdmin(); err != nil { // it asks whether the node stops as soon as it listens
-		cancel()
+	if err := n.listenAdmin(); err != nil {
 		return nil, err
 	}
 	versions.start()
 	n.cluster.start()
-	n.served.Go(func() { n.accept(ctx) })
+	n.clients.Start(n.listener, n.cluster.takes)
 	n.control.start()
 	return n, nil
 }
@@ -243,7 +231,7 @@ func (n *Node) openStorage() error {
 	}
 	o := raftstore.HostOptions{
 		Store: n.store, Event: n.groupEvent, Retired: n.retired, JobWorkers: budget.jobWorkers,
-		Pause:      func() { time.Sleep(shortagePause) },
+		Pause:      func() { time.Sleep(session.ShortagePause) },
 		ScrubBytes: max(n.c.ScrubBytes, 0), ScrubOff: n.c.ScrubBytes < 0,
 		ScrubEvery:    int((n.c.ScrubEvery + tickTime - 1) / tickTime),
 		ElectionTicks: ticks(n.c.Consensus.Election), HeartbeatTicks: ticks(n.c.Consensus.Heartbeat),
@@ -305,28 +293,15 @@ func (n *Node) Failed() <-chan struct{} { return n.host.Failed() }
 // Err is why storage failed, nil if it did not.
 func (n *Node) Err() error { return n.host.Err() }
 
-// Close stops in order: no new work, what is under way is answered as far as stopPatience allows,
+// Close stops in order: no new work, what is under way is answered as far as session.StopTimeout allows,
 // sessions end, logs are flushed, the directory is marked clean.
 func (n *Node) Close() error {
 	defer n.log.close()
 	n.control.close()
 	err := n.listener.Refuse() // first: who is told that the node stops may dial again at once
-	n.stopWork()
+	n.clients.Stop()
 	err = errors.Join(err, n.closeAdmin())
-	idle := make(chan struct{})
-	go func() { n.served.Wait(); close(idle) }()
-	select {
-	case <-idle:
-	case <-time.After(stopPatience):
-		n.c.Log.Warn("sessions did not end in time; what they had under way is indeterminate to them")
-	}
-	n.cancel()
-	n.mu.Lock()
-	for c := range n.conns {
-		c.Close()
-	}
-	n.mu.Unlock()
-	n.served.Wait()
+	n.clients.Close()
 	err = errors.Join(err, n.stopHost()) // while the links stand: what it led says who is to lead
 	n.cluster.close()
 	return errors.Join(err, n.listener.Close(), n.closeStorage())

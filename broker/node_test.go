@@ -10,6 +10,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"weida/broker/internal/session"
 	"weida/broker/wire"
 	"weida/segment"
 )
@@ -18,7 +19,7 @@ import (
 func TestEvidenceCoversTheWant(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.producer(wire.Stored(wire.Flushed))
-	if p.opened.Offer != wire.Stored(wire.Flushed) || p.opened.InFlight != inFlightMessagesMax {
+	if p.opened.Offer != wire.Stored(wire.Flushed) || p.opened.InFlight != session.InFlightMessagesMax {
 		t.Errorf("opened: %+v", p.opened)
 	}
 	first := p.put(1, "flushed by default")

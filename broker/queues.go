@@ -11,7 +11,6 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/engine"
-	"weida/broker/wire"
 	"weida/raftstore"
 	"weida/wal"
 )
@@ -202,26 +201,6 @@ func (n *Node) serving(c control.Queue) *engine.Queue {
 		return q
 	}
 	return nil
-}
-
-// queue finds the queue that a stream names. Publishing and consuming never make one.
-func (s *session) queue(name string) (*engine.Queue, *wire.Error) {
-	if q := s.node.lookup(name); q != nil && q.Ready() {
-		return q, nil
-	}
-	detail := "The name was " + quote(name)
-	if c, ok := s.node.registry.queue(name); ok {
-		// Whoever has seen that it is ready finds it so, also before the reconciler comes by again.
-		if q := s.node.serving(c); q != nil && c.Status.ObservedGeneration > 0 && c.Metadata.DeletionTimestamp == 0 {
-			q.SetReady()
-			return q, nil
-		}
-		for _, condition := range c.Status.Conditions {
-			detail = condition.Message
-		}
-		return nil, &wire.Error{Code: wire.NotReady, Detail: detail}
-	}
-	return nil, &wire.Error{Code: wire.UnknownQueue, Detail: detail}
 }
 
 // systemClock is the engine.Clock of a running node.

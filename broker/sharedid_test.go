@@ -253,7 +253,7 @@ func TestAbandonedOpeningFencesNobody(t *testing.T) {
 		attempt.stream.CancelWrite(0)
 		p.until("the attempt has ended", streams(1))
 	}
-	answer <- stopping()
+	answer <- &wire.Error{Code: wire.Stopping}
 	<-answer
 	p.say(1, 1, "x")
 	p.stands(1, 0)

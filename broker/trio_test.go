@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -118,11 +119,18 @@ func (tr *trio) sit(dir string, id *endpoint.Identity, trust *endpoint.Trust) {
 	s.host.Start()
 }
 
+// newQueue is a queue that no reconciler watches.
+func newQueue(name string, id raftstore.GroupID, spec control.QueueSpec) *engine.Queue {
+	return engine.New(engine.Options{
+		Name: name, ID: id, Spec: spec, Log: slog.New(slog.DiscardHandler), Clock: systemClock{}, Changed: func(uint64) {},
+	})
+}
+
 // open opens a node's replica, and lets streams in.
 func (tr *trio) open(i int) {
 	tr.t.Helper()
 	s := tr.seats[i]
-	s.q = newQueue("far", trioGroup, control.QueueSpec{Replicas: 3}, systemClock{})
+	s.q = newQueue("far", trioGroup, control.QueueSpec{Replicas: 3})
 	var members []raftstore.Member
 	for k := range tr.seats {
 		members = append(members, raftstore.Member{Replica: raftstore.ReplicaID(k + 1), Node: raftstore.NodeID(k + 1)})
@@ -158,9 +166,7 @@ func (tr *trio) lose(i int) {
 	}
 	s.gone = true
 	tr.net.cut(raftstore.NodeID(i + 1))
-	for c := range s.node.openConns() {
-		c.Close()
-	}
+	s.node.clients.Disconnect()
 	if err := s.node.Close(); err != nil {
 		tr.t.Error(err)
 	}

@@ -1,4 +1,4 @@
-package broker
+package session
 
 import (
 	"context"
@@ -14,9 +14,9 @@ import (
 	"weida/broker/wire"
 )
 
-// purge takes every message out that is not under delivery.
+// purge removes all messages that are not being delivered.
 func (s *session) purge(ctx context.Context, w io.Writer, f wire.Purge) {
-	q, r, err := s.find(ctx, f.Queue)
+	q, term, err := s.server.locator.find(ctx, f.Queue)
 	if err == nil && s.role != endpoint.RoleAdmin {
 		err = &wire.Error{Code: wire.NotAllowed, Detail: "A purge needs the role admin; this key has the role " +
 			string(s.role)}
@@ -25,55 +25,55 @@ func (s *session) purge(ctx context.Context, w io.Writer, f wire.Purge) {
 		s.refuse(w, err)
 		return
 	}
-	e, err := s.ask(ctx, q, queue.Command{Kind: queue.Purge, Session: r.NewSession()})
+	e, err := s.server.locator.ask(ctx, q, queue.Command{Kind: queue.Purge, Session: term.NewSession()})
 	s.reply(w, &wire.Purged{Count: e.Count, Left: e.Left}, err)
 }
 
-// unsubscribe ends a subscription for good; whoever is attached with it loses it.
+// unsubscribe deletes a durable subscription, and ends its consumer.
 func (s *session) unsubscribe(ctx context.Context, w io.Writer, f wire.Unsubscribe) {
-	q, _, err := s.find(ctx, f.Queue)
+	q, _, err := s.server.locator.find(ctx, f.Queue)
 	if err == nil && (f.Subscription == "" || engine.IsEphemeral(f.Subscription)) {
-		err = &wire.Error{Code: wire.NotAllowed, Detail: "That is no durable subscription"}
+		err = &wire.Error{Code: wire.NotAllowed, Detail: "The id does not name a durable subscription"}
 	}
 	if err != nil {
 		s.refuse(w, err)
 		return
 	}
-	_, err = s.ask(ctx, q, queue.Command{Kind: queue.Unsubscribe, Subscription: f.Subscription})
+	_, err = s.server.locator.ask(ctx, q, queue.Command{Kind: queue.Unsubscribe, Subscription: f.Subscription})
 	s.reply(w, &wire.Done{}, err)
 }
 
-// retire forgets a producer of the client's own.
+// retire deletes a producer id that belongs to the client.
 func (s *session) retire(ctx context.Context, w io.Writer, f wire.Retire) {
-	q, r, err := s.find(ctx, f.Queue)
+	q, term, err := s.server.locator.find(ctx, f.Queue)
 	if err != nil {
 		s.refuse(w, err)
 		return
 	}
-	e, err := s.ask(ctx, q, r.Retire(f.Producer, s.peer))
+	e, err := s.server.locator.ask(ctx, q, term.Retire(f.Producer, s.peer))
 	if err == nil && e.Kind == queue.Owned {
 		err = &wire.Error{Code: wire.ProducerOwned, Detail: "The id was " + quote(f.Producer)}
 	}
 	s.reply(w, &wire.Done{}, err)
 }
 
-// reply ends a stream with its answer, or with the reason why there is none.
+// reply ends a stream with f, or with err if that is not nil.
 func (s *session) reply(w io.Writer, f wire.Frame, err *wire.Error) {
 	if err != nil {
 		s.refuse(w, err)
 		return
 	}
 	if werr := write(w, wire.Append(nil, f)); werr != nil {
-		s.node.c.Log.Debug("answer not delivered", "frame", f.Type().String(), "err", werr)
+		s.server.o.Log.Debug("answer not delivered", "frame", f.Type().String(), "err", werr)
 	}
 }
 
-// peek shows messages as they are in the queue now, and changes nothing.
+// peek sends the queue's current messages and changes nothing.
 func (s *session) peek(ctx context.Context, stream *quic.Stream, f wire.OpenPeek) {
-	q, _, refused := s.find(ctx, f.Queue)
+	q, _, refused := s.server.locator.find(ctx, f.Queue)
 	if refused == nil && q.Replicated() {
-		// Once an entry of this leader's is committed, nobody else has led, and no state is newer than its own.
-		_, refused = s.ask(ctx, q, queue.Continue())
+		// Committing an entry proves that this node still leads, so its state is the latest.
+		_, refused = s.server.locator.ask(ctx, q, queue.Continue())
 	}
 	if refused != nil {
 		s.refuse(stream, refused)
@@ -86,12 +86,12 @@ func (s *session) peek(ctx context.Context, stream *quic.Stream, f wire.OpenPeek
 	end := wire.PeekEnd{Next: f.From, More: true}
 	var buf []byte
 	bodies := 0
-	for left := min(f.Count, peekMax); ; {
+	for left := min(f.Count, PeekMax); ; {
 		piece := min(left, peekPiece)
 		var found []queue.Message
 		found, end.Next, end.More = q.Peek(end.Next, int(piece))
 		for i, m := range found {
-			if bodies == peekBodiesMax {
+			if bodies == PeekBodiesMax {
 				found, end.Next, end.More = found[:i], m.Offset, true
 				break
 			}
@@ -99,7 +99,7 @@ func (s *session) peek(ctx context.Context, stream *quic.Stream, f wire.OpenPeek
 				bodies++
 			}
 		}
-		s.brake.pay(ctx, costOf(found))
+		s.throttle.pay(ctx, costOf(found))
 		for i, m := range found {
 			giveWay(i)
 			var err error
@@ -110,7 +110,7 @@ func (s *session) peek(ctx context.Context, stream *quic.Stream, f wire.OpenPeek
 				return
 			}
 		}
-		if left -= piece; left == 0 || !end.More || bodies == peekBodiesMax {
+		if left -= piece; left == 0 || !end.More || bodies == PeekBodiesMax {
 			break
 		}
 	}
@@ -119,19 +119,19 @@ func (s *session) peek(ctx context.Context, stream *quic.Stream, f wire.OpenPeek
 	}
 }
 
-// costOf is what it costs to show messages.
+// costOf estimates the CPU time of sending messages.
 func costOf(list []queue.Message) (cost time.Duration) {
 	for i := range list {
 		cost += messageCost
-		if list[i].Large == nil { // a large one has as many bytes as the client cares to read
+		if list[i].Large == nil { // a large body costs only what the client chooses to read
 			cost += byteCost * time.Duration(list[i].Length)
 		}
 	}
 	return cost
 }
 
-// peekPiece is how many messages a peek looks up at a time: what a client has not read yet is not kept for it.
+// peekPiece is how many messages a peek looks up at a time, so that a client that does not read holds little memory.
 const peekPiece = 32
 
-// quote shows a name of a client's choosing, cut to what a person can read.
+// quote formats a name that a client chose, cut to a readable length.
 func quote(name string) string { return fmt.Sprintf("%.80q", name) }

@@ -1,4 +1,4 @@
-package broker
+package session
 
 import (
 	"io"
@@ -7,31 +7,30 @@ import (
 	"weida/broker/wire"
 )
 
-// outbox gathers frames from many goroutines and writes them to one stream. Who reads requests calls
-// await before each, so that a client that reads no answers is not read on; what the outbox holds is
-// bounded by that and by what the session may have unanswered.
+// outbox gathers frames from many goroutines and writes them to one stream. The stream's reader calls await before each
+// request, so a client that reads no responses is no longer read. That and the in-flight limit bound the outbox.
 type outbox struct {
-	mu     sync.Mutex
-	bell   chan struct{}      // holds one: there is something to write, or it was closed
-	room   *sync.Cond         // of mu: something was written, or nothing will be any more
-	buf    []byte             // guarded by mu
-	last   wire.EvidenceFrame // guarded by mu; evidence that can grow; empty if there is none
-	done   bool               // guarded by mu
-	failed bool               // guarded by mu; run has ended
+	mu      sync.Mutex
+	wakeup  chan struct{}      // signals that there is something to write, or that the outbox is closed
+	drained *sync.Cond         // on mu: buf was taken, or run has ended
+	buf     []byte             // guarded by mu
+	last    wire.EvidenceFrame // guarded by mu; the evidence range that can still grow; Count is 0 if none
+	done    bool               // guarded by mu
+	failed  bool               // guarded by mu; run has ended
 }
 
 func newOutbox() *outbox {
-	o := &outbox{bell: make(chan struct{}, 1)}
-	o.room = sync.NewCond(&o.mu)
+	o := &outbox{wakeup: make(chan struct{}, 1)}
+	o.drained = sync.NewCond(&o.mu)
 	return o
 }
 
-// await returns when there is room for another answer, or when none will be written any more.
+// await blocks while the outbox is full and run has not ended.
 func (o *outbox) await() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for len(o.buf) >= outboxMax && !o.failed {
-		o.room.Wait()
+	for len(o.buf) >= OutboxMax && !o.failed {
+		o.drained.Wait()
 	}
 }
 
@@ -46,7 +45,7 @@ func (o *outbox) add(f wire.Frame) {
 	o.buf = wire.Append(o.buf, f)
 }
 
-// evidence queues evidence. What continues the one before it joins it.
+// evidence queues an evidence frame, merging it into the previous one if it continues that range.
 func (o *outbox) evidence(f wire.EvidenceFrame) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -61,7 +60,7 @@ func (o *outbox) evidence(f wire.EvidenceFrame) {
 	o.last = f
 }
 
-// continues says whether b is the next of a's range: sequence and offset rise together.
+// continues reports whether b extends a's range, in both sequence and offset.
 func continues(a, b *wire.EvidenceFrame) bool {
 	if a.First+a.Count != b.First || a.Evidence != b.Evidence {
 		return false
@@ -79,7 +78,7 @@ func (o *outbox) closeEvidence() {
 // wake lets the writer take what was added. It never blocks.
 func (o *outbox) wake() {
 	select {
-	case o.bell <- struct{}{}:
+	case o.wakeup <- struct{}{}:
 	default:
 	}
 }
@@ -98,16 +97,16 @@ func (o *outbox) run(w io.Writer) error {
 		o.mu.Lock()
 		o.failed = true
 		o.mu.Unlock()
-		o.room.Broadcast()
+		o.drained.Broadcast()
 	}()
 	var spare []byte
-	for range o.bell {
+	for range o.wakeup {
 		o.mu.Lock()
 		o.closeEvidence()
 		out, done := o.buf, o.done
 		o.buf = spare[:0]
 		o.mu.Unlock()
-		o.room.Broadcast()
+		o.drained.Broadcast()
 		if err := write(w, out); err != nil {
 			return err
 		}

@@ -1,4 +1,4 @@
-package broker
+package session
 
 import (
 	"context"
@@ -11,33 +11,32 @@ import (
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/fsync"
 	"weida/raftstore"
 	"weida/segment"
 	"weida/wal"
 )
 
-// delivery writes messages to a stream, of a consumer or of a peek.
+// delivery writes messages to the stream of a consumer or a peek.
 type delivery struct {
 	session *session
 	queue   *engine.Queue
 	stream  io.Writer
-	peek    bool // what is gone was settled meanwhile
-	// later is set by append if the message was held back, and its body comes again from another replica.
-	later bool
-	// length is that of the body.
-	length uint64
+	peek    bool   // a missing body is no error: its message was settled meanwhile
+	length  uint64 // of the body
+	later   bool   // set by append: the body is being repaired from another replica, so try again later
 }
 
-// giveWay lets others run before every eighth message that is read for somebody. A dozen consumers that catch up, with
-// 10 ms each until they are made to, would be 100 ms of nothing for who waits for one message.
+// giveWay lets other goroutines run before every eighth message. Otherwise a dozen consumers that catch up would each
+// run for the scheduler's 10 ms slice, and delay another client's message by over 100 ms.
 func giveWay(i int) {
 	if i%8 == 7 {
 		runtime.Gosched()
 	}
 }
 
-// append adds a message's frame to buf, which it writes once it is large. A body that cannot be read is
-// held back: nothing is deleted on doubt, and the others go on.
+// append appends a message's frame to buf, and writes buf once it is large. A message whose body cannot be read is
+// skipped and stays in the queue.
 func (d *delivery) append(ctx context.Context, buf []byte, f *wire.Deliver, ref queue.Ref, large *queue.Large) (
 	[]byte, error,
 ) {
@@ -58,7 +57,7 @@ func (d *delivery) append(ctx context.Context, buf []byte, f *wire.Deliver, ref 
 		return buf, nil
 	}
 	defer func() { _ = body.Close() }() // read only
-	d.session.node.counters.delivered.Add(1)
+	d.session.server.counters.delivered.Add(1)
 	if large != nil {
 		if err := write(d.stream, buf); err != nil {
 			return nil, err
@@ -77,8 +76,8 @@ func (d *delivery) append(ctx context.Context, buf []byte, f *wire.Deliver, ref 
 	return buf[:0], write(d.stream, buf)
 }
 
-// unreadable delivers a message whose only body is damaged, so that it can be settled: the body ends with the reason
-// before it begins.
+// unreadable delivers a message whose only copy is damaged, so that the consumer can settle it. The body's stream is
+// reset with wire.BodyDamaged.
 func (d *delivery) unreadable(ctx context.Context, buf []byte, f *wire.Deliver) ([]byte, error) {
 	to, err := d.session.conn.OpenUniStreamSync(ctx)
 	if err != nil {
@@ -89,14 +88,14 @@ func (d *delivery) unreadable(ctx context.Context, buf []byte, f *wire.Deliver) 
 	return wire.Append(buf, f), nil
 }
 
-// large streams a body from its file. Other messages of the stream wait behind it: a client may take as
-// long as it likes to come to a body, which costs the node one piece of memory.
+// large streams a body from its file. The stream's later messages wait for it. The client may take any time to read the
+// body, which costs the node one buffer of StreamPiece bytes.
 func (d *delivery) large(ctx context.Context, f *wire.Deliver, body raftstore.BodyReader, large *queue.Large) error {
 	to, err := d.session.conn.OpenUniStreamSync(ctx)
 	if err != nil {
 		return err
 	}
-	// Who leaves does not read on: the writes below end.
+	// A client that has left reads no more, so unblock the writes below.
 	defer context.AfterFunc(ctx, func() { to.CancelWrite(0) })()
 	f.Large, f.Stream, f.Length, f.Digest = true, uint64(to.StreamID()), uint64(large.Length), large.Digest
 	if err := write(d.stream, wire.Append(nil, f)); err != nil {
@@ -105,7 +104,8 @@ func (d *delivery) large(ctx context.Context, f *wire.Deliver, body raftstore.Bo
 	}
 	err = write(to, wire.Append(nil, &wire.BodyHead{Length: f.Length}))
 	if err == nil {
-		_, err = io.CopyBuffer(d.session.node.paced(to), struct{ io.Reader }{body}, make([]byte, streamPiece))
+		w := paced(to, d.session.server.o.InlineBodies)
+		_, err = io.CopyBuffer(w, struct{ io.Reader }{body}, make([]byte, StreamPiece))
 	}
 	if err == nil {
 		err = write(to, large.Digest[:])
@@ -121,8 +121,20 @@ func (d *delivery) large(ctx context.Context, f *wire.Deliver, body raftstore.Bo
 		d.queue.Log().Error("a message is damaged and is held back", "offset", f.Offset, "err", err)
 		return nil
 	case errors.As(err, &stopped) && stopped.Remote:
-		return nil // the consumer does not want this body; it settles the delivery all the same
+		return nil // the consumer does not want the body, and still settles the delivery
 	}
 	to.CancelWrite(0)
 	return err
+}
+
+// openBody opens a body for a delivery. It waits while descriptors or memory are short, so that the message is neither
+// skipped nor overtaken.
+func openBody(ctx context.Context, q *engine.Queue, r queue.Ref, large *queue.Large) (raftstore.BodyReader, error) {
+	for {
+		body, err := q.OpenBody(r, large)
+		if !fsync.IsShortage(err) || ctx.Err() != nil {
+			return body, err
+		}
+		sleep(ctx, ShortagePause)
+	}
 }

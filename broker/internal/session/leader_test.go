@@ -1,4 +1,4 @@
-package broker
+package session
 
 import (
 	"context"
@@ -9,72 +9,18 @@ import (
 	"time"
 
 	"weida/broker/control"
-	"weida/broker/endpoint"
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
 )
 
-// town is a Router of a few nodes, by number.
-type town map[raftstore.NodeID]NodeAddress
-
-func (t town) Node(id raftstore.NodeID) (NodeAddress, bool) { a, ok := t[id]; return a, ok }
-
-func (t town) Queue(name string) (NodeAddress, bool) {
-	if name != "far" {
-		return NodeAddress{}, false
-	}
-	return t.Node(2)
-}
-
-func (t town) Member(key endpoint.Fingerprint) bool {
-	for _, a := range t {
-		if a.Fingerprint == key {
-			return true
-		}
-	}
-	return false
-}
-
-// signpost is a town that changes.
-type signpost struct {
-	mu sync.Mutex
-	town
-	asked int // guarded by mu; for a node
-}
-
-func (s *signpost) set(t town) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.town = t
-}
-
-func (s *signpost) now() town {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.town
-}
-
-func (s *signpost) Node(id raftstore.NodeID) (NodeAddress, bool) {
-	s.mu.Lock()
-	s.asked++
-	s.mu.Unlock()
-	return s.now().Node(id)
-}
-
-func (s *signpost) Queue(name string) (NodeAddress, bool) { return s.now().Queue(name) }
-
-func (s *signpost) Member(key endpoint.Fingerprint) bool { return s.now().Member(key) }
-
-var second = NodeAddress{Fingerprint: endpoint.Fingerprint{2}, Host: "n2.example", Port: 7443}
-
 // What has an entry when a leadership ends may be lost or not, unless it was committed; what has none was refused. A
 // producer with an id hears of neither: its stream ends, and it sends all of it to the new leader.
 func TestLostLeadership(t *testing.T) {
 	for _, id := range []string{"", "p1"} {
-		d := newDesk(t, 3)
-		d.node.router = town{2: second}
+		d := newScriptedGroup(t, 3)
+		d.server.locator.router = secondNode{}
 		d.leads(5)
 		p := d.producer(id, storedFlushed)
 		base := d.last()
@@ -128,7 +74,7 @@ func TestLostLeadership(t *testing.T) {
 // What was committed before the leadership ended is answered with evidence, also when it is applied after that; and
 // another leader's entry in the place of one that was lost is not taken for it.
 func TestCommittedBeforeTheLeadershipEnded(t *testing.T) {
-	d := newDesk(t, 3)
+	d := newScriptedGroup(t, 3)
 	d.leads(5)
 	p := d.producer("", storedFlushed)
 	p.publish(wire.Publish{Seq: 1})
@@ -165,7 +111,7 @@ func TestCommittedBeforeTheLeadershipEnded(t *testing.T) {
 
 // A leadership that is lost and won again between two looks is not the same one.
 func TestLeadershipAgain(t *testing.T) {
-	d := newDesk(t, 3)
+	d := newScriptedGroup(t, 3)
 	d.leads(5)
 	p := d.producer("", storedFlushed)
 	p.publish(wire.Publish{Seq: 1})
@@ -173,26 +119,26 @@ func TestLeadershipAgain(t *testing.T) {
 	first := d.q.Leadership().Local
 	d.leads(5)
 	if d.q.Leadership().Local != first {
-		t.Error("the same term made another reign")
+		t.Error("the same term made another LeaderTerm")
 	}
 	d.leads(7)
 	select {
 	case <-first.Done():
 	default:
-		t.Error("streams of the first reign go on")
+		t.Error("streams of the first term continue")
 	}
 	if f := one[*wire.Indeterminate](p); f.Seq != 1 || f.Code != wire.LeaderChanged {
 		t.Errorf("%+v", f)
 	}
 	if now := d.q.Leadership().Local; now == nil || now.NewSession() <= first.NewSession() {
-		t.Error("the second reign gives out numbers of the first")
+		t.Error("the second term reuses session numbers of the first")
 	}
 }
 
-// A group that stops here, because its replica is given up or opened in another way, ends a reign like another leader:
+// A group that stops here, because its replica is given up or opened in another way, ends the leader term:
 // nobody waits for what it will not answer.
 func TestGroupStops(t *testing.T) {
-	d := newDesk(t, 3)
+	d := newScriptedGroup(t, 3)
 	d.leads(5)
 	p := d.producer("", replicated(3))
 	p.publish(wire.Publish{Seq: 1})
@@ -222,25 +168,25 @@ func TestGroupStops(t *testing.T) {
 
 // A queue whose replica here is closed is not deleted, unless the registry says so.
 func TestQueueIsGone(t *testing.T) {
-	r := newRig(t, nil)
-	q := r.node.lookup("demo")
-	if why := r.node.gone(q); why.Code != wire.LeaderChanged {
+	d := newScriptedGroup(t, 3)
+	q := d.q
+	if why := d.server.locator.gone(q); why.Code != wire.LeaderChanged {
 		t.Errorf("%v", why)
 	}
-	q = newQueue("demo", q.ID()+1, control.QueueSpec{}, systemClock{}) // an older one of that name
-	if why := r.node.gone(q); why.Code != wire.QueueDeleted {
+	q = newQueue("demo", q.ID()+1, control.QueueSpec{}, testClock{}) // an older one of that name
+	if why := d.server.locator.gone(q); why.Code != wire.QueueDeleted {
 		t.Errorf("%v", why)
 	}
 }
 
 // A command that somebody waits for ends, too: as unknown if it has an entry, refused if not.
 func TestCommandsWhenLeadershipEnds(t *testing.T) {
-	d := newDesk(t, 3)
+	d := newScriptedGroup(t, 3)
 	d.leads(5)
-	d.node.router = town{2: second}
+	d.server.locator.router = secondNode{}
 	ask := func() chan *wire.Error {
 		ch := make(chan *wire.Error, 1)
-		s := &session{node: d.node}
+		s := &d.server.locator
 		go func() {
 			_, err := s.ask(context.WithoutCancel(t.Context()), d.q, queue.Command{Kind: queue.Purge, Session: 1})
 			ch <- err
@@ -263,11 +209,11 @@ func TestCommandsWhenLeadershipEnds(t *testing.T) {
 
 // A settle that comes in the moment in which a leadership has ended here and nobody knows the next leader ends its
 // stream as one whose leadership moved, which the client makes again, and not as one that nobody can serve.
-func TestSettleInTheMoveOfALeadership(t *testing.T) {
-	d := newDesk(t, 3)
+func TestSettleDuringLeaderChange(t *testing.T) {
+	d := newScriptedGroup(t, 3)
 	d.leads(5)
-	c := &consumer{session: &session{node: d.node}, queue: d.q, abort: func() {}}
-	c.room = sync.NewCond(&c.mu)
+	c := &consumer{session: &session{server: d.server}, queue: d.q, abort: func() {}}
+	c.settled = sync.NewCond(&c.mu)
 	c.engine, _ = d.q.NewConsumer(d.q.Leadership().Local, "s", c)
 	d.full = &raftstore.NotLeaderError{Group: 9, Term: 6}
 	settle := []queue.Command{{Kind: queue.Settle}}
@@ -278,7 +224,7 @@ func TestSettleInTheMoveOfALeadership(t *testing.T) {
 	if err := c.failed(); err == nil || err.Code != wire.LeaderChanged {
 		t.Errorf("dropped: %v", err)
 	}
-	d.node.router = town{2: second}
+	d.server.locator.router = secondNode{}
 	d.follows(6, 2)
 	settle = []queue.Command{{Kind: queue.Settle}}
 	if err := c.propose(t.Context(), &settle); err == nil || err.To == nil || err.To.Term != 6 {
@@ -287,7 +233,7 @@ func TestSettleInTheMoveOfALeadership(t *testing.T) {
 }
 
 // commands are those that were proposed and have no entry.
-func (d *desk) commands() (list []queue.Command) {
+func (d *scriptedGroup) commands() (list []queue.Command) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, b := range d.asked {
@@ -303,7 +249,7 @@ func (d *desk) commands() (list []queue.Command) {
 }
 
 // put appends and commits one command as another leader would have.
-func (d *desk) put(term raftstore.Term, c queue.Command) {
+func (d *scriptedGroup) put(term raftstore.Term, c queue.Command) {
 	d.replace(d.last()+1, term, c)
 	d.commit(d.last())
 }
@@ -313,7 +259,7 @@ func (d *desk) put(term raftstore.Term, c queue.Command) {
 func TestReattachGrace(t *testing.T) {
 	for _, back := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			d := newDesk(t, 3)
+			d := newScriptedGroup(t, 3)
 			d.follows(5, 2)
 			d.put(5, queue.Command{Kind: queue.Attach, Subscription: "s", Session: 900<<32 + 70, Limit: 10})
 			d.put(5, queue.Command{Kind: queue.Attach, Subscription: "~46", Session: 5<<32 + 71, Limit: 1})
@@ -358,10 +304,10 @@ func TestReattachGrace(t *testing.T) {
 	}
 }
 
-// A leader that is deposed within the grace leaves detaching to the next.
-func TestDeposedWithinTheGrace(t *testing.T) {
+// A leader that steps down within the grace leaves detaching to the next.
+func TestStepDownWithinTheGrace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDesk(t, 3)
+		d := newScriptedGroup(t, 3)
 		d.follows(5, 2)
 		d.put(5, queue.Command{Kind: queue.Attach, Subscription: "s", Session: 5<<32 + 70, Limit: 10})
 		d.leads(6)
@@ -378,9 +324,9 @@ func TestDeposedWithinTheGrace(t *testing.T) {
 // A request waits for a leader no longer than it has to, and never for ever: it is served here, sent there, or told
 // that there is no quorum.
 func TestFindLeader(t *testing.T) {
-	find := func(d *desk, name string) chan *wire.Error {
+	find := func(d *scriptedGroup, name string) chan *wire.Error {
 		ch := make(chan *wire.Error, 1)
-		s := &session{node: d.node}
+		s := &d.server.locator
 		go func() {
 			_, _, err := s.find(d.t.Context(), name)
 			ch <- err
@@ -389,8 +335,8 @@ func TestFindLeader(t *testing.T) {
 		return ch
 	}
 	synctest.Test(t, func(t *testing.T) {
-		d := newDesk(t, 3)
-		d.node.router = town{2: second}
+		d := newScriptedGroup(t, 3)
+		d.server.locator.router = secondNode{}
 		d.follows(5, 2)
 		ch := find(d, "demo")
 		if err := <-ch; err == nil || err.To == nil || err.To.Term != 5 {
@@ -402,7 +348,7 @@ func TestFindLeader(t *testing.T) {
 		}
 		d.follows(6, 0)
 		ch = find(d, "demo")
-		time.Sleep(leaderPatience - time.Millisecond)
+		time.Sleep(LeaderTimeout - time.Millisecond)
 		d.follows(6, 1) // this node, whose term has no entry applied yet
 		synctest.Wait()
 		d.leads(6)
@@ -412,7 +358,7 @@ func TestFindLeader(t *testing.T) {
 		d.follows(7, 0)
 		ch = find(d, "demo")
 		start := time.Now()
-		if err := <-ch; err == nil || err.Code != wire.NoQuorum || time.Since(start) != leaderPatience {
+		if err := <-ch; err == nil || err.Code != wire.NoQuorum || time.Since(start) != LeaderTimeout {
 			t.Errorf("led by nobody: %v after %v", err, time.Since(start))
 		}
 		d.follows(8, 3)
@@ -425,14 +371,14 @@ func TestFindLeader(t *testing.T) {
 
 // What meets the beginning of an election is not done, and told who leads as soon as that is known: that nobody does at
 // that moment is no want of a quorum.
-func TestAskedInAnElection(t *testing.T) {
+func TestRequestDuringElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDesk(t, 3)
-		d.node.router = town{2: second}
+		d := newScriptedGroup(t, 3)
+		d.server.locator.router = secondNode{}
 		d.leads(5)
 		d.full = &raftstore.NotLeaderError{Group: 9, Term: 6}
 		ch := make(chan *wire.Error, 1)
-		s := &session{node: d.node}
+		s := &d.server.locator
 		ask := func() {
 			_, err := s.ask(t.Context(), d.q, queue.Command{Kind: queue.Register, Producer: "p", Session: 1})
 			ch <- err
@@ -458,8 +404,8 @@ func TestAskedInAnElection(t *testing.T) {
 }
 
 // A message that meets the move of a leadership is not told that too few replicas reach each other.
-func TestRefusedInTheMoveOfALeadership(t *testing.T) {
-	d := newDesk(t, 3)
+func TestPublishDuringLeaderChange(t *testing.T) {
+	d := newScriptedGroup(t, 3)
 	d.leads(5)
 	p := d.producer("", wire.Replicated(2, wire.Flushed))
 	d.full = &raftstore.NotLeaderError{Group: 9, Term: 6}
@@ -471,21 +417,18 @@ func TestRefusedInTheMoveOfALeadership(t *testing.T) {
 }
 
 // Whoever names a queue while a node learns that it was deleted, and made again, gets the new one.
-func TestFindWhatWasMadeAgain(t *testing.T) {
-	r := newRig(t, nil)
-	fresh := r.node.lookup("demo")
-	old := newQueue("demo", fresh.ID()-1, control.QueueSpec{}, systemClock{})
+func TestFindRecreatedQueue(t *testing.T) {
+	d := newScriptedGroup(t, 3)
+	d.leads(5)
+	fresh := d.q
+	old := newQueue("demo", fresh.ID()-1, control.QueueSpec{}, testClock{})
 	old.SetReady()
-	put := func(q *engine.Queue) {
-		r.node.queuesMu.Lock()
-		r.node.queues["demo"] = q
-		r.node.queuesMu.Unlock()
-	}
+	put := d.queues.local.Store
 	put(old)
 	found := make(chan *wire.Error, 1)
-	waits := watchedContext{r.ctx, make(chan struct{}, 1)}
+	waits := watchedContext{t.Context(), make(chan struct{}, 1)}
 	go func() {
-		q, _, err := (&session{node: r.node}).find(waits, "demo")
+		q, _, err := d.server.locator.find(waits, "demo")
 		if err == nil && q != fresh {
 			t.Errorf("queue %d", q.ID())
 		}

@@ -1,4 +1,4 @@
-package broker
+package session
 
 import (
 	"testing"
@@ -10,12 +10,12 @@ import (
 type slowly time.Duration
 
 func (s slowly) Write(b []byte) (int, error) {
-	time.Sleep(time.Duration(s) * time.Duration(len(b)) / streamPiece)
+	time.Sleep(time.Duration(s) * time.Duration(len(b)) / StreamPiece)
 	return len(b), nil
 }
 
-// A large body rests while small messages are written, by what its pieces take and within a bound, and only then.
-func TestLargeBodyYields(t *testing.T) {
+// A large body pauses only while small messages are written, in proportion to the time of its pieces, up to a limit.
+func TestLargeBodyIsPaced(t *testing.T) {
 	const pieces, quick = 1000, 64 * time.Microsecond
 	for _, c := range []struct {
 		name        string
@@ -23,17 +23,17 @@ func TestLargeBodyYields(t *testing.T) {
 		write, busy int           // bytes at a time; pieces during which there are small messages
 		least, most time.Duration // of rest
 	}{
-		{"alone", quick, streamPiece, 0, 0, 0},
-		{"beside small ones", quick, streamPiece, pieces, 900 * yieldTimes * quick, pieces * yieldTimes * quick},
-		{"in crumbs", quick, 1 << 10, pieces, 900 * yieldTimes * quick, pieces * yieldTimes * quick},
-		{"they end early", quick, streamPiece, 1, yieldLeast, yieldFor},
-		{"on a slow disk", time.Second, streamPiece, pieces, 900 * yieldMost, pieces * yieldMost},
+		{"alone", quick, StreamPiece, 0, 0, 0},
+		{"beside small ones", quick, StreamPiece, pieces, 900 * pacingFactor * quick, pieces * pacingFactor * quick},
+		{"in small writes", quick, 1 << 10, pieces, 900 * pacingFactor * quick, pieces * pacingFactor * quick},
+		{"they end early", quick, StreamPiece, 1, pacingPauseMin, pacingWindow},
+		{"on a slow disk", time.Second, StreamPiece, pieces, 900 * PacingPauseMax, pieces * PacingPauseMax},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			at := 0
-			y := newYielding(slowly(c.piece), func() uint64 { return uint64(min(at, c.busy*streamPiece)) })
+			y := paced(slowly(c.piece), func() uint64 { return uint64(min(at, c.busy*StreamPiece)) })
 			began, b := time.Now(), make([]byte, c.write)
-			for ; at < pieces*streamPiece; at += len(b) {
+			for ; at < pieces*StreamPiece; at += len(b) {
 				if n, err := y.Write(b); n != len(b) || err != nil {
 					t.Fatal(n, err)
 				}

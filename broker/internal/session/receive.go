@@ -1,4 +1,4 @@
-package broker
+package session
 
 import (
 	"context"
@@ -15,20 +15,20 @@ import (
 	"weida/segment"
 )
 
-// receive reads a large body from its stream into a file, in pieces.
+// receive copies a large body from its stream to a file, piece by piece.
 func (p *producer) receive(m *wire.Publish) (raftstore.BodyWriter, *wire.Error) {
-	waiting, cancel := context.WithTimeout(p.reading, bodyStall)
+	waiting, cancel := context.WithTimeout(p.reading, BodyStall)
 	defer cancel()
 	stream, err := p.session.bodies.Take(waiting, m.Stream)
 	if err != nil {
 		if why := p.whyEnded(); why != nil {
 			return nil, why
 		}
-		return nil, &wire.Error{Code: wire.BodyBroken, Detail: "its stream did not come"}
+		return nil, &wire.Error{Code: wire.BodyBroken, Detail: "The body's stream did not arrive"}
 	}
 	defer stream.ReleaseStreamCredit()
-	p.session.node.counters.bodyBytes.Add(int64(m.Length))
-	defer p.session.node.counters.bodyBytes.Add(-int64(m.Length))
+	p.session.server.counters.bodyBytes.Add(int64(m.Length))
+	defer p.session.server.counters.bodyBytes.Add(-int64(m.Length))
 	defer context.AfterFunc(p.reading, func() {
 		code := wire.ConnectionLost
 		if why := p.whyEnded(); why != nil {
@@ -39,15 +39,15 @@ func (p *producer) receive(m *wire.Publish) (raftstore.BodyWriter, *wire.Error) 
 	body, err := p.engine.NewBody(int64(m.Length))
 	if err != nil {
 		stream.CancelRead(quic.StreamErrorCode(engine.Refusal(err).Code))
-		return nil, p.session.told(p.queue, err)
+		return nil, p.session.server.locator.refusal(p.queue, err)
 	}
-	digest, werr := copyBody(p.session.node.paced(body), stream, m.Length)
+	digest, werr := copyBody(paced(body, p.session.server.o.InlineBodies), stream, m.Length)
 	if why := p.whyEnded(); werr != nil && why != nil {
 		werr = why
 	}
 	if werr == nil {
 		if err := body.Finish(digest); err != nil {
-			werr = p.session.told(p.queue, err)
+			werr = p.session.server.locator.refusal(p.queue, err)
 		}
 	}
 	if werr != nil {
@@ -58,43 +58,45 @@ func (p *producer) receive(m *wire.Publish) (raftstore.BodyWriter, *wire.Error) 
 	return body, nil
 }
 
-// pacedReader wants bodyPace bytes, or the end, within every bodyStall: a body may take long, but whoever
-// trickles one cannot keep its place.
-type pacedReader struct {
+// minRateReader fails unless BodyPace bytes, or the end, arrive within each BodyStall. A large body may take long, but
+// a client cannot hold resources by trickling one.
+type minRateReader struct {
 	*quic.ReceiveStream
-	until time.Time // when the bytes of this stretch must have come
-	came  int       // of them
+	deadline time.Time // the deadline of the current period
+	read     int       // bytes read in the current period
 }
 
-func (r *pacedReader) Read(b []byte) (int, error) {
-	if r.until.IsZero() || r.came >= bodyPace {
-		r.until, r.came = time.Now().Add(bodyStall), 0
-		if err := r.SetReadDeadline(r.until); err != nil {
+func (r *minRateReader) Read(b []byte) (int, error) {
+	if r.deadline.IsZero() || r.read >= BodyPace {
+		r.deadline, r.read = time.Now().Add(BodyStall), 0
+		if err := r.SetReadDeadline(r.deadline); err != nil {
 			return 0, err
 		}
 	}
 	n, err := r.ReceiveStream.Read(b)
-	r.came += n
+	r.read += n
 	return n, err
 }
 
+// copyBody copies a body of the announced length to w, and verifies the digest that follows it.
 func copyBody(w io.Writer, stream *quic.ReceiveStream, length uint64) (
 	digest segment.Digest, _ *wire.Error,
 ) {
-	r := wire.NewReader(&pacedReader{ReceiveStream: stream})
+	r := wire.NewReader(&minRateReader{ReceiveStream: stream})
 	f, err := r.Next()
 	var format *wire.FormatError
 	if err != nil && !errors.As(err, &format) {
-		return digest, &wire.Error{Code: wire.BodyBroken, Detail: "its stream ended before its first byte"}
+		return digest, &wire.Error{Code: wire.BodyBroken, Detail: "The body's stream ended before its first byte"}
 	}
 	if head, ok := f.(*wire.BodyHead); err != nil || !ok || head.Length != length {
-		return digest, &wire.Error{Code: wire.BodyMismatch, Detail: "its stream does not start with the announced length"}
+		const detail = "The body's stream does not start with the announced length"
+		return digest, &wire.Error{Code: wire.BodyMismatch, Detail: detail}
 	}
 	var h segment.Hasher
 	in := r.Rest()
-	piece := make([]byte, streamPiece)
+	piece := make([]byte, StreamPiece)
 	for left := length; left > 0; {
-		n, err := in.Read(piece[:min(left, streamPiece)])
+		n, err := in.Read(piece[:min(left, StreamPiece)])
 		if n > 0 {
 			h.Write(piece[:n])
 			if _, err := w.Write(piece[:n]); err != nil {
@@ -103,19 +105,19 @@ func copyBody(w io.Writer, stream *quic.ReceiveStream, length uint64) (
 			left -= uint64(n)
 		}
 		if err != nil && left > 0 {
-			detail := fmt.Sprintf("%d of %d bytes came", length-left, length)
+			detail := fmt.Sprintf("%d of %d bytes arrived", length-left, length)
 			return digest, &wire.Error{Code: wire.BodyBroken, Detail: detail}
 		}
 	}
 	var want segment.Digest
 	if _, err := io.ReadFull(in, want[:]); err != nil {
-		return digest, &wire.Error{Code: wire.BodyBroken, Detail: "its digest did not come"}
+		return digest, &wire.Error{Code: wire.BodyBroken, Detail: "The body's digest did not arrive"}
 	}
 	if n, err := in.Read(piece[:1]); n > 0 || !errors.Is(err, io.EOF) {
-		return digest, &wire.Error{Code: wire.BodyMismatch, Detail: "its stream goes on behind it"}
+		return digest, &wire.Error{Code: wire.BodyMismatch, Detail: "The body's stream has extra bytes after the digest"}
 	}
 	if digest = h.Sum(); digest != want {
-		return digest, &wire.Error{Code: wire.BodyMismatch, Detail: "the digest is not that of the bytes"}
+		return digest, &wire.Error{Code: wire.BodyMismatch, Detail: "The digest does not match the bytes"}
 	}
 	return digest, nil
 }

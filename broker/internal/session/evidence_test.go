@@ -1,4 +1,4 @@
-package broker
+package session
 
 import (
 	"strings"
@@ -23,7 +23,7 @@ func replicated(n uint32) wire.Evidence { return wire.Replicated(n, wire.Flushed
 
 // Stored is answered at the commit, and not before, with what a majority holds by then.
 func TestStoredIsReplicatedAtCommit(t *testing.T) {
-	d := newDesk(t, 3)
+	d := newScriptedGroup(t, 3)
 	d.leads(5)
 	p := d.producer("", storedWritten)
 	p.publish(wire.Publish{Seq: 1}, wire.Publish{Seq: 2, Want: wire.Accepted()}, wire.Publish{Seq: 3, Want: storedFlushed})
@@ -50,7 +50,7 @@ func TestStoredIsReplicatedAtCommit(t *testing.T) {
 
 // The number is the one at the release: it may be more than was asked, and is what was counted then.
 func TestReplicasAreCountedAtTheRelease(t *testing.T) {
-	d := newDesk(t, 5)
+	d := newScriptedGroup(t, 5)
 	d.leads(5)
 	p := d.producer("", replicated(4))
 	p.publish(wire.Publish{Seq: 1}, wire.Publish{Seq: 2, Want: replicated(2)})
@@ -70,7 +70,7 @@ func TestReplicasAreCountedAtTheRelease(t *testing.T) {
 // What is not reached in time ends below request, each message at its own time, with what it has then.
 func TestBelowRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDesk(t, 3)
+		d := newScriptedGroup(t, 3)
 		d.leads(5)
 		p := d.producer("", replicated(3))
 		p.publish(wire.Publish{Seq: 1}, wire.Publish{Seq: 2, Within: 1500}, wire.Publish{Seq: 3, Within: 60_000})
@@ -101,7 +101,7 @@ func TestBelowRequest(t *testing.T) {
 		if p.count != 0 || p.bytes != 0 {
 			t.Errorf("%d messages of %d bytes are under way", p.count, p.bytes)
 		}
-		if n := d.node.counters.below.Load(); n != 2 {
+		if n := d.server.counters.below.Load(); n != 2 {
 			t.Errorf("%d ended below request", n)
 		}
 	})
@@ -110,7 +110,7 @@ func TestBelowRequest(t *testing.T) {
 // A retry is answered with the evidence reached by then, and stored once.
 func TestRetryOfAMessageBelowRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDesk(t, 3)
+		d := newScriptedGroup(t, 3)
 		d.leads(5)
 		p := d.producer("p1", replicated(3))
 		p.publish(wire.Publish{Seq: 1})
@@ -156,7 +156,7 @@ func TestOfferByConfiguration(t *testing.T) {
 		{5, control.Flushed, false, replicated(5), map[wire.Want]string{replicated(6): "it has 5 replicas"}},
 		{1, control.Flushed, false, storedFlushed, map[wire.Want]string{replicated(2): "cannot report Replicated"}},
 	} {
-		d := newDeskWith(t, control.QueueSpec{Replicas: c.replicas, Durability: c.durability}, systemClock{})
+		d := newScriptedGroupWith(t, control.QueueSpec{Replicas: c.replicas, Durability: c.durability}, testClock{})
 		if c.owner {
 			d.role(raftstore.Owner, 1, 1)
 		} else {
@@ -173,7 +173,7 @@ func TestOfferByConfiguration(t *testing.T) {
 		for i, want := range wants {
 			says, refused := c.refused[want], !c.offer.Covers(want)
 			p.publish(wire.Publish{Seq: uint64(i) + 1, Want: want})
-			s := &session{node: d.node, caller: caller{brake: new(brake)}}
+			s := &session{server: d.server, caller: caller{throttle: newThrottle()}}
 			opened, _, why := s.openProducer(t.Context(), wire.OpenProducer{Queue: "demo", Want: want})
 			if opened != nil {
 				d.q.Leave()
@@ -200,8 +200,8 @@ func TestEvidenceIsWhatReplicasHold(t *testing.T) {
 // evidenceModel is a group of replicas that flush at their own pace.
 type evidenceModel struct {
 	t       *rapid.T
-	d       *desk
-	p       *deskProducer
+	d       *scriptedGroup
+	p       *testProducer
 	flushed []raftstore.Index          // by replica; the first leads
 	wants   map[uint64]wire.Want       // by sequence, without an answer
 	entry   map[uint64]raftstore.Index // by sequence
@@ -221,7 +221,7 @@ func newEvidenceModel(t *rapid.T) *evidenceModel {
 		wants: make(map[uint64]wire.Want), entry: make(map[uint64]raftstore.Index), due: make(map[uint64]time.Time),
 		within: make(map[uint64]time.Duration), now: time.Unix(1_000_000, 0),
 	}
-	m.d = newDeskWith(t, control.QueueSpec{Replicas: replicas}, m)
+	m.d = newScriptedGroupWith(t, control.QueueSpec{Replicas: replicas}, m)
 	m.d.leads(7)
 	m.p = m.d.producer("", wire.Accepted())
 	return m

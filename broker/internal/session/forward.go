@@ -1,4 +1,4 @@
-package broker
+package session
 
 import (
 	"context"
@@ -12,61 +12,60 @@ import (
 	"weida/broker/wire"
 )
 
-// This file is what a node does for clients that know it alone: it opens the stream that they want at the
-// node that leads the queue, says for whom, and passes frames and bodies on in both directions, in pieces.
+// Forwarding serves a client that sent SINGLE. The node opens the same stream at the queue's leader, names the client
+// in FORWARDED, and relays frames and bodies in both directions.
 
-const (
-	// hopsMax is how many redirects are followed for one request.
-	hopsMax = 2
-	// relayPiece is how many bytes of frames are gathered into one write.
-	relayPiece = 64 << 10
-)
+// relayPiece is how many bytes are gathered into one write.
+const relayPiece = 64 << 10
 
-// onward are the connections to other nodes for one connection of a client. Streams of it share them, so that each
-// client has as many streams and bodies there as here.
-type onward struct {
-	node *Node
+// upstreams are the connections to other nodes for one client connection. Its streams share them, so a client has the
+// same stream limits at the leader as here.
+type upstreams struct {
+	identity *endpoint.Identity
+	router   Router
 
 	mu     sync.Mutex
-	roads  map[endpoint.Fingerprint]*road // guarded by mu
-	closed bool                           // guarded by mu
+	nodes  map[endpoint.Fingerprint]*upstream // guarded by mu
+	closed bool                               // guarded by mu
 	work   sync.WaitGroup
 }
 
-// road is a connection to one node.
-type road struct {
-	mu     sync.Mutex // held while it is made
+// upstream is a connection to one node.
+type upstream struct {
+	mu     sync.Mutex // held while dialing
 	conn   *endpoint.Conn
 	bodies *endpoint.BodyStreams
 }
 
-func newOnward(n *Node) *onward { return &onward{node: n, roads: make(map[endpoint.Fingerprint]*road)} }
+func newUpstreams(identity *endpoint.Identity, router Router) *upstreams {
+	return &upstreams{identity: identity, router: router, nodes: make(map[endpoint.Fingerprint]*upstream)}
+}
 
-func (o *onward) road(node endpoint.Fingerprint) *road {
+func (o *upstreams) get(node endpoint.Fingerprint) *upstream {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	r := o.roads[node]
+	r := o.nodes[node]
 	if r == nil {
-		r = new(road)
-		o.roads[node] = r
+		r = new(upstream)
+		o.nodes[node] = r
 	}
 	return r
 }
 
-// to connects to a node of the cluster, unless there is a connection.
-func (o *onward) to(ctx context.Context, at *wire.Redirect) (*endpoint.Conn, *endpoint.BodyStreams, error) {
+// to returns the connection to a node of the cluster, and dials it if necessary.
+func (o *upstreams) to(ctx context.Context, at *wire.Redirect) (*endpoint.Conn, *endpoint.BodyStreams, error) {
 	key := endpoint.Fingerprint(at.Node)
-	if !o.node.router.Member(key) {
+	if !o.router.Member(key) {
 		return nil, nil, &endpoint.UntrustedError{Peer: key, Wanted: "node"}
 	}
-	r := o.road(key)
+	r := o.get(key)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.conn != nil && r.conn.Context().Err() == nil {
 		return r.conn, r.bodies, nil
 	}
 	conn, err := endpoint.DialForwarding(ctx, at.Addr(), endpoint.DialOptions{
-		Identity: o.node.c.Identity,
+		Identity: o.identity,
 		Trust:    endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{key: endpoint.RoleNode}),
 	})
 	if err != nil {
@@ -87,12 +86,12 @@ func (o *onward) to(ctx context.Context, at *wire.Redirect) (*endpoint.Conn, *en
 	return conn, bodies, nil
 }
 
-// close ends the connections; no stream of the client is left.
-func (o *onward) close() {
+// close closes the connections. All streams of the client must have ended.
+func (o *upstreams) close() {
 	o.mu.Lock()
 	o.closed = true
-	for _, r := range o.roads {
-		if r.conn != nil { // nobody makes one any more
+	for _, r := range o.nodes {
+		if r.conn != nil { // no dial sets it once closed is set
 			r.conn.Close()
 		}
 	}
@@ -100,24 +99,23 @@ func (o *onward) close() {
 	o.work.Wait()
 }
 
-// forwarded is the session of the client whom a stream is for that a node forwards. What the client may do here, this
-// node's own trust list says.
+// forwarded returns the session for the client that FORWARDED names. This node's own trust list gives the client's
+// role.
 func (s *session) forwarded(f *wire.Forwarded) (*session, *wire.Error) {
 	if s.role != endpoint.RoleNode {
 		return nil, &wire.Error{Code: wire.NotAllowed, Detail: "Only nodes forward; this key has the role " + string(s.role)}
 	}
 	key := endpoint.Fingerprint(f.Client)
-	role, ok := s.node.roleOf(key)
+	role, ok := s.server.o.Role(key)
 	if !ok || role == endpoint.RoleNode {
 		return nil, &wire.Error{Code: wire.NotAllowed, Detail: "The node that leads the queue does not trust this client"}
 	}
-	s.node.mu.Lock()
-	g := s.node.guestUnder(key)
-	s.node.mu.Unlock()
-	return &session{s.node, s.conn, s.bodies, s.onward, caller{peer: key, role: role, brake: &g.brake}}, nil
+	as := *s
+	as.caller = caller{peer: key, role: role, throttle: s.server.throttle(key)}
+	return &as, nil
 }
 
-// queueOf is the queue that a first frame names.
+// queueOf returns the queue that a first frame names.
 func queueOf(f wire.Frame) (string, bool) {
 	switch f := f.(type) {
 	case *wire.OpenProducer:
@@ -136,24 +134,24 @@ func queueOf(f wire.Frame) (string, bool) {
 	return "", false
 }
 
-// elsewhere says which other node serves what a first frame asks for; nil if that is to be answered here.
+// elsewhere returns the node that serves a first frame's queue, or nil if this node is to answer the frame.
 func (s *session) elsewhere(ctx context.Context, f wire.Frame) *wire.Redirect {
 	name, ok := queueOf(f)
 	if !ok {
 		return nil
 	}
-	if _, _, refused := s.find(ctx, name); refused != nil {
+	if _, _, refused := s.server.locator.find(ctx, name); refused != nil {
 		return refused.To
 	}
 	return nil
 }
 
-// relay is one stream that is forwarded.
+// relay is one forwarded stream.
 type relay struct {
 	*session
-	down   *quic.Stream // of the client
-	up     *quic.Stream // at the node that leads
-	conn   *endpoint.Conn
+	down   *quic.Stream          // from the client
+	up     *quic.Stream          // to the leader
+	conn   *endpoint.Conn        // to the leader
 	theirs *endpoint.BodyStreams // of conn
 	frames *endpoint.FrameStream // reads up
 	bodies sync.WaitGroup
@@ -161,7 +159,7 @@ type relay struct {
 	delivered chan struct{}
 }
 
-// forward serves a stream by one at another node.
+// forward serves a client's stream by relaying it to another node.
 func (s *session) forward(
 	ctx context.Context, down *quic.Stream, in *wire.Reader, first wire.Frame, to *wire.Redirect,
 ) {
@@ -183,16 +181,16 @@ func (s *session) forward(
 	})()
 	var asking sync.WaitGroup
 	asking.Go(func() {
-		if err := r.ask(ctx, in); err != nil {
-			r.up.CancelWrite(0) // the client broke off, or the leader is gone: the answers end
+		if err := r.relayRequests(ctx, in); err != nil {
+			r.up.CancelWrite(0) // the client aborted, or the leader is gone
 			return
 		}
-		_ = r.up.Close() // after an error there is nothing to end
+		_ = r.up.Close() // an error means that the stream has ended already
 	})
 	listening, left := context.WithCancel(ctx)
 	defer left()
 	defer context.AfterFunc(down.Context(), left)()
-	ended := r.answer(listening, out, answer)
+	ended := r.relayResponses(listening, out, answer)
 	if _, peek := first.(*wire.OpenPeek); peek && ended == nil && r.delivered != nil {
 		<-r.delivered // the leader is done before the client has read the last bodies
 	}
@@ -203,9 +201,9 @@ func (s *session) forward(
 	r.bodies.Wait()
 }
 
-// open opens the stream at the node that leads, which may be another one meanwhile, and returns its first answer.
+// open opens the stream at the leader, following redirects, and returns the leader's first frame.
 func (r *relay) open(ctx context.Context, first wire.Frame, to *wire.Redirect) (*wire.Reader, wire.Frame, *wire.Error) {
-	waiting, cancel := context.WithTimeout(ctx, openTimeout)
+	waiting, cancel := context.WithTimeout(ctx, OpenTimeout)
 	defer cancel()
 	for hops := 1; ; hops++ {
 		out, answer, err := r.openAt(waiting, first, to)
@@ -216,14 +214,14 @@ func (r *relay) open(ctx context.Context, first wire.Frame, to *wire.Redirect) (
 		if !ok {
 			return out, answer, nil
 		}
-		if to = again; hops == hopsMax {
+		if to = again; hops == HopsMax {
 			return nil, nil, to.AsError()
 		}
 	}
 }
 
 func (r *relay) openAt(ctx context.Context, first wire.Frame, to *wire.Redirect) (*wire.Reader, wire.Frame, error) {
-	conn, theirs, err := r.onward.to(ctx, to)
+	conn, theirs, err := r.upstreams.to(ctx, to)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -250,12 +248,12 @@ func (r *relay) openAt(ctx context.Context, first wire.Frame, to *wire.Redirect)
 	return out, answer, err
 }
 
-// ask passes on what the client says, until it ends.
-func (r *relay) ask(ctx context.Context, in *wire.Reader) error {
+// relayRequests copies the client's frames to the leader until the stream ends.
+func (r *relay) relayRequests(ctx context.Context, in *wire.Reader) error {
 	var buf []byte
 	for {
 		f, err := in.Next()
-		if errors.Is(err, io.EOF) || err != nil && r.node.work.Err() != nil {
+		if errors.Is(err, io.EOF) || err != nil && r.server.work.Err() != nil {
 			return write(r.up, buf)
 		}
 		if err != nil {
@@ -274,7 +272,7 @@ func (r *relay) ask(ctx context.Context, in *wire.Reader) error {
 			from := p.Stream
 			p.Stream = uint64(to.StreamID())
 			r.session.bodies.Claim(from)
-			r.bodies.Go(func() { pass(ctx, r.session.bodies, from, to) })
+			r.bodies.Go(func() { relayBody(ctx, r.session.bodies, from, to) })
 		}
 		buf = wire.Append(buf, f)
 		if len(buf) < relayPiece && in.Buffered() {
@@ -287,8 +285,9 @@ func (r *relay) ask(ctx context.Context, in *wire.Reader) error {
 	}
 }
 
-// answer passes on what the leader says, until it ends, and says what the client is to be told at the end.
-func (r *relay) answer(ctx context.Context, out *wire.Reader, f wire.Frame) *wire.Error {
+// relayResponses copies the leader's frames, starting with f, to the client until the stream ends. It returns the error
+// that ends the client's stream, if any.
+func (r *relay) relayResponses(ctx context.Context, out *wire.Reader, f wire.Frame) *wire.Error {
 	var buf []byte
 	for {
 		last := false
@@ -318,8 +317,8 @@ func (r *relay) answer(ctx context.Context, out *wire.Reader, f wire.Frame) *wir
 		}
 		var err error
 		switch f, err = out.Next(); {
-		case errors.Is(err, io.EOF) && r.node.work.Err() != nil:
-			return r.flush(buf, stopping()) // it has answered all that was read here
+		case errors.Is(err, io.EOF) && r.server.work.Err() != nil:
+			return r.flush(buf, stopping()) // the leader has answered all that this node read
 		case errors.Is(err, io.EOF):
 			return r.flush(buf, nil)
 		case err != nil:
@@ -343,20 +342,21 @@ func (r *relay) deliverBody(ctx context.Context, f *wire.Deliver) error {
 		if previous != nil {
 			<-previous // it ends with ctx
 		}
-		pass(ctx, r.theirs, from, to)
+		relayBody(ctx, r.theirs, from, to)
 	})
 	return nil
 }
 
 func (r *relay) flush(buf []byte, end *wire.Error) *wire.Error {
 	if err := write(r.down, buf); err != nil {
-		return nil // nobody is there to be told
+		return nil // the client is gone
 	}
 	return end
 }
 
-// pass copies a body from the stream of a number to one, and what either side says of it.
-func pass(ctx context.Context, bodies *endpoint.BodyStreams, from uint64, to *quic.SendStream) {
+// relayBody copies the body on the stream numbered from. If either side resets its stream, the other gets the same
+// code.
+func relayBody(ctx context.Context, bodies *endpoint.BodyStreams, from uint64, to *quic.SendStream) {
 	in, err := bodies.Take(ctx, from)
 	if err != nil {
 		to.CancelWrite(quic.StreamErrorCode(wire.BodyBroken))
@@ -372,23 +372,23 @@ func pass(ctx context.Context, bodies *endpoint.BodyStreams, from uint64, to *qu
 		n, err := in.Read(piece)
 		if n > 0 {
 			if _, werr := to.Write(piece[:n]); werr != nil {
-				in.CancelRead(reason(werr))
+				in.CancelRead(remoteCode(werr))
 				return
 			}
 		}
 		if errors.Is(err, io.EOF) {
-			_ = to.Close() // who does not want the end has said so, or is gone
+			_ = to.Close() // fails only if the receiver has stopped the stream or is gone
 			return
 		}
 		if err != nil {
-			to.CancelWrite(reason(err))
+			to.CancelWrite(remoteCode(err))
 			return
 		}
 	}
 }
 
-// reason is the code with which the other side ended a stream.
-func reason(err error) quic.StreamErrorCode {
+// remoteCode returns the code with which the other side ended a stream, or 0.
+func remoteCode(err error) quic.StreamErrorCode {
 	var stopped *quic.StreamError
 	if errors.As(err, &stopped) && stopped.Remote {
 		return stopped.ErrorCode

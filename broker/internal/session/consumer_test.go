@@ -1,0 +1,77 @@
+package session
+
+import (
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weida/broker/queue"
+	"weida/broker/wire"
+)
+
+// unread is a consumer whose deliveries nobody writes.
+func unread() *consumer {
+	c := &consumer{session: &session{server: new(Server), caller: caller{throttle: newThrottle()}}, out: newOutbox()}
+	c.settled = sync.NewCond(&c.mu)
+	return c
+}
+
+// A consumer that settles nothing pays for its deliveries; one that settles half of them does not.
+func TestDeliveriesAheadArePaidFor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const many = 10_000
+		for settles, want := range map[bool]time.Duration{
+			true: 0, false: (many-aheadFree)*messageCost*ThrottleShare - throttleBurst*ThrottleShare,
+		} {
+			c, began := unread(), time.Now()
+			for k := range many {
+				sleep(t.Context(), c.chargeAhead(&queue.Effect{Kind: queue.Assigned}))
+				if settles && k%2 == 0 {
+					c.Settled(wire.Settled{})
+				}
+			}
+			if took := time.Since(began); took != want {
+				t.Errorf("settles: %v; it waited %v, want %v", settles, took, want)
+			}
+		}
+	})
+}
+
+// A key is charged for a stream that ends by its own fault, and not for an error that a correct client retries.
+func TestOnlyFaultsAreBlamed(t *testing.T) {
+	for code, charged := range map[wire.Code]bool{wire.Malformed: true, wire.NotReady: false, wire.LeaderChanged: false} {
+		s := unread().session
+		if s.lastFrame(&wire.Error{Code: code}); (s.throttle.limiter.Tokens() < float64(throttleBurst)) != charged {
+			t.Errorf("%v: want the key to be charged: %v", code, charged)
+		}
+	}
+}
+
+// A client that guessed unread deliveries and released them could make them pile up without limit.
+func TestUnwrittenDeliveriesCannotBeSettled(t *testing.T) {
+	c := unread()
+	c.Event(queue.Effect{Kind: queue.Assigned})
+	if admitted, stale := c.admitSettle(false); admitted || !stale {
+		t.Errorf("the settle is admitted: %v, stale: %v", admitted, stale)
+	}
+}
+
+// A superseded consumer drops its deliveries and ends, whether or not its client reads.
+func TestSupersededConsumerLetsGo(t *testing.T) {
+	var aborted bool
+	key := newThrottle()
+	s := &session{caller: caller{throttle: key}}
+	c := &consumer{session: s, wakeup: make(chan struct{}, 1), abort: func() { aborted = true }}
+	c.settled = sync.NewCond(&c.mu)
+	for k := range uint64(1000) {
+		c.Event(queue.Effect{Kind: queue.Assigned, Offset: k})
+	}
+	c.Event(queue.Effect{Kind: queue.Superseded})
+	if len(c.events) > 0 || !aborted || c.failed() == nil || c.failed().Code != wire.Superseded {
+		t.Errorf("%d deliveries are kept, stream ended: %v, because of %v", len(c.events), aborted, c.failed())
+	}
+	if debt := key.debt(); debt < 1000*redeliveryCost {
+		t.Errorf("the key's debt is %v for 1000 returned deliveries", debt)
+	}
+}

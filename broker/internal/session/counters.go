@@ -1,0 +1,75 @@
+package session
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"weida/broker/admin"
+	"weida/broker/wire"
+)
+
+// counters count the server's work since it started. The zero value is ready.
+type counters struct {
+	connections   atomic.Uint64
+	accepted      atomic.Uint64 // messages answered, by evidence
+	written       atomic.Uint64
+	flushed       atomic.Uint64
+	replicated    atomic.Uint64
+	below         atomic.Uint64
+	indeterminate atomic.Uint64
+	delivered     atomic.Uint64
+	settled       atomic.Uint64
+	bodyBytes     atomic.Int64 // of large bodies being received
+
+	mu       sync.Mutex
+	refusals map[wire.Code]uint64 // guarded by mu
+}
+
+func (c *counters) refused(code wire.Code) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.refusals == nil {
+		c.refusals = make(map[wire.Code]uint64)
+	}
+	c.refusals[code]++
+}
+
+func (c *counters) confirmed(e wire.Evidence, n uint64) {
+	switch {
+	case e.Replicas == 0:
+		c.accepted.Add(n)
+	case e.Replicas > 1:
+		c.replicated.Add(n)
+	case e.Persistence == wire.Flushed:
+		c.flushed.Add(n)
+	default:
+		c.written.Add(n)
+	}
+}
+
+// Counters returns the counters of connections and messages. It leaves the other fields zero.
+func (s *Server) Counters() admin.Counters {
+	c := &s.counters
+	s.mu.Lock()
+	open := len(s.conns)
+	s.mu.Unlock()
+	out := admin.Counters{
+		Connections: open, ConnectionsTotal: c.connections.Load(),
+		Refusals: make(map[string]uint64),
+		Published: map[string]uint64{
+			wire.Accepted().String():           c.accepted.Load(),
+			wire.Stored(wire.Written).String(): c.written.Load(),
+			wire.Stored(wire.Flushed).String(): c.flushed.Load(),
+			"replicated:flushed":               c.replicated.Load(), // for any number of replicas
+			"below_request":                    c.below.Load(),
+		},
+		Indeterminate: c.indeterminate.Load(), Delivered: c.delivered.Load(), Settled: c.settled.Load(),
+		BodyBytes: uint64(max(0, c.bodyBytes.Load())),
+	}
+	c.mu.Lock()
+	for code, k := range c.refusals {
+		out.Refusals[code.String()] = k
+	}
+	c.mu.Unlock()
+	return out
+}

@@ -1,0 +1,13 @@
+// Package session owns a node's client connections and their streams: producers, consumers, peeks and management
+// requests. It translates frames into calls of package engine, redirects or forwards a stream whose queue has another
+// leader, and limits what each client key may use.
+//
+// A [Server] accepts the connections. It reaches the rest of the node only through its [Options].
+//
+// A publish takes this path:
+//
+//  1. session.stream reads the stream's first frame, and session.produce opens the producer.
+//  2. locator.find returns the queue if this node leads it, and otherwise a redirect.
+//  3. producer.read gathers PUBLISH frames into a batch, and producer.propose hands it to the engine.
+//  4. The engine calls producer.Evidence on the queue's shard, and outbox.run writes the EVIDENCE frame.
+package session

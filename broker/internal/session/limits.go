@@ -1,0 +1,44 @@
+package session
+
+import (
+	"time"
+
+	"weida/broker/queue"
+)
+
+// Limits on clients. broker.Limits documents the exported ones.
+const (
+	// ConnectionsMax limits the connections of a node, and KeyConnectionsMax those of one key from all addresses.
+	ConnectionsMax, KeyConnectionsMax = 1024, 256
+	// InFlightMessagesMax and InFlightBytesMax limit the unanswered messages of a producer's stream.
+	InFlightMessagesMax, InFlightBytesMax = 1024, 16 << 20
+	// PeekMax limits the messages in one response to a peek.
+	PeekMax = 1000
+	// PeekBodiesMax limits the large bodies among them. A peek has no credit, so the client has to buffer them all.
+	PeekBodiesMax = 8
+	// settlesMax limits the unanswered settles of one consumer.
+	settlesMax = 2 * queue.UnsettledMax
+	// OutboxMax is how many bytes of responses may wait for a client before the node stops reading its stream.
+	OutboxMax = 32 << 10
+	// HopsMax is how many redirects a forwarding node follows for one stream.
+	HopsMax = 2
+	// ThrottleShare gives each key 1/ThrottleShare of a CPU for work that brings nobody a message.
+	ThrottleShare = 4
+	// BodyPace is how many bytes of a large body must arrive within each BodyStall.
+	BodyPace, BodyStall = 30 << 10, 30 * time.Second
+	// StreamPiece is the size in bytes of the buffer that copies one large body.
+	StreamPiece = 64 << 10
+
+	// OpenTimeout is how long a new stream may take to send its first frame.
+	OpenTimeout = 10 * time.Second
+	// LeaderTimeout is how long a request waits for a leader to be known.
+	LeaderTimeout = 5 * time.Second
+	// StopTimeout is how long a stopping node waits for responses to be sent and read.
+	StopTimeout = 5 * time.Second
+	// stopLinger is how long a stopping node waits for a client to disconnect once everything is answered.
+	stopLinger = time.Second
+	// ShortagePause is the time between two attempts at a call that found no free descriptor or memory.
+	ShortagePause = 10 * time.Millisecond
+	// repairRetry is the time between two attempts to deliver a message whose body is being repaired.
+	repairRetry = 250 * time.Millisecond
+)

@@ -1,0 +1,377 @@
+package session
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/quic-go/quic-go"
+
+	"weida/broker/engine"
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/raftstore"
+)
+
+// producer is one stream that publishes to one queue.
+type producer struct {
+	session *session
+	queue   *engine.Queue
+	term    *engine.LeaderTerm
+	engine  *engine.Producer
+	out     *outbox
+	reading context.Context // ends with the session, the node's work or the queue, and stops the reading of large bodies
+
+	mu    sync.Mutex
+	count int   // guarded by mu; unanswered messages
+	bytes int64 // guarded by mu; their size
+
+	// The batch being gathered. Only the reading goroutine uses these fields.
+	*batchBuffer
+	messages  []engine.Message
+	size      int64
+	lastBatch int // the length of the previous batch, as a capacity hint
+	void      int // messages refused on admission
+}
+
+// batchBuffer is the memory of one proposal. The group frees it after the entry is written and applied.
+type batchBuffer struct {
+	items  []raftstore.Item
+	bodies []byte // the inline bodies, back to back
+}
+
+var batchBuffers = sync.Pool{New: func() any { return new(batchBuffer) }}
+
+func (p *batchBuffer) free() {
+	clear(p.items)
+	p.items, p.bodies = p.items[:0], p.bodies[:0]
+	batchBuffers.Put(p)
+}
+
+// produce serves a producer's stream. This goroutine reads, a second one writes the responses, and a third waits for a
+// reason to stop reading.
+func (s *session) produce(ctx context.Context, stream *quic.Stream, r *wire.Reader, open wire.OpenProducer) {
+	opening, cancel := openingContext(ctx, stream, &open)
+	defer cancel()
+	p, opened, refused := s.openProducer(opening, open)
+	if refused != nil {
+		if stream.Context().Err() == nil {
+			s.refuse(stream, refused)
+		}
+		return
+	}
+	defer p.leave()
+	reading, stop := context.WithCancel(ctx)
+	p.reading = reading
+	defer stop()
+	defer context.AfterFunc(s.server.work, stop)()
+	p.out.add(opened)
+	p.Flush()
+	var writer, watch sync.WaitGroup
+	writer.Go(func() {
+		if err := p.out.run(stream); err != nil {
+			stream.CancelRead(0) // the client is gone, so end the reader too
+			stream.CancelWrite(0)
+		}
+	})
+	ended := make(chan struct{})
+	watch.Go(func() { p.watch(stream, stop, ended) })
+	err := p.read(ctx, r)
+	answered := p.drain(ctx)
+	if err == nil && answered {
+		err = p.whyEnded()
+	}
+	if err != nil {
+		p.out.add(s.lastFrame(err))
+	}
+	p.out.close()
+	writer.Wait()
+	if err == nil && !answered { // a forwarding node takes a clean close to mean that everything was answered
+		stream.CancelWrite(0)
+	}
+	close(ended)
+	watch.Wait()
+}
+
+// watch stops the reading when the producer is fenced, the leader term ends or the queue closes. Messages that have
+// arrived are still answered. It returns at the latest when ended is closed.
+func (p *producer) watch(stream *quic.Stream, stopBodies func(), ended <-chan struct{}) {
+	code := wire.LeaderChanged
+	for closed := p.engine.Fenced(); ; closed = nil {
+		select {
+		case <-closed:
+			// A client whose writes fail stops waiting for answers soon, and reconnects. It has to learn that it is
+			// fenced, so the stream stays intact until the last answer.
+			stopBodies()
+			if err := stream.SetReadDeadline(time.Now()); err != nil {
+				stream.CancelRead(quic.StreamErrorCode(wire.ProducerFenced))
+			}
+			continue
+		case <-p.queue.Gone():
+			code = wire.QueueDeleted
+		case <-p.term.Done():
+		case <-p.engine.Moved():
+		case <-ended:
+			return
+		}
+		stopBodies()
+		stream.CancelRead(quic.StreamErrorCode(code))
+		limitWrites(stream)
+		return
+	}
+}
+
+// limitWrites gives the client StopTimeout to read the rest, so that it cannot delay whatever waits for the stream to
+// end.
+func limitWrites(stream *quic.Stream) {
+	if err := stream.SetWriteDeadline(time.Now().Add(StopTimeout)); err != nil {
+		stream.CancelWrite(0)
+	}
+}
+
+// whyEnded returns the reason why this node ends the stream, or nil. Every message that was read must have its answer.
+func (p *producer) whyEnded() *wire.Error {
+	select {
+	case <-p.queue.Gone():
+		return p.session.server.locator.gone(p.queue)
+	case <-p.term.Done():
+		return p.session.server.locator.moved(p.queue)
+	case <-p.engine.Moved():
+		return p.session.server.locator.moved(p.queue)
+	default:
+	}
+	if err := p.engine.FenceErr(); err != nil {
+		return err // like Stopping, it tells the client that unanswered messages were not stored
+	}
+	if p.session.server.work.Err() != nil {
+		return stopping() // tells the client that unanswered messages were not read
+	}
+	return nil
+}
+
+// openProducer admits the stream. A producer with an id is first registered in the queue's log.
+func (s *session) openProducer(ctx context.Context, open wire.OpenProducer) (*producer, *wire.Opened, *wire.Error) {
+	q, term, refused := s.server.locator.find(ctx, open.Queue)
+	if refused != nil {
+		return nil, nil, refused
+	}
+	p := &producer{session: s, queue: q, term: term, out: newOutbox(), batchBuffer: batchBuffers.Get().(*batchBuffer)}
+	if p.engine, refused = q.NewProducer(term, open.Want, p); refused != nil {
+		return nil, nil, refused
+	}
+	opened := &wire.Opened{
+		Offer: q.Offer(), MessageMax: uint64(q.MessageMax(s.server.o.MessageMax)),
+		InFlight: InFlightMessagesMax, InFlightSize: InFlightBytesMax,
+	}
+	if !q.Enter() {
+		return nil, nil, s.server.locator.gone(q)
+	}
+	if open.Producer != "" {
+		if refused := p.register(ctx, open, opened); refused != nil {
+			p.leave()
+			return nil, nil, refused
+		}
+	}
+	return p, opened, nil
+}
+
+// read reads messages until the stream ends. It returns an error if the client violated the protocol.
+func (p *producer) read(ctx context.Context, r *wire.Reader) *wire.Error {
+	for {
+		if !r.Buffered() {
+			p.propose(ctx)
+		}
+		p.out.await()
+		f, err := r.Next()
+		if err != nil {
+			p.propose(ctx)
+			return readError(err)
+		}
+		m, ok := f.(*wire.Publish)
+		if !ok {
+			p.propose(ctx)
+			return &wire.Error{Code: wire.Malformed, Detail: "A producer's stream carries only PUBLISH frames"}
+		}
+		if err := p.engine.CheckOrder(m.Seq); err != nil {
+			p.propose(ctx)
+			return err
+		}
+		p.publish(ctx, m)
+	}
+}
+
+// publish adds one message to the batch, or refuses it at once.
+func (p *producer) publish(ctx context.Context, m *wire.Publish) {
+	msg, err := p.engine.Admit(m, p.session.server.o.MessageMax)
+	if err == nil {
+		err = p.reserve(msg.Size)
+	}
+	if err != nil {
+		p.refused(msg.Seq, err)
+		p.Flush()
+		if p.void++; p.void%voidFrames == 0 {
+			p.session.throttle.pay(ctx, voidFrames*voidCost)
+		}
+		if m.Large {
+			p.session.refuseBody(p.reading, m.Stream, err.Code)
+		}
+		return
+	}
+	item := raftstore.Item{Command: p.engine.Command(m), HasBody: true}
+	if m.Large {
+		p.propose(ctx) // earlier messages must not wait for this body
+		body, err := p.receive(m)
+		if err != nil {
+			p.engine.RefuseBody(msg, err)
+			p.Flush()
+			return
+		}
+		item.Large = body
+	} else {
+		item.Inline = m.Body // copied below, once its batch is known
+	}
+	cost := int64(item.Size())
+	if len(p.items) == engine.BatchMax || p.size+cost > raftstore.MaxBatchBytes {
+		p.propose(ctx)
+	}
+	if !m.Large {
+		start := len(p.bodies)
+		p.bodies = append(p.bodies, m.Body...) // if this reallocates, earlier items keep the old array
+		item.Inline = p.bodies[start:len(p.bodies):len(p.bodies)]
+	}
+	if p.messages == nil {
+		p.messages = make([]engine.Message, 0, p.lastBatch)
+	}
+	p.items = append(p.items, item)
+	p.messages = append(p.messages, msg)
+	p.size += cost
+}
+
+// reserve counts a message against the stream's in-flight limit.
+func (p *producer) reserve(size int64) *wire.Error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.count >= InFlightMessagesMax || p.bytes+size > InFlightBytesMax {
+		return &wire.Error{Code: wire.InFlightExceeded}
+	}
+	p.count++
+	p.bytes += size
+	return nil
+}
+
+// propose hands the gathered batch to the engine. While the group's inbox is full it blocks, so the stream is not read.
+func (p *producer) propose(ctx context.Context) {
+	if len(p.items) == 0 {
+		return
+	}
+	taken, items, messages := p.batchBuffer, p.items, p.messages
+	p.batchBuffer, p.messages, p.size, p.lastBatch = batchBuffers.Get().(*batchBuffer), nil, 0, len(items)
+	p.engine.Publish(ctx, engine.Batch{Messages: messages, Items: items, Free: taken.free})
+}
+
+// openingContext bounds the opening of a stream. For a producer with an id it ends when the client abandons the stream:
+// a late registration would fence the client's next stream.
+func openingContext(ctx context.Context, stream *quic.Stream, first wire.Frame) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	if open, ok := first.(*wire.OpenProducer); !ok || open.Producer == "" {
+		return ctx, cancel
+	}
+	if stream.Context().Err() != nil {
+		cancel()
+	}
+	stop := context.AfterFunc(stream.Context(), cancel)
+	return ctx, func() { stop(); cancel() }
+}
+
+// register makes the stream the holder of its producer id.
+func (p *producer) register(ctx context.Context, open wire.OpenProducer, opened *wire.Opened) (err *wire.Error) {
+	s := p.session
+	claim := engine.Claim{
+		ID: open.Producer, Client: s.peer, Instance: open.Instance, Resume: open.Resume,
+		ClusterVersion: s.server.o.ClusterVersion(),
+	}
+	opened.Low, opened.Next, err = p.engine.Register(ctx, claim,
+		func(ctx context.Context, c queue.Command) (queue.Effect, *wire.Error) {
+			return s.server.locator.ask(ctx, p.queue, c)
+		})
+	return err
+}
+
+// leave releases what openProducer took.
+func (p *producer) leave() {
+	p.engine.Close()
+	p.queue.Leave()
+}
+
+// drain waits until every message is answered, or can no longer be answered here. It returns false if ctx ends first.
+func (p *producer) drain(ctx context.Context) bool {
+	for {
+		progress := p.queue.Progress()
+		p.mu.Lock()
+		n := p.count
+		p.mu.Unlock()
+		if n == 0 {
+			return true
+		}
+		select {
+		case <-progress:
+		case <-p.term.Done(): // the remaining messages get no answer from this node
+			return true
+		case <-p.engine.Moved():
+			return true
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// answered releases messages from the stream's in-flight limit.
+func (p *producer) answered(count int, bytes int64) {
+	p.mu.Lock()
+	p.count -= count
+	p.bytes -= bytes
+	p.mu.Unlock()
+}
+
+// Flush implements engine.ProducerStream.
+func (p *producer) Flush() { p.out.wake() }
+
+// Evidence implements engine.ProducerStream.
+func (p *producer) Evidence(f wire.EvidenceFrame, bytes int64) {
+	p.answered(int(f.Count), bytes)
+	p.session.server.counters.confirmed(f.Evidence, f.Count)
+	p.out.evidence(f)
+}
+
+// Refused implements engine.ProducerStream.
+func (p *producer) Refused(m engine.Message, why *wire.Error) {
+	p.answered(1, m.Size)
+	p.refused(m.Seq, why)
+}
+
+func (p *producer) refused(seq uint64, err *wire.Error) {
+	p.session.server.counters.refused(err.Code)
+	p.out.add(&wire.Refused{Seq: seq, Code: err.Code, Detail: clip(err.Detail)})
+}
+
+// Indeterminate implements engine.ProducerStream.
+func (p *producer) Indeterminate(m engine.Message, why *wire.Error) {
+	p.answered(1, m.Size)
+	p.session.server.counters.indeterminate.Add(1)
+	p.out.add(&wire.Indeterminate{Seq: m.Seq, Code: why.Code, Detail: why.Detail})
+}
+
+// Below implements engine.ProducerStream.
+func (p *producer) Below(m engine.Message, f *wire.Below) {
+	p.answered(1, m.Size)
+	p.session.server.counters.below.Add(1)
+	p.out.add(f)
+}
+
+// Explain implements engine.ProducerStream.
+func (p *producer) Explain(err error) (why *wire.Error, moved bool) {
+	l := &p.session.server.locator
+	return l.refusal(p.queue, err), p.queue.LedElsewhere(err) || l.closedHere(err)
+}
+
+func clip(s string) string { return s[:min(len(s), wire.DetailMax)] }

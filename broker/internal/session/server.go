@@ -1,0 +1,179 @@
+package session
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"weida/broker/endpoint"
+	"weida/broker/wire"
+)
+
+// Options connect a Server to its node. All but InlineBodies are required.
+type Options struct {
+	Log        *slog.Logger
+	Identity   *endpoint.Identity // the node's key, which it presents when it forwards a stream
+	MessageMax int64              // the node's limit on a body, in bytes
+	Queues     Queues
+	Router     Router
+	// Principal returns the identity that a connection's key acts as. That is the key itself, except for connectors.
+	Principal func(endpoint.Fingerprint) endpoint.Fingerprint
+	// Role returns the role of a client that another node forwards for, or false if this node does not trust it.
+	Role func(endpoint.Fingerprint) (endpoint.Role, bool)
+	// ClusterVersion returns the cluster version, which selects the form of a producer's registration.
+	ClusterVersion func() uint32
+	// InlineBodies counts the small messages that the node has written. Large bodies are paced while it rises. If it is
+	// nil, they are never paced.
+	InlineBodies func() uint64
+}
+
+// Server serves a node's client connections. Its methods may be called from any goroutine.
+type Server struct {
+	o        Options
+	locator  locator
+	counters counters
+	warn     rate.Sometimes // keeps a client that retries from filling the log
+
+	ctx      context.Context // ends when the remaining streams must end
+	cancel   context.CancelFunc
+	work     context.Context // ends earlier, when the server takes no new work
+	stopWork context.CancelFunc
+	served   sync.WaitGroup
+
+	mu    sync.Mutex
+	conns map[*endpoint.Conn]bool             // guarded by mu
+	keys  map[endpoint.Fingerprint]*clientKey // guarded by mu; bounded, because only trusted keys are added
+}
+
+// clientKey is what all connections of one key share.
+type clientKey struct {
+	conns    int // guarded by Server.mu
+	throttle *throttle
+}
+
+// NewServer returns a server that has no connections yet.
+func NewServer(o Options) *Server {
+	s := &Server{
+		o: o, warn: rate.Sometimes{Interval: time.Second},
+		conns: make(map[*endpoint.Conn]bool), keys: make(map[endpoint.Fingerprint]*clientKey),
+	}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.work, s.stopWork = context.WithCancel(s.ctx)
+	s.locator = locator{queues: o.Queues, router: o.Router, work: s.work}
+	return s
+}
+
+// Start accepts connections in the background until Stop. Nodes and clients share one port, so each connection is first
+// offered to takePeer, which returns true if it takes the connection.
+func (s *Server) Start(l *endpoint.Listener, takePeer func(*endpoint.Conn) bool) {
+	s.served.Go(func() {
+		for {
+			conn, err := l.Accept(s.work)
+			if err != nil {
+				return // the server has stopped; a peer's fault never makes Accept fail
+			}
+			if !takePeer(conn) {
+				s.accept(conn)
+			}
+		}
+	})
+}
+
+func (s *Server) accept(conn *endpoint.Conn) {
+	key, why := s.enter(conn)
+	if why != nil {
+		s.counters.refused(why.Code)
+		s.warn.Do(func() { s.o.Log.Warn("a connection was refused", "key", conn.Peer().String(), "err", why) })
+		conn.Refuse(uint64(why.Code), why.Detail)
+		return
+	}
+	s.counters.connections.Add(1)
+	c := &session{
+		server: s, conn: conn, bodies: new(endpoint.BodyStreams), upstreams: newUpstreams(s.o.Identity, s.o.Router),
+		caller: caller{peer: s.o.Principal(conn.Peer()), role: conn.Role(), throttle: key.throttle},
+	}
+	s.served.Go(func() {
+		c.serve(s.ctx)
+		s.leave(conn)
+	})
+}
+
+// HandshakeRefused counts and logs a handshake that failed because the peer's key is not trusted.
+func (s *Server) HandshakeRefused(err error) {
+	s.counters.refused(wire.NotAllowed)
+	s.warn.Do(func() { s.o.Log.Warn("a peer was turned away", "err", err) })
+}
+
+// enter counts a connection against the limits of the node and of its key, or refuses it.
+func (s *Server) enter(conn *endpoint.Conn) (*clientKey, *wire.Error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	key := s.keyLocked(conn.Peer())
+	switch {
+	case s.work.Err() != nil:
+		return nil, stopping()
+	case len(s.conns) >= ConnectionsMax:
+		return nil, &wire.Error{Code: wire.Overloaded, Detail: fmt.Sprintf(
+			"The node has %d connections, and takes no more", ConnectionsMax)}
+	case key.conns >= KeyConnectionsMax && conn.Role() != endpoint.RoleNode: // a node has one per forwarded client
+		return nil, &wire.Error{Code: wire.Overloaded, Detail: fmt.Sprintf(
+			"This key has %d connections, and may have no more", KeyConnectionsMax)}
+	}
+	s.conns[conn] = true
+	key.conns++
+	return key, nil
+}
+
+func (s *Server) leave(conn *endpoint.Conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.conns, conn)
+	s.keys[conn.Peer()].conns--
+}
+
+func (s *Server) keyLocked(f endpoint.Fingerprint) *clientKey {
+	if s.keys[f] == nil {
+		s.keys[f] = &clientKey{throttle: newThrottle()}
+	}
+	return s.keys[f]
+}
+
+func (s *Server) throttle(f endpoint.Fingerprint) *throttle {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.keyLocked(f).throttle
+}
+
+// Context ends when Stop is called.
+func (s *Server) Context() context.Context { return s.work }
+
+// Stop makes the server take no new work. Streams answer what they have read, and then end.
+func (s *Server) Stop() { s.stopWork() }
+
+// Close stops the server, waits up to StopTimeout for the streams to end, and then closes the remaining connections.
+func (s *Server) Close() {
+	s.Stop()
+	idle := make(chan struct{})
+	go func() { s.served.Wait(); close(idle) }()
+	select {
+	case <-idle:
+	case <-time.After(StopTimeout):
+		s.o.Log.Warn("sessions did not end in time; their unanswered messages are indeterminate")
+	}
+	s.cancel()
+	s.Disconnect()
+	<-idle
+}
+
+// Disconnect closes all client connections.
+func (s *Server) Disconnect() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c := range s.conns {
+		c.Close()
+	}
+}

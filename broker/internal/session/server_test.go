@@ -1,0 +1,176 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quic-go/quic-go"
+
+	"weida/broker/endpoint"
+	"weida/broker/wire"
+)
+
+// listening is a server on a loopback port that leads the queue "demo" and trusts two client keys.
+type listening struct {
+	*scriptedGroup
+	addr    string
+	trust   *endpoint.Trust
+	clients [2]*endpoint.Identity
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func listen(t *testing.T) *listening {
+	node := must(endpoint.NewIdentity("node"))
+	l := &listening{
+		scriptedGroup: newScriptedGroup(t, 3),
+		trust:         endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{node.Fingerprint(): endpoint.RoleNode}),
+	}
+	roles := make(map[endpoint.Fingerprint]endpoint.Role)
+	for i := range l.clients {
+		l.clients[i] = must(endpoint.NewIdentity("client"))
+		roles[l.clients[i].Fingerprint()] = endpoint.RoleClient
+	}
+	listener := must(endpoint.Listen(endpoint.ListenOptions{
+		Addr: "127.0.0.1:0", Identity: node, Trust: endpoint.NewTrust(roles), Connections: ConnectionsMax,
+	}))
+	l.addr = listener.Addr().String()
+	l.leads(5)
+	l.server.Start(listener, func(*endpoint.Conn) bool { return false })
+	t.Cleanup(func() {
+		l.follows(6, 0) // ends the streams that wait for a commit
+		l.server.Close()
+		if err := listener.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return l
+}
+
+func (l *listening) dial(t *testing.T, client int) *endpoint.Conn {
+	o := endpoint.DialOptions{Identity: l.clients[client], Trust: l.trust}
+	conn, err := endpoint.Dial(t.Context(), l.addr, o)
+	for tries := 0; err != nil && tries < 20; tries++ { // a handshake can time out on a slow machine
+		conn, err = endpoint.Dial(t.Context(), l.addr, o)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(conn.Close)
+	return conn
+}
+
+// clientStream is one stream as a client sees it.
+type clientStream struct {
+	stream *quic.Stream
+	in     *wire.Reader
+}
+
+func openStream(t *testing.T, conn *endpoint.Conn, first wire.Frame) clientStream {
+	stream := must(conn.OpenStreamSync(t.Context()))
+	s := clientStream{stream, wire.NewReader(stream)}
+	s.send(first)
+	return s
+}
+
+func (s clientStream) send(f wire.Frame) { must(s.stream.Write(wire.Append(nil, f))) }
+
+func receive[T wire.Frame](t *testing.T, s clientStream) T {
+	t.Helper()
+	f, err := s.in.Next()
+	got, ok := f.(T)
+	if !ok {
+		t.Fatalf("received %+v, %v; want a %T", f, err, got)
+	}
+	return got
+}
+
+// One key cannot take all connections: beyond its limit it is refused, and other keys still connect.
+func TestConnectionsOfOneKeyAreBounded(t *testing.T) {
+	l := listen(t)
+	var conns []*endpoint.Conn // of the zero key, and never connected
+	for range KeyConnectionsMax {
+		conns = append(conns, new(endpoint.Conn))
+		if _, why := l.server.enter(conns[len(conns)-1]); why != nil {
+			t.Fatalf("connection %d is refused: %v", len(conns), why)
+		}
+	}
+	if _, why := l.server.enter(new(endpoint.Conn)); why == nil || why.Code != wire.Overloaded {
+		t.Errorf("one more: %v", why)
+	}
+	receive[*wire.Opened](t, openStream(t, l.dial(t, 0), &wire.OpenProducer{Queue: "demo", Want: storedWritten}))
+
+	l.server.mu.Lock()
+	l.server.keyLocked(l.clients[1].Fingerprint()).conns = KeyConnectionsMax
+	l.server.mu.Unlock()
+	conn := l.dial(t, 1)
+	<-conn.Context().Done()
+	var closed *quic.ApplicationError
+	if err := context.Cause(conn.Context()); !errors.As(err, &closed) || closed.ErrorCode != 2003 ||
+		!strings.Contains(closed.ErrorMessage, "256") {
+		t.Errorf("the connection ended with %v", err)
+	}
+	for _, c := range conns {
+		l.server.leave(c)
+	}
+	if n := l.server.keys[endpoint.Fingerprint{}].conns; n != 0 {
+		t.Errorf("%d connections are counted for a key that has none", n)
+	}
+}
+
+// While a key is in debt, its new streams and its frames without effect wait. Its publishes are still answered.
+func TestKeyInDebtWaits(t *testing.T) {
+	l := listen(t)
+	conn := l.dial(t, 0)
+	p := openStream(t, conn, &wire.OpenProducer{Queue: "demo", Want: wire.Accepted()})
+	receive[*wire.Opened](t, p)
+	c := openStream(t, conn, &wire.OpenConsumer{Queue: "demo", Subscription: "s"})
+	for l.append() == 0 {
+		time.Sleep(time.Millisecond)
+	}
+	l.commit(l.last())
+	receive[*wire.Opened](t, c)
+
+	key := l.server.throttle(l.clients[0].Fingerprint())
+	const debt = 300 * time.Millisecond
+	requests := map[string]func(){
+		"a stream": func() {
+			f := receive[*wire.ErrorFrame](t, openStream(t, conn, &wire.OpenPeek{Queue: "nope"}))
+			if f.Code != wire.UnknownQueue {
+				t.Errorf("%+v", f)
+			}
+		},
+		"frames without effect": func() {
+			const settles = voidFrames + 3 // the last ones are answered after the wait
+			for k := range uint64(settles) {
+				c.send(&wire.Settle{Offset: 1 << 40, Attempt: k + 1, Term: 1, Verb: wire.Accept})
+			}
+			for range settles {
+				if f := receive[*wire.Settled](t, c); f.Code != wire.StaleSettle {
+					t.Fatalf("%+v", f)
+				}
+			}
+		},
+	}
+	for name, request := range requests {
+		from := time.Now()
+		key.charge(debt / ThrottleShare)
+		if request(); time.Since(from) < debt-throttleBurst*ThrottleShare {
+			t.Errorf("%s did not wait", name)
+		}
+	}
+
+	key.charge(time.Minute)
+	p.send(&wire.Publish{Seq: 1, Low: 1, Body: []byte("x")})
+	if receive[*wire.EvidenceFrame](t, p); key.debt() == 0 {
+		t.Error("a publish waited until the key's debt was paid")
+	}
+}

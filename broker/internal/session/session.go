@@ -1,0 +1,194 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/quic-go/quic-go"
+
+	"weida/broker/endpoint"
+	"weida/broker/wire"
+)
+
+// session is one client connection. A stream that starts with SINGLE or FORWARDED gets a copy with another caller.
+type session struct {
+	server    *Server
+	conn      *endpoint.Conn
+	bodies    *endpoint.BodyStreams
+	upstreams *upstreams
+	caller
+}
+
+// caller is the client that a stream acts for: the connection's peer, or the client of a node that forwards.
+type caller struct {
+	peer     endpoint.Fingerprint
+	role     endpoint.Role
+	throttle *throttle // shared by all connections of the key
+	single   bool      // the client sent SINGLE: forward its stream instead of redirecting it
+}
+
+// serve runs each stream on its own goroutine until the connection ends. When the node stops, the streams answer what
+// they have read, and the client gets time to read that before the connection closes.
+func (s *session) serve(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
+	conn := s.conn
+	var streams, bodies sync.WaitGroup
+	bodies.Go(func() { s.bodies.Serve(ctx, conn) })
+	for {
+		stream, err := conn.AcceptStream(s.server.work)
+		if err != nil {
+			break
+		}
+		streams.Go(func() { s.stream(ctx, stream) })
+	}
+	if s.server.work.Err() != nil && conn.Context().Err() == nil { // the node stops
+		streams.Wait()
+		select {
+		case <-conn.Context().Done():
+		case <-ctx.Done():
+		case <-time.After(stopLinger):
+		}
+	}
+	cancel()
+	conn.Close()
+	streams.Wait()
+	bodies.Wait()
+	s.upstreams.close()
+}
+
+// stopping returns the error for a stream that ends because the node stops.
+func stopping() *wire.Error { return &wire.Error{Code: wire.Stopping} }
+
+// stream serves one stream. Its first frame says what it is for.
+func (s *session) stream(ctx context.Context, stream *quic.Stream) {
+	defer stream.ReleaseStreamCredit()
+	defer stream.CancelRead(0)
+	defer func() { _ = stream.Close() }() // fails only if the stream has ended already
+	// A stopping node reads what has arrived, and no more.
+	defer context.AfterFunc(s.server.work, func() { stream.CancelRead(quic.StreamErrorCode(wire.Stopping)) })()
+	s.throttle.pay(ctx, streamCost)
+	frames := s.bodies.Frames(stream)
+	r := wire.NewReader(frames)
+	r.Trickled = func() { sleep(ctx, trickleWait) } // wait for more bytes, so that one wake-up reads many
+	if err := stream.SetReadDeadline(time.Now().Add(OpenTimeout)); err != nil {
+		return
+	}
+	as, f, refused := s.first(r)
+	if refused != nil {
+		s.refuse(stream, refused)
+		return
+	}
+	if f == nil {
+		if s.role != endpoint.RoleNode && s.conn.Context().Err() == nil {
+			s.throttle.chargeLater(faultCost)
+		}
+		return
+	}
+	if err := stream.SetReadDeadline(time.Time{}); err != nil {
+		return
+	}
+	if _, publishes := f.(*wire.OpenProducer); publishes {
+		frames.Watch()
+		defer frames.End()
+	}
+	if as.single {
+		if to := as.elsewhere(ctx, f); to != nil {
+			as.forward(ctx, stream, r, f, to)
+			return
+		}
+	}
+	as.dispatch(ctx, stream, r, f)
+}
+
+// first reads a stream's first frame, and the SINGLE or FORWARDED before it. It returns the session that serves the
+// stream. If the stream just ended, both the frame and the error are nil.
+func (s *session) first(r *wire.Reader) (as *session, f wire.Frame, refused *wire.Error) {
+	as = s
+	f, err := r.Next()
+	switch before := f.(type) {
+	case *wire.Single:
+		as = new(*s)
+		as.single = true
+		f, err = r.Next()
+	case *wire.Forwarded:
+		if as, refused = s.forwarded(before); refused != nil {
+			return nil, nil, refused
+		}
+		f, err = r.Next()
+	default:
+		if s.role == endpoint.RoleNode {
+			return nil, nil, &wire.Error{Code: wire.NotAllowed, Detail: "A node may only forward a client's streams"}
+		}
+	}
+	switch {
+	case err != nil && s.server.work.Err() != nil:
+		return nil, nil, stopping()
+	case err != nil:
+		return nil, nil, readError(err)
+	}
+	return as, f, nil
+}
+
+func (s *session) dispatch(ctx context.Context, stream *quic.Stream, r *wire.Reader, f wire.Frame) {
+	switch f := f.(type) {
+	case *wire.OpenProducer:
+		s.produce(ctx, stream, r, *f)
+	case *wire.OpenConsumer:
+		s.consume(ctx, stream, r, *f)
+	case *wire.OpenPeek:
+		s.peek(ctx, stream, *f)
+	case *wire.Purge:
+		s.purge(ctx, stream, *f)
+	case *wire.Unsubscribe:
+		s.unsubscribe(ctx, stream, *f)
+	case *wire.Retire:
+		s.retire(ctx, stream, *f)
+	default:
+		s.refuse(stream, &wire.Error{Code: wire.Malformed, Detail: "A stream cannot start with " + f.Type().String()})
+	}
+}
+
+// lastFrame returns the frame that ends a stream with err. It charges the client's key if the client is at fault.
+func (s *session) lastFrame(err *wire.Error) wire.Frame {
+	s.throttle.blame(err.Code)
+	if s.single && err.To != nil {
+		return &wire.ErrorFrame{Code: err.Code, Detail: clip(err.Detail)}
+	}
+	return err.Frame()
+}
+
+// refuse ends a stream with an error frame. It does nothing if err is nil.
+func (s *session) refuse(w io.Writer, err *wire.Error) {
+	if err == nil {
+		return
+	}
+	s.server.counters.refused(err.Code)
+	if _, werr := w.Write(wire.Append(nil, s.lastFrame(err))); werr != nil {
+		s.server.o.Log.Debug("error frame not delivered", "code", err.Code.String(), "err", werr)
+	}
+}
+
+// readError returns the error for a client whose stream could not be read, or nil if the stream just ended.
+func readError(err error) *wire.Error {
+	var format *wire.FormatError
+	if errors.As(err, &format) {
+		return &wire.Error{Code: wire.Malformed, Detail: format.Error()}
+	}
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		return &wire.Error{Code: wire.Malformed, Detail: "The stream ended inside a frame"}
+	}
+	return nil
+}
+
+// refuseBody stops the stream of a large body that will not be read.
+func (s *session) refuseBody(ctx context.Context, id uint64, code wire.Code) {
+	ctx, cancel := context.WithTimeout(ctx, BodyStall)
+	defer cancel()
+	if body, err := s.bodies.Take(ctx, id); err == nil {
+		body.CancelRead(quic.StreamErrorCode(code))
+		body.ReleaseStreamCredit()
+	}
+}
