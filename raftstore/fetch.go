@@ -6,6 +6,7 @@ import (
 
 	"weida/fsync"
 	"weida/raftstore/internal/codec"
+	"weida/raftstore/internal/staging"
 	"weida/segment"
 	"weida/wal"
 )
@@ -132,15 +133,15 @@ type standing struct {
 	applied Index
 	last    Index
 	term    func(Index) (Term, bool) // of an entry in the log; false if it is trimmed or not there
-	held    func(BodyRef) (payload []byte, d Digest, ok bool)
+	held    func(BodyRef) staging.Content
 }
 
 // answers are the frames for what the job did not find in the log: from the room, as settled, or as absent.
 func (f *fetched) answers(s *standing) [][]byte {
 	var settled, absent []BodyRef
 	for _, w := range f.missing {
-		if body, d, ok := s.held(w.Body.Ref); ok && (w.Loose || d == w.Body.Digest) {
-			f.frames = append(f.frames, codec.AppendBody(nil, w.Body.Ref, d, body))
+		if c := s.held(w.Body.Ref); c.Inline && (w.Loose || c.Digest == w.Body.Digest) {
+			f.frames = append(f.frames, codec.AppendBody(nil, w.Body.Ref, c.Digest, c.Payload))
 		} else if s.letGo(&w) {
 			settled = append(settled, w.Body.Ref)
 		} else {

@@ -8,6 +8,7 @@ import (
 
 	"weida/raftstore/internal/codec"
 	"weida/raftstore/internal/fixture"
+	"weida/raftstore/internal/staging"
 	"weida/segment"
 	"weida/wal"
 )
@@ -111,8 +112,9 @@ func TestFetch(t *testing.T) {
 	s := standing{
 		leads: true, settled: 8, applied: 8, last: 10,
 		term: func(i Index) (Term, bool) { return map[Index]Term{1: 2, 9: 3, 10: 3}[i], i == 1 || i == 9 || i == 10 },
-		held: func(r BodyRef) ([]byte, Digest, bool) {
-			return fixture.Body(r, 10), segment.DigestOf(fixture.Body(r, 10)), r == waits.Ref
+		held: func(r BodyRef) staging.Content {
+			body := fixture.Body(r, 10)
+			return staging.Content{Inline: r == waits.Ref, Payload: body, Digest: segment.DigestOf(body)}
 		},
 	}
 	bodies, settled, absent, at := kindsOf(t, found.answers(&s))

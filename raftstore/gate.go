@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"weida/fsync"
+	"weida/raftstore/internal/staging"
 	"weida/segment"
 	"weida/wal"
 )
@@ -15,7 +16,7 @@ import (
 // dropped as if the network had lost it. Everything else passes: holding back heartbeats or votes would wedge the
 // group, and so would holding back the answers to an append that was stepped.
 type gate struct {
-	room    *room
+	room    *staging.Area
 	waiting []inboundMessage // appends for which something is missing, in order of their coming
 	bytes   int
 	now     int // ticks
@@ -151,7 +152,7 @@ func (r *replica) fitting(m *raftpb.Message) (n int, cost int64, why error) {
 // fed reports whether every body that an entry names is here; what is missing is asked for.
 func (r *replica) fed(e *raftpb.Entry) bool {
 	s := fromRaftEntry(e)
-	return off.gate || r.gate.room.ready(&s)
+	return off.gate || r.gate.room.Ready(&s)
 }
 
 // feed asks for what the entries behind one that has to wait are missing, so that they wait together.
@@ -234,7 +235,7 @@ func (g *gate) drop() { g.waiting, g.since, g.bytes = nil, nil, 0 }
 func (g *gate) clear() {
 	g.drop()
 	if g.room != nil {
-		g.room.clear()
+		g.room.Clear()
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"weida/raftstore/internal/base"
 	"weida/raftstore/internal/codec"
+	"weida/raftstore/internal/staging"
 )
 
 // far is what a host has for what is long and goes to other nodes or comes from them.
@@ -15,7 +16,7 @@ type far struct {
 	transferSender *transferSender
 	pushes         pushes
 	receiveLimit   receiveLimit
-	rooms          roomBudget
+	rooms          staging.Budget
 }
 
 const (
@@ -34,7 +35,7 @@ func (f *far) init(o *HostOptions) {
 	f.transferSender = newCourier(o.Transport, f.pool.Submit, o.Transfers, perTick)
 	f.pushes.transport, f.pushes.pool = o.Transport, &f.pool
 	f.receiveLimit.bodiesMax, f.receiveLimit.snapshotsMax = dockBodies, dockSnapshots
-	f.rooms.limit = o.RoomBytes
+	f.rooms.Limit = o.RoomBytes
 }
 
 func (f *far) tick() {

@@ -182,7 +182,7 @@ func (in *install) append() error {
 	r := in.s.r
 	came := false
 	for _, c := range in.open {
-		came = came || r.gate.room.came(c.Ref)
+		came = came || r.gate.room.Peek(c.Ref).Arrived()
 	}
 	if !came {
 		return nil
@@ -193,7 +193,9 @@ func (in *install) append() error {
 	var a wal.Append
 	var here, left []segment.Commit
 	for _, c := range in.open {
-		if a.Size()+segment.SizeOf(codec.RefSize+segment.InlineMax) <= segment.BatchMax && r.gate.room.giveLoose(c.Ref, &a) {
+		fits := a.Size()+segment.SizeOf(codec.RefSize+segment.InlineMax) <= segment.BatchMax
+		if fits && r.gate.room.Peek(c.Ref).Arrived() {
+			r.gate.room.TakeBody(c.Ref, &a)
 			here = append(here, c)
 		} else {
 			left = append(left, c)
@@ -217,7 +219,7 @@ func (in *install) append() error {
 func (in *install) look() {
 	r := in.s.r
 	for _, c := range in.open {
-		r.gate.room.want(in.from.mark.Index, c)
+		r.gate.room.WantLoose(in.from.mark.Index, c)
 	}
 	for n := 0; n < installLook && len(in.open) < installOpen && in.run < len(in.from.runs); n++ {
 		run := &in.from.runs[in.run]
@@ -231,7 +233,7 @@ func (in *install) look() {
 			r.log.Retain(c.Ref) // or a tombstone is here
 			continue
 		}
-		r.gate.room.want(in.from.mark.Index, c)
+		r.gate.room.WantLoose(in.from.mark.Index, c)
 		in.open = append(in.open, c)
 	}
 	if in.run < len(in.from.runs) && len(in.open) < installOpen {

@@ -43,16 +43,13 @@ func (r *replica) mendBodies() {
 			continue
 		}
 		r.askAgain(m)
-		it := r.gate.room.items[m.Ref]
+		it := r.gate.room.Peek(m.Ref)
 		switch {
-		case it == nil || !it.arrived():
-		case it.settled != 0: // it is released here, too, as soon as what settled it is applied
-			r.gate.room.remove(it)
-		case it.file != nil:
-			f := it.file
-			it.file = nil
-			r.gate.room.remove(it)
-			err := r.log.Replace(f)
+		case !it.Arrived():
+		case it.Settled != 0: // it is released here, too, as soon as what settled it is applied
+			r.gate.room.Remove(m.Ref)
+		case it.File != nil:
+			err := r.log.Replace(r.gate.room.Remove(m.Ref).File)
 			if errors.Is(err, wal.ErrNotReady) {
 				continue // the body is asked for again
 			}
@@ -62,9 +59,9 @@ func (r *replica) mendBodies() {
 			}
 			m.end, r.appends = r.log.End(), true
 		default:
-			if n := segment.SizeOf(codec.RefSize + len(it.payload)); size+n <= segment.BatchMax {
+			if n := segment.SizeOf(codec.RefSize + len(it.Payload)); size+n <= segment.BatchMax {
 				size += n
-				again, of = append(again, wal.Body{Ref: m.Ref, Payload: it.payload}), append(of, m)
+				again, of = append(again, wal.Body{Ref: m.Ref, Payload: it.Payload}), append(of, m)
 			}
 		}
 	}
@@ -91,7 +88,7 @@ func (r *replica) rewrite(again []wal.Body, of []*mend) {
 	r.noting, r.noted = true, r.log.End()
 	for _, m := range of {
 		m.end = r.log.End()
-		r.gate.room.remove(r.gate.room.items[m.Ref])
+		r.gate.room.Remove(m.Ref)
 	}
 	r.log.Trim() // what could not be copied out of a segment may be now
 }
@@ -109,14 +106,14 @@ func (r *replica) askAgain(m *mend) {
 		m.Commit, m.Index = r.log.CommitOf(m.Ref)
 	}
 	if m.Commit.Ref == (BodyRef{}) {
-		r.gate.room.want(max(r.last.Index, 1), segment.Commit{Ref: m.Ref})
+		r.gate.room.WantLoose(max(r.last.Index, 1), segment.Commit{Ref: m.Ref})
 		return
 	}
 	i := m.Index
 	if i == 0 {
 		i = max(r.last.Index, 1)
 	}
-	r.gate.room.mend(i, m.Commit)
+	r.gate.room.WantAgain(i, m.Commit)
 }
 
 // commitOf looks for what a large body has to be in the entry that names it.
@@ -134,25 +131,6 @@ func (r *replica) commitOf(m *mend) {
 		}
 		return nil
 	})
-}
-
-// mend asks at once for a body that stands here and is damaged. What came by itself counts, if it is proved.
-func (r *room) mend(i Index, c segment.Commit) {
-	it := r.items[c.Ref]
-	if it != nil && it.arrived() && !it.proves(c) {
-		r.refuse(it)
-		it = r.items[c.Ref]
-	}
-	if it == nil {
-		it = &roomItem{ref: c.Ref, came: r.tick}
-		r.items[c.Ref] = it
-		r.needed.push(it)
-	}
-	fresh := it.need == nil
-	r.claim(it, i, c)
-	if fresh {
-		it.need.next = r.tick
-	}
 }
 
 // asideIfDamaged hands the leadership over if this replica could not mend itself within a moment.

@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"weida/raftstore/internal/codec"
+	"weida/raftstore/internal/staging"
 	"weida/wal"
 )
 
@@ -37,7 +38,7 @@ type bodyEvent struct {
 // parcels is where they wait for the shard. What peers send is bounded, and dropped as if the network had lost it;
 // what workers say is not: there is at most one of a kind.
 type bodyEvents struct {
-	budget *roomBudget // the node's part of the bound; nil for none
+	budget *staging.Budget // the node's part of the bound; nil for none
 
 	mu sync.Mutex
 	// guarded by mu
@@ -67,11 +68,11 @@ func (b *bodyEvents) put(p bodyEvent) (taken, wake bool) {
 	if p.kind == bodyEventFrame || p.kind == bodyEventLost || p.kind == bodyEventKnown {
 		n := p.payload.Size()
 		full := b.frames >= bodyEventFramesMax || b.bytes > 0 && b.bytes+n > parcelBytesMax
-		if full || !b.budget.fits(b.bytes, n) {
+		if full || !b.budget.Fits(b.bytes, n) {
 			b.dropped++
 			return false, false
 		}
-		b.budget.take(n)
+		b.budget.Add(n)
 		b.frames++
 		b.bytes += n
 	}
@@ -94,7 +95,7 @@ func (b *bodyEvents) take(list []bodyEvent) []bodyEvent {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	list, b.arrived = b.arrived, list[:0]
-	b.budget.give(b.bytes)
+	b.budget.Add(-b.bytes)
 	b.frames, b.bytes = 0, 0
 	return list
 }
@@ -104,7 +105,7 @@ func (b *bodyEvents) close() []bodyEvent {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	list := b.arrived
-	b.budget.give(b.bytes)
+	b.budget.Add(-b.bytes)
 	b.closed, b.arrived, b.frames, b.bytes = true, nil, 0, 0
 	return list
 }

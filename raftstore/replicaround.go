@@ -138,7 +138,7 @@ func (r *replica) giveTicks() {
 		return
 	}
 	r.gate.now += n
-	r.gate.room.ticked(n)
+	r.gate.room.Tick(n)
 	r.bodyReplicator.ticked(n)
 	r.hard.full = false
 	r.blocked = false

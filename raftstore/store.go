@@ -68,7 +68,7 @@ func (r *replica) batches(h *heldAppend, list []*raftpb.Entry) {
 		if h.planned.index != 0 && Index(e.GetIndex()) == h.planned.index {
 			one.Bodies, one.Large = h.planned.app.Bodies, h.planned.app.Large
 		} else {
-			r.gate.room.give(&one.Entries[0], &one)
+			r.gate.room.Take(&one.Entries[0], &one)
 		}
 		if i > 0 && b.app.Size()+one.Size() > segment.BatchMax {
 			h.batches = append(h.batches, b)

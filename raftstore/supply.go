@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"weida/raftstore/internal/codec"
+	"weida/raftstore/internal/staging"
 	"weida/wal"
 )
 
@@ -42,11 +43,12 @@ func (s *bodyReplicator) init(r *replica) {
 	s.r = r
 	s.box.budget = &r.host.far.rooms
 	s.transferReceiver = transferReceiver{log: r.log, self: r.rid, receiveLimit: &r.host.far.receiveLimit, give: s.deliver}
-	r.gate.room = newRoom(roomOptions{
-		here:      r.holds,
-		streaming: s.transferReceiver.receiving,
-		dropFile:  s.dropFile,
-		budget:    &r.host.far.rooms,
+	r.gate.room = staging.New(staging.Options{
+		SkipVerify: off.bodyProof,
+		Stored:     r.holds,
+		Streaming:  s.transferReceiver.receiving,
+		DropFile:   s.dropFile,
+		Budget:     &r.host.far.rooms,
 	})
 }
 
@@ -62,7 +64,7 @@ func (s *bodyReplicator) deliver(p bodyEvent) bool {
 // expect tells the box whether something waits for a body. One that nobody waits for comes before its entry, and needs
 // no round of its own.
 func (s *bodyReplicator) expect() {
-	waits := len(s.r.gate.waiting) > 0 || s.install != nil || s.r.gate.room.needed.len > 0 || s.r.mending()
+	waits := len(s.r.gate.waiting) > 0 || s.install != nil || s.r.gate.room.HasClaims() || s.r.mending()
 	if waits != s.waits {
 		s.waits = waits
 		if s.box.expect(waits) {
@@ -90,7 +92,7 @@ func (s *bodyReplicator) take() {
 		case bodyEventFrame:
 			s.frame(p)
 		case bodyEventFile:
-			if !s.r.gate.room.putFile(p.from, p.file) {
+			if !s.r.gate.room.PutFile(p.from, p.file) {
 				s.dropFile(p.file)
 			}
 		case bodyEventSnapshot:
@@ -102,7 +104,7 @@ func (s *bodyReplicator) take() {
 		case bodyEventSent:
 			s.sent(p)
 		case bodyEventLost:
-			s.r.gate.room.putAbsent(p.ref)
+			s.r.gate.room.PutAbsent(p.ref)
 		case bodyEventNotSent:
 			s.send(p.from, codec.EncodeAbsent([]BodyRef{p.ref}))
 			if damaged(p.err) {
@@ -120,18 +122,18 @@ func (s *bodyReplicator) frame(p *bodyEvent) {
 	room := s.r.gate.room
 	switch f := &p.payload; f.Kind {
 	case codec.BodyFrame:
-		room.putBody(p.from, f.Body.Ref, f.Body.Digest, f.Bytes)
+		room.PutBody(p.from, f.Body.Ref, f.Body.Digest, f.Bytes)
 	case codec.WantFrame:
 		if _, ok := s.r.replicaOn(p.from); ok { // a member, or one on its way in
 			s.fetch.take(p.from, f.Wants)
 		}
 	case codec.SettledFrame:
 		for _, ref := range f.Refs {
-			room.putSettled(p.from, ref, f.Settled)
+			room.PutSettled(p.from, ref, f.Settled)
 		}
 	case codec.AbsentFrame:
 		for _, ref := range f.Refs {
-			room.putAbsent(ref)
+			room.PutAbsent(ref)
 		}
 	}
 }
@@ -140,7 +142,7 @@ func (s *bodyReplicator) frame(p *bodyEvent) {
 func (s *bodyReplicator) ask() {
 	r := s.r
 	room := r.gate.room
-	if room.needed.len == 0 {
+	if !room.HasClaims() {
 		return
 	}
 	var others []NodeID
@@ -151,12 +153,8 @@ func (s *bodyReplicator) ask() {
 	} else if s.install != nil {
 		leader = s.install.from.from
 	}
-	for _, a := range room.asks(leader, others) {
-		for len(a.wants) > 0 {
-			n := min(len(a.wants), codec.RefsMax)
-			s.send(a.to, codec.EncodeWants(a.wants[:n]))
-			a.wants = a.wants[n:]
-		}
+	for _, a := range room.Requests(leader, others) {
+		s.send(a.To, codec.EncodeWants(a.Wants))
 	}
 }
 
@@ -259,12 +257,12 @@ func (s *bodyReplicator) ticked(n int) {
 // busy reports whether the payload side needs the log or time to go by.
 func (s *bodyReplicator) busy() bool {
 	return s.install != nil || s.fetch.running || len(s.retries) > 0 && s.r.soft.RaftState == raft.StateLeader ||
-		s.r.gate.room.needed.len > 0
+		s.r.gate.room.HasClaims()
 }
 
 // committed says that an entry of a term is applied: bodies of lower terms that none here names are dead.
 func (s *bodyReplicator) committed(t Term) {
-	s.r.gate.room.committed(t)
+	s.r.gate.room.Committed(t)
 	s.told(s.transferReceiver.dropBodies(t))
 }
 
@@ -283,7 +281,7 @@ func (s *bodyReplicator) close() {
 		}
 	}
 	s.told(s.transferReceiver.close())
-	s.r.gate.room.clear()
+	s.r.gate.room.Clear()
 	s.pushTo.Store(nil)
 	s.r.host.far.end(s.r.id)
 }

@@ -38,7 +38,7 @@ func (s *bodyReplicator) answer(f *fetched) {
 			t, err := r.log.Term(i)
 			return t, err == nil
 		},
-		held: r.gate.room.held,
+		held: r.gate.room.Peek,
 	}
 	if r.leads() {
 		st.settled = r.last.Index

@@ -1,0 +1,122 @@
+package staging
+
+import (
+	"slices"
+
+	"weida/raftstore/internal/base"
+	"weida/raftstore/internal/codec"
+	"weida/segment"
+)
+
+const (
+	// firstRequestTicks is how long a missing body may take to arrive unrequested.
+	firstRequestTicks = 1
+	// retryTicks is how long a request for an inline body may go unanswered before the next node is asked.
+	retryTicks = 3
+	// retryLargeTicks is the same for a large body, whose stream must begin within that time.
+	retryLargeTicks = 20
+	// inFlightBytes limits the inline bytes that are requested and have not arrived. codec.RefsMax limits the count.
+	inFlightBytes = 1 << 20
+	// looseBytes is the size assumed for a body of unknown length.
+	looseBytes = 16 << 10
+)
+
+// claim records that a body is needed, and how far the search for it has come.
+type claim struct {
+	index      segment.Index // the lowest entry that needs the body, or the snapshot
+	body       segment.Commit
+	loose      bool   // see codec.Want.Loose
+	repeatedAt uint64 // tick
+
+	asked    []base.NodeID // every node that was asked
+	inFlight bool          // the last request has no response yet
+	due      uint64        // tick of the next request
+	turn     int           // number of requests so far; selects the next node
+	left     int           // nodes not yet asked in this pass over all nodes
+}
+
+// tryNext schedules a request to the next node: at once, or after a pause if a whole pass has failed.
+func (c *claim) tryNext(now uint64) {
+	c.inFlight, c.due = false, now
+	if c.left == 0 && len(c.asked) > 0 {
+		c.due += retryTicks
+	}
+}
+
+// trusts reports whether an item is a loose inline body from a node that was asked for it.
+func (c *claim) trusts(it *item) bool {
+	return c.loose && it.Inline && !c.body.Large && slices.Contains(c.asked, it.from)
+}
+
+// cost returns the inline bytes that a response may bring.
+func (c *claim) cost() int64 {
+	switch {
+	case c.body.Large:
+		return 0
+	case c.loose:
+		return looseBytes
+	}
+	return c.body.Length
+}
+
+// Request is a list of at most codec.RefsMax bodies to ask one node for.
+type Request struct {
+	To    base.NodeID
+	Wants []codec.Want
+}
+
+// Requests returns the requests that are due and marks them as sent. Each body is requested from the leader first, then
+// from the other nodes in turn. leader is 0 if unknown. others must have a stable order and may include the leader.
+func (a *Area) Requests(leader base.NodeID, others []base.NodeID) (list []Request) {
+	nodes := slices.DeleteFunc(slices.Clone(others), func(n base.NodeID) bool { return n == leader })
+	if leader != 0 {
+		nodes = slices.Insert(nodes, 0, leader)
+	}
+	count, bytes := a.inFlight()
+	for it := range a.claimed.all {
+		if len(nodes) == 0 || count >= codec.RefsMax || bytes >= inFlightBytes {
+			break
+		}
+		c := it.claim
+		if it.Arrived() || a.tick < c.due || c.body.Large && a.o.Streaming(it.ref) {
+			continue
+		}
+		to := c.ask(nodes, a.tick)
+		count++
+		bytes += c.cost()
+		i := slices.IndexFunc(list, func(r Request) bool { return r.To == to })
+		if i < 0 {
+			i, list = len(list), append(list, Request{To: to})
+		}
+		list[i].Wants = append(list[i].Wants, codec.Want{Index: c.index, Body: c.body, Loose: c.loose})
+	}
+	return list
+}
+
+// ask records a request and returns the node whose turn it is.
+func (c *claim) ask(nodes []base.NodeID, now uint64) base.NodeID {
+	to := nodes[c.turn%len(nodes)]
+	if c.turn++; c.left == 0 {
+		c.left = len(nodes)
+	}
+	c.left--
+	c.inFlight, c.due = true, now+retryTicks
+	if c.body.Large {
+		c.due = now + retryLargeTicks
+	}
+	if !slices.Contains(c.asked, to) {
+		c.asked = append(c.asked, to)
+	}
+	return to
+}
+
+// inFlight sums up the requests that are neither answered nor timed out.
+func (a *Area) inFlight() (count int, bytes int64) {
+	for it := range a.claimed.all {
+		if c := it.claim; c.inFlight && !it.Arrived() && a.tick < c.due {
+			count++
+			bytes += c.cost()
+		}
+	}
+	return count, bytes
+}
