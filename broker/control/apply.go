@@ -17,15 +17,15 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 		return o.result(false, err)
 	}
 	if m.Verb == Delete {
-		return o.result(s.delete(m, o), nil)
+		return o.result(s.markDeleted(m, o), nil)
 	}
 	if o.meta == nil {
-		return s.make(m).result(true, nil)
+		return s.create(m).result(true, nil)
 	}
-	return o.result(s.change(m, o), nil)
+	return o.result(s.updateSpec(m, o), nil)
 }
 
-// admit refuses a mutation that does not fit what stands.
+// admit checks a mutation against the current resource, and returns why it is refused or nil.
 func (s *State) admit(m *Mutation, o object) *Error {
 	refuse := func(r Reason, format string, args ...any) *Error {
 		return &Error{Reason: r, Kind: m.Kind, Name: m.Name, Message: fmt.Sprintf(format, args...)}
@@ -35,12 +35,19 @@ func (s *State) admit(m *Mutation, o object) *Error {
 			return refuse(NotFound, "its name was %.200q", m.Name)
 		}
 		if m.Expected != nil && *m.Expected != 0 {
-			err := refuse(Conflict, "version %d was expected, and there is none of that name",
+			err := refuse(Conflict, "version %d was expected, but no resource has that name",
 				*m.Expected)
 			err.Expected = *m.Expected
 			return err
 		}
-		return s.full(m, refuse)
+		count, limit := len(s.queues), QueuesMax
+		if m.Kind == KindConnector {
+			count, limit = len(s.connectors), ConnectorsMax
+		}
+		if count >= limit {
+			return refuse(TooMany, "the registry is at its limit of %d; delete one first", count)
+		}
+		return nil
 	}
 	deleting := o.meta.DeletionTimestamp != 0
 	if m.Verb == Create && deleting {
@@ -52,7 +59,7 @@ func (s *State) admit(m *Mutation, o object) *Error {
 			o.meta.ResourceVersion)
 	}
 	if m.Expected != nil && *m.Expected != o.meta.ResourceVersion {
-		err := refuse(Conflict, "version %d was expected, and %d stands", *m.Expected,
+		err := refuse(Conflict, "version %d was expected, but the current version is %d", *m.Expected,
 			o.meta.ResourceVersion)
 		err.Now, err.Expected = o.meta.ResourceVersion, *m.Expected
 		return err
@@ -63,64 +70,28 @@ func (s *State) admit(m *Mutation, o object) *Error {
 	return nil
 }
 
-// full refuses a new resource where the registry is at its bound.
-func (s *State) full(m *Mutation, refuse func(Reason, string, ...any) *Error) *Error {
-	have, most := len(s.queues), QueuesMax
-	if m.Kind == KindConnector {
-		have, most = len(s.connectors), ConnectorsMax
-	}
-	if have >= most {
-		return refuse(TooMany, "the registry has %d of them and takes no more; delete one first", have)
-	}
-	return nil
-}
-
-// make adds a resource. Its uid is the index of this entry.
-func (s *State) make(m *Mutation) object {
+// create adds a queue or connector. Its uid is the index of this entry.
+func (s *State) create(m *Mutation) object {
 	meta := Metadata{
 		Name: m.Name, UID: s.version, Generation: 1, ResourceVersion: s.version, CreationTimestamp: m.At,
 	}
-	status := Status{Phase: Pending, Conditions: []Condition{{
-		CondPlacement, "NotPlaced", "it is registered; no node has taken it up yet",
-	}}}
+	status := Status{Phase: Pending, Conditions: []Condition{notPlaced}}
+	var o object
 	if m.Kind == KindQueue {
-		s.put(&Queue{Kind: KindQueue, Metadata: meta, Spec: m.Queue.WithDefaults(), Status: status})
+		o = (&Queue{Kind: KindQueue, Metadata: meta, Spec: m.Queue.WithDefaults(), Status: status}).object()
 	} else {
-		s.putConnector(&Connector{Kind: KindConnector, Metadata: meta, Spec: m.Connector.WithDefaults(), Status: status})
+		o = (&Connector{Kind: KindConnector, Metadata: meta, Spec: m.Connector.WithDefaults(), Status: status}).object()
 	}
-	o := s.find(m.Kind, m.Name)
-	s.touch(Added, o)
-	if o.queue != nil && len(m.Want) == o.queue.Spec.Replicas && s.spotsFlaw(KindQueue, m.Want, nil) == "" {
-		s.settleIn(o, m.Want, false)
+	s.put(o)
+	s.record(Added, o)
+	if o.queue != nil && len(m.Want) == o.queue.Spec.Replicas && s.nodes.spotsFlaw(KindQueue, m.Want, nil) == "" {
+		s.placeQueue(o, m.Want, false)
 	}
 	return o
 }
 
-func (s *State) put(q *Queue) {
-	if s.queues == nil {
-		s.queues = make(map[string]*Queue)
-	}
-	s.queues[q.Metadata.Name] = q
-	s.note(q.Metadata.UID, named{KindQueue, q.Metadata.Name})
-}
-
-func (s *State) putConnector(c *Connector) {
-	if s.connectors == nil {
-		s.connectors = make(map[string]*Connector)
-	}
-	s.connectors[c.Metadata.Name] = c
-	s.note(c.Metadata.UID, named{KindConnector, c.Metadata.Name})
-}
-
-func (s *State) note(uid uint64, n named) {
-	if s.names == nil {
-		s.names = make(map[uint64]named)
-	}
-	s.names[uid] = n
-}
-
-// change gives a resource another spec, and says whether it is one.
-func (s *State) change(m *Mutation, o object) bool {
+// updateSpec replaces the spec of a resource and reports whether it changed.
+func (s *State) updateSpec(m *Mutation, o object) bool {
 	if o.queue != nil {
 		spec := m.Queue.WithDefaults()
 		if sameQueueSpec(&spec, &o.queue.Spec) {
@@ -135,13 +106,13 @@ func (s *State) change(m *Mutation, o object) bool {
 		o.connector.Spec = spec
 	}
 	o.meta.Generation++
-	s.moved(o)
+	s.bumpVersion(o)
 	return true
 }
 
-// delete notes that a deletion is wanted, and says whether that is news. A deletion that stands
-// may only end sooner; without a deadline of its own a second one changes nothing.
-func (s *State) delete(m *Mutation, o object) bool {
+// markDeleted records the request to delete a resource and reports whether anything changed. A repeated request can
+// only shorten the drain, and only if it carries its own deadline.
+func (s *State) markDeleted(m *Mutation, o object) bool {
 	drain := Duration(DrainDefault)
 	if o.queue != nil {
 		drain = o.queue.Spec.DrainDeadline
@@ -161,14 +132,14 @@ func (s *State) delete(m *Mutation, o object) bool {
 		o.status.Phase = Deleting
 		o.status.Conditions = []Condition{draining}
 		if o.queue == nil {
-			o.status.Conditions = []Condition{{CondRemoval, "Stopping", "it is being stopped"}}
+			o.status.Conditions = []Condition{stopping}
 		}
 	}
-	s.moved(o)
+	s.bumpVersion(o)
 	return true
 }
 
-// observe takes a controller's word.
+// observe records the status that a reconciler reports.
 func (s *State) observe(c *Observe, rules int) Result {
 	if c.Kind == KindCluster {
 		return s.observeCluster(c)
@@ -191,19 +162,20 @@ func (s *State) observe(c *Observe, rules int) Result {
 	deleting := o.meta.DeletionTimestamp != 0
 	switch {
 	case c.Status.ObservedGeneration > c.Generation || c.Generation > o.meta.Generation:
-		return refuse(Invalid, "generation %d observed while working on %d, and %d stands", c.Status.ObservedGeneration,
+		return refuse(Invalid, "observed generation %d is reported for work on generation %d, but the current generation "+
+			"is %d", c.Status.ObservedGeneration,
 			c.Generation, o.meta.Generation)
 	case c.Status.ObservedGeneration < o.status.ObservedGeneration:
-		return refuse(Conflict, "generation %d was observed before, %d is behind it", o.status.ObservedGeneration,
+		return refuse(Conflict, "generation %d was already observed, and %d is older", o.status.ObservedGeneration,
 			c.Status.ObservedGeneration)
 	case deleting && c.Status.Phase != Deleting:
 		return refuse(Removing, "it is being deleted and cannot be %s any more", c.Status.Phase)
 	case !deleting && (c.Status.Phase == Deleting || c.Status.Destroying):
-		return refuse(Invalid, "nobody asked for its deletion")
+		return refuse(Invalid, "its deletion was not requested")
 	case o.status.Destroying && !c.Status.Destroying:
-		return refuse(Conflict, "it is being destroyed; that cannot be taken back")
+		return refuse(Conflict, "it is being destroyed, which cannot be undone")
 	case rules >= 2 && c.Epoch != o.status.Epoch:
-		return refuse(Conflict, "its placement is at epoch %d, and what was found is of %d", o.status.Epoch, c.Epoch)
+		return refuse(Conflict, "its placement is at epoch %d, but the status is for epoch %d", o.status.Epoch, c.Epoch)
 	}
 	to := c.Status.clone()
 	if rules >= 2 {
@@ -217,14 +189,14 @@ func (s *State) observe(c *Observe, rules int) Result {
 	if sameStatus(&to, o.status) {
 		return o.result(false, nil)
 	}
-	s.count(o, -1)
+	s.loads.count(o, -1)
 	*o.status = to
-	s.count(o, 1)
-	s.moved(o)
+	s.loads.count(o, 1)
+	s.bumpVersion(o)
 	return o.result(true, nil)
 }
 
-// observeNode takes over conditions; what else is said of a node follows from verbs and registrations.
+// observeNode records a node's conditions. The rest of its status comes from mutations and registrations.
 func (s *State) observeNode(c *Observe, o object) Result {
 	st := Status{Phase: Ready, Conditions: c.Status.Conditions}
 	if err := validateStatus(KindNode, o.meta.Name, &st); err != nil {
@@ -234,11 +206,11 @@ func (s *State) observeNode(c *Observe, o object) Result {
 		return o.result(false, nil)
 	}
 	o.node.Status.Conditions = cloneList(c.Status.Conditions)
-	s.moved(o)
+	s.bumpVersion(o)
 	return o.result(true, nil)
 }
 
-// remove takes the record away. What is left of it on other nodes is retired.
+// remove deletes the record of a resource, and retires its remaining replicas.
 func (s *State) remove(c *Remove, rules int) Result {
 	o := s.findUID(c.Kind, c.UID)
 	if o.meta == nil {
@@ -250,33 +222,33 @@ func (s *State) remove(c *Remove, rules int) Result {
 		})
 	}
 	if o.meta.DeletionTimestamp == 0 {
-		return refuse(Invalid, "nobody asked for its deletion: the record stays")
+		return refuse(Invalid, "its deletion was not requested, so the record stays")
 	}
 	if o.node != nil {
-		if why := s.stillOn(o.node); why != "" {
+		if why := s.removalBlocker(o.node); why != "" {
 			return refuse(Conflict, "%s", why)
 		}
 		return s.drop(o)
 	}
 	rows := slices.DeleteFunc(slices.Clone(o.status.Placement), func(r Replica) bool { return r.Replica == c.Replica })
 	if rules >= 2 && o.queue != nil && len(o.status.Placement) > 0 && !o.status.Destroying {
-		return refuse(Conflict, "its data was not given up yet: the record stays")
+		return refuse(Conflict, "its data is not yet marked for destruction, so the record stays")
 	}
-	if s.retiredCount+len(rows) > RetiredMax {
-		return refuse(TooMany, "%d replicas wait for nodes that are away: bring them back, or remove them", s.retiredCount)
+	if s.retired.count+len(rows) > RetiredMax {
+		return refuse(TooMany, "%d replicas wait for nodes that are away: bring them back, or remove them", s.retired.count)
 	}
 	s.retire(c.Kind, c.UID, rows)
 	return s.drop(o)
 }
 
-// drop takes a record away for good.
+// drop deletes a record from the registry.
 func (s *State) drop(o object) Result {
 	res := o.result(true, nil)
 	res.Removed = true
 	if o.status != nil {
-		s.count(o, -1)
+		s.loads.count(o, -1)
 	}
-	s.touch(Deleted, o)
+	s.record(Deleted, o)
 	delete(s.names, o.meta.UID)
 	switch {
 	case o.queue != nil:
@@ -284,14 +256,14 @@ func (s *State) drop(o object) Result {
 	case o.connector != nil:
 		delete(s.connectors, o.meta.Name)
 	default:
-		delete(s.nodes, o.meta.Name)
-		s.forgetRetired(o.meta.UID, "")
+		s.nodes.remove(o.node)
+		s.retired.forgetNode(o.meta.UID, "")
 	}
 	return res
 }
 
-// stillOn is why a node's record has to stay, "" if nothing of it is left.
-func (s *State) stillOn(n *Node) string {
+// removalBlocker returns why the record of a node must stay, or "" if nothing is placed on the node.
+func (s *State) removalBlocker(n *Node) string {
 	l := s.LoadOf(n.Number())
 	if l != (Load{}) {
 		return fmt.Sprintf("%d replicas and %d connectors are on it: they move first", l.Replicas, l.Connectors)
@@ -300,20 +272,6 @@ func (s *State) stillOn(n *Node) string {
 		return "it is in the control group: it leaves that first"
 	}
 	return ""
-}
-
-// forgetRetired gives up what a node would still have to destroy that left, or on a disk that it has no more.
-func (s *State) forgetRetired(number uint64, disk string) {
-	for uid, list := range s.retired {
-		rest := slices.DeleteFunc(list, func(r Retired) bool {
-			return r.Replica.Number == number && r.Replica.Disk != disk
-		})
-		s.retiredCount -= len(list) - len(rest)
-		s.retired[uid] = rest
-		if len(rest) == 0 {
-			delete(s.retired, uid)
-		}
-	}
 }
 
 func gone(k Kind, uid uint64) *Error {

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// Cluster is the control group as the registry has it: its members by node. It is no resource and has no
-// name; Reached and Place name it by its kind.
+// Cluster is the membership of the control group. It is not a resource and has no name; commands refer to it by
+// KindCluster.
 type Cluster struct {
 	// ID is derived from the fingerprints of the nodes that the cluster began with: 16 bytes as 32 hex digits, "" before
 	// there is a node.
@@ -20,14 +20,14 @@ type Cluster struct {
 }
 
 const (
-	// ControlVotersMax bounds the voters of the control group; the other nodes learn its log.
+	// ControlVotersMax limits the voters of the control group. The other nodes are learners.
 	ControlVotersMax = 5
-	// GenesisIndex is the index at which a cluster's control log begins: everything below is the number of no
-	// resource, so that the first nodes can have numbers from 1.
+	// GenesisIndex is the index at which a cluster's control log begins. No resource has a lower uid, so the first nodes
+	// can be numbered from 1.
 	GenesisIndex = 64
 )
 
-// Cluster returns a copy of what the registry says of the control group.
+// Cluster returns a copy of the control group's membership.
 func (s *State) Cluster() Cluster {
 	c := s.cluster
 	c.Replicas = slices.Clone(c.Replicas)
@@ -48,7 +48,7 @@ type Found struct {
 	At    int64  // milliseconds since 1970
 }
 
-// Birth is how a cluster begins: the same on every seed, whatever order they are listed in.
+// Birth is the initial state of a cluster. Every seed computes the same one, in whatever order the seeds are listed.
 type Birth struct {
 	ClusterID [16]byte
 	// Members are the first members of the control group. Its genesis is at term 1 and GenesisIndex.
@@ -56,7 +56,10 @@ type Birth struct {
 	seeds   []Seed
 }
 
-// Genesis is the beginning of a cluster of these nodes. One is fine, and three or more are; two are refused.
+// Seed returns the seed that became Members[i].
+func (b Birth) Seed(i int) Seed { return b.seeds[i] }
+
+// Genesis computes the initial state of a cluster of these nodes. Two nodes are refused.
 func Genesis(seeds []Seed) (Birth, error) {
 	list := slices.Clone(seeds)
 	slices.SortFunc(list, func(a, b Seed) int { return strings.Compare(a.Fingerprint, b.Fingerprint) })
@@ -72,12 +75,12 @@ func Genesis(seeds []Seed) (Birth, error) {
 	return b, nil
 }
 
-// Command is the first entry of the log. Several may be proposed; the first counts.
+// Command returns the first entry of the control log. Several seeds may propose it; the first one applied wins.
 func (b Birth) Command(at int64) Command {
 	return Command{Found: &Found{Seeds: slices.Clone(b.seeds), At: at}}
 }
 
-// firstMembers gives the nodes, which are in order, their numbers and replicas.
+// firstMembers assigns node numbers and replica ids to the sorted seeds.
 func firstMembers(seeds []Seed) []Replica {
 	voters := votersOf(len(seeds))
 	var list []Replica
@@ -107,7 +110,7 @@ func clusterID(fingerprints []string) string {
 	return hex.EncodeToString(sum[:16])
 }
 
-// seedsFlaw is why a cluster cannot begin with these nodes, "" if it can.
+// seedsFlaw returns why a cluster cannot begin with these nodes, or "".
 func seedsFlaw(list []Seed) string {
 	switch {
 	case len(list) == 0:
@@ -128,7 +131,7 @@ func seedsFlaw(list []Seed) string {
 		case flaw(name, 1, memberMax) != "":
 			return "a seed's name " + flaw(name, 1, memberMax)
 		case flaw(s.Address, 0, textMax) != "" || flaw(s.Admin, 0, textMax) != "":
-			return fmt.Sprintf("an address of seed %q is none", name)
+			return fmt.Sprintf("seed %q has an invalid address", name)
 		case names[name]:
 			return fmt.Sprintf("two seeds are called %q", name)
 		}
@@ -137,7 +140,7 @@ func seedsFlaw(list []Seed) string {
 	return ""
 }
 
-// seedName is what the i-th node is called.
+// seedName returns the name of the i-th seed, or a default.
 func seedName(i int, s Seed) string {
 	if s.Name == "" {
 		return fmt.Sprintf("node-%d", i+1)
@@ -145,23 +148,23 @@ func seedName(i int, s Seed) string {
 	return s.Name
 }
 
-// found makes the first nodes.
+// found creates the first nodes.
 func (s *State) found(c *Found) Result {
 	refuse := func(r Reason, format string, args ...any) Result {
 		return Result{Err: &Error{Reason: r, Kind: KindCluster, Message: fmt.Sprintf(format, args...)}}
 	}
 	sorted := slices.IsSortedFunc(c.Seeds, func(a, b Seed) int { return strings.Compare(a.Fingerprint, b.Fingerprint) })
 	switch {
-	case len(s.nodes) > 0:
+	case s.nodes.len() > 0:
 		return refuse(Exists, "the cluster has its first nodes already")
 	case !sorted:
 		return refuse(Invalid, "the seeds are not in order of their fingerprints")
 	case seedsFlaw(c.Seeds) != "":
 		return refuse(Invalid, "%s", seedsFlaw(c.Seeds))
 	case s.version <= uint64(len(c.Seeds)) || len(s.names) > 0:
-		return refuse(Invalid, "the log has given their numbers away")
+		return refuse(Invalid, "the numbers of the seeds are already in use")
 	case c.At <= 0:
-		return refuse(Invalid, "it begins at no time")
+		return refuse(Invalid, "the creation time is missing")
 	}
 	s.cluster = Cluster{ID: clusterID(fingerprints(c.Seeds)), Epoch: 1, Replicas: firstMembers(c.Seeds)}
 	for i, seed := range c.Seeds {
@@ -174,13 +177,14 @@ func (s *State) found(c *Found) Result {
 			Spec:   NodeSpec{seed.Fingerprint, seed.Address, seed.Admin},
 			Status: NodeStatus{State: NodeMember, Voter: !r.Learner},
 		}
-		s.touch(Added, s.putNode(n))
+		s.put(n.object())
+		s.record(Added, n.object())
 	}
 	return Result{Changed: true}
 }
 
-// come notes the disk of a node that has not been here before.
-func (c *Cluster) come(number uint64, disk string) {
+// setDisk records the disk of a node that registers for the first time.
+func (c *Cluster) setDisk(number uint64, disk string) {
 	for i := range c.Replicas {
 		if r := &c.Replicas[i]; r.Number == number && r.Disk == "" {
 			r.Disk = disk
@@ -188,7 +192,7 @@ func (c *Cluster) come(number uint64, disk string) {
 	}
 }
 
-// placeCluster takes a decision about the members of the control group.
+// placeCluster applies a Place to the control group.
 func (s *State) placeCluster(c *Place) Result {
 	refuse := func(r Reason, format string, args ...any) Result {
 		return Result{Err: &Error{Reason: r, Kind: KindCluster, Message: fmt.Sprintf(format, args...)}}
@@ -199,12 +203,13 @@ func (s *State) placeCluster(c *Place) Result {
 	case s.cluster.Step == Switching:
 		return refuse(Conflict, "its members are being switched; the next decision comes when that is done")
 	}
-	if why := s.spotsFlaw(KindCluster, c.Want, s.cluster.Replicas); why != "" {
+	if why := s.nodes.spotsFlaw(KindCluster, c.Want, s.cluster.Replicas); why != "" {
 		return refuse(Invalid, "%s", why)
 	}
-	rows, _ := s.relocate(s.cluster.Replicas, c.Want)
+	rows, _ := s.nodes.relocate(s.cluster.Replicas, c.Want, s.version)
 	if fresh := len(rows) - len(s.cluster.Replicas); fresh > ReplicasPerEntry {
-		return refuse(Invalid, "%d members come at once: at most %d in one entry", fresh, ReplicasPerEntry)
+		return refuse(Invalid, "%d members would be added at once: at most %d are allowed in one entry", fresh,
+			ReplicasPerEntry)
 	}
 	step := stepOf(rows)
 	if step == Steady && len(rows) < len(s.cluster.Replicas) {
@@ -221,7 +226,7 @@ func (s *State) placeCluster(c *Place) Result {
 func (s *State) reachedCluster(c *Reached) Result {
 	if c.Epoch != s.cluster.Epoch || s.cluster.Step == Steady {
 		return Result{Err: &Error{Reason: Conflict, Kind: KindCluster, Message: fmt.Sprintf(
-			"the control group is at epoch %d and step %q; what was reached is of epoch %d", s.cluster.Epoch,
+			"the control group is at epoch %d and step %q, but the completed step is of epoch %d", s.cluster.Epoch,
 			s.cluster.Step, c.Epoch)}}
 	}
 	rows, _, step := stepped(s.cluster.Step, s.cluster.Replicas)
@@ -229,36 +234,36 @@ func (s *State) reachedCluster(c *Reached) Result {
 	return Result{Changed: true}
 }
 
-// setCluster takes over the members of the next epoch.
+// setCluster installs the members of the next epoch.
 func (s *State) setCluster(rows []Replica, step Step) {
 	s.cluster.Replicas, s.cluster.Step = rows, step
 	s.cluster.Epoch++
-	s.seat()
+	s.syncNodeStatus()
 }
 
-// observeCluster notes which members hold the control log.
+// observeCluster records which members hold the control log.
 func (s *State) observeCluster(c *Observe) Result {
 	rows := markMade(s.cluster.Replicas, c.Made)
 	if slices.Equal(rows, s.cluster.Replicas) {
 		return Result{}
 	}
 	s.cluster.Replicas = rows
-	s.seat()
+	s.syncNodeStatus()
 	return Result{Changed: true}
 }
 
-// seat says of each node what follows from the members: whether it votes, and whether it has joined.
-func (s *State) seat() {
+// syncNodeStatus derives from the control group's members whether each node votes and whether it has joined.
+func (s *State) syncNodeStatus() {
 	voters := 0
 	for _, r := range s.cluster.Replicas {
 		if !r.Learner {
 			voters++
 		}
 	}
-	for _, n := range s.nodesByNumber() {
+	for _, n := range s.nodes.sorted() {
 		var mine Replica
 		for _, r := range s.cluster.Replicas {
-			if r.Number == n.Number() && s.good(&r) {
+			if r.Number == n.Number() && s.nodes.usable(&r) {
 				mine = r
 			}
 		}
@@ -271,6 +276,6 @@ func (s *State) seat() {
 		if joined {
 			n.Status.State, n.Status.Conditions = NodeMember, nil
 		}
-		s.moved(object{meta: &n.Metadata, node: n})
+		s.bumpVersion(n.object())
 	}
 }

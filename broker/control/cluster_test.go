@@ -61,7 +61,7 @@ func TestGrowAndShrink(t *testing.T) {
 	for _, m := range f.nodes {
 		on += len(m.groups)
 	}
-	f.check(on == 3 && len(f.truth.retired) == 0, "%d replicas on disks, %+v", on, f.truth.retired)
+	f.check(on == 3 && len(f.truth.retired.byUID) == 0, "%d replicas on disks, %+v", on, f.truth.retired.byUID)
 	if !strings.HasPrefix(f.placed("a"), "Ready ") {
 		t.Error(f.placed("a"))
 	}
@@ -110,19 +110,19 @@ func changes(t *testing.T, at int, fault fault) int {
 		f.check(res.Err == nil, "%v", res.Err)
 		f.nodes[3].boot()
 	})
-	f.check(f.truth.nodes["n4"].Status.State == NodeMember, "%+v", f.truth.nodes["n4"])
+	f.check(f.truth.nodes.byName["n4"].Status.State == NodeMember, "%+v", f.truth.nodes.byName["n4"])
 	step("drained", "Ready k1* k3 k4", func() { f.verb(NodeDrain, "n2") })
 	step("shrunk", "Ready k1!*", func() { f.apply("a", QueueSpec{}) })
 	step("moved", "Ready k3!*", func() { f.verb(NodeDrain, "n1") })
 	step("removed", "Ready k3!*", func() { f.verb(NodeRemove, "n1") })
-	f.check(f.truth.nodes["n1"] == nil, "%+v", f.truth.nodes["n1"])
+	f.check(f.truth.nodes.byName["n1"] == nil, "%+v", f.truth.nodes.byName["n1"])
 	step("deleted", "absent", func() {
 		f.check(f.user(Mutation{Verb: Delete, Kind: KindQueue, Name: "a"}).Err == nil, "not deleted")
 	})
 	for _, n := range f.nodes[1:] {
 		f.check(len(n.groups) == 0 && len(n.aside) == 0, "%s has %+v", n.o.Name, n.groups)
 	}
-	f.check(len(f.truth.retired) == 0, "retired: %+v", f.truth.retired)
+	f.check(len(f.truth.retired.byUID) == 0, "retired: %+v", f.truth.retired.byUID)
 	return f.calls
 }
 
@@ -220,7 +220,7 @@ func TestNobodyServes(t *testing.T) {
 	f.user(Mutation{Verb: Delete, Kind: KindQueue, Name: "a", Drain: &zero})
 	f.settle("deleted")
 	f.is("a", "absent")
-	f.check(len(f.truth.RetiredOf(uid)) == 2 && f.truth.GroupRetired(uid), "%+v", f.truth.retired)
+	f.check(len(f.truth.RetiredOf(uid)) == 2 && f.truth.GroupRetired(uid), "%+v", f.truth.retired.byUID)
 	// Made again under its name while two hold the old one: they share nothing with it.
 	f.apply("a", QueueSpec{Replicas: 3, Placement: PlacementSpec{Nodes: []string{"n1", "n2", "n4"}}})
 	f.settle("made again")
@@ -231,7 +231,7 @@ func TestNobodyServes(t *testing.T) {
 	}
 	f.settle("back")
 	old := f.nodes[3].groups[uid] != nil || f.nodes[4].groups[uid] != nil
-	f.check(len(f.truth.retired) == 0 && !old, "%+v", f.truth.retired)
+	f.check(len(f.truth.retired.byUID) == 0 && !old, "%+v", f.truth.retired.byUID)
 	f.puts("a", 1)
 	f.keeps("a", 2)
 }
@@ -281,7 +281,7 @@ func TestBackFromAdding(t *testing.T) {
 	q, _ := f.truth.Queue("a")
 	f.is("a", "Degraded k1!*")
 	f.check(q.Status.Conditions[0].Reason == "NotEnoughNodes", "%+v", q.Status)
-	f.check(f.truth.nodes["n5"] == nil, "n5 stays: %+v", f.truth.nodes["n5"])
+	f.check(f.truth.nodes.byName["n5"] == nil, "n5 stays: %+v", f.truth.nodes.byName["n5"])
 	f.apply("a", QueueSpec{Replicas: 3})
 	f.settle("three")
 	f.check(len(f.truth.queues["a"].Status.Placement) == 3, "%s", f.placed("a"))
@@ -394,14 +394,14 @@ func TestConnectorMoves(t *testing.T) {
 	if got := at(); len(got) != 1 || c.Status.Placement[0].Node == first.o.Node || c.Status.Phase == Ready {
 		t.Errorf("runs on %v: %+v", got, c.Status)
 	}
-	f.check(f.truth.nodes[first.o.Name] != nil, "the node is gone before it has stopped what it ran")
+	f.check(f.truth.nodes.byName[first.o.Name] != nil, "the node is gone before it has stopped what it ran")
 	first.stalled = false
 	f.settle("it goes on")
 	c, _ = f.truth.Connector("x")
 	if got := at(); len(got) != 1 || got[0] == first.o.Name || c.Status.Phase != Ready {
 		t.Errorf("runs on %v: %+v", got, c.Status)
 	}
-	f.check(f.truth.nodes[first.o.Name] == nil, "%+v", f.truth.nodes[first.o.Name])
+	f.check(f.truth.nodes.byName[first.o.Name] == nil, "%+v", f.truth.nodes.byName[first.o.Name])
 	f.user(Mutation{Verb: Delete, Kind: KindConnector, Name: "x"})
 	f.settle("deleted")
 	if got := at(); len(got) != 0 || len(f.truth.Connectors()) != 0 {
@@ -432,7 +432,7 @@ func TestFactorsAndNodes(t *testing.T) {
 		if i == 0 { // two are no cluster yet
 			f.is("a", "Pending")
 			reason("a", "NotEnoughNodes")
-			f.check(f.truth.nodes["n2"].Status.State == NodeJoining, "%+v", f.truth.nodes["n2"])
+			f.check(f.truth.nodes.byName["n2"].Status.State == NodeJoining, "%+v", f.truth.nodes.byName["n2"])
 		}
 	}
 	q, _ := f.truth.Queue("a")

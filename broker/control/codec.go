@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// The byte form of resources, in commands and in snapshots. Numbers are varints in their shortest form,
-// texts and lists carry their length, maps are in order of key: one value has one form.
+// The encoding of resources in commands and snapshots. It is canonical: numbers are varints in their shortest form,
+// strings and lists carry their length, and maps are sorted by key.
 
 func appendText(b []byte, s string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
@@ -57,7 +57,7 @@ func appendConnectorSpec(b []byte, s *ConnectorSpec) []byte {
 	return appendText(appendText(appendText(b, s.Queue), s.Evidence), s.Loss)
 }
 
-// appendStatus1 encodes a status as version 1 had it.
+// appendStatus1 encodes a status in the format of version 1.
 func appendStatus1(b []byte, s *Status) []byte {
 	b = binary.AppendUvarint(b, s.ObservedGeneration)
 	b = appendText(b, string(s.Phase))
@@ -69,7 +69,7 @@ func appendStatus1(b []byte, s *Status) []byte {
 	return appendConditions(b, s.Conditions)
 }
 
-// decoder takes fields off bytes; the first error stays. What it allocates is bounded by what it reads.
+// decoder reads fields from a buffer and keeps the first error. It allocates no more than the input's length justifies.
 type decoder struct {
 	b   []byte
 	err error
@@ -94,7 +94,7 @@ func (d *decoder) byte() byte {
 func (d *decoder) bool() bool {
 	v := d.byte()
 	if v > 1 {
-		d.fail("a yes or no that is neither")
+		d.fail("a boolean is neither 0 nor 1")
 	}
 	return v == 1
 }
@@ -133,7 +133,7 @@ func (d *decoder) text() string {
 	return s
 }
 
-// count is the length of a list whose elements take at least size bytes each.
+// count reads the length of a list whose elements take at least size bytes each.
 func (d *decoder) count(size int) int {
 	n := d.uint()
 	if n > uint64(len(d.b)/size) {
@@ -143,7 +143,7 @@ func (d *decoder) count(size int) int {
 	return int(n)
 }
 
-// end returns the first error; bytes that are left over are one.
+// end returns the first error. Trailing bytes are an error.
 func (d *decoder) end() error {
 	if d.err == nil && len(d.b) > 0 {
 		d.fail("bytes left over")
@@ -195,4 +195,235 @@ func (d *decoder) status1() Status {
 	}
 	s.Conditions = d.conditions()
 	return s
+}
+
+func appendNodeSpec(b []byte, s *NodeSpec) []byte {
+	return appendText(appendText(appendText(b, s.Fingerprint), s.Address), s.Admin)
+}
+
+func (d *decoder) nodeSpec() NodeSpec {
+	return NodeSpec{Fingerprint: d.text(), Address: d.text(), Admin: d.text()}
+}
+
+// Flag bits of an encoded replica.
+const (
+	isOwner = 1 << iota
+	isLearner
+	leads
+	isMade
+	replicaBits = isOwner | isLearner | leads | isMade
+)
+
+func appendReplica(b []byte, r *Replica) []byte {
+	b = appendUints(b, r.Replica, r.Number)
+	b = appendText(appendText(b, r.Node), r.Disk)
+	bits := byte(0)
+	for i, set := range []bool{r.Owner, r.Learner, r.Lead, r.Made} {
+		if set {
+			bits |= 1 << i
+		}
+	}
+	return appendText(appendText(append(b, bits), string(r.Next)), r.Lost)
+}
+
+// replicaSizeMin is the fewest bytes a replica takes.
+const replicaSizeMin = 7
+
+func (d *decoder) replica() Replica {
+	r := Replica{Replica: d.uint(), Number: d.uint(), Node: d.text(), Disk: d.text()}
+	bits := d.byte()
+	if bits&^replicaBits != 0 {
+		d.fail("a replica has unknown flags")
+	}
+	r.Owner, r.Learner, r.Lead, r.Made = bits&isOwner != 0, bits&isLearner != 0, bits&leads != 0, bits&isMade != 0
+	r.Next, r.Lost = Next(d.text()), d.text()
+	return r
+}
+
+func appendReplicas(b []byte, list []Replica) []byte {
+	b = binary.AppendUvarint(b, uint64(len(list)))
+	for i := range list {
+		b = appendReplica(b, &list[i])
+	}
+	return b
+}
+
+func (d *decoder) replicas() []Replica {
+	var list []Replica
+	for range d.count(replicaSizeMin) {
+		list = append(list, d.replica())
+	}
+	return list
+}
+
+func appendConditions(b []byte, list []Condition) []byte {
+	b = binary.AppendUvarint(b, uint64(len(list)))
+	for _, c := range list {
+		b = appendText(appendText(appendText(b, c.Type), c.Reason), c.Message)
+	}
+	return b
+}
+
+func (d *decoder) conditions() []Condition {
+	var list []Condition
+	for range d.count(3) {
+		list = append(list, Condition{Type: d.text(), Reason: d.text(), Message: d.text()})
+	}
+	return list
+}
+
+// appendFindings encodes the part of a status that reconcilers write.
+func appendFindings(b []byte, s *Status) []byte {
+	b = binary.AppendUvarint(b, s.ObservedGeneration)
+	b = appendBool(appendText(b, string(s.Phase)), s.Destroying)
+	return appendConditions(b, s.Conditions)
+}
+
+func (d *decoder) findings() Status {
+	return Status{ObservedGeneration: d.uint(), Phase: Phase(d.text()), Destroying: d.bool(), Conditions: d.conditions()}
+}
+
+// appendStatus encodes a whole status.
+func appendStatus(b []byte, s *Status) []byte {
+	b = appendUints(appendFindings(b, s), s.Epoch)
+	b = appendReplicas(appendText(b, string(s.Step)), s.Placement)
+	b = binary.AppendUvarint(b, uint64(len(s.Founders)))
+	for _, f := range s.Founders {
+		b = appendUints(b, f.Replica, f.Number)
+	}
+	return b
+}
+
+func (d *decoder) status() Status {
+	s := d.findings()
+	s.Epoch, s.Step, s.Placement = d.uint(), Step(d.text()), d.replicas()
+	for range d.count(2) {
+		s.Founders = append(s.Founders, Founder{d.uint(), d.uint()})
+	}
+	return s
+}
+
+func appendNode(b []byte, n *Node) []byte {
+	b = appendNodeSpec(appendMetadata(b, &n.Metadata), &n.Spec)
+	b = appendBool(appendText(b, string(n.Status.State)), n.Status.Voter)
+	b = appendText(appendUints(appendText(b, n.Status.Disk), n.Status.Incarnation), n.Status.Nonce)
+	return appendConditions(b, n.Status.Conditions)
+}
+
+func (d *decoder) node(version byte) *Node {
+	n := &Node{Kind: KindNode, Metadata: d.metadata(), Spec: d.nodeSpec(), Status: NodeStatus{
+		State: NodeState(d.text()), Voter: d.bool(), Disk: d.text(), Incarnation: d.uint(),
+	}}
+	if version >= 3 {
+		n.Status.Nonce = d.text()
+	}
+	n.Status.Conditions = d.conditions()
+	return n
+}
+
+func appendCluster(b []byte, c *Cluster) []byte {
+	b = appendUints(appendText(b, c.ID), c.Epoch)
+	return appendReplicas(appendText(b, string(c.Step)), c.Replicas)
+}
+
+func (d *decoder) cluster() Cluster {
+	return Cluster{ID: d.text(), Epoch: d.uint(), Step: Step(d.text()), Replicas: d.replicas()}
+}
+
+func (c *Observe) append(b []byte, rules int) []byte {
+	b = appendUints(appendText(b, string(c.Kind)), c.UID, c.Generation)
+	if rules == 1 {
+		return appendStatus1(b, &c.Status)
+	}
+	b = appendFindings(appendUints(b, c.Epoch), &c.Status)
+	b = binary.AppendUvarint(b, uint64(len(c.Made)))
+	return appendUints(b, c.Made...)
+}
+
+func (d *decoder) observe(rules int) *Observe {
+	c := &Observe{Kind: Kind(d.text()), UID: d.uint(), Generation: d.uint()}
+	if rules == 1 {
+		c.Status = d.status1()
+		return c
+	}
+	c.Epoch, c.Status = d.uint(), d.findings()
+	for range d.count(1) {
+		c.Made = append(c.Made, d.uint())
+	}
+	return c
+}
+
+func (c *Found) append(b []byte) []byte {
+	b = binary.AppendUvarint(binary.AppendVarint(b, c.At), uint64(len(c.Seeds)))
+	for _, s := range c.Seeds {
+		b = appendText(appendText(appendText(appendText(b, s.Name), s.Fingerprint), s.Address), s.Admin)
+	}
+	return b
+}
+
+func (d *decoder) found() *Found {
+	c := &Found{At: d.int()}
+	for range d.count(4) {
+		c.Seeds = append(c.Seeds, Seed{d.text(), d.text(), d.text(), d.text()})
+	}
+	return c
+}
+
+func (c *Register) append(b []byte) []byte {
+	b = appendText(appendText(appendNodeSpec(b, &c.NodeSpec), c.Name), c.Disk)
+	b = binary.AppendVarint(appendUints(b, c.Incarnation), c.At)
+	if c.number() == numberRegister {
+		return b
+	}
+	return appendText(appendText(b, c.Nonce), c.After)
+}
+
+// number returns the command number. A Register without nonces keeps the older encoding.
+func (c *Register) number() byte {
+	if c.Nonce == "" && c.After == "" {
+		return numberRegister
+	}
+	return numberRegisterNonce
+}
+
+func (d *decoder) register(number byte) *Register {
+	c := &Register{NodeSpec: d.nodeSpec(), Name: d.text(), Disk: d.text(), Incarnation: d.uint(), At: d.int()}
+	if number == numberRegisterNonce {
+		if c.Nonce, c.After = d.text(), d.text(); c.Nonce == "" && c.After == "" {
+			d.fail("a registration with nonces has none")
+		}
+	}
+	return c
+}
+
+func (c *Place) append(b []byte) []byte {
+	return appendSpots(appendUints(appendText(b, string(c.Kind)), c.UID, c.Generation, c.Epoch), c.Want)
+}
+
+func appendSpots(b []byte, list []Spot) []byte {
+	b = binary.AppendUvarint(b, uint64(len(list)))
+	for _, w := range list {
+		b = appendBool(appendBool(appendUints(b, w.Number), w.Learner), w.Lead)
+	}
+	return b
+}
+
+func (d *decoder) spots() (list []Spot) {
+	for range d.count(3) {
+		list = append(list, Spot{d.uint(), d.bool(), d.bool()})
+	}
+	return list
+}
+
+func (d *decoder) place() *Place {
+	return &Place{Kind: Kind(d.text()), UID: d.uint(), Generation: d.uint(), Epoch: d.uint(), Want: d.spots()}
+}
+
+func (c *Lost) append(b []byte) []byte {
+	if c.Kind == "" {
+		b = append(b, numberLost)
+	} else {
+		b = appendText(append(b, numberDamaged), string(c.Kind))
+	}
+	return appendText(appendUints(b, c.UID, c.Replica), c.Reason)
 }

@@ -252,8 +252,8 @@ func sampled(t testing.TB) *State {
 			t.Fatal(i+20, res.Err)
 		}
 	}
-	if len(s.retired) != 1 || s.queues["z"].Status.Step != Adding {
-		t.Fatalf("%+v, %+v", s.retired, s.queues["z"].Status)
+	if len(s.retired.byUID) != 1 || s.queues["z"].Status.Step != Adding {
+		t.Fatalf("%+v, %+v", s.retired.byUID, s.queues["z"].Status)
 	}
 	return s
 }
@@ -289,7 +289,8 @@ func TestSnapshotSurvives(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.history, back.history = history{}, history{}
-		if d := cmp.Diff(s, back, cmp.AllowUnexported(State{}, named{}, history{}), emptyIsNil); d != "" {
+		if d := cmp.Diff(s, back, cmp.AllowUnexported(State{}, nodeTable{}, retiredSet{}, named{}, history{}),
+			emptyIsNil); d != "" {
 			t.Error(d)
 		}
 		for n := range b {
@@ -347,12 +348,12 @@ func TestRestoreRefuses(t *testing.T) {
 		"unknown step":           func(_ *State, q *Queue) { q.Status.Step = "x" },
 		"unknown next":           func(_ *State, q *Queue) { q.Status.Step, q.Status.Placement[0].Next = Switching, "x" },
 		"changes at rest":        func(_ *State, q *Queue) { q.Status.Placement[0].Next = Leaves },
-		"node's key twice":       func(s *State, _ *Queue) { s.nodes["m"].Spec.Fingerprint = "f" },
-		"node's state":           func(s *State, _ *Queue) { s.nodes["m"].Status.State = "x" },
-		"node's number":          func(s *State, _ *Queue) { s.nodes["m"].Metadata.UID = 1 },
-		"node's name":            func(s *State, _ *Queue) { s.nodes["m"].Metadata.Name = "" },
-		"retired nowhere":        func(s *State, _ *Queue) { s.retired[32][0].Replica.Number = 9 },
-		"retired nothing":        func(s *State, _ *Queue) { s.retired[32][0].Kind = "x" },
+		"node's key twice":       func(s *State, _ *Queue) { s.nodes.byName["m"].Spec.Fingerprint = "f" },
+		"node's state":           func(s *State, _ *Queue) { s.nodes.byName["m"].Status.State = "x" },
+		"node's number":          func(s *State, _ *Queue) { s.nodes.byName["m"].Metadata.UID = 1 },
+		"node's name":            func(s *State, _ *Queue) { s.nodes.byName["m"].Metadata.Name = "" },
+		"retired nowhere":        func(s *State, _ *Queue) { s.retired.byUID[32][0].Replica.Number = 9 },
+		"retired nothing":        func(s *State, _ *Queue) { s.retired.byUID[32][0].Kind = "x" },
 		"cluster nowhere":        func(s *State, _ *Queue) { s.cluster.Replicas[0].Number = 9 },
 		"long condition": func(_ *State, q *Queue) {
 			q.Status.Conditions = []Condition{{Message: strings.Repeat("x", 2000)}}
@@ -426,7 +427,7 @@ func FuzzRestore(f *testing.F) {
 		if back, err := Restore(got); err != nil || string(back.Snapshot()) != string(got) {
 			t.Errorf("%x becomes %x, which is none: %v", b, got, err)
 		}
-		if have := len(s.queues) + len(s.connectors) + len(s.nodes); len(s.names) != have {
+		if have := len(s.queues) + len(s.connectors) + s.nodes.len(); len(s.names) != have {
 			t.Errorf("%d ids of %d resources", len(s.names), have)
 		}
 		r := NewReconciler(&node{s: s}, Options{Node: "f", Disk: "d"})

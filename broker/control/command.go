@@ -6,76 +6,75 @@ import (
 	"fmt"
 )
 
-// commandVersion is the first byte of every command. It stands for the byte form and for the rules by
-// which a command is judged: when a bound or a rule changes, the version rises and commands of older
-// versions go on to be judged by theirs, so that a log means the same to every build that can read it.
+// commandVersion is the first byte of every command. It identifies both the encoding and the validation rules. When a
+// limit or a rule changes, the version rises and older commands keep their own rules, so that every build applies a log
+// in the same way.
 //
-// Version 1 was of a build with one node and one replica: an Observe of it says where a queue is, a
-// mutation of it takes no more than one replica. Version 2 has nodes, placements and their steps.
+// Version 1 has one node and one replica per queue, and its Observe carries the placement. Version 2 adds nodes,
+// placements and their steps.
 const commandVersion = 2
 
 // Command is one entry of the control log: exactly one of its pointers is set.
 type Command struct {
-	// Rules is the version by whose rules the command is judged, if it was written by an older build; 0 is this one's.
+	// Rules is the command version of an older build that wrote the command. 0 means this build's version.
 	Rules int
 
-	Mutation *Mutation // of a user
-	Observe  *Observe  // of a controller
-	Remove   *Remove   // of a controller
-	Found    *Found    // the first of a cluster
-	Register *Register // of a node, about itself
-	Place    *Place    // of the control leader
-	Reached  *Reached  // of whoever leads the group
-	Gone     *Gone     // of the replica's node
-	Lost     *Lost     // likewise
-	Stuck    *Stuck    // of whoever leads the group
-	Raise    *Raise    // of the control leader
+	Mutation *Mutation // from a user
+	Observe  *Observe  // from a reconciler
+	Remove   *Remove   // from a reconciler
+	Found    *Found    // the first entry of a cluster
+	Register *Register // from a node, about itself
+	Place    *Place    // from the control leader
+	Reached  *Reached  // from the group's leader
+	Gone     *Gone     // from the replica's node
+	Lost     *Lost     // from the replica's node
+	Stuck    *Stuck    // from the group's leader
+	Raise    *Raise    // from the control leader
 }
 
-// Observe records what a controller found and did. Of a node it takes Status.Conditions alone; of the control
-// group, Made.
+// Observe records a reconciler's report on a resource. For a node only Status.Conditions is used, and for the control
+// group only Made.
 type Observe struct {
 	Kind Kind
 	UID  uint64
-	// Generation is the generation of the spec that the controller worked on.
+	// Generation is the generation of the spec that the reconciler worked on.
 	Generation uint64
-	// Epoch is that of the placement that the controller worked on.
+	// Epoch is the epoch of the placement that the reconciler worked on.
 	Epoch uint64
-	// Status takes the place of the one that stands, but for what placement consists of: that stays. Its
-	// ObservedGeneration is at most Generation, and never less than the one that stands.
+	// Status replaces the current status, except for the placement fields. Its ObservedGeneration is at most Generation,
+	// and never decreases.
 	Status Status
 	// Made are the replicas that were seen to hold the log.
 	Made []uint64
 }
 
-// Remove takes the record of a deleted resource away: the last step of a deletion.
+// Remove deletes the record of a resource. It is the last step of a deletion.
 type Remove struct {
 	Kind Kind
 	UID  uint64
-	// Replica is one whose data is known to be gone, or of a connector, that is known to have stopped; 0 is none. Others
-	// are retired.
+	// Replica is a replica that is known to be destroyed (of a connector: stopped), or 0. All others are retired.
 	Replica uint64
 }
 
 // Numbers of commands on disk, never reused.
 const (
-	numberMutation = 1
-	numberObserve  = 2
-	numberRemove   = 3
-	numberFound    = 4
-	numberRegister = 5
-	numberPlace    = 6
-	numberReached  = 7
-	numberGone     = 8
-	numberLost     = 9
-	numberStuck    = 10
-	numberAnew     = 11 // a Place that is
-	numberLife     = 12 // a Register with a nonce
-	numberDamaged  = 13 // a Lost with a kind
-	numberRaise    = 14
+	numberMutation         = 1
+	numberObserve          = 2
+	numberRemove           = 3
+	numberFound            = 4
+	numberRegister         = 5
+	numberPlace            = 6
+	numberReached          = 7
+	numberGone             = 8
+	numberLost             = 9
+	numberStuck            = 10
+	numberPlaceFromScratch = 11 // a Place with the Anew flag
+	numberRegisterNonce    = 12 // a Register with a nonce
+	numberDamaged          = 13 // a Lost with a kind
+	numberRaise            = 14
 )
 
-// What is present in a mutation.
+// Flag bits for the optional fields of an encoded mutation.
 const (
 	hasQueue = 1 << iota
 	hasConnector
@@ -87,7 +86,7 @@ const (
 	hasAll1 = hasAll &^ (hasNode | hasWant)
 )
 
-// rules is the version by whose rules the command is judged.
+// rules returns the version whose validation rules apply to the command.
 func (c Command) rules() int {
 	if c.Rules == 0 {
 		return commandVersion
@@ -95,7 +94,7 @@ func (c Command) rules() int {
 	return c.Rules
 }
 
-// Append encodes the command behind dst. Every command can be encoded, also one that will be refused.
+// Append appends the encoded command to dst. Every command can be encoded, even one that will be refused.
 func (c Command) Append(dst []byte) []byte {
 	c.one()
 	if c.Raise != nil {
@@ -114,7 +113,7 @@ func (c Command) Append(dst []byte) []byte {
 	case c.Place != nil:
 		number := byte(numberPlace)
 		if c.Place.Anew {
-			number = numberAnew
+			number = numberPlaceFromScratch
 		}
 		return c.Place.append(append(dst, number))
 	case c.Reached != nil:
@@ -137,7 +136,7 @@ func (c Command) Append(dst []byte) []byte {
 	}
 }
 
-// one asserts that the command is one command.
+// one panics unless exactly one command is set.
 func (c Command) one() {
 	n := 0
 	for _, set := range []bool{
@@ -186,8 +185,8 @@ func (m *Mutation) append(b []byte) []byte {
 	return b
 }
 
-// Decode reads a command that Append wrote; only that form is taken, so what it returns encodes to the
-// same bytes. Nothing of b is kept.
+// Decode reads a command that Append wrote. It accepts only the canonical encoding, so the result encodes to the same
+// bytes. It does not retain b.
 func Decode(b []byte) (Command, error) {
 	if len(b) == 0 {
 		return Command{}, errors.New("control: command: cut short")
@@ -215,7 +214,7 @@ func Decode(b []byte) (Command, error) {
 	return c, nil
 }
 
-// command reads the command of that number and says whether there is one.
+// command decodes the command with number n, and reports whether that number is known.
 func (d *decoder) command(c *Command, n byte) bool {
 	switch n {
 	case numberMutation:
@@ -229,11 +228,11 @@ func (d *decoder) command(c *Command, n byte) bool {
 		}
 	case numberFound:
 		c.Found = d.found()
-	case numberRegister, numberLife:
+	case numberRegister, numberRegisterNonce:
 		c.Register = d.register(n)
-	case numberPlace, numberAnew:
+	case numberPlace, numberPlaceFromScratch:
 		c.Place = d.place()
-		c.Place.Anew = n == numberAnew
+		c.Place.Anew = n == numberPlaceFromScratch
 	case numberReached:
 		c.Reached = &Reached{Kind: Kind(d.text()), UID: d.uint(), Epoch: d.uint()}
 	case numberStuck:
@@ -281,7 +280,7 @@ func (d *decoder) mutation(rules int) *Mutation {
 	}
 	if has&hasWant != 0 {
 		if m.Want = d.spots(); len(m.Want) == 0 {
-			d.fail("a placement that is nowhere")
+			d.fail("a placement has no nodes")
 		}
 	}
 	return m

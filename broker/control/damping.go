@@ -58,7 +58,7 @@ func (d *statusDamper) delayRecovery(now int64) int64 {
 	return 0
 }
 
-// damp takes the status out of an outcome if it is not to be written now. A new spec or placement starts afresh.
+// damp removes the status from an outcome if it must not be written yet. A new spec or placement resets the damper.
 func (r *loop) damp(t *task, o object, out *outcome) {
 	if out.status == nil || o.status == nil {
 		return
@@ -115,15 +115,15 @@ func futileKey(c Command) string {
 
 // Futile says whether a Register, or a Lost of the control group, would change nothing, and returns its result if so. A
 // node that waits to join repeats these commands, and the leader answers them without an entry. A NotFound is never
-// futile for a Lost, because the sender acts on it and this copy of the registry may be behind.
+// futile for a Lost, because the sender acts on it and this copy of the registry may be stale.
 func (s *State) Futile(c Command) (Result, bool) {
 	lost := c.Lost != nil && c.Lost.Kind == KindCluster
-	if len(s.nodes) == 0 || c.Register == nil && !lost {
+	if s.nodes.len() == 0 || c.Register == nil && !lost {
 		return Result{}, false
 	}
 	members := &State{version: s.version, cluster: s.Cluster()} // all that these commands read
 	for _, n := range s.Nodes() {
-		members.putNode(&n)
+		members.put(n.object())
 	}
 	res := members.Apply(s.version+1, c)
 	return res, !res.Changed && (!lost || res.Err == nil || res.Err.Reason != NotFound)

@@ -39,8 +39,8 @@ func (r *registry) cluster() {
 				made = append(made, p.Replica)
 			}
 		}
-		want := r.s.controlWanted(anywhere)
-		place, _ := r.s.differs(c.Replicas, want)
+		want := r.s.planner(anywhere).controlWanted(c.Replicas)
+		place, _ := r.s.nodes.differs(c.Replicas, want)
 		switch {
 		case len(made) > 0:
 			r.do(Command{Observe: &Observe{Kind: KindCluster, Made: made}})
@@ -99,7 +99,7 @@ func TestSteps(t *testing.T) {
 	// Nothing is decided while it is switched, and nothing ends it but that it is done.
 	_ = r.refused(r.place(uid, n[0]), Conflict)
 	q = r.reach(uid)
-	if q.Status.Step != Steady || ids(q)[0] != first || len(r.s.retired) != 0 {
+	if q.Status.Step != Steady || ids(q)[0] != first || len(r.s.retired.byUID) != 0 {
 		t.Errorf("%+v", q.Status)
 	}
 	_ = r.refused(r.do(Command{Reached: &Reached{KindQueue, uid, q.Status.Epoch}}), Conflict)
@@ -118,7 +118,7 @@ func TestSteps(t *testing.T) {
 
 	// What is on a disk that is not there any more is nobody's.
 	r.do(Command{Register: &Register{NodeSpec: NodeSpec{Fingerprint: "f3"}, Disk: "new", At: 1}})
-	if gone := r.s.RetiredOf(uid); len(gone) != 0 || r.s.retiredCount != 0 {
+	if gone := r.s.RetiredOf(uid); len(gone) != 0 || r.s.retired.count != 0 {
 		t.Errorf("%+v", gone)
 	}
 
@@ -243,7 +243,7 @@ func TestCurrent(t *testing.T) {
 		{Switching, have([]uint64{1, 3, 80}, 88), false},
 		{Switching, have([]uint64{1, 3, 80, 96}), false},
 	} {
-		if got := current(tc.step, rows, tc.have, version); got != tc.want {
+		if got := upToDate(tc.step, rows, tc.have, version); got != tc.want {
 			t.Errorf("case %d: %v", i, got)
 		}
 	}
@@ -258,7 +258,7 @@ func TestCurrent(t *testing.T) {
 		{have(v, 88), false},
 		{have([]uint64{1}), false}, // shrunk since: never made what it was
 	} {
-		if got := current(Steady, rows, tc.have, version); got != tc.want {
+		if got := upToDate(Steady, rows, tc.have, version); got != tc.want {
 			t.Errorf("steady, case %d: %v", i, got)
 		}
 	}
@@ -286,7 +286,7 @@ func TestRisen(t *testing.T) {
 		for j, p := range rows {
 			have = append(have, Member{Replica: p.Replica, Learner: p.Learner, CaughtUp: tc.up[j]})
 		}
-		if got := r.s.risen(rows, have); got != tc.want {
+		if got := r.s.nodes.readyToSwitch(rows, have); got != tc.want {
 			t.Errorf("case %d: %v", i, got)
 		}
 	}
@@ -302,7 +302,7 @@ func TestSpots(t *testing.T) {
 	for says, nodes := range map[string][]uint64{
 		"two replicas":     {n[0], n[1]},
 		"no node 9999":     {9999},
-		"has not come yet": {fresh},
+		"has not registered yet": {fresh},
 		"named twice":      {n[0], n[1], n[0]},
 		"at most 7":        n[:8],
 		"at least one":     {},

@@ -1,61 +1,53 @@
-// Package control holds the registry of resources, Queue, Connector and Node, says where they are, and
-// makes what it says true.
+// Package control owns the registry of queues, connectors and nodes, decides where they are placed, and reconciles
+// each node with those decisions.
 //
-// # What it is for
+// # Parts
 //
-// A State is the deterministic state machine of the control group's log: which resources exist, what is
-// wanted of them, where they are and what was done. Every mutation is one entry of that log, so its index is
-// the resource's version. A NodeReconciler compares that with what runs on its node, through a
-// NodeRuntime that the node implements, works on the difference and writes down what it found. Where the
-// control group is led, a LeaderReconciler decides where things are. A Reconciler is both.
+// State is the deterministic state machine of the control group's log. It records which resources exist, their specs,
+// their placement and their status. Every mutation is one log entry, whose index becomes the resource's version.
 //
-// # What it promises
+// A NodeReconciler compares the State with what runs on its node, removes the difference through a NodeRuntime, and
+// proposes the resulting status. A LeaderReconciler runs on the control leader. It asks the planner, which holds the
+// placement policy, and proposes placements. A Reconciler combines the two.
 //
-//   - A mutation is taken when it is committed; that says what is wanted, not that it is done.
-//   - Ids, generations and versions only rise and are never used again, not by a resource of the same name
-//     either; nor are the numbers of nodes and the ids of replicas.
-//   - What carries an expected version is refused when that is stale.
-//   - The same spec again, defaults filled in, changes nothing.
-//   - Where a replica is, is a decision that stands in the log and names the one before. Of two
-//     that are made at once one is refused. Its steps are entries too (Step), so it goes on from wherever a
-//     crash left it; no step stops at two voters.
-//   - What a step asks of a group is done by the replica that serves it, from its node's own copy of the
-//     registry, and only where the group's members show that the copy is not behind them.
-//   - A node's replicas are opened from its own copy, without a quorum of the control group too.
-//   - A deletion is an intent that survives every crash; the record goes last. Its steps are:
-//     admission stops; consumers drain the queue, until it is empty or the deadline has passed; their streams
-//     end and what was unsettled goes back; the registry notes that the data goes (Status.Destroying); the
-//     replicas are destroyed; the record is removed. What has Destroying is never opened again.
-//   - Nothing is destroyed on doubt: only a replica that a committed entry gave up, by its id. What a node that
-//     is away has still to destroy stays on a list until it has (Retired). A replica that was made and is
-//     missing is reported and never made anew.
-//   - The observed generation rises only after the work is done.
-//   - A reconciler may be interrupted anywhere and forgotten at any time: all that matters is in the
-//     registry or on disk. One resource's trouble holds up no other; a step costs what has changed.
+// # Guarantees
+//
+//   - A committed mutation records what is wanted. It does not mean that the work is done. The observed generation
+//     rises only after the work is done.
+//   - Uids, generations, versions, node numbers and replica ids only rise and are never reused.
+//   - A mutation with a stale expected version is refused. Applying the same spec again changes nothing.
+//   - Each placement decision is a log entry that names the epoch it was based on, so one of two concurrent decisions
+//     is refused. Each Step is an entry too, so a change resumes after a crash. No step ends with two voters.
+//   - A group's leader carries out a step from its own copy of the registry, and only if the group's configuration
+//     does not show that copy to be stale.
+//   - A node opens its replicas from its own copy of the registry, even without a quorum of the control group.
+//   - A deletion survives crashes. Admission stops; consumers drain the queue until it is empty or the deadline has
+//     passed; their streams end and unsettled messages are requeued; Status.Destroying is committed; the replicas are
+//     destroyed; the record is removed. A queue with Destroying is never opened again.
+//   - A replica is destroyed only after a committed entry has given it up by its id. It stays on the Retired list
+//     until its node has destroyed it. A replica that was created and is missing is reported, and never recreated.
+//   - A reconciler can be interrupted or discarded at any time, because all durable state is in the registry or on
+//     disk. An error of one resource delays no other, and the cost of a step depends only on what changed.
 //   - A lasting error is written once, and a command that changed nothing is not repeated on the same registry.
-//   - A watch from a version gets every later change once and in order, or is told to list again.
+//   - A watch gets every change after its version once and in order, or is told to list again.
 //
-// # Who may call what
+// # Use
 //
-// One goroutine at a time, State and reconcilers together; nothing here blocks, starts goroutines or reads
-// a clock: time comes with commands and steps. What is returned is the caller's.
+// One goroutine at a time may use a State and its reconcilers. Nothing here blocks, starts a goroutine or reads a
+// clock: time arrives with commands and steps. Returned values belong to the caller.
 //
-// # Lifecycle
+// A State starts empty or from Restore, and applies the log's entries in order. After replaying the log, call
+// Reconciler.Load. From then on call Reconciler.Applied after every entry.
 //
-// A State starts empty or from Restore and sees the entries of the log in order. When the log is replayed,
-// Reconciler.Load takes up all resources; from then on Applied follows every entry.
+// # Errors
 //
-// # On failure
+// A refused command changes nothing and returns a Reason. If a command or snapshot cannot be decoded, the caller must
+// stop, because this build does not understand the log. A runtime error becomes a condition and is retried with a
+// bounded backoff. Three cases are reported and left to an operator: an owner whose disk is gone, a group without a
+// majority of its disks, and a group that lost its only incoming voter during the joint configuration.
 //
-// A refused command changes nothing and says why with a reason. A command or snapshot that cannot be
-// decoded is an error; the caller has to stop, for the log then holds what this build does not understand.
-// An error of a runtime becomes a condition and is tried again with a bounded back-off. What no controller can
-// do is said and left to an operator: an owner whose disk is gone, a group without a majority of its disks, and
-// a group that lost the only replica it was being switched to in the moment between its two halves.
+// # Compatibility
 //
-// # What changes later
-//
-// Commands and snapshots carry a version; those of older builds are read and judged by the rules of then:
-// replay must not make what was refused when it was asked for. Why placements are decided and changed as they
-// are is explained in docs/reference/design.md.
+// Commands and snapshots carry a version. Older commands are validated by the rules of their version, so that a replay
+// cannot accept what was once refused. docs/reference/design.md explains how placements are decided and changed.
 package control

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Failure is an error that a node has kept meeting for longer than Options.Patience. Most such errors are not in the
+// Failure is an error that has lasted on a node for longer than Options.Patience. Most such errors are not in the
 // control log, because only one node writes the status of a resource.
 type Failure struct {
 	UID     uint64 // of the queue or connector; 0 for the control group
@@ -17,7 +17,7 @@ type Failure struct {
 type failure struct {
 	err   error // nil if there is none
 	since int64
-	fresh bool // the latest work met it
+	fresh bool // the latest attempt returned it
 }
 
 // failedWith records an error of the runtime and returns the wait before the next attempt.

@@ -224,7 +224,7 @@ func (n *fnode) catchUp(most int) {
 		res := n.s.Apply(uint64(fleetBase+n.applied), c)
 		n.applied++
 		n.r.Applied(c, res)
-		if me := n.s.nodeNamed(n.o.Node); me != nil {
+		if me := n.s.nodes.find(n.o.Node); me != nil {
 			n.number = me.Number()
 		}
 	}

@@ -218,7 +218,7 @@ func (c *fconnectors) Start(k Connector) (bool, error) {
 		return false, err
 	}
 	for _, o := range n.f.nodes {
-		if n.f.truth.nodeOf(o.number) == nil || n.f.truth.nodeOf(n.number) == nil {
+		if n.f.truth.nodes.get(o.number) == nil || n.f.truth.nodes.get(n.number) == nil {
 			continue // one that was removed and does not know it is told by nobody
 		}
 		n.f.check(o == n || !o.up || !o.runs[uid], "connector %d runs on %s and is started on %s", uid, o.o.Name, n.o.Name)

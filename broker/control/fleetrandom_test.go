@@ -84,7 +84,7 @@ func (c *chaos) operator(rnd *rand.Rand) {
 	switch m.Verb = []Verb{NodeAdd, NodeAdd, NodeDrain, NodeUndrain, NodeUndrain, NodeRemove}[rnd.IntN(6)]; m.Verb {
 	case NodeAdd:
 		m.Node = &NodeSpec{Fingerprint: n.o.Node}
-		if n.number != 0 && c.truth.nodeNamed(n.o.Node) == nil {
+		if n.number != 0 && c.truth.nodes.find(n.o.Node) == nil {
 			// What was removed comes again with another disk, as another node.
 			if n.up {
 				n.die()
@@ -180,10 +180,10 @@ func (c *chaos) end() {
 		c.user(Mutation{Verb: NodeUndrain, Kind: KindNode, Name: n.Metadata.Name})
 	}
 	c.settle("end")
-	c.check(len(c.truth.retired) == 0, "retired: %+v", c.truth.retired)
+	c.check(len(c.truth.retired.byUID) == 0, "retired: %+v", c.truth.retired.byUID)
 	takers := 0
 	for _, n := range c.truth.Nodes() {
-		if takes(&n) {
+		if acceptsReplicas(&n) {
 			takers++
 		}
 		c.check(n.Status.State != NodeRemoving || c.truth.LoadOf(n.Number()).Replicas > 0, "%+v stays", n)
@@ -191,13 +191,13 @@ func (c *chaos) end() {
 	for _, q := range c.truth.Queues() {
 		uid := q.Metadata.UID
 		c.check(q.Metadata.DeletionTimestamp == 0, "%s is never gone: %+v", q.Metadata.Name, q)
-		fits, why := c.truth.fits(&q)
+		fits, why := c.truth.planner(anywhere).fits(&q)
 		c.check(fits || why != nil, "%s: %s, group %+v", q.Metadata.Name, c.placed(q.Metadata.Name), c.groups[uid])
 		c.check(!fits || q.Status.Phase == Ready && q.Status.ObservedGeneration == q.Metadata.Generation,
 			"%s: %s: %+v", q.Metadata.Name, c.placed(q.Metadata.Name), q)
 		c.check(fits || why.Reason == "NoSuchNode" || why.Reason == "NodeNotReady" || q.Spec.Replicas > takers,
 			"%s: %+v with %d nodes", q.Metadata.Name, why, takers)
-		if c.truth.base(&q.Status) != nil {
+		if c.truth.nodes.basePlacement(&q.Status) != nil {
 			c.check(c.stored(uid) >= c.kept[uid], "%s has %d of %d", q.Metadata.Name, c.stored(uid), c.kept[uid])
 		}
 	}
@@ -207,7 +207,7 @@ func (c *chaos) end() {
 // tidy asserts that disks hold what the registry says, and nothing else.
 func (c *chaos) tidy() {
 	for _, n := range c.nodes {
-		if c.truth.nodeOf(n.number) == nil {
+		if c.truth.nodes.get(n.number) == nil {
 			continue // it is not in the cluster
 		}
 		c.check(len(n.aside) == 0, "%s keeps aside %v", n.o.Name, n.aside)

@@ -2,7 +2,7 @@ package control
 
 import "slices"
 
-// HistoryMax is how many changes are kept for those who watch.
+// HistoryMax is the number of changes kept for watches.
 const HistoryMax = 4096
 
 // Event says what became of a resource.
@@ -15,8 +15,8 @@ const (
 	Deleted  Event = "deleted"
 )
 
-// Change is one resource that an entry of the control log made, changed or took away. The resource is as it
-// stands behind the entry; of Deleted, as it stood. It is shared, and not to be changed.
+// Change is the creation, modification or deletion of one resource by a log entry. It holds the resource as it was
+// after the entry, or just before its deletion. The resource is shared and must not be modified.
 type Change struct {
 	Version   uint64
 	Event     Event
@@ -26,22 +26,22 @@ type Change struct {
 	Queue     *Queue
 	Connector *Connector
 	Node      *Node
-	// More says that the next change is of the same entry: who goes on from this version has to have both.
+	// More says that the next change belongs to the same entry. A watch may resume from this version only after both.
 	More bool
 }
 
-// history is the last changes, oldest first. It is memory alone: a new life begins with none.
+// history holds the latest changes, oldest first. It is kept only in memory, so it is empty after a restart.
 type history struct {
 	list  []Change // a ring once it is full
 	first int      // of the oldest
-	floor uint64   // version of the newest change that is not held any more
+	floor uint64   // version of the newest change that was evicted
 	fresh []Change // of the entry that is being applied
 }
 
-// add takes a change of this entry.
+// add records a change of the entry that is being applied.
 func (h *history) add(c Change) { h.fresh = append(h.fresh, c) }
 
-// end closes an entry. Of two changes to one resource the last counts, as what the first one says it became.
+// end finishes an entry. Several changes to one resource are merged: the last state wins, and an Added stays an Added.
 func (h *history) end() {
 	var list []Change
 	for _, c := range h.fresh {
@@ -75,8 +75,8 @@ func (h *history) push(c Change) {
 
 func (h *history) at(i int) *Change { return &h.list[(h.first+i)%len(h.list)] }
 
-// Changes are those behind a version, oldest first and at most so many, but never a part of one entry's. False says
-// that some behind it are not held any more: whoever watches lists again.
+// Changes returns up to most changes after a version, oldest first. It exceeds most rather than split the changes of
+// one entry. It returns false if some of them were evicted; the watcher must then list again.
 func (s *State) Changes(after uint64, most int) ([]Change, bool) {
 	h := &s.history
 	if after < h.floor {
@@ -102,5 +102,5 @@ func (s *State) Changes(after uint64, most int) ([]Change, bool) {
 	return list, true
 }
 
-// Oldest is the smallest version that Changes answers for.
+// Oldest returns the smallest version that Changes accepts.
 func (s *State) Oldest() uint64 { return s.history.floor }

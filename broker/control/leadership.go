@@ -6,7 +6,7 @@ import (
 )
 
 // transferBackoff spaces out the leadership transfers that one node starts for a queue. A queue takes no messages
-// during a transfer, and the leadership may keep coming back: the transferee's copy of the registry is behind, its
+// during a transfer, and the leadership may keep coming back: the transferee's copy of the registry is stale, its
 // replica is damaged, or it cannot win the election. Times are in milliseconds.
 type transferBackoff struct {
 	first, limit int64 // the wait after the first transfer, and the longest wait
@@ -21,7 +21,7 @@ type lastTransfer struct {
 	delay int64 // until the next one may start
 }
 
-// transferCalm is after how many first waits without a transfer the backoff starts over.
+// transferCalm is the time without a transfer after which the backoff resets, in multiples of the first wait.
 const transferCalm = 5
 
 // expired reports whether a transfer no longer counts toward the backoff.
@@ -73,7 +73,7 @@ func (r *LeaderReconciler) reportDrainedLeader(q *Queue, want []Spot, s *State) 
 	if i < 0 || len(want) == 1 || r.o.LeaderStays == nil {
 		return
 	}
-	if n := s.nodeOf(want[i].Number); !takes(n) && !r.drainedLeaders[n.Number()] {
+	if n := s.nodes.get(want[i].Number); !acceptsReplicas(n) && !r.drainedLeaders[n.Number()] {
 		r.drainedLeaders[n.Number()] = true
 		r.o.LeaderStays(q.Metadata.Name, n.Metadata.Name)
 	}

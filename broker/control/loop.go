@@ -1,6 +1,7 @@
 package control
 
 import (
+	"container/heap"
 	"math"
 	"slices"
 )
@@ -8,57 +9,57 @@ import (
 // Idle is what Step returns when nothing is outstanding.
 const Idle = -1
 
-// Keys of tasks that are no resource's: no uid is that large.
+// Keys of the tasks that belong to no resource. No uid is that large.
 const (
 	keySelf    = math.MaxUint64 - iota // this node's own record
 	keyCluster                         // the members of the control group
-	keyBalance                         // who leads how much
+	keyBalance                         // the balance of leaderships
 )
 
-// loop is what both reconcilers are made of: a list of the resources on which something is outstanding, and
-// nothing about the others, so that a step costs what has changed. All it knows can be forgotten.
+// loop is the work queue of both reconcilers. It tracks only resources with outstanding work, so the cost of a step
+// depends on what changed. All of its state can be discarded.
 type loop struct {
 	o       Options
-	work    func(t *task, s *State) (outcome, bool) // false: there is no such thing any more
+	work    func(t *task, s *State) (outcome, bool) // false: the resource is gone
 	propose func(Command) error
 
-	tasks   map[uint64]*task
-	answers map[string]*task // by the bytes of what is under way
-	ready   []uint64         // to be worked on, in order of asking; each has a task that is queued
-	timers  timers           // to be worked on later
-	all     bool             // everything is to be looked at: the members have changed
-	moved   map[string]bool  // names of queues that came, are leaving or went: connectors depend on them
-	now     int64            // of the last step
+	tasks         map[uint64]*task
+	proposals     map[string]*task // in-flight proposals, by encoded command
+	ready         []uint64         // FIFO of the tasks that are queued
+	timers        timers           // tasks that wait for a time
+	all           bool             // the next step schedules every resource
+	changedQueues map[string]bool  // names of queues that were created or deleted, for their connectors
+	now           int64            // of the last step
 
 	dampers map[uint64]*statusDamper // by uid; of resources that had an error
 	changes uint64                   // counts entries that changed the registry, and loads of it
 }
 
-// task is a resource on which something is outstanding.
+// task is the outstanding work on one resource.
 type task struct {
 	uid       uint64
 	queued    bool   // on the ready list
-	due       int64  // when a timer puts it there; 0 never
-	place     int    // in the heap of timers, while due is set
+	due       int64  // when its timer fires; 0 is never
+	place     int    // index in the timer heap, while due is set
 	notBefore int64  // the runtime is not asked again before this
 	proposeAt int64  // nothing is proposed before this
-	underWay  string // the command that is proposed, and neither applied nor dropped; "" if none is
-	fails     uint   // of the runtime in a row
-	drops     uint   // of proposals in a row
+	proposed  string // the encoded command that is in flight, or ""
+	fails     uint   // consecutive runtime errors
+	drops     uint   // consecutive failed proposals
 	last      outcome
 	asked     bool  // last is set
-	since     int64 // when something was first not as it should be; 0 if nothing is
-	madeAt    int64 // when replicas were first seen to be made that are not known to be; 0 if none are
+	since     int64 // when the current problem was first seen, or 0
+	madeAt    int64 // when a replica was first seen to hold the log without being marked Made, or 0
 	failure   failure
 	futile    futile
 }
 
-// outcome is what came of working on a resource: what the registry should say, or the entry that is called for.
+// outcome is the result of working on a resource: a status to write, or a command to propose.
 type outcome struct {
-	status  *Status // nil leaves what stands
+	status  *Status // nil keeps the current status
 	made    []uint64
 	command *Command
-	wait    int64 // milliseconds until it is to be asked again; 0 if nothing is outstanding
+	wait    int64 // milliseconds until the next attempt; 0 if nothing is outstanding
 }
 
 func newLoop(o Options) loop {
@@ -75,99 +76,98 @@ func newLoop(o Options) loop {
 		o.StepMax = 256
 	}
 	return loop{
-		o: o, tasks: make(map[uint64]*task), answers: make(map[string]*task), moved: make(map[string]bool),
+		o: o, tasks: make(map[uint64]*task), proposals: make(map[string]*task), changedQueues: make(map[string]bool),
 		dampers: make(map[uint64]*statusDamper),
 	}
 }
 
-// load puts every resource on the list, in order.
+// load schedules every resource, in order of uid.
 func (r *loop) load(s *State) {
-	uids := make([]uint64, 0, len(s.names)+len(s.retired))
+	uids := make([]uint64, 0, len(s.names)+len(s.retired.byUID))
 	for uid := range s.names {
 		uids = append(uids, uid)
 	}
-	for uid := range s.retired {
+	for uid := range s.retired.byUID {
 		if _, known := s.names[uid]; !known {
 			uids = append(uids, uid)
 		}
 	}
 	slices.Sort(uids)
 	for _, uid := range uids {
-		r.fresh(uid)
+		r.restart(uid)
 	}
 }
 
-// forget takes a resource off the list.
+// forget removes a task.
 func (r *loop) forget(uid uint64) {
 	if t := r.tasks[uid]; t != nil {
 		r.timers.set(t, 0)
-		delete(r.answers, t.underWay)
+		delete(r.proposals, t.proposed)
 		delete(r.tasks, uid)
 	}
 }
 
-// applied is told of every entry.
+// applied is called for every entry.
 func (r *loop) applied(c Command, res Result) {
 	if res.Changed {
 		r.changes++
 	}
-	if t := r.answered(c, res.Err != nil); t != nil && !res.Changed {
+	if t := r.resolve(c, res.Err != nil); t != nil && !res.Changed {
 		t.futile = futile{futileKey(c), r.changes}
 	}
 }
 
-// answered ends the wait for a proposal and returns its task, or nil if another node or incarnation proposed it.
-func (r *loop) answered(c Command, failed bool) *task {
-	if len(r.answers) == 0 {
+// resolve ends the wait for a proposal and returns its task, or nil if another node or incarnation proposed it.
+func (r *loop) resolve(c Command, failed bool) *task {
+	if len(r.proposals) == 0 {
 		return nil
 	}
 	key := string(c.Append(nil))
-	t := r.answers[key]
+	t := r.proposals[key]
 	if t == nil {
 		return nil
 	}
-	delete(r.answers, key)
-	t.underWay = ""
+	delete(r.proposals, key)
+	t.proposed = ""
 	if failed {
-		r.notNow(t)
-		return r.touch(t.uid)
+		r.deferProposal(t)
+		return r.enqueue(t.uid)
 	}
 	t.drops = 0
 	if c.Observe != nil && c.Observe.Kind != KindCluster {
 		r.wrote(t, &c.Observe.Status)
-		r.touch(t.uid)
+		r.enqueue(t.uid)
 	} else {
-		r.fresh(t.uid)
+		r.restart(t.uid)
 	}
 	return t
 }
 
-// Dropped tells that a proposal got no entry, or one that was lost. It is made again after a back-off if
-// it is still wanted.
-func (r *loop) Dropped(c Command) { r.answered(c, true) }
+// Dropped reports that a proposal will not be applied. It is repeated after a backoff if it is still needed.
+func (r *loop) Dropped(c Command) { r.resolve(c, true) }
 
-// notNow puts off the next proposal, and what would lead to it.
-func (r *loop) notNow(t *task) {
+// deferProposal delays the next proposal, and the work that would lead to it.
+func (r *loop) deferProposal(t *task) {
 	t.proposeAt = r.now + r.backoff(t.drops)
 	t.notBefore = max(t.notBefore, t.proposeAt)
 	t.drops++
 }
 
-// Wake says that something about a resource is not as it was: work on it is done, or there is trouble,
-// or the end of trouble, or another replica leads. Unknown ids are fine.
-func (r *loop) Wake(uid uint64) { r.touch(uid).notBefore = 0 }
+// Wake reports that a resource needs attention: work on it has finished, an error has begun or ended, or its leader has
+// changed. Unknown uids are harmless.
+func (r *loop) Wake(uid uint64) { r.enqueue(uid).notBefore = 0 }
 
-// WakeAll says that it may be so of any: a node can be reached, or cannot any more.
+// WakeAll wakes every resource. Call it when a node becomes reachable or unreachable.
 func (r *loop) WakeAll() { r.all = true }
 
-// fresh takes up a resource that is wanted in another way than before.
-func (r *loop) fresh(uid uint64) {
-	t := r.touch(uid)
+// restart schedules a task without its backoff, because the desired state has changed.
+func (r *loop) restart(uid uint64) {
+	t := r.enqueue(uid)
 	t.notBefore, t.fails = 0, 0
 }
 
-// touch puts a resource on the ready list.
-func (r *loop) touch(uid uint64) *task {
+// enqueue puts a task on the ready list, creating it if necessary.
+func (r *loop) enqueue(uid uint64) *task {
 	t := r.tasks[uid]
 	if t == nil {
 		t = &task{uid: uid}
@@ -180,9 +180,8 @@ func (r *loop) touch(uid uint64) *task {
 	return t
 }
 
-// Step works on what is ready at the time now, in milliseconds since 1970, and returns after how many
-// milliseconds it is to be called again: 0 is at once, because there is more than one step takes, Idle is
-// not before something happens.
+// Step works on the tasks that are ready at the time now, in milliseconds since 1970. It returns the milliseconds until
+// it should be called again: 0 if more is ready, or Idle if nothing is outstanding.
 func (r *loop) Step(now int64, s *State) (wait int64) {
 	if now < r.now {
 		r.clockWentBack()
@@ -194,9 +193,9 @@ func (r *loop) Step(now int64, s *State) (wait int64) {
 	}
 	r.recheck(s)
 	for t := r.timers.next(now); t != nil; t = r.timers.next(now) {
-		r.touch(t.uid)
+		r.enqueue(t.uid)
 	}
-	// What is put on the list meanwhile waits for the next step: a step ends.
+	// Tasks that are enqueued meanwhile wait for the next step, so that this one ends.
 	n := min(len(r.ready), r.o.StepMax)
 	for range n {
 		uid := r.ready[0]
@@ -207,7 +206,7 @@ func (r *loop) Step(now int64, s *State) (wait int64) {
 		}
 	}
 	switch {
-	case len(r.ready) > 0 || len(r.moved) > 0 || r.all:
+	case len(r.ready) > 0 || len(r.changedQueues) > 0 || r.all:
 		return 0
 	case len(r.timers) > 0:
 		return max(r.timers[0].due-now, 1)
@@ -215,37 +214,37 @@ func (r *loop) Step(now int64, s *State) (wait int64) {
 	return Idle
 }
 
-// clockWentBack makes every timer due: what they were set by does not hold.
+// clockWentBack fires every timer, because its deadline was computed from the old clock.
 func (r *loop) clockWentBack() {
 	for t := r.timers.next(math.MaxInt64); t != nil; t = r.timers.next(math.MaxInt64) {
 		t.notBefore, t.proposeAt, t.since, t.madeAt = 0, 0, 0, 0
-		r.touch(t.uid)
+		r.enqueue(t.uid)
 	}
 }
 
-// recheck takes up the connectors of queues that came or went.
+// recheck schedules the connectors of queues that were created or deleted.
 func (r *loop) recheck(s *State) {
-	if len(r.moved) == 0 {
+	if len(r.changedQueues) == 0 {
 		return
 	}
 	var uids []uint64
 	for _, c := range s.connectors {
-		if r.moved[c.Spec.Queue] {
+		if r.changedQueues[c.Spec.Queue] {
 			uids = append(uids, c.Metadata.UID)
 		}
 	}
-	clear(r.moved)
+	clear(r.changedQueues)
 	slices.Sort(uids)
 	for _, uid := range uids {
-		r.fresh(uid)
+		r.restart(uid)
 	}
 }
 
-// run works on one resource and decides when it is to be looked at again.
+// run works on one task and schedules its next attempt.
 func (r *loop) run(t *task, s *State) {
-	if t.underWay != "" {
-		// The answer comes back here. Until then the runtime is left as it was when this was proposed: a
-		// queue whose streams ended must not be opened again while its destruction is being written down.
+	if t.proposed != "" {
+		// The task resumes when its proposal is resolved. Until then the runtime is left alone: a queue whose streams were
+		// ended must not be reopened while its destruction is being committed.
 		r.timers.set(t, 0)
 		return
 	}
@@ -266,12 +265,12 @@ func (r *loop) run(t *task, s *State) {
 	}
 	c := t.last.entry(s.objectOf(t.uid))
 	if c != nil && r.now >= t.proposeAt {
-		r.ask(t, *c)
+		r.submit(t, *c)
 	}
 	if r.tasks[t.uid] != t || t.queued {
-		return // it was answered from within
+		return // the proposal was resolved during the call
 	}
-	if t.underWay != "" {
+	if t.proposed != "" {
 		r.timers.set(t, 0)
 		return
 	}
@@ -285,7 +284,7 @@ func (r *loop) run(t *task, s *State) {
 	}
 }
 
-// entry is the command that an outcome calls for as things stand, nil if none.
+// entry returns the command that the outcome requires given the current resource, or nil.
 func (out *outcome) entry(o object) *Command {
 	switch {
 	case out.command != nil || out.status == nil || o.meta == nil:
@@ -310,18 +309,18 @@ func (out *outcome) entry(o object) *Command {
 	}}
 }
 
-// ask proposes an entry.
-func (r *loop) ask(t *task, c Command) {
+// submit proposes a command, unless it is known to change nothing.
+func (r *loop) submit(t *task, c Command) {
 	if t.futile.command != "" && t.futile == (futile{futileKey(c), r.changes}) {
-		r.notNow(t)
+		r.deferProposal(t)
 		return
 	}
 	key := string(c.Append(nil))
-	t.underWay, r.answers[key] = key, t // before: the answer may come from within
-	if err := r.propose(c); err != nil && t.underWay == key {
-		delete(r.answers, key)
-		t.underWay = ""
-		r.notNow(t)
+	t.proposed, r.proposals[key] = key, t // first, because propose may resolve it before returning
+	if err := r.propose(c); err != nil && t.proposed == key {
+		delete(r.proposals, key)
+		t.proposed = ""
+		r.deferProposal(t)
 	}
 }
 
@@ -332,11 +331,10 @@ func (r *loop) failed(t *task) int64 {
 	return wait
 }
 
-// lasted says whether something has not been as it should be for longer than patience, and if not, when it
-// will have been.
-func (r *loop) lasted(t *task) (bool, int64) { return r.lastedSince(&t.since) }
+// overdue reports whether the task's problem has lasted for Options.Patience, and otherwise the time left.
+func (r *loop) overdue(t *task) (bool, int64) { return r.overdueSince(&t.since) }
 
-func (r *loop) lastedSince(at *int64) (bool, int64) {
+func (r *loop) overdueSince(at *int64) (bool, int64) {
 	if *at == 0 {
 		*at = r.now
 	}
@@ -344,7 +342,7 @@ func (r *loop) lastedSince(at *int64) (bool, int64) {
 	return left <= 0, max(left, 0)
 }
 
-// backoff is the wait after so many failures before this one.
+// backoff returns the wait after a number of earlier failures.
 func (r *loop) backoff(before uint) int64 {
 	wait := r.o.BackoffMin
 	for ; before > 0 && wait < r.o.BackoffMax; before-- {
@@ -353,10 +351,87 @@ func (r *loop) backoff(before uint) int64 {
 	return min(wait, r.o.BackoffMax)
 }
 
-// earlier is the smaller of two times of which 0 means never.
+// earlier returns the smaller of two times, where 0 means never.
 func earlier(a, b int64) int64 {
 	if a == 0 || b != 0 && b < a {
 		return b
 	}
 	return a
+}
+
+// resource schedules the resource that an entry has changed.
+func (r *loop) resource(c Command, res Result) {
+	m := res.meta()
+	if m == nil {
+		if c.Gone != nil {
+			r.restart(c.Gone.UID)
+		}
+		return
+	}
+	if res.Queue != nil && (m.UID == m.ResourceVersion || m.DeletionTimestamp != 0) {
+		r.changedQueues[m.Name] = true
+	}
+	switch {
+	case res.Removed:
+		r.restart(m.UID) // its retired replicas remain to be destroyed
+	case c.Observe != nil && c.Observe.Status.Phase != Ready:
+		r.enqueue(m.UID) // keep the backoff of the error that was just written
+	default:
+		r.restart(m.UID) // a queue that is ready now is opened to its users
+	}
+}
+
+// timers is a heap of tasks, ordered by due time and then by uid. It holds each task with a due time once.
+type timers []*task
+
+func (h timers) Len() int { return len(h) }
+
+func (h timers) Less(i, j int) bool {
+	return h[i].due < h[j].due || h[i].due == h[j].due && h[i].uid < h[j].uid
+}
+
+func (h timers) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].place, h[j].place = i, j
+}
+
+// Push and Pop are for package heap.
+func (h *timers) Push(x any) {
+	t := x.(*task)
+	t.place = len(*h)
+	*h = append(*h, t)
+}
+
+func (h *timers) Pop() any {
+	old := *h
+	t := old[len(old)-1]
+	old[len(old)-1] = nil
+	*h = old[:len(old)-1]
+	return t
+}
+
+// set changes a task's due time. 0 removes its timer.
+func (h *timers) set(t *task, due int64) {
+	had := t.due != 0
+	switch {
+	case had && due == 0:
+		heap.Remove(h, t.place)
+		t.due = 0
+	case had:
+		t.due = due
+		heap.Fix(h, t.place)
+	case due != 0:
+		t.due = due
+		heap.Push(h, t)
+	}
+}
+
+// next removes and returns a task that is due, or nil.
+func (h *timers) next(now int64) *task {
+	if len(*h) == 0 || (*h)[0].due > now {
+		return nil
+	}
+	t := (*h)[0]
+	h.set(t, 0)
+	return t
 }

@@ -20,7 +20,7 @@ func TestLostKeepsAMajority(t *testing.T) {
 	if q.Status.Placement[0].Lost != "Corrupt" {
 		t.Fatalf("%+v", q.Status)
 	}
-	if err := r.refused(lose(1), Conflict); !strings.Contains(err.Message, "too few would be left") {
+	if err := r.refused(lose(1), Conflict); !strings.Contains(err.Message, "too few voters would be left") {
 		t.Error(err)
 	}
 	if res := lose(0); res.Err != nil || res.Changed {

@@ -94,8 +94,8 @@ func TestTwoAreNeverCounted(t *testing.T) {
 			}
 		}
 		seen[voters] = true
-		want := r.s.controlWanted(anywhere)
-		if place, _ := r.s.differs(c.Replicas, want); c.Step == Steady && place {
+		want := r.s.planner(anywhere).controlWanted(c.Replicas)
+		if place, _ := r.s.nodes.differs(c.Replicas, want); c.Step == Steady && place {
 			r.do(Command{Place: &Place{Kind: KindCluster, Epoch: c.Epoch, Want: want}})
 		} else if c.Step != Steady {
 			r.do(Command{Reached: &Reached{Kind: KindCluster, Epoch: c.Epoch}})
@@ -110,7 +110,7 @@ func TestTwoAreNeverCounted(t *testing.T) {
 		}
 		node, _ := r.s.NodeOf(number)
 		res := r.mutate(Mutation{Verb: NodeRemove, Kind: KindNode, Name: node.Metadata.Name})
-		if err := r.refused(res, Unsafe); !strings.Contains(err.Message, "three and more") {
+		if err := r.refused(res, Unsafe); !strings.Contains(err.Message, "two tolerate no failure") {
 			t.Error(err)
 		}
 	}
@@ -167,7 +167,7 @@ func TestNodeVerbs(t *testing.T) {
 	_ = r.refused(add("other", "f2"), Exists)
 	state(add("n5", "f5"), NodeJoining, true)
 	_ = r.refused(verb(NodeDrain, "n5"), Invalid)
-	stale := r.s.nodes["n3"].Metadata.ResourceVersion - 1
+	stale := r.s.nodes.byName["n3"].Metadata.ResourceVersion - 1
 	res := r.mutate(Mutation{Verb: NodeDrain, Kind: KindNode, Name: "n3", Expected: &stale})
 	if err := r.refused(res, Conflict); err.Expected != stale || err.Now != stale+1 {
 		t.Errorf("%+v", err)
@@ -266,7 +266,7 @@ func TestRegister(t *testing.T) {
 	_ = r.refused(reg("f3", "df2", "c:1", 1), Conflict)     // a copy of a data directory
 	_ = r.refused(reg("f3", "", "c:1", 1), Invalid)
 	control := r.s.Cluster().Replicas
-	if res := reg("f2", "other", "b:1", 1); res.Err != nil || r.s.good(&control[1]) {
+	if res := reg("f2", "other", "b:1", 1); res.Err != nil || r.s.nodes.usable(&control[1]) {
 		t.Errorf("%+v", res)
 	}
 	r.cluster()
@@ -318,7 +318,7 @@ func TestBegunElsewhere(t *testing.T) {
 		n.boot()
 	}
 	f.settle("back")
-	f.check(len(f.truth.retired) == 0, "%+v", f.truth.retired)
+	f.check(len(f.truth.retired.byUID) == 0, "%+v", f.truth.retired.byUID)
 	for _, name := range []string{"one", "three"} {
 		f.puts(name, 1)
 		f.keeps(name, 2)

@@ -5,21 +5,21 @@ import "fmt"
 // Verb is what a mutation does.
 type Verb string
 
-// The verbs of users. Controllers have commands of their own.
+// The verbs for queues and connectors.
 const (
-	// Apply makes the resource or changes its spec; the same spec again changes nothing.
+	// Apply creates the resource or changes its spec. The same spec again changes nothing.
 	Apply Verb = "apply"
 	// Create is refused where the name is taken.
 	Create Verb = "create"
-	// Delete asks for the deletion; asked again it may only bring the end of draining nearer.
+	// Delete requests the deletion. A repeated request can only shorten the drain.
 	Delete Verb = "delete"
 )
 
-// The verbs for nodes, which no other kind has. Each of them done again changes nothing.
+// The verbs for nodes. Each is idempotent.
 const (
-	// NodeAdd makes a key known, so that the node may come. It is named by the name it is to have.
+	// NodeAdd allows the node with a key to join, under the mutation's name.
 	NodeAdd Verb = "add"
-	// NodeDrain has everything moved away from a node, which stays a member; NodeUndrain ends that.
+	// NodeDrain moves everything off a node, which stays a member. NodeUndrain ends that.
 	NodeDrain   Verb = "drain"
 	NodeUndrain Verb = "undrain"
 	// NodeRemove drains a node and then takes it out of the cluster. It cannot be taken back.
@@ -34,10 +34,11 @@ type Mutation struct {
 	Queue     *QueueSpec     `json:"queue,omitempty"`     // of apply and create
 	Connector *ConnectorSpec `json:"connector,omitempty"` // of apply and create
 	Node      *NodeSpec      `json:"node,omitempty"`      // of add
-	// Want is where a queue that this makes is to be, as Prepare says; set by the node that leads the control group. What
-	// does not fit when the entry is applied is left to a decision of its own.
+	// Want is the initial placement of a new queue, set by the control leader with Prepare. If it is no longer valid when
+	// the entry is applied, it is ignored and a Place follows.
 	Want []Spot `json:"want,omitempty"`
-	// Expected is the resource version the user has seen; nil does not check. 0 is "there is none".
+	// Expected is the resource version that the user has seen. nil skips the check; 0 means that the resource must not
+	// exist.
 	Expected *uint64 `json:"expected,omitempty"`
 	// Drain is how long a deletion lets consumers drain; nil takes the spec's.
 	Drain *Duration `json:"drain,omitempty"`
@@ -47,11 +48,11 @@ type Mutation struct {
 
 // Result is what a committed command did. The resources are copies; the caller owns them.
 type Result struct {
-	Queue     *Queue     // as it stands after it, also if refused; nil if there is none; of Remove: as it stood
+	Queue     *Queue     // after the command, even if refused, or just before its removal; nil if there is none
 	Connector *Connector // likewise
 	Node      *Node      // likewise
-	Changed   bool       // false: nothing was to be done
-	Removed   bool       // the record went with this entry; the resource is as it stood
+	Changed   bool       // false if there was nothing to do
+	Removed   bool       // this entry deleted the record
 	Err       *Error     // refused; then nothing changed
 }
 
@@ -63,22 +64,35 @@ const (
 	Conflict Reason = "conflict"  // the expected version is stale
 	Exists   Reason = "exists"    // create of a name that is taken
 	NotFound Reason = "not_found" // no such resource
-	Invalid  Reason = "invalid"   // the spec is not one; Field says where
+	Invalid  Reason = "invalid"   // the spec is invalid; Field says where
 	Removing Reason = "deleting"  // the resource is being deleted and cannot change
-	TooMany  Reason = "too_many"  // the registry is at its bound
-	Unsafe   Reason = "unsafe"    // the cluster could not go on, or not safely
+	TooMany  Reason = "too_many"  // the registry is full
+	Unsafe   Reason = "unsafe"    // the change would endanger availability or data
 )
 
-// Error is a refused mutation: the reason, the state now, and what would be needed.
+// Error is a refused mutation.
 type Error struct {
 	Reason  Reason
 	Kind    Kind
 	Name    string
 	Field   string // of Invalid: the path of the field, as spec.replicas
 	Message string
-	Now     uint64 // of Conflict: the version that stands
+	Now     uint64 // of Conflict: the current version
 	// Expected is, of Conflict, the version that the mutation expected.
 	Expected uint64
 }
 
 func (e *Error) Error() string { return fmt.Sprintf("%s %q: %s", e.Kind, e.Name, e.Message) }
+
+// meta returns the metadata of the result's resource, or nil.
+func (r *Result) meta() *Metadata {
+	switch {
+	case r.Queue != nil:
+		return &r.Queue.Metadata
+	case r.Connector != nil:
+		return &r.Connector.Metadata
+	case r.Node != nil:
+		return &r.Node.Metadata
+	}
+	return nil
+}

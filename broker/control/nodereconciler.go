@@ -5,17 +5,16 @@ import (
 	"fmt"
 )
 
-// NodeReconciler makes true on one node what the registry says of it: it opens, changes and destroys the
-// replicas that are placed there, with or without a quorum of the control group, runs its
-// connectors, and writes down what it found of what it serves. Who serves a queue, as its owner or the leader
-// of its group, takes its group through the steps of a change as well.
+// NodeReconciler brings one node in line with the registry. It opens, changes and destroys the node's replicas, even
+// without a quorum of the control group, and runs its connectors. For each queue that the node serves, as its owner or
+// leader, it also carries out placement changes and reports the status.
 type NodeReconciler struct {
 	loop
 	rt        NodeRuntime
 	transfers transferBackoff
 }
 
-// NewNodeReconciler returns one that knows nothing yet.
+// NewNodeReconciler returns a reconciler with no tasks. Call Load next.
 func NewNodeReconciler(rt NodeRuntime, o Options) *NodeReconciler {
 	r := &NodeReconciler{loop: newLoop(o), rt: rt}
 	r.transfers = transferBackoff{first: r.o.Poll, limit: r.o.BackoffMax}
@@ -23,14 +22,14 @@ func NewNodeReconciler(rt NodeRuntime, o Options) *NodeReconciler {
 	return r
 }
 
-// Load puts every resource on the list, and this node's own record.
+// Load schedules every resource and this node's own registration.
 func (r *NodeReconciler) Load(s *State) {
 	r.changes++
-	r.fresh(keySelf)
+	r.restart(keySelf)
 	r.load(s)
 }
 
-// Applied tells of an entry: the command and what it did, whoever proposed it.
+// Applied must be called with every applied command and its result, whoever proposed it.
 func (r *NodeReconciler) Applied(c Command, res Result) {
 	r.applied(c, res)
 	if !res.Changed {
@@ -42,52 +41,17 @@ func (r *NodeReconciler) Applied(c Command, res Result) {
 		r.resource(c, res)
 	}
 	if res.Node != nil || c.Found != nil {
-		r.fresh(keySelf)
+		r.restart(keySelf)
 		r.all = true
 	}
 }
 
-// resource takes up one that an entry has changed.
-func (r *loop) resource(c Command, res Result) {
-	m := res.meta()
-	if m == nil {
-		if c.Gone != nil {
-			r.fresh(c.Gone.UID)
-		}
-		return
-	}
-	if res.Queue != nil && (m.UID == m.ResourceVersion || m.DeletionTimestamp != 0) {
-		r.moved[m.Name] = true
-	}
-	switch {
-	case res.Removed:
-		r.fresh(m.UID) // what is retired of it
-	case c.Observe != nil && c.Observe.Status.Phase != Ready:
-		r.touch(m.UID) // trouble that was written down is looked at again when its time comes
-	default:
-		r.fresh(m.UID) // a queue that is ready now is opened to its users
-	}
-}
-
-// meta is the resource's that the result is about, nil if there is none.
-func (r *Result) meta() *Metadata {
-	switch {
-	case r.Queue != nil:
-		return &r.Queue.Metadata
-	case r.Connector != nil:
-		return &r.Connector.Metadata
-	case r.Node != nil:
-		return &r.Node.Metadata
-	}
-	return nil
-}
-
-// work asks the runtime for what is outstanding.
+// work carries out the next action for one task.
 func (r *NodeReconciler) work(t *task, s *State) (outcome, bool) {
 	if t.uid == keySelf {
 		return r.self(s), true
 	}
-	if out, over := r.retired(t, s.retired[t.uid]); !over {
+	if out, over := r.retired(t, s.retired.byUID[t.uid]); !over {
 		return out, true
 	}
 	o := s.objectOf(t.uid)
@@ -100,7 +64,7 @@ func (r *NodeReconciler) work(t *task, s *State) (outcome, bool) {
 	return outcome{}, false
 }
 
-// self registers this node if the registry does not have it as it is.
+// self registers this node unless its record is up to date.
 func (r *NodeReconciler) self(s *State) outcome {
 	if r.o.Disk == "" {
 		return outcome{}
@@ -109,26 +73,27 @@ func (r *NodeReconciler) self(s *State) outcome {
 		NodeSpec: NodeSpec{Fingerprint: r.o.Node, Address: r.o.Address, Admin: r.o.Admin}, Name: r.o.Name, Disk: r.o.Disk,
 		Incarnation: r.o.Incarnation, Nonce: r.o.Nonce, At: max(r.now, 1),
 	}
-	n := s.nodeNamed(r.o.Node)
+	n := s.nodes.find(r.o.Node)
 	switch {
-	case n == nil && (len(s.nodes) > 0 || r.o.Founded):
-		return outcome{wait: r.o.BackoffMax} // not added or found yet, or removed: nothing to say until that has changed
+	case n == nil && (s.nodes.len() > 0 || r.o.Founded):
+		return outcome{wait: r.o.BackoffMax} // this node is not in the registry yet, or was removed
 	case n != nil && n.Spec == c.over(n.Spec) && n.Status.Disk == c.Disk && n.Status.Incarnation >= c.Incarnation:
 		return outcome{}
 	}
 	if n != nil && n.Status.Disk == c.Disk && n.Status.Nonce != "" {
 		if r.o.Follows != nil && !r.o.Follows(n.Status.Incarnation, n.Status.Nonce) {
-			return outcome{} // this directory is a copy from before that start: the node that stands is not displaced
+			return outcome{} // this directory is an older copy and must not displace the registered node
 		}
 		c.After = n.Status.Nonce
 	}
 	return outcome{command: &Command{Register: c}}
 }
 
-// mine says whether a replica is one of this node's, on this disk.
+// mine reports whether a replica is on this node and its current disk.
 func (r *NodeReconciler) mine(p *Replica) bool { return p.Node == r.o.Node && p.Disk == r.o.Disk }
 
-// retired destroys what is no part of anything any more. Nothing else of the resource is looked at before.
+// retired destroys this node's retired replicas of a resource, and returns true when none is left. All other work on
+// the resource waits for that.
 func (r *NodeReconciler) retired(t *task, list []Retired) (outcome, bool) {
 	for i := range list {
 		x := &list[i]
@@ -185,11 +150,11 @@ func (r *NodeReconciler) queue(t *task, q *Queue, s *State) outcome {
 	return r.ensure(t, c, row, s)
 }
 
-// ensure opens the replica and, where it serves, brings the queue to its spec.
+// ensure opens the replica. If this node serves the queue, it also brings the queue in line with its spec.
 func (r *NodeReconciler) ensure(t *task, q Queue, row *Replica, s *State) outcome {
 	done, err := r.rt.Ensure(q)
 	if err != nil {
-		return r.trouble(t, &q, row, err, s)
+		return r.replicaError(t, &q, row, err, s)
 	}
 	if !done {
 		return outcome{wait: r.o.Poll}
@@ -201,18 +166,19 @@ func (r *NodeReconciler) ensure(t *task, q Queue, row *Replica, s *State) outcom
 	g, err := r.rt.Group(q)
 	switch {
 	case err != nil:
-		return r.trouble(t, &q, row, err, s)
-	case !g.Serves, s.lostData(&q.Status) != nil:
-		// Whoever serves does the rest, and is told when that is this one. What is lost is the control leader's to say.
+		return r.replicaError(t, &q, row, err, s)
+	case !g.Serves, s.nodes.dataLoss(&q.Status) != nil:
+		// The queue's leader does the rest, and Wake is called if that becomes this node. The control leader reports data
+		// loss.
 		t.succeeded()
 		t.since = 0
 		return outcome{}
 	}
-	out, over, err := r.steer(t, &q, row, &g, s)
+	out, over, err := r.advanceStep(t, &q, row, &g, s)
 	if err != nil {
 		wait := r.failedWith(t, err)
-		if long, _ := r.lasted(t); !long {
-			return outcome{wait: wait} // as while another one begins to lead
+		if long, _ := r.overdue(t); !long {
+			return outcome{wait: wait} // errors are expected during an election
 		}
 		return outcome{wait: wait, status: q.Status.with(q.Status.Phase, condition(err))}
 	}
@@ -223,9 +189,9 @@ func (r *NodeReconciler) ensure(t *task, q Queue, row *Replica, s *State) outcom
 	return r.report(t, &q, s, &g)
 }
 
-// trouble shows an error of the runtime. What is wrong with a replica that others do without is not the queue's: it is
-// given up, if the others are enough.
-func (r *NodeReconciler) trouble(t *task, q *Queue, row *Replica, err error, s *State) outcome {
+// replicaError handles a runtime error of a replica. A permanently damaged replica is given up if the other voters form
+// a majority. Other errors go into the status only from the owner or the designated leader.
+func (r *NodeReconciler) replicaError(t *task, q *Queue, row *Replica, err error, s *State) outcome {
 	var why *Trouble
 	if errors.As(err, &why) && why.Lost && !row.Owner {
 		reason := clip(why.Reason, wordMax)
@@ -233,11 +199,11 @@ func (r *NodeReconciler) trouble(t *task, q *Queue, row *Replica, err error, s *
 			reason = "Lost"
 		}
 		c := &Lost{KindQueue, q.Metadata.UID, row.Replica, reason}
-		_, too := s.withoutLost(c, q.Status.Step, q.Status.Placement)
-		if too == nil {
+		_, refused := s.nodes.withoutLost(c, q.Status.Step, q.Status.Placement)
+		if refused == nil {
 			return outcome{command: &Command{Lost: c}}
 		}
-		err = &Trouble{Reason: reason, Message: too.Message + ": " + why.Message}
+		err = &Trouble{Reason: reason, Message: refused.Message + ": " + why.Message}
 	}
 	out := outcome{wait: r.failedWith(t, err)}
 	if !row.Owner && !row.Lead {
@@ -251,22 +217,22 @@ func (r *NodeReconciler) trouble(t *task, q *Queue, row *Replica, err error, s *
 	return out
 }
 
-// report says how the queue does that this node serves. g is nil for its owner.
+// report computes the status of a queue that this node serves. g is nil if the node is its owner.
 func (r *NodeReconciler) report(t *task, q *Queue, s *State, g *Group) outcome {
 	var out outcome
 	st := &q.Status
-	fits, why := s.fits(q)
+	fits, why := s.planner(anywhere).fits(q)
 	switch {
 	case why != nil:
-		// It serves where it is; what was asked for last cannot be done.
+		// The queue keeps serving where it is, but its latest spec cannot be met.
 		out.status = st.with(Degraded, *why)
 		if st.ObservedGeneration == 0 {
 			out.status.Phase = Pending
 		}
 	case !fits:
-		return out // the next decision about its placement is to come
+		return out // the control leader has yet to change its placement
 	default:
-		out.status = st.with(Ready, s.warnings(q)...)
+		out.status = st.with(Ready, s.planner(anywhere).warnings(q)...)
 		out.status.ObservedGeneration = q.Metadata.Generation
 	}
 	if g == nil {
@@ -281,26 +247,26 @@ func (r *NodeReconciler) report(t *task, q *Queue, s *State, g *Group) outcome {
 		case m == nil || !m.CaughtUp:
 			absent++
 		case p.Lead && !r.mine(p) && m.Ails:
-			out.wait = r.o.BackoffMax // it would not keep the leadership; when its disk is well again all is looked at
+			out.wait = r.o.BackoffMax // it would give the leadership up again; WakeAll follows when its disk recovers
 		case p.Lead && !r.mine(p):
-			// The next one to serve reports the rest; until then this one does. An error is one to come back to.
+			// This node keeps reporting until the leadership has moved. A failed transfer is retried.
 			out.wait = r.transferLeadership(t, q, p)
 		}
 		if m != nil && m.Held && !p.Made {
 			out.made = append(out.made, p.Replica)
 		}
 	}
-	return r.absent(t, q, r.lateMade(t, q, out), absent)
+	return r.reportAbsent(t, q, r.batchMade(t, q, out), absent)
 }
 
-// lateMade puts off saying that replicas are made, if there is nothing else to say: most are seen so with the first
-// report, and an entry for each of the others is better spent when not everything is being made at once.
-func (r *NodeReconciler) lateMade(t *task, q *Queue, out outcome) outcome {
+// batchMade delays a report whose only news is that replicas were made. Most replicas are included in the first report,
+// and the delay keeps the others from adding an entry each while many queues are being created.
+func (r *NodeReconciler) batchMade(t *task, q *Queue, out outcome) outcome {
 	if len(out.made) == 0 {
 		t.madeAt = 0
 		return out
 	}
-	if long, left := r.lastedSince(&t.madeAt); !long && (out.status == nil || sameFindings(out.status, &q.Status)) {
+	if long, left := r.overdueSince(&t.madeAt); !long && (out.status == nil || sameFindings(out.status, &q.Status)) {
 		out.made = nil
 		if out.wait == 0 || left < out.wait {
 			out.wait = left
@@ -309,13 +275,13 @@ func (r *NodeReconciler) lateMade(t *task, q *Queue, out outcome) outcome {
 	return out
 }
 
-// absent has a queue be degraded when replicas have been away for a while.
-func (r *NodeReconciler) absent(t *task, q *Queue, out outcome, n int) outcome {
+// reportAbsent marks a queue degraded once n of its replicas have been absent for Options.Patience.
+func (r *NodeReconciler) reportAbsent(t *task, q *Queue, out outcome, n int) outcome {
 	if n == 0 {
 		t.since = 0
 		return out
 	}
-	long, left := r.lasted(t)
+	long, left := r.overdue(t)
 	switch {
 	case long:
 		conds := append([]Condition{{
@@ -323,12 +289,12 @@ func (r *NodeReconciler) absent(t *task, q *Queue, out outcome, n int) outcome {
 				"%d of %d replicas do not answer or are behind; what is confirmed is on a majority", n, len(q.Status.Placement)),
 		}}, out.status.Conditions...)
 		out.status.Phase, out.status.Conditions = Degraded, conds
-		out.wait = max(out.wait, r.o.BackoffMax) // it is told when they are back
+		out.wait = max(out.wait, r.o.BackoffMax) // Wake is called when they return
 	case q.Status.Phase == Degraded && q.Status.ObservedGeneration == q.Metadata.Generation:
-		out.status = nil // it was away before; it is not well before it is there
+		out.status = nil // it stays degraded until the replica is back
 		out.wait = left
 	default:
-		out.wait = min(left, r.o.Poll) // nobody tells when they have caught up, and one of them may be the one to lead
+		out.wait = min(left, r.o.Poll) // nothing signals that they have caught up, and one may be the designated leader
 	}
 	return out
 }

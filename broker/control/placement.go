@@ -2,21 +2,21 @@ package control
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 )
 
-// Step is how far a change of placement is. Every step is an entry of the control log, so whoever takes
-// over goes on from there:
+// Step is the stage of a placement change. Each step is recorded in the control log, so a new leader resumes it.
 //
-//	step       what has come about in it               what is done                       entry that ends it
-//	steady     the group's members are the placement   nothing; who leads is moved        Place
-//	adding     a queue's owner became a group of one   new replicas are made, and learn   Reached: they are caught up
-//	switching  what is Next can serve                  one joint step to what is Next     Reached: it is committed
+//	step       holds during the step                   work                                 entry that ends it
+//	steady     the group's members are the placement   only leadership transfers            Place
+//	adding     a former owner is a group of one        new replicas catch up as learners    Reached: they caught up
+//	switching  the future voters can serve             one joint consensus change to Next   Reached: it is committed
 //
-// A switching that lost one of those that are to rise goes back to adding (Stuck).
+// Switching returns to adding if a learner that was to become a voter is lost (Stuck).
 //
-// Behind switching what Leaves is retired: only then is it destroyed, replica by replica. A group that is
-// down to one replica is an owner's again. No step stops at two voters.
+// After switching, the replicas marked Leaves are retired, and only then destroyed. A group that is down to one
+// replica gets an owner again. No step ends with two voters.
 type Step string
 
 // The steps.
@@ -37,24 +37,25 @@ const (
 	Leaves Next = "gone"
 )
 
-// Replica is one copy of a queue, or of the control log: on a node, on that node's disk. A connector has
-// one as well, which is where it runs.
+// Replica is one copy of a queue or of the control log, on one disk of one node. A connector has one too, which says
+// where it runs.
 type Replica struct {
-	// Replica is the raft id: eight times the index of the entry that placed it, and its place among those that entry
-	// made; of what is as old as its queue, the index is the queue's. It is never used again, so what returns with another
-	// disk is another replica. 0 is one that was recorded before replicas had ids.
+	// Replica is the Raft id: ReplicasPerEntry times the index of the entry that placed it, plus its position among that
+	// entry's new replicas. For a replica placed with its queue, that index is the queue's uid. Ids are never reused, so a
+	// node that returns with another disk gets a new replica. 0 marks a record from before replicas had ids.
 	Replica uint64 `json:"replica,omitempty"`
 	Number  uint64 `json:"number,omitempty"` // the node's
 	Node    string `json:"node"`             // its fingerprint
 	Disk    string `json:"disk"`             // id of the data directory's disk
 	Owner   bool   `json:"owner"`            // of a queue with one replica: there is no group
 	Learner bool   `json:"learner,omitempty"`
-	// Lead says that it is to lead the group whenever it can: leadership is moved to it.
+	// Lead marks the designated leader: leadership is transferred to it whenever possible.
 	Lead bool `json:"lead,omitempty"`
-	// Made says that it was seen to hold the group's log. One that is gone then is lost, and not made again.
+	// Made says that it was seen to hold the group's log. If its files are missing after that, it is lost and is not
+	// recreated.
 	Made bool `json:"made,omitempty"`
 	Next Next `json:"next,omitempty"`
-	// Lost is why it is never opened again, "" if it is not lost.
+	// Lost is the reason why it can never be opened again, or "".
 	Lost string `json:"lost,omitempty"`
 }
 
@@ -64,40 +65,40 @@ type Founder struct {
 	Number  uint64 `json:"number"`
 }
 
-// ReplicasPerEntry is how many ids of replicas one index gives.
+// ReplicasPerEntry is the number of replica ids that one log entry can assign.
 const ReplicasPerEntry = 8
 
-// Spot is a node that a decision names.
+// Spot is one node of a placement decision.
 type Spot struct {
 	Number  uint64
 	Learner bool // of the control group only
 	Lead    bool // of queues
 }
 
-// Place is a decision about where something is to be, of the control leader. It ends nothing by force: what
-// is there goes when what comes has taken over.
+// Place is the control leader's decision on where a resource or the control group should be. Existing replicas leave
+// only after the new ones have taken over.
 type Place struct {
 	Kind Kind   // Queue, Connector or Cluster
 	UID  uint64 // 0 of Cluster
-	// Generation is the one of the spec that was decided on; another one refuses the decision. 0 of Cluster.
+	// Generation is the spec's generation that the decision is based on; it must still be current. 0 for Cluster.
 	Generation uint64
-	// Epoch is the one that stands.
+	// Epoch is the placement's epoch that the decision is based on; it must still be current.
 	Epoch uint64
 	Want  []Spot
-	// Anew says that nobody has put anything in, and that nobody will where it is: what is there is given up, and it
-	// begins anew. Of a queue that was never ready; any other refuses it.
+	// Anew discards the existing replicas and places the queue from scratch. It is refused unless the queue was never
+	// ready, and so holds no messages.
 	Anew bool
 }
 
-// Reached says that what the step of this epoch waits for has come about.
+// Reached reports that the step of this epoch is complete.
 type Reached struct {
 	Kind  Kind
 	UID   uint64
 	Epoch uint64
 }
 
-// Stuck says that the switching of this epoch cannot be: a replica that is to rise will never come, and is not in
-// the group's configuration any more, so nobody can go on with it. Another one takes its place.
+// Stuck reports that the switching of this epoch cannot complete: a learner that was to become a voter is lost and has
+// left the group's configuration. Another replica will replace it.
 type Stuck struct {
 	Kind  Kind
 	UID   uint64
@@ -111,27 +112,16 @@ type Gone struct {
 	Replica uint64
 }
 
-// Lost says that a replica can never be opened again: another one has to take its place. It is refused where the
-// voters that are left would be no majority: then nothing could take its place, and its files may be all there is.
+// Lost reports that a replica can never be opened again and must be replaced. It is refused if the remaining voters are
+// no majority, because nothing could then replace it and its files may be the only copy.
 type Lost struct {
-	Kind    Kind   // Queue or Cluster; "" is a queue's as it was said before there was such a bound
+	Kind    Kind   // Queue or Cluster; "" is the older form for a queue, which skips the majority check
 	UID     uint64 // 0 of Cluster
 	Replica uint64
 	Reason  string
 }
 
-// Retired is a replica that is no part of anything any more and whose data is still to be destroyed by its
-// node, or a connector that is still to be stopped there. Its group is never opened there before.
-type Retired struct {
-	Kind    Kind
-	UID     uint64
-	Replica Replica
-}
-
-// RetiredMax bounds what waits for nodes that are away.
-const RetiredMax = 100_000
-
-// Members are the members that the group's configuration is to have in the step that stands.
+// Members returns the configuration that a group should have in the given step.
 func Members(step Step, rows []Replica) []Replica {
 	if step != Switching {
 		return slices.Clone(rows)
@@ -146,66 +136,8 @@ func Members(step Step, rows []Replica) []Replica {
 	return list
 }
 
-// good says whether a replica can serve: its node is one, with the disk that it is on.
-func (s *State) good(r *Replica) bool {
-	n := s.nodeOf(r.Number)
-	return n != nil && n.Status.Disk == r.Disk && r.Lost == ""
-}
-
-// hopeless says whether a replica that is to rise will never come: its disk is lost, or its node is to leave.
-func (s *State) hopeless(r *Replica) bool {
-	n := s.nodeOf(r.Number)
-	return r.Next == Rises && (!s.good(r) || n.Metadata.DeletionTimestamp != 0)
-}
-
-// relocate is the placement that a decision leads to from the one that stands. Rows that go at once, which
-// never voted, are returned apart.
-func (s *State) relocate(rows []Replica, want []Spot) (to, gone []Replica) {
-	fresh := uint64(0)
-	kept := make(map[uint64]bool, len(want))
-	to = slices.Grow(to, len(want))
-	for _, r := range rows {
-		i := slices.IndexFunc(want, func(w Spot) bool { return w.Number == r.Number })
-		switch {
-		case i >= 0 && s.good(&r) && !kept[r.Number]:
-			kept[r.Number] = true
-			r.Lead, r.Next = want[i].Lead, Stays
-			if r.Learner && !want[i].Learner {
-				r.Next = Rises
-			} else if !r.Learner && want[i].Learner {
-				r.Next = Sinks
-			}
-			to = append(to, r)
-		case r.Learner:
-			gone = append(gone, r)
-		default:
-			r.Lead, r.Next = false, Leaves
-			to = append(to, r)
-		}
-	}
-	for _, w := range want {
-		if kept[w.Number] {
-			continue
-		}
-		n := s.nodeOf(w.Number)
-		r := Replica{
-			Replica: s.version*ReplicasPerEntry + fresh, Number: w.Number, Node: n.Spec.Fingerprint, Disk: n.Status.Disk,
-			Lead: w.Lead,
-		}
-		fresh++
-		if len(rows) > 0 {
-			r.Learner = true
-			if !w.Learner {
-				r.Next = Rises
-			}
-		}
-		to = append(to, r)
-	}
-	return to, gone
-}
-
-// stepOf is the step in which a placement is that was just decided: nothing is switched before whoever serves
-// the group has said that what it is switched to is ready.
+// stepOf returns the first step of a new placement. It is never Switching, because the group's leader must first report
+// that the new voters are ready.
 func stepOf(rows []Replica) Step {
 	for _, r := range rows {
 		if r.Learner && !r.Made || r.Next != Stays {
@@ -215,7 +147,7 @@ func stepOf(rows []Replica) Step {
 	return Steady
 }
 
-// place takes a decision.
+// place applies a Place.
 func (s *State) place(c *Place) Result {
 	if c.Kind == KindCluster {
 		return s.placeCluster(c)
@@ -231,23 +163,23 @@ func (s *State) place(c *Place) Result {
 		s.moveConnector(c, o)
 		return o.result(true, nil)
 	}
-	return o.result(s.settleIn(o, c.Want, c.Anew), nil)
+	return o.result(s.placeQueue(o, c.Want, c.Anew), nil)
 }
 
-// settleIn gives a queue the placement that a decision leads to, anew or from what it has, and says whether that is
-// another one.
-func (s *State) settleIn(o object, want []Spot, anew bool) bool {
+// placeQueue applies a placement decision to a queue and reports whether anything changed. fromScratch discards the
+// existing replicas.
+func (s *State) placeQueue(o object, want []Spot, fromScratch bool) bool {
 	st := o.status
-	was := s.base(st)
-	if anew {
+	was := s.nodes.basePlacement(st)
+	if fromScratch {
 		was = nil
 	}
-	rows, away := s.relocate(was, want)
+	rows, away := s.nodes.relocate(was, want, s.version)
 	if was == nil {
-		away = st.Placement // nobody has put anything in: it begins anew
+		away = st.Placement // the queue is empty, so all its replicas are discarded
 	}
 	first := len(was) == 0
-	owner := ownerOf(was) != nil
+	owner := len(was) == 1 && was[0].Owner
 	step := stepOf(rows)
 	switch {
 	case first && len(rows) == 1:
@@ -257,10 +189,10 @@ func (s *State) settleIn(o object, want []Spot, anew bool) bool {
 	case owner && step != Steady:
 		rows[0].Owner = false // a group of one, which begins where the owner's log ends
 		if !rows[0].Made {
-			st.Founders = founders(rows[:1]) // or nowhere, if the owner never opened it
+			st.Founders = founders(rows[:1]) // or from an empty log, if the owner never opened it
 		}
 	case !owner && len(rows) == 1 && step == Steady:
-		step = Switching // learners have to leave the configuration before it is an owner's again
+		step = Switching // learners must leave the configuration before the queue gets an owner again
 	}
 	if step == st.Step && slices.Equal(rows, st.Placement) {
 		return false
@@ -269,25 +201,24 @@ func (s *State) settleIn(o object, want []Spot, anew bool) bool {
 	st.Step = step
 	st.Epoch++
 	s.retire(KindQueue, o.meta.UID, away)
-	s.moved(o)
+	s.bumpVersion(o)
 	return true
 }
 
-// Prepare says where a queue is to be that a mutation makes, so that it takes no entry more to place it: coming are
-// where those will be whose entries are on their way. The node that leads the control group calls it before it
-// proposes; other mutations stay as they are.
+// Prepare sets the placement of a queue that the mutation creates, which saves a separate Place entry. The control
+// leader calls it before it proposes. coming lists the placements of mutations that are proposed but not yet applied.
+// For other mutations it only clears m.Want.
 func (s *State) Prepare(m *Mutation, reachable func(number uint64) bool, coming [][]Spot) {
 	m.Want = nil
 	if m.Kind != KindQueue || m.Queue == nil || s.queues[m.Name] != nil || m.Validate() != nil {
 		return
 	}
-	for _, want := range coming {
-		s.foresee(want, 1)
+	p := s.planner(reachable)
+	p.loads = maps.Clone(p.loads)
+	for _, w := range slices.Concat(coming...) {
+		p.loads.add(w.Number, false, w.Lead, 1)
 	}
-	m.Want, _ = s.wanted(&Queue{Spec: m.Queue.WithDefaults()}, reachable)
-	for _, want := range coming {
-		s.foresee(want, -1)
-	}
+	m.Want, _ = p.wanted(&Queue{Spec: m.Queue.WithDefaults()})
 }
 
 func founders(rows []Replica) []Founder {
@@ -298,15 +229,7 @@ func founders(rows []Replica) []Founder {
 	return list
 }
 
-// ownerOf is the replica of a queue that has an owner, nil if it has none.
-func ownerOf(rows []Replica) *Replica {
-	if len(rows) == 1 && rows[0].Owner {
-		return &rows[0]
-	}
-	return nil
-}
-
-// admitPlace refuses a decision that does not fit what stands.
+// admitPlace checks a Place against the current resource, and returns why it is refused or nil.
 func (s *State) admitPlace(c *Place, o object) *Error {
 	refuse := func(r Reason, format string, args ...any) *Error {
 		return &Error{
@@ -320,70 +243,192 @@ func (s *State) admitPlace(c *Place, o object) *Error {
 	case c.Epoch != st.Epoch:
 		return refuse(Conflict, "its placement is at epoch %d, and the decision was made on %d", st.Epoch, c.Epoch)
 	case c.Generation != o.meta.Generation:
-		return refuse(Conflict, "generation %d stands, and the decision was made on %d", o.meta.Generation, c.Generation)
+		return refuse(Conflict, "the current generation is %d, and the decision was made on %d", o.meta.Generation,
+			c.Generation)
 	case c.Anew && (o.queue == nil || st.ObservedGeneration > 0):
-		return refuse(Conflict, "it was ready, and may hold messages: it does not begin anew")
-	case st.Step == Switching && s.base(st) != nil && !c.Anew:
+		return refuse(Conflict, "it has been ready and may hold messages, so its replicas cannot be discarded")
+	case st.Step == Switching && s.nodes.basePlacement(st) != nil && !c.Anew:
 		return refuse(Conflict, "its replicas are being switched; the next decision comes when that is done")
-	case o.queue != nil && s.lostData(st) != nil:
-		return refuse(Conflict, "%s", s.lostData(st).Message)
+	case o.queue != nil && s.nodes.dataLoss(st) != nil:
+		return refuse(Conflict, "%s", s.nodes.dataLoss(st).Message)
 	}
-	if why := s.spotsFlaw(c.Kind, c.Want, o.status.Placement); why != "" {
+	if why := s.nodes.spotsFlaw(c.Kind, c.Want, o.status.Placement); why != "" {
 		return refuse(Invalid, "%s", why)
 	}
 	return nil
 }
 
-// spotsFlaw is what is wrong with the nodes of a decision, "" if nothing.
-func (s *State) spotsFlaw(k Kind, want []Spot, rows []Replica) string {
-	voters, leads := 0, 0
-	for i, w := range want {
-		n := s.nodeOf(w.Number)
-		here := slices.ContainsFunc(rows, func(r Replica) bool { return r.Number == w.Number && s.good(&r) })
-		switch {
-		case n == nil:
-			return fmt.Sprintf("there is no node %d", w.Number)
-		case n.Metadata.DeletionTimestamp != 0 && !here:
-			return fmt.Sprintf("node %d is being removed", w.Number)
-		case n.Status.Disk == "" && !here:
-			return fmt.Sprintf("node %d has not come yet", w.Number)
-		case slices.ContainsFunc(want[:i], func(o Spot) bool { return o.Number == w.Number }):
-			return fmt.Sprintf("node %d is named twice: replicas are on distinct nodes", w.Number)
-		case w.Learner && k != KindCluster:
-			return "a placement names voters"
-		}
-		if !w.Learner {
-			voters++
-		}
-		if w.Lead {
-			leads++
-		}
+// reached ends a step.
+func (s *State) reached(c *Reached) Result {
+	if c.Kind == KindCluster {
+		return s.reachedCluster(c)
 	}
-	switch {
-	case voters == 0:
-		return "a placement has at least one voter"
-	case voters == 2:
-		return "two replicas tolerate no failure: use 1 or 3"
-	case voters > ReplicasMax:
-		return fmt.Sprintf("at most %d replicas are allowed", ReplicasMax)
-	case k == KindConnector && voters != 1:
-		return "a connector runs on one node"
-	case k == KindQueue && leads != 1:
-		return "one replica is to lead"
+	o := s.findUID(c.Kind, c.UID)
+	if o.queue == nil {
+		return Result{Err: gone(c.Kind, c.UID)}
 	}
-	return ""
+	st := o.status
+	if c.Epoch != st.Epoch || st.Step == Steady {
+		return o.result(false, &Error{
+			Reason: Conflict, Kind: c.Kind, Name: o.meta.Name, Now: o.meta.ResourceVersion,
+			Message: fmt.Sprintf("its placement is at epoch %d and step %q, but the completed step is of epoch %d", st.Epoch,
+				st.Step, c.Epoch),
+		})
+	}
+	rows, away, step := stepped(st.Step, st.Placement)
+	if step == Steady && len(rows) == 1 {
+		rows[0].Owner = true
+		st.Founders = nil
+	}
+	s.setRows(o, rows)
+	st.Step = step
+	st.Epoch++
+	s.retire(KindQueue, c.UID, away)
+	s.bumpVersion(o)
+	return o.result(true, nil)
 }
 
-// retire keeps what a node has still to destroy. What is on a disk that its node does not have any more is
-// nobody's.
-func (s *State) retire(k Kind, uid uint64, rows []Replica) {
-	for _, r := range rows {
-		if n := s.nodeOf(r.Number); n != nil && n.Status.Disk == r.Disk {
-			if s.retired == nil {
-				s.retired = make(map[uint64][]Retired)
+// stepped returns the placement after a step, the replicas to retire, and the next step.
+func stepped(step Step, rows []Replica) (to, away []Replica, next Step) {
+	to = slices.Clone(rows)
+	if step == Adding {
+		for i := range to {
+			if to[i].Next == Rises {
+				to[i].Made = true
 			}
-			s.retired[uid] = append(s.retired[uid], Retired{k, uid, r})
-			s.retiredCount++
+			if to[i].Next != Stays {
+				next = Switching
+			}
+		}
+		return to, nil, next
+	}
+	to = to[:0]
+	for _, r := range rows {
+		if r.Next == Leaves {
+			away = append(away, r)
+			continue
+		}
+		r.Learner = (r.Learner || r.Next == Sinks) && r.Next != Rises
+		r.Next = Stays
+		to = append(to, r)
+	}
+	return to, away, Steady
+}
+
+// stuck returns a placement from Switching to Adding.
+func (s *State) stuck(c *Stuck) Result {
+	o := s.findUID(c.Kind, c.UID)
+	step, epoch, rows := &s.cluster.Step, &s.cluster.Epoch, s.cluster.Replicas
+	if o.queue != nil {
+		step, epoch, rows = &o.status.Step, &o.status.Epoch, o.status.Placement
+	} else if c.Kind != KindCluster {
+		return Result{Err: gone(c.Kind, c.UID)}
+	}
+	lost := slices.ContainsFunc(rows, func(r Replica) bool { return s.nodes.unpromotable(&r) })
+	if c.Epoch != *epoch || *step != Switching || !lost {
+		err := &Error{Reason: Conflict, Kind: c.Kind, Message: fmt.Sprintf(
+			"its placement is at epoch %d and step %q, and is not stuck", *epoch, *step)}
+		if o.meta == nil {
+			return Result{Err: err}
+		}
+		err.Name, err.Now = o.meta.Name, o.meta.ResourceVersion
+		return o.result(false, err)
+	}
+	*step = Adding
+	*epoch++
+	if o.meta == nil {
+		return Result{Changed: true}
+	}
+	s.bumpVersion(o)
+	return o.result(true, nil)
+}
+
+// moveConnector assigns a connector to a node. It starts there after the previous node has stopped it.
+func (s *State) moveConnector(c *Place, o object) {
+	old := o.status.Placement
+	rows, _ := s.nodes.relocate(nil, c.Want, s.version)
+	if len(old) > 0 && old[0].Number == rows[0].Number && s.nodes.usable(&old[0]) {
+		rows = old
+	} else {
+		s.retire(KindConnector, c.UID, old)
+	}
+	s.setRows(o, rows)
+	o.status.Epoch++
+	s.bumpVersion(o)
+}
+
+// gone removes a replica whose data is destroyed. The queue's record is deleted with its last replica.
+func (s *State) gone(c *Gone) Result {
+	if s.retired.remove(c) {
+		return s.findUID(c.Kind, c.UID).result(true, nil)
+	}
+	o := s.findUID(c.Kind, c.UID)
+	if o.queue == nil {
+		return Result{Err: gone(c.Kind, c.UID)}
+	}
+	at := slices.IndexFunc(o.status.Placement, func(r Replica) bool { return r.Replica == c.Replica })
+	if at < 0 || !o.status.Destroying {
+		return o.result(false, &Error{
+			Reason: Conflict, Kind: c.Kind, Name: o.meta.Name, Now: o.meta.ResourceVersion,
+			Message: fmt.Sprintf("replica %d was not marked for destruction", c.Replica),
+		})
+	}
+	if len(o.status.Placement) == 1 {
+		return s.drop(o)
+	}
+	s.setRows(o, slices.Delete(slices.Clone(o.status.Placement), at, at+1))
+	s.bumpVersion(o)
+	return o.result(true, nil)
+}
+
+// markMade marks replicas as Made. It returns a copy if anything changes.
+func markMade(rows []Replica, made []uint64) []Replica {
+	for i := range rows {
+		if !rows[i].Made && slices.Contains(made, rows[i].Replica) {
+			rows = slices.Clone(rows)
+			for j := range rows {
+				rows[j].Made = rows[j].Made || slices.Contains(made, rows[j].Replica)
+			}
+			return rows
 		}
 	}
+	return rows
+}
+
+// setRows sets the placement of a resource and updates the nodes' loads.
+func (s *State) setRows(o object, rows []Replica) {
+	s.loads.count(o, -1)
+	o.status.Placement = cloneList(rows)
+	s.loads.count(o, 1)
+}
+
+// lost marks a damaged or missing replica as lost. Its node then sets the files aside, and a replica with a new id
+// replaces it.
+func (s *State) lost(c *Lost) Result {
+	if c.Kind == KindCluster {
+		rows, why := s.nodes.withoutLost(c, s.cluster.Step, s.cluster.Replicas)
+		if why != nil {
+			why.Kind = KindCluster
+		}
+		if rows == nil {
+			return Result{Err: why}
+		}
+		s.cluster.Replicas = rows
+		s.syncNodeStatus()
+		return Result{Changed: true}
+	}
+	o := s.findUID(KindQueue, c.UID)
+	if o.meta == nil || c.Kind != "" && c.Kind != KindQueue {
+		return Result{Err: gone(KindQueue, c.UID)}
+	}
+	rows, why := s.nodes.withoutLost(c, o.status.Step, o.status.Placement)
+	if why != nil {
+		why.Kind, why.Name, why.Now = KindQueue, o.meta.Name, o.meta.ResourceVersion
+	}
+	if rows == nil {
+		return o.result(false, why)
+	}
+	s.setRows(o, rows)
+	s.bumpVersion(o)
+	return o.result(true, nil)
 }

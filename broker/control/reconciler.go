@@ -1,17 +1,17 @@
 package control
 
-// Options of a reconciler. Node and Disk say who this node is and have to be given.
+// Options configure a reconciler. Node and Disk are required.
 type Options struct {
 	Node        string // the node's fingerprint
-	Name        string // the node's name, which the first one of a cluster is registered by; none if empty
+	Name        string // the name under which the first node of a cluster registers; optional
 	Disk        string // id of the data directory's disk
 	Incarnation uint64 // counts the starts of the node on that disk; none if 0
 	Nonce       string // drawn for that start; none if empty
-	// Follows says whether this start comes after the one of the same disk with that incarnation and nonce; any does if
-	// nil.
+	// Follows reports whether this start descends from the start of the same disk with that incarnation and nonce. nil
+	// means always.
 	Follows func(incarnation uint64, nonce string) bool
-	// Founded says that this node is one of a cluster: the first nodes of its registry come by Found. Otherwise it makes
-	// itself the first one where there is none.
+	// Founded says that the first nodes of the registry come from a Found entry. Otherwise this node registers itself as
+	// the first node of an empty registry.
 	Founded bool
 	Address string // host:port of the messaging port, as others reach it; none if empty
 	Admin   string // host:port of the admin port; none if empty
@@ -21,21 +21,21 @@ type Options struct {
 	// nodes are drained. It is called once per node, and must not block. It may be nil.
 	LeaderStays func(queue, node string)
 
-	BackoffMin int64 // milliseconds before the first repetition of what was in error; 100 if 0
-	BackoffMax int64 // milliseconds between repetitions at most; 30,000 if 0
-	Poll       int64 // milliseconds between questions for what is under way, if nobody wakes; 1,000 if 0
-	Patience   int64 // milliseconds that a replica may be absent before the queue is said to be degraded; 10,000 if 0
+	BackoffMin int64 // milliseconds before the first retry; 100 if 0
+	BackoffMax int64 // longest wait between retries, in milliseconds; 30,000 if 0
+	Poll       int64 // milliseconds between checks of work in progress, unless Wake is called; 1,000 if 0
+	Patience   int64 // milliseconds that a replica may be absent before its queue is degraded; 10,000 if 0
 	StepMax    int   // resources worked on in one step; 256 if 0
 }
 
-// Reconciler makes true what the registry says, and writes down what it found. It is a
-// NodeReconciler, and a LeaderReconciler while this node leads the control group, as one thing. It is stepped
-// by its owner, who also guards it and the State together: one goroutine at a time.
+// Reconciler brings the cluster in line with the registry and reports the resulting status. It combines a
+// NodeReconciler with a LeaderReconciler, which exists only while this node leads the control group. One goroutine at a
+// time may use it and its State.
 //
-// The owner calls Load once, Applied after every entry of the control log, Dropped for proposals that got
-// none, Lead and Follow when it comes to lead the control group and when it does not any more, and Step when one
-// of these or Wake was called, and when the time that Step returned is over. What a step does to a disk must
-// not outlive its reason: the State that Step sees is committed, and flushed here.
+// Call Load once, Applied after every entry of the control log, and Dropped for each proposal that got no entry. Call
+// Lead and Follow when this node gains and loses the control leadership. Call Step after any of these or Wake, and when
+// the wait that Step returned is over. The State passed to Step must be committed and flushed on this node, so that a
+// change on disk cannot outlive the entry that caused it.
 type Reconciler struct {
 	rt     Runtime
 	o      Options
@@ -43,13 +43,12 @@ type Reconciler struct {
 	leader *LeaderReconciler // nil while another node leads
 }
 
-// NewReconciler returns a reconciler that knows nothing yet.
+// NewReconciler returns a reconciler with no tasks. Call Load next.
 func NewReconciler(rt Runtime, o Options) *Reconciler {
 	return &Reconciler{rt: rt, o: o, node: NewNodeReconciler(rt, o)}
 }
 
-// Load puts every resource on the list: at the start, when the log is replayed up to its end, and whenever a
-// snapshot took the place of the state.
+// Load schedules every resource. Call it after the log is replayed, and after a snapshot replaces the state.
 func (r *Reconciler) Load(s *State) {
 	r.node.Load(s)
 	if r.leader != nil {
@@ -57,8 +56,8 @@ func (r *Reconciler) Load(s *State) {
 	}
 }
 
-// Lead says that this node leads the control group from now on: everything that it has proposed before and that
-// has no entry is Dropped before that.
+// Lead reports that this node has become the control leader. Call Dropped first for its earlier proposals that got no
+// entry.
 func (r *Reconciler) Lead(s *State) {
 	if r.leader == nil {
 		r.leader = NewLeaderReconciler(r.rt, r.o)
@@ -69,14 +68,14 @@ func (r *Reconciler) Lead(s *State) {
 // Follow says that this node does not lead the control group.
 func (r *Reconciler) Follow() { r.leader = nil }
 
-// Prepare says where a queue is to be that a mutation makes, if this node leads the control group (State.Prepare).
+// Prepare calls State.Prepare if this node leads the control group, and otherwise clears m.Want.
 func (r *Reconciler) Prepare(m *Mutation, s *State, coming [][]Spot) {
 	if m.Want = nil; r.leader != nil {
-		s.Prepare(m, r.leader.fit, coming)
+		s.Prepare(m, r.leader.suitable, coming)
 	}
 }
 
-// Applied tells of an entry: the command and what it did, whoever proposed it.
+// Applied must be called with every applied command and its result, whoever proposed it.
 func (r *Reconciler) Applied(c Command, res Result) {
 	r.node.Applied(c, res)
 	if r.leader != nil {
@@ -84,8 +83,7 @@ func (r *Reconciler) Applied(c Command, res Result) {
 	}
 }
 
-// Dropped tells that a proposal got no entry, or one that was lost. It is made again after a back-off if
-// it is still wanted.
+// Dropped reports that a proposal will not be applied. It is repeated after a backoff if it is still needed.
 func (r *Reconciler) Dropped(c Command) {
 	r.node.Dropped(c)
 	if r.leader != nil {
@@ -93,8 +91,8 @@ func (r *Reconciler) Dropped(c Command) {
 	}
 }
 
-// Wake says that something about a resource is not as it was: work on it is done, or there is trouble,
-// or the end of trouble, or another replica leads. Unknown ids are fine.
+// Wake reports that a resource needs attention: work on it has finished, an error has begun or ended, or its leader has
+// changed. Unknown uids are harmless.
 func (r *Reconciler) Wake(uid uint64) {
 	r.node.Wake(uid)
 	if r.leader != nil {
@@ -102,7 +100,7 @@ func (r *Reconciler) Wake(uid uint64) {
 	}
 }
 
-// WakeAll says that it may be so of any: a node can be reached, or cannot any more.
+// WakeAll wakes every resource. Call it when a node becomes reachable or unreachable.
 func (r *Reconciler) WakeAll() {
 	r.node.WakeAll()
 	if r.leader != nil {
@@ -110,9 +108,8 @@ func (r *Reconciler) WakeAll() {
 	}
 }
 
-// Step works on what is ready at the time now, in milliseconds since 1970, and returns after how many
-// milliseconds it is to be called again: 0 is at once, because there is more than one step takes, Idle is
-// not before something happens.
+// Step works on the tasks that are ready at the time now, in milliseconds since 1970. It returns the milliseconds until
+// it should be called again: 0 if more is ready, or Idle if nothing is outstanding.
 func (r *Reconciler) Step(now int64, s *State) (wait int64) {
 	wait = r.node.Step(now, s)
 	if r.leader == nil {

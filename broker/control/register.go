@@ -2,23 +2,23 @@ package control
 
 import "fmt"
 
-// Register is a node's word about itself: at every start, and when something of it has changed.
+// Register is a node's report about itself. It is proposed at every start, and when the node's record is out of date.
 type Register struct {
 	NodeSpec
 	Name        string // used by the first node of an empty registry
 	Disk        string
 	Incarnation uint64
 	At          int64 // milliseconds since 1970
-	// Nonce was drawn for the incarnation; After is that of the incarnation which stands on this disk, as far as the node
-	// knows and comes after it: with another one it is refused, and looks again. "" is one without.
+	// Nonce is the random value of this incarnation. After is the nonce of the registered incarnation that it descends
+	// from. If another nonce is registered, the command is refused and the node checks again. "" means no nonce.
 	Nonce, After string
 }
 
-// register takes a node's word about itself.
+// register applies a Register.
 func (s *State) register(c *Register) Result {
 	var o object
-	if n := s.nodeNamed(c.Fingerprint); n != nil && n.Spec.Fingerprint == c.Fingerprint {
-		o = object{meta: &n.Metadata, node: n}
+	if n := s.nodes.find(c.Fingerprint); n != nil && n.Spec.Fingerprint == c.Fingerprint {
+		o = n.object()
 	}
 	refuse := func(r Reason, format string, args ...any) Result {
 		return o.result(false, &Error{
@@ -28,24 +28,24 @@ func (s *State) register(c *Register) Result {
 	if why := c.flaw(); why != "" {
 		return refuse(Invalid, "%s", why)
 	}
-	for _, n := range s.nodesByNumber() {
+	for _, n := range s.nodes.sorted() {
 		if n.Status.Disk == c.Disk && n.Spec.Fingerprint != c.Fingerprint {
-			return refuse(Conflict, "disk %q is that of node %q: a data directory serves one node; a copy of one has to get "+
-				"an id of its own", c.Disk, n.Metadata.Name)
+			return refuse(Conflict, "disk %q belongs to node %q: a data directory serves one node, and a copy of it needs "+
+				"its own disk id", c.Disk, n.Metadata.Name)
 		}
 	}
 	switch {
-	case len(s.nodes) == 0 && s.names[1].kind != "":
-		return refuse(Invalid, "the log has given number 1 away")
-	case len(s.nodes) == 0:
+	case s.nodes.len() == 0 && s.names[1].kind != "":
+		return refuse(Invalid, "node number 1 is already in use")
+	case s.nodes.len() == 0:
 		return s.registerFirst(c)
 	case o.meta == nil:
 		return refuse(NotFound, "no node has this key: it was never added, or it was removed; an operator adds it")
 	case c.Disk == o.node.Status.Disk && c.Incarnation < o.node.Status.Incarnation:
-		return refuse(Conflict, "incarnation %d of it has registered, %d is an earlier one", o.node.Status.Incarnation,
+		return refuse(Conflict, "incarnation %d of the node has registered, and %d is older", o.node.Status.Incarnation,
 			c.Incarnation)
 	case c.displaces(&o.node.Status):
-		return refuse(Conflict, "incarnation %d of it has registered, and %d of a copy of its data directory is another",
+		return refuse(Conflict, "incarnation %d of the node has registered, and %d comes from a copy of its data directory",
 			o.node.Status.Incarnation, c.Incarnation)
 	}
 	n := o.node
@@ -55,25 +55,25 @@ func (s *State) register(c *Register) Result {
 		return o.result(false, nil)
 	}
 	if n.Status.Disk == "" {
-		s.cluster.come(n.Number(), c.Disk)
+		s.cluster.setDisk(n.Number(), c.Disk)
 	}
 	if n.Status.State == NodeJoining {
-		n.Status.Conditions = []Condition{{CondMembership, "Learning", "it has come, and learns the control log"}}
+		n.Status.Conditions = []Condition{nodeRegistered}
 	}
-	s.forgetRetired(n.Number(), c.Disk)
+	s.retired.forgetNode(n.Number(), c.Disk)
 	n.Spec, n.Status.Disk, n.Status.Incarnation, n.Status.Nonce = spec, c.Disk, c.Incarnation, c.Nonce
-	s.moved(o)
+	s.bumpVersion(o)
 	return o.result(true, nil)
 }
 
-// displaces says whether another life of the same disk stands, and this one does not say that it comes after it. A
-// register without a nonce is of a build that drew none for the registry.
+// displaces reports whether another incarnation of the same disk is registered and this one does not descend from it.
+// Older builds send no nonce and are not checked.
 func (c *Register) displaces(s *NodeStatus) bool {
 	return c.Nonce != "" && s.Nonce != "" && c.Disk == s.Disk && c.Nonce != s.Nonce &&
 		(c.Incarnation == s.Incarnation || c.After != s.Nonce)
 }
 
-// over is the spec that stands with what the node says: an address that it does not know stays.
+// over returns the node's reported spec, with empty addresses taken from s.
 func (c *Register) over(s NodeSpec) NodeSpec {
 	to := c.NodeSpec
 	if to.Address == "" {
@@ -94,7 +94,7 @@ func (c *Register) flaw() string {
 		{"name", c.Name, 0, memberMax},
 		{"disk", c.Disk, 1, memberMax},
 		{"nonce", c.Nonce, 0, memberMax},
-		{"nonce of before", c.After, 0, memberMax},
+		{"previous nonce", c.After, 0, memberMax},
 		{"address", c.Address, 0, textMax},
 		{"admin", c.Admin, 0, textMax},
 	} {
@@ -103,13 +103,13 @@ func (c *Register) flaw() string {
 		}
 	}
 	if c.At <= 0 {
-		return "it registers at no time"
+		return "the registration time is missing"
 	}
 	return ""
 }
 
-// registerFirst makes the one node of a registry that has none: number 1. What is older than nodes is put
-// where it has to be, for there was no other place.
+// registerFirst creates node 1 in a registry without nodes. Queues from before the registry had nodes are assigned to
+// it, because they cannot be anywhere else.
 func (s *State) registerFirst(c *Register) Result {
 	name := c.Name
 	if name == "" {
@@ -121,8 +121,9 @@ func (s *State) registerFirst(c *Register) Result {
 		Spec:     c.NodeSpec,
 		Status:   NodeStatus{State: NodeMember, Voter: true, Disk: c.Disk, Incarnation: c.Incarnation, Nonce: c.Nonce},
 	}
-	o := s.putNode(n)
-	s.touch(Added, o)
+	o := n.object()
+	s.put(o)
+	s.record(Added, o)
 	s.cluster = Cluster{
 		ID: clusterID([]string{c.Fingerprint}), Epoch: 1,
 		Replicas: []Replica{{Replica: 1, Number: 1, Node: c.Fingerprint, Disk: c.Disk, Made: true}},
@@ -139,10 +140,9 @@ func (s *State) registerFirst(c *Register) Result {
 				rows[i].Number = 1
 			}
 		}
-		qo := object{meta: &q.Metadata, status: &q.Status, queue: q}
-		s.setRows(qo, rows)
+		s.setRows(q.object(), rows)
 		q.Status.Epoch = 1
-		s.moved(qo)
+		s.bumpVersion(q.object())
 	}
 	return o.result(true, nil)
 }

@@ -1,6 +1,11 @@
 package control
 
-import "time"
+import (
+	"errors"
+	"strings"
+	"time"
+	"unicode/utf8"
+)
 
 // Kind is a kind of resource. Names are unique within one.
 type Kind string
@@ -9,17 +14,17 @@ type Kind string
 const (
 	KindQueue     Kind = "Queue"
 	KindConnector Kind = "Connector"
-	// KindNode is a member of the cluster: it is changed by verbs of its own.
+	// KindNode is a member of the cluster. It has its own verbs.
 	KindNode Kind = "Node"
-	// KindCluster is no resource: it is the control group in Place and Reached.
+	// KindCluster is not a resource. Commands use it to refer to the control group.
 	KindCluster Kind = "Cluster"
 )
 
 // Metadata is what every resource has.
 type Metadata struct {
 	Name string `json:"name"`
-	// UID is the control-log index of the entry that made the resource: it is never used again, and
-	// it is the group id of a queue.
+	// UID is the control-log index of the entry that created the resource. It is never reused, and it is a queue's group
+	// id.
 	UID uint64 `json:"uid,omitempty"`
 	// Generation counts changes of the spec, from 1.
 	Generation uint64 `json:"generation,omitempty"`
@@ -29,12 +34,11 @@ type Metadata struct {
 	// made the resource or asked for its deletion; 0 is never.
 	CreationTimestamp int64 `json:"creationTimestamp,omitempty"`
 	DeletionTimestamp int64 `json:"deletionTimestamp,omitempty"`
-	// DrainUntil is when draining ends at the latest, in milliseconds since 1970. It stands with
-	// DeletionTimestamp (mandatory and finite).
+	// DrainUntil is when draining ends at the latest, in milliseconds since 1970. It is set whenever DeletionTimestamp is.
 	DrainUntil int64 `json:"drainUntil,omitempty"`
 }
 
-// Durability is how far a queue's replicas go before they count.
+// Durability says whether a replica must flush a message, or only write it, before it counts.
 type Durability string
 
 // The durabilities.
@@ -77,7 +81,7 @@ type ConnectorSpec struct {
 	Loss      string            `json:"loss"`
 }
 
-// Phase says in one word where a resource stands.
+// Phase summarizes the state of a resource.
 type Phase string
 
 // The phases.
@@ -88,21 +92,21 @@ const (
 	Deleting Phase = "Deleting"
 )
 
-// Status is what controllers found and did. It never changes the spec.
+// Status is what the reconcilers report about a resource.
 type Status struct {
 	// ObservedGeneration is the generation whose work is done.
 	ObservedGeneration uint64 `json:"observedGeneration"`
 	Phase              Phase  `json:"phase"`
-	// Destroying says that draining is over and the data goes: what has it is never opened again, also
-	// not by a node that starts anew. Once set it stays.
+	// Destroying says that draining is over and the data is being deleted. It is never cleared, and the queue is never
+	// opened again, even after a restart.
 	Destroying bool `json:"destroying,omitempty"`
-	// Epoch counts the decisions about Placement and their steps. Each names the one before, so of two that
-	// were made at once one is refused.
+	// Epoch counts the placement decisions and their steps. Each names the previous epoch, so one of two concurrent
+	// decisions is refused.
 	Epoch     uint64    `json:"epoch,omitempty"`
 	Step      Step      `json:"step,omitempty"` // of the change of Placement that is under way
 	Placement []Replica `json:"placement,omitempty"`
-	// Founders are the members that a group began with, if it began with several: the same on all of them, also on one
-	// that comes late.
+	// Founders are the initial members of the queue's group. Every replica uses the same list, even one that is created
+	// late.
 	Founders   []Founder   `json:"founders,omitempty"`
 	Conditions []Condition `json:"conditions,omitempty"`
 }
@@ -121,6 +125,20 @@ const (
 	CondAttachment = "Attachment" // a connector and its queue
 	CondRemoval    = "Removal"    // how far the deletion is
 	CondMembership = "Membership" // a node and the cluster
+)
+
+// The conditions that State.Apply writes. Their texts are part of the replicated state, so every release must write
+// the same bytes.
+var (
+	notPlaced = Condition{CondPlacement, "NotPlaced", "it is registered; no node has taken it up yet"}
+	stopping  = Condition{CondRemoval, "Stopping", "it is being stopped"}
+	draining  = Condition{
+		CondRemoval, "Draining", "it takes no new messages; what is there goes to consumers until drainUntil",
+	}
+	nodeAdded      = Condition{CondMembership, "NotCome", "it is known and may come; it has not registered yet"}
+	nodeRegistered = Condition{CondMembership, "Learning", "it has come, and learns the control log"}
+	nodeDraining   = Condition{CondRemoval, "Draining", "what is on it moves to other nodes"}
+	nodeRemoving   = Condition{CondRemoval, "Draining", "what is on it moves to other nodes; then it leaves the cluster"}
 )
 
 // Queue is one queue as the registry knows it.
@@ -150,4 +168,35 @@ func (d *Duration) UnmarshalText(b []byte) error {
 	v, err := time.ParseDuration(string(b))
 	*d = Duration(v)
 	return err
+}
+
+// with returns a copy of the status with another phase and other conditions.
+func (s *Status) with(p Phase, conds ...Condition) *Status {
+	to := s.clone()
+	to.Phase, to.Conditions = p, cloneList(conds)
+	return &to
+}
+
+// condition converts a runtime error to a condition.
+func condition(err error) Condition {
+	reason := "Error"
+	var t *Trouble
+	if errors.As(err, &t) && t.Reason != "" {
+		reason = t.Reason
+	}
+	return Condition{CondGroup, clip(reason, wordMax), clip(err.Error(), messageMax)}
+}
+
+// clip makes a string fit a status: valid UTF-8, one line, and at most that many bytes.
+func clip(s string, most int) string {
+	s = strings.ReplaceAll(strings.ToValidUTF8(s, "?"), "\n", "; ")
+	if len(s) <= most {
+		return s
+	}
+	const dots = "..."
+	cut := most - len(dots)
+	for !utf8.RuneStart(s[cut]) {
+		cut--
+	}
+	return s[:cut] + dots
 }

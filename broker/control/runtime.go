@@ -6,69 +6,65 @@ type Runtime interface {
 	LeaderRuntime
 }
 
-// NodeRuntime is the replicas as they run on this node.
+// NodeRuntime operates the replicas on this node.
 //
-// All methods return at once. What takes time is started and then asked for again: done says that it has
-// come about and, where the disk is concerned, is flushed. All are idempotent: a call that was done before
-// is done again without effect, also after a crash at any moment, when another life of the node calls it
-// first. An error is a fact about this call; the same call follows after a back-off. One that carries a
-// *Trouble names the reason that users see.
+// No method blocks. Slow work is started and then polled: done means that it is complete and flushed. Every method is
+// idempotent, even across a crash at any moment. After an error the same call is repeated with a backoff. An error that
+// wraps a *Trouble supplies the reason that users see.
 //
-// Whoever finishes what was not done, finds a queue in trouble or out of it, or sees another replica lead or
-// a member come and go, calls Reconciler.Wake; the reconciler asks now and then only where something is
-// outstanding. Methods may call Wake and Applied on the reconciler that called them, but not Step.
+// The runtime calls Reconciler.Wake when work finishes, an error begins or ends, the leader changes, or a member comes
+// or goes. The reconciler polls only while work is outstanding. Methods may call Wake and Applied on the calling
+// reconciler, but not Step.
 type NodeRuntime interface {
-	// Ensure opens this node's replica of the queue, the row of Status.Placement with this node and disk, as what that
-	// row says:
+	// Ensure opens this node's replica of the queue, which is the row of Status.Placement with this node and disk.
 	//
-	//   - Owner: the queue's log has an owner and no group. If it is a group on the disk, of which this replica is the
-	//     only voter, it is turned into an owner's: the epoch is above the group's last term (3→1). Learners are left
-	//     behind.
-	//   - else, a group. If it is an owner's on the disk, that is stopped and the group begins with a flushed snapshot at
-	//     its last index, term the owner's epoch, with this replica as its only voter (1→3).
-	//   - A replica of Status.Founders that is not here begins with Genesis{1, 1, Founders}; any other one begins with no
-	//     members, and learns.
+	//   - If the row is an Owner, the log runs without Raft. A Raft log whose only voter is this replica is converted
+	//     (3→1): the owner's epoch starts above the last term, and learners are dropped.
+	//   - Otherwise the log runs with Raft. An owner's log is stopped and converted (1→3): the group starts from a
+	//     flushed snapshot at the last index, with the owner's epoch as its term and this replica as its only voter.
+	//   - A new replica that is in Status.Founders starts with Genesis{1, 1, Founders}. Any other new replica starts
+	//     with no members and catches up from the leader.
 	//
-	// The group's id is Metadata.UID for the queue's whole life, whatever becomes of its replicas. A replica may be made
-	// only if its row is not Made and no deletion stands: otherwise it was made before, and a missing one is damage, an
-	// error. If it can never serve again, the error carries a *Trouble with Lost.
+	// The group's id is always Metadata.UID. A replica may be created only if its row is not Made and the queue is not
+	// being deleted. Otherwise a missing replica is damage, and an error. If it can never serve again, the error wraps a
+	// *Trouble with Lost.
 	//
-	// Where this replica owns or leads, the spec's limits are put into the log before it is done. Admission and delivery
-	// begin once Ensure was called with an ObservedGeneration above 0: then the registry knows where the messages are.
-	// If a deletion stands, admission stays closed.
+	// On the owner or leader, Ensure is done only once the spec's limits are in the log. Admission and delivery begin
+	// when Ensure is called with an ObservedGeneration above 0, because the registry then knows where the messages are.
+	// Admission stays closed while the queue is being deleted.
 	Ensure(q Queue) (done bool, err error)
-	// Group is what this node's open replica of a group knows. Not called for an owner.
+	// Group returns the state of the group as this node's open replica sees it. It is not called for an owner.
 	Group(q Queue) (Group, error)
-	// Reconfigure asks the group that this replica leads for exactly these members, in one joint step. It is begun, or
-	// not begun with an error; that it is done shows in Group. A voter that is not one yet has to be a learner that has
-	// caught up, else it is not begun. What is asked for is what this node's committed copy of the registry says, and
-	// only if the configuration shows that the copy is not behind it.
+	// Reconfigure starts a joint consensus change to exactly these members in the group that this replica leads. Group
+	// shows when it is done. It fails unless every new voter is a learner that has caught up. The members come from this
+	// node's committed copy of the registry, and only if the configuration does not show that copy to be stale.
 	Reconfigure(q Queue, members []Replica) error
-	// Transfer asks the group that this replica leads to be led by another one.
+	// Transfer starts a leadership transfer in the group that this replica leads.
 	Transfer(q Queue, to Replica) error
-	// SetAside closes a replica that is Lost and sets its data aside, as it is, so that another one can be made on this
-	// node; nothing of it is removed. Where it was done before, also in another life, what is here is the other one's.
+	// SetAside closes a Lost replica and moves its files aside unchanged, so that a new replica can be created on this
+	// node. If that was done before, even before a restart, the files in place belong to the new replica and must stay.
 	SetAside(q Queue, r Replica) (done bool, err error)
-	// StopAdmission refuses messages from now on, typed, and goes on delivering. Called before Ensure
-	// when a deletion stands, so the group need not be open.
+	// StopAdmission makes the queue refuse messages with an error code, while delivery continues. It is called before
+	// Ensure for a queue that is being deleted, so the group need not be open.
 	StopAdmission(q Queue) (done bool, err error)
-	// Drained says how far consumers have come. The group is open, and this node serves it.
+	// Drained returns the progress of draining. The group is open, and this node serves it.
 	Drained(q Queue) (Drain, error)
-	// Disconnect ends every stream of the queue, typed, admission included, and puts back what is
-	// unsettled. Done as well if the group is not open.
+	// Disconnect stops admission, ends every stream of the queue with an error code, and requeues unsettled messages. It
+	// is done at once if the group is not open.
 	Disconnect(q Queue) (done bool, left Drain, err error)
-	// Destroy closes this node's replica of the group and takes its data away; that of one that is Lost is set aside, and
-	// stays there. An Ensure that is under way ends first. What is not here is done. Only a replica that a committed
-	// entry gave up gets here: of a queue whose Status.Destroying is committed, or a retired one.
+	// Destroy closes this node's replica and deletes its files; those of a Lost replica are set aside instead. It waits
+	// for a running Ensure. It is done at once if the replica is not here. It is called only for a retired replica, or
+	// after the queue's Status.Destroying is committed.
 	Destroy(group uint64, r Replica) (done bool, err error)
-	// Propose proposes an entry of the control log, wherever that is led. On nil exactly one of Reconciler.Applied and
-	// Reconciler.Dropped follows; an error means that there will be no entry.
+	// Propose sends a command to the control leader. If it returns nil, exactly one of Reconciler.Applied and
+	// Reconciler.Dropped follows. An error means that there will be no entry.
 	Propose(c Command) error
 }
 
 // Group is what a replica knows of its group at one moment.
 type Group struct {
-	// Serves says that this replica leads, and its term's first entry is applied. The rest is known only then.
+	// Serves says that this replica leads and has applied the first entry of its term. The other fields are valid only
+	// then.
 	Serves bool
 	// Members are those of the committed configuration, in any order. Changing says that a change is under way.
 	Members  []Member
@@ -80,48 +76,45 @@ type Member struct {
 	Replica  uint64
 	Number   uint64 // its node's
 	Learner  bool
-	CaughtUp bool // it was at the end of the log a moment ago, and answers
+	CaughtUp bool // it responds, and was recently at the end of the log
 	Held     bool // it is known to hold a part of the log
-	Ails     bool // its node's disk has no room or is slow, and the leader's does better
+	Ails     bool // its disk is full or slow, and the leader's is better
 }
 
-// LeaderRuntime is the control group and the nodes, as the leader of the control group sees them. The rules
-// of NodeRuntime hold.
+// LeaderRuntime gives the control leader access to the control group and the nodes. The rules of NodeRuntime apply.
 type LeaderRuntime interface {
 	// Reachable says whether a node can be reached; this one always can.
 	Reachable(number uint64) bool
-	// Sound says whether the disk of a node has room and flushes in time, as far as is known here.
+	// Sound reports whether a node's disk has free space and flushes in time, as far as this node knows.
 	Sound(number uint64) bool
-	// ControlGroup is what this node knows of the control group; Serves if it leads. A control log with one owner and no
-	// group is a group with one member.
+	// ControlGroup returns the state of the control group. A control log with an owner appears as a group of one.
 	ControlGroup() (Group, error)
-	// ReconfigureControl asks the control group for exactly these members, as Reconfigure does. A control log with one
-	// owner becomes a group of one first.
+	// ReconfigureControl is Reconfigure for the control group. A control log with an owner becomes a group of one first.
 	ReconfigureControl(members []Replica) error
 }
 
-// ConnectorRuntime runs connectors on this node. The rules of NodeRuntime hold. What they have got done is
-// kept by them, never in the control log.
+// ConnectorRuntime runs connectors on this node. The rules of NodeRuntime apply. Connectors store their own progress;
+// it is never in the control log.
 type ConnectorRuntime interface {
-	// Start runs the connector as its spec says, in place of what ran under that uid with another one.
+	// Start runs the connector, replacing one that runs under the same uid with another spec.
 	Start(c Connector) (running bool, err error)
-	// Stop ends it. Done as well if it does not run.
+	// Stop stops the connector. It is done at once if the connector does not run.
 	Stop(uid uint64) (done bool, err error)
 }
 
-// Drain is what draining came to, in messages.
+// Drain is the progress of draining a queue, in messages.
 type Drain struct {
-	Settled   uint64 // accepted or rejected since admission stopped, as far as this life of the node knows
+	Settled   uint64 // accepted or rejected since admission stopped or the node started
 	Unsettled uint64 // with a consumer now
 	Requeued  uint64 // put back by Disconnect
 	Left      uint64 // in the queue, Unsettled included; 0 is empty
 }
 
-// Trouble is an error of a Runtime with the reason that a condition shows, one word as DiskFull.
+// Trouble is a Runtime error with the one-word reason for a condition, such as DiskFull.
 type Trouble struct {
 	Reason  string
 	Message string // what happened, what it means for the data, what to do
-	// Lost says that this replica can never be opened again: of a group, another one takes its place.
+	// Lost says that this replica can never be opened again. In a replicated queue another one replaces it.
 	Lost bool
 }
 

@@ -23,9 +23,9 @@ func (s *State) Snapshot() []byte {
 	}
 	b = binary.AppendUvarint(b, s.version)
 	b = appendCluster(b, &s.cluster)
-	b = binary.AppendUvarint(b, uint64(len(s.nodes)))
-	for _, name := range slices.Sorted(maps.Keys(s.nodes)) {
-		b = appendNode(b, s.nodes[name])
+	b = binary.AppendUvarint(b, uint64(s.nodes.len()))
+	for _, name := range slices.Sorted(maps.Keys(s.nodes.byName)) {
+		b = appendNode(b, s.nodes.byName[name])
 	}
 	b = binary.AppendUvarint(b, uint64(len(s.queues)))
 	for _, name := range slices.Sorted(maps.Keys(s.queues)) {
@@ -37,17 +37,17 @@ func (s *State) Snapshot() []byte {
 		c := s.connectors[name]
 		b = appendStatus(appendConnectorSpec(appendMetadata(b, &c.Metadata), &c.Spec), &c.Status)
 	}
-	b = binary.AppendUvarint(b, uint64(s.retiredCount))
-	for _, uid := range slices.Sorted(maps.Keys(s.retired)) {
-		for _, r := range s.retired[uid] {
+	b = binary.AppendUvarint(b, uint64(s.retired.count))
+	for _, uid := range slices.Sorted(maps.Keys(s.retired.byUID)) {
+		for _, r := range s.retired.byUID[uid] {
 			b = appendReplica(binary.AppendUvarint(appendText(b, string(r.Kind)), uid), &r.Replica)
 		}
 	}
 	return b
 }
 
-// Restore returns the state that Snapshot encoded. It refuses what no history leads to, and allocates no
-// more than the bytes warrant. Nothing of b is kept. Changes of before are not held any more.
+// Restore decodes a snapshot. It refuses states that no log can produce, and allocates no more than the input's length
+// justifies. It does not retain b. The history of changes starts empty.
 func Restore(b []byte) (*State, error) {
 	if len(b) == 0 {
 		return nil, errors.New("control: snapshot: cut short")
@@ -83,12 +83,12 @@ func (d *decoder) members(s *State, version byte) {
 		n := d.node(version)
 		if d.err == nil {
 			d.checkNode(s, n, last)
-			s.putNode(n)
+			s.put(n.object())
 		}
 		last = n.Metadata.Name
 	}
 	if d.err == nil {
-		if why := s.rowsFlaw(c.Step, c.Replicas); why != "" {
+		if why := s.nodes.rowsFlaw(c.Step, c.Replicas); why != "" {
 			d.fail("the control group: " + why)
 		}
 		s.cluster = c
@@ -106,8 +106,8 @@ func (d *decoder) resources(s *State, version byte) {
 		q := &Queue{Kind: KindQueue, Metadata: d.metadata(), Spec: d.queueSpec(), Status: status()}
 		if d.err == nil {
 			d.check(s, KindQueue, &q.Metadata, &q.Status, last, queueFlaw(&q.Spec))
-			s.put(q)
-			s.count(object{status: &q.Status, queue: q}, 1)
+			s.put(q.object())
+			s.loads.count(q.object(), 1)
 		}
 		last = q.Metadata.Name
 	}
@@ -116,14 +116,14 @@ func (d *decoder) resources(s *State, version byte) {
 		c := &Connector{Kind: KindConnector, Metadata: d.metadata(), Spec: d.connectorSpec(), Status: status()}
 		if d.err == nil {
 			d.check(s, KindConnector, &c.Metadata, &c.Status, last, "")
-			s.putConnector(c)
-			s.count(object{status: &c.Status, connector: c}, 1)
+			s.put(c.object())
+			s.loads.count(c.object(), 1)
 		}
 		last = c.Metadata.Name
 	}
 }
 
-// retired reads what is still to be destroyed.
+// retired reads the retired replicas.
 func (d *decoder) retired(s *State) {
 	last := uint64(0)
 	for range d.count(2 + replicaSizeMin) {
@@ -131,20 +131,16 @@ func (d *decoder) retired(s *State) {
 		switch {
 		case d.err != nil:
 			return
-		case r.Kind != KindQueue && r.Kind != KindConnector || r.UID < last || s.nodeOf(r.Replica.Number) == nil:
-			d.fail("what is retired is out of order, or on no node")
+		case r.Kind != KindQueue && r.Kind != KindConnector || r.UID < last || s.nodes.get(r.Replica.Number) == nil:
+			d.fail("a retired replica is out of order or on an unknown node")
 			return
 		}
-		if s.retired == nil {
-			s.retired = make(map[uint64][]Retired)
-		}
-		s.retired[r.UID] = append(s.retired[r.UID], r)
-		s.retiredCount++
+		s.retired.add(r)
 		last = r.UID
 	}
 }
 
-// checkNode refuses a node that no history leads to.
+// checkNode refuses a node that no log can produce.
 func (d *decoder) checkNode(s *State, n *Node, last string) {
 	m := &n.Metadata
 	_, known := s.names[m.UID]
@@ -152,21 +148,21 @@ func (d *decoder) checkNode(s *State, n *Node, last string) {
 	var why string
 	switch {
 	case flaw(m.Name, 1, memberMax) != "" || flaw(n.Spec.Fingerprint, 1, memberMax) != "":
-		why = "a name or fingerprint that is none"
+		why = "invalid name or fingerprint"
 	case m.Name <= last:
 		why = "names out of order"
 	case m.UID == 0 || known || m.ResourceVersion < m.UID || m.ResourceVersion > s.version || m.Generation != 1:
-		why = "a number that is nought or given out twice, or a version beyond the log"
+		why = "number is zero or duplicate, or version is out of range"
 	case m.CreationTimestamp <= 0 || m.DeletionTimestamp < 0 || m.DrainUntil != m.DeletionTimestamp:
-		why = "times that do not belong together"
+		why = "inconsistent timestamps"
 	case removing != (n.Status.State == NodeRemoving) || !knownState(n.Status.State):
-		why = "a state that is not that of its removal"
+		why = "state is unknown or contradicts the deletion timestamp"
 	case len(n.Status.Conditions) > conditionsMax:
 		why = "too many conditions"
 	}
-	for _, o := range s.nodes {
+	for _, o := range s.nodes.byName {
 		if o.Spec.Fingerprint == n.Spec.Fingerprint {
-			why = "a key that is another node's too"
+			why = "duplicate fingerprint"
 		}
 	}
 	if why != "" {
@@ -182,28 +178,6 @@ func knownState(s NodeState) bool {
 	return false
 }
 
-// rowsFlaw is what no history leads to in a placement, "" if one may.
-func (s *State) rowsFlaw(step Step, rows []Replica) string {
-	if step != Steady && step != Adding && step != Switching {
-		return "a step that is none"
-	}
-	for i, r := range rows {
-		switch {
-		case r.Number != 0 && s.nodeOf(r.Number) == nil:
-			return "a replica on no node"
-		case r.Owner && (len(rows) > 1 || step != Steady || r.Learner):
-			return "an owner that is not alone"
-		case r.Next != Stays && r.Next != Rises && r.Next != Sinks && r.Next != Leaves:
-			return "a replica that becomes nothing known"
-		case r.Next != Stays && step == Steady:
-			return "a replica that changes, and no change"
-		case r.Replica != 0 && slices.ContainsFunc(rows[:i], func(o Replica) bool { return o.Replica == r.Replica }):
-			return "a replica twice"
-		}
-	}
-	return ""
-}
-
 // The fewest bytes a resource takes.
 const (
 	nodeSizeMin      = 7 + 3 + 5
@@ -211,8 +185,8 @@ const (
 	connectorSizeMin = 7 + 7 + 5
 )
 
-// check refuses a resource that no history leads to. Bounds that may change from build to build are not
-// looked at: what is there stays, whatever would be admitted today.
+// check refuses a resource that no log can produce. It ignores limits that may differ between builds, so that existing
+// resources survive a stricter limit.
 func (d *decoder) check(s *State, k Kind, m *Metadata, st *Status, last, specFlaw string) {
 	why := specFlaw
 	deleting := m.DeletionTimestamp != 0
@@ -224,21 +198,21 @@ func (d *decoder) check(s *State, k Kind, m *Metadata, st *Status, last, specFla
 	case m.Name <= last:
 		why = "names out of order"
 	case m.UID == 0 || known:
-		why = "an id that is nought or given out twice"
+		why = "uid is zero or duplicate"
 	case m.ResourceVersion < m.UID || m.ResourceVersion > s.version:
-		why = "a version before the making or beyond the log"
+		why = "version is below the uid or beyond the log"
 	case m.Generation == 0 || m.Generation > 1+m.ResourceVersion-m.UID || st.ObservedGeneration > m.Generation:
-		why = "a generation beyond what was written, or observed before it was"
+		why = "generation or observed generation is out of range"
 	case m.CreationTimestamp <= 0 || deleting != (m.DrainUntil != 0) || deleting && m.ResourceVersion == m.UID:
-		why = "times that do not belong together"
+		why = "inconsistent timestamps"
 	case deleting && (m.DeletionTimestamp < 0 || m.DrainUntil < m.DeletionTimestamp):
 		why = "draining that ends before it begins"
 	case deleting != (st.Phase == Deleting) || st.Destroying && !deleting:
-		why = "a phase that is not that of its deletion"
+		why = "phase contradicts the deletion timestamp"
 	case validateStatus(k, m.Name, st) != nil:
 		why = validateStatus(k, m.Name, st).Message
 	default:
-		why = s.rowsFlaw(st.Step, st.Placement)
+		why = s.nodes.rowsFlaw(st.Step, st.Placement)
 	}
 	if why != "" {
 		d.fail(fmt.Sprintf("%s %.80q: %s", k, m.Name, why))

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,23 +14,21 @@ const (
 	ConnectorsMax = 1_000
 )
 
-// State is the registry: a deterministic consequence of the control log. The zero value is empty. One
-// goroutine at a time.
+// State is the registry. It depends only on the entries of the control log. The zero value is empty. It is not safe
+// for concurrent use.
 type State struct {
-	version    uint64 // index of the last entry applied
-	queues     map[string]*Queue
-	connectors map[string]*Connector
-	nodes      map[string]*Node
-	names      map[uint64]named // every resource by uid
-	cluster    Cluster
-	retired    map[uint64][]Retired // by uid, which may be gone
-	// clusterVersion is that of the highest Raise, 0 before the first.
-	clusterVersion uint32
+	version        uint64 // index of the last entry applied
+	clusterVersion uint32 // of the highest Raise; 0 before the first
+	queues         map[string]*Queue
+	connectors     map[string]*Connector
+	nodes          nodeTable
+	cluster        Cluster
+	retired        retiredSet
 
-	// What follows from the rest.
-	retiredCount int
-	loads        map[uint64]Load // by number of the node
-	history      history
+	// These are derived, and not in snapshots.
+	names   map[uint64]named // every resource by uid
+	loads   loadTable
+	history history
 }
 
 type named struct {
@@ -61,7 +60,7 @@ func (s *State) Connector(name string) (Connector, bool) {
 	return c.clone(), true
 }
 
-// Unmade says whether a queue has a replica of that id which is not known to be made yet. It copies nothing.
+// Unmade reports whether a queue has a replica with that id that is not marked Made. It copies nothing.
 func (s *State) Unmade(uid, replica uint64) bool {
 	q := s.objectOf(uid).queue
 	return q != nil && slices.ContainsFunc(q.Status.Placement, func(p Replica) bool {
@@ -97,8 +96,8 @@ func (s *State) Connectors() []Connector {
 	return list
 }
 
-// Apply applies the entry at index, which holds the one command c. A refusal is in the result; the entry
-// counts all the same. Indexes rise. Nothing of c is kept.
+// Apply applies the command of the log entry at index, which must be above Version. A refusal is in the result, and
+// still advances the version. Apply does not retain c.
 func (s *State) Apply(index uint64, c Command) Result {
 	c.one()
 	if index <= s.version {
@@ -137,21 +136,21 @@ func (s *State) apply(c Command) Result {
 	}
 }
 
-// moved gives a resource the version of this entry.
-func (s *State) moved(o object) {
+// bumpVersion gives a modified resource the version of this entry, and records the change.
+func (s *State) bumpVersion(o object) {
 	o.meta.ResourceVersion = s.version
-	s.touch(Modified, o)
+	s.record(Modified, o)
 }
 
-// touch keeps for those who watch what this entry did to a resource.
-func (s *State) touch(e Event, o object) {
+// record adds a change of a resource to the history.
+func (s *State) record(e Event, o object) {
 	c := Change{Version: s.version, Event: e, Kind: o.kind(), Name: o.meta.Name, UID: o.meta.UID}
 	r := o.result(false, nil)
 	c.Queue, c.Connector, c.Node = r.Queue, r.Connector, r.Node
 	s.history.add(c)
 }
 
-// object is a resource of any kind, as far as its life goes. status is nil of a node.
+// object points into a resource of any kind. The zero value means none. status is nil for a node.
 type object struct {
 	meta      *Metadata
 	status    *Status
@@ -170,21 +169,60 @@ func (o object) kind() Kind {
 	return KindNode
 }
 
-// find returns the resource of that name; its meta is nil if there is none.
-func (s *State) find(k Kind, name string) object {
-	if k == KindQueue {
-		if q := s.queues[name]; q != nil {
-			return object{meta: &q.Metadata, status: &q.Status, queue: q}
-		}
+func (q *Queue) object() object {
+	if q == nil {
 		return object{}
 	}
-	if c := s.connectors[name]; c != nil && k == KindConnector {
-		return object{meta: &c.Metadata, status: &c.Status, connector: c}
+	return object{meta: &q.Metadata, status: &q.Status, queue: q}
+}
+
+func (c *Connector) object() object {
+	if c == nil {
+		return object{}
 	}
-	if n := s.nodes[name]; n != nil && k == KindNode {
-		return object{meta: &n.Metadata, node: n}
+	return object{meta: &c.Metadata, status: &c.Status, connector: c}
+}
+
+func (n *Node) object() object {
+	if n == nil {
+		return object{}
 	}
-	return object{}
+	return object{meta: &n.Metadata, node: n}
+}
+
+// put adds a resource to the registry.
+func (s *State) put(o object) {
+	insert(&s.names, o.meta.UID, named{o.kind(), o.meta.Name})
+	switch {
+	case o.queue != nil:
+		insert(&s.queues, o.meta.Name, o.queue)
+	case o.connector != nil:
+		insert(&s.connectors, o.meta.Name, o.connector)
+	default:
+		s.nodes.put(o.node)
+	}
+}
+
+// insert sets a key in a map that may be nil.
+func insert[K comparable, V any](m *map[K]V, key K, value V) {
+	if *m == nil {
+		*m = make(map[K]V)
+	}
+	(*m)[key] = value
+}
+
+// find returns the resource of that name; its meta is nil if there is none.
+func (s *State) find(k Kind, name string) object {
+	switch k {
+	case KindQueue:
+		return s.queues[name].object()
+	case KindConnector:
+		return s.connectors[name].object()
+	case KindNode:
+		return s.nodes.byName[name].object()
+	default:
+		return object{}
+	}
 }
 
 // objectOf returns the resource with that uid, of any kind; its meta is nil if there is none.
@@ -203,7 +241,7 @@ func (s *State) findUID(k Kind, uid uint64) object {
 	return object{}
 }
 
-// result says what became of a command on o.
+// result returns the Result of a command on o, with a copy of the resource.
 func (o object) result(changed bool, err *Error) Result {
 	r := Result{Changed: changed, Err: err}
 	if o.queue != nil {
@@ -256,4 +294,10 @@ func (c *Connector) clone() Connector {
 	d.Spec.Policy = maps.Clone(c.Spec.Policy)
 	d.Status = c.Status.clone()
 	return d
+}
+
+func (s *State) queuesByUID() []*Queue {
+	return slices.SortedFunc(maps.Values(s.queues), func(a, b *Queue) int {
+		return cmp.Compare(a.Metadata.UID, b.Metadata.UID)
+	})
 }

@@ -28,8 +28,8 @@ const (
 	messageMax    = 1024 // bytes of a condition's message
 )
 
-// WithDefaults returns the spec as it is kept: what was left out is filled in, so that get shows it.
-// Limits of 0 stay 0: the node's profile gives them.
+// WithDefaults returns the spec as it is stored, with omitted fields filled in. Limits of 0 stay 0, because the node's
+// profile supplies them.
 func (s QueueSpec) WithDefaults() QueueSpec {
 	if s.Replicas == 0 {
 		s.Replicas = 1
@@ -44,7 +44,7 @@ func (s QueueSpec) WithDefaults() QueueSpec {
 	return s
 }
 
-// WithDefaults returns the spec as it is kept. There are no defaults: what a connector is worth has to be said.
+// WithDefaults returns a copy of the spec as it is stored. A connector has no defaults.
 func (s ConnectorSpec) WithDefaults() ConnectorSpec {
 	if len(s.Policy) == 0 {
 		s.Policy = nil
@@ -53,7 +53,7 @@ func (s ConnectorSpec) WithDefaults() ConnectorSpec {
 	return s
 }
 
-// cloneList copies a list; an empty one is nil, so that one value has one form.
+// cloneList copies a list. An empty list becomes nil, so that equal values have one form.
 func cloneList[T any](list []T) []T {
 	if len(list) == 0 {
 		return nil
@@ -61,10 +61,10 @@ func cloneList[T any](list []T) []T {
 	return slices.Clone(list)
 }
 
-// Validate refuses what no state of the registry would take; a node calls it before it proposes.
+// Validate returns why the mutation is invalid whatever the registry holds, or nil. A node calls it before it proposes.
 func (m *Mutation) Validate() *Error { return m.validate(commandVersion) }
 
-// validate judges by the rules of a version.
+// validate applies the rules of a command version.
 func (m *Mutation) validate(rules int) *Error {
 	refuse := func(field, format string, args ...any) *Error {
 		return invalid(m.Kind, m.Name, field, format, args...)
@@ -82,7 +82,7 @@ func (m *Mutation) validate(rules int) *Error {
 		return err
 	}
 	if m.At <= 0 {
-		return refuse("at", "the time %d of the request is not one: it is in milliseconds since 1970, above 0", m.At)
+		return refuse("at", "the request time %d is invalid: it must be positive, in milliseconds since 1970", m.At)
 	}
 	if m.At > math.MaxInt64-DrainMax.Milliseconds() {
 		return refuse("at", "the time %d of the request is too far ahead", m.At)
@@ -112,7 +112,6 @@ func (m *Mutation) validateDelete(refuse func(string, string, ...any) *Error) *E
 	return nil
 }
 
-// validateNode is for the verbs of nodes.
 func (m *Mutation) validateNode(refuse func(string, string, ...any) *Error) *Error {
 	switch m.Verb {
 	case NodeAdd, NodeDrain, NodeUndrain, NodeRemove:
@@ -124,7 +123,7 @@ func (m *Mutation) validateNode(refuse func(string, string, ...any) *Error) *Err
 		return refuse("metadata.name", "metadata.name %s", why)
 	}
 	if m.At <= 0 {
-		return refuse("at", "the time %d of the request is not one: it is in milliseconds since 1970, above 0", m.At)
+		return refuse("at", "the request time %d is invalid: it must be positive, in milliseconds since 1970", m.At)
 	}
 	if m.Queue != nil || m.Connector != nil || m.Drain != nil || (m.Node != nil) != (m.Verb == NodeAdd) {
 		return refuse("spec", "%s of a node carries a node's spec if it adds one, and nothing else", m.Verb)
@@ -151,7 +150,7 @@ func invalid(k Kind, name, field, format string, args ...any) *Error {
 	return &Error{Reason: Invalid, Kind: k, Name: name, Field: field, Message: fmt.Sprintf(format, args...)}
 }
 
-// flaw is what is wrong with a text, "" if nothing: it has min to limit bytes of UTF-8 without control
+// flaw returns what is wrong with a string, or "". A valid one has least to most bytes of UTF-8 and no control
 // characters.
 func flaw(s string, least, most int) string {
 	if len(s) < least || len(s) > most {
@@ -173,8 +172,7 @@ func validateName(k Kind, name string) *Error {
 	return nil
 }
 
-// ValidateQueue refuses a spec that the registry would not take, by the first bad field; nil if it would.
-// Fields that are left out are fine: WithDefaults fills them in.
+// ValidateQueue returns an error for the first invalid field of a spec, or nil. Omitted fields take their defaults.
 func ValidateQueue(name string, s QueueSpec) *Error { return validateQueue(name, s, commandVersion) }
 
 func validateQueue(name string, s QueueSpec, rules int) *Error {
@@ -272,8 +270,8 @@ func validatePlacement(s QueueSpec, refuse func(string, string, ...any) *Error) 
 	return nil
 }
 
-// ValidateConnector refuses a spec that the registry would not take, by the first bad field; nil if it
-// would. Evidence and loss are texts of the connector's own: nothing is taken over by analogy.
+// ValidateConnector returns an error for the first invalid field of a spec, or nil. Evidence and loss are free text
+// that each connector must state itself.
 func ValidateConnector(name string, s ConnectorSpec) *Error {
 	refuse := func(field, format string, args ...any) *Error {
 		return invalid(KindConnector, name, field, field+" "+format, args...)
@@ -313,7 +311,7 @@ func ValidateConnector(name string, s ConnectorSpec) *Error {
 	return nil
 }
 
-// validateStatus refuses a status that no controller may write.
+// validateStatus refuses a status that no reconciler may write.
 func validateStatus(k Kind, name string, s *Status) *Error {
 	refuse := func(field, format string, args ...any) *Error {
 		return invalid(k, name, field, field+" "+format, args...)

@@ -76,8 +76,8 @@ func (w *wild) draw(t *rapid.T) Command {
 	case "stuck":
 		return Command{Stuck: &Stuck{kind, uid, epoch}}
 	case "gone":
-		for _, id := range slices.Sorted(maps.Keys(w.s.retired)) {
-			r := w.s.retired[id][0]
+		for _, id := range slices.Sorted(maps.Keys(w.s.retired.byUID)) {
+			r := w.s.retired.byUID[id][0]
 			return Command{Gone: &Gone{r.Kind, r.UID, r.Replica.Replica}}
 		}
 		return Command{Gone: &Gone{KindQueue, uid, replica}}
@@ -118,7 +118,7 @@ func (w *wild) node(t *rapid.T) *Mutation {
 
 func (w *wild) spots(t *rapid.T, k Kind) (list []Spot) {
 	var numbers []uint64
-	for _, n := range w.s.nodesByNumber() {
+	for _, n := range w.s.nodes.sorted() {
 		numbers = append(numbers, n.Number())
 	}
 	for i, n := range rapid.Permutation(numbers).Draw(t, "nodes")[:rapid.IntRange(1, len(numbers)).Draw(t, "many")] {
@@ -218,9 +218,10 @@ func (w *wild) holds(t *rapid.T, c Command, old map[uint64][]Replica, epochs map
 			if uid == 0 || slices.ContainsFunc(rows, func(p Replica) bool { return p.Replica == o.Replica }) {
 				continue
 			}
-			n := w.s.nodeOf(o.Number)
+			n := w.s.nodes.get(o.Number)
 			gone := c.Gone != nil && c.Gone.Replica == o.Replica || n == nil || n.Status.Disk != o.Disk
-			if !gone && !slices.ContainsFunc(w.s.retired[uid], func(r Retired) bool { return r.Replica.Replica == o.Replica }) {
+			same := func(r Retired) bool { return r.Replica.Replica == o.Replica }
+			if !gone && !slices.ContainsFunc(w.s.retired.byUID[uid], same) {
 				t.Fatalf("replica %d of %d is forgotten", o.Replica, uid)
 			}
 		}

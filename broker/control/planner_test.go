@@ -35,7 +35,7 @@ func TestPlacementsAreEven(t *testing.T) {
 			}
 			index++
 			q := s.Apply(index, Command{Mutation: &m}).Queue
-			if fits, why := s.fits(q); fits != (factor <= n) || fits != (why == nil) {
+			if fits, why := s.planner(anywhere).fits(q); fits != (factor <= n) || fits != (why == nil) {
 				t.Fatalf("%+v, %+v", q.Status, why)
 			}
 			if d := spreadOf(s); d > 1 {
@@ -52,9 +52,9 @@ func even(t *rapid.T, s *State, index uint64) {
 	for range 1000 {
 		out := r.balance(s)
 		if out.command == nil {
-			hops := s.hops(anywhere)
-			for _, x := range s.nodesByNumber() {
-				for _, y := range s.nodesByNumber() {
+			hops := s.planner(anywhere).hops(s.queuesByUID())
+			for _, x := range s.nodes.sorted() {
+				for _, y := range s.nodes.sorted() {
 					d := s.LoadOf(x.Number()).Leads - s.LoadOf(y.Number()).Leads
 					if hops[hop{x.Number(), y.Number()}] != nil && d > 2 {
 						t.Fatalf("content with %v", s.loads)
@@ -74,7 +74,7 @@ func even(t *rapid.T, s *State, index uint64) {
 // spreadOf is by how many replicas the nodes differ.
 func spreadOf(s *State) int {
 	var counts []int
-	for _, n := range s.nodesByNumber() {
+	for _, n := range s.nodes.sorted() {
 		counts = append(counts, s.LoadOf(n.Number()).Replicas)
 	}
 	return slices.Max(counts) - slices.Min(counts)

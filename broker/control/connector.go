@@ -1,0 +1,79 @@
+package control
+
+import "fmt"
+
+// connector works on a connector that is assigned to this node.
+func (r *NodeReconciler) connector(t *task, c *Connector, s *State) outcome {
+	if len(c.Status.Placement) == 0 || !r.mine(&c.Status.Placement[0]) {
+		return outcome{}
+	}
+	k := c.clone()
+	why := s.unattached(&k)
+	deleting := k.Metadata.DeletionTimestamp != 0
+	rt := r.o.Connectors
+	switch {
+	case rt == nil && deleting:
+		return outcome{command: r.stopped(&k)}
+	case rt == nil && why == nil:
+		why = &Condition{CondAttachment, "NotRun", clip(fmt.Sprintf("%s, where it was placed, runs no connectors, because "+
+			"its node file names no directory for them (connectors.dir); nothing was moved; add that and start the node again, "+
+			"or name a node that has it in spec.policy.node", placedOn(s.nodes.get(k.Status.Placement[0].Number))), messageMax)}
+	}
+	if rt != nil && (deleting || why != nil) {
+		done, err := rt.Stop(k.Metadata.UID)
+		switch {
+		case err != nil && deleting:
+			return outcome{status: k.Status.with(Deleting, condition(err)), wait: r.failedWith(t, err)}
+		case err != nil:
+			return outcome{status: k.Status.with(Degraded, condition(err)), wait: r.failedWith(t, err)}
+		case !done:
+			return outcome{wait: r.o.Poll}
+		case deleting:
+			return outcome{command: r.stopped(&k)}
+		}
+	}
+	if why != nil {
+		return outcome{status: k.Status.with(Pending, *why)}
+	}
+	if len(s.retired.byUID[k.Metadata.UID]) > 0 {
+		return outcome{status: k.Status.with(Pending, Condition{
+			CondPlacement, "Moving", "it is still to be stopped on the node it was on before",
+		})} // the Gone entry wakes this task
+	}
+	running, err := rt.Start(k)
+	switch {
+	case err != nil:
+		return outcome{status: k.Status.with(Degraded, condition(err)), wait: r.failedWith(t, err)}
+	case !running:
+		return outcome{wait: r.o.Poll}
+	}
+	t.succeeded()
+	st := k.Status.with(Ready)
+	st.ObservedGeneration = k.Metadata.Generation
+	return outcome{status: st}
+}
+
+// placedOn names a connector's node, which may be nil, in a message.
+func placedOn(n *Node) string {
+	if n != nil {
+		return fmt.Sprintf("node %q", n.Metadata.Name)
+	}
+	return "this node"
+}
+
+func (r *NodeReconciler) stopped(c *Connector) *Command {
+	return &Command{Remove: &Remove{KindConnector, c.Metadata.UID, c.Status.Placement[0].Replica}}
+}
+
+// unattached returns why a connector cannot attach to its queue, or nil.
+func (s *State) unattached(c *Connector) *Condition {
+	switch q := s.queues[c.Spec.Queue]; {
+	case q == nil:
+		return &Condition{CondAttachment, "QueueNotFound", clip(fmt.Sprintf("there is no queue %q; it attaches when there is",
+			c.Spec.Queue), messageMax)}
+	case q.Metadata.DeletionTimestamp != 0:
+		return &Condition{CondAttachment, "QueueDeleting", clip(fmt.Sprintf("queue %q is being deleted", c.Spec.Queue),
+			messageMax)}
+	}
+	return nil
+}

@@ -1,0 +1,370 @@
+package control
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// LeaderReconciler decides the placement of queues and connectors, the members of the control group, and the balance of
+// leaderships. It runs on the control leader. Each decision is a log entry that names the epoch it was based on, so if
+// two leaders decide at once, one is refused. Each group's own leader carries out the steps.
+type LeaderReconciler struct {
+	loop
+	rt LeaderRuntime
+	// drainedLeaders are the nodes that were reported to Options.LeaderStays.
+	drainedLeaders map[uint64]bool
+}
+
+// NewLeaderReconciler returns a reconciler with no tasks. Call Load next.
+func NewLeaderReconciler(rt Runtime, o Options) *LeaderReconciler {
+	r := &LeaderReconciler{loop: newLoop(o), rt: rt, drainedLeaders: make(map[uint64]bool)}
+	r.loop.work, r.loop.propose = r.work, rt.Propose
+	return r
+}
+
+// suitable reports whether a node is reachable and its disk is healthy. Other nodes get new replicas only if no
+// suitable one is left. Existing replicas stay: leadership moves away from a degraded disk by itself, and comes back.
+func (r *LeaderReconciler) suitable(number uint64) bool {
+	return r.rt.Reachable(number) && r.rt.Sound(number)
+}
+
+// Load schedules every resource and the control group.
+func (r *LeaderReconciler) Load(s *State) {
+	r.changes++
+	r.restart(keyCluster)
+	r.restart(keyBalance)
+	r.load(s)
+}
+
+// Applied must be called with every applied command and its result, whoever proposed it.
+func (r *LeaderReconciler) Applied(c Command, res Result) {
+	r.applied(c, res)
+	if !res.Changed {
+		return
+	}
+	if res.Node != nil && acceptsReplicas(res.Node) {
+		delete(r.drainedLeaders, res.Node.Number())
+	}
+	cluster := c.Found != nil || c.Stuck != nil && c.Stuck.Kind == KindCluster ||
+		c.Lost != nil && c.Lost.Kind == KindCluster ||
+		c.Reached != nil && c.Reached.Kind == KindCluster ||
+		c.Place != nil && c.Place.Kind == KindCluster || c.Observe != nil && c.Observe.Kind == KindCluster
+	switch {
+	case cluster || res.Node != nil && c.Observe == nil:
+		r.all = true
+		r.restart(keyCluster)
+		r.restart(keyBalance)
+	case c.Observe != nil:
+		r.enqueue(c.Observe.UID)
+	default:
+		r.resource(c, res)
+		if c.Mutation == nil {
+			r.restart(keyBalance)
+		}
+		if c.Reached != nil || c.Remove != nil || c.Gone != nil || c.Place != nil && c.Place.Kind == KindConnector {
+			r.restart(keyCluster) // something may have left a draining node, and this task checks those nodes
+		}
+	}
+}
+
+// work decides the next action for one task.
+func (r *LeaderReconciler) work(t *task, s *State) (outcome, bool) {
+	switch t.uid {
+	case keyCluster:
+		return r.cluster(t, s), true
+	case keyBalance:
+		return r.balance(s), true
+	}
+	o := s.objectOf(t.uid)
+	switch {
+	case o.queue != nil && o.meta.DeletionTimestamp != 0:
+		return r.removal(o.queue, s), true
+	case o.queue != nil:
+		return r.queue(t, o.queue, s), true
+	case o.connector != nil:
+		return r.connector(o.connector, s), true
+	case o.node != nil:
+		return r.node(o.node, s), true
+	}
+	return outcome{}, false
+}
+
+// queue places a queue, or changes its placement.
+func (r *LeaderReconciler) queue(t *task, q *Queue, s *State) outcome {
+	st := &q.Status
+	base := s.nodes.basePlacement(st)
+	if s.nodes.len() == 0 {
+		return outcome{}
+	}
+	if want, left := r.replacement(t, q, s); want != nil {
+		c := placing(q, want)
+		c.Place.Anew = true
+		return outcome{command: c}
+	} else if left > 0 {
+		return outcome{wait: left}
+	}
+	if st.Step == Switching && base != nil {
+		return outcome{} // the entry that ends the step wakes this task
+	}
+	want, why := s.planner(r.suitable).wanted(q)
+	switch {
+	case why != nil && base == nil:
+		return outcome{status: st.with(Pending, *why)}
+	case s.nodes.dataLoss(st) != nil:
+		return outcome{status: st.with(Degraded, *why)}
+	case why != nil && st.Step == Adding:
+		// The change cannot be completed, so roll it back. The queue's leader then reports why.
+		if want = s.planner(r.suitable).unchanged(st.Placement); want == nil {
+			return outcome{}
+		}
+	case why != nil:
+		return outcome{} // the queue's leader reports why
+	}
+	wait := int64(0)
+	if st.Step == Adding {
+		wait = r.o.BackoffMax // a learner may become unreachable
+	}
+	r.reportDrainedLeader(q, want, s)
+	place, lead := s.nodes.differs(base, want)
+	if !place && (!lead || st.Step != Steady) {
+		return outcome{wait: wait}
+	}
+	return outcome{wait: wait, command: placing(q, want)}
+}
+
+// placing returns the Place command for a queue at its current generation and epoch.
+func placing(q *Queue, want []Spot) *Command {
+	return &Command{Place: &Place{
+		Kind: KindQueue, UID: q.Metadata.UID, Generation: q.Metadata.Generation, Epoch: q.Status.Epoch, Want: want,
+	}}
+}
+
+// replacement returns new nodes for a queue that was never ready, and so is empty, once a majority of its nodes has
+// been unreachable for Options.Patience. Until then it returns nil and the time left.
+func (r *LeaderReconciler) replacement(t *task, q *Queue, s *State) (want []Spot, left int64) {
+	st := &q.Status
+	if st.ObservedGeneration > 0 || s.nodes.basePlacement(st) == nil || r.mostReached(leadBy(st.Placement, 0)) {
+		t.since = 0
+		return nil, 0
+	}
+	unplaced := Queue{Metadata: q.Metadata, Spec: q.Spec}
+	want, why := s.planner(r.rt.Reachable).wanted(&unplaced)
+	if why != nil || !r.mostReached(want) {
+		return nil, 0 // it would be no better off
+	}
+	if long, left := r.overdue(t); !long {
+		return nil, left
+	}
+	t.since = 0
+	return want, 0
+}
+
+// mostReached says whether a majority of the nodes can be reached.
+func (r *LeaderReconciler) mostReached(at []Spot) bool {
+	n := 0
+	for _, w := range at {
+		n += 1 - rank(!r.rt.Reachable(w.Number))
+	}
+	return n > len(at)/2
+}
+
+// removal finishes the deletion of a queue when its replicas cannot: it has none, it has no leader, or the nodes that
+// must still destroy theirs are unreachable. Those nodes destroy them when they return.
+func (r *LeaderReconciler) removal(q *Queue, s *State) outcome {
+	st := &q.Status
+	remove := outcome{command: &Command{Remove: &Remove{Kind: KindQueue, UID: q.Metadata.UID}}}
+	if len(st.Placement) == 0 {
+		return remove
+	}
+	if st.Destroying {
+		for _, p := range st.Placement {
+			if n := s.nodes.get(p.Number); n != nil && n.Status.Disk == p.Disk && r.rt.Reachable(p.Number) {
+				return outcome{wait: r.o.Poll}
+			}
+		}
+		return remove
+	}
+	over := func(reason, text string) outcome {
+		to := st.with(Deleting, Condition{CondRemoval, reason, text})
+		to.Destroying = true
+		return outcome{status: to}
+	}
+	owner, lost := st.Placement[0].Owner, s.nodes.dataLoss(st)
+	left := q.Metadata.DrainUntil + r.o.Patience - r.now
+	switch {
+	case lost != nil:
+		return over(lost.Reason, "draining is over: its messages are on missing disks and are deleted with the queue")
+	case !owner && st.ObservedGeneration == 0:
+		return over("NeverOpened", "draining is over: it was never open, so it holds no messages")
+	case left > 0:
+		return outcome{wait: left}
+	}
+	return over("DrainDeadline", "draining is over: no node served it at the deadline; its messages are deleted with it")
+}
+
+// connector assigns a connector to a node.
+func (r *LeaderReconciler) connector(c *Connector, s *State) outcome {
+	st := &c.Status
+	at := st.Placement
+	if c.Metadata.DeletionTimestamp != 0 {
+		if len(at) == 0 || !r.rt.Reachable(at[0].Number) || !s.nodes.usable(&at[0]) {
+			return outcome{command: &Command{Remove: &Remove{Kind: KindConnector, UID: c.Metadata.UID}}}
+		}
+		return outcome{wait: r.o.Poll}
+	}
+	if s.nodes.len() == 0 {
+		return outcome{}
+	}
+	number, why := s.planner(r.suitable).connectorWanted(c, s.unattached(c))
+	switch {
+	case why != nil && len(at) == 0:
+		return outcome{status: st.with(Pending, *why)}
+	case why != nil, len(at) > 0 && at[0].Number == number && s.nodes.usable(&at[0]):
+		return outcome{}
+	}
+	return outcome{command: &Command{Place: &Place{
+		Kind: KindConnector, UID: c.Metadata.UID, Generation: c.Metadata.Generation, Epoch: st.Epoch,
+		Want: []Spot{{Number: number}},
+	}}}
+}
+
+// ReasonBlocked is the reason of the condition that says why a node cannot be drained.
+const ReasonBlocked = "Blocked"
+
+// blockedMax limits how many queues of a draining node are checked for a reason that blocks the drain.
+const blockedMax = 64
+
+// node reports the progress of a node that is draining or being removed, and finally removes it.
+func (r *LeaderReconciler) node(n *Node, s *State) outcome {
+	removing := n.Metadata.DeletionTimestamp != 0
+	if !removing && n.Status.State != NodeDraining {
+		return outcome{}
+	}
+	report := func(c Condition) outcome { return outcome{status: &Status{Phase: Ready, Conditions: []Condition{c}}} }
+	blocked := func(kind, name, why string) outcome {
+		text := fmt.Sprintf("%s %q cannot leave it: %s", kind, name, why)
+		return report(Condition{CondRemoval, ReasonBlocked, clip(text, messageMax)})
+	}
+	if removing && s.removalBlocker(n) == "" && s.retired.onNode(n.Number()) && r.rt.Reachable(n.Number()) {
+		return outcome{wait: r.o.Poll} // it is still destroying replicas or stopping connectors
+	}
+	if removing && s.removalBlocker(n) == "" {
+		return outcome{command: &Command{Remove: &Remove{Kind: KindNode, UID: n.Number()}}}
+	}
+	if s.LoadOf(n.Number()) == (Load{}) {
+		if removing {
+			return outcome{} // it must leave the control group first
+		}
+		return report(Condition{CondRemoval, "Drained", "nothing is on it any more; it can be stopped"})
+	}
+	plan, looked := s.planner(anywhere), 0
+	for _, q := range s.queuesByUID() {
+		i := slices.IndexFunc(q.Status.Placement, func(p Replica) bool { return p.Number == n.Number() })
+		if i < 0 || q.Metadata.DeletionTimestamp != 0 {
+			continue
+		}
+		if looked++; looked > blockedMax {
+			break
+		}
+		want, why := plan.wanted(q)
+		if why != nil {
+			return blocked("queue", q.Metadata.Name, why.Message)
+		}
+		if slices.ContainsFunc(want, func(w Spot) bool { return w.Number == n.Number() }) {
+			return blocked("queue", q.Metadata.Name, plan.whyStays(q, n))
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.connectors)) {
+		c := s.connectors[name]
+		if at := c.Status.Placement; len(at) == 0 || at[0].Number != n.Number() || c.Metadata.DeletionTimestamp != 0 {
+			continue
+		}
+		if to, why := plan.connectorWanted(c, s.unattached(c)); why != nil {
+			return blocked("connector", name, why.Message)
+		} else if to == n.Number() {
+			return blocked("connector", name, "spec.policy.node pins it there")
+		}
+	}
+	return report(nodeDraining)
+}
+
+// cluster reconciles the members of the control group, which this node leads, and schedules the draining nodes.
+func (r *LeaderReconciler) cluster(t *task, s *State) outcome {
+	if s.nodes.len() == 0 {
+		return outcome{}
+	}
+	for _, n := range s.nodes.sorted() {
+		if n.Metadata.DeletionTimestamp != 0 || n.Status.State == NodeDraining {
+			r.restart(n.Number())
+		}
+	}
+	g, err := r.rt.ControlGroup()
+	switch {
+	case err != nil:
+		return outcome{wait: r.failedWith(t, err)}
+	case !g.Serves:
+		return outcome{wait: r.o.Poll}
+	}
+	c := &s.cluster
+	if made := newlyCaughtUp(c.Replicas, g.Members); len(made) > 0 {
+		return outcome{command: &Command{Observe: &Observe{Kind: KindCluster, Made: made}}}
+	}
+	if want := s.planner(r.rt.Reachable).controlWanted(c.Replicas); want != nil && c.Step != Switching {
+		if place, _ := s.nodes.differs(c.Replicas, want); place {
+			return outcome{command: &Command{Place: &Place{Kind: KindCluster, Epoch: c.Epoch, Want: want}}}
+		}
+	}
+	members := Members(c.Step, c.Replicas)
+	rest, stuck := s.nodes.withoutUnpromotable(c.Step, c.Replicas, g.Members, s.version)
+	switch {
+	case stuck && !g.Changing:
+		return outcome{command: &Command{Stuck: &Stuck{Kind: KindCluster, Epoch: c.Epoch}}}
+	case rest != nil && !g.Changing:
+		return r.members(t, rest)
+	case g.Changing || !upToDate(c.Step, c.Replicas, g.Members, s.version):
+		return outcome{wait: r.o.Poll}
+	case c.Step == Switching && !s.nodes.readyToSwitch(c.Replicas, g.Members) && !configured(g.Members, members):
+		return outcome{wait: r.o.Poll}
+	case !configured(g.Members, members):
+		return r.members(t, members)
+	case c.Step == Adding && !s.nodes.readyToSwitch(c.Replicas, g.Members):
+		return outcome{wait: r.o.Poll}
+	case c.Step != Steady:
+		return outcome{command: &Command{Reached: &Reached{Kind: KindCluster, Epoch: c.Epoch}}}
+	}
+	t.succeeded()
+	if slices.ContainsFunc(c.Replicas, func(p Replica) bool { return !p.Made }) {
+		return outcome{wait: r.o.Poll} // a joining node becomes a member once it has caught up
+	}
+	return outcome{}
+}
+
+// members reconfigures the control group.
+func (r *LeaderReconciler) members(t *task, list []Replica) outcome {
+	if err := r.rt.ReconfigureControl(list); err != nil {
+		return outcome{wait: r.failedWith(t, err)}
+	}
+	t.succeeded()
+	return outcome{wait: r.o.Poll}
+}
+
+// newlyCaughtUp returns the replicas that have caught up and are not yet marked Made.
+func newlyCaughtUp(rows []Replica, have []Member) []uint64 {
+	var list []uint64
+	for _, p := range rows {
+		if m := memberOf(have, p.Replica); m != nil && m.CaughtUp && !p.Made {
+			list = append(list, p.Replica)
+		}
+	}
+	return list
+}
+
+// balance proposes the next transfer of leadership that evens out the nodes, if there is one.
+func (r *LeaderReconciler) balance(s *State) outcome {
+	q, to := s.planner(r.rt.Sound).rebalance(s.queuesByUID)
+	if q == nil {
+		return outcome{}
+	}
+	return outcome{command: placing(q, leadBy(q.Status.Placement, to))}
+}

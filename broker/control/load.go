@@ -1,0 +1,39 @@
+package control
+
+// Load is what is placed on a node.
+type Load struct {
+	Replicas   int // of queues, including those being added or removed
+	Leads      int // of queues that are to be led or owned there
+	Connectors int
+}
+
+// LoadOf returns the load of a node.
+func (s *State) LoadOf(number uint64) Load { return s.loads[number] }
+
+// loadTable holds the load of each node by its number. Nodes without load have no entry.
+type loadTable map[uint64]Load
+
+// count adds the placement of a resource to the loads (by = 1), or subtracts it (by = -1).
+func (t *loadTable) count(o object, by int) {
+	for _, r := range o.status.Placement {
+		if r.Number != 0 {
+			t.add(r.Number, o.connector != nil, r.Lead || r.Owner, by)
+		}
+	}
+}
+
+func (t *loadTable) add(number uint64, connector, lead bool, by int) {
+	l := (*t)[number]
+	switch {
+	case connector:
+		l.Connectors += by
+	case lead:
+		l.Leads += by
+		l.Replicas += by
+	default:
+		l.Replicas += by
+	}
+	if insert((*map[uint64]Load)(t), number, l); l == (Load{}) {
+		delete(*t, number)
+	}
+}

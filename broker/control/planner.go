@@ -1,0 +1,437 @@
+package control
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// planner is the placement policy. It reads the nodes and their loads, and changes nothing.
+//
+// Pins come first. A replica then stays where it is as long as it may, and the replacement of a damaged one is created
+// on the same disk. Any other goes to the least loaded node without a replica of the queue: the one with the fewest
+// replicas, then the fewest leaderships, then the smallest number. Replicas are not moved to even out the load.
+type planner struct {
+	nodes     *nodeTable
+	loads     loadTable
+	available func(number uint64) bool // the planner avoids nodes for which this is false
+}
+
+func (s *State) planner(available func(number uint64) bool) planner {
+	return planner{nodes: &s.nodes, loads: s.loads, available: available}
+}
+
+// anywhere treats every node as available.
+func anywhere(uint64) bool { return true }
+
+// acceptsReplicas reports whether new replicas may be placed on a node.
+func acceptsReplicas(n *Node) bool { return n.Status.State == NodeMember && n.Status.Disk != "" }
+
+// wanted returns the nodes that a queue should be on, or why it cannot be placed.
+func (p planner) wanted(q *Queue) ([]Spot, *Condition) {
+	rows := p.nodes.basePlacement(&q.Status)
+	if why := p.nodes.dataLoss(&q.Status); why != nil {
+		return nil, why
+	}
+	pick, why := p.pinned(q)
+	if why != nil {
+		return nil, why
+	}
+	n := q.Spec.Replicas
+	add := func(number uint64) {
+		if len(pick) < n && !slices.Contains(pick, number) {
+			pick = append(pick, number)
+		}
+	}
+	stay := p.staying(rows)
+	for _, r := range stay {
+		if acceptsReplicas(p.nodes.get(r.Number)) {
+			add(r.Number)
+		}
+	}
+	for _, number := range p.rebuilt(rows) {
+		add(number)
+	}
+	if l := p.nodes.find(q.Spec.Placement.PreferredLeader); l != nil && acceptsReplicas(l) && len(rows) == 0 {
+		add(l.Number())
+	}
+	for _, number := range p.byLoad() {
+		add(number)
+	}
+	for _, r := range stay {
+		if !r.Learner {
+			add(r.Number) // it stays on a draining node until there is another
+		}
+	}
+	if len(pick) < n {
+		return nil, p.tooFew(n)
+	}
+	return p.withLeader(q, pick), nil
+}
+
+// unchanged returns the decision to keep the current voters, or nil if one of them is not usable.
+func (p planner) unchanged(rows []Replica) []Spot {
+	var want []Spot
+	lead := 0
+	for i := range rows {
+		r := &rows[i]
+		if r.Learner {
+			continue
+		}
+		if !p.nodes.usable(r) {
+			return nil
+		}
+		if r.Lead {
+			lead = len(want)
+		}
+		want = append(want, Spot{Number: r.Number})
+	}
+	if len(want) > 0 {
+		want[lead].Lead = true
+	}
+	return want
+}
+
+// pinned returns the nodes that the spec names, or why a pin cannot be met.
+func (p planner) pinned(q *Queue) (pick []uint64, why *Condition) {
+	for _, name := range q.Spec.Placement.Nodes {
+		n := p.nodes.find(name)
+		switch {
+		case n == nil:
+			return nil, &Condition{CondPlacement, "NoSuchNode", clip(fmt.Sprintf("spec.placement.nodes names %q, and the nodes "+
+				"are %s; pin it to these, or pin nothing", q.Spec.Placement.Nodes, p.nodes.names()), messageMax)}
+		case slices.ContainsFunc(q.Status.Placement, func(r Replica) bool {
+			return r.Number == n.Number() && p.nodes.usable(&r) && !r.Learner
+		}):
+			// The node has a voter already. A pin outweighs a drain, so the pin must change before the node can be removed.
+		case !acceptsReplicas(n):
+			return nil, &Condition{CondPlacement, "NodeNotReady", fmt.Sprintf("spec.placement.nodes names %q, which is %s and "+
+				"takes no replicas; pin it elsewhere, or wait until it is a member", name, n.Status.State)}
+		}
+		if !slices.Contains(pick, n.Number()) {
+			pick = append(pick, n.Number())
+		}
+	}
+	return pick, nil
+}
+
+// staying returns the replicas that may stay. It sorts voters first, then available nodes, then the designated leader.
+func (p planner) staying(rows []Replica) []Replica {
+	list := make([]Replica, 0, len(rows))
+	for _, r := range rows {
+		if p.nodes.usable(&r) && (!r.Learner || r.Made || p.available(r.Number)) {
+			list = append(list, r)
+		}
+	}
+	slices.SortStableFunc(list, func(a, b Replica) int {
+		return cmp.Or(cmp.Compare(rank(a.Learner), rank(b.Learner)),
+			cmp.Compare(rank(!p.available(a.Number)), rank(!p.available(b.Number))), cmp.Compare(rank(!a.Lead), rank(!b.Lead)))
+	})
+	return list
+}
+
+// rebuilt returns the nodes that have a lost replica and still have its disk. The replacement is created there.
+func (p planner) rebuilt(rows []Replica) (list []uint64) {
+	for _, r := range rows {
+		n := p.nodes.get(r.Number)
+		if r.Lost != "" && n != nil && acceptsReplicas(n) && n.Status.Disk == r.Disk && p.available(r.Number) {
+			list = append(list, r.Number)
+		}
+	}
+	return list
+}
+
+func rank(last bool) int {
+	if last {
+		return 1
+	}
+	return 0
+}
+
+// byLoad returns the nodes that accept replicas: the available ones first, each group from the least loaded.
+func (p planner) byLoad() []uint64 {
+	var list []uint64
+	away := make(map[uint64]int)
+	for _, n := range p.nodes.sorted() {
+		if acceptsReplicas(n) {
+			list = append(list, n.Number())
+			away[n.Number()] = rank(!p.available(n.Number()))
+		}
+	}
+	slices.SortStableFunc(list, func(a, b uint64) int {
+		x, y := p.loads[a], p.loads[b]
+		return cmp.Or(cmp.Compare(away[a], away[b]), cmp.Compare(x.Replicas, y.Replicas), cmp.Compare(x.Leads, y.Leads))
+	})
+	return list
+}
+
+// takers counts the nodes that accept replicas.
+func (p planner) takers() (n int) {
+	for _, o := range p.nodes.byName {
+		if acceptsReplicas(o) {
+			n++
+		}
+	}
+	return n
+}
+
+// whyStays says what keeps a queue on a draining node: a pin, too few other nodes, or both.
+func (p planner) whyStays(q *Queue, n *Node) string {
+	const pin = "spec.placement.nodes pins it there; take the node out of that list"
+	few := fmt.Sprintf("it has %d replicas, each needs a node of its own, and the other nodes can hold only %d; "+
+		"add or undrain a node, or lower spec.replicas", q.Spec.Replicas, p.takers())
+	if p.takers() == 0 {
+		few = "no other node takes replicas; add or undrain a node"
+	}
+	pins, _ := p.pinned(q) // the caller has reported pins that cannot be met
+	switch {
+	case !slices.Contains(pins, n.Number()):
+		return few
+	case p.takers() < q.Spec.Replicas:
+		return pin + "; also, " + few
+	}
+	return pin
+}
+
+func (p planner) tooFew(n int) *Condition {
+	return &Condition{CondPlacement, "NotEnoughNodes", fmt.Sprintf("%d replicas need %d nodes, and only %d can take "+
+		"replicas: add nodes, or ask for fewer replicas", n, n, p.takers())}
+}
+
+// withLeader turns the picked nodes into a decision and designates its leader: the preferred one, else the current one,
+// else the one with the fewest leaderships. A drained node gives up the lead only to a node that is not drained.
+func (p planner) withLeader(q *Queue, pick []uint64) []Spot {
+	var lead uint64
+	if n := p.nodes.find(q.Spec.Placement.PreferredLeader); n != nil && slices.Contains(pick, n.Number()) &&
+		acceptsReplicas(n) {
+		lead = n.Number()
+	}
+	allDrained := !slices.ContainsFunc(pick, func(n uint64) bool { return acceptsReplicas(p.nodes.get(n)) })
+	for _, r := range q.Status.Placement {
+		if r.Lead && lead == 0 && slices.Contains(pick, r.Number) && p.nodes.usable(&r) &&
+			(allDrained || acceptsReplicas(p.nodes.get(r.Number))) {
+			lead = r.Number
+		}
+	}
+	if lead == 0 {
+		lead = slices.MinFunc(pick, func(a, b uint64) int {
+			return cmp.Or(cmp.Compare(rank(!acceptsReplicas(p.nodes.get(a))), rank(!acceptsReplicas(p.nodes.get(b)))),
+				cmp.Compare(rank(!p.available(a)), rank(!p.available(b))),
+				cmp.Compare(p.loads[a].Leads, p.loads[b].Leads), cmp.Compare(a, b))
+		})
+	}
+	spots := make([]Spot, len(pick))
+	for i, n := range pick {
+		spots[i] = Spot{Number: n, Lead: n == lead}
+	}
+	return spots
+}
+
+// fits reports whether a queue is placed as its spec requires, or why it cannot be.
+func (p planner) fits(q *Queue) (bool, *Condition) {
+	want, why := p.wanted(q)
+	if why != nil {
+		return false, why
+	}
+	place, _ := p.nodes.differs(q.Status.Placement, want)
+	return !place && q.Status.Step == Steady, nil
+}
+
+// warnings returns conditions that do not keep a queue from being ready.
+func (p planner) warnings(q *Queue) []Condition {
+	var list []Condition
+	if n := q.Spec.Replicas; n%2 == 0 {
+		list = append(list, Condition{CondPlacement, "EvenReplicas", fmt.Sprintf(
+			"%d replicas tolerate the loss of %d, as %d do: use an odd number", n, (n-1)/2, n-1)})
+	}
+	name := q.Spec.Placement.PreferredLeader
+	if name == "" {
+		return list
+	}
+	n := p.nodes.find(name)
+	if n == nil || !slices.ContainsFunc(q.Status.Placement, func(r Replica) bool { return r.Number == n.Number() }) {
+		list = append(list, Condition{CondPlacement, "PreferredLeaderAbsent", clip(fmt.Sprintf(
+			"spec.placement.preferredLeader names %q, which holds no replica; the nodes are %s", name, p.nodes.names()),
+			messageMax)})
+	}
+	return list
+}
+
+// controlWanted returns the members that the control group should have, or nil to keep the current ones. Every
+// registered node that is not being removed is a member. An odd number of them vote, at most ControlVotersMax. Current
+// voters are preferred, then available nodes. Draining nodes vote only if no other can.
+func (p planner) controlWanted(rows []Replica) []Spot {
+	votes, here := make(map[uint64]bool), make(map[uint64]bool)
+	now, fresh := 0, 0
+	for _, r := range rows {
+		here[r.Number] = here[r.Number] || p.nodes.usable(&r)
+		if !r.Learner {
+			now++
+			votes[r.Number] = votes[r.Number] || p.nodes.usable(&r)
+		}
+	}
+	var list []*Node
+	able := 0
+	for _, n := range p.nodes.sorted() {
+		if n.Metadata.DeletionTimestamp != 0 || n.Status.Disk == "" && !here[n.Number()] {
+			continue
+		}
+		if !here[n.Number()] {
+			if fresh++; fresh > ReplicasPerEntry {
+				continue // the next decision takes it in
+			}
+		}
+		list = append(list, n)
+		if votes[n.Number()] || p.available(n.Number()) {
+			able++
+		}
+	}
+	order := slices.Clone(list)
+	slices.SortStableFunc(order, func(a, b *Node) int {
+		return cmp.Or(cmp.Compare(rank(a.Status.State == NodeDraining), rank(b.Status.State == NodeDraining)),
+			cmp.Compare(rank(!votes[a.Number()]), rank(!votes[b.Number()])),
+			cmp.Compare(rank(!p.available(a.Number())), rank(!p.available(b.Number()))))
+	})
+	voters := max(votersOf(able), 1)
+	if voters < min(now, 3) {
+		return nil // keep the current voters until enough nodes are available
+	}
+	elected := make(map[uint64]bool, voters)
+	for _, n := range order {
+		if len(elected) < voters && (votes[n.Number()] || p.available(n.Number())) {
+			elected[n.Number()] = true
+		}
+	}
+	spots := make([]Spot, len(list))
+	for i, n := range list {
+		spots[i] = Spot{Number: n.Number(), Learner: !elected[n.Number()]}
+	}
+	return spots
+}
+
+// connectorWanted returns the node that a connector should run on, or why there is none. The policy key "node" pins it.
+// unattached is why it cannot attach to its queue, or nil.
+func (p planner) connectorWanted(c *Connector, unattached *Condition) (uint64, *Condition) {
+	if name := c.Spec.Policy["node"]; name != "" {
+		n := p.nodes.find(name)
+		if n == nil || n.Metadata.DeletionTimestamp != 0 || n.Status.Disk == "" {
+			return 0, &Condition{CondPlacement, "NoSuchNode", clip(fmt.Sprintf("spec.policy.node names %q, and the nodes are %s",
+				name, p.nodes.names()), messageMax)}
+		}
+		return n.Number(), nil
+	}
+	for _, r := range c.Status.Placement {
+		if p.nodes.usable(&r) && acceptsReplicas(p.nodes.get(r.Number)) {
+			return r.Number, nil
+		}
+	}
+	if unattached != nil && len(c.Status.Placement) == 0 {
+		return 0, unattached
+	}
+	best, found := uint64(0), false
+	for _, n := range p.nodes.sorted() {
+		worse := func() int {
+			return cmp.Or(cmp.Compare(rank(!p.available(n.Number())), rank(!p.available(best))),
+				cmp.Compare(p.loads[n.Number()].Connectors, p.loads[best].Connectors))
+		}
+		if acceptsReplicas(n) && (!found || worse() < 0) {
+			best, found = n.Number(), true
+		}
+	}
+	if !found {
+		return 0, &Condition{CondPlacement, "NotEnoughNodes", "no node takes connectors; add one, or end draining"}
+	}
+	return best, nil
+}
+
+// hop is a transfer of leadership from one node to another.
+type hop struct{ from, to uint64 }
+
+// rebalance returns one queue whose leadership should move and the node to move it to, or nil. The leaderships of two
+// nodes should differ by at most a tenth of the average, as far as transfers alone can achieve that. Preferred leaders
+// stay. queues is called only if the nodes are out of balance.
+func (p planner) rebalance(queues func() []*Queue) (q *Queue, to uint64) {
+	var nodes []uint64
+	total := 0
+	leads := func(n uint64) int { return p.loads[n].Leads }
+	for _, n := range p.nodes.sorted() {
+		if acceptsReplicas(n) {
+			nodes = append(nodes, n.Number())
+			total += leads(n.Number())
+		}
+	}
+	if len(nodes) < 2 {
+		return nil, 0
+	}
+	slices.SortStableFunc(nodes, func(a, b uint64) int { return leads(b) - leads(a) })
+	most, least := leads(nodes[0]), leads(nodes[len(nodes)-1])
+	slack := max(1, total/len(nodes)/10)
+	if most-least <= slack {
+		return nil, 0
+	}
+	hops := p.hops(queues())
+	for _, from := range nodes {
+		if leads(from)-least <= slack {
+			break
+		}
+		if h, ok := lastHop(from, nodes, hops, func(n uint64) bool { return leads(from)-leads(n) > slack }); ok {
+			return hops[h], h.to
+		}
+	}
+	return nil, 0
+}
+
+// hops returns the possible transfers to available nodes, each with the first of the queues that allows it.
+func (p planner) hops(queues []*Queue) map[hop]*Queue {
+	hops := make(map[hop]*Queue)
+	for _, q := range queues {
+		st := &q.Status
+		if st.Step != Steady || q.Metadata.DeletionTimestamp != 0 || q.Spec.Placement.PreferredLeader != "" {
+			continue
+		}
+		at := slices.IndexFunc(st.Placement, func(r Replica) bool { return r.Lead })
+		if at < 0 {
+			continue
+		}
+		for i := range st.Placement {
+			r := &st.Placement[i]
+			h := hop{st.Placement[at].Number, r.Number}
+			if i != at && p.nodes.usable(r) && acceptsReplicas(p.nodes.get(r.Number)) && hops[h] == nil &&
+				p.available(r.Number) {
+				hops[h] = q
+			}
+		}
+	}
+	return hops
+}
+
+// lastHop returns the last transfer on the shortest path from a node to one for which below is true. The path is walked
+// from its end, so that each transfer goes to a node with fewer leaderships.
+func lastHop(from uint64, nodes []uint64, hops map[hop]*Queue, below func(uint64) bool) (hop, bool) {
+	came := map[uint64]uint64{from: 0}
+	queue := []uint64{from}
+	for len(queue) > 0 {
+		at := queue[0]
+		queue = queue[1:]
+		for _, n := range slices.Backward(nodes) { // the least loaded first
+			if _, seen := came[n]; seen || hops[hop{at, n}] == nil {
+				continue
+			}
+			if below(n) {
+				return hop{at, n}, true
+			}
+			came[n] = at
+			queue = append(queue, n)
+		}
+	}
+	return hop{}, false
+}
+
+// leadBy returns the current placement with another leader.
+func leadBy(rows []Replica, lead uint64) []Spot {
+	spots := make([]Spot, len(rows))
+	for i, p := range rows {
+		spots[i] = Spot{Number: p.Number, Lead: p.Number == lead}
+	}
+	return spots
+}
