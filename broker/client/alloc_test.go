@@ -9,8 +9,8 @@ import (
 	"weida/broker/wire"
 )
 
-// answerAll answers every PUBLISH, a range for what came with one read, and makes no memory for it: what
-// is counted is the client's, and QUIC's.
+// answerAll answers every PUBLISH, with one range per read. It does not allocate, so only the client and QUIC are
+// measured.
 func (b *side) answerAll() {
 	buf := make([]byte, 1<<20)
 	out := make([]byte, 0, 100)
@@ -47,7 +47,7 @@ func (b *side) answerAll() {
 	}
 }
 
-// frameAt returns the sizes of the frame that b begins with; no head if it is not there.
+// frameAt returns the sizes of the first frame in b. The head is 0 if the frame is incomplete.
 func frameAt(b []byte) (head, length int) {
 	_, n, err := quicvarint.Parse(b)
 	if err != nil {
@@ -76,8 +76,7 @@ func leanly(t *testing.T, o client.ProducerOptions) (*client.Producer, func()) {
 	}
 }
 
-// TestSendDoesNotAllocate: a small message costs no allocation of its own, with an id or without: its body is
-// copied into memory that stays.
+// Sending a small message allocates nothing, with or without an id: its body is copied into a reused buffer.
 func TestSendDoesNotAllocate(t *testing.T) {
 	for _, id := range []string{"", "p1"} {
 		p, end := leanly(t, client.ProducerOptions{ID: id, Patience: -1})

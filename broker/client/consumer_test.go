@@ -94,8 +94,8 @@ func TestCreditIsGrantedAgain(t *testing.T) {
 	p.fails(&lost)
 }
 
-// An earlier consumer may have granted more than this one would: all of that can still come, and
-// settles are answered meanwhile.
+// An earlier consumer may have granted more credit. All of those deliveries can still arrive, and settles are answered
+// meanwhile.
 func TestCreditOfAnEarlierConsumer(t *testing.T) {
 	s := newScript(t)
 	k, b := s.consumer(client.ConsumerOptions{Subscription: "s", Credit: 1}, 0, 50)
@@ -143,7 +143,7 @@ func TestLimit(t *testing.T) {
 	<-closed
 }
 
-// Every settle is answered; the refused ones are handed over, once.
+// Every settle is answered, and Flush returns each refused one once.
 func TestSettles(t *testing.T) {
 	s := newScript(t)
 	k, b := s.consumer(client.ConsumerOptions{Credit: 4}, 0, 0)
@@ -176,7 +176,7 @@ func TestSettles(t *testing.T) {
 	p.fails(&broke)
 }
 
-// What was not answered when the connection went is an error of Flush, never silence.
+// Flush fails if the connection was lost with settles unanswered.
 func TestSettlesOnALostConnection(t *testing.T) {
 	s := newScript(t)
 	k, b := s.consumer(client.ConsumerOptions{Credit: 4}, 0, 0)
@@ -199,7 +199,7 @@ func TestSettlesOnALostConnection(t *testing.T) {
 	k.Close()
 }
 
-// A subscription that another consumer took says so.
+// A consumer whose subscription is taken over ends with wire.Superseded.
 func TestSuperseded(t *testing.T) {
 	s := newScript(t)
 	k, b := s.consumer(client.ConsumerOptions{Subscription: "s"}, 0, 0)
@@ -239,7 +239,8 @@ func whole(parts ...[]byte) func(*quic.SendStream) {
 	}
 }
 
-// More large bodies than a connection has streams: read whole, read in part, not read, or not even taken.
+// A consumer receives more large bodies than a connection has streams, whether it reads them fully, partly or not at
+// all.
 func TestLargeDeliveries(t *testing.T) {
 	s := newScript(t)
 	k, b := s.consumer(client.ConsumerOptions{Credit: 100}, 0, 0)
@@ -302,7 +303,7 @@ func TestLargeDeliveries(t *testing.T) {
 	}
 }
 
-// A body that is not what its digest says is never given whole.
+// A body that does not match its digest is never returned completely.
 func TestDamagedBodies(t *testing.T) {
 	body := pattern(200_000)
 	digest := digestOf(body)
@@ -351,7 +352,7 @@ func TestDamagedBodies(t *testing.T) {
 	b.close()
 }
 
-// A consumer that was closed, here on a lost connection, stays so.
+// A consumer that was closed on a lost connection stays closed.
 func TestClosedConsumer(t *testing.T) {
 	s := newScript(t)
 	k, b := s.consumer(client.ConsumerOptions{}, 0, 0)

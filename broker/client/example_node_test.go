@@ -13,8 +13,8 @@ import (
 	"weida/fsync"
 )
 
-// startNode starts a node on a free port and a directory of its own, makes the queue "orders" on it and
-// connects to it. A program of yours has the identity and the trust from files, and only dials.
+// startNode starts a node on a free port in its own directory, creates the queue "orders" and connects to it. A real
+// program loads its identity and trust list from files, and only dials.
 func startNode(ctx context.Context) (c *client.Client, stop func()) {
 	dir, err := os.MkdirTemp("", "weida-example-")
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"weida/broker/wire"
 )
 
-// A message is published with the evidence that it asks for, or it is not: nothing is weakened.
+// A publish gets the evidence that it requests, or fails. The request is never weakened.
 func ExampleProducer_Publish() {
 	ctx := context.Background()
 	c, stop := startNode(ctx)
@@ -23,7 +23,7 @@ func ExampleProducer_Publish() {
 	}
 	r, err := p.Publish(ctx, client.Message{Bytes: []byte("hello")})
 	if err != nil {
-		log.Fatal(err) // it was not taken
+		log.Fatal(err) // the message was not sent
 	}
 	switch r.Outcome {
 	case client.OK:
@@ -78,8 +78,8 @@ func ExampleProducer_Send() {
 	// Output: 1000 confirmed
 }
 
-// With an id a producer may send a message again without fear of a second copy: the library does so when
-// a connection is lost, and a program that starts again does so with what it is in doubt about.
+// With an id, a producer can resend a message without creating a duplicate. The library does so after a lost
+// connection, and a restarted program does so for messages whose outcome it does not know.
 func ExampleProducer_Publish_retry() {
 	ctx := context.Background()
 	c, stop := startNode(ctx)
@@ -123,7 +123,7 @@ func ExampleProducer_Publish_retry() {
 	// sequence 2 is offset 1
 }
 
-// A durable subscription goes on where it stopped: what was not settled comes again.
+// A durable subscription resumes where it stopped, and unsettled messages are delivered again.
 func ExampleConsumer_Deliveries() {
 	ctx := context.Background()
 	c, stop := startNode(ctx)
@@ -151,7 +151,7 @@ func ExampleConsumer_Deliveries() {
 				log.Fatal(err)
 			}
 		}
-		if _, err := k.Flush(ctx); err != nil { // what was accepted does not return
+		if _, err := k.Flush(ctx); err != nil { // accepted messages are not redelivered after this
 			log.Fatal(err)
 		}
 		k.Close()

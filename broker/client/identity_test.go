@@ -10,8 +10,8 @@ import (
 	"weida/broker/wire"
 )
 
-// identified opens a producer with an id whose queue remembers [low, next) of it; it ends with its connection
-// unless it is told otherwise.
+// identified opens a producer with an id, whose queue remembers the sequences [low, next). By default it does not
+// reconnect.
 func (s *script) identified(o client.ProducerOptions, low, next uint64) (*client.Producer, *side) {
 	s.t.Helper()
 	o.Want, o.ID = written, "p1"
@@ -44,8 +44,8 @@ func refusedWith(t *testing.T, err error, code wire.Code) {
 	}
 }
 
-// Sequences go on from what the queue knows, and low is the lowest that is not resolved.
-func TestSequencesGoOn(t *testing.T) {
+// Sequences continue from the queue's next one, and low is the lowest unresolved one.
+func TestSequencesContinue(t *testing.T) {
 	s := newScript(t)
 	p, b := s.identified(client.ProducerOptions{}, 41, 47)
 	if n := p.Next(); n != 47 {
@@ -80,7 +80,7 @@ func TestSequencesGoOn(t *testing.T) {
 	b.close()
 }
 
-// What an earlier process left is sent again first, under its old sequences; older than that is given up.
+// A restarted program first resends old messages under their sequences. That retires all lower sequences.
 func TestOldSequencesFirst(t *testing.T) {
 	s := newScript(t)
 	p, b := s.identified(client.ProducerOptions{}, 41, 47)
@@ -97,8 +97,8 @@ func TestOldSequencesFirst(t *testing.T) {
 	b.close()
 }
 
-// A gap, refused or indeterminate, can be filled as long as nobody needs its place: low stays below it
-// until then. Without an id there is nothing to fill.
+// A refused or indeterminate sequence can be resent until a new message needs its slot, and holds low back until then.
+// A producer without an id keeps no gaps.
 func TestGapsCanBeFilled(t *testing.T) {
 	s := newScript(t)
 	p, b := s.identified(client.ProducerOptions{Window: 4}, 0, 1)
@@ -150,8 +150,8 @@ func TestGapsCanBeFilled(t *testing.T) {
 	b.close()
 }
 
-// What may be stored stays so however often it is refused afterwards, until somebody knows better; a message that takes
-// the place, or that was only ever refused, has no part in that.
+// A message that may be stored stays indeterminate however often it is refused later. That does not affect the next
+// message in its slot, or one that was only ever refused.
 func TestIndeterminateThenRefused(t *testing.T) {
 	s := newScript(t)
 	p, b := s.identified(client.ProducerOptions{Window: 2}, 0, 1)
@@ -186,7 +186,7 @@ func TestIndeterminateThenRefused(t *testing.T) {
 	b.close()
 }
 
-// A window with a message in it that is not answered holds a far sequence back.
+// A sequence far ahead waits while the window has an unanswered message.
 func TestFarSequenceWaits(t *testing.T) {
 	s := newScript(t)
 	p, b := s.identified(client.ProducerOptions{Window: 4}, 0, 1)

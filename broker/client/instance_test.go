@@ -29,7 +29,7 @@ func expectFenced(s *script, p *client.Producer) {
 // A fenced stream has answered all that it read, and the producer does not connect again.
 func TestFencedProducerEnds(t *testing.T) {
 	s := newScript(t)
-	p, b := s.stubborn()
+	p, b := s.reconnecting()
 	done := sendOne(s, p, 0)
 	b.publish(1)
 	b.send(&wire.ErrorFrame{Code: wire.ProducerFenced})
@@ -39,11 +39,11 @@ func TestFencedProducerEnds(t *testing.T) {
 	expectFenced(s, p)
 }
 
-// The producer resumes with what it has sent. A node that does not know instances is asked again without one, and
-// its next sequence shows that another producer has published.
+// The producer resumes with the sequences it has sent. On a node without instances it opens again without one, and the
+// node's next sequence reveals another producer.
 func TestOvertakenOnOlderNode(t *testing.T) {
 	s := newScript(t)
-	p, b := s.stubborn()
+	p, b := s.reconnecting()
 	done := sendOne(s, p, 0)
 	b.publish(1)
 	s.conn.Close()
@@ -64,7 +64,7 @@ func TestOvertakenOnOlderNode(t *testing.T) {
 	expectFenced(s, p)
 }
 
-// A program that starts again repeats sequences. A refusal says nothing of the first time, unless the queue looked.
+// A restarted program repeats sequences. A refusal is then definite only if the queue looked the sequence up.
 func TestRefusedRepetitionOfEarlierProducer(t *testing.T) {
 	s := newScript(t)
 	p, b := s.opened(client.ProducerOptions{ID: "p1", Want: written, Patience: -1}, knows(1, 3))

@@ -18,7 +18,7 @@ import (
 
 func digestOf(b []byte) [16]byte { return xxh3.Hash128(b).Bytes() }
 
-// pattern is n bytes that repeat late.
+// pattern returns n bytes with a long period.
 func pattern(n int) []byte {
 	b := make([]byte, n)
 	for i := range b {
@@ -72,8 +72,8 @@ func TestLargeBody(t *testing.T) {
 	b.close()
 }
 
-// Whatever ends a large body early, its message has one answer, its stream gives its place back, and
-// the producer goes on. 40 bodies are more than a connection has body streams.
+// However a large body ends early, its message gets one result, its stream is freed, and the producer continues. 40
+// bodies are more than a connection has body streams.
 func TestLargeBodiesThatEnd(t *testing.T) {
 	s := newScript(t)
 	p, b := s.producer(client.ProducerOptions{Want: written}, 100, 1<<20)
@@ -122,7 +122,7 @@ func TestLargeBodiesThatEnd(t *testing.T) {
 	_ = p.Close(s.ctx) // the stream's end is not what this is about
 }
 
-// A broker that refuses a large message at its frame, before Send has come to its body, holds nothing up.
+// Send returns if the broker refuses a large message before its body is copied.
 func TestLargeRefusedAtOnce(t *testing.T) {
 	s := newScript(t)
 	p, b := s.producer(client.ProducerOptions{Want: written}, 100, 1<<20)
@@ -147,7 +147,7 @@ func TestLargeRefusedAtOnce(t *testing.T) {
 	b.close()
 }
 
-// A body whose message has no place in the window has no stream either: nobody would ever read it.
+// No stream is opened for a body while its message waits for the window, because nobody would read it.
 func TestLargeBodyWithFullWindow(t *testing.T) {
 	s := newScript(t)
 	p, b := s.producer(client.ProducerOptions{Want: written, Window: 1}, 100, 1<<20)
@@ -181,7 +181,7 @@ func TestLargeBodyWithFullWindow(t *testing.T) {
 	b.close()
 }
 
-// A body under way when its stream fails does not hold Send up: nobody reads it any more.
+// Send returns if the producer's stream fails while a large body is being sent.
 func TestStreamEndsUnderLargeBody(t *testing.T) {
 	s := newScript(t)
 	p, b := s.producer(client.ProducerOptions{Want: written}, 100, 1<<20)
@@ -199,7 +199,7 @@ func TestStreamEndsUnderLargeBody(t *testing.T) {
 	}
 }
 
-// watched tells when somebody begins to wait for its end.
+// watched is a context that reports when a goroutine starts to wait on it.
 type watched struct {
 	context.Context
 	waits chan bool
@@ -217,7 +217,7 @@ type zeros struct{}
 
 func (zeros) Read(b []byte) (int, error) { clear(b); return len(b), nil }
 
-// canceller ends a context when it is read, and then goes on for ever.
+// canceller is an endless reader that cancels a context when it is read.
 type canceller struct{ cancel func() }
 
 func (c *canceller) Read(b []byte) (int, error) { c.cancel(); return len(b), nil }

@@ -14,7 +14,7 @@ import (
 	"weida/broker/wire"
 )
 
-// peeked takes the client's next stream, which has to ask for that.
+// peeked accepts the client's next stream, which must be the given peek.
 func (s *script) peeked(want wire.OpenPeek) *side {
 	s.t.Helper()
 	b, f := s.accept()
@@ -46,7 +46,7 @@ func (s *script) gather(o client.PeekOptions) chan []string {
 	return out
 }
 
-// Peek goes on where the broker stopped, until it has enough or there is no more.
+// Peek continues at the offset that the broker names, until it has enough or the queue has no more.
 func TestPeek(t *testing.T) {
 	s := newScript(t)
 	show := func(offset uint64, body string) *wire.Deliver {
@@ -99,7 +99,7 @@ func TestPeekThatFails(t *testing.T) {
 	}
 }
 
-// A large body that was peeked at and not read gives its place back: more than a connection has.
+// Unread bodies of a peek free their streams, so a peek can pass more bodies than a connection has streams.
 func TestPeekLeavesBodies(t *testing.T) {
 	s := newScript(t)
 	body := pattern(300_000)

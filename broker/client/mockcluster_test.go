@@ -15,18 +15,18 @@ import (
 	"weida/fsync"
 )
 
-// hall is a cluster of model nodes, each with a key and an address of its own, over real QUIC. What a node says to the
-// first frame of a stream, the test decides.
-type hall struct {
+// mockCluster is a set of mock nodes on real QUIC, each with its own key and address. The test sets each node's
+// response to the first frame of a stream.
+type mockCluster struct {
 	t     *testing.T
 	ctx   context.Context
 	nodes []*member
 	dial  client.Options // knows the first node's address, and trusts all but the last
 }
 
-// member is one node of a hall.
+// member is one node of a mockCluster.
 type member struct {
-	h    *hall
+	h    *mockCluster
 	id   *endpoint.Identity
 	l    *endpoint.Listener
 	addr string
@@ -38,7 +38,7 @@ type member struct {
 	opened  chan *side                    // streams that were answered with Opened
 }
 
-func newHall(t *testing.T, nodes int) *hall {
+func newMockCluster(t *testing.T, nodes int) *mockCluster {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
@@ -50,7 +50,7 @@ func newHall(t *testing.T, nodes int) *hall {
 		}
 		return i
 	}
-	h := &hall{t: t, ctx: ctx}
+	h := &mockCluster{t: t, ctx: ctx}
 	key := id("client")
 	trusted := make(map[endpoint.Fingerprint]endpoint.Role)
 	for i := range nodes {
@@ -81,7 +81,7 @@ func newHall(t *testing.T, nodes int) *hall {
 	return h
 }
 
-func (h *hall) client() *client.Client {
+func (h *mockCluster) client() *client.Client {
 	h.t.Helper()
 	c, err := client.Dial(h.ctx, h.dial)
 	if err != nil {
@@ -106,8 +106,8 @@ func (m *member) gone() {
 	}
 }
 
-// end takes all nodes away.
-func (h *hall) end() {
+// end stops all nodes.
+func (h *mockCluster) end() {
 	for _, m := range h.nodes {
 		m.gone()
 	}
@@ -171,7 +171,7 @@ func (m *member) serve(conn *endpoint.Conn) {
 	}
 }
 
-// says is what the node answers to its next streams, the last to all that follow.
+// says sets the responses to the node's next streams. The last one repeats.
 func (m *member) says(list ...wire.Frame) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -181,14 +181,14 @@ func (m *member) says(list ...wire.Frame) {
 	}
 }
 
-// count is how often the node was asked.
+// count returns how many streams the node has received.
 func (m *member) count() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return len(m.asked)
 }
 
-// to is a redirect to the node, as of a term.
+// to returns a redirect to the node, in the given term.
 func (m *member) to(term uint64) *wire.Redirect {
 	at, err := netip.ParseAddrPort(m.addr)
 	if err != nil {
@@ -214,8 +214,8 @@ func (m *member) stream() *side {
 	return nil
 }
 
-// asked expects the nodes to have been asked so often.
-func (h *hall) asked(want ...int) {
+// asked checks how many streams each node has received.
+func (h *mockCluster) asked(want ...int) {
 	h.t.Helper()
 	for i, m := range h.nodes {
 		if n := m.count(); i < len(want) && n != want[i] {

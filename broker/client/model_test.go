@@ -16,8 +16,8 @@ import (
 	"weida/fsync"
 )
 
-// model is a broker with one queue that knows the truth: what it stored, and of whom. It loses its
-// connections at the events that it is told, over real QUIC.
+// model is a broker on real QUIC with one queue. It records what it stored for which producer, and drops its
+// connections at the events that the test plans.
 type model struct {
 	t    *testing.T
 	ctx  context.Context
@@ -208,7 +208,7 @@ func (m *model) stream(ctx context.Context, conn *endpoint.Conn, in *endpoint.Bo
 	}
 }
 
-// end is how a connection ends: false.
+// end ends the connection, and returns false.
 func (m *model) end(send func(wire.Frame)) bool {
 	m.mu.Lock()
 	stops := m.stops
@@ -256,7 +256,7 @@ func receive(ctx context.Context, in *endpoint.BodyStreams, p *wire.Publish) (st
 	return string(b[:p.Length]), nil
 }
 
-// flight is what one stream has without an answer.
+// flight holds the unanswered messages of one stream.
 type flight struct {
 	m    *model
 	id   string
@@ -336,7 +336,7 @@ func (f *flight) answer() {
 	f.open, f.size = nil, 0
 }
 
-// end is how a connection ends: a broker that stops answers first what it has read.
+// end ends the connection. A stopping broker first answers what it has read.
 func (f *flight) end() bool {
 	f.m.mu.Lock()
 	stops := f.m.stops

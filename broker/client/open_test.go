@@ -9,13 +9,13 @@ import (
 	"weida/broker/wire"
 )
 
-// The leader that the first node sends to has just died, and an election is under way: who opens waits for its end,
-// also one whose stream is not replaced later. Nothing was sent that could be done twice.
+// The first node redirects to a leader that has just died. Opening waits for the election, even for a stream that would
+// not reconnect later, because nothing was published yet.
 func TestFirstOpeningOutlivesALeader(t *testing.T) {
 	for _, what := range []string{"producer", "consumer"} {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
-			h := newHall(t, 4)
+			h := newMockCluster(t, 4)
 			h.dial.Addrs = []string{h.nodes[0].addr, h.nodes[1].addr}
 			dead := h.nodes[2].to(5)
 			h.nodes[2].gone()
@@ -36,10 +36,10 @@ func TestFirstOpeningOutlivesALeader(t *testing.T) {
 	}
 }
 
-// A node that knows nobody who serves the queue is not the last word: the others are asked, once, before that is it.
+// If a node knows no leader, the client asks each other node once before it fails.
 func TestFirstOpeningAsksTheOthers(t *testing.T) {
 	for _, code := range []wire.Code{wire.NoQuorum, wire.NotReady} {
-		h := newHall(t, 4)
+		h := newMockCluster(t, 4)
 		h.dial.Addrs = []string{h.nodes[0].addr, h.nodes[1].addr, h.nodes[2].addr}
 		no := &wire.ErrorFrame{Code: code}
 		h.nodes[0].says(no)
@@ -60,7 +60,7 @@ func TestFirstOpeningAsksTheOthers(t *testing.T) {
 // A caller limits the wait with its context, or disables it with a negative timeout.
 func TestFirstOpeningEnds(t *testing.T) {
 	t.Parallel()
-	h := newHall(t, 4)
+	h := newMockCluster(t, 4)
 	dead := h.nodes[2].to(5)
 	h.nodes[2].gone()
 	h.nodes[0].says(dead)

@@ -10,8 +10,7 @@ import (
 	"weida/broker/queue"
 )
 
-// The protocol's page has the numbers of a connection as the code has them. Its frames are looked at in
-// broker/wire.
+// The protocol page has the same connection limits as the code. Package wire tests its frames.
 func TestPageHasTheNumbers(t *testing.T) {
 	text, err := os.ReadFile("../../docs/reference/protocol.md")
 	if err != nil {

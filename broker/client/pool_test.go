@@ -23,7 +23,7 @@ func TestManyProducersAndConsumers(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	h := newHome(t)
+	h := newRealNode(t)
 	c := h.client()
 	each := func(n int, f func(i int) error) {
 		t.Helper()

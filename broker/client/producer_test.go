@@ -54,7 +54,7 @@ func (s *script) send(p *client.Producer, r *results, bodies ...string) {
 	}
 }
 
-// The four outcomes, each with what it must carry.
+// Each of the four outcomes has the fields that belong to it.
 func TestOutcomes(t *testing.T) {
 	s := newScript(t)
 	p, b := s.producer(client.ProducerOptions{Want: written}, 100, 1<<20)
@@ -101,7 +101,7 @@ func TestOutcomes(t *testing.T) {
 	}
 }
 
-// What a lost connection leaves without an answer is indeterminate, each message once; never refused.
+// After a lost connection, each unanswered message is reported once, as indeterminate and never as refused.
 func TestLostConnection(t *testing.T) {
 	s := newScript(t)
 	p, b := s.producer(client.ProducerOptions{Want: written}, 100, 1<<20)
@@ -152,7 +152,7 @@ func TestStreamEndedByBroker(t *testing.T) {
 	}
 }
 
-// A broker that stops has answered all that it read: the rest was not stored, and nobody is in doubt.
+// A stopping broker has answered all that it read, so the remaining messages are refused and none is indeterminate.
 func TestBrokerStops(t *testing.T) {
 	s := newScript(t)
 	p, b := s.producer(client.ProducerOptions{Want: written}, 100, 1<<20)
@@ -174,7 +174,7 @@ func TestBrokerStops(t *testing.T) {
 	}
 }
 
-// Less than was asked is never a success; a broker that answers wrongly is not listened to any more.
+// Evidence below the request is never a success. A wrong response ends the producer.
 func TestBrokerBreaksTheProtocol(t *testing.T) {
 	cases := []struct {
 		name   string
@@ -248,7 +248,7 @@ func TestBrokerBreaksTheProtocol(t *testing.T) {
 	}
 }
 
-// Flush returns when every done has returned, not when the answers came.
+// Flush waits for the done callbacks, not only for the responses.
 func TestFlushWaitsForDone(t *testing.T) {
 	s := newScript(t)
 	p, b := s.producer(client.ProducerOptions{Want: written}, 100, 1<<20)
@@ -276,7 +276,7 @@ func TestFlushWaitsForDone(t *testing.T) {
 	}
 }
 
-// The window holds Send back by messages and by bytes, and never lets more under way than the broker allows.
+// The window limits Send by messages and by bytes, and keeps within the broker's in-flight limit.
 func TestWindow(t *testing.T) {
 	cases := []struct {
 		name    string
@@ -323,7 +323,7 @@ func TestWindow(t *testing.T) {
 	}
 }
 
-// A broker that lets nothing be under way would hang the producer.
+// A broker with an in-flight limit of zero is rejected, because the producer would hang.
 func TestNoWindowAtAll(t *testing.T) {
 	s := newScript(t)
 	got := make(chan error, 1)
@@ -339,7 +339,7 @@ func TestNoWindowAtAll(t *testing.T) {
 	}
 }
 
-// What cannot be opened gives its stream back: more are refused than a connection has streams.
+// A refused open frees its stream, so more opens can be refused than a connection has streams.
 func TestRefusedOpens(t *testing.T) {
 	s := newScript(t)
 	for i := range 100 {
@@ -378,7 +378,7 @@ func TestRefusedOpens(t *testing.T) {
 	}
 }
 
-// What cannot be right is refused here, before anything is sent.
+// An invalid request is refused before anything is sent.
 func TestRefusedLocally(t *testing.T) {
 	s := newScript(t)
 	code := func(err error) wire.Code {

@@ -15,10 +15,10 @@ import (
 // node is a real broker on a real directory, with a client of it.
 func node(t testing.TB) *client.Client {
 	t.Helper()
-	return newHome(t).client()
+	return newRealNode(t).client()
 }
 
-// Small, large, empty and broken messages on one connection: every place of a stream or window comes back.
+// Small, large, empty and broken messages on one connection leak no stream and no slot of a window.
 func TestManyBodiesOfEverySize(t *testing.T) {
 	c := node(t)
 	p, err := c.Producer(t.Context(), "demo", client.ProducerOptions{Want: written})

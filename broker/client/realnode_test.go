@@ -11,16 +11,16 @@ import (
 	"weida/fsync"
 )
 
-// home is where a real node runs: its directory, address and keys outlive it.
-type home struct {
+// realNode runs a real node. Its directory, address and keys survive a restart.
+type realNode struct {
 	t        testing.TB
 	c        broker.Config
 	key, own *endpoint.Identity
 	n        *broker.Node // nil while it is down
 }
 
-// newHome starts a node with the queue "demo", and ends it with the test.
-func newHome(t testing.TB) *home {
+// newRealNode starts a node with the queue "demo", and stops it when the test ends.
+func newRealNode(t testing.TB) *realNode {
 	t.Helper()
 	dir := t.TempDir()
 	id := func(name string) *endpoint.Identity {
@@ -30,7 +30,7 @@ func newHome(t testing.TB) *home {
 		}
 		return i
 	}
-	h := &home{t: t, key: id("client"), own: id("node")}
+	h := &realNode{t: t, key: id("client"), own: id("node")}
 	h.c = broker.Config{
 		Dir: filepath.Join(dir, "n1"), Listen: "127.0.0.1:0", Identity: h.own,
 		Trust: endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{h.key.Fingerprint(): endpoint.RoleAdmin}),
@@ -44,7 +44,7 @@ func newHome(t testing.TB) *home {
 	return h
 }
 
-func (h *home) start() {
+func (h *realNode) start() {
 	h.t.Helper()
 	n, err := broker.Open(h.c)
 	if err != nil {
@@ -53,7 +53,7 @@ func (h *home) start() {
 	h.n = n
 }
 
-func (h *home) stop() {
+func (h *realNode) stop() {
 	h.t.Helper()
 	if h.n == nil {
 		return
@@ -64,7 +64,7 @@ func (h *home) stop() {
 	h.n = nil
 }
 
-func (h *home) client() *client.Client {
+func (h *realNode) client() *client.Client {
 	h.t.Helper()
 	c, err := client.Dial(h.t.Context(), client.Options{
 		Addrs: []string{h.c.Listen}, Identity: h.key,

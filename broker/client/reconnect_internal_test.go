@@ -11,8 +11,8 @@ import (
 	"weida/broker/wire"
 )
 
-// The pause doubles up to its bound, and jitter takes any part of it.
-func TestPause(t *testing.T) {
+// The backoff doubles up to its limit, and jitter scales it.
+func TestBackoff(t *testing.T) {
 	for n, want := range map[int]time.Duration{
 		0: 50 * time.Millisecond, 1: 100 * time.Millisecond, 5: 1600 * time.Millisecond, 6: 2 * time.Second,
 		1 << 40: 2 * time.Second,
@@ -29,7 +29,7 @@ func TestPause(t *testing.T) {
 	}
 }
 
-func TestPassing(t *testing.T) {
+func TestRetryable(t *testing.T) {
 	turned := &quic.TransportError{Remote: true, ErrorCode: 0x100 + 42}
 	cases := []struct {
 		err  error

@@ -43,8 +43,8 @@ func knows(low, next uint64) *wire.Opened {
 	return &wire.Opened{Offer: flushed, InFlight: 100, InFlightSize: 1 << 20, Low: low, Next: next}
 }
 
-// stubborn is a producer with an id that does not end with its connection.
-func (s *script) stubborn() (*client.Producer, *side) {
+// reconnecting opens a producer with an id that survives its connection.
+func (s *script) reconnecting() (*client.Producer, *side) {
 	s.t.Helper()
 	p, b := s.identified(client.ProducerOptions{Patience: testTimeout}, 1, 1)
 	s.t.Cleanup(func() {
@@ -55,11 +55,11 @@ func (s *script) stubborn() (*client.Producer, *side) {
 	return p, b
 }
 
-// What has no answer is sent again in order, what has one is not, and what was sent meanwhile follows.
-// An answer to the second sending is the truth about the first.
+// Unanswered messages are resent in order, answered ones are not, and newer messages follow. Evidence for the second
+// attempt is definite.
 func TestSentAgain(t *testing.T) {
 	s := newScript(t)
-	p, b := s.stubborn()
+	p, b := s.reconnecting()
 	r := s.results()
 	s.send(p, r, "a", "b", "c", "d")
 	for seq := uint64(1); seq <= 4; seq++ {
@@ -92,10 +92,10 @@ func TestSentAgain(t *testing.T) {
 	}
 }
 
-// An answer is only believed on the stream that the message was written to.
+// A response is valid only on the stream that the message was written to.
 func TestAnswerBeforeSentAgain(t *testing.T) {
 	s := newScript(t)
-	p, b := s.stubborn()
+	p, b := s.reconnecting()
 	r := s.results()
 	s.send(p, r, "a", "b")
 	b.publish(1)
@@ -114,14 +114,14 @@ func TestAnswerBeforeSentAgain(t *testing.T) {
 	}
 }
 
-// A new stream may let less be under way than the first: in messages and in bytes.
+// A new stream may have a lower in-flight limit than the first, in messages and in bytes.
 func TestNarrowerSecondStream(t *testing.T) {
 	for _, answer := range []*wire.Opened{
 		{Offer: flushed, InFlight: 2, InFlightSize: 1 << 20, Low: 1, Next: 1},
 		{Offer: flushed, InFlight: 100, InFlightSize: 25, Low: 1, Next: 1},
 	} {
 		s := newScript(t)
-		p, b := s.stubborn()
+		p, b := s.reconnecting()
 		r := s.results()
 		for range 5 {
 			s.send(p, r, "0123456789")
@@ -145,7 +145,7 @@ func TestNarrowerSecondStream(t *testing.T) {
 	}
 }
 
-// nothing expects that no frame is here; one that comes late goes unseen, and never fails the test.
+// nothing checks that no frame has arrived. It cannot see a frame that arrives later.
 func (b *side) nothing() {
 	b.t.Helper()
 	if b.in.Buffered() {
@@ -153,11 +153,10 @@ func (b *side) nothing() {
 	}
 }
 
-// A refusal of what was sent again says nothing of the first sending. Of what a broker that stops
-// did not read there is no first sending.
+// A refused retry is indeterminate, unless the first attempt went to a stopping broker that did not read it.
 func TestRefusedWhenSentAgain(t *testing.T) {
 	s := newScript(t)
-	p, b := s.stubborn()
+	p, b := s.reconnecting()
 	r := s.results()
 	s.send(p, r, "a")
 	b.publish(1)
@@ -184,12 +183,12 @@ func TestRefusedWhenSentAgain(t *testing.T) {
 	r.next(1, client.OK)
 }
 
-// A broker that stops is left at once, although others have answers to come on its connection; that ends
-// with the last of them.
+// The client leaves a stopping broker at once. The old connection stays open until its other streams have their
+// responses.
 func TestStoppingBrokerIsLeft(t *testing.T) {
 	s := newScript(t)
 	other, o := s.producer(client.ProducerOptions{Want: written}, 100, 1<<20)
-	p, b := s.stubborn()
+	p, b := s.reconnecting()
 	r := s.results()
 	b.send(&wire.ErrorFrame{Code: wire.Stopping})
 	b.givenUp()
@@ -217,7 +216,7 @@ func TestStoppingBrokerIsLeft(t *testing.T) {
 	<-drained
 }
 
-// givenUp expects the client to have given its side up.
+// givenUp checks that the client has cancelled its side of the stream.
 func (b *side) givenUp() {
 	b.t.Helper()
 	for {
@@ -227,10 +226,10 @@ func (b *side) givenUp() {
 	}
 }
 
-// A queue that has forgotten what it stored of the producer would store it again: nothing is sent.
+// Nothing is resent to a queue that has forgotten the producer, because it would store duplicates.
 func TestForgottenProducer(t *testing.T) {
 	s := newScript(t)
-	p, b := s.stubborn()
+	p, b := s.reconnecting()
 	r := s.results()
 	s.send(p, r, "a", "b")
 	b.publish(1)
@@ -249,10 +248,10 @@ func TestForgottenProducer(t *testing.T) {
 	}
 }
 
-// What cannot pass ends the producer at once; what it sent is indeterminate.
+// A refusal that is not retryable ends the producer at once, and its unanswered messages are indeterminate.
 func TestRefusedAgain(t *testing.T) {
 	s := newScript(t)
-	p, b := s.stubborn()
+	p, b := s.reconnecting()
 	r := s.results()
 	s.send(p, r, "a")
 	b.publish(1)
@@ -270,7 +269,7 @@ func TestRefusedAgain(t *testing.T) {
 // A broker that breaks the protocol is not asked again.
 func TestBrokenProtocolIsFinal(t *testing.T) {
 	s := newScript(t)
-	p, b := s.stubborn()
+	p, b := s.reconnecting()
 	r := s.results()
 	s.send(p, r, "a")
 	b.publish(1)
@@ -343,7 +342,7 @@ func (s *script) identifiedAgain(o client.ProducerOptions) (*client.Producer, *s
 	return made, b
 }
 
-// A closed client is no reason to wait.
+// A producer stops reconnecting when its client is closed.
 func TestClientClosesWhileLost(t *testing.T) {
 	s := newScript(t)
 	p, b := s.identified(client.ProducerOptions{Patience: time.Hour}, 1, 1)
@@ -393,11 +392,11 @@ func TestWithoutIDNothingIsSentAgain(t *testing.T) {
 	}
 }
 
-// A large body is sent again from where it stood if it can be; else, once whole, nobody knows, and
-// before that it was not stored.
+// A seekable large body is resent from its original offset. Any other is indeterminate if it was sent completely, and
+// otherwise refused.
 func TestLargeSentAgain(t *testing.T) {
 	s := newScript(t)
-	p, b := s.stubborn()
+	p, b := s.reconnecting()
 	r := s.results()
 	body := string(pattern(100_000))
 	seekable := strings.NewReader("skip" + body)
@@ -443,10 +442,10 @@ func TestLargeSentAgain(t *testing.T) {
 	}
 }
 
-// A body that Send is still at when the connection ends goes on on the next.
-func TestLargeUnderWaySentAgain(t *testing.T) {
+// If the connection ends while Send is copying a body, Send copies it again on the next connection.
+func TestLargeInFlightSentAgain(t *testing.T) {
 	s := newScript(t)
-	p, b := s.stubborn()
+	p, b := s.reconnecting()
 	r := s.results()
 	body := pattern(12 << 20)
 	sent := make(chan error, 1)
@@ -465,10 +464,10 @@ func TestLargeUnderWaySentAgain(t *testing.T) {
 	r.next(1, client.OK)
 }
 
-// A Send that gives up between two connections leaves nothing that could be stored.
+// A Send that is cancelled between two connections leaves nothing that could be stored.
 func TestLargeGivenUpWhileLost(t *testing.T) {
 	s := newScript(t)
-	p, b := s.stubborn()
+	p, b := s.reconnecting()
 	r := s.results()
 	ctx, cancel := context.WithCancel(s.ctx)
 	sent := make(chan error, 1)
@@ -490,10 +489,10 @@ func TestLargeGivenUpWhileLost(t *testing.T) {
 	}
 }
 
-// Addresses are tried in turn: a node that is gone for good does not hold up who knows another.
+// Addresses are tried in turn, so a dead node does not block a client that knows another.
 func TestAnotherAddress(t *testing.T) {
 	s, second := newScripts(t)
-	p, b := s.stubborn()
+	p, b := s.reconnecting()
 	r := s.results()
 	s.send(p, r, "a")
 	b.publish(1)
@@ -505,9 +504,9 @@ func TestAnotherAddress(t *testing.T) {
 	r.next(1, client.OK)
 }
 
-// What is asked for when the connection has ended without anybody noticing is asked for once more on
-// another, if that is safe: a purge could take what came since.
-func TestAskedAfterTheEnd(t *testing.T) {
+// A request on a connection that had ended unnoticed is repeated on another, if it is idempotent. A purge is not,
+// because it could remove newer messages.
+func TestRequestOnDeadConnection(t *testing.T) {
 	s := newScript(t)
 	shown := make(chan bool, 2)
 	calls := map[wire.Type]func() error{

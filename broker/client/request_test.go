@@ -6,10 +6,9 @@ import (
 	"weida/broker/wire"
 )
 
-// TestAnsweredBeforeItsEnd: a broker that has read a request and wants no more of the stream answers it
-// all the same, and what it answered counts. (With an error of ending the stream instead, a few of these
-// requests failed as lost.)
-func TestAnsweredBeforeItsEnd(t *testing.T) {
+// A broker may stop a request's stream once it has read the request. Its response still counts, although closing the
+// stream then fails.
+func TestResponseAfterStopSending(t *testing.T) {
 	s := newScript(t)
 	const requests = 500
 	go func() {

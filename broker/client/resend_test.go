@@ -14,7 +14,7 @@ import (
 	"weida/broker/wire"
 )
 
-// book is what a client was told of each of its bodies.
+// book records the result of each body that a client sent.
 type book struct {
 	mu      sync.Mutex
 	results map[string]client.Result
@@ -34,7 +34,7 @@ func (b *book) done(body string) func(client.Result) {
 	}
 }
 
-// check compares what was told with what the queue has.
+// check compares the results with the queue's contents.
 func (m *model) check(t rapid.TB, b *book, sent int) {
 	t.Helper()
 	m.mu.Lock()
@@ -79,8 +79,8 @@ func (b *book) count(o client.Outcome) (n int) {
 	return n
 }
 
-// For every event k, a connection that ends at it: nothing is lost, doubled or answered wrongly; with
-// and without a broker that says that it stops.
+// For every event k, the connection ends at k, with and without a Stopping error. No message is lost, duplicated or
+// answered wrongly.
 func TestConnectionEndsAtEveryEvent(t *testing.T) {
 	m := newModel(t)
 	for _, stops := range []bool{false, true} {
@@ -128,7 +128,7 @@ func TestConnectionEndsAtEveryEvent(t *testing.T) {
 	}
 }
 
-// TestMain makes fewer random runs than rapid does by itself: WEIDA_RUNS, or few. Each has connections to make.
+// TestMain lowers rapid's default number of runs, because each run makes connections. WEIDA_RUNS overrides it.
 func TestMain(m *testing.M) {
 	runs := os.Getenv("WEIDA_RUNS")
 	if runs == "" {
@@ -141,9 +141,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestRandomEnds: connections end anywhere, again and again, under random sizes, windows, refusals and
-// sequences: what a client is told is true, and with an id nothing is indeterminate but what was
-// refused when it was sent again.
+// Connections end repeatedly at random points, under random sizes, windows, refusals and sequences. Every result is
+// true. With an id, only a refused retry is indeterminate.
 func TestRandomEnds(t *testing.T) {
 	m := newModel(t)
 	rapid.Check(t, func(t *rapid.T) {

@@ -39,7 +39,7 @@ func newZone(t *testing.T) *zone {
 	return z
 }
 
-// resolver asks the server, whatever the machine is configured to ask. The records stay as they are from then on.
+// resolver returns a resolver that asks only this server. The records must not change afterwards.
 func (z *zone) resolver() *net.Resolver {
 	var serving sync.WaitGroup
 	serving.Go(z.serve)
@@ -129,12 +129,12 @@ func (z *zone) records(name string, kind uint16) (list [][]byte, known bool) {
 	return list, known
 }
 
-// port is of a node's address.
+// port returns the port of a node's address.
 func (m *member) port() uint16 { return netip.MustParseAddrPort(m.addr).Port() }
 
-// A name without a port is where its SRV record says, by priority before weight.
+// A name without a port resolves through its SRV record, by priority before weight.
 func TestDiscoveryBySRV(t *testing.T) {
-	h := newHall(t, 4)
+	h := newMockCluster(t, 4)
 	z := newZone(t)
 	z.ips["n0.weida.test"] = []string{"127.0.0.1"}
 	z.ips["n1.weida.test"] = []string{"127.0.0.1"}
@@ -158,10 +158,10 @@ func TestDiscoveryBySRV(t *testing.T) {
 	h.asked(1, 1)
 }
 
-// Without an SRV record a name resolves to its own addresses, with the default port; with a port no record is
-// asked for; and an address is an address.
+// Without an SRV record, a name resolves to its own addresses with the default port. A name with a port needs no SRV
+// lookup, and an IP address needs no lookup at all.
 func TestDiscoveryByAddress(t *testing.T) {
-	h := newHall(t, 2)
+	h := newMockCluster(t, 2)
 	z := newZone(t)
 	z.ips["weida.test"] = []string{"127.0.0.1"}
 	h.dial.Resolver = z.resolver()
@@ -202,7 +202,7 @@ func (z *zone) questions() []string {
 	return slices.Clone(z.asked)
 }
 
-// Of what names resolve to, eight addresses are used.
+// At most eight resolved addresses are used.
 func TestAtMostEightAddresses(t *testing.T) {
 	z := newZone(t)
 	for i := range 6 {
@@ -217,9 +217,9 @@ func TestAtMostEightAddresses(t *testing.T) {
 	}
 }
 
-// Addresses where nobody answers do not hold up who knows another, now or when the connection is lost.
+// Dead addresses do not block a client that knows another, when it connects or reconnects.
 func TestDeadAddresses(t *testing.T) {
-	h := newHall(t, 3)
+	h := newMockCluster(t, 3)
 	dead := make([]net.PacketConn, 3)
 	for i := range dead {
 		var err error

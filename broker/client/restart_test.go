@@ -11,11 +11,11 @@ import (
 	"weida/broker/wire"
 )
 
-// A real node that stops and starts again under a producer with an id and a durable consumer: every
-// message is stored once and confirmed, and comes; what comes twice says so by its attempt.
+// A real node restarts under a producer with an id and a durable consumer. Every message is stored once, confirmed and
+// delivered, and a redelivery has a higher attempt.
 func TestNodeRestarts(t *testing.T) {
 	const n, restarts = 4000, 3
-	h := newHome(t)
+	h := newRealNode(t)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	p, err := h.client().Producer(ctx, "demo", client.ProducerOptions{Want: written, ID: "p1", Patience: testTimeout})
@@ -95,7 +95,7 @@ func consume(ctx context.Context, k *client.Consumer, n int) error {
 
 // Peek, Purge, Unsubscribe and Retire on a real node; a producer's sequences go on until it is retired.
 func TestManageRealQueue(t *testing.T) {
-	c := newHome(t).client()
+	c := newRealNode(t).client()
 	ctx := t.Context()
 	publish := func(next uint64, bodies ...string) {
 		t.Helper()

@@ -15,9 +15,9 @@ func openedAt(delivered, limit uint64) *wire.Opened {
 	return &wire.Opened{Offer: flushed, Delivered: delivered, Limit: limit}
 }
 
-// A durable consumer resumes at its subscription's position. What it had and did not settle
-// is stale, what it had not even handed over is not handed over, and all of that comes again.
-func TestConsumerGoesOn(t *testing.T) {
+// A durable consumer resumes at its subscription's position. Its unsettled deliveries become stale, those that it had
+// not taken are dropped, and all are delivered again.
+func TestConsumerResumes(t *testing.T) {
 	s := newScript(t)
 	k, b := s.consumer(client.ConsumerOptions{Subscription: "s", Credit: 4}, 0, 0)
 	b.credit(4)
@@ -58,7 +58,7 @@ func TestConsumerGoesOn(t *testing.T) {
 	b.closes(k)
 }
 
-// closes ends a consumer that the broker lets go.
+// closes closes a consumer, with the broker ending its side.
 func (b *side) closes(k *client.Consumer) {
 	b.t.Helper()
 	closed := make(chan bool)
@@ -68,7 +68,7 @@ func (b *side) closes(k *client.Consumer) {
 	<-closed
 }
 
-// A settle whose answer was lost may have had its effect: Flush says so, and does not wait for ever.
+// A settle whose response was lost may have taken effect. Flush reports it and does not hang.
 func TestSettlesLostInBetween(t *testing.T) {
 	s := newScript(t)
 	k, b := s.consumer(client.ConsumerOptions{Subscription: "s", Credit: 4}, 0, 0)
@@ -97,7 +97,7 @@ func TestSettlesLostInBetween(t *testing.T) {
 	p.fails(&broke)
 }
 
-// The limit counts what was handed over, on all streams together.
+// Limit counts the deliveries that the application took, across all streams.
 func TestLimitOverTwoStreams(t *testing.T) {
 	s := newScript(t)
 	k, b := s.consumer(client.ConsumerOptions{Subscription: "s", Limit: 3}, 100, 0)
@@ -117,7 +117,7 @@ func TestLimitOverTwoStreams(t *testing.T) {
 	b.closes(k)
 }
 
-// A large body that was not read is gone with its stream; its message comes again.
+// An unread large body is lost with its stream, and its message is delivered again.
 func TestLargeDeliveryOverTwoStreams(t *testing.T) {
 	s := newScript(t)
 	k, b := s.consumer(client.ConsumerOptions{Subscription: "s"}, 0, 0)
@@ -138,7 +138,7 @@ func TestLargeDeliveryOverTwoStreams(t *testing.T) {
 	b.closes(k)
 }
 
-// Who lost its subscription to another does not take it back, and an ephemeral one has nothing to go on with.
+// A superseded consumer does not reconnect, and neither does an ephemeral one.
 func TestConsumersThatEnd(t *testing.T) {
 	s := newScript(t)
 	k, b := s.consumer(client.ConsumerOptions{Subscription: "s"}, 0, 0)

@@ -11,11 +11,11 @@ import (
 )
 
 // ask is a request that has one answer.
-func (h *hall) ask(c *client.Client) error { return c.Unsubscribe(h.ctx, "demo", "s") }
+func (h *mockCluster) ask(c *client.Client) error { return c.Unsubscribe(h.ctx, "demo", "s") }
 
 // Two redirects are followed, and what was learned is used the next time.
 func TestRedirectsAreFollowed(t *testing.T) {
-	h := newHall(t, 4)
+	h := newMockCluster(t, 4)
 	h.nodes[0].says(h.nodes[1].to(0)) // has no replica, and knows one
 	h.nodes[1].says(h.nodes[2].to(5))
 	h.nodes[2].says(&wire.Done{})
@@ -33,9 +33,9 @@ func TestRedirectsAreFollowed(t *testing.T) {
 	h.asked(2, 1, 2, 0)
 }
 
-// After two redirects there is an end, also in a ring, and the last error says where it led.
-func TestThirdRedirectIsTheEnd(t *testing.T) {
-	h := newHall(t, 4)
+// The client stops after two redirects, even in a cycle, and the error names the last target.
+func TestThirdRedirectFails(t *testing.T) {
+	h := newMockCluster(t, 4)
 	h.nodes[0].says(h.nodes[1].to(5))
 	h.nodes[1].says(h.nodes[2].to(5))
 	h.nodes[2].says(h.nodes[0].to(5))
@@ -47,9 +47,9 @@ func TestThirdRedirectIsTheEnd(t *testing.T) {
 	h.asked(1, 1, 1, 0)
 }
 
-// What is said of an older term than is known leads nowhere.
+// A redirect with an older term than the known one is not followed.
 func TestOlderTermIsDiscarded(t *testing.T) {
-	h := newHall(t, 4)
+	h := newMockCluster(t, 4)
 	h.nodes[0].says(h.nodes[1].to(6))
 	h.nodes[1].says(&wire.Done{}, h.nodes[2].to(5), h.nodes[2].to(6), &wire.Done{})
 	h.nodes[2].says(&wire.Done{})
@@ -65,9 +65,9 @@ func TestOlderTermIsDiscarded(t *testing.T) {
 	h.asked(1, 3, 1, 0)
 }
 
-// A redirect to a key that is not trusted fails without a try, and so does one to a node that proves another key.
+// A redirect to an untrusted key fails without a dial. A redirect to a node that proves another key fails too.
 func TestUntrustedRedirect(t *testing.T) {
-	h := newHall(t, 4)
+	h := newMockCluster(t, 4)
 	stranger := h.nodes[3]
 	stranger.says(&wire.Done{})
 	h.nodes[0].says(stranger.to(5))
@@ -94,9 +94,9 @@ func TestUntrustedRedirect(t *testing.T) {
 	h.asked(3, 0, 0, 0)
 }
 
-// A leader that is gone is forgotten, its term is not: the node at hand is asked again.
+// The client forgets a dead leader but keeps its term, and asks the home node again.
 func TestLeaderIsGone(t *testing.T) {
-	h := newHall(t, 4)
+	h := newMockCluster(t, 4)
 	h.nodes[0].says(h.nodes[1].to(5), h.nodes[1].to(4), h.nodes[2].to(6))
 	h.nodes[1].says(&wire.Done{})
 	h.nodes[2].says(&wire.Done{})
@@ -112,9 +112,9 @@ func TestLeaderIsGone(t *testing.T) {
 	h.asked(3, 1, 1, 0)
 }
 
-// A client that knows one node only says so, and is not led away.
+// With Options.Single, the client sends SINGLE and follows no redirect.
 func TestSingle(t *testing.T) {
-	h := newHall(t, 3)
+	h := newMockCluster(t, 3)
 	h.dial.Single = true
 	h.nodes[0].says(&wire.Done{}, h.nodes[1].to(5))
 	c := h.client()
@@ -128,9 +128,9 @@ func TestSingle(t *testing.T) {
 	}
 }
 
-// A request that meets the end of a leadership is made once more, if that is safe.
-func TestAskedOnceMoreAfterALeadership(t *testing.T) {
-	h := newHall(t, 2)
+// A request that meets a leader change is repeated once, if it is idempotent.
+func TestRequestRetriedAfterLeaderChange(t *testing.T) {
+	h := newMockCluster(t, 2)
 	changed := &wire.ErrorFrame{Code: wire.LeaderChanged}
 	h.nodes[0].says(changed, &wire.Done{}, changed, changed, changed, &wire.Purged{})
 	c := h.client()
@@ -147,11 +147,11 @@ var hallOpened = &wire.Opened{
 	Offer: wire.Replicated(3, wire.Flushed), MessageMax: 1 << 20, InFlight: 100, InFlightSize: 1 << 20, Low: 1, Next: 1,
 }
 
-// When the leadership moves under a producer with an id, what has no answer goes to the new leader, under the same
-// sequences, in order; without an id it is indeterminate, and says why.
+// After a leader change, a producer with an id resends its unanswered messages to the new leader, in order and with the
+// same sequences. Without an id they are indeterminate, with the reason.
 func TestLeadershipMovesUnderAProducer(t *testing.T) {
 	for _, id := range []string{"p1", ""} {
-		h := newHall(t, 3)
+		h := newMockCluster(t, 3)
 		h.nodes[0].says(hallOpened)
 		h.nodes[1].says(knows(1, 4))
 		p, err := h.client().Producer(h.ctx, "demo", client.ProducerOptions{
@@ -196,9 +196,9 @@ func TestLeadershipMovesUnderAProducer(t *testing.T) {
 	}
 }
 
-// A leader that dies: the nodes that are left are asked until one of them leads. What they say meanwhile passes.
+// After a leader dies, the client asks the remaining nodes until one leads, and retries their refusals.
 func TestLeaderDiesUnderAProducer(t *testing.T) {
-	h := newHall(t, 4)
+	h := newMockCluster(t, 4)
 	h.dial.Addrs = []string{h.nodes[0].addr, h.nodes[1].addr, h.nodes[2].addr}
 	quorum := &wire.ErrorFrame{Code: wire.NoQuorum}
 	h.nodes[0].says(hallOpened)
@@ -221,10 +221,10 @@ func TestLeaderDiesUnderAProducer(t *testing.T) {
 	r.next(1, client.OK)
 }
 
-// A consumer goes on with its subscription at the new leader; one without ends, and is told where the queue is.
+// A durable consumer resumes at the new leader. An ephemeral one ends, with an error that names the leader.
 func TestLeadershipMovesUnderAConsumer(t *testing.T) {
 	for _, sub := range []string{"s", ""} {
-		h := newHall(t, 3)
+		h := newMockCluster(t, 3)
 		h.nodes[0].says(&wire.Opened{Offer: flushed, Limit: 0})
 		h.nodes[1].says(&wire.Opened{Offer: flushed, Delivered: 2, Limit: 256})
 		k, err := h.client().Consumer(h.ctx, "demo", client.ConsumerOptions{Subscription: sub})
@@ -264,9 +264,9 @@ func TestLeadershipMovesUnderAConsumer(t *testing.T) {
 	}
 }
 
-// A stream that ends with a redirect to a stranger is the producer's end: there is no second try.
+// A redirect to an untrusted node ends the producer, without a retry.
 func TestUntrustedRedirectUnderAProducer(t *testing.T) {
-	h := newHall(t, 3)
+	h := newMockCluster(t, 3)
 	h.nodes[0].says(hallOpened)
 	p, err := h.client().Producer(h.ctx, "demo", client.ProducerOptions{Want: written, ID: "p1", Patience: testTimeout})
 	if err != nil {

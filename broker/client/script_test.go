@@ -33,7 +33,7 @@ func newScript(t *testing.T) *script {
 	return newScriptAt(t)
 }
 
-// newScripts is a node that has, or has had, two addresses: the client is connected to the first.
+// newScripts returns a node with two addresses. The client is connected to the first.
 func newScripts(t *testing.T) (*script, *endpoint.Listener) {
 	t.Helper()
 	var second *endpoint.Listener
@@ -191,7 +191,7 @@ var (
 	flushed = wire.Stored(wire.Flushed)
 )
 
-// producer opens a producer whose broker allows so much.
+// producer opens a producer with the given in-flight limits.
 func (s *script) producer(o client.ProducerOptions, inFlight, size uint64) (*client.Producer, *side) {
 	s.t.Helper()
 	return s.opened(o, &wire.Opened{Offer: flushed, MessageMax: 1 << 30, InFlight: inFlight, InFlightSize: size})

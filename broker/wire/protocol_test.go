@@ -169,7 +169,7 @@ func TestPageReadsTheVectors(t *testing.T) {
 	}
 }
 
-// vector is read by the page's words for encodings.
+// vector decodes bytes by the page's names for encodings.
 type vector struct {
 	t *testing.T
 	b []byte

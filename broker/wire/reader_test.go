@@ -8,7 +8,7 @@ import (
 	"testing/iotest"
 )
 
-// ahead is a stream of one frame without end, whose writer is always ahead.
+// ahead repeats one frame endlessly, and fills every read.
 type ahead struct {
 	frame []byte
 	at    int
@@ -22,7 +22,7 @@ func (a *ahead) Read(b []byte) (n int, _ error) {
 	return n, nil
 }
 
-// A Reader that has grown as far as it may keeps its memory.
+// A Reader at its largest buffer size allocates no more.
 func TestReaderKeepsItsMemory(t *testing.T) {
 	r := NewReader(&ahead{frame: Append(nil, &Publish{Seq: 1, Body: make([]byte, InlineMax)})})
 	memory := func() *byte {
@@ -38,7 +38,7 @@ func TestReaderKeepsItsMemory(t *testing.T) {
 	}
 }
 
-// A frame that comes byte by byte is told of; short frames that come whole, one by one, are not.
+// Trickled is called for a frame that arrives byte by byte, and not for short frames that arrive whole.
 func TestTrickledFrame(t *testing.T) {
 	var whole []io.Reader
 	for k := range uint64(10) {

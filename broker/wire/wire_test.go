@@ -69,7 +69,7 @@ func TestDecodeOfEncodeIsTheFrame(t *testing.T) {
 	})
 }
 
-// A frame cut anywhere is "more bytes needed"; the same bytes with a wrong length never decode.
+// Any prefix of a frame gives io.ErrUnexpectedEOF. The same bytes with a wrong length never decode.
 func TestCutFrames(t *testing.T) {
 	for _, s := range samples {
 		b := wire.Append(nil, s.frame)
@@ -145,7 +145,7 @@ func TestMalformed(t *testing.T) {
 	}
 }
 
-// A length that the wire announces allocates nothing before the bytes are there.
+// An announced length allocates nothing until the bytes arrive.
 func TestAnnouncedLengthsAllocateNothing(t *testing.T) {
 	b := append([]byte{4, 0x80, 0x01, 0x00, 0x00}, 1, 1, 0, 0, 0, 0x80, 0x00, 0xff, 0xff)
 	if got := testing.AllocsPerRun(100, func() {
@@ -230,7 +230,7 @@ func TestLargestFrames(t *testing.T) {
 	}
 }
 
-// A frame of which a part came is not at hand: a broker that waits for its rest first answers what came before.
+// Buffered is false for a partial frame, so a broker answers the earlier frames before it waits for the rest.
 func TestBufferedMeansAWholeFrame(t *testing.T) {
 	one := wire.Append(nil, samples[0].frame)
 	in, out := io.Pipe()

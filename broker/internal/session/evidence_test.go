@@ -21,7 +21,7 @@ var (
 
 func replicated(n uint32) wire.Evidence { return wire.Replicated(n, wire.Flushed) }
 
-// Stored is answered at the commit, and not before, with what a majority holds by then.
+// A request for Stored is answered at the commit and not before, with what a majority holds.
 func TestStoredIsReplicatedAtCommit(t *testing.T) {
 	d := newScriptedGroup(t, 3)
 	d.leads(5)
@@ -48,7 +48,7 @@ func TestStoredIsReplicatedAtCommit(t *testing.T) {
 	}
 }
 
-// The number is the one at the release: it may be more than was asked, and is what was counted then.
+// Replicas are counted when the response is sent, so the count may exceed the request.
 func TestReplicasAreCountedAtTheRelease(t *testing.T) {
 	d := newScriptedGroup(t, 5)
 	d.leads(5)
@@ -67,7 +67,7 @@ func TestReplicasAreCountedAtTheRelease(t *testing.T) {
 	}
 }
 
-// What is not reached in time ends below request, each message at its own time, with what it has then.
+// A request that is not reached by the message's own deadline ends below request, with the evidence at that time.
 func TestBelowRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newScriptedGroup(t, 3)
@@ -134,8 +134,8 @@ func TestRetryOfAMessageBelowRequest(t *testing.T) {
 	})
 }
 
-// A want is held against the offer on each axis, when the producer opens and for each message; what
-// is refused stores nothing.
+// Persistence and replicas are each checked against the offer, at the open and for each message. A refusal stores
+// nothing.
 func TestOfferByConfiguration(t *testing.T) {
 	for _, c := range []struct {
 		replicas   int
@@ -191,8 +191,8 @@ func TestOfferByConfiguration(t *testing.T) {
 	}
 }
 
-// Whatever is asked and whatever replicas do: one answer each, none but Accepted before the commit, the number is that
-// of replicas that hold the entry at that moment, and only what covers its want is evidence.
+// For any requests and any replica behaviour, each message gets one answer, and only Accepted precedes the commit. The
+// count is that of the replicas that hold the entry at that moment, and evidence always covers the request.
 func TestEvidenceIsWhatReplicasHold(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) { newEvidenceModel(t).run() })
 }
@@ -291,7 +291,7 @@ func (m *evidenceModel) publish() {
 	m.p.publish(list...)
 }
 
-// flush lets one replica catch up to somewhere, and commits what a majority has.
+// flush advances one replica by a random amount, and commits what a majority has.
 func (m *evidenceModel) flush() {
 	k := rapid.IntRange(0, len(m.flushed)-1).Draw(m.t, "replica")
 	m.flushed[k] = raftstore.Index(rapid.Uint64Range(uint64(m.flushed[k]), uint64(m.d.last())).Draw(m.t, "index"))
@@ -349,7 +349,7 @@ func (m *evidenceModel) check() {
 	}
 }
 
-// answered holds an answer against the replicas as they are now.
+// answered checks an answer against the current state of the replicas.
 func (m *evidenceModel) answered(seq uint64, e wire.Evidence, ok bool) {
 	want, open := m.wants[seq]
 	i := m.entry[seq]

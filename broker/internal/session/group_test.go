@@ -163,7 +163,7 @@ func (d *scriptedGroup) commit(i raftstore.Index) {
 	d.moved()
 }
 
-// held says how far n replicas hold everything, for n from 1 on, and commits nothing.
+// held sets the index that n replicas have flushed, for each n from 1. It commits nothing.
 func (d *scriptedGroup) held(list ...raftstore.Index) {
 	d.marks.Held = [raftstore.MaxVoters]raftstore.Index{}
 	copy(d.marks.Held[:], list)
@@ -219,7 +219,7 @@ func (p *testProducer) publish(list ...wire.Publish) {
 	p.propose(p.d.t.Context())
 }
 
-// answers are the frames since the last call.
+// answers returns the frames since the last call.
 func (p *testProducer) answers() (list []wire.Frame) {
 	p.d.t.Helper()
 	p.out.mu.Lock()

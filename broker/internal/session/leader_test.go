@@ -15,8 +15,8 @@ import (
 	"weida/raftstore"
 )
 
-// What has an entry when a leadership ends may be lost or not, unless it was committed; what has none was refused. A
-// producer with an id hears of neither: its stream ends, and it sends all of it to the new leader.
+// When a leader term ends, a message with an uncommitted entry is indeterminate, and one without an entry is refused. A
+// producer with an id gets neither answer: its stream ends, and it resends to the new leader.
 func TestLostLeadership(t *testing.T) {
 	for _, id := range []string{"", "p1"} {
 		d := newScriptedGroup(t, 3)
@@ -71,8 +71,8 @@ func TestLostLeadership(t *testing.T) {
 	}
 }
 
-// What was committed before the leadership ended is answered with evidence, also when it is applied after that; and
-// another leader's entry in the place of one that was lost is not taken for it.
+// An entry committed before the term ended is answered with evidence, even if it is applied later. Another leader's
+// entry at the index of a lost one is not mistaken for it.
 func TestCommittedBeforeTheLeadershipEnded(t *testing.T) {
 	d := newScriptedGroup(t, 3)
 	d.leads(5)
@@ -109,7 +109,7 @@ func TestCommittedBeforeTheLeadershipEnded(t *testing.T) {
 	}
 }
 
-// A leadership that is lost and won again between two looks is not the same one.
+// Losing and regaining leadership between two calls of Role starts a new LeaderTerm.
 func TestLeadershipAgain(t *testing.T) {
 	d := newScriptedGroup(t, 3)
 	d.leads(5)
@@ -135,8 +135,7 @@ func TestLeadershipAgain(t *testing.T) {
 	}
 }
 
-// A group that stops here, because its replica is given up or opened in another way, ends the leader term:
-// nobody waits for what it will not answer.
+// A group that stops, because its replica is removed or reopened, ends the leader term, so no stream waits for it.
 func TestGroupStops(t *testing.T) {
 	d := newScriptedGroup(t, 3)
 	d.leads(5)
@@ -166,7 +165,7 @@ func TestGroupStops(t *testing.T) {
 	}
 }
 
-// A queue whose replica here is closed is not deleted, unless the registry says so.
+// A queue whose replica closes counts as deleted only if the registry says so.
 func TestQueueIsGone(t *testing.T) {
 	d := newScriptedGroup(t, 3)
 	q := d.q
@@ -179,7 +178,7 @@ func TestQueueIsGone(t *testing.T) {
 	}
 }
 
-// A command that somebody waits for ends, too: as unknown if it has an entry, refused if not.
+// When a leader term ends, a waiting command is indeterminate if it has an entry, and refused otherwise.
 func TestCommandsWhenLeadershipEnds(t *testing.T) {
 	d := newScriptedGroup(t, 3)
 	d.leads(5)
@@ -207,8 +206,8 @@ func TestCommandsWhenLeadershipEnds(t *testing.T) {
 	}
 }
 
-// A settle that comes in the moment in which a leadership has ended here and nobody knows the next leader ends its
-// stream as one whose leadership moved, which the client makes again, and not as one that nobody can serve.
+// A settle that arrives after the term ended, before the next leader is known, ends its stream with LeaderChanged and
+// not with NoQuorum. The client then reopens the stream.
 func TestSettleDuringLeaderChange(t *testing.T) {
 	d := newScriptedGroup(t, 3)
 	d.leads(5)
@@ -232,7 +231,7 @@ func TestSettleDuringLeaderChange(t *testing.T) {
 	}
 }
 
-// commands are those that were proposed and have no entry.
+// commands returns the proposed commands that have no entry yet.
 func (d *scriptedGroup) commands() (list []queue.Command) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -254,8 +253,8 @@ func (d *scriptedGroup) put(term raftstore.Term, c queue.Command) {
 	d.commit(d.last())
 }
 
-// What the leader before had attached, or an owner before it, may come back; what does not is detached when its
-// time is up, and what ended with its stream is ended at once. A follower proposes nothing of this.
+// Consumers of the previous leader or owner may reattach within the grace, and are detached after it. Ephemeral
+// subscriptions end at once. A follower proposes none of this.
 func TestReattachGrace(t *testing.T) {
 	for _, back := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -321,8 +320,7 @@ func TestStepDownWithinTheGrace(t *testing.T) {
 	})
 }
 
-// A request waits for a leader no longer than it has to, and never for ever: it is served here, sent there, or told
-// that there is no quorum.
+// A request waits at most LeaderTimeout for a leader. It is then served, redirected, or refused with NoQuorum.
 func TestFindLeader(t *testing.T) {
 	find := func(d *scriptedGroup, name string) chan *wire.Error {
 		ch := make(chan *wire.Error, 1)
@@ -369,8 +367,7 @@ func TestFindLeader(t *testing.T) {
 	})
 }
 
-// What meets the beginning of an election is not done, and told who leads as soon as that is known: that nobody does at
-// that moment is no want of a quorum.
+// A request at the start of an election fails with the new leader's address once that is known, and not with NoQuorum.
 func TestRequestDuringElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newScriptedGroup(t, 3)
@@ -403,7 +400,7 @@ func TestRequestDuringElection(t *testing.T) {
 	})
 }
 
-// A message that meets the move of a leadership is not told that too few replicas reach each other.
+// A message that meets a leader change is refused with LeaderChanged, and not with NoQuorum.
 func TestPublishDuringLeaderChange(t *testing.T) {
 	d := newScriptedGroup(t, 3)
 	d.leads(5)
@@ -416,7 +413,7 @@ func TestPublishDuringLeaderChange(t *testing.T) {
 	}
 }
 
-// Whoever names a queue while a node learns that it was deleted, and made again, gets the new one.
+// A request that names a queue while the node learns of its deletion and recreation gets the new queue.
 func TestFindRecreatedQueue(t *testing.T) {
 	d := newScriptedGroup(t, 3)
 	d.leads(5)

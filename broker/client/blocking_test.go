@@ -13,8 +13,8 @@ import (
 	"weida/broker/wire"
 )
 
-// Bodies that nobody has come to yet do not take the connection's window from what else is on it.
-func TestUnreadBodiesHoldNothingUp(t *testing.T) {
+// Unread bodies do not use up the connection's flow-control window.
+func TestUnreadBodiesDoNotBlock(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // of a hang
 	defer cancel()
 	c := node(t)
@@ -39,7 +39,7 @@ func TestUnreadBodiesHoldNothingUp(t *testing.T) {
 	}
 }
 
-// Who has heard that a message was refused may send it again at once, though its done has not returned yet.
+// A refused message may be resent at once, even before its done callback has returned.
 func TestSentAgainWhileDoneRuns(t *testing.T) {
 	s := newScript(t)
 	p, b := s.identified(client.ProducerOptions{Window: 2}, 0, 1)
