@@ -8,6 +8,7 @@ import (
 
 	"weida/broker/admin"
 	"weida/broker/control"
+	"weida/broker/internal/registry"
 	"weida/broker/wire"
 	"weida/raftstore"
 )
@@ -17,15 +18,15 @@ func TestNodesAskEachOther(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, nil)
 	r.make("a", control.QueueSpec{})
-	asker, asked := &Node{}, r.node
+	asker, asked := &adminView{}, r.node
 	asker.askNode = func(ctx context.Context, to raftstore.NodeID, request []byte) ([]byte, error) {
 		if to != 2 {
 			return nil, errors.New("nobody is there")
 		}
-		return asked.answerNode(ctx, request)
+		return asked.view.serveNode(ctx, request)
 	}
 	for {
-		got, err := asker.ask(t.Context(), 2, nodeAsk{Op: "groups"})
+		got, err := asker.ask(t.Context(), 2, nodeRequest{Op: "groups"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -39,17 +40,17 @@ func TestNodesAskEachOther(t *testing.T) {
 		}
 	}
 	var no *wire.Error
-	_, err := asker.ask(t.Context(), 2, nodeAsk{Op: "transfer", Group: uint64(controlGroup), To: 3})
+	_, err := asker.ask(t.Context(), 2, nodeRequest{Op: "transfer", Group: uint64(registry.GroupID), To: 3})
 	if !errors.As(err, &no) || no.Code != wire.NoGroup {
 		t.Errorf("a transfer of what has no group: %v", err)
 	}
-	if _, err := asker.ask(t.Context(), 2, nodeAsk{Op: "slip"}); err == nil {
+	if _, err := asker.ask(t.Context(), 2, nodeRequest{Op: "slip"}); err == nil {
 		t.Error("something that no node answers was answered")
 	}
-	if _, err := asker.ask(t.Context(), 3, nodeAsk{Op: "groups"}); err == nil {
+	if _, err := asker.ask(t.Context(), 3, nodeRequest{Op: "groups"}); err == nil {
 		t.Error("nobody answered, and there is an answer")
 	}
-	if _, err := (&Node{}).ask(t.Context(), 2, nodeAsk{Op: "groups"}); err == nil {
+	if _, err := (&adminView{}).ask(t.Context(), 2, nodeRequest{Op: "groups"}); err == nil {
 		t.Error("a node that knows no other got an answer")
 	}
 	var _ admin.Node = asked

@@ -25,7 +25,7 @@ func (r *rig) haltInside(files *faultfs.FS, before, send func()) {
 	send()
 	<-write.Entered()
 	flush.Open()
-	r.until("the flush fails", func() bool { return r.node.flusher.Stats().Errors > 0 })
+	r.until("the flush fails", func() bool { return r.node.storage.flusher.Stats().Errors > 0 })
 	write.Open()
 }
 

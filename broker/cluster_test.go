@@ -335,7 +335,7 @@ func TestStrangerDoesNotJoin(t *testing.T) {
 	if err == nil {
 		t.Fatal("it came in", n.Close())
 	}
-	if !strings.Contains(err.Error(), "has not let this node in") {
+	if !strings.Contains(err.Error(), "has not let this node join") {
 		t.Error(err)
 	}
 }

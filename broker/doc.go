@@ -1,29 +1,32 @@
-// Package broker puts a node together: the data directory, the groups on it, the sessions of clients.
+// Package broker runs a node. It owns the node's configuration, wires its parts together, and shuts them down in order.
 //
-// # What it is for
+// A [Node] is one process with one data directory and one key pair. It serves queues over QUIC to the clients whose
+// keys it trusts. Its parts are:
 //
-// A Node is one process, one data directory, one key pair. It serves queues over QUIC to clients
-// whose key it trusts. Which queues there are stands in the registry, the state machine of the control log
-// (group 1); a reconciler makes, configures and removes their groups. A queue is served by its owner, or by the
-// leader of its group; whoever asks another node is sent there, or forwarded.
+//   - the store and the host (packages wal and raftstore), which run the logs;
+//   - the registry (internal/registry), the state machine of the control log, which lists the nodes and queues;
+//   - the cluster manager (internal/cluster), which joins the cluster and opens the replicas placed on this node;
+//   - one engine.Queue per open replica, which proposes commands and computes evidence;
+//   - the session server (internal/session), which serves clients, and redirects or forwards them to a queue's leader;
+//   - the admin API (package admin), which sees the node through adminView.
 //
-// # What it promises
+// # Guarantees
 //
-//   - An acknowledgement names the evidence that was achieved when it was sent, never what was asked, and is not sent
-//     before that covers what was asked. What the queue cannot offer is refused.
-//   - Every message that was read from a producer ends in exactly one of: evidence, refused (not stored),
-//     below request, indeterminate; the last also when the connection ends before the answer.
+//   - An acknowledgement names the evidence that was achieved when it was sent, never what was requested. It is not
+//     sent before the evidence covers the request. A request that the queue cannot offer is refused.
+//   - Every message that was read from a producer ends in exactly one of: evidence, refused (not stored), below
+//     request, indeterminate. A connection that ends before the answer also means indeterminate.
 //   - A settle is answered when it is committed, applied, and as durable as the queue is.
-//   - Nothing is done to a disk for a change of the registry that is not flushed.
-//   - Memory is bounded: per producer by its window, per queue by the group's inbox, per consumer by its
-//     unsettled messages; large bodies pass through in pieces.
+//   - A change of the registry has no effect on a disk before it is flushed.
+//   - Memory is bounded: per producer by its window, per queue by the group's inbox, and per consumer by its unsettled
+//     messages. Large bodies pass through in pieces.
 //
-// # Who may call what
+// # Concurrency
 //
-// Any goroutine. A queue's state is touched by its group's shard alone.
+// Any goroutine may call a Node. Only its group's shard changes a queue's state.
 //
-// # On failure
+// # Failures
 //
-// A client's error ends its stream with one typed frame. A group that turns read-only refuses its queue's
-// messages; other queues go on. When storage fails as a whole, Failed is closed and the process must end.
+// A client's error ends its stream with one error frame. When a group turns read-only, its queue refuses messages and
+// the other queues keep serving. When storage fails as a whole, Failed is closed and the process must exit.
 package broker

@@ -8,32 +8,18 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/engine"
+	"weida/broker/internal/cluster"
+	"weida/broker/internal/registry"
 	"weida/broker/internal/session"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
 )
 
-// The numbers of the broker profile that this package keeps. Those of other packages stand where they
-// are kept to; Limits is the table of all.
 const (
 	messageMaxDefault = 1 << 30
-
 	// windowBudget bounds what the stream windows of all clients hold beyond their minimum, in bytes.
 	windowBudget = 1 << 30
-
-	// leaderPatience is how long a request waits for a leader to be known.
-	leaderPatience = session.LeaderTimeout
-	// leaderAgain is how long a change waits to ask again who leads the control group, if nothing is heard of it.
-	leaderAgain = 250 * time.Millisecond
-	// joinTell is how often a node that joins says that it waits.
-	joinTell = 10 * time.Second
-	// changesUnderWay is how many changes of the registry wait for their entries at once; the others wait for them.
-	changesUnderWay = 64
-	// commitPatience is how long a change of the registry may take to be committed, before it is called indeterminate.
-	commitPatience = 10 * time.Second
-	// asideRest is how long after one replica of a queue the next one is set aside on the same node.
-	asideRest = 10 * time.Minute
 )
 
 // LimitRow is one number of the profile: its default and what happens beyond it.
@@ -89,14 +75,14 @@ func queueLimits() []LimitRow {
 			code(wire.InvalidResource) + ", two by name; the other nodes learn",
 		},
 		{"changes kept for watches", fmt.Sprint(control.HistoryMax), code(wire.WatchCompacted) + ": list again"},
-		{"changes of the registry on their way at once", fmt.Sprint(changesUnderWay), "the others wait for them"},
+		{"changes of the registry on their way at once", fmt.Sprint(registry.InFlightMax), "the others wait for them"},
 		{
-			"time for a change of the registry to be committed", commitPatience.String(),
+			"time for a change of the registry to be committed", registry.CommitTimeout.String(),
 			code(wire.MutationIndeterminate) + "; " + code(wire.NotCommitted) + " where the control group has no leader for " +
-				leaderPatience.String(),
+				registry.LeaderTimeout.String(),
 		},
 		{
-			"time for a queue's leader to be known", leaderPatience.String(),
+			"time for a queue's leader to be known", session.LeaderTimeout.String(),
 			code(wire.NoQuorum) + "; other queues are not affected",
 		},
 		{
@@ -171,7 +157,7 @@ func nodeLimits() []LimitRow {
 			"merged; the oldest frames are dropped, as if the network had lost them",
 		},
 		{
-			"replicas of one queue that a node gives up", "one in " + asideRest.String(),
+			"replicas of one queue that a node gives up", "one in " + cluster.SetAsideInterval.String(),
 			"the next one waits; the queue goes on with the others",
 		},
 		{

@@ -162,7 +162,7 @@ func TestMessageBytesBeyondTheNode(t *testing.T) {
 	if err != nil || result.Err == nil || result.Err.Field != "spec.limits.messageBytes" {
 		t.Errorf("%+v, %v", result, err)
 	}
-	if q, _ := r.node.registry.queue("demo"); q.Metadata.Generation != 1 {
+	if q, _ := r.node.cluster.Registry.Queue("demo"); q.Metadata.Generation != 1 {
 		t.Errorf("%+v", q.Metadata)
 	}
 }

@@ -3,64 +3,58 @@ package broker
 import (
 	"bytes"
 	"errors"
-	"log/slog"
 
 	"weida/broker/endpoint"
-	"weida/fsync"
-	"weida/segment"
+	"weida/broker/internal/datadir"
 )
 
-// The files of a node's key pair. No peer can give a key back, and with a new one the node would be another: so there
-// is a spare, which holds the bytes of the key's file, a zero, those of the certificate's, and the digest of all that.
+// The files of a node's key pair. No peer can restore a key, and with a new key the node would be a different node, so
+// it keeps a spare. The spare holds the key file, a zero byte, the certificate file, and the digest of all that.
 const (
 	keyFile      = "node.key"
 	certFile     = "node.crt"
 	spareKeyFile = "node.spare"
 )
 
-// nodeKey reads the key pair in a data directory, or makes it. One that is lost or does not fit together is put back
-// from the spare; another one that is sound is an operator's choice, and the spare follows it.
-func nodeKey(files fsync.FS, dir string, log *slog.Logger) (*endpoint.Identity, error) {
-	spare, err := readSmall(files, dir, spareKeyFile)
+// nodeKey reads or creates the key pair in a data directory. A lost or mismatched pair is restored from the spare. A
+// different sound pair is the operator's choice, and replaces the spare.
+func nodeKey(dir datadir.Dir) (*endpoint.Identity, error) {
+	spare, err := dir.Read(spareKeyFile)
 	if err != nil {
 		return nil, err
 	}
-	n := len(spare) - len(segment.Digest{})
-	switch {
-	case spare == nil:
-	case n > 0 && segment.DigestOf(spare[:n]) == segment.Digest(spare[n:]):
-		err = restoreKey(files, dir, spare[:n], log)
-	default:
-		err = keepDamaged(files, dir, spareKeyFile, spare, log, "it is written anew from "+keyFile)
+	if pair, ok := datadir.Unseal(spare); ok {
+		err = restoreKey(dir, pair)
+	} else if spare != nil {
+		err = dir.KeepDamaged(spareKeyFile, spare, "it is written again from "+keyFile)
 	}
 	if err != nil {
 		return nil, err
 	}
-	id, err := endpoint.LoadOrCreateIdentity(files, dir, "node")
+	id, err := endpoint.LoadOrCreateIdentity(dir.FS, dir.Path, "node")
 	if err != nil {
 		return nil, err
 	}
-	key, cert, err := readKeyPair(files, dir)
+	key, cert, err := readKeyPair(dir)
 	if err != nil {
 		return nil, err
 	}
-	now := append(append(key, 0), cert...)
-	digest := segment.DigestOf(now)
-	if now = append(now, digest[:]...); bytes.Equal(now, spare) {
+	current := datadir.Seal(append(append(key, 0), cert...))
+	if bytes.Equal(current, spare) {
 		return id, nil
 	}
-	return id, fsync.WriteFileAtomic(files, dir, spareKeyFile, now)
+	return id, dir.Write(spareKeyFile, current)
 }
 
-func readKeyPair(files fsync.FS, dir string) (key, cert []byte, err error) {
-	key, keyErr := readSmall(files, dir, keyFile)
-	cert, err = readSmall(files, dir, certFile)
+func readKeyPair(dir datadir.Dir) (key, cert []byte, err error) {
+	key, keyErr := dir.Read(keyFile)
+	cert, err = dir.Read(certFile)
 	return key, cert, errors.Join(keyErr, err)
 }
 
-// restoreKey puts back what is not as in the spare, unless both files were replaced and there is a key among them.
-func restoreKey(files fsync.FS, dir string, spare []byte, log *slog.Logger) error {
-	key, cert, err := readKeyPair(files, dir)
+// restoreKey restores the files that differ from the spare, unless both were replaced and the new key is valid.
+func restoreKey(dir datadir.Dir, spare []byte) error {
+	key, cert, err := readKeyPair(dir)
 	if err != nil {
 		return err
 	}
@@ -69,14 +63,14 @@ func restoreKey(files fsync.FS, dir string, spare []byte, log *slog.Logger) erro
 	if _, err := endpoint.ParseKey(key); err == nil && replaced {
 		return nil
 	}
-	put := func(name string, is, was []byte) error {
-		if bytes.Equal(is, was) {
+	restore := func(name string, have, want []byte) error {
+		if bytes.Equal(have, want) {
 			return nil
 		}
-		if err := keepDamaged(files, dir, name, is, log, "it is put back from "+spareKeyFile); err != nil {
+		if err := dir.KeepDamaged(name, have, "it is restored from "+spareKeyFile); err != nil {
 			return err
 		}
-		return fsync.WriteFileAtomic(files, dir, name, was)
+		return dir.Write(name, want)
 	}
-	return errors.Join(put(keyFile, key, oldKey), put(certFile, cert, oldCert))
+	return errors.Join(restore(keyFile, key, oldKey), restore(certFile, cert, oldCert))
 }

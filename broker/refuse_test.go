@@ -205,11 +205,11 @@ func TestNoRoomForAStart(t *testing.T) {
 		files.SetFull(true)
 		before := content()
 		n, err := Open(r.config)
-		var full *NoRoomError
+		var full *NoSpaceError
 		if n != nil || !errors.As(err, &full) || !errors.Is(err, fsync.ErrDiskFull) {
 			t.Fatalf("%v", err)
 		}
-		for _, want := range []string{"incarnation", "0 of ", "free 1 MiB", "128 KiB for each queue", "as it was"} {
+		for _, want := range []string{"incarnation", "0 of ", "free 1 MiB", "128 KiB for each queue", "data is unchanged"} {
 			if !strings.Contains(err.Error(), want) {
 				t.Errorf("it does not say %q: %v", want, err)
 			}
@@ -277,7 +277,7 @@ func TestGroupIsGone(t *testing.T) {
 	if f := frame[*wire.ErrorFrame](l); f.Code != wire.NotReady {
 		t.Errorf("%+v", f)
 	}
-	err := r.node.registry.await(r.ctx, func(s *control.State) bool {
+	err := r.node.cluster.Registry.Await(r.ctx, func(s *control.State) bool {
 		q, _ := s.Queue("demo")
 		return q.Status.Phase == control.Degraded && strings.Contains(q.Status.Conditions[0].Message, "restore it")
 	})

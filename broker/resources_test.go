@@ -15,6 +15,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/broker/internal/registry"
 	"weida/broker/wire"
 )
 
@@ -39,7 +40,7 @@ func remove(name string, drain time.Duration) control.Mutation {
 // gone waits until the queue's record is away.
 func (r *rig) gone(name string) {
 	r.t.Helper()
-	err := r.node.registry.await(r.ctx, func(s *control.State) bool { _, ok := s.Queue(name); return !ok })
+	err := r.node.cluster.Registry.Await(r.ctx, func(s *control.State) bool { _, ok := s.Queue(name); return !ok })
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -64,10 +65,10 @@ func TestNothingIsDeclared(t *testing.T) {
 func TestRegistrySurvives(t *testing.T) {
 	r := newRig(t, nil)
 	r.producer(wire.Stored(wire.Flushed)).put(1, "x")
-	before, _ := r.node.registry.queue("demo")
+	before, _ := r.node.cluster.Registry.Queue("demo")
 	r.close()
 	r.open()
-	after, ok := r.node.registry.queue("demo")
+	after, ok := r.node.cluster.Registry.Queue("demo")
 	if !ok || after.Metadata != before.Metadata || after.Status.Phase != control.Ready {
 		t.Errorf("%+v, was %+v", after, before)
 	}
@@ -98,7 +99,7 @@ func TestDeleteAndMakeAgain(t *testing.T) {
 	c := r.consumer("s", 1)
 	d := c.get(0, 1, "old")
 	dir := r.groupDir("demo")
-	old, _ := r.node.registry.queue("demo")
+	old, _ := r.node.cluster.Registry.Queue("demo")
 	r.change(remove("demo", time.Hour))
 	p.say(3, 3, "late")
 	p.refused(3, wire.QueueClosing)
@@ -125,7 +126,7 @@ func TestDeleteAndMakeAgain(t *testing.T) {
 	r.open()
 	r.line(r.dial(), &wire.OpenConsumer{Queue: "demo"}).end(wire.UnknownQueue)
 	r.make("demo", control.QueueSpec{})
-	if made, _ := r.node.registry.queue("demo"); made.Metadata.UID <= old.Metadata.UID || made.Metadata.Generation != 1 {
+	if made, _ := r.node.cluster.Registry.Queue("demo"); made.Metadata.UID <= old.Metadata.UID || made.Metadata.Generation != 1 {
 		t.Errorf("%+v after %+v", made.Metadata, old.Metadata)
 	}
 	p = r.named("p")
@@ -144,7 +145,7 @@ func TestDeletionGoesOn(t *testing.T) {
 	r.change(remove("demo", time.Hour))
 	r.close()
 	r.open()
-	q, ok := r.node.registry.queue("demo")
+	q, ok := r.node.cluster.Registry.Queue("demo")
 	if !ok || q.Status.Phase != control.Deleting && q.Metadata.DeletionTimestamp == 0 {
 		t.Fatalf("%+v", q)
 	}
@@ -164,8 +165,8 @@ func TestManyQueues(t *testing.T) {
 		})
 	}
 	seen := make(map[uint64]bool)
-	for _, q := range r.node.registry.queues() {
-		if seen[q.Metadata.UID] || q.Metadata.UID <= uint64(controlGroup) {
+	for _, q := range r.node.cluster.Registry.Queues() {
+		if seen[q.Metadata.UID] || q.Metadata.UID <= uint64(registry.GroupID) {
 			t.Fatalf("uid %d twice, or of the control log", q.Metadata.UID)
 		}
 		seen[q.Metadata.UID] = true
@@ -179,7 +180,7 @@ func TestManyQueues(t *testing.T) {
 	for i := range n {
 		r.gone(fmt.Sprintf("q/%d", i))
 	}
-	if left := r.node.registry.queues(); len(left) != 2 {
+	if left := r.node.cluster.Registry.Queues(); len(left) != 2 {
 		t.Errorf("%d queues are left", len(left))
 	}
 }
@@ -270,7 +271,7 @@ func TestReadyMeansServed(t *testing.T) {
 		r.change(control.Mutation{
 			Verb: control.Create, Kind: control.KindQueue, Name: name, Queue: &control.QueueSpec{},
 		})
-		err := r.node.registry.await(r.ctx, func(s *control.State) bool {
+		err := r.node.cluster.Registry.Await(r.ctx, func(s *control.State) bool {
 			q, _ := s.Queue(name)
 			return q.Status.Phase == control.Ready
 		})

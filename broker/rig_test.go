@@ -13,6 +13,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/broker/engine"
 	"weida/broker/wire"
 	"weida/fsync"
 	"weida/segment"
@@ -81,6 +82,9 @@ func (r *rig) make(name string, spec control.QueueSpec) {
 		r.t.Fatal(err)
 	}
 }
+
+// lookup returns the node's open queue with a name, or nil.
+func (n *Node) lookup(name string) *engine.Queue { return n.cluster.Queues.Lookup(name) }
 
 // groupDir is where a queue lies.
 func (r *rig) groupDir(name string) string {

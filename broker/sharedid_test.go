@@ -20,7 +20,7 @@ func atEachVersion(t *testing.T, test func(t *testing.T, r *rig, version uint32)
 	for version := uint32(1); version <= engine.ClaimsVersion; version++ {
 		t.Run(fmt.Sprint("version ", version), func(t *testing.T) {
 			r := newRig(t, func(c *Config) { c.versionLimit = version })
-			r.until("the version is in effect", func() bool { return r.node.clusterVersion() == version })
+			r.until("the version is in effect", func() bool { return r.node.cluster.Version() == version })
 			test(t, r, version)
 		})
 	}

@@ -16,6 +16,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/engine"
+	"weida/broker/internal/cluster"
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
@@ -122,7 +123,7 @@ func (tr *trio) sit(dir string, id *endpoint.Identity, trust *endpoint.Trust) {
 // newQueue is a queue that no reconciler watches.
 func newQueue(name string, id raftstore.GroupID, spec control.QueueSpec) *engine.Queue {
 	return engine.New(engine.Options{
-		Name: name, ID: id, Spec: spec, Log: slog.New(slog.DiscardHandler), Clock: systemClock{}, Changed: func(uint64) {},
+		Name: name, ID: id, Spec: spec, Log: slog.New(slog.DiscardHandler), Clock: cluster.SystemClock{}, Changed: func(uint64) {},
 	})
 }
 
@@ -141,9 +142,7 @@ func (tr *trio) open(i int) {
 		tr.t.Fatal(err)
 	}
 	s.q.SetReady()
-	s.node.queuesMu.Lock()
-	s.node.queues["far"] = s.q
-	s.node.queuesMu.Unlock()
+	s.node.cluster.Queues.Put(s.q)
 }
 
 func (tr *trio) close() {

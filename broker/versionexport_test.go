@@ -4,4 +4,4 @@ package broker
 func SupportVersion(c *Config, version uint32) { c.versionLimit = version }
 
 // ClusterVersionOf is a node's clusterVersion.
-func ClusterVersionOf(n *Node) uint32 { return n.clusterVersion() }
+func ClusterVersionOf(n *Node) uint32 { return n.cluster.Version() }

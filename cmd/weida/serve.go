@@ -98,7 +98,7 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 	if errors.As(err, &displaced) {
 		return &exitError{statusDisplaced, err}
 	}
-	var full *broker.NoRoomError
+	var full *broker.NoSpaceError
 	if errors.As(err, &full) {
 		return &exitError{statusStorage, err}
 	}

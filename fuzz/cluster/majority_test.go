@@ -119,7 +119,7 @@ func (r *rig) refusals() {
 			switch {
 			case err != nil:
 				r.t.Errorf("%s %s: %v", q.method, q.path, err)
-			case a.Code != wire.NotCommitted || !strings.Contains(a.Message, "a majority of its members is not there"):
+			case a.Code != wire.NotCommitted || !strings.Contains(a.Message, "a majority of its members is unavailable"):
 				r.t.Errorf("%s %s without control quorum: status %d, %s", q.method, q.path, a.Status, a.Body)
 			}
 		})

@@ -1,4 +1,4 @@
-package broker
+package cluster
 
 import (
 	"bytes"
@@ -9,23 +9,29 @@ import (
 	"sync"
 	"testing"
 
+	"weida/broker/internal/datadir"
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/raftstore"
 )
 
-// The file names what was begun, across starts; what is over leaves it with the next write; one that is damaged or cut
-// anywhere makes whatever could have been in it count as begun, and nothing that comes later, and is kept.
+func loadBegun(t *testing.T, files fsync.FS, dir string) *begunSet {
+	t.Helper()
+	b := new(begunSet)
+	if err := b.load(datadir.Dir{FS: files, Path: dir, Log: slog.New(slog.DiscardHandler)}); err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+// The file lists replicas across starts, and the next write drops obsolete ones. If it is damaged or cut, every replica
+// that it could have listed counts as listed, no later one does, and a copy is kept.
 func TestBegunFile(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, begunFile)
 	open := func() *begunSet {
 		t.Helper()
-		b, err := readBegun(fsync.OS(), dir, slog.New(slog.DiscardHandler))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return b
+		return loadBegun(t, fsync.OS(), dir)
 	}
 	never := func(uint64, uint64) bool { return false }
 	b := open()
@@ -83,10 +89,7 @@ func TestBegunFile(t *testing.T) {
 func TestBegunFails(t *testing.T) {
 	dir := t.TempDir()
 	files := faultfs.New(fsync.OS())
-	b, err := readBegun(files, dir, slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
+	b := loadBegun(t, files, dir)
 	never := func(uint64, uint64) bool { return false }
 	files.SetFull(true)
 	if err := b.add(1, 10, never); !errors.Is(err, fsync.ErrDiskFull) {

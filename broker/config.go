@@ -1,0 +1,141 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"weida/broker/admin"
+	"weida/broker/control"
+	"weida/broker/endpoint"
+	"weida/fsync"
+	"weida/raftstore"
+)
+
+// Config says how a node runs. Dir, Listen and Trust are required.
+type Config struct {
+	// Dir is the data directory. It is created if it is absent; its parent must exist.
+	Dir string
+	// Listen is the UDP address; port 0 takes a free one.
+	Listen string
+	// Identity is the node's key pair. If it is nil, one is kept in the data directory (node.key, node.crt).
+	Identity *endpoint.Identity
+	// Trust lists the keys that may connect, and their roles.
+	Trust *endpoint.Trust
+	// Name is the node's name for people. Its key identifies it.
+	Name string
+	// Admin is the TCP address of the admin API, on the loopback interface. Port 0 takes a free one; "" disables it.
+	Admin string
+	// Version is what the admin API reports as the node's version.
+	Version admin.Version
+	// Profile makes the admin API serve profiles.
+	Profile bool
+	// MessageMax is the largest message in bytes; 1 GiB if zero.
+	MessageMax int64
+	// HurryLargeBodies moves large bodies at full speed. By default they pause while small messages are being written.
+	HurryLargeBodies bool
+	// Seeds are the nodes that found the cluster: one, or at least three. Every node has the same list. Without seeds
+	// this node is a cluster of its own.
+	Seeds []control.Seed
+	// Consensus holds the settings of replicated groups.
+	Consensus Consensus
+	// Number is the number that the cluster assigned to this node when it was added. Seeds need none.
+	Number raftstore.NodeID
+	// Wait ends Open's wait for the cluster to let this node join; nil waits for ever.
+	Wait context.Context
+	// Advertise is the host:port at which others reach this node; Listen if empty. A seed uses its entry in Seeds.
+	Advertise string
+	// Connectors is the directory for the files of file connectors; "" runs no connectors on this node.
+	Connectors string
+	// ScrubBytes limits how many stored bytes are read again per second to find damage; 8 MiB if zero. A negative value
+	// turns scrubbing off.
+	ScrubBytes int64
+	// ScrubEvery is the least time between the starts of two scrub passes. If it is zero, it is 300 times the duration
+	// of a pass, but between half a minute and a day.
+	ScrubEvery time.Duration
+	// Keep names the process's own files in the data directory, which the store must leave alone.
+	Keep []string
+	// Log receives what an operator should know; nil is silent. Its handler is called from a background goroutine and
+	// may block: up to 8,192 records wait, and further ones are dropped and counted. Open and Close wait up to two
+	// seconds for the records so far.
+	Log *slog.Logger
+
+	// Tests set these. Zero values select the defaults.
+	files        fsync.FS
+	router       Router        // for a node without seeds
+	absent       time.Duration // the reconciler's timeout
+	segmentBytes int64         // the size at which a segment is rolled
+	versionLimit uint32        // the highest cluster version that the node supports
+}
+
+// setDefaults fills in the values that are not set, and checks the consensus settings.
+func (c *Config) setDefaults() (err error) {
+	if c.files == nil {
+		c.files = fsync.OS()
+	}
+	if c.router == nil {
+		c.router = alone{}
+	}
+	if c.Wait == nil {
+		c.Wait = context.Background()
+	}
+	c.MessageMax = cmp.Or(c.MessageMax, messageMaxDefault)
+	c.versionLimit = cmp.Or(c.versionLimit, control.MaxClusterVersion)
+	c.Consensus, err = c.Consensus.withDefaults()
+	return err
+}
+
+// alone is the Router of a node that knows no other.
+type alone struct{}
+
+func (alone) Node(raftstore.NodeID) (NodeAddress, bool) { return NodeAddress{}, false }
+func (alone) Queue(string) (NodeAddress, bool)          { return NodeAddress{}, false }
+func (alone) Member(endpoint.Fingerprint) bool          { return false }
+
+// Consensus holds the settings of replicated groups. They apply to all groups of a node, and must be the same on every
+// node of a cluster. Zero values take the defaults.
+type Consensus struct {
+	// Election is the election timeout: a replica that hears nothing from its leader for this long, or up to twice as
+	// long, starts an election. It is 1.5 s if zero, and may be from three heartbeats to a minute, in steps of 100 ms.
+	Election time.Duration
+	// Heartbeat is the longest time between two messages of a leader; 200 ms if zero, in steps of 100 ms.
+	Heartbeat time.Duration
+	// Streams bounds the exchanges in flight to another node, and from it; 1024 if zero, from 16 to 65,536. Beyond it
+	// frames are merged and the oldest are dropped, as if the network had lost them.
+	Streams int
+}
+
+const (
+	tickTime    = raftstore.TickEvery
+	electionMax = time.Minute
+	streamsLow  = 16
+	streamsHigh = 1 << 16
+)
+
+// withDefaults fills in the values that are not set, and refuses invalid ones.
+func (c Consensus) withDefaults() (Consensus, error) {
+	c.Election = cmp.Or(c.Election, raftstore.ElectionTicksDefault*tickTime)
+	c.Heartbeat = cmp.Or(c.Heartbeat, raftstore.HeartbeatTicksDefault*tickTime)
+	c.Streams = cmp.Or(c.Streams, endpoint.RaftStreamsDefault)
+	refuse := func(format string, args ...any) (Consensus, error) {
+		return c, fmt.Errorf("consensus: "+format+"; nothing was started or changed", args...)
+	}
+	for _, d := range []time.Duration{c.Election, c.Heartbeat} {
+		if d <= 0 || d%tickTime != 0 {
+			return refuse("%v is not a multiple of %v, the length of a tick", d, tickTime)
+		}
+	}
+	switch {
+	case c.Election < 3*c.Heartbeat:
+		return refuse("an election timeout of %v is too short for a heartbeat every %v: one late heartbeat would start "+
+			"an election; allow three heartbeats or more", c.Election, c.Heartbeat)
+	case c.Election > electionMax:
+		return refuse("an election timeout of %v would leave queues without a leader for that long; use at most %v",
+			c.Election, electionMax)
+	case c.Streams < streamsLow || c.Streams > streamsHigh:
+		return refuse("%d streams is out of range; use from %d to %d", c.Streams, streamsLow, streamsHigh)
+	}
+	return c, nil
+}

@@ -1,0 +1,344 @@
+// Package cluster owns a node's membership of its cluster and the replicas that are placed on the node.
+//
+// [Manager] builds the parts and connects them:
+//
+//   - [Peers] keeps the links to the other nodes, and makes calls over them.
+//   - joiner opens the control log. It asks the cluster for a replica of it first, if the node has no sound one.
+//   - membership and displacement notice that the node was removed, or that another process has taken its place.
+//   - [Replicas] opens, closes, sets aside and destroys the replicas of queues. [Queues] lists the open ones.
+//   - reconcilerRuntime and connectorRuntime carry out the decisions of the reconciler in package control.
+//   - versionKeeper raises the cluster version.
+//
+// A node without seeds is a cluster of its own. It has no Peers, and owns the control log without Raft.
+package cluster
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/endpoint"
+	"weida/broker/engine"
+	"weida/broker/internal/datadir"
+	"weida/broker/internal/registry"
+	"weida/broker/peer"
+	"weida/broker/wire"
+	"weida/raftstore"
+	"weida/wal"
+)
+
+// Files returns the names of the files that this package keeps in the data directory.
+func Files() []string { return []string{joinedFile, begunFile, versionFile, divergedFile} }
+
+// Config is what a Manager needs from its node. See broker.Config for the fields of the same name.
+type Config struct {
+	Dir   datadir.Dir
+	Store *wal.Store
+	Key   endpoint.Fingerprint
+	Name  string
+
+	Seeds       []control.Seed
+	Number      raftstore.NodeID
+	Address     string // advertised to the other nodes, unless the seeds give one
+	Admin       string // likewise
+	RaftStreams int
+	MaxVersion  uint32 // the highest cluster version that this node supports
+	Connectors  string
+	// AbsentTimeout replaces the reconciler's default timeout if it is not zero.
+	AbsentTimeout time.Duration
+
+	// Listen opens the node's UDP port, or returns it if it is open.
+	Listen func() (*endpoint.Listener, error)
+	// Client returns the options with which a connector dials this node; false until the node listens.
+	Client func() (client.Options, bool)
+	// ServeAdmin answers another node's Peers.Ask.
+	ServeAdmin func(ctx context.Context, request []byte) ([]byte, error)
+}
+
+// Manager is a node's part in its cluster. Its methods are called in this order: New, Configure, Open, Start, Stop,
+// Close. The others may be called from any goroutine after Open.
+type Manager struct {
+	Registry *registry.Registry
+	Queues   *Queues
+	Replicas *Replicas
+	Peers    *Peers // nil without seeds
+
+	c          Config
+	self       *self
+	tasks      *tasks
+	versions   versionKeeper
+	membership membership
+	displaced  displacement
+	relinking  sync.Mutex // serialises the updates of Peers
+}
+
+// New reads the node's files and finds its place among the seeds. It starts nothing.
+func New(c Config) (_ *Manager, err error) {
+	m := &Manager{Registry: registry.New(c.Dir.Log), Queues: new(Queues), c: c, self: newSelf(&c), tasks: newTasks()}
+	m.displaced = displacement{log: c.Dir.Log, done: make(chan struct{}), closeLinks: m.Close}
+	m.versions = versionKeeper{dir: c.Dir, registry: m.Registry, max: c.MaxVersion}
+	if len(c.Seeds) > 0 {
+		if m.Peers, err = newPeers(&c, m.Registry, m.linkEvent, m.versions.required); err != nil {
+			return nil, err
+		}
+		m.versions.peers, m.membership.self = m.Peers, m.Peers.number
+		m.Registry.Connect(m.Peers.forward, m.observe)
+	}
+	m.Replicas = &Replicas{
+		self: m.self, dir: c.Dir, store: c.Store, registry: m.Registry, queues: m.Queues, alone: m.Peers == nil,
+	}
+	if err := errors.Join(m.Replicas.load(), m.versions.load()); err != nil {
+		m.Close()
+		return nil, err
+	}
+	return m, nil
+}
+
+// Configure sets the host's options that depend on the cluster.
+func (m *Manager) Configure(o *raftstore.HostOptions) {
+	o.Retired = func(g raftstore.GroupID) (retired bool) {
+		m.Registry.Read(func(s *control.State) { retired = s.GroupRetired(uint64(g)) })
+		return retired
+	}
+	if m.Peers != nil {
+		o.Node, o.Transport = m.Peers.number, m.Peers.links
+	}
+}
+
+// Open opens the control log and the queues. If the node has to join its cluster first, ctx ends the wait.
+func (m *Manager) Open(ctx context.Context, host *raftstore.Host) error {
+	m.Replicas.host = host
+	o := m.reconcilerOptions()
+	if m.Peers == nil {
+		if err := m.openOwnedControl(host); err != nil {
+			return err
+		}
+	} else {
+		j := joiner{
+			self: m.self, dir: m.c.Dir, store: m.c.Store, host: host, registry: m.Registry, peers: m.Peers,
+			damage: &m.Replicas.damage, displaced: &m.displaced, listen: m.c.Listen,
+		}
+		if err := j.open(ctx); err != nil {
+			return err
+		}
+		m.Peers.serving.Store(true)
+		o.Founded, o.Address, o.Admin = true, m.Peers.address, m.Peers.admin
+	}
+	m.Replicas.openAll()
+	m.Registry.SetReconciler(control.NewReconciler(&reconcilerRuntime{
+		self: m.self, host: host, registry: m.Registry, peers: m.Peers, queues: m.Queues, replicas: m.Replicas,
+		tasks: m.tasks, jobs: jobRunner{tasks: m.tasks, done: m.Registry.Wake}, destroyed: make(map[uint64]uint64),
+	}, o))
+	return nil
+}
+
+// openOwnedControl opens the control log of a node without seeds.
+func (m *Manager) openOwnedControl(host *raftstore.Host) error {
+	missing, err := controlMissing(m.c.Store, m.c.Dir, false)
+	if err != nil || missing != nil {
+		return errors.Join(missing, err)
+	}
+	if _, err := host.OpenOwner(registry.GroupID, m.Registry, raftstore.OwnerOptions{Create: true}); err != nil {
+		return fmt.Errorf("control log: %w", err)
+	}
+	return m.Registry.Init(context.Background(), m.c.MaxVersion)
+}
+
+func (m *Manager) reconcilerOptions() control.Options {
+	s := m.self
+	o := control.Options{
+		Node: s.fingerprint, Name: s.name, Disk: s.disk, Incarnation: s.id.Incarnation, Nonce: s.nonce,
+		Patience: m.c.AbsentTimeout.Milliseconds(),
+		LeaderStays: func(queue, node string) {
+			m.c.Dir.Log.Warn("leadership stays on a drained node because the other replicas' nodes are drained too",
+				"queue", queue, "leader", node)
+		},
+		Follows: func(incarnation uint64, nonce string) bool {
+			return s.follows(&control.NodeStatus{Disk: s.disk, Incarnation: incarnation, Nonce: nonce})
+		},
+	}
+	if m.c.Connectors != "" {
+		o.Connectors = &connectorRuntime{
+			dir: m.c.Connectors, files: m.c.Dir.FS, log: m.c.Dir.Log, client: m.c.Client, registry: m.Registry,
+			tasks: m.tasks, running: make(map[uint64]*runningConnector),
+		}
+	}
+	return o
+}
+
+// Start starts the links and the background work. A node without seeds raises its cluster version before it returns.
+func (m *Manager) Start(l *endpoint.Listener) {
+	m.versions.start(m.tasks)
+	if m.Peers != nil {
+		m.Peers.start(l, m.Replicas.host)
+		m.tasks.run(m.bootstrap)
+	}
+	m.tasks.run(m.Registry.Reconcile)
+}
+
+// Stop ends the background work and waits for it. The links stay up.
+func (m *Manager) Stop() { m.tasks.stop() }
+
+// Close ends the links, which then no longer call the host. It may be called more than once.
+func (m *Manager) Close() {
+	if m.Peers != nil {
+		m.Peers.links.Close()
+	}
+}
+
+// bootstrap writes the seeds into the registry of a new cluster, if this node is the first to lead.
+func (m *Manager) bootstrap(ctx context.Context) {
+	for {
+		changed := m.Registry.Changed()
+		l, turnover := m.Registry.Leadership()
+		if len(m.Registry.Nodes()) > 0 {
+			return
+		}
+		if l.Leads {
+			res, err := m.Registry.Propose(ctx, m.Peers.birth.Command(time.Now().UnixMilli()))
+			switch {
+			case err != nil:
+				m.c.Dir.Log.Warn("the cluster is not bootstrapped yet", "err", err)
+			case res.Err != nil && res.Err.Reason != control.Exists:
+				m.c.Dir.Log.Error("the cluster cannot be bootstrapped", "err", res.Err)
+			}
+		}
+		select {
+		case <-turnover:
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// observe follows the nodes of the registry. The registry is locked, and a link that ends calls back into it, so the
+// links are updated on another goroutine.
+func (m *Manager) observe(s *control.State) {
+	number := m.Peers.number
+	if n, ok := s.NodeOf(uint64(number)); ok && !m.self.follows(&n.Status) {
+		m.displaced.set(&peer.DisplacedError{Incarnation: m.self.id.Incarnation, Known: n.Status.Incarnation})
+	} else if !ok && len(s.Nodes()) > 0 && s.Version() >= uint64(number) {
+		// A node's number is the index of the entry that added it, and is never reused.
+		m.displaced.set(&RemovedError{Number: number})
+	}
+	if !m.membership.update(s.Nodes()) {
+		return
+	}
+	m.tasks.run(func(context.Context) {
+		m.relinking.Lock()
+		defer m.relinking.Unlock()
+		if err := m.Peers.setNodes(m.membership.latest()); err != nil {
+			m.c.Dir.Log.Error("cannot link to the nodes of the registry", "err", err)
+		}
+	})
+}
+
+func (m *Manager) linkEvent(e peer.Event) {
+	if by, ok := peer.DisownedBy(e.Err); ok {
+		if m.membership.rejectedBy(by) {
+			m.displaced.set(&RemovedError{Number: m.Peers.number})
+		}
+	} else if e.Kind == peer.Up {
+		m.membership.acceptedBy(e.Node)
+	}
+	log := m.c.Dir.Log.With("node", uint64(e.Node))
+	switch e.Kind {
+	case peer.Up:
+		log.Info("link up")
+	case peer.Displaced:
+		m.displaced.set(e.Err)
+	default:
+		log.Warn("link "+e.Kind.String(), WithErr(e.Err)...)
+	}
+	go m.Registry.WakeAll() // the caller may hold the registry's lock
+}
+
+// Local implements session.Queues.
+func (m *Manager) Local(name string) (*engine.Queue, *wire.Error) {
+	if q := m.Queues.Lookup(name); q != nil && q.Ready() {
+		return q, nil
+	}
+	detail := fmt.Sprintf("The name was %.80q", name)
+	k, ok := m.Registry.Queue(name)
+	if !ok {
+		return nil, &wire.Error{Code: wire.UnknownQueue, Detail: detail}
+	}
+	if q := m.Queues.Of(&k); q != nil && markReady(q, &k) {
+		return q, nil
+	}
+	for _, condition := range k.Status.Conditions {
+		detail = condition.Message
+	}
+	return nil, &wire.Error{Code: wire.NotReady, Detail: detail}
+}
+
+// AwaitQueue waits until a queue's spec is in effect and its replica on this node, if it has one, is ready.
+func (m *Manager) AwaitQueue(ctx context.Context, name string) error {
+	return m.Registry.Await(ctx, func(s *control.State) bool {
+		k, ok := s.Queue(name)
+		if !ok || k.Status.ObservedGeneration != k.Metadata.Generation {
+			return false
+		}
+		q := m.Queues.Of(&k)
+		return m.self.replica(&k) == nil || q != nil && (markReady(q, &k) || q.Ready())
+	})
+}
+
+// Opening implements session.Queues. A client waits for a replica that is about to open, because the other nodes would
+// redirect it back here.
+func (m *Manager) Opening(name string) <-chan struct{} {
+	if m.Peers == nil {
+		return nil
+	}
+	changed := m.Registry.Changed()
+	k, ok := m.Registry.Queue(name)
+	if !ok || k.Metadata.DeletionTimestamp != 0 || m.self.replica(&k) == nil || m.Replicas.Diverged(&k) != nil {
+		return nil
+	}
+	return changed
+}
+
+// Current implements session.Queues.
+func (m *Manager) Current(name string) (raftstore.GroupID, bool) {
+	k, ok := m.Registry.Queue(name)
+	return raftstore.GroupID(k.Metadata.UID), ok && k.Metadata.DeletionTimestamp == 0
+}
+
+// CatchUp implements session.Queues.
+func (m *Manager) CatchUp(ctx context.Context) bool { return m.Peers == nil || m.Peers.catchUp(ctx) }
+
+// Version returns the cluster version: 1 until every member is known to support 2. It never decreases, even across a
+// restart. It takes no lock.
+//
+// Use it to decide what to write or send, never what to decode: another node may learn of a raise first.
+func (m *Manager) Version() uint32 { return m.versions.version() }
+
+// Displaced is closed when the node was removed from its cluster, or another process has taken its place.
+func (m *Manager) Displaced() <-chan struct{} { return m.displaced.done }
+
+// DisplacedBy returns why Displaced is closed, or nil.
+func (m *Manager) DisplacedBy() error { return m.displaced.cause() }
+
+// SharedIdentity is the client identity under which nodes use queues. It is the same on every node of the cluster, and
+// belongs to no key.
+func (m *Manager) SharedIdentity() endpoint.Fingerprint {
+	seed := []byte(m.self.fingerprint)
+	if m.Peers != nil {
+		seed = m.Peers.birth.ClusterID[:]
+	}
+	return sha256.Sum256(append([]byte("weida nodes\n"), seed...))
+}
+
+// WithErr returns the attributes of a log record, followed by err if it is not nil.
+func WithErr(err error, attrs ...any) []any {
+	if err == nil {
+		return attrs
+	}
+	return append(attrs, "err", err)
+}

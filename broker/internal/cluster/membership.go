@@ -1,0 +1,157 @@
+package cluster
+
+import (
+	"encoding/hex"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+
+	"weida/broker/control"
+	"weida/raftstore"
+	"weida/wal"
+)
+
+// self identifies this process. The strings are in the registry's format.
+type self struct {
+	name, fingerprint, disk, nonce string
+	id                             wal.Identity
+}
+
+func newSelf(c *Config) *self {
+	id := c.Store.Identity()
+	return &self{
+		name: c.Name, fingerprint: c.Key.String(), id: id,
+		disk: hex.EncodeToString(id.Disk[:]), nonce: hex.EncodeToString(id.Nonce[:]),
+	}
+}
+
+// follows reports whether this incarnation is the registered one or a successor of it. A registration of another disk,
+// or one without a nonce, proves nothing and counts as a predecessor.
+func (s *self) follows(registered *control.NodeStatus) bool {
+	nonce, err := parseID(registered.Nonce)
+	if err != nil || registered.Nonce == "" || registered.Disk != s.disk {
+		return true
+	}
+	return s.id.Follows(registered.Incarnation, nonce)
+}
+
+// holds reports whether a replica is placed on this node and disk.
+func (s *self) holds(r *control.Replica) bool { return r.Node == s.fingerprint && r.Disk == s.disk }
+
+// replica returns this node's replica of a queue, or nil if it has none or only lost ones.
+func (s *self) replica(q *control.Queue) *control.Replica {
+	for i := range q.Status.Placement {
+		if r := &q.Status.Placement[i]; s.holds(r) && r.Lost == "" {
+			return r
+		}
+	}
+	return nil
+}
+
+// parseID parses a registered disk id or nonce; "" is zero.
+func parseID(text string) (id [16]byte, err error) {
+	if text == "" {
+		return id, nil
+	}
+	b, err := hex.DecodeString(text)
+	if err != nil || len(b) != len(id) {
+		return id, fmt.Errorf("invalid disk id or nonce %q", text)
+	}
+	return [16]byte(b), nil
+}
+
+// membership remembers the registry's nodes, and which of them refuse this node as a member.
+type membership struct {
+	self raftstore.NodeID
+
+	mu       sync.Mutex
+	nodes    []control.Node            // guarded by mu
+	rejected map[raftstore.NodeID]bool // guarded by mu
+}
+
+// update stores the registry's nodes, and reports whether the links must be updated.
+func (m *membership) update(nodes []control.Node) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	same := slices.EqualFunc(nodes, m.nodes, func(a, b control.Node) bool {
+		return a.Metadata.UID == b.Metadata.UID && a.Spec == b.Spec && a.Status.Disk == b.Status.Disk &&
+			a.Status.Incarnation == b.Status.Incarnation && a.Status.Nonce == b.Status.Nonce
+	})
+	m.nodes = nodes
+	return len(nodes) > 0 && !same
+}
+
+func (m *membership) latest() []control.Node {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.nodes
+}
+
+// acceptedBy records that a link to a node came up.
+func (m *membership) acceptedBy(node raftstore.NodeID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.rejected, node)
+}
+
+// rejectedBy records that a node does not know this one as a member, and reports whether this node was removed.
+//
+// A removed node may never receive the entry that removes it. It concludes that it was removed when its own registry
+// lists it and more than half of the other nodes reject it.
+func (m *membership) rejectedBy(node raftstore.NodeID) (removed bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.rejected == nil {
+		m.rejected = make(map[raftstore.NodeID]bool)
+	}
+	m.rejected[node] = true
+	listed, against := false, 0
+	for i := range m.nodes {
+		if id := raftstore.NodeID(m.nodes[i].Metadata.UID); id == m.self {
+			listed = true
+		} else if m.rejected[id] {
+			against++
+		}
+	}
+	return listed && 2*against > len(m.nodes)-1
+}
+
+// RemovedError says that the node was removed from its cluster.
+type RemovedError struct{ Number raftstore.NodeID }
+
+func (e *RemovedError) Error() string {
+	return fmt.Sprintf("this node, number %d, was removed from its cluster: its queues were moved to other nodes and "+
+		"its data is no longer used, so it serves nothing; stop it; to bring the machine back, run `weida node add` and "+
+		"start it with an empty data directory and the number that the command prints", uint64(e.Number))
+}
+
+// displacement records that this process must no longer act as the node. Either the node was removed, or the data
+// directory is a copy: an old one that was put back, or one of a node that is running.
+type displacement struct {
+	log        *slog.Logger
+	closeLinks func()
+	done       chan struct{}
+
+	once sync.Once
+	err  error // written before done is closed
+}
+
+// set records the first cause and closes the links. The caller may hold any lock.
+func (d *displacement) set(err error) {
+	d.once.Do(func() {
+		d.log.Error("this process is not the node that the cluster knows; it has left the cluster and must exit", "err", err)
+		d.err = err
+		close(d.done)
+		go d.closeLinks()
+	})
+}
+
+func (d *displacement) cause() error {
+	select {
+	case <-d.done:
+		return d.err
+	default:
+		return nil
+	}
+}

@@ -1,0 +1,186 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"strconv"
+	"sync"
+	"sync/atomic"
+
+	"weida/broker/control"
+	"weida/broker/endpoint"
+	"weida/broker/internal/registry"
+	"weida/broker/internal/session"
+	"weida/broker/peer"
+	"weida/raftstore"
+)
+
+// Peers is the other nodes of the cluster: the links to them, and their addresses for clients.
+type Peers struct {
+	number         raftstore.NodeID // of this node
+	founder        bool             // this node is a seed
+	address, admin string           // this node's, as advertised
+	seeds          []control.Seed
+	birth          control.Birth
+
+	registry   *registry.Registry
+	serveAdmin func(ctx context.Context, request []byte) ([]byte, error)
+	links      *peer.Links
+	started    sync.Once
+	serving    atomic.Bool // the control log is open, so calls are answered
+	routes     atomic.Pointer[routeTable]
+}
+
+// routeTable lists the other nodes. It is immutable.
+type routeTable struct {
+	addresses map[raftstore.NodeID]session.NodeAddress
+	keys      map[endpoint.Fingerprint]bool
+}
+
+// newPeers finds this node's number and prepares the links to the seeds.
+func newPeers(c *Config, r *registry.Registry, event func(peer.Event), requiredVersion func() uint32) (*Peers, error) {
+	birth, err := control.Genesis(c.Seeds)
+	if err != nil {
+		return nil, err
+	}
+	p := &Peers{
+		number: c.Number, address: c.Address, admin: c.Admin, seeds: c.Seeds, birth: birth, registry: r,
+		serveAdmin: c.ServeAdmin,
+	}
+	var seeds []control.Node
+	for i, m := range birth.Members {
+		seed := birth.Seed(i)
+		seeds = append(seeds, control.Node{
+			Metadata: control.Metadata{UID: m.Number, Name: seed.Name},
+			Spec:     control.NodeSpec{Fingerprint: m.Node, Address: seed.Address, Admin: seed.Admin},
+		})
+		if m.Node != c.Key.String() {
+			continue
+		}
+		if c.Number != 0 && uint64(c.Number) != m.Number {
+			return nil, fmt.Errorf("the node file says number %d, but this node's key has number %d among the seeds; "+
+				"a seed needs no number", uint64(c.Number), m.Number)
+		}
+		p.number, p.founder = raftstore.NodeID(m.Number), true
+		p.address, p.admin = seed.Address, cmp.Or(seed.Admin, c.Admin)
+	}
+	if p.number == 0 {
+		return nil, fmt.Errorf("this node's key is not among the seeds, and the node file has no number; run "+
+			"`weida node add %s --fingerprint %s` on the cluster, and put the number that it prints into the node file",
+			c.Name, c.Key)
+	}
+	id := c.Store.Identity()
+	p.links = peer.New(peer.Options{
+		Cluster: birth.ClusterID, Node: p.number, Fingerprint: c.Key, Disk: id.Disk, Incarnation: id.Incarnation,
+		Nonce: id.Nonce, Follows: id.Follows, RaftStreams: c.RaftStreams, Serve: p.serve, Event: event,
+		Version: c.MaxVersion, RequiredVersion: requiredVersion,
+	})
+	if err := p.setNodes(seeds); err != nil {
+		p.links.Close()
+		return nil, err
+	}
+	return p, nil
+}
+
+// start starts the links, unless the joiner has done so.
+func (p *Peers) start(l *endpoint.Listener, host *raftstore.Host) {
+	p.started.Do(func() { p.links.Start(l, host) })
+}
+
+// setNodes replaces the nodes that are linked and routed to.
+//
+// The links get each node's registered disk id and nonce, to recognise a node whose directory was emptied or restored.
+// Such a node has its old key and number, but not the votes and acknowledgements that it gave.
+func (p *Peers) setNodes(nodes []control.Node) error {
+	t := &routeTable{make(map[raftstore.NodeID]session.NodeAddress), make(map[endpoint.Fingerprint]bool)}
+	var list []peer.Node
+	for _, n := range nodes {
+		key, err := endpoint.ParseFingerprint(n.Spec.Fingerprint)
+		if err != nil {
+			return fmt.Errorf("node %q: %w", n.Metadata.Name, err)
+		}
+		id := raftstore.NodeID(n.Metadata.UID)
+		if id == p.number {
+			continue
+		}
+		other := peer.Node{ID: id, Fingerprint: key, Incarnation: n.Status.Incarnation, Addresses: p.dialAddresses(&n.Spec)}
+		if other.Disk, err = parseID(n.Status.Disk); err == nil {
+			other.Nonce, err = parseID(n.Status.Nonce)
+		}
+		if err != nil {
+			return fmt.Errorf("node %q: %w", n.Metadata.Name, err)
+		}
+		list = append(list, other)
+		t.keys[key] = true
+		if host, port, ok := splitAddress(n.Spec.Address); ok {
+			t.addresses[id] = session.NodeAddress{Fingerprint: key, Host: host, Port: port}
+		}
+	}
+	if err := p.links.Set(list); err != nil {
+		return err
+	}
+	p.routes.Store(t)
+	return nil
+}
+
+// dialAddresses returns a node's registered address and its address among the seeds. Either may be out of date.
+func (p *Peers) dialAddresses(spec *control.NodeSpec) (list []string) {
+	if spec.Address != "" {
+		list = append(list, spec.Address)
+	}
+	for _, seed := range p.seeds {
+		if seed.Fingerprint == spec.Fingerprint && seed.Address != "" && seed.Address != spec.Address {
+			list = append(list, seed.Address)
+		}
+	}
+	return list
+}
+
+func splitAddress(s string) (host string, port uint16, ok bool) {
+	host, text, err := net.SplitHostPort(s)
+	if err != nil {
+		return "", 0, false
+	}
+	n, err := strconv.ParseUint(text, 10, 16)
+	return host, uint16(n), err == nil && n > 0 && host != ""
+}
+
+// Links returns the links to the other nodes.
+func (p *Peers) Links() *peer.Links { return p.links }
+
+// Accept hands a connection to the links and returns true, unless it is a client's. p may be nil.
+func (p *Peers) Accept(conn *endpoint.Conn) bool {
+	if p == nil || conn.Protocol() == endpoint.ALPNMessaging {
+		return false
+	}
+	p.links.Accept(conn)
+	return true
+}
+
+// Node implements session.Router.
+func (p *Peers) Node(id raftstore.NodeID) (session.NodeAddress, bool) {
+	a, ok := p.routes.Load().addresses[id]
+	return a, ok
+}
+
+// Member implements session.Router.
+func (p *Peers) Member(key endpoint.Fingerprint) bool { return p.routes.Load().keys[key] }
+
+// Queue implements session.Router. It prefers a reachable voter, and among those the one that is meant to lead.
+func (p *Peers) Queue(name string) (best session.NodeAddress, ok bool) {
+	q, _ := p.registry.Queue(name)
+	bestReachable := false
+	for _, r := range q.Status.Placement {
+		id := raftstore.NodeID(r.Number)
+		a, known := p.Node(id)
+		if !known || r.Learner {
+			continue
+		}
+		if reachable := p.links.Reachable(id); !ok || reachable && (!bestReachable || r.Lead) {
+			best, ok, bestReachable = a, true, reachable
+		}
+	}
+	return best, ok
+}

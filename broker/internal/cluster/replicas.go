@@ -1,0 +1,263 @@
+package cluster
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/engine"
+	"weida/broker/internal/datadir"
+	"weida/broker/internal/registry"
+	"weida/raftstore"
+	"weida/wal"
+)
+
+// Replicas opens, sets aside and destroys this node's replicas of queues. Calls that change one queue must not
+// overlap; jobRunner ensures that.
+type Replicas struct {
+	self     *self
+	dir      datadir.Dir
+	store    *wal.Store
+	host     *raftstore.Host
+	registry *registry.Registry
+	queues   *Queues
+	alone    bool // the node has no seeds
+
+	caughtUp atomic.Bool // the registry has caught up with the control leader since the node started
+	begun    begunSet
+	diverged divergedSet
+	damage   damageLog
+}
+
+func (r *Replicas) load() error {
+	if err := r.begun.load(r.dir); err != nil {
+		return err
+	}
+	return r.diverged.load(r.dir)
+}
+
+// DamageCounts returns how many replicas were found damaged since the start, by reason, and how many were set aside.
+func (r *Replicas) DamageCounts() (damaged map[string]uint64, setAside uint64) {
+	return r.damage.counts()
+}
+
+// openAll opens the queues that are placed on this node, in parallel. It leaves to the reconciler those that fail, and
+// those for which something must be destroyed, set aside or learned first.
+func (r *Replicas) openAll() {
+	slots := make(chan struct{}, 4*runtime.GOMAXPROCS(0))
+	var all sync.WaitGroup
+	for _, k := range r.registry.Queues() {
+		uid, row := k.Metadata.UID, r.self.replica(&k)
+		var retired bool
+		r.registry.Read(func(s *control.State) { retired = len(s.RetiredOf(uid)) > 0 })
+		if k.Status.Destroying || row == nil || retired || len(r.toSetAside(uid, k.Status.Placement)) > 0 {
+			continue
+		}
+		if wait, err := r.mustCatchUp(&k, row); err == nil && wait {
+			continue
+		}
+		slots <- struct{}{}
+		all.Go(func() {
+			defer func() { <-slots }()
+			q, err := r.open(&k, row)
+			var reported *control.Trouble
+			switch {
+			case errors.As(err, &reported):
+			case err != nil:
+				r.dir.Log.Error("queue not opened", "queue", k.Metadata.Name, "err", err)
+			case k.Status.ObservedGeneration > 0:
+				q.SetReady()
+			}
+		})
+	}
+	all.Wait()
+}
+
+// mustCatchUp reports whether the registry must catch up before a replica is opened.
+//
+// Opening creates a replica that has no log here and is not marked Made. After a start the mark may be missing only
+// because the registry is out of date. A replica that has voted and acknowledged must not start again under its id.
+func (r *Replicas) mustCatchUp(k *control.Queue, row *control.Replica) (bool, error) {
+	if row.Made || r.alone || r.caughtUp.Load() {
+		return false, nil
+	}
+	exists, err := r.store.HasLog(raftstore.GroupID(k.Metadata.UID))
+	return !exists, err
+}
+
+// open opens this node's replica of a queue, and creates it if it never existed. An open queue is returned as it is.
+func (r *Replicas) open(k *control.Queue, row *control.Replica) (*engine.Queue, error) {
+	if q := r.queues.Of(k); q != nil {
+		return q, nil
+	}
+	if err := r.Diverged(k); err != nil {
+		return nil, err
+	}
+	q := engine.New(engine.Options{
+		Name: k.Metadata.Name, ID: raftstore.GroupID(k.Metadata.UID), Spec: k.Spec, Replica: row.Replica,
+		Owned: row.Owner, Log: r.dir.Log, Clock: SystemClock{}, Changed: r.registry.Wake,
+	})
+	deleting := k.Metadata.DeletionTimestamp != 0
+	if deleting {
+		q.StopAdmission()
+	}
+	var err error
+	if row.Owner {
+		_, err = r.host.OpenOwner(q.ID(), engine.NewMachine(q), raftstore.OwnerOptions{
+			Create:    !row.Made && k.Status.ObservedGeneration == 0 && !deleting,
+			Dissolved: true, // the registry says that any earlier Raft group has ended
+		})
+	} else {
+		err = r.openRaft(q, k, row)
+	}
+	if errors.Is(err, raftstore.ErrNoSuchGroup) {
+		err = fmt.Errorf("the directory %s is missing, though the queue was created here; nothing was created or "+
+			"changed: %w", r.dir.Group(k.Metadata.UID), err)
+	}
+	if err == nil {
+		// Session numbers start above those of all earlier incarnations.
+		if err = q.Start(r.self.id.Incarnation << 32); err != nil {
+			q.Group().Stop()
+		}
+	}
+	if err != nil {
+		return nil, r.classify(k, row, err)
+	}
+	r.queues.Put(q)
+	return q, nil
+}
+
+// openRaft opens a replica of a Raft group. A replica that is marked Made must have its log, which may be that of the
+// queue's former owner. A new one starts with the founders if it is one of them, and otherwise with no members.
+func (r *Replicas) openRaft(q *engine.Queue, k *control.Queue, row *control.Replica) error {
+	id := raftstore.ReplicaID(row.Replica)
+	exists, err := r.store.HasLog(q.ID())
+	if err != nil {
+		return err
+	}
+	if !exists && (row.Made || r.begun.has(q.ID(), id, r.newestReplica())) {
+		return raftstore.ErrNoSuchGroup
+	}
+	o := raftstore.ReplicaOptions{Self: id, Genesis: &raftstore.Genesis{Term: 1, Index: 1}}
+	if row.Made {
+		o.Genesis.Members = []raftstore.Member{{Replica: id, Node: raftstore.NodeID(row.Number)}}
+	} else {
+		o.Stored = func() error { return r.begun.add(q.ID(), id, r.registered) }
+		if slices.ContainsFunc(k.Status.Founders, func(f control.Founder) bool { return f.Replica == row.Replica }) {
+			for _, f := range k.Status.Founders {
+				o.Genesis.Members = append(o.Genesis.Members, raftstore.Member{
+					Replica: raftstore.ReplicaID(f.Replica), Node: raftstore.NodeID(f.Number),
+				})
+			}
+		}
+	}
+	_, err = r.host.OpenReplica(q.ID(), engine.NewMachine(q), o)
+	return err
+}
+
+// registered reports whether the registry has marked a replica Made or dropped it, so that begunFile need not list it.
+// A registry that may be out of date cannot tell.
+func (r *Replicas) registered(group, replica uint64) (ok bool) {
+	if r.caughtUp.Load() {
+		r.registry.Read(func(s *control.State) { ok = !s.Unmade(group, replica) })
+	}
+	return ok
+}
+
+// newestReplica returns the highest replica id that this node's registry can have assigned.
+func (r *Replicas) newestReplica() (id raftstore.ReplicaID) {
+	r.registry.Read(func(s *control.State) { id = raftstore.ReplicaID((s.Version()+1)*control.ReplicasPerEntry - 1) })
+	return id
+}
+
+// classify turns a replica's error into a *control.Trouble if it is damage, so that the reconciler replaces the
+// replica. Each damaged replica is logged and counted once.
+func (r *Replicas) classify(k *control.Queue, row *control.Replica, err error) error {
+	reason := damageReason(err)
+	if reason == "" || r.host.Err() != nil { // no replica is given up when the whole disk fails
+		return err
+	}
+	action := fmt.Sprintf("if the other replicas are a majority, this one is given up: its files in groups/%d are "+
+		"set aside under another name, and a new replica takes its place here", k.Metadata.UID)
+	if row.Owner {
+		action = "it is the only copy: nothing was moved or changed; restore its directory, or delete the queue"
+	}
+	if r.damage.found(asideOf(k.Metadata.UID, row.Replica), reason) {
+		file, pos := damageLocation(err)
+		r.dir.Log.Error("replica damaged", "queue", k.Metadata.Name, "group", k.Metadata.UID, "replica", row.Replica,
+			"reason", reason, "file", file, "position", pos, "doing", action, "err", err)
+	}
+	return &control.Trouble{Reason: reason, Lost: !row.Owner, Message: fmt.Sprintf("%v; %s", err, action)}
+}
+
+// toSetAside selects the lost replicas on this disk that are not set aside yet, oldest first. The group's directory
+// belongs to the oldest, because no replica is created there until that one is set aside.
+func (r *Replicas) toSetAside(group uint64, rows []control.Replica) (list []control.Replica) {
+	for _, row := range rows {
+		if r.self.holds(&row) && row.Lost != "" && !r.store.IsAside(asideOf(group, row.Replica)) {
+			list = append(list, row)
+		}
+	}
+	slices.SortFunc(list, func(a, b control.Replica) int { return cmp.Compare(a.Replica, b.Replica) })
+	return list
+}
+
+// setAside closes a group and sets its lost replicas aside, if it has any that are not yet.
+func (r *Replicas) setAside(group uint64) error {
+	var rows []control.Replica
+	r.registry.Read(func(s *control.State) {
+		k, _ := s.QueueOf(group)
+		rows = k.Status.Placement
+		for _, retired := range s.RetiredOf(group) {
+			rows = append(rows, retired.Replica)
+		}
+	})
+	lost := r.toSetAside(group, rows)
+	if len(lost) > 0 {
+		r.queues.close(r.queues.byGroup(group))
+	}
+	for _, row := range lost {
+		if err := r.store.SetAside(asideOf(group, row.Replica)); err != nil {
+			return err
+		}
+		r.damage.setAside(group, time.Now())
+	}
+	return nil
+}
+
+// destroy closes and deletes a replica that a committed entry has removed. The files of a lost or diverged replica are
+// set aside and kept.
+func (r *Replicas) destroy(group uint64, row control.Replica) error {
+	if err := r.setAside(group); err != nil || row.Lost != "" {
+		return err
+	}
+	q := r.queues.byGroup(group)
+	d, diverged := r.divergence(q, group, row.Replica)
+	if !diverged {
+		r.queues.close(q)
+		return r.store.RemoveLog(raftstore.GroupID(group))
+	}
+	if err := r.closeDiverged(q, d); err != nil {
+		return err
+	}
+	return r.store.SetAside(asideOf(group, row.Replica))
+}
+
+// SystemClock is the engine.Clock of a running node.
+type SystemClock struct{}
+
+// Now implements engine.Clock.
+func (SystemClock) Now() time.Time { return time.Now() }
+
+// AfterFunc implements engine.Clock.
+func (SystemClock) AfterFunc(d time.Duration, f func()) func() bool { return time.AfterFunc(d, f).Stop }
+
+func asideOf(group, replica uint64) wal.Aside {
+	return wal.Aside{Group: raftstore.GroupID(group), Replica: replica}
+}

@@ -1,0 +1,179 @@
+package broker
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"weida/broker/internal/cluster"
+	"weida/broker/internal/registry"
+	"weida/broker/internal/session"
+	"weida/fsync"
+	"weida/raftstore"
+	"weida/segment"
+	"weida/wal"
+)
+
+// storage is a node's flusher, store and host. A field is nil until that part is opened.
+type storage struct {
+	flusher *fsync.Flusher
+	store   *wal.Store
+	host    *raftstore.Host
+
+	descriptors int         // the process's limit of open files
+	probing     atomic.Bool // probe is running
+}
+
+// open opens the data directory.
+//
+// The logs get a third of the process's descriptors. The host gets one worker per sixteen, each with up to three open
+// files. The rest is for large bodies in transit, connectors and the admin API.
+func (s *storage) open(c *Config) error {
+	if err := fsync.CheckKernel(); err != nil {
+		return err
+	}
+	mount := onFileSystem(c.Dir)
+	boot, err := fsync.BootID(mount)
+	if err != nil {
+		return err
+	}
+	if s.descriptors, err = fsync.DescriptorLimit(); err != nil {
+		return err
+	}
+	root, err := c.files.OpenDir(mount) // for syncfs; opened before the first write, and kept
+	if err != nil {
+		return err
+	}
+	s.flusher = fsync.NewFlusher(fsync.Options{Root: root, Event: func(e fsync.Event) {
+		c.Log.Warn("storage: "+e.Kind, cluster.WithErr(e.Err, "target", e.Target, "path", e.Path, "took", e.Took)...)
+	}})
+	s.flusher.Start()
+	s.store, err = wal.OpenStore(c.files, c.Dir, wal.Options{
+		Flusher: s.flusher, Boot: segment.Boot(boot), SegmentBytes: c.segmentBytes, OpenFiles: max(s.descriptors/3, 8),
+		Keep: slices.Concat(c.Keep, cluster.Files(), []string{spareKeyFile}),
+		Event: func(e wal.Event) {
+			c.Log.Info("store: "+e.Kind, cluster.WithErr(e.Err, "group", uint64(e.Group), "path", e.Path, "detail", e.Detail)...)
+		},
+	})
+	return err
+}
+
+// onFileSystem returns an existing path on the data directory's file system. That is the directory itself, which may be
+// a mount point, or its parent before it is created.
+func onFileSystem(dir string) string {
+	dir = filepath.Clean(dir)
+	if _, err := fsync.Mode(dir); errors.Is(err, fs.ErrNotExist) {
+		return filepath.Dir(dir)
+	}
+	return dir
+}
+
+func (s *storage) startHost(c *Config, m *cluster.Manager) {
+	o := raftstore.HostOptions{
+		Store: s.store, JobWorkers: min(max(s.descriptors/16, 2), 64),
+		Pause:      func() { time.Sleep(session.ShortagePause) },
+		ScrubBytes: max(c.ScrubBytes, 0), ScrubOff: c.ScrubBytes < 0,
+		ScrubEvery:    int((c.ScrubEvery + tickTime - 1) / tickTime),
+		ElectionTicks: int(c.Consensus.Election / tickTime), HeartbeatTicks: int(c.Consensus.Heartbeat / tickTime),
+		Event: func(e raftstore.Event) {
+			if fsync.IsIO(e.Err) && s.probing.CompareAndSwap(false, true) {
+				go s.probe(c.files, c.Dir)
+			}
+			groupEvent(c.Log, m.Registry, e)
+		},
+	}
+	m.Configure(&o)
+	s.host = raftstore.NewHost(o)
+	s.host.Start()
+}
+
+// groupEvent logs an event of the host, and wakes the reconciler if the event may change its plan. The wake-up runs on
+// a new goroutine, because the host may have been called with the registry locked.
+func groupEvent(log *slog.Logger, r *registry.Registry, e raftstore.Event) {
+	write, attrs := log.Info, []any{"group", uint64(e.Group), "index", uint64(e.Index)}
+	switch e.Kind {
+	case raftstore.DiskAils, raftstore.DiskWell:
+		write, attrs = log.Warn, []any{"node", uint64(e.Node)}
+		go r.WakeAll()
+	case raftstore.DamageHarmless, raftstore.Shortage:
+		write = log.Warn
+	case raftstore.DamageFound:
+		write = log.Error
+	case raftstore.DamageStays:
+		write = log.Error
+		go r.Wake(uint64(e.Group)) // a new replica must replace this one
+	default:
+	}
+	write("group: "+string(e.Kind), cluster.WithErr(e.Err, attrs...)...)
+}
+
+// probe fails the node's storage if an I/O error of one group comes from the whole file system.
+//
+// A file system that has shut down, as xfs does after a failed journal write, refuses every write. Nothing is flushed
+// any more, so the flusher sees no error, and the node would stay up without a working replica.
+func (s *storage) probe(files fsync.FS, dir string) {
+	defer s.probing.Store(false)
+	d, err := files.OpenDir(dir)
+	if err == nil {
+		err = d.Close()
+	}
+	if fsync.IsIO(err) {
+		s.flusher.Fail(fmt.Errorf("its file system has shut down: %w", err))
+	}
+}
+
+func (s *storage) stopHost() error {
+	if s.host == nil {
+		return nil
+	}
+	return s.host.Stop()
+}
+
+// close closes the store and the flusher. The host must have stopped.
+func (s *storage) close() (err error) {
+	if s.store != nil {
+		err = s.store.Close()
+	}
+	if s.flusher != nil {
+		err = errors.Join(err, s.flusher.Close())
+	}
+	return err
+}
+
+// NoSpaceError says that a node did not open because its disk is full. A start must record its new incarnation before
+// it does anything else. The stored data is unchanged.
+type NoSpaceError struct {
+	Dir   string      // the data directory
+	Space fsync.Space // of its file system
+	Err   error       // names the file; wraps fsync.ErrDiskFull
+}
+
+// A start needs less than startSpace bytes, plus groupSpace for each group, even if no log has space reserved.
+const startSpace, groupSpace = 1 << 20, 128 << 10
+
+func (e *NoSpaceError) Error() string {
+	reserve := min(raftstore.DiskReserveMax, e.Space.Total/raftstore.DiskReserveShare)
+	return fmt.Sprintf("%v; the node did not start; its data is unchanged and can be inspected with `weida log`; "+
+		"%d of %d bytes are free on the file system of %s: free %s there, and %s for each queue, without touching the "+
+		"data directory, and start it again; it takes messages once %d bytes are free", e.Err, e.Space.Free,
+		e.Space.Total, e.Dir, size(startSpace), size(groupSpace), reserve)
+}
+
+func (e *NoSpaceError) Unwrap() error { return e.Err }
+
+// explainNoSpace wraps an error of Open in a *NoSpaceError if the disk is full.
+func explainNoSpace(files fsync.FS, dir string, err error) error {
+	if !errors.Is(err, fsync.ErrDiskFull) {
+		return err
+	}
+	space, spaceErr := files.Space(onFileSystem(dir))
+	if spaceErr != nil {
+		return errors.Join(err, spaceErr)
+	}
+	return &NoSpaceError{Dir: dir, Space: space, Err: err}
+}
