@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"weida/fsync"
+	"weida/raftstore/internal/transfer"
 	"weida/wal"
 )
 
@@ -15,7 +16,7 @@ type bodyWriter struct {
 	file  *wal.BodyFile
 	// admits says why the group takes no messages now, nil if it does: a body under way is one
 	admits func() error
-	push   *push // to the other members of a replicated group; nil for none
+	push   *transfer.Push // to the other members of a replicated group; nil for none
 	state  atomic.Uint32
 }
 
@@ -40,10 +41,10 @@ func (w *bodyWriter) Write(p []byte) (int, error) {
 	}
 	n, err := w.file.Write(p)
 	if err != nil {
-		w.push.abort()
+		w.push.Abort()
 		return n, storeError(err)
 	}
-	w.push.write(p)
+	w.push.Write(p)
 	return n, nil
 }
 
@@ -53,10 +54,10 @@ func (w *bodyWriter) Finish(d Digest) error {
 	}
 	if err := w.file.Finish(d); err != nil {
 		w.state.Store(bodyGone) // the file was removed
-		w.push.abort()
+		w.push.Abort()
 		return storeError(err)
 	}
-	w.push.finish(d)
+	w.push.Finish(d)
 	w.state.Store(bodyFinished)
 	return nil
 }
@@ -65,7 +66,7 @@ func (w *bodyWriter) Finish(d Digest) error {
 // can be deferred.
 func (w *bodyWriter) Abort() {
 	if w.state.CompareAndSwap(bodyOpen, bodyGone) || w.state.CompareAndSwap(bodyFinished, bodyGone) {
-		w.push.abort()
+		w.push.Abort()
 		if err := w.file.Abort(); err != nil {
 			w.group.host.o.Event(Event{Kind: JobFailed, Group: w.group.id, Err: err})
 		}

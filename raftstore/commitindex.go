@@ -25,7 +25,7 @@ func (q *tickQuota) left(now int64, limit int) bool {
 
 // writeCommitIndex brings the log's commit index up to date, if the quotas allow it.
 func (r *replica) writeCommitIndex() {
-	if r.halted != nil || r.stopping || r.closed() || r.bodyReplicator.install != nil {
+	if r.halted != nil || r.stopping || r.closed() || r.bodies.install != nil {
 		return
 	}
 	commit := r.recordableCommit()

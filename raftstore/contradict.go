@@ -4,6 +4,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"weida/raftstore/internal/codec"
+	"weida/raftstore/internal/transfer"
 	"weida/wal"
 )
 
@@ -57,11 +58,11 @@ func (r *replica) contradicts(entry wal.Mark) bool {
 
 // refusesSnapshot reports whether a snapshot contradicts the entries that are applied here. It halts the replica unless
 // the sender has been deposed.
-func (r *replica) refusesSnapshot(a *arrivedSnapshot) bool {
-	if r.halted != nil || r.stopping || r.closed() || r.bodyReplicator.frozen() || !r.contradicts(a.mark) {
+func (r *replica) refusesSnapshot(a *transfer.Snapshot) bool {
+	if r.halted != nil || r.stopping || r.closed() || r.bodies.committing() || !r.contradicts(a.Mark) {
 		return false
 	}
-	if a.term >= r.term && r.placed(a.sender, a.from) {
+	if a.Term >= r.term && r.placed(a.Sender, a.Node) {
 		r.halt(ErrDiverged)
 	}
 	return true

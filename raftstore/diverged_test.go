@@ -9,6 +9,7 @@ import (
 
 	"weida/fsync/memfs"
 	"weida/raftstore/internal/codec"
+	"weida/raftstore/internal/transfer"
 	"weida/wal"
 )
 
@@ -205,7 +206,8 @@ func TestStopWithKnownSnapshotWaiting(t *testing.T) {
 	c, lead := threeNodes(t, 5)
 	n := c.rest(lead)[0]
 	r := c.group(n, 1)
-	r.bodyReplicator.deliver(bodyEvent{kind: bodyEventKnown, from: lead.id, snapshot: &arrivedSnapshot{mark: r.last}})
+	old := &transfer.Snapshot{Mark: r.last}
+	r.bodies.deliver(transfer.Event{Kind: transfer.SnapshotObsolete, From: lead.id, Snapshot: old})
 	c.close(n, 1)
 	if err := r.closeErr; err != nil || !r.finished {
 		t.Errorf("finished %v: %v", r.finished, err)

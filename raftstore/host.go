@@ -9,21 +9,24 @@ import (
 	"sync/atomic"
 
 	"weida/raftstore/internal/base"
+	"weida/raftstore/internal/staging"
+	"weida/raftstore/internal/transfer"
 )
 
 // Host runs the groups of one node on its shards. Methods may be called from any goroutine; Step and
 // Start exclude each other.
 type Host struct {
-	o      HostOptions
-	shards []*shard
-	pool   base.Pool
-	nodes  nodes
-	beats  beats
-	far    far
-	disk   disk
-	clock  atomic.Int64  // ticks, also those that no group was awake for
-	inline atomic.Uint64 // bodies written into logs
-	scrub  scrubber
+	o         HostOptions
+	shards    []*shard
+	pool      base.Pool
+	nodes     nodes
+	beats     beats
+	transfers *transfer.Service
+	staging   staging.Budget
+	disk      disk
+	clock     atomic.Int64  // ticks, also those that no group was awake for
+	inline    atomic.Uint64 // bodies written into logs
+	scrub     scrubber
 
 	mu sync.RWMutex
 	// guarded by mu
@@ -42,8 +45,11 @@ type Host struct {
 func NewHost(o HostOptions) *Host {
 	h := &Host{o: o.withDefaults(), groups: make(map[GroupID]shardGroup), stop: make(chan struct{})}
 	h.pool.Limit, h.disk.looks.Limit, h.disk.host = h.o.JobWorkers, 1, h
-	h.far.init(&h.o)
-	h.far.receiveLimit.written = h.disk.spend
+	h.staging.Limit = h.o.RoomBytes
+	h.transfers = transfer.New(transfer.Options{
+		Transport: h.o.Transport, Concurrent: h.o.Transfers, BytesPerTick: h.o.TransferBytes / ticksPerSecond,
+		Spend: h.disk.spend,
+	})
 	h.scrub.init(h)
 	for i := range h.o.Shards {
 		h.shards = append(h.shards, newShard(h, i))
@@ -61,7 +67,7 @@ func (h *Host) Step() bool {
 		worked = s.round() || worked
 	}
 	worked = h.pool.RunInline() || worked
-	return h.far.pool.RunInline() || worked
+	return h.transfers.Pool.RunInline() || worked
 }
 
 // Tick lets time pass by one tick (100 ms by convention): replicas hear of it, and groups that did nothing
@@ -72,7 +78,7 @@ func (h *Host) Tick() {
 	h.disk.tick()
 	if h.o.Transport != nil {
 		h.sayDisk(true)
-		h.far.tick()
+		h.transfers.Tick()
 	}
 	h.scrub.tick()
 	for _, s := range h.shards {
@@ -107,7 +113,7 @@ func (h *Host) Stop() error {
 	for _, o := range open {
 		o.Stop()
 	}
-	h.far.close()
+	h.transfers.Close()
 	h.scrub.close()
 	h.mu.Lock()
 	started := h.started

@@ -3,286 +3,278 @@ package raftstore
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"weida/fsync"
 	"weida/raftstore/internal/codec"
+	"weida/raftstore/internal/transfer"
 	"weida/segment"
 	"weida/wal"
 )
 
-// install brings a replica up with a snapshot whose content is here. Raft hears of it only when everything is on the
-// disk: until then the replica is what it was, and a crash leaves it so.
+// install is the state of installing a received snapshot. Raft learns of the snapshot only once the snapshot and all
+// its live bodies are flushed. Until then the replica is unchanged, also after a crash.
 //
-//	content here ─▶ bodies fetched and appended ─▶ flushed ─▶ snapshot committed ─▶ MsgSnap stepped, machine restored
+//	received ─▶ bodies fetched and appended ─▶ flushed ─▶ snapshot committed ─▶ MsgSnap stepped, machine restored
 //
-// Meanwhile appends are dropped as if the network had lost them. Bodies are appended to the log as it is, retained,
-// so that they are there when the log goes on behind the snapshot. While the snapshot is being committed nothing
-// else reaches raft: what raft and the log know of each other changes in one step.
+// Meanwhile the replica drops appends, like a loss in the network. The bodies are appended to the old log and retained,
+// so that they are still there when the log continues after the snapshot. During the commit nothing else reaches Raft,
+// so that Raft and the log switch to the snapshot in one step.
 type install struct {
-	s    *bodyReplicator
-	from *arrivedSnapshot
-	run  int    // of from.runs, and
-	off  uint64 // the place in it: what comes next
-	open []segment.Commit
-	here bool             // all bodies are appended, and
-	end  segment.Position // what has to be flushed
-
-	committing bool
-	ended      taskEnd // guarded by seat.mu
-	still      int     // ticks without progress
+	snapshot  *transfer.Snapshot
+	phase     installPhase
+	run       int              // index in snapshot.Runs of the next body to look up
+	offset    uint64           // of that body in its run
+	pending   []segment.Commit // requested and not yet appended
+	end       segment.Position // of the log after the last body
+	idleTicks int              // without progress
+	ended     taskEnd          // of the commit; guarded by groupBase.mu
 }
 
+type installPhase uint8
+
 const (
-	// installOpen bounds the bodies that are asked for at a time.
-	installOpen = 64
-	// installLook bounds the bodies that are looked for in the log in one round.
-	installLook = 4096
-	// installStallTicks is after how many ticks without progress the snapshot is given up.
+	installFetching   installPhase = iota // bodies are missing
+	installFlushing                       // all bodies are appended
+	installCommitting                     // a worker is committing the snapshot
+)
+
+const (
+	// installPendingMax limits the bodies that are requested at a time.
+	installPendingMax = 64
+	// installLookupsMax limits the bodies that are looked up in the log in one round.
+	installLookupsMax = 4096
+	// installStallTicks is how long an install may make no progress before it is aborted.
 	installStallTicks = 100
 )
 
-var errInstall = errors.New("raftstore: a snapshot was given up; the replica is as it was, and gets another")
+var errInstall = errors.New("raftstore: snapshot not installed")
 
-// beginInstall takes a snapshot that came, if this replica has use for it.
-func (s *bodyReplicator) beginInstall(a *arrivedSnapshot) {
-	r := s.r
-	if a.mark.Index <= r.commit {
-		s.giveUp(a, nil)
-		s.known(a)
+// committing reports whether a snapshot is being committed. Raft must not be stepped or ticked meanwhile.
+func (b *bodyReplicator) committing() bool {
+	return b.install != nil && b.install.phase == installCommitting
+}
+
+// discardSnapshot deletes a received snapshot. A non-nil why rejects it.
+func (b *bodyReplicator) discardSnapshot(s *transfer.Snapshot, why error) {
+	b.reportCleanup(s.Writer.Abort())
+	b.receiver.ReleaseSnapshot()
+	if why != nil {
+		b.rejectSnapshot(s, why)
+	}
+}
+
+// rejectSnapshot reports why a snapshot was not installed, and refuses others for a while.
+func (b *bodyReplicator) rejectSnapshot(s *transfer.Snapshot, why error) {
+	b.pauseTicks = snapshotRefuseTicks
+	b.receiver.PauseSnapshots(true)
+	b.report(Event{Kind: SnapshotRefused, Group: b.group, Index: s.Mark.Index, Node: s.Node, Err: why})
+}
+
+// abortInstall discards the snapshot. The caller then calls replica.reclaim for the bodies that were retained for it.
+func (b *bodyReplicator) abortInstall(why error) {
+	s := b.install.snapshot
+	b.install = nil
+	b.discardSnapshot(s, why)
+}
+
+// tickInstall advances time by n ticks, and reports whether it aborted a stalled install.
+func (b *bodyReplicator) tickInstall(n int) (aborted bool) {
+	in := b.install
+	if in == nil {
+		return false
+	}
+	if in.idleTicks += n; in.idleTicks <= installStallTicks || b.committing() {
+		return false
+	}
+	b.abortInstall(fmt.Errorf("%w: timed out with %d bodies missing", errInstall, len(in.pending)))
+	return true
+}
+
+// appendArrived appends and retains one batch of the pending bodies that have arrived. It reports whether it wrote.
+func (b *bodyReplicator) appendArrived() (bool, error) {
+	in := b.install
+	arrived := func(c segment.Commit) bool { return b.staged.Peek(c.Ref).Arrived() }
+	if !slices.ContainsFunc(in.pending, arrived) {
+		return false, nil
+	}
+	if err := b.log.Reserve(segment.BatchMax); err != nil {
+		return false, err
+	}
+	var batch wal.Append
+	var taken, left []segment.Commit
+	for _, c := range in.pending {
+		if arrived(c) && batch.Size()+segment.SizeOf(codec.RefSize+segment.InlineMax) <= segment.BatchMax {
+			b.staged.TakeBody(c.Ref, &batch)
+			taken = append(taken, c)
+		} else {
+			left = append(left, c)
+		}
+	}
+	if err := b.log.Append(&batch); err != nil {
+		for _, f := range batch.Large {
+			b.dropFile(f)
+		}
+		return false, err
+	}
+	in.pending, in.idleTicks = left, 0
+	for _, c := range taken {
+		b.log.Retain(c.Ref)
+	}
+	return true, nil
+}
+
+// lookUpBodies continues through the snapshot's bodies. It retains those that the log has and claims the others. It
+// reports whether the log has them all.
+func (b *bodyReplicator) lookUpBodies(in *install) (complete bool) {
+	index, runs := in.snapshot.Mark.Index, in.snapshot.Runs
+	for _, c := range in.pending {
+		b.staged.WantLoose(index, c)
+	}
+	more := func() bool { return in.run < len(runs) && len(in.pending) < installPendingMax }
+	for n := 0; n < installLookupsMax && more(); n++ {
+		run := &runs[in.run]
+		c := run.Large
+		c.Ref = BodyRef{Term: run.First.Term, Seq: run.First.Seq + in.offset}
+		if in.offset++; in.offset == run.N {
+			in.run, in.offset = in.run+1, 0
+		}
+		in.idleTicks = 0
+		if b.stored(c) || off.installBodies {
+			b.log.Retain(c.Ref)
+			continue
+		}
+		b.staged.WantLoose(index, c)
+		in.pending = append(in.pending, c)
+	}
+	if more() {
+		b.wake()
+	}
+	return len(in.pending) == 0 && in.run == len(runs)
+}
+
+// beginInstall starts to install a received snapshot, or discards it.
+func (r *replica) beginInstall(s *transfer.Snapshot) {
+	b := &r.bodies
+	if s.Mark.Index <= r.commit {
+		b.discardSnapshot(s, nil)
+		r.answerOldSnapshot(s)
 		return
 	}
-	if r.refusesSnapshot(a) {
-		s.giveUp(a, ErrDiverged)
+	if r.refusesSnapshot(s) {
+		b.discardSnapshot(s, ErrDiverged)
 		return
 	}
-	why := r.installable(a)
-	if s.install != nil || why != nil {
-		s.giveUp(a, why)
+	if why := r.installable(s); b.install != nil || why != nil {
+		b.discardSnapshot(s, why)
 		return
 	}
 	r.wake()
 	r.gate.drop()
-	if r.stores(a.mark) {
-		// The log holds all of it. Raft hears that it is committed, and goes on in the log.
-		s.giveUp(a, nil)
-		r.step(r.snapshotMessage(a))
+	if r.stores(s.Mark) {
+		// The log already has these entries. Raft only learns that they are committed.
+		b.discardSnapshot(s, nil)
+		r.step(r.snapshotMessage(s))
 		return
 	}
-	s.install = &install{s: s, from: a}
+	b.install = &install{snapshot: s}
 }
 
-// known tells the leader that a snapshot is older than what is committed here, as raft answers one: a leader that does
-// not know it, for what this replica had said was lost with a connection, would send it for ever.
-func (s *bodyReplicator) known(a *arrivedSnapshot) {
-	r := s.r
-	if r.refusesSnapshot(a) {
+// answerOldSnapshot steps a snapshot that is not newer than the commit index, so that Raft tells the leader that index.
+// A leader that lost this replica's responses with a connection would otherwise send the snapshot forever.
+func (r *replica) answerOldSnapshot(s *transfer.Snapshot) {
+	if r.refusesSnapshot(s) {
 		return
 	}
 	lead := ReplicaID(r.soft.Lead)
-	if off.knownSnapshot || a.mark.Index > r.commit || r.halted != nil || r.stopping || r.closed() || lead == 0 ||
-		lead == r.rid || s.frozen() {
+	if off.knownSnapshot || s.Mark.Index > r.commit || r.halted != nil || r.stopping || r.closed() || lead == 0 ||
+		lead == r.rid || r.bodies.committing() {
 		return
 	}
 	r.wake()
-	r.step(r.snapshotMessage(a))
+	r.step(r.snapshotMessage(s))
 }
 
-// installable says why a snapshot is of no use here.
-func (r *replica) installable(a *arrivedSnapshot) error {
-	in := false
-	for _, m := range a.head.Members {
-		in = in || m.Replica == r.rid
-	}
+// installable returns the reason why a snapshot cannot be installed, or nil.
+func (r *replica) installable(s *transfer.Snapshot) error {
 	switch {
 	case r.halted != nil:
 		return r.halted
 	case r.stopping || r.closed():
 		return ErrStopped
 	case r.soft.RaftState == raft.StateLeader:
-		return fmt.Errorf("%w: this replica leads", errInstall)
-	case a.mark.Index <= r.commit:
-		return fmt.Errorf("%w: it is at %d, committed is %d", errInstall, a.mark.Index, r.commit)
-	case !r.placed(a.sender, a.from):
-		return fmt.Errorf("%w: replica %d is not on node %d", errInstall, a.sender, a.from)
-	case !in:
-		return fmt.Errorf("%w: replica %d is not in it", errInstall, r.rid)
+		return fmt.Errorf("%w: this replica is the leader", errInstall)
+	case s.Mark.Index <= r.commit:
+		return fmt.Errorf("%w: its index %d is not after the commit index %d", errInstall, s.Mark.Index, r.commit)
+	case !r.placed(s.Sender, s.Node):
+		return fmt.Errorf("%w: replica %d is not on node %d", errInstall, s.Sender, s.Node)
+	case !slices.ContainsFunc(s.Head.Members, func(m Member) bool { return m.Replica == r.rid }):
+		return fmt.Errorf("%w: replica %d is not in its configuration", errInstall, r.rid)
 	}
 	return nil
 }
 
-// giveUp removes the content of a snapshot.
-func (s *bodyReplicator) giveUp(a *arrivedSnapshot, why error) {
-	s.told(a.writer.Abort())
-	s.transferReceiver.leave()
-	if why != nil {
-		s.refused(a, why)
-	}
-}
-
-// refused tells why a snapshot came to nothing. For a while no other is taken.
-func (s *bodyReplicator) refused(a *arrivedSnapshot, why error) {
-	s.resting = snapshotRestTicks
-	s.transferReceiver.rest(true)
-	s.r.host.o.Event(Event{Kind: SnapshotRefused, Group: s.r.id, Index: a.mark.Index, Node: a.from, Err: why})
-}
-
-// endInstall gives the snapshot up. The bodies that were appended for it are no longer retained for it.
-func (s *bodyReplicator) endInstall(why error) {
-	in := s.install
-	s.install = nil
-	s.giveUp(in.from, why)
-	if s.r.halted == nil && !s.r.closed() {
-		s.r.reclaim()
-	}
-}
-
-// fail gives the snapshot up, and says why.
-func (in *install) fail(why error) {
-	in.s.endInstall(why)
-}
-
-// step goes on as far as it can go in a round.
-func (in *install) step() {
-	r := in.s.r
-	if in.committing || r.halted != nil {
+// stepInstall advances a running install as far as one round can.
+func (r *replica) stepInstall() {
+	b, in := &r.bodies, r.bodies.install
+	if in == nil || b.committing() || r.halted != nil {
 		return
 	}
-	if why := r.installable(in.from); why != nil {
-		in.fail(why)
+	if why := r.installable(in.snapshot); why != nil {
+		b.abortInstall(why)
+		r.reclaim()
 		return
 	}
-	if err := in.append(); err != nil {
-		switch {
-		case errors.Is(err, wal.ErrNotReady):
-			r.stuck = true
-		case errors.Is(err, fsync.ErrPoisoned):
-			r.halt(err)
-		default:
-			in.fail(storeError(err))
-		}
-		return
-	}
-	in.look()
-	if len(in.open) > 0 || in.run < len(in.from.runs) {
-		in.s.ask()
-		return
-	}
-	if !in.here {
-		in.here, in.end, in.still = true, r.log.End(), 0
-		r.appends = true // the round asks for the flush
+	wrote, err := b.appendArrived()
+	r.appends = r.appends || wrote
+	switch {
+	case errors.Is(err, wal.ErrNotReady):
+		r.stuck = true
+	case errors.Is(err, fsync.ErrPoisoned):
+		r.halt(err)
+	case err != nil:
+		b.abortInstall(storeError(err))
+		r.reclaim()
+	case !b.lookUpBodies(in):
+		r.requestBodies()
+	case in.phase == installFetching:
+		in.phase, in.end, in.idleTicks = installFlushing, r.log.End(), 0
+		r.appends = true // makes the round request a flush
 		r.expects = r.log.FlushedEnd().Less(in.end)
 	}
 }
 
-// append writes the bodies that came, as far as one batch goes.
-func (in *install) append() error {
-	r := in.s.r
-	came := false
-	for _, c := range in.open {
-		came = came || r.gate.room.Peek(c.Ref).Arrived()
-	}
-	if !came {
-		return nil
-	}
-	if err := r.log.Reserve(segment.BatchMax); err != nil {
-		return err
-	}
-	var a wal.Append
-	var here, left []segment.Commit
-	for _, c := range in.open {
-		fits := a.Size()+segment.SizeOf(codec.RefSize+segment.InlineMax) <= segment.BatchMax
-		if fits && r.gate.room.Peek(c.Ref).Arrived() {
-			r.gate.room.TakeBody(c.Ref, &a)
-			here = append(here, c)
-		} else {
-			left = append(left, c)
-		}
-	}
-	if err := r.log.Append(&a); err != nil {
-		for _, f := range a.Large {
-			in.s.dropFile(f)
-		}
-		return err
-	}
-	in.open, in.still = left, 0
-	r.appends = true
-	for _, c := range here {
-		r.log.Retain(c.Ref)
-	}
-	return nil
-}
-
-// look asks for the next bodies that are not here; those that are, are kept.
-func (in *install) look() {
-	r := in.s.r
-	for _, c := range in.open {
-		r.gate.room.WantLoose(in.from.mark.Index, c)
-	}
-	for n := 0; n < installLook && len(in.open) < installOpen && in.run < len(in.from.runs); n++ {
-		run := &in.from.runs[in.run]
-		c := run.Large
-		c.Ref = BodyRef{Term: run.First.Term, Seq: run.First.Seq + in.off}
-		if in.off++; in.off == run.N {
-			in.run, in.off = in.run+1, 0
-		}
-		in.still = 0
-		if r.holds(c) || off.installBodies {
-			r.log.Retain(c.Ref) // or a tombstone is here
-			continue
-		}
-		r.gate.room.WantLoose(in.from.mark.Index, c)
-		in.open = append(in.open, c)
-	}
-	if in.run < len(in.from.runs) && len(in.open) < installOpen {
-		r.shard.enqueue(r) // there is more to look for
-	}
-}
-
-// ticked lets time pass; a snapshot that does not get on is given up.
-func (in *install) ticked(n int) {
-	if in.still += n; in.still > installStallTicks && !in.committing {
-		in.fail(fmt.Errorf("%w: %d bodies do not come", errInstall, len(in.open)))
-	}
-}
-
-// frozen reports whether raft is to hear nothing now.
-func (s *bodyReplicator) frozen() bool { return s.install != nil && s.install.committing }
-
-// beginCommit lets a worker commit the snapshot once everything that it needs is flushed, and nothing of this replica
-// is on its way: no job of the log, no append that is not answered, no hard state. It reports whether the replica is
-// not to begin anything else.
-func (s *bodyReplicator) beginCommit() bool {
-	in, r := s.install, s.r
+// beginInstallCommit has a worker commit the snapshot once its bodies are flushed and the replica has no I/O in
+// progress: no task, no unanswered append and no hard state. It reports whether the commit is running. The replica
+// must then start no other work.
+func (r *replica) beginInstallCommit() bool {
+	in := r.bodies.install
 	switch {
 	case in == nil || r.halted != nil:
 		return false
-	case in.committing:
+	case in.phase == installCommitting:
 		return true
-	case !in.here || r.log.FlushedEnd().Less(in.end) && !off.installFlush:
+	case in.phase == installFetching || r.log.FlushedEnd().Less(in.end) && !off.installFlush:
 		return false
 	}
 	r.expects = false
-	quiet := r.task == noTask && r.snap.writer == nil && len(r.held) == 0 && len(r.answers.list) == 0 &&
+	idle := r.task == noTask && r.snap.writer == nil && len(r.held) == 0 && len(r.answers.list) == 0 &&
 		r.hard.durable() && len(r.applies) == 0
-	switch {
-	case r.stopping || !quiet || ReplicaID(r.soft.Lead) == 0 || ReplicaID(r.soft.Lead) == r.rid:
-		return false
-	case r.installable(in.from) != nil:
+	if lead := ReplicaID(r.soft.Lead); !idle || lead == 0 || lead == r.rid || r.installable(in.snapshot) != nil {
 		return false
 	}
-	in.committing = true
-	r.submit(in.from.writer.Commit, &in.ended)
+	in.phase = installCommitting
+	r.submit(in.snapshot.Writer.Commit, &in.ended)
 	return true
 }
 
-// takeCommit takes the end of that up, before the log does: the snapshot becomes the state of raft, of the log and of
-// the machine.
-func (s *bodyReplicator) takeCommit() {
-	in, r := s.install, s.r
-	if in == nil || !in.committing || r.closed() {
+// finishInstall handles the end of the commit. It must run before the log's Advance, which switches to the snapshot.
+func (r *replica) finishInstall() {
+	b, in := &r.bodies, r.bodies.install
+	if !b.committing() || r.closed() {
 		return
 	}
 	r.mu.Lock()
@@ -291,40 +283,38 @@ func (s *bodyReplicator) takeCommit() {
 	if !end.done {
 		return
 	}
-	in.committing = false
-	s.install = nil
-	s.transferReceiver.leave()
+	b.install = nil
+	b.receiver.ReleaseSnapshot()
 	if r.halted != nil {
 		return
 	}
-	if end.err != nil { // the writer has removed its file, or the log is poisoned
+	s := in.snapshot
+	if end.err != nil { // the writer has deleted its file, or the log is poisoned
 		r.reclaim()
-		s.refused(in.from, storeError(end.err))
-		return
-	}
-	if err := r.installed(in.from); err != nil {
+		b.rejectSnapshot(s, storeError(end.err))
+	} else if err := r.installed(s); err != nil {
 		r.halt(err)
-		return
+	} else {
+		b.report(Event{Kind: SnapshotInstalled, Group: r.id, Index: s.Mark.Index, Node: s.Node})
 	}
-	r.host.o.Event(Event{Kind: SnapshotInstalled, Group: r.id, Index: in.from.mark.Index, Node: in.from.from})
 }
 
-// snapshotMessage is what raft hears of a snapshot. It is committed, so whoever leads now has all of it, and may have
-// sent it: the term is the present one.
-func (r *replica) snapshotMessage(a *arrivedSnapshot) *raftpb.Message {
+// snapshotMessage returns the MsgSnap for a snapshot. A snapshot holds only committed entries, which every later leader
+// has too. The message can therefore name the current leader and term, whoever sent the snapshot.
+func (r *replica) snapshotMessage(s *transfer.Snapshot) *raftpb.Message {
 	st := r.node.BasicStatus()
 	return &raftpb.Message{
 		Type: raftpb.MsgSnap.Enum(),
 		To:   new(uint64(r.rid)), From: new(st.Lead), Term: new(st.GetTerm()),
 		Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
-			ConfState: a.head.Conf.Raft(), Index: new(uint64(a.mark.Index)), Term: new(uint64(a.mark.Term)),
+			ConfState: s.Head.Conf.Raft(), Index: new(uint64(s.Mark.Index)), Term: new(uint64(s.Mark.Term)),
 		}},
 	}
 }
 
-// installed makes a committed snapshot the state of raft first, then of the log, then of the machine.
-func (r *replica) installed(a *arrivedSnapshot) error {
-	r.step(r.snapshotMessage(a))
+// installed switches Raft, the log and the machine to a committed snapshot, in that order.
+func (r *replica) installed(s *transfer.Snapshot) error {
+	r.step(r.snapshotMessage(s))
 	r.ready()
 	if r.halted != nil {
 		return r.halted
@@ -332,9 +322,9 @@ func (r *replica) installed(a *arrivedSnapshot) error {
 	if err := r.log.Advance(); err != nil {
 		return err
 	}
-	if r.commit != a.mark.Index || r.log.Last() != a.mark {
+	if r.commit != s.Mark.Index || r.log.Last() != s.Mark {
 		return fmt.Errorf("%w: raft is at %d, the log at %d after the snapshot at %d", errInstall, r.commit,
-			r.log.Last().Index, a.mark.Index)
+			r.log.Last().Index, s.Mark.Index)
 	}
 	r.store.forget()
 	r.changes = nil
@@ -350,10 +340,10 @@ func (r *replica) installed(a *arrivedSnapshot) error {
 	r.space.changed = true
 	was := r.marks
 	if err := errors.Join(r.restoreFrom(f), f.Close()); err != nil {
-		r.marks = was // of a machine that is half of one thing and half of another nothing is said
-		return fmt.Errorf("snapshot %d: %w", a.mark.Index, err)
+		r.marks = was // report no progress for a partly restored machine
+		return fmt.Errorf("snapshot %d: %w", s.Mark.Index, err)
 	}
-	r.marks.Written, r.marks.Flushed = a.mark.Index, a.mark.Index
+	r.marks.Written, r.marks.Flushed = s.Mark.Index, s.Mark.Index
 	_, in := r.conf.find(r.rid)
 	r.removed = !in
 	if _, ok := r.machine.(Holder); ok {
@@ -362,10 +352,11 @@ func (r *replica) installed(a *arrivedSnapshot) error {
 	return nil
 }
 
-// reclaim retains what the machine holds and what it has settled and no snapshot covers yet, and nothing else.
+// reclaim releases the bodies that an aborted install retained. The log keeps those that the machine holds, and the
+// settled ones that no snapshot covers yet.
 func (r *replica) reclaim() {
 	holder, ok := r.machine.(Holder)
-	if !ok {
+	if !ok || r.halted != nil || r.closed() {
 		return
 	}
 	r.log.ReleaseAll()

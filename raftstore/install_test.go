@@ -263,13 +263,13 @@ func TestInstallTombstone(t *testing.T) {
 	c.start(gone)
 	m := c.open(gone, 1, nil)
 	c.tick(3)
-	in := c.group(gone, 1).bodyReplicator.install
-	if in == nil || len(in.open) != 1 || !in.open[0].Large {
+	in := c.group(gone, 1).bodies.install
+	if in == nil || len(in.pending) != 1 || !in.pending[0].Large {
 		t.Fatalf("it does not wait for the large body: %+v", in)
 	}
 	lead.kvs[1].must(del("large"))
 	c.settle() // what it frees is worth a snapshot
-	if n := len(bodyFilesOf(lead)); n != 0 || c.group(lead, 1).log.First() > in.from.mark.Index {
+	if n := len(bodyFilesOf(lead)); n != 0 || c.group(lead, 1).log.First() > in.snapshot.Mark.Index {
 		t.Fatalf("%d files of bodies, the log begins with %d", n, c.group(lead, 1).log.First())
 	}
 	c.cutStream = nil

@@ -118,7 +118,7 @@ func TestLargeUnnamed(t *testing.T) {
 		n.host.PeerDown(lead.id)
 	}
 	c.until("another leads", func() bool { n := c.leads(1); return n != nil && n != lead && m.role != LeaderRole })
-	if n := len(lead.host.far.pushes.list); n != 0 {
+	if n := lead.host.transfers.Pushes(); n != 0 {
 		t.Errorf("%d pushes of a deposed leader", n)
 	}
 	clear(c.cut)

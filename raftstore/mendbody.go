@@ -143,7 +143,7 @@ func (r *replica) asideIfDamaged() {
 	}
 	r.mends.aside = r.now + mendAsideTicks
 	r.wake()
-	r.bodyReplicator.stepAside()
+	r.transferToSuccessor()
 }
 
 // alone reports whether there is no other replica to get something from.

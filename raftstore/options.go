@@ -71,6 +71,9 @@ const (
 	defaultJobWorkers    = 64
 	defaultSnapshotBytes = 16 << 20
 	defaultParkTicks     = 10
+	defaultTransfers     = 2
+	defaultTransferBytes = 64 << 20
+	defaultRoomBytes     = 64 << 20
 
 	// roundBytesGroup and roundBytesShard bound what one round writes, so that one group's full
 	// inbox does not make the others of its shard wait, and a round's memory is bounded.

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"io"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -8,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"weida/raftstore/internal/codec"
+	"weida/raftstore/internal/transfer"
 )
 
 var _ Receiver = (*Host)(nil)
@@ -88,7 +90,7 @@ func (h *Host) PeerDown(n NodeID) {
 	}
 	h.nodes.mu.Unlock()
 	if news {
-		h.far.leave(n)
+		h.transfers.CancelNode(n)
 		h.tellNews(n)
 	}
 }
@@ -137,6 +139,36 @@ func (h *Host) ReceiveRaft(from NodeID, frames []Frame) (refused []Refusal) {
 		}
 	}
 	return refused
+}
+
+// ReceivePayload implements Receiver. It verifies the digests of bodies on the caller's goroutine.
+func (h *Host) ReceivePayload(from NodeID, frames []Frame) {
+	for _, f := range frames {
+		r, _ := h.served(f.Group)
+		if r == nil {
+			continue
+		}
+		p, err := codec.ParsePayload(f.Data)
+		if err != nil {
+			h.badFrame(from, f.Group, err)
+			continue
+		}
+		r.bodies.deliver(transfer.Event{Kind: transfer.FrameReceived, From: from, Payload: p})
+	}
+}
+
+// ReceiveStream implements Receiver.
+func (h *Host) ReceiveStream(from NodeID, head []byte, stream io.Reader) error {
+	sh, err := codec.ParseStreamHead(head)
+	if err != nil {
+		h.badFrame(from, 0, err)
+		return err
+	}
+	r, _ := h.served(sh.Group)
+	if r == nil {
+		return transfer.ErrNoReplica
+	}
+	return storeError(r.bodies.receiver.Receive(from, &sh, stream))
 }
 
 // refusal says why a group is not here.

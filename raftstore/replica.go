@@ -24,8 +24,8 @@ type replica struct {
 	mail receiveQueue
 	// lead gives out refs while this replica leads; nil while it does not. Any goroutine.
 	lead atomic.Pointer[refs]
-	// supply is the payload side.
-	bodyReplicator bodyReplicator
+	// bodies moves bodies and snapshots.
+	bodies bodyReplicator
 	// who is the leader that the last round knew, for refusals. Any goroutine.
 	who atomic.Pointer[NotLeaderError]
 	// crowded is why a leader takes no messages: too few voters have room. nil if it does. Any goroutine.
@@ -154,7 +154,7 @@ func (r *replica) NewBody(n int64) (BodyWriter, error) {
 	}
 	f.Account(r.host.disk.spend)
 	w := &bodyWriter{group: &r.groupBase, file: f, admits: r.uncrowded}
-	w.push = r.host.far.pushes.begin(r.id, ref, n, r.bodyReplicator.pushTo.Load())
+	w.push = r.bodies.beginPush(ref, n)
 	return w, nil
 }
 
@@ -189,7 +189,7 @@ func (r *replica) onHalt() {
 	r.resign()
 	r.mail.close()
 	r.gate.clear()
-	r.bodyReplicator.close()
+	r.bodies.close()
 }
 
 // goodbye tells the others that this leader is about to fall silent, once: the one that has most is to call an
@@ -220,8 +220,7 @@ func (r *replica) resign() {
 	if r.lead.Swap(nil) == nil {
 		return
 	}
-	r.bodyReplicator.pushTo.Store(nil)
-	r.host.far.pushes.stop(r.id) // a change of leadership ends every stream of a body
+	r.bodies.stopPushes()
 	if r.halted == nil {
 		r.tellRole()
 		r.failConfirms(r.notLeader())

@@ -42,7 +42,7 @@ func (r *replica) applyOne(p *plan, e *raftpb.Entry) {
 	if t > r.last.Term {
 		r.bounds.note(r.last, wal.Mark{Term: t, Index: i})
 		r.log.DropUnnamed(t)
-		r.bodyReplicator.committed(t)
+		r.bodies.committed(t)
 	}
 	if e.GetType() == raftpb.EntryNormal {
 		if err := r.applyRead(p, t, i, e.GetData()); err != nil {
@@ -152,7 +152,7 @@ func (r *replica) moved() {
 		r.marks.Flushed = min(r.log.Flushed().Index, r.marks.Written)
 		r.marks.Committed = max(r.marks.Committed, r.storedCommit())
 		r.marks.Held = r.heldBy()
-		r.bodyReplicator.aim()
+		r.bodies.updateTargets(r.leads(), r.conf, len(r.changes), r)
 	}
 	r.publish()
 	r.publishReplication()
@@ -185,11 +185,13 @@ func (r *replica) checkMarks() {
 
 // beginTask is step 8. The hard state goes before everything else, and closing waits for it.
 func (r *replica) beginTask() {
-	if r.bodyReplicator.beginCommit() {
+	if r.beginInstallCommit() {
 		return
 	}
 	r.beginHard()
-	r.bodyReplicator.beginFetch()
+	if !r.stopping && r.halted == nil && !r.closed() {
+		r.bodies.beginFetch()
+	}
 	if r.stopping && r.hard.running != 0 {
 		return
 	}
@@ -210,7 +212,8 @@ func (r *replica) tick(n int) bool {
 	if r.rest > 1 && !r.parked {
 		r.writeCommitIndex() // one that the quotas put off
 	}
-	busy := r.task != noTask || r.bodyReplicator.busy() || r.hard.running != 0 || r.stopping || r.flushing ||
+	busy := r.task != noTask || r.bodies.busy(r.soft.RaftState == raft.StateLeader) || r.hard.running != 0 ||
+		r.stopping || r.flushing ||
 		r.next < len(r.pending) || len(r.held) > 0 || len(r.answers.list) > 0 || r.mending()
 	if !busy && !r.parked && r.rest > r.host.o.ParkTicks {
 		// A node that starts where nobody can be asked knows then what the last entries say.
@@ -246,7 +249,7 @@ func (r *replica) wrapSnapshot(src Source) Source {
 	return replicaSource{head: r.conf.head(), src: src}
 }
 
-func (r *replica) maySnapshot() bool { return r.bodyReplicator.transferReceiver.ownBegins() }
-func (r *replica) snapshotOver()     { r.bodyReplicator.transferReceiver.ownEnds() }
+func (r *replica) maySnapshot() bool { return r.bodies.receiver.BeginLocalSnapshot() }
+func (r *replica) snapshotOver()     { r.bodies.receiver.EndLocalSnapshot() }
 
 func (r *replica) snapshotTaken() { r.store.snap, r.store.conf = r.snap.mark, r.snapConf }

@@ -128,7 +128,11 @@ func (r *replica) start(g *Genesis, made bool) error {
 	if a, ok := r.machine.(Attacher); ok {
 		a.Attach(r)
 	}
-	r.bodyReplicator.init(r)
+	r.bodies.init(bodyReplicatorOptions{
+		group: r.id, self: r.rid, log: r.log, stored: r.holds, wake: func() { r.shard.enqueue(r) }, out: &r.shard.out,
+		report: r.host.o.Event, workers: &r.host.pool, transfers: r.host.transfers, budget: &r.host.staging,
+	})
+	r.gate.room = r.bodies.staged
 	fresh, err := r.takeLog(g, made)
 	if err != nil {
 		return err

@@ -16,7 +16,7 @@ import (
 // advance is step 2: what is durable by now is said.
 func (r *replica) advance() {
 	r.takeHard()
-	r.bodyReplicator.takeCommit()
+	r.finishInstall()
 	if !r.takeUp() {
 		return
 	}
@@ -35,17 +35,19 @@ func (r *replica) writeAll(p *plan, budget int) (cost int) {
 		r.goodbye()
 		r.failConfirms(why)
 		r.mail.close()
-		r.bodyReplicator.close()
+		if r.bodies.close() {
+			r.reclaim()
+		}
 		r.loseHeld(why)
 		r.refuseAll(why)
 		return 0
 	}
-	if r.bodyReplicator.frozen() {
+	if r.bodies.committing() {
 		r.letters, r.ticks = r.mail.take(r.letters), 0
 		return 0
 	}
 	r.retryHeld()
-	r.bodyReplicator.take()
+	r.handleBodyEvents()
 	r.mendAll()
 	r.letters = r.mail.take(r.letters)
 	for i := range r.letters {
@@ -72,7 +74,7 @@ func (r *replica) writeAll(p *plan, budget int) (cost int) {
 	r.ready()
 	r.writeCommitIndex()
 	r.peers.unprobe()
-	r.bodyReplicator.expect()
+	r.bodies.expect(len(r.gate.waiting) > 0 || r.mending())
 	if cost > 0 {
 		r.active()
 	}
@@ -104,7 +106,7 @@ func (r *replica) receive(l *inboundMessage) (cost int) {
 	r.wake()
 	switch l.m.GetType() {
 	case raftpb.MsgApp:
-		if r.bodyReplicator.install != nil {
+		if r.bodies.install != nil {
 			return 0 // a snapshot takes the place of what it would be appended to
 		}
 		if r.diverges(l.m) {
@@ -139,7 +141,7 @@ func (r *replica) giveTicks() {
 	}
 	r.gate.now += n
 	r.gate.room.Tick(n)
-	r.bodyReplicator.ticked(n)
+	r.tickBodies(n)
 	r.hard.full = false
 	r.blocked = false
 	r.asideIfDamaged()
@@ -208,7 +210,7 @@ func (r *replica) takeReady(rd *raft.Ready) {
 
 // canWrite reports whether the next round has something to do.
 func (r *replica) canWrite() bool {
-	if r.halted != nil || r.stopping || r.gone || r.bodyReplicator.frozen() {
+	if r.halted != nil || r.stopping || r.gone || r.bodies.committing() {
 		return false
 	}
 	if r.next < len(r.pending) && !r.stuck && !r.blocked && len(r.held) == 0 {

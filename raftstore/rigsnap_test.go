@@ -41,7 +41,9 @@ func holderOf(b []byte, state map[string]held) fixture.Snapshot {
 			refs = append(refs, c.Ref)
 		}
 	}
-	slices.SortFunc(refs, compareRefs)
+	slices.SortFunc(refs, func(a, b BodyRef) int {
+		return cmp.Or(cmp.Compare(a.Term, b.Term), cmp.Compare(a.Seq, b.Seq))
+	})
 	for _, ref := range refs {
 		if n := len(h.Runs); n > 0 && ref == fixture.Ref(h.Runs[n-1].First.Term, h.Runs[n-1].First.Seq+h.Runs[n-1].N) {
 			h.Runs[n-1].N++

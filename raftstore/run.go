@@ -11,6 +11,8 @@ import (
 // TickEvery is what a tick means in a started host.
 const TickEvery = 100 * time.Millisecond
 
+const ticksPerSecond = 10
+
 // Start runs the shards, the job workers and the ticker on goroutines of their own until Stop.
 func (h *Host) Start() {
 	h.mu.Lock()
@@ -35,7 +37,7 @@ func (h *Host) Start() {
 		}
 	})
 	h.pool.Spawn(&h.done)
-	h.far.pool.Spawn(&h.done)
+	h.transfers.Pool.Spawn(&h.done)
 	h.disk.looks.Spawn(&h.done)
 }
 

@@ -25,7 +25,8 @@ func (r *replica) post(m *raftpb.Message) {
 	}
 	switch {
 	case m.GetType() == raftpb.MsgSnap:
-		r.sendSnapshot(to, m)
+		r.sendTermBounds(to, ReplicaID(m.GetTo()))
+		r.bodies.sendSnapshot(to, ReplicaID(m.GetTo()), Term(m.GetTerm()))
 	case m.GetType() == raftpb.MsgHeartbeat && len(m.GetContext()) == 0: // with one somebody waits
 		if !r.peers.list[ReplicaID(m.GetTo())].tookSince(r.now - int64(r.host.o.HeartbeatTicks)) {
 			r.host.beats.add(to, r.id, m)

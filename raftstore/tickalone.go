@@ -1,5 +1,7 @@
 package raftstore
 
+import "go.etcd.io/raft/v3"
+
 // tickAloneTicks is after how many ticks a replica takes part in a round at the latest: what Status says is made there.
 const tickAloneTicks = 5
 
@@ -25,7 +27,8 @@ func (r *replica) ailing() bool {
 
 // engaged reports whether something waits that a round would try again.
 func (r *replica) engaged() bool {
-	return r.stopping || r.closed() || r.bodyReplicator.busy() || r.bodyReplicator.frozen() || r.removed || r.campaign > 0 ||
+	return r.stopping || r.closed() || r.bodies.busy(r.soft.RaftState == raft.StateLeader) || r.removed ||
+		r.campaign > 0 ||
 		len(r.held) > 0 || len(r.gate.waiting) > 0 || r.blocked || !r.hard.durable() || len(r.waiting) > 0 ||
 		r.next < len(r.pending) || r.conf.joint() || len(r.changes) > 0 || r.unsettled() || len(r.confirms.waiting) > 0
 }

@@ -280,6 +280,9 @@ func (f *SnapshotReader) NextRun() (run BodyRun, ok bool, err error) {
 	return run, true, nil
 }
 
+// Machine returns a reader of the machine's bytes. NextRun must have returned false.
+func (f *SnapshotReader) Machine() io.Reader { return struct{ io.Reader }{f.b} }
+
 // WriteTo writes the machine's bytes to w. It skips any runs that have not been read.
 func (f *SnapshotReader) WriteTo(w io.Writer) (int64, error) {
 	for !f.pastRuns {

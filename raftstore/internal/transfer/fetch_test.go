@@ -1,4 +1,4 @@
-package raftstore
+package transfer
 
 import (
 	"bytes"
@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"weida/fsync"
+	"weida/fsync/memfs"
 	"weida/raftstore/internal/codec"
 	"weida/raftstore/internal/fixture"
 	"weida/raftstore/internal/staging"
@@ -13,15 +15,36 @@ import (
 	"weida/wal"
 )
 
-// fetchLog is a log with bodies 2.1 to 2.5 and a large one, 2.6, all named by entry 1.
-func fetchLog(t *testing.T) (*rig, *wal.Log, []segment.Commit) {
+// noWaker ignores finished flushes.
+type noWaker struct{}
+
+func (noWaker) Wake() {}
+
+// openLog opens a store and an empty log on disk.
+func openLog(t *testing.T, disk *memfs.FS) (*wal.Store, *wal.Log) {
 	t.Helper()
-	r := newRig(t)
-	log, err := r.store.OpenLog(1)
+	root, err := disk.OpenDir("/")
 	if err != nil {
 		t.Fatal(err)
 	}
-	log.SetWaker(r.host.shards[0])
+	flusher := fsync.NewFlusher(fsync.Options{Root: root})
+	store, err := wal.OpenStore(disk, "/data", wal.Options{Flusher: flusher, Boot: segment.Boot(disk.BootID())})
+	if err != nil {
+		t.Fatal(err)
+	}
+	log, err := store.OpenLog(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	log.SetWaker(noWaker{})
+	return store, log
+}
+
+// fetchLog returns a log whose entry 1 names the inline bodies 2.1 to 2.5 and the large body 2.6.
+func fetchLog(t *testing.T) (*memfs.FS, *wal.Log, []segment.Commit) {
+	t.Helper()
+	disk := memfs.New()
+	store, log := openLog(t, disk)
 	var commits []segment.Commit
 	app := wal.Append{}
 	for i := range uint64(5) {
@@ -56,14 +79,14 @@ func fetchLog(t *testing.T) (*rig, *wal.Log, []segment.Commit) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := errors.Join(log.Close(), r.store.Close()); err != nil {
+		if err := errors.Join(log.Close(), store.Close()); err != nil {
 			t.Error(err)
 		}
 	})
-	return r, log, commits
+	return disk, log, commits
 }
 
-func kindsOf(t *testing.T, frames [][]byte) (bodies []BodyRef, settled, absent []BodyRef, at Index) {
+func kindsOf(t *testing.T, frames [][]byte) (bodies, settled, absent []segment.BodyRef, at segment.Index) {
 	t.Helper()
 	for _, b := range frames {
 		p, err := codec.ParsePayload(b)
@@ -94,82 +117,84 @@ func TestFetch(t *testing.T) {
 	wrong := commits[4]
 	wrong.Digest[0] ^= 1
 	waits := fixture.Commit(fixture.Ref(3, 2), 10)
-	job := fetchJob{to: 7}
+	job := Request{From: 7}
 	for _, c := range commits[:4] {
-		job.wants = append(job.wants, codec.Want{Index: 1, Body: c})
+		job.Wants = append(job.Wants, codec.Want{Index: 1, Body: c})
 	}
-	job.wants[3] = codec.Want{Index: 1, Body: segment.Commit{Ref: commits[3].Ref}, Loose: true}
-	job.wants = append(job.wants, codec.Want{Index: 1, Body: wrong}, codec.Want{Index: 1, Body: commits[5]},
+	job.Wants[3] = codec.Want{Index: 1, Body: segment.Commit{Ref: commits[3].Ref}, Loose: true}
+	job.Wants = append(job.Wants, codec.Want{Index: 1, Body: wrong}, codec.Want{Index: 1, Body: commits[5]},
 		codec.Want{Index: 1, Body: gone}, codec.Want{Index: 9, Body: later},
 		codec.Want{Index: 12, Body: never}, codec.Want{Index: 5, Body: waits},
 		codec.Want{Index: 3, Body: segment.Commit{Ref: fixture.Ref(2, 30)}, Loose: true},
 		// The snapshot's entry is in the log, and of another term than a body that the snapshot holds.
 		codec.Want{Index: 1, Body: segment.Commit{Ref: fixture.Ref(1, 3), Length: 90_000, Large: true}, Loose: true})
-	found := job.run(log)
-	if len(found.large) != 1 || found.large[0] != commits[5] || len(found.rest) != 0 {
-		t.Fatalf("large %+v", found.large)
+	found := job.Read(log)
+	if len(found.Large) != 1 || found.Large[0] != commits[5] || len(found.unread) != 0 {
+		t.Fatalf("large %+v", found.Large)
 	}
-	s := standing{
-		leads: true, settled: 8, applied: 8, last: 10,
-		term: func(i Index) (Term, bool) { return map[Index]Term{1: 2, 9: 3, 10: 3}[i], i == 1 || i == 9 || i == 10 },
-		held: func(r BodyRef) staging.Content {
+	s := Responder{
+		Leader: true, CaughtUp: true, Applied: 8, Last: 10,
+		TermAt: func(i segment.Index) (segment.Term, bool) {
+			return map[segment.Index]segment.Term{1: 2, 9: 3, 10: 3}[i], i == 1 || i == 9 || i == 10
+		},
+		Staged: func(r segment.BodyRef) staging.Content {
 			body := fixture.Body(r, 10)
 			return staging.Content{Inline: r == waits.Ref, Payload: body, Digest: segment.DigestOf(body)}
 		},
 	}
-	bodies, settled, absent, at := kindsOf(t, found.answers(&s))
-	here := []BodyRef{commits[0].Ref, commits[1].Ref, commits[2].Ref, commits[3].Ref, waits.Ref}
+	bodies, settled, absent, at := kindsOf(t, found.Responses(&s))
+	here := []segment.BodyRef{commits[0].Ref, commits[1].Ref, commits[2].Ref, commits[3].Ref, waits.Ref}
 	if !slices.Equal(bodies, here) {
 		t.Fatalf("bodies %v, want %v", bodies, here)
 	}
-	if !slices.Equal(settled, []BodyRef{gone.Ref, later.Ref, fixture.Ref(2, 30), fixture.Ref(1, 3)}) || at != 8 {
+	if !slices.Equal(settled, []segment.BodyRef{gone.Ref, later.Ref, fixture.Ref(2, 30), fixture.Ref(1, 3)}) || at != 8 {
 		t.Fatalf("settled %v as of %d", settled, at)
 	}
-	if !slices.Equal(absent, []BodyRef{never.Ref, wrong.Ref}) {
+	if !slices.Equal(absent, []segment.BodyRef{never.Ref, wrong.Ref}) {
 		t.Fatalf("absent %v", absent)
 	}
 
-	// One that does not lead never says settled: its tombstones may be of a later index than it has applied.
-	s.leads = false
-	_, settled, absent, _ = kindsOf(t, job.run(log).answers(&s))
+	// A follower never reports a body as settled, because its tombstones may be from beyond its applied index.
+	s.Leader = false
+	_, settled, absent, _ = kindsOf(t, job.Read(log).Responses(&s))
 	if len(settled) != 0 || len(absent) != 6 {
 		t.Fatalf("settled %v, absent %v at a follower", settled, absent)
 	}
-	// A leader that has not applied an entry of its term vouches with the end of its log.
-	s.leads, s.settled = true, 0
-	if _, _, _, at = kindsOf(t, job.run(log).answers(&s)); at != 10 {
+	// A leader that has not applied an entry of its term reports its last index.
+	s.Leader, s.CaughtUp = true, false
+	if _, _, _, at = kindsOf(t, job.Read(log).Responses(&s)); at != 10 {
 		t.Fatalf("settled as of %d", at)
 	}
-	// An entry of another term at that index is another entry.
-	other := fetchJob{wants: []codec.Want{{Index: 9, Body: fixture.Commit(fixture.Ref(2, 40), 5)}}}
-	if _, settled, absent, _ = kindsOf(t, other.run(log).answers(&s)); len(settled) != 0 || len(absent) != 1 {
+	// An entry of another term at the requested index proves nothing about the body.
+	other := Request{Wants: []codec.Want{{Index: 9, Body: fixture.Commit(fixture.Ref(2, 40), 5)}}}
+	if _, settled, absent, _ = kindsOf(t, other.Read(log).Responses(&s)); len(settled) != 0 || len(absent) != 1 {
 		t.Fatalf("settled %v, absent %v", settled, absent)
 	}
 }
 
 func TestFetchBounds(t *testing.T) {
 	_, log, commits := fetchLog(t)
-	var f fetcher
+	var f Fetcher
 	for range fetchQueueMax {
-		if !f.take(1, nil) {
+		if !f.Add(Request{From: 1}) {
 			t.Fatal("dropped below the bound")
 		}
 	}
-	if f.take(1, nil) {
+	if f.Add(Request{From: 1}) {
 		t.Fatal("no bound")
 	}
-	if _, ok := f.next(); !ok {
+	if _, ok := f.Next(); !ok {
 		t.Fatal("nothing to do")
 	}
-	if _, ok := f.next(); ok {
+	if _, ok := f.Next(); ok {
 		t.Fatal("two jobs of one group")
 	}
-	var job fetchJob
+	var job Request
 	for range 2000 {
-		job.wants = append(job.wants, codec.Want{Index: 1, Body: commits[0]})
+		job.Wants = append(job.Wants, codec.Want{Index: 1, Body: commits[0]})
 	}
-	found := job.run(log)
-	if len(found.rest) == 0 || len(found.frames)+len(found.rest) != 2000 {
-		t.Fatalf("%d frames, %d left", len(found.frames), len(found.rest))
+	found := job.Read(log)
+	if len(found.unread) == 0 || len(found.frames)+len(found.unread) != 2000 {
+		t.Fatalf("%d frames, %d left", len(found.frames), len(found.unread))
 	}
 }

@@ -1,4 +1,4 @@
-package raftstore
+package transfer
 
 import (
 	"bytes"
@@ -6,44 +6,47 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"testing/iotest"
 
+	"weida/fsync"
+	"weida/fsync/memfs"
+	"weida/raftstore/internal/base"
 	"weida/raftstore/internal/codec"
 	"weida/raftstore/internal/fixture"
 	"weida/segment"
 	"weida/wal"
 )
 
-// landingRig is a landing over a real log, and what came out of it.
-type landingRig struct {
-	*transferReceiver
+// receiverRig is a receiver on a real log, with the events that it delivered.
+type receiverRig struct {
+	*Receiver
 	t    *testing.T
-	rig  *rig
-	came []bodyEvent
-	lost int // streams of bodies that came to nothing
+	disk *memfs.FS
+	came []Event
+	lost int // BodyLost events
 	full bool
 }
 
-func newLandingRig(t *testing.T) *landingRig {
-	r, log, _ := fetchLog(t)
-	l := &landingRig{t: t, rig: r}
-	d := &receiveLimit{bodiesMax: dockBodies, snapshotsMax: dockSnapshots}
-	l.transferReceiver = &transferReceiver{log: log, self: 2, receiveLimit: d, give: func(p bodyEvent) bool {
+func newReceiverRig(t *testing.T) *receiverRig {
+	disk, log, _ := fetchLog(t)
+	l := &receiverRig{t: t, disk: disk}
+	l.Receiver = New(Options{Spend: func(int64) {}}).NewReceiver(log, 2, func(p Event) bool {
 		if l.full {
 			return false
 		}
-		if p.kind == bodyEventLost {
+		if p.Kind == BodyLost {
 			l.lost++
 		} else {
 			l.came = append(l.came, p)
 		}
 		return true
-	}}
+	})
 	return l
 }
 
-// leftovers are files of bodies and snapshots that are not finished or not wanted.
-func (l *landingRig) leftovers() (list []string) {
-	for _, f := range l.rig.disk.Files() {
+// leftovers lists the files of bodies and snapshots that the log did not have at the start.
+func (l *receiverRig) leftovers() (list []string) {
+	for _, f := range l.disk.Files() {
 		named := strings.HasSuffix(f, "0002-0000000000000006.body")
 		if strings.HasSuffix(f, ".body") && !named || strings.HasSuffix(f, ".tmp") {
 			list = append(list, f)
@@ -52,13 +55,13 @@ func (l *landingRig) leftovers() (list []string) {
 	return list
 }
 
-func (l *landingRig) clean() {
+func (l *receiverRig) clean() {
 	l.t.Helper()
 	if list := l.leftovers(); len(list) > 0 {
-		l.t.Fatalf("left behind: %v", list)
+		l.t.Fatalf("leftover files: %v", list)
 	}
-	if l.receiveLimit.bodies+l.receiveLimit.snapshots != 0 || len(l.bodies) != 0 || l.snapshot != nil {
-		l.t.Fatalf("dock %+v, %d bodies", l.receiveLimit, len(l.bodies))
+	if l.limit.bodies.used+l.limit.snapshots.used != 0 || len(l.bodies) != 0 || l.snapshot != nil {
+		l.t.Fatalf("%d and %d slots in use, %d bodies", l.limit.bodies.used, l.limit.snapshots.used, len(l.bodies))
 	}
 }
 
@@ -72,19 +75,19 @@ func bodyHead(n int) *codec.StreamHead {
 	return &codec.StreamHead{Kind: codec.BodyStream, Group: 1, From: 1, To: 2, Ref: fixture.Ref(3, 1), Length: int64(n)}
 }
 
-func TestLandingBody(t *testing.T) {
-	l := newLandingRig(t)
+func TestReceiveBody(t *testing.T) {
+	l := newReceiverRig(t)
 	const n = 200_000
 	body := fixture.Body(fixture.Ref(3, 1), n)
 	whole := stream(body)
-	// Cut at every piece, and inside: nothing stays, and the same ref can come again.
-	for at := 0; at < len(whole); at += pieceBytes / 2 {
+	// A stream that is cut at or within any chunk leaves no file, and the same body can be sent again.
+	for at := 0; at < len(whole); at += chunkBytes / 2 {
 		for _, end := range []error{nil, errNet} {
 			r := io.Reader(bytes.NewReader(whole[:at]))
 			if end != nil {
-				r = io.MultiReader(r, errReader{end})
+				r = io.MultiReader(r, iotest.ErrReader(end))
 			}
-			if err := l.receive(1, bodyHead(n), r); !errors.Is(err, codec.ErrStreamLength) && !errors.Is(err, errNet) {
+			if err := l.Receive(1, bodyHead(n), r); !errors.Is(err, codec.ErrStreamLength) && !errors.Is(err, errNet) {
 				t.Fatalf("cut at %d: %v", at, err)
 			}
 			l.clean()
@@ -92,7 +95,7 @@ func TestLandingBody(t *testing.T) {
 	}
 	bad := bytes.Clone(whole)
 	bad[1000] ^= 1
-	if err := l.receive(1, bodyHead(n), bytes.NewReader(bad)); !errors.Is(err, codec.ErrStreamDigest) {
+	if err := l.Receive(1, bodyHead(n), bytes.NewReader(bad)); !errors.Is(err, codec.ErrStreamDigest) {
 		t.Fatalf("changed: %v", err)
 	}
 	l.clean()
@@ -101,24 +104,24 @@ func TestLandingBody(t *testing.T) {
 	}
 	other := bodyHead(n)
 	other.To = 3
-	if err := l.receive(1, other, bytes.NewReader(whole)); !errors.Is(err, errNotHere) {
+	if err := l.Receive(1, other, bytes.NewReader(whole)); !errors.Is(err, ErrNoReplica) {
 		t.Fatalf("for another replica: %v", err)
 	}
 	l.full = true
-	if err := l.receive(1, bodyHead(n), bytes.NewReader(whole)); !errors.Is(err, errNoLanding) {
+	if err := l.Receive(1, bodyHead(n), bytes.NewReader(whole)); !errors.Is(err, errNotAccepting) {
 		t.Fatalf("the replica has ended: %v", err)
 	}
 	l.clean()
 	l.full = false
-	if err := l.receive(1, bodyHead(n), bytes.NewReader(whole)); err != nil {
+	if err := l.Receive(1, bodyHead(n), bytes.NewReader(whole)); err != nil {
 		t.Fatal(err)
 	}
-	f := l.came[0].file
+	f := l.came[0].File
 	if f.Ref() != fixture.Ref(3, 1) || f.Digest() != segment.DigestOf(body) {
 		t.Fatalf("came %+v", f)
 	}
 	// A second copy is refused, and does not touch the first.
-	if err := l.receive(1, bodyHead(n), bytes.NewReader(whole)); err == nil {
+	if err := l.Receive(1, bodyHead(n), bytes.NewReader(whole)); err == nil {
 		t.Fatal("received twice")
 	}
 	c := segment.Commit{Ref: f.Ref(), Length: n, Digest: f.Digest(), Large: true}
@@ -130,23 +133,19 @@ func TestLandingBody(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var got sink
-	if _, err := r.WriteTo(&got); err != nil || !bytes.Equal(got, body) {
-		t.Fatalf("%d bytes, %v", len(got), err)
+	var got bytes.Buffer
+	if _, err := r.WriteTo(&got); err != nil || !bytes.Equal(got.Bytes(), body) {
+		t.Fatalf("%d bytes, %v", got.Len(), err)
 	}
 	if err := r.Close(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-type errReader struct{ err error }
-
-func (r errReader) Read([]byte) (int, error) { return 0, r.err }
-
-// A ref is never received twice at a time, and a replica that stops leaves nothing although a read is stuck.
-func TestLandingGivesUp(t *testing.T) {
+// A body is not received twice at once. Aborting it deletes its file even while a read is blocked.
+func TestReceiveAborted(t *testing.T) {
 	for _, how := range []string{"close", "term"} {
-		l := newLandingRig(t)
+		l := newReceiverRig(t)
 		const n = 200_000
 		whole := stream(fixture.Body(fixture.Ref(3, 1), n))
 		done := false
@@ -155,10 +154,10 @@ func TestLandingGivesUp(t *testing.T) {
 				return copy(p, whole[70_000:]), nil
 			}
 			done = true
-			if err := l.receive(1, bodyHead(n), bytes.NewReader(whole)); !errors.Is(err, errOnItsWay) {
+			if err := l.Receive(1, bodyHead(n), bytes.NewReader(whole)); !errors.Is(err, errDuplicate) {
 				t.Fatalf("received twice at a time: %v", err)
 			}
-			if !l.receiving(fixture.Ref(3, 1)) {
+			if !l.Receiving(fixture.Ref(3, 1)) {
 				t.Fatal("not receiving")
 			}
 			if len(l.leftovers()) != 1 {
@@ -166,25 +165,25 @@ func TestLandingGivesUp(t *testing.T) {
 			}
 			var err error
 			if how == "close" {
-				err = l.close()
+				err = l.Close()
 			} else {
-				if err = l.dropBodies(3); err != nil || len(l.leftovers()) != 1 {
+				if err = l.AbortBodiesBefore(3); err != nil || len(l.leftovers()) != 1 {
 					t.Fatalf("a body of the present term was dropped, %v", err)
 				}
-				err = l.dropBodies(4)
+				err = l.AbortBodiesBefore(4)
 			}
 			if err != nil || len(l.leftovers()) != 0 {
 				t.Fatalf("%v, left %v", err, l.leftovers())
 			}
 			return copy(p, whole[70_000:]), nil
 		}))
-		if err := l.receive(1, bodyHead(n), r); !errors.Is(err, errNoLanding) {
+		if err := l.Receive(1, bodyHead(n), r); !errors.Is(err, errNotAccepting) {
 			t.Fatalf("received after it was given up: %v", err)
 		}
 		l.clean()
-		err := l.receive(1, bodyHead(n), bytes.NewReader(whole))
+		err := l.Receive(1, bodyHead(n), bytes.NewReader(whole))
 		if how == "close" {
-			if !errors.Is(err, errNoLanding) {
+			if !errors.Is(err, errNotAccepting) {
 				t.Fatalf("received after close: %v", err)
 			}
 			continue
@@ -192,7 +191,7 @@ func TestLandingGivesUp(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := l.came[0].file.Abort(); err != nil {
+		if err := l.came[0].File.Abort(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -202,28 +201,28 @@ type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
-func TestLandingDock(t *testing.T) {
-	l := newLandingRig(t)
-	l.receiveLimit.bodiesMax = 0
-	if err := l.receive(1, bodyHead(100_000), bytes.NewReader(nil)); !errors.Is(err, errDockFull) {
+func TestReceiveLimits(t *testing.T) {
+	l := newReceiverRig(t)
+	l.limit.bodies.max = 0
+	if err := l.Receive(1, bodyHead(100_000), bytes.NewReader(nil)); !errors.Is(err, errReceiveLimit) {
 		t.Fatalf("no bound: %v", err)
 	}
-	l.receiveLimit.bodiesMax = 1
-	l.rig.disk.SetCapacity(l.rig.disk.Used() + 50_000)
+	l.limit.bodies.max = 1
+	l.disk.SetCapacity(l.disk.Used() + 50_000)
 	whole := stream(fixture.Body(fixture.Ref(3, 1), 200_000))
-	if err := l.receive(1, bodyHead(200_000), bytes.NewReader(whole)); !errors.Is(err, ErrDiskFull) {
+	if err := l.Receive(1, bodyHead(200_000), bytes.NewReader(whole)); !errors.Is(err, fsync.ErrDiskFull) {
 		t.Fatalf("full disk: %v", err)
 	}
 	l.clean()
-	l.rig.disk.SetCapacity(0)
+	l.disk.SetCapacity(0)
 }
 
 // sampleSnapshot returns a snapshot with five members and three runs.
 func sampleSnapshot(t *testing.T) []byte {
 	var head codec.SnapshotHead
-	for id := ReplicaID(1); id <= 5; id++ {
+	for id := base.ReplicaID(1); id <= 5; id++ {
 		head.Conf.Voters = append(head.Conf.Voters, id)
-		head.Members = append(head.Members, Member{Replica: id, Node: NodeID(id)})
+		head.Members = append(head.Members, base.Member{Replica: id, Node: base.NodeID(id)})
 	}
 	var b bytes.Buffer
 	_, err := codec.WriteSnapshot(&b, &head, fixture.Snapshot{
@@ -237,9 +236,9 @@ func sampleSnapshot(t *testing.T) []byte {
 	return b.Bytes()
 }
 
-// A snapshot's stream, cut at every place, leaves nothing and harms nothing; the whole one says what it needs.
-func TestLandingSnapshot(t *testing.T) {
-	l := newLandingRig(t)
+// A snapshot stream that is cut or changed anywhere leaves no file. A complete one yields its members and runs.
+func TestReceiveSnapshot(t *testing.T) {
+	l := newReceiverRig(t)
 	content := sampleSnapshot(t)
 	whole := stream(content)
 	h := &codec.StreamHead{
@@ -247,63 +246,63 @@ func TestLandingSnapshot(t *testing.T) {
 		Length: int64(len(content)),
 	}
 	for at := 0; at < len(whole); at += 1 + at/10 {
-		if err := l.receive(1, h, bytes.NewReader(whole[:at])); !errors.Is(err, codec.ErrStreamLength) {
+		if err := l.Receive(1, h, bytes.NewReader(whole[:at])); !errors.Is(err, codec.ErrStreamLength) {
 			t.Fatalf("cut at %d: %v", at, err)
 		}
 		l.clean()
 		bad := bytes.Clone(whole)
 		bad[at] ^= 4
-		err := l.receive(1, h, bytes.NewReader(bad))
+		err := l.Receive(1, h, bytes.NewReader(bad))
 		if !errors.Is(err, codec.ErrStreamDigest) && !errors.Is(err, codec.ErrSnapshot) {
 			t.Fatalf("changed at %d: %v", at, err)
 		}
 		l.clean()
 	}
-	if !l.ownBegins() {
+	if !l.BeginLocalSnapshot() {
 		t.Fatal("no snapshot of its own although none arrives")
 	}
-	if err := l.receive(1, h, bytes.NewReader(whole)); !errors.Is(err, errNoLanding) {
+	if err := l.Receive(1, h, bytes.NewReader(whole)); !errors.Is(err, errNotAccepting) {
 		t.Fatalf("beside one of its own: %v", err)
 	}
-	l.ownEnds()
-	if err := l.receive(1, h, bytes.NewReader(whole)); err != nil {
+	l.EndLocalSnapshot()
+	if err := l.Receive(1, h, bytes.NewReader(whole)); err != nil {
 		t.Fatal(err)
 	}
-	if l.ownBegins() {
+	if l.BeginLocalSnapshot() {
 		t.Fatal("a snapshot of its own beside one that arrives")
 	}
-	s := l.came[0].snapshot
-	if s.mark != h.Mark || s.sender != 1 || s.term != 4 || len(s.runs) != 3 || len(s.head.Members) != 5 {
+	s := l.came[0].Snapshot
+	if s.Mark != h.Mark || s.Sender != 1 || s.Term != 4 || len(s.Runs) != 3 || len(s.Head.Members) != 5 {
 		t.Fatalf("came %+v", s)
 	}
 	if _, err := l.log.OpenSnapshot(); !errors.Is(err, wal.ErrAbsent) {
 		t.Fatalf("it counts before it is committed: %v", err)
 	}
-	if err := s.writer.Abort(); err != nil {
+	if err := s.Writer.Abort(); err != nil {
 		t.Fatal(err)
 	}
-	if err := l.receive(1, h, bytes.NewReader(whole)); !errors.Is(err, errNoLanding) {
+	if err := l.Receive(1, h, bytes.NewReader(whole)); !errors.Is(err, errNotAccepting) {
 		t.Fatalf("two snapshots at a time: %v", err)
 	}
-	l.leave()
+	l.ReleaseSnapshot()
 	l.clean()
 }
 
-// What peers can send is bounded before the shard looks at it: frames, and words of snapshots that are known here.
-func TestParcelsAreBounded(t *testing.T) {
-	for _, kind := range []bodyEventKind{bodyEventFrame, bodyEventLost, bodyEventKnown} {
-		var b bodyEvents
-		for range bodyEventFramesMax {
-			if taken, _ := b.put(bodyEvent{kind: kind}); !taken {
+// The queue limits each kind of event that a peer can cause at will.
+func TestEventQueueIsBounded(t *testing.T) {
+	for _, kind := range []EventKind{FrameReceived, BodyLost, SnapshotObsolete} {
+		var b EventQueue
+		for range queueEventsMax {
+			if taken, _ := b.Put(Event{Kind: kind}); !taken {
 				t.Fatalf("kind %d: refused too early", kind)
 			}
 		}
-		if taken, _ := b.put(bodyEvent{kind: kind}); taken {
+		if taken, _ := b.Put(Event{Kind: kind}); taken {
 			t.Errorf("kind %d is not bounded", kind)
 		}
-		n := len(b.take(nil))
-		if taken, _ := b.put(bodyEvent{kind: kind}); n != bodyEventFramesMax || !taken {
-			t.Errorf("kind %d: %d taken, and no room after it", kind, n)
+		n := len(b.Take(nil))
+		if taken, _ := b.Put(Event{Kind: kind}); n != queueEventsMax || !taken {
+			t.Errorf("kind %d: %d taken, and no space after it", kind, n)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package raftstore
+package transfer
 
 import (
 	"bytes"
@@ -14,34 +14,34 @@ import (
 	"weida/raftstore/internal/base"
 )
 
-// streamNet is a Transport whose streams reach their receiver when they are closed, on the caller's goroutine:
-// nothing has to run beside. It can cut, refuse, change and hold up.
+// streamNet is a Transport that delivers a stream when it is closed, on the caller's goroutine. It can cut, refuse,
+// alter and stall streams.
 type streamNet struct {
 	t       testing.TB
-	to      map[NodeID]func(from NodeID, head []byte, r io.Reader) error
-	from    NodeID
-	payload func(to NodeID, frames []Frame)
+	to      map[base.NodeID]func(from base.NodeID, head []byte, r io.Reader) error
+	from    base.NodeID
+	payload func(to base.NodeID, frames []base.Frame)
 
 	cutAt   int64 // a stream fails once it has carried that many bytes; 0 for never
 	change  func([]byte)
 	refuse  error // of Stream
 	opened  atomic.Int64
 	written atomic.Int64
-	stalled map[NodeID]bool // Write waits for Cancel
-	slow    map[NodeID]chan struct{}
+	stalled map[base.NodeID]bool // Write waits for Cancel
+	slow    map[base.NodeID]chan struct{}
 	took    atomic.Int64 // streams that were taken
 }
 
-func (n *streamNet) Raft(NodeID, int, []Frame) {}
-func (n *streamNet) Beat(NodeID, []byte)       {}
+func (n *streamNet) Raft(base.NodeID, int, []base.Frame) {}
+func (n *streamNet) Beat(base.NodeID, []byte)            {}
 
-func (n *streamNet) Payload(to NodeID, _ int, frames []Frame) {
+func (n *streamNet) Payload(to base.NodeID, _ int, frames []base.Frame) {
 	if n.payload != nil {
 		n.payload(to, frames)
 	}
 }
 
-func (n *streamNet) Stream(ctx context.Context, to NodeID, head []byte) (Stream, error) {
+func (n *streamNet) Stream(ctx context.Context, to base.NodeID, head []byte) (base.Stream, error) {
 	if n.refuse != nil {
 		return nil, n.refuse
 	}
@@ -54,7 +54,7 @@ type netStream struct {
 	net   *streamNet
 	ctx   context.Context
 	stop  context.CancelFunc
-	to    NodeID
+	to    base.NodeID
 	head  []byte
 	b     bytes.Buffer
 	ended bool

@@ -1,4 +1,4 @@
-package raftstore
+package transfer
 
 import (
 	"bytes"
@@ -9,25 +9,26 @@ import (
 	"weida/raftstore/internal/base"
 	"weida/raftstore/internal/codec"
 	"weida/raftstore/internal/fixture"
+	"weida/segment"
 	"weida/wal"
 )
 
-// courierRig is a courier whose jobs run when the test says so.
-type courierRig struct {
-	*transferSender
+// senderRig is a sender whose jobs run when the test calls run.
+type senderRig struct {
+	*sender
 	t     *testing.T
 	net   *streamNet
 	pool  base.Pool
-	ended map[transferKey][]error
-	got   map[NodeID][][]byte
+	ended map[jobKey][]error
+	got   map[base.NodeID][][]byte
 	fail  error // of receivers
 }
 
-func newCourierRig(t *testing.T, atATime int, perTick int64) *courierRig {
-	c := &courierRig{t: t, ended: map[transferKey][]error{}, got: map[NodeID][][]byte{}}
-	c.net = &streamNet{t: t, to: map[NodeID]func(NodeID, []byte, io.Reader) error{}}
-	for to := NodeID(1); to < 10; to++ {
-		c.net.to[to] = func(_ NodeID, head []byte, r io.Reader) error {
+func newSenderRig(t *testing.T, concurrent int, perTick int64) *senderRig {
+	c := &senderRig{t: t, ended: map[jobKey][]error{}, got: map[base.NodeID][][]byte{}}
+	c.net = &streamNet{t: t, to: map[base.NodeID]func(base.NodeID, []byte, io.Reader) error{}}
+	for to := base.NodeID(1); to < 10; to++ {
+		c.net.to[to] = func(_ base.NodeID, head []byte, r io.Reader) error {
 			h, err := codec.ParseStreamHead(head)
 			if err != nil {
 				t.Error(err)
@@ -40,7 +41,7 @@ func newCourierRig(t *testing.T, atATime int, perTick int64) *courierRig {
 			return c.fail
 		}
 	}
-	c.transferSender = newCourier(c.net, c.pool.Submit, atATime, perTick)
+	c.sender = newSender(c.net, c.pool.Submit, concurrent, perTick)
 	return c
 }
 
@@ -54,11 +55,11 @@ func (c closer) Close() error {
 	return nil
 }
 
-// transfer is a snapshot of n bytes for a node; announced says how many the head names.
-func (c *courierRig) transfer(to NodeID, n, announced int) (t *transfer, closed *int) {
+// job returns the transfer of an n-byte snapshot whose head says announced bytes.
+func (c *senderRig) job(to base.NodeID, n, announced int) (t *job, closed *int) {
 	closed = new(int)
-	key := transferKey{group: 1, to: to}
-	return &transfer{
+	key := jobKey{group: 1, to: to}
+	return &job{
 		key: key,
 		open: func() (*codec.StreamHead, io.ReadCloser, error) {
 			h := &codec.StreamHead{
@@ -67,17 +68,17 @@ func (c *courierRig) transfer(to NodeID, n, announced int) (t *transfer, closed 
 			}
 			return h, closer{bytes.NewReader(fixture.Body(fixture.Ref(2, 9), n)), closed}, nil
 		},
-		ended: func(err error) { c.ended[key] = append(c.ended[key], err) },
+		done: func(err error) { c.ended[key] = append(c.ended[key], err) },
 	}, closed
 }
 
-func (c *courierRig) run() {
+func (c *senderRig) run() {
 	for c.pool.RunInline() {
 	}
 }
 
-func (c *courierRig) endedOnce(to NodeID) (err error, ok bool) {
-	list := c.ended[transferKey{group: 1, to: to}]
+func (c *senderRig) endedOnce(to base.NodeID) (err error, ok bool) {
+	list := c.ended[jobKey{group: 1, to: to}]
 	if len(list) > 1 {
 		c.t.Fatalf("told %d times: %v", len(list), list)
 	}
@@ -87,17 +88,17 @@ func (c *courierRig) endedOnce(to NodeID) (err error, ok bool) {
 	return list[0], true
 }
 
-// Transfers share the bytes of a tick and the places of the node, and arrive whole.
-func TestCourierBounds(t *testing.T) {
+// Transfers keep to the limits on bytes per tick and on concurrency, and arrive complete.
+func TestSenderLimits(t *testing.T) {
 	const n, perTick = 300_000, 100_000
-	c := newCourierRig(t, 2, perTick)
-	for to := NodeID(1); to <= 5; to++ {
-		tr, _ := c.transfer(to, n, n)
+	c := newSenderRig(t, 2, perTick)
+	for to := base.NodeID(1); to <= 5; to++ {
+		tr, _ := c.job(to, n, n)
 		if err := c.send(tr); err != nil {
 			t.Fatal(err)
 		}
-		again, _ := c.transfer(to, n, n)
-		if err := c.send(again); !errors.Is(err, errOnItsWay) {
+		again, _ := c.job(to, n, n)
+		if err := c.send(again); !errors.Is(err, errDuplicate) {
 			t.Fatalf("twice to one node: %v", err)
 		}
 	}
@@ -105,7 +106,7 @@ func TestCourierBounds(t *testing.T) {
 	for ; c.sending(); ticks++ {
 		before := c.net.written.Load()
 		c.run()
-		if d := c.net.written.Load() - before; d > perTick+2*int64(len(Digest{})) {
+		if d := c.net.written.Load() - before; d > perTick+2*int64(len(segment.Digest{})) {
 			t.Fatalf("%d bytes in a tick of %d", d, perTick)
 		}
 		if n := int(c.net.opened.Load()) - len(c.ended); n > 2 {
@@ -119,7 +120,7 @@ func TestCourierBounds(t *testing.T) {
 	if ticks < 5*n/perTick {
 		t.Fatalf("%d ticks", ticks)
 	}
-	for to := NodeID(1); to <= 5; to++ {
+	for to := base.NodeID(1); to <= 5; to++ {
 		if err, ok := c.endedOnce(to); err != nil || !ok {
 			t.Fatalf("to %d: %v %v", to, err, ok)
 		}
@@ -129,20 +130,20 @@ func TestCourierBounds(t *testing.T) {
 	}
 }
 
-// However a transfer fails, it is told once, its content is closed and its place is free.
-func TestCourierFails(t *testing.T) {
+// A failed transfer is reported once, closes its content and frees its slot.
+func TestSenderFailures(t *testing.T) {
 	const n = 200_000
-	for name, prepare := range map[string]func(*courierRig, *transfer){
-		"no stream": func(c *courierRig, _ *transfer) { c.net.refuse = errNet },
-		"refused":   func(c *courierRig, _ *transfer) { c.fail = errDockFull },
-		"no content": func(_ *courierRig, tr *transfer) {
+	for name, prepare := range map[string]func(*senderRig, *job){
+		"no stream": func(c *senderRig, _ *job) { c.net.refuse = errNet },
+		"refused":   func(c *senderRig, _ *job) { c.fail = errReceiveLimit },
+		"no content": func(_ *senderRig, tr *job) {
 			tr.open = func() (*codec.StreamHead, io.ReadCloser, error) { return nil, nil, errNet }
 		},
-		"too short": func(c *courierRig, tr *transfer) { o, _ := c.transfer(1, n-1, n); tr.open = o.open },
-		"too long":  func(c *courierRig, tr *transfer) { o, _ := c.transfer(1, n+1, n); tr.open = o.open },
+		"too short": func(c *senderRig, tr *job) { o, _ := c.job(1, n-1, n); tr.open = o.open },
+		"too long":  func(c *senderRig, tr *job) { o, _ := c.job(1, n+1, n); tr.open = o.open },
 	} {
-		c := newCourierRig(t, 1, 1<<30)
-		tr, _ := c.transfer(1, n, n)
+		c := newSenderRig(t, 1, 1<<30)
+		tr, _ := c.job(1, n, n)
 		prepare(c, tr)
 		if err := c.send(tr); err != nil {
 			t.Fatal(err)
@@ -152,7 +153,7 @@ func TestCourierFails(t *testing.T) {
 			t.Fatalf("%s: %v %v", name, err, ok)
 		}
 		c.net.refuse, c.fail = nil, nil
-		next, _ := c.transfer(2, n, n)
+		next, _ := c.job(2, n, n)
 		if err := c.send(next); err != nil {
 			t.Fatal(err)
 		}
@@ -161,10 +162,10 @@ func TestCourierFails(t *testing.T) {
 			t.Fatalf("after %s: %v %v", name, err, ok)
 		}
 	}
-	for at := int64(1); at < n+int64(len(Digest{})); at += 30_000 {
-		c := newCourierRig(t, 1, 1<<30)
+	for at := int64(1); at < n+int64(len(segment.Digest{})); at += 30_000 {
+		c := newSenderRig(t, 1, 1<<30)
 		c.net.cutAt = at
-		tr, closed := c.transfer(1, n, n)
+		tr, closed := c.job(1, n, n)
 		if err := c.send(tr); err != nil {
 			t.Fatal(err)
 		}
@@ -175,39 +176,39 @@ func TestCourierFails(t *testing.T) {
 	}
 }
 
-// What is given up ends at once, waiting, between two ticks or before its stream was opened.
-func TestCourierGiveUp(t *testing.T) {
+// A canceled transfer ends at once, whether it is waiting, between two ticks or not yet opened.
+func TestSenderCancel(t *testing.T) {
 	const n = 300_000
-	c := newCourierRig(t, 1, 100_000)
-	first, closed := c.transfer(1, n, n)
-	second, _ := c.transfer(2, n, n)
-	third, _ := c.transfer(3, n, n)
-	for _, tr := range []*transfer{first, second, third} {
+	c := newSenderRig(t, 1, 100_000)
+	first, closed := c.job(1, n, n)
+	second, _ := c.job(2, n, n)
+	third, _ := c.job(3, n, n)
+	for _, tr := range []*job{first, second, third} {
 		if err := c.send(tr); err != nil {
 			t.Fatal(err)
 		}
 	}
 	c.run()
-	c.giveUp(func(k transferKey) bool { return k.to != 3 })
+	c.cancel(func(k jobKey) bool { return k.to != 3 })
 	c.run()
-	for to := NodeID(1); to <= 2; to++ {
-		if err, ok := c.endedOnce(to); !errors.Is(err, errGivenUp) || !ok {
+	for to := base.NodeID(1); to <= 2; to++ {
+		if err, ok := c.endedOnce(to); !errors.Is(err, errCanceled) || !ok {
 			t.Fatalf("to %d: %v %v", to, err, ok)
 		}
 	}
 	if *closed != 1 {
 		t.Fatal("the content is open")
 	}
-	again, _ := c.transfer(1, n, n)
+	again, _ := c.job(1, n, n)
 	if err := c.send(again); err != nil {
 		t.Fatal(err)
 	}
 	c.close()
 	c.run()
-	if err, ok := c.endedOnce(3); !errors.Is(err, errGivenUp) || !ok {
+	if err, ok := c.endedOnce(3); !errors.Is(err, errCanceled) || !ok {
 		t.Fatalf("%v %v", err, ok)
 	}
-	if err := c.send(first); !errors.Is(err, errGivenUp) {
+	if err := c.send(first); !errors.Is(err, errCanceled) {
 		t.Fatalf("taken after close: %v", err)
 	}
 	if len(c.active)+len(c.waiting) != 0 || len(c.got) != 0 {
@@ -215,11 +216,11 @@ func TestCourierGiveUp(t *testing.T) {
 	}
 }
 
-// A receiver that takes nothing any more does not keep its place for ever.
-func TestCourierStall(t *testing.T) {
-	c := newCourierRig(t, 1, 1<<30)
-	c.net.stalled = map[NodeID]bool{1: true}
-	tr, _ := c.transfer(1, 100_000, 100_000)
+// A stalled receiver does not keep its slot forever.
+func TestSenderStall(t *testing.T) {
+	c := newSenderRig(t, 1, 1<<30)
+	c.net.stalled = map[base.NodeID]bool{1: true}
+	tr, _ := c.job(1, 100_000, 100_000)
 	if err := c.send(tr); err != nil {
 		t.Fatal(err)
 	}
@@ -239,4 +240,11 @@ func TestCourierStall(t *testing.T) {
 			c.tick()
 		}
 	}
+}
+
+// sending reports whether any transfer is active or waiting.
+func (c *sender) sending() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.active)+len(c.waiting) > 0
 }

@@ -1,0 +1,401 @@
+package raftstore
+
+import (
+	"errors"
+	"sync/atomic"
+
+	"go.etcd.io/raft/v3"
+
+	"weida/raftstore/internal/base"
+	"weida/raftstore/internal/codec"
+	"weida/raftstore/internal/staging"
+	"weida/raftstore/internal/transfer"
+	"weida/segment"
+	"weida/wal"
+)
+
+const (
+	// snapshotRetryTicks is how long a leader waits before it sends a snapshot again after a failure.
+	snapshotRetryTicks = 10
+	// snapshotRefuseTicks is how long a replica refuses snapshots after it rejected one. Without the two delays, a replica
+	// that cannot install any snapshot would receive them back to back.
+	snapshotRefuseTicks = 20
+)
+
+// bodyReplicator moves the bodies and snapshots of one replica, which travel outside of Raft's messages. It never calls
+// Raft: it returns what Raft must be told. Only the shard uses it, except where a method says otherwise.
+//
+//	Transport ─┬─ frames ───────────▶ events ─┬─▶ staged ─▶ entries at the input gate, repairs, install
+//	           └─ streams ▶ receiver ─┘       └─▶ fetcher ─▶ responses to other replicas' requests
+type bodyReplicator struct {
+	bodyReplicatorOptions
+	events   transfer.EventQueue
+	receiver *transfer.Receiver
+	// targets is where a leader pushes large bodies; nil on a follower. Any goroutine may read it.
+	targets atomic.Pointer[transfer.Targets]
+
+	taken      []transfer.Event // the events of this round
+	expecting  bool             // the last argument of events.Expect
+	staged     *staging.Area
+	fetcher    transfer.Fetcher
+	install    *install // nil unless a snapshot is being installed
+	retries    []snapshotRetry
+	pauseTicks int // until snapshots are accepted again
+
+	// targetConf and targetChanges identify the configuration from which targets was computed.
+	targetConf    *config
+	targetChanges int
+}
+
+// bodyReplicatorOptions is what a bodyReplicator needs from its replica, shard and host.
+type bodyReplicatorOptions struct {
+	group     GroupID
+	self      ReplicaID
+	log       *wal.Log
+	stored    func(segment.Commit) bool // reports whether the log holds a body or its tombstone
+	wake      func()                    // schedules a round for the replica
+	out       *outbox
+	report    func(Event)
+	workers   *base.Pool
+	transfers *transfer.Service
+	budget    *staging.Budget
+}
+
+// memberLookup locates the other members of a group.
+type memberLookup interface {
+	others(fn func(NodeID))
+	replicaOn(NodeID) (ReplicaID, bool)
+}
+
+// snapshotRetry is a failed snapshot transfer that is reported to Raft after a delay. Raft then sends another.
+type snapshotRetry struct {
+	to    ReplicaID
+	ticks int
+}
+
+func (b *bodyReplicator) init(o bodyReplicatorOptions) {
+	b.bodyReplicatorOptions, b.events.Budget = o, o.budget
+	b.receiver = o.transfers.NewReceiver(o.log, o.self, b.deliver)
+	b.staged = staging.New(staging.Options{
+		Stored: o.stored, Streaming: b.receiver.Receiving, DropFile: b.dropFile, Budget: o.budget,
+		SkipVerify: off.bodyProof,
+	})
+}
+
+// deliver queues an event for the next round and reports whether it was taken. Any goroutine may call it.
+func (b *bodyReplicator) deliver(e transfer.Event) bool {
+	taken, wake := b.events.Put(e)
+	if wake {
+		b.wake()
+	}
+	return taken
+}
+
+// expect ends a round by setting whether an arriving body must wake the shard. waiting says that an entry or a repair
+// is waiting for one.
+func (b *bodyReplicator) expect(waiting bool) {
+	waiting = waiting || b.install != nil || b.staged.HasClaims()
+	if waiting != b.expecting {
+		b.expecting = waiting
+		if b.events.Expect(waiting) {
+			b.wake()
+		}
+	}
+}
+
+// takeEvents returns the queued events. They are valid until the next call.
+func (b *bodyReplicator) takeEvents() []transfer.Event {
+	b.taken = b.events.Take(b.taken)
+	return b.taken
+}
+
+// receive handles an event that brings a body, a request for bodies, or news of a missing body.
+func (b *bodyReplicator) receive(e *transfer.Event, members memberLookup) {
+	switch p := &e.Payload; {
+	case e.Kind == transfer.BodyReceived:
+		if !b.staged.PutFile(e.From, e.File) {
+			b.dropFile(e.File)
+		}
+	case e.Kind == transfer.BodyLost:
+		b.staged.PutAbsent(e.Ref)
+	case p.Kind == codec.BodyFrame:
+		b.staged.PutBody(e.From, p.Body.Ref, p.Body.Digest, p.Bytes)
+	case p.Kind == codec.WantFrame:
+		if _, ok := members.replicaOn(e.From); ok {
+			b.fetcher.Add(transfer.Request{From: e.From, Wants: p.Wants})
+		}
+	case p.Kind == codec.SettledFrame:
+		for _, ref := range p.Refs {
+			b.staged.PutSettled(e.From, ref, p.Settled)
+		}
+	case p.Kind == codec.AbsentFrame:
+		for _, ref := range p.Refs {
+			b.staged.PutAbsent(ref)
+		}
+	}
+}
+
+// request asks other nodes for the missing bodies that are due. leader is 0 if no other node is known to lead.
+func (b *bodyReplicator) request(leader NodeID, members memberLookup) {
+	var others []NodeID
+	members.others(func(n NodeID) { others = append(others, n) })
+	if leader == 0 && b.install != nil {
+		leader = b.install.snapshot.Node
+	}
+	for _, req := range b.staged.Requests(leader, others) {
+		b.send(req.To, codec.EncodeWants(req.Wants))
+	}
+}
+
+func (b *bodyReplicator) send(to NodeID, data []byte) {
+	g := b.out.to(to)
+	g.payload = append(g.payload, Frame{Group: b.group, Data: data})
+}
+
+// beginFetch has a worker read the bodies of the next request.
+func (b *bodyReplicator) beginFetch() {
+	if next, ok := b.fetcher.Next(); ok {
+		req := next // escapes to the heap only if there is a request
+		b.workers.Submit(func() { b.deliver(transfer.Event{Kind: transfer.BodiesFetched, Fetched: req.Read(b.log)}) })
+	}
+}
+
+// respond sends what a worker has read, and streams the large bodies. It returns the damage that the worker found, and
+// whether a damaged body belongs to an entry in the log.
+func (b *bodyReplicator) respond(f *transfer.Fetched, state transfer.Responder, members memberLookup) (
+	damage []wal.Damage, inLog bool,
+) {
+	b.fetcher.Done(f)
+	state.Last, state.TermAt, state.Staged = b.log.Last().Index, b.termAt, b.staged.Peek
+	for _, data := range f.Responses(&state) {
+		b.send(f.From, data)
+	}
+	if to, ok := members.replicaOn(f.From); ok {
+		for _, c := range f.Large {
+			b.transfers.SendBody(f.From, b.log, codec.StreamHead{Group: b.group, From: b.self, To: to}, c, func(err error) {
+				b.deliver(transfer.Event{Kind: transfer.BodyNotSent, From: f.From, Ref: c.Ref, Err: err})
+			})
+		}
+	}
+	for _, w := range f.Damaged {
+		if d, ok := damageOf(w.Body, w.Err); ok {
+			if d.Commit = w.Body; !w.Loose {
+				d.Index = w.Index
+			} else if !w.Body.Large {
+				d.Commit = segment.Commit{} // the request has no length or digest
+			}
+			damage = append(damage, d)
+		}
+		inLog = inLog || b.entryNames(w.Index, w.Body)
+	}
+	return damage, inLog
+}
+
+// notSent tells a node that the large body it requested is not coming, so that it asks another node.
+func (b *bodyReplicator) notSent(e *transfer.Event) {
+	b.send(e.From, codec.EncodeAbsent([]BodyRef{e.Ref}))
+}
+
+func (b *bodyReplicator) termAt(i Index) (Term, bool) {
+	if i < b.log.First() || i > b.log.Last().Index {
+		return 0, false
+	}
+	t, err := b.log.Term(i)
+	return t, err == nil
+}
+
+// entryNames reports whether the log's entry i has the commit record c. A damaged entry is assumed to have it.
+func (b *bodyReplicator) entryNames(i Index, c segment.Commit) (found bool) {
+	if i < b.log.First() || i > b.log.Last().Index {
+		return false
+	}
+	list, err := b.log.Entries(i, i+1, segment.BatchMax)
+	if err != nil || len(list) == 0 || list[0].Type != segment.EntryNormal {
+		return damaged(err)
+	}
+	err = segment.EachCommit(list[0].Data, func(other segment.Commit) error {
+		found = found || other == c
+		return nil
+	})
+	return found && err == nil
+}
+
+// damaged reports whether an error means that stored bytes are corrupt.
+func damaged(err error) bool {
+	var c *segment.CorruptError
+	return errors.As(err, &c)
+}
+
+// sendSnapshot streams the newest snapshot to a member. A SnapshotSent event reports the result.
+func (b *bodyReplicator) sendSnapshot(node NodeID, to ReplicaID, term Term) {
+	head := codec.StreamHead{Group: b.group, From: b.self, To: to, Term: term}
+	b.transfers.SendSnapshot(node, b.log, head, func(err error) {
+		b.deliver(transfer.Event{Kind: transfer.SnapshotSent, To: to, Err: err})
+	})
+}
+
+// retrySnapshot reports a failed snapshot transfer, and schedules it to be returned by tick.
+func (b *bodyReplicator) retrySnapshot(to ReplicaID, err error) {
+	b.report(Event{Kind: SnapshotNotSent, Group: b.group, Err: err})
+	b.retries = append(b.retries, snapshotRetry{to, snapshotRetryTicks})
+}
+
+// tick advances time by n ticks. It returns the members whose failed snapshot transfer Raft must now be told of.
+func (b *bodyReplicator) tick(n int) (failed []ReplicaID) {
+	if b.pauseTicks > 0 {
+		if b.pauseTicks -= n; b.pauseTicks <= 0 {
+			b.receiver.PauseSnapshots(false)
+		}
+	}
+	kept := b.retries[:0]
+	for _, retry := range b.retries {
+		if retry.ticks -= n; retry.ticks > 0 {
+			kept = append(kept, retry)
+		} else {
+			failed = append(failed, retry.to)
+		}
+	}
+	b.retries = kept
+	return failed
+}
+
+// updateTargets recomputes the push targets of a leader if its configuration, or the number of configuration changes
+// in its log, differs from the last call.
+func (b *bodyReplicator) updateTargets(leader bool, conf *config, changes int, members memberLookup) {
+	if !leader {
+		b.targetConf = nil
+		return
+	}
+	if b.targetConf == conf && b.targetChanges == changes {
+		return
+	}
+	b.targetConf, b.targetChanges = conf, changes
+	to := &transfer.Targets{Self: b.self, Need: max(len(conf.state.Voters), len(conf.state.VotersOutgoing)) / 2}
+	members.others(func(n NodeID) {
+		if id, ok := members.replicaOn(n); ok {
+			to.Members = append(to.Members, Member{Replica: id, Node: n})
+		}
+	})
+	b.targets.Store(to)
+}
+
+// beginPush starts to push a large body of n bytes to the other members. Any goroutine may call it.
+func (b *bodyReplicator) beginPush(ref BodyRef, n int64) *transfer.Push {
+	return b.transfers.BeginPush(b.group, ref, n, b.targets.Load())
+}
+
+// stopPushes is called when the replica stops leading.
+func (b *bodyReplicator) stopPushes() {
+	b.targets.Store(nil)
+	b.transfers.CancelPushes(b.group)
+}
+
+// busy reports whether there is work that needs ticks or an open log.
+func (b *bodyReplicator) busy(leader bool) bool {
+	return b.install != nil || b.fetcher.Running() || leader && len(b.retries) > 0 || b.staged.HasClaims()
+}
+
+// committed drops the bodies that became obsolete when an entry of term t was applied.
+func (b *bodyReplicator) committed(t Term) {
+	b.staged.Committed(t)
+	b.reportCleanup(b.receiver.AbortBodiesBefore(t))
+}
+
+// close ends all transfers and deletes their unfinished files. It reports whether it aborted an install.
+func (b *bodyReplicator) close() (aborted bool) {
+	if aborted = b.install != nil && !b.committing(); aborted {
+		b.abortInstall(nil)
+	}
+	for _, e := range b.events.Close() {
+		if e.Kind == transfer.BodyReceived {
+			b.dropFile(e.File)
+		} else if e.Kind == transfer.SnapshotReceived {
+			b.discardSnapshot(e.Snapshot, nil)
+		}
+	}
+	b.reportCleanup(b.receiver.Close())
+	b.staged.Clear()
+	b.targets.Store(nil)
+	b.transfers.CancelGroup(b.group)
+	return aborted
+}
+
+func (b *bodyReplicator) dropFile(f *wal.BodyFile) { b.reportCleanup(f.Abort()) }
+
+// reportCleanup reports a failure to delete an unneeded file. No stored data is affected.
+func (b *bodyReplicator) reportCleanup(err error) {
+	if err != nil {
+		b.report(Event{Kind: JobFailed, Group: b.group, Err: err})
+	}
+}
+
+// handleBodyEvents passes the events of this round to the bodyReplicator, and its results to Raft.
+func (r *replica) handleBodyEvents() {
+	b := &r.bodies
+	events := b.takeEvents()
+	for i := range events {
+		cannotServe := false // a body of an entry in the log is damaged
+		switch e := &events[i]; e.Kind {
+		case transfer.FrameReceived, transfer.BodyReceived, transfer.BodyLost:
+			b.receive(e, r)
+		case transfer.BodiesFetched:
+			leader := r.soft.RaftState == raft.StateLeader && !off.tombstones
+			var damage []wal.Damage
+			state := transfer.Responder{Leader: leader, CaughtUp: r.leads(), Applied: r.last.Index}
+			damage, cannotServe = b.respond(e.Fetched, state, r)
+			for _, d := range damage {
+				r.hurt(d)
+			}
+		case transfer.BodyNotSent:
+			b.notSent(e)
+			cannotServe = damaged(e.Err)
+		case transfer.SnapshotReceived:
+			r.beginInstall(e.Snapshot)
+		case transfer.SnapshotObsolete:
+			r.answerOldSnapshot(e.Snapshot)
+		case transfer.SnapshotSent:
+			if e.Err != nil {
+				b.retrySnapshot(e.To, e.Err)
+			} else {
+				r.guard(func() { r.node.ReportSnapshot(uint64(e.To), raft.SnapshotFinish) })
+			}
+		}
+		if cannotServe {
+			r.transferToSuccessor()
+		}
+	}
+	r.stepInstall()
+}
+
+// tickBodies advances the bodyReplicator by n ticks.
+func (r *replica) tickBodies(n int) {
+	if r.bodies.tickInstall(n) {
+		r.reclaim()
+	}
+	for _, id := range r.bodies.tick(n) {
+		r.guard(func() { r.node.ReportSnapshot(uint64(id), raft.SnapshotFailure) })
+	}
+	r.requestBodies()
+}
+
+// requestBodies asks for missing bodies. It runs on every tick, and in every round of an install.
+func (r *replica) requestBodies() {
+	if !r.bodies.staged.HasClaims() {
+		return
+	}
+	leader, _ := r.nodeOf(ReplicaID(r.soft.Lead))
+	if leader == r.host.o.Node {
+		leader = 0
+	}
+	r.bodies.request(leader, r)
+}
+
+// transferToSuccessor makes a leader transfer its leadership, because it cannot serve data that it should have.
+func (r *replica) transferToSuccessor() {
+	if r.soft.RaftState != raft.StateLeader || r.transferring() {
+		return
+	}
+	if next := r.successor(); next != 0 {
+		r.guard(func() { r.node.TransferLeader(uint64(next)) })
+	}
+}
