@@ -78,9 +78,9 @@ linters:
           list-mode: strict
           allow: [$gostd, weida/fsync, golang.org/x/sys/unix]
         wal:
-          files: ["**/wal/*.go", "!$test"]
+          files: ["**/wal/*.go", "**/wal/internal/**/*.go", "!$test"]
           list-mode: strict
-          allow: [$gostd, weida/fsync, weida/segment, github.com/klauspost/compress]
+          allow: [$gostd, weida/fsync, weida/segment, weida/wal/internal, github.com/klauspost/compress]
         raftstore:
           files: ["**/raftstore/*.go", "**/raftstore/internal/**/*.go", "!$test"]
           deny:

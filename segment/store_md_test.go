@@ -334,7 +334,7 @@ func testNames(t *testing.T) map[string]bool {
 // TestStoreWAL: the tables of the files that package wal lays out are without gaps and as long as
 // the constants in its source say.
 func TestStoreWAL(t *testing.T) {
-	consts := intConstants(t, "../wal")
+	consts := intConstants(t, "../wal/internal/format")
 	tables := docTables(t)
 	for name, want := range map[string]int{"disk": 24, "incarnation": 0, "clean": 0} {
 		if end := checkOffsets(t, name, tables[name], nil); end != want || tables[name] == nil {
@@ -348,7 +348,7 @@ func TestStoreWAL(t *testing.T) {
 	} {
 		want, ok := consts[constant]
 		if !ok {
-			t.Errorf("package wal has no constant %s", constant)
+			t.Errorf("package format has no constant %s", constant)
 			continue
 		}
 		if end := checkOffsets(t, name, tables[name], nil); end != want {

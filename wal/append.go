@@ -8,93 +8,220 @@ import (
 
 	"weida/fsync"
 	"weida/segment"
+	"weida/wal/internal/format"
+	"weida/wal/internal/index"
 )
 
-// builders are shared by all logs: a batch is built and written within one call, so an idle log needs
-// none.
-var builders = sync.Pool{New: func() any { return new(segment.Builder) }}
+// Append is one batch. It is stored with one write, in this order: truncation, bodies, tombstones, entries. The caller
+// must not change it while Log.Append runs, and afterwards owns all of it again except Large.
+type Append struct {
+	Truncate segment.Index   // remove the entries at or above this index; 0 for none
+	Bodies   []Body          // before the entries that name them
+	Voids    []Void          // tombstones
+	Entries  []segment.Entry // consecutive
+	Large    []*BodyFile     // finished files named by the entries; flushed with this batch
+	Commit   segment.Index   // the commit index known, a hint for recovery; 0 for none
 
-// Append writes one batch with one write: the truncation, the bodies, the tombstones, the entries. On
-// nil all of it is written; RequestFlush makes it durable. On any error nothing of it counts:
-// ErrNotReady (run Job, call Advance, then again), fsync.ErrDiskFull (the log stays usable),
-// ErrTooLarge, an error that wraps ErrAbsent when an entry names a body that is not here, and
-// fsync.ErrPoisoned, after which no append succeeds.
-//
-// Entries continue the log, after the truncation if there is one. Payloads and data are copied;
-// Large bodies belong to the log on nil and stay the caller's on an error.
-func (l *Log) Append(a *Append) error {
-	if err := l.failure(); err != nil {
-		return err
-	}
-	if l.closed {
-		return errClosed
-	}
-	return l.append(a, 0)
+	copies  bool // Bodies are copies of bodies in older segments
+	apart   bool // Bodies must be readable without reading the records before them
+	voidAll bool // truncate the entries that a snapshot has replaced, even if no entry follows
 }
 
-// append is Append; behind the batch spare bytes must be left.
-func (l *Log) append(a *Append, spare int64) error {
-	p, err := l.plan(a)
+// Body is an inline body: one that is stored in a segment. Append copies the payload.
+type Body struct {
+	Ref     segment.BodyRef
+	Payload []byte // at most segment.InlineMax bytes
+}
+
+// Void is a tombstone. It says that the body was settled as of a committed index, and takes the body's place.
+type Void struct {
+	Ref     segment.BodyRef
+	Settled segment.Index
+}
+
+// Size returns the bytes that the batch takes in the log, framing and padding included. It must not exceed
+// segment.BatchMax.
+func (a *Append) Size() int64 {
+	n := int64(segment.BatchOverhead)
+	if a.Truncate != 0 {
+		n += segment.SizeOf(8)
+	}
+	for i := range a.Bodies {
+		n += segment.SizeOf(16 + len(a.Bodies[i].Payload))
+	}
+	n += int64(len(a.Voids)) * segment.SizeOf(24)
+	for i := range a.Entries {
+		n += segment.SizeOf(24 + len(a.Entries[i].Data))
+	}
+	return n
+}
+
+// voidAllSize is the size of the truncation record that the first append after a leader's snapshot adds to its Size.
+const voidAllSize = segment.HeaderSize + 8
+
+// builders are shared by all logs. A batch is built and written within one call, so an idle log holds none.
+var builders = sync.Pool{New: func() any { return new(segment.Builder) }}
+
+// appender writes batches at the end of the active segment and adds them to the entry and body tables. Owner only.
+type appender struct {
+	*logEnv
+	flush   *flushTracker
+	segs    *segmentSet
+	entries *entryTable
+	bodies  *bodyTable
+
+	chain     segment.Chain  // checksum chain at the end of the log
+	promised  bool           // the last batch is empty and promises everything before it
+	active    bool           // something was appended since the log was opened or parked
+	reserved  int64          // bytes after the end of the log that Reserve guarantees
+	leave     segment.Number // a damaged segment that must take no more batches
+	earlyRoll earlyRoll
+}
+
+// Append writes one batch with one write. RequestFlush makes it durable. Entries must continue the log, after the
+// truncation if there is one. Payloads and data are copied. The Large files belong to the log on success and stay the
+// caller's on an error.
+//
+// On an error nothing of the batch counts. The errors are ErrNotReady, ErrTooLarge, ErrAbsent if an entry names a
+// missing body, fsync.ErrDiskFull, after which the log stays usable, and fsync.ErrPoisoned, after which it does not.
+func (l *Log) Append(a *Append) error { return l.appender.append(a) }
+
+// Reserve allocates space so that the next appends, of at most n bytes by Append.Size in total, cannot fail on a full
+// disk. A replica uses it to accept from its peers only what it can store. A reservation replaces the previous one and
+// lasts until it is used up or the log parks.
+//
+// The errors are ErrNotReady, fsync.ErrDiskFull, and ErrTooLarge if n exceeds both a batch and a segment.
+func (l *Log) Reserve(n int64) error { return l.appender.reserve(n) }
+
+func (ap *appender) reserve(n int64) error {
+	if err := ap.writable(); err != nil {
+		return err
+	}
+	if limit := max(segment.BatchMax, ap.segBytes-segment.FirstBatch-voidAllSize); n > limit {
+		return ap.errorf("reserve: %w: %d bytes, at most %d", ErrTooLarge, n, limit)
+	}
+	ap.reserved = 0
+	if err := ap.makeSpace(n + voidAllSize); err != nil {
+		return err
+	}
+	ap.reserved = n + voidAllSize
+	return nil
+}
+
+// Committed tells the log that entry i is committed. The next batch records it, and Park writes a batch if none
+// follows, so that recovery knows the last entries to be committed. i must not exceed the last index.
+func (l *Log) Committed(i segment.Index) {
+	if i > l.entries.last.Index {
+		panic(fmt.Sprintf("bug: wal: entry %d is committed, and the last one is %d", i, l.entries.last.Index))
+	}
+	if i > l.entries.commit {
+		l.entries.commit, l.appender.promised = i, false
+	}
+}
+
+// WriteCommitIndex appends a batch that holds nothing but a commit index, which is at most the last index. The batch
+// survives a kill of the process at once, and a power cut after the next flush. It follows the entries that it covers,
+// so recovery never finds it without them. The errors are those of Append.
+//
+// A file cannot be closed while it has unflushed writes. The batch is therefore flushed if descriptors are scarce.
+func (l *Log) WriteCommitIndex(i segment.Index) error {
+	if err := l.Append(&Append{Commit: min(i, l.entries.last.Index)}); err != nil {
+		return err
+	}
+	if l.segs.files.halfFull() {
+		l.RequestFlush()
+	}
+	return nil
+}
+
+// VoidReplaced appends the truncation of the entries that a leader's snapshot has replaced, if there are any. No
+// segment is dropped before that record is flushed. The next append with entries would write it too, but an idle log
+// has none. The errors are those of Append.
+func (l *Log) VoidReplaced() error {
+	if !l.entries.voidAll {
+		return nil
+	}
+	return l.Append(&Append{voidAll: true})
+}
+
+// writable returns an error if the log is poisoned or closed.
+func (ap *appender) writable() error {
+	err := ap.failure()
+	if err == nil && ap.segs.closed {
+		return errClosed
+	}
+	return err
+}
+
+func (ap *appender) append(a *Append) error {
+	if err := ap.writable(); err != nil {
+		return err
+	}
+	p, err := ap.plan(a)
 	if err != nil {
-		return fmt.Errorf("wal: group %d: append: %w", uint64(l.group), err)
+		return ap.errorf("append: %w", err)
 	}
 	if len(a.Large) > 0 {
-		if err := l.openDir(); err != nil {
-			return l.notWritten(err)
+		if err := ap.segs.openDir(); err != nil {
+			return ap.notWritten(err)
 		}
 	}
-	if err := l.room(p.size + spare); err != nil {
+	need := p.size
+	if a.copies { // copies must not use up the reservation
+		need += ap.reserved
+	}
+	if err := ap.makeSpace(need); err != nil {
 		return err
 	}
 	b := builders.Get().(*segment.Builder)
 	defer builders.Put(b)
-	bytes, chain := l.build(b, a, p.void)
-	if err := l.write(bytes); err != nil {
+	bytes, chain := ap.build(b, a, p.void)
+	if err := ap.write(bytes); err != nil {
 		return err
 	}
-	l.took(a, p, b.Rows(), int64(len(bytes)), chain)
+	ap.apply(a, p, b.Rows(), int64(len(bytes)), chain)
 	return nil
 }
 
-// appendPlan is what an append comes to, checked before anything is written.
+// appendPlan is the effect of an append, computed and checked before anything is written.
 type appendPlan struct {
 	size   int64
 	void   segment.Index // truncation to write; 0 for none
-	before Mark          // last entry that stands after the truncation
-	after  Mark          // last entry when all is written
+	before Mark          // last entry after the truncation
+	after  Mark          // last entry after the append
 }
 
-func (l *Log) plan(a *Append) (*appendPlan, error) {
-	p := &appendPlan{size: a.Size(), before: l.last}
-	if a.Truncate != 0 && a.Truncate <= l.base.Index {
-		panic(fmt.Sprintf("bug: wal: truncation from %d, but the log is final up to %d", a.Truncate, l.base.Index))
+func (ap *appender) plan(a *Append) (*appendPlan, error) {
+	p := &appendPlan{size: a.Size(), before: ap.entries.last}
+	if a.Truncate != 0 && a.Truncate <= ap.entries.base.Index {
+		panic(fmt.Sprintf("bug: wal: truncation from %d, but the log is trimmed up to %d", a.Truncate, ap.entries.base.Index))
 	}
-	if a.Truncate != 0 && a.Truncate <= l.last.Index {
-		term, err := l.Term(a.Truncate - 1)
+	if a.Truncate != 0 && a.Truncate <= ap.entries.last.Index {
+		term, err := ap.entries.term(a.Truncate - 1)
 		if err != nil {
 			return nil, err
 		}
 		p.void, p.before = a.Truncate, Mark{Term: term, Index: a.Truncate - 1}
 	}
 	p.after = p.before
-	if l.voidAll && (len(a.Entries) > 0 || a.voidAll) {
+	if ap.entries.voidAll && (len(a.Entries) > 0 || a.voidAll) {
 		p.void = 1
 		p.size += voidAllSize
 	}
-	here := refSet{}
+	here := index.RefSet{}
 	for i := range a.Bodies {
 		b := &a.Bodies[i]
 		if len(b.Payload) > segment.InlineMax {
-			return nil, fmt.Errorf("%w: body %v has %d bytes, at most %d go into a segment", ErrTooLarge, b.Ref,
+			return nil, fmt.Errorf("%w: body %v has %d bytes, an inline body has at most %d", ErrTooLarge, b.Ref,
 				len(b.Payload), segment.InlineMax)
 		}
-		here.add(b.Ref)
+		here.Add(b.Ref)
 	}
 	for _, v := range a.Voids {
-		here.add(v.Ref)
+		here.Add(v.Ref)
 	}
 	for i := range a.Entries {
-		if err := l.planEntry(a, p, &a.Entries[i], &here); err != nil {
+		if err := ap.planEntry(a, p, &a.Entries[i], &here); err != nil {
 			return nil, err
 		}
 	}
@@ -104,122 +231,94 @@ func (l *Log) plan(a *Append) (*appendPlan, error) {
 	return p, nil
 }
 
-// planEntry checks that an entry continues the log and that every body it names is here: an entry
-// without its body would be evidence of what is not there.
-func (l *Log) planEntry(a *Append, p *appendPlan, e *segment.Entry, here *refSet) error {
+// planEntry checks that an entry continues the log and that every body it names is stored. An entry without its body
+// would be evidence for a message that does not exist.
+func (ap *appender) planEntry(a *Append, p *appendPlan, e *segment.Entry, here *index.RefSet) error {
 	if want := p.after.Index + 1; e.Index != want {
-		panic(fmt.Sprintf("bug: wal: entry %d appended where %d was due", e.Index, want))
+		panic(fmt.Sprintf("bug: wal: entry %d appended, expected %d", e.Index, want))
 	}
 	if e.Term < p.after.Term {
 		panic(fmt.Sprintf("bug: wal: entry %d has term %d after term %d", e.Index, e.Term, p.after.Term))
 	}
 	p.after = Mark{Term: e.Term, Index: e.Index}
-	if e.Type != segment.EntryNormal {
-		return nil
-	}
-	return segment.EachCommit(e.Data, func(c segment.Commit) error {
+	return eachCommit(e, func(c segment.Commit) error {
 		switch {
-		case c.Large && !l.hasLarge(a, c.Ref):
+		case c.Large && !ap.bodies.hasLarge(a, c.Ref):
 			return fmt.Errorf("entry %d names the large body %v: %w", e.Index, c.Ref, ErrAbsent)
-		case c.Large, here.has(c.Ref), l.pending.has(c.Ref), l.voids.has(c.Ref):
+		case c.Large, here.Has(c.Ref):
 			return nil
 		}
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		if s, err := l.holderLocked(c.Ref); err != nil || s != nil {
+		if ok, err := ap.bodies.holds(c); err != nil || ok {
 			return err
 		}
 		return fmt.Errorf("entry %d names body %v: %w", e.Index, c.Ref, ErrAbsent)
 	})
 }
 
-func (l *Log) hasLarge(a *Append, ref segment.BodyRef) bool {
-	for _, f := range a.Large {
-		if f.Ref() == ref {
-			return true
-		}
-	}
-	for _, v := range a.Voids {
-		if v.Ref == ref {
-			return true
-		}
-	}
-	b := l.large[ref]
-	return b != nil && !b.unproved() || l.voids.has(ref)
-}
-
-// room finds the place for a batch of n bytes: in the current segment, or in the next one, which must
-// be ready. On an error the current one stays.
-func (l *Log) room(n int64) error {
-	s := l.cur
-	full := s != nil && s.end > segment.FirstBatch && s.end+n > l.segBytes
-	left := s != nil && s.file.Segment == l.resign
+// makeSpace allocates space for a batch of n bytes, in the active segment or else in the next one, which must be ready.
+// On an error the active segment does not change.
+func (ap *appender) makeSpace(n int64) error {
+	s := ap.segs.cur
+	full := s != nil && s.end > segment.FirstBatch && s.end+n > ap.segBytes
+	left := s != nil && s.file.Segment == ap.leave
 	if s == nil || left || full && n > segment.BatchOverhead { // a promise alone does not roll
-		if len(l.ready) == 0 {
-			l.wanted, l.stalled = true, false
+		if len(ap.segs.ready) == 0 {
+			ap.segs.wanted, ap.stalled = true, false
 			return ErrNotReady
 		}
-		s = l.ready[0]
+		s = ap.segs.ready[0]
 	}
-	if err := l.allocate(s, n); err != nil {
+	if err := ap.allocate(s, n); err != nil {
 		return err
 	}
-	if s != l.cur {
-		l.roll()
+	if s != ap.segs.cur {
+		ap.segs.roll()
 	}
 	return nil
 }
 
-// allocate makes room for n bytes behind the log's end in s, doubling what was there.
-func (l *Log) allocate(s *seg, n int64) error {
+// allocate makes sure that s has n allocated bytes after its last batch, doubling the file as needed.
+func (ap *appender) allocate(s *seg, n int64) error {
 	if s.end+n <= s.size {
 		return nil
 	}
-	size := max(s.size, l.firstBytes)
+	size := max(s.size, ap.firstBytes)
 	for size < s.end+n {
 		size *= 2
 	}
-	size = max(min(size, l.segBytes), s.end+n)
-	h, err := l.acquireToAppend(s)
+	size = max(min(size, ap.segBytes), s.end+n)
+	h, err := ap.segs.acquireToAppend(s, ap.entries.last)
 	if err != nil {
-		return l.notWritten(err)
+		return ap.notWritten(err)
 	}
-	defer l.release(h)
+	defer ap.segs.release(h)
 	if err := h.f.Allocate(s.size, size-s.size); err != nil {
 		if errors.Is(err, fsync.ErrDiskFull) {
-			return l.diskFull(err)
+			return ap.diskFull(err)
 		}
 		if fsync.IsShortage(err) {
-			return l.notWritten(err)
+			return ap.notWritten(err)
 		}
-		l.poison(fmt.Errorf("preallocate at %v: %w", segment.Position{Segment: s.file.Segment, Pos: s.size}, err))
-		return l.failure()
+		ap.poison(fmt.Errorf("preallocate at %v: %w", segment.Position{Segment: s.file.Segment, Pos: s.size}, err))
+		return ap.failure()
 	}
-	l.dirty(h.f)
-	l.mu.Lock()
+	ap.flush.dirty(h.f)
+	ap.segs.mu.Lock()
 	s.size = size
-	l.mu.Unlock()
+	ap.segs.mu.Unlock()
 	return nil
 }
 
-// roll goes on in the next segment. The one before is sealed by a job.
-func (l *Log) roll() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.cur, l.ready = l.ready[0], l.ready[1:]
-	l.wanted = false
-}
-
-func (l *Log) build(b *segment.Builder, a *Append, void segment.Index) ([]byte, segment.Chain) {
-	s := l.cur
-	stamp := segment.Stamp{Promise: l.safe, Commit: max(l.commit, a.Commit), Boot: l.boot}
+func (ap *appender) build(b *segment.Builder, a *Append, void segment.Index) ([]byte, segment.Chain) {
+	s := ap.segs.cur
+	stamp := segment.Stamp{Promise: ap.flush.flushedEnd, Commit: max(ap.entries.commit, a.Commit), Boot: ap.boot}
 	switch {
 	case off.promise:
 		stamp.Promise = segment.Position{}
 	case off.promiseNotOwn:
 		stamp.Promise = segment.Position{Segment: s.file.Segment, Pos: s.end}
 	}
-	b.Reset(s.file, s.end, l.chain, stamp)
+	b.Reset(s.file, s.end, ap.chain, stamp)
 	if void != 0 && !off.truncateRecord {
 		b.Truncate(void)
 	}
@@ -235,45 +334,45 @@ func (l *Log) build(b *segment.Builder, a *Append, void segment.Index) ([]byte, 
 	return b.Finish()
 }
 
-// write puts the batch behind the log's end.
-func (l *Log) write(p []byte) error {
-	s := l.cur
-	h, err := l.acquireToAppend(s)
+// write writes a batch at the end of the log.
+func (ap *appender) write(p []byte) error {
+	s := ap.segs.cur
+	h, err := ap.segs.acquireToAppend(s, ap.entries.last)
 	if err != nil {
-		return l.notWritten(err)
+		return ap.notWritten(err)
 	}
-	defer l.release(h)
+	defer ap.segs.release(h)
 	n, err := h.f.WriteAt(p, s.end)
-	l.dirty(h.f)
+	ap.flush.dirty(h.f)
 	if err == nil && n < len(p) {
 		err = io.ErrShortWrite
 	}
 	switch {
 	case err == nil:
 		return nil
-	case !harmless(err) && !errors.Is(err, io.ErrShortWrite):
-		l.poison(fmt.Errorf("write a batch at %v: %w", segment.Position{Segment: s.file.Segment, Pos: s.end}, err))
-		return l.failure()
+	case !format.Harmless(err) && !errors.Is(err, io.ErrShortWrite):
+		ap.poison(fmt.Errorf("write a batch at %v: %w", segment.Position{Segment: s.file.Segment, Pos: s.end}, err))
+		return ap.failure()
 	}
 	if n > 0 && !off.zeroAfterShort {
 		if zerr := clearBack(h.f, s.end, int64(n)); zerr != nil {
-			l.poison(fmt.Errorf("clear a batch that was cut short: %w", zerr))
-			return l.failure()
+			ap.poison(fmt.Errorf("zero a partly written batch: %w", zerr))
+			return ap.failure()
 		}
 	}
 	if fsync.IsShortage(err) {
-		return l.notWritten(err)
+		return ap.notWritten(err)
 	}
-	return l.diskFull(err)
+	return ap.diskFull(err)
 }
 
-// clearBack overwrites [from, from+n) with zeros. A later, shorter batch would leave the rest of a
-// batch that was cut short behind it, where it looks like damage. It goes backward, page by page: a
-// kill in between leaves the beginning of the batch, as a kill in the write itself would have.
+// clearBack overwrites [from, from+n) with zeros. Otherwise the rest of a partly written batch would follow a later,
+// shorter batch and look like damage. It works backward, block by block, so that a kill in between leaves a prefix of
+// the batch, as a kill during the write would.
 func clearBack(f fsync.File, from, n int64) error {
-	var page [blockBytes]byte
+	var page [format.BlockBytes]byte
 	for end := from + n; end > from; {
-		start := max(from, (end-1)/blockBytes*blockBytes)
+		start := max(from, (end-1)/format.BlockBytes*format.BlockBytes)
 		if _, err := f.WriteAt(page[:end-start], start); err != nil {
 			return err
 		}
@@ -282,65 +381,127 @@ func clearBack(f fsync.File, from, n int64) error {
 	return nil
 }
 
-func (l *Log) dirty(s fsync.Syncer) {
-	if l.target == nil {
-		l.target = l.fl.NewTarget(l.dir, l.waker)
-		l.sharedTarget.Store(l.target)
-	}
-	l.target.Dirty(s)
-	l.asked = false
-}
-
-// took takes a written batch into the log's state.
-func (l *Log) took(a *Append, p *appendPlan, rows []segment.Row, n int64, chain segment.Chain) {
-	s := l.cur
-	l.mu.Lock()
+// apply adds a written batch to the state of the log.
+func (ap *appender) apply(a *Append, p *appendPlan, rows []segment.Row, n int64, chain segment.Chain) {
+	s := ap.segs.cur
+	ap.segs.mu.Lock()
 	if p.void != 0 {
-		l.truncated(p.void, p.before)
+		ap.entries.truncateLocked(p.void, p.before)
 	}
-	s.apart = a.apart
+	s.NewSpan = a.apart
 	for _, row := range rows {
-		l.noteRow(s, row, a.copies)
+		ap.noteRow(s, row, a.copies)
 	}
 	for _, v := range a.Voids {
-		s.named = max(s.named, v.Settled)
+		s.Named = max(s.Named, v.Settled)
 	}
 	for _, f := range a.Large {
-		l.takeLarge(f)
+		ap.bodies.takeLarge(f)
 	}
 	for i := range a.Entries {
-		if ref, ok := l.noteNames(s, &a.Entries[i]); !ok {
+		if ref, ok := ap.bodies.noteNames(s, &a.Entries[i]); !ok {
 			panic(fmt.Sprintf("bug: wal: entry %d was written without body %v", a.Entries[i].Index, ref))
 		}
 	}
 	s.end += n
-	l.chain, s.chain = chain, chain
-	l.mu.Unlock()
+	ap.chain, s.chain = chain, chain
+	ap.segs.mu.Unlock()
 	if !a.copies {
-		l.reserved = max(0, l.reserved-n)
+		ap.reserved = max(0, ap.reserved-n)
 	}
 
-	promise := l.safe
-	l.promised = len(rows) == 0 && promise == l.lastSeg
-	l.last, s.last = p.after, p.after
-	l.lastSeg = segment.Position{Segment: s.file.Segment, Pos: s.end}
-	if len(rows) > 0 {
-		l.checkpoints.records = l.lastSeg
-	}
-	if p.void != 0 {
-		l.voided = l.lastSeg
-	}
-	l.commit = max(l.commit, a.Commit)
-	l.stalled, l.active = false, true
+	ap.promised = len(rows) == 0 && ap.flush.flushedEnd == ap.flush.end
+	end := segment.Position{Segment: s.file.Segment, Pos: s.end}
+	s.last = p.after
+	ap.flush.wrote(end, len(rows) > 0)
+	ap.entries.appended(p, a.Commit, end)
+	ap.stalled, ap.active = false, true
 }
 
-// diskFull is the answer to an append or a job that found no room: no fault, and nothing was stored.
-func (l *Log) diskFull(err error) error {
-	if !errors.Is(err, fsync.ErrDiskFull) {
-		err = fmt.Errorf("%w: %w", fsync.ErrDiskFull, err)
+// noteRow adds a record of segment s to the indexes, at an append or in recovery. isCopy says that a body may also be
+// in an older segment. segs.mu is held.
+func (ap *appender) noteRow(s *seg, row segment.Row, isCopy bool) {
+	s.Note(row)
+	switch row.Kind {
+	case segment.KindEntry:
+		ap.entries.noteTerm(row)
+	case segment.KindBody:
+		ap.bodies.noteBody(s, row.Ref, isCopy)
+	case segment.KindVoid:
+		ap.bodies.voids.Add(row.Ref)
+	default:
 	}
-	err = fmt.Errorf("wal: group %d: not stored: %w; what was stored before is not touched; free some space, then the "+
-		"same call succeeds", uint64(l.group), err)
-	l.emit(Event{Kind: EventDiskFull, Path: l.dir, Err: err})
-	return err
+}
+
+// settleTail takes the next step towards a log that is completely flushed and promised. It reports whether no step was
+// left.
+func (ap *appender) settleTail() (bool, error) {
+	if ap.flush.target == nil {
+		return true, nil
+	}
+	ap.flush.request(ap.entries.last)
+	if len(ap.flush.marks) > 0 {
+		return false, nil
+	}
+	if ap.promised || ap.segs.cur == nil {
+		return true, nil
+	}
+	if err := ap.append(&Append{}); err != nil {
+		return false, err
+	}
+	ap.flush.request(ap.entries.last)
+	return false, nil
+}
+
+// Roll ends the active segment before it is full, so that it can be sealed and dropped. Jobs do the work, and Rolling
+// reports when they are done. Appends do not wait for it.
+func (l *Log) Roll() {
+	if l.segs.cur == nil || l.segs.cur.end == segment.FirstBatch {
+		return
+	}
+	l.appender.earlyRoll = earlyRoll{from: l.segs.cur.file.Segment, create: true}
+	l.stalled = false
+	l.appender.rollEarly()
+}
+
+// Rolling reports whether the segment that Roll was called for is not sealed yet.
+func (l *Log) Rolling() bool {
+	n := l.appender.earlyRoll.from
+	return l.HasSegment(n, false) && !l.HasSegment(n, true)
+}
+
+// earlyRoll is a pending call of Roll.
+type earlyRoll struct {
+	from segment.Number // the segment to leave
+	// create says that the job to create the next segment has not been offered yet. It is offered only once: on a full
+	// disk, retries would block the trim that frees space.
+	create bool
+}
+
+// rollEarly leaves the segment that Roll was called for as soon as the next one is ready.
+func (ap *appender) rollEarly() {
+	if ap.segs.cur == nil || ap.segs.cur.file.Segment != ap.earlyRoll.from {
+		ap.earlyRoll.create = false
+		return
+	}
+	if len(ap.segs.ready) == 0 || ap.segs.closed || ap.failure() != nil {
+		return
+	}
+	ap.earlyRoll.create = false
+	if ap.allocate(ap.segs.ready[0], ap.reserved) != nil { // the reservation must hold in the next segment too
+		ap.earlyRoll = earlyRoll{}
+		return
+	}
+	ap.segs.roll()
+}
+
+// takeCreate reports whether the next segment should be created now. It is created when the active one is half full, so
+// that an append almost never waits for it.
+func (ap *appender) takeCreate() bool {
+	half := ap.segs.cur != nil && ap.active && ap.segs.cur.end >= ap.segBytes/2
+	if len(ap.segs.ready) > 0 || !ap.segs.wanted && !half && !ap.earlyRoll.create {
+		return false
+	}
+	ap.earlyRoll.create = false
+	return true
 }

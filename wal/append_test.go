@@ -2,7 +2,6 @@ package wal
 
 import (
 	"errors"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -11,12 +10,11 @@ import (
 	"weida/segment"
 )
 
-// TestAppendRefusals: what does not fit or names a body that is not here is refused, typed, and nothing
-// of it is written (3e).
+// An append that is too large or names a missing body fails with a typed error and writes nothing.
 func TestAppendRefusals(t *testing.T) {
-	l := mustLife(t, memfs.New(), lifeOptions{})
+	l := mustProcess(t, memfs.New(), processOptions{})
 	must(t, l.append(oneEntry(1, 1, 1, 10)))
-	end := l.log.lastSeg
+	end := l.log.flush.end
 	big := &Append{}
 	for i := range uint64(5) {
 		ref := segment.BodyRef{Term: 1, Seq: 10 + i}
@@ -42,16 +40,16 @@ func TestAppendRefusals(t *testing.T) {
 			t.Errorf("%s: %v, want %v", tt.name, err, tt.want)
 		}
 	}
-	if l.log.lastSeg != end || l.log.Last().Index != 1 {
-		t.Fatalf("a refused append moved the log to %v", l.log.lastSeg)
+	if l.log.flush.end != end || l.log.Last().Index != 1 {
+		t.Fatalf("a refused append moved the log to %v", l.log.flush.end)
 	}
 	must(t, l.append(oneEntry(2, 1, 2, 10)))
 }
 
-// TestDiskFullAndOn: a full disk refuses what does not fit, keeps what is there, and needs no restart.
+// A full disk refuses what does not fit, keeps what is stored, and needs no restart.
 func TestDiskFullAndOn(t *testing.T) {
 	mem := memfs.New()
-	l := mustLife(t, mem, lifeOptions{})
+	l := mustProcess(t, mem, processOptions{})
 	mem.SetCapacity(mem.Used() + 60_000)
 	i := segment.Index(1)
 	var err error
@@ -75,68 +73,99 @@ func TestDiskFullAndOn(t *testing.T) {
 	must(t, l.append(oneEntry(i, 1, uint64(i), 3000)))
 	must(t, l.flush())
 	mem.PowerCut(memfs.KeepNone, nil)
-	l = mustLife(t, mem, lifeOptions{})
+	l = mustProcess(t, mem, processOptions{})
 	if l.log.Last().Index != i {
 		t.Fatalf("the log ends with %d, want %d", l.log.Last().Index, i)
 	}
 	checkEntries(t, l.log)
 }
 
-// TestStrangersAreMovedAside: files that no manifest names are moved to quarantine and reported, and
-// neither used nor deleted; a segment that was dropped and came back is removed.
-func TestStrangersAreMovedAside(t *testing.T) {
-	mem := memfs.New()
-	l := mustLife(t, mem, lifeOptions{})
-	must(t, l.append(oneEntry(1, 1, 1, 10)))
-	must(t, l.store.Close())
-	write := func(name string, b []byte) {
-		f, err := mem.Create(filepath.Join(testDir, name))
-		must(t, err)
-		_, err = f.WriteAt(b, 0)
-		must(t, joinClose(err, f))
-	}
-	write("notes.txt", []byte("mine"))
-	write(segmentName(9), make([]byte, 4096)) // a creation that got no further
-	write(snapshotName(7), []byte("half"))
-	l = mustLife(t, mem, lifeOptions{})
-	checkEntries(t, l.log)
-	list, err := mem.List("/node/data/quarantine")
-	must(t, err)
-	if len(list) != 3 {
-		t.Fatalf("quarantine holds %v", list)
-	}
-	n := 0
-	for _, e := range l.events {
-		if e.Kind == EventQuarantined {
-			n++
+// TestReserveHolds fills the disk after Reserve. Reserved bytes are accepted, in one append or several, and further
+// ones are refused.
+func TestReserveHolds(t *testing.T) {
+	for _, pieces := range []int{1, 3} {
+		fs := memfs.New()
+		l := mustProcess(t, fs, processOptions{seed: 1})
+		must(t, l.append(oneEntry(1, 1, 1, 300)))
+		var list []*Append
+		var n int64
+		for i := range pieces {
+			a := oneEntry(segment.Index(2+i), 1, uint64(2+i), 20_000)
+			list, n = append(list, a), n+a.Size()
 		}
-	}
-	if n != 3 {
-		t.Fatalf("%d of 3 files were reported: %v", n, l.events)
+		must(t, l.log.Reserve(n))
+		fs.SetCapacity(fs.Used())
+		for _, a := range list {
+			must(t, l.log.Append(a))
+		}
+		i := l.log.Last().Index + 1
+		if err := l.log.Append(oneEntry(i, 1, uint64(i), 60_000)); !errors.Is(err, fsync.ErrDiskFull) {
+			t.Fatalf("an append that was not reserved on a full disk: %v", err)
+		}
+		if err := l.log.Reserve(60_000); !errors.Is(err, fsync.ErrDiskFull) {
+			t.Fatalf("Reserve on a full disk: %v", err)
+		}
+		fs.SetCapacity(0)
+		must(t, l.log.Reserve(60_000))
+		checkEntries(t, l.log)
+		must(t, l.store.Close())
 	}
 }
 
-// TestStaleManifest: a segment with batches that the manifest does not name means that the manifest is
-// older than the log.
-func TestStaleManifest(t *testing.T) {
-	smallSegments(t, 4<<10)
-	mem := memfs.New()
-	o := lifeOptions{segBytes: 4 << 10}
-	l := mustLife(t, mem, o)
-	must(t, l.appendRange(1, 3, 1))
-	old, err := mem.Bytes(filepath.Join(testDir, manifestName))
-	must(t, err)
-	must(t, l.appendRange(3, 30, 1))
-	must(t, l.flush())
-	must(t, l.store.Close())
-	must(t, mem.Remove(filepath.Join(testDir, manifestName)))
-	f, err := mem.Create(filepath.Join(testDir, manifestName))
-	must(t, err)
-	_, err = f.WriteAt(old, 0)
-	must(t, joinClose(err, f))
-	o.boot = mem.BootID()
-	_, err = openLife(mem, o)
-	if !isCorrupt(err) || !strings.Contains(err.Error(), "older than the log") {
-		t.Fatalf("opening says: %v", err)
+// TestReserveRolls reserves at the end of a segment: ErrNotReady until the next one is made, and then
+// the append needs nothing more.
+func TestReserveRolls(t *testing.T) {
+	smallSegments(t, 32<<10)
+	fs := memfs.New()
+	l := mustProcess(t, fs, processOptions{seed: 1, segBytes: 32 << 10})
+	a := oneEntry(1, 1, 1, 12_000)
+	if err := l.log.Reserve(a.Size()); !errors.Is(err, ErrNotReady) {
+		t.Fatalf("Reserve without a segment: %v", err)
 	}
+	rolls := 0
+	for i := segment.Index(1); i <= 12; i++ {
+		a := oneEntry(i, 1, uint64(i), 12_000)
+		err := l.log.Reserve(a.Size())
+		if errors.Is(err, ErrNotReady) {
+			rolls++
+			must(t, l.jobs())
+			err = l.log.Reserve(a.Size())
+		}
+		must(t, err)
+		fs.SetCapacity(fs.Used())
+		must(t, l.log.Append(a))
+		fs.SetCapacity(0)
+	}
+	if rolls < 5 {
+		t.Fatalf("only %d rolls", rolls)
+	}
+	if err := l.log.Reserve(segment.BatchMax + 1); !errors.Is(err, ErrTooLarge) {
+		t.Fatalf("Reserve of more than a batch and a segment hold: %v", err)
+	}
+	checkEntries(t, l.log)
+	must(t, l.store.Close())
+}
+
+// TestAppendSize compares Size with what a batch takes.
+func TestAppendSize(t *testing.T) {
+	l := mustProcess(t, memfs.New(), processOptions{seed: 1})
+	must(t, l.append(oneEntry(1, 1, 1, 300)))
+	body := func(seq uint64, n int) Body {
+		ref := segment.BodyRef{Term: 1, Seq: seq}
+		return Body{ref, payload(ref, n)}
+	}
+	for _, a := range []*Append{
+		{},
+		oneEntry(2, 1, 2, 1),
+		{Bodies: []Body{body(3, 0), body(4, 7), body(5, 8), body(6, 9)}},
+		{Voids: []Void{{segment.BodyRef{Term: 1, Seq: 9}, 1}}},
+		{Truncate: 2, Entries: []segment.Entry{{Index: 2, Term: 2}, {Index: 3, Term: 2, Type: segment.EntryConfChangeV2}}},
+	} {
+		before := l.log.End()
+		must(t, l.append(a))
+		if took := l.log.End().Pos - before.Pos; took != a.Size() {
+			t.Errorf("%+v takes %d bytes, Size says %d", a, took, a.Size())
+		}
+	}
+	must(t, l.store.Close())
 }

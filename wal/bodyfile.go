@@ -8,48 +8,47 @@ import (
 
 	"weida/fsync"
 	"weida/segment"
+	"weida/wal/internal/format"
 )
 
-// A body above segment.InlineMax lies in a file of its own, <term>-<seq>.body, a framed file (see
-// framed.go) whose size follows from the announced length. The file counts only once an entry names
-// it; then it is flushed with that entry: first the file and its directory, then the log.
+// A body larger than segment.InlineMax is stored in a framed file of its own, <term>-<seq>.body. The file counts only
+// once an entry names it. The file and its directory are flushed before that entry counts as flushed.
 
 // bodyBytesMax bounds a body, so that no size overflows. The broker's own limit is far below.
 const bodyBytesMax = 1 << 50
 
-// BodyMismatchError says that a body is not what was announced. Its file is removed; nothing of it
-// was stored.
+// BodyMismatchError says that a body differs from the announced length or digest. Its file has been removed.
 type BodyMismatchError struct {
 	Ref       segment.BodyRef
 	Announced int64 // bytes
-	Got       int64 // bytes; more than Announced as soon as one byte too many came
+	Got       int64 // bytes received; may exceed Announced
 	Want      segment.Digest
-	Have      segment.Digest // of the bytes that came; zero if the length is wrong
+	Have      segment.Digest // of the bytes received; zero if the length is wrong
 }
 
 func (e *BodyMismatchError) Error() string {
 	if e.Got != e.Announced {
-		return fmt.Sprintf("wal: body %v: %d bytes came, %d were announced; nothing of it is stored; send it again",
+		return fmt.Sprintf("wal: body %v: received %d bytes, expected %d; nothing of it is stored; send it again",
 			e.Ref, e.Got, e.Announced)
 	}
-	return fmt.Sprintf("wal: body %v: digest %x came, %x was announced; nothing of it is stored; send it again",
+	return fmt.Sprintf("wal: body %v: received digest %x, expected %x; nothing of it is stored; send it again",
 		e.Ref, e.Have, e.Want)
 }
 
-// BodyFile is a large body on its way to the disk: Write until the announced length is reached, then
-// Finish, then hand it to Log.Append; or Abort at any moment before that. One goroutine uses it at a
-// time. It holds at most one frame and its record in memory. After an error its file is removed, and every call
-// but Abort returns that error.
+// BodyFile writes a large body. Call Write until the announced length is reached, then Finish, then pass it to
+// Log.Append. Abort may be called at any time before that. After an error the file is removed, and every call except
+// Abort returns that error. A BodyFile holds at most one frame and one record in memory, and is not safe for concurrent
+// use.
 type BodyFile struct {
 	ref    segment.BodyRef
 	length int64
 	got    int64
-	w      *framedWriter
+	w      *format.FramedWriter
 	digest segment.Digest
 	state  bodyState
 	err    error
-	// mends is set if a damaged file has the name that this one is to get.
-	mends *fsync.Flusher
+	// replaces is set if the file is to replace a damaged one. Finish then flushes the file with it.
+	replaces *fsync.Flusher
 }
 
 type bodyState uint8
@@ -60,12 +59,12 @@ const (
 	bodyGone
 )
 
-// createBody creates the file of a body of n bytes. A file that exists already is fs.ErrExist and is
-// left alone. On fsync.ErrDiskFull nothing stays.
+// createBody creates the file of a body of n bytes. If the file exists, it is left alone and the error is fs.ErrExist.
+// On fsync.ErrDiskFull no file remains.
 func createBody(fs fsync.FS, fl *fsync.Flusher, dir string, g segment.GroupID, ref segment.BodyRef, n int64,
 	rand io.Reader,
 ) (*BodyFile, error) {
-	return createBodyAs(fs, fl, filepath.Join(dir, bodyName(ref)), g, ref, n, rand)
+	return createBodyAs(fs, fl, filepath.Join(dir, format.BodyName(ref)), g, ref, n, rand)
 }
 
 func createBodyAs(fs fsync.FS, fl *fsync.Flusher, path string, g segment.GroupID, ref segment.BodyRef, n int64,
@@ -81,9 +80,8 @@ func createBodyAs(fs fsync.FS, fl *fsync.Flusher, path string, g segment.GroupID
 	if err != nil {
 		return nil, fmt.Errorf("wal: create body %v: %w", ref, err)
 	}
-	f := segment.File{Group: g, Salt: salt}
-	h := framedHead{Type: headBody, Word: [3]uint64{uint64(ref.Term), ref.Seq, uint64(n)}}
-	w, err := newFramed(fs, fl, path, f, h, framedSize(n))
+	seed := segment.File{Group: g, Salt: salt}
+	w, err := format.CreateFramed(fs, fl, path, seed, format.BodyHead(ref, n), format.FramedSize(n))
 	if err != nil {
 		return nil, fmt.Errorf("wal: create body %v: %w", ref, err)
 	}
@@ -96,18 +94,18 @@ func (b *BodyFile) Ref() segment.BodyRef { return b.ref }
 // Length is the announced length in bytes.
 func (b *BodyFile) Length() int64 { return b.length }
 
-// Digest is that of the whole body; zero before Finish has returned nil.
+// Digest is the digest of the whole body. It is zero until Finish succeeds.
 func (b *BodyFile) Digest() segment.Digest { return b.digest }
 
-// Account has took called with how many bytes of the disk the body takes, on the caller's goroutine: at once with
-// those that it has already, then before each step. They run ahead of the bytes that came. What a body that is given
-// up gives back is not told.
+// Account reports the file's disk usage to took, on the caller's goroutine: first the bytes already allocated, then
+// each further allocation before it is made. Allocation runs ahead of the bytes written. Space freed by Abort is not
+// reported.
 func (b *BodyFile) Account(took func(n int64)) {
-	took(b.w.allocated)
-	b.w.took = took
+	took(b.w.Allocated)
+	b.w.OnAllocate = took
 }
 
-// Write adds bytes of the body. One byte more than announced is a *BodyMismatchError; a full disk is
+// Write adds bytes to the body. Exceeding the announced length is a *BodyMismatchError, and a full disk is
 // fsync.ErrDiskFull.
 func (b *BodyFile) Write(p []byte) (int, error) {
 	b.mustBe(bodyWriting, "Write")
@@ -125,8 +123,8 @@ func (b *BodyFile) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// Finish ends the body. It is an error, and the file is removed, if the bytes that came are fewer
-// than announced or do not have the digest. On nil the body is written, not flushed.
+// Finish completes the file, without flushing it. If the body is shorter than announced or has another digest, Finish
+// removes the file and returns a *BodyMismatchError.
 func (b *BodyFile) Finish(digest segment.Digest) error {
 	b.mustBe(bodyWriting, "Finish")
 	if b.err != nil {
@@ -135,17 +133,18 @@ func (b *BodyFile) Finish(digest segment.Digest) error {
 	if b.got != b.length {
 		return b.fail(&BodyMismatchError{Ref: b.ref, Announced: b.length, Got: b.got})
 	}
-	if err := b.w.drain(); err != nil {
+	have, err := b.w.Digest()
+	if err != nil {
 		return b.fail(fmt.Errorf("wal: write body %v: %w; nothing of it is stored", b.ref, err))
 	}
-	if have := b.w.digest.Sum(); have != digest {
+	if have != digest {
 		return b.fail(&BodyMismatchError{Ref: b.ref, Announced: b.length, Got: b.got, Want: digest, Have: have})
 	}
-	if _, err := b.w.finish(b.length); err != nil {
+	if _, err := b.w.Finish(b.length); err != nil {
 		return b.fail(fmt.Errorf("wal: write body %v: %w; nothing of it is stored", b.ref, err))
 	}
-	if b.mends != nil {
-		if err := flush(b.mends, b.w.path, b.w.f); err != nil {
+	if b.replaces != nil {
+		if err := format.Flush(b.replaces, b.w.Path, b.w.File); err != nil {
 			return b.fail(fmt.Errorf("wal: flush body %v: %w; nothing of it is stored", b.ref, err))
 		}
 	}
@@ -153,7 +152,7 @@ func (b *BodyFile) Finish(digest segment.Digest) error {
 	return nil
 }
 
-// Abort gives the body up and removes its file. It may be called again, and after an error.
+// Abort discards the body and removes its file. It may be called repeatedly, and after an error.
 func (b *BodyFile) Abort() error {
 	if b.state == bodyGone {
 		return nil
@@ -163,12 +162,12 @@ func (b *BodyFile) Abort() error {
 		return nil // fail has removed it
 	}
 	b.err = fsync.ErrClosed
-	return b.w.abort()
+	return b.w.Abort()
 }
 
 // fail removes the file and keeps the error.
 func (b *BodyFile) fail(err error) error {
-	b.err = errors.Join(err, b.w.abort())
+	b.err = errors.Join(err, b.w.Abort())
 	return b.err
 }
 
@@ -178,73 +177,13 @@ func (b *BodyFile) mustBe(s bodyState, call string) {
 	}
 }
 
-// flushTarget is the open file that must be flushed, together with its directory, before an entry
-// that names the body counts as flushed.
+// flushTarget returns the file that must be flushed, with its directory, before an entry that names the body counts as
+// flushed.
 func (b *BodyFile) flushTarget() fsync.File {
 	b.mustBe(bodyFinished, "flushTarget")
-	return b.w.f
+	return b.w.File
 }
 
-// handOver ends the account of unstarted write-back. Call it once the file is dirty at a target, which
-// from then on answers for lost writes.
-func (b *BodyFile) handOver() { b.w.bulk.Done() }
-
-// closeFile closes the file of a body whose flush is confirmed, or whose log is poisoned.
-func (b *BodyFile) closeFile() error {
-	b.state = bodyGone
-	b.err = fsync.ErrClosed
-	return b.w.f.Close()
-}
-
-// bodyFileReader reads the body in a file of its own.
-type bodyFileReader struct{ *framedReader }
-
-// openBodyFile opens the body that a commit record names: head and tail are verified against it here,
-// the frames as they are read. An absent file is fs.ErrNotExist; any difference *segment.CorruptError.
-func openBodyFile(fs fsync.FS, dir string, g segment.GroupID, c segment.Commit) (*bodyFileReader, error) {
-	if c.Length < 0 {
-		panic("bug: wal: commit record of negative length")
-	}
-	path := filepath.Join(dir, bodyName(c.Ref))
-	r, err := openFramed(fs, path, g, framedSize(c.Length))
-	if err != nil {
-		return nil, err
-	}
-	want := framedHead{Type: headBody, Word: [3]uint64{uint64(c.Ref.Term), c.Ref.Seq, uint64(c.Length)}}
-	cause := ""
-	switch {
-	case r.head != want:
-		cause = "the head is not that of body " + c.Ref.String()
-	case r.tail.Digest != c.Digest:
-		cause = "the digest is not that of the commit record"
-	}
-	if cause != "" {
-		return nil, joinClose(corruptAt(path, g, 0, cause), r)
-	}
-	return &bodyFileReader{r}, nil
-}
-
-// openBodyRef opens the body of c.Ref without knowing what it must be: head and tail say that, and are
-// verified.
-func openBodyRef(fs fsync.FS, dir string, g segment.GroupID, c segment.Commit) (*bodyFileReader, error) {
-	path := filepath.Join(dir, bodyName(c.Ref))
-	r, err := openFramed(fs, path, g, anySize)
-	if err != nil {
-		return nil, err
-	}
-	want := framedHead{Type: headBody, Word: [3]uint64{uint64(c.Ref.Term), c.Ref.Seq, uint64(r.tail.Length)}}
-	if r.head != want {
-		return nil, joinClose(corruptAt(path, g, 0, "the head is not that of body "+c.Ref.String()), r)
-	}
-	return &bodyFileReader{r}, nil
-}
-
-// checkBodyFile verifies head and tail of the file of the body that c names. It reads two records,
-// however long the body is.
-func checkBodyFile(fs fsync.FS, dir string, g segment.GroupID, c segment.Commit) error {
-	r, err := openBodyFile(fs, dir, g, c)
-	if err != nil {
-		return err
-	}
-	return r.Close()
-}
+// handOver stops counting the file's writes as bulk writes. Call it once a flush target has the file and will report
+// its lost writes.
+func (b *BodyFile) handOver() { b.w.Bulk.Done() }

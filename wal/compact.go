@@ -1,63 +1,298 @@
 package wal
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 
 	"weida/fsync"
 	"weida/segment"
+	"weida/wal/internal/format"
 )
 
-// Compaction. Only a prefix of the segments is ever dropped, so that one old body keeps its segment and
-// everything behind it. Therefore live bodies are copied forward, under the same ref, into the segment
-// that is appended to: as bodies in a batch, which recovery reads like any others. What stands in two
-// places is equal, and the newer one counts.
+// compactor frees the space of what a snapshot covers. Only the run functions of its jobs leave the owner's goroutine.
 //
-//	job      read a few live bodies of the oldest segment that has any, verified
-//	Advance  append them in one batch, if they are still live
-//	         ... until the prefix holds none
+// A trim drops a prefix of the segments, and the body files that are no longer needed. It saves the manifest and then
+// removes the files, so a crash in between leaves only files that the manifest marks as dropped.
+//
+// Because only a prefix is dropped, one old live body would keep all later segments. Compaction therefore copies live
+// bodies into the active segment, under the same refs and in ordinary batches. The newest copy counts. The steps are:
+//
+//	job      read and verify a few live bodies of the oldest segment that has any
+//	Advance  append those that are still live; repeat both steps until the prefix has none
 //	job      flush the copies
-//	job      trim: the prefix goes
+//	job      trim the prefix
 //
-// A crash between any two of these leaves the old segment named by the manifest, and perhaps copies.
-//
-// A prefix is compacted when its live bodies take at most a quarter of its bytes. So every byte copied
-// frees three, and what a snapshot covers takes at most four times what is live in it.
+// A crash between two steps leaves the old segment in the manifest, and perhaps some copies.
+type compactor struct {
+	*logEnv
+	flush    *flushTracker
+	segs     *segmentSet
+	entries  *entryTable
+	bodies   *bodyTable
+	manifest *manifestStore
+
+	trimDue   bool           // a trim was requested since the last trim job
+	claimed   bool           // the owner has retained the live bodies, so the others may be dropped
+	restoring bool           // the owner is about to retain them again; nothing may be dropped until then
+	deadTerm  segment.Term   // body files of lower terms may be dropped if no entry names them
+	through   segment.Index  // entries up to here are to be dropped even if their segments stay
+	evict     segment.Number // segments up to here are to be dropped, however much must be copied
+	copying   copying
+}
+
+// A prefix is compacted when its live bodies take at most a quarter of its bytes. So every byte copied frees three, and
+// what a snapshot covers takes at most four times its live bytes.
 const (
-	compactShare = 4         // a prefix is compacted when its live bytes are at most this part of it
-	compactBytes = 128 << 10 // copied by one job, but for the last body
+	compactShare = 4
+	compactBytes = 128 << 10 // copied by one job; the last body may exceed it
 	compactRefs  = 1024      // bodies copied by one job
 )
 
-// copying is the compaction under way.
+// copying is the state of the current compaction.
 type copying struct {
-	due  bool             // Trim was called since there was nothing to compact
-	from *seg             // where list stands
-	list []Body           // was read and waits to be appended
+	due  bool             // Trim was called, and there may be something to compact
+	from *seg             // the segment that list was read from
+	list []Body           // read and waiting to be appended
 	end  segment.Position // of the last batch of copies
 
 	bodies, bytes int64 // copied since the last trim
 }
 
-// compactWork is the next step of a compaction, nil if there is none.
-func (l *Log) compactWork() *work {
-	c := &l.copying
-	if !c.due || !l.claimed || len(c.list) > 0 {
+// Trim schedules the removal of the segments and body files whose entries the newest snapshot covers and whose bodies
+// are all released. By calling it, the owner says that it has taken or restored the newest snapshot, and has retained
+// every body that is live in it or in the entries applied since.
+func (l *Log) Trim() {
+	l.takeSnapshots()
+	l.compactor.trim()
+}
+
+func (cp *compactor) trim() {
+	cp.trimDue, cp.copying.due, cp.claimed, cp.restoring, cp.stalled = true, true, true, false, false
+	cp.segs.retrySeals()
+}
+
+// DropUnnamed says that no future entry will name a body of a term below t, and schedules the removal of such body
+// files that no entry names. The owner of a group with one replica knows this once its new epoch is flushed.
+func (l *Log) DropUnnamed(t segment.Term) {
+	l.compactor.trimDue, l.compactor.deadTerm, l.stalled = true, max(l.compactor.deadTerm, t), false
+}
+
+// nextWork returns the next step of a trim or compaction, or nil.
+func (cp *compactor) nextWork() *work {
+	if cp.restoring && !off.restoreFirst || !cp.trimDue && !cp.copying.due || !cp.voidsFlushed() {
 		return nil
 	}
-	prefix := l.compactable()
-	for _, s := range prefix {
-		if refs := l.liveRefs(s); len(refs) > 0 {
-			return l.readWork(s, refs)
+	if cp.trimDue {
+		cp.trimDue = false
+		if w := cp.trimWork(); w != nil {
+			return w
 		}
 	}
-	if len(prefix) > 0 && l.safe.Less(c.end) && !off.copyFlush {
-		return l.flushCopiesWork()
+	return cp.compactWork()
+}
+
+// voidsFlushed reports whether every truncation is flushed, and requests a flush if not. A power cut could undo an
+// unflushed truncation, and the entries that reappear must not have lost their predecessors to a trim.
+func (cp *compactor) voidsFlushed() bool {
+	if off.trimFlushedVoids {
+		return true
+	}
+	if cp.flush.flushedEnd.Less(cp.entries.voided) {
+		cp.flush.request(cp.entries.last)
+		return false
+	}
+	return !cp.entries.voidAll
+}
+
+// trimPlan is what one trim drops.
+type trimPlan struct {
+	segs   []*seg
+	bodies []segment.BodyRef
+	upto   Mark // last entry that is dropped
+	chain  segment.Chain
+	snap   Mark
+}
+
+func (cp *compactor) trimWork() *work {
+	p := cp.planTrim()
+	if len(p.segs) == 0 && len(p.bodies) == 0 && p.upto.Index <= cp.entries.base.Index {
+		return nil
+	}
+	facts, promise := cp.segs.facts(), cp.flush.flushedEnd
+	numbers := make([]segment.Number, 0, len(p.segs))
+	for _, s := range p.segs {
+		numbers = append(numbers, s.file.Segment)
+		s.trimming.Store(true)
+	}
+	return &work{
+		kind: JobTrim,
+		run:  func() error { return cp.fault("trim", cp.drop(p, facts, numbers, promise)) },
+		take: func() { cp.dropped(p) },
+	}
+}
+
+// planTrim decides what may be dropped.
+func (cp *compactor) planTrim() trimPlan {
+	p := trimPlan{upto: cp.entries.base, snap: cp.entries.snap}
+	for _, s := range cp.segs.list {
+		if !cp.claimed || !cp.droppable(s) {
+			break
+		}
+		if s.Lo < s.Hi && s.Hi-1 > p.upto.Index {
+			term, err := cp.entries.term(s.Hi - 1)
+			if err != nil {
+				cp.retryTrim(err)
+				break // keep the segment; a later trim may be able to read it
+			}
+			p.upto = Mark{Term: term, Index: s.Hi - 1}
+		}
+		p.segs = append(p.segs, s)
+		p.chain = s.chain
+	}
+	for ref, b := range cp.bodies.large {
+		if b.index == 0 && b.live == 0 && ref.Term < cp.deadTerm {
+			p.bodies = append(p.bodies, ref)
+			continue
+		}
+		if b.live > 0 || !cp.claimed {
+			continue
+		}
+		switch {
+		case b.index > 0 && b.index <= cp.entries.snap.Index:
+			term, err := cp.entries.term(b.index)
+			cp.retryTrim(err)
+			if b.index > p.upto.Index && err == nil {
+				p.upto = Mark{Term: term, Index: b.index}
+			}
+			if b.index <= p.upto.Index {
+				p.bodies = append(p.bodies, ref)
+			}
+		case b.index == 0 && ref.Term < cp.entries.snap.Term:
+			p.bodies = append(p.bodies, ref) // no entry can name it any more
+		}
+	}
+	if cp.through > p.upto.Index && cp.through <= cp.entries.snap.Index && cp.claimed {
+		p.upto = cp.entries.snap
+		if term, err := cp.entries.term(cp.through); err == nil {
+			p.upto = Mark{Term: term, Index: cp.through}
+		}
+	}
+	slices.SortFunc(p.bodies, compareRefs)
+	return p
+}
+
+// retryTrim keeps the trim due if a shortage left its plan incomplete.
+func (cp *compactor) retryTrim(err error) {
+	if fsync.IsShortage(err) {
+		cp.trimDue, cp.shortage = true, err
+	}
+}
+
+// droppable reports whether nothing in a segment is needed any more.
+func (cp *compactor) droppable(s *seg) bool {
+	if !cp.covered(s) || s.live > 0 || cp.flush.flushedEnd.Less(s.copied) && !off.copyFlush {
+		return false
+	}
+	cp.segs.mu.Lock()
+	defer cp.segs.mu.Unlock()
+	_, pending := cp.bodies.awaited(s, 1)
+	return !pending
+}
+
+// covered reports whether the newest snapshot covers everything in a segment except its live bodies.
+func (cp *compactor) covered(s *seg) bool {
+	snap := cp.entries.snap.Index
+	return s.state == format.Sealed && !s.pinned && (s.Lo == s.Hi || s.Hi <= snap+1) && s.Named <= snap
+}
+
+// drop is the job's part of a trim.
+func (cp *compactor) drop(p trimPlan, facts segFacts, numbers []segment.Number, promise segment.Position) error {
+	var snaps []segment.Index
+	save := func() error {
+		return cp.manifest.change(facts, promise, func(m *format.Manifest) {
+			m.Segments = slices.DeleteFunc(m.Segments, func(s format.SegmentInfo) bool {
+				return slices.Contains(numbers, s.Number)
+			})
+			if m.Dropped.Upto.Index < p.upto.Index {
+				m.Dropped.Upto = p.upto
+			}
+			m.Dropped.Commit = max(m.Dropped.Commit, p.snap.Index)
+			if len(p.segs) > 0 {
+				m.Dropped.Chain = p.chain
+			}
+			m.Snapshots = slices.DeleteFunc(m.Snapshots, func(s format.SnapshotInfo) bool {
+				old := s.Mark.Index < m.Dropped.Upto.Index
+				if old {
+					snaps = append(snaps, s.Mark.Index)
+				}
+				return old
+			})
+		})
+	}
+	if !off.trimManifest {
+		if err := save(); err != nil {
+			return err
+		}
+	}
+	var names []string
+	for _, n := range numbers {
+		names = append(names, format.SegmentName(n))
+	}
+	for _, ref := range p.bodies {
+		names = append(names, format.BodyName(ref))
+	}
+	for _, i := range snaps {
+		names = append(names, format.SnapshotName(i))
+	}
+	cp.unlink(names)
+	if off.trimManifest {
+		return save()
+	}
+	return nil
+}
+
+// dropped is the owner's part of a trim.
+func (cp *compactor) dropped(p trimPlan) {
+	cp.segs.mu.Lock()
+	cp.segs.removeLocked(p.segs)
+	cp.bodies.removeLocked(p.bodies)
+	cp.segs.mu.Unlock()
+	if slices.ContainsFunc(p.segs, func(s *seg) bool { return s.file.Segment == cp.evict }) {
+		cp.evict = 0
+	}
+	if p.upto.Index > cp.entries.base.Index {
+		cp.entries.trim(p.upto)
+		cp.segs.retrySeals() // a damaged entry that prevented sealing may just have been dropped
+		cp.segs.mu.Lock()
+		cp.bodies.voids.DropBelow(cp.entries.base.Term) // no remaining entry can name these bodies
+		cp.segs.mu.Unlock()
+	}
+	cp.bodies.pending.DropBelow(cp.entries.snap.Term)
+	cp.emit(Event{Kind: EventTrimmed, Path: cp.dir, Detail: fmt.Sprintf(
+		"%d segments and %d body files; the log begins with entry %d", len(p.segs), len(p.bodies), cp.entries.first())})
+}
+
+// compactWork returns the next step of a compaction, or nil.
+func (cp *compactor) compactWork() *work {
+	c := &cp.copying
+	if !c.due || !cp.claimed || len(c.list) > 0 {
+		return nil
+	}
+	prefix := cp.compactable()
+	for _, s := range prefix {
+		if refs := cp.bodies.liveRefs(s); len(refs) > 0 {
+			return cp.readWork(s, refs)
+		}
+	}
+	if len(prefix) > 0 && cp.flush.flushedEnd.Less(c.end) && !off.copyFlush {
+		return cp.flushCopiesWork()
 	}
 	if len(prefix) > 0 {
-		if w := l.trimWork(); w != nil {
-			l.tellCompacted(len(prefix))
+		if w := cp.trimWork(); w != nil {
+			cp.reportCompaction(len(prefix))
 			return w
 		}
 	}
@@ -65,72 +300,42 @@ func (l *Log) compactWork() *work {
 	return nil
 }
 
-// tellCompacted tells of the copies that a trim of n segments rests on.
-func (l *Log) tellCompacted(n int) {
-	c := &l.copying
+// reportCompaction emits an event for the copies that allow n segments to be trimmed.
+func (cp *compactor) reportCompaction(n int) {
+	c := &cp.copying
 	if c.bodies > 0 {
-		l.emit(Event{Kind: EventCompacted, Path: l.dir, Detail: fmt.Sprintf(
+		cp.emit(Event{Kind: EventCompacted, Path: cp.dir, Detail: fmt.Sprintf(
 			"%d live bodies of %d bytes were copied out of %d segments", c.bodies, c.bytes, n)})
 	}
 	c.bodies, c.bytes = 0, 0
 }
 
-// compactable returns the shortest prefix of the segments that is worth compacting, nil if none is. How
-// many bytes are live in a segment is taken from the mean size of its bodies.
-func (l *Log) compactable() []*seg {
+// compactable returns the shortest prefix of the segments that is worth compacting, or nil. It estimates a segment's
+// live bytes from the mean size of its bodies.
+func (cp *compactor) compactable() []*seg {
 	var total, live int64
-	for i, s := range l.segs {
-		if !l.covered(s) || l.stuck(s) {
+	for i, s := range cp.segs.list {
+		if !cp.covered(s) || cp.bodies.stuck(s) {
 			return nil
 		}
 		total += s.end + s.footer.Size
-		if s.bodies > 0 {
-			live += s.payload / s.bodies * min(s.live+l.pendingCount(s), s.bodies)
+		if s.Bodies > 0 {
+			live += s.Payload / s.Bodies * min(s.live+cp.bodies.pendingCount(s), s.Bodies)
 		}
-		if live*compactShare <= total || s.file.Segment == l.evict {
-			return l.segs[:i+1]
+		if live*compactShare <= total || s.file.Segment == cp.evict {
+			return cp.segs.list[:i+1]
 		}
 	}
 	return nil
 }
 
-// stuck reports whether a body in s is live that can't be read: it keeps its segment.
-func (l *Log) stuck(s *seg) bool {
-	return slices.ContainsFunc(s.unread, func(ref segment.BodyRef) bool { return s.kept.has(ref) || l.pending.has(ref) })
-}
-
-// pendingCount is at least the number of bodies in s that no entry names yet.
-func (l *Log) pendingCount(s *seg) (n int64) {
-	if !l.pending.meets(s.minRef, s.maxRef) {
-		return 0
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.loadRefsLocked(s) != nil {
-		return s.bodies
-	}
-	for _, run := range l.pending.common(&s.refs) {
-		n += int64(run.to - run.from)
-	}
-	return n
-}
-
-// liveRefs returns some bodies of s that must not be lost with it.
-func (l *Log) liveRefs(s *seg) []segment.BodyRef {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	refs := s.kept.first(compactRefs)
-	more, _ := l.awaited(s, compactRefs)
-	return slices.DeleteFunc(append(refs, more...), func(r segment.BodyRef) bool { return slices.Contains(s.unread, r) })
-}
-
-// readWork reads bodies of s to be copied. What can't be read stays where it is, with its segment.
-func (l *Log) readWork(s *seg, refs []segment.BodyRef) *work {
+// readWork returns the work that reads bodies of s for copying. An unreadable body keeps its segment.
+func (cp *compactor) readWork(s *seg, refs []segment.BodyRef) *work {
 	var c copies
 	return &work{
 		kind: JobCompact,
 		run: func() error {
-			c = l.readCopies(s, refs)
+			c = cp.readCopies(s, refs)
 			if fsync.IsShortage(c.damage) {
 				return c.damage
 			}
@@ -139,14 +344,14 @@ func (l *Log) readWork(s *seg, refs []segment.BodyRef) *work {
 		take: func() {
 			if c.damage != nil {
 				s.unread = append(s.unread, c.unread...)
-				l.emit(Event{Kind: EventPinned, Path: l.segPath(s.file.Segment), Err: c.damage})
+				cp.emit(Event{Kind: EventPinned, Path: cp.segPath(s.file.Segment), Err: c.damage})
 			}
-			l.copying.from, l.copying.list = s, c.list
+			cp.copying.from, cp.copying.list = s, c.list
 		},
 	}
 }
 
-// copies is what was read of one segment.
+// copies is what was read from one segment.
 type copies struct {
 	list   []Body
 	unread []segment.BodyRef
@@ -154,23 +359,23 @@ type copies struct {
 }
 
 // readCopies reads bodies of a sealed segment until there are enough bytes for one batch.
-func (l *Log) readCopies(s *seg, refs []segment.BodyRef) (c copies) {
-	h, err := l.acquire(s)
+func (cp *compactor) readCopies(s *seg, refs []segment.BodyRef) (c copies) {
+	h, err := cp.segs.acquire(s)
 	if err != nil {
-		return copies{unread: refs, damage: l.readError(s, err)}
+		return copies{unread: refs, damage: cp.readError(s, err)}
 	}
-	defer l.release(h)
-	limit := min(compactBytes, l.segBytes/4)
+	defer cp.segs.release(h)
+	limit := min(compactBytes, cp.segBytes/4)
 	var bytes int64
 	for _, ref := range refs {
 		body, size, err := copyOf(h.f, s, ref)
 		if fsync.IsShortage(err) {
-			return copies{damage: l.readError(s, err)}
+			return copies{damage: cp.readError(s, err)}
 		}
 		if err != nil {
 			c.unread = append(c.unread, ref)
 			if c.damage == nil {
-				c.damage = l.readError(s, err)
+				c.damage = cp.readError(s, err)
 			}
 			continue
 		}
@@ -197,7 +402,7 @@ func copyOf(f fsync.File, s *seg, ref segment.BodyRef) (body []byte, size int64,
 	if off.copyVerify {
 		raw := make([]byte, row.Size)
 		_, err := f.ReadAt(raw, row.Pos)
-		n := le.Uint32(raw[8:])
+		n := binary.LittleEndian.Uint32(raw[8:])
 		return raw[segment.HeaderSize+16 : segment.HeaderSize+n], row.Size, err
 	}
 	rec, _, err := segment.ReadRecord(f, s.file, row, nil)
@@ -208,53 +413,110 @@ func copyOf(f fsync.File, s *seg, ref segment.BodyRef) (body []byte, size int64,
 	return body, row.Size, err
 }
 
-// copyForward appends what was read, as far as it is still live. What was reserved stays so.
-func (l *Log) copyForward() {
-	c := &l.copying
-	if len(c.list) == 0 || l.closed || l.failure() != nil {
-		return
+// liveCopies returns the bodies that were read for copying and are still needed. The caller appends them and passes the
+// result to copiesAppended.
+func (cp *compactor) liveCopies() []Body {
+	c := &cp.copying
+	if len(c.list) == 0 || cp.segs.closed || cp.failure() != nil {
+		return nil
 	}
-	l.mu.Lock()
-	c.list = slices.DeleteFunc(c.list, func(b Body) bool { return !c.from.kept.has(b.Ref) && !l.pending.has(b.Ref) })
-	l.mu.Unlock()
-	if len(c.list) == 0 {
-		return
-	}
-	err := l.append(&Append{Bodies: c.list, copies: true}, l.reserved)
+	cp.segs.mu.Lock()
+	defer cp.segs.mu.Unlock()
+	c.list = slices.DeleteFunc(c.list, func(b Body) bool {
+		return !c.from.kept.Has(b.Ref) && !cp.bodies.pending.Has(b.Ref)
+	})
+	return c.list
+}
+
+func (cp *compactor) copiesAppended(err error) {
+	c := &cp.copying
 	if errors.Is(err, ErrNotReady) {
-		return // a job makes the next segment, or a shortage has to pass
+		return // retried when the next segment is ready or the shortage has passed
 	}
 	list := c.list
 	c.list = nil
 	if err != nil {
-		c.due = false // a full disk was told; the next trim tries again
+		c.due = false // a full disk has been reported; the next trim tries again
 		return
 	}
-	c.end, c.from.copied = l.lastSeg, l.lastSeg
+	c.end, c.from.copied = cp.flush.end, cp.flush.end
 	c.bodies += int64(len(list))
 	for i := range list {
 		c.bytes += int64(len(list[i].Payload))
 	}
 }
 
-// flushCopiesWork waits until the copies are durable: nothing they stand for may go before.
-func (l *Log) flushCopiesWork() *work {
-	l.RequestFlush()
-	s := l.cur
+// flushCopiesWork returns work that waits until the copies are durable. The originals must not be dropped before.
+func (cp *compactor) flushCopiesWork() *work {
+	cp.flush.request(cp.entries.last)
+	s := cp.segs.cur
 	return &work{
 		kind: JobCompact,
 		run: func() error {
-			h, err := l.acquire(s)
+			h, err := cp.segs.acquire(s)
 			if err != nil {
-				return l.fault("flush copies", err)
+				return cp.fault("flush copies", err)
 			}
-			defer l.release(h)
-			// This flush begins no earlier than the one just asked for; when it is through, so is that.
-			if err := flush(l.fl, l.segPath(s.file.Segment), h.f); err != nil {
-				return l.fault("flush copies", err)
-			}
-			return nil
+			defer cp.segs.release(h)
+			// This flush begins no earlier than the one just requested, so both are complete when it returns.
+			return cp.fault("flush copies", format.Flush(cp.fl, cp.segPath(s.file.Segment), h.f))
 		},
 		take: func() {},
 	}
+}
+
+// Reclaimable is what a snapshot of the current state, followed by Trim, would free.
+type Reclaimable struct {
+	Bytes int64 // an estimate, from the mean size of the bodies in each segment
+	Live  int64 // bodies that stay
+	// Active says that Bytes includes the active segment, so that Roll must be called first.
+	Active bool
+}
+
+// rollBytesMin is the least that an early roll must free, because the next segment takes that much.
+const rollBytesMin = firstBytes
+
+// Reclaimable estimates, by the rule of compaction, what can be freed once the retained bodies in settled are released.
+func (l *Log) Reclaimable(settled iter.Seq[segment.BodyRef]) Reclaimable {
+	return l.compactor.reclaimable(settled)
+}
+
+func (cp *compactor) reclaimable(settled iter.Seq[segment.BodyRef]) Reclaimable {
+	var r Reclaimable
+	gone := map[*seg]int64{}
+	cp.segs.mu.Lock()
+	for _, b := range cp.bodies.large {
+		if b.live > 0 {
+			r.Live++
+		}
+	}
+	for ref := range settled {
+		if b := cp.bodies.large[ref]; b != nil {
+			r.Bytes += b.size
+			r.Live--
+		} else if s, err := cp.bodies.holderLocked(ref); err == nil && s != nil {
+			gone[s]++
+		}
+	}
+	cp.segs.mu.Unlock()
+	var total, live int64
+	blocked := false
+	for _, s := range cp.segs.list {
+		stay := max(s.live-gone[s], 0)
+		r.Live += stay
+		if blocked = blocked || s.pinned || s.flawed || cp.bodies.stuck(s); blocked || s.end == segment.FirstBatch {
+			continue
+		}
+		total += s.end
+		if s.Bodies > 0 {
+			live += s.Payload / s.Bodies * min(stay+cp.bodies.pendingCount(s), s.Bodies)
+		}
+		if live*compactShare > total || s == cp.segs.cur && total-live < rollBytesMin {
+			continue
+		}
+		r.Bytes += total - live
+		r.Active = s == cp.segs.cur
+		total, live = 0, 0
+	}
+	return r
 }

@@ -3,39 +3,43 @@ package wal
 import (
 	"bytes"
 	"errors"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
 	"weida/fsync"
 	"weida/fsync/memfs"
 	"weida/segment"
+	"weida/wal/internal/format"
+	"weida/wal/internal/index"
 )
 
-// shop is a queue over one log: bodies come in, most are settled at once, some stay.
-type shop struct {
-	*life
+// testQueue is a queue over one log. Most of its messages are settled at once, and some stay live.
+type testQueue struct {
+	*process
 	t     testing.TB
-	o     lifeOptions
+	o     processOptions
 	disk  *memfs.FS
 	next  segment.Index
 	live  map[segment.BodyRef]int // length of each body that stays
 	taken segment.Index           // of the newest snapshot
 }
 
-func newShop(t testing.TB, segBytes int64) *shop {
+func newTestQueue(t testing.TB, segBytes int64) *testQueue {
 	t.Helper()
 	smallSegments(t, segBytes)
-	s := &shop{t: t, disk: memfs.New(), o: lifeOptions{seed: 1, segBytes: segBytes}, next: 1}
+	s := &testQueue{t: t, disk: memfs.New(), o: processOptions{seed: 1, segBytes: segBytes}, next: 1}
 	s.live = map[segment.BodyRef]int{}
 	s.open()
 	return s
 }
 
 // open opens the log and restores what the snapshot holds, as an owner does.
-func (s *shop) open() {
+func (s *testQueue) open() {
 	s.t.Helper()
 	s.o.seed++
-	s.life = mustLife(s.t, s.disk, s.o)
+	s.process = mustProcess(s.t, s.disk, s.o)
 	for ref := range s.live {
 		if !s.log.Retain(ref) {
 			s.t.Fatalf("live body %v is not here after opening", ref)
@@ -45,7 +49,7 @@ func (s *shop) open() {
 }
 
 // take appends n messages of size bytes, of which every stay-th stays; 0 for none.
-func (s *shop) take(n, size, stay int) {
+func (s *testQueue) take(n, size, stay int) {
 	s.t.Helper()
 	for i := range n {
 		must(s.t, s.append(oneEntry(s.next, 1, uint64(s.next), size)))
@@ -60,7 +64,7 @@ func (s *shop) take(n, size, stay int) {
 }
 
 // settle makes a snapshot of everything, trims, and does all slow work.
-func (s *shop) settle() {
+func (s *testQueue) settle() {
 	s.t.Helper()
 	must(s.t, s.jobs())
 	m := s.log.Flushed()
@@ -76,13 +80,13 @@ func (s *shop) settle() {
 }
 
 // release settles a body that stayed.
-func (s *shop) release(ref segment.BodyRef) {
+func (s *testQueue) release(ref segment.BodyRef) {
 	s.log.Release(ref)
 	delete(s.live, ref)
 }
 
 // check reads every body that stays.
-func (s *shop) check() {
+func (s *testQueue) check() {
 	s.t.Helper()
 	if got := s.log.Stats().LiveBodies; got != int64(len(s.live)) {
 		s.t.Errorf("%d live bodies, want %d", got, len(s.live))
@@ -94,18 +98,17 @@ func (s *shop) check() {
 	}
 }
 
-func (s *shop) crash() {
+func (s *testQueue) crash() {
 	s.t.Helper()
 	s.disk.PowerCut(memfs.KeepNone, nil)
 	s.open()
 }
 
-// TestCompactOneOld: one old message that nobody settles, and then many that are. The disk stays as
-// small as a few segments, and the message is there, also after a power cut. WEIDA_RUNS thousand
-// messages; the number is 1000.
+// One old live message, followed by many settled ones, keeps only a few segments on disk and survives a power cut.
+// WEIDA_RUNS sets the thousands of messages.
 func TestCompactOneOld(t *testing.T) {
 	const segBytes = 32 << 10
-	s := newShop(t, segBytes)
+	s := newTestQueue(t, segBytes)
 	s.take(1, 256, 1)
 	var most int64
 	for range runsOf(t, 20) {
@@ -122,7 +125,7 @@ func TestCompactOneOld(t *testing.T) {
 	if limit := int64(6 * segBytes); most > limit {
 		t.Errorf("the group took %d bytes, want at most %d", most, limit)
 	}
-	t.Logf("%d messages: at most %d bytes on the disk, %d segments made", s.next-1, most, s.log.man.Next-1)
+	t.Logf("%d messages: at most %d bytes on the disk, %d segments made", s.next-1, most, s.log.manifest.current.Next-1)
 	s.crash()
 	s.check()
 	ref := segment.BodyRef{Term: 1, Seq: 1}
@@ -135,9 +138,8 @@ func TestCompactOneOld(t *testing.T) {
 	must(t, s.store.Close())
 }
 
-// TestCompactBounds: whatever stays where, what a snapshot covers takes at most four times what is live
-// in it, and each byte that is copied frees three. A first segment that is all live, with dead ones
-// behind it, is the case that a share per segment would miss.
+// Wherever the live bodies are, what a snapshot covers takes at most four times its live bytes, and each copied byte
+// frees three. A threshold per segment would miss the case of a fully live first segment followed by dead ones.
 func TestCompactBounds(t *testing.T) {
 	const segBytes = 16 << 10
 	for name, stays := range map[string][]int{
@@ -147,15 +149,15 @@ func TestCompactBounds(t *testing.T) {
 		"by turns":           {1, 0, 1, 0, 0, 0, 0, 2, 0, 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newShop(t, segBytes)
+			s := newTestQueue(t, segBytes)
 			for _, stay := range stays {
 				s.take(80, 256, stay)
 			}
 			s.settle()
 			s.check()
 			var live, total int64
-			for i, g := range s.log.segs {
-				if !s.log.covered(g) {
+			for i, g := range s.log.segs.list {
+				if !s.log.compactor.covered(g) {
 					break
 				}
 				total += g.end + g.footer.Size
@@ -179,8 +181,8 @@ func TestCompactBounds(t *testing.T) {
 	}
 }
 
-// TestCompactDamage damages a live body before it is copied: it is not copied, its segment stays, and
-// reading it says so. Other live bodies of the segment are still there.
+// TestCompactDamage damages a live body before compaction. It is not copied, its segment stays, and reading it reports
+// the damage. The segment's other live bodies stay readable.
 func TestCompactDamage(t *testing.T) {
 	if err := compactDamaged(t); err != nil {
 		t.Fatal(err)
@@ -193,25 +195,25 @@ func TestCompactDamage(t *testing.T) {
 }
 
 func compactDamaged(t *testing.T) error {
-	s := newShop(t, 16<<10)
+	s := newTestQueue(t, 16<<10)
 	s.take(41, 256, 20)
 	s.take(200, 256, 0)
 	must(t, s.jobs())
 	ref := segment.BodyRef{Term: 1, Seq: 21}
 	row := s.place(ref)
-	must(t, s.disk.FlipBit(s.log.segPath(s.log.segs[0].file.Segment), row.Pos+segment.HeaderSize+100, 1))
+	must(t, s.disk.FlipBit(s.log.segPath(s.log.segs.list[0].file.Segment), row.Pos+segment.HeaderSize+100, 1))
 	s.settle()
 	_, err := s.log.OpenRef(ref)
-	if !isCorrupt(err) {
+	if !format.IsCorrupt(err) {
 		return errors.Join(errors.New("a damaged body is not called corrupt"), err)
 	}
-	if n := s.log.segs[0].file.Segment; n != 1 || !s.event(EventPinned) {
+	if n := s.log.segs.list[0].file.Segment; n != 1 || !s.event(EventPinned) {
 		t.Errorf("the log begins with segment %d: %+v", n, s.events)
 	}
 	s.release(ref)
 	s.take(1, 256, 0)
 	s.settle()
-	if n := s.log.segs[0].file.Segment; n == 1 {
+	if n := s.log.segs.list[0].file.Segment; n == 1 {
 		t.Error("the segment stays although the damaged body was settled")
 	}
 	s.check()
@@ -220,15 +222,15 @@ func compactDamaged(t *testing.T) error {
 }
 
 // place finds the record of a body in the sealed segment that holds it.
-func (s *shop) place(ref segment.BodyRef) segment.Row {
+func (s *testQueue) place(ref segment.BodyRef) segment.Row {
 	s.t.Helper()
-	s.log.mu.Lock()
-	g, err := s.log.holderLocked(ref)
-	s.log.mu.Unlock()
+	s.log.segs.mu.Lock()
+	g, err := s.log.bodies.holderLocked(ref)
+	s.log.segs.mu.Unlock()
 	must(s.t, err)
-	h, err := s.log.acquire(g)
+	h, err := s.log.segs.acquire(g)
 	must(s.t, err)
-	defer s.log.release(h)
+	defer s.log.segs.release(h)
 	row, ok, err := segment.FindBody(h.f, g.footer, ref)
 	must(s.t, err)
 	if !ok {
@@ -237,23 +239,22 @@ func (s *shop) place(ref segment.BodyRef) segment.Row {
 	return row
 }
 
-// TestCompactCrashEverywhere crashes a compaction before every call that changes the disk and in the
-// middle of every write, in every way, and recoveries of these likewise (WEIDA_FULL=1: all); it is a step of the script
-// of the crash suite, so that live bodies of all kinds and what may have been settled are known
-// (rabbitmq-server 13390).
+// TestCompactCrashEverywhere crashes a compaction in every way, before every call that changes the disk and in the
+// middle of every write. It also crashes some of the recoveries (all with WEIDA_FULL=1). The compaction runs within the
+// crash suite's script, whose model knows which bodies must survive (rabbitmq-server 13390).
 func TestCompactCrashEverywhere(t *testing.T) {
-	hurry(t)
+	relaxGC(t)
 	smallSegments(t, 16<<10)
 	for name, strategy := range strategies {
 		t.Run(name, func(t *testing.T) {
 			seed := seedOf(t)
-			w := newWorld(memfs.New(), lifeOptions{seed: seed, strategy: strategy, segBytes: 16 << 10})
+			w := newWorld(memfs.New(), processOptions{seed: seed, strategy: strategy, segBytes: 16 << 10})
 			s := &suite{w: w, rng: newRand(seed + 1), fail: func(err error) { t.Error(err) }}
 			s.second = min(25, secondCrash())
 			tap := &tapFS{inner: w.mem}
 			w.fs = tap
 			must(t, runScript(w, "aba"+strings.Repeat("a", 50)+"bafcVal"+strings.Repeat("a", 30)+"Rfcs"))
-			segs := len(w.log.segs)
+			segs := len(w.log.segs.list)
 			tap.tap = func(op string, mids []mid) {
 				s.fork(op, mids)
 				s.stop = t.Failed()
@@ -261,9 +262,9 @@ func TestCompactCrashEverywhere(t *testing.T) {
 			must(t, w.step('T'))
 			tap.tap = nil
 			s.fork("the end", nil)
-			if !w.event(EventCompacted) || len(w.log.segs) >= segs || len(w.held) == 0 || s.forks < 15 {
+			if !w.event(EventCompacted) || len(w.log.segs.list) >= segs || len(w.held) == 0 || s.forks < 15 {
 				t.Fatalf("%d forks, %d of %d segments left, %d live bodies: %+v",
-					s.forks, len(w.log.segs), segs, len(w.held), w.events)
+					s.forks, len(w.log.segs.list), segs, len(w.held), w.events)
 			}
 			t.Logf("seed %d: %d live bodies, %d forks, %d recoveries", seed, len(w.held), s.forks, s.opens)
 		})
@@ -272,7 +273,7 @@ func TestCompactCrashEverywhere(t *testing.T) {
 
 // TestCompactAwaited: a body that no entry names yet is copied too, and the entry may still come.
 func TestCompactAwaited(t *testing.T) {
-	s := newShop(t, 16<<10)
+	s := newTestQueue(t, 16<<10)
 	c := commitOf(segment.BodyRef{Term: 2, Seq: 1}, 200, false)
 	must(t, s.append(&Append{Bodies: []Body{{c.Ref, payload(c.Ref, 200)}}}))
 	for range 3 {
@@ -294,9 +295,9 @@ func TestCompactAwaited(t *testing.T) {
 	must(t, s.store.Close())
 }
 
-// TestCompactKeepsReservation: copies take nothing of what was reserved.
+// Copies do not use up reserved space.
 func TestCompactKeepsReservation(t *testing.T) {
-	s := newShop(t, 512<<10)
+	s := newTestQueue(t, 512<<10)
 	s.take(2, 60_000, 1)
 	s.take(40, 60_000, 0)
 	must(t, s.jobs())
@@ -324,18 +325,18 @@ func TestCompactKeepsReservation(t *testing.T) {
 	s.settle()
 	s.check()
 	if !s.event(EventCompacted) {
-		t.Error("nothing was compacted when there was room again")
+		t.Error("nothing was compacted when space was free again")
 	}
 	must(t, s.store.Close())
 }
 
-// TestCompactThenOlderSnapshot damages the newest snapshot behind a compaction: the older one stands in,
-// and an entry behind it names a body whose only copy stands behind the entry.
+// TestCompactThenOlderSnapshot damages the newest snapshot after a compaction. Recovery uses the older one, and replays
+// an entry whose body is stored only after that entry.
 func TestCompactThenOlderSnapshot(t *testing.T) {
-	s := newShop(t, 16<<10)
+	s := newTestQueue(t, 16<<10)
 	c := commitOf(segment.BodyRef{Term: 1, Seq: 7000}, 200, false)
 	must(t, s.append(&Append{Bodies: []Body{{c.Ref, payload(c.Ref, 200)}}}))
-	s.take(70, 256, 0) // the body stands in the first segment, the entry in the third
+	s.take(70, 256, 0) // the body is in the first segment, the entry in the third
 	must(t, s.jobs())
 	older := s.log.Flushed()
 	w, err := s.log.NewSnapshot(older)
@@ -348,10 +349,10 @@ func TestCompactThenOlderSnapshot(t *testing.T) {
 	s.live[c.Ref] = 200
 	must(t, s.flush())
 	s.settle()
-	if first := s.log.segs[0].file.Segment; first == 1 || s.log.man.Dropped.Upto.Index > older.Index {
-		t.Fatalf("the log begins with segment %d, dropped up to %+v", first, s.log.man.Dropped.Upto)
+	if first := s.log.segs.list[0].file.Segment; first == 1 || s.log.manifest.current.Dropped.Upto.Index > older.Index {
+		t.Fatalf("the log begins with segment %d, dropped up to %+v", first, s.log.manifest.current.Dropped.Upto)
 	}
-	must(t, s.disk.FlipBit(s.log.dir+"/"+snapshotName(s.taken), 100, 1))
+	must(t, s.disk.FlipBit(s.log.dir+"/"+format.SnapshotName(s.taken), 100, 1))
 	s.crash()
 	if got := s.log.Recovered().Snapshot; got != older {
 		t.Fatalf("snapshot %+v, want %+v", got, older)
@@ -360,14 +361,13 @@ func TestCompactThenOlderSnapshot(t *testing.T) {
 	must(t, s.store.Close())
 }
 
-// TestCompactDiskFull: copies that find no room are given up, the log goes on and asks for nothing more,
-// and the next trim begins again.
+// On a full disk the compaction stops, the log stays usable and offers no more jobs, and the next trim starts it again.
 func TestCompactDiskFull(t *testing.T) {
-	s := newShop(t, 16<<10)
+	s := newTestQueue(t, 16<<10)
 	s.take(1, 12_000, 1)
 	s.take(200, 256, 0)
 	must(t, s.jobs())
-	for s.log.cur.end < 5000 || s.log.cur.end > 7000 || len(s.log.ready) > 0 {
+	for s.log.segs.cur.end < 5000 || s.log.segs.cur.end > 7000 || len(s.log.segs.ready) > 0 {
 		s.take(1, 256, 0) // until the copy needs the next segment, and none is made ahead yet
 		must(t, s.jobs())
 	}
@@ -398,9 +398,167 @@ func TestCompactDiskFull(t *testing.T) {
 	s.disk.SetCapacity(0)
 	s.settle()
 	if n := s.log.Stats().Segments; n > 3 {
-		t.Errorf("%d segments when there is room again", n)
+		t.Errorf("%d segments when space is free again", n)
 	}
 	s.crash()
 	s.check()
 	must(t, s.store.Close())
+}
+
+// rollEarly does what an owner does before it takes a snapshot to return space.
+func (w *world) rollEarly() error {
+	if err := w.log.VoidReplaced(); err != nil {
+		if err := w.jobs(); err != nil {
+			return err
+		}
+	}
+	w.log.Roll()
+	if err := w.flush1(); err != nil {
+		return err
+	}
+	return w.jobs()
+}
+
+// A log that leaves its segments early, drops all of them and saves checkpoints in between loses nothing and is not
+// called corrupt, wherever it crashes. The script also truncates and installs snapshots before and after each.
+func TestEarlyRollCrashEverywhere(t *testing.T) {
+	relaxGC(t)
+	smallSegments(t, 16<<10)
+	seed := seedOf(t)
+	w := newWorld(memfs.New(), processOptions{seed: seed, segBytes: 16 << 10})
+	s := &suite{w: w, rng: newRand(seed + 1), second: secondCrash(), fail: func(err error) { t.Error(err) }}
+	w.fs = &tapFS{inner: w.mem, tap: func(op string, mids []mid) {
+		s.fork(op, mids)
+		s.stop = t.Failed()
+	}}
+	must(t, runScript(w, "aafpcesTp"+"zaaptp"+"aieTpz"+"afcaaBeTpa"))
+	s.fork("the end", nil)
+}
+
+// An estimate counts the active segment once at most a quarter of it is live, and Roll lets it go.
+func TestReclaimActiveSegment(t *testing.T) {
+	for _, stay := range []int{0, 10, 50} {
+		t.Run(fmt.Sprint(stay, " of 100 stay"), func(t *testing.T) {
+			l := mustProcess(t, memfs.New(), processOptions{})
+			l.appendFlushed(t, 100, 4000)
+			var settled []segment.BodyRef
+			for seq := range 100 {
+				ref := segment.BodyRef{Term: 1, Seq: uint64(seq + 1)}
+				if l.log.Retain(ref); seq < 100-stay {
+					settled = append(settled, ref)
+				}
+			}
+			gain := l.log.Reclaimable(slices.Values(settled))
+			if gain.Live != int64(stay) || gain.Active != (stay < 25) {
+				t.Fatalf("%+v", gain)
+			}
+			if !gain.Active {
+				return
+			}
+			before := l.log.Stats()
+			l.log.Roll()
+			must(t, l.jobs())
+			if l.log.Rolling() {
+				t.Fatal("the segment is not sealed")
+			}
+			must(t, writeSnapshotAt(l.log, l.log.Last(), 10))
+			for _, ref := range settled {
+				l.log.Release(ref)
+			}
+			l.log.Trim()
+			must(t, l.jobs())
+			after := l.log.Stats()
+			freed := before.LogBytes + before.PayloadBytes - after.LogBytes - after.PayloadBytes
+			if freed < gain.Bytes*9/10 || after.LiveBodies != int64(stay) {
+				t.Fatalf("%d bytes freed, %d estimated: %+v", freed, gain.Bytes, after)
+			}
+		})
+	}
+}
+
+// A reservation that was never used does not make the next segment of an idle log larger.
+func TestParkEndsReservation(t *testing.T) {
+	l := mustProcess(t, memfs.New(), processOptions{})
+	l.appendFlushed(t, 100, 4000)
+	must(t, l.log.Reserve(segment.BatchMax))
+	if err := l.log.Park(); err != nil && !errors.Is(err, ErrNotReady) {
+		t.Fatal(err)
+	}
+	l.log.Roll()
+	must(t, l.jobs())
+	if s := l.log.segs.cur; l.log.Rolling() || s.size != l.log.firstBytes {
+		t.Errorf("segment %d has %d bytes, want a new one of %d", s.file.Segment, s.size, l.log.firstBytes)
+	}
+}
+
+// duringTrim returns a log whose trim job has removed its first segment, and whose owner has not called Advance since.
+func duringTrim(t *testing.T) *process {
+	t.Helper()
+	l := mustProcess(t, memfs.New(), processOptions{})
+	l.appendFlushed(t, 100, 4000)
+	l.log.Roll()
+	must(t, l.jobs())
+	must(t, writeSnapshotAt(l.log, l.log.Last(), 10))
+	l.log.Trim()
+	must(t, l.log.Advance())
+	if err := l.log.Park(); err != nil && !errors.Is(err, ErrNotReady) {
+		t.Fatal(err)
+	}
+	for j := l.log.Job(); j != nil; j = l.log.Job() {
+		must(t, j.Run())
+		if j.Kind == JobTrim {
+			l.log.segs.mu.Lock()
+			defer l.log.segs.mu.Unlock()
+			l.log.segs.closeSealedLocked(0)
+			return l
+		}
+		must(t, l.log.Advance())
+	}
+	t.Fatal("no trim was offered")
+	return nil
+}
+
+// A read of entries whose file a running trim has removed reports them as trimmed, not as damaged.
+func TestReadDuringTrim(t *testing.T) {
+	l := duringTrim(t)
+	if _, err := l.log.Entries(1, 2, segment.BatchMax); !errors.Is(err, ErrTrimmed) {
+		t.Errorf("Entries: %v, want ErrTrimmed", err)
+	}
+	l.log.entries.terms = nil // as after a restart
+	if _, err := l.log.Term(2); !errors.Is(err, ErrTrimmed) {
+		t.Errorf("Term: %v, want ErrTrimmed", err)
+	}
+}
+
+// The scrub does not take a file that a running trim has removed for a lost one.
+func TestScrubDuringTrim(t *testing.T) {
+	if list, _ := scrubAll(t, duringTrim(t).log, 1<<20); len(list) > 0 {
+		t.Errorf("the scrub reports %+v", list)
+	}
+}
+
+// The compactor chooses the shortest covered prefix of which at most a quarter is live.
+func TestCompactorChoosesPrefix(t *testing.T) {
+	for _, tt := range []struct {
+		live []int64 // of the 100 bodies in each segment
+		snap segment.Index
+		want int
+	}{
+		{[]int64{25, 100}, 9, 1},
+		{[]int64{26, 100}, 9, 0},
+		{[]int64{100, 0, 0, 0, 0}, 9, 4},
+		{[]int64{100, 0, 0, 0, 0}, 3, 0},
+	} {
+		cp := &compactor{segs: &segmentSet{}, bodies: &bodyTable{}, entries: &entryTable{snap: Mark{Index: tt.snap}}}
+		for i, live := range tt.live {
+			n := segment.Index(i + 1)
+			cp.segs.list = append(cp.segs.list, &seg{
+				Segment: index.Segment{Lo: n, Hi: n + 1, Bodies: 100, Payload: 1000},
+				file:    segment.File{Segment: segment.Number(n)}, state: format.Sealed, end: 1000, live: live,
+			})
+		}
+		if got := len(cp.compactable()); got != tt.want {
+			t.Errorf("live %v, snapshot at %d: %d segments, want %d", tt.live, tt.snap, got, tt.want)
+		}
+	}
 }

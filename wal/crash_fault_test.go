@@ -35,11 +35,10 @@ func (k faultKind) inject(f *faultfs.FS, n int) {
 	f.ShortWrite(faultfs.Match{}, n, k.short, k.err)
 }
 
-// TestFaultEverywhere lets the n-th call of a script fail, for every n, in every way: the script goes
-// on where it may, and afterwards a kill and a power cut must bring back what they must
-// (redpanda 13611, redpanda 7407).
+// TestFaultEverywhere fails the n-th call of a script, for every n and every kind of fault. The script continues if it
+// can, and recovery after a kill or a power cut must match the model (redpanda 13611, redpanda 7407).
 func TestFaultEverywhere(t *testing.T) {
-	hurry(t)
+	relaxGC(t)
 	smallSegments(t, 16<<10)
 	for _, kind := range faultKinds {
 		t.Run(kind.name, func(t *testing.T) {
@@ -65,7 +64,7 @@ func TestFaultEverywhere(t *testing.T) {
 // ways only.
 func faultRun(seed uint64, kind faultKind, n int, brief bool) (calls int, err error) {
 	strategy := []fsync.Strategy{fsync.Auto, fsync.Files, fsync.Whole}[n%3]
-	w := newWorld(memfs.New(), lifeOptions{seed: seed, strategy: strategy, segBytes: 16 << 10})
+	w := newWorld(memfs.New(), processOptions{seed: seed, strategy: strategy, segBytes: 16 << 10})
 	fault := faultfs.New(w.mem)
 	if n > 0 {
 		kind.inject(fault, n)
@@ -131,11 +130,11 @@ const (
 	errNoSpace = syscall.ENOSPC
 )
 
-// runWithFaults runs a script whose steps may fail. A log that is poisoned, or a node whose storage
-// failed, ends it; after an error at opening or closing the machine starts anew.
+// runWithFaults runs a script whose steps may fail. A poisoned log or a failed disk ends it. An error at opening or
+// closing reboots the machine.
 func (w *world) runWithFaults(steps string) error {
 	if err := w.start(); err != nil {
-		if err := w.startAnew(); err != nil {
+		if err := w.reboot(); err != nil {
 			return err
 		}
 	}
@@ -143,8 +142,8 @@ func (w *world) runWithFaults(steps string) error {
 		err := w.step(steps[i])
 		switch {
 		case err == nil:
-		case w.log.isClosed():
-			if err := w.startAnew(); err != nil {
+		case w.log.segs.isClosed():
+			if err := w.reboot(); err != nil {
 				return err
 			}
 		case w.failure() != nil:
@@ -154,8 +153,8 @@ func (w *world) runWithFaults(steps string) error {
 	return nil
 }
 
-// startAnew starts the machine again after an error at opening or closing.
-func (w *world) startAnew() error {
+// reboot starts the machine again after an error at opening or closing.
+func (w *world) reboot() error {
 	w.mem.PowerCut(memfs.KeepAll, nil)
 	l, k, err := w.recoverAndCheck(w.mem, w.mem, w.sure, w.acked, w.o.seed+1000)
 	if err != nil {
@@ -166,14 +165,13 @@ func (w *world) startAnew() error {
 	return w.start()
 }
 
-// failure says why the process has to end, nil if it goes on.
+// failure returns why the process has to end, or nil.
 func (w *world) failure() error { return errors.Join(w.log.failure(), w.fl.Err()) }
 
-// TestFaultInRecovery lets the n-th call of a recovery fail, for every n, after a kill and after power
-// cuts at several places of the script: opening may fail, but whatever it did, the next one brings back
-// what must be there.
+// TestFaultInRecovery fails the n-th call of a recovery, for every n, after a kill and after power cuts at several
+// points of the script. That recovery may fail, but the next one must match the model.
 func TestFaultInRecovery(t *testing.T) {
-	hurry(t)
+	relaxGC(t)
 	smallSegments(t, 16<<10)
 	seed := seedOf(t)
 	places := []int{45}
@@ -181,7 +179,7 @@ func TestFaultInRecovery(t *testing.T) {
 		places = []int{10, 20, 30, 45, 60, len(script)}
 	}
 	for _, steps := range places {
-		w := newWorld(memfs.New(), lifeOptions{seed: seed, segBytes: 16 << 10})
+		w := newWorld(memfs.New(), processOptions{seed: seed, segBytes: 16 << 10})
 		must(t, runScript(w, script[:steps]))
 		for _, crash := range []crashKind{killed, powerRandom, powerAll} {
 			for _, kind := range faultKinds[:3] {

@@ -13,8 +13,8 @@ import (
 	"weida/fsync/memfs"
 )
 
-// lie makes a flush report success and do nothing where it follows a given call: that is how one
-// single flush of a directory is told from the others.
+// lie makes a flush report success without effect if it follows a given call. That singles out one flush of a
+// directory.
 type lie struct {
 	fsync.FS
 	skip func(before, dir string) bool
@@ -77,7 +77,7 @@ func (d *lieDir) Sync() error {
 	return d.Dir.Sync()
 }
 
-// skipDir skips the flush of the group's directory behind a call that matches.
+// skipDir skips the flush of the group's directory after a call that matches.
 func skipDir(pattern string) func(fsync.FS) fsync.FS {
 	return func(fs fsync.FS) fsync.FS {
 		return &lie{FS: fs, skip: func(before, dir string) bool {
@@ -112,8 +112,8 @@ type mutation struct {
 var mutations = []mutation{
 	{name: "directory not flushed before the manifest names a segment", off: &off.createDirFlush},
 	{name: "segment not flushed before the manifest names it", off: &off.createFileFlush},
-	{name: "manifest names a segment before it stands", off: &off.manifestLast},
-	{name: "log goes on in place behind a cut", off: &off.cutNewSegment, hint: 75},
+	{name: "manifest names a segment before it exists", off: &off.manifestLast},
+	{name: "log goes on in place after a cut", off: &off.cutNewSegment, hint: 75},
 	{name: "cut not recorded", off: &off.cutManifest},
 	{name: "sealed before it is flushed", off: &off.sealFlush},
 	{name: "unlinked before the manifest says so", off: &off.trimManifest},
@@ -139,7 +139,7 @@ var mutations = []mutation{
 
 // TestCrashSuiteFindsEachRule switches each rule off and asks the suite to notice.
 func TestCrashSuiteFindsEachRule(t *testing.T) {
-	hurry(t)
+	relaxGC(t)
 	smallSegments(t, 16<<10)
 	for _, m := range mutations {
 		t.Run(m.name, func(t *testing.T) {
@@ -221,7 +221,7 @@ func guarded(run func() error) (err error) {
 }
 
 func (m mutation) everywhere(seed uint64) error {
-	w := newWorld(memfs.New(), lifeOptions{seed: seed, strategy: m.strategy, segBytes: 16 << 10})
+	w := newWorld(memfs.New(), processOptions{seed: seed, strategy: m.strategy, segBytes: 16 << 10})
 	w.lies = m.lies
 	s := &suite{w: w, rng: newRand(seed), second: 40}
 	var first error

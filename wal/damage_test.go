@@ -7,29 +7,31 @@ import (
 	"io"
 	"math/rand/v2"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
 	"weida/fsync/memfs"
 	"weida/segment"
+	"weida/wal/internal/format"
 )
 
-// ruin is one log on a disk that is about to be damaged.
-type ruin struct {
+// damagedLog is one log on a disk that is about to be damaged.
+type damagedLog struct {
 	disk    *memfs.FS
-	o       lifeOptions
+	o       processOptions
 	last    Mark
 	promise segment.Position // greatest one on the disk
 	entries []segment.Entry
 	voided  segment.Entry // the entry that the truncation voids: a log cut before it ends with this one
 }
 
-// newRuin makes a log of two sealed segments and an open one, with bodies of all kinds. stop is how
+// newDamagedLog makes a log of two sealed segments and an open one, with bodies of all kinds. stop is how
 // the last process ends: in order, killed, or with the power.
-func newRuin(t testing.TB, stop string) *ruin {
+func newDamagedLog(t testing.TB, stop string) *damagedLog {
 	t.Helper()
-	r := &ruin{disk: memfs.New(), o: lifeOptions{segBytes: 4 << 10}}
-	l := mustLife(t, r.disk, r.o)
+	r := &damagedLog{disk: memfs.New(), o: processOptions{segBytes: 4 << 10}}
+	l := mustProcess(t, r.disk, r.o)
 	other, err := l.store.OpenLog(testGroup + 1)
 	must(t, err)
 	must(t, other.Close())
@@ -54,7 +56,7 @@ func newRuin(t testing.TB, stop string) *ruin {
 	a.Truncate = 18
 	must(t, l.append(a))
 	must(t, l.flush())
-	r.promise = l.log.safe
+	r.promise = l.log.flush.flushedEnd
 	must(t, l.append(oneEntry(19, 2, 101, 40)))
 	must(t, l.flush())
 	r.last = l.log.Last()
@@ -63,7 +65,7 @@ func newRuin(t testing.TB, stop string) *ruin {
 	switch stop {
 	case "in order":
 		must(t, l.store.Close())
-		r.promise = l.log.safe
+		r.promise = l.log.flush.flushedEnd
 	case "killed":
 		r.disk.Kill()
 	case "power cut":
@@ -72,13 +74,12 @@ func newRuin(t testing.TB, stop string) *ruin {
 	return r
 }
 
-// open opens the damaged disk and judges what comes back: never another entry, never another body,
-// every error names the damaged file and what to do, the other group opens. It returns the error of
-// opening, and how many reads failed.
-func (r *ruin) open(disk *memfs.FS, name string) (opened error, bad int, err error) {
+// open opens the damaged disk and checks the result: no wrong entry or body is returned, every error names the damaged
+// file and gives advice, and the other group opens. It returns the error of opening and the number of failed reads.
+func (r *damagedLog) open(disk *memfs.FS, name string) (opened error, bad int, err error) {
 	o := r.o
 	o.boot = disk.BootID()
-	l, opened := openLife(disk, o)
+	l, opened := openProcess(disk, o)
 	if opened != nil {
 		if err := r.otherGroup(disk); err != nil {
 			return opened, 0, err
@@ -101,8 +102,8 @@ func (r *ruin) open(disk *memfs.FS, name string) (opened error, bad int, err err
 			}
 			continue
 		}
-		if l.log.Last() == (Mark{r.voided.Term, r.voided.Index}) && want.Index == r.voided.Index {
-			bad++ // cut where nothing says any more that something was flushed behind it
+		if l.log.Last() == (Mark{Term: r.voided.Term, Index: r.voided.Index}) && want.Index == r.voided.Index {
+			bad++ // cut where no surviving promise covers the rest
 			want = r.voided
 		}
 		if e := list[0]; e.Index != want.Index || e.Term != want.Term || !bytes.Equal(e.Data, want.Data) {
@@ -123,11 +124,11 @@ func (r *ruin) open(disk *memfs.FS, name string) (opened error, bad int, err err
 	return nil, bad, nil
 }
 
-func (r *ruin) otherGroup(disk *memfs.FS) error {
+func (r *damagedLog) otherGroup(disk *memfs.FS) error {
 	disk.Kill()
 	o := r.o
 	o.boot = disk.BootID()
-	l := &life{}
+	l := &process{}
 	root, err := disk.OpenDir("/")
 	if err != nil {
 		return err
@@ -160,11 +161,11 @@ func checkOne(l *Log, c segment.Commit) error {
 	return nil
 }
 
-// named reports what is wrong with an error about a damaged file.
+// named checks that an error about a damaged file names it and gives advice.
 func named(err error, name string) error {
 	text := err.Error()
 	switch {
-	case !isCorrupt(err) && !isVersion(err):
+	case !format.IsCorrupt(err) && !format.IsVersion(err):
 		return fmt.Errorf("neither corrupt nor another version: %w", err)
 	case !strings.Contains(text, name):
 		return fmt.Errorf("does not name %s: %w", name, err)
@@ -174,18 +175,18 @@ func named(err error, name string) error {
 	return nil
 }
 
-// TestDamageEveryByte flips one bit in bytes of every segment, after each kind of stop: in every one with
-// WEIDA_FULL=1, in every eighth or so without. Below the promise, and anywhere after a stop in order, that
-// is never cut off silently.
+// TestDamageEveryByte flips one bit at a time in every segment, after each kind of stop: in every byte with
+// WEIDA_FULL=1, else in about every eighth. Recovery never silently cuts off damage below the promise, or any damage
+// after a clean stop.
 func TestDamageEveryByte(t *testing.T) {
-	hurry(t)
+	relaxGC(t)
 	smallSegments(t, 4<<10)
 	for _, stop := range []string{"in order", "killed", "power cut"} {
 		t.Run(stop, func(t *testing.T) {
-			r := newRuin(t, stop)
+			r := newDamagedLog(t, stop)
 			rng := newRand(seedOf(t))
 			for n := segment.Number(1); ; n++ {
-				name := segmentName(n)
+				name := format.SegmentName(n)
 				raw, err := r.disk.Bytes(filepath.Join(testDir, name))
 				if err != nil {
 					if n < 4 {
@@ -225,11 +226,11 @@ func step(rng *rand.Rand) int64 {
 
 func isSealed(t testing.TB, disk *memfs.FS, n segment.Number) bool {
 	t.Helper()
-	m, _, err := loadManifest(disk, testDir, testGroup)
+	m, _, err := format.LoadManifest(disk, testDir, testGroup)
 	must(t, err)
 	for _, s := range m.Segments {
 		if s.Number == n {
-			return s.State == segSealed
+			return s.State == format.Sealed
 		}
 	}
 	return false
@@ -237,11 +238,11 @@ func isSealed(t testing.TB, disk *memfs.FS, n segment.Number) bool {
 
 // TestDamageFiles cuts every file of the group at many lengths, empties it and removes it.
 func TestDamageFiles(t *testing.T) {
-	hurry(t)
+	relaxGC(t)
 	smallSegments(t, 4<<10)
 	for _, stop := range []string{"in order", "power cut"} {
 		t.Run(stop, func(t *testing.T) {
-			r := newRuin(t, stop)
+			r := newDamagedLog(t, stop)
 			list, err := r.disk.List(testDir)
 			must(t, err)
 			for _, e := range list {
@@ -269,20 +270,19 @@ func TestDamageFiles(t *testing.T) {
 	}
 }
 
-// takesSomething reports whether cutting the file to size takes something that is not zero, and of which there
-// is no second copy.
-func takesSomething(r *ruin, disk *memfs.FS, name string, size int64) bool {
+// takesSomething reports whether shortening the file to size removes non-zero bytes that have no second copy.
+func takesSomething(r *damagedLog, disk *memfs.FS, name string, size int64) bool {
 	if size < 0 {
 		return true
 	}
 	raw, err := r.disk.Bytes(filepath.Join(testDir, name))
-	if err != nil || name == manifestName || name == hardStateName {
+	if err != nil || name == format.ManifestName || name == format.HardStateName {
 		return false
 	}
-	return !zeros(raw[size:])
+	return !format.AllZero(raw[size:])
 }
 
-// TestDamageBelowPromise: what was promised to be flushed is never taken for a torn tail (3c, rule 1).
+// Damage below a promise is never mistaken for a torn tail.
 func TestDamageBelowPromise(t *testing.T) {
 	provesRule(t, &off.promise, func() error {
 		mem := memfs.New()
@@ -296,11 +296,11 @@ func TestDamageBelowPromise(t *testing.T) {
 			}
 		}
 		mem.PowerCut(memfs.KeepNone, nil)
-		path := filepath.Join(testDir, segmentName(1))
+		path := filepath.Join(testDir, format.SegmentName(1))
 		if err := mem.FlipBit(path, segment.FirstBatch+700, 3); err != nil {
 			return err
 		}
-		if _, err := openDisk(mem); !isCorrupt(err) {
+		if _, err := openDisk(mem); !format.IsCorrupt(err) {
 			return fmt.Errorf("opening says: %w", err)
 		}
 		return nil
@@ -310,16 +310,74 @@ func TestDamageBelowPromise(t *testing.T) {
 // A log that was parked promises its last batch too, so that damage there is seen.
 func TestDamageOfParkedLog(t *testing.T) {
 	mem := memfs.New()
-	l := mustLife(t, mem, lifeOptions{})
+	l := mustProcess(t, mem, processOptions{})
 	must(t, l.appendRange(1, 4, 1))
-	end := l.log.lastSeg.Pos
-	w := &world{life: l, born: map[Mark]int{{1, 3}: 0}, states: []modelState{{entries: []*modelEntry{
-		{mark: Mark{1, 1}}, {mark: Mark{1, 2}}, {mark: Mark{1, 3}},
+	end := l.log.flush.end.Pos
+	w := &world{process: l, born: map[Mark]int{{1, 3}: 0}, states: []modelState{{entries: []*modelEntry{
+		{mark: Mark{Term: 1, Index: 1}}, {mark: Mark{Term: 1, Index: 2}}, {mark: Mark{Term: 1, Index: 3}},
 	}}}}
 	must(t, w.park())
 	mem.PowerCut(memfs.KeepNone, nil)
-	must(t, mem.FlipBit(filepath.Join(testDir, segmentName(1)), end-70, 0))
-	if _, err := openDisk(mem); !isCorrupt(err) {
+	must(t, mem.FlipBit(filepath.Join(testDir, format.SegmentName(1)), end-70, 0))
+	if _, err := openDisk(mem); !format.IsCorrupt(err) {
 		t.Fatalf("opening says: %v", err)
+	}
+}
+
+// numberOf is the number of a segment's file, 0 of another one.
+func numberOf(path string) segment.Number {
+	n, err := strconv.ParseUint(strings.TrimSuffix(filepath.Base(path), ".seg"), 10, 64)
+	if err != nil {
+		return 0
+	}
+	return segment.Number(n)
+}
+
+// TestMisplacedSectors overwrites a sector with one from elsewhere in the segment, from another segment or from another
+// group. A read returns the original data or an error that names the file, never another record.
+func TestMisplacedSectors(t *testing.T) {
+	relaxGC(t)
+	smallSegments(t, 4<<10)
+	const sector = 512
+	for _, stop := range []string{"in order", "killed", "power cut"} {
+		t.Run(stop, func(t *testing.T) {
+			rng := rand.New(rand.NewPCG(4, uint64(len(stop))))
+			r := newDamagedLog(t, stop)
+			var files []string
+			for _, path := range r.disk.Files() {
+				if strings.HasSuffix(path, ".seg") || strings.HasSuffix(path, ".body") {
+					files = append(files, path)
+				}
+			}
+			seen := 0
+			for range 400 {
+				from, to := files[rng.IntN(len(files))], files[rng.IntN(len(files))]
+				source, err := r.disk.Bytes(from)
+				must(t, err)
+				target, err := r.disk.Bytes(to)
+				must(t, err)
+				a := rng.IntN(len(source)/sector) * sector
+				b := rng.IntN(len(target)/sector) * sector
+				if filepath.Dir(to) != testDir || bytes.Equal(source[a:a+sector], target[b:b+sector]) {
+					continue
+				}
+				disk := r.disk.Clone()
+				must(t, disk.Corrupt(to, int64(b), sector, func(p []byte) { copy(p, source[a:a+sector]) }))
+				opened, bad, err := r.open(disk, filepath.Base(to))
+				if err != nil {
+					t.Fatalf("sector %d of %s at sector %d of %s: %v", a/sector, from, b/sector, to, err)
+				}
+				if opened != nil || bad > 0 {
+					seen++
+				}
+				end := segment.Position{Segment: numberOf(to), Pos: int64(b + sector)}
+				if opened == nil && bad > 0 && end.Segment > 0 && !isSealed(t, disk, end.Segment) && !r.promise.Less(end) {
+					t.Fatalf("%s: sector %d, below the promise %v, was cut off", to, b/sector, r.promise)
+				}
+			}
+			if seen < 50 {
+				t.Errorf("%d were noticed: the test shows nothing", seen)
+			}
+		})
 	}
 }

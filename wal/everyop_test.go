@@ -14,9 +14,39 @@ import (
 	"weida/segment"
 )
 
-// everyOp runs one operation of this package and ends it at every file-system call in every way a
-// crash or a fault can, and asks after each whether what stands on the disk is right. The log has a
-// suite of its own; this one is for the small files and the store.
+const fileGroup segment.GroupID = 12
+
+func newDisk(t *testing.T) *bench {
+	t.Helper()
+	disk := memfs.New()
+	b, err := newBench(disk, disk, fsync.Files)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+func flip(t *testing.T, disk *memfs.FS, path string, off int64) {
+	t.Helper()
+	if err := disk.FlipBit(path, off, uint(off%8)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// otherVersion makes a record one of format version 2 in a way that version 1 can't verify.
+func otherVersion(t *testing.T, disk *memfs.FS, path string, pos int64) {
+	t.Helper()
+	err := disk.Corrupt(path, pos, segment.HeaderSize, func(p []byte) {
+		p[4] = 2
+		p[48] ^= 0xff
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// everyOp interrupts one operation at each of its file-system calls, with every kind of crash and fault, and checks the
+// disk each time. It tests the metadata files and the store; the log has its own crash suite.
 type everyOp struct {
 	setup func(*bench) error // what is there before, in order and flushed
 	act   func(*bench) error // the operation; it says with ack what it has promised so far
@@ -27,12 +57,12 @@ type everyOp struct {
 	retry bool
 }
 
-// bench is one life of a process.
+// bench is one run of a process on a disk in memory.
 type bench struct {
 	fs    fsync.FS
 	disk  *memfs.FS
 	fl    *fsync.Flusher
-	acked int // what act has promised; carried over to the life after the crash
+	acked int // what act has promised; carried over to the process after the crash
 	boot  segment.Boot
 }
 
@@ -40,7 +70,7 @@ func (b *bench) ack(n int) { b.acked = max(b.acked, n) }
 
 const benchDir = "/data"
 
-// newBench begins a life on a disk.
+// newBench starts a process on a disk.
 func newBench(fs fsync.FS, disk *memfs.FS, s fsync.Strategy) (*bench, error) {
 	if err := fsync.MkdirAll(fs, benchDir); err != nil {
 		return nil, err
@@ -53,7 +83,7 @@ func newBench(fs fsync.FS, disk *memfs.FS, s fsync.Strategy) (*bench, error) {
 	return &bench{fs: fs, disk: disk, fl: fl, boot: disk.BootID()}, nil
 }
 
-// after is what ends a life.
+// after is a way to end a process.
 type after struct {
 	name string
 	end  func(*memfs.FS)
@@ -104,7 +134,7 @@ func (e everyOp) run(t *testing.T) error {
 	return nil
 }
 
-// live begins a life in which act runs, on a copy of disk.
+// live starts a process that runs act on a copy of disk.
 func (e everyOp) live(disk *memfs.FS, s fsync.Strategy, arm func(*faultfs.FS)) (*bench, *faultfs.FS, error) {
 	f := faultfs.New(disk)
 	b, err := newBench(f, disk, s)
@@ -125,7 +155,7 @@ func (e everyOp) live(disk *memfs.FS, s fsync.Strategy, arm func(*faultfs.FS)) (
 	return b, counted, nil
 }
 
-// whole runs act to its end, crashes behind it and counts its calls.
+// whole runs act to its end, crashes after it and counts its calls.
 func (e everyOp) whole(disk *memfs.FS, s fsync.Strategy) (int, error) {
 	b, f, err := e.live(disk, s, func(*faultfs.FS) {})
 	if err == nil {
@@ -167,7 +197,7 @@ func (e everyOp) crashAt(disk *memfs.FS, s fsync.Strategy, n int) error {
 	return nil
 }
 
-// judge ends the life of b as a says and begins another to look at the disk. b can be judged again.
+// judge ends a copy of b's process as a says, and starts another to check the disk. b can be judged again.
 func (e everyOp) judge(b *bench, s fsync.Strategy, a after) error {
 	disk := b.disk.Clone()
 	a.end(disk)
@@ -220,7 +250,7 @@ func (e everyOp) faults(disk *memfs.FS, s fsync.Strategy) error {
 	return nil
 }
 
-// lookOnce is a life that ends where the kernel reports what an earlier one lost.
+// lookOnce runs a process that ends when the kernel reports a write that an earlier process lost.
 func (e everyOp) lookOnce(disk *memfs.FS, s fsync.Strategy) {
 	if b, err := newBench(disk, disk, s); err == nil && e.check(b) != nil {
 		disk.Kill()
@@ -240,7 +270,7 @@ func (e everyOp) mustFail(t *testing.T, skew func(*faultfs.FS)) {
 	t.Logf("without it: %v", err)
 }
 
-// files lists a disk's files below the data directory with their contents.
+// snapshotOf returns the files below the data directory with their contents.
 func snapshotOf(t *testing.T, disk *memfs.FS) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -254,7 +284,7 @@ func snapshotOf(t *testing.T, disk *memfs.FS) map[string]string {
 	return all
 }
 
-// fixedRand is a source of numbers that differ and are the same in every run.
+// fixedRand is a deterministic source of random bytes.
 type fixedRand struct{ r *rand.ChaCha8 }
 
 func newFixedRand(seed byte) *fixedRand { return &fixedRand{rand.NewChaCha8([32]byte{seed})} }
@@ -270,7 +300,7 @@ func content(n int, seed uint64) []byte {
 	return p
 }
 
-// tidyNames returns the base names in a directory.
+// namesIn returns the base names in a directory.
 func namesIn(t *testing.T, fs fsync.FS, dir string) []string {
 	t.Helper()
 	list, err := fs.List(dir)

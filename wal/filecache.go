@@ -6,11 +6,9 @@ import (
 	"sync"
 )
 
-// fileCache bounds the files that the logs of one store keep open. When it is full, a log that needs a file closes one
-// that nobody reads and no flush waits for, the oldest first. If there is none, an append has to wait and a read goes
-// ahead, because a reader holds its file only briefly.
-//
-// A log's mutex is taken before the cache's. The cache therefore only tries the mutex of another log.
+// fileCache bounds the files that the logs of one store keep open. When it is full, a log that needs a file closes the
+// oldest one that no reader or flush uses. If there is none, an append has to wait. A read proceeds, because a reader
+// holds its file only briefly.
 type fileCache struct {
 	limit int // 0 for none
 
@@ -18,18 +16,18 @@ type fileCache struct {
 	files list.List // of *handle; guarded by mu
 }
 
-// evictScan bounds the files that one call of makeRoom passes over.
+// evictScan bounds the files that one call of makeSpace skips.
 const evictScan = 32
 
-// add counts an open file of l. Log.mu is held.
-func (c *fileCache) add(l *Log, h *handle) *handle {
+// add counts an open file of ss. ss.mu is held.
+func (c *fileCache) add(ss *segmentSet, h *handle) *handle {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	h.log, h.slot = l, c.files.PushBack(h)
+	h.set, h.slot = ss, c.files.PushBack(h)
 	return h
 }
 
-// remove stops counting a file. The mutex of its log is held.
+// remove stops counting a file. h.set.mu is held.
 func (c *fileCache) remove(h *handle) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -45,9 +43,16 @@ func (c *fileCache) full() bool {
 
 func (c *fileCache) fullLocked() bool { return c.limit > 0 && c.files.Len() >= c.limit }
 
-// makeRoom closes idle files until one more fits, and reports whether it does. If it does not, one file in use is
+// halfFull reports whether more than half of the limit is in use.
+func (c *fileCache) halfFull() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.limit > 0 && c.files.Len() > c.limit/2
+}
+
+// makeSpace closes idle files until one more fits, and reports whether it does. If it does not, one file in use is
 // marked to be given up, so that logs which append without pause cannot keep all files. The mutex of caller is held.
-func (c *fileCache) makeRoom(caller *Log) bool {
+func (c *fileCache) makeSpace(caller *segmentSet) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for kept := 0; c.fullLocked(); {
@@ -65,7 +70,7 @@ func (c *fileCache) makeRoom(caller *Log) bool {
 
 // shed closes some idle files whatever the limit, after the system had no descriptor left. It reports whether it closed
 // any. The mutex of caller is held.
-func (c *fileCache) shed(caller *Log) (closed bool) {
+func (c *fileCache) shed(caller *segmentSet) (closed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for range min(c.files.Len(), evictScan) {
@@ -76,35 +81,35 @@ func (c *fileCache) shed(caller *Log) (closed bool) {
 
 // evictOldest closes the oldest file if it is idle. Otherwise that file becomes the newest, and is marked if mark is
 // set.
-func (c *fileCache) evictOldest(caller *Log, mark bool) bool {
+func (c *fileCache) evictOldest(caller *segmentSet, mark bool) bool {
 	slot := c.files.Front()
 	c.files.MoveToBack(slot)
 	h := slot.Value.(*handle)
-	l := h.log
-	if l != caller {
-		if !l.mu.TryLock() {
+	ss := h.set
+	if ss != caller {
+		if !ss.mu.TryLock() {
 			return false
 		}
-		defer l.mu.Unlock()
+		defer ss.mu.Unlock()
 	}
-	if h.users > 0 || l.busy(h.f) {
+	if h.users > 0 || ss.flush.busy(h.f) {
 		h.wanted = h.wanted || mark
 		return false
 	}
 	if h.seg != nil && h.seg.h == h {
 		h.seg.h = nil
 	} else {
-		l.retired = slices.DeleteFunc(l.retired, func(r *handle) bool { return r == h })
+		ss.retired = slices.DeleteFunc(ss.retired, func(r *handle) bool { return r == h })
 	}
 	c.files.Remove(slot)
-	l.closeFile(h.f)
+	ss.closeFile(h.f)
 	return true
 }
 
-// semaphore bounds how many goroutines do something at a time; nil bounds nothing.
+// semaphore bounds how many goroutines do something at a time. A nil semaphore has no bound.
 type semaphore chan struct{}
 
-// enter waits for a place and returns the function that gives it back.
+// enter waits for a slot and returns the function that frees it.
 func (s semaphore) enter() (leave func()) {
 	if s == nil {
 		return func() {}

@@ -14,8 +14,42 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"weida/fsync"
 	"weida/segment"
+	"weida/wal/internal/format"
 )
+
+// exampleManifest uses every field.
+func exampleManifest() format.Manifest {
+	return format.Manifest{
+		Seq: 41, Next: 9,
+		Segments: []format.SegmentInfo{
+			{
+				Number: 5, Salt: 0x1111, State: format.Sealed, Base: 100, Size: 70000, FooterPos: 65000,
+				Last: Mark{Term: 3, Index: 220}, FirstRef: segment.BodyRef{Term: 2, Seq: 8},
+				LastRef: segment.BodyRef{Term: 3, Seq: 99}, Bodies: 77, Chain: 0xabcdef, Named: 218, Large: 2, Payload: 5000,
+			},
+			{Number: 7, Salt: 0x2222, Base: 221, Limit: 4096},
+			{Number: 8, Salt: 0x3333, Base: 230},
+		},
+		Dropped: format.Dropped{Upto: Mark{Term: 2, Index: 99}, Commit: 210, Chain: 0x77},
+		Snapshots: []format.SnapshotInfo{
+			{Mark: Mark{Term: 2, Index: 99}, Size: 500, Salt: 4, Length: 900, Digest: segment.Digest{1, 2}},
+			{Mark: Mark{Term: 3, Index: 205}, Size: 501, Salt: 5, Length: 901, Digest: segment.Digest{3}},
+		},
+		Compactions: []format.Compaction{{From: 5, To: 8}},
+		Promise:     segment.Position{Segment: 7, Pos: 4096},
+	}
+}
+
+func mustLoadState(t *testing.T, fs fsync.FS) *format.HardStateFile {
+	t.Helper()
+	h, err := format.LoadHardState(fs, benchDir, fileGroup)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return h
+}
 
 // The files in testdata are what version 1 wrote. They are kept for ever: a reader that does not
 // understand one of them any more has lost somebody's data. -update writes those that are missing.
@@ -35,35 +69,38 @@ func goldens() []golden {
 	commit := segment.Commit{Ref: bodyRef, Length: 300, Digest: segment.DigestOf(body), Large: true}
 	id := Identity{Disk: [16]byte{1, 2, 3}, Incarnation: 5, Nonce: [16]byte{9, 8}}
 	node := func(t *testing.T, b *bench) Identity {
-		must(t, writeDisk(b.fs, benchDir, id.Disk))
-		must(t, writeIncarnation(b.fs, benchDir, id.Incarnation, id.Nonce, nil))
-		must(t, writeClean(b.fs, benchDir, id, []segment.GroupID{7, 3}))
+		must(t, format.WriteDisk(b.fs, benchDir, id.Disk))
+		must(t, format.WriteIncarnation(b.fs, benchDir, id.Incarnation, id.Nonce, nil))
+		must(t, format.WriteClean(b.fs, benchDir, id, []segment.GroupID{7, 3}))
 		return id
 	}
 	readNode := func(t *testing.T, b *bench) {
-		got, held, bad, err := readIdentity(b.fs, benchDir)
+		got, held, bad, err := format.ReadIdentity(b.fs, benchDir)
 		want := id
 		want.CleanStop = true
 		if err != nil || cmp.Diff(want, got) != "" || len(bad) > 0 || !slices.Equal(held, []segment.GroupID{3, 7}) {
 			t.Errorf("%+v, %v, %v, %v", got, held, bad, err)
 		}
 	}
-	var info snapInfo
+	var info format.SnapshotInfo
 	return []golden{
 		{
-			name: manifestName,
-			make: func(t *testing.T, b *bench) { mustSaveManifest(t, b, exampleManifest()) },
+			name: format.ManifestName,
+			make: func(t *testing.T, b *bench) {
+				m := exampleManifest()
+				must(t, format.SaveManifest(b.fs, b.fl, benchDir, fileGroup, &m))
+			},
 			read: func(t *testing.T, b *bench) {
 				want := exampleManifest()
 				want.Seq++
-				got, repaired, err := loadManifest(b.fs, benchDir, fileGroup)
+				got, repaired, err := format.LoadManifest(b.fs, benchDir, fileGroup)
 				if d := cmp.Diff(want, got); err != nil || repaired || d != "" {
 					t.Error(err, repaired, d)
 				}
 			},
 		},
 		{
-			name: hardStateName,
+			name: format.HardStateName,
 			make: func(t *testing.T, b *bench) {
 				must(t, firstState(b))
 				h := mustLoadState(t, b.fs)
@@ -72,17 +109,23 @@ func goldens() []golden {
 				}
 			},
 			read: func(t *testing.T, b *bench) {
-				if h := mustLoadState(t, b.fs); h.State() != stateOf(7) || h.seq != 4 || h.repaired {
+				copies, err := format.HardStateCopies(b.fs, benchDir, fileGroup)
+				must(t, err)
+				if h := mustLoadState(t, b.fs); h.State() != stateOf(7) || copies[0].Words[0] != 4 || h.Damaged {
 					t.Errorf("%+v", h)
 				}
 			},
 		},
-		{name: diskName, make: func(t *testing.T, b *bench) { node(t, b) }, read: readNode},
-		{name: spareName, make: func(t *testing.T, b *bench) { must(t, writeSpare(b.fs, benchDir, id)) }, read: readNode},
-		{name: incarnationName, make: func(t *testing.T, b *bench) { node(t, b) }, read: readNode},
-		{name: cleanName, make: func(t *testing.T, b *bench) { node(t, b) }, read: readNode},
+		{name: format.DiskName, make: func(t *testing.T, b *bench) { node(t, b) }, read: readNode},
 		{
-			name: bodyName(bodyRef),
+			name: format.SpareName,
+			make: func(t *testing.T, b *bench) { must(t, format.WriteSpare(b.fs, benchDir, id)) },
+			read: readNode,
+		},
+		{name: format.IncarnationName, make: func(t *testing.T, b *bench) { node(t, b) }, read: readNode},
+		{name: format.CleanName, make: func(t *testing.T, b *bench) { node(t, b) }, read: readNode},
+		{
+			name: format.BodyName(bodyRef),
 			make: func(t *testing.T, b *bench) { mustWriteBody(t, b, body) },
 			read: func(t *testing.T, b *bench) {
 				if got, err := readBody(b.fs, commit, true); err != nil || !bytes.Equal(got, body) {
@@ -91,16 +134,16 @@ func goldens() []golden {
 			},
 		},
 		{
-			name:  snapshotName(snapMark.Index),
+			name:  format.SnapshotName(snapMark.Index),
 			loose: true,
 			make:  func(t *testing.T, b *bench) { mustWriteSnapshot(t, b, snap) },
 			read: func(t *testing.T, b *bench) {
 				list, err := b.fs.List(benchDir)
 				must(t, err)
-				r, err := openFramed(b.fs, under(snapshotName(snapMark.Index)), fileGroup, list[0].Size)
+				r, err := format.OpenFramed(b.fs, under(format.SnapshotName(snapMark.Index)), fileGroup, list[0].Size)
 				must(t, err)
-				info = snapInfo{
-					Mark: snapMark, Size: list[0].Size, Salt: r.file.Salt, Length: r.tail.Plain, Digest: r.tail.Digest,
+				info = format.SnapshotInfo{
+					Mark: snapMark, Size: list[0].Size, Salt: r.Seed.Salt, Length: r.Tail.Plain, Digest: r.Tail.Digest,
 				}
 				must(t, r.Close())
 				if got, err := readSnapshot(b.fs, info, true); err != nil || !bytes.Equal(got, snap) {
@@ -160,7 +203,7 @@ func dumpHex(p []byte) string {
 	var s strings.Builder
 	fmt.Fprintf(&s, "%d bytes\n", len(p))
 	for off := 0; off < len(p); off += 32 {
-		if line := p[off:min(off+32, len(p))]; !zeros(line) {
+		if line := p[off:min(off+32, len(p))]; !format.AllZero(line) {
 			fmt.Fprintf(&s, "%06x %x\n", off, line)
 		}
 	}

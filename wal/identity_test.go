@@ -3,7 +3,7 @@ package wal
 import (
 	"errors"
 	"fmt"
-	mrand "math/rand/v2"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -15,6 +15,7 @@ import (
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
 	"weida/segment"
+	"weida/wal/internal/format"
 )
 
 // oldStore is a disk whose store was opened and closed in order, with groups that were used.
@@ -28,7 +29,7 @@ func oldStore(t *testing.T, groups ...segment.GroupID) (*bench, Identity) {
 		must(t, l.SetHardState(stateOf(int(g))))
 	}
 	must(t, s.Close())
-	return nextLife(t, b, cutNone), s.Identity()
+	return nextProcess(t, b, cutNone), s.Identity()
 }
 
 func TestIdentityAcrossStarts(t *testing.T) {
@@ -41,13 +42,13 @@ func TestIdentityAcrossStarts(t *testing.T) {
 	if second.Disk != first.Disk || second.Incarnation != 2 || second.Nonce == first.Nonce || !second.CleanStop {
 		t.Fatalf("%+v after %+v", second, first)
 	}
-	b = nextLife(t, b, kill) // not closed
+	b = nextProcess(t, b, kill) // not closed
 	if third := mustOpenAt(t, b, benchDir).Identity(); third.CleanStop || third.Incarnation != 3 {
 		t.Fatalf("%+v", third)
 	}
 }
 
-// TestFollows: a directory knows the lives it came from, and not those of a copy of it, however often it is opened.
+// A directory descends from its own earlier incarnations and not from those of a copy, however often it is opened.
 func TestFollows(t *testing.T) {
 	old, first := oldStore(t)
 	opened := 0
@@ -65,7 +66,7 @@ func TestFollows(t *testing.T) {
 	registered := open(old)
 	now := registered
 	for range 3 {
-		now = open(nextLife(t, old, cutNone))
+		now = open(nextProcess(t, old, cutNone))
 	}
 	for _, id := range []Identity{first, registered, now} {
 		if !now.Follows(id.Incarnation, id.Nonce) {
@@ -73,41 +74,42 @@ func TestFollows(t *testing.T) {
 		}
 	}
 	if registered.Follows(now.Incarnation, now.Nonce) || now.Follows(now.Incarnation, first.Nonce) {
-		t.Error("an earlier life follows a later one")
+		t.Error("an earlier incarnation follows a later one")
 	}
 	for range 3 {
 		back := open(copied)
 		if back.Follows(registered.Incarnation, registered.Nonce) || !back.Follows(first.Incarnation, first.Nonce) {
-			t.Errorf("life %d of a directory that was put back takes itself for the registered one", back.Incarnation)
+			t.Errorf("incarnation %d of a restored directory takes itself for the registered one", back.Incarnation)
 		}
-		copied = nextLife(t, copied, cutNone)
+		copied = nextProcess(t, copied, cutNone)
 	}
 }
 
-// TestLivesKept: what is remembered is bounded, and what is not remembered is not believed.
-func TestLivesKept(t *testing.T) {
+// A directory remembers a bounded number of incarnations, and Follows is false for older ones.
+func TestIncarnationsKept(t *testing.T) {
 	b := newDisk(t)
 	id := Identity{Incarnation: 7}
-	var lives [][16]byte
-	for range LivesKept + 2 {
-		must(t, raise(b.fs, benchDir, &id, mrand.NewChaCha8([32]byte{1})))
-		lives = append(lives, id.Nonce)
+	var nonces [][16]byte
+	for range IncarnationsKept + 2 {
+		must(t, format.RaiseIncarnation(b.fs, benchDir, &id, rand.NewChaCha8([32]byte{1})))
+		nonces = append(nonces, id.Nonce)
 	}
-	must(t, writeDisk(b.fs, benchDir, [16]byte{1}))
-	got, _, _, err := readIdentity(b.fs, benchDir)
+	must(t, format.WriteDisk(b.fs, benchDir, [16]byte{1}))
+	got, _, _, err := format.ReadIdentity(b.fs, benchDir)
 	must(t, err)
 	last := id.Incarnation
-	if len(got.Before) != LivesKept || !got.Follows(last-LivesKept, lives[1]) || got.Follows(last-LivesKept-1, lives[0]) {
-		t.Errorf("%d lives are remembered", len(got.Before))
+	if len(got.Before) != IncarnationsKept || !got.Follows(last-IncarnationsKept, nonces[1]) ||
+		got.Follows(last-IncarnationsKept-1, nonces[0]) {
+		t.Errorf("%d incarnations are remembered", len(got.Before))
 	}
 }
 
-// TestIdentityOneBit flips a bit in every byte of disk and incarnation: the other copy stands in, the
-// damage is reported and mended.
+// TestIdentityOneBit flips bits throughout the disk and incarnation files. The other copy is used, and the damage is
+// reported and repaired.
 func TestIdentityOneBit(t *testing.T) {
 	old, id := oldStore(t)
-	for _, name := range []string{diskName, incarnationName} {
-		size := int64(2 * blockBytes)
+	for _, name := range []string{format.DiskName, format.IncarnationName} {
+		size := int64(2 * format.BlockBytes)
 		for off := int64(0); off < size; off += 3 {
 			disk := old.disk.Clone()
 			flip(t, disk, under(name), off)
@@ -122,21 +124,21 @@ func TestIdentityOneBit(t *testing.T) {
 				t.Fatalf("%s, byte %d: %+v", name, off, events)
 			}
 			must(t, s.Abandon())
-			if _, _, bad, err := readIdentity(disk, benchDir); err != nil || len(bad) > 0 {
-				t.Fatalf("%s, byte %d: not mended: %v, %v", name, off, bad, err)
+			if _, _, bad, err := format.ReadIdentity(disk, benchDir); err != nil || len(bad) > 0 {
+				t.Fatalf("%s, byte %d: not repaired: %v, %v", name, off, bad, err)
 			}
 		}
 	}
 }
 
-// TestIdentityLost: without a whole copy, or without the file, the spare stands in. Without that, too,
-// the store does not open, says what to do and changes nothing.
+// If an identity file is missing or has no intact copy, the spare is used. Without the spare the store does not open,
+// gives advice and changes nothing.
 func TestIdentityLost(t *testing.T) {
 	old, id := oldStore(t, 3)
-	for _, name := range []string{diskName, incarnationName} {
+	for _, name := range []string{format.DiskName, format.IncarnationName} {
 		for what, spoil := range map[string]func(*memfs.FS) error{
 			"rotten": func(m *memfs.FS) error {
-				return errors.Join(m.FlipBit(under(name), 60, 1), m.FlipBit(under(name), 60+blockBytes, 1))
+				return errors.Join(m.FlipBit(under(name), 60, 1), m.FlipBit(under(name), 60+format.BlockBytes, 1))
 			},
 			"empty":   func(m *memfs.FS) error { return m.Truncate(under(name), 0) },
 			"missing": func(m *memfs.FS) error { return m.Remove(under(name)) },
@@ -144,14 +146,14 @@ func TestIdentityLost(t *testing.T) {
 			disk := old.disk.Clone()
 			must(t, spoil(disk))
 			opensAs(t, disk.Clone(), id, name)
-			must(t, disk.Remove(under(spareName)))
+			must(t, disk.Remove(under(format.SpareName)))
 			before := snapshotOf(t, disk)
 			b, err := newBench(disk, disk, fsync.Files)
 			must(t, err)
-			if _, err = b.openAt(benchDir); !isCorrupt(err) {
+			if _, err = b.openAt(benchDir); !format.IsCorrupt(err) {
 				t.Fatalf("%s %s: %v", name, what, err)
 			}
-			mustSay(t, err, under(name), "never made anew")
+			mustSay(t, err, under(name), "never recreated")
 			if d := cmp.Diff(before, snapshotOf(t, disk)); d != "" {
 				t.Fatalf("%s %s: %s", name, what, d)
 			}
@@ -160,13 +162,13 @@ func TestIdentityLost(t *testing.T) {
 }
 
 func TestIdentityOtherVersion(t *testing.T) {
-	for _, name := range []string{diskName, incarnationName, cleanName} {
+	for _, name := range []string{format.DiskName, format.IncarnationName, format.CleanName} {
 		b, _ := oldStore(t)
 		otherVersion(t, b.disk, under(name), 0)
-		otherVersion(t, b.disk, under(name), blockBytes)
+		otherVersion(t, b.disk, under(name), format.BlockBytes)
 		before := snapshotOf(t, b.disk)
 		_, err := b.openAt(benchDir)
-		if !isVersion(err) {
+		if !format.IsVersion(err) {
 			t.Fatalf("%s: %v", name, err)
 		}
 		mustSay(t, err, under(name), "format version 2", "no group was opened")
@@ -176,39 +178,38 @@ func TestIdentityOtherVersion(t *testing.T) {
 	}
 }
 
-// TestCleanMarkerProvesOrNothing: damaged in every byte, or of another incarnation or disk, it is never
-// believed to say more than it does.
+// A clean marker that is damaged, or belongs to another incarnation, does not count.
 func TestCleanMarkerProvesOrNothing(t *testing.T) {
 	old, _ := oldStore(t, 3, 4)
-	marker, err := old.disk.Bytes(under(cleanName))
+	marker, err := old.disk.Bytes(under(format.CleanName))
 	must(t, err)
 	for off := int64(0); off < int64(len(marker)); off += 3 {
 		disk := old.disk.Clone()
-		flip(t, disk, under(cleanName), off)
-		flip(t, disk, under(cleanName), (off+blockBytes)%int64(len(marker)))
+		flip(t, disk, under(format.CleanName), off)
+		flip(t, disk, under(format.CleanName), (off+format.BlockBytes)%int64(len(marker)))
 		b, err := newBench(disk, disk, fsync.Files)
 		must(t, err)
 		s, err := b.openAt(benchDir)
 		must(t, err)
-		if s.Identity().CleanStop && off%blockBytes < segment.HeaderSize+40 {
+		if s.Identity().CleanStop && off%format.BlockBytes < segment.HeaderSize+40 {
 			t.Fatalf("byte %d: a damaged marker was believed", off)
 		}
-		if slices.Contains(namesIn(t, disk, benchDir), cleanName) {
+		if slices.Contains(namesIn(t, disk, benchDir), format.CleanName) {
 			t.Fatal("the marker is still there")
 		}
 	}
 	b, id := oldStore(t)
 	old.disk = b.disk.Clone()
 	s := mustOpenAt(t, b, benchDir) // incarnation 2, killed
-	b = nextLife(t, b, kill)
-	must(t, writeClean(b.fs, benchDir, id, nil)) // the marker of incarnation 1 comes back
+	b = nextProcess(t, b, kill)
+	must(t, format.WriteClean(b.fs, benchDir, id, nil)) // the marker of incarnation 1 comes back
 	if mustOpenAt(t, b, benchDir).Identity().CleanStop {
 		t.Fatalf("the marker of incarnation %d was believed after %d", id.Incarnation, s.Identity().Incarnation)
 	}
 }
 
-// TestCleanMarkerSpeaksForClosedGroups: a group that was not closed in order stays so, however often the
-// store is, until it is opened and closed in order itself.
+// A group that was not closed cleanly stays unclean, however often the store is closed, until the group itself is
+// opened and closed cleanly.
 func TestCleanMarkerSpeaksForClosedGroups(t *testing.T) {
 	b, _ := oldStore(t, 3, 4)
 	s := mustOpenAt(t, b, benchDir)
@@ -219,14 +220,14 @@ func TestCleanMarkerSpeaksForClosedGroups(t *testing.T) {
 	}
 	_, err := s.OpenLog(3)
 	must(t, err)
-	b = nextLife(t, b, kill) // group 3 was in use, 4 was not
+	b = nextProcess(t, b, kill) // group 3 was in use, 4 was not
 	for n := range 3 {
 		s = mustOpenAt(t, b, benchDir)
 		if s.cleanStop(3) || s.cleanStop(4) {
 			t.Fatalf("start %d after the crash: %v, %v", n, s.cleanStop(3), s.cleanStop(4))
 		}
 		must(t, s.Close()) // in order, and says nothing about groups that were not opened
-		b = nextLife(t, b, cutNone)
+		b = nextProcess(t, b, cutNone)
 	}
 	s = mustOpenAt(t, b, benchDir)
 	if !s.Identity().CleanStop {
@@ -236,7 +237,7 @@ func TestCleanMarkerSpeaksForClosedGroups(t *testing.T) {
 	must(t, err)
 	must(t, l.Close())
 	must(t, s.Close())
-	b = nextLife(t, b, cutNone)
+	b = nextProcess(t, b, cutNone)
 	s = mustOpenAt(t, b, benchDir)
 	if !s.cleanStop(3) || s.cleanStop(4) {
 		t.Fatalf("group 3 was closed in order, 4 was not: %v, %v", s.cleanStop(3), s.cleanStop(4))
@@ -258,10 +259,10 @@ func TestNoMarkerAfterFailure(t *testing.T) {
 		if err := s.Close(); !errors.Is(err, errBroken) {
 			t.Fatalf("%s: %v", name, err)
 		}
-		b = nextLife(t, b, kill)
+		b = nextProcess(t, b, kill)
 		var err error
 		if s, err = b.openAt(benchDir); err != nil { // told of the lost write, once
-			b = nextLife(t, b, kill)
+			b = nextProcess(t, b, kill)
 			s = mustOpenAt(t, b, benchDir)
 		}
 		if s.Identity().CleanStop {
@@ -270,8 +271,8 @@ func TestNoMarkerAfterFailure(t *testing.T) {
 	}
 }
 
-// TestOpenFlushesWhatTheLastProcessLeft: a process dies between renaming its manifest and flushing that;
-// the next one acts on what it sees, so that must not go in a power cut.
+// A process dies between renaming its manifest and flushing the directory. The next process acts on that manifest, so
+// it must survive a power cut.
 func TestOpenFlushesWhatTheLastProcessLeft(t *testing.T) {
 	for _, skip := range []bool{false, true} {
 		b, _ := oldStore(t, 3)
@@ -280,23 +281,23 @@ func TestOpenFlushesWhatTheLastProcessLeft(t *testing.T) {
 		must(t, s.Abandon())
 		f := faultfs.New(b.disk)
 		f.IgnoreDirSync("3")
-		m, _, err := loadManifest(f, dir, 3)
+		m, _, err := format.LoadManifest(f, dir, 3)
 		must(t, err)
-		must(t, saveManifest(f, b.fl, dir, 3, &m))
+		must(t, format.SaveManifest(f, b.fl, dir, 3, &m))
 		seen := m.Seq
-		b = nextLife(t, b, kill)
+		b = nextProcess(t, b, kill)
 		f = faultfs.New(b.disk)
 		if skip {
 			f.IgnoreSyncFS()
 		}
 		b.fs = f
 		mustOpenAt(t, b, benchDir)
-		m, _, err = loadManifest(f, dir, 3)
+		m, _, err = format.LoadManifest(f, dir, 3)
 		if err != nil || m.Seq != seen {
 			t.Fatalf("manifest %d, want %d, %v", m.Seq, seen, err)
 		}
-		b = nextLife(t, b, cutNone)
-		m, _, err = loadManifest(b.fs, dir, 3)
+		b = nextProcess(t, b, cutNone)
+		m, _, err = format.LoadManifest(b.fs, dir, 3)
 		must(t, err)
 		if (m.Seq == seen) == skip {
 			t.Fatalf("skipped %v: manifest %d after %d was seen", skip, m.Seq, seen)
@@ -304,11 +305,11 @@ func TestOpenFlushesWhatTheLastProcessLeft(t *testing.T) {
 	}
 }
 
-// TestLogsOfAStore: one open log per group, a damaged one keeps nobody else from opening.
+// A group has at most one open log, and a damaged log does not keep others from opening.
 func TestLogsOfAStore(t *testing.T) {
 	b, _ := oldStore(t, 3, 10, 4)
-	for _, off := range []int64{40, 40 + blockBytes} {
-		must(t, b.disk.FlipBit(under(groupsName, "10", manifestName), off, 3))
+	for _, off := range []int64{40, 40 + format.BlockBytes} {
+		must(t, b.disk.FlipBit(under(groupsName, "10", format.ManifestName), off, 3))
 	}
 	s := mustOpenAt(t, b, benchDir)
 	groups, err := s.Groups()
@@ -328,10 +329,10 @@ func TestLogsOfAStore(t *testing.T) {
 	}
 	for range 2 {
 		_, err = s.OpenLog(10)
-		if !isCorrupt(err) {
+		if !format.IsCorrupt(err) {
 			t.Fatal(err)
 		}
-		mustSay(t, err, "open group 10", under(groupsName, "10", manifestName), "other groups are not affected")
+		mustSay(t, err, "open group 10", under(groupsName, "10", format.ManifestName), "other groups are not affected")
 	}
 	must(t, l.Close())
 	if l, err = s.OpenLog(3); err != nil || l.HardState() != stateOf(3) {
@@ -345,7 +346,7 @@ func TestLogsOfAStore(t *testing.T) {
 		t.Fatal(groups, err)
 	}
 	if l, err = s.OpenLog(3); err != nil || l.HardState() != (HardState{}) {
-		t.Fatalf("made anew: %v", err)
+		t.Fatalf("made again: %v", err)
 	}
 	must(t, s.Close())
 	if _, err := s.OpenLog(4); !errors.Is(err, fsync.ErrClosed) {
@@ -361,18 +362,18 @@ func TestLogsOpenSideBySide(t *testing.T) {
 	fl := fsync.NewFlusher(fsync.Options{Root: root})
 	fl.Start()
 	defer func() { must(t, fl.Close()) }()
-	for life := range 2 {
+	for run := range 2 {
 		s, err := OpenStore(fs, dir+"/node", Options{Flusher: fl})
 		must(t, err)
-		if s.Identity().CleanStop != (life == 1) {
-			t.Fatalf("life %d: %+v", life, s.Identity())
+		if s.Identity().CleanStop != (run == 1) {
+			t.Fatalf("run %d: %+v", run, s.Identity())
 		}
 		var wg sync.WaitGroup
 		errs := make(chan error, 64)
 		for g := range segment.GroupID(64) {
 			wg.Go(func() {
 				l, err := s.OpenLog(g + 1)
-				if err == nil && life == 1 && l.HardState() != stateOf(int(g)) {
+				if err == nil && run == 1 && l.HardState() != stateOf(int(g)) {
 					err = fmt.Errorf("group %d: %+v", g+1, l.HardState())
 				}
 				if err == nil {
@@ -403,8 +404,8 @@ func TestLogsOpenSideBySide(t *testing.T) {
 	}
 }
 
-// opensAs fails unless a store opens as the life after id, and mends and reports one file.
-func opensAs(t *testing.T, disk *memfs.FS, id Identity, mended string) {
+// opensAs checks that a store opens as the incarnation after id, and repairs and reports one file.
+func opensAs(t *testing.T, disk *memfs.FS, id Identity, repaired string) {
 	t.Helper()
 	b, err := newBench(disk, disk, fsync.Files)
 	must(t, err)
@@ -412,11 +413,11 @@ func opensAs(t *testing.T, disk *memfs.FS, id Identity, mended string) {
 	s := mustOpenAt(t, b, benchDir, &events)
 	now := s.Identity()
 	if now.Disk != id.Disk || now.Incarnation != id.Incarnation+1 || !now.Follows(id.Incarnation, id.Nonce) {
-		t.Fatalf("%s: %+v after %+v", mended, now, id)
+		t.Fatalf("%s: %+v after %+v", repaired, now, id)
 	}
 	must(t, s.Abandon())
-	_, _, bad, err := readIdentity(disk, benchDir)
-	if err != nil || len(bad) > 0 || len(events) != 1 || events[0].Path != under(mended) {
-		t.Fatalf("%s: %v, %v, %+v", mended, bad, err, events)
+	_, _, bad, err := format.ReadIdentity(disk, benchDir)
+	if err != nil || len(bad) > 0 || len(events) != 1 || events[0].Path != under(repaired) {
+		t.Fatalf("%s: %v, %v, %+v", repaired, bad, err, events)
 	}
 }

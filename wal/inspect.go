@@ -6,28 +6,29 @@ import (
 	"io"
 	iofs "io/fs"
 	"path/filepath"
+	"slices"
 
 	"weida/fsync"
 	"weida/segment"
+	"weida/wal/internal/format"
 )
 
-// This file and the inspect….go beside it look at a data directory from outside: without its lock,
-// without changing anything, and also while a node runs on it. What they say about the end of a log
-// is what a start after a power cut would say at that moment.
+// Inspection, verification and dumps read a data directory without locking or changing it, so they also work while a
+// node runs on it. They judge the end of a log as recovery would after a power cut at that moment.
 
-// Inspection is what a data directory says about itself.
+// Inspection is the identity of a data directory and the list of its groups.
 type Inspection struct {
 	Dir      string
-	Identity Identity          // CleanStop: the marker of an orderly stop is there
-	Held     []segment.GroupID // groups that the marker does not speak for
+	Identity Identity          // CleanStop says that the clean marker is present
+	Held     []segment.GroupID // groups that the clean marker does not cover
 	Groups   []segment.GroupID // in order
-	Asides   []Aside           // what is left of replicas that were given up
-	Left     []string          // names in groups/ of interrupted creations and deletions, and unknown ones
+	Asides   []Aside           // remains of abandoned replicas
+	Left     []string          // other names in groups/: unknown, or of interrupted operations
 }
 
-// InspectStore reads the identity of the data directory dir and lists its groups. A directory that is
-// none is ErrNotStore; damage of the identity is *segment.CorruptError or *segment.VersionError, and
-// then the groups are listed all the same.
+// InspectStore reads the identity of the data directory dir and lists its groups. If dir is not a data directory, the
+// error is ErrNotStore. If an identity file is unusable, the error is a *segment.CorruptError or *segment.VersionError
+// and the groups are still listed.
 func InspectStore(fs fsync.FS, dir string) (Inspection, error) {
 	dir = filepath.Clean(dir)
 	in := Inspection{Dir: dir}
@@ -35,9 +36,9 @@ func InspectStore(fs fsync.FS, dir string) (Inspection, error) {
 	if err != nil {
 		return in, fmt.Errorf("wal: inspect %s: %w", dir, err)
 	}
-	if !hasName(top, groupsName) || !hasName(top, diskName) && !hasName(top, incarnationName) {
+	if !hasName(top, groupsName) || !hasName(top, format.DiskName) && !hasName(top, format.IncarnationName) {
 		return in, fmt.Errorf("wal: inspect %s: %w; give the directory that holds %s/ and the file %s",
-			dir, ErrNotStore, groupsName, diskName)
+			dir, ErrNotStore, groupsName, format.DiskName)
 	}
 	list, err := fs.List(filepath.Join(dir, groupsName))
 	if err != nil {
@@ -52,8 +53,8 @@ func InspectStore(fs fsync.FS, dir string) (Inspection, error) {
 			in.Left = append(in.Left, e.Name)
 		}
 	}
-	sortGroups(in.Groups)
-	id, held, _, err := readIdentity(fs, dir)
+	slices.Sort(in.Groups)
+	id, held, _, err := format.ReadIdentity(fs, dir)
 	if err != nil {
 		return in, err
 	}
@@ -61,52 +62,51 @@ func InspectStore(fs fsync.FS, dir string) (Inspection, error) {
 	return in, nil
 }
 
-// groupView is one look at a group's directory.
+// groupView is the listing and the manifest of a group's directory at one moment.
 type groupView struct {
 	fs   fsync.FS
 	dir  string
 	g    segment.GroupID
-	list dirList
-	man  manifest
-	// oneCopy: one of the manifest's two copies is damaged.
+	list format.DirList
+	man  format.Manifest
+	// oneCopy says that only one of the manifest's two copies is intact.
 	oneCopy bool
 }
 
-// viewGroup reads what names the files of a group.
 func viewGroup(fs fsync.FS, data string, g segment.GroupID) (v *groupView, err error) {
 	v = &groupView{fs: fs, dir: filepath.Join(data, groupsName, groupName(g)), g: g}
-	if v.list, err = listDir(fs, v.dir); err != nil {
+	if v.list, err = format.ListDir(fs, v.dir); err != nil {
 		return nil, err
 	}
-	v.man, v.oneCopy, err = loadManifest(fs, v.dir, g)
-	if isAbsent(err) {
-		err = corruptAt(v.path(manifestName), g, 0, "the manifest is missing")
+	v.man, v.oneCopy, err = format.LoadManifest(fs, v.dir, g)
+	if format.IsAbsent(err) {
+		err = format.CorruptAt(v.path(format.ManifestName), g, 0, "the manifest is missing")
 	}
 	return v, err
 }
 
 func (v *groupView) path(name string) string { return filepath.Join(v.dir, name) }
 
-// lookTries is how often a group is looked at before damage is believed: a running node may have dropped
-// a file, or have been in the middle of a batch, between two reads.
+// lookTries is how often a group is read before damage is reported. Between two reads a running node may have removed a
+// file or been in the middle of a batch.
 const lookTries = 3
 
-// settled runs look until it finds no damage, lookTries times at most.
-func settled(look func() error) error {
+// retryOnDamage runs look until it finds no damage, at most lookTries times.
+func retryOnDamage(look func() error) error {
 	for try := 1; ; try++ {
 		err := look()
-		if try == lookTries || !isCorrupt(err) {
+		if try == lookTries || !format.IsCorrupt(err) {
 			return err
 		}
 	}
 }
 
 // openSegmentFile opens a segment that the manifest names and verifies its header.
-func (v *groupView) openSegmentFile(s *segInfo) (f fsync.File, size int64, h segment.Header, err error) {
-	path := v.path(segmentName(s.Number))
+func (v *groupView) openSegmentFile(s *format.SegmentInfo) (f fsync.File, size int64, h segment.Header, err error) {
+	path := v.path(format.SegmentName(s.Number))
 	f, err = v.fs.Open(path, fsync.ReadOnly)
-	if isAbsent(err) {
-		return nil, 0, h, v.segCorrupt(s, 0, "the file is missing, but the manifest names it")
+	if format.IsAbsent(err) {
+		return nil, 0, h, v.segCorrupt(s, 0, causeMissing)
 	}
 	if err != nil {
 		return nil, 0, h, err
@@ -115,38 +115,31 @@ func (v *groupView) openSegmentFile(s *segInfo) (f fsync.File, size int64, h seg
 		h, err = v.segmentHead(f, s)
 	}
 	if err != nil {
-		return nil, 0, h, joinClose(withPath(err, path), f)
+		return nil, 0, h, format.JoinClose(format.WithPath(err, path), f)
 	}
 	return f, size, h, nil
 }
 
-func (v *groupView) segmentHead(f fsync.File, s *segInfo) (segment.Header, error) {
-	head := make([]byte, segment.FirstBatch)
-	if n, err := f.ReadAt(head, 0); n < len(head) {
-		if err == nil || errors.Is(err, io.EOF) {
-			err = v.segCorrupt(s, int64(n), "the file ends inside its header")
-		}
-		return segment.Header{}, err
-	}
-	salt, h, err := segment.ParseHeader(head, v.g, s.Number)
+func (v *groupView) segmentHead(f fsync.File, s *format.SegmentInfo) (segment.Header, error) {
+	salt, h, err := readSegmentHeader(f, v.g, s.Number)
 	if err == nil && salt != s.Salt {
-		err = v.segCorrupt(s, 0, "it is not the segment that the manifest names")
+		err = v.segCorrupt(s, 0, causeOtherSegment)
 	}
 	return h, err
 }
 
-func (v *groupView) segCorrupt(s *segInfo, pos int64, cause string) error {
+func (v *groupView) segCorrupt(s *format.SegmentInfo, pos int64, cause string) error {
 	return &segment.CorruptError{
-		Path: v.path(segmentName(s.Number)), Group: v.g,
+		Path: v.path(format.SegmentName(s.Number)), Group: v.g,
 		At: segment.Position{Segment: s.Number, Pos: pos}, Cause: cause,
 	}
 }
 
-func (v *groupView) segFile(s *segInfo) segment.File {
+func (v *groupView) segFile(s *format.SegmentInfo) segment.File {
 	return segment.File{Group: v.g, Segment: s.Number, Salt: s.Salt}
 }
 
-// recoverOpen reads the segments that are not sealed, as a start after a power cut would.
+// recoverOpen reads the unsealed segments as recovery would after a power cut.
 func (v *groupView) recoverOpen(visit func(segment.Number, segment.Row, segment.Record) error) (
 	end segment.End, err error,
 ) {
@@ -154,13 +147,13 @@ func (v *groupView) recoverOpen(visit func(segment.Number, segment.Row, segment.
 	var files []fsync.File
 	defer func() {
 		for _, f := range files {
-			err = joinClose(err, f)
+			err = format.JoinClose(err, f)
 		}
 	}()
 	var parts []segment.Part
 	for i := range v.man.Segments {
 		s := &v.man.Segments[i]
-		if s.State == segSealed {
+		if s.State == format.Sealed {
 			known.Chain = s.Chain
 			continue
 		}
@@ -178,7 +171,7 @@ func (v *groupView) recoverOpen(visit func(segment.Number, segment.Row, segment.
 	}
 	end = segment.Recover(parts, known, visit)
 	if end.Err != nil {
-		return end, withPath(end.Err, v.path(segmentName(end.At.Segment)))
+		return end, format.WithPath(end.Err, v.path(format.SegmentName(end.At.Segment)))
 	}
 	return end, nil
 }
@@ -199,8 +192,8 @@ type GroupStat struct {
 	BodyBytes  int64 // sizes of those files
 	Bytes      int64 // sizes of all files
 	Allocated  int64 // on the disk
-	Unfinished int64 // bytes behind the end of the log that are not zero, as a crash leaves them; 0 if none
-	// Err is why the group can't be opened; what is zero above is then not known.
+	Unfinished int64 // bytes of an unfinished batch after the end of the log
+	// Err is why the group cannot be opened. Fields that are zero are then unknown.
 	Err error
 }
 
@@ -210,7 +203,7 @@ type StoreStat struct {
 	Groups []GroupStat
 }
 
-// StatStore counts what a data directory holds. Groups that are damaged say so in their Err.
+// StatStore counts what a data directory holds. A damaged group has the error in its Err.
 func StatStore(fs fsync.FS, dir string) (StoreStat, error) {
 	in, err := InspectStore(fs, dir)
 	if err != nil {
@@ -230,7 +223,7 @@ func StatStore(fs fsync.FS, dir string) (StoreStat, error) {
 
 // StatGroup is StatStore for one group.
 func StatGroup(fs fsync.FS, dir string, g segment.GroupID) (st GroupStat, err error) {
-	err = settled(func() error {
+	err = retryOnDamage(func() error {
 		v, err := viewGroup(fs, dir, g)
 		if err == nil {
 			st, err = v.stat()
@@ -243,7 +236,7 @@ func StatGroup(fs fsync.FS, dir string, g segment.GroupID) (st GroupStat, err er
 
 func (v *groupView) stat() (st GroupStat, err error) {
 	st = GroupStat{Group: v.g, Dropped: v.man.Dropped.Upto, Segments: len(v.man.Segments)}
-	st.Snapshots, st.Bodies = len(v.man.Snapshots), len(v.list.refs)
+	st.Snapshots, st.Bodies = len(v.man.Snapshots), len(v.list.Refs)
 	if n := len(v.man.Snapshots); n > 0 {
 		st.Snapshot = v.man.Snapshots[n-1].Mark
 	}
@@ -255,16 +248,16 @@ func (v *groupView) stat() (st GroupStat, err error) {
 		st.Bytes += e.Size
 		st.Allocated += e.Allocated
 	}
-	for _, n := range v.list.bodies {
+	for _, n := range v.list.Bodies {
 		st.BodyBytes += n
 	}
-	h, err := loadHardState(v.fs, v.dir, v.g)
+	h, err := format.LoadHardState(v.fs, v.dir, v.g)
 	if err != nil {
 		return st, err
 	}
 	st.HardState = h.State()
 	for i := range v.man.Segments {
-		if s := &v.man.Segments[i]; s.State == segSealed {
+		if s := &v.man.Segments[i]; s.State == format.Sealed {
 			st.Sealed++
 			st.Last = s.Last.Index
 		}
@@ -286,17 +279,16 @@ func (v *groupView) stat() (st GroupStat, err error) {
 	if st.Last > st.Dropped.Index {
 		st.First = st.Dropped.Index + 1
 	}
-	st.Unfinished = v.behind(end)
+	st.Unfinished = v.unfinishedBytes(end)
 	return st, nil
 }
 
-// behind counts the bytes from the end of the log to the last one that is not zero, in the segment
-// where the log ends, if that is an unfinished batch.
-func (v *groupView) behind(end segment.End) int64 {
+// unfinishedBytes returns the length of a torn batch at the end of the log, up to its last non-zero byte.
+func (v *groupView) unfinishedBytes(end segment.End) int64 {
 	if end.Verdict != segment.Torn {
 		return 0
 	}
-	f, err := v.fs.Open(v.path(segmentName(end.At.Segment)), fsync.ReadOnly)
+	f, err := v.fs.Open(v.path(format.SegmentName(end.At.Segment)), fsync.ReadOnly)
 	if err != nil {
 		return 0
 	}

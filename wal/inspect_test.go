@@ -16,15 +16,16 @@ import (
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
 	"weida/segment"
+	"weida/wal/internal/format"
 )
 
 // fullGroup is a running node with one group that has files of every kind: sealed segments, open ones, a
 // tombstone, a truncation, snapshots, large bodies. Its directory is /node/data/groups/7.
-func fullGroup(t *testing.T) (*memfs.FS, *life) {
+func fullGroup(t *testing.T) (*memfs.FS, *process) {
 	t.Helper()
 	smallSegments(t, 8<<10)
 	fs := memfs.New()
-	l := mustLife(t, fs, lifeOptions{segBytes: 8 << 10})
+	l := mustProcess(t, fs, processOptions{segBytes: 8 << 10})
 	for seq, n := range map[uint64]int{1000: 200_000, 1001: 70_000} {
 		ref := segment.BodyRef{Term: 1, Seq: seq}
 		f, err := l.log.NewBody(ref, int64(n))
@@ -49,7 +50,7 @@ func fullGroup(t *testing.T) (*memfs.FS, *life) {
 	for _, i := range []segment.Index{20, 40} {
 		must(t, l.flush())
 		must(t, l.jobs())
-		w, err := l.log.NewSnapshot(Mark{1, i})
+		w, err := l.log.NewSnapshot(Mark{Term: 1, Index: i})
 		must(t, err)
 		_, err = w.Write(content(3000, uint64(i)))
 		must(t, err)
@@ -86,7 +87,8 @@ func TestInspectChangesNothing(t *testing.T) {
 	st, err := StatStore(f, "/node/data")
 	must(t, err)
 	got := st.Groups[0]
-	if got.Err != nil || got.Last != 58 || got.First != 1 || got.Snapshot != (Mark{1, 40}) || got.Snapshots != 2 ||
+	if got.Err != nil || got.Last != 58 || got.First != 1 || got.Snapshot != (Mark{Term: 1, Index: 40}) ||
+		got.Snapshots != 2 ||
 		got.Bodies != 2 || got.Sealed < 1 || got.Segments <= got.Sealed || got.BodyBytes < 270_000 {
 		t.Errorf("%+v", got)
 	}
@@ -173,7 +175,7 @@ func TestVerifySeesDamageAnywhere(t *testing.T) {
 	must(t, DumpGroup(disk, "/node/data", testGroup, func(l DumpLine) error { named[l.File] = true; return nil }))
 	for _, path := range disk.Files() {
 		base := filepath.Base(path)
-		if base == lockName || !named[base] && base != diskName && base != incarnationName {
+		if base == format.LockName || !named[base] && base != format.DiskName && base != format.IncarnationName {
 			continue
 		}
 		whole, err := disk.Bytes(path)
@@ -193,7 +195,7 @@ func TestVerifySeesDamageAnywhere(t *testing.T) {
 			if err := DumpGroup(disk, "/node/data", testGroup, func(DumpLine) error { return nil }); err != nil {
 				t.Fatalf("%s, byte %d: %v", path, off, err)
 			}
-			if _, err := StatStore(disk, "/node/data"); err != nil && base != diskName && base != incarnationName {
+			if _, err := StatStore(disk, "/node/data"); err != nil && base != format.DiskName && base != format.IncarnationName {
 				t.Fatal(err)
 			}
 			flip(t, disk, path, off)
@@ -222,14 +224,14 @@ func TestVerifySeesMissingFiles(t *testing.T) {
 	source, _ := fullGroup(t)
 	for _, path := range source.Files() {
 		base := filepath.Base(path)
-		if base == lockName || base == spareName { // every start makes them
+		if base == format.LockName || base == format.SpareName { // every start makes them
 			continue
 		}
 		disk := source.Clone()
 		must(t, disk.Remove(path))
 		list, _ := findingsOf(t, disk)
-		unnamed := strings.HasSuffix(base, segmentSuffix) && !isNamed(t, source, base)
-		body, isBody := parseBodyName(base)
+		unnamed := strings.HasSuffix(base, ".seg") && !isNamed(t, source, base)
+		body, isBody := format.ParseBodyName(base)
 		switch {
 		case unnamed, isBody && body.Seq <= 1001: // below the snapshot, settled for all that is known
 			if len(list) != 0 {
@@ -237,7 +239,8 @@ func TestVerifySeesMissingFiles(t *testing.T) {
 			}
 		case len(list) == 0:
 			t.Errorf("%s: nothing found", base)
-		case (strings.HasSuffix(base, snapshotSuffix) || base == diskName || base == incarnationName) != list[0].Survived:
+		case (strings.HasSuffix(base, ".snap") || base == format.DiskName ||
+			base == format.IncarnationName) != list[0].Survived:
 			t.Errorf("%s: %+v", base, list[0])
 		}
 	}
@@ -245,15 +248,15 @@ func TestVerifySeesMissingFiles(t *testing.T) {
 
 func isNamed(t *testing.T, fs fsync.FS, name string) bool {
 	t.Helper()
-	m, _, err := loadManifest(fs, "/node/data/groups/7", testGroup)
+	m, _, err := format.LoadManifest(fs, "/node/data/groups/7", testGroup)
 	must(t, err)
-	return slices.ContainsFunc(m.Segments, func(s segInfo) bool { return segmentName(s.Number) == name })
+	return slices.ContainsFunc(m.Segments, func(s format.SegmentInfo) bool { return format.SegmentName(s.Number) == name })
 }
 
-// TestVerifyComparesBodies: a body whose bytes are as written and that is not the one its entry names.
+// Verification finds a body whose record is intact but which differs from the entry's commit record.
 func TestVerifyComparesBodies(t *testing.T) {
 	disk := memfs.New()
-	l := mustLife(t, disk, lifeOptions{})
+	l := mustProcess(t, disk, processOptions{})
 	wrong := oneEntry(1, 1, 1, 100)
 	wrong.Bodies[0].Payload[5] ^= 1
 	must(t, l.append(wrong))
@@ -272,7 +275,7 @@ func TestInspectRefusesOtherDirectories(t *testing.T) {
 	if _, err := VerifyStore(disk, "/node/data", func(Finding) {}); !errors.Is(err, ErrNotStore) {
 		t.Fatal(err)
 	}
-	if _, err := StatStore(disk, "/elsewhere"); !isAbsent(err) {
+	if _, err := StatStore(disk, "/elsewhere"); !format.IsAbsent(err) {
 		t.Fatal(err)
 	}
 }

@@ -2,52 +2,38 @@ package wal
 
 import (
 	"errors"
-	"fmt"
 	"sync/atomic"
 
 	"weida/fsync"
-	"weida/segment"
 )
 
 // The kinds of jobs.
 const (
-	JobCreate  = "create"  // make the next segment ready
-	JobSeal    = "seal"    // give a full segment its footer
-	JobTrim    = "trim"    // drop what a snapshot covers, body files that nothing needs
-	JobMend    = "mend"    // write manifest and hard state anew
-	JobCompact = "compact" // copy a few live bodies forward, so that what they pin can be dropped
+	JobCreate     = "create"     // create the next segment
+	JobSeal       = "seal"       // write the footer of a full segment
+	JobTrim       = "trim"       // remove the segments and body files that are no longer needed
+	JobCompact    = "compact"    // copy a few live bodies forward, so that their segments can be removed
+	JobCheckpoint = "checkpoint" // save the flushed end of an idle log in the manifest
+	JobRepair     = "mend"       // rewrite the manifest and the hard state
+	JobHardState  = "hard state" // flush a new term and vote
 )
 
-// Job is slow work of one log (make the next segment ready, seal, trim): it blocks on flushes, so the
-// owner hands it to another goroutine, or runs it inline when stepped. At most one job of Log.Job and one
-// of Log.HardStateJob exist at a time. After Run returned the owner calls Log.Advance.
+// Job is slow work of one log. Run blocks on flushes, so the owner hands it to another goroutine, or calls it directly
+// in a stepped test. After Run returns, the owner calls Log.Advance. At most one job of Log.Job and one of
+// Log.HardStateJob exist at a time.
 type Job struct {
 	Kind string
 	Run  func() error
 }
 
-// work is a job on its way: Run does the slow part on any goroutine, take brings its result into the
-// log's state on the owner's.
+// work is the inside of a Job. run does the slow part on any goroutine. If it succeeds, take applies the result on the
+// owner's goroutine.
 type work struct {
 	kind string
 	run  func() error
 	take func()
 	err  error
 	done atomic.Bool
-}
-
-// Job returns the next slow work, or nil if there is none or one is still under way. A job that
-// failed is offered again after the next append or trim, or at once after a shortage: see TakeShortage.
-func (l *Log) Job() *Job {
-	if l.work != nil || l.stalled || l.closed || l.failure() != nil {
-		return nil
-	}
-	w := l.nextWork()
-	if w == nil {
-		return nil
-	}
-	l.work = w
-	return w.job()
 }
 
 // job is w as it is handed out.
@@ -63,34 +49,35 @@ func (w *work) job() *Job {
 	}}
 }
 
-func (l *Log) nextWork() *work {
-	half := l.cur != nil && l.active && l.cur.end >= l.segBytes/2
-	if len(l.ready) == 0 && (l.wanted || half || l.earlyRoll.create) {
-		l.earlyRoll.create = false
-		return l.createWork()
-	}
-	if s := l.fullSegment(); s != nil {
-		return l.sealWork(s)
-	}
-	if l.mending {
-		return l.mendWork()
-	}
-	if w := l.checkpointWork(); w != nil {
-		return w
-	}
-	if l.restoring && !off.restoreFirst || !l.trim && !l.copying.due || !l.voidsFlushed() {
+// Job returns the next job, or nil if there is none or the previous one has not been applied. A failed job is offered
+// again after the next append or trim, or at once after a shortage: see TakeShortage.
+func (l *Log) Job() *Job {
+	if l.work != nil || l.stalled || l.segs.closed || l.failure() != nil {
 		return nil
 	}
-	if l.trim {
-		l.trim = false
-		if w := l.trimWork(); w != nil {
-			return w
-		}
+	w := l.nextWork()
+	if w == nil {
+		return nil
 	}
-	return l.compactWork()
+	l.work = w
+	return w.job()
 }
 
-// takeWork takes up a finished job.
+// nextWork returns the most urgent work, or nil.
+func (l *Log) nextWork() *work {
+	if l.appender.takeCreate() {
+		return l.segJobs.createWork()
+	}
+	if s := l.segJobs.nextToSeal(); s != nil {
+		return l.segJobs.sealWork(s)
+	}
+	if w := l.checkpoints.nextWork(); w != nil {
+		return w
+	}
+	return l.compactor.nextWork()
+}
+
+// takeWork applies the result of a finished job.
 func (l *Log) takeWork() {
 	w := l.work
 	if w == nil || !w.done.Load() {
@@ -103,73 +90,13 @@ func (l *Log) takeWork() {
 	}
 	if fsync.IsShortage(w.err) { // the same work is offered again
 		l.shortage = w.err
-		l.trim = l.trim || w.kind == JobTrim
-		l.earlyRoll.create = l.earlyRoll.create || w.kind == JobCreate && l.Rolling()
+		l.compactor.trimDue = l.compactor.trimDue || w.kind == JobTrim
+		l.appender.earlyRoll.create = l.appender.earlyRoll.create || w.kind == JobCreate && l.Rolling()
 		return
 	}
 	l.stalled = true
-	l.copying.list, l.copying.due = nil, false // the next trim begins anew
+	l.compactor.copying.list, l.compactor.copying.due = nil, false // the next trim starts the compaction again
 	if errors.Is(w.err, fsync.ErrDiskFull) {
 		l.emit(Event{Kind: EventDiskFull, Path: l.dir, Detail: w.kind, Err: w.err})
 	}
-}
-
-// fault judges an error of a job or of recovery's writing: only a full disk or a shortage leaves the log
-// usable, because then it is certain what is on the disk. Any goroutine.
-func (l *Log) fault(doing string, err error) error {
-	err = fmt.Errorf("wal: group %d: %s: %w", uint64(l.group), doing, err)
-	if !harmless(err) {
-		l.poison(err)
-	}
-	return err
-}
-
-// harmless reports whether an error says that the disk is full, or that there is a shortage, and nothing else: met at
-// an open or a write it is certain what is on the disk, met at a flush it is not.
-func harmless(err error) bool {
-	lack := errors.Is(err, fsync.ErrDiskFull) || fsync.IsShortage(err)
-	return lack && !errors.Is(err, fsync.ErrPoisoned) && !errors.Is(err, errHalfway)
-}
-
-// errHalfway marks an error behind the point where a replaced file may have got its new content.
-var errHalfway = errors.New("a restart decides whether it counts")
-
-// segFacts are what the owner knows about a segment beyond what the manifest recorded when it was
-// made or sealed.
-type segFacts struct {
-	n     segment.Number
-	named segment.Index
-}
-
-func (l *Log) facts() []segFacts {
-	list := make([]segFacts, 0, len(l.segs))
-	for _, s := range l.segs {
-		list = append(list, segFacts{s.file.Segment, s.named})
-	}
-	return list
-}
-
-// change saves the manifest as edit leaves it. It blocks on flush rounds; jobs, snapshots and recovery
-// use it, one at a time. facts and promise were taken by the owner when the work began.
-func (l *Log) change(facts []segFacts, promise segment.Position, edit func(m *manifest)) error {
-	l.manMu.Lock()
-	defer l.manMu.Unlock()
-	m := l.man.clone()
-	if m.Promise.Less(promise) {
-		m.Promise = promise
-	}
-	for _, f := range facts {
-		for i := range m.Segments {
-			if s := &m.Segments[i]; s.Number == f.n {
-				s.Named = max(s.Named, f.named)
-			}
-		}
-	}
-	edit(&m)
-	if err := saveManifest(l.fs, l.fl, l.dir, l.group, &m); err != nil {
-		return err
-	}
-	l.man = m
-	l.checkpoints.note(m.Promise)
-	return nil
 }

@@ -3,19 +3,23 @@ package wal
 import (
 	"bytes"
 	"errors"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"weida/fsync"
 	"weida/fsync/memfs"
 	"weida/segment"
+	"weida/wal/internal/format"
 )
 
 // The log comes back after a stop in order, a kill and a power cut.
 func TestAppendReadReopen(t *testing.T) {
 	smallSegments(t, 8<<10)
 	fs := memfs.New()
-	o := lifeOptions{segBytes: 8 << 10}
-	l := mustLife(t, fs, o)
+	o := processOptions{segBytes: 8 << 10}
+	l := mustProcess(t, fs, o)
 	for i := segment.Index(1); i <= 100; i++ {
 		must(t, l.append(oneEntry(i, 1, uint64(i), 300)))
 		if i%7 == 0 {
@@ -36,8 +40,8 @@ func TestAppendReadReopen(t *testing.T) {
 		} else {
 			fs.Kill()
 		}
-		l = mustLife(t, fs, o)
-		if l.log.Last() != (Mark{1, 100}) || l.log.Flushed() != (Mark{1, 100}) || l.log.First() != 1 {
+		l = mustProcess(t, fs, o)
+		if want := (Mark{Term: 1, Index: 100}); l.log.Last() != want || l.log.Flushed() != want || l.log.First() != 1 {
 			t.Fatalf("clean %v: recovered %+v", clean, l.log.Recovered())
 		}
 		checkEntries(t, l.log)
@@ -45,20 +49,20 @@ func TestAppendReadReopen(t *testing.T) {
 	must(t, l.append(oneEntry(101, 2, 1, 10)))
 	must(t, l.flush())
 	fs.PowerCut(memfs.KeepNone, nil)
-	l = mustLife(t, fs, o)
-	if l.log.Last() != (Mark{2, 101}) {
+	l = mustProcess(t, fs, o)
+	if l.log.Last() != (Mark{Term: 2, Index: 101}) {
 		t.Fatalf("recovered %+v", l.log.Recovered())
 	}
 	checkEntries(t, l.log)
 }
 
-// What is opened is flushed, and says so: also where the last batch is in a sealed segment, and the open one is empty
-// (checked in every openLife).
+// A recovered log reports its end as flushed, also if the last batch is in a sealed segment and the active one is
+// empty. openProcess makes the check.
 func TestEndOfASealedLog(t *testing.T) {
 	smallSegments(t, 8<<10)
 	fs := memfs.New()
-	o := lifeOptions{segBytes: 8 << 10}
-	l := mustLife(t, fs, o)
+	o := processOptions{segBytes: 8 << 10}
+	l := mustProcess(t, fs, o)
 	empty := 0
 	for i := segment.Index(1); i <= 60; i++ {
 		must(t, l.append(oneEntry(i, 1, uint64(i), 1200)))
@@ -68,9 +72,9 @@ func TestEndOfASealedLog(t *testing.T) {
 		}
 		must(t, l.jobs())
 		fs.Kill()
-		l = mustLife(t, fs, o)
-		if open := l.log.man.Segments; open[len(open)-1].State != segSealed && l.log.cur != nil &&
-			l.log.cur.end == segment.FirstBatch {
+		l = mustProcess(t, fs, o)
+		if open := l.log.manifest.current.Segments; open[len(open)-1].State != format.Sealed && l.log.segs.cur != nil &&
+			l.log.segs.cur.end == segment.FirstBatch {
 			empty++
 		}
 	}
@@ -83,8 +87,8 @@ func TestEndOfASealedLog(t *testing.T) {
 func TestTruncate(t *testing.T) {
 	smallSegments(t, 8<<10)
 	fs := memfs.New()
-	o := lifeOptions{segBytes: 8 << 10}
-	l := mustLife(t, fs, o)
+	o := processOptions{segBytes: 8 << 10}
+	l := mustProcess(t, fs, o)
 	for i := segment.Index(1); i <= 60; i++ {
 		must(t, l.append(oneEntry(i, 1, uint64(i), 300)))
 	}
@@ -92,7 +96,7 @@ func TestTruncate(t *testing.T) {
 	a := oneEntry(20, 3, 1, 50)
 	a.Truncate = 20
 	must(t, l.append(a))
-	if l.log.Flushed() != (Mark{1, 19}) {
+	if l.log.Flushed() != (Mark{Term: 1, Index: 19}) {
 		t.Fatalf("flushed %+v after the truncation", l.log.Flushed())
 	}
 	for i := segment.Index(21); i <= 30; i++ {
@@ -121,10 +125,10 @@ func TestTruncate(t *testing.T) {
 		t.Fatal("the body of a void entry is another")
 	}
 	fs.Kill()
-	l = mustLife(t, fs, o)
+	l = mustProcess(t, fs, o)
 	check()
 	must(t, l.store.Close())
-	l = mustLife(t, fs, o)
+	l = mustProcess(t, fs, o)
 	check()
 }
 
@@ -132,8 +136,8 @@ func TestTruncate(t *testing.T) {
 func TestLargeTrimSnapshotPark(t *testing.T) {
 	smallSegments(t, 8<<10)
 	fs := memfs.New()
-	o := lifeOptions{segBytes: 8 << 10}
-	l := mustLife(t, fs, o)
+	o := processOptions{segBytes: 8 << 10}
+	l := mustProcess(t, fs, o)
 	ref := segment.BodyRef{Term: 1, Seq: 1000}
 	const n = 200_000
 	f, err := l.log.NewBody(ref, n)
@@ -153,7 +157,7 @@ func TestLargeTrimSnapshotPark(t *testing.T) {
 	}
 	must(t, l.flush())
 	must(t, l.jobs())
-	w, err := l.log.NewSnapshot(Mark{1, 80})
+	w, err := l.log.NewSnapshot(Mark{Term: 1, Index: 80})
 	must(t, err)
 	_, err = w.Write([]byte("state"))
 	must(t, err)
@@ -192,17 +196,18 @@ func TestLargeTrimSnapshotPark(t *testing.T) {
 	checkEntries(t, l.log)
 	first := l.log.First()
 	fs.PowerCut(memfs.KeepNone, nil)
-	l = mustLife(t, fs, o)
-	if l.log.First() != first || l.log.Recovered().Snapshot != (Mark{1, 80}) || l.log.Recovered().Commit < 80 {
+	l = mustProcess(t, fs, o)
+	if l.log.First() != first || l.log.Recovered().Snapshot != (Mark{Term: 1, Index: 80}) ||
+		l.log.Recovered().Commit < 80 {
 		t.Fatalf("recovered %+v", l.log.Recovered())
 	}
 	checkEntries(t, l.log)
 }
 
-// An idle log says which of its entries are committed, also the last one, for which no later batch does.
+// A parked log records its commit index, also for the last entry, which no later batch covers.
 func TestParkedLogKnowsWhatIsCommitted(t *testing.T) {
 	fs := memfs.New()
-	l := mustLife(t, fs, lifeOptions{})
+	l := mustProcess(t, fs, processOptions{})
 	park := func() {
 		t.Helper()
 		var err error
@@ -223,7 +228,7 @@ func TestParkedLogKnowsWhatIsCommitted(t *testing.T) {
 	l.log.Committed(3) // it was parked already
 	park()
 	fs.PowerCut(memfs.KeepNone, nil)
-	l = mustLife(t, fs, lifeOptions{})
+	l = mustProcess(t, fs, processOptions{})
 	if got := l.log.Recovered(); got.Commit != 3 {
 		t.Fatalf("recovered %+v", got)
 	}
@@ -233,8 +238,8 @@ func TestParkedLogKnowsWhatIsCommitted(t *testing.T) {
 func TestSnapshotReplacesLog(t *testing.T) {
 	for _, mark := range []Mark{{5, 50}, {3, 15}} {
 		fs := memfs.New()
-		o := lifeOptions{}
-		l := mustLife(t, fs, o)
+		o := processOptions{}
+		l := mustProcess(t, fs, o)
 		for i := segment.Index(1); i <= 20; i++ {
 			must(t, l.append(oneEntry(i, 1, uint64(i), 30)))
 		}
@@ -246,32 +251,32 @@ func TestSnapshotReplacesLog(t *testing.T) {
 		check := func(last Mark) {
 			t.Helper()
 			if l.log.Last() != last || l.log.First() != mark.Index+1 || l.log.Flushed().Index > last.Index {
-				t.Fatalf("last %+v first %d, want %+v behind %+v", l.log.Last(), l.log.First(), last, mark)
+				t.Fatalf("last %+v first %d, want %+v after %+v", l.log.Last(), l.log.First(), last, mark)
 			}
 			checkEntries(t, l.log)
 		}
 		check(mark)
 		fs.PowerCut(memfs.KeepNone, nil)
-		l = mustLife(t, fs, o)
+		l = mustProcess(t, fs, o)
 		check(mark)
 		for i := segment.Index(1); i <= 5; i++ {
 			must(t, l.append(oneEntry(mark.Index+i, 7, uint64(i), 30)))
 		}
-		check(Mark{7, mark.Index + 5})
+		check(Mark{Term: 7, Index: mark.Index + 5})
 		must(t, l.flush())
 		fs.PowerCut(memfs.KeepNone, nil)
-		l = mustLife(t, fs, o)
-		check(Mark{7, mark.Index + 5})
+		l = mustProcess(t, fs, o)
+		check(Mark{Term: 7, Index: mark.Index + 5})
 		must(t, l.store.Close())
-		l = mustLife(t, fs, o)
-		check(Mark{7, mark.Index + 5})
+		l = mustProcess(t, fs, o)
+		check(Mark{Term: 7, Index: mark.Index + 5})
 	}
 }
 
-// A log that holds nothing still names its end, and a range that is not empty gives one entry at least.
+// An empty log still reports its last mark, and a non-empty range returns at least one entry.
 func TestEntriesBounds(t *testing.T) {
 	fs := memfs.New()
-	l := mustLife(t, fs, lifeOptions{})
+	l := mustProcess(t, fs, processOptions{})
 	if l.log.Last() != (Mark{}) || l.log.First() != 1 {
 		t.Fatalf("an empty log: last %+v, first %d", l.log.Last(), l.log.First())
 	}
@@ -293,27 +298,27 @@ func TestEntriesBounds(t *testing.T) {
 	}
 }
 
-// A failed flush ends its own log and no other: that one stays readable, the others go on.
+// A failed flush poisons only its own log, which stays readable.
 func TestPoisonIsOneGroups(t *testing.T) {
 	fs := memfs.New()
-	l := mustLife(t, fs, lifeOptions{})
+	l := mustProcess(t, fs, processOptions{})
 	other, err := l.store.OpenLog(testGroup + 1)
 	must(t, err)
-	sick, well := l.log, &life{fl: l.fl, log: other}
+	sick, well := l.log, &process{fl: l.fl, log: other}
 	must(t, l.appendRange(1, 4, 1))
 	must(t, l.flush())
 	must(t, well.appendRange(1, 4, 1))
 	must(t, l.append(oneEntry(4, 1, 4, 10)))
-	must(t, fs.FailWriteback("/node/data/groups/7/"+segmentName(1)))
+	must(t, fs.FailWriteback("/node/data/groups/7/"+format.SegmentName(1)))
 	sick.RequestFlush()
 	must(t, well.flush())
 	if err := sick.Advance(); !errors.Is(err, fsync.ErrPoisoned) {
 		t.Fatalf("the sick log says %v", err)
 	}
-	if got := other.Flushed(); got != (Mark{1, 3}) {
+	if got := other.Flushed(); got != (Mark{Term: 1, Index: 3}) {
 		t.Fatalf("the other log flushed %+v", got)
 	}
-	if got := sick.Flushed(); got != (Mark{1, 3}) {
+	if got := sick.Flushed(); got != (Mark{Term: 1, Index: 3}) {
 		t.Fatalf("the sick log flushed %+v", got)
 	}
 	checkEntries(t, sick)
@@ -330,4 +335,140 @@ func TestPoisonIsOneGroups(t *testing.T) {
 	must(t, well.appendRange(4, 8, 1))
 	must(t, well.flush())
 	checkEntries(t, other)
+}
+
+// TestReadersBesideOwner reads bodies on several goroutines while the owner appends, rolls, seals and trims on real
+// files, with jobs on another goroutine. A body is correct, or absent once released. Every 40th body stays live and is
+// copied forward.
+func TestReadersBesideOwner(t *testing.T) {
+	smallSegments(t, 32<<10)
+	s := realStore(t, t.TempDir())
+	s.o.SegmentBytes = 32 << 10
+	l, err := s.OpenLog(testGroup)
+	must(t, err)
+	var last, released atomic.Uint64
+	stop := make(chan struct{})
+	var readers sync.WaitGroup
+	for k := range uint64(3) {
+		readers.Go(func() {
+			rng := newRand(k)
+			for {
+				select {
+				case <-stop:
+					return
+				default:
+					readOne(t, l, rng, last.Load(), &released)
+				}
+			}
+		})
+	}
+	var job chan error
+	for i := segment.Index(1); i <= 600; i++ {
+		for {
+			err := l.Append(oneEntry(i, 1, uint64(i), 300))
+			if err == nil {
+				break
+			}
+			if !errors.Is(err, ErrNotReady) {
+				t.Fatal(err)
+			}
+			l.RequestFlush() // what the job waits for
+			if job = startJob(l, job); job != nil {
+				must(t, <-job)
+				job = nil
+			}
+			must(t, l.Advance())
+		}
+		l.Retain(segment.BodyRef{Term: 1, Seq: uint64(i)})
+		last.Store(uint64(i))
+		l.RequestFlush()
+		must(t, l.Advance())
+		if job = startJob(l, job); job != nil {
+			select {
+			case err := <-job:
+				must(t, err)
+				job = nil
+				must(t, l.Advance())
+			default:
+			}
+		}
+		if i%160 == 0 {
+			if job != nil { // one slow piece of work at a time
+				must(t, <-job)
+				job = nil
+				must(t, l.Advance())
+			}
+			takeSnapshot(t, l, i, &released)
+		}
+	}
+	if job != nil {
+		must(t, <-job)
+		must(t, l.Advance())
+	}
+	for job = startJob(l, nil); job != nil; job = startJob(l, nil) {
+		must(t, <-job)
+		must(t, l.Advance())
+	}
+	close(stop)
+	readers.Wait()
+	if first := l.First(); first == 1 {
+		t.Error("nothing was trimmed")
+	}
+	if l.holderOf(segment.BodyRef{Term: 1, Seq: 40}) < 5 {
+		t.Error("nothing was compacted")
+	}
+	must(t, s.Close())
+}
+
+// startJob begins the next job unless one is running.
+func startJob(l *Log, running chan error) chan error {
+	if running != nil {
+		return running
+	}
+	j := l.Job()
+	if j == nil {
+		return nil
+	}
+	done := make(chan error, 1)
+	go func() { done <- j.Run() }()
+	return done
+}
+
+func takeSnapshot(t *testing.T, l *Log, i segment.Index, released *atomic.Uint64) {
+	t.Helper()
+	w, err := l.NewSnapshot(Mark{Term: 1, Index: i})
+	must(t, err)
+	must(t, w.Commit())
+	must(t, l.Advance())
+	from := released.Swap(uint64(i))
+	for seq := from + 1; seq <= uint64(i); seq++ {
+		if !stays(seq) {
+			l.Release(segment.BodyRef{Term: 1, Seq: seq})
+		}
+	}
+	l.Trim()
+}
+
+func stays(seq uint64) bool { return seq%40 == 0 }
+
+func readOne(t *testing.T, l *Log, rng *rand.Rand, last uint64, released *atomic.Uint64) {
+	if last == 0 {
+		return
+	}
+	seq := 1 + rng.Uint64N(last)
+	err := checkOne(l, commitOf(segment.BodyRef{Term: 1, Seq: seq}, 300, false))
+	if err != nil && (!errors.Is(err, ErrAbsent) || seq > released.Load() || stays(seq)) {
+		t.Errorf("body %d: %v", seq, err)
+	}
+	l.Stats()
+}
+
+// holderOf returns the segment with the newest copy of a body.
+func (l *Log) holderOf(ref segment.BodyRef) segment.Number {
+	l.segs.mu.Lock()
+	defer l.segs.mu.Unlock()
+	if s, err := l.bodies.holderLocked(ref); err == nil && s != nil {
+		return s.file.Segment
+	}
+	return 0
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -11,7 +12,67 @@ import (
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
 	"weida/segment"
+	"weida/wal/internal/format"
 )
+
+// Files that the manifest does not name are quarantined and reported, not used or deleted. A dropped segment that
+// reappears is removed.
+func TestUnnamedFilesAreQuarantined(t *testing.T) {
+	mem := memfs.New()
+	l := mustProcess(t, mem, processOptions{})
+	must(t, l.append(oneEntry(1, 1, 1, 10)))
+	must(t, l.store.Close())
+	write := func(name string, b []byte) {
+		f, err := mem.Create(filepath.Join(testDir, name))
+		must(t, err)
+		_, err = f.WriteAt(b, 0)
+		must(t, format.JoinClose(err, f))
+	}
+	write("notes.txt", []byte("mine"))
+	write(format.SegmentName(9), make([]byte, 4096)) // a creation that got no further
+	write(format.SnapshotName(7), []byte("half"))
+	l = mustProcess(t, mem, processOptions{})
+	checkEntries(t, l.log)
+	list, err := mem.List("/node/data/quarantine")
+	must(t, err)
+	if len(list) != 3 {
+		t.Fatalf("quarantine holds %v", list)
+	}
+	n := 0
+	for _, e := range l.events {
+		if e.Kind == EventQuarantined {
+			n++
+		}
+	}
+	if n != 3 {
+		t.Fatalf("%d of 3 files were reported: %v", n, l.events)
+	}
+}
+
+// TestStaleManifest: a segment with batches that the manifest does not name means that the manifest is
+// older than the log.
+func TestStaleManifest(t *testing.T) {
+	smallSegments(t, 4<<10)
+	mem := memfs.New()
+	o := processOptions{segBytes: 4 << 10}
+	l := mustProcess(t, mem, o)
+	must(t, l.appendRange(1, 3, 1))
+	old, err := mem.Bytes(filepath.Join(testDir, format.ManifestName))
+	must(t, err)
+	must(t, l.appendRange(3, 30, 1))
+	must(t, l.flush())
+	must(t, l.store.Close())
+	must(t, mem.Remove(filepath.Join(testDir, format.ManifestName)))
+	f, err := mem.Create(filepath.Join(testDir, format.ManifestName))
+	must(t, err)
+	_, err = f.WriteAt(old, 0)
+	must(t, format.JoinClose(err, f))
+	o.boot = mem.BootID()
+	_, err = openProcess(mem, o)
+	if !format.IsCorrupt(err) || !strings.Contains(err.Error(), "older than the log") {
+		t.Fatalf("opening says: %v", err)
+	}
+}
 
 const testDir = "/node/data/groups/7"
 
@@ -31,7 +92,7 @@ func provesRule(t *testing.T, rule *bool, scenario func() error) {
 }
 
 // appendRange appends entries [lo, hi) of the term with a body each.
-func (l *life) appendRange(lo, hi segment.Index, term segment.Term) error {
+func (l *process) appendRange(lo, hi segment.Index, term segment.Term) error {
 	for i := lo; i < hi; i++ {
 		if err := l.append(oneEntry(i, term, uint64(i), 300)); err != nil {
 			return err
@@ -40,24 +101,23 @@ func (l *life) appendRange(lo, hi segment.Index, term segment.Term) error {
 	return nil
 }
 
-func openDisk(fs *memfs.FS) (*life, error) {
-	return openLife(fs, lifeOptions{boot: fs.BootID(), segBytes: 16 << 10})
+func openDisk(fs *memfs.FS) (*process, error) {
+	return openProcess(fs, processOptions{boot: fs.BootID(), segBytes: 16 << 10})
 }
 
-// A log whose last stop was not in order is flushed when it is opened again, before what it holds
-// counts as flushed.
+// After an unclean stop, recovery flushes the log before it reports the content as flushed.
 func TestReopenFlushesTail(t *testing.T) {
 	provesRule(t, &off.recoverFlush, func() error {
 		mem := memfs.New()
 		fault := faultfs.New(mem)
-		l, err := openLife(fault, lifeOptions{boot: mem.BootID()})
+		l, err := openProcess(fault, processOptions{boot: mem.BootID()})
 		if err != nil {
 			return err
 		}
 		if err := l.appendRange(1, 10, 1); err != nil {
 			return err
 		}
-		fault.Fail(faultfs.Match{Op: faultfs.OpWrite, Path: hardStateName}, 1, 1, syscall.EIO)
+		fault.Fail(faultfs.Match{Op: faultfs.OpWrite, Path: format.HardStateName}, 1, 1, syscall.EIO)
 		if err := l.log.SetHardState(HardState{Term: 2}); err == nil {
 			return errors.New("a failed hard state was accepted")
 		}
@@ -80,14 +140,14 @@ func TestReopenFlushesTail(t *testing.T) {
 	})
 }
 
-// A manifest that was renamed and not flushed when the process died is flushed before anything rests on
-// it. Opening the store flushes the whole file system, which would hide that, so it is left out here.
+// Recovery flushes a manifest that the dead process had renamed but not flushed. The test disables the store's flush of
+// the whole file system, which would hide a failure.
 func TestReopenFlushesDirectory(t *testing.T) {
 	live := func(die int) (*memfs.FS, *faultfs.FS) {
 		mem := memfs.New()
 		fault := faultfs.New(mem)
 		fault.DieAfter(die)
-		l, err := openLife(fault, lifeOptions{boot: mem.BootID()})
+		l, err := openProcess(fault, processOptions{boot: mem.BootID()})
 		must(t, err)
 		if err := l.append(oneEntry(1, 1, 1, 10)); (err != nil) != (die > 0) {
 			t.Fatal(err)
@@ -97,7 +157,7 @@ func TestReopenFlushesDirectory(t *testing.T) {
 	renamed := 0
 	_, fault := live(0)
 	for _, c := range fault.Trace() {
-		if c.Op == faultfs.OpRename && c.To == filepath.Join(testDir, manifestName) {
+		if c.Op == faultfs.OpRename && c.To == filepath.Join(testDir, format.ManifestName) {
 			renamed = c.N
 		}
 	}
@@ -106,7 +166,7 @@ func TestReopenFlushesDirectory(t *testing.T) {
 		mem.Kill()
 		fault := faultfs.New(mem)
 		fault.IgnoreSyncFS()
-		l, err := openLife(fault, lifeOptions{boot: mem.BootID(), strategy: fsync.Files})
+		l, err := openProcess(fault, processOptions{boot: mem.BootID(), strategy: fsync.Files})
 		if err != nil {
 			return err
 		}
@@ -128,8 +188,8 @@ func TestReopenFlushesDirectory(t *testing.T) {
 	})
 }
 
-// F3: after a failed write-back the kernel shows what the disk does not have. What is opened again is
-// what the disk has, and only that counts as flushed.
+// After a failed write-back the page cache shows data that the disk does not have. Recovery returns only what the disk
+// has.
 func TestLostWriteBack(t *testing.T) {
 	provesRule(t, &off.reread, func() error {
 		mem := memfs.New()
@@ -143,7 +203,7 @@ func TestLostWriteBack(t *testing.T) {
 		if err := l.appendRange(5, 12, 1); err != nil {
 			return err
 		}
-		path := filepath.Join(testDir, segmentName(1))
+		path := filepath.Join(testDir, format.SegmentName(1))
 		if err := mem.FailWriteback(path); err != nil {
 			return err
 		}
@@ -176,13 +236,13 @@ func TestLostWriteBack(t *testing.T) {
 	})
 }
 
-// A dropped prefix must not be explained by a truncation that a power cut may take.
+// A trim must not rely on a truncation that a power cut could undo.
 func TestTrimWaitsForTruncation(t *testing.T) {
 	smallSegments(t, 4<<10)
 	provesRule(t, &off.trimFlushedVoids, func() error {
 		mem := memfs.New()
-		open := func() (*life, error) {
-			return openLife(mem, lifeOptions{boot: mem.BootID(), segBytes: 4 << 10})
+		open := func() (*process, error) {
+			return openProcess(mem, processOptions{boot: mem.BootID(), segBytes: 4 << 10})
 		}
 		l, err := open()
 		if err != nil {
@@ -197,7 +257,7 @@ func TestTrimWaitsForTruncation(t *testing.T) {
 		if err := errors.Join(l.flush(), l.jobs()); err != nil {
 			return err
 		}
-		w, err := l.log.NewSnapshot(Mark{2, 5}) // voids all, with the next append
+		w, err := l.log.NewSnapshot(Mark{Term: 2, Index: 5}) // voids all, with the next append
 		if err != nil {
 			return err
 		}
@@ -212,7 +272,7 @@ func TestTrimWaitsForTruncation(t *testing.T) {
 		if l, err = open(); err != nil {
 			return err
 		}
-		if got := l.log.Last(); got != (Mark{2, 5}) {
+		if got := l.log.Last(); got != (Mark{Term: 2, Index: 5}) {
 			return fmt.Errorf("the log ends with %+v", got)
 		}
 		return l.append(oneEntry(6, 3, 1, 10))
@@ -222,7 +282,7 @@ func TestTrimWaitsForTruncation(t *testing.T) {
 // A snapshot that contradicts a log whose beginning was voided before replaces it all the same.
 func TestSnapshotContradictsLogWithGap(t *testing.T) {
 	mem := memfs.New()
-	l := mustLife(t, mem, lifeOptions{})
+	l := mustProcess(t, mem, processOptions{})
 	install := func(m Mark) {
 		t.Helper()
 		w, err := l.log.NewSnapshot(m)
@@ -230,20 +290,20 @@ func TestSnapshotContradictsLogWithGap(t *testing.T) {
 		must(t, w.Commit())
 		must(t, l.log.Advance())
 	}
-	install(Mark{2, 4})
+	install(Mark{Term: 2, Index: 4})
 	must(t, l.appendRange(5, 19, 5))
 	must(t, l.flush())
-	install(Mark{6, 18})
+	install(Mark{Term: 6, Index: 18})
 	mem.PowerCut(memfs.KeepNone, nil)
-	l = mustLife(t, mem, lifeOptions{})
-	if l.log.Last() != (Mark{6, 18}) {
+	l = mustProcess(t, mem, processOptions{})
+	if l.log.Last() != (Mark{Term: 6, Index: 18}) {
 		t.Fatalf("the log ends with %+v", l.log.Last())
 	}
 	must(t, l.appendRange(19, 22, 7))
 	must(t, l.flush())
 	mem.PowerCut(memfs.KeepNone, nil)
-	l = mustLife(t, mem, lifeOptions{})
-	if l.log.Last() != (Mark{7, 21}) || l.log.First() != 19 {
+	l = mustProcess(t, mem, processOptions{})
+	if l.log.Last() != (Mark{Term: 7, Index: 21}) || l.log.First() != 19 {
 		t.Fatalf("recovered %+v", l.log.Recovered())
 	}
 	checkEntries(t, l.log)
@@ -255,8 +315,8 @@ func TestSealWaitsForLargeBody(t *testing.T) {
 	smallSegments(t, 4<<10)
 	provesRule(t, &off.sealFlush, func() error {
 		mem := memfs.New()
-		open := func() (*life, error) {
-			return openLife(mem, lifeOptions{boot: mem.BootID(), segBytes: 4 << 10})
+		open := func() (*process, error) {
+			return openProcess(mem, processOptions{boot: mem.BootID(), segBytes: 4 << 10})
 		}
 		l, err := open()
 		if err != nil {

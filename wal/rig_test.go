@@ -2,10 +2,14 @@ package wal
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"os"
+	"runtime/debug"
+	"strconv"
 	"testing"
 
 	"weida/fsync"
@@ -34,23 +38,23 @@ func smallSegments(t testing.TB, n int64) {
 	t.Cleanup(func() { segmentBytesMin = was })
 }
 
-// life is one process: a store with one log on some file system.
-type life struct {
+// process is one run of a node: a store with one log.
+type process struct {
 	fl     *fsync.Flusher
 	store  *Store
 	log    *Log
 	events []Event
 }
 
-type lifeOptions struct {
+type processOptions struct {
 	seed     uint64
 	strategy fsync.Strategy
 	segBytes int64
 	boot     [16]byte
 }
 
-func openLife(fs fsync.FS, o lifeOptions) (*life, error) {
-	l := &life{}
+func openProcess(fs fsync.FS, o processOptions) (*process, error) {
+	l := &process{}
 	if err := fsync.MkdirAll(fs, "/node"); err != nil {
 		return nil, err
 	}
@@ -77,18 +81,18 @@ func openLife(fs fsync.FS, o lifeOptions) (*life, error) {
 	return l, nil
 }
 
-// mustLife opens a life that has no reason to fail.
-func mustLife(t testing.TB, fs *memfs.FS, o lifeOptions) *life {
+// mustProcess is openProcess on a disk that has no reason to fail.
+func mustProcess(t testing.TB, fs *memfs.FS, o processOptions) *process {
 	t.Helper()
 	o.boot = fs.BootID()
-	l, err := openLife(fs, o)
+	l, err := openProcess(fs, o)
 	if err != nil {
 		t.Fatalf("open: %v", err)
 	}
 	return l
 }
 
-func (l *life) event(kind string) bool {
+func (l *process) event(kind string) bool {
 	for _, e := range l.events {
 		if e.Kind == kind {
 			return true
@@ -97,8 +101,8 @@ func (l *life) event(kind string) bool {
 	return false
 }
 
-// jobs runs everything that is slow, as a stepped owner does.
-func (l *life) jobs() error {
+// jobs runs jobs until there are none, as a stepped owner does.
+func (l *process) jobs() error {
 	for {
 		j := l.log.Job()
 		if j == nil {
@@ -114,7 +118,7 @@ func (l *life) jobs() error {
 }
 
 // append appends, doing the jobs it asks for.
-func (l *life) append(a *Append) error {
+func (l *process) append(a *Append) error {
 	for range 3 {
 		err := l.log.Append(a)
 		if !errors.Is(err, ErrNotReady) {
@@ -128,7 +132,7 @@ func (l *life) append(a *Append) error {
 }
 
 // flush makes everything appended durable.
-func (l *life) flush() error {
+func (l *process) flush() error {
 	l.log.RequestFlush()
 	for l.fl.Step() {
 	}
@@ -142,8 +146,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// payload returns the body of a ref, n bytes: what it holds follows from what it is called. It must not
-// be changed.
+// payload returns n bytes that are determined by ref. The caller must not change them.
 func payload(ref segment.BodyRef, n int) []byte {
 	start := (uint64(ref.Term)*7919 + ref.Seq*104729) % uint64(len(noise)-payloadMax)
 	return noise[start : start+uint64(n)]
@@ -155,7 +158,7 @@ var noise = func() []byte {
 	r := newRand(1)
 	b := make([]byte, 3<<20)
 	for i := 0; i < len(b); i += 8 {
-		le.PutUint64(b[i:], r.Uint64())
+		binary.LittleEndian.PutUint64(b[i:], r.Uint64())
 	}
 	return b
 }()
@@ -214,3 +217,55 @@ func checkEntries(t testing.TB, l *Log) {
 }
 
 func newStepped(root fsync.Dir) *fsync.Flusher { return fsync.NewFlusher(fsync.Options{Root: root}) }
+
+// seedOf is the seed of a random test: WEIDA_SEED, or 1 so that an ordinary run repeats.
+func seedOf(t testing.TB) uint64 {
+	t.Helper()
+	return uint64(numberEnv(t, "WEIDA_SEED", 1))
+}
+
+// runsOf is how many random runs a test makes: WEIDA_RUNS or few.
+func runsOf(t testing.TB, few int) int {
+	t.Helper()
+	return numberEnv(t, "WEIDA_RUNS", few)
+}
+
+func numberEnv(t testing.TB, name string, or int) int {
+	t.Helper()
+	s := os.Getenv(name)
+	if s == "" {
+		return or
+	}
+	n, err := strconv.Atoi(s)
+	if err != nil {
+		t.Fatalf("%s=%q is no number", name, s)
+	}
+	return n
+}
+
+// full reports whether tests are to try every place, which takes minutes, and not a part of them.
+func full() bool { return os.Getenv("WEIDA_FULL") != "" }
+
+// secondCrash returns n, where every n-th crash is followed by a crash of its recovery.
+func secondCrash() int {
+	if full() {
+		return 1
+	}
+	return 60
+}
+
+// sparse returns the first position and the stride for a test that samples many similar positions. The stride is n, or
+// 1 with WEIDA_FULL=1. The seed shifts the sample.
+func sparse(t testing.TB, n int64) (first, stride int64) {
+	t.Helper()
+	if full() {
+		return 0, 1
+	}
+	return int64(seedOf(t) % uint64(n)), n
+}
+
+// relaxGC makes the garbage collector run less often, for tests that create thousands of small disks.
+func relaxGC(t testing.TB) {
+	was := debug.SetGCPercent(1000)
+	t.Cleanup(func() { debug.SetGCPercent(was) })
+}

@@ -12,21 +12,22 @@ import (
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
 	"weida/segment"
+	"weida/wal/internal/format"
 )
 
 // newScrubbed is an open log with sealed segments, one that is appended to, a large body and two snapshots; what is
 // not settled is retained. Bodies are 1.1 to 1.n, one an entry, the large one is 1.5000.
-func newScrubbed(t testing.TB, n segment.Index) (*memfs.FS, *life) {
+func newScrubbed(t testing.TB, n segment.Index) (*memfs.FS, *process) {
 	t.Helper()
 	disk := memfs.New()
 	return disk, newScrubbedOn(t, disk, disk.BootID(), n)
 }
 
 // newScrubbedOn is that on a file system that may fail.
-func newScrubbedOn(t testing.TB, fs fsync.FS, boot [16]byte, n segment.Index) *life {
+func newScrubbedOn(t testing.TB, fs fsync.FS, boot [16]byte, n segment.Index) *process {
 	t.Helper()
 	smallSegments(t, 4<<10)
-	l, err := openLife(fs, lifeOptions{segBytes: 4 << 10, boot: boot})
+	l, err := openProcess(fs, processOptions{segBytes: 4 << 10, boot: boot})
 	must(t, err)
 	large := commitOf(segment.BodyRef{Term: 1, Seq: 5000}, 150_000, true)
 	for i := segment.Index(1); i <= n; i++ {
@@ -45,7 +46,7 @@ func newScrubbedOn(t testing.TB, fs fsync.FS, boot [16]byte, n segment.Index) *l
 		must(t, l.jobs())
 		l.log.Retain(a.ref(t))
 		if i == 5 || i == 7 {
-			must(t, writeSnapshotAt(l.log, Mark{1, i}, 200_000))
+			must(t, writeSnapshotAt(l.log, Mark{Term: 1, Index: i}, 200_000))
 		}
 	}
 	must(t, l.log.Advance())
@@ -101,14 +102,14 @@ func TestScrubFindsDamage(t *testing.T) {
 		raw, err := disk.Bytes(path)
 		must(t, err)
 		end := int64(len(raw))
-		n, isSegment := parseSegmentName(e.Name)
+		n, isSegment := format.ParseSegmentName(e.Name)
 		stride := int64(1)
 		if isSegment {
 			end, stride = scrubbedEnd(l.log, n), 5
 		} else if end > 16<<10 {
 			stride = 997
 		}
-		if e.Name == manifestName || e.Name == hardStateName {
+		if e.Name == format.ManifestName || e.Name == format.HardStateName {
 			stride = 7
 		}
 		first, thin := sparse(t, 4)
@@ -146,7 +147,7 @@ func TestScrubFindsDamage(t *testing.T) {
 
 // scrubbedEnd is where what is written in a segment ends.
 func scrubbedEnd(l *Log, n segment.Number) int64 {
-	for _, s := range l.segs {
+	for _, s := range l.segs.list {
 		if s.file.Segment == n {
 			return s.end + s.footer.Size
 		}
@@ -154,8 +155,8 @@ func scrubbedEnd(l *Log, n segment.Number) int64 {
 	return 0
 }
 
-// A damaged body is named by its ref, with the entry that names it and what that says, in a sealed segment and in the
-// one that is appended to; no other body and no entry is lost by it.
+// A scrub reports a damaged body by its ref, with its commit record and entry, in sealed and active segments. No other
+// body or entry becomes unreadable.
 func TestDamagedBodyIsAlone(t *testing.T) {
 	provesRule(t, &off.passOver, func() error {
 		disk, l := newScrubbed(t, 24)
@@ -185,9 +186,9 @@ func TestDamagedBodyIsAlone(t *testing.T) {
 }
 
 // find looks for bytes in the segments.
-func (l *life) find(t testing.TB, disk *memfs.FS, what []byte) (path string, at int64) {
+func (l *process) find(t testing.TB, disk *memfs.FS, what []byte) (path string, at int64) {
 	t.Helper()
-	for _, s := range l.log.segs {
+	for _, s := range l.log.segs.list {
 		path := l.log.segPath(s.file.Segment)
 		raw, err := disk.Bytes(path)
 		must(t, err)
@@ -200,7 +201,7 @@ func (l *life) find(t testing.TB, disk *memfs.FS, what []byte) (path string, at 
 }
 
 // allBut reads every entry, and every body but that of ref, which has to be refused.
-func (l *life) allBut(ref segment.BodyRef, n segment.Index) error {
+func (l *process) allBut(ref segment.BodyRef, n segment.Index) error {
 	for i := segment.Index(1); i <= n; {
 		list, err := l.log.Entries(i, n+1, 1<<20)
 		if err != nil {
@@ -211,7 +212,7 @@ func (l *life) allBut(ref segment.BodyRef, n segment.Index) error {
 			err := segment.EachCommit(e.Data, func(c segment.Commit) error {
 				err := checkOne(l.log, c)
 				if c.Ref == ref {
-					if !isCorrupt(err) {
+					if !format.IsCorrupt(err) {
 						return fmt.Errorf("the damaged body %v: %w", ref, err)
 					}
 					return nil
@@ -257,13 +258,13 @@ func TestScrubBesideAppends(t *testing.T) {
 	must(t, l.store.Close())
 }
 
-// What can't be read is damage too: it is named record by record, and what stands beside it is looked at.
+// An I/O error is damage too. The scrub reports each unreadable record and still verifies its neighbours.
 func TestScrubReadErrors(t *testing.T) {
 	disk := memfs.New()
 	fs := faultfs.New(disk)
 	l := newScrubbedOn(t, fs, disk.BootID(), 24)
 	once, gone := l.log.segPath(1), l.log.segPath(2)
-	fs.Fail(faultfs.Match{Op: faultfs.OpRead, Path: once}, 2, 1, syscall.EIO) // behind the header
+	fs.Fail(faultfs.Match{Op: faultfs.OpRead, Path: once}, 2, 1, syscall.EIO) // after the header
 	list, _ := scrubAll(t, l.log, 1<<20)
 	if len(list) != 1 || list[0].Kind != DamagedFraming || list[0].Path != once || !errors.Is(list[0].Err, syscall.EIO) {
 		t.Fatalf("one reading of many records failed, and each can be read: %+v", list)
@@ -279,8 +280,8 @@ func TestScrubReadErrors(t *testing.T) {
 			bodies++
 		}
 	}
-	if int64(bodies) != l.log.segs[1].live {
-		t.Fatalf("%d bodies of %d are told of: %+v", bodies, l.log.segs[1].live, list)
+	if int64(bodies) != l.log.segs.list[1].live {
+		t.Fatalf("%d bodies of %d are told of: %+v", bodies, l.log.segs.list[1].live, list)
 	}
 	must(t, l.store.Close())
 }

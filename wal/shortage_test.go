@@ -11,6 +11,7 @@ import (
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
 	"weida/segment"
+	"weida/wal/internal/format"
 )
 
 // shortages are the calls that can fail for want of descriptors or memory before anything is written.
@@ -30,7 +31,7 @@ var shortages = []struct {
 // TestShortageRandom runs random scripts in which calls fail in bursts with a shortage. No step poisons the log or
 // finds corruption, no file is left over, and a crash afterwards brings back what it must.
 func TestShortageRandom(t *testing.T) {
-	hurry(t)
+	relaxGC(t)
 	smallSegments(t, 16<<10)
 	base := seedOf(t)
 	for i := range runsOf(t, 100) {
@@ -44,14 +45,14 @@ func TestShortageRandom(t *testing.T) {
 func shortageRun(seed uint64) (trail string, err error) {
 	var done strings.Builder
 	rng := newRand(seed)
-	w := newWorld(memfs.New(), lifeOptions{seed: seed, segBytes: 16 << 10})
+	w := newWorld(memfs.New(), processOptions{seed: seed, segBytes: 16 << 10})
 	fault := faultfs.New(w.mem)
 	w.fs = fault
 	if err := w.start(); err != nil {
 		return "", err
 	}
 	for range 60 {
-		c := (letters + "eep")[rng.IntN(len(letters)+3)]
+		c := (stepCodes + "eep")[rng.IntN(len(stepCodes)+3)]
 		done.WriteByte(c)
 		// These steps change the model before they call the log, or compare the two.
 		short := rng.IntN(2) == 0 && !strings.ContainsRune("zRBitvV", rune(c))
@@ -62,7 +63,7 @@ func shortageRun(seed uint64) (trail string, err error) {
 		}
 		err := w.step(c)
 		fault.Heal()
-		if w.log.Advance() != nil || isCorrupt(err) || err != nil && !short {
+		if w.log.Advance() != nil || format.IsCorrupt(err) || err != nil && !short {
 			return done.String(), errors.Join(err, w.failure())
 		}
 	}
@@ -130,9 +131,9 @@ func TestOpenUnderShortage(t *testing.T) {
 	must(t, l.store.Close())
 	fs := faultfs.New(disk)
 	everyShortage(t, fs, func(where string) {
-		l, err := openLife(fs, lifeOptions{segBytes: 8 << 10, boot: disk.BootID()})
+		l, err := openProcess(fs, processOptions{segBytes: 8 << 10, boot: disk.BootID()})
 		if err != nil {
-			if !fsync.IsShortage(err) || isCorrupt(err) {
+			if !fsync.IsShortage(err) || format.IsCorrupt(err) {
 				t.Errorf("%s: %v", where, err)
 			}
 			return

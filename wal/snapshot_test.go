@@ -11,17 +11,19 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/faultfs"
+	"weida/fsync/memfs"
 	"weida/segment"
+	"weida/wal/internal/format"
 )
 
 var snapMark = Mark{Term: 4, Index: 900}
 
-func writeSnapshot(b *bench, p []byte) (info snapInfo, err error) {
+func writeSnapshot(b *bench, p []byte) (info format.SnapshotInfo, err error) {
 	w, err := newSnapshot(b.fs, b.fl, benchDir, fileGroup, snapMark, newFixedRand(byte(len(p))))
 	if err != nil {
 		return info, err
 	}
-	w.onCommit = func(i snapInfo) error { info = i; return nil }
+	w.onCommit = func(i format.SnapshotInfo) error { info = i; return nil }
 	for part := range slices.Chunk(p, 10_000) {
 		if _, err := w.Write(part); err != nil {
 			return info, errors.Join(err, w.Abort())
@@ -30,14 +32,14 @@ func writeSnapshot(b *bench, p []byte) (info snapInfo, err error) {
 	return info, w.Commit()
 }
 
-func mustWriteSnapshot(t *testing.T, b *bench, p []byte) snapInfo {
+func mustWriteSnapshot(t *testing.T, b *bench, p []byte) format.SnapshotInfo {
 	t.Helper()
 	info, err := writeSnapshot(b, p)
 	must(t, err)
 	return info
 }
 
-func readSnapshot(fs fsync.FS, info snapInfo, whole bool) ([]byte, error) {
+func readSnapshot(fs fsync.FS, info format.SnapshotInfo, whole bool) ([]byte, error) {
 	r, err := openSnapshot(fs, benchDir, fileGroup, info)
 	if err != nil {
 		return nil, err
@@ -86,8 +88,8 @@ func TestSnapshotStartsNoGoroutine(t *testing.T) {
 	before := runtime.NumGoroutine()
 	w, err := newSnapshot(b.fs, b.fl, benchDir, fileGroup, snapMark, newFixedRand(1))
 	must(t, err)
-	var info snapInfo
-	w.onCommit = func(i snapInfo) error { info = i; return nil }
+	var info format.SnapshotInfo
+	w.onCommit = func(i format.SnapshotInfo) error { info = i; return nil }
 	_, err = w.Write(compressible(4 << 20))
 	must(t, err)
 	if n := runtime.NumGoroutine(); n > before {
@@ -117,34 +119,34 @@ func TestSnapshotAbort(t *testing.T) {
 	}
 }
 
-// TestSnapshotDiskFull: nothing stays, the error says what it means, and with room it works.
+// A full disk leaves no file and gives a clear error, and a retry with free space succeeds.
 func TestSnapshotDiskFull(t *testing.T) {
 	want := content(2<<20, 1)
-	for room := int64(0); room < 2<<20; room += 300 << 10 {
+	for free := int64(0); free < 2<<20; free += 300 << 10 {
 		b := newDisk(t)
-		b.disk.SetCapacity(b.disk.Used() + room + 4096)
+		b.disk.SetCapacity(b.disk.Used() + free + 4096)
 		_, err := writeSnapshot(b, want)
-		if !harmless(err) {
-			t.Fatalf("room for %d bytes: %v", room, err)
+		if !format.Harmless(err) {
+			t.Fatalf("%d bytes free: %v", free, err)
 		}
 		mustSay(t, err, "index 900", "the log is complete without it")
 		if names := namesIn(t, b.fs, benchDir); len(names) != 0 {
-			t.Fatalf("room for %d bytes: %v is left", room, names)
+			t.Fatalf("%d bytes free: %v is left", free, names)
 		}
 		b.disk.SetCapacity(0)
 		mustWriteSnapshot(t, b, want)
 	}
 }
 
-// TestSnapshotNotNamed: the disk is full when the manifest is to name it. The file goes too.
+// If the disk is full when the manifest is saved, the snapshot's file is removed.
 func TestSnapshotNotNamed(t *testing.T) {
 	b := newDisk(t)
 	w, err := newSnapshot(b.fs, b.fl, benchDir, fileGroup, snapMark, newFixedRand(1))
 	must(t, err)
-	w.onCommit = func(snapInfo) error { return fsync.NewError("write", "manifest.tmp", fsync.ErrDiskFull) }
+	w.onCommit = func(format.SnapshotInfo) error { return fsync.NewError("write", "manifest.tmp", fsync.ErrDiskFull) }
 	_, err = w.Write([]byte("state"))
 	must(t, err)
-	if err := w.Commit(); !harmless(err) {
+	if err := w.Commit(); !format.Harmless(err) {
 		t.Fatal(err)
 	}
 	if names := namesIn(t, b.fs, benchDir); len(names) != 0 {
@@ -155,7 +157,7 @@ func TestSnapshotNotNamed(t *testing.T) {
 // TestSnapshotOneBit flips a bit in every byte of a small snapshot, in many of a larger one, and cuts
 // them at every length.
 func TestSnapshotOneBit(t *testing.T) {
-	path := under(snapshotName(snapMark.Index))
+	path := under(format.SnapshotName(snapMark.Index))
 	for n, step := range map[int]int64{0: 1, 200: 1, 150_000: 149} {
 		b := newDisk(t)
 		want := content(n, 5)
@@ -173,33 +175,33 @@ func TestSnapshotOneBit(t *testing.T) {
 		}
 		for size := info.Size - 1; size >= 0; size -= step {
 			must(t, b.disk.Truncate(path, size))
-			if _, err := readSnapshot(b.fs, info, true); !isCorrupt(err) {
+			if _, err := readSnapshot(b.fs, info, true); !format.IsCorrupt(err) {
 				t.Fatalf("%d bytes, cut to %d: %v", n, size, err)
 			}
 		}
 	}
 }
 
-// TestSnapshotIsTheOneNamed: a whole snapshot that the manifest does not mean is refused.
+// An intact snapshot that differs from the manifest's row is refused.
 func TestSnapshotIsTheOneNamed(t *testing.T) {
 	b := newDisk(t)
 	info := mustWriteSnapshot(t, b, content(1000, 1))
-	for name, change := range map[string]func(*snapInfo){
-		"term":   func(i *snapInfo) { i.Mark.Term++ },
-		"size":   func(i *snapInfo) { i.Size += 8 },
-		"salt":   func(i *snapInfo) { i.Salt++ },
-		"length": func(i *snapInfo) { i.Length-- },
-		"digest": func(i *snapInfo) { i.Digest[0]++ },
-		"absent": func(i *snapInfo) { i.Mark.Index++ },
+	for name, change := range map[string]func(*format.SnapshotInfo){
+		"term":   func(i *format.SnapshotInfo) { i.Mark.Term++ },
+		"size":   func(i *format.SnapshotInfo) { i.Size += 8 },
+		"salt":   func(i *format.SnapshotInfo) { i.Salt++ },
+		"length": func(i *format.SnapshotInfo) { i.Length-- },
+		"digest": func(i *format.SnapshotInfo) { i.Digest[0]++ },
+		"absent": func(i *format.SnapshotInfo) { i.Mark.Index++ },
 	} {
 		other := info
 		change(&other)
-		if _, err := openSnapshot(b.fs, benchDir, fileGroup, other); !isCorrupt(err) {
+		if _, err := openSnapshot(b.fs, benchDir, fileGroup, other); !format.IsCorrupt(err) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	otherVersion(t, b.disk, under(snapshotName(snapMark.Index)), 0)
-	if _, err := openSnapshot(b.fs, benchDir, fileGroup, info); !isVersion(err) {
+	otherVersion(t, b.disk, under(format.SnapshotName(snapMark.Index)), 0)
+	if _, err := openSnapshot(b.fs, benchDir, fileGroup, info); !format.IsVersion(err) {
 		t.Errorf("version: %v", err)
 	}
 }
@@ -216,13 +218,13 @@ func (w *brokenSink) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// TestSnapshotSinkError: an error of the one who reads is not damage of the snapshot.
+// An error of the destination is not reported as damage of the snapshot.
 func TestSnapshotSinkError(t *testing.T) {
 	b := newDisk(t)
 	info := mustWriteSnapshot(t, b, content(100_000, 1))
 	r, err := openSnapshot(b.fs, benchDir, fileGroup, info)
 	must(t, err)
-	if _, err := r.WriteTo(&brokenSink{left: 70_000}); !errors.Is(err, errBroken) || isCorrupt(err) {
+	if _, err := r.WriteTo(&brokenSink{left: 70_000}); !errors.Is(err, errBroken) || format.IsCorrupt(err) {
 		t.Fatal(err)
 	}
 	must(t, r.Close())
@@ -237,16 +239,16 @@ func replaceSnapshot() everyOp {
 		if err != nil {
 			return err
 		}
-		w.onCommit = func(info snapInfo) error {
-			m, _, err := loadManifest(b.fs, benchDir, fileGroup)
-			if isAbsent(err) {
-				m, err = manifest{Next: 1}, nil
+		w.onCommit = func(info format.SnapshotInfo) error {
+			m, _, err := format.LoadManifest(b.fs, benchDir, fileGroup)
+			if format.IsAbsent(err) {
+				m, err = format.Manifest{Next: 1}, nil
 			}
 			if err != nil {
 				return err
 			}
 			m.Snapshots = append(m.Snapshots, info)
-			return saveManifest(b.fs, b.fl, benchDir, fileGroup, &m)
+			return format.SaveManifest(b.fs, b.fl, benchDir, fileGroup, &m)
 		}
 		if _, err := w.Write(p); err != nil {
 			return errors.Join(err, w.Abort())
@@ -263,7 +265,7 @@ func replaceSnapshot() everyOp {
 			return nil
 		},
 		check: func(b *bench) error {
-			m, _, err := loadManifest(b.fs, benchDir, fileGroup)
+			m, _, err := format.LoadManifest(b.fs, benchDir, fileGroup)
 			if err != nil {
 				return err
 			}
@@ -279,7 +281,7 @@ func replaceSnapshot() everyOp {
 					return errors.New("another content")
 				}
 			}
-			if len(m.Snapshots) == 1 { // nothing stands in the way of taking it again
+			if len(m.Snapshots) == 1 { // leftovers do not prevent taking it again
 				return save(b, 1, second)
 			}
 			return nil
@@ -297,4 +299,163 @@ func TestSnapshotNeedsItsFlushes(t *testing.T) {
 	op := replaceSnapshot()
 	op.mustFail(t, func(f *faultfs.FS) { f.IgnoreSync("*.snap.tmp"); f.IgnoreSyncFS() })
 	op.mustFail(t, func(f *faultfs.FS) { f.IgnoreDirSync("data"); f.IgnoreSyncFS() })
+}
+
+// TestBringUp installs a leader's snapshot on an empty replica: first its bodies, over several segments, then the
+// snapshot. Nothing is dropped while the state is restored in steps, and everything survives a power cut at each stage.
+func TestBringUp(t *testing.T) {
+	if err := bringUpEmpty(t); err != nil {
+		t.Fatal(err)
+	}
+	off.restoreFirst = true
+	defer func() { off.restoreFirst = false }()
+	if bringUpEmpty(t) == nil {
+		t.Fatal("a trim before the state was restored took nothing of it")
+	}
+}
+
+func bringUpEmpty(t *testing.T) error {
+	smallSegments(t, 16<<10)
+	disk, o := memfs.New(), processOptions{seed: 1, segBytes: 16 << 10}
+	l := mustProcess(t, disk, o)
+	l.log.Trim() // an empty state was restored
+	l.log.DropUnnamed(40)
+	var live []segment.Commit
+	for seq := range uint64(100) {
+		c := commitOf(segment.BodyRef{Term: 1 + segment.Term(seq/20), Seq: seq}, 500, false)
+		live = append(live, c)
+		must(t, l.append(&Append{Bodies: []Body{{c.Ref, payload(c.Ref, 500)}}}))
+	}
+	large := commitOf(segment.BodyRef{Term: 3, Seq: 1000}, 90_000, true)
+	f, err := l.log.NewBody(large.Ref, large.Length)
+	must(t, err)
+	_, err = f.Write(payload(large.Ref, 90_000))
+	must(t, err)
+	must(t, f.Finish(large.Digest))
+	must(t, l.append(&Append{Large: []*BodyFile{f}}))
+	live = append(live, large)
+	for _, c := range live {
+		if !l.log.Retain(c.Ref) {
+			t.Fatalf("body %v was appended and is not here", c.Ref)
+		}
+	}
+	must(t, l.flush())
+	must(t, l.jobs())
+	o.seed++
+	if err := bodiesThere(t, disk, o, live); err != nil {
+		return err
+	}
+	m := Mark{Term: 50, Index: 1 << 30}
+	w, err := l.log.NewSnapshot(m)
+	must(t, err)
+	must(t, w.Commit())
+	must(t, l.log.Advance())
+	must(t, l.jobs())
+	l.log.ReleaseAll()
+	l.log.DropUnnamed(41)
+	for _, c := range live { // in pieces: rounds go on in between
+		must(t, l.jobs())
+		if !l.log.Retain(c.Ref) {
+			return errors.New("a body that the snapshot holds was dropped before it was retained")
+		}
+	}
+	l.log.Trim()
+	must(t, l.jobs())
+	must(t, l.append(oneEntry(m.Index+1, m.Term, 5000, 100)))
+	must(t, l.flush())
+	must(t, l.jobs())
+	if err := bodiesThere(t, disk, o, live); err != nil {
+		return err
+	}
+	for _, c := range live {
+		l.log.Release(c.Ref)
+	}
+	l.log.Trim()
+	must(t, l.jobs())
+	if st := l.log.Stats(); st.Segments > 2 || st.LargeBytes > 0 {
+		t.Errorf("bodies that no entry names stay when all are settled: %+v", st)
+	}
+	return l.store.Close()
+}
+
+// bodiesThere reads bodies from a copy of the disk, after a power cut and recovery.
+func bodiesThere(t *testing.T, disk *memfs.FS, o processOptions, list []segment.Commit) error {
+	disk = disk.Clone()
+	disk.PowerCut(memfs.KeepNone, nil)
+	l := mustProcess(t, disk, o)
+	for _, c := range list {
+		info, err := l.log.BodyInfo(c.Ref)
+		if err != nil {
+			return err
+		}
+		if info != c || !bytes.Equal(readAll(t, l.log, c), payload(c.Ref, int(c.Length))) {
+			t.Errorf("body %v is another: %+v", c.Ref, info)
+		}
+	}
+	return l.store.Close()
+}
+
+// TestSnapshotsSideBySide writes a local snapshot and an incoming one at the same time. They do not touch each other's
+// files, and a second one at the same index is refused.
+func TestSnapshotsSideBySide(t *testing.T) {
+	l := mustProcess(t, memfs.New(), processOptions{seed: 1})
+	for i := segment.Index(1); i <= 5; i++ {
+		must(t, l.append(oneEntry(i, 1, uint64(i), 100)))
+	}
+	must(t, l.flush())
+	arriving, err := l.log.NewSnapshot(Mark{Term: 2, Index: 9})
+	must(t, err)
+	own, err := l.log.NewSnapshot(Mark{Term: 1, Index: 5})
+	must(t, err)
+	for _, i := range []segment.Index{9, 5} {
+		if _, err := l.log.NewSnapshot(Mark{Term: 3, Index: i}); err == nil {
+			t.Errorf("a second snapshot at index %d was begun", i)
+		}
+	}
+	_, err = arriving.Write(snapshotContent(Mark{Term: 2, Index: 9}))
+	must(t, err)
+	_, err = own.Write(snapshotContent(Mark{Term: 1, Index: 5}))
+	must(t, err)
+	must(t, own.Commit())
+	must(t, l.log.Advance())
+	must(t, checkSnapshotContent(l.log, Mark{Term: 1, Index: 5}))
+	must(t, arriving.Abort())
+	again, err := l.log.NewSnapshot(Mark{Term: 2, Index: 9})
+	must(t, err)
+	late, err := l.log.NewSnapshot(Mark{Term: 1, Index: 7})
+	must(t, err)
+	_, err = again.Write(snapshotContent(Mark{Term: 2, Index: 9}))
+	must(t, err)
+	must(t, again.Commit())
+	must(t, l.log.Advance())
+	must(t, checkSnapshotContent(l.log, Mark{Term: 2, Index: 9}))
+	if err := late.Commit(); !errors.Is(err, ErrSurpassed) {
+		t.Errorf("a snapshot was committed before the newest: %v", err)
+	}
+	must(t, l.log.Advance())
+	if names := strings.Join(namesIn(t, l.log.fs, l.log.dir), " "); strings.Contains(names, format.SnapshotName(7)) {
+		t.Errorf("it left its file: %s", names)
+	}
+	if l.log.Last() != (Mark{Term: 2, Index: 9}) {
+		t.Errorf("the log continues after %+v", l.log.Last())
+	}
+	must(t, l.store.Close())
+}
+
+// An index can be reserved once at a time, and only after the newest snapshot or to replace a damaged one.
+func TestSnapshotSetReservesIndexes(t *testing.T) {
+	stored, next := Mark{Term: 1, Index: 5}, Mark{Term: 1, Index: 6}
+	sn := &snapshotSet{logEnv: &logEnv{}, manifest: &manifestStore{}}
+	sn.manifest.current.Snapshots = []format.SnapshotInfo{{Mark: stored}}
+	if err := sn.begin(stored); !errors.Is(err, ErrSurpassed) {
+		t.Fatalf("at the stored index: %v", err)
+	}
+	must(t, sn.begin(next))
+	if sn.begin(next) == nil {
+		t.Fatal("an index was reserved twice")
+	}
+	sn.end(next)
+	must(t, sn.begin(next))
+	sn.retake = stored.Index
+	must(t, sn.begin(stored))
 }

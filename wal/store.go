@@ -1,7 +1,6 @@
 package wal
 
 import (
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -12,13 +11,17 @@ import (
 
 	"weida/fsync"
 	"weida/segment"
+	"weida/wal/internal/format"
 )
 
 // ErrOpen means that the group's log is open already.
 var ErrOpen = errors.New("the log is open already")
 
-// Store is a data directory that this process has to itself: the node's identity on disk and one log
-// per group. All methods may be called from any goroutine.
+// IncarnationsKept is how many earlier incarnations a data directory remembers.
+const IncarnationsKept = format.IncarnationsKept
+
+// Store is a data directory that this process has locked. It holds the node's identity and one log per group. Any
+// goroutine may call its methods.
 type Store struct {
 	fs   fsync.FS
 	dir  string
@@ -32,18 +35,18 @@ type Store struct {
 	mu     sync.Mutex
 	closed bool
 	known  map[segment.GroupID]bool // groups that have a directory
-	// held are groups whose last stop was not in order, whatever the marker says of the store: not
-	// opened since, or opened and not closed in order.
-	held map[segment.GroupID]bool
-	logs map[segment.GroupID]*Log // nil while it is being opened
-	// asides is what lies aside.
+	// held are the groups that were not closed cleanly the last time they were open, whatever the clean marker says of the
+	// store.
+	held   map[segment.GroupID]bool
+	logs   map[segment.GroupID]*Log // nil while it is being opened
 	asides map[Aside]bool
 }
 
-// OpenStore opens the data directory dir and makes it first if it is absent or empty (see InitStore).
-// When it returns, the incarnation is raised and the clean marker gone, both flushed. Errors: ErrInUse
-// with fsync.ErrLocked, ErrNotStore, *segment.CorruptError or *segment.VersionError for a file of the
-// identity, else the system's. After an error nothing but an unfinished new directory stays.
+// OpenStore opens the data directory dir, and creates it first if it is missing or empty (see InitStore). When it
+// returns, the incarnation is durably incremented and the clean marker removed.
+//
+// The errors are ErrInUse with fsync.ErrLocked, ErrNotStore, a *segment.CorruptError or *segment.VersionError for an
+// identity file, and I/O errors. A failed call leaves at most an unfinished new directory.
 func OpenStore(fs fsync.FS, dir string, o Options) (*Store, error) {
 	if o.Flusher == nil {
 		panic("bug: wal: Options.Flusher is required")
@@ -69,62 +72,38 @@ func OpenStore(fs fsync.FS, dir string, o Options) (*Store, error) {
 		s.files.limit, s.opening = o.OpenFiles, make(semaphore, max(1, o.OpenFiles/16))
 	}
 	if err := s.open(); err != nil {
-		return nil, joinClose(err, lock)
+		return nil, format.JoinClose(err, lock)
 	}
 	return s, nil
 }
 
-func (o Options) withDefaults() Options {
-	if o.Rand == nil {
-		o.Rand = rand.Reader
-	}
-	o.Rand = &lockedReader{r: o.Rand}
-	if o.Event == nil {
-		o.Event = func(Event) {}
-	}
-	return o
-}
-
-// lockedReader lets logs that are opened side by side share one source of randomness.
-type lockedReader struct {
-	mu sync.Mutex
-	r  io.Reader
-}
-
-func (l *lockedReader) Read(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.r.Read(p)
-}
-
 // open reads before it writes, in these steps:
 //
-//  1. The directory's own name is flushed: a first start may have died before that.
-//  2. Identity and clean marker are read.
-//  3. After an unclean stop everything in the directory is flushed: what the last process wrote and
-//     renamed, and this one is about to see, must not go in a power cut after it was acted upon.
-//  4. The incarnation is raised, which voids the marker, and the spare is written.
-//  5. What interrupted operations left is removed, unknown files are moved aside.
+//  1. Flush the directory's own name, because the first start may have crashed before that.
+//  2. Read the identity and the clean marker.
+//  3. After an unclean stop, flush everything in the directory. This process will act on what the last one wrote and
+//     renamed, so a power cut must not undo it.
+//  4. Increment the incarnation, which invalidates the marker, and write the spare.
+//  5. Remove the remains of interrupted operations, and quarantine unknown files.
 func (s *Store) open() error {
 	if err := fsync.MkdirAll(s.fs, s.dir); err != nil {
 		return fmt.Errorf("wal: open %s: %w", s.dir, err)
 	}
-	id, held, repair, err := readIdentity(s.fs, s.dir)
+	id, held, repair, err := format.ReadIdentity(s.fs, s.dir)
 	if err != nil {
 		return err
 	}
 	s.id = id
 	if !id.CleanStop {
 		if err := fsync.SyncTree(s.fs, s.dir); err != nil {
-			return fmt.Errorf("wal: open %s: flush what the last process left: %w; nothing was changed, and what was "+
-				"confirmed as flushed stays true; look at the disk and start again: a start counts only what the disk "+
-				"gives back", s.dir, err)
+			return fmt.Errorf("wal: open %s: flush the previous process's writes: %w; nothing was changed and flushed "+
+				"data is not affected; check the disk and start again", s.dir, err)
 		}
 	}
-	if err := raise(s.fs, s.dir, &s.id, s.o.Rand); err != nil {
+	if err := format.RaiseIncarnation(s.fs, s.dir, &s.id, s.o.Rand); err != nil {
 		return err
 	}
-	if err := writeSpare(s.fs, s.dir, s.id); err != nil {
+	if err := format.WriteSpare(s.fs, s.dir, s.id); err != nil {
 		return fmt.Errorf("wal: open %s: %w", s.dir, err)
 	}
 	if err := s.repairIdentity(repair); err != nil {
@@ -147,8 +126,8 @@ func (s *Store) open() error {
 
 func (s *Store) repairIdentity(names []string) error {
 	for _, name := range names {
-		if name == diskName { // the others are written anew at every opening
-			if err := writeDisk(s.fs, s.dir, s.id.Disk); err != nil {
+		if name == format.DiskName { // the others are rewritten at every start
+			if err := format.WriteDisk(s.fs, s.dir, s.id.Disk); err != nil {
 				return fmt.Errorf("wal: open %s: %w", s.dir, err)
 			}
 		}
@@ -157,14 +136,14 @@ func (s *Store) repairIdentity(names []string) error {
 	return nil
 }
 
-// Identity is what the directory says about disk and process life.
+// Identity returns the identity of the disk and of this incarnation.
 func (s *Store) Identity() Identity { return s.id }
 
-// Space says how much room there is on the data directory's file system. Any goroutine.
+// Space returns the size and free space of the data directory's file system.
 func (s *Store) Space() (fsync.Space, error) {
 	space, err := s.fs.Space(s.dir)
 	if err != nil {
-		return space, fmt.Errorf("wal: how much room there is: %w", err)
+		return space, fmt.Errorf("wal: read the free space: %w", err)
 	}
 	return space, nil
 }
@@ -196,24 +175,23 @@ func (s *Store) groupDir(g segment.GroupID) string {
 	return filepath.Join(s.dir, groupsName, groupName(g))
 }
 
-// cleanStop reports whether the log of the group was closed in order the last time it was open, so
-// that nothing in it may be torn. The marker of the store does not speak for every group.
+// cleanStop reports whether the group's log was closed cleanly the last time it was open.
 func (s *Store) cleanStop(g segment.GroupID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return !s.held[g]
 }
 
-// OpenLog opens the log of a group, made durably first if the group has none here. A damaged log is
-// *segment.CorruptError, one of another version *segment.VersionError; other groups open all the same.
-// A log that is open is ErrOpen. Logs may be opened side by side.
+// OpenLog recovers the log of a group, or creates it durably if the group has none. The error is ErrOpen if the log is
+// already open, a *segment.CorruptError for damage, and a *segment.VersionError for another format version. Other
+// groups are not affected, and may be opened concurrently.
 func (s *Store) OpenLog(g segment.GroupID) (*Log, error) { return s.OpenLogFrom(g, nil) }
 
-// OpenLogFrom is OpenLog, but a log that has to be made begins with o, and with a segment to append to. After a crash
-// there is all of that or no log. A log that is there is opened as it is.
+// OpenLogFrom is OpenLog, except that a new log begins with o and with a segment to append to. A crash leaves all of
+// that or no log. An existing log is opened as it is.
 func (s *Store) OpenLogFrom(g segment.GroupID, o *Origin) (*Log, error) {
 	if g == 0 {
-		panic("bug: wal: group 0 is no group")
+		panic("bug: wal: group 0 is invalid")
 	}
 	defer s.opening.enter()()
 	known, err := s.reserve(g)
@@ -233,11 +211,11 @@ func (s *Store) OpenLogFrom(g segment.GroupID, o *Origin) (*Log, error) {
 		return nil, fmt.Errorf("wal: open group %d: %w", uint64(g), err)
 	}
 	s.logs[g] = l
-	s.held[g] = true // until it is closed in order
+	s.held[g] = true // until it is closed cleanly
 	return l, nil
 }
 
-// reserve takes the group for the caller.
+// reserve gives the caller exclusive use of the group, and reports whether it has a directory.
 func (s *Store) reserve(g segment.GroupID) (known bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -245,7 +223,7 @@ func (s *Store) reserve(g segment.GroupID) (known bool, err error) {
 		return false, fsync.ErrClosed
 	}
 	if l, ok := s.logs[g]; ok {
-		if l == nil || !l.isClosed() {
+		if l == nil || !l.segs.isClosed() {
 			return false, ErrOpen
 		}
 		s.settleLocked(g, l)
@@ -254,37 +232,26 @@ func (s *Store) reserve(g segment.GroupID) (known bool, err error) {
 	return s.known[g], nil
 }
 
-// settleLocked takes notice of a log that is closed.
+// settleLocked forgets a closed log and notes whether it was closed cleanly.
 func (s *Store) settleLocked(g segment.GroupID, l *Log) {
 	delete(s.logs, g)
-	if l.closedInOrder() {
+	if l.closedCleanly.Load() {
 		delete(s.held, g)
 	}
 }
 
-// RemoveLog deletes the group's log: the caller has a committed deletion. The directory gets a name
-// that says so, flushed, before the first file goes, so a deletion that was begun is completed by the
-// next OpenStore and never undone. A group that has no log here is no error.
-func (s *Store) RemoveLog(g segment.GroupID) error {
-	defer s.opening.enter()()
-	known, err := s.reserve(g)
-	if err == nil && known {
-		err = s.removeGroup(g)
-	}
-	if err != nil {
-		err = fmt.Errorf("wal: remove group %d: %w", uint64(g), err)
-	}
+// unreserve ends the reservation of an operation that ended with err, unless err says that reserve failed.
+func (s *Store) unreserve(g segment.GroupID, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !errors.Is(err, ErrOpen) && !errors.Is(err, fsync.ErrClosed) {
 		delete(s.logs, g)
 	}
-	return err
 }
 
-// Close closes every open log, makes everything durable and leaves the clean marker; the Flusher must
-// still be running. If anything was not in order there is no marker, the error says so, and the next
-// start recovers as after a crash. The lock is given up in any case.
+// Close closes every open log, flushes everything and writes the clean marker. The Flusher must still be running. If
+// the disk has failed, Close returns the error and writes no marker, so the next start recovers as after a crash. The
+// lock is released in any case.
 func (s *Store) Close() error {
 	logs, ok := s.shut()
 	if !ok {
@@ -292,12 +259,12 @@ func (s *Store) Close() error {
 	}
 	var errs []error
 	for _, g := range slices.Sorted(maps.Keys(logs)) {
-		if !logs[g].isClosed() {
+		if !logs[g].segs.isClosed() {
 			errs = append(errs, logs[g].Close())
 		}
 	}
 	err := errors.Join(append(errs, s.mark(logs))...)
-	if err = joinClose(err, s.lock); err != nil {
+	if err = format.JoinClose(err, s.lock); err != nil {
 		return fmt.Errorf("wal: close %s: %w", s.dir, err)
 	}
 	return nil
@@ -319,8 +286,7 @@ func (s *Store) shut() (logs map[segment.GroupID]*Log, ok bool) {
 	return s.logs, true
 }
 
-// mark writes the clean marker if the node's storage is sound. Groups that were not closed in order
-// are listed in it.
+// mark writes the clean marker unless the disk has failed. The marker lists the groups that were not closed cleanly.
 func (s *Store) mark(logs map[segment.GroupID]*Log) error {
 	if err := s.o.Flusher.Err(); err != nil {
 		return err
@@ -334,11 +300,11 @@ func (s *Store) mark(logs map[segment.GroupID]*Log) error {
 	}
 	held := slices.Collect(maps.Keys(s.held))
 	s.mu.Unlock()
-	return writeClean(s.fs, s.dir, s.id, held)
+	return format.WriteClean(s.fs, s.dir, s.id, held)
 }
 
-// Abandon gives up the lock and nothing else: what the next start finds is what a crash would have
-// left. For a node whose storage failed, and for tests. Logs must not be used any more.
+// Abandon releases the lock and does nothing else, so the next start finds what a crash would have left. It is for a
+// node whose disk failed, and for tests. The logs must not be used afterwards.
 func (s *Store) Abandon() error {
 	if _, ok := s.shut(); !ok {
 		return nil

@@ -15,9 +15,10 @@ import (
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
 	"weida/segment"
+	"weida/wal/internal/format"
 )
 
-// openAt opens a store in this life.
+// openAt opens a store in this process.
 func (b *bench) openAt(dir string, events ...*[]Event) (*Store, error) {
 	o := Options{Flusher: b.fl, Boot: b.boot, Rand: newFixedRand(byte(b.acked + 1))}
 	if len(events) > 0 {
@@ -40,8 +41,8 @@ func mustOpenAt(t *testing.T, b *bench, dir string, events ...*[]Event) *Store {
 	return s
 }
 
-// nextLife ends the life of b and begins another on the same disk.
-func nextLife(t *testing.T, b *bench, end func(*memfs.FS)) *bench {
+// nextProcess ends b's process and starts another on the same disk.
+func nextProcess(t *testing.T, b *bench, end func(*memfs.FS)) *bench {
 	t.Helper()
 	end(b.disk)
 	next, err := newBench(b.disk, b.disk, fsync.Files)
@@ -55,23 +56,23 @@ func kill(m *memfs.FS) { m.Kill() }
 
 func cutNone(m *memfs.FS) { m.PowerCut(memfs.KeepNone, nil) }
 
-// life of a store as the checks see it.
-type storeLife struct {
+// storeState is what the checks remember about a store.
+type storeState struct {
 	id     Identity // of the last open that returned
 	opened bool
 }
 
 // openClose opens a store twice and closes it once in order. Acks: 1 first open, 2 closed, 3 second open.
 func openClose(dir string) everyOp {
-	var seen storeLife
+	var seen storeState
 	return everyOp{
 		act: func(b *bench) error {
-			seen = storeLife{}
+			seen = storeState{}
 			s, err := b.openAt(dir)
 			if err != nil {
 				return err
 			}
-			seen = storeLife{s.Identity(), true}
+			seen = storeState{s.Identity(), true}
 			b.ack(1)
 			if err := s.Close(); err != nil {
 				return err
@@ -108,8 +109,8 @@ func openClose(dir string) everyOp {
 
 var errWrong = errors.New("wrong")
 
-// TestFirstStartCrashAtEveryCall: whatever ends the first start, the next one completes it, and once a
-// store was opened its identity stays. Both where the directory is absent and where it is there.
+// After any crash of the first start, the next start completes it. Once a store has opened, its identity never changes.
+// The directory may be missing or empty at first.
 func TestFirstStartCrashAtEveryCall(t *testing.T) {
 	for _, dir := range []string{under("node"), benchDir} {
 		t.Run(filepath.Base(dir), func(t *testing.T) {
@@ -150,8 +151,8 @@ func TestGroupsNeedTheirFlushes(t *testing.T) {
 	for name, skew := range map[string]func(*faultfs.FS){
 		"groups":    func(f *faultfs.FS) { f.IgnoreDirSync(groupsName) },
 		"group":     func(f *faultfs.FS) { f.IgnoreDirSync("*.new") },
-		"manifest":  func(f *faultfs.FS) { f.IgnoreSync(manifestName) },
-		"hardstate": func(f *faultfs.FS) { f.IgnoreSync(hardStateName) },
+		"manifest":  func(f *faultfs.FS) { f.IgnoreSync(format.ManifestName) },
+		"hardstate": func(f *faultfs.FS) { f.IgnoreSync(format.HardStateName) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			createRemove().mustFail(t, func(f *faultfs.FS) { skew(f); f.IgnoreSyncFS() })
@@ -219,7 +220,7 @@ func checkGroups(b *bench) error {
 			return fmt.Errorf("group %d: hard state %+v after step %d", g, h, b.acked)
 		}
 	}
-	for _, g := range []segment.GroupID{3, 4} { // nothing stands in the way of making them
+	for _, g := range []segment.GroupID{3, 4} { // leftovers do not prevent creating them
 		if !slices.Contains(groups, g) {
 			if _, err := s.OpenLog(g); err != nil {
 				return err
@@ -264,10 +265,10 @@ func TestForeignDirectory(t *testing.T) {
 		f.Count(faultfs.Changes...)
 		_, err := OpenStore(f, benchDir, Options{Flusher: b.fl})
 		if name == groupsName {
-			if !isCorrupt(err) {
+			if !format.IsCorrupt(err) {
 				t.Fatalf("%s: %v", name, err)
 			}
-			mustSay(t, err, under(diskName), "never made anew")
+			mustSay(t, err, under(format.DiskName), "never recreated")
 		} else {
 			if !errors.Is(err, ErrNotStore) {
 				t.Fatalf("%s: %v", name, err)
@@ -285,16 +286,16 @@ func mustWrite(t *testing.T, b *bench, path, text string) {
 	f, err := b.fs.Create(path)
 	must(t, err)
 	_, err = f.WriteAt([]byte(text), 0)
-	must(t, errors.Join(err, f.Sync(), f.Close(), syncDirs(b.fs, filepath.Dir(path))))
+	must(t, errors.Join(err, f.Sync(), f.Close(), format.SyncDirs(b.fs, filepath.Dir(path))))
 }
 
-// TestUnknownFiles: they are moved aside with their content, reported, and never deleted; what is no
-// file is reported and stays; what an interrupted operation of ours left goes.
+// Unknown files are quarantined with their content and reported, never deleted. Unknown directories are reported and
+// stay. Remains of interrupted operations are removed.
 func TestUnknownFiles(t *testing.T) {
 	b := newDisk(t)
 	s := mustOpenAt(t, b, benchDir)
 	must(t, s.Close())
-	b = nextLife(t, b, kill)
+	b = nextProcess(t, b, kill)
 	mustWrite(t, b, under("notes.txt"), "mine")
 	mustWrite(t, b, under(groupsName, "notes.txt"), "mine too")
 	mustWrite(t, b, under("node.key"), "key")
@@ -313,9 +314,9 @@ func TestUnknownFiles(t *testing.T) {
 	})
 	must(t, err)
 	must(t, s.Close())
-	b = nextLife(t, b, cutNone)
+	b = nextProcess(t, b, cutNone)
 	want := []string{
-		lockName, "backup", "clean", "control", "disk", "groups", "incarnation", "lost+found", "node.key",
+		format.LockName, "backup", "clean", "control", "disk", "groups", "incarnation", "lost+found", "node.key",
 		"quarantine", "spare", "trust.yaml",
 	}
 	if d := cmp.Diff(want, namesIn(t, b.fs, benchDir)); d != "" {
@@ -343,8 +344,7 @@ func TestUnknownFiles(t *testing.T) {
 	}
 }
 
-// TestRemoveLogLeavesDirectories: a directory that somebody made inside a group's keeps nobody from
-// deleting the group, nor the store from opening, and is not touched.
+// A foreign directory inside a group's is not touched, and prevents neither deleting the group nor opening the store.
 func TestRemoveLogLeavesDirectories(t *testing.T) {
 	b := newDisk(t)
 	s := mustOpenAt(t, b, benchDir)
@@ -355,7 +355,7 @@ func TestRemoveLogLeavesDirectories(t *testing.T) {
 	must(t, s.RemoveLog(5))
 	for range 2 {
 		var events []Event
-		b = nextLife(t, b, kill)
+		b = nextProcess(t, b, kill)
 		s = mustOpenAt(t, b, benchDir, &events)
 		if ok, err := s.HasLog(5); err != nil || ok {
 			t.Fatal(ok, err)
@@ -393,7 +393,7 @@ func TestQuarantineLosesNothing(t *testing.T) {
 				return err
 			}
 			_, err = f.WriteAt([]byte(text), 0)
-			return errors.Join(err, f.Sync(), f.Close(), syncDirs(b.fs, under(groupsName, "5")))
+			return errors.Join(err, f.Sync(), f.Close(), format.SyncDirs(b.fs, under(groupsName, "5")))
 		},
 		act: func(b *bench) error {
 			err := quarantine(b.fs, under(groupsName, "5"), "what", "unknown", nil)

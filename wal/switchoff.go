@@ -1,8 +1,37 @@
 package wal
 
-// SwitchOff stops applying a rule of the log until restore is called, so that a test that looks from outside can show
-// that it would notice: nothing but tests calls it, and not while a log is open. It panics on a rule that it does not
-// know.
+// off disables rules of the log, so that tests can show that the crash suite fails without each of them. Each comment
+// states the rule. Only tests write to it.
+var off struct {
+	createDirFlush   bool // flush the directory before the manifest names a new segment
+	createFileFlush  bool // flush a new segment before the manifest names it
+	manifestLast     bool // the manifest names a new segment only after its file is complete
+	recoverDirFlush  bool // after an unclean stop the directory is flushed before it counts
+	recoverFlush     bool // after an unclean stop the tail is flushed before it counts
+	reread           bool // after that flush the tail is dropped from the cache and read again
+	cutNewSegment    bool // after a crash cut the log continues in a new segment
+	cutManifest      bool // a crash cut is recorded in the manifest
+	sealFlush        bool // a segment is flushed before it is sealed
+	trimFlushedVoids bool // a trim waits until every truncation is flushed
+	trimManifest     bool // the manifest says what is dropped before it is unlinked
+	promise          bool // every batch promises what is known to be flushed
+	promiseNotOwn    bool // a batch does not promise unflushed batches before it
+	truncateRecord   bool // a truncation is a record in the log
+	flushedVoid      bool // a flush of a truncated entry does not count
+	advanceEarly     bool // a mark counts only when its flush is confirmed
+	zeroAfterShort   bool // what a failed write left is overwritten with zeros
+	largeFlush       bool // a large body's file is flushed with the batch that names it
+	largeDirFlush    bool // so is the file's directory entry
+	largeVerify      bool // after an unclean stop large bodies of the tail are read in full
+	copyFlush        bool // copies of live bodies are flushed before what they were copied from is dropped
+	copyVerify       bool // a body is verified before it is copied
+	restoreFirst     bool // nothing is dropped between a leader's snapshot and the next Trim
+	passOver         bool // a damaged body does not keep other records from being read
+	termFromLog      bool // the recovered term is at least the last entry's
+}
+
+// SwitchOff disables a rule of the log until restore is called, so that a test in another package can show that it
+// would notice. Only tests call it, and not while a log is open. It panics on an unknown rule.
 func SwitchOff(rule string) (restore func()) {
 	at, ok := map[string]*bool{
 		"truncateRecord": &off.truncateRecord,

@@ -1,0 +1,143 @@
+package wal
+
+import (
+	"sync/atomic"
+
+	"weida/fsync"
+	"weida/segment"
+)
+
+// flushTracker tracks how far the log is written and how far it is confirmed flushed. Only busy may be called outside
+// the owner's goroutine.
+type flushTracker struct {
+	*logEnv
+	waker        fsync.Waker
+	target       *fsync.Target                // nil before the first write
+	sharedTarget atomic.Pointer[fsync.Target] // target, for busy
+
+	end        segment.Position // of the last batch
+	recordsEnd segment.Position // of the last batch that holds records
+	marks      []flushMark      // requested and not confirmed, oldest first
+	lastMark   uint64           // number of the newest mark
+	requested  bool             // a mark covers everything that is written
+	flushed    Mark             // last entry confirmed flushed
+	flushedEnd segment.Position // everything before it is confirmed flushed
+}
+
+// flushMark is a requested flush. Its confirmation covers the log up to pos and the entries up to last.
+type flushMark struct {
+	n    uint64
+	pos  segment.Position
+	last Mark
+}
+
+// SetWaker sets who is woken when a flush ends or the log is poisoned. The owner calls it once, before the first
+// append. An owner's logs share one waker, so that it is woken once per round.
+func (l *Log) SetWaker(w fsync.Waker) {
+	if l.flush.target != nil {
+		panic("bug: wal: SetWaker after the first append")
+	}
+	l.flush.waker = w
+}
+
+// Written returns the last entry that is written with its bodies. It equals Last, because Append returns only after the
+// write.
+func (l *Log) Written() Mark { return l.entries.last }
+
+// Flushed returns the last entry that is confirmed flushed with all its bodies. It never returns a truncated entry. It
+// moves forward in Advance.
+func (l *Log) Flushed() Mark { return l.flush.flushed }
+
+// End returns the position after the last batch.
+func (l *Log) End() segment.Position { return l.flush.end }
+
+// FlushedEnd returns the position up to which batches are confirmed flushed. It shows when an Append without entries is
+// durable. It moves in Advance and, unlike Flushed, never moves back.
+func (l *Log) FlushedEnd() segment.Position { return l.flush.flushedEnd }
+
+// FlushEnded reports whether Advance has a completed or failed flush to apply.
+func (l *Log) FlushEnded() bool {
+	t, marks := l.flush.target, l.flush.marks
+	return t != nil && (len(marks) > 0 && marks[0].n <= t.Flushed() || t.Err() != nil) || l.failure() != nil
+}
+
+// dirty adds s to the next flush.
+func (ft *flushTracker) dirty(s fsync.Syncer) {
+	if ft.target == nil {
+		ft.target = ft.fl.NewTarget(ft.dir, ft.waker)
+		ft.sharedTarget.Store(ft.target)
+	}
+	ft.target.Dirty(s)
+	ft.requested = false
+}
+
+// wrote records a written batch that ends at end.
+func (ft *flushTracker) wrote(end segment.Position, hasRecords bool) {
+	ft.end = end
+	if hasRecords {
+		ft.recordsEnd = end
+	}
+}
+
+// request asks for a flush of everything that is written. last is the last entry of the log.
+func (ft *flushTracker) request(last Mark) {
+	if ft.requested || ft.target == nil || ft.failure() != nil {
+		return
+	}
+	ft.requested = true
+	ft.lastMark++
+	ft.marks = append(ft.marks, flushMark{n: ft.lastMark, pos: ft.end, last: last})
+	ft.target.Request(ft.lastMark)
+}
+
+// advance applies the confirmed marks, and poisons the log if a flush failed.
+func (ft *flushTracker) advance() {
+	if ft.target == nil {
+		return
+	}
+	done := ft.target.Flushed()
+	if off.advanceEarly {
+		done = ft.lastMark
+	}
+	for ; len(ft.marks) > 0 && ft.marks[0].n <= done; ft.marks = ft.marks[1:] {
+		m := ft.marks[0]
+		if ft.flushedEnd.Less(m.pos) {
+			ft.flushedEnd = m.pos
+		}
+		if m.last.Index > ft.flushed.Index || off.flushedVoid {
+			ft.flushed = m.last
+		}
+	}
+	if err := ft.target.Err(); err != nil {
+		ft.poison(err)
+	}
+}
+
+// truncate keeps past and pending flushes from confirming any entry after m.
+func (ft *flushTracker) truncate(m Mark) {
+	if off.flushedVoid {
+		return
+	}
+	if ft.flushed.Index > m.Index {
+		ft.flushed = m
+	}
+	for i := range ft.marks {
+		if ft.marks[i].last.Index > m.Index {
+			ft.marks[i].last = m
+		}
+	}
+}
+
+// restart makes m, which a flushed snapshot covers, the last flushed entry.
+func (ft *flushTracker) restart(m Mark) {
+	ft.flushed = m
+	for i := range ft.marks {
+		ft.marks[i].last = m
+	}
+}
+
+// busy reports whether a flush of s is due or running, in which case s must stay open.
+func (ft *flushTracker) busy(s fsync.Syncer) bool {
+	t := ft.sharedTarget.Load()
+	return t != nil && t.Err() == nil && t.Busy(s)
+}

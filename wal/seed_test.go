@@ -1,5 +1,0 @@
-package wal
-
-import "weida/internal/testseed"
-
-func init() { testseed.FixRapid() }
