@@ -218,7 +218,7 @@ func (o *groupBase) noteDamage(h *hurt, now int64) {
 		o.log.MarkDamaged(h.Ref)
 	}
 	if h.Kind == wal.DamagedSmall {
-		o.log.MendSmall()
+		o.log.RepairMetadata()
 	}
 }
 
@@ -291,7 +291,7 @@ func (o *groupBase) mendOne(m *mend) (done bool) {
 		}
 		return m.covered || m.Index < o.snap.done
 	case wal.DamagedSmall:
-		return !o.log.MendingSmall()
+		return !o.log.RepairingMetadata()
 	}
 	panic("bug: raftstore: damage of an unknown kind")
 }
