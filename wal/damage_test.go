@@ -313,7 +313,7 @@ func TestDamageOfParkedLog(t *testing.T) {
 	l := mustProcess(t, mem, processOptions{})
 	must(t, l.appendRange(1, 4, 1))
 	end := l.log.flush.end.Pos
-	w := &world{process: l, born: map[Mark]int{{1, 3}: 0}, states: []modelState{{entries: []*modelEntry{
+	w := &world{process: l, born: map[Mark]int{{Term: 1, Index: 3}: 0}, states: []modelState{{entries: []*modelEntry{
 		{mark: Mark{Term: 1, Index: 1}}, {mark: Mark{Term: 1, Index: 2}}, {mark: Mark{Term: 1, Index: 3}},
 	}}}}
 	must(t, w.park())

@@ -236,7 +236,7 @@ func TestParkedLogKnowsWhatIsCommitted(t *testing.T) {
 
 // A snapshot that contradicts the log takes its place.
 func TestSnapshotReplacesLog(t *testing.T) {
-	for _, mark := range []Mark{{5, 50}, {3, 15}} {
+	for _, mark := range []Mark{{Term: 5, Index: 50}, {Term: 3, Index: 15}} {
 		fs := memfs.New()
 		o := processOptions{}
 		l := mustProcess(t, fs, o)
