@@ -2,10 +2,10 @@ package queue
 
 import "math/bits"
 
-// blockMax is how many offsets a run with cells spans at most: the bits of a word.
+// blockMax is the most offsets that a run with cells can span: one per bit of a word.
 const blockMax = 64
 
-// The columns of a row in cells, each the difference from what the run's base says.
+// The columns of a row in cells. Each holds a difference from the run's base.
 const (
 	refColumn = iota
 	lengthColumn
@@ -14,12 +14,12 @@ const (
 	columns
 )
 
-// cells are the rows of a run whose messages are not all alike or not all present. A column that is the same for all
-// rows takes no space, the others as many bytes as their largest difference needs.
+// cells store a run whose messages differ or have gaps, one row per message. A column that is equal in all rows takes
+// no space. The others take as many bytes as their largest difference needs.
 type cells struct {
-	gen   uint64 // of the tree of runs: whether a view may see it
+	gen   uint64 // the tree's generation when it was copied; a view may share an older one
 	kept  uint64 // bit i: there is a row for offset i of the run
-	live  uint64 // bit i: it is present; a part of kept
+	live  uint64 // bit i: that message is present; a subset of kept
 	width [columns]uint8
 	data  []byte // rows in order; bytes that a view can see are never changed
 }
@@ -32,7 +32,7 @@ func (c *cells) row() int {
 	return n
 }
 
-// differences are what the row of a message at place i of the run has in its columns.
+// differences returns the columns of message m at index i of the run.
 func (r *run) differences(i uint64, m *message) (d [columns]uint64) {
 	d[refColumn] = m.ref.Seq - i - r.base.ref.Seq
 	d[lengthColumn] = m.length - r.base.length
@@ -43,7 +43,7 @@ func (r *run) differences(i uint64, m *message) (d [columns]uint64) {
 	return d
 }
 
-// at returns the message at place i, which has to be present.
+// at returns the message at index i, which must be present.
 func (r *run) at(i uint64) message {
 	m := r.base
 	m.ref.Seq += i
@@ -71,11 +71,11 @@ func (r *run) at(i uint64) message {
 	return m
 }
 
-// grow adds a message at place i, which is at or behind the run's end and below blockMax.
+// grow adds a message at index i, which is at or after the run's end and below blockMax.
 func (r *run) grow(gen, i uint64, m message) {
 	d := r.differences(i, &m)
 	if r.cells == nil {
-		// A run of one kind has cells of width nothing.
+		// A uniform run needs no row data.
 		live := uint64(1)<<r.count - 1<<r.gone
 		r.cells = &cells{gen: gen, kept: live, live: live}
 		r.gone = 0
@@ -98,7 +98,8 @@ func (r *run) grow(gen, i uint64, m message) {
 	r.count = i + 1
 }
 
-// ownCells returns the cells for a change. A copy shares the rows: they are only ever added to.
+// ownCells returns cells that may be modified, copying them if a view shares them. The copy shares the row data, which
+// is append-only.
 func (r *run) ownCells(gen uint64) *cells {
 	if r.cells.gen != gen {
 		c := *r.cells
@@ -108,7 +109,7 @@ func (r *run) ownCells(gen uint64) *cells {
 	return r.cells
 }
 
-// widen lays all present rows out anew together with one more.
+// widen repacks the present rows together with a new one.
 func (r *run) widen(gen, i uint64, m message) {
 	var rows [blockMax]message
 	n := r.rows(&rows)
@@ -116,7 +117,7 @@ func (r *run) widen(gen, i uint64, m message) {
 	r.pack(gen, rows[:n+1], r.cells.live|1<<i)
 }
 
-// drop takes out place i. When half of the rows are gone, the others are laid out anew.
+// drop removes index i. When half of the rows are gone, it repacks the others.
 func (r *run) drop(gen, i uint64) {
 	c := r.ownCells(gen)
 	c.live &^= 1 << i
@@ -137,9 +138,9 @@ func (r *run) rows(rows *[blockMax]message) int {
 	return n
 }
 
-// pack gives the run these messages, of which the places are the bits of live.
+// pack sets the run's rows. The bits of live are their indexes.
 func (r *run) pack(gen uint64, rows []message, live uint64) {
-	// The lowest of each column becomes the base. Signed: a number less its place may be below zero.
+	// The minimum of each column becomes the base. It is signed, because a value minus its index may be negative.
 	var low [columns]int64
 	named := false
 	for k, left := 0, live; left != 0; k, left = k+1, left&(left-1) {
@@ -187,7 +188,7 @@ func (r *run) pack(gen uint64, rows []message, live uint64) {
 	r.cells = c
 }
 
-// seal gives back what the rows of a run that will not grow have too much.
+// seal frees the spare capacity of a run that will not grow.
 func (r *run) seal(gen uint64) {
 	if c := r.cells; c != nil && cap(c.data)-len(c.data) > len(c.data)/16 {
 		c = r.ownCells(gen) // a view may be reading these

@@ -1,15 +1,12 @@
 package queue
 
-import (
-	"encoding/binary"
-	"fmt"
-)
+import "fmt"
 
-// Kind tells commands apart on disk. Numbers are never reused.
+// Kind identifies a command in the log. Numbers are never reused.
 type Kind uint8
 
-// The commands. Publish, PublishFrom and PublishClaimed carry a body, the others none. Limit is Grant by whoever asks,
-// and DetachAll spares nobody; they are no longer written. Claim and PublishClaimed need cluster version 2.
+// The commands. Only Publish, PublishFrom and PublishClaimed carry a body. Limit (a Grant without the session check)
+// and DetachAll are still read but no longer written. Claim and PublishClaimed need cluster version 2.
 const (
 	Publish Kind = iota + 1
 	Attach
@@ -32,7 +29,7 @@ const (
 // Verb is how a delivery is settled.
 type Verb uint8
 
-// The verbs: accept and reject take the message out, release puts it back in its place.
+// Accept and Reject remove the message. Release requeues it at its original offset.
 const (
 	Accept Verb = iota + 1
 	Release
@@ -46,12 +43,12 @@ const (
 	ProducerMax = textMax
 )
 
-// Command is one change of a queue, as it stands in the log.
+// Command is one entry of a queue's log.
 type Command struct {
 	Kind         Kind
 	Subscription string
-	// Session is, of Attach, Detach and Grant, who holds the subscription; of Settle, Register, Claim, Retire and Purge,
-	// who asks; of DetachBelow, the lowest one that is spared.
+	// Session is the subscription's holder for Attach, Detach and Grant, and the requester for Settle, Register, Claim,
+	// Retire and Purge. For DetachBelow it is the lowest session that stays attached.
 	Session uint64
 	Limit   uint64 // of Attach, Grant, Limit: absolute number of deliveries allowed
 	Offset  uint64 // of Settle, with Attempt and Term
@@ -60,7 +57,7 @@ type Command struct {
 	Verb    Verb
 
 	Producer string   // of Register, Claim, Retire: 1 to ProducerMax bytes
-	Identity [32]byte // of Register, Claim, Retire: whose producer it is
+	Identity [32]byte // of Register, Claim, Retire: the identity that owns the producer id
 	Slot     uint64   // of PublishFrom, from Registered
 	Seq      uint64   // of PublishFrom: 1 is the lowest
 	Low      uint64   // of PublishFrom: the producer's lowest sequence without an answer; never falls
@@ -71,7 +68,7 @@ type Command struct {
 
 	MaxMessages uint64 // of Configure: 0 means no limit
 	MaxBytes    uint64 // of Configure, in bytes, MessageCost per message included: 0 means no limit
-	Closed      bool   // of Configure: no message is taken any more
+	Closed      bool   // of Configure: refuse all new messages
 
 	Body   Ref    // of Publish, PublishFrom, from the commit record
 	Length int64  // of the body in bytes, from the commit record
@@ -80,7 +77,8 @@ type Command struct {
 	Digest [16]byte // of the body, from the commit record; zero if unknown
 }
 
-// Append encodes the command behind dst; Body, Length, Large and Digest are not part of it, the log has them.
+// Append appends the encoded command to dst. Body, Length, Large and Digest are not encoded; the log's commit record
+// has them.
 func (c *Command) Append(dst []byte) []byte {
 	dst = append(dst, byte(c.Kind))
 	switch c.Kind {
@@ -120,14 +118,7 @@ func (c *Command) Append(dst []byte) []byte {
 	return dst
 }
 
-func appendNumbers(dst []byte, list ...uint64) []byte {
-	for _, v := range list {
-		dst = binary.AppendUvarint(dst, v)
-	}
-	return dst
-}
-
-// Decode reads a command. Nothing of b is kept.
+// Decode reads a command. It does not retain b.
 func Decode(b []byte) (Command, error) {
 	d := decoder{b: b}
 	c := Command{Kind: Kind(d.byte())}

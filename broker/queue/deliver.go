@@ -7,33 +7,32 @@ const (
 	UnsettledMax = 1 << 16
 	// SubscriptionsMax bounds the subscriptions of a queue, attached or not.
 	SubscriptionsMax = 1024
-	// AssignMax bounds the assignments of one command: credit for many messages must not hold up other queues. The
-	// rest follows with the next commands; Behind says that one is needed.
+	// AssignMax limits the assignments of one command, so that a large credit does not delay other queues. Later commands
+	// assign the rest; CanAssign reports that one is needed.
 	AssignMax = 256
 )
 
-// subscription is who takes messages.
+// subscription is a consumer's position in the queue: its credit and its open deliveries.
 type subscription struct {
 	id        string
-	session   uint64       // 0: nobody is attached
-	limit     uint64       // deliveries allowed, ever
+	session   uint64       // 0 if detached
+	limit     uint64       // total deliveries allowed
 	delivered uint64       // deliveries made, redeliveries included
 	open      tree[uint64] // deliveries without a settle: attempt by offset
 }
 
-// takes says whether the subscription may get a message.
-func (s *subscription) takes() bool {
+// hasCredit reports whether the subscription may be assigned a message.
+func (s *subscription) hasCredit() bool {
 	return s.session != 0 && s.delivered < s.limit && s.open.len < UnsettledMax
 }
 
 func (s *State) sub(id string) *subscription { return s.byID[id] }
 
-// attach makes or resumes a subscription; whoever held it loses it, and its unsettled messages go
-// back to their places.
+// attach creates or resumes a subscription. Its previous holder loses it, and its unsettled messages are requeued.
 func (s *State) attach(c Command, out []Effect) []Effect {
 	sub := s.sub(c.Subscription)
 	if sub == nil && len(s.subs) >= SubscriptionsMax {
-		return append(out, Effect{Kind: Crowded, Session: c.Session})
+		return append(out, Effect{Kind: SubscriptionsFull, Session: c.Session})
 	}
 	if sub == nil {
 		sub = &subscription{id: c.Subscription}
@@ -56,7 +55,8 @@ func (s *State) subscribe(sub *subscription) {
 	s.byID[sub.id] = sub
 }
 
-// detach leaves a subscription to nobody; what it had goes back. The fewer are put to the more.
+// detach requeues a subscription's open deliveries and leaves it without a session. It merges the smaller tree into the
+// larger.
 func (s *State) detach(sub *subscription) {
 	sub.session = 0
 	s.counts.Unsettled -= uint64(sub.open.len)
@@ -85,7 +85,7 @@ func (s *State) unsubscribe(id string, out []Effect) []Effect {
 	return out
 }
 
-// settle takes effect only on the very delivery that is open: an old settle never hits another message.
+// settle takes effect only if it names the open delivery exactly, so a stale settle cannot hit another message.
 func (s *State) settle(c Command, out []Effect) []Effect {
 	e := Effect{Kind: Stale, Session: c.Session, Offset: c.Offset, Attempt: c.Attempt}
 	sub := s.sub(c.Subscription)
@@ -122,7 +122,7 @@ func (s *State) settle(c Command, out []Effect) []Effect {
 	return append(out, freed(m.ref))
 }
 
-// assign hands out messages, lowest offset first, in turn to those with credit, up to AssignMax.
+// assign assigns up to AssignMax messages, lowest offset first, round-robin among the subscriptions with credit.
 func (s *State) assign(out []Effect) []Effect {
 	for n := 0; n < AssignMax && !s.idle && s.present.count > s.counts.Unsettled; n++ {
 		i, ok := s.taker()
@@ -144,9 +144,9 @@ func (s *State) assign(out []Effect) []Effect {
 	return out
 }
 
-// Behind says that a message waits which a subscription takes: any command but those of producers goes on assigning,
-// also one that names nothing, as Continue does.
-func (s *State) Behind() bool {
+// CanAssign reports whether a message is ready and a subscription has credit for it. Propose Continue then, to assign
+// it.
+func (s *State) CanAssign() bool {
 	if s.idle || s.present.count == s.counts.Unsettled {
 		return false
 	}
@@ -154,22 +154,23 @@ func (s *State) Behind() bool {
 	return takes
 }
 
-// Continue is the command that does nothing but assign: credit for nobody.
+// Continue returns a command that only triggers assignment: a Grant to no subscription.
 func Continue() Command { return Command{Kind: Grant} }
 
-// Continues says whether c is what Continue gives.
+// Continues reports whether c is a Continue command.
 func (c *Command) Continues() bool { return c.Kind == Grant && c.Subscription == "" && c.Session == 0 }
 
 func (s *State) taker() (int, bool) {
 	for k := range s.subs {
-		if i := (s.turn + k) % len(s.subs); s.subs[i].takes() {
+		if i := (s.turn + k) % len(s.subs); s.subs[i].hasCredit() {
 			return i, true
 		}
 	}
 	return 0, false
 }
 
-// take returns the lowest message that nobody has; there is one. A returned one is always below the cursor.
+// take removes and returns the ready message with the lowest offset, which must exist. Returned messages come first,
+// because they are below the cursor.
 func (s *State) take() (offset, attempt uint64, m message) {
 	offset, attempt, ok := s.returned.first()
 	if ok {

@@ -108,19 +108,19 @@ func TestAssignmentsOfOneCommand(t *testing.T) {
 		q.body.Seq++
 		q.s.Apply(Command{Kind: Publish, Body: q.body}, nil)
 	}
-	if q.s.Behind() {
+	if q.s.CanAssign() {
 		t.Error("nobody takes anything, and the state is behind")
 	}
 	out := q.s.Apply(Command{Kind: Attach, Subscription: "a", Session: 1, Limit: messages - 2}, nil)
 	if len(out) != 1+AssignMax {
 		t.Fatalf("%d effects of one command", len(out))
 	}
-	if !q.s.Behind() {
+	if !q.s.CanAssign() {
 		t.Fatal("the state does not say that it is behind")
 	}
 	q.do(Command{Kind: Configure}) // which assigns nothing, and takes the state through a snapshot
 	next := uint64(AssignMax)
-	for rounds := 0; q.s.Behind(); rounds++ {
+	for rounds := 0; q.s.CanAssign(); rounds++ {
 		if rounds == 5 {
 			t.Fatal("it does not come to an end")
 		}
@@ -144,7 +144,7 @@ func TestUnsettledIsBounded(t *testing.T) {
 		q.s.Apply(Command{Kind: Publish, Body: q.body}, nil)
 	}
 	q.attach("a", 1, 1<<40)
-	for q.s.Behind() {
+	for q.s.CanAssign() {
 		q.s.Apply(Continue(), nil)
 	}
 	if c := q.s.Counts(); c.Unsettled != UnsettledMax || c.Ready != 2 {
@@ -193,7 +193,7 @@ func TestSubscriptionsAreBounded(t *testing.T) {
 			t.Fatalf("subscription %d: effect %d", i, kind)
 		}
 	}
-	if kind := attach(SubscriptionsMax); kind != Crowded {
+	if kind := attach(SubscriptionsMax); kind != SubscriptionsFull {
 		t.Errorf("one too many: effect %d", kind)
 	}
 	if kind := attach(0); kind != Attached {

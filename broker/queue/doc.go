@@ -1,52 +1,45 @@
-// Package queue decides which message goes to whom, when it is settled, and what a retry is told.
+// Package queue owns the state machine of one queue: its messages, subscriptions and producers. It decides which
+// message is delivered to which subscription, when it is settled, and how a repeated publish is answered.
 //
-// # What it is for
+// A State is driven only by the queue's log. The same commands in the same order give the same state, effects and
+// snapshot on every replica. One effect may differ: a replica restored from a snapshot lacks the digests of what
+// PublishFrom stored, and reports Duplicate where another reports SeqConflict.
 //
-// A State is the deterministic state machine of one queue. It is driven by the queue's log alone: the
-// same commands in the same order give the same state, the same effects and the same snapshot on every replica.
-// One effect may differ: a replica restored from a snapshot lacks the digests of what PublishFrom stored, and reports
-// Duplicate where another reports SeqConflict.
+// # Guarantees
 //
-// # What it promises
-//
-//   - Offsets are dense and follow the order of commit. One queue, one order.
-//   - A message is assigned to one subscription at a time, lowest offset first, and never beyond the
-//     subscription's credit, which is an absolute limit: it starts at 0 and the highest one named stands. One
-//     command assigns AssignMax at most; Behind asks for another.
-//   - What was settled by accept or reject is never assigned again; what was not is, with the next attempt.
-//   - A settle names offset, attempt and term; one that is not the open delivery changes nothing.
-//   - A message that was published is discarded by nobody but who settles it or purges the queue; beyond a limit, new
-//     ones are refused.
-//   - A producer's sequence stands for one message: as long as it is at or above the producer's low, a repetition is
-//     answered with the offset and term of the first one. What was refused is no outcome and can come again. There is
-//     no window of time. A repetition with another digest is refused.
+//   - Offsets have no gaps and follow the commit order.
+//   - A message is assigned to one subscription at a time, lowest offset first, and never beyond its credit. Credit is
+//     an absolute limit on deliveries: it starts at 0 and only rises. One command assigns at most AssignMax messages;
+//     CanAssign reports that another is needed.
+//   - An accepted or rejected message is never assigned again. Any other is assigned again, with the next attempt.
+//   - A settle names an offset, an attempt and a term. It changes nothing unless they match the open delivery.
+//   - Only a settle or a purge removes a message. At a limit, new messages are refused.
+//   - A producer's sequence identifies one message. While it is at or above the producer's low, a repeated publish
+//     gets the offset and term of the first, however late it comes. A repeat with another digest is refused. A refused
+//     sequence is not remembered and can be used again.
 //   - A claimed producer id has one holder. A Claim by another instance raises the epoch, and publishes of earlier
 //     epochs are refused.
-//   - In = ready + unsettled + out by reason, always (Counts).
+//   - Counts always balance: In = Ready + Unsettled + Accepted + Rejected + Purged.
 //
 // # Memory
 //
-// A ready message costs at most 16 bytes of heap, and next to none where messages are alike: they stand in runs in
-// which offset, ref and sequence rise together; a run of up to 64 has a column for what differs, as wide as the
-// differences. A large message is a run alone, about 150 bytes. A message under delivery, or one that came back, costs
-// some 30 bytes more. A producer costs about 260 bytes, 8 for each sequence that it has not left behind, and 32 for
-// each stretch of those. It has at most SequencesMax such sequences.
+// Messages are stored in runs in which offset, ref and sequence rise together. A uniform run costs almost nothing per
+// message. Otherwise a run holds up to 64 messages, with a column for each field that differs, and a ready message
+// costs at most 16 bytes. A large message is a run of its own, about 150 bytes. An unsettled or returned message costs
+// about 30 bytes more. A producer costs about 260 bytes, plus 8 for each remembered sequence (at most SequencesMax)
+// and 32 for each consecutive range of them.
 //
-// # Who may call what
+// # Use
 //
-// One goroutine at a time has the State; no method blocks. A View may be read by any goroutine while the State goes on.
-// Effects alias nothing of the state, but Effect.Large and Message.Large, which are never changed.
+// The zero State is an empty queue. It is not safe for concurrent use, and no method blocks. Any goroutine may read a
+// View while Apply continues. View.Pieces writes a snapshot and a Restorer reads it back, both incrementally. Effects
+// do not alias the state, except for Effect.Large and Message.Large, which are immutable.
 //
-// # Lifecycle
+// # Errors
 //
-// The zero State is an empty queue. Its snapshot is View.Pieces, which may be written while Apply goes on; a Restorer
-// takes it back in pieces. Snapshots carry a version, the first byte; commands their kind.
+// If a command cannot be decoded, the caller must stop applying the log, because this build does not understand it. A
+// snapshot that no log can produce is refused with the rule that it breaks. A panic that starts with "bug:" means
+// that the caller or this package broke an invariant.
 //
-// # On failure
-//
-// A command that cannot be decoded is an error and changes nothing; the log then holds what this build does not
-// understand, and the caller has to stop applying it. A snapshot that no history leads to is refused with the rule that
-// it breaks. A panic that starts with "bug:" means that the caller broke a rule of the log, or this package its own.
-//
-// Dead-lettering, time to live, delays and priorities are not here yet.
+// There is no dead-lettering, time to live, delay or priority.
 package queue

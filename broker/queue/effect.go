@@ -5,22 +5,22 @@ type EffectKind uint8
 
 // The effects, with the fields they set.
 const (
-	Published       EffectKind = iota + 1 // Offset, Term
-	Attached                              // Session, Delivered, Limit
-	Superseded                            // Session lost its subscription to another
-	Assigned                              // Session is to deliver: Offset, Attempt, Ref, Large, Length, Producer, Seq
-	Settled                               // Session's settle of Offset, Attempt took effect
-	Stale                                 // … changed nothing
-	Freed                                 // Count bodies from Ref on, in rising Seq, are of no more use
-	Crowded                               // Session's subscription was not made: there are SubscriptionsMax
-	Duplicate                             // it stands at Offset since Term; its second body is freed
-	Refused                               // a publish or Claim changed nothing: Reason, Low; a body is freed
-	Registered                            // Session's producer has Slot; Next, Low, Epoch
-	Owned                                 // Session's producer id belongs to another identity; nothing changed
-	ProducersFull                         // Session's producer was not registered: there are ProducersMax
-	RetiredProducer                       // Session's producer is retired; Slot is 0 if it was unknown
-	Purged                                // Session's purge: Count are out, Left are under delivery and stay
-	Ended                                 // Session's subscription is no more
+	Published         EffectKind = iota + 1 // Offset, Term
+	Attached                                // Session, Delivered, Limit
+	Superseded                              // Session lost its subscription to another
+	Assigned                                // Session is to deliver: Offset, Attempt, Ref, Large, Length, Producer, Seq
+	Settled                                 // Session's settle of Offset, Attempt took effect
+	Stale                                   // Session's settle of Offset, Attempt changed nothing
+	Freed                                   // Count bodies, from Ref on in rising Seq, are no longer needed
+	SubscriptionsFull                       // Session's subscription was not created: there are SubscriptionsMax
+	Duplicate                               // the message is already stored at Offset, Term; the new body is freed
+	Refused                                 // a publish or Claim changed nothing: Reason, Low; a body is freed
+	Registered                              // Session's producer has Slot; Next, Low, Epoch
+	Owned                                   // Session's producer id belongs to another identity; nothing changed
+	ProducersFull                           // Session's producer was not registered: there are ProducersMax
+	RetiredProducer                         // Session's producer is retired; Slot is 0 if it was unknown
+	Purged                                  // Session's purge removed Count messages; Left unsettled ones stay
+	Ended                                   // Session's subscription was deleted
 )
 
 // Reason says why a publish or a Claim was refused.
@@ -30,19 +30,19 @@ type Reason uint8
 const (
 	Full            Reason = iota + 1 // the queue's limit of messages or bytes is reached
 	Closed                            // the queue takes no messages any more
-	UnknownProducer                   // the slot is not, or no more, registered
+	UnknownProducer                   // the slot is not registered, or is retired
 	SeqRetired                        // the sequence is lower than the lowest unresolved one that the producer named
-	SeqTooFar                         // the sequence is SequencesMax or more above it
+	SeqTooFar                         // the sequence is SequencesMax or more above the producer's low
 	Fenced                            // another instance has claimed the producer id
-	SeqConflict                       // the sequence stands for a message with another digest
+	SeqConflict                       // the sequence already stored a message with another digest
 )
 
-// Effect is one consequence of a command, in the order it happened. The first one of a publish tells its
-// result: Published, Duplicate or Refused.
+// Effect is one consequence of a command. Effects are returned in order. The first effect of a publish is its result:
+// Published, Duplicate or Refused.
 type Effect struct {
 	Kind      EffectKind
 	Reason    Reason
-	Session   uint64 // who is told; 0: nobody
+	Session   uint64 // the session to notify, or 0
 	Offset    uint64
 	Attempt   uint64 // 1 is the first
 	Term      uint64 // of the message's entry
@@ -61,13 +61,13 @@ type Effect struct {
 	Limit     uint64 // deliveries allowed
 }
 
-// MessageCost is what a message counts against the limit of bytes beside its body.
+// MessageCost is the overhead that each message adds to its body's size for the byte limit.
 const MessageCost = 256
 
 // Counts says where every message is or went: In = Ready + Unsettled + Accepted + Rejected + Purged.
 type Counts struct {
 	In, Ready, Unsettled       uint64
-	Accepted, Rejected, Purged uint64 // out, by reason
-	Released                   uint64 // settles by release; the messages are still in, or went out later
-	Bytes                      uint64 // of those in: their bodies, and MessageCost for each
+	Accepted, Rejected, Purged uint64 // removed, by reason
+	Released                   uint64 // settles by release, which remove nothing
+	Bytes                      uint64 // of the present messages: their bodies, plus MessageCost for each
 }

@@ -23,7 +23,7 @@ type message struct {
 	large  *Large
 }
 
-// shift is the message n places behind m in a run of one kind.
+// shift returns the message n positions after m in a uniform run.
 func (m message) shift(n uint64) message {
 	m.ref.Seq += n
 	if m.slot != 0 {
@@ -32,21 +32,21 @@ func (m message) shift(n uint64) message {
 	return m
 }
 
-// joins says whether next may follow the n messages of one kind that start with m.
+// joins reports whether next extends the uniform run of n messages that starts with m.
 func (m message) joins(n uint64, next message) bool {
 	return m.large == nil && m.shift(n) == next
 }
 
-// run is a stretch of messages at offsets [key, key+count), key being its key in the tree. Without cells they are of
-// one kind: length and producer are the same, ref and sequence rise with the offset. A large message is a run alone.
+// run holds the messages at offsets [key, key+count), where key is its key in the tree. A run without cells is uniform:
+// length and producer are equal, and ref and sequence rise with the offset. A large message is a run of its own.
 type run struct {
 	count uint64
-	gone  uint64 // how many at the front are out; 0 with cells
+	gone  uint64 // messages removed from the front; 0 with cells
 	base  message
-	cells *cells // of a run of at most blockMax places
+	cells *cells // nil if uniform; otherwise count is at most blockMax
 }
 
-// has says whether place i is present.
+// has reports whether index i is present.
 func (r *run) has(i uint64) bool {
 	if r.cells != nil {
 		return i < r.count && r.cells.live&(1<<i) != 0
@@ -54,7 +54,7 @@ func (r *run) has(i uint64) bool {
 	return i >= r.gone && i < r.count
 }
 
-// next returns the first present place at or behind i.
+// next returns the first present index at or after i.
 func (r *run) next(i uint64) (uint64, bool) {
 	if r.cells == nil {
 		i = max(i, r.gone)
@@ -67,8 +67,8 @@ func (r *run) next(i uint64) (uint64, bool) {
 	return uint64(bits.TrailingZeros64(live)), live != 0
 }
 
-// messages is the set of present messages, in order of offset. Adding at the end, finding and taking out anywhere cost
-// the logarithm of the number of runs.
+// messages is the set of present messages, ordered by offset. Appending, lookup and removal are logarithmic in the
+// number of runs.
 type messages struct {
 	runs  tree[run]
 	count uint64
@@ -81,7 +81,7 @@ func (s *messages) freeze() messages {
 	return c
 }
 
-// add puts a message behind all others.
+// add appends a message.
 func (s *messages) add(offset uint64, m message) {
 	s.count++
 	s.bytes += m.length + MessageCost
@@ -102,7 +102,7 @@ func (s *messages) add(offset uint64, m message) {
 	s.runs.put(offset, run{count: 1, base: m})
 }
 
-// checkOrder holds what the log promises: terms never fall, and within a term refs of bodies in the log rise.
+// checkOrder asserts the log's guarantee: terms never decrease, and within a term the refs of inline bodies increase.
 func (s *messages) checkOrder(last *run, m message) {
 	before := last.base.ref
 	if last.base.large == nil {
@@ -118,7 +118,7 @@ func (s *messages) checkOrder(last *run, m message) {
 	}
 }
 
-// addRun puts n messages of one kind behind all others, whatever n is.
+// addRun appends a uniform run of n messages.
 func (s *messages) addRun(offset, n uint64, m message) {
 	if n <= blockMax {
 		for i := range n {
@@ -186,8 +186,8 @@ func (s *messages) remove(offset uint64) message {
 	return m
 }
 
-// split takes place i out of a run of one kind that goes on at both sides: the offsets around it become a run with
-// cells, so that a queue of which every second message is settled does not become a run per message.
+// split removes index i from the middle of a uniform run. The block around it becomes a run with cells, so that
+// settling every second message does not create a run per message.
 func (s *messages) split(key, i uint64) {
 	r := s.runs.edit(key)
 	whole := *r
@@ -209,8 +209,8 @@ func (s *messages) split(key, i uint64) {
 	}
 }
 
-// stretches yields the present messages at or above offset, neighbours of one kind together: n messages that start
-// with m at offset. The same messages give the same stretches, whatever runs they are in.
+// stretches yields the present messages at or above offset as maximal uniform stretches: n messages that start with m.
+// The result does not depend on how the messages are divided into runs.
 func (s *messages) stretches(offset uint64, yield func(offset, n uint64, m message) bool) {
 	var first, count uint64
 	var head message
@@ -227,11 +227,11 @@ func (s *messages) stretches(offset uint64, yield func(offset, n uint64, m messa
 		first, count, head = o, n, m
 		return true
 	}
+	start := offset
 	if key, _, ok := s.runs.floor(offset); ok {
-		s.runs.from(key, func(key uint64, r *run) bool { return r.stretches(key, offset, push) })
-	} else {
-		s.runs.from(offset, func(key uint64, r *run) bool { return r.stretches(key, offset, push) })
+		start = key
 	}
+	s.runs.from(start, func(key uint64, r *run) bool { return r.stretches(key, offset, push) })
 	if count > 0 && !stopped {
 		yield(first, count, head)
 	}

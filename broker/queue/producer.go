@@ -1,27 +1,28 @@
 package queue
 
 import (
+	"encoding/binary"
 	"slices"
 	"sort"
 )
 
 const (
-	// ProducersMax bounds the registered producers of a queue. As many retired ones again are remembered by name
-	// while messages of theirs are in the queue.
+	// ProducersMax limits the registered producers of a queue. Up to as many retired producers are remembered while their
+	// messages are in the queue.
 	ProducersMax = 10_000
-	// SequencesMax bounds how far a producer may be ahead of its lowest sequence without an answer. It is how many
-	// messages a producer may have in flight: what it can still ask about is remembered, and no more.
+	// SequencesMax limits how far a producer may be ahead of its lowest unanswered sequence, and so the messages that it
+	// may have in flight. The queue remembers the outcomes of only these sequences.
 	SequencesMax = 1024
-	// seqMax bounds a sequence: one above it is too far, whatever the producer's lowest is.
+	// seqMax is the highest valid sequence, whatever the producer's low is.
 	seqMax = 1 << 62
 )
 
-// producer is one producer id of one registration.
+// producer is one registration of a producer id.
 type producer struct {
-	gen      uint64 // of the tree of producers: whether a view may see it
+	gen      uint64 // the tree's generation when it was copied; a view may share an older one
 	id       string
 	identity [32]byte
-	retired  bool   // remembered only as the name of messages that are present
+	retired  bool   // kept only to name its present messages
 	present  uint64 // messages that are in the queue
 	low      uint64 // at least 1
 	known    []outcomes
@@ -34,18 +35,18 @@ type producer struct {
 	localDigests digests
 }
 
-// outcomes are what became of the sequences [seq, seq+count): messages at [offset, offset+count) of one term.
+// outcomes records that the sequences [seq, seq+count) were stored at the offsets [offset, offset+count) in one term.
 type outcomes struct {
 	seq, count, offset, term uint64
 }
 
-// find returns the place of the outcomes that hold seq, or of the first ones behind it.
+// find returns the index of the outcomes that hold seq, or else of the first ones after it.
 func (p *producer) find(seq uint64) (int, bool) {
 	i := sort.Search(len(p.known), func(i int) bool { return p.known[i].seq+(p.known[i].count-1) >= seq })
 	return i, i < len(p.known) && p.known[i].seq <= seq
 }
 
-// record notes what became of a sequence that was not known.
+// record stores the outcome of a new sequence.
 func (p *producer) record(seq, offset, term uint64) {
 	i, known := p.find(seq)
 	if known {
@@ -57,11 +58,11 @@ func (p *producer) record(seq, offset, term uint64) {
 			return
 		}
 	}
-	// What comes behind was recorded before: its offsets are lower, and it cannot be joined.
+	// Any higher sequences were recorded earlier and have lower offsets, so they cannot be merged with this one.
 	p.known = slices.Insert(p.known, i, outcomes{seq, 1, offset, term})
 }
 
-// forget drops what is lower than the producer's lowest sequence without an answer.
+// forget drops the outcomes below low, the producer's lowest unanswered sequence.
 func (p *producer) forget(low uint64) {
 	if low = min(low, seqMax); low <= p.low {
 		return
@@ -80,7 +81,7 @@ func (p *producer) forget(low uint64) {
 	}
 }
 
-// next is the sequence behind the highest one that is known or forgotten.
+// next returns the sequence after the highest one that is known or forgotten.
 func (p *producer) next() uint64 {
 	if n := len(p.known); n > 0 {
 		last := p.known[n-1]
@@ -89,7 +90,7 @@ func (p *producer) next() uint64 {
 	return p.low
 }
 
-// producer returns the producer in a slot to be changed, nil if there is none.
+// producer returns the producer in a slot for modification, or nil.
 func (s *State) producer(slot uint64) *producer {
 	at := s.producers.edit(slot)
 	if at == nil {
@@ -111,7 +112,7 @@ func (s *State) named(slot uint64) string {
 	}
 	p, ok := s.producers.get(slot)
 	if !ok {
-		panic("bug: queue: a message of a producer that nobody knows")
+		panic("bug: queue: a message of an unknown producer")
 	}
 	return p.id
 }
@@ -163,7 +164,7 @@ func (s *State) retire(c Command, out []Effect) []Effect {
 	return append(out, e)
 }
 
-// leave counts n messages of a producer out. A retired one without messages is forgotten.
+// leave subtracts n from a producer's present messages, and forgets a retired producer that has none left.
 func (s *State) leave(slot, n uint64) {
 	if slot == 0 {
 		return
@@ -173,4 +174,95 @@ func (s *State) leave(slot, n uint64) {
 	if p.retired && p.present == 0 {
 		s.producers.del(slot)
 	}
+}
+
+// digestBytes is how much of a body's digest is kept for a remembered sequence.
+const digestBytes = 8
+
+// digests holds the first digestBytes of the body digests of a producer's sequences. Index 0 is the producer's low, so
+// there are at most SequencesMax. The value 0 means unknown. The last value is never 0.
+type digests []uint64
+
+func shorten(digest [16]byte) uint64 { return binary.BigEndian.Uint64(digest[:digestBytes]) }
+
+func (d *digests) set(i, digest uint64) {
+	if digest == 0 {
+		return
+	}
+	for uint64(len(*d)) <= i {
+		*d = append(*d, 0)
+	}
+	(*d)[i] = digest
+}
+
+// differs reports whether digest i is known and is another one.
+func (d *digests) differs(i, digest uint64) bool {
+	return i < uint64(len(*d)) && (*d)[i] != 0 && digest != 0 && (*d)[i] != digest
+}
+
+// drop removes the first n digests.
+func (d *digests) drop(n uint64) {
+	if n >= uint64(len(*d)) {
+		*d = nil
+		return
+	}
+	*d = (*d)[n:]
+}
+
+// recordDigest notes the digest of the body that a sequence has just stored.
+func (p *producer) recordDigest(seq uint64, digest [16]byte) {
+	if p.epoch == 0 {
+		p.localDigests.set(seq-p.low, shorten(digest))
+		return
+	}
+	p.digests.set(seq-p.low, shorten(digest))
+}
+
+// conflicts reports whether a remembered sequence is known to have stored another body.
+func (p *producer) conflicts(seq uint64, digest [16]byte) bool {
+	i, short := seq-p.low, shorten(digest)
+	return p.digests.differs(i, short) || p.localDigests.differs(i, short)
+}
+
+// CheckClaim returns Fenced or UnknownProducer if a Claim would be refused for that reason, and otherwise 0. Only a
+// Claim that resumes can be refused so.
+func (s *State) CheckClaim(c Command) Reason {
+	if c.Resume == 0 {
+		return 0
+	}
+	slot, ok := s.slots[c.Producer]
+	if !ok {
+		return UnknownProducer
+	}
+	p, _ := s.producers.get(slot)
+	switch {
+	case p.identity != c.Identity: // the id was retired, and another identity registered it
+		return UnknownProducer
+	case p.epoch != 0 && p.instance != c.Instance:
+		return Fenced
+	case p.epoch == 0 && p.next() > c.Resume: // no holder is recorded, but another instance has published
+		return Fenced
+	}
+	return 0
+}
+
+// claim registers a producer and makes the command's instance its holder.
+func (s *State) claim(c Command, out []Effect) []Effect {
+	if reason := s.CheckClaim(c); reason != 0 {
+		return append(out, Effect{Kind: Refused, Reason: reason, Session: c.Session})
+	}
+	out = s.register(c, out)
+	e := &out[len(out)-1]
+	if e.Kind != Registered {
+		return out
+	}
+	p := s.producer(e.Slot)
+	if p.epoch == 0 {
+		s.claimed++
+	}
+	if c.Instance == 0 || c.Instance != p.instance {
+		p.epoch++
+	}
+	p.instance, e.Epoch = c.Instance, p.epoch
+	return out
 }

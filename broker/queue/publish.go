@@ -2,7 +2,7 @@ package queue
 
 import "math"
 
-// limits bound what a queue takes; what is there stays.
+// limits restrict new messages. Lowering them removes nothing.
 type limits struct {
 	messages, bytes uint64 // 0: none
 	closed          bool
@@ -57,18 +57,18 @@ func (s *State) publish(c Command, out []Effect) []Effect {
 	return append(out, Effect{Kind: Published, Offset: offset, Term: c.Body.Term})
 }
 
-// refusal says why the queue has no place for a body of n bytes, 0 if it has.
+// refusal returns why the queue cannot take a body of n bytes, or 0.
 func (s *State) refusal(n uint64) Reason {
-	room := uint64(math.MaxUint64)
+	limit := uint64(math.MaxUint64)
 	if s.limits.bytes > 0 {
-		room = s.limits.bytes
+		limit = s.limits.bytes
 	}
 	switch {
 	case s.limits.closed:
 		return Closed
 	case s.limits.messages > 0 && s.present.count >= s.limits.messages:
 		return Full
-	case s.present.bytes > room || n > room-s.present.bytes || room-s.present.bytes-n < MessageCost:
+	case s.present.bytes > limit || n > limit-s.present.bytes || limit-s.present.bytes-n < MessageCost:
 		return Full
 	}
 	return 0
@@ -76,7 +76,7 @@ func (s *State) refusal(n uint64) Reason {
 
 func freed(ref Ref) Effect { return Effect{Kind: Freed, Ref: ref, Count: 1} }
 
-// purge takes out every message that is not under delivery.
+// purge removes every message that is not under delivery.
 func (s *State) purge(c Command, out []Effect) []Effect {
 	open := s.openOffsets(0, math.MaxUint64)
 	at := len(out)
@@ -110,7 +110,7 @@ func (s *State) purge(c Command, out []Effect) []Effect {
 	return out
 }
 
-// free appends Freed for n bodies, joined with the last one if that is behind place from.
+// free appends a Freed effect for n bodies. It extends the last effect if that is adjacent and at index from or later.
 func free(out []Effect, from int, ref Ref, n uint64) []Effect {
 	if len(out) > from {
 		last := &out[len(out)-1]

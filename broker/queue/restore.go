@@ -1,30 +1,33 @@
 package queue
 
 import (
+	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 )
 
-// offsetMax is beyond what any queue reaches: a number above it in a snapshot is damage.
+// offsetMax is an offset that no queue reaches. A snapshot with a higher one is damaged.
 const offsetMax = 1 << 62
 
-// Restorer reads a snapshot back. Its bytes come in any pieces; it allocates no more than they warrant. The zero
-// value is ready.
+// Restorer reads a snapshot incrementally, in pieces of any size. It allocates no more than the input's length
+// justifies. The zero value is ready to use.
 type Restorer struct {
 	s    State
-	step func(*Restorer, *decoder) // reads the next item; it changes nothing if the bytes end within it
-	rest []byte                    // of an item that is not whole yet: no more than 200 bytes
+	step func(*Restorer, *decoder) // reads the next item; it changes nothing if the input ends within it
+	rest []byte                    // the start of an incomplete item: at most 200 bytes
 	err  error
 
-	left   uint64            // items to come of the list that is being read
-	inner  uint64            // of the list within the item
+	left   uint64            // remaining items of the current list
+	inner  uint64            // remaining items of the list inside the current item
 	slot   uint64            // of the producer that is being read
 	due    map[uint64]uint64 // by slot: present messages that have to be among its outcomes
-	before stretch           // the last one
+	before stretch           // the previous stretch
 	below  uint64            // present messages below the cursor
 	first  bool              // no offset of this list was read
-	offset uint64            // the last one of this list
+	offset uint64            // the previous offset of this list
 	claims bool              // the snapshot ends with a list of claims
 	ended  bool
 }
@@ -63,7 +66,7 @@ func (r *Restorer) feed(b []byte) {
 	r.rest = r.rest[:0]
 }
 
-// Finish says that the snapshot is complete and returns the state, once. A state that no history leads to is refused.
+// Finish verifies the complete snapshot and returns its state. It may be called once.
 func (r *Restorer) Finish() (*State, error) {
 	if r.err != nil {
 		return nil, r.err
@@ -80,7 +83,7 @@ func (r *Restorer) Finish() (*State, error) {
 		return nil, r.err
 	}
 	s := r.s
-	*r = Restorer{err: errors.New("queue: snapshot: it was restored before")}
+	*r = Restorer{err: errors.New("queue: snapshot: Finish was already called")}
 	return &s, nil
 }
 
@@ -135,7 +138,7 @@ func (r *Restorer) head(d *decoder) {
 	r.nextProducer()
 }
 
-// nextProducer goes on with the messages when there is no producer left.
+// nextProducer selects the next step: another producer, or the messages.
 func (r *Restorer) nextProducer() {
 	r.step = (*Restorer).producer
 	if r.left == 0 {
@@ -238,7 +241,7 @@ func (r *Restorer) stretch(d *decoder) {
 	r.before = n
 }
 
-// refuse says why a stretch cannot follow those before, "" if it can.
+// refuse returns why a stretch cannot follow the previous ones, or "".
 func (r *Restorer) refuse(n *stretch) string {
 	last, m := &r.before, &n.m
 	first := last.n == 0
@@ -261,11 +264,266 @@ func (r *Restorer) refuse(n *stretch) string {
 	}
 	if m.slot != 0 {
 		if _, ok := r.s.producers.get(m.slot); !ok {
-			return "a message of a producer that nobody knows"
+			return "a message of an unknown producer"
 		}
 		if m.seq > seqMax || n.n > seqMax+1-m.seq {
 			return "a sequence beyond its bound"
 		}
 	}
 	return ""
+}
+
+func (r *Restorer) returnedCount(d *decoder) {
+	n := d.uint()
+	if d.err == nil {
+		r.left, r.first, r.offset = n, true, 0
+		r.nextReturned()
+	}
+}
+
+func (r *Restorer) nextReturned() {
+	r.step = (*Restorer).returned
+	if r.left == 0 {
+		r.step = (*Restorer).subsCount
+	}
+}
+
+func (r *Restorer) returned(d *decoder) {
+	offset, attempts, cause := r.attempt(d)
+	if d.err != nil {
+		return
+	}
+	if cause != "" {
+		d.fail("a returned message: " + cause)
+		return
+	}
+	r.s.returned.put(offset, attempts)
+	r.left--
+	r.nextReturned()
+}
+
+// attempt reads the offset and attempt count of an assigned message. cause says why they are invalid, or is "".
+func (r *Restorer) attempt(d *decoder) (offset, attempts uint64, cause string) {
+	gap, attempts := d.uint(), d.uint()
+	if d.err != nil {
+		return 0, 0, ""
+	}
+	offset = r.offset + gap
+	switch {
+	case gap == 0 && !r.first || offset < gap:
+		return 0, 0, "the offset does not rise"
+	case offset >= r.s.cursor:
+		return 0, 0, "it was never assigned"
+	case attempts == 0 || attempts > offsetMax:
+		return 0, 0, "its attempt count is out of range"
+	}
+	if _, ok := r.s.present.get(offset); !ok {
+		return 0, 0, "it is not present"
+	}
+	r.offset, r.first = offset, false
+	return offset, attempts, ""
+}
+
+func (r *Restorer) subsCount(d *decoder) {
+	n := d.uint()
+	switch {
+	case d.err != nil:
+	case n > SubscriptionsMax:
+		d.fail("more subscriptions than a queue has")
+	case r.s.turn > 0 && uint64(r.s.turn) >= n:
+		d.fail("the round-robin position is beyond the last subscription")
+	default:
+		r.left = n
+		r.nextSub()
+	}
+}
+
+func (r *Restorer) nextSub() {
+	switch {
+	case r.left > 0:
+		r.step = (*Restorer).sub
+	case r.claims:
+		r.step = (*Restorer).claimsCount
+	default:
+		r.step, r.ended = (*Restorer).end, true
+	}
+}
+
+func (r *Restorer) sub(d *decoder) {
+	sub := &subscription{id: d.text(), session: d.uint(), limit: d.uint(), delivered: d.uint()}
+	n := d.uint()
+	switch {
+	case d.err != nil:
+		return
+	case r.s.sub(sub.id) != nil:
+		d.fail("two subscriptions of one id")
+		return
+	case sub.delivered > sub.limit:
+		d.fail("a subscription beyond its credit")
+		return
+	case n > min(sub.delivered, UnsettledMax) || n > 0 && sub.session == 0:
+		d.fail("more open deliveries than a subscription has")
+		return
+	case sub.delivered > 0 && r.s.cursor == 0:
+		d.fail("deliveries of a queue that never assigned a message")
+		return
+	}
+	r.s.subscribe(sub)
+	r.inner, r.first, r.offset = n, true, 0
+	r.left--
+	if r.step = (*Restorer).delivery; n == 0 {
+		r.nextSub()
+	}
+}
+
+func (r *Restorer) delivery(d *decoder) {
+	offset, attempt, cause := r.attempt(d)
+	if d.err != nil {
+		return
+	}
+	if cause != "" {
+		d.fail("an open delivery: " + cause)
+		return
+	}
+	r.s.subs[len(r.s.subs)-1].open.put(offset, attempt)
+	r.s.counts.Unsettled++
+	if r.inner--; r.inner == 0 {
+		r.nextSub()
+	}
+}
+
+func (r *Restorer) end(d *decoder) { d.fail("bytes left over") }
+
+// check verifies the invariants that span several parts of the snapshot.
+func (r *Restorer) check() error {
+	s := &r.s
+	settled := s.counts.Accepted + s.counts.Rejected
+	if s.present.count+settled+s.counts.Purged != s.next {
+		return errors.New("the counts of present and removed messages do not add up to the next offset")
+	}
+	if settled+r.below > s.cursor {
+		return errors.New("more messages were settled than assigned")
+	}
+	if s.counts.Released > 0 && s.cursor == 0 {
+		return errors.New("a release of a message that was never assigned")
+	}
+	if uint64(s.returned.len)+s.counts.Unsettled != r.below {
+		return errors.New("an assigned message is neither open nor returned, or is both")
+	}
+	open := s.openOffsets(0, math.MaxUint64)
+	for i, d := range open {
+		if _, back := s.returned.get(d.offset); back || i > 0 && open[i-1].offset == d.offset {
+			return errors.New("a message is under two deliveries, or open and returned")
+		}
+	}
+	return r.checkProducers()
+}
+
+// checkProducers verifies the outcomes of all producers against each other and against the messages.
+func (r *Restorer) checkProducers() error {
+	s := &r.s
+	type fact struct {
+		outcomes
+		slot uint64
+	}
+	var all []fact
+	var err error
+	s.producers.from(0, func(slot uint64, at **producer) bool {
+		if p := *at; p.retired && p.present == 0 {
+			err = errors.New("a retired producer without messages")
+			return false
+		}
+		for _, o := range (*at).known {
+			all = append(all, fact{o, slot})
+		}
+		return true
+	})
+	if err != nil {
+		return err
+	}
+	slices.SortFunc(all, func(a, b fact) int { return cmp.Compare(a.offset, b.offset) })
+	for i, f := range all {
+		if i > 0 && (all[i-1].offset+all[i-1].count > f.offset || all[i-1].term > f.term) {
+			return errors.New("two sequences share an offset, or the terms of outcomes decrease")
+		}
+		for k := range f.count {
+			m, ok := s.present.get(f.offset + k)
+			if !ok {
+				continue
+			}
+			if m.slot != f.slot || m.seq != f.seq+k || m.ref.Term != f.term {
+				return errors.New("an outcome does not match the message at its offset")
+			}
+			r.due[f.slot]--
+		}
+	}
+	for _, n := range r.due {
+		if n != 0 {
+			return errors.New("a message whose sequence is not remembered")
+		}
+	}
+	return nil
+}
+
+func (r *Restorer) claimsCount(d *decoder) {
+	n := d.uint()
+	switch {
+	case d.err != nil:
+	case n == 0 || n > uint64(len(r.s.slots)):
+		d.fail("version 3 with no claims, or with more claims than producers")
+	default:
+		r.left, r.slot = n, 0
+		r.nextClaim()
+	}
+}
+
+func (r *Restorer) nextClaim() {
+	r.step = (*Restorer).claim
+	if r.left == 0 {
+		r.step, r.ended = (*Restorer).end, true
+	}
+}
+
+func (r *Restorer) claim(d *decoder) {
+	slot, epoch, instance, n := d.uint(), d.uint(), d.uint(), d.uint()
+	if d.err != nil {
+		return
+	}
+	p := r.s.producer(slot)
+	switch {
+	case slot <= r.slot || p == nil || p.retired:
+		d.fail("a claim that is out of order or has no registered producer")
+		return
+	case epoch == 0 || epoch > offsetMax || n > SequencesMax:
+		d.fail("a claim beyond its bounds")
+		return
+	}
+	p.epoch, p.instance = epoch, instance
+	r.s.claimed++
+	r.slot, r.inner = slot, n
+	r.left--
+	if r.step = (*Restorer).digest; n == 0 {
+		r.nextClaim()
+	}
+}
+
+func (r *Restorer) digest(d *decoder) {
+	b := d.take(digestBytes)
+	if d.err != nil {
+		return
+	}
+	p, digest := r.s.producer(r.slot), binary.BigEndian.Uint64(b)
+	_, known := p.find(p.low + uint64(len(p.digests)))
+	switch {
+	case digest != 0 && !known:
+		d.fail("a digest of a sequence that is not remembered")
+		return
+	case digest == 0 && r.inner == 1:
+		d.fail("a list of digests that ends with an empty one")
+		return
+	}
+	p.digests = append(p.digests, digest)
+	if r.inner--; r.inner == 0 {
+		r.nextClaim()
+	}
 }

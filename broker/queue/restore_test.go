@@ -181,10 +181,10 @@ func TestRestoreRefuses(t *testing.T) {
 		{"than a queue has", func(s *State) { s.turn = SubscriptionsMax }},
 		{"than a queue has", func(s *State) { s.slotsUsed = 1 }},
 		{"than a queue has", func(s *State) { s.slotsUsed = offsetMax + 1 }},
-		{"what came in is not", func(s *State) { s.next++ }},
-		{"what came in is not", func(s *State) { s.counts.Accepted++ }},
-		{"what came in is not", func(s *State) { s.counts.Rejected++ }},
-		{"what came in is not", func(s *State) { s.counts.Purged-- }},
+		{"do not add up", func(s *State) { s.next++ }},
+		{"do not add up", func(s *State) { s.counts.Accepted++ }},
+		{"do not add up", func(s *State) { s.counts.Rejected++ }},
+		{"do not add up", func(s *State) { s.counts.Purged-- }},
 		{"more messages were settled than assigned", func(s *State) { s.counts.Accepted, s.counts.Purged = 2, 0 }},
 		{"an assigned message is neither", func(s *State) { s.cursor = 4 }},
 		{"an assigned message is neither", func(s *State) { s.returned.clear() }},
@@ -211,23 +211,23 @@ func TestRestoreRefuses(t *testing.T) {
 		{"overlap or are not joined", func(s *State) { p(s).known[1].seq = 2 }},
 		{"overlap or are not joined", func(s *State) { p(s).known[0].count = 2 }},
 		{"overlap or are not joined", func(s *State) { p(s).known[1].offset, p(s).known[1].term = 2, 1 }},
-		{"several sequences that are one", func(s *State) { p(s).known[1].offset = 1 }},
-		{"terms that fall", func(s *State) {
+		{"two sequences share", func(s *State) { p(s).known[1].offset = 1 }},
+		{"terms of outcomes decrease", func(s *State) {
 			p(s).low, p(s).known = 1, append([]outcomes{{1, 1, 0, 3}}, p(s).known...)
 		}},
-		{"an outcome that is another", func(s *State) { p(s).known[1].offset = 2 }},
-		{"an outcome that is another", func(s *State) { p(s).known[1].term = 3 }},
-		{"an outcome that is another", func(s *State) { p(s).known[1].seq = 4 }},
-		{"an outcome that is another", func(s *State) { s.slotsUsed = 3; give(s, 3) }},
+		{"does not match the message", func(s *State) { p(s).known[1].offset = 2 }},
+		{"does not match the message", func(s *State) { p(s).known[1].term = 3 }},
+		{"does not match the message", func(s *State) { p(s).known[1].seq = 4 }},
+		{"does not match the message", func(s *State) { s.slotsUsed = 3; give(s, 3) }},
 		{"whose sequence is not remembered", func(s *State) { p(s).known = p(s).known[:1] }},
 		{"whose sequence is not remembered", func(s *State) { p(s).known[1].offset, p(s).known[1].term = 4, 2 }},
 
 		{"a returned message: it was never", func(s *State) { s.returned.put(3, 1) }},
-		{"a returned message: its attempts", func(s *State) { s.returned.put(2, 0) }},
-		{"a returned message: its attempts", func(s *State) { s.returned.put(2, offsetMax+1) }},
+		{"a returned message: its attempt count", func(s *State) { s.returned.put(2, 0) }},
+		{"a returned message: its attempt count", func(s *State) { s.returned.put(2, offsetMax+1) }},
 		{"a returned message: it is not present", func(s *State) { s.returned.put(0, 1) }},
 		{"an open delivery: it was never", func(s *State) { s.subs[0].open.put(3, 1) }},
-		{"an open delivery: its attempts", func(s *State) { s.subs[0].open.put(1, 0) }},
+		{"an open delivery: its attempt count", func(s *State) { s.subs[0].open.put(1, 0) }},
 		{"an open delivery: it is not present", func(s *State) { s.subs[0].open.put(0, 1) }},
 		{"open and returned", func(s *State) {
 			s.returned.clear()
@@ -242,7 +242,7 @@ func TestRestoreRefuses(t *testing.T) {
 		{"more open deliveries", func(s *State) { s.subs[0].delivered = 0 }},
 		{"more open deliveries", func(s *State) { s.subs[0].session = 0 }},
 		{"two subscriptions of one id", func(s *State) { s.subs[1].id = "a" }},
-		{"the turn of", func(s *State) { s.turn = 2 }},
+		{"round-robin position", func(s *State) { s.turn = 2 }},
 		{"more subscriptions", func(s *State) {
 			for i := range SubscriptionsMax - 1 {
 				s.subs = append(s.subs, &subscription{id: fmt.Sprint(i)})
@@ -300,7 +300,7 @@ func TestRestoreRefusesMessages(t *testing.T) {
 		{"more bytes", func(l []stretch) []stretch { l[5].m.length = math.MaxInt64; return l }},
 		{"a sequence without", func(l []stretch) []stretch { l[0].m.seq = 0; return l }},
 		{"a sequence without", func(l []stretch) []stretch { l[1].m.seq = 1; return l }},
-		{"of a producer that nobody", func(l []stretch) []stretch { l[4].m.slot = 3; return l }},
+		{"of an unknown producer", func(l []stretch) []stretch { l[4].m.slot = 3; return l }},
 		{"a sequence beyond", func(l []stretch) []stretch { l[4].m.seq = seqMax + 2; return l }},
 		{"a sequence beyond", func(l []stretch) []stretch { l[5].m.slot, l[5].m.seq = 2, seqMax; return l }},
 	} {
@@ -328,19 +328,19 @@ func TestRestoreRefusesBytes(t *testing.T) {
 		{"04" + whole[2:], "version 4"},
 		{"02" + "0100" + "00000000" + "000000000200" + whole[len(head):], "neither"},
 		{head + "02" + tail, "an undefined flag"},
-		{head + "3b" + "00" + "01" + "01" + "02" + "0a" + tail, "a difference that is none"}, // no gap
-		{head + "3d" + "00" + "01" + "01" + "02" + "0a" + tail, "a difference that is none"}, // one message
-		{head + "39" + "01" + "01" + "00" + "0a" + tail, "a difference that is none"},        // ref 0
-		{head + "39" + "01" + "01" + "02" + "00" + tail, "a difference that is none"},        // no bytes
-		{head + "79" + "01" + "01" + "02" + "0a" + "00" + tail, "a difference that is none"}, // no producer
-		{head + "b9" + "01" + "01" + "02" + "0a" + "00" + tail, "a difference that is none"}, // no sequence
+		{head + "3b" + "00" + "01" + "01" + "02" + "0a" + tail, "difference is zero"}, // no gap
+		{head + "3d" + "00" + "01" + "01" + "02" + "0a" + tail, "difference is zero"}, // one message
+		{head + "39" + "01" + "01" + "00" + "0a" + tail, "difference is zero"},        // ref 0
+		{head + "39" + "01" + "01" + "02" + "00" + tail, "difference is zero"},        // no bytes
+		{head + "79" + "01" + "01" + "02" + "0a" + "00" + tail, "difference is zero"}, // no producer
+		{head + "b9" + "01" + "01" + "02" + "0a" + "00" + tail, "difference is zero"}, // no sequence
 		{"02" + "0100" + "00000000" + "0000" + "a19c01" + "00" + "00" + "a19c01", "producers than a queue has"},
 		{head + "39" + "00" + "02" + "0a" + tail, "an undefined flag"},
 		{head + "39" + "04" + "02" + "0a" + tail, "an undefined flag"},
 		{head + "39" + "01" + "00" + "02" + "0a" + tail, "a term that does not rise"},
-		{head + "39" + "01" + "8100" + "02" + "0a" + tail, "longer than it has to be"},
+		{head + "39" + "01" + "8100" + "02" + "0a" + tail, "not in its shortest form"},
 		{head + "39" + "01" + "ffffffffffffffffff02" + "02" + "0a" + tail, "beyond 64 bits"},
-		{head + "39" + "01" + "01" + "02" + "0a" + "00" + "00" + "01" + "41" + strings.Repeat("61", 65), "beyond its bound"},
+		{head + "39" + "01" + "01" + "02" + "0a" + "00" + "00" + "01" + "41" + strings.Repeat("61", 65), "id is too long"},
 		{strings.Replace(whole, "0100", "0101", 1), "neither open nor returned"},
 		{"02" + "0100" + "00000001" + whole[14:], "a release of"},
 		{"02" + "0101" + whole[6:len(whole)-4] + "02" + "0001" + "0001", "the offset does not rise"},

@@ -12,34 +12,34 @@ const (
 // pieceBytes is about how large the pieces of a snapshot are.
 const pieceBytes = 32 << 10
 
-// A snapshot is, after its version: numbers (see head), then lists. Numbers are uvarints in their shortest form.
+// After its version, a snapshot has a header (see head) and these lists. Numbers are uvarints in their shortest form.
 //
 //	producers   count, each: slot, retired, id; if it is not retired: identity, low, number of outcomes, each:
 //	            seq, count, offset, term
-//	messages    stretches of one kind, each the ways in which it differs from the one before (see flags); a zero byte
-//	returned    count, each: offset less the offset before, attempts
+//	messages    uniform stretches, each as its differences from the previous one (see the flags); a zero byte
+//	returned    count, each: offset minus the previous offset, attempts
 //	subs        count, each: id, session, limit, delivered, count of open deliveries, each: as returned
 //	claims      only in version 3: count, each: slot, epoch, instance, number of digests, each: 8 bytes, big-endian
 //
-// What can be derived is not in it. The same state gives the same bytes, however it came about.
+// Derived values are left out. Equal states give equal bytes, whatever their history.
 
-// The flags of a stretch: what it says of itself beside them. The rest is as the stretch before would go on.
+// The flags of a stretch say which fields follow. An omitted field continues the previous stretch.
 const (
 	hasStretch = 1 << iota // always set: zero ends the list
-	hasGap                 // the offset, less the limit of the stretch before
-	hasCount               // the count, less one
+	hasGap                 // the offset, minus the end of the previous stretch
+	hasCount               // the count, minus one
 	hasRest                // a byte with restTerm or restLarge
 	hasRef                 // the ref's sequence, a difference
 	hasLength
 	hasSlot
 	hasSeq // the producer's sequence, a difference
 
-	restTerm  = 1 << 0 // the term, less the one before; the ref's sequence is then a difference from zero
+	restTerm  = 1 << 0 // the term, minus the previous one; the ref's sequence is then a difference from zero
 	restLarge = 1 << 1 // the digest of a large body
 )
 
-// Pieces yields the snapshot in pieces, which are valid during the call only, until yield returns false. Its memory is
-// bounded, whatever the size of the state.
+// Pieces yields the snapshot in pieces until yield returns false. A piece is valid only during its call. Memory use
+// does not depend on the size of the state.
 func (v *View) Pieces(yield func([]byte) bool) {
 	w := &pieces{yield: yield}
 	w.head(&v.s)
@@ -63,14 +63,14 @@ func (s *State) Snapshot() []byte {
 	return b
 }
 
-// pieces gathers bytes until there are enough to yield.
+// pieces buffers a snapshot's bytes until there are enough to yield.
 type pieces struct {
 	b     []byte
 	yield func([]byte) bool
 	done  bool // yield wants no more
 }
 
-// more yields what has gathered if it is enough, and says whether to go on.
+// more yields the buffer if it is full, and reports whether to continue.
 func (w *pieces) more() bool {
 	if len(w.b) >= pieceBytes && !w.done {
 		w.done = !w.yield(w.b)
@@ -147,16 +147,16 @@ func (w *pieces) subs(s *State) {
 	}
 }
 
-// stretch is n messages of one kind in a snapshot, of which m is the first.
+// stretch is n uniform messages in a snapshot, starting with m.
 type stretch struct {
 	offset, n uint64
 	m         message
 }
 
-// ahead is the message behind the stretch, if it goes on.
+// ahead returns the message that would continue the stretch.
 func (s *stretch) ahead() message { return s.m.shift(s.n) }
 
-// append encodes the stretch behind dst, given the one before, the zero one at first.
+// append encodes the stretch relative to the previous one, which is the zero value at first.
 func (s *stretch) append(dst []byte, before *stretch) []byte {
 	at, m, ahead := len(dst), &s.m, before.ahead()
 	dst = append(dst, hasStretch)
@@ -220,7 +220,7 @@ func decodeStretch(d *decoder, before *stretch) (s stretch, ok bool) {
 	}
 	differs := func(v uint64) uint64 {
 		if v == 0 {
-			d.fail("a difference that is none")
+			d.fail("a flagged difference is zero")
 		}
 		return v
 	}
@@ -275,4 +275,24 @@ func (s *stretch) decodeRest(d *decoder, before *stretch) {
 		s.m.large = new(Large)
 		copy(s.m.large.Digest[:], d.take(len(s.m.large.Digest)))
 	}
+}
+
+// claims writes the last list of a snapshot of version 3.
+func (w *pieces) claims(s *State) {
+	if s.claimed == 0 {
+		return
+	}
+	w.b = binary.AppendUvarint(w.b, uint64(s.claimed))
+	s.producers.from(0, func(slot uint64, at **producer) bool {
+		p := *at
+		if p.epoch == 0 {
+			return true
+		}
+		w.b = appendNumbers(w.b, slot, p.epoch, p.instance, uint64(len(p.digests)))
+		for _, d := range p.digests {
+			w.b = binary.BigEndian.AppendUint64(w.b, d)
+			w.more()
+		}
+		return w.more()
+	})
 }

@@ -1,13 +1,13 @@
 package queue
 
-// State is one queue. The zero value is an empty queue that takes everything.
+// State is one queue. The zero value is an empty queue without limits.
 type State struct {
 	next     uint64          // offset of the next message
-	present  messages        // every message that is not out
+	present  messages        // ready and unsettled messages
 	cursor   uint64          // lowest offset that was never assigned
-	returned tree[uint64]    // assigned before, to be assigned again: attempts so far, by offset
+	returned tree[uint64]    // requeued messages: attempts so far, by offset
 	subs     []*subscription // in order of subscribing
-	turn     int             // who is asked first at the next assignment
+	turn     int             // index in subs at which the next round-robin search starts
 
 	producers tree[*producer] // by slot; retired ones while messages of theirs are present
 	slotsUsed uint64          // highest slot given out
@@ -18,12 +18,12 @@ type State struct {
 	// Derived: they are not part of a snapshot, and no output follows their order.
 	slots map[string]uint64        // of registered producers, by id
 	byID  map[string]*subscription // by id
-	idle  bool                     // nobody takes a message until a command says otherwise
+	idle  bool                     // no subscription has credit; reset by the next consumer command
 
 	claimed int // derived: registered producers with an epoch
 }
 
-// Counts returns the books.
+// Counts returns the message counts.
 func (s *State) Counts() Counts {
 	c := s.counts
 	c.In, c.Bytes = s.next, s.present.bytes
@@ -46,7 +46,7 @@ func (s *State) Bodies(yield func(Ref) bool) {
 	})
 }
 
-// Apply does one command and appends its effects to out.
+// Apply applies one command and appends its effects to out.
 func (s *State) Apply(c Command, out []Effect) []Effect {
 	switch c.Kind {
 	case Publish, PublishFrom, PublishClaimed:
@@ -75,7 +75,7 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 			}
 		}
 	case Limit, Grant:
-		// Who lost the subscription grants no more: its holder does not know of that credit.
+		// Ignore a grant from a superseded session, because the current holder does not know of that credit.
 		if sub := s.sub(c.Subscription); sub != nil && (c.Kind == Limit || sub.session == c.Session) {
 			sub.limit = max(sub.limit, c.Limit)
 		}
@@ -86,4 +86,37 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 	}
 	s.idle = false
 	return s.assign(out)
+}
+
+// Limits are the values of the last Configure. 0 means no limit.
+type Limits struct {
+	MaxMessages uint64
+	MaxBytes    uint64 // of bodies, with MessageCost more for each message
+	Closed      bool   // takes no messages
+}
+
+// Limits returns what the last Configure set.
+func (s *State) Limits() Limits {
+	return Limits{MaxMessages: s.limits.messages, MaxBytes: s.limits.bytes, Closed: s.limits.closed}
+}
+
+// Subscriptions counts the subscriptions, attached or not.
+func (s *State) Subscriptions() int { return len(s.subs) }
+
+// Attachments yields each subscription, in order of creation, with its attached session or 0.
+func (s *State) Attachments(yield func(subscription string, session uint64)) {
+	for _, sub := range s.subs {
+		yield(sub.id, sub.session)
+	}
+}
+
+// Producers counts the producers with an id that are registered.
+func (s *State) Producers() int { return len(s.slots) }
+
+// ProducerIn returns the id of the producer in a slot, or "" if the slot is free.
+func (s *State) ProducerIn(slot uint64) string {
+	if p, ok := s.producers.get(slot); ok {
+		return p.id
+	}
+	return ""
 }

@@ -5,8 +5,8 @@ import "slices"
 // fanout bounds the keys of a node.
 const fanout = 64
 
-// tree is an ordered map from numbers to values: a B+tree whose nodes are copied before a change when a frozen
-// copy may still read them. The zero value is empty. What edit returned is valid until the next change.
+// tree is an ordered map: a copy-on-write B+tree, so that frozen copies stay valid. The zero value is empty. A pointer
+// from edit is valid until the next change.
 type tree[V any] struct {
 	root *node[V]
 	len  int
@@ -39,7 +39,7 @@ func (t *tree[V]) own(n *node[V]) *node[V] {
 	return &node[V]{gen: t.gen, keys: slices.Clone(n.keys), vals: slices.Clone(n.vals), kids: slices.Clone(n.kids)}
 }
 
-// search returns the place of the first key at or above k. It is written out: a generic search costs twice as much.
+// search returns the index of the first key at or above k. slices.BinarySearch takes twice as long.
 func search(keys []uint64, k uint64) int {
 	lo, hi := 0, len(keys)
 	for lo < hi {
@@ -52,7 +52,7 @@ func search(keys []uint64, k uint64) int {
 	return lo
 }
 
-// kid returns which child of an inner node has k, if any has.
+// kid returns the index of the child that would hold k.
 func (n *node[V]) kid(k uint64) int {
 	i := search(n.keys, k)
 	if i == len(n.keys) || n.keys[i] > k {
@@ -135,7 +135,7 @@ func (t *tree[V]) insert(n *node[V], k uint64, v V) (right *node[V]) {
 			return nil
 		}
 		t.len++
-		to, i, right := t.room(n, i)
+		to, i, right := t.splitFor(n, i)
 		to.keys, to.vals = slices.Insert(to.keys, i, k), slices.Insert(to.vals, i, v)
 		return right
 	}
@@ -146,14 +146,14 @@ func (t *tree[V]) insert(n *node[V], k uint64, v V) (right *node[V]) {
 	if below == nil {
 		return nil
 	}
-	to, i, right := t.room(n, i+1)
+	to, i, right := t.splitFor(n, i+1)
 	to.keys, to.kids = slices.Insert(to.keys, i, below.keys[0]), slices.Insert(to.kids, i, below)
 	return right
 }
 
-// room says where to insert what belongs at place i of n: a full node is split, in the middle or, at its end, so
-// that nodes filled in rising order are full.
-func (t *tree[V]) room(n *node[V], i int) (to *node[V], at int, right *node[V]) {
+// splitFor makes space for an insertion at index i of n, and returns where to insert. A full node is split in the
+// middle, or at its end for an append, so that ascending inserts leave full nodes.
+func (t *tree[V]) splitFor(n *node[V], i int) (to *node[V], at int, right *node[V]) {
 	if len(n.keys) < fanout {
 		return n, i, nil
 	}
@@ -178,7 +178,7 @@ func (t *tree[V]) room(n *node[V], i int) (to *node[V], at int, right *node[V]) 
 	return n, i, right
 }
 
-// del takes k out and says whether it was there.
+// del removes k and reports whether it was present.
 func (t *tree[V]) del(k uint64) bool {
 	if t.root == nil {
 		return false
@@ -281,8 +281,8 @@ func (t *tree[V]) first() (key uint64, v V, ok bool) {
 	return n.keys[0], n.vals[0], true
 }
 
-// from yields keys at or above k with their values, in order, until yield returns false. The tree does not change
-// meanwhile.
+// from yields the keys at or above k with their values, in order, until yield returns false. yield must not change the
+// tree.
 func (t *tree[V]) from(k uint64, yield func(uint64, *V) bool) {
 	if t.root != nil {
 		t.root.from(k, yield)

@@ -1,12 +1,15 @@
 package queue
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
-// View is a queue as of one moment. It stays as it is while Apply goes on, and may be read by any goroutine.
+// View is an immutable copy of a queue's state. Any goroutine may read it while Apply continues.
 type View struct{ s State }
 
-// View returns the state as of now. It costs the number of subscriptions, not of messages; what Apply changes from
-// now on is copied once, in pieces of some kilobytes, as long as a view is young.
+// View returns a view of the current state. Its cost depends on the number of subscriptions, not of messages.
+// Afterwards Apply copies each tree node, a few kilobytes, when it first changes it.
 func (s *State) View() *View {
 	v := &View{*s}
 	v.s.present, v.s.returned = s.present.freeze(), s.returned.freeze()
@@ -21,7 +24,7 @@ func (s *State) View() *View {
 	return v
 }
 
-// Counts returns the books.
+// Counts returns the message counts.
 func (v *View) Counts() Counts { return v.s.Counts() }
 
 // Next is the offset that the next message gets.
@@ -89,17 +92,11 @@ func (s *State) openOffsets(first, last uint64) []delivery {
 			return true
 		})
 	}
-	slices.SortFunc(list, func(a, b delivery) int {
-		if a.offset < b.offset {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(list, func(a, b delivery) int { return cmp.Compare(a.offset, b.offset) })
 	return list
 }
 
-// BodyRuns yields the refs of the bodies in the log that the queue holds, as runs of one term: first, and the n-1 that
-// follow it.
+// BodyRuns yields the refs of the queue's inline bodies as runs of n consecutive refs in one term.
 func (v *View) BodyRuns(yield func(first Ref, n uint64) bool) {
 	var first Ref
 	var count uint64
@@ -120,7 +117,7 @@ func (v *View) BodyRuns(yield func(first Ref, n uint64) bool) {
 	}
 }
 
-// LargeBodies yields the bodies in files of their own that the queue holds, in order of offset.
+// LargeBodies yields the queue's large bodies, in order of offset.
 func (v *View) LargeBodies(yield func(Ref, Large) bool) {
 	v.s.present.stretches(0, func(_, _ uint64, m message) bool {
 		return m.large == nil || yield(m.ref, *m.large)

@@ -5,10 +5,10 @@ import (
 	"errors"
 )
 
-// errShort means that the bytes end within a field.
+// errShort means that the input ends within a field.
 var errShort = errors.New("cut short")
 
-// decoder takes fields off bytes; the first error stays. Every value has one encoding only.
+// decoder reads fields from a buffer and keeps the first error. It accepts only the canonical encoding of each value.
 type decoder struct {
 	b   []byte
 	err error
@@ -46,7 +46,7 @@ func (d *decoder) uint() uint64 {
 		d.fail("a number beyond 64 bits")
 		return 0
 	case n > 1 && d.b[n-1] == 0:
-		d.fail("a number that is longer than it has to be")
+		d.fail("a number is not in its shortest form")
 		return 0
 	}
 	d.b = d.b[n:]
@@ -59,7 +59,7 @@ func (d *decoder) int() uint64 {
 	return v>>1 ^ -(v & 1)
 }
 
-// appendInt encodes a difference, short if it is near zero.
+// appendInt encodes a signed difference as a zigzag varint.
 func appendInt(dst []byte, v uint64) []byte {
 	return binary.AppendUvarint(dst, v<<1^uint64(int64(v)>>63))
 }
@@ -67,7 +67,7 @@ func appendInt(dst []byte, v uint64) []byte {
 func (d *decoder) bool() bool {
 	v := d.byte()
 	if v > 1 {
-		d.fail("a flag that is neither yes nor no")
+		d.fail("a boolean is neither 0 nor 1")
 	}
 	return v == 1
 }
@@ -92,7 +92,7 @@ func (d *decoder) take(n int) []byte {
 func (d *decoder) text() string {
 	n := int(d.byte())
 	if n > textMax {
-		d.fail("an id beyond its bound")
+		d.fail("an id is too long")
 		return ""
 	}
 	return string(d.take(n))
@@ -103,7 +103,14 @@ const textMax = 64
 
 func appendText(dst []byte, s string) []byte {
 	if len(s) > textMax {
-		panic("bug: queue: an id beyond its bound")
+		panic("bug: queue: an id is too long")
 	}
 	return append(append(dst, byte(len(s))), s...)
+}
+
+func appendNumbers(dst []byte, list ...uint64) []byte {
+	for _, v := range list {
+		dst = binary.AppendUvarint(dst, v)
+	}
+	return dst
 }
