@@ -33,6 +33,7 @@ var floors = []floor{
 	},
 
 	{"internal/input", "internal/input", "go.yaml.in/yaml/v4", "net log syscall"},
+	{"internal/spelling", "", "", machine},
 	{"internal/asynclog", "internal/asynclog", "", "os net syscall"},
 
 	{"broker/queue", "broker/queue", "", "time io/fs io/ioutil sync context" + machine},
@@ -58,7 +59,8 @@ var floors = []floor{
 	},
 	{
 		"broker", "broker raftstore wal segment fsync internal",
-		"github.com/quic-go/quic-go github.com/zeebo/xxh3 github.com/prometheus/client_golang github.com/goccy/go-yaml",
+		"github.com/quic-go/quic-go github.com/zeebo/xxh3 github.com/prometheus/client_golang github.com/goccy/go-yaml " +
+			"github.com/go-json-experiment/json",
 		"syscall",
 	},
 

@@ -2,10 +2,10 @@ package admin
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// metric is one family as it is scraped. docs/reference/metrics.md lists them all; a test compares.
+// metric describes one metric family. A test checks that docs/reference/metrics.md lists them all.
 type metric struct {
 	name   string
-	kind   prometheus.ValueType // UntypedValue stands for a histogram
+	kind   prometheus.ValueType // UntypedValue means a histogram
 	labels []string
 	help   string
 }
@@ -22,26 +22,26 @@ func labels(names ...string) []string { return names }
 var sumFamilies = []metric{
 	{
 		"weida_build_info", gauge, labels("node", "version", "commit"),
-		"Always 1; the labels say which node and which build answers.",
+		"Always 1; the labels give the node's name and build.",
 	},
 	{
 		"weida_health_problems", gauge, labels("check"),
-		"Problems that the node sees: alive asks for a restart, ready keeps traffic away.",
+		"Health problems on this node: an alive problem needs a restart, and a ready problem fails /readyz.",
 	},
-	{"weida_connections_open", gauge, nil, "Messaging connections that are open."},
-	{"weida_connections_total", counter, nil, "Messaging connections that were taken since the node started."},
+	{"weida_connections_open", gauge, nil, "Open messaging connections."},
+	{"weida_connections_total", counter, nil, "Messaging connections accepted since the node started."},
 	{
 		"weida_publishes_total", counter, labels("evidence"),
-		"Messages answered with evidence since the node started, by the evidence they got.",
+		"Messages acknowledged since the node started, by evidence.",
 	},
-	{"weida_refusals_total", counter, labels("code"), "Requests refused since the node started, by name of the code."},
+	{"weida_refusals_total", counter, labels("code"), "Requests refused since the node started, by error code name."},
 	{
 		"weida_publishes_indeterminate_total", counter, nil,
-		"Messages answered as indeterminate since the node started: stored or not.",
+		"Messages whose outcome was reported as indeterminate since the node started.",
 	},
-	{"weida_deliveries_total", counter, nil, "Deliveries sent to consumers since the node started, repeated ones too."},
+	{"weida_deliveries_total", counter, nil, "Deliveries sent since the node started, including redeliveries."},
 	{"weida_settles_total", counter, nil, "Settles answered since the node started."},
-	{"weida_bodies_in_flight_bytes", gauge, nil, "Memory that large bodies take on their way in and out."},
+	{"weida_bodies_in_flight_bytes", gauge, nil, "Memory held by large bodies that are being received or sent."},
 	{
 		"weida_log_dropped_total", counter, nil,
 		"Log lines dropped since the node started, because the log's reader was stalled or gone.",
@@ -51,36 +51,36 @@ var sumFamilies = []metric{
 	{"weida_flush_files_total", counter, nil, "Files made durable in flush rounds since the node started."},
 	{
 		"weida_flush_errors_total", counter, nil,
-		"Flushes that failed since the node started. Each makes a log read-only: of a queue with one replica until the " +
-			"node is restarted, of any other until another replica has taken its place.",
+		"Failed flushes since the node started. Each makes a log read-only until the node restarts (one replica) or the " +
+			"replica is replaced (several).",
 	},
-	{"weida_flush_duration_seconds", histogram, nil, "How long flush rounds took."},
+	{"weida_flush_duration_seconds", histogram, nil, "Duration of flush rounds."},
 
-	{"weida_disk_free_bytes", gauge, nil, "Room on the data directory's file system, as of a moment ago."},
+	{"weida_disk_free_bytes", gauge, nil, "Free space on the data directory's file system, as last measured."},
 	{"weida_disk_total_bytes", gauge, nil, "Size of the data directory's file system."},
 	{
 		"weida_disk_reserve_bytes", gauge, nil,
-		"How much of the room is kept from messages, for settles and other commands.",
+		"Free space that messages cannot use, reserved for settles and other commands.",
 	},
 	{
 		"weida_disk_state", gauge, labels("state"),
-		"Always 1; the label says how the disk is: ok, slow, full, or full and slow.",
+		"Always 1; the label gives the disk's state: ok, slow, full, or full and slow.",
 	},
-	{"weida_scrub_bytes_total", counter, nil, "Bytes read again from the disk to find damage, since the node started."},
+	{"weida_scrub_bytes_total", counter, nil, "Bytes that the scrubber has checked for damage since the node started."},
 	{
 		"weida_consensus_election_seconds", gauge, nil,
-		"Silence of a leader after which another replica calls an election, up to twice that.",
+		"Election timeout. A follower waits between one and two times this long for its leader.",
 	},
-	{"weida_consensus_heartbeat_seconds", gauge, nil, "Time after which a leader is heard again at the latest."},
-	{"weida_consensus_streams_max", gauge, nil, "Exchanges that may be under way with another node."},
-	{"weida_scrub_passes_total", counter, nil, "Times that everything was read again, since the node started."},
-	{"weida_scrub_pass_age_seconds", gauge, nil, "Time since everything was read again; -1 if it was not."},
+	{"weida_consensus_heartbeat_seconds", gauge, nil, "Longest interval between a leader's heartbeats."},
+	{"weida_consensus_streams_max", gauge, nil, "Limit of exchanges in flight to one peer."},
+	{"weida_scrub_passes_total", counter, nil, "Complete scrub passes since the node started."},
+	{"weida_scrub_pass_age_seconds", gauge, nil, "Time since the last complete scrub pass; -1 if there was none."},
 	{
 		"weida_damage_found_total", counter, nil,
-		"Bodies, entries and files that were not what was written, since the node started.",
+		"Damaged bodies, entries and files found since the node started.",
 	},
-	{"weida_damage_mended_total", counter, nil, "Of these, those that are whole again or that nothing needs any more."},
-	{"weida_damage_open", gauge, nil, "Of these, those that are not mended. Nothing of them is served."},
+	{"weida_damage_mended_total", counter, nil, "Damaged items that were repaired or are no longer needed."},
+	{"weida_damage_open", gauge, nil, "Damaged items that are not repaired yet. They are never served."},
 
 	{
 		"weida_replicas_damaged_total", counter, labels("reason"),
@@ -90,33 +90,33 @@ var sumFamilies = []metric{
 		"weida_replicas_set_aside_total", counter, nil,
 		"Replicas that were given up and whose files were set aside on this node since it started.",
 	},
-	{"weida_replicas_lying_aside", gauge, nil, "Directories of replicas that were given up, on this node now."},
+	{"weida_replicas_lying_aside", gauge, nil, "Directories of given-up replicas that are kept on this node."},
 	{"weida_replicas_lost", gauge, nil, "Replicas of all queues that were given up and not replaced yet."},
 
-	{"weida_peer_up", gauge, labels("peer"), "Whether the link with another node, by its number, stands."},
-	{"weida_peer_round_trip_seconds", gauge, labels("peer"), "How long a packet to another node and back takes."},
+	{"weida_peer_up", gauge, labels("peer"), "1 if the link to the peer with this node number is up, otherwise 0."},
+	{"weida_peer_round_trip_seconds", gauge, labels("peer"), "Round-trip time to the peer."},
 	{
 		"weida_peer_bytes_total", counter, labels("peer", "connection"),
-		"Bytes on the two connections with another node, both ways: consensus, and bodies.",
+		"Bytes sent to and received from the peer, on the raft and payload connections.",
 	},
 	{
 		"weida_peer_exchanges_total", counter, labels("peer", "direction"),
-		"Exchanges with another node, each the consensus messages of one round.",
+		"Exchanges with the peer. An exchange carries the Raft messages of one round.",
 	},
-	{"weida_peer_exchanges_under_way", gauge, labels("peer"), "Exchanges that another node has not answered yet."},
+	{"weida_peer_exchanges_under_way", gauge, labels("peer"), "Exchanges that the peer has not answered yet."},
 	{
 		"weida_peer_saturated_total", counter, labels("peer"),
-		"Calls that found as many exchanges under way as may be, and were merged into a later one.",
+		"Sends that hit the limit of exchanges in flight and were merged into a later exchange.",
 	},
 	{
 		"weida_peer_gaps_total", counter, labels("peer"),
-		"Frames that had not come one heartbeat after a later one of their group, and counted as lost.",
+		"Frames counted as lost, because they were still missing one heartbeat after a later frame of their group.",
 	},
 	{
 		"weida_peer_dropped_total", counter, labels("peer", "reason"),
-		"Frames to or from another node that were not delivered, by reason. Consensus sends again.",
+		"Frames to or from the peer that were dropped, by reason. Raft resends them.",
 	},
-	{"weida_peer_dials_total", counter, labels("peer"), "Attempts to connect with another node."},
+	{"weida_peer_dials_total", counter, labels("peer"), "Attempts to connect to the peer."},
 
 	{"weida_registry_version", gauge, nil, "Last applied index of the control log."},
 	{"weida_queues", gauge, labels("phase"), "Queues in the registry, by phase."},
@@ -127,11 +127,11 @@ var sumFamilies = []metric{
 		"weida_queues_messages", gauge, labels("state"),
 		"Messages in the queues that this node serves: ready, or delivered and unsettled.",
 	},
-	{"weida_queues_body_bytes", gauge, nil, "Bodies of the messages in the queues that this node serves."},
-	{"weida_queues_disk_bytes", gauge, nil, "Directories of the queues that this node serves."},
+	{"weida_queues_body_bytes", gauge, nil, "Size of the message bodies in the queues that this node serves."},
+	{"weida_queues_disk_bytes", gauge, nil, "Size of the directories of the queues that this node serves."},
 	{"weida_queues_subscriptions", gauge, nil, "Subscriptions of the queues that this node serves."},
 	{"weida_queues_consumers", gauge, nil, "Consumers attached to the queues that this node serves."},
-	{"weida_queues_producers", gauge, nil, "Producers with the queues that this node serves."},
+	{"weida_queues_producers", gauge, nil, "Producers of the queues that this node serves."},
 	{
 		"weida_queues_messages_in_total", counter, nil,
 		"Messages that entered the queues of this node, counted from its first scrape.",
@@ -147,32 +147,32 @@ var sumFamilies = []metric{
 
 	{
 		"weida_admin_mutations_total", counter, labels("outcome"),
-		"Changes of resources asked of this node since it started, by what became of them.",
+		"Resource changes requested from this node since it started, by outcome.",
 	},
-	{"weida_admin_mutations_under_way", gauge, nil, "Changes of resources that wait for their answer."},
+	{"weida_admin_mutations_under_way", gauge, nil, "Resource changes in progress."},
 	{
 		"weida_admin_turned_away_total", counter, nil,
-		"Admin requests turned away since the node started, for their host or their headers.",
+		"Admin requests refused for their Host or other headers since the node started.",
 	},
 }
 
 // queueFamilies are scraped on request: one set of series for each queue.
 var queueFamilies = []metric{
-	{"weida_queue_phase", gauge, labels("queue", "phase"), "Always 1; the label says the queue's phase."},
+	{"weida_queue_phase", gauge, labels("queue", "phase"), "Always 1; the label gives the queue's phase."},
 	{"weida_queue_troubled", gauge, labels("queue"), "1 if the queue takes no messages, 0 if it does."},
 	{"weida_queue_messages", gauge, labels("queue", "state"), "Messages: ready, or delivered and unsettled."},
-	{"weida_queue_body_bytes", gauge, labels("queue"), "Bodies of the messages in the queue."},
-	{"weida_queue_disk_bytes", gauge, labels("queue"), "The queue's directory."},
+	{"weida_queue_body_bytes", gauge, labels("queue"), "Size of the message bodies in the queue."},
+	{"weida_queue_disk_bytes", gauge, labels("queue"), "Size of the queue's directory."},
 	{"weida_queue_subscriptions", gauge, labels("queue"), "Subscriptions of the queue."},
 	{"weida_queue_consumers", gauge, labels("queue"), "Consumers attached to the queue."},
-	{"weida_queue_producers", gauge, labels("queue"), "Producers with the queue."},
-	{"weida_queue_messages_in_total", counter, labels("queue"), "Messages that entered the queue since it was made."},
+	{"weida_queue_producers", gauge, labels("queue"), "Producers of the queue."},
+	{"weida_queue_messages_in_total", counter, labels("queue"), "Messages that entered the queue since it was created."},
 	{
 		"weida_queue_messages_out_total", counter, labels("queue", "reason"),
-		"Messages that left the queue since it was made, by reason.",
+		"Messages that left the queue since it was created, by reason.",
 	},
 	{
 		"weida_queue_messages_released_total", counter, labels("queue"),
-		"Settles by release in the queue since it was made.",
+		"Settles by release in the queue since it was created.",
 	},
 }

@@ -24,7 +24,7 @@ func TestVotersThatCatchUpAnswer(t *testing.T) {
 			"1 of 3 voters answer, a majority is 2", "bring back the voters that do not answer",
 		},
 		{
-			"only the leader hears them", "probe", func(c *Cluster) { c.hush(2, 3) }, Unknown,
+			"only the leader hears them", "probe", func(c *Cluster) { c.disconnect(2, 3) }, Unknown,
 			"1 of 3 voters answer now, a majority is 2", "bring back the nodes of the voters that do not answer",
 		},
 		{

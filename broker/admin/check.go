@@ -2,25 +2,28 @@ package admin
 
 import (
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
+
+	"weida/broker/wire"
 )
 
-// Verdict is the answer of a check.
+// Verdict is the result of a check.
 type Verdict struct {
-	Check    string    `json:"check"` // as it was asked for
+	Check    string    `json:"check"` // the name of the check
 	OK       bool      `json:"ok"`
-	Findings []Finding `json:"findings"` // why not; none if it is ok
-	// Pauses are one-replica queues that the node owns: nobody serves them while it is away. They had no majority to
-	// lose, so they are no finding.
+	Findings []Finding `json:"findings"` // why it failed; empty if OK
+	// Pauses are the one-replica queues that the node owns. They are unavailable while it is stopped, but have no majority
+	// to lose, so they are not findings.
 	Pauses []string `json:"pauses"`
 }
 
-// Finding is one group for which a check does not hold.
+// Finding is one group that fails a check.
 type Finding struct {
 	Group  string `json:"group"`
 	Why    string `json:"why"`
-	Needed string `json:"needed"` // for it to hold
+	Needed string `json:"needed"` // what would make it pass
 }
 
 // Checks of a cluster.
@@ -43,8 +46,8 @@ func (v *Verdict) done() Verdict {
 	return *v
 }
 
-// CanStop says whether every group keeps a majority of its committed voters while a node is stopped. What cannot
-// be shown is not so: a group whose members are being changed, or whose leader did not answer, is a finding.
+// CanStop checks whether every group keeps a majority of its committed voters while a node is stopped. Doubt fails the
+// check: a group is a finding if its members are changing or its leader did not answer.
 func (c *Cluster) CanStop(node uint64) Verdict {
 	v := newVerdict(CheckCanStop)
 	for _, g := range c.views() {
@@ -55,7 +58,7 @@ func (c *Cluster) CanStop(node uint64) Verdict {
 
 func (c *Cluster) canLose(v *Verdict, g *view, node uint64) {
 	if g.leader == nil {
-		if o := g.owner(); o != nil { // it has no majority to lose, whatever came of its only copy
+		if o := g.owner(); o != nil { // a single replica has no majority to lose
 			if !c.ownedElsewhere(g, node) {
 				v.Pauses = append(v.Pauses, g.queue.Metadata.Name)
 			}
@@ -85,7 +88,7 @@ func (c *Cluster) canLose(v *Verdict, g *view, node uint64) {
 	}
 	voters := voterNodes(r.CommittedMembers)
 	if !slices.Contains(voters, node) {
-		return // a learner is no loss
+		return // a learner does not count toward the majority
 	}
 	left := 0
 	for _, f := range r.Followers {
@@ -99,7 +102,7 @@ func (c *Cluster) canLose(v *Verdict, g *view, node uint64) {
 	}
 }
 
-// ownedElsewhere says whether a queue with one replica is known to be on other nodes than this one.
+// ownedElsewhere reports whether a queue with one replica is known not to be on the node.
 func (c *Cluster) ownedElsewhere(g *view, node uint64) bool {
 	if g.queue == nil || len(g.queue.Status.Placement) == 0 {
 		return g.queue != nil
@@ -126,7 +129,7 @@ func (c *Cluster) names(nodes []uint64) []string {
 	return list
 }
 
-// Leaderless finds the groups that nobody leads, as far as it can be told.
+// Leaderless finds the groups for which no node reports a leader.
 func (c *Cluster) Leaderless() Verdict {
 	v := newVerdict(CheckLeaderless)
 	for _, g := range c.views() {
@@ -159,4 +162,17 @@ func (c *Cluster) UnderReplicated() Verdict {
 		}
 	}
 	return v.done()
+}
+
+// canStop serves the can-stop check for the node named in the path.
+func (h *handler) canStop(w http.ResponseWriter, c *call) error {
+	k := h.cluster(c, true)
+	n := k.nodeNamed(c.name)
+	if n == nil {
+		return refuse(http.StatusNotFound, wire.NoSuchResource, "Node %q", clip(c.name))
+	}
+	v := k.CanStop(n.Number())
+	v.Check += " " + n.Metadata.Name
+	writeJSON(w, http.StatusOK, v)
+	return nil
 }

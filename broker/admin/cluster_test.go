@@ -240,7 +240,7 @@ func TestAilingDisk(t *testing.T) {
 	for state, want := range map[string]string{
 		"full":          "its disk is full: 100 of 1000 bytes are free, 200 are kept from messages",
 		"full and slow": "its disk is full and slow: 100 of 1000 bytes are free, 200 are kept from messages",
-		"slow":          "its disk is slow, and others lead while there are better ones",
+		"slow":          "its disk is slow, so other nodes lead where they can",
 	} {
 		c.Facts[1].Disk = &Disk{State: state, FreeBytes: 100, TotalBytes: 1000, ReserveBytes: 200}
 		s := c.Status()

@@ -8,49 +8,48 @@ import (
 	"sync"
 )
 
-// connectionsMax bounds the connections of the port: each is a descriptor, and the store needs some.
+// connectionsMax limits the connections to the admin port, to leave file descriptors for the store.
 const connectionsMax = 256
 
-// guests are the connections of the port. A new one is always taken; beyond connectionsMax the one goes that has
-// waited longest without a request being answered, so that connections which say nothing, or trickle, keep nobody out.
-type guests struct {
+// connTracker tracks the connections to the admin port. It always accepts a new one. Above connectionsMax it closes the
+// one that has been idle longest, so that silent or slow clients cannot lock others out.
+type connTracker struct {
 	mu sync.Mutex
-	// guarded by mu; *guest, who waited longest first
+	// guarded by mu; *trackedConn, longest idle first
 	waiting list.List
-	all     map[net.Conn]*guest // guarded by mu
+	all     map[net.Conn]*trackedConn // guarded by mu
 }
 
-// guest is one connection.
-type guest struct {
+type trackedConn struct {
 	conn  net.Conn
-	place *list.Element // in waiting; nil while a request of it is answered
+	place *list.Element // in waiting; nil while a request is being served
 }
 
-// guestKey finds a request's guest in its context.
-type guestKey struct{}
+// connKey is the context key of a request's trackedConn.
+type connKey struct{}
 
-func newGuests() *guests { return &guests{all: make(map[net.Conn]*guest)} }
+func newConnTracker() *connTracker { return &connTracker{all: make(map[net.Conn]*trackedConn)} }
 
 // enter is http.Server's ConnContext.
-func (g *guests) enter(ctx context.Context, c net.Conn) context.Context {
+func (g *connTracker) enter(ctx context.Context, c net.Conn) context.Context {
 	g.mu.Lock()
-	x := &guest{conn: c}
+	x := &trackedConn{conn: c}
 	x.place = g.waiting.PushBack(x)
 	g.all[c] = x
 	var out net.Conn
 	if len(g.all) > connectionsMax {
-		out = g.waiting.Front().Value.(*guest).conn // the new one, if all others are answered
+		out = g.waiting.Front().Value.(*trackedConn).conn // the new one, if all others are busy
 		g.forget(out)
 	}
 	g.mu.Unlock()
 	if out != nil {
-		_ = out.Close() // it is given up
+		_ = out.Close() // it is being evicted anyway
 	}
-	return context.WithValue(ctx, guestKey{}, x)
+	return context.WithValue(ctx, connKey{}, x)
 }
 
 // changed is http.Server's ConnState.
-func (g *guests) changed(c net.Conn, s http.ConnState) {
+func (g *connTracker) changed(c net.Conn, s http.ConnState) {
 	if s == http.StateClosed || s == http.StateHijacked {
 		g.mu.Lock()
 		g.forget(c)
@@ -59,7 +58,7 @@ func (g *guests) changed(c net.Conn, s http.ConnState) {
 }
 
 // forget is called with mu held.
-func (g *guests) forget(c net.Conn) {
+func (g *connTracker) forget(c net.Conn) {
 	if x := g.all[c]; x != nil {
 		delete(g.all, c)
 		if x.place != nil {
@@ -69,10 +68,10 @@ func (g *guests) forget(c net.Conn) {
 	}
 }
 
-// serve wraps a handler: while it answers a request the connection does not wait.
-func (g *guests) serve(h http.Handler) http.Handler {
+// serve wraps a handler, so that a connection does not count as idle during a request.
+func (g *connTracker) serve(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		x, ok := r.Context().Value(guestKey{}).(*guest)
+		x, ok := r.Context().Value(connKey{}).(*trackedConn)
 		if !ok {
 			panic("bug: admin: a request without a connection")
 		}

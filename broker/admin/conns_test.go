@@ -74,7 +74,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 
 // Connections that end leave nothing behind.
 func TestConnectionsAreForgotten(t *testing.T) {
-	g := newGuests()
+	g := newConnTracker()
 	for range 3 * connectionsMax {
 		near, far := net.Pipe()
 		g.enter(t.Context(), far)

@@ -1,36 +1,29 @@
-// Package admin is the HTTP side of a node: resources as JSON, metrics, health.
+// Package admin owns a node's HTTP API: resources as JSON, cluster status, health and metrics. No messages pass
+// through it.
 //
-// # What it is for
+// It serves only requests whose Host is the loopback interface. A change must also carry the header X-Weida, which a
+// web page from another site cannot send.
 //
-// People and tools make, look at and remove resources here; nothing of message traffic passes through.
-// It answers on the loopback interface only, and only to requests that name it as their host; a change
-// has to carry the header X-Weida, which no page of a browser can send to it.
+// # Guarantees
 //
-// # What it promises
+//   - A mutation is answered when it is committed, which may be before it has taken effect.
+//   - A refusal carries a code from the error table, the current resource, and a remedy.
+//   - A queue's leader, term and depth are added when it is read. They are never stored in the registry.
+//   - A GET response can be sent back as a request: fields that only the node sets are ignored. All other unknown
+//     fields and query parameters are refused.
+//   - The size of /metrics does not depend on the number of queues, and its counters never decrease.
 //
-//   - A mutation is answered when it is committed: what is wanted stands, whether or not it is done.
-//   - Refusals carry a code of the one error table, what stands now, and what would be needed.
-//   - Leader, term and depth are merged in when they are read and are never kept in the registry.
-//   - What GET answers can be sent back: what only the node sets is passed over. Everything else that is
-//     not known is refused, in bodies and in queries.
-//   - A scrape of /metrics is of one size whatever the number of queues, and its counters never fall.
+// # Use
 //
-// # Who may call what
+// NewHandler takes an open Node, and reads and changes state only through it. It is safe for concurrent use. NewServer
+// returns a server with the admin port's limits. The caller listens, serves and shuts down; nothing here starts a
+// goroutine or outlives a request.
 //
-// Any goroutine. State is changed through Node alone.
+// # Errors
 //
-// # Lifecycle
+// A malformed request is refused before anything is done. A mutation that times out is reported as indeterminate. So
+// is one for which the node returns an error, unless the error says that nothing was done.
 //
-// NewHandler takes a Node that is open; NewServer gives its limits to a server. The caller listens,
-// serves and shuts down; nothing here starts a goroutine or outlives a request.
-//
-// # On failure
-//
-// A request that cannot be read is refused before anything is done. When the answer to a mutation does
-// not come in time, it is indeterminate and the answer says so. What a node says instead of a result
-// counts as indeterminate too, unless it says that nothing was done.
-//
-// # Where it is explained
-//
-// docs/reference/admin.md is the API, docs/reference/metrics.md the metrics; tests hold both to the code.
+// docs/reference/admin.md documents the API and docs/reference/metrics.md the metrics. Tests compare both with the
+// code.
 package admin

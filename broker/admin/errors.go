@@ -19,10 +19,10 @@ type ErrorBody struct {
 	Detail  string `json:"detail"`  // what is particular to the case
 	Retry   string `json:"retry"`   // a wire.Retry
 	Field   string `json:"field"`   // path of the first wrong field, as spec.replicas
-	Now     any    `json:"now"`     // the resource as it stands: a Queue, a Connector or nil
+	Now     any    `json:"now"`     // the current resource, or nil
 }
 
-// refusal is a request that is not done, on its way to the client.
+// refusal is an error that the handler sends to the client.
 type refusal struct {
 	status int
 	code   wire.Code
@@ -43,7 +43,7 @@ func bad(format string, args ...any) *refusal {
 	return refuse(http.StatusBadRequest, wire.BadRequest, format, args...)
 }
 
-// wrongField refuses a body for one field of it; the path is empty where the whole is wrong.
+// wrongField refuses a body because of one field. An empty path means the whole body.
 func wrongField(path, format string, args ...any) *refusal {
 	r := refuse(http.StatusBadRequest, wire.InvalidResource, format, args...)
 	path = clip(path)
@@ -54,21 +54,7 @@ func wrongField(path, format string, args ...any) *refusal {
 	return r
 }
 
-// body is what the client reads. The detail ends without a full stop: the message adds it.
-func (r *refusal) body() ErrorBody {
-	info, ok := wire.Lookup(r.code)
-	if !ok {
-		panic(fmt.Sprintf("bug: admin: code %d is not in the table", uint64(r.code)))
-	}
-	detail := strings.TrimSuffix(r.detail, ".")
-	return ErrorBody{
-		Code: fmt.Sprintf("E%d", uint64(r.code)), Name: info.Name,
-		Message: (&wire.Error{Code: r.code, Detail: upper(detail)}).Error(),
-		Detail:  detail, Retry: string(info.Retry), Field: r.field, Now: r.now,
-	}
-}
-
-// upper makes a sentence of a detail. Details that begin with a path or a quoted word stay as they are.
+// upper capitalizes a detail, unless it begins with a path or a quoted word.
 func upper(s string) string {
 	word, _, _ := strings.Cut(s, " ")
 	if word == "" || strings.ContainsAny(word, ".:/\"[") || word[0] < 'a' || word[0] > 'z' {
@@ -77,7 +63,7 @@ func upper(s string) string {
 	return strings.ToUpper(s[:1]) + s[1:]
 }
 
-// reasons says how each reason of the control plane is answered.
+// reasons maps each refusal of the registry to an HTTP status and an error code.
 var reasons = map[control.Reason]struct {
 	status int
 	code   wire.Code
@@ -91,7 +77,7 @@ var reasons = map[control.Reason]struct {
 	control.Unsafe:   {http.StatusConflict, wire.Unsafe},
 }
 
-// refusedBy is the refusal of a committed mutation.
+// refusedBy converts a refusal of the registry.
 func refusedBy(e *control.Error, now any) *refusal {
 	how, ok := reasons[e.Reason]
 	if !ok {
@@ -111,7 +97,8 @@ var notDone = map[wire.Code]bool{
 	wire.StoreRefused: true, wire.NotAllowed: true,
 }
 
-// notAnswered is the refusal for a mutation that has no result. What does not say that nothing was done leaves it open.
+// notAnswered converts the error of a mutation that has no result. It is indeterminate unless the error says that
+// nothing was done.
 func notAnswered(err error) *refusal {
 	var e *wire.Error
 	if !errors.As(err, &e) {
@@ -128,7 +115,7 @@ func notAnswered(err error) *refusal {
 	if !ok {
 		return refuse(status, code, "%v", e)
 	}
-	// The effect of that code is about a message; the remedy is the same.
+	// Leave out the code's effect, which is about a message. Its remedy applies here too.
 	text := info.Meaning + " " + info.Remedy
 	if e.Detail != "" {
 		text = info.Meaning + " " + strings.TrimSuffix(e.Detail, ".") + ". " + info.Remedy
@@ -136,7 +123,7 @@ func notAnswered(err error) *refusal {
 	return refuse(status, code, "%s [E%d]", text, uint64(e.Code))
 }
 
-// groupCode is the code of a group's refusal to change.
+// groupCode returns the code for a group's refusal to change.
 func groupCode(err error) (wire.Code, bool) {
 	var elsewhere *raftstore.NotLeaderError
 	var never *raftstore.ChangeError
@@ -153,7 +140,7 @@ func groupCode(err error) (wire.Code, bool) {
 	return 0, false
 }
 
-// CodeOf is the code of an error of Node.Transfer, so that one node can tell another.
+// CodeOf returns the code for an error of Node.Transfer, so that it can be sent to another node.
 func CodeOf(err error) wire.Code {
 	var e *wire.Error
 	if code, ok := groupCode(err); ok {

@@ -2,27 +2,27 @@ package admin
 
 import (
 	"errors"
+	"fmt"
 	"time"
 
 	"weida/broker/control"
 	"weida/raftstore"
 )
 
-// Member is a node of the cluster as it is answered: the committed record, and what is known of it now. It is changed
-// by verbs of its own.
+// Member is a node as the API returns it: its committed record and its live state.
 type Member struct {
 	control.Node
 	Live    *MemberLive `json:"live"`              // nil: not known
 	Changed *bool       `json:"changed,omitempty"` // of a change's answer
-	DryRun  *bool       `json:"dryRun,omitempty"`  // of an answer that says what would be
+	DryRun  *bool       `json:"dryRun,omitempty"`  // set in the response to a dry run
 }
 
-// MemberLive is a node as those who were asked see it.
+// MemberLive is the live state of a node.
 type MemberLive struct {
 	Reached  bool   `json:"reached"`  // it answered
-	Why      string `json:"why"`      // it did not, "" if it did
+	Why      string `json:"why"`      // why it did not answer, or ""
 	Replicas int    `json:"replicas"` // of queues
-	Leads    int    `json:"leads"`    // groups; those it owns too
+	Leads    int    `json:"leads"`    // groups that it leads or owns
 	Disk     *Disk  `json:"disk"`     // nil: not known
 }
 
@@ -30,8 +30,8 @@ type MemberLive struct {
 type Facts struct {
 	Node   uint64  `json:"node"` // its number; 0 if it is not known
 	Name   string  `json:"name"`
-	At     int64   `json:"at"`   // milliseconds since 1970, there
-	Why    string  `json:"why"`  // there are none, "" if there are
+	At     int64   `json:"at"`   // milliseconds since 1970, on that node's clock
+	Why    string  `json:"why"`  // why the node did not answer, or ""
 	Disk   *Disk   `json:"disk"` // nil: not known
 	Groups []Group `json:"groups"`
 	// MaxClusterVersion is the highest cluster version that the node supports. A node of version 1 leaves it out.
@@ -69,9 +69,9 @@ type Group struct {
 	Committed uint64       `json:"committed"`
 	Applied   uint64       `json:"applied"`
 	Waiting   uint64       `json:"waiting"`   // proposals and entries that are not committed
-	StalledMS int64        `json:"stalledMs"` // for how long some wait while nothing was committed; 0 if none do
+	StalledMS int64        `json:"stalledMs"` // how long proposals have waited without a commit; 0 if none wait
 	Trouble   string       `json:"trouble"`   // why it takes no proposals, "" if it does
-	DiskFull  bool         `json:"diskFull"`  // that is for want of room, and passes by itself
+	DiskFull  bool         `json:"diskFull"`  // the trouble is a full disk, and ends when space is freed
 	Damage    *GroupDamage `json:"damage"`    // nil: none was found
 	// Replication is nil in a group with one owner.
 	Replication *Replication `json:"replication"`
@@ -81,12 +81,12 @@ type Group struct {
 	TermStarts *[]TermStart `json:"termStarts,omitempty"`
 }
 
-// GroupDamage is what of a replica's disk was not what had been written there, since the group was opened.
+// GroupDamage is the damage found in a replica's files since the group was opened.
 type GroupDamage struct {
 	Found  uint64 `json:"found"`
 	Mended uint64 `json:"mended"`
-	Open   int    `json:"open"` // found and not mended; nothing of it is served
-	// Why says what and where the first one is that is open, Stays why this replica has to be made anew; "" is nothing.
+	Open   int    `json:"open"` // found and not repaired; never served
+	// Why describes the first unrepaired damage. Stays is why the replica must be rebuilt. Either may be "".
 	Why   string `json:"why"`
 	Stays string `json:"stays"`
 }
@@ -110,8 +110,8 @@ type Replication struct {
 	Self          uint64 `json:"self"`          // replica
 	LeaderReplica uint64 `json:"leaderReplica"` // 0 is unknown
 	LeaderNode    uint64 `json:"leaderNode"`
-	// CommittedMembers are those of the newest configuration at or below the commit index, CurrentMembers have a change
-	// that is under way. Joint says that it is between its two steps.
+	// CommittedMembers is the newest committed configuration. CurrentMembers includes an uncommitted change. Joint says
+	// that the group is in a joint configuration.
 	CommittedMembers []Replica  `json:"committedMembers"`
 	CurrentMembers   []Replica  `json:"currentMembers"`
 	Joint            bool       `json:"joint"`
@@ -127,19 +127,21 @@ type Replica struct {
 	Learner bool   `json:"learner"`
 }
 
-// Follower is how far a member is, as the leader knows it.
+// Follower is a member's progress, as the leader knows it.
 type Follower struct {
 	Replica
 	Match uint64 `json:"match"` // it holds everything up to here, flushed
 	State string `json:"state"` // probe, replicate, snapshot
-	// HeardMS and CaughtUpMS are how long ago it answered, and was at the end of the log; -1 is never, by this leader.
+	// HeardMS and CaughtUpMS are the times since it last responded and was last at the end of the log. -1 is never under
+	// this leader.
 	HeardMS    int64 `json:"heardMs"`
 	CaughtUpMS int64 `json:"caughtUpMs"`
-	// Disk says in one word what ails its node's disk: ok, slow, full, or full and slow.
+	// Disk is the state of its node's disk: ok, slow, full, or full and slow.
 	Disk string `json:"disk"`
 }
 
-// GroupOf is a group's status as it is told. queue is "" for the control group; tick is the time of one tick.
+// GroupOf converts a group's status to its API form. queue is "" for the control group; tick is the duration of a Raft
+// tick.
 func GroupOf(s raftstore.Status, queue string, tick time.Duration) Group {
 	m := s.Marks
 	g := Group{
@@ -188,4 +190,42 @@ func replicasOf(list []raftstore.Member) []Replica {
 
 func replicaOf(m raftstore.Member) Replica {
 	return Replica{uint64(m.Replica), uint64(m.Node), m.Learner}
+}
+
+// Disk is the state of a node's disk.
+type Disk struct {
+	State        string `json:"state"`      // ok, slow, full, or full and slow
+	FreeBytes    int64  `json:"freeBytes"`  // as last measured
+	TotalBytes   int64  `json:"totalBytes"` // of the file system; 0 means that all sizes are unknown
+	ReserveBytes int64  `json:"reserveBytes"`
+}
+
+// DiskOf converts a disk's status to its API form.
+func DiskOf(s raftstore.DiskStatus) Disk {
+	return Disk{
+		State: s.State.String(), FreeBytes: s.Space.Free, TotalBytes: s.Space.Total, ReserveBytes: s.Reserve,
+	}
+}
+
+// problem returns what is wrong with the disk and what to do, or "".
+func (d *Disk) problem() (what, remedy string) {
+	slow, full := raftstore.DiskSlow, raftstore.DiskNoRoom
+	switch {
+	case d == nil, d.State == raftstore.DiskState(0).String():
+		return "", ""
+	case d.State == slow.String():
+		return "its disk is slow, so other nodes lead where they can", "check the disk and its load"
+	case d.State == full.String(), d.State == (slow | full).String():
+		return fmt.Sprintf("its disk is %s: %d of %d bytes are free, %d are kept from messages", d.State, d.FreeBytes,
+			d.TotalBytes, d.ReserveBytes), "free some space; it goes on by itself"
+	}
+	return "its disk is " + d.State, "look at that node"
+}
+
+// Trouble returns what is wrong with the node's disk and what to do. It returns "" if the node did not answer.
+func (m *Member) Trouble() (what, remedy string) {
+	if m.Live == nil || !m.Live.Reached {
+		return "", ""
+	}
+	return m.Live.Disk.problem()
 }

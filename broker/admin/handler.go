@@ -7,9 +7,12 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"weida/internal/spelling"
 )
 
 // Options of a handler. The zero value works.
@@ -24,11 +27,11 @@ type Options struct {
 	MutationsMax int
 	// MutationTime is how long a mutation may take to be committed; then it is answered 504. Default: 30 s.
 	MutationTime time.Duration
-	// Log tells of mutations and of requests that were refused at the door. Default: silent.
+	// Log receives mutations and requests refused by the origin check. Default: silent.
 	Log *slog.Logger
 }
 
-// Version says which build answers.
+// Version identifies the node's build.
 type Version struct {
 	Version     string `json:"version"`
 	Commit      string `json:"commit"`
@@ -49,13 +52,13 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// handler answers all requests. Requests count things in it, and change nothing else.
+// handler serves all requests. It holds only counters and caches; the state is in the Node.
 type handler struct {
 	node     Node
 	o        Options
-	mutating chan struct{} // holds one for each mutation under way
+	mutating chan struct{} // a semaphore for the mutations in progress
 	parsing  sync.Mutex    // held while a large body is parsed
-	door     door
+	origin   originCheck
 	metrics  metrics
 	routes   []route
 	watches  atomic.Int64
@@ -82,7 +85,8 @@ var outcomeNames = [outcomesEnd]string{"done", "refused", "not_committed", "inde
 // number of requests at a time.
 func NewHandler(n Node, o Options) http.Handler {
 	o = o.withDefaults()
-	h := &handler{node: n, o: o, mutating: make(chan struct{}, o.MutationsMax), door: door{log: o.Log, now: time.Now}}
+	h := &handler{node: n, o: o, mutating: make(chan struct{}, o.MutationsMax), origin: originCheck{log: o.Log,
+		now: time.Now}}
 	h.metrics = newMetrics(h)
 	h.routes = h.routesOf()
 	return h
@@ -91,7 +95,7 @@ func NewHandler(n Node, o Options) http.Handler {
 // NewServer returns a server for the handler with the limits of the admin port. The caller listens, on the loopback
 // interface, calls Serve and, at the end, Shutdown.
 func NewServer(handler http.Handler) *http.Server {
-	g := newGuests()
+	g := newConnTracker()
 	return &http.Server{
 		Handler:           g.serve(handler),
 		ConnContext:       g.enter,
@@ -109,7 +113,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	for name, value := range answerHeaders {
 		w.Header().Set(name, value)
 	}
-	err := h.door.admit(r)
+	err := h.origin.admit(r)
 	if err == nil {
 		err = h.route(w, r)
 	}
@@ -133,7 +137,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, no.status, no.body())
 }
 
-// answerHeaders keep a browser from showing an answer inside another page, from guessing its type and from keeping it.
+// answerHeaders keep a browser from framing a response, guessing its type or caching it.
 var answerHeaders = map[string]string{
 	"Cache-Control":                "no-store",
 	"Content-Security-Policy":      "default-src 'none'; frame-ancestors 'none'",
@@ -143,7 +147,7 @@ var answerHeaders = map[string]string{
 	"X-Frame-Options":              "DENY",
 }
 
-// query reads the query's parameters, each of them known and standing at most once.
+// query parses the query. Each parameter must be known and appear at most once.
 func query(r *http.Request, known ...string) (map[string]string, error) {
 	values, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
@@ -151,37 +155,28 @@ func query(r *http.Request, known ...string) (map[string]string, error) {
 	}
 	m := make(map[string]string, len(values))
 	for name, list := range values {
-		if !contains(known, name) {
+		if !slices.Contains(known, name) {
 			hint := ""
-			if best := nearest(name, known); best != "" {
-				hint = "; did you mean " + best + "?"
+			if i := spelling.Nearest(name, known); i >= 0 {
+				hint = "; did you mean " + known[i] + "?"
 			}
-			return nil, bad("%q is no parameter here%s", clip(name), hint)
+			return nil, bad("%q is not a parameter of this route%s", clip(name), hint)
 		}
 		if len(list) != 1 {
-			return nil, bad("the parameter %s stands more than once", name)
+			return nil, bad("the parameter %s appears more than once", name)
 		}
 		m[name] = list[0]
 	}
 	return m, nil
 }
 
-func contains(list []string, s string) bool {
-	for _, x := range list {
-		if x == s {
-			return true
-		}
-	}
-	return false
-}
-
-// encode is the JSON of a value of ours, with a line end.
+// encode returns the JSON of one of this package's values, with a newline.
 func encode(v any) []byte {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
 	if err := e.Encode(v); err != nil {
-		panic("bug: admin: a value of ours has no JSON: " + err.Error())
+		panic("bug: admin: cannot encode a response: " + err.Error())
 	}
 	return b.Bytes()
 }
@@ -190,13 +185,9 @@ func writeJSON(w http.ResponseWriter, status int, v any) {
 	write(w, status, "application/json", encode(v))
 }
 
-// write sends an answer whole. A client that has gone misses it; nothing hangs on that.
+// write sends a whole response.
 func write(w http.ResponseWriter, status int, kind string, body []byte) {
 	w.Header().Set("Content-Type", kind)
 	w.WriteHeader(status)
-	_, err := w.Write(body)
-	missed(err)
+	_, _ = w.Write(body) // an error means that the client has gone
 }
-
-// missed takes the error of writing an answer: the client has gone. What it asked for is done or refused all the same.
-func missed(error) {}

@@ -4,11 +4,12 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"sync"
 
 	"weida/broker/control"
 )
 
-// problemsShown bounds the lines of a health text that nobody asked to be verbose.
+// problemsShown limits the lines of a health response, unless it is verbose.
 const problemsShown = 100
 
 // HealthBody is the JSON form of the answers of /livez and /readyz.
@@ -17,7 +18,7 @@ type HealthBody struct {
 	Problems []Problem `json:"problems"`
 }
 
-// health is the node's own judgement, and what only shows between two looks: groups that commit nothing of what waits.
+// health returns the node's own problems, and adds the stalled groups, which show only over several calls.
 func (h *handler) health() Health {
 	health := h.node.Health()
 	local := h.node.Local()
@@ -33,7 +34,7 @@ func (h *handler) health() Health {
 		}
 		health.Ready = append(health.Ready, Problem{
 			Object: name, What: fmt.Sprintf("%d proposals wait and nothing was committed for %d ms", g.Waiting, g.StalledMS),
-			Effect: "what waits is not confirmed; what was confirmed stands",
+			Effect: "the waiting proposals are not confirmed; confirmed ones are safe",
 			Remedy: "look at its voters with `weida quorum describe`, and bring back those that do not answer",
 		})
 	}
@@ -44,7 +45,7 @@ func (h *handler) livez(w http.ResponseWriter, c *call) error {
 	return answerHealth(w, c, h.health().Alive)
 }
 
-// readyz shows what keeps traffic away; a node that has to be restarted is not ready either.
+// readyz reports the ready problems, and the alive ones too: a node that needs a restart is not ready.
 func (h *handler) readyz(w http.ResponseWriter, c *call) error {
 	health := h.health()
 	return answerHealth(w, c, append(append([]Problem(nil), health.Alive...), health.Ready...))
@@ -92,12 +93,12 @@ func (h *handler) version(w http.ResponseWriter, _ *call) error {
 	return nil
 }
 
-// Status is the answer of GET /v1/status: a node in one look, of bounded size whatever the number of queues.
+// Status is the response of GET /v1/status: a summary of one node. Its size does not depend on the number of queues.
 type Status struct {
 	Node            string    `json:"node"`
 	Version         Version   `json:"version"`
 	ResourceVersion uint64    `json:"resourceVersion"`
-	Alive           []Problem `json:"alive"` // at most 100; the text forms tell all
+	Alive           []Problem `json:"alive"` // at most 100; /livez and /readyz list all
 	Ready           []Problem `json:"ready"` // at most 100
 	Queues          Sums      `json:"queues"`
 	Connectors      Sums      `json:"connectors"`
@@ -171,4 +172,37 @@ func (h *handler) status(w http.ResponseWriter, _ *call) error {
 
 func first(problems []Problem) []Problem {
 	return append([]Problem{}, problems[:min(len(problems), problemsShown)]...)
+}
+
+// stalls tracks how long each group has had proposals waiting without committing any. Such a group is not healthy,
+// whatever else it reports.
+type stalls struct {
+	mu    sync.Mutex
+	since map[uint64]stall
+}
+
+// stall is the commit index of a group with waiting proposals, and when it was first seen.
+type stall struct {
+	committed uint64
+	from      int64 // milliseconds since 1970
+}
+
+// note updates the stalls from a node's facts, and sets each group's StalledMS.
+func (s *stalls) note(f *Facts) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	since := make(map[uint64]stall)
+	for i := range f.Groups {
+		g := &f.Groups[i]
+		if g.Waiting == 0 {
+			continue
+		}
+		was, seen := s.since[g.ID]
+		if !seen || was.committed != g.Committed || was.from > f.At {
+			was = stall{g.Committed, f.At}
+		}
+		since[g.ID] = was
+		g.StalledMS = max(g.StalledMS, f.At-was.from)
+	}
+	s.since = since
 }

@@ -10,7 +10,7 @@ import (
 )
 
 func problem(object string) Problem {
-	return Problem{Object: object, What: "Its log is\nread only.", Effect: "nothing is lost", Remedy: "mend the disk"}
+	return Problem{Object: object, What: "Its log is\nread only.", Effect: "nothing is lost", Remedy: "repair the disk"}
 }
 
 // Health is "ok", or one problem a line; a node that is not alive is not ready either.
@@ -31,8 +31,8 @@ func TestHealth(t *testing.T) {
 	text(http.StatusOK, "/livez", "ok\n")
 	text(http.StatusServiceUnavailable, "/readyz", "queue a: Its log is read only\nqueue b: Its log is read only\n")
 	text(http.StatusServiceUnavailable, "/readyz?verbose",
-		"queue a: Its log is read only; nothing is lost; mend the disk\n"+
-			"queue b: Its log is read only; nothing is lost; mend the disk\n")
+		"queue a: Its log is read only; nothing is lost; repair the disk\n"+
+			"queue b: Its log is read only; nothing is lost; repair the disk\n")
 
 	r.health.Alive, r.health.Ready = []Problem{problem("node")}, nil
 	text(http.StatusServiceUnavailable, "/livez", "node: Its log is read only\n")

@@ -7,8 +7,8 @@ import (
 	"weida/broker/control"
 )
 
-// hush makes nodes ones that do not answer, of which the leaders heard a moment ago.
-func (c *Cluster) hush(nodes ...int) {
+// disconnect makes nodes ones that do not answer, of which the leaders heard a moment ago.
+func (c *Cluster) disconnect(nodes ...int) {
 	for _, n := range nodes {
 		c.Facts[n-1].Why, c.Facts[n-1].Groups = "no answer in time", nil
 	}
@@ -39,7 +39,7 @@ func (c *Cluster) alone(fingerprint string, said ...control.Condition) {
 // TestSilentVoters: a voter whose node did not answer this request is not in step, however lately its leader heard it.
 func TestSilentVoters(t *testing.T) {
 	c := town(3)
-	c.hush(2, 3)
+	c.disconnect(2, 3)
 	g := c.group("queue/a")
 	if g.Health != Unknown || g.InStep != 1 || g.Why != "1 of 3 voters answer now, a majority is 2" {
 		t.Errorf("two do not answer: %+v", g)
@@ -48,7 +48,7 @@ func TestSilentVoters(t *testing.T) {
 		t.Errorf("two do not answer, and the third may stop: %+v", v)
 	}
 	c = town(3)
-	c.hush(3)
+	c.disconnect(3)
 	if g := c.group("queue/a"); g.Health != Degraded || g.InStep != 2 || g.Why != "2 of 3 voters are in step" {
 		t.Errorf("one does not answer: %+v", g)
 	}
@@ -70,16 +70,16 @@ func TestNobodyLeads(t *testing.T) {
 		told   string // for quorum describe, "" if there is no group
 	}{
 		{
-			"an election", func(c *Cluster) { c.hush(1); c.candidates() },
+			"an election", func(c *Cluster) { c.disconnect(1); c.candidates() },
 			"no node leads it yet: 2 of 3 voters answer, and an election is under way",
 			"no leader is known here; 2 of 3 voters answer, and 2 are needed for a leader",
 		},
 		{
-			"no majority", func(c *Cluster) { c.hush(1, 2); c.candidates() },
+			"no majority", func(c *Cluster) { c.disconnect(1, 2); c.candidates() },
 			"no node leads it: 1 of 3 voters answer, a majority is 2",
 			"no leader is known here; 1 of 3 voters answer, and 2 are needed for a leader",
 		},
-		{"the owner is away", func(c *Cluster) { c.hush(1); c.alone("f1") }, "its owner, n1, does not answer", ""},
+		{"the owner is away", func(c *Cluster) { c.disconnect(1); c.alone("f1") }, "its owner, n1, does not answer", ""},
 		{
 			"the only copy is damaged", func(c *Cluster) { c.alone("f1", damage) },
 			"its only copy, on n1, is damaged (Corrupt): 0001.seg at 4096: corrupt", "",
@@ -119,13 +119,13 @@ func TestNotServedIsACondition(t *testing.T) {
 	}{
 		{"all is well", func(*Cluster) {}, ""},
 		{"one is down", func(c *Cluster) { c.down(3) }, ""},
-		{"two are down", func(c *Cluster) { c.hush(1, 2); c.candidates() }, "NotServed"},
-		{"the leader does not answer", func(c *Cluster) { c.hush(1) }, "OutOfSight"},
-		{"the owner is away", func(c *Cluster) { c.hush(1); c.alone("f1") }, "NotServed"},
+		{"two are down", func(c *Cluster) { c.disconnect(1, 2); c.candidates() }, "NotServed"},
+		{"the leader does not answer", func(c *Cluster) { c.disconnect(1) }, "OutOfSight"},
+		{"the owner is away", func(c *Cluster) { c.disconnect(1); c.alone("f1") }, "NotServed"},
 	} {
 		c := town(3)
 		row.break_(c)
-		s := sight{node: newRig(t, Options{}), reg: c.Registry, k: c, led: make(map[uint64]*view)}
+		s := presenter{node: newRig(t, Options{}), reg: c.Registry, k: c, led: make(map[uint64]*view)}
 		for _, v := range c.views() {
 			s.led[v.id] = v
 		}

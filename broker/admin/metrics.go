@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -14,10 +15,10 @@ import (
 	"weida/broker/control"
 )
 
-// scrapesMax bounds the scrapes of one form that are under way.
+// scrapesMax limits the concurrent scrapes of each kind.
 const scrapesMax = 4
 
-// metrics answers scrapes from registries of its own.
+// metrics serves scrapes from private Prometheus registries.
 type metrics struct {
 	byDefault, withQueues, queuesAlone http.Handler
 }
@@ -27,7 +28,7 @@ func newMetrics(h *handler) metrics {
 	sums.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		newScrape(sumFamilies, sumsOf(h)))
 	each.MustRegister(newScrape(queueFamilies, eachOf(h.node)))
-	// A metric that cannot be told must not hide the others.
+	// A metric that fails must not hide the others.
 	o := promhttp.HandlerOpts{
 		ErrorHandling: promhttp.ContinueOnError, ErrorLog: scrapeLog{h.o.Log}, MaxRequestsInFlight: scrapesMax,
 	}
@@ -38,7 +39,7 @@ func newMetrics(h *handler) metrics {
 	}
 }
 
-// scrapeLog tells the errors of a scrape.
+// scrapeLog logs the errors of a scrape.
 type scrapeLog struct{ log *slog.Logger }
 
 // Println implements promhttp.Logger.
@@ -71,7 +72,7 @@ func (m *metrics) queues(w http.ResponseWriter, c *call) error {
 // scrape is a collector that asks the node when it is scraped.
 type scrape struct {
 	families map[string]family
-	tell     func(emit)
+	collect  func(emit)
 }
 
 type family struct {
@@ -79,14 +80,14 @@ type family struct {
 	desc *prometheus.Desc
 }
 
-// emit sends series on their way.
+// emit sends series to the collector.
 type emit struct {
 	families map[string]family
 	to       chan<- prometheus.Metric
 }
 
-func newScrape(list []metric, tell func(emit)) *scrape {
-	s := &scrape{families: make(map[string]family, len(list)), tell: tell}
+func newScrape(list []metric, collect func(emit)) *scrape {
+	s := &scrape{families: make(map[string]family, len(list)), collect: collect}
 	for _, m := range list {
 		s.families[m.name] = family{m, prometheus.NewDesc(m.name, m.help, m.labels, nil)}
 	}
@@ -101,7 +102,7 @@ func (s *scrape) Describe(to chan<- *prometheus.Desc) {
 }
 
 // Collect implements prometheus.Collector.
-func (s *scrape) Collect(to chan<- prometheus.Metric) { s.tell(emit{s.families, to}) }
+func (s *scrape) Collect(to chan<- prometheus.Metric) { s.collect(emit{s.families, to}) }
 
 func (e emit) family(name string) family {
 	f, ok := e.families[name]
@@ -153,7 +154,7 @@ func (e emit) histogram(name string, h Histogram) {
 	e.to <- m
 }
 
-// sumsOf tells what is scraped by default.
+// sumsOf emits the default metrics.
 func sumsOf(h *handler) func(emit) {
 	var t tally
 	return func(e emit) {
@@ -162,27 +163,27 @@ func sumsOf(h *handler) func(emit) {
 		e.put("weida_build_info", 1, h.o.Node, v.Version, v.Commit)
 		e.count("weida_health_problems", uint64(len(health.Alive)), "alive")
 		e.count("weida_health_problems", uint64(len(health.Ready)), "ready")
-		tellCounters(e, h.node.Counters())
+		emitCounters(e, h.node.Counters())
 
 		e.count("weida_registry_version", reg.Version)
 		e.put("weida_replicas_lost", float64(lostReplicas(&reg)))
 		sums, flows := t.add(h.node, &reg)
-		tellSums(e, sums, flows)
+		emitSums(e, sums, flows)
 		others := newSums()
 		for i := range reg.Connectors {
 			others.phase(reg.Connectors[i].Status.Phase)
 		}
-		tellPhases(e, "weida_connectors", others)
+		emitPhases(e, "weida_connectors", others)
 
 		for o := range h.outcomes {
 			e.count("weida_admin_mutations_total", h.outcomes[o].Load(), outcomeNames[o])
 		}
 		e.put("weida_admin_mutations_under_way", float64(len(h.mutating)))
-		e.count("weida_admin_turned_away_total", h.door.count())
+		e.count("weida_admin_turned_away_total", h.origin.count())
 	}
 }
 
-func tellCounters(e emit, c Counters) {
+func emitCounters(e emit, c Counters) {
 	e.put("weida_connections_open", float64(c.Connections))
 	e.count("weida_connections_total", c.ConnectionsTotal)
 	e.each("weida_publishes_total", c.Published)
@@ -213,11 +214,11 @@ func tellCounters(e emit, c Counters) {
 	e.count("weida_replicas_set_aside_total", c.SetAside)
 	e.put("weida_replicas_lying_aside", float64(c.LyingAside))
 	for i := range c.Links {
-		tellLink(e, &c.Links[i])
+		emitLink(e, &c.Links[i])
 	}
 }
 
-func tellLink(e emit, l *LinkCounters) {
+func emitLink(e emit, l *LinkCounters) {
 	peer, up := strconv.FormatUint(l.Peer, 10), 0.0
 	if l.Up {
 		up = 1
@@ -237,14 +238,14 @@ func tellLink(e emit, l *LinkCounters) {
 	e.count("weida_peer_dials_total", l.Dials, peer)
 }
 
-func tellPhases(e emit, name string, s Sums) {
+func emitPhases(e emit, name string, s Sums) {
 	for phase, n := range s.Phases {
 		e.put(name, float64(n), string(phase))
 	}
 }
 
-func tellSums(e emit, s Sums, f flows) {
-	tellPhases(e, "weida_queues", s)
+func emitSums(e emit, s Sums, f flows) {
+	emitPhases(e, "weida_queues", s)
 	e.put("weida_queues_served", float64(s.Served))
 	e.put("weida_queues_troubled", float64(s.Troubled))
 	e.count("weida_queues_messages", s.Ready, "ready")
@@ -261,7 +262,7 @@ func tellSums(e emit, s Sums, f flows) {
 	e.count("weida_queues_messages_released_total", f.released)
 }
 
-// eachOf tells of each queue.
+// eachOf emits the metrics of each queue.
 func eachOf(n Node) func(emit) {
 	return func(e emit) {
 		reg := n.Registry()
@@ -269,13 +270,13 @@ func eachOf(n Node) func(emit) {
 			q := &reg.Queues[i]
 			e.put("weida_queue_phase", 1, q.Metadata.Name, string(q.Status.Phase))
 			if l, ok := n.Live(q.Metadata.UID); ok {
-				tellQueue(e, q, l)
+				emitQueue(e, q, l)
 			}
 		}
 	}
 }
 
-func tellQueue(e emit, q *control.Queue, l Live) {
+func emitQueue(e emit, q *control.Queue, l Live) {
 	name, troubled := q.Metadata.Name, 0.0
 	if l.Trouble != "" {
 		troubled = 1
@@ -293,4 +294,69 @@ func tellQueue(e emit, q *control.Queue, l Live) {
 	e.count("weida_queue_messages_out_total", l.Rejected, name, "rejected")
 	e.count("weida_queue_messages_out_total", l.Purged, name, "purged")
 	e.count("weida_queue_messages_released_total", l.Released, name)
+}
+
+// flows count the messages that passed through a queue.
+type flows struct{ in, accepted, rejected, purged, released uint64 }
+
+func flowsOf(l Live) flows { return flows{l.In, l.Accepted, l.Rejected, l.Purged, l.Released} }
+
+// tally sums the flows of all queues so that the sums never decrease. A plain sum would drop when a queue is deleted,
+// and Prometheus would take that for a counter reset.
+//
+// A queue that existed before the first scrape is counted from that scrape, because its earlier flows may be from
+// before a restart. A later queue is counted from zero.
+type tally struct {
+	mu    sync.Mutex
+	since uint64 // the registry's version at the first scrape; 0 before it
+	last  map[uint64]flows
+	sum   flows
+}
+
+// add reads all queues and returns the current sums.
+func (t *tally) add(n Node, reg *Registry) (Sums, flows) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.since == 0 {
+		t.since = reg.Version
+	}
+	s := newSums()
+	last := make(map[uint64]flows, len(t.last))
+	for i := range reg.Queues {
+		q := &reg.Queues[i]
+		s.phase(q.Status.Phase)
+		uid := q.Metadata.UID
+		before, seen := t.last[uid]
+		l, ok := n.Live(uid)
+		if !ok {
+			if seen {
+				last[uid] = before
+			}
+			continue
+		}
+		s.add(l)
+		now := flowsOf(l)
+		if !seen && uid <= t.since {
+			before = now
+		}
+		t.sum.add(before, now)
+		last[uid] = now
+	}
+	t.last = last
+	return s, t.sum
+}
+
+// add adds the increase from before to now. A count that decreased belongs to a log that lost its tail, and adds
+// nothing.
+func (f *flows) add(before, now flows) {
+	rise := func(to *uint64, a, b uint64) {
+		if b > a {
+			*to += b - a
+		}
+	}
+	rise(&f.in, before.in, now.in)
+	rise(&f.accepted, before.accepted, now.accepted)
+	rise(&f.rejected, before.rejected, now.rejected)
+	rise(&f.purged, before.purged, now.purged)
+	rise(&f.released, before.released, now.released)
 }

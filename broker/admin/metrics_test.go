@@ -19,7 +19,7 @@ import (
 	"weida/broker/wire"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "write the golden files again")
 
 // golden compares text with a file under testdata.
 func golden(t *testing.T, name, got string) {
@@ -35,7 +35,7 @@ func golden(t *testing.T, name, got string) {
 		t.Fatal(err)
 	}
 	if d := cmp.Diff(string(want), got); d != "" {
-		t.Errorf("%s (-want +got); -update writes it anew:\n%s", name, d)
+		t.Errorf("%s (-want +got); -update rewrites it:\n%s", name, d)
 	}
 }
 
@@ -253,7 +253,7 @@ func TestMetricNames(t *testing.T) {
 	for _, m := range append(append([]metric(nil), sumFamilies...), queueFamilies...) {
 		switch {
 		case seen[m.name]:
-			t.Errorf("%s stands twice", m.name)
+			t.Errorf("%s appears twice", m.name)
 		case !strings.HasPrefix(m.name, "weida_") || strings.ToLower(m.name) != m.name:
 			t.Errorf("%s is no name of ours", m.name)
 		case (m.kind == counter) != strings.HasSuffix(m.name, "_total"):

@@ -16,7 +16,7 @@ type Node interface {
 	Try(m control.Mutation) control.Result
 	// Registry is the committed registry as of now.
 	Registry() Registry
-	// Changes are those behind a version, oldest first and at most so many, but never a part of one entry's.
+	// Changes returns the changes after a version, as control.State.Changes does.
 	Changes(after uint64, most int) Changes
 	// Moved is closed when the registry may have changed after the call.
 	Moved() <-chan struct{}
@@ -24,43 +24,43 @@ type Node interface {
 	Done() <-chan struct{}
 	// Live is what this node knows of a queue's run time, by uid; false if it does not serve it.
 	Live(uid uint64) (Live, bool)
-	// Health is the node's own judgement.
+	// Health returns the problems that the node sees in itself.
 	Health() Health
 	// Counters are the node's counters since it started.
 	Counters() Counters
 	// Local is what this node knows of its groups.
 	Local() Facts
-	// Others asks the other nodes for what they know of theirs; who does not answer before ctx ends says why.
+	// Others asks the other nodes for their facts. For a node that does not answer before ctx ends, Facts.Why says so.
 	Others(ctx context.Context) []Facts
-	// Transfer asks a group's leader to let another node lead; unless stay is set also one on another node. Errors are
-	// of raftstore.Group's Reconfigure, or a *wire.Error.
+	// Transfer moves a group's leadership to another node. If the leader is not on this node, the request is forwarded
+	// unless stay is set. It returns the errors of raftstore.Group's Reconfigure, or a *wire.Error.
 	Transfer(ctx context.Context, group, to uint64, stay bool) error
 }
 
-// Change is one resource that an entry of the control log made, changed or took away.
+// Change is the creation, modification or deletion of one resource.
 type Change struct {
 	Version uint64
 	Type    EventType
 	Kind    control.Kind
-	Object  any // as it stands behind the entry; of a deletion, as it stood
+	Object  any // the resource after the entry, or just before its deletion
 }
 
 // Changes is a piece of the registry's history.
 type Changes struct {
 	List []Change
 	UpTo uint64 // all changes up to this version are in the list
-	Gone bool   // some behind the version that was asked for are not held any more; then there is no list
+	Gone bool   // some of the requested changes were evicted; List is then empty
 }
 
 // EventType says what became of a resource, as control.Event does.
 type EventType string
 
-// The types of changes, and the two events of a watch that are about none.
+// The types of changes, and the two watch events that carry no resource.
 const (
 	Added    EventType = "added"
 	Modified EventType = "modified"
 	Deleted  EventType = "deleted"
-	Progress EventType = "progress" // everything up to this version was told
+	Progress EventType = "progress" // everything up to this version was sent
 	Ended    EventType = "ended"    // the watch ends, the error says why
 )
 
@@ -74,7 +74,7 @@ type Registry struct {
 	ClusterVersion uint32
 }
 
-// Live is a queue as it runs. Every message is counted once: In = Ready + Unsettled + the outs.
+// Live is the run-time state of a queue. In = Ready + Unsettled + Accepted + Rejected + Purged.
 type Live struct {
 	Leader string `json:"leader"` // name of the node
 	Term   uint64 `json:"term"`
@@ -82,10 +82,10 @@ type Live struct {
 	In        uint64 `json:"in"`
 	Ready     uint64 `json:"ready"`
 	Unsettled uint64 `json:"unsettled"`
-	Accepted  uint64 `json:"accepted"` // out, as the next two
+	Accepted  uint64 `json:"accepted"`
 	Rejected  uint64 `json:"rejected"`
 	Purged    uint64 `json:"purged"`
-	Released  uint64 `json:"released"`  // came back
+	Released  uint64 `json:"released"`  // settles by release
 	Bytes     uint64 `json:"bytes"`     // of bodies, ready and unsettled
 	DiskBytes uint64 `json:"diskBytes"` // of the queue's directory
 
@@ -95,7 +95,7 @@ type Live struct {
 	Trouble       string `json:"trouble"` // why it takes no messages, "" if it does
 }
 
-// Problem is one thing that is not as it should be: what, what it means for the data, what to do.
+// Problem is one health problem: what is wrong, what it means for the data, and what to do.
 type Problem struct {
 	Object string `json:"object"` // "node", or "queue NAME"
 	What   string `json:"what"`
@@ -103,7 +103,7 @@ type Problem struct {
 	Remedy string `json:"remedy"`
 }
 
-// Health is empty where all is well. Alive problems ask for a restart, Ready problems keep traffic away.
+// Health is empty if all is well. An Alive problem needs a restart; a Ready problem makes the node not ready.
 type Health struct {
 	Alive []Problem
 	Ready []Problem
@@ -131,47 +131,47 @@ type Counters struct {
 
 	Consensus ConsensusSettings `json:"consensus"`
 
-	Damaged    map[string]uint64 `json:"damaged"`    // replicas that were found so here, by reason
-	SetAside   uint64            `json:"setAside"`   // of those given up
-	LyingAside int               `json:"lyingAside"` // directories of replicas that were given up, now
+	Damaged    map[string]uint64 `json:"damaged"`    // damaged replicas found on this node, by reason
+	SetAside   uint64            `json:"setAside"`   // replicas whose files were set aside
+	LyingAside int               `json:"lyingAside"` // directories of given-up replicas that are still kept
 
 	Links []LinkCounters `json:"links,omitempty"` // with the other nodes, in the order of their numbers
 }
 
-// ConsensusSettings are the numbers of replicated groups that hold for all groups of a node.
+// ConsensusSettings are the Raft settings of all groups on a node.
 type ConsensusSettings struct {
-	Election  float64 `json:"election"`  // seconds of silence before an election
-	Heartbeat float64 `json:"heartbeat"` // seconds between heartbeats at most
-	Streams   int     `json:"streams"`   // exchanges under way with another node at most
+	Election  float64 `json:"election"`  // election timeout in seconds
+	Heartbeat float64 `json:"heartbeat"` // longest heartbeat interval in seconds
+	Streams   int     `json:"streams"`   // limit of exchanges in flight to one peer
 }
 
-// ScrubCounters are what the node counts of the damage that it looks for on its disk.
+// ScrubCounters count the node's search for damage on its disk.
 type ScrubCounters struct {
-	Bytes   uint64  `json:"bytes"`   // read again
-	Passes  uint64  `json:"passes"`  // over everything
+	Bytes   uint64  `json:"bytes"`   // checked
+	Passes  uint64  `json:"passes"`  // complete passes
 	PassAge float64 `json:"passAge"` // seconds since the end of the last one; -1 if none ended
 	Found   uint64  `json:"found"`   // bodies, entries and files
 	Mended  uint64  `json:"mended"`
-	Open    int     `json:"open"` // found and not mended
+	Open    int     `json:"open"` // found and not repaired
 }
 
-// LinkCounters are what a link with another node counts.
+// LinkCounters are the counters of the link to one peer.
 type LinkCounters struct {
 	Peer         uint64            `json:"peer"` // its number
 	Up           bool              `json:"up"`
 	RoundTrip    float64           `json:"roundTrip"` // seconds; 0 while it is down
-	RaftBytes    uint64            `json:"raftBytes"` // both ways, as they travel
+	RaftBytes    uint64            `json:"raftBytes"` // sent and received
 	PayloadBytes uint64            `json:"payloadBytes"`
 	Sent         uint64            `json:"sent"` // exchanges
 	Received     uint64            `json:"received"`
 	UnderWay     int               `json:"underWay"`  // exchanges without an answer
-	Saturated    uint64            `json:"saturated"` // calls that found as many under way as may be
+	Saturated    uint64            `json:"saturated"` // sends that hit the limit of exchanges in flight
 	Gaps         uint64            `json:"gaps"`      // frames that counted as lost
 	Dropped      map[string]uint64 `json:"dropped"`   // frames, by reason
 	Dials        uint64            `json:"dials"`     // attempts to make the connections
 }
 
-// Histogram is a histogram with upper bounds in rising order and the count below each; Count is of all.
+// Histogram holds ascending upper bounds and the cumulative count at each. Count is the total.
 type Histogram struct {
 	Bounds []float64 `json:"bounds"` // seconds
 	Counts []uint64  `json:"counts"` // cumulative, as long as Bounds

@@ -12,7 +12,7 @@ var nodes = kind{
 	list:  "NodeList",
 	count: func(r *Registry) int { return len(r.Nodes) },
 	meta:  func(r *Registry, i int) *control.Metadata { return &r.Nodes[i].Metadata },
-	view:  func(s *sight, i int) any { return s.member(s.reg.Nodes[i]) },
+	view:  func(s *presenter, i int) any { return s.member(s.reg.Nodes[i]) },
 }
 
 // NodeRequest is what a client sends to add a node.
@@ -31,29 +31,24 @@ type NodeAnswer struct {
 	Node    Member  `json:"node"`
 	Changed bool    `json:"changed"`
 	DryRun  bool    `json:"dryRun"`
-	Verdict Verdict `json:"verdict"` // of remove and drain: whether the groups can do without the node now
+	Verdict Verdict `json:"verdict"` // for remove and drain: the can-stop check of the node
 }
 
-// nodeRoutes are those of the members.
+// nodeRoutes returns the routes under /v1/nodes.
 func (h *handler) nodeRoutes() []route {
-	list := []param{
-		{"limit", "at most so many"},
-		{"after", "only names behind this one"},
-		{"watch", "1 answers with every change behind resourceVersion, as server-sent events"},
-		{"resourceVersion", "where a watch begins"},
-	}
+	list := []param{paramLimit, paramAfter, paramWatch, paramWatchFrom}
 	change := []param{paramExpected, paramDryRun}
 	routes := []route{
 		{
-			"GET", "/v1/nodes", "all nodes, sorted by name; or a watch", list, nil,
+			"GET", "/v1/nodes", "list the nodes by name, or watch them", list, nil,
 			[]answered{{http.StatusOK, List[Member]{}, ""}, {http.StatusOK, Event{}, eventKind}},
 			func(w http.ResponseWriter, c *call) error { return h.all(w, c, nodes) },
 		},
 		{
-			"POST", "/v1/nodes", "adds a node, which joins when it starts", change, NodeRequest{}, ok(NodeAnswer{}), h.addNode,
+			"POST", "/v1/nodes", "add a node, which joins when it starts", change, NodeRequest{}, ok(NodeAnswer{}), h.addNode,
 		},
 		{
-			"GET", "/v1/nodes/{name}", "one of them", nil, nil, ok(Member{}),
+			"GET", "/v1/nodes/{name}", "get a node", nil, nil, ok(Member{}),
 			func(w http.ResponseWriter, c *call) error { return h.one(w, c, nodes) },
 		},
 	}
@@ -61,9 +56,9 @@ func (h *handler) nodeRoutes() []route {
 		verb control.Verb
 		does string
 	}{
-		{control.NodeDrain, "moves replicas and leaderships away from the node"},
-		{control.NodeUndrain, "lets the node have replicas again"},
-		{control.NodeRemove, "takes the node out of the cluster, for good"},
+		{control.NodeDrain, "move replicas and leaderships off the node"},
+		{control.NodeUndrain, "allow replicas on the node again"},
+		{control.NodeRemove, "remove the node from the cluster permanently"},
 	} {
 		routes = append(routes, route{
 			"POST", "/v1/nodes/{name}/" + string(v.verb), v.does, change, nil, ok(NodeAnswer{}),
@@ -75,7 +70,6 @@ func (h *handler) nodeRoutes() []route {
 	return routes
 }
 
-// addNode reads who is to be added.
 func (h *handler) addNode(w http.ResponseWriter, c *call) error {
 	var q NodeRequest
 	if err := h.body(w, c, &q); err != nil {
@@ -94,7 +88,7 @@ func (h *handler) addNode(w http.ResponseWriter, c *call) error {
 	})
 }
 
-// changeNode asks for a change of the members, or says what it would be.
+// changeNode proposes a change of a node, or tries it in a dry run.
 func (h *handler) changeNode(w http.ResponseWriter, c *call, m control.Mutation) error {
 	dry, err := c.flag("dryRun")
 	if err != nil {
@@ -130,8 +124,7 @@ func (h *handler) changeNode(w http.ResponseWriter, c *call, m control.Mutation)
 	return nil
 }
 
-// leaving judges whether a node may go: to be drained it may be needed, that is what draining is for; to be removed it
-// may not.
+// leaving runs the can-stop check for a node that is drained or removed. A failed check refuses only a removal.
 func (c *Cluster) leaving(m control.Mutation, dry bool) (Verdict, error) {
 	n := c.nodeNamed(m.Name)
 	if n == nil {
@@ -143,7 +136,7 @@ func (c *Cluster) leaving(m control.Mutation, dry bool) (Verdict, error) {
 	}
 	if !v.OK {
 		f := v.Findings[0]
-		return v, refuse(http.StatusConflict, wire.Unsafe, "%d groups stand against it, the first is %s: %s; needed: %s",
+		return v, refuse(http.StatusConflict, wire.Unsafe, "%d groups need the node, the first is %s: %s; needed: %s",
 			len(v.Findings), f.Group, f.Why, f.Needed)
 	}
 	if len(v.Pauses) > 0 {

@@ -3,6 +3,7 @@ package admin
 import (
 	"encoding"
 	"fmt"
+	"maps"
 	"net/http"
 	"reflect"
 	"slices"
@@ -14,8 +15,8 @@ import (
 	"weida/broker/control"
 )
 
-// The OpenAPI description is made of the table of routes and of the types that are read and written, so it cannot
-// say anything else than the handler does. docs/reference/openapi.yaml is the same text; a test compares.
+// The OpenAPI description is generated from the route table and the request and response types, so it cannot disagree
+// with the handler. A test checks that docs/reference/openapi.yaml has the same text.
 
 // openAPI serves the description.
 func (h *handler) openAPI(w http.ResponseWriter, _ *call) error {
@@ -24,7 +25,7 @@ func (h *handler) openAPI(w http.ResponseWriter, _ *call) error {
 	return nil
 }
 
-// described holds the description once it was asked for.
+// described caches the description.
 type described struct {
 	once sync.Once
 	text []byte
@@ -47,13 +48,8 @@ func describeAPI(routes []route) []byte {
 		}
 		paths[i].Value = append(paths[i].Value.(fields), field(strings.ToLower(rt.method), s.operation(rt, refused)))
 	}
-	names := make([]string, 0, len(s.named))
-	for name := range s.named {
-		names = append(names, name)
-	}
-	slices.Sort(names)
 	var all fields
-	for _, name := range names {
+	for _, name := range slices.Sorted(maps.Keys(s.named)) {
 		all = append(all, field(name, s.named[name]))
 	}
 	b, err := yaml.Marshal(fields{
@@ -68,12 +64,12 @@ func describeAPI(routes []route) []byte {
 		field("components", fields{field("schemas", all)}),
 	})
 	if err != nil {
-		panic("bug: admin: the description has no YAML: " + err.Error())
+		panic("bug: admin: cannot encode the OpenAPI description: " + err.Error())
 	}
 	return b
 }
 
-// schemas collects the types that are named.
+// schemas collects the named schemas.
 type schemas struct{ named map[string]fields }
 
 func (s *schemas) operation(rt route, refused fields) fields {
@@ -124,7 +120,7 @@ func (s *schemas) operation(rt route, refused fields) fields {
 	}))))
 }
 
-// contents are the media types of an answer: JSON, another, or one of both by what was asked for.
+// contents returns the media types of a response: JSON, another type, or both.
 func (s *schemas) contents(a answered) (c fields) {
 	if a.kind != "" {
 		schema := fields{field("type", "string")}
@@ -143,7 +139,7 @@ func (s *schemas) content(kind string, v any) fields {
 	return fields{field(kind, fields{field("schema", s.of(reflect.TypeOf(v)))})}
 }
 
-// enums are the types whose values are words.
+// enums lists the values of the string types that have a fixed set.
 var enums = map[reflect.Type][]any{
 	reflect.TypeFor[control.Kind]():       {control.KindQueue, control.KindConnector, control.KindNode},
 	reflect.TypeFor[control.Phase]():      {control.Pending, control.Ready, control.Degraded, control.Deleting},
@@ -168,7 +164,7 @@ func (s *schemas) of(t reflect.Type) fields {
 		return fields{field("type", "string"), field("enum", texts)}
 	}
 	if t == ignoredType {
-		return fields{field("description", "only the node sets it; what stands here is not looked at")}
+		return fields{field("description", "set by the node; ignored in a request")}
 	}
 	if t.Implements(marshals) {
 		return fields{field("type", "string")}
@@ -204,7 +200,7 @@ func (s *schemas) object(t reflect.Type) fields {
 	if _, known := s.named[name]; known {
 		return ref
 	}
-	s.named[name] = nil // it is on its way
+	s.named[name] = nil // ends the recursion of a type that refers to itself
 	var properties fields
 	var required []string
 	s.properties(t, nil, &properties, &required)
@@ -216,14 +212,14 @@ func (s *schemas) object(t reflect.Type) fields {
 	return ref
 }
 
-// properties adds the fields of a struct as encoding/json does: those of one that is embedded stand beside the others,
-// but for those that are hidden by one of the same name.
+// properties adds the fields of a struct as encoding/json does: an embedded struct's fields are promoted, unless an
+// outer field has the same name.
 func (s *schemas) properties(t reflect.Type, hidden []string, properties *fields, required *[]string) {
 	for i := range t.NumField() {
 		f := t.Field(i)
 		tag := f.Tag.Get("json")
 		if f.Anonymous && tag == "" {
-			s.properties(f.Type, append(jsonFields(t), hidden...), properties, required)
+			s.properties(f.Type, slices.AppendSeq(slices.Clone(hidden), maps.Keys(fieldsOf(t))), properties, required)
 			continue
 		}
 		name, how, _ := strings.Cut(tag, ",")
@@ -240,18 +236,7 @@ func (s *schemas) properties(t reflect.Type, hidden []string, properties *fields
 	}
 }
 
-// jsonFields are the names of a struct's own fields.
-func jsonFields(t reflect.Type) (names []string) {
-	for i := range t.NumField() {
-		name, _, _ := strings.Cut(t.Field(i).Tag.Get("json"), ",")
-		if name != "" {
-			names = append(names, name)
-		}
-	}
-	return names
-}
-
-// schemaName is what a type is called in the description.
+// schemaName returns a type's name in the description.
 func schemaName(t reflect.Type) string {
 	name := t.Name()
 	for _, generic := range []string{"request", "List"} {

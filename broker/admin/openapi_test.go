@@ -73,11 +73,11 @@ func TestOpenAPIRoutes(t *testing.T) {
 					continue
 				}
 				b := r.do(strings.ToUpper(method), target+"?"+p.Name+"=x&"+p.Name+"=x", "")
-				if !strings.Contains(string(b.body), "stands more than once") {
+				if !strings.Contains(string(b.body), "appears more than once") {
 					t.Errorf("%s %s does not know the parameter %s: %s", method, path, p.Name, b.body)
 				}
 			}
-			if b := r.do(strings.ToUpper(method), target+"?slip=1", ""); !strings.Contains(string(b.body), "no parameter here") {
+			if b := r.do(strings.ToUpper(method), target+"?slip=1", ""); !strings.Contains(string(b.body), "not a parameter") {
 				t.Errorf("%s %s takes a parameter that is not described: %s", method, path, b.body)
 			}
 		}
@@ -155,7 +155,7 @@ func jsonNames(t *testing.T, typ reflect.Type, d description, seen map[string]bo
 		tag, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 		if f.Anonymous && tag == "" {
 			for _, n := range jsonNames(t, f.Type, d, seen) {
-				if !slices.Contains(jsonFields(typ), n) { // hidden
+				if _, hidden := fieldsOf(typ)[n]; !hidden {
 					names = append(names, n)
 				}
 			}

@@ -12,14 +12,14 @@ import (
 //go:embed page
 var pageFiles embed.FS
 
-// pages are the files of the page for people, by path.
+// pages are the files of the status page, by path.
 var pages = map[string]struct{ file, kind string }{
 	"/":         {"page/index.html", "text/html; charset=utf-8"},
 	"/page.css": {"page/page.css", "text/css; charset=utf-8"},
 	"/page.js":  {"page/page.js", "text/javascript; charset=utf-8"},
 }
 
-// pagePolicy lets the page load and ask nothing but this node.
+// pagePolicy lets the page contact only this node.
 const pagePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 

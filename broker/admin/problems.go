@@ -32,7 +32,7 @@ type replicaProblem struct {
 	failure    *Failure
 }
 
-// noteProblems hands a node's divergences and failures to the views of their groups.
+// noteProblems adds a node's divergences and failures to the views of their groups.
 func noteProblems(f *Facts, byID map[uint64]*view) {
 	for i := range f.Diverged {
 		if v := byID[f.Diverged[i].Group]; v != nil {
@@ -148,4 +148,62 @@ func (c *Cluster) notices() []Notice {
 		}
 	}
 	return list
+}
+
+// ReasonDiverged is the reason of the condition that names a diverged replica.
+const ReasonDiverged = "Diverged"
+
+// Divergence is a replica whose committed entries the leader's log contradicts. The other replicas have lost entries
+// that they had confirmed, and this one may hold the last copy.
+type Divergence struct {
+	Group   uint64 `json:"group"`
+	Replica uint64 `json:"replica"`
+	Dir     string `json:"dir"`   // of its files, on its node
+	Index   uint64 `json:"index"` // of the last entry that it applied
+	Term    uint64 `json:"term"`  // at least the term of the last command that it applied
+	// NextOffset counts the messages that it ever took, and Messages those that it still holds.
+	NextOffset uint64 `json:"nextOffset"`
+	Messages   uint64 `json:"messages"`
+}
+
+// TermStart is a queue's next offset before a replica applied its first entry of a term.
+type TermStart struct {
+	Term   uint64 `json:"term"`
+	Offset uint64 `json:"offset"`
+}
+
+// firstLost returns an offset from which the leader's messages certainly differ from the replica's: they belong to
+// later terms, or the leader does not have them.
+func (d *Divergence) firstLost(leader *Group) uint64 {
+	if leader == nil || leader.Live == nil {
+		return d.NextOffset
+	}
+	if leader.TermStarts != nil {
+		for _, t := range *leader.TermStarts {
+			if t.Term > d.Term {
+				return t.Offset
+			}
+		}
+	}
+	return leader.Live.In
+}
+
+// Why names the replica on a node and says what was lost. leader may be nil.
+func (d *Divergence) Why(node string, leader *Group) string {
+	head := fmt.Sprintf("replica %d on %s has diverged: the other replicas lost", d.Replica, node)
+	switch first := d.firstLost(leader); {
+	case d.Group == controlID:
+		return fmt.Sprintf("%s changes of resources that it committed, up to entry %d", head, d.Index)
+	case first < d.NextOffset:
+		return fmt.Sprintf("%s at least %d confirmed messages (offsets %d to %d) that it stored", head, d.NextOffset-first,
+			first, d.NextOffset-1)
+	}
+	return fmt.Sprintf("%s entries that it committed, up to entry %d, and its %d unconsumed messages may exist nowhere "+
+		"else", head, d.Index, d.Messages)
+}
+
+// Remedy says where the replica's files are and how to go on.
+func (d *Divergence) Remedy(node string) string {
+	return fmt.Sprintf("its files are kept in %s, and `weida log dump` lists their records; to get a new replica, "+
+		"stop %s, move that directory to a safe place, and start the node", d.Dir, node)
 }

@@ -1,11 +1,18 @@
 package admin
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
+	"io"
 	"math"
 	"net"
+	"net/http"
 	"strconv"
 	"strings"
+	"sync"
+
+	"github.com/go-json-experiment/json/jsontext"
 
 	"weida/broker/control"
 	"weida/broker/wire"
@@ -26,7 +33,7 @@ type QuorumInfo struct {
 // directories, 3 the committed voters; the request never changed.
 const QuorumVersion = 3
 
-// sinceVersion says with which version a field came; the others are of version 0.
+// sinceVersion is the version that added each field. All others are in version 0.
 var sinceVersion = map[string]int{
 	"lastFetchTimestamp": 1, "lastCaughtUpTimestamp": 1,
 	"errorMessage": 2, "nodes": 2, "replicaDirectoryId": 2,
@@ -39,7 +46,8 @@ type QuorumRequest struct {
 	Groups  []string `json:"groups"`            // control, or queue/NAME
 }
 
-// QuorumResponse answers it. A group that cannot be described has an error of its own, and the others are described.
+// QuorumResponse answers a QuorumRequest. A group that cannot be described has its own error; the others are still
+// described.
 type QuorumResponse struct {
 	Version      int           `json:"version"`
 	ErrorCode    int16         `json:"errorCode"` // 0, or a number of the error table
@@ -56,7 +64,7 @@ type GroupQuorum struct {
 	LeaderID      int32   `json:"leaderId"`
 	LeaderEpoch   int32   `json:"leaderEpoch"`
 	HighWatermark int64   `json:"highWatermark"`
-	// CurrentVoters have a change that is not committed, CommittedVoters have not.
+	// CurrentVoters includes an uncommitted change; CommittedVoters does not.
 	CurrentVoters   []ReplicaState `json:"currentVoters"`
 	CommittedVoters []ReplicaState `json:"committedVoters"`
 	Observers       []ReplicaState `json:"observers"`
@@ -71,10 +79,9 @@ type ReplicaState struct {
 	LastFetchTimestamp int64 `json:"lastFetchTimestamp"`
 	// LastCaughtUpTimestamp is when it was at the end of the log last; now for the leader itself.
 	LastCaughtUpTimestamp int64 `json:"lastCaughtUpTimestamp"`
-	// Disk is what ails the node's disk, as the leader knows: ok, slow, full, or full and slow.
+	// Disk is the state of the node's disk, as the leader knows it: ok, slow, full, or full and slow.
 	Disk string `json:"disk"`
-	// Lost is why the replica was given up and another one is to take its place, "" if it was not. It is silent since
-	// LastFetchTimestamp, if that is known.
+	// Lost is why the replica was given up for replacement, or "".
 	Lost string `json:"lost"`
 }
 
@@ -119,8 +126,8 @@ func (r *QuorumResponse) Info(group string) (QuorumInfo, error) {
 	return QuorumInfo{}, &wire.Error{Code: wire.NoSuchResource, Detail: group + " was not asked for"}
 }
 
-// Describe answers for groups as one node, or as all that answered, know them. Only a leader's word counts: whoever
-// knows only of another leader says so.
+// Describe describes groups from their leaders' reports. If a group's leader did not report, its entry has an error
+// that names the leader, if known.
 func (c *Cluster) Describe(groups []string) QuorumResponse {
 	r := QuorumResponse{Version: QuorumVersion, Groups: []GroupQuorum{}, Nodes: []QuorumNode{}}
 	views := make(map[string]*view)
@@ -169,7 +176,7 @@ func (c *Cluster) describe(g *GroupQuorum, v *view) {
 		}
 		refuse(wire.NotLeader, "it is led by %s in term %d", c.nameOfNode(r.LeaderNode), v.hint.Term)
 		return
-	case v.leader == nil && v.queue != nil && v.factor == 1 && !v.several:
+	case v.leader == nil && v.queue != nil && v.factor == 1 && !v.replicated:
 		owner := "none yet"
 		if p := v.queue.Status.Placement; len(p) > 0 {
 			owner = c.nameOfKey(p[0].Node)
@@ -201,7 +208,8 @@ func (c *Cluster) describe(g *GroupQuorum, v *view) {
 	}
 }
 
-// needed says how many voters of a group without a leader answer and how many elect one, "" if nobody was asked.
+// needed says how many voters of a leaderless group answer and how many an election needs. It returns "" if no other
+// node was asked.
 func (c *Cluster) needed(v *view) string {
 	there, of := c.present(v)
 	if of == 0 || len(c.Facts) < 2 {
@@ -210,7 +218,7 @@ func (c *Cluster) needed(v *view) string {
 	return fmt.Sprintf("; %d of %d voters answer, and %d are needed for a leader", there, of, of/2+1)
 }
 
-// lastTerm is the highest term that anybody who answered has seen of a group.
+// lastTerm returns the highest term that any node reported for a group.
 func (c *Cluster) lastTerm(id uint64) (t uint64) {
 	for i := range c.Facts {
 		for j := range c.Facts[i].Groups {
@@ -261,8 +269,8 @@ func (c *Cluster) replicaState(v *view, m Replica) ReplicaState {
 	return s
 }
 
-// diskOf is a replica's disk as the registry has it, "" if it has not. A replica stays on the disk that it was placed
-// on; the control group's are on the disks of the members.
+// diskOf returns a replica's disk from the registry, or "". A queue's replica stays on the disk that it was placed on;
+// a control replica is on its node's current disk.
 func (c *Cluster) diskOf(v *view, m Replica) string {
 	for i := range c.Registry.Nodes {
 		n := &c.Registry.Nodes[i]
@@ -281,7 +289,7 @@ func (c *Cluster) diskOf(v *view, m Replica) string {
 	return ""
 }
 
-// uuid writes a disk's id, 32 hexadecimal digits, in the form of a uuid; what is none is the zero uuid, which is none.
+// uuid formats a disk id of 32 hexadecimal digits as a uuid. Any other id gives the zero uuid.
 func uuid(disk string) string {
 	if len(disk) != 32 || strings.Trim(disk, "0123456789abcdef") != "" {
 		return "00000000-0000-0000-0000-000000000000"
@@ -293,7 +301,7 @@ func quorumNode(m control.Node) QuorumNode {
 	n := QuorumNode{NodeID: int32(clamp(m.Metadata.UID)), Listeners: []QuorumListener{}}
 	host, port, err := net.SplitHostPort(m.Spec.Address)
 	if err != nil {
-		return n // it has not told where it is
+		return n // its address is not registered yet
 	}
 	if p, err := strconv.ParseUint(port, 10, 16); err == nil {
 		n.Listeners = append(n.Listeners, QuorumListener{ListenerName, host, uint16(p)})
@@ -301,5 +309,107 @@ func quorumNode(m control.Node) QuorumNode {
 	return n
 }
 
-// clamp keeps a number within the 32 bits that the answer has for it.
+// clamp limits a number to the 32 bits of its field in the response.
 func clamp(n uint64) uint64 { return min(n, math.MaxInt32) }
+
+// describeQuorum serves a QuorumRequest. With relay=1 it asks the other nodes too.
+func (h *handler) describeQuorum(w http.ResponseWriter, c *call) error {
+	relay, err := c.flag("relay")
+	if err != nil {
+		return err
+	}
+	var q QuorumRequest
+	if err := h.body(w, c, &q); err != nil {
+		return err
+	}
+	version := QuorumVersion
+	if q.Version != nil {
+		version = *q.Version
+	}
+	if version < 0 || version > QuorumVersion {
+		return wrongField("version", "the versions are 0 to %d, not %d", QuorumVersion, version)
+	}
+	r := h.cluster(c, relay).Describe(q.Groups)
+	for i := range r.Groups {
+		h.seen.keep(&r.Groups[i])
+	}
+	r.Version = version
+	write(w, http.StatusOK, "application/json", ofVersion(encode(r), version))
+	return nil
+}
+
+// body reads a request's body into a struct.
+func (h *handler) body(w http.ResponseWriter, c *call, into any) error {
+	b, err := readBody(w, c.Request, new(bytes.Buffer))
+	if err != nil {
+		return err
+	}
+	return unmarshal(b, into)
+}
+
+// ofVersion removes the fields that are newer than version from an encoded response.
+func ofVersion(response []byte, version int) []byte {
+	var out bytes.Buffer
+	dec, enc := jsontext.NewDecoder(bytes.NewReader(response)), jsontext.NewEncoder(&out)
+	for {
+		t, err := dec.ReadToken()
+		in, n := dec.StackIndex(dec.StackDepth())
+		switch {
+		case errors.Is(err, io.EOF):
+			return out.Bytes()
+		case err != nil:
+		case t.Kind() == '"' && in == '{' && n%2 == 1 && sinceVersion[t.String()] > version: // a name
+			err = dec.SkipValue()
+		default:
+			err = enc.WriteToken(t)
+		}
+		if err != nil {
+			panic("bug: admin: cannot filter a response: " + err.Error())
+		}
+	}
+}
+
+// fetches keeps the timestamps of replicas from going backwards. A leader counts time in ticks, so a timestamp computed
+// within a tick can be earlier than the one before.
+type fetches struct {
+	mu   sync.Mutex
+	last map[fetchKey]fetchTimes
+}
+
+// fetchKey identifies a replica under one leader. A new leader starts with new times.
+type fetchKey struct {
+	group     string
+	replica   int32
+	directory string
+	epoch     int32
+}
+
+type fetchTimes struct{ fetch, caughtUp int64 }
+
+// fetchesMax limits the replicas whose times are remembered. Beyond it, times may go back by a tick.
+const fetchesMax = 100_000
+
+func (f *fetches) keep(g *GroupQuorum) {
+	if g.ErrorCode != 0 {
+		return
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if len(f.last) > fetchesMax || f.last == nil {
+		f.last = make(map[fetchKey]fetchTimes)
+	}
+	for _, list := range [][]ReplicaState{g.CurrentVoters, g.CommittedVoters, g.Observers} {
+		for i := range list {
+			s := &list[i]
+			key := fetchKey{g.Group, s.ReplicaID, s.ReplicaDirectoryID, g.LeaderEpoch}
+			was := f.last[key]
+			if s.LastFetchTimestamp >= 0 {
+				s.LastFetchTimestamp = max(s.LastFetchTimestamp, was.fetch)
+			}
+			if s.LastCaughtUpTimestamp >= 0 {
+				s.LastCaughtUpTimestamp = max(s.LastCaughtUpTimestamp, was.caughtUp)
+			}
+			f.last[key] = fetchTimes{max(was.fetch, s.LastFetchTimestamp), max(was.caughtUp, s.LastCaughtUpTimestamp)}
+		}
+	}
+}

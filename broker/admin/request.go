@@ -1,7 +1,14 @@
 package admin
 
 import (
+	"bytes"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+
 	"weida/broker/control"
+	"weida/broker/wire"
 )
 
 // request is what a client may send to make or change a resource. Spec is a control.QueueSpec or ConnectorSpec.
@@ -53,6 +60,13 @@ func decodeMutation(verb control.Verb, kind control.Kind, path *string, query *u
 	if err != nil {
 		return m, err
 	}
+	// An empty list or map becomes nil, so that equal specs have one form.
+	if m.Queue != nil && len(m.Queue.Placement.Nodes) == 0 {
+		m.Queue.Placement.Nodes = nil
+	}
+	if m.Connector != nil {
+		*m.Connector = m.Connector.WithDefaults()
+	}
 	switch {
 	case stated != "" && stated != kind:
 		return m, wrongField("kind", "%q is not what the path names: %s", clip(string(stated)), kind)
@@ -74,4 +88,38 @@ func decodeMutation(verb control.Verb, kind control.Kind, path *string, query *u
 		m.Expected = &v
 	}
 	return m, nil
+}
+
+// body is what the client reads. The detail ends without a full stop: the message adds it.
+func (r *refusal) body() ErrorBody {
+	info, ok := wire.Lookup(r.code)
+	if !ok {
+		panic(fmt.Sprintf("bug: admin: code %d is not in the table", uint64(r.code)))
+	}
+	detail := strings.TrimSuffix(r.detail, ".")
+	return ErrorBody{
+		Code: fmt.Sprintf("E%d", uint64(r.code)), Name: info.Name,
+		Message: (&wire.Error{Code: r.code, Detail: upper(detail)}).Error(),
+		Detail:  detail, Retry: string(info.Retry), Field: r.field, Now: r.now,
+	}
+}
+
+func readBody(w http.ResponseWriter, r *http.Request, memory *bytes.Buffer) ([]byte, error) {
+	if e := r.Header.Get("Content-Encoding"); e != "" {
+		return nil, refuse(http.StatusUnsupportedMediaType, wire.BadRequest, "the body is encoded as %q; send it plain",
+			clip(e))
+	}
+	tooLarge := refuse(http.StatusRequestEntityTooLarge, wire.InvalidResource, "the body has more than %d bytes", bodyMax)
+	if r.ContentLength > bodyMax {
+		return nil, tooLarge
+	}
+	_, err := memory.ReadFrom(http.MaxBytesReader(w, r.Body, bodyMax))
+	var over *http.MaxBytesError
+	switch {
+	case errors.As(err, &over):
+		return nil, tooLarge
+	case err != nil:
+		return nil, wrongField("", "the body ended early: %v", err)
+	}
+	return memory.Bytes(), nil
 }

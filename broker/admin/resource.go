@@ -3,7 +3,6 @@ package admin
 import (
 	"bytes"
 	"context"
-	"errors"
 	"net/http"
 	"sort"
 	"strconv"
@@ -17,30 +16,30 @@ import (
 // bodyMax bounds the body of a request.
 const bodyMax = 1 << 20
 
-// chunk is how much of a list is put together before it is sent.
+// chunk is how many bytes of a list are buffered before they are sent.
 const chunk = 32 << 10
 
-// Queue is a queue as it is answered: the committed resource, and what is known of its run time.
+// Queue is a queue as the API returns it: the committed resource and its live state.
 type Queue struct {
 	control.Queue
 	Status  QueueStatus `json:"status"`
 	Live    *Live       `json:"live"`              // nil: this node does not serve it
 	Changed *bool       `json:"changed,omitempty"` // of a mutation's answer
-	DryRun  *bool       `json:"dryRun,omitempty"`  // of an answer that says what would be
+	DryRun  *bool       `json:"dryRun,omitempty"`  // set in the response to a dry run
 }
 
-// QueueStatus is a queue's status with what is merged in when it is read.
+// QueueStatus is a queue's stored status and its current leader.
 type QueueStatus struct {
 	control.Status
 	Leader string `json:"leader"` // name of the node that leads or owns it, "" if it is not known
 }
 
-// Connector is a connector as it is answered.
+// Connector is a connector as the API returns it.
 type Connector struct {
 	control.Connector
 	Live    *Live `json:"live"`              // nil: this node does not serve it
 	Changed *bool `json:"changed,omitempty"` // of a mutation's answer
-	DryRun  *bool `json:"dryRun,omitempty"`  // of an answer that says what would be
+	DryRun  *bool `json:"dryRun,omitempty"`  // set in the response to a dry run
 }
 
 // Gone is the answer to a deletion that left nothing.
@@ -54,19 +53,19 @@ type Gone struct {
 // List is the resources of one kind, or a part of them.
 type List[T any] struct {
 	Kind            string `json:"kind"`
-	ResourceVersion uint64 `json:"resourceVersion"` // a watch goes on behind it
+	ResourceVersion uint64 `json:"resourceVersion"` // a watch can continue from it
 	Items           []T    `json:"items"`
 	Next            string `json:"next,omitempty"` // name of the last item, where more follow
 }
 
-// kind is one kind of resource with its ways through the registry.
+// kind describes how to find and show the resources of one kind.
 type kind struct {
 	kind   control.Kind
 	plural string // in paths
 	list   string // the kind of a list of them
 	count  func(*Registry) int
 	meta   func(*Registry, int) *control.Metadata
-	view   func(*sight, int) any
+	view   func(*presenter, int) any
 }
 
 var queues = kind{
@@ -74,7 +73,7 @@ var queues = kind{
 	list:  "QueueList",
 	count: func(r *Registry) int { return len(r.Queues) },
 	meta:  func(r *Registry, i int) *control.Metadata { return &r.Queues[i].Metadata },
-	view:  func(s *sight, i int) any { return s.queue(&s.reg.Queues[i], answerOf{}) },
+	view:  func(s *presenter, i int) any { return s.queue(&s.reg.Queues[i], answerOf{}) },
 }
 
 var connectors = kind{
@@ -82,21 +81,21 @@ var connectors = kind{
 	list:  "ConnectorList",
 	count: func(r *Registry) int { return len(r.Connectors) },
 	meta:  func(r *Registry, i int) *control.Metadata { return &r.Connectors[i].Metadata },
-	view:  func(s *sight, i int) any { return s.connector(&s.reg.Connectors[i]) },
+	view:  func(s *presenter, i int) any { return s.connector(&s.reg.Connectors[i]) },
 }
 
 func viewConnector(c *control.Connector, how answerOf) *Connector {
 	return &Connector{Connector: *c, Changed: how.changed, DryRun: how.dry}
 }
 
-// find returns the place of the first resource whose name is not below name, and whether it is that one.
+// find returns the index of the first resource whose name is not below name, and whether it has that name.
 func (k kind) find(r *Registry, name string) (int, bool) {
 	n := k.count(r)
 	i := sort.Search(n, func(i int) bool { return k.meta(r, i).Name >= name })
 	return i, i < n && k.meta(r, i).Name == name
 }
 
-// now is a resource as it stands, nil if there is none.
+// now returns the current resource, or nil.
 func (h *handler) now(k kind, name string) any {
 	reg := h.node.Registry()
 	if i, ok := k.find(&reg, name); ok {
@@ -105,7 +104,7 @@ func (h *handler) now(k kind, name string) any {
 	return nil
 }
 
-// all answers a list, item by item, so that a long one is not held twice.
+// all serves a list. It encodes item by item, so that a long list is not held in memory twice.
 func (h *handler) all(w http.ResponseWriter, c *call, k kind) error {
 	watch, err := c.flag("watch")
 	switch {
@@ -159,8 +158,7 @@ func (h *handler) all(w http.ResponseWriter, c *call, k kind) error {
 	if next != "" {
 		b = append(append(b, `,"next":`...), bytes.TrimSpace(encode(next))...)
 	}
-	_, err = w.Write(append(b, "}\n"...))
-	missed(err)
+	_, _ = w.Write(append(b, "}\n"...)) // an error means that the client has gone
 	return nil
 }
 
@@ -196,8 +194,8 @@ func (h *handler) put(w http.ResponseWriter, c *call, k kind, verb control.Verb)
 	return h.mutate(w, c, k, m)
 }
 
-// decode reads a request's body. Large ones are parsed one at a time, and their memory is used again: many at once must
-// not take the processors from messages.
+// decode reads a request's body into a pooled buffer. Large bodies are parsed one at a time, so that many of them
+// cannot take the CPUs from message traffic.
 func (h *handler) decode(w http.ResponseWriter, r *http.Request, verb control.Verb, kind control.Kind, name *string,
 	expected *uint64,
 ) (control.Mutation, error) {
@@ -218,7 +216,7 @@ func (h *handler) decode(w http.ResponseWriter, r *http.Request, verb control.Ve
 	return decodeMutation(verb, kind, name, expected, body)
 }
 
-// bodyMemory holds *bytes.Buffer. Nothing that is made of a body refers to its bytes.
+// bodyMemory holds *bytes.Buffer. Decoded values never refer to its bytes.
 var bodyMemory = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
 func (h *handler) remove(w http.ResponseWriter, c *call, k kind) error {
@@ -262,8 +260,8 @@ func version(q map[string]string) (*uint64, error) {
 	return &v, nil
 }
 
-// begin takes a place among the mutations under way; done gives it back. It stands before the body is read, so that
-// the bodies in memory are bounded too.
+// begin takes one of the slots for mutations; done returns it. It is called before the body is read, which also limits
+// the bodies in memory.
 func (h *handler) begin() (done func(), err error) {
 	select {
 	case h.mutating <- struct{}{}:
@@ -274,27 +272,7 @@ func (h *handler) begin() (done func(), err error) {
 	}
 }
 
-func readBody(w http.ResponseWriter, r *http.Request, memory *bytes.Buffer) ([]byte, error) {
-	if e := r.Header.Get("Content-Encoding"); e != "" {
-		return nil, refuse(http.StatusUnsupportedMediaType, wire.BadRequest, "the body is encoded as %q; send it plain",
-			clip(e))
-	}
-	tooLarge := refuse(http.StatusRequestEntityTooLarge, wire.InvalidResource, "the body has more than %d bytes", bodyMax)
-	if r.ContentLength > bodyMax {
-		return nil, tooLarge
-	}
-	_, err := memory.ReadFrom(http.MaxBytesReader(w, r.Body, bodyMax))
-	var over *http.MaxBytesError
-	switch {
-	case errors.As(err, &over):
-		return nil, tooLarge
-	case err != nil:
-		return nil, wrongField("", "the body ended early: %v", err)
-	}
-	return memory.Bytes(), nil
-}
-
-// mutate asks for a mutation and answers what became of it.
+// mutate proposes a mutation and sends the response.
 func (h *handler) mutate(w http.ResponseWriter, c *call, k kind, m control.Mutation) error {
 	dry, err := c.flag("dryRun")
 	if err != nil {
@@ -307,8 +285,8 @@ func (h *handler) mutate(w http.ResponseWriter, c *call, k kind, m control.Mutat
 	return h.answer(w, res, m, dry)
 }
 
-// propose has a mutation committed, or, if dry, says what it would do. An error is a *refusal; what the registry
-// refuses is in the result.
+// propose commits a mutation, or tries it in a dry run. An error is a *refusal; a refusal by the registry is in the
+// result.
 func (h *handler) propose(c *call, k kind, m control.Mutation, dry bool) (control.Result, error) {
 	if dry {
 		return h.node.Try(m), nil
@@ -338,7 +316,7 @@ func (h *handler) propose(c *call, k kind, m control.Mutation, dry bool) (contro
 	return res, nil
 }
 
-// answer tells what a mutation did, or would do if it is dry.
+// answer sends the result of a mutation.
 func (h *handler) answer(w http.ResponseWriter, res control.Result, m control.Mutation, dry bool) error {
 	if res.Err != nil {
 		now, _ := h.result(&res, answerOf{})
@@ -363,10 +341,10 @@ func (h *handler) answer(w http.ResponseWriter, res control.Result, m control.Mu
 	return nil
 }
 
-// answerOf is what an answer to a mutation has besides the resource; nil is not shown.
+// answerOf holds the extra fields of a mutation's response. nil fields are omitted.
 type answerOf struct{ changed, dry *bool }
 
-// result is the resource that stands after a mutation, also after a refused one; nil if there is none.
+// result returns the resource after a mutation, even a refused one, or nil if there is none.
 func (h *handler) result(res *control.Result, how answerOf) (view any, meta *control.Metadata) {
 	switch {
 	case res.Queue != nil:

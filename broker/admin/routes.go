@@ -10,10 +10,10 @@ import (
 	"weida/broker/wire"
 )
 
-// route is one method on one path. The handler goes by this table, and so does the OpenAPI file.
+// route is one method on one path. The handler and the OpenAPI description use the same table of routes.
 type route struct {
 	method string // GET answers HEAD as well
-	// path has {name} where one segment stands for a name, percent-escaped.
+	// path may contain {name}, which matches one percent-escaped segment.
 	path    string
 	does    string
 	params  []param
@@ -25,14 +25,14 @@ type route struct {
 // param is one parameter of a query.
 type param struct{ name, does string }
 
-// answered is what a request that is not refused ends with.
+// answered describes a successful response.
 type answered struct {
 	status int
 	body   any    // zero value of what comes as JSON; nil if it is something else
 	kind   string // of what is not JSON
 }
 
-// call is a request on its way to what answers it, with path and query read.
+// call is a request with its path and query parsed.
 type call struct {
 	*http.Request
 	name  string            // of the path; "" where it has none
@@ -65,7 +65,7 @@ const (
 
 func ok(v any) []answered { return []answered{{http.StatusOK, v, ""}} }
 
-// routesOf is the table of a handler.
+// routesOf returns the route table.
 func (h *handler) routesOf() []route {
 	list := append(h.resourceRoutes(queues, Queue{}, List[Queue]{}, QueueRequest{}),
 		h.resourceRoutes(connectors, Connector{}, List[Connector]{}, ConnectorRequest{})...)
@@ -75,47 +75,46 @@ func (h *handler) routesOf() []route {
 }
 
 var (
-	paramExpected = param{"expectedVersion", "refuse unless the resource stands at this version; 0 is \"there is none\""}
-	paramDryRun   = param{"dryRun", "1 says what would be done, and does nothing"}
+	paramExpected  = param{"expectedVersion", "refuse unless the resource has this version; 0 means it must not exist"}
+	paramDryRun    = param{"dryRun", "1 returns what would happen, and changes nothing"}
+	paramLimit     = param{"limit", "the most items to return"}
+	paramAfter     = param{"after", "return only names after this one"}
+	paramWatch     = param{"watch", "1 streams every change after resourceVersion, as server-sent events"}
+	paramWatchFrom = param{"resourceVersion", "the version after which a watch begins"}
 )
 
 func (h *handler) resourceRoutes(k kind, one, list, body any) []route {
 	base := "/v1/" + k.plural
-	paramsList := []param{
-		{"limit", "at most so many"},
-		{"after", "only names behind this one"},
-		{"local", "1 asks no other node: live is there only of what this one serves"},
-		{"watch", "1 answers with every change behind resourceVersion, as server-sent events"},
-		{"resourceVersion", "where a watch begins"},
-	}
+	local := param{"local", "1 asks no other node, so live is set only for what this node serves"}
+	paramsList := []param{paramLimit, paramAfter, local, paramWatch, paramWatchFrom}
 	gone := answered{http.StatusOK, Gone{}, ""} // where nothing is left
 	return []route{
 		{
-			"GET", base, "all of them, sorted by name; or a watch", paramsList, nil,
+			"GET", base, "list the resources by name, or watch them", paramsList, nil,
 			[]answered{{http.StatusOK, list, ""}, {http.StatusOK, Event{}, eventKind}},
 			func(w http.ResponseWriter, c *call) error { return h.all(w, c, k) },
 		},
 		{
-			"POST", base, "create: refused where the name is taken",
+			"POST", base, "create a resource; refused if the name is taken",
 			[]param{paramExpected, paramDryRun},
 			body,
 			[]answered{{http.StatusCreated, one, ""}, {http.StatusOK, one, ""}},
 			func(w http.ResponseWriter, c *call) error { return h.put(w, c, k, control.Create) },
 		},
 		{
-			"GET", base + "/{name}", "one of them", nil, nil, ok(one),
+			"GET", base + "/{name}", "get a resource", nil, nil, ok(one),
 			func(w http.ResponseWriter, c *call) error { return h.one(w, c, k) },
 		},
 		{
-			"PUT", base + "/{name}", "apply: makes it or changes its spec; the same again changes nothing",
+			"PUT", base + "/{name}", "create a resource or change its spec; the same spec again changes nothing",
 			[]param{paramExpected, paramDryRun},
 			body,
 			[]answered{{http.StatusOK, one, ""}, {http.StatusCreated, one, ""}},
 			func(w http.ResponseWriter, c *call) error { return h.put(w, c, k, control.Apply) },
 		},
 		{
-			"DELETE", base + "/{name}", "asks for the deletion",
-			[]param{paramExpected, {"drainDeadline", "how long consumers may go on, instead of the spec's"}, paramDryRun},
+			"DELETE", base + "/{name}", "request the deletion of a resource",
+			[]param{paramExpected, {"drainDeadline", "how long consumers may drain the queue; overrides the spec"}, paramDryRun},
 			nil,
 			[]answered{{http.StatusAccepted, one, ""}, gone},
 			func(w http.ResponseWriter, c *call) error { return h.remove(w, c, k) },
@@ -127,9 +126,9 @@ func (h *handler) plainRoutes() []route {
 	health := []answered{
 		{http.StatusOK, HealthBody{}, textKind}, {http.StatusServiceUnavailable, HealthBody{}, textKind},
 	}
-	verbose := []param{{"verbose", "says effect and remedy as well"}}
+	verbose := []param{{"verbose", "also show the effect and remedy of each problem"}}
 	list := []route{
-		{"GET", "/v1/status", "the node in one look", nil, nil, ok(Status{}), h.status},
+		{"GET", "/v1/status", "a summary of this node", nil, nil, ok(Status{}), h.status},
 		{"GET", "/v1/openapi.yaml", "this description", nil, nil, []answered{{http.StatusOK, nil, yamlKind}}, h.openAPI},
 		{"GET", "/livez", "whether the node should be restarted", verbose, nil, health, h.livez},
 		{"GET", "/readyz", "whether the node takes traffic", verbose, nil, health, h.readyz},
@@ -145,17 +144,17 @@ func (h *handler) plainRoutes() []route {
 			[]answered{{http.StatusOK, nil, metricKind}},
 			h.metrics.queues,
 		},
-		{"GET", "/version", "the build that answers", nil, nil, ok(Version{}), h.version},
+		{"GET", "/version", "the node's build", nil, nil, ok(Version{}), h.version},
 	}
 	for _, path := range []string{"/", "/page.css", "/page.js"} {
 		list = append(list, route{
-			"GET", path, "the page for people", nil, nil, []answered{{http.StatusOK, nil, pages[path].kind}}, page,
+			"GET", path, "the status page", nil, nil, []answered{{http.StatusOK, nil, pages[path].kind}}, page,
 		})
 	}
 	return list
 }
 
-// fits says whether a path, as it was sent, is one of the route's, and gives the segment that is the name.
+// fits reports whether an escaped path matches the route, and returns the segment for {name}.
 func (rt *route) fits(path string) (segment string, ok bool) {
 	before, after, named := strings.Cut(rt.path, "{name}")
 	if !named {
@@ -169,8 +168,8 @@ func (rt *route) fits(path string) (segment string, ok bool) {
 	return segment, ok && (after == "" || !strings.Contains(segment, "/"))
 }
 
-// route finds what answers. The path is looked at as it was sent: a name may hold an escaped slash, and a path is
-// never cleaned, because "." and ".." are names too.
+// route dispatches a request. It matches the path as it was sent, because a name may contain an escaped slash. The path
+// is never cleaned, because "." and ".." are valid names.
 func (h *handler) route(w http.ResponseWriter, r *http.Request) error {
 	path := r.URL.EscapedPath()
 	var allow []string
@@ -209,7 +208,7 @@ func (h *handler) route(w http.ResponseWriter, r *http.Request) error {
 	return wrongMethod(r, strings.Join(allow, ", "))
 }
 
-// answer reads what is left of the request and answers it.
+// answer parses the name and the query, and serves the request.
 func (rt *route) answer(w http.ResponseWriter, r *http.Request, segment string) (err error) {
 	c := &call{Request: r}
 	if strings.Contains(rt.path, "{name}") {

@@ -99,8 +99,7 @@ func TestServerBounds(t *testing.T) {
 		conn := dial()
 		go func() {
 			// The server stops reading: the rest of this write ends in an error when it closes.
-			_, err := io.WriteString(conn, "GET /livez HTTP/1.1\r\nHost: localhost\r\nX-Pad: "+strings.Repeat("x", 1<<20))
-			missed(err)
+			_, _ = io.WriteString(conn, "GET /livez HTTP/1.1\r\nHost: localhost\r\nX-Pad: "+strings.Repeat("x", 1<<20))
 		}()
 		answer, err := http.ReadResponse(bufio.NewReader(conn), nil)
 		if err != nil || answer.StatusCode != http.StatusRequestHeaderFieldsTooLarge {

@@ -2,332 +2,239 @@ package admin
 
 import (
 	"bytes"
-	"encoding"
-	"encoding/json"
 	"errors"
+	"fmt"
+	"io"
 	"math"
 	"reflect"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+
+	"weida/internal/spelling"
 )
 
-// depthMax bounds how deeply a body nests: a resource needs 5.
+// depthMax limits how deeply a body nests. A resource needs 5 levels.
 const depthMax = 32
 
-// unmarshal reads one JSON document into the struct that into points to. It is stricter than encoding/json: fields are
-// known, stand once and in the known case, null is refused, and so is text that is not Unicode. The error is a
-// *refusal with the path of the first wrong field. What it allocates is bounded by the length of body.
-//
-// Fields of type ignored are skipped, whatever they hold.
+// ignored is the type of a field that only the node sets. Whatever a client sends there is skipped.
+type ignored struct{}
+
+var (
+	ignoredType = reflect.TypeFor[ignored]()
+	errNull     = errors.New("null is not allowed; leave the field out")
+	surrogate   = regexp.MustCompile(`^(?i)\\ud[89a-f][0-9a-f]{2}`)
+
+	strict = json.JoinOptions(json.RejectUnknownMembers(true), json.WithUnmarshalers(json.JoinUnmarshalers(
+		json.UnmarshalFromFunc(func(dec *jsontext.Decoder, _ *ignored) error {
+			return json.UnmarshalDecode(dec, new(jsontext.Value), json.WithUnmarshalers(nil), jsontext.AllowDuplicateNames(true))
+		}),
+		json.UnmarshalFromFunc(func(dec *jsontext.Decoder, _ any) error {
+			if dec.PeekKind() == 'n' {
+				return errNull
+			}
+			return errors.ErrUnsupported // continue with the default decoding
+		}),
+	)))
+)
+
+// unmarshal reads one JSON document into the struct that into points to. It refuses unknown, duplicate and wrongly
+// cased fields, null, and invalid Unicode. The error is a *refusal with the path of the first wrong field. Allocation
+// is bounded by the length of body.
 func unmarshal(body []byte, into any) error {
-	if err := wellFormed(body); err != nil {
+	if err := checkSyntax(body); err != nil {
 		return err
 	}
-	d := decoder{dec: json.NewDecoder(bytes.NewReader(body)), root: reflect.TypeOf(into).Elem()}
-	d.dec.UseNumber()
-	return d.value("", reflect.ValueOf(into).Elem())
+	err := json.Unmarshal(body, into, strict)
+	if err == nil {
+		return nil
+	}
+	root := reflect.TypeOf(into)
+	if e, ok := errors.AsType[*jsontext.SyntacticError](err); ok && errors.Is(err, jsontext.ErrDuplicateName) {
+		path, _ := locate(root, e.JSONPointer)
+		if outer, _ := locate(root, e.JSONPointer.Parent()); outer == path {
+			return wrongField(path, "the value has the wrong type")
+		}
+		return wrongField(path, "the field appears twice")
+	}
+	e, ok := errors.AsType[*json.SemanticError](err)
+	if !ok {
+		return wrongField("", "%s", clip(err.Error()))
+	}
+	path, t := locate(root, e.JSONPointer)
+	switch {
+	case errors.Is(err, errNull):
+		return wrongField(path, "%v", errNull)
+	case errors.Is(err, json.ErrUnknownName):
+		return wrongField(path, "unknown field; %s", suggest(root, e.JSONPointer))
+	}
+	return wrongField(path, "%s", mismatch(t, body[e.ByteOffset:], e.Err))
 }
 
-// wellFormed checks that body is one JSON document of Unicode text, not too deep.
-func wellFormed(body []byte) error {
+// checkSyntax checks that body is one JSON document in UTF-8, nested at most depthMax deep.
+func checkSyntax(body []byte) error {
+	at := func(offset int64, format string, args ...any) error {
+		before := body[:offset]
+		line, column := bytes.Count(before, []byte("\n"))+1, len(before)-bytes.LastIndexByte(before, '\n')
+		return wrongField("", "line %d, column %d: %s", line, column, fmt.Sprintf(format, args...))
+	}
 	for _, mark := range []string{"\uFEFF", "\xff\xfe", "\xfe\xff"} {
 		if bytes.HasPrefix(body, []byte(mark)) {
-			return wrongField("", "line 1, column 1: the body begins with a byte order mark; send UTF-8 without one")
+			return at(0, "the body begins with a byte order mark; send UTF-8 without one")
 		}
 	}
 	if !utf8.Valid(body) {
 		return wrongField("", "the body is not UTF-8")
 	}
-	if err := depth(body); err != nil {
-		return err
+	dec := jsontext.NewDecoder(bytes.NewBuffer(body), jsontext.AllowDuplicateNames(true))
+	_, err := dec.ReadToken()
+	for ; err == nil && dec.StackDepth() > 0; _, err = dec.ReadToken() {
+		if dec.StackDepth() > depthMax {
+			return at(dec.InputOffset()-1, "the body nests more than %d deep", depthMax)
+		}
 	}
-	var raw json.RawMessage
-	err := json.Unmarshal(body, &raw)
-	var syntax *json.SyntaxError
+	e, ok := errors.AsType[*jsontext.SyntacticError](err)
 	switch {
-	case err == nil:
-		return surrogates(body)
-	case len(bytes.TrimSpace(body)) == 0:
+	case errors.Is(err, io.ErrUnexpectedEOF):
+		return at(int64(len(body)), "unexpected end of JSON input")
+	case ok && surrogate.Match(body[e.ByteOffset:]):
+		return at(e.ByteOffset, "the escape %s is half a character", body[e.ByteOffset:][:6])
+	case ok && bytes.HasPrefix(body[e.ByteOffset:], []byte(`\`)):
+		return at(e.ByteOffset+1, "%v", e.Err) // the character after the backslash is the wrong one
+	case ok:
+		return at(e.ByteOffset, "%v", e.Err)
+	case err != nil:
 		return wrongField("", "the body is empty; a resource is expected")
-	case errors.As(err, &syntax) && strings.Contains(err.Error(), "after top-level value"):
-		return wrongField("", "line %s: there is more after the first document; send one resource a request",
-			place(body, syntax.Offset))
-	case errors.As(err, &syntax) && strings.Contains(err.Error(), "unexpected end"):
-		return wrongField("", "line %s: %v", place(body, int64(len(body))+1), err)
-	case errors.As(err, &syntax):
-		return wrongField("", "line %s: %v", place(body, syntax.Offset), err)
 	}
-	return wrongField("", "%v", err)
-}
-
-// place is the line and column of the byte before offset, from 1.
-func place(body []byte, offset int64) string {
-	before := body[:offset-1]
-	line := bytes.Count(before, []byte("\n")) + 1
-	column := len(before) - (bytes.LastIndexByte(before, '\n') + 1) + 1
-	return strconv.Itoa(line) + ", column " + strconv.Itoa(column)
-}
-
-// depth refuses a body that nests too deeply before anything recursive sees it.
-func depth(body []byte) error {
-	level, quoted := 0, false
-	for i := 0; i < len(body); i++ {
-		switch c := body[i]; {
-		case quoted && c == '\\':
-			i++
-		case c == '"':
-			quoted = !quoted
-		case quoted:
-		case c == '{' || c == '[':
-			if level++; level > depthMax {
-				return wrongField("", "line %s: the body nests more than %d deep", place(body, int64(i+1)), depthMax)
-			}
-		case c == '}' || c == ']':
-			level--
-		}
+	if rest := bytes.TrimLeft(body[dec.InputOffset():], " \t\r\n"); len(rest) > 0 {
+		return at(int64(len(body)-len(rest)), "there is more after the first document; send one resource a request")
 	}
 	return nil
 }
 
-// surrogates refuses escapes that are half a character: encoding/json would put another character in their place, and
-// a name would not be the one that was sent. The body is valid JSON, so a backslash begins an escape of a string.
-func surrogates(body []byte) error {
-	unit := func(i int) (uint64, bool) {
-		if i+6 > len(body) || body[i] != '\\' || body[i+1] != 'u' {
-			return 0, false
-		}
-		n, err := strconv.ParseUint(string(body[i+2:i+6]), 16, 16)
-		return n, err == nil
-	}
-	for i := 0; i < len(body); i++ {
-		if body[i] != '\\' {
-			continue
-		}
-		n, is := unit(i)
-		switch {
-		case !is:
-			i++ // a short escape
-		case n < 0xd800 || n > 0xdfff:
-			i += 5
-		default:
-			low, is := unit(i + 6)
-			if n > 0xdbff || !is || low < 0xdc00 || low > 0xdfff {
-				return wrongField("", "line %s: the escape %s is half a character", place(body, int64(i+1)), body[i:i+6])
+// locate converts a JSON pointer into a value of type t to a field path such as spec.placement.nodes[1]. It also
+// returns the type at that path, or that of the enclosing struct if the last name is unknown.
+func locate(t reflect.Type, p jsontext.Pointer) (path string, _ reflect.Type) {
+	t = indirect(t)
+	for name := range p.Tokens() {
+		switch t.Kind() {
+		case reflect.Slice:
+			path, t = path+"["+name+"]", t.Elem()
+		case reflect.Map:
+			path, t = join(path, name), t.Elem()
+		case reflect.Struct:
+			path = join(path, name)
+			if i, ok := fieldsOf(t)[name]; ok {
+				t = indirect(t.Field(i).Type)
 			}
-			i += 11
+		default: // the pointer goes on inside a value of the wrong type
+			return path, t
 		}
 	}
-	return nil
+	return path, t
 }
 
-// ignored is a field that only the node sets: what a client sends there is skipped.
-type ignored struct{}
-
-var (
-	ignoredType = reflect.TypeFor[ignored]()
-	textType    = reflect.TypeFor[encoding.TextUnmarshaler]()
-)
-
-// decoder walks a document that is known to be well-formed, along the type it is read into.
-type decoder struct {
-	dec  *json.Decoder
-	root reflect.Type
-}
-
-// token is the next token; the document is well-formed, so there is one.
-func (d *decoder) token() json.Token {
-	t, err := d.dec.Token()
+// mismatch says why the JSON value at the start of rest cannot be read into type t. cause may be nil.
+func mismatch(t reflect.Type, rest []byte, cause error) string {
+	token, err := jsontext.NewDecoder(bytes.NewReader(rest)).ReadToken()
 	if err != nil {
-		panic("bug: admin: a well-formed document ends in " + err.Error())
+		return "the value has the wrong type"
+	}
+	got, kind := clip(token.String()), token.Kind()
+	switch kind {
+	case '{':
+		got = "an object"
+	case '[':
+		got = "an array"
+	case '"':
+		got = strconv.Quote(got)
+	default:
+	}
+	want := "a number"
+	switch k := t.Kind(); {
+	case t.Implements(marshals) && kind == '"':
+		return clip(fmt.Sprint(cause))
+	case t.Implements(marshals):
+		want = `a string such as "30s" or "5m"`
+	case k == reflect.Struct, k == reflect.Map:
+		want = "an object"
+	case k == reflect.Slice:
+		want = "an array"
+	case k == reflect.String:
+		want = "a string"
+	case k == reflect.Int && kind == '0':
+		want = fmt.Sprintf("a whole number from %d to %d", math.MinInt, math.MaxInt)
+	case k == reflect.Uint64 && kind == '0':
+		want = fmt.Sprintf("a whole number from 0 to %d", uint64(math.MaxUint64))
+	}
+	return want + " is expected, not " + got
+}
+
+// suggest proposes what an unknown field was meant to be: a field of that name elsewhere, else the nearest name in the
+// same object, else it lists that object's fields.
+func suggest(root reflect.Type, unknown jsontext.Pointer) string {
+	name := unknown.LastToken()
+	for _, p := range pathsOf(root, "") {
+		if strings.EqualFold(p[strings.LastIndexByte(p, '.')+1:], name) {
+			return "did you mean " + p + "?"
+		}
+	}
+	path, t := locate(root, unknown.Parent())
+	here := slices.DeleteFunc(pathsOf(t, ""), func(p string) bool { return strings.Contains(p, ".") })
+	if i := spelling.Nearest(name, here); i >= 0 {
+		return "did you mean " + join(path, here[i]) + "?"
+	}
+	return "known here: " + strings.Join(here, ", ")
+}
+
+// pathsOf lists the paths of all fields that a client may set.
+func pathsOf(t reflect.Type, under string) (paths []string) {
+	if t = indirect(t); t.Kind() != reflect.Struct {
+		return nil
+	}
+	for f := range t.Fields() {
+		if f.Type != ignoredType {
+			at := join(under, jsonName(f))
+			paths = append(append(paths, at), pathsOf(f.Type, at)...)
+		}
+	}
+	return paths
+}
+
+// fieldsOf maps the JSON names of a struct's fields to their indexes.
+func fieldsOf(t reflect.Type) map[string]int {
+	m := make(map[string]int, t.NumField())
+	for i := range t.NumField() {
+		m[jsonName(t.Field(i))] = i
+	}
+	return m
+}
+
+func jsonName(f reflect.StructField) string {
+	name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+	return name
+}
+
+func indirect(t reflect.Type) reflect.Type {
+	if t.Kind() == reflect.Pointer {
+		return t.Elem()
 	}
 	return t
 }
 
-func (d *decoder) value(path string, v reflect.Value) error {
-	if v.Type() == ignoredType {
-		return d.skip()
+func join(path, name string) string {
+	if path == "" {
+		return name
 	}
-	if v.Kind() == reflect.Pointer {
-		v.Set(reflect.New(v.Type().Elem()))
-		return d.value(path, v.Elem())
-	}
-	t := d.token()
-	if t == nil {
-		return wrongField(path, "null is no value; leave the field out")
-	}
-	if v.Addr().Type().Implements(textType) {
-		return d.text(path, v, t)
-	}
-	switch v.Kind() {
-	case reflect.Struct:
-		return d.object(path, v, t)
-	case reflect.Map:
-		return d.texts(path, v, t)
-	case reflect.Slice:
-		return d.array(path, v, t)
-	case reflect.String:
-		s, ok := t.(string)
-		if !ok {
-			return wrongField(path, "a string is expected, not %s", shown(t))
-		}
-		v.SetString(s)
-	case reflect.Int, reflect.Uint64:
-		return number(path, v, t)
-	case reflect.Bool:
-		b, ok := t.(bool)
-		if !ok {
-			return wrongField(path, "true or false is expected, not %s", shown(t))
-		}
-		v.SetBool(b)
-	default:
-		panic("bug: admin: no way to read a " + v.Type().String())
-	}
-	return nil
+	return path + "." + name
 }
 
-func (d *decoder) text(path string, v reflect.Value, t json.Token) error {
-	s, ok := t.(string)
-	if !ok {
-		return wrongField(path, "a text such as \"30s\" or \"5m\" is expected, not %s", shown(t))
-	}
-	if err := v.Addr().Interface().(encoding.TextUnmarshaler).UnmarshalText([]byte(s)); err != nil {
-		return wrongField(path, "%v", err)
-	}
-	return nil
-}
-
-func number(path string, v reflect.Value, t json.Token) error {
-	n, ok := t.(json.Number)
-	if !ok {
-		return wrongField(path, "a number is expected, not %s", shown(t))
-	}
-	var err error
-	if v.Kind() == reflect.Int {
-		var i int64
-		if i, err = strconv.ParseInt(n.String(), 10, strconv.IntSize); err == nil {
-			v.SetInt(i)
-		}
-	} else {
-		var u uint64
-		if u, err = strconv.ParseUint(n.String(), 10, 64); err == nil {
-			v.SetUint(u)
-		}
-	}
-	if err != nil {
-		low, high := "0", strconv.FormatUint(math.MaxUint64, 10)
-		if v.Kind() == reflect.Int {
-			low, high = strconv.Itoa(math.MinInt), strconv.Itoa(math.MaxInt)
-		}
-		return wrongField(path, "a whole number from %s to %s is expected, not %s", low, high, clip(n.String()))
-	}
-	return nil
-}
-
-func (d *decoder) object(path string, v reflect.Value, t json.Token) error {
-	if t != json.Delim('{') {
-		return wrongField(path, "an object is expected, not %s", shown(t))
-	}
-	fields := fieldsOf(v.Type())
-	seen := make(map[string]bool)
-	for d.dec.More() {
-		name := d.token().(string)
-		at := join(path, name)
-		i, ok := fields[name]
-		switch {
-		case !ok:
-			return wrongField(at, "unknown field%s", d.suggest(path, name, v.Type()))
-		case seen[name]:
-			return wrongField(at, "the field stands twice")
-		}
-		seen[name] = true
-		if err := d.value(at, v.Field(i)); err != nil {
-			return err
-		}
-	}
-	d.token()
-	return nil
-}
-
-// texts reads a map of texts.
-func (d *decoder) texts(path string, v reflect.Value, t json.Token) error {
-	if t != json.Delim('{') {
-		return wrongField(path, "an object is expected, not %s", shown(t))
-	}
-	m := reflect.MakeMap(v.Type())
-	for d.dec.More() {
-		key := reflect.ValueOf(d.token().(string))
-		at := join(path, key.String())
-		if m.MapIndex(key).IsValid() {
-			return wrongField(at, "the field stands twice")
-		}
-		elem := reflect.New(v.Type().Elem()).Elem()
-		if err := d.value(at, elem); err != nil {
-			return err
-		}
-		m.SetMapIndex(key, elem)
-	}
-	if m.Len() > 0 { // an empty one is nil: one value has one form
-		v.Set(m)
-	}
-	d.token()
-	return nil
-}
-
-func (d *decoder) array(path string, v reflect.Value, t json.Token) error {
-	if t != json.Delim('[') {
-		return wrongField(path, "an array is expected, not %s", shown(t))
-	}
-	list := reflect.MakeSlice(v.Type(), 0, 0)
-	for d.dec.More() {
-		elem := reflect.New(v.Type().Elem()).Elem()
-		if err := d.value(path+"["+strconv.Itoa(list.Len())+"]", elem); err != nil {
-			return err
-		}
-		list = reflect.Append(list, elem)
-	}
-	if list.Len() > 0 {
-		v.Set(list)
-	}
-	d.token()
-	return nil
-}
-
-// skip passes over one value.
-func (d *decoder) skip() error {
-	level := 0
-	for {
-		switch d.token() {
-		case json.Delim('{'), json.Delim('['):
-			level++
-		case json.Delim('}'), json.Delim(']'):
-			level--
-		}
-		if level == 0 {
-			return nil
-		}
-	}
-}
-
-// shown is a token as people call it.
-func shown(t json.Token) string {
-	switch t := t.(type) {
-	case json.Delim:
-		if t == '{' {
-			return "an object"
-		}
-		return "an array"
-	case string:
-		return strconv.Quote(clip(t))
-	case json.Number:
-		return clip(t.String())
-	case bool:
-		return strconv.FormatBool(t)
-	}
-	return "null"
-}
-
-// clip bounds what an error repeats of a request, at a whole character.
+// clip shortens text from a request that an error repeats, at a character boundary.
 func clip(s string) string {
 	const most = 80
 	if len(s) <= most {
@@ -338,11 +245,4 @@ func clip(s string) string {
 		cut--
 	}
 	return s[:cut] + "…"
-}
-
-func join(path, name string) string {
-	if path == "" {
-		return name
-	}
-	return path + "." + name
 }

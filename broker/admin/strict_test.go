@@ -53,22 +53,23 @@ func TestStrictJSON(t *testing.T) {
 		{`{"Spec":{}}`, "Spec", "did you mean spec?"},
 		{`{"spce":{}}`, "spce", "did you mean spec?"},
 		{`{"replicas":1}`, "replicas", "did you mean spec.replicas?"},
-		{`{"spec":{},"spec":{}}`, "spec", "stands twice"},
+		{`{"spec":{},"spec":{}}`, "spec", "appears twice"},
 		{`{"metadata":{"labels":{}}}`, "metadata.labels", "known here: name, resourceVersion"},
 		{`{"metadata":{"nam":"a"}}`, "metadata.nam", "did you mean metadata.name?"},
 		{`{"metadata":{"resourceVersion":"7"}}`, "metadata.resourceVersion", `not "7"`},
+		{`{"metadata":{"name":{"a":1,"a":2}}}`, "metadata.name", "wrong type"},
 		{`{"metadata":[]}`, "metadata", "not an array"},
 		{spec(`"replica":1`), "spec.replica", "did you mean spec.replicas?"},
 		{spec(`"messages":1`), "spec.messages", "did you mean spec.limits.messages?"},
 		{spec(`"limits":{"message":1}`), "spec.limits.message", "did you mean spec.limits.messages?"},
-		{spec(`"limits":{"messages":1,"messages":2}`), "spec.limits.messages", "stands twice"},
+		{spec(`"limits":{"messages":1,"messages":2}`), "spec.limits.messages", "appears twice"},
 		{spec(`"limits":{"messages":-1}`), "spec.limits.messages", "whole number from 0"},
 		{spec(`"limits":{"messages":1.5}`), "spec.limits.messages", "whole number"},
 		{spec(`"limits":{"messages":1e3}`), "spec.limits.messages", "whole number"},
 		{spec(`"limits":{"bytes":18446744073709551616}`), "spec.limits.bytes", "18446744073709551615"},
 		{spec(`"limits":{"bytes":` + strings.Repeat("9", 999) + `}`), "spec.limits.bytes", "…"},
 		{spec(`"limits":{"messages":"1"}`), "spec.limits.messages", "a number is expected"},
-		{spec(`"limits":null`), "spec.limits", "null is no value"},
+		{spec(`"limits":null`), "spec.limits", "null is not allowed"},
 		{spec(`"replicas":true`), "spec.replicas", "not true"},
 		{spec(`"drainDeadline":300`), "spec.drainDeadline", `"30s"`},
 		{spec(`"drainDeadline":"soon"`), "spec.drainDeadline", "soon"},
@@ -87,7 +88,7 @@ func TestStrictJSON(t *testing.T) {
 	long := strings.Repeat("k", 5000)
 	for _, c := range []struct{ body, field, hint string }{
 		{`{"spec":{"policy":{"a":1}}}`, "spec.policy.a", "a string is expected"},
-		{`{"spec":{"policy":{"a":"1","a":"2"}}}`, "spec.policy.a", "stands twice"},
+		{`{"spec":{"policy":{"a":"1","a":"2"}}}`, "spec.policy.a", "appears twice"},
 		{`{"spec":{"policy":["a"]}}`, "spec.policy", "an object is expected"},
 		{`{"spec":{"policy":{"` + long + `":1}}}`, "spec.policy." + long[:68] + "…", "string"},
 	} {
@@ -99,6 +100,14 @@ func TestStrictJSON(t *testing.T) {
 	if len(r.asked) != 0 {
 		t.Errorf("the node was asked %+v", r.asked)
 	}
+}
+
+// Fields that only the node sets may hold anything, even null and duplicate names.
+func TestIgnoredFieldsAreNotChecked(t *testing.T) {
+	r := newRig(t, Options{})
+	r.want(http.StatusCreated, "PUT", "/v1/queues/a", `{"spec":{},"live":null,"status":{"a":[null],"a":1}}`)
+	r.refused(http.StatusBadRequest, "E5003", "PUT", "/v1/queues/b", `{"spec":{},"live":1,"live":1}`)
+	r.refused(http.StatusBadRequest, "E5003", "PUT", "/v1/queues/b", `{"live":{},"spec":{},"spec":{}}`)
 }
 
 // Escapes that are whole characters are those characters.

@@ -8,35 +8,34 @@ import (
 	"strconv"
 	"time"
 
-	"weida/broker/control"
 	"weida/broker/wire"
 )
 
-// A watch tells of every change of one kind behind a version, exactly once and in order, from the history that the
-// registry keeps: nothing is buffered for a watcher. Who reads so slowly that the history has moved on is told so, and
-// lists again.
+// A watch streams every change of one kind after a version, exactly once and in order. It reads from the registry's
+// history, so nothing is buffered per watcher. A watcher that is slower than the history's eviction is told to list
+// again.
 
 const (
-	// watchesMax bounds the watches of a node: each is a connection that is never given up for another.
+	// watchesMax limits the watches of a node, because their connections are never evicted.
 	watchesMax = 64
-	// watchPiece bounds the changes that are put together for one write.
+	// watchPiece limits the changes in one write.
 	watchPiece = 64
-	// watchBeat is how often something is sent, so that both sides learn of a connection that is gone.
+	// watchBeat is the interval of keep-alives, which let both sides detect a dead connection.
 	watchBeat = 10 * time.Second
-	// watchPatience bounds one write.
-	watchPatience = 30 * time.Second
+	// watchWriteTimeout limits one write.
+	watchWriteTimeout = 30 * time.Second
 )
 
-// Event is the data of one server-sent event. Its id is the resource version, and stands with the last change of an
-// entry: whoever goes on behind an id misses nothing and gets nothing twice.
+// Event is the data of one server-sent event. The event's id is the resource version, and is sent only with the last
+// change of an entry. A client that resumes after an id therefore misses nothing and gets nothing twice.
 type Event struct {
 	Type            EventType  `json:"type"`
 	ResourceVersion uint64     `json:"resourceVersion"`
-	Object          any        `json:"object,omitempty"` // the resource; of progress and ended there is none
+	Object          any        `json:"object,omitempty"` // the resource; nil for progress and ended
 	Error           *ErrorBody `json:"error,omitempty"`  // of ended
 }
 
-// watch serves one kind's changes until the client goes, the node stops, or the history has moved on.
+// watch streams the changes of one kind until the client leaves, the node stops, or the changes are evicted.
 func (h *handler) watch(w http.ResponseWriter, c *call, k kind) error {
 	at, err := h.watchFrom(c, k)
 	if err != nil {
@@ -52,19 +51,19 @@ func (h *handler) watch(w http.ResponseWriter, c *call, k kind) error {
 		return refuse(http.StatusServiceUnavailable, wire.Overloaded, "%d watches are open, no more are taken", watchesMax)
 	}
 	defer h.watches.Add(-1)
-	s := stream{w: w, out: http.NewResponseController(w), kind: k.kind, at: at, sent: at}
+	s := stream{w: w, out: http.NewResponseController(w), kind: k, at: at, sent: at}
 	w.Header().Set("Content-Type", eventKind)
 	w.WriteHeader(http.StatusOK)
 	beat := time.NewTicker(watchBeat)
 	defer beat.Stop()
 	if err := s.comment(); err != nil {
-		return nil // nobody reads
+		return nil // the client has gone
 	}
 	for {
-		moved := h.node.Moved() // before the look: what comes after it is not missed
-		more, err := s.tell(h.node)
+		moved := h.node.Moved() // before reading, so that no later change is missed
+		more, err := s.send(h.node)
 		if err != nil {
-			return nil // nobody reads, or all is said
+			return nil // the client has gone, or the watch has ended
 		}
 		if more {
 			continue
@@ -84,8 +83,7 @@ func (h *handler) watch(w http.ResponseWriter, c *call, k kind) error {
 	}
 }
 
-// watchFrom is the version behind which a watch begins: that of the query, or of the last event that a client has got,
-// or as of now.
+// watchFrom returns the version after which a watch begins: the Last-Event-ID, else the query's, else the current one.
 func (h *handler) watchFrom(c *call, k kind) (uint64, error) {
 	for _, name := range []string{"limit", "after"} {
 		if c.given(name) {
@@ -105,7 +103,7 @@ func (h *handler) watchFrom(c *call, k kind) (uint64, error) {
 		return 0, bad("resourceVersion is a whole number, not %q", clip(text))
 	}
 	if now = h.caughtUp(c, v); v > now {
-		// Another cluster, or a node that is cut off: to wait for it in silence would hide that.
+		// The version is from another cluster, or this node is partitioned. Waiting silently would hide that.
 		return 0, refuse(http.StatusGone, wire.WatchCompacted, "version %d is not there, the last is %d; list %s again", v,
 			now, k.plural)
 	}
@@ -115,12 +113,12 @@ func (h *handler) watchFrom(c *call, k kind) (uint64, error) {
 	return v, nil
 }
 
-// watchCatchUp is how long a node may take to get to a version that another one has told of.
+// watchCatchUp is how long a watch waits for this node to reach a version that the client got from another node.
 const watchCatchUp = 2 * time.Second
 
-// caughtUp waits a moment until the registry is at a version, and returns at which it is.
+// caughtUp waits up to watchCatchUp for the registry to reach a version, and returns the version that it has then.
 func (h *handler) caughtUp(c *call, version uint64) uint64 {
-	patience, cancel := patient(c, watchCatchUp)
+	ctx, cancel := context.WithTimeout(c.Context(), watchCatchUp)
 	defer cancel()
 	for {
 		moved := h.node.Moved()
@@ -130,7 +128,7 @@ func (h *handler) caughtUp(c *call, version uint64) uint64 {
 		}
 		select {
 		case <-moved:
-		case <-patience.Done():
+		case <-ctx.Done():
 			return now
 		}
 	}
@@ -141,27 +139,27 @@ func compacted(v, now uint64, k kind) *refusal {
 		now, k.plural)
 }
 
-// stream is the events of one watch on their way to a client.
+// stream writes the events of one watch.
 type stream struct {
 	w    http.ResponseWriter
 	out  *http.ResponseController
-	kind control.Kind
-	at   uint64 // everything up to here was looked at
+	kind kind
+	at   uint64 // all changes up to this version were read
 	sent uint64 // the last id
-	open bool   // something was put since
+	open bool   // an event was written after the last id
 	b    bytes.Buffer
 }
 
-// tell sends what is behind s.at, and says whether there may be more. An error ends the watch.
-func (s *stream) tell(n Node) (more bool, err error) {
+// send writes the changes after s.at, and reports whether there may be more. An error ends the watch.
+func (s *stream) send(n Node) (more bool, err error) {
 	piece := n.Changes(s.at, watchPiece)
 	if piece.Gone {
-		return false, s.end(compacted(s.at, n.Registry().Version, kindOf(s.kind)))
+		return false, s.end(compacted(s.at, n.Registry().Version, s.kind))
 	}
 	list := piece.List
 	for i, c := range list {
 		last := i == len(list)-1 || list[i+1].Version != c.Version
-		if c.Kind == s.kind {
+		if c.Kind == s.kind.kind {
 			s.put(Event{Type: c.Type, ResourceVersion: c.Version, Object: c.Object}, last)
 		} else if last && s.open {
 			s.put(Event{Type: Progress, ResourceVersion: c.Version}, true)
@@ -171,7 +169,7 @@ func (s *stream) tell(n Node) (more bool, err error) {
 	return more, s.flush()
 }
 
-// put adds an event; its id stands with the last change of an entry.
+// put buffers an event. last marks the last change of an entry, which carries the id.
 func (s *stream) put(e Event, last bool) {
 	s.open = !last
 	if last {
@@ -183,7 +181,7 @@ func (s *stream) put(e Event, last bool) {
 	s.b.WriteString("\n\n")
 }
 
-// beat says how far the watch is, or only that it is there.
+// beat sends a progress event, or a keep-alive comment if the version has not advanced.
 func (s *stream) beat() error {
 	if s.at == s.sent {
 		return s.comment()
@@ -199,19 +197,20 @@ func (s *stream) comment() error {
 
 var errEnded = errors.New("the watch has ended")
 
-// end says why the watch ends.
+// end sends the reason why the watch ends.
 func (s *stream) end(why *refusal) error {
 	body := why.body()
 	s.put(Event{Type: Ended, ResourceVersion: s.at, Error: &body}, false)
 	return errors.Join(errEnded, s.flush())
 }
 
-// flush sends what was put together. It waits for a slow client, but not for ever.
+// flush sends the buffered events, waiting up to watchWriteTimeout for a slow client.
 func (s *stream) flush() error {
 	if s.b.Len() == 0 {
 		return nil
 	}
-	if err := s.out.SetWriteDeadline(time.Now().Add(watchPatience)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+	if err := s.out.SetWriteDeadline(time.Now().Add(watchWriteTimeout)); err != nil && !errors.Is(err,
+		http.ErrNotSupported) {
 		return err
 	}
 	_, err := s.w.Write(s.b.Bytes())
@@ -220,18 +219,4 @@ func (s *stream) flush() error {
 		err = s.out.Flush()
 	}
 	return err
-}
-
-func kindOf(k control.Kind) kind {
-	for _, known := range []kind{queues, connectors, nodes} {
-		if known.kind == k {
-			return known
-		}
-	}
-	panic("bug: admin: kind " + string(k) + " is not one")
-}
-
-// patient gives a request's context a bound.
-func patient(c *call, d time.Duration) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(c.Context(), d)
 }

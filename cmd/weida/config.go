@@ -21,6 +21,7 @@ import (
 	"weida/fsync"
 	"weida/internal/input"
 	"weida/internal/input/document"
+	"weida/internal/spelling"
 )
 
 // nodeFile is a node's configuration: identity, paths, addresses and node-wide numbers, never a queue.
@@ -137,16 +138,11 @@ func nearest(unknown string, into any) string {
 	if unknown == "queues" || unknown == "queue" {
 		return "\nqueues are not configured in a node file"
 	}
-	best, distance := "", 4
-	for _, k := range keys(reflect.TypeOf(into)) {
-		if d := editDistance(strings.ToLower(unknown), strings.ToLower(k)); d < distance {
-			best, distance = k, d
-		}
+	known := keys(reflect.TypeOf(into))
+	if i := spelling.Nearest(unknown, known); i >= 0 {
+		return fmt.Sprintf("\ndid you mean %q?", known[i])
 	}
-	if best == "" {
-		return ""
-	}
-	return fmt.Sprintf("\ndid you mean %q?", best)
+	return ""
 }
 
 func keys(t reflect.Type) (names []string) {
@@ -161,27 +157,6 @@ func keys(t reflect.Type) (names []string) {
 		names = append(append(names, name), keys(t.Field(i).Type)...)
 	}
 	return names
-}
-
-// editDistance counts the letters to change, add or leave out.
-func editDistance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			cost := diagonal
-			if a[i] != b[j] {
-				cost++
-			}
-			diagonal = row[j+1]
-			row[j+1] = min(cost, row[j+1]+1, row[j]+1)
-		}
-	}
-	return row[len(b)]
 }
 
 func writeYAML(path string, v any) error {

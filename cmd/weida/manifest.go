@@ -13,6 +13,7 @@ import (
 	"weida/broker/control"
 	"weida/internal/input"
 	"weida/internal/input/document"
+	"weida/internal/spelling"
 )
 
 // manifest is one resource that a user wants, as it was written down.
@@ -170,17 +171,15 @@ func nearestPath(unknown string, t reflect.Type) string {
 	if unknown == "" {
 		return ""
 	}
-	best, distance := "", 4
-	for _, path := range keyPaths(t, "") {
-		key := path[strings.LastIndexByte(path, '.')+1:]
-		if d := editDistance(strings.ToLower(unknown), strings.ToLower(key)); d < distance && d < len(key) {
-			best, distance = path, d
-		}
+	paths := keyPaths(t, "")
+	names := make([]string, len(paths))
+	for i, path := range paths {
+		names[i] = path[strings.LastIndexByte(path, '.')+1:]
 	}
-	if best == "" {
-		return ""
+	if i := spelling.Nearest(unknown, names); i >= 0 {
+		return fmt.Sprintf("\ndid you mean %q?", paths[i])
 	}
-	return fmt.Sprintf("\ndid you mean %q?", best)
+	return ""
 }
 
 // keyPaths are the paths of all keys of a struct, by their JSON names.

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weida/broker/wire"
+	"weida/internal/spelling"
 )
 
 // flagWords say what the value of a flag has to be, by its type.
@@ -65,11 +66,12 @@ func plainArgs(cmd *cobra.Command) {
 
 // nearestCode is the name of a code that a word is most like, or "".
 func nearestCode(word string) string {
-	best, distance := "", 4
-	for _, i := range wire.Codes {
-		if d := editDistance(strings.ToLower(word), i.Name); d < distance {
-			best, distance = i.Name, d
-		}
+	names := make([]string, len(wire.Codes))
+	for i, code := range wire.Codes {
+		names[i] = code.Name
 	}
-	return best
+	if i := spelling.Nearest(word, names); i >= 0 {
+		return names[i]
+	}
+	return ""
 }

@@ -8,31 +8,31 @@ servers:
 paths:
   /v1/queues:
     get:
-      summary: all of them, sorted by name; or a watch
+      summary: list the resources by name, or watch them
       parameters:
       - name: limit
         in: query
-        description: at most so many
+        description: the most items to return
         schema:
           type: string
       - name: after
         in: query
-        description: only names behind this one
+        description: return only names after this one
         schema:
           type: string
       - name: local
         in: query
-        description: "1 asks no other node: live is there only of what this one serves"
+        description: 1 asks no other node, so live is set only for what this node serves
         schema:
           type: string
       - name: watch
         in: query
-        description: 1 answers with every change behind resourceVersion, as server-sent events
+        description: 1 streams every change after resourceVersion, as server-sent events
         schema:
           type: string
       - name: resourceVersion
         in: query
-        description: where a watch begins
+        description: the version after which a watch begins
         schema:
           type: string
       responses:
@@ -52,16 +52,16 @@ paths:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
     post:
-      summary: "create: refused where the name is taken"
+      summary: create a resource; refused if the name is taken
       parameters:
       - name: expectedVersion
         in: query
-        description: refuse unless the resource stands at this version; 0 is "there is none"
+        description: refuse unless the resource has this version; 0 means it must not exist
         schema:
           type: string
       - name: dryRun
         in: query
-        description: 1 says what would be done, and does nothing
+        description: 1 returns what would happen, and changes nothing
         schema:
           type: string
       - name: X-Weida
@@ -96,7 +96,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
   /v1/queues/{name}:
     get:
-      summary: one of them
+      summary: get a resource
       parameters:
       - name: name
         in: path
@@ -117,7 +117,7 @@ paths:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
     put:
-      summary: "apply: makes it or changes its spec; the same again changes nothing"
+      summary: create a resource or change its spec; the same spec again changes nothing
       parameters:
       - name: name
         in: path
@@ -126,12 +126,12 @@ paths:
           type: string
       - name: expectedVersion
         in: query
-        description: refuse unless the resource stands at this version; 0 is "there is none"
+        description: refuse unless the resource has this version; 0 means it must not exist
         schema:
           type: string
       - name: dryRun
         in: query
-        description: 1 says what would be done, and does nothing
+        description: 1 returns what would happen, and changes nothing
         schema:
           type: string
       - name: X-Weida
@@ -165,7 +165,7 @@ paths:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
     delete:
-      summary: asks for the deletion
+      summary: request the deletion of a resource
       parameters:
       - name: name
         in: path
@@ -174,17 +174,17 @@ paths:
           type: string
       - name: expectedVersion
         in: query
-        description: refuse unless the resource stands at this version; 0 is "there is none"
+        description: refuse unless the resource has this version; 0 means it must not exist
         schema:
           type: string
       - name: drainDeadline
         in: query
-        description: how long consumers may go on, instead of the spec's
+        description: how long consumers may drain the queue; overrides the spec
         schema:
           type: string
       - name: dryRun
         in: query
-        description: 1 says what would be done, and does nothing
+        description: 1 returns what would happen, and changes nothing
         schema:
           type: string
       - name: X-Weida
@@ -213,31 +213,31 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
   /v1/connectors:
     get:
-      summary: all of them, sorted by name; or a watch
+      summary: list the resources by name, or watch them
       parameters:
       - name: limit
         in: query
-        description: at most so many
+        description: the most items to return
         schema:
           type: string
       - name: after
         in: query
-        description: only names behind this one
+        description: return only names after this one
         schema:
           type: string
       - name: local
         in: query
-        description: "1 asks no other node: live is there only of what this one serves"
+        description: 1 asks no other node, so live is set only for what this node serves
         schema:
           type: string
       - name: watch
         in: query
-        description: 1 answers with every change behind resourceVersion, as server-sent events
+        description: 1 streams every change after resourceVersion, as server-sent events
         schema:
           type: string
       - name: resourceVersion
         in: query
-        description: where a watch begins
+        description: the version after which a watch begins
         schema:
           type: string
       responses:
@@ -257,16 +257,16 @@ paths:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
     post:
-      summary: "create: refused where the name is taken"
+      summary: create a resource; refused if the name is taken
       parameters:
       - name: expectedVersion
         in: query
-        description: refuse unless the resource stands at this version; 0 is "there is none"
+        description: refuse unless the resource has this version; 0 means it must not exist
         schema:
           type: string
       - name: dryRun
         in: query
-        description: 1 says what would be done, and does nothing
+        description: 1 returns what would happen, and changes nothing
         schema:
           type: string
       - name: X-Weida
@@ -301,7 +301,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
   /v1/connectors/{name}:
     get:
-      summary: one of them
+      summary: get a resource
       parameters:
       - name: name
         in: path
@@ -322,7 +322,7 @@ paths:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
     put:
-      summary: "apply: makes it or changes its spec; the same again changes nothing"
+      summary: create a resource or change its spec; the same spec again changes nothing
       parameters:
       - name: name
         in: path
@@ -331,12 +331,12 @@ paths:
           type: string
       - name: expectedVersion
         in: query
-        description: refuse unless the resource stands at this version; 0 is "there is none"
+        description: refuse unless the resource has this version; 0 means it must not exist
         schema:
           type: string
       - name: dryRun
         in: query
-        description: 1 says what would be done, and does nothing
+        description: 1 returns what would happen, and changes nothing
         schema:
           type: string
       - name: X-Weida
@@ -370,7 +370,7 @@ paths:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
     delete:
-      summary: asks for the deletion
+      summary: request the deletion of a resource
       parameters:
       - name: name
         in: path
@@ -379,17 +379,17 @@ paths:
           type: string
       - name: expectedVersion
         in: query
-        description: refuse unless the resource stands at this version; 0 is "there is none"
+        description: refuse unless the resource has this version; 0 means it must not exist
         schema:
           type: string
       - name: drainDeadline
         in: query
-        description: how long consumers may go on, instead of the spec's
+        description: how long consumers may drain the queue; overrides the spec
         schema:
           type: string
       - name: dryRun
         in: query
-        description: 1 says what would be done, and does nothing
+        description: 1 returns what would happen, and changes nothing
         schema:
           type: string
       - name: X-Weida
@@ -418,26 +418,26 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
   /v1/nodes:
     get:
-      summary: all nodes, sorted by name; or a watch
+      summary: list the nodes by name, or watch them
       parameters:
       - name: limit
         in: query
-        description: at most so many
+        description: the most items to return
         schema:
           type: string
       - name: after
         in: query
-        description: only names behind this one
+        description: return only names after this one
         schema:
           type: string
       - name: watch
         in: query
-        description: 1 answers with every change behind resourceVersion, as server-sent events
+        description: 1 streams every change after resourceVersion, as server-sent events
         schema:
           type: string
       - name: resourceVersion
         in: query
-        description: where a watch begins
+        description: the version after which a watch begins
         schema:
           type: string
       responses:
@@ -457,16 +457,16 @@ paths:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
     post:
-      summary: adds a node, which joins when it starts
+      summary: add a node, which joins when it starts
       parameters:
       - name: expectedVersion
         in: query
-        description: refuse unless the resource stands at this version; 0 is "there is none"
+        description: refuse unless the resource has this version; 0 means it must not exist
         schema:
           type: string
       - name: dryRun
         in: query
-        description: 1 says what would be done, and does nothing
+        description: 1 returns what would happen, and changes nothing
         schema:
           type: string
       - name: X-Weida
@@ -495,7 +495,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
   /v1/nodes/{name}:
     get:
-      summary: one of them
+      summary: get a node
       parameters:
       - name: name
         in: path
@@ -517,7 +517,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
   /v1/nodes/{name}/drain:
     post:
-      summary: moves replicas and leaderships away from the node
+      summary: move replicas and leaderships off the node
       parameters:
       - name: name
         in: path
@@ -526,12 +526,12 @@ paths:
           type: string
       - name: expectedVersion
         in: query
-        description: refuse unless the resource stands at this version; 0 is "there is none"
+        description: refuse unless the resource has this version; 0 means it must not exist
         schema:
           type: string
       - name: dryRun
         in: query
-        description: 1 says what would be done, and does nothing
+        description: 1 returns what would happen, and changes nothing
         schema:
           type: string
       - name: X-Weida
@@ -554,7 +554,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
   /v1/nodes/{name}/undrain:
     post:
-      summary: lets the node have replicas again
+      summary: allow replicas on the node again
       parameters:
       - name: name
         in: path
@@ -563,12 +563,12 @@ paths:
           type: string
       - name: expectedVersion
         in: query
-        description: refuse unless the resource stands at this version; 0 is "there is none"
+        description: refuse unless the resource has this version; 0 means it must not exist
         schema:
           type: string
       - name: dryRun
         in: query
-        description: 1 says what would be done, and does nothing
+        description: 1 returns what would happen, and changes nothing
         schema:
           type: string
       - name: X-Weida
@@ -591,7 +591,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
   /v1/nodes/{name}/remove:
     post:
-      summary: takes the node out of the cluster, for good
+      summary: remove the node from the cluster permanently
       parameters:
       - name: name
         in: path
@@ -600,12 +600,12 @@ paths:
           type: string
       - name: expectedVersion
         in: query
-        description: refuse unless the resource stands at this version; 0 is "there is none"
+        description: refuse unless the resource has this version; 0 means it must not exist
         schema:
           type: string
       - name: dryRun
         in: query
-        description: 1 says what would be done, and does nothing
+        description: 1 returns what would happen, and changes nothing
         schema:
           type: string
       - name: X-Weida
@@ -628,7 +628,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
   /v1/cluster:
     get:
-      summary: nodes and groups in one look, the worst first
+      summary: the state of all nodes and groups, the worst first
       responses:
         "200":
           description: OK
@@ -664,7 +664,7 @@ paths:
       parameters:
       - name: relay
         in: query
-        description: 1 asks the leaders, wherever they are; else only this node's word is given
+        description: 1 asks the other nodes too; otherwise only groups that this node leads are described
         schema:
           type: string
       - name: X-Weida
@@ -693,16 +693,16 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
   /v1/quorum/transfer-leader:
     post:
-      summary: lets another voter lead a group
+      summary: transfer a group's leadership to another voter
       parameters:
       - name: dryRun
         in: query
-        description: 1 says what would be done, and does nothing
+        description: 1 returns what would happen, and changes nothing
         schema:
           type: string
       - name: stay
         in: query
-        description: 1 refuses where the leader is on another node, instead of asking it
+        description: 1 refuses the request if the leader is on another node, instead of forwarding it
         schema:
           type: string
       - name: X-Weida
@@ -753,7 +753,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
   /v1/check/leaderless:
     get:
-      summary: which groups nobody leads
+      summary: which groups have no leader
       responses:
         "200":
           description: OK
@@ -785,7 +785,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
   /v1/status:
     get:
-      summary: the node in one look
+      summary: a summary of this node
       responses:
         "200":
           description: OK
@@ -821,7 +821,7 @@ paths:
       parameters:
       - name: verbose
         in: query
-        description: says effect and remedy as well
+        description: also show the effect and remedy of each problem
         schema:
           type: string
       responses:
@@ -855,7 +855,7 @@ paths:
       parameters:
       - name: verbose
         in: query
-        description: says effect and remedy as well
+        description: also show the effect and remedy of each problem
         schema:
           type: string
       responses:
@@ -923,7 +923,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
   /version:
     get:
-      summary: the build that answers
+      summary: the node's build
       responses:
         "200":
           description: OK
@@ -939,7 +939,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
   /:
     get:
-      summary: the page for people
+      summary: the status page
       responses:
         "200":
           description: OK
@@ -955,7 +955,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
   /page.css:
     get:
-      summary: the page for people
+      summary: the status page
       responses:
         "200":
           description: OK
@@ -971,7 +971,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
   /page.js:
     get:
-      summary: the page for people
+      summary: the status page
       responses:
         "200":
           description: OK
@@ -1119,13 +1119,13 @@ components:
           - $ref: "#/components/schemas/ConnectorSpec"
           - type: "null"
         status:
-          description: only the node sets it; what stands here is not looked at
+          description: set by the node; ignored in a request
         live:
-          description: only the node sets it; what stands here is not looked at
+          description: set by the node; ignored in a request
         changed:
-          description: only the node sets it; what stands here is not looked at
+          description: set by the node; ignored in a request
         dryRun:
-          description: only the node sets it; what stands here is not looked at
+          description: set by the node; ignored in a request
       required:
       - metadata
     ConnectorSpec:
@@ -1985,13 +1985,13 @@ components:
           - $ref: "#/components/schemas/NodeSpec"
           - type: "null"
         status:
-          description: only the node sets it; what stands here is not looked at
+          description: set by the node; ignored in a request
         live:
-          description: only the node sets it; what stands here is not looked at
+          description: set by the node; ignored in a request
         changed:
-          description: only the node sets it; what stands here is not looked at
+          description: set by the node; ignored in a request
         dryRun:
-          description: only the node sets it; what stands here is not looked at
+          description: set by the node; ignored in a request
       required:
       - metadata
     NodeSpec:
@@ -2191,13 +2191,13 @@ components:
           - $ref: "#/components/schemas/QueueSpec"
           - type: "null"
         status:
-          description: only the node sets it; what stands here is not looked at
+          description: set by the node; ignored in a request
         live:
-          description: only the node sets it; what stands here is not looked at
+          description: set by the node; ignored in a request
         changed:
-          description: only the node sets it; what stands here is not looked at
+          description: set by the node; ignored in a request
         dryRun:
-          description: only the node sets it; what stands here is not looked at
+          description: set by the node; ignored in a request
       required:
       - metadata
     QueueSpec:
@@ -2423,15 +2423,15 @@ components:
           type: integer
           format: uint64
         uid:
-          description: only the node sets it; what stands here is not looked at
+          description: set by the node; ignored in a request
         generation:
-          description: only the node sets it; what stands here is not looked at
+          description: set by the node; ignored in a request
         creationTimestamp:
-          description: only the node sets it; what stands here is not looked at
+          description: set by the node; ignored in a request
         deletionTimestamp:
-          description: only the node sets it; what stands here is not looked at
+          description: set by the node; ignored in a request
         drainUntil:
-          description: only the node sets it; what stands here is not looked at
+          description: set by the node; ignored in a request
     ResourceStatus:
       type: object
       properties:

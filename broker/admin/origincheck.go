@@ -13,34 +13,33 @@ import (
 	"weida/broker/wire"
 )
 
-// Header is what a request that changes something has to carry. A browser lets no page of another site send it.
+// Header must be present on every request that changes something. A browser does not let another site's page send it.
 const Header = "X-Weida"
 
-// foreign are the headers that a browser adds to what a page sends. They have no place on a mutation.
-var foreign = []string{"Origin", "Cross-Origin", "Sec-Fetch-Site"}
+// browserHeaders are added by a browser to a page's requests. A mutation must not carry them.
+var browserHeaders = []string{"Origin", "Cross-Origin", "Sec-Fetch-Site"}
 
-// door turns away what a web page could have sent: through a name of its own that leads to the loopback interface, or
-// from another site.
-type door struct {
+// originCheck refuses requests that a web page could have sent, by DNS rebinding or from another site.
+type originCheck struct {
 	log *slog.Logger
 	now func() time.Time
 
-	mu     sync.Mutex
-	turned uint64 // requests turned away, in all
-	told   time.Time
-	untold int // since told
+	mu       sync.Mutex
+	refused  uint64 // requests refused in total
+	loggedAt time.Time
+	unlogged int // refusals since the last log line
 }
 
-// admit returns a *refusal for a request that must not come in.
-func (d *door) admit(r *http.Request) error {
+// admit returns a *refusal for a request that must not be served.
+func (d *originCheck) admit(r *http.Request) error {
 	why := ""
 	switch {
 	case !loopback(r.Host):
 		why = "the host " + strconv.Quote(clip(r.Host)) + " is not the loopback interface: use localhost, 127.0.0.1 or [::1]"
 	case !reads(r):
-		for _, h := range foreign {
+		for _, h := range browserHeaders {
 			if _, ok := r.Header[h]; ok {
-				why = "a change must not carry the header " + h + ": it does not come from a web page"
+				why = "a change must not carry the header " + h + ": web pages may not make changes"
 			}
 		}
 		if why == "" && (len(r.Header[Header]) != 1 || r.Header.Get(Header) != "1") {
@@ -50,33 +49,33 @@ func (d *door) admit(r *http.Request) error {
 	if why == "" {
 		return nil
 	}
-	d.tell(r, why)
+	d.logRefusal(r, why)
 	return refuse(http.StatusForbidden, wire.BadRequest, "%s", why)
 }
 
-// tell logs a refusal, at most one line a second.
-func (d *door) tell(r *http.Request, why string) {
+// logRefusal counts a refusal, and logs at most one line a second.
+func (d *originCheck) logRefusal(r *http.Request, why string) {
 	d.mu.Lock()
-	d.turned++
-	d.untold++
+	d.refused++
+	d.unlogged++
 	now := d.now()
-	n := d.untold
-	quiet := now.Sub(d.told) < time.Second
-	if !quiet {
-		d.told, d.untold = now, 0
+	n := d.unlogged
+	due := now.Sub(d.loggedAt) >= time.Second
+	if due {
+		d.loggedAt, d.unlogged = now, 0
 	}
 	d.mu.Unlock()
-	if !quiet {
+	if due {
 		d.log.Warn("admin request turned away", "from", r.RemoteAddr, "method", clip(r.Method),
 			"path", clip(r.URL.EscapedPath()), "why", why, "count", n)
 	}
 }
 
-// count is how many requests were turned away.
-func (d *door) count() uint64 {
+// count returns the number of refused requests.
+func (d *originCheck) count() uint64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.turned
+	return d.refused
 }
 
 // loopback says whether a Host header, with or without a port, names the loopback interface.

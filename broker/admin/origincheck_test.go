@@ -99,7 +99,7 @@ func TestNoCORS(t *testing.T) {
 func TestDoorIsTold(t *testing.T) {
 	var out bytes.Buffer
 	now := time.Unix(1000, 0)
-	d := door{log: slog.New(slog.NewTextHandler(&out, nil)), now: func() time.Time { return now }}
+	d := originCheck{log: slog.New(slog.NewTextHandler(&out, nil)), now: func() time.Time { return now }}
 	turn := func(n int) {
 		for range n {
 			if d.admit(sent("GET", "/", nil, "Host", "attacker.example")) == nil {
@@ -161,10 +161,10 @@ func TestQuery(t *testing.T) {
 		{"PUT", "/v1/queues/a?%zz", `{"spec":{}}`, "cannot be read"},
 		{"DELETE", "/v1/queues/a?drainDeadlin=3s", "", "drainDeadline"},
 		{"GET", "/v1/queues?limit=1&limit=2", "", "more than once"},
-		{"GET", "/v1/queues/a?watch=1", "", "no parameter"},
-		{"GET", "/v1/status?x", "", "no parameter"},
+		{"GET", "/v1/queues/a?watch=1", "", "not a parameter"},
+		{"GET", "/v1/status?x", "", "not a parameter"},
 		{"GET", "/metrics?queues=yes", "", "0 or 1"},
-		{"GET", "/metrics/queues?queues=1", "", "no parameter"},
+		{"GET", "/metrics/queues?queues=1", "", "not a parameter"},
 		{"GET", "/readyz?verbos", "", "verbose"},
 	} {
 		if e := r.refused(http.StatusBadRequest, "E5009", c.method, c.target, c.body); !strings.Contains(e.Detail, c.hint) {

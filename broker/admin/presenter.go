@@ -7,20 +7,20 @@ import (
 	"weida/broker/control"
 )
 
-// sight is the registry with what is known of the queues as they run: by this node, and by the others if there are
-// some.
-type sight struct {
+// presenter adds live state to the resources of a response.
+type presenter struct {
 	node Node
 	reg  Registry
 	led  map[uint64]*view // by uid; nil where there is no other node, or none was asked
 	k    *Cluster         // nil likewise
-	// alone is what this node knows; nil where nobody was to be asked.
+	// alone returns this node's own facts, in a cluster of one node; otherwise it is nil.
 	alone func() *Cluster
 }
 
-// look asks the other nodes for what they lead. Without a call nobody is asked: an answer to a change does not wait.
-func (h *handler) look(c *call, reg Registry) *sight {
-	s := &sight{node: h.node, reg: reg}
+// look collects the nodes' facts for a response. With a nil call it asks no node, so that a mutation's response does
+// not wait.
+func (h *handler) look(c *call, reg Registry) *presenter {
+	s := &presenter{node: h.node, reg: reg}
 	if c == nil {
 		return s
 	}
@@ -37,8 +37,7 @@ func (h *handler) look(c *call, reg Registry) *sight {
 	return s
 }
 
-// member is a node as it is answered.
-func (s *sight) member(n control.Node) *Member {
+func (s *presenter) member(n control.Node) *Member {
 	m := Member{Node: n}
 	switch {
 	case s.k != nil:
@@ -49,8 +48,7 @@ func (s *sight) member(n control.Node) *Member {
 	return &m
 }
 
-// queue is one as it is answered.
-func (s *sight) queue(q *control.Queue, how answerOf) *Queue {
+func (s *presenter) queue(q *control.Queue, how answerOf) *Queue {
 	out := &Queue{Queue: *q, Status: QueueStatus{Status: q.Status}, Changed: how.changed, DryRun: how.dry}
 	if l, ok := s.node.Live(q.Metadata.UID); ok {
 		out.Live = &l
@@ -75,8 +73,7 @@ func (s *sight) queue(q *control.Queue, how answerOf) *Queue {
 	return out
 }
 
-// connector is one as it is answered.
-func (s *sight) connector(c *control.Connector) *Connector {
+func (s *presenter) connector(c *control.Connector) *Connector {
 	out := viewConnector(c, answerOf{})
 	switch {
 	case c.Status.Phase != control.Degraded:
