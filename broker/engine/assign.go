@@ -48,7 +48,7 @@ func (p *assignPacer) reset() {
 func (m *Machine) continueAssigning(durable raftstore.Index) {
 	q := m.q
 	// Until the queue is ready, every attached consumer belongs to an earlier incarnation and is gone.
-	if !m.pacer.idle(durable) || q.Err() != nil || !m.leading || !q.Ready() || !q.state.Behind() {
+	if !m.pacer.idle(durable) || q.Err() != nil || !m.leading || !q.Ready() || !q.state.CanAssign() {
 		return
 	}
 	propose := func() {

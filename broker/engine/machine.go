@@ -167,7 +167,7 @@ func (m *Machine) dispatch(i raftstore.Index) {
 				f.Code = wire.StaleSettle
 			}
 			m.settles = append(m.settles, pendingSettle{i, c, f})
-		case queue.Attached, queue.Superseded, queue.Ended, queue.Assigned, queue.Crowded:
+		case queue.Attached, queue.Superseded, queue.Ended, queue.Assigned, queue.SubscriptionsFull:
 			if c := m.q.streams.consumer(e.Session); c != nil && c.Event(e) > backlogMax {
 				m.pacer.backlogged = true
 			}

@@ -220,7 +220,7 @@ func (d *desk) Moved(m raftstore.Marks) {
 	d.check.moved(d, &m)
 	d.marks = m
 	d.settlePlaced()
-	if d.reigns && !d.going && d.state.Behind() {
+	if d.reigns && !d.going && d.state.CanAssign() {
 		d.going = true
 		c := queue.Continue()
 		if d.propose(c, &ask{what: "continue", reply: func(r result) { d.going = d.going && r.kind == done }}) != nil {

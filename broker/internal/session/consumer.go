@@ -275,7 +275,7 @@ func (c *consumer) eventFrame(ctx context.Context, stream io.Writer, buf []byte,
 			Offer: c.queue.Offer(), MessageMax: uint64(c.queue.MessageMax(c.session.server.o.MessageMax)),
 			Delivered: e.Delivered, Limit: e.Limit,
 		}), nil
-	case queue.Crowded:
+	case queue.SubscriptionsFull:
 		c.fail(&wire.Error{Code: wire.TooManySubs, Detail: fmt.Sprintf("The limit is %d", queue.SubscriptionsMax)})
 		return buf, nil
 	case queue.Ended:
