@@ -142,7 +142,7 @@ func nodeLimits() []LimitRow {
 		},
 		{
 			"damage that a replica mends by itself",
-			fmt.Sprintf("%v as leader, %v in all", raftstore.MendGraceTicks*tickTime, raftstore.MendFailTicks*tickTime),
+			fmt.Sprintf("%v as leader, %v in all", raftstore.RepairGraceTicks*tickTime, raftstore.RepairFailTicks*tickTime),
 			"the leadership is handed over; the replica is made anew",
 		},
 		{

@@ -97,7 +97,7 @@ func (s *storage) startHost(c *Config, m *cluster.Manager) {
 func groupEvent(log *slog.Logger, r *registry.Registry, e raftstore.Event) {
 	write, attrs := log.Info, []any{"group", uint64(e.Group), "index", uint64(e.Index)}
 	switch e.Kind {
-	case raftstore.DiskAils, raftstore.DiskWell:
+	case raftstore.DiskDegraded, raftstore.DiskRecovered:
 		write, attrs = log.Warn, []any{"node", uint64(e.Node)}
 		go r.WakeAll()
 	case raftstore.DamageHarmless, raftstore.Shortage:

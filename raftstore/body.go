@@ -1,27 +1,27 @@
 package raftstore
 
 import (
-	"errors"
 	"fmt"
+	"io"
 	"sync/atomic"
 
-	"weida/fsync"
 	"weida/raftstore/internal/transfer"
+	"weida/segment"
 	"weida/wal"
 )
 
-// bodyWriter is a large body on its way into its own file.
+// bodyWriter writes a large body into its own file.
 type bodyWriter struct {
 	group *groupBase
 	file  *wal.BodyFile
-	// admits says why the group takes no messages now, nil if it does: a body under way is one
-	admits func() error
-	push   *transfer.Push // to the other members of a replicated group; nil for none
-	state  atomic.Uint32
+	// refusal returns why the group takes no messages, or nil. It also ends a body that is partly written.
+	refusal func() error
+	push    *transfer.Push // streams the body to the other members; nil for none
+	state   atomic.Uint32
 }
 
-// The life of a large body: a refused proposal gives it back, so that it can be proposed again or
-// aborted; a written one keeps it for good.
+// The states of a bodyWriter. A refused proposal sets its bodies back to bodyFinished, so that they can be proposed
+// again or aborted. The bodies of a written proposal stay bodyProposed.
 const (
 	bodyOpen uint32 = iota
 	bodyFinished
@@ -29,14 +29,37 @@ const (
 	bodyGone
 )
 
+func mustBeLarge(n int64) {
+	if n <= segment.InlineMax {
+		panic(fmt.Sprintf("bug: raftstore: NewBody of %d bytes, which fit inline", n))
+	}
+}
+
+// newBodyWriter creates the file of a large body on the caller's goroutine. It waits for a shortage to pass.
+func (g *groupBase) newBodyWriter(refs *refs, n int64, refusal func() error) (*bodyWriter, error) {
+	if err := refusal(); err != nil {
+		return nil, err
+	}
+	ref := refs.allocate()
+	f, err := g.log.NewBody(ref, n)
+	for try := 0; g.host.awaitShortage(err, try); try++ {
+		f, err = g.log.NewBody(ref, n)
+	}
+	if err != nil {
+		return nil, groupError(g.id, fmt.Errorf("body %v: %w", ref, storeError(err)))
+	}
+	f.Account(g.host.disk.spend)
+	return &bodyWriter{group: g, file: f, refusal: refusal}, nil
+}
+
 func (w *bodyWriter) Ref() BodyRef { return w.file.Ref() }
 
 func (w *bodyWriter) Write(p []byte) (int, error) {
 	if w.state.Load() != bodyOpen {
 		return 0, fmt.Errorf("raftstore: body %v: write after its end: %w", w.Ref(), ErrBody)
 	}
-	if err := w.admits(); err != nil {
-		w.Abort() // room is wanted now, not when the writer gets to it
+	if err := w.refusal(); err != nil {
+		w.Abort() // frees the space without waiting for the caller
 		return 0, err
 	}
 	n, err := w.file.Write(p)
@@ -62,8 +85,7 @@ func (w *bodyWriter) Finish(d Digest) error {
 	return nil
 }
 
-// Abort removes the file unless a proposal holds it or has named it; then it does nothing, so that it
-// can be deferred.
+// Abort removes the file. It does nothing to a proposed body, so that it can be deferred.
 func (w *bodyWriter) Abort() {
 	if w.state.CompareAndSwap(bodyOpen, bodyGone) || w.state.CompareAndSwap(bodyFinished, bodyGone) {
 		w.push.Abort()
@@ -73,7 +95,7 @@ func (w *bodyWriter) Abort() {
 	}
 }
 
-// claimBodies takes all large bodies of a proposal or none.
+// claimBodies marks all large bodies of a proposal as proposed, or none.
 func claimBodies(items []Item) error {
 	for i := range items {
 		if w, ok := items[i].Large.(*bodyWriter); ok && !w.state.CompareAndSwap(bodyFinished, bodyProposed) {
@@ -84,7 +106,7 @@ func claimBodies(items []Item) error {
 	return nil
 }
 
-// freeBodies gives the large bodies of a proposal that was refused back to their writers.
+// freeBodies returns the large bodies of a refused proposal to their writers.
 func freeBodies(items []Item) {
 	for i := range items {
 		if w, ok := items[i].Large.(*bodyWriter); ok {
@@ -93,15 +115,44 @@ func freeBodies(items []Item) {
 	}
 }
 
-// storeError adds this package's condition to an error of the store.
-func storeError(err error) error {
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, fsync.ErrDiskFull):
-		return fmt.Errorf("%w: %w", ErrDiskFull, err)
-	case errors.Is(err, fsync.ErrPoisoned):
-		return fmt.Errorf("%w: %w", ErrReadOnly, err)
+// OpenBody implements Group.
+func (g *groupBase) OpenBody(c segment.Commit) (BodyReader, error) {
+	r, err := g.log.OpenBody(c)
+	if err != nil {
+		return nil, groupError(g.id, fmt.Errorf("body %v: %w", c.Ref, g.readError(c, err)))
 	}
-	return err
+	if c.Large {
+		return watchedBody{r, g}, nil
+	}
+	return r, nil
+}
+
+// readError reports the damage that a failed read of a body reveals, and returns the error for the reader.
+func (g *groupBase) readError(c segment.Commit, err error) error {
+	d, ok := damageOf(c, err)
+	if !ok {
+		return err
+	}
+	g.reportDamage(d)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return &DamagedError{Group: g.id, Ref: c.Ref, Alone: g.status.Replication == nil, Err: err}
+}
+
+// watchedBody reads a large body, and reports the damage that it meets.
+type watchedBody struct {
+	*wal.BodyReader
+	group *groupBase
+}
+
+// Read implements io.Reader.
+func (b watchedBody) Read(p []byte) (int, error) {
+	n, err := b.BodyReader.Read(p)
+	return n, b.group.readError(b.Commit(), err)
+}
+
+// WriteTo implements io.WriterTo.
+func (b watchedBody) WriteTo(w io.Writer) (int64, error) {
+	n, err := b.BodyReader.WriteTo(w)
+	return n, b.group.readError(b.Commit(), err)
 }

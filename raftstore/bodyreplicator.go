@@ -61,12 +61,6 @@ type bodyReplicatorOptions struct {
 	budget    *staging.Budget
 }
 
-// memberLookup locates the other members of a group.
-type memberLookup interface {
-	others(fn func(NodeID))
-	replicaOn(NodeID) (ReplicaID, bool)
-}
-
 // snapshotRetry is a failed snapshot transfer that is reported to Raft after a delay. Raft then sends another.
 type snapshotRetry struct {
 	to    ReplicaID
@@ -110,7 +104,7 @@ func (b *bodyReplicator) takeEvents() []transfer.Event {
 }
 
 // receive handles an event that brings a body, a request for bodies, or news of a missing body.
-func (b *bodyReplicator) receive(e *transfer.Event, members memberLookup) {
+func (b *bodyReplicator) receive(e *transfer.Event, members *membership) {
 	switch p := &e.Payload; {
 	case e.Kind == transfer.BodyReceived:
 		if !b.staged.PutFile(e.From, e.File) {
@@ -136,9 +130,9 @@ func (b *bodyReplicator) receive(e *transfer.Event, members memberLookup) {
 }
 
 // request asks other nodes for the missing bodies that are due. leader is 0 if no other node is known to lead.
-func (b *bodyReplicator) request(leader NodeID, members memberLookup) {
+func (b *bodyReplicator) request(leader NodeID, members *membership) {
 	var others []NodeID
-	members.others(func(n NodeID) { others = append(others, n) })
+	members.otherNodes(func(n NodeID) { others = append(others, n) })
 	if leader == 0 && b.install != nil {
 		leader = b.install.snapshot.Node
 	}
@@ -162,7 +156,7 @@ func (b *bodyReplicator) beginFetch() {
 
 // respond sends what a worker has read, and streams the large bodies. It returns the damage that the worker found, and
 // whether a damaged body belongs to an entry in the log.
-func (b *bodyReplicator) respond(f *transfer.Fetched, state transfer.Responder, members memberLookup) (
+func (b *bodyReplicator) respond(f *transfer.Fetched, state transfer.Responder, members *membership) (
 	damage []wal.Damage, inLog bool,
 ) {
 	b.fetcher.Done(f)
@@ -205,19 +199,9 @@ func (b *bodyReplicator) termAt(i Index) (Term, bool) {
 }
 
 // entryNames reports whether the log's entry i has the commit record c. A damaged entry is assumed to have it.
-func (b *bodyReplicator) entryNames(i Index, c segment.Commit) (found bool) {
-	if i < b.log.First() || i > b.log.Last().Index {
-		return false
-	}
-	list, err := b.log.Entries(i, i+1, segment.BatchMax)
-	if err != nil || len(list) == 0 || list[0].Type != segment.EntryNormal {
-		return damaged(err)
-	}
-	err = segment.EachCommit(list[0].Data, func(other segment.Commit) error {
-		found = found || other == c
-		return nil
-	})
-	return found && err == nil
+func (b *bodyReplicator) entryNames(i Index, c segment.Commit) bool {
+	found, err := commitIn(b.log, i, c.Ref)
+	return damaged(err) || err == nil && found == c && c.Ref != (BodyRef{})
 }
 
 // damaged reports whether an error means that stored bytes are corrupt.
@@ -261,17 +245,18 @@ func (b *bodyReplicator) tick(n int) (failed []ReplicaID) {
 
 // updateTargets recomputes the push targets of a leader if its configuration, or the number of configuration changes
 // in its log, differs from the last call.
-func (b *bodyReplicator) updateTargets(leader bool, conf *config, changes int, members memberLookup) {
+func (b *bodyReplicator) updateTargets(leader bool, members *membership) {
 	if !leader {
 		b.targetConf = nil
 		return
 	}
+	conf, changes := members.conf, len(members.pending)
 	if b.targetConf == conf && b.targetChanges == changes {
 		return
 	}
 	b.targetConf, b.targetChanges = conf, changes
 	to := &transfer.Targets{Self: b.self, Need: max(len(conf.state.Voters), len(conf.state.VotersOutgoing)) / 2}
-	members.others(func(n NodeID) {
+	members.otherNodes(func(n NodeID) {
 		if id, ok := members.replicaOn(n); ok {
 			to.Members = append(to.Members, Member{Replica: id, Node: n})
 		}
@@ -337,14 +322,14 @@ func (r *replica) handleBodyEvents() {
 		cannotServe := false // a body of an entry in the log is damaged
 		switch e := &events[i]; e.Kind {
 		case transfer.FrameReceived, transfer.BodyReceived, transfer.BodyLost:
-			b.receive(e, r)
+			b.receive(e, &r.members)
 		case transfer.BodiesFetched:
-			leader := r.soft.RaftState == raft.StateLeader && !off.tombstones
+			leader := r.raft.isLeader() && !off.tombstones
 			var damage []wal.Damage
 			state := transfer.Responder{Leader: leader, CaughtUp: r.leads(), Applied: r.last.Index}
-			damage, cannotServe = b.respond(e.Fetched, state, r)
+			damage, cannotServe = b.respond(e.Fetched, state, &r.members)
 			for _, d := range damage {
-				r.hurt(d)
+				r.reportDamage(d)
 			}
 		case transfer.BodyNotSent:
 			b.notSent(e)
@@ -357,11 +342,11 @@ func (r *replica) handleBodyEvents() {
 			if e.Err != nil {
 				b.retrySnapshot(e.To, e.Err)
 			} else {
-				r.guard(func() { r.node.ReportSnapshot(uint64(e.To), raft.SnapshotFinish) })
+				r.raft.reportSnapshot(e.To, raft.SnapshotFinish)
 			}
 		}
 		if cannotServe {
-			r.transferToSuccessor()
+			r.peers.transferToBest(r.now)
 		}
 	}
 	r.stepInstall()
@@ -373,7 +358,7 @@ func (r *replica) tickBodies(n int) {
 		r.reclaim()
 	}
 	for _, id := range r.bodies.tick(n) {
-		r.guard(func() { r.node.ReportSnapshot(uint64(id), raft.SnapshotFailure) })
+		r.raft.reportSnapshot(id, raft.SnapshotFailure)
 	}
 	r.requestBodies()
 }
@@ -383,19 +368,9 @@ func (r *replica) requestBodies() {
 	if !r.bodies.staged.HasClaims() {
 		return
 	}
-	leader, _ := r.nodeOf(ReplicaID(r.soft.Lead))
+	leader, _ := r.members.nodeOf(r.raft.leader())
 	if leader == r.host.o.Node {
 		leader = 0
 	}
-	r.bodies.request(leader, r)
-}
-
-// transferToSuccessor makes a leader transfer its leadership, because it cannot serve data that it should have.
-func (r *replica) transferToSuccessor() {
-	if r.soft.RaftState != raft.StateLeader || r.transferring() {
-		return
-	}
-	if next := r.successor(); next != 0 {
-		r.guard(func() { r.node.TransferLeader(uint64(next)) })
-	}
+	r.bodies.request(leader, &r.members)
 }

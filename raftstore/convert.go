@@ -11,230 +11,220 @@ import (
 	"weida/wal"
 )
 
-// This file holds what happens to a log when its group changes its kind.
+// This file loads an owner's log, and converts a log between an owner and a replica.
 //
-//	owner ──▶ replica   OpenReplica with a Genesis of this replica alone: what the owner wrote is committed. The log
-//	                    gets an empty entry of a higher term, flushed, and a snapshot at it that names the one member.
-//	                    Others are added to that group as learners.
-//	replica ──▶ owner   OpenOwner with Dissolved, when the group consists of this replica alone and the change to that
-//	                    is applied here: what the log holds was committed by it, or can be by it alone. An empty entry
-//	                    of a higher term and a snapshot without members make it an owner's.
+//	owner ──▶ replica   OpenReplica with a Genesis whose only member is this replica. Everything that the owner wrote
+//	                    is committed. Further members join as learners.
+//	replica ──▶ owner   OpenOwner with Dissolved, after the group has shrunk to this replica. As the only voter, it can
+//	                    commit everything in its log.
 //
-// Each is one committed snapshot: a crash before it leaves what was, and the same call does it again.
+// Both append and flush an empty entry of a higher term, and commit a snapshot at that entry. A replica's snapshot names
+// the members, and an owner's does not. The commit is the atomic step: after a crash before it, the log is of the old
+// kind, and the same call converts it again.
 
-// Why a log is not made one of the other kind.
 var (
-	errNotDissolved = errors.New("the log is a replica's; its group has to be dissolved to this node before it has an " +
-		"owner")
-	errOwnersLog = errors.New("the log is an owner's; a group begins with its owner as the only member")
+	errNotDissolved = errors.New("the log belongs to a replicated group; to open it as a single owner, first remove " +
+		"all other members, then set Dissolved")
+	errOwnersLog = errors.New("the log was written by a single owner; to replicate it, open it with a Genesis " +
+		"that lists only this replica, then add the other members")
+	errOwnersLogChanged = errors.New("the log holds a membership change, but its snapshot names no members")
+	errNoHolder         = errors.New("the machine does not implement Holder, which snapshots require")
 )
 
-// heritage is what a log says about the group that it belonged to.
-type heritage struct {
-	replicas bool     // it was a replica's
-	members  []Member // of the last configuration in it
-	joint    bool     // whose change was not over
+// pastMembership is what a log shows of the group that wrote it.
+type pastMembership struct {
+	replicated bool     // a replica wrote the log
+	members    []Member // of the last configuration in it
+	joint      bool     // the change to that configuration had not ended
 }
 
-// load gives the machine everything that an owner's log holds: the newest snapshot and every entry behind it, for
-// written is committed.
-func (o *groupBase) load() (h heritage, err error) {
-	if err := o.loadSnapshot(&h); err != nil {
-		return h, err
+// nextEpoch returns a term above every term in the log.
+func nextEpoch(log *wal.Log) Term { return max(log.HardState().Term, log.Last().Term) + 1 }
+
+// load gives the machine the newest snapshot and every entry after it, committed or not.
+func (g *groupBase) load() (past pastMembership, err error) {
+	if err := withSnapshot(g.log, func(s *wal.SnapshotReader) error { return g.loadSnapshot(s, &past) }); err != nil {
+		return past, err
 	}
-	return h, o.loadEntries(&h)
+	var p plan
+	err = eachEntry(g.log, g.last.Index+1, func(e *segment.Entry) error {
+		g.snap.grown += int64(len(e.Data))
+		if e.Type == segment.EntryNormal {
+			return g.applyEntry(&p, e.Term, e.Index, e.Data)
+		}
+		c, err := codec.ParseConfChange(e.Data)
+		if err != nil {
+			return err
+		}
+		if past.replicated, past.joint = true, c.Members != nil; past.joint {
+			past.members = c.Members
+		}
+		return g.applyEntry(&p, e.Term, e.Index, nil)
+	})
+	return past, err
 }
 
-func (o *groupBase) loadSnapshot(h *heritage) error {
-	r, err := o.log.OpenSnapshot()
+// loadSnapshot makes a snapshot, of an owner or of a replica, the state of the machine.
+func (g *groupBase) loadSnapshot(s *wal.SnapshotReader, past *pastMembership) error {
+	g.last = s.Mark()
+	if last := g.log.Last(); g.last.Index > last.Index {
+		return fmt.Errorf("the log ends at %d", last.Index)
+	}
+	g.snap.taken, g.snap.done = g.last.Index, g.last.Index
+	b := bufio.NewReader(s)
+	var src Source = readerSource{b}
+	if magic, err := b.Peek(len(codec.SnapshotMagic)); err == nil && string(magic) == codec.SnapshotMagic {
+		f, err := codec.ReadSnapshot(b)
+		if err != nil {
+			return err
+		}
+		c := config{state: f.Head.Conf, members: f.Head.Members}
+		*past = pastMembership{replicated: true, members: c.target(), joint: c.joint()}
+		if f.Head.Empty {
+			return nil
+		}
+		src = f
+	}
+	return g.restoreMachine(src)
+}
+
+// restoreMachine replaces the machine's state, and retains the bodies that the new state holds.
+func (g *groupBase) restoreMachine(src Source) error {
+	if g.holder == nil {
+		return errNoHolder
+	}
+	if err := g.machine.Restore(src); err != nil {
+		return err
+	}
+	g.retainHeld()
+	return nil
+}
+
+// readerSource is a stored snapshot as a Source. The reader verifies every byte before it returns it.
+type readerSource struct{ r io.Reader }
+
+// WriteTo implements Source.
+func (s readerSource) WriteTo(w io.Writer) (int64, error) { return io.Copy(w, s.r) }
+
+// withSnapshot calls fn with the newest snapshot, if the log has one.
+func withSnapshot(log *wal.Log, fn func(*wal.SnapshotReader) error) error {
+	s, err := log.OpenSnapshot()
 	if errors.Is(err, wal.ErrAbsent) {
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("snapshot: %w", err)
 	}
-	if err := errors.Join(o.loadContent(r, h), r.Close()); err != nil {
-		return fmt.Errorf("snapshot %d: %w", r.Mark().Index, err)
-	}
-	o.last = r.Mark()
-	if last := o.log.Last(); o.last.Index > last.Index {
-		return fmt.Errorf("snapshot %d: the log ends at %d", o.last.Index, last.Index)
-	}
-	o.snap.taken, o.snap.done = o.last.Index, o.last.Index
-	if holder, ok := o.machine.(Holder); ok {
-		holder.Bodies(func(ref BodyRef) bool {
-			o.log.Retain(ref)
-			return true
-		})
+	if err := errors.Join(fn(s), s.Close()); err != nil {
+		return fmt.Errorf("snapshot %d: %w", s.Mark().Index, err)
 	}
 	return nil
 }
 
-// loadContent makes a snapshot, of an owner or of a replica, the state of the machine.
-func (o *groupBase) loadContent(r io.Reader, h *heritage) error {
-	b := bufio.NewReader(r)
-	var src Source = source{b}
-	if begin, err := b.Peek(len(codec.SnapshotMagic)); err == nil && string(begin) == codec.SnapshotMagic {
-		f, err := codec.ReadSnapshot(b)
+// eachEntry calls fn for the entries from an index to the end of the log.
+func eachEntry(log *wal.Log, from Index, fn func(*segment.Entry) error) error {
+	for end := log.Last().Index + 1; from < end; {
+		entries, err := log.Entries(from, end, replayBytes)
 		if err != nil {
-			return err
-		}
-		c := config{state: f.Head.Conf, members: f.Head.Members}
-		h.replicas, h.members, h.joint = true, c.target(), c.joint()
-		if f.Head.Empty {
-			return nil
-		}
-		src = f
-	}
-	if _, ok := o.machine.(Holder); !ok {
-		return errNoHolder
-	}
-	return o.machine.Restore(src)
-}
-
-// loadEntries applies every entry behind the snapshot.
-func (o *groupBase) loadEntries(h *heritage) error {
-	var p plan
-	end := o.log.Last().Index + 1
-	for o.last.Index+1 < end {
-		entries, err := o.log.Entries(o.last.Index+1, end, replayBytes)
-		if err != nil {
-			return fmt.Errorf("entry %d: %w", uint64(o.last.Index+1), err)
+			return fmt.Errorf("entry %d: %w", uint64(from), err)
 		}
 		if len(entries) == 0 {
-			panic("bug: raftstore: the log gave no entry of a range that is not empty")
+			panic(fmt.Sprintf("bug: raftstore: the log returned no entry in [%d, %d)", from, end))
 		}
 		for i := range entries {
-			if err := o.loadEntry(&p, &entries[i], h); err != nil {
+			if err := fn(&entries[i]); err != nil {
 				return fmt.Errorf("entry %d: %w", uint64(entries[i].Index), err)
 			}
 		}
+		from += Index(len(entries))
 	}
 	return nil
 }
 
-func (o *groupBase) loadEntry(p *plan, e *segment.Entry, h *heritage) error {
-	o.snap.grown += int64(len(e.Data))
-	if e.Type == segment.EntryNormal {
-		return o.applyRead(p, e.Term, e.Index, e.Data)
-	}
-	c, err := codec.ParseConfChange(e.Data)
-	if err != nil {
-		return err
-	}
-	if h.replicas, h.joint = true, c.Members != nil; h.joint {
-		h.members = c.Members
-	}
-	return o.applyRead(p, e.Term, e.Index, nil)
-}
-
-var errNoHolder = errors.New("the machine does not tell which bodies its state holds")
-
-// source is a snapshot of the store as the machine sees it.
-type source struct{ r io.Reader }
-
-// WriteTo implements Source. Every byte is verified before it is handed on.
-func (s source) WriteTo(w io.Writer) (int64, error) { return io.Copy(w, s.r) }
-
-// turn ends the log as it was: an empty entry of term t, flushed, and a snapshot at it with which the other kind
-// begins.
-// The hard state of term t is durable, for the flush of the entry is waited for by making it so.
-func (o *groupBase) turn(t Term, wrap func(Source) Source) error {
-	if _, ok := o.machine.(Holder); !ok {
+// convert appends and flushes an empty entry of term t, makes that term durable, and commits a snapshot of the group's
+// new kind at the entry.
+func (g *groupBase) convert(t Term) error {
+	if g.holder == nil {
 		return errNoHolder
 	}
-	m := wal.Mark{Term: t, Index: o.log.Last().Index + 1}
-	if err := o.appendNow(&wal.Append{Entries: []segment.Entry{{Term: t, Index: m.Index}}}); err != nil {
+	m := wal.Mark{Term: t, Index: g.log.Last().Index + 1}
+	if err := appendNow(g.log, &wal.Append{Entries: []segment.Entry{{Term: t, Index: m.Index}}}); err != nil {
 		return fmt.Errorf("entry %d: %w", uint64(m.Index), storeError(err))
 	}
-	o.log.RequestFlush()
-	// Mostly the round that makes this durable is the one of the log as well; a log whose last flush is still running has
-	// to wait for another one.
-	for first := true; first || o.log.Flushed() != m; first = false {
-		if err := o.log.SetHardState(wal.HardState{Term: t}); err != nil {
+	g.log.RequestFlush()
+	// SetHardState waits for a flush round, which usually covers the entry too. If an earlier flush of the log was still
+	// running, it takes another round.
+	for first := true; first || g.log.Flushed() != m; first = false {
+		if err := g.log.SetHardState(wal.HardState{Term: t}); err != nil {
 			return fmt.Errorf("raise the term to %d: %w", uint64(t), storeError(err))
 		}
-		if err := o.log.Advance(); err != nil {
+		if err := g.log.Advance(); err != nil {
 			return err
 		}
 	}
-	if err := o.applyRead(&plan{}, m.Term, m.Index, nil); err != nil {
+	if err := g.applyEntry(&plan{}, m.Term, m.Index, nil); err != nil {
 		return err
 	}
-	o.releases.seal()
-	w, err := o.log.NewSnapshot(m)
-	if err != nil {
+	g.snap.releases.seal()
+	if err := commitSnapshot(g.log, m, g.snap.hooks.wrap(g.machine.Snapshot())); err != nil {
 		return err
 	}
-	if _, err := wrap(o.machine.Snapshot()).WriteTo(w); err != nil {
-		return errors.Join(err, w.Abort())
-	}
-	if err := w.Commit(); err != nil {
-		return err
-	}
-	o.snap.taken, o.snap.done, o.snap.grown = m.Index, m.Index, 0
-	if err := o.log.Advance(); err != nil {
-		return err
-	}
-	o.releases.drop(o.log.Release)
+	g.snap.taken, g.snap.done, g.snap.grown = m.Index, m.Index, 0
+	g.snap.releases.drop(g.log.Release)
 	return nil
 }
 
-// appendNow appends while the group is being opened: what the log has to do first is done here.
-func (o *groupBase) appendNow(a *wal.Append) error {
+// appendNow appends while a group is being opened, and runs the jobs that the log needs first.
+func appendNow(log *wal.Log, a *wal.Append) error {
 	for {
-		err := o.log.Append(a)
+		err := log.Append(a)
 		if !errors.Is(err, wal.ErrNotReady) {
 			return err
 		}
-		j := o.log.Job()
+		j := log.Job()
 		if j == nil {
 			return err
 		}
 		if err := j.Run(); err != nil {
 			return err
 		}
-		if err := o.log.Advance(); err != nil {
+		if err := log.Advance(); err != nil {
 			return err
 		}
 	}
 }
 
-// adopt makes a replica's log of an owner's.
+// adopt converts an owner's log into this replica's.
 func (r *replica) adopt(g *Genesis) error {
 	if g == nil || len(g.Members) != 1 {
 		return errOwnersLog
 	}
-	h, err := r.load()
+	past, err := r.load()
 	if err != nil {
 		return err
 	}
-	if h.replicas {
-		return fmt.Errorf("%w, and a change of members stands in it", errOwnersLog)
+	if past.replicated {
+		return errOwnersLogChanged
 	}
-	epoch := max(r.log.HardState().Term, r.log.Last().Term) + 1
-	r.conf = newConfig(r.log.Last().Index+1, g.Members)
-	if err := r.turn(epoch, r.wrapSnapshot); err != nil {
+	r.members.conf = newConfig(r.log.Last().Index+1, g.Members)
+	if err := r.convert(nextEpoch(r.log)); err != nil {
 		return err
 	}
-	r.store.snap, r.store.conf, r.store.now = r.last, r.conf, r.conf
+	r.snap.hooks.committed(r.last)
 	r.marks.Applied, r.marks.Committed = r.last.Index, r.last.Index
 	return nil
 }
 
-// owned reports whether the log is an owner's: it has entries, and no snapshot that names members.
-func (r *replica) owned() (bool, error) {
-	s, err := r.log.OpenSnapshot()
-	if errors.Is(err, wal.ErrAbsent) {
-		return r.log.Last().Index > 0, nil
-	}
-	if err != nil {
-		return false, fmt.Errorf("snapshot: %w", err)
-	}
-	begin := make([]byte, len(codec.SnapshotMagic))
-	_, err = io.ReadFull(s, begin)
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		err = nil
-	}
-	return string(begin) != codec.SnapshotMagic, errors.Join(err, s.Close())
+// isOwnersLog reports whether an owner wrote the log: it has entries or a snapshot, but no snapshot that names members.
+func isOwnersLog(log *wal.Log) (owned bool, err error) {
+	owned = log.Last().Index > 0
+	err = withSnapshot(log, func(s *wal.SnapshotReader) error {
+		magic := make([]byte, len(codec.SnapshotMagic))
+		_, err := io.ReadFull(s, magic)
+		if owned = string(magic) != codec.SnapshotMagic; errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+			return nil
+		}
+		return err
+	})
+	return owned, err
 }

@@ -16,8 +16,8 @@ type DiskState = base.DiskState
 const (
 	// DiskSlow means that flushes have taken more than two thirds of an election timeout for some time.
 	DiskSlow = base.DiskSlow
-	// DiskNoRoom means that messages are refused for lack of free space.
-	DiskNoRoom = base.DiskNoSpace
+	// DiskNoSpace means that messages are refused for lack of free space.
+	DiskNoSpace = base.DiskNoSpace
 )
 
 // DiskStatus is how a node's own disk is.
@@ -95,7 +95,7 @@ func (h *Host) DiskOf(n NodeID) DiskState {
 }
 
 // diskAils reports whether the disk of any node is known to ail.
-func (h *Host) diskAils() bool { return h.disk.state.Load() != 0 || h.nodes.ailing.Load() }
+func (h *Host) anyDiskDegraded() bool { return h.disk.state.Load() != 0 || h.nodes.ailing.Load() }
 
 // Disk says how this node's disk is.
 func (h *Host) Disk() DiskStatus {
@@ -161,9 +161,9 @@ func (d *disk) look() {
 	}
 }
 
-// refuse notes that the disk refused a write for want of room. The others hear of it before anybody leads in this
+// writeRefused notes that the disk refused a write for want of room. The others hear of it before anybody leads in this
 // node's place, who could give the leadership back.
-func (d *disk) refuse() {
+func (d *disk) writeRefused() {
 	d.mu.Lock()
 	d.refused = d.now + diskRefusedTicks
 	d.changeLocked()
@@ -171,18 +171,18 @@ func (d *disk) refuse() {
 	d.host.sayDisk(false)
 }
 
-// took notes that the disk took a write where it had refused one.
-func (d *disk) took() {
+// writeSucceeded notes that the disk took a write where it had refused one.
+func (d *disk) writeSucceeded() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.refused = 0
 	d.changeLocked()
 }
 
-// isOut says whether the disk refused a write lately: not even what is kept from messages is left, or a quota is
+// isExhausted says whether the disk refused a write lately: not even what is kept from messages is left, or a quota is
 // reached, which no look shows.
-func (d *disk) isOut() bool {
-	if DiskState(d.state.Load())&DiskNoRoom == 0 {
+func (d *disk) isExhausted() bool {
+	if DiskState(d.state.Load())&DiskNoSpace == 0 {
 		return false
 	}
 	d.mu.Lock()
@@ -192,7 +192,7 @@ func (d *disk) isOut() bool {
 
 // isLow says whether what is left is kept from messages.
 func (d *disk) isLow() bool {
-	if DiskState(d.state.Load())&DiskNoRoom == 0 {
+	if DiskState(d.state.Load())&DiskNoSpace == 0 {
 		return false
 	}
 	d.mu.Lock()
@@ -205,7 +205,7 @@ func (d *disk) isLow() bool {
 func (d *disk) changeLocked() bool {
 	var now DiskState
 	if d.low || d.now < d.refused {
-		now |= DiskNoRoom
+		now |= DiskNoSpace
 	}
 	if d.slow {
 		now |= DiskSlow
@@ -246,9 +246,9 @@ func (h *Host) sayDisk(always bool) {
 
 // diskNews tells who leads here that the disk of a node is another one now, and the operator. It must not block.
 func (h *Host) diskNews(n NodeID, now DiskState, why error) {
-	kind := DiskAils
+	kind := DiskDegraded
 	if now == 0 {
-		kind = DiskWell
+		kind = DiskRecovered
 	}
 	h.o.Event(Event{Kind: kind, Node: n, Err: why})
 	h.tellNews(h.o.Node)

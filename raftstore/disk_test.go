@@ -81,7 +81,7 @@ func TestFullLeaderHandsOver(t *testing.T) {
 		t.Fatal("it still leads")
 	}
 	c.tick(2)
-	if d := next.host.DiskOf(lead.id); d != DiskNoRoom || lead.host.DiskOf(lead.id) != DiskNoRoom {
+	if d := next.host.DiskOf(lead.id); d != DiskNoSpace || lead.host.DiskOf(lead.id) != DiskNoSpace {
 		t.Errorf("the disk of node %d is %v to the others", lead.id, d)
 	}
 	// The leadership is not given back while there is no room, whoever asks for it.
@@ -134,7 +134,7 @@ func TestElectedOnAFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.settle()
-	if state := c.group(full, 1).soft.RaftState; state != raft.StateLeader && full.told(DiskFull) == 0 {
+	if state := c.group(full, 1).raft.soft.RaftState; state != raft.StateLeader && full.told(DiskFull) == 0 {
 		t.Fatalf("it was not elected: %v", state)
 	}
 	c.tick(5)
@@ -247,7 +247,7 @@ func TestRoomWakesAQuietLeader(t *testing.T) {
 	}
 	lead.disk.SetCapacity(0)
 	c.tick(diskLookTicks)
-	if d := lead.host.Disk(); d.State != DiskNoRoom || d.Space.Total != 0 {
+	if d := lead.host.Disk(); d.State != DiskNoSpace || d.Space.Total != 0 {
 		t.Fatalf("this is about a disk with room that refused a write lately: %+v", d)
 	}
 	tag := m.must(put("room", big))

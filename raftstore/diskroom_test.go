@@ -20,7 +20,7 @@ func TestFullLeaderStaysWhereNobodyCouldTakeMore(t *testing.T) {
 		n.keeps(t)
 		c.tick(2 * diskLookTicks)
 	}
-	c.tick(4 * 15 * yieldTicks)
+	c.tick(4 * 15 * transferRetryTimeouts)
 	if c.leads(1) != lead || m.term != term {
 		t.Fatalf("the leadership wandered: term %d after %d", m.term, term)
 	}
@@ -33,7 +33,7 @@ func TestFullLeaderStaysWhereNobodyCouldTakeMore(t *testing.T) {
 		t.Errorf("a command in the reserve: %+v", now)
 	}
 	other.disk.SetCapacity(0)
-	c.tick(2*diskLookTicks + 15*yieldTicks)
+	c.tick(2*diskLookTicks + 15*transferRetryTimeouts)
 	if c.leads(1) == lead {
 		t.Error("it still leads where two others have room")
 	}
@@ -209,7 +209,7 @@ func TestBegunBodiesLeaveTheReserve(t *testing.T) {
 		list = append(list, w)
 	}
 	least := r.free()
-	if state := r.host.Disk().State; len(list) == 64 || state != DiskNoRoom {
+	if state := r.host.Disk().State; len(list) == 64 || state != DiskNoSpace {
 		t.Errorf("%d bodies were begun, and the disk is %v", len(list), state)
 	}
 	for _, w := range list {

@@ -150,12 +150,12 @@ func TestKnownFrameThenStaleAppend(t *testing.T) {
 	c, lead := threeNodes(t, 4)
 	slow, other := c.rest(lead)[0], c.rest(lead)[1]
 	r := c.group(slow, 1)
-	term, before := r.term, r.last
+	term, before := r.raft.term, r.last
 	lead.kvs[1].must(note("committed later"))
 	c.settle()
 	entry := r.log.Last()
-	if r.commit != before.Index || entry.Index != before.Index+1 {
-		t.Fatalf("commit index %d, last entry %+v", r.commit, entry)
+	if r.raft.commit != before.Index || entry.Index != before.Index+1 {
+		t.Fatalf("commit index %d, last entry %+v", r.raft.commit, entry)
 	}
 	// The old leader moves on two terms. Its configuration stands for a change in the entry.
 	c.isolate(slow, true)
@@ -166,9 +166,9 @@ func TestKnownFrameThenStaleAppend(t *testing.T) {
 		c.settle()
 	}
 	deliver(other, lead, &raftpb.Message{Type: raftpb.MsgAppResp.Enum(), Term: new(uint64(term + 2))})
-	conf := *c.group(lead, 1).conf
+	conf := *c.group(lead, 1).members.conf
 	conf.index, conf.term = entry.Index, entry.Term
-	c.group(lead, 1).conf = &conf
+	c.group(lead, 1).members.conf = &conf
 	c.isolate(slow, false)
 	c.drop = func(p *packet) bool { // what is sent together with a known frame is lost
 		var known []Frame
@@ -183,7 +183,7 @@ func TestKnownFrameThenStaleAppend(t *testing.T) {
 		return false
 	}
 	slow.host.PeerDown(lead.id)
-	for i := 0; r.commit < entry.Index; i++ {
+	for i := 0; r.raft.commit < entry.Index; i++ {
 		if i == 100 {
 			t.Fatal("the replica does not learn of the commit")
 		}
@@ -196,7 +196,7 @@ func TestKnownFrameThenStaleAppend(t *testing.T) {
 		LogTerm: new(uint64(before.Term)),
 		Entries: []*raftpb.Entry{{Term: new(uint64(stale.Term)), Index: new(uint64(stale.Index))}},
 	})
-	if err := slow.kvs[1].halted; err != nil || !r.stores(entry) {
+	if err := slow.kvs[1].halted; err != nil || !r.writer.stores(entry) {
 		t.Errorf("the sound replica says %v", err)
 	}
 }

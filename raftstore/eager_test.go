@@ -8,7 +8,7 @@ func TestFirstElectionWaitsForDisks(t *testing.T) {
 	c := newCluster(t, 3, 1)
 	c.openAll(1, 3)
 	first := c.node(1)
-	for range 4 * eagerTicks {
+	for range 4 * founderRetryTicks {
 		c.pump(func(n *node) bool { return n == first })
 		c.tickAll()
 	}

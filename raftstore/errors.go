@@ -3,6 +3,8 @@ package raftstore
 import (
 	"errors"
 	"fmt"
+
+	"weida/fsync"
 )
 
 // Conditions of opening and of proposals that can never be taken, tested with errors.Is.
@@ -33,6 +35,17 @@ var ErrDiverged = errors.New("the leader's log contradicts what is committed her
 // errOpening refuses proposals of a machine that is still being replayed.
 var errOpening = errors.New("the group is being opened; nothing was stored; try again")
 
-func readOnly(g GroupID, cause error) error {
-	return fmt.Errorf("raftstore: group %d: %w: %w", uint64(g), ErrReadOnly, cause)
+func groupError(g GroupID, err error) error {
+	return fmt.Errorf("raftstore: group %d: %w", uint64(g), err)
+}
+
+// storeError adds this package's sentinel to an error of the store.
+func storeError(err error) error {
+	switch {
+	case errors.Is(err, fsync.ErrDiskFull):
+		return fmt.Errorf("%w: %w", ErrDiskFull, err)
+	case errors.Is(err, fsync.ErrPoisoned):
+		return fmt.Errorf("%w: %w", ErrReadOnly, err)
+	}
+	return err
 }

@@ -20,10 +20,10 @@ const (
 	DiskFull EventKind = "disk_full"
 	// DiskFullOver: a proposal was written after DiskFull.
 	DiskFullOver EventKind = "disk_full_over"
-	// DiskAils: the disk of the node named, which may be this one, has no room or is slow; Err says what.
-	DiskAils EventKind = "disk_ails"
-	// DiskWell: it is well again.
-	DiskWell EventKind = "disk_well"
+	// DiskDegraded: the disk of the node named, which may be this one, has no room or is slow; Err says what.
+	DiskDegraded EventKind = "disk_ails"
+	// DiskRecovered: it is well again.
+	DiskRecovered EventKind = "disk_well"
 	// SnapshotTaken: a snapshot is flushed and the log was trimmed as far as it allows.
 	SnapshotTaken EventKind = "snapshot_taken"
 	// SnapshotFailed: a snapshot could not be written; the log stays as it was and it is tried again later.
@@ -45,8 +45,8 @@ const (
 	// DamageFound: something on the disk is not what was written; Err says what, where and what it means. More in
 	// the same file is counted and not told, for a minute.
 	DamageFound EventKind = "damage_found"
-	// DamageMended: what was told of by DamageFound is whole again, or nothing needs it any more.
-	DamageMended EventKind = "damage_mended"
+	// DamageRepaired: what was told of by DamageFound is whole again, or nothing needs it any more.
+	DamageRepaired EventKind = "damage_mended"
 	// DamageHarmless: bytes that nothing needs are not what was written; they go with their file. Told once for a file:
 	// the disk is to be watched.
 	DamageHarmless EventKind = "damage_harmless"

@@ -17,7 +17,7 @@ func TestFoundersHaveVoted(t *testing.T) {
 	}
 	want := wal.HardState{Term: lead.kvs[1].term, Vote: uint64(replicaOn(1))}
 	for _, n := range c.rest(lead) {
-		if writes := c.group(n, 1).hard.version; writes != 0 {
+		if writes := c.group(n, 1).writer.hard.version; writes != 0 {
 			t.Errorf("node %d wrote %d hard states", n.id, writes)
 		}
 		c.crash(n, true, memfs.KeepNone)
@@ -58,7 +58,7 @@ func TestUnusedGroupIsQuietAtOnce(t *testing.T) {
 		if used {
 			lead.kvs[1].must(note("work"))
 		}
-		c.tick(quietCalm + 3)
+		c.tick(quiesceDrainTicks + 3)
 		for _, n := range c.nodes {
 			if quiet := c.replication(n).Quiesced; quiet == used {
 				t.Errorf("used: %v; node %d is quiet: %v", used, n.id, quiet)

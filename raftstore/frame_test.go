@@ -20,21 +20,21 @@ func TestMisplaced(t *testing.T) {
 	c, lead := threeNodes(t, 41)
 	other := c.rest(lead)[0]
 	r := c.group(lead, 1)
-	term := r.term
+	term := r.raft.term
 	m := &raftpb.Message{
 		Type: raftpb.MsgAppResp.Enum(), From: new(uint64(replicaOn(other.id))), To: new(uint64(r.rid)),
 		Term: new(uint64(term) + 7),
 	}
 	lead.host.ReceiveRaft(c.rest(lead)[1].id, []Frame{{Group: 1, Data: codec.AppendMessage(nil, m)}})
 	c.settle()
-	if r.term != term || r.peers.misplaced != 1 {
-		t.Errorf("term %d after %d, %d misplaced", r.term, term, r.peers.misplaced)
+	if r.raft.term != term || r.members.misplaced != 1 {
+		t.Errorf("term %d after %d, %d misplaced", r.raft.term, term, r.members.misplaced)
 	}
 	// Of the right node it is believed.
 	lead.host.ReceiveRaft(other.id, []Frame{{Group: 1, Data: codec.AppendMessage(nil, m)}})
 	c.settle()
-	if r.term <= term {
-		t.Errorf("term %d after %d", r.term, term)
+	if r.raft.term <= term {
+		t.Errorf("term %d after %d", r.raft.term, term)
 	}
 }
 

@@ -90,8 +90,8 @@ type Batch struct {
 	Free func()
 }
 
-// carries reports whether a batch brings bodies.
-func (b *Batch) carries() bool {
+// hasBodies reports whether any item has a body.
+func (b *Batch) hasBodies() bool {
 	return slices.ContainsFunc(b.Items, func(it Item) bool { return it.HasBody })
 }
 
@@ -208,7 +208,7 @@ type Progress struct {
 	CaughtUpTicks int64
 	Disk          DiskState // what ails its node's disk
 
-	lives bool // these ticks do not grow: the liveness of its node stands for them, or it is the leader itself
+	assumedUp bool // these ticks do not grow: the liveness of its node stands for them, or it is the leader itself
 }
 
 // BodyWriter receives a large body. One goroutine at a time.

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -10,101 +11,111 @@ import (
 	"weida/wal"
 )
 
-// member is a group on a shard, as a round sees it: an *owner or a *replica. The methods are called by
-// the shard, in the order of a round's steps.
+// shardGroup is a group as its shard sees it: an *owner or a *replica. The numbers are the steps of a round, which the
+// package comment describes.
 type shardGroup interface {
 	common() *groupBase
-	advance()                                // 2. takes up what finished since the last round
-	writeAll(p *plan, budget int) (cost int) // 3. and 4.
-	wrote() bool                             // 5. something was appended whose flush is to be asked for
-	apply(p *plan)                           // 6.
-	moved()                                  // 7.
-	beginTask()                              // 8.
-	canWrite() bool                          // there is work for another round
-	news(n NodeID) bool                      // a node came or went; true if that is work for this round
-	ticked(n int) bool                       // before a round in which time passed; true if the group takes part in it
-	tick(n int) bool                         // after it; false if no more ticks matter
-	onHalt()                                 // the group turned read-only
-	shrink()                                 // gives idle memory back
-	lookAt() (now int64, alone bool)         // the time, and that there is no other replica to get something from
-	wrapSnapshot(src Source) Source          // what is written as a snapshot; WriteTo runs on a worker
-	maySnapshot() bool                       // a snapshot may be begun: none is arriving
-	snapshotOver()                           // it is committed, or given up
-	snapshotTaken()                          // the snapshot at seat.snap.mark is flushed and named
+	advance()                                // 2. takes the results of flushes and tasks
+	writeAll(p *plan, budget int) (cost int) // 3. and 4. appends, and answers proposals
+	wrote() bool                             // 5. reports whether the round has to request a flush
+	apply(p *plan)                           // 6. applies committed entries
+	moved()                                  // 7. updates Status and calls Machine.Moved
+	beginTask()                              // 8. starts slow work
+	canWrite() bool                          // reports whether there is work for another round
+
+	// news says that node n came or went; or, if n is this node, that the disk state of some node changed. It reports
+	// whether the group takes part in the round.
+	news(n NodeID) bool
+	// ticked is called before a round in which n ticks passed. It reports whether the group takes part in the round.
+	ticked(n int) bool
+	// tick is called after such a round, and parks an idle group. It reports whether the group needs further ticks.
+	tick(n int) bool
+
+	onHalt() // the group has become read-only
+	shrink() // frees idle memory
+	// repairContext returns the group's tick count, and whether no other replica exists to repair damage from.
+	repairContext() (now int64, alone bool)
 }
 
-// seat is what every group on a shard has, whoever decides for it: its log, its machine, its inbox, the
-// slow work and the snapshots.
+// groupBase is the part of a group that does not depend on consensus: its log, its machine, the proposals that wait,
+// and the maintenance of the log.
 type groupBase struct {
-	as      shardGroup // this group
+	as      shardGroup // the owner or replica that embeds this
 	host    *Host
 	shard   *shard
 	id      GroupID
 	log     *wal.Log
 	machine Machine
+	holder  Holder // the machine, or nil if it does not implement Holder
 	in      inbox
 	stopped chan struct{} // closed when the machine will not be called again
 
-	queued  bool // in the shard's list of groups with work; guarded by shard.mu
-	stopReq bool // guarded by shard.mu
+	// guarded by shard.mu
+	queued  bool // in shard.ready
+	stopReq bool
 
 	mu sync.Mutex
 	// guarded by mu
-	status Status // without Store and Inbox
-	ended  taskEnd
-	hurts  []hurt
-	scrub  seatScrub
+	status  Status // without Store and Inbox
+	ended   taskEnd
+	reports []damageReport
+	scrub   seatScrub
 
 	// owned by the shard goroutine
-	pending  []proposal // taken from the inbox, not answered, oldest at next
-	next     int
-	written  []proposal // answered in this round, freed at its end
-	marks    Marks
-	told     Marks    // what the machine knows
-	last     wal.Mark // applied
-	stuck    bool     // the log said ErrNotReady: wait for its job
-	jobTold  bool     // that jobs fail
-	full     bool     // the last append met a full disk
-	short    error    // why messages are not taken for want of room, nil if they are
-	halted   error
-	task     taskKind
-	stopping bool
-	gone     bool // the log is closed
-	finished bool
-	closeErr error
-	inRound  bool // in the shard's round list
-	seated   bool // in the shard's list of all, at place
-	place    int
-	flushing bool // in the shard's flushing list
-	expects  bool // a flush of what is no entry would be news
-	awake    bool // in the shard's awake list
-	idle     int  // ticks without work
-	snap     snapshotState
-	releases releases
-	mends    mends
-	noted    segment.Position // up to there the log is to be flushed, besides its entries
-	noting   bool             // as of the last time that the log was asked, it is not
+	pending []proposal // taken from the inbox and not answered; the oldest is at next
+	next    int
+	written []proposal // answered in this round, and freed at its end
+	marks   Marks
+	told    Marks    // the last argument of Machine.Moved
+	last    wal.Mark // the last applied entry
 
-	space      spaceState
-	checkpoint checkpointTimer
+	stuck      bool  // the log returned ErrNotReady and has to run a job first
+	full       bool  // the last append met a full disk
+	noSpaceErr error // why messages are refused for lack of space, or nil
+	halted     error // why the group is read-only, or nil
+	stopping   bool
+	gone       bool // the log is closed
+	finished   bool
+	closeErr   error
+
+	// Some writes hold no entry, so the marks do not show that the group waits for their flush.
+	extraEnd       segment.Position // end of the last such write
+	extraUnflushed bool             // the log is not flushed up to extraEnd
+	expects        bool             // the bodies of a received snapshot are not flushed
+
+	task        taskKind
+	jobReported bool // a JobFailed event was sent, and no job has succeeded since
+	snap        snapshotter
+	space       spaceReclaimer
+	repairs     repairer
+	checkpoint  checkpointTimer
+
+	// the group's place in the shard's lists
+	inRound    bool // in shard.groups
+	seated     bool // in shard.members, at place
+	place      int
+	flushing   bool // in shard.flushing
+	awake      bool // in shard.awake
 	wait       waitState
-	idleBefore int // idle before this round's work set it back
+	idle       int // ticks without work
+	idleBefore int // idle before this round reset it
 }
 
-func (o *groupBase) common() *groupBase { return o }
+func (g *groupBase) common() *groupBase { return g }
 
-// sit gives a group its place; until its inbox is opened, proposals are refused.
-func (o *groupBase) sit(as shardGroup, h *Host, g GroupID, log *wal.Log, m Machine) {
-	o.as, o.host, o.shard, o.id, o.log, o.machine = as, h, h.shardOf(g), g, log, m
-	o.stopped = make(chan struct{})
-	o.space.changed = true // the last run may have ended before it returned the space
-	o.in.close(errOpening)
-	log.SetWaker(o.shard)
+// init prepares the group. It refuses proposals until its inbox is opened.
+func (g *groupBase) init(as shardGroup, h *Host, id GroupID, log *wal.Log, m Machine) {
+	g.as, g.host, g.shard, g.id, g.log, g.machine = as, h, h.shardOf(id), id, log, m
+	g.holder, _ = m.(Holder)
+	g.stopped = make(chan struct{})
+	g.space.changed = true // the last run may have ended before it reclaimed the space
+	g.repairs = repairer{group: id, log: log, event: h.o.Event, foundTotal: &h.scrub.found, repairedTotal: &h.scrub.mended}
+	g.in.close(errOpening)
+	log.SetWaker(g.shard)
 }
 
-// check is what Propose may refuse about a batch on the caller's goroutine. It computes the digests of inline
-// bodies and what the batch costs.
-func (o *groupBase) check(b *Batch) (p proposal, err error) {
+// check validates a batch on the caller's goroutine, and computes its size and the digests of its inline bodies.
+func (g *groupBase) check(b *Batch) (p proposal, err error) {
 	p.batch = b
 	for i := range b.Items {
 		it := &b.Items[i]
@@ -114,17 +125,16 @@ func (o *groupBase) check(b *Batch) (p proposal, err error) {
 				panic("bug: raftstore: an item without HasBody carries a body")
 			}
 		case it.Large != nil:
-			w, ok := it.Large.(*bodyWriter)
-			if !ok || w.group != o {
-				return p, fmt.Errorf("raftstore: group %d: %w", uint64(o.id), ErrBody)
+			if w, ok := it.Large.(*bodyWriter); !ok || w.group != g {
+				return p, groupError(g.id, ErrBody)
 			}
 		case len(it.Inline) > segment.InlineMax:
-			return p, fmt.Errorf("raftstore: group %d: inline body of %d bytes: %w", uint64(o.id), len(it.Inline), ErrTooLarge)
+			return p, groupError(g.id, fmt.Errorf("inline body of %d bytes: %w", len(it.Inline), ErrTooLarge))
 		}
 		p.size += itemSize(it)
 	}
 	if p.size > MaxBatchBytes {
-		return p, fmt.Errorf("raftstore: group %d: batch of %d bytes: %w", uint64(o.id), p.size, ErrTooLarge)
+		return p, groupError(g.id, fmt.Errorf("batch of %d bytes: %w", p.size, ErrTooLarge))
 	}
 	for i := range b.Items {
 		it := &b.Items[i]
@@ -135,212 +145,174 @@ func (o *groupBase) check(b *Batch) (p proposal, err error) {
 	return p, nil
 }
 
-// take puts a checked proposal into the inbox.
-func (o *groupBase) take(p proposal) error {
+// enqueue puts a checked proposal into the inbox and wakes the shard.
+func (g *groupBase) enqueue(p proposal) error {
 	if err := claimBodies(p.batch.Items); err != nil {
-		return fmt.Errorf("raftstore: group %d: %w", uint64(o.id), err)
+		return groupError(g.id, err)
 	}
-	if err := o.in.put(p, o.host.o.InboxMessages, o.host.o.InboxBytes); err != nil {
+	if err := g.in.put(p, g.host.o.InboxMessages, g.host.o.InboxBytes); err != nil {
 		freeBodies(p.batch.Items)
 		return err
 	}
-	o.shard.enqueue(o.as)
+	g.shard.enqueue(g.as)
 	return nil
 }
 
-// newBodyFile creates the file of a large body, on the caller's goroutine. It waits for a shortage to pass.
-func (o *groupBase) newBodyFile(ref BodyRef, n int64) (*wal.BodyFile, error) {
-	for try := 0; ; try++ {
-		if f, err := o.log.NewBody(ref, n); !o.host.awaitShortage(err, try) {
-			return f, err
-		}
-	}
-}
+func (g *groupBase) hasPending() bool { return g.next < len(g.pending) }
 
-// OpenBody implements Group.
-func (o *groupBase) OpenBody(c segment.Commit) (BodyReader, error) {
-	r, err := o.log.OpenBody(c)
-	if err != nil {
-		return nil, fmt.Errorf("raftstore: group %d: body %v: %w", uint64(o.id), c.Ref, o.readDamage(c, err))
-	}
-	if c.Large {
-		return watchedBody{r, o}, nil
-	}
-	return r, nil
-}
-
-// Status implements Group.
-func (o *groupBase) Status() Status {
-	o.mu.Lock()
-	st := o.status
-	scrub := o.scrub
-	o.mu.Unlock()
-	st.Damage.Scrubbed, st.Damage.Passes, st.Damage.SincePass = scrub.bytes, scrub.done, -1
-	if scrub.done > 0 {
-		st.Damage.SincePass = o.host.scrub.since(scrub.ended)
-	}
-	if st.Replication != nil {
-		st.Replication = st.Replication.aged(o.host.clock.Load())
-	}
-	st.Inbox = o.in.waiting()
-	st.Store = o.log.Stats()
-	return st
-}
-
-// Stop implements Group. It must not be called from the machine.
-func (o *groupBase) Stop() {
-	o.beginStop()
-	o.host.drive(o.stopped)
-	<-o.stopped
-}
-
-func (o *groupBase) beginStop() {
-	o.in.close(fmt.Errorf("raftstore: group %d: %w", uint64(o.id), ErrStopped))
-	o.shard.requestStop(o.as)
-}
-
-// publish makes the round's outcome visible to Status.
-func (o *groupBase) publish() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.status.Marks = o.marks
-	o.status.First = o.log.First()
-	o.status.ReadOnly = o.halted
-	was := o.status.Damaged
-	o.status.Damage, o.status.Damaged = o.damage(o.as.lookAt())
-	if err := o.status.Damaged; err != nil && was == nil && !o.mends.failed {
-		o.mends.failed = true
-		o.host.o.Event(Event{Kind: DamageStays, Group: o.id, Err: err})
-	}
-	switch {
-	case o.halted != nil:
-	case o.short != nil:
-		o.status.ReadOnly = o.short
-	case o.full:
-		o.status.ReadOnly = ErrDiskFull
-	}
-}
-
-// This file holds what a round does to one group, in the order of the steps.
-
-// refusal is why the group writes nothing any more, nil if it does.
-func (o *groupBase) refusal() error {
-	switch {
-	case o.halted != nil:
-		return o.halted
-	case o.stopping:
-		return fmt.Errorf("raftstore: group %d: %w", uint64(o.id), ErrStopped)
-	}
-	return nil
-}
-
-// pop takes the n oldest pending proposals out. The answer is valid until the inbox is
-// taken again; clear it after use, so that no batch is kept.
-func (o *groupBase) pop(n int) []proposal {
-	list := o.pending[o.next : o.next+n]
-	o.next += n
-	if o.next == len(o.pending) {
-		o.pending, o.next = o.pending[:0], 0
+// pop removes the n oldest pending proposals. The result is valid until the inbox is read again. The caller clears it
+// after use, so that no batch stays referenced.
+func (g *groupBase) pop(n int) []proposal {
+	list := g.pending[g.next : g.next+n]
+	if g.next += n; !g.hasPending() {
+		g.pending, g.next = g.pending[:0], 0
 	}
 	return list
 }
 
-// drop answers the n oldest pending proposals without an entry and gives their buffers back.
-func (o *groupBase) drop(n int, out Outcome) {
-	list := o.pop(n)
+// accept answers a proposal whose entry is written.
+func (g *groupBase) accept(q proposal, t Term, i Index) {
+	g.in.answered(q)
+	g.machine.Appended(q.batch.Tag, t, i)
+	g.written = append(g.written, q)
+}
+
+// drop answers proposals that got no entry, frees their buffers and clears the list.
+func (g *groupBase) drop(list []proposal, out Outcome) {
 	for _, q := range list {
-		o.dropOne(q, out)
+		g.in.answered(q)
+		if out.Kind == Refused {
+			freeBodies(q.batch.Items)
+		}
+		g.machine.Dropped(q.batch.Tag, out)
+		q.free()
 	}
 	clear(list)
 }
 
-func (o *groupBase) dropOne(q proposal, out Outcome) {
-	o.in.answered(q)
-	if out.Kind == Refused {
-		freeBodies(q.batch.Items)
+// refuseAll refuses every proposal that waits, including those in the inbox.
+func (g *groupBase) refuseAll(why error) {
+	g.pending = g.in.take(g.pending)
+	g.drop(g.pop(len(g.pending)-g.next), Outcome{Kind: Refused, Err: why})
+}
+
+// freeWritten frees the buffers of the proposals that were accepted in this round.
+func (g *groupBase) freeWritten() {
+	for _, q := range g.written {
+		q.free()
 	}
-	o.machine.Dropped(q.batch.Tag, out)
-	q.free()
+	clear(g.written)
+	g.written = g.written[:0]
 }
 
-// refuseAll answers everything that waits; nothing of it was written.
-func (o *groupBase) refuseAll(why error) {
-	o.pending = o.in.take(o.pending)
-	o.drop(len(o.pending)-o.next, Outcome{Kind: Refused, Err: why})
-}
-
-// free gives the proposer's buffers back.
+// free returns the batch's buffers to the proposer.
 func (p proposal) free() {
 	if p.batch.Free != nil {
 		p.batch.Free()
 	}
 }
 
-// diskFull notes that there is no room; told once.
-func (o *groupBase) diskFull(err error) {
-	o.host.disk.refuse()
-	if !o.full {
-		o.full = true
-		o.host.o.Event(Event{Kind: DiskFull, Group: o.id, Err: err})
+// countWrite accounts for a successful append.
+func (g *groupBase) countWrite(size int64, inlineBodies int) {
+	g.host.disk.spend(size)
+	g.host.inline.Add(uint64(inlineBodies))
+	if g.full {
+		g.full = false
+		g.host.disk.writeSucceeded()
+		g.host.o.Event(Event{Kind: DiskFullOver, Group: g.id})
 	}
 }
 
-// fullOver notes that something was written, whatever was refused before.
-func (o *groupBase) fullOver() {
-	if o.full {
-		o.full = false
-		o.host.disk.took()
-		o.host.o.Event(Event{Kind: DiskFullOver, Group: o.id})
+// diskFull notes that the disk refused a write. It sends one event until a write succeeds again.
+func (g *groupBase) diskFull(err error) {
+	g.host.disk.writeRefused()
+	if !g.full {
+		g.full = true
+		g.host.o.Event(Event{Kind: DiskFull, Group: g.id, Err: err})
 	}
 }
 
-// halt makes the group read-only until it is opened anew. What was answered stands.
-func (o *groupBase) halt(cause error) {
-	if o.halted != nil {
+// writeFailed handles the error of a write that the caller will repeat, unless the error halts the group.
+func (g *groupBase) writeFailed(err error) {
+	switch {
+	case errors.Is(err, wal.ErrNotReady):
+		g.stuck = true
+	case errors.Is(err, fsync.ErrDiskFull):
+		g.diskFull(err)
+	default:
+		g.halt(err)
+	}
+}
+
+// reserve reserves space for an append of n bytes. It has passed its error to writeFailed.
+func (g *groupBase) reserve(n int64) error {
+	err := g.log.Reserve(n)
+	if err != nil {
+		g.writeFailed(err)
+	}
+	return err
+}
+
+// halt makes the group read-only until it is opened again. Evidence that was given stays valid.
+func (g *groupBase) halt(cause error) {
+	if g.halted != nil {
 		return
 	}
-	o.halted = readOnly(o.id, cause)
-	o.in.close(o.halted)
-	o.host.o.Event(Event{Kind: GroupReadOnly, Group: o.id, Err: cause})
-	o.as.onHalt()
-	if m, ok := o.machine.(Halter); ok {
-		m.Halted(o.halted)
+	g.halted = groupError(g.id, fmt.Errorf("%w: %w", ErrReadOnly, cause))
+	g.in.close(g.halted)
+	g.host.o.Event(Event{Kind: GroupReadOnly, Group: g.id, Err: cause})
+	g.as.onHalt()
+	if m, ok := g.machine.(Halter); ok {
+		m.Halted(g.halted)
 	}
 }
 
-// takeUp takes up the finished task and confirmed flushes. It returns false when the log is not to be used any
-// more.
-func (o *groupBase) takeUp() bool {
-	if kind, err, done := o.takeTask(); done {
-		o.stuck = false
-		o.finishTask(kind, err)
+// running reports whether the group is neither halted nor stopping.
+func (g *groupBase) running() bool { return g.halted == nil && !g.stopping }
+
+// refusal returns why the group is not running, or nil.
+func (g *groupBase) refusal() error {
+	if g.halted == nil && g.stopping {
+		return groupError(g.id, ErrStopped)
 	}
-	if o.closed() || o.halted != nil {
+	return g.halted
+}
+
+// closed reports whether the log is closed, or a worker is closing it. The shard must not use the log then.
+func (g *groupBase) closed() bool { return g.task == closeTask || g.gone }
+
+// busy reports whether the group has work that keeps it from parking.
+func (g *groupBase) busy() bool {
+	return g.task != noTask || g.stopping || g.flushing || g.hasPending()
+}
+
+// awaitsFlush reports whether the group needs a round when a flush ends.
+func (g *groupBase) awaitsFlush() bool {
+	unflushed := g.marks.Flushed < g.marks.Written || g.extraUnflushed || g.expects
+	return unflushed && !g.closed() && g.halted == nil
+}
+
+// advanceLog takes the results of the finished task and of flushes. It returns false if the log must not be used.
+func (g *groupBase) advanceLog() bool {
+	g.finishTask()
+	if g.closed() || g.halted != nil {
 		return false
 	}
-	if err := o.log.Advance(); err != nil {
-		o.halt(err)
-		o.refuseAll(o.halted)
+	if err := g.log.Advance(); err != nil {
+		g.halt(err)
+		g.refuseAll(g.halted)
 		return false
+	}
+	if f := g.log.Flushed().Index; f > g.marks.Flushed {
+		g.stuck, g.marks.Flushed = false, f
 	}
 	return true
 }
 
-// closed reports whether the log is being closed or is closed: only its worker may touch it.
-func (o *groupBase) closed() bool { return o.task == closeTask || o.gone }
-
-// applyEntry gives one committed entry to the machine. The data was written by this build or verified
-// by its checksum, so what can't be decoded is a defect.
-func (o *groupBase) applyEntry(p *plan, t Term, i Index, data []byte) {
-	if err := o.applyRead(p, t, i, data); err != nil {
-		panic("bug: raftstore: an entry just written can't be read: " + err.Error())
-	}
-}
-
-// applyRead is applyEntry for data that comes from the log.
-func (o *groupBase) applyRead(p *plan, t Term, i Index, data []byte) error {
-	if i != o.last.Index+1 {
-		panic("bug: raftstore: entries applied out of order")
+// applyEntry decodes a committed entry, retains its bodies and gives it to the machine.
+func (g *groupBase) applyEntry(p *plan, t Term, i Index, data []byte) error {
+	if i != g.last.Index+1 {
+		panic(fmt.Sprintf("bug: raftstore: entry %d applied after entry %d", i, g.last.Index))
 	}
 	items, err := decodeItems(p.items[:0], data)
 	p.items = items
@@ -349,221 +321,96 @@ func (o *groupBase) applyRead(p *plan, t Term, i Index, data []byte) error {
 	}
 	for j := range items {
 		if items[j].HasBody {
-			o.retain(items[j].Body)
+			g.log.Retain(items[j].Body.Ref)
+			g.snap.retained(items[j].Body)
 		}
 	}
-	o.last = wal.Mark{Term: t, Index: i}
-	o.machine.Apply(t, i, items)
-	o.marks.Applied = i
+	g.last = wal.Mark{Term: t, Index: i}
+	g.machine.Apply(t, i, items)
+	g.marks.Applied = i
 	return nil
 }
 
-// freeWritten gives back the buffers of what was answered in this round.
-func (o *groupBase) freeWritten() {
-	for i, q := range o.written {
-		q.free()
-		o.written[i] = proposal{}
-	}
-	o.written = o.written[:0]
-}
-
-// checkMarks asserts what every proof of evidence rests on.
-func checkMarks(now, before Marks) {
+// tellMarks calls Machine.Moved if the marks changed, after it has asserted the invariants on which all evidence rests.
+// Written and Flushed may decrease, when a new leader replaces an uncommitted suffix.
+func (g *groupBase) tellMarks() {
+	now, before := &g.marks, &g.told
 	switch {
+	case *now == *before:
+		return
 	case now.Flushed > now.Written, now.Committed > now.Written, now.Applied > now.Committed:
-		panic("bug: raftstore: marks out of order")
-	case now.Written < before.Written, now.Flushed < before.Flushed, now.Applied < before.Applied:
-		panic("bug: raftstore: a mark fell")
+		panic(fmt.Sprintf("bug: raftstore: marks out of order: %+v", *now))
+	case now.Committed < before.Committed, now.Applied < before.Applied, now.Term < before.Term:
+		panic(fmt.Sprintf("bug: raftstore: a mark decreased: %+v after %+v", *now, *before))
 	}
-}
-
-// This file holds the slow work of one group: at most one task at a time, run by a worker of the host
-// (inline when stepped), begun in step 8 of a round and taken up in step 2 of a later one.
-
-// taskKind is what a worker does for the group; at most one at a time.
-type taskKind uint8
-
-const (
-	noTask taskKind = iota
-	logTask
-	snapshotTask
-	commitTask
-	abortTask
-	closeTask
-)
-
-// taskEnd is how a task ended, until the shard takes it up.
-type taskEnd struct {
-	done bool
-	err  error
-}
-
-// begin hands work to the host's workers.
-func (o *groupBase) begin(kind taskKind, run func() error) {
-	if o.task != noTask {
-		panic("bug: raftstore: two tasks of one group")
-	}
-	o.task = kind
-	o.submit(run, &o.ended)
-}
-
-// submit runs work on a worker; its end is noted in end, guarded by o.mu, and wakes the group.
-func (o *groupBase) submit(run func() error, end *taskEnd) {
-	o.host.pool.Submit(func() {
-		err := run()
-		o.mu.Lock()
-		end.done, end.err = true, err
-		o.mu.Unlock()
-		o.shard.enqueue(o.as)
-	})
-}
-
-// takeTask reports the end of the running task, once.
-func (o *groupBase) takeTask() (kind taskKind, err error, done bool) {
-	if o.task == noTask {
-		return noTask, nil, false
-	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if !o.ended.done {
-		return noTask, nil, false
-	}
-	kind, err = o.task, o.ended.err
-	o.task, o.ended = noTask, taskEnd{}
-	return kind, err, true
-}
-
-// beginTask is the group's part of step 8.
-func (o *groupBase) beginTask() {
-	switch {
-	case o.gone:
-		o.finish()
-	case o.task != noTask:
-	case o.stopping:
-		o.begin(closeTask, o.closeLog)
-	case o.halted != nil:
-		o.abortSnapshot()
-	case o.snap.writer != nil && o.snap.mark.Index <= o.marks.Flushed:
-		o.begin(commitTask, o.snap.writer.Commit)
-	default:
-		o.beginUpkeep(o.host.clock.Load())
-	}
-}
-
-// beginUpkeep begins the log's next job, or else a snapshot.
-func (o *groupBase) beginUpkeep(now int64) {
-	if now < o.wait.jobsAfter {
-		return
-	}
-	o.wait.jobsAfter = 0
-	o.returnSpace(now)
-	allowed := o.checkpoint.reached(now)
-	o.log.HoldCheckpoint(!allowed)
-	j := o.log.Job()
-	o.checkpoint.running = j != nil && j.Kind == wal.JobCheckpoint
-	if allowed && (j == nil || o.checkpoint.running) {
-		o.checkpoint.due = 0
-	}
-	if j != nil {
-		o.begin(logTask, j.Run)
-	} else if o.snapshotDue() {
-		o.beginSnapshot()
-	}
-}
-
-// finishTask takes a finished task up.
-func (o *groupBase) finishTask(kind taskKind, err error) {
-	switch kind {
-	case logTask:
-		if o.checkpoint.running && o.idleBefore > o.host.o.ParkTicks && o.next == len(o.pending) {
-			o.idle = o.idleBefore // the end of a checkpoint is no work that keeps the group awake
+	for n := 1; n < MaxVoters; n++ {
+		if now.Held[n] > now.Held[n-1] {
+			panic(fmt.Sprintf("bug: raftstore: Held increases with the number of replicas: %+v", *now))
 		}
-		if err != nil {
-			o.jobFailed(err)
-		} else {
-			o.jobTold = false
-		}
-	case snapshotTask:
-		o.snapshotWritten(err)
-	case commitTask:
-		o.snapshotCommitted(err)
-	case abortTask:
-		if err != nil {
-			o.snapshotFailed(err)
-		}
-	case closeTask:
-		o.gone = true
-		o.closeErr = err
-		o.marks.Flushed = max(o.marks.Flushed, o.log.Flushed().Index) // closing flushes
-	default:
-		panic("bug: raftstore: unknown task")
+	}
+	g.told = g.marks
+	g.machine.Moved(g.marks)
+}
+
+// publish makes the round's outcome visible to Status.
+func (g *groupBase) publish() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	st := &g.status
+	st.Marks, st.First = g.marks, g.log.First()
+	st.Damage, st.Damaged = g.repairs.status(g.as.repairContext())
+	if st.ReadOnly = cmp.Or(g.halted, g.noSpaceErr); st.ReadOnly == nil && g.full {
+		st.ReadOnly = ErrDiskFull
 	}
 }
 
-// jobFailed refuses what waited for the job: it was not written. The log offers the job again after
-// the next append. A failed flush shows in the log's Advance and halts the group there.
-// After a shortage the proposals keep waiting, and the job is repeated at the next tick.
-func (o *groupBase) jobFailed(err error) {
-	if fsync.IsShortage(err) {
-		o.wait.jobsAfter = o.host.clock.Load() + 1
-		return
+// Status implements Group.
+func (g *groupBase) Status() Status {
+	g.mu.Lock()
+	st := g.status
+	scrub := g.scrub
+	g.mu.Unlock()
+	st.Damage.Scrubbed, st.Damage.Passes, st.Damage.SincePass = scrub.bytes, scrub.done, -1
+	if scrub.done > 0 {
+		st.Damage.SincePass = g.host.scrub.since(scrub.ended)
 	}
-	if errors.Is(err, fsync.ErrDiskFull) {
-		o.diskFull(err)
-	} else if !o.jobTold {
-		o.jobTold = true
-		o.host.o.Event(Event{Kind: JobFailed, Group: o.id, Err: err})
+	if st.Replication != nil {
+		st.Replication = st.Replication.aged(g.host.clock.Load())
 	}
-	o.drop(len(o.pending)-o.next, Outcome{Kind: Refused, Err: storeError(err)})
+	st.Inbox = g.in.waiting()
+	st.Store = g.log.Stats()
+	return st
 }
 
-// closeLog flushes and closes the log; a worker runs it, as the group's last task.
-func (o *groupBase) closeLog() error {
-	var err error
-	if w := o.snap.writer; w != nil {
-		err = w.Abort()
-	}
-	return errors.Join(err, o.log.Close())
+// Stop implements Group. The machine must not call it.
+func (g *groupBase) Stop() {
+	g.beginStop()
+	g.host.drive(g.stopped)
+	<-g.stopped
 }
 
-// finish ends the group: the machine was called for the last time.
-func (o *groupBase) finish() {
-	if o.finished {
-		return
-	}
-	o.finished = true
-	o.endSnapshot()
-	if o.closeErr != nil {
-		o.host.o.Event(Event{Kind: CloseFailed, Group: o.id, Err: o.closeErr})
-	}
-	o.shard.leave(o)
-	o.host.forget(o.id, o.closeErr)
-	close(o.stopped)
+func (g *groupBase) beginStop() {
+	g.in.close(groupError(g.id, ErrStopped))
+	g.shard.requestStop(g.as)
 }
 
-// awaitsFlush reports whether a finished flush would be news for the group.
-func (o *groupBase) awaitsFlush() bool {
-	behind := o.marks.Flushed < o.marks.Written || o.noting
-	return !o.closed() && o.halted == nil && (behind || o.expects)
-}
-
-// park gives the descriptors and the idle memory back. It returns false if that takes another try.
-func (o *groupBase) park() bool {
-	err := o.log.Park()
-	if o.log.CheckpointDue() { // unless its rate is limited, it is taken before the next try closes the files
-		o.checkpoint.schedule(o.host.clock.Load(), &o.shard.checkpoints)
-		o.shard.waits.note(o.as)
+// park closes the log's files and frees idle memory. It returns false if it has to be called again.
+func (g *groupBase) park() bool {
+	err := g.log.Park()
+	if g.log.CheckpointDue() { // unless the rate limit delays it, it runs before the next call closes the files
+		g.checkpoint.schedule(g.host.clock.Load(), &g.shard.checkpoints)
+		g.shard.waits.note(g.as)
 	}
 	switch {
 	case errors.Is(err, fsync.ErrPoisoned):
-		o.halt(err)
-		o.publish()
+		g.halt(err)
+		g.publish()
 		return true
-	case err != nil: // a flush has to end first, or there is no room for its promise
+	case err != nil: // a flush is running, or the disk is too full to record one
 		return false
 	}
-	o.pending, o.written = nil, nil
-	o.as.shrink()
-	o.in.shrink()
+	g.pending, g.written = nil, nil
+	g.as.shrink()
+	g.in.shrink()
 	return true
 }

@@ -5,9 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"go.etcd.io/raft/v3"
-	"go.etcd.io/raft/v3/raftpb"
-
 	"weida/fsync"
 	"weida/raftstore/internal/codec"
 	"weida/raftstore/internal/transfer"
@@ -74,7 +71,7 @@ func (b *bodyReplicator) rejectSnapshot(s *transfer.Snapshot, why error) {
 	b.report(Event{Kind: SnapshotRefused, Group: b.group, Index: s.Mark.Index, Node: s.Node, Err: why})
 }
 
-// abortInstall discards the snapshot. The caller then calls replica.reclaim for the bodies that were retained for it.
+// abortInstall discards the snapshot. The caller then calls groupBase.reclaim for the bodies that were retained for it.
 func (b *bodyReplicator) abortInstall(why error) {
 	s := b.install.snapshot
 	b.install = nil
@@ -159,7 +156,7 @@ func (b *bodyReplicator) lookUpBodies(in *install) (complete bool) {
 // beginInstall starts to install a received snapshot, or discards it.
 func (r *replica) beginInstall(s *transfer.Snapshot) {
 	b := &r.bodies
-	if s.Mark.Index <= r.commit {
+	if s.Mark.Index <= r.raft.commit {
 		b.discardSnapshot(s, nil)
 		r.answerOldSnapshot(s)
 		return
@@ -174,10 +171,10 @@ func (r *replica) beginInstall(s *transfer.Snapshot) {
 	}
 	r.wake()
 	r.gate.drop()
-	if r.stores(s.Mark) {
+	if r.writer.stores(s.Mark) {
 		// The log already has these entries. Raft only learns that they are committed.
 		b.discardSnapshot(s, nil)
-		r.step(r.snapshotMessage(s))
+		r.raft.stepSnapshot(s.Mark, s.Head.Conf.Raft())
 		return
 	}
 	b.install = &install{snapshot: s}
@@ -189,13 +186,13 @@ func (r *replica) answerOldSnapshot(s *transfer.Snapshot) {
 	if r.refusesSnapshot(s) {
 		return
 	}
-	lead := ReplicaID(r.soft.Lead)
-	if off.knownSnapshot || s.Mark.Index > r.commit || r.halted != nil || r.stopping || r.closed() || lead == 0 ||
+	lead := r.raft.leader()
+	if off.knownSnapshot || s.Mark.Index > r.raft.commit || !r.running() || lead == 0 ||
 		lead == r.rid || r.bodies.committing() {
 		return
 	}
 	r.wake()
-	r.step(r.snapshotMessage(s))
+	r.raft.stepSnapshot(s.Mark, s.Head.Conf.Raft())
 }
 
 // installable returns the reason why a snapshot cannot be installed, or nil.
@@ -205,11 +202,11 @@ func (r *replica) installable(s *transfer.Snapshot) error {
 		return r.halted
 	case r.stopping || r.closed():
 		return ErrStopped
-	case r.soft.RaftState == raft.StateLeader:
+	case r.raft.isLeader():
 		return fmt.Errorf("%w: this replica is the leader", errInstall)
-	case s.Mark.Index <= r.commit:
-		return fmt.Errorf("%w: its index %d is not after the commit index %d", errInstall, s.Mark.Index, r.commit)
-	case !r.placed(s.Sender, s.Node):
+	case s.Mark.Index <= r.raft.commit:
+		return fmt.Errorf("%w: its index %d is not after the commit index %d", errInstall, s.Mark.Index, r.raft.commit)
+	case !r.members.checkSender(s.Sender, s.Node):
 		return fmt.Errorf("%w: replica %d is not on node %d", errInstall, s.Sender, s.Node)
 	case !slices.ContainsFunc(s.Head.Members, func(m Member) bool { return m.Replica == r.rid }):
 		return fmt.Errorf("%w: replica %d is not in its configuration", errInstall, r.rid)
@@ -229,7 +226,7 @@ func (r *replica) stepInstall() {
 		return
 	}
 	wrote, err := b.appendArrived()
-	r.appends = r.appends || wrote
+	r.appended = r.appended || wrote
 	switch {
 	case errors.Is(err, wal.ErrNotReady):
 		r.stuck = true
@@ -242,7 +239,7 @@ func (r *replica) stepInstall() {
 		r.requestBodies()
 	case in.phase == installFetching:
 		in.phase, in.end, in.idleTicks = installFlushing, r.log.End(), 0
-		r.appends = true // makes the round request a flush
+		r.appended = true // makes the round request a flush
 		r.expects = r.log.FlushedEnd().Less(in.end)
 	}
 }
@@ -261,9 +258,8 @@ func (r *replica) beginInstallCommit() bool {
 		return false
 	}
 	r.expects = false
-	idle := r.task == noTask && r.snap.writer == nil && len(r.held) == 0 && len(r.answers.list) == 0 &&
-		r.hard.durable() && len(r.applies) == 0
-	if lead := ReplicaID(r.soft.Lead); !idle || lead == 0 || lead == r.rid || r.installable(in.snapshot) != nil {
+	idle := r.task == noTask && r.snap.writer == nil && r.writer.drained() && len(r.applies) == 0
+	if lead := r.raft.leader(); !idle || lead == 0 || lead == r.rid || r.installable(in.snapshot) != nil {
 		return false
 	}
 	in.phase = installCommitting
@@ -299,22 +295,9 @@ func (r *replica) finishInstall() {
 	}
 }
 
-// snapshotMessage returns the MsgSnap for a snapshot. A snapshot holds only committed entries, which every later leader
-// has too. The message can therefore name the current leader and term, whoever sent the snapshot.
-func (r *replica) snapshotMessage(s *transfer.Snapshot) *raftpb.Message {
-	st := r.node.BasicStatus()
-	return &raftpb.Message{
-		Type: raftpb.MsgSnap.Enum(),
-		To:   new(uint64(r.rid)), From: new(st.Lead), Term: new(st.GetTerm()),
-		Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
-			ConfState: s.Head.Conf.Raft(), Index: new(uint64(s.Mark.Index)), Term: new(uint64(s.Mark.Term)),
-		}},
-	}
-}
-
 // installed switches Raft, the log and the machine to a committed snapshot, in that order.
 func (r *replica) installed(s *transfer.Snapshot) error {
-	r.step(r.snapshotMessage(s))
+	r.raft.stepSnapshot(s.Mark, s.Head.Conf.Raft())
 	r.ready()
 	if r.halted != nil {
 		return r.halted
@@ -322,12 +305,12 @@ func (r *replica) installed(s *transfer.Snapshot) error {
 	if err := r.log.Advance(); err != nil {
 		return err
 	}
-	if r.commit != s.Mark.Index || r.log.Last() != s.Mark {
-		return fmt.Errorf("%w: raft is at %d, the log at %d after the snapshot at %d", errInstall, r.commit,
+	if r.raft.commit != s.Mark.Index || r.log.Last() != s.Mark {
+		return fmt.Errorf("%w: raft is at %d, the log at %d after the snapshot at %d", errInstall, r.raft.commit,
 			r.log.Last().Index, s.Mark.Index)
 	}
-	r.store.forget()
-	r.changes = nil
+	r.raft.storage.forget()
+	r.members.pending = nil
 	f, err := r.log.OpenSnapshot()
 	for try := 0; r.host.awaitShortage(err, try); try++ {
 		f, err = r.log.OpenSnapshot()
@@ -336,17 +319,17 @@ func (r *replica) installed(s *transfer.Snapshot) error {
 		return fmt.Errorf("snapshot: %w", err)
 	}
 	r.log.ReleaseAll()
-	r.releases, r.snap.large, r.snap.grown, r.snap.freed = releases{}, nil, 0, 0
+	r.snap.forgetBodies()
 	r.space.changed = true
 	was := r.marks
-	if err := errors.Join(r.restoreFrom(f), f.Close()); err != nil {
+	if err := errors.Join(r.restore(f), f.Close()); err != nil {
 		r.marks = was // report no progress for a partly restored machine
 		return fmt.Errorf("snapshot %d: %w", s.Mark.Index, err)
 	}
 	r.marks.Written, r.marks.Flushed = s.Mark.Index, s.Mark.Index
-	_, in := r.conf.find(r.rid)
-	r.removed = !in
-	if _, ok := r.machine.(Holder); ok {
+	_, in := r.members.conf.find(r.rid)
+	r.members.removed = !in
+	if r.holder != nil {
 		r.log.Trim()
 	}
 	return nil
@@ -354,20 +337,14 @@ func (r *replica) installed(s *transfer.Snapshot) error {
 
 // reclaim releases the bodies that an aborted install retained. The log keeps those that the machine holds, and the
 // settled ones that no snapshot covers yet.
-func (r *replica) reclaim() {
-	holder, ok := r.machine.(Holder)
-	if !ok || r.halted != nil || r.closed() {
+func (g *groupBase) reclaim() {
+	if g.holder == nil || g.halted != nil || g.closed() {
 		return
 	}
-	r.log.ReleaseAll()
-	holder.Bodies(func(ref BodyRef) bool {
-		r.log.Retain(ref)
-		return true
-	})
-	for _, run := range r.releases.runs {
-		for i := range run.n {
-			r.log.Retain(BodyRef{Term: run.ref.Term, Seq: run.ref.Seq + i})
-		}
+	g.log.ReleaseAll()
+	g.retainHeld()
+	for ref := range g.snap.releases.all {
+		g.log.Retain(ref)
 	}
-	r.log.Trim()
+	g.log.Trim()
 }

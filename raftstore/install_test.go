@@ -331,7 +331,7 @@ func TestOlderSnapshotIsKnown(t *testing.T) {
 	m.must(note("on"))
 	c.settle()
 	c.tick(4)
-	if c.group(lead, 1).soft.RaftState == raft.StateLeader && mute.kvs[1].lastI < m.lastI {
+	if c.group(lead, 1).raft.soft.RaftState == raft.StateLeader && mute.kvs[1].lastI < m.lastI {
 		t.Errorf("it has %d, the leader %d", mute.kvs[1].lastI, m.lastI)
 	}
 	c.same(1, true)

@@ -11,15 +11,15 @@ func TestDiskTurnsLowInMidRound(t *testing.T) {
 	if !ok {
 		t.Fatal("the group is not replicated")
 	}
-	r.yield()
+	r.transferIfDegraded()
 	lead.disk.SetCapacity(lead.disk.Used() + lead.disk.Used()/(2*DiskReserveShare))
 	lead.host.disk.look()
 	if !lead.host.disk.isLow() {
 		t.Fatal("the disk is not low")
 	}
-	r.crowd()
-	if r.short != nil {
-		t.Errorf("the leader refuses messages although both followers have space: %v", r.short)
+	r.checkFreeSpace()
+	if r.noSpaceErr != nil {
+		t.Errorf("the leader refuses messages although both followers have space: %v", r.noSpaceErr)
 	}
 	if n := c.publishes(1, "after", 20); n != 0 {
 		t.Errorf("%d messages were refused", n)

@@ -80,7 +80,7 @@ func TestDamagedBodyComesBack(t *testing.T) {
 				n = c.rest(lead)[0]
 			}
 			c.tick(60) // the group is quiet, and parked
-			if r := c.group(n, 1); !r.hushed || !r.parked {
+			if r := c.group(n, 1); !r.quiescer.quiescent || !r.quiescer.parked {
 				t.Fatal("it is not quiet")
 			}
 			term := lead.kvs[1].term
@@ -96,7 +96,7 @@ func TestDamagedBodyComesBack(t *testing.T) {
 				}
 				return n.damage(1).Found > 0 && n.damage(1).Open == 0
 			})
-			if n.told(DamageFound) != 1 || n.told(DamageMended) != 1 {
+			if n.told(DamageFound) != 1 || n.told(DamageRepaired) != 1 {
 				t.Fatalf("%+v", n.events)
 			}
 			if got := n.kvs[1].read(key); got != textOf(at.key, 30_000) {

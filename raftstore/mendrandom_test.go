@@ -57,7 +57,7 @@ func mendHistory(t *testing.T, seed uint64) {
 		}
 		c.tick(10)
 		what := n.harmAny(rng)
-		c.tick(45 + MendFailTicks)
+		c.tick(45 + RepairFailTicks)
 		if st := n.kvs[1].group.Status(); st.Damaged != nil || st.ReadOnly != nil {
 			return
 		} else if st.Damage.Open > 0 {

@@ -1,132 +1,89 @@
 package raftstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync/atomic"
 
 	"weida/fsync"
-	"weida/segment"
 	"weida/wal"
 )
 
-// owner is the Group with one replica: no term but its epoch, no vote, no peer. What is written
-// is committed; what is flushed follows.
+// owner is a Group with one replica and no consensus. A written entry is committed. Its term is an epoch that every
+// open raises and flushes, so that no ref is used twice.
 type owner struct {
 	groupBase
-	refs // the term is the epoch: raised and flushed by every open, so refs are never used twice
+	refs
 
-	// owned by the shard goroutine
-	entries []roundData // written in this round, to be applied
+	entries []writtenEntry // of this round, to be applied; owned by the shard goroutine
 }
 
 var _ shardGroup = (*owner)(nil)
 
-// refs gives out the body refs of one term, for inline and large bodies alike. Any goroutine.
+// refs allocates the body refs of one term, for inline and large bodies alike. Any goroutine may use it.
 type refs struct {
 	term Term
-	seq  atomic.Uint64 // given out last
+	seq  atomic.Uint64 // allocated last
 }
 
-func (r *refs) give() BodyRef { return BodyRef{Term: r.term, Seq: r.seq.Add(1)} }
+func (r *refs) allocate() BodyRef { return BodyRef{Term: r.term, Seq: r.seq.Add(1)} }
 
-// roundData is one entry written in the round.
-type roundData struct {
+type writtenEntry struct {
 	index Index
 	data  []byte
 }
 
-// Propose implements Group. Digests of inline bodies are computed here, on the caller's goroutine.
-func (o *owner) Propose(b *Batch) error {
-	p, err := o.check(b)
-	if err == nil && b.carries() {
-		err = o.reserveKept()
-	}
-	if err != nil {
-		return err
-	}
-	return o.take(p)
-}
-
-// reserveKept refuses messages where what is left of the disk is kept for commands without bodies.
-func (o *owner) reserveKept() error {
-	if !o.host.disk.isLow() {
-		return nil
-	}
-	return fmt.Errorf("raftstore: group %d: %w", uint64(o.id), ErrDiskFull)
-}
-
-// NewBody implements Group.
-func (o *owner) NewBody(n int64) (BodyWriter, error) {
-	if n <= segment.InlineMax {
-		panic("bug: raftstore: a body that fits inline in a file of its own")
-	}
-	if err := o.in.refusal(); err != nil {
-		return nil, err
-	}
-	if err := o.reserveKept(); err != nil {
-		return nil, err
-	}
-	ref := o.refs.give()
-	f, err := o.newBodyFile(ref, n)
-	if err != nil {
-		return nil, fmt.Errorf("raftstore: group %d: body %v: %w", uint64(o.id), ref, storeError(err))
-	}
-	f.Account(o.host.disk.spend)
-	return &bodyWriter{group: &o.groupBase, file: f, admits: o.reserveKept}, nil
-}
-
-// Reconfigure implements Group.
-func (o *owner) Reconfigure(Change) error {
-	return fmt.Errorf("raftstore: group %d: %w", uint64(o.id), ErrNoGroup)
-}
-
 // OpenOwner opens a group of which this node is the only replica, in these steps:
 //
-//  1. The log is opened: what is valid in it is committed, for written is committed here.
+//  1. The log is opened. Every valid entry in it is committed.
 //  2. The machine gets the newest snapshot, if there is one, and every entry after it.
-//  3. The epoch is raised above every term in the log and flushed: no ref and no (term, index) of an
-//     earlier life is ever given out again.
-//  4. Role(Owner, epoch) and Moved; then the group is on its shard.
+//  3. The epoch is raised above every term in the log and flushed, so that no ref and no (term, index) is used twice.
+//  4. The machine gets Role(Owner, epoch) and Moved, and the group joins its shard.
 //
-// All of it runs on the caller's goroutine; open many groups from many goroutines. Errors: ErrOpen,
-// ErrNoSuchGroup, ErrStopped; a log that is corrupt or of another version is refused as its own
-// *segment.CorruptError or *segment.VersionError, and no other group is affected.
-func (h *Host) OpenOwner(g GroupID, m Machine, opts OwnerOptions) (Group, error) {
-	if err := h.reserve(g); err != nil {
-		return nil, fmt.Errorf("raftstore: open group %d: %w", uint64(g), err)
-	}
-	o, err := h.openOwner(g, m, opts)
-	if err != nil {
-		h.forget(g, nil)
-		return nil, fmt.Errorf("raftstore: open group %d: %w", uint64(g), err)
-	}
-	return o, nil
+// All of it runs on the caller's goroutine; open many groups from many goroutines. Errors: ErrOpen, ErrNoSuchGroup,
+// ErrStopped. A log that is corrupt or of another version is refused with a *segment.CorruptError or
+// *segment.VersionError, and no other group is affected.
+func (h *Host) OpenOwner(id GroupID, m Machine, opts OwnerOptions) (Group, error) {
+	return h.openGroup(id, func() (Group, error) {
+		if !opts.Create {
+			if ok, err := h.o.Store.HasLog(id); err != nil || !ok {
+				return nil, cmp.Or(err, ErrNoSuchGroup)
+			}
+		}
+		log, err := h.o.Store.OpenLog(id)
+		if err != nil {
+			return nil, err
+		}
+		o := &owner{}
+		o.init(o, h, id, log, m)
+		o.snap.hooks = ownerSnapshots{}
+		return o, o.join(o.start(opts.Dissolved))
+	})
 }
 
-func (h *Host) openOwner(g GroupID, m Machine, opts OwnerOptions) (*owner, error) {
-	if !opts.Create {
-		if ok, err := h.o.Store.HasLog(g); err != nil {
-			return nil, err
-		} else if !ok {
-			return nil, ErrNoSuchGroup
+// openGroup reserves a group's ID while open runs, and frees it if open fails.
+func (h *Host) openGroup(id GroupID, open func() (Group, error)) (g Group, err error) {
+	if err = h.reserve(id); err == nil {
+		if g, err = open(); err == nil {
+			return g, nil
 		}
+		h.forget(id, nil)
 	}
-	log, err := h.o.Store.OpenLog(g)
+	return nil, fmt.Errorf("raftstore: open group %d: %w", uint64(id), err)
+}
+
+// join gives a group that has started without an error to its shard. Otherwise it closes the log.
+func (g *groupBase) join(err error) error {
+	if err == nil {
+		err = g.host.admit(g.as)
+	}
 	if err != nil {
-		return nil, err
+		return errors.Join(err, g.log.Close())
 	}
-	o := &owner{}
-	o.sit(o, h, g, log, m)
-	if err := o.start(opts.Dissolved); err != nil {
-		return nil, errors.Join(err, log.Close())
-	}
-	if err := h.admit(o); err != nil {
-		return nil, errors.Join(err, log.Close())
-	}
-	o.in.open()
-	o.shard.enqueue(o) // to be parked if nothing comes
-	return o, nil
+	g.in.open()
+	g.shard.enqueue(g.as) // so that it parks even if it gets no work
+	return nil
 }
 
 // start is steps 2 to 4 of OpenOwner.
@@ -134,171 +91,177 @@ func (o *owner) start(dissolved bool) error {
 	if a, ok := o.machine.(Attacher); ok {
 		a.Attach(o)
 	}
-	h, err := o.load()
+	past, err := o.load()
 	if err != nil {
 		return err
 	}
-	if h.replicas && (!dissolved || h.joint || len(h.members) != 1) {
+	if past.replicated && (!dissolved || past.joint || len(past.members) != 1) {
 		return errNotDissolved
 	}
-	if _, ok := o.machine.(Holder); ok {
-		o.log.Trim() // what is live is known now; what a crash kept from going may go
+	if o.holder != nil {
+		o.log.Trim() // the live bodies are known, so a trim that a crash interrupted can finish
 	}
-	o.term = max(o.log.HardState().Term, o.log.Last().Term) + 1
-	if h.replicas {
-		if err := o.turn(o.term, o.wrapSnapshot); err != nil {
+	o.term = nextEpoch(o.log)
+	if past.replicated {
+		if err := o.convert(o.term); err != nil {
 			return err
 		}
 	} else if err := o.log.SetHardState(wal.HardState{Term: o.term}); err != nil {
 		return fmt.Errorf("raise the epoch to %d: %w", uint64(o.term), storeError(err))
 	}
-	last := o.log.Last()
+	last := o.log.Last().Index
 	o.log.DropUnnamed(o.term)
 	o.status = Status{Group: o.id, Role: Owner}
 	o.machine.Role(Owner, o.term, Leader{Node: o.host.o.Node})
-	o.marks = Marks{
-		Term:      o.term,
-		Written:   last.Index,
-		Flushed:   o.log.Flushed().Index,
-		Committed: last.Index,
-		Applied:   last.Index,
-	}
+	o.marks = Marks{Term: o.term, Written: last, Flushed: o.log.Flushed().Index, Committed: last, Applied: last}
 	o.moved()
 	return nil
 }
 
-// canWrite reports whether the next round could write pending proposals.
-func (o *owner) canWrite() bool { return o.next < len(o.pending) && !o.stuck }
-
-// writeAll is steps 3 and 4: it writes pending proposals until they or the budget are used up, or the
-// log needs a job first, and returns what they cost. What can't be written any more is refused.
-func (o *owner) writeAll(p *plan, budget int) (used int) {
-	if why := o.refusal(); why != nil {
-		o.refuseAll(why)
-		return 0
+// Propose implements Group. It computes the digests of inline bodies on the caller's goroutine.
+func (o *owner) Propose(b *Batch) error {
+	p, err := o.check(b)
+	if err == nil && b.hasBodies() {
+		err = o.checkFreeSpace()
 	}
-	if o.next < len(o.pending) && o.task == noTask {
-		o.stuck = false // new work: try again what failed before
+	if err != nil {
+		return err
 	}
-	budget = min(budget, roundBytesGroup)
-	for o.canWrite() && used < budget {
-		size, ok := o.writeOne(p)
-		if !ok {
-			break
-		}
-		used += size
-	}
-	return used
+	return o.enqueue(p)
 }
 
-// writeOne writes one entry. It returns false when the group can't go on in this round.
-func (o *owner) writeOne(p *plan) (size int, ok bool) {
-	index := o.marks.Written + 1
-	n, size := p.build(&o.groupBase, &o.refs, index)
-	err := o.log.Append(&p.app)
-	switch {
-	case err == nil:
-		o.accept(p, index, n, size)
-		return size, true
-	case errors.Is(err, wal.ErrNotReady):
-		p.discard()
-		o.stuck = true // the refs just given out are passed over
-		return 0, false
-	case errors.Is(err, fsync.ErrPoisoned):
-		// The write itself may have reached the file: nobody knows before the log is read again.
-		p.discard()
-		o.halt(err)
-		o.drop(n, Outcome{Kind: Indeterminate, Err: o.halted})
-		o.refuseAll(o.halted)
-		return 0, false
-	default: // nothing was written, and the log is as it was
-		p.discard()
-		if errors.Is(err, fsync.ErrDiskFull) {
-			o.diskFull(err)
-		}
-		o.drop(n, Outcome{Kind: Refused, Err: storeError(err)})
-		return 0, true
+// checkFreeSpace refuses messages when only the disk's reserve is left, which is for commands without bodies.
+func (o *owner) checkFreeSpace() error {
+	if o.host.disk.isLow() {
+		return groupError(o.id, ErrDiskFull)
 	}
+	return nil
 }
 
-// accept answers the n oldest pending proposals: they are entry (term, index), written.
-func (o *owner) accept(p *plan, index Index, n, size int) {
-	o.host.disk.spend(int64(size))
-	o.host.inline.Add(uint64(len(p.app.Bodies)))
-	o.fullOver()
-	o.marks.Written, o.marks.Committed = index, index
-	o.entries = append(o.entries, roundData{index: index, data: p.app.Entries[0].Data})
-	o.snap.grown += int64(size)
-	list := o.pop(n)
-	for _, q := range list {
-		o.in.answered(q)
-		o.machine.Appended(q.batch.Tag, o.term, index)
-		o.written = append(o.written, q)
+// NewBody implements Group.
+func (o *owner) NewBody(n int64) (BodyWriter, error) {
+	mustBeLarge(n)
+	if err := o.in.refusal(); err != nil {
+		return nil, err
 	}
-	clear(list)
+	w, err := o.newBodyWriter(&o.refs, n, o.checkFreeSpace)
+	if err != nil {
+		return nil, err
+	}
+	return w, nil
 }
 
-// wrote reports whether this round appended something.
-func (o *owner) wrote() bool { return len(o.entries) > 0 }
+// Reconfigure implements Group.
+func (o *owner) Reconfigure(Change) error { return groupError(o.id, ErrNoGroup) }
 
-func (o *owner) onHalt() {}
-
-func (o *owner) news(n NodeID) bool { return n == o.host.o.Node } // its disk is another one than before
-
-func (o *owner) ticked(int) bool { return o.givesRoom() }
-
-func (o *owner) shrink() { o.entries = nil }
-
-// advance is step 2: what finished since the last round.
+// advance is step 2.
 func (o *owner) advance() {
-	if !o.takeUp() {
+	if !o.advanceLog() {
 		return
 	}
-	if f := o.log.Flushed().Index; f > o.marks.Flushed {
-		o.stuck = false
-		o.marks.Flushed = f
-	}
 	o.takeDamage(0)
-	if o.mendLocal() {
+	if o.repairLocally() {
 		o.log.RequestFlush()
 		o.shard.awaitFlush(o)
 	}
 }
 
-func (o *owner) lookAt() (now int64, alone bool) { return 0, true }
+// writeAll is steps 3 and 4: it writes pending proposals until the budget is used or the log needs a job first.
+func (o *owner) writeAll(p *plan, budget int) (cost int) {
+	if why := o.refusal(); why != nil {
+		o.refuseAll(why)
+		return 0
+	}
+	if o.hasPending() && o.task == noTask {
+		o.stuck = false // try again what failed before
+	}
+	for o.canWrite() && o.halted == nil && cost < min(budget, roundBytesGroup) {
+		cost += o.writeOne(p)
+	}
+	return cost
+}
+
+// writeOne writes one entry, answers its proposals and returns its size, or 0 if the write failed.
+func (o *owner) writeOne(p *plan) int {
+	index := o.marks.Written + 1
+	n, size := p.build(o.pending[o.next:], &o.refs, index, o.marks.Committed)
+	if err := o.log.Append(&p.app); err != nil {
+		p.discard()
+		o.appendFailed(n, err)
+		return 0
+	}
+	o.countWrite(int64(size), len(p.app.Bodies))
+	o.marks.Written, o.marks.Committed = index, index
+	o.entries = append(o.entries, writtenEntry{index: index, data: p.app.Entries[0].Data})
+	o.snap.grown += int64(size)
+	list := o.pop(n)
+	for _, q := range list {
+		o.accept(q, o.term, index)
+	}
+	clear(list)
+	return size
+}
+
+// appendFailed handles the failed append of the n oldest pending proposals.
+func (o *owner) appendFailed(n int, err error) {
+	switch {
+	case errors.Is(err, wal.ErrNotReady):
+		o.stuck = true // the proposals stay pending and get new refs
+	case errors.Is(err, fsync.ErrPoisoned):
+		// The write may have reached the file. That is unknown until the log is read again.
+		o.halt(err)
+		o.drop(o.pop(n), Outcome{Kind: Indeterminate, Err: o.halted})
+		o.refuseAll(o.halted)
+	default: // nothing was written
+		if errors.Is(err, fsync.ErrDiskFull) {
+			o.diskFull(err)
+		}
+		o.drop(o.pop(n), Outcome{Kind: Refused, Err: storeError(err)})
+	}
+}
 
 // apply is step 6.
 func (o *owner) apply(p *plan) {
-	for i, e := range o.entries {
-		o.applyEntry(p, o.term, e.index, e.data)
-		o.entries[i] = roundData{}
+	for _, e := range o.entries {
+		if err := o.applyEntry(p, o.term, e.index, e.data); err != nil {
+			panic(fmt.Sprintf("bug: raftstore: decode entry %d, which this round encoded: %v", e.index, err))
+		}
 	}
+	clear(o.entries)
 	o.entries = o.entries[:0]
 }
 
 // moved is step 7.
 func (o *owner) moved() {
-	o.short = o.reserveKept()
-	o.marks.Term = o.term
-	o.publish()
-	if o.marks != o.told {
-		checkMarks(o.marks, o.told)
-		o.told = o.marks
-		o.machine.Moved(o.marks)
+	if o.marks.Written < o.told.Written || o.marks.Flushed < o.told.Flushed {
+		panic(fmt.Sprintf("bug: raftstore: a mark decreased: %+v after %+v", o.marks, o.told))
 	}
+	o.noSpaceErr = o.checkFreeSpace()
+	o.publish()
+	o.tellMarks()
 	o.freeWritten()
 }
 
-// tick counts idle time and parks the group when there was enough of it. It returns false when the
-// group needs no more ticks.
 func (o *owner) tick(n int) bool {
 	if o.gone || o.halted != nil {
 		return false
 	}
 	o.idle += n
-	busy := o.task != noTask || o.stopping || o.flushing || o.next < len(o.pending)
-	if busy || o.idle <= o.host.o.ParkTicks {
-		return true
-	}
-	return !o.park()
+	return o.busy() || o.idle <= o.host.o.ParkTicks || !o.park()
 }
+
+func (o *owner) wrote() bool                            { return len(o.entries) > 0 }
+func (o *owner) canWrite() bool                         { return o.hasPending() && !o.stuck }
+func (o *owner) news(n NodeID) bool                     { return n == o.host.o.Node }
+func (o *owner) ticked(int) bool                        { return o.snapshotUrgent() }
+func (o *owner) onHalt()                                {}
+func (o *owner) shrink()                                { o.entries = nil }
+func (o *owner) repairContext() (now int64, alone bool) { return 0, true }
+
+// ownerSnapshots is the snapshotHooks of an owner, whose snapshot holds only the machine's state.
+type ownerSnapshots struct{}
+
+func (ownerSnapshots) tryBegin() bool         { return true }
+func (ownerSnapshots) wrap(src Source) Source { return src }
+func (ownerSnapshots) end()                   {}
+func (ownerSnapshots) committed(wal.Mark)     {}

@@ -6,10 +6,10 @@ import (
 	"weida/wal"
 )
 
-// planBytesKept is how large the scratch buffers may be that a shard keeps from round to round.
+// planBytesKept bounds the scratch buffers that a shard keeps from round to round.
 const planBytesKept = 1 << 20
 
-// plan is a shard's scratch space: what a round is about to write, and the data of the entries it wrote
+// plan is a shard's scratch space. It holds the append that is about to be written, and the data of the round's entries
 // until they are applied.
 type plan struct {
 	app     wal.Append
@@ -19,11 +19,11 @@ type plan struct {
 	items   []Item // of the entry being applied
 }
 
-// build plans the next entry of o: as many of its pending proposals as one batch holds, at least one,
-// at the given index. The answer is how many proposals it covers and what they cost.
-func (p *plan) build(o *groupBase, refs *refs, index Index) (proposals, size int) {
+// build encodes the entry at an index from as many of the pending proposals as fit into one batch, and at least one. It
+// returns their number and size. commit is the commit index that the append records.
+func (p *plan) build(pending []proposal, refs *refs, index, commit Index) (proposals, size int) {
 	items := 0
-	for _, q := range o.pending[o.next:] {
+	for _, q := range pending {
 		if proposals > 0 && (size+q.size > MaxBatchBytes || q.batch.Alone) {
 			break
 		}
@@ -36,7 +36,7 @@ func (p *plan) build(o *groupBase, refs *refs, index Index) (proposals, size int
 	}
 	p.clear()
 	p.command = codec.AppendCommandCount(p.command[:0], items)
-	for _, q := range o.pending[o.next : o.next+proposals] {
+	for _, q := range pending[:proposals] {
 		for i := range q.batch.Items {
 			p.add(refs, &q.batch.Items[i])
 		}
@@ -49,18 +49,18 @@ func (p *plan) build(o *groupBase, refs *refs, index Index) (proposals, size int
 		Type:  segment.EntryNormal,
 		Data:  p.arena[start:len(p.arena):len(p.arena)],
 	})
-	p.app.Commit = o.marks.Committed
+	p.app.Commit = commit
 	return proposals, size
 }
 
-// add plans one item. Inline refs are given out here, on the shard, so that they rise in the log.
+// add plans one item. Inline refs are allocated here, on the shard, so that they increase along the log.
 func (p *plan) add(refs *refs, it *Item) {
 	p.command = codec.AppendCommand(p.command, it.Command, it.HasBody)
 	if !it.HasBody {
 		return
 	}
 	if it.Large == nil {
-		it.Body.Ref = refs.give()
+		it.Body.Ref = refs.allocate()
 		p.app.Bodies = append(p.app.Bodies, wal.Body{Ref: it.Body.Ref, Payload: it.Inline})
 	} else {
 		f := it.Large.(*bodyWriter).file
@@ -70,10 +70,10 @@ func (p *plan) add(refs *refs, it *Item) {
 	p.commits = append(p.commits, it.Body)
 }
 
-// discard forgets the entry that build planned last: it was not written.
+// discard frees the data of the entry that build encoded last.
 func (p *plan) discard() { p.arena = p.arena[:len(p.arena)-len(p.app.Entries[0].Data)] }
 
-// clear empties what belongs to one entry, so that no buffer of a proposer is kept.
+// clear empties the append, so that it references no buffer of a proposer.
 func (p *plan) clear() {
 	clear(p.app.Bodies)
 	clear(p.app.Large)

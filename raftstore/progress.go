@@ -3,44 +3,81 @@ package raftstore
 import (
 	"slices"
 
-	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
+
+	"weida/raftstore/internal/base"
 )
 
-// peers is what a replica knows of the other members: where they are, and, if it leads, what they said in this
-// leadership.
-type peers struct {
-	list map[ReplicaID]*peer
-	// routes are the nodes of senders that no configuration here names yet: a replica that was away long may be told of
-	// its group by members it has never heard of.
-	routes    map[ReplicaID]NodeID
-	misplaced uint64 // messages whose sender is not on the node that sent them
+// nodeView is what a replica reads about the nodes of the cluster. Host implements it.
+type nodeView interface {
+	epochOf(NodeID) (epoch uint64, up bool)
+	DiskOf(NodeID) DiskState
 }
 
-// peer is one member, as its leader sees it.
+// peers tracks what the other members have told this replica in the current term. It combines that with raft's progress
+// and the state of their nodes to count evidence and to choose a transferee.
+//
+// A parameter named now is the replica's tick count. One named clock is the host's, which also runs while the group is
+// quiescent.
+type peers struct {
+	raft     *raftNode
+	members  *membership
+	nodes    nodeView
+	election int64 // timeout, in ticks
+
+	list map[ReplicaID]*peer
+}
+
+// peer is one member as its leader sees it.
 type peer struct {
-	acked uint64 // epoch of its node when it last accepted an append; 0: none in this leadership
-	heard int64  // tick of its last answer; -1: none
-	// heardAt and caughtUp are on the clock of the host, which goes on while the group is quiet.
-	heardAt  int64
-	caughtUp int64 // the last moment whose end of the log it is known to hold, by an answer; -1: none
-	// end is where the log ended at endAt: once it holds that, it was caught up then.
+	acked   uint64 // epoch of its node when it last accepted an append; 0 if it has not in this term
+	heard   int64  // replica tick of its last response; -1 for none
+	heardAt int64  // the same on the host's clock
+	// caughtUp is the latest time on the host's clock whose whole log it has acknowledged; -1 for none.
+	caughtUp int64
+	// end was the leader's last index at endAt. A peer that reaches end was caught up at that time.
 	end   Index
 	endAt int64
-	// sent is the last entry of an append that was sent at sentAt and not answered yet; 0: none. took is when one was
-	// sent that it has answered since.
-	sent   Index
-	sentAt int64
-	took   int64
-	lives  bool // its node was up when the group became quiet: until it wakes, that stands for answers
-	probed bool // it answered a heartbeat in this round: what raft sends it now may be a probe
+	// sent is the last index of an unacknowledged append that was sent at sentAt; 0 for none. ackedSentAt is when the
+	// last acknowledged one was sent.
+	sent        Index
+	sentAt      int64
+	ackedSentAt int64
+	assumedUp   bool // its node was up when the group quiesced, which counts as responding until the group wakes
+	probed      bool // it responded to a heartbeat in this round, so raft's next append to it may be a probe
 }
 
-// routesMax bounds the senders that no configuration names.
-const routesMax = 64
+// sends notes an outgoing append.
+func (p *peer) sends(last Index, now int64) {
+	if p.sent == 0 {
+		p.sent, p.sentAt = last, now
+	}
+}
 
-// reset begins a term: nobody has said anything in it.
-func (p *peers) reset() { p.list = nil }
+// ackedSince reports whether the peer has acknowledged an append that was sent after a tick. Such an append replaces a
+// heartbeat. Sending one is not enough: an append that waits at the peer's gate does not reset its election timer.
+func (p *peer) ackedSince(tick int64) bool {
+	return p != nil && p.ackedSentAt != 0 && p.ackedSentAt > tick
+}
+
+// reached updates caughtUp from the peer's match index. Under constant load a peer never holds the leader's last entry,
+// so it counts as caught up at the latest time whose log it holds.
+func (p *peer) reached(match, last Index, clock int64) {
+	switch {
+	case p.heard < 0:
+		return
+	case match >= last:
+		p.caughtUp = p.heardAt
+	case p.end != 0 && match >= p.end && !off.caughtUp:
+		p.caughtUp = max(p.caughtUp, p.endAt)
+	case p.end != 0:
+		return
+	}
+	p.end, p.endAt = last, clock
+}
+
+func (p *peers) newTerm() { p.list = nil }
 
 func (p *peers) of(id ReplicaID) *peer {
 	one := p.list[id]
@@ -54,160 +91,88 @@ func (p *peers) of(id ReplicaID) *peer {
 	return one
 }
 
-// heard notes an answer of a member.
-func (r *replica) heardOf(l *inboundMessage, toAppend bool) {
-	id := ReplicaID(l.m.GetFrom())
-	if _, ok := r.conf.find(id); !ok {
+// each calls fn for every other member of the applied configuration that raft tracks.
+func (p *peers) each(fn func(Member, tracker.Progress)) {
+	p.raft.progress(func(id ReplicaID, pr tracker.Progress) {
+		if m, ok := p.members.conf.find(id); ok && id != p.members.self {
+			fn(m, pr)
+		}
+	})
+}
+
+// responded notes a response to an append or a heartbeat, which arrived in an epoch of the sender's node.
+func (p *peers) responded(m *raftpb.Message, epoch uint64, now, clock int64) {
+	id := ReplicaID(m.GetFrom())
+	if _, ok := p.members.conf.find(id); !ok {
 		return
 	}
-	one := r.peers.of(id)
-	one.heard, one.heardAt = r.now, r.host.clock.Load()
-	if toAppend {
-		if !l.m.GetReject() && Term(l.m.GetTerm()) == r.term {
-			one.acked = l.epoch
-		}
-		one.takes(Index(l.m.GetIndex()))
-	} else {
+	one := p.of(id)
+	one.heard, one.heardAt = now, clock
+	if m.GetType() != raftpb.MsgAppResp {
 		one.probed = true
+		return
+	}
+	if !m.GetReject() && Term(m.GetTerm()) == p.raft.term {
+		one.acked = epoch
+	}
+	if one.sent != 0 && Index(m.GetIndex()) >= one.sent {
+		one.sent, one.ackedSentAt = 0, one.sentAt
 	}
 }
 
-// An append that a member has taken is as good as a heartbeat: it came, and was given to its raft. So none is sent in
-// an interval in which there was one. That it was sent is not enough: one that waits at the member's gate for a body
-// keeps no election away.
-
-// sends notes an append that goes out.
-func (p *peer) sends(last Index, now int64) {
-	if p.sent == 0 {
-		p.sent, p.sentAt = last, now
-	}
+// responsive reports whether a peer has responded within an election timeout.
+func (p *peers) responsive(one *peer, now int64) bool {
+	return one.heard >= 0 && now-one.heard <= p.election
 }
 
-// takes notes the answer to one.
-func (p *peer) takes(upTo Index) {
-	if p.sent != 0 && upTo >= p.sent {
-		p.sent, p.took = 0, p.sentAt
-	}
-}
-
-// tookSince reports whether it has taken an append that was sent after a tick.
-func (p *peer) tookSince(tick int64) bool { return p != nil && p.took != 0 && p.took > tick }
-
-func (p *peers) unprobe() {
+func (p *peers) clearProbed() {
 	for _, one := range p.list {
 		one.probed = false
 	}
 }
 
-// nodeOf says where a replica is.
-func (r *replica) nodeOf(id ReplicaID) (NodeID, bool) {
-	if m, ok := r.conf.find(id); ok {
-		return m.Node, true
+// streaming reports whether the leader sends to a member without probing it.
+func (p *peers) streaming(id ReplicaID) (yes bool) {
+	if one := p.list[id]; one == nil || one.probed || !p.raft.isLeader() {
+		return false
 	}
-	for _, c := range slices.Backward(r.changes) {
-		for _, m := range c.members {
-			if m.Replica == id {
-				return m.Node, true
-			}
-		}
-	}
-	n, ok := r.peers.routes[id]
-	return n, ok
+	p.raft.progress(func(other ReplicaID, pr tracker.Progress) { yes = yes || other == id && replicating(pr) })
+	return yes
 }
 
-// placed reports whether a message of a replica may come from a node. Whoever is in no configuration known here
-// is taken at its word, and held to it.
-func (r *replica) placed(id ReplicaID, from NodeID) bool {
-	if n, ok := r.nodeOf(id); ok {
-		return n == from
-	}
-	if len(r.peers.routes) >= routesMax {
-		r.peers.routes = nil
-	}
-	if r.peers.routes == nil {
-		r.peers.routes = make(map[ReplicaID]NodeID)
-	}
-	r.peers.routes[id] = from
-	return true
-}
+func replicating(pr tracker.Progress) bool { return pr.State == tracker.StateReplicate }
 
-// others calls fn for every other node that has a member, in the order of the replicas, and for those of a change that
-// is in the log; once each.
-func (r *replica) others(fn func(NodeID)) {
-	known := r.conf.members
-	for i, m := range known {
-		if m.Replica != r.rid && m.Node != r.host.o.Node && !hasNode(known[:i], m.Node) {
-			fn(m.Node)
-		}
-	}
-	for _, c := range r.changes {
-		for i, m := range c.members {
-			if m.Node != r.host.o.Node && !hasNode(known, m.Node) && !hasNode(c.members[:i], m.Node) {
-				fn(m.Node)
-			}
-		}
-	}
-}
-
-func hasNode(list []Member, n NodeID) bool {
-	return slices.ContainsFunc(list, func(m Member) bool { return m.Node == n })
-}
-
-// unreachable tells raft that a node could not be reached: what was sent there may be lost.
-func (r *replica) unreachable(n NodeID) {
-	if r.soft.RaftState != raft.StateLeader || r.halted != nil {
+// unreachable tells a leader's raft that messages to a node may have been lost.
+func (p *peers) unreachable(n NodeID) {
+	if !p.raft.isLeader() {
 		return
 	}
-	for _, m := range r.conf.members {
-		if m.Node == n && m.Replica != r.rid {
-			r.guard(func() { r.node.ReportUnreachable(uint64(m.Replica)) })
+	for _, m := range p.members.conf.members {
+		if m.Node == n && m.Replica != p.members.self {
+			p.raft.reportUnreachable(m.Replica)
 		}
 	}
 }
 
-// progress calls fn for every member that raft tracks.
-func (r *replica) progress(fn func(ReplicaID, tracker.Progress)) {
-	r.node.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) { fn(ReplicaID(id), pr) })
-}
-
-// reached notes how far a member is. Under a load that never pauses it is at the end of the log at no moment; it was
-// caught up at every moment whose log it holds. One that is silent is nowhere.
-func (p *peer) reached(match, last Index, now int64) {
-	switch {
-	case p.heard < 0:
-		return
-	case match >= last:
-		p.caughtUp = p.heardAt
-	case p.end != 0 && match >= p.end && !off.caughtUp:
-		p.caughtUp = max(p.caughtUp, p.endAt)
-	case p.end != 0:
-		return
-	}
-	p.end, p.endAt = last, now
-}
-
-// heldBy is Marks.Held: the leader's own flushed entries, and of the other voters what raft knows to match, if it was
-// said in the present incarnation of their node: a node that came back has to say it again.
-func (r *replica) heldBy() (held [MaxVoters]Index) {
-	if !r.leads() || !r.conf.votes(r.rid) {
+// heldBy computes a leader's Marks.Held from its flushed index and the match indexes of the other voters. A match
+// counts only if it was acknowledged in the current epoch of the voter's node: a node that restarted has to acknowledge
+// again.
+func (p *peers) heldBy(flushed, last Index, clock int64) (held [MaxVoters]Index) {
+	conf := p.members.conf
+	if !conf.votes(p.members.self) {
 		return held
 	}
 	var match [2*MaxVoters + 1]Index
 	var on [len(match)]NodeID
 	n := 0
-	last := r.log.Last().Index
-	r.progress(func(id ReplicaID, pr tracker.Progress) {
-		m, ok := r.conf.find(id)
-		if id == r.rid || !ok {
+	p.each(func(m Member, pr tracker.Progress) {
+		one := p.of(m.Replica)
+		one.reached(Index(pr.Match), last, clock)
+		if !conf.votes(m.Replica) || n == len(match) {
 			return
 		}
-		one := r.peers.of(id)
-		one.reached(Index(pr.Match), last, r.host.clock.Load())
-		if !r.conf.votes(id) || n == len(match) {
-			return
-		}
-		if epoch, up := r.host.epochOf(m.Node); off.incarnation || up && epoch == one.acked {
-			k := slices.Index(on[:n], m.Node) // while one takes the other's place there
+		if epoch, up := p.nodes.epochOf(m.Node); off.incarnation || up && epoch == one.acked {
+			k := slices.Index(on[:n], m.Node) // a node counts once, also while one replica replaces another on it
 			if k < 0 {
 				k = n
 				n++
@@ -216,9 +181,174 @@ func (r *replica) heldBy() (held [MaxVoters]Index) {
 		}
 	})
 	slices.Sort(match[:n])
-	held[0] = r.marks.Flushed
+	held[0] = flushed
 	for k := 1; k < MaxVoters && k <= n; k++ {
-		held[k] = min(held[0], match[n-k])
+		held[k] = min(flushed, match[n-k])
 	}
 	return held
+}
+
+// allCaughtUp reports whether a majority of the voters is up, and every member that is up has acknowledged the leader's
+// last index in the current epoch of its node.
+func (p *peers) allCaughtUp(last Index, now int64) bool {
+	voters, upVoters, all := 0, 0, true
+	p.raft.progress(func(id ReplicaID, pr tracker.Progress) {
+		m, ok := p.members.conf.find(id)
+		if !ok {
+			return
+		}
+		self := id == p.members.self
+		epoch, up := p.nodes.epochOf(m.Node)
+		if !m.Learner {
+			voters++
+		}
+		if !up && !self {
+			return
+		}
+		if !m.Learner {
+			upVoters++
+		}
+		one := p.of(id)
+		all = all && Index(pr.Match) == last && (self || one.acked == epoch && replicating(pr) && p.responsive(one, now))
+	})
+	return all && upVoters > voters/2
+}
+
+// wake credits the peers that were up during quiescence with a response.
+func (p *peers) wake(clock int64) {
+	for _, one := range p.list {
+		if one.assumedUp && one.heard >= 0 {
+			one.heardAt, one.caughtUp = clock, clock
+		}
+		one.assumedUp = false
+	}
+}
+
+// transferee is a voter that could take over the leadership. The zero value means that there is none.
+type transferee struct {
+	id   ReplicaID
+	disk DiskState
+}
+
+// bestTransferee chooses among the eligible voters of the incoming configuration whose nodes are up. It prefers a
+// responsive one, then the better disk, then the higher match index. A nil eligible admits all.
+func (p *peers) bestTransferee(now int64, eligible func(tracker.Progress) bool) (best transferee) {
+	bestMatch, bestResponsive := Index(0), false
+	p.each(func(m Member, pr tracker.Progress) {
+		if !slices.Contains(p.members.conf.state.Voters, m.Replica) || eligible != nil && !eligible(pr) {
+			return
+		}
+		if _, up := p.nodes.epochOf(m.Node); !up {
+			return
+		}
+		disk, responsive := p.nodes.DiskOf(m.Node), p.responsive(p.of(m.Replica), now)
+		better := responsive
+		if responsive == bestResponsive {
+			better = disk < best.disk || disk == best.disk && Index(pr.Match) > bestMatch
+		}
+		if best.id == 0 || better {
+			best, bestMatch, bestResponsive = transferee{m.Replica, disk}, Index(pr.Match), responsive
+		}
+	})
+	return best
+}
+
+// transferToBest starts a leadership transfer, if this replica leads and none is in progress.
+func (p *peers) transferToBest(now int64) {
+	if !p.raft.isLeader() || p.raft.transferring() {
+		return
+	}
+	if to := p.bestTransferee(now, nil); to.id != 0 {
+		p.raft.transferLeadership(to.id)
+	}
+}
+
+// campaignsFirst reports whether this replica is the first of the voters with the best disks whose nodes are up,
+// ignoring the node that has just come or gone.
+func (p *peers) campaignsFirst(except NodeID) bool {
+	first, best := ReplicaID(0), base.DiskStates+1
+	for _, m := range p.members.conf.members {
+		if m.Learner || m.Node == except {
+			continue
+		}
+		_, up := p.nodes.epochOf(m.Node)
+		if disk := p.nodes.DiskOf(m.Node); (up || m.Replica == p.members.self) && disk < best {
+			first, best = m.Replica, disk
+		}
+	}
+	return first == p.members.self
+}
+
+// countSpace counts the voters by what is known of their disks.
+func (p *peers) countSpace() (c spaceCount) {
+	for _, m := range p.members.conf.members {
+		if m.Learner {
+			continue
+		}
+		c.voters++
+		switch _, up := p.nodes.epochOf(m.Node); {
+		case m.Replica == p.members.self:
+			c.self = 1
+		case p.nodes.DiskOf(m.Node)&DiskNoSpace != 0:
+			c.full++
+		case up:
+			c.free++
+		}
+	}
+	return c
+}
+
+// stateNames are the values of Progress.State.
+var stateNames = [...]string{
+	tracker.StateProbe: "probe", tracker.StateReplicate: "replicate", tracker.StateSnapshot: "snapshot",
+}
+
+// describe returns a leader's Replication.Progress: one row for each member of rep.Current.
+func (p *peers) describe(rep *Replication, flushed Index) []Progress {
+	rows := make([]Progress, len(rep.Current))
+	for i, m := range rep.Current {
+		rows[i] = Progress{Member: m, HeardTicks: -1, CaughtUpTicks: -1}
+		if m.Replica == rep.Self {
+			rows[i] = Progress{Member: m, Match: flushed, State: "leader", assumedUp: true}
+		}
+		rows[i].Disk = p.nodes.DiskOf(m.Node)
+	}
+	p.raft.progress(func(id ReplicaID, pr tracker.Progress) {
+		i := slices.IndexFunc(rows, func(row Progress) bool { return row.Replica == id })
+		if i < 0 || id == rep.Self {
+			return
+		}
+		row, one := &rows[i], p.of(id)
+		row.Match, row.State = Index(pr.Match), stateNames[pr.State]
+		if one.heard >= 0 {
+			row.HeardTicks = rep.at - one.heardAt
+		}
+		if one.caughtUp >= 0 {
+			row.CaughtUpTicks = rep.at - one.caughtUp
+		}
+		if rep.Quiesced && one.assumedUp {
+			row.HeardTicks, row.CaughtUpTicks, row.assumedUp = 0, 0, true
+		}
+	})
+	return rows
+}
+
+// aged returns rep with the ticks since its publication added, because a quiescent group publishes nothing.
+func (rep *Replication) aged(clock int64) *Replication {
+	since := clock - rep.at
+	if since == 0 || len(rep.Progress) == 0 {
+		return rep
+	}
+	c := *rep
+	c.Progress = slices.Clone(rep.Progress)
+	for i := range c.Progress {
+		p := &c.Progress[i]
+		if p.HeardTicks >= 0 && !p.assumedUp {
+			p.HeardTicks += since
+		}
+		if p.CaughtUpTicks >= 0 && !p.assumedUp {
+			p.CaughtUpTicks += since
+		}
+	}
+	return &c
 }

@@ -12,27 +12,25 @@ import (
 	"weida/wal"
 )
 
-// raftLog is the wal.Log as raft sees it: raft.Storage. Only what is written is in it; raft keeps what it has not yet
-// heard to be flushed. It lives on the shard.
+// raftLog presents a wal.Log as raft.Storage. It holds only written entries; raft keeps its own copy until it is told
+// that they are flushed. Only the shard goroutine uses it.
 type raftLog struct {
 	log *wal.Log
 	// host lets a read wait for a shortage to pass, because raft cannot be told to ask again later.
 	host *Host
-	// recent are the entries from recent[0] on up to the last one that were written in this life and not yet applied,
-	// so that what is committed need not be read back. Bounded by recentBytes.
+	// recent caches a suffix of the unapplied entries, at most recentBytes, so that they need not be read back.
 	recent []*raftpb.Entry
 	bytes  int
-	// snap is the newest snapshot that a follower can be brought up with, conf its configuration.
-	snap wal.Mark
-	conf *config
-	// now is the configuration that is applied. A snapshot that lacks one of its members can't bring that one up: wanted
-	// says that another is to be taken.
-	now    *config
-	wanted *bool
-	hard   wal.HardState // at opening
-	hint   Index         // of the commit index, at opening
-	// failed is why a read failed. Raft has no way to pass an error on and panics with it; replica.guard, where the shard
-	// called raft, catches that.
+	// snap is the newest snapshot, and conf its configuration. A follower cannot use a snapshot that does not name it,
+	// so another one is requested from snapshots if conf lacks one of the current members.
+	snap      wal.Mark
+	conf      *config
+	members   *membership
+	snapshots *snapshotter
+	// hard and hint, a lower bound of the commit index, are raft's initial state.
+	hard wal.HardState
+	hint Index
+	// failed is the error of a failed read. Raft panics with it, and raftNode.query recovers.
 	failed error
 }
 
@@ -40,6 +38,15 @@ var _ raft.Storage = (*raftLog)(nil)
 
 // recentBytes bounds the entries that a replica keeps in memory until they are applied, in bytes of their data.
 const recentBytes = 1 << 20
+
+// loadInitialState sets hard and hint from the log. committed is an index that is known to be committed.
+func (l *raftLog) loadInitialState(committed Index) {
+	last := l.log.Last()
+	if l.hard = l.log.HardState(); l.hard.Term < last.Term {
+		l.hard = wal.HardState{Term: last.Term}
+	}
+	l.hint = min(max(l.log.Recovered().Commit, l.snap.Index, committed), last.Index)
+}
 
 // InitialState implements raft.Storage.
 func (l *raftLog) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
@@ -71,7 +78,7 @@ func (l *raftLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	return list, nil
 }
 
-// fromRecent answers from memory if the first entry is there.
+// fromRecent returns the entries from the cache, if it has them all.
 func (l *raftLog) fromRecent(lo, hi Index, maxSize uint64) ([]*raftpb.Entry, bool) {
 	if len(l.recent) == 0 {
 		return nil, false
@@ -92,10 +99,10 @@ func (l *raftLog) fromRecent(lo, hi Index, maxSize uint64) ([]*raftpb.Entry, boo
 	return list, true
 }
 
-// entryOverhead is at least what the encoding of an entry adds to its data.
+// entryOverhead is an upper bound on what an entry's encoding adds to its data.
 const entryOverhead = 32
 
-// wrote takes note of entries that were written, in place of those at or above the first.
+// wrote caches written entries, which replace those at the same or higher indexes.
 func (l *raftLog) wrote(list []*raftpb.Entry) {
 	if len(list) == 0 {
 		return
@@ -121,7 +128,7 @@ func (l *raftLog) truncate(from Index) {
 	}
 }
 
-// applied drops what is needed no more.
+// applied drops the cached entries up to i.
 func (l *raftLog) applied(i Index) {
 	for len(l.recent) > 0 && Index(l.recent[0].GetIndex()) <= i {
 		l.dropFirst()
@@ -148,8 +155,8 @@ func (l *raftLog) Term(i uint64) (uint64, error) {
 	return uint64(t), l.raftError(err)
 }
 
-// FirstIndex implements raft.Storage. A log that was an owner's may have its entry 1, and that must not be sent to a
-// replica that has nothing: the members do not stand in the entries, but in the snapshot with which the group began.
+// FirstIndex implements raft.Storage. It hides entry 1, which a converted owner's log may still hold. An empty replica
+// must get the snapshot instead, because only the snapshot names the group's first members.
 func (l *raftLog) FirstIndex() (uint64, error) {
 	if first := l.log.First(); first > 1 || l.log.Last().Index == 0 {
 		return uint64(first), nil
@@ -160,20 +167,16 @@ func (l *raftLog) FirstIndex() (uint64, error) {
 // LastIndex implements raft.Storage.
 func (l *raftLog) LastIndex() (uint64, error) { return uint64(l.log.Last().Index), nil }
 
-// Snapshot implements raft.Storage. It names the newest snapshot; its content travels by itself.
+// Snapshot implements raft.Storage. It names the newest snapshot; its content is sent on a stream.
 func (l *raftLog) Snapshot() (*raftpb.Snapshot, error) {
-	if l.snap.Index == 0 || l.snap.Index+1 < l.log.First() || !l.conf.covers(l.now) {
-		*l.wanted = true
+	if l.snap.Index == 0 || l.snap.Index+1 < l.log.First() || !l.conf.covers(l.members.conf) {
+		l.snapshots.want(ifNewer)
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
-	return &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
-		ConfState: l.conf.state.Raft(),
-		Index:     new(uint64(l.snap.Index)),
-		Term:      new(uint64(l.snap.Term)),
-	}}, nil
+	return snapshotMetadata(l.snap, l.conf.state.Raft()), nil
 }
 
-// raftError is an error of the log as raft knows it.
+// raftError translates an error of the log for raft.
 func (l *raftLog) raftError(err error) error {
 	switch {
 	case err == nil:
@@ -205,23 +208,23 @@ func fromRaftEntry(e *raftpb.Entry) segment.Entry {
 	}
 }
 
-// quietLogger drops what raft would log: what matters shows in Status, in Machine.Role and as events. A panic of raft
-// stays one: it is a defect.
-type quietLogger struct{}
+// discardLogger drops raft's log lines, because Status, Machine.Role and events report what matters. Raft's panics
+// stay panics.
+type discardLogger struct{}
 
-func (quietLogger) Debug(...any)            {}
-func (quietLogger) Debugf(string, ...any)   {}
-func (quietLogger) Error(...any)            {}
-func (quietLogger) Errorf(string, ...any)   {}
-func (quietLogger) Info(...any)             {}
-func (quietLogger) Infof(string, ...any)    {}
-func (quietLogger) Warning(...any)          {}
-func (quietLogger) Warningf(string, ...any) {}
-func (quietLogger) Fatal(v ...any)          { panic("bug: raftstore: raft: " + fmt.Sprint(v...)) }
-func (quietLogger) Fatalf(f string, v ...any) {
+func (discardLogger) Debug(...any)            {}
+func (discardLogger) Debugf(string, ...any)   {}
+func (discardLogger) Error(...any)            {}
+func (discardLogger) Errorf(string, ...any)   {}
+func (discardLogger) Info(...any)             {}
+func (discardLogger) Infof(string, ...any)    {}
+func (discardLogger) Warning(...any)          {}
+func (discardLogger) Warningf(string, ...any) {}
+func (discardLogger) Fatal(v ...any)          { panic("bug: raftstore: raft: " + fmt.Sprint(v...)) }
+func (discardLogger) Fatalf(f string, v ...any) {
 	panic("bug: raftstore: raft: " + fmt.Sprintf(f, v...))
 }
-func (quietLogger) Panic(v ...any) { panic("bug: raftstore: raft: " + fmt.Sprint(v...)) }
-func (quietLogger) Panicf(f string, v ...any) {
+func (discardLogger) Panic(v ...any) { panic("bug: raftstore: raft: " + fmt.Sprint(v...)) }
+func (discardLogger) Panicf(f string, v ...any) {
 	panic("bug: raftstore: raft: " + fmt.Sprintf(f, v...))
 }

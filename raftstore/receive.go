@@ -134,7 +134,7 @@ func (h *Host) ReceiveRaft(from NodeID, frames []Frame) (refused []Refusal) {
 			h.badFrame(from, f.Group, err)
 			continue
 		}
-		if r.mail.put(l) {
+		if r.received.put(l) {
 			r.shard.enqueue(r)
 		}
 	}
@@ -187,7 +187,7 @@ func (h *Host) badFrame(from NodeID, g GroupID, err error) {
 // ReceiveRefusals implements Receiver.
 func (h *Host) ReceiveRefusals(from NodeID, list []Refusal) {
 	for _, f := range list {
-		if r, _ := h.served(f.Group); r != nil && r.mail.put(inboundMessage{from: from, refused: f.Why}) {
+		if r, _ := h.served(f.Group); r != nil && r.received.put(inboundMessage{from: from, refused: f.Why}) {
 			r.shard.enqueue(r)
 		}
 	}
@@ -197,7 +197,7 @@ func (h *Host) ReceiveRefusals(from NodeID, list []Refusal) {
 func (h *Host) ReceiveBeat(from NodeID, data []byte) {
 	epoch, _ := h.epochOf(from)
 	disk, err := codec.ParseBeats(data, func(g GroupID, m *raftpb.Message) {
-		if r, _ := h.served(g); r != nil && r.mail.put(inboundMessage{from: from, epoch: epoch, m: m}) {
+		if r, _ := h.served(g); r != nil && r.received.put(inboundMessage{from: from, epoch: epoch, m: m}) {
 			r.shard.enqueue(r)
 		}
 	})

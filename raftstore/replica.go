@@ -2,102 +2,68 @@ package raftstore
 
 import (
 	"fmt"
+	"io"
 	"sync/atomic"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"weida/raftstore/internal/codec"
-	"weida/segment"
+	"weida/raftstore/internal/transfer"
 	"weida/wal"
 )
 
-// replica is the Group that a majority decides for. What raft may be told it is told on the shard, and only
-// what this replica can keep: the input gate stands before it.
+// replica is a Group replicated by Raft. It connects the parts below and runs them in the order of a round
+// (replicaround.go).
 //
-//	mailbox ─▶ gate ─▶ raft ─▶ Ready ─┬─▶ wal.Append ─▶ flush ─▶ answers wait for it, in order (answers)
-//	proposals ─▶ plan ─▶              ├─▶ outbox ─▶ Transport
-//	                                  └─▶ Apply ─▶ machine
+//	received ─▶ gate ─▶ raft ─▶ Ready ─┬─▶ writer ─▶ flush ─▶ responses, in order
+//	proposals ─▶ plan ─▶               ├─▶ sender ─▶ Transport
+//	                                   └─▶ Machine.Apply
 type replica struct {
 	groupBase
-	rid  ReplicaID
-	mail receiveQueue
-	// lead gives out refs while this replica leads; nil while it does not. Any goroutine.
-	lead atomic.Pointer[refs]
-	// bodies moves bodies and snapshots.
-	bodies bodyReplicator
-	// who is the leader that the last round knew, for refusals. Any goroutine.
-	who atomic.Pointer[NotLeaderError]
-	// crowded is why a leader takes no messages: too few voters have room. nil if it does. Any goroutine.
-	crowded atomic.Pointer[error]
-	// asked is guarded by seat.mu.
-	asked    askedChange
-	confirms confirms
+	rid ReplicaID
+
+	// used by any goroutine
+	received     receiveQueue
+	bodies       bodyReplicator
+	reads        readIndex
+	lead         atomic.Pointer[refs]           // allocates body refs while this replica leads; nil otherwise
+	notLeaderErr atomic.Pointer[NotLeaderError] // names the leader as of the last round
+	requested    *Change                        // accepted by Reconfigure and not yet proposed; guarded by mu
 
 	// owned by the shard goroutine
-	node     *raft.RawNode
-	store    raftLog
-	gate     gate
-	letters  []inboundMessage
-	soft     raft.SoftState
-	term     Term  // of the last Ready
-	commit   Index // raft's
-	hard     hardState
-	answers  answers
-	waiting  []*raftpb.Message // depend on a hard state that is not durable
-	planned  planned           // the proposal that raft was just given
-	held     []heldAppend      // raft's appends for which there is no room, oldest first
-	replaced Index             // first entry of the log that a held append replaces; 0 if there is none
-	applies  []*raftpb.Message // of this round
-	appends  bool              // something was appended in this round
-	blocked  bool              // raft takes no proposals now; tried again when something moved
-	stirred  bool              // raft was called since it last wanted nothing done
-	conf     *config           // applied
-	changes  []pendingConfig   // in the log, above it
-	peers    peers             // what is known of the members in this leadership
-	toldTo   roleTold
-	ticks    int   // to be given to raft
-	now      int64 // ticks in this life
-	rest     int   // ticks without work
-	parked   bool
-	settled  bool  // the end of the last joint step is written down as committed
-	removed  bool  // an applied configuration is without this replica
-	hushed   bool  // the group is quiet: not ticked
-	prompt   bool  // ReplicaOptions.Prompt
-	eager    bool  // the first member of a new group
-	unused   bool  // and it has been asked for nothing since: it need not stay awake for what may follow
-	left     bool  // the others were told that this replica falls silent
-	calmed   int   // ticks for which raft was not ticked, before the quiet
-	mute     bool  // answers to heartbeats are not sent
-	campaign int   // ticks until an election is called for; 0: none is
-	yielded  int64 // tick at which it began to hand over for its disk; 0 when it may try again
-	late     overdue
+	raft       raftNode
+	gate       gate
+	divergence divergenceCheck
+	writer     logWriter
+	sender     sender
+	members    membership
+	peers      peers
+	quiescer   quiescer
+	campaign   campaignTimer
+	disks      diskPolicy
 
-	bounds       termBounds
-	commitWrites tickQuota
+	now      int64     // ticks since the replica was opened, except while it is quiescent and parked
+	ticks    int       // not yet given to raft
+	toldRole roleState // what the machine was told last
+	blocked  bool      // raft takes no proposals; they are retried at the next tick or commit
 
-	snapConf *config // of the snapshot that is being written
+	// of the current round
+	inbound  []inboundMessage
+	applies  []*raftpb.Message
+	appended bool
 }
 
 var _ shardGroup = (*replica)(nil)
 
-// roleTold is what the machine was told last.
-type roleTold struct {
+// roleState holds the arguments of Machine.Role.
+type roleState struct {
 	role   Role
 	term   Term
 	leader Leader
 }
 
-// planned is the entry that a proposal became, between Propose and the append.
-type planned struct {
-	index     Index // 0: none
-	term      Term
-	app       *wal.Append // its bodies and large ones; until they are in a batch
-	proposals int
-	size      int
-}
-
-// Propose implements Group. Digests of inline bodies are computed here, on the caller's goroutine.
+// Propose implements Group. It computes the digests of inline bodies on the caller's goroutine.
 func (r *replica) Propose(b *Batch) error {
 	p, err := r.check(b)
 	if err != nil {
@@ -110,125 +76,168 @@ func (r *replica) Propose(b *Batch) error {
 		}
 		return r.notLeader()
 	}
-	if b.carries() {
-		if err := r.uncrowded(); err != nil {
+	if b.hasBodies() {
+		if err := r.disks.refusal(); err != nil {
 			return err
 		}
 	}
 	for i := range b.Items {
 		if w, ok := b.Items[i].Large.(*bodyWriter); ok && w.file.Ref().Term != lead.term {
-			return fmt.Errorf("raftstore: group %d: a body of term %d in term %d: %w", uint64(r.id),
-				uint64(w.file.Ref().Term), uint64(lead.term), ErrBody)
+			return groupError(r.id, fmt.Errorf("a body of term %d in term %d: %w", uint64(w.file.Ref().Term),
+				uint64(lead.term), ErrBody))
 		}
 	}
-	return r.take(p)
+	return r.enqueue(p)
 }
 
-// notLeader is the refusal of a replica that does not lead.
+// NewBody implements Group.
+func (r *replica) NewBody(n int64) (BodyWriter, error) {
+	mustBeLarge(n)
+	lead, err := r.leaderRefs()
+	if err != nil {
+		return nil, err
+	}
+	w, err := r.newBodyWriter(lead, n, r.disks.refusal)
+	if err != nil {
+		return nil, err
+	}
+	w.push = r.bodies.beginPush(w.Ref(), n)
+	return w, nil
+}
+
+// leaderRefs returns the ref allocator of the current leadership, or why this replica takes no requests.
+func (r *replica) leaderRefs() (*refs, error) {
+	if err := r.in.refusal(); err != nil {
+		return nil, err
+	}
+	if lead := r.lead.Load(); lead != nil {
+		return lead, nil
+	}
+	return nil, r.notLeader()
+}
+
 func (r *replica) notLeader() error {
-	if e := r.who.Load(); e != nil {
+	if e := r.notLeaderErr.Load(); e != nil {
 		return e
 	}
 	return &NotLeaderError{Group: r.id}
 }
 
-// NewBody implements Group.
-func (r *replica) NewBody(n int64) (BodyWriter, error) {
-	if n <= segment.InlineMax {
-		panic("bug: raftstore: a body that fits inline in a file of its own")
-	}
-	if err := r.in.refusal(); err != nil {
-		return nil, err
-	}
-	lead := r.lead.Load()
-	if lead == nil {
-		return nil, r.notLeader()
-	}
-	if err := r.uncrowded(); err != nil {
-		return nil, err
-	}
-	ref := lead.give()
-	f, err := r.newBodyFile(ref, n)
-	if err != nil {
-		return nil, fmt.Errorf("raftstore: group %d: body %v: %w", uint64(r.id), ref, storeError(err))
-	}
-	f.Account(r.host.disk.spend)
-	w := &bodyWriter{group: &r.groupBase, file: f, admits: r.uncrowded}
-	w.push = r.bodies.beginPush(ref, n)
-	return w, nil
-}
-
-// leads reports whether this replica leads and has applied an entry of its term.
+// leads reports whether this replica is the leader and has applied an entry of its term.
 func (r *replica) leads() bool {
 	lead := r.lead.Load()
-	return lead != nil && lead.term == r.term
+	return lead != nil && lead.term == r.raft.term
 }
 
-// guard calls raft, which may want something done then. A read of the log that failed meanwhile halts the replica: raft
-// is not used any more.
-func (r *replica) guard(call func()) (ok bool) {
-	r.stirred = true
-	return r.ask(call)
-}
-
-// ask is guard for what changes nothing.
-func (r *replica) ask(call func()) (ok bool) {
-	defer func() {
-		if r.store.failed != nil { // any other panic is a defect, and stays one
-			_ = recover()
-			r.halt(r.store.failed)
-		}
-	}()
-	call()
-	return r.halted == nil
-}
-
-// onHalt ends the part of this replica in its group: what raft holds is not used any more.
-func (r *replica) onHalt() {
-	r.goodbye()
-	r.resign()
-	r.mail.close()
-	r.gate.clear()
-	r.bodies.close()
-}
-
-// goodbye tells the others that this leader is about to fall silent, once: the one that has most is to call an
-// election, and the rest, who may be quiet, wake. That is a hint; without it they notice as always.
-func (r *replica) goodbye() {
-	if r.soft.RaftState != raft.StateLeader || r.left || off.goodbye {
-		return
-	}
-	r.left = true
-	next := r.successor()
-	for _, m := range r.conf.members {
-		if m.Replica == r.rid {
-			continue
-		}
-		kind := raftpb.MsgHeartbeat
-		if m.Replica == next {
-			kind = raftpb.MsgTimeoutNow
-		}
-		bye := &raftpb.Message{
-			Type: kind.Enum(), From: new(uint64(r.rid)), To: new(uint64(m.Replica)), Term: new(uint64(r.term)),
-		}
-		r.send(m.Node, func(dst []byte) []byte { return codec.AppendMessage(dst, bye) })
-	}
-}
-
-// resign ends the leadership: what waits was not given an entry.
-func (r *replica) resign() {
+// stepDown ends the leadership, and refuses the reads and proposals that wait.
+func (r *replica) stepDown() {
 	if r.lead.Swap(nil) == nil {
 		return
 	}
 	r.bodies.stopPushes()
 	if r.halted == nil {
 		r.tellRole()
-		r.failConfirms(r.notLeader())
+		r.reads.fail(r.notLeader())
 		r.refuseAll(r.notLeader())
 	}
 }
 
+// role returns this replica's current role and the leader that it knows.
+func (r *replica) role() roleState {
+	now := roleState{role: Follower, term: r.raft.term}
+	switch {
+	case r.leads():
+		now.role, now.leader = LeaderRole, Leader{Replica: r.rid, Node: r.host.o.Node}
+		return now
+	case r.raft.soft.RaftState != raft.StateFollower: // includes a leader that has not applied an entry of its term
+		now.role = Candidate
+		return now
+	}
+	if m, ok := r.members.conf.find(r.rid); ok && m.Learner {
+		now.role = Learner
+	}
+	if id := r.raft.leader(); id != 0 {
+		if n, ok := r.members.nodeOf(id); ok {
+			now.leader = Leader{Replica: id, Node: n}
+		}
+	}
+	return now
+}
+
+// tellRole calls Machine.Role if the role changed. It updates Status first, because the machine may wake goroutines
+// that read it.
+func (r *replica) tellRole() {
+	if r.halted != nil {
+		return
+	}
+	now := r.role()
+	if now == r.toldRole {
+		return
+	}
+	r.toldRole = now
+	r.notLeaderErr.Store(&NotLeaderError{Group: r.id, Leader: now.leader, Term: now.term})
+	r.publishReplication()
+	r.machine.Role(now.role, now.term, now.leader)
+}
+
+// publishReplication updates the role and Replication in Status.
+func (r *replica) publishReplication() {
+	rep := r.members.describe(r.marks.Committed)
+	rep.Joint = rep.Joint || r.extraUnflushed // see recordJointEnd
+	rep.Quiesced, rep.WaitingForBodies, rep.at = r.quiescer.quiescent, r.gate.entries(), r.host.clock.Load()
+	role := Follower
+	if r.halted == nil {
+		role, rep.Leader = r.toldRole.role, r.toldRole.leader
+		if r.leads() {
+			rep.Progress = r.peers.describe(rep, r.marks.Flushed)
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.status.Group, r.status.Role, r.status.Replication = r.id, role, rep
+}
+
+// onHalt implements shardGroup. Raft is not used afterwards.
+func (r *replica) onHalt() {
+	r.sender.sendGoodbye(r.now)
+	r.stepDown()
+	r.received.close()
+	r.gate.drop()
+	r.bodies.close()
+}
+
+// shrink implements shardGroup.
 func (r *replica) shrink() {
-	r.applies, r.letters = nil, nil
-	r.store.forget()
+	r.applies, r.inbound = nil, nil
+	r.raft.storage.forget()
+}
+
+// replicaSnapshots is the snapshotHooks of a replica. It adds the configuration to each snapshot, keeps local and
+// received snapshots from overlapping, and offers a committed snapshot to raft.
+type replicaSnapshots struct {
+	members  *membership
+	storage  *raftLog
+	receiver *transfer.Receiver
+	conf     *config // of the snapshot that is being written
+}
+
+func (s *replicaSnapshots) tryBegin() bool { return s.receiver.BeginLocalSnapshot() }
+func (s *replicaSnapshots) end()           { s.receiver.EndLocalSnapshot() }
+
+func (s *replicaSnapshots) wrap(src Source) Source {
+	s.conf = s.members.conf
+	return replicaSource{head: s.conf.head(), src: src}
+}
+
+func (s *replicaSnapshots) committed(m wal.Mark) { s.storage.snap, s.storage.conf = m, s.conf }
+
+// replicaSource is a replica's snapshot: a header, followed by the machine's state.
+type replicaSource struct {
+	head codec.SnapshotHead
+	src  Source
+}
+
+// WriteTo implements Source.
+func (s replicaSource) WriteTo(w io.Writer) (int64, error) {
+	return codec.WriteSnapshot(w, &s.head, s.src)
 }

@@ -137,7 +137,7 @@ func (c *cluster) open(nd *node, g GroupID, gen *Genesis) *kv {
 	}
 	nd.kvs[g] = m
 	if !c.unused {
-		c.group(nd, g).unused = false
+		c.group(nd, g).quiescer.unused = false
 	}
 	return m
 }

@@ -61,7 +61,7 @@ func TestAnswerAtOnce(t *testing.T) {
 	last := r.log.Last()
 	m := &raftpb.Message{
 		Type: raftpb.MsgApp.Enum(), From: new(uint64(replicaOn(lead.id))), To: new(uint64(r.rid)),
-		Term: new(uint64(r.term)), Index: new(uint64(last.Index)), LogTerm: new(uint64(last.Term)),
+		Term: new(uint64(r.raft.term)), Index: new(uint64(last.Index)), LogTerm: new(uint64(last.Term)),
 		Commit: new(uint64(last.Index)),
 	}
 	n.host.ReceiveRaft(lead.id, []Frame{{Group: 1, Data: codec.AppendMessage(nil, m)}})

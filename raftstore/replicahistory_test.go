@@ -390,7 +390,7 @@ func (h *history) lastWord() {
 		if h.settle(); err == nil && m.answers[tag].outcome.Kind == 0 {
 			return
 		}
-		full := slices.ContainsFunc(h.rest(lead), func(o *node) bool { return lead.host.DiskOf(o.id)&DiskNoRoom != 0 })
+		full := slices.ContainsFunc(h.rest(lead), func(o *node) bool { return lead.host.DiskOf(o.id)&DiskNoSpace != 0 })
 		if wait > 0 && full {
 			wait--
 		} else {
@@ -426,7 +426,8 @@ func (h *history) heal() {
 	h.same(h.g, true)
 	h.bodies(h.g)
 	rep := h.replication(h.leader(h.g))
-	if now := m.now(); now.HeldBy(now.Written) != voters(rep.Committed) || pendingIn(&Status{Replication: rep}) {
+	voters := len(newConfig(0, rep.Committed).state.Voters)
+	if now := m.now(); now.HeldBy(now.Written) != voters || rep.changing() {
 		h.t.Errorf("all is well, and the marks are %+v, the group %+v", now, rep)
 	}
 	h.prove(h.leader(h.g), m.now())
@@ -451,5 +452,5 @@ func (h *history) atRest() bool {
 			return false
 		}
 	}
-	return !pendingIn(&Status{Replication: h.replication(lead)})
+	return !h.replication(lead).changing()
 }

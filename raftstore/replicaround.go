@@ -3,284 +3,444 @@ package raftstore
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"weida/fsync"
+	"weida/raftstore/internal/codec"
 	"weida/wal"
 )
 
-// This file holds what a round does to one replica, in the order of the steps.
+// This file holds a replica's part of a round, in the order of the steps in the package comment.
 
-// advance is step 2: what is durable by now is said.
+// advance is step 2: it sends the responses whose appends and hard state have become durable.
 func (r *replica) advance() {
-	r.takeHard()
+	if h := &r.writer.hard; h.running != 0 {
+		if end := r.takeEnd(&h.end); end.done {
+			if h.finish(end.err); errors.Is(end.err, fsync.ErrDiskFull) {
+				r.diskFull(end.err)
+			}
+		}
+	}
 	r.finishInstall()
-	if !r.takeUp() {
+	if !r.advanceLog() {
 		return
 	}
-	if f := r.log.Flushed().Index; f > r.marks.Flushed {
-		r.stuck = false
-		r.marks.Flushed = f
-	}
-	r.releaseAnswers()
-	r.noting = r.noting && r.log.FlushedEnd().Less(r.noted)
-	r.settle()
+	r.releaseResponses()
+	r.extraUnflushed = r.extraUnflushed && r.log.FlushedEnd().Less(r.extraEnd)
+	r.recordJointEnd()
 }
 
-// writeAll is steps 3 and 4: letters, time and proposals go into raft, and what raft wants stored is written.
+// releaseResponses delivers the messages that no longer have to wait, to peers and to raft itself.
+func (r *replica) releaseResponses() {
+	for _, m := range r.writer.takeDeferred() {
+		r.send(m)
+	}
+	for r.halted == nil {
+		list := r.writer.responses.next(r.marks.Flushed, r.writer.hard.done)
+		if list == nil {
+			return
+		}
+		for _, m := range list {
+			if m.GetTo() == uint64(r.rid) {
+				r.raft.step(m)
+			} else {
+				r.send(m)
+			}
+		}
+	}
+}
+
+// send sends a message of raft's to a peer as soon as the hard state is durable.
+func (r *replica) send(m *raftpb.Message) {
+	if r.writer.deferMessage(m) {
+		return
+	}
+	switch to, ok := r.members.nodeOf(ReplicaID(m.GetTo())); {
+	case !ok || to == r.host.o.Node:
+	case m.GetType() == raftpb.MsgSnap:
+		r.sender.sendKnown(to, ReplicaID(m.GetTo()), r.divergence.bounds...)
+		r.bodies.sendSnapshot(to, ReplicaID(m.GetTo()), Term(m.GetTerm()))
+	default:
+		r.sender.sendRaft(to, m, r.now)
+	}
+}
+
+// writeAll is steps 3 and 4: it gives raft the messages, ticks and proposals, and writes what raft wants stored.
 func (r *replica) writeAll(p *plan, budget int) (cost int) {
 	if why := r.refusal(); why != nil {
-		r.goodbye()
-		r.failConfirms(why)
-		r.mail.close()
+		r.sender.sendGoodbye(r.now)
+		r.received.close()
 		if r.bodies.close() {
 			r.reclaim()
 		}
-		r.loseHeld(why)
-		r.refuseAll(why)
+		r.failAll(why)
 		return 0
 	}
 	if r.bodies.committing() {
-		r.letters, r.ticks = r.mail.take(r.letters), 0
+		r.inbound, r.ticks = r.received.take(r.inbound), 0
 		return 0
 	}
-	r.retryHeld()
+	r.writer.retryHeld(r.write)
 	r.handleBodyEvents()
-	r.mendAll()
-	r.letters = r.mail.take(r.letters)
-	for i := range r.letters {
+	r.repair()
+	r.inbound = r.received.take(r.inbound)
+	for i := range r.inbound {
 		if r.halted == nil {
-			cost += r.receive(&r.letters[i])
+			cost += r.receive(&r.inbound[i])
 		}
 	}
 	if r.task == noTask {
 		r.stuck = false
 	}
-	cost += r.again()
-	r.giveTicks()
-	r.yield()
+	if r.halted == nil {
+		cost += r.gate.retry(r.admit)
+	}
+	r.tickRaft()
+	r.transferIfDegraded()
 	r.ready()
-	r.crowd()
-	r.impatience()
-	r.takeAsked()
-	r.takeConfirms()
+	r.checkFreeSpace()
+	r.beginChange()
+	if context := r.reads.nextBatch(); context != nil && r.leads() {
+		r.wake()
+		r.raft.readIndex(context)
+	} else if context != nil {
+		r.reads.fail(r.notLeader())
+	}
 	r.leaveJoint()
 	if r.halted == nil {
 		cost += r.proposeAll(p, min(budget-cost, roundBytesGroup))
 	}
-	r.releaseAnswers() // what waits for nothing more
+	r.releaseResponses() // those that wait for no flush
 	r.ready()
 	r.writeCommitIndex()
-	r.peers.unprobe()
-	r.bodies.expect(len(r.gate.waiting) > 0 || r.mending())
+	r.peers.clearProbed()
+	r.bodies.expect(len(r.gate.waiting) > 0 || r.repairs.active())
 	if cost > 0 {
-		r.active()
+		r.quiescer.active()
 	}
 	return cost
 }
 
-// active says that the replica is not idle.
-func (r *replica) active() { r.rest, r.parked = 0, false }
+// failAll ends every read and proposal of a replica that writes no more. The proposals of held appends are
+// indeterminate, because followers may have their entries.
+func (r *replica) failAll(why error) {
+	r.reads.fail(why)
+	for i := range r.writer.held {
+		r.drop(r.writer.held[i].proposals, Outcome{Kind: Indeterminate, Err: why})
+	}
+	r.writer.held = nil
+	r.refuseAll(why)
+}
 
-// receive gives raft one letter, if this replica can keep what it says.
-func (r *replica) receive(l *inboundMessage) (cost int) {
-	if l.refused != 0 {
-		r.unreachable(l.from)
+// receive checks one message from a peer and passes it on, appends to the gate and the others to raft.
+func (r *replica) receive(in *inboundMessage) (cost int) {
+	if in.refused != 0 {
+		r.peers.unreachable(in.from)
 		return 0
 	}
-	if l.m == nil {
-		if l.notice.Known {
-			r.takeKnown(l)
-		} else {
-			r.hush(l)
+	m := in.m
+	if m == nil {
+		switch q := in.notice; {
+		case !r.members.checkAddress(q.To, q.From, in.from):
+		case q.Known:
+			r.receiveKnown(q.From, wal.Mark{Term: q.Term, Index: q.Commit})
+		default:
+			r.receiveQuiesce(q.From, wal.Mark{Term: q.Term, Index: q.Commit})
 		}
 		return 0
 	}
-	from := ReplicaID(l.m.GetFrom())
-	if ReplicaID(l.m.GetTo()) != r.rid || !r.placed(from, l.from) {
-		r.peers.misplaced++
+	if !r.members.checkAddress(ReplicaID(m.GetTo()), ReplicaID(m.GetFrom()), in.from) {
 		return 0
 	}
 	r.wake()
-	switch l.m.GetType() {
+	switch m.GetType() {
 	case raftpb.MsgApp:
-		if r.bodies.install != nil {
-			return 0 // a snapshot takes the place of what it would be appended to
-		}
-		if r.diverges(l.m) {
+		switch {
+		case r.bodies.install != nil:
+			return 0 // a snapshot is about to replace the log
+		case r.divergence.appendDiverges(m, r.last):
 			r.halt(ErrDiverged)
 			return 0
+		case Term(m.GetTerm()) >= r.raft.term: // raft stores nothing of a stale leader's append, but responds
+			return r.gate.offer(m, r.admit)
 		}
-		return r.offer(*l)
 	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp:
-		if r.overstates(l.m) {
+		if r.divergence.overstates(m) {
 			return 0
 		}
-		r.heardOf(l, l.m.GetType() == raftpb.MsgAppResp)
+		r.peers.responded(m, in.epoch, r.now, r.host.clock.Load())
 	case raftpb.MsgHeartbeat:
-		if r.forgot(l.m) {
+		if r.divergence.lostEntries(m) {
 			r.halt(ErrForgot)
 			return 0
 		}
 	case raftpb.MsgVote, raftpb.MsgPreVote:
-		r.tellKnown(l)
+		r.sendKnown(in.from, m)
 	default:
 	}
-	r.step(l.m)
+	r.raft.step(m)
 	return 0
 }
 
-// giveTicks lets time pass. A replica that was not served for long takes no more than two ticks at once: its own delay
-// is no silence of the leader.
-func (r *replica) giveTicks() {
-	n := r.ticks
-	if r.ticks = 0; n == 0 {
-		return
-	}
-	r.gate.now += n
-	r.gate.room.Tick(n)
-	r.tickBodies(n)
-	r.hard.full = false
-	r.blocked = false
-	r.asideIfDamaged()
-	if r.hushed = r.hushed || r.removed; r.hushed {
-		return
-	}
-	r.campaignSoon(n)
-	if r.halted != nil || r.calm(n) {
-		return
-	}
-	for range min(n, 2) {
-		if r.halted == nil {
-			r.guard(r.node.Tick)
-		}
-	}
-}
-
-// ready takes from raft what it wants done, until there is nothing: it is written, and what is to be sent or applied is
-// noted.
-func (r *replica) ready() {
-	for r.halted == nil && r.stirred {
-		var rd raft.Ready
-		more := false
-		r.ask(func() {
-			if more = r.node.HasReady(); more {
-				rd = r.node.Ready()
-			}
-		})
-		if !more {
-			r.stirred = false
-			return
-		}
-		r.takeReady(&rd)
-	}
-}
-
-func (r *replica) takeReady(rd *raft.Ready) {
-	r.confirmed(rd.ReadStates)
-	if rd.SoftState != nil {
-		r.soft = *rd.SoftState
-	}
-	if rd.HardState != nil {
-		if t := Term(rd.HardState.GetTerm()); t != r.term {
-			r.term = t
-			r.peers.reset()
-		}
-		if i := Index(rd.HardState.GetCommit()); i > r.commit {
-			r.commit, r.blocked = i, false
-		}
-		r.hard.set(wal.HardState{Term: r.term, Vote: rd.HardState.GetVote()})
-	}
-	if lead := r.lead.Load(); lead != nil && (r.soft.RaftState != raft.StateLeader || lead.term != r.term) {
-		r.resign()
-	}
-	for _, m := range rd.Messages {
-		switch m.GetType() {
-		case raftpb.MsgStorageAppend:
-			r.keep(m)
-		case raftpb.MsgStorageApply:
-			r.applies = append(r.applies, m)
-		default:
-			r.post(m)
-		}
-	}
-}
-
-// canWrite reports whether the next round has something to do.
-func (r *replica) canWrite() bool {
-	if r.halted != nil || r.stopping || r.gone || r.bodies.committing() {
-		return false
-	}
-	if r.next < len(r.pending) && !r.stuck && !r.blocked && len(r.held) == 0 {
-		return true
-	}
-	if !r.stirred {
-		return false
-	}
-	more := false
-	r.ask(func() { more = r.node.HasReady() })
-	return more
-}
-
-// proposeAll makes entries of the proposals that wait.
+// proposeAll turns the pending proposals into entries, until the budget is used or raft or the log takes no more.
 func (r *replica) proposeAll(p *plan, budget int) (cost int) {
-	if r.next == len(r.pending) {
+	if !r.hasPending() {
 		return 0
 	}
 	r.wake()
-	r.unused = false
+	r.quiescer.unused = false
 	if !r.leads() {
 		r.refuseAll(r.notLeader())
 		return 0
 	}
-	for r.next < len(r.pending) && cost < budget && !r.stuck && !r.blocked && len(r.held) == 0 {
-		n, ok := r.proposeOne(p)
-		if !ok || r.halted != nil || !r.leads() {
+	for r.hasPending() && cost < budget && !r.stuck && !r.blocked && !r.writer.holding() {
+		size := r.proposeOne(p)
+		if r.halted != nil || !r.leads() {
 			break
 		}
-		cost += n
+		cost += size
 	}
 	return cost
 }
 
-// proposeOne makes one entry. It returns false when no more can be made in this round.
-func (r *replica) proposeOne(p *plan) (cost int, ok bool) {
-	index := r.log.Last().Index + 1
-	lead := r.lead.Load()
-	n, size := p.build(&r.groupBase, lead, index)
+// proposeOne makes one entry and returns its size. If it cannot, it refuses the proposals, sets stuck or blocked, or
+// halts the replica.
+func (r *replica) proposeOne(p *plan) int {
+	index, lead := r.log.Last().Index+1, r.lead.Load()
+	n, size := p.build(r.pending[r.next:], lead, index, r.marks.Committed)
 	if err := r.log.Reserve(p.app.Size()); err != nil {
 		p.discard()
 		switch {
-		case errors.Is(err, wal.ErrNotReady):
-			r.stuck = true
-			return 0, false
-		case errors.Is(err, fsync.ErrPoisoned):
-			r.halt(err)
-			return 0, false
+		case errors.Is(err, wal.ErrNotReady), errors.Is(err, fsync.ErrPoisoned):
+			r.writeFailed(err)
+			return 0
 		case errors.Is(err, fsync.ErrDiskFull):
 			r.diskFull(err)
-			if r.yield(); r.transferring() { // whoever leads next has room
+			if r.transferIfDegraded(); r.raft.transferring() { // the next leader has free space
 				r.blocked = true
-				return 0, false
+				return 0
 			}
 		}
-		r.drop(n, Outcome{Kind: Refused, Err: storeError(err)})
-		return 0, true
+		r.drop(r.pop(n), Outcome{Kind: Refused, Err: storeError(err)})
+		return 0
 	}
-	data := p.app.Entries[0].Data
-	var err error
-	r.planned = planned{index: index, term: lead.term, app: &p.app, proposals: n, size: size}
-	r.guard(func() { err = r.node.Propose(data) })
-	p.discard() // raft has its own copy
-	if err != nil || r.halted != nil {
-		r.planned, r.blocked = planned{}, true
-		return 0, false
+	r.writer.planned = plannedEntry{index: index, term: lead.term, app: &p.app, proposals: n}
+	accepted := r.raft.propose(p.app.Entries[0].Data)
+	p.discard()
+	if !accepted || r.halted != nil {
+		r.writer.planned, r.blocked = plannedEntry{}, true
+		return 0
 	}
-	r.ready()
-	if r.planned.index != 0 && r.halted == nil {
-		panic(fmt.Sprintf("bug: raftstore: group %d: raft has no entry %d of a proposal that it took", uint64(r.id), index))
+	if r.ready(); r.writer.planned.index != 0 && r.halted == nil {
+		panic(fmt.Sprintf("bug: raftstore: group %d: raft accepted entry %d and did not append it", uint64(r.id), index))
 	}
-	return size, true
+	return size
+}
+
+// ready handles raft's Readys until there is none: it writes appends, sends messages and queues what is to be applied.
+func (r *replica) ready() {
+	for r.halted == nil && r.raft.mayHaveReady {
+		var rd raft.Ready
+		term, commit := r.raft.term, r.raft.commit
+		if !r.raft.nextReady(&rd) {
+			return
+		}
+		r.reads.acknowledged(rd.ReadStates)
+		if r.raft.term != term {
+			r.peers.newTerm()
+		}
+		r.blocked = r.blocked && r.raft.commit == commit
+		if rd.HardState != nil {
+			r.writer.hard.set(wal.HardState{Term: r.raft.term, Vote: rd.HardState.GetVote()})
+		}
+		if lead := r.lead.Load(); lead != nil && (!r.raft.isLeader() || lead.term != r.raft.term) {
+			r.stepDown()
+		}
+		for _, m := range rd.Messages {
+			switch m.GetType() {
+			case raftpb.MsgStorageAppend:
+				r.store(m)
+			case raftpb.MsgStorageApply:
+				r.applies = append(r.applies, m)
+			default:
+				r.send(m)
+			}
+		}
+	}
+}
+
+// store writes a MsgStorageAppend, or holds it if the log cannot take it or an earlier one is held.
+func (r *replica) store(m *raftpb.Message) {
+	a := r.writer.prepare(m, r.bodies.staged)
+	if !r.writer.holding() && r.write(&a) {
+		return
+	}
+	if a.planned.index != 0 {
+		a.proposals = slices.Clone(r.pop(a.planned.proposals))
+	}
+	if r.halted == nil {
+		r.writer.held = append(r.writer.held, a)
+	} else {
+		r.drop(a.proposals, Outcome{Kind: Indeterminate, Err: r.halted})
+	}
+}
+
+// write writes the remaining batches of an append and then answers its proposals. It returns false if a batch is left.
+func (r *replica) write(a *logAppend) bool {
+	for len(a.batches) > 0 {
+		b, err := r.writer.writeBatch(a, r.raft.commit)
+		if err != nil {
+			r.writeFailed(err)
+			return false
+		}
+		r.appended = true
+		r.countWrite(b.app.Size(), len(b.app.Bodies))
+		if from := b.app.Truncate; from != 0 {
+			r.members.truncated(from)
+		}
+		r.raft.storage.wrote(b.entries)
+		for i := range b.app.Entries {
+			r.snap.grown += int64(len(b.app.Entries[i].Data))
+			if err := r.members.appended(&b.app.Entries[i]); err != nil {
+				panic("bug: raftstore: decode validated configuration change: " + err.Error())
+			}
+		}
+		for i := range b.app.Bodies {
+			r.snap.grown += int64(len(b.app.Bodies[i].Payload))
+		}
+		r.marks.Written, r.marks.Flushed = r.log.Last().Index, r.log.Flushed().Index
+	}
+	r.writer.finish(a, r.now)
+	if a.planned.index != 0 {
+		list := a.proposals
+		if list == nil {
+			list = r.pop(a.planned.proposals)
+		}
+		for _, q := range list {
+			r.accept(q, a.planned.term, a.planned.index)
+			r.sender.sendBodies(q.batch.Items)
+		}
+		clear(list)
+	}
+	return true
+}
+
+// writeCommitIndex brings the commit index in the log up to date, before the machine hears of the commit.
+func (r *replica) writeCommitIndex() {
+	if r.running() && r.bodies.install == nil && !r.stuck && !r.full &&
+		r.writer.writeCommitIndex(r.raft.commit, r.host.clock.Load(), &r.shard.commitWrites) {
+		r.quiescer.parked = false
+	}
+}
+
+// wrote is step 5.
+func (r *replica) wrote() bool { return r.appended }
+
+// apply is step 6: it applies the committed entries in order, and reports that to raft.
+func (r *replica) apply(p *plan) {
+	if len(r.applies) == 0 || r.halted != nil {
+		return
+	}
+	r.tellRole()
+	for i, m := range r.applies {
+		r.applies[i] = nil
+		for _, e := range m.GetEntries() {
+			if err := r.applyOne(p, e); err != nil {
+				r.halt(fmt.Errorf("entry %d: %w", e.GetIndex(), err))
+			}
+			if r.halted != nil {
+				return
+			}
+			if r.raft.isLeader() && (r.last.Term == r.raft.term || off.firstEntry) && !r.leads() {
+				r.lead.Store(&refs{term: r.raft.term})
+			}
+		}
+		for _, resp := range m.GetResponses() {
+			r.raft.step(resp)
+		}
+	}
+	r.applies = r.applies[:0]
+	r.raft.storage.applied(r.last.Index)
+	r.quiescer.active()
+}
+
+// applyOne gives one committed entry to the machine, which sees a configuration change as an entry without items.
+func (r *replica) applyOne(p *plan, e *raftpb.Entry) error {
+	mark := wal.Mark{Term: Term(e.GetTerm()), Index: Index(e.GetIndex())}
+	if mark.Term > r.last.Term {
+		r.divergence.bounds.note(r.last, mark)
+		r.log.DropUnnamed(mark.Term)
+		r.bodies.committed(mark.Term)
+	}
+	if e.GetType() == raftpb.EntryNormal {
+		return r.applyEntry(p, mark.Term, mark.Index, e.GetData())
+	}
+	c, err := codec.ParseConfChange(e.GetData())
+	if err != nil {
+		return err
+	}
+	if state := r.raft.applyChange(c.Raft); r.halted == nil {
+		r.members.apply(mark, state, c.Members)
+		r.last = mark
+		r.machine.Apply(mark.Term, mark.Index, nil)
+		r.marks.Applied = mark.Index
+	}
+	return nil
+}
+
+// moved is step 7.
+func (r *replica) moved() {
+	if r.halted != nil { // possibly since step 3
+		r.failAll(r.halted)
+	} else if !r.closed() {
+		r.tellRole()
+		m := &r.marks
+		m.Term, m.Written = r.raft.term, r.log.Last().Index
+		m.Flushed = min(r.log.Flushed().Index, m.Written)
+		m.Committed = max(m.Committed, r.writer.storedCommit(r.raft.commit))
+		if m.Held = [MaxVoters]Index{}; r.leads() {
+			m.Held = r.peers.heldBy(m.Flushed, m.Written, r.host.clock.Load())
+		}
+		r.bodies.updateTargets(r.leads(), &r.members)
+	}
+	r.publish()
+	r.publishReplication()
+	r.tellMarks()
+	r.appended = false
+	r.reads.complete(r.last.Index)
+	r.freeWritten()
+}
+
+// beginTask is step 8. The hard state is written beside any other task, and closing waits for it.
+func (r *replica) beginTask() {
+	if r.beginInstallCommit() {
+		return
+	}
+	h := &r.writer.hard
+	if r.running() && h.begin() {
+		r.submit(r.log.HardStateJob(h.want).Run, &h.end)
+	}
+	if r.running() {
+		r.bodies.beginFetch()
+	}
+	if r.stopping && h.running != 0 {
+		return
+	}
+	if r.stopping && r.task == noTask && !r.gone && r.halted == nil {
+		// If the node restarts without reaching a peer, it still knows what was committed.
+		r.log.Committed(r.writer.recordableCommit(r.raft.commit))
+	}
+	r.groupBase.beginTask()
+	r.quiescer.parked = r.quiescer.parked && r.task == noTask // a job opens files again
+}
+
+// canWrite implements shardGroup.
+func (r *replica) canWrite() bool {
+	if !r.running() || r.bodies.committing() {
+		return false
+	}
+	return r.hasPending() && !r.stuck && !r.blocked && !r.writer.holding() || r.raft.hasReady()
 }

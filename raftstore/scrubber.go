@@ -115,7 +115,7 @@ func (s *scrubber) run() {
 			o.mu.Lock()
 			o.scrub.pass++
 			o.mu.Unlock()
-			s.scrub = o.log.NewScrub(o.hurt)
+			s.scrub = o.log.NewScrub(o.reportDamage)
 		}
 		n, done, err := s.scrub.Step(credit)
 		if err != nil {

@@ -1,91 +1,127 @@
 package raftstore
 
 import (
-	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
 	"weida/raftstore/internal/codec"
+	"weida/wal"
 )
 
-// waitingMax bounds the messages that wait for a hard state; what is more is lost.
-const waitingMax = 1024
+// sender encodes a replica's outgoing messages into the shard's outbox, and leaves out those that are redundant.
+type sender struct {
+	group     GroupID
+	log       *wal.Log
+	raft      *raftNode
+	members   *membership
+	peers     *peers
+	out       *outbox
+	beats     *beats
+	heartbeat int64 // interval, in ticks
+	prompt    bool  // ReplicaOptions.Prompt
 
-// post sends a message of raft's to a peer, as soon as the hard state that it may depend on is durable.
-func (r *replica) post(m *raftpb.Message) {
-	if !r.hard.durable() && !off.hardWait {
-		if len(r.waiting) < waitingMax {
-			r.waiting = append(r.waiting, m)
-		}
-		return
-	}
-	to, ok := r.nodeOf(ReplicaID(m.GetTo()))
-	if !ok || to == r.host.o.Node || r.commitOnly(m) || r.mute && m.GetType() == raftpb.MsgHeartbeatResp {
-		return
-	}
+	muted   bool // responses to heartbeats are dropped
+	leaving bool // sendGoodbye has run
+}
+
+// sendRaft sends a message from a Ready, other than a snapshot, to another node.
+func (s *sender) sendRaft(to NodeID, m *raftpb.Message, now int64) {
+	id := ReplicaID(m.GetTo())
 	switch {
-	case m.GetType() == raftpb.MsgSnap:
-		r.sendTermBounds(to, ReplicaID(m.GetTo()))
-		r.bodies.sendSnapshot(to, ReplicaID(m.GetTo()), Term(m.GetTerm()))
-	case m.GetType() == raftpb.MsgHeartbeat && len(m.GetContext()) == 0: // with one somebody waits
-		if !r.peers.list[ReplicaID(m.GetTo())].tookSince(r.now - int64(r.host.o.HeartbeatTicks)) {
-			r.host.beats.add(to, r.id, m)
+	case s.commitOnly(m), s.muted && m.GetType() == raftpb.MsgHeartbeatResp:
+	case m.GetType() == raftpb.MsgHeartbeat && len(m.GetContext()) == 0: // a read waits for one with a context
+		if !s.peers.list[id].ackedSince(now - s.heartbeat) {
+			s.beats.add(to, s.group, m)
 		}
 	default:
 		if list := m.GetEntries(); len(list) > 0 {
-			r.peers.of(ReplicaID(m.GetTo())).sends(Index(list[len(list)-1].GetIndex()), r.now)
+			s.peers.of(id).sends(Index(list[len(list)-1].GetIndex()), now)
 		}
-		r.send(to, func(dst []byte) []byte { return codec.AppendMessage(dst, m) })
+		s.sendMessage(to, m)
 	}
 }
 
-// send sends to another node; on this one there is nobody else, whatever the configuration says of a replica before it.
-func (r *replica) send(to NodeID, data func(dst []byte) []byte) {
-	if to == r.host.o.Node {
+// commitOnly reports whether an append carries only the commit index and can be dropped, because the next append or
+// heartbeat carries it too. Two kinds of empty append are needed. After a heartbeat response, raft uses one to detect a
+// lost append. And a member must learn at once that a configuration change is committed, because until then it needs
+// the votes of replicas that may soon be gone.
+func (s *sender) commitOnly(m *raftpb.Message) bool {
+	if off.commitOnly || len(s.members.pending) > 0 || m.GetType() != raftpb.MsgApp || len(m.GetEntries()) > 0 {
+		return false
+	}
+	if s.prompt && Index(m.GetCommit()) == s.log.Last().Index {
+		return false
+	}
+	return s.peers.streaming(ReplicaID(m.GetTo()))
+}
+
+func (s *sender) sendMessage(to NodeID, m *raftpb.Message) {
+	s.sendFrame(to, func(dst []byte) []byte { return codec.AppendMessage(dst, m) })
+}
+
+// sendFrame drops frames to this node: the configuration may still name an earlier replica here, which is gone.
+func (s *sender) sendFrame(to NodeID, encode func(dst []byte) []byte) {
+	if to != s.members.node {
+		g := s.out.to(to)
+		g.raft = append(g.raft, Frame{Group: s.group, Data: s.out.add(encode)})
+	}
+}
+
+// sendKnown tells a replica that entries are committed.
+func (s *sender) sendKnown(node NodeID, to ReplicaID, entries ...wal.Mark) {
+	for _, e := range entries {
+		q := codec.Notice{Known: true, From: s.members.self, To: to, Term: e.Term, Commit: e.Index}
+		s.sendFrame(node, func(dst []byte) []byte { return codec.AppendNotice(dst, q) })
+	}
+}
+
+// sendQuiesce tells the followers to quiesce. The frame carries the commit index, so it goes only to members whose
+// match index has reached it, as raft's heartbeats do. Any other member's node is down, and its return wakes the leader.
+func (s *sender) sendQuiesce() {
+	last := s.log.Last().Index
+	s.peers.each(func(m Member, pr tracker.Progress) {
+		if Index(pr.Match) != last {
+			return
+		}
+		_, s.peers.of(m.Replica).assumedUp = s.peers.nodes.epochOf(m.Node)
+		q := codec.Notice{From: s.members.self, To: m.Replica, Term: s.raft.term, Commit: last}
+		s.sendFrame(m.Node, func(dst []byte) []byte { return codec.AppendNotice(dst, q) })
+	})
+}
+
+// sendGoodbye is called when a replica stops or halts. A leader tells the best transferee to campaign and wakes the
+// other members, once. This only saves them the election timeout.
+func (s *sender) sendGoodbye(now int64) {
+	if !s.raft.isLeader() || s.leaving || off.goodbye {
 		return
 	}
-	o := &r.shard.out
-	g := o.to(to)
-	g.raft = append(g.raft, Frame{Group: r.id, Data: o.add(data)})
+	s.leaving = true
+	next := s.peers.bestTransferee(now, nil).id
+	for _, m := range s.members.conf.members {
+		kind := raftpb.MsgHeartbeat
+		if m.Replica == next {
+			kind = raftpb.MsgTimeoutNow
+		}
+		if m.Replica != s.members.self {
+			s.sendMessage(m.Node, newMessage(kind, s.members.self, m.Replica, s.raft.term))
+		}
+	}
 }
 
-// commitOnly reports whether an append says nothing but how far is committed, to a member that is being sent
-// everything anyhow: the next append or heartbeat says it too. After an answer to a heartbeat an empty append is how
-// raft finds out that one was lost. That a change of configuration is committed is said at once: who does not know it
-// needs the votes of those who may soon be gone.
-func (r *replica) commitOnly(m *raftpb.Message) bool {
-	if off.commitOnly || len(r.changes) > 0 || m.GetType() != raftpb.MsgApp || len(m.GetEntries()) > 0 {
-		return false
-	}
-	if r.prompt && Index(m.GetCommit()) == r.log.Last().Index {
-		return false
-	}
-	id := ReplicaID(m.GetTo())
-	if one := r.peers.list[id]; one == nil || one.probed || r.soft.RaftState != raft.StateLeader {
-		return false
-	}
-	streams := false
-	r.progress(func(other ReplicaID, pr tracker.Progress) {
-		streams = streams || other == id && pr.State == tracker.StateReplicate
-	})
-	return streams
-}
-
-// pushBodies sends the inline bodies of a proposal to every other member, once written here.
-func (r *replica) pushBodies(items []Item) {
-	o := &r.shard.out
+// sendBodies sends the inline bodies of a written proposal to every other member.
+func (s *sender) sendBodies(items []Item) {
 	for i := range items {
 		it := &items[i]
 		if !it.HasBody || it.Large != nil {
 			continue
 		}
 		var data []byte
-		r.others(func(n NodeID) {
+		s.members.otherNodes(func(n NodeID) {
 			if data == nil {
-				data = o.add(func(dst []byte) []byte { return codec.AppendBody(dst, it.Body.Ref, it.Body.Digest, it.Inline) })
+				data = s.out.add(func(dst []byte) []byte { return codec.AppendBody(dst, it.Body.Ref, it.Body.Digest, it.Inline) })
 			}
-			g := o.to(n)
-			g.payload = append(g.payload, Frame{Group: r.id, Data: data})
+			g := s.out.to(n)
+			g.payload = append(g.payload, Frame{Group: s.group, Data: data})
 		})
 	}
 }

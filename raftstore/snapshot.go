@@ -7,182 +7,245 @@ import (
 	"weida/wal"
 )
 
-// snapshotState is the group's snapshot on its way to the disk:
-//
-//	due -> (content being written) -> written -> (log flushed up to it) -> committed -> log trimmed
-//
-// The content is taken at the applied entry, which may not be flushed yet. It is committed only once it
-// is: a snapshot ahead of the log would, after a power cut, hold what the log has lost.
-type snapshotState struct {
-	wanted bool  // whatever it costs: to bring a member up
-	again  bool  // that is also where there is one of the same state, which is damaged
-	grown  int64 // cost of what was written since the last one
-	taken  Index // of the last one, tried or found
-	done   Index // of the last one that is committed
-	at     int64 // when it was begun, on the host's clock
-	held   bool  // the host's slot is ours
-	mark   wal.Mark
-	writer *wal.SnapshotWriter // content is written, not committed; set by the worker
-	large  map[BodyRef]int64   // lengths of live large bodies
-	freed  int64               // of large bodies released since the last snapshot
-}
-
-// snapshotDue reports whether a snapshot is worth its cost, and then takes the host's slot for it.
-func (o *groupBase) snapshotDue() bool {
-	s := &o.snap
-	if again := s.wanted && (o.marks.Applied > s.done || s.again); s.held || o.marks.Applied == s.taken && !again {
-		return false
-	}
-	if _, ok := o.machine.(Holder); !ok {
-		return false
-	}
-	limit := o.host.o.SnapshotBytes
-	if o.givesRoom() {
-		limit = 1
-	}
-	if !s.wanted && s.freed < limit && (s.grown < limit || !o.couldTrim() && !o.longReplay()) {
-		return false
-	}
-	if !o.host.takeSnapshotSlot() {
-		o.wait.snapshotSlot = true
-		return false
-	}
-	o.wait.snapshotSlot = false
-	if !o.as.maySnapshot() {
-		o.host.freeSnapshotSlot()
-		return false
-	}
-	s.held = true
-	return true
-}
-
-// snapshotPauseTicks is the least time between snapshots that are taken for want of room.
-const snapshotPauseTicks = 10
-
-// givesRoom reports whether a snapshot is due for want of room on the disk, whatever it costs: what is settled takes
-// room until one covers it.
-func (o *groupBase) givesRoom() bool {
-	return o.host.DiskOf(o.host.o.Node)&DiskNoRoom != 0 && o.releases.any() && !off.givesRoom &&
-		o.host.clock.Load()-o.snap.at >= snapshotPauseTicks
-}
-
-// couldTrim reports whether a snapshot might let a segment go: there is more than the one in use, and
-// bodies were settled since the last snapshot, or there are none.
-func (o *groupBase) couldTrim() bool {
-	st := o.log.Stats()
-	return st.Segments > 1 && (o.releases.any() || st.LiveBodies == 0)
-}
-
-// A snapshot that frees nothing still shortens the next start, which applies every entry behind the newest one.
 const (
-	// replayTimes SnapshotBytes is how far a log grows without one.
+	// snapshotPauseTicks is the least time between two snapshots that are taken because the disk is full.
+	snapshotPauseTicks = 10
+	// replayTimes × SnapshotBytes is how far a log grows before a snapshot is taken that frees nothing. It still
+	// shortens the next start, which applies every entry after the newest snapshot.
 	replayTimes = 16
-	// replayPerBody is how many bytes it has to grow for each live body besides: a snapshot names them all, and so its
-	// cost stays a fixed share of what is appended, however long the backlog.
+	// replayPerBody is how many bytes the log must also have grown for each live body. A snapshot names them all, so
+	// this keeps its cost at a fixed share of what is appended, however long the backlog is.
 	replayPerBody = 32
 )
 
-// longReplay reports whether a snapshot is due for the sake of the next start.
-func (o *groupBase) longReplay() bool {
-	return o.snap.grown >= replayTimes*o.host.o.SnapshotBytes && o.snap.grown >= replayPerBody*o.log.Stats().LiveBodies
+// snapshotter decides when a group takes a snapshot, and tracks the one in progress:
+//
+//	due ─▶ content written ─▶ log flushed up to it ─▶ committed ─▶ log trimmed
+//
+// The content is taken at the applied entry, which may not be flushed yet. It is committed only after that flush: after
+// a power cut, a snapshot must not hold entries that the log has lost.
+type snapshotter struct {
+	hooks    snapshotHooks
+	request  snapshotRequest
+	releases releases
+
+	grown int64             // bytes written since the last snapshot
+	freed int64             // bytes of large bodies released since then
+	large map[BodyRef]int64 // lengths of the live large bodies
+
+	taken Index // of the last snapshot that was begun or found
+	done  Index // of the last one that was committed
+	at    int64 // when the last one was begun, on the host's clock
+
+	// of the snapshot in progress
+	active bool // the group holds the host's snapshot slot
+	mark   wal.Mark
+	writer *wal.SnapshotWriter // set by the worker when the content is written
 }
 
-// beginSnapshot takes the machine's view and lets a worker write it.
-func (o *groupBase) beginSnapshot() {
-	s := &o.snap
-	s.mark, s.taken, s.grown, s.freed, s.wanted, s.again = o.last, o.last.Index, 0, 0, false, false
-	s.at = o.host.clock.Load()
-	o.releases.seal()
-	src := o.as.wrapSnapshot(o.machine.Snapshot())
-	o.begin(snapshotTask, func() error {
-		w, err := o.log.NewSnapshot(s.mark)
-		if err != nil {
-			return err
-		}
-		if _, err := src.WriteTo(w); err != nil {
-			return errors.Join(err, w.Abort())
-		}
+// snapshotRequest says whether a snapshot is needed whatever it costs.
+type snapshotRequest uint8
+
+const (
+	notRequested snapshotRequest = iota
+	ifNewer                      // one is needed if an entry was applied since the last
+	evenIfSame                   // the last one is damaged
+)
+
+// snapshotHooks is what differs between the snapshots of an owner and of a replica.
+type snapshotHooks interface {
+	tryBegin() bool         // reports whether a snapshot may begin; if so, end follows
+	wrap(src Source) Source // returns the content to write; its WriteTo runs on a worker
+	end()                   // the snapshot is committed or aborted
+	committed(m wal.Mark)
+}
+
+func (s *snapshotter) want(r snapshotRequest) { s.request = max(s.request, r) }
+
+// due reports whether a snapshot is worth its cost. limit is HostOptions.SnapshotBytes.
+func (s *snapshotter) due(applied Index, limit int64, urgent bool, stats func() wal.Stats) bool {
+	switch {
+	case s.active:
+		return false
+	case applied == s.taken:
+		return s.request == evenIfSame || s.request == ifNewer && applied > s.done
+	}
+	least := limit
+	if urgent {
+		least = 1
+	}
+	if s.request != notRequested || s.freed >= least {
+		return true
+	}
+	if s.grown < least {
+		return false
+	}
+	st := stats()
+	freesSegment := st.Segments > 1 && (s.releases.any() || st.LiveBodies == 0)
+	return freesSegment || s.grown >= max(replayTimes*limit, replayPerBody*st.LiveBodies)
+}
+
+// begin notes that a snapshot is taken at the applied entry.
+func (s *snapshotter) begin(applied wal.Mark, clock int64) {
+	s.active, s.mark, s.taken, s.at = true, applied, applied.Index, clock
+	s.grown, s.freed, s.request = 0, 0, notRequested
+	s.releases.seal()
+}
+
+// retained notes a body that has become live.
+func (s *snapshotter) retained(c segment.Commit) {
+	if !c.Large {
+		return
+	}
+	if s.large == nil {
+		s.large = make(map[BodyRef]int64)
+	}
+	s.large[c.Ref] = c.Length
+}
+
+// released notes a body that the machine has settled.
+func (s *snapshotter) released(ref BodyRef) {
+	s.releases.add(ref)
+	if n, ok := s.large[ref]; ok {
+		delete(s.large, ref)
+		s.freed += n
+	}
+}
+
+// forgetBodies is called when a received snapshot replaces the machine's state.
+func (s *snapshotter) forgetBodies() { s.releases, s.large, s.grown, s.freed = releases{}, nil, 0, 0 }
+
+// Release implements Group.
+func (g *groupBase) Release(ref BodyRef) {
+	g.snap.released(ref)
+	g.space.changed = true
+}
+
+// snapshotUrgent reports whether the disk is full and a snapshot would free the space of settled bodies.
+func (g *groupBase) snapshotUrgent() bool {
+	return g.host.DiskOf(g.host.o.Node)&DiskNoSpace != 0 && g.snap.releases.any() && !off.urgentSnapshot &&
+		g.host.clock.Load()-g.snap.at >= snapshotPauseTicks
+}
+
+// beginSnapshot has a worker write the machine's state, if a snapshot is due and the host's slot is free.
+func (g *groupBase) beginSnapshot() {
+	s := &g.snap
+	if g.holder == nil || !s.due(g.marks.Applied, g.host.o.SnapshotBytes, g.snapshotUrgent(), g.log.Stats) {
+		return
+	}
+	if g.wait.snapshotSlot = !g.host.takeSnapshotSlot(); g.wait.snapshotSlot {
+		return
+	}
+	if !s.hooks.tryBegin() {
+		g.host.freeSnapshotSlot()
+		return
+	}
+	s.begin(g.last, g.host.clock.Load())
+	src := s.hooks.wrap(g.machine.Snapshot())
+	g.runTask(snapshotTask, func() error {
+		w, err := newSnapshot(g.log, s.mark, src)
 		s.writer = w
-		return nil
+		return err
 	})
 }
 
-func (o *groupBase) snapshotWritten(err error) {
+// snapshotCommitted releases the bodies that the snapshot covers, and trims the log.
+func (g *groupBase) snapshotCommitted() {
+	s := &g.snap
+	g.endSnapshot()
+	s.writer, s.done = nil, s.mark.Index
+	g.repairs.snapshotCommitted(s.done)
+	s.hooks.committed(s.mark)
+	s.releases.drop(g.log.Release)
+	g.log.Trim()
+	g.host.o.Event(Event{Kind: SnapshotTaken, Group: g.id, Index: s.mark.Index})
+}
+
+// endSnapshot frees the host's slot, if the group holds it.
+func (g *groupBase) endSnapshot() {
+	if g.snap.active {
+		g.snap.active = false
+		g.host.freeSnapshotSlot()
+		g.snap.hooks.end()
+	}
+}
+
+// retainHeld retains every body that the machine's state holds.
+func (g *groupBase) retainHeld() {
+	for ref := range g.holder.Bodies {
+		g.log.Retain(ref)
+	}
+}
+
+// newSnapshot writes the content of a snapshot, and leaves it to the caller to commit it.
+func newSnapshot(log *wal.Log, m wal.Mark, src Source) (*wal.SnapshotWriter, error) {
+	w, err := log.NewSnapshot(m)
 	if err != nil {
-		o.snapshotFailed(err)
+		return nil, err
 	}
+	if _, err := src.WriteTo(w); err != nil {
+		return nil, errors.Join(err, w.Abort())
+	}
+	return w, nil
 }
 
-// snapshotCommitted trims: what the snapshot covers and nobody holds may go.
-func (o *groupBase) snapshotCommitted(err error) {
-	s := &o.snap
-	s.writer = nil
+// commitSnapshot writes and commits a snapshot on the goroutine that opens the group.
+func commitSnapshot(log *wal.Log, m wal.Mark, src Source) error {
+	w, err := newSnapshot(log, m, src)
 	if err != nil {
-		o.snapshotFailed(err)
-		return
+		return err
 	}
-	o.endSnapshot()
-	s.done = s.mark.Index
-	o.snapshotMended()
-	o.as.snapshotTaken()
-	o.releases.drop(o.log.Release)
-	o.log.Trim()
-	o.host.o.Event(Event{Kind: SnapshotTaken, Group: o.id, Index: s.mark.Index})
-}
-
-// An owner's snapshot is the machine's bytes and nothing else.
-func (o *owner) wrapSnapshot(src Source) Source { return src }
-func (o *owner) maySnapshot() bool              { return true }
-func (o *owner) snapshotOver()                  {}
-func (o *owner) snapshotTaken()                 {}
-
-func (o *groupBase) snapshotFailed(err error) {
-	o.endSnapshot()
-	o.host.o.Event(Event{Kind: SnapshotFailed, Group: o.id, Index: o.snap.mark.Index, Err: err})
-}
-
-// abortSnapshot gives up a snapshot of a group that turned read-only.
-func (o *groupBase) abortSnapshot() {
-	w := o.snap.writer
-	if w == nil {
-		o.endSnapshot()
-		return
+	if err := w.Commit(); err != nil {
+		return err
 	}
-	o.snap.writer = nil
-	o.begin(abortTask, w.Abort)
+	return log.Advance()
 }
 
-// endSnapshot gives the host's slot back.
-func (o *groupBase) endSnapshot() {
-	if o.snap.held {
-		o.snap.held = false
-		o.host.freeSnapshotSlot()
-		o.as.snapshotOver()
+// releases lists the bodies that the machine has settled. The store may forget them only when a flushed snapshot covers
+// the entries that settled them, because until then a power cut can bring back a state that holds them. They are kept
+// as runs, since bodies are mostly settled in the order of their refs.
+type releases struct {
+	runs []releaseRun
+	cut  int // the snapshot in progress covers runs[:cut]
+}
+
+type releaseRun struct {
+	ref BodyRef
+	n   uint64 // ref.Seq, ref.Seq+1, …
+}
+
+func (r *releases) add(ref BodyRef) {
+	if last := len(r.runs) - 1; last >= r.cut {
+		run := &r.runs[last]
+		if run.ref.Term == ref.Term && run.ref.Seq+run.n == ref.Seq {
+			run.n++
+			return
+		}
 	}
+	r.runs = append(r.runs, releaseRun{ref, 1})
 }
 
-// retain counts an applied body as live.
-func (o *groupBase) retain(c segment.Commit) {
-	o.log.Retain(c.Ref)
-	if c.Large {
-		o.noteLarge(c)
+// seal separates the bodies that a new snapshot covers from those that are settled later.
+func (r *releases) seal() { r.cut = len(r.runs) }
+
+// drop calls release for the bodies that the committed snapshot covers, and forgets them.
+func (r *releases) drop(release func(BodyRef)) {
+	covered := releases{runs: r.runs[:r.cut]}
+	for ref := range covered.all {
+		release(ref)
 	}
+	r.runs, r.cut = append([]releaseRun(nil), r.runs[r.cut:]...), 0
 }
 
-// noteLarge notes how much space a large body takes.
-func (o *groupBase) noteLarge(c segment.Commit) {
-	if o.snap.large == nil {
-		o.snap.large = make(map[BodyRef]int64)
-	}
-	o.snap.large[c.Ref] = c.Length
-}
-
-// Release implements Group.
-func (o *groupBase) Release(ref BodyRef) {
-	o.releases.add(ref)
-	o.space.changed = true
-	if n, ok := o.snap.large[ref]; ok {
-		delete(o.snap.large, ref)
-		o.snap.freed += n
+// all iterates over the settled bodies.
+func (r *releases) all(yield func(BodyRef) bool) {
+	for _, run := range r.runs {
+		for i := range run.n {
+			if !yield(BodyRef{Term: run.ref.Term, Seq: run.ref.Seq + i}) {
+				return
+			}
+		}
 	}
 }
+
+func (r *releases) any() bool { return len(r.runs) > 0 }

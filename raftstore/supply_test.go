@@ -112,7 +112,7 @@ func TestWrongBytes(t *testing.T) {
 	if got := late.kvs[1].read("k"); got != "the body" || lies == 0 {
 		t.Fatalf("stored %q after %d lies", got, lies)
 	}
-	if n := c.group(late, 1).gate.room.Mismatches(lead.id); n == 0 {
+	if n := c.group(late, 1).bodies.staged.Mismatches(lead.id); n == 0 {
 		t.Fatal("wrong bytes are not counted")
 	}
 	c.drop = nil

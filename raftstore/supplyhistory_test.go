@@ -25,8 +25,8 @@ func runLong(t *testing.T, seed uint64) {
 	lies := seed%4 == 0
 	if lies {
 		o.SnapshotBytes = 0
-		off.givesRoom = true // it would have snapshots taken where a disk is full
-		defer func() { off.givesRoom = false }()
+		off.urgentSnapshot = true // it would have snapshots taken where a disk is full
+		defer func() { off.urgentSnapshot = false }()
 	}
 	h := &history{
 		cluster: newClusterWith(t, 3, seed, o),

@@ -58,7 +58,7 @@ func TestDamagedLeaderTransfersToLiveVoter(t *testing.T) {
 	down, live := c.rest(lead)[0], c.rest(lead)[1]
 	c.crash(down, false, memfs.KeepAll)
 	c.settle()
-	c.group(lead, 1).transferToSuccessor()
+	c.group(lead, 1).peers.transferToBest(c.group(lead, 1).now)
 	c.tick(3)
 	if c.leads(1) != live {
 		t.Error("the voter that is up does not lead")

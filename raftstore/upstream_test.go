@@ -55,7 +55,7 @@ func (c *cluster) reconnect(nd *node) {
 // frame, because a receiver of the first release commits whatever the frame names.
 func TestQuiesceSkipsUnmatchedMember(t *testing.T) {
 	c, old, next := deposedLeader(t)
-	for c.group(next, 1).calmed < quietCalm {
+	for c.group(next, 1).quiescer.draining < quiesceDrainTicks {
 		c.tick(1)
 	}
 	c.drop = func(p *packet) bool {
@@ -82,7 +82,7 @@ func TestQuiesceFrameCommitsOnlyMatchingEntry(t *testing.T) {
 	c, old, next := deposedLeader(t)
 	lead := c.group(next, 1)
 	before := old.kvs[1].now().Committed
-	notice := codec.Notice{From: lead.rid, To: replicaOn(old.id), Term: lead.term, Commit: lead.commit}
+	notice := codec.Notice{From: lead.rid, To: replicaOn(old.id), Term: lead.raft.term, Commit: lead.raft.commit}
 	frame := codec.AppendNotice(nil, notice)
 	for range 2 { // the second frame finds the term and the leader known
 		old.host.ReceiveRaft(next.id, []Frame{{Group: 1, Data: frame}})
@@ -104,7 +104,7 @@ func TestCommitIndexExcludesReplacedEntries(t *testing.T) {
 	common := m.now().Committed
 	old.fs.Fail(faultfs.Match{Op: faultfs.OpWrite, Path: "*.seg"}, 1, 1, fsync.ErrDiskFull)
 	c.reconnect(old)
-	for i := 0; len(r.held) == 0; i++ {
+	for i := 0; len(r.writer.held) == 0; i++ {
 		if i == 10_000 {
 			t.Fatal("no append was held back")
 		}
@@ -119,8 +119,8 @@ func TestCommitIndexExcludesReplacedEntries(t *testing.T) {
 			n.fl.Step()
 		}
 	}
-	if now := m.now(); r.commit <= common || now.Committed != common {
-		t.Errorf("raft committed %d and the marks say %d, want %d in the marks", r.commit, now.Committed, common)
+	if now := m.now(); r.raft.commit <= common || now.Committed != common {
+		t.Errorf("raft committed %d and the marks say %d, want %d in the marks", r.raft.commit, now.Committed, common)
 	}
 	m.group.Stop()
 	c.isolate(old, true)

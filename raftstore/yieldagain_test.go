@@ -10,8 +10,8 @@ func TestFullLeaderTriesAgain(t *testing.T) {
 	c.tick(60)
 	c.drop = func(p *packet) bool { return p.kind == "raft" && p.from == lead.id }
 	lead.disk.SetCapacity(lead.disk.Used())
-	c.until("it tries", c.group(lead, 1).transferring)
-	c.until("it gives up", func() bool { return !c.group(lead, 1).transferring() })
+	c.until("it tries", c.group(lead, 1).raft.transferring)
+	c.until("it gives up", func() bool { return !c.group(lead, 1).raft.transferring() })
 	c.drop = nil
 	c.tick(4 * ElectionTicksDefault)
 	if now := c.leads(1); now == nil || now == lead {

@@ -395,7 +395,7 @@ func TestGroupOf(t *testing.T) {
 			Current:   []raftstore.Member{{Replica: 11, Node: 1}, {Replica: 12, Node: 2, Learner: true}},
 			Progress: []raftstore.Progress{{
 				Member: raftstore.Member{Replica: 12, Node: 2, Learner: true}, Match: 9, State: "probe", HeardTicks: 3,
-				CaughtUpTicks: -1, Disk: raftstore.DiskNoRoom,
+				CaughtUpTicks: -1, Disk: raftstore.DiskNoSpace,
 			}},
 		},
 	}

@@ -209,7 +209,7 @@ func DiskOf(s raftstore.DiskStatus) Disk {
 
 // problem returns what is wrong with the disk and what to do, or "".
 func (d *Disk) problem() (what, remedy string) {
-	slow, full := raftstore.DiskSlow, raftstore.DiskNoRoom
+	slow, full := raftstore.DiskSlow, raftstore.DiskNoSpace
 	switch {
 	case d == nil, d.State == raftstore.DiskState(0).String():
 		return "", ""

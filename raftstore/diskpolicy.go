@@ -1,0 +1,175 @@
+package raftstore
+
+import (
+	"fmt"
+	"sync/atomic"
+
+	"go.etcd.io/raft/v3/tracker"
+)
+
+const (
+	// transferRetryTimeouts is after how many election timeouts a leader repeats a transfer. Raft gives up after one.
+	transferRetryTimeouts = 2
+	// hungTimeouts is after how many election timeouts an unfinished flush counts as worse than a slow disk.
+	hungTimeouts = 5
+)
+
+// OverdueTicks is how long an entry waits at a leader whose voters are out of space before Waiter.Overdue reports it.
+// Space is usually freed within that time.
+const OverdueTicks = 50
+
+// diskPolicy decides what a leader does about full and slow disks. The leader transfers its leadership to a voter with
+// a better disk, and refuses messages that too few voters could store.
+type diskPolicy struct {
+	transferAt int64 // tick at which the last transfer began; 0 if another may begin
+	// noSpaceErr is why the leader refuses messages, or nil. Any goroutine may read it.
+	noSpaceErr atomic.Pointer[error]
+	// watched is the last index that was written and not committed at the tick watchedAt; 0 for none.
+	watched   Index
+	watchedAt int64
+}
+
+// spaceCount counts a group's voters.
+type spaceCount struct {
+	voters int
+	self   int // 1 if this replica votes
+	free   int // others that are up and have free space
+	full   int // others that have none
+}
+
+// check returns an error if full disks leave no majority that could store a message.
+func (c spaceCount) check() error {
+	if c.full == 0 || c.free+c.self > c.voters/2 {
+		return nil
+	}
+	return fmt.Errorf("%d of %d voters have no free space, and the others are too few: %w", c.full, c.voters, ErrDiskFull)
+}
+
+// leaderDisk describes the leader's own disk.
+type leaderDisk struct {
+	state     DiskState
+	exhausted bool // it has refused a write, so not even commands fit
+	stalled   bool // a flush has taken longer than an election timeout
+	hung      bool // a flush has taken longer than hungTimeouts
+}
+
+// mayTransfer reports whether the pause after the last transfer is over. Losing the leadership ends the pause, because
+// a successor that does not know of this node's disk yet may give the leadership back.
+func (p *diskPolicy) mayTransfer(leader bool, now, election int64) bool {
+	if !leader || now-p.transferAt >= transferRetryTimeouts*election {
+		p.transferAt = 0
+	}
+	return leader && p.transferAt == 0
+}
+
+// choose returns the voter that is to take over, or 0. best is the best voter that the leader replicates to. ahead is
+// the best of those that have flushed entries which the leader has not.
+//
+// The leader stays unless best has a better disk. A full leader that can still write commands also stays if the other
+// voters with free space are no majority, because the next leader could not take messages either.
+//
+// A leader whose flush has stalled applies nothing, while its heartbeats prevent an election, so it transfers to ahead.
+// If that disk is slow too, the flush must be hung: otherwise slow nodes would pass the leadership on at every flush.
+func (p *diskPolicy) choose(own leaderDisk, space spaceCount, best, ahead transferee, now int64) (to ReplicaID) {
+	helps := best.disk&DiskSlow < own.state&DiskSlow || own.exhausted || space.free > space.voters/2 || off.stays
+	switch {
+	case best.id != 0 && best.disk < own.state && helps:
+		to = best.id
+	case own.stalled && ahead.disk <= max(own.state, DiskSlow) && (ahead.disk&DiskSlow == 0 || own.hung):
+		to = ahead.id
+	}
+	if to != 0 {
+		p.transferAt = max(now, 1)
+	}
+	return to
+}
+
+// refusal returns why the leader refuses messages, or nil. Any goroutine may call it.
+func (p *diskPolicy) refusal() error {
+	if why := p.noSpaceErr.Load(); why != nil {
+		return *why
+	}
+	return nil
+}
+
+// setRefusal begins or ends the refusal of messages. The first reason stays until it ends.
+func (p *diskPolicy) setRefusal(g GroupID, why error) {
+	switch refusing := p.refusal() != nil; {
+	case why != nil && !refusing:
+		p.noSpaceErr.Store(new(groupError(g, why)))
+	case why == nil && refusing:
+		p.noSpaceErr.Store(nil)
+	}
+}
+
+// overdue returns the last index that has been uncommitted for OverdueTicks while messages were refused, or 0.
+func (p *diskPolicy) overdue(commit, written Index, now int64) (last Index) {
+	if p.refusal() == nil || commit >= written {
+		p.watched = 0
+		return 0
+	}
+	if p.watched > commit {
+		if now-p.watchedAt < OverdueTicks || off.overdue {
+			return 0
+		}
+		last = p.watched
+	}
+	p.watched, p.watchedAt = written, now
+	return last
+}
+
+// transferIfDegraded transfers the leadership if this node's disk is degraded and diskPolicy finds a transferee.
+func (r *replica) transferIfDegraded() {
+	election, responses := r.peers.election, &r.writer.responses
+	if responses.stalled(r.now - election*2/3) {
+		r.host.disk.late.Store(true)
+	}
+	if !r.disks.mayTransfer(r.raft.isLeader(), r.now, election) || r.halted != nil {
+		return
+	}
+	own := leaderDisk{
+		state:   r.host.DiskOf(r.host.o.Node),
+		stalled: r.leads() && responses.stalled(r.now-election) && !off.stallTransfer,
+	}
+	if !own.stalled && (own.state == 0 || off.degradedTransfer) || r.raft.transferring() {
+		return
+	}
+	own.exhausted, own.hung = r.host.disk.isExhausted(), responses.stalled(r.now-hungTimeouts*election)
+	best := r.peers.bestTransferee(r.now, replicating)
+	ahead := r.peers.bestTransferee(r.now, func(pr tracker.Progress) bool {
+		return replicating(pr) && Index(pr.Match) > r.marks.Flushed
+	})
+	if to := r.disks.choose(own, r.peers.countSpace(), best, ahead, r.now); to != 0 {
+		r.wake()
+		r.raft.transferLeadership(to)
+	}
+}
+
+// checkFreeSpace decides whether the leader takes messages, and tells the machine of entries that are overdue.
+func (r *replica) checkFreeSpace() {
+	var why error
+	if r.raft.isLeader() && !off.noSpace && r.host.anyDiskDegraded() {
+		why = r.peers.countSpace().check()
+		if r.host.disk.isLow() {
+			// The disk may have turned low since this round called transferIfDegraded.
+			if r.transferIfDegraded(); !r.raft.transferring() {
+				why = ErrDiskFull
+			}
+		}
+	}
+	r.disks.setRefusal(r.id, why)
+	r.noSpaceErr = r.disks.refusal()
+	last := r.disks.overdue(r.raft.commit, r.marks.Written, r.now)
+	if last == 0 {
+		return
+	}
+	if m, ok := r.machine.(Waiter); ok {
+		c := r.peers.countSpace()
+		if r.host.disk.isLow() {
+			c.full++
+		}
+		// These entries are written and may still be committed, so the error must not wrap ErrDiskFull.
+		m.Overdue(last, groupError(r.id, fmt.Errorf("%d of %d voters have no free space: %w", c.full, c.voters,
+			ErrUncommitted)))
+	}
+}

@@ -1,0 +1,320 @@
+package raftstore
+
+import (
+	"errors"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"weida/fsync"
+	"weida/raftstore/internal/staging"
+	"weida/segment"
+	"weida/wal"
+)
+
+// logWriter writes what raft wants stored, and holds back the messages that depend on it until it is durable.
+//
+//	MsgStorageAppend ─▶ prepare ─▶ writeBatch ─▶ finish ─▶ responses ─▶ flush ─▶ to the leader, or to raft itself
+//	                                  └─▶ held, while the log cannot take it: to raft this is a slow disk
+type logWriter struct {
+	log       *wal.Log
+	hard      hardState
+	responses pendingResponses
+	deferred  []*raftpb.Message // messages that wait for the hard state
+	planned   plannedEntry      // the proposal that raft was just given
+	held      []logAppend       // oldest first
+	replaced  Index             // first entry of the log that a held append replaces; 0 for none
+
+	commitWrites tickQuota
+}
+
+// plannedEntry is the entry that proposals became, from raft's Propose until it is appended.
+type plannedEntry struct {
+	index     Index // 0 for none
+	term      Term
+	app       *wal.Append // holds its bodies until prepare has run
+	proposals int
+}
+
+// logAppend is one MsgStorageAppend, split into writes.
+type logAppend struct {
+	batches   []batch // not yet written
+	truncate  Index   // first entry that it replaces; 0 for none
+	last      Index   // 0 if it has no entries
+	responses pendingResponse
+	planned   plannedEntry // if the entry was proposed here
+	proposals []proposal   // of planned; set only once the append is held
+}
+
+// batch is one write.
+type batch struct {
+	app     wal.Append
+	entries []*raftpb.Entry
+}
+
+// prepare splits a MsgStorageAppend into batches. Each entry is in the same batch as its bodies, which come from the
+// planned proposal or from staging.
+func (w *logWriter) prepare(m *raftpb.Message, staged *staging.Area) logAppend {
+	a := logAppend{responses: pendingResponse{hard: w.hard.version, list: m.GetResponses()}}
+	entries := m.GetEntries()
+	if len(entries) == 0 {
+		return a
+	}
+	a.planned, w.planned = w.planned, plannedEntry{}
+	first, last := Index(entries[0].GetIndex()), w.log.Last().Index
+	if n := len(w.held); n > 0 && w.held[n-1].last != 0 {
+		last = w.held[n-1].last
+	}
+	if first <= last {
+		a.truncate, w.replaced = first, first
+	}
+	a.last = Index(entries[len(entries)-1].GetIndex())
+	b := batch{app: wal.Append{Truncate: a.truncate}}
+	for i, e := range entries {
+		one := wal.Append{Entries: []segment.Entry{fromRaftEntry(e)}}
+		if a.planned.index != 0 && Index(e.GetIndex()) == a.planned.index {
+			one.Bodies, one.Large = a.planned.app.Bodies, a.planned.app.Large
+		} else {
+			staged.Take(&one.Entries[0], &one)
+		}
+		if i > 0 && b.app.Size()+one.Size() > segment.BatchMax {
+			a.batches = append(a.batches, b)
+			b = batch{}
+		}
+		b.app.Bodies = append(b.app.Bodies, one.Bodies...)
+		b.app.Large = append(b.app.Large, one.Large...)
+		b.app.Voids = append(b.app.Voids, one.Voids...)
+		b.app.Entries = append(b.app.Entries, one.Entries...)
+		b.entries = append(b.entries, e)
+	}
+	a.batches = append(a.batches, b)
+	return a
+}
+
+// writeBatch writes the next batch of a, together with raft's commit index, and returns it.
+func (w *logWriter) writeBatch(a *logAppend, commit Index) (*batch, error) {
+	b := &a.batches[0]
+	b.app.Commit = 0
+	if w.hard.durable() { // see recordableCommit
+		b.app.Commit = min(commit, b.app.Entries[len(b.app.Entries)-1].Index)
+	}
+	if err := w.log.Append(&b.app); err != nil {
+		return nil, err
+	}
+	if b.app.Truncate != 0 {
+		w.replaced = 0
+	}
+	a.batches = a.batches[1:]
+	return b, nil
+}
+
+// finish queues the responses of an append whose batches are all written.
+func (w *logWriter) finish(a *logAppend, now int64) {
+	if a.truncate != 0 {
+		w.responses.truncated(a.truncate, a.last)
+	}
+	if len(a.responses.list) > 0 {
+		a.responses.need, a.responses.at = a.last, now
+		w.responses.list = append(w.responses.list, a.responses)
+	}
+}
+
+// retryHeld passes the held appends to write, oldest first, until one cannot be written.
+func (w *logWriter) retryHeld(write func(*logAppend) bool) {
+	for len(w.held) > 0 && write(&w.held[0]) {
+		w.held[0] = logAppend{}
+		w.held = w.held[1:]
+	}
+	if len(w.held) == 0 {
+		w.held = nil
+	}
+}
+
+// deferredMax bounds logWriter.deferred. Further messages are dropped.
+const deferredMax = 1024
+
+// deferMessage keeps m until the hard state is durable. It returns false if m may be sent at once.
+func (w *logWriter) deferMessage(m *raftpb.Message) bool {
+	if w.hard.durable() || off.hardWait {
+		return false
+	}
+	if len(w.deferred) < deferredMax {
+		w.deferred = append(w.deferred, m)
+	}
+	return true
+}
+
+// takeDeferred returns the deferred messages once the hard state is durable.
+func (w *logWriter) takeDeferred() (list []*raftpb.Message) {
+	if w.hard.durable() {
+		list, w.deferred = w.deferred, nil
+	}
+	return list
+}
+
+// holding reports whether an append is held.
+func (w *logWriter) holding() bool { return len(w.held) > 0 }
+
+// drained reports whether everything that raft wanted stored is durable, and its responses are released.
+func (w *logWriter) drained() bool {
+	return !w.holding() && len(w.responses.list) == 0 && w.hard.durable()
+}
+
+// idle reports whether the writer is drained and defers no message.
+func (w *logWriter) idle() bool { return w.drained() && len(w.deferred) == 0 }
+
+// lastIndex is the last index of the log, including held appends.
+func (w *logWriter) lastIndex() Index {
+	last := w.log.Last().Index
+	for i := range w.held {
+		last = max(last, w.held[i].last)
+	}
+	return last
+}
+
+// storedLast is the last index up to which the log on disk equals raft's log. The two differ while an append that
+// replaces entries is held. The gate admits no further append meanwhile.
+func (w *logWriter) storedLast() Index {
+	if w.replaced != 0 {
+		return w.replaced - 1
+	}
+	return w.log.Last().Index
+}
+
+// storedCommit is the last entry on disk that raft's commit index covers.
+func (w *logWriter) storedCommit(commit Index) Index { return min(commit, w.storedLast()) }
+
+// recordableCommit is the commit index that may be written to the log. It is 0 until the term is durable: a replica
+// that restarted in an earlier term would take the append of a stale leader for a divergence.
+func (w *logWriter) recordableCommit(commit Index) Index {
+	if !w.hard.durable() {
+		return 0
+	}
+	return w.storedCommit(commit)
+}
+
+// stores reports whether an entry is both on disk and in raft's log. By the Log Matching Property, all entries before
+// it then equal those of any other log that has it.
+func (w *logWriter) stores(entry wal.Mark) bool {
+	if entry.Index > w.storedLast() {
+		return false
+	}
+	term, err := w.log.Term(entry.Index)
+	return err == nil && term == entry.Term
+}
+
+// Limits of writeCommitIndex, per tick.
+const (
+	commitWritesPerGroup = 4
+	commitWritesPerShard = 32
+)
+
+// writeCommitIndex writes the commit index alone, without a flush, and reports whether it did.
+//
+// A restarted replica tells committed entries from an uncommitted tail by the commit index in its log. Every append
+// carries that index, but no append follows the last entries of a burst. A replica that is over its quota or the
+// shard's writes at a later tick, or when it parks.
+func (w *logWriter) writeCommitIndex(commit Index, clock int64, shard *tickQuota) bool {
+	commit = w.recordableCommit(commit)
+	if commit <= w.log.CommitIndex() || w.holding() {
+		return false
+	}
+	if !w.commitWrites.left(clock, commitWritesPerGroup) || !shard.left(clock, commitWritesPerShard) {
+		return false
+	}
+	w.commitWrites.used++
+	shard.used++
+	// Nothing waits for this write. A poisoned log halts the replica in the next round, and other errors are retried.
+	return w.log.WriteCommitIndex(commit) == nil
+}
+
+// tickQuota counts how often something was done in the current tick.
+type tickQuota struct {
+	tick int64
+	used int
+}
+
+// left reports whether fewer than limit uses were counted in the tick now.
+func (q *tickQuota) left(now int64, limit int) bool {
+	if q.tick != now {
+		*q = tickQuota{tick: now}
+	}
+	return q.used < limit
+}
+
+// pendingResponses holds the responses of MsgStorageAppend until the append is durable: acknowledgements, votes, and
+// raft's messages to itself. They are released in order, so each also waits for all earlier appends.
+type pendingResponses struct{ list []pendingResponse }
+
+// pendingResponse waits for an entry and a hard state.
+type pendingResponse struct {
+	need Index  // has to be flushed; 0 for no entry
+	hard uint64 // version that has to be durable
+	list []*raftpb.Message
+	at   int64 // tick of the write
+}
+
+// stalled reports whether the oldest response has waited since before a tick.
+func (p *pendingResponses) stalled(since int64) bool { return len(p.list) > 0 && p.list[0].at < since }
+
+// truncated notes that the entries from an index on were replaced by others up to last. A response that waited for a
+// replaced entry waits for the flush of last instead, which also covers the truncation.
+func (p *pendingResponses) truncated(from, last Index) {
+	for i := range p.list {
+		if p.list[i].need >= from && !off.truncatedResponses {
+			p.list[i].need = last
+		}
+	}
+}
+
+// next removes and returns the oldest responses, or nil if they still have to wait.
+func (p *pendingResponses) next(flushed Index, hard uint64) []*raftpb.Message {
+	if len(p.list) == 0 {
+		return nil
+	}
+	first := p.list[0]
+	if (first.need > flushed && !off.responsesWait) || (first.hard > hard && !off.hardWait) {
+		return nil
+	}
+	p.list[0] = pendingResponse{}
+	if p.list = p.list[1:]; len(p.list) == 0 {
+		p.list = nil
+	}
+	return first.list
+}
+
+// hardState tracks the term and the vote on their way to the disk. No message may be sent before they are durable, so
+// they are written by a worker of their own and never wait for a snapshot or a job of the log.
+type hardState struct {
+	want    wal.HardState
+	version uint64  // of want
+	done    uint64  // the version that is durable
+	running uint64  // the version that a worker is writing; 0 for none
+	paused  bool    // the last write met a full disk or a shortage, and is repeated at the next tick
+	end     taskEnd // guarded by groupBase.mu
+}
+
+func (h *hardState) set(s wal.HardState) {
+	if s != h.want {
+		h.want = s
+		h.version++
+	}
+}
+
+func (h *hardState) durable() bool { return h.done == h.version }
+
+// begin reports whether want has to be written, and if so counts the write as running.
+func (h *hardState) begin() bool {
+	if h.durable() || h.running != 0 || h.paused {
+		return false
+	}
+	h.running = h.version
+	return true
+}
+
+// finish takes the result of the running write. An error that poisons the log is reported by its Advance.
+func (h *hardState) finish(err error) {
+	if err == nil {
+		h.done = h.running
+	}
+	h.running, h.paused = 0, errors.Is(err, fsync.ErrDiskFull) || fsync.IsShortage(err)
+}
