@@ -259,6 +259,7 @@ func (cp *compactor) dropped(p trimPlan) {
 	cp.segs.mu.Lock()
 	cp.segs.removeLocked(p.segs)
 	cp.bodies.removeLocked(p.bodies)
+	cp.bodies.pending.DropBelow(cp.entries.snap.Term)
 	cp.segs.mu.Unlock()
 	if slices.ContainsFunc(p.segs, func(s *seg) bool { return s.file.Segment == cp.evict }) {
 		cp.evict = 0
@@ -270,7 +271,6 @@ func (cp *compactor) dropped(p trimPlan) {
 		cp.bodies.voids.DropBelow(cp.entries.base.Term) // no remaining entry can name these bodies
 		cp.segs.mu.Unlock()
 	}
-	cp.bodies.pending.DropBelow(cp.entries.snap.Term)
 	cp.emit(Event{Kind: EventTrimmed, Path: cp.dir, Detail: fmt.Sprintf(
 		"%d segments and %d body files; the log begins with entry %d", len(p.segs), len(p.bodies), cp.entries.first())})
 }
