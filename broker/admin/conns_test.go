@@ -9,8 +9,7 @@ import (
 	"testing/synctest"
 )
 
-// More connections than the port takes push out those that have waited longest; who is being answered stays, and who
-// comes is served.
+// Connections above the limit evict those that have been idle longest. Busy connections stay, and new ones are served.
 func TestConnectionsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hold := make(chan struct{})
@@ -72,7 +71,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 	})
 }
 
-// Connections that end leave nothing behind.
+// Closed connections are no longer tracked.
 func TestConnectionsAreForgotten(t *testing.T) {
 	g := newConnTracker()
 	for range 3 * connectionsMax {

@@ -73,7 +73,7 @@ func TestHealthIsProgress(t *testing.T) {
 	}
 }
 
-// Many problems are counted, not listed, until somebody asks.
+// Beyond a limit, problems are counted and not listed, unless the request is verbose.
 func TestHealthIsBounded(t *testing.T) {
 	r := newRig(t, Options{})
 	for i := range 1000 {

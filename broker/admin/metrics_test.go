@@ -39,13 +39,13 @@ func golden(t *testing.T, name, got string) {
 	}
 }
 
-// ours leaves out what the Go runtime and the operating system say of the process.
+// ours drops the go_ and process_ families.
 func ours(text []byte) string {
 	foreign := regexp.MustCompile(`(?m)^(# (HELP|TYPE) )?(go|process)_.*\n`)
 	return foreign.ReplaceAllString(string(text), "")
 }
 
-// filled is a node with something in every number.
+// filled returns a node with every counter set.
 func filled(t *testing.T) *rig {
 	r := newRig(t, Options{
 		Node: "n1", Version: Version{Version: "v0.1.0", Commit: "4f1c9ab", Go: "go1.26", StoreFormat: 1},
@@ -72,7 +72,7 @@ func filled(t *testing.T) *rig {
 		6: {Leader: "n1", Term: 1, Trouble: "a flush failed"},
 	}
 	r.health = Health{Ready: []Problem{{
-		Object: "queue orders", What: "Its log is read only.", Effect: "Nothing is lost.", Remedy: "Mend the disk.",
+		Object: "queue orders", What: "Its log is read only.", Effect: "Nothing is lost.", Remedy: "Repair the disk.",
 	}}}
 	r.counters = Counters{
 		Connections: 3, ConnectionsTotal: 17, Refusals: map[string]uint64{"too_large": 2, "queue_full": 1},
@@ -93,7 +93,7 @@ func filled(t *testing.T) *rig {
 	return r
 }
 
-// The text that is scraped, to the letter.
+// A scrape matches the golden file exactly.
 func TestMetricsGolden(t *testing.T) {
 	r := filled(t)
 	r.want(http.StatusOK, "GET", "/metrics", "") // flows count from the first scrape
@@ -138,7 +138,7 @@ func TestSumsAreOfOneSize(t *testing.T) {
 			t.Errorf("%d queues are not summed up", queues)
 		}
 		if strings.Contains(text, `queue="`) {
-			t.Error("a queue stands by itself")
+			t.Error("a queue has its own series")
 		}
 		return strings.Count(text, "\n")
 	}
@@ -193,7 +193,7 @@ func TestFlowsNeverFall(t *testing.T) {
 	}
 }
 
-// One queue that cannot be told does not hide the others.
+// A queue whose metrics fail does not hide the others.
 func TestScrapeGoesOnBesideTrouble(t *testing.T) {
 	r := filled(t)
 	r.counters.FlushSeconds = Histogram{Bounds: []float64{1, 2}, Counts: []uint64{1}} // shorter than its bounds
@@ -209,7 +209,7 @@ func TestScrapeGoesOnBesideTrouble(t *testing.T) {
 	}
 }
 
-// oddNode shows a name that no registry takes.
+// oddNode reports a name that the registry would refuse.
 type oddNode struct{ *rig }
 
 func (n *oddNode) Registry() Registry {
@@ -247,7 +247,7 @@ func TestMetricsPage(t *testing.T) {
 	}
 }
 
-// Names follow the house of Prometheus: base units, and _total where something is counted.
+// Names follow the Prometheus conventions: base units, and _total for counters.
 func TestMetricNames(t *testing.T) {
 	seen := make(map[string]bool)
 	for _, m := range append(append([]metric(nil), sumFamilies...), queueFamilies...) {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Only who names the loopback interface comes in: a page that has made its own name lead here does not.
+// Only a loopback Host is served, which defeats DNS rebinding.
 func TestHost(t *testing.T) {
 	r := newRig(t, Options{})
 	for _, host := range []string{
@@ -40,7 +40,7 @@ func TestHost(t *testing.T) {
 	}
 }
 
-// A change needs the header that no page can send, and none that a page cannot help sending.
+// A change needs the X-Weida header, and must not have the headers that browsers add.
 func TestMutationHeaders(t *testing.T) {
 	r := newRig(t, Options{})
 	for _, c := range [][2]string{
@@ -66,11 +66,11 @@ func TestMutationHeaders(t *testing.T) {
 	if len(r.asked) != 0 {
 		t.Errorf("the node was asked %+v", r.asked)
 	}
-	// Reading is harmless: a page of another site may ask and gets nothing to see.
+	// Reading is harmless: another site's page cannot see the response.
 	r.want(http.StatusOK, "GET", "/v1/queues", "", "Origin", "http://attacker.example")
 }
 
-// No answer allows a page of another site anything, not even to ask what is allowed.
+// No response has CORS headers, not even to a preflight request.
 func TestNoCORS(t *testing.T) {
 	r := newRig(t, Options{Profile: true})
 	check := func(a answer) {
@@ -95,8 +95,8 @@ func TestNoCORS(t *testing.T) {
 	}
 }
 
-// Refusals at the door are counted, and told once a second however many there are.
-func TestDoorIsTold(t *testing.T) {
+// Refusals by the origin check are counted, and logged at most once a second.
+func TestRefusedOriginsAreLogged(t *testing.T) {
 	var out bytes.Buffer
 	now := time.Unix(1000, 0)
 	d := originCheck{log: slog.New(slog.NewTextHandler(&out, nil)), now: func() time.Time { return now }}
@@ -145,7 +145,7 @@ func TestRoutes(t *testing.T) {
 	}
 }
 
-// A parameter that is not known is refused: a slip of the pen must not drop an expected version.
+// An unknown parameter is refused, so that a typo cannot drop an expected version.
 func TestQuery(t *testing.T) {
 	r := newRig(t, Options{})
 	r.want(http.StatusCreated, "PUT", "/v1/queues/a", `{"spec":{}}`)

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// The page is whole in the binary: it names no address but this node's, and text enters it as text.
+// The page is embedded in the binary, loads nothing from other hosts, and inserts data only as text.
 func TestPage(t *testing.T) {
 	r := newRig(t, Options{})
 	all := ""
@@ -41,8 +41,8 @@ func TestPage(t *testing.T) {
 	r.want(http.StatusOK, "GET", "/v1/queues?limit=50&after=a%2Fb", "")
 }
 
-// A real browser draws the page: numbers, problems and queues stand in it, and a name is text whatever it holds. The
-// browser runs on virtual time.
+// A real browser renders the numbers, problems and queues, and shows any name as text. The browser runs on virtual
+// time.
 func TestPageInBrowser(t *testing.T) {
 	browser, err := exec.LookPath("chromium")
 	if err != nil {
@@ -77,7 +77,7 @@ func TestPageInBrowser(t *testing.T) {
 	}
 }
 
-// Profiles are there only where they were asked for.
+// Profiles are served only if they are enabled.
 func TestProfiles(t *testing.T) {
 	r := newRig(t, Options{Profile: true})
 	for _, path := range []string{

@@ -14,7 +14,7 @@ import (
 	"weida/raftstore"
 )
 
-// quorumRig is a node of a town, with a handler: the number is which.
+// quorumRig returns a handler for the node of a town with that number.
 func quorumRig(t *testing.T, c *Cluster, node int) *rig {
 	r := newRig(t, Options{})
 	r.state = stateWithQueue(t, 7)
@@ -32,7 +32,7 @@ func describe(t *testing.T, r *rig, query, body string) QuorumResponse {
 	return decoded[QuorumResponse](t, r.want(http.StatusOK, "POST", "/v1/quorum/describe"+query, body))
 }
 
-// What the leader tells of its group.
+// The leader describes its group.
 func TestDescribeLeader(t *testing.T) {
 	c := town(3)
 	g := c.queueOn(1)
@@ -81,7 +81,7 @@ func TestDescribeLeader(t *testing.T) {
 	}
 }
 
-// A replica that was given up is told as lost until another one has taken its place.
+// A replica that was given up is reported as lost until it is replaced.
 func TestDescribeLost(t *testing.T) {
 	c := town(3)
 	c.queueOn(1).Replication.Followers[2].HeardMS = 45_000
@@ -98,7 +98,7 @@ func TestDescribeLost(t *testing.T) {
 	}
 }
 
-// A change that is pending is in current and not in committed; taken back it was never there.
+// A pending change is in the current voters and not in the committed ones. After a rollback it is in neither.
 func TestDescribePendingChange(t *testing.T) {
 	c := town(3)
 	r := c.queueOn(1).Replication
@@ -150,7 +150,7 @@ func TestDescribeOnlyTheLeaderAnswers(t *testing.T) {
 	}
 }
 
-// A group that is not there, or is none, has its own answer, and the others are answered.
+// An unknown group and a one-replica queue get their own errors, and the other groups are described.
 func TestDescribeMixed(t *testing.T) {
 	c := town(3)
 	r := quorumRig(t, c, 1)
@@ -170,7 +170,7 @@ func TestDescribeMixed(t *testing.T) {
 	}
 }
 
-// Each version of the answer has what it had, and nothing that came later; the request is one.
+// Each version of the response has its own fields and no later ones. The request is the same.
 func TestDescribeVersions(t *testing.T) {
 	r := quorumRig(t, town(3), 1)
 	for version := range QuorumVersion + 1 {
@@ -231,7 +231,7 @@ func TestDescribeTimesDoNotGoBack(t *testing.T) {
 	}
 }
 
-// A transfer is asked of the group, once it can end well.
+// A transfer is started only if it can succeed.
 func TestTransfer(t *testing.T) {
 	c := town(3)
 	r := quorumRig(t, c, 2)

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"reflect"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -29,7 +31,7 @@ func TestApplyMakesChangesAndRepeats(t *testing.T) {
 		t.Errorf("made as %+v", made)
 	}
 	if made.Changed == nil || !*made.Changed || made.Status.Phase != control.Pending || made.Live != nil {
-		t.Errorf("what is wanted stands, and nothing more: %+v", made)
+		t.Errorf("want only the committed spec: %+v", made)
 	}
 	again := decoded[Queue](t, r.want(http.StatusOK, "PUT", "/v1/queues/a", `{"spec":{}}`))
 	if *again.Changed || again.Metadata != m {
@@ -42,7 +44,7 @@ func TestApplyMakesChangesAndRepeats(t *testing.T) {
 	}
 	got := decoded[Queue](t, r.want(http.StatusOK, "GET", "/v1/queues/a", ""))
 	if changed.Changed = nil; !reflect.DeepEqual(got, changed) {
-		t.Errorf("got %+v, stands %+v", got, changed)
+		t.Errorf("got %+v, want %+v", got, changed)
 	}
 }
 
@@ -52,7 +54,7 @@ func TestCreate(t *testing.T) {
 	r.want(http.StatusCreated, "POST", "/v1/queues", `{"kind":"Queue","metadata":{"name":"a"},"spec":{}}`)
 	e := r.refused(http.StatusConflict, "E5002", "POST", "/v1/queues", `{"metadata":{"name":"a"},"spec":{"replicas":1}}`)
 	if now, ok := e.Now.(map[string]any); !ok || now["kind"] != "Queue" {
-		t.Errorf("what stands is %v", e.Now)
+		t.Errorf("the current resource is %v", e.Now)
 	}
 	c := decoded[Connector](t, r.want(http.StatusCreated, "POST", "/v1/connectors",
 		`{"kind":"Connector","metadata":{"name":"a"},"spec":`+connectorSpec+`}`))
@@ -80,13 +82,13 @@ func TestExpectedVersion(t *testing.T) {
 		}
 	}
 	if meta := e.Now.(map[string]any)["metadata"].(map[string]any); meta["resourceVersion"] != float64(won) {
-		t.Errorf("what stands is %v", e.Now)
+		t.Errorf("the current resource is %v", e.Now)
 	}
 	r.refused(http.StatusConflict, "E5001", "PUT", "/v1/queues/a?expectedVersion=0", spec(2))
 	r.refused(http.StatusConflict, "E5001", "PUT", "/v1/queues/none?expectedVersion=3", spec(2))
 	r.refused(http.StatusConflict, "E5001", "DELETE", target, "")
 
-	// In the body it is the same; 0 there says nothing.
+	// The body can carry the expected version too. There, 0 means no check.
 	body := func(v uint64) string { return fmt.Sprintf(`{"metadata":{"resourceVersion":%d},"spec":{}}`, v) }
 	r.refused(http.StatusConflict, "E5001", "PUT", "/v1/queues/a", body(v))
 	r.want(http.StatusOK, "PUT", "/v1/queues/a", body(0))
@@ -123,7 +125,7 @@ func TestApplyWhatGetGave(t *testing.T) {
 	}
 }
 
-// A deletion is an intent that is seen; asked again it may only end sooner.
+// A deletion shows in the resource, and a repeated one can only shorten the drain.
 func TestDelete(t *testing.T) {
 	r := newRig(t, Options{})
 	r.want(http.StatusCreated, "PUT", "/v1/queues/a", `{"spec":{}}`)
@@ -235,7 +237,7 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// Lists are whole or in parts, and every part goes on where the last one ended.
+// A list can be paged, and each page continues where the last one ended.
 func TestLists(t *testing.T) {
 	r := newRig(t, Options{})
 	type list struct {
@@ -304,7 +306,7 @@ func TestLive(t *testing.T) {
 	}
 }
 
-// What the node says instead of a result decides between "not done" and "perhaps".
+// The node's error decides between not committed and indeterminate.
 func TestNotCommittedOrIndeterminate(t *testing.T) {
 	r := newRig(t, Options{})
 	r.want(http.StatusCreated, "PUT", "/v1/queues/a", `{"spec":{}}`)
@@ -327,7 +329,7 @@ func TestNotCommittedOrIndeterminate(t *testing.T) {
 		r.before = func(context.Context) error { return c.err }
 		e := r.refused(c.status, c.code, "PUT", "/v1/queues/a", `{"spec":{"limits":{"messages":1}}}`)
 		if now, ok := e.Now.(map[string]any); !ok || now["kind"] != "Queue" {
-			t.Errorf("%v: what stands is %v", c.err, e.Now)
+			t.Errorf("%v: the current resource is %v", c.err, e.Now)
 		}
 		var known *wire.Error
 		if errors.As(c.err, &known) && known.Detail != "" && !strings.Contains(e.Detail, known.Detail) {
@@ -375,7 +377,7 @@ func TestMutationTime(t *testing.T) {
 	})
 }
 
-// The mutations under way are bounded; what is too many is not done, and reading goes on.
+// Concurrent mutations are limited. One too many is refused, and reads still work.
 func TestMutationsAreBounded(t *testing.T) {
 	const most = 3
 	r := newRig(t, Options{MutationsMax: most})
@@ -401,4 +403,29 @@ func TestMutationsAreBounded(t *testing.T) {
 	wg.Wait()
 	r.before = nil
 	r.want(http.StatusCreated, "PUT", "/v1/queues/x", `{"spec":{}}`)
+}
+
+// Consecutive large bodies reuse one buffer. A new buffer for each would allocate five times the body's size.
+func TestBodyMemoryIsUsedAgain(t *testing.T) {
+	h := NewHandler(nil, Options{})
+	body := strings.Repeat(" ", bodyMax)
+	put := func() {
+		r := httptest.NewRequest(http.MethodPut, "http://localhost/v1/queues/a", strings.NewReader(body))
+		r.Header.Set(Header, "1")
+		w := httptest.NewRecorder()
+		if h.ServeHTTP(w, r); w.Code != http.StatusBadRequest {
+			t.Fatalf("answered %d: %s", w.Code, w.Body)
+		}
+	}
+	put()
+	const requests = 20
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	for range requests {
+		put()
+	}
+	runtime.ReadMemStats(&after)
+	if each := (after.TotalAlloc - before.TotalAlloc) / requests; each > bodyMax {
+		t.Errorf("a body of %d bytes takes %d bytes of new memory", bodyMax, each)
+	}
 }

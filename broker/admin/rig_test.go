@@ -13,7 +13,7 @@ import (
 	"weida/broker/control"
 )
 
-// rig is a node with the real registry and nothing behind it, and a handler over it.
+// rig is a handler over a fake node that has only a real registry.
 type rig struct {
 	t *testing.T
 	h http.Handler
@@ -27,7 +27,7 @@ type rig struct {
 	counters Counters
 	nodes    []control.Node
 	history  []Change
-	from     uint64 // the oldest version that a watch may begin behind
+	from     uint64 // the oldest version that a watch may begin after
 	moved    chan struct{}
 	done     chan struct{}
 	local    Facts

@@ -52,8 +52,8 @@ func dialed(t *testing.T, h http.Handler) (dial func() net.Conn) {
 	}
 }
 
-// The limits of the port: each kind of client that does not go on is let go after its time, and not before.
-func TestServerLetsGo(t *testing.T) {
+// The server closes each kind of stalled client after its timeout, and not before.
+func TestServerTimeouts(t *testing.T) {
 	for _, c := range []struct {
 		name, sent string
 		after      time.Duration

@@ -238,7 +238,7 @@ func TestEveryFieldIsRead(t *testing.T) {
 	}
 }
 
-// Everything an answer shows may be sent back: a field that is new in a resource is new in a request too.
+// A response can be sent back as a request, so every field of a resource is also a field of its request.
 func TestAnswersAreRequests(t *testing.T) {
 	pairs := [][2]reflect.Type{
 		{reflect.TypeFor[Queue](), reflect.TypeFor[request[control.QueueSpec]]()},

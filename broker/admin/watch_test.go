@@ -26,7 +26,7 @@ type sse struct {
 	last uint64 // the last id
 }
 
-// told is one event as a client gets it.
+// told is one event as a client receives it.
 type told struct {
 	Event
 	id     uint64 // 0: none
@@ -112,8 +112,8 @@ func (r *rig) randomly(rng *rand.Rand) {
 	}
 }
 
-// Whatever a watcher's connection does, following the events from any version leads to what stands, each
-// change is told once, and in order.
+// However a watcher's connection breaks, following the events from any version leads to the current state. Each change
+// arrives once and in order.
 func TestWatchFollows(t *testing.T) {
 	for seed := range uint64(20) {
 		synctest.Test(t, func(t *testing.T) {
@@ -132,21 +132,21 @@ func TestWatchFollows(t *testing.T) {
 			s := watching(t, dial(), fmt.Sprintf("/v1/queues?watch=1&resourceVersion=%d", at))
 			s.last = at
 			changes := 100
-			for changes > 0 || len(r.behind(s.last)) > 0 {
+			for changes > 0 || len(r.changesAfter(s.last)) > 0 {
 				for range min(rng.IntN(10), changes) {
 					r.randomly(rng)
 					changes--
 				}
-				if len(r.behind(s.last)) == 0 {
+				if len(r.changesAfter(s.last)) == 0 {
 					continue
 				}
-				if rng.IntN(5) == 0 { // the connection is cut, and the client goes on behind the last id
+				if rng.IntN(5) == 0 { // the connection is cut, and the client resumes after the last id
 					s.conn.Close()
 					from := s.last
 					s = watching(t, dial(), "/v1/queues?watch=1", fmt.Sprintf("Last-Event-ID: %d\r\n", from))
 					s.last = from
 				}
-				want := r.behind(s.last)[0]
+				want := r.changesAfter(s.last)[0]
 				e := s.next()
 				for e != nil && e.Type == Progress {
 					e = s.next()
@@ -161,20 +161,20 @@ func TestWatchFollows(t *testing.T) {
 					have[e.object.Metadata.Name] = e.object.Metadata.ResourceVersion
 				}
 			}
-			stands := make(map[string]uint64)
+			current := make(map[string]uint64)
 			for _, q := range r.Registry().Queues {
-				stands[q.Metadata.Name] = q.Metadata.ResourceVersion
+				current[q.Metadata.Name] = q.Metadata.ResourceVersion
 			}
-			if !maps.Equal(have, stands) {
-				t.Fatalf("seed %d: followed to %v, stands %v", seed, have, stands)
+			if !maps.Equal(have, current) {
+				t.Fatalf("seed %d: followed to %v, want %v", seed, have, current)
 			}
 			s.conn.Close()
 		})
 	}
 }
 
-// behind is the history of queues behind a version.
-func (r *rig) behind(v uint64) (list []Change) {
+// changesAfter returns the history of queues after a version.
+func (r *rig) changesAfter(v uint64) (list []Change) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, c := range r.history {
@@ -185,8 +185,8 @@ func (r *rig) behind(v uint64) (list []Change) {
 	return list
 }
 
-// A version that is not held is refused with 410 at the start, and ends a watch that has fallen behind: a watcher is
-// never told a part in silence.
+// An evicted version is refused with 410 at the start, and ends a watch that is too slow. A watcher never misses
+// changes silently.
 func TestWatchCompacted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, Options{})
@@ -203,7 +203,7 @@ func TestWatchCompacted(t *testing.T) {
 		if e := s.next(); e.ResourceVersion != 7 || e.Type != Added {
 			t.Errorf("told %+v", e)
 		}
-		// The watcher does not read: the pipe holds the node up while the history moves on.
+		// The watcher does not read, so the node's write blocks while the history is evicted.
 		synctest.Wait()
 		s8 := s.next()
 		if s8.ResourceVersion != 8 {
@@ -224,7 +224,7 @@ func TestWatchCompacted(t *testing.T) {
 	})
 }
 
-// A watch outlives the bounds of other requests, says that it is there, and how far it is where only others changed.
+// A watch outlives the server's timeouts, sends keep-alives, and reports progress when only other kinds change.
 func TestWatchBeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, Options{})
@@ -269,7 +269,7 @@ func TestWatchBeats(t *testing.T) {
 	})
 }
 
-// When the node stops, a watch is told, with where to go on.
+// When the node stops, a watch is told from which version to resume.
 func TestWatchEndsWithTheNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, Options{})
@@ -281,7 +281,7 @@ func TestWatchEndsWithTheNode(t *testing.T) {
 	})
 }
 
-// Watches are bounded, and one that has gone makes room.
+// Watches are limited, and a closed one frees its slot.
 func TestWatchesMax(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, Options{})
@@ -328,7 +328,8 @@ func TestWatchIDs(t *testing.T) {
 	})
 }
 
-// A version that another node has told of is waited for; one that never comes is refused, so that the client lists.
+// A watch waits for a version that the client got from another node. If it never arrives, the watch is refused and the
+// client lists again.
 func TestWatchOfALaterVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, Options{})
@@ -396,6 +397,6 @@ func TestDryRun(t *testing.T) {
 		`"resourceVersion":0`, 1))
 	now := decoded[Queue](t, r.want(http.StatusOK, "PUT", "/v1/queues/a", string(text)))
 	if now.Spec.Limits.Messages != 9 || now.Metadata.DeletionTimestamp != 0 {
-		t.Errorf("stands %+v", now)
+		t.Errorf("the current resource is %+v", now)
 	}
 }

@@ -7,14 +7,14 @@ import (
 	"testing"
 )
 
-// apply is a user's apply of a queue, which is taken.
+// apply applies a queue's spec, which must be accepted.
 func (f *fleet) apply(name string, spec QueueSpec) {
 	f.t.Helper()
 	res := f.user(Mutation{Verb: Apply, Kind: KindQueue, Name: name, Queue: &spec})
 	f.check(res.Err == nil, "apply: %v", res.Err)
 }
 
-// verb is an operator's word about a node, which is taken.
+// verb applies an operator's verb to a node, which must be accepted.
 func (f *fleet) verb(v Verb, name string) {
 	f.t.Helper()
 	res := f.user(Mutation{Verb: v, Kind: KindNode, Name: name})
@@ -28,7 +28,7 @@ func (f *fleet) is(name, want string) {
 	f.check(got == want, "%s is %q, want %q: %+v", name, got, want, f.truth.queues[name])
 }
 
-// puts publishes so many messages, each of which has to be confirmed.
+// puts publishes n messages, each of which must be confirmed.
 func (f *fleet) puts(name string, n int) {
 	f.t.Helper()
 	for range n {
@@ -36,7 +36,7 @@ func (f *fleet) puts(name string, n int) {
 	}
 }
 
-// keeps asserts that whoever serves a queue has so many messages.
+// keeps asserts how many messages the serving replica holds.
 func (f *fleet) keeps(name string, n int) {
 	f.t.Helper()
 	q, _ := f.truth.Queue(name)
@@ -67,8 +67,8 @@ func TestGrowAndShrink(t *testing.T) {
 	}
 }
 
-// TestChangesWithFaults lets every call of a life with all kinds of changes err, before and after its effect, lose
-// its entry, and kill the node that makes it: whoever comes goes on from there.
+// Each runtime call in a scenario with all kinds of changes fails before and after its effect, loses its entry, or
+// kills its node. The change must still complete.
 func TestChangesWithFaults(t *testing.T) {
 	clean := changes(t, 0, 0)
 	if clean < 60 {
@@ -126,7 +126,7 @@ func changes(t *testing.T, at int, fault fault) int {
 	return f.calls
 }
 
-// lead is where a queue is to be led.
+// lead returns the node that is designated to lead a queue.
 func (f *fleet) lead(name string) string {
 	for _, p := range f.truth.queues[name].Status.Placement {
 		if p.Lead {
@@ -136,8 +136,8 @@ func (f *fleet) lead(name string) string {
 	return ""
 }
 
-// TestLostReplicaIsReplaced: a replica whose directory is gone, and one whose disk is, never come back under their
-// ids; others take their places, on the same nodes if there are no more.
+// A replica whose directory or disk is gone never returns under its id. A new one replaces it, on the same node if
+// there is no other.
 func TestLostReplicaIsReplaced(t *testing.T) {
 	f := newFleet(t, 3, 0)
 	f.apply("a", QueueSpec{Replicas: 3})
@@ -154,7 +154,7 @@ func TestLostReplicaIsReplaced(t *testing.T) {
 	f.check(q.Status.Phase == Ready && len(ids(q)) == 3 && !slices.Equal(ids(q), before), "%+v", q.Status)
 	f.check(len(n.aside) == 0 && n.groups[q.Metadata.UID] != nil, "%+v", n)
 
-	// One whose storage has failed is set aside until the new one is a member, and then goes.
+	// A replica whose storage failed is set aside until its replacement is a member, and then retired.
 	uid := q.Metadata.UID
 	n.poisoned = n.groups[uid].replica
 	n.r.Wake(uid)
@@ -178,8 +178,8 @@ func TestLostReplicaIsReplaced(t *testing.T) {
 	f.check(len(c.Replicas) == 3 && c.Step == Steady && c.Replicas[2].Disk == "d2'", "%+v", c)
 }
 
-// TestMajorityLost: a queue without a majority of its disks stays as it is, says so, and can be deleted; others do
-// not notice.
+// A queue without a majority of its disks is left unchanged, reports why, and can be deleted. Other queues are
+// unaffected.
 func TestMajorityLost(t *testing.T) {
 	f := newFleet(t, 5, 0)
 	f.apply("a", QueueSpec{Replicas: 3, Placement: PlacementSpec{Nodes: []string{"n1", "n2", "n3"}}})
@@ -206,8 +206,8 @@ func TestMajorityLost(t *testing.T) {
 	f.is("a", "absent")
 }
 
-// TestNobodyServes: a queue that nobody leads is deleted all the same when its deadline is over.
-func TestNobodyServes(t *testing.T) {
+// A queue without a leader is still deleted after its deadline.
+func TestLeaderlessQueueIsDeleted(t *testing.T) {
 	f := newFleet(t, 5, 0)
 	f.apply("a", QueueSpec{Replicas: 3, Placement: PlacementSpec{Nodes: []string{"n3", "n4", "n5"}}})
 	f.settle("made")
@@ -221,7 +221,7 @@ func TestNobodyServes(t *testing.T) {
 	f.settle("deleted")
 	f.is("a", "absent")
 	f.check(len(f.truth.RetiredOf(uid)) == 2 && f.truth.GroupRetired(uid), "%+v", f.truth.retired.byUID)
-	// Made again under its name while two hold the old one: they share nothing with it.
+	// The queue is recreated while two nodes still hold the old one. The two share nothing.
 	f.apply("a", QueueSpec{Replicas: 3, Placement: PlacementSpec{Nodes: []string{"n1", "n2", "n4"}}})
 	f.settle("made again")
 	f.puts("a", 1)
@@ -236,8 +236,7 @@ func TestNobodyServes(t *testing.T) {
 	f.keeps("a", 2)
 }
 
-// TestServesWithoutControl: every replica is opened from the node's own copy, with no control quorum, also after a
-// cold start of all.
+// Every node opens its replicas from its own copy of the registry without a control quorum, even after a cold start.
 func TestServesWithoutControl(t *testing.T) {
 	f := newFleet(t, 3, 0)
 	f.apply("a", QueueSpec{Replicas: 3})
@@ -266,8 +265,8 @@ func TestServesWithoutControl(t *testing.T) {
 	f.check(len(f.log) == length && running == 1, "%d entries, %d connectors", len(f.log)-length, running)
 }
 
-// TestBackFromAdding: what cannot be ended any more goes back to where the queue is.
-func TestBackFromAdding(t *testing.T) {
+// A change that cannot complete is rolled back.
+func TestAddingIsRolledBack(t *testing.T) {
 	f := newFleet(t, 5, 0)
 	f.apply("a", QueueSpec{Placement: PlacementSpec{Nodes: []string{"n1"}}})
 	f.settle("made")
@@ -287,8 +286,7 @@ func TestBackFromAdding(t *testing.T) {
 	f.check(len(f.truth.queues["a"].Status.Placement) == 3, "%s", f.placed("a"))
 }
 
-// TestLeadersAreBalanced within a tenth, after nodes came and went, by moves of leadership alone; preferred ones
-// stay.
+// After nodes join and leave, transfers alone balance the leaderships to within a tenth. Preferred leaders stay.
 func TestLeadersAreBalanced(t *testing.T) {
 	f := newFleet(t, 3, 0)
 	for i := range 30 {
@@ -331,8 +329,7 @@ func TestLeadersAreBalanced(t *testing.T) {
 	}
 }
 
-// TestLostWhileSwitching: a learner whose disk is lost when all is ready to switch to it: that switching cannot be,
-// and another replica takes its place.
+// A learner loses its disk just before its promotion. The switching is abandoned, and another replica replaces it.
 func TestLostWhileSwitching(t *testing.T) {
 	f := newFleet(t, 3, 0)
 	f.apply("a", QueueSpec{Placement: PlacementSpec{Nodes: []string{"n1"}}})
@@ -360,8 +357,8 @@ func TestLostWhileSwitching(t *testing.T) {
 	f.check(stuck, "it went on without the lost one")
 }
 
-// TestConnectorMoves: it is started where it comes when it is stopped where it was, and a node that is to be removed
-// has to say so.
+// A connector starts on its new node only after the old one has stopped it. A node is removed only after it has
+// reported that.
 func TestConnectorMoves(t *testing.T) {
 	f := newFleet(t, 4, 0)
 	f.apply("a", QueueSpec{Placement: PlacementSpec{Nodes: []string{"n4"}}})
@@ -409,8 +406,8 @@ func TestConnectorMoves(t *testing.T) {
 	}
 }
 
-// TestFactorsAndNodes: a factor above the number of nodes is taken and pending with the reason until they are there; an
-// even one is taken with a warning, two are refused however they are asked for.
+// A queue with more replicas than nodes stays pending with a reason. An even count is accepted with a warning, and two
+// is always refused.
 func TestFactorsAndNodes(t *testing.T) {
 	f := newFleet(t, 1, 3)
 	f.apply("a", QueueSpec{Replicas: 3})
@@ -450,7 +447,7 @@ func TestFactorsAndNodes(t *testing.T) {
 	}
 }
 
-// TestWakeAll: what waits for a node to come back is looked at when it does.
+// WakeAll resumes the work that waits for a node to return.
 func TestWakeAll(t *testing.T) {
 	f := newFleet(t, 5, 0)
 	f.apply("a", QueueSpec{Replicas: 3})
@@ -477,5 +474,31 @@ func TestWakeAll(t *testing.T) {
 	f.check(q.Status.Phase == Ready && len(q.Status.Conditions) == 0, "%+v", q.Status)
 	for _, p := range q.Status.Placement {
 		f.check(p.Made, "%+v is not known to be made", p)
+	}
+}
+
+func TestBlockedDrainNamesItsCause(t *testing.T) {
+	const pin = "spec.placement.nodes pins it there; take the node out of that list"
+	const few = "it has 3 replicas, each needs a node of its own, and the other nodes can hold only 2; " +
+		"add or undrain a node, or lower spec.replicas"
+	for _, row := range []struct {
+		replicas int
+		pins     []string
+		want     string
+	}{
+		{1, []string{"n2"}, pin},
+		{3, nil, few},
+		{3, []string{"n1"}, few},
+		{3, []string{"n2"}, pin + "; also, " + few},
+	} {
+		f := newFleet(t, 3, 0)
+		f.apply("a", QueueSpec{Replicas: row.replicas, Placement: PlacementSpec{Nodes: row.pins}})
+		f.settle("made")
+		f.verb(NodeDrain, "n2")
+		f.settle("drained")
+		n, _ := f.truth.Node("n2")
+		if c := n.Status.Conditions; len(c) != 1 || c[0].Message != `queue "a" cannot leave it: `+row.want {
+			t.Errorf("%d replicas, pinned to %v: %+v", row.replicas, row.pins, c)
+		}
 	}
 }

@@ -12,8 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// fill sets every field of a value to something that is not its zero, so that a field which an encoding
-// forgets is found.
+// fill sets every field to a non-zero value, to expose a field that an encoding omits.
 func fill(v reflect.Value, n *int) {
 	*n++
 	switch v.Kind() {
@@ -56,7 +55,7 @@ func filled[T any]() *T {
 	return &v
 }
 
-// commands is one of each kind, with and without everything.
+// commands returns each kind of command, with and without its optional fields.
 func commands() []Command {
 	observe := filled[Observe]()
 	observe.Status.Placement, observe.Status.Founders = nil, nil
@@ -89,7 +88,7 @@ func commands() []Command {
 	}
 }
 
-// TestCommandsSurvive: every field of every command, and no prefix and nothing longer is one.
+// Every field of every command survives a round trip. Truncated and extended encodings are refused.
 func TestCommandsSurvive(t *testing.T) {
 	for _, c := range commands() {
 		b := c.Append([]byte("before"))[len("before"):]
@@ -111,7 +110,7 @@ func TestCommandsSurvive(t *testing.T) {
 	}
 }
 
-// TestCommandBytes fixes the form that is on disk, that of older builds too.
+// The stored encoding of commands is fixed, including that of older builds.
 func TestCommandBytes(t *testing.T) {
 	drain, version := Duration(1e9), uint64(300)
 	apply := &Mutation{Verb: Apply, Kind: KindQueue, Name: "a", At: 8, Expected: &version, Queue: &QueueSpec{
@@ -159,7 +158,7 @@ func TestCommandBytes(t *testing.T) {
 	}
 }
 
-// TestStrict: one value has one form.
+// Only the canonical encoding is accepted.
 func TestStrict(t *testing.T) {
 	for why, b := range map[string]string{
 		"empty":           "",
@@ -190,7 +189,7 @@ func TestStrict(t *testing.T) {
 	}
 }
 
-// TestResourcesSurviveJSON: every field, by the names that users write.
+// Every field survives a JSON round trip.
 func TestResourcesSurviveJSON(t *testing.T) {
 	for _, v := range []any{filled[Queue](), filled[Connector](), filled[Mutation]()} {
 		b, err := json.Marshal(v)
@@ -258,7 +257,7 @@ func sampled(t testing.TB) *State {
 	return s
 }
 
-// TestSnapshotWithoutNonces: one of version 2 is read, and its nodes have none.
+// A snapshot of version 2 is read, and its nodes have no nonces.
 func TestSnapshotWithoutNonces(t *testing.T) {
 	s := new(State)
 	res := s.Apply(20, Command{Register: &Register{
@@ -280,7 +279,7 @@ func TestSnapshotWithoutNonces(t *testing.T) {
 	}
 }
 
-// TestSnapshotSurvives whole, and no prefix and nothing longer is one.
+// A snapshot survives a round trip. Truncated and extended snapshots are refused.
 func TestSnapshotSurvives(t *testing.T) {
 	for _, s := range []*State{new(State), sampled(t)} {
 		b := s.Snapshot()
@@ -309,7 +308,7 @@ var emptyIsNil = cmp.FilterValues(func(a, b any) bool {
 	return x.IsValid() && y.IsValid() && x.Kind() == reflect.Map && y.Kind() == reflect.Map && x.Len() == 0 && y.Len() == 0
 }, cmp.Ignore())
 
-// TestRestoreRefuses what no history leads to: nothing is opened, and nothing destroyed, on such a word.
+// Restore refuses states that no log can produce, so that no replica is opened or destroyed because of one.
 func TestRestoreRefuses(t *testing.T) {
 	for why, spoil := range map[string]func(s *State, q *Queue){
 		"empty name":            func(_ *State, q *Queue) { q.Metadata.Name = "" },
@@ -375,7 +374,7 @@ func TestRestoreRefuses(t *testing.T) {
 	}
 }
 
-// TestRestoreKeepsWhatIsThere: bounds of today do not throw out what was admitted before.
+// Restore accepts resources that exceed this build's limits.
 func TestRestoreKeepsWhatIsThere(t *testing.T) {
 	s := sampled(t)
 	s.queues["a"].Spec.Replicas = 5
@@ -384,7 +383,7 @@ func TestRestoreKeepsWhatIsThere(t *testing.T) {
 	}
 }
 
-// FuzzDecode: whatever is decoded has these bytes and no others, and can be applied.
+// Every decoded command re-encodes to the same bytes and can be applied.
 func FuzzDecode(f *testing.F) {
 	for _, c := range commands() {
 		f.Add(c.Append(nil))
@@ -410,7 +409,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// FuzzRestore: whatever is restored has these bytes and no others, and works.
+// Every restored state re-encodes to the same bytes and can be reconciled.
 func FuzzRestore(f *testing.F) {
 	f.Add(new(State).Snapshot())
 	f.Add(sampled(f).Snapshot())
@@ -423,7 +422,7 @@ func FuzzRestore(f *testing.F) {
 		if b[0] >= unraisedSnapshotVersion && string(got) != string(b) {
 			t.Errorf("%x becomes %x", b, got)
 		}
-		// One of an older build becomes one of this build, and stays that.
+		// An older snapshot is rewritten in the current format, which is then stable.
 		if back, err := Restore(got); err != nil || string(back.Snapshot()) != string(got) {
 			t.Errorf("%x becomes %x, which is none: %v", b, got, err)
 		}
@@ -437,7 +436,7 @@ func FuzzRestore(f *testing.F) {
 	})
 }
 
-// TestAllocationIsBounded: a few bytes that claim to be much cost little.
+// A short input that claims a huge length allocates little.
 func TestAllocationIsBounded(t *testing.T) {
 	huge := []byte{unraisedSnapshotVersion, 9, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x7f}
 	list := append([]byte{commandVersion, numberObserve, 0, 1, 1, 1, 1, 0, 0}, 0xff, 0xff, 0xff, 0xff, 0x7f)
@@ -447,6 +446,38 @@ func TestAllocationIsBounded(t *testing.T) {
 	} {
 		if n := testing.AllocsPerRun(10, f); n > 12 {
 			t.Errorf("%v allocations", n)
+		}
+	}
+}
+
+// The snapshot keeps the format of cluster version 1 until the raise, and carries the version afterwards.
+func TestClusterVersionInLogAndSnapshot(t *testing.T) {
+	s := sampled(t)
+	if b := s.Snapshot(); b[0] != 3 || s.ClusterVersion() != 1 {
+		t.Fatalf("snapshot format %d at cluster version %d", b[0], s.ClusterVersion())
+	}
+	b := Command{Raise: &Raise{To: 2}}.Append(nil)
+	c, err := Decode(b)
+	if err != nil || hex.EncodeToString(b) != "030e02" {
+		t.Fatalf("%x: %v", b, err)
+	}
+	for i, c := range []Command{c, c, {Raise: &Raise{To: 1}}} {
+		if res := s.Apply(s.Version()+1, c); res.Changed != (i == 0) || res.Err != nil || s.ClusterVersion() != 2 {
+			t.Errorf("raise %d: %+v, version %d", i, res, s.ClusterVersion())
+		}
+	}
+	b = s.Snapshot()
+	back, err := Restore(b)
+	if err != nil || b[0] != 4 || back.ClusterVersion() != 2 || string(back.Snapshot()) != string(b) {
+		t.Fatalf("snapshot %x: %v", b, err)
+	}
+	for _, version := range []byte{0, 1, 3} {
+		b[1] = version
+		if _, err := Restore(b); err == nil {
+			t.Errorf("a snapshot raised to version %d was restored", version)
+		}
+		if _, err := Decode([]byte{3, 14, version}); err == nil {
+			t.Errorf("a raise to version %d was decoded", version)
 		}
 	}
 }

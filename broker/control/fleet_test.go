@@ -8,9 +8,8 @@ import (
 	"testing"
 )
 
-// fleet is a cluster: nodes with disks, each with its own copy of the registry that may be behind, groups that
-// replicate and change their members as consensus groups do, and users. It holds the reconcilers to what must
-// never happen, and lets nodes die at any call.
+// fleet simulates a cluster: nodes with disks and possibly stale copies of the registry, consensus groups, and users.
+// It checks the reconcilers' safety rules, and can kill a node at any call.
 type fleet struct {
 	t        *testing.T
 	rnd      *rand.Rand // nil goes the same way every time
@@ -24,7 +23,7 @@ type fleet struct {
 
 	created map[uint64]bool // replicas that were made once
 	gone    map[uint64]bool // replicas that were destroyed
-	givenUp map[uint64]bool // replicas of queues that began anew
+	givenUp map[uint64]bool // replicas of queues that were placed from scratch
 	begun   map[uint64]bool // groups that began, by their first founder
 
 	calls, at int // as of world
@@ -35,7 +34,7 @@ type fleet struct {
 
 const fleetBase = GenesisIndex + 1
 
-// fgroup is a queue's group, as if seen from above.
+// fgroup is the global state of a queue's group.
 type fgroup struct {
 	config  []Member // committed
 	next    []Member // of the change that is under way, nil if none
@@ -43,14 +42,14 @@ type fgroup struct {
 	entries int      // committed
 }
 
-// freplica is what lies on a disk.
+// freplica is a replica on a disk.
 type freplica struct {
 	replica uint64
 	owner   bool
 	have    int // entries
 }
 
-// fnode is a node with its disk. What is below up is lost when it dies.
+// fnode is a node with its disk. The fields from up on are lost when it dies.
 type fnode struct {
 	f       *fleet
 	o       Options
@@ -72,9 +71,9 @@ type fnode struct {
 }
 
 type proposal struct {
-	c    Command
-	from *fnode
-	life *Reconciler
+	c          Command
+	from       *fnode
+	reconciler *Reconciler
 }
 
 func newFleet(t *testing.T, seeds, spare int) *fleet {
@@ -170,7 +169,7 @@ func tell(c Command, res Result) string {
 	return s
 }
 
-// user does what always gets its entry.
+// user appends a user's mutation, which is never lost.
 func (f *fleet) user(m Mutation) Result {
 	m.At = f.now
 	return f.append(Command{Mutation: &m})
@@ -279,7 +278,7 @@ func (f *fleet) found(uid uint64, founders []Founder) {
 	f.groups[uid] = g
 }
 
-// replicate lets a group do what consensus groups do by themselves.
+// replicate advances a group as Raft would.
 func (f *fleet) replicate(uid uint64, g *fgroup) {
 	turned := false
 	if m := memberOf(g.config, g.leader); m == nil || m.Learner || f.holds(uid, *m) == nil || !f.majority(uid, g.config) {
@@ -356,7 +355,7 @@ func (f *fleet) reconfigure(uid uint64, self uint64, members []Replica) error {
 	return nil
 }
 
-// put is a publisher's message to whoever serves; it says whether it was confirmed.
+// put publishes a message to the serving replica, and reports whether it was confirmed.
 func (f *fleet) put(name string) bool {
 	q, ok := f.truth.Queue(name)
 	if !ok {

@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// This file is fnode as a Runtime.
+// fnode implements Runtime.
 
-// chance is that of world: the node that calls may err, or die.
+// chance injects an error or a crash, as world.chance does.
 func (n *fnode) chance(name string, uid uint64, after bool) error {
 	f := n.f
 	if !after {
@@ -252,7 +252,7 @@ func (f *fleet) round() {
 	}
 }
 
-// turn is one of a node, which may die in it.
+// turn runs one node, which may die meanwhile.
 func (f *fleet) turn(n *fnode) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -314,7 +314,7 @@ func (f *fleet) settle(what string) {
 	f.check(false, "%s: does not come to rest", what)
 }
 
-// placed says where a queue is, and how.
+// placed describes a queue's placement.
 func (f *fleet) placed(name string) string {
 	q, ok := f.truth.Queue(name)
 	if !ok {
@@ -336,7 +336,7 @@ func (f *fleet) placed(name string) string {
 	return s
 }
 
-// stored is how much of a queue whoever serves it has, -1 if nobody does.
+// stored returns the messages that the serving replica holds, or -1 if none serves.
 func (f *fleet) stored(uid uint64) int {
 	for _, n := range f.nodes {
 		if r := n.groups[uid]; r != nil && n.up && n.open[uid] {

@@ -10,9 +10,8 @@ import (
 	"weida/internal/testseed"
 )
 
-// TestRandomFleets lets users, operators, nodes and the control group do anything at any time, with copies of the
-// registry that are behind, two that lead at once, lost proposals, deaths and lost disks, and then holds what is
-// there to the registry. WEIDA_RUNS is the number of lives.
+// Users, operators and nodes act at random, with stale registries, two control leaders, lost proposals, crashes and
+// lost disks. In the end the disks must match the registry. WEIDA_RUNS is the number of runs.
 func TestRandomFleets(t *testing.T) {
 	for _, seed := range testseed.Range(t, 150) {
 		randomFleet(t, seed)
@@ -52,7 +51,7 @@ func randomFleet(t *testing.T, seed uint64) {
 
 func (c *chaos) queue(rnd *rand.Rand) string { return string(rune('a' + rnd.IntN(3))) }
 
-// user1 is a user's doing; a refusal is fine.
+// user1 performs a random user action, which may be refused.
 func (c *chaos) user1(rnd *rand.Rand) {
 	m := Mutation{Verb: Apply, Kind: KindQueue, Name: c.queue(rnd), Queue: &QueueSpec{
 		Replicas: []int{1, 1, 3, 3, 5}[rnd.IntN(5)],
@@ -76,7 +75,7 @@ func (c *chaos) user1(rnd *rand.Rand) {
 	c.user(m)
 }
 
-// operator is an operator's doing; a refusal is fine.
+// operator performs a random operator action, which may be refused.
 func (c *chaos) operator(rnd *rand.Rand) {
 	i := rnd.IntN(len(c.nodes))
 	n := c.nodes[i]
@@ -85,7 +84,7 @@ func (c *chaos) operator(rnd *rand.Rand) {
 	case NodeAdd:
 		m.Node = &NodeSpec{Fingerprint: n.o.Node}
 		if n.number != 0 && c.truth.nodes.find(n.o.Node) == nil {
-			// What was removed comes again with another disk, as another node.
+			// A removed node returns with another disk, as a new node.
 			if n.up {
 				n.die()
 			}
@@ -102,7 +101,7 @@ func (c *chaos) operator(rnd *rand.Rand) {
 	c.user(m)
 }
 
-// hardware kills nodes, brings them back, and takes disks away where others have it all.
+// hardware kills and restarts nodes, and wipes disks whose loss must be survivable.
 func (c *chaos) hardware(rnd *rand.Rand) {
 	n := c.nodes[rnd.IntN(len(c.nodes))]
 	switch {
@@ -124,8 +123,8 @@ func (c *chaos) hardware(rnd *rand.Rand) {
 	}
 }
 
-// spared says whether the loss of a disk is one that has to be survived: no other is lost or behind, and it
-// owns nothing.
+// spared reports whether the loss of a disk must be survived: no other replica is lost or lagging, and the node owns no
+// queue.
 func (c *chaos) spared(n *fnode) bool {
 	for _, q := range c.truth.queues { // what is switched to a node alone cannot do without it any more
 		for _, p := range q.Status.Placement {
@@ -168,7 +167,7 @@ func (c *chaos) publish(rnd *rand.Rand) {
 	}
 }
 
-// end lets all be well again, and looks at what there is.
+// end stops the faults, lets the fleet settle, and checks the result.
 func (c *chaos) end() {
 	c.at, c.noQuorum, c.rnd = 0, false, nil
 	for _, n := range c.nodes {

@@ -39,7 +39,7 @@ func listed(s *State) *follow {
 	return f
 }
 
-// take applies changes; it says what is wrong with them.
+// take applies changes, and returns what is wrong with them.
 func (f *follow) take(list []Change) string {
 	more := false
 	for i := range list {
@@ -65,8 +65,8 @@ func (f *follow) take(list []Change) string {
 	return ""
 }
 
-// TestWatch: from any version on, every later change comes exactly once and in order, and leads to what a list
-// shows then; what is not held any more is refused.
+// From any version, every later change arrives once and in order, and leads to the current list. An evicted version is
+// refused.
 func TestWatch(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWild()
@@ -98,7 +98,7 @@ func TestWatch(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, ok := back.Changes(w.s.Version()-1, 9); ok {
-			t.Error("a new life knows changes of the one before")
+			t.Error("a restored state has changes from before its snapshot")
 		}
 		if list, ok := back.Changes(w.s.Version(), 9); !ok || len(list) != 0 || back.Oldest() != w.s.Version() {
 			t.Error(list, ok)
@@ -106,7 +106,7 @@ func TestWatch(t *testing.T) {
 	})
 }
 
-// TestHistoryIsBounded: the oldest go, whole entries at a time.
+// The oldest changes are evicted, whole entries at a time.
 func TestHistoryIsBounded(t *testing.T) {
 	s := new(State)
 	index := uint64(0)
@@ -135,8 +135,8 @@ func TestHistoryIsBounded(t *testing.T) {
 	}
 }
 
-// TestOldLog replays a log of a build with one node, byte by byte, judged by its rules; then the node registers,
-// and what is there is on it (version 1 of commands).
+// A log of command version 1 is replayed by its own rules. When the node then registers, the existing queues are
+// assigned to it.
 func TestOldLog(t *testing.T) {
 	s := NewState()
 	index := uint64(1)
@@ -212,7 +212,7 @@ func TestOldLog(t *testing.T) {
 	}
 }
 
-// TestOldSnapshot is one that a build with one node has written.
+// A snapshot of version 1 is restored.
 func TestOldSnapshot(t *testing.T) {
 	b, err := hex.DecodeString("0105" + // version 1, of entry 5
 		"01" + "0161" + "020104" + "02" + "00" + "00" + "02" + "07666c7573686564" + "000000" + "00" + "00" + "80e0a596bb11" +

@@ -85,7 +85,7 @@ func TestLeaderStaysWhenAllNodesAreDrained(t *testing.T) {
 	}
 }
 
-// A node whose copy of the registry is behind returns the leadership that the others give it.
+// A node with a stale registry keeps returning the leadership that the others give it.
 func TestTransfersBackOffWhenRegistryCopiesDiffer(t *testing.T) {
 	f, uid := readyFleet(t, QueueSpec{Placement: PlacementSpec{PreferredLeader: "n1"}}, func(*Options) {})
 	f.nodes[1].stalled = true // it keeps believing that n1 is to lead
@@ -124,5 +124,21 @@ func TestTransferBackoff(t *testing.T) {
 	}
 	if b.started(8, 1, now+60_000); len(b.queues) != 1 {
 		t.Errorf("%d queues are remembered", len(b.queues))
+	}
+}
+
+// Nothing signals that a replica has caught up, so a late designated leader is polled soon. A transfer ten seconds
+// later would disturb the running load.
+func TestLateDesignatedLeaderIsPolled(t *testing.T) {
+	f := newFleet(t, 3, 0)
+	f.apply("a", QueueSpec{Replicas: 3})
+	f.settle("made")
+	f.is("a", "Ready k1* k2 k3")
+	q, _ := f.truth.Queue("a")
+	g := f.group(q.Metadata.UID, q.Status.Placement[0].Replica)
+	memberOf(g.Members, q.Status.Placement[0].Replica).CaughtUp = false
+	r := NewNodeReconciler(f.nodes[1], f.nodes[1].o)
+	if out := r.report(new(task), &q, f.truth, &g); out.wait == 0 || out.wait > r.o.Poll {
+		t.Errorf("it looks again after %d ms", out.wait)
 	}
 }

@@ -15,8 +15,8 @@ func seeds(n int) []Seed {
 	return list
 }
 
-// TestGenesis: the same beginning whatever the order of the seeds, with numbers in order of the fingerprints; two
-// seeds are refused with the reason.
+// Genesis does not depend on the order of the seeds, and numbers them by fingerprint. Two seeds are refused with a
+// reason.
 func TestGenesis(t *testing.T) {
 	for n, voters := range map[int]int{1: 1, 3: 3, 4: 3, 5: 5, 6: 5, 7: 5, 64: 5} {
 		list := seeds(n)
@@ -72,8 +72,8 @@ func TestGenesis(t *testing.T) {
 	}
 }
 
-// TestTwoAreNeverCounted: a second node joins and waits; with the third both become members and voters in one step.
-// From three none can be removed, from four one can.
+// A second node joins and waits. With the third, both become members and voters in one step. No node can be removed
+// from three; one can from four.
 func TestTwoAreNeverCounted(t *testing.T) {
 	r := newRegistry(t)
 	n := r.nodes(2)
@@ -126,7 +126,7 @@ func TestTwoAreNeverCounted(t *testing.T) {
 	if res := r.do(Command{Remove: &Remove{Kind: KindNode, UID: n[1]}}); res.Err != nil || !res.Removed {
 		t.Fatalf("%+v", res)
 	}
-	// The key may come again, as another node.
+	// The key may be added again, as a new node.
 	_ = r.refused(r.do(Command{Register: &Register{NodeSpec: NodeSpec{Fingerprint: "f2"}, Disk: "d", At: 1}}), Conflict)
 	_ = r.refused(r.do(Command{Register: &Register{NodeSpec: NodeSpec{Fingerprint: "f2"}, Disk: "df2", At: 1}}), NotFound)
 	res = r.mutate(Mutation{Verb: NodeAdd, Kind: KindNode, Name: "n2", Node: &NodeSpec{Fingerprint: "f2"}})
@@ -135,7 +135,7 @@ func TestTwoAreNeverCounted(t *testing.T) {
 	}
 }
 
-// TestNodeVerbs: what they do, again and out of turn, and what they refuse with the reason.
+// The verbs of nodes take effect, are idempotent, and are refused with a reason in the wrong state.
 func TestNodeVerbs(t *testing.T) {
 	r := newRegistry(t)
 	r.nodes(4)
@@ -182,9 +182,8 @@ func TestNodeVerbs(t *testing.T) {
 	_ = r.refused(r.mutate(Mutation{Verb: NodeDrain, Kind: KindQueue, Name: "n9"}), Invalid)
 }
 
-// TestLives: of two lives of one disk the one that stands is not displaced by one that does not come after it, whatever
-// it counts to (matrix 32, 33).
-func TestLives(t *testing.T) {
+// A registered incarnation is displaced only by one that descends from it, whatever the other's count is.
+func TestIncarnations(t *testing.T) {
 	r := newRegistry(t)
 	r.nodes(3)
 	reg := func(incarnation uint64, nonce, after string) Result {
@@ -193,13 +192,14 @@ func TestLives(t *testing.T) {
 			NodeSpec: NodeSpec{"f2", "b:1", ""}, Disk: "df2", Incarnation: incarnation, At: 1, Nonce: nonce, After: after,
 		}})
 	}
-	stands := func(res Result, incarnation uint64, nonce string) {
+	registered := func(res Result, incarnation uint64, nonce string) {
 		t.Helper()
 		if n, _ := r.s.Node("f2"); n.Status.Incarnation != incarnation || n.Status.Nonce != nonce {
-			t.Errorf("life %d %q stands, want %d %q: %+v", n.Status.Incarnation, n.Status.Nonce, incarnation, nonce, res.Err)
+			t.Errorf("incarnation %d %q is registered, want %d %q: %+v", n.Status.Incarnation, n.Status.Nonce, incarnation,
+				nonce, res.Err)
 		}
 	}
-	stands(reg(7, "x", ""), 7, "x") // nobody had said a nonce
+	registered(reg(7, "x", ""), 7, "x") // nobody had said a nonce
 	if res := reg(7, "x", ""); res.Err != nil || res.Changed {
 		t.Errorf("%+v", res)
 	}
@@ -207,15 +207,15 @@ func TestLives(t *testing.T) {
 	_ = r.refused(reg(7, "copy", "x"), Conflict)
 	_ = r.refused(reg(8, "copy", ""), Conflict)
 	_ = r.refused(reg(9, "copy", "w"), Conflict)
-	stands(reg(9, "y", "x"), 9, "y")
+	registered(reg(9, "y", "x"), 9, "y")
 	_ = r.refused(reg(8, "z", "y"), Conflict)
-	stands(r.do(Command{Register: &Register{
+	registered(r.do(Command{Register: &Register{
 		NodeSpec: NodeSpec{"f2", "b:1", ""}, Disk: "other", Incarnation: 1, At: 1, Nonce: "n",
 	}}), 1, "n")
 }
 
-// TestFoundBeforeRegistered: a node of a cluster says nothing of itself before the cluster's nodes are in the registry:
-// a first entry that is a node's own would make it a cluster of its own, which the others are no members of.
+// A seed does not register before the Found entry. A Register as the first entry would create a separate cluster of one
+// node.
 func TestFoundBeforeRegistered(t *testing.T) {
 	n := &node{s: NewState(), now: 1_000_000_000, hold: true}
 	n.r = NewReconciler(n, Options{Node: "b", Disk: "d", Founded: true, Address: "b:1"})
@@ -241,7 +241,7 @@ func TestFoundBeforeRegistered(t *testing.T) {
 	}
 }
 
-// TestRegister: identity is the key, and a replica's is the disk.
+// A node is identified by its key, and a replica by its disk.
 func TestRegister(t *testing.T) {
 	r := newRegistry(t)
 	r.nodes(3)
@@ -276,9 +276,9 @@ func TestRegister(t *testing.T) {
 	}
 }
 
-// TestBegunElsewhere: a queue that was placed on nodes that died before anybody could put anything in begins anew on
-// others, as an owner's and as a group's; one that was ready stays bound to its node.
-func TestBegunElsewhere(t *testing.T) {
+// A queue whose nodes died before it was ever open is placed on other nodes, with one replica or several. A queue that
+// was ready stays bound to its node.
+func TestUnopenedQueueMovesOffDeadNodes(t *testing.T) {
 	f := newFleet(t, 5, 0)
 	f.apply("ready", QueueSpec{Placement: PlacementSpec{Nodes: []string{"n5"}}})
 	f.settle("made")
@@ -298,7 +298,7 @@ func TestBegunElsewhere(t *testing.T) {
 		return want
 	}
 	n := func(i int) uint64 { return f.nodes[i-1].number }
-	// Who placed them did not know yet.
+	// The leader placed them before it knew that the nodes were dead.
 	for name, want := range map[string][]Spot{"one": at(n(4)), "three": at(n(4), n(5), n(1))} {
 		res := f.user(Mutation{
 			Verb: Apply, Kind: KindQueue, Name: name, Queue: &QueueSpec{Replicas: len(want)}, Want: want,
@@ -325,8 +325,8 @@ func TestBegunElsewhere(t *testing.T) {
 	}
 }
 
-// TestReadyAtOnce: whoever serves a queue opens it to its users as soon as it is written down that it is ready, also
-// while one of its replicas is away, which is looked at again only when the patience is over.
+// The serving node opens a queue as soon as Ready is committed, even while an absent replica is waiting for its
+// timeout.
 func TestReadyAtOnce(t *testing.T) {
 	f := newFleet(t, 3, 0)
 	f.settle("three")

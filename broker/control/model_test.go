@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// model is the registry as a plain map: what the State has to agree with.
+// model is the registry as a plain map, which State must agree with.
 type model struct {
 	version uint64
 	all     map[string]*modelResource // by kind and name
@@ -66,11 +66,11 @@ func (m *model) mutate(c *Mutation) (changed bool, why Reason) {
 	case x != nil && c.Verb == Create:
 		return false, Exists
 	}
-	stands := uint64(0)
+	version := uint64(0)
 	if x != nil {
-		stands = x.meta.ResourceVersion
+		version = x.meta.ResourceVersion
 	}
-	if c.Expected != nil && *c.Expected != stands {
+	if c.Expected != nil && *c.Expected != version {
 		return false, Conflict
 	}
 	switch {
@@ -97,7 +97,7 @@ func (m *model) mutate(c *Mutation) (changed bool, why Reason) {
 	return true, ""
 }
 
-// take takes over a spec, with what was left out filled in.
+// take stores a spec with its defaults filled in.
 func (x *modelResource) take(c *Mutation) {
 	if c.Queue != nil {
 		x.queue = *c.Queue
@@ -199,8 +199,8 @@ func (m *model) agree(s *State) string {
 	return cmp.Diff(want, got, cmp.AllowUnexported(modelResource{}))
 }
 
-// TestModel holds the state to a plain map, through random commands, each of which goes through its bytes,
-// with snapshot and restore at random points.
+// State agrees with the model over random commands, each of which is encoded and decoded, with snapshots and restores
+// at random points.
 func TestModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := &model{all: map[string]*modelResource{}}
@@ -239,7 +239,7 @@ func TestModel(t *testing.T) {
 	})
 }
 
-// drawCommand draws one that has a fair chance to be taken.
+// drawCommand draws a command that has a fair chance of being accepted.
 func drawCommand(t *rapid.T, m *model, index uint64) Command {
 	kind := rapid.SampledFrom([]Kind{KindQueue, KindQueue, KindConnector}).Draw(t, "kind")
 	name := rapid.SampledFrom([]string{"a", "a", "b", "c/d", ""}).Draw(t, "name")

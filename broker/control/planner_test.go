@@ -8,8 +8,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestPlacementsAreEven: whatever number of queues of whatever factors on whatever number of nodes, no node has two
-// replicas of one, none is without a leader, and a new one goes to nodes that have the fewest.
+// For any numbers of queues, replicas and nodes: no node has two replicas of a queue, every queue has a leader, and a
+// new queue goes to the least loaded nodes.
 func TestPlacementsAreEven(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.SampledFrom([]int{1, 3, 4, 5, 7}).Draw(t, "nodes")
@@ -46,7 +46,7 @@ func TestPlacementsAreEven(t *testing.T) {
 	})
 }
 
-// even moves leaderships until balance is content, and asserts that it comes to an end, evenly wherever that can be.
+// even applies balance until it proposes nothing, and asserts that the leaderships are then as even as transfers allow.
 func even(t *rapid.T, s *State, index uint64) {
 	r := NewLeaderReconciler(&node{}, Options{})
 	for range 1000 {
@@ -78,4 +78,49 @@ func spreadOf(s *State) int {
 		counts = append(counts, s.LoadOf(n.Number()).Replicas)
 	}
 	return slices.Max(counts) - slices.Min(counts)
+}
+
+// The planner works on a node table and loads alone.
+func TestPlannerPicksNodes(t *testing.T) {
+	var nodes nodeTable
+	for n := uint64(1); n <= 4; n++ {
+		nodes.put(&Node{
+			Metadata: Metadata{Name: fmt.Sprint("n", n), UID: n},
+			Spec:     NodeSpec{Fingerprint: fmt.Sprint("f", n)},
+			Status:   NodeStatus{State: NodeMember, Disk: fmt.Sprint("d", n)},
+		})
+	}
+	loads := loadTable{1: {Replicas: 5}, 2: {Replicas: 1, Leads: 1}, 3: {Replicas: 1}}
+	for _, row := range []struct {
+		name        string
+		unavailable uint64
+		pins        []string
+		want        []Spot
+	}{
+		{"least loaded first", 0, nil, []Spot{{Number: 4}, {Number: 3, Lead: true}, {Number: 2}}},
+		{"unavailable last", 4, nil, []Spot{{Number: 3}, {Number: 2}, {Number: 1, Lead: true}}},
+		{"pins before load", 0, []string{"n1"}, []Spot{{Number: 1, Lead: true}, {Number: 4}, {Number: 3}}},
+	} {
+		p := planner{&nodes, loads, func(n uint64) bool { return n != row.unavailable }}
+		got, why := p.wanted(&Queue{Spec: QueueSpec{Replicas: 3, Placement: PlacementSpec{Nodes: row.pins}}})
+		if !slices.Equal(got, row.want) {
+			t.Errorf("%s: %+v (%v), want %+v", row.name, got, why, row.want)
+		}
+	}
+}
+
+func TestRetiredSet(t *testing.T) {
+	var set retiredSet
+	set.add(Retired{KindQueue, 7, Replica{Replica: 56, Number: 1, Disk: "old"}})
+	set.add(Retired{KindQueue, 7, Replica{Replica: 57, Number: 2, Disk: "d2"}})
+	set.add(Retired{KindQueue, 8, Replica{Replica: 64, Number: 1, Disk: "new"}})
+	if set.forgetNode(1, "new"); set.count != 2 || !set.onNode(1) {
+		t.Fatalf("after node 1 changed its disk: %+v", set)
+	}
+	if !set.remove(&Gone{KindQueue, 8, 64}) || set.remove(&Gone{KindQueue, 8, 64}) {
+		t.Error("a replica was not removed exactly once")
+	}
+	if set.count != 1 || len(set.byUID) != 1 || set.onNode(1) {
+		t.Errorf("want only replica 57: %+v", set)
+	}
 }

@@ -12,8 +12,7 @@ import (
 	"unicode/utf8"
 )
 
-// TestErrorsBackOff repeats what is in error after 1, 2, 4 … times the least wait, up to the most, shows
-// the reason, and goes on as soon as it is woken.
+// A failing call is retried with exponential backoff up to the limit, its reason is shown, and Wake retries it at once.
 func TestErrorsBackOff(t *testing.T) {
 	full := &Trouble{Reason: "DiskFull", Message: "no space is left; nothing was made; free some"}
 	n := &node{err: map[uint64]error{2: fmt.Errorf("opening: %w", full)}}
@@ -45,11 +44,11 @@ func TestErrorsBackOff(t *testing.T) {
 		t.Errorf("%+v", q.Status)
 	}
 
-	// Trouble of one that was ready: degraded, and the same generation is done.
+	// An error of a ready queue degrades it and keeps its observed generation.
 	n.err[2] = errors.New("poisoned")
 	n.r.Wake(2)
 	if wait := n.settle(); wait != 10 {
-		t.Errorf("the back-off did not begin anew: %d", wait)
+		t.Errorf("the back-off was not reset: %d", wait)
 	}
 	q, _ = n.s.Queue("a")
 	if q.Status.Phase != Degraded || q.Status.ObservedGeneration != 1 || q.Status.Conditions[0].Reason != "Error" {
@@ -68,8 +67,8 @@ func TestErrorsBackOff(t *testing.T) {
 	}
 }
 
-// TestNewSpecBeginsAnew: what is wanted in another way is tried at once, and soon again.
-func TestNewSpecBeginsAnew(t *testing.T) {
+// A new spec is tried at once and resets the backoff.
+func TestNewSpecResetsBackoff(t *testing.T) {
 	n := &node{err: map[uint64]error{2: errors.New("broken")}}
 	n.start(t, Options{BackoffMin: 10})
 	n.apply("a", QueueSpec{})
@@ -84,8 +83,8 @@ func TestNewSpecBeginsAnew(t *testing.T) {
 	}
 }
 
-// TestTroubleHoldsUpNobody has every second queue in error, and all others get ready in the same moment.
-func TestTroubleHoldsUpNobody(t *testing.T) {
+// Every second queue fails, and all the others still become ready at once.
+func TestErrorDelaysNoOtherQueue(t *testing.T) {
 	n := &node{err: map[uint64]error{}}
 	n.start(t, Options{})
 	for i := range 50 {
@@ -102,8 +101,7 @@ func TestTroubleHoldsUpNobody(t *testing.T) {
 	}
 }
 
-// TestIdleCostsNothing: a step that has nothing to do looks at nothing, however many queues there are, and
-// one with one change looks at that one.
+// An idle step touches no queue, however many there are. A step after one change touches only that queue.
 func TestIdleCostsNothing(t *testing.T) {
 	n := &node{}
 	n.start(t, Options{})
@@ -125,7 +123,7 @@ func TestIdleCostsNothing(t *testing.T) {
 	if n.settle() != Idle || n.ensures != before+2 { // to do it, and when it is in the registry
 		t.Errorf("%d calls for one change", n.ensures-before)
 	}
-	// A new life asks for each queue once, and writes nothing (also after a restart).
+	// After a restart each queue is checked once, and nothing is written.
 	n.ensures, n.order, version = 0, nil, n.s.Version()
 	n.start(t, Options{})
 	if n.settle() != Idle || n.ensures != 1000 || n.s.Version() != version {
@@ -148,7 +146,7 @@ func TestLoadIsInOrder(t *testing.T) {
 		t.Error(n.order)
 	}
 
-	// Also of the connectors that a queue brings into motion.
+	// The same holds for the connectors that a queue wakes.
 	spec := connectorSpec()
 	spec.Queue = "late"
 	for i := range 50 {
@@ -164,8 +162,8 @@ func TestLoadIsInOrder(t *testing.T) {
 	}
 }
 
-// TestErrorOfSlowWorkIsWrittenOnce: work that is started, errs, and is started again says so once, also
-// while draining; the log does not grow with the attempts.
+// Slow work that starts, fails and starts again reports its error once, even while draining. The log does not grow with
+// the attempts.
 func TestErrorOfSlowWorkIsWrittenOnce(t *testing.T) {
 	n := &node{turns: true, err: map[uint64]error{2: errors.New("broken")}}
 	n.start(t, Options{})
@@ -198,7 +196,7 @@ func TestErrorOfSlowWorkIsWrittenOnce(t *testing.T) {
 	}
 }
 
-// TestStepIsBounded: a step takes StepMax resources, in the order of asking, and says that there are more.
+// A step works on at most StepMax tasks, in FIFO order, and reports that there are more.
 func TestStepIsBounded(t *testing.T) {
 	n := &node{}
 	n.start(t, Options{StepMax: 10})
@@ -225,7 +223,7 @@ func TestWakingItselfDoesNotSpin(t *testing.T) {
 	}
 }
 
-// TestManyWakesOneTimer: what is woken again and again keeps one place on the lists.
+// A task that is woken repeatedly has one place in the ready list and one timer.
 func TestManyWakesOneTimer(t *testing.T) {
 	n := &node{pending: true}
 	n.start(t, Options{})
@@ -249,8 +247,8 @@ func TestManyWakesOneTimer(t *testing.T) {
 	}
 }
 
-// TestAnswerFromWithin: the entry may be applied before Propose returns.
-func TestAnswerFromWithin(t *testing.T) {
+// TestAppliedDuringPropose: the entry may be applied before Propose returns.
+func TestAppliedDuringPropose(t *testing.T) {
 	n := &node{within: true}
 	n.start(t, Options{})
 	n.apply("a", QueueSpec{})
@@ -266,7 +264,7 @@ func TestAnswerFromWithin(t *testing.T) {
 	}
 }
 
-// TestDroppedIsProposedAgain, after a back-off, and once at a time.
+// A dropped proposal is repeated after a backoff, one at a time.
 func TestDroppedIsProposedAgain(t *testing.T) {
 	n := &node{drop: 4}
 	n.start(t, Options{BackoffMin: 10, BackoffMax: 40})
@@ -283,7 +281,7 @@ func TestDroppedIsProposedAgain(t *testing.T) {
 	if n.settle() != Idle || n.proposed != 5 {
 		t.Errorf("proposed %d times", n.proposed)
 	}
-	// One that got through ends the row.
+	// A successful proposal resets the backoff.
 	n.drop, n.err = 3, map[uint64]error{2: errors.New("broken")}
 	n.r.Wake(2)
 	for n.drop > 0 {
@@ -299,7 +297,7 @@ func TestDroppedIsProposedAgain(t *testing.T) {
 	}
 }
 
-// TestUnderWayIsNotProposedAgain while the answer is out.
+// A proposal in flight is not repeated.
 func TestUnderWayIsNotProposedAgain(t *testing.T) {
 	n := &node{hold: true}
 	n.start(t, Options{})
@@ -313,7 +311,7 @@ func TestUnderWayIsNotProposedAgain(t *testing.T) {
 	if n.proposed != 1 || n.tasks() != 1 || n.ensures != 1 {
 		t.Errorf("proposed %d times, %d tasks, %d calls", n.proposed, n.tasks(), n.ensures)
 	}
-	// What somebody else observed does not end the wait.
+	// Another node's Observe does not resolve it.
 	other := Command{Observe: &Observe{Kind: KindQueue, UID: 2, Generation: 1, Epoch: 1, Status: Status{Phase: Degraded}}}
 	n.r.Applied(other, n.s.Apply(n.s.Version()+1, other))
 	if n.settle(); n.proposed != 1 {
@@ -321,8 +319,7 @@ func TestUnderWayIsNotProposedAgain(t *testing.T) {
 	}
 }
 
-// TestNotOpenedWhileItsEndIsWritten: streams have ended, and that the data goes is on its way to the log; a
-// wake must not open the queue for draining once more. Found by TestRandomLives.
+// While Destroying is being committed, a Wake must not reopen the queue whose streams have ended.
 func TestNotOpenedWhileItsEndIsWritten(t *testing.T) {
 	n := &node{}
 	n.start(t, Options{})
@@ -343,8 +340,8 @@ func TestNotOpenedWhileItsEndIsWritten(t *testing.T) {
 	}
 }
 
-// TestRefusedObservationIsMadeAnew: between proposal and entry a deletion came.
-func TestRefusedObservationIsMadeAnew(t *testing.T) {
+// A deletion is committed between an Observe's proposal and its entry. The refused Observe is recomputed.
+func TestRefusedObservationIsRecomputed(t *testing.T) {
 	n := &node{hold: true}
 	n.start(t, Options{})
 	n.apply("a", QueueSpec{})
@@ -362,7 +359,7 @@ func TestRefusedObservationIsMadeAnew(t *testing.T) {
 	}
 }
 
-// TestClockGoesBack: nothing waits for a time that is far away now.
+// After the clock goes back, no task waits for its old deadline.
 func TestClockGoesBack(t *testing.T) {
 	n := &node{err: map[uint64]error{2: errors.New("broken")}}
 	n.start(t, Options{})
@@ -409,8 +406,7 @@ func TestPins(t *testing.T) {
 	}
 }
 
-// TestOwnerElsewhere: a queue whose messages are on another disk is never made anew here, and can still be
-// deleted.
+// A queue whose messages are on another disk is never recreated here, and can still be deleted.
 func TestOwnerElsewhere(t *testing.T) {
 	n := &node{}
 	n.start(t, Options{Node: "key", Disk: "d1"})
@@ -432,7 +428,7 @@ func TestOwnerElsewhere(t *testing.T) {
 	}
 }
 
-// TestDamagedQueueCanBeDeleted: opening errs for ever, the deadline ends draining all the same (72a).
+// Opening fails forever, and the deadline still ends the drain.
 func TestDamagedQueueCanBeDeleted(t *testing.T) {
 	n := &node{}
 	n.start(t, Options{})
@@ -454,8 +450,8 @@ func TestDamagedQueueCanBeDeleted(t *testing.T) {
 	}
 }
 
-// TestNeverOpenedGoesAtOnce: nobody could put anything in, so nothing is drained, and nothing is made for it;
-// what was placed nowhere has nothing to destroy.
+// A queue that was never open is neither created nor drained for its deletion. One that was never placed has nothing to
+// destroy.
 func TestNeverOpenedGoesAtOnce(t *testing.T) {
 	n := &node{hold: true}
 	n.start(t, Options{})
@@ -475,7 +471,7 @@ func TestNeverOpenedGoesAtOnce(t *testing.T) {
 	}
 }
 
-// TestStuckDestruction says why beside how draining ended, once, and goes on.
+// A failing Destroy is reported once, beside how draining ended, and is retried.
 func TestStuckDestruction(t *testing.T) {
 	n := &node{stuck: &Trouble{Reason: "DiskReadOnly", Message: "read only"}}
 	n.start(t, Options{})
@@ -498,8 +494,8 @@ func TestStuckDestruction(t *testing.T) {
 	}
 }
 
-// TestConnectors: a connector of an unknown queue is pending with the reason, and follows what becomes of
-// the queue; nothing is said to be done that is not.
+// A connector of an unknown queue is pending with a reason, and follows that queue's state. It never reports work that
+// is not done.
 func TestConnectors(t *testing.T) {
 	n := &node{}
 	n.start(t, Options{})
@@ -544,7 +540,7 @@ func TestConnectors(t *testing.T) {
 	}
 }
 
-// TestConditionsFit: whatever an error says, it fits a status.
+// Any error text is clipped to fit a status.
 func TestConditionsFit(t *testing.T) {
 	for _, text := range []string{
 		"", "a\nb", "\xff\xfe", strings.Repeat("ä", 600), strings.Repeat("x", 1024), strings.Repeat("\xff", 5000),
@@ -563,7 +559,7 @@ func TestConditionsFit(t *testing.T) {
 	}
 }
 
-// TestTimers holds the heap to a plain list.
+// The timer heap agrees with a plain list.
 func TestTimers(t *testing.T) {
 	var h timers
 	tasks := make([]*task, 40)

@@ -10,7 +10,7 @@ type Runtime interface {
 //
 // No method blocks. Slow work is started and then polled: done means that it is complete and flushed. Every method is
 // idempotent, even across a crash at any moment. After an error the same call is repeated with a backoff. An error that
-// wraps a *Trouble supplies the reason that users see.
+// wraps a *Trouble provides the reason that users see.
 //
 // The runtime calls Reconciler.Wake when work finishes, an error begins or ends, the leader changes, or a member comes
 // or goes. The reconciler polls only while work is outstanding. Methods may call Wake and Applied on the calling

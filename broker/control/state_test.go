@@ -49,7 +49,7 @@ func (r *registry) do(c Command) Result {
 		r.Fatalf("version %d after entry %d", r.s.Version(), r.last)
 	}
 	if !res.Changed {
-		// Nothing but the version moved.
+		// Only the version changed.
 		old, err := Restore(before)
 		if err != nil {
 			r.Fatal(err)
@@ -98,7 +98,7 @@ func (r *registry) observe(uid, gen uint64, st Status) Result {
 	return r.do(Command{Observe: &Observe{Kind: KindQueue, UID: uid, Generation: gen, Epoch: epoch, Status: st}})
 }
 
-// must is the queue of a result that is no refusal.
+// must returns the queue of a result, which must not be a refusal.
 func (r *registry) must(res Result) Queue {
 	r.Helper()
 	if res.Err != nil {
@@ -132,14 +132,14 @@ func TestVersionIsIndex(t *testing.T) {
 	if q.Metadata != want {
 		t.Errorf("%+v", q.Metadata)
 	}
-	// A status is no change of the spec; a refusal is no change at all.
+	// A status does not change the generation, and a refusal changes nothing.
 	q = r.must(r.observe(q.Metadata.UID, 2, Status{ObservedGeneration: 2, Phase: Ready}))
 	want.ResourceVersion = r.last
 	_ = r.refused(r.create("a", limited(9)), Exists)
 	if got, _ := r.s.Queue("a"); got.Metadata != want || q.Metadata != want {
 		t.Errorf("%+v", got.Metadata)
 	}
-	// Back to a spec of before is a change too.
+	// Returning to an earlier spec is a change too.
 	if q = r.must(r.apply("a", limited(1))); q.Metadata.Generation != 3 {
 		t.Errorf("%+v", q.Metadata)
 	}
@@ -153,7 +153,7 @@ func TestNewIsPendingWithReason(t *testing.T) {
 	}
 }
 
-// TestOneOfTwoWins: two with the same expected version, for all verbs.
+// Of two mutations with the same expected version one wins, for every verb.
 func TestOneOfTwoWins(t *testing.T) {
 	r := newRegistry(t)
 	v := r.must(r.apply("a", limited(1))).Metadata.ResourceVersion
@@ -173,7 +173,7 @@ func TestOneOfTwoWins(t *testing.T) {
 			t.Errorf("%q does not name %d", err.Error(), version)
 		}
 	}
-	// Also with the spec that stands, and with "there is none".
+	// The same holds with an unchanged spec, and with expected version 0.
 	m := two(2)
 	_ = r.refused(r.mutate(m), Conflict)
 	m.Expected = expect(0)
@@ -185,7 +185,7 @@ func TestOneOfTwoWins(t *testing.T) {
 	// Delete.
 	_ = r.refused(r.mutate(Mutation{Verb: Delete, Kind: KindQueue, Name: "a", Expected: &v}), Conflict)
 	r.must(r.mutate(Mutation{Verb: Delete, Kind: KindQueue, Name: "a", Expected: &now}))
-	// Where there is none.
+	// A resource that does not exist.
 	for _, verb := range []Verb{Apply, Create} {
 		m := Mutation{Verb: verb, Kind: KindQueue, Name: "x" + string(verb), Queue: &QueueSpec{}, Expected: &v}
 		if err := r.refused(r.mutate(m), Conflict); err.Now != 0 || err.Expected != v {
@@ -196,7 +196,7 @@ func TestOneOfTwoWins(t *testing.T) {
 	}
 }
 
-// TestApplyAgain: 1000 times the same, also with its defaults written out, changes nothing.
+// Applying the same spec 1000 times changes nothing, even with its defaults written out.
 func TestApplyAgain(t *testing.T) {
 	r := newRegistry(t)
 	q := r.must(r.apply("a", QueueSpec{}))
@@ -216,7 +216,7 @@ func TestApplyAgain(t *testing.T) {
 	}
 }
 
-// TestDefaultsAreShown: get shows what counts.
+// The stored spec has its defaults filled in.
 func TestDefaultsAreShown(t *testing.T) {
 	r := newRegistry(t)
 	want := QueueSpec{Replicas: 1, Durability: Flushed, DrainDeadline: Duration(5 * time.Minute)}
@@ -248,7 +248,7 @@ func TestCreate(t *testing.T) {
 	}
 }
 
-// TestDelete is an intent that stands, and may only end sooner.
+// A deletion cannot be undone, and a repeated one can only shorten the drain.
 func TestDelete(t *testing.T) {
 	r := newRegistry(t)
 	_ = r.refused(r.delete("a"), NotFound)
@@ -279,7 +279,7 @@ func TestDelete(t *testing.T) {
 	if m.DeletionTimestamp != 5_000 || m.DrainUntil != 16_000 || m.ResourceVersion != r.last {
 		t.Errorf("%+v", m)
 	}
-	// The clock of another node may be behind; draining does not end before it began.
+	// Another node's clock may be slow, but draining cannot end before it began.
 	if m = r.must(drain(1, 0)).Metadata; m.DrainUntil != 5_000 {
 		t.Errorf("%+v", m)
 	}
@@ -297,7 +297,7 @@ func TestDrainIsNotCutShort(t *testing.T) {
 	}
 }
 
-// TestRecreate: a new id, nothing of the old.
+// A recreated queue has a new uid and nothing of the old one.
 func TestRecreate(t *testing.T) {
 	r := newRegistry(t)
 	old := r.must(r.apply("a", limited(1))).Metadata.UID
@@ -330,7 +330,7 @@ func TestRecreate(t *testing.T) {
 	}
 }
 
-// TestObserve: what controllers may say.
+// Observe accepts only valid status transitions.
 func TestObserve(t *testing.T) {
 	r := newRegistry(t)
 	uid := r.must(r.apply("a", limited(1))).Metadata.UID
@@ -359,7 +359,7 @@ func TestObserve(t *testing.T) {
 	_ = r.refused(r.observe(uid, 2, Status{ObservedGeneration: 2, Phase: Deleting}), Conflict)
 }
 
-// TestStatusIsBounded: what controllers write is bounded too.
+// The size of a status is limited.
 func TestStatusIsBounded(t *testing.T) {
 	long := strings.Repeat("x", 1025)
 	for _, st := range []Status{
@@ -375,7 +375,7 @@ func TestStatusIsBounded(t *testing.T) {
 	}
 }
 
-// TestRemove takes only what a committed deletion names.
+// Remove deletes only a resource whose deletion is committed.
 func TestRemove(t *testing.T) {
 	r := newRegistry(t)
 	uid := r.must(r.apply("a", QueueSpec{})).Metadata.UID
@@ -465,7 +465,7 @@ func TestCopies(t *testing.T) {
 	}
 }
 
-// TestListsAreSorted by name, of bytes.
+// Lists are sorted by the bytes of the name.
 func TestListsAreSorted(t *testing.T) {
 	r := newRegistry(t)
 	spec := connectorSpec()
@@ -486,7 +486,7 @@ func TestListsAreSorted(t *testing.T) {
 	}
 }
 
-// TestMisuse: what only a defect does ends the process.
+// Misuse of the API panics.
 func TestMisuse(t *testing.T) {
 	for name, f := range map[string]func(){
 		"no command":   func() { new(State).Apply(1, Command{}) },

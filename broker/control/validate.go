@@ -29,7 +29,7 @@ const (
 )
 
 // WithDefaults returns the spec as it is stored, with omitted fields filled in. Limits of 0 stay 0, because the node's
-// profile supplies them.
+// profile provides them.
 func (s QueueSpec) WithDefaults() QueueSpec {
 	if s.Replicas == 0 {
 		s.Replicas = 1

@@ -6,9 +6,8 @@ import (
 	"testing"
 )
 
-// world is a node around a registry: what is on its disk, what is in its memory, and a user who follows a
-// script. It implements Runtime, holds the reconciler to the order of things, and fails or dies where a
-// test wants it.
+// world simulates one node: its registry, disk and memory, and a user who follows a script. It implements Runtime,
+// checks the order of the reconciler's calls, and injects errors and crashes.
 type world struct {
 	t *testing.T
 	o Options
@@ -72,7 +71,7 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-// boot starts the node: it replays the log and begins anew.
+// boot starts the node and replays the log.
 func (w *world) boot() {
 	w.s, w.r = NewState(), NewReconciler(w, w.o)
 	w.o.Incarnation++
@@ -104,7 +103,7 @@ func (w *world) ControlGroup() (Group, error) {
 // tasks are the resources on which something is outstanding.
 func (w *world) tasks() int { return len(w.r.node.tasks) + len(w.r.leader.tasks) }
 
-// chance counts a call and says whether it errs; it may kill the node. Called before and after the effect.
+// chance counts a call and reports whether it fails. It may kill the node. It is called before and after the effect.
 func (w *world) chance(name string, uid uint64, after bool) error {
 	if !after {
 		w.calls++
@@ -140,7 +139,7 @@ func (w *world) current(q Queue) Queue {
 	return cur
 }
 
-// working does slow work: not done the first time.
+// working simulates slow work, which is not done on the first call.
 func (w *world) working(name string, uid uint64) bool {
 	key := fmt.Sprintf("%s %d", name, uid)
 	if w.slow && !w.started[key] {
@@ -252,7 +251,7 @@ func (w *world) Propose(c Command) error {
 	} else {
 		uid, st := c.Observe.UID, c.Observe.Status
 		o := w.s.objectOf(uid)
-		w.check(!sameFindings(&st, o.status), "observes of %d what stands: %+v", uid, st)
+		w.check(!sameFindings(&st, o.status), "Observe of %d repeats the current status: %+v", uid, st)
 		w.unique(uid)
 		if st.Phase == Ready {
 			limits, open := w.open[uid]
@@ -335,8 +334,8 @@ func (w *world) run() {
 	w.check(false, "does not come to rest")
 }
 
-// round is one turn of the node; it says whether all is quiet.
-func (w *world) round() (quiet bool) {
+// round runs the node once, and reports whether it is idle.
+func (w *world) round() (idle bool) {
 	defer func() {
 		if p := recover(); p != nil {
 			if _, died := p.(death); !died {
@@ -373,7 +372,7 @@ func (w *world) round() (quiet bool) {
 	return false
 }
 
-// Conditions and doings of scripts.
+// Conditions and actions for scripts.
 
 func always(*world) bool { return true }
 
@@ -403,7 +402,7 @@ func del(name string, drain Duration) func(*world) {
 	}
 }
 
-// put is a publisher's messages; the queue has to take them.
+// put publishes messages, which the queue must accept.
 func put(name string, n uint64) func(*world) {
 	return func(w *world) {
 		q, _ := w.s.Queue(name)

@@ -33,7 +33,7 @@ const (
 		"00" + "00" // nothing returned, no subscription
 )
 
-// The bytes of version 3 stand on disks: they never change.
+// The encoding of version 3 is stored on disks and must never change.
 func TestSnapshotBytesWithClaims(t *testing.T) {
 	want := "03" + claimedLists + "01" + "01" + "01" + "ac02" + "03" + noDigest + noDigest + someDigest
 	if got := hex.EncodeToString(claimed().Snapshot()); got != want {

@@ -42,7 +42,7 @@ var commands = []struct {
 	{Command{Kind: PublishClaimed, Slot: 1, Seq: 300, Low: 2, Epoch: 4}, "1001ac020204"},
 }
 
-// The bytes of commands stand in logs: they never change.
+// The encoding of commands is stored in logs and must never change.
 func TestCommandBytes(t *testing.T) {
 	for _, c := range commands {
 		if got := hex.EncodeToString(c.command.Append(nil)); got != c.bytes {

@@ -5,9 +5,8 @@ import (
 	"testing"
 )
 
-// The answer to a settle belongs to who asked, also when another session has the subscription by
-// then: the two never learn of each other's settles.
-func TestSettleIsAnsweredToWhoAsked(t *testing.T) {
+// The result of a settle goes to the session that sent it, even if another session holds the subscription by then.
+func TestSettleResultGoesToItsSender(t *testing.T) {
 	s := &State{}
 	s.Apply(Command{Kind: Publish, Body: Ref{Term: 1, Seq: 1}}, nil)
 	s.Apply(Command{Kind: Attach, Subscription: "a", Session: 1, Limit: 9}, nil)
@@ -31,7 +30,7 @@ func TestSecondAttach(t *testing.T) {
 	}
 	attach := Command{Kind: Attach, Subscription: "a", Session: 1, Limit: 2}
 	q.do(attach, Effect{Kind: Attached, Session: 1, Limit: 2}, assigned(1, 1))
-	attach.Session, attach.Limit = 2, 0 // a lower limit does not stand
+	attach.Session, attach.Limit = 2, 0 // a lower limit is ignored
 	q.do(attach, Effect{Kind: Superseded, Session: 1}, Effect{Kind: Attached, Session: 2, Delivered: 1, Limit: 2},
 		assigned(2, 2))
 	q.do(Command{Kind: Detach, Subscription: "a", Session: 1}) // who lost it detaches nobody
@@ -79,9 +78,8 @@ func TestCredit(t *testing.T) {
 	q.do(Command{Kind: Limit, Subscription: "nobody", Limit: 9})
 }
 
-// Credit that comes late, of a consumer that lost its subscription, is not its successor's: that one would get more
-// than it asked for.
-func TestCreditOfWhoLostTheSubscription(t *testing.T) {
+// Late credit from a superseded consumer is ignored. Otherwise its successor would get more than it asked for.
+func TestCreditOfSupersededSession(t *testing.T) {
 	q := newTable(t)
 	for range 5 {
 		q.body.Seq++
@@ -99,8 +97,8 @@ func TestCreditOfWhoLostTheSubscription(t *testing.T) {
 	}
 }
 
-// One command assigns no more than AssignMax: a subscription that takes everything holds nobody up. The rest follows,
-// in order, and a state that was restored in between goes on in the same way.
+// One command assigns at most AssignMax messages, so that a large credit delays nobody. The rest follows in order, also
+// after a restore.
 func TestAssignmentsOfOneCommand(t *testing.T) {
 	q := newTable(t)
 	const messages = 2*AssignMax + 7
@@ -109,14 +107,14 @@ func TestAssignmentsOfOneCommand(t *testing.T) {
 		q.s.Apply(Command{Kind: Publish, Body: q.body}, nil)
 	}
 	if q.s.CanAssign() {
-		t.Error("nobody takes anything, and the state is behind")
+		t.Error("CanAssign is true although no subscription has credit")
 	}
 	out := q.s.Apply(Command{Kind: Attach, Subscription: "a", Session: 1, Limit: messages - 2}, nil)
 	if len(out) != 1+AssignMax {
 		t.Fatalf("%d effects of one command", len(out))
 	}
 	if !q.s.CanAssign() {
-		t.Fatal("the state does not say that it is behind")
+		t.Fatal("CanAssign is false although messages and credit remain")
 	}
 	q.do(Command{Kind: Configure}) // which assigns nothing, and takes the state through a snapshot
 	next := uint64(AssignMax)
@@ -136,7 +134,7 @@ func TestAssignmentsOfOneCommand(t *testing.T) {
 	}
 }
 
-// However much credit there is, the open deliveries of a subscription are bounded; a settle makes room for the next.
+// The open deliveries of a subscription are limited whatever its credit. A settle allows the next one.
 func TestUnsettledIsBounded(t *testing.T) {
 	q := newTable(t)
 	for range UnsettledMax + 2 {
@@ -182,7 +180,7 @@ func TestTurns(t *testing.T) {
 	}
 }
 
-// TestSubscriptionsAreBounded: one too many is refused, those that exist go on, and room that is made is used.
+// One subscription too many is refused, the existing ones continue, and a freed slot is reused.
 func TestSubscriptionsAreBounded(t *testing.T) {
 	s := &State{}
 	attach := func(i int) EffectKind {
@@ -205,8 +203,8 @@ func TestSubscriptionsAreBounded(t *testing.T) {
 	}
 }
 
-// TestLostTailSettle is the case of a settle that names a delivery of a message whose entry was lost: the
-// offset was given again, to another message in a later term.
+// A settle names a delivery of a message whose entry was lost. Its offset now belongs to another message of a later
+// term.
 func TestLostTailSettle(t *testing.T) {
 	s := &State{}
 	s.Apply(Command{Kind: Publish, Body: Ref{Term: 2, Seq: 1}}, nil)

@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// both is a State and the model that it has to agree with, driven by the same commands.
+// both drives a State and its model with the same commands.
 type both struct {
 	s     *State
 	m     *model
@@ -225,7 +225,7 @@ func (b *both) settle(t *rapid.T) {
 	}
 }
 
-// save keeps the moment.
+// save records the current state.
 func (b *both) save(t *rapid.T) {
 	v := b.s.View()
 	x := saved{len(b.log), b.s.Snapshot(), v, b.m.peek(0, 1000), b.m.books()}
@@ -260,7 +260,7 @@ func restored(t *rapid.T, snapshot []byte, n int) *State {
 	return s
 }
 
-// replay: any snapshot and the commands behind it lead to the same state; a view is what it was.
+// replay checks that any snapshot and the commands after it lead to the same state, and that views are unchanged.
 func (b *both) replay(t *rapid.T) {
 	for _, x := range b.saved {
 		s := restored(t, x.snapshot, 1000)
@@ -268,7 +268,7 @@ func (b *both) replay(t *rapid.T) {
 			s.Apply(c, nil)
 		}
 		if !bytes.Equal(s.Snapshot(), b.s.Snapshot()) {
-			t.Fatalf("the snapshot of command %d and those behind it lead to another state than all %d", x.at, len(b.log))
+			t.Fatalf("the snapshot of command %d and those after it lead to another state than all %d", x.at, len(b.log))
 		}
 		var got []byte
 		x.view.Pieces(func(p []byte) bool { got = append(got, p...); return true })

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// FuzzRestore: damaged snapshots are refused, or give a state that has exactly this snapshot and goes on as any other
-// does. Nothing panics, and no more is allocated than the bytes warrant.
+// A damaged snapshot is refused, or gives a working state that encodes to the same bytes. Nothing panics, and
+// allocation is bounded by the input's length.
 func FuzzRestore(f *testing.F) {
 	f.Add((&State{}).Snapshot())
 	f.Add(rich().Snapshot())

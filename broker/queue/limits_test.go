@@ -12,7 +12,7 @@ func (t *table) counts(want Counts) {
 	}
 }
 
-// Beyond a limit a publish is refused and its body freed; nothing that was confirmed makes room.
+// Beyond a limit a publish is refused and its body freed. No confirmed message is dropped for it.
 func TestLimits(t *testing.T) {
 	full := Effect{Kind: Refused, Reason: Full}
 	plain := Command{Kind: Publish, Length: 44}
@@ -66,7 +66,7 @@ func TestLimits(t *testing.T) {
 	})
 }
 
-// A body whose length is no length is a bug of the caller's.
+// A negative body length is a bug of the caller.
 func TestNegativeLength(t *testing.T) {
 	defer func() {
 		if recover() == nil {
@@ -91,7 +91,7 @@ func TestClosed(t *testing.T) {
 	q.publish(Command{Slot: 1, Seq: 1}, Effect{Kind: Published, Offset: 1})
 }
 
-// Purge takes out what is ready and what came back; what is under delivery stays with who has it.
+// Purge removes ready and returned messages. Those under delivery stay with their subscriptions.
 func TestPurgeBesideOpenDeliveries(t *testing.T) {
 	q := newTable(t)
 	for i := range uint64(200) {
@@ -114,7 +114,7 @@ func TestPurgeBesideOpenDeliveries(t *testing.T) {
 	if got := q.settle("a", 1, 1, 1, Release); got != Settled {
 		t.Error(got)
 	}
-	// What goes back after it is offered again, with the next attempt; and what comes new follows.
+	// A message that returns after the purge is delivered with the next attempt, before new ones.
 	q.publish(Command{Kind: Publish}, Effect{Kind: Published, Offset: 200})
 	e := q.attach("c", 3, 9)
 	if len(e) != 3 || e[1].Offset != 1 || e[1].Attempt != 2 || e[2].Offset != 200 || e[2].Attempt != 1 {

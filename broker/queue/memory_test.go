@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// manners are ways in which messages follow each other. In the worst honest one, producers come in turns, lengths and
-// sequences have nothing in common, and some sequences are never used.
+// manners are patterns of consecutive messages. In the worst realistic one, producers alternate, lengths and sequences
+// are unrelated, and some sequences are skipped.
 var manners = []struct {
 	name  string
 	slots uint64 // producers
@@ -73,8 +73,8 @@ func messagesEnv(t *testing.T) uint64 {
 	return n
 }
 
-// TestMemoryOfReadyMessages: at most 16 bytes of heap in the worst honest case, near nothing in the usual one, as
-// published, as restored, and when every second message is out. WEIDA_MESSAGES says how many.
+// A ready message takes at most 16 bytes of heap in the worst realistic case, and almost none in the usual one. That
+// holds after publishing, after a restore, and with every second message removed. WEIDA_MESSAGES sets the count.
 func TestMemoryOfReadyMessages(t *testing.T) {
 	n := messagesEnv(t)
 	for i, m := range manners {
@@ -117,7 +117,7 @@ func pass(t *testing.T, s *State) *State {
 	return back
 }
 
-// half takes every second message out, as a consumer would do that accepts them out of order, in the end.
+// half removes every second message, as a consumer that accepts out of order would.
 func half(s *State) {
 	for o := uint64(0); o < s.next; o += 2 {
 		m := s.present.remove(o)
@@ -126,7 +126,7 @@ func half(s *State) {
 	}
 }
 
-// BenchmarkQueue is a message's whole way: publish, assign, settle; with other messages waiting behind it.
+// BenchmarkQueue publishes, assigns and settles a message while others wait.
 func BenchmarkQueue(b *testing.B) {
 	for i, m := range manners {
 		b.Run(m.name, func(b *testing.B) {
@@ -157,7 +157,7 @@ func BenchmarkQueue(b *testing.B) {
 	}
 }
 
-// BenchmarkSettleOutOfOrder settles 65,536 open deliveries in no order, each of which makes room for another.
+// BenchmarkSettleOutOfOrder settles 65,536 open deliveries in random order. Each settle allows another delivery.
 func BenchmarkSettleOutOfOrder(b *testing.B) {
 	s := &State{}
 	fill(s, 3, 200_000)
@@ -199,7 +199,7 @@ func BenchmarkAttach(b *testing.B) {
 	}
 }
 
-// BenchmarkPurge takes a million messages out. Each purge works on a copy whose nodes are another view's, too.
+// BenchmarkPurge purges a million messages from a state whose nodes are shared with a view.
 func BenchmarkPurge(b *testing.B) {
 	for i, m := range manners {
 		b.Run(m.name, func(b *testing.B) {
@@ -216,7 +216,7 @@ func BenchmarkPurge(b *testing.B) {
 	}
 }
 
-// BenchmarkSnapshot writes and restores a million messages; View is what the shard has to do of it.
+// BenchmarkSnapshot writes and restores a million messages. View is the part that runs on the shard.
 func BenchmarkSnapshot(b *testing.B) {
 	for i, m := range manners {
 		s := &State{}

@@ -114,7 +114,7 @@ func checkMessages(t *rapid.T, s *messages, m map[uint64]message, probes []uint6
 	}
 }
 
-// TestMessagesModel drives the set of messages and a map, with views that must stay and with what a restore does.
+// The message set agrees with a map, across views and restores.
 func TestMessagesModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		type copyOf struct {
@@ -172,7 +172,7 @@ func TestMessagesModel(t *testing.T) {
 	})
 }
 
-// TestRemoveWhatIsNotThere: taking out a message twice is a bug, and is said so.
+// Removing a message twice panics.
 func TestRemoveWhatIsNotThere(t *testing.T) {
 	for _, o := range []uint64{0, 5, 6, 12, 100} {
 		func() {
@@ -192,8 +192,7 @@ func TestRemoveWhatIsNotThere(t *testing.T) {
 	}
 }
 
-// TestRefsRise: a log whose terms or refs fall is a bug of the caller's, and is said so. Large bodies have their refs
-// before their turn.
+// Falling terms or refs panic. Large bodies are exempt from the order of refs, because they get theirs early.
 func TestRefsRise(t *testing.T) {
 	large := &Large{Length: 1}
 	for _, c := range []struct {
@@ -223,7 +222,7 @@ func TestRefsRise(t *testing.T) {
 			func() {
 				defer func() {
 					if bug := recover() != nil; bug != c.bug {
-						t.Errorf("%+v behind %+v: %v", c.m, c.before, bug)
+						t.Errorf("%+v after %+v: %v", c.m, c.before, bug)
 					}
 				}()
 				s.add(9, c.m)
@@ -232,7 +231,7 @@ func TestRefsRise(t *testing.T) {
 	}
 }
 
-// TestEveryRemovalOfARun takes each place out of runs of both kinds at the edges of a block, and each pair.
+// Every message and every pair is removed from runs of both kinds, at the edges of a block.
 func TestEveryRemovalOfARun(t *testing.T) {
 	for _, n := range []uint64{1, 2, 3, 63, 64, 65, 130} {
 		for _, start := range []uint64{0, 1, 62, 63, math.MaxUint64 - 200} {

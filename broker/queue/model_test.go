@@ -341,7 +341,7 @@ func (m *model) assign(out []Effect) []Effect {
 	return out
 }
 
-// books are the counts, added up anew.
+// books recomputes the counts.
 func (m *model) books() Counts {
 	c := m.counts
 	c.In = m.next

@@ -125,7 +125,7 @@ func TestPiecesAreBounded(t *testing.T) {
 	}
 }
 
-// TestRestoreBesideALargeBody: a large body has its ref early, so refs may go on across the place that it left.
+// A large body gets its ref early, so the refs of its neighbours may be consecutive.
 func TestRestoreBesideALargeBody(t *testing.T) {
 	q := newTable(t)
 	for _, c := range []Command{
@@ -149,7 +149,7 @@ func stretchesOf(s *State) (list []stretch) {
 	return list
 }
 
-// encode is Snapshot with other messages, which no set of messages has to hold.
+// encode is Snapshot with another list of messages, which may be invalid.
 func encode(s *State, list []stretch) []byte {
 	w := &pieces{}
 	w.yield = func(b []byte) bool { panic("more than a piece") }
@@ -261,7 +261,7 @@ func TestRestoreRefuses(t *testing.T) {
 	}
 }
 
-// give moves message 3 to another producer, without telling anybody.
+// give moves message 3 to another producer without updating the outcomes.
 func give(s *State, slot uint64) {
 	s.producers.put(slot, &producer{gen: s.producers.gen, id: "x", low: 9, present: 1})
 	var left messages
@@ -317,7 +317,7 @@ func TestRestoreRefusesMessages(t *testing.T) {
 
 // TestRestoreRefusesBytes breaks the encoding: each state has one snapshot.
 func TestRestoreRefusesBytes(t *testing.T) {
-	// An empty queue of one message, by hand.
+	// A hand-encoded queue with one message.
 	head, tail := "02"+"0100"+"00000000"+"000000000000", "00"+"00"+"00"
 	whole := head + "39" + "01" + "01" + "02" + "0a" + tail // term 1, ref 1, 10 bytes
 	for _, c := range []struct{ bytes, want string }{
@@ -365,7 +365,7 @@ func TestRestoreRefusesBytes(t *testing.T) {
 	}
 }
 
-// TestRestoreAllocatesLittle: numbers that promise much do not make it allocate.
+// A short input that claims a huge count allocates little.
 func TestRestoreAllocatesLittle(t *testing.T) {
 	for _, raw := range []string{
 		"02" + "ffffffffffffffff3f" + "00" + "00000000" + "0000" + "a09c01" + "00" + "00" + "a09c01",
@@ -386,7 +386,7 @@ func TestRestoreAllocatesLittle(t *testing.T) {
 			t.Errorf("%s: %d bytes allocated", raw, n)
 		}
 	}
-	// As many messages of one kind as can be are one run: this test ends.
+	// The largest possible uniform stretch is restored as one run, so this test terminates.
 	const most = 1 << 55
 	s := &State{}
 	s.present.addRun(0, most, message{ref: Ref{1, 1}})

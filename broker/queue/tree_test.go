@@ -67,7 +67,7 @@ func checkNode(t *rapid.T, n *node[uint64]) {
 	}
 }
 
-// TestTreeModel drives a tree and a map, in bulk so that it gets several floors, with frozen copies that must stay.
+// The tree agrees with a map at several levels of depth, and frozen copies stay unchanged.
 func TestTreeModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		type copyOf struct {
@@ -132,7 +132,7 @@ func TestTreeModel(t *testing.T) {
 	})
 }
 
-// TestTreeIsFull: keys that come in rising order fill their nodes; what is taken out again leaves nothing behind.
+// Ascending keys fill their nodes, and deleting them frees every node.
 func TestTreeIsFull(t *testing.T) {
 	var tr tree[uint64]
 	leaves := func() (n int) {

@@ -1,6 +1,8 @@
 package control
 
-import "testing"
+import (
+	"testing"
+)
 
 // node is a small Runtime: everything works at once unless it is told otherwise.
 type node struct {
@@ -25,7 +27,7 @@ type node struct {
 	ensures, proposed, destroyed int // proposed: all but placements and registrations
 }
 
-// start begins a life of the node, which is number 1 and registers in entry 1: the first queue is number 2.
+// start starts the node, which is number 1 and registers in entry 1. The first queue has uid 2.
 func (n *node) start(t *testing.T, o Options) {
 	t.Helper()
 	if o.Node == "" {
@@ -52,7 +54,7 @@ func (n *node) start(t *testing.T, o Options) {
 	}
 }
 
-// placeAll puts every queue that is nowhere on this node, which does not lead the control group from then on.
+// placeAll places every unplaced queue on this node, which then stops leading the control group.
 func (n *node) placeAll() {
 	for _, q := range n.s.queuesByUID() {
 		n.place(q.Metadata.Name)

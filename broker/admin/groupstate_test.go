@@ -14,8 +14,8 @@ import (
 	"weida/raftstore"
 )
 
-// town is a cluster of nodes n1, n2, … that all answered, with one queue "a" of three replicas led by n1 and the
-// control group likewise; tests take it apart.
+// town is a cluster of nodes n1, n2, … that all answered. n1 leads the control group and one queue "a" of three
+// replicas.
 func town(nodes int) *Cluster {
 	c := &Cluster{Now: 1_000_000, Registry: Registry{Version: 9}}
 	var all []Replica
@@ -63,10 +63,10 @@ func replicaView(id, node uint64, all []Replica) Group {
 	return g
 }
 
-// queueOn is the queue's group as a node tells it.
+// queueOn returns a node's report of the queue's group.
 func (c *Cluster) queueOn(node int) *Group { return &c.Facts[node-1].Groups[1] }
 
-// down makes a node one that does not answer, and that its leader has not heard for a while.
+// down makes a node stop answering, and its leader has not heard from it for a while.
 func (c *Cluster) down(node int) {
 	f := &c.Facts[node-1]
 	f.Why, f.Groups = "connection refused", nil
@@ -112,7 +112,7 @@ func (c *Cluster) group(name string) GroupState {
 	panic("bug: admin: no such group in the test")
 }
 
-// Each way a group can be, from facts alone.
+// Each health of a group follows from the facts alone.
 func TestGroupHealth(t *testing.T) {
 	for _, row := range []struct {
 		name   string
@@ -186,7 +186,7 @@ func TestGroupHealth(t *testing.T) {
 	}
 }
 
-// The worst comes first, and how far behind is told in entries and in time.
+// The worst group comes first, and lag is reported in entries and in time.
 func TestGroupsWorstFirst(t *testing.T) {
 	c := town(3)
 	for i, name := range []string{"b", "c"} {
@@ -228,8 +228,8 @@ func TestGroupsWorstFirst(t *testing.T) {
 	}
 }
 
-// A cluster with a disk that ails is not healthy, though all its groups may be.
-func TestAilingDisk(t *testing.T) {
+// A cluster with a degraded disk is not healthy, even if all its groups are.
+func TestDegradedDisk(t *testing.T) {
 	c := town(3)
 	for i := range c.Facts {
 		c.Facts[i].Disk = &Disk{State: "ok", FreeBytes: 9 << 30, TotalBytes: 10 << 30, ReserveBytes: 64 << 20}
@@ -252,7 +252,7 @@ func TestAilingDisk(t *testing.T) {
 	g := c.queueOn(1)
 	g.Trouble, g.DiskFull = "disk full", true
 	if s := c.Groups()[0]; s.Health != Unavailable || s.Remedy != "free some space; it goes on by itself" {
-		t.Errorf("a leader without room: %+v", s)
+		t.Errorf("a leader with a full disk: %+v", s)
 	}
 }
 
@@ -318,7 +318,7 @@ func TestCanStop(t *testing.T) {
 	}
 }
 
-// A one-replica queue has no majority to lose: it is named, and no reason.
+// A one-replica queue has no majority to lose. It is listed as a pause, not as a finding.
 func TestCanStopPauses(t *testing.T) {
 	c := town(3)
 	c.Registry.Queues[0].Spec.Replicas = 1
@@ -335,7 +335,7 @@ func TestCanStopPauses(t *testing.T) {
 	if g := c.group("queue/a"); g.Health != Healthy || g.Leader != "n2" || g.InStep != 1 {
 		t.Errorf("%+v", g)
 	}
-	// Its owner is gone: it alone is unavailable, and that keeps no other node from being stopped.
+	// If its owner is gone, only that queue is unavailable, and other nodes may still stop.
 	c.Registry.Queues[0].Status.Placement = []control.Replica{{Node: "f2", Owner: true}}
 	c.down(2)
 	if g := c.group("queue/a"); g.Health != Unavailable || !strings.Contains(g.Why, "its owner, n2") {
@@ -360,7 +360,7 @@ func TestUnderReplicated(t *testing.T) {
 	}
 }
 
-// Health is proved by progress: the same index with something waiting, at two looks.
+// A group is stalled if two checks see the same commit index while proposals wait.
 func TestStalls(t *testing.T) {
 	var s stalls
 	look := func(at int64, waiting, committed uint64) int64 {
@@ -384,7 +384,7 @@ func TestStalls(t *testing.T) {
 	}
 }
 
-// What a group's status is told as.
+// GroupOf converts every field of a status.
 func TestGroupOf(t *testing.T) {
 	s := raftstore.Status{
 		Group: 7, Role: raftstore.LeaderRole, First: 3, Inbox: 2, ReadOnly: errors.New("poisoned"),
@@ -419,7 +419,7 @@ func TestGroupOf(t *testing.T) {
 	}
 }
 
-// A change of the members is asked of the node, unless a group would lose its majority by it.
+// A change of a node is proposed unless a group would lose its majority.
 func TestNodeChanges(t *testing.T) {
 	c := town(3)
 	r := newRig(t, Options{})
@@ -491,8 +491,8 @@ func stateWithQueue(t *testing.T, uid uint64) *control.State {
 	return s
 }
 
-// What is known of a queue comes from the node that leads it, whichever node is asked; who does not answer is told as
-// the leader as long as somebody follows it.
+// A queue's live state comes from its leader, whichever node is asked. A leader that does not answer is still named
+// while a replica follows it.
 func TestLeaderIsMerged(t *testing.T) {
 	c := town(3)
 	r := newRig(t, Options{})
@@ -522,9 +522,8 @@ func TestLeaderIsMerged(t *testing.T) {
 	}
 }
 
-// A follower that stands still has all that there is, and nobody knows whether it has it still: it is behind by the
-// time that it has said nothing.
-func TestSilentFollowerIsBehind(t *testing.T) {
+// A silent follower had all entries when last heard. Its lag is the time since then.
+func TestSilentFollowerLags(t *testing.T) {
 	c := town(3)
 	f := &c.queueOn(1).Replication.Followers[2]
 	f.HeardMS, f.CaughtUpMS = HeardMaxMS+7_000, HeardMaxMS+7_000
@@ -534,5 +533,193 @@ func TestSilentFollowerIsBehind(t *testing.T) {
 	f.HeardMS, f.CaughtUpMS = 100, HeardMaxMS+7_000 // it is idle
 	if g := c.group("queue/a"); g.Health != Healthy || g.BehindMS != 0 || g.BehindEntries != 0 {
 		t.Errorf("%+v", g)
+	}
+}
+
+// disconnect makes nodes stop answering, although their leaders heard from them a moment ago.
+func (c *Cluster) disconnect(nodes ...int) {
+	for _, n := range nodes {
+		c.Facts[n-1].Why, c.Facts[n-1].Groups = "no answer in time", nil
+	}
+}
+
+// candidates makes the answering nodes lose the queue's leader.
+func (c *Cluster) candidates() {
+	for i := range c.Facts {
+		if c.Facts[i].Why == "" {
+			g := c.queueOn(i + 1)
+			g.Role, g.Replication.LeaderNode, g.Replication.Followers = RoleCandidate, 0, nil
+		}
+	}
+}
+
+// alone makes the queue one of one replica, owned by a node that does not serve it.
+func (c *Cluster) alone(fingerprint string, said ...control.Condition) {
+	q := &c.Registry.Queues[0]
+	q.Spec.Replicas = 1
+	q.Status.Placement, q.Status.Conditions = []control.Replica{{Node: fingerprint, Owner: true}}, said
+	for i := range c.Facts {
+		if c.Facts[i].Why == "" {
+			c.Facts[i].Groups = c.Facts[i].Groups[:1]
+		}
+	}
+}
+
+// TestSilentVoters: a voter whose node did not answer this request is not in step, however lately its leader heard it.
+func TestSilentVoters(t *testing.T) {
+	c := town(3)
+	c.disconnect(2, 3)
+	g := c.group("queue/a")
+	if g.Health != Unknown || g.InStep != 1 || g.Why != "1 of 3 voters answer now, a majority is 2" {
+		t.Errorf("two do not answer: %+v", g)
+	}
+	if v := c.CanStop(1); v.OK {
+		t.Errorf("two do not answer, and the third may stop: %+v", v)
+	}
+	c = town(3)
+	c.disconnect(3)
+	if g := c.group("queue/a"); g.Health != Degraded || g.InStep != 2 || g.Why != "2 of 3 voters are in step" {
+		t.Errorf("one does not answer: %+v", g)
+	}
+	// The third voter was never heard from. Its lag is unknown, and the second's lag of 0 does not hide that.
+	f := &c.queueOn(1).Replication.Followers[2]
+	f.HeardMS, f.CaughtUpMS, f.Match = -1, -1, 0
+	if g := c.group("queue/a"); g.BehindEntries != -1 || g.BehindMS != -1 {
+		t.Errorf("behind %d entries and %d ms", g.BehindEntries, g.BehindMS)
+	}
+}
+
+// An election is distinguished from a lost majority, and damage from an absent node.
+func TestLeaderless(t *testing.T) {
+	damage := control.Condition{Type: control.CondGroup, Reason: "Corrupt", Message: "0001.seg at 4096: corrupt"}
+	for _, row := range []struct {
+		name   string
+		break_ func(*Cluster)
+		why    string
+		told   string // for quorum describe, "" if there is no group
+	}{
+		{
+			"an election", func(c *Cluster) { c.disconnect(1); c.candidates() },
+			"no node leads it yet: 2 of 3 voters answer, and an election is under way",
+			"no leader is known here; 2 of 3 voters answer, and 2 are needed for a leader",
+		},
+		{
+			"no majority", func(c *Cluster) { c.disconnect(1, 2); c.candidates() },
+			"no node leads it: 1 of 3 voters answer, a majority is 2",
+			"no leader is known here; 1 of 3 voters answer, and 2 are needed for a leader",
+		},
+		{"the owner is away", func(c *Cluster) { c.disconnect(1); c.alone("f1") }, "its owner, n1, does not answer", ""},
+		{
+			"the only copy is damaged", func(c *Cluster) { c.alone("f1", damage) },
+			"its only copy, on n1, is damaged (Corrupt): 0001.seg at 4096: corrupt", "",
+		},
+	} {
+		c := town(3)
+		row.break_(c)
+		g := c.group("queue/a")
+		if g.Health != Unavailable || g.Why != row.why || g.Remedy == "" {
+			t.Errorf("%s: %s, %q, %q", row.name, g.Health, g.Why, g.Remedy)
+		}
+		if r := c.Describe([]string{"queue/a"}).Groups[0]; row.told != "" && *r.ErrorMessage != row.told {
+			t.Errorf("%s: describe tells %q", row.name, *r.ErrorMessage)
+		}
+		if row.told != "" {
+			continue
+		}
+		v := newVerdict(CheckCanStop)
+		c.canLose(v, c.views()[1], 1)
+		if len(v.Findings) != 0 || len(v.Pauses) != 1 || v.Pauses[0] != "a" {
+			t.Errorf("%s: its owner may not stop: %+v", row.name, v)
+		}
+		v = newVerdict(CheckCanStop)
+		c.canLose(v, c.views()[1], 2)
+		if len(v.Findings) != 0 || len(v.Pauses) != 0 {
+			t.Errorf("%s: another node may not stop: %+v", row.name, v)
+		}
+	}
+}
+
+// A queue that no node serves has the NotServed condition, whatever its phase.
+func TestNotServedIsACondition(t *testing.T) {
+	for _, row := range []struct {
+		name   string
+		break_ func(*Cluster)
+		reason string
+	}{
+		{"all is well", func(*Cluster) {}, ""},
+		{"one is down", func(c *Cluster) { c.down(3) }, ""},
+		{"two are down", func(c *Cluster) { c.disconnect(1, 2); c.candidates() }, "NotServed"},
+		{"the leader does not answer", func(c *Cluster) { c.disconnect(1) }, "OutOfSight"},
+		{"the owner is away", func(c *Cluster) { c.disconnect(1); c.alone("f1") }, "NotServed"},
+	} {
+		c := town(3)
+		row.break_(c)
+		s := presenter{node: newRig(t, Options{}), reg: c.Registry, k: c, led: make(map[uint64]*view)}
+		for _, v := range c.views() {
+			s.led[v.id] = v
+		}
+		q := &c.Registry.Queues[0]
+		got := s.queue(q, answerOf{}).Status.Conditions
+		switch {
+		case row.reason == "" && len(got) == 0:
+		case row.reason != "" && len(got) == 1 && got[0].Type == NotServed && got[0].Reason == row.reason &&
+			strings.Contains(got[0].Message, "; "):
+		default:
+			t.Errorf("%s: %+v", row.name, got)
+		}
+		if len(q.Status.Conditions) != 0 {
+			t.Errorf("%s: the registry's own conditions are %+v", row.name, q.Status.Conditions)
+		}
+	}
+}
+
+// A voter that answers and is catching up counts for the majority, and never as in step.
+func TestVotersThatCatchUpAnswer(t *testing.T) {
+	const wait = "wait; if it lasts, check the load, disks and network of the voters' nodes"
+	const both = "1 of 3 voters are in step, 2 more answer and are catching up"
+	for _, row := range []struct {
+		name        string
+		state       string
+		change      func(*Cluster)
+		health      GroupHealth
+		why, remedy string
+	}{
+		{"both are probed", "probe", func(*Cluster) {}, Degraded, both, wait},
+		{"both get a snapshot", "snapshot", func(*Cluster) {}, Degraded, both, wait},
+		{
+			"one is down", "probe", func(c *Cluster) { c.down(3) }, Degraded,
+			"1 of 3 voters are in step, 1 more answers and is catching up", "bring back the voters that do not answer",
+		},
+		{
+			"both are down", "probe", func(c *Cluster) { c.down(2); c.down(3) }, Unavailable,
+			"1 of 3 voters answer, a majority is 2", "bring back the voters that do not answer",
+		},
+		{
+			"only the leader hears them", "probe", func(c *Cluster) { c.disconnect(2, 3) }, Unknown,
+			"1 of 3 voters answer now, a majority is 2", "bring back the nodes of the voters that do not answer",
+		},
+		{
+			"stalled", "probe", func(c *Cluster) { c.queueOn(1).Waiting, c.queueOn(1).StalledMS = 3, stalledMax },
+			Unavailable, "3 proposals wait and nothing was committed for 5000 ms",
+			"all voters answer; check the load, disks and network of their nodes",
+		},
+	} {
+		c := town(3)
+		for i := 1; i <= 2; i++ {
+			f := &c.queueOn(1).Replication.Followers[i]
+			f.State, f.Match, f.CaughtUpMS = row.state, 15, 1500
+		}
+		row.change(c)
+		if g := c.group("queue/a"); g.Health != row.health || g.Why != row.why || g.Remedy != row.remedy || g.InStep != 1 {
+			t.Errorf("%s: %+v", row.name, g)
+		}
+		for node := uint64(1); node <= 3; node++ {
+			if c.CanStop(node).OK {
+				t.Errorf("%s: node %d may stop", row.name, node)
+			}
+		}
+		if v := c.UnderReplicated(); row.why == both && (len(v.Findings) != 1 || v.Findings[0].Why != both) {
+			t.Errorf("%s: %+v", row.name, v)
+		}
 	}
 }

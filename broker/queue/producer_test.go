@@ -31,7 +31,7 @@ func (t *table) do(c Command, want ...Effect) {
 	t.s = s
 }
 
-// publish puts the next body in as it is given, with the effects behind its result.
+// publish publishes the next body, and checks the result and the effects after it.
 func (t *table) publish(c Command, want Effect, more ...Effect) {
 	t.Helper()
 	if c.Kind == 0 {
@@ -70,7 +70,7 @@ func (t *table) settle(id string, offset, attempt, term uint64, verb Verb) Effec
 	}, nil)[0].Kind
 }
 
-// A producer id belongs to who used it first, as long as it is registered; its slot is never given again.
+// A producer id belongs to the identity that registered it, until it is retired. Its slot is never reused.
 func TestProducerBelongsToItsIdentity(t *testing.T) {
 	q := newTable(t)
 	q.register("p", 1, Effect{Kind: Registered, Slot: 1, Next: 1, Low: 1})
@@ -163,7 +163,7 @@ func TestRetiredSequences(t *testing.T) {
 	}
 }
 
-// Sequence 0 is none.
+// Sequence 0 is invalid.
 func TestSequencesStartAtOne(t *testing.T) {
 	q := newTable(t)
 	q.register("p", 1, Effect{Kind: Registered, Slot: 1, Next: 1, Low: 1})
@@ -179,7 +179,7 @@ func TestSequenceTooFar(t *testing.T) {
 	q.publish(Command{Slot: 1, Seq: math.MaxUint64}, far)
 	q.publish(Command{Slot: 1, Seq: SequencesMax}, Effect{Kind: Published})
 	q.publish(Command{Slot: 1, Seq: SequencesMax + 1, Low: 2}, Effect{Kind: Published, Offset: 1})
-	// A producer that ran to the end of numbers harms only itself.
+	// A producer that exhausts its sequences harms only itself.
 	top := Effect{Kind: Refused, Reason: SeqTooFar, Low: seqMax}
 	q.publish(Command{Slot: 1, Seq: math.MaxUint64, Low: math.MaxUint64}, top)
 	q.publish(Command{Slot: 1, Seq: seqMax + 1}, top)
@@ -251,7 +251,7 @@ func TestRetiredProducerIsNamed(t *testing.T) {
 	}
 }
 
-// Producers are bounded, those that are only names as well; retiring makes room.
+// Producers are limited, including retired ones that still name messages. Retiring frees a slot.
 func TestProducersAreBounded(t *testing.T) {
 	q := newTable(t)
 	registered := 0
@@ -274,7 +274,7 @@ func TestProducersAreBounded(t *testing.T) {
 	if e := register(registered); e.Kind != Registered || e.Slot != ProducersMax+1 {
 		t.Errorf("after one retired: %+v", e)
 	}
-	// Retired ones that left messages behind.
+	// Retired producers whose messages remain.
 	for i := registered + 1; ; i++ {
 		q.s.Apply(Command{Kind: Retire, Producer: fmt.Sprint(i - 1)}, nil)
 		e := register(i)

@@ -28,7 +28,7 @@ func (r *registry) nodes(n int) []uint64 {
 	return numbers
 }
 
-// cluster brings the control group to what is wanted, with every node there.
+// cluster reconfigures the control group as the planner wants it, with every node available.
 func (r *registry) cluster() {
 	r.Helper()
 	for range 20 {
@@ -81,7 +81,7 @@ func TestSteps(t *testing.T) {
 	first := ids(q)[0]
 	r.must(r.observe(uid, 1, Status{ObservedGeneration: 1, Phase: Ready}))
 
-	// 1→3: the owner becomes a group of one, and learners come.
+	// 1→3: the owner becomes a group of one, and learners are added.
 	r.must(r.apply("a", QueueSpec{Replicas: 3}))
 	q = r.must(r.place(uid, n[0], n[1], n[2]))
 	for i, p := range q.Status.Placement {
@@ -96,7 +96,7 @@ func TestSteps(t *testing.T) {
 	if got := Members(q.Status.Step, q.Status.Placement); q.Status.Step != Switching || got[1].Learner || got[2].Learner {
 		t.Errorf("%s: %+v", q.Status.Step, got)
 	}
-	// Nothing is decided while it is switched, and nothing ends it but that it is done.
+	// While switching, a Place is refused and only Reached ends the step.
 	_ = r.refused(r.place(uid, n[0]), Conflict)
 	q = r.reach(uid)
 	if q.Status.Step != Steady || ids(q)[0] != first || len(r.s.retired.byUID) != 0 {
@@ -104,7 +104,7 @@ func TestSteps(t *testing.T) {
 	}
 	_ = r.refused(r.do(Command{Reached: &Reached{KindQueue, uid, q.Status.Epoch}}), Conflict)
 
-	// A move: one more learns, and one leaves.
+	// A move: one learner is added, and one voter leaves.
 	q = r.must(r.place(uid, n[0], n[1], n[3]))
 	if got := Members(q.Status.Step, q.Status.Placement); len(got) != 4 {
 		t.Errorf("%+v", got)
@@ -116,13 +116,13 @@ func TestSteps(t *testing.T) {
 		t.Errorf("%+v, %+v", q.Status, gone)
 	}
 
-	// What is on a disk that is not there any more is nobody's.
+	// A replica on a disk that is gone is not retired.
 	r.do(Command{Register: &Register{NodeSpec: NodeSpec{Fingerprint: "f3"}, Disk: "new", At: 1}})
 	if gone := r.s.RetiredOf(uid); len(gone) != 0 || r.s.retired.count != 0 {
 		t.Errorf("%+v", gone)
 	}
 
-	// 3→1: the others are retired, and the survivor owns.
+	// 3→1: the others are retired, and the survivor becomes the owner.
 	r.must(r.apply("a", QueueSpec{Replicas: 1}))
 	q = r.must(r.place(uid, n[1]))
 	if q.Status.Step != Adding { // whoever leads says when the survivor is ready
@@ -135,8 +135,8 @@ func TestSteps(t *testing.T) {
 	}
 }
 
-// TestStaleDecisions: of two that were made on one epoch, or on another spec, one is refused; so is what was found
-// or reached in an epoch that is over.
+// Of two decisions on one epoch, one is refused. So is a decision on an old spec, and an Observe or Reached of an old
+// epoch.
 func TestStaleDecisions(t *testing.T) {
 	r := newRegistry(t)
 	n := r.nodes(3)
@@ -164,7 +164,7 @@ func TestStaleDecisions(t *testing.T) {
 	r.reach(uid)
 	_ = r.refused(r.do(Command{Reached: &Reached{KindQueue, uid, epoch}}), Conflict)
 
-	// The switching is stuck if one that rises is lost, and only in its epoch.
+	// Stuck is accepted only if a learner to be promoted is lost, and only in its epoch.
 	stuck := func(epoch uint64) Command { return Command{Stuck: &Stuck{KindQueue, uid, epoch}} }
 	_ = r.refused(r.do(stuck(epoch+1)), Conflict)
 	r.do(Command{Register: &Register{NodeSpec: NodeSpec{Fingerprint: "f3"}, Disk: "new", At: 1}})
@@ -172,13 +172,13 @@ func TestStaleDecisions(t *testing.T) {
 	if q := r.must(r.do(stuck(epoch + 1))); q.Status.Step != Adding || q.Status.Epoch != epoch+2 {
 		t.Errorf("%+v", q.Status)
 	}
-	// What took the place of a deletion cannot be moved.
+	// A queue that is being deleted cannot be moved.
 	r.must(r.delete("a"))
 	_ = r.refused(r.place(uid, n[0]), Removing)
 }
 
-// TestNeverOpened: a queue that nobody could put anything in begins anew where its owner's disk is lost, and begins
-// as a group of one where it grows before it was opened. One with messages stays.
+// A queue that was never open is placed from scratch if its owner's disk is lost, and starts as a group of one if it
+// grows first. A queue that may hold messages stays.
 func TestNeverOpened(t *testing.T) {
 	r := newRegistry(t)
 	n := r.nodes(3)
@@ -211,8 +211,8 @@ func TestNeverOpened(t *testing.T) {
 	}
 }
 
-// TestCurrent is the rule by which a copy of the registry that is behind is known by a group's members.
-func TestCurrent(t *testing.T) {
+// A group's configuration exposes a stale copy of the registry.
+func TestUpToDate(t *testing.T) {
 	const version = 10
 	rows := []Replica{{Replica: 1}, {Replica: 2, Next: Leaves}, {Replica: 3}, {Replica: 80, Learner: true, Next: Rises}}
 	have := func(voters []uint64, learners ...uint64) (list []Member) {
@@ -264,8 +264,8 @@ func TestCurrent(t *testing.T) {
 	}
 }
 
-// TestRisen: nothing is switched before all that rise have caught up, and most of those that will vote.
-func TestRisen(t *testing.T) {
+// Switching waits until every learner to be promoted, and a majority of the future voters, have caught up.
+func TestReadyToSwitch(t *testing.T) {
 	r := newRegistry(t)
 	n := r.nodes(4)
 	uid := r.must(r.apply("a", QueueSpec{Replicas: 3})).Metadata.UID
@@ -292,7 +292,7 @@ func TestRisen(t *testing.T) {
 	}
 }
 
-// TestSpots: what no decision may say.
+// Invalid placement decisions are refused.
 func TestSpots(t *testing.T) {
 	r := newRegistry(t)
 	n := r.nodes(9)
@@ -300,12 +300,12 @@ func TestSpots(t *testing.T) {
 	r.mutate(Mutation{Verb: NodeAdd, Kind: KindNode, Name: "new", Node: &NodeSpec{Fingerprint: "fnew"}})
 	fresh := r.last
 	for says, nodes := range map[string][]uint64{
-		"two replicas":     {n[0], n[1]},
-		"no node 9999":     {9999},
+		"two replicas":           {n[0], n[1]},
+		"no node 9999":           {9999},
 		"has not registered yet": {fresh},
-		"named twice":      {n[0], n[1], n[0]},
-		"at most 7":        n[:8],
-		"at least one":     {},
+		"named twice":            {n[0], n[1], n[0]},
+		"at most 7":              n[:8],
+		"at least one":           {},
 	} {
 		if err := r.refused(r.place(uid, nodes...), Invalid); !strings.Contains(err.Message, says) {
 			t.Errorf("%s: %v", says, err)
@@ -322,8 +322,8 @@ func TestSpots(t *testing.T) {
 	_ = r.refused(r.do(Command{Stuck: &Stuck{Kind: KindQueue, UID: 5}}), NotFound)
 }
 
-// TestPrepare: a queue that is made is placed in the same entry, least loaded nodes first, if that still fits; users
-// cannot have their own way with it.
+// A new queue is placed by the entry that creates it, on the least loaded nodes, if that placement is still valid.
+// Users cannot choose it.
 func TestPrepare(t *testing.T) {
 	r := newRegistry(t)
 	r.nodes(4)
@@ -357,4 +357,108 @@ func TestPrepare(t *testing.T) {
 			t.Errorf("%+v", q.Status)
 		}
 	}
+}
+
+// A replica is given up only if the others form a majority, both before and after a pending change. Two nodes whose
+// disks fail at once must not give up the only copies.
+func TestLostKeepsAMajority(t *testing.T) {
+	r := newRegistry(t)
+	n := r.nodes(4)
+	three := &QueueSpec{Replicas: 3}
+	uid := r.must(r.mutate(Mutation{Verb: Create, Kind: KindQueue, Name: "a", Queue: three})).Metadata.UID
+	rows := r.must(r.place(uid, n[0], n[1], n[2])).Status.Placement
+	lose := func(i int) Result {
+		return r.do(Command{Lost: &Lost{KindQueue, uid, rows[i].Replica, "Corrupt"}})
+	}
+	q := r.must(lose(0))
+	if q.Status.Placement[0].Lost != "Corrupt" {
+		t.Fatalf("%+v", q.Status)
+	}
+	if err := r.refused(lose(1), Conflict); !strings.Contains(err.Message, "too few voters would be left") {
+		t.Error(err)
+	}
+	if res := lose(0); res.Err != nil || res.Changed {
+		t.Errorf("again: %+v", res)
+	}
+	old := Command{Lost: &Lost{UID: uid, Replica: rows[1].Replica, Reason: "Corrupt"}}
+	if q := r.must(r.do(old)); q.Status.Placement[1].Lost != "Corrupt" { // as it was judged when it was written
+		t.Errorf("%+v", q.Status)
+	}
+	_ = r.refused(r.do(Command{Lost: &Lost{KindConnector, uid, rows[2].Replica, "Corrupt"}}), NotFound)
+}
+
+// The future only replica is not given up on the strength of the replicas that are leaving.
+func TestLostInASwitching(t *testing.T) {
+	r := newRegistry(t)
+	n := r.nodes(3)
+	three := &QueueSpec{Replicas: 3}
+	uid := r.must(r.mutate(Mutation{Verb: Create, Kind: KindQueue, Name: "a", Queue: three})).Metadata.UID
+	r.must(r.place(uid, n[0], n[1], n[2]))
+	q := r.must(r.place(uid, n[0]))
+	q = r.must(r.do(Command{Reached: &Reached{KindQueue, uid, q.Status.Epoch}}))
+	if q.Status.Step != Switching {
+		t.Fatalf("%+v", q.Status)
+	}
+	for i, p := range q.Status.Placement {
+		res := r.do(Command{Lost: &Lost{KindQueue, uid, p.Replica, "Corrupt"}})
+		if p.Number == n[0] {
+			_ = r.refused(res, Conflict)
+		} else if i < 2 {
+			r.must(res)
+		}
+	}
+}
+
+// A damaged replica of the control log is replaced on its node by a learner with a new id. The old one never becomes a
+// member again.
+func TestLostMember(t *testing.T) {
+	f := newFleet(t, 3, 0)
+	f.settle("begun")
+	c := f.truth.Cluster()
+	old := c.Replicas[1]
+	f.append(Command{Lost: &Lost{Kind: KindCluster, Replica: old.Replica, Reason: "Corrupt"}})
+	c = f.truth.Cluster()
+	f.check(c.Replicas[1].Lost == "Corrupt", "%+v", c)
+	if n, _ := f.truth.NodeOf(old.Number); n.Status.Voter {
+		t.Errorf("%+v", n.Status)
+	}
+	before := f.truth.Version()
+	f.append(Command{Lost: &Lost{Kind: KindCluster, Replica: c.Replicas[2].Replica, Reason: "Corrupt"}})
+	f.check(f.truth.Cluster().Replicas[2].Lost == "" && f.truth.Version() > before, "a second one is given up")
+	f.settle("replaced")
+	c = f.truth.Cluster()
+	f.check(len(c.Replicas) == 3 && c.Step == Steady && memberAt(c.Replicas, old.Replica) < 0, "%+v", c)
+	for _, p := range c.Replicas {
+		f.check(p.Lost == "" && !p.Learner && p.Made, "%+v", c)
+	}
+}
+
+func memberAt(rows []Replica, id uint64) int {
+	for i, r := range rows {
+		if r.Replica == id {
+			return i
+		}
+	}
+	return -1
+}
+
+// The replacement of a damaged replica is created on the same node and disk, even if another node has less load.
+func TestRebuiltWhereItWas(t *testing.T) {
+	f := newFleet(t, 5, 0)
+	f.apply("a", QueueSpec{Replicas: 3})
+	f.settle("made")
+	q, _ := f.truth.Queue("a")
+	was := q.Status.Placement
+	n := f.nodeOf(was[1].Number)
+	n.die()
+	delete(n.groups, q.Metadata.UID)
+	n.boot()
+	f.settle("damaged")
+	q, _ = f.truth.Queue("a")
+	f.check(q.Status.Phase == Ready && memberAt(q.Status.Placement, was[1].Replica) < 0, "%+v", q.Status)
+	there := false
+	for _, p := range q.Status.Placement {
+		there = there || p.Number == was[1].Number && p.Disk == was[1].Disk
+	}
+	f.check(there, "%+v", q.Status.Placement)
 }

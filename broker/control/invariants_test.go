@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// wild is a registry that anybody may say anything to: commands with a fair chance to be taken, by nobody's plan.
+// wild applies arbitrary commands to a registry. Each has a fair chance of being accepted.
 type wild struct {
 	s, twin *State
 	index   uint64
@@ -37,7 +37,7 @@ func (w *wild) apply(c Command) Result {
 	return w.s.Apply(w.index, back)
 }
 
-// step says one thing.
+// step applies one random command.
 func (w *wild) step(t *rapid.T) Result { return w.apply(w.draw(t)) }
 
 func (w *wild) draw(t *rapid.T) Command {
@@ -70,7 +70,7 @@ func (w *wild) draw(t *rapid.T) Command {
 			Incarnation: drawSmall(t, 2), At: 1, Nonce: rapid.SampledFrom([]string{"", "x", "y"}).Draw(t, "nonce"),
 		}}
 	case "place":
-		return Command{Place: &Place{kind, uid, gen, epoch, w.spots(t, kind), rapid.Bool().Draw(t, "anew")}}
+		return Command{Place: &Place{kind, uid, gen, epoch, w.spots(t, kind), rapid.Bool().Draw(t, "fromScratch")}}
 	case "reached":
 		return Command{Reached: &Reached{kind, uid, epoch}}
 	case "stuck":
@@ -127,9 +127,9 @@ func (w *wild) spots(t *rapid.T, k Kind) (list []Spot) {
 	return list
 }
 
-// TestRegistryHolds: whatever is said to a registry, in whatever order: ids are given out once, nothing is switched to
-// two voters, a node has no two replicas that are to stay, what is destroyed was retired, and a snapshot is all of it.
-func TestRegistryHolds(t *testing.T) {
+// For any sequence of commands: ids are unique, no step ends with two voters, no node keeps two replicas of a queue,
+// only retired replicas are destroyed, and a snapshot captures the whole state.
+func TestRegistryInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWild()
 		for range rapid.IntRange(1, 80).Draw(t, "commands") {
@@ -213,7 +213,7 @@ func (w *wild) holds(t *rapid.T, c Command, old map[uint64][]Replica, epochs map
 			}
 			w.seen[p.Replica] = true
 		}
-		// What goes is retired, or its data is gone, or its disk.
+		// A replica that leaves is retired, unless its data or its disk is gone.
 		for _, o := range old[uid] {
 			if uid == 0 || slices.ContainsFunc(rows, func(p Replica) bool { return p.Replica == o.Replica }) {
 				continue

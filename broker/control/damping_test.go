@@ -34,8 +34,8 @@ func (n *faultyNode) install() {
 	n.r.Load(n.s)
 }
 
-// staysQuiet fails if the control log grows during the second ten minutes of a lasting error.
-func (f *fleet) staysQuiet(each func()) {
+// logStopsGrowing fails if the control log grows during the second ten minutes of a lasting error.
+func (f *fleet) logStopsGrowing(each func()) {
 	f.t.Helper()
 	before := 0
 	for range 2 {
@@ -55,7 +55,7 @@ func TestFailedPreferredLeaderDoesNotFightOverStatus(t *testing.T) {
 	f.apply("a", QueueSpec{Replicas: 3, Placement: PlacementSpec{PreferredLeader: "n2"}})
 	f.settle("made")
 	(&faultyNode{fnode: f.nodes[1], ensure: func() error { return errInjected }}).install()
-	f.staysQuiet(func() {})
+	f.logStopsGrowing(func() {})
 	if got := f.placed("a"); !strings.HasPrefix(got, "Degraded") {
 		t.Error(got)
 	}
@@ -70,7 +70,7 @@ func TestErrorWithChangingTextIsWrittenOnce(t *testing.T) {
 	f.settle("made")
 	n := &faultyNode{fnode: f.nodes[0], ensure: func() error { return fmt.Errorf("failed at %d", f.now) }}
 	n.install()
-	f.staysQuiet(func() {})
+	f.logStopsGrowing(func() {})
 	if got := f.placed("a"); !strings.HasPrefix(got, "Degraded") {
 		t.Error(got)
 	}
@@ -102,7 +102,7 @@ func TestFlappingConnectorStaysDegraded(t *testing.T) {
 		c, _ := f.truth.Connector("c")
 		return c.Status.Phase
 	}
-	f.staysQuiet(func() { n.r.Wake(res.Connector.Metadata.UID) })
+	f.logStopsGrowing(func() { n.r.Wake(res.Connector.Metadata.UID) })
 	f.check(phase() == Degraded, "%s while it fails", phase())
 	broken = false
 	f.settle("repaired")
@@ -116,7 +116,7 @@ func TestRefusedCommandIsNotRepeated(t *testing.T) {
 	f.nodes[2].die()
 	f.nodes[2].o.Disk = f.nodes[0].o.Disk
 	f.nodes[2].boot()
-	f.staysQuiet(func() {})
+	f.logStopsGrowing(func() {})
 }
 
 // The commands that a joining node repeats get an entry only if they change something.

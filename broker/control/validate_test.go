@@ -81,7 +81,7 @@ var queueRules = []struct {
 	{"first of many", "a", QueueSpec{Replicas: 2, Durability: "x", DrainDeadline: -1}, "spec.replicas", ""},
 }
 
-// TestQueueRules asks before a proposal and in the state machine: the same answer.
+// Validate and Apply give the same answer.
 func TestQueueRules(t *testing.T) {
 	for _, tc := range queueRules {
 		r := newRegistry(t)
@@ -166,7 +166,7 @@ func TestConnectorRules(t *testing.T) {
 	}
 }
 
-// TestMutationRules: what is no mutation at all changes nothing.
+// An invalid mutation changes nothing.
 func TestMutationRules(t *testing.T) {
 	q, c, d := QueueSpec{}, connectorSpec(), Duration(1)
 	neg, long := Duration(-1), Duration(DrainMax)+1

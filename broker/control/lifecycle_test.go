@@ -10,9 +10,9 @@ import (
 	"weida/internal/testseed"
 )
 
-// life is a script with everything in it: making, changing, deleting with and without messages, making
-// again under the same name, and a queue that is deleted before it was ever opened.
-func life() []act {
+// lifecycle is a script that creates, changes and deletes queues with and without messages, reuses a name, and deletes
+// a queue that was never opened.
+func lifecycle() []act {
 	return []act{
 		{always, apply("a", QueueSpec{})},
 		{always, apply("b", QueueSpec{Placement: PlacementSpec{Nodes: []string{"elsewhere"}}})},
@@ -28,18 +28,18 @@ func life() []act {
 	}
 }
 
-// TestLifeWithFaults lets every call of a whole life err, before and after its effect, lose its entry, and
-// kill the node before and after it. The world checks the order of things in each call.
-func TestLifeWithFaults(t *testing.T) {
+// Each runtime call in the script fails before and after its effect, loses its entry, or kills the node. The world
+// checks the order of operations in each call.
+func TestLifecycleWithFaults(t *testing.T) {
 	for _, consumers := range []bool{true, false} {
 		for _, slow := range []bool{true, false} {
-			clean := lifeWith(t, consumers, slow, 0, 0)
+			clean := lifecycleWith(t, consumers, slow, 0, 0)
 			if clean.calls < 25 {
 				t.Fatalf("only %d calls: %v", clean.calls, clean.trace)
 			}
 			for f := range faultsEnd {
 				for at := 1; at <= clean.calls; at++ {
-					if w := lifeWith(t, consumers, slow, at, f); f == dieBefore && w.deaths != 1 {
+					if w := lifecycleWith(t, consumers, slow, at, f); f == dieBefore && w.deaths != 1 {
 						t.Fatalf("died %d times at call %d", w.deaths, at)
 					}
 				}
@@ -48,9 +48,9 @@ func TestLifeWithFaults(t *testing.T) {
 	}
 }
 
-func lifeWith(t *testing.T, consumers, slow bool, at int, f fault) *world {
+func lifecycleWith(t *testing.T, consumers, slow bool, at int, f fault) *world {
 	w := newWorld(t)
-	w.consumers, w.slow, w.at, w.fault, w.script = consumers, slow, at, f, life()
+	w.consumers, w.slow, w.at, w.fault, w.script = consumers, slow, at, f, lifecycle()
 	w.run()
 	w.check(len(w.script) == 0, "%d acts left", len(w.script))
 	q, ok := w.s.Queue("a")
@@ -65,11 +65,11 @@ func lifeWith(t *testing.T, consumers, slow bool, at int, f fault) *world {
 	return w
 }
 
-// TestLifeWithManyDeaths kills the node again and again: every number of calls between deaths.
-func TestLifeWithManyDeaths(t *testing.T) {
+// The node is killed repeatedly, at every interval of calls.
+func TestLifecycleWithManyCrashes(t *testing.T) {
 	for every := 10; every < 40; every++ { // one that dies sooner does not come to write down anything
 		w := newWorld(t)
-		w.slow, w.script = every%2 == 0, life()
+		w.slow, w.script = every%2 == 0, lifecycle()
 		for range 3000 {
 			if w.at == 0 {
 				w.at, w.fault = w.calls+every, dieBefore+fault(w.deaths%2)
@@ -82,7 +82,7 @@ func TestLifeWithManyDeaths(t *testing.T) {
 	}
 }
 
-// TestDrainEnds tells what users see of a deletion.
+// The status of a deleted queue says how draining ended.
 func TestDrainEnds(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
@@ -138,15 +138,15 @@ func TestDeadlineBroughtNearer(t *testing.T) {
 	}
 }
 
-// TestRandomLives lets a user do anything at any time while calls err and the node dies, and then holds
-// what is there to the registry. WEIDA_RUNS is the number of lives.
-func TestRandomLives(t *testing.T) {
+// A user acts at random while calls fail and the node crashes. In the end the disk must match the registry. WEIDA_RUNS
+// is the number of runs.
+func TestRandomLifecycles(t *testing.T) {
 	for _, seed := range testseed.Range(t, 300) {
-		randomLife(t, seed)
+		randomLifecycle(t, seed)
 	}
 }
 
-func randomLife(t *testing.T, seed uint64) {
+func randomLifecycle(t *testing.T, seed uint64) {
 	rnd := rand.New(rand.NewPCG(seed, 1))
 	w := newWorld(t)
 	w.trace = append(w.trace, fmt.Sprint("seed ", seed))
@@ -175,13 +175,13 @@ func randomLife(t *testing.T, seed uint64) {
 		w.check(w.open[uid] == q.Spec.Limits || !done, "open with %+v: %+v", w.open[uid], q)
 	}
 	for uid := range w.disk {
-		// One that was made and then pinned elsewhere, before it was written down, waits for its queue.
+		// A replica that was created, and pinned elsewhere before that was recorded, is kept until its queue goes.
 		_, ok := w.s.QueueOf(uid)
 		w.check(ok, "the group %d is nobody's", uid)
 	}
 }
 
-// anything is a random doing of a user.
+// anything returns a random user action.
 func (w *world) anything(rnd *rand.Rand) func(*world) {
 	name := string(rune('a' + rnd.IntN(3)))
 	m := Mutation{Verb: Apply, Kind: KindQueue, Name: name, Queue: &QueueSpec{}}
