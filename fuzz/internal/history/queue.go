@@ -100,7 +100,7 @@ type place struct {
 	mark
 }
 
-// proofs are the evidence that a message has, on both axes.
+// proofs are the evidence that a message has: its persistence and its number of replicas.
 type proofs struct{ flushed, written proof }
 
 // proof is evidence: on how many replicas, and when the call that got it began.
