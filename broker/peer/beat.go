@@ -8,32 +8,31 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-// The kinds of unidirectional streams: the first byte of each.
+// The first byte of a unidirectional stream says what it carries.
 const (
 	uniBeats   = 1
 	uniPayload = 2
 )
 
-// Urgencies: heartbeats before everything on the raft connection, bodies of queues before long transfers on the other.
+// Stream priorities. Heartbeats go first on the Raft connection, and transfers go last on the payload connection.
 const (
 	urgentFirst = 0
 	urgentNext  = 3 // the default
 	urgentLast  = 6
 )
 
-// beats sends heartbeat frames on a stream of their own: each a length and its bytes. A newer one takes the place of
-// the one that waits.
+// beats sends length-prefixed heartbeat frames on a stream of their own. A new frame replaces one that is still queued.
 type beats struct {
 	p *pair
 
 	mu      sync.Mutex
 	dead    bool   // guarded by mu
-	running bool   // guarded by mu; somebody writes
+	running bool   // guarded by mu; the writer goroutine is running
 	waits   bool   // guarded by mu; next holds a frame
 	next    []byte // guarded by mu
 
-	stream *quic.SendStream // of whoever writes
-	buf    []byte           // of whoever writes
+	stream *quic.SendStream // owned by the writer goroutine
+	buf    []byte           // owned by the writer goroutine
 }
 
 func (b *beats) send(data []byte) {
@@ -73,7 +72,7 @@ func (b *beats) run() {
 		b.mu.Unlock()
 		if err := b.write(); err != nil {
 			b.p.link.count.failed.Add(1)
-			b.p.fail(Stopping) // nothing but the connection's end, or a peer that will not hear, makes this fail
+			b.p.fail(Stopping) // the connection has ended, or the peer has stopped reading
 			b.end()
 		}
 	}
@@ -100,7 +99,7 @@ func (b *beats) end() {
 	b.dead = true
 }
 
-// openUni opens a unidirectional stream that lives as long as the pair.
+// openUni opens a unidirectional stream that lasts as long as the pair.
 func openUni(p *pair, kind int, first byte) (*quic.SendStream, error) {
 	s, err := p.conn[kind].OpenUniStreamSync(p.ctx)
 	if err != nil {
@@ -110,7 +109,7 @@ func openUni(p *pair, kind int, first byte) (*quic.SendStream, error) {
 	return s, err
 }
 
-// beginUni reads a stream's kind.
+// beginUni reads and checks the first byte of a unidirectional stream.
 func beginUni(r io.Reader, want byte) error {
 	var b [1]byte
 	if _, err := io.ReadFull(r, b[:]); err != nil {
@@ -152,7 +151,7 @@ func (p *pair) serveBeats(s *quic.ReceiveStream) error {
 	}
 }
 
-// betweenFrames: a stream may end between two frames.
+// betweenFrames converts a read error at a frame boundary, where a stream may end.
 func betweenFrames(err error) error {
 	if errors.Is(err, io.EOF) {
 		return nil

@@ -10,8 +10,8 @@ import (
 	"weida/raftstore"
 )
 
-// BenchmarkExchanges sends calls of some frames of 300 bytes to a node on loopback, with so many exchanges on their way
-// as there may be. exchanges/op shows how many calls were merged.
+// BenchmarkExchanges sends batches of 300-byte frames over loopback, with as many exchanges in flight as the limit
+// allows. exchanges/op shows how many batches were merged.
 func BenchmarkExchanges(b *testing.B) {
 	for _, frames := range []int{1, 16, 128} {
 		b.Run(fmt.Sprintf("frames-%d", frames), func(b *testing.B) {
@@ -25,7 +25,7 @@ func BenchmarkExchanges(b *testing.B) {
 			for b.Loop() {
 				a.links.Raft(2, 0, list)
 				sent += frames
-				c.got.atLeast(sent - 64*frames) // what is on its way stays within all bounds
+				c.got.atLeast(sent - 64*frames) // keeps the frames in flight within all limits
 			}
 			c.got.atLeast(sent)
 			s := a.stats(c)
@@ -96,7 +96,7 @@ func BenchmarkBeatBesideTransfers(b *testing.B) {
 				return err
 			}
 			var flood sync.WaitGroup
-			defer flood.Wait() // when all are given up
+			defer flood.Wait() // returns once all are cancelled
 			for range transfers {
 				s, err := a.links.Stream(b.Context(), 2, nil)
 				if err != nil {
@@ -128,13 +128,13 @@ func BenchmarkBeatBesideTransfers(b *testing.B) {
 func benchPair(b *testing.B) (here, there *node) {
 	r := newRig(b, 2, nil)
 	for _, n := range r.nodes {
-		n.got.quiet = true
+		n.got.countOnly = true
 	}
 	r.meet()
 	return r.nodes[0], r.nodes[1]
 }
 
-// atLeast waits until so many frames have come.
+// atLeast waits until n frames have arrived.
 func (g *receiver) atLeast(n int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

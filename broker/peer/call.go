@@ -12,27 +12,24 @@ import (
 	"weida/raftstore"
 )
 
-// A call on the wire is a transfer whose head has the length callMark: behind it the length of the request (4 bytes)
-// and the request. The answer is streamTaken and what was answered, or streamRefused and the reason.
+// A call is encoded like a transfer whose head length is callMark, followed by the request's length (4 bytes) and the
+// request. The response is streamTaken and the result, or streamRefused and a reason.
 const callMark = math.MaxUint16
 
-// CallMax bounds a request, and its answer, in bytes.
+// CallMax is the size limit of a request and of its response, in bytes.
 const CallMax = 8 << 20
 
-// CallsMax is how many calls of a node are on their way; others wait for a place.
+// CallsMax limits the concurrent calls to one node. Further calls wait.
 const CallsMax = 32
 
-// Call asks a node, and returns what its Options.Serve answered. What that refused is *StreamRefusedError; *DownError
-// is a node that cannot be reached, and then nothing was asked. Any other error leaves open whether it was done.
+// Call sends a request to a node and returns the result of its Options.Serve. An error of Serve becomes a
+// *StreamRefusedError. A *DownError means that the request was not sent. After any other error the request may or may
+// not have been executed.
 func (l *Links) Call(ctx context.Context, to raftstore.NodeID, request []byte) ([]byte, error) {
 	if len(request) > CallMax {
-		return nil, fmt.Errorf("peer: request of %d bytes, at most %d", len(request), CallMax)
+		return nil, fmt.Errorf("peer: request of %d bytes exceeds the limit of %d", len(request), CallMax)
 	}
-	k := l.link(to)
-	if k == nil {
-		return nil, &DownError{to}
-	}
-	p := k.pair.Load()
+	p := l.pairTo(to, 0)
 	if p == nil {
 		return nil, &DownError{to}
 	}
@@ -54,61 +51,61 @@ func (p *pair) call(ctx context.Context, request []byte) ([]byte, error) {
 		if p.ctx.Err() != nil {
 			return nil, &DownError{to}
 		}
-		return nil, fmt.Errorf("peer: call of node %d: %w", to, err)
+		return nil, fmt.Errorf("peer: call to node %d: %w", to, err)
 	}
-	defer context.AfterFunc(ctx, func() { giveUp(s) })()
+	defer context.AfterFunc(ctx, func() { resetStream(s) })()
 	b := be.AppendUint32(be.AppendUint16(nil, callMark), uint32(len(request)))
 	_, written := s.Write(append(b, request...))
 	if written == nil {
 		written = s.Close()
 	}
-	answer, err := io.ReadAll(io.LimitReader(s, CallMax+2)) // a refusal may have come before all was written
+	answer, err := io.ReadAll(io.LimitReader(s, CallMax+2)) // a refusal can arrive before the write ends
 	switch {
 	case written != nil && (err != nil || len(answer) == 0 || answer[0] != streamRefused):
 		return nil, callFailed(ctx, to, written)
 	case err != nil:
 		return nil, callFailed(ctx, to, err)
 	case len(answer) == 0 || len(answer) > CallMax+1:
-		giveUp(s)
-		return nil, fmt.Errorf("peer: call of node %d: %w", to, malformed("answer of %d bytes", len(answer)))
+		resetStream(s)
+		return nil, fmt.Errorf("peer: call to node %d: %w", to, malformed("answer of %d bytes", len(answer)))
 	case answer[0] == streamRefused:
 		return nil, &StreamRefusedError{Node: to, Reason: string(answer[1:])}
 	}
 	return answer[1:], nil
 }
 
-// callFailed prefers the caller's reason to that of the stream it gave up.
+// callFailed prefers the context's error to the stream error that the cancellation caused.
 func callFailed(ctx context.Context, to raftstore.NodeID, err error) error {
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
-	return fmt.Errorf("peer: call of node %d: %w", to, err)
+	return fmt.Errorf("peer: call to node %d: %w", to, err)
 }
 
 // serveCall answers one call.
 func (p *pair) serveCall(s *quic.Stream) {
 	request, err := readRequest(s)
 	if err != nil {
-		giveUp(s)
-		p.protest(err)
+		resetStream(s)
+		p.failIfMalformed(err)
 		return
 	}
 	serve := p.link.links.o.Serve
-	if serve == nil || !p.enter() { // its incarnation is over
-		refuseTransfer(s, "this node takes no calls")
+	if serve == nil || !p.enter() {
+		refuseTransfer(s, "this node does not accept calls")
 		return
 	}
 	p.leave()
 	answer, err := serve(p.ctx, p.link.id, request)
 	if err == nil && len(answer) > CallMax {
-		err = fmt.Errorf("the answer has %d bytes, at most %d", len(answer), CallMax)
+		err = fmt.Errorf("response of %d bytes exceeds the limit of %d", len(answer), CallMax)
 	}
 	if err != nil {
 		refuseTransfer(s, err.Error())
 		return
 	}
 	if _, err := s.Write(append([]byte{streamTaken}, answer...)); err == nil {
-		_ = s.Close() // it is cancelled if this fails: the caller is gone
+		_ = s.Close() // fails only if the caller is gone
 	}
 }
 
@@ -124,11 +121,10 @@ func readRequest(r io.Reader) ([]byte, error) {
 	return grow(r, nil, int(n))
 }
 
-// errCall is the head of a transfer that is a call.
+// errCall is returned by readStreamHead for a stream that is a call.
 var errCall = errors.New("peer: a call")
 
-// Reachable says whether a node's link stands now.
+// Reachable reports whether the link to a node is up.
 func (l *Links) Reachable(node raftstore.NodeID) bool {
-	k := l.link(node)
-	return k != nil && k.pair.Load() != nil
+	return l.pairTo(node, 0) != nil
 }

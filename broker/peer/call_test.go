@@ -9,8 +9,7 @@ import (
 	"weida/raftstore"
 )
 
-// A node asks another one: the answer, the refusal and the end of the link all reach the caller, and what is too long
-// for a stream's head is no transfer.
+// A response, a refusal and the end of the link each reach the caller. A request may be longer than a stream's head.
 func TestCall(t *testing.T) {
 	stuck := make(chan struct{})
 	serve := func(ctx context.Context, from raftstore.NodeID, request []byte) ([]byte, error) {
@@ -27,7 +26,7 @@ func TestCall(t *testing.T) {
 	r := newRig(t, 2, func(o *Options) { o.Serve = serve })
 	r.meet()
 	a := r.nodes[0].links
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	long := bytes.Repeat([]byte("e"), 1<<20)
 	got, err := a.Call(ctx, 2, long)

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// handClock is a clock that a test turns.
-type handClock struct {
+// manualClock is a clock that the test advances.
+type manualClock struct {
 	mu     sync.Mutex
 	armed  *sync.Cond
 	now    time.Time
@@ -21,21 +21,19 @@ type handTimer struct {
 	f  func()
 }
 
-func newHandClock() *handClock {
-	c := &handClock{now: time.Unix(1000, 0)}
+func newManualClock() *manualClock {
+	c := &manualClock{now: time.Unix(1000, 0)}
 	c.armed = sync.NewCond(&c.mu)
 	return c
 }
 
-// Now is the time that the test turned it to.
-func (c *handClock) Now() time.Time {
+func (c *manualClock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.now
 }
 
-// AfterFunc calls f when the test turned the clock far enough.
-func (c *handClock) AfterFunc(d time.Duration, f func()) func() bool {
+func (c *manualClock) AfterFunc(d time.Duration, f func()) func() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t := &handTimer{c.now.Add(d), f}
@@ -53,8 +51,8 @@ func (c *handClock) AfterFunc(d time.Duration, f func()) func() bool {
 	}
 }
 
-// pass turns the clock and lets what is due happen.
-func (c *handClock) pass(d time.Duration) {
+// pass advances the clock and fires the timers that are due.
+func (c *manualClock) pass(d time.Duration) {
 	c.mu.Lock()
 	c.now = c.now.Add(d)
 	var due []*handTimer
@@ -71,11 +69,11 @@ func (c *handClock) pass(d time.Duration) {
 	}
 }
 
-// await waits until so many timers were ever armed, and returns for how long each.
-func (c *handClock) await(t *testing.T, n int) []time.Duration {
+// await waits until n timers have been armed in total, and returns their durations.
+func (c *manualClock) await(t *testing.T, n int) []time.Duration {
 	t.Helper()
 	late := false
-	timer := time.AfterFunc(patience, func() { c.mu.Lock(); late = true; c.mu.Unlock(); c.armed.Broadcast() })
+	timer := time.AfterFunc(testTimeout, func() { c.mu.Lock(); late = true; c.mu.Unlock(); c.armed.Broadcast() })
 	defer timer.Stop()
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -13,30 +13,31 @@ import (
 	"weida/broker/endpoint"
 )
 
-// The pauses between attempts: they grow from the first to the last, and each is spread over its upper half. A link
-// that stood for steadyAfter is dialled again at once.
+// The backoff between dial attempts doubles from pauseFirst to pauseLast, with jitter over its upper half. A link that
+// was up for steadyAfter is redialled at once.
 const (
 	pauseFirst  = 50 * time.Millisecond
 	pauseLast   = 2 * time.Second
 	steadyAfter = time.Second
 )
 
-// knockGrace is how long an attempt goes on when the other side was seen meanwhile: it may be about to succeed.
-const knockGrace = 100 * time.Millisecond
+// announceGrace is how long a dial attempt may continue after the peer has announced itself. It may be about to
+// succeed.
+const announceGrace = 100 * time.Millisecond
 
-// knockEvery is how often the side that does not dial shows itself while the link is down.
-const knockEvery = 3 * time.Second
+// announceEvery is how often the side that does not dial announces itself while the link is down.
+const announceEvery = 3 * time.Second
 
-// dialOneOfSome bounds the attempt at one of several addresses.
-const dialOneOfSome = time.Second
+// dialEachTimeout limits the attempt at one address when there are several.
+const dialEachTimeout = time.Second
 
-// resolvedMax bounds the addresses that one name stands for.
+// resolvedMax limits the addresses that are used for one name.
 const resolvedMax = 8
 
 // run keeps the link up until it ends.
 func (k *link) run() {
 	if !k.dials {
-		k.knock()
+		k.announce()
 		return
 	}
 	fails, last := 0, ""
@@ -60,19 +61,19 @@ func (k *link) run() {
 	}
 }
 
-// knock runs on the side that does not dial. While the link is down it shows itself to the other side: at once, when
-// that side's address changes, and every knockEvery. The other side may be in a long pause, or know only an old address
-// of this node.
-func (k *link) knock() {
-	again := time.NewTicker(knockEvery)
+// announce runs on the side that does not dial. While the link is down, it connects to the peer only to show its own
+// address: at the start, when the peer's address changes, and every announceEvery. Otherwise the peer might stay in a
+// long backoff, or keep dialling an old address.
+func (k *link) announce() {
+	again := time.NewTicker(announceEvery)
 	defer again.Stop()
 	var told *RefusedError
 	for k.ctx.Err() == nil {
 		if k.pair.Load() != nil {
 			told = nil
-		} else if refused := k.knockOnce(); refused != nil && (told == nil || told.Why != refused.Why) {
+		} else if refused := k.announceOnce(); refused != nil && (told == nil || told.Why != refused.Why) {
 			told = refused
-			k.tellRefused(refused)
+			k.reportRefused(refused)
 		}
 		select {
 		case <-k.wake:
@@ -82,9 +83,9 @@ func (k *link) knock() {
 	}
 }
 
-// knockOnce returns the other side's refusal if this node has to act on it. A knock usually ends with DialBack, or
-// nobody is there to hear it.
-func (k *link) knockOnce() *RefusedError {
+// announceOnce returns the peer's refusal if this node must act on it. An announcement normally ends with DialBack or
+// gets no response.
+func (k *link) announceOnce() *RefusedError {
 	addrs, err := k.resolve()
 	if err != nil {
 		return nil
@@ -98,20 +99,20 @@ func (k *link) knockOnce() *RefusedError {
 	return nil
 }
 
-// report tells of an attempt that came to nothing.
+// report emits the event for a failed attempt.
 func (k *link) report(err error) {
 	if k.ctx.Err() != nil || errors.Is(err, context.Canceled) {
-		return // the link ends, or the other side was seen meanwhile
+		return // the link is ending, or the peer announced itself meanwhile
 	}
 	var refused *RefusedError
 	if !errors.As(err, &refused) {
 		k.links.o.Event(Event{Kind: Unreachable, Node: k.id, Err: err})
 		return
 	}
-	k.tellRefused(refused)
+	k.reportRefused(refused)
 }
 
-// pause waits after so many attempts in vain, or until the other side was seen.
+// pause waits out the backoff after the given number of failed attempts, or until the link is woken.
 func (k *link) pause(fails int) {
 	after := make(chan struct{})
 	stop := k.links.o.Clock.AfterFunc(pauseAfter(fails, k.links.o.Rand()), func() { close(after) })
@@ -123,13 +124,13 @@ func (k *link) pause(fails int) {
 	}
 }
 
-// pauseAfter is how long to wait after so many attempts, with a number in [0, 1) that spreads it.
+// pauseAfter returns the backoff after the given number of failed attempts. spread, in [0, 1), is the jitter.
 func pauseAfter(fails int, spread float64) time.Duration {
 	d := min(pauseFirst<<min(fails-1, 10), pauseLast)
 	return d/2 + time.Duration(spread*float64(d/2))
 }
 
-// dialPair makes both connections, to one address.
+// dialPair opens both connections, to the same address.
 func (k *link) dialPair() (*pair, error) {
 	attempt := k.links.attempts.Add(1)
 	k.count.dials.Add(1)
@@ -144,12 +145,12 @@ func (k *link) dialPair() (*pair, error) {
 		return nil, err
 	}
 	if err := k.join(c, &h); err != nil {
-		return nil, k.turnAway(c, err)
+		return nil, k.reject(c, err)
 	}
 	c, h, err = k.greetAt(k.ctx, kindPayload, []string{c.RemoteAddr().String()}, attempt)
 	if err == nil {
 		if err = k.join(c, &h); err != nil {
-			err = k.turnAway(c, err)
+			err = k.reject(c, err)
 		}
 	}
 	p := k.pair.Load()
@@ -159,26 +160,26 @@ func (k *link) dialPair() (*pair, error) {
 	k.mu.Lock()
 	k.drop(Replaced)
 	k.mu.Unlock()
-	k.tell()
+	k.notify()
 	if err == nil {
-		err = fmt.Errorf("peer: dial node %d: it ended or began anew meanwhile; it is tried again", k.id)
+		err = fmt.Errorf("peer: dial node %d: the node stopped or restarted during the handshake", k.id)
 	}
 	return nil, err
 }
 
-// unlessWoken is a context that ends when the other side is seen and no answer comes all the same: whoever dials into
-// the void then has something better to do. stop ends it, and is called.
+// unlessWoken returns a context that ends announceGrace after the link is woken, so that an attempt at a dead address
+// gives way to the announced one. The caller must call stop.
 func (k *link) unlessWoken() (ctx context.Context, stop func()) {
 	select {
-	case <-k.wake: // that was before
+	case <-k.wake: // discard an earlier wake-up
 	default:
 	}
 	ctx, cancel := context.WithCancel(k.ctx)
 	k.links.work.Go(func() {
 		select {
 		case <-k.wake:
-			k.knocked() // for who waits for the next attempt
-			late := k.links.o.Clock.AfterFunc(knockGrace, cancel)
+			k.retryNow() // also skip the backoff before the next attempt
+			late := k.links.o.Clock.AfterFunc(announceGrace, cancel)
 			<-ctx.Done()
 			late()
 		case <-ctx.Done():
@@ -187,11 +188,11 @@ func (k *link) unlessWoken() (ctx context.Context, stop func()) {
 	return ctx, cancel
 }
 
-// greetAt dials the addresses in turn until one answers, and learns who is there. ctx bounds the dialling.
+// greetAt dials the addresses in turn until a handshake succeeds. ctx limits the dialling.
 func (k *link) greetAt(
 	ctx context.Context, kind int, addrs []string, attempt uint64,
 ) (*endpoint.Conn, hello, error) {
-	var err, refusal error // a refusal says more than the silence at another address
+	var err, refusal error // a refusal is more informative than a timeout at another address
 	for _, addr := range addrs {
 		c, derr := k.dialOne(ctx, addr, kind, len(addrs) > 1)
 		var away *endpoint.UnreachableError
@@ -207,27 +208,27 @@ func (k *link) greetAt(
 		if herr == nil {
 			return c, h, nil
 		}
-		refused := k.turnAway(c, herr)
+		refused := k.reject(c, herr)
 		if refused.Why == DialBack {
-			return nil, hello{}, refused // the knock was heard
+			return nil, hello{}, refused // the announcement arrived
 		}
 		refusal = refused
 	}
 	return nil, hello{}, cmp.Or(refusal, err)
 }
 
-// dialOne dials one address, for a shorter time if there are others.
+// dialOne dials one address, with a shorter timeout if there are others.
 func (k *link) dialOne(ctx context.Context, addr string, kind int, others bool) (*endpoint.Conn, error) {
 	if others {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, dialOneOfSome)
+		ctx, cancel = context.WithTimeout(ctx, dialEachTimeout)
 		defer cancel()
 	}
 	return k.links.listener.DialPeer(ctx, addr, protocols[kind], k.key)
 }
 
-// resolve finds the node's addresses, looking names up; if it was just seen somewhere, that is the only one. What comes
-// from those that were given gets a node's limits. An error means that there is none.
+// resolve returns the addresses to dial, or an error if there are none. An address from which the node has just
+// announced itself replaces the configured ones. Resolved addresses are added to Links.near.
 func (k *link) resolve() ([]string, error) {
 	k.mu.Lock()
 	given, seenAt := k.node.Addresses, k.seenAt
@@ -250,7 +251,7 @@ func (k *link) resolve() ([]string, error) {
 		k.resolved = found
 		k.mu.Unlock()
 		k.links.mu.Lock()
-		k.links.lookAround()
+		k.links.updateNear()
 		k.links.mu.Unlock()
 	}
 	list := make([]string, 0, len(found))
@@ -263,7 +264,7 @@ func (k *link) resolve() ([]string, error) {
 	return list, nil
 }
 
-// lookUp finds the addresses of a name; of one that needs no looking up, none.
+// lookUp resolves an address with a host name. It returns nothing for a literal address.
 func (k *link) lookUp(addr string) (list []netip.AddrPort, err error) {
 	if _, err := netip.ParseAddrPort(addr); err == nil {
 		return nil, nil
@@ -276,7 +277,7 @@ func (k *link) lookUp(addr string) (list []netip.AddrPort, err error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(k.ctx, helloPatience)
+	ctx, cancel := context.WithTimeout(k.ctx, helloTimeout)
 	defer cancel()
 	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil {
@@ -288,7 +289,7 @@ func (k *link) lookUp(addr string) (list []netip.AddrPort, err error) {
 	return list, nil
 }
 
-// literal are the addresses that need no looking up.
+// literal returns the addresses that need no lookup.
 func literal(addrs []string) (list []netip.AddrPort) {
 	for _, a := range addrs {
 		if ap, err := netip.ParseAddrPort(a); err == nil {
@@ -298,7 +299,7 @@ func literal(addrs []string) (list []netip.AddrPort) {
 	return list
 }
 
-// plainAddr is one form of an address that has several.
+// plainAddr returns the canonical form of an address.
 func plainAddr(a netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(a.Addr().Unmap().WithZone(""), a.Port())
 }

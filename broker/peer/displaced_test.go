@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// displaced waits until a node says that it is not the one that the others know.
+// displaced waits for a node's Displaced event.
 func (n *node) displaced() *DisplacedError {
 	n.t.Helper()
 	var e *DisplacedError
@@ -22,7 +22,7 @@ func (n *node) displaced() *DisplacedError {
 	return e
 }
 
-// refusedAt waits until a node was turned away by this one, or turned it away.
+// refusedAt waits for a refusal between this node and another, by either side.
 func (n *node) refusedAt(other *node) {
 	n.t.Helper()
 	n.got.until(n.t, "a refusal", func() bool {
@@ -35,8 +35,8 @@ func (n *node) refusedAt(other *node) {
 	})
 }
 
-// Matrix 33: a directory that was put back from a copy finds out by the first node that it meets, whatever it counts
-// to, and whichever side dials; nothing of it is taken.
+// A process on a restored copy is displaced by the first node that it meets, whatever its incarnation and whichever
+// side dials. None of its frames is delivered.
 func TestDirectoryPutBackIsDisplaced(t *testing.T) {
 	for i := range 2 {
 		for _, starts := range []uint64{0, 1, 2} {
@@ -67,7 +67,7 @@ func TestDirectoryPutBackIsDisplaced(t *testing.T) {
 	}
 }
 
-// What a node has spoken to counts as known where nobody has registered anything.
+// An incarnation that was linked counts as known even if none is registered.
 func TestPeersRemember(t *testing.T) {
 	for i := range 2 {
 		r := newRig(t, 2, nil)
@@ -84,8 +84,8 @@ func TestPeersRemember(t *testing.T) {
 	}
 }
 
-// Matrix 32: a copy of the directory of a node that runs is turned away as long as that one answers, though it was
-// started later; the one that runs keeps its link.
+// A copy of a running node is refused while the original responds, although the copy started later. The original keeps
+// its link.
 func TestTwinOfARunningNode(t *testing.T) {
 	for i := range 2 {
 		t.Run(fmt.Sprint("node ", i+1), func(t *testing.T) {
@@ -103,7 +103,7 @@ func TestTwinOfARunningNode(t *testing.T) {
 				t.Errorf("the copy took its place: %+v", s)
 			}
 			twin.close()
-			first.close() // it is gone: who starts now comes after it
+			first.close() // a process that starts after this is its successor
 			next := r.next(i, addr, nil)
 			known := next.as()
 			other.set(known)

@@ -1,42 +1,38 @@
-// Package peer is the links between nodes: it carries what hosts of package raftstore say to each other over QUIC.
+// Package peer owns the links between nodes: the QUIC connections, their handshake, and the streams that carry
+// raftstore's messages and the calls between nodes. Links implements raftstore.Transport.
 //
-// # What it is for
+// Two nodes share two connections, however many groups they have in common. The node with the smaller fingerprint dials
+// both, to the UDP port that clients also use.
 //
-// Two nodes share two connections, one for consensus and one for bodies, however many groups they have in common. The
-// node with the smaller fingerprint dials both, to the one UDP port that clients use as well.
+//	Raft connection     an exchange: one shard's messages of one round     one bidirectional stream each
+//	                    the heartbeats of all groups, one frame per tick   one stream
+//	payload connection  inline bodies and requests for bodies              one stream per shard
+//	                    a transfer (large body or snapshot), or a call     one bidirectional stream each
 //
-//	raft connection     an exchange: one shard's messages of one round        a bidirectional stream each
-//	                    heartbeats of all groups, one frame per tick          one stream, newest first
-//	payload connection  bodies and requests for them, in order per shard      one stream per shard
-//	                    a large body, a snapshot                              a bidirectional stream each
+// # Guarantees
 //
-// # What it promises
+//   - No frame is read before both sides have verified each other's key, cluster, node ID, disk and incarnation. Once a
+//     later incarnation is known, nothing from an earlier one is delivered.
+//   - The frames of one group are delivered in order. A frame waits only for a gap in its own group's sequence, and for
+//     at most one heartbeat interval. The missing frames then count as lost.
+//   - A stalled stream delays no other. Every exchange has a deadline and waits for no group, and the exchanges in
+//     flight never fill the connection's flow-control window.
+//   - At most Options.RaftStreams exchanges are in flight to a node. Further frames are merged into later exchanges,
+//     and beyond Options.PendingBytes the oldest are dropped. Stats counts both.
+//   - Every length from the wire is checked against a limit, and memory per node is bounded in both directions.
 //
-//   - Nothing is decoded before both sides have proved who they are: key, cluster, node number, disk and incarnation.
-//     Nothing of an earlier incarnation is handed over once a later one has shown itself.
-//   - Frames of one group come in the order in which they were sent. A frame waits for a gap in its own group's
-//     numbers only, and not longer than one heartbeat; then what is missing counts as lost.
-//   - A stream that nobody reads delays no other: every stream is read to its end within a bound and waits for no
-//     group, and what is on its way on a raft connection never fills its window.
-//   - At most raft_streams_max exchanges are on their way to a node; what comes beyond is merged into later ones, the
-//     oldest is dropped beyond a bound, and both are counted.
-//   - Nothing that comes from the wire is believed before its bound, and memory per node is bounded in both directions.
+// # Use
 //
-// # Who may call what
+// Call New and Set, then endpoint.Listen with Links.Peers, then Start with the listener. Close ends all connections and
+// waits for the package's goroutines. The caller then closes the listener.
 //
-// Links: any goroutine. Raft, Beat and Payload copy and return; they never block. The Receiver is called from
-// goroutines of the links, PeerUp and PeerDown of a node one after the other; it must not call Set or Close.
+// Links is safe for concurrent use. Raft, Beat and Payload copy their data and never block. The Receiver is called from
+// the links' goroutines, and must not call Set or Close. Its PeerUp and PeerDown calls for one node do not overlap.
 //
-// # Lifecycle
+// # Failures
 //
-// New, Set, then endpoint.Listen with Links.Peers, then Start with the listener. Close ends all connections and returns
-// when nothing of the links runs any more; the listener is closed afterwards by who opened it.
+// A frame that cannot be sent is dropped and counted; Raft sends it again. A lost link is redialled, at once if it had
+// been stable and then with backoff.
 //
-// # On failure
-//
-// What cannot be sent is dropped and counted: consensus sends again. A link that is lost is dialled again, at once if
-// it had been steady, then with growing pauses. *RefusedError says why a node was turned away, *DownError that it is
-// not there, *StreamRefusedError what the other side had against a transfer.
-//
-// The bytes on the streams are in docs/reference/peer-protocol.md.
+// docs/reference/peer-protocol.md specifies the bytes on the streams.
 package peer

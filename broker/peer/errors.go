@@ -10,49 +10,49 @@ import (
 	"weida/raftstore"
 )
 
-// Why is the reason for which a connection between nodes is ended; it is also the code that the other side reads.
+// Why is the reason for closing a connection between nodes. It is sent as the QUIC application error code.
 type Why uint64
 
-// The reasons. The numbers are on the wire and are never used again for something else.
+// The reasons. Their numbers are part of the protocol and are never reused.
 const (
-	Stopping        Why = 0  // the node stops, or the link is dialled anew
-	Malformed       Why = 1  // it sent what this build cannot read
-	NotMember       Why = 2  // its key is not that of a member
-	OtherCluster    Why = 3  // it belongs to another cluster
-	OtherNode       Why = 4  // it goes by another number than its key has here
-	NotHere         Why = 5  // it wants to reach a node of another number
-	Itself          Why = 6  // it is this node
-	OtherDisk       Why = 7  // it has another disk than the member
-	OldIncarnation  Why = 8  // a later incarnation of the node has shown itself
-	TwinIncarnation Why = 9  // two processes show the same incarnation
-	DialBack        Why = 10 // this side dials: the fingerprint is smaller
-	Replaced        Why = 11 // a later attempt of the same node takes its place
-	Silent          Why = 12 // it did not say in time who it is
-	Busy            Why = 13 // too many at a time say who they are
-	Renewed         Why = 14 // the groups' numbers begin anew
-	PutBack         Why = 15 // its own data directory is a copy, as it learned from this side
+	Stopping        Why = 0  // the node is stopping or redialling
+	Malformed       Why = 1  // the peer sent something that this build cannot read
+	NotMember       Why = 2  // the peer's key is not a member's
+	OtherCluster    Why = 3  // the peer belongs to another cluster
+	OtherNode       Why = 4  // the peer's node ID does not match its key
+	NotHere         Why = 5  // the peer dialled another node ID
+	Itself          Why = 6  // the peer is this node
+	OtherDisk       Why = 7  // the peer's disk is not the member's
+	OldIncarnation  Why = 8  // a later incarnation of the peer is known
+	TwinIncarnation Why = 9  // two processes have the peer's identity
+	DialBack        Why = 10 // this node has the smaller fingerprint and will dial
+	Replaced        Why = 11 // a later attempt of the peer replaces the connection
+	Silent          Why = 12 // the handshake timed out
+	Busy            Why = 13 // too many handshakes are in progress
+	Renewed         Why = 14 // the groups' sequence numbers restart
+	PutBack         Why = 15 // this node has learned that its own data directory is an old copy
 )
 
-// reasons say what each means, and what to do.
+// reasons has the meaning of each code and, after a semicolon, the remedy.
 var reasons = map[Why]string{
-	Stopping:     "it stops, or dials anew; nothing has to be done",
-	Malformed:    "it read what it does not understand; run the same version on all nodes",
+	Stopping:     "the node is stopping or redialling; no action is needed",
+	Malformed:    "the node received something that it cannot read; run the same version on all nodes",
 	NotMember:    "the key is not that of a member; add the node to the cluster first",
-	OtherCluster: "the nodes belong to different clusters; correct the addresses, or the data directory",
-	OtherNode:    "the node goes by another number than its key has; its data directory is that of another node",
-	NotHere:      "another node was wanted there; correct the addresses",
-	Itself:       "the node was dialled by itself; correct the addresses",
-	OtherDisk:    "the node's disk is not the member's; remove the member and add the node anew",
-	OldIncarnation: "a later incarnation of the node was seen: an old process still runs, or its directory was put " +
-		"back from a copy; stop the old one, or remove the member and add the node anew",
+	OtherCluster: "the nodes belong to different clusters; correct the addresses or the data directory",
+	OtherNode:    "the node ID does not match the key; the data directory belongs to another node",
+	NotHere:      "the address belongs to a different node; correct the addresses",
+	Itself:       "the node dialled itself; correct the addresses",
+	OtherDisk:    "the node's disk is not the member's; remove the member and add the node again",
+	OldIncarnation: "a later incarnation of the node was seen; stop the old process or, if the directory was " +
+		"restored from a copy, remove the member and add the node again",
 	TwinIncarnation: "two processes run with one identity; stop the one whose directory is a copy",
-	DialBack:        "the other side dials; nothing has to be done",
-	Replaced:        "a later connection took its place; nothing has to be done",
-	Silent:          "it did not say in time who it is; is the network overloaded?",
-	Busy:            "too many connections begin; nothing has to be done",
-	Renewed:         "the groups' numbers begin anew; nothing has to be done",
-	PutBack: "the data directory of who ended it is a copy from before a later start of the node; stop that process, " +
-		"and run the node on its own directory, or remove the member and add the node anew",
+	DialBack:        "the other node will dial; no action is needed",
+	Replaced:        "a later connection replaced this one; no action is needed",
+	Silent:          "the handshake timed out; check whether the network is overloaded",
+	Busy:            "too many handshakes are in progress; no action is needed",
+	Renewed:         "the groups' sequence numbers restart; no action is needed",
+	PutBack: "the closing node runs on an old copy of its data directory; stop that process and run the node on " +
+		"its original directory, or remove the member and add the node again",
 }
 
 func (w Why) String() string {
@@ -62,25 +62,23 @@ func (w Why) String() string {
 	return fmt.Sprintf("reason %d, which this version does not know", uint64(w))
 }
 
-// RefusedError is a connection between nodes that was ended because of who is at its other end. Nothing was exchanged
-// on it that counts.
+// RefusedError means that a connection was closed because of the identity or behaviour of one side.
 type RefusedError struct {
-	Peer endpoint.Fingerprint // the key that was proved
-	Node raftstore.NodeID     // that has it; 0 if none
+	Peer endpoint.Fingerprint // the peer's authenticated key
+	Node raftstore.NodeID     // the member with that key; 0 if none
 	Addr string
 	Why  Why
-	// Remote says that the other side ended it.
+	// Remote means that the peer closed the connection.
 	Remote bool
-	Err    error // of the network, if it was that
+	Err    error // the cause, if any
 }
 
-// Unwrap returns the network's error.
 func (e *RefusedError) Unwrap() error { return e.Err }
 
 func (e *RefusedError) Error() string {
-	by := "was refused"
+	by := "was refused by this node"
 	if e.Remote {
-		by = "was refused by it"
+		by = "was refused by that node"
 	}
 	why := e.Why.String()
 	var outdated *VersionError
@@ -91,14 +89,14 @@ func (e *RefusedError) Error() string {
 		e.Node, e.Peer, e.Addr, by, why)
 }
 
-// DownError is a node that cannot be reached now. Nothing was sent.
+// DownError means that the link to a node is down.
 type DownError struct{ Node raftstore.NodeID }
 
 func (e *DownError) Error() string {
-	return fmt.Sprintf("peer: node %d cannot be reached now; nothing was sent; it is dialled again by itself", e.Node)
+	return fmt.Sprintf("peer: node %d is unreachable; nothing was sent; the link is redialled automatically", e.Node)
 }
 
-// EndedError is a link that the other side ended. What was under way on it may have been taken or not.
+// EndedError means that the peer closed the link. Messages in flight may or may not have been delivered.
 type EndedError struct {
 	Node raftstore.NodeID
 	Why  Why
@@ -108,7 +106,7 @@ func (e *EndedError) Error() string {
 	return fmt.Sprintf("peer: node %d ended the link: %v", e.Node, e.Why)
 }
 
-// DisownedBy is the node that does not know this one as a member, if that is what an event's error says.
+// DisownedBy reports whether an event's error says that a node does not count this one as a member, and which node.
 func DisownedBy(err error) (raftstore.NodeID, bool) {
 	var refused *RefusedError
 	var ended *EndedError
@@ -121,27 +119,27 @@ func DisownedBy(err error) (raftstore.NodeID, bool) {
 	return 0, false
 }
 
-// StreamRefusedError is what the other side had against a transfer; what it took of it is gone.
+// StreamRefusedError means that the peer refused a transfer or a call. It keeps nothing of a refused transfer.
 type StreamRefusedError struct {
 	Node   raftstore.NodeID
 	Reason string
 }
 
 func (e *StreamRefusedError) Error() string {
-	return fmt.Sprintf("peer: node %d did not take a transfer: %s", e.Node, e.Reason)
+	return fmt.Sprintf("peer: node %d refused a transfer: %s", e.Node, e.Reason)
 }
 
-// ErrCancelled is a transfer that was given up here.
-var ErrCancelled = errors.New("peer: the transfer was given up")
+// ErrCancelled means that this node cancelled the transfer.
+var ErrCancelled = errors.New("peer: transfer cancelled")
 
-// formatError is something on a stream that this build cannot read.
+// formatError means that a stream violates the protocol.
 type formatError struct{ cause string }
 
 func (e *formatError) Error() string { return "peer: malformed " + e.cause }
 
 func malformed(format string, args ...any) error { return &formatError{fmt.Sprintf(format, args...)} }
 
-// remoteReason is the reason that the other side gave for the end of the connection.
+// remoteReason returns the code with which the peer closed the connection, if it did.
 func remoteReason(err error) (Why, bool) {
 	var e *quic.ApplicationError
 	if !errors.As(err, &e) || !e.Remote {

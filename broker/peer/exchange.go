@@ -12,33 +12,33 @@ import (
 	"weida/raftstore"
 )
 
-// An exchange on the wire: its head (frames, bytes that follow), then the frames, each with its group, the group's own
-// number on this connection, its length and its bytes; then the end. The answer is a list of refusals, each a group
-// and a reason; then the end.
+// An exchange is one stream. Its head has the number of frames and their total size. Each frame has a group, the
+// group's sequence number on this connection, a length and the data. The response lists refusals, each a group and a
+// reason.
 const (
 	exchangeHead = 4 + 4
 	frameHead    = 8 + 8 + 4
 	refusalLen   = 8 + 1
 
-	// exchangeBytes is where an exchange ends when more waits; one frame may be larger.
+	// exchangeBytes is the size at which an exchange is split. A single frame may be larger.
 	exchangeBytes = 256 << 10
-	// exchangeMax bounds an exchange, in bytes behind its head.
+	// exchangeMax limits the bytes of an exchange after its head.
 	exchangeMax = exchangeBytes + frameHead + RaftFrameMax
-	// refusalsMax bounds an answer.
+	// refusalsMax limits the refusals in one response.
 	refusalsMax = 64 << 10
-	// exchangePatience is how long an exchange may be on its way.
-	exchangePatience = 5 * time.Second
-	// groupsMax is how many groups have numbers on a connection; beyond it the numbers begin anew, with the connection.
+	// exchangeTimeout is the deadline for an exchange and its response.
+	exchangeTimeout = 5 * time.Second
+	// groupsMax limits the groups that have a sequence number. Beyond it the link reconnects, which resets the numbers.
 	groupsMax = 1 << 19
-	// batchKept is the largest memory that is used again.
+	// batchKept is the capacity of the largest buffer that is reused.
 	batchKept = 512 << 10
 )
 
-// batch is frames as they go onto the wire, behind room for a head. Their numbers are filled in when they leave: what
-// is dropped before leaves no gap.
+// batch is encoded frames, after space for an exchange's head. Sequence numbers are filled in only when the batch is
+// sent, so a dropped batch leaves no gap.
 type batch struct {
 	buf    []byte
-	frames []int // where each begins
+	frames []int // offsets in buf
 }
 
 var batches = sync.Pool{New: func() any { return new(batch) }}
@@ -68,22 +68,22 @@ func (b *batch) add(f raftstore.Frame) {
 
 func (b *batch) size() int { return len(b.buf) - exchangeHead }
 
-// exchanges sends frames to a node. A call begins an exchange of its own, unless one is about to begin anyway or as
-// many as may be are on their way; then it is merged into the next.
+// exchanges sends Raft frames to one node. Each send starts an exchange, unless one is about to start or the limit is
+// reached. The frames then join the next exchange.
 type exchanges struct {
 	p        *pair
-	budget   int // exchanges on their way
-	bytesMax int // of the window that may be taken before no exchange begins
-	groups   int // that may have numbers
+	budget   int // limit of inFlight
+	bytesMax int // limit of bytes
+	groups   int // limit of len(numbers)
 
-	mu      sync.Mutex
-	dead    bool                         // guarded by mu
-	queue   []*batch                     // guarded by mu
-	queued  int                          // guarded by mu; bytes in queue
-	flying  int                          // guarded by mu; exchanges on their way
-	next    bool                         // guarded by mu; one of them has a stream or waits for it, and takes the queue
-	bytes   int                          // guarded by mu; of the window, that exchanges on their way may take
-	numbers map[raftstore.GroupID]uint64 // guarded by mu; the last of each group
+	mu       sync.Mutex
+	dead     bool                         // guarded by mu
+	queue    []*batch                     // guarded by mu
+	queued   int                          // guarded by mu; bytes in queue
+	inFlight int                          // guarded by mu; exchanges
+	next     bool                         // guarded by mu; an exchange is opening its stream and will take the queue
+	bytes    int                          // guarded by mu; the flow-control window that exchanges in flight may use
+	numbers  map[raftstore.GroupID]uint64 // guarded by mu; each group's last sequence number
 }
 
 func (e *exchanges) open(p *pair, h *hello) {
@@ -97,7 +97,7 @@ func (e *exchanges) open(p *pair, h *hello) {
 	e.numbers = make(map[raftstore.GroupID]uint64)
 }
 
-// send takes a call's frames.
+// send queues the frames of one Links.Raft call.
 func (e *exchanges) send(frames []raftstore.Frame) {
 	count := &e.p.link.count
 	b := newBatch()
@@ -147,32 +147,32 @@ func (e *exchanges) pop() *batch {
 	return b
 }
 
-// begin sees to it that somebody takes the queue; false means that all places are taken: whoever ends takes it. The
-// caller holds mu.
+// begin ensures that an exchange will take the queue. It returns false at the limit; the next exchange to finish then
+// takes the queue. The caller holds mu.
 func (e *exchanges) begin() bool {
 	if e.next || len(e.queue) == 0 {
 		return true
 	}
-	if e.flying >= e.budget || e.bytes >= e.bytesMax {
+	if e.inFlight >= e.budget || e.bytes >= e.bytesMax {
 		return false
 	}
-	e.flying++
+	e.inFlight++
 	e.next = true
 	e.p.link.links.work.Go(e.run)
 	return true
 }
 
-// run does one exchange after the other while something waits. It holds one place.
+// run sends exchanges one after another while frames are queued. It counts as one exchange in flight.
 func (e *exchanges) run() {
 	for {
 		s, err := e.p.conn[kindRaft].OpenStreamSync(e.p.ctx)
 		e.mu.Lock()
 		e.next = false
 		if err != nil || e.dead {
-			e.flying--
+			e.inFlight--
 			e.mu.Unlock()
 			if err == nil {
-				giveUp(s)
+				resetStream(s)
 			}
 			return
 		}
@@ -183,7 +183,7 @@ func (e *exchanges) run() {
 		e.mu.Lock()
 		e.bytes -= min(size, endpoint.PeerStreamWindow)
 		if e.dead || e.next || len(e.queue) == 0 || e.bytes >= e.bytesMax {
-			e.flying--
+			e.inFlight--
 			e.mu.Unlock()
 			return
 		}
@@ -192,11 +192,11 @@ func (e *exchanges) run() {
 	}
 }
 
-// take takes what fits into an exchange off the queue, and gives each frame its number. The caller holds mu.
+// take dequeues the batches of one exchange and numbers their frames. The caller holds mu.
 func (e *exchanges) take() (list []*batch, size int) {
 	frames := 0
 	if len(e.queue) == 0 {
-		panic("bug: peer: an exchange of nothing")
+		panic("bug: peer: empty exchange")
 	}
 	for len(e.queue) > 0 && (size == 0 || size+e.queue[0].size() <= exchangeBytes) {
 		b := e.pop()
@@ -218,21 +218,21 @@ func (e *exchanges) take() (list []*batch, size int) {
 	return list, size
 }
 
-// exchange does one, and frees the batches.
+// exchange sends the batches, delivers the refusals and frees the batches.
 func (e *exchanges) exchange(s *quic.Stream, list []*batch, size int) {
 	count := &e.p.link.count
 	frames := 0
 	for _, b := range list {
 		frames += len(b.frames)
 	}
-	refusals, err := e.converse(s, list)
+	refusals, err := e.roundTrip(s, list)
 	for _, b := range list {
 		b.free()
 	}
 	if err != nil {
-		giveUp(s)
+		resetStream(s)
 		count.failed.Add(uint64(frames))
-		e.p.protest(err)
+		e.p.failIfMalformed(err)
 		return
 	}
 	count.sent.exchanges.Add(1)
@@ -244,10 +244,10 @@ func (e *exchanges) exchange(s *quic.Stream, list []*batch, size int) {
 	}
 }
 
-func (e *exchanges) converse(s *quic.Stream, list []*batch) ([]raftstore.Refusal, error) {
-	// One after the other, as they were opened: side by side all of them would end late, and leave gaps meanwhile.
+func (e *exchanges) roundTrip(s *quic.Stream, list []*batch) ([]raftstore.Refusal, error) {
+	// Send streams one at a time, in the order of opening. Interleaved, they would all finish late and cause gaps.
 	s.SetPriority(urgentNext, false)
-	if err := s.SetDeadline(time.Now().Add(exchangePatience)); err != nil {
+	if err := s.SetDeadline(time.Now().Add(exchangeTimeout)); err != nil {
 		return nil, err
 	}
 	for i, b := range list {
@@ -285,24 +285,24 @@ func readRefusals(r io.Reader) (list []raftstore.Refusal, err error) {
 	}
 }
 
-// cutShort: a stream that ends inside something was not written by this build.
+// cutShort turns an early end of a stream into a protocol violation.
 func cutShort(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return malformed("stream that ends too early")
+		return malformed("stream: truncated")
 	}
 	return err
 }
 
-func giveUp(s *quic.Stream) {
+func resetStream(s *quic.Stream) {
 	s.CancelRead(0)
 	s.CancelWrite(0)
 }
 
-// load says how many exchanges are on their way, and how many bytes wait.
-func (e *exchanges) load() (flying, pending int) {
+// load returns the exchanges in flight and the queued bytes.
+func (e *exchanges) load() (inFlight, pending int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.flying, e.queued
+	return e.inFlight, e.queued
 }
 
 func (e *exchanges) end() {

@@ -11,19 +11,19 @@ import (
 	"weida/raftstore"
 )
 
-// holding is what a hook waits for until a test releases it.
+// holding blocks a hook until the test releases it.
 func holding() (held chan struct{}, release func()) {
 	held = make(chan struct{})
 	return held, sync.OnceFunc(func() { close(held) })
 }
 
-// The reading side stops reading one stream. Frames of other groups and heartbeats come all the same, the
-// group's own later frames once the gap is older than one heartbeat, and the late one never.
+// While one stream is not read, heartbeats and the frames of other groups still arrive. The group's own later frames
+// arrive once the gap times out, and the late frame is dropped.
 func TestStalledStreamStallsNothingElse(t *testing.T) {
 	held, release := holding()
 	defer release()
 	stalled := make(chan struct{})
-	clock := newHandClock()
+	clock := newManualClock()
 	var armed atomic.Bool
 	armed.Store(true)
 	r := newRig(t, 2, func(o *Options) {
@@ -65,7 +65,7 @@ func TestStalledStreamStallsNothingElse(t *testing.T) {
 	b.got.until(t, "the third frame", func() bool { return slices.Equal(b.got.frames[1], []string{"second", "third"}) })
 }
 
-// Streams that nobody reads hold as much of the connection's window as they may. Heartbeats come all the same.
+// Heartbeats arrive while unread streams hold as much of the connection's window as they may.
 func TestHeartbeatsComeBesideAFullWindow(t *testing.T) {
 	held, release := holding()
 	defer release()
@@ -91,7 +91,7 @@ func TestHeartbeatsComeBesideAFullWindow(t *testing.T) {
 		t.Errorf("%d groups got frames of streams that nobody reads", n)
 	}
 	release()
-	// On a slow machine some were given up meanwhile.
+	// On a slow machine some exchanges have timed out by now.
 	eventually(t, "the end of all frames", func() (all bool) {
 		b.got.note(func() { all = b.got.count+int(a.stats(b).Drops.Failed) >= many })
 		return all
@@ -102,7 +102,7 @@ func TestHeartbeatsComeBesideAFullWindow(t *testing.T) {
 func TestHeartbeatsComeBesideAFlood(t *testing.T) {
 	r := newRig(t, 2, nil)
 	a, b := r.nodes[0], r.nodes[1]
-	b.got.quiet = true
+	b.got.countOnly = true
 	r.meet()
 	stop := make(chan struct{})
 	var flood sync.WaitGroup
@@ -126,7 +126,7 @@ func TestHeartbeatsComeBesideAFlood(t *testing.T) {
 	flood.Wait()
 }
 
-// With a budget of 8, calls of 100 groups beyond it are merged, counted, and all arrive in order.
+// With a limit of 8 exchanges, further sends of 100 groups are merged and counted, and all frames arrive in order.
 func TestBudgetOfExchanges(t *testing.T) {
 	const budget, groups, rounds = 8, 100, 20
 	held, release := holding()
@@ -184,7 +184,7 @@ func TestBudgetOfExchanges(t *testing.T) {
 	}
 }
 
-// Beyond the bound of what waits the oldest is dropped, and leaves no gap.
+// A full queue drops its oldest frames and leaves no gap.
 func TestOldestIsDroppedBeyondTheBound(t *testing.T) {
 	held, release := holding()
 	defer release()
@@ -248,8 +248,8 @@ func TestConnectionsDoNotGrowWithGroups(t *testing.T) {
 	}
 }
 
-// The numbers of groups do not gather for ever: a connection that has seen too many groups is made anew.
-func TestNumbersBeginAnew(t *testing.T) {
+// A connection that has carried too many groups is replaced, which bounds the table of sequence numbers.
+func TestSequenceNumbersRestart(t *testing.T) {
 	r := newRig(t, 2, func(o *Options) { o.hooks.groups = 10 })
 	a, b := r.nodes[0], r.nodes[1]
 	r.meet()

@@ -11,7 +11,7 @@ import (
 	"weida/raftstore"
 )
 
-// FuzzHello: what is read as a hello is written the same way, and nothing else is one.
+// An accepted hello encodes to the same bytes.
 func FuzzHello(f *testing.F) {
 	h := saying(nil)
 	f.Add(h.encode())
@@ -24,8 +24,8 @@ func FuzzHello(f *testing.F) {
 	})
 }
 
-// FuzzExchange: an exchange is refused or holds exactly its bytes, no frame reaches into another's, and memory grows
-// with what came, not with what was announced.
+// The frames of an accepted exchange cover its bytes exactly and do not overlap. Memory grows with the bytes received,
+// not with the announced size.
 func FuzzExchange(f *testing.F) {
 	b := newBatch()
 	b.add(frame(1, "one"))
@@ -70,7 +70,7 @@ func FuzzExchange(f *testing.F) {
 	})
 }
 
-// FuzzRefusals: an answer is read as it was written.
+// An accepted response encodes to the same bytes.
 func FuzzRefusals(f *testing.F) {
 	f.Add(encodeRefusals([]raftstore.Refusal{
 		{Group: 1, Why: raftstore.UnknownGroup}, {Group: 2, Why: raftstore.RetiredGroup},
@@ -83,7 +83,7 @@ func FuzzRefusals(f *testing.F) {
 	})
 }
 
-// FuzzPayload: a payload stream is read as the frames that were written, however the bytes come.
+// A payload stream decodes to the same frames however its bytes are split into reads.
 func FuzzPayload(f *testing.F) {
 	write := func(list []raftstore.Frame) (b []byte) {
 		for _, f := range list {
@@ -113,7 +113,7 @@ func FuzzPayload(f *testing.F) {
 	})
 }
 
-// pieces gives bytes out in pieces.
+// pieces returns its bytes in short reads.
 type pieces struct {
 	b []byte
 	n int

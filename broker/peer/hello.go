@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"io"
 	"time"
 
@@ -14,29 +13,29 @@ import (
 	"weida/raftstore"
 )
 
-// helloPatience bounds a handshake.
-const helloPatience = 3 * time.Second
+// helloTimeout is the deadline for a handshake.
+const helloTimeout = 3 * time.Second
 
-// helloMagic begins a handshake, with the version of its layout.
+// helloMagic starts a hello. Its last byte is the version of the layout.
 const helloMagic = 0x77_65_69_02
 
 // helloLen is the length of a hello in bytes.
-const helloLen = 4 + 16 + 8 + 8 + lifeLen + 8 + 4 + 4 + lifeLen
+const helloLen = 4 + 16 + 8 + 8 + processLen + 8 + 4 + 4 + processLen
 
-const lifeLen = 16 + 8 + 16
+const processLen = 16 + 8 + 16
 
-// helloGo is what the side that dialled says once it knows who is there: from then on both may speak.
+// helloGo is the dialler's last byte of the handshake. Both sides may send frames after it.
 const helloGo = 1
 
-// hello is who a node says it is, first of all on a connection, in both directions. Its key was proved before.
+// hello is the first message in each direction of a connection. TLS has already authenticated the sender's key.
 type hello struct {
 	cluster  [16]byte
 	from, to raftstore.NodeID
-	life
-	attempt uint64 // of the side that dials: two connections with the same one belong together
-	streams uint32 // bidirectional streams that the other side may have open
-	window  uint32 // bytes that may come before they are read
-	known   life   // of the reader, as the sender knows it; zero if it knows none
+	process
+	attempt uint64  // the dialler's; both connections of a pair have the same
+	streams uint32  // bidirectional streams that the other side may have open
+	window  uint32  // the sender's flow-control window, in bytes
+	known   process // the receiver's latest incarnation that the sender knows; zero if none
 
 	// The highest cluster version that each side supports; see versionByte.
 	dialerVersion, acceptorVersion uint8
@@ -49,7 +48,7 @@ func (h *hello) encode() []byte {
 	b = append(b, h.cluster[:]...)
 	b = be.AppendUint64(b, uint64(h.from))
 	b = be.AppendUint64(b, uint64(h.to))
-	b = h.life.append(b)
+	b = h.process.append(b)
 	b = be.AppendUint64(b, uint64(h.dialerVersion)<<56|uint64(h.acceptorVersion)<<attemptBits|h.attempt)
 	b = be.AppendUint32(b, h.streams)
 	b = be.AppendUint32(b, h.window)
@@ -61,49 +60,49 @@ func parseHello(b []byte) (h hello, err error) {
 		return h, malformed("hello of %d bytes", len(b))
 	}
 	if m := be.Uint32(b); m != helloMagic {
-		return h, malformed("hello that begins with %#x", m)
+		return h, malformed("hello: magic %#x", m)
 	}
 	b = b[4:]
 	b = b[copy(h.cluster[:], b):]
 	h.from, h.to = raftstore.NodeID(be.Uint64(b)), raftstore.NodeID(be.Uint64(b[8:]))
-	h.life = parseLife(b[16:])
-	b = b[16+lifeLen:]
+	h.process = parseProcess(b[16:])
+	b = b[16+processLen:]
 	h.dialerVersion, h.acceptorVersion, h.attempt = b[0], b[1], be.Uint64(b)&(1<<attemptBits-1)
 	h.streams, h.window = be.Uint32(b[8:]), be.Uint32(b[12:])
-	h.known = parseLife(b[16:])
+	h.known = parseProcess(b[16:])
 	if h.from == 0 || h.to == 0 || h.incarnation == 0 || h.streams == 0 || h.window == 0 {
-		return h, malformed("hello with a zero in it")
+		return h, malformed("hello: a required field is zero")
 	}
 	return h, nil
 }
 
-// mine is this node's hello to another.
-func (l *Links) mine(k *link, attempt uint64, s endpoint.Share) hello {
+// ownHello returns this node's hello for a link.
+func (l *Links) ownHello(k *link, attempt uint64, s endpoint.Share) hello {
 	return hello{
-		cluster: l.o.Cluster, from: l.o.Node, to: k.id, life: life{l.o.Disk, l.o.Incarnation, l.o.Nonce},
+		cluster: l.o.Cluster, from: l.o.Node, to: k.id, process: process{l.o.Disk, l.o.Incarnation, l.o.Nonce},
 		attempt: attempt, streams: uint32(s.Streams), window: uint32(s.Window), known: k.known(),
 	}
 }
 
-// life is one incarnation of a node: whoever shows an earlier one has been left behind.
-type life struct {
+// process identifies one incarnation of a node, that is, one run on one disk.
+type process struct {
 	disk        [16]byte
 	incarnation uint64
 	nonce       [16]byte
 }
 
-func (l *life) append(b []byte) []byte {
+func (l *process) append(b []byte) []byte {
 	b = append(b, l.disk[:]...)
 	return append(be.AppendUint64(b, l.incarnation), l.nonce[:]...)
 }
 
-func parseLife(b []byte) life {
-	return life{[16]byte(b), be.Uint64(b[16:]), [16]byte(b[24:])}
+func parseProcess(b []byte) process {
+	return process{[16]byte(b), be.Uint64(b[16:]), [16]byte(b[24:])}
 }
 
-// examine says what speaks against a hello from the node that has the proved key, if anything does. seen is the last
-// life of it that showed itself, or zero.
-func examine(h *hello, o *Options, n *Node, seen life) (Why, bool) {
+// examine checks a hello against the member n that has the connection's key, and returns the reason to refuse it, if
+// any. seen is the last linked incarnation of n, or zero.
+func examine(h *hello, o *Options, n *Node, seen process) (Why, bool) {
 	switch {
 	case h.cluster != o.Cluster:
 		return OtherCluster, true
@@ -122,17 +121,17 @@ func examine(h *hello, o *Options, n *Node, seen life) (Why, bool) {
 	return 0, false
 }
 
-// exchangeHellos is the dialling side: it says who it is, hears who is there, and lets both begin.
+// exchangeHellos is the dialler's side of the handshake.
 func (l *Links) exchangeHellos(c *endpoint.Conn, k *link, attempt uint64) (h hello, err error) {
 	defer context.AfterFunc(k.ctx, func() { refuse(c, Stopping) })()
 	s, err := c.OpenStreamSync(k.ctx)
 	if err != nil {
 		return h, err
 	}
-	if err := s.SetDeadline(time.Now().Add(helloPatience)); err != nil {
+	if err := s.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return h, err
 	}
-	own := l.mine(k, attempt, c.Share())
+	own := l.ownHello(k, attempt, c.Share())
 	own.dialerVersion = versionByte(l.o.Version)
 	if _, err := s.Write(own.encode()); err != nil {
 		return h, err
@@ -155,17 +154,17 @@ func (l *Links) exchangeHellos(c *endpoint.Conn, k *link, attempt uint64) (h hel
 	return h, s.Close()
 }
 
-// answerHello is the accepting side.
+// answerHello is the acceptor's side of the handshake.
 func (l *Links) answerHello(c *endpoint.Conn, k *link) (h hello, err error) {
 	defer context.AfterFunc(k.ctx, func() { refuse(c, Stopping) })()
-	ctx, cancel := context.WithTimeout(k.ctx, helloPatience)
+	ctx, cancel := context.WithTimeout(k.ctx, helloTimeout)
 	defer cancel()
 	s, err := c.AcceptStream(ctx)
 	if err != nil {
 		return h, err
 	}
 	defer s.ReleaseStreamCredit()
-	if err := s.SetDeadline(time.Now().Add(helloPatience)); err != nil {
+	if err := s.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return h, err
 	}
 	if h, err = readHello(s, false); err != nil {
@@ -177,14 +176,14 @@ func (l *Links) answerHello(c *endpoint.Conn, k *link) (h hello, err error) {
 	if k.displaced(&h) {
 		return h, k.refusal(c, PutBack)
 	}
-	if k.runsOtherwise(&h) {
+	if k.twinRunning(&h) {
 		return h, k.refusal(c, TwinIncarnation)
 	}
 	if k.dials {
-		k.saw(&h, c.RemoteAddr().String())
+		k.announced(&h, c.RemoteAddr().String())
 		return h, k.refusal(c, DialBack)
 	}
-	own := l.mine(k, h.attempt, c.Share())
+	own := l.ownHello(k, h.attempt, c.Share())
 	if h.dialerVersion != 0 { // a node of version 1 expects its own bytes back
 		own.dialerVersion, own.acceptorVersion = h.dialerVersion, versionByte(l.o.Version)
 	}
@@ -204,7 +203,7 @@ func (l *Links) answerHello(c *endpoint.Conn, k *link) (h hello, err error) {
 	return h, drained(s)
 }
 
-// readHello reads a hello, and the end of the stream behind it if it is the last that comes.
+// readHello reads a hello. If last is set, the stream must end after it.
 func readHello(s *quic.Stream, last bool) (h hello, err error) {
 	var b [helloLen]byte
 	if _, err := io.ReadFull(s, b[:]); err != nil {
@@ -216,16 +215,15 @@ func readHello(s *quic.Stream, last bool) (h hello, err error) {
 	return h, drained(s)
 }
 
-// drained reads the end of a stream that has nothing more to say.
+// drained verifies that a stream has ended.
 func drained(r io.Reader) error {
 	var b [1]byte
 	switch n, err := io.ReadFull(r, b[:]); {
 	case n > 0:
-		return malformed("stream with bytes behind its end")
+		return malformed("stream: trailing bytes")
 	case errors.Is(err, io.EOF):
 		return nil
-	case err != nil:
+	default:
 		return err
 	}
-	panic(fmt.Sprintf("bug: peer: a read of nothing: %v", b))
 }

@@ -15,7 +15,7 @@ import (
 	"weida/raftstore"
 )
 
-// stranger is a peer that is not weida's: it has a key, and says what a test wants.
+// stranger is a scripted peer with a key. It sends whatever the test wants.
 type stranger struct {
 	t        testing.TB
 	id       *endpoint.Identity
@@ -42,7 +42,7 @@ func (s *stranger) dial(to *node, protocol string) (*endpoint.Conn, error) {
 	return s.listener.DialPeer(ctxOf(s.t), to.addr(), protocol, to.id.Fingerprint())
 }
 
-// greet says a hello and returns the answer.
+// greet sends a hello and returns the response.
 func (s *stranger) greet(to *node, protocol string, h hello) (*endpoint.Conn, hello, error) {
 	c, err := s.dial(to, protocol)
 	if err != nil {
@@ -78,10 +78,10 @@ func (s *stranger) pair(to *node, h hello) (raft, payload *endpoint.Conn) {
 	return raft, payload
 }
 
-// saying is the hello of node 1 to node 2 of a rig, and what a test changes about it.
+// saying returns the hello of a rig's node 1 to node 2, with the test's changes.
 func saying(change func(*hello)) hello {
 	h := hello{
-		cluster: testCluster, from: 1, to: 2, life: life{[16]byte{1}, 5, [16]byte{9}}, attempt: 1,
+		cluster: testCluster, from: 1, to: 2, process: process{[16]byte{1}, 5, [16]byte{9}}, attempt: 1,
 		streams: 10, window: 1 << 20,
 	}
 	if change != nil {
@@ -108,8 +108,8 @@ func reason(t testing.TB, c *endpoint.Conn, err error) Why {
 	return why
 }
 
-// Matrix 44: whoever is not the member that its key stands for is refused, with a code and a typed event, and
-// nothing that follows on the connection is read.
+// A peer whose hello does not match the member with its key is refused with a code and an event. Nothing more is read
+// from the connection.
 func TestWrongIdentitiesAreRefused(t *testing.T) {
 	r := newRig(t, 2, nil)
 	me, there := r.nodes[0], r.nodes[1]
@@ -150,7 +150,7 @@ func TestWrongIdentitiesAreRefused(t *testing.T) {
 	there.got.await(t, "up 1 in 5")
 }
 
-// Frames that come instead of a hello, or behind one that was refused, are not read.
+// Frames that are sent in place of a hello, or after a refused one, are not read.
 func TestNothingIsReadBeforeTheHandshake(t *testing.T) {
 	r := newRig(t, 2, nil)
 	me, there := r.nodes[0], r.nodes[1]
@@ -181,7 +181,7 @@ func TestNothingIsReadBeforeTheHandshake(t *testing.T) {
 	}
 }
 
-// A key that is not in the table has no connection; one that left the table has none either.
+// A key that is not in the list of members, or was removed from it, gets no connection.
 func TestOnlyMembersConnect(t *testing.T) {
 	r := newRig(t, 2, nil)
 	me, there := r.nodes[0], r.nodes[1]
@@ -190,7 +190,7 @@ func TestOnlyMembersConnect(t *testing.T) {
 	refused := func() {
 		t.Helper()
 		c, err := s.dial(there, endpoint.ALPNRaft)
-		if err == nil { // the node says no behind the end of this side's handshake
+		if err == nil { // the refusal arrives after this side's handshake
 			<-c.Context().Done()
 			err = &endpoint.UnreachableError{Err: context.Cause(c.Context())}
 		}
@@ -222,8 +222,8 @@ func TestOnlyMembersConnect(t *testing.T) {
 	}
 }
 
-// Who shows an earlier incarnation than was seen, or the same one as another process, is refused; a later one ends the
-// connections of the earlier.
+// An earlier incarnation, or the same one from another process, is refused. A later one replaces the earlier one's
+// link.
 func TestIncarnations(t *testing.T) {
 	r := newRig(t, 2, nil)
 	me, there := r.nodes[0], r.nodes[1]
@@ -260,14 +260,14 @@ func TestIncarnations(t *testing.T) {
 	if s := there.stats(me); s.Incarnation != 6 || s.Refused == 0 {
 		t.Errorf("stats are %+v", s)
 	}
-	// The member comes with another disk: that is said by the table, and its count begins anew.
+	// The list of members gives the member another disk, whose incarnations are counted from the start.
 	there.set(Node{ID: 1, Fingerprint: me.id.Fingerprint(), Disk: [16]byte{7}})
 	there.got.await(t, "down 1")
 	s.pair(there, saying(func(h *hello) { h.disk, h.incarnation = [16]byte{7}, 1 }))
 	there.got.await(t, "up 1 in 1")
 }
 
-// What an earlier incarnation sent is not handed over once a later one is there, even if it was read before.
+// Frames of an earlier incarnation are not delivered once a later one is linked, even if they were already read.
 func TestFramesOfEarlierIncarnationsAreDropped(t *testing.T) {
 	read := make(chan struct{}, 1)
 	held, release := holding()
@@ -296,7 +296,7 @@ func TestFramesOfEarlierIncarnationsAreDropped(t *testing.T) {
 	}
 }
 
-// exchange sends one, with each frame as the first of its group.
+// exchange sends an exchange in which each frame is the first of its group.
 func (s *stranger) exchange(c *endpoint.Conn, frames ...raftstore.Frame) *quic.Stream {
 	s.t.Helper()
 	st, err := c.OpenStreamSync(ctxOf(s.t))
@@ -319,8 +319,7 @@ func (s *stranger) exchange(c *endpoint.Conn, frames ...raftstore.Frame) *quic.S
 	return st
 }
 
-// Matrix 41, 43: a member that sends what this build cannot read is cut off, on both connections, and nothing of it is
-// handed over.
+// A malformed stream closes both connections, and nothing of it is delivered.
 func TestMalformedStreamsEndTheLink(t *testing.T) {
 	r := newRig(t, 2, nil)
 	me, there := r.nodes[0], r.nodes[1]
@@ -357,7 +356,7 @@ func TestMalformedStreamsEndTheLink(t *testing.T) {
 		"more frames than bytes": exchange(255, 0, 0, 0, 0, 0, 0, 20),
 		"a frame of no group":    exchange(frameOf(frameHead)...),
 		"an exchange cut short":  exchange(frameOf(frameHead)[:12]...),
-		"bytes behind the end":   exchange(append(frameOf(frameHead), 1)...),
+		"bytes after the end":    exchange(append(frameOf(frameHead), 1)...),
 		"a huge heartbeat":       uni(false, uniBeats, 255, 255, 255, 255),
 		"a stream of no kind":    uni(false, 77),
 		"payload of no group":    uni(true, append([]byte{uniPayload}, make([]byte, payloadHead)...)...),
@@ -384,7 +383,7 @@ func TestMalformedStreamsEndTheLink(t *testing.T) {
 	}
 }
 
-// A peer that connects and says nothing loses its connection in time, and holds up nobody.
+// A peer that connects and sends nothing times out, and blocks no other peer.
 func TestSilentHandshakesEnd(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 3, nil)
@@ -411,7 +410,7 @@ func TestSilentHandshakesEnd(t *testing.T) {
 	}
 }
 
-// answer is the accepting side of a stranger: it says a hello and waits for the end of the connection.
+// answer is a stranger's accepting side. It sends a hello and waits for the connection to end.
 func (s *stranger) answer(change func(*hello)) (Why, error) {
 	c, err := s.listener.Accept(ctxOf(s.t))
 	if err != nil {
@@ -438,7 +437,7 @@ func (s *stranger) answer(change func(*hello)) (Why, error) {
 	return reason(s.t, c, nil), nil
 }
 
-// The side that dials examines the other as strictly, and goes on trying.
+// The dialler checks the hello as strictly as the acceptor, and keeps retrying.
 func TestDiallerRefusesWrongIdentities(t *testing.T) {
 	r := newRig(t, 2, nil)
 	me, there := r.nodes[0], r.nodes[1]
@@ -474,7 +473,7 @@ func TestDiallerRefusesWrongIdentities(t *testing.T) {
 	}
 }
 
-// Nodes of two clusters turn each other away, and both say why.
+// Nodes of two clusters refuse each other, and both report why.
 func TestClustersKeepApart(t *testing.T) {
 	r := newRig(t, 2, func(o *Options) { o.Cluster = [16]byte{byte(o.Node)} })
 	a, b := r.nodes[0], r.nodes[1]
@@ -492,5 +491,5 @@ func TestClustersKeepApart(t *testing.T) {
 	}
 	told(a, true) // it dialled
 	told(b, false)
-	told(a, false) // the other one knocked
+	told(a, false) // the other node announced itself
 }

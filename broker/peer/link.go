@@ -28,7 +28,7 @@ func kindOf(c *endpoint.Conn) int {
 	return kindRaft
 }
 
-// link is what this node knows of another, and the pair of connections between them.
+// link is the state of this node's relation to one peer. It outlives the pairs of connections to that peer.
 type link struct {
 	links *Links
 	id    raftstore.NodeID
@@ -36,26 +36,26 @@ type link struct {
 	dials bool // this side dials
 	count counters
 
-	ctx    context.Context // ends when the node is no member any more
+	ctx    context.Context // ends when the peer is removed or the Links close
 	cancel context.CancelFunc
-	wake   chan struct{} // has room for one: something changed that is worth a new attempt
-	hellos chan struct{} // places for handshakes that the other side began
+	wake   chan struct{} // capacity 1; asks for a new attempt at once
+	hellos chan struct{} // semaphore for incoming handshakes
 
-	pair atomic.Pointer[pair] // while both connections stand; written under mu
+	pair atomic.Pointer[pair] // nil unless both connections are up; written under mu
 
 	mu       sync.Mutex
 	node     Node                  // guarded by mu
 	resolved []netip.AddrPort      // guarded by mu
-	seenAt   string                // guarded by mu; where the other side knocked from, until it is dialled there
-	seen     life                  // guarded by mu; the last that showed itself
-	attempt  uint64                // guarded by mu; the last that was begun
+	seenAt   string                // guarded by mu; the address of the peer's last announcement, until it is dialled
+	seen     process               // guarded by mu; the last incarnation that completed a handshake
+	attempt  uint64                // guarded by mu; the latest
 	half     [kinds]*endpoint.Conn // guarded by mu; the connections of that attempt
-	hello    [kinds]hello          // guarded by mu; what was said on them
+	hello    [kinds]hello          // guarded by mu; the peer's hellos on them
 	version  uint32                // guarded by mu; supported by the node, as of its last hello
 	gone     bool                  // guarded by mu
-	news     []func()              // guarded by mu; what is to be told, in order
+	pending  []func()              // guarded by mu; pending notifications, in order
 
-	telling sync.Mutex // held while news are told, before mu
+	notifying sync.Mutex // held while notifications run; taken before mu
 }
 
 func newLink(l *Links, n Node) *link {
@@ -68,14 +68,14 @@ func newLink(l *Links, n Node) *link {
 	return k
 }
 
-// update takes over what changed about a node that stays. The caller calls tell when it no longer holds Links.mu.
+// update applies a member's new addresses and identity. The caller calls notify after releasing Links.mu.
 func (k *link) update(n Node) {
 	k.mu.Lock()
 	moved := !slices.Equal(k.node.Addresses, n.Addresses)
 	k.node = n
 	k.resolved = literal(n.Addresses)
 	if n.Disk != [16]byte{} && k.seen.incarnation > 0 && n.Disk != k.seen.disk {
-		k.seen = life{} // the member has another disk now: its count of incarnations is another
+		k.seen = process{} // incarnations are counted per disk
 		k.drop(OtherDisk)
 	}
 	if k.seen.incarnation > 0 {
@@ -84,25 +84,25 @@ func (k *link) update(n Node) {
 			k.drop(OldIncarnation)
 		case k.seen.incarnation == n.Incarnation && n.Nonce != [16]byte{} && k.seen.nonce != n.Nonce:
 			k.drop(TwinIncarnation)
-			k.seen = life{k.seen.disk, n.Incarnation, n.Nonce} // it was not the registered one
+			k.seen = process{k.seen.disk, n.Incarnation, n.Nonce} // the linked process was not the registered one
 		}
 	}
 	k.mu.Unlock()
 	if moved {
-		k.knocked()
+		k.retryNow()
 	}
 }
 
-// knocked begins an attempt at once: the other side was just seen, or its address changed.
-func (k *link) knocked() {
+// retryNow makes the link dial or announce itself at once.
+func (k *link) retryNow() {
 	select {
 	case k.wake <- struct{}{}:
 	default:
 	}
 }
 
-// found are the addresses that the node is known by.
-func (k *link) found() []netip.AddrPort {
+// addresses returns the peer's resolved addresses.
+func (k *link) addresses() []netip.AddrPort {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.resolved
@@ -114,24 +114,24 @@ func (k *link) examine(h *hello) (Why, bool) {
 	return examine(h, &k.links.o, &k.node, k.seen)
 }
 
-// saw takes note of a life that showed itself by a knock: it is dialled there at once, and what an earlier one had is
-// void. It counts as seen when it has answered a hello, and so looked whether it is the one that is known here.
-func (k *link) saw(h *hello, from string) {
+// announced handles an announcement: it drops the connections of any other incarnation and dials the announced address.
+// The incarnation counts as seen only after a full handshake, in which it checks that it is not a copy.
+func (k *link) announced(h *hello, from string) {
 	k.mu.Lock()
 	k.seenAt = from
-	if h.life != k.seen {
+	if h.process != k.seen {
 		k.drop(OldIncarnation)
 	}
 	k.mu.Unlock()
-	k.tell()
-	k.knocked()
+	k.notify()
+	k.retryNow()
 }
 
 func (k *link) refusal(c *endpoint.Conn, why Why) error {
 	return &RefusedError{Peer: k.key, Node: k.id, Addr: c.RemoteAddr().String(), Why: why}
 }
 
-// join takes a connection in whose other end has proved who it is. With the second one of an attempt the pair is there.
+// join adds a connection after its handshake. The second connection of an attempt completes the pair.
 func (k *link) join(c *endpoint.Conn, h *hello) error {
 	kind := kindOf(c)
 	k.mu.Lock()
@@ -152,9 +152,9 @@ func (k *link) join(c *endpoint.Conn, h *hello) error {
 		k.mu.Unlock()
 		// Malformed is the code that a node of version 1 explains as a difference of versions.
 		return &RefusedError{Peer: k.key, Node: k.id, Addr: c.RemoteAddr().String(), Why: Malformed, Err: outdated}
-	case h.life != k.seen: // a later one: whatever the earlier had is void
+	case h.process != k.seen: // a later incarnation replaces the earlier one
 		k.drop(OldIncarnation)
-		k.seen, k.attempt = h.life, h.attempt
+		k.seen, k.attempt = h.process, h.attempt
 	case h.attempt < k.attempt, h.attempt == k.attempt && k.half[kind] != nil:
 		why, bad = Replaced, true
 	case h.attempt > k.attempt:
@@ -171,11 +171,11 @@ func (k *link) join(c *endpoint.Conn, h *hello) error {
 		k.up()
 	}
 	k.mu.Unlock()
-	k.tell()
+	k.notify()
 	return nil
 }
 
-// watch waits for the end of a connection.
+// watch drops the pair when one of its connections ends.
 func (k *link) watch(c *endpoint.Conn) {
 	<-c.Context().Done()
 	k.mu.Lock()
@@ -183,22 +183,22 @@ func (k *link) watch(c *endpoint.Conn) {
 		k.drop(Stopping)
 	}
 	k.mu.Unlock()
-	k.tell()
+	k.notify()
 }
 
-// up makes the pair of both connections. The caller holds mu.
+// up creates the pair. The caller holds mu.
 func (k *link) up() {
 	p := newPair(k, k.half, k.hello)
 	k.pair.Store(p)
-	k.news = append(k.news, func() {
+	k.pending = append(k.pending, func() {
 		k.links.o.Event(Event{Kind: Up, Node: k.id})
-		k.links.receiver.PeerUp(k.id, p.life.incarnation)
+		k.links.receiver.PeerUp(k.id, p.process.incarnation)
 		p.start()
 	})
 }
 
-// drop ends the connections of the last attempt, and the pair if they were one. The caller holds mu, and calls tell
-// when it no longer does.
+// drop closes the connections of the last attempt, and their pair if there is one. The caller holds mu, and calls
+// notify after releasing it.
 func (k *link) drop(why Why) {
 	var ended []*endpoint.Conn
 	closeAll := func() {
@@ -214,10 +214,10 @@ func (k *link) drop(why Why) {
 	}
 	p := k.pair.Swap(nil)
 	if p == nil {
-		k.news = append(k.news, closeAll)
+		k.pending = append(k.pending, closeAll)
 		return
 	}
-	k.news = append(k.news, func() {
+	k.pending = append(k.pending, func() {
 		p.end()
 		closeAll()
 		k.links.receiver.PeerDown(k.id)
@@ -226,43 +226,43 @@ func (k *link) drop(why Why) {
 	})
 }
 
-// tell hands on what happened, in the order in which it did.
-func (k *link) tell() {
-	k.telling.Lock()
-	defer k.telling.Unlock()
+// notify runs the pending notifications in order.
+func (k *link) notify() {
+	k.notifying.Lock()
+	defer k.notifying.Unlock()
 	for {
 		k.mu.Lock()
-		if len(k.news) == 0 {
+		if len(k.pending) == 0 {
 			k.mu.Unlock()
 			return
 		}
-		next := k.news[0]
-		k.news[0] = nil
-		k.news = k.news[1:]
+		next := k.pending[0]
+		k.pending[0] = nil
+		k.pending = k.pending[1:]
 		k.mu.Unlock()
 		next()
 	}
 }
 
-// end is the end of the link.
+// end closes the link for good.
 func (k *link) end(why Why) {
 	k.mu.Lock()
 	k.gone = true
 	k.drop(why)
 	k.mu.Unlock()
 	k.cancel()
-	k.tell()
+	k.notify()
 }
 
-// turnAway ends a connection whose handshake did not succeed, and returns why.
-func (k *link) turnAway(c *endpoint.Conn, err error) *RefusedError {
+// reject closes a connection whose handshake failed, and returns the reason.
+func (k *link) reject(c *endpoint.Conn, err error) *RefusedError {
 	var refused *RefusedError
 	if !errors.As(err, &refused) {
 		refused = &RefusedError{Peer: k.key, Node: k.id, Addr: c.RemoteAddr().String(), Why: Silent, Err: err}
 		var format *formatError
 		if why, remote := remoteReason(err); remote {
 			refused.Why, refused.Remote = why, true
-		} else if (&endpoint.UnreachableError{Err: err}).TurnedAway() { // by its handshake, before any of ours
+		} else if (&endpoint.UnreachableError{Err: err}).TurnedAway() { // refused during the TLS handshake
 			refused.Why, refused.Remote = NotMember, true
 		} else if errors.As(err, &format) {
 			refused.Why = Malformed
@@ -272,20 +272,20 @@ func (k *link) turnAway(c *endpoint.Conn, err error) *RefusedError {
 	return refused
 }
 
-// tellRefused reports a reason that does not pass by itself.
-func (k *link) tellRefused(e *RefusedError) {
+// reportRefused emits the events for a refusal, unless it is a transient one.
+func (k *link) reportRefused(e *RefusedError) {
 	switch e.Why {
-	case DialBack, Replaced, Stopping, Renewed, Busy: // they are how links come about
+	case DialBack, Replaced, Stopping, Renewed, Busy: // normal while links are set up
 	default:
 		k.count.refused.Add(1)
 		k.links.o.Event(Event{Kind: Refused, Node: k.id, Err: e})
 		if e.displaces() {
-			k.tellDisplaced(&DisplacedError{
+			k.reportDisplaced(&DisplacedError{
 				By: k.id, Incarnation: k.links.o.Incarnation, Twin: e.Why == TwinIncarnation,
 			})
 		}
 	}
 }
 
-// refuse ends a connection with the reason as its code. Its text tells nothing that the code does not.
+// refuse closes a connection with the reason as its code.
 func refuse(c *endpoint.Conn, why Why) { c.Refuse(uint64(why), "") }

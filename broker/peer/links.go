@@ -17,18 +17,18 @@ import (
 	"weida/raftstore"
 )
 
-// Links are a node's links to all others. It is a raftstore.Transport.
+// Links is the set of one node's links to all other members. It implements raftstore.Transport.
 type Links struct {
 	o        Options
-	listener *endpoint.Listener // from Start on
-	receiver raftstore.Receiver // from Start on
+	listener *endpoint.Listener // set by Start
+	receiver raftstore.Receiver // set by Start
 
-	ctx    context.Context // ends with the links
+	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
 	work   sync.WaitGroup
 
-	near     atomic.Pointer[map[netip.AddrPort]bool]
-	attempts atomic.Uint64 // that were begun, to whomever
+	near     atomic.Pointer[map[netip.AddrPort]bool] // the members' addresses, which get a node's limits
+	attempts atomic.Uint64                           // dial attempts, over all links
 
 	changing sync.Mutex // held by Set and Close, before mu
 	mu       sync.RWMutex
@@ -40,10 +40,10 @@ type Links struct {
 
 var _ raftstore.Transport = (*Links)(nil)
 
-// hellosMax bounds the handshakes that one node began here and that have not ended.
+// hellosMax limits the concurrent incoming handshakes of one peer.
 const hellosMax = 4
 
-// New returns links to nobody. Close ends it.
+// New returns a Links without peers. The caller must call Close.
 func New(o Options) *Links {
 	l := &Links{
 		o:     o.withDefaults(),
@@ -55,7 +55,7 @@ func New(o Options) *Links {
 	return l
 }
 
-// Peers is what the endpoint has to know to let the other nodes in.
+// Peers returns what the endpoint needs to admit the other members.
 func (l *Links) Peers() *endpoint.Peers {
 	return &endpoint.Peers{Known: l.known, Near: l.isNear, RaftStreams: l.o.RaftStreams}
 }
@@ -66,13 +66,13 @@ func (l *Links) known(f endpoint.Fingerprint) bool {
 	return l.byKey[f] != nil
 }
 
-// isNear says whether an address is one of those that the nodes are known by.
+// isNear reports whether an address is a member's.
 func (l *Links) isNear(a net.Addr) bool {
 	u, ok := a.(*net.UDPAddr)
 	return ok && (*l.near.Load())[plainAddr(u.AddrPort())]
 }
 
-// Start begins to dial, from the listener's address, and hands what comes to the receiver. Once.
+// Start begins to dial from the listener's address, and to deliver to the receiver. It may be called once.
 func (l *Links) Start(listener *endpoint.Listener, receiver raftstore.Receiver) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -88,8 +88,8 @@ func (l *Links) Start(listener *endpoint.Listener, receiver raftstore.Receiver) 
 	}
 }
 
-// Set says who the other nodes are, now; this node itself is passed over. Links to nodes that are no longer among them
-// end before it returns. An error means that nothing was changed.
+// Set replaces the list of members, which may include this node. Links to removed members end before it returns. After
+// an error the list is unchanged.
 func (l *Links) Set(nodes []Node) error {
 	others, err := l.others(nodes)
 	if err != nil {
@@ -119,30 +119,30 @@ func (l *Links) Set(nodes []Node) error {
 			l.work.Go(k.run)
 		}
 	}
-	l.lookAround()
+	l.updateNear()
 	l.mu.Unlock()
 	for _, k := range gone {
 		k.end(NotMember)
 	}
 	for _, k := range stay {
-		k.tell()
+		k.notify()
 	}
 	return nil
 }
 
-// others is the table of nodes without this one.
+// others validates the list of members and returns it without this node.
 func (l *Links) others(nodes []Node) (map[raftstore.NodeID]Node, error) {
 	others := make(map[raftstore.NodeID]Node, len(nodes))
 	keys := make(map[endpoint.Fingerprint]bool, len(nodes))
 	for _, n := range nodes {
 		_, twice := others[n.ID]
 		if n.ID == 0 || twice || keys[n.Fingerprint] {
-			return nil, fmt.Errorf("peer: node %d (%v) is twice in the table of nodes, or has no number; "+
-				"the table in use was not changed", n.ID, n.Fingerprint)
+			return nil, fmt.Errorf("peer: node %d (%v) has ID 0 or is listed twice; "+
+				"the list of members was not changed", n.ID, n.Fingerprint)
 		}
 		if (n.ID == l.o.Node) != (n.Fingerprint == l.o.Fingerprint) {
-			return nil, fmt.Errorf("peer: the table of nodes has this node, %d (%v), as %d (%v); "+
-				"the table in use was not changed", l.o.Node, l.o.Fingerprint, n.ID, n.Fingerprint)
+			return nil, fmt.Errorf("peer: this node, %d (%v), is listed as %d (%v); "+
+				"the list of members was not changed", l.o.Node, l.o.Fingerprint, n.ID, n.Fingerprint)
 		}
 		keys[n.Fingerprint] = true
 		if n.ID != l.o.Node {
@@ -153,18 +153,18 @@ func (l *Links) others(nodes []Node) (map[raftstore.NodeID]Node, error) {
 	return others, nil
 }
 
-// lookAround makes the set of addresses that nodes are known by. The caller holds mu.
-func (l *Links) lookAround() {
+// updateNear recomputes near. The caller holds mu.
+func (l *Links) updateNear() {
 	near := make(map[netip.AddrPort]bool)
 	for _, k := range l.byID {
-		for _, a := range k.found() {
+		for _, a := range k.addresses() {
 			near[a] = true
 		}
 	}
 	l.near.Store(&near)
 }
 
-// Accept takes a connection that speaks a protocol between nodes over from the endpoint. It does not wait.
+// Accept takes over a peer connection from the endpoint. It does not block.
 func (l *Links) Accept(c *endpoint.Conn) {
 	l.mu.RLock()
 	k := l.byKey[c.Peer()]
@@ -190,7 +190,7 @@ func (l *Links) Accept(c *endpoint.Conn) {
 	}
 }
 
-// greet is the accepting side of a handshake.
+// greet handles an incoming connection's handshake.
 func (l *Links) greet(c *endpoint.Conn, k *link) {
 	h, err := l.answerHello(c, k)
 	if err == nil {
@@ -200,22 +200,22 @@ func (l *Links) greet(c *endpoint.Conn, k *link) {
 		return
 	}
 	var refused *RefusedError
-	if err = k.turnAway(c, err); errors.As(err, &refused) && k.ctx.Err() == nil {
-		k.tellRefused(refused)
+	if err = k.reject(c, err); errors.As(err, &refused) && k.ctx.Err() == nil {
+		k.reportRefused(refused)
 	}
 }
 
-// dialsFirst says which of two nodes dials: the one with the smaller fingerprint.
+// dialsFirst reports whether the node with fingerprint a dials the node with fingerprint b.
 func dialsFirst(a, b endpoint.Fingerprint) bool { return bytes.Compare(a[:], b[:]) < 0 }
 
-// link is the link to a node, nil if there is no such node.
+// link returns the link to a member, or nil.
 func (l *Links) link(id raftstore.NodeID) *link {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.byID[id]
 }
 
-// all are the links, in the order of the nodes' numbers.
+// all returns the links, sorted by node ID.
 func (l *Links) all() []*link {
 	l.mu.RLock()
 	list := slices.Collect(maps.Values(l.byID))
@@ -224,60 +224,51 @@ func (l *Links) all() []*link {
 	return list
 }
 
-// Raft is raftstore.Transport's.
-func (l *Links) Raft(to raftstore.NodeID, _ int, frames []raftstore.Frame) {
-	k := l.link(to)
+// pairTo returns the connections to a member, or nil if its link is down. The caller's frames then count as dropped.
+func (l *Links) pairTo(id raftstore.NodeID, frames int) *pair {
+	k := l.link(id)
 	if k == nil {
-		return
-	}
-	if p := k.pair.Load(); p != nil {
-		p.exchanges.send(frames)
-		return
-	}
-	k.count.down.Add(uint64(len(frames)))
-}
-
-// Beat is raftstore.Transport's.
-func (l *Links) Beat(to raftstore.NodeID, data []byte) {
-	k := l.link(to)
-	if k == nil {
-		return
-	}
-	if p := k.pair.Load(); p != nil {
-		p.beats.send(data)
-		return
-	}
-	k.count.down.Add(1)
-}
-
-// Payload is raftstore.Transport's.
-func (l *Links) Payload(to raftstore.NodeID, shard int, frames []raftstore.Frame) {
-	k := l.link(to)
-	if k == nil {
-		return
-	}
-	if p := k.pair.Load(); p != nil {
-		p.shard(shard).send(frames)
-		return
-	}
-	k.count.down.Add(uint64(len(frames)))
-}
-
-// Stream is raftstore.Transport's. ctx bounds the wait for a place and for the stream, not the transfer. Errors:
-// *DownError, ctx's, the connection's.
-func (l *Links) Stream(ctx context.Context, to raftstore.NodeID, head []byte) (raftstore.Stream, error) {
-	k := l.link(to)
-	if k == nil {
-		return nil, &DownError{to}
+		return nil
 	}
 	p := k.pair.Load()
+	if p == nil {
+		k.count.down.Add(uint64(frames))
+	}
+	return p
+}
+
+// Raft implements raftstore.Transport.
+func (l *Links) Raft(to raftstore.NodeID, _ int, frames []raftstore.Frame) {
+	if p := l.pairTo(to, len(frames)); p != nil {
+		p.exchanges.send(frames)
+	}
+}
+
+// Beat implements raftstore.Transport.
+func (l *Links) Beat(to raftstore.NodeID, data []byte) {
+	if p := l.pairTo(to, 1); p != nil {
+		p.beats.send(data)
+	}
+}
+
+// Payload implements raftstore.Transport.
+func (l *Links) Payload(to raftstore.NodeID, shard int, frames []raftstore.Frame) {
+	if p := l.pairTo(to, len(frames)); p != nil {
+		p.shard(shard).send(frames)
+	}
+}
+
+// Stream implements raftstore.Transport. ctx limits only the opening of the stream. The error is a *DownError, or that
+// of ctx or of the connection.
+func (l *Links) Stream(ctx context.Context, to raftstore.NodeID, head []byte) (raftstore.Stream, error) {
+	p := l.pairTo(to, 0)
 	if p == nil {
 		return nil, &DownError{to}
 	}
 	return p.openStream(ctx, head)
 }
 
-// Close ends all links and returns when nothing of them runs and the receiver is not called any more.
+// Close ends all links. When it returns, their goroutines have exited and the receiver is no longer called.
 func (l *Links) Close() {
 	l.changing.Lock()
 	defer l.changing.Unlock()

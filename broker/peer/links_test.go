@@ -10,7 +10,7 @@ import (
 	"weida/raftstore"
 )
 
-// Two nodes and everything that they say to each other, over real QUIC.
+// Two nodes exchange every kind of message over real QUIC.
 func TestNodesTalk(t *testing.T) {
 	r := newRig(t, 2, nil)
 	a, b := r.nodes[0], r.nodes[1]

@@ -14,7 +14,7 @@ import (
 	"weida/raftstore"
 )
 
-// network stands between two nodes and does to their packets what networks do.
+// network relays packets between two nodes, and can drop, duplicate, delay or corrupt them.
 type network struct {
 	front, back *net.UDPConn // a dials front; back talks to b
 	a, b        *net.UDPAddr
@@ -55,7 +55,7 @@ func between(t *testing.T, a, b *node, seed uint64) *network {
 		}
 		work.Wait()
 	})
-	// To each the other is where the network is.
+	// Each node knows the other by the relay's address.
 	there := b.as()
 	there.Addresses = []string{w.front.LocalAddr().String()}
 	here := a.as()
@@ -73,7 +73,7 @@ func (w *network) carry(from, through *net.UDPConn, to *net.UDPAddr, way int) {
 			return
 		}
 		w.pass(buf[:n], way, func(b []byte) {
-			_, _ = through.WriteToUDP(b, to) // a packet more that is lost
+			_, _ = through.WriteToUDP(b, to) // a failed write is one more lost packet
 		})
 	}
 }
@@ -114,10 +114,10 @@ func (w *network) set(f func()) {
 	f()
 }
 
-// Matrix 23: packets that are lost, come twice, late or changed cost time and nothing else.
+// Lost, duplicated, delayed and corrupted packets only cost time.
 func TestTalkOverABadNetwork(t *testing.T) {
 	seed := testseed.First(t)
-	r := newRig(t, 2, func(o *Options) { o.GapWait = patience })
+	r := newRig(t, 2, func(o *Options) { o.GapWait = testTimeout })
 	a, b := r.nodes[0], r.nodes[1]
 	w := between(t, a, b, seed)
 	a.got.await(t, "up 2 in 1")
@@ -148,7 +148,7 @@ func TestTalkOverABadNetwork(t *testing.T) {
 	}
 }
 
-// Matrix 20, 21: a cut, in one direction or both, is noticed by both sides, and ends with a link.
+// Both sides notice a cut in one or both directions, and link again after it.
 func TestCutsAreNoticedAndHeal(t *testing.T) {
 	t.Parallel()
 	for _, cut := range [][2]bool{{true, false}, {false, true}} {
@@ -172,7 +172,7 @@ func TestCutsAreNoticedAndHeal(t *testing.T) {
 					return i >= 0
 				})
 			}
-			if !strings.Contains(why, "was silent for 3s") { // who notices first tells the other, if it can
+			if !strings.Contains(why, "was silent for 3s") { // the side that notices first tells the other, if it can
 				t.Errorf("down because %q", why)
 			}
 			w.set(func() { w.cut = [2]bool{} })

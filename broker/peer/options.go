@@ -9,42 +9,42 @@ import (
 	"weida/raftstore"
 )
 
-// The bounds of a link unless Options say otherwise, and those that nobody changes.
+// The defaults of Options, and the fixed limits of a link.
 const (
-	// PendingBytesDefault bounds the frames that wait for an exchange to a node, in bytes.
+	// PendingBytesDefault is the default of Options.PendingBytes.
 	PendingBytesDefault = 8 << 20
-	// PayloadBytesDefault bounds what waits on the payload stream of one shard to a node, in bytes.
+	// PayloadBytesDefault is the default of Options.PayloadBytes.
 	PayloadBytesDefault = 4 << 20
-	// GapWaitDefault is how long a frame waits for an earlier one of its group: one heartbeat.
+	// GapWaitDefault is the default of Options.GapWait: one heartbeat interval.
 	GapWaitDefault = 200 * time.Millisecond
 
-	// RaftFrameMax bounds Frame.Data of Transport.Raft, in bytes.
+	// RaftFrameMax is the size limit of a frame of Links.Raft, in bytes.
 	RaftFrameMax = 4 << 20
-	// BeatMax bounds one frame of heartbeats, in bytes.
+	// BeatMax is the size limit of a heartbeat frame, in bytes.
 	BeatMax = 1 << 20
-	// StreamsMax is how many transfers of Transport.Stream are on their way to a node; others wait for a place.
+	// StreamsMax limits the concurrent transfers to one node. Further transfers wait.
 	StreamsMax = 32
 )
 
-// Node is another node, as the members of the cluster are known here.
+// Node describes a member of the cluster.
 type Node struct {
 	ID          raftstore.NodeID     // required
 	Fingerprint endpoint.Fingerprint // required
 	// Addresses are host:port; they are tried in turn.
 	Addresses []string
-	// Disk is the disk that the node is known to have; zero takes the first one that shows itself.
+	// Disk is the ID of the member's data directory. Zero accepts the first one that connects.
 	Disk [16]byte
-	// Incarnation is the lowest that is believed: one that was registered; zero believes any.
+	// Incarnation is the registered incarnation; lower ones are refused. Zero accepts any.
 	Incarnation uint64
-	// Nonce is the one that was registered with Incarnation; zero believes any.
+	// Nonce is the nonce registered with Incarnation. Zero accepts any.
 	Nonce [16]byte
 }
 
-// Options say who this node is, how far its links go, and what they are driven by.
+// Options holds this node's identity, the limits of its links, and its callbacks.
 type Options struct {
 	// Cluster is the cluster's id; required.
 	Cluster [16]byte
-	// Node is this node's number in it; required.
+	// Node is this node's ID; required.
 	Node raftstore.NodeID
 	// Fingerprint is that of the listener's identity; required.
 	Fingerprint endpoint.Fingerprint
@@ -54,8 +54,8 @@ type Options struct {
 	Incarnation uint64
 	// Nonce is random for each incarnation; required.
 	Nonce [16]byte
-	// Follows says whether this incarnation comes after, or is, another one of the same disk. nil compares the numbers,
-	// and the nonces of the same number.
+	// Follows reports whether the given incarnation of this disk is this process or one of its predecessors. nil compares
+	// the numbers and, if they are equal, the nonces.
 	Follows func(incarnation uint64, nonce [16]byte) bool
 	// Version is the highest cluster version that this node supports, at most 255; 1 if zero.
 	Version uint32
@@ -63,51 +63,49 @@ type Options struct {
 	// block.
 	RequiredVersion func() uint32
 
-	// RaftStreams is raft_streams_max: how many exchanges are on their way to a node, and from it; 1024 if zero.
+	// RaftStreams limits the exchanges in flight to and from each node (raft_streams_max); 1024 if zero.
 	RaftStreams int
-	// PendingBytes bounds the frames that wait for an exchange to a node; 8 MiB if zero.
+	// PendingBytes limits the queued Raft frames for one node; 8 MiB if zero.
 	PendingBytes int
-	// PayloadBytes bounds what waits on the payload stream of one shard to a node; 4 MiB if zero.
+	// PayloadBytes limits the queued payload frames of one shard for one node; 4 MiB if zero.
 	PayloadBytes int
 	// GapWait is how long a frame waits for an earlier one of its group; 200 ms if zero.
 	GapWait time.Duration
-	// Clock is for gaps and pauses; nil is the machine's.
+	// Clock times gaps and backoff; nil uses the system clock.
 	Clock Clock
-	// Rand returns numbers in [0, 1) that spread pauses; nil is the machine's. Any goroutine.
+	// Rand returns numbers in [0, 1) for jitter, and must be safe for concurrent use; nil uses math/rand.
 	Rand func() float64
-	// Serve answers the calls of other nodes, each on a goroutine of its own; an error is the refusal that the caller
-	// gets. ctx ends with the link. nil refuses all.
+	// Serve handles the calls of other nodes, each on its own goroutine. The text of its error is sent to the caller. ctx
+	// ends with the link. nil refuses all calls.
 	Serve func(ctx context.Context, from raftstore.NodeID, request []byte) ([]byte, error)
-	// Event receives what an operator should know; nil drops it. It must not block or call the links.
+	// Event receives events for the operator; nil drops them. It must not block or call the Links.
 	Event func(Event)
 
 	hooks hooks
 }
 
-// hooks let tests hold up what runs.
+// hooks let tests pause the receiving side and lower a limit.
 type hooks struct {
-	// exchange is called before an exchange is read, with how many came before it on its connection.
+	// exchange is called before an exchange is read, with its ordinal on the connection.
 	exchange func(nth int)
-	// parsed is called when an exchange was read and before its frames are handed over.
+	// parsed is called after an exchange is read, before its frames are delivered.
 	parsed func()
-	// groups is how many groups have numbers on a connection; groupsMax if zero.
+	// groups replaces groupsMax, unless zero.
 	groups int
 }
 
-// Clock tells the time and wakes.
+// Clock is a source of time and timers.
 type Clock interface {
 	Now() time.Time
-	// AfterFunc calls f once in d, on another goroutine, unless it is stopped before.
+	// AfterFunc calls f on another goroutine after d, unless stop is called first.
 	AfterFunc(d time.Duration, f func()) (stop func() bool)
 }
 
-type machineClock struct{}
+type systemClock struct{}
 
-// Now is the machine's time.
-func (machineClock) Now() time.Time { return time.Now() }
+func (systemClock) Now() time.Time { return time.Now() }
 
-// AfterFunc is a timer of the machine's.
-func (machineClock) AfterFunc(d time.Duration, f func()) func() bool {
+func (systemClock) AfterFunc(d time.Duration, f func()) func() bool {
 	return time.AfterFunc(d, f).Stop
 }
 
@@ -121,7 +119,7 @@ func (o Options) withDefaults() Options {
 	setDefault(&o.GapWait, GapWaitDefault)
 	o.PayloadBytes = max(o.PayloadBytes, raftstore.PayloadFrameMax+payloadHead)
 	if o.Clock == nil {
-		o.Clock = machineClock{}
+		o.Clock = systemClock{}
 	}
 	if o.Rand == nil {
 		o.Rand = rand.Float64
@@ -148,23 +146,23 @@ func setDefault[T int | time.Duration](v *T, def T) {
 	}
 }
 
-// Event is something that an operator should know.
+// Event is a change of a link that an operator should know of.
 type Event struct {
 	Kind EventKind
 	Node raftstore.NodeID // 0 if it is not known
-	Err  error            // why, for all but Up
+	Err  error            // the cause; nil for Up
 }
 
 // EventKind says what happened.
 type EventKind uint8
 
-// What may happen to a link.
+// The kinds of events.
 const (
-	Up          EventKind = iota + 1 // both connections stand
+	Up          EventKind = iota + 1 // both connections are up
 	Down                             // one of them ended
-	Refused                          // a node was turned away, or turned this one away: *RefusedError
-	Unreachable                      // no connection came about; told once until the reason changes
-	Displaced                        // this process is not the node's: *DisplacedError; it has to end
+	Refused                          // one side refused the other: *RefusedError
+	Unreachable                      // dialling failed; reported once per distinct error
+	Displaced                        // this process runs on a copy and must stop: *DisplacedError
 )
 
 func (k EventKind) String() string {

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -8,33 +9,33 @@ import (
 )
 
 const (
-	// waitBytes and waitFrames bound what waits for gaps on a connection. Beyond it the oldest gap counts as lost.
+	// waitBytes and waitFrames limit the frames that wait for gaps. Beyond them the oldest gap counts as lost.
 	waitBytes  = 8 << 20
 	waitFrames = 4 << 10
 )
 
-// numbered is a frame with its group's number on the connection.
+// numbered is a frame with its group's sequence number.
 type numbered struct {
 	number uint64
 	raftstore.Frame
 }
 
-// order puts frames that came on different streams into the order of their group's numbers. A frame waits for a gap in
-// its own group only. Its caller gives it the time and holds it alone.
+// order restores the order of each group's frames, which arrive on different streams. A frame waits only for a gap in
+// its own group. order reads no clock and is not safe for concurrent use.
 type order struct {
-	wait  time.Duration // a gap that is older counts as lost
-	next  map[raftstore.GroupID]uint64
-	rooms map[raftstore.GroupID]*room
-	gaps  []gap // the oldest first; those that closed meanwhile are passed over
+	wait     time.Duration // a gap that is older counts as lost
+	next     map[raftstore.GroupID]uint64
+	backlogs map[raftstore.GroupID]*backlog
+	gaps     []gap // oldest first; may include gaps that have closed
 
-	bytes, frames int // that wait
+	bytes, frames int // in backlogs
 	lost, late    uint64
 }
 
-// room is where the frames of one group wait, in the order of their numbers.
-type room struct {
+// backlog holds the frames of one group that wait for a gap, sorted by number.
+type backlog struct {
 	frames []waiting
-	since  time.Time // of the gap before the first
+	since  time.Time // when the gap before the first frame opened
 }
 
 type waiting struct {
@@ -49,11 +50,12 @@ type gap struct {
 
 func newOrder(wait time.Duration) order {
 	return order{
-		wait: wait, next: make(map[raftstore.GroupID]uint64), rooms: make(map[raftstore.GroupID]*room),
+		wait: wait, next: make(map[raftstore.GroupID]uint64), backlogs: make(map[raftstore.GroupID]*backlog),
 	}
 }
 
-// take appends to out what can be handed over now that f came. What waits is copied: f may lie in a large buffer.
+// take adds f, and appends the frames that are now deliverable to out. A frame that must wait is copied, so that it
+// does not pin its exchange's buffer.
 func (o *order) take(out []raftstore.Frame, f numbered, now time.Time) []raftstore.Frame {
 	due := o.next[f.Group] + 1
 	switch {
@@ -64,20 +66,14 @@ func (o *order) take(out []raftstore.Frame, f numbered, now time.Time) []raftsto
 		o.next[f.Group] = due
 		return o.follow(append(out, f.Frame), f.Group)
 	}
-	r := o.rooms[f.Group]
+	r := o.backlogs[f.Group]
 	if r == nil {
-		r = &room{since: now}
-		o.rooms[f.Group] = r
+		r = &backlog{since: now}
+		o.backlogs[f.Group] = r
 		o.gaps = append(o.gaps, gap{f.Group, now})
 	}
 	i, twice := slices.BinarySearchFunc(r.frames, f.number, func(w waiting, n uint64) int {
-		switch {
-		case w.number < n:
-			return -1
-		case w.number > n:
-			return 1
-		}
-		return 0
+		return cmp.Compare(w.number, n)
 	})
 	if twice {
 		o.late++
@@ -93,9 +89,9 @@ func (o *order) take(out []raftstore.Frame, f numbered, now time.Time) []raftsto
 	return out
 }
 
-// follow appends the frames that waited for the one that was just handed over.
+// follow appends the waiting frames that directly follow the group's last delivered frame.
 func (o *order) follow(out []raftstore.Frame, group raftstore.GroupID) []raftstore.Frame {
-	r := o.rooms[group]
+	r := o.backlogs[group]
 	if r == nil {
 		return out
 	}
@@ -113,10 +109,10 @@ func (o *order) follow(out []raftstore.Frame, group raftstore.GroupID) []raftsto
 	clear(r.frames[:n])
 	r.frames = r.frames[n:]
 	if len(r.frames) == 0 {
-		delete(o.rooms, group)
+		delete(o.backlogs, group)
 		return out
 	}
-	// Another gap comes to the front; it is as old as what has waited longest for it.
+	// The group's next gap opened when the oldest remaining frame arrived.
 	r.since = r.frames[0].at
 	for _, w := range r.frames[1:] {
 		if w.at.Before(r.since) {
@@ -128,10 +124,10 @@ func (o *order) follow(out []raftstore.Frame, group raftstore.GroupID) []raftsto
 	return out
 }
 
-// skip takes the gap, which is the first, for lost.
+// skip gives up on g, the oldest gap, and counts its frames as lost.
 func (o *order) skip(out []raftstore.Frame, g gap) []raftstore.Frame {
 	o.gaps = o.gaps[1:]
-	r := o.rooms[g.group]
+	r := o.backlogs[g.group]
 	if r == nil || !r.since.Equal(g.since) {
 		return out // it has closed
 	}
@@ -141,7 +137,7 @@ func (o *order) skip(out []raftstore.Frame, g gap) []raftstore.Frame {
 	return o.follow(out, g.group)
 }
 
-// expire appends what waited for gaps that are too old.
+// expire skips the gaps that have timed out, and appends the frames that waited for them.
 func (o *order) expire(out []raftstore.Frame, now time.Time) []raftstore.Frame {
 	for len(o.gaps) > 0 && now.Sub(o.gaps[0].since) >= o.wait {
 		out = o.skip(out, o.gaps[0])
@@ -149,11 +145,11 @@ func (o *order) expire(out []raftstore.Frame, now time.Time) []raftstore.Frame {
 	return out
 }
 
-// due says in how long expire has something to do, and whether it will at all.
+// due returns the time until the oldest gap times out, or false if there is no gap.
 func (o *order) due(now time.Time) (time.Duration, bool) {
 	for len(o.gaps) > 0 {
 		g := o.gaps[0]
-		if r := o.rooms[g.group]; r != nil && r.since.Equal(g.since) {
+		if r := o.backlogs[g.group]; r != nil && r.since.Equal(g.since) {
 			return max(0, g.since.Add(o.wait).Sub(now)), true
 		}
 		o.gaps = o.gaps[1:]

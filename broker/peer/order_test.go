@@ -11,7 +11,7 @@ import (
 	"weida/raftstore"
 )
 
-// sorter drives an order with a time of its own.
+// sorter drives an order with a simulated clock.
 type sorter struct {
 	t   *testing.T
 	o   order
@@ -60,12 +60,12 @@ func TestFrameWaitsForItsOwnGroupOnly(t *testing.T) {
 	s.want(2, "1")
 	s.comes(1, 1)
 	s.want(1, "1", "2", "3")
-	if _, gaps := s.o.due(s.now); gaps || s.o.frames != 0 || s.o.bytes != 0 || len(s.o.rooms) != 0 {
+	if _, gaps := s.o.due(s.now); gaps || s.o.frames != 0 || s.o.bytes != 0 || len(s.o.backlogs) != 0 {
 		t.Errorf("nothing waits, but %+v", s.o)
 	}
 }
 
-// A gap older than one heartbeat counts as lost, not a moment earlier; what comes too late is dropped.
+// A gap counts as lost after exactly one heartbeat interval, and a frame that arrives later is dropped.
 func TestGapCountsAsLostAfterOneHeartbeat(t *testing.T) {
 	s := newSorter(t)
 	s.comes(1, 1)
@@ -85,7 +85,7 @@ func TestGapCountsAsLostAfterOneHeartbeat(t *testing.T) {
 	}
 }
 
-// Each gap has its own age: what waited longest for it.
+// Each gap is as old as the oldest frame that waits for it.
 func TestSecondGapIsAsOldAsItsFrames(t *testing.T) {
 	s := newSorter(t)
 	s.comes(1, 3) // gap before 3 begins at 0
@@ -101,7 +101,7 @@ func TestSecondGapIsAsOldAsItsFrames(t *testing.T) {
 	s.want(1, "3", "5")
 	s.want(2, "9")
 
-	s.comes(3, 7) // that 1 to 6 are missing is known from now on
+	s.comes(3, 7) // this reveals that 1 to 6 are missing
 	s.passes(time.Millisecond)
 	s.comes(3, 5)
 	s.passes(GapWaitDefault - 2*time.Millisecond)
@@ -110,7 +110,7 @@ func TestSecondGapIsAsOldAsItsFrames(t *testing.T) {
 	s.want(3, "5", "7")
 }
 
-// What waits is bounded; beyond it the oldest gap is not waited for.
+// When the waiting frames exceed their limit, the oldest gap is skipped.
 func TestWhatWaitsIsBounded(t *testing.T) {
 	s := newSorter(t)
 	for n := range uint64(3 * waitFrames) {
@@ -129,9 +129,9 @@ func TestWhatWaitsIsBounded(t *testing.T) {
 	}
 }
 
-// Frames of many groups in any order, some twice, some lost: each group gets each of its frames at most once, in order;
-// those that came in time, and nothing waits in the end.
-func TestOrderOfAnything(t *testing.T) {
+// Frames of many groups arrive shuffled, duplicated or not at all. Each group gets each frame at most once and in
+// order, including every frame that came in time. In the end nothing waits.
+func TestOrderRandom(t *testing.T) {
 	seed := testseed.First(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 200 {
@@ -170,7 +170,7 @@ func TestOrderOfAnything(t *testing.T) {
 			}
 			s.want(raftstore.GroupID(g+1), want...)
 		}
-		if s.o.frames != 0 || s.o.bytes != 0 || len(s.o.rooms) != 0 {
+		if s.o.frames != 0 || s.o.bytes != 0 || len(s.o.backlogs) != 0 {
 			t.Fatalf("%d frames, %d bytes still wait", s.o.frames, s.o.bytes)
 		}
 	}

@@ -53,7 +53,7 @@ func TestPageHasTheVectors(t *testing.T) {
 	}
 }
 
-// The page has every code, with the words that people see.
+// The page lists every code with the text that operators see.
 func TestPageHasTheCodes(t *testing.T) {
 	rows := regexp.MustCompile(`(?m)^\| (\d+) \| (.+) \|$`).FindAllStringSubmatch(page(t), -1)
 	codes := 0

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"sync"
 
 	"github.com/quic-go/quic-go"
@@ -12,25 +13,25 @@ import (
 	"weida/raftstore"
 )
 
-// pair is the two connections of a link while both stand. What waits to be sent belongs to it and ends with it, so that
-// nothing reaches another incarnation than the one it was meant for.
+// pair is the two connections of a link while both are up. The send queues belong to the pair and end with it, so
+// nothing that was meant for one incarnation reaches another.
 type pair struct {
-	link   *link
-	life   life // of the other side
-	conn   [kinds]*endpoint.Conn
-	ctx    context.Context
-	cancel context.CancelFunc
-	over   chan struct{} // closed when the receiver was told that it ended
+	link    *link
+	process process // the peer's
+	conn    [kinds]*endpoint.Conn
+	ctx     context.Context
+	cancel  context.CancelFunc
+	over    chan struct{} // closed after Receiver.PeerDown
 
 	exchanges exchanges
 	arrivals  arrivals
 	beats     beats
-	places    chan struct{} // of transfers on their way out
-	serving   chan struct{} // of transfers on their way in: twice as many, since the other side gives its own back first
-	calling   chan struct{} // of calls on their way out
-	answering chan struct{} // of calls on their way in: twice as many
 
-	shardsMax int // bounds shards
+	// Semaphores. The incoming ones are twice as large, because the peer releases its slot before this node does.
+	places, serving    chan struct{} // outgoing and incoming transfers
+	calling, answering chan struct{} // outgoing and incoming calls
+
+	shardsMax int // limit of len(shards)
 	shardsMu  sync.Mutex
 	shards    []*shardQueue // guarded by shardsMu
 	shut      bool          // guarded by shardsMu
@@ -41,7 +42,7 @@ type pair struct {
 
 func newPair(k *link, conn [kinds]*endpoint.Conn, h [kinds]hello) *pair {
 	p := &pair{
-		link: k, life: h[kindRaft].life, conn: conn, over: make(chan struct{}),
+		link: k, process: h[kindRaft].process, conn: conn, over: make(chan struct{}),
 		places: make(chan struct{}, StreamsMax), serving: make(chan struct{}, 2*StreamsMax),
 		calling: make(chan struct{}, CallsMax), answering: make(chan struct{}, 2*CallsMax),
 	}
@@ -53,16 +54,16 @@ func newPair(k *link, conn [kinds]*endpoint.Conn, h [kinds]hello) *pair {
 	return p
 }
 
-// start serves what the other side opens.
+// start begins to accept the peer's streams.
 func (p *pair) start() {
 	o := &p.link.links.work
-	o.Go(func() { p.acceptExchanges() })
+	o.Go(p.acceptExchanges)
 	o.Go(func() { p.acceptUni(kindRaft, p.serveBeats) })
-	o.Go(func() { p.acceptTransfers() })
+	o.Go(p.acceptTransfers)
 	o.Go(func() { p.acceptUni(kindPayload, p.servePayload) })
 }
 
-// end: from here on the receiver is not called any more, but by transfers that fail.
+// end stops all delivery to the receiver and drops the queues. A running ReceiveStream reads an error.
 func (p *pair) end() {
 	p.gate.Lock()
 	p.dead = true
@@ -83,14 +84,14 @@ func (p *pair) end() {
 	}
 }
 
-// ended says why, as far as the connections know. Both are closed.
+// ended returns the reason why the pair ended. Both connections must be closed.
 func (p *pair) ended() error {
 	for _, c := range p.conn {
 		err := context.Cause(c.Context())
 		var said *quic.ApplicationError
 		var silent *quic.IdleTimeoutError
 		switch {
-		case errors.As(err, &said) && !said.Remote: // here, because the other one had ended
+		case errors.As(err, &said) && !said.Remote: // closed here; the other connection may know the cause
 		case errors.As(err, &said):
 			return &EndedError{Node: p.link.id, Why: Why(said.ErrorCode)}
 		case errors.As(err, &silent):
@@ -99,32 +100,32 @@ func (p *pair) ended() error {
 			return fmt.Errorf("peer: the link with node %d ended: %w", p.link.id, err)
 		}
 	}
-	return fmt.Errorf("peer: the link with node %d was ended here", p.link.id)
+	return fmt.Errorf("peer: the link with node %d was closed by this node", p.link.id)
 }
 
-// fail ends the pair. The caller holds nothing.
+// fail ends the pair. The caller must hold no lock.
 func (p *pair) fail(why Why) {
 	p.link.mu.Lock()
 	if p.link.pair.Load() == p {
 		p.link.drop(why)
 	}
 	p.link.mu.Unlock()
-	p.link.tell()
+	p.link.notify()
 }
 
-// protest ends the pair if the other side sent what cannot be read; other errors are the network's.
-func (p *pair) protest(err error) {
+// failIfMalformed ends the pair if err is a protocol violation. It ignores network errors.
+func (p *pair) failIfMalformed(err error) {
 	var format *formatError
 	if !errors.As(err, &format) {
 		return
 	}
-	p.link.tellRefused(&RefusedError{
+	p.link.reportRefused(&RefusedError{
 		Peer: p.link.key, Node: p.link.id, Addr: p.conn[kindRaft].RemoteAddr().String(), Why: Malformed, Err: err,
 	})
 	p.fail(Malformed)
 }
 
-// enter says whether the receiver may be called; then leave follows.
+// enter reports whether the receiver may be called. If so, the caller must call leave afterwards.
 func (p *pair) enter() bool {
 	p.gate.RLock()
 	if p.dead {
@@ -149,14 +150,14 @@ func (p *pair) acceptUni(kind int, serve func(*quic.ReceiveStream) error) {
 			defer s.ReleaseStreamCredit()
 			if err := serve(s); err != nil {
 				s.CancelRead(0)
-				p.protest(err)
+				p.failIfMalformed(err)
 			}
 		})
 	}
 }
 
-// grow reads n bytes into memory that is made as they arrive: no length is believed beyond chunkMax.
-func grow(r interface{ Read([]byte) (int, error) }, buf []byte, n int) ([]byte, error) {
+// grow reads n bytes into buf. It enlarges buf only as data arrives, so a false length cannot exhaust memory.
+func grow(r io.Reader, buf []byte, n int) ([]byte, error) {
 	buf = buf[:0]
 	for len(buf) < n {
 		if len(buf) == cap(buf) {
@@ -172,5 +173,5 @@ func grow(r interface{ Read([]byte) (int, error) }, buf []byte, n int) ([]byte, 
 	return buf, nil
 }
 
-// chunkMax is how much memory is made for a length from the wire before anything has come, in bytes.
+// chunkMax is the most that is allocated for a length from the wire before any data has arrived.
 const chunkMax = 64 << 10

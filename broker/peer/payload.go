@@ -12,33 +12,33 @@ import (
 	"weida/raftstore"
 )
 
-// A payload frame on the wire: its group, its length and its bytes.
+// payloadHead is the size of the group and the length that precede a payload frame's data.
 const payloadHead = 8 + 4
 
-// The frames that are handed over together: as many as are there, up to these bounds.
+// These limit how many buffered frames are delivered in one call.
 const (
 	payloadFrames = 64
 	payloadBytes  = 256 << 10
 )
 
-// shardQueue sends the payload of one shard on a stream of its own, in order. What does not fit is dropped: whoever
-// needs it asks for it.
+// shardQueue sends the payload frames of one shard in order, on a stream of its own. It drops frames when it is full;
+// the receiver then requests the missing bodies.
 type shardQueue struct {
 	p *pair
 
 	mu      sync.Mutex
 	dead    bool   // guarded by mu
-	running bool   // guarded by mu; somebody writes
+	running bool   // guarded by mu; the writer goroutine is running
 	next    []byte // guarded by mu; frames that wait
 	frames  uint64 // guarded by mu; in next
 	writing int    // guarded by mu; bytes that are being written
 
-	stream *quic.SendStream // of whoever writes
-	spare  []byte           // of whoever writes
+	stream *quic.SendStream // owned by the writer goroutine
+	spare  []byte           // owned by the writer goroutine
 }
 
-// payloadStreams is how many payload streams the other node allows, by its hello. A node that does not know this
-// node's address applies a client's limits, and says so with a smaller window.
+// payloadStreams returns how many payload streams the peer allows. A peer that does not know this node's address
+// applies a client's limits, which shows in the smaller window of its hello.
 func payloadStreams(h *hello) int {
 	if h.window < endpoint.PeerWindow {
 		return endpoint.BodyStreamsMax
@@ -46,7 +46,7 @@ func payloadStreams(h *hello) int {
 	return endpoint.PeerUniStreamsMax
 }
 
-// shard is the queue of a shard, made when it is first used. Shards share queues if they outnumber the streams.
+// shard returns the queue of a shard, creating it on first use. Shards share queues if they outnumber the streams.
 func (p *pair) shard(n int) *shardQueue {
 	if n < 0 {
 		panic(fmt.Sprintf("bug: peer: shard %d", n))
@@ -102,7 +102,7 @@ func (q *shardQueue) run() {
 		q.mu.Unlock()
 		if err := q.write(buf, frames); err != nil {
 			q.p.link.count.failed.Add(frames)
-			q.p.fail(Stopping) // nothing but the connection's end, or a peer that will not hear, makes this fail
+			q.p.fail(Stopping) // the connection has ended, or the peer has stopped reading
 			q.end()
 		}
 		if q.spare = buf; cap(buf) > batchKept {
@@ -157,11 +157,11 @@ func (p *pair) servePayload(s *quic.ReceiveStream) error {
 	}
 }
 
-// readPayload waits for a frame, and takes those that came with it. io.EOF means that the stream ended between two.
+// readPayload blocks for one frame, and adds those that are already buffered. It returns io.EOF at a frame boundary.
 func readPayload(r *bufio.Reader) (list []raftstore.Frame, err error) {
 	size := 0
 	for len(list) < payloadFrames && size < payloadBytes {
-		if len(list) > 0 && !frameThere(r) {
+		if len(list) > 0 && !frameBuffered(r) {
 			return list, nil
 		}
 		var head [payloadHead]byte
@@ -182,8 +182,8 @@ func readPayload(r *bufio.Reader) (list []raftstore.Frame, err error) {
 	return list, nil
 }
 
-// frameThere says whether a whole frame can be had without waiting.
-func frameThere(r *bufio.Reader) bool {
+// frameBuffered reports whether a whole frame can be read without blocking.
+func frameBuffered(r *bufio.Reader) bool {
 	if r.Buffered() < payloadHead {
 		return false
 	}

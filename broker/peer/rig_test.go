@@ -15,8 +15,8 @@ import (
 	"weida/raftstore"
 )
 
-// patience bounds a hang and decides nothing else.
-const patience = 5 * time.Minute
+// testTimeout only ends a test that hangs.
+const testTimeout = 5 * time.Minute
 
 var testCluster = [16]byte{1, 2, 3}
 
@@ -27,7 +27,7 @@ type rig struct {
 	nodes []*node
 }
 
-// node is one process's worth of links.
+// node is the Links of one process.
 type node struct {
 	t        testing.TB
 	o        Options
@@ -75,7 +75,7 @@ func (r *rig) identity(name string) *endpoint.Identity {
 	return id
 }
 
-// listen makes a node that takes connections and knows nobody.
+// listen returns a node that accepts connections and has no peers.
 func (r *rig) listen(id *endpoint.Identity, o Options, addr string) *node {
 	r.t.Helper()
 	n := &node{t: r.t, id: id, got: newReceiver(), ended: make(chan struct{})}
@@ -168,7 +168,7 @@ func (n *node) stats(other *node) Stats {
 	return Stats{}
 }
 
-// receiver notes what comes, in lines.
+// receiver records what is delivered, as lines.
 type receiver struct {
 	mu      sync.Mutex
 	changed *sync.Cond
@@ -179,18 +179,18 @@ type receiver struct {
 	refused []raftstore.Refusal
 	events  []Event
 
-	refuse func(raftstore.Frame) raftstore.RefusalKind // 0 takes it
-	stream func(from raftstore.NodeID, head []byte, r io.Reader) error
-	quiet  bool // frames are counted only
-	count  int
-	bytes  int
+	refuse    func(raftstore.Frame) raftstore.RefusalKind // 0 accepts the frame
+	stream    func(from raftstore.NodeID, head []byte, r io.Reader) error
+	countOnly bool // frames are counted only
+	count     int
+	bytes     int
 
-	stamps bool     // what comes says under which incarnation it was sent
+	stamps bool     // each frame names the incarnation that sent it
 	up     string   // the incarnation of the other node, while it is up
-	mixed  []string // what came while another one was
+	mixed  []string // frames that arrived while another incarnation was up
 }
 
-// stamped looks at what came. The caller holds mu.
+// stamped checks the incarnation that a frame names. The caller holds mu.
 func (g *receiver) stamped(data []byte) {
 	if g.stamps && string(data) != g.up {
 		g.mixed = append(g.mixed, fmt.Sprintf("%s while %q is up", data, g.up))
@@ -222,7 +222,7 @@ func (g *receiver) ReceiveRaft(_ raftstore.NodeID, frames []raftstore.Frame) (li
 			g.stamped(f.Data)
 			g.count++
 			g.bytes += len(f.Data)
-			if !g.quiet {
+			if !g.countOnly {
 				g.frames[f.Group] = append(g.frames[f.Group], string(f.Data))
 			}
 		}
@@ -247,7 +247,7 @@ func (g *receiver) ReceivePayload(_ raftstore.NodeID, frames []raftstore.Frame) 
 			g.stamped(f.Data)
 			g.count++
 			g.bytes += len(f.Data)
-			if !g.quiet {
+			if !g.countOnly {
 				g.payload[f.Group] = append(g.payload[f.Group], string(f.Data))
 			}
 		}
@@ -275,11 +275,11 @@ func (g *receiver) PeerDown(node raftstore.NodeID) {
 	})
 }
 
-// until waits until is holds, with the receiver locked.
+// until waits for a condition, which it evaluates with the receiver locked.
 func (g *receiver) until(t testing.TB, what string, is func() bool) {
 	t.Helper()
 	late := false
-	timer := time.AfterFunc(patience, func() { g.note(func() { late = true }) })
+	timer := time.AfterFunc(testTimeout, func() { g.note(func() { late = true }) })
 	defer timer.Stop()
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -291,17 +291,17 @@ func (g *receiver) until(t testing.TB, what string, is func() bool) {
 	}
 }
 
-// eventually waits for what no receiver tells of.
+// eventually polls a condition that no receiver signals.
 func eventually(t testing.TB, what string, is func() bool) {
 	t.Helper()
 	for began := time.Now(); !is(); time.Sleep(time.Millisecond) {
-		if time.Since(began) > patience {
+		if time.Since(began) > testTimeout {
 			t.Fatalf("%s did not come about", what)
 		}
 	}
 }
 
-// await waits for a line, which is gone then with those before it.
+// await waits for a line, and discards it with the lines before it.
 func (g *receiver) await(t testing.TB, line string) {
 	t.Helper()
 	g.until(t, line, func() bool {
@@ -333,7 +333,7 @@ func frame(group int, data string) raftstore.Frame {
 }
 
 func ctxOf(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }

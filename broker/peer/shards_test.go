@@ -8,7 +8,8 @@ import (
 	"weida/raftstore"
 )
 
-// A node behind another address than it is known by may open few streams. The payload of all its shards arrives.
+// A node that connects from an unknown address may open only a few streams. The payload of all its shards still
+// arrives.
 func TestMoreShardsThanStreams(t *testing.T) {
 	r := newRig(t, 2, nil)
 	a, b := r.nodes[0], r.nodes[1]

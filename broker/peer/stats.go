@@ -7,7 +7,7 @@ import (
 	"weida/raftstore"
 )
 
-// Traffic is what went one way, in a link's life.
+// Traffic counts one direction of a link since the link was created.
 type Traffic struct {
 	Exchanges  uint64 // on the raft connection
 	RaftFrames uint64
@@ -17,38 +17,38 @@ type Traffic struct {
 
 	PayloadFrames uint64
 	PayloadBytes  uint64 // of payload frames
-	Streams       uint64 // long transfers that were begun
+	Streams       uint64 // transfers that were started
 	StreamBytes   uint64
 }
 
 // Drops counts frames that were not delivered, by reason.
 type Drops struct {
 	Down     uint64 // there was no connection
-	Full     uint64 // too much waited on the raft connection: the oldest goes
-	Payload  uint64 // too much waited on the payload stream of the shard: the newest goes
-	TooLarge uint64 // above the bound of a frame
-	Failed   uint64 // their exchange was not taken in time, or the connection ended
-	Late     uint64 // they came after their gap had counted as lost
-	Busy     uint64 // exchanges refused: more was being read than may be
+	Full     uint64 // the Raft queue was full; the oldest frames are dropped
+	Payload  uint64 // a shard's payload queue was full; the newest frames are dropped
+	TooLarge uint64 // above the size limit of a frame
+	Failed   uint64 // their exchange timed out, or the connection ended
+	Late     uint64 // they arrived after their gap had timed out
+	Busy     uint64 // incoming exchanges, transfers and calls that exceeded a limit
 }
 
-// Stats is one link, now.
+// Stats is the current state of one link.
 type Stats struct {
 	Node        raftstore.NodeID
 	Up          bool
-	Incarnation uint64        // of the other side; the last that was seen
+	Incarnation uint64        // the peer's last linked incarnation
 	RTT         time.Duration // of the raft connection; 0 if it is down
 	Sent        Traffic
 	Received    Traffic
 	Drops       Drops
-	Gaps        uint64 // numbers of a group that counted as lost
-	Replaced    uint64 // heartbeat frames that a newer one overtook
-	Saturated   uint64 // calls that found all exchanges on their way and were merged into later ones
-	Flying      int    // exchanges on their way
+	Gaps        uint64 // frames that were skipped as lost
+	Replaced    uint64 // heartbeat frames replaced by a newer one
+	Saturated   uint64 // sends that hit the limit of exchanges and joined a later one
+	Flying      int    // exchanges in flight
 	Pending     int    // bytes that wait for an exchange
-	Dials       uint64 // attempts to make the connections
-	Refused     uint64 // handshakes that failed for a reason that does not pass by itself
-	// RaftWire and PayloadWire are the bytes of both directions as QUIC counts them, with what belongs to packets.
+	Dials       uint64 // dial attempts
+	Refused     uint64 // refusals, other than transient ones
+	// RaftWire and PayloadWire count the bytes of both directions, including QUIC's packet overhead.
 	RaftWire, PayloadWire uint64
 }
 
@@ -67,7 +67,7 @@ func (t *traffic) read() Traffic {
 	}
 }
 
-// counters are those of a link; they outlive its connections.
+// counters belong to a link and outlive its connections.
 type counters struct {
 	sent, received traffic
 
@@ -76,7 +76,7 @@ type counters struct {
 	wire                                              [kinds]atomic.Uint64 // of connections that have ended
 }
 
-// Stats returns a picture of every link, in the order of the nodes' numbers.
+// Stats returns the state of every link, sorted by node ID.
 func (l *Links) Stats() []Stats {
 	links := l.all()
 	list := make([]Stats, 0, len(links))

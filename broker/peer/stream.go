@@ -14,25 +14,25 @@ import (
 	"weida/raftstore"
 )
 
-// A transfer on the wire: the length of its head (2 bytes), the head, the body, the end. The answer is one byte, and
-// behind streamRefused the reason.
+// A transfer is one stream: the length of its head (2 bytes), the head, and the content up to the end of the stream.
+// The response is streamTaken, or streamRefused and a reason.
 const (
 	streamTaken   = 1
 	streamRefused = 2
 
 	reasonMax = 512 // bytes
 
-	// answerPatience is how long the reason of a refusal may take behind the refusal itself, and the head of a transfer.
-	answerPatience = 5 * time.Second
+	// answerTimeout is the deadline for the head of a transfer, and for the reason that follows a reset.
+	answerTimeout = 5 * time.Second
 )
 
-// outgoing is a raftstore.Stream.
+// outgoing implements raftstore.Stream.
 type outgoing struct {
 	p         *pair
 	s         *quic.Stream
 	cancelled atomic.Bool
-	once      sync.Once // gives the place back
-	refused   error     // what the receiver said, if that was heard
+	once      sync.Once // releases the slot in pair.places
+	refused   error     // the receiver's refusal, once read
 }
 
 func (p *pair) openStream(ctx context.Context, head []byte) (raftstore.Stream, error) {
@@ -64,7 +64,7 @@ func (p *pair) openStream(ctx context.Context, head []byte) (raftstore.Stream, e
 
 func (o *outgoing) leave() { o.once.Do(func() { <-o.p.places }) }
 
-// failed says what an error of the network means.
+// failed translates a network error.
 func (o *outgoing) failed(err error) error {
 	if o.cancelled.Load() {
 		return ErrCancelled
@@ -75,7 +75,7 @@ func (o *outgoing) failed(err error) error {
 	return fmt.Errorf("peer: transfer to node %d: %w", o.p.link.id, err)
 }
 
-// Write sends a piece. What the receiver has against the transfer is *StreamRefusedError.
+// Write returns a *StreamRefusedError if the receiver has refused the transfer.
 func (o *outgoing) Write(b []byte) (int, error) {
 	n, err := o.s.Write(b)
 	o.p.link.count.sent.streamBytes.Add(uint64(n))
@@ -84,7 +84,7 @@ func (o *outgoing) Write(b []byte) (int, error) {
 	}
 	var stream *quic.StreamError
 	if errors.As(err, &stream) && stream.Remote {
-		if err := o.answer(time.Now().Add(answerPatience)); err != nil {
+		if err := o.answer(time.Now().Add(answerTimeout)); err != nil {
 			return n, err
 		}
 	}
@@ -95,13 +95,13 @@ func (o *outgoing) Write(b []byte) (int, error) {
 func (o *outgoing) Close() error {
 	defer o.leave()
 	if err := o.s.Close(); err != nil {
-		// It was cancelled: here, or there, where the reason comes from.
-		return o.answer(time.Now().Add(answerPatience))
+		// One side reset the stream. If it was the receiver, its reason follows.
+		return o.answer(time.Now().Add(answerTimeout))
 	}
 	return o.answer(time.Time{})
 }
 
-// answer reads what the receiver says; a zero deadline waits for as long as it takes.
+// answer reads the receiver's response. A zero deadline means none.
 func (o *outgoing) answer(deadline time.Time) error {
 	if o.refused != nil {
 		return o.refused
@@ -126,10 +126,10 @@ func (o *outgoing) answer(deadline time.Time) error {
 	return o.failed(malformed("answer to a transfer"))
 }
 
-// Cancel gives the transfer up.
+// Cancel aborts the transfer.
 func (o *outgoing) Cancel() {
 	o.cancelled.Store(true)
-	giveUp(o.s)
+	resetStream(o.s)
 	o.leave()
 }
 
@@ -146,7 +146,7 @@ func (p *pair) acceptTransfers() {
 	}
 }
 
-// serveTransfer hands one transfer to the receiver and answers.
+// serveTransfer handles one incoming transfer or call, and responds.
 func (p *pair) serveTransfer(s *quic.Stream) {
 	head, err := readStreamHead(s)
 	places := p.serving
@@ -154,8 +154,8 @@ func (p *pair) serveTransfer(s *quic.Stream) {
 		places, err = p.answering, nil
 	}
 	if err != nil {
-		giveUp(s)
-		p.protest(err)
+		resetStream(s)
+		p.failIfMalformed(err)
 		return
 	}
 	select {
@@ -163,7 +163,7 @@ func (p *pair) serveTransfer(s *quic.Stream) {
 		defer func() { <-places }()
 	default:
 		p.link.count.busy.Add(1)
-		refuseTransfer(s, "too many at a time")
+		refuseTransfer(s, "too many concurrent streams")
 		return
 	}
 	if head == nil {
@@ -172,8 +172,8 @@ func (p *pair) serveTransfer(s *quic.Stream) {
 	}
 	p.link.count.received.streams.Add(1)
 	in := &incoming{p: p, s: s}
-	if !p.enter() { // its incarnation is over
-		giveUp(s)
+	if !p.enter() { // the pair has ended
+		resetStream(s)
 		return
 	}
 	p.leave()
@@ -185,12 +185,12 @@ func (p *pair) serveTransfer(s *quic.Stream) {
 		return
 	}
 	if _, err := s.Write([]byte{streamTaken}); err == nil {
-		_ = s.Close() // it is cancelled if this fails: the sender is gone
+		_ = s.Close() // fails only if the sender is gone
 	}
 }
 
 func readStreamHead(s *quic.Stream) ([]byte, error) {
-	if err := s.SetReadDeadline(time.Now().Add(answerPatience)); err != nil {
+	if err := s.SetReadDeadline(time.Now().Add(answerTimeout)); err != nil {
 		return nil, err
 	}
 	var size [2]byte
@@ -199,7 +199,7 @@ func readStreamHead(s *quic.Stream) ([]byte, error) {
 	}
 	n := int(be.Uint16(size[:]))
 	if n == callMark {
-		return nil, errCall // the request has to come in the same time
+		return nil, errCall // the deadline stays in force for the request
 	}
 	if n > raftstore.StreamHeadMax {
 		return nil, malformed("head of %d bytes", n)
@@ -211,17 +211,17 @@ func readStreamHead(s *quic.Stream) ([]byte, error) {
 	return head, s.SetReadDeadline(time.Time{})
 }
 
-// refuseTransfer says why, as far as it fits, and reads no more.
+// refuseTransfer sends the reason, cut to reasonMax, and stops reading.
 func refuseTransfer(s *quic.Stream, reason string) {
 	b := append([]byte{streamRefused}, reason[:min(len(reason), reasonMax)]...)
-	// The sender may be gone; there is nobody left to tell.
+	// Errors are ignored: they mean that the sender is gone.
 	if _, err := s.Write(b); err == nil {
 		_ = s.Close()
 	}
 	s.CancelRead(0)
 }
 
-// incoming is what a receiver reads of a transfer.
+// incoming is the reader that Receiver.ReceiveStream gets.
 type incoming struct {
 	p   *pair
 	s   *quic.Stream
@@ -240,7 +240,7 @@ func (i *incoming) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// atEnd says whether the receiver took all of it.
+// atEnd returns an error unless the receiver has read the whole transfer.
 func (i *incoming) atEnd() error {
 	if i.eof {
 		return nil
@@ -248,7 +248,7 @@ func (i *incoming) atEnd() error {
 	var b [1]byte
 	switch n, err := io.ReadFull(i, b[:]); {
 	case n > 0:
-		return errors.New("there was more than what was taken")
+		return errors.New("the receiver did not read the whole transfer")
 	case errors.Is(err, io.EOF):
 		return nil
 	default:

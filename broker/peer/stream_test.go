@@ -17,8 +17,7 @@ import (
 	"weida/raftstore"
 )
 
-// Heartbeats and exchanges come while a long transfer is held half-way, and none of its bytes travels on
-// the raft connection.
+// Heartbeats and exchanges arrive while a transfer is blocked half-way. None of its bytes uses the Raft connection.
 func TestHeartbeatsComeBesideALongTransfer(t *testing.T) {
 	const size, beats = 64 << 20, 50
 	r := newRig(t, 2, nil)
@@ -67,7 +66,7 @@ func TestHeartbeatsComeBesideALongTransfer(t *testing.T) {
 	}
 }
 
-func TestTransferThatIsGivenUp(t *testing.T) {
+func TestCancelledTransfer(t *testing.T) {
 	r := newRig(t, 2, nil)
 	a, b := r.nodes[0], r.nodes[1]
 	begun, ended := make(chan struct{}), make(chan error, 1)
@@ -99,15 +98,15 @@ func TestTransferThatIsGivenUp(t *testing.T) {
 	}
 }
 
-// A transfer counts as taken only if the receiver took all of it; what it has against it reaches the sender.
+// A transfer succeeds only if the receiver read all of it. The reason for a refusal reaches the sender.
 func TestTransferThatIsRefused(t *testing.T) {
 	r := newRig(t, 2, nil)
 	a, b := r.nodes[0], r.nodes[1]
 	b.got.stream = func(_ raftstore.NodeID, head []byte, in io.Reader) error {
 		switch string(head) {
 		case "at once":
-			return errors.New("no room: " + strings.Repeat("x", 2*reasonMax))
-		case "behind its end":
+			return errors.New("no space: " + strings.Repeat("x", 2*reasonMax))
+		case "after its end":
 			_, _ = io.Copy(io.Discard, in)
 			return errors.New("another digest")
 		}
@@ -116,14 +115,14 @@ func TestTransferThatIsRefused(t *testing.T) {
 	}
 	r.meet()
 	for head, reason := range map[string]string{
-		"at once": "no room", "behind its end": "another digest", "not all": "there was more",
+		"at once": "no space", "after its end": "another digest", "not all": "the receiver did not read the whole",
 	} {
 		s, err := a.links.Stream(ctxOf(t), 2, []byte(head))
 		if err != nil {
 			t.Fatal(err)
 		}
 		piece := make([]byte, 100_000)
-		for err == nil && head == "at once" { // it is heard while there is more to write
+		for err == nil && head == "at once" { // the refusal arrives while there is more to write
 			_, err = s.Write(piece)
 		}
 		if head != "at once" {
@@ -131,7 +130,7 @@ func TestTransferThatIsRefused(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		err = s.Close() // it says the same again
+		err = s.Close() // Close returns the same refusal
 		var refused *StreamRefusedError
 		if !errors.As(err, &refused) || refused.Node != 2 || !strings.HasPrefix(refused.Reason, reason) {
 			t.Errorf("%s: %v", head, err)
@@ -149,8 +148,7 @@ func TestTransferThatIsRefused(t *testing.T) {
 	}
 }
 
-// So many transfers are under way at a time; others wait as long as they like, and one that ends, however it does,
-// leaves its place.
+// At most StreamsMax transfers run at a time, and the others wait. A transfer frees its slot however it ends.
 func TestTransfersAreBounded(t *testing.T) {
 	r := newRig(t, 2, nil)
 	a, b := r.nodes[0], r.nodes[1]
@@ -230,7 +228,7 @@ func TestPayloadKeepsOrderAndDropsWhatDoesNotFit(t *testing.T) {
 	r := newRig(t, 2, func(o *Options) { o.PayloadBytes = 512 << 10 })
 	a, b := r.nodes[0], r.nodes[1]
 	r.meet()
-	b.got.mu.Lock() // the receiver stands still, as it never should
+	b.got.mu.Lock() // blocks the receiver
 	body := make([]byte, 64<<10)
 	const many = 200
 	for i := range many {
@@ -249,7 +247,7 @@ func TestPayloadKeepsOrderAndDropsWhatDoesNotFit(t *testing.T) {
 	last := -1
 	for _, got := range b.got.payload[1] {
 		if len(got) != len(body) || int(got[0]) <= last {
-			t.Fatalf("body %d of %d bytes behind %d", got[0], len(got), last)
+			t.Fatalf("body %d of %d bytes after %d", got[0], len(got), last)
 		}
 		last = int(got[0])
 	}
@@ -266,7 +264,7 @@ func TestNewerHeartbeatReplacesTheOneThatWaits(t *testing.T) {
 	r := newRig(t, 2, nil)
 	a, b := r.nodes[0], r.nodes[1]
 	r.meet()
-	b.got.mu.Lock() // the receiver stands still, as it never should
+	b.got.mu.Lock() // blocks the receiver
 	frames := 0
 	for a.stats(b).Replaced == 0 && t.Context().Err() == nil {
 		a.links.Beat(2, append(make([]byte, 256<<10), fmt.Sprint(frames)...))
@@ -284,8 +282,8 @@ func TestNewerHeartbeatReplacesTheOneThatWaits(t *testing.T) {
 	}
 }
 
-// Everything at once, from both sides, while the link is cut again and again: what comes is unchanged, of its own
-// group, and in order; and in the end all is well.
+// Both sides send every kind of message while the link is cut repeatedly. Whatever arrives is intact, in its group and
+// in order, and the link recovers.
 func TestTalkThroughCuts(t *testing.T) {
 	seed := testseed.First(t)
 	rng := rand.New(rand.NewPCG(seed, 0))

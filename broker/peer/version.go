@@ -86,6 +86,6 @@ func (l *Links) DropOutdated() {
 			}
 		}
 		k.mu.Unlock()
-		k.tell()
+		k.notify()
 	}
 }

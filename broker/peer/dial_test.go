@@ -40,7 +40,7 @@ func (r *rig) next(i int, addr string, change func(*Options)) *node {
 	return r.nodes[i]
 }
 
-// A node that ends and begins again is linked again, as a later incarnation, whichever side dials.
+// A restarted node is linked again as a later incarnation, whichever side dials.
 func TestRestartsAreLinkedAgain(t *testing.T) {
 	r := newRig(t, 2, nil)
 	r.meet()
@@ -57,10 +57,10 @@ func TestRestartsAreLinkedAgain(t *testing.T) {
 	}
 }
 
-// The pauses between attempts grow, are spread, and end: at the latest two seconds. Time stands still here, so that
-// nothing but a knock of the other side can make this one dial.
-func TestPausesGrowAndAKnockEndsThem(t *testing.T) {
-	clock := newHandClock()
+// The backoff grows, has jitter and is at most two seconds. The clock is stopped, so only the peer's announcement can
+// make this node dial.
+func TestAnnouncementEndsBackoff(t *testing.T) {
+	clock := newManualClock()
 	r := newRig(t, 2, func(o *Options) {
 		if o.Node == 1 {
 			o.Clock, o.Rand = clock, func() float64 { return 0 }
@@ -102,14 +102,14 @@ func TestPausesGrowAndAKnockEndsThem(t *testing.T) {
 	})
 }
 
-// An attempt that gets no answer ends when the other side is seen, wherever that is.
-func TestKnockEndsAHangingAttempt(t *testing.T) {
+// An unanswered attempt ends when the peer announces itself from any address.
+func TestAnnouncementEndsAHangingAttempt(t *testing.T) {
 	void, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer void.Close()
-	clock := newHandClock()
+	clock := newManualClock()
 	r := newRig(t, 2, func(o *Options) {
 		if o.Node == 1 {
 			o.Clock = clock
@@ -124,7 +124,7 @@ func TestKnockEndsAHangingAttempt(t *testing.T) {
 	}
 	b.set(a.as())
 	clock.await(t, 1)
-	clock.pass(knockGrace)
+	clock.pass(announceGrace)
 	a.got.await(t, "up 2 in 1")
 	b.got.await(t, "up 1 in 1")
 	if s := a.stats(b); s.Dials != 2 {
@@ -139,9 +139,9 @@ func TestKnockEndsAHangingAttempt(t *testing.T) {
 	a.got.await(t, "up 2 in 2")
 }
 
-// What cannot be reached is told once, not at every attempt.
-func TestUnreachableIsToldOnce(t *testing.T) {
-	clock := newHandClock()
+// An unreachable node is reported once, not at every attempt.
+func TestUnreachableIsReportedOnce(t *testing.T) {
+	clock := newManualClock()
 	r := newRig(t, 2, func(o *Options) {
 		if o.Node == 1 {
 			o.Clock = clock
@@ -161,13 +161,13 @@ func TestUnreachableIsToldOnce(t *testing.T) {
 			t.Errorf("events %v", a.got.events)
 		}
 	})
-	// The next table has the address: it is dialled at once, with no pause in between.
+	// A new list of members has the address, which is dialled without backoff.
 	a.set(b.as())
 	b.set(a.as())
 	a.got.await(t, "up 2 in 1")
 }
 
-// A node behind another address than it is known by is served within a client's limits.
+// A node that connects from an unknown address is served within a client's limits.
 func TestNodeFromElsewhereIsServed(t *testing.T) {
 	r := newRig(t, 2, nil)
 	a, b := r.nodes[0], r.nodes[1]
@@ -192,8 +192,8 @@ func TestNodeFromElsewhereIsServed(t *testing.T) {
 	b.got.until(t, "all frames", func() bool { return b.got.count == 2*many })
 }
 
-// A member that is dialled under the address of another node is refused, and so is this node itself.
-func TestWrongAddressesAreTold(t *testing.T) {
+// Dialling a member at another node's address, or at this node's own, is refused.
+func TestWrongAddressesAreReported(t *testing.T) {
 	r := newRig(t, 3, nil)
 	a, b, c := r.nodes[0], r.nodes[1], r.nodes[2]
 	wrong := b.as()
@@ -218,7 +218,7 @@ func TestWrongAddressesAreTold(t *testing.T) {
 	}
 }
 
-// Names are looked up, and what comes from the addresses behind them has a node's limits.
+// Host names are resolved, and their addresses get a node's limits.
 func TestNamesAreLookedUp(t *testing.T) {
 	if _, err := net.DefaultResolver.LookupHost(t.Context(), "localhost"); err != nil {
 		t.Skip("this machine does not know localhost")
@@ -239,8 +239,8 @@ func TestNamesAreLookedUp(t *testing.T) {
 	}
 }
 
-// Links that end leave nothing behind: no goroutine, no memory.
-func TestNothingIsLeftBehind(t *testing.T) {
+// Closed links leak no goroutine and no memory.
+func TestNothingLeaks(t *testing.T) {
 	settle := func(most int) (n int, heap uint64) {
 		for range 2000 {
 			if n = runtime.NumGoroutine(); n <= most {
@@ -260,7 +260,7 @@ func TestNothingIsLeftBehind(t *testing.T) {
 	body := string(make([]byte, 1<<20))
 	for i := range 100 {
 		for _, n := range r.nodes {
-			n.got.note(func() { n.got.quiet = true })
+			n.got.note(func() { n.got.countOnly = true })
 			for _, m := range r.nodes {
 				n.links.Raft(m.o.Node, 0, []raftstore.Frame{frame(i+1, body)})
 				n.links.Payload(m.o.Node, i%2, []raftstore.Frame{frame(i+1, body[:100_000])})
@@ -278,7 +278,7 @@ func TestNothingIsLeftBehind(t *testing.T) {
 	if _, err := s.Write(nil); err == nil {
 		err = s.Close()
 		if err == nil {
-			t.Error("a transfer went well behind the end")
+			t.Error("a transfer succeeded after the link ended")
 		}
 	}
 	r.nodes[0].links.Raft(2, 0, []raftstore.Frame{frame(1, "x")})
@@ -294,8 +294,7 @@ func TestNothingIsLeftBehind(t *testing.T) {
 	}
 }
 
-// However a node ends and comes back, what it sends under one incarnation arrives between the words that this
-// incarnation is up and that it is down, or never.
+// However a node restarts, an incarnation's frames are delivered only between its PeerUp and its PeerDown.
 func TestIncarnationsNeverMix(t *testing.T) {
 	seed := testseed.First(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
@@ -326,7 +325,7 @@ func TestIncarnationsNeverMix(t *testing.T) {
 		sent := n.stats(other).Sent.RaftFrames
 		eventually(t, "some frames", func() bool { return n.stats(other).Sent.RaftFrames > sent+100 })
 		addr := n.addr()
-		if rng.IntN(2) == 0 { // it dies without a word
+		if rng.IntN(2) == 0 { // it dies without closing its connections
 			if err := n.listener.Close(); err != nil {
 				t.Fatal(err)
 			}

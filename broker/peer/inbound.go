@@ -11,22 +11,22 @@ import (
 	"weida/raftstore"
 )
 
-// readingMax bounds the bytes of exchanges that are being read on one connection; beyond it exchanges are refused.
+// readingMax limits the total size of the exchanges being read on one connection. Further exchanges are reset.
 const readingMax = 32 << 20
 
-// owedMax bounds the refusals of frames that waited for a gap; they go back with the next answer.
-const owedMax = 1 << 10
+// deferredMax limits the refusals of frames that were delivered after a gap timed out. They join the next response.
+const deferredMax = 1 << 10
 
-// arrivals is what comes on the raft connection, on its way to the receiver.
+// arrivals receives the exchanges of a Raft connection and delivers their frames in order.
 type arrivals struct {
 	p       *pair
 	reading atomic.Int64 // bytes of exchanges that are being read
 
-	mu    sync.Mutex // held while the receiver gets frames, so that they come in order
-	order order
-	owed  []raftstore.Refusal
-	stop  func() bool // of the timer of the oldest gap; nil if there is none
-	dead  bool
+	mu       sync.Mutex // held during delivery, to keep the order
+	order    order
+	deferred []raftstore.Refusal
+	stop     func() bool // stops the timer of the oldest gap; nil if there is none
+	dead     bool
 }
 
 func (a *arrivals) open(p *pair) {
@@ -38,7 +38,7 @@ func (a *arrivals) end() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.dead = true
-	a.order = newOrder(0) // what waits is void
+	a.order = newOrder(0) // drops the waiting frames
 	if a.stop != nil {
 		a.stop()
 		a.stop = nil
@@ -57,16 +57,16 @@ func (p *pair) acceptExchanges() {
 				hook(n)
 			}
 			if err := p.arrivals.serve(s); err != nil {
-				giveUp(s)
-				p.protest(err)
+				resetStream(s)
+				p.failIfMalformed(err)
 			}
 		})
 	}
 }
 
-// serve reads one exchange to its end, hands over what may be, and answers.
+// serve reads one exchange, delivers the frames that are in order, and responds.
 func (a *arrivals) serve(s *quic.Stream) error {
-	if err := s.SetDeadline(time.Now().Add(exchangePatience)); err != nil {
+	if err := s.SetDeadline(time.Now().Add(exchangeTimeout)); err != nil {
 		return err
 	}
 	frames, size, err := readHead(s)
@@ -77,7 +77,7 @@ func (a *arrivals) serve(s *quic.Stream) error {
 	defer a.reading.Add(int64(-size))
 	if a.reading.Add(int64(size)) > readingMax {
 		count.busy.Add(1)
-		giveUp(s)
+		resetStream(s)
 		return nil
 	}
 	buf, err := grow(s, nil, size)
@@ -118,12 +118,12 @@ func readHead(r io.Reader) (frames, size int, err error) {
 	return int(f), int(n), nil
 }
 
-// parseFrames takes an exchange apart. The frames lie in b.
+// parseFrames splits an exchange into frames, which alias b.
 func parseFrames(b []byte, frames int) ([]numbered, error) {
 	list := make([]numbered, 0, frames)
 	for range frames {
 		if len(b) < frameHead {
-			return nil, malformed("exchange with a frame that is cut short")
+			return nil, malformed("exchange: truncated frame")
 		}
 		group, number, n := raftstore.GroupID(be.Uint64(b)), be.Uint64(b[8:]), int(be.Uint32(b[16:]))
 		b = b[frameHead:]
@@ -147,7 +147,7 @@ func encodeRefusals(list []raftstore.Refusal) []byte {
 	return b
 }
 
-// take hands over the frames whose turn it is, and returns what was refused, of these and of earlier ones.
+// take delivers the frames that are in order. It returns their refusals and any deferred ones.
 func (a *arrivals) take(list []numbered) []raftstore.Refusal {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -156,8 +156,8 @@ func (a *arrivals) take(list []numbered) []raftstore.Refusal {
 	for _, f := range list {
 		ready = a.order.take(ready, f, now)
 	}
-	refusals := append(a.owed, a.hand(ready)...)
-	a.owed = nil
+	refusals := append(a.deferred, a.deliver(ready)...)
+	a.deferred = nil
 	if len(a.order.next) > 2*groupsMax {
 		a.p.link.links.work.Go(func() { a.p.fail(Renewed) })
 	}
@@ -165,7 +165,7 @@ func (a *arrivals) take(list []numbered) []raftstore.Refusal {
 	return refusals[:min(len(refusals), refusalsMax)]
 }
 
-// expire is called when the oldest gap may have become too old.
+// expire runs when the oldest gap may have timed out.
 func (a *arrivals) expire() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -174,13 +174,13 @@ func (a *arrivals) expire() {
 		return
 	}
 	now := a.p.link.links.o.Clock.Now()
-	if more := a.hand(a.order.expire(nil, now)); len(a.owed)+len(more) <= owedMax {
-		a.owed = append(a.owed, more...)
+	if more := a.deliver(a.order.expire(nil, now)); len(a.deferred)+len(more) <= deferredMax {
+		a.deferred = append(a.deferred, more...)
 	}
 	a.arm(now)
 }
 
-// arm sees to it that expire is called when the oldest gap is too old. The caller holds mu.
+// arm updates the counters and starts the timer for the oldest gap. The caller holds mu.
 func (a *arrivals) arm(now time.Time) {
 	count := &a.p.link.count
 	count.gaps.Add(a.order.lost)
@@ -192,8 +192,8 @@ func (a *arrivals) arm(now time.Time) {
 	}
 }
 
-// hand gives the receiver frames. The caller holds mu.
-func (a *arrivals) hand(frames []raftstore.Frame) []raftstore.Refusal {
+// deliver passes frames to the receiver. The caller holds mu.
+func (a *arrivals) deliver(frames []raftstore.Frame) []raftstore.Refusal {
 	if len(frames) == 0 || !a.p.enter() {
 		return nil
 	}
