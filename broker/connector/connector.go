@@ -15,53 +15,52 @@ import (
 
 // Connector is one connector that can be run.
 type Connector interface {
-	// Run moves messages until ctx ends, or nothing is left to do; then it returns nil. A *SpecError is a spec that
-	// cannot be made true; every other trouble is tried again, and shown by Status.
+	// Run moves messages until ctx ends or nothing is left to do, and then returns nil. It returns a *SpecError for an
+	// invalid spec. Every other error is retried, and shown by Status.
 	Run(ctx context.Context) error
-	// Status says where the connector stands.
+	// Status returns the connector's phase and progress.
 	Status() Status
-	// Forget takes away what the connector left: its producer or subscription in the queue, and its state file. It may
-	// be called again, and when there is nothing, or no such queue. Errors: client.Client's, *fsync.Error.
+	// Forget removes the connector's producer or subscription from the queue, and its state file. It is idempotent, and
+	// succeeds if the queue is gone. Errors are those of client.Client, and *fsync.Error.
 	Forget(ctx context.Context) error
 }
 
 // Options say what to run, and as whom. UID, Spec, Dir and Client are required.
 type Options struct {
-	UID    uint64                // required; of the resource
-	Spec   control.ConnectorSpec // required
-	Dir    string                // required; where its files may lie, and its state file
-	Client client.Options        // required; whom to speak to, and as whom
-	Files  fsync.FS              // fsync.OS() if nil
-	// Wake, if not nil, is called when the phase or the reason of the status changed.
+	UID    uint64 // of the resource
+	Spec   control.ConnectorSpec
+	Dir    string         // the only directory that it may use; holds its state file
+	Client client.Options // the node to dial, and the identity to use
+	Files  fsync.FS       // fsync.OS() if nil
+	// Wake, if not nil, is called when the status changes its phase or reason. It must not block.
 	Wake func()
-	// Poll is how often a source looks at a file whose end it has reached; 200 ms if zero.
+	// Poll is how often a source checks for new lines at the end of its file; 200 ms if zero.
 	Poll time.Duration
-	// BackoffMax bounds the pause after trouble, which doubles from 100 ms on; 10 s if zero.
+	// BackoffMax bounds the pause after an error, which starts at 100 ms and doubles; 10 s if zero.
 	BackoffMax time.Duration
-	// Jitter gives numbers in [0, 1) that spread the pauses; a random one if nil.
+	// Jitter returns numbers in [0, 1) that spread the pauses; random if nil.
 	Jitter func() float64
 }
 
-// Status is where a connector stands. Counts are of this life of the Connector.
+// Status is a connector's phase and progress. The counts start at zero with New.
 type Status struct {
 	Phase   control.Phase // Pending, Ready or Degraded
-	Reason  string        // why it is not Ready, one word as QueueNotFound; empty if it is
+	Reason  string        // why it is not Ready, in one word such as QueueNotFound; empty if it is
 	Message string        // what happened, what it means for the data, what to do
-	// Position is how far it has come: lines of a source that are in the queue, bytes of a sink's file whose messages
-	// may be accepted.
+	// Position is the number of a source's lines that are in the queue, or the flushed length of a sink's file.
 	Position uint64
 	Messages uint64 // that the queue confirmed, as published or as accepted
 	Below    uint64 // of them, stored with less evidence than the spec asks for
-	Rejected uint64 // messages of a sink that are no line
-	Attempts uint64 // how often it began
-	Done     bool   // a source that does not follow its file is at its end
+	Rejected uint64 // messages that a sink rejected because they contain a newline
+	Attempts uint64 // the first attempt and the retries
+	Done     bool   // a source that does not follow its file has reached the end
 }
 
-// file is the connector of this package's protocol.
+// file implements Connector for the protocol "file".
 type file struct {
 	o    Options
 	plan plan
-	bad  error // of the spec
+	bad  error // why the spec is invalid
 
 	mu     sync.Mutex
 	status Status // guarded by mu
@@ -71,11 +70,11 @@ const (
 	backoffFirst = 100 * time.Millisecond
 	backoffMax   = 10 * time.Second
 	pollDefault  = 200 * time.Millisecond
-	// closePatience bounds the wait for answers when an attempt ends.
-	closePatience = 10 * time.Second
+	// closeTimeout bounds the wait for answers when an attempt ends.
+	closeTimeout = 10 * time.Second
 )
 
-// New returns a connector that does nothing until Run. A spec that cannot be made true is refused by Run.
+// New returns a connector that does nothing until Run. Run refuses an invalid spec.
 func New(o Options) Connector {
 	if o.Files == nil {
 		o.Files = fsync.OS()
@@ -109,7 +108,7 @@ func (c *file) Status() Status {
 // Run implements Connector.
 func (c *file) Run(ctx context.Context) error {
 	if c.bad != nil {
-		c.troubled(c.bad)
+		c.reportError(c.bad)
 		return c.bad
 	}
 	for n := 0; ; n++ {
@@ -125,8 +124,8 @@ func (c *file) Run(ctx context.Context) error {
 		if c.Status().Messages > before {
 			n = 0
 		}
-		if n > 0 || !errors.Is(err, errRotated) { // a rotation is trouble only if the next attempt moves nothing either
-			c.troubled(err)
+		if n > 0 || !errors.Is(err, errRotated) { // report a rotation only if the next attempt moves nothing either
+			c.reportError(err)
 		}
 		pause(ctx, c.backoff(n))
 		if ctx.Err() != nil {
@@ -150,9 +149,17 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// attempt runs until something ends it; nil if ctx did, or nothing is left to do.
-func (c *file) attempt(ctx context.Context) (err error) {
+// attempt runs the connector once. It returns nil if ctx ended or nothing is left to do.
+func (c *file) attempt(ctx context.Context) error {
 	c.update(func(s *Status) { s.Attempts++ })
+	if c.plan.source {
+		return c.withClient(ctx, c.publish)
+	}
+	return c.withClient(ctx, c.consume)
+}
+
+// withClient locks the connector's files, dials the node and calls f.
+func (c *file) withClient(ctx context.Context, f func(context.Context, *client.Client, place) error) (err error) {
 	at, err := c.place()
 	if err != nil {
 		return err
@@ -167,37 +174,24 @@ func (c *file) attempt(ctx context.Context) (err error) {
 		return err
 	}
 	defer cl.Close()
-	if c.plan.source {
-		return c.publish(ctx, cl, at)
-	}
-	return c.consume(ctx, cl, at)
+	return f(ctx, cl, at)
 }
 
 // Forget implements Connector.
-func (c *file) Forget(ctx context.Context) (err error) {
+func (c *file) Forget(ctx context.Context) error {
 	if c.bad != nil {
 		return nil // it never ran
 	}
-	at, err := c.place()
-	if err != nil {
-		return err
-	}
-	lock, err := c.o.Files.Lock(at.lock)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, lock.Close()) }()
-	cl, err := client.Dial(ctx, c.o.Client)
-	if err != nil {
-		return err
-	}
-	defer cl.Close()
+	return c.withClient(ctx, c.forget)
+}
+
+func (c *file) forget(ctx context.Context, cl *client.Client, at place) (err error) {
 	if c.plan.source {
 		err = cl.Retire(ctx, c.plan.queue, c.id())
 	} else {
 		err = cl.Unsubscribe(ctx, c.plan.queue, c.id())
 	}
-	if err != nil && !noQueue(err) {
+	if err != nil && !isNoQueue(err) {
 		return err
 	}
 	return c.removeState(at)
@@ -220,8 +214,8 @@ func (c *file) running(position uint64) {
 	})
 }
 
-// troubled shows what stands in the way.
-func (c *file) troubled(err error) {
-	phase, reason := judge(err)
+// reportError puts an error into the status.
+func (c *file) reportError(err error) {
+	phase, reason := conditionOf(err)
 	c.update(func(s *Status) { s.Phase, s.Reason, s.Message = phase, reason, err.Error() })
 }

@@ -1,36 +1,40 @@
-// Package connector moves messages between a queue and something that is not weida.
+// Package connector runs one connector, which moves messages between a queue and something outside weida.
 //
-// What it is for: a Connector of the registry names a foreign source or sink, its address, its policy and the
-// queue it attaches to, and says which evidence it gives and what may be lost. This package
-// runs one. The one protocol is "file": a source publishes the lines of a local file, a sink appends messages to
-// one. A connector is a client like any other: it speaks through broker/client, with an address and an identity
-// that it is given, and needs nothing of the control group while it runs.
+// The only protocol is "file". A source publishes the lines of a local file, and a sink appends messages to one. A
+// connector is an ordinary user of broker/client, and needs nothing from the control group while it runs. Its spec
+// states the evidence that it gives and the losses that it accepts; spec.go checks both.
 //
-// What it promises, as a source: every finished line of the file is in the queue once, with at least the evidence of
-// the spec, under the producer id connector-UID and its line number as sequence. The position is what the broker has
-// confirmed: when it starts, the queue says how far it knows the producer, the lines that may have been under way are
-// sent again under the same sequences, and the queue answers for those that it has. A state file beside saves the
-// search through the file, shows that the file is still the one that was read, and holds where a source that starts
-// at the end began; without it nothing is lost or doubled. Lines come in order, but for one that the queue refuses
-// for the moment: those behind it that were under way come before it. A line that was stored with less than was
-// asked is not sent again: Status counts it.
+// # Sources
 //
-// As a sink: a message is accepted only when its record is flushed and the state file says so; at-least-once. What a
-// crash left behind that mark is cut at the next start, so the file holds whole records only: the file belongs to the
-// sink alone. Before it accepts, the sink reads the records back from the file that has its name. If they are not
-// there, the file was rotated: the messages stay in the queue, and the sink opens that name again.
+// Every complete line of the file is stored in the queue once, with at least the spec's evidence. The producer id is
+// connector-UID, and a line's number is its sequence. At a start the queue reports the producer's next sequence. The
+// source sends again the lines that may have been in flight, and the queue recognises those that it has.
 //
-// Who may call: Run once at a time; Status and Forget from any goroutine, Forget while Run does not run. Options.Wake
-// is called by Run's goroutines and must not block.
+// A state file saves the search through the file, detects a replaced file, and records where a source with startAt:
+// end began. Losing it neither loses nor duplicates a line.
 //
-// Lifecycle: New, Run until its context ends, or until a source that does not follow its file has its end; Run may be
-// called again, in this life or another, here or on another node that has the directory. Forget takes away what a
-// connector left in the queue and in its directory, when the resource is deleted. A lock in the directory keeps a
-// second one with the same uid out.
+// Lines arrive in order, except that lines in flight overtake one that the queue refuses temporarily. A line that was
+// stored with less evidence than requested is not sent again; Status counts it.
 //
-// On failure: Run tries again after a pause that grows up to a bound, for ever, and Status says what stands in the way
-// and what it means for the data; it gives up only a spec that this build cannot make true (*SpecError). Memory is
-// bounded by the messages under way, whatever the length of a line or message.
+// # Sinks
 //
-// The words of evidence and loss are explained in spec.go, the rules of the state file in state.go.
+// Delivery is at least once. A message is accepted only after its record is flushed and the state file covers it. The
+// next start truncates whatever a crash left after that position, so the file holds only whole records. The sink must
+// therefore be the file's only writer.
+//
+// Before it accepts messages, the sink reads their records back from the file that has its name. If they are not there,
+// the file was rotated: the messages stay in the queue, and the sink opens that name again.
+//
+// # Lifecycle
+//
+// Run returns when its context ends, or when a source that does not follow its file reaches the end. It may be called
+// again, also by another process or on another node that has the directory. A lock file keeps out a second connector
+// with the same uid. When the resource is deleted, Forget removes the connector's state.
+//
+// Any goroutine may call Status. Run and Forget must not overlap with themselves or each other.
+//
+// # Failures
+//
+// Run retries for ever, with a bounded exponential backoff, and Status reports the error. It gives up only on an
+// invalid spec (*SpecError). Memory is bounded by the number of messages in flight, whatever their length.
 package connector

@@ -20,18 +20,19 @@ func (e *PathError) Error() string {
 	return fmt.Sprintf("connector: %q %s; it was not opened, nothing was moved", e.Path, e.Why)
 }
 
-// ChangedError is a file that is not the one the connector was at work on. Nothing was published, written or cut.
+// ChangedError says that a file is not the one that the connector has been using. Nothing was published, written or
+// truncated.
 type ChangedError struct {
 	Path string
 	Why  string
 }
 
 func (e *ChangedError) Error() string {
-	return fmt.Sprintf("connector: %s %s; nothing more was moved, and the file was not touched; bring back the file that "+
-		"it was, or delete the connector and make it again: it begins anew", e.Path, e.Why)
+	return fmt.Sprintf("connector: %s %s; nothing more was moved, and the file was not touched; restore the original "+
+		"file, or delete the connector and create it again to start over", e.Path, e.Why)
 }
 
-// foreignFileError is a ChangedError of a sink. A sink, unlike a source, can go on in a new file.
+// foreignFileError is a ChangedError of a sink. A sink, unlike a source, can continue in a new file.
 type foreignFileError struct{ changed *ChangedError }
 
 func (e *foreignFileError) Error() string {
@@ -41,19 +42,19 @@ func (e *foreignFileError) Error() string {
 
 func (e *foreignFileError) Unwrap() error { return e.changed }
 
-// ForgottenError is a queue that does not know a source's producer any more.
+// ForgottenError says that the queue no longer knows a source's producer.
 type ForgottenError struct {
 	Queue string
-	Lines uint64 // that it had confirmed
+	Lines uint64 // that the queue had confirmed
 }
 
 func (e *ForgottenError) Error() string {
-	return fmt.Sprintf("connector: queue %q knows nothing of the %d lines that it had confirmed: it was made anew, or "+
-		"the producer was retired; nothing more was published, because every line would come again; if that is wanted, "+
-		"delete the connector and make it again", e.Queue, e.Lines)
+	return fmt.Sprintf("connector: queue %q no longer knows the %d lines that it had confirmed: it was recreated, or "+
+		"the producer was retired; nothing more was published, because every line would be sent again; to do that, "+
+		"delete the connector and create it again", e.Queue, e.Lines)
 }
 
-// LineError is a line that did not get its place in the queue. The source stays at it.
+// LineError says that a line was not stored as requested. The source stops at that line.
 type LineError struct {
 	Line uint64
 	Err  error
@@ -66,37 +67,37 @@ func (e *LineError) Error() string {
 // Unwrap returns the broker's answer.
 func (e *LineError) Unwrap() error { return e.Err }
 
-// UnframedError is a message that is no single line. It is in the queue still.
+// UnframedError says that a message contains a newline. The message stays in the queue.
 type UnframedError struct{ Offset uint64 }
 
 func (e *UnframedError) Error() string {
-	return fmt.Sprintf("connector: message %d has a newline inside and would be two lines; it was not written and stays "+
-		"in the queue; set policy framing to length, or state the loss %q to have such messages rejected",
+	return fmt.Sprintf("connector: message %d contains a newline and would be two lines; it was not written and stays "+
+		"in the queue; set policy framing to length, or add %q to the spec's loss to reject such messages",
 		e.Offset, LossUnframed)
 }
 
-// StateError is a state file that cannot be understood.
+// StateError says that a state file is invalid.
 type StateError struct {
 	Path string
 	Err  error
 }
 
 func (e *StateError) Error() string {
-	return fmt.Sprintf("connector: %s: %v; nothing was moved and it was not changed; bring back a copy, or move it away: "+
-		"a source goes on from what the queue has, a sink at the end of its file", e.Path, e.Err)
+	return fmt.Sprintf("connector: %s: %v; nothing was moved or changed; restore the state file, or move it away: "+
+		"a source then resumes from what the queue has, and a sink at the end of its file", e.Path, e.Err)
 }
 
 // Unwrap returns the cause.
 func (e *StateError) Unwrap() error { return e.Err }
 
-// noQueue says that the queue is not there, or goes.
-func noQueue(err error) bool {
+// isNoQueue reports whether the queue does not exist or is being deleted.
+func isNoQueue(err error) bool {
 	var refused *wire.Error
 	return errors.As(err, &refused) && (refused.Code == wire.UnknownQueue || refused.Code == wire.QueueDeleted)
 }
 
-// judge is the phase and the reason that users see of an error.
-func judge(err error) (control.Phase, string) {
+// conditionOf returns the phase and the reason that users see for an error.
+func conditionOf(err error) (control.Phase, string) {
 	var (
 		spec        *SpecError
 		path        *PathError
@@ -121,7 +122,7 @@ func judge(err error) (control.Phase, string) {
 		return control.Degraded, "NotOneLine"
 	case errors.As(err, &state):
 		return control.Degraded, "StateDamaged"
-	case noQueue(err):
+	case isNoQueue(err):
 		return control.Pending, "QueueNotFound"
 	case errors.Is(err, fsync.ErrLocked):
 		return control.Pending, "Locked"
@@ -140,7 +141,7 @@ func judge(err error) (control.Phase, string) {
 	return control.Degraded, "Error"
 }
 
-// word is a code's name as the one word of a reason: not_offered is NotOffered.
+// word converts a code's name to a reason: not_offered becomes NotOffered.
 func word(name string) string {
 	var b strings.Builder
 	for part := range strings.FieldsFuncSeq(name, func(r rune) bool { return r == '_' || r == ' ' }) {

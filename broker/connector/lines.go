@@ -31,8 +31,8 @@ func linesFrom(r io.Reader, at int64) *lines {
 	return &lines{at: at, r: bufio.NewReaderSize(r, wire.InlineMax+1)}
 }
 
-// next returns the next line. With io.EOF there is no newline behind it: it is the unfinished rest, maybe empty, and
-// nothing can be read any more.
+// next returns the next line. With io.EOF it returns the unfinished rest of the file, which may be empty; the reader
+// must not be used after that.
 func (l *lines) next() (line, error) {
 	text, err := l.r.ReadSlice('\n')
 	n := int64(len(text))

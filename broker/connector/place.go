@@ -13,19 +13,19 @@ import (
 // ownPrefix begins the names of the files that connectors keep for themselves.
 const ownPrefix = ".weida-"
 
-// place is where a connector's files lie.
+// place holds the paths of a connector's files.
 type place struct {
 	file  string
-	dir   string // of what follows
+	dir   string // of the state file and the lock
 	state string // name in dir
 	lock  string
 }
 
-// place finds the file, which must lie in the directory that connectors may use: no part of its path below may be a
-// link, which could lead anywhere.
+// place resolves the connector's file, which must be inside the connector directory. No part of the path below that
+// directory may be a link, because a link could lead anywhere.
 func (c *file) place() (place, error) {
 	if c.o.Dir == "" {
-		return place{}, &PathError{c.plan.path, "has no directory to lie in: the node file names none for connectors"}
+		return place{}, &PathError{c.plan.path, "cannot be used: the node file sets no connectors.dir"}
 	}
 	dir := filepath.Clean(c.o.Dir)
 	path := filepath.Clean(c.plan.path)
@@ -34,15 +34,15 @@ func (c *file) place() (place, error) {
 	}
 	below, err := filepath.Rel(dir, path)
 	if err != nil || !filepath.IsLocal(below) || below == "." {
-		return place{}, &PathError{c.plan.path, "is not in " + dir + ", where the node lets connectors work"}
+		return place{}, &PathError{c.plan.path, "is not in " + dir + ", the node's connector directory"}
 	}
 	parts := strings.Split(below, string(filepath.Separator))
 	if strings.HasPrefix(parts[len(parts)-1], ownPrefix) {
-		return place{}, &PathError{c.plan.path, "begins with " + ownPrefix + ", as files that connectors keep for themselves"}
+		return place{}, &PathError{c.plan.path, "begins with " + ownPrefix + ", which is reserved for the state of connectors"}
 	}
 	if _, err := fsync.Mode(dir); errors.Is(err, fs.ErrNotExist) {
-		return place{}, &PathError{c.plan.path, "has no directory to lie in: " + dir + " (connectors.dir) is not there on " +
-			"the node that runs it: make it there (mkdir -m 700), or start that node again, which makes it"}
+		return place{}, &PathError{c.plan.path, "cannot be used: " + dir + " (connectors.dir) does not exist on " +
+			"the connector's node; create it there (mkdir -m 700), or restart that node, which creates it"}
 	}
 	at := dir
 	for i, part := range parts {
@@ -50,11 +50,11 @@ func (c *file) place() (place, error) {
 		mode, err := fsync.Mode(at)
 		switch {
 		case errors.Is(err, fs.ErrNotExist) && i == len(parts)-1:
-			continue // a sink makes it, and a source says so when it opens it
+			continue // a sink creates it, and a source fails to open it
 		case err != nil:
 			return place{}, err
 		case i < len(parts)-1 && !mode.IsDir():
-			return place{}, &PathError{c.plan.path, fmt.Sprintf("goes through %s, which is no directory", at)}
+			return place{}, &PathError{c.plan.path, fmt.Sprintf("goes through %s, which is not a directory", at)}
 		case i == len(parts)-1 && !mode.IsRegular():
 			return place{}, &PathError{c.plan.path, "is not a regular file"}
 		}

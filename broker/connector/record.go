@@ -16,10 +16,10 @@ import (
 // pieceMax is how many bytes of a large message are written at once.
 const pieceMax = 256 << 10
 
-// errNewline is a body that holds a newline where none may be.
-var errNewline = errors.New("a newline inside")
+// errNewline says that a body contains a newline, and the framing is by newline.
+var errNewline = errors.New("the message contains a newline")
 
-// writer appends records to a file. A record that is not whole is written over by the next.
+// writer appends records to a file. The next record overwrites an incomplete one.
 type writer struct {
 	f       fsync.File
 	framing framing
@@ -34,8 +34,8 @@ type record struct {
 	digest   uint64 // of the record's bytes
 }
 
-// append writes a message behind end and returns where its record ends. On an error the file may have bytes behind end.
-// Errors: errNewline; the body's, as of client.Delivery; *fsync.Error.
+// append writes a message at end and returns where its record ends. After an error the file may be longer than end.
+// Errors are errNewline, those of reading a client.Delivery, and *fsync.Error.
 func (w *writer) append(d *client.Delivery, end int64) (int64, error) {
 	w.buf = w.buf[:0]
 	w.digest.Reset()
@@ -62,7 +62,7 @@ func (w *writer) newlineIn(p []byte) bool {
 	return w.framing == framedByNewline && bytes.IndexByte(p, '\n') >= 0
 }
 
-// flush writes the buffer at pos and returns the position behind it.
+// flush writes the buffer at pos and returns the position after it.
 func (w *writer) flush(pos int64) (int64, error) {
 	if _, err := w.f.WriteAt(w.buf, pos); err != nil {
 		return pos, err

@@ -20,8 +20,8 @@ import (
 	"weida/fsync"
 )
 
-// patience bounds a hang and decides nothing else.
-const patience = 5 * time.Minute
+// testTimeout only ends a test that hangs.
+const testTimeout = 5 * time.Minute
 
 // rig is a real node with the queue "q", which may stop and start, and a directory for connectors.
 type rig struct {
@@ -37,7 +37,7 @@ type rig struct {
 
 func newRig(t *testing.T) *rig {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	r := &rig{t: t, ctx: ctx, dir: t.TempDir(), keys: t.TempDir(), queue: "q"}
 	r.key, r.own = r.identity("client"), r.identity("node")

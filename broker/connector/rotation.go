@@ -13,7 +13,7 @@ import (
 )
 
 // This file detects that another program has renamed, removed, replaced or truncated a connector's file. The checks
-// compare content, because truncation keeps the inode and a write behind the new end restores the size.
+// compare content, because truncation keeps the inode and a write after the new end restores the size.
 
 // errRotated ends a sink's attempt. The next attempt opens the file that has the name and receives the messages again.
 var errRotated = errors.New("connector: the sink's file was renamed, removed, replaced or truncated; the messages " +
@@ -30,7 +30,7 @@ func verifyRecords(files fsync.FS, path string, st *state, records []record) (er
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	var changed *ChangedError
-	if err := st.holds(path, f); errors.As(err, &changed) {
+	if err := st.checkFile(path, f); errors.As(err, &changed) {
 		return errRotated
 	} else if err != nil {
 		return err

@@ -15,15 +15,15 @@ import (
 )
 
 const (
-	// creditMax is how many deliveries may be under way to the sink.
+	// creditMax is how many deliveries may be in flight to the sink.
 	creditMax = 256
 	// unsettledMax and unsettledBytesMax bound what is written and waits for the flush.
 	unsettledMax      = 512
 	unsettledBytesMax = 16 << 20
 )
 
-// sink is one attempt to consume. One goroutine writes, another makes durable and accepts what was written meanwhile:
-// there is no timer.
+// sink is one attempt to consume. One goroutine writes records. Another flushes and accepts whatever was written during
+// its previous flush, so there is no timer.
 type sink struct {
 	c  *file
 	at place
@@ -36,9 +36,9 @@ type sink struct {
 
 	mu      sync.Mutex
 	moved   *sync.Cond
-	end     int64    // guarded by mu; behind the last whole record
-	settled int64    // guarded by mu; behind the last record whose message was accepted
-	ready   []record // guarded by mu; whose records lie before end, and which are not accepted yet
+	end     int64    // guarded by mu; after the last whole record
+	settled int64    // guarded by mu; after the last record whose message was accepted
+	ready   []record // guarded by mu; written and not yet accepted
 	over    bool     // guarded by mu; nothing is written any more
 	failed  error    // guarded by mu; why nothing is accepted any more
 }
@@ -52,7 +52,7 @@ func (c *file) consume(ctx context.Context, cl *client.Client, at place) (err er
 	}
 	defer func() { err = errors.Join(err, s.finish(), s.f.Close()) }()
 	s.k, err = cl.Consumer(ctx, c.plan.queue, client.ConsumerOptions{
-		Subscription: c.id(), Credit: creditMax, Patience: -1, // the one way back is a new attempt
+		Subscription: c.id(), Credit: creditMax, Patience: -1, // Run retries, not the client
 	})
 	if err != nil {
 		return err
@@ -78,7 +78,7 @@ func (c *file) consume(ctx context.Context, cl *client.Client, at place) (err er
 	return err
 }
 
-// finish removes what this attempt wrote behind the flushed records, also from a file that was renamed.
+// finish removes what this attempt wrote after the flushed records, also from a file that was renamed.
 func (s *sink) finish() error {
 	if s.wrote {
 		if err := s.cutUnaccepted(); err != nil {
@@ -86,7 +86,7 @@ func (s *sink) finish() error {
 		}
 	}
 	if s.st.End == 0 {
-		// Such a state matches any file, and the next attempt would cut a file that has taken the name to nothing.
+		// Such a state matches any file, so the next attempt would empty a different file that has taken the name.
 		return s.c.removeState(s.at)
 	}
 	return nil
@@ -102,7 +102,7 @@ func (s *sink) cutUnaccepted() error {
 		return fsync.Cut(s.f, 0)
 	}
 	var changed *ChangedError
-	if err := s.st.holds(s.at.file, s.f); errors.As(err, &changed) {
+	if err := s.st.checkFile(s.at.file, s.f); errors.As(err, &changed) {
 		return nil
 	} else if err != nil {
 		return err
@@ -111,7 +111,8 @@ func (s *sink) cutUnaccepted() error {
 	return s.cut()
 }
 
-// open opens the file or makes it, and cuts what belongs to messages that come again.
+// open opens or creates the file. It truncates the records of messages that were not accepted and will be delivered
+// again.
 func (s *sink) open() (err error) {
 	st, err := s.c.load(s.at)
 	if err != nil {
@@ -119,7 +120,7 @@ func (s *sink) open() (err error) {
 	}
 	s.f, err = s.c.o.Files.Open(s.at.file, fsync.ReadWrite)
 	if errors.Is(err, fs.ErrNotExist) {
-		st = nil // moved away as a whole: it begins anew
+		st = nil // the file was moved away, so the sink starts over
 		s.f, err = s.c.o.Files.Create(s.at.file)
 	}
 	if err != nil {
@@ -136,8 +137,8 @@ func (s *sink) open() (err error) {
 	return nil
 }
 
-// entry makes the file's name durable.
-func (s *sink) entry() error {
+// syncDir makes the file's name durable.
+func (s *sink) syncDir() error {
 	d, err := s.c.o.Files.OpenDir(filepath.Dir(s.at.file))
 	if err != nil {
 		return err
@@ -150,30 +151,30 @@ func (s *sink) begin(st *state) error {
 	if err != nil {
 		return err
 	}
-	if st != nil && size > 0 { // an emptied file begins anew, as one that was moved away
-		if err := st.holds(s.at.file, s.f); err != nil {
+	if st != nil && size > 0 { // an emptied file starts over, like one that was moved away
+		if err := st.checkFile(s.at.file, s.f); err != nil {
 			return err
 		}
 		s.st, s.end, s.settled = *st, st.End, st.End
 		return s.cut()
 	}
 	s.end, s.settled, s.st.End = size, size, size
-	if err := s.finished(size); err != nil {
+	if err := s.checkLastLine(size); err != nil {
 		return err
 	}
-	if size > 0 { // another program wrote it, and the state must not name bytes that a power cut can take
+	if size > 0 { // another program wrote it, and the state must not cover bytes that a power cut can lose
 		if err := s.f.Sync(); err != nil {
 			return err
 		}
 	}
-	if err := s.entry(); err != nil { // also of a file that log rotation has made
+	if err := s.syncDir(); err != nil { // log rotation may have just created the file
 		return err
 	}
-	return s.c.save(s.at, s.f, &s.st) // what is there now is never cut
+	return s.c.save(s.at, s.f, &s.st) // the existing content is never truncated
 }
 
-// finished refuses a file whose last line has no end: the first message would go on in it.
-func (s *sink) finished(size int64) error {
+// checkLastLine refuses a file whose last line is unfinished, because the first message would continue it.
+func (s *sink) checkLastLine(size int64) error {
 	if size == 0 {
 		return nil
 	}
@@ -187,7 +188,7 @@ func (s *sink) finished(size int64) error {
 	return nil
 }
 
-// cut takes away what lies behind the last whole record.
+// cut truncates the file after the last whole record.
 func (s *sink) cut() error {
 	size, err := s.f.Size()
 	if err != nil || size <= s.end {
@@ -202,7 +203,7 @@ func (s *sink) write(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if !s.room(ctx) {
+		if !s.awaitCapacity(ctx) {
 			return nil // the message stays in the queue
 		}
 		if size, err := s.f.Size(); err != nil {
@@ -230,7 +231,7 @@ func (s *sink) write(ctx context.Context) error {
 	return nil
 }
 
-// unframed deals with a message that is no line.
+// unframed rejects a message that contains a newline, if the spec allows that.
 func (s *sink) unframed(ctx context.Context, d *client.Delivery) error {
 	if !s.c.plan.unframed {
 		return &UnframedError{d.Offset}
@@ -239,11 +240,11 @@ func (s *sink) unframed(ctx context.Context, d *client.Delivery) error {
 		return err
 	}
 	s.c.update(func(now *Status) { now.Rejected++ })
-	return s.cut() // of a large one the beginning was written
+	return s.cut() // the start of a large message may have been written
 }
 
-// room waits until there is not too much that waits for the flush; false if ctx ended.
-func (s *sink) room(ctx context.Context) bool {
+// awaitCapacity waits until few enough records await their flush. It returns false if ctx ended.
+func (s *sink) awaitCapacity(ctx context.Context) bool {
 	stop := context.AfterFunc(ctx, func() {
 		s.mu.Lock()
 		s.moved.Broadcast()
@@ -258,7 +259,7 @@ func (s *sink) room(ctx context.Context) bool {
 	return ctx.Err() == nil
 }
 
-// settle makes durable and accepts what is written, until nothing more will be, or something fails.
+// settle flushes and accepts the written records, until the writer stops or something fails.
 func (s *sink) settle(ctx context.Context) {
 	for {
 		s.mu.Lock()
@@ -283,9 +284,9 @@ func (s *sink) settle(ctx context.Context) {
 	}
 }
 
-// accept flushes the records before end, finds them under the sink's name, and accepts their messages.
+// accept flushes the records before end, checks that the file still has its name, and accepts their messages.
 func (s *sink) accept(ctx context.Context, batch []record, end int64) error {
-	if err := s.f.Sync(); err != nil { // what is behind st.End is cut by the next attempt, and written anew
+	if err := s.f.Sync(); err != nil { // the next attempt truncates at st.End and writes the records again
 		return err
 	}
 	if err := verifyRecords(s.c.o.Files, s.at.file, &s.st, batch); err != nil {
@@ -295,7 +296,7 @@ func (s *sink) accept(ctx context.Context, batch []record, end int64) error {
 	if err := s.c.save(s.at, s.f, &s.st); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closePatience) // also when the sink is to end
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout) // finish the batch even if ctx ends
 	defer cancel()
 	for _, rec := range batch {
 		if err := rec.delivery.Accept(ctx); err != nil {

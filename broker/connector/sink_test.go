@@ -42,7 +42,7 @@ func (u *run) wantFile(n uint64, text string) {
 	}
 }
 
-// Messages are appended in order behind what is there, and are gone from the queue when they were accepted.
+// Messages are appended in order after the existing content, and leave the queue once they are accepted.
 func TestSinkAppends(t *testing.T) {
 	r := newRig(t)
 	r.write("f", "before\n")
@@ -95,7 +95,7 @@ func TestSinkMeetsNewline(t *testing.T) {
 	}
 }
 
-// What lies behind the mark belongs to messages that were not accepted and come again: it is cut. A file with other
+// Bytes after the state's end belong to unaccepted messages, and are truncated. A file with other
 // bytes before the mark is somebody else's, and is not touched.
 func TestSinkCutsItsOwnTail(t *testing.T) {
 	r := newRig(t)
@@ -114,8 +114,8 @@ func TestSinkCutsItsOwnTail(t *testing.T) {
 	}
 }
 
-// A file that was moved away or emptied, as by a log rotation, begins anew.
-func TestSinkBeginsAnew(t *testing.T) {
+// A file that was moved away or emptied, as by a log rotation, starts over.
+func TestSinkStartsOver(t *testing.T) {
 	r := newRig(t)
 	r.publish("one")
 	r.run(r.options(sinkSpec())).wantFile(1, "one\n")

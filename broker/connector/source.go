@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// memory is how many sequences a queue remembers of a producer: what was confirmed above may have a line below that
-	// was not, but no further below than that.
-	memory = 1024
+	// sequenceWindow is how many sequences a queue remembers per producer. An unconfirmed line is at most this far below
+	// the highest confirmed one.
+	sequenceWindow = 1024
 	// saveEvery is how many confirmed lines may pass before the state file is written.
 	saveEvery = 4096
 )
@@ -25,15 +25,15 @@ type source struct {
 	p     *client.Producer
 	f     fsync.File
 	st    state  // as it is in the state file, or will be
-	known uint64 // lines up to this one were in the queue when the attempt began, but perhaps for some of the last
+	known uint64 // the highest line in the queue when the attempt began; a few lines below it may be missing
 	line  uint64 // lines read
-	pos   int64  // behind them
-	seen  int64  // of the file; nothing was behind it
+	pos   int64  // the position after them
+	seen  int64  // the file's size when it was last read to its end
 	tail  tail
 	track *tracker
 }
 
-// publish runs a source until ctx ends, or the file does and is not followed.
+// publish runs a source until ctx ends, or until the end of a file that is not followed.
 func (c *file) publish(ctx context.Context, cl *client.Client, at place) (err error) {
 	s := &source{c: c, at: at, tail: tail{path: at.file}}
 	st, err := c.load(at)
@@ -45,7 +45,7 @@ func (c *file) publish(ctx context.Context, cl *client.Client, at place) (err er
 	}
 	defer func() { err = errors.Join(err, s.f.Close()) }()
 	s.p, err = cl.Producer(ctx, c.plan.queue, client.ProducerOptions{
-		Want: c.plan.want, ID: c.id(), Window: memory, Patience: -1, // the one way back is a new attempt
+		Want: c.plan.want, ID: c.id(), Window: sequenceWindow, Patience: -1, // Run retries, not the client
 	})
 	if err != nil {
 		return err
@@ -66,19 +66,19 @@ func (c *file) publish(ctx context.Context, cl *client.Client, at place) (err er
 	case failed != nil:
 		return errors.Join(failed, saved)
 	case ctx.Err() != nil:
-		return saved // what has no answer is sent again by the next attempt
+		return saved // the next attempt sends the unanswered lines again
 	}
 	return errors.Join(err, closed, saved)
 }
 
-// close ends the producer, and waits for the answers that are under way.
+// close ends the producer, and waits for the outstanding answers.
 func (s *source) close(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closePatience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 	return s.p.Close(ctx)
 }
 
-// confirmed counts a line that got its place.
+// confirmed counts a line that the queue has stored.
 func (c *file) confirmed(below bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -94,7 +94,7 @@ func (s *source) begin(ctx context.Context, st *state) error {
 	switch {
 	case st != nil:
 		s.st = *st
-		if err := s.st.holds(s.at.file, s.f); err != nil {
+		if err := s.st.checkFile(s.at.file, s.f); err != nil {
 			return err
 		}
 		if s.known == 0 && st.Lines > st.Base {
@@ -104,11 +104,11 @@ func (s *source) begin(ctx context.Context, st *state) error {
 		return s.beginAtEnd(ctx)
 	}
 	s.line, s.pos = s.st.Lines, s.st.End
-	if s.known < s.line { // it has lost what it had confirmed, as a power cut may do to what was not flushed
+	if s.known < s.line { // the queue lost confirmed lines, as a power cut can if they were not flushed
 		s.line, s.pos = s.st.Base, s.st.BaseEnd
 	}
-	if s.known > memory {
-		if err := s.skip(ctx, s.known-memory); err != nil {
+	if s.known > sequenceWindow {
+		if err := s.skip(ctx, s.known-sequenceWindow); err != nil {
 			return err
 		}
 	}
@@ -119,7 +119,7 @@ func (s *source) begin(ctx context.Context, st *state) error {
 	return s.c.save(s.at, s.f, &s.st)
 }
 
-// beginAtEnd passes over the lines that are there now, and makes that known to all attempts that follow.
+// beginAtEnd skips the existing lines, and records that for all later attempts.
 func (s *source) beginAtEnd(ctx context.Context) error {
 	l := newLines(s.f, 0)
 	for {
@@ -139,7 +139,7 @@ func (s *source) beginAtEnd(ctx context.Context) error {
 	return s.c.save(s.at, s.f, &s.st)
 }
 
-// skip passes over lines that the queue has, up to that one.
+// skip reads past the lines up to last, which the queue has.
 func (s *source) skip(ctx context.Context, last uint64) error {
 	l := newLines(s.f, s.pos)
 	for s.line < last {
@@ -159,13 +159,13 @@ func (s *source) skip(ctx context.Context, last uint64) error {
 }
 
 func (s *source) tooFew(lines uint64) error {
-	return &ChangedError{s.at.file, fmt.Sprintf("has %d finished lines, and the queue has %d of it", lines, s.known)}
+	return &ChangedError{s.at.file, fmt.Sprintf("has %d complete lines, but the queue has %d from it", lines, s.known)}
 }
 
-// send publishes what is in the file, and what comes to it.
+// send publishes the file's lines, and then follows it if the spec says so.
 func (s *source) send(ctx context.Context) error {
 	for {
-		if err := s.through(ctx); err != nil {
+		if err := s.sendToEnd(ctx); err != nil {
 			return err
 		}
 		if err := s.track.drained(ctx); err != nil {
@@ -177,22 +177,22 @@ func (s *source) send(ctx context.Context) error {
 		if !s.c.plan.follow {
 			return nil
 		}
-		if err := s.grown(ctx); err != nil {
+		if err := s.awaitGrowth(ctx); err != nil {
 			return err
 		}
 	}
 }
 
-// through publishes every line up to the end of the file. An unfinished line is left, unless the file is not followed.
-func (s *source) through(ctx context.Context) error {
-	if err := s.unbroken(); err != nil {
+// sendToEnd publishes every line up to the end of the file. If the file is followed, an unfinished line waits.
+func (s *source) sendToEnd(ctx context.Context) error {
+	if err := s.checkLineStart(); err != nil {
 		return err
 	}
 	r, err := newTailReader(s.f, s.pos, &s.tail)
 	if err != nil {
 		return err
 	}
-	if err := s.st.holds(s.at.file, s.f); err != nil { // the reader's first bytes are those of the same file
+	if err := s.st.checkFile(s.at.file, s.f); err != nil { // checked second, so the reader's tail is from this file
 		return err
 	}
 	for l := linesFrom(r, s.pos); ; {
@@ -207,7 +207,7 @@ func (s *source) through(ctx context.Context) error {
 		if last && (s.c.plan.follow || ln.start == ln.end) {
 			break
 		}
-		if err := s.one(ctx, ln); err != nil {
+		if err := s.sendLine(ctx, ln); err != nil {
 			return err
 		}
 		if last {
@@ -220,9 +220,9 @@ func (s *source) through(ctx context.Context) error {
 	return nil
 }
 
-// unbroken looks whether the file goes on with a new line: the last line of a file that was not followed may have been
-// published without a newline.
-func (s *source) unbroken() error {
+// checkLineStart checks that the file continues with a new line. A source that did not follow its file may have
+// published a last line without a newline.
+func (s *source) checkLineStart() error {
 	size, err := s.f.Size()
 	if err != nil || s.pos == 0 || size == s.pos {
 		return err
@@ -232,13 +232,13 @@ func (s *source) unbroken() error {
 		return err
 	}
 	if b[0] != '\n' {
-		return &ChangedError{s.at.file, fmt.Sprintf("goes on where line %d was published as its last one", s.line)}
+		return &ChangedError{s.at.file, fmt.Sprintf("continues line %d, which was published as its last line", s.line)}
 	}
 	return nil
 }
 
-// one publishes the next line.
-func (s *source) one(ctx context.Context, ln line) error {
+// sendLine publishes the next line.
+func (s *source) sendLine(ctx context.Context, ln line) error {
 	if err := s.track.enter(ctx, ln.next); err != nil {
 		return err
 	}
@@ -263,7 +263,7 @@ func (s *source) one(ctx context.Context, ln line) error {
 	return nil
 }
 
-// save writes down how far the queue has everything.
+// save records the last line up to which the queue has every line.
 func (s *source) save() error {
 	lines, end, _ := s.track.at()
 	s.c.update(func(now *Status) { now.Position = lines })
@@ -277,8 +277,8 @@ func (s *source) save() error {
 	return s.c.save(s.at, s.f, &s.st)
 }
 
-// grown waits until there is more to read. Lines that were written just before the file lost its name are read first.
-func (s *source) grown(ctx context.Context) error {
+// awaitGrowth waits until there is more to read. Lines that were written just before the file lost its name are read first.
+func (s *source) awaitGrowth(ctx context.Context) error {
 	for {
 		pause(ctx, s.c.o.Poll)
 		if ctx.Err() != nil {
@@ -301,7 +301,7 @@ func (s *source) reopen() error {
 	if err != nil {
 		return err
 	}
-	if err := s.st.holds(s.at.file, f); err != nil {
+	if err := s.st.checkFile(s.at.file, f); err != nil {
 		return errors.Join(err, f.Close())
 	}
 	was := s.f

@@ -199,7 +199,7 @@ func TestSourceIsForgotten(t *testing.T) {
 	u.untilWhy(control.Degraded, "PositionForgotten")
 	u.stop()
 	r.holds(1, "one", "two")
-	if err := u.Forget(r.ctx); err != nil { // which is what makes it begin anew
+	if err := u.Forget(r.ctx); err != nil { // so that it starts over
 		t.Fatal(err)
 	}
 	u = r.run(r.options(sourceSpec()))
@@ -273,7 +273,7 @@ func TestSourceIsNotWeakened(t *testing.T) {
 	r.holds(1)
 }
 
-// A line that the queue refuses holds the source at it; it goes on when there is room.
+// A line that the queue refuses stops the source; it continues when the queue has space.
 func TestSourceMeetsFullQueue(t *testing.T) {
 	r := newRig(t)
 	if err := r.n.MakeQueue(r.ctx, "small", control.QueueSpec{Limits: control.QueueLimits{Messages: 50}}); err != nil {

@@ -13,19 +13,19 @@ import (
 // Protocol is the protocol of this package.
 const Protocol = "file"
 
-// The losses that a file connector knows. A spec names those that it takes into account, separated by commas, or none;
-// one that leaves out what the connector cannot rule out is refused.
+// The losses of a file connector. A spec lists those that it accepts, separated by commas, or says none. A spec is
+// refused if it omits a loss that the connector cannot rule out.
 const (
 	LossNone = "none"
-	// LossDuplicates: a message may be there twice. Every sink has it: a crash between flush and settle.
+	// LossDuplicates means that a crash between flush and settle writes a message twice. Every sink has it.
 	LossDuplicates = "duplicates"
-	// LossPowerCut: of a source whose evidence is not flushed: what the queue confirmed may go with the power.
+	// LossPowerCut means that a power cut can lose confirmed lines. A source has it unless its evidence is flushed.
 	LossPowerCut = "power-cut"
-	// LossUnframed: a sink rejects messages that are no single line; without it, it stops at one.
+	// LossUnframed means that a sink rejects a message that contains a newline. Without it, the sink stops there.
 	LossUnframed = "unframed"
 )
 
-// SpecError is a spec that this build cannot make true. Nothing was read, written or published.
+// SpecError says that a spec is invalid. Nothing was read, written or published.
 type SpecError struct{ Field, Why string }
 
 func (e *SpecError) Error() string {
@@ -40,7 +40,7 @@ const (
 	framedByLength
 )
 
-// plan is a spec that was understood.
+// plan is a parsed spec.
 type plan struct {
 	source bool
 	queue  string
@@ -50,10 +50,10 @@ type plan struct {
 	atEnd  bool      // of a source
 	// Of a sink.
 	framing  framing
-	unframed bool // rejects what is no line
+	unframed bool // rejects messages that contain a newline
 }
 
-// Check refuses a spec that this build cannot make true with a *SpecError. It says nothing of the file itself.
+// Check returns a *SpecError for an invalid spec. It does not look at the file.
 func Check(s control.ConnectorSpec) error {
 	_, err := parse(s)
 	return err
@@ -73,12 +73,12 @@ func parse(s control.ConnectorSpec) (plan, error) {
 	}
 	var err error
 	if err = p.policy(s.Policy); err == nil {
-		err = p.promise(s.Evidence, s.Loss)
+		err = p.guarantees(s.Evidence, s.Loss)
 	}
 	return p, err
 }
 
-// choice is the value of one key of the policy: one of two words, the first being the default.
+// choice reads a policy key that has two values, and reports whether it is set to other. usual is the default.
 func choice(policy map[string]string, key, usual, other string) (bool, error) {
 	switch v, ok := policy[key]; {
 	case !ok || v == usual:
@@ -90,14 +90,13 @@ func choice(policy map[string]string, key, usual, other string) (bool, error) {
 	}
 }
 
-// placedBy is the key of the policy that says which node a connector runs on. It is for who places it, not for this
-// package.
-const placedBy = "node"
+// nodeKey is the policy key that names the connector's node. Only placement reads it.
+const nodeKey = "node"
 
 func (p *plan) policy(policy map[string]string) error {
-	known := []string{"framing", placedBy}
+	known := []string{"framing", nodeKey}
 	if p.source {
-		known = []string{"follow", "startAt", placedBy}
+		known = []string{"follow", "startAt", nodeKey}
 	}
 	for _, k := range slices.Sorted(maps.Keys(policy)) {
 		if !slices.Contains(known, k) {
@@ -120,17 +119,17 @@ func (p *plan) policy(policy map[string]string) error {
 	return err
 }
 
-// promise compares what the spec states with what this connector can rule out.
-func (p *plan) promise(evidence, loss string) error {
+// guarantees compares what the spec states with what this connector can rule out.
+func (p *plan) guarantees(evidence, loss string) error {
 	var needed []string
 	if p.source {
 		want, err := wire.ParseWant(evidence)
 		switch {
 		case err != nil:
-			return &SpecError{"spec.evidence", "of a source is what it asks of the queue: " + err.Error()}
+			return &SpecError{"spec.evidence", "of a source must be evidence that a queue can give: " + err.Error()}
 		case want == wire.Accepted():
-			return &SpecError{"spec.evidence", "accepted is no place in the queue, and a source goes on from what the queue " +
-				"has: use stored:written, stored:flushed or replicated:N[:flushed]"}
+			return &SpecError{"spec.evidence", "accepted does not say that a line is stored, and a source resumes from " +
+				"what is stored: use stored:written, stored:flushed or replicated:N[:flushed]"}
 		}
 		p.want = want
 		if want.Persistence < wire.Flushed {

@@ -15,22 +15,21 @@ import (
 	"weida/fsync"
 )
 
-// state is what a connector's state file holds, as JSON. It is replaced as a whole and flushed.
+// state is what a connector's state file checkFile, as JSON. It is replaced as a whole and flushed.
 //
-// Of a source, Lines lines lie before End, all of them confirmed: it may be older than what the queue knows, and is
-// only where the search begins. Base lines before BaseEnd were there when it began at the file's end: they are never
-// sent.
+// For a source, the first Lines lines end at End and are all confirmed. The queue may know more, so End is only where
+// the search starts. A source with startAt: end never sends the first Base lines, which end at BaseEnd.
 //
-// Of a sink, everything before End is whole records and was flushed. No message is accepted
-// before End covers it, so what lies behind belongs to messages that come again, and may be cut.
+// For a sink, the bytes before End are whole records and are flushed. No message is accepted before End covers it. Any
+// bytes after End therefore belong to messages that will be delivered again, and may be truncated.
 type state struct {
 	Version int    `json:"version"`
 	Base    uint64 `json:"base,omitempty"`
 	BaseEnd int64  `json:"baseEnd,omitempty"`
 	Lines   uint64 `json:"lines,omitempty"`
 	End     int64  `json:"end"`
-	// Anchor is the digest of the bytes before End, at most anchorMax, in hexadecimal digits: a file that has others
-	// there is another file.
+	// Anchor is the hexadecimal digest of up to anchorMax bytes before End. A file with other bytes there is a different
+	// file.
 	Anchor string `json:"anchor"`
 }
 
@@ -98,8 +97,8 @@ func anchor(f fsync.File, end int64) (string, error) {
 	return hex.EncodeToString(sum[:]), nil
 }
 
-// holds refuses a file that is not the one of the state.
-func (st *state) holds(path string, f fsync.File) error {
+// checkFile returns a *ChangedError unless f is the file that the state describes.
+func (st *state) checkFile(path string, f fsync.File) error {
 	size, err := f.Size()
 	if err != nil || st.End == 0 {
 		return err
@@ -109,7 +108,7 @@ func (st *state) holds(path string, f fsync.File) error {
 	}
 	sum, err := anchor(f, st.End)
 	if errors.Is(err, io.EOF) {
-		return &ChangedError{path, "became shorter while it was looked at"}
+		return &ChangedError{path, "was truncated while it was checked"}
 	}
 	if err == nil && sum != st.Anchor {
 		err = &ChangedError{path, fmt.Sprintf("has other bytes before position %d than were read or written there", st.End)}

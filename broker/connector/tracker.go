@@ -8,25 +8,25 @@ import (
 	"weida/broker/wire"
 )
 
-// flightMax is how many lines may be under way. It is less than the producer's window: there a refused line keeps
-// its place, and the lowest sequence that the queue must remember, until the window needs it for another.
+// flightMax is how many lines may be in flight. It is less than the producer's window. A refused line keeps its slot in
+// that window, and holds down the lowest sequence that the queue must remember, until the slot is needed.
 const flightMax = 256
 
-// tracker follows the lines under way. Every line at or below confirmed is in the queue.
+// tracker follows the lines in flight. Every line at or below confirmed is in the queue.
 type tracker struct {
 	onDone func(below bool) // called with mu held
 	stop   context.CancelCauseFunc
 
 	mu        sync.Mutex
 	moved     *sync.Cond
-	confirmed uint64             // guarded by mu
-	end       int64              // guarded by mu; position behind the confirmed line
-	sent      uint64             // guarded by mu
-	flight    [flightMax]oneLine // guarded by mu; lines (confirmed, sent], by number modulo its length
-	failed    error              // guarded by mu; the first line that did not get its place
+	confirmed uint64                  // guarded by mu
+	end       int64                   // guarded by mu; position after the confirmed line
+	sent      uint64                  // guarded by mu
+	flight    [flightMax]lineInFlight // guarded by mu; lines (confirmed, sent], by number modulo its length
+	failed    error                   // guarded by mu; of the first line that was not stored as requested
 }
 
-type oneLine struct {
+type lineInFlight struct {
 	end  int64
 	done bool
 }
@@ -37,7 +37,7 @@ func newTracker(confirmed uint64, end int64, stop context.CancelCauseFunc, onDon
 	return t
 }
 
-// wait waits, with mu held, until ready holds; an error if a line failed or ctx ended.
+// wait waits, with mu held, until ready returns true. It returns an error if a line failed or ctx ended.
 func (t *tracker) wait(ctx context.Context, ready func() bool) error {
 	stop := context.AfterFunc(ctx, func() {
 		t.mu.Lock()
@@ -54,7 +54,7 @@ func (t *tracker) wait(ctx context.Context, ready func() bool) error {
 	return ctx.Err()
 }
 
-// enter takes in the next line, which ends before end, once there is room.
+// enter adds the next line, which ends at end, once fewer than flightMax are in flight.
 func (t *tracker) enter(ctx context.Context, end int64) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -62,36 +62,36 @@ func (t *tracker) enter(ctx context.Context, end int64) error {
 		return err
 	}
 	t.sent++
-	t.flight[t.sent%flightMax] = oneLine{end: end}
+	t.flight[t.sent%flightMax] = lineInFlight{end: end}
 	return nil
 }
 
-// drained waits until every line has its place.
+// drained waits until every line is confirmed.
 func (t *tracker) drained(ctx context.Context) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.wait(ctx, func() bool { return t.sent == t.confirmed })
 }
 
-// at is how far the queue has everything: lines, and the position behind them.
+// at returns the last line up to which the queue has every line, the position after it, and the first failure.
 func (t *tracker) at() (uint64, int64, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.confirmed, t.end, t.failed
 }
 
-// result takes the answer for one line. A sequence that is retired was confirmed before: the queue forgets one only
-// when it is told that nothing below waits for an answer.
+// result takes the answer for one line. A retired sequence was confirmed before: the queue forgets a sequence only
+// after the producer has said that none up to it awaits an answer.
 func (t *tracker) result(r client.Result) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	retired := r.Outcome == client.Refused && r.Err.Code == wire.SequenceRetired
 	below := r.Outcome == client.BelowRequest
-	placed := r.Outcome == client.OK || below || retired
-	if !placed || below {
-		t.failUnder(&LineError{r.Seq, r.Err})
+	stored := r.Outcome == client.OK || below || retired
+	if !stored || below {
+		t.failLocked(&LineError{r.Seq, r.Err})
 	}
-	if !placed {
+	if !stored {
 		return
 	}
 	t.flight[r.Seq%flightMax].done = true
@@ -109,7 +109,7 @@ func (t *tracker) result(r client.Result) {
 	t.moved.Broadcast()
 }
 
-func (t *tracker) failUnder(err error) {
+func (t *tracker) failLocked(err error) {
 	if t.failed == nil {
 		t.failed = err
 		t.stop(err)

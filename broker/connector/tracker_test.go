@@ -72,7 +72,7 @@ func TestTracker(t *testing.T) {
 	}
 }
 
-// No more lines are under way than leave the producer's window room: a line waits.
+// A line waits while flightMax lines are in flight.
 func TestTrackerIsBounded(t *testing.T) {
 	ctx, stop := context.WithCancelCause(t.Context())
 	tr := newTracker(0, 0, stop, func(bool) {})

@@ -8,8 +8,8 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-// BodyStreams matches a connection's incoming unidirectional streams with the frames that name them;
-// either may come first. QUIC's stream credit bounds how many wait. The zero value is ready.
+// BodyStreams matches a connection's incoming unidirectional streams with the frames that name them. Either may arrive
+// first. QUIC's stream credit bounds how many streams wait. The zero value is ready.
 type BodyStreams struct {
 	mu      sync.Mutex
 	arrived map[uint64]arrival                  // guarded by mu
@@ -29,7 +29,7 @@ type arrival struct {
 	tick   uint64
 }
 
-// Serve takes streams in until the connection or ctx ends.
+// Serve accepts streams until the connection or ctx ends.
 func (b *BodyStreams) Serve(ctx context.Context, conn *Conn) {
 	for {
 		stream, err := conn.AcceptUniStream(ctx)
@@ -48,7 +48,7 @@ func (b *BodyStreams) arrive(stream *quic.ReceiveStream) {
 	delete(b.wanted, id)
 	switch {
 	case ch != nil:
-		ch <- stream // has room for one
+		ch <- stream // its capacity is 1
 	case named:
 		drop(stream)
 	default:
@@ -59,7 +59,7 @@ func (b *BodyStreams) arrive(stream *quic.ReceiveStream) {
 	}
 }
 
-// drop gives a stream's place back to the peer, who learns that nobody reads it.
+// drop tells the peer that a stream will not be read, and returns the stream's credit.
 func drop(s *quic.ReceiveStream) {
 	s.CancelRead(0)
 	s.ReleaseStreamCredit()
@@ -75,9 +75,8 @@ func (b *BodyStreams) Claim(id uint64) {
 	b.claimed[id] = true
 }
 
-// Take waits for the stream of that number as long as ctx allows; then it is dropped when it comes.
-// Whoever takes a stream reads it to its end, or cancels it, and calls its ReleaseStreamCredit. A
-// stream is taken or dropped once.
+// Take waits for a stream. If ctx ends first, the stream is dropped when it arrives. The caller must read the stream to
+// its end or cancel it, and then call its ReleaseStreamCredit. A stream may be taken or dropped only once.
 func (b *BodyStreams) Take(ctx context.Context, id uint64) (*quic.ReceiveStream, error) {
 	b.mu.Lock()
 	delete(b.claimed, id)
@@ -97,7 +96,7 @@ func (b *BodyStreams) Take(ctx context.Context, id uint64) (*quic.ReceiveStream,
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	select {
-	case s := <-ch: // it came at the same moment
+	case s := <-ch: // it arrived just as ctx ended
 		drop(s)
 	default:
 		b.wantLocked(id, nil)
@@ -118,8 +117,8 @@ func (b *BodyStreams) Drop(id uint64) {
 	b.wantLocked(id, nil)
 }
 
-// wantMax bounds the numbers of streams that were named and did not come. More than the peer may have
-// open at once is a peer that names what it does not send.
+// wantMax bounds the streams that were named and have not arrived. Only a peer that names streams without sending them
+// can reach it.
 const wantMax = 4 * BodyStreamsMax
 
 func (b *BodyStreams) wantLocked(id uint64, ch chan *quic.ReceiveStream) {
@@ -127,7 +126,7 @@ func (b *BodyStreams) wantLocked(id uint64, ch chan *quic.ReceiveStream) {
 		b.wanted = make(map[uint64]chan *quic.ReceiveStream)
 	}
 	if ch == nil && len(b.wanted) >= wantMax {
-		delete(b.wanted, id) // whoever waited for it has gone
+		delete(b.wanted, id) // its waiter has given up
 		return
 	}
 	b.wanted[id] = ch

@@ -21,10 +21,10 @@ const (
 	BodyStreamsMax = 16
 	// HandshakeIdle is how long a peer may be silent in its handshake.
 	HandshakeIdle = 3 * time.Second
-	// IdleMax is how long a peer may be silent; then it counts as gone. Both sides send something more often.
+	// IdleMax is how long a peer may be silent before it counts as gone. Both sides send keep-alives more often.
 	IdleMax   = 10 * time.Second
 	keepAlive = 3 * time.Second
-	// ClientIdleMax is the same for who dials: another node may serve it meanwhile.
+	// ClientIdleMax is a client's IdleMax. It is shorter, because another node may be able to serve the client.
 	ClientIdleMax   = 5 * time.Second
 	clientKeepAlive = 1500 * time.Millisecond
 	dialTimeout     = 5 * time.Second
@@ -46,7 +46,7 @@ func quicConfig() *quic.Config {
 	}
 }
 
-// clientConfig lets the node open no streams but those of bodies. Their number is no limit in practice, so the unread
+// clientConfig lets the node open only the streams of bodies. Their limit is never reached in practice, so the unread
 // bodies of one consumer cannot take the slots of another.
 func clientConfig() *quic.Config {
 	c := quicConfig()
@@ -66,7 +66,7 @@ func forwardConfig() *quic.Config {
 	return c
 }
 
-// clientWindow is how many unread bytes a node from an unknown address is told that it may send on a connection.
+// clientWindow is the connection window, in bytes, that is announced to a node that dials from an unknown address.
 const clientWindow = 512 << 10
 
 // nodeConfig bounds what one client may cost; window is the limit of its stream windows. A stream's slot is given back
@@ -90,7 +90,7 @@ type Conn struct {
 // Peer is the key that the other side proved.
 func (c *Conn) Peer() Fingerprint { return c.peer }
 
-// Role is what the trust set lets it do.
+// Role is the role of the peer's key.
 func (c *Conn) Role() Role { return c.role }
 
 // Close ends the connection and all its streams.
@@ -103,7 +103,7 @@ func (c *Conn) Close() {
 	}
 }
 
-// Refuse ends a connection that was accepted, with a code and a reason that the peer is told.
+// Refuse ends a connection that was accepted, with a code and a reason for the peer.
 func (c *Conn) Refuse(code uint64, reason string) {
 	// The peer may be gone already; there is nobody left to tell.
 	_ = c.CloseWithError(quic.ApplicationErrorCode(code), reason)
@@ -128,7 +128,7 @@ type DialOptions struct {
 	Trust    *Trust    // the nodes; required
 }
 
-// UnreachableError is a node that could not be reached, or that turned this key away.
+// UnreachableError says that a node could not be reached, or refused this key.
 type UnreachableError struct {
 	Addr     string
 	Protocol string // that was wanted
@@ -158,7 +158,7 @@ const (
 	alertCertificateRequired = 0x100 + 116
 )
 
-// TurnedAway says that a node is there and does not trust this key.
+// TurnedAway reports whether the node answered and does not trust this key.
 func (e *UnreachableError) TurnedAway() bool {
 	var t *quic.TransportError
 	return errors.As(e.Err, &t) && t.Remote &&
@@ -207,7 +207,7 @@ func dialNode(ctx context.Context, addr string, o DialOptions, limits *quic.Conf
 	return c, nil
 }
 
-// dialing is who dials, for what, whom it takes for the right one, and within which limits.
+// dialing holds the parameters of one dial.
 type dialing struct {
 	identity *Identity
 	protocol string

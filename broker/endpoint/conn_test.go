@@ -16,8 +16,8 @@ import (
 	"weida/broker/endpoint"
 )
 
-// patience bounds a hang and decides nothing else.
-const patience = 5 * time.Minute
+// testTimeout only ends a test that hangs.
+const testTimeout = 5 * time.Minute
 
 // world is a node that listens, and the keys of everybody.
 type world struct {
@@ -31,7 +31,7 @@ type world struct {
 
 func newWorld(t *testing.T, change func(*endpoint.ListenOptions)) *world {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	w := &world{
 		t: t, ctx: ctx, dir: t.TempDir(), ids: make(map[string]*endpoint.Identity),
@@ -104,7 +104,7 @@ func (w *world) theNode() map[endpoint.Fingerprint]endpoint.Role {
 	return map[endpoint.Fingerprint]endpoint.Role{w.print("node"): endpoint.RoleNode}
 }
 
-// echo uses a connection. A node that turns a key away says so at the first use: TLS 1.3 lets the
+// echo uses a connection. A node that handshakePacer a key away says so at the first use: TLS 1.3 lets the
 // dialling side finish first.
 func (w *world) echo(c *quic.Conn) error {
 	s, err := c.OpenStreamSync(w.ctx)

@@ -1,22 +1,14 @@
-// Package endpoint owns the UDP socket, the keys and who may connect.
+// Package endpoint owns the UDP socket, the keys, and the decision who may connect.
 //
-// # What it is for
+// Clients and nodes connect over QUIC with TLS 1.3 and a certificate on both sides. A certificate only carries a key.
+// A peer's identity is the SHA-256 fingerprint of the public key that it proves in the handshake, and the trust set
+// gives that key its role.
 //
-// Client and broker, and broker and broker, meet over QUIC with TLS 1.3 and a certificate on both sides. A
-// certificate is only a vessel for a key: who somebody is, is the SHA-256 fingerprint of the public
-// key that was proved in the handshake, and what it may do is the role that the trust set gives it.
+//   - A connection exists only after the peer has proved a trusted key. Nothing is decoded before that.
+//   - Every limit of QUIC is set here, on both sides. Early data and datagrams are off.
+//   - A private key that anyone but its owner can read is refused.
 //
-// # What it promises
+// Any goroutine may call the package. A stream has one reader and one writer at a time.
 //
-//   - No connection exists whose peer did not prove a trusted key; nothing is decoded before.
-//   - Every limit that QUIC has is set here, on both sides; no early data, no datagrams.
-//   - Private keys are readable by their owner alone, or refused.
-//
-// # Who may call what
-//
-// Any goroutine. A stream belongs to one reader and one writer at a time.
-//
-// # On failure
-//
-// Errors are typed: *UntrustedError, *UnreachableError, *KeyError. They say what to do.
+// The errors *UntrustedError, *UnreachableError and *KeyError say what to do about them.
 package endpoint

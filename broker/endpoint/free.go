@@ -9,19 +9,19 @@ import (
 	"strconv"
 )
 
-// Ports that FreePorts looks among: above the well-known ones, and below those that systems give out by themselves.
+// The range of FreePorts: above the well-known ports, and below the ephemeral ones.
 const (
 	freeLow  = 10_000
 	freeHigh = 32_768
 )
 
-// FreePorts finds n different ports of the loopback interface that nobody has, neither for UDP nor for TCP. They are
-// none of those that the system gives to whoever asks for any: so a node that is stopped finds its own free again.
+// FreePorts finds n different loopback ports that are free for both UDP and TCP. They are not ephemeral ports, so the
+// system does not give one to another program while its node is stopped.
 func FreePorts(n int) (ports []int, err error) {
 	var held []io.Closer
 	defer func() {
 		for _, c := range held {
-			_ = c.Close() // nothing was sent, and nobody came
+			_ = c.Close() // the socket was never used
 		}
 	}()
 	for tries := 0; len(ports) < n; tries++ {

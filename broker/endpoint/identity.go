@@ -35,7 +35,7 @@ func ParseFingerprint(s string) (f Fingerprint, err error) {
 	digits, ok := strings.CutPrefix(s, fingerprintPrefix)
 	b, herr := hex.DecodeString(digits)
 	if !ok || herr != nil || len(b) != len(f) {
-		return f, fmt.Errorf("%q is no fingerprint: it is %s and 64 hexadecimal digits", s, fingerprintPrefix)
+		return f, fmt.Errorf("%q is not a fingerprint: expected %s and 64 hexadecimal digits", s, fingerprintPrefix)
 	}
 	copy(f[:], b)
 	return f, nil
@@ -62,7 +62,7 @@ func (e *KeyError) Error() string {
 
 const keyFileMax = 16 << 10
 
-// LoadOrCreateIdentity reads dir/name.key and dir/name.crt, or makes both, flushed, if there is no key.
+// LoadOrCreateIdentity reads dir/name.key and dir/name.crt, or creates both durably if there is no key.
 // A key that others can read is refused. Both files may be symbolic links, as in a mounted Kubernetes secret.
 func LoadOrCreateIdentity(files fsync.FS, dir, name string) (*Identity, error) {
 	keyName := filepath.Join(dir, name+".key")
@@ -79,18 +79,18 @@ func LoadOrCreateIdentity(files fsync.FS, dir, name string) (*Identity, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := private(keyPath); err != nil {
+	if err := checkPrivate(keyPath); err != nil {
 		return nil, err
 	}
 	key, err := ParseKey(keyPEM)
 	if err != nil {
-		return nil, &KeyError{keyPath, err.Error() + "; restore it from a copy, or move it away and a new identity is made"}
+		return nil, &KeyError{keyPath, err.Error() + "; restore it from a backup, or move it away to get a new identity"}
 	}
 	return loadCertificate(files, dir, name, key, keyPath == keyName)
 }
 
-// private refuses a key file that group or others may read.
-func private(path string) error {
+// checkPrivate refuses a key file that group or others may read.
+func checkPrivate(path string) error {
 	mode, err := fsync.Mode(path)
 	if err != nil {
 		return err
@@ -115,8 +115,7 @@ func createKey(files fsync.FS, dir, name string) ([]byte, error) {
 	return b, fsync.WriteFileAtomic(files, dir, name+".key", b)
 }
 
-// ParseKey reads a secret key as it stands in a file NAME.key: PKCS #8 in a PEM block. The error does not show its
-// bytes.
+// ParseKey parses the content of a NAME.key file: PKCS #8 in a PEM block. The error does not contain the key.
 func ParseKey(b []byte) (ed25519.PrivateKey, error) {
 	block := firstPEMBlock(b)
 	if block == nil {
@@ -128,7 +127,7 @@ func ParseKey(b []byte) (ed25519.PrivateKey, error) {
 	}
 	key, ok := k.(ed25519.PrivateKey)
 	if !ok {
-		return nil, errors.New("it is no Ed25519 key")
+		return nil, errors.New("it is not an Ed25519 key")
 	}
 	return key, nil
 }
@@ -142,8 +141,8 @@ func firstPEMBlock(b []byte) *pem.Block {
 	return block
 }
 
-// loadCertificate reads the certificate, or makes it: it says nothing that the key does not. A new one is written
-// only if store is set. The directory of a linked key is usually read-only.
+// loadCertificate reads the certificate, or creates it from the key. A new one is written only if store is set, because
+// the directory of a linked key is usually read-only.
 func loadCertificate(files fsync.FS, dir, name string, key ed25519.PrivateKey, store bool) (*Identity, error) {
 	path, err := input.FollowLink(filepath.Join(dir, name+".crt"))
 	if err != nil {
@@ -160,14 +159,14 @@ func loadCertificate(files fsync.FS, dir, name string, key ed25519.PrivateKey, s
 	}
 	block := firstPEMBlock(b)
 	if block == nil {
-		return nil, &KeyError{path, "it holds no PEM block; remove it and it is made again from the key"}
+		return nil, &KeyError{path, "it holds no PEM block; remove it, and it is recreated from the key"}
 	}
 	leaf, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {
-		return nil, &KeyError{path, err.Error() + "; remove it and it is made again from the key"}
+		return nil, &KeyError{path, err.Error() + "; remove it, and it is recreated from the key"}
 	}
 	if pub, ok := leaf.PublicKey.(ed25519.PublicKey); !ok || !pub.Equal(key.Public()) {
-		return nil, &KeyError{path, "it is the certificate of another key; remove it and it is made again"}
+		return nil, &KeyError{path, "it is the certificate of another key; remove it, and it is recreated"}
 	}
 	return identityOf(key, leaf), nil
 }
@@ -179,7 +178,7 @@ func identityOf(key ed25519.PrivateKey, leaf *x509.Certificate) *Identity {
 	}
 }
 
-// NewIdentity makes an identity that is nowhere but in memory, and ends with the process.
+// NewIdentity creates an identity that exists only in memory.
 func NewIdentity(name string) (*Identity, error) {
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
@@ -197,7 +196,7 @@ func NewIdentity(name string) (*Identity, error) {
 	return identityOf(key, leaf), nil
 }
 
-// derive makes a secret of the identity for one purpose: the same at every start, and nobody else's.
+// derive derives a secret for one purpose from the private key. It is the same at every start.
 func (i *Identity) derive(purpose string) (secret [32]byte, err error) {
 	key, ok := i.cert.PrivateKey.(ed25519.PrivateKey)
 	if !ok {

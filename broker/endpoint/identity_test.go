@@ -92,7 +92,7 @@ func TestKeysThatAreRefused(t *testing.T) {
 			write("n.key", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: []byte("x")})),
 		},
 		{
-			"another kind of key", "n.key", "no Ed25519 key",
+			"another kind of key", "n.key", "not an Ed25519 key",
 			write("n.key", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})),
 		},
 		{"empty certificate", "n.crt", "remove it", write("n.crt", nil)},

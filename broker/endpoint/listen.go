@@ -28,20 +28,20 @@ type ListenOptions struct {
 	Addr     string    // UDP; port 0 takes a free one
 	Identity *Identity // required
 	Trust    *Trust    // clients and admins connect
-	// Nodes lets keys that are trusted as nodes connect like clients: they forward what their own clients ask. Those
-	// that Peers knows do so in any case.
+	// Nodes lets keys that are trusted as nodes connect like clients: they forward the streams of their clients. Keys
+	// that Peers knows may always do so.
 	Nodes bool
-	// Connections bounds those that are open or about to be; 1024 if zero.
+	// Connections bounds the connections that are open or in their handshake; 1024 if zero.
 	Connections int
-	// OneAddress bounds those from one address that is not this machine's loopback; 256 if zero.
+	// OneAddress bounds the connections from one address, except loopback; 256 if zero.
 	OneAddress int
 	// WindowBudget bounds, in bytes and over all connections, what stream windows hold beyond StreamWindowMin each;
 	// 64 MiB if zero.
 	WindowBudget int64
-	// Peers says who the other nodes are; nil speaks to clients alone.
+	// Peers says who the other nodes are; if it is nil, only clients may connect.
 	Peers *Peers
-	// OnRefused is told of a peer that showed a key and was turned away: *RefusedError. It is called in
-	// the handshake and must not block; nil drops it.
+	// OnRefused, if not nil, receives a *RefusedError for each peer whose key was refused. It is called during the
+	// handshake and must not block.
 	OnRefused func(error)
 }
 
@@ -60,7 +60,7 @@ func (o *ListenOptions) defaults() {
 	}
 }
 
-// forwards says whether a key is that of a node that may ask for its clients.
+// forwards reports whether a key belongs to a node that may forward the streams of its clients.
 func (o *ListenOptions) forwards(key Fingerprint) bool {
 	role, ok := o.Trust.Role(key)
 	if ok {
@@ -91,7 +91,7 @@ func (e *AddressError) Error() string {
 // Unwrap returns the system's error.
 func (e *AddressError) Unwrap() error { return e.Err }
 
-// RefusedError is a peer that was turned away, and from where it came.
+// RefusedError says that a peer was refused, and gives its address.
 type RefusedError struct {
 	From net.Addr
 	Err  error
@@ -123,14 +123,14 @@ func Listen(o ListenOptions) (*Listener, error) {
 	if err != nil {
 		return nil, &AddressError{o.Addr, err}
 	}
-	var fresh newcomers
-	d := &door{max: o.Connections, oneMax: o.OneAddress, reserve: peerConnections}
-	near := &nearby{peers: o.Peers, budget: &windowBudget{left: uint64(o.WindowBudget)}}
-	// A client of an earlier life of this node is told so at once: the reset key is the same.
+	var retry retryPolicy
+	d := &connectionLimit{max: o.Connections, oneMax: o.OneAddress, reserve: peerConnections}
+	near := &classifier{peers: o.Peers, budget: &windowBudget{left: uint64(o.WindowBudget)}}
+	// The reset key survives a restart, so the clients of the previous process are reset at once.
 	t := &quic.Transport{
 		Conn: newSocket(udp), ConnectionIDLength: connectionIDLength, MaxTokenAge: tokenAgeMax,
 		StatelessResetKey: (*quic.StatelessResetKey)(&reset), TokenGeneratorKey: (*quic.TokenGeneratorKey)(&tokens),
-		VerifySourceAddress: fresh.verify, ConnContext: near.enter(d),
+		VerifySourceAddress: retry.verify, ConnContext: near.enter(d),
 	}
 	conf := nodeConfig(StreamWindowMin)
 	conf.GetConfigForClient = near.config
@@ -155,13 +155,13 @@ func serverTLS(o ListenOptions) *tls.Config {
 	}
 	base := tlsConfig(o.Identity, o.Peers.protocols()...)
 	base.VerifyConnection = check
-	var begin turns
+	var pacer handshakePacer
 	base.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		from := hello.Conn.RemoteAddr()
-		pardon := func() bool { return false }
+		cancelPenalty := func() bool { return false }
 		if !o.Peers.near(from) {
-			begin.take(hello.Context())
-			pardon = context.AfterFunc(hello.Context(), begin.fine) // which ends with the handshake
+			pacer.take(hello.Context())
+			cancelPenalty = context.AfterFunc(hello.Context(), pacer.penalize) // the context ends with the handshake
 		}
 		c := base.Clone()
 		c.GetConfigForClient = nil
@@ -171,7 +171,7 @@ func serverTLS(o ListenOptions) *tls.Config {
 				o.OnRefused(&RefusedError{from, err})
 				return err
 			}
-			pardon()
+			cancelPenalty()
 			return nil
 		}
 		return c, nil
@@ -179,8 +179,8 @@ func serverTLS(o ListenOptions) *tls.Config {
 	return base
 }
 
-// Accept returns the next connection; an error means that the listener is closed or ctx ended. Who it
-// is was settled in the handshake, so that it never waits for a peer.
+// Accept returns the next connection. An error means that the listener is closed or ctx ended. The handshake has
+// already identified the peer, so a slow peer cannot block Accept.
 func (l *Listener) Accept(ctx context.Context) (*Conn, error) {
 	for {
 		q, err := l.listener.Accept(ctx)
@@ -191,7 +191,7 @@ func (l *Listener) Accept(ctx context.Context) (*Conn, error) {
 		if err == nil {
 			return c, nil
 		}
-		_ = q.CloseWithError(1, "untrusted") // it may be gone; nothing is owed to it
+		_ = q.CloseWithError(1, "untrusted") // the peer may be gone already
 	}
 }
 
@@ -210,7 +210,7 @@ func (l *Listener) open(q *quic.Conn) (*Conn, error) {
 // Addr is the address in use.
 func (l *Listener) Addr() net.Addr { return l.udp.LocalAddr() }
 
-// Refuse takes no more connections: who dials gets no answer. Those that were accepted go on.
+// Refuse stops accepting connections; a peer that dials gets no answer. Accepted connections stay open.
 func (l *Listener) Refuse() error { return l.listener.Close() }
 
 // Close stops listening and ends every connection that was accepted, or made by DialPeer.

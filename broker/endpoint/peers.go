@@ -23,15 +23,16 @@ const (
 	RaftStreamsDefault = 1024
 	// PeerUniStreamsMax bounds the unidirectional ones: heartbeats, and bodies per shard.
 	PeerUniStreamsMax = 256
-	// PeerIdleMax is how long a node may be silent; then it counts as gone. It is the longest election timeout, so that
-	// a group that sleeps learns of its leader's end no later than one that is awake. Three lost packets are no end.
+	// PeerIdleMax is how long a node may be silent before it counts as gone. It equals the longest default election
+	// timeout, so a quiescent group learns of its leader's failure no later than an active one. A connection survives
+	// three lost packets.
 	PeerIdleMax   = 3 * time.Second
 	peerKeepAlive = time.Second
-	// PeerStreamWindow bounds what comes on one stream before it is read, in bytes; PeerWindow what comes on a connection.
-	// They do not grow, so that both sides know them: streams that nobody reads cannot take all of the connection.
+	// PeerStreamWindow bounds the unread bytes of one stream, and PeerWindow those of a connection. Both are fixed, so a
+	// sender knows them and can keep unread streams from filling the connection.
 	PeerStreamWindow = 1 << 20
 	PeerWindow       = 40 << 20
-	// peerConnections is how many connections from addresses of nodes are let in when clients have taken all places.
+	// peerConnections is how many connections from addresses of nodes are accepted beyond the limit on connections.
 	peerConnections = 64
 )
 
@@ -39,8 +40,8 @@ const (
 type Peers struct {
 	// Known says whether a key is that of another node; required.
 	Known func(Fingerprint) bool
-	// Near says whether a packet from there may come from another node, whose first packet has a node's limits and does
-	// not wait behind a crowd of clients. It proves nothing, and a node from elsewhere is served within a client's
+	// Near reports whether an address may be another node's. Such a connection gets a node's limits, and its handshake
+	// does not queue with those of clients. Near proves nothing: a node at another address is served within a client's
 	// limits. Required.
 	Near func(net.Addr) bool
 	// RaftStreams bounds the bidirectional streams of a connection; 1024 if zero.
@@ -54,7 +55,7 @@ func (p *Peers) raftStreams() int {
 	return p.RaftStreams
 }
 
-// near is Near of what may be no Peers at all.
+// near is Near; p may be nil.
 func (p *Peers) near(a net.Addr) bool { return p != nil && p.Near(a) }
 
 // peerConfig is for both sides of a connection between nodes.
@@ -89,20 +90,20 @@ func (p *Peers) verify(s tls.ConnectionState) error {
 	return nil
 }
 
-// nearby carries one answer of Peers.Near through the two calls that quic-go makes for a newcomer, so that what the
-// connection may do is what is said of it.
-type nearby struct {
+// classifier carries one result of Peers.Near through the two calls that quic-go makes for a new connection. The
+// connection's limits and its Share therefore agree, even if the members change in between.
+type classifier struct {
 	peers  *Peers
 	budget *windowBudget
 
 	mu     sync.Mutex
-	info   *quic.ClientInfo // guarded by mu; whom the answer is about
+	info   *quic.ClientInfo // guarded by mu; the connection that near describes
 	near   bool             // guarded by mu
 	window uint64           // guarded by mu; the budget's offer
 }
 
 // config is quic-go's GetConfigForClient, which comes first.
-func (n *nearby) config(info *quic.ClientInfo) (*quic.Config, error) {
+func (n *classifier) config(info *quic.ClientInfo) (*quic.Config, error) {
 	near, window := n.peers.near(info.RemoteAddr), n.budget.offer()
 	n.mu.Lock()
 	n.info, n.near, n.window = info, near, window
@@ -113,7 +114,7 @@ func (n *nearby) config(info *quic.ClientInfo) (*quic.Config, error) {
 	return nodeConfig(window), nil
 }
 
-func (n *nearby) of(info *quic.ClientInfo) (near bool, window uint64) {
+func (n *classifier) of(info *quic.ClientInfo) (near bool, window uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.info == info && n.near, n.window
@@ -123,7 +124,7 @@ func (n *nearby) of(info *quic.ClientInfo) (near bool, window uint64) {
 type nearKey struct{}
 
 // enter is quic-go's ConnContext.
-func (n *nearby) enter(d *door) func(context.Context, *quic.ClientInfo) (context.Context, error) {
+func (n *classifier) enter(d *connectionLimit) func(context.Context, *quic.ClientInfo) (context.Context, error) {
 	return func(ctx context.Context, info *quic.ClientInfo) (context.Context, error) {
 		near, window := n.of(info)
 		ctx, err := d.enter(ctx, info, near)
@@ -150,8 +151,8 @@ func (c *Conn) Share() Share { return c.share }
 // Protocol is what the connection speaks: one of the ALPN constants.
 func (c *Conn) Protocol() string { return c.ConnectionState().TLS.NegotiatedProtocol }
 
-// DialPeer connects to another node from the listener's own address, for one of the protocols between nodes; its
-// key has to be want. Errors: *UntrustedError, *UnreachableError. The listener has Peers.
+// DialPeer connects to another node from the listener's own address, with one of the protocols between nodes. The node
+// must prove the key want. The listener must have Peers. Errors are *UntrustedError and *UnreachableError.
 func (l *Listener) DialPeer(ctx context.Context, addr, protocol string, want Fingerprint) (*Conn, error) {
 	if l.o.Peers == nil || !betweenNodes(protocol) {
 		panic("bug: endpoint: DialPeer without Peers or with " + protocol)
@@ -187,7 +188,7 @@ func (l *Listener) DialPeer(ctx context.Context, addr, protocol string, want Fin
 
 func (l *Listener) peerShare() Share { return Share{l.o.Peers.raftStreams(), PeerWindow} }
 
-// newPeer is a connection that was accepted for a protocol between nodes.
+// newPeer wraps a connection that was accepted with a protocol between nodes.
 func (l *Listener) newPeer(q *quic.Conn) (*Conn, error) {
 	s := q.ConnectionState().TLS
 	if err := l.o.Peers.verify(s); err != nil {

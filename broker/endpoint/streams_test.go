@@ -138,10 +138,10 @@ func TestBodyStreams(t *testing.T) {
 	read(send("last"), "last")
 }
 
-// A client of an earlier life of the node learns of its end by its first packet, not by a timeout of half a minute.
+// After a restart of the node, a client learns from its first packet that its connection has ended, not from a timeout.
 func TestRestartIsNoticed(t *testing.T) {
 	w := newWorld(t, nil)
-	// The node's next life, with the same key and nothing else of the first, answers on another socket;
+	// The restarted node, which has kept only its key, answers on another socket;
 	// the wire between them is moved over to it.
 	next := w.listen("127.0.0.1:0", nil)
 	moved := dialThrough(t, w, next)
@@ -203,7 +203,7 @@ func dialThrough(t *testing.T, w *world, next *endpoint.Listener) *endpoint.Conn
 				_, _ = front.WriteTo(b[:n], client)
 				target <- to
 			} else {
-				target <- to // of the first life, which is over
+				target <- to // of the process that has ended
 			}
 		}
 	}()

@@ -26,7 +26,7 @@ type Trust struct{ roles map[Fingerprint]Role }
 // NewTrust returns a trust set of exactly these keys.
 func NewTrust(roles map[Fingerprint]Role) *Trust { return &Trust{maps.Clone(roles)} }
 
-// With returns a trust set of these keys besides.
+// With returns a copy of the trust set with these keys added.
 func (t *Trust) With(roles map[Fingerprint]Role) *Trust {
 	all := map[Fingerprint]Role{}
 	if t != nil {
@@ -45,7 +45,7 @@ func (t *Trust) Role(f Fingerprint) (Role, bool) {
 	return r, ok
 }
 
-// UntrustedError is a peer whose key is not trusted here, or not for this.
+// UntrustedError says that a peer's key is not trusted, or not in the role that is needed.
 type UntrustedError struct {
 	Peer   Fingerprint
 	Role   Role // the role it has, if any
@@ -61,7 +61,7 @@ func (e *UntrustedError) Error() string {
 		e.Peer, e.Role, e.Wanted)
 }
 
-// errNoCertificate is a peer that proved nothing.
+// errNoCertificate says that a peer proved no key.
 var errNoCertificate = errors.New("the peer showed no certificate; nothing was sent to it")
 
 // verify authorizes a handshake. crypto/tls calls it on every connection, a resumed one too.

@@ -8,7 +8,7 @@ import (
 )
 
 // A receive window is how many bytes may arrive before they are read. Streams wait unread in ordinary use: a body waits
-// for its turn, and a producer's frames wait behind a body. If such streams could fill the connection's window, the
+// for its turn, and a producer's frames wait for a body. If such streams could fill the connection's window, the
 // stream that is being read would starve, and none would ever be read again. So the windows of the streams bound the
 // memory, and the window of the connection is too large to be reached.
 
@@ -45,7 +45,7 @@ type windowBudget struct {
 
 const (
 	connectionStreams = StreamsMax + BodyStreamsMax
-	// budgetShare says which part of the remaining budget a new connection gets: one in so many.
+	// A new connection gets 1/budgetShare of the remaining budget.
 	budgetShare = 16
 )
 

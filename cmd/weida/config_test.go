@@ -117,7 +117,7 @@ func TestSeeds(t *testing.T) {
 		{"a name twice", with(func(s *seedEntry) { s.Name = "n1" }), `seeds[1]: "n1" stands in seeds[0] already`},
 		{"an address twice", with(func(s *seedEntry) { s.Address = "h:3" }), `seeds[2]: "h:3" stands in seeds[1]`},
 		{"a key twice", with(func(s *seedEntry) { s.Fingerprint = three[0].Fingerprint }), "stands in seeds[0]"},
-		{"no key", with(func(s *seedEntry) { s.Fingerprint = "" }), "seeds[1]: \"\" is no fingerprint"},
+		{"no key", with(func(s *seedEntry) { s.Fingerprint = "" }), "seeds[1]: \"\" is not a fingerprint"},
 		{"no port", with(func(s *seedEntry) { s.Address = "h" }), "not of the form HOST:PORT"},
 		{"no name", with(func(s *seedEntry) { s.Name = "" }), "it has no name"},
 	} {

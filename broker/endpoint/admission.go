@@ -10,45 +10,45 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-// newcomersMax is how many connections may begin within a second before their addresses have to be proved.
-const newcomersMax = 64
+// retryThreshold is how many connections may start within a second before clients must prove their addresses.
+const retryThreshold = 64
 
-// newcomers asks for proof of address when more come within a second than an honest crowd would bring.
-type newcomers struct {
+// retryPolicy decides when to validate a source address with a QUIC Retry packet.
+type retryPolicy struct {
 	mu     sync.Mutex
 	second int64 // guarded by mu
 	count  int   // guarded by mu
 }
 
-func (n *newcomers) verify(net.Addr) bool { return n.tooMany(time.Now()) }
+func (n *retryPolicy) verify(net.Addr) bool { return n.tooMany(time.Now()) }
 
-func (n *newcomers) tooMany(now time.Time) bool {
+func (n *retryPolicy) tooMany(now time.Time) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if s := now.Unix(); s != n.second {
 		n.second, n.count = s, 0
 	}
 	n.count++
-	return n.count > newcomersMax
+	return n.count > retryThreshold
 }
 
-// handshakePace is how far apart handshakes begin, and handshakeWait how long one waits at most for its turn: many at
-// once must not take the processors from the connections that are there. One that fails puts the next off by
-// handshakeFine, so strangers who try again and again get a small share.
+// Handshakes start handshakePace apart, so that a burst cannot take the CPUs from the open connections. One waits at
+// most handshakeWait for its turn. A failed handshake delays the next by handshakePenalty, so untrusted peers that keep
+// retrying get a small share.
 const (
-	handshakeFine = 20 * time.Millisecond
-	handshakePace = 2 * time.Millisecond
-	handshakeWait = time.Second
+	handshakePenalty = 20 * time.Millisecond
+	handshakePace    = 2 * time.Millisecond
+	handshakeWait    = time.Second
 )
 
-// turns lets handshakes begin one by one. Beyond handshakeWait they come as they come: whoever sends the first
-// packets of many must not keep others out.
-type turns struct {
+// handshakePacer spaces handshakes out. Once the wait reaches handshakeWait it stops growing, so that a flood of first
+// packets cannot keep other clients out.
+type handshakePacer struct {
 	mu   sync.Mutex
 	next time.Time // guarded by mu
 }
 
-func (t *turns) take(ctx context.Context) {
+func (t *handshakePacer) take(ctx context.Context) {
 	t.mu.Lock()
 	now := time.Now()
 	if t.next.Before(now) {
@@ -68,21 +68,21 @@ func (t *turns) take(ctx context.Context) {
 	}
 }
 
-// fine notes a handshake that failed.
-func (t *turns) fine() {
+// penalize records a failed handshake.
+func (t *handshakePacer) penalize() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := time.Now()
-	t.next = now.Add(min(max(t.next.Sub(now), 0)+handshakeFine, handshakeWait))
+	t.next = now.Add(min(max(t.next.Sub(now), 0)+handshakePenalty, handshakeWait))
 }
 
-// errFull is a connection too many; quic-go answers it with CONNECTION_REFUSED before any work for TLS.
+// errFull refuses a connection over the limit. quic-go sends CONNECTION_REFUSED before any TLS work.
 var errFull = errors.New("endpoint: no more connections are taken")
 
-// door counts connections from their first packet to their end.
-type door struct {
+// connectionLimit counts connections from their first packet to their end.
+type connectionLimit struct {
 	max, oneMax int
-	reserve     int // places beyond max, for those that may be nodes
+	reserve     int // connections beyond max, for addresses of nodes
 
 	mu    sync.Mutex
 	count int            // guarded by mu
@@ -91,7 +91,7 @@ type door struct {
 
 // enter is quic-go's ConnContext: ctx ends with the connection, or with its handshake if that fails.
 // near says that the packet may come from a node.
-func (d *door) enter(ctx context.Context, info *quic.ClientInfo, near bool) (context.Context, error) {
+func (d *connectionLimit) enter(ctx context.Context, info *quic.ClientInfo, near bool) (context.Context, error) {
 	from := ""
 	if a, ok := info.RemoteAddr.(*net.UDPAddr); ok && !a.IP.IsLoopback() && !near {
 		from = a.IP.String()
@@ -107,7 +107,7 @@ func (d *door) enter(ctx context.Context, info *quic.ClientInfo, near bool) (con
 	return ctx, nil
 }
 
-func (d *door) take(from string, limit int) bool {
+func (d *connectionLimit) take(from string, limit int) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.count >= limit || from != "" && d.from[from] == d.oneMax {
@@ -123,7 +123,7 @@ func (d *door) take(from string, limit int) bool {
 	return true
 }
 
-func (d *door) leave(from string) {
+func (d *connectionLimit) leave(from string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.count--

@@ -43,7 +43,7 @@ func TestFailedHandshakeIsFined(t *testing.T) {
 		}
 		shake("client", 0)
 		shake("stranger", handshakePace)
-		shake("client", handshakePace+handshakeFine)
+		shake("client", handshakePace+handshakePenalty)
 		shake("client", handshakePace)
 	})
 }
@@ -51,9 +51,9 @@ func TestFailedHandshakeIsFined(t *testing.T) {
 // However many have failed, nobody waits longer for it than for a crowd.
 func TestFinesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var turn turns
+		var turn handshakePacer
 		for range 1000 {
-			turn.fine()
+			turn.penalize()
 		}
 		began := time.Now()
 		if turn.take(t.Context()); time.Since(began) != handshakeWait {

@@ -12,9 +12,9 @@ import (
 )
 
 func TestManyNewcomersProveTheirAddress(t *testing.T) {
-	var n newcomers
+	var n retryPolicy
 	now := time.Unix(1000, 0)
-	for i := range newcomersMax {
+	for i := range retryThreshold {
 		if n.tooMany(now) {
 			t.Fatalf("connection %d of a second has to prove its address", i)
 		}
@@ -28,8 +28,8 @@ func TestManyNewcomersProveTheirAddress(t *testing.T) {
 }
 
 // A connection counts from its first packet until it, or its handshake, ends.
-func TestDoor(t *testing.T) {
-	d := &door{max: 5, oneMax: 2}
+func TestConnectionLimit(t *testing.T) {
+	d := &connectionLimit{max: 5, oneMax: 2}
 	from := func(ip string) *quic.ClientInfo {
 		return &quic.ClientInfo{RemoteAddr: &net.UDPAddr{IP: net.ParseIP(ip), Port: 1}}
 	}
@@ -63,7 +63,7 @@ func TestDoor(t *testing.T) {
 	}
 }
 
-func (d *door) open() int {
+func (d *connectionLimit) open() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.count
@@ -98,7 +98,7 @@ func TestWindowBudget(t *testing.T) {
 	})
 }
 
-// A client that names body after body and sends none leaves only so many numbers behind, however often it does.
+// A client that names body after body and sends none costs bounded memory.
 func TestNumbersOfBodiesThatNeverCameAreBounded(t *testing.T) {
 	var b BodyStreams
 	gone, cancel := context.WithCancel(t.Context())
@@ -117,7 +117,7 @@ func TestNumbersOfBodiesThatNeverCameAreBounded(t *testing.T) {
 // Handshakes that come together begin one by one, and none waits longer than it may.
 func TestHandshakesBeginOneByOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var turn turns
+		var turn handshakePacer
 		const many = 3 * int(handshakeWait/handshakePace)
 		began := make(chan time.Duration, many)
 		start := time.Now()
