@@ -313,7 +313,7 @@ func TestWrittenBeforeTheOthersWereFull(t *testing.T) {
 	if err != nil || res.Outcome != client.Indeterminate || !errors.As(res.Err, &why) || why.Code != wire.Uncommitted {
 		t.Fatalf("%v, %v with %v", err, res, why)
 	}
-	if !strings.Contains(why.Detail, "2 of 3 voters have no room") || strings.Contains(why.Detail, "nothing was stored") {
+	if !strings.Contains(why.Detail, "2 of 3 voters have no free space") || strings.Contains(why.Detail, "nothing was stored") {
 		t.Errorf("it says %q", why.Detail)
 	}
 	m.Seq = res.Seq

@@ -39,7 +39,7 @@ func TestConsumersWhereTheOthersAreFull(t *testing.T) {
 		t.Helper()
 		var why *wire.Error
 		if !errors.As(err, &why) || why.Code != wire.Uncommitted ||
-			!strings.Contains(why.Detail, "2 of 3 voters have no room") {
+			!strings.Contains(why.Detail, "2 of 3 voters have no free space") {
 			t.Fatalf("%s: %v", what, err)
 		}
 	}

@@ -129,8 +129,16 @@ func (b *bodyReplicator) receive(e *transfer.Event, members *membership) {
 	}
 }
 
-// request asks other nodes for the missing bodies that are due. leader is 0 if no other node is known to lead.
-func (b *bodyReplicator) request(leader NodeID, members *membership) {
+// request asks other nodes for the missing bodies that are due. It runs on every tick, and in every round of an
+// install.
+func (b *bodyReplicator) request(leaderID ReplicaID, members *membership) {
+	if !b.staged.HasClaims() {
+		return
+	}
+	leader, _ := members.nodeOf(leaderID)
+	if leader == members.node {
+		leader = 0
+	}
 	var others []NodeID
 	members.otherNodes(func(n NodeID) { others = append(others, n) })
 	if leader == 0 && b.install != nil {
@@ -326,7 +334,7 @@ func (r *replica) handleBodyEvents() {
 		case transfer.BodiesFetched:
 			leader := r.raft.isLeader() && !off.tombstones
 			var damage []wal.Damage
-			state := transfer.Responder{Leader: leader, CaughtUp: r.leads(), Applied: r.last.Index}
+			state := transfer.Responder{Leader: leader, CaughtUp: r.lead.active(), Applied: r.last.Index}
 			damage, cannotServe = b.respond(e.Fetched, state, &r.members)
 			for _, d := range damage {
 				r.reportDamage(d)
@@ -350,27 +358,4 @@ func (r *replica) handleBodyEvents() {
 		}
 	}
 	r.stepInstall()
-}
-
-// tickBodies advances the bodyReplicator by n ticks.
-func (r *replica) tickBodies(n int) {
-	if r.bodies.tickInstall(n) {
-		r.reclaim()
-	}
-	for _, id := range r.bodies.tick(n) {
-		r.raft.reportSnapshot(id, raft.SnapshotFailure)
-	}
-	r.requestBodies()
-}
-
-// requestBodies asks for missing bodies. It runs on every tick, and in every round of an install.
-func (r *replica) requestBodies() {
-	if !r.bodies.staged.HasClaims() {
-		return
-	}
-	leader, _ := r.members.nodeOf(r.raft.leader())
-	if leader == r.host.o.Node {
-		leader = 0
-	}
-	r.bodies.request(leader, &r.members)
 }

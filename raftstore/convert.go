@@ -18,9 +18,9 @@ import (
 //	replica ──▶ owner   OpenOwner with Dissolved, after the group has shrunk to this replica. As the only voter, it can
 //	                    commit everything in its log.
 //
-// Both append and flush an empty entry of a higher term, and commit a snapshot at that entry. A replica's snapshot names
-// the members, and an owner's does not. The commit is the atomic step: after a crash before it, the log is of the old
-// kind, and the same call converts it again.
+// Both append and flush an empty entry of a higher term, and commit a snapshot at that entry. A replica's snapshot
+// names the members, and an owner's does not. The commit is the atomic step: after a crash before it, the log is of the
+// old kind, and the same call converts it again.
 
 var (
 	errNotDissolved = errors.New("the log belongs to a replicated group; to open it as a single owner, first remove " +

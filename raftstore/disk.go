@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,70 +21,70 @@ const (
 	DiskNoSpace = base.DiskNoSpace
 )
 
-// DiskStatus is how a node's own disk is.
+// DiskStatus describes a node's own disk.
 type DiskStatus struct {
 	State DiskState
-	// Space is the room as of the last look; Total is 0 before the first, and where there is no bound.
+	// Space is the result of the last poll. Total is 0 before the first poll, and if the file system has no limit.
 	Space fsync.Space
-	// Reserve is how much of it is kept from messages, in bytes.
+	// Reserve is the number of free bytes that messages may not use.
 	Reserve int64
 }
 
 const (
-	// DiskReserveMax bounds the room that is kept from messages, in bytes.
+	// DiskReserveMax limits the reserve, in bytes.
 	DiskReserveMax = 64 << 20
-	// DiskReserveShare bounds it, too: one part in so many of the whole file system.
+	// DiskReserveShare limits the reserve to 1/DiskReserveShare of the file system.
 	DiskReserveShare = 20
 
-	// diskLookTicks is how often one looks how much room there is.
-	diskLookTicks = 10
-	// diskRefusedTicks is for how long a disk counts as full that refused a write: a quota, or files that ran out, do not
-	// show in its room.
+	// diskPollTicks is how often the free space is read.
+	diskPollTicks = 10
+	// diskRefusedTicks is how long a disk counts as full after it refused a write. A quota or a lack of inodes does not
+	// show in the free space.
 	diskRefusedTicks = 50
-	// diskSaidTicks is how often one that ails says so where no heartbeat does, and diskHeardTicks for how long it is
-	// believed.
-	diskSaidTicks  = 10
-	diskHeardTicks = 30
+	// diskAnnounceTicks is how often a node announces a degraded disk to nodes that get no heartbeats from it. They
+	// forget an announcement after diskExpireTicks.
+	diskAnnounceTicks = 10
+	diskExpireTicks   = 30
 
-	// A disk is slow once somebody has waited for a flush for longer than two thirds of an election timeout, in thirty
-	// more than a tenth of those in which nobody did; and well again after diskCalmTicks without that.
-	diskLateWorth = 10
-	diskLateMax   = 300
-	diskCalmTicks = 300
+	// A tick is late if a flush has been running for more than two thirds of an election timeout. A late tick adds
+	// diskLateWeight to a level, and any other tick subtracts 1. The disk turns slow at diskLateMax, and recovers after
+	// diskRecoverTicks without a late tick.
+	diskLateWeight   = 10
+	diskLateMax      = 300
+	diskRecoverTicks = 300
 )
 
-// disk is how this node's disk is. A leader whose disk ails hands over to one whose disk does not (quiet.go), and one
-// that too few with room follow takes no messages.
+// disk monitors this node's disk, and announces its DiskState to the other nodes. diskPolicy acts on that state.
 type disk struct {
-	host  *Host
-	state atomic.Uint32 // DiskState
-	late  atomic.Bool   // somebody waits for a flush for long, as of this tick
-	looks base.Pool     // of one worker: a disk that does not answer holds up nobody else
-	spent spending
+	host   *Host
+	state  atomic.Uint32 // DiskState
+	late   atomic.Bool   // this tick is late
+	poller base.Pool     // has its own worker, so that a disk that hangs blocks no other job
+	spent  writeBudget
 
 	mu sync.Mutex
 	// guarded by mu
-	now     int64 // ticks
-	looking bool
-	space   fsync.Space
-	low     bool
-	guessed bool  // low follows from what was written since the last look
-	refused int64 // tick until which it counts as full for a write that it refused
-	level   int   // of lateness
-	slow    bool
-	tell    bool  // it is another one than was sent last
-	said    int64 // tick at which it was last sent to nodes without a heartbeat
+	now       int64 // ticks
+	polling   bool
+	space     fsync.Space
+	low       bool
+	estimated bool  // low follows from the writeBudget, not from a poll
+	refused   int64 // tick until which the disk counts as full because it refused a write
+	level     int   // of lateness
+	slow      bool
+	changed   bool  // the state has changed since it was last announced
+	announced int64 // tick of the last announcement to all nodes
 }
 
-// reserveOf is how much of a file system is kept from messages.
+// reserveOf returns the free bytes that messages may not use.
 func reserveOf(s fsync.Space) int64 { return min(DiskReserveMax, s.Total/DiskReserveShare) }
 
-// DiskOf says what ails the disk of a node: this one's, or as another one has said of itself.
+// DiskOf returns the state of this node's disk, or the state that another node has announced.
 func (h *Host) DiskOf(n NodeID) DiskState {
 	if n == h.o.Node {
 		return DiskState(h.disk.state.Load())
 	}
-	if !h.nodes.ailing.Load() {
+	if !h.nodes.degraded.Load() {
 		return 0
 	}
 	h.nodes.mu.RLock()
@@ -94,10 +95,10 @@ func (h *Host) DiskOf(n NodeID) DiskState {
 	return 0
 }
 
-// diskAils reports whether the disk of any node is known to ail.
-func (h *Host) anyDiskDegraded() bool { return h.disk.state.Load() != 0 || h.nodes.ailing.Load() }
+// anyDiskDegraded reports whether the disk of any node is known to be degraded.
+func (h *Host) anyDiskDegraded() bool { return h.disk.state.Load() != 0 || h.nodes.degraded.Load() }
 
-// Disk says how this node's disk is.
+// Disk describes this node's disk.
 func (h *Host) Disk() DiskStatus {
 	d := &h.disk
 	d.mu.Lock()
@@ -105,29 +106,29 @@ func (h *Host) Disk() DiskStatus {
 	return DiskStatus{State: DiskState(d.state.Load()), Space: d.space, Reserve: reserveOf(d.space)}
 }
 
-// tick lets time pass for the disk of this node, and for what others said of theirs.
+// tick polls the disk when that is due, and expires the announcements of other nodes.
 func (d *disk) tick() {
 	d.mu.Lock()
 	d.now++
-	look := !d.looking && d.now%diskLookTicks == 1
-	d.looking = d.looking || look
-	d.judgeLateLocked(d.late.Swap(false))
-	d.changeLocked()
+	poll := !d.polling && d.now%diskPollTicks == 1
+	d.polling = d.polling || poll
+	d.countLateLocked(d.late.Swap(false))
+	d.updateLocked()
 	now := d.now
 	d.mu.Unlock()
 	d.host.nodes.forgetDisks(d.host, now)
-	if look {
-		d.looks.Submit(d.look)
+	if poll {
+		d.poller.Submit(d.poll)
 	}
 }
 
-// judgeLateLocked takes one tick into account in which somebody waited for a flush for long, or nobody did.
-func (d *disk) judgeLateLocked(late bool) {
+// countLateLocked counts one tick towards DiskSlow.
+func (d *disk) countLateLocked(late bool) {
 	switch {
 	case late:
-		d.level += diskLateWorth
+		d.level += diskLateWeight
 		if d.slow = d.slow || d.level >= diskLateMax; d.slow {
-			d.level = diskCalmTicks
+			d.level = diskRecoverTicks
 		}
 	case d.level > 0:
 		if d.level--; d.level == 0 {
@@ -136,51 +137,50 @@ func (d *disk) judgeLateLocked(late bool) {
 	}
 }
 
-// look looks how much room there is; a worker runs it.
-func (d *disk) look() {
+// poll reads the free space. It runs on a worker.
+func (d *disk) poll() {
 	before := d.spent.left.Load()
 	s, err := d.host.o.Store.Space()
-	defer d.host.sayDisk(false)
+	defer d.host.sendBeats(false)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.looking = false
+	d.polling = false
 	if err != nil {
-		d.spent.early.Store(before) // the next write will say what is wrong
+		d.spent.early.Store(before) // the next write reports the error
 		return
 	}
 	d.space = s
 	reserve := reserveOf(s)
-	d.spent.looked(before, s.Free-reserve, s.Total > 0 && !off.reserve)
-	if d.low && !d.guessed { // a little more, so that it does not waver
+	d.spent.polled(before, s.Free-reserve, s.Total > 0 && !off.reserve)
+	if d.low && !d.estimated { // hysteresis, so that the state does not flap
 		reserve += reserve / 4
 	}
 	was := d.low
-	d.low, d.guessed = s.Total > 0 && s.Free < reserve && !off.reserve, false
-	if !d.changeLocked() && d.low != was { // no news to others, but who leads here takes messages again, or none
+	d.low, d.estimated = s.Total > 0 && s.Free < reserve && !off.reserve, false
+	if !d.updateLocked() && d.low != was { // the state is the same, but the local leaders start or stop refusing messages
 		d.host.tellNews(d.host.o.Node)
 	}
 }
 
-// writeRefused notes that the disk refused a write for want of room. The others hear of it before anybody leads in this
-// node's place, who could give the leadership back.
+// writeRefused notes that the disk refused a write for lack of space. The other nodes are told at once, so that the
+// next leader does not transfer the leadership back.
 func (d *disk) writeRefused() {
 	d.mu.Lock()
 	d.refused = d.now + diskRefusedTicks
-	d.changeLocked()
+	d.updateLocked()
 	d.mu.Unlock()
-	d.host.sayDisk(false)
+	d.host.sendBeats(false)
 }
 
-// writeSucceeded notes that the disk took a write where it had refused one.
+// writeSucceeded notes that the disk took a write after it had refused one.
 func (d *disk) writeSucceeded() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.refused = 0
-	d.changeLocked()
+	d.updateLocked()
 }
 
-// isExhausted says whether the disk refused a write lately: not even what is kept from messages is left, or a quota is
-// reached, which no look shows.
+// isExhausted reports whether the disk recently refused a write, because the reserve is used up or a quota is reached.
 func (d *disk) isExhausted() bool {
 	if DiskState(d.state.Load())&DiskNoSpace == 0 {
 		return false
@@ -190,7 +190,7 @@ func (d *disk) isExhausted() bool {
 	return d.now < d.refused
 }
 
-// isLow says whether what is left is kept from messages.
+// isLow reports whether only the reserve is left.
 func (d *disk) isLow() bool {
 	if DiskState(d.state.Load())&DiskNoSpace == 0 {
 		return false
@@ -200,9 +200,8 @@ func (d *disk) isLow() bool {
 	return d.low
 }
 
-// changeLocked makes the state what follows from the rest, and tells whom it concerns. It reports whether it is another
-// one.
-func (d *disk) changeLocked() bool {
+// updateLocked recomputes the state. If the state changed, it notifies the host and returns true.
+func (d *disk) updateLocked() bool {
 	var now DiskState
 	if d.low || d.now < d.refused {
 		now |= DiskNoSpace
@@ -214,26 +213,27 @@ func (d *disk) changeLocked() bool {
 	if was == now {
 		return false
 	}
-	d.tell = true
-	d.host.diskNews(d.host.o.Node, now, fmt.Errorf("%s: %d of %d bytes are free, %d are kept from messages", now,
+	d.changed = true
+	d.host.diskChanged(d.host.o.Node, now, fmt.Errorf("%s: %d of %d bytes are free, %d are reserved", now,
 		d.space.Free, d.space.Total, reserveOf(d.space)))
 	return true
 }
 
-// says returns the state and whether nodes without a heartbeat are to hear it in this tick.
-func (d *disk) says() (state DiskState, all bool) {
+// announce returns the state, and whether it has to be sent in this tick to nodes that get no heartbeats.
+func (d *disk) announce() (state DiskState, all bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	state = DiskState(d.state.Load())
-	if all = d.tell || state != 0 && d.now-d.said >= diskSaidTicks; all {
-		d.tell, d.said = false, d.now
+	if all = d.changed || state != 0 && d.now-d.announced >= diskAnnounceTicks; all {
+		d.changed, d.announced = false, d.now
 	}
 	return state, all
 }
 
-// sayDisk sends the heartbeats that were collected, with what ails this node's disk: always, or if that is news.
-func (h *Host) sayDisk(always bool) {
-	disk, all := h.disk.says()
+// sendBeats sends the collected heartbeats together with the disk's state. Unless always is set, it sends only if an
+// announcement is due.
+func (h *Host) sendBeats(always bool) {
+	disk, all := h.disk.announce()
 	if !always && !all || h.o.Transport == nil {
 		return
 	}
@@ -244,8 +244,8 @@ func (h *Host) sayDisk(always bool) {
 	h.beats.send(h.o.Transport, disk, also)
 }
 
-// diskNews tells who leads here that the disk of a node is another one now, and the operator. It must not block.
-func (h *Host) diskNews(n NodeID, now DiskState, why error) {
+// diskChanged sends an event and tells the local leaders that the disk state of a node changed. It must not block.
+func (h *Host) diskChanged(n NodeID, now DiskState, why error) {
 	kind := DiskDegraded
 	if now == 0 {
 		kind = DiskRecovered
@@ -254,10 +254,10 @@ func (h *Host) diskNews(n NodeID, now DiskState, why error) {
 	h.tellNews(h.o.Node)
 }
 
-// hearDisk takes what a node says of its disk.
-func (h *Host) hearDisk(n NodeID, state DiskState) {
+// receiveDiskState records the disk state that a node announces.
+func (h *Host) receiveDiskState(n NodeID, state DiskState) {
 	state &= base.DiskStates
-	if state == 0 && !h.nodes.ailing.Load() {
+	if state == 0 && !h.nodes.degraded.Load() {
 		return
 	}
 	h.disk.mu.Lock()
@@ -265,43 +265,95 @@ func (h *Host) hearDisk(n NodeID, state DiskState) {
 	h.disk.mu.Unlock()
 	h.nodes.mu.Lock()
 	s := h.nodes.list[n]
-	news := false
+	changed := false
 	if s != nil && s.up {
-		news = s.disk != state
+		changed = s.disk != state
 		s.disk, s.diskAt = state, at
 	}
-	h.nodes.countAilingLocked()
+	h.nodes.updateDegradedLocked()
 	h.nodes.mu.Unlock()
-	if news {
-		h.diskNews(n, state, fmt.Errorf("%s, as node %d says", state, uint64(n)))
+	if changed {
+		h.diskChanged(n, state, fmt.Errorf("%s, as reported by node %d", state, uint64(n)))
 	}
 }
 
-// forgetDisks stops believing that the disks of nodes ail that say so no more.
+// forgetDisks expires the announcements that were not repeated.
 func (l *nodes) forgetDisks(h *Host, now int64) {
-	if !l.ailing.Load() {
+	if !l.degraded.Load() {
 		return
 	}
-	var well []NodeID
+	var recovered []NodeID
 	l.mu.Lock()
 	for n, s := range l.list {
-		if s.disk != 0 && now-s.diskAt > diskHeardTicks {
+		if s.disk != 0 && now-s.diskAt > diskExpireTicks {
 			s.disk = 0
-			well = append(well, n)
+			recovered = append(recovered, n)
 		}
 	}
-	l.countAilingLocked()
+	l.updateDegradedLocked()
 	l.mu.Unlock()
-	slices.Sort(well)
-	for _, n := range well {
-		h.diskNews(n, 0, fmt.Errorf("ok, as node %d does not say otherwise any more", uint64(n)))
+	slices.Sort(recovered)
+	for _, n := range recovered {
+		h.diskChanged(n, 0, fmt.Errorf("ok: node %d no longer reports a degraded disk", uint64(n)))
 	}
 }
 
-func (l *nodes) countAilingLocked() {
-	ailing := false
+func (l *nodes) updateDegradedLocked() {
+	degraded := false
 	for _, s := range l.list {
-		ailing = ailing || s.disk != 0
+		degraded = degraded || s.disk != 0
 	}
-	l.ailing.Store(ailing)
+	l.degraded.Store(degraded)
+}
+
+// writeBudget estimates how much may be written before the reserve is touched. The disk is polled only once a second,
+// and a burst could use up the reserve in less. Any goroutine may use it. The zero value refuses nothing.
+type writeBudget struct {
+	known atomic.Bool
+	left  atomic.Int64 // bytes above the reserve at the last poll, less those written since
+	early atomic.Int64 // when left falls below it, the disk is polled at once; math.MinInt64 during a poll
+}
+
+// spend accounts for n bytes that were or will be written. When half of the budget is used, it polls at once. When all
+// is used, the disk counts as full until that poll has ended. Preallocated space is counted twice until then, so the
+// estimate errs on the safe side. spend never blocks for long.
+func (d *disk) spend(n int64) {
+	if !d.spent.known.Load() || off.spend {
+		return
+	}
+	left := d.spent.left.Add(-n)
+	if left < d.spent.early.Load() {
+		d.pollEarly()
+	}
+	if left >= 0 || left+n < 0 { // only the call that crosses zero continues
+		return
+	}
+	d.mu.Lock()
+	if !d.low && d.spent.left.Load() < 0 {
+		d.low, d.estimated = true, true
+		d.updateLocked()
+	}
+	d.mu.Unlock()
+	d.host.sendBeats(false)
+}
+
+func (d *disk) pollEarly() {
+	d.mu.Lock()
+	poll := !d.polling
+	if poll {
+		d.polling = true
+		d.spent.early.Store(math.MinInt64)
+	}
+	d.mu.Unlock()
+	if poll {
+		d.poller.Submit(d.poll)
+	}
+}
+
+// polled takes the result of a poll: there were headroom bytes above the reserve when left had the value before. Later
+// writes are not included in headroom.
+func (s *writeBudget) polled(before, headroom int64, bounded bool) {
+	s.left.Add(headroom - before)
+	s.early.Store(headroom / 2)
+	s.known.Store(bounded)
 }

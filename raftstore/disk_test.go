@@ -91,7 +91,7 @@ func TestFullLeaderHandsOver(t *testing.T) {
 		t.Errorf("transfer to a full node: %v", err)
 	}
 	lead.disk.SetCapacity(0)
-	c.tick(diskRefusedTicks + diskLookTicks + 5)
+	c.tick(diskRefusedTicks + diskPollTicks + 5)
 	if d := next.host.DiskOf(lead.id); d != 0 {
 		t.Errorf("with room the disk of node %d is %v", lead.id, d)
 	}
@@ -117,7 +117,7 @@ func TestFullLeaderOfAQuietGroup(t *testing.T) {
 		t.Fatal("the group is not quiet")
 	}
 	lead.disk.SetCapacity(lead.disk.Used())
-	c.tick(2 * diskLookTicks)
+	c.tick(2 * diskPollTicks)
 	if c.leads(1) == lead {
 		t.Error("it still leads")
 	}
@@ -153,7 +153,7 @@ func TestAllFull(t *testing.T) {
 	c.publishes(1, "k", 3)
 	for _, n := range append(c.rest(lead), lead) { // the leader last: it can go nowhere
 		n.keeps(t)
-		c.tick(2 * diskLookTicks)
+		c.tick(2 * diskPollTicks)
 	}
 	m := lead.kvs[1]
 	term := m.term
@@ -180,7 +180,7 @@ func TestAllFull(t *testing.T) {
 	for _, n := range c.nodes {
 		n.disk.SetCapacity(0)
 	}
-	c.tick(2 * diskLookTicks)
+	c.tick(2 * diskPollTicks)
 	tag := m.must(put("room", big))
 	c.settle()
 	m.appended(tag)
@@ -198,7 +198,7 @@ func TestTwoFull(t *testing.T) {
 	for _, n := range c.rest(lead) {
 		n.keeps(t)
 	}
-	c.tick(2 * diskLookTicks)
+	c.tick(2 * diskPollTicks)
 	m := lead.kvs[1]
 	if _, err := m.propose(put("more", big)); !errors.Is(err, ErrDiskFull) || c.leads(1) != lead {
 		t.Errorf("a message with two full: %v", err)
@@ -209,7 +209,7 @@ func TestTwoFull(t *testing.T) {
 		t.Errorf("a command in the reserve: %+v", now)
 	}
 	c.rest(lead)[0].disk.SetCapacity(0)
-	c.tick(2 * diskLookTicks)
+	c.tick(2 * diskPollTicks)
 	tag = m.must(put("room", big))
 	c.settle()
 	if now := m.now(); now.HeldBy(m.appended(tag)) < 2 {
@@ -229,7 +229,7 @@ func TestRoomWakesAQuietLeader(t *testing.T) {
 	lead := c.leader(1)
 	m := lead.kvs[1]
 	c.publishes(1, "k", 3)
-	c.tick(diskLookTicks - int(lead.host.clock.Load())%diskLookTicks) // the next tick looks
+	c.tick(diskPollTicks - int(lead.host.clock.Load())%diskPollTicks) // the next tick looks
 	lead.disk.SetCapacity(lead.disk.Used())
 	c.tick(1)
 	for i := 0; lead.told(DiskFull) == 0; i++ {
@@ -246,7 +246,7 @@ func TestRoomWakesAQuietLeader(t *testing.T) {
 		t.Fatalf("a message on a full disk: %v", err)
 	}
 	lead.disk.SetCapacity(0)
-	c.tick(diskLookTicks)
+	c.tick(diskPollTicks)
 	if d := lead.host.Disk(); d.State != DiskNoSpace || d.Space.Total != 0 {
 		t.Fatalf("this is about a disk with room that refused a write lately: %+v", d)
 	}
@@ -286,7 +286,7 @@ func TestSlowLeaderHandsOver(t *testing.T) {
 		if d := c.leads(1).host.DiskOf(lead.id); d != DiskSlow {
 			t.Errorf("the disk of node %d is %v to whoever leads", lead.id, d)
 		}
-		c.tick(diskCalmTicks + 5)
+		c.tick(diskRecoverTicks + 5)
 		if d := c.leads(1).host.DiskOf(lead.id); d != 0 {
 			t.Errorf("after it was well for long it is %v", d)
 		}
@@ -313,14 +313,14 @@ func TestSettlesGiveRoom(t *testing.T) {
 		}
 	}
 	r.disk.SetCapacity(r.disk.Used() + r.disk.Used()/30)
-	tick(2 * diskLookTicks)
+	tick(2 * diskPollTicks)
 	if _, err := m.propose(put("more", big)); !errors.Is(err, ErrDiskFull) {
 		t.Fatalf("a message on a full disk: %v", err)
 	}
 	for i := range n {
 		m.must(del(fmt.Sprint("k", i)))
 	}
-	tick(3 * diskLookTicks)
+	tick(3 * diskPollTicks)
 	tag, err := m.propose(put("room", big))
 	if err != nil {
 		t.Fatalf("%d bytes of the disk are used: %v", r.disk.Used(), err)

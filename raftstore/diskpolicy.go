@@ -129,7 +129,7 @@ func (r *replica) transferIfDegraded() {
 	}
 	own := leaderDisk{
 		state:   r.host.DiskOf(r.host.o.Node),
-		stalled: r.leads() && responses.stalled(r.now-election) && !off.stallTransfer,
+		stalled: r.lead.active() && responses.stalled(r.now-election) && !off.stallTransfer,
 	}
 	if !own.stalled && (own.state == 0 || off.degradedTransfer) || r.raft.transferring() {
 		return

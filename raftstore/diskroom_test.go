@@ -18,7 +18,7 @@ func TestFullLeaderStaysWhereNobodyCouldTakeMore(t *testing.T) {
 	term := m.term
 	for _, n := range []*node{other, lead} { // the leader last: it could hand over to two with room
 		n.keeps(t)
-		c.tick(2 * diskLookTicks)
+		c.tick(2 * diskPollTicks)
 	}
 	c.tick(4 * 15 * transferRetryTimeouts)
 	if c.leads(1) != lead || m.term != term {
@@ -33,7 +33,7 @@ func TestFullLeaderStaysWhereNobodyCouldTakeMore(t *testing.T) {
 		t.Errorf("a command in the reserve: %+v", now)
 	}
 	other.disk.SetCapacity(0)
-	c.tick(2*diskLookTicks + 15*transferRetryTimeouts)
+	c.tick(2*diskPollTicks + 15*transferRetryTimeouts)
 	if c.leads(1) == lead {
 		t.Error("it still leads where two others have room")
 	}
@@ -69,7 +69,7 @@ func TestWrittenBeforeTwoWereFull(t *testing.T) {
 	if now := m.now(); now.Committed >= last {
 		t.Fatalf("it is committed: %+v", now)
 	}
-	c.tick(diskLookTicks)
+	c.tick(diskPollTicks)
 	if m.overdue != 0 {
 		t.Errorf("told of entry %d at once: %v", m.overdue, m.why)
 	}
@@ -105,7 +105,7 @@ func TestBurstLeavesTheReserve(t *testing.T) {
 		r.settle()
 	}
 	r.disk.SetCapacity((r.disk.Used() + 256<<10) * DiskReserveShare / (DiskReserveShare - 1))
-	for range diskLookTicks {
+	for range diskPollTicks {
 		r.host.Tick()
 		r.settle()
 	}
@@ -131,7 +131,7 @@ func TestBurstLeavesTheReserve(t *testing.T) {
 			r.told(DiskFull))
 	}
 	r.disk.SetCapacity(0)
-	for range 2 * diskLookTicks {
+	for range 2 * diskPollTicks {
 		r.host.Tick()
 		r.settle()
 	}
@@ -153,7 +153,7 @@ func almostFull(t *testing.T) (*rig, *kv, int64) {
 	}
 	r.disk.SetCapacity((r.disk.Used() + 16<<20) * DiskReserveShare / (DiskReserveShare - 1))
 	r.disk.SetCapacity(r.disk.Used() + r.free()&^(1<<20-1) + 48<<10) // room is taken in steps of 1 MiB
-	for range diskLookTicks {
+	for range diskPollTicks {
 		r.host.Tick()
 		r.settle()
 	}
@@ -184,7 +184,7 @@ func (r *rig) kept(m *kv, least, reserve int64) {
 	m.must(note("settle"))
 	r.settle()
 	r.disk.SetCapacity(0)
-	for range 2 * diskLookTicks {
+	for range 2 * diskPollTicks {
 		r.host.Tick()
 		r.settle()
 	}
@@ -274,7 +274,7 @@ func TestBodyUnderWayWithTwoFull(t *testing.T) {
 	for _, n := range c.rest(lead) {
 		n.keeps(t)
 	}
-	c.tick(2 * diskLookTicks)
+	c.tick(2 * diskPollTicks)
 	if _, err := w.Write(piece); !errors.Is(err, ErrDiskFull) || c.leads(1) != lead {
 		t.Errorf("two have no room, and the leader takes more of a body: %v", err)
 	}

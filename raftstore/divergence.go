@@ -30,8 +30,8 @@ func (d *divergenceCheck) overstates(m *raftpb.Message) bool {
 }
 
 // appendDiverges reports whether an append contradicts an applied entry. Raft would not compare them: it responds with
-// its commit index, which the leader counts as a match. Logs that agree in one entry agree in all before it, so only the
-// last entry that both have is compared.
+// its commit index, which the leader counts as a match. Logs that agree in one entry agree in all before it, so only
+// the last entry that both have is compared.
 func (d *divergenceCheck) appendDiverges(m *raftpb.Message, applied wal.Mark) bool {
 	i, theirs := Index(m.GetIndex()), Term(m.GetLogTerm())
 	if Term(m.GetTerm()) < d.raft.term || i >= applied.Index {

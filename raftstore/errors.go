@@ -7,7 +7,7 @@ import (
 	"weida/fsync"
 )
 
-// Conditions of opening and of proposals that can never be taken, tested with errors.Is.
+// Errors of opening a group, and of proposals that can never be taken. Test them with errors.Is.
 var (
 	// ErrNoSuchGroup means this node has no such group.
 	ErrNoSuchGroup = errors.New("this node has no such group; nothing was made; create it or ask its owner")
@@ -18,18 +18,20 @@ var (
 	ErrTooLarge = errors.New("the batch is larger than one write may be; nothing was stored; " +
 		"send fewer messages at once, and a large body in a file of its own")
 	// ErrBody means that a batch names a large body that is unfinished, of another group, or proposed already.
-	ErrBody = errors.New("the batch names a large body that is not finished or not free; nothing was stored")
+	ErrBody = errors.New("the batch names a large body that is unfinished, " +
+		"of another group or already proposed; nothing was stored")
 )
 
-// ErrForgot means that a replica's log ends before entries that it has confirmed to its leader: its directory was put
-// back to an older state. It is read-only, votes no more, and must not be counted among those that hold a message.
-var ErrForgot = errors.New("the log ends before what this replica has confirmed: its data directory was put back to " +
-	"an older state; the others have what is missing; remove this node with what is on its disk, and add it anew")
+// ErrForgot means that a replica's log ends before entries that it has acknowledged, because its directory was restored
+// to an older state. The replica is read-only, does not vote and counts for no evidence.
+var ErrForgot = errors.New("the log ends before entries that this replica acknowledged: its data directory was " +
+	"put back to an older state; the other replicas have the entries; " +
+	"remove this node, erase its data, and add it again")
 
-// ErrDiverged means that a leader's log has another entry where this replica has a committed one. The replica is
-// read-only and counts for nothing; it is not replaced by itself, for it may hold the last copy.
+// ErrDiverged means that the leader's log contradicts an entry that this replica has committed. The replica is
+// read-only and counts for no evidence. It is not rebuilt automatically, because it may hold the last copy.
 var ErrDiverged = errors.New("the leader's log contradicts what is committed here: other replicas have lost what " +
-	"they had confirmed, and those messages may be on this disk alone; nothing here was changed; stop this node, " +
+	"they had acknowledged, and those messages may be on this disk alone; nothing here was changed; stop this node, " +
 	"move the group's directory to a safe place, and start it again")
 
 // errOpening refuses proposals of a machine that is still being replayed.

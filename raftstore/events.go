@@ -1,11 +1,11 @@
 package raftstore
 
-// Event is one thing worth telling an operator.
+// Event is something that an operator should know.
 type Event struct {
 	Kind  EventKind
 	Group GroupID
 	Index Index  // of the snapshot, 0 otherwise
-	Node  NodeID // that a frame or snapshot came from, or whose disk it is; 0 otherwise
+	Node  NodeID // that sent the frame or snapshot, or whose disk changed; 0 otherwise
 	Err   error
 }
 
@@ -14,44 +14,44 @@ type EventKind string
 
 // The kinds of events.
 const (
-	// GroupReadOnly: the group takes no more proposals until it is opened anew; Err says why.
+	// GroupReadOnly: the group takes no proposals until it is opened again. Err says why.
 	GroupReadOnly EventKind = "group_read_only"
-	// DiskFull: a proposal was refused for want of space; told once until one succeeds again.
+	// DiskFull: a write was refused for lack of space. It is sent once until a write succeeds.
 	DiskFull EventKind = "disk_full"
 	// DiskFullOver: a proposal was written after DiskFull.
 	DiskFullOver EventKind = "disk_full_over"
-	// DiskDegraded: the disk of the node named, which may be this one, has no room or is slow; Err says what.
+	// DiskDegraded: the disk of Node, which may be this node, is full or slow. Err has the details.
 	DiskDegraded EventKind = "disk_ails"
-	// DiskRecovered: it is well again.
+	// DiskRecovered: the disk of Node is healthy again.
 	DiskRecovered EventKind = "disk_well"
 	// SnapshotTaken: a snapshot is flushed and the log was trimmed as far as it allows.
 	SnapshotTaken EventKind = "snapshot_taken"
-	// SnapshotFailed: a snapshot could not be written; the log stays as it was and it is tried again later.
+	// SnapshotFailed: a snapshot could not be written. The log is unchanged, and another attempt follows.
 	SnapshotFailed EventKind = "snapshot_failed"
-	// JobFailed: slow work of a log failed without harm to what is stored; it is tried again later. Told
-	// once until a job succeeds.
+	// JobFailed: background work of a log failed and will be retried. No stored data is affected. It is sent once until a
+	// job succeeds.
 	JobFailed EventKind = "job_failed"
 	// Shortage: a write waits because the process or the system has no descriptors or memory left. It is repeated by
 	// itself, and nothing is damaged. Reported at most once a minute by each shard.
 	Shortage EventKind = "shortage"
-	// BadFrame: a node sent what this build can't read; nothing of it was used.
+	// BadFrame: a frame from Node could not be decoded and was ignored.
 	BadFrame EventKind = "bad_frame"
-	// SnapshotInstalled: this replica was brought up by a snapshot of the node named.
+	// SnapshotInstalled: this replica installed a snapshot from Node.
 	SnapshotInstalled EventKind = "snapshot_installed"
-	// SnapshotRefused: a snapshot that came was given up; the replica is as it was, and gets another if it needs one.
+	// SnapshotRefused: a received snapshot was discarded. The replica is unchanged, and gets another if it needs one.
 	SnapshotRefused EventKind = "snapshot_refused"
 	// SnapshotNotSent: a snapshot for another replica did not arrive; it is sent again while it is needed.
 	SnapshotNotSent EventKind = "snapshot_not_sent"
-	// DamageFound: something on the disk is not what was written; Err says what, where and what it means. More in
-	// the same file is counted and not told, for a minute.
+	// DamageFound: stored data is corrupt, and Err says what and where. For a minute, further damage in the same file is
+	// only counted.
 	DamageFound EventKind = "damage_found"
-	// DamageRepaired: what was told of by DamageFound is whole again, or nothing needs it any more.
+	// DamageRepaired: the data of a DamageFound is intact again, or no longer needed.
 	DamageRepaired EventKind = "damage_mended"
-	// DamageHarmless: bytes that nothing needs are not what was written; they go with their file. Told once for a file:
-	// the disk is to be watched.
+	// DamageHarmless: bytes that are no longer needed are corrupt. It is sent once for a file, as a warning about the
+	// disk.
 	DamageHarmless EventKind = "damage_harmless"
-	// DamageStays: the group could not mend itself; Err says why this replica has to be made anew.
+	// DamageStays: the repair failed, and this replica has to be rebuilt. Err says why.
 	DamageStays EventKind = "damage_stays"
-	// CloseFailed: a log could not be flushed or closed in order.
+	// CloseFailed: a log could not be flushed or closed.
 	CloseFailed EventKind = "close_failed"
 )

@@ -10,7 +10,7 @@ import (
 	"weida/wal"
 )
 
-// Names that everything above uses without importing what is below.
+// These aliases save users of this package from importing segment.
 type (
 	// GroupID, Term, Index, BodyRef and Digest are segment's.
 	GroupID = segment.GroupID
@@ -20,48 +20,47 @@ type (
 	Digest  = segment.Digest
 )
 
-// Group is one ordered, durable log of commands with bodies: a one-replica queue, a replicated
-// queue and the control group look the same from above. All methods may be called from any
-// goroutine and none waits for a disk or a peer, but those of readers and writers.
+// Group is one ordered, durable log of commands with bodies. A one-replica queue, a replicated queue and the control
+// group all have this interface. Any goroutine may call its methods. Only the readers and writers of bodies wait for a
+// disk or a peer.
 type Group interface {
-	// Propose hands a batch to the group. It never blocks and takes ownership of the batch and its
-	// buffers until Batch.Free. Exactly one answer follows for a batch that was taken: Machine.Appended or
-	// Machine.Dropped. On an error nothing was taken: ErrFull, ErrTooLarge, ErrBody, ErrReadOnly, ErrStopped,
-	// *NotLeaderError.
+	// Propose hands a batch to the group. It never blocks, and owns the batch and its buffers until Batch.Free. Exactly
+	// one of Machine.Appended and Machine.Dropped follows. On an error the batch was not taken: ErrFull, ErrTooLarge,
+	// ErrBody, ErrDiskFull, ErrReadOnly, ErrStopped, *NotLeaderError.
 	Propose(*Batch) error
-	// NewBody starts a body of n bytes in a file of its own (n > segment.InlineMax) and gives it its
-	// ref now; the bytes are written off the shard. Finish or Abort ends it.
+	// NewBody starts a body of n bytes (n > segment.InlineMax) in a file of its own, and allocates its ref. The caller
+	// writes the bytes, and ends with Finish or Abort.
 	NewBody(n int64) (BodyWriter, error)
 	// OpenBody opens a body named by an applied item. Bytes are verified before they are returned.
 	OpenBody(segment.Commit) (BodyReader, error)
-	// Release says that a body is settled: its space may be taken back once a snapshot covers it.
-	// Called by the machine, on the shard, once per body.
+	// Release says that a body is settled, so its space may be freed once a snapshot covers it. The machine calls it on
+	// the shard, once for each body.
 	Release(BodyRef)
-	// Reconfigure asks the leader for a change of membership or of leadership; that it was done shows in
-	// Status. Nothing was begun on an error: ErrNoGroup (a group with one owner), *NotLeaderError,
-	// ErrChangePending (one at a time), *ChangeError.
+	// Reconfigure asks the leader for a change of membership or leadership. Status shows when it is done. On an error
+	// nothing was begun: ErrNoGroup (a group with one owner), *NotLeaderError, ErrChangePending, *ChangeError.
 	Reconfigure(Change) error
-	// Status is a consistent picture, never older than the last round.
+	// Status returns a consistent view as of the last round.
 	Status() Status
-	// Stop ends the group on this node. Batches without an answer are Dropped with Indeterminate if
-	// they may have been written, Refused otherwise. Returns when the machine will not be called again.
+	// Stop ends the group on this node. Unanswered batches are Dropped: as Indeterminate if they may have been written,
+	// and as Refused otherwise. Stop returns when the machine will not be called again.
 	Stop()
 }
 
-// Machine is what a group drives: a deterministic state machine and the sessions around it. It is
-// called on the group's shard, one call at a time, and never blocks.
+// Machine is the deterministic state machine that a group drives, with the sessions around it. It is called on the
+// group's shard, one call at a time, and must not block.
 type Machine interface {
-	// Appended answers a proposal: its items are entry (term, index), written here. It is committed when
+	// Appended answers a proposal: its items are written on this node as entry (term, index). The entry is committed when
 	// Marks.Committed reaches the index in this term.
 	Appended(tag uint64, t Term, i Index)
 	// Dropped answers a proposal that did not get an entry, or lost it.
 	Dropped(tag uint64, o Outcome)
-	// Apply gives a committed entry, in index order, each exactly once per life (after Restore, from the
-	// snapshot's index on). Items alias buffers that are valid during the call only.
+	// Apply passes the committed entries in index order, each once per open of the group. After Restore it continues
+	// after the snapshot's index. Items alias buffers that are valid only during the call.
 	Apply(t Term, i Index, items []Item)
-	// Moved says that watermarks rose; at most once per round, after the round's Apply calls. Status says so by then.
+	// Moved reports changed marks, at most once per round and after the round's Apply calls. Status already shows them.
 	Moved(Marks)
-	// Role says who leads now. Leading starts only after this term's first entry is applied. Status says so by then.
+	// Role reports the current role and leader. A replica becomes leader only after it has applied the first entry of its
+	// term. Status already shows the role.
 	Role(Role, Term, Leader)
 	// Snapshot returns the state as of the last Apply, as a stream that stays consistent while Apply goes on.
 	Snapshot() Source
@@ -84,7 +83,7 @@ type Item struct {
 type Batch struct {
 	Tag   uint64 // chosen by the proposer, echoed in the answer
 	Items []Item
-	// Alone asks for an entry of its own: without it, batches that wait together may be one entry.
+	// Alone asks for an entry of its own. Otherwise batches that wait together may share one.
 	Alone bool
 	// Free is called once, on the shard, when the group no longer reads the batch's buffers; may be nil.
 	Free func()
@@ -95,22 +94,22 @@ func (b *Batch) hasBodies() bool {
 	return slices.ContainsFunc(b.Items, func(it Item) bool { return it.HasBody })
 }
 
-// Marks are a group's watermarks, in the order they are reached: an entry at or below one has that
-// property. In a one-replica group committed = written. In a replicated group an entry may be committed before it is
-// flushed here, and Written and Flushed fall where another leader's entries replace what was not committed; Held falls
-// when a node is gone, until it is back and has said again what it holds.
+// Marks are a group's watermarks: an entry at or below a mark has that property. In a one-replica group, Committed
+// equals Written. In a replicated group, an entry may be committed before it is flushed on this node. Written and
+// Flushed decrease when a new leader replaces uncommitted entries. Held decreases when a node goes down, until that
+// node has acknowledged its entries again.
 type Marks struct {
 	Term      Term
 	Written   Index
 	Flushed   Index // written and flushed on this node
 	Committed Index
 	Applied   Index
-	// Held is known to the leader of a replicated group and zero elsewhere: Held[n-1] is the index up to which n
-	// voters, the leader included, hold every entry and its bodies, flushed. It never rises along n.
+	// Held is zero except on the leader of a replicated group. Held[n-1] is the index up to which n voters, including the
+	// leader, have flushed every entry and its bodies. It never increases with n.
 	Held [MaxVoters]Index
 }
 
-// HeldBy is on how many replicas the entry at i is flushed with its bodies: the n of Replicated(n, flushed).
+// HeldBy returns how many replicas have flushed the entry at i and its bodies: the n of Replicated(n, flushed).
 func (m *Marks) HeldBy(i Index) int {
 	n := 0
 	for n < MaxVoters && m.Held[n] >= i && i > 0 {
@@ -146,15 +145,15 @@ const (
 	Learner
 )
 
-// Leader names who leads; the zero value is "unknown".
+// Leader identifies a group's leader. The zero value means that it is unknown.
 type Leader struct {
 	Replica ReplicaID // 0 in a group with one owner
 	Node    NodeID
 }
 
-// Change is a change of membership, or of leadership: one of the two.
+// Change is a change of either membership or leadership.
 type Change struct {
-	// Members is the whole configuration wanted. One joint step leads there, whatever the difference.
+	// Members is the whole configuration wanted. Any difference is made in one step of joint consensus.
 	Members []Member
 	// TransferTo is the voter that is to lead.
 	TransferTo ReplicaID
@@ -168,10 +167,10 @@ type Status struct {
 	First Index // oldest entry still in the log
 	// ReadOnly is why the group takes no proposals (poisoned, corrupt, disk full), nil if it does.
 	ReadOnly error
-	// Damage is what of the group's disk is not what was written there, and how far it is mended.
+	// Damage summarizes the corrupt data in the group's files, and its repair.
 	Damage Damage
-	// Damaged is why the group could not mend itself and this replica has to be made anew, nil while there is hope. It
-	// may go on serving what is whole.
+	// Damaged is non-nil if the repair failed and this replica has to be rebuilt. The replica still serves its intact
+	// data.
 	Damaged error
 	Store   wal.Stats
 	Inbox   int // proposals waiting
@@ -179,19 +178,19 @@ type Status struct {
 	Replication *Replication
 }
 
-// Replication is what a replica knows of its group. It is never changed once it is given out.
+// Replication is what a replica knows of its group. A published Replication is never modified.
 type Replication struct {
 	Self   ReplicaID
 	Leader Leader
-	// Committed are the members of the newest configuration entry at or below the commit index; Current includes
-	// a change that is under way. Joint says that the change is between its two steps.
+	// Committed lists the members of the newest committed configuration. Current includes a change in progress. Joint
+	// says that the group is in joint consensus.
 	Committed []Member
 	Current   []Member
 	Joint     bool
 	// Progress is known to the leader: one row per member of Current, itself included.
 	Progress []Progress
 	Quiesced bool
-	// WaitingForBodies counts entries that came and wait for a body.
+	// WaitingForBodies counts the received entries that wait for a body.
 	WaitingForBodies int
 
 	at int64 // of the host's clock, when it was published
@@ -201,24 +200,24 @@ type Replication struct {
 type Progress struct {
 	Member
 	Match Index  // it holds everything up to here, flushed
-	State string // raft's word: probe, replicate, snapshot
-	// HeardTicks and CaughtUpTicks count ticks since its last answer, and since it was last at the end of the log; -1 is
-	// never in this leadership. While the group is quiesced they stand for the liveness of its node.
+	State string // raft's progress state: probe, replicate or snapshot
+	// HeardTicks counts the ticks since the member's last response, and CaughtUpTicks since it last held the whole log.
+	// -1 means never in this term. While the group is quiescent, both are 0 if the member's node is up.
 	HeardTicks    int64
 	CaughtUpTicks int64
-	Disk          DiskState // what ails its node's disk
+	Disk          DiskState // of its node
 
-	assumedUp bool // these ticks do not grow: the liveness of its node stands for them, or it is the leader itself
+	assumedUp bool // the ticks stay 0: the member is the leader, or its node was up when the group quiesced
 }
 
 // BodyWriter receives a large body. One goroutine at a time.
 type BodyWriter interface {
 	io.Writer
 	Ref() BodyRef
-	// Finish says the body is complete; digest must be that of the bytes written, and the length must be
-	// the one announced, else the body is void. The bytes are written, not flushed, when it returns.
+	// Finish completes the body. If the digest or the length does not match, the body is discarded. When Finish returns,
+	// the bytes are written but not flushed.
 	Finish(digest Digest) error
-	// Abort gives the body up and removes its file.
+	// Abort discards the body and removes its file.
 	Abort()
 }
 
@@ -234,14 +233,15 @@ type Source interface {
 	io.WriterTo
 }
 
-// Conditions of Group, tested with errors.Is.
+// Errors of Group, to be tested with errors.Is.
 var (
-	// ErrFull means the group's bounded inbox has no place: nothing was stored; try again later.
+	// ErrFull means that the group's inbox is full. Nothing was stored.
 	ErrFull = errors.New("the group's inbox is full; nothing was stored; try again")
-	// ErrDiskFull means nothing was stored for want of space; reads and settles go on.
+	// ErrDiskFull means that nothing was stored for lack of space. Reads and settles still work.
 	ErrDiskFull = errors.New("disk full, nothing was stored; free space on the node, admission resumes by itself")
-	// ErrUncommitted means the leader wrote it and too few have room to commit it: it may be committed yet.
-	ErrUncommitted = errors.New("it is written by the leader and not committed, and may be committed yet; free space")
+	// ErrUncommitted means that the leader wrote the entry, but too few voters have space for it. It may still be
+	// committed.
+	ErrUncommitted = errors.New("written on the leader but not committed, and may be committed yet; free space")
 	// ErrReadOnly means the group takes no proposals on this node; Status says why.
 	ErrReadOnly = errors.New("the group is read-only on this node")
 	// ErrStopped means the group was stopped.
@@ -249,7 +249,7 @@ var (
 	// ErrChangePending means that a change of membership is under way: nothing was begun; try again when
 	// Status shows Current equal to Committed.
 	ErrChangePending = errors.New("a change of membership is under way; nothing was begun; try again when it is done")
-	// ErrNoGroup means a one-replica queue was asked something only a consensus group has.
+	// ErrNoGroup means that a one-replica queue was asked for something that needs a consensus group.
 	ErrNoGroup = errors.New("a one-replica queue has an owner and no consensus group")
 )
 
@@ -277,4 +277,45 @@ type ChangeError struct {
 
 func (e *ChangeError) Error() string {
 	return fmt.Sprintf("group %d: %s; nothing was changed", uint64(e.Group), e.Reason)
+}
+
+// Holder is implemented by machines whose state holds bodies. Only their groups take snapshots and trim their logs,
+// because no body may be dropped without knowing which ones a restored state holds.
+type Holder interface {
+	// Bodies yields every body that is applied and not released, preferably in the order of their refs. It is called on
+	// the shard, after Restore.
+	Bodies(yield func(BodyRef) bool)
+}
+
+// Attacher is implemented by machines that need their Group before OpenOwner has returned it: replay
+// may already call Release.
+type Attacher interface {
+	// Attach is called once, before Restore and the first Apply, on the goroutine that opens the group.
+	Attach(Group)
+}
+
+// Halter is implemented by machines that need to know at once when their group becomes read-only. Flushed then stops
+// increasing, and every later proposal is refused. Earlier calls of Appended stay valid.
+type Halter interface {
+	// Halted is called once, on the shard. err wraps ErrReadOnly and the reason.
+	Halted(err error)
+}
+
+// Waiter is implemented by machines that need to know of entries that wait too long for free space on other disks.
+type Waiter interface {
+	// Overdue is called on a leader's shard, repeatedly while the leader refuses messages. The uncommitted entries up to
+	// last have waited for OverdueTicks. They may still be committed, and are then applied as usual. why wraps
+	// ErrUncommitted.
+	Overdue(last Index, why error)
+}
+
+// BodySource is implemented by the Source of a machine that holds bodies. A replica that installs the snapshot also
+// fetches these bodies.
+type BodySource interface {
+	Source
+	// Bodies yields the inline bodies that the snapshot's state holds, as runs of refs {first.Term, first.Seq},
+	// {first.Term, first.Seq+1}, … It may be called on another goroutine than the shard, while Apply goes on.
+	Bodies(yield func(first BodyRef, n uint64) bool)
+	// LargeBodies yields the bodies in files of their own, with length and digest. It is called like Bodies.
+	LargeBodies(yield func(segment.Commit) bool)
 }

@@ -57,7 +57,7 @@ type groupBase struct {
 	mu sync.Mutex
 	// guarded by mu
 	status  Status // without Store and Inbox
-	ended   taskEnd
+	taskEnd taskEnd
 	reports []damageReport
 	scrub   seatScrub
 
@@ -73,9 +73,7 @@ type groupBase struct {
 	full       bool  // the last append met a full disk
 	noSpaceErr error // why messages are refused for lack of space, or nil
 	halted     error // why the group is read-only, or nil
-	stopping   bool
-	gone       bool // the log is closed
-	finished   bool
+	phase      groupPhase
 	closeErr   error
 
 	// Some writes hold no entry, so the marks do not show that the group waits for their flush.
@@ -92,7 +90,7 @@ type groupBase struct {
 
 	// the group's place in the shard's lists
 	inRound    bool // in shard.groups
-	seated     bool // in shard.members, at place
+	listed     bool // in shard.members, at place
 	place      int
 	flushing   bool // in shard.flushing
 	awake      bool // in shard.awake
@@ -100,6 +98,16 @@ type groupBase struct {
 	idle       int // ticks without work
 	idleBefore int // idle before this round reset it
 }
+
+// groupPhase is how far a group is on its way to being stopped. It only increases.
+type groupPhase uint8
+
+const (
+	phaseOpen     groupPhase = iota
+	phaseStopping            // the shard has seen the request to stop
+	phaseClosed              // the log is closed
+	phaseFinished            // the machine is not called any more
+)
 
 func (g *groupBase) common() *groupBase { return g }
 
@@ -109,7 +117,9 @@ func (g *groupBase) init(as shardGroup, h *Host, id GroupID, log *wal.Log, m Mac
 	g.holder, _ = m.(Holder)
 	g.stopped = make(chan struct{})
 	g.space.changed = true // the last run may have ended before it reclaimed the space
-	g.repairs = repairer{group: id, log: log, event: h.o.Event, foundTotal: &h.scrub.found, repairedTotal: &h.scrub.mended}
+	g.repairs = repairer{
+		group: id, log: log, event: h.o.Event, foundTotal: &h.scrub.found, repairedTotal: &h.scrub.mended,
+	}
 	g.in.close(errOpening)
 	log.SetWaker(g.shard)
 }
@@ -268,22 +278,25 @@ func (g *groupBase) halt(cause error) {
 }
 
 // running reports whether the group is neither halted nor stopping.
-func (g *groupBase) running() bool { return g.halted == nil && !g.stopping }
+func (g *groupBase) running() bool { return g.halted == nil && g.phase == phaseOpen }
+
+// ended reports whether the group is halted or its log is closed.
+func (g *groupBase) ended() bool { return g.halted != nil || g.phase >= phaseClosed }
 
 // refusal returns why the group is not running, or nil.
 func (g *groupBase) refusal() error {
-	if g.halted == nil && g.stopping {
+	if g.halted == nil && g.phase != phaseOpen {
 		return groupError(g.id, ErrStopped)
 	}
 	return g.halted
 }
 
 // closed reports whether the log is closed, or a worker is closing it. The shard must not use the log then.
-func (g *groupBase) closed() bool { return g.task == closeTask || g.gone }
+func (g *groupBase) closed() bool { return g.task == closeTask || g.phase >= phaseClosed }
 
 // busy reports whether the group has work that keeps it from parking.
 func (g *groupBase) busy() bool {
-	return g.task != noTask || g.stopping || g.flushing || g.hasPending()
+	return g.task != noTask || g.phase != phaseOpen || g.flushing || g.hasPending()
 }
 
 // awaitsFlush reports whether the group needs a round when a flush ends.

@@ -29,19 +29,20 @@ type taskEnd struct {
 
 // beginTask is step 8.
 func (g *groupBase) beginTask() {
-	switch w := &g.snap.writer; {
-	case g.gone:
+	switch w := g.snap.writer; {
+	case g.phase == phaseFinished:
+	case g.phase == phaseClosed:
 		g.finish()
 	case g.task != noTask:
-	case g.stopping:
+	case g.phase != phaseOpen:
 		g.runTask(closeTask, g.closeLog)
-	case g.halted != nil && *w == nil:
+	case g.halted != nil && w == nil:
 		g.endSnapshot()
 	case g.halted != nil:
-		g.runTask(abortTask, (*w).Abort)
-		*w = nil
-	case *w != nil && g.snap.mark.Index <= g.marks.Flushed:
-		g.runTask(commitTask, (*w).Commit)
+		g.runTask(abortTask, w.Abort)
+		g.snap.writer = nil
+	case w != nil && g.snap.mark.Index <= g.marks.Flushed:
+		g.runTask(commitTask, w.Commit)
 	default:
 		g.beginMaintenance(g.host.clock.Load())
 	}
@@ -75,7 +76,7 @@ func (g *groupBase) runTask(kind taskKind, run func() error) {
 		panic(fmt.Sprintf("bug: raftstore: group %d: task %d started during task %d", uint64(g.id), kind, g.task))
 	}
 	g.task = kind
-	g.submit(run, &g.ended)
+	g.submit(run, &g.taskEnd)
 }
 
 // submit calls run on a worker, stores the result in end and wakes the group.
@@ -102,7 +103,7 @@ func (g *groupBase) finishTask() {
 	if g.task == noTask {
 		return
 	}
-	end, kind := g.takeEnd(&g.ended), g.task
+	end, kind := g.takeEnd(&g.taskEnd), g.task
 	if !end.done {
 		return
 	}
@@ -111,7 +112,7 @@ func (g *groupBase) finishTask() {
 	case kind == logTask:
 		g.finishJob(end.err)
 	case kind == closeTask:
-		g.gone, g.closeErr = true, end.err
+		g.phase, g.closeErr = phaseClosed, end.err
 		g.marks.Flushed = max(g.marks.Flushed, g.log.Flushed().Index) // closing flushes
 	case end.err != nil:
 		g.snap.writer = nil
@@ -123,8 +124,8 @@ func (g *groupBase) finishTask() {
 }
 
 // finishJob takes the result of a job of the log. If the job failed, the proposals that waited for it are refused, and
-// the log offers it again after the next append. After a shortage they keep waiting, and the job is repeated at the next
-// tick. A failed flush is reported by the log's Advance, which halts the group.
+// the log offers it again after the next append. After a shortage they keep waiting, and the job is repeated at the
+// next tick. A failed flush is reported by the log's Advance, which halts the group.
 func (g *groupBase) finishJob(err error) {
 	if g.checkpoint.running && g.idleBefore > g.host.o.ParkTicks && !g.hasPending() {
 		g.idle = g.idleBefore // the end of a checkpoint does not keep the group awake
@@ -156,10 +157,7 @@ func (g *groupBase) closeLog() error {
 
 // finish removes a closed group from its shard and host. The machine is not called afterwards.
 func (g *groupBase) finish() {
-	if g.finished {
-		return
-	}
-	g.finished = true
+	g.phase = phaseFinished
 	g.endSnapshot()
 	if g.closeErr != nil {
 		g.host.o.Event(Event{Kind: CloseFailed, Group: g.id, Err: g.closeErr})

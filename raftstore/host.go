@@ -44,7 +44,7 @@ type Host struct {
 // NewHost returns a host without groups. Nothing runs before Start; without Start it is stepped.
 func NewHost(o HostOptions) *Host {
 	h := &Host{o: o.withDefaults(), groups: make(map[GroupID]shardGroup), stop: make(chan struct{})}
-	h.pool.Limit, h.disk.looks.Limit, h.disk.host = h.o.JobWorkers, 1, h
+	h.pool.Limit, h.disk.poller.Limit, h.disk.host = h.o.JobWorkers, 1, h
 	h.staging.Limit = h.o.RoomBytes
 	h.transfers = transfer.New(transfer.Options{
 		Transport: h.o.Transport, Concurrent: h.o.Transfers, BytesPerTick: h.o.TransferBytes / ticksPerSecond,
@@ -61,7 +61,7 @@ func NewHost(o HostOptions) *Host {
 // goroutine and in a fixed order. It returns false if there was nothing to do. A flush is not part of
 // it: the flusher is stepped by itself.
 func (h *Host) Step() bool {
-	h.disk.looks.RunInline() // work for others only if it found something
+	h.disk.poller.RunInline() // work for others only if it found something
 	worked := false
 	for _, s := range h.shards {
 		worked = s.round() || worked
@@ -77,7 +77,7 @@ func (h *Host) Tick() {
 	h.clock.Add(1)
 	h.disk.tick()
 	if h.o.Transport != nil {
-		h.sayDisk(true)
+		h.sendBeats(true)
 		h.transfers.Tick()
 	}
 	h.scrub.tick()

@@ -200,7 +200,7 @@ func (r *replica) installable(s *transfer.Snapshot) error {
 	switch {
 	case r.halted != nil:
 		return r.halted
-	case r.stopping || r.closed():
+	case r.phase != phaseOpen:
 		return ErrStopped
 	case r.raft.isLeader():
 		return fmt.Errorf("%w: this replica is the leader", errInstall)
@@ -236,7 +236,7 @@ func (r *replica) stepInstall() {
 		b.abortInstall(storeError(err))
 		r.reclaim()
 	case !b.lookUpBodies(in):
-		r.requestBodies()
+		b.request(r.raft.leader(), &r.members)
 	case in.phase == installFetching:
 		in.phase, in.end, in.idleTicks = installFlushing, r.log.End(), 0
 		r.appended = true // makes the round request a flush

@@ -13,7 +13,7 @@ func TestDiskTurnsLowInMidRound(t *testing.T) {
 	}
 	r.transferIfDegraded()
 	lead.disk.SetCapacity(lead.disk.Used() + lead.disk.Used()/(2*DiskReserveShare))
-	lead.host.disk.look()
+	lead.host.disk.poll()
 	if !lead.host.disk.isLow() {
 		t.Fatal("the disk is not low")
 	}

@@ -1,38 +1,81 @@
 package raftstore
 
-// off names rules of a replica that are not applied, so that a test can show that each of them carries weight: with a
-// rule off a directed test must fail. Only tests write to it.
+// off lists rules that a test can switch off, to show that it fails without them. Only tests write to it.
 var off struct {
-	responsesWait      bool // an answer waits for the flush of its append
-	truncatedResponses bool // and, if its entries were truncated, for that of what replaced them
-	hardWait           bool // and for the hard state
-	gate               bool // an append is stepped only when every body that it names is here
-	incarnation        bool // a match counts only if it was said in the present incarnation of its node
-	firstEntry         bool // a leader serves only after its term's first entry is applied
-	forgetLeader       bool // when the leader of a quiet group is gone, the followers forget it
-	quiesceEqual       bool // a group becomes quiet only where log and term are those of the leader
-	tombstones         bool // a leader says of a body that is settled and gone that it is settled
-	bodyProof          bool // a body counts only if it has the length and the digest of its commit record
-	installBodies      bool // a snapshot counts only with every live body that it names
-	installFlush       bool // and only when these are flushed
-	knownSnapshot      bool // a leader that sends an older one than is here is told so
-	handOver           bool // a leader that a change removes hands over before the change is done
-	decided            bool // a change of configuration is committed if another one stands behind it
-	known              bool // who asks for a vote is told which configuration is applied
-	stallTransfer      bool // a leader whose disk has stalled hands over
-	caughtUp           bool // a member that holds the log of a moment ago was caught up then
-	urgentSnapshot     bool // where there is no room a snapshot gives it back that settled bodies take
-	degradedTransfer   bool // and so does one whose disk has no room or is slow
-	wander             bool // the leadership goes to no node whose disk does worse
-	noSpace            bool // a leader takes no messages that too few voters have room for
-	stays              bool // a full leader stays where the next one could take messages no more than it can
-	overdue            bool // who waits for what too few have room for is told
-	spend              bool // what is written between two looks at the disk counts
-	reserve            bool // some room is kept from messages
-	goodbye            bool // a leader that falls silent says so
-	commitOnly         bool // appends that carry a commit index and nothing else are not sent
-	settle             bool // the end of a joint step is written down as committed before Status says so
-	repair             bool // what is damaged is mended
-	repairTransfer     bool // a leader that can't mend itself hands over
-	forgot             bool // a replica that has less than it confirmed halts
+	responsesWait      bool // a response waits for the flush of its append
+	truncatedResponses bool // if its entries were truncated, it waits for the flush of their replacements
+	hardWait           bool // a message waits for the hard state
+	gate               bool // an append is stepped only when all its bodies have arrived
+	incarnation        bool // a match counts only in the incarnation of the node that acknowledged it
+	firstEntry         bool // a leader serves only after it has applied the first entry of its term
+	forgetLeader       bool // the followers of a quiescent group forget a leader whose node is gone
+	quiesceEqual       bool // a follower quiesces only if its log and term equal the leader's
+	tombstones         bool // a leader reports a requested body as settled if it has released it
+	bodyProof          bool // a body must have the length and the digest of its commit record
+	installBodies      bool // a snapshot is installed only with all its live bodies
+	installFlush       bool // those bodies must be flushed first
+	knownSnapshot      bool // a follower responds to a snapshot that is older than its commit index
+	handOver           bool // a leader that a change removes transfers its leadership before the change ends
+	decided            bool // a configuration change counts as committed if another one follows it
+	known              bool // a candidate is told which configuration is applied
+	stallTransfer      bool // a leader whose flush has stalled transfers its leadership
+	degradedTransfer   bool // so does a leader whose disk is full or slow
+	caughtUp           bool // a member counts as caught up at the latest time whose log it holds
+	urgentSnapshot     bool // on a full disk, a snapshot frees the space of settled bodies
+	wander             bool // the leadership is not transferred to a node with a worse disk
+	noSpace            bool // a leader refuses messages that too few voters have space for
+	stays              bool // a full leader stays if the next one could not take messages either
+	overdue            bool // the machine is told of entries that wait too long for free space
+	spend              bool // writes between two polls of the disk count against its free space
+	reserve            bool // messages may not use the disk's reserve
+	goodbye            bool // a leader that stops tells its followers
+	commitOnly         bool // appends that carry only a commit index are not sent
+	settle             bool // the end of joint consensus is recorded as committed before Status shows it
+	repair             bool // damage is repaired
+	repairTransfer     bool // a leader that stays damaged transfers its leadership
+	forgot             bool // a replica halts if it has lost entries that it acknowledged
+}
+
+// SwitchOff stops applying a rule until restore is called. Only tests call it, and not while a host runs. It panics on
+// an unknown rule.
+func SwitchOff(rule string) (restore func()) {
+	at, ok := map[string]*bool{ // the keys are part of the API
+		"answersWait":      &off.responsesWait,
+		"truncatedAnswers": &off.truncatedResponses,
+		"hardWait":         &off.hardWait,
+		"gate":             &off.gate,
+		"incarnation":      &off.incarnation,
+		"firstEntry":       &off.firstEntry,
+		"forgetLeader":     &off.forgetLeader,
+		"quietEqual":       &off.quiesceEqual,
+		"tombstones":       &off.tombstones,
+		"bodyProof":        &off.bodyProof,
+		"installBodies":    &off.installBodies,
+		"installFlush":     &off.installFlush,
+		"knownSnapshot":    &off.knownSnapshot,
+		"handOver":         &off.handOver,
+		"decided":          &off.decided,
+		"known":            &off.known,
+		"yield":            &off.stallTransfer,
+		"ailing":           &off.degradedTransfer,
+		"caughtUp":         &off.caughtUp,
+		"givesRoom":        &off.urgentSnapshot,
+		"wander":           &off.wander,
+		"crowded":          &off.noSpace,
+		"stays":            &off.stays,
+		"overdue":          &off.overdue,
+		"spend":            &off.spend,
+		"reserve":          &off.reserve,
+		"goodbye":          &off.goodbye,
+		"commitOnly":       &off.commitOnly,
+		"settle":           &off.settle,
+		"mend":             &off.repair,
+		"mendAside":        &off.repairTransfer,
+		"forgot":           &off.forgot,
+	}[rule]
+	if !ok {
+		panic("bug: raftstore: no rule is called " + rule)
+	}
+	*at = true
+	return func() { *at = false }
 }

@@ -243,7 +243,7 @@ func (o *owner) moved() {
 }
 
 func (o *owner) tick(n int) bool {
-	if o.gone || o.halted != nil {
+	if o.ended() {
 		return false
 	}
 	o.idle += n

@@ -92,11 +92,12 @@ func (r *replica) ticked(n int) bool {
 	if r.inRound || r.now%roundEveryTicks == 0 || r.needsRound() {
 		return true
 	}
-	role, quiescent := r.toldRole, r.quiescer.quiescent
+	role, quiescent := r.lead.told, r.quiescer.quiescent
 	r.tickRaft()
 	r.ready()
 	r.peers.clearProbed()
-	return r.halted != nil || r.appended || len(r.applies) > 0 || r.quiescer.quiescent != quiescent || r.role() != role
+	return r.halted != nil || r.appended || len(r.applies) > 0 || r.quiescer.quiescent != quiescent ||
+		r.lead.role() != role
 }
 
 // needsRound reports whether a disk or the log is degraded, or something waits that a round would retry.
@@ -106,7 +107,7 @@ func (r *replica) needsRound() bool {
 		r.host.anyDiskDegraded() || w.responses.stalled(r.now-r.sender.heartbeat)
 	writing := w.holding() || !w.hard.durable() || len(w.deferred) > 0 || len(r.gate.waiting) > 0 || r.blocked ||
 		r.hasPending() || r.extraUnflushed
-	return degraded || writing || r.stopping || r.closed() || r.bodies.busy(r.raft.isLeader()) ||
+	return degraded || writing || r.phase != phaseOpen || r.bodies.busy(r.raft.isLeader()) ||
 		r.members.removed || r.members.changing() || !r.members.recorded || r.campaign.ticks > 0 ||
 		len(r.reads.waiting) > 0
 }
@@ -120,7 +121,13 @@ func (r *replica) tickRaft() {
 	}
 	r.gate.now += n
 	r.bodies.staged.Tick(n)
-	r.tickBodies(n)
+	if r.bodies.tickInstall(n) {
+		r.reclaim()
+	}
+	for _, id := range r.bodies.tick(n) {
+		r.raft.reportSnapshot(id, raft.SnapshotFailure)
+	}
+	r.bodies.request(r.raft.leader(), &r.members)
 	r.writer.hard.paused, r.blocked = false, false
 	if r.repairs.active() && r.raft.isLeader() && !r.raft.transferring() && r.repairs.transferDue(r.now) {
 		r.wake()
@@ -151,9 +158,9 @@ func (r *replica) tickRaft() {
 // mayQuiesce reports whether this replica leads, has nothing in progress, and has replicated everything.
 func (r *replica) mayQuiesce() bool {
 	last := r.log.Last().Index
-	busy := r.members.changing() || r.hasPending() || !r.writer.idle() || r.snap.request != notRequested || len(r.reads.waiting) > 0 ||
-		r.disks.transferAt != 0
-	return r.leads() && !busy && r.quiescer.rested(r.host.o.ElectionTicks) && r.raft.commit == last &&
+	busy := r.members.changing() || r.hasPending() || !r.writer.idle() || r.snap.request != notRequested ||
+		len(r.reads.waiting) > 0 || r.disks.transferAt != 0
+	return r.lead.active() && !busy && r.quiescer.rested(r.host.o.ElectionTicks) && r.raft.commit == last &&
 		r.last.Index == last && r.peers.allCaughtUp(last, r.now) && !r.raft.transferring()
 }
 
@@ -189,7 +196,7 @@ func (r *replica) wake() {
 func (r *replica) news(n NodeID) bool {
 	diskChanged := n == r.host.o.Node
 	switch {
-	case r.halted != nil || r.gone:
+	case r.ended():
 		return false
 	case r.raft.isLeader():
 		if !diskChanged {
@@ -216,7 +223,7 @@ func (r *replica) news(n NodeID) bool {
 
 // tick implements shardGroup. A replica needs ticks until it is quiescent and parked.
 func (r *replica) tick(n int) bool {
-	if r.gone || r.halted != nil {
+	if r.ended() {
 		return false
 	}
 	q, w := &r.quiescer, &r.writer

@@ -19,17 +19,17 @@ type nodes struct {
 	mu sync.RWMutex
 	// guarded by mu
 	list map[NodeID]*nodeState
-	// ailing says that the disk of some node ails; written under mu.
-	ailing atomic.Bool
+	// degraded says that the disk of some node is degraded. It is written under mu.
+	degraded atomic.Bool
 }
 
 // nodeState is one other node.
 type nodeState struct {
 	up          bool
 	incarnation uint64
-	// epoch rises whenever the node comes or goes: what was said in an earlier one is no evidence.
+	// epoch increases whenever the node comes or goes. An acknowledgement from an earlier epoch is no evidence.
 	epoch uint64
-	// disk is what ails its disk, as it said at the tick diskAt.
+	// disk is the state that the node announced at the tick diskAt.
 	disk   DiskState
 	diskAt int64
 }
@@ -44,7 +44,7 @@ func (h *Host) epochOf(n NodeID) (epoch uint64, up bool) {
 	return 0, false
 }
 
-// nodesUp are the nodes that are up, in order.
+// nodesUp returns the nodes that are up, sorted.
 func (h *Host) nodesUp() (list []NodeID) {
 	h.nodes.mu.RLock()
 	defer h.nodes.mu.RUnlock()
@@ -102,7 +102,7 @@ func (h *Host) tellNews(n NodeID) {
 	}
 }
 
-// served returns the group, and whether it is known here at all: it may be on its way in or out.
+// served returns the replica of a group, or nil. known is also true for an owner, and while the group is being opened.
 func (h *Host) served(g GroupID) (r *replica, known bool) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
@@ -111,8 +111,8 @@ func (h *Host) served(g GroupID) (r *replica, known bool) {
 	return r, known
 }
 
-// ReceiveRaft implements Receiver. Frames are decoded on the caller's goroutine; what no mailbox has room for is
-// dropped.
+// ReceiveRaft implements Receiver. It decodes the frames on the caller's goroutine, and drops those whose receiveQueue
+// is full.
 func (h *Host) ReceiveRaft(from NodeID, frames []Frame) (refused []Refusal) {
 	epoch, _ := h.epochOf(from)
 	for _, f := range frames {
@@ -171,7 +171,7 @@ func (h *Host) ReceiveStream(from NodeID, head []byte, stream io.Reader) error {
 	return storeError(r.bodies.receiver.Receive(from, &sh, stream))
 }
 
-// refusal says why a group is not here.
+// refusal says why this node does not serve a group.
 func (h *Host) refusal(g GroupID) Refusal {
 	if h.o.Retired != nil && h.o.Retired(g) {
 		return Refusal{Group: g, Why: RetiredGroup}
@@ -179,7 +179,7 @@ func (h *Host) refusal(g GroupID) Refusal {
 	return Refusal{Group: g, Why: UnknownGroup}
 }
 
-// badFrame tells of a frame that can't be read: nothing of it was used.
+// badFrame reports a frame that could not be decoded and was ignored.
 func (h *Host) badFrame(from NodeID, g GroupID, err error) {
 	h.o.Event(Event{Kind: BadFrame, Group: g, Node: from, Err: err})
 }
@@ -205,5 +205,5 @@ func (h *Host) ReceiveBeat(from NodeID, data []byte) {
 		h.badFrame(from, 0, err)
 		return
 	}
-	h.hearDisk(from, disk)
+	h.receiveDiskState(from, disk)
 }

@@ -23,7 +23,7 @@ func (r *replica) Reconfigure(c Change) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.status.Replication == nil {
-		return r.notLeader()
+		return r.lead.notLeader()
 	}
 	v := changeValidator{
 		status: &r.status, requested: r.requested != nil, nodes: r.host, node: r.host.o.Node, election: r.peers.election,
@@ -141,7 +141,7 @@ func (r *replica) beginChange() {
 	}
 	r.wake()
 	switch {
-	case !r.leads() || r.halted != nil:
+	case !r.lead.active() || r.halted != nil:
 	case c.TransferTo != 0:
 		r.raft.transferLeadership(c.TransferTo)
 		r.quiescer.active()
@@ -161,7 +161,7 @@ func (r *replica) beginChange() {
 // need its vote, while its log might be longer than theirs and it could not be elected any more.
 func (r *replica) leaveJoint() {
 	conf := r.members.conf
-	if !conf.joint() || !r.leads() || len(r.members.pending) > 0 || r.writer.holding() || r.halted != nil {
+	if !conf.joint() || !r.lead.active() || len(r.members.pending) > 0 || r.writer.holding() || r.halted != nil {
 		return
 	}
 	if !slices.Contains(conf.state.Voters, r.rid) && !off.handOver {

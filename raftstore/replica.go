@@ -3,9 +3,7 @@ package raftstore
 import (
 	"fmt"
 	"io"
-	"sync/atomic"
 
-	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"weida/raftstore/internal/codec"
@@ -24,12 +22,11 @@ type replica struct {
 	rid ReplicaID
 
 	// used by any goroutine
-	received     receiveQueue
-	bodies       bodyReplicator
-	reads        readIndex
-	lead         atomic.Pointer[refs]           // allocates body refs while this replica leads; nil otherwise
-	notLeaderErr atomic.Pointer[NotLeaderError] // names the leader as of the last round
-	requested    *Change                        // accepted by Reconfigure and not yet proposed; guarded by mu
+	received  receiveQueue
+	bodies    bodyReplicator
+	reads     readIndex
+	lead      leadership
+	requested *Change // accepted by Reconfigure and not yet proposed; guarded by mu
 
 	// owned by the shard goroutine
 	raft       raftNode
@@ -43,10 +40,9 @@ type replica struct {
 	campaign   campaignTimer
 	disks      diskPolicy
 
-	now      int64     // ticks since the replica was opened, except while it is quiescent and parked
-	ticks    int       // not yet given to raft
-	toldRole roleState // what the machine was told last
-	blocked  bool      // raft takes no proposals; they are retried at the next tick or commit
+	now     int64 // ticks since the replica was opened, except while it is quiescent and parked
+	ticks   int   // not yet given to raft
+	blocked bool  // raft takes no proposals; they are retried at the next tick or commit
 
 	// of the current round
 	inbound  []inboundMessage
@@ -56,25 +52,18 @@ type replica struct {
 
 var _ shardGroup = (*replica)(nil)
 
-// roleState holds the arguments of Machine.Role.
-type roleState struct {
-	role   Role
-	term   Term
-	leader Leader
-}
-
 // Propose implements Group. It computes the digests of inline bodies on the caller's goroutine.
 func (r *replica) Propose(b *Batch) error {
 	p, err := r.check(b)
 	if err != nil {
 		return err
 	}
-	lead := r.lead.Load()
+	lead := r.lead.refs.Load()
 	if lead == nil {
 		if err := r.in.refusal(); err != nil {
 			return err
 		}
-		return r.notLeader()
+		return r.lead.notLeader()
 	}
 	if b.hasBodies() {
 		if err := r.disks.refusal(); err != nil {
@@ -110,74 +99,32 @@ func (r *replica) leaderRefs() (*refs, error) {
 	if err := r.in.refusal(); err != nil {
 		return nil, err
 	}
-	if lead := r.lead.Load(); lead != nil {
+	if lead := r.lead.refs.Load(); lead != nil {
 		return lead, nil
 	}
-	return nil, r.notLeader()
-}
-
-func (r *replica) notLeader() error {
-	if e := r.notLeaderErr.Load(); e != nil {
-		return e
-	}
-	return &NotLeaderError{Group: r.id}
-}
-
-// leads reports whether this replica is the leader and has applied an entry of its term.
-func (r *replica) leads() bool {
-	lead := r.lead.Load()
-	return lead != nil && lead.term == r.raft.term
+	return nil, r.lead.notLeader()
 }
 
 // stepDown ends the leadership, and refuses the reads and proposals that wait.
 func (r *replica) stepDown() {
-	if r.lead.Swap(nil) == nil {
+	if r.lead.refs.Swap(nil) == nil {
 		return
 	}
 	r.bodies.stopPushes()
 	if r.halted == nil {
 		r.tellRole()
-		r.reads.fail(r.notLeader())
-		r.refuseAll(r.notLeader())
+		r.reads.fail(r.lead.notLeader())
+		r.refuseAll(r.lead.notLeader())
 	}
-}
-
-// role returns this replica's current role and the leader that it knows.
-func (r *replica) role() roleState {
-	now := roleState{role: Follower, term: r.raft.term}
-	switch {
-	case r.leads():
-		now.role, now.leader = LeaderRole, Leader{Replica: r.rid, Node: r.host.o.Node}
-		return now
-	case r.raft.soft.RaftState != raft.StateFollower: // includes a leader that has not applied an entry of its term
-		now.role = Candidate
-		return now
-	}
-	if m, ok := r.members.conf.find(r.rid); ok && m.Learner {
-		now.role = Learner
-	}
-	if id := r.raft.leader(); id != 0 {
-		if n, ok := r.members.nodeOf(id); ok {
-			now.leader = Leader{Replica: id, Node: n}
-		}
-	}
-	return now
 }
 
 // tellRole calls Machine.Role if the role changed. It updates Status first, because the machine may wake goroutines
 // that read it.
 func (r *replica) tellRole() {
-	if r.halted != nil {
-		return
+	if r.halted == nil && r.lead.update() {
+		r.publishReplication()
+		r.machine.Role(r.lead.told.role, r.lead.told.term, r.lead.told.leader)
 	}
-	now := r.role()
-	if now == r.toldRole {
-		return
-	}
-	r.toldRole = now
-	r.notLeaderErr.Store(&NotLeaderError{Group: r.id, Leader: now.leader, Term: now.term})
-	r.publishReplication()
-	r.machine.Role(now.role, now.term, now.leader)
 }
 
 // publishReplication updates the role and Replication in Status.
@@ -187,8 +134,8 @@ func (r *replica) publishReplication() {
 	rep.Quiesced, rep.WaitingForBodies, rep.at = r.quiescer.quiescent, r.gate.entries(), r.host.clock.Load()
 	role := Follower
 	if r.halted == nil {
-		role, rep.Leader = r.toldRole.role, r.toldRole.leader
-		if r.leads() {
+		role, rep.Leader = r.lead.told.role, r.lead.told.leader
+		if r.lead.active() {
 			rep.Progress = r.peers.describe(rep, r.marks.Flushed)
 		}
 	}

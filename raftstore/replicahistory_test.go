@@ -382,7 +382,7 @@ func (h *history) crashSome(nd *node) {
 // leadership once more, and where the disk of another member refused a write lately a leader may wait for it.
 func (h *history) lastWord() {
 	var err error
-	for calm, wait := 0, diskRefusedTicks+diskHeardTicks; calm < 20; {
+	for calm, wait := 0, diskRefusedTicks+diskExpireTicks; calm < 20; {
 		lead := h.leader(h.g)
 		m := lead.kvs[h.g]
 		var tag uint64

@@ -104,6 +104,7 @@ func newReplica(h *Host, id GroupID, log *wal.Log, m Machine, o *ReplicaOptions)
 	r.members = membership{self: o.Self, node: h.o.Node, conf: &config{}}
 	r.raft.onFailure = r.halt
 	r.raft.storage = raftLog{log: log, host: h, conf: r.members.conf, members: &r.members, snapshots: &r.snap}
+	r.lead.group, r.lead.raft, r.lead.members = id, &r.raft, &r.members
 	r.writer.log = log
 	r.divergence = divergenceCheck{raft: &r.raft, writer: &r.writer}
 	r.peers = peers{raft: &r.raft, members: &r.members, nodes: h, election: int64(h.o.ElectionTicks)}

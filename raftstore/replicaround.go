@@ -103,11 +103,11 @@ func (r *replica) writeAll(p *plan, budget int) (cost int) {
 	r.ready()
 	r.checkFreeSpace()
 	r.beginChange()
-	if context := r.reads.nextBatch(); context != nil && r.leads() {
+	if context := r.reads.nextBatch(); context != nil && r.lead.active() {
 		r.wake()
 		r.raft.readIndex(context)
 	} else if context != nil {
-		r.reads.fail(r.notLeader())
+		r.reads.fail(r.lead.notLeader())
 	}
 	r.leaveJoint()
 	if r.halted == nil {
@@ -192,13 +192,13 @@ func (r *replica) proposeAll(p *plan, budget int) (cost int) {
 	}
 	r.wake()
 	r.quiescer.unused = false
-	if !r.leads() {
-		r.refuseAll(r.notLeader())
+	if !r.lead.active() {
+		r.refuseAll(r.lead.notLeader())
 		return 0
 	}
 	for r.hasPending() && cost < budget && !r.stuck && !r.blocked && !r.writer.holding() {
 		size := r.proposeOne(p)
-		if r.halted != nil || !r.leads() {
+		if r.halted != nil || !r.lead.active() {
 			break
 		}
 		cost += size
@@ -209,7 +209,7 @@ func (r *replica) proposeAll(p *plan, budget int) (cost int) {
 // proposeOne makes one entry and returns its size. If it cannot, it refuses the proposals, sets stuck or blocked, or
 // halts the replica.
 func (r *replica) proposeOne(p *plan) int {
-	index, lead := r.log.Last().Index+1, r.lead.Load()
+	index, lead := r.log.Last().Index+1, r.lead.refs.Load()
 	n, size := p.build(r.pending[r.next:], lead, index, r.marks.Committed)
 	if err := r.log.Reserve(p.app.Size()); err != nil {
 		p.discard()
@@ -256,7 +256,7 @@ func (r *replica) ready() {
 		if rd.HardState != nil {
 			r.writer.hard.set(wal.HardState{Term: r.raft.term, Vote: rd.HardState.GetVote()})
 		}
-		if lead := r.lead.Load(); lead != nil && (!r.raft.isLeader() || lead.term != r.raft.term) {
+		if r.lead.lost() {
 			r.stepDown()
 		}
 		for _, m := range rd.Messages {
@@ -354,9 +354,7 @@ func (r *replica) apply(p *plan) {
 			if r.halted != nil {
 				return
 			}
-			if r.raft.isLeader() && (r.last.Term == r.raft.term || off.firstEntry) && !r.leads() {
-				r.lead.Store(&refs{term: r.raft.term})
-			}
+			r.lead.applied(r.last.Term)
 		}
 		for _, resp := range m.GetResponses() {
 			r.raft.step(resp)
@@ -401,10 +399,10 @@ func (r *replica) moved() {
 		m.Term, m.Written = r.raft.term, r.log.Last().Index
 		m.Flushed = min(r.log.Flushed().Index, m.Written)
 		m.Committed = max(m.Committed, r.writer.storedCommit(r.raft.commit))
-		if m.Held = [MaxVoters]Index{}; r.leads() {
+		if m.Held = [MaxVoters]Index{}; r.lead.active() {
 			m.Held = r.peers.heldBy(m.Flushed, m.Written, r.host.clock.Load())
 		}
-		r.bodies.updateTargets(r.leads(), &r.members)
+		r.bodies.updateTargets(r.lead.active(), &r.members)
 	}
 	r.publish()
 	r.publishReplication()
@@ -426,10 +424,10 @@ func (r *replica) beginTask() {
 	if r.running() {
 		r.bodies.beginFetch()
 	}
-	if r.stopping && h.running != 0 {
+	if r.phase != phaseOpen && h.running != 0 {
 		return
 	}
-	if r.stopping && r.task == noTask && !r.gone && r.halted == nil {
+	if r.phase == phaseStopping && r.task == noTask && r.halted == nil {
 		// If the node restarts without reaching a peer, it still knows what was committed.
 		r.log.Committed(r.writer.recordableCommit(r.raft.commit))
 	}

@@ -38,7 +38,7 @@ func (h *Host) Start() {
 	})
 	h.pool.Spawn(&h.done)
 	h.transfers.Pool.Spawn(&h.done)
-	h.disk.looks.Spawn(&h.done)
+	h.disk.poller.Spawn(&h.done)
 }
 
 // run does rounds while there is work and sleeps while there is none.

@@ -76,7 +76,8 @@ func (s *sender) sendKnown(node NodeID, to ReplicaID, entries ...wal.Mark) {
 }
 
 // sendQuiesce tells the followers to quiesce. The frame carries the commit index, so it goes only to members whose
-// match index has reached it, as raft's heartbeats do. Any other member's node is down, and its return wakes the leader.
+// match index has reached it, as raft's heartbeats do. Any other member's node is down, and its return wakes the
+// leader.
 func (s *sender) sendQuiesce() {
 	last := s.log.Last().Index
 	s.peers.each(func(m Member, pr tracker.Progress) {
@@ -118,7 +119,9 @@ func (s *sender) sendBodies(items []Item) {
 		var data []byte
 		s.members.otherNodes(func(n NodeID) {
 			if data == nil {
-				data = s.out.add(func(dst []byte) []byte { return codec.AppendBody(dst, it.Body.Ref, it.Body.Digest, it.Inline) })
+				data = s.out.add(func(dst []byte) []byte {
+					return codec.AppendBody(dst, it.Body.Ref, it.Body.Digest, it.Inline)
+				})
 			}
 			g := s.out.to(n)
 			g.payload = append(g.payload, Frame{Group: s.group, Data: data})

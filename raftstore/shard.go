@@ -156,15 +156,17 @@ func (s *shard) drain() (ticks int, work bool) {
 	for _, m := range s.groups {
 		g := m.common()
 		g.queued = false
-		g.stopping = g.stopping || g.stopReq
+		if g.stopReq {
+			g.phase = max(g.phase, phaseStopping)
+		}
 	}
 	s.mu.Unlock()
 	for _, m := range s.groups {
 		g := m.common()
 		g.inRound = true
 		g.idleBefore, g.idle = g.idle, 0
-		if !g.seated {
-			g.seated, g.place = true, len(s.members)
+		if !g.listed {
+			g.listed, g.place = true, len(s.members)
 			s.members = append(s.members, m)
 		}
 		s.wake(m)
@@ -210,7 +212,7 @@ func (s *shard) wake(m shardGroup) {
 
 // leave takes a group that ended off the list of all.
 func (s *shard) leave(g *groupBase) {
-	if !g.seated {
+	if !g.listed {
 		return
 	}
 	last := len(s.members) - 1
@@ -218,7 +220,7 @@ func (s *shard) leave(g *groupBase) {
 	s.members[g.place].common().place = g.place
 	s.members[last] = nil
 	s.members = s.members[:last]
-	g.seated = false
+	g.listed = false
 }
 
 // nodeNews says that a node came or went.
