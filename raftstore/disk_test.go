@@ -3,204 +3,28 @@ package raftstore
 import (
 	"errors"
 	"fmt"
-	"strings"
 	"testing"
 
-	"go.etcd.io/raft/v3"
-
-	"weida/fsync"
-	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
-	"weida/segment"
 	"weida/wal"
 )
 
-// big is the body of a message that a full disk has no place for.
-var big = strings.Repeat("x", 30<<10)
-
-// keeps leaves less room than is kept from messages.
-func (n *node) keeps(t *testing.T) {
-	t.Helper()
-	n.disk.SetCapacity(n.disk.Used() + n.disk.Used()/30)
-}
-
-// publishes puts messages into whoever leads, as a client would: one that is refused because another one leads, or
-// whose leader went, is sent again. It returns how many were refused for want of room.
-func (c *cluster) publishes(g GroupID, prefix string, n int) (refused int) {
-	c.t.Helper()
-	for i := range n {
-		for try := 0; ; try++ {
-			if try == 200 {
-				c.t.Fatalf("%s%d is not taken", prefix, i)
-			}
-			m := c.leader(g).kvs[g]
-			tag, err := m.propose(put(fmt.Sprint(prefix, i), big))
-			c.settle()
-			if errors.Is(err, ErrDiskFull) {
-				refused++
-				c.tick(1)
-				continue
-			}
-			if err != nil {
-				c.tick(1)
-				continue
-			}
-			for range 60 {
-				if _, ok := m.answers[tag]; ok {
-					break
-				}
-				c.tick(1)
-			}
-			a, ok := m.answers[tag]
-			if !ok {
-				c.t.Fatalf("%s%d has no answer", prefix, i)
-			}
-			if a.outcome.Kind == 0 {
-				break
-			}
-			if errors.Is(a.outcome.Err, ErrDiskFull) {
-				refused++
-			}
-			c.tick(1)
-		}
-	}
-	return refused
-}
-
-// A leader whose disk has no room any more hands over to one that has: whoever publishes is sent there, nobody is
-// refused, and everything is there once. With room again it catches up by itself.
-func TestFullLeaderHandsOver(t *testing.T) {
-	c, lead := threeNodes(t, 61)
-	c.publishes(1, "before", 3)
-	lead.disk.SetCapacity(lead.disk.Used())
-	if n := c.publishes(1, "k", 20); n != 0 {
-		t.Errorf("%d refused", n)
-	}
-	next := c.leader(1)
-	if next == lead {
-		t.Fatal("it still leads")
-	}
-	c.tick(2)
-	if d := next.host.DiskOf(lead.id); d != DiskNoSpace || lead.host.DiskOf(lead.id) != DiskNoSpace {
-		t.Errorf("the disk of node %d is %v to the others", lead.id, d)
-	}
-	// The leadership is not given back while there is no room, whoever asks for it.
-	var refused *ChangeError
-	err := next.kvs[1].group.Reconfigure(Change{TransferTo: replicaOn(lead.id)})
-	if !errors.As(err, &refused) {
-		t.Errorf("transfer to a full node: %v", err)
-	}
-	lead.disk.SetCapacity(0)
-	c.tick(diskRefusedTicks + diskPollTicks + 5)
-	if d := next.host.DiskOf(lead.id); d != 0 {
-		t.Errorf("with room the disk of node %d is %v", lead.id, d)
-	}
-	if err := next.kvs[1].group.Reconfigure(Change{TransferTo: replicaOn(lead.id)}); err != nil {
-		t.Errorf("transfer to a node with room: %v", err)
-	}
-	c.tick(5)
-	if c.leads(1) != lead {
-		t.Error("it does not lead again")
-	}
-	c.same(1, true)
-	c.bodies(1)
-}
-
-// The same where nobody publishes: a group that is quiet is handed over too.
-func TestFullLeaderOfAQuietGroup(t *testing.T) {
-	c, lead := threeNodes(t, 62)
+// A leader with a full disk stays where the next one could take messages no more than it can, because of another full
+// disk; it goes on with commands, and hands over as soon as that helps.
+func TestFullLeaderStaysWhereNobodyCouldTakeMore(t *testing.T) {
+	c, lead := threeNodes(t, 67)
 	c.publishes(1, "k", 3)
-	for range 60 {
-		c.tick(1)
-	}
-	if !lead.kvs[1].group.Status().Replication.Quiesced {
-		t.Fatal("the group is not quiet")
-	}
-	lead.disk.SetCapacity(lead.disk.Used())
-	c.tick(2 * diskPollTicks)
-	if c.leads(1) == lead {
-		t.Error("it still leads")
-	}
-}
-
-// A replica that is elected where its disk has no place even for the first entry of its term hands over, too: it would
-// serve nothing, and lead for ever.
-func TestElectedOnAFullDisk(t *testing.T) {
-	c, lead := threeNodes(t, 63)
-	c.publishes(1, "k", 3)
-	full, term := c.rest(lead)[0], lead.kvs[1].term
-	full.fs.Fail(faultfs.Match{Op: faultfs.OpWrite, Path: "*.seg"}, 1, 40, fsync.ErrDiskFull)
-	if err := lead.kvs[1].group.Reconfigure(Change{TransferTo: replicaOn(full.id)}); err != nil {
-		t.Fatal(err)
-	}
-	c.settle()
-	if state := c.group(full, 1).raft.soft.RaftState; state != raft.StateLeader && full.told(DiskFull) == 0 {
-		t.Fatalf("it was not elected: %v", state)
-	}
-	c.tick(5)
-	if now := c.leads(1); now == nil || now == full || now.kvs[1].term <= term+1 {
-		t.Fatal("nobody else leads")
-	}
-	c.publishes(1, "after", 3)
-	c.tick(200)
-	c.same(1, true)
-}
-
-// Where all disks are full the leader stays, refuses messages and goes on with commands; where there is room again it
-// takes messages by itself.
-func TestAllFull(t *testing.T) {
-	c, lead := threeNodes(t, 64)
-	c.publishes(1, "k", 3)
-	for _, n := range append(c.rest(lead), lead) { // the leader last: it can go nowhere
+	m, other := lead.kvs[1], c.rest(lead)[0]
+	term := m.term
+	for _, n := range []*node{other, lead} { // the leader last: it could hand over to two with room
 		n.keeps(t)
 		c.tick(2 * diskPollTicks)
 	}
-	m := lead.kvs[1]
-	term := m.term
-	if _, err := m.propose(put("more", big)); !errors.Is(err, ErrDiskFull) {
-		t.Errorf("a message on full disks: %v", err)
-	}
-	if _, err := m.group.NewBody(segment.InlineMax + 1); !errors.Is(err, ErrDiskFull) {
-		t.Errorf("a large one: %v", err)
-	}
-	if st := m.group.Status(); !errors.Is(st.ReadOnly, ErrDiskFull) {
-		t.Errorf("status: %v", st.ReadOnly)
-	}
-	for i := range 100 {
-		tag := m.must(note(fmt.Sprint("settle", i)))
-		c.settle()
-		if now := m.now(); now.HeldBy(m.appended(tag)) != 3 {
-			t.Fatalf("a command in the reserve: %+v", now)
-		}
-	}
-	c.tick(100)
+	c.tick(4 * 15 * transferRetryTimeouts)
 	if c.leads(1) != lead || m.term != term {
-		t.Errorf("the leadership wandered: term %d after %d", m.term, term)
+		t.Fatalf("the leadership wandered: term %d after %d", m.term, term)
 	}
-	for _, n := range c.nodes {
-		n.disk.SetCapacity(0)
-	}
-	c.tick(2 * diskPollTicks)
-	tag := m.must(put("room", big))
-	c.settle()
-	m.appended(tag)
-	c.tick(4)
-	if st := m.group.Status(); st.ReadOnly != nil {
-		t.Errorf("status: %v", st.ReadOnly)
-	}
-	c.same(1, true)
-}
-
-// Two of three full: messages are refused, and taken again as soon as one of the two has room.
-func TestTwoFull(t *testing.T) {
-	c, lead := threeNodes(t, 65)
-	c.publishes(1, "k", 3)
-	for _, n := range c.rest(lead) {
-		n.keeps(t)
-	}
-	c.tick(2 * diskPollTicks)
-	m := lead.kvs[1]
-	if _, err := m.propose(put("more", big)); !errors.Is(err, ErrDiskFull) || c.leads(1) != lead {
+	if _, err := m.propose(put("more", big)); !errors.Is(err, ErrDiskFull) {
 		t.Errorf("a message with two full: %v", err)
 	}
 	tag := m.must(note("settle"))
@@ -208,124 +32,256 @@ func TestTwoFull(t *testing.T) {
 	if now := m.now(); now.HeldBy(m.appended(tag)) != 3 {
 		t.Errorf("a command in the reserve: %+v", now)
 	}
-	c.rest(lead)[0].disk.SetCapacity(0)
-	c.tick(2 * diskPollTicks)
-	tag = m.must(put("room", big))
-	c.settle()
-	if now := m.now(); now.HeldBy(m.appended(tag)) < 2 {
-		t.Errorf("with room on two: %+v", now)
+	other.disk.SetCapacity(0)
+	c.tick(2*diskPollTicks + 15*transferRetryTimeouts)
+	if c.leads(1) == lead {
+		t.Error("it still leads where two others have room")
 	}
-	c.rest(lead)[1].disk.SetCapacity(0)
+	if n := c.publishes(1, "after", 3); n != 0 {
+		t.Errorf("%d refused", n)
+	}
+	lead.disk.SetCapacity(0)
 	c.tick(diskRefusedTicks + 10)
 	c.same(1, true)
 	c.bodies(1)
 }
 
-// A leader that fell quiet on a full disk takes messages as soon as there is room, also while its disk still counts as
-// full to others for a write that it refused.
-func TestRoomWakesAQuietLeader(t *testing.T) {
-	c := newCluster(t, 1, 67)
-	c.openAll(1, 1)
-	lead := c.leader(1)
+// What a leader wrote before it knew that two of three disks are full waits, and who waits for it is told so in
+// bounded time, again and again; with room it is committed as always.
+func TestWrittenBeforeTwoWereFull(t *testing.T) {
+	c, lead := threeNodes(t, 68)
 	m := lead.kvs[1]
 	c.publishes(1, "k", 3)
-	c.tick(diskPollTicks - int(lead.host.clock.Load())%diskPollTicks) // the next tick looks
-	lead.disk.SetCapacity(lead.disk.Used())
-	c.tick(1)
-	for i := 0; lead.told(DiskFull) == 0; i++ {
-		m.must(note(fmt.Sprint("settle", i)))
-		c.settle()
+	for _, n := range c.rest(lead) {
+		n.disk.SetCapacity(n.disk.Used())
 	}
-	for i := 0; !m.group.Status().Replication.Quiesced; i++ {
-		if i > 30 {
-			t.Fatal("the group is not quiet")
+	var last Index
+	for i := range 20 { // more than what is left of their segments
+		tag, err := m.propose(put(fmt.Sprint("more", i), big))
+		if err != nil {
+			break
 		}
-		c.tick(1)
+		c.settle()
+		if a := m.answers[tag]; a.index != 0 {
+			last = a.index
+		}
 	}
-	if _, err := m.propose(put("more", big)); !errors.Is(err, ErrDiskFull) {
-		t.Fatalf("a message on a full disk: %v", err)
+	if now := m.now(); now.Committed >= last {
+		t.Fatalf("it is committed: %+v", now)
 	}
-	lead.disk.SetCapacity(0)
 	c.tick(diskPollTicks)
-	if d := lead.host.Disk(); d.State != DiskNoSpace || d.Space.Total != 0 {
-		t.Fatalf("this is about a disk with room that refused a write lately: %+v", d)
+	if m.overdue != 0 {
+		t.Errorf("told of entry %d at once: %v", m.overdue, m.why)
 	}
-	tag := m.must(put("room", big))
-	c.settle()
-	m.appended(tag)
-	if d := lead.host.Disk(); d.State != 0 {
-		t.Errorf("the disk took a message, and is %v", d.State)
+	c.tick(2 * OverdueTicks)
+	if m.overdue < last || !errors.Is(m.why, ErrUncommitted) || errors.Is(m.why, ErrDiskFull) {
+		t.Errorf("of entry %d one is told up to %d: %v", last, m.overdue, m.why)
 	}
+	for _, n := range c.rest(lead) {
+		n.disk.SetCapacity(0)
+	}
+	c.tick(diskRefusedTicks + 10)
+	if now := m.now(); now.Committed < last {
+		t.Errorf("with room: %+v", now)
+	}
+	m.overdue = 0
+	c.tick(2 * OverdueTicks)
+	if m.overdue != 0 {
+		t.Errorf("told of entry %d where nothing waits", m.overdue)
+	}
+	c.same(1, true)
+	c.bodies(1)
 }
 
-// A leader whose disk is slow, not stalled, hands over to one whose disk is not, and does not get the leadership back
-// while it is slow; where all are slow it stays.
-func TestSlowLeaderHandsOver(t *testing.T) {
-	for _, all := range []bool{false, true} {
-		c, lead := threeNodes(t, 66)
-		slow := func(n *node) bool { return all || n == lead }
-		handed := -1
-		for i := range 400 {
-			c.tickAll()
-			c.pump(func(n *node) bool { return !slow(n) || i%13 == 0 })
-			if c.leads(1) != lead {
-				handed = i
-				break
-			}
-			if _, err := lead.kvs[1].propose(put(fmt.Sprint("k", i), "x")); err != nil && handed < 0 {
-				t.Logf("tick %d: %v", i, err)
-			}
-			c.pump(func(n *node) bool { return !slow(n) })
-		}
-		if all != (handed < 0) {
-			t.Errorf("all are slow: %v, handed over at tick %d", all, handed)
-		}
-		t.Logf("all are slow: %v, handed over at tick %d", all, handed)
-		c.settle()
-		c.tick(2)
-		if d := c.leads(1).host.DiskOf(lead.id); d != DiskSlow {
-			t.Errorf("the disk of node %d is %v to whoever leads", lead.id, d)
-		}
-		c.tick(diskRecoverTicks + 5)
-		if d := c.leads(1).host.DiskOf(lead.id); d != 0 {
-			t.Errorf("after it was well for long it is %v", d)
-		}
-		c.same(1, true)
-	}
-}
-
-// Consumers that settle what a full disk holds give it room, though what they write is far from what a snapshot is
-// taken for otherwise: messages are taken again and nobody has to free anything.
-func TestSettlesGiveRoom(t *testing.T) {
-	r := &rig{t: t, disk: memfs.New(), opts: HostOptions{Shards: 1}, wal: wal.Options{SegmentBytes: 512 << 10}}
+// A burst between two looks at the disk leaves what is kept from messages: messages are refused before the disk
+// refuses a write, and the next look, which is not waited for a second, says what is true.
+func TestBurstLeavesTheReserve(t *testing.T) {
+	r := &rig{t: t, disk: memfs.New(), opts: HostOptions{Shards: 1}, wal: wal.Options{SegmentBytes: 128 << 10}}
 	r.boot()
 	m := newKV(t, "a")
 	r.open(1, m)
-	const n = 60
-	for i := range n {
+	for i := range 200 {
 		m.must(put(fmt.Sprint("k", i), big))
 		r.settle()
 	}
-	tick := func(n int) {
-		for range n {
-			r.host.Tick()
-			r.settle()
+	r.disk.SetCapacity((r.disk.Used() + 256<<10) * DiskReserveShare / (DiskReserveShare - 1))
+	for range diskPollTicks {
+		r.host.Tick()
+		r.settle()
+	}
+	before := r.host.Disk()
+	if before.State != 0 {
+		t.Fatalf("%+v", before)
+	}
+	refused := 0
+	for i := range 60 { // no tick: between two looks
+		if _, err := m.propose(put(fmt.Sprint("burst", i), big)); errors.Is(err, ErrDiskFull) {
+			refused++
+		} else if err != nil {
+			t.Fatal(err)
+		}
+		r.settle()
+	}
+	s, err := r.disk.Space(".")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if refused == 0 || s.Free < before.Reserve-128<<10 || r.told(DiskFull) != 0 {
+		t.Errorf("%d refused, %d of %d kept bytes are free, the disk refused %d writes", refused, s.Free, before.Reserve,
+			r.told(DiskFull))
+	}
+	r.disk.SetCapacity(0)
+	for range 2 * diskPollTicks {
+		r.host.Tick()
+		r.settle()
+	}
+	m.must(put("room", big))
+	r.settle()
+	r.stop()
+}
+
+// almostFull is a node of one group whose disk has 16 MiB above what is kept from messages, and which knows.
+func almostFull(t *testing.T) (*rig, *kv, int64) {
+	t.Helper()
+	r := &rig{t: t, disk: memfs.New(), opts: HostOptions{Shards: 1}, wal: wal.Options{SegmentBytes: 128 << 10}}
+	r.boot()
+	m := newKV(t, "a")
+	r.open(1, m)
+	for i := range 200 {
+		m.must(put(fmt.Sprint("k", i), big))
+		r.settle()
+	}
+	r.disk.SetCapacity((r.disk.Used() + 16<<20) * DiskReserveShare / (DiskReserveShare - 1))
+	r.disk.SetCapacity(r.disk.Used() + r.free()&^(1<<20-1) + 48<<10) // room is taken in steps of 1 MiB
+	for range diskPollTicks {
+		r.host.Tick()
+		r.settle()
+	}
+	before := r.host.Disk()
+	if before.State != 0 {
+		t.Fatalf("%+v", before)
+	}
+	return r, m, before.Reserve
+}
+
+// free is how much room the disk has.
+func (r *rig) free() int64 {
+	r.t.Helper()
+	s, err := r.disk.Space(".")
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return s.Free
+}
+
+// kept says that what was free at the least is most of the reserve, that commands are taken, and messages again with
+// room.
+func (r *rig) kept(m *kv, least, reserve int64) {
+	r.t.Helper()
+	if least < reserve/2 || r.told(DiskFull) != 0 {
+		r.t.Errorf("%d of %d kept bytes were left, the disk refused %d writes", least, reserve, r.told(DiskFull))
+	}
+	m.must(note("settle"))
+	r.settle()
+	r.disk.SetCapacity(0)
+	for range 2 * diskPollTicks {
+		r.host.Tick()
+		r.settle()
+	}
+	m.must(put("room", big))
+	r.settle()
+	r.stop()
+}
+
+// Bodies of which not a byte came take room all the same: it counts before it is taken, and so no burst of them gets
+// at what is kept from messages.
+func TestBegunBodiesLeaveTheReserve(t *testing.T) {
+	r, m, reserve := almostFull(t)
+	var list []BodyWriter
+	for range 64 { // no tick: between two looks
+		w, err := m.group.NewBody(8 << 20)
+		if errors.Is(err, ErrDiskFull) {
+			break
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		list = append(list, w)
+	}
+	least := r.free()
+	if state := r.host.Disk().State; len(list) == 64 || state != DiskNoSpace {
+		t.Errorf("%d bodies were begun, and the disk is %v", len(list), state)
+	}
+	for _, w := range list {
+		w.Abort()
+	}
+	r.kept(m, least, reserve)
+}
+
+// Bodies that were begun while there was room end where none is left for messages, and give back what they took.
+func TestBodiesUnderWayLeaveTheReserve(t *testing.T) {
+	r, m, reserve := almostFull(t)
+	var list []BodyWriter
+	for range 8 {
+		w, err := m.group.NewBody(4 << 20)
+		if err != nil {
+			t.Fatal(err)
+		}
+		list = append(list, w)
+	}
+	piece, used, least := make([]byte, 64<<10), r.disk.Used(), r.free()
+	for range 4<<20/len(piece) - 1 {
+		for k, w := range list {
+			if w == nil {
+				continue
+			}
+			_, err := w.Write(piece)
+			least = min(least, r.free())
+			if errors.Is(err, ErrDiskFull) {
+				w.Abort() // does nothing more
+				list[k] = nil
+			} else if err != nil {
+				t.Fatal(err)
+			}
 		}
 	}
-	r.disk.SetCapacity(r.disk.Used() + r.disk.Used()/30)
-	tick(2 * diskPollTicks)
-	if _, err := m.propose(put("more", big)); !errors.Is(err, ErrDiskFull) {
-		t.Fatalf("a message on a full disk: %v", err)
+	ended := 0
+	for _, w := range list {
+		if w == nil {
+			ended++
+			continue
+		}
+		w.Abort()
 	}
-	for i := range n {
-		m.must(del(fmt.Sprint("k", i)))
+	if now := r.disk.Used(); ended == 0 || now >= used {
+		t.Errorf("%d of %d bodies ended, %d bytes are used, before %d", ended, len(list), now, used)
 	}
-	tick(3 * diskPollTicks)
-	tag, err := m.propose(put("room", big))
+	r.kept(m, least, reserve)
+}
+
+// A body under way ends, too, where most of the others have no room.
+func TestBodyUnderWayWithTwoFull(t *testing.T) {
+	c, lead := threeNodes(t, 69)
+	c.publishes(1, "k", 3)
+	w, err := lead.kvs[1].group.NewBody(1 << 20)
 	if err != nil {
-		t.Fatalf("%d bytes of the disk are used: %v", r.disk.Used(), err)
+		t.Fatal(err)
 	}
-	r.settle()
-	m.appended(tag)
-	r.stop()
+	piece := make([]byte, 64<<10)
+	if _, err := w.Write(piece); err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range c.rest(lead) {
+		n.keeps(t)
+	}
+	c.tick(2 * diskPollTicks)
+	if _, err := w.Write(piece); !errors.Is(err, ErrDiskFull) || c.leads(1) != lead {
+		t.Errorf("two have no room, and the leader takes more of a body: %v", err)
+	}
+	for _, n := range c.rest(lead) {
+		n.disk.SetCapacity(0)
+	}
+	c.tick(diskRefusedTicks + 10)
+	c.same(1, true)
+	c.bodies(1)
 }

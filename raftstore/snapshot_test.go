@@ -1,13 +1,20 @@
 package raftstore
 
 import (
+	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"weida/fsync"
+	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
 	"weida/segment"
+	"weida/wal"
 )
 
 // smallRig is a node with small segments that takes snapshots early.
@@ -232,4 +239,98 @@ func TestLargeBodiesGo(t *testing.T) {
 		t.Fatal("body differs")
 	}
 	r.stop()
+}
+
+// A snapshot that is ahead of the flushed log is not committed before the log has caught up: otherwise
+// a power cut would leave a state whose entries are lost. Here the flush of the log's last segment hangs
+// while every other flush goes through.
+func TestSnapshotWaitsForTheLog(t *testing.T) {
+	fs := faultfs.New(memfs.New())
+	root, err := fs.OpenDir("/")
+	if err != nil {
+		t.Fatal(err)
+	}
+	fl := fsync.NewFlusher(fsync.Options{Root: root, Strategy: fsync.Files, LateAfter: time.Millisecond})
+	fl.Start()
+	store, err := wal.OpenStore(fs, rigDir, wal.Options{Flusher: fl, Boot: segment.Boot{1}, SegmentBytes: 512 << 10})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := &rig{t: t, fs: fs, fl: fl, store: store}
+	event := func(e Event) { r.events = append(r.events, e) }
+	r.host = NewHost(HostOptions{Store: store, Shards: 1, SnapshotBytes: 600 << 10, Event: event})
+	m := newKV(t, "a")
+	r.open(1, m)
+	body := strings.Repeat("x", 50<<10)
+	for m.group.Status().Store.Segments < 2 || m.now().Flushed < 11 {
+		if m.now().Written < 11 { // 550 KiB: into the second segment
+			m.must(put("k", body))
+		} else {
+			<-r.host.shards[0].signal
+		}
+		r.run()
+	}
+	if r.told(SnapshotTaken) != 0 {
+		t.Fatal("too early for a snapshot")
+	}
+	gate := fs.Gate(faultfs.Match{Op: faultfs.OpSync, Path: filepath.Join(rigDir, "groups", "1", "00000002.seg")})
+	m.must(put("k", body), put("k", body))
+	r.run()
+	<-gate.Entered()
+	r.run()
+	if m.now().Written != 12 || m.now().Flushed != 11 {
+		t.Fatalf("marks %+v", m.now())
+	}
+	if r.told(SnapshotTaken) != 0 {
+		t.Fatalf("events %+v with %d flushed", r.events, m.now().Flushed)
+	}
+	gate.Open()
+	for r.told(SnapshotTaken) == 0 {
+		<-r.host.shards[0].signal
+		r.run()
+	}
+	if e := r.events[len(r.events)-1]; e.Kind != SnapshotTaken || e.Index != 12 {
+		t.Fatalf("events %+v", r.events)
+	}
+	if err := errors.Join(r.host.Stop(), store.Close(), fl.Close()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Only what was released before a snapshot's view was taken goes when the snapshot is committed.
+func TestReleasesAreCut(t *testing.T) {
+	var r releases
+	var gone []uint64
+	release := func(b BodyRef) { gone = append(gone, uint64(b.Term)*100+b.Seq) }
+	add := func(t Term, seqs ...uint64) {
+		for _, s := range seqs {
+			r.add(BodyRef{Term: t, Seq: s})
+		}
+	}
+	add(1, 1, 2, 3, 7)
+	add(2, 8)
+	if len(r.runs) != 3 {
+		t.Fatalf("%d runs, want 3", len(r.runs))
+	}
+	r.seal()
+	add(2, 9, 10) // behind the view: not part of the run that 2.8 ends
+	r.drop(release)
+	if want := []uint64{101, 102, 103, 107, 208}; !slices.Equal(gone, want) {
+		t.Fatalf("released %v, want %v", gone, want)
+	}
+	if !r.any() {
+		t.Fatal("the rest is lost")
+	}
+	gone = nil
+	r.drop(release) // nothing was sealed
+	if len(gone) != 0 {
+		t.Fatalf("released %v without a view", gone)
+	}
+	r.seal()
+	add(2, 11)
+	r.seal() // the first view's snapshot failed: the next covers more
+	r.drop(release)
+	if want := []uint64{209, 210, 211}; !slices.Equal(gone, want) || r.any() {
+		t.Fatalf("released %v, want %v", gone, want)
+	}
 }
