@@ -1,5 +1,5 @@
-# golangci-lint v2. Run it with `.ci/run lint`. The layering rules stand a second time in layers_test.go, which
-# needs nothing but Go; here they are for editors.
+# golangci-lint v2. Run it with `.ci/run lint`. layers_test.go enforces the layering rules without
+# this tool. They are repeated here so that editors show violations.
 version: "2"
 
 run:
@@ -56,13 +56,13 @@ linters:
       analyze-types: true
       forbid:
         - pattern: '^(fmt\.Print(|f|ln)|print|println)$'
-          msg: data goes to a given writer, talk to a given logger
+          msg: write output to an injected writer and diagnostics to an injected logger
         - pattern: '^os\.(Open|OpenFile|Create|CreateTemp|Mkdir|MkdirAll|MkdirTemp|ReadFile|WriteFile|ReadDir)$'
           msg: file-system calls belong to package fsync
         - pattern: '^os\.(Remove|RemoveAll|Rename|Truncate|Chmod|Chown|Chtimes|Link|Symlink|Stat|Lstat)$'
           msg: file-system calls belong to package fsync
         - pattern: '^time\.(Now|Since|Until|Sleep|After|AfterFunc|Tick|NewTicker|NewTimer)$'
-          msg: the core is given its time
+          msg: the core must use an injected clock
     depguard:
       rules:
         segment:
@@ -84,9 +84,9 @@ linters:
         raftstore:
           files: ["**/raftstore/*.go", "**/raftstore/internal/**/*.go", "!$test"]
           deny:
-            - {pkg: weida/broker, desc: no upward arrow}
-            - {pkg: github.com/quic-go, desc: raftstore knows no transport}
-            - {pkg: net, desc: raftstore knows no transport}
+            - {pkg: weida/broker, desc: raftstore is below the broker}
+            - {pkg: github.com/quic-go, desc: raftstore uses an injected transport}
+            - {pkg: net, desc: raftstore uses an injected transport}
         queue:
           files: ["**/broker/queue/*.go", "!$test"]
           list-mode: strict
@@ -103,24 +103,24 @@ linters:
           deny:
             - {pkg: weida/wal, desc: a client has no store}
             - {pkg: weida/raftstore, desc: a client has no store}
-            - {pkg: weida/broker/queue, desc: a client is no server}
-            - {pkg: weida/broker/control, desc: a client is no server}
-            - {pkg: weida/broker/admin, desc: a client is no server}
+            - {pkg: weida/broker/queue, desc: the client must not link server code}
+            - {pkg: weida/broker/control, desc: the client must not link server code}
+            - {pkg: weida/broker/admin, desc: the client must not link server code}
   exclusions:
     warn-unused: false
     rules:
-      # Tests, tools and commands talk to the operating system; tests may build what the core may not.
+      # Tests, tools and commands may call the operating system directly.
       - path: '(_test\.go$|^cmd/|^bench/|^fuzz/|^fsync/|^internal/)'
         linters: [forbidigo]
-      # Outside the core, time is the operating system's.
+      # Code outside the core may use the system clock.
       - path: '^broker/(client|connector|endpoint|peer|admin|internal)/|^broker/[a-z_]+\.go$'
-        text: 'the core is given its time'
+        text: 'the core must use an injected clock'
         linters: [forbidigo]
-      # The host's start owns the ticker.
+      # The host creates the ticker when it starts.
       - path: '^raftstore/(host|run)\.go$'
         text: 'time\.NewTicker'
         linters: [forbidigo]
-      # A test looks at the cases that it is about, and its helpers say what they could do.
+      # A test may handle only some values of an enum, and its helpers may have parameters that never vary.
       - path: '_test\.go$'
         linters: [exhaustive, unparam]
       - path: '_test\.go$'

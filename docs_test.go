@@ -1,7 +1,6 @@
 package weida_test
 
 import (
-	"io/fs"
 	"os"
 	"path"
 	"regexp"
@@ -17,24 +16,17 @@ type page struct {
 
 func pages(t *testing.T) []page {
 	t.Helper()
-	var list []page
-	root := os.DirFS(".")
-	err := fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		if d.IsDir() && name != "." && (strings.HasPrefix(d.Name(), ".") || d.Name() == "testdata") {
-			return fs.SkipDir
-		}
-		if !strings.HasSuffix(name, ".md") {
-			return nil
-		}
-		text, err := fs.ReadFile(root, name)
-		list = append(list, page{name, string(text)})
-		return err
-	})
+	names, err := filesWithSuffix(".md")
 	if err != nil {
 		t.Fatal(err)
+	}
+	var list []page
+	for _, name := range names {
+		text, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		list = append(list, page{name, string(text)})
 	}
 	return list
 }
@@ -48,7 +40,7 @@ var (
 	testName = regexp.MustCompile(`-run '?\^?(\w+)\$?'?`)
 )
 
-// TestDocLinks: a link inside the repository leads somewhere.
+// TestDocLinks checks that the target of every relative link exists.
 func TestDocLinks(t *testing.T) {
 	for _, p := range pages(t) {
 		prose := fence.ReplaceAllString(p.text, "")
@@ -64,8 +56,8 @@ func TestDocLinks(t *testing.T) {
 	}
 }
 
-// TestDocCommands: what a document tells the reader to run exists: packages, steps of .ci/run and tests by name. (That
-// the commands do what the page says is shown by running them; this catches the rename.)
+// TestDocCommands checks that the packages, .ci/run steps and tests that the documents name exist. It does not run
+// them.
 func TestDocCommands(t *testing.T) {
 	script, err := os.ReadFile(".ci/run")
 	if err != nil {
@@ -94,7 +86,7 @@ func TestDocCommands(t *testing.T) {
 			}
 		}
 		for _, m := range testName.FindAllStringSubmatch(p.text, -1) {
-			if !tests[m[1]] && !prefixOf(m[1], tests) {
+			if !prefixOf(m[1], tests) {
 				t.Errorf("%s: no test is called %s", p.name, m[1])
 			}
 		}

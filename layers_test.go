@@ -10,36 +10,36 @@ import (
 	"testing"
 )
 
-// floor is what one package, and everything nested in it, may import. Tests are free: they build what they need. Lists
-// are separated by spaces, and a package stands for all below it.
-type floor struct {
-	dir     string // the rule of the longest dir that fits is the one that counts
-	own     string // directories of this module
-	foreign string // packages of other modules; "*" for any
-	refused string // packages of the standard library
+// layer lists what a package and its subpackages may import. Test files are exempt. Lists are separated by spaces, and
+// each entry includes its subpackages.
+type layer struct {
+	dir     string // the layer with the longest matching dir applies
+	own     string // allowed directories of this module
+	foreign string // allowed packages of other modules; "*" for any
+	refused string // forbidden packages of the standard library
 }
 
-// What a package that decides nothing about the machine has no business with.
-const machine = " os net log syscall math/rand"
+// system lists the standard packages that reach the operating system or are not deterministic.
+const system = " os net log syscall math/rand"
 
-// The floors, from below. An arrow points down or nowhere.
-var floors = []floor{
-	{"segment", "segment", "github.com/zeebo/xxh3", "time io/fs io/ioutil sync context" + machine},
+// layerTable lists the layers from the bottom up. No layer imports a higher one.
+var layerTable = []layer{
+	{"segment", "segment", "github.com/zeebo/xxh3", "time io/fs io/ioutil sync context" + system},
 	{"fsync", "fsync", "golang.org/x/sys/unix", "net log"},
-	{"wal", "wal segment fsync", "github.com/klauspost/compress", machine},
+	{"wal", "wal segment fsync", "github.com/klauspost/compress", system},
 	{
 		"raftstore", "raftstore wal segment fsync",
-		"go.etcd.io/raft/v3 google.golang.org/protobuf github.com/zeebo/xxh3", machine,
+		"go.etcd.io/raft/v3 google.golang.org/protobuf github.com/zeebo/xxh3", system,
 	},
 
 	{"internal/input", "internal/input", "go.yaml.in/yaml/v4", "net log syscall"},
-	{"internal/spelling", "", "", machine},
+	{"internal/spelling", "", "", system},
 	{"internal/asynclog", "internal/asynclog", "", "os net syscall"},
 
-	{"broker/queue", "broker/queue", "", "time io/fs io/ioutil sync context" + machine},
-	{"broker/control", "broker/control", "github.com/goccy/go-yaml", machine},
+	{"broker/queue", "broker/queue", "", "time io/fs io/ioutil sync context" + system},
+	{"broker/control", "broker/control", "github.com/goccy/go-yaml", system},
 	{"broker/engine", "broker/queue broker/control broker/wire raftstore segment", "", "os net syscall math/rand"},
-	{"broker/wire", "broker/wire", "github.com/quic-go/quic-go/quicvarint", machine},
+	{"broker/wire", "broker/wire", "github.com/quic-go/quic-go/quicvarint", system},
 	{
 		"broker/endpoint", "broker/endpoint fsync internal/input", "github.com/quic-go/quic-go golang.org/x/net/ipv4",
 		"log syscall",
@@ -70,64 +70,64 @@ var floors = []floor{
 	},
 	{
 		"bench", "bench broker raftstore wal segment fsync fuzz/powercut",
-		"github.com/HdrHistogram/hdrhistogram-go github.com/spf13/cobra golang.org/x/sys/unix", "",
+		"github.com/HdrHistogram/hdrhistogram-go github.com/spf13/cobra golang.org/x/sys/unix golang.org/x/sync/errgroup",
+		"",
 	},
 	{"internal/testseed", "", "", ""},
 	{"fuzz", "fuzz broker raftstore wal segment fsync", "*", ""},
 }
 
-// TestLayers walks the import graph: every package imports only what its floor allows, so no arrow points up and no
-// package has a dependency that the table does not name.
+// TestLayers checks that every package imports only what layerTable allows.
 func TestLayers(t *testing.T) { check(t, layers) }
 
 func layers(s *source) []finding {
 	if s.test() {
 		return nil
 	}
-	fl, ok := floorOf(s)
+	l, ok := layerOf(s)
 	if !ok {
-		return []finding{{s.name, 1, "package " + s.dir() + " has no floor in layers_test.go"}}
+		return []finding{{s.name, 1, "package " + s.dir() + " has no layer in layers_test.go"}}
 	}
 	var list []finding
 	for _, spec := range s.file.Imports {
 		p := importPath(spec)
-		if why := fl.refusal(p); why != "" {
+		if why := l.violation(p); why != "" {
 			list = append(list, s.at(spec.Pos(), "%s imports %s: %s", s.dir(), p, why))
 		}
 	}
 	return list
 }
 
-func floorOf(s *source) (best floor, ok bool) {
-	for _, fl := range floors {
-		if s.in(fl.dir) && len(fl.dir) >= len(best.dir) {
-			best, ok = fl, true
+func layerOf(s *source) (best layer, ok bool) {
+	for _, l := range layerTable {
+		if s.in(l.dir) && len(l.dir) >= len(best.dir) {
+			best, ok = l, true
 		}
 	}
 	return best, ok
 }
 
-// refusal is why the package p may not be imported on this floor, empty if it may.
-func (fl floor) refusal(p string) string {
+// violation returns why the layer may not import package p, or "" if it may.
+func (l layer) violation(p string) string {
 	if own, ok := strings.CutPrefix(p, module+"/"); ok {
-		if !within(own, fl.own) {
-			return "not a floor below"
+		if !within(own, l.own) {
+			return "not a lower layer"
 		}
 		return ""
 	}
 	if strings.Contains(strings.Split(p, "/")[0], ".") {
-		if !within(p, fl.foreign) {
-			return "not a dependency of this floor"
+		if !within(p, l.foreign) {
+			return "not a dependency of this layer"
 		}
 		return ""
 	}
-	if within(p, fl.refused) {
-		return "refused on this floor"
+	if within(p, l.refused) {
+		return "forbidden in this layer"
 	}
 	return ""
 }
 
-// within says whether p is one of the packages or lies below one.
+// within reports whether p is one of the packages or a subpackage of one.
 func within(p, packages string) bool {
 	for _, q := range strings.Fields(packages) {
 		if q == "*" || p == q || strings.HasPrefix(p, q+"/") {
@@ -143,8 +143,8 @@ var fileCalls = words(`Chdir Chmod Chown Chtimes CopyFS Create CreateTemp DirFS 
 	Truncate WriteFile`)
 
 // TestFileCalls keeps file-system calls in package fsync, so that one place decides what is durable, and so that memfs
-// and faultfs see everything the store does. Commands, benches and the adversaries in fuzz talk to the real one.
-// So does internal/input, which reads users' files and follows their links.
+// and faultfs see everything the store does. Commands, benchmarks and the rigs in fuzz are exempt. So is
+// internal/input, which reads users' files and follows their links.
 func TestFileCalls(t *testing.T) { check(t, fileSystem) }
 
 func fileSystem(s *source) []finding {
@@ -161,44 +161,44 @@ func fileSystem(s *source) []finding {
 	return list
 }
 
-// What makes a run depend on something other than its inputs.
+// Functions of packages time and fmt that the core must not call.
 var (
 	clocks = words("Now Since Until Sleep After AfterFunc Tick NewTicker NewTimer")
 	prints = words("Print Printf Println")
 )
 
-// stepped says which files are driven by their owner: no clock, no goroutine, no randomness that was not handed in.
-// raftstore starts its goroutines in edgeFiles.
-func stepped(s *source) bool {
+// inCore reports whether the file belongs to the deterministic core, which gets its clock and randomness from its
+// caller and starts no goroutines outside goroutineFiles.
+func inCore(s *source) bool {
 	return !s.test() && s.in("segment", "wal", "raftstore", "broker/queue", "broker/control", "broker/engine")
 }
 
-// edgeFiles are the files of raftstore that own goroutines and the ticker: the host's start and its workers.
-var edgeFiles = []string{"raftstore/host", "raftstore/run", "raftstore/worker"}
+// goroutineFiles are the name prefixes of the files that start raftstore's goroutines and its ticker.
+var goroutineFiles = []string{"raftstore/host", "raftstore/run", "raftstore/worker"}
 
-// TestStepped refuses clocks, goroutines, global randomness and printing in the core.
-func TestStepped(t *testing.T) { check(t, deterministic) }
+// TestCoreIsDeterministic forbids clocks, goroutines, global randomness and printing in the core.
+func TestCoreIsDeterministic(t *testing.T) { check(t, deterministic) }
 
 func deterministic(s *source) []finding {
-	if !stepped(s) {
+	if !inCore(s) {
 		return nil
 	}
 	var list []finding
 	edge := false
-	for _, p := range edgeFiles {
+	for _, p := range goroutineFiles {
 		edge = edge || strings.HasPrefix(s.name, p)
 	}
 	for _, c := range s.selectors() {
 		switch {
 		case c.pkg == "time" && clocks[c.name] && !(edge && c.name == "NewTicker"):
-			list = append(list, s.at(c.pos, "time.%s: the core is given its time", c.name))
+			list = append(list, s.at(c.pos, "time.%s: the core must use an injected clock", c.name))
 		case c.pkg == "fmt" && prints[c.name]:
 			list = append(list, s.at(c.pos, "fmt.%s: the core returns errors and emits events", c.name))
 		}
 	}
 	for _, spec := range s.file.Imports {
 		if p := importPath(spec); strings.HasPrefix(p, "math/rand") {
-			list = append(list, s.at(spec.Pos(), "%s: the core is given its randomness", p))
+			list = append(list, s.at(spec.Pos(), "%s: the core must use injected randomness", p))
 		}
 	}
 	if !edge {
@@ -207,21 +207,19 @@ func deterministic(s *source) []finding {
 	return list
 }
 
-// goStatements finds every go statement.
 func goStatements(s *source) []finding {
 	var list []finding
 	ast.Inspect(s.file, func(n ast.Node) bool {
 		if g, ok := n.(*ast.GoStmt); ok {
-			list = append(list, s.at(g.Pos(), "a go statement: the core is driven by its owner"))
+			list = append(list, s.at(g.Pos(), "go statement: the core must not start goroutines"))
 		}
 		return true
 	})
 	return list
 }
 
-// TestRulesStayOn: what a rule of the store or of replicas can be left out with is reached by tests and suites alone.
-// Nothing that users run has a flag, a variable or a build that does it; that the binary holds nothing of it, whoever
-// builds one for a suite sees (fuzz/internal/process).
+// TestRulesStayOn checks that only tests and the rigs in fuzz can disable a safety rule. Package fuzz/internal/process
+// also checks that the binaries it builds contain no such switch.
 func TestRulesStayOn(t *testing.T) { check(t, switches) }
 
 func switches(s *source) []finding {
@@ -231,7 +229,7 @@ func switches(s *source) []finding {
 	var list []finding
 	for _, c := range s.selectors() {
 		if c.name == "SwitchOff" {
-			list = append(list, s.at(c.pos, "SwitchOff: only tests and suites leave a rule out"))
+			list = append(list, s.at(c.pos, "SwitchOff: only tests and fuzz may disable a rule"))
 		}
 	}
 	name := func(e ast.Expr) bool {
@@ -247,16 +245,16 @@ func switches(s *source) []finding {
 		case *ast.AssignStmt:
 			for _, e := range n.Lhs {
 				if name(e) {
-					list = append(list, s.at(e.Pos(), "only tests leave a rule out"))
+					list = append(list, s.at(e.Pos(), "only tests may disable a rule"))
 				}
 			}
 		case *ast.UnaryExpr:
 			if n.Op == token.AND && name(n.X) && path.Base(s.name) != "switchoff.go" {
-				list = append(list, s.at(n.Pos(), "only tests and switchoff.go reach a switch"))
+				list = append(list, s.at(n.Pos(), "only tests and switchoff.go may take the address of a switch"))
 			}
 		case *ast.BasicLit:
 			if strings.Contains(n.Value, "WEIDA_SWITCH_OFF") {
-				list = append(list, s.at(n.Pos(), "only tests and suites name the variable"))
+				list = append(list, s.at(n.Pos(), "only tests and fuzz may name the environment variable that disables rules"))
 			}
 		}
 		return true

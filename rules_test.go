@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestRules breaks each rule of the house once, and keeps it once in the neighbouring case.
+// TestRules gives each source rule examples that break it and similar examples that do not.
 func TestRules(t *testing.T) {
 	type row struct {
 		rule func(*source) []finding
@@ -14,28 +14,28 @@ func TestRules(t *testing.T) {
 		want string // part of the finding; empty for none
 	}
 	for _, r := range []row{
-		{layers, "segment/a.go", `import "weida/fsync"`, "not a floor below"},
-		{layers, "segment/a.go", `import "os"`, "refused"},
-		{layers, "segment/rules/a.go", `import "time"`, "refused"},
+		{layers, "segment/a.go", `import "weida/fsync"`, "not a lower layer"},
+		{layers, "segment/a.go", `import "os"`, "forbidden"},
+		{layers, "segment/rules/a.go", `import "time"`, "forbidden"},
 		{layers, "segment/a.go", `import "encoding/binary"`, ""},
 		{layers, "segment/a_test.go", `import "os"`, ""},
-		{layers, "fsync/a.go", `import "weida/segment"`, "not a floor below"},
+		{layers, "fsync/a.go", `import "weida/segment"`, "not a lower layer"},
 		{layers, "fsync/memfs/a.go", `import "weida/fsync"`, ""},
-		{layers, "wal/a.go", `import "weida/raftstore"`, "not a floor below"},
+		{layers, "wal/a.go", `import "weida/raftstore"`, "not a lower layer"},
 		{layers, "wal/a.go", `import "go.etcd.io/raft/v3"`, "not a dependency"},
 		{layers, "wal/a.go", `import "weida/segment"`, ""},
 		{layers, "raftstore/a.go", `import "github.com/quic-go/quic-go"`, "not a dependency"},
-		{layers, "raftstore/a.go", `import "net/netip"`, "refused"},
-		{layers, "raftstore/a.go", `import "weida/broker"`, "not a floor below"},
-		{layers, "broker/queue/a.go", `import "weida/segment"`, "not a floor below"},
-		{layers, "broker/queue/a.go", `import "time"`, "refused"},
+		{layers, "raftstore/a.go", `import "net/netip"`, "forbidden"},
+		{layers, "raftstore/a.go", `import "weida/broker"`, "not a lower layer"},
+		{layers, "broker/queue/a.go", `import "weida/segment"`, "not a lower layer"},
+		{layers, "broker/queue/a.go", `import "time"`, "forbidden"},
 		{layers, "broker/wire/a.go", `import "github.com/quic-go/quic-go"`, "not a dependency"},
 		{layers, "broker/wire/a.go", `import "github.com/quic-go/quic-go/quicvarint"`, ""},
-		{layers, "broker/client/a.go", `import "weida/wal"`, "not a floor below"},
-		{layers, "broker/client/a.go", `import "weida/broker"`, "not a floor below"},
+		{layers, "broker/client/a.go", `import "weida/wal"`, "not a lower layer"},
+		{layers, "broker/client/a.go", `import "weida/broker"`, "not a lower layer"},
 		{layers, "broker/a.go", `import "weida/broker/queue"`, ""},
 		{layers, "broker/a.go", `import "github.com/spf13/cobra"`, "not a dependency"},
-		{layers, "elsewhere/a.go", ``, "no floor"},
+		{layers, "elsewhere/a.go", ``, "no layer"},
 
 		{fileSystem, "wal/a.go", "import \"os\"\nvar _ = os.Open", "belong to package fsync"},
 		{fileSystem, "wal/a.go", "import o \"os\"\nvar _ = o.Rename", "belong to package fsync"},
@@ -44,13 +44,13 @@ func TestRules(t *testing.T) {
 		{fileSystem, "fsync/a.go", "import \"os\"\nvar _ = os.Open", ""},
 		{fileSystem, "wal/a_test.go", "import \"os\"\nvar _ = os.Open", ""},
 
-		{deterministic, "wal/a.go", "import \"time\"\nvar _ = time.Now", "given its time"},
+		{deterministic, "wal/a.go", "import \"time\"\nvar _ = time.Now", "injected clock"},
 		{deterministic, "wal/a.go", "import \"time\"\nvar _ = time.Second", ""},
 		{deterministic, "broker/queue/a.go", "func f() { go f() }", "go statement"},
 		{deterministic, "segment/a.go", `import "math/rand/v2"`, "randomness"},
 		{deterministic, "raftstore/shard.go", "func f() { go f() }", "go statement"},
 		{deterministic, "raftstore/host.go", "func f() { go f() }", ""},
-		{deterministic, "raftstore/host.go", "import \"time\"\nvar _ = time.Now", "given its time"},
+		{deterministic, "raftstore/host.go", "import \"time\"\nvar _ = time.Now", "injected clock"},
 		{deterministic, "raftstore/host.go", "import \"time\"\nvar _ = time.NewTicker", ""},
 		{deterministic, "wal/a.go", "import \"fmt\"\nvar _ = fmt.Println", "events"},
 		{deterministic, "broker/a.go", "func f() { go f() }", ""},

@@ -1,12 +1,11 @@
-// Package weida_test holds the tests of the house: which package may import what and where a system call may appear
-// (layers_test.go), and whether the documents point at things that exist (docs_test.go).
+// Package weida_test checks the repository's structure: which package may import what, where system calls may appear
+// (layers_test.go), and that the documents refer to things that exist (docs_test.go).
 //
-// They read the syntax trees of the module's own sources and need nothing but Go. Each rule is a function from one
-// source file to findings, and each has a row in rules_test.go that breaks it.
+// The checks parse the module's sources and need only Go. Each source rule is a function from one file to findings,
+// and rules_test.go has an example that breaks it.
 package weida_test
 
 import (
-	"bytes"
 	"fmt"
 	"go/ast"
 	"go/parser"
@@ -14,7 +13,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
-	"sort"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -26,7 +25,6 @@ const module = "weida"
 // source is one parsed Go file of the module.
 type source struct {
 	name string // path from the module's root, with slashes
-	text []byte
 	fset *token.FileSet
 	file *ast.File
 }
@@ -43,10 +41,10 @@ func (f finding) String() string { return fmt.Sprintf("%s:%d: %s", f.name, f.lin
 // dir is the package directory from the module's root; "." is the root.
 func (s *source) dir() string { return path.Dir(s.name) }
 
-// test says whether the file is test code: a test, or a suite that tests call.
+// test reports whether the file is a test, or a suite that tests call.
 func (s *source) test() bool { return strings.HasSuffix(s.name, "_test.go") || s.in("fsync/fstest") }
 
-// in says whether the file lies in one of the directories or below.
+// in reports whether the file is in one of the directories or their subdirectories.
 func (s *source) in(dirs ...string) bool {
 	for _, d := range dirs {
 		if s.dir() == d || strings.HasPrefix(s.dir(), d+"/") {
@@ -124,45 +122,49 @@ func parse(name string, text []byte) (*source, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &source{name: name, text: text, fset: fset, file: f}, nil
+	return &source{name: name, fset: fset, file: f}, nil
+}
+
+// filesWithSuffix returns the sorted paths of the matching files outside hidden and testdata directories.
+func filesWithSuffix(suffix string) (names []string, err error) {
+	err = fs.WalkDir(os.DirFS("."), ".", func(name string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && name != "." && (strings.HasPrefix(d.Name(), ".") || d.Name() == "testdata"):
+			return fs.SkipDir
+		case !d.IsDir() && strings.HasSuffix(name, suffix):
+			names = append(names, name)
+		}
+		return nil
+	})
+	slices.Sort(names)
+	return names, err
 }
 
 var load = sync.OnceValues(func() ([]*source, error) {
+	names, err := filesWithSuffix(".go")
+	if err != nil {
+		return nil, err
+	}
 	var list []*source
-	root := os.DirFS(".")
-	err := fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {
+	for _, name := range names {
+		text, err := os.ReadFile(name)
 		if err != nil {
-			return err
-		}
-		if d.IsDir() {
-			if base := d.Name(); name != "." && (strings.HasPrefix(base, ".") || base == "testdata") {
-				return fs.SkipDir
-			}
-			return nil
-		}
-		if !strings.HasSuffix(name, ".go") {
-			return nil
-		}
-		text, err := fs.ReadFile(root, name)
-		if err != nil {
-			return err
+			return nil, err
 		}
 		s, err := parse(name, text)
-		if err == nil && !generated(s) {
+		if err != nil {
+			return nil, err
+		}
+		if !ast.IsGenerated(s.file) {
 			list = append(list, s)
 		}
-		return err
-	})
-	sort.Slice(list, func(i, j int) bool { return list[i].name < list[j].name })
-	return list, err
+	}
+	return list, nil
 })
 
-func generated(s *source) bool {
-	head, _, _ := bytes.Cut(s.text, []byte("\npackage "))
-	return bytes.Contains(head, []byte("// Code generated "))
-}
-
-// tree is every Go file of the module, sorted by name.
+// tree returns every Go file of the module that is not generated, sorted by name.
 func tree(t *testing.T) []*source {
 	t.Helper()
 	list, err := load()
