@@ -117,7 +117,7 @@ linters:
         text: 'the core must use an injected clock'
         linters: [forbidigo]
       # The host creates the ticker when it starts.
-      - path: '^raftstore/(host|run)\.go$'
+      - path: '^raftstore/host\.go$'
         text: 'time\.NewTicker'
         linters: [forbidigo]
       # A test may handle only some values of an enum, and its helpers may have parameters that never vary.

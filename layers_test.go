@@ -174,7 +174,7 @@ func inCore(s *source) bool {
 }
 
 // goroutineFiles are the name prefixes of the files that start raftstore's goroutines and its ticker.
-var goroutineFiles = []string{"raftstore/host", "raftstore/run", "raftstore/worker"}
+var goroutineFiles = []string{"raftstore/host", "raftstore/internal/base/pool"}
 
 // TestCoreIsDeterministic forbids clocks, goroutines, global randomness and printing in the core.
 func TestCoreIsDeterministic(t *testing.T) { check(t, deterministic) }

@@ -131,7 +131,7 @@ func TestLargeBodyRefused(t *testing.T) {
 	if _, err := m.propose(Item{Command: []byte("pk"), HasBody: true, Large: wrong}); !errors.Is(err, ErrBody) {
 		t.Fatalf("void: %v", err)
 	}
-	tag := m.must(Item{Command: []byte("pk"), HasBody: true, Large: w}) // refusals gave it back
+	tag := m.must(Item{Command: []byte("pk"), HasBody: true, Large: w}) // the refusals returned the body to its writer
 	r.settle()
 	m.appended(tag)
 	w2.Abort()
@@ -153,7 +153,7 @@ func TestLargeBodyAfterDiskFull(t *testing.T) {
 	r.settle()
 	m.refused(tag, ErrDiskFull)
 	if _, err := g.NewBody(1 << 20); err == nil {
-		// Space is taken while bytes come, so the refusal may come with them.
+		// Space is allocated as bytes arrive, so a write may be refused too.
 		t.Log("NewBody itself took no space")
 	}
 	r.disk.SetCapacity(0)

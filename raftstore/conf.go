@@ -10,24 +10,23 @@ import (
 	"weida/raftstore/internal/codec"
 )
 
-// config is the configuration of a group as of one entry: who votes, who learns, and on which node each of them is.
-// It is never changed once it is made.
+// config is a group's configuration as of one entry: its voters and learners, and their nodes. It is immutable.
 type config struct {
-	index   Index // of the entry that made it, or of the snapshot that holds it
+	index   Index // of the entry or snapshot that holds it
 	term    Term  // of that entry; 0 if it is not known
 	state   codec.ConfState
-	members []Member // one row per replica of state, by replica
+	members []Member // every replica in state, sorted by ID
 }
 
-// pendingConfig is a change of configuration in the log that is not applied.
+// pendingConfig is a configuration change that is in the log but not yet applied.
 type pendingConfig struct {
 	index   Index
-	members []Member // nil: it ends the joint step
+	members []Member // nil if the change leaves joint consensus
 }
 
 func (c *config) joint() bool { return len(c.state.VotersOutgoing) > 0 }
 
-// find returns the row of a replica.
+// find returns the member with the given ID.
 func (c *config) find(id ReplicaID) (Member, bool) {
 	i, ok := slices.BinarySearchFunc(c.members, id, func(m Member, id ReplicaID) int { return cmp.Compare(m.Replica, id) })
 	if !ok {
@@ -36,7 +35,7 @@ func (c *config) find(id ReplicaID) (Member, bool) {
 	return c.members[i], true
 }
 
-// votes reports whether a replica is a voter of either half.
+// votes reports whether a replica is a voter. During joint consensus, outgoing voters count too.
 func (c *config) votes(id ReplicaID) bool {
 	return slices.Contains(c.state.Voters, id) || slices.Contains(c.state.VotersOutgoing, id)
 }
@@ -51,7 +50,7 @@ func (c *config) covers(o *config) bool {
 	return true
 }
 
-// target is the configuration to which a joint step leads, or the configuration itself.
+// target returns the members that remain after joint consensus. Outside of it, those are the current ones.
 func (c *config) target() []Member {
 	if !c.joint() {
 		return c.members
@@ -68,13 +67,13 @@ func (c *config) target() []Member {
 	return list
 }
 
-// head is what a snapshot of this configuration begins with.
+// head returns the head of a snapshot with this configuration.
 func (c *config) head() codec.SnapshotHead {
 	return codec.SnapshotHead{Conf: c.state, Members: c.members}
 }
 
-// next is the configuration after a change: state is what raft made of it, and rows of the change, if it names
-// members, and of this configuration say where they are.
+// next returns the configuration after the change at index i. state is Raft's result. The members' nodes come from
+// rows, the change's table, or else from c.
 func (c *config) next(i Index, state *raftpb.ConfState, rows []Member) *config {
 	n := &config{index: i, state: fromRaft(state)}
 	add := func(list []ReplicaID) {
@@ -89,7 +88,7 @@ func (c *config) next(i Index, state *raftpb.ConfState, rows []Member) *config {
 			} else if m, ok := c.find(id); ok {
 				row = m
 			} else {
-				panic(fmt.Sprintf("bug: raftstore: nobody says on which node replica %d is", uint64(id)))
+				panic(fmt.Sprintf("bug: raftstore: replica %d is in no member table", uint64(id)))
 			}
 			row.Learner = !n.votes(id)
 			n.members = append(n.members, row)
@@ -106,7 +105,7 @@ func sortMembers(list []Member) {
 	slices.SortFunc(list, func(a, b Member) int { return cmp.Compare(a.Replica, b.Replica) })
 }
 
-// newConfig is the configuration of exactly these members.
+// newConfig returns the configuration with exactly these members.
 func newConfig(i Index, members []Member) *config {
 	c := &config{index: i, members: slices.Clone(members)}
 	sortMembers(c.members)
@@ -139,7 +138,8 @@ func idsOf(list []uint64) []ReplicaID {
 	return ids
 }
 
-// changeTo is the one joint step from a configuration to exactly these members. It is ended by replica.leaveJoint.
+// changeTo returns the change that enters joint consensus between a configuration and the given members. The leader
+// proposes a second entry to leave it.
 func changeTo(from *config, members []Member) *raftpb.ConfChangeV2 {
 	cc := &raftpb.ConfChangeV2{
 		Transition: raftpb.ConfChangeTransition_ConfChangeTransitionJointExplicit.Enum(),

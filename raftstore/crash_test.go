@@ -15,7 +15,7 @@ import (
 )
 
 // life is what one group has promised so far, over all lives of the process.
-type life struct {
+type incarnation struct {
 	lines   []string // of entries that were appended, in order
 	maybe   []string // of a proposal with an indeterminate outcome behind them
 	flushed int      // the first so many are flushed
@@ -44,7 +44,7 @@ const crashGroups = 3
 type crashRig struct {
 	*rig
 	rng    *rand.Rand
-	lives  [crashGroups]life
+	lives  [crashGroups]incarnation
 	kvs    [crashGroups]*kv
 	unique int
 }
@@ -215,7 +215,7 @@ func (c *crashRig) openAll() bool {
 	return !c.t.Failed()
 }
 
-func (c *crashRig) check(l *life, m *kv) {
+func (c *crashRig) check(l *incarnation, m *kv) {
 	if m.term <= l.term {
 		c.t.Errorf("%s: epoch %d after %d", m.name, m.term, l.term)
 	}

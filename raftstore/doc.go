@@ -1,110 +1,88 @@
-// Package raftstore says who has a message: it turns the ordered, durable logs of package wal into
-// groups that take proposals, give evidence and drive state machines.
+// Package raftstore owns the groups of a node. It turns the durable logs of package wal into groups that accept
+// proposals, replicate them with Raft, report how far they are stored, and drive state machines.
 //
-// # What it is for
+// A Group is one log of commands with bodies. Its user proposes batches and implements a Machine, which receives the
+// applied entries and the watermarks (Marks). There are two kinds of group. An owner is the only copy and runs no Raft:
+// an entry is committed once it is written. A replica is one member of a Raft group, whose leader knows on how many
+// voters each entry is flushed. A Host runs all groups of a node on a few shards.
 //
-// A Group is one log of commands with bodies. Everything above (queues, the control plane) sees
-// only this seam: propose a batch, watch the watermarks, receive what is applied. It has two implementations. The
-// group with one owner has no term but an epoch, no vote and no peer; what is written is committed, and
-// what is flushed follows. The replicated group is decided by a majority of its voters, with raft; its leader knows
-// on how many of them an entry is flushed. A Host runs the groups of a node on a few shards.
+// # Guarantees
 //
-// # What it promises
+//   - A batch that Propose accepted gets exactly one answer: Appended, or Dropped. A dropped batch is either Refused
+//     (certainly not stored) or Indeterminate (unknown until the log is read again).
+//   - Appended means written: the entry and its bodies survive the death of the process. An entry at or below
+//     Marks.Flushed survives a power cut. On an owner neither is ever undone, and no watermark decreases.
+//   - On a replica, an entry at or below Marks.Committed is never undone while a majority of the disks survives. A
+//     later entry may be replaced by another leader's, and Written and Flushed then decrease.
+//   - Marks.Held[n-1] never exceeds what n disks have flushed, bodies included. Terms, votes and acknowledgements leave
+//     a node only after the state that they report is flushed.
+//   - Items are applied in log order, each once per run of the process, and never before their bodies are written.
+//   - Body references and (term, index) pairs are never reused. A term has one leader, and an owner increments and
+//     flushes its term each time it is opened.
+//   - A group that is slow, full, stalled or poisoned delays no other. A round waits for no flush, worker or peer, and
+//     each group's queues and share of a round are bounded.
+//   - A body is deleted only after a flushed snapshot covers the entry that settled it.
+//   - An idle group costs no CPU: no round visits it, and its replicas are not ticked.
 //
-//   - A batch that Propose took is answered exactly once: Appended, or Dropped with Refused
-//     (definitely not stored) or Indeterminate (nobody knows before the log is read again).
-//   - Appended means written: the entry and its bodies survive the death of the process. An entry at
-//     or below Marks.Flushed survives a power cut. With one owner neither is ever taken back, and no mark falls.
-//   - With replicas, an entry at or below Marks.Committed is never taken back while a majority of the disks survives;
-//     one above may be replaced by another leader's, and then Written and Flushed fall. Marks.Held[n-1] never
-//     says more than what is flushed, bodies included, on n disks. Terms, votes and acknowledgements leave a
-//     node only when what they say is durable.
-//   - Items are applied in the order of their entries, each once per life; a body is never applied
-//     before it is written.
-//   - Refs and (term, index) pairs are never given out twice: every open of an owner raises and flushes the epoch,
-//     and a term has one leader.
-//   - A group that is slow, full, stalled or poisoned delays no other group: a round waits for no
-//     flush, no job and no peer, and one group's inbox, mailbox, round and job are bounded.
-//   - A body is forgotten on disk only once a flushed snapshot covers the entry that settled it.
-//   - An idle group costs nothing: it is in no list, and its replicas are not ticked.
+// # Rounds
 //
-// # A round
+// A shard is a goroutine that runs rounds while its groups have work. Other goroutines only fill a group's two bounded
+// queues and wake its shard. Propose computes digests and fills the inbox. The Receiver methods of Host decode frames
+// and fill the receiveQueue. A round (shard.round) has these steps:
 //
-// A shard is one goroutine that does rounds while there is work. A group with work is in its list
-// once, however often it was woken.
-//
-//	Propose ─▶ inbox of the group (bounded; digests are computed here, by the caller)
-//	Receiver ─▶ mailbox   │   (bounded; decoded and checked here, by the caller)
-//	1. drain       ▼      groups with work, flush wake, ticks, finished jobs, messages of peers, nodes that came or went
-//	2. take up            flush marks, finished jobs  ◀── one coalesced wake ──┐   poison ▸ read-only
-//	                      what waited for them is said: to raft, to peers      │
-//	3. append             one entry per group, more where 256 KiB or the round's budget split it; bodies and
-//	                      entry, one write each     disk full ▸ Refused, the next is tried again
-//	                      of messages only what this replica can keep (the input gate): bodies here, room on the disk
-//	4. answer             Appended(tag, term, index)  not ready ▸ they wait for the log's job
-//	5. send and flush     one exchange per peer, bodies before entries; flushes are requested, never waited for ──┐
-//	6. apply              Apply(term, index, items)                                         fsync.Flusher ◀───────┘
-//	7. tell               Moved(marks) once; buffers go back to the proposers
-//	8. begin              hard state, next job, snapshot or close  ─────▶  workers ──▶ 2. of a later round
+//	1  drain     collect the groups that have proposals, messages, finished flushes or tasks, or ticks
+//	2  advance   take the results of flushes and tasks; release the Raft responses that waited for them
+//	3  append    step messages that pass the input gate; write proposals as entries, each with its bodies
+//	4  answer    call Machine.Appended or Machine.Dropped
+//	5  send      send one exchange per peer, bodies before entries; then request flushes, without waiting
+//	6  apply     call Machine.Apply for committed entries
+//	7  report    call Machine.Moved; return buffers to the proposers
+//	8  begin     give slow work to workers: hard state, a new segment, a snapshot, closing the log
 //
 // # Bodies and snapshots
 //
-// A replicated group's bodies travel beside raft's messages, never in them. An inline body is
-// pushed to the other members with the batch that holds it; a large one while it comes in, as fast
-// as a majority takes it. What is missing when its entry comes is asked for by ref, of the leader
-// and then of the others, and counts only with the length and digest of its commit record. A leader
-// answers for a body that is settled and gone with the index as of which it is: a tombstone then
-// stands for it. Before it is in a batch all of it waits in the replica's room, which is bounded,
-// and so is what the rooms of a node hold together.
+// Bodies travel outside of Raft's messages (see bodyReplicator). A leader sends an inline body to the other members
+// when it writes the body's entry. It pushes a large body while the client is still sending it. A follower stages
+// bodies until their entry arrives, and accepts only those that match the length and digest in the entry's commit
+// record. It requests a missing body from the leader and then from the other members. If the body has been settled and
+// deleted, the leader says so, and the follower stores a tombstone in its place.
 //
-// A member that the log does not reach any more gets the newest snapshot by a stream, then every
-// live body that it names and that is not there. Raft hears of the snapshot only when all of that
-// is flushed: until then, whatever breaks, the replica is what it was. A node sends few snapshots
-// at a time, and so many bytes a second.
+// A member that needs compacted entries receives the newest snapshot as a stream, and then requests the live bodies
+// that it lacks. Raft learns of the snapshot only after all of that is flushed (see install).
 //
 // # Damage
 //
-// What the logs of a node hold on its disk is read again all the time, slowly, and what is damaged is mended: a body
-// comes again from another replica, an entry makes way for a snapshot, a file is written anew (mend.go, mendbody.go,
-// scrubber.go). Until then it is not served, and a leader that takes long hands over.
+// The scrubber rereads the node's logs at a limited rate. Damage that it or a reader finds is repaired: a body is
+// fetched from another replica, an entry is replaced by a snapshot, and a metadata file is written again. Damaged data
+// is never served, and a leader whose repair takes long transfers its leadership.
 //
-// # Who may call what
+// # Concurrency
 //
-// Host, its Receiver and Group: any goroutine. A Machine is called by its shard, one call at a time; it may call
-// Propose, Release, NewBody, OpenBody and Status of its group, and must not call Stop. Readers and writers of
-// bodies belong to one goroutine at a time.
+// Host and Group are safe for concurrent use. A Machine is called by its shard, one call at a time. It may call its
+// group's Propose, Release, NewBody, OpenBody and Status, but not Stop. A BodyReader or BodyWriter belongs to one
+// goroutine at a time.
 //
 // # Lifecycle
 //
-// NewHost, OpenOwner and OpenReplica (many at a time) and Start in any order, or Step instead of Start: then there are
-// no goroutines, and jobs run inline. Group.Stop flushes and closes one log, Host.Stop all of them; the
-// store is closed afterwards by who opened it. A group that did nothing for a second gives its
-// descriptors back. A log goes from an owner to replicas and back (convert.go).
+// After NewHost, call OpenOwner, OpenReplica and Start in any order; groups may be opened concurrently. A simulation
+// calls Step and Tick in place of Start, and the host then starts no goroutine. Group.Stop flushes and closes one log,
+// and Host.Stop all of them. The caller then closes the store. A group that has been idle for a second is parked: it
+// closes its files. A log can be converted from an owner's to a replica's and back.
 //
-// # On failure
+// # Failures
 //
-// A full disk refuses the proposals it concerns, and what peers send is dropped as if the network had lost
-// it; admission resumes by itself. A failed flush or write makes a group read-only on this node until it is
-// opened anew (Status, Halter, EventKind GroupReadOnly): evidence given before stands, a body can still be
-// read, and a leader tells the others to elect another. A leader whose disk stalls hands over. Failed reports
-// that the node's storage as a whole is not to be trusted: the process has to end. Nothing is retried that a
-// kernel may have lost.
+// On a full disk proposals are refused, and appends from peers are dropped like a loss in the network. Both resume when
+// there is free space. A failed write or flush makes the group read-only on this node until it is opened again (see
+// Halter). It is never retried, because the kernel may have lost the data. Earlier evidence remains valid, bodies can
+// still be read, and a leader tells the others to elect a successor. A leader whose disk stalls transfers its
+// leadership. Host.Failed reports that the node's storage as a whole has failed, and the process must then exit.
 //
-// # The files
+// # Internal packages
 //
-//	group.go, machine.go, transport.go, options.go, events.go, errors.go      what others see
-//	host.go, shard.go, seat.go, run.go, task.go, inbox.go, plan.go, codec.go  hosting, for both kinds
-//	snapshot.go, release.go, body.go, convert.go                              what both kinds keep
-//	owner.go, open.go, round.go                                               the group with one owner
-//	replica.go, replicaopen.go, replicaround.go, replicaapply.go, store.go    a replica and its rounds
-//	gate.go, answers.go, raftlog.go, conf.go, reconfigure.go, peers.go        what raft is told, and when it is heard
-//	contradict.go                                                             messages that show a disk has forgotten
-//	quiet.go, tickalone.go                                                    idle groups, and time without a round
-//	disk.go, diskyield.go                                                     disks without room, and slow ones
-//	scrubber.go, mend.go, mendbody.go                                         damage is looked for and mended
-//	frame.go, mail.go, outbox.go, receive.go                                  what goes over the raft connection
-//	supply.go and the files that it names                                     bodies and snapshots between nodes
-//	off.go                                                                    rules that tests switch off
+//	base      identifiers, the Transport interface, the worker pool
+//	codec     byte formats of frames, streams, entry data and snapshots
+//	staging   bodies that wait for their entry, and requests for missing ones
+//	transfer  streams of large bodies and snapshots, and responses to requests
 //
-// The reasons are in docs/architecture.md and docs/reference/design.md; the bytes on disk are in STORE.md.
+// docs/architecture.md follows one publish through the code. STORE.md specifies the bytes on disk.
 package raftstore

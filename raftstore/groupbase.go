@@ -59,7 +59,7 @@ type groupBase struct {
 	status  Status // without Store and Inbox
 	taskEnd taskEnd
 	reports []damageReport
-	scrub   seatScrub
+	scrub   groupScrub
 
 	// owned by the shard goroutine
 	pending []proposal // taken from the inbox and not answered; the oldest is at next

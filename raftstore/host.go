@@ -1,20 +1,23 @@
 package raftstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
+	"weida/fsync"
 	"weida/raftstore/internal/base"
 	"weida/raftstore/internal/staging"
 	"weida/raftstore/internal/transfer"
 )
 
-// Host runs the groups of one node on its shards. Methods may be called from any goroutine; Step and
-// Start exclude each other.
+// Host runs the groups of one node on its shards. It is safe for concurrent use. A host is driven either by Start or by
+// Step and Tick, never by both.
 type Host struct {
 	o         HostOptions
 	shards    []*shard
@@ -24,8 +27,8 @@ type Host struct {
 	transfers *transfer.Service
 	staging   staging.Budget
 	disk      disk
-	clock     atomic.Int64  // ticks, also those that no group was awake for
-	inline    atomic.Uint64 // bodies written into logs
+	clock     atomic.Int64  // ticks since NewHost
+	inline    atomic.Uint64 // inline bodies written
 	scrub     scrubber
 
 	mu sync.RWMutex
@@ -33,15 +36,15 @@ type Host struct {
 	groups       map[GroupID]shardGroup // nil while a group is being opened
 	started      bool
 	stopping     bool
-	snapshotting bool // a group holds the node's one place for a snapshot
-	// closeErrs are of logs that could not be closed in order and were not opened again.
+	snapshotting bool // a group is taking a snapshot; only one may at a time
+	// closeErrs holds the errors of logs that failed to close and have not been opened since.
 	closeErrs map[GroupID]error
 
 	stop chan struct{} // ends the shards and the ticker
 	done sync.WaitGroup
 }
 
-// NewHost returns a host without groups. Nothing runs before Start; without Start it is stepped.
+// NewHost returns a host without groups. It starts no goroutine.
 func NewHost(o HostOptions) *Host {
 	h := &Host{o: o.withDefaults(), groups: make(map[GroupID]shardGroup), stop: make(chan struct{})}
 	h.pool.Limit, h.disk.poller.Limit, h.disk.host = h.o.JobWorkers, 1, h
@@ -57,11 +60,10 @@ func NewHost(o HostOptions) *Host {
 	return h
 }
 
-// Step does one round of every shard and then the slow jobs that they began, all on the caller's
-// goroutine and in a fixed order. It returns false if there was nothing to do. A flush is not part of
-// it: the flusher is stepped by itself.
+// Step runs one round of every shard and then the queued jobs, on the caller's goroutine and in a fixed order. It
+// reports whether there was any work. The caller steps the flusher separately.
 func (h *Host) Step() bool {
-	h.disk.poller.RunInline() // work for others only if it found something
+	h.disk.poller.RunInline() // counts as work only through the groups that it wakes
 	worked := false
 	for _, s := range h.shards {
 		worked = s.round() || worked
@@ -70,9 +72,8 @@ func (h *Host) Step() bool {
 	return h.transfers.Pool.RunInline() || worked
 }
 
-// Tick lets time pass by one tick (100 ms by convention): replicas hear of it, and groups that did nothing
-// for a while give their descriptors back. Heartbeats of the ticks before are sent. It never blocks, and
-// its cost does not grow with the number of idle groups. Start calls it by itself.
+// Tick advances time by one tick (TickEvery in a started host). It sends the collected heartbeats and ticks the groups
+// that are awake. It never blocks, and idle groups add nothing to its cost.
 func (h *Host) Tick() {
 	h.clock.Add(1)
 	h.disk.tick()
@@ -86,27 +87,20 @@ func (h *Host) Tick() {
 	}
 }
 
-// Failed is closed when the node's storage failed as a whole: the process must end, with a status of
-// its own, for nothing more will be flushed.
+// Failed is closed when the node's storage has failed as a whole. Nothing more will be flushed, so the process must
+// exit.
 func (h *Host) Failed() <-chan struct{} { return h.o.Store.Flusher().Failed() }
 
-// Err is why the storage failed, nil if it did not.
+// Err returns the reason why the storage failed, or nil.
 func (h *Host) Err() error { return h.o.Store.Flusher().Err() }
 
-// Stop stops all groups (as Group.Stop) and ends what Start began. The store stays open. It returns
-// the errors of logs that could not be flushed and closed in order; what they are worth is known when
-// they are opened again.
+// Stop stops all groups, as Group.Stop does, and then the goroutines of Start. The store stays open. It returns the
+// errors of logs that could not be flushed and closed; the next open shows what those logs hold.
 func (h *Host) Stop() error {
 	h.mu.Lock()
 	h.stopping = true
-	var open []*groupBase
-	for _, m := range h.groups {
-		if m != nil {
-			open = append(open, m.common())
-		}
-	}
 	h.mu.Unlock()
-	sortSeats(open)
+	open := h.openGroups()
 	for _, o := range open {
 		o.beginStop()
 	}
@@ -132,7 +126,7 @@ func (h *Host) Stop() error {
 	return errors.Join(errs...)
 }
 
-// reserve takes a group's place before it is opened.
+// reserve claims a group's ID before the group is opened.
 func (h *Host) reserve(g GroupID) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -143,11 +137,11 @@ func (h *Host) reserve(g GroupID) error {
 		return ErrOpen
 	}
 	h.groups[g] = nil
-	delete(h.closeErrs, g) // what its log is worth is seen now
+	delete(h.closeErrs, g) // recovery now determines the state of the log
 	return nil
 }
 
-// admit hands an opened group to its shard.
+// admit registers an opened group under its reserved ID.
 func (h *Host) admit(m shardGroup) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -160,7 +154,7 @@ func (h *Host) admit(m shardGroup) error {
 	return nil
 }
 
-// forget gives a group's place back once its log is closed.
+// forget releases a group's ID once its log is closed.
 func (h *Host) forget(g GroupID, closeErr error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -173,7 +167,7 @@ func (h *Host) forget(g GroupID, closeErr error) {
 	}
 }
 
-// takeSnapshotSlot reserves the node's one place for a snapshot.
+// takeSnapshotSlot claims the node's only slot for taking a snapshot, if it is free.
 func (h *Host) takeSnapshotSlot() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -202,6 +196,88 @@ func (h *Host) freeSnapshotSlot() {
 
 func (h *Host) shardOf(g GroupID) *shard { return h.shards[uint64(g)%uint64(len(h.shards))] }
 
-// InlineBodies counts the inline bodies that this node's groups have written since the host was made, as owners,
-// leaders or followers. Work that can wait sees from it that messages are under way.
+// InlineBodies counts the inline bodies that this host's groups have written, in any role. Background work uses it to
+// detect that messages are flowing.
 func (h *Host) InlineBodies() uint64 { return h.inline.Load() }
+
+// TickEvery is the duration of a tick in a started host.
+const TickEvery = 100 * time.Millisecond
+
+const ticksPerSecond = 10
+
+// Start runs the shards, the workers and the ticker on goroutines until Stop. The package starts no other goroutines.
+func (h *Host) Start() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.started || h.stopping {
+		panic("bug: raftstore: host started twice")
+	}
+	h.started = true
+	for _, s := range h.shards {
+		h.done.Go(func() { s.run(h.stop) })
+	}
+	h.done.Go(func() {
+		t := time.NewTicker(TickEvery)
+		defer t.Stop()
+		for {
+			select {
+			case <-t.C:
+				h.Tick()
+			case <-h.stop:
+				return
+			}
+		}
+	})
+	h.pool.Spawn(&h.done)
+	h.transfers.Pool.Spawn(&h.done)
+	h.disk.poller.Spawn(&h.done)
+}
+
+// drive steps the host until done is closed, unless the host is started.
+func (h *Host) drive(done <-chan struct{}) {
+	h.mu.Lock()
+	started := h.started
+	h.mu.Unlock()
+	for !started {
+		select {
+		case <-done:
+			return
+		default:
+		}
+		if !h.Step() {
+			select {
+			case <-done:
+			default:
+				panic("bug: raftstore: a stepped host ran out of work before a group stopped")
+			}
+		}
+	}
+}
+
+// openGroups returns the open groups, sorted by ID.
+func (h *Host) openGroups() (list []*groupBase) {
+	h.mu.RLock()
+	for _, m := range h.groups {
+		if m != nil {
+			list = append(list, m.common())
+		}
+	}
+	h.mu.RUnlock()
+	slices.SortFunc(list, func(a, b *groupBase) int { return cmp.Compare(a.id, b.id) })
+	return list
+}
+
+// shortageTries limits the attempts of a call that cannot wait for a later round.
+const shortageTries = 300
+
+// awaitShortage reports whether to repeat a call whose attempt number try, from 0, failed with err. If so, it pauses
+// first.
+func (h *Host) awaitShortage(err error, try int) bool {
+	if !fsync.IsShortage(err) || try >= shortageTries {
+		return false
+	}
+	if h.o.Pause != nil {
+		h.o.Pause()
+	}
+	return true
+}

@@ -5,26 +5,25 @@ import (
 	"sync"
 )
 
-// proposal is one batch that was taken.
+// proposal is a batch that Propose has accepted.
 type proposal struct {
 	batch *Batch
 	size  int // Batch.Size
 }
 
-// inbox is where proposals of one group wait, from Propose until they are answered. Its bound covers
-// both those not yet seen by the shard and those the shard could not yet write.
+// inbox holds the proposals of one group until the shard takes them. A proposal counts against the limits until it is
+// answered, so they also cover those that the shard has taken but cannot write yet.
 type inbox struct {
 	mu sync.Mutex
 	// guarded by mu
-	closed    error // why nothing more is taken
+	closed    error // returned by put, if not nil
 	arrived   []proposal
-	proposals int // taken and not yet answered
+	proposals int // accepted and not yet answered
 	messages  int
 	bytes     int64
 }
 
-// put takes a proposal, or says why not. A batch is taken whole or not at all; one that alone is
-// above the bound on messages is taken when nothing else waits.
+// put accepts a whole proposal, or returns why not. An empty inbox accepts a batch that exceeds the limits by itself.
 func (in *inbox) put(p proposal, maxMessages int, maxBytes int64) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -42,7 +41,7 @@ func (in *inbox) put(p proposal, maxMessages int, maxBytes int64) error {
 	return nil
 }
 
-// take moves what arrived behind pending and returns it. An emptied pending is swapped, not copied.
+// take appends the new proposals to pending and returns it. If pending is empty, it swaps the slices instead.
 func (in *inbox) take(pending []proposal) []proposal {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -56,7 +55,7 @@ func (in *inbox) take(pending []proposal) []proposal {
 	return pending
 }
 
-// answered gives the place of a proposal back.
+// answered stops counting a proposal against the limits.
 func (in *inbox) answered(p proposal) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -68,7 +67,7 @@ func (in *inbox) answered(p proposal) {
 	}
 }
 
-// close refuses everything from now on; the first reason stays.
+// close refuses all further proposals. The first reason is kept, unless it is errOpening.
 func (in *inbox) close(why error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -77,7 +76,7 @@ func (in *inbox) close(why error) {
 	}
 }
 
-// open takes proposals from now on, unless a stop came in between.
+// open starts to accept proposals, unless the group was stopped while it was being opened.
 func (in *inbox) open() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -93,7 +92,7 @@ func (in *inbox) waiting() int {
 	return in.proposals
 }
 
-// shrink gives idle memory back.
+// shrink frees idle memory.
 func (in *inbox) shrink() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -102,7 +101,7 @@ func (in *inbox) shrink() {
 	}
 }
 
-// refusal is why nothing is taken, nil if something may be.
+// refusal returns the reason why the inbox is closed, or nil.
 func (in *inbox) refusal() error {
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -17,9 +17,9 @@ import (
 	"weida/segment"
 )
 
-// behind is a group of three of which one is down, so far behind that only a snapshot brings it up: the leader's
-// log begins after what it has. Live are two small bodies, one of the largest inline size and a large one.
-func behind(t *testing.T, seed uint64) (c *cluster, lead, gone *node) {
+// needsSnapshot returns a group of three whose third member is down and needs entries that the leader has compacted.
+// The live bodies are two small ones, one of the largest inline size and a large one.
+func needsSnapshot(t *testing.T, seed uint64) (c *cluster, lead, gone *node) {
 	t.Helper()
 	c = newClusterWith(t, 3, seed, HostOptions{Shards: 1, SnapshotBytes: 300_000})
 	c.openAll(1, 3)
@@ -59,7 +59,7 @@ func (c *cluster) isUp(lead, n *node) {
 	}
 }
 
-// leftovers are files of a node that nobody will name: of transfers that were given up.
+// leftovers lists the files that aborted transfers have left on a node.
 func (n *node) leftovers() (list []string) {
 	for _, f := range n.disk.Files() {
 		if strings.HasSuffix(f, ".tmp") {
@@ -69,10 +69,10 @@ func (n *node) leftovers() (list []string) {
 	return list
 }
 
-// A follower that is behind the trimmed log is brought up by a snapshot with its live bodies; what it had is read
-// from its own log, and it goes on to count (row 29).
+// A follower that needs compacted entries catches up with a snapshot and its live bodies. It reuses the bodies in its
+// own log, and counts towards Marks.Held again.
 func TestInstall(t *testing.T) {
-	c, lead, gone := behind(t, 31)
+	c, lead, gone := needsSnapshot(t, 31)
 	c.start(gone)
 	m := c.open(gone, 1, nil)
 	c.until("it is up", func() bool { return m.lastI == lead.kvs[1].lastI })
@@ -84,7 +84,7 @@ func TestInstall(t *testing.T) {
 	c.settle()
 	i := lead.kvs[1].appended(tag)
 	c.until("it counts", func() bool { return lead.heldBy(i) == 3 })
-	// It holds on its own: alone with the other follower it serves.
+	// Its copy is complete: it can serve with only the other follower.
 	c.crash(lead, true, memfs.KeepNone)
 	other := c.rest(lead)[0]
 	next := c.leader(1)
@@ -97,12 +97,12 @@ func TestInstall(t *testing.T) {
 		}
 	}
 	if list := gone.leftovers(); len(list) > 0 {
-		t.Errorf("left behind: %v", list)
+		t.Errorf("leftover files: %v", list)
 	}
 	c.stops()
 }
 
-// A replica that joins gets the members, an empty machine or a full one, and what follows, by a snapshot.
+// A new replica gets the configuration and the machine, empty or not, from a snapshot, and then the later entries.
 func TestInstallJoins(t *testing.T) {
 	for _, trim := range []bool{false, true} {
 		t.Run(fmt.Sprint("trimmed ", trim), func(t *testing.T) {
@@ -135,11 +135,11 @@ func TestInstallJoins(t *testing.T) {
 	}
 }
 
-// The stream of a snapshot cut at every piece: the old state is intact, nothing stays, and it is begun again.
+// A snapshot stream that is cut at any point leaves the old state intact and no file. The leader sends it again.
 func TestInstallCut(t *testing.T) {
 	whole := 0
 	for at := 0; whole == 0 || at <= whole; at += max(whole/8, 1) {
-		c, lead, gone := behind(t, 33)
+		c, lead, gone := needsSnapshot(t, 33)
 		cut := 0
 		c.cutStream = func(s *nodeStream) int {
 			if s.head[0] != byte(codec.SnapshotStream) {
@@ -169,9 +169,8 @@ func TestInstallCut(t *testing.T) {
 	}
 }
 
-// The node is killed, or its power is cut, at every step of being brought up: it begins again with what it had, or
-// is up, and in the end it has everything (rabbitmq-server 2499). WEIDA_EVERY=1 takes every operation on
-// the disk, the default some.
+// The node is killed, or loses power, at every step of an install. It restarts with the old state or the new one, and
+// catches up in the end. WEIDA_EVERY=1 tests every disk operation; the default tests a sample.
 func TestInstallCrash(t *testing.T) {
 	stride := 7
 	if os.Getenv("WEIDA_EVERY") != "" {
@@ -189,7 +188,7 @@ func TestInstallCrash(t *testing.T) {
 }
 
 func installCrash(t *testing.T, n int, power bool) (died bool) {
-	c, lead, gone := behind(t, 34)
+	c, lead, gone := needsSnapshot(t, 34)
 	c.start(gone)
 	m := c.open(gone, 1, nil)
 	gone.fs.DieBefore(gone.fs.Ops() + n)
@@ -216,18 +215,18 @@ func installCrash(t *testing.T, n int, power bool) (died bool) {
 	c.until("it is up", func() bool { return m.lastI == lead.kvs[1].lastI })
 	c.isUp(lead, gone)
 	if list := gone.leftovers(); len(list) > 0 {
-		t.Errorf("left behind: %v", list)
+		t.Errorf("leftover files: %v", list)
 	}
 	c.stops()
 	return died
 }
 
-// A snapshot whose live bodies can't be flushed never counts: the replica stops, and what it had is there after the
-// power is cut.
+// A snapshot whose bodies cannot be flushed is never committed. The replica halts, and has its old state after a power
+// cut.
 func TestInstallFlush(t *testing.T) {
 	failed := 0
 	for nth := 1; nth < 6; nth++ {
-		c, lead, gone := behind(t, 36)
+		c, lead, gone := needsSnapshot(t, 36)
 		c.start(gone)
 		m := c.open(gone, 1, nil)
 		gone.fs.Fail(faultfs.Match{Op: faultfs.OpSync, Path: "*.seg"}, nth, 1, syscall.EIO)
@@ -251,9 +250,9 @@ func TestInstallFlush(t *testing.T) {
 	}
 }
 
-// A large body that is settled, and gone, while a snapshot that holds it is being installed: a tombstone stands for it.
+// A large body that is settled and deleted during the install of a snapshot that holds it is replaced by a tombstone.
 func TestInstallTombstone(t *testing.T) {
-	c, lead, gone := behind(t, 38)
+	c, lead, gone := needsSnapshot(t, 38)
 	c.cutStream = func(s *nodeStream) int {
 		if s.head[0] == byte(codec.BodyStream) {
 			return 0
@@ -268,7 +267,7 @@ func TestInstallTombstone(t *testing.T) {
 		t.Fatalf("it does not wait for the large body: %+v", in)
 	}
 	lead.kvs[1].must(del("large"))
-	c.settle() // what it frees is worth a snapshot
+	c.settle() // frees enough space to trigger a snapshot
 	if n := len(bodyFilesOf(lead)); n != 0 || c.group(lead, 1).log.First() > in.snapshot.Mark.Index {
 		t.Fatalf("%d files of bodies, the log begins with %d", n, c.group(lead, 1).log.First())
 	}
@@ -284,10 +283,9 @@ func TestInstallTombstone(t *testing.T) {
 	c.stops()
 }
 
-// Nothing of a snapshot counts before its live bodies are here: without them it is given up in the end, and the
-// replica is as it was.
+// An install whose bodies never arrive times out, and leaves the replica unchanged.
 func TestInstallWaitsForBodies(t *testing.T) {
-	c, lead, gone := behind(t, 35)
+	c, lead, gone := needsSnapshot(t, 35)
 	c.drop = c.without(codec.BodyFrame, gone.id)
 	c.start(gone)
 	m := c.open(gone, 1, nil)
@@ -307,8 +305,8 @@ func TestInstallWaitsForBodies(t *testing.T) {
 	c.stops()
 }
 
-// A follower whose answers were lost, and whose log was kept, has a snapshot that is not behind the one that the leader
-// sends it after its start: the leader is told, and goes on where the follower is. It would send for ever.
+// A follower whose responses were lost restarts, and the leader sends it a snapshot that is no newer than its own. The
+// follower reports its commit index. Otherwise the leader would send the snapshot forever.
 func TestOlderSnapshotIsKnown(t *testing.T) {
 	c := newClusterWith(t, 3, 77, HostOptions{Shards: 1, SnapshotBytes: 300_000})
 	c.openAll(1, 3)

@@ -71,8 +71,7 @@ func TestNoItemsInEmptyData(t *testing.T) {
 	}
 }
 
-// Every single changed byte is refused or changes a command or commit, never the number of items
-// beyond the data, and never panics.
+// A changed byte causes an error or changes one item. It never causes a panic, or more items than the data has bytes.
 func TestDamagedItemsAreBounded(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		items := []Item{drawItem(t, 0), drawItem(t, 1), drawItem(t, 2)}
@@ -96,7 +95,7 @@ func TestItemsRefused(t *testing.T) {
 		"commit without item":      segment.AppendData(nil, []segment.Commit{one}, codec.AppendCommandCount(nil, 0)),
 		"two commits, one item":    segment.AppendData(nil, []segment.Commit{one, one}, body()),
 		"item without its commit":  segment.AppendData(nil, nil, body()),
-		"bytes behind the items":   append(segment.AppendData(nil, nil, codec.AppendCommandCount(nil, 0)), 0),
+		"bytes after the items":    append(segment.AppendData(nil, nil, codec.AppendCommandCount(nil, 0)), 0),
 		"fewer items than told":    segment.AppendData(nil, nil, codec.AppendCommandCount(nil, 1)),
 		"command longer than data": segment.AppendData(nil, nil, []byte{1, 200}),
 		"endless count":            segment.AppendData(nil, nil, bytes.Repeat([]byte{0xff}, 12)),

@@ -116,7 +116,7 @@ func (h *linkHistory) setLinks(nd *node, up bool) {
 			for _, ends := range [][2]*node{{nd, other}, {other, nd}} {
 				h.later(4*stepsPerTick, func() {
 					if up {
-						ends[0].host.PeerUp(ends[1].id, ends[1].life)
+						ends[0].host.PeerUp(ends[1].id, ends[1].incarnation)
 					} else {
 						ends[0].host.PeerDown(ends[1].id)
 					}

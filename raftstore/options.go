@@ -6,65 +6,65 @@ import (
 	"weida/wal"
 )
 
-// HostOptions says how a node hosts its groups. Store is required; everything else works when zero.
+// HostOptions configures a Host. Only Store is required.
 type HostOptions struct {
 	// Store holds the groups' logs. The host does not close it.
 	Store *wal.Store
-	// Shards is how many goroutines share the groups; GOMAXPROCS if zero.
+	// Shards is the number of goroutines that run the groups; GOMAXPROCS if zero.
 	Shards int
-	// InboxMessages bounds the items that wait in one group's inbox; 4096 if zero.
+	// InboxMessages limits the items that wait in one group's inbox; 4096 if zero.
 	InboxMessages int
-	// InboxBytes bounds what they cost (Batch.Size); 16 MiB if zero, never less than one batch.
+	// InboxBytes limits their total Batch.Size; 16 MiB if zero, and at least MaxBatchBytes.
 	InboxBytes int64
-	// JobWorkers bounds the slow jobs that run at a time, at most one per group; 64 if zero.
+	// JobWorkers limits the slow jobs that run at a time; 64 if zero.
 	JobWorkers int
-	// SnapshotBytes is by how much a group's log, or what it could free, has to grow before its machine
-	// is asked for a snapshot; 16 MiB if zero. A log in which nothing is settled grows sixteen times as far.
+	// SnapshotBytes is how much a group's log, or its reclaimable space, must grow before a snapshot is taken; 16 MiB if
+	// zero. A log in which nothing is settled may grow sixteen times as much.
 	SnapshotBytes int64
-	// ParkTicks is after how many ticks without work a group gives its descriptors back; 10 if zero.
+	// ParkTicks is the number of idle ticks after which a group closes its files; 10 if zero.
 	ParkTicks int
-	// Node is this node's number, named as leader of the groups it owns; 0 is "unknown".
+	// Node is this node's ID, which its owners report as their leader; 0 means unknown.
 	Node NodeID
-	// Transport reaches the other nodes; without it no replicated group can be opened.
+	// Transport reaches the other nodes. OpenReplica requires it.
 	Transport Transport
-	// ElectionTicks is after how many ticks without its leader a replica calls an election, spread to twice that;
-	// 15 if zero. One setting for all groups of a node, and the same on all nodes.
+	// ElectionTicks is the election timeout, which Raft randomizes up to twice this value; 15 if zero. It must be the same
+	// on all nodes.
 	ElectionTicks int
-	// HeartbeatTicks is after how many ticks a leader is heard again; 2 if zero. One setting like ElectionTicks.
+	// HeartbeatTicks is the heartbeat interval; 2 if zero. It must be the same on all nodes.
 	HeartbeatTicks int
-	// Transfers is how many snapshots and large bodies that were asked for this node sends at a time; 2 if zero.
+	// Transfers limits the snapshots and requested large bodies that this node sends at a time; 2 if zero.
 	Transfers int
-	// TransferBytes is how many bytes of them it sends in a second; 64 MiB if zero.
+	// TransferBytes limits their combined bytes per second; 64 MiB if zero.
 	TransferBytes int64
-	// RoomBytes bounds the inline bodies that all replicas hold together before they can be appended, beyond what each may
-	// always hold; 64 MiB if zero.
+	// RoomBytes limits the inline bodies that all replicas together have received but not appended; 64 MiB if zero. Each
+	// replica may hold the bodies of two entries regardless.
 	RoomBytes int64
-	// ScrubBytes is how many bytes of what the logs hold are read again in a second, to find damage; 8 MiB if zero.
+	// ScrubBytes is the rate at which the scrubber reads, in bytes per second; 8 MiB if zero.
 	ScrubBytes int64
-	// ScrubEvery is after how many ticks at the earliest the next pass over all groups begins. If zero, after
-	// ScrubRest times what the last one took, or after a day. The first one begins after a minute, or after as many
-	// ticks if they are fewer.
+	// ScrubEvery is the least number of ticks between the starts of two scrub passes. If zero, the scrubber rests for
+	// ScrubRest times the duration of the last pass, but starts at least once a day. The first pass starts after one
+	// minute, or after ScrubEvery ticks if that is sooner.
 	ScrubEvery int
-	// ScrubOff keeps damage from being looked for; what a reader meets is mended all the same.
+	// ScrubOff disables the scrubber. Damage that a reader finds is still repaired.
 	ScrubOff bool
-	// Retired says whether a group was taken down for good, which is what is answered to those who still ask for it;
-	// nil is never. Any goroutine calls it.
+	// Retired reports whether a group has been deleted, so that a message for it is refused with RetiredGroup. Any
+	// goroutine may call it. nil means that no group has.
 	Retired func(GroupID) bool
 	// Pause blocks for a few milliseconds. It is called between attempts at a call that met a shortage of descriptors or
 	// memory and cannot wait for a later round, such as a read for Raft. nil repeats the call at once.
 	Pause func()
-	// Event receives what an operator should know; nil drops it. Must not block or call the host.
+	// Event receives events for the operator; nil drops them. It must not block or call the host.
 	Event func(Event)
 }
 
-// ElectionTicksDefault and HeartbeatTicksDefault are those of HostOptions, in ticks.
+// The defaults of HostOptions.ElectionTicks and HostOptions.HeartbeatTicks.
 const (
 	ElectionTicksDefault  = 15
 	HeartbeatTicksDefault = 2
 )
 
 const (
-	// InboxMessagesDefault and InboxBytesDefault bound one group's inbox unless HostOptions say otherwise.
+	// InboxMessagesDefault and InboxBytesDefault are the default limits of a group's inbox.
 	InboxMessagesDefault = 4096
 	InboxBytesDefault    = 16 << 20 // bytes
 
@@ -73,13 +73,13 @@ const (
 	defaultParkTicks     = 10
 	defaultTransfers     = 2
 	defaultTransferBytes = 64 << 20
-	defaultRoomBytes     = 64 << 20
+	defaultStagingBytes  = 64 << 20
 
-	// roundBytesGroup and roundBytesShard bound what one round writes, so that one group's full
-	// inbox does not make the others of its shard wait, and a round's memory is bounded.
+	// roundBytesGroup and roundBytesShard limit what one round writes. That bounds a round's memory, and keeps one group's
+	// full inbox from delaying the shard's other groups.
 	roundBytesGroup = 1 << 20
 	roundBytesShard = 4 << 20
-	// replayBytes bounds what OpenOwner reads of the log at a time.
+	// replayBytes limits how much of a log is read at a time when it is opened.
 	replayBytes = 1 << 20
 )
 
@@ -98,7 +98,7 @@ func (o HostOptions) withDefaults() HostOptions {
 	setDefault(&o.HeartbeatTicks, HeartbeatTicksDefault)
 	setDefault(&o.Transfers, defaultTransfers)
 	setDefault(&o.TransferBytes, defaultTransferBytes)
-	setDefault(&o.RoomBytes, defaultRoomBytes)
+	setDefault(&o.RoomBytes, defaultStagingBytes)
 	setDefault(&o.ScrubBytes, ScrubBytesDefault)
 	if o.Event == nil {
 		o.Event = func(Event) {}
@@ -115,11 +115,37 @@ func setDefault[T int | int64](v *T, def T) {
 	}
 }
 
-// OwnerOptions says how a group with one owner is opened. The zero value opens an existing group.
+// OwnerOptions configures OpenOwner. The zero value opens an existing group.
 type OwnerOptions struct {
-	// Create makes the group if this node does not have it; false refuses with ErrNoSuchGroup.
+	// Create creates the group if this node does not have it. Without it, that is ErrNoSuchGroup.
 	Create bool
-	// Dissolved says that the log may be that of a replica whose group consists of it alone by now: it becomes an
-	// owner's. A replica's log is refused by default. An owner's log is opened as always.
+	// Dissolved allows the log of a replica that is its group's only member, and converts it to an owner's log. Without
+	// it, a replica's log is refused.
 	Dissolved bool
+}
+
+// ReplicaOptions configures OpenReplica.
+type ReplicaOptions struct {
+	// Self is this replica's id.
+	Self ReplicaID
+	// Genesis creates the replica if this node does not have it. With nil, that is ErrNoSuchGroup. All founding members
+	// must pass the same Genesis.
+	Genesis *Genesis
+	// Prompt makes a leader send the commit index as soon as its whole log is committed, instead of with the next append
+	// or heartbeat. It suits a group whose followers act on what they apply.
+	Prompt bool
+	// Stored, if not nil, is called on the caller's goroutine once the log exists durably and before the replica takes
+	// part in its group. If it fails, OpenReplica returns its error and keeps the log.
+	Stored func() error
+}
+
+// Genesis is the initial state of a replicated group: an empty machine, a configuration, and the position after which
+// the log starts. A replica that joins later has no Members, and receives the state from the leader as a snapshot.
+//
+// If the log was an owner's, Members must be this replica alone. The group then continues after the owner's last entry,
+// and takes Term and Index from the log.
+type Genesis struct {
+	Term    Term  // at least 1
+	Index   Index // at least 1
+	Members []Member
 }

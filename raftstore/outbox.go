@@ -10,20 +10,20 @@ import (
 	"weida/raftstore/internal/codec"
 )
 
-// outbox is what a shard says to the other nodes in one round: one exchange per node.
+// outbox collects what a shard sends in one round, as one exchange per node.
 type outbox struct {
 	list []*outgoing // by node
 	buf  []byte      // the frames' data
 }
 
-// outgoing is what goes to one node.
+// outgoing holds the frames for one node.
 type outgoing struct {
 	to      NodeID
 	raft    []Frame
 	payload []Frame
 }
 
-// outboxBytesKept is how large the buffer may be that a shard keeps from round to round.
+// outboxBytesKept is the capacity of the largest buffer that a shard reuses in its next round.
 const outboxBytesKept = 1 << 20
 
 func (o *outbox) to(n NodeID) *outgoing {
@@ -34,7 +34,7 @@ func (o *outbox) to(n NodeID) *outgoing {
 	return o.list[i]
 }
 
-// add appends a frame's data to the buffer.
+// add encodes a frame's data into the buffer and returns it.
 func (o *outbox) add(data func(dst []byte) []byte) []byte {
 	start := len(o.buf)
 	o.buf = data(o.buf)
@@ -74,14 +74,13 @@ type beatsTo struct {
 func (b *beats) add(to NodeID, g GroupID, m *raftpb.Message) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	t := b.to(to)
-	if len(t.data) < codec.BeatFrameMax-64 {
+	if t := b.to(to); len(t.data) < codec.BeatFrameMax-64 { // 64 exceeds the size of one heartbeat
 		t.data = codec.AppendBeat(t.data, g, m)
 	}
 }
 
-// send sends what was collected, with what ails this node's disk; to each node of also, even if nothing was collected
-// for it.
+// send sends the collected heartbeats with this node's disk state. The nodes in also get a frame even without
+// heartbeats.
 func (b *beats) send(t Transport, disk DiskState, also []NodeID) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -97,7 +96,7 @@ func (b *beats) send(t Transport, disk DiskState, also []NodeID) {
 	}
 }
 
-// to is what goes to a node. mu is held.
+// to returns the frame for a node. The caller holds mu.
 func (b *beats) to(n NodeID) *beatsTo {
 	i, ok := slices.BinarySearchFunc(b.list, n, func(t *beatsTo, n NodeID) int { return cmp.Compare(t.node, n) })
 	if !ok {

@@ -23,8 +23,7 @@ func openFiles(r *rig) (n int) {
 	return n
 }
 
-// Idle groups give their descriptors back and are in no list; a tick costs them nothing, and the next
-// proposal finds everything as before.
+// Idle groups close their files and get no ticks. The next proposal finds them unchanged.
 func TestPark(t *testing.T) {
 	r := newRig(t)
 	before := openFiles(r)
@@ -43,7 +42,7 @@ func TestPark(t *testing.T) {
 		r.settle()
 	}
 	for _, s := range r.host.shards {
-		if len(s.awake) != 0 || len(s.flushing) != 0 || s.awoken {
+		if len(s.awake) != 0 || len(s.flushing) != 0 || s.needsTicks {
 			t.Fatalf("shard %d: %d awake, %d flushing", s.id, len(s.awake), len(s.flushing))
 		}
 	}

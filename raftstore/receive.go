@@ -14,7 +14,7 @@ import (
 
 var _ Receiver = (*Host)(nil)
 
-// nodes is what a host knows of the other nodes.
+// nodes holds the state of the other nodes.
 type nodes struct {
 	mu sync.RWMutex
 	// guarded by mu
@@ -95,7 +95,7 @@ func (h *Host) PeerDown(n NodeID) {
 	}
 }
 
-// tellNews tells every shard that a node came or went.
+// tellNews tells every shard that the state of a node has changed.
 func (h *Host) tellNews(n NodeID) {
 	for _, s := range h.shards {
 		s.nodeNews(n)
@@ -206,4 +206,61 @@ func (h *Host) ReceiveBeat(from NodeID, data []byte) {
 		return
 	}
 	h.receiveDiskState(from, disk)
+}
+
+// inboundMessage is a decoded Raft message, notice or refusal from a peer.
+type inboundMessage struct {
+	from NodeID
+	// epoch is the sender's nodeState.epoch on arrival. An acknowledgement from an earlier epoch is no evidence.
+	epoch  uint64
+	m      *raftpb.Message // nil for a notice or a refusal
+	notice codec.Notice
+	size   int // bytes of entries
+	// refused, if not zero, means that the sender does not have this group.
+	refused RefusalKind
+}
+
+// receiveQueue holds the inbound messages of one replica until its next round. When it is full it drops new ones, like
+// a loss in the network.
+type receiveQueue struct {
+	mu sync.Mutex
+	// guarded by mu
+	closed  bool
+	arrived []inboundMessage
+	bytes   int
+}
+
+const (
+	// receiveMessagesMax and receiveBytesMax limit a receiveQueue. Only entries count as bytes.
+	receiveMessagesMax = 4096
+	receiveBytesMax    = 4 << 20
+)
+
+// put queues a message. It returns false if it dropped the message.
+func (q *receiveQueue) put(m inboundMessage) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	full := len(q.arrived) >= receiveMessagesMax || m.size > 0 && q.bytes > 0 && q.bytes+m.size > receiveBytesMax
+	if q.closed || full {
+		return false
+	}
+	q.arrived = append(q.arrived, m)
+	q.bytes += m.size
+	return true
+}
+
+// take empties the queue. It reuses list, an earlier result, for the next messages.
+func (q *receiveQueue) take(list []inboundMessage) []inboundMessage {
+	clear(list)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	list, q.arrived = q.arrived, list[:0]
+	q.bytes = 0
+	return list
+}
+
+func (q *receiveQueue) close() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.closed, q.arrived, q.bytes = true, nil, 0
 }

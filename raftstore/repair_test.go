@@ -378,8 +378,8 @@ func TestLogOpensAfterAnEntryWasMended(t *testing.T) {
 				if d := m.group.Status().Damage; d.Open != 0 || r.told(DamageFound) != 1 || r.told(DamageHarmless) != 0 {
 					t.Fatalf("%+v, %+v", d, r.events)
 				}
-				for life := range 2 {
-					if more || life > 0 {
+				for incarnation := range 2 {
+					if more || incarnation > 0 {
 						m.must(put("more", "more"))
 						r.settle()
 					}
@@ -389,7 +389,7 @@ func TestLogOpensAfterAnEntryWasMended(t *testing.T) {
 					r.open(1, m)
 					for i := range keys {
 						if m.read(key(i)) != textOf(i, 60_000) {
-							t.Fatalf("life %d: body %d is another", life, i)
+							t.Fatalf("life %d: body %d is another", incarnation, i)
 						}
 					}
 				}

@@ -3,52 +3,56 @@ package raftstore
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"testing"
 	"testing/cryptotest"
+	"testing/iotest"
 
 	"weida/fsync"
 	"weida/fsync/memfs"
 )
 
-// cluster is some nodes on memory disks with a network that loses, delays and reorders what it is told to. Everything
-// is stepped on the test's goroutine.
+// cluster is several rigs on a network that loses, delays and reorders packets as the test directs. Everything is
+// stepped on the test's goroutine.
 type cluster struct {
 	t     *testing.T
 	rng   *rand.Rand
 	nodes []*node
 	net   []packet
 	cut   map[[2]NodeID]bool // one way
-	drop  func(*packet) bool // true loses it
-	// cutStream says after how many bytes a stream is lost: 0 when it is opened, below 0 for never. nil: none is.
+	drop  func(*packet) bool // returns true to drop the packet
+	// cutStream returns the number of bytes after which a stream fails: 0 fails its opening, and a negative number never.
+	// If it is nil, no stream fails.
 	cutStream func(*nodeStream) int
 	streamed  int64 // bytes of all streams
 	streams   int
 	opts      HostOptions
-	prompt    bool // of every replica
-	unused    bool // new groups may be quiet at once; else they begin as awake as groups in use
+	prompt    bool // ReplicaOptions.Prompt of every replica
+	unused    bool // new groups may quiesce at once; otherwise they start awake, like groups in use
 }
 
-// node is one node: its rig, and the machines of this life.
+// node is a rig with the machines of its current incarnation.
 type node struct {
 	*rig
-	c    *cluster
-	id   NodeID
-	kvs  map[GroupID]*kv
-	up   bool
-	life uint64
-	off  map[GroupID]bool // groups not served
+	c           *cluster
+	id          NodeID
+	kvs         map[GroupID]*kv
+	up          bool
+	incarnation uint64
+	off         map[GroupID]bool // groups not served
 }
 
-// packet is something on its way.
+// packet is a message in the network.
 type packet struct {
-	from, to NodeID
-	life     [2]uint64
-	kind     string // raft, beat, payload, refusal
-	frames   []Frame
-	refused  []Refusal
-	data     []byte
+	from, to    NodeID
+	incarnation [2]uint64
+	kind        string // raft, beat, payload, refusal
+	frames      []Frame
+	refused     []Refusal
+	data        []byte
 }
 
 func newCluster(t *testing.T, n int, seed uint64) *cluster {
@@ -79,12 +83,12 @@ func (c *cluster) addNode(id NodeID) *node {
 
 func (c *cluster) node(id NodeID) *node { return c.nodes[id-1] }
 
-// start boots a node on what its disk holds; the others hear of it.
+// start boots a node on its disk, and tells the other nodes that it is up.
 func (c *cluster) start(nd *node) {
 	c.t.Helper()
 	nd.boot()
 	nd.up = true
-	nd.life++
+	nd.incarnation++
 	for _, o := range c.nodes {
 		if o != nd && o.up {
 			c.meet(o, nd)
@@ -93,11 +97,11 @@ func (c *cluster) start(nd *node) {
 }
 
 func (c *cluster) meet(a, b *node) {
-	a.host.PeerUp(b.id, b.life)
-	b.host.PeerUp(a.id, a.life)
+	a.host.PeerUp(b.id, b.incarnation)
+	b.host.PeerUp(a.id, a.incarnation)
 }
 
-// stop takes a node away like kill -9 does, or a power cut.
+// crash stops a node like kill -9 or a power cut.
 func (c *cluster) crash(nd *node, cutPower bool, keep memfs.Keep) {
 	if cutPower {
 		nd.disk.PowerCut(keep, c.rng)
@@ -128,7 +132,7 @@ func genesis(n int) *Genesis { return &Genesis{Term: 3, Index: 100, Members: mem
 // open opens a node's replica of a group.
 func (c *cluster) open(nd *node, g GroupID, gen *Genesis) *kv {
 	c.t.Helper()
-	m := newKV(c.t, fmt.Sprintf("node %d group %d life %d", nd.id, g, nd.life))
+	m := newKV(c.t, fmt.Sprintf("node %d group %d incarnation %d", nd.id, g, nd.incarnation))
 	m.replica = true
 	m.name = fmt.Sprintf("n%d", nd.id)
 	o := ReplicaOptions{Self: replicaOn(nd.id), Genesis: gen, Prompt: c.prompt}
@@ -149,11 +153,11 @@ func (c *cluster) openAll(g GroupID, n int) {
 	}
 }
 
-// Transport.
+// put sends a packet. It and the following methods implement Transport.
 
 func (n *node) put(p packet) {
 	to := n.c.node(p.to)
-	p.from, p.life = n.id, [2]uint64{n.life, to.life}
+	p.from, p.incarnation = n.id, [2]uint64{n.incarnation, to.incarnation}
 	if !n.up || !to.up || n.c.cut[[2]NodeID{p.from, p.to}] || n.c.drop != nil && n.c.drop(&p) {
 		return
 	}
@@ -183,12 +187,13 @@ func (n *node) Stream(ctx context.Context, to NodeID, head []byte) (Stream, erro
 	return n.stream(ctx, to, head)
 }
 
-// deliver hands the i-th packet over.
+// deliver delivers the i-th packet.
 func (c *cluster) deliver(i int) {
 	p := c.net[i]
 	c.net = append(c.net[:i], c.net[i+1:]...)
 	from, to := c.node(p.from), c.node(p.to)
-	if !from.up || !to.up || p.life != [2]uint64{from.life, to.life} || c.cut[[2]NodeID{p.from, p.to}] {
+	restarted := p.incarnation != [2]uint64{from.incarnation, to.incarnation}
+	if !from.up || !to.up || restarted || c.cut[[2]NodeID{p.from, p.to}] {
 		return
 	}
 	switch p.kind {
@@ -205,7 +210,7 @@ func (c *cluster) deliver(i int) {
 	}
 }
 
-// settle goes on until nobody has anything to do and nothing is on its way.
+// settle steps until no node has work and no packet is in the network.
 func (c *cluster) settle() {
 	c.t.Helper()
 	for range 100_000 {
@@ -227,7 +232,7 @@ func (c *cluster) settle() {
 	c.t.Fatal("the cluster does not come to rest")
 }
 
-// tick lets n ticks go by on every node, with rest in between.
+// tick advances every node by n ticks, and settles after each.
 func (c *cluster) tick(n int) {
 	c.t.Helper()
 	for range n {
@@ -254,7 +259,7 @@ func (c *cluster) leader(g GroupID) *node {
 	return nil
 }
 
-// leads is the node whose replica leads in the highest term, nil if none does.
+// leads returns the node whose replica leads in the highest term, or nil.
 func (c *cluster) leads(g GroupID) (best *node) {
 	for _, n := range c.nodes {
 		if m := n.kvs[g]; n.up && m != nil && m.role == LeaderRole && (best == nil || m.term > best.kvs[g].term) {
@@ -264,7 +269,7 @@ func (c *cluster) leads(g GroupID) (best *node) {
 	return best
 }
 
-// same fails unless all replicas of a group applied the same, as far as each came; with all, equally far.
+// same fails unless the replicas of a group have applied prefixes of the same log. With all, they must be equally long.
 func (c *cluster) same(g GroupID, all bool) {
 	c.t.Helper()
 	var longest *kv
@@ -305,3 +310,65 @@ func (c *cluster) bodies(g GroupID) {
 }
 
 func (c *cluster) group(n *node, g GroupID) *replica { return n.kvs[g].group.(*replica) }
+
+// nodeStream is a stream between two nodes of a cluster. The receiver reads it on the sender's goroutine, when it is
+// closed or cut.
+type nodeStream struct {
+	n           *node
+	nth         int // ordinal among the cluster's streams
+	to          NodeID
+	incarnation [2]uint64
+	ctx         context.Context
+	stop        context.CancelFunc
+	head        []byte
+	b           bytes.Buffer
+}
+
+var errLostStream = errors.New("the stream is lost")
+
+// stream opens a stream.
+func (n *node) stream(ctx context.Context, to NodeID, head []byte) (Stream, error) {
+	n.c.streams++
+	s := &nodeStream{n: n, nth: n.c.streams, to: to, head: bytes.Clone(head)}
+	s.incarnation = [2]uint64{n.incarnation, n.c.node(to).incarnation}
+	s.ctx, s.stop = context.WithCancel(ctx)
+	if !s.open() || n.c.cutStream != nil && n.c.cutStream(s) == 0 {
+		return nil, errLostStream
+	}
+	return s, nil
+}
+
+func (s *nodeStream) open() bool {
+	from, to := s.n, s.n.c.node(s.to)
+	same := s.incarnation == [2]uint64{from.incarnation, to.incarnation}
+	return from.up && to.up && same && !s.n.c.cut[[2]NodeID{from.id, to.id}]
+}
+
+func (s *nodeStream) Write(p []byte) (int, error) {
+	if s.ctx.Err() != nil || !s.open() {
+		return 0, errLostStream
+	}
+	if cut := s.n.c.cutStream; cut != nil {
+		if at := cut(s); at >= 0 && s.b.Len()+len(p) > at {
+			s.b.Write(p[:max(at-s.b.Len(), 0)])
+			err := s.receive(io.MultiReader(&s.b, iotest.ErrReader(errLostStream)))
+			s.stop()
+			return 0, errors.Join(errLostStream, err)
+		}
+	}
+	s.n.c.streamed += int64(len(p))
+	return s.b.Write(p)
+}
+
+func (s *nodeStream) receive(r io.Reader) error {
+	return s.n.c.node(s.to).host.ReceiveStream(s.n.id, s.head, r)
+}
+
+func (s *nodeStream) Close() error {
+	if s.ctx.Err() != nil || !s.open() {
+		return errLostStream
+	}
+	return s.receive(&s.b)
+}
+
+func (s *nodeStream) Cancel() { s.stop() }

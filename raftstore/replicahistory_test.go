@@ -32,7 +32,7 @@ type history struct {
 	proofs    int
 	faulty    map[*node]bool // whose flushes fail
 	changes   int
-	// long: bodies of all sizes, and logs that are trimmed (see supplyhistory_test.go).
+	// long: bodies of all sizes, and logs that are trimmed (see bodyhistory_test.go).
 	long bool
 }
 

@@ -1,20 +1,27 @@
 package raftstore
 
 import (
+	"bytes"
+	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/fsync/memfs"
+	"weida/internal/testseed"
+	"weida/raftstore/internal/fixture"
 	"weida/segment"
 	"weida/wal"
 )
 
-// rig is one node on a memory disk, everything stepped on the test's goroutine.
+// rig is one node on an in-memory disk, stepped on the test's goroutine.
 type rig struct {
 	t      *testing.T
 	disk   *memfs.FS
@@ -38,7 +45,7 @@ func newRigWith(t *testing.T, o HostOptions) *rig {
 	return r
 }
 
-// boot starts the process on what the disk holds.
+// boot starts the node on the disk's current content.
 func (r *rig) boot() {
 	r.t.Helper()
 	r.fs = faultfs.New(r.disk)
@@ -65,7 +72,7 @@ func (r *rig) kill() {
 	r.boot()
 }
 
-// powerCut takes the power away and starts the node again.
+// powerCut cuts the power and starts the node again.
 func (r *rig) powerCut(keep memfs.Keep, rng *rand.Rand) {
 	r.disk.PowerCut(keep, rng)
 	r.boot()
@@ -131,14 +138,14 @@ type answer struct {
 	outcome Outcome // Kind 0: appended
 }
 
-// held is a body in a kv machine, and the command that put it there.
+// held is a body in a kv machine, with the command that stored it.
 type held struct {
 	Body segment.Commit
 	Line string
 }
 
-// kv is a small Machine: a map from keys to bodies. A command is an operation (put, delete, note), the
-// key, and after a colon whatever makes it unique. It checks what every machine may rely on.
+// kv is a Machine that maps keys to bodies, and checks the guarantees that every machine relies on. A command is an
+// operation (put, delete, note) and a key, optionally followed by a colon and a unique suffix.
 type kv struct {
 	t     testing.TB
 	name  string
@@ -150,7 +157,7 @@ type kv struct {
 	freed   map[uint64]int
 	lines   map[uint64][]string // commands of each proposal
 	upTo    map[Index]int       // how many lines were applied up to an entry
-	refs    map[BodyRef]bool    // inline refs of this life's entries
+	refs    map[BodyRef]bool    // inline references applied since the group was opened
 	lastRef BodyRef             // greatest inline ref applied
 	applied []string            // one line per item
 	entries []Index
@@ -159,13 +166,13 @@ type kv struct {
 	term    Term
 	lastI   Index
 	halted  error
-	overdue Index // told of last, with why
+	overdue Index // the last arguments of Overdue, with why
 	why     error
 	nextTag uint64
 	onApply func(Index, []Item)
 	onMoved func(Marks)
 
-	replica bool // of a replicated group: it may begin anywhere, and an undecided suffix may go
+	replica bool // of a replicated group: its log may start at any index and lose an uncommitted suffix
 	leader  Leader
 	terms   map[Index]Term // of what was applied
 }
@@ -297,7 +304,7 @@ func (m *kv) Bodies(yield func(BodyRef) bool) {
 	}
 }
 
-// propose hands items to the group and returns the tag; on an error nothing may follow.
+// propose proposes items and returns the tag. After an error the machine must not get an answer.
 func (m *kv) propose(items ...Item) (uint64, error) {
 	m.nextTag++
 	tag := m.nextTag
@@ -321,7 +328,7 @@ func (m *kv) must(items ...Item) uint64 {
 	return tag
 }
 
-// free spoils the buffers: whoever still reads them finds rubbish.
+// free overwrites the buffers, so that a later read of them is noticed.
 func (m *kv) free(tag uint64, items []Item) {
 	if _, ok := m.answers[tag]; !ok {
 		m.t.Errorf("%s: tag %d freed without an answer", m.name, tag)
@@ -424,3 +431,63 @@ func (s *sink) Write(p []byte) (int, error) {
 	*s = append(*s, p...)
 	return len(p), nil
 }
+
+func sortedKeys[V any](m map[string]V) []string {
+	return slices.SortedFunc(maps.Keys(m), cmp.Compare[string])
+}
+
+// kvState is what a kv machine's snapshot holds.
+type kvState struct {
+	Index   Index
+	LastRef BodyRef
+	State   map[string]held
+	Applied []string
+}
+
+func (m *kv) Snapshot() Source {
+	b, err := json.Marshal(kvState{m.lastI, m.lastRef, m.state, m.applied})
+	if err != nil {
+		panic(err)
+	}
+	return holderOf(b, m.state)
+}
+
+// holderOf returns a snapshot that lists the bodies of a state, in maximal runs.
+func holderOf(b []byte, state map[string]held) fixture.Snapshot {
+	h := fixture.Snapshot{State: b}
+	var refs []BodyRef
+	for _, k := range sortedKeys(state) {
+		if c := state[k].Body; c.Large {
+			h.Large = append(h.Large, c)
+		} else {
+			refs = append(refs, c.Ref)
+		}
+	}
+	slices.SortFunc(refs, func(a, b BodyRef) int {
+		return cmp.Or(cmp.Compare(a.Term, b.Term), cmp.Compare(a.Seq, b.Seq))
+	})
+	for _, ref := range refs {
+		if n := len(h.Runs); n > 0 && ref == fixture.Ref(h.Runs[n-1].First.Term, h.Runs[n-1].First.Seq+h.Runs[n-1].N) {
+			h.Runs[n-1].N++
+			continue
+		}
+		h.Runs = append(h.Runs, fixture.Run{First: ref, N: 1})
+	}
+	return h
+}
+
+func (m *kv) Restore(s Source) error {
+	var b bytes.Buffer
+	if _, err := s.WriteTo(&b); err != nil {
+		return err
+	}
+	var st kvState
+	if err := json.Unmarshal(b.Bytes(), &st); err != nil {
+		return err
+	}
+	m.lastI, m.lastRef, m.state, m.applied = st.Index, st.LastRef, st.State, st.Applied
+	m.upTo[m.lastI] = len(m.applied)
+	return nil
+}
+
+func init() { testseed.FixRapid() }

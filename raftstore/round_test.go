@@ -9,8 +9,7 @@ import (
 	"weida/segment"
 )
 
-// One round writes everything that waits as one entry; written, applied and told in the same round,
-// flushed in a later one.
+// One round writes all waiting proposals as one entry, applies it and reports it. A later round reports the flush.
 func TestRoundCoalescesProposals(t *testing.T) {
 	r := newRig(t)
 	m := newKV(t, "a")
@@ -50,7 +49,7 @@ func TestRoundCoalescesProposals(t *testing.T) {
 	r.stop()
 }
 
-// A batch that asks for it has an entry of its own, in its turn and in the same round.
+// A batch with Alone gets its own entry, in order and in the same round.
 func TestRoundLeavesAlone(t *testing.T) {
 	r := newRig(t)
 	m := newKV(t, "a")
@@ -132,7 +131,7 @@ func TestRoundBudget(t *testing.T) {
 	r.stop()
 }
 
-// Groups for which a round had no room left are first in the next: nobody starves.
+// Groups that got no budget in one round go first in the next, so none starves.
 func TestRoundIsFair(t *testing.T) {
 	r := newRigWith(t, HostOptions{Shards: 1})
 	var all []*kv
@@ -168,8 +167,7 @@ func TestRoundIsFair(t *testing.T) {
 	r.stop()
 }
 
-// The inbox is bounded by messages and bytes; what was refused was not taken, and room comes back when
-// proposals are written.
+// The inbox limits messages and bytes. A refused proposal is not stored, and capacity returns as proposals are written.
 func TestProposeFull(t *testing.T) {
 	r := newRigWith(t, HostOptions{Shards: 1, InboxMessages: 3})
 	m := newKV(t, "a")

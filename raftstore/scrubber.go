@@ -10,8 +10,8 @@ import (
 	"weida/wal"
 )
 
-// scrubber reads again, one group after the other, what the logs of a node hold on its disk: so many bytes a tick, on
-// a worker, and a whole pass at most every so often. No round waits for it.
+// scrubber rereads the node's logs to find damage, one group after another. It runs on a worker with a limit on bytes
+// per tick, and no round waits for it.
 type scrubber struct {
 	host    *Host
 	perTick int64
@@ -21,14 +21,14 @@ type scrubber struct {
 
 	mu sync.Mutex
 	// guarded by mu
-	running bool  // a worker reads
+	running bool  // a worker is reading
 	credit  int64 // bytes that may be read
 	now     int64 // ticks
 	begins  int64 // tick at which the next pass may begin
-	began   int64 // tick at which the last one did
+	began   int64 // tick at which the last pass began
 	inPass  bool
-	left    []*groupBase // of this pass; the first is under way
-	scrub   *wal.Scrub   // of the first; the worker's while it runs
+	left    []*groupBase // groups left in this pass; the first is being read
+	scrub   *wal.Scrub   // of left[0]; owned by the worker while it runs
 	bytes   uint64
 	passes  uint64
 	ended   int64 // tick at which the last whole pass ended
@@ -36,35 +36,35 @@ type scrubber struct {
 }
 
 const (
-	// ScrubBytesDefault is that of HostOptions: bytes a second.
+	// ScrubBytesDefault is the default of HostOptions.ScrubBytes.
 	ScrubBytesDefault = 8 << 20
-	// ScrubEveryDefault is that of HostOptions: ticks.
+	// ScrubEveryDefault is the longest default interval between the starts of two passes, in ticks.
 	ScrubEveryDefault = 24 * 3600 * ticksPerSecond
 
-	// ScrubRest is how many times as long as a pass took the scrub rests by default, if that is less than a day: damage
-	// in a small store is found within a minute, at a cost that no size raises.
+	// ScrubRest is the default ratio of the pause after a pass to the duration of the pass. It makes the scrubber find
+	// damage in a small store within a minute, while its share of the time does not grow with the store.
 	ScrubRest = 300
 
-	scrubBeginsTicks = 60 * 10 // after how many ticks of a node's life the first pass begins, at most
+	scrubBeginsTicks = 60 * 10 // latest tick at which the first pass begins
 )
 
-// seatScrub is how far a group's scrub is, guarded by seat.mu.
-type seatScrub struct {
-	pass  uint64 // begun last
-	done  uint64 // ended last, whole
-	ended int64  // tick of that
+// groupScrub is the scrubber's progress in one group. It is guarded by groupBase.mu.
+type groupScrub struct {
+	pass  uint64 // number of the last pass begun
+	done  uint64 // number of the last complete pass
+	ended int64  // tick at which that pass ended
 	bytes uint64
 }
 
-// ScrubStats says how far the scrub of a node's disk is. Groups that are gone are counted.
+// ScrubStats is the scrubber's progress on a node. The counters include groups that have since stopped.
 type ScrubStats struct {
-	Bytes  uint64 // read again
-	Passes uint64 // over all groups
-	// SincePass is how many ticks ago the last one ended, -1 if none did.
+	Bytes  uint64 // bytes read
+	Passes uint64 // complete passes over all groups
+	// SincePass is the number of ticks since the last pass ended, or -1 if none has.
 	SincePass int64
-	Found     uint64 // damages
-	Mended    uint64
-	Open      int // of the groups that are here
+	Found     uint64 // instances of damage found
+	Mended    uint64 // instances repaired
+	Open      int    // unrepaired instances in the open groups
 }
 
 func (s *scrubber) init(h *Host) {
@@ -73,12 +73,12 @@ func (s *scrubber) init(h *Host) {
 	s.begins = min(s.every, scrubBeginsTicks)
 }
 
-// tick lets time pass, and has a worker go on.
+// tick grants one tick's bytes, and starts a worker if a pass is running or due.
 func (s *scrubber) tick() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.now++
-	s.credit = min(s.credit+s.perTick, s.perTick) // what was not used is not saved up
+	s.credit = min(s.credit+s.perTick, s.perTick) // unused bytes do not accumulate
 	if s.host.o.ScrubOff || s.running || s.closed || s.credit <= 0 {
 		return
 	}
@@ -94,13 +94,13 @@ func (s *scrubber) beginLocked() bool {
 	if s.now < s.begins {
 		return false
 	}
-	s.left = s.host.seats()
+	s.left = s.host.openGroups()
 	s.inPass = len(s.left) > 0
 	s.began, s.begins = s.now, s.now+s.every
 	return s.inPass
 }
 
-// run reads on, as far as the tick's bytes go; a worker does it.
+// run reads until the tick's bytes are used up. It runs on a worker.
 func (s *scrubber) run() {
 	for {
 		s.mu.Lock()
@@ -128,7 +128,7 @@ func (s *scrubber) run() {
 	}
 }
 
-// read counts what was read of a group; over says that its scrub is over, whole that it came to the end.
+// read accounts for n bytes read in a group. over means that the group's scrub has ended, and whole that it succeeded.
 func (s *scrubber) read(o *groupBase, n int64, whole, over bool) {
 	s.mu.Lock()
 	s.credit -= n
@@ -145,14 +145,14 @@ func (s *scrubber) read(o *groupBase, n int64, whole, over bool) {
 	if whole {
 		o.scrub.done, o.scrub.ended = o.scrub.pass, now
 	}
-	news := whole && o.status.Damage.Open > 0 // it may be over; an idle group is not woken for nothing
+	news := whole && o.status.Damage.Open > 0 // wake only a group whose damage this pass may have cleared
 	o.mu.Unlock()
 	if news {
 		o.shard.enqueue(o.as)
 	}
 }
 
-// stopLocked ends what a worker does for now.
+// stopLocked records that the worker has stopped, and ends the pass if no group is left.
 func (s *scrubber) stopLocked() {
 	s.running = false
 	if s.closed && s.scrub != nil {
@@ -169,7 +169,7 @@ func (s *scrubber) stopLocked() {
 	}
 }
 
-// close ends it; what a worker does is over when the pool is.
+// close stops the scrubber. A running worker stops after its current read.
 func (s *scrubber) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -179,11 +179,11 @@ func (s *scrubber) close() {
 	}
 }
 
-// Scrub says how far the scrub of this node's disk is. Any goroutine.
+// Scrub returns the scrubber's progress.
 func (h *Host) Scrub() ScrubStats {
 	s := &h.scrub
 	st := ScrubStats{Found: s.found.Load(), Mended: s.mended.Load()}
-	for _, o := range h.seats() {
+	for _, o := range h.openGroups() {
 		o.mu.Lock()
 		st.Open += o.status.Damage.Open
 		o.mu.Unlock()
@@ -197,20 +197,7 @@ func (h *Host) Scrub() ScrubStats {
 	return st
 }
 
-// seats are the groups that are open, in order.
-func (h *Host) seats() (list []*groupBase) {
-	h.mu.RLock()
-	for _, m := range h.groups {
-		if m != nil {
-			list = append(list, m.common())
-		}
-	}
-	h.mu.RUnlock()
-	sortSeats(list)
-	return list
-}
-
-// since is how many ticks ago a tick was.
+// since returns the number of ticks that have passed since tick.
 func (s *scrubber) since(tick int64) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -9,8 +9,8 @@ import (
 	"weida/raftstore/internal/codec"
 )
 
-// An append that a member has taken stands for a heartbeat, so that groups which take messages all the time send none.
-func TestAppendsStandForHeartbeats(t *testing.T) {
+// An acknowledged append replaces a heartbeat, so a busy group sends none.
+func TestAppendsReplaceHeartbeats(t *testing.T) {
 	c, lead := threeNodes(t, 61)
 	beats := 0
 	c.drop = func(p *packet) bool {
@@ -42,7 +42,7 @@ func TestAppendsStandForHeartbeats(t *testing.T) {
 	c.same(1, true)
 }
 
-// A member to which appends are sent that it can't take, for want of bodies, goes on hearing of its leader.
+// A member whose appends wait for bodies still receives heartbeats.
 func TestWaitingMemberHearsHeartbeats(t *testing.T) {
 	c, lead := threeNodes(t, 62)
 	waits := c.rest(lead)[0]

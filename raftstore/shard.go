@@ -1,21 +1,27 @@
 package raftstore
 
-import "sync"
+import (
+	"errors"
+	"slices"
+	"sync"
 
-// shard owns some groups: all calls to their machines and to the owner's side of their logs come from
-// its rounds.
+	"weida/fsync"
+)
+
+// shard runs a share of the host's groups. Only its rounds call their machines and their Raft nodes, and append to
+// their logs.
 type shard struct {
 	host   *Host
 	id     int
-	signal chan struct{} // one place: there is something to drain
+	signal chan struct{} // capacity 1; wakes the shard's goroutine
 
 	mu sync.Mutex
 	// guarded by mu
-	ready   []shardGroup // groups with work, each at most once
-	flushed bool         // the flusher finished a round with one of our logs
-	ticks   int          // not yet seen
-	news    []NodeID     // that came or went
-	awoken  bool         // some group is not parked, or is a replica that is not quiet: ticks matter
+	ready      []shardGroup // groups with work, each at most once
+	flushed    bool         // a flush of one of the shard's logs has ended
+	ticks      int          // not yet seen
+	news       []NodeID     // nodes whose state has changed
+	needsTicks bool         // some group needs ticks
 
 	// owned by the shard goroutine
 	groups   []shardGroup // of this round
@@ -34,8 +40,8 @@ func newShard(h *Host, id int) *shard {
 	return &shard{host: h, id: id, signal: make(chan struct{}, 1)}
 }
 
-// Wake implements fsync.Waker: marks rose or a log was poisoned. The marks themselves are read in the
-// next round, so nothing is lost however many wakes become one.
+// Wake implements fsync.Waker: a flush has ended or a log is poisoned. The next round reads the state from the logs, so
+// coalescing wake-ups loses nothing.
 func (s *shard) Wake() {
 	s.mu.Lock()
 	s.flushed = true
@@ -50,7 +56,7 @@ func (s *shard) poke() {
 	}
 }
 
-// enqueue says that the group has work.
+// enqueue schedules a round for the group. Any goroutine may call it.
 func (s *shard) enqueue(m shardGroup) {
 	s.mu.Lock()
 	s.enqueueLocked(m)
@@ -75,7 +81,7 @@ func (s *shard) requestStop(m shardGroup) {
 
 func (s *shard) tick() {
 	s.mu.Lock()
-	matters := s.awoken
+	matters := s.needsTicks
 	if matters {
 		s.ticks++
 	}
@@ -85,19 +91,19 @@ func (s *shard) tick() {
 	}
 }
 
-// round does one round and reports whether there was anything to do. It never waits for a flush, a
-// job or a peer. The steps are those of the picture in the package comment.
+// round performs one round and reports whether there was any work. It never waits for a flush, a worker or a peer. The
+// package comment lists the steps.
 func (s *shard) round() bool {
-	// 1. Drain: which groups have work, and did a flush or a tick come by.
+	// 1. Collect the groups that have work.
 	ticks, work := s.drain()
 	if !work {
 		return false
 	}
-	// 2. Take up flush marks and finished jobs.
+	// 2. Take the results of flushes and tasks.
 	for _, m := range s.groups {
 		m.advance()
 	}
-	// 3. and 4. Plan batches, append each with one write, answer its proposals.
+	// 3. and 4. Append entries and answer their proposals.
 	budget, served := roundBytesShard, 0
 	for i, m := range s.groups {
 		if budget > 0 {
@@ -105,7 +111,7 @@ func (s *shard) round() bool {
 		}
 		budget -= m.writeAll(&s.plan, budget)
 	}
-	// 5. Tell the peers. Ask for flushes, after all writes, so that one flush round covers them.
+	// 5. Send to the peers. Request flushes only after all writes, so that one flush round covers them.
 	s.out.send(s.host.o.Transport, s.id)
 	for _, m := range s.groups {
 		if m.wrote() {
@@ -113,29 +119,29 @@ func (s *shard) round() bool {
 			s.awaitFlush(m)
 		}
 	}
-	// 6. Apply what is committed: in a group with one owner, all that is written.
+	// 6. Apply the committed entries. For an owner, those are all that are written.
 	for _, m := range s.groups {
 		m.apply(&s.plan)
 	}
-	s.out.send(s.host.o.Transport, s.id) // what followed from applying
-	// 7. Say once how far the marks moved, and give the buffers back.
+	s.out.send(s.host.o.Transport, s.id) // messages that applying produced
+	// 7. Report the new watermarks, and return the proposers' buffers.
 	for _, m := range s.groups {
 		m.moved()
 	}
-	// 8. Begin slow work; groups with work left come again, those for which nothing was left first.
+	// 8. Begin slow work. Requeue the groups that have more to write, starting with those that got no budget.
 	for _, m := range s.groups {
 		m.beginTask()
 		s.waits.note(m)
 		m.common().inRound = false
 	}
-	s.again(s.groups[served:])
-	s.again(s.groups[:served])
-	s.houseKeep(ticks)
+	s.requeue(s.groups[served:])
+	s.requeue(s.groups[:served])
+	s.pruneLists(ticks)
 	s.plan.reset()
 	return true
 }
 
-func (s *shard) again(list []shardGroup) {
+func (s *shard) requeue(list []shardGroup) {
 	for _, m := range list {
 		if m.canWrite() {
 			s.enqueue(m)
@@ -143,7 +149,7 @@ func (s *shard) again(list []shardGroup) {
 	}
 }
 
-// drain fills s.groups in the order in which the groups asked.
+// drain collects this round's groups in s.groups, in the order in which they were enqueued.
 func (s *shard) drain() (ticks int, work bool) {
 	clear(s.groups)
 	s.groups = s.groups[:0]
@@ -178,7 +184,7 @@ func (s *shard) drain() (ticks int, work bool) {
 	})
 	if flushed {
 		for _, m := range s.flushing {
-			if m.common().log.FlushEnded() { // not those that wait for the next one
+			if m.common().log.FlushEnded() { // skip logs that wait for a later flush
 				s.join(m)
 			}
 		}
@@ -202,7 +208,7 @@ func (s *shard) drain() (ticks int, work bool) {
 	return ticks, flushed || ticks > 0 || len(s.groups) > 0
 }
 
-// wake puts a group on the list of those that matter to ticks.
+// wake adds a group to the list of those that get ticks.
 func (s *shard) wake(m shardGroup) {
 	if g := m.common(); !g.awake {
 		g.awake = true
@@ -210,7 +216,7 @@ func (s *shard) wake(m shardGroup) {
 	}
 }
 
-// leave takes a group that ended off the list of all.
+// leave removes a stopped group from s.members.
 func (s *shard) leave(g *groupBase) {
 	if !g.listed {
 		return
@@ -223,7 +229,7 @@ func (s *shard) leave(g *groupBase) {
 	g.listed = false
 }
 
-// nodeNews says that a node came or went.
+// nodeNews schedules a call of news on every group of the shard.
 func (s *shard) nodeNews(n NodeID) {
 	s.mu.Lock()
 	s.news = append(s.news, n)
@@ -231,7 +237,7 @@ func (s *shard) nodeNews(n NodeID) {
 	s.poke()
 }
 
-// join takes a group into the round that did not ask itself.
+// join adds a group to the current round although it was not enqueued.
 func (s *shard) join(m shardGroup) {
 	if g := m.common(); !g.inRound {
 		g.inRound = true
@@ -246,8 +252,8 @@ func (s *shard) awaitFlush(m shardGroup) {
 	}
 }
 
-// houseKeep drops groups from the lists that have no more business there, and counts idle ticks.
-func (s *shard) houseKeep(ticks int) {
+// pruneLists ticks the awake groups, and removes those that need no more flushes or ticks from the lists.
+func (s *shard) pruneLists(ticks int) {
 	s.flushing = keep(s.flushing, func(m shardGroup) bool {
 		g := m.common()
 		g.flushing = g.awaitsFlush()
@@ -261,7 +267,7 @@ func (s *shard) houseKeep(ticks int) {
 		})
 	}
 	s.mu.Lock()
-	s.awoken = len(s.awake) > 0 || s.waits.any()
+	s.needsTicks = len(s.awake) > 0 || s.waits.any()
 	s.mu.Unlock()
 }
 
@@ -278,4 +284,125 @@ func keep(list []shardGroup, want func(shardGroup) bool) []shardGroup {
 		return nil
 	}
 	return kept
+}
+
+// run performs rounds while there is work, and sleeps otherwise.
+func (s *shard) run(stop <-chan struct{}) {
+	for {
+		for s.round() {
+		}
+		select {
+		case <-s.signal:
+		case <-stop:
+			return
+		}
+	}
+}
+
+// waitLists are the groups of a shard that need another round although no message or proposal may come for them. The
+// shard's goroutine owns them.
+type waitLists struct {
+	timers   []shardGroup // wait for a tick of the host's clock
+	shortage []shardGroup // wait for descriptors or memory, the longest first
+	snapshot []shardGroup // wait for the host's snapshot slot, the longest first
+	// reportAfter is the earliest tick at which another shortage is reported.
+	reportAfter int64
+}
+
+// waitState is what one group waits for, and in which of the lists it is.
+type waitState struct {
+	timer        int64 // tick of its next round; 0 for none
+	shortage     bool  // its last round met a shortage
+	snapshotSlot bool  // its last round found the slot taken
+	jobsAfter    int64 // tick before which no job begins, after one met a shortage; 0 for none
+
+	inTimers, inShortage, inSnapshot bool
+}
+
+// shortageReportTicks is the least time between two reports of a shortage by one shard.
+const shortageReportTicks = 60 * ticksPerSecond
+
+func (w *waitLists) any() bool { return len(w.timers)+len(w.shortage)+len(w.snapshot) > 0 }
+
+// note puts a group, at the end of its round, into the lists for what it waits for.
+func (w *waitLists) note(m shardGroup) {
+	g := m.common()
+	st := &g.wait
+	if g.closed() || g.halted != nil {
+		st.timer, st.shortage, st.snapshotSlot = 0, false, false
+		return
+	}
+	err := g.log.TakeShortage()
+	st.shortage = err != nil
+	st.timer = earliest(earliest(g.space.due, g.checkpoint.due), st.jobsAfter)
+	w.timers = enlist(w.timers, m, st.timer != 0, &st.inTimers)
+	w.shortage = enlist(w.shortage, m, st.shortage, &st.inShortage)
+	w.snapshot = enlist(w.snapshot, m, st.snapshotSlot, &st.inSnapshot)
+	if err == nil || errors.Is(err, fsync.ErrShortage) { // waiting for the store's own limit is normal
+		return
+	}
+	if now := g.host.clock.Load(); now >= w.reportAfter {
+		w.reportAfter = now + shortageReportTicks
+		g.host.o.Event(Event{Kind: Shortage, Group: g.id, Err: err})
+	}
+}
+
+func enlist(list []shardGroup, m shardGroup, waits bool, listed *bool) []shardGroup {
+	if !waits || *listed {
+		return list
+	}
+	*listed = true
+	return append(list, m)
+}
+
+// earliest returns the earlier of two ticks, of which 0 means none.
+func earliest(a, b int64) int64 {
+	if a == 0 || b != 0 && b < a {
+		return b
+	}
+	return a
+}
+
+// resume calls join for the groups whose wait is over. A shortage is tried again at every tick, and after every flush,
+// which frees descriptors.
+func (w *waitLists) resume(h *Host, ticked, flushed bool, join func(shardGroup)) {
+	w.shortage = keep(w.shortage, func(m shardGroup) bool {
+		st := &m.common().wait
+		if st.inShortage = st.shortage; st.shortage && (ticked || flushed) {
+			join(m)
+		}
+		return st.inShortage
+	})
+	if ticked {
+		now := h.clock.Load()
+		w.timers = keep(w.timers, func(m shardGroup) bool {
+			st := &m.common().wait
+			if st.timer != 0 && st.timer <= now {
+				join(m)
+			}
+			st.inTimers = st.timer != 0
+			return st.inTimers
+		})
+	}
+	for len(w.snapshot) > 0 && h.snapshotSlotFree() {
+		m := w.snapshot[0]
+		w.snapshot[0], w.snapshot = nil, w.snapshot[1:]
+		st := &m.common().wait
+		waits := st.snapshotSlot
+		st.inSnapshot, st.snapshotSlot = false, false
+		if waits {
+			join(m)
+			break
+		}
+	}
+}
+
+// shortageFirst reorders the groups of a round so that those which have waited longest for a descriptor come first.
+func (w *waitLists) shortageFirst(groups []shardGroup) []shardGroup {
+	if len(w.shortage) == 0 {
+		return groups
+	}
+	first := slices.DeleteFunc(slices.Clone(w.shortage), func(m shardGroup) bool { return !m.common().inRound })
+	rest := slices.DeleteFunc(groups, func(m shardGroup) bool { return m.common().wait.inShortage })
+	return slices.Insert(rest, 0, first...)
 }

@@ -9,7 +9,7 @@ import (
 	"weida/fsync/memfs"
 )
 
-// exhaust lets every call fail that needs a descriptor, until the file system is healed.
+// exhaust makes every call that needs a descriptor fail, until the file system is healed.
 func (r *rig) exhaust() {
 	for _, op := range []faultfs.Op{faultfs.OpOpen, faultfs.OpCreate, faultfs.OpOpenDir} {
 		r.fs.Fail(faultfs.Match{Op: op}, 1, -1, syscall.EMFILE)
@@ -70,14 +70,14 @@ func TestReplicasWaitForDescriptors(t *testing.T) {
 	}
 }
 
-// More groups than the store may keep files open for all get their turn, also while all of them append without pause.
+// With more groups than the store may keep files open for, every group gets its turn, even if all append constantly.
 func TestOpenFilesAreBounded(t *testing.T) {
 	const limit, groups = 4, 30
 	r := &rig{t: t, disk: memfs.New(), opts: HostOptions{Shards: 1}}
 	r.wal.OpenFiles = limit
 	r.boot()
 	var all []*kv
-	for life := range 2 {
+	for run := range 2 {
 		before := openFiles(r)
 		all = nil
 		for g := range GroupID(groups) {
@@ -88,26 +88,26 @@ func TestOpenFilesAreBounded(t *testing.T) {
 		first := make(map[*kv]Index)
 		for round := range 2 * groups {
 			if n := openFiles(r) - before; n > limit {
-				t.Fatalf("life %d, round %d: %d files are open, want at most %d", life, round, n, limit)
+				t.Fatalf("run %d, round %d: %d files are open, want at most %d", run, round, n, limit)
 			}
 			for _, m := range all {
 				if round == 0 {
 					first[m] = m.now().Flushed
 				}
-				m.must(put("k", fmt.Sprint(life, round)))
+				m.must(put("k", fmt.Sprint(run, round)))
 			}
 			r.run()
 			r.fl.Step()
 		}
 		for _, m := range all {
 			if m.now().Flushed == first[m] {
-				t.Errorf("life %d: %s had no turn", life, m.name)
+				t.Errorf("run %d: %s had no turn", run, m.name)
 			}
 		}
 		r.settle()
 		for _, m := range all {
-			if m.complete(); m.read("k") != fmt.Sprint(life, 2*groups-1) {
-				t.Errorf("life %d: %s has lost a proposal", life, m.name)
+			if m.complete(); m.read("k") != fmt.Sprint(run, 2*groups-1) {
+				t.Errorf("run %d: %s has lost a proposal", run, m.name)
 			}
 		}
 		r.stop()

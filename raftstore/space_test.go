@@ -191,15 +191,15 @@ const compactDiskMax = 8 * 512 << 10 // bytes of a group with segments of 512 Ki
 func TestOneOldBodyDoesNotKeepTheRest(t *testing.T) {
 	r, m := snapRig(t)
 	m.must(put("pinned", "old but alive"))
-	for life := 1; ; life++ {
+	for incarnation := 1; ; incarnation++ {
 		churn(r, m, 200) // 12.5 MiB
 		if st := m.group.Status().Store; st.PhysicalBytes > compactDiskMax {
-			t.Errorf("life %d: %+v, want at most %d bytes", life, st, compactDiskMax)
+			t.Errorf("life %d: %+v, want at most %d bytes", incarnation, st, compactDiskMax)
 		}
 		if m.read("pinned") != "old but alive" {
 			t.Fatal("body differs")
 		}
-		if life == 2 {
+		if incarnation == 2 {
 			break
 		}
 		r.kill()

@@ -35,7 +35,7 @@ func TestStop(t *testing.T) {
 		t.Fatal("the machine was called after Stop")
 	}
 
-	next := newKV(t, "a, second life") // the place is free again
+	next := newKV(t, "a, reopened") // the group's ID is free again
 	r.open(1, next)
 	if next.read("k") != "v" || next.term <= m.term {
 		t.Fatalf("term %d after %d", next.term, m.term)
@@ -120,27 +120,26 @@ func TestNoProposalsWhileOpening(t *testing.T) {
 	r.stop()
 }
 
-// Another life of the process never gives out a ref or a (term, index) of an earlier one, whatever was
-// flushed.
+// A restarted owner never reuses a reference or a (term, index) pair, whatever was flushed.
 func TestEpochRises(t *testing.T) {
 	r := newRig(t)
 	var last Term
 	refs := map[BodyRef]bool{}
-	for life := range 6 {
+	for run := range 6 {
 		m := newKV(t, "a")
 		r.open(1, m)
 		if m.term <= last {
-			t.Fatalf("life %d: epoch %d after %d", life, m.term, last)
+			t.Fatalf("run %d: epoch %d after %d", run, m.term, last)
 		}
 		last = m.term
 		m.must(put("k", "v"))
 		r.run() // written, not flushed: the power cut takes it
 		ref := m.state["k"].Body.Ref
 		if refs[ref] {
-			t.Fatalf("life %d: ref %v again", life, ref)
+			t.Fatalf("run %d: ref %v again", run, ref)
 		}
 		refs[ref] = true
-		if life%2 == 0 {
+		if run%2 == 0 {
 			r.powerCut(memfs.KeepNone, nil)
 		} else {
 			r.kill()

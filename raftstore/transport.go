@@ -31,37 +31,38 @@ const (
 	StreamHeadMax = base.StreamHeadMax
 )
 
-// Receiver is what a transport hands to: a *Host. Any goroutine. Only Stream blocks.
+// Receiver is the interface to which a transport delivers; *Host implements it. It is safe for concurrent use. Only
+// ReceiveStream blocks.
 type Receiver interface {
-	// ReceiveRaft takes frames of one exchange. The data is the receiver's from then on. What is returned goes back to
-	// the sender's ReceiveRefusals: a message for a group that is not here is answered, not dropped in silence.
+	// ReceiveRaft takes the frames of one exchange, and owns their data afterwards. It returns a refusal for each frame
+	// whose group is not on this node. The transport passes those to the sender's ReceiveRefusals.
 	ReceiveRaft(from NodeID, frames []Frame) []Refusal
-	// ReceiveRefusals takes the answer to an exchange.
+	// ReceiveRefusals takes the response to an exchange.
 	ReceiveRefusals(from NodeID, list []Refusal)
-	// ReceiveBeat takes one frame of heartbeats; data is valid during the call.
+	// ReceiveBeat takes one heartbeat frame. data is valid only during the call.
 	ReceiveBeat(from NodeID, data []byte)
-	// ReceivePayload takes frames of the payload connection. The data is the receiver's from then on.
+	// ReceivePayload takes frames of the payload connection, and owns their data afterwards.
 	ReceivePayload(from NodeID, frames []Frame)
-	// ReceiveStream takes one long transfer on the caller's goroutine: it reads r to its end, and returns nil when what
-	// came is stored. r fails when the sender cancels or is gone.
+	// ReceiveStream reads one transfer to its end on the caller's goroutine. It returns nil if the content is written. r
+	// must fail if the sender cancels or disconnects.
 	ReceiveStream(from NodeID, head []byte, r io.Reader) error
-	// PeerUp says that a node can be reached, in the given incarnation. A higher incarnation of a node that was up means
-	// that it went down in between.
+	// PeerUp reports that a node is reachable, in the given incarnation. A new incarnation of a node that is already up
+	// implies that the node restarted.
 	PeerUp(node NodeID, incarnation uint64)
-	// PeerDown says that a node cannot be reached.
+	// PeerDown reports that a node is unreachable.
 	PeerDown(node NodeID)
 }
 
-// Refusal answers a message for a group that is not served here.
+// Refusal is the response to a message for a group that is not on the receiving node.
 type Refusal struct {
 	Group GroupID
 	Why   RefusalKind
 }
 
-// RefusalKind says why a group is not here.
+// RefusalKind says why a group is not on a node.
 type RefusalKind uint8
 
-// Why a group is not here: never made or not yet, or taken down for good.
+// An unknown group has not been created on the node, or not yet. A retired group has been deleted.
 const (
 	UnknownGroup RefusalKind = iota + 1
 	RetiredGroup
@@ -75,29 +76,4 @@ func (k RefusalKind) String() string {
 		return "retired group"
 	}
 	return fmt.Sprintf("refusal %d", uint8(k))
-}
-
-// ReplicaOptions says how a replica of a group is opened.
-type ReplicaOptions struct {
-	// Self is this replica's id.
-	Self ReplicaID
-	// Genesis makes the replica if this node does not have it; nil refuses with ErrNoSuchGroup. It has to be the same
-	// on all members of the beginning.
-	Genesis *Genesis
-	// Prompt has a leader tell its followers at once when everything is committed, not with the next append or heartbeat:
-	// for a group whose followers act on what they apply.
-	Prompt bool
-	// Stored, if not nil, is called on the caller's goroutine when the log is durably there, made or found, and before
-	// the replica takes part in anything. Its error is that of the opening; the log stays.
-	Stored func() error
-}
-
-// Genesis is the beginning of a replicated group: an empty machine, a configuration, and the place behind which the
-// log begins. A replica that joins later begins with no Members, and gets all of it from the leader as a snapshot.
-// Where the log was an owner's, Members has to be this replica alone: the group goes on behind what the owner wrote,
-// and Term and Index are the log's own.
-type Genesis struct {
-	Term    Term  // at least 1
-	Index   Index // at least 1
-	Members []Member
 }

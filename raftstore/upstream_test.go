@@ -145,7 +145,7 @@ func TestOnlyAcceptedAppendRenewsEvidence(t *testing.T) {
 			c.settle()
 			index := m.appended(tag)
 			c.isolate(other, true)
-			lead.host.PeerUp(other.id, other.life+1)
+			lead.host.PeerUp(other.id, other.incarnation+1)
 			c.settle()
 			resp := &raftpb.Message{
 				Type: raftpb.MsgAppResp.Enum(), From: new(uint64(replicaOn(other.id))), To: new(uint64(replicaOn(lead.id))),

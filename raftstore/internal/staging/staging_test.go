@@ -370,7 +370,7 @@ func TestBudget(t *testing.T) {
 
 // Under random operations the accounting stays right, the limits hold, and an entry whose bodies keep arriving becomes
 // ready. WEIDA_RUNS sets the number of runs, and WEIDA_SEED replays one.
-func TestRandom(t *testing.T) {
+func TestAreaRandom(t *testing.T) {
 	runRandom(t, 2915212424174) // the area is full of earlier entries' bodies until their claims expire
 	for _, seed := range testseed.Range(t, 30) {
 		if !t.Run(fmt.Sprint(seed), func(t *testing.T) { runRandom(t, seed) }) {
@@ -382,7 +382,7 @@ func TestRandom(t *testing.T) {
 func runRandom(t *testing.T, seed uint64) {
 	defer func() {
 		if t.Failed() {
-			t.Logf("replay with WEIDA_SEED=%d go test ./raftstore/internal/staging -run TestRandom", seed)
+			t.Logf("replay with WEIDA_SEED=%d go test ./raftstore/internal/staging -run TestAreaRandom", seed)
 		}
 	}()
 	rng := rand.New(rand.NewPCG(seed, 4))

@@ -236,7 +236,7 @@ func sampleSnapshot(t *testing.T) []byte {
 	return b.Bytes()
 }
 
-// A snapshot stream that is cut or changed anywhere leaves no file. A complete one yields its members and runs.
+// A snapshot stream that is cut or changed anywhere leaves no file. A complete one reports its members and runs.
 func TestReceiveSnapshot(t *testing.T) {
 	l := newReceiverRig(t)
 	content := sampleSnapshot(t)

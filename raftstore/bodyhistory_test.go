@@ -10,15 +10,15 @@ import (
 	"weida/wal"
 )
 
-// TestSupplyHistory is TestReplicaHistory with bodies of all sizes, logs that are trimmed soon, and streams that
-// are cut: members are brought up by snapshots, entries wait for bodies that come late, wrong or not at all.
-// Besides, no snapshot is on a disk without the live bodies that it names, or their tombstones.
-func TestSupplyHistory(t *testing.T) { histories(t, 10, runLong) }
+// TestBodyHistory is TestReplicaHistory with bodies of all sizes, early compaction and cut streams. Members catch up by
+// snapshot, and entries wait for bodies that arrive late, corrupted or never. It also checks that no disk has a
+// snapshot without its live bodies or their tombstones.
+func TestBodyHistory(t *testing.T) { histories(t, 10, runLong) }
 
 func runLong(t *testing.T, seed uint64) {
 	defer func() {
 		if t.Failed() {
-			t.Logf("replay with WEIDA_SEED=%d go test ./raftstore -run TestSupplyHistory", seed)
+			t.Logf("replay with WEIDA_SEED=%d go test ./raftstore -run TestBodyHistory", seed)
 		}
 	}()
 	o := HostOptions{Shards: 1, ParkTicks: 2, SnapshotBytes: 150_000, TransferBytes: 2 << 20, RoomBytes: 1 << 20}
@@ -62,12 +62,12 @@ func runLong(t *testing.T, seed uint64) {
 	for _, nd := range h.nodes {
 		installed += nd.told(SnapshotInstalled)
 	}
-	t.Logf("%d entries, %d proofs, %d installed in the last lives, %d streams, term %d", len(h.entries), h.proofs,
+	t.Logf("%d entries, %d proofs, %d installed since the last restarts, %d streams, term %d", len(h.entries), h.proofs,
 		installed, h.streams, h.leads(1).kvs[1].term)
 }
 
-// spoil loses some payload frames. Members lie only where no snapshot is needed: with the bodies of a snapshot,
-// which no commit record proves, they are trusted as with the snapshot.
+// spoil drops some payload frames, and corrupts some. It corrupts only where no snapshot is needed, because a
+// snapshot's inline bodies have no commit record and are trusted.
 func (h *history) spoil(p *packet, lies bool) bool {
 	if p.kind != "payload" {
 		return false
@@ -123,7 +123,7 @@ func (h *history) proposeLong(m *kv) {
 	}
 }
 
-// writeLarge streams a body, nil if that fails; with some of them the leader falls silent in between.
+// writeLarge writes a large body, and returns nil if that fails. Sometimes the leader is cut off half-way.
 func (h *history) writeLarge(m *kv, body []byte) BodyWriter {
 	w, err := m.group.NewBody(int64(len(body)))
 	if err != nil {

@@ -46,7 +46,7 @@ func (s *liveStream) Close() error {
 
 func (s *liveStream) Cancel() { s.stop() }
 
-// lockedKV is a kv machine that goroutines may look at.
+// lockedKV is a kv machine that is safe for concurrent use.
 type lockedKV struct {
 	*kv
 	cond *sync.Cond
@@ -78,7 +78,7 @@ func (m lockedKV) until(holds func() bool) {
 	}
 }
 
-// propose hands an item to the group, when it leads; its buffers are the group's.
+// propose proposes an item once the replica leads. The group then owns its buffers.
 func (m lockedKV) propose(item Item) (tag uint64, err error) {
 	m.do(func() {
 		m.nextTag++
@@ -89,9 +89,9 @@ func (m lockedKV) propose(item Item) (tag uint64, err error) {
 	return tag, err
 }
 
-// Hosts with goroutines: a large body goes to the members while small ones pass; a member that is away is brought
-// up by a snapshot with its live bodies, large ones by streams; nothing waits for anything for ever.
-func TestSupplyLive(t *testing.T) {
+// On started hosts, small messages pass while a large body is pushed. A member that was down catches up with a snapshot
+// and its live bodies. Nothing deadlocks.
+func TestBodiesOnStartedHosts(t *testing.T) {
 	var installed atomic.Int64
 	net := liveCluster(t, 3, HostOptions{
 		Shards: 2, ElectionTicks: 30, HeartbeatTicks: 1, SnapshotBytes: 300_000,
@@ -174,7 +174,7 @@ func TestSupplyLive(t *testing.T) {
 	}
 }
 
-// liveBody streams a body in pieces of the size that a connection has.
+// liveBody writes a body in chunks of the size that a connection delivers.
 func liveBody(t *testing.T, g Group, body []byte) BodyWriter {
 	w, err := g.NewBody(int64(len(body)))
 	if err != nil {

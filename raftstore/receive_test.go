@@ -15,7 +15,7 @@ func appendResponse() []byte {
 	})
 }
 
-// A message is taken only from the node on which its sender is.
+// A message is accepted only from the node that has its sender.
 func TestMisplaced(t *testing.T) {
 	c, lead := threeNodes(t, 41)
 	other := c.rest(lead)[0]
@@ -30,7 +30,7 @@ func TestMisplaced(t *testing.T) {
 	if r.raft.term != term || r.members.misplaced != 1 {
 		t.Errorf("term %d after %d, %d misplaced", r.raft.term, term, r.members.misplaced)
 	}
-	// Of the right node it is believed.
+	// From the right node it is accepted.
 	lead.host.ReceiveRaft(other.id, []Frame{{Group: 1, Data: codec.AppendMessage(nil, m)}})
 	c.settle()
 	if r.raft.term <= term {
@@ -38,7 +38,7 @@ func TestMisplaced(t *testing.T) {
 	}
 }
 
-// A group that is not here is refused, and whether it was taken down for good; the sender hears of it.
+// A message for an unknown or retired group is refused as such, and the refusal reaches the sender.
 func TestRefusals(t *testing.T) {
 	c := newClusterWith(t, 3, 42, HostOptions{Shards: 1, Retired: func(g GroupID) bool { return g == 9 }})
 	frame := appendResponse()

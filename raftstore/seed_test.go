@@ -1,5 +1,0 @@
-package raftstore
-
-import "weida/internal/testseed"
-
-func init() { testseed.FixRapid() }
