@@ -141,7 +141,7 @@ func TestLargeBodyRefused(t *testing.T) {
 	r.stop()
 }
 
-// A refused proposal gives its body back: it can be proposed again.
+// The body of a refused proposal can be proposed again.
 func TestLargeBodyAfterDiskFull(t *testing.T) {
 	r := newRig(t)
 	m := newKV(t, "a")
@@ -166,7 +166,7 @@ func TestLargeBodyAfterDiskFull(t *testing.T) {
 	r.stop()
 }
 
-// A body that no entry names is gone after the next open, and its ref is never given out again.
+// A body that no entry names is removed at the next open, and its ref is never reused.
 func TestUnnamedBodyGoes(t *testing.T) {
 	r := newRig(t)
 	m := newKV(t, "a")

@@ -28,8 +28,8 @@ func (c *cluster) close(nd *node, g GroupID) {
 	delete(nd.kvs, g)
 }
 
-// A group with an owner grows to three replicas, shrinks to one, has an owner again, and grows again: nothing is lost,
-// nothing twice, terms rise and refs are never used again.
+// An owner's group grows to three replicas, shrinks to one, is converted back, and grows again. No entry is lost or
+// repeated, terms increase, and no ref is reused.
 func TestOwnerAndReplicas(t *testing.T) {
 	c := newCluster(t, 3, 61)
 	home := c.node(1)
@@ -92,7 +92,7 @@ func TestOwnerAndReplicas(t *testing.T) {
 	}
 }
 
-// The log of a group with others in it gets no owner, and an owner's log becomes a replica's only of a group of one.
+// A log with other members cannot be opened as an owner, and an owner's log can be converted only to a group of one.
 func TestNoConversion(t *testing.T) {
 	c, lead := threeNodes(t, 62)
 	c.close(lead, 1)
@@ -114,7 +114,7 @@ func TestNoConversion(t *testing.T) {
 	c.openOwner(lead, 2, OwnerOptions{})
 }
 
-// A crash at any moment of a conversion leaves a log that is the one or the other, with everything in it.
+// A crash at any point of a conversion leaves a complete log of either kind.
 func TestConversionCrashes(t *testing.T) {
 	for _, toReplica := range []bool{true, false} {
 		done := false

@@ -14,10 +14,10 @@ import (
 	"weida/segment"
 )
 
-// life is what one group has promised so far, over all lives of the process.
+// promises is what one group has promised so far, across all restarts.
 type incarnation struct {
 	lines   []string // of entries that were appended, in order
-	maybe   []string // of a proposal with an indeterminate outcome behind them
+	maybe   []string // of an indeterminate proposal after them
 	flushed int      // the first so many are flushed
 	term    Term
 	refs    map[BodyRef]string
@@ -40,13 +40,13 @@ func TestCrash(t *testing.T) {
 
 const crashGroups = 3
 
-// crashRig is a history: a rig, the groups of this life and what they promised.
+// crashRig is one history: a rig, the open groups and their promises.
 type crashRig struct {
 	*rig
-	rng    *rand.Rand
-	lives  [crashGroups]incarnation
-	kvs    [crashGroups]*kv
-	unique int
+	rng      *rand.Rand
+	promised [crashGroups]incarnation
+	kvs      [crashGroups]*kv
+	unique   int
 }
 
 func crashHistory(t *testing.T, seed uint64) {
@@ -93,7 +93,7 @@ func (c *crashRig) act() {
 		c.fl.Step()
 	case 7:
 		c.settleDead()
-	case 8: // the disk fills up, or is given room again
+	case 8: // the disk fills up, or gets free space again
 		if c.rng.IntN(3) == 0 {
 			c.disk.SetCapacity(c.disk.Used() + int64(c.rng.IntN(256<<10)))
 		} else {
@@ -104,7 +104,7 @@ func (c *crashRig) act() {
 	}
 }
 
-// settleDead is settle that stands a death in between.
+// settleDead is settle, except that it tolerates a crash.
 func (c *crashRig) settleDead() {
 	for range 200 {
 		worked := c.host.Step()
@@ -151,7 +151,7 @@ func (c *crashRig) large(m *kv, key string) (Item, bool) {
 	}
 	if c.rng.IntN(4) == 0 { // left alone: nobody names it
 		_, err := w.Write(body[:100])
-		if err != nil && !c.fs.Dead() && !errors.Is(err, ErrDiskFull) { // its own beginning may have crossed the line
+		if err != nil && !c.fs.Dead() && !errors.Is(err, ErrDiskFull) { // starting the body may have used the last free space
 			c.t.Errorf("write a body: %v", err)
 		}
 		return it, false
@@ -180,10 +180,10 @@ func bodyOf(cmd string, limit int) []byte {
 	return b
 }
 
-// remember takes down what this life promised before it ends.
+// remember records the promises of the open groups before a crash.
 func (c *crashRig) remember() {
 	for i, m := range c.kvs {
-		l := &c.lives[i]
+		l := &c.promised[i]
 		l.lines = slices.Clone(m.applied)
 		l.flushed = m.upTo[m.now().Flushed]
 		l.maybe = m.indeterminate()
@@ -191,12 +191,12 @@ func (c *crashRig) remember() {
 	}
 }
 
-// crash ends the process and starts it again. After a power cut only what was flushed is owed.
+// crash ends the process and starts it again. After a power cut, only flushed entries must survive.
 func (c *crashRig) crash() {
 	c.disk.SetCapacity(0)
 	if c.rng.IntN(2) == 0 {
-		for i := range c.lives {
-			c.lives[i].flushed = len(c.lives[i].lines) // a kill -9 loses nothing that was appended
+		for i := range c.promised {
+			c.promised[i].flushed = len(c.promised[i].lines) // a kill -9 loses nothing that was appended
 		}
 		c.kill()
 		return
@@ -210,7 +210,7 @@ func (c *crashRig) openAll() bool {
 		m := newKV(c.t, fmt.Sprint("group ", i+1))
 		c.open(GroupID(i+1), m)
 		c.kvs[i] = m
-		c.check(&c.lives[i], m)
+		c.check(&c.promised[i], m)
 	}
 	return !c.t.Failed()
 }

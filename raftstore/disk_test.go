@@ -9,14 +9,14 @@ import (
 	"weida/wal"
 )
 
-// A leader with a full disk stays where the next one could take messages no more than it can, because of another full
-// disk; it goes on with commands, and hands over as soon as that helps.
+// A leader with a full disk stays if a second full disk would keep the next leader from taking messages too. It still
+// takes commands, and transfers as soon as that helps.
 func TestFullLeaderStaysWhereNobodyCouldTakeMore(t *testing.T) {
 	c, lead := threeNodes(t, 67)
 	c.publishes(1, "k", 3)
 	m, other := lead.kvs[1], c.rest(lead)[0]
 	term := m.term
-	for _, n := range []*node{other, lead} { // the leader last: it could hand over to two with room
+	for _, n := range []*node{other, lead} { // the leader last, or it would transfer at once
 		n.keeps(t)
 		c.tick(2 * diskPollTicks)
 	}
@@ -35,7 +35,7 @@ func TestFullLeaderStaysWhereNobodyCouldTakeMore(t *testing.T) {
 	other.disk.SetCapacity(0)
 	c.tick(2*diskPollTicks + 15*transferRetryTimeouts)
 	if c.leads(1) == lead {
-		t.Error("it still leads where two others have room")
+		t.Error("it still leads where two others have free space")
 	}
 	if n := c.publishes(1, "after", 3); n != 0 {
 		t.Errorf("%d refused", n)
@@ -46,8 +46,8 @@ func TestFullLeaderStaysWhereNobodyCouldTakeMore(t *testing.T) {
 	c.bodies(1)
 }
 
-// What a leader wrote before it knew that two of three disks are full waits, and who waits for it is told so in
-// bounded time, again and again; with room it is committed as always.
+// Entries that a leader wrote before it knew of two full disks are reported as overdue, in bounded time and repeatedly.
+// They are committed when space is freed.
 func TestWrittenBeforeTwoWereFull(t *testing.T) {
 	c, lead := threeNodes(t, 68)
 	m := lead.kvs[1]
@@ -82,7 +82,7 @@ func TestWrittenBeforeTwoWereFull(t *testing.T) {
 	}
 	c.tick(diskRefusedTicks + 10)
 	if now := m.now(); now.Committed < last {
-		t.Errorf("with room: %+v", now)
+		t.Errorf("with free space: %+v", now)
 	}
 	m.overdue = 0
 	c.tick(2 * OverdueTicks)
@@ -93,8 +93,8 @@ func TestWrittenBeforeTwoWereFull(t *testing.T) {
 	c.bodies(1)
 }
 
-// A burst between two looks at the disk leaves what is kept from messages: messages are refused before the disk
-// refuses a write, and the next look, which is not waited for a second, says what is true.
+// A burst between two polls leaves the reserve: messages are refused before the disk refuses a write, and an early poll
+// corrects the estimate.
 func TestBurstLeavesTheReserve(t *testing.T) {
 	r := &rig{t: t, disk: memfs.New(), opts: HostOptions{Shards: 1}, wal: wal.Options{SegmentBytes: 128 << 10}}
 	r.boot()
@@ -114,7 +114,7 @@ func TestBurstLeavesTheReserve(t *testing.T) {
 		t.Fatalf("%+v", before)
 	}
 	refused := 0
-	for i := range 60 { // no tick: between two looks
+	for i := range 60 { // no tick, so no regular poll
 		if _, err := m.propose(put(fmt.Sprint("burst", i), big)); errors.Is(err, ErrDiskFull) {
 			refused++
 		} else if err != nil {
@@ -135,12 +135,12 @@ func TestBurstLeavesTheReserve(t *testing.T) {
 		r.host.Tick()
 		r.settle()
 	}
-	m.must(put("room", big))
+	m.must(put("fits", big))
 	r.settle()
 	r.stop()
 }
 
-// almostFull is a node of one group whose disk has 16 MiB above what is kept from messages, and which knows.
+// almostFull returns a node with one group, which has polled a disk with 16 MiB above the reserve.
 func almostFull(t *testing.T) (*rig, *kv, int64) {
 	t.Helper()
 	r := &rig{t: t, disk: memfs.New(), opts: HostOptions{Shards: 1}, wal: wal.Options{SegmentBytes: 128 << 10}}
@@ -152,7 +152,7 @@ func almostFull(t *testing.T) (*rig, *kv, int64) {
 		r.settle()
 	}
 	r.disk.SetCapacity((r.disk.Used() + 16<<20) * DiskReserveShare / (DiskReserveShare - 1))
-	r.disk.SetCapacity(r.disk.Used() + r.free()&^(1<<20-1) + 48<<10) // room is taken in steps of 1 MiB
+	r.disk.SetCapacity(r.disk.Used() + r.free()&^(1<<20-1) + 48<<10) // space is allocated in steps of 1 MiB
 	for range diskPollTicks {
 		r.host.Tick()
 		r.settle()
@@ -164,7 +164,7 @@ func almostFull(t *testing.T) (*rig, *kv, int64) {
 	return r, m, before.Reserve
 }
 
-// free is how much room the disk has.
+// free returns the disk's free bytes.
 func (r *rig) free() int64 {
 	r.t.Helper()
 	s, err := r.disk.Space(".")
@@ -174,8 +174,8 @@ func (r *rig) free() int64 {
 	return s.Free
 }
 
-// kept says that what was free at the least is most of the reserve, that commands are taken, and messages again with
-// room.
+// kept checks that most of the reserve always stayed free, that commands are taken, and that messages are taken again
+// when space is freed.
 func (r *rig) kept(m *kv, least, reserve int64) {
 	r.t.Helper()
 	if least < reserve/2 || r.told(DiskFull) != 0 {
@@ -188,17 +188,17 @@ func (r *rig) kept(m *kv, least, reserve int64) {
 		r.host.Tick()
 		r.settle()
 	}
-	m.must(put("room", big))
+	m.must(put("fits", big))
 	r.settle()
 	r.stop()
 }
 
-// Bodies of which not a byte came take room all the same: it counts before it is taken, and so no burst of them gets
-// at what is kept from messages.
+// A large body takes space before its first byte arrives. That space is counted before it is allocated, so a burst of
+// new bodies cannot use the reserve.
 func TestBegunBodiesLeaveTheReserve(t *testing.T) {
 	r, m, reserve := almostFull(t)
 	var list []BodyWriter
-	for range 64 { // no tick: between two looks
+	for range 64 { // no tick, so no regular poll
 		w, err := m.group.NewBody(8 << 20)
 		if errors.Is(err, ErrDiskFull) {
 			break
@@ -218,7 +218,7 @@ func TestBegunBodiesLeaveTheReserve(t *testing.T) {
 	r.kept(m, least, reserve)
 }
 
-// Bodies that were begun while there was room end where none is left for messages, and give back what they took.
+// Bodies in progress are aborted when only the reserve is left, and their space is freed.
 func TestBodiesUnderWayLeaveTheReserve(t *testing.T) {
 	r, m, reserve := almostFull(t)
 	var list []BodyWriter
@@ -259,7 +259,7 @@ func TestBodiesUnderWayLeaveTheReserve(t *testing.T) {
 	r.kept(m, least, reserve)
 }
 
-// A body under way ends, too, where most of the others have no room.
+// A body in progress is also aborted when a majority of the voters is out of space.
 func TestBodyUnderWayWithTwoFull(t *testing.T) {
 	c, lead := threeNodes(t, 69)
 	c.publishes(1, "k", 3)
@@ -276,7 +276,7 @@ func TestBodyUnderWayWithTwoFull(t *testing.T) {
 	}
 	c.tick(2 * diskPollTicks)
 	if _, err := w.Write(piece); !errors.Is(err, ErrDiskFull) || c.leads(1) != lead {
-		t.Errorf("two have no room, and the leader takes more of a body: %v", err)
+		t.Errorf("two have no free space, and the leader takes more of a body: %v", err)
 	}
 	for _, n := range c.rest(lead) {
 		n.disk.SetCapacity(0)

@@ -3,6 +3,7 @@ package raftstore
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -15,17 +16,17 @@ import (
 	"weida/wal"
 )
 
-// big is the body of a message that a full disk has no place for.
+// big is a body that does not fit on a full disk.
 var big = strings.Repeat("x", 30<<10)
 
-// keeps leaves less room than is kept from messages.
+// keeps leaves less free space than the reserve.
 func (n *node) keeps(t *testing.T) {
 	t.Helper()
 	n.disk.SetCapacity(n.disk.Used() + n.disk.Used()/30)
 }
 
-// publishes puts messages into whoever leads, as a client would: one that is refused because another one leads, or
-// whose leader went, is sent again. It returns how many were refused for want of room.
+// publishes proposes messages at the current leader, and repeats them after a change of leader, as a client would. It
+// returns how many were refused for lack of space.
 func (c *cluster) publishes(g GroupID, prefix string, n int) (refused int) {
 	c.t.Helper()
 	for i := range n {
@@ -67,8 +68,8 @@ func (c *cluster) publishes(g GroupID, prefix string, n int) (refused int) {
 	return refused
 }
 
-// A leader whose disk has no room any more hands over to one that has: whoever publishes is sent there, nobody is
-// refused, and everything is there once. With room again it catches up by itself.
+// A leader whose disk is full transfers to a voter with free space. No publish is refused, and each is stored once.
+// When space is freed, the old leader catches up.
 func TestFullLeaderHandsOver(t *testing.T) {
 	c, lead := threeNodes(t, 61)
 	c.publishes(1, "before", 3)
@@ -84,7 +85,7 @@ func TestFullLeaderHandsOver(t *testing.T) {
 	if d := next.host.DiskOf(lead.id); d != DiskNoSpace || lead.host.DiskOf(lead.id) != DiskNoSpace {
 		t.Errorf("the disk of node %d is %v to the others", lead.id, d)
 	}
-	// The leadership is not given back while there is no room, whoever asks for it.
+	// A transfer back to the full disk is refused.
 	var refused *ChangeError
 	err := next.kvs[1].group.Reconfigure(Change{TransferTo: replicaOn(lead.id)})
 	if !errors.As(err, &refused) {
@@ -93,10 +94,10 @@ func TestFullLeaderHandsOver(t *testing.T) {
 	lead.disk.SetCapacity(0)
 	c.tick(diskRefusedTicks + diskPollTicks + 5)
 	if d := next.host.DiskOf(lead.id); d != 0 {
-		t.Errorf("with room the disk of node %d is %v", lead.id, d)
+		t.Errorf("with free space the disk of node %d is %v", lead.id, d)
 	}
 	if err := next.kvs[1].group.Reconfigure(Change{TransferTo: replicaOn(lead.id)}); err != nil {
-		t.Errorf("transfer to a node with room: %v", err)
+		t.Errorf("transfer to a node with free space: %v", err)
 	}
 	c.tick(5)
 	if c.leads(1) != lead {
@@ -106,15 +107,15 @@ func TestFullLeaderHandsOver(t *testing.T) {
 	c.bodies(1)
 }
 
-// The same where nobody publishes: a group that is quiet is handed over too.
-func TestFullLeaderOfAQuietGroup(t *testing.T) {
+// A quiescent leader on a full disk transfers too.
+func TestFullLeaderOfAQuiescentGroup(t *testing.T) {
 	c, lead := threeNodes(t, 62)
 	c.publishes(1, "k", 3)
 	for range 60 {
 		c.tick(1)
 	}
 	if !lead.kvs[1].group.Status().Replication.Quiesced {
-		t.Fatal("the group is not quiet")
+		t.Fatal("the group is not quiescent")
 	}
 	lead.disk.SetCapacity(lead.disk.Used())
 	c.tick(2 * diskPollTicks)
@@ -123,8 +124,8 @@ func TestFullLeaderOfAQuietGroup(t *testing.T) {
 	}
 }
 
-// A replica that is elected where its disk has no place even for the first entry of its term hands over, too: it would
-// serve nothing, and lead for ever.
+// A new leader that cannot even write the first entry of its term transfers too. Otherwise it would lead for ever and
+// serve nothing.
 func TestElectedOnAFullDisk(t *testing.T) {
 	c, lead := threeNodes(t, 63)
 	c.publishes(1, "k", 3)
@@ -146,12 +147,12 @@ func TestElectedOnAFullDisk(t *testing.T) {
 	c.same(1, true)
 }
 
-// Where all disks are full the leader stays, refuses messages and goes on with commands; where there is room again it
-// takes messages by itself.
+// If all disks are full, the leader stays, refuses messages and takes commands. It takes messages again when space is
+// freed.
 func TestAllFull(t *testing.T) {
 	c, lead := threeNodes(t, 64)
 	c.publishes(1, "k", 3)
-	for _, n := range append(c.rest(lead), lead) { // the leader last: it can go nowhere
+	for _, n := range append(c.rest(lead), lead) { // the leader last, so that it has no transferee
 		n.keeps(t)
 		c.tick(2 * diskPollTicks)
 	}
@@ -181,7 +182,7 @@ func TestAllFull(t *testing.T) {
 		n.disk.SetCapacity(0)
 	}
 	c.tick(2 * diskPollTicks)
-	tag := m.must(put("room", big))
+	tag := m.must(put("fits", big))
 	c.settle()
 	m.appended(tag)
 	c.tick(4)
@@ -191,7 +192,7 @@ func TestAllFull(t *testing.T) {
 	c.same(1, true)
 }
 
-// Two of three full: messages are refused, and taken again as soon as one of the two has room.
+// With two of three disks full, messages are refused until one of the two has free space.
 func TestTwoFull(t *testing.T) {
 	c, lead := threeNodes(t, 65)
 	c.publishes(1, "k", 3)
@@ -210,10 +211,10 @@ func TestTwoFull(t *testing.T) {
 	}
 	c.rest(lead)[0].disk.SetCapacity(0)
 	c.tick(2 * diskPollTicks)
-	tag = m.must(put("room", big))
+	tag = m.must(put("fits", big))
 	c.settle()
 	if now := m.now(); now.HeldBy(m.appended(tag)) < 2 {
-		t.Errorf("with room on two: %+v", now)
+		t.Errorf("with free space on two: %+v", now)
 	}
 	c.rest(lead)[1].disk.SetCapacity(0)
 	c.tick(diskRefusedTicks + 10)
@@ -221,15 +222,15 @@ func TestTwoFull(t *testing.T) {
 	c.bodies(1)
 }
 
-// A leader that fell quiet on a full disk takes messages as soon as there is room, also while its disk still counts as
-// full to others for a write that it refused.
-func TestRoomWakesAQuietLeader(t *testing.T) {
+// A leader that quiesced on a full disk takes messages as soon as space is freed, even while a refused write still
+// makes it announce the disk as full.
+func TestFreeSpaceWakesAQuiescentLeader(t *testing.T) {
 	c := newCluster(t, 1, 67)
 	c.openAll(1, 1)
 	lead := c.leader(1)
 	m := lead.kvs[1]
 	c.publishes(1, "k", 3)
-	c.tick(diskPollTicks - int(lead.host.clock.Load())%diskPollTicks) // the next tick looks
+	c.tick(diskPollTicks - int(lead.host.clock.Load())%diskPollTicks) // the next tick polls the disk
 	lead.disk.SetCapacity(lead.disk.Used())
 	c.tick(1)
 	for i := 0; lead.told(DiskFull) == 0; i++ {
@@ -238,7 +239,7 @@ func TestRoomWakesAQuietLeader(t *testing.T) {
 	}
 	for i := 0; !m.group.Status().Replication.Quiesced; i++ {
 		if i > 30 {
-			t.Fatal("the group is not quiet")
+			t.Fatal("the group is not quiescent")
 		}
 		c.tick(1)
 	}
@@ -248,9 +249,9 @@ func TestRoomWakesAQuietLeader(t *testing.T) {
 	lead.disk.SetCapacity(0)
 	c.tick(diskPollTicks)
 	if d := lead.host.Disk(); d.State != DiskNoSpace || d.Space.Total != 0 {
-		t.Fatalf("this is about a disk with room that refused a write lately: %+v", d)
+		t.Fatalf("this is about a disk with free space that refused a write lately: %+v", d)
 	}
-	tag := m.must(put("room", big))
+	tag := m.must(put("fits", big))
 	c.settle()
 	m.appended(tag)
 	if d := lead.host.Disk(); d.State != 0 {
@@ -258,8 +259,8 @@ func TestRoomWakesAQuietLeader(t *testing.T) {
 	}
 }
 
-// A leader whose disk is slow, not stalled, hands over to one whose disk is not, and does not get the leadership back
-// while it is slow; where all are slow it stays.
+// A leader on a slow disk transfers to a voter with a healthy one, and does not get the leadership back while it is
+// slow. If all disks are slow, it stays.
 func TestSlowLeaderHandsOver(t *testing.T) {
 	for _, all := range []bool{false, true} {
 		c, lead := threeNodes(t, 66)
@@ -294,9 +295,9 @@ func TestSlowLeaderHandsOver(t *testing.T) {
 	}
 }
 
-// Consumers that settle what a full disk holds give it room, though what they write is far from what a snapshot is
-// taken for otherwise: messages are taken again and nobody has to free anything.
-func TestSettlesGiveRoom(t *testing.T) {
+// Settling the messages on a full disk frees their space, although far less is written than a snapshot normally needs.
+// Messages are then taken again without an operator.
+func TestSettlesFreeSpace(t *testing.T) {
 	r := &rig{t: t, disk: memfs.New(), opts: HostOptions{Shards: 1}, wal: wal.Options{SegmentBytes: 512 << 10}}
 	r.boot()
 	m := newKV(t, "a")
@@ -321,7 +322,7 @@ func TestSettlesGiveRoom(t *testing.T) {
 		m.must(del(fmt.Sprint("k", i)))
 	}
 	tick(3 * diskPollTicks)
-	tag, err := m.propose(put("room", big))
+	tag, err := m.propose(put("fits", big))
 	if err != nil {
 		t.Fatalf("%d bytes of the disk are used: %v", r.disk.Used(), err)
 	}
@@ -330,8 +331,8 @@ func TestSettlesGiveRoom(t *testing.T) {
 	r.stop()
 }
 
-// A leader on a full disk whose first hand-over came to nothing tries again. It takes no messages, so its group is
-// idle, and must not become quiet before that: no time passes for a quiet one (matrix 35).
+// A leader on a full disk repeats a transfer that failed. It takes no messages, so its group is idle. It must not
+// quiesce first, because a quiescent replica gets no ticks.
 func TestFullLeaderTriesAgain(t *testing.T) {
 	c, lead := threeNodes(t, 62)
 	c.publishes(1, "k", 3)
@@ -429,5 +430,47 @@ func TestDamagedLeaderTransfersToLiveVoter(t *testing.T) {
 	c.tick(3)
 	if c.leads(1) != live {
 		t.Error("the voter that is up does not lead")
+	}
+}
+
+func TestDiskPolicyChoosesTransferee(t *testing.T) {
+	healthy, slow, full := transferee{2, 0}, transferee{2, DiskSlow}, transferee{2, DiskNoSpace}
+	oneFree, twoFree := spaceCount{voters: 3, self: 1, free: 1, full: 1}, spaceCount{voters: 3, self: 1, free: 2}
+	for _, c := range []struct {
+		name        string
+		own         leaderDisk
+		space       spaceCount
+		best, ahead transferee
+		want        ReplicaID
+	}{
+		{"full, majority has space", leaderDisk{state: DiskNoSpace}, twoFree, healthy, transferee{}, 2},
+		{"full, majority has none", leaderDisk{state: DiskNoSpace}, oneFree, healthy, transferee{}, 0},
+		{"exhausted", leaderDisk{state: DiskNoSpace, exhausted: true}, oneFree, healthy, transferee{}, 2},
+		{"slow", leaderDisk{state: DiskSlow}, oneFree, healthy, transferee{}, 2},
+		{"all slow", leaderDisk{state: DiskSlow, stalled: true}, twoFree, slow, slow, 0},
+		{"hung", leaderDisk{state: DiskSlow, stalled: true, hung: true}, twoFree, slow, slow, 2},
+		{"stalled", leaderDisk{stalled: true}, twoFree, healthy, transferee{3, 0}, 3},
+		{"hung, others full", leaderDisk{stalled: true, hung: true}, oneFree, full, full, 0},
+	} {
+		var p diskPolicy
+		if got := p.choose(c.own, c.space, c.best, c.ahead, 100); got != c.want {
+			t.Errorf("%s: chose %d, want %d", c.name, got, c.want)
+		}
+		if paused := !p.mayTransfer(true, 119, 10); paused != (c.want != 0) || !p.mayTransfer(true, 120, 10) {
+			t.Errorf("%s: paused %v; only a transfer pauses, for two election timeouts", c.name, paused)
+		}
+	}
+}
+
+func TestDiskPolicyReportsOverdueEntries(t *testing.T) {
+	var p diskPolicy
+	p.setRefusal(1, spaceCount{voters: 3, self: 1, full: 2}.check())
+	if !errors.Is(p.refusal(), ErrDiskFull) {
+		t.Fatalf("two of three are full: %v", p.refusal())
+	}
+	got := []Index{p.overdue(5, 8, 0), p.overdue(5, 9, OverdueTicks-1), p.overdue(5, 9, OverdueTicks)}
+	p.setRefusal(1, spaceCount{voters: 3, self: 1, free: 1, full: 1}.check())
+	if got = append(got, p.overdue(5, 9, 3*OverdueTicks)); !slices.Equal(got, []Index{0, 0, 8, 0}) {
+		t.Errorf("overdue: %v", got)
 	}
 }

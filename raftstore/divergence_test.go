@@ -56,7 +56,7 @@ func putEach(c *cluster, m *kv, n int) {
 }
 
 // No later append carries the commit index of a burst, and no tick passes before the kill.
-func TestDivergenceIsNoticedAfterKillBehindBurst(t *testing.T) {
+func TestDivergenceIsNoticedAfterBurstAndKill(t *testing.T) {
 	c, full, _ := outvote(t, func(c *cluster, m *kv) {
 		for i := range 20 {
 			m.must(put(fmt.Sprint("k", i), "confirmed"))
@@ -91,10 +91,10 @@ func TestCommitIndexWritesAreLimited(t *testing.T) {
 	}
 }
 
-// Whatever a crash keeps of the unflushed batches, a deposed leader's own entries do not come back as committed.
+// Whatever a crash keeps of the unflushed batches, a stale leader's own entries do not come back as committed.
 func TestStoredCommitIndexCausesNoFalseAlarm(t *testing.T) {
 	for _, keep := range []memfs.Keep{memfs.KeepNone, memfs.KeepAll} {
-		c, old, next := deposedLeader(t)
+		c, old, next := staleLeader(t)
 		c.crash(old, true, keep)
 		c.crash(next, true, keep)
 		c.isolate(old, false)
@@ -134,9 +134,9 @@ func TestOlderSnapshotShowsDivergence(t *testing.T) {
 	}
 }
 
-// A deposed leader whose tail was never committed takes the snapshot.
+// A former leader whose tail was never committed installs the snapshot.
 func TestSnapshotReplacesUncommittedEntries(t *testing.T) {
-	c, old, next := deposedLeader(t)
+	c, old, next := staleLeader(t)
 	c.group(next, 1).host.o.SnapshotBytes = 300_000
 	c.trimmed(next, next.kvs[1].lastI+3)
 	c.reconnect(old)
@@ -159,7 +159,7 @@ func TestKnownFrameThenStaleAppend(t *testing.T) {
 	if r.raft.commit != before.Index || entry.Index != before.Index+1 {
 		t.Fatalf("commit index %d, last entry %+v", r.raft.commit, entry)
 	}
-	// The old leader moves on two terms. Its configuration stands for a change in the entry.
+	// The old leader advances two terms. Its configuration is edited as if the entry were a change.
 	c.isolate(slow, true)
 	c.crash(other, false, 0)
 	deliver := func(from, to *node, m *raftpb.Message) {
@@ -203,7 +203,7 @@ func TestKnownFrameThenStaleAppend(t *testing.T) {
 	}
 }
 
-// A replica ends while the notice of a snapshot that it has no use for still waits for its shard.
+// A replica stops while the event of an obsolete snapshot still waits for its shard.
 func TestStopWithKnownSnapshotWaiting(t *testing.T) {
 	c, lead := threeNodes(t, 5)
 	n := c.rest(lead)[0]
@@ -227,14 +227,14 @@ func twoOfThree(c *cluster, lead *node) (second, third *node) {
 	return second, third
 }
 
-// The segment in use is cut short while its node is down, and with it go all promises of what was flushed. That is no
-// torn tail: the replica would vote as if it had never confirmed what is gone (matrix 15).
+// The active segment is cut short while its node is down, which also removes the records of what was flushed. That must
+// not pass for a torn tail: the replica would vote as if it had never acknowledged the lost entries.
 func TestCutFileIsNoTornTail(t *testing.T) {
 	const path = rigDir + "/groups/1/00000001.seg"
 	for _, x := range []struct {
 		name  string
 		power bool
-		size  int64 // 0: behind a whole batch
+		size  int64 // 0: at the end of a batch
 	}{
 		{"killed, anywhere", false, 100_001},
 		{"killed, at a size it had", false, 128 << 10},
@@ -265,8 +265,8 @@ func TestCutFileIsNoTornTail(t *testing.T) {
 	}
 }
 
-// A majority has forgotten what was committed, and goes on with other entries. The one replica that remembers is not
-// counted as holding those, says why, and keeps what it has.
+// A majority has lost committed entries and continues with others. The one replica that still has them is not counted
+// as holding the new entries, reports ErrDiverged, and keeps its log.
 func TestDivergedReplicaIsNotCounted(t *testing.T) {
 	c, lead := threeNodes(t, 2)
 	old := c.rest(lead)[0].disk.Clone()
@@ -293,8 +293,8 @@ func TestDivergedReplicaIsNotCounted(t *testing.T) {
 	}
 }
 
-// A replica whose disk was put back to an older state, while the leader that it confirmed to goes on, halts: its node
-// stays, its vote is not to be had, and the others serve. With it raft would panic.
+// A follower's disk is restored to an older state while its leader keeps running. Raft would panic. The replica halts
+// and does not vote, its node stays up, and the others keep serving.
 func TestDirectoryPutBack(t *testing.T) {
 	c, lead := threeNodes(t, 33)
 	back := c.rest(lead)[0]
@@ -306,7 +306,7 @@ func TestDirectoryPutBack(t *testing.T) {
 	c.crash(back, false, memfs.Keep(0))
 	back.disk = old
 	c.start(back)
-	// An append begins behind what was confirmed; it is refused, and comes again, until a heartbeat is there.
+	// The leader's appends begin after the acknowledged index, and are rejected until a heartbeat arrives.
 	c.drop = func(p *packet) bool { return p.kind == "raft" && p.to == back.id }
 	m := c.open(back, 1, genesis(3))
 	c.tick(20)

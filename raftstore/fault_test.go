@@ -22,7 +22,8 @@ func groupFiles(g GroupID) string {
 	return filepath.Join(rigDir, "groups", fmt.Sprint(uint64(g)), "*")
 }
 
-// A full disk refuses what it concerns, says so once, and admission resumes by itself.
+// A full disk refuses the proposals that do not fit and causes one event. Proposals are taken again when space is
+// freed.
 func TestDiskFullResumes(t *testing.T) {
 	r := newRig(t)
 	m := newKV(t, "a")
@@ -94,8 +95,8 @@ func TestDiskFullAtFirstSegment(t *testing.T) {
 	r.stop()
 }
 
-// A failed flush poisons its group alone: evidence given stands, nothing more is taken, the
-// others go on, and the log opens again.
+// A failed flush poisons only its group. Earlier evidence stays valid, further proposals are refused, and the log opens
+// again.
 func TestPoisonIsLocal(t *testing.T) {
 	r := newRig(t)
 	a, b := newKV(t, "a"), newKV(t, "b")
@@ -142,7 +143,7 @@ func TestPoisonIsLocal(t *testing.T) {
 		t.Fatal("a poisoned log closes with an error")
 	}
 	b.complete()
-	r.powerCut(memfs.KeepAll, rand.New(rand.NewPCG(1, 1))) // the node starts anew, its cache is gone
+	r.powerCut(memfs.KeepAll, rand.New(rand.NewPCG(1, 1))) // the node restarts and loses its page cache
 	again := newKV(t, "a again")
 	r.open(1, again)
 	if again.read("k") != "flushed" {
@@ -181,7 +182,7 @@ func TestFailedWriteIsIndeterminate(t *testing.T) {
 	}
 }
 
-// The node's failure is told; it is not a group's affair.
+// A failure of the whole store is reported by the host, not by a group.
 func TestNodeFailureIsSurfaced(t *testing.T) {
 	r := newRig(t)
 	m := newKV(t, "a")
@@ -254,9 +255,9 @@ func halfFull(t *testing.T) (*rig, *kv) {
 	return r, m
 }
 
-// After a crash cut the log goes on in the segment that the cut made, not in one that was made ahead of
-// it and that the cut has ended: there, flushed entries were lost at the next open.
-func TestGoesOnBehindACut(t *testing.T) {
+// After recovery has cut a torn tail, the log continues in the segment that the cut created. A preallocated segment is
+// ended by the cut, and entries flushed into it would be lost at the next open.
+func TestLogContinuesAfterACut(t *testing.T) {
 	r, m := halfFull(t)
 	m.must(put("k", strings.Repeat("x", 50<<10)))
 	r.settle()
@@ -278,7 +279,7 @@ func TestGoesOnBehindACut(t *testing.T) {
 
 	m = newKV(t, "a, after the cut")
 	r.open(1, m)
-	m.must(put("kept", "flushed behind the cut"))
+	m.must(put("kept", "flushed after the cut"))
 	r.settle()
 	if m.now().Flushed != m.now().Written {
 		t.Fatalf("marks %+v", m.now())
@@ -287,14 +288,14 @@ func TestGoesOnBehindACut(t *testing.T) {
 
 	m = newKV(t, "a, at last")
 	r.open(1, m)
-	if m.read("kept") != "flushed behind the cut" {
+	if m.read("kept") != "flushed after the cut" {
 		t.Fatal("body differs")
 	}
 	r.stop()
 }
 
-// A crash cut makes a segment before unknown files are moved aside, so it must not take the number of
-// one whose making was interrupted: the group did not open.
+// Recovery creates a segment for the cut before it moves unknown files aside. It must not reuse the number of a segment
+// whose creation was interrupted, or the group would not open.
 func TestCutBesideAnUnfinishedSegment(t *testing.T) {
 	r, m := halfFull(t)
 	m.must(put("torn", strings.Repeat("y", 50<<10))) // now it is half full

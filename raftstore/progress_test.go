@@ -8,8 +8,8 @@ import (
 	"weida/wal"
 )
 
-// A member that keeps up under a load that never pauses counts as caught up, though something is always on its way to
-// it: who does not count gets no leadership, and no vote.
+// A member that keeps up under constant load counts as caught up, although an append is always in flight to it.
+// Otherwise it could never be promoted or become leader.
 func TestCaughtUpUnderLoad(t *testing.T) {
 	c, lead := threeNodes(t, 71)
 	m := lead.kvs[1]
@@ -36,9 +36,8 @@ func TestCaughtUpUnderLoad(t *testing.T) {
 	c.same(1, true)
 }
 
-// A replica whose data is given up is replaced on its own node: the new one learns beside the old one, which still
-// votes in the configuration and never speaks again, and one joint step lets the one in and the other out. Two voters
-// on one node are refused, and a node counts once for what it holds.
+// A discarded replica is replaced on its own node. The new one joins as a learner while the old one is still a voter,
+// and one change swaps them. Two voters on one node are refused, and a node counts once in the evidence.
 func TestReplacedOnItsNode(t *testing.T) {
 	c := newCluster(t, 3, 31)
 	c.openAll(1, 3)
@@ -49,20 +48,20 @@ func TestReplacedOnItsNode(t *testing.T) {
 	if now := lead.kvs[1].now(); now.HeldBy(lead.kvs[1].appended(tag)) != 3 {
 		t.Fatalf("%+v", now)
 	}
-	hurt := c.rest(lead)[0]
-	old, fresh := replicaOn(hurt.id), ReplicaID(99)
-	hurt.kvs[1].group.Stop()
-	if err := hurt.store.SetAside(wal.Aside{Group: 1, Replica: uint64(old)}); err != nil {
+	victim := c.rest(lead)[0]
+	old, fresh := replicaOn(victim.id), ReplicaID(99)
+	victim.kvs[1].group.Stop()
+	if err := victim.store.SetAside(wal.Aside{Group: 1, Replica: uint64(old)}); err != nil {
 		t.Fatal(err)
 	}
 	m := newKV(t, "in its place")
 	m.replica, m.name = true, "in its place"
-	_, err := hurt.host.OpenReplica(1, m, ReplicaOptions{Self: fresh, Genesis: &Genesis{Term: 1, Index: 1}})
+	_, err := victim.host.OpenReplica(1, m, ReplicaOptions{Self: fresh, Genesis: &Genesis{Term: 1, Index: 1}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	hurt.kvs[1] = m
-	twice := append(members(3), Member{Replica: fresh, Node: hurt.id})
+	victim.kvs[1] = m
+	twice := append(members(3), Member{Replica: fresh, Node: victim.id})
 	if err := lead.kvs[1].group.Reconfigure(Change{Members: twice}); err == nil {
 		t.Error("two voters on one node are taken")
 	}

@@ -1,28 +1,29 @@
 package raftstore
 
 import (
+	"slices"
 	"testing"
 
 	"weida/fsync/memfs"
 	"weida/raftstore/internal/codec"
 )
 
-// quietCluster is a group of three that is quiet on all nodes.
-func quietCluster(t *testing.T, seed uint64) (c *cluster, lead *node) {
+// quiescentCluster returns a group of three that is quiescent on all nodes.
+func quiescentCluster(t *testing.T, seed uint64) (c *cluster, lead *node) {
 	c, lead = threeNodes(t, seed)
 	lead.kvs[1].must(put("k", "body"))
 	c.settle()
 	c.tick(40)
 	for _, n := range c.nodes {
 		if !c.replication(n).Quiesced || n.kvs[1].lastI != lead.kvs[1].lastI {
-			t.Fatalf("node %d is not quiet: %+v, applied %d", n.id, c.replication(n), n.kvs[1].lastI)
+			t.Fatalf("node %d is not quiescent: %+v, applied %d", n.id, c.replication(n), n.kvs[1].lastI)
 		}
 	}
 	return c, lead
 }
 
-// An idle group is not ticked and says nothing; its cost does not grow with the number of groups.
-func TestQuiet(t *testing.T) {
+// An idle group is not ticked and sends nothing, however many groups there are.
+func TestQuiesce(t *testing.T) {
 	c := newCluster(t, 3, 31)
 	const groups = 20
 	for g := range GroupID(groups) {
@@ -53,9 +54,9 @@ func TestQuiet(t *testing.T) {
 	}
 }
 
-// A proposal wakes a quiet group.
-func TestQuietWakes(t *testing.T) {
-	c, lead := quietCluster(t, 32)
+// A proposal wakes a quiescent group.
+func TestProposalWakesGroup(t *testing.T) {
+	c, lead := quiescentCluster(t, 32)
 	tag := lead.kvs[1].must(put("again", "x"))
 	c.settle()
 	if now := lead.kvs[1].now(); now.HeldBy(lead.kvs[1].appended(tag)) != 3 {
@@ -64,14 +65,14 @@ func TestQuietWakes(t *testing.T) {
 	c.tick(40)
 	c.same(1, true)
 	if !c.replication(lead).Quiesced {
-		t.Error("it is not quiet again")
+		t.Error("it is not quiescent again")
 	}
 }
 
-// A group that is quiet on all nodes elects another leader within one election timeout of its leader's death.
-func TestQuietLeaderDies(t *testing.T) {
+// A group that is quiescent on all nodes elects another leader within one election timeout of its leader's death.
+func TestQuiescentLeaderDies(t *testing.T) {
 	for _, power := range []bool{false, true} {
-		c, lead := quietCluster(t, 33)
+		c, lead := quiescentCluster(t, 33)
 		c.crash(lead, power, memfs.KeepNone)
 		ticks := 0
 		for ; c.leads(1) == nil && ticks < 15; ticks++ {
@@ -86,18 +87,18 @@ func TestQuietLeaderDies(t *testing.T) {
 		c.same(1, true)
 		for _, n := range c.nodes {
 			if !c.replication(n).Quiesced {
-				t.Errorf("node %d is not quiet again", n.id)
+				t.Errorf("node %d is not quiescent again", n.id)
 			}
 		}
 	}
 }
 
-// A quiet leader whose node comes back in another incarnation, unnoticed in between, is no leader any more.
-func TestQuietLeaderReturns(t *testing.T) {
-	c, lead := quietCluster(t, 34)
+// A quiescent leader's node restarts before the others notice that it was down. They elect a leader again.
+func TestQuiescentLeaderRestarts(t *testing.T) {
+	c, lead := quiescentCluster(t, 34)
 	lead.disk.Kill()
 	clear(lead.kvs)
-	c.start(lead) // the others hear only of the new incarnation
+	c.start(lead) // the others see only the new incarnation
 	ticks := 0
 	for ; c.leads(1) == nil && ticks < 15; ticks++ {
 		c.tick(1)
@@ -107,9 +108,9 @@ func TestQuietLeaderReturns(t *testing.T) {
 	}
 }
 
-// A word of quiet that comes late, when the group works again, is not taken: a replica that believed it would never
-// notice that its leader has fallen silent.
-func TestLateQuiet(t *testing.T) {
+// A quiesce frame that arrives after the group has woken is ignored. A follower that obeyed it would never notice a
+// silent leader.
+func TestLateQuiesceFrame(t *testing.T) {
 	c, lead := threeNodes(t, 35)
 	var late []packet
 	c.drop = func(p *packet) bool {
@@ -142,30 +143,30 @@ func TestLateQuiet(t *testing.T) {
 	}
 }
 
-// A member that is down does not keep the others awake; when it is back it gets what it missed, and all are quiet.
-func TestQuietWithoutOne(t *testing.T) {
-	c, lead := quietCluster(t, 36)
+// A member that is down does not keep the others awake. When it is back, it catches up and all quiesce.
+func TestQuiesceWithMemberDown(t *testing.T) {
+	c, lead := quiescentCluster(t, 36)
 	gone := c.rest(lead)[0]
 	c.crash(gone, false, 0)
 	lead.kvs[1].must(note("missed"))
 	c.settle()
 	c.tick(60)
 	if !c.replication(lead).Quiesced {
-		t.Error("the leader is not quiet")
+		t.Error("the leader is not quiescent")
 	}
 	c.start(gone)
 	c.open(gone, 1, nil)
 	c.tick(60)
 	c.same(1, true)
 	if !c.replication(lead).Quiesced || !c.replication(gone).Quiesced {
-		t.Error("they are not quiet together")
+		t.Error("they are not quiescent together")
 	}
 }
 
-// Who is silent is so for longer and longer, also while the group is quiet without it, and also when it had everything:
-// the times that the leader tells go on. Those of a member that is up stay at now.
-func TestQuietTimesGoOn(t *testing.T) {
-	c, lead := quietCluster(t, 38)
+// The HeardTicks and CaughtUpTicks of a member that is down keep growing while the group is quiescent, even if it had
+// the whole log. Those of a member that is up stay 0.
+func TestProgressAgesWhileQuiescent(t *testing.T) {
+	c, lead := quiescentCluster(t, 38)
 	gone := c.rest(lead)[0]
 	rows := func() (away, there Progress) {
 		for _, p := range c.replication(lead).Progress {
@@ -188,7 +189,7 @@ func TestQuietTimesGoOn(t *testing.T) {
 	for _, what := range []string{"had everything", "missed something"} {
 		c.tick(60)
 		if !c.replication(lead).Quiesced {
-			t.Fatalf("%s: the leader is not quiet", what)
+			t.Fatalf("%s: the leader is not quiescent", what)
 		}
 		before, _ := rows()
 		c.tick(100)
@@ -209,5 +210,31 @@ func TestQuietTimesGoOn(t *testing.T) {
 	c.tick(60)
 	if away, _ := rows(); away.HeardTicks != 0 || away.CaughtUpTicks != 0 {
 		t.Errorf("it is back, and said to be silent: %+v", away)
+	}
+}
+
+func TestQuiescerDrainsFirst(t *testing.T) {
+	q := quiescer{unused: true}
+	if !q.rested(10) || q.drain(quiesceDrainTicks) || !q.drain(1) {
+		t.Fatalf("an unused group must quiesce right after its heartbeats have drained: %+v", q)
+	}
+	if !q.wake() || q.wake() || q.rested(10) {
+		t.Errorf("a woken group must be idle for an election timeout again: %+v", q)
+	}
+}
+
+func TestCampaignTimerRetries(t *testing.T) {
+	c := campaignTimer{ticks: founderRetryTicks, retryUntil: 5}
+	var fired []int64
+	for now := int64(1); now <= 12; now++ {
+		if c.fires(1, now, false) {
+			fired = append(fired, now)
+		}
+	}
+	if !slices.Equal(fired, []int64{2, 4, 6}) {
+		t.Errorf("fired at %v", fired)
+	}
+	if c.ticks = 1; c.fires(1, 0, true) || c.ticks != 0 {
+		t.Errorf("a leader must cancel the timer: %+v", c)
 	}
 }

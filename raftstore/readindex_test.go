@@ -2,10 +2,13 @@ package raftstore
 
 import (
 	"errors"
+	"slices"
 	"testing"
+
+	"go.etcd.io/raft/v3"
 )
 
-// asked asks a node to confirm that it leads, and returns the answers so far.
+// asked calls Confirm on a node, and returns the list to which the results are appended.
 func (c *cluster) asked(n *node) *[]error {
 	c.t.Helper()
 	answers := &[]error{}
@@ -15,8 +18,7 @@ func (c *cluster) asked(n *node) *[]error {
 	return answers
 }
 
-// A leader that a majority hears may show what it has; one that was cut off may not, and hears so in bounded time
-// (row 19 of the fault matrix).
+// A leader that reaches a majority is confirmed. A partitioned leader gets an error in bounded time.
 func TestConfirm(t *testing.T) {
 	c, lead := threeNodes(t, 81)
 	lead.kvs[1].must(put("k", "x"))
@@ -44,13 +46,13 @@ func TestConfirm(t *testing.T) {
 	}
 }
 
-// A quiet group confirms too, and one with a single voter; a stop answers those who wait.
-func TestConfirmQuiet(t *testing.T) {
-	c, lead := quietCluster(t, 82)
+// Confirm works in a quiescent group and with a single voter. Stop fails the reads that wait.
+func TestConfirmWhenQuiescent(t *testing.T) {
+	c, lead := quiescentCluster(t, 82)
 	answers := c.asked(lead)
 	c.settle()
 	if len(*answers) != 1 || (*answers)[0] != nil {
-		t.Errorf("quiet: %v", *answers)
+		t.Errorf("quiescent: %v", *answers)
 	}
 	one := newCluster(t, 1, 83)
 	one.openAll(1, 1)
@@ -67,5 +69,28 @@ func TestConfirmQuiet(t *testing.T) {
 	lead.kvs[1].group.Stop()
 	if len(*answers) != 1 || !errors.Is((*answers)[0], ErrStopped) {
 		t.Errorf("stopped: %v", *answers)
+	}
+}
+
+// One acknowledgement covers all earlier batches, a read ends only when its index is applied, and fail ends the rest.
+func TestReadIndexBatches(t *testing.T) {
+	var x readIndex
+	var results []error
+	batch := func() []byte {
+		x.add(func(err error) { results = append(results, err) })
+		return x.nextBatch()
+	}
+	batch()
+	second := batch()
+	batch()
+	x.acknowledged([]raft.ReadState{{Index: 7, RequestCtx: second}})
+	if x.complete(6); len(results) != 0 {
+		t.Fatalf("before the index is applied: %v", results)
+	}
+	x.complete(7)
+	x.add(func(err error) { results = append(results, err) })
+	x.fail(ErrStopped)
+	if !slices.Equal(results, []error{nil, nil, ErrStopped, ErrStopped}) || x.nextBatch() != nil {
+		t.Errorf("results: %v", results)
 	}
 }

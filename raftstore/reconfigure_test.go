@@ -63,8 +63,8 @@ func grown(t *testing.T, seed uint64) (c *cluster, lead *node) {
 	return c, lead
 }
 
-// A group of one grows to three: learners are brought up by a snapshot, and one joint step makes both of them voters.
-// Then it shrinks to one again, and replaces a member.
+// A group of one grows to three: two learners install a snapshot, and one change promotes both. It then shrinks to one
+// again, and replaces a member.
 func TestGrowAndShrink(t *testing.T) {
 	c, lead := grown(t, 21)
 	c.config(lead, []int{11, -12, -13}, []int{11, -12, -13}, false)
@@ -108,8 +108,8 @@ func TestGrowAndShrink(t *testing.T) {
 	}
 }
 
-// A change that is under way is in Current and not in Committed; a second one is refused meanwhile.
-// One that a new leader rolls back was never in Committed.
+// A change in progress shows in Current and not in Committed, and a second one is refused. A change that a new leader
+// overwrites never shows in Committed.
 func TestPendingChange(t *testing.T) {
 	c := newCluster(t, 4, 22)
 	c.openAll(1, 3)
@@ -169,7 +169,7 @@ func TestPendingChangeSurvives(t *testing.T) {
 	c.config(lead, []int{11, 12, 13}, []int{11, 12, 13, -14}, false)
 }
 
-// What can never be is refused with its reason, and nothing is begun.
+// An impossible change is refused with its reason, and nothing is begun.
 func TestRefusedChanges(t *testing.T) {
 	c, lead := threeNodes(t, 24)
 	m3 := members(3)
@@ -209,7 +209,7 @@ func TestRefusedChanges(t *testing.T) {
 	}
 }
 
-// A replica that holds too little may not become a voter, and may when it is caught up.
+// A learner can be promoted only when it has caught up.
 func TestPromotionWaits(t *testing.T) {
 	c := newCluster(t, 4, 25)
 	c.openAll(1, 3)
@@ -273,9 +273,9 @@ func TestTransfer(t *testing.T) {
 	}
 }
 
-// A leader that its own change takes the vote from hands over first. If it ended the step itself, the voter that stays
-// could be left without knowing it, would still need the vote of the other, and that one's log can be longer: nobody
-// could ever lead again.
+// A leader that its own change demotes transfers the leadership first. If it ended the change itself, the remaining
+// voter might not learn of that and still need its vote. With a shorter log it would not get that vote, and no leader
+// could be elected again.
 func TestLeaderHandsOver(t *testing.T) {
 	c, lead := grown(t, 27)
 	other := c.node(2)
@@ -289,7 +289,7 @@ func TestLeaderHandsOver(t *testing.T) {
 				leaves := e.GetType() == raftpb.EntryConfChangeV2 && len(e.GetData()) == 0
 				if leaves && p.from == lead.id && p.to == other.id {
 					ended = true
-					lead.kvs[1].must(note("behind it"))
+					lead.kvs[1].must(note("after it"))
 				}
 			}
 		}
@@ -316,9 +316,8 @@ func TestLeaderHandsOver(t *testing.T) {
 	c.same(1, true)
 }
 
-// A replica whose log has not kept how far was committed takes up no configuration from before a change that it has
-// acted upon: with another such it would be a majority of what is no configuration any more, and would elect a second
-// leader.
+// A replica that has lost its commit index must not restart with a configuration older than one it has acted on. Two
+// such replicas could form an outdated majority and elect a second leader.
 func TestNoOldConfiguration(t *testing.T) {
 	c, lead := threeNodes(t, 28)
 	alone := members(3)
@@ -361,9 +360,9 @@ func TestNoOldConfiguration(t *testing.T) {
 	}
 }
 
-// Who is left out is discarded once Status says that the joint step is over: the one that stays has that on its disk,
-// for there is nobody left whom it could ask.
-func TestEndOfStepIsKept(t *testing.T) {
+// Removed replicas are discarded once Status shows the end of joint consensus. By then the remaining voter must have
+// flushed that commit, because it has no peer left to ask.
+func TestJointEndIsDurable(t *testing.T) {
 	c, lead := threeNodes(t, 30)
 	alone := []Member{{Replica: replicaOn(lead.id), Node: lead.id}}
 	c.reconfigure(lead, alone)
@@ -371,7 +370,7 @@ func TestEndOfStepIsKept(t *testing.T) {
 		rep := c.replication(lead)
 		return !rep.Joint && len(rep.Committed) == 1
 	}
-	// Status is looked at before every flush: the power may go the moment it says so.
+	// Status is checked before every flush, because the power may fail as soon as it shows the end.
 	for range 10_000 {
 		for len(c.net) > 0 {
 			c.deliver(0)
@@ -405,8 +404,8 @@ func TestEndOfStepIsKept(t *testing.T) {
 	m.appended(tag)
 }
 
-// A replica that the configuration in its log does not name is opened all the same, until it is discarded: who stays
-// may not know yet that the change is committed, and need its vote. It calls no election itself.
+// A removed replica still opens, because the remaining voters may not know that the change is committed and need its
+// vote. It never campaigns.
 func TestRemovedReplicaIsOpened(t *testing.T) {
 	c, lead := threeNodes(t, 31)
 	away := c.rest(lead)[0]
@@ -425,7 +424,7 @@ func TestRemovedReplicaIsOpened(t *testing.T) {
 	}
 }
 
-// Who stops in order and starts where nobody can be asked has what was committed.
+// A replica that stops cleanly and restarts without peers applies everything that was committed.
 func TestStoppedReplicaKeepsTheCommit(t *testing.T) {
 	c, lead := threeNodes(t, 32)
 	m := lead.kvs[1]
@@ -443,10 +442,10 @@ func TestStoppedReplicaKeepsTheCommit(t *testing.T) {
 	}
 }
 
-// The one voter that stays comes back without knowing that the joint step is over, and with a log that is shorter than
-// that of those who were to vote no more: it had sent what it had not yet flushed. They tell it, for they neither vote
-// for it nor stand for election.
-func TestToldOfTheEnd(t *testing.T) {
+// The only remaining voter restarts without knowing that joint consensus has ended. Its log is shorter than those of
+// the demoted voters, because it had sent entries before flushing them. They neither vote for it nor campaign, so they
+// tell it of the end.
+func TestCandidateLearnsOfJointEnd(t *testing.T) {
 	defer SwitchOff("settle")() // else it would know
 	c, lead := threeNodes(t, 29)
 	alone := members(3)

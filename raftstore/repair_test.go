@@ -6,14 +6,17 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"weida/fsync/memfs"
 	"weida/segment"
+	"weida/wal"
 )
 
-// scrubbed is a group of three that is scrubbed every two seconds, with so many keys k0, k1, … of n bytes each.
+// scrubbed returns a group of three that is scrubbed every two seconds and holds the keys k0, k1, … with n bytes each.
 func scrubbed(t *testing.T, seed uint64, keys, n int) (c *cluster, lead *node) {
 	t.Helper()
 	o := HostOptions{Shards: 1, ScrubEvery: 20, ScrubBytes: 1 << 30, ParkTicks: 3}
@@ -28,7 +31,7 @@ func scrubbed(t *testing.T, seed uint64, keys, n int) (c *cluster, lead *node) {
 	return c, lead
 }
 
-// textOf is a body that no other has a part of.
+// textOf returns a body that shares no substring with any other.
 func textOf(i, n int) string {
 	rng := rand.New(rand.NewPCG(uint64(i), 3))
 	b := make([]byte, n)
@@ -38,7 +41,7 @@ func textOf(i, n int) string {
 	return string(b)
 }
 
-// flip damages the file of a group in which what is found stands, off bytes behind its beginning.
+// flip finds a text in a group's files, and damages the byte at an offset from its start.
 func (n *node) flip(g GroupID, what string, off int64) (path string) {
 	n.c.t.Helper()
 	dir := filepath.Join(rigDir, "groups", fmt.Sprint(uint64(g)))
@@ -60,8 +63,8 @@ func (n *node) flip(g GroupID, what string, off int64) (path string) {
 
 func (n *node) damage(g GroupID) Damage { return n.kvs[g].group.Status().Damage }
 
-// Damage to a body, in the segment that is appended to and in a sealed one, of a leader and of a follower: it is never
-// served, it comes back from the others, and then the log opens again. Nobody else notices.
+// A damaged body is never served, is fetched from another replica, and the log opens afterwards. The other replicas
+// notice nothing. This holds in active and sealed segments, on leaders and followers.
 func TestDamagedBodyComesBack(t *testing.T) {
 	for _, at := range []struct {
 		name   string
@@ -79,14 +82,14 @@ func TestDamagedBodyComesBack(t *testing.T) {
 			if !at.leader {
 				n = c.rest(lead)[0]
 			}
-			c.tick(60) // the group is quiet, and parked
+			c.tick(60) // the group is quiescent, and parked
 			if r := c.group(n, 1); !r.quiescer.quiescent || !r.quiescer.parked {
-				t.Fatal("it is not quiet")
+				t.Fatal("it is not quiescent")
 			}
 			term := lead.kvs[1].term
 			key := fmt.Sprint("k", at.key)
 			n.flip(1, textOf(at.key, 30_000), 700)
-			c.until("it is mended", func() bool {
+			c.until("it is repaired", func() bool {
 				if !at.leader { // the scrub finds it
 					return n.damage(1).Found > 0 && n.damage(1).Open == 0
 				}
@@ -129,12 +132,12 @@ func TestDamagedBodyComesBack(t *testing.T) {
 	}
 }
 
-// A reader who meets damage is refused with the file and the place, at once, and has the body mended without a scrub.
+// A read of a damaged body fails with the file and the position, and starts the repair without a scrub.
 func TestReaderMeetsDamage(t *testing.T) {
 	c, lead := scrubbed(t, 2, 3, 3000)
 	lead.host.scrub.begins = 1 << 60
 	asked := 0
-	c.drop = func(p *packet) bool { // by what the commit record says, for it is in the log
+	c.drop = func(p *packet) bool { // the request must use the commit record, which is still in the log
 		for _, one := range payloads(t, p) {
 			for _, w := range one.Wants {
 				if asked++; w.Loose || w.Body.Length != 3000 || w.Body.Digest != segment.DigestOf([]byte(textOf(1, 3000))) {
@@ -160,7 +163,7 @@ func TestReaderMeetsDamage(t *testing.T) {
 	}
 }
 
-// A large body that is damaged anywhere, its head and its tail too, comes again as a stream; the damaged file is put
+// A large body that is damaged anywhere, including its header and trailer, is streamed again. The damaged file is set
 // aside.
 func TestDamagedLargeComesBack(t *testing.T) {
 	c, lead := scrubbed(t, 3, 2, 100)
@@ -178,7 +181,7 @@ func TestDamagedLargeComesBack(t *testing.T) {
 		if err := n.disk.FlipBit(path, off, 1); err != nil {
 			t.Fatal(err)
 		}
-		c.until("it is mended", func() bool { return n.damage(1).Found == 1 && n.damage(1).Open == 0 })
+		c.until("it is repaired", func() bool { return n.damage(1).Found == 1 && n.damage(1).Open == 0 })
 		if n.kvs[1].read("large") != string(body) {
 			t.Fatal("another body")
 		}
@@ -205,19 +208,19 @@ func TestDamagedLargeComesBack(t *testing.T) {
 	}
 }
 
-// An entry that is damaged is taken the place of by a snapshot: the replica goes on, starts again, and a follower that
-// was away is brought up by it.
+// A snapshot replaces a damaged entry. The replica keeps running and restarts, and a follower that was down installs
+// the snapshot.
 func TestDamagedEntryIsCovered(t *testing.T) {
 	c, lead := scrubbed(t, 4, 3, 100)
 	away := c.rest(lead)[1]
 	c.crash(away, false, 0)
 	c.tick(5)
-	lead.kvs[1].must(note("a line that stands in an entry alone"))
+	lead.kvs[1].must(note("a line that is in an entry alone"))
 	c.tick(5)
-	lead.kvs[1].must(put("behind", "x"))
+	lead.kvs[1].must(put("after", "x"))
 	c.tick(5)
-	lead.flip(1, "a line that stands in an entry alone", 3)
-	c.until("it is mended", func() bool { return lead.damage(1).Found > 0 && lead.damage(1).Open == 0 })
+	lead.flip(1, "a line that is in an entry alone", 3)
+	c.until("it is repaired", func() bool { return lead.damage(1).Found > 0 && lead.damage(1).Open == 0 })
 	c.start(away)
 	c.open(away, 1, nil)
 	c.until("it is brought up", func() bool { return away.kvs[1].lastI == lead.kvs[1].lastI })
@@ -231,8 +234,8 @@ func TestDamagedEntryIsCovered(t *testing.T) {
 	c.bodies(1)
 }
 
-// The small files are written anew, a damaged snapshot is followed by a newer one, and a segment that would not open
-// again goes.
+// Damaged metadata files are rewritten, a damaged snapshot is replaced, and a segment that would not open again is
+// removed.
 func TestDamagedFiles(t *testing.T) {
 	c, _ := scrubbed(t, 5, 40, 30_000)
 	for _, n := range c.nodes {
@@ -247,7 +250,7 @@ func TestDamagedFiles(t *testing.T) {
 			if err := n.disk.FlipBit(f, 20, 1); err != nil {
 				t.Fatal(err)
 			}
-			c.until("it is mended: "+f, func() bool { return n.damage(1).Mended > before && n.damage(1).Open == 0 })
+			c.until("it is repaired: "+f, func() bool { return n.damage(1).Mended > before && n.damage(1).Open == 0 })
 		}
 		c.tick(40)
 		if n.damage(1).Open != 0 || n.kvs[1].group.Status().Damaged != nil {
@@ -262,7 +265,8 @@ func TestDamagedFiles(t *testing.T) {
 	}
 }
 
-// A leader that can't mend itself within a moment hands over; what it can't mend for long its status says.
+// A leader that stays damaged for RepairGraceTicks transfers its leadership. After RepairFailTicks, Status reports the
+// failure.
 func TestDamagedLeaderHandsOver(t *testing.T) {
 	c, lead := scrubbed(t, 6, 3, 3000)
 	c.drop = func(p *packet) bool { return p.kind == "payload" }
@@ -277,11 +281,11 @@ func TestDamagedLeaderHandsOver(t *testing.T) {
 		t.Fatalf("%+v", lead.events)
 	}
 	c.drop = nil
-	c.until("it is mended", func() bool { return lead.damage(1).Open == 0 && lead.kvs[1].group.Status().Damaged == nil })
+	c.until("it is repaired", func() bool { return lead.damage(1).Open == 0 && lead.kvs[1].group.Status().Damaged == nil })
 	c.bodies(1)
 }
 
-// With one replica the damaged message alone refuses, with the file, the place and what to do; everything else goes on.
+// With one replica, only the damaged message is unreadable. Its error names the file, the position and the remedy.
 func TestDamagedOwner(t *testing.T) {
 	r := &rig{t: t, disk: memfs.New(), opts: HostOptions{Shards: 1, ScrubEvery: 20, ScrubBytes: 1 << 30}}
 	r.wal.SegmentBytes = 512 << 10
@@ -327,7 +331,7 @@ func TestDamagedOwner(t *testing.T) {
 	r.stop()
 }
 
-// The scrub keeps to its rate, and a pass begins when it may and not before.
+// The scrubber keeps to its rate, and begins no pass early.
 func TestScrubRate(t *testing.T) {
 	c := newClusterWith(t, 3, 7, HostOptions{Shards: 1, ScrubEvery: 50, ScrubBytes: 10 * segment.BatchMax})
 	c.openAll(1, 3)
@@ -353,9 +357,9 @@ func TestScrubRate(t *testing.T) {
 	}
 }
 
-// Whichever entry of the segment in use is damaged, the segment is sealed without it, and the log opens again with the
-// gap: also where it is the only copy.
-func TestLogOpensAfterAnEntryWasMended(t *testing.T) {
+// Whichever entry of the active segment is damaged, the segment is sealed without it and the log opens with the gap,
+// even if it is the only copy.
+func TestLogOpensAfterEntryRepair(t *testing.T) {
 	const keys = 11 // eight fill the first segment
 	for hit := 8; hit < keys; hit++ {
 		for _, more := range []bool{false, true} {
@@ -389,7 +393,7 @@ func TestLogOpensAfterAnEntryWasMended(t *testing.T) {
 					r.open(1, m)
 					for i := range keys {
 						if m.read(key(i)) != textOf(i, 60_000) {
-							t.Fatalf("life %d: body %d is another", incarnation, i)
+							t.Fatalf("run %d: body %d is another", incarnation, i)
 						}
 					}
 				}
@@ -399,14 +403,14 @@ func TestLogOpensAfterAnEntryWasMended(t *testing.T) {
 	}
 }
 
-// An opening looks through a sealed segment that names a large body. A small body that was mended is still damaged
-// there, and is none of its business.
-func TestLogOpensAfterABodyWasMended(t *testing.T) {
+// An open reads through a sealed segment that names a large body. It must ignore the old, damaged copy of a repaired
+// inline body there.
+func TestLogOpensAfterBodyRepair(t *testing.T) {
 	c, lead := scrubbed(t, 3, 3, 3000)
 	putLarge(t, lead.kvs[1], "large", textOf(9, 100_000))
 	c.tick(10)
 	lead.flip(1, textOf(1, 3000), 700)
-	c.until("it is mended", func() bool { return lead.damage(1).Found > 0 && lead.damage(1).Open == 0 })
+	c.until("it is repaired", func() bool { return lead.damage(1).Found > 0 && lead.damage(1).Open == 0 })
 	c.tick(5)
 	c.crash(lead, false, 0)
 	c.start(lead)
@@ -416,7 +420,7 @@ func TestLogOpensAfterABodyWasMended(t *testing.T) {
 	c.bodies(1)
 }
 
-// Unless an operator says how often, a store that is read in a moment is read every half minute.
+// By default, a small store is scrubbed every half minute.
 func TestSmallStoreIsScrubbedOften(t *testing.T) {
 	for every, want := range map[int]uint64{0: 3, ScrubEveryDefault: 1} {
 		r := &rig{t: t, disk: memfs.New(), opts: HostOptions{Shards: 1, ScrubEvery: every}}
@@ -433,13 +437,38 @@ func TestSmallStoreIsScrubbedOften(t *testing.T) {
 	}
 }
 
-// The header of each body in turn is damaged, so also of one whose record ends beyond what the scrub has read.
+// The header of each body is damaged in turn, including one whose record ends beyond the scrubber's read window.
 func TestScrubSkipsBeyondItsWindow(t *testing.T) {
 	const keys = 12 // eight in a sealed segment
 	for key := range keys {
 		c, lead := scrubbed(t, 1, keys, 60_000)
 		lead.flip(1, textOf(key, 60_000), -30)
-		c.until("it is mended", func() bool { return lead.damage(1).Found > 0 && lead.damage(1).Open == 0 })
+		c.until("it is repaired", func() bool { return lead.damage(1).Found > 0 && lead.damage(1).Open == 0 })
 		c.bodies(1)
+	}
+}
+
+// Damage in one file causes one event. It leads to a transfer and then to a failure, and a clean pass closes it.
+func TestRepairerEscalates(t *testing.T) {
+	var events []EventKind
+	p := repairer{
+		event: func(e Event) { events = append(events, e.Kind) }, foundTotal: new(atomic.Uint64),
+		repairedTotal: new(atomic.Uint64),
+	}
+	for _, seq := range []uint64{1, 2, 1} {
+		d := wal.Damage{Kind: wal.DamagedBody, Path: "a", Ref: BodyRef{Term: 1, Seq: seq}, Needed: true, Err: ErrBody}
+		p.add(&damageReport{Damage: d}, 0, 0)
+	}
+	if p.transferDue(RepairGraceTicks) || !p.transferDue(RepairGraceTicks+1) || p.transferDue(RepairGraceTicks+2) {
+		t.Error("want one transfer, right after the grace period")
+	}
+	for _, now := range []int64{RepairFailTicks - 1, RepairFailTicks, RepairFailTicks + 1} {
+		if d, failed := p.status(now, false); d.Open != 2 || (failed != nil) != (now >= RepairFailTicks) {
+			t.Errorf("tick %d: %+v, %v", now, d, failed)
+		}
+	}
+	p.scrubbed(1)
+	if p.active() || !slices.Equal(events, []EventKind{DamageFound, DamageStays, DamageRepaired}) {
+		t.Errorf("%d open, events %v", len(p.open), events)
 	}
 }

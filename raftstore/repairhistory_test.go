@@ -29,17 +29,17 @@ func putLarge(t *testing.T, m *kv, key, body string) {
 	m.must(item)
 }
 
-// Bits flip anywhere in the files of a replica, and files are cut, between writes and starts. A replica either says
-// that it has to be made anew, or what it calls mended is: it opens again, with every body.
-func TestMendHistory(t *testing.T) {
-	mendHistory(t, 118205373249698) // a segment that has nothing but batches without records
-	histories(t, 20, mendHistory)
+// Bits flip anywhere in a replica's files, and files are cut, between writes and restarts. The replica either reports
+// that it has to be rebuilt, or opens again with every body.
+func TestRepairHistory(t *testing.T) {
+	repairHistory(t, 118205373249698) // a segment that has nothing but batches without records
+	histories(t, 20, repairHistory)
 }
 
-func mendHistory(t *testing.T, seed uint64) {
+func repairHistory(t *testing.T, seed uint64) {
 	defer func() {
 		if t.Failed() {
-			t.Logf("replay with WEIDA_SEED=%d go test ./raftstore -run TestMendHistory", seed)
+			t.Logf("replay with WEIDA_SEED=%d go test ./raftstore -run TestRepairHistory", seed)
 		}
 	}()
 	rng := rand.New(rand.NewPCG(seed, 8))
@@ -61,7 +61,7 @@ func mendHistory(t *testing.T, seed uint64) {
 		if st := n.kvs[1].group.Status(); st.Damaged != nil || st.ReadOnly != nil {
 			return
 		} else if st.Damage.Open > 0 {
-			t.Fatalf("%s: neither mended nor given up: %+v", what, st.Damage)
+			t.Fatalf("%s: neither repaired nor given up: %+v", what, st.Damage)
 		}
 		if rng.IntN(3) > 0 {
 			c.crash(n, rng.IntN(2) == 0, memfs.KeepNone)

@@ -10,7 +10,7 @@ import (
 	"weida/raftstore/internal/codec"
 )
 
-// Three replicas elect a leader; what it takes is on all of them, bodies included, and the evidence says so.
+// Three replicas elect a leader. Its entries and their bodies reach all of them, and the evidence says so.
 func TestReplicate(t *testing.T) {
 	c := newCluster(t, 3, 1)
 	c.openAll(1, 3)
@@ -38,7 +38,7 @@ func TestReplicate(t *testing.T) {
 	}
 }
 
-// A group that is being made has a leader soon, in whatever order its members open it: the first of them asks again.
+// A new group soon has a leader, in whatever order its members open it, because the first member campaigns repeatedly.
 func TestNewGroupElects(t *testing.T) {
 	for first := range 3 {
 		c := newCluster(t, 3, uint64(71+first))
@@ -53,8 +53,8 @@ func TestNewGroupElects(t *testing.T) {
 	}
 }
 
-// What is to be said and waits for no disk is said in the round in which it was asked for, not at the next tick.
-func TestAnswerAtOnce(t *testing.T) {
+// A response that waits for no flush is sent in the same round, not at the next tick.
+func TestResponseInSameRound(t *testing.T) {
 	c, lead := threeNodes(t, 75)
 	n := c.rest(lead)[0]
 	r := c.group(n, 1)

@@ -11,8 +11,8 @@ import (
 	"weida/fsync/memfs"
 )
 
-// A leader whose disk fails stops leading at once and says so: another one is elected before the election timeout,
-// although its node is up and goes on talking. Its own group is read-only, and a restart makes it a follower again.
+// A leader whose disk fails tells its followers, which elect another before the election timeout although its node is
+// up. Its replica is read-only until a restart makes it a follower.
 func TestPoisonedLeader(t *testing.T) {
 	c, lead := threeNodes(t, 51)
 	m := lead.kvs[1]
@@ -45,11 +45,11 @@ func TestPoisonedLeader(t *testing.T) {
 	c.same(1, true)
 }
 
-// A leader whose flushes do not end any more hands over: it could apply nothing, and would lead for ever.
-func TestStalledLeaderYields(t *testing.T) {
+// A leader whose flushes hang transfers its leadership. Otherwise it would lead for ever and apply nothing.
+func TestStalledLeaderTransfers(t *testing.T) {
 	c, lead := threeNodes(t, 52)
 	lead.kvs[1].must(put("k", "x"))
-	for range 18 { // an election timeout and what it takes; a disk that is merely slow takes longer to be known
+	for range 18 { // an election timeout plus the transfer; a merely slow disk takes longer to detect
 		c.tickAll()
 		c.pump(func(n *node) bool { return n != lead })
 		if c.leads(1) != lead {
@@ -70,8 +70,8 @@ func TestStalledLeaderYields(t *testing.T) {
 	c.same(1, true)
 }
 
-// A follower whose disk is full takes nothing it can't keep, votes and answers as always, and goes on by itself when
-// there is room.
+// A follower with a full disk drops the appends that it cannot store, still votes and responds, and catches up when
+// space is freed.
 func TestFullFollower(t *testing.T) {
 	c, lead := threeNodes(t, 53)
 	m := lead.kvs[1]
@@ -85,7 +85,7 @@ func TestFullFollower(t *testing.T) {
 	c.tick(30)
 	last := m.appended(tags[len(tags)-1])
 	if now := m.now(); now.HeldBy(last) != 2 || now.Applied < last || c.leads(1) != lead {
-		t.Errorf("two have room: %+v", now)
+		t.Errorf("two have free space: %+v", now)
 	}
 	if r := full.kvs[1]; r.halted != nil || full.told(DiskFull) != 1 {
 		t.Errorf("halted %v, told %d times", r.halted, full.told(DiskFull))
@@ -94,14 +94,14 @@ func TestFullFollower(t *testing.T) {
 	full.disk.SetCapacity(0)
 	c.tick(30)
 	if now := m.now(); now.HeldBy(last) != 3 {
-		t.Errorf("all have room: %+v", now)
+		t.Errorf("all have free space: %+v", now)
 	}
 	c.same(1, true)
 	c.bodies(1)
 }
 
-// A leader whose disk is full and who can't hand over refuses proposals, and takes them again when there is room.
-// Nothing was stored.
+// A leader with a full disk that cannot transfer refuses proposals without storing them, and takes them again when
+// space is freed.
 func TestFullLeader(t *testing.T) {
 	defer SwitchOff("ailing")()
 	c, lead := threeNodes(t, 54)
@@ -121,9 +121,9 @@ func TestFullLeader(t *testing.T) {
 		t.Errorf("%d refused, %v, halted %v", refused, m.group.Status().ReadOnly, m.halted)
 	}
 	lead.disk.SetCapacity(0)
-	c.tick(20) // if it lost its leadership meanwhile, that is as well
+	c.tick(20) // it may lose its leadership meanwhile
 	next := c.leader(1)
-	tag := next.kvs[1].must(put("room", "x"))
+	tag := next.kvs[1].must(put("fits", "x"))
 	c.settle()
 	next.kvs[1].appended(tag)
 	c.tick(20)
@@ -135,8 +135,8 @@ func TestFullLeader(t *testing.T) {
 	}
 }
 
-// Every replica is killed and cut off its power in turn, with the group at work, and all of them at once: what was
-// confirmed is there, bodies and all.
+// Each replica is killed and loses power in turn under load, and then all at once. Every acknowledged entry and body
+// survives.
 func TestRestarts(t *testing.T) {
 	c, lead := threeNodes(t, 55)
 	var want []string
@@ -178,7 +178,7 @@ func TestRestarts(t *testing.T) {
 	_ = lead
 }
 
-// A replica that stops lets another one lead before the election timeout, and what it was asked last is answered.
+// When a leader stops, another is elected before the election timeout, and its last proposals are answered.
 func TestLeaderStops(t *testing.T) {
 	c, lead := threeNodes(t, 56)
 	m := lead.kvs[1]
@@ -196,8 +196,7 @@ func TestLeaderStops(t *testing.T) {
 	}
 }
 
-// Groups have nothing in common but the flush call: one's leader is deposed, another one's log fails, and a third does
-// not notice.
+// Groups share only the flush call. One group loses its leader and another's log fails, and a third is not affected.
 func TestGroupsApart(t *testing.T) {
 	c := newCluster(t, 3, 57)
 	for g := range GroupID(3) {
@@ -233,8 +232,8 @@ func TestGroupsApart(t *testing.T) {
 	}
 }
 
-// With the majority gone for good nobody leads, however long it takes: what can't be committed is not confirmed, and
-// proposals are refused. Another group, on the nodes that are left, goes on.
+// Without a majority, no leader is elected, nothing is acknowledged as committed, and proposals are refused. Another
+// group on the remaining nodes keeps working.
 func TestMajorityLost(t *testing.T) {
 	c := newCluster(t, 3, 58)
 	c.openAll(1, 3)
@@ -247,7 +246,7 @@ func TestMajorityLost(t *testing.T) {
 	}
 	tag := m.must(put("k", "x"))
 	c.settle()
-	c.tick(2 * 15) // it steps down: there is nobody to hear
+	c.tick(2 * 15) // it steps down, because it hears from no majority
 	var not *NotLeaderError
 	if _, err := m.propose(note("n")); !errors.As(err, &not) || not.Leader != (Leader{}) {
 		t.Errorf("proposed without a quorum: %v", err)

@@ -16,7 +16,7 @@ import (
 	"weida/wal"
 )
 
-// TestRulesCarryWeight switches each rule off and sees that the test that is there for it fails.
+// TestRulesCarryWeight switches each rule off and checks that the rule's test fails.
 func TestRulesCarryWeight(t *testing.T) {
 	if os.Getenv("WEIDA_OFF") != "" {
 		t.Skip("a rule is off")
@@ -26,7 +26,7 @@ func TestRulesCarryWeight(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []struct{ rule, test string }{
-		{"answersWait", "TestAnswerWaitsForFlush"},
+		{"answersWait", "TestResponseWaitsForFlush"},
 		{"truncatedAnswers", "TestConflict"},
 		{"hardWait", "TestVoteIsDurable"},
 		{"gate", "TestFollowersWithoutBody"},
@@ -34,8 +34,8 @@ func TestRulesCarryWeight(t *testing.T) {
 		{"firstEntry", "TestFirstEntry"},
 		{"commitOnly", "TestCommitOnly"},
 		{"handOver", "TestLeaderHandsOver"},
-		{"yield", "TestStalledLeaderYields"},
-		{"givesRoom", "TestSettlesGiveRoom"},
+		{"yield", "TestStalledLeaderTransfers"},
+		{"givesRoom", "TestSettlesFreeSpace"},
 		{"ailing", "TestFullLeaderHandsOver"},
 		{"ailing", "TestSlowLeaderHandsOver"},
 		{"wander", "TestFullLeaderHandsOver"},
@@ -46,10 +46,10 @@ func TestRulesCarryWeight(t *testing.T) {
 		{"reserve", "TestAllFull"},
 		{"caughtUp", "TestCaughtUpUnderLoad"},
 		{"decided", "TestNoOldConfiguration"},
-		{"known", "TestToldOfTheEnd"},
+		{"known", "TestCandidateLearnsOfJointEnd"},
 		{"goodbye", "TestPoisonedLeader"},
-		{"forgetLeader", "TestQuietLeaderDies"},
-		{"quietEqual", "TestLateQuiet"},
+		{"forgetLeader", "TestQuiescentLeaderDies"},
+		{"quietEqual", "TestLateQuiesceFrame"},
 		{"tombstones", "TestTombstones"},
 		{"bodyProof", "TestWrongBytes"},
 		{"installBodies", "TestInstall"},
@@ -138,7 +138,7 @@ func (c *cluster) pump(flush func(*node) bool) {
 }
 
 // What a follower has written and not flushed is no evidence, and is not acknowledged.
-func TestAnswerWaitsForFlush(t *testing.T) {
+func TestResponseWaitsForFlush(t *testing.T) {
 	c, lead := threeNodes(t, 2)
 	m := lead.kvs[1]
 	m.onMoved = func(now Marks) { c.prove(lead, now) }
@@ -161,8 +161,8 @@ func TestAnswerWaitsForFlush(t *testing.T) {
 	}
 }
 
-// A suffix that a deposed leader left on one follower is replaced, and what was to be said about it does not keep the
-// follower from ever speaking again. It is flushed by what replaces it.
+// A new leader replaces the suffix that a former leader left on a follower. The responses that waited for that suffix
+// are released by the flush of the new entries, and do not block the follower for ever.
 func TestConflict(t *testing.T) {
 	c := newCluster(t, 5, 3)
 	c.openAll(1, 5)
@@ -281,8 +281,8 @@ func TestVoteIsDurable(t *testing.T) {
 	}
 }
 
-// Two followers that lack a body do not acknowledge its entry, and when its leader is gone they elect one of
-// them and go on without it: it was committed nowhere.
+// Two followers that lack a body do not acknowledge its entry. When the leader is gone, they elect a new one and
+// continue without the entry, which was never committed.
 func TestFollowersWithoutBody(t *testing.T) {
 	c, lead := threeNodes(t, 5)
 	m := lead.kvs[1]
@@ -317,7 +317,7 @@ func TestFollowersWithoutBody(t *testing.T) {
 	c.bodies(1)
 }
 
-// A follower that is late with a body gets it from whoever has it, and then acknowledges.
+// A follower that lacks a body fetches it from any replica, and then acknowledges the entry.
 func TestLateBody(t *testing.T) {
 	c, lead := threeNodes(t, 6)
 	m := lead.kvs[1]
@@ -341,7 +341,7 @@ func TestLateBody(t *testing.T) {
 	c.bodies(1)
 }
 
-// What a node acknowledged counts no more when it is gone, and when it is back only once it says it again.
+// A node's acknowledgements stop counting when it goes down, and count again only when it repeats them.
 func TestIncarnation(t *testing.T) {
 	c, lead := threeNodes(t, 7)
 	m := lead.kvs[1]
@@ -384,7 +384,7 @@ func TestFirstEntry(t *testing.T) {
 	}
 }
 
-// Appends that say nothing but how far is committed are not sent to followers that are sent everything anyhow.
+// Appends that carry only a commit index are not sent to followers that the leader streams to.
 func TestCommitOnly(t *testing.T) {
 	c, lead := threeNodes(t, 9)
 	appends, empty := 0, 0

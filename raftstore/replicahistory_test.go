@@ -24,7 +24,7 @@ type history struct {
 	g      GroupID
 	n      int
 	unique int
-	// entries are what was applied anywhere: no replica may apply anything else there.
+	// entries holds what any replica has applied. No replica may apply anything else at those indexes.
 	entries map[Index]string
 	// confirmed are entries that were committed in the term of their leader, with their lines.
 	confirmed map[Index][]string
@@ -95,7 +95,7 @@ func (h *history) serve(nd *node) {
 		}
 		h.entries[i] = now
 	}
-	at := 0 // what was replayed at opening, behind a snapshot
+	at := 0 // the entries after the snapshot that were replayed at the open
 	if len(m.entries) > 0 {
 		at = m.upTo[m.entries[0]-1]
 	}
@@ -114,7 +114,7 @@ func (h *history) serve(nd *node) {
 	m.onMoved = func(now Marks) { h.moved(nd, m, now) }
 }
 
-// moved confirms what is committed, and sometimes looks whether as many disks hold it as is said.
+// moved records what is committed, and sometimes checks Held against the disks.
 func (h *history) moved(nd *node, m *kv, now Marks) {
 	for tag, a := range m.answers {
 		if a.outcome.Kind == 0 && a.term == now.Term && a.index <= now.Committed && !h.watched[m][tag] {
@@ -137,7 +137,7 @@ func (c *cluster) prove(nd *node, now Marks) {
 			continue
 		}
 		term, err := c.group(nd, 1).log.Term(i)
-		if err != nil && !errors.Is(err, wal.ErrTrimmed) { // then it is committed, and only one can stand there
+		if err != nil && !errors.Is(err, wal.ErrTrimmed) { // a trimmed entry is committed, so it cannot differ
 			c.t.Errorf("node %d: entry %d of which %d hold it: %v", nd.id, i, k, err)
 			continue
 		}
@@ -280,7 +280,7 @@ func (h *history) act() {
 	}
 }
 
-// bit lets everybody work a little.
+// bit lets every node work a little.
 func (h *history) bit() {
 	for range 3 * len(h.nodes) {
 		nd := h.nodes[h.rng.IntN(len(h.nodes))]
@@ -356,7 +356,7 @@ func (h *history) cutSome() {
 	}
 }
 
-// fill makes a disk full, or gives it room again.
+// fill fills a disk, or frees its space again.
 func (h *history) fill(nd *node) {
 	if h.rng.IntN(3) == 0 {
 		nd.disk.SetCapacity(nd.disk.Used() + int64(h.rng.IntN(64<<10)))
@@ -378,8 +378,8 @@ func (h *history) crashSome(nd *node) {
 	h.serve(nd)
 }
 
-// lastWord proposes something that is taken and gets an entry: what is still on its way from before may end a
-// leadership once more, and where the disk of another member refused a write lately a leader may wait for it.
+// lastWord proposes until a proposal gets an entry. Delayed messages may still end a leadership, and a leader may wait
+// for a member whose disk recently refused a write.
 func (h *history) lastWord() {
 	var err error
 	for calm, wait := 0, diskRefusedTicks+diskExpireTicks; calm < 20; {
@@ -417,7 +417,7 @@ func (h *history) heal() {
 		}
 	}
 	h.lastWord()
-	for range 120 { // what was lost is found out by heartbeats, and asked for again
+	for range 120 { // heartbeats detect what was lost, and it is requested again
 		if h.tick(1); h.atRest() {
 			break
 		}

@@ -7,7 +7,7 @@ import (
 	"weida/wal"
 )
 
-// The votes of a new group's first election are on the disks with the logs, and cost no write of their own.
+// The votes for a new group's first election are written with the logs, and need no write of their own.
 func TestFoundersHaveVoted(t *testing.T) {
 	c := newCluster(t, 3, 41)
 	c.openAll(1, 3)
@@ -29,7 +29,8 @@ func TestFoundersHaveVoted(t *testing.T) {
 	}
 }
 
-// The member for which the others have voted does not come: they elect in a later term, and it follows when it comes.
+// If the first member does not start, the others elect a leader in a later term. The first member follows it when it
+// starts.
 func TestFirstFounderIsLate(t *testing.T) {
 	c := newCluster(t, 3, 42)
 	for _, n := range c.nodes[1:] {
@@ -48,8 +49,8 @@ func TestFirstFounderIsLate(t *testing.T) {
 	}
 }
 
-// A new group that nobody uses is quiet without waiting for an election timeout; one that is used waits.
-func TestUnusedGroupIsQuietAtOnce(t *testing.T) {
+// An unused new group quiesces without waiting for an election timeout. One that had a proposal waits.
+func TestUnusedGroupQuiescesAtOnce(t *testing.T) {
 	for _, used := range []bool{false, true} {
 		c := newCluster(t, 3, 43)
 		c.unused = true
@@ -60,8 +61,8 @@ func TestUnusedGroupIsQuietAtOnce(t *testing.T) {
 		}
 		c.tick(quiesceDrainTicks + 3)
 		for _, n := range c.nodes {
-			if quiet := c.replication(n).Quiesced; quiet == used {
-				t.Errorf("used: %v; node %d is quiet: %v", used, n.id, quiet)
+			if quiescent := c.replication(n).Quiesced; quiescent == used {
+				t.Errorf("used: %v; node %d is quiescent: %v", used, n.id, quiescent)
 			}
 		}
 		c.crash(lead, true, memfs.KeepNone)

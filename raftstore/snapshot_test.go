@@ -71,12 +71,12 @@ func TestSnapshotTrims(t *testing.T) {
 	}
 	churn(r, again, 50)
 	if st := again.group.Status(); st.Store.Segments > 8 {
-		t.Fatalf("%d segments in the second life", st.Store.Segments)
+		t.Fatalf("%d segments after the restart", st.Store.Segments)
 	}
 	r.stop()
 }
 
-// A backlog of which nothing is settled is not replayed as a whole at every start, and keeps all its bodies.
+// An unsettled backlog is not replayed in full at every start, and keeps all its bodies.
 func TestBacklogOpensFromASnapshot(t *testing.T) {
 	r, m := snapRig(t)
 	const n = 300 // 19 MiB
@@ -97,7 +97,7 @@ func TestBacklogOpensFromASnapshot(t *testing.T) {
 	r.stop()
 }
 
-// A trim that a crash prevented is made up for at the next open.
+// A trim that a crash prevented runs at the next open.
 func TestTrimAfterCrash(t *testing.T) {
 	r, m := snapRig(t)
 	body := strings.Repeat("x", segment.InlineMax)
@@ -149,7 +149,7 @@ func TestLiveBodyPinsItsSegment(t *testing.T) {
 	r.stop()
 }
 
-// What a written entry settles is not forgotten before the entry is flushed.
+// A settled body is kept until the entry that settled it is flushed.
 func TestReleaseWaitsForSnapshot(t *testing.T) {
 	r, m := snapRig(t)
 	m.must(put("old", "precious"))
@@ -201,7 +201,7 @@ func (f failingSource) WriteTo(io.Writer) (int64, error) { return 0, f.err }
 
 func (f failing) Snapshot() Source { return failingSource{f.err} }
 
-// A failed snapshot costs nothing but the chance to trim, and frees the node's place for the next.
+// A failed snapshot only delays the trim, and frees the host's snapshot slot.
 func TestSnapshotFails(t *testing.T) {
 	r := smallRig(t)
 	bad, good := newKV(t, "bad"), newKV(t, "good")
@@ -223,7 +223,7 @@ func TestSnapshotFails(t *testing.T) {
 	r.stop()
 }
 
-// Released large bodies make a snapshot worth while, and their files go.
+// Released large bodies make a snapshot due, and their files are removed.
 func TestLargeBodiesGo(t *testing.T) {
 	r, m := snapRig(t)
 	body := []byte(strings.Repeat("x", 300<<10))
@@ -297,7 +297,7 @@ func TestSnapshotWaitsForTheLog(t *testing.T) {
 	}
 }
 
-// Only what was released before a snapshot's view was taken goes when the snapshot is committed.
+// A committed snapshot drops only the bodies that were released before it began.
 func TestReleasesAreCut(t *testing.T) {
 	var r releases
 	var gone []uint64
@@ -313,7 +313,7 @@ func TestReleasesAreCut(t *testing.T) {
 		t.Fatalf("%d runs, want 3", len(r.runs))
 	}
 	r.seal()
-	add(2, 9, 10) // behind the view: not part of the run that 2.8 ends
+	add(2, 9, 10) // after the seal, so not part of the run that ends with 2.8
 	r.drop(release)
 	if want := []uint64{101, 102, 103, 107, 208}; !slices.Equal(gone, want) {
 		t.Fatalf("released %v, want %v", gone, want)
@@ -328,9 +328,36 @@ func TestReleasesAreCut(t *testing.T) {
 	}
 	r.seal()
 	add(2, 11)
-	r.seal() // the first view's snapshot failed: the next covers more
+	r.seal() // the first snapshot failed, and the next covers more
 	r.drop(release)
 	if want := []uint64{209, 210, 211}; !slices.Equal(gone, want) || r.any() {
 		t.Fatalf("released %v, want %v", gone, want)
+	}
+}
+
+func TestSnapshotIsDue(t *testing.T) {
+	const applied, limit = 10, 1000
+	settled := releases{runs: []releaseRun{{n: 1}}}
+	for _, c := range []struct {
+		name         string
+		s            snapshotter
+		urgent, want bool
+	}{
+		{"requested", snapshotter{request: ifNewer}, false, true},
+		{"one is in progress", snapshotter{request: ifNewer, active: true}, false, false},
+		{"nothing new", snapshotter{request: ifNewer, taken: applied, done: applied}, false, false},
+		{"the last one failed", snapshotter{request: ifNewer, taken: applied}, false, true},
+		{"the last one is damaged", snapshotter{request: evenIfSame, taken: applied, done: applied}, false, true},
+		{"frees large bodies", snapshotter{freed: limit}, false, true},
+		{"frees a segment", snapshotter{grown: limit, releases: settled}, false, true},
+		{"frees little", snapshotter{grown: 1, releases: settled}, false, false},
+		{"frees little on a full disk", snapshotter{grown: 1, releases: settled}, true, true},
+		{"frees nothing", snapshotter{grown: limit}, false, false},
+		{"shortens the replay", snapshotter{grown: replayTimes * limit}, false, true},
+	} {
+		stats := func() wal.Stats { return wal.Stats{Segments: 2, LiveBodies: 5} }
+		if got := c.s.due(applied, limit, c.urgent, stats); got != c.want {
+			t.Errorf("%s: due %v", c.name, got)
+		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 const (
 	spaceLimitTicks = 20 * ticksPerSecond
-	// emptyLogMax is what a log without live bodies may take: the segment in use, and one made ahead.
+	// emptyLogMax bounds the size of a log without live bodies: the active segment and a preallocated one.
 	emptyLogMax = 2 * 64 << 10
 )
 
@@ -87,7 +87,7 @@ func TestSpaceReturnsWhenIdle(t *testing.T) {
 	}
 }
 
-// Messages that keep coming neither postpone the return of space nor are lost by it.
+// A trickle of new messages does not postpone the freeing of space, and none of them is lost.
 func TestSpaceReturnsUnderTrickle(t *testing.T) {
 	r := newRig(t)
 	m := newKV(t, "a")
@@ -128,7 +128,7 @@ func TestSpaceReturnsInManyGroups(t *testing.T) {
 	r.stop()
 }
 
-// Every replica returns the space, also one that was away and is brought up by a snapshot after which nothing follows.
+// Every replica frees the space, including one that was down and installs a snapshot that no entry follows.
 func TestSpaceReturnsOnEveryReplica(t *testing.T) {
 	c := newCluster(t, 3, 1)
 	c.openAll(1, 3)
@@ -186,15 +186,15 @@ func TestCheckpointsAreLimited(t *testing.T) {
 
 const compactDiskMax = 8 * 512 << 10 // bytes of a group with segments of 512 KiB
 
-// One old body that stays does not keep what is settled behind it: its segment is compacted. Also in the
-// second life.
+// One old live body does not pin the settled bodies after it, because its segment is compacted. The same holds after a
+// restart.
 func TestOneOldBodyDoesNotKeepTheRest(t *testing.T) {
 	r, m := snapRig(t)
 	m.must(put("pinned", "old but alive"))
 	for incarnation := 1; ; incarnation++ {
 		churn(r, m, 200) // 12.5 MiB
 		if st := m.group.Status().Store; st.PhysicalBytes > compactDiskMax {
-			t.Errorf("life %d: %+v, want at most %d bytes", incarnation, st, compactDiskMax)
+			t.Errorf("run %d: %+v, want at most %d bytes", incarnation, st, compactDiskMax)
 		}
 		if m.read("pinned") != "old but alive" {
 			t.Fatal("body differs")
@@ -209,7 +209,7 @@ func TestOneOldBodyDoesNotKeepTheRest(t *testing.T) {
 	r.stop()
 }
 
-// The same on every replica of a group, of which each in turn loses its power.
+// The same holds on every replica of a group, with a power cut on each in turn.
 func TestOneOldBodyOnReplicas(t *testing.T) {
 	c := newClusterWith(t, 3, 1, HostOptions{Shards: 1, SnapshotBytes: 1 << 20})
 	c.openAll(1, 3)

@@ -12,7 +12,7 @@ import (
 	"weida/raftstore/internal/codec"
 )
 
-// These tests hold the messages that raftstore makes or filters to the rules of etcd-raft.
+// These tests check the messages that raftstore creates or filters against the rules of etcd raft.
 
 // isolate cuts or restores every link of a node. No host is told.
 func (c *cluster) isolate(nd *node, on bool) {
@@ -21,9 +21,9 @@ func (c *cluster) isolate(nd *node, on bool) {
 	}
 }
 
-// deposedLeader returns an isolated former leader with three uncommitted entries, and its successor, which has
+// staleLeader returns an isolated former leader with three uncommitted entries, and its successor, which has
 // committed two other entries at those indexes.
-func deposedLeader(t *testing.T) (c *cluster, old, next *node) {
+func staleLeader(t *testing.T) (c *cluster, old, next *node) {
 	t.Helper()
 	c, old = threeNodes(t, 35)
 	old.kvs[1].must(note("common"))
@@ -54,7 +54,7 @@ func (c *cluster) reconnect(nd *node) {
 // The link to a deposed leader comes up in the tick in which the group quiesces. The leader must not send it a quiesce
 // frame, because a receiver of the first release commits whatever the frame names.
 func TestQuiesceSkipsUnmatchedMember(t *testing.T) {
-	c, old, next := deposedLeader(t)
+	c, old, next := staleLeader(t)
 	for c.group(next, 1).quiescer.draining < quiesceDrainTicks {
 		c.tick(1)
 	}
@@ -79,7 +79,7 @@ func TestQuiesceSkipsUnmatchedMember(t *testing.T) {
 
 // A leader of the first release sends its commit index to every member. The receiver commits only a matching entry.
 func TestQuiesceFrameCommitsOnlyMatchingEntry(t *testing.T) {
-	c, old, next := deposedLeader(t)
+	c, old, next := staleLeader(t)
 	lead := c.group(next, 1)
 	before := old.kvs[1].now().Committed
 	notice := codec.Notice{From: lead.rid, To: replicaOn(old.id), Term: lead.raft.term, Commit: lead.raft.commit}
@@ -99,7 +99,7 @@ func TestQuiesceFrameCommitsOnlyMatchingEntry(t *testing.T) {
 // A follower accepts entries that replace its own, and the write fails for lack of space. Raft's commit index then
 // covers the new entries while the log holds the old ones. Neither the marks nor the log may call those committed.
 func TestCommitIndexExcludesReplacedEntries(t *testing.T) {
-	c, old, _ := deposedLeader(t)
+	c, old, _ := staleLeader(t)
 	m, r := old.kvs[1], c.group(old, 1)
 	common := m.now().Committed
 	old.fs.Fail(faultfs.Match{Op: faultfs.OpWrite, Path: "*.seg"}, 1, 1, fsync.ErrDiskFull)

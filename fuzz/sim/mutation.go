@@ -62,11 +62,11 @@ var mutationList = []mutation{
 	replicaRule("installBodies", "a snapshot counts without its bodies", "raftstore: TestInstall"),
 	replicaRule("installFlush", "a snapshot counts before its bodies are flushed", "raftstore: TestInstallFlush"),
 	replicaRule("firstEntry", "a leader serves before its first entry", "raftstore: TestFirstEntry"),
-	replicaRule("forgetLeader", "the followers of a quiet leader wait for it", "raftstore: TestQuietLeaderDies"),
-	replicaRule("quietEqual", "a group is quiet that is not in step", "raftstore: TestLateQuiet"),
+	replicaRule("forgetLeader", "the followers of a quiet leader wait for it", "raftstore: TestQuiescentLeaderDies"),
+	replicaRule("quietEqual", "a group is quiet that is not in step", "raftstore: TestLateQuiesceFrame"),
 	replicaRule("handOver", "a leader that is removed does not hand over", "raftstore: TestLeaderHandsOver"),
 	replicaRule("decided", "a decided configuration is not known as such", "raftstore: TestNoOldConfiguration"),
-	replicaRule("known", "who asks for votes in an old one is not told", "raftstore: TestToldOfTheEnd"),
+	replicaRule("known", "who asks for votes in an old one is not told", "raftstore: TestCandidateLearnsOfJointEnd"),
 }
 
 // notice runs seeds from first on until one breaks a rule; tried is how many it took, problem is "" if none did.
