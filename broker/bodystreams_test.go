@@ -12,8 +12,8 @@ import (
 	"weida/segment"
 )
 
-// Bodies that wait for their turn leave room on the connection for the body that the node is reading.
-func TestWaitingBodiesLeaveRoomForTheFirst(t *testing.T) {
+// Bodies that wait for their turn do not take the connection's window from the body that the node is reading.
+func TestWaitingBodiesDoNotStarveTheFirst(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, nil)
 	l := r.producer(storedWritten)
@@ -75,8 +75,8 @@ func TestBodiesOfAnEndedProducerAreDropped(t *testing.T) {
 	frame[*wire.EvidenceFrame](stays)
 }
 
-// A body whose frame waits behind a slow body is kept, although another producer of the connection has ended.
-func TestBodyBehindASlowOneIsKept(t *testing.T) {
+// A body whose frame waits for a slow body is kept, although another producer of the connection has ended.
+func TestBodyAfterASlowOneIsKept(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, nil)
 	l := r.producer(storedWritten)

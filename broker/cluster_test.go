@@ -3,6 +3,7 @@ package broker_test
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -22,8 +23,8 @@ import (
 	"weida/raftstore"
 )
 
-// patience bounds a hang and decides nothing else.
-const clusterPatience = 8 * time.Minute
+// clusterTimeout only ends a test that hangs.
+const clusterTimeout = 8 * time.Minute
 
 // clusterRig is some nodes of one cluster in this process, each on a directory of its own, over real QUIC.
 type clusterRig struct {
@@ -43,7 +44,7 @@ func newCluster(t *testing.T, n int) *clusterRig {
 
 func newClusterWith(t *testing.T, n int, change func(*broker.Config)) *clusterRig {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), clusterPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), clusterTimeout)
 	t.Cleanup(cancel)
 	r := &clusterRig{t: t, ctx: ctx, dir: t.TempDir(), nodes: make([]*broker.Node, n)}
 	r.key = r.identity("client")
@@ -271,7 +272,7 @@ func TestFactorChanges(t *testing.T) {
 	}
 }
 
-// A fourth node joins three: it is added, comes, learns the control log, and takes queues; it starts again by itself.
+// A fourth node is added to three. It joins, copies the control log, takes queues, and later starts on its own.
 func TestNodeJoins(t *testing.T) {
 	t.Parallel()
 	r := newCluster(t, 3)
@@ -323,7 +324,7 @@ func TestNodeJoins(t *testing.T) {
 }
 
 // A node that nobody has added is not let in, and says so when it gives up.
-func TestStrangerDoesNotJoin(t *testing.T) {
+func TestUnknownNodeDoesNotJoin(t *testing.T) {
 	t.Parallel()
 	r := newCluster(t, 3)
 	c := r.configs[0]
@@ -355,11 +356,11 @@ func (r *clusterRig) placed(queue string, ok func([]control.Replica) bool) []con
 	return nil
 }
 
-// A replica whose directory is gone is lost, and never begun again under its id: it would be a group of its own that
-// knows nothing of what it had confirmed.
+// A replica whose directory is gone is lost, and is never created again under its id: it would know nothing of what it
+// had acknowledged.
 func TestMissingReplicaIsLost(t *testing.T) {
 	t.Parallel()
-	r := newClusterWith(t, 3, broker.Impatient)
+	r := newClusterWith(t, 3, broker.ShortTimeouts)
 	r.make("q", control.QueueSpec{Replicas: 3})
 	rows := r.placed("q", func(rows []control.Replica) bool {
 		return !slices.ContainsFunc(rows, func(p control.Replica) bool { return !p.Made })
@@ -378,4 +379,45 @@ func TestMissingReplicaIsLost(t *testing.T) {
 			return p.Node == key && (p.Lost == "Missing" || p.Replica != was)
 		})
 	})
+}
+
+// consume takes what is in a queue, n messages, and accepts them.
+func (r *clusterRig) consume(c *client.Client, queue string, n int) (bodies []string) {
+	r.t.Helper()
+	if n == 0 {
+		return nil
+	}
+	k, err := c.Consumer(r.ctx, queue, client.ConsumerOptions{Subscription: "s"})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	defer k.Close()
+	settled, seen := 0, map[uint64]bool{}
+	for d, err := range k.Deliveries(r.ctx) {
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		b, err := io.ReadAll(d.Body())
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		if !seen[d.Offset] {
+			seen[d.Offset] = true
+			bodies = append(bodies, string(b))
+		}
+		var refused *wire.Error
+		err = d.Accept(r.ctx)
+		switch {
+		case err == nil:
+			settled++
+		case errors.As(err, &refused) && (refused.Code == wire.NoQuorum || refused.Code == wire.LeaderChanged):
+			// In the moment of a change of leaders: it comes again.
+		default:
+			r.t.Fatal(err)
+		}
+		if settled == n {
+			break
+		}
+	}
+	return bodies
 }

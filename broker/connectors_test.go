@@ -14,8 +14,8 @@ import (
 	"weida/broker/wire"
 )
 
-// unsure says whether a change has to be asked for again: on a slow machine the nodes find each other late, and answers
-// do not come in time. The same may then be applied, or deleted, twice.
+// unsure reports whether a change must be repeated. On a slow machine the nodes find each other late and answers time
+// out, so a change may be applied twice.
 func (r *clusterRig) unsure(err error, verb control.Verb) bool {
 	var no *wire.Error
 	return r.ctx.Err() == nil && errors.As(err, &no) && (no.Code == wire.NotCommitted ||
@@ -67,7 +67,7 @@ func (r *clusterRig) becomes(name string, phase control.Phase) {
 	r.t.Fatalf("connector %s does not become %s: %+v", name, phase, last.Status)
 }
 
-// first is the lines of a text without those that stood in it before: a sink may write a message twice.
+// first returns the lines of a text without repetitions, because a sink may write a message twice.
 func first(text string) string {
 	seen := make(map[string]bool)
 	var b strings.Builder

@@ -87,7 +87,7 @@ func TestDivergedReplicaIsReportedAndKept(t *testing.T) {
 	t.Parallel()
 	r := newClusterWith(t, 3, func(c *broker.Config) {
 		c.Admin = "127.0.0.1:0"
-		broker.Impatient(c)
+		broker.ShortTimeouts(c)
 		c.Consensus.Election, c.Consensus.Heartbeat = 600*time.Millisecond, 100*time.Millisecond
 	})
 	dir := r.divergeN1()
@@ -140,7 +140,7 @@ func TestDivergedReplicaIsReportedAndKept(t *testing.T) {
 func TestDivergedReplicaIsSetAside(t *testing.T) {
 	t.Parallel()
 	r := newClusterWith(t, 3, func(c *broker.Config) {
-		broker.Impatient(c)
+		broker.ShortTimeouts(c)
 		c.Consensus.Election, c.Consensus.Heartbeat = 600*time.Millisecond, 100*time.Millisecond
 	})
 	dir := r.divergeN1()

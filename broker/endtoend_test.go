@@ -290,7 +290,7 @@ func TestStopAnswersEverything(t *testing.T) {
 		}
 	})
 	stopped := make(chan struct{})
-	senders.Go(func() { // a body that stands still
+	senders.Go(func() { // a body that stalls
 		m := client.Message{Body: blocking(stopped), Length: 1 << 20}
 		if large.Send(t.Context(), m, result("large")) != nil {
 			sent.Add(-1)
@@ -319,7 +319,7 @@ func TestStopAnswersEverything(t *testing.T) {
 	}
 }
 
-// blocking gives some bytes, and no more until the channel is closed; then zeros for ever.
+// waiting is a reader that blocks until its channel is closed, and then returns zeros for ever.
 func blocking(until <-chan struct{}) io.Reader {
 	return io.MultiReader(io.LimitReader(zeros{}, 100_000), waiting{until}, zeros{})
 }
@@ -381,8 +381,8 @@ type zeros struct{}
 
 func (zeros) Read(b []byte) (int, error) { clear(b); return len(b), nil }
 
-// TestStrangers: a key that is not trusted, on either side, gets nowhere.
-func TestStrangers(t *testing.T) {
+// TestUntrustedKeys: a key that is not trusted, on either side, gets nowhere.
+func TestUntrustedKeys(t *testing.T) {
 	r := newRig(t)
 	stranger := r.identity("stranger")
 	c, err := client.Dial(t.Context(), r.options(stranger, r.trust))

@@ -25,9 +25,9 @@ import (
 
 // pair is a node with a queue "far", and one that knows where it is; both trust the client.
 type pair struct {
-	*rig                 // the one that does not have the queue
-	far         *Node    // the one that has
-	here, there signpost // of the one and the other
+	*rig                         // the one that does not have the queue
+	far         *Node            // the one that has
+	here, there switchableRouter // of the one and the other
 }
 
 func newPair(t *testing.T, trusted bool) *pair {
@@ -58,7 +58,7 @@ func newPair(t *testing.T, trusted bool) *pair {
 	if err := p.far.MakeQueue(p.ctx, "far", control.QueueSpec{}); err != nil {
 		t.Fatal(err)
 	}
-	p.here.set(town{2: addressOf(p.far)})
+	p.here.set(staticRouter{2: addressOf(p.far)})
 	return p
 }
 
@@ -154,7 +154,7 @@ func TestForwarded(t *testing.T) {
 	frame[*wire.Done](p.single(&wire.Retire{Queue: "far", Producer: "p1"}))
 }
 
-// body reads a large body's stream behind its head: bytes and digest.
+// body reads the bytes and the digest that follow the head of a body's stream.
 func (p *pair) body(conn *endpoint.Conn, id uint64) []byte {
 	p.t.Helper()
 	var in *quic.ReceiveStream
@@ -216,7 +216,7 @@ func TestForwardedStreamIsLost(t *testing.T) {
 	}
 	l := open()
 	q := p.far.lookup("far")
-	p.there.set(town{3: second})
+	p.there.set(staticRouter{3: second})
 	roles := engine.NewMachine(q) // a second machine, because only the shard may call the group's
 	roles.Role(raftstore.Follower, 8, raftstore.Leader{Node: 3})
 	l.end(wire.LedElsewhere) // and not REDIRECT: it asked for none
@@ -237,7 +237,7 @@ func TestForwardedStreamIsLost(t *testing.T) {
 	p.node = nil
 }
 
-// Who forwards is a node, and whom for is known to the node that leads.
+// Only a node may forward, and only for a client that the leader's node trusts.
 func TestForwardedIdentity(t *testing.T) {
 	p := newPair(t, false)
 	p.single(&wire.OpenPeek{Queue: "far"}).end(wire.NotAllowed) // this node trusts the client, the other does not
@@ -258,23 +258,23 @@ func TestForwardedIdentity(t *testing.T) {
 	p.line(asNode, &wire.Forwarded{Client: node}, &wire.OpenPeek{Queue: "far"}).end(wire.NotAllowed) // a node for a node
 }
 
-// A redirect to a key that is no member's is not followed, and after two there is an end.
+// A forwarding node follows no redirect to a key outside the cluster, and at most two in all.
 func TestForwardedRedirects(t *testing.T) {
 	p := newPair(t, true)
 	q := p.far.lookup("far")
 	engine.NewMachine(q).Role(raftstore.Follower, 9, raftstore.Leader{Node: 3})
-	p.there.set(town{3: second}) // whom this node does not know
+	p.there.set(staticRouter{3: second}) // whom this node does not know
 	why := frame[*wire.ErrorFrame](p.single(&wire.OpenPeek{Queue: "far"}))
 	if why.Code != wire.ForwardBroken || !strings.Contains(why.Detail, "not in the trust list") {
 		t.Errorf("%+v", why)
 	}
 	p.redirects(1)
-	p.there.set(town{3: addressOf(p.far)}) // itself, for ever
+	p.there.set(staticRouter{3: addressOf(p.far)}) // itself, for ever
 	p.single(&wire.OpenPeek{Queue: "far"}).end(wire.LedElsewhere)
 	p.redirects(1 + session.HopsMax)
 }
 
-// redirects expects the node that has the queue to have told so often who leads it.
+// redirects expects the node that has the queue to have sent that many redirects.
 func (p *pair) redirects(want int) {
 	p.t.Helper()
 	p.there.mu.Lock()
@@ -291,19 +291,19 @@ var (
 
 func replicated(n uint32) wire.Evidence { return wire.Replicated(n, wire.Flushed) }
 
-// town is a Router of a few nodes, by number.
-type town map[raftstore.NodeID]NodeAddress
+// staticRouter is a Router of a few nodes, by number.
+type staticRouter map[raftstore.NodeID]NodeAddress
 
-func (t town) Node(id raftstore.NodeID) (NodeAddress, bool) { a, ok := t[id]; return a, ok }
+func (t staticRouter) Node(id raftstore.NodeID) (NodeAddress, bool) { a, ok := t[id]; return a, ok }
 
-func (t town) Queue(name string) (NodeAddress, bool) {
+func (t staticRouter) Queue(name string) (NodeAddress, bool) {
 	if name != "far" {
 		return NodeAddress{}, false
 	}
 	return t.Node(2)
 }
 
-func (t town) Member(key endpoint.Fingerprint) bool {
+func (t staticRouter) Member(key endpoint.Fingerprint) bool {
 	for _, a := range t {
 		if a.Fingerprint == key {
 			return true
@@ -312,34 +312,34 @@ func (t town) Member(key endpoint.Fingerprint) bool {
 	return false
 }
 
-// signpost is a town that changes.
-type signpost struct {
+// switchableRouter is a staticRouter that changes.
+type switchableRouter struct {
 	mu sync.Mutex
-	town
+	staticRouter
 	asked int // guarded by mu; for a node
 }
 
-func (s *signpost) set(t town) {
+func (s *switchableRouter) set(t staticRouter) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.town = t
+	s.staticRouter = t
 }
 
-func (s *signpost) now() town {
+func (s *switchableRouter) now() staticRouter {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.town
+	return s.staticRouter
 }
 
-func (s *signpost) Node(id raftstore.NodeID) (NodeAddress, bool) {
+func (s *switchableRouter) Node(id raftstore.NodeID) (NodeAddress, bool) {
 	s.mu.Lock()
 	s.asked++
 	s.mu.Unlock()
 	return s.now().Node(id)
 }
 
-func (s *signpost) Queue(name string) (NodeAddress, bool) { return s.now().Queue(name) }
+func (s *switchableRouter) Queue(name string) (NodeAddress, bool) { return s.now().Queue(name) }
 
-func (s *signpost) Member(key endpoint.Fingerprint) bool { return s.now().Member(key) }
+func (s *switchableRouter) Member(key endpoint.Fingerprint) bool { return s.now().Member(key) }
 
 var second = NodeAddress{Fingerprint: endpoint.Fingerprint{2}, Host: "n2.example", Port: 7443}

@@ -76,7 +76,7 @@ func (d *disks) at(number uint64) int {
 	return slices.IndexFunc(d.nodes, func(n *broker.Node) bool { return n.Local().Node == number })
 }
 
-// full makes some disks full, or gives all others room, and waits until all nodes know.
+// full fills the given disks, frees all others, and waits until every node knows.
 func (d *disks) full(which ...int) {
 	d.t.Helper()
 	for i, f := range d.files {
@@ -135,7 +135,7 @@ func (d *disks) writer(queue string, want wire.Evidence) *writer {
 	return &writer{d: d, p: p}
 }
 
-// put publishes n messages, one after the other. Each is confirmed, or refused for want of room, which is counted.
+// put publishes n messages in turn. Each must be confirmed, or refused for a full disk, which is counted.
 func (w *writer) put(n int) {
 	w.d.t.Helper()
 	for range n {
@@ -144,8 +144,8 @@ func (w *writer) put(n int) {
 		m := client.Message{Bytes: []byte(body), Want: w.want}
 		res, err := w.p.Publish(w.d.ctx, m)
 		for err == nil && res.Outcome == client.Indeterminate {
-			// The stream broke as the leadership moved, and whoever was asked next had no room, which says nothing of
-			// the first time: the same sequence tells, once somebody has room.
+			// The stream broke as the leadership moved, and the next node had a full disk. That says nothing about the first
+			// attempt: a retry of the sequence finds out, once a node has free space.
 			m.Seq = res.Seq
 			res, err = w.p.Publish(w.d.ctx, m)
 		}
@@ -186,8 +186,8 @@ func (w *writer) check(queue string) {
 	})
 }
 
-// A leader whose disk becomes full hands its queue over: publishes go on by way of another one, nothing that was
-// confirmed is lost, and the leadership does not come back before there is room; then it does, by itself.
+// A leader whose disk fills transfers its leadership. Publishing continues and no confirmed message is lost. The
+// leadership returns by itself, but only after space is freed.
 func TestLeaderWithAFullDisk(t *testing.T) {
 	t.Parallel()
 	d := newDisks(t)
@@ -222,8 +222,8 @@ func TestLeaderWithAFullDisk(t *testing.T) {
 	w.check("q")
 }
 
-// A follower whose disk is full does without what it has no room for: the queue goes on with the others, whoever leads
-// stays, and with room again the follower catches up by itself. Meanwhile nothing new is placed there.
+// A follower with a full disk falls back, while the queue keeps serving under the same leader. Nothing new is placed on
+// it, and it catches up once space is freed.
 func TestFollowerWithAFullDisk(t *testing.T) {
 	t.Parallel()
 	d := newDisks(t)
@@ -251,10 +251,9 @@ func TestFollowerWithAFullDisk(t *testing.T) {
 	w.check("q")
 }
 
-// Field report pulsar 6969: where two of three disks are full, or all, messages are refused with the typed error,
-// what needs no room of a message goes on, the leadership stays where it is, and messages are taken again as soon as a
-// majority has room.
-func TestTooFewDisksHaveRoom(t *testing.T) {
+// Field report pulsar 6969: when two of three disks are full, or all, messages are refused with the typed error. Other
+// commands still work, and the leadership stays. Messages are taken again as soon as a majority has free space.
+func TestTooFewDisksHaveSpace(t *testing.T) {
 	t.Parallel()
 	d := newDisks(t)
 	d.make("q", control.QueueSpec{Replicas: 3})
@@ -274,7 +273,7 @@ func TestTooFewDisksHaveRoom(t *testing.T) {
 		}
 		w.refused = 0
 	}
-	got := d.consume(d.client(), "q", 10) // their settles have the room that is kept for them
+	got := d.consume(d.client(), "q", 10) // their settles use the reserved space
 	if !slices.Equal(got, w.kept[:10]) {
 		t.Error("with all disks full other messages came")
 	}
@@ -283,7 +282,7 @@ func TestTooFewDisksHaveRoom(t *testing.T) {
 		t.Errorf("the leadership wandered from term %d to %d", before, now)
 	}
 	d.full((lead + 1) % 3)
-	d.until("messages are taken where two have room", func() bool {
+	d.until("messages are taken when two have free space", func() bool {
 		n := len(w.kept)
 		w.put(1)
 		return len(w.kept) > n
@@ -292,8 +291,8 @@ func TestTooFewDisksHaveRoom(t *testing.T) {
 	w.check("q")
 }
 
-// What the leader wrote before it knew that the two others have no room is answered in bounded time: it is not known
-// whether it will be committed, and why. With room it is there, once, whoever sends it again.
+// A message that the leader wrote before it knew that the other disks are full is answered in bounded time, as
+// indeterminate and with the reason. Once space is freed it is stored once, even if it is sent again.
 func TestWrittenBeforeTheOthersWereFull(t *testing.T) {
 	t.Parallel()
 	d := newDisks(t)
@@ -313,17 +312,18 @@ func TestWrittenBeforeTheOthersWereFull(t *testing.T) {
 	if err != nil || res.Outcome != client.Indeterminate || !errors.As(res.Err, &why) || why.Code != wire.Uncommitted {
 		t.Fatalf("%v, %v with %v", err, res, why)
 	}
-	if !strings.Contains(why.Detail, "2 of 3 voters have no free space") || strings.Contains(why.Detail, "nothing was stored") {
+	if !strings.Contains(why.Detail, "2 of 3 voters have no free space") ||
+		strings.Contains(why.Detail, "nothing was stored") {
 		t.Errorf("it says %q", why.Detail)
 	}
 	m.Seq = res.Seq
 	if res, err = w.p.Publish(d.ctx, m); err != nil || res.Outcome != client.Indeterminate {
-		t.Errorf("sent again without room: %v, %+v", err, res)
+		t.Errorf("sent again on full disks: %v, %+v", err, res)
 	}
 	for _, f := range d.files {
 		f.Heal()
 	}
-	d.until("it is taken where all have room", func() bool {
+	d.until("it is taken when all have free space", func() bool {
 		res, err = w.p.Publish(d.ctx, m)
 		if err != nil {
 			t.Fatal(err)
@@ -345,4 +345,77 @@ func (d *disks) terms(queue string) (t uint64) {
 		}
 	}
 	return t
+}
+
+// When two of three disks are completely full, a settle and a new consumer are also answered in bounded time. Once
+// space is freed the settle has taken effect, and no refused consumer holds a subscription.
+func TestConsumersWhereTheOthersAreFull(t *testing.T) {
+	t.Parallel()
+	d := newDisks(t)
+	d.make("q", control.QueueSpec{Replicas: 3})
+	w := d.writer("q", wire.Replicated(2, wire.Flushed))
+	w.put(2)
+	lead := d.home("q")
+	o := client.ConsumerOptions{Subscription: "s", Patience: -1}
+	c, err := d.client().Consumer(d.ctx, "q", o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	first := d.next(c)
+	group := fmt.Sprint(d.any().Registry().Queues[0].Metadata.UID)
+	for i, f := range d.files {
+		if segments := filepath.Join(d.configs[i].Dir, "groups", group, "*.seg"); i != lead {
+			f.Fail(faultfs.Match{Op: faultfs.OpWrite, Path: segments}, 1, -1, fsync.ErrDiskFull)
+		}
+	}
+	uncommitted := func(what string, err error) {
+		t.Helper()
+		var why *wire.Error
+		if !errors.As(err, &why) || why.Code != wire.Uncommitted ||
+			!strings.Contains(why.Detail, "2 of 3 voters have no free space") {
+			t.Fatalf("%s: %v", what, err)
+		}
+	}
+	if err := first.Accept(d.ctx); err != nil {
+		t.Fatal(err)
+	}
+	_, err = c.Flush(d.ctx)
+	uncommitted("the settle", err)
+	_, err = d.client().Consumer(d.ctx, "q", client.ConsumerOptions{})
+	uncommitted("the consumer", err)
+	for _, f := range d.files {
+		f.Heal()
+	}
+	d.until("messages are taken", func() bool {
+		n := len(w.kept)
+		w.put(1)
+		return len(w.kept) > n
+	})
+	uid := d.any().Registry().Queues[0].Metadata.UID
+	d.until("who was turned away leaves no subscription", func() bool {
+		live, serves := d.nodes[d.leader("q")].Live(uid)
+		return serves && live.Subscriptions == 1
+	})
+	c, err = d.client().Consumer(d.ctx, "q", client.ConsumerOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for d.next(c).Offset != first.Offset+1 { // what the first consumer had open is given back
+	}
+	c.Close()
+	w.kept = w.kept[1:] // the first one was accepted
+	w.check("q")
+}
+
+// next is the next delivery.
+func (d *disks) next(c *client.Consumer) *client.Delivery {
+	d.t.Helper()
+	for m, err := range c.Deliveries(d.ctx) {
+		if err != nil {
+			d.t.Fatal(err)
+		}
+		return m
+	}
+	d.t.Fatal("no delivery came")
+	return nil
 }

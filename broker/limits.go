@@ -22,25 +22,24 @@ const (
 	windowBudget = 1 << 30
 )
 
-// LimitRow is one number of the profile: its default and what happens beyond it.
+// LimitRow describes one limit: its default, and what happens beyond it.
 type LimitRow struct{ Name, Default, Beyond string }
 
-// Limits is the broker profile: one default and one named refusal each. docs/reference/limits.md
-// shows it, and a test compares them.
+// Limits lists the limits of a node. A test compares it with the table in docs/reference/limits.md.
 func Limits() []LimitRow { return slices.Concat(queueLimits(), nodeLimits()) }
 
 func queueLimits() []LimitRow {
 	return []LimitRow{
 		{"messaging port", "UDP 7443 in examples; `dev` takes a free one and keeps it", "address in use"},
 		{"admin port", "TCP 7444 in examples, loopback only; the node file names it", "address in use"},
-		{"inline body", size(wire.InlineMax), "a larger body travels on a stream of its own and lies in a file of its own"},
+		{"inline body", size(wire.InlineMax), "a larger body gets its own stream and its own file"},
 		{
 			"message size", size(messageMaxDefault) + ", or the queue's `messageBytes`",
 			code(wire.TooLarge) + ", before the body is read",
 		},
 		{
 			"large body at full speed while the node writes small messages", "its first " + size(session.PacingFree),
-			fmt.Sprintf("it rests for up to %v after each %s, unless the node file has `hurryLargeBodies`",
+			fmt.Sprintf("it pauses for up to %v after each %s, unless the node file has `hurryLargeBodies`",
 				session.PacingPauseMax, size(session.StreamPiece)),
 		},
 		{
@@ -72,10 +71,10 @@ func queueLimits() []LimitRow {
 		{
 			"nodes of a cluster; voters of the control group",
 			fmt.Sprintf("1, or 3 to %d; 1, 3 or %d", control.NodesMax, control.ControlVotersMax),
-			code(wire.InvalidResource) + ", two by name; the other nodes learn",
+			code(wire.InvalidResource) + ", also for two nodes; the other nodes are learners",
 		},
 		{"changes kept for watches", fmt.Sprint(control.HistoryMax), code(wire.WatchCompacted) + ": list again"},
-		{"changes of the registry on their way at once", fmt.Sprint(registry.InFlightMax), "the others wait for them"},
+		{"changes of the registry in flight", fmt.Sprint(registry.InFlightMax), "the others wait for them"},
 		{
 			"time for a change of the registry to be committed", registry.CommitTimeout.String(),
 			code(wire.MutationIndeterminate) + "; " + code(wire.NotCommitted) + " where the control group has no leader for " +
@@ -87,7 +86,7 @@ func queueLimits() []LimitRow {
 		},
 		{
 			"time for replicas beyond the commit",
-			fmt.Sprintf("%v; a message may say up to %v", engine.WantTimeout, wire.WithinMax*time.Millisecond),
+			fmt.Sprintf("%v; a message may ask for up to %v", engine.WantTimeout, wire.WithinMax*time.Millisecond),
 			code(wire.NotReached) + ", with the evidence reached",
 		},
 		{
@@ -102,7 +101,7 @@ func nodeLimits() []LimitRow {
 	return []LimitRow{
 		{"answers that a client has not read", size(session.OutboxMax), "the node reads no more of its requests"},
 		{
-			"stop in order", fmt.Sprintf("%v for answers to be given and read", session.StopTimeout),
+			"orderly stop", fmt.Sprintf("%v for answers to be given and read", session.StopTimeout),
 			"the rest is indeterminate",
 		},
 		{
@@ -110,7 +109,7 @@ func nodeLimits() []LimitRow {
 			fmt.Sprintf("%d; %d", session.ConnectionsMax, endpoint.OneAddressDefault), "refused before any work for TLS",
 		},
 		{
-			"streams, peeks, frames without effect, deliveries given back or far ahead of settles, per key",
+			"streams, peeks, frames without effect, deliveries released or far ahead of settles, per key",
 			fmt.Sprintf("1/%d of a processor, as estimated", session.ThrottleShare),
 			"the key waits; publishing and settling do not",
 		},
@@ -135,24 +134,25 @@ func nodeLimits() []LimitRow {
 			"closed; what had no answer is indeterminate",
 		},
 		{
-			"reading again what is stored, to find damage",
-			fmt.Sprintf("%s in a second, and again after %d times what that took, or after %dh; `scrub` in the node file",
+			"scrub: reading stored data again to find damage",
+			fmt.Sprintf("%s per second; the next pass starts after %d times the duration of the last, or after %dh; "+
+				"`scrub` in the node file",
 				size(raftstore.ScrubBytesDefault), raftstore.ScrubRest, raftstore.ScrubEveryDefault*tickTime/time.Hour),
 			"it takes longer",
 		},
 		{
-			"damage that a replica mends by itself",
+			"time for a replica to repair damage",
 			fmt.Sprintf("%v as leader, %v in all", raftstore.RepairGraceTicks*tickTime, raftstore.RepairFailTicks*tickTime),
-			"the leadership is handed over; the replica is made anew",
+			"the leadership is transferred; the replica is replaced",
 		},
 		{
-			"silence of a leader before an election; between its heartbeats",
+			"election timeout; heartbeat interval",
 			fmt.Sprintf("%v to twice that; %v; `consensus` in the node file, the same on all nodes",
 				raftstore.ElectionTicksDefault*tickTime, raftstore.HeartbeatTicksDefault*tickTime),
-			"another replica leads; what cannot be set is refused at the start",
+			"another replica leads; invalid settings are refused at the start",
 		},
 		{
-			"exchanges of consensus under way with a node",
+			"Raft exchanges in flight to a node",
 			fmt.Sprintf("%d; `consensus.streams` in the node file", endpoint.RaftStreamsDefault),
 			"merged; the oldest frames are dropped, as if the network had lost them",
 		},
@@ -161,21 +161,21 @@ func nodeLimits() []LimitRow {
 			"the next one waits; the queue goes on with the others",
 		},
 		{
-			"room of the disk that is kept from messages",
+			"free disk space that messages may not use",
 			fmt.Sprintf("%s, or 1/%d of a smaller file system", size(raftstore.DiskReserveMax), raftstore.DiskReserveShare),
-			code(wire.DiskFull) + " where no voter with room can lead; settles and other commands go on",
+			code(wire.DiskFull) + " if no voter with free space can lead; settles and other commands go on",
 		},
 		{
 			"queue's inbox",
 			fmt.Sprintf("%d messages and %s", raftstore.InboxMessagesDefault, size(raftstore.InboxBytesDefault)),
-			code(wire.Overloaded) + "; the node waits with reading first",
+			code(wire.Overloaded) + "; before that, the node stops reading",
 		},
 	}
 }
 
 func code(c wire.Code) string { return fmt.Sprintf("`E%d` %s", uint64(c), c) }
 
-// size is a number of bytes that is a round one.
+// size formats a number of bytes in the largest binary unit that divides it.
 func size(n int64) string {
 	for i, unit := range []string{"GiB", "MiB", "KiB"} {
 		if one := int64(1) << (30 - 10*i); n >= one && n%one == 0 {

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestMain has more tests run beside each other than a small machine has processors: most of their time they wait, for
-// elections, for flushes, and for what a node gives up after a while. -parallel says otherwise.
+// TestMain runs more tests in parallel than a small machine has CPUs, because they mostly wait for elections, flushes
+// and timeouts. -parallel overrides it.
 func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", "4"); err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -15,7 +15,7 @@ func TestPeek(t *testing.T) {
 	bodies := []string{"zero", "one", "two"}
 	for i, body := range bodies {
 		p.say(uint64(i+1), 1, body)
-		p.stands(uint64(i+1), uint64(i))
+		p.storedAt(uint64(i+1), uint64(i))
 	}
 	c := r.consumer("s", 1)
 	c.get(0, 1, "zero")
@@ -44,7 +44,7 @@ func TestPeek(t *testing.T) {
 	r.line(r.dial(), &wire.OpenPeek{Queue: "nope", Count: 1}).end(wire.UnknownQueue)
 }
 
-// A purge needs the role for it, takes what nobody has, and is for good.
+// A purge needs the admin role, removes the messages that are not being delivered, and is permanent.
 func TestPurge(t *testing.T) {
 	r := newRig(t, nil)
 	r.line(r.dial(), &wire.Purge{Queue: "demo"}).end(wire.NotAllowed)
@@ -89,16 +89,15 @@ func TestUnsubscribe(t *testing.T) {
 	}
 }
 
-// What a queue has no room for is refused and never makes room by dropping what was confirmed; the refused sequence can
-// be filled later.
+// A full queue refuses a message and never drops a confirmed one. The refused sequence can be used later.
 func TestLimits(t *testing.T) {
 	r := newRig(t, nil)
 	r.make("demo", control.QueueSpec{Limits: control.QueueLimits{Messages: 2}})
 	p := r.named("p")
 	p.say(1, 1, "one")
-	p.stands(1, 0)
+	p.storedAt(1, 0)
 	p.say(2, 1, "two")
-	p.stands(2, 1)
+	p.storedAt(2, 1)
 	p.say(3, 3, "three")
 	p.refused(3, wire.QueueFull)
 	c := r.consumer("s", 10)
@@ -106,7 +105,7 @@ func TestLimits(t *testing.T) {
 	c.get(1, 1, "two")
 	c.settle(one, wire.Accept, wire.OK)
 	p.say(3, 3, "three")
-	p.stands(3, 2)
+	p.storedAt(3, 2)
 	c.get(2, 1, "three")
 	r.make("demo", control.QueueSpec{Limits: control.QueueLimits{Bytes: 2700, MessageBytes: 2000}})
 	p.say(4, 4, string(pattern(2001)))
@@ -124,7 +123,7 @@ func TestLimits(t *testing.T) {
 }
 
 // Where messages race for the last place, the log decides: never more than the limit, each answered.
-func TestLimitsAreTheLogs(t *testing.T) {
+func TestLogEnforcesLimits(t *testing.T) {
 	r := newRig(t, nil)
 	r.make("demo", control.QueueSpec{Limits: control.QueueLimits{Messages: 10}})
 	p := r.producer(wire.Stored(wire.Flushed))
@@ -167,16 +166,16 @@ func TestMessageBytesBeyondTheNode(t *testing.T) {
 	}
 }
 
-// What is in a full queue already keeps its answer: a retry is not refused for want of room.
+// A full queue still confirms the retry of a message that it has.
 func TestRetryIntoAFullQueue(t *testing.T) {
 	r := newRig(t, nil)
 	r.make("demo", control.QueueSpec{Limits: control.QueueLimits{Messages: 1}})
 	p := r.named("p")
 	p.say(1, 1, "one")
-	p.stands(1, 0)
+	p.storedAt(1, 0)
 	p = r.named("p")
 	p.say(1, 1, "one")
-	p.stands(1, 0)
+	p.storedAt(1, 0)
 	p.say(2, 1, "two")
 	p.refused(2, wire.QueueFull)
 }

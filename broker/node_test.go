@@ -64,7 +64,7 @@ func TestEvidenceComesInRanges(t *testing.T) {
 	}
 }
 
-// What was accepted does not return; what was not does, with the next attempt, also after a restart.
+// An accepted message is not delivered again. An unsettled one is, with the next attempt number, also after a restart.
 func TestSettlesOutliveTheNode(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.producer(wire.Stored(wire.Flushed))
@@ -102,7 +102,7 @@ func TestSettlesOutliveTheNode(t *testing.T) {
 	c.get(1, 3, "released")
 	kept = c.get(3, 2, "kept")
 	c.get(4, 2, "late")
-	c.settle(late, wire.Accept, wire.StaleSettle) // of the life before
+	c.settle(late, wire.Accept, wire.StaleSettle) // from before the restart
 	c.settle(kept, wire.Accept, wire.OK)
 	if e := r.producer(wire.Stored(wire.Flushed)).put(1, "new"); e.Offset != 5 || e.Term <= term {
 		t.Errorf("after a restart: offset %d in term %d, before it the term was %d", e.Offset, e.Term, term)
@@ -159,7 +159,7 @@ func (l *line) body(d *wire.Deliver) []byte {
 	if uint64(s.StreamID()) != d.Stream {
 		l.t.Fatalf("stream %d, want %d", s.StreamID(), d.Stream)
 	}
-	if err := s.SetReadDeadline(time.Now().Add(patience)); err != nil {
+	if err := s.SetReadDeadline(time.Now().Add(testTimeout)); err != nil {
 		l.t.Fatal(err)
 	}
 	in := wire.NewReader(s)
@@ -180,7 +180,7 @@ func TestDirectoryInUse(t *testing.T) {
 		t.Errorf("a second node: %v", err)
 	}
 	if e := r.producer(wire.Stored(wire.Flushed)).put(1, "x"); e.Offset != 0 {
-		t.Error("the first node was hurt")
+		t.Error("the first node was disturbed")
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"weida/internal/asynclog"
 )
 
-// nodeLog stands between a node and Config.Log. The node logs from goroutines that drive consensus and flushes, so a
+// nodeLog decouples a node from Config.Log. The node logs from goroutines that drive consensus and flushes, so a
 // handler that blocks would stop replication.
 type nodeLog struct {
 	handler *asynclog.Handler

@@ -78,8 +78,8 @@ func rot(t *testing.T, path string, from, every int) {
 	}
 }
 
-// ruins are the damages that a replica's directory can meet.
-var ruins = []struct {
+// corruptions are the damages that a replica's directory can meet.
+var corruptions = []struct {
 	name string
 	led  bool // by the node whose replica it is
 	ruin func(t *testing.T, dir string) error
@@ -132,21 +132,21 @@ func names(t *testing.T, dir string) (list []string) {
 	return list
 }
 
-// A replica whose files are damaged, whatever of them, is replaced on its node without anybody's help: the queue goes
-// on meanwhile, every confirmed message is on all three again, what is left of the old one lies aside, whole, and is
-// told of once (nats-server 7549, rabbitmq-server 4251, rabbitmq-server 10808).
+// A replica with any damaged file is replaced on its node automatically, while the queue keeps serving. Every confirmed
+// message ends up on all three nodes. The old files are set aside unchanged, and the damage is logged once (nats-server
+// 7549, rabbitmq-server 4251, rabbitmq-server 10808).
 func TestDamagedReplicasAreRebuilt(t *testing.T) {
 	t.Parallel()
 	said := &damageLog{lines: make(map[string][]string)}
 	r := newClusterWith(t, 3, func(c *broker.Config) {
-		broker.Impatient(c)
+		broker.ShortTimeouts(c)
 		if c.Name == "n2" {
 			c.Log = slog.New(said)
 		} else if os.Getenv("WEIDA_LOG") != "" {
 			c.Log = logger(t, c.Name)
 		}
 	})
-	const hurt, each = 1, 5
+	const damaged, each = 1, 5
 	c := r.client()
 	producers := make(map[string]*client.Producer)
 	sent := make(map[string]int)
@@ -161,10 +161,10 @@ func TestDamagedReplicasAreRebuilt(t *testing.T) {
 			sent[queue]++
 		}
 	}
-	for _, x := range ruins {
+	for _, x := range corruptions {
 		lead := "n1"
 		if x.led {
-			lead = r.configs[hurt].Name
+			lead = r.configs[damaged].Name
 		}
 		r.make(x.name, control.QueueSpec{Replicas: 3, Placement: control.PlacementSpec{PreferredLeader: lead}})
 		two := wire.Want(wire.Replicated(2, wire.Flushed))
@@ -176,7 +176,7 @@ func TestDamagedReplicasAreRebuilt(t *testing.T) {
 		publish(x.name, each)
 	}
 	was := make(map[string]control.Replica)
-	key := r.configs[hurt].Identity.Fingerprint().String()
+	key := r.configs[damaged].Identity.Fingerprint().String()
 	here := func(rows []control.Replica) *control.Replica {
 		i := slices.IndexFunc(rows, func(p control.Replica) bool { return p.Node == key && p.Lost == "" })
 		if i < 0 {
@@ -184,33 +184,33 @@ func TestDamagedReplicasAreRebuilt(t *testing.T) {
 		}
 		return &rows[i]
 	}
-	for _, x := range ruins {
+	for _, x := range corruptions {
 		rows := r.placed(x.name, func(rows []control.Replica) bool { p := here(rows); return p != nil && p.Made })
 		was[x.name] = *here(rows)
 	}
-	r.stop(hurt)
+	r.stop(damaged)
 	left := make(map[string][]string)
 	dirs := make(map[string]string)
 	for _, q := range r.any().Registry().Queues {
-		dirs[q.Metadata.Name] = filepath.Join(r.configs[hurt].Dir, "groups", fmt.Sprint(q.Metadata.UID))
+		dirs[q.Metadata.Name] = filepath.Join(r.configs[damaged].Dir, "groups", fmt.Sprint(q.Metadata.UID))
 	}
-	for _, x := range ruins {
+	for _, x := range corruptions {
 		if err := x.ruin(t, dirs[x.name]); err != nil {
 			t.Fatal(err)
 		}
 		left[x.name] = names(t, dirs[x.name])
 		publish(x.name, 1)
 	}
-	r.start(hurt)
+	r.start(damaged)
 	began := time.Now()
-	for _, x := range ruins {
+	for _, x := range corruptions {
 		publish(x.name, 1)
 	}
-	for _, x := range ruins {
+	for _, x := range corruptions {
 		r.whole(x.name, was[x.name])
 	}
 	t.Log("whole again after", time.Since(began).Round(time.Millisecond))
-	for _, x := range ruins {
+	for _, x := range corruptions {
 		publish(x.name, 1)
 		rows := r.placed(x.name, func(rows []control.Replica) bool { return here(rows) != nil })
 		if now := here(rows); now.Replica == was[x.name].Replica || now.Disk != was[x.name].Disk {
@@ -229,8 +229,8 @@ func TestDamagedReplicasAreRebuilt(t *testing.T) {
 			t.Log(lines[0])
 		}
 	}
-	for _, x := range ruins {
-		r.ledBy(x.name, hurt)
+	for _, x := range corruptions {
+		r.ledBy(x.name, damaged)
 		for i, b := range r.consume(c, x.name, sent[x.name]) {
 			if want := fmt.Sprintf("%s %d", x.name, i); b != want {
 				t.Fatalf("message %d is %q", i, b)
@@ -278,22 +278,22 @@ func (r *clusterRig) ledBy(queue string, i int) {
 	r.t.Fatalf("%s is not led by %s", queue, name)
 }
 
-// A leader and a follower whose flush fails while they run step out, and others take their places on the same node,
-// where the rest of the disk is sound: every confirmed message is there, and producers go on (matrix 6, 56).
+// A leader or follower whose flush fails is replaced on the same node, whose disk is otherwise sound. No confirmed
+// message is lost, and producers continue.
 func TestPoisonedReplicasAreRebuilt(t *testing.T) {
 	t.Parallel()
 	said := &damageLog{lines: make(map[string][]string)}
 	files := faultfs.New(fsync.OS())
-	const hurt = 1
+	const damaged = 1
 	r := newClusterWith(t, 3, func(c *broker.Config) {
-		broker.Impatient(c)
+		broker.ShortTimeouts(c)
 		if c.Name == "n2" {
 			c.Log = slog.New(said)
 			broker.OnFiles(c, files)
 		}
 	})
 	c := r.client()
-	key := r.configs[hurt].Identity.Fingerprint().String()
+	key := r.configs[damaged].Identity.Fingerprint().String()
 	for _, queue := range []string{"leads", "follows"} {
 		lead := map[string]string{"leads": "n2", "follows": "n1"}[queue]
 		r.make(queue, control.QueueSpec{Replicas: 3, Placement: control.PlacementSpec{PreferredLeader: lead}})
@@ -315,9 +315,9 @@ func TestPoisonedReplicasAreRebuilt(t *testing.T) {
 		rows := r.placed(queue, func(rows []control.Replica) bool { return slices.ContainsFunc(rows, row) })
 		was := rows[slices.IndexFunc(rows, row)]
 		dir := ""
-		for _, q := range r.nodes[hurt].Registry().Queues {
+		for _, q := range r.nodes[damaged].Registry().Queues {
 			if q.Metadata.Name == queue {
-				dir = filepath.Join(r.configs[hurt].Dir, "groups", fmt.Sprint(q.Metadata.UID))
+				dir = filepath.Join(r.configs[damaged].Dir, "groups", fmt.Sprint(q.Metadata.UID))
 			}
 		}
 		files.Fail(faultfs.Match{Op: faultfs.OpSync, Path: filepath.Join(dir, "*.seg")}, 1, 1, syscall.EIO)
@@ -332,7 +332,7 @@ func TestPoisonedReplicasAreRebuilt(t *testing.T) {
 		if list := names(t, fmt.Sprintf("%s.lost-%d", dir, was.Replica)); !slices.Contains(list, "00000001.seg") {
 			t.Errorf("%s: %v lies aside", queue, list)
 		}
-		r.ledBy(queue, hurt)
+		r.ledBy(queue, damaged)
 		for i, b := range r.consume(c, queue, sent) {
 			if b != fmt.Sprint(i) {
 				t.Fatalf("%s: message %d is %q", queue, i, b)
@@ -341,8 +341,7 @@ func TestPoisonedReplicasAreRebuilt(t *testing.T) {
 	}
 }
 
-// The only copy of a queue is never given up, however damaged: it is told of, nothing is moved, and the queue can be
-// deleted.
+// The only replica of a queue is never given up. Its damage is logged, nothing is moved, and the queue can be deleted.
 func TestDamagedOwnerIsLeft(t *testing.T) {
 	t.Parallel()
 	r := newCluster(t, 3)

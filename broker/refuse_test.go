@@ -17,7 +17,7 @@ import (
 	"weida/fsync/faultfs"
 )
 
-// What a stream may not be opened for ends it with one typed frame.
+// An invalid request to open a stream ends it with one error frame.
 func TestStreamsThatAreRefused(t *testing.T) {
 	r := newRig(t, nil)
 	conn := r.dial()
@@ -69,7 +69,7 @@ func TestStreamsThatAreRefused(t *testing.T) {
 	t.Run("ended inside a frame", func(*testing.T) { l.end(wire.Malformed) })
 }
 
-// A message that is refused takes no offset; what came before and after it stands.
+// A refused message takes no offset, and does not affect its neighbours.
 func TestMessagesThatAreRefused(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.MessageMax = 1000 })
 	p := r.producer(wire.Stored(wire.Written))
@@ -141,7 +141,7 @@ func TestCredit(t *testing.T) {
 	c.get(2, 1, "c")
 }
 
-// The end of a consumer gives back what it did not settle; an ephemeral one leaves nothing behind.
+// A consumer that ends releases its unsettled messages. An ephemeral one leaves no subscription.
 func TestLeaving(t *testing.T) {
 	r := newRig(t, nil)
 	r.producer(wire.Stored(wire.Written)).put(1, "a")
@@ -173,15 +173,15 @@ func TestDiskFull(t *testing.T) {
 	p.send(&wire.Publish{Seq: 2, Low: 1, Body: []byte("lost")})
 	p.refused(2, wire.DiskFull)
 	if e := p.put(3, "after"); e.Offset != 1 {
-		t.Errorf("after the disk had room again: %+v", e)
+		t.Errorf("after space was freed: %+v", e)
 	}
 	c.get(1, 1, "after")
 	c.settle(before, wire.Accept, wire.OK)
 }
 
-// A node whose disk has no room for a start says which file, how much is free and what to do; nothing is changed, and
-// with room it starts.
-func TestNoRoomForAStart(t *testing.T) {
+// A node that cannot start on a full disk names the file, the free space and the remedy. It changes nothing, and starts
+// once space is freed.
+func TestNoSpaceForAStart(t *testing.T) {
 	files := faultfs.New(fsync.OS())
 	r := newRig(t, func(c *Config) { c.files = files })
 	p := r.producer(wire.Stored(wire.Flushed))
@@ -222,8 +222,8 @@ func TestNoRoomForAStart(t *testing.T) {
 	r.consumer("s", 1).get(0, 1, "before")
 }
 
-// A full disk ends the stream of a consumer whose command had no room, with the reason, and what it
-// held goes to others once there is room again.
+// A full disk ends the stream of a consumer whose command cannot be written, with the reason. Its deliveries go to
+// others once space is freed.
 func TestDiskFullForConsumers(t *testing.T) {
 	files := faultfs.New(fsync.OS())
 	r := newRig(t, func(c *Config) { c.files = files })
@@ -263,8 +263,8 @@ func TestTooManySubscriptions(t *testing.T) {
 	frame[*wire.Opened](attach("7"))
 }
 
-// A group's directory that is gone is damage, not an empty queue: nobody is told that the queue is empty,
-// others go on, and what comes back is as it was.
+// A missing group directory is damage, not an empty queue. Other queues keep serving, and the queue is unchanged once
+// the directory is restored.
 func TestGroupIsGone(t *testing.T) {
 	r := newRig(t, nil)
 	r.producer(wire.Stored(wire.Flushed)).put(1, "x")
@@ -315,8 +315,8 @@ func move(t *testing.T, from, to string) {
 	}
 }
 
-// A queue whose flush failed refuses, tells who waited for the flush that it is unknown, and is read
-// on; another queue of the node goes on.
+// After a failed flush a queue refuses messages, answers those that awaited the flush as indeterminate, and can still
+// be read. Other queues keep serving.
 func TestFlushFails(t *testing.T) {
 	t.Parallel()
 	files := faultfs.New(fsync.OS())

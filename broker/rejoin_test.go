@@ -18,13 +18,13 @@ import (
 	"weida/broker/wire"
 )
 
-// A node whose control log or control snapshot is damaged, cut short or gone learns it anew under another id, without
-// anybody's help and without touching a queue: one with three replicas, and one whose only copy is on that very node,
-// are there with all that was confirmed.
-func TestDamagedControlLogIsLearnedAnew(t *testing.T) {
+// A node whose control log or control snapshot is damaged, truncated or gone copies it again under a new replica id,
+// without touching any queue. A replicated queue, and one whose only replica is on that node, keep all confirmed
+// messages.
+func TestDamagedControlLogIsReplaced(t *testing.T) {
 	t.Parallel()
 	said := &damageLog{lines: make(map[string][]string)}
-	const hurt = 1
+	const damaged = 1
 	r := newClusterWith(t, 3, func(c *broker.Config) {
 		if c.Name == "n2" {
 			c.Log = slog.New(said)
@@ -51,7 +51,7 @@ func TestDamagedControlLogIsLearnedAnew(t *testing.T) {
 		sent++
 	}
 	publish()
-	control := filepath.Join(r.configs[hurt].Dir, "groups", "1")
+	control := filepath.Join(r.configs[damaged].Dir, "groups", "1")
 	for i, ruin := range []func() error{
 		func() error { return flipLog(t, control) },
 		func() error { return os.RemoveAll(control) },
@@ -66,14 +66,14 @@ func TestDamagedControlLogIsLearnedAnew(t *testing.T) {
 			return err
 		},
 	} {
-		r.member(hurt)
-		r.stop(hurt)
+		r.member(damaged)
+		r.stop(damaged)
 		if err := ruin(); err != nil {
 			t.Fatal(err)
 		}
 		left := names(t, control)
-		r.start(hurt)
-		id := r.member(hurt)
+		r.start(damaged)
+		id := r.member(damaged)
 		var asides []string
 		for _, name := range names(t, filepath.Dir(control)) {
 			if strings.HasPrefix(name, "1.lost-") {
@@ -91,11 +91,11 @@ func TestDamagedControlLogIsLearnedAnew(t *testing.T) {
 		}
 		publish()
 	}
-	r.stop(hurt) // it starts by itself from what it learned
-	r.start(hurt)
-	id := r.member(hurt)
-	r.stop(hurt) // which replica it has now, the others know as well
-	joined := filepath.Join(r.configs[hurt].Dir, "joined")
+	r.stop(damaged) // it starts by itself from what it learned
+	r.start(damaged)
+	id := r.member(damaged)
+	r.stop(damaged) // which replica it has now, the others know as well
+	joined := filepath.Join(r.configs[damaged].Dir, "joined")
 	whole, err := os.ReadFile(joined)
 	if err != nil {
 		t.Fatal(err)
@@ -103,8 +103,8 @@ func TestDamagedControlLogIsLearnedAnew(t *testing.T) {
 	if err := os.Truncate(joined, 3); err != nil {
 		t.Fatal(err)
 	}
-	r.start(hurt)
-	if again := r.member(hurt); again != id {
+	r.start(damaged)
+	if again := r.member(damaged); again != id {
 		t.Errorf("with a damaged file it is replica %d, and was %d", again, id)
 	}
 	if b, err := os.ReadFile(joined); !bytes.Equal(b, whole) {

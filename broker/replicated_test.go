@@ -14,13 +14,13 @@ import (
 	"weida/raftstore"
 )
 
-// Replicated evidence over real replicas: every node is a way to the leader, and what is asked is reached with three
-// nodes, ends below request or is reached with two, and is refused in bounded time with one.
+// With real replicas, every node leads a client to the leader. A request is met with three nodes, is met or ends below
+// request with two, and is refused in bounded time with one.
 func TestReplicatedQueue(t *testing.T) {
 	t.Parallel()
 	tr := newTrio(t)
 	lead := tr.leader()
-	for i := range tr.seats { // whichever is asked
+	for i := range tr.members { // whichever is asked
 		p, err := tr.client(tr.dial.Addrs[i]).Producer(tr.ctx, "far", client.ProducerOptions{
 			Want: replicated(3), ID: fmt.Sprint("n", i), // a machine that is busy may have another election
 		})
@@ -70,9 +70,8 @@ func TestReplicatedQueue(t *testing.T) {
 	}
 }
 
-// The leadership moves while messages come and go, by order and by the loss of a node: every message is confirmed, is
-// in the queue once and in order, and is delivered; a client that is led about and one that knows one node only are no
-// different in this.
+// The leadership moves under load, by transfer and by the loss of a node. Every message is confirmed, stored once and
+// in order, and delivered, both for a client that follows redirects and for one that knows a single node.
 func TestLeadershipMovesUnderLoad(t *testing.T) {
 	const messages = 3000
 	for name, single := range map[string]bool{"aware": false, "single": true} {
@@ -121,7 +120,7 @@ func TestLeadershipMovesUnderLoad(t *testing.T) {
 // transfer moves the leadership.
 func (tr *trio) transfer(from, to int) {
 	tr.t.Helper()
-	q := tr.seats[from].q
+	q := tr.members[from].q
 	if err := q.Group().Reconfigure(raftstore.Change{TransferTo: raftstore.ReplicaID(to + 1)}); err != nil {
 		tr.t.Fatal(err)
 	}
@@ -178,8 +177,7 @@ func (tr *trio) large(lead int) {
 	}
 }
 
-// A leader that is cut off shows nothing while it still takes itself for one: the others may have another by
-// then.
+// A leader that is cut off serves no reads, because the others may have elected a new one.
 func TestStaleLeaderShowsNothing(t *testing.T) {
 	t.Parallel()
 	tr := newTrio(t)
@@ -192,9 +190,9 @@ func TestStaleLeaderShowsNothing(t *testing.T) {
 	}
 	lead := tr.leader()
 	stale := tr.client(tr.dial.Addrs[lead])
-	l := tr.seats[lead].q.Leadership()
+	l := tr.members[lead].q.Leadership()
 	tr.net.cut(raftstore.NodeID(lead + 1))
-	tr.seats[lead].post.set(nil) // it hears of nobody else
+	tr.members[lead].post.set(nil) // it hears of nobody else
 	for d, err := range stale.Peek(tr.ctx, "far", client.PeekOptions{}) {
 		var refused *wire.Error
 		if !errors.As(err, &refused) || refused.Code != wire.LeaderChanged && refused.Code != wire.NoQuorum {

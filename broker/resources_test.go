@@ -93,9 +93,9 @@ func TestDeleteAndMakeAgain(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.named("p")
 	p.say(1, 1, "old")
-	p.stands(1, 0)
+	p.storedAt(1, 0)
 	p.say(2, 1, "older")
-	p.stands(2, 1)
+	p.storedAt(2, 1)
 	c := r.consumer("s", 1)
 	d := c.get(0, 1, "old")
 	dir := r.groupDir("demo")
@@ -126,7 +126,8 @@ func TestDeleteAndMakeAgain(t *testing.T) {
 	r.open()
 	r.line(r.dial(), &wire.OpenConsumer{Queue: "demo"}).end(wire.UnknownQueue)
 	r.make("demo", control.QueueSpec{})
-	if made, _ := r.node.cluster.Registry.Queue("demo"); made.Metadata.UID <= old.Metadata.UID || made.Metadata.Generation != 1 {
+	made, _ := r.node.cluster.Registry.Queue("demo")
+	if made.Metadata.UID <= old.Metadata.UID || made.Metadata.Generation != 1 {
 		t.Errorf("%+v after %+v", made.Metadata, old.Metadata)
 	}
 	p = r.named("p")
@@ -134,11 +135,11 @@ func TestDeleteAndMakeAgain(t *testing.T) {
 		t.Errorf("the producer is known: %+v", p.opened)
 	}
 	p.say(1, 1, "new")
-	p.stands(1, 0)
+	p.storedAt(1, 0)
 	r.consumer("s", 5).get(0, 1, "new")
 }
 
-// A deletion that was asked for just before the node went goes on in its next life.
+// A deletion that was committed just before the node stopped continues after the restart.
 func TestDeletionGoesOn(t *testing.T) {
 	r := newRig(t, nil)
 	r.producer(wire.Stored(wire.Flushed)).put(1, "x")
@@ -185,7 +186,7 @@ func TestManyQueues(t *testing.T) {
 	}
 }
 
-// A request of the admin side that does not end keeps no node from an orderly stop, which says what became of it.
+// An admin request that does not end cannot prevent an orderly stop, and the node logs it.
 func TestStopBesideARequest(t *testing.T) {
 	t.Parallel()
 	var log strings.Builder
@@ -212,7 +213,7 @@ func TestStopBesideARequest(t *testing.T) {
 	}
 }
 
-// A node with an HTTP side stops without waiting for it, and answers there until then.
+// A node answers on its admin API until it stops, and does not wait for idle connections there.
 func TestStopWithAdmin(t *testing.T) {
 	var log strings.Builder
 	r := newRig(t, func(c *Config) {
@@ -237,7 +238,7 @@ func TestStopWithAdmin(t *testing.T) {
 	}
 }
 
-// Who dials a node that stops is not let in, while it still answers those it has.
+// A stopping node accepts no new connection, while it still answers on the open ones.
 func TestDialingAStoppingNode(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, nil)
@@ -261,7 +262,7 @@ func TestDialingAStoppingNode(t *testing.T) {
 	r.node = nil
 }
 
-// Who waits for the phase Ready is let in.
+// A client that has seen the phase Ready can open a stream.
 func TestReadyMeansServed(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, nil)

@@ -19,8 +19,8 @@ import (
 	"weida/segment"
 )
 
-// patience bounds a hang and decides nothing else.
-const patience = 8 * time.Minute
+// testTimeout only ends a test that hangs.
+const testTimeout = 8 * time.Minute
 
 // rig is a node on a directory of its own and a client whose key it trusts, over real QUIC on loopback.
 type rig struct {
@@ -35,7 +35,7 @@ type rig struct {
 
 func newRig(t *testing.T, change func(*Config)) *rig {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	t.Cleanup(cancel)
 	dir := t.TempDir()
 	r := &rig{t: t, ctx: ctx}
@@ -136,7 +136,7 @@ func (r *rig) line(conn *endpoint.Conn, frames ...wire.Frame) *line {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	if err := stream.SetDeadline(time.Now().Add(patience)); err != nil {
+	if err := stream.SetDeadline(time.Now().Add(testTimeout)); err != nil {
 		r.t.Fatal(err)
 	}
 	l := &line{rig: r, conn: conn, stream: stream, in: wire.NewReader(stream)}
@@ -247,7 +247,7 @@ func (l *line) large(seq, length uint64) *quic.SendStream {
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	if err := s.SetWriteDeadline(time.Now().Add(patience)); err != nil {
+	if err := s.SetWriteDeadline(time.Now().Add(testTimeout)); err != nil {
 		l.t.Fatal(err)
 	}
 	l.send(&wire.Publish{Seq: seq, Low: 1, Large: true, Stream: uint64(s.StreamID()), Length: length})

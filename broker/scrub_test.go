@@ -18,7 +18,7 @@ import (
 	"weida/broker/wire"
 )
 
-// flip damages one bit of a node's files in which what is found stands.
+// flip flips one bit of the node's file that contains the given bytes.
 func (r *clusterRig) flip(i int, what string) (path string) {
 	r.t.Helper()
 	list, err := filepath.Glob(filepath.Join(r.configs[i].Dir, "groups", "*", "*"))
@@ -106,8 +106,8 @@ func TestDamageHealsItself(t *testing.T) {
 	publish(20, strings.NewReader(large), int64(len(large)))
 	lead := r.leads("q")
 	follower := (lead + 1) % 3
-	// A leader that takes over a second to mend itself hands over, as on a slow machine: deliveries break off then, and
-	// come again. That a quick one stays is shown where time is counted in ticks (raftstore: TestDamagedBodyComesBack).
+	// A leader whose repair takes more than a second, as on a slow machine, transfers its leadership. Deliveries are then
+	// repeated. raftstore tests with counted ticks that a quick leader stays.
 	term := termOf(r.nodes[lead], "q")
 	stayed := func() bool { return termOf(r.nodes[lead], "q") == term }
 	r.flip(lead, text(3))
@@ -150,7 +150,7 @@ func TestDamageHealsItself(t *testing.T) {
 		}
 	}
 	for _, i := range []int{lead, follower} {
-		r.until("it is mended", func() bool {
+		r.until("it is repaired", func() bool {
 			s := r.nodes[i].Counters().Scrub
 			return s.Found > 0 && s.Open == 0 && s.Mended == s.Found
 		})

@@ -25,20 +25,20 @@ import (
 	"weida/wal"
 )
 
-// trio is three nodes with one replicated queue, "far", whose replicas are real and speak by way of memory. Clients
-// come by QUIC. What the registry would say of nodes and replicas, the test says.
+// trio is three nodes with one replicated queue, "far". Its replicas are real and are connected in memory; clients use
+// QUIC. The test plays the part of the registry.
 type trio struct {
-	t     *testing.T
-	ctx   context.Context
-	net   *cables
-	seats []*seat
-	dial  client.Options
+	t       *testing.T
+	ctx     context.Context
+	net     *memNetwork
+	members []*trioNode
+	dial    client.Options
 }
 
-// seat is one node of a trio.
-type seat struct {
+// trioNode is one node of a trio.
+type trioNode struct {
 	node   *Node
-	post   *signpost
+	post   *switchableRouter
 	q      *engine.Queue
 	host   *raftstore.Host
 	store  *wal.Store
@@ -53,7 +53,7 @@ const trioGroup = 77
 
 func newTrio(t *testing.T) *trio {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	tr := &trio{t: t, ctx: ctx, net: newCables()}
 	dir := t.TempDir()
@@ -70,12 +70,12 @@ func newTrio(t *testing.T) *trio {
 		trust[ids[i].Fingerprint()] = endpoint.RoleNode
 	}
 	for i, id := range ids {
-		tr.sit(filepath.Join(dir, fmt.Sprint("data", i+1)), id, endpoint.NewTrust(trust))
+		tr.addNode(filepath.Join(dir, fmt.Sprint("data", i+1)), id, endpoint.NewTrust(trust))
 	}
 	tr.dial = client.Options{Identity: key, Trust: endpoint.NewTrust(trust), Jitter: func() float64 { return 0.5 }}
-	for i, s := range tr.seats {
-		others := make(town)
-		for k, o := range tr.seats {
+	for i, s := range tr.members {
+		others := make(staticRouter)
+		for k, o := range tr.members {
 			if k != i {
 				others[raftstore.NodeID(k+1)] = o.at
 			}
@@ -83,24 +83,24 @@ func newTrio(t *testing.T) *trio {
 		s.post.set(others)
 		tr.dial.Addrs = append(tr.dial.Addrs, s.node.Addr().String())
 	}
-	for i := range tr.seats {
+	for i := range tr.members {
 		tr.open(i)
 	}
-	tr.net.plug(tr.seats)
+	tr.net.plug(tr.members)
 	t.Cleanup(tr.close)
 	return tr
 }
 
-// sit opens a node, and a host of replicas on a memory disk beside it.
-func (tr *trio) sit(dir string, id *endpoint.Identity, trust *endpoint.Trust) {
+// addNode opens a node, and a host of replicas on a memory disk beside it.
+func (tr *trio) addNode(dir string, id *endpoint.Identity, trust *endpoint.Trust) {
 	tr.t.Helper()
-	s := &seat{post: new(signpost)}
+	s := &trioNode{post: new(switchableRouter)}
 	node, err := Open(Config{Dir: dir, Listen: "127.0.0.1:0", Identity: id, Trust: trust, router: s.post})
 	if err != nil {
 		tr.t.Fatal(err)
 	}
 	s.node, s.at = node, addressOf(node)
-	tr.seats = append(tr.seats, s)
+	tr.members = append(tr.members, s)
 	disk := memfs.New()
 	root, err := disk.OpenDir("/")
 	if err != nil {
@@ -113,9 +113,9 @@ func (tr *trio) sit(dir string, id *endpoint.Identity, trust *endpoint.Trust) {
 	if err != nil {
 		tr.t.Fatal(err)
 	}
-	n := raftstore.NodeID(len(tr.seats))
+	n := raftstore.NodeID(len(tr.members))
 	s.host = raftstore.NewHost(raftstore.HostOptions{
-		Store: s.store, Node: n, Transport: &cable{tr.net, n}, ElectionTicks: 8,
+		Store: s.store, Node: n, Transport: &memTransport{tr.net, n}, ElectionTicks: 8,
 	})
 	s.host.Start()
 }
@@ -123,17 +123,18 @@ func (tr *trio) sit(dir string, id *endpoint.Identity, trust *endpoint.Trust) {
 // newQueue is a queue that no reconciler watches.
 func newQueue(name string, id raftstore.GroupID, spec control.QueueSpec) *engine.Queue {
 	return engine.New(engine.Options{
-		Name: name, ID: id, Spec: spec, Log: slog.New(slog.DiscardHandler), Clock: cluster.SystemClock{}, Changed: func(uint64) {},
+		Name: name, ID: id, Spec: spec, Log: slog.New(slog.DiscardHandler), Clock: cluster.SystemClock{},
+		Changed: func(uint64) {},
 	})
 }
 
 // open opens a node's replica, and lets streams in.
 func (tr *trio) open(i int) {
 	tr.t.Helper()
-	s := tr.seats[i]
+	s := tr.members[i]
 	s.q = newQueue("far", trioGroup, control.QueueSpec{Replicas: 3})
 	var members []raftstore.Member
-	for k := range tr.seats {
+	for k := range tr.members {
 		members = append(members, raftstore.Member{Replica: raftstore.ReplicaID(k + 1), Node: raftstore.NodeID(k + 1)})
 	}
 	if _, err := s.host.OpenReplica(trioGroup, engine.NewMachine(s.q), raftstore.ReplicaOptions{
@@ -146,20 +147,20 @@ func (tr *trio) open(i int) {
 }
 
 func (tr *trio) close() {
-	for i := range tr.seats {
+	for i := range tr.members {
 		tr.lose(i)
 	}
 	tr.net.close()
-	for _, s := range tr.seats {
+	for _, s := range tr.members {
 		if err := errors.Join(s.host.Stop(), s.store.Close(), s.flush.Close()); err != nil && !s.spoilt {
 			tr.t.Error(err)
 		}
 	}
 }
 
-// lose takes a node from the others and from its clients. It goes on by itself, as one behind a cut cable would.
+// lose cuts a node off from the others and from its clients. Its replica keeps running.
 func (tr *trio) lose(i int) {
-	s := tr.seats[i]
+	s := tr.members[i]
 	if s.gone {
 		return
 	}
@@ -176,7 +177,7 @@ func (tr *trio) leader() int {
 	tr.t.Helper()
 	for tr.ctx.Err() == nil {
 		best, term := -1, raftstore.Term(0)
-		for i, s := range tr.seats {
+		for i, s := range tr.members {
 			if l := s.q.Leadership(); !s.gone && l.Local != nil && l.Term > term {
 				best, term = i, l.Term
 			}
@@ -207,8 +208,8 @@ func (tr *trio) client(addrs ...string) *client.Client {
 	return c
 }
 
-// cables carry what hosts say to each other, in order for each pair, as long as neither end is cut off.
-type cables struct {
+// memNetwork carries messages between hosts, in order for each pair, unless either end is cut off.
+type memNetwork struct {
 	mu    sync.Mutex
 	hosts map[raftstore.NodeID]*raftstore.Host // guarded by mu; that can be reached
 	lines map[[2]raftstore.NodeID]chan func(*raftstore.Host)
@@ -216,8 +217,8 @@ type cables struct {
 	end   chan struct{}
 }
 
-func newCables() *cables {
-	c := &cables{
+func newCables() *memNetwork {
+	c := &memNetwork{
 		hosts: make(map[raftstore.NodeID]*raftstore.Host), end: make(chan struct{}),
 		lines: make(map[[2]raftstore.NodeID]chan func(*raftstore.Host)),
 	}
@@ -242,21 +243,21 @@ func newCables() *cables {
 	return c
 }
 
-func (c *cables) host(n raftstore.NodeID) *raftstore.Host {
+func (c *memNetwork) host(n raftstore.NodeID) *raftstore.Host {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.hosts[n]
 }
 
 // plug connects everybody.
-func (c *cables) plug(seats []*seat) {
+func (c *memNetwork) plug(members []*trioNode) {
 	c.mu.Lock()
-	for i, s := range seats {
+	for i, s := range members {
 		c.hosts[raftstore.NodeID(i+1)] = s.host
 	}
 	c.mu.Unlock()
-	for i, s := range seats {
-		for k := range seats {
+	for i, s := range members {
+		for k := range members {
 			if k != i {
 				s.host.PeerUp(raftstore.NodeID(k+1), 1)
 			}
@@ -265,7 +266,7 @@ func (c *cables) plug(seats []*seat) {
 }
 
 // cut takes a node away from the others.
-func (c *cables) cut(n raftstore.NodeID) {
+func (c *memNetwork) cut(n raftstore.NodeID) {
 	c.mu.Lock()
 	gone := c.hosts[n]
 	delete(c.hosts, n)
@@ -283,18 +284,18 @@ func (c *cables) cut(n raftstore.NodeID) {
 	}
 }
 
-func (c *cables) close() {
+func (c *memNetwork) close() {
 	close(c.end)
 	c.work.Wait()
 }
 
-// cable is one host's end.
-type cable struct {
-	all *cables
+// memTransport is one host's end.
+type memTransport struct {
+	all *memNetwork
 	own raftstore.NodeID
 }
 
-func (c *cable) send(to raftstore.NodeID, f func(*raftstore.Host)) {
+func (c *memTransport) send(to raftstore.NodeID, f func(*raftstore.Host)) {
 	select {
 	case c.all.lines[[2]raftstore.NodeID{c.own, to}] <- f:
 	default: // full: lost
@@ -309,26 +310,26 @@ func copied(frames []raftstore.Frame) []raftstore.Frame {
 	return frames
 }
 
-func (c *cable) Raft(to raftstore.NodeID, _ int, frames []raftstore.Frame) {
+func (c *memTransport) Raft(to raftstore.NodeID, _ int, frames []raftstore.Frame) {
 	frames = copied(frames)
 	c.send(to, func(h *raftstore.Host) {
 		if refused := h.ReceiveRaft(c.own, frames); len(refused) > 0 {
-			(&cable{c.all, to}).send(c.own, func(h *raftstore.Host) { h.ReceiveRefusals(to, refused) })
+			(&memTransport{c.all, to}).send(c.own, func(h *raftstore.Host) { h.ReceiveRefusals(to, refused) })
 		}
 	})
 }
 
-func (c *cable) Beat(to raftstore.NodeID, data []byte) {
+func (c *memTransport) Beat(to raftstore.NodeID, data []byte) {
 	data = slices.Clone(data)
 	c.send(to, func(h *raftstore.Host) { h.ReceiveBeat(c.own, data) })
 }
 
-func (c *cable) Payload(to raftstore.NodeID, _ int, frames []raftstore.Frame) {
+func (c *memTransport) Payload(to raftstore.NodeID, _ int, frames []raftstore.Frame) {
 	frames = copied(frames)
 	c.send(to, func(h *raftstore.Host) { h.ReceivePayload(c.own, frames) })
 }
 
-func (c *cable) Stream(_ context.Context, to raftstore.NodeID, head []byte) (raftstore.Stream, error) {
+func (c *memTransport) Stream(_ context.Context, to raftstore.NodeID, head []byte) (raftstore.Stream, error) {
 	h := c.all.host(to)
 	if h == nil || c.all.host(c.own) == nil {
 		return nil, errors.New("cut off")

@@ -38,7 +38,7 @@ func (c *file) place() (place, error) {
 	}
 	parts := strings.Split(below, string(filepath.Separator))
 	if strings.HasPrefix(parts[len(parts)-1], ownPrefix) {
-		return place{}, &PathError{c.plan.path, "begins with " + ownPrefix + ", which is reserved for the state of connectors"}
+		return place{}, &PathError{c.plan.path, "begins with " + ownPrefix + ", which is reserved for connector state"}
 	}
 	if _, err := fsync.Mode(dir); errors.Is(err, fs.ErrNotExist) {
 		return place{}, &PathError{c.plan.path, "cannot be used: " + dir + " (connectors.dir) does not exist on " +

@@ -277,7 +277,8 @@ func (s *source) save() error {
 	return s.c.save(s.at, s.f, &s.st)
 }
 
-// awaitGrowth waits until there is more to read. Lines that were written just before the file lost its name are read first.
+// awaitGrowth waits until there is more to read. Lines that were written just before the file lost its name are read
+// first.
 func (s *source) awaitGrowth(ctx context.Context) error {
 	for {
 		pause(ctx, s.c.o.Poll)

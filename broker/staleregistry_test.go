@@ -1,6 +1,7 @@
 package broker_test
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,11 +14,11 @@ import (
 	"weida/broker/wire"
 )
 
-// A replica whose directory is gone is not begun again under its id by a node that was not told yet that the replica
-// was made: it has voted, and what it confirmed counted.
+// A node whose registry does not yet say that a replica was created must not create it again when its directory is
+// gone. The replica has voted and acknowledged.
 func TestMissingReplicaOfAStaleNode(t *testing.T) {
 	t.Parallel()
-	r := newClusterWith(t, 3, broker.Impatient)
+	r := newClusterWith(t, 3, broker.ShortTimeouts)
 	const away = 2
 	key := r.configs[away].Identity.Fingerprint().String()
 	row := func(node *broker.Node, queue string) (p control.Replica, uid uint64) {
@@ -69,8 +70,8 @@ func TestMissingReplicaOfAStaleNode(t *testing.T) {
 	}
 }
 
-// A replica that served before the registry was told that it is made, and whose directory is gone, is not begun again
-// under its id either, with the leader dead that would have seen that it forgot.
+// A replica that served before the registry recorded its creation is not created again either, even if the leader that
+// would notice is down.
 func TestMissingReplicaThatWasNotMade(t *testing.T) {
 	t.Parallel()
 	r := newCluster(t, 3)
@@ -126,5 +127,52 @@ func TestMissingReplicaThatWasNotMade(t *testing.T) {
 			return given
 		})
 		return
+	}
+}
+
+// A node that was down while a queue was created does not deny that the queue exists. Alone it cannot know, and with
+// the others it catches up first.
+func TestStaleRegistryDeniesNoQueue(t *testing.T) {
+	t.Parallel()
+	r := newCluster(t, 3)
+	r.make("before", control.QueueSpec{})
+	r.stop(2)
+	r.make("made", control.QueueSpec{Replicas: 1, Placement: control.PlacementSpec{Nodes: []string{"n1"}}})
+	r.stop(0)
+	r.stop(1)
+	r.start(2)
+	open := func(name string) *wire.Error {
+		c, err := client.Dial(r.ctx, client.Options{
+			Addrs: []string{r.configs[2].Listen}, Identity: r.key, Trust: r.trust,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		_, err = c.Producer(r.ctx, name, client.ProducerOptions{Want: wire.Accepted(), Patience: -1})
+		var refused *wire.Error
+		if err != nil && !errors.As(err, &refused) {
+			t.Fatal(err)
+		}
+		return refused
+	}
+	for _, name := range []string{"made", "never"} {
+		if e := open(name); e == nil || e.Code != wire.NotReady {
+			t.Errorf("%s, alone: %v", name, e)
+		}
+	}
+	r.start(0)
+	r.start(1)
+	sure := func(name string) (e *wire.Error) { // when the others are there
+		for e = open(name); e != nil && e.Code == wire.NotReady && r.ctx.Err() == nil; {
+			e = open(name)
+		}
+		return e
+	}
+	if e := sure("made"); e != nil {
+		t.Errorf("with the others: %v", e)
+	}
+	if e := sure("never"); e == nil || e.Code != wire.UnknownQueue {
+		t.Errorf("with the others: %v", e)
 	}
 }

@@ -1,18 +1,21 @@
 package broker
 
 import (
+	"bytes"
+	"errors"
+	"os"
+	"runtime"
 	"testing"
 	"time"
 
 	"weida/broker/internal/session"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/segment"
 )
 
-// This file is what a hostile client must not get: memory that stays, or a shard for itself.
-
 // A settle of a delivery that was never made is answered without the log: nobody else waits for it.
-func TestSettlesOfNothingStayOutOfTheLog(t *testing.T) {
+func TestStaleSettlesStayOutOfTheLog(t *testing.T) {
 	r := newRig(t, nil)
 	c := r.consumer("s", 10)
 	settle := func(attempt uint64) wire.Frame {
@@ -49,7 +52,7 @@ func TestSettlesOfNothingStayOutOfTheLog(t *testing.T) {
 	}
 }
 
-// Of credit that comes together only the highest goes into the log, and none that raises nothing.
+// Of the credit frames that arrive together, only the highest is logged, and only if it raises the credit.
 func TestCreditIsGathered(t *testing.T) {
 	r := newRig(t, nil)
 	c := r.consumer("s", 0)
@@ -63,7 +66,7 @@ func TestCreditIsGathered(t *testing.T) {
 	c.send(flood...)
 	c.send(&wire.Credit{Limit: 1}, &wire.Credit{Limit: credits / 2})
 	r.producer(wire.Stored(wire.Written)).put(1, "x")
-	c.settle(c.get(0, 1, "x"), wire.Accept, wire.OK) // answered behind them
+	c.settle(c.get(0, 1, "x"), wire.Accept, wire.OK) // answered after them
 	if grown := size() - before; grown > 5*credits {
 		t.Errorf("%d bytes of log for %d credits", grown, credits)
 	}
@@ -78,7 +81,7 @@ func (r *rig) index(queue string) uint64 {
 	return uint64(r.node.lookup(queue).Group().Status().Marks.Applied)
 }
 
-// Who has credit for all gets all, though one command assigns only some: nobody has to ask for the rest.
+// A consumer with credit for all messages gets them without asking again, although one command assigns only some.
 func TestCreditForMoreThanOneCommandAssigns(t *testing.T) {
 	r := newRig(t, nil)
 	p := r.producer(wire.Stored(wire.Written))
@@ -90,10 +93,10 @@ func TestCreditForMoreThanOneCommandAssigns(t *testing.T) {
 		n += frame[*wire.EvidenceFrame](p).Count
 	}
 	before := r.index("demo")
-	for life := range uint64(3) {
+	for start := range uint64(3) {
 		c := r.consumer("s", 1<<40)
 		for offset := range uint64(messages) {
-			c.get(offset, life+1, "x")
+			c.get(offset, start+1, "x")
 		}
 	}
 	if n := r.index("demo") - before; n > 3*(2+messages/queue.AssignMax) {
@@ -137,8 +140,8 @@ func TestUnreadPeeksAreSmall(t *testing.T) {
 	l.get(messages, 0, "late")
 }
 
-// A connection that ended is let go at once, whatever its streams were waiting for: its streams learn of the end a
-// moment before the connection says so, and were then waited for as if the node stopped.
+// A connection that has ended is released at once. Its streams learn of the end just before the connection does, and
+// must not be awaited as if the node were stopping.
 func TestConnectionThatEndedIsLetGo(t *testing.T) {
 	r := newRig(t, nil)
 	for range 100 {
@@ -157,4 +160,124 @@ func TestConnectionThatEndedIsLetGo(t *testing.T) {
 			t.Fatalf("%d connections that ended are still served", n)
 		}
 	}
+}
+
+// A settle is answered while a large delivery is not read yet: who settles message by message and
+// waits for the answer must not wait for a body that it will read next.
+func TestSettleBesideAnUnreadBody(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, nil)
+	p := r.producer(wire.Stored(wire.Written))
+	p.put(1, "small")
+	body := pattern(20 << 20) // more than every window of the connection
+	n := uint64(len(body))
+	r.filled(fill(p.large(2, n), n, body, segment.DigestOf(body)))
+	frame[*wire.EvidenceFrame](p)
+	c := r.consumer("s", 10)
+	small := c.get(0, 1, "small")
+	large := *frame[*wire.Deliver](c)
+	c.settle(small, wire.Accept, wire.OK)
+	if got := c.body(&large); len(got) != len(body) || segment.DigestOf(got) != segment.DigestOf(body) {
+		t.Error("the body came back changed")
+	}
+	c.settle(&large, wire.Accept, wire.OK)
+}
+
+// A consumer that does not want a body stops its stream and goes on with the next delivery.
+func TestUnwantedBody(t *testing.T) {
+	r := newRig(t, nil)
+	p := r.producer(wire.Stored(wire.Written))
+	body := pattern(20 << 20)
+	n := uint64(len(body))
+	r.filled(fill(p.large(1, n), n, body, segment.DigestOf(body)))
+	frame[*wire.EvidenceFrame](p)
+	p.put(2, "next")
+	c := r.consumer("s", 10)
+	large := *frame[*wire.Deliver](c)
+	s, err := c.conn.AcceptUniStream(c.ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.CancelRead(0)
+	c.get(1, 1, "next")
+	c.settle(&large, wire.Reject, wire.OK)
+}
+
+// A consumer that leaves with a body unread frees what streams it: its message goes to another.
+func TestLeavingWithABodyUnread(t *testing.T) {
+	r := newRig(t, nil)
+	p := r.producer(wire.Stored(wire.Written))
+	body := pattern(20 << 20)
+	n := uint64(len(body))
+	r.filled(fill(p.large(1, n), n, body, segment.DigestOf(body)))
+	frame[*wire.EvidenceFrame](p)
+	first := r.consumer("s", 10)
+	frame[*wire.Deliver](first)
+	if err := first.stream.Close(); err != nil {
+		t.Fatal(err)
+	}
+	second := r.consumer("t", 10) // not the same one, which would take it over
+	d := *frame[*wire.Deliver](second)
+	if d.Attempt != 2 {
+		t.Errorf("attempt %d", d.Attempt)
+	}
+	if got := second.body(&d); !bytes.Equal(got, body) {
+		t.Error("the body came back changed")
+	}
+}
+
+// The node stops reading from a client that reads no answers, so its memory stays bounded.
+func TestUnreadAnswersAreBounded(t *testing.T) {
+	r := newRig(t, nil)
+	p := r.producer(wire.Stored(wire.Written))
+	c := r.consumer("s", 1)
+	p.put(1, "x")
+	d := c.get(0, 1, "x")
+	floods := map[string]struct {
+		l     *line
+		frame func(seq uint64) wire.Frame
+	}{
+		"refused messages": {p, func(seq uint64) wire.Frame {
+			return &wire.Publish{Seq: seq, Low: 1, Want: wire.Replicated(3, wire.Written)}
+		}},
+		"stale settles": {c, func(uint64) wire.Frame {
+			return &wire.Settle{Offset: d.Offset, Attempt: d.Attempt + 1, Term: d.Term, Verb: wire.Accept}
+		}},
+	}
+	for name, f := range floods {
+		t.Run(name, func(t *testing.T) {
+			before := heap()
+			f.l.flood(f.frame)
+			// Both sides' windows and buffers are within this; a quarter of the answers would not be.
+			if grown := heap() - before; grown > 12<<20 {
+				t.Errorf("%d MiB of answers wait for a client that does not read", grown>>20)
+			}
+		})
+	}
+}
+
+// flood writes frames until 8 MiB are sent or the node reads no more.
+func (l *line) flood(frame func(seq uint64) wire.Frame) {
+	l.t.Helper()
+	if err := l.stream.SetWriteDeadline(time.Now().Add(2 * time.Second)); err != nil {
+		l.t.Fatal(err)
+	}
+	var buf []byte
+	for sent, seq := 0, uint64(2); sent < 8<<20; sent += len(buf) {
+		for buf = buf[:0]; len(buf) < 64<<10; seq++ {
+			buf = wire.Append(buf, frame(seq))
+		}
+		if _, err := l.stream.Write(buf); errors.Is(err, os.ErrDeadlineExceeded) {
+			return
+		} else if err != nil {
+			l.t.Fatal(err)
+		}
+	}
+}
+
+func heap() int64 {
+	runtime.GC()
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return int64(m.HeapAlloc)
 }

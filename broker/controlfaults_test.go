@@ -15,8 +15,7 @@ import (
 	"weida/fsync/faultfs"
 )
 
-// A disk that is full for a while in the middle of a deletion holds it up and no more, wherever it strikes:
-// in the queue's log, in the control log, or in both.
+// A full disk only delays a deletion, whether it affects the queue's log, the control log or both.
 func TestDeletionOnAFullDisk(t *testing.T) {
 	for name, path := range map[string]string{"queue": "", "control": "1/*.seg", "both": "*.seg"} {
 		for _, nth := range []int{1, 2} {
@@ -56,7 +55,7 @@ func TestDeletionOnAFullDisk(t *testing.T) {
 				if e := r.producer(wire.Stored(wire.Flushed)).put(1, "new"); e.Offset != 0 {
 					t.Errorf("%+v", e)
 				}
-				// A group that could not be closed in order before it was removed is told of here.
+				// Close reports a group that could not be closed cleanly before it was removed.
 				if err := r.node.Close(); err != nil && !errors.Is(err, fsync.ErrDiskFull) {
 					t.Error(err)
 				}
@@ -66,8 +65,8 @@ func TestDeletionOnAFullDisk(t *testing.T) {
 	}
 }
 
-// A control log whose flush fails takes nothing any more and says so, at once and for good; queues go on,
-// and nothing that is not flushed is acted upon.
+// After a failed flush the control log refuses every change, at once and permanently. Queues keep serving, and no
+// unflushed change takes effect.
 func TestControlLogFails(t *testing.T) {
 	t.Parallel()
 	for try := 1; !controlLogFails(t); try++ {
@@ -77,8 +76,8 @@ func TestControlLogFails(t *testing.T) {
 	}
 }
 
-// controlLogFails says whether the flush that failed was that of the change: on a slow machine what the node has found
-// is still being written down.
+// controlLogFails reports whether the failed flush was that of the change. On a slow machine the node may still be
+// writing its own status.
 func controlLogFails(t *testing.T) bool {
 	files := faultfs.New(fsync.OS())
 	r := newRig(t, func(c *Config) { c.files = files })
@@ -107,8 +106,8 @@ func controlLogFails(t *testing.T) bool {
 	return true
 }
 
-// Mutations that meet the node's end are answered, each.
-func TestMutationsMeetTheEnd(t *testing.T) {
+// Every mutation that races with Close is answered.
+func TestMutationsDuringClose(t *testing.T) {
 	r := newRig(t, nil)
 	var all sync.WaitGroup
 	started := make(chan struct{}, 1024)
@@ -144,7 +143,7 @@ func TestMutationsMeetTheEnd(t *testing.T) {
 	r.make("demo", control.QueueSpec{})
 }
 
-// A queue whose storage failed can be deleted, and the next of its name is as good as any.
+// A queue whose storage failed can be deleted, and a new queue of that name works.
 func TestDeletionOfABrokenQueue(t *testing.T) {
 	t.Parallel()
 	files := faultfs.New(fsync.OS())

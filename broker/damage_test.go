@@ -44,13 +44,13 @@ func harm(t *testing.T, how, path string) {
 	}
 }
 
-// journal keeps the lines of a node's log.
-type journal struct {
+// logCapture keeps the lines of a node's log.
+type logCapture struct {
 	mu    sync.Mutex
 	lines []string // guarded by mu
 }
 
-func (j *journal) Write(b []byte) (int, error) {
+func (j *logCapture) Write(b []byte) (int, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.lines = append(j.lines, string(b))
@@ -58,7 +58,7 @@ func (j *journal) Write(b []byte) (int, error) {
 }
 
 // with are the lines that have all of some texts.
-func (j *journal) with(texts ...string) []string {
+func (j *logCapture) with(texts ...string) []string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(j.lines), func(line string) bool {
@@ -107,7 +107,7 @@ func (r *clusterRig) victim(c *client.Client, kind, how string, node, leader int
 	})
 	var err error
 	v.producer, err = c.Producer(r.ctx, v.name, client.ProducerOptions{
-		ID: "p", Want: wire.Replicated(2, wire.Flushed), Patience: clusterPatience,
+		ID: "p", Want: wire.Replicated(2, wire.Flushed), Patience: clusterTimeout,
 	})
 	if err != nil {
 		r.t.Fatal(err)
@@ -140,27 +140,27 @@ func (r *clusterRig) victims(c *client.Client, node int) (list []*victim) {
 	return list
 }
 
-// A bit flips in each kind of file of a replica, the file is cut short, it is lost, on one of three nodes, while that
-// runs and while it is stopped. Every publish is confirmed meanwhile, each harm is told, and in the end that node has
-// every message on its own disk again.
+// Each kind of file of a replica gets a flipped bit, is truncated or is removed, on one of three nodes, running or
+// stopped. Every publish is confirmed meanwhile, all damage is logged, and in the end that node has every message on
+// its own disk again.
 func TestDamageEverywhere(t *testing.T) {
 	t.Parallel()
 	for _, state := range []string{"running", "stopped"} {
 		t.Run(state, func(t *testing.T) {
 			t.Parallel()
-			const hurt = 1
-			said := new(journal)
+			const damaged = 1
+			said := new(logCapture)
 			r := newClusterWith(t, 3, func(c *broker.Config) {
-				broker.Impatient(c)
+				broker.ShortTimeouts(c)
 				broker.SmallSegments(c)
 				if c.Name == "n2" {
 					c.Log, c.ScrubEvery = slog.New(slog.NewTextHandler(said, nil)), time.Second
 				}
 			})
 			c := r.client()
-			list := r.victims(c, hurt)
+			list := r.victims(c, damaged)
 			if state == "stopped" {
-				r.stop(hurt)
+				r.stop(damaged)
 			}
 			for _, v := range list {
 				if filepath.Base(v.path) == "manifest" { // it is replaced when the log goes idle, before that closes its files
@@ -170,24 +170,24 @@ func TestDamageEverywhere(t *testing.T) {
 				harm(t, v.how, v.path)
 			}
 			if state == "stopped" {
-				r.start(hurt)
+				r.start(damaged)
 			}
 			began := time.Now()
 			for _, v := range list {
 				v.publish(r, 10, 2)
 			}
 			for _, v := range list {
-				r.healed(v, hurt, said)
+				r.healed(v, damaged, said)
 			}
 			t.Log("all are whole again after", time.Since(began).Round(time.Millisecond))
-			r.holdsAll(c, list, hurt)
+			r.holdsAll(c, list, damaged)
 		})
 	}
 }
 
-// healed waits until a harm was told, nothing of it is open, and the replica counts again. It is found once, and
-// where that is not mended in place the replica is replaced once.
-func (r *clusterRig) healed(v *victim, node int, said *journal) {
+// healed waits until the damage was logged and resolved, and the replica counts again. It must be found once, and the
+// replica replaced at most once.
+func (r *clusterRig) healed(v *victim, node int, said *logCapture) {
 	r.t.Helper()
 	dir := filepath.Dir(v.path) + "/"
 	r.until(v.name+" is told", func() bool { return len(said.with(dir, "damage"))+len(said.with(dir, "repaired")) > 0 })
@@ -232,11 +232,11 @@ func (r *clusterRig) holdsAll(c *client.Client, list []*victim, node int) {
 	}
 }
 
-// A file with bodies is lost under a leader, and no scrub comes by: who reads finds it, and every message is delivered.
+// A leader loses a file with bodies while no scrub runs. A read finds the damage, and every message is delivered.
 func TestLostFileIsFoundByReading(t *testing.T) {
 	t.Parallel()
 	r := newClusterWith(t, 3, func(c *broker.Config) {
-		broker.Impatient(c)
+		broker.ShortTimeouts(c)
 		broker.SmallSegments(c)
 		c.ScrubBytes = -1
 	})
@@ -256,7 +256,7 @@ func TestLostFileIsFoundByReading(t *testing.T) {
 // The whole directory of a replica goes while its node runs: another replica takes its place.
 func TestDirectoryIsLostInUse(t *testing.T) {
 	t.Parallel()
-	r := newClusterWith(t, 3, broker.Impatient)
+	r := newClusterWith(t, 3, broker.ShortTimeouts)
 	v := r.victim(r.client(), "open", "lost", 1, 0)
 	r.until("its files are closed", func() bool { return !isOpen(t, v.path) })
 	if err := os.RemoveAll(filepath.Dir(v.path)); err != nil {

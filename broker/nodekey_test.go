@@ -20,17 +20,18 @@ func (r *clusterRig) giveKey(node int, name string) {
 	}
 }
 
-// Each harm to each of the files that say who a node is: it starts as who it was, says so once, and is counted again.
+// Each file that identifies a node is damaged in each way. The node starts with its old identity, logs the damage once,
+// and counts again.
 func TestNodeFilesDamagedEverywhere(t *testing.T) {
 	t.Parallel()
-	const hurt = 1
-	r := newClusterWith(t, 3, broker.Impatient)
+	const damaged = 1
+	r := newClusterWith(t, 3, broker.ShortTimeouts)
 	c := r.client()
 	r.confirmsThree(c, "q")
-	key := r.nodes[hurt].Fingerprint()
-	r.stop(hurt)
-	r.giveKey(hurt, "n2")
-	r.start(hurt)
+	key := r.nodes[damaged].Fingerprint()
+	r.stop(damaged)
+	r.giveKey(damaged, "n2")
+	r.start(damaged)
 	for _, file := range []struct {
 		name     string
 		optional bool // that it is not there is no news
@@ -42,15 +43,15 @@ func TestNodeFilesDamagedEverywhere(t *testing.T) {
 		{"node.crt", false},
 		{"node.spare", true},
 	} {
-		path := filepath.Join(r.configs[hurt].Dir, file.name)
+		path := filepath.Join(r.configs[damaged].Dir, file.name)
 		for _, how := range harms {
-			r.stop(hurt)
+			r.stop(damaged)
 			harm(t, how, path)
-			said := new(journal)
-			r.configs[hurt].Log = slog.New(slog.NewTextHandler(said, nil))
-			r.start(hurt)
-			if _, err := os.Stat(path); err != nil || r.nodes[hurt].Fingerprint() != key {
-				t.Fatalf("%s %s: it is %v now; %v", file.name, how, r.nodes[hurt].Fingerprint(), err)
+			said := new(logCapture)
+			r.configs[damaged].Log = slog.New(slog.NewTextHandler(said, nil))
+			r.start(damaged)
+			if _, err := os.Stat(path); err != nil || r.nodes[damaged].Fingerprint() != key {
+				t.Fatalf("%s %s: it is %v now; %v", file.name, how, r.nodes[damaged].Fingerprint(), err)
 			}
 			if lines := said.with("=" + path + " "); len(lines) != 1 && (how != "lost" || !file.optional) {
 				t.Errorf("%s %s: told %d times: %q", file.name, how, len(lines), lines)
@@ -77,7 +78,8 @@ func TestNodeKeyIsReplaced(t *testing.T) {
 	}
 }
 
-// A key with a flipped bit is a key, too. Without its certificate it is nobody's choice, and the spare stands.
+// A key with a flipped bit still parses. Without a matching certificate it counts as damage, and is restored from the
+// spare.
 func TestOtherKeyWithoutCertificateIsDamage(t *testing.T) {
 	t.Parallel()
 	r := newClusterWith(t, 1, func(c *broker.Config) { c.Identity, c.Seeds = nil, nil })

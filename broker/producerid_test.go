@@ -9,11 +9,123 @@ import (
 	"time"
 
 	"weida/broker/client"
+	"weida/broker/endpoint"
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/fsync"
 	"weida/segment"
 )
+
+// named opens a stream of a producer with an id.
+func (r *rig) named(id string) *line {
+	r.t.Helper()
+	l := r.line(r.dial(), &wire.OpenProducer{Queue: "demo", Producer: id, Want: wire.Stored(wire.Flushed)})
+	l.opened = frame[*wire.Opened](l)
+	return l
+}
+
+// say publishes one message of a producer with an id.
+func (l *line) say(seq, low uint64, body string) {
+	l.send(&wire.Publish{Seq: seq, Low: low, Body: []byte(body)})
+}
+
+// storedAt expects evidence that the sequence is stored at that offset.
+func (l *line) storedAt(seq, offset uint64) *wire.EvidenceFrame {
+	l.t.Helper()
+	e := frame[*wire.EvidenceFrame](l)
+	if e.First != seq || e.Count != 1 || e.Offset != offset || !e.Evidence.Covers(wire.Stored(wire.Flushed)) {
+		l.t.Fatalf("evidence %+v, want sequence %d at offset %d", e, seq, offset)
+	}
+	return e
+}
+
+// The same sequence again gives the evidence of the first message and never a second copy: on the same
+// stream, on another one, after a restart, and when the message is settled.
+func TestRetriesAreSafe(t *testing.T) {
+	r := newRig(t, nil)
+	p := r.named("p")
+	if p.opened.Next != 1 || p.opened.Low > 1 {
+		t.Fatalf("a new producer: %+v", p.opened)
+	}
+	p.say(1, 1, "one")
+	first := p.storedAt(1, 0)
+	p.say(1, 1, "one")
+	if again := p.storedAt(1, 0); again.Term != first.Term {
+		t.Errorf("term %d, then %d", first.Term, again.Term)
+	}
+	p.say(2, 1, "two")
+	p.storedAt(2, 1)
+	r.close()
+	r.open()
+	p = r.named("p")
+	if p.opened.Next != 3 {
+		t.Errorf("after a restart: %+v", p.opened)
+	}
+	p.say(1, 1, "one")
+	if again := p.storedAt(1, 0); again.Term != first.Term {
+		t.Errorf("term %d, then %d after a restart", first.Term, again.Term)
+	}
+	c := r.consumer("s", 10)
+	one := c.get(0, 1, "one")
+	c.get(1, 1, "two")
+	c.settle(one, wire.Accept, wire.OK)
+	p.say(1, 1, "one")
+	p.storedAt(1, 0)
+	p.say(3, 1, "three")
+	p.storedAt(3, 2)
+	if d := c.get(2, 1, "three"); d.Producer != "p" || d.Seq != 3 {
+		t.Errorf("delivered %+v", d)
+	}
+}
+
+// Below the lowest unresolved sequence nothing is remembered, and nothing is guessed.
+func TestRetiredSequences(t *testing.T) {
+	r := newRig(t, nil)
+	p := r.named("p")
+	p.say(1, 1, "one")
+	p.storedAt(1, 0)
+	p.say(2, 2, "two")
+	p.storedAt(2, 1)
+	p.say(1, 1, "one")
+	p.refused(1, wire.SequenceRetired)
+	p.say(2+queue.SequencesMax, 2, "far")
+	p.refused(2+queue.SequencesMax, wire.SequenceTooFar)
+	p.say(0, 0, "none")
+	p.refused(0, wire.BadSequence)
+	p.say(5, 6, "above itself")
+	p.refused(5, wire.BadSequence)
+	if again := r.named("p"); again.opened.Low != 2 || again.opened.Next != 3 {
+		t.Errorf("%+v", again.opened)
+	}
+}
+
+// An id belongs to the identity that used it first.
+func TestProducerIdsAreBound(t *testing.T) {
+	other, err := endpoint.LoadOrCreateIdentity(fsync.OS(), t.TempDir(), "other")
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := newRig(t, func(c *Config) {
+		roles := map[endpoint.Fingerprint]endpoint.Role{other.Fingerprint(): endpoint.RoleClient}
+		c.Trust = c.Trust.With(roles)
+	})
+	p := r.named("p")
+	p.say(1, 1, "one")
+	p.storedAt(1, 0)
+	mine := r.client
+	r.client = other
+	r.line(r.dial(), &wire.OpenProducer{Queue: "demo", Producer: "p", Want: wire.Accepted()}).end(wire.ProducerOwned)
+	r.line(r.dial(), &wire.Retire{Queue: "demo", Producer: "p"}).end(wire.ProducerOwned)
+	r.client = mine
+	frame[*wire.Done](r.line(r.dial(), &wire.Retire{Queue: "demo", Producer: "p"}))
+	p.say(2, 2, "two") // the stream's registration is gone
+	p.refused(2, wire.UnknownProducer)
+	r.client = other
+	if taken := r.named("p"); taken.opened.Next != 1 {
+		t.Errorf("a retired id is not new: %+v", taken.opened)
+	}
+}
 
 // atEachVersion runs a test on one node at cluster version 1 and at 2.
 func atEachVersion(t *testing.T, test func(t *testing.T, r *rig, version uint32)) {
@@ -45,12 +157,12 @@ func TestNewerRegistrationFencesOlder(t *testing.T) {
 	atEachVersion(t, func(t *testing.T, r *rig, version uint32) {
 		older := r.named("svc")
 		older.say(1, 1, "x")
-		older.stands(1, 0)
+		older.storedAt(1, 0)
 		newer := r.named("svc")
 		newer.say(1, 1, "x") // a retry
-		newer.stands(1, 0)
+		newer.storedAt(1, 0)
 		newer.say(2, 2, "x")
-		newer.stands(2, 1)
+		newer.storedAt(2, 1)
 		older.end(wire.ProducerFenced)
 		r.node.lookup("demo").Read(func(s *queue.State) {
 			if got, want := s.Snapshot()[0], byte(version+1); got != want {
@@ -64,10 +176,10 @@ func TestKnownSequenceWithOtherBody(t *testing.T) {
 	atEachVersion(t, func(_ *testing.T, r *rig, _ uint32) {
 		p := r.named("svc")
 		p.say(1, 1, "one")
-		p.stands(1, 0)
+		p.storedAt(1, 0)
 		big := pattern(100_000)
 		r.filled(fill(p.large(2, uint64(len(big))), uint64(len(big)), big, segment.DigestOf(big)))
-		p.stands(2, 1)
+		p.storedAt(2, 1)
 		r.close()
 		r.open()
 		p = r.named("svc")
@@ -76,9 +188,9 @@ func TestKnownSequenceWithOtherBody(t *testing.T) {
 		p.send(&wire.Publish{Seq: 1, Low: 1, Want: wire.Accepted(), Body: []byte("two")})
 		p.refused(1, wire.SequenceConflict)
 		p.say(1, 1, "one")
-		p.stands(1, 0)
+		p.storedAt(1, 0)
 		r.filled(fill(p.large(2, uint64(len(big))), uint64(len(big)), big, segment.DigestOf(big)))
-		p.stands(2, 1)
+		p.storedAt(2, 1)
 		big[0]++
 		r.filled(fill(p.large(2, uint64(len(big))), uint64(len(big)), big, segment.DigestOf(big)))
 		p.refused(2, wire.SequenceConflict)
@@ -101,12 +213,12 @@ func TestFencedInstanceStaysFenced(t *testing.T) {
 		older.end(wire.ProducerFenced)
 		r.instance(1, 1).end(wire.ProducerFenced)
 		newer.say(1, 1, "x")
-		newer.stands(1, 0)
+		newer.storedAt(1, 0)
 
 		again := r.instance(2, 2).admitted()
 		newer.end(wire.LeaderChanged) // its own instance replaced it, so the client may go on
 		again.say(1, 1, "x")
-		again.stands(1, 0)
+		again.storedAt(1, 0)
 
 		r.close()
 		r.open()
@@ -116,7 +228,7 @@ func TestFencedInstanceStaysFenced(t *testing.T) {
 		}
 		again = r.instance(2, 2).admitted()
 		again.say(1, 1, "x")
-		again.stands(1, 0)
+		again.storedAt(1, 0)
 	})
 }
 
@@ -192,7 +304,7 @@ func publishUntilFenced(r *rig, c *client.Client, done func(client.Result)) erro
 func TestFencedAcrossLeaderChange(t *testing.T) {
 	tr := newTrio(t)
 	open := func(node int, instance, resume uint64) *line {
-		r := &rig{t: t, ctx: tr.ctx, client: tr.dial.Identity, trust: tr.dial.Trust, node: tr.seats[node].node}
+		r := &rig{t: t, ctx: tr.ctx, client: tr.dial.Identity, trust: tr.dial.Trust, node: tr.members[node].node}
 		return r.line(r.dial(), &wire.Single{}, &wire.OpenProducer{
 			Queue: "far", Producer: "svc", Want: wire.Stored(wire.Flushed), Instance: instance, Resume: resume,
 		})
@@ -202,17 +314,17 @@ func TestFencedAcrossLeaderChange(t *testing.T) {
 	newer := open(first, 2, 0).admitted()
 	older.end(wire.ProducerFenced)
 	newer.say(1, 1, "x")
-	newer.stands(1, 0)
+	newer.storedAt(1, 0)
 	tr.lose(first)
 	second := tr.leader()
 	follower := 3 - first - second
-	for tr.seats[follower].q.Leadership().Leader != tr.seats[second].q.Leadership().Leader && tr.ctx.Err() == nil {
+	for tr.members[follower].q.Leadership().Leader != tr.members[second].q.Leadership().Leader && tr.ctx.Err() == nil {
 		time.Sleep(time.Millisecond)
 	}
 	open(follower, 1, 2).end(wire.ProducerFenced)
 	newer = open(follower, 2, 2).admitted()
 	newer.say(1, 1, "x")
-	newer.stands(1, 0)
+	newer.storedAt(1, 0)
 	newer.say(1, 1, "y")
 	newer.refused(1, wire.SequenceConflict)
 }
@@ -222,13 +334,13 @@ func TestAbandonedOpeningFencesNobody(t *testing.T) {
 	tr := newTrio(t)
 	leader := tr.leader()
 	open := func(node int) *line {
-		r := &rig{t: t, ctx: tr.ctx, client: tr.dial.Identity, trust: tr.dial.Trust, node: tr.seats[node].node}
+		r := &rig{t: t, ctx: tr.ctx, client: tr.dial.Identity, trust: tr.dial.Trust, node: tr.members[node].node}
 		return r.line(r.dial(), &wire.Single{}, &wire.OpenProducer{
 			Queue: "far", Producer: "svc", Want: wire.Stored(wire.Flushed),
 		})
 	}
 	p := open(leader).admitted()
-	q := tr.seats[leader].q
+	q := tr.members[leader].q
 	streams := func(n int) func() bool { return func() bool { return q.Stats().Streams == n } }
 	// A stale instance that is being refused has the id's turn, so attempts wait. It does not disturb the holder.
 	stale, refused := q.NewProducer(q.Leadership().Local, wire.Accepted(), nil)
@@ -256,5 +368,5 @@ func TestAbandonedOpeningFencesNobody(t *testing.T) {
 	answer <- &wire.Error{Code: wire.Stopping}
 	<-answer
 	p.say(1, 1, "x")
-	p.stands(1, 0)
+	p.storedAt(1, 0)
 }

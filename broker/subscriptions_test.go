@@ -13,8 +13,8 @@ import (
 	"weida/raftstore"
 )
 
-// crash goes on with the directory as a kill -9 at this moment would leave it; before the node opens it,
-// fault may set one.
+// crash restarts the node on the directory as a kill -9 would leave it now. fault may inject a fault before the node
+// opens.
 func (r *rig) crash(fault func()) {
 	r.t.Helper()
 	dir := r.config.Dir + ".copy"
@@ -38,8 +38,8 @@ func (r *rig) subscriptions() (n int) {
 	return n
 }
 
-// A subscription that ends with its stream does not outlive a node that was killed: it would hold one of
-// the queue's places for ever, for nobody can name it.
+// An ephemeral subscription does not survive a killed node. Nobody can name it, so it would hold one of the queue's
+// slots for ever.
 func TestEphemeralSubscriptionsEndWithTheNode(t *testing.T) {
 	r := newRig(t, nil)
 	r.producer(wire.Stored(wire.Flushed)).put(1, "x")
@@ -55,8 +55,9 @@ func TestEphemeralSubscriptionsEndWithTheNode(t *testing.T) {
 	r.consumer("s", 1).get(0, 2, "x")
 }
 
-// What ends the attachments of an earlier life ends none of this one, however late it gets into the log.
-func TestLateDetachSparesTheLiving(t *testing.T) {
+// The command that detaches the consumers of an earlier incarnation spares the current ones, however late it is
+// appended.
+func TestLateDetachSparesNewConsumers(t *testing.T) {
 	files := faultfs.New(fsync.OS())
 	r := newRig(t, func(c *Config) { c.files = files })
 	r.producer(wire.Stored(wire.Flushed)).put(1, "one")
@@ -76,8 +77,8 @@ func TestLateDetachSparesTheLiving(t *testing.T) {
 	c.settle(c.get(2, 1, "three"), wire.Accept, wire.OK)
 }
 
-// What a consumer held when the disk was full goes to another once there is room, though nothing else is
-// written.
+// Deliveries that a consumer held when the disk filled go to another consumer once space is freed, even if nothing else
+// is written.
 func TestDetachAfterAFullDisk(t *testing.T) {
 	files := faultfs.New(fsync.OS())
 	r := newRig(t, func(c *Config) { c.files = files })
@@ -96,7 +97,7 @@ func (l *line) settleUnanswered(d *wire.Deliver) {
 	l.send(&wire.Settle{Offset: d.Offset, Attempt: d.Attempt, Term: d.Term, Verb: wire.Accept})
 }
 
-// Consumers that come and go while the disk is full leave nothing behind in memory.
+// Consumers that come and go while the disk is full leak no memory.
 func TestAttachingToAFullDisk(t *testing.T) {
 	files := faultfs.New(fsync.OS())
 	r := newRig(t, func(c *Config) { c.files = files })
@@ -108,6 +109,14 @@ func TestAttachingToAFullDisk(t *testing.T) {
 	}
 	q := r.node.lookup("demo")
 	if q.Stats().Retries > 0 {
-		t.Errorf("%d commands wait for room", q.Stats().Retries)
+		t.Errorf("%d commands wait for free space", q.Stats().Retries)
 	}
+}
+
+// A consumer is told when its subscription is ended.
+func TestUnsubscribedConsumerIsTold(t *testing.T) {
+	r := newRig(t, nil)
+	c := r.consumer("s", 1)
+	frame[*wire.Done](r.line(r.dial(), &wire.Unsubscribe{Queue: "demo", Subscription: "s"}))
+	c.end(wire.Unsubscribed)
 }

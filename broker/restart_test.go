@@ -18,8 +18,8 @@ import (
 	"weida/wal"
 )
 
-// controlRuins are damages of each kind of file of the control log; a snapshot is made first where there is none.
-var controlRuins = map[string]func(t *testing.T, dir string){
+// controlCorruptions are damages of each kind of file of the control log; a snapshot is made first where there is none.
+var controlCorruptions = map[string]func(t *testing.T, dir string){
 	"Log": func(t *testing.T, dir string) {
 		if err := flipLog(t, dir); err != nil {
 			t.Fatal(err)
@@ -54,27 +54,27 @@ func everySnapshot(t *testing.T, dir string, do func(path string)) {
 	}
 }
 
-// Field reports nats-server 7556, nats-server 4410, nats-server 6188: the control log of one node is damaged,
-// whatever of it, so that the node does not know which queues there are. Nobody deletes anything for that: the others
-// serve every queue, and of the node's own replicas not a file is gone, whether it starts or says why it does not.
+// Field reports nats-server 7556, nats-server 4410, nats-server 6188: a file of one node's control log is damaged, so
+// the node does not know which queues exist. Nothing is deleted. The others serve every queue, and the node's replicas
+// keep all their files, whether or not it starts.
 func TestDamagedControlLogDeletesNothing(t *testing.T) {
-	for name, ruin := range controlRuins {
+	for name, ruin := range controlCorruptions {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			r := newCluster(t, 3)
 			c := r.client()
 			p := r.filled(c, "q", 20)
-			const hurt = 1
+			const damaged = 1
 			uid := r.any().Registry().Queues[0].Metadata.UID
-			r.stop(hurt)
-			groups := filepath.Join(r.configs[hurt].Dir, "groups")
+			r.stop(damaged)
+			groups := filepath.Join(r.configs[damaged].Dir, "groups")
 			mine := filepath.Join(groups, fmt.Sprint(uid))
 			had := names(t, mine)
 			ruin(t, filepath.Join(groups, "1"))
 			r.publish(p, 20, 10)
-			n, err := broker.Open(r.configs[hurt])
+			n, err := broker.Open(r.configs[damaged])
 			if err == nil {
-				r.nodes[hurt] = n
+				r.nodes[damaged] = n
 			}
 			t.Logf("it starts: %v", err)
 			r.publish(p, 30, 10)
@@ -90,7 +90,7 @@ func TestDamagedControlLogDeletesNothing(t *testing.T) {
 					return len(q) == 1 && q[0].Metadata.UID == uid
 				})
 			}
-			r.stop(hurt)
+			r.stop(damaged)
 			kept := names(t, mine)
 			for _, aside := range asides(t, mine) {
 				kept = append(kept, names(t, aside)...)

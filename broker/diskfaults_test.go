@@ -1,0 +1,438 @@
+package broker
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/engine"
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/fsync"
+	"weida/fsync/faultfs"
+	"weida/fsync/memfs"
+)
+
+// haltInside makes the flush of what demo has written so far fail while what send sends is being written:
+// the group turns read-only between the entry's writing and its application.
+func (r *rig) haltInside(files *faultfs.FS, before, send func()) {
+	r.t.Helper()
+	segments := filepath.Join(r.groupDir("demo"), "*.seg")
+	flush := files.Gate(faultfs.Match{Op: faultfs.OpSync, Path: segments})
+	files.Fail(faultfs.Match{Op: faultfs.OpSync, Path: segments}, 1, 1, errors.New("input/output error"))
+	before()
+	<-flush.Entered()
+	write := files.Gate(faultfs.Match{Op: faultfs.OpWrite, Path: segments})
+	send()
+	<-write.Entered()
+	flush.Open()
+	r.until("the flush fails", func() bool { return r.node.storage.flusher.Stats().Errors > 0 })
+	write.Open()
+}
+
+// until asks until the answer is yes.
+func (r *rig) until(what string, holds func() bool) {
+	r.t.Helper()
+	for !holds() {
+		select {
+		case <-r.ctx.Done():
+			r.t.Fatal("in vain: " + what)
+		case <-time.After(time.Millisecond):
+		}
+	}
+}
+
+// A message that the queue refuses in an entry that will never be flushed has one answer, and its stream
+// comes to its end.
+func TestHaltBeforeARefusalIsApplied(t *testing.T) {
+	t.Parallel()
+	files := faultfs.New(fsync.OS())
+	r := newRig(t, func(c *Config) { c.files = files })
+	r.make("demo", control.QueueSpec{Limits: control.QueueLimits{Messages: 2}})
+	p := r.producer(wire.Stored(wire.Flushed))
+	message := func(seq uint64) *wire.Publish { return &wire.Publish{Seq: seq, Low: 1, Body: []byte("x")} }
+	r.haltInside(files, func() { p.send(message(1)) }, func() { p.send(message(2), message(3), message(4)) })
+	if err := p.stream.Close(); err != nil {
+		t.Fatal(err)
+	}
+	answers := make(map[uint64]int)
+	for {
+		f, err := p.in.Next()
+		if err != nil {
+			break
+		}
+		switch f := f.(type) {
+		case *wire.Indeterminate:
+			answers[f.Seq]++
+		case *wire.Refused:
+			answers[f.Seq]++
+		default:
+			t.Errorf("%T %+v", f, f)
+		}
+	}
+	for seq := uint64(1); seq <= 4; seq++ {
+		if answers[seq] != 1 {
+			t.Errorf("message %d has %d answers", seq, answers[seq])
+		}
+	}
+	r.until("the stream comes to its end", func() bool {
+		q := r.node.lookup("demo")
+		return q.Stats().Streams == 0
+	})
+	r.closeBroken()
+}
+
+// A settle in an entry that will never be flushed is answered as indeterminate.
+func TestHaltBeforeASettleIsApplied(t *testing.T) {
+	t.Parallel()
+	files := faultfs.New(fsync.OS())
+	r := newRig(t, func(c *Config) { c.files = files })
+	p := r.producer(wire.Stored(wire.Flushed))
+	p.put(1, "x")
+	c := r.consumer("s", 10)
+	d := c.get(0, 1, "x")
+	r.haltInside(files,
+		func() { p.send(&wire.Publish{Seq: 2, Low: 1, Body: []byte("y")}) },
+		func() { c.send(&wire.Settle{Offset: d.Offset, Attempt: d.Attempt, Term: d.Term, Verb: wire.Accept}) })
+	c.get(1, 1, "y")
+	if f := frame[*wire.Settled](c); f.Offset != 0 || f.Code != wire.StoreFailed {
+		t.Errorf("%+v", f)
+	}
+	r.closeBroken()
+}
+
+// While a flush hangs, nothing that waits for it is confirmed, and other queues keep serving. Everything resumes when
+// it returns.
+func TestHangingFlush(t *testing.T) {
+	files := faultfs.New(fsync.OS())
+	r := newRig(t, func(c *Config) { c.files = files })
+	p := r.producer(wire.Stored(wire.Flushed))
+	p.put(1, "x")
+	flush := files.Gate(faultfs.Match{Op: faultfs.OpSync, Path: filepath.Join(r.groupDir("demo"), "*.seg")})
+	for seq := uint64(2); seq <= 1000; seq++ {
+		p.send(&wire.Publish{Seq: seq, Low: 1, Body: []byte("x")})
+	}
+	<-flush.Entered()
+	p.send(&wire.Publish{Seq: 1001, Low: 1, Want: wire.Stored(wire.Written), Body: []byte("x")})
+	if e := frame[*wire.EvidenceFrame](p); e.First != 1001 || e.Evidence != wire.Stored(wire.Written) {
+		t.Errorf("while the flush hangs: %+v", e)
+	}
+	flush.Open()
+	for next := uint64(2); next <= 1000; {
+		e := frame[*wire.EvidenceFrame](p)
+		if e.First != next || e.Offset != next-1 || e.Evidence != wire.Stored(wire.Flushed) {
+			t.Fatalf("%+v, want from %d", e, next)
+		}
+		next += e.Count
+	}
+}
+
+// Closed streams and connections leak no goroutine and no slot.
+func TestNothingIsLeftOfClients(t *testing.T) {
+	r := newRig(t, nil)
+	round := func() {
+		conn := r.dial()
+		for range 20 {
+			p := r.line(conn, &wire.OpenProducer{Queue: "demo", Producer: "p", Want: wire.Stored(wire.Flushed)})
+			o := frame[*wire.Opened](p)
+			p.say(o.Next, o.Next, "x")
+			frame[*wire.EvidenceFrame](p)
+			c := r.line(conn, &wire.OpenConsumer{Queue: "demo", Credit: 1 << 40})
+			frame[*wire.Opened](c)
+			frame[*wire.Deliver](c)
+			p.stream.CancelRead(0)
+			p.stream.CancelWrite(0)
+			c.stream.CancelRead(0)
+			c.stream.CancelWrite(0)
+			frame[*wire.PeekEnd](r.line(conn, &wire.OpenPeek{Queue: "demo", From: 1 << 40, Count: 1}))
+		}
+		conn.Close()
+		q := r.node.lookup("demo")
+		r.until("everybody has left", func() bool {
+			return q.Stats() == engine.Stats{}
+		})
+		r.until("their subscriptions have ended", func() bool { return r.subscriptions() == 0 })
+	}
+	round()
+	before := runtime.NumGoroutine()
+	for range 3 {
+		round()
+	}
+	deadline := time.Now().Add(testTimeout)
+	for runtime.NumGoroutine() > before+5 && time.Now().Before(deadline) {
+		time.Sleep(10 * time.Millisecond)
+	}
+	if n := runtime.NumGoroutine(); n > before+5 {
+		t.Errorf("%d goroutines, %d before", n, before)
+	}
+}
+
+// The leader's log fails in a write or a flush while messages are in flight. A producer with an id learns each outcome
+// from the next leader, as when a leader dies.
+func TestLeaderWhoseLogFails(t *testing.T) {
+	t.Parallel()
+	for _, op := range []faultfs.Op{faultfs.OpWrite, faultfs.OpSync, faultfs.OpSyncFS} {
+		t.Run(string(op), func(t *testing.T) {
+			tr := newTrio(t)
+			p, err := tr.client().Producer(tr.ctx, "far", client.ProducerOptions{
+				ID: "p", Want: wire.Replicated(2, wire.Flushed),
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			const n = 400
+			results := make(chan client.Result, n)
+			for i := range n {
+				if i == n/4 {
+					m := faultfs.Match{Op: op, Path: "*.seg"}
+					if op == faultfs.OpSyncFS {
+						m.Path = ""
+					}
+					s := tr.members[tr.leader()]
+					s.spoilt = true
+					s.files.Fail(m, 1, 1, syscall.EIO)
+				}
+				if err := p.Send(tr.ctx, client.Message{Bytes: []byte("x")}, func(r client.Result) { results <- r }); err != nil {
+					t.Fatal(err)
+				}
+			}
+			for i := range n {
+				if r := <-results; r.Outcome != client.OK {
+					t.Fatalf("result %d, of message %d: %s, %v", i, r.Seq, r.Outcome, r.Err)
+				}
+			}
+		})
+	}
+}
+
+// A file system that has shut down refuses writes before any flush can fail. The node ends all the same.
+func TestFileSystemShutDown(t *testing.T) {
+	files := faultfs.New(fsync.OS())
+	r := newRig(t, func(c *Config) { c.files = files })
+	l := r.producer(wire.Stored(wire.Flushed))
+	l.put(1, "before")
+	for _, op := range []faultfs.Op{faultfs.OpOpenDir, faultfs.OpWrite} {
+		files.Fail(faultfs.Match{Op: op}, 1, -1, syscall.EIO)
+	}
+	l.send(&wire.Publish{Seq: 2, Low: 2, Body: []byte("after")})
+	select {
+	case <-r.node.Failed():
+	case <-time.After(testTimeout):
+		t.Fatal("the node goes on")
+	}
+	node := r.node
+	r.node = nil
+	if err := node.Close(); !errors.Is(err, syscall.EIO) {
+		t.Errorf("it ends with %v", err)
+	}
+}
+
+// Field report nats-server 5876: the power is cut as soon as a hundred queues are made: all are there, and take
+// messages.
+func TestPowerCutAfterCreating(t *testing.T) {
+	disk := memfs.New()
+	r := newRig(t, func(c *Config) {
+		c.files = disk
+		if err := fsync.MkdirAll(disk, filepath.Dir(c.Dir)); err != nil {
+			t.Fatal(err)
+		}
+	})
+	var names []string
+	for i := range 100 {
+		names = append(names, fmt.Sprintf("q%d", i))
+		r.make(names[i], control.QueueSpec{})
+	}
+	image := disk.Clone()
+	image.PowerCut(memfs.KeepNone, nil)
+	r.close()
+	r.config.files = image
+	r.open()
+	conn := r.dial()
+	for _, name := range names {
+		l := r.line(conn, &wire.OpenProducer{Queue: name, Want: wire.Stored(wire.Flushed)})
+		frame[*wire.Opened](l)
+		if e := l.put(1, name); e.Offset != 0 {
+			t.Errorf("%s begins with offset %d", name, e.Offset)
+		}
+		if err := l.stream.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// Field report rabbitmq-server 4251: a last record that is torn is cut in silence; a damaged one in the middle keeps
+// its queue alone from opening. The node starts and other queues serve, both times.
+func TestDamagedLogIsAlone(t *testing.T) {
+	for name, c := range map[string]struct {
+		damage func(b []byte, end int)
+		opens  bool
+	}{
+		"Torn":   {func(b []byte, end int) { clear(b[end-20 : end]) }, true},
+		"Middle": {func(b []byte, end int) { b[end/2] ^= 4 }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, nil)
+			p := r.producer(wire.Stored(wire.Flushed))
+			for seq := range uint64(20) {
+				p.put(seq+1, fmt.Sprintf("message %d", seq))
+			}
+			segment := filepath.Join(r.groupDir("demo"), "00000001.seg")
+			r.crash(func() {
+				b, err := os.ReadFile(segment)
+				if err != nil {
+					t.Fatal(err)
+				}
+				c.damage(b, len(bytes.TrimRight(b, "\x00")))
+				if err := os.WriteFile(segment, b, 0o600); err != nil {
+					t.Fatal(err)
+				}
+			})
+			other := r.line(r.dial(), &wire.OpenProducer{Queue: "other", Want: wire.Stored(wire.Flushed)})
+			frame[*wire.Opened](other)
+			other.put(1, "fine")
+			if c.opens {
+				k := r.consumer("s", 100)
+				for i := range uint64(19) { // the last one was torn
+					k.get(i, 1, fmt.Sprintf("message %d", i))
+				}
+				return
+			}
+			l := r.line(r.dial(), &wire.OpenProducer{Queue: "demo", Want: wire.Stored(wire.Flushed)})
+			l.end(wire.NotReady)
+			if h := r.node.Health(); len(h.Ready) != 1 || h.Ready[0].Object != "queue demo" {
+				t.Errorf("%+v", h)
+			}
+		})
+	}
+}
+
+// Field report nats-server 5382: a node whose disk is full down to the reserve is killed and restarted. It serves what
+// it has, refuses messages with the reason, deletes nothing, and takes messages again when space is freed. On a disk
+// without space for even a small file, a node does not start, says why, and changes nothing.
+func TestStartOnAFullDisk(t *testing.T) {
+	t.Parallel()
+	disk := memfs.New()
+	r := newRig(t, func(c *Config) {
+		c.files = disk
+		if err := fsync.MkdirAll(disk, filepath.Dir(c.Dir)); err != nil {
+			t.Fatal(err)
+		}
+	})
+	p := r.producer(wire.Stored(wire.Flushed))
+	const stored = 100
+	for seq := range uint64(stored) {
+		p.send(&wire.Publish{Seq: seq + 1, Low: 1, Body: pattern(60_000)})
+		frame[*wire.EvidenceFrame](p)
+	}
+	disk.SetCapacity(disk.Used() + disk.Used()/100)
+	small := p.untilFull(stored + 1)
+	image := disk.Clone() // as a kill leaves it
+	r.close()
+	had := filesOf(image)
+
+	noSpace := image.Clone()
+	noSpace.SetCapacity(noSpace.Used())
+	r.config.files = noSpace
+	if n, err := Open(r.config); err == nil || !errors.Is(err, fsync.ErrDiskFull) {
+		t.Errorf("on a disk without free space it starts as %v: %v", n, err)
+	}
+	if now := filesOf(noSpace); !slices.Equal(now, had) {
+		t.Errorf("there were %v, and now %v", had, now)
+	}
+
+	r.config.files = image
+	r.open()
+	p = r.producer(wire.Stored(wire.Flushed))
+	more := p.untilFull(1) // it checks the free space soon after it has started
+	now := filesOf(image)
+	for _, name := range had {
+		if !slices.Contains(now, name) {
+			t.Errorf("%s is gone", name)
+		}
+	}
+	k := r.consumer("s", stored+small+more)
+	var first *wire.Deliver
+	for i := range stored + small + more {
+		d := *frame[*wire.Deliver](k)
+		if d.Offset != i || i < stored && !bytes.Equal(d.Body, pattern(60_000)) {
+			t.Fatalf("offset %d instead of %d", d.Offset, i)
+		}
+		if i == 0 {
+			first = &d
+		}
+	}
+	k.settle(first, wire.Accept, wire.OK)
+	image.SetCapacity(0)
+	seq := more + 1
+	r.until("there is free space", func() bool {
+		seq++
+		p.send(&wire.Publish{Seq: seq, Low: 1, Body: []byte("after")})
+		_, ok := p.next().(*wire.EvidenceFrame)
+		return ok
+	})
+}
+
+// untilFull publishes small messages from a sequence on until one is refused because the disk is full, and says how
+// many were taken.
+func (l *line) untilFull(seq uint64) (taken uint64) {
+	l.t.Helper()
+	l.until("the disk counts as full", func() bool {
+		l.send(&wire.Publish{Seq: seq + taken, Low: 1, Body: []byte("x")})
+		switch f := l.next().(type) {
+		case *wire.EvidenceFrame:
+			taken++
+			return false
+		case *wire.Refused:
+			return f.Code == wire.DiskFull
+		default:
+			l.t.Fatalf("%+v", f)
+			return true
+		}
+	})
+	return taken
+}
+
+// filesOf are all files of groups, by name.
+func filesOf(disk *memfs.FS) (list []string) {
+	for _, name := range disk.Files() {
+		if strings.Contains(name, "/groups/") {
+			list = append(list, name)
+		}
+	}
+	slices.Sort(list)
+	return list
+}
+
+// Field reports nats-server 5905, nats-server 6258: a queue reports the bytes of its bodies and its bytes on disk. Its
+// limit counts only the bodies, plus 256 bytes per message.
+func TestLimitCountsLogicalBytes(t *testing.T) {
+	r := newRig(t, nil)
+	const size, fit = 4000, 5
+	limit := uint64(fit*(size+queue.MessageCost) + size)
+	r.make("demo", control.QueueSpec{Limits: control.QueueLimits{Bytes: limit}})
+	p := r.producer(wire.Stored(wire.Flushed))
+	body := strings.Repeat("a", size)
+	for seq := range uint64(fit) {
+		p.put(seq+1, body)
+	}
+	p.send(&wire.Publish{Seq: fit + 1, Low: 1, Body: []byte(body)})
+	p.refused(fit+1, wire.QueueFull)
+	live, ok := r.node.Live(uint64(r.node.lookup("demo").ID()))
+	if !ok || live.Bytes != fit*size {
+		t.Errorf("there are %d bytes, of which the limit counts %d more each, and the queue shows %d", fit*size,
+			queue.MessageCost, live.Bytes)
+	}
+	if live.DiskBytes < fit*size {
+		t.Errorf("%d bytes are on the disk, of %d that cannot be made smaller", live.DiskBytes, fit*size)
+	}
+}

@@ -1,0 +1,22 @@
+package broker
+
+import (
+	"time"
+
+	"weida/fsync"
+)
+
+// OnFiles makes a node use another file system than the operating system's.
+func OnFiles(c *Config, files fsync.FS) { c.files = files }
+
+// ShortTimeouts makes a node report after 100 ms that replicas are created or absent.
+func ShortTimeouts(c *Config) { c.absent = 100 * time.Millisecond }
+
+// SmallSegments has a node roll its segments as early as a store allows.
+func SmallSegments(c *Config) { c.segmentBytes = 512 << 10 }
+
+// SupportVersion makes a node act as a build that supports at most that cluster version; 0 is this build.
+func SupportVersion(c *Config, version uint32) { c.versionLimit = version }
+
+// ClusterVersionOf returns a node's cluster version.
+func ClusterVersionOf(n *Node) uint32 { return n.cluster.Version() }
