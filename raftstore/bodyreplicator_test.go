@@ -4,11 +4,14 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
 	"weida/fsync/memfs"
 	"weida/raftstore/internal/codec"
+	"weida/raftstore/internal/fixture"
+	"weida/raftstore/internal/transfer"
 	"weida/segment"
 )
 
@@ -482,4 +485,90 @@ func TestLeaderWithDamagedBodyTransfers(t *testing.T) {
 		t.Fatal("another body")
 	}
 	c.stops()
+}
+
+// loneReplicator is a bodyReplicator of replica 11 on node 1, without a replica, a log or a network.
+type loneReplicator struct {
+	bodyReplicator
+	members membership
+	wakes   int
+	reports []Event
+}
+
+func newLoneReplicator() *loneReplicator {
+	b := &loneReplicator{members: membership{self: 11, node: 1, conf: newConfig(1, members(3))}}
+	b.init(bodyReplicatorOptions{
+		group: 1, self: 11, out: &outbox{}, transfers: transfer.New(transfer.Options{}),
+		stored: func(segment.Commit) bool { return false },
+		wake:   func() { b.wakes++ },
+		report: func(e Event) { b.reports = append(b.reports, e) },
+	})
+	return b
+}
+
+// arrive delivers a payload frame and handles it, as a round would.
+func (b *loneReplicator) arrive(t *testing.T, from NodeID, frame []byte) {
+	t.Helper()
+	p, err := codec.ParsePayload(frame)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b.deliver(transfer.Event{Kind: transfer.FrameReceived, From: from, Payload: p})
+	for _, e := range b.takeEvents() {
+		b.receive(&e, &b.members)
+	}
+}
+
+// A missing body is requested from the leader, and from the other member once the leader reports it absent.
+func TestReplicatorRequestsMissingBody(t *testing.T) {
+	b := newLoneReplicator()
+	c := fixture.Commit(fixture.Ref(2, 1), 10)
+	entry := fixture.Entry(5, 2, c)
+	requests := func() [2]int {
+		b.request(13, &b.members)
+		return [2]int{len(b.out.to(2).payload), len(b.out.to(3).payload)}
+	}
+	if b.staged.Ready(entry) || !b.busy(false) {
+		t.Fatal("the entry does not wait for its body")
+	}
+	b.staged.Tick(1)
+	if got := requests(); got != [2]int{0, 1} {
+		t.Fatalf("requests to nodes 2 and 3: %v, want one to the leader", got)
+	}
+	b.arrive(t, 3, codec.EncodeAbsent([]BodyRef{c.Ref}))
+	if got := requests(); got != [2]int{1, 1} {
+		t.Fatalf("requests to nodes 2 and 3: %v, want one to each", got)
+	}
+	b.arrive(t, 2, codec.AppendBody(nil, c.Ref, c.Digest, fixture.Body(c.Ref, 10)))
+	if !b.staged.Ready(entry) {
+		t.Fatal("the entry is not ready after its body arrived")
+	}
+}
+
+// An inline body wakes the shard only while something waits for a body.
+func TestReplicatorWakesForExpectedBodies(t *testing.T) {
+	b := newLoneReplicator()
+	for i, waiting := range []bool{false, true} {
+		c := fixture.Commit(fixture.Ref(2, uint64(1+i)), 10)
+		b.expect(waiting)
+		b.arrive(t, 2, codec.AppendBody(nil, c.Ref, c.Digest, fixture.Body(c.Ref, 10)))
+		if b.wakes != i {
+			t.Errorf("waiting %v: %d wake-ups, want %d", waiting, b.wakes, i)
+		}
+	}
+}
+
+// The operator learns of a failed snapshot transfer at once, and Raft after snapshotRetryTicks.
+func TestReplicatorDelaysSnapshotRetry(t *testing.T) {
+	b := newLoneReplicator()
+	b.retrySnapshot(12, errLostStream)
+	if len(b.reports) != 1 || b.reports[0].Kind != SnapshotNotSent || !b.busy(true) {
+		t.Fatalf("reports %v, busy %v", b.reports, b.busy(true))
+	}
+	if failed := b.tick(snapshotRetryTicks - 1); len(failed) != 0 {
+		t.Fatalf("%v returned before the delay", failed)
+	}
+	if failed := b.tick(1); !slices.Equal(failed, []ReplicaID{12}) || b.busy(true) {
+		t.Fatalf("returned %v, busy %v", failed, b.busy(true))
+	}
 }

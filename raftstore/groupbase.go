@@ -118,7 +118,7 @@ func (g *groupBase) init(as shardGroup, h *Host, id GroupID, log *wal.Log, m Mac
 	g.stopped = make(chan struct{})
 	g.space.changed = true // the last run may have ended before it reclaimed the space
 	g.repairs = repairer{
-		group: id, log: log, event: h.o.Event, foundTotal: &h.scrub.found, repairedTotal: &h.scrub.mended,
+		group: id, log: log, event: h.o.Event, foundTotal: &h.scrub.found, repairedTotal: &h.scrub.repaired,
 	}
 	g.in.close(errOpening)
 	log.SetWaker(g.shard)

@@ -13,11 +13,11 @@ import (
 // scrubber rereads the node's logs to find damage, one group after another. It runs on a worker with a limit on bytes
 // per tick, and no round waits for it.
 type scrubber struct {
-	host    *Host
-	perTick int64
-	every   int64 // ticks
-	found   atomic.Uint64
-	mended  atomic.Uint64
+	host     *Host
+	perTick  int64
+	every    int64 // ticks
+	found    atomic.Uint64
+	repaired atomic.Uint64
 
 	mu sync.Mutex
 	// guarded by mu
@@ -182,7 +182,7 @@ func (s *scrubber) close() {
 // Scrub returns the scrubber's progress.
 func (h *Host) Scrub() ScrubStats {
 	s := &h.scrub
-	st := ScrubStats{Found: s.found.Load(), Mended: s.mended.Load()}
+	st := ScrubStats{Found: s.found.Load(), Mended: s.repaired.Load()}
 	for _, o := range h.openGroups() {
 		o.mu.Lock()
 		st.Open += o.status.Damage.Open

@@ -50,8 +50,9 @@ type target struct {
 }
 
 const (
-	pushWindow = 1 << 20 // bytes
-	pushLagMax = 4 << 20 // bytes
+	// pushWindow and pushLagMax limit the queued bytes of a target; see Push.
+	pushWindow = 1 << 20
+	pushLagMax = 4 << 20
 	// pushesMax limits the bodies that a node pushes at a time.
 	pushesMax = 8
 	// pushWaitTicks is how long one member may delay the writer of a body, in total.

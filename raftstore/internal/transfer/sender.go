@@ -76,8 +76,8 @@ var (
 	errLength    = errors.New("raftstore: content length differs from the stream head")
 )
 
-func newSender(j base.Transport, submit func(func()), concurrent int, perTick int64) *sender {
-	s := &sender{transport: j, submit: submit, concurrent: concurrent, perTick: perTick, credit: perTick}
+func newSender(t base.Transport, submit func(func()), concurrent int, perTick int64) *sender {
+	s := &sender{transport: t, submit: submit, concurrent: concurrent, perTick: perTick, credit: perTick}
 	s.ctx, s.cancelAll = context.WithCancel(context.Background())
 	return s
 }
