@@ -95,7 +95,8 @@ func (v *adminView) ask(ctx context.Context, to uint64, req nodeRequest) (reply 
 
 func (v *adminView) Others(ctx context.Context) []admin.Facts {
 	me := v.number()
-	others := slices.DeleteFunc(v.registry.Nodes(), func(node control.Node) bool { return node.Number() == me })
+	others := slices.Clone(v.registry.Copy().Nodes)
+	others = slices.DeleteFunc(others, func(n control.Node) bool { return n.Number() == me })
 	list := make([]admin.Facts, len(others))
 	var all sync.WaitGroup
 	for i, node := range others {

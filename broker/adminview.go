@@ -196,7 +196,7 @@ func (v *adminView) Local() admin.Facts {
 // number returns this node's number in the registry, or 0 before it is registered.
 func (v *adminView) number() uint64 {
 	me := v.c.Identity.Fingerprint().String()
-	for _, node := range v.registry.Nodes() {
+	for _, node := range v.registry.Copy().Nodes {
 		if node.Spec.Fingerprint == me {
 			return node.Number()
 		}
@@ -223,7 +223,7 @@ func (v *adminView) Health() (h admin.Health) {
 			Remedy: "repair the disk and restart the node",
 		})
 	}
-	for _, k := range v.registry.Queues() {
+	for _, k := range v.registry.Copy().Queues {
 		if what := v.queueProblem(&k); what != "" {
 			h.Ready = append(h.Ready, admin.Problem{
 				Object: "queue " + k.Metadata.Name, What: what,
@@ -282,7 +282,7 @@ func (v *adminView) Counters() admin.Counters {
 	if scrub.SincePass >= 0 {
 		out.Scrub.PassAge = (time.Duration(scrub.SincePass) * tickTime).Seconds()
 	}
-	out.Damaged, out.SetAside = v.cluster.Replicas.DamageCounts()
+	out.Damaged, out.SetAside = v.cluster.Replicas.Damage.Counts()
 	out.LyingAside = len(v.storage.store.Asides())
 	if peers := v.cluster.Peers; peers != nil {
 		for _, l := range peers.Links().Stats() {

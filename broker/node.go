@@ -163,12 +163,10 @@ func (n *Node) Close() error {
 }
 
 // release closes the groups, the links, the port and the store, as far as they were opened.
-func (n *Node) release() error {
+func (n *Node) release() (err error) {
 	if n.cluster != nil {
 		n.cluster.Stop()
-	}
-	err := n.storage.stopHost() // while the links are up, so that leaders can hand over
-	if n.cluster != nil {
+		err = n.storage.host.Stop() // while the links are up, so that leaders can hand over
 		n.cluster.Close()
 	}
 	if n.listener != nil {

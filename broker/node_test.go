@@ -209,3 +209,11 @@ func TestOversizeBodyIsNotRead(t *testing.T) {
 		t.Errorf("a body of exactly the bound: %+v", e)
 	}
 }
+
+// A program may close a node and also defer its Close.
+func TestCloseTwice(t *testing.T) {
+	r := newRig(t, nil)
+	node := r.node
+	r.close()
+	_ = node.Close() // it may say that something is closed already, but must not panic or hang
+}

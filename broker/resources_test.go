@@ -166,7 +166,7 @@ func TestManyQueues(t *testing.T) {
 		})
 	}
 	seen := make(map[uint64]bool)
-	for _, q := range r.node.cluster.Registry.Queues() {
+	for _, q := range r.node.Registry().Queues {
 		if seen[q.Metadata.UID] || q.Metadata.UID <= uint64(registry.GroupID) {
 			t.Fatalf("uid %d twice, or of the control log", q.Metadata.UID)
 		}
@@ -181,7 +181,7 @@ func TestManyQueues(t *testing.T) {
 	for i := range n {
 		r.gone(fmt.Sprintf("q/%d", i))
 	}
-	if left := r.node.cluster.Registry.Queues(); len(left) != 2 {
+	if left := r.node.Registry().Queues; len(left) != 2 {
 		t.Errorf("%d queues are left", len(left))
 	}
 }

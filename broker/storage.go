@@ -127,13 +127,6 @@ func (s *storage) probe(files fsync.FS, dir string) {
 	}
 }
 
-func (s *storage) stopHost() error {
-	if s.host == nil {
-		return nil
-	}
-	return s.host.Stop()
-}
-
 // close closes the store and the flusher. The host must have stopped.
 func (s *storage) close() (err error) {
 	if s.store != nil {

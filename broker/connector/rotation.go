@@ -62,12 +62,17 @@ func holeBefore(f fsync.File, end int64) (bool, error) {
 	if end == 0 {
 		return false, nil
 	}
-	var b [1]byte
-	n, err := f.ReadAt(b[:], end-1)
+	b, err := byteBefore(f, end)
 	if errors.Is(err, io.EOF) {
-		err = nil
+		return false, nil
 	}
-	return n == 1 && b[0] == 0, err
+	return err == nil && b == 0, err
+}
+
+func byteBefore(f fsync.File, end int64) (byte, error) {
+	var b [1]byte
+	_, err := io.ReadFull(io.NewSectionReader(f, end-1, 1), b[:])
+	return b[0], err
 }
 
 // tail is the last bytes that a source has read from its file.

@@ -178,14 +178,11 @@ func (s *sink) checkLastLine(size int64) error {
 	if size == 0 {
 		return nil
 	}
-	b := make([]byte, 1)
-	if _, err := s.f.ReadAt(b, size-1); err != nil {
-		return err
+	b, err := byteBefore(s.f, size)
+	if err == nil && b != '\n' {
+		err = &ChangedError{s.at.file, "does not end with a newline, and messages are appended as lines of their own"}
 	}
-	if b[0] != '\n' {
-		return &ChangedError{s.at.file, "does not end with a newline, and messages are appended as lines of their own"}
-	}
-	return nil
+	return err
 }
 
 // cut truncates the file after the last whole record.
@@ -245,12 +242,7 @@ func (s *sink) unframed(ctx context.Context, d *client.Delivery) error {
 
 // awaitCapacity waits until few enough records await their flush. It returns false if ctx ended.
 func (s *sink) awaitCapacity(ctx context.Context) bool {
-	stop := context.AfterFunc(ctx, func() {
-		s.mu.Lock()
-		s.moved.Broadcast()
-		s.mu.Unlock()
-	})
-	defer stop()
+	defer wakeWhenDone(ctx, s.moved)()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for ctx.Err() == nil && (len(s.ready) >= unsettledMax || s.end-s.settled >= unsettledBytesMax) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 
 	"weida/broker/client"
 	"weida/fsync"
@@ -108,7 +109,9 @@ func (s *source) begin(ctx context.Context, st *state) error {
 		s.line, s.pos = s.st.Base, s.st.BaseEnd
 	}
 	if s.known > sequenceWindow {
-		if err := s.skip(ctx, s.known-sequenceWindow); err != nil {
+		if err := s.skip(ctx, s.known-sequenceWindow); errors.Is(err, io.EOF) {
+			return s.tooFew()
+		} else if err != nil {
 			return err
 		}
 	}
@@ -121,32 +124,18 @@ func (s *source) begin(ctx context.Context, st *state) error {
 
 // beginAtEnd skips the existing lines, and records that for all later attempts.
 func (s *source) beginAtEnd(ctx context.Context) error {
-	l := newLines(s.f, 0)
-	for {
-		ln, err := l.next()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err == nil {
-			err = ctx.Err()
-		}
-		if err != nil {
-			return err
-		}
-		s.line, s.pos = s.line+1, ln.next
+	if err := s.skip(ctx, math.MaxUint64); !errors.Is(err, io.EOF) {
+		return err
 	}
 	s.st = state{Base: s.line, BaseEnd: s.pos, Lines: s.line, End: s.pos}
 	return s.c.save(s.at, s.f, &s.st)
 }
 
-// skip reads past the lines up to last, which the queue has.
+// skip reads past the lines up to last. It returns io.EOF if the file has fewer complete lines.
 func (s *source) skip(ctx context.Context, last uint64) error {
 	l := newLines(s.f, s.pos)
 	for s.line < last {
 		ln, err := l.next()
-		if errors.Is(err, io.EOF) {
-			return s.tooFew(s.line)
-		}
 		if err == nil {
 			err = ctx.Err()
 		}
@@ -158,8 +147,8 @@ func (s *source) skip(ctx context.Context, last uint64) error {
 	return nil
 }
 
-func (s *source) tooFew(lines uint64) error {
-	return &ChangedError{s.at.file, fmt.Sprintf("has %d complete lines, but the queue has %d from it", lines, s.known)}
+func (s *source) tooFew() error {
+	return &ChangedError{s.at.file, fmt.Sprintf("has %d complete lines, but the queue has %d from it", s.line, s.known)}
 }
 
 // send publishes the file's lines, and then follows it if the spec says so.
@@ -215,7 +204,7 @@ func (s *source) sendToEnd(ctx context.Context) error {
 		}
 	}
 	if s.line < s.known {
-		return s.tooFew(s.line)
+		return s.tooFew()
 	}
 	return nil
 }
@@ -227,14 +216,11 @@ func (s *source) checkLineStart() error {
 	if err != nil || s.pos == 0 || size == s.pos {
 		return err
 	}
-	b := make([]byte, 1)
-	if _, err := s.f.ReadAt(b, s.pos-1); err != nil {
-		return err
+	b, err := byteBefore(s.f, s.pos)
+	if err == nil && b != '\n' {
+		err = &ChangedError{s.at.file, fmt.Sprintf("continues line %d, which was published as its last line", s.line)}
 	}
-	if b[0] != '\n' {
-		return &ChangedError{s.at.file, fmt.Sprintf("continues line %d, which was published as its last line", s.line)}
-	}
-	return nil
+	return err
 }
 
 // sendLine publishes the next line.

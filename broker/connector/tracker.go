@@ -37,14 +37,18 @@ func newTracker(confirmed uint64, end int64, stop context.CancelCauseFunc, onDon
 	return t
 }
 
+// wakeWhenDone wakes the waiters of c when ctx ends, unless stop is called first.
+func wakeWhenDone(ctx context.Context, c *sync.Cond) (stop func() bool) {
+	return context.AfterFunc(ctx, func() {
+		c.L.Lock()
+		defer c.L.Unlock()
+		c.Broadcast()
+	})
+}
+
 // wait waits, with mu held, until ready returns true. It returns an error if a line failed or ctx ended.
 func (t *tracker) wait(ctx context.Context, ready func() bool) error {
-	stop := context.AfterFunc(ctx, func() {
-		t.mu.Lock()
-		t.moved.Broadcast()
-		t.mu.Unlock()
-	})
-	defer stop()
+	defer wakeWhenDone(ctx, t.moved)()
 	for t.failed == nil && ctx.Err() == nil && !ready() {
 		t.moved.Wait()
 	}

@@ -197,14 +197,18 @@ func dialNode(ctx context.Context, addr string, o DialOptions, limits *quic.Conf
 	}
 	if err != nil {
 		_ = errors.Join(t.Close(), udp.Close()) // the dial's own error says more
-		var untrusted *UntrustedError
-		if errors.As(err, &untrusted) {
-			return nil, untrusted
-		}
-		return nil, &UnreachableError{addr, ALPNMessaging, err}
+		return nil, dialError(addr, ALPNMessaging, err)
 	}
 	c.owned = t
 	return c, nil
+}
+
+func dialError(addr, protocol string, err error) error {
+	var untrusted *UntrustedError
+	if errors.As(err, &untrusted) {
+		return untrusted
+	}
+	return &UnreachableError{addr, protocol, err}
 }
 
 // dialing holds the parameters of one dial.

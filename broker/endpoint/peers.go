@@ -3,7 +3,6 @@ package endpoint
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"net"
 	"sync"
 	"time"
@@ -177,11 +176,7 @@ func (l *Listener) DialPeer(ctx context.Context, addr, protocol string, want Fin
 	}
 	q, err := dial(ctx, l.transport, to, dialing{l.o.Identity, protocol, check, l.o.Peers.peerConfig()})
 	if err != nil {
-		var untrusted *UntrustedError
-		if errors.As(err, &untrusted) {
-			return nil, untrusted
-		}
-		return nil, &UnreachableError{addr, protocol, err}
+		return nil, dialError(addr, protocol, err)
 	}
 	return &Conn{Conn: q, peer: want, role: RoleNode, share: l.peerShare()}, nil
 }

@@ -66,8 +66,8 @@ func damageLocation(err error) (file string, pos int64) {
 	return "", 0
 }
 
-// damageLog remembers the replicas that were found damaged since the node started. The zero value is empty.
-type damageLog struct {
+// DamageLog remembers the replicas that were found damaged since the node started. The zero value is empty.
+type DamageLog struct {
 	mu         sync.Mutex // guards all fields
 	seen       map[wal.Aside]bool
 	byReason   map[string]uint64
@@ -76,7 +76,7 @@ type damageLog struct {
 }
 
 // found counts a damaged replica. It returns false if the replica was counted before.
-func (d *damageLog) found(replica wal.Aside, reason string) bool {
+func (d *DamageLog) found(replica wal.Aside, reason string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.seen[replica] {
@@ -91,7 +91,7 @@ func (d *damageLog) found(replica wal.Aside, reason string) bool {
 }
 
 // setAside counts a replica that was set aside.
-func (d *damageLog) setAside(group uint64, now time.Time) {
+func (d *DamageLog) setAside(group uint64, now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.lastAside == nil {
@@ -102,7 +102,7 @@ func (d *damageLog) setAside(group uint64, now time.Time) {
 }
 
 // cooldown returns how long the next replica of a group must wait to be set aside.
-func (d *damageLog) cooldown(group uint64, now time.Time) time.Duration {
+func (d *DamageLog) cooldown(group uint64, now time.Time) time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	last, ok := d.lastAside[group]
@@ -112,7 +112,8 @@ func (d *damageLog) cooldown(group uint64, now time.Time) time.Duration {
 	return max(0, SetAsideInterval-now.Sub(last))
 }
 
-func (d *damageLog) counts() (damaged map[string]uint64, setAside uint64) {
+// Counts returns how many replicas were found damaged, by reason, and how many were set aside.
+func (d *DamageLog) Counts() (damaged map[string]uint64, setAside uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	damaged = make(map[string]uint64, len(d.byReason)) // never nil: it is encoded as a JSON object

@@ -68,7 +68,7 @@ type joiner struct {
 	host      *raftstore.Host
 	registry  *registry.Registry
 	peers     *Peers
-	damage    *damageLog
+	damage    *DamageLog
 	displaced *displacement
 	listen    func() (*endpoint.Listener, error)
 

@@ -121,7 +121,7 @@ func (m *Manager) Open(ctx context.Context, host *raftstore.Host) error {
 	} else {
 		j := joiner{
 			self: m.self, dir: m.c.Dir, store: m.c.Store, host: host, registry: m.Registry, peers: m.Peers,
-			damage: &m.Replicas.damage, displaced: &m.displaced, listen: m.c.Listen,
+			damage: &m.Replicas.Damage, displaced: &m.displaced, listen: m.c.Listen,
 		}
 		if err := j.open(ctx); err != nil {
 			return err
@@ -196,7 +196,7 @@ func (m *Manager) bootstrap(ctx context.Context) {
 	for {
 		changed := m.Registry.Changed()
 		l, turnover := m.Registry.Leadership()
-		if len(m.Registry.Nodes()) > 0 {
+		if len(m.Registry.Copy().Nodes) > 0 {
 			return
 		}
 		if l.Leads {

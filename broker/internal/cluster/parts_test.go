@@ -71,13 +71,13 @@ func TestJobsOfAQueueRunOneAtATime(t *testing.T) {
 }
 
 func TestDamageIsCountedOnceAndSetAsideSlowly(t *testing.T) {
-	var d damageLog
+	var d DamageLog
 	if !d.found(asideOf(5, 1), reasonCorrupt) || d.found(asideOf(5, 1), reasonMissing) {
 		t.Error("a replica is not counted exactly once")
 	}
 	now := time.Unix(1, 0)
 	d.setAside(5, now)
-	if damaged, aside := d.counts(); len(damaged) != 1 || damaged[reasonCorrupt] != 1 || aside != 1 {
+	if damaged, aside := d.Counts(); len(damaged) != 1 || damaged[reasonCorrupt] != 1 || aside != 1 {
 		t.Errorf("damaged %v, set aside %d", damaged, aside)
 	}
 	if d.cooldown(5, now) != SetAsideInterval || d.cooldown(5, now.Add(time.Hour)) != 0 || d.cooldown(6, now) != 0 {

@@ -32,7 +32,7 @@ type Replicas struct {
 	caughtUp atomic.Bool // the registry has caught up with the control leader since the node started
 	begun    begunSet
 	diverged divergedSet
-	damage   damageLog
+	Damage   DamageLog // also counts a damaged control log
 }
 
 func (r *Replicas) load() error {
@@ -42,17 +42,12 @@ func (r *Replicas) load() error {
 	return r.diverged.load(r.dir)
 }
 
-// DamageCounts returns how many replicas were found damaged since the start, by reason, and how many were set aside.
-func (r *Replicas) DamageCounts() (damaged map[string]uint64, setAside uint64) {
-	return r.damage.counts()
-}
-
 // openAll opens the queues that are placed on this node, in parallel. It leaves to the reconciler those that fail, and
 // those for which something must be destroyed, set aside or learned first.
 func (r *Replicas) openAll() {
 	slots := make(chan struct{}, 4*runtime.GOMAXPROCS(0))
 	var all sync.WaitGroup
-	for _, k := range r.registry.Queues() {
+	for _, k := range r.registry.Copy().Queues {
 		uid, row := k.Metadata.UID, r.self.replica(&k)
 		var retired bool
 		r.registry.Read(func(s *control.State) { retired = len(s.RetiredOf(uid)) > 0 })
@@ -188,7 +183,7 @@ func (r *Replicas) classify(k *control.Queue, row *control.Replica, err error) e
 	if row.Owner {
 		action = "it is the only copy: nothing was moved or changed; restore its directory, or delete the queue"
 	}
-	if r.damage.found(asideOf(k.Metadata.UID, row.Replica), reason) {
+	if r.Damage.found(asideOf(k.Metadata.UID, row.Replica), reason) {
 		file, pos := damageLocation(err)
 		r.dir.Log.Error("replica damaged", "queue", k.Metadata.Name, "group", k.Metadata.UID, "replica", row.Replica,
 			"reason", reason, "file", file, "position", pos, "doing", action, "err", err)
@@ -226,7 +221,7 @@ func (r *Replicas) setAside(group uint64) error {
 		if err := r.store.SetAside(asideOf(group, row.Replica)); err != nil {
 			return err
 		}
-		r.damage.setAside(group, time.Now())
+		r.Damage.setAside(group, time.Now())
 	}
 	return nil
 }

@@ -114,7 +114,7 @@ func (rt *reconcilerRuntime) SetAside(k control.Queue, r control.Replica) (bool,
 	if rt.replicas.store.IsAside(asideOf(uid, r.Replica)) {
 		return true, nil
 	}
-	if wait := rt.replicas.damage.cooldown(uid, time.Now()); wait > 0 {
+	if wait := rt.replicas.Damage.cooldown(uid, time.Now()); wait > 0 {
 		return false, fmt.Errorf("replica %d of queue %q is lost shortly after the previous one, and is set aside in %v; "+
 			"check the disk", r.Replica, k.Metadata.Name, wait.Round(time.Second))
 	}

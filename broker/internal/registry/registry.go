@@ -385,32 +385,15 @@ func (r *Registry) QueueOf(uid uint64) (control.Queue, bool) {
 	return r.state.QueueOf(uid)
 }
 
-// Queues returns all queues.
-func (r *Registry) Queues() []control.Queue {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.state.Queues()
-}
-
-// Nodes returns all nodes, sorted by name.
-func (r *Registry) Nodes() []control.Node {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return sortByName(r.state.Nodes())
-}
-
-func sortByName(nodes []control.Node) []control.Node {
-	slices.SortFunc(nodes, func(a, b control.Node) int { return cmp.Compare(a.Metadata.Name, b.Metadata.Name) })
-	return nodes
-}
-
-// Copy returns all resources. The result is shared and must not be changed.
+// Copy returns all resources, sorted by name. The result is shared and must not be changed.
 func (r *Registry) Copy() admin.Registry {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.copied.Version != r.state.Version() {
+		nodes := r.state.Nodes()
+		slices.SortFunc(nodes, func(a, b control.Node) int { return cmp.Compare(a.Metadata.Name, b.Metadata.Name) })
 		r.copied = admin.Registry{
-			Version: r.state.Version(), Nodes: sortByName(r.state.Nodes()), Queues: r.state.Queues(),
+			Version: r.state.Version(), Nodes: nodes, Queues: r.state.Queues(),
 			Connectors: r.state.Connectors(), ClusterVersion: r.state.ClusterVersion(),
 		}
 	}
