@@ -2,18 +2,18 @@ package segment
 
 import "weida/segment/rules"
 
-// Batch is one whole, verified batch. What it points to aliases the buffer it was parsed from.
+// Batch is a complete, verified batch. It aliases the buffer it was parsed from.
 type Batch struct {
 	Pos   int64
 	Size  int64 // from its header to the end of its trailer
 	Stamp Stamp
 	Chain Chain // carried by its header: the hash of the record header before the batch
-	Next  Chain // to carry on with behind the batch
+	Next  Chain // the chain value for the next batch
 	Rows  []Row // of its records, in order, without header and trailer
 	bytes []byte
 }
 
-// Record returns the record a row of this batch places. It was verified when the batch was parsed.
+// Record returns the record that a row of this batch points to. It was verified when the batch was parsed.
 func (b *Batch) Record(row Row) Record {
 	h := b.bytes[row.Pos-b.Pos:]
 	n := int(le.Uint32(h[offLength:]))
@@ -26,10 +26,10 @@ func (b *Batch) Record(row Row) Record {
 	}
 }
 
-// ParseBatch reads the batch at the start of b, which stands at pos of file f; b may go on behind
-// it. A batch is returned only if it is whole: every record verifies, each carries the hash of the
-// header before it, the count is right and the trailer stands at its end. Rows are appended to
-// rows[:0]. Errors are *CorruptError, *VersionError, or ErrShort if b ends too early.
+// ParseBatch reads the batch at the start of b, which was read from pos of file f. b may extend past the batch. The
+// batch must be complete: every record verifies, each carries the hash of the previous header, the count is right and a
+// trailer ends it. Rows are appended to rows[:0]. Errors are *CorruptError, *VersionError, or ErrShort if b ends too
+// early.
 func ParseBatch(b []byte, f File, pos int64, rows []Row) (Batch, error) {
 	bt, bad := parseBatch(b, f, f.seed(), pos, rows)
 	return bt, bad.err(f)
@@ -50,7 +50,7 @@ func parseBatchHead(b []byte, f File, seed uint64, pos int64) (batchHead, fault)
 		return batchHead{}, bad
 	}
 	if r.Kind != KindBatch {
-		return batchHead{}, fault{code: damaged, pos: pos, cause: "a record stands here, but not a batch header"}
+		return batchHead{}, fault{code: damaged, pos: pos, cause: "the record is not a batch header"}
 	}
 	h := batchHead{
 		head:  head{kind: r.Kind, size: r.Size, chain: r.Chain, hash: hash},
@@ -66,7 +66,7 @@ func parseBatchHead(b []byte, f File, seed uint64, pos int64) (batchHead, fault)
 	case h.size < BatchOverhead || h.size > BatchMax || h.size%align != 0:
 		return batchHead{}, fault{code: damaged, pos: pos, cause: "the batch has an impossible length"}
 	case h.stamp.Promise.Pos < 0 || (Position{Segment: f.Segment, Pos: pos}).Less(h.stamp.Promise):
-		return batchHead{}, fault{code: damaged, pos: pos, cause: "the batch promises more than stands before it"}
+		return batchHead{}, fault{code: damaged, pos: pos, cause: "the batch promises more than was written before it"}
 	}
 	return h, fault{}
 }
@@ -80,7 +80,7 @@ func parseBatch(b []byte, f File, seed uint64, pos int64, rows []Row) (Batch, fa
 	at, end, chain := int64(batchRecord), h.size-trailerRecord, h.hash
 	for i := 0; i < h.count; i++ {
 		if at >= end {
-			return Batch{}, fault{code: damaged, pos: pos + at, cause: "the batch holds fewer records than it says"}
+			return Batch{}, fault{code: damaged, pos: pos + at, cause: "the batch holds fewer records than its header says"}
 		}
 		r, hash, bad := parseRecord(b[min(at, int64(len(b))):], f, seed, pos+at)
 		if bad.code != sound {
@@ -97,7 +97,7 @@ func parseBatch(b []byte, f File, seed uint64, pos int64, rows []Row) (Batch, fa
 		at, chain = at+r.Size, hash
 	}
 	if at != end {
-		return Batch{}, fault{code: damaged, pos: pos + at, cause: "the batch ends elsewhere than it says"}
+		return Batch{}, fault{code: damaged, pos: pos + at, cause: "the batch's length does not match its header"}
 	}
 	chain, bad = parseTrailer(b, f, seed, pos, end, chain)
 	if bad.code != sound && !rules.Off.Trailer {
@@ -109,7 +109,7 @@ func parseBatch(b []byte, f File, seed uint64, pos int64, rows []Row) (Batch, fa
 	}, fault{}
 }
 
-// inBatch: a batch is written by one build, so a foreign version inside one is damage.
+// inBatch turns an unknown version inside a batch into damage, because one build writes the whole batch.
 func inBatch(bad fault) fault {
 	if bad.code == foreignVersion {
 		bad.code, bad.cause = damaged, "another format version inside a batch"
@@ -123,11 +123,11 @@ func parseTrailer(b []byte, f File, seed uint64, pos, end int64, chain Chain) (C
 	case bad.code != sound:
 		return chain, bad
 	case r.Kind != KindTrailer:
-		return chain, fault{code: damaged, pos: r.Pos, cause: "no trailer stands at the end of the batch"}
+		return chain, fault{code: damaged, pos: r.Pos, cause: "the batch does not end with a trailer"}
 	case r.Chain != chain && !rules.Off.Chain:
 		return chain, fault{code: damaged, pos: r.Pos, cause: "the chain is broken before the trailer"}
 	case int64(le.Uint32(r.Body)) != end+trailerRecord || le.Uint32(r.Body[4:]) != endMagic:
-		return chain, fault{code: damaged, pos: r.Pos, cause: "the trailer is not that of its batch"}
+		return chain, fault{code: damaged, pos: r.Pos, cause: "the trailer does not match its batch"}
 	}
 	return hash, fault{}
 }

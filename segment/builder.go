@@ -25,11 +25,11 @@ type Builder struct {
 	done  bool
 }
 
-// Reset begins the batch that will stand at pos of f, after a record whose header hashes to c. What
-// Finish and Rows returned before is no longer valid. The promise in s is at most pos itself.
+// Reset begins a batch for position pos of f, after a record whose header hashes to c. It invalidates earlier results
+// of Finish and Rows. The promise in s must not exceed pos.
 func (b *Builder) Reset(f File, pos int64, c Chain, s Stamp) {
 	if (Position{Segment: f.Segment, Pos: pos}).Less(s.Promise) {
-		panic("bug: segment: a batch promises more than stands before it")
+		panic("bug: segment: a batch promises more than was written before it")
 	}
 	if f.Segment == 0 || pos < FirstBatch || pos%align != 0 || pos > math.MaxUint32-BatchMax {
 		panic("bug: segment: batch at an impossible position")
@@ -43,8 +43,8 @@ func (b *Builder) Reset(f File, pos int64, c Chain, s Stamp) {
 // Len returns the length of the batch in bytes if it were finished now.
 func (b *Builder) Len() int64 { return int64(len(b.buf)) + trailerRecord }
 
-// Fits reports whether records with payloads or data of the given lengths can all be added. It
-// reckons eight bytes too many for a payload, so that one bound serves both.
+// Fits reports whether records with payloads or data of the given lengths can all be added. It overestimates a payload
+// by eight bytes, so that one bound serves bodies and entries.
 func (b *Builder) Fits(lens ...int) bool {
 	n := b.Len()
 	for _, l := range lens {
@@ -53,7 +53,7 @@ func (b *Builder) Fits(lens ...int) bool {
 	return n <= BatchMax
 }
 
-// Body adds the payload of a body, given in pieces that are copied; together at most InlineMax.
+// Body adds a body. The pieces of its payload are copied and must total at most InlineMax.
 func (b *Builder) Body(r BodyRef, payload ...[]byte) {
 	var prefix [bodyPrefix]byte
 	putRef(prefix[:], r)
@@ -72,7 +72,7 @@ func (b *Builder) Entry(e Entry) {
 	b.add(Row{Kind: KindEntry, Index: e.Index, Term: e.Term}, prefix[:], e.Data)
 }
 
-// Truncate declares all entries at or above from void; bodies stay.
+// Truncate adds a record that discards all entries at or above from. Bodies are kept.
 func (b *Builder) Truncate(from Index) {
 	if from == 0 {
 		panic("bug: segment: truncation from index 0")
@@ -82,7 +82,7 @@ func (b *Builder) Truncate(from Index) {
 	b.add(Row{Kind: KindTruncate, Index: from}, body[:])
 }
 
-// Void adds a tombstone: the body is not here because the entry at settled, committed, settled it.
+// Void adds a tombstone for a body that is not stored because the committed entry at index settled has settled it.
 func (b *Builder) Void(r BodyRef, settled Index) {
 	var body [voidLen]byte
 	putRef(body[:], r)
@@ -90,8 +90,8 @@ func (b *Builder) Void(r BodyRef, settled Index) {
 	b.add(Row{Kind: KindVoid, Ref: r}, body[:])
 }
 
-// add appends a record without its chain and header checksum, which Finish fills in: they depend on
-// the batch header, and that on the length of the batch.
+// add appends a record without its chain and header checksum. Finish fills them in, because they depend on the batch
+// header, which depends on the length of the batch.
 func (b *Builder) add(row Row, prefix []byte, parts ...[]byte) {
 	if b.done || len(b.buf) == 0 {
 		panic("bug: segment: record added outside Reset and Finish")
@@ -122,8 +122,8 @@ func (b *Builder) add(row Row, prefix []byte, parts ...[]byte) {
 	b.rows = append(b.rows, row)
 }
 
-// Finish returns the whole batch, to be written at the position given to Reset in one write, and
-// the chain to carry on with. The builder owns the bytes; they are valid until the next Reset.
+// Finish returns the batch and the chain value for the next one. The caller must store the batch with one write at the
+// position given to Reset. The bytes are valid until the next Reset.
 func (b *Builder) Finish() ([]byte, Chain) {
 	if b.done || len(b.buf) == 0 {
 		panic("bug: segment: Finish without Reset")
@@ -147,12 +147,12 @@ func (b *Builder) Finish() ([]byte, Chain) {
 		chain = Chain(xxh3.Hash(h))
 	}
 
-	var tail [trailerLen]byte
-	le.PutUint32(tail[:], size)
-	le.PutUint32(tail[4:], endMagic)
-	b.buf, chain = appendRecord(b.buf, b.file, b.seed, b.pos+int64(len(b.buf)), KindTrailer, chain, tail[:])
+	var trailer [trailerLen]byte
+	le.PutUint32(trailer[:], size)
+	le.PutUint32(trailer[4:], endMagic)
+	b.buf, chain = appendRecord(b.buf, b.file, b.seed, b.pos+int64(len(b.buf)), KindTrailer, chain, trailer[:])
 	return b.buf, chain
 }
 
-// Rows places the records of the batch, in order. The slice is valid until the next Reset.
+// Rows returns the locations of the batch's records, in order. The slice is valid until the next Reset.
 func (b *Builder) Rows() []Row { return b.rows }

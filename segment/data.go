@@ -9,7 +9,7 @@ const (
 	dataHead   = 4  // count of commit records
 	commitSize = 44 // ref, length, digest, flags
 
-	commitLarge = 1 << 0 // flag: the body lies in a file of its own
+	commitLarge = 1 << 0 // flag: the body has its own file
 )
 
 var (
@@ -60,8 +60,8 @@ func ParseData(data []byte) (commits []Commit, commands []byte, err error) {
 	return commits, commands, nil
 }
 
-// EachCommit calls fn for every commit record in the data of a normal entry, without allocating.
-// An error of fn ends it and is returned as it is.
+// EachCommit calls fn for every commit record in the data of a normal entry, without allocating. It stops at the first
+// error from fn and returns it unchanged.
 func EachCommit(data []byte, fn func(Commit) error) error {
 	table, _, err := splitData(data)
 	if err != nil {
@@ -79,7 +79,7 @@ func EachCommit(data []byte, fn func(Commit) error) error {
 	return nil
 }
 
-// Commands returns the part of a normal entry's data behind its commit table.
+// Commands returns the part of a normal entry's data after its commit table.
 func Commands(data []byte) ([]byte, error) {
 	_, commands, err := splitData(data)
 	return commands, err

@@ -22,8 +22,7 @@ func (h *Hasher) Sum() Digest { return Digest(h.h.Sum128().Bytes()) }
 // Reset forgets what was written.
 func (h *Hasher) Reset() { h.h.Reset() }
 
-// NewSalt draws a salt from rand, which must be unpredictable enough that two files of one group
-// never get the same; it is never 0.
+// NewSalt draws a nonzero salt from rand, which must be random enough that two files of a group never share a salt.
 func NewSalt(rand io.Reader) (Salt, error) {
 	var b [8]byte
 	for {

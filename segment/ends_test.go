@@ -10,12 +10,12 @@ var endCases = []struct {
 	{"nothing was ever written", func(l *lab) (Verdict, Position, int) {
 		return Valid, Position{1, FirstBatch}, 0
 	}},
-	{"zeros behind the last batch", func(l *lab) (Verdict, Position, int) {
+	{"zeros after the last batch", func(l *lab) (Verdict, Position, int) {
 		l.batch(100)
 		l.batch()
 		return Valid, l.place(), 2
 	}},
-	{"zeros behind the last batch, other boot", func(l *lab) (Verdict, Position, int) {
+	{"zeros after the last batch, other boot", func(l *lab) (Verdict, Position, int) {
 		l.batch(100)
 		otherBoot(l)
 		return Valid, l.place(), 1
@@ -213,7 +213,7 @@ var endCases = []struct {
 		l.cur().data[w.pos+offHeadSum]++
 		return UnknownVersion, Position{}, 1
 	}},
-	{"another format version behind damage", func(l *lab) (Verdict, Position, int) {
+	{"another format version after damage", func(l *lab) (Verdict, Position, int) {
 		l.batch(100)
 		w := l.batch(100)
 		v := l.batch(100)

@@ -1,36 +1,31 @@
 package segment
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 )
 
-const rowsPerRead = 128 // of a search's last read
+const rowsPerRead = 128 // the most footer rows fetched by one read
 
-// FindEntry looks for the row of a live entry in a sealed segment's footer. Each row it reads is
-// verified, so damage is an error and never "not there"; what the row places must still be read with
-// ReadRecord. r is the segment's file.
+// FindEntry looks up the row of a live entry in the footer of the sealed segment r. It verifies each row it reads, so
+// damage is reported as an error and never as "not found". ReadRecord reads and verifies the record itself.
 func FindEntry(r io.ReaderAt, t Footer, i Index) (Row, bool, error) {
 	if t.Entries == 0 || i < t.First {
 		return Row{}, false, nil
 	}
-	// Indexes are dense but where compaction left gaps: the first guess is nearly always right.
+	// Indexes are dense except where compaction left gaps, so the first guess is nearly always right.
 	if guess := i - t.First; guess < Index(t.Entries) {
 		row, err := readRow(r, t, int(guess))
 		if err != nil || row.Index == i {
 			return row, err == nil, err
 		}
 	}
-	return search(r, t, entryRows, func(row Row) int {
-		if row.Index == i {
-			return 0
-		}
-		return less(row.Index < i)
-	})
+	return search(r, t, entryRows, func(row Row) int { return cmp.Compare(row.Index, i) })
 }
 
-// LastEntry is the row of the last entry of a footer that has one. Errors as FindEntry.
+// LastEntry returns the row of the last entry in a footer, which must have one. Errors are as for FindEntry.
 func LastEntry(r io.ReaderAt, t Footer) (Row, error) { return readRow(r, t, int(t.Entries)-1) }
 
 // FindBody looks for the row of a body in a sealed segment's footer, as FindEntry does.
@@ -38,19 +33,12 @@ func FindBody(r io.ReaderAt, t Footer, ref BodyRef) (Row, bool, error) {
 	return search(r, t, bodyRows, func(row Row) int { return compareRef(row.Ref, ref) })
 }
 
-func less(is bool) int {
-	if is {
-		return -1
-	}
-	return 1
-}
-
 // EachRow calls fn for every row of the footer, in the order of the file, reading a few at a time.
 func EachRow(r io.ReaderAt, t Footer, fn func(Row) error) error {
 	return eachRow(r, t, 0, t.Entries+t.Bodies+t.Others, fn)
 }
 
-// EachOther calls fn for the rows of truncations and voids alone, in log order.
+// EachOther calls fn for the rows of truncations and voids, in log order.
 func EachOther(r io.ReaderAt, t Footer, fn func(Row) error) error {
 	first, n := t.rows(otherRows)
 	return eachRow(r, t, first, n, fn)
@@ -79,7 +67,7 @@ func eachRow(r io.ReaderAt, t Footer, first, n int, fn func(Row) error) error {
 	return nil
 }
 
-// search looks for the row for which order answers 0; it answers below 0 for rows before that one.
+// search finds the row for which order returns 0. order must be negative for the rows before it.
 func search(r io.ReaderAt, t Footer, section int, order func(Row) int) (found Row, ok bool, err error) {
 	first, n := t.rows(section)
 	lo, hi := first, first+n // the row is in [lo, hi) if anywhere
@@ -130,16 +118,16 @@ func readRows(r io.ReaderAt, t Footer, first, n int, buf []byte) ([]byte, error)
 	return nil, fmt.Errorf("segment: read footer rows at byte %d: %w", t.rowPos(first), err)
 }
 
-// ReadRecord reads and verifies the record that a row of file f places, and checks that it is the
-// one the row names. It reads into buf and grows it if needed, at most to BatchMax; the record
-// aliases the buffer returned. Whoever found a row may use what it names only after this.
+// ReadRecord reads and verifies the record that a row of file f points to, and checks that it matches the row. A row
+// must not be trusted without this check. It reads into buf, growing it to at most BatchMax. The record aliases the
+// returned buffer.
 func ReadRecord(r io.ReaderAt, f File, row Row, buf []byte) (Record, []byte, error) {
 	at := Position{f.Segment, row.Pos}
 	corrupt := func(cause string) (Record, []byte, error) {
 		return Record{}, buf, &CorruptError{Group: f.Group, At: at, Index: row.Index, Cause: cause}
 	}
 	if row.Size < HeaderSize || row.Size > BatchMax || row.Pos < FirstBatch || row.Pos%align != 0 {
-		return corrupt("the record cannot have the size or place that its index row names")
+		return corrupt("the index row has an impossible size or position")
 	}
 	if int64(cap(buf)) < row.Size {
 		buf = make([]byte, row.Size)
@@ -167,7 +155,7 @@ func ReadRecord(r io.ReaderAt, f File, row Row, buf []byte) (Record, []byte, err
 		return corrupt(cause)
 	}
 	if got != row {
-		return corrupt("another record stands where the index row points")
+		return corrupt("the index row points to another record")
 	}
 	return rec, buf, nil
 }

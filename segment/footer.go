@@ -11,8 +11,8 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// Layout of a footer's body: a head with its own checksum, rows with one each, and a tail, so that
-// one row can be read and trusted without reading the rest.
+// A footer's body is a head, rows and a tail. The head and each row have their own checksum, so that one row can be
+// verified without reading the rest.
 const (
 	footerHead = 48
 	footerTail = 8
@@ -21,14 +21,14 @@ const (
 	footerMagic = 0xb1c3d5e7 // its last byte on disk is not zero
 )
 
-// Footer is what a sealed segment's footer says about it, apart from its rows.
+// Footer is the summary of a sealed segment's footer, without its rows.
 type Footer struct {
 	File    File
 	Pos     int64 // of the footer record: where the segment's log ends
 	Size    int64 // of the footer record
 	Chain   Chain // hash of the last record header of the segment's log
 	First   Index // of the first entry row, 0 if there is none
-	Last    Index // of the log's last entry when the segment was sealed, wherever it stands
+	Last    Index // of the log's last entry at sealing time, which may be in another segment
 	Entries int   // rows of live entries, by index
 	Bodies  int   // rows of bodies, by ref
 	Others  int   // rows of truncations and voids, in log order
@@ -52,10 +52,9 @@ const (
 	otherRows
 )
 
-// EncodeFooter returns the footer that will stand at pos of f, right behind the last batch. Rows are
-// those of the whole segment in log order; chain is the one to carry on with behind the segment,
-// last the index of the log's last entry at that point. An entry that a truncation in the same
-// segment makes void gets no row; of an entry or body that stands there twice the later one counts.
+// EncodeFooter returns the footer for position pos of f, directly after the last batch. rows lists the whole segment in
+// log order. chain is the segment's final chain value, and last is the index of the log's last entry. An entry that is
+// truncated within the segment gets no row. If an entry or body occurs twice, the later one wins.
 func EncodeFooter(f File, pos int64, rows []Row, chain Chain, last Index) []byte {
 	entries, bodies, others := sortRows(rows)
 	n := len(entries) + len(bodies) + len(others)
@@ -103,7 +102,7 @@ func sortRows(rows []Row) (entries, bodies, others []Row) {
 		case KindVoid:
 			others = append(others, r)
 		default:
-			panic("bug: segment: footer row of a kind that has none")
+			panic("bug: segment: footer row of a kind that is not indexed")
 		}
 	}
 	byRef := func(a, b Row) int { return compareRef(a.Ref, b.Ref) }
@@ -168,9 +167,9 @@ func (t Footer) corrupt(pos int64, cause string) error {
 	return &CorruptError{Group: t.File.Group, At: Position{t.File.Segment, pos}, Cause: cause}
 }
 
-// ParseFooter reads and verifies the whole footer at the start of b, which stands at pos of f. The
-// rows come in the order of the file: entries by index, bodies by ref, truncations and voids. What
-// it allocates is bounded by the length of b. Errors as ParseRecord.
+// ParseFooter reads and verifies the whole footer at the start of b, which was read from pos of f. The rows are in file
+// order: entries by index, bodies by ref, then truncations and voids. Allocation is bounded by the length of b. Errors
+// are as for ParseRecord.
 func ParseFooter(b []byte, f File, pos int64) (Footer, []Row, error) {
 	r, _, err := ParseRecord(b, f, pos)
 	if err != nil {
@@ -180,9 +179,9 @@ func ParseFooter(b []byte, f File, pos int64) (Footer, []Row, error) {
 	if err != nil {
 		return Footer{}, nil, err
 	}
-	tail := r.Body[len(r.Body)-footerTail:]
-	if int64(le.Uint32(tail)) != t.Size || le.Uint32(tail[4:]) != footerMagic {
-		return Footer{}, nil, t.corrupt(pos, "the footer does not end as it should")
+	end := r.Body[len(r.Body)-footerTail:]
+	if int64(le.Uint32(end)) != t.Size || le.Uint32(end[4:]) != footerMagic {
+		return Footer{}, nil, t.corrupt(pos, "the footer's tail is invalid")
 	}
 	n, seed := t.Entries+t.Bodies+t.Others, f.seed()
 	rows := make([]Row, 0, n)
@@ -218,7 +217,7 @@ func parseFooterHead(b []byte, f File, seed uint64, pos int64, k Kind, length in
 
 func (t Footer) rowPos(i int) int64 { return t.Pos + HeaderSize + footerHead + int64(i)*rowSize }
 
-// rowFits reports whether row i is of a kind its section holds and places a record in the segment.
+// rowFits reports whether row i has the right kind for its section and points inside the segment.
 func (t Footer) rowFits(i int, r Row) bool {
 	var kind bool
 	switch {
@@ -232,8 +231,8 @@ func (t Footer) rowFits(i int, r Row) bool {
 	return kind && r.Pos >= FirstBatch && r.Size >= HeaderSize && r.Size <= BatchMax && r.Pos+r.Size <= t.Pos
 }
 
-// OpenFooter reads the head of the footer at pos of f: a hundred bytes, whatever its size. What it
-// returns is verified; the rows verify one by one as FindEntry, FindBody and EachRow read them.
+// OpenFooter reads and verifies only the head of the footer at pos of f. FindEntry, FindBody and EachRow verify the
+// rows as they read them.
 func OpenFooter(r io.ReaderAt, f File, pos int64) (Footer, error) {
 	var b [HeaderSize + footerHead]byte
 	n, err := r.ReadAt(b[:], pos)
@@ -252,8 +251,7 @@ func OpenFooter(r io.ReaderAt, f File, pos int64) (Footer, error) {
 	return parseFooterHead(b[HeaderSize:], f, seed, pos, h.kind, h.length)
 }
 
-// LocateFooter opens the footer of a sealed segment from the end of its file, which has size bytes
-// and ends with the footer.
+// LocateFooter opens the footer at the end of a sealed segment's file, which has size bytes.
 func LocateFooter(r io.ReaderAt, f File, size int64) (Footer, error) {
 	t := Footer{File: f}
 	var b [footerTail]byte

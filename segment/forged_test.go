@@ -52,7 +52,7 @@ func TestForgedBatch(t *testing.T) {
 			g.record(KindVoid, one...)
 			g.trailer(BatchOverhead+void, endMagic)
 		}},
-		{"count too low", "ends elsewhere", func(g *forger) {
+		{"count too low", "length does not match", func(g *forger) {
 			g.batch(BatchOverhead+void, 0, Position{})
 			g.record(KindVoid, one...)
 			g.trailer(BatchOverhead+void, endMagic)
@@ -64,15 +64,15 @@ func TestForgedBatch(t *testing.T) {
 			g.batch(BatchOverhead, 0, Position{testFile.Segment, FirstBatch + 8})
 		}},
 		{"negative promise", "promises more", func(g *forger) { g.batch(BatchOverhead, 0, Position{1, -8}) }},
-		{"trailer of another length", "not that of its batch", func(g *forger) {
+		{"trailer of another length", "does not match its batch", func(g *forger) {
 			g.batch(BatchOverhead, 0, Position{})
 			g.trailer(BatchOverhead+8, endMagic)
 		}},
-		{"trailer of another magic", "not that of its batch", func(g *forger) {
+		{"trailer of another magic", "does not match its batch", func(g *forger) {
 			g.batch(BatchOverhead, 0, Position{})
 			g.trailer(BatchOverhead, endMagic+1)
 		}},
-		{"no trailer", "no trailer stands", func(g *forger) {
+		{"no trailer", "does not end with a trailer", func(g *forger) {
 			g.batch(BatchOverhead, 0, Position{})
 			g.record(KindTruncate, 1, 0, 0, 0, 0, 0, 0, 0)
 		}},

@@ -1,6 +1,8 @@
 package segment
 
-import "fmt"
+import (
+	"fmt"
+)
 
 // Fixed lengths of record bodies and of the prefixes in front of payload and data, in bytes.
 const (
@@ -12,13 +14,13 @@ const (
 	voidLen     = 24
 	trailerLen  = 8
 
-	wholeMax = 256 << 20 // of records that hold a whole table: footer and manifest
+	wholeMax = 256 << 20 // bound for records that hold a whole table: footer and manifest
 )
 
 // FirstBatch is the position of the first batch in a segment.
 const FirstBatch int64 = HeaderSize + segmentLen
 
-// What a caller needs to plan a batch, in bytes.
+// Sizes for planning a batch, in bytes.
 const (
 	BatchOverhead  = HeaderSize + batchLen + HeaderSize + trailerLen     // a batch without records
 	RecordOverhead = HeaderSize + entryPrefix + align - 1                // at most, above payload or data
@@ -61,8 +63,8 @@ func (k Kind) String() string {
 	return fmt.Sprintf("Kind(%d)", uint8(k))
 }
 
-// errBody says that a body is not what its kind demands although its checksum is right. The caller
-// that knows the record's place turns it into a *CorruptError.
+// errBody reports a body that has a valid checksum but is malformed for its kind. A caller that knows the record's
+// position turns it into a *CorruptError.
 func errBody(k Kind, what string) error { return fmt.Errorf("segment: %s record: %s", k, what) }
 
 // ParseBody splits the body of a KindBody record into its ref and payload, which aliases it.
@@ -119,4 +121,37 @@ func getRef(b []byte) BodyRef { return BodyRef{Term: Term(le.Uint64(b)), Seq: le
 func putRef(b []byte, r BodyRef) {
 	le.PutUint64(b, uint64(r.Term))
 	le.PutUint64(b[8:], r.Seq)
+}
+
+// EncodeHeader returns the first FirstBatch bytes of a new segment.
+func EncodeHeader(f File, h Header) []byte {
+	var b [segmentLen]byte
+	le.PutUint64(b[:], uint64(f.Segment))
+	le.PutUint64(b[8:], uint64(h.Base))
+	le.PutUint64(b[16:], h.Manifest)
+	rec, _ := AppendRecord(make([]byte, 0, FirstBatch), f, 0, KindSegment, 0, b[:])
+	return rec
+}
+
+// ParseHeader reads the header of segment n of group g from the start of the file. It returns the salt stored in the
+// file, which the caller must compare with the manifest's.
+func ParseHeader(b []byte, g GroupID, n Number) (Salt, Header, error) {
+	if len(b) < HeaderSize {
+		return 0, Header{}, ErrShort
+	}
+	f := File{Group: g, Segment: n, Salt: Salt(le.Uint64(b[offSalt:]))}
+	r, _, err := ParseRecord(b, f, 0)
+	if err != nil {
+		return 0, Header{}, err
+	}
+	corrupt := func(cause string) (Salt, Header, error) {
+		return 0, Header{}, &CorruptError{Group: g, At: Position{Segment: n}, Cause: cause}
+	}
+	if r.Kind != KindSegment {
+		return corrupt("the first record is of kind " + r.Kind.String() + ", not a segment header")
+	}
+	if Number(le.Uint64(r.Body)) != n {
+		return corrupt("the header names another segment number than the file")
+	}
+	return f.Salt, Header{Base: Index(le.Uint64(r.Body[8:])), Manifest: le.Uint64(r.Body[16:])}, nil
 }

@@ -39,8 +39,8 @@ const (
 
 var le = binary.LittleEndian
 
-// ErrShort says that the buffer ends before the record does. Whether that is a torn end depends on
-// what the file holds beyond the buffer, so only the caller can tell.
+// ErrShort means that the buffer ends before the record does. Only the caller can tell whether that is a torn tail,
+// because it depends on the rest of the file.
 var ErrShort = errors.New("segment: the buffer ends before the record does")
 
 // SizeOf returns the bytes a record with a body of n bytes takes: header, body and padding.
@@ -55,7 +55,7 @@ func mix(x uint64) uint64 {
 	return x ^ x>>33
 }
 
-// seed returns what all checksums of the file have in common.
+// seed returns the file's contribution to the seed of each checksum in it.
 func (f File) seed() uint64 {
 	salt, group, number := uint64(f.Salt), uint64(f.Group), uint64(f.Segment)
 	if rules.Off.Salt {
@@ -75,10 +75,9 @@ func seedAt(seed uint64, pos int64) uint64 {
 	return mix(seed + uint64(pos))
 }
 
-// AppendRecord appends the record of kind k that will stand at pos of file f; its body is the
-// concatenation of the given pieces. The returned chain is the hash of the header just written, to
-// carry on with; kinds outside the chain (segment header, footer, manifest, hard state) carry 0 and
-// give chain back as it came.
+// AppendRecord appends a record of kind k for position pos of file f. Its body is the concatenation of the pieces. It
+// also returns the chain value for the next record, which is the hash of the new header. Unchained kinds (segment
+// header, footer, manifest, hard state) store 0 and return chain unchanged.
 func AppendRecord(dst []byte, f File, pos int64, k Kind, chain Chain, body ...[]byte) ([]byte, Chain) {
 	return appendRecord(dst, f, f.seed(), pos, k, chain, body...)
 }
@@ -119,16 +118,16 @@ func appendRecord(dst []byte, f File, seed uint64, pos int64, k Kind, c Chain, b
 
 var zeros [pageSize]byte
 
-// ParseRecord reads the record at the start of b, which stands at pos of file f; b may go on behind
-// it. The returned chain is the hash of its header. The body aliases b. A record is returned only if
-// header and body verify for exactly this file and position; whether its own chain continues the
-// log is the caller's to compare. Errors are *CorruptError, *VersionError or ErrShort.
+// ParseRecord reads the record at the start of b, which was read from pos of file f. b may extend past the record, and
+// the body aliases b. The returned chain is the hash of the header. Header and body must verify for exactly this file
+// and position. The caller checks that the record's own chain value continues the log. Errors are *CorruptError,
+// *VersionError or ErrShort.
 func ParseRecord(b []byte, f File, pos int64) (Record, Chain, error) {
 	r, c, bad := parseRecord(b, f, f.seed(), pos)
 	return r, c, bad.err(f)
 }
 
-// A fault says why bytes are no record, without allocating; the zero fault says they are one.
+// A fault says why bytes are not a valid record. Unlike an error, it does not allocate. The zero value means valid.
 type fault struct {
 	code  faultCode
 	got   uint8 // version found
@@ -183,13 +182,13 @@ type head struct {
 	kind    Kind
 	length  int   // of the body
 	size    int64 // of the whole record
-	chain   Chain // carried
+	chain   Chain // hash of the previous header, as stored in this one
 	hash    Chain // of this header
 	bodySum uint64
 }
 
-// parseHead verifies the record header at the start of b. The version is looked at first: a header
-// of another version need not have its checksum where this one has it.
+// parseHead verifies the record header at the start of b. It checks the version first, because another version may keep
+// its checksum at another offset.
 func parseHead(b []byte, f File, seed uint64, pos int64) (head, fault) {
 	if len(b) < HeaderSize {
 		return head{}, fault{code: short, pos: pos}
@@ -232,14 +231,14 @@ func parseHead(b []byte, f File, seed uint64, pos int64) (head, fault) {
 		h.length, h.size = int(n), SizeOf(int(n))
 	}
 	if !spec.chained && h.chain != 0 {
-		return bad("a record outside the chain carries a chain")
+		return bad("an unchained record has a chain value")
 	}
 	h.hash = Chain(xxh3.Hash(b))
 	return h, fault{}
 }
 
-// wasVersion1 reports whether the header verifies with its version byte put back to 1: then that
-// byte is damaged, and the record is not one of another version.
+// wasVersion1 reports whether the header verifies once its version byte is set to 1. If so, that byte is damaged and
+// the record is not of another version.
 func wasVersion1(b []byte, seed uint64) bool {
 	var h [offHeadSum]byte
 	copy(h[:], b)
@@ -260,4 +259,11 @@ func allZero(b []byte) bool {
 		}
 	}
 	return true
+}
+
+// HeadAt returns the kind and total size of the record at the start of b, which was read from pos of file f. ok is
+// false if the header does not verify. The body is not checked, so a caller can skip a record whose body is damaged.
+func HeadAt(b []byte, f File, pos int64) (k Kind, size int64, ok bool) {
+	h, bad := parseHead(b, f, f.seed(), pos)
+	return h.kind, h.size, bad.code == sound
 }

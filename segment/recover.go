@@ -7,18 +7,61 @@ import (
 	"weida/segment/rules"
 )
 
-// Recover reads the unsealed segments of a group in order, calls visit for every record of every
-// whole batch of the log, and says where the log ends and what stands there. The steps are those of
-// STORE.md section 9.
+// Part is one unsealed segment handed to Recover, in order of Segment.
+type Part struct {
+	File  File
+	R     io.ReaderAt
+	Size  int64 // of the file
+	Start int64 // where scanning begins: after the header record, or at a cut recorded in the manifest
+	// Limit is where the manifest says this segment's log ends (a recorded crash cut); 0 if unknown.
+	Limit int64
+}
+
+// Known is what recovery knows apart from the unsealed segments themselves.
+type Known struct {
+	Chain     Chain    // final chain of the last sealed segment (or 0 at the group's beginning)
+	Promise   Position // greatest flushed position named by manifest and footers
+	Boot      Boot     // the current boot ID
+	CleanStop bool     // the node shut down cleanly, so nothing may be torn
+}
+
+// End is the result of Recover.
+type End struct {
+	Verdict Verdict // Valid (ends in zeros), Torn (cut at Position), Corrupt, UnknownVersion
+	// At is the end of the valid log: where the next batch goes, or where to cut. If only zeros follow the last batch,
+	// At is in the newest part, because the writer had moved on to it.
+	At      Position
+	Chain   Chain    // the chain value for the next batch
+	Promise Position // greatest promise seen, including those after At
+	Commit  Index    // greatest commit hint seen in valid batches
+	Boot    Boot     // of the last valid batch (zero if none)
+	// Reusable says that appending may continue in the same file at At. It is false after a cut, and if anything but
+	// zeros follows At.
+	Reusable bool
+	// Parts gives the end and the final chain value of each part's log, which sealing needs for the footer. Nothing
+	// after At belongs to the log.
+	Parts []PartEnd
+	Err   error // *CorruptError or *VersionError when the verdict says so, any other when Unreadable
+}
+
+// PartEnd is where one part's log ends.
+type PartEnd struct {
+	End   int64
+	Chain Chain
+	Last  Index // of the last entry read up to there, 0 if none was; truncations counted
+}
+
+// Recover reads the unsealed segments of a group in order and calls visit for every record of every complete batch. It
+// reports where the log ends and classifies the bytes after that. STORE.md section 9 lists the steps.
 //
-// It changes nothing. It reads each byte at most a few times through one buffer of at most 1 MiB.
-// The record given to visit is valid during the call; an error of visit ends the recovery and comes
-// back in End.Err with the verdict Unreadable, like an error of a reader.
+// Recover writes nothing. It reads each byte at most a few times through one buffer of at most 1 MiB. The record passed
+// to visit is valid during the call. An error from visit or from a reader stops the scan and is returned in End.Err
+// with the verdict Unreadable.
 func Recover(parts []Part, k Known, visit func(n Number, row Row, r Record) error) End {
 	s := newScan(parts, k, visit)
-	err := s.log()
+	err := s.readBatches()
 	if err == nil {
-		err = s.judge()
+		err = s.classifyTail()
 	}
 	if err != nil {
 		s.end.Verdict, s.end.Err, s.end.Reusable = Unreadable, err, false
@@ -27,7 +70,7 @@ func Recover(parts []Part, k Known, visit func(n Number, row Row, r Record) erro
 	return s.end
 }
 
-// scan is one recovery.
+// scan is the state of one call to Recover.
 type scan struct {
 	parts   []Part
 	seeds   []uint64
@@ -38,14 +81,14 @@ type scan struct {
 	chain   Chain    // of the last record header read
 	rows    []Row
 	last    Index
-	batches int // whole ones read
+	batches int // complete batches read
 
 	part int   // index of the part the scan is in
-	pos  int64 // of the place where the next batch would be
-	// reach is the furthest position of which it is proven that no part of the log before it is
-	// missing: the place itself, or what a footer or a continuing batch header proves beyond it.
+	pos  int64 // the scan position: where the next batch would start
+	// reach is the position up to which the log is proven to have no gap. It is the scan position, or the end of a
+	// valid footer there.
 	reach  Position
-	closed bool // the log of the last part ended at pos by a recorded cut or a whole footer
+	closed bool // a recorded cut or a valid footer ends the last part at pos
 
 	win  window
 	over int // which part win reads
@@ -65,8 +108,8 @@ func newScan(parts []Part, k Known, visit func(Number, Row, Record) error) *scan
 		}
 		s.seeds[i] = p.File.seed()
 		size = max(size, p.Size-p.Start)
-		// A cut is recorded only after everything before it was flushed and read again. One at the start
-		// of a segment says that nothing of the log is in it, and nothing about the segment before.
+		// A cut is recorded only after everything before it was flushed and read back, so it is a promise. A cut at the
+		// start of a segment only marks that segment empty and promises nothing about the previous one.
 		if p.Limit > p.Start && !rules.Off.Limit {
 			s.promised(Position{p.File.Segment, p.Limit})
 		}
@@ -93,7 +136,7 @@ func (s *scan) cutAt(i int, pos int64) bool {
 	return s.parts[i].Limit > 0 && pos == s.parts[i].Limit && !rules.Off.Limit
 }
 
-// bytes lends n bytes of part i from pos, fewer where the part ends.
+// bytes returns n bytes of part i from pos, or fewer at the end of the part. They are valid until the next call.
 func (s *scan) bytes(i int, pos int64, n int) ([]byte, error) {
 	if s.over != i {
 		s.win = window{r: s.parts[i].R, size: s.limit(i), buf: s.win.buf}
@@ -102,14 +145,14 @@ func (s *scan) bytes(i int, pos int64, n int) ([]byte, error) {
 	return s.win.bytes(pos, n)
 }
 
-// log is steps 1 to 4: it reads batches until none follows, and leaves the scan at that place.
-func (s *scan) log() error {
+// readBatches is steps 1 to 4: it reads batches until none follows, and leaves the scan position there.
+func (s *scan) readBatches() error {
 	if len(s.parts) == 0 {
 		return nil
 	}
 	s.pos = s.parts[0].Start
 	for {
-		s.reach = s.place() // step 4 may have reached further; a batch or a part may have come since
+		s.reach = s.position() // replaces what step 4 set for the previous part
 		s.mark()
 		if s.cutAt(s.part, s.pos) { // step 2
 			if s.part+1 == len(s.parts) {
@@ -139,10 +182,9 @@ func (s *scan) log() error {
 	}
 }
 
-func (s *scan) place() Position { return Position{s.parts[s.part].File.Segment, s.pos} }
+func (s *scan) position() Position { return Position{s.parts[s.part].File.Segment, s.pos} }
 
-// mark notes that, as far as it is known, the log of the scan's part ends here, and that of all
-// later parts where they begin.
+// mark records the scan position as the provisional end of this part's log, and all later parts as empty.
 func (s *scan) mark() {
 	s.end.Parts[s.part] = PartEnd{End: s.pos, Chain: s.chain, Last: s.last}
 	for i := s.part + 1; i < len(s.parts); i++ {
@@ -152,7 +194,7 @@ func (s *scan) mark() {
 
 func (s *scan) enter(i int) { s.part, s.pos = i, s.parts[i].Start }
 
-// batch reads the batch at the place and visits its records, or reports that none stands there.
+// batch reads the batch at the scan position and visits its records. It returns false if there is no valid batch.
 func (s *scan) batch() (bool, error) {
 	f := s.parts[s.part].File
 	b, err := s.bytes(s.part, s.pos, BatchMax)
@@ -184,9 +226,8 @@ func (s *scan) batch() (bool, error) {
 	return true, nil
 }
 
-// nextPart looks for a later part whose first batch header carries the chain from here, and enters
-// it. The chain proves that nothing of the log stands between. Whether that batch is whole is seen
-// when it is read; if it is not, its place is where the log ends.
+// nextPart enters a later part whose first batch header continues the chain. The chain proves that no batch is missing
+// in between. If that batch turns out to be incomplete, the log ends at its start.
 func (s *scan) nextPart() (bool, error) {
 	if rules.Off.NextPart || s.parts[s.part].Limit > 0 && !rules.Off.Limit {
 		return false, nil
@@ -205,15 +246,15 @@ func (s *scan) nextPart() (bool, error) {
 			s.enter(i)
 			return true, nil
 		}
-		if p.Limit > 0 { // it holds batches, of which this log knows nothing
+		if p.Limit > 0 { // it holds batches that do not continue this log
 			return false, nil
 		}
 	}
 	return false, nil
 }
 
-// footer sees whether a whole footer stands at the place: then the part's log has ended here, and
-// goes on at the start of the next part if there is one.
+// footer checks for a valid footer at the scan position. A footer ends the part's log, so the scan moves to the next
+// part if there is one.
 func (s *scan) footer() (bool, error) {
 	p := s.parts[s.part]
 	if s.limit(s.part) != p.Size {
@@ -236,7 +277,7 @@ func (s *scan) footer() (bool, error) {
 	return true, nil
 }
 
-// wholeFooter returns the size of the footer at the place, 0 if none stands there whole.
+// wholeFooter returns the size of the footer at the scan position, or 0 if there is no valid one.
 func (s *scan) wholeFooter() (int64, error) {
 	p := s.parts[s.part]
 	b, err := s.bytes(s.part, s.pos, HeaderSize)
@@ -249,9 +290,9 @@ func (s *scan) wholeFooter() (int64, error) {
 	}
 	whole := make([]byte, h.size) // bounded by the file
 	if _, err := io.ReadFull(io.NewSectionReader(p.R, s.pos, h.size), whole); err != nil {
-		return 0, fmt.Errorf("segment: read the footer at %v: %w", s.place(), err)
+		return 0, fmt.Errorf("segment: read the footer at %v: %w", s.position(), err)
 	}
-	// A damaged footer is no footer; what its bytes are, step 10 decides.
+	// A damaged footer counts as absent. Step 10 classifies its bytes.
 	if t, _, err := ParseFooter(whole, p.File, s.pos); err == nil && (t.Chain == s.chain || rules.Off.Chain) {
 		return h.size, nil
 	}

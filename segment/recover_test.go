@@ -35,7 +35,7 @@ func threeBatches(l *lab) Position {
 }
 
 var ruleCases = []ruleCase{
-	{"a promise behind the damage", &rules.Off.LookBehind, func(l *lab) (Verdict, Position, int) {
+	{"a promise after the damage", &rules.Off.LookBehind, func(l *lab) (Verdict, Position, int) {
 		return Corrupt, threeBatches(l), 1
 	}},
 	{"the manifest promises more than the batches", &rules.Off.GreatestPromise, func(l *lab) (Verdict, Position, int) {
@@ -90,7 +90,7 @@ var ruleCases = []ruleCase{
 		l.batch(100)
 		return Valid, l.place(), 2
 	}},
-	{"stale batches behind a recorded cut", &rules.Off.Limit, func(l *lab) (Verdict, Position, int) {
+	{"stale batches after a recorded cut", &rules.Off.Limit, func(l *lab) (Verdict, Position, int) {
 		l.batch(100)
 		cut, chain := l.cur().pos, l.chain
 		l.batch(200)
@@ -100,7 +100,7 @@ var ruleCases = []ruleCase{
 		l.batch(300)
 		return Valid, l.place(), 2
 	}},
-	{"an old batch behind a new one of the same length", &rules.Off.Chain, func(l *lab) (Verdict, Position, int) {
+	{"an old batch after a new one of the same length", &rules.Off.Chain, func(l *lab) (Verdict, Position, int) {
 		l.batch(100)
 		w := l.batch(200)
 		l.cur().pos, l.chain, l.index, l.seq, l.term = FirstBatch, 0, 0, 0, 2
@@ -242,25 +242,25 @@ func TestRecoverCauses(t *testing.T) {
 		name, cause string
 		scene       func(l *lab) Position
 	}{
-		{"whole batch behind", "a batch header stands behind it at 00000001.seg@", func(l *lab) Position {
+		{"whole batch behind", "a later batch header is at 00000001.seg@", func(l *lab) Position {
 			w := l.batch(5000)
 			l.batch(10)
 			clear(l.cur().data[w.pos+4096 : w.pos+int64(len(w.bytes))])
 			return Position{1, w.pos}
 		}},
-		{"dirt in a later segment", "more than one segment goes on behind it", func(l *lab) Position {
+		{"dirt in a later segment", "a later segment also holds data", func(l *lab) Position {
 			w := l.batch(9000)
 			l.cur().zero(4096)
 			l.roll().data[9000] = 1
 			return Position{1, w.pos}
 		}},
-		{"dirt behind", "bytes go on behind the end of the batch", func(l *lab) Position {
+		{"dirt behind", "data follows the end of the batch", func(l *lab) Position {
 			w := l.batch(5000)
 			l.cur().zero(4096)
 			l.cur().data[w.pos+int64(len(w.bytes))] = 1
 			return Position{1, w.pos}
 		}},
-		{"trailer", "there to the last byte of its trailer", func(l *lab) Position {
+		{"trailer", "the batch is completely written", func(l *lab) Position {
 			w := l.batch(5000)
 			flip(l.cur(), w.pos+1000)
 			return Position{1, w.pos}
@@ -280,7 +280,7 @@ func TestRecoverCauses(t *testing.T) {
 			l.cur().zero(4096)
 			return at
 		}},
-		{"batch header", "the batch header is all there and damaged", func(l *lab) Position {
+		{"batch header", "the batch header is completely written but damaged", func(l *lab) Position {
 			w := l.batch(5000)
 			flip(l.cur(), w.pos+HeaderSize+40)
 			l.cur().zero(4096)
@@ -308,13 +308,13 @@ func TestRecoverCauses(t *testing.T) {
 			p.zero(w.pos + batchRecord + int64(len(void)))
 			return Position{1, at}
 		}},
-		{"another kind", "a frame record stands where a batch should begin", func(l *lab) Position {
+		{"another kind", "a frame record is where a batch should begin", func(l *lab) Position {
 			p := l.cur()
 			rec, _ := AppendRecord(nil, p.file, p.pos, KindFrame, l.chain, []byte("?"))
 			copy(p.data[p.pos:], rec)
 			return l.place()
 		}},
-		{"dirt in the next segment, clean stop", "closed in order", func(l *lab) Position {
+		{"dirt in the next segment, clean stop", "closed cleanly", func(l *lab) Position {
 			l.known.CleanStop = true
 			l.roll().data[9000] = 1
 			return Position{2, FirstBatch}

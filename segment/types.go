@@ -6,14 +6,14 @@ import "fmt"
 // reused, and never a name. 0 is no group.
 type GroupID uint64
 
-// Index is an entry's place in its group's log, from 1, dense. 0 is "before the first".
+// Index is an entry's position in its group's log. Indexes start at 1 and have no gaps.
 type Index uint64
 
 // Term is a raft term, or the epoch of a one-replica group's owner.
 type Term uint64
 
-// Number is a segment file's number within its group, from 1, rising, never reused. 0 is no segment:
-// small files (manifest, hard state, snapshots, large bodies) are sealed with number 0.
+// Number identifies a segment file within its group. Numbers rise from 1 and are never reused. Files that are not
+// segments (manifest, hard state, snapshots, large bodies) seed their checksums with number 0.
 type Number uint64
 
 // Salt is drawn at random for each file, so that bytes left over from another file cannot verify.
@@ -23,8 +23,8 @@ type Salt uint64
 // header before it, which covers that record's body checksum and its own chain.
 type Chain uint64
 
-// Boot identifies one life of the page cache: what was written but not flushed is still there if and
-// only if the boot is the same.
+// Boot identifies one incarnation of the page cache. Unflushed writes are certain to be readable only while it is
+// unchanged.
 type Boot [16]byte
 
 // Position is a place in a group's concatenated segments.
@@ -40,8 +40,7 @@ func (p Position) Less(q Position) bool {
 
 func (p Position) String() string { return fmt.Sprintf("%08d.seg@%d", uint64(p.Segment), p.Pos) }
 
-// BodyRef names a body within its group. Refs are given out by the leader of a term, in order, so a
-// ref is never used twice.
+// BodyRef identifies a body within its group. The leader of a term assigns refs in order, so none is used twice.
 type BodyRef struct {
 	Term Term
 	Seq  uint64
@@ -62,7 +61,7 @@ type Commit struct {
 	Ref    BodyRef
 	Length int64 // of the body in bytes
 	Digest Digest
-	Large  bool // the body lies in a file of its own
+	Large  bool // the body has its own file
 }
 
 // EntryType tells what an entry's data is. Numbers are never reused.
@@ -104,18 +103,18 @@ const (
 	KindFileTail  Kind = 13 // last record of such a file: length, digest
 )
 
-// Verdict is what the bytes of a record or of a log's end are.
+// Verdict classifies the bytes of a record or of a log's tail.
 type Verdict uint8
 
-// The verdicts. Torn is expected after a crash and cut silently; corrupt never is; an unknown version
-// is neither (craft of recovery: three results, three names).
+// The verdicts. A torn tail is expected after a crash and is cut off silently. Corrupt bytes and records of an unknown
+// version are never cut off.
 const (
 	Valid Verdict = iota
-	Clean         // zeros up to the end: nothing was ever here
+	Clean         // zeros up to the end: nothing was written here
 	Torn
 	Corrupt
 	UnknownVersion
-	Unreadable // reading failed or the visitor stopped: nothing may be concluded
+	Unreadable // a read or the visitor failed, so the state of the log is unknown
 )
 
 func (v Verdict) String() string {
@@ -134,4 +133,47 @@ func (v Verdict) String() string {
 		return "unreadable"
 	}
 	return fmt.Sprintf("Verdict(%d)", uint8(v))
+}
+
+// File identifies a file. It seeds every checksum in the file, so a record copied to another file does not verify.
+type File struct {
+	Group   GroupID
+	Segment Number // 0 for files that are not segments
+	Salt    Salt
+}
+
+// Header is the content of a segment's first record.
+type Header struct {
+	Base     Index  // first index expected when the segment was made (a hint for people)
+	Manifest uint64 // sequence of the manifest that first names this segment
+}
+
+// Stamp is the group's state when a batch was built. Every batch header stores one.
+type Stamp struct {
+	// Promise is a position known to be flushed before the batch was built: the end of the last batch that a completed
+	// flush covers. If nothing in the current segment is flushed yet, it lies in an earlier segment and is never the
+	// start of the current one.
+	Promise Position
+	// Commit is the commit index then known; a hint.
+	Commit Index
+	Boot   Boot
+}
+
+// Record is one parsed record. Body aliases the buffer it was parsed from.
+type Record struct {
+	Kind  Kind
+	Pos   int64 // of its header in the file
+	Chain Chain // the hash it carries: of the header before it
+	Body  []byte
+	Size  int64 // header, body and padding
+}
+
+// Row locates one record of a batch or of a sealed segment. Pos and Size are as in Record.
+type Row struct {
+	Kind  Kind    // KindBody, KindEntry, KindTruncate or KindVoid
+	Ref   BodyRef // of a body or void
+	Index Index   // of an entry or truncation
+	Term  Term    // of an entry
+	Pos   int64
+	Size  int64
 }

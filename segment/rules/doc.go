@@ -1,6 +1,6 @@
-// Package rules switches single rules of the format off, so that a test can show that each of them
-// carries weight: with a rule off, the test of that rule must fail.
+// Package rules owns the switches that disable single rules of the format. Tests use them to show that each rule is
+// needed: with a rule off, the test of that rule must fail.
 //
-// Nothing but tests writes to Off; a test proves that all of it is false by default. It is read on
-// every record, without a lock: set it before the goroutines of a test start, and restore it after.
+// Only tests write to Off. It is read for every record without a lock, so set it before a test starts goroutines and
+// restore it afterwards.
 package rules

@@ -2,7 +2,7 @@ package rules
 
 // Off names the rules of STORE.md that are not applied. The zero value applies all of them.
 var Off struct {
-	LookBehind      bool // step 5: search behind the first bad place for batch headers
+	LookBehind      bool // step 5: search for batch headers after the first bad position
 	GreatestPromise bool // step 6: take the greatest promise instead of the one found last
 	StopAtPromise   bool // step 7: bad bytes before the promise are corrupt
 	CleanStop       bool // step 9: after a clean stop nothing may be torn

@@ -6,9 +6,9 @@ import (
 	"io"
 )
 
-const windowMax = 1 << 20 // of the buffer a scan reads through, in bytes
+const windowMax = 1 << 20 // largest read buffer of a scan, in bytes
 
-// window reads a file in big pieces and lends out small ones.
+// window buffers large reads of a file and serves small ones from the buffer.
 type window struct {
 	r    io.ReaderAt
 	size int64
@@ -41,13 +41,12 @@ func (w *window) bytes(pos int64, n int) ([]byte, error) {
 
 func newBuffer(size int64) []byte { return make([]byte, min(max(size, 4096), windowMax)) }
 
-// EachBatch calls fn for every whole batch of one segment from the position from on; the batch is
-// valid during the call. It ends without error before zeros, before a footer and at the end of the
-// file, and returns that position and the chain there. Otherwise it ends with the error of fn or of
-// r, or with *CorruptError or *VersionError at the first place where no batch can be read: without
-// the group's other segments nothing more can be said about it (see Recover).
+// EachBatch calls fn for every complete batch of one segment, starting at from. The batch is valid during the call.
+// EachBatch stops without error at zeros, a footer or the end of the file, and returns that position and its chain
+// value. Otherwise it returns the error from fn or r, or a *CorruptError or *VersionError for the first unreadable
+// batch. Only Recover, which sees the group's other segments, can tell whether that batch is torn.
 //
-// The first batch is taken at its word about the chain before it.
+// The chain value that the first batch carries is not checked.
 func EachBatch(r io.ReaderAt, size int64, f File, from int64, fn func(*Batch) error) (int64, Chain, error) {
 	w := &window{r: r, size: size, buf: newBuffer(size)}
 	seed, pos, chain, first := f.seed(), from, Chain(0), true
@@ -78,7 +77,7 @@ func EachBatch(r io.ReaderAt, size int64, f File, from int64, fn func(*Batch) er
 	return pos, chain, nil
 }
 
-// atEnd reports whether zeros or a footer stand at pos.
+// atEnd reports whether b, read from pos, begins with zeros or a footer.
 func atEnd(b []byte, f File, seed uint64, pos int64) bool {
 	if len(b) < HeaderSize {
 		return allZero(b)
