@@ -81,7 +81,7 @@ func (s *storage) startHost(c *Config, m *cluster.Manager) {
 		ScrubEvery:    int((c.ScrubEvery + tickTime - 1) / tickTime),
 		ElectionTicks: int(c.Consensus.Election / tickTime), HeartbeatTicks: int(c.Consensus.Heartbeat / tickTime),
 		Event: func(e raftstore.Event) {
-			if fsync.IsIO(e.Err) && s.probing.CompareAndSwap(false, true) {
+			if fsync.DeviceFailed(e.Err) && s.probing.CompareAndSwap(false, true) {
 				go s.probe(c.files, c.Dir)
 			}
 			groupEvent(c.Log, m.Registry, e)
@@ -122,7 +122,7 @@ func (s *storage) probe(files fsync.FS, dir string) {
 	if err == nil {
 		err = d.Close()
 	}
-	if fsync.IsIO(err) {
+	if fsync.DeviceFailed(err) {
 		s.flusher.Fail(fmt.Errorf("its file system has shut down: %w", err))
 	}
 }

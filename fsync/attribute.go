@@ -8,22 +8,22 @@ import (
 	"time"
 )
 
-// syncOne flushes one file. It fails if an earlier flush of it failed, or one at the same time that
-// was made to find out who lost writes: only one of two is told.
+// syncOne flushes one file. It also fails if an earlier or a concurrent flush of the file failed, because the kernel
+// reports a write-back error to only one caller.
 func (f *Flusher) syncOne(s Syncer) error {
 	if err := s.Sync(); err != nil {
 		return err
 	}
-	f.asking.RLock()
-	defer f.asking.RUnlock()
+	f.probing.RLock()
+	defer f.probing.RUnlock()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.stats.Syncs++
 	return f.bad[s]
 }
 
-// spoil remembers that a flush of s failed, so that no later one counts.
-func (f *Flusher) spoil(s Syncer, name string, err error) {
+// recordFailure remembers that a flush of s failed, so that no later flush of it counts.
+func (f *Flusher) recordFailure(s Syncer, name string, err error) {
 	f.mu.Lock()
 	_, again := f.bad[s]
 	if !again {
@@ -39,7 +39,7 @@ func (f *Flusher) spoil(s Syncer, name string, err error) {
 	}
 }
 
-// poison ends a target for ever and wakes its owner. The first reason stays.
+// poison fails a target permanently and wakes its owner. The first cause is kept.
 func (f *Flusher) poison(t *Target, cause error) {
 	err := fmt.Errorf("fsync: flush %s: %w: %w; what was not confirmed as flushed may be lost, although reads "+
 		"may still show it; no more is stored here", t.name, ErrPoisoned, NewError("flush", t.name, cause))
@@ -55,7 +55,7 @@ func (f *Flusher) poison(t *Target, cause error) {
 	many := len(f.poisons) >= poisonsMax
 	f.mu.Unlock()
 	f.emit(Event{Kind: EventTargetPoisoned, Target: t.name, Err: err})
-	// The round's own wake may be over, or the target in no round.
+	// The round may already have woken its targets, or this target may be in no round.
 	wakeAll([]*Target{t})
 	if many {
 		f.Fail(fmt.Errorf("%d targets were poisoned within %v, the last: %w", poisonsMax, poisonWindow, cause))
@@ -72,7 +72,7 @@ func (r *round) callWhole() {
 	took := f.o.Now().Sub(r.began)
 
 	f.mu.Lock()
-	f.wholeBusy = err != nil // until the report is explained
+	f.wholeBusy = err != nil // until the error is attributed
 	f.wholeUsual += (took - f.wholeUsual) / 8
 	known := f.explained
 	f.explained = max(f.explained, seq)
@@ -103,12 +103,12 @@ func (r *round) callWhole() {
 		}
 	}
 	if unproved {
-		r.goOneByOne()
+		r.flushByFile()
 	}
 }
 
-// goOneByOne flushes what is left of a round of SyncFS by the files' own calls.
-func (r *round) goOneByOne() {
+// flushByFile flushes the remaining parts of a SyncFS round file by file.
+func (r *round) flushByFile() {
 	if r.inline {
 		r.worker()
 	} else {
@@ -116,8 +116,8 @@ func (r *round) goOneByOne() {
 	}
 }
 
-// findUnproved marks the parts for which a SyncFS that succeeds is not enough. Called when the
-// strategy is chosen, for then no earlier SyncFS can report any more, and before the round runs.
+// findUnproved marks the parts for which a successful SyncFS is not enough. It is called after the strategy is chosen,
+// when no earlier SyncFS can still report an error, and before the round runs.
 func (r *round) findUnproved() {
 	reports := r.f.reports.Load()
 	if r.strategy != Whole || reports == 0 {
@@ -129,9 +129,9 @@ func (r *round) findUnproved() {
 	}
 }
 
-// refuseSpoiled takes out the parts with a file whose flush failed before: SyncFS says nothing about
-// bytes that were lost and reported then. Called before the round runs.
-func (r *round) refuseSpoiled() {
+// rejectFailed removes the parts with a file whose earlier flush failed, because SyncFS does not report that loss
+// again. It is called before the round runs.
+func (r *round) rejectFailed() {
 	f := r.f
 	for i := range r.parts {
 		p := &r.parts[i]
@@ -148,24 +148,24 @@ func (r *round) refuseSpoiled() {
 	}
 }
 
-// attribute finds out whose writes were lost. Until somebody accounts for the report no part advances;
-// then those do whose own files say that they are safe. SyncFS itself is not asked again: its second
-// answer would be nil whatever happened. Targets poisoned after the first known ones account for it.
+// attribute finds the target that a SyncFS error belongs to. No part advances until the error is explained. After that,
+// the parts whose own files flush without error advance. SyncFS is not retried, because a second call would succeed
+// whatever happened. A rise of poisonSeq above known also explains the error.
 func (r *round) attribute(report error, known uint64) {
 	f := r.f
 	if errors.Is(report, ErrReadOnlyFS) {
 		f.Fail(report)
-		r.verdict(false)
+		r.resolve(false)
 		return
 	}
-	r.goOneByOne()
-	// Asking waits for flushes that are running, so what they found out is known after it.
-	if f.poisonedSince(known) || r.explainedByParts() || f.askOthers() || f.poisonedSince(known) {
-		r.verdict(true)
+	r.flushByFile()
+	// probeAll waits for running flushes, so poisonedSince is checked again after it.
+	if f.poisonedSince(known) || r.explainedByParts() || f.probeAll() || f.poisonedSince(known) {
+		r.resolve(true)
 		return
 	}
 	f.Fail(fmt.Errorf("%w: %w", ErrUnclaimed, report))
-	r.verdict(false)
+	r.resolve(false)
 }
 
 // explainedByParts waits until a part of the round has failed or all have been flushed.
@@ -192,8 +192,8 @@ func (f *Flusher) poisonedSince(known uint64) bool {
 	return f.poisonSeq > known
 }
 
-// verdict ends the wait of the parts that SyncFS left in doubt.
-func (r *round) verdict(ok bool) {
+// resolve finishes the parts that were held back by a SyncFS error.
+func (r *round) resolve(ok bool) {
 	r.mu.Lock()
 	r.hold = false
 	var list []*part
@@ -208,23 +208,22 @@ func (r *round) verdict(ok bool) {
 	}
 }
 
-// askOthers flushes everything that may be unflushed of all targets, in a round or not, and of bulk
-// writers, to find the file that lost writes. Poisoned targets are asked too: what they wrote since is lost in
-// the same way.
-func (f *Flusher) askOthers() (found bool) {
+// probeAll flushes every possibly dirty file of all targets and bulk writers, to find the one that lost writes. It
+// includes poisoned targets, because their later writes can be lost in the same way.
+func (f *Flusher) probeAll() (found bool) {
 	f.mu.Lock()
 	targets, bulks := slices.Clone(f.targets), slices.Clone(f.bulks)
 	f.mu.Unlock()
 	for _, t := range targets {
-		found = f.ask(t) || found
+		found = f.probe(t) || found
 	}
 	for _, b := range bulks {
-		found = b.ask() || found
+		found = b.probe() || found
 	}
 	return found
 }
 
-func (f *Flusher) ask(t *Target) (found bool) {
+func (f *Flusher) probe(t *Target) (found bool) {
 	t.syncing.Lock()
 	defer t.syncing.Unlock()
 	poisoned := t.poison.Load() != nil
@@ -234,13 +233,13 @@ func (f *Flusher) ask(t *Target) (found bool) {
 			continue
 		}
 		found = true
-		f.spoil(s, t.name, err)
+		f.recordFailure(s, t.name, err)
 		f.poison(t, err)
 	}
 	return found
 }
 
-// pathOf is the name of a flush target where it knows one.
+// pathOf returns the path of s, or "" if s does not know it.
 func pathOf(s Syncer) string {
 	if p, ok := s.(interface{ Path() string }); ok {
 		return p.Path()

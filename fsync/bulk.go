@@ -10,14 +10,12 @@ import (
 // bulkPiece is how much a bulk writer gathers before it starts write-back, in bytes.
 const bulkPiece = 256 << 10
 
-// bulkAhead is how much a bulk writer writes before it waits until that is durable, in bytes. What a disk
-// has taken and not made durable is what the next flush of anybody waits for; without a bound that is as
-// much as kernel and device will hold, which takes them seconds.
+// bulkAhead is how many bytes a bulk writer writes before it waits for a flush. Every other flush waits for the data
+// that the device has accepted but not made durable. Without a bound, that can take seconds.
 const bulkAhead = 2 << 20
 
-// Bulk keeps account of a writer of much data: body files, snapshots, compaction. It starts
-// write-back early and does not run far ahead of the disk, so that the flushes of others do not have to
-// wait for it. One goroutine uses it.
+// Bulk paces a large write: a body file, a snapshot or a compaction. It starts write-back early and limits the
+// unflushed bytes, so that other flushes are not delayed. It is not safe for concurrent use.
 type Bulk struct {
 	f *Flusher
 
@@ -37,10 +35,9 @@ func (f *Flusher) NewBulk() *Bulk {
 	return b
 }
 
-// Wrote says that [off, off+n) of file was just written. It starts write-back in pieces of 256 KiB, or
-// at once while all bulk writers together have more than Options.BulkDirtyMax unstarted; every 2 MiB it
-// waits until they are durable. An error that wraps ErrPoisoned means that written bytes are lost: give
-// the file up.
+// Wrote records that [off, off+n) of file was written. It starts write-back every 256 KiB, or at once while all bulk
+// writers together exceed Options.BulkDirtyMax. Every 2 MiB it waits for a flush. An error that wraps ErrPoisoned means
+// that written bytes are lost and the file must be discarded.
 func (b *Bulk) Wrote(file File, off, n int64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -65,8 +62,8 @@ func (b *Bulk) Wrote(file File, off, n int64) error {
 	return b.flushLocked()
 }
 
-// flushLocked waits until what was written is durable. Nobody else flushes the file meanwhile: it is no
-// target's yet, and who asks it waits.
+// flushLocked waits until the written bytes are durable. No other flush of the file runs meanwhile: it belongs to no
+// target yet, and probe waits for the lock.
 func (b *Bulk) flushLocked() error {
 	b.ahead = 0
 	err := b.file.Sync()
@@ -74,17 +71,17 @@ func (b *Bulk) flushLocked() error {
 		return nil
 	}
 	b.f.mu.Lock()
-	b.f.poisonSeq++ // SyncFS will report the same loss, and the file, if it is still there, will not
+	b.f.poisonSeq++ // SyncFS will report this loss too, but the file will not report it again
 	b.f.mu.Unlock()
 	b.lostLocked(err)
 	return b.err
 }
 
-// lostLocked gives the file up.
+// lostLocked records that the file lost writes.
 func (b *Bulk) lostLocked(err error) {
 	path := pathOf(b.file)
-	b.f.spoil(b.file, path, err)
-	b.err = fmt.Errorf("fsync: write %s: %w: %w; the file is incomplete and must be given up", path, ErrPoisoned, err)
+	b.f.recordFailure(b.file, path, err)
+	b.err = fmt.Errorf("fsync: write %s: %w: %w; the file is incomplete and must be discarded", path, ErrPoisoned, err)
 }
 
 func (b *Bulk) startLocked() error {
@@ -99,8 +96,8 @@ func (b *Bulk) startLocked() error {
 	return err
 }
 
-// Done ends the account. Hand the file to a target before (Dirty, Flush): until then the Flusher asks
-// it about lost writes through b. What is left is flushed with the file.
+// Done unregisters the writer. Pass the file to Target.Dirty or Flusher.Flush first, so that the Flusher can always
+// check it for lost writes. That flush also covers the remaining bytes.
 func (b *Bulk) Done() {
 	b.mu.Lock()
 	b.f.bulkSum.Add(b.first - b.limit)
@@ -116,15 +113,15 @@ func (b *Bulk) Done() {
 	}
 }
 
-// ask flushes the file that is being written to learn whether it lost writes.
-func (b *Bulk) ask() (found bool) {
+// probe flushes the file that is being written, to learn whether it lost writes.
+func (b *Bulk) probe() (found bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.file == nil {
 		return false
 	}
-	b.f.asking.Lock() // until spoil has told what this flush was told
-	defer b.f.asking.Unlock()
+	b.f.probing.Lock() // until a failure of this flush is recorded
+	defer b.f.probing.Unlock()
 	err := b.file.Sync()
 	if err == nil || errors.Is(err, os.ErrClosed) {
 		return false

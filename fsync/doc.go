@@ -1,42 +1,39 @@
-// Package fsync is the only package that touches files, and the place where the words written and
-// flushed get their meaning.
+// Package fsync owns file access and group commit, and so defines what written and flushed mean.
 //
-// What it is for: FS, File and Dir are the seam to a file system, with the real one (OS), one in
-// memory that can lose power (fsync/memfs) and one that fails on order (fsync/faultfs); the suite in
-// fsync/fstest holds them to one contract. Flusher makes the files of many groups durable together,
-// because one call for a thousand files costs a small part of a thousand calls.
+// FS, File and Dir abstract the file system. OS is the real one, package memfs simulates power cuts in memory, and
+// package faultfs injects faults. Package fstest checks all three against one contract. Flusher makes the files of many
+// groups durable together, because one call for a thousand files costs far less than a thousand calls.
 //
-// What it promises: a mark that Target.Flushed returns was requested before a flush began that
-// covered every file and directory then dirty, and that flush succeeded on each of them. What is
-// written while a flush runs belongs to the next. After the first failed flush of a target's file no
-// mark of that target advances again, whatever later calls return: Linux marks the lost pages clean
-// and answers the second call with success. When SyncFS, which does not name files, reports an
-// error, every target of the round must prove itself by its own files; if no file accounts for the
-// report, the node has failed.
+// # Guarantees
 //
-// One call for all files is used only where it is known to be enough: on ext4 and xfs, from Linux 5.17
-// on, as syncfs followed by a flush of the device's cache (syncfs_linux.go). Elsewhere rounds go file by
-// file.
+// A mark that Target.Flushed returns was requested before a flush began, and that flush succeeded on every file and
+// directory that was dirty then. Bytes written during a flush belong to the next one. After a failed flush of one of a
+// target's files, the target's mark never advances again: Linux marks the lost pages clean, so a retry would succeed
+// without storing them. A SyncFS error names no file, so each target of that round must then flush its own files. If no
+// file explains the error, the node has failed.
 //
-// Rounds have no timer: requests gather while a round runs, and when it ends the next begins with all
-// that wait. A target whose flush is late leaves the round and is flushed alone, so that the others
-// do not wait for it; while it is being flushed, rounds go file by file, because SyncFS would wait
-// for its file too. A SyncFS that takes unusually long gets company: the files of its round are
-// flushed one by one beside it, and whichever proof comes first counts.
+// SyncFS is used only where it is known to be enough: on ext4 and xfs from Linux 5.17, as syncfs followed by a flush of
+// the device's cache (syncfs_linux.go). Elsewhere rounds flush file by file. The package needs Linux 5.8.
 //
-// Who may call: FS and its files from any goroutine. Dirty, Request and Close of a target from its
-// owner, Flushed, Err and Busy from anywhere, Step from one goroutine at a time, Flush from any.
-// Wakers and the Event function are called from the Flusher's goroutines and must not block.
+// # Rounds
 //
-// Lifecycle: CheckKernel, open the data directory, NewFlusher with it as Root before the first
-// write, recovery with Flush, Start, and at the end Close. Without Start nothing runs by itself; the
-// simulator calls Step.
+// Requests accumulate while a round runs, and the next round starts with all of them as soon as it ends (round.go). A
+// target whose flush is late is detached from the round, so that the others do not wait for it (watch.go). While it is
+// being flushed, rounds go file by file, because SyncFS would wait for its file too. If a SyncFS takes unusually long,
+// the round's files are also flushed one by one, and the first result counts.
 //
-// On failure: a target's Err wraps ErrPoisoned, the node's is Flusher.Err, both final. A full disk at
-// Allocate or WriteAt is ErrDiskFull and poisons nothing. Nothing is logged; events go to one
-// function.
+// # Concurrency and lifecycle
 //
-// The package needs Linux 5.8. Rounds are explained in round.go and watch.go, what is done about lost
-// writes in attribute.go; what Linux does after a failed flush is a test of package memfs
-// (TestFailedWriteBack).
+// FS and its files are safe for concurrent use. Only a target's owner calls Dirty, Request and Close; any goroutine may
+// call Flushed, Err, Busy and Flusher.Flush. Step is called by one goroutine at a time. Wakers and the Event function
+// run on the Flusher's goroutines and must not block.
+//
+// Call CheckKernel, open the data directory, and pass it to NewFlusher as Root before the first write. Recover with
+// Flush, then call Start, and finally Close. Without Start no goroutine runs; the simulator calls Step instead.
+//
+// # Failures
+//
+// Target.Err wraps ErrPoisoned, and Flusher.Err reports a failure of the node. Both are permanent (attribute.go). A
+// full disk at Allocate or WriteAt is ErrDiskFull and poisons nothing. The package does not log; it passes events to
+// Options.Event. TestFailedWriteBack in package memfs shows what Linux does after a failed flush.
 package fsync

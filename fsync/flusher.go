@@ -10,24 +10,24 @@ import (
 )
 
 const (
-	// poisonsMax poisoned targets within poisonWindow are no longer their own misfortune.
+	// The node fails when poisonsMax targets are poisoned within poisonWindow.
 	poisonsMax   = 3
 	poisonWindow = 10 * time.Second
-	// lateMax bounds the targets that are flushed alone; more are a slow disk, not slow targets.
+	// lateMax bounds the targets that are flushed alone. If more are slow, the disk is the cause.
 	lateMax = 8
-	// quickMin flushes in time in a row bring a late target back into the shared rounds.
+	// A late target rejoins the shared rounds after quickMin consecutive timely flushes.
 	quickMin = 8
-	// patienceTimes what a flush usually takes, and at least patienceMin, is what others wait for one; it is
+	// A round waits for one target timeoutFactor times the usual flush time, and at least timeoutMin. The usual time is
 	// known after usualMin flushes.
-	patienceTimes = 8
-	patienceMin   = 10 * time.Millisecond
+	timeoutFactor = 8
+	timeoutMin    = 10 * time.Millisecond
 	usualMin      = 16
-	// overtakenMin rounds in time while a target is flushed by itself say that the target is slow.
+	// A detached target is marked late if overtakenMin shared rounds finish on time during its flush.
 	overtakenMin = 2
 )
 
-// Flusher makes the files of many targets durable in shared rounds. See the package comment for what
-// it promises. NewFlusher makes one, stepped; Start gives it goroutines of its own.
+// Flusher makes the files of many targets durable in shared rounds. The package comment gives its guarantees. A new
+// Flusher is stepped by its caller until Start gives it its own goroutines.
 type Flusher struct {
 	o        Options
 	failed   chan struct{}
@@ -35,9 +35,9 @@ type Flusher struct {
 	loopDone chan struct{}
 	jobs     sync.WaitGroup // goroutines that flush
 	step     sync.Mutex     // held for a stepped round
-	asking   sync.RWMutex   // held for writing while a bulk writer's file is asked
+	probing  sync.RWMutex   // held for writing while a bulk writer's file is probed
 	closing  atomic.Bool
-	reports  atomic.Uint64 // of lost writes, by SyncFS
+	reports  atomic.Uint64 // SyncFS errors so far
 	bulkSum  atomic.Int64  // bytes written by bulk writers whose write-back has not started
 
 	eventMu sync.Mutex
@@ -53,15 +53,16 @@ type Flusher struct {
 	bulks   []*Bulk
 	bad     map[Syncer]error // first failure; a later success of the same Syncer proves nothing
 	poisons []time.Time      // within poisonWindow
-	// poisonSeq counts what explains an error report of SyncFS; up to explained the reports are in.
+	// poisonSeq counts the events that can explain a SyncFS error. explained is its value when the last completed
+	// SyncFS began.
 	poisonSeq, explained uint64
 	late                 int // targets flushed alone
 	apart                int // flushes running that no shared round waits for
 	wholeBusy            bool
 	wholeUsual           time.Duration // smoothed time of a SyncFS
 	usual                time.Duration // smoothed time of the flush of one target by itself
-	flushes              uint64        // in it
-	inTime               uint64        // shared rounds in which somebody was flushed in time
+	flushes              uint64        // samples in usual
+	inTime               uint64        // shared rounds in which at least one target was flushed on time
 	stats                Stats
 }
 
@@ -82,7 +83,7 @@ func NewFlusher(o Options) *Flusher {
 	}
 }
 
-// Start runs rounds on goroutines of the Flusher's own from now on; Step must not be called any more.
+// Start runs rounds on background goroutines. Step must not be called afterwards.
 func (f *Flusher) Start() {
 	f.step.Lock() // let a stepped round end
 	defer f.step.Unlock()
@@ -95,8 +96,8 @@ func (f *Flusher) Start() {
 	go f.loop()
 }
 
-// loop runs the shared rounds. Only one goroutine does: when it is stuck in a round of one part that
-// the others must not wait for, another one goes on in its place.
+// loop runs the shared rounds. One goroutine runs it at a time. If that goroutine gets stuck in a solo round while
+// others wait, a new one takes over.
 func (f *Flusher) loop() {
 	for {
 		more, left := f.sharedRound()
@@ -137,8 +138,8 @@ func (f *Flusher) isStarted() bool {
 	return f.started
 }
 
-// Flush makes s durable and returns when it is, or why it never will be. It takes part in the next
-// round as a target of its own. For jobs off the shards and for recovery; in stepped mode it steps.
+// Flush makes s durable and waits for the result. It joins the next round as a one-shot target. It is for background
+// jobs and recovery. Before Start it runs the round itself.
 func (f *Flusher) Flush(name string, s ...Syncer) error {
 	t := f.NewTarget(name, nil)
 	defer t.Close()
@@ -194,7 +195,7 @@ func (f *Flusher) await(done chan struct{}) error {
 	}
 }
 
-// enqueue puts t in line for the next round.
+// enqueue queues t for the next round.
 func (f *Flusher) enqueue(t *Target) {
 	f.mu.Lock()
 	closed := f.closed
@@ -209,7 +210,7 @@ func (f *Flusher) enqueue(t *Target) {
 	f.poke()
 }
 
-// requeue puts t in line again although Close may have been called: the request came before.
+// requeue queues t again, even after Close, because its request was made before Close.
 func (f *Flusher) requeue(t *Target) {
 	f.mu.Lock()
 	f.waiting = append(f.waiting, t)
@@ -224,9 +225,8 @@ func (f *Flusher) poke() {
 	}
 }
 
-// Err is non-nil once the storage of the node has failed: a write was lost and no file says whose,
-// the file system is read-only, several targets were poisoned within ten seconds, or a flush did not
-// come back. It is final: no mark of any target advances any more.
+// Err is non-nil once the node's storage has failed: a lost write could not be attributed to a file, the file system is
+// read-only, several targets were poisoned within ten seconds, or a flush stalled. No mark advances after that.
 func (f *Flusher) Err() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -236,8 +236,8 @@ func (f *Flusher) Err() error {
 // Failed is closed when Err becomes non-nil.
 func (f *Flusher) Failed() <-chan struct{} { return f.failed }
 
-// Close carries out what was requested before, refuses later requests with ErrClosed and closes
-// Root. After a failure of the node it does not wait for flushes that may never come back.
+// Close completes earlier requests, refuses later ones with ErrClosed and closes Root. After a failure of the node it
+// does not wait for flushes, which may never return.
 func (f *Flusher) Close() error {
 	f.mu.Lock()
 	if f.closed {
@@ -271,8 +271,8 @@ func (f *Flusher) Close() error {
 	return err
 }
 
-// take makes the round that starts now out of all that waits: a shared one, nil if nobody takes
-// part, and one for each target that is flushed alone.
+// take builds the next rounds from the waiting targets: one for each late target, and a shared one for the rest. shared
+// is nil if it would be empty.
 func (f *Flusher) take() (shared *round, alone []*round) {
 	f.mu.Lock()
 	list := f.waiting
@@ -291,7 +291,7 @@ func (f *Flusher) take() (shared *round, alone []*round) {
 			f.drop(t)
 		case f.isLate(t):
 			r := newRound(f, []part{p}, Files)
-			r.refuseSpoiled()
+			r.rejectFailed()
 			alone = append(alone, r)
 		default:
 			parts = append(parts, p)
@@ -299,13 +299,13 @@ func (f *Flusher) take() (shared *round, alone []*round) {
 	}
 	if len(parts) > 0 {
 		shared = newRound(f, parts, f.choose(parts))
-		shared.refuseSpoiled()
+		shared.rejectFailed()
 		shared.findUnproved()
 	}
 	return shared, alone
 }
 
-// reuse makes list the buffer of a later line.
+// reuse keeps list as the buffer for a later f.waiting.
 func (f *Flusher) reuse(list []*Target) {
 	clear(list)
 	f.mu.Lock()
@@ -316,7 +316,7 @@ func (f *Flusher) reuse(list []*Target) {
 // drop ends the wait of a one-shot target that takes no part in the round.
 func (f *Flusher) drop(t *Target) {
 	if t.poison.Load() == nil {
-		return // busy: it comes back by itself
+		return // busy: it is requeued when its round ends
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -353,7 +353,7 @@ func (f *Flusher) wholePays(parts []part) bool {
 	return files > f.o.FewFiles && f.bulkSum.Load() <= f.o.BulkDirtyMax && f.apart == 0 && !f.wholeBusy
 }
 
-// Fail ends the node's storage: see Err. The first reason stays. Any goroutine.
+// Fail marks the node's storage as failed; see Err. The first reason is kept. It is safe for concurrent use.
 func (f *Flusher) Fail(reason error) {
 	err := fmt.Errorf("fsync: storage of this node failed: %w; what was confirmed as flushed before stays true, "+
 		"nothing more will be confirmed; check the disk and the kernel log, then start the node again", reason)
@@ -365,7 +365,7 @@ func (f *Flusher) Fail(reason error) {
 	f.err = err
 	targets := slices.Clone(f.targets)
 	f.mu.Unlock()
-	f.emit(Event{Kind: EventNodeFailed, Err: err}) // before anybody ends the process
+	f.emit(Event{Kind: EventNodeFailed, Err: err}) // before a reader of Failed ends the process
 	close(f.failed)
 	wakeAll(targets)
 }

@@ -2,15 +2,14 @@ package fsync
 
 import "io"
 
-// FS is the seam to a file system. Names are full paths with the operating system's separator.
-// Every implementation (OS, fsync/memfs, fsync/faultfs) passes the suite in fsync/fstest.
+// FS is a file system. Names are full paths with the operating system's separator. Every implementation (OS,
+// fsync/memfs, fsync/faultfs) passes the suite in fsync/fstest.
 //
-// Durability follows the strictest reading of POSIX, not what one file system happens to do: the
-// bytes of a file are durable after File.Sync, its name only after Dir.Sync on its directory, and a
-// rename or removal only after Dir.Sync on each directory it touched. Dir.SyncFS makes everything
-// on the file system durable, but only where MethodOf says so.
+// Durability follows the strictest reading of POSIX. A file's bytes are durable after File.Sync, its name after
+// Dir.Sync on its directory, and a rename or removal after Dir.Sync on each directory it touched. Dir.SyncFS makes
+// everything on the file system durable, but only where MethodOf says so.
 //
-// All methods may be called from any goroutine. Every error is an *Error.
+// All methods are safe for concurrent use. Every error is an *Error.
 type FS interface {
 	// Create makes a new file for reading and writing, mode 0600. It never opens an existing name
 	// (fs.ErrExist) and never follows a symbolic link.
@@ -31,11 +30,11 @@ type FS interface {
 	// Lock creates the file if needed and takes an exclusive advisory lock that ends with Close or
 	// with the process. A lock held by somebody else is ErrLocked.
 	Lock(name string) (io.Closer, error)
-	// Space says how much room there is on the file system of a file or directory.
+	// Space returns the free and total space of the file system that holds name.
 	Space(name string) (Space, error)
 }
 
-// Space is the room on a file system, in bytes. Total is 0 where there is no bound, and Free says nothing then.
+// Space describes a file system's capacity, in bytes. If Total is 0 there is no limit and Free is meaningless.
 type Space struct {
 	Free  int64 // what this process may still use
 	Total int64

@@ -8,13 +8,12 @@ import (
 	"path/filepath"
 )
 
-// tmpSuffix marks a file that WriteFileAtomic has not yet given its name.
+// tmpSuffix marks a file that WriteFileAtomic has not renamed yet.
 const tmpSuffix = ".tmp"
 
-// MkdirAll makes dir and its missing parents one by one, each made durable by a Sync of its parent
-// before the next is made. The entry of the deepest directory that exists already is made durable
-// too: an earlier call may have died between making it and that Sync. A parent that may not be
-// opened is passed over there, for then the existing directory can't be the work of such a call.
+// MkdirAll creates dir and its missing parents. It syncs each new directory's parent before it creates the next. It
+// also syncs the parent of the deepest existing directory, because an earlier call may have died before that Sync. It
+// skips that parent if it may not be opened, since such a call cannot have created a directory there.
 func MkdirAll(fs FS, dir string) error {
 	dir = filepath.Clean(dir)
 	d, err := fs.OpenDir(dir)
@@ -72,7 +71,7 @@ func WriteFileAtomic(fs FS, dir, name string, data []byte) error {
 	}
 	if err := writeNew(fs, tmp, data); err != nil {
 		if errors.Is(err, ErrDiskFull) {
-			// The fragment would keep the space that the retry needs.
+			// The partial file would hold space that a retry needs.
 			err = errors.Join(err, fs.Remove(tmp))
 		}
 		return err
@@ -118,4 +117,14 @@ func ReadFile(fs FS, name string, limit int64) (data []byte, err error) {
 		err = NewError("read", name, io.ErrUnexpectedEOF)
 	}
 	return nil, err
+}
+
+// Cut truncates an open file to size, which must not exceed its length. It is for files that users read; the store
+// never truncates in place. If f does not support it, Cut returns errors.ErrUnsupported and changes nothing.
+func Cut(f File, size int64) error {
+	c, ok := f.(interface{ Truncate(size int64) error })
+	if !ok {
+		return fmt.Errorf("fsync: cut at %d: %w", size, errors.ErrUnsupported)
+	}
+	return c.Truncate(size)
 }

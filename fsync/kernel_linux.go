@@ -56,21 +56,19 @@ func releaseAtLeast(release string, wantMajor, wantMinor int) bool {
 
 const bootIDPath = "/proc/sys/kernel/random/boot_id"
 
-// BootID identifies the life of the page cache behind dir. Two runs that see the same value share
-// one page cache: what the first wrote, the second reads, flushed or not. Two different values mean
-// that unflushed bytes may be gone.
+// BootID identifies the incarnation of the page cache that serves dir. If two runs see the same value, the second can
+// read everything the first wrote, flushed or not. If the values differ, unflushed bytes may be lost.
 //
-// It is the kernel's boot id, mixed with the unique id of the mount that holds dir where the kernel
-// has one (Linux 6.8): a device that was unmounted and mounted again has lost its cache without a
-// boot. A mount that is made anew on a living file system (a container's) counts as another life
-// too, which costs a stricter recovery and nothing else.
+// It is the kernel's boot ID, mixed with the unique ID of dir's mount where the kernel has one (Linux 6.8), because
+// unmounting a device drops its cache without a reboot. A new mount of a file system that stayed mounted, as in a
+// container, also changes the value. That only affects which recovery rules apply.
 func BootID(dir string) ([16]byte, error) {
 	raw, err := os.ReadFile(bootIDPath)
 	if err != nil {
 		return [16]byte{}, osError("read", bootIDPath, err)
 	}
 	var st unix.Statx_t
-	// Without the flag a mount point that is not mounted yet would be mounted by asking.
+	// Without AT_NO_AUTOMOUNT, statx would trigger an automount.
 	err = unix.Statx(unix.AT_FDCWD, dir, unix.AT_NO_AUTOMOUNT, unix.STATX_MNT_ID_UNIQUE, &st)
 	if err != nil {
 		return [16]byte{}, osError("statx", dir, err)

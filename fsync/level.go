@@ -2,10 +2,10 @@ package fsync
 
 import "fmt"
 
-// Level is how far one node's persistence of a message has come.
+// Level says how durably one node has stored a message.
 type Level uint8
 
-// The levels, in order. There is no "stored" without one of them.
+// The levels, weakest first.
 const (
 	// Written: handed to the kernel; survives the death of the process, not of the machine.
 	Written Level = iota + 1

@@ -7,7 +7,7 @@ import (
 	"sync"
 )
 
-// Method says how many files below one directory can be made durable together, and why.
+// Method says how to flush many files below one directory, and why.
 type Method struct {
 	// Strategy is Whole where a successful Dir.SyncFS proves that everything is durable, and Files elsewhere.
 	Strategy Strategy
@@ -15,8 +15,8 @@ type Method struct {
 	Reason string
 }
 
-// MethodOf returns the flush method of an open directory. A Dir tells its method through an optional
-// `FlushMethod() Method`; one that wraps another Dir must pass it on. Without it, SyncFS is taken at its word.
+// MethodOf returns the flush method of an open directory. A Dir reports it through an optional method `FlushMethod()
+// Method`, which a wrapper must forward. Without that method, SyncFS is trusted.
 func MethodOf(d Dir) Method {
 	if m, ok := d.(interface{ FlushMethod() Method }); ok {
 		return m.FlushMethod()
@@ -109,7 +109,7 @@ func (t *treeSync) start(name string, flush func(FS, string) error) {
 	})
 }
 
-// outOfReach reports whether err means that a name is gone or belongs to another user. A failed flush never does.
+// outOfReach reports whether err means that a name is gone or belongs to another user. It is false for a failed flush.
 func outOfReach(err error) bool {
 	if e, ok := errors.AsType[*Error](err); !ok || e.Op != "open" && e.Op != "opendir" && e.Op != "list" {
 		return false

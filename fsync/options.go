@@ -16,8 +16,8 @@ const (
 
 // Options of a Flusher. The zero value works except for Root.
 type Options struct {
-	// Root is a descriptor of the data directory, opened before the first write and kept for the
-	// process's life; Flusher closes it. Required: error reports of syncfs belong to a descriptor.
+	// Root is the data directory. It is required, and the Flusher closes it. Open it before the first write and keep it
+	// open, because syncfs reports only the errors since its descriptor was opened.
 	Root Dir
 	// Strategy forces one way of flushing; Auto if zero.
 	Strategy Strategy
@@ -33,8 +33,8 @@ type Options struct {
 	// StallAfter is when a flush still running counts as failed for the node (Flusher.Err); 25 s if
 	// zero.
 	StallAfter time.Duration
-	// LateAfter is how long a target's flush may keep a round that others wait for, at most; 100 ms if zero. Once it is
-	// known how long flushes take it is eight times that, and 10 ms at least.
+	// LateAfter is the longest that one target's flush may delay a round; 100 ms if zero. Once the usual flush time is
+	// known, the limit is eight times that, between 10 ms and LateAfter.
 	LateAfter time.Duration
 	// Now is the clock; time.Now if nil.
 	Now func() time.Time
@@ -45,13 +45,13 @@ type Options struct {
 
 // The kinds of events.
 const (
-	EventFlushSlow      = "flush_slow"      // a flush is running for SlowAfter already
+	EventFlushSlow      = "flush_slow"      // a flush has been running for SlowAfter
 	EventFlushFailed    = "flush_failed"    // a call reported lost writes
 	EventTargetPoisoned = "target_poisoned" // a target will never advance again
 	EventNodeFailed     = "node_failed"     // Flusher.Err is set
 )
 
-// Event is one thing worth telling an operator. Fields that a kind does not need are zero.
+// Event is a notification for operators. Fields that its kind does not use are zero.
 type Event struct {
 	Kind   string // one of the constants
 	Target string
@@ -60,9 +60,8 @@ type Event struct {
 	Err    error
 }
 
-// Waker is told once per round that at least one of its targets moved or was poisoned. Wake must not
-// block. Shards implement it; the marks themselves are read from the targets. Its dynamic type must be
-// comparable (a pointer).
+// Waker is woken once per round in which one of its targets advanced or was poisoned. It then reads the marks from the
+// targets. Wake must not block. Shards implement it. Its dynamic type must be comparable, such as a pointer.
 type Waker interface{ Wake() }
 
 func (o Options) withDefaults() Options {

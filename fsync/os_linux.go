@@ -29,7 +29,7 @@ func (osFS) Open(name string, access Access) (File, error) {
 	if access == ReadWrite {
 		flag = os.O_RDWR
 	}
-	// O_NONBLOCK keeps a pipe that lies where a file should from blocking the open.
+	// O_NONBLOCK keeps the open from blocking if the name is a pipe.
 	f, err := openFile(name, flag|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if errors.Is(err, unix.ELOOP) || errors.Is(err, unix.EISDIR) {
 		return nil, NewError("open", name, ErrNotRegular)
@@ -73,7 +73,7 @@ func (osFS) Remove(name string) error {
 }
 
 func (osFS) List(name string) ([]Entry, error) {
-	des, err := spared(func() ([]os.DirEntry, error) { return os.ReadDir(name) })
+	des, err := withSpare(func() ([]os.DirEntry, error) { return os.ReadDir(name) })
 	if err != nil {
 		return nil, osError("list", name, err)
 	}
@@ -151,8 +151,8 @@ func osError(op, name string, err error) error {
 	return NewError(op, name, err)
 }
 
-// control runs one system call on the descriptor of f, again while it is interrupted. The
-// descriptor stays valid for the call even if f is closed meanwhile.
+// control runs one system call on the descriptor of f and retries it on EINTR. The descriptor stays valid during the
+// call even if f is closed.
 func control(f *os.File, op, name string, call func(fd int) error) error {
 	rc, err := f.SyscallConn()
 	if err != nil {
@@ -173,5 +173,30 @@ func control(f *os.File, op, name string, call func(fd int) error) error {
 	return osError(op, name, callErr)
 }
 
-// IsIO reports whether err is the system's input/output error, by which a device or a file system says that it failed.
-func IsIO(err error) bool { return errors.Is(err, unix.EIO) }
+// Held reports whether the lock of FS.Lock is held on name. It does not create the file, and a missing file is not
+// held. Held takes a shared lock for an instant, so a concurrent Lock may fail; a concurrent Held does not.
+func Held(name string) (held bool, err error) {
+	f, err := os.OpenFile(name, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	if errors.Is(err, os.ErrNotExist) {
+		return false, nil
+	}
+	if err != nil {
+		return false, osError("lock", name, err)
+	}
+	defer func() { err = errors.Join(err, osError("close", name, f.Close())) }()
+	err = control(f, "lock", name, func(fd int) error { return unix.Flock(fd, unix.LOCK_SH|unix.LOCK_NB) })
+	if errors.Is(err, unix.EWOULDBLOCK) {
+		return true, nil
+	}
+	return false, err
+}
+
+// Mode returns the mode of a file or directory, without following a symbolic link. Callers use it to check the
+// permissions of files that hold secrets.
+func Mode(name string) (fs.FileMode, error) {
+	info, err := os.Lstat(name)
+	if err != nil {
+		return 0, NewError("stat", name, err)
+	}
+	return info.Mode(), nil
+}

@@ -72,7 +72,7 @@ func (o *osFile) StartWrite(off, n int64) error {
 }
 
 func (o *osFile) DropCache(off, n int64) error {
-	// The kernel passes over a page that the range covers in part, so cover whole pages.
+	// The kernel skips partly covered pages, so round the range to whole pages.
 	page := int64(os.Getpagesize())
 	limit := off + n
 	off -= off % page
@@ -84,7 +84,7 @@ func (o *osFile) DropCache(off, n int64) error {
 	})
 }
 
-// osDir is an open directory; a held lock is one too, of which only Close is used.
+// osDir is an open directory. It also represents a held lock, which uses only Close.
 type osDir struct {
 	f       *os.File
 	name    string

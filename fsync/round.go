@@ -7,48 +7,48 @@ import (
 	"time"
 )
 
-// round is one pass: what was dirty when it began, made durable.
+// round is one group commit. It makes durable everything that was dirty when it began.
 type round struct {
 	f        *Flusher
 	strategy Strategy
 	began    time.Time
 	inline   bool // stepped: everything on the caller's goroutine
-	apart    bool // one late target, nobody waits for it
+	apart    bool // flushes one late target; no shared round waits for it
 	files    int  // dirty when it began
 	solo     bool // one part, flushed by the loop's own goroutine
 	done     chan struct{}
-	due      time.Time // when the watcher looks at it next; guarded by watcher.mu
+	due      time.Time // when the watcher checks it next; guarded by watcher.mu
 
-	mu        sync.Mutex
-	moved     sync.Cond // a part was flushed or finished
-	parts     []part
-	next      int // first part that no worker has looked at
-	open      int // parts that the round waits for
-	left      int // parts that it no longer waits for
-	workers   bool
-	whole     bool // SyncFS is running
-	wholeTold bool // reported as slow
-	hold      bool // SyncFS failed: nothing advances before the verdict
+	mu            sync.Mutex
+	moved         sync.Cond // a part was flushed or finished
+	parts         []part
+	next          int // first part that no worker has looked at
+	open          int // parts that the round waits for
+	detached      int // parts that were detached and are still running
+	workers       bool
+	whole         bool // SyncFS is running
+	wholeReported bool // reported as slow
+	hold          bool // SyncFS failed: no part advances before resolve
 }
 
-// part is one target's share of a round. Guarded by round.mu but for the first line.
+// part is one target's share of a round. The fields from state on are guarded by round.mu.
 type part struct {
 	t       *Target
 	syncers []Syncer
 	mark    uint64
-	// unproved: SyncFS has reported lost writes since the last flush of one of the files by itself. They
-	// may be its own, written and not yet Dirty at the time, and SyncFS will not say so again.
+	// unproved means that SyncFS has reported lost writes since one of the files was last flushed individually. The
+	// loss may be in that file, written but not yet marked Dirty at the time, and SyncFS will not report it again.
 	unproved bool
 
-	state  partState
-	left   bool
-	leftAt uint64 // Flusher.inTime at that moment
-	told   bool   // reported as slow
-	worker bool   // a worker reads syncers
-	since  time.Time
-	took   time.Duration
-	at     Syncer // being flushed now
-	err    error
+	state      partState
+	detached   bool
+	detachedAt uint64 // Flusher.inTime when the part was detached
+	reported   bool   // reported as slow
+	worker     bool   // a worker reads syncers
+	since      time.Time
+	took       time.Duration
+	at         Syncer // being flushed now
+	err        error
 }
 
 type partState uint8
@@ -56,8 +56,8 @@ type partState uint8
 const (
 	partWaiting  partState = iota
 	partRunning            // a worker flushes its files one by one
-	partHeld               // flushed one by one, waits for the verdict
-	partFinished           // its target has been told
+	partHeld               // flushed one by one; waits for resolve
+	partFinished           // its target has the result
 )
 
 func newRound(f *Flusher, parts []part, s Strategy) *round {
@@ -87,9 +87,9 @@ func (f *Flusher) steppedRound() bool {
 	return shared != nil || len(alone) > 0
 }
 
-// sharedRound runs one round and returns when nothing of it keeps the next one waiting. left is true
-// if another goroutine has become the loop meanwhile; more is false if nothing waited.
-func (f *Flusher) sharedRound() (more, left bool) {
+// sharedRound runs one round and returns when the next may start. more is false if no target was waiting. detached is
+// true if another goroutine has taken over the loop.
+func (f *Flusher) sharedRound() (more, detached bool) {
 	shared, alone := f.take()
 	for _, r := range alone {
 		f.runApart(r)
@@ -110,21 +110,20 @@ func (f *Flusher) sharedRound() (more, left bool) {
 	return true, false
 }
 
-// runSolo flushes the one part of a round on the loop's own goroutine: handing it to another one costs
-// about as much as a tenth of the flush. If the flush takes so long that others must not wait for it,
-// the watcher lets another goroutine be the loop (replace), and left is true.
-func (r *round) runSolo() (left bool) {
+// runSolo flushes a round's only part on the loop's goroutine, because a hand-off costs about a tenth of a flush. If
+// the flush times out while others wait, the watcher starts a new loop goroutine (replace), and detached is true.
+func (r *round) runSolo() (detached bool) {
 	r.solo = true
 	r.watch()
 	if p := r.takePart(); p != nil && r.flushPart(p) {
-		r.f.jobs.Done() // counted when it was left
+		r.f.jobs.Done() // added by detachSlowLocked
 		return true
 	}
 	r.close()
 	return false
 }
 
-// replace lets another goroutine go on with what n stuck ones would have done next.
+// replace starts goroutines that take over from n stuck ones.
 func (r *round) replace(n int) {
 	if r.solo && n > 0 {
 		go func() {
@@ -138,7 +137,7 @@ func (r *round) replace(n int) {
 	}
 }
 
-// runApart runs a round that nobody waits for.
+// runApart runs the round of a late target in the background.
 func (f *Flusher) runApart(r *round) {
 	f.mu.Lock()
 	f.apart++
@@ -151,14 +150,11 @@ func (f *Flusher) runApart(r *round) {
 		defer f.jobs.Done()
 		<-r.done
 		r.close()
-		f.mu.Lock()
-		f.apart--
-		f.mu.Unlock()
-		f.poke()
+		f.endApart()
 	}()
 }
 
-// run starts the calls of the round; inline, it also ends them.
+// run starts the round's flushes. An inline round also completes them.
 func (r *round) run() {
 	if r.strategy == Whole {
 		r.mu.Lock()
@@ -212,7 +208,7 @@ func (r *round) worker() {
 	}
 }
 
-// takePart returns the next part that nobody flushes yet, nil if there is none.
+// takePart claims the next waiting part, or returns nil.
 func (r *round) takePart() *part {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -227,14 +223,14 @@ func (r *round) takePart() *part {
 	return nil
 }
 
-// flushPart flushes the files of one part by themselves. It returns true if the round has left the
-// part behind and with it the worker: another one took its place.
-func (r *round) flushPart(p *part) (left bool) {
+// flushPart flushes the files of one part individually. It returns true if the part was detached meanwhile, in which
+// case another worker has replaced this one.
+func (r *round) flushPart(p *part) (detached bool) {
 	err := r.syncAll(p)
 	r.mu.Lock()
 	p.took = r.f.o.Now().Sub(p.since)
 	finished := p.state == partFinished // SyncFS came first
-	left = p.left
+	detached = p.detached
 	p.at, p.worker = nil, false
 	if !finished {
 		p.err = err
@@ -248,7 +244,7 @@ func (r *round) flushPart(p *part) (left bool) {
 	if !finished && !held {
 		r.finish(p, err == nil)
 	}
-	return left
+	return detached
 }
 
 // syncAll flushes the files of a part, up to the first error.
@@ -256,7 +252,7 @@ func (r *round) syncAll(p *part) error {
 	p.t.syncing.Lock()
 	defer p.t.syncing.Unlock()
 	if p.t.poison.Load() != nil {
-		return p.t.Err() // told while it waited here: another flush took the report
+		return p.t.Err() // a concurrent flush received the error while this one waited
 	}
 	for _, s := range p.syncers {
 		r.mu.Lock()
@@ -274,15 +270,15 @@ func (r *round) syncAll(p *part) error {
 		if stale {
 			return nil // covered by SyncFS meanwhile, so the owner was free to close it
 		}
-		// Before the flushing lock is released: whoever asks the file next hears nothing any more.
-		r.f.spoil(s, p.t.name, err)
+		// Record the failure before t.syncing is released, because the kernel will not report it again.
+		r.f.recordFailure(s, p.t.name, err)
 		r.f.poison(p.t, err)
 		return err
 	}
 	return nil
 }
 
-// finish tells the target what became of its part.
+// finish passes the result of a part to its target.
 func (r *round) finish(p *part, ok bool) {
 	r.mu.Lock()
 	if p.state == partFinished {
@@ -291,26 +287,26 @@ func (r *round) finish(p *part, ok bool) {
 	}
 	keep := p.worker
 	p.state = partFinished
-	left := p.left
+	detached := p.detached
 	r.moved.Broadcast()
 	r.mu.Unlock()
 
 	advance := ok && r.f.Err() == nil
 	r.f.count(advance)
-	if left {
-		r.f.judgeLeft(p) // before it is put in line again
+	if detached {
+		r.f.classifyDetached(p) // before the target is requeued
 	}
 	if p.t.release(p, advance, keep) {
 		r.f.requeue(p.t)
 	}
-	if left {
-		r.f.returned()
+	if detached {
+		r.f.endApart()
 		wakeAll([]*Target{p.t})
 	}
 
 	r.mu.Lock()
-	if left {
-		r.left--
+	if detached {
+		r.detached--
 	} else {
 		r.open--
 	}
@@ -330,15 +326,15 @@ func (r *round) signalLocked() {
 	}
 }
 
-// close ends the round for those who took part to the end.
+// close ends the round and wakes the targets that were not detached.
 func (r *round) close() {
 	r.unwatch()
 	r.f.countRound(r)
-	r.f.judgeLate(r)
+	r.f.updateLate(r)
 	r.mu.Lock()
 	targets := make([]*Target, 0, len(r.parts))
 	for i := range r.parts {
-		if !r.parts[i].left {
+		if !r.parts[i].detached {
 			targets = append(targets, r.parts[i].t)
 		}
 	}

@@ -11,7 +11,7 @@ type Stats struct {
 	FilesRounds uint64 // shared rounds that flushed file by file
 	WholeRounds uint64 // shared rounds of one SyncFS
 	AloneRounds uint64 // flushes of one late target
-	Syncs       uint64 // flushes of files and directories by themselves that succeeded
+	Syncs       uint64 // successful flushes of single files and directories
 	Marks       uint64 // marks advanced
 	Errors      uint64 // failed calls
 	Poisoned    uint64 // targets poisoned
@@ -72,8 +72,8 @@ func (f *Flusher) countRound(r *round) {
 	f.stats.RoundFiles.add(uint64(r.files), 1)
 }
 
-// Quantile returns an upper bound of the smallest value that at least the share q of all values do
-// not exceed, in multiples of the first bucket's limit; 0 if nothing was counted.
+// Quantile returns an upper bound of the q-quantile, in multiples of the first bucket's limit, or 0 if nothing was
+// counted.
 func (h *Histogram) Quantile(q float64) uint64 {
 	rank := uint64(q * float64(h.Count))
 	var sum uint64

@@ -122,7 +122,7 @@ func (b *barrier) open(dir *os.File, name string) {
 	if b.method = s.method(); b.method.Strategy != Whole {
 		return
 	}
-	b.file, err = spared(func() (f *os.File, err error) {
+	b.file, err = withSpare(func() (f *os.File, err error) {
 		err = control(dir, "create a barrier file in", name, func(fd int) error {
 			made, err := unix.Openat(fd, ".", unix.O_TMPFILE|unix.O_RDWR|unix.O_EXCL|unix.O_CLOEXEC, 0o600)
 			if err == nil {

@@ -7,11 +7,10 @@ import (
 	"sync/atomic"
 )
 
-// Target is one group's log as the Flusher sees it: the files and directories that must be durable
-// before a mark counts. What a mark counts is the owner's business; marks only rise.
+// Target is one group's log as the Flusher sees it: the files and directories that must be durable before a mark counts
+// as flushed. The owner defines what a mark means. Marks never decrease.
 //
-// Dirty, Request and Close are called by the owner, one goroutine at a time; Flushed, Err and Busy
-// by any.
+// The owner calls Dirty, Request and Close, from one goroutine at a time. Any goroutine may call Flushed, Err and Busy.
 type Target struct {
 	f     *Flusher
 	name  string
@@ -25,11 +24,10 @@ type Target struct {
 
 	// guarded by Flusher.mu
 	slot  int  // in Flusher.targets
-	late  bool // flushed alone, so that nobody waits for it
+	late  bool // flushed alone, so that other targets do not wait for it
 	quick int  // flushes in time since it became late
 
-	// Held while the target's files are flushed, so that of two flushes at once it is
-	// certain which one was told of an error.
+	// syncing serializes flushes of the target's files, so that an error is recorded before the next flush starts.
 	syncing sync.Mutex
 
 	mu      sync.Mutex
@@ -40,9 +38,9 @@ type Target struct {
 	want    uint64   // greatest mark requested
 	queued  bool     // requested and not yet in a round
 	busy    bool     // in a round
-	parked  bool     // queued, to be put in line when no longer busy
-	// proved holds files flushed by themselves after provedAt reports of SyncFS. Forgetting one costs
-	// a flush.
+	parked  bool     // requested while busy; queued when its round ends
+	// proved holds the files that were flushed individually since SyncFS error number provedAt. Forgetting one only
+	// costs an extra flush.
 	proved   []Syncer
 	provedAt uint64
 }
@@ -57,9 +55,8 @@ func (f *Flusher) NewTarget(name string, w Waker) *Target {
 	return t
 }
 
-// Dirty says that s has bytes or entries that no flush covers yet; call it after writing them. s
-// must stay open while Busy says so and belongs to this target alone. Directories are flush targets
-// like files. Calling it again for the same s is free.
+// Dirty marks a file or directory as needing a flush. Call it after the write. s must belong to this target alone and
+// stay open while Busy reports true. Repeated calls for the same s are cheap.
 func (t *Target) Dirty(s Syncer) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -68,9 +65,8 @@ func (t *Target) Dirty(s Syncer) {
 	}
 }
 
-// Request asks for everything Dirty so far to be flushed; when it is, Flushed returns at least mark.
-// Requests that come while a round runs become one. It never blocks. A mark below an earlier one is
-// a bug of the caller.
+// Request asks for a flush of everything marked Dirty so far. After that flush, Flushed returns at least mark. Requests
+// made during a round are merged. Request never blocks. It panics if mark is below an earlier one.
 func (t *Target) Request(mark uint64) {
 	if t.f.closing.Load() {
 		t.refused.Store(true)
@@ -94,9 +90,9 @@ func (t *Target) Request(mark uint64) {
 // Flushed returns the greatest mark that is confirmed flushed.
 func (t *Target) Flushed() uint64 { return t.flushed.Load() }
 
-// Err says why the target will never advance again, nil while it can. After a failed flush it wraps
-// ErrPoisoned and the *Error, and stays the first one. After a request that came too late for
-// Flusher.Close it wraps ErrClosed. A failure of the whole node is told by Flusher.Err instead.
+// Err returns why the target will never advance again, or nil. After a failed flush it wraps ErrPoisoned and the first
+// *Error. After a request that followed Flusher.Close it wraps ErrClosed. Flusher.Err reports a failure of the whole
+// node.
 func (t *Target) Err() error {
 	if p := t.poison.Load(); p != nil {
 		return *p
@@ -132,13 +128,13 @@ func (t *Target) Close() {
 		f.late--
 	}
 	if t.poison.Load() != nil {
-		// Dirty pages that it leaves behind fail once more, in the next SyncFS, with nobody to ask.
+		// Its remaining dirty pages will fail the next SyncFS, when no file is left to probe.
 		f.poisonSeq++
 	}
 }
 
-// snapshot takes what is dirty and the mark it reaches into a round. ok is false if there is nothing
-// to do: the target is poisoned, or a round that it left still has it.
+// snapshot moves the dirty files and the requested mark into a part. ok is false if the target is poisoned or is still
+// being flushed by an earlier round.
 func (t *Target) snapshot() (p part, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -155,7 +151,7 @@ func (t *Target) snapshot() (p part, ok bool) {
 	return part{t: t, syncers: t.running, mark: t.want}, true
 }
 
-// unproved reports whether any of the files was not flushed by itself since so many reports.
+// unproved reports whether any of the files has not been flushed individually since SyncFS error number reports.
 func (t *Target) unproved(files []Syncer, reports uint64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -170,7 +166,7 @@ const recentMax = 8
 // provedMax bounds the files of a target that are known to be proved.
 const provedMax = 32
 
-// prove remembers that s was flushed by itself after so many reports.
+// prove records that s was flushed individually after SyncFS error number reports.
 func (t *Target) prove(s Syncer, reports uint64) {
 	if reports == 0 {
 		return
@@ -189,8 +185,8 @@ func (t *Target) prove(s Syncer, reports uint64) {
 	t.proved = append(t.proved, s)
 }
 
-// release ends the target's share of a round and says whether it must be put in line again.
-// advance is false if the mark was not reached; keep is true while somebody may still read syncers.
+// release ends the target's part in a round and reports whether the target must be requeued. advance is false if the
+// mark was not reached. keep is true while a worker may still read p.syncers.
 func (t *Target) release(p *part, advance, keep bool) (again bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -215,8 +211,8 @@ func (t *Target) release(p *part, advance, keep bool) (again bool) {
 	return again
 }
 
-// suspects returns a copy of everything dirty or in a round, and of the last round's: what is written
-// to those may not have been made Dirty yet.
+// suspects returns the files that may have lost writes: those that are dirty or in a round, and those of the last
+// round, which may have been written again but not yet marked Dirty.
 func (t *Target) suspects() []Syncer {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -6,38 +6,37 @@ import (
 	"time"
 )
 
-// watcher looks at every round, as often as others have waited for it as long as they should (patience),
-// while any call of it runs. It has one timer for all, which runs on when a round ends in time: to set
-// one for each round and to stop it costs as much as everything else that is done for a round of one file.
+// watcher checks each running round once per timeout. All rounds share one timer, which keeps running when a round ends
+// on time. Setting and stopping a timer per round would double the overhead of a round of one file.
 type watcher struct {
 	mu     sync.Mutex
 	rounds []*round
 	timer  *time.Timer // nil before the first round
 	armed  bool
-	at     time.Time // when the timer rings, if armed
+	at     time.Time // when the timer fires, if armed
 }
 
-// watch begins to look at the round.
+// watch registers the round with the watcher.
 func (r *round) watch() {
 	f := r.f
-	patience := f.patience()
+	timeout := f.timeout()
 	w := &f.watcher
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	r.due = r.began.Add(patience)
+	r.due = r.began.Add(timeout)
 	w.rounds = append(w.rounds, r)
 	switch {
 	case w.armed && !r.due.Before(w.at):
 		return
 	case w.timer == nil:
-		w.timer = time.AfterFunc(patience, f.look)
+		w.timer = time.AfterFunc(timeout, f.checkRounds)
 	default:
-		w.timer.Reset(patience)
+		w.timer.Reset(timeout)
 	}
 	w.armed, w.at = true, r.due
 }
 
-// unwatch ends that unless a call of the round still runs.
+// unwatch unregisters the round, unless one of its calls is still running.
 func (r *round) unwatch() {
 	r.mu.Lock()
 	active := r.activeLocked()
@@ -55,15 +54,15 @@ func (w *watcher) forget(r *round) {
 	}
 }
 
-// look looks at the rounds that are due and sets the timer for the next.
-func (f *Flusher) look() {
+// checkRounds checks the rounds that are due and sets the timer for the next one.
+func (f *Flusher) checkRounds() {
 	w := &f.watcher
-	now, patience := f.o.Now(), f.patience()
+	now, timeout := f.o.Now(), f.timeout()
 	var due []*round
 	w.mu.Lock()
 	for _, r := range w.rounds {
 		if !now.Before(r.due) {
-			r.due = now.Add(patience)
+			r.due = now.Add(timeout)
 			due = append(due, r)
 		}
 	}
@@ -90,7 +89,7 @@ func (f *Flusher) look() {
 
 // activeLocked reports whether a call of the round may still be running.
 func (r *round) activeLocked() bool {
-	if r.open > 0 || r.left > 0 || r.whole {
+	if r.open > 0 || r.detached > 0 || r.whole {
 		return true
 	}
 	for i := range r.parts {
@@ -101,9 +100,8 @@ func (r *round) activeLocked() bool {
 	return false
 }
 
-// tick tells of slow calls while they are stuck, ends the node when one is stuck for too long, and
-// lets the others go on without those that keep them waiting. It returns false when there is nothing
-// more to look at.
+// tick reports slow calls, fails the node if one has stalled, and detaches the parts that delay the others. It returns
+// false when the round no longer needs watching.
 func (r *round) tick(now time.Time) (active bool) {
 	f := r.f
 	rescue := f.rescueAfter()
@@ -113,7 +111,7 @@ func (r *round) tick(now time.Time) (active bool) {
 		return false
 	}
 	events, stalled := r.slowLocked(now)
-	replaced := r.leaveLocked(now)
+	replaced := r.detachSlowLocked(now)
 	help := r.whole && !r.workers && f.o.Strategy == Auto && now.Sub(r.began) >= rescue
 	r.signalLocked()
 	r.mu.Unlock()
@@ -126,20 +124,20 @@ func (r *round) tick(now time.Time) (active bool) {
 		return false
 	}
 	if help {
-		r.startWorkers() // what each file says of itself counts as well
+		r.startWorkers() // whichever flush finishes first counts
 	}
 	r.replace(replaced)
 	return true
 }
 
-// slowLocked collects reports of calls that have been running for SlowAfter, each once, and names one
-// that has been running for StallAfter.
+// slowLocked returns one event for each call that has newly exceeded SlowAfter, and the name of a call that has
+// exceeded StallAfter.
 func (r *round) slowLocked(now time.Time) (events []Event, stalled string) {
 	o := &r.f.o
 	if took := now.Sub(r.began); r.whole && took >= o.SlowAfter {
 		path := pathOf(o.Root)
-		if !r.wholeTold {
-			r.wholeTold = true
+		if !r.wholeReported {
+			r.wholeReported = true
 			events = append(events, Event{Kind: EventFlushSlow, Path: path, Took: took})
 		}
 		if took >= o.StallAfter {
@@ -156,8 +154,8 @@ func (r *round) slowLocked(now time.Time) (events []Event, stalled string) {
 		if p.at != nil {
 			path = pathOf(p.at)
 		}
-		if !p.told {
-			p.told = true
+		if !p.reported {
+			p.reported = true
 			events = append(events, Event{Kind: EventFlushSlow, Target: p.t.name, Path: path, Took: took})
 		}
 		if took >= o.StallAfter {
@@ -167,20 +165,19 @@ func (r *round) slowLocked(now time.Time) (events []Event, stalled string) {
 	return events, stalled
 }
 
-// leaveLocked takes parts out of the round for which others wait longer than they should, and returns
-// how many workers that costs. Whether it is the file that is slow, or the disk had a bad moment, shows
-// when they come back (judgeLeft).
-func (r *round) leaveLocked(now time.Time) (left int) {
+// detachSlowLocked detaches the parts that have exceeded the timeout, and returns how many workers are stuck in them.
+// classifyDetached later decides whether the target or the whole disk was slow.
+func (r *round) detachSlowLocked(now time.Time) (detached int) {
 	f := r.f
 	if r.apart || r.hold {
 		return 0
 	}
-	patience := f.patience()
+	timeout := f.timeout()
 	var slow []*part
 	for i := range r.parts {
 		p := &r.parts[i]
-		// A flush that has ended costs nobody a worker, though its target has not been told yet.
-		if p.state == partRunning && p.worker && !p.left && now.Sub(p.since) >= patience {
+		// A part whose flush has ended holds no worker, even if it is not finished yet.
+		if p.state == partRunning && p.worker && !p.detached && now.Sub(p.since) >= timeout {
 			slow = append(slow, p)
 		}
 	}
@@ -189,24 +186,24 @@ func (r *round) leaveLocked(now time.Time) (left int) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(slow) == len(r.parts) && len(f.waiting) == 0 || !roomFor(len(slow), len(r.parts), f.apart) {
+	if len(slow) == len(r.parts) && len(f.waiting) == 0 || !fewEnough(len(slow), len(r.parts), f.apart) {
 		return 0
 	}
 	for _, p := range slow {
-		p.left, p.leftAt = true, f.inTime
+		p.detached, p.detachedAt = true, f.inTime
 		f.apart++
 	}
 	if r.solo {
-		f.jobs.Add(1) // the loop that is stuck, a job from now on
+		f.jobs.Add(1) // the stuck loop goroutine counts as a job from here on
 	}
 	r.open -= len(slow)
-	r.left += len(slow)
+	r.detached += len(slow)
 	return len(slow)
 }
 
-// roomFor reports whether n slow targets of a round of total, beside so many others, are few enough to
-// be slow themselves; if many are, it is the disk.
-func roomFor(n, total, others int) bool {
+// fewEnough reports whether n slow targets in a round of total, in addition to others already set apart, are few enough
+// to blame the targets rather than the disk.
+func fewEnough(n, total, others int) bool {
 	return n <= max(1, total/8) && others+n <= lateMax
 }
 
@@ -218,18 +215,17 @@ func (f *Flusher) markLateLocked(t *Target) {
 	}
 }
 
-// judgeLeft marks the target of a part that its round had left as late if others were flushed in time
-// meanwhile: it is slow itself.
-func (f *Flusher) judgeLeft(p *part) {
+// classifyDetached marks the target of a detached part as late if other rounds finished on time during its flush.
+func (f *Flusher) classifyDetached(p *part) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.inTime >= p.leftAt+overtakenMin && f.late < lateMax {
+	if f.inTime >= p.detachedAt+overtakenMin && f.late < lateMax {
 		f.markLateLocked(p.t)
 	}
 }
 
-// returned ends a flush that a round had left.
-func (f *Flusher) returned() {
+// endApart records the end of a flush that no shared round waited for.
+func (f *Flusher) endApart() {
 	f.mu.Lock()
 	f.apart--
 	f.mu.Unlock()
@@ -242,19 +238,19 @@ func (f *Flusher) isLate(t *Target) bool {
 	return t.late
 }
 
-// patience is how long a target's flush may keep a round that others wait for: many times what flushes
-// take, LateAfter as long as that is not known, and at most.
-func (f *Flusher) patience() time.Duration {
+// timeout returns how long one target's flush may delay a round. It is a multiple of the usual flush time, capped at
+// LateAfter, or LateAfter while the usual time is unknown.
+func (f *Flusher) timeout() time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.patienceLocked()
+	return f.timeoutLocked()
 }
 
-func (f *Flusher) patienceLocked() time.Duration {
+func (f *Flusher) timeoutLocked() time.Duration {
 	if f.flushes < usualMin {
 		return f.o.LateAfter
 	}
-	return min(f.o.LateAfter, max(patienceMin, patienceTimes*f.usual))
+	return min(f.o.LateAfter, max(timeoutMin, timeoutFactor*f.usual))
 }
 
 // rescueAfter is how long SyncFS may take before the files of its round are flushed one by one too.
@@ -265,24 +261,24 @@ func (f *Flusher) rescueAfter() time.Duration {
 	if f.stats.WholeRounds < usualMin {
 		return most
 	}
-	return min(most, max(patienceMin, patienceTimes*f.wholeUsual))
+	return min(most, max(timeoutMin, timeoutFactor*f.wholeUsual))
 }
 
-// judgeLate learns from a round which targets are to be flushed alone, and no longer.
-func (f *Flusher) judgeLate(r *round) {
+// updateLate uses a round's timings to mark targets as late, or as timely again.
+func (f *Flusher) updateLate(r *round) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var slow []*Target
-	patience, inTime := f.patienceLocked(), false
+	timeout, inTime := f.timeoutLocked(), false
 	for i := range r.parts {
 		p := &r.parts[i]
-		inTime = inTime || !p.left && !r.apart
+		inTime = inTime || !p.detached && !r.apart
 		switch {
-		case p.left || p.worker || p.took == 0 && !r.apart:
+		case p.detached || p.worker || p.took == 0 && !r.apart:
 			continue
-		case p.took >= f.o.LateAfter, p.t.late && p.took >= patience:
+		case p.took >= f.o.LateAfter, p.t.late && p.took >= timeout:
 			slow = append(slow, p.t)
 		case p.t.late:
 			if p.t.quick++; p.t.quick >= quickMin {
@@ -296,13 +292,13 @@ func (f *Flusher) judgeLate(r *round) {
 		f.inTime++
 	}
 	for _, t := range slow {
-		if t.late || roomFor(len(slow), len(r.parts), f.late) {
+		if t.late || fewEnough(len(slow), len(r.parts), f.late) {
 			f.markLateLocked(t)
 		}
 	}
 }
 
-// learnLocked takes what the flush of one target took into what is usual.
+// learnLocked adds one flush time to the moving average.
 func (f *Flusher) learnLocked(took time.Duration) {
 	f.flushes++
 	f.usual += (min(took, f.o.LateAfter) - f.usual) / 8

@@ -31,18 +31,18 @@ const (
 	OpClose      Op = "close"
 )
 
-// Changes are the calls that change what is on the disk or will be after a crash. A crash before any
-// other call finds the same disk as one before the next of these.
+// Changes are the calls that affect what a crash leaves on disk. Crashing before any other call is equivalent to
+// crashing before the next of these.
 var Changes = []Op{
 	OpCreate, OpMkdir, OpRename, OpRemove, OpLock, OpWrite, OpAllocate, OpStartWrite, OpDropCache,
 	OpSync, OpSyncDir, OpSyncFS,
 }
 
-// Match chooses calls. The zero value chooses all.
+// Match selects calls. The zero value selects all.
 type Match struct {
 	Op Op // "" is any
-	// Path is a pattern of filepath.Match; without a separator it is compared with the last part of
-	// the path, with one with the whole. "" is any. A rename matches by its old or its new name.
+	// Path is a filepath.Match pattern. It is matched against the whole path if it has a separator, and otherwise
+	// against the base name. "" matches any path. A rename matches by its old or its new name.
 	Path string
 }
 

@@ -1,15 +1,9 @@
-// Package faultfs wraps a file system and makes it fail on order.
+// Package faultfs owns fault injection for an fsync.FS. A test can make the nth call fail, write partially, block, or
+// be the last before the process dies. Calls are numbered in one order, so a loop over n covers every case.
 //
-// What it is for: tests that ask what happens when the n-th call fails, is cut short, takes its time
-// or is the last before the process dies, for every n. Loops over n are exhaustive because every
-// call is counted in one order.
+// Without a rule the wrapper changes nothing. Injected errors are *fsync.Error, like real ones. On memfs a failed Sync
+// behaves as in the kernel: the bytes are lost but still readable. After the simulated death every call returns ErrDied
+// and has no effect. To simulate a restart, wrap the same disk in a new FS.
 //
-// What it promises: without a rule it changes nothing. A failed Sync fails the way the kernel's does
-// where the wrapped file can (memfs: the bytes are lost and look written). After the death nothing
-// has any effect and everything answers ErrDied.
-//
-// Who may call: any goroutine. Lifecycle: New, rules at any time, and one FS for each life: after a
-// death wrap the same disk anew.
-//
-// On failure: every injected error is an *fsync.Error, like the real ones.
+// An FS is safe for concurrent use, and rules may be added at any time.
 package faultfs

@@ -36,14 +36,14 @@ var _ fsync.FS = (*FS)(nil)
 // New wraps inner. All kinds of calls are counted.
 func New(inner fsync.FS) *FS { return &FS{inner: inner} }
 
-// Count makes only the given kinds count for Ops, Die… and the trace's numbers. Call it first.
+// Count restricts Ops, the Die methods and the trace's numbers to the given kinds of calls. Call it before any other.
 func (f *FS) Count(ops ...Op) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.counted = slices.Clone(ops)
 }
 
-// Ops is the number of counted calls so far. The one that killed counts, those after it do not.
+// Ops returns the number of counted calls, up to and including the one at which the process died.
 func (f *FS) Ops() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -119,8 +119,8 @@ func (f *FS) Remove(name string) error {
 	return f.do(Call{Op: OpRemove, Path: name}, func() error { return f.inner.Remove(name) })
 }
 
-// Space implements fsync.FS. While the disk is full by SetFull there is none. It is no call that counts: it comes by
-// the clock.
+// Space implements fsync.FS. It reports no free space while SetFull is in effect. It is not counted, because a timer
+// calls it.
 func (f *FS) Space(name string) (fsync.Space, error) {
 	f.mu.Lock()
 	dead, full := f.dead, f.full

@@ -50,7 +50,7 @@ func (f *faultFile) Sync() error {
 	return f.fs.sync(Call{Op: OpSync, Path: f.name}, f.inner)
 }
 
-// sync flushes; an injected error leaves behind what a real one does.
+// sync flushes inner. An injected error loses the unflushed data, as a real one does.
 func (f *FS) sync(c Call, inner fsync.Syncer) error {
 	v := f.begin(c)
 	switch {
@@ -119,7 +119,7 @@ func (d *faultDir) SyncFS() error {
 	return d.fs.do(Call{Op: OpSyncFS, Path: d.name}, d.inner.SyncFS)
 }
 
-// FlushMethod is that of the wrapped directory.
+// FlushMethod returns the method of the wrapped directory.
 func (d *faultDir) FlushMethod() fsync.Method { return fsync.MethodOf(d.inner) }
 
 type faultLock struct {

@@ -31,8 +31,8 @@ const (
 	dieAfter
 )
 
-// Fail makes the nth matching call from now on (from 1), and the count-1 after it, fail with err
-// and without effect; count < 0 means for ever. With ErrDied the process dies in the place of the call.
+// Fail makes count matching calls return err without effect, starting with the nth from now (from 1). A negative count
+// means all later calls. With ErrDied the process dies instead of making the call.
 func (f *FS) Fail(m Match, nth, count int, err error) {
 	f.addRule(&rule{Match: m, nth: nth, count: count, err: err, short: -1})
 }
@@ -43,15 +43,15 @@ func (f *FS) ShortWrite(m Match, nth, n int, err error) {
 	f.addRule(&rule{Match: m, nth: nth, count: 1, err: err, short: n})
 }
 
-// Heal ends what Fail and ShortWrite have begun.
+// Heal removes the rules of Fail and ShortWrite.
 func (f *FS) Heal() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.rules = nil
 }
 
-// SetFull makes the disk full, or gives it room again: while it is full every Create and Allocate fails with
-// fsync.ErrDiskFull, and Space says that nothing is free. What was allocated before can be written.
+// SetFull simulates a full disk. While it is set, Create and Allocate fail with fsync.ErrDiskFull and Space reports
+// nothing free. Space that was allocated earlier can still be written.
 func (f *FS) SetFull(full bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -67,14 +67,14 @@ func (f *FS) addRule(r *rule) {
 	f.rules = append(f.rules, r)
 }
 
-// DieBefore kills the process in the place of the nth counted call, from 1 and from the start.
+// DieBefore kills the process just before the nth counted call. Calls are numbered from 1, since New.
 func (f *FS) DieBefore(n int) { f.setDeath(death{at: n, mode: dieBefore}) }
 
 // DieAfter kills the process when the nth counted call has returned.
 func (f *FS) DieAfter(n int) { f.setDeath(death{at: n, mode: dieAfter}) }
 
-// DieDuring kills the process in the middle of the nth counted call: of a write only the first
-// pages of 4096 bytes land, never all; any other call does not happen.
+// DieDuring kills the process during the nth counted call. A write stores only its first pages of 4096 bytes, and never
+// all of its bytes. Any other call has no effect.
 func (f *FS) DieDuring(n, pages int) { f.setDeath(death{at: n, mode: dieDuring, pages: pages}) }
 
 func (f *FS) setDeath(d death) {
@@ -122,7 +122,7 @@ func (f *FS) Gate(m Match) *Gate {
 	return g
 }
 
-// Entered tells of each call that blocks, of the first 1024 without a reader.
+// Entered delivers each call that blocks. Up to 1024 are buffered.
 func (g *Gate) Entered() <-chan Call { return g.entered }
 
 // Open lets all blocked and all later calls through.
@@ -165,7 +165,7 @@ func (f *FS) begin(c Call) verdict {
 	return f.judge(c)
 }
 
-// record counts a call and returns the gates it must pass. The dead are not recorded.
+// record counts a call and returns the gates it must pass. Calls after the death are not recorded.
 func (f *FS) record(c *Call) []*Gate {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -189,7 +189,7 @@ func (f *FS) record(c *Call) []*Gate {
 	return gates
 }
 
-// prefix is how many bytes of a write land: whole pages of the file, and not all of them.
+// prefix returns how many bytes of an interrupted write are stored: up to a page boundary, and never all.
 func (d death) prefix(c Call) int {
 	if c.Op != OpWrite || d.pages <= 0 {
 		return -1

@@ -15,14 +15,14 @@ const (
 	WritesDefault = 300
 )
 
-// Options say how much is measured. The zero value is 300 writes of 4 KiB.
+// Options configure a measurement. The zero value is 300 writes of 4 KiB.
 type Options struct {
 	// Size of one write in bytes; 4096 if zero.
 	Size int
-	// Writes is how many there are, each with its flush; 300 if zero.
+	// Writes is the number of writes, each followed by a flush; 300 if zero.
 	Writes int
-	// Each is called before the first write with 0 and then behind each one with their number; an error ends the
-	// measurement, and Run returns it. Nil goes on to the end.
+	// Each, if set, is called with the number of completed writes: before the first and after each. If it returns an
+	// error, Run stops and returns it.
 	Each func(done int) error
 }
 
@@ -32,7 +32,7 @@ type Result struct {
 	Total time.Duration   // of all of them
 }
 
-// Quantile is the duration that the share q of all writes did not exceed, 0 where nothing was measured.
+// Quantile returns the duration that the fraction q of the writes did not exceed, or 0 if there were none.
 func (r *Result) Quantile(q float64) time.Duration {
 	if len(r.Took) == 0 {
 		return 0
@@ -41,7 +41,8 @@ func (r *Result) Quantile(q float64) time.Duration {
 	return r.Took[min(max(at, 0), len(r.Took)-1)]
 }
 
-// Run makes the file path, which must not be there, writes to it and removes it.
+// Run creates the file path, which must not exist, measures writes to it and removes it, also after an error. It
+// returns the measurements made before an error. It blocks for as long as the disk does.
 func Run(files fsync.FS, path string, o Options) (r Result, err error) {
 	if o.Size == 0 {
 		o.Size = SizeDefault

@@ -59,7 +59,7 @@ func testReadWrite(e env) {
 	}
 	n, err = f.ReadAt(p, 20000)
 	if n != 0 || err != io.EOF { //nolint:errorlint // io.ReaderAt promises the bare value
-		e.Fatalf("a read behind the end returned %d, %v; want 0, EOF", n, err)
+		e.Fatalf("a read past the end returned %d, %v; want 0, EOF", n, err)
 	}
 	n, err = f.ReadAt(p, 4090)
 	if n != 10 || err != nil || string(p) != "over a blo" {

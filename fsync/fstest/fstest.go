@@ -1,11 +1,8 @@
-// Package fstest is the suite that every fsync.FS passes: the real one, the one in memory and the one
-// that fails on order without an order.
+// Package fstest owns the conformance suite for fsync.FS. The real file system, memfs and faultfs all pass it, so that
+// a test on memfs says something about a real disk.
 //
-// What it is for: code that is tested on memfs runs on the real file system; this suite is what makes
-// the first say something about the second. It covers what a living process sees. What a power cut
-// leaves is tested with memfs, which alone can have one.
-//
-// Who may call: one test at a time per directory. It fails the test it was given and keeps nothing.
+// It covers what a running process can observe. Power cuts are tested in memfs, the only implementation that can
+// simulate them.
 package fstest
 
 import (

@@ -88,7 +88,7 @@ func testList(e env) {
 		{Name: "c", Kind: fsync.Directory},
 	}
 	for i := range list {
-		list[i].Allocated = 0 // the file system's own affair
+		list[i].Allocated = 0 // depends on the file system
 	}
 	if len(list) != len(want) || list[0] != want[0] || list[1] != want[1] || list[2] != want[2] {
 		e.Fatalf("listed %+v, want %+v", list, want)
@@ -104,7 +104,7 @@ func testSpace(e env) {
 	s, err := e.fs.Space(e.dir)
 	e.ok(err)
 	if s.Total < 0 || s.Free < 0 || s.Total > 0 && s.Free > s.Total {
-		e.Fatalf("the room is %+v", s)
+		e.Fatalf("Space returned %+v", s)
 	}
 	_, err = e.fs.Space(e.path("none"))
 	e.is(err, iofs.ErrNotExist)
@@ -170,7 +170,7 @@ func testMkdirAll(e env) {
 func testWriteFileAtomic(e env) {
 	e.ok(fsync.WriteFileAtomic(e.fs, e.dir, "a", []byte("one")))
 	e.content("a", "one")
-	e.file("a.tmp", "left behind by a crash, and longer than what follows")
+	e.file("a.tmp", "left over from a crash, and longer than what follows")
 	e.ok(fsync.WriteFileAtomic(e.fs, e.dir, "a", []byte("two")))
 	e.content("a", "two")
 	e.names(e.dir, "a")

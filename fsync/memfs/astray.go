@@ -5,19 +5,19 @@ import (
 	"slices"
 )
 
-// strays are sectors that were under way when the power went, as they were last written. A disk that loses its way
-// writes one where another of them belongs, of the same file or of another one, instead of or beside its own place.
-// What was flushed stays as it is, also where only a part of a sector was.
+// strays holds the latest content of the sectors that were unflushed at a power cut. A misdirected write puts one of
+// them at the position of another, in any file, instead of or in addition to its own position. Flushed bytes are never
+// changed, even in a partly flushed sector.
 type strays struct {
 	list []sector
 	seen map[*inode]bool
-	hits int // sectors that got what belongs elsewhere
+	hits int // sectors that received a misdirected write
 }
 
-// strayOnce of so many sectors under way gets what belongs elsewhere.
+// One in strayOnce unflushed sectors receives a misdirected write.
 const strayOnce = 2
 
-// gather takes what is under way in a file or below a directory. The order does not depend on maps.
+// gather collects the unflushed sectors of a file or a directory tree, in a deterministic order.
 func (s *strays) gather(n *inode) {
 	if s.seen[n] {
 		return
@@ -38,8 +38,8 @@ func (s *strays) gather(n *inode) {
 	}
 }
 
-// stray is what sector k, which is under way, gets instead of one of its versions, if it does; was is what of its block
-// was flushed.
+// stray decides whether the unflushed sector k receives a misdirected write, and returns its content if so. was is the
+// flushed content of its block.
 func (c *cut) stray(was *block, k int) ([]byte, bool) {
 	s := c.strays
 	if s == nil || len(s.list) == 0 || c.rng.IntN(strayOnce) > 0 || sector(sectorOf(was, k)) != (sector{}) {
@@ -49,7 +49,7 @@ func (c *cut) stray(was *block, k int) ([]byte, bool) {
 	return s.list[c.rng.IntN(len(s.list))][:], true
 }
 
-// Astray counts the sectors that power cuts put where others belong, over the life of the disk.
+// Astray returns the number of misdirected sector writes in all power cuts so far.
 func (m *FS) Astray() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// Keep says what survives a power cut of all that was not flushed.
+// Keep selects which unflushed data survives a power cut.
 type Keep uint8
 
 // The outcomes.
@@ -18,7 +18,7 @@ const (
 	KeepRandom
 	// KeepAll: everything except sectors whose write-back failed.
 	KeepAll
-	// KeepAstray: as KeepRandom, and some of the sectors that were under way stand where others of them belong, or twice.
+	// KeepAstray: as KeepRandom, and some unflushed sectors are written at the position of other unflushed sectors.
 	KeepAstray
 )
 
@@ -26,12 +26,12 @@ const (
 func (m *FS) Kill() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.life++
+	m.incarnation++
 	clear(m.locks)
 	m.recount()
 }
 
-// recount makes the link counts and the used space those of the current tree, with no file open.
+// recount recomputes link counts and used space from the current tree, assuming that no file is open.
 func (m *FS) recount() {
 	m.used = 0
 	links := map[*inode]int{m.root: 1}
@@ -49,7 +49,7 @@ func (m *FS) recount() {
 	}
 }
 
-// BootID identifies the life of the page cache; PowerCut changes it, Kill does not.
+// BootID identifies the incarnation of the page cache. PowerCut changes it, Kill does not.
 func (m *FS) BootID() [16]byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -59,9 +59,8 @@ func (m *FS) BootID() [16]byte {
 	return id
 }
 
-// PowerCut ends the machine and starts it again: handles and locks are gone, and what was volatile is
-// durable or lost, as keep says. The result depends only on the state and on rng, which only
-// KeepRandom and KeepAstray use.
+// PowerCut simulates a power cut and a reboot. Handles and locks become invalid, and keep selects which unflushed data
+// survives. The result depends only on the state and on rng, which only KeepRandom and KeepAstray use.
 func (m *FS) PowerCut(keep Keep, rng *rand.Rand) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -77,7 +76,7 @@ func (m *FS) PowerCut(keep Keep, rng *rand.Rand) {
 	if c.strays != nil {
 		m.astray += c.strays.hits
 	}
-	m.life++
+	m.incarnation++
 	m.boots++
 	m.err = errseq{}
 	m.unflushed = nil
@@ -207,7 +206,7 @@ func (c *cut) block(n *inode, i int) {
 func (m *FS) Clone() *FS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c := &FS{own: new(owner), life: m.life, boots: m.boots, locks: map[*inode]bool{}}
+	c := &FS{own: new(owner), incarnation: m.incarnation, boots: m.boots, locks: map[*inode]bool{}}
 	c.err, c.capacity, c.used = m.err, m.capacity, m.used
 	m.own = new(owner) // all present blocks are shared from now on
 	copies := map[*inode]*inode{}

@@ -53,8 +53,8 @@ func (m *FS) Bytes(name string) ([]byte, error) {
 	return p, nil
 }
 
-// Corrupt lets fn change the bytes [off, off+n) of a file, on the disk and in the cache; n = 0 means
-// to the end. What of them was volatile becomes durable as changed.
+// Corrupt lets fn change the bytes [off, off+n) of a file, on the disk and in the cache; n = 0 means to the end.
+// Unflushed bytes in the range become durable with the change.
 func (m *FS) Corrupt(name string, off, n int64, fn func(p []byte)) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -96,7 +96,7 @@ func (m *FS) FlipBit(name string, off int64, bit uint) error {
 	return m.Corrupt(name, off, 1, func(p []byte) { p[0] ^= 1 << (bit % 8) })
 }
 
-// Truncate cuts a file to n bytes, durably, as damage does; nothing in weida's code cuts a file.
+// Truncate durably shortens a file to n bytes, to simulate damage.
 func (m *FS) Truncate(name string, n int64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -117,9 +117,9 @@ func (m *FS) Truncate(name string, n int64) error {
 	return nil
 }
 
-// FailWriteback orders the next write-back of a file's dirty sectors to fail, whoever causes it: the
-// sectors are marked clean and are not on the disk, and every open descriptor of the file (Sync) and
-// of the file system (SyncFS) is told once.
+// FailWriteback makes the next write-back of a file's dirty sectors fail, whatever triggers it. The sectors are marked
+// clean without reaching the disk. The error is reported once to every open descriptor of the file (Sync) and of the
+// file system (SyncFS).
 func (m *FS) FailWriteback(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -130,8 +130,8 @@ func (m *FS) FailWriteback(name string) error {
 	return err
 }
 
-// Evict makes the kernel forget a file that nobody holds open: its unreported errors are gone and
-// its lost sectors show what is on the disk.
+// Evict drops a file that is not open from the cache. Its unreported errors are forgotten, and reads of its lost
+// sectors return what is on the disk.
 func (m *FS) Evict(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -2,14 +2,13 @@ package memfs
 
 import "slices"
 
-// directory is the entries of one directory, now and on the disk, and what happened in between.
+// directory holds a directory's current entries, its durable entries and the changes between them.
 type directory struct {
 	cur, dur map[string]*inode
 	ops      []dirOp // unflushed or lost, oldest first
 }
 
-// dirOp is one volatile change: name now leads to ino (link), or no longer does (unlink), or ino has
-// moved here from another name of the same directory (rename).
+// dirOp is one unflushed change: a link or an unlink of name and ino, or a rename within the directory.
 type dirOp struct {
 	kind opKind
 	name string
@@ -36,8 +35,8 @@ func (d *directory) do(op dirOp) {
 	d.ops = append(d.ops, op)
 }
 
-// apply changes entries as op says. It makes sense on a map where earlier operations are missing: a
-// name is only taken away from the inode that the operation was about.
+// apply applies op to entries. Earlier operations may be missing from entries, so it removes a name only if the name
+// still refers to op's inode.
 func (op dirOp) apply(entries map[string]*inode) {
 	switch op.kind {
 	case opLink:

@@ -1,18 +1,14 @@
-// Package memfs is a file system in memory that can lose power. It is the disk of every crash test.
+// Package memfs owns the in-memory file system of the crash tests, which can simulate power cuts.
 //
-// What it promises: it behaves as package fsync's FS contract says and no better. The bytes of a
-// file are volatile per 512-byte sector until its Sync, and a sector that was written several times
-// since then may come back from a power cut in any of its versions. The size is volatile until Sync.
-// Every creation, rename and removal is volatile until the Sync of the directory it happened in, one
-// by one. SyncFS makes all of it durable. Failed write-backs follow what Linux does on ext4, xfs and
-// btrfs: the pages are marked clean, the error is reported once per open descriptor, reads show the
-// new bytes until the cache is dropped, and then the old ones.
+// It gives the guarantees of fsync.FS and no more. A file's size and each of its 512-byte sectors are volatile until
+// Sync. After a power cut, a sector may hold any version written since the last Sync. Each creation, rename and removal
+// is volatile on its own until its directory is synced. SyncFS makes everything durable.
 //
-// Who may call: any goroutine; one mutex guards the whole file system.
+// A failed write-back behaves as on ext4, xfs and btrfs: the pages are marked clean, the error is reported once per
+// open descriptor, and reads return the new bytes until the cache is dropped.
 //
-// Lifecycle: New, then use. Kill ends the life of all handles and locks, as kill -9 does, and keeps
-// every byte. PowerCut also decides, for everything volatile, what survived. Clone makes a second
-// disk in the same state, sharing memory with the first until one of them writes.
+// Kill invalidates all handles and locks, as kill -9 does, and keeps every byte. PowerCut also decides which volatile
+// data survives. Older handles then return ErrGone. Clone makes a copy-on-write copy of the disk.
 //
-// On failure: a handle of an earlier life answers ErrGone. Nothing blocks and nothing sleeps.
+// One mutex guards the whole file system, so it is safe for concurrent use. No call sleeps.
 package memfs

@@ -12,17 +12,17 @@ import (
 	"weida/fsync"
 )
 
-// ErrGone means that a handle belongs to a life that ended with Kill or PowerCut.
-var ErrGone = errors.New("handle of an earlier life")
+// ErrGone means that a handle was opened before the last Kill or PowerCut.
+var ErrGone = errors.New("handle was opened before a kill or power cut")
 
 // FS is one disk and the kernel's view of it. The zero value is not usable; see New.
 type FS struct {
-	mu    sync.Mutex
-	own   *owner
-	root  *inode
-	life  uint64 // counts kills and power cuts; part of every handle
-	boots uint64 // counts power cuts
-	locks map[*inode]bool
+	mu          sync.Mutex
+	own         *owner
+	root        *inode
+	incarnation uint64 // counts kills and power cuts; part of every handle
+	boots       uint64 // counts power cuts
+	locks       map[*inode]bool
 	// unflushed holds every inode with something volatile, in the order it became so.
 	unflushed []*inode
 	err       errseq // of SyncFS
@@ -38,8 +38,8 @@ func New() *FS {
 	return &FS{own: new(owner), root: newDirectory(), locks: map[*inode]bool{}}
 }
 
-// SetCapacity bounds the space of all files, in bytes, rounded to blocks of 4096; 0 lifts the bound.
-// Beyond it Allocate and WriteAt answer fsync.ErrDiskFull.
+// SetCapacity limits the space of all files, in bytes, rounded to blocks of 4096; 0 removes the limit. Beyond it
+// Allocate and WriteAt return fsync.ErrDiskFull.
 func (m *FS) SetCapacity(n int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -63,7 +63,7 @@ func (m *FS) Space(name string) (fsync.Space, error) {
 	return fsync.Space{Free: max(m.capacity-m.used, 0), Total: m.capacity}, nil
 }
 
-// walk finds a name. ENOENT and ENOTDIR as the system says them.
+// walk resolves a name. It fails with ENOENT or ENOTDIR as the kernel would.
 func (m *FS) walk(name string) (*inode, error) {
 	n := m.root
 	for part := range strings.SplitSeq(clean(name), "/") {
@@ -116,7 +116,7 @@ func (m *FS) unlinked(n *inode) {
 	m.release(n)
 }
 
-// release gives back the space of a file that nothing leads to any more.
+// release frees the space of a file that has no name and no open handle.
 func (m *FS) release(n *inode) {
 	if n.links == 0 && n.opens == 0 {
 		m.used -= n.blocks * blockBytes
@@ -163,7 +163,7 @@ func (m *FS) Open(name string, access fsync.Access) (fsync.File, error) {
 
 func (m *FS) open(n *inode, name string, access fsync.Access) *file {
 	n.opens++
-	return &file{handle: handle{fs: m, ino: n, name: name, life: m.life, since: n.err.sample()}, access: access}
+	return &file{handle: handle{fs: m, ino: n, name: name, incarnation: m.incarnation, since: n.err.sample()}, access: access}
 }
 
 // OpenDir implements fsync.FS.
@@ -177,7 +177,7 @@ func (m *FS) OpenDir(name string) (fsync.Dir, error) {
 	if err != nil {
 		return nil, fsync.NewError("opendir", name, err)
 	}
-	h := handle{fs: m, ino: n, name: name, life: m.life, since: m.err.sample()}
+	h := handle{fs: m, ino: n, name: name, incarnation: m.incarnation, since: m.err.sample()}
 	return &dir{handle: h, own: n.err.sample()}, nil
 }
 
@@ -309,5 +309,5 @@ func (m *FS) Lock(name string) (io.Closer, error) {
 		return nil, fsync.NewError("lock", name, err)
 	}
 	m.locks[n] = true
-	return &lock{handle: handle{fs: m, ino: n, name: name, life: m.life}}, nil
+	return &lock{handle: handle{fs: m, ino: n, name: name, incarnation: m.incarnation}}, nil
 }

@@ -10,18 +10,18 @@ import (
 
 // handle is what files, directories and locks have in common.
 type handle struct {
-	fs     *FS
-	ino    *inode
-	name   string
-	life   uint64
-	since  uint64 // errors reported so far
-	closed bool
+	fs          *FS
+	ino         *inode
+	name        string
+	incarnation uint64
+	since       uint64 // errors reported so far
+	closed      bool
 }
 
 // check says why a handle can't be used, nil if it can. FS.mu must be held by the caller.
 func (h *handle) check(op string) error {
 	switch {
-	case h.life != h.fs.life:
+	case h.incarnation != h.fs.incarnation:
 		return fsync.NewError(op, h.name, ErrGone)
 	case h.closed:
 		return fsync.NewError(op, h.name, os.ErrClosed)
@@ -97,7 +97,7 @@ func (f *file) WriteAt(p []byte, off int64) (int, error) {
 	return done, nil
 }
 
-// reserve counts block i of n against the capacity and says whether there was room.
+// reserve counts block i of n against the capacity and reports whether it fits.
 func (m *FS) reserve(n *inode, i int) bool {
 	if n.state[i].reserved {
 		return true
@@ -175,7 +175,7 @@ func (f *file) StartWrite(off, n int64) error {
 		return err
 	}
 	if f.ino.armed > 0 {
-		f.fs.writeBack(f.ino) // fails in the background, nobody is told yet
+		f.fs.writeBack(f.ino) // fails in the background; the error is reported later
 	}
 	return nil
 }
@@ -194,9 +194,9 @@ func (f *file) DropCache(off, n int64) error {
 	return nil
 }
 
-// FailSync behaves like a Sync that failed and was reported: what was unflushed is lost on the disk
-// and clean in the cache, and every other open descriptor of the file is told once,
-// SyncFS too. faultfs calls it for the error it injects.
+// FailSync simulates a Sync that failed and was reported. Unflushed bytes are lost on the disk and clean in the cache.
+// Every other open descriptor of the file, and SyncFS, reports the error once. faultfs calls it when it injects an
+// error.
 func (f *file) FailSync() {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
@@ -252,8 +252,8 @@ func (d *dir) SyncFS() error {
 	return nil
 }
 
-// FailSync behaves like a Sync that failed and was reported: what was unflushed never becomes durable
-// by a later one, and every other open descriptor of the directory is told once, SyncFS too.
+// FailSync simulates a Sync that failed and was reported. No later Sync makes the unflushed changes durable. Every
+// other open descriptor of the directory, and SyncFS, reports the error once.
 func (d *dir) FailSync() {
 	d.fs.mu.Lock()
 	defer d.fs.mu.Unlock()
@@ -265,7 +265,7 @@ func (d *dir) FailSync() {
 	}
 }
 
-// writeBack flushes one inode, or loses it if a failure was ordered.
+// writeBack flushes one inode, or loses its changes after FailWriteback.
 func (m *FS) writeBack(n *inode) {
 	switch {
 	case n.dir != nil:

@@ -9,8 +9,8 @@ const (
 	allSectors  = 1<<sectors - 1
 )
 
-// owner is the identity of a file system between two clones. Only a block that carries the owner of
-// its file system may be changed in place; every other one is shared and is copied first.
+// owner is the copy-on-write token of a file system; Clone replaces it. A block may be changed in place only if it
+// carries the current token. Any other block is shared and is copied first.
 type owner struct{ _ byte }
 
 type block struct {
@@ -48,8 +48,8 @@ type inode struct {
 	err     errseq
 }
 
-// errseq reports a write-back error once to every descriptor that was open when it happened, and to
-// the first one opened later if nobody has seen it.
+// errseq reports a write-back error once to every descriptor that was open when it happened. An error that none has
+// seen is also reported to a descriptor opened later.
 type errseq struct {
 	n    uint64
 	seen bool
@@ -118,8 +118,7 @@ func (n *inode) readAt(p []byte, off int64) int {
 	return len(p)
 }
 
-// writeBlock puts p at byte in of block i, keeping what it replaces as a version where that was not
-// flushed either.
+// writeBlock writes p at offset in of block i. Overwritten unflushed sectors are kept as older versions.
 func (n *inode) writeBlock(own *owner, i, in int, p []byte) {
 	s := &n.state[i]
 	if s.dirty == 0 {
@@ -204,8 +203,7 @@ func sectorOf(b *block, k int) []byte {
 
 func putSector(b *block, k int, data []byte) { copy(b.data[k*sectorBytes:], data) }
 
-// lose marks everything dirty as clean without writing it: a failed write-back. The size stays to
-// be flushed.
+// lose simulates a failed write-back: it marks dirty sectors clean without writing them. The size remains unflushed.
 func (n *inode) lose() {
 	for _, i := range n.dirty {
 		n.state[i].lost |= n.state[i].dirty
@@ -227,7 +225,7 @@ func (n *inode) dropCache(first, limit int) {
 	}
 }
 
-// settle forgets every volatile thing: the content is exactly dur and durSize.
+// settle discards all volatile state, leaving exactly dur and durSize.
 func (n *inode) settle() {
 	want := int((n.durSize + blockBytes - 1) / blockBytes)
 	n.dur = slices.Clip(n.dur[:min(len(n.dur), want)])

@@ -16,17 +16,17 @@ func TestEndedFlushIsNotLeftBehind(t *testing.T) {
 	r.solo = true
 	p := r.takePart()
 	now = now.Add(2 * time.Second)
-	leave := func() int {
+	detach := func() int {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		return r.leaveLocked(now)
+		return r.detachSlowLocked(now)
 	}
 	p.worker = false // as flushPart does under the same lock, before it tells the target
-	if n := leave(); n != 0 || p.left {
-		t.Fatalf("left %d parts of a flush that has ended", n)
+	if n := detach(); n != 0 || p.detached {
+		t.Fatalf("detached %d parts of a flush that has ended", n)
 	}
 	p.worker = true
-	if n := leave(); n != 1 || !p.left {
-		t.Fatalf("left %d parts of a flush that is stuck", n)
+	if n := detach(); n != 1 || !p.detached {
+		t.Fatalf("detached %d parts of a flush that is stuck", n)
 	}
 }
