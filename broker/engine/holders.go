@@ -7,7 +7,7 @@ import (
 	"weida/broker/queue"
 )
 
-// holders records which stream holds each producer id of a queue during one term of leadership. The zero value is
+// holders records which stream holds each producer id of a queue during one LeaderTerm. The zero value is
 // ready.
 type holders struct {
 	mu   sync.Mutex
@@ -28,7 +28,7 @@ type holder struct {
 	// guarded by holders.mu
 	refs   int       // registrations that run or wait, and streams that have not ended
 	stream *Producer // nil if the last one has ended
-	// instance is the last one that registered, while the log does not record holders (cluster version 1); else 0.
+	// instance is the last one that registered. It is 0 if the log records the holder, as it does from ClaimsVersion on.
 	instance uint64
 }
 
@@ -77,7 +77,7 @@ func (t *holders) set(h *holder, p *Producer, instance uint64) {
 	h.stream, h.instance = p, instance
 }
 
-// lock waits for the turn to register; false if ctx has ended.
+// lock waits until no other registration of the id runs. It returns false if ctx ends first.
 func (h *holder) lock(ctx context.Context) bool {
 	if ctx.Err() != nil {
 		return false

@@ -12,6 +12,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/broker/engine"
 	"weida/broker/internal/datadir"
 	"weida/broker/internal/registry"
 	"weida/broker/wire"
@@ -160,7 +161,7 @@ func controlMissing(store *wal.Store, dir datadir.Dir, wasMember bool) (missing,
 func (j *joiner) openReplica() error {
 	g := &raftstore.Genesis{Term: 1, Index: control.GenesisIndex}
 	if j.peers.founder && uint64(j.replica) == uint64(j.peers.number) {
-		g.Members = raftMembers(j.peers.birth.Members)
+		g.Members = engine.Members(j.peers.birth.Members)
 	}
 	o := raftstore.ReplicaOptions{Self: j.replica, Genesis: g, Prompt: true}
 	_, err := j.host.OpenReplica(registry.GroupID, j.registry, o)

@@ -139,18 +139,9 @@ func (r *Replicas) openRaft(q *engine.Queue, k *control.Queue, row *control.Repl
 	if !exists && (row.Made || r.begun.has(q.ID(), id, r.newestReplica())) {
 		return raftstore.ErrNoSuchGroup
 	}
-	o := raftstore.ReplicaOptions{Self: id, Genesis: &raftstore.Genesis{Term: 1, Index: 1}}
-	if row.Made {
-		o.Genesis.Members = []raftstore.Member{{Replica: id, Node: raftstore.NodeID(row.Number)}}
-	} else {
+	o := raftstore.ReplicaOptions{Self: id, Genesis: engine.GenesisOf(k, row)}
+	if !row.Made {
 		o.Stored = func() error { return r.begun.add(q.ID(), id, r.registered) }
-		if slices.ContainsFunc(k.Status.Founders, func(f control.Founder) bool { return f.Replica == row.Replica }) {
-			for _, f := range k.Status.Founders {
-				o.Genesis.Members = append(o.Genesis.Members, raftstore.Member{
-					Replica: raftstore.ReplicaID(f.Replica), Node: raftstore.NodeID(f.Number),
-				})
-			}
-		}
 	}
 	_, err = r.host.OpenReplica(q.ID(), engine.NewMachine(q), o)
 	return err

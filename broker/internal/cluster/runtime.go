@@ -4,18 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
 	"weida/broker/control"
+	"weida/broker/engine"
 	"weida/broker/internal/registry"
 	"weida/fsync"
 	"weida/raftstore"
 )
-
-// caughtUpTicks is how recently a member must have answered, and been at the end of the log, to count as caught up.
-const caughtUpTicks = 20
 
 var errNotOpen = errors.New("the queue is not open here")
 
@@ -165,7 +162,7 @@ func (rt *reconcilerRuntime) Group(k control.Queue) (control.Group, error) {
 		}
 	}
 	status := q.Group().Status()
-	g := groupOf(status)
+	g := engine.GroupOf(status)
 	g.Serves = g.Serves && q.Leadership().Local != nil
 	if !g.Serves && errors.Is(status.ReadOnly, raftstore.ErrDiskFull) {
 		return g, nil // the queue continues without this replica
@@ -220,7 +217,7 @@ func (rt *reconcilerRuntime) Sound(number uint64) bool {
 // ControlGroup implements control.LeaderRuntime.
 func (rt *reconcilerRuntime) ControlGroup() (control.Group, error) {
 	status := rt.registry.Group().Status()
-	g := groupOf(status)
+	g := engine.GroupOf(status)
 	if status.Replication == nil { // the owner is the only member
 		for _, r := range rt.registry.StateLocked().Cluster().Replicas {
 			g.Members = append(g.Members, control.Member{
@@ -242,52 +239,9 @@ func (rt *reconcilerRuntime) ReconfigureControl(want []control.Replica) error {
 
 // reconfigure ignores ErrChangePending: the reconciler asks again when the pending change has ended.
 func reconfigure(g raftstore.Group, want []control.Replica) error {
-	err := g.Reconfigure(raftstore.Change{Members: raftMembers(want)})
+	err := g.Reconfigure(raftstore.Change{Members: engine.Members(want)})
 	if errors.Is(err, raftstore.ErrChangePending) {
 		return nil
 	}
 	return err
-}
-
-func raftMembers(rows []control.Replica) []raftstore.Member {
-	list := make([]raftstore.Member, 0, len(rows))
-	for _, r := range rows {
-		list = append(list, raftstore.Member{
-			Replica: raftstore.ReplicaID(r.Replica), Node: raftstore.NodeID(r.Number), Learner: r.Learner,
-		})
-	}
-	return list
-}
-
-// groupOf converts a group's status for the reconciler.
-func groupOf(s raftstore.Status) control.Group {
-	rep := s.Replication
-	if rep == nil {
-		return control.Group{Serves: true}
-	}
-	ownDisk := raftstore.DiskState(0)
-	for _, p := range rep.Progress {
-		if p.Replica == rep.Self {
-			ownDisk = p.Disk
-		}
-	}
-	recent := func(ticks int64) bool { return ticks >= 0 && ticks <= caughtUpTicks }
-	g := control.Group{
-		Serves:   s.Role == raftstore.LeaderRole,
-		Changing: rep.Joint || !slices.Equal(rep.Committed, rep.Current),
-	}
-	for _, m := range rep.Committed {
-		member := control.Member{Replica: uint64(m.Replica), Number: uint64(m.Node), Learner: m.Learner}
-		for _, p := range rep.Progress {
-			if p.Replica != m.Replica {
-				continue
-			}
-			local := p.Replica == rep.Self
-			member.Held = local || p.Match > 0
-			member.CaughtUp = local || recent(p.CaughtUpTicks) && recent(p.HeardTicks)
-			member.Ails = p.Disk > ownDisk
-		}
-		g.Members = append(g.Members, member)
-	}
-	return g
 }
