@@ -1,50 +1,62 @@
 package main
 
 import (
+	"bytes"
+	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/zeebo/xxh3"
 
 	"weida/broker/queue"
+	"weida/broker/wire"
 	"weida/raftstore"
 	"weida/segment"
+	"weida/wal"
 )
 
-// The rules, as they are named when one is broken.
+// checker checks these rules. A failure starts with the name of the broken rule.
 //
-//	Q1 phantom       what is stored and delivered was made by a producer, byte for byte
-//	Q2 loss          what was acknowledged with evidence is there, or was settled
-//	Q3 offset        an offset stands for one message, on every replica, in every answer and delivery
-//	Q4 agreement     replicas apply the same entries; in the end their states are equal, byte for byte
-//	Q5 order         messages of a producer that were sent once stand in the order of their sequence
-//	Q5b deliveries   first deliveries to a session rise
-//	Q6 duplicates    a sequence of a producer is stored once
-//	Q6c attempts     a message that is assigned again has the next attempt
-//	Q7 after settle  what was settled, and said to be, is not delivered again
-//	Q8 evidence      as many disks hold an entry and its bodies, flushed, as the acknowledgement says (oracle.go)
-//	Q9 refusal       a message of which every attempt was refused is nowhere
-//	Q10 liveness     when the faults have ended all goes on within a bound (cluster.go)
-//	Q11 books        what is in a queue and what went out is what was published
-//	L1 one leader    a term has one leader
+//	Q1 phantom       Every stored or delivered message was created by a producer, byte for byte.
+//	Q2 loss          A confirmed message is stored, or was settled.
+//	Q3 offset        An offset names one message, on every replica and in every answer and delivery.
+//	Q4 agreement     Replicas apply the same entries, and their final states are equal.
+//	Q5 order         Messages that a producer sent once are stored in the order of their sequences.
+//	Q5b deliveries   The first deliveries of a stream have rising offsets.
+//	Q6 duplicates    A producer's sequence is stored once.
+//	Q6c attempts     Each assignment of a message has the next attempt number.
+//	Q7 after settle  A message whose settle was confirmed is not delivered again.
+//	Q8 evidence      As many disks hold a flushed entry and its bodies as its evidence says (oracle.go).
+//	Q9 refusal       A message is not stored if all its attempts were refused. A correct client is not blamed.
+//	Q10 liveness     After the faults end, the cluster converges within a bound (run.go).
+//	Q11 counts       The queue's counts match the messages that were stored.
+//	Q12 one answer   An attempt or a settle is answered at most once.
+//	L1 one leader    A term has one leader.
 type checker struct {
 	*cluster
 	ledgers map[raftstore.GroupID]*ledger
 }
 
-// ledger is what is known of one group, from whoever said it first.
+// ledger is the history of one queue, recorded when the first replica applies each entry.
 type ledger struct {
-	made     map[segment.Digest]*message
-	tries    map[string]*try
+	state    *queue.State     // the checker's own copy, which tells it the effects of each command
+	commands []appliedCommand // that state has applied
+	messages map[segment.Digest]*message
 	entries  map[raftstore.Index]entrySum
 	highest  raftstore.Index
 	leaders  map[raftstore.Term]raftstore.NodeID
-	stored   map[uint64]*stored // by offset
-	byKey    map[string]uint64  // offset by message, of producers with an id
-	acks     []ack
-	settled  map[uint64]settlement
-	sessions map[string]uint64 // the last offset first delivered to a session
-	lost     map[entryID]bool  // of a group with an owner: gone, as its evidence allowed
-	cut      bool              // the owner's power was cut since it was open last
+	lastTerm raftstore.Term      // the highest term that had a leader or owner
+	stored   map[uint64]*stored  // by offset
+	offsets  map[sequence]uint64 // of the messages of producers with an id
+	removed  []raftstore.Index   // the flushed ends of the logs of removed replicas
+
+	owner   *node          // the node that wrote the last entries as owner; nil in a replicated group
+	mayLose map[*node]bool // the node may have lost unflushed writes since it last opened the queue
+}
+
+type appliedCommand struct {
+	index raftstore.Index
+	queue.Command
 }
 
 type entrySum struct {
@@ -52,232 +64,293 @@ type entrySum struct {
 	sum  uint64
 }
 
-type entryID struct {
-	term  raftstore.Term
-	index raftstore.Index
-}
-
-// try is what became of a message so far.
-type try struct {
-	sent, refused int
-	overtaken     bool // its body came slowly, on a stream of its own
+type sequence struct {
+	producer string
+	seq      uint64
 }
 
 // stored is a message in the log.
 type stored struct {
 	m       *message
-	term    raftstore.Term
-	index   raftstore.Index
-	attempt uint64          // of the last assignment
-	out     raftstore.Index // of the entry that settled it for good; 0: none
-	recount bool            // its attempts were rewound with the log of an owner
+	entry   wal.Mark
+	attempt uint64 // of the last assignment
+	rewound bool   // attempt is unknown, because an owner lost the end of its log
+
+	confirmed bool
+	flushed   bool // it was confirmed as flushed
+
+	settledAt     raftstore.Index // of the entry that accepted or rejected it; 0 if none
+	settleSeen    bool            // the settle was confirmed
+	settleFlushed bool            // the settle was confirmed by a queue that flushes
 }
 
-type ack struct {
-	m       *message
-	offset  uint64
-	proof   evidence
-	attempt int
-}
-
-type settlement struct {
-	attempt uint64
-	index   raftstore.Index
-}
-
-func newChecker(c *cluster) *checker {
-	return &checker{cluster: c, ledgers: map[raftstore.GroupID]*ledger{}}
+// confirmation is an answer that says that a message is accepted or stored.
+type confirmation struct {
+	evidence     wire.Evidence
+	offset, term uint64
+	below        bool
 }
 
 func (k *checker) ledger(g raftstore.GroupID) *ledger {
 	l := k.ledgers[g]
 	if l == nil {
 		l = &ledger{
-			made: map[segment.Digest]*message{}, tries: map[string]*try{}, entries: map[raftstore.Index]entrySum{},
-			leaders: map[raftstore.Term]raftstore.NodeID{}, stored: map[uint64]*stored{}, byKey: map[string]uint64{},
-			settled: map[uint64]settlement{}, sessions: map[string]uint64{}, lost: map[entryID]bool{},
+			state: new(queue.State), messages: map[segment.Digest]*message{}, entries: map[raftstore.Index]entrySum{},
+			leaders: map[raftstore.Term]raftstore.NodeID{}, stored: map[uint64]*stored{}, offsets: map[sequence]uint64{},
+			mayLose: map[*node]bool{},
 		}
 		k.ledgers[g] = l
 	}
 	return l
 }
 
-// made notes a message before it is sent for the first time.
-func (k *checker) made(m *message) {
-	l := k.ledger(m.group)
-	l.made[segment.DigestOf(m.body)] = m
-	l.tries[m.key()] = &try{}
+// created records a message before it is first sent.
+func (k *checker) created(m *message) { k.ledger(m.group).messages[segment.DigestOf(m.body)] = m }
+
+// leads records that a replica serves its queue in a term.
+func (k *checker) leads(r *replica, t raftstore.Term) {
+	l := k.ledger(r.id)
+	if other, ok := l.leaders[t]; ok && other != r.n.id {
+		k.fail("L1 g%d: n%d and n%d both lead in term %d", r.id, other, r.n.id, t)
+	}
+	l.leaders[t], l.lastTerm = r.n.id, max(l.lastTerm, t)
 }
 
-// sent notes an attempt.
-func (k *checker) sent(m *message) { k.ledger(m.group).tries[m.key()].sent++ }
-
-// overtaken notes that what was sent after a message may come before it.
-func (k *checker) overtaken(m *message) { k.ledger(m.group).tries[m.key()].overtaken = true }
-
-// refused notes that an attempt was definitely not stored.
-func (k *checker) refused(m *message) { k.ledger(m.group).tries[m.key()].refused++ }
-
-// leads notes who leads (L1).
-func (k *checker) leads(d *desk, t raftstore.Term) {
-	l := k.ledger(d.g.id)
-	if was, ok := l.leaders[t]; ok && was != d.node.id && !d.g.owned {
-		k.fail("L1 g%d: n%d and n%d lead in term %d", d.g.id, was, d.node.id, t)
+// applied compares an entry with what other replicas applied at its index. If it is new, its effects are recorded.
+func (k *checker) applied(r *replica, t raftstore.Term, i raftstore.Index, items []raftstore.Item) {
+	if r.applied != 0 && i != r.applied+1 {
+		k.fail("Q4 %v applies entry %d after entry %d", r, i, r.applied)
 	}
-	l.leaders[t] = d.node.id
-}
-
-// applied compares an entry with what others applied there (Q4).
-func (k *checker) applied(d *desk, t raftstore.Term, i raftstore.Index, items []raftstore.Item) {
-	if d.last != 0 && i != d.last+1 {
-		k.fail("Q4 %v g%d: entry %d is applied after %d", d.node, d.g.id, i, d.last)
-	}
+	r.applied = i
 	var h xxh3.Hasher
-	for _, it := range items {
-		_, _ = fmt.Fprintf(&h, "%q %v %d %x;", it.Command, it.Body.Ref, it.Body.Length, it.Body.Digest)
+	for _, item := range items {
+		_, _ = fmt.Fprintf(&h, "%q %v %d %x;", item.Command, item.Body.Ref, item.Body.Length, item.Body.Digest)
 	}
-	l, now := k.ledger(d.g.id), entrySum{t, h.Sum64()}
-	if was, ok := l.entries[i]; ok && was != now {
-		k.fail("Q4 %v g%d: entry %d is %+v, elsewhere it is %+v", d.node, d.g.id, i, now, was)
+	l, sum := k.ledger(r.id), entrySum{t, h.Sum64()}
+	if other, ok := l.entries[i]; ok && l.owner == r.n && t > other.term {
+		k.truncated(r, i-1) // the entry that converts an owner's log is applied while the log is opened
+	} else if ok && other != sum {
+		k.fail("Q4 %v applies %+v as entry %d, and another replica applied %+v", r, sum, i, other)
 	}
-	l.entries[i] = now
-	d.first = i > l.highest
-	if d.first {
-		l.highest = i
-		k.stats.commits++
-	}
-}
-
-// effects takes what a command did where it was applied first.
-func (k *checker) effects(d *desk, i raftstore.Index, c *queue.Command, it *raftstore.Item, list []queue.Effect) {
-	if !d.first {
+	if l.entries[i] = sum; i <= l.highest {
 		return
 	}
-	l := k.ledger(d.g.id)
-	for _, e := range list {
-		switch e.Kind {
-		case queue.Published:
-			k.published(d, l, i, it, e)
-		case queue.Assigned:
-			s := l.stored[e.Offset]
-			if s != nil && s.recount {
-				s.recount, s.attempt = false, e.Attempt-1
-			}
-			if s == nil || s.out != 0 || e.Attempt != s.attempt+1 {
-				k.fail("Q6c g%d entry %d: offset %d is assigned with attempt %d: %+v", d.g.id, i, e.Offset, e.Attempt, s)
-				continue
-			}
-			s.attempt = e.Attempt
-		case queue.Settled:
-			if s := l.stored[e.Offset]; s != nil && c.Verb != queue.Release {
-				s.out = i
-			}
-		default:
+	k.stats.commits++
+	if l.highest, l.owner = i, nil; r.queue.Owned() {
+		l.owner = r.n
+	}
+	for _, item := range items {
+		c := commandOf(item)
+		l.commands = append(l.commands, appliedCommand{i, c})
+		for _, e := range l.state.Apply(c, nil) {
+			k.effect(r.id, wal.Mark{Term: t, Index: i}, c, e)
 		}
 	}
 }
 
-func (k *checker) published(d *desk, l *ledger, i raftstore.Index, it *raftstore.Item, e queue.Effect) {
-	m := l.made[it.Body.Digest]
-	if m == nil {
-		k.fail("Q1 g%d entry %d: a message that nobody made: %+v", d.g.id, i, it.Body)
-		return
+// commandOf decodes an applied item.
+func commandOf(item raftstore.Item) queue.Command {
+	c, err := queue.Decode(item.Command)
+	if err != nil {
+		panic("the log holds a command that nobody proposed: " + err.Error())
 	}
-	if s := l.stored[e.Offset]; s != nil {
-		k.fail("Q3 g%d: offset %d is %v and %v", d.g.id, e.Offset, s.m, m)
+	if b := item.Body; item.HasBody {
+		c.Body, c.Length, c.Digest = queue.Ref{Term: uint64(b.Ref.Term), Seq: b.Ref.Seq}, b.Length, b.Digest
+		if b.Large {
+			c.Large = &queue.Large{Length: b.Length, Digest: b.Digest}
+		}
 	}
-	if at, ok := l.byKey[m.key()]; ok && m.producer != "" {
-		k.fail("Q6 g%d: %v stands at offsets %d and %d", d.g.id, m, at, e.Offset)
-	}
-	l.byKey[m.key()] = e.Offset
-	l.stored[e.Offset] = &stored{m: m, term: raftstore.Term(e.Term), index: i}
-	if m.producer == "" {
-		k.note("g%d entry %d: %v at offset %d", d.g.id, i, m, e.Offset)
+	return c
+}
+
+// effect records one effect of a command in a new entry.
+func (k *checker) effect(g raftstore.GroupID, entry wal.Mark, c queue.Command, e queue.Effect) {
+	l := k.ledger(g)
+	switch s := l.stored[e.Offset]; e.Kind {
+	case queue.Published:
+		m := l.messages[c.Digest]
+		if m == nil {
+			k.fail("Q1 g%d entry %d stores a message that no producer created", g, entry.Index)
+			return
+		}
+		if s != nil {
+			k.fail("Q3 g%d: offset %d holds both %v and %v", g, e.Offset, s.m, m)
+		}
+		if key := (sequence{m.producer, m.seq}); m.producer != "" {
+			if other, ok := l.offsets[key]; ok {
+				k.fail("Q6 the sequence of %v is stored at offsets %d and %d", m, other, e.Offset)
+			}
+			l.offsets[key] = e.Offset
+		}
+		l.stored[e.Offset] = &stored{m: m, entry: entry}
+	case queue.Assigned:
+		if s == nil || s.settledAt != 0 || e.Attempt != s.attempt+1 && !s.rewound {
+			k.fail("Q6c g%d entry %d assigns offset %d with attempt %d: %+v", g, entry.Index, e.Offset, e.Attempt, s)
+			return
+		}
+		s.attempt, s.rewound = e.Attempt, false
+	case queue.Settled:
+		if s != nil && c.Verb != queue.Release {
+			s.settledAt = entry.Index
+		}
+	default:
 	}
 }
 
-// moved looks at what a leader says of its replicas, now and then.
-func (k *checker) moved(d *desk, m *raftstore.Marks) {
-	if d.role != raftstore.LeaderRole && m.Held[0] != 0 {
-		k.fail("Q8 %v g%d does not lead, and says of entry %d that it is held", d.node, d.g.id, m.Held[0])
+// moved checks a sample of what leaders believe about their followers.
+func (k *checker) moved(r *replica, m *raftstore.Marks) {
+	if r.role != raftstore.LeaderRole && m.Held[0] != 0 {
+		k.fail("Q8 %v does not lead, and reports entry %d as held", r, m.Held[0])
 	}
-	if d.role == raftstore.LeaderRole && k.o.heldEvery > 0 && k.chance(k.o.heldEvery) {
-		k.oracle.proveHeld(d, m)
+	if r.role == raftstore.LeaderRole && k.o.heldEvery > 0 && k.chance(k.o.heldEvery) {
+		k.oracle.proveHeld(r, m)
 	}
 }
 
-// restored is a state that came as a snapshot: it is compared at the end, and by what is applied to it.
-func (k *checker) restored(d *desk) { k.note("%v g%d restored a snapshot", d.node, d.g.id) }
-
-// acked takes what a producer was told (Q2, Q3).
-func (k *checker) acked(g *group, m *message, w want, r result, attempt int) {
-	l, e := k.ledger(g.id), r.effect
-	word := map[resultKind]string{done: "ok", below: "below"}[r.kind]
-	k.note("g%d %v: %s %v offset %d n %d flushed %v", g.id, m, word, w, e.Offset, r.proof.n, r.proof.flushed)
-	if l.lost[entryID{r.proof.term, r.proof.index}] {
+// confirmed checks an answer at the moment the engine gives it.
+func (k *checker) confirmed(r *replica, m *message, c confirmation) {
+	k.note("%v confirms %v as %v at offset %d, below its want: %v", r, m, c.evidence, c.offset, c.below)
+	want := cmp.Or(m.want, defaultWant)
+	if c.evidence.IsZero() || c.evidence.Covers(want) == c.below {
+		k.fail("Q8 %v wanted %v and is answered with %+v", m, want, c)
+	}
+	if c.evidence.Replicas == 0 {
 		return
 	}
-	s := l.stored[e.Offset]
+	s := k.ledger(r.id).stored[c.offset]
 	switch {
 	case s == nil:
-		k.fail("Q2 g%d: %v is acknowledged at offset %d, where nothing is", g.id, m, e.Offset)
-		return
-	case s.m.key() != m.key() || s.term != raftstore.Term(e.Term):
-		k.fail("Q3 g%d: %v of term %d is acknowledged at offset %d, where %v of term %d is", g.id, m, e.Term, e.Offset,
-			s.m, s.term)
-		return
-	case r.kind == done && !w.met(r.proof):
-		k.fail("Q8 g%d: %v wanted %v and is told %+v", g.id, m, w, r.proof)
+		k.fail("Q2 %v is confirmed at offset %d, which is empty", m, c.offset)
+	case s.m != m || uint64(s.entry.Term) != c.term:
+		k.fail("Q3 %v is confirmed at offset %d in term %d, which holds %v of term %d", m, c.offset, c.term, s.m,
+			s.entry.Term)
+	case c.evidence.Persistence == wire.Flushed:
+		s.confirmed, s.flushed = true, true
+		k.oracle.prove(r, int(c.evidence.Replicas), s.entry, "evidence of "+m.String())
+	case c.evidence.Replicas > 1:
+		k.fail("Q8 %v is confirmed as %v, and replicas count only what they have flushed", m, c.evidence)
+	default: // truncated checks that it survives the end of the process
+		s.confirmed = true
 	}
-	l.acks = append(l.acks, ack{m, e.Offset, r.proof, attempt})
-}
-
-// delivered takes what leaves for a consumer (Q1, Q3, Q5b, Q7).
-func (k *checker) delivered(d *desk, c *consumer, e queue.Effect, body []byte) {
-	l := k.ledger(d.g.id)
-	k.note("g%d deliver %d/%d to %s", d.g.id, e.Offset, e.Attempt, c.sub)
-	m, err := parseMessage(body)
-	if err != nil {
-		k.fail("Q1 g%d offset %d: %v", d.g.id, e.Offset, err)
-		return
-	}
-	s := l.stored[e.Offset]
-	if s == nil || s.m.key() != m.key() {
-		k.fail("Q3 g%d: offset %d is delivered as %v: %+v", d.g.id, e.Offset, m, s)
-		return
-	}
-	if e.Producer != m.producer || m.producer != "" && e.Seq != m.seq {
-		k.fail("Q3 g%d: %v is delivered as message %d of %q", d.g.id, m, e.Seq, e.Producer)
-	}
-	if was, ok := l.settled[e.Offset]; ok && e.Attempt > was.attempt {
-		k.fail("Q7 g%d: offset %d was settled with attempt %d and is delivered with %d", d.g.id, e.Offset, was.attempt,
-			e.Attempt)
-	}
-	session := fmt.Sprintf("%s/%d", c.sub, e.Session)
-	if last, ok := l.sessions[session]; e.Attempt == 1 {
-		if ok && last >= e.Offset {
-			k.fail("Q5b %v: offset %d is delivered first behind %d", c, e.Offset, last)
-		}
-		l.sessions[session] = e.Offset
+	if c.below {
+		k.stats.below++
 	}
 }
 
-// settledWith takes what a consumer was told of its settle.
-func (k *checker) settledWith(g *group, c *consumer, e queue.Effect, verb queue.Verb, r result) {
-	took := r.effect.Kind == queue.Settled
-	k.note("%v settled %d/%d by %d: %v", c, e.Offset, e.Attempt, verb, took)
+// delivered checks a delivery. nextNew is above the offsets of the stream's earlier first deliveries.
+func (k *checker) delivered(r *replica, e queue.Effect, body []byte, nextNew *uint64) {
+	k.note("%v delivers offset %d, attempt %d, to session %x", r, e.Offset, e.Attempt, e.Session)
+	k.stats.deliveries++
+	l := k.ledger(r.id)
+	switch m, s := l.messages[segment.DigestOf(body)], l.stored[e.Offset]; {
+	case m == nil || !bytes.Equal(m.body, body):
+		k.fail("Q1 %v delivers a body at offset %d that no producer created: %.40q", r, e.Offset, body)
+	case s == nil || s.m != m:
+		k.fail("Q3 %v delivers %v at offset %d, which holds %+v", r, m, e.Offset, s)
+	case e.Producer != m.producer || m.producer != "" && e.Seq != m.seq:
+		k.fail("Q3 %v is delivered as sequence %d of %q", m, e.Seq, e.Producer)
+	case s.settleSeen && e.Attempt > s.attempt:
+		k.fail("Q7 %v was settled in attempt %d and is delivered in attempt %d", m, s.attempt, e.Attempt)
+	case e.Attempt > 1:
+	case e.Offset < *nextNew:
+		k.fail("Q5b %v first delivers offset %d after offset %d", r, e.Offset, *nextNew-1)
+	default:
+		*nextNew = e.Offset + 1
+	}
+}
+
+// settled checks the confirmation of an accept or a reject.
+func (k *checker) settled(r *replica, d delivery) {
+	k.note("%v confirms the settle of offset %d, attempt %d", r, d.offset, d.attempt)
 	k.stats.settles++
-	l := k.ledger(g.id)
-	if took && verb != queue.Release && !l.lost[entryID{r.proof.term, r.proof.index}] {
-		l.settled[e.Offset] = settlement{e.Attempt, r.proof.index}
+	s := k.ledger(r.id).stored[d.offset]
+	if s == nil || s.settledAt == 0 {
+		k.fail("Q7 %v confirms the settle of offset %d, which is still in the queue", r, d.offset)
+		return
+	}
+	s.settleSeen, s.settleFlushed = true, r.queue.Offer().Persistence == wire.Flushed
+}
+
+// mayLoseWrites records that a node may have lost what it had written and not flushed.
+func (k *checker) mayLoseWrites(n *node) {
+	for _, l := range k.ledgers {
+		l.mayLose[n] = true
 	}
 }
 
-// powerCut notes that what an owner has written and not flushed may be gone.
-func (k *checker) powerCut(n *node) {
-	for _, g := range k.groups {
-		if g.owned && g.replicas[n.id] != 0 {
-			k.ledger(g.id).cut = true
+// reopened checks the end of a log that has been opened.
+func (k *checker) reopened(r *replica, end raftstore.Index) {
+	l := k.ledger(r.id)
+	if l.owner == r.n && end < l.highest {
+		k.truncated(r, end)
+	}
+	delete(l.mayLose, r.n)
+}
+
+// truncated checks an owner's log that has lost the entries after end. A power cut or a failed flush may cause that, if
+// nothing in them was confirmed as flushed. The queue then uses the lost offsets again.
+func (k *checker) truncated(r *replica, end raftstore.Index) {
+	l := k.ledger(r.id)
+	if !l.mayLose[r.n] {
+		k.fail("Q2 %v had applied entry %d, and after a kill its log ends at %d", r, l.highest, end)
+	}
+	k.note("%v has lost the entries from %d to %d", r, end+1, l.highest)
+	for ; l.highest > end; l.highest-- {
+		delete(l.entries, l.highest)
+	}
+	for _, offset := range sortedKeys(l.stored) {
+		s := l.stored[offset]
+		if s.entry.Index > end && s.flushed || s.settledAt > end && s.settleFlushed {
+			k.fail("Q2 %v or its settle was confirmed as flushed, and the log ends at %d: %+v", s.m, end, s)
 		}
+		if s.rewound = true; s.settledAt > end {
+			s.settledAt, s.settleSeen = 0, false
+		}
+		if s.entry.Index > end {
+			delete(l.stored, offset)
+			delete(l.offsets, sequence{s.m.producer, s.m.seq})
+		}
+	}
+	l.state = new(queue.State)
+	l.commands = slices.DeleteFunc(l.commands, func(c appliedCommand) bool { return c.index > end })
+	for _, c := range l.commands {
+		l.state.Apply(c.Command, nil)
+	}
+}
+
+// finalState checks a replica of an empty queue at the end of a run.
+func (k *checker) finalState(r *replica) {
+	l := k.ledger(r.id)
+	r.queue.Read(func(s *queue.State) {
+		if !bytes.Equal(s.Snapshot(), l.state.Snapshot()) {
+			k.fail("Q4 the state of %v differs from the result of the log", r)
+		}
+	})
+	if n := r.queue.Counts(); int(n.In) != len(l.stored) || n.In != n.Accepted+n.Rejected {
+		k.fail("Q11 %v counts %+v, and %d messages were stored", r, n, len(l.stored))
+	}
+	for _, offset := range sortedKeys(l.stored) {
+		if s := l.stored[offset]; s.settledAt == 0 {
+			k.fail("Q2 %v at offset %d was never settled, and the queue is empty", s.m, offset)
+		}
+	}
+}
+
+// history compares what the producers of a queue were told with what is stored.
+func (k *checker) history(g raftstore.GroupID) {
+	l := k.ledger(g)
+	last := map[uint64]*message{} // by instance
+	for _, offset := range sortedKeys(l.stored) {
+		m := l.stored[offset].m
+		if m.sent == m.refused {
+			k.fail("Q9 all %d attempts of %v were refused, and it is stored at offset %d", m.sent, m, offset)
+		}
+		if m.sent > 1 || !l.stored[offset].confirmed {
+			continue
+		}
+		if before := last[m.instance]; before != nil && before.seq > m.seq {
+			k.fail("Q5 %v is stored at offset %d, after %v", m, offset, before)
+		}
+		last[m.instance] = m
 	}
 }

@@ -1,71 +1,33 @@
 package main
 
 import (
-	"bytes"
-	"cmp"
 	"crypto/rand"
+	"fmt"
 	mathrand "math/rand/v2"
 	"slices"
-	"syscall"
 
+	"weida/broker/control"
 	"weida/raftstore"
 )
 
-// options say what one run is like. The zero value is filled by the seed.
+// options describe one run.
 type options struct {
 	seed          uint64
-	nodes         int    // 0: 3 or 5, as the seed says
-	faultTime     micros // 0: as the seed says
+	nodes         int
 	snapshotBytes int64
-	transfer      int64  // bytes of snapshots and fetched bodies that a node sends a tick
-	pace          micros // between messages of a producer
-	big           int    // of a thousand messages so many are large
-	fat           bool   // messages are so long that segments are rolled
-	heldEvery     int    // once in so many moves of a leader's marks they are proved; 0: never
-	members       bool   // membership changes
+	transferBytes int64  // of snapshots and fetched bodies that a node sends per tick
+	inboxMessages int    // of a group; 0 for the default
+	pace          micros // between the steps of a producer
+	largePerMille int    // share of messages with a large body
+	fat           bool   // most messages are long, so that segments roll
+	heldEvery     int    // the oracle checks one in so many of a leader's marks; 0 for none
+	moves         bool   // an operator moves queues and their leaders
+	raiseAt       micros // when the cluster version rises from 1 to the highest; 0 if it starts there
 	mutate        mutations
 }
 
-// mutations break the run itself, so that a test can show that it is noticed. The zero value breaks nothing.
-type mutations struct {
-	overstate   int  // evidence names so many replicas more
-	keepHeld    bool // what a leader knew of its replicas is kept when it leads no more
-	ignoreFlush bool // flushes of segments do nothing
-	ignoreDirs  bool // flushes of directories do nothing
-	staleFrames bool // what an earlier incarnation sent arrives
-	drop        bool // some messages are acknowledged and not proposed
-	swap        bool // some deliveries have each other's offset
-	twice       bool // retries are stored as new
-	flip        bool // some bodies change
-	early       bool // some deliveries are of a message that comes later
-	again       bool // some settles are confirmed and do nothing
-}
-
-// errInjected is the error of a call that was made to fail.
-var errInjected error = syscall.EIO
-
-// group is one queue, as the control plane knows it.
-type group struct {
-	id       raftstore.GroupID
-	owned    bool
-	founders []raftstore.Member
-	replicas map[raftstore.NodeID]raftstore.ReplicaID // that are to exist
-	onDisk   map[raftstore.NodeID]raftstore.ReplicaID // that have a log
-	goal     []raftstore.Member                       // of a change of membership; nil: none is under way
-	patience int                                      // looks after which the goal is given up
-	removed  map[raftstore.NodeID]bool                // where a replica was taken down
-	past     []raftstore.Index                        // up to where those held the log, flushed
-}
-
-// genesisOf is how a replica begins.
-func (g *group) genesisOf(r raftstore.ReplicaID) *raftstore.Genesis {
-	for _, m := range g.founders {
-		if m.Replica == r {
-			return &raftstore.Genesis{Term: 3, Index: 100, Members: g.founders}
-		}
-	}
-	return &raftstore.Genesis{}
-}
+// group is one queue.
+type group struct{ id raftstore.GroupID }
 
 // cluster is the whole world of one run.
 type cluster struct {
@@ -74,30 +36,29 @@ type cluster struct {
 	nodes     []*node
 	groups    []*group
 	net       *network
+	registry  *registry
 	check     *checker
 	oracle    *oracle
 	stats     stats
 	producers []*producer
-	consumers []*consumer
-	nameless  uint64 // messages without a producer
-	replicas  raftstore.ReplicaID
-	draining  bool // consumers accept everything
-	calm      bool // no more faults
+	instances uint64 // of producers, so far
+
+	calm        bool // the faults have ended: producers finish, and consumers accept everything
+	keepLeaders bool // reconcilers do not move leadership, so that a scenario can rely on its leader
 }
 
 func newCluster(o options) *cluster {
-	l := &loop{seed: o.seed, rng: mathrand.New(mathrand.NewPCG(o.seed, 99))}
-	c := &cluster{loop: l, o: o, replicas: 10}
-	c.stats = newStats()
-	c.net, c.check, c.oracle = newNetwork(c), newChecker(c), &oracle{cluster: c}
-	c.net.stale = o.mutate.staleFrames
+	c := &cluster{loop: &loop{seed: o.seed, rng: mathrand.New(mathrand.NewPCG(o.seed, 99))}, o: o, stats: newStats()}
+	c.net, c.oracle = newNetwork(c), &oracle{cluster: c}
+	c.check = &checker{cluster: c, ledgers: map[raftstore.GroupID]*ledger{}}
 	for i := range o.nodes {
 		c.nodes = append(c.nodes, newNode(c, raftstore.NodeID(i+1)))
 	}
+	c.registry = newRegistry(c)
 	return c
 }
 
-// seeded runs fn with raft's own randomness seeded.
+// seeded runs fn with a seeded crypto/rand.Reader, from which Raft draws its election timeouts.
 func seeded(seed uint64, fn func()) {
 	was := rand.Reader
 	var key [32]byte
@@ -113,195 +74,88 @@ func (c *cluster) node(id raftstore.NodeID) *node { return c.nodes[id-1] }
 
 func (c *cluster) anyNode() raftstore.NodeID { return raftstore.NodeID(1 + c.rng.IntN(len(c.nodes))) }
 
-// addGroup makes a queue with replicas on the first n nodes behind at, counted around; n = 0 makes one with an owner.
-func (c *cluster) addGroup(at, n int) *group {
-	g := &group{
-		id: raftstore.GroupID(len(c.groups) + 1), owned: n == 0,
-		replicas: map[raftstore.NodeID]raftstore.ReplicaID{}, onDisk: map[raftstore.NodeID]raftstore.ReplicaID{},
-		removed: map[raftstore.NodeID]bool{},
-	}
-	for i := range max(n, 1) {
-		id := raftstore.NodeID(1 + (at+i)%len(c.nodes))
-		c.replicas++
-		g.replicas[id] = c.replicas
-		g.founders = append(g.founders, raftstore.Member{Replica: c.replicas, Node: id})
-	}
+// addQueue creates a queue in the registry.
+func (c *cluster) addQueue(spec control.QueueSpec) *group {
+	q := c.registry.mutate(control.Mutation{Verb: control.Create, Name: fmt.Sprint("q", len(c.groups)), Queue: &spec})
+	g := &group{id: raftstore.GroupID(q.Metadata.UID)}
 	c.groups = append(c.groups, g)
+	c.check.ledger(g.id)
 	return g
 }
 
-// start boots all nodes.
+// start boots the nodes and runs until the reconcilers have made every queue ready.
 func (c *cluster) start() {
+	if c.o.raiseAt == 0 {
+		c.registry.raiseVersion()
+	} else {
+		c.after(c.o.raiseAt, c.registry.raiseVersion)
+	}
 	for _, n := range c.nodes {
-		n.boot()
+		c.after(0, n.boot)
+	}
+	c.registry.run()
+	c.await("the start", c.unconverged)
+}
+
+// stop ends the coroutines of the streams.
+func (c *cluster) stop() {
+	for _, n := range c.nodes {
+		n.abortStreams()
 	}
 }
 
-// leader is the desk that serves a group in the highest term, nil if none does.
-func (c *cluster) leader(g *group) (best *desk) {
+// leader returns the replica that serves a queue in the highest term, or nil.
+func (c *cluster) leader(g *group) (best *replica) {
 	for _, n := range c.nodes {
-		if d := n.desks[g.id]; n.up && d != nil && d.reigns && (best == nil || d.term > best.term) {
-			best = d
+		if r := n.replicas[g.id]; r != nil && r.leads() && (best == nil || r.ledTerm > best.ledTerm) {
+			best = r
 		}
 	}
 	return best
 }
 
-// toNode carries what a client says to a node, unless that dies before it arrives.
-func (c *cluster) toNode(n *node, fn func()) {
-	if !n.up {
-		return
-	}
-	n.alive(c.between(50, 500), func() {
-		fn()
-		n.wake()
-	})
-}
-
-// fromNode carries what a node says to a client.
-func (c *cluster) fromNode(n *node, fn func()) {
-	life := n.life
-	c.after(c.between(50, 500), func() {
-		if n.life == life {
-			fn()
-		}
-	})
-}
-
-// ask brings a question to the desk of a group on a node, and the answer back.
-func (c *cluster) ask(g *group, to raftstore.NodeID, fn func(d *desk, answer func(result)), reply func(result)) {
-	c.after(c.between(10, 400), func() { c.askNow(g, to, fn, reply) })
-}
-
-// askNow is ask without the way there.
-func (c *cluster) askNow(g *group, to raftstore.NodeID, fn func(d *desk, answer func(result)), reply func(result)) {
-	n := c.node(to)
-	if !n.up {
-		c.after(c.between(millisecond, 20*millisecond), func() { reply(result{kind: refused}) })
-		return
-	}
-	n.alive(0, func() {
-		defer n.wake()
-		answer := func(r result) { c.fromNode(n, func() { reply(r) }) }
-		if d := n.desks[g.id]; d != nil {
-			fn(d, answer)
-			return
-		}
-		answer(result{kind: refused})
-	})
-}
-
-// heal ends all faults: from here on everything has to go well by itself.
+// heal ends all faults. From here on the cluster must recover without help.
 func (c *cluster) heal() {
-	c.note("healed")
-	c.calm, c.draining = true, true
+	c.note("the faults end")
+	c.calm, c.keepLeaders = true, false
 	c.net.heal()
-	c.net.loss, c.net.double, c.net.late, c.net.streamCuts, c.net.spoiled, c.net.stalls = 0, 0, 0, 0, 0, 0
+	c.net.loss, c.net.double, c.net.late, c.net.transferCuts, c.net.corrupt, c.net.stalls = 0, 0, 0, 0, 0, 0
 	for _, n := range c.nodes {
 		n.disk.SetCapacity(0)
 		n.speed, n.flushTakes = 1, quickFlush
 		if n.up {
-			n.fs.DieBefore(0) // what is dead already is noticed at the next step
+			n.fs.DieBefore(0) // a process that is dead already is noticed at its next step
 			n.wake()
 		} else {
 			n.boot()
 		}
 	}
-	for _, p := range c.producers {
-		p.quota = p.seq
-	}
 }
 
-// settledDown says that everything that was asked has an answer, and every queue is empty and the same everywhere.
-func (c *cluster) settledDown() bool {
-	for _, p := range c.producers {
-		if !p.finished() {
-			return false
-		}
+// unconverged returns why the cluster is not at rest, or "". At rest every message is answered, and every queue is
+// empty, placed as its spec says and equal on all replicas.
+func (c *cluster) unconverged() string {
+	if i := slices.IndexFunc(c.producers, func(p *producer) bool { return !p.finished() }); i >= 0 {
+		return fmt.Sprintf("%v waits for answers to %v", c.producers[i], c.producers[i].open)
 	}
 	for _, g := range c.groups {
-		d := c.leader(g)
-		if d == nil || g.goal != nil {
-			return false
+		leader, q := c.leader(g), c.registry.queue(g)
+		if leader == nil {
+			return fmt.Sprintf("g%d has no leader; its status is %+v", g.id, q.Status)
 		}
-		if n := d.state.Counts(); n.Ready+n.Unsettled > 0 {
-			return false
+		if !c.registry.converged(g) {
+			return fmt.Sprintf("%v leads with %+v, and the status is %+v", leader, leader.queue.Group().Status().Replication,
+				q.Status)
 		}
-		for id := range g.replicas {
-			o := c.node(id).desks[g.id]
-			if o == nil || o.marks.Applied != d.marks.Applied || d.marks.Applied != d.marks.Written {
-				return false
+		if n := leader.queue.Counts(); n.Ready+n.Unsettled > 0 {
+			return fmt.Sprintf("%v holds %d ready and %d unsettled messages", leader, n.Ready, n.Unsettled)
+		}
+		for _, row := range q.Status.Placement {
+			r := c.node(raftstore.NodeID(row.Number)).replicas[g.id]
+			if r == nil || !r.queue.Ready() || r.marks.Applied != leader.marks.Written {
+				return fmt.Sprintf("n%d has not caught up with %v at %+v", row.Number, leader, leader.marks)
 			}
 		}
 	}
-	return true
-}
-
-// finish compares the books (Q2, Q4, Q5, Q9, Q11).
-func (c *cluster) finish() {
-	for _, g := range c.groups {
-		l := c.check.ledger(g.id)
-		c.check.books(g, l)
-		lead := c.leader(g)
-		if lead == nil {
-			continue
-		}
-		want := lead.state.Snapshot()
-		for _, id := range sortedKeys(g.replicas) {
-			if d := c.node(id).desks[g.id]; d != nil && !bytes.Equal(d.state.Snapshot(), want) {
-				c.fail("Q4 g%d: the state of n%d differs from that of n%d", g.id, id, lead.node.id)
-			}
-		}
-		if n := lead.state.Counts(); int(n.In) != len(l.stored) ||
-			n.In != n.Ready+n.Unsettled+n.Accepted+n.Rejected+n.Purged {
-			c.fail("Q11 g%d: the books say %+v, %d messages were stored", g.id, n, len(l.stored))
-		}
-	}
-}
-
-// books compares what was told with what is stored.
-func (k *checker) books(g *group, l *ledger) {
-	k.order(g, l)
-	for _, a := range l.acks {
-		s := l.stored[a.offset]
-		if s == nil || s.m.key() != a.m.key() {
-			k.fail("Q2 g%d: %v was acknowledged at offset %d, there is %+v", g.id, a.m, a.offset, s)
-			continue
-		}
-		if k.draining && s.out == 0 {
-			k.fail("Q2 g%d: %v at offset %d was never settled, and the queue is empty", g.id, a.m, a.offset)
-		}
-	}
-	for _, key := range sortedKeys(l.tries) {
-		t := l.tries[key]
-		if _, ok := l.byKey[key]; ok && t.sent == t.refused {
-			k.fail("Q9 g%d: all %d attempts of %s were refused, and it is stored", g.id, t.sent, key)
-		}
-	}
-}
-
-// order compares the sequence of a producer with the offsets: messages of one term that were sent once, by one
-// connection, stand in the order in which they were sent (Q5).
-func (k *checker) order(g *group, l *ledger) {
-	type reign struct {
-		producer string
-		term     raftstore.Term
-	}
-	list := map[reign][]ack{}
-	for _, a := range l.acks {
-		s := l.stored[a.offset]
-		if t := l.tries[a.m.key()]; s != nil && a.m.producer != "" && t.sent == 1 && !t.overtaken {
-			at := reign{a.m.producer, s.term}
-			list[at] = append(list[at], a)
-		}
-	}
-	for at, acks := range list {
-		slices.SortFunc(acks, func(a, b ack) int { return cmp.Compare(a.m.seq, b.m.seq) })
-		for i := 1; i < len(acks); i++ {
-			if acks[i].offset <= acks[i-1].offset {
-				k.fail("Q5 g%d term %d: %v stands at offset %d, behind it %v at %d", g.id, at.term, acks[i-1].m,
-					acks[i-1].offset, acks[i].m, acks[i].offset)
-			}
-		}
-	}
+	return ""
 }

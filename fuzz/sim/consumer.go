@@ -1,206 +1,222 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"io"
 
+	"weida/broker/engine"
 	"weida/broker/queue"
+	"weida/broker/wire"
 	"weida/raftstore"
 )
 
-// consumer takes messages of one group under one subscription, at most one session at a time.
+// consumer is a consuming client. It keeps one stream open and settles what it gets.
 type consumer struct {
 	*cluster
-	g       *group
-	sub     string
-	credit  uint64
-	target  raftstore.NodeID
-	desk    *desk  // where its session is; nil without one
-	session uint64 // at its desk
-	trying  bool
-	life    uint64 // rises when it loses its session or its mind
-	count   uint64 // deliveries granted
-	heard   micros // when it got something, or renewed its credit
-	worked  micros // when it got something
+	g            *group
+	subscription string // "" for an ephemeral one
+	credit       uint64
+	target       raftstore.NodeID
+
+	stream  *consumerStream // nil between streams
+	limit   uint64          // the credit granted on the stream; 0 until it is attached
+	settles int             // without an answer
 }
 
-func newConsumer(c *cluster, g *group, sub string) *consumer {
-	return &consumer{cluster: c, g: g, sub: sub, credit: uint64(1 + c.rng.IntN(10)), target: c.anyNode()}
+func (c *cluster) startConsumer(g *group, subscription string) {
+	s := &consumer{cluster: c, g: g, subscription: subscription, credit: uint64(1 + c.rng.IntN(10)), target: c.anyNode()}
+	c.after(c.between(0, 100*millisecond), s.run)
 }
 
-// run keeps it attached.
+func (c *consumer) String() string { return fmt.Sprintf("g%d consumer %q", c.g.id, c.subscription) }
+
 func (c *consumer) run() {
-	if c.desk != nil && (c.desk.gone || c.now-c.worked > 5*second) {
-		c.worked = c.now
-		c.leave() // its connection is gone, or what it was sent may be
-	}
-	switch {
-	case c.desk == nil && !c.trying:
-		c.attach()
-	case c.desk != nil && c.now-c.heard > second: // its credit may have been lost on the way
-		c.heard = c.now
-		d, session := c.desk, c.session
-		c.toNode(d.node, func() {
-			if c.desk == d && c.session == session && !d.gone {
-				c.grant(d, session, c.count)
-			}
-		})
-	}
 	c.after(c.between(50*millisecond, 300*millisecond), c.run)
-}
-
-func (c *consumer) String() string { return fmt.Sprintf("g%d consumer %s", c.g.id, c.sub) }
-
-func (c *consumer) attach() {
-	c.trying = true
-	c.life++
-	life := c.life
-	reply := func(r result) {
-		if c.life != life || !c.trying {
-			return
-		}
-		c.trying = false
-		if r.kind != done {
-			c.target = c.anyNode()
-			if r.lead.Node != 0 {
-				c.target = r.lead.Node
-			}
-		}
+	if c.stream != nil && c.stream.givenUp(c.limit == 0 || c.settles > 0) {
+		c.disconnect()
 	}
-	c.ask(c.g, c.target, func(d *desk, answer func(result)) {
-		if !d.reigns {
-			answer(result{kind: refused, lead: d.lead})
-			return
-		}
-		d.session++
-		session := d.session
-		d.sessions[session] = c
-		cmd := queue.Command{Kind: queue.Attach, Subscription: c.sub, Session: session}
-		a := &ask{what: "attach " + c.sub, want: want{kind: wantStored}}
-		a.reply = func(r result) {
-			if r.kind == done && c.life == life {
-				c.desk, c.session, c.worked = d, session, c.now
-			}
-			answer(r)
-		}
-		if err := d.propose(cmd, a); err != nil {
-			delete(d.sessions, session)
-			answer(result{kind: refused, lead: d.lead})
-		}
-	}, reply)
-	c.after(3*second, func() { reply(result{kind: unknown}) })
-}
-
-// event takes what the desk says to a session, on the desk's side.
-func (c *consumer) event(d *desk, e queue.Effect) {
-	switch e.Kind {
-	case queue.Attached:
-		c.grant(d, e.Session, e.Delivered+c.credit)
-	case queue.Superseded, queue.Ended:
-		delete(d.sessions, e.Session)
-		if c.desk == d && c.session == e.Session {
-			c.ended(d)
-		}
-	case queue.Assigned:
-		c.deliver(d, e)
-	default:
+	if c.stream == nil {
+		c.stream = &consumerStream{conn: dial(c.node(c.target)), client: c, settling: map[delivery]queue.Verb{}}
+		c.target = c.anyNode()
+		c.stream.toNode(c.stream.open)
 	}
 }
 
-func (c *consumer) grant(d *desk, session, limit uint64) {
-	c.count = limit
-	cmd := queue.Command{Kind: queue.Grant, Subscription: c.sub, Session: session, Limit: limit}
-	_ = d.propose(cmd, &ask{what: "grant"}) // the session ends, or the next settle grants more
+func (c *consumer) disconnect() {
+	c.stream.closed = true
+	c.stream.toNode(c.stream.end)
+	c.stream, c.limit, c.settles = nil, 0, 0
 }
 
-// deliver reads the body and sends it.
-func (c *consumer) deliver(d *desk, e queue.Effect) {
-	b, err := d.readBody(e.Ref, e.Large)
-	if err != nil {
-		if !d.fs.Dead() {
-			d.fail("Q2 %v g%d: the body of offset %d can't be read: %v", d.node, d.g.id, e.Offset, err)
-		}
-		return
-	}
-	c.check.delivered(d, c, d.distort(e, b), b)
-	c.stats.deliveries++
-	if c.desk != d || c.session != e.Session {
-		// It is attached, and does not know it yet: what comes first waits.
-		if !c.trying {
-			return
-		}
-	}
-	session, life := e.Session, c.life
-	c.fromNode(d.node, func() { c.work(d, session, life, e) })
+func (c *consumer) send(commands ...queue.Command) {
+	s := c.stream
+	s.toNode(func() { s.inbox = append(s.inbox, commands...) })
 }
 
-// work settles a delivery, sooner or later.
-func (c *consumer) work(d *desk, session, life uint64, e queue.Effect) {
-	if c.life != life {
-		return
-	}
-	c.heard, c.worked = c.now, c.now
+func (c *consumer) grant(limit uint64) queue.Command {
+	c.limit = limit
+	return queue.Command{Kind: queue.Grant, Limit: limit}
+}
+
+// work settles a delivery after a while.
+func (c *consumer) work(e queue.Effect) {
+	s := c.stream
 	c.after(c.between(millisecond, 40*millisecond), func() {
-		if c.life != life {
+		if c.stream != s {
 			return
 		}
 		verb := queue.Accept
 		switch k := c.rng.IntN(100); {
-		case c.draining:
+		case c.calm:
 		case k < 10:
 			verb = queue.Release
 		case k < 15:
 			verb = queue.Reject
-		case k < 17: // it dies with all that it has
-			c.note("%v dies", c)
-			c.leave()
+		case k < 17:
+			c.note("%v crashes", c)
+			c.disconnect()
 			return
 		}
-		c.settle(d, session, life, e, verb)
+		c.settles++
+		c.send(queue.Command{Kind: queue.Settle, Offset: e.Offset, Attempt: e.Attempt, Term: e.Ref.Term, Verb: verb},
+			c.grant(c.limit+1))
 	})
 }
 
-func (c *consumer) settle(d *desk, session, life uint64, e queue.Effect, verb queue.Verb) {
-	answered := false
-	reply := func(r result) {
-		if answered {
-			return
+// delivery names one delivery of a message.
+type delivery struct{ offset, attempt uint64 }
+
+// consumerStream is the node's side of a consumer's stream. It feeds an engine.Consumer, shows every delivery and
+// every answer to the checker, and sends them to the client.
+type consumerStream struct {
+	*conn
+	client *consumer
+	r      *replica
+	term   *engine.LeaderTerm
+	engine *engine.Consumer
+
+	attached bool // the group has taken the attach command
+	inbox    []queue.Command
+	settling map[delivery]queue.Verb // proposed and unanswered
+	nextNew  uint64                  // above the offsets of the stream's first deliveries
+	failed   bool
+	ending   lag
+	ended    bool
+}
+
+func (s *consumerStream) open() {
+	if s.r, s.term = s.serving(s.client.g); s.term != nil {
+		s.engine, _ = s.r.queue.NewConsumer(s.term, s.client.subscription, s) // the ids are valid
+	}
+	if s.engine == nil || !s.r.queue.Enter() {
+		s.ended = true
+		s.sendEnd()
+		return
+	}
+	s.r.streams = append(s.r.streams, s)
+}
+
+func (s *consumerStream) poll() bool {
+	switch {
+	case s.ended:
+	case s.failed || isClosed(s.r.queue.Gone()) || isClosed(s.term.Done()):
+		if s.ending.passed(s.n) {
+			s.end()
 		}
-		answered = true
-		switch r.kind {
-		case done, below:
-			c.check.settledWith(c.g, c, e, verb, r)
-		default: // unknown: it may be delivered again
-			if c.life == life {
-				c.leave()
+	case !s.attached:
+		s.attached = s.taken(s.engine.Attach(0))
+	case len(s.inbox) > 0 && s.taken(s.engine.Propose(s.inbox...)):
+		for _, c := range s.inbox {
+			if c.Kind == queue.Settle {
+				s.settling[delivery{c.Offset, c.Attempt}] = c.Verb
 			}
 		}
+		s.inbox = nil
 	}
-	c.toNode(d.node, func() {
-		cmd := queue.Command{
-			Kind: queue.Settle, Subscription: c.sub, Session: session,
-			Offset: e.Offset, Attempt: e.Attempt, Term: e.Term, Verb: verb,
-		}
-		answer := func(r result) { c.fromNode(d.node, func() { reply(r) }) }
-		if d.gone || !d.reigns || d.propose(cmd, &ask{what: "settle", want: want{kind: wantStored}, reply: answer}) != nil {
-			answer(result{kind: unknown})
-			return
-		}
-		if c.session == session && c.desk == d {
-			c.grant(d, session, c.count+1)
-		}
+	return s.ended
+}
+
+// taken reports whether a proposal succeeded. Any error but a full inbox fails the stream.
+func (s *consumerStream) taken(err error) bool {
+	if !errors.Is(err, raftstore.ErrFull) {
+		s.failed = err != nil
+		s.n.wake()
+	}
+	return err == nil
+}
+
+func (s *consumerStream) abort() { s.ended = true }
+
+func (s *consumerStream) end() {
+	if s.ended {
+		return
+	}
+	s.ended = true
+	s.engine.Close()
+	s.r.queue.Leave()
+	s.n.wake()
+	s.sendEnd()
+}
+
+func (s *consumerStream) sendEnd() {
+	target := s.redirect(s.r)
+	s.toClient(func() {
+		s.client.disconnect()
+		s.client.target = target
 	})
-	c.after(5*second, func() { reply(result{kind: unknown}) })
 }
 
-// ended says that the session is over at its desk.
-func (c *consumer) ended(d *desk) {
-	if c.desk == d {
-		c.leave()
+// Event implements engine.ConsumerStream.
+func (s *consumerStream) Event(e queue.Effect) (backlog int) {
+	switch e.Kind {
+	case queue.Attached:
+		s.toClient(func() { s.client.send(s.client.grant(max(e.Limit, e.Delivered+s.client.credit))) })
+	case queue.Assigned:
+		s.deliver(e)
+	default: // the stream has lost its subscription
+		s.failed = true
+	}
+	return 0
+}
+
+func (s *consumerStream) deliver(e queue.Effect) {
+	var body []byte
+	in, err := s.r.queue.OpenBody(e.Ref, e.Large)
+	if err == nil {
+		body, err = io.ReadAll(in)
+		err = errors.Join(err, in.Close())
+	}
+	switch {
+	case s.n.fs.Dead():
+	case err != nil:
+		s.n.fail("Q2 %v cannot read the body of offset %d: %v", s.r, e.Offset, err)
+	default:
+		s.n.check.delivered(s.r, s.r.distort(e, body), body, &s.nextNew)
+		s.toClient(func() { s.client.work(e) })
 	}
 }
 
-// leave forgets the session.
-func (c *consumer) leave() {
-	c.desk, c.session, c.trying = nil, 0, false
-	c.life++
+// Settled implements engine.ConsumerStream.
+func (s *consumerStream) Settled(f wire.Settled) {
+	d := delivery{f.Offset, f.Attempt}
+	verb, ok := s.settling[d]
+	switch delete(s.settling, d); {
+	case s.n.fs.Dead():
+		return
+	case !ok:
+		s.n.fail("Q12 %v: the settle of %+v by %v is answered twice, or was never sent", s.r, d, s.client)
+	case f.Code == wire.OK && verb != queue.Release:
+		s.n.check.settled(s.r, d)
+	}
+	s.toClient(func() { s.client.settles-- })
 }
+
+// Dropped implements engine.ConsumerStream.
+func (s *consumerStream) Dropped(error) { s.failed = true }
+
+// Overdue implements engine.ConsumerStream.
+func (s *consumerStream) Overdue(*wire.Error) { s.failed = true }
+
+// PendingSettles implements engine.ConsumerStream.
+func (s *consumerStream) PendingSettles() int { return len(s.settling) }

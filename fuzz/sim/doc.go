@@ -1,48 +1,42 @@
-// Command sim runs whole clusters in one goroutine, with everything that can go wrong drawn from one seed.
+// Command sim runs whole clusters in one process and injects faults that it draws from a seed. It owns the simulated
+// clock, network and clients, and the checker that judges a run.
 //
-// # What it is for
+//	go run ./fuzz/sim --seeds 2000          run many seeds and print statistics; --jobs 2 uses two cores
+//	go run ./fuzz/sim --seed 17 --verbose   replay one seed and print its transcript
+//	go run ./fuzz/sim --mutations all       disable each safety rule in turn and report which check notices
 //
-// Real raftstore hosts, real logs (wal, segment) on disks in memory that lose power (fsync/memfs) and fail
-// (fsync/faultfs), and the real state machine of the queues (broker/queue), three or five nodes of them, a network and
-// clients. Ticks, flushes, packets and faults are events of one clock; the same seed gives the same run, event by
-// event.
+// # What is real
 //
-//	go run ./fuzz/sim --seeds 2000          many seeds, a progress line, a table at the end; --jobs 2 on two cores
-//	go run ./fuzz/sim --seed 17 --verbose   one seed again, with its transcript
-//	go run ./fuzz/sim --mutations all       leaves out each rule in turn: how many seeds until it is noticed, and by what
+// Each of three or five nodes runs the production code of the queue engine (broker/engine, broker/queue), the
+// reconcilers (broker/control), Raft (raftstore) and the log (wal, segment, fsync). Disks are in memory, lose power
+// (fsync/memfs) and fail (fsync/faultfs). The simulator replaces QUIC sessions with producerStream and consumerStream,
+// and the control group with an ideal log (registry).
 //
-// # The fault model
+// Ticks, flushes, packets and faults are events of one clock, and run one at a time. A seed therefore always gives the
+// same run. crypto/rand.Reader is seeded during a run, so a process runs one cluster at a time.
 //
-// Any of these may happen at any time, to any number of nodes at once, while the faults last:
+// # Faults
 //
-//   - kill -9, also in the middle of a file system call: everything written stays.
-//   - power cut: of what was not flushed nothing, all, or any subset of sectors, sizes and names stays, some of the
-//     sectors where others belong.
-//   - a full disk; a flush that fails once; a disk whose flushes are a thousand times slower.
-//   - packets lost, delayed, doubled and reordered; connections cut one way or both; partitions, a bridge, a leader
-//     alone with its clients; a transfer cut at any byte; a payload with another body than its commit record names;
-//     a producer that sends half of a large body and then nothing.
-//   - a node that stands still and goes on; clocks that run at half and at twice the speed, or jump.
-//   - producers and consumers that vanish; membership that changes from one to three and back, and by swaps; leadership
-//     that is moved.
+// While the faults last, any of these may happen at any time, to any number of nodes at once:
 //
-// Disks that forget what they flushed are not among them, nor bytes that rot. What is acknowledged as flushed must
-// therefore survive all of it, and a cluster whose faults have ended must go on by itself within a bound: first come
-// faults (safety), then all is healed (liveness), then the books are compared.
+//   - A process is killed, also in the middle of a file system call. Everything that it wrote is kept.
+//   - The power fails. Any subset of the unflushed sectors, sizes and names is kept, and sectors may be misplaced.
+//   - A disk is full, fails a flush, or flushes a thousand times more slowly.
+//   - Packets are lost, delayed, duplicated, reordered or given a wrong body. Connections are cut in one direction or
+//     both. A transfer ends at any byte.
+//   - A node pauses. Its ticks run at half or twice their speed, or jump.
+//   - Clients reconnect, crash, take over each other's producer ids, or stop in the middle of a large body.
+//   - An operator moves a queue between one, three and five replicas on any nodes, or moves its leader.
 //
-// # What is checked
+// Disks never lose flushed data and bytes never rot, so every message that is confirmed as flushed must survive. After
+// the faults end, the cluster must converge within a bound. Then its final state is checked and its queues are deleted.
 //
-// Checkers know nothing of how the workload came about: they see what producers and consumers were told, what each
-// replica applied, and the disks. Rules are numbered in check.go. The evidence oracle opens copies of the disks, as a
-// power cut would leave them, at every acknowledgement: as many have to hold the entry and its bodies as it says.
+// # Checks
 //
-// # Who may call what
+// The checker sees what clients were told, what each replica applied, and the disks; check.go lists its rules. For each
+// answer with flushed evidence, the oracle opens copies of the disks as a power cut would leave them. As many of them
+// must hold the entry and its bodies as the evidence says.
 //
-// One goroutine does everything; crypto/rand.Reader is seeded meanwhile, so one process runs one cluster at a time.
-//
-// # On failure
-//
-// The seed, the last lines of the transcript, and the command that repeats the run. Rules of the store can be switched
-// off, and the world can lie (mutation.go, stories_test.go): each has to be noticed. Each kind of fault is counted when
-// it happens (matrix.go), and has to happen.
+// A failed run prints its seed, the end of its transcript and the command that replays it. Two more checks guard the
+// simulator itself: it must notice each deliberate bug in mutation.go, and each fault in matrix.go must happen.
 package main

@@ -8,40 +8,25 @@ import (
 	"weida/raftstore"
 )
 
-// fault is one kind of misfortune.
-type fault struct {
-	name string
-	do   func(c *cluster)
+// faults are all kinds of faults. Each run uses about half of them.
+var faults = []func(*cluster){
+	(*cluster).killSome, (*cluster).cutPower, (*cluster).blackout, (*cluster).killInCall, (*cluster).cutOneWay,
+	(*cluster).partition, (*cluster).bridge, (*cluster).isolateLeader, (*cluster).lossy, (*cluster).fillDisk,
+	(*cluster).failFlush, (*cluster).slowDisk, (*cluster).pause, (*cluster).clock,
 }
 
-// faults are all kinds. A run has some of them.
-var faults = []fault{
-	{"kill", func(c *cluster) { c.withDown(c.someUp(), (*node).killed) }},
-	{"power", (*cluster).cutPower},
-	{"blackout", (*cluster).blackout},
-	{"call", (*cluster).killInCall},
-	{"oneway", (*cluster).cutOneWay},
-	{"partition", (*cluster).partition},
-	{"bridge", (*cluster).bridge},
-	{"isolate", (*cluster).isolateLeader},
-	{"lossy", (*cluster).lossy},
-	{"full", (*cluster).fillDisk},
-	{"flush", (*cluster).failFlush},
-	{"slow", (*cluster).slowDisk},
-	{"pause", (*cluster).pause},
-	{"clock", (*cluster).clock},
-}
-
-// plague causes one fault after the other, until the run is calm.
-func (c *cluster) plague(kinds []fault) {
+// injectFaults causes one fault after another until the run is calm.
+func (c *cluster) injectFaults(kinds []func(*cluster)) {
 	if c.calm || len(kinds) == 0 {
 		return
 	}
-	pick(c.loop, kinds).do(c)
-	c.after(c.between(50*millisecond, 1200*millisecond), func() { c.plague(kinds) })
+	pick(c.loop, kinds)(c)
+	c.after(c.between(50*millisecond, 1200*millisecond), func() { c.injectFaults(kinds) })
 }
 
-// someUp is a node that is up, nil if there is none.
+func (c *cluster) killSome() { c.withDown(c.someUp(), (*node).killed) }
+
+// someUp returns a random running node, or nil.
 func (c *cluster) someUp() *node {
 	var list []*node
 	for _, n := range c.nodes {
@@ -66,13 +51,13 @@ func (c *cluster) withDown(n *node, how func(*node)) {
 
 func (n *node) killed() { n.kill("kill -9") }
 
-func (n *node) powerless() { n.cutPower(n.keeps()) }
+func (n *node) losePower() { n.cutPower(n.keeps()) }
 
-func (n *node) powerlessForgets() { n.cutPower(memfs.KeepNone) }
+func (n *node) losePowerKeepNone() { n.cutPower(memfs.KeepNone) }
 
-func (n *node) powerlessAstray() { n.cutPower(memfs.KeepAstray) }
+func (n *node) losePowerMisplace() { n.cutPower(memfs.KeepAstray) }
 
-// keeps draws what a power cut leaves.
+// keeps draws which unflushed writes survive a power cut.
 func (n *node) keeps() memfs.Keep {
 	return pick(n.loop, []memfs.Keep{memfs.KeepNone, memfs.KeepRandom, memfs.KeepAll, memfs.KeepAstray})
 }
@@ -84,24 +69,24 @@ func (c *cluster) blackout() {
 	}
 	for _, n := range c.nodes {
 		if n.up {
-			c.withDown(n, (*node).powerless)
+			c.withDown(n, (*node).losePower)
 		}
 	}
 }
 
-// cutPower ends a machine: now; in one of its next calls of the file system, or in the place of the next flush of a
-// directory, when there is a name under way; or after a while in which its disk was slow, when there is much.
+// cutPower cuts the power of a node at one of four moments: now; in one of its next file system calls; at its next
+// directory flush, when a new name is unflushed; or after its disk has been slow, when much data is unflushed.
 func (c *cluster) cutPower() {
 	n := c.someUp()
 	switch c.rng.IntN(4) {
 	case 0:
-		c.withDown(n, (*node).powerless)
+		c.withDown(n, (*node).losePower)
 	case 1:
-		c.dieInCall((*node).powerless)
+		c.dieInCall((*node).losePower)
 	case 2:
 		if n != nil {
-			c.note("%v is to lose power when it flushes a directory", n)
-			n.dies = (*node).powerlessForgets
+			c.note("%v will lose power when it flushes a directory", n)
+			n.dies = (*node).losePowerKeepNone
 			n.fs.Fail(faultfs.Match{Op: faultfs.OpSyncDir}, 1, 1, faultfs.ErrDied)
 		}
 	default:
@@ -110,14 +95,14 @@ func (c *cluster) cutPower() {
 			c.after(c.between(10*millisecond, second), func() {
 				n.flushTakes = quickFlush
 				if n.up {
-					c.withDown(n, (*node).powerlessAstray)
+					c.withDown(n, (*node).losePowerMisplace)
 				}
 			})
 		}
 	}
 }
 
-// killInCall ends a process in one of its next calls of the file system.
+// killInCall ends a process in one of its next file system calls.
 func (c *cluster) killInCall() { c.dieInCall((*node).killed) }
 
 func (c *cluster) dieInCall(how func(*node)) {
@@ -135,11 +120,11 @@ func (c *cluster) dieInCall(how func(*node)) {
 	default:
 		n.fs.DieAfter(at)
 	}
-	c.note("%v is to die in call %d", n, at)
+	c.note("%v will die in call %d", n, at)
 }
 
-// later mends what cut says, after a while.
-func (c *cluster) later(cuts [][2]raftstore.NodeID) {
+// cutForAWhile cuts the given directions, and restores them later.
+func (c *cluster) cutForAWhile(cuts [][2]raftstore.NodeID) {
 	for _, p := range cuts {
 		c.net.setCut(p[0], p[1], true)
 	}
@@ -157,11 +142,11 @@ func (c *cluster) cutOneWay() {
 	}
 	c.stats.fault("one-way cut")
 	c.note("n%d does not reach n%d", a, b)
-	c.later([][2]raftstore.NodeID{{a, b}})
+	c.cutForAWhile([][2]raftstore.NodeID{{a, b}})
 }
 
-// between2 are both ways between two sets of nodes.
-func between2(a, b []raftstore.NodeID) (cuts [][2]raftstore.NodeID) {
+// edges returns both directions between every pair of nodes from two sets.
+func edges(a, b []raftstore.NodeID) (cuts [][2]raftstore.NodeID) {
 	for _, x := range a {
 		for _, y := range b {
 			if x != y {
@@ -184,42 +169,42 @@ func (c *cluster) partition() {
 	k := 1 + c.rng.IntN(len(ids)-1)
 	c.stats.fault("partition")
 	c.note("partition %v | %v", ids[:k], ids[k:])
-	c.later(between2(ids[:k], ids[k:]))
+	c.cutForAWhile(edges(ids[:k], ids[k:]))
 }
 
-// bridge leaves two halves that only one node reaches.
+// bridge splits the nodes into two halves and one node that reaches both.
 func (c *cluster) bridge() {
 	ids := c.shuffled()
 	k := 1 + (len(ids)-1)/2
 	c.stats.fault("bridge")
 	c.note("bridge %d between %v and %v", ids[0], ids[1:k], ids[k:])
-	c.later(between2(ids[1:k], ids[k:]))
+	c.cutForAWhile(edges(ids[1:k], ids[k:]))
 }
 
 func (c *cluster) isolateLeader() {
-	d := c.leader(pick(c.loop, c.groups))
-	if d == nil {
+	r := c.leader(pick(c.loop, c.groups))
+	if r == nil {
 		return
 	}
-	c.stats.fault("leader alone")
-	c.note("%v alone", d.node)
-	others := slices.DeleteFunc(c.shuffled(), func(id raftstore.NodeID) bool { return id == d.node.id })
-	c.later(between2([]raftstore.NodeID{d.node.id}, others))
+	c.stats.fault("leader isolated")
+	c.note("%v is isolated", r.n)
+	others := slices.DeleteFunc(c.shuffled(), func(id raftstore.NodeID) bool { return id == r.n.id })
+	c.cutForAWhile(edges([]raftstore.NodeID{r.n.id}, others))
 }
 
 // lossy makes the network bad, or good again.
 func (c *cluster) lossy() {
 	w := c.net
-	w.loss, w.double, w.late, w.spoiled = 0, 0, 0, 0
+	w.loss, w.double, w.late, w.corrupt = 0, 0, 0, 0
 	if c.chance(2) {
 		return
 	}
 	c.stats.fault("bad network")
 	w.loss, w.double, w.late = c.rng.IntN(300), c.rng.IntN(300), c.rng.IntN(300)
 	if c.chance(2) {
-		w.spoiled = c.rng.IntN(300)
+		w.corrupt = c.rng.IntN(300)
 	}
-	c.note("network: of 1000 %d lost, %d doubled, %d late", w.loss, w.double, w.late)
+	c.note("network: of 1000 %d lost, %d duplicated, %d late", w.loss, w.double, w.late)
 }
 
 // fillDisk makes a disk full for a while.
@@ -231,23 +216,23 @@ func (c *cluster) fillDisk() {
 	c.after(c.between(100*millisecond, 4*second), func() { n.disk.SetCapacity(0) })
 }
 
-// failFlush makes a flush of a file fail once: what it was to flush is gone, though it can be read.
+// failFlush makes one flush fail. The data that it covered is lost, although reads still return it.
 func (c *cluster) failFlush() {
 	n := c.someUp()
 	if n == nil {
 		return
 	}
 	c.stats.fault("failed flush")
-	c.check.powerCut(n) // what is written and not flushed may go with it
+	c.check.mayLoseWrites(n)
 	if files := n.disk.Files(); c.chance(2) && len(files) > 0 {
 		name := pick(c.loop, files)
-		c.note("%v write-back of %s is to fail", n, name)
+		c.note("%v write-back of %s will fail", n, name)
 		if err := n.disk.FailWriteback(name); err != nil {
 			c.fail("%v %s: %v", n, name, err)
 		}
 		return
 	}
-	c.note("%v a flush is to fail", n)
+	c.note("%v a flush will fail", n)
 	n.fs.Fail(faultfs.Match{Op: faultfs.OpSync}, 1+c.rng.IntN(5), 1, errInjected)
 }
 
@@ -264,7 +249,7 @@ func (c *cluster) pause() {
 	if n == nil {
 		return
 	}
-	n.stand(c.now + c.between(millisecond, 6*second))
+	n.pauseUntil(c.now + c.between(millisecond, 6*second))
 }
 
 // clock makes a clock run wrong, or jump.

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// runJobs shares n seeds from first on among processes of this program, for one runs only one cluster at a time. The
-// first that fails ends the others.
+// runJobs divides n seeds, from first on, among child processes, because a process runs one cluster at a time. The
+// first child that fails ends the others.
 func runJobs(first uint64, n, jobs int, out io.Writer) error {
 	self, err := os.Executable()
 	if err != nil {
@@ -47,7 +47,7 @@ func runJobs(first uint64, n, jobs int, out io.Writer) error {
 	return nil
 }
 
-// eachLine runs a process to its end and hands on what it prints.
+// eachLine runs a process to its end and passes each line of its output to say.
 func eachLine(c *exec.Cmd, say func(string)) error {
 	printed, err := c.StdoutPipe()
 	if err != nil {
@@ -61,6 +61,6 @@ func eachLine(c *exec.Cmd, say func(string)) error {
 	for lines.Scan() {
 		say(lines.Text())
 	}
-	_, err = io.Copy(io.Discard, printed) // behind a line that is too long
+	_, err = io.Copy(io.Discard, printed) // the scanner stops at a line that is too long
 	return errors.Join(lines.Err(), err, c.Wait())
 }

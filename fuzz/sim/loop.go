@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"container/heap"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"runtime/debug"
 	"slices"
@@ -21,7 +23,7 @@ const (
 
 func (t micros) String() string { return fmt.Sprintf("%d.%06d", t/second, t%second) }
 
-// event is something that happens at its time; of two at one time the one that was planned first comes first.
+// event runs at its time. Events of the same time run in the order in which they were scheduled.
 type event struct {
 	at  micros
 	seq uint64
@@ -45,7 +47,7 @@ func (e *events) Pop() any {
 	return last
 }
 
-// loop is the clock, the events to come, and what is told of those that were.
+// loop owns the clock, the random source, the scheduled events and the transcript.
 type loop struct {
 	seed  uint64
 	rng   *rand.Rand
@@ -59,13 +61,13 @@ type loop struct {
 	problems []string
 }
 
-// eventsMax bounds the events of one run: more is work that never ends.
+// eventsMax bounds the events of one run. More events mean a livelock.
 const eventsMax = 2_000_000
 
-// problemsMax bounds what is told of one run: the first problem is the one that counts.
+// problemsMax bounds the problems that one run reports. The first one is usually the cause of the others.
 const problemsMax = 20
 
-// after plans fn.
+// after schedules fn.
 func (l *loop) after(d micros, fn func()) {
 	if d < 0 {
 		panic("bug: sim: an event in the past")
@@ -81,7 +83,7 @@ func (l *loop) note(format string, args ...any) {
 	_, _ = l.hash.WriteString(line) // never fails
 }
 
-// fail notes that a rule is broken.
+// fail records that a rule is broken, which ends the run.
 func (l *loop) fail(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	if len(l.problems) >= problemsMax || slices.Contains(l.problems, text) {
@@ -91,13 +93,13 @@ func (l *loop) fail(format string, args ...any) {
 	l.problems = append(l.problems, text)
 }
 
-// runUntil runs events until a time, or until done says so after one, or a rule is broken.
+// runUntil runs events until the time limit, until done returns true after an event, or until a rule is broken.
 func (l *loop) runUntil(limit micros, done func() bool) {
 	for len(l.queue) > 0 && l.queue[0].at <= limit && len(l.problems) == 0 {
 		e, _ := heap.Pop(&l.queue).(event) // events only
 		l.now = e.at
 		if l.count++; l.count > eventsMax {
-			l.fail("Q10 the cluster does not come to rest: %d events", l.count)
+			l.fail("Q10 livelock: the run has taken %d events", l.count)
 		}
 		l.guard(e.run)
 		if done != nil && done() {
@@ -109,7 +111,7 @@ func (l *loop) runUntil(limit micros, done func() bool) {
 	}
 }
 
-// guard makes a panic the end of the run, with its seed.
+// guard turns a panic into a failed run, so that its seed is reported.
 func (l *loop) guard(fn func()) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -144,5 +146,11 @@ func (l *loop) chance(n int) bool { return l.rng.IntN(n) == 0 }
 // between draws a duration from [low, high).
 func (l *loop) between(low, high micros) micros { return low + micros(l.rng.Int64N(int64(high-low))) }
 
-// pick draws one of a list.
+// pick draws one element of a list.
 func pick[T any](l *loop, list []T) T { return list[l.rng.IntN(len(list))] }
+
+// sortedKeys keeps a run deterministic where it walks a map.
+func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
+
+// unixMilli is the wall clock of the reconcilers, which take 0 to mean never.
+func (l *loop) unixMilli() int64 { return 1_000_000 + int64(l.now/millisecond) }

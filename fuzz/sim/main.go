@@ -22,10 +22,10 @@ func main() {
 func command(args []string, out io.Writer) error {
 	f := flag.NewFlagSet("sim", flag.ContinueOnError)
 	seeds := f.Int("seeds", 20, "how many seeds to run")
-	seed := f.Uint64("seed", 0, "the first one; 0: a random one, printed")
-	broken := f.String("mutations", "", "leave out each of these rules in turn (a,b,…), or all")
+	seed := f.Uint64("seed", 0, "the first seed; 0 picks a random one and prints it")
+	broken := f.String("mutations", "", "apply each of these mutations in turn (a,b,…), or all")
 	verbose := f.Bool("verbose", false, "print the transcript of each run")
-	jobs := f.Int("jobs", 1, "how many processes share the seeds; one with --verbose and --mutations")
+	jobs := f.Int("jobs", 1, "how many processes share the seeds; ignored with --verbose and --mutations")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
@@ -49,7 +49,7 @@ func command(args []string, out io.Writer) error {
 // runMany runs seeds from first on, until one breaks a rule.
 func runMany(first uint64, n int, verbose bool, out io.Writer) error {
 	fmt.Fprintf(out, "seeds %d to %d\n", first, first+uint64(n)-1)
-	debug.SetGCPercent(400) // a run is small, and what it allocates is soon garbage
+	debug.SetGCPercent(400) // a run keeps little memory alive
 	total, began, told := newStats(), time.Now(), time.Now()
 	for i := range n {
 		o := runSeed(first+uint64(i), nil)

@@ -8,72 +8,67 @@ import (
 	"weida/raftstore"
 )
 
-// injected is a kind of fault as it is counted when it happens, and the rows of the fault matrix that it is of.
-type injected struct {
+// faultKind is a fault as the statistics count it, with its rows in the fault matrix.
+type faultKind struct {
 	kind string
 	rows []int
 	how  string
 }
 
-// matrix is what the simulator does of docs/reference/faults.md, where this table is repeated.
-var matrix = []injected{
-	{"kill -9", []int{1}, "`kill`: the process ends, what it wrote stays"},
-	{"end in a call", []int{1}, "`killInCall`, `cutPower`: before, in the middle of or after any call that changes it"},
-	{"power cut, nothing stays", []int{2}, "`powerless`, `blackout`: of one node, or of all"},
-	{"power cut, something stays", []int{3}, "any subset of sectors, sizes and names"},
-	{"power cut, all stays", []int{3}, "and a new boot"},
-	{"sector astray", []int{4}, "`memfs.KeepAstray`: a sector under way stands where another belongs, or twice"},
-	{"name lost", []int{5}, "a power cut in the place of the flush of a directory, or before it"},
-	{"failed flush", []int{6}, "`failFlush`: a write-back or a call fails once; what it was to flush is gone"},
-	{string(raftstore.GroupReadOnly), []int{6}, "where a log was hit by it"},
-	{"full disk", []int{9}, "`fillDisk`: up to 128 KiB are left, for a while"},
-	{string(raftstore.DiskFull), []int{9}, "where a message was hit by it"},
-	{"disk full, snapshot", []int{9, 29}, "where a snapshot was, made here or from elsewhere"},
-	{"slow disk", []int{17}, "`slowDisk`: flushes take up to 3 s"},
-	{"clock", []int{18}, "`clock`: half to twice as fast, or a jump of up to 40 ticks"},
-	{"pause", []int{19}, "`pause`: up to 6 s; then all that waited comes"},
-	{"partition", []int{20}, "`partition`: any two parts"},
-	{"one-way cut", []int{21}, "`cutOneWay`: any of the edges"},
-	{"bridge", []int{22}, "`bridge`: two parts that one node reaches"},
-	{"bad network", []int{23}, "`lossy`: up to three in ten packets lost, doubled, late"},
-	{"leader alone", []int{24}, "`isolateLeader`: with the clients that know it"},
-	{"transfer cut", []int{29}, "`Stream`: at any byte"},
-	{"transfer lost", []int{29}, "a side dies, or the connection ends, before the last byte"},
-	{"membership", []int{30}, "`wish`: one, three or five members, any nodes"},
-	{"membership in a cut", []int{30}, "while a connection is cut"},
-	{"body stalls", []int{39}, "`upload`: a producer sends a part of a large body, and nothing more"},
-	{"wrong body", []int{47}, "`spoil`: a body with other bytes than its commit record names, and their digest"},
+// matrix lists the faults of docs/reference/faults.md that the simulator injects. That page repeats this table.
+var matrix = []faultKind{
+	{"kill -9", []int{1}, "`kill` ends the process. Everything that it wrote is kept."},
+	{"death in a call", []int{1}, "`dieInCall` ends the process before, during or after a write to the disk."},
+	{"power cut, nothing kept", []int{2}, "`cutPower` hits one node, and `blackout` hits all."},
+	{"power cut, some kept", []int{3}, "A random subset of the unflushed sectors, sizes and names survives."},
+	{"power cut, all kept", []int{3}, "Every write survives, but the boot id changes."},
+	{"sector misplaced", []int{4}, "`memfs.KeepAstray` stores an unflushed sector in the wrong place, or twice."},
+	{"file name lost", []int{5}, "The power fails before a directory is flushed."},
+	{"failed flush", []int{6}, "`failFlush` fails one write-back or one flush. The unflushed data is lost."},
+	{string(raftstore.GroupReadOnly), []int{6}, "A failed flush has hit a log."},
+	{"full disk", []int{9}, "`fillDisk` leaves at most 128 KiB free for a while."},
+	{string(raftstore.DiskFull), []int{9}, "A full disk has refused a message."},
+	{"disk full, snapshot", []int{9, 29}, "A full disk has refused a local or a received snapshot."},
+	{"slow disk", []int{17}, "`slowDisk` makes flushes take up to 3 s."},
+	{"clock", []int{18}, "`clock` runs the ticks at half to twice their speed, or jumps up to 40 ticks."},
+	{"pause", []int{19}, "`pause` stops a node for up to 6 s. The events that it missed then arrive."},
+	{"partition", []int{20}, "`partition` splits the nodes into two random sets."},
+	{"one-way cut", []int{21}, "`cutOneWay` cuts one direction between two nodes."},
+	{"bridge", []int{22}, "`bridge` splits the nodes into two sets that one node still reaches."},
+	{"bad network", []int{23}, "`lossy` loses, duplicates and delays up to 30% of the packets each."},
+	{"leader isolated", []int{24}, "`isolateLeader` cuts a leader off from its peers, but not from its clients."},
+	{"transfer cut", []int{29}, "`Stream` ends a transfer at a random byte."},
+	{"transfer lost", []int{29}, "A node dies, or the connection ends, before the last byte."},
+	{"membership", []int{30}, "`operate` moves a queue to one, three or five random nodes."},
+	{"membership in a cut", []int{30}, "`operate` does so while a connection is cut."},
+	{"body stalls", []int{39}, "`upload` gets a part of a large body and then nothing more."},
+	{"wrong body", []int{47}, "`corruptBodies` changes a body and its digest, but not its commit record."},
 }
 
-// happened is how often a kind did.
-func (s *stats) happened(kind string) uint64 {
-	return s.faults[kind] + s.told[raftstore.EventKind(kind)]
-}
-
-// seldom are the kinds of the matrix that did not happen.
-func (s *stats) seldom() (kinds []string) {
+// missing returns the kinds of the matrix that never happened.
+func (s *stats) missing() (kinds []string) {
 	for _, f := range matrix {
-		if s.happened(f.kind) == 0 {
+		if s.faults[f.kind]+s.hostEvents[raftstore.EventKind(f.kind)] == 0 {
 			kinds = append(kinds, f.kind)
 		}
 	}
 	return kinds
 }
 
-// enoughSeeds are so many that each kind of fault has to happen.
+// enoughSeeds is the number of seeds, from 1 on, in which every kind of fault must happen.
 const enoughSeeds = 30
 
-// complete fails if a kind never happened in the first seeds there are, which are the same in every run.
+// complete fails if a kind of fault never happened. It judges only runs that start at seed 1, which are repeatable.
 func (s *stats) complete(out io.Writer, first uint64, seeds int) error {
-	list := s.seldom()
+	list := s.missing()
 	if len(list) == 0 || first != 1 || seeds < enoughSeeds {
 		return nil
 	}
-	fmt.Fprintf(out, "in %d seeds it never happened: %q\n", seeds, list)
+	fmt.Fprintf(out, "these faults never happened in %d seeds: %q\n", seeds, list)
 	return fmt.Errorf("%d kinds of faults never happened", len(list))
 }
 
-// rows are the numbers of the matrix that the simulator covers.
+// rows returns the rows of the fault matrix that the simulator covers.
 func rows() (list []int) {
 	for _, f := range matrix {
 		list = append(list, f.rows...)

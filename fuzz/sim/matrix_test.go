@@ -10,7 +10,7 @@ import (
 
 const faultsPage = "../../docs/reference/faults.md"
 
-// The page repeats the table, and it has each fault that a simulator can make.
+// The page repeats the table, and the table covers every fault that can be simulated.
 func TestMatrixIsOnThePage(t *testing.T) {
 	text, err := os.ReadFile(faultsPage)
 	if err != nil {
@@ -30,7 +30,7 @@ func TestMatrixIsOnThePage(t *testing.T) {
 		}
 	}
 	if len(got) == 0 || !slices.Equal(got[1:], want) {
-		t.Errorf("%s: the table is not that of the code, which is\n%s", faultsPage, strings.Join(want, "\n"))
+		t.Errorf("%s: the table differs from the one in the code, which is\n%s", faultsPage, strings.Join(want, "\n"))
 	}
 	all := []int{1, 2, 3, 4, 5, 6, 9, 17, 18, 19, 20, 21, 22, 23, 24, 29, 30, 39, 47}
 	if got := rows(); !slices.Equal(got, all) {
@@ -38,8 +38,8 @@ func TestMatrixIsOnThePage(t *testing.T) {
 	}
 }
 
-// A fault that never happens is told.
-func TestSeldom(t *testing.T) {
+// A fault that never happens is reported.
+func TestMissingFault(t *testing.T) {
 	s := newStats()
 	for _, f := range matrix[1:] {
 		s.fault(f.kind)

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -11,11 +12,18 @@ import (
 	"weida/wal"
 )
 
-// mutation is a rule that is not applied, or a lie that the world of a run tells: random runs have to notice it.
+// mutations are deliberate bugs around the engine. mutationList explains each.
+type mutations struct {
+	drop, swap, twice, flip, early, again bool
+	overstate, unflushed, keepHeld        bool
+	ignoreFlush, ignoreDirs               bool
+}
+
+// mutation is a disabled safety rule or a deliberate bug, which the checks must notice.
 type mutation struct {
 	name string
-	what string // what goes wrong then
-	// directed is a test that notices it, where random runs do only by luck; "" if they notice it soon.
+	what string // what goes wrong
+	// directed names a test that notices it. It is empty if random runs notice it within a few seeds.
 	directed string
 	off      func() (restore func())
 	change   func(*options)
@@ -29,47 +37,48 @@ func logRule(name, what, directed string) mutation {
 	return mutation{name: name, what: what, directed: directed, off: func() func() { return wal.SwitchOff(name) }}
 }
 
-func worldRule(name, what string, change func(*mutations)) mutation {
+func bug(name, what string, change func(*mutations)) mutation {
 	return mutation{name: name, what: what, change: func(o *options) { change(&o.mutate) }}
 }
 
-// mutationList are all of them. The last ones are rules of whom nothing in a run depends but how soon it goes on, or
-// that stand behind two others: a test of raftstore or wal alone sees them.
+// mutationList lists all mutations. Random runs rarely notice those with a directed test: such a rule only speeds up
+// recovery, or other rules cover for it.
 var mutationList = []mutation{
-	worldRule("drop", "a message is acknowledged and stored nowhere", func(m *mutations) { m.drop = true }),
-	worldRule("swap", "two messages are delivered under each other's offset", func(m *mutations) { m.swap = true }),
-	worldRule("twice", "a retry is stored a second time", func(m *mutations) { m.twice = true }),
-	worldRule("byte", "a byte of a body changes before it is delivered", func(m *mutations) { m.flip = true }),
-	worldRule("early", "a message is delivered and nobody has published it", func(m *mutations) { m.early = true }),
-	worldRule("again", "a settle is confirmed, and the message comes again", func(m *mutations) { m.again = true }),
-	worldRule("overstate", "evidence names a replica too many", func(m *mutations) { m.overstate = 1 }),
-	worldRule("keepHeld", "a leader of before knows what is held", func(m *mutations) { m.keepHeld = true }),
-	worldRule("ignoreFlush", "flushes of segments do nothing", func(m *mutations) { m.ignoreFlush = true }),
-	worldRule("ignoreDirs", "flushes of directories do nothing", func(m *mutations) { m.ignoreDirs = true }),
-	replicaRule("answersWait", "an answer leaves before the flush of its append", ""),
+	bug("drop", "a message is confirmed and never stored", func(m *mutations) { m.drop = true }),
+	bug("swap", "two messages are delivered under each other's offset", func(m *mutations) { m.swap = true }),
+	bug("twice", "a retry is stored a second time", func(m *mutations) { m.twice = true }),
+	bug("byte", "a byte of a body changes before it is delivered", func(m *mutations) { m.flip = true }),
+	bug("early", "a message is delivered at an offset that is still empty", func(m *mutations) { m.early = true }),
+	bug("again", "an accept is confirmed, and the message returns", func(m *mutations) { m.again = true }),
+	bug("overstate", "the engine is told of one replica too many", func(m *mutations) { m.overstate = true }),
+	bug("unflushed", "a written entry counts as flushed", func(m *mutations) { m.unflushed = true }),
+	bug("keepHeld", "a former leader still counts replicas", func(m *mutations) { m.keepHeld = true }),
+	bug("ignoreFlush", "flushes of segments do nothing", func(m *mutations) { m.ignoreFlush = true }),
+	bug("ignoreDirs", "flushes of directories do nothing", func(m *mutations) { m.ignoreDirs = true }),
+	replicaRule("answersWait", "a follower acknowledges an append before its flush", ""),
 	logRule("truncateRecord", "a truncation is not in the log", ""),
-	logRule("advanceEarly", "a mark counts before its flush", ""),
+	logRule("advanceEarly", "the flushed index rises before the flush", ""),
 	logRule("largeFlush", "a large body is not flushed with its entry", ""),
 	logRule("flushedVoid", "the flush of a truncated entry counts", "wal: TestCrashSuiteFindsEachRule"),
 	logRule("sealFlush", "a segment is sealed before it is flushed", "wal: TestSealWaitsForLargeBody"),
 	logRule("recoverFlush", "after a kill the tail counts before it is flushed", "wal: TestReopenFlushesTail"),
-	replicaRule("hardWait", "a vote leaves before it is flushed", "fuzz/sim: TestStoriesCarryWeight"),
-	replicaRule("truncatedAnswers", "an answer for truncated entries leaves", "raftstore: TestConflict"),
-	replicaRule("gate", "an entry is taken whose body is not here", "fuzz/sim: TestStoriesCarryWeight"),
-	replicaRule("incarnation", "what a node said before it died counts", "fuzz/sim: TestStoriesCarryWeight"),
-	replicaRule("bodyProof", "a body counts without its digest", "fuzz/sim: TestStoriesCarryWeight"),
-	replicaRule("tombstones", "nobody says that a body is settled", "raftstore: TestTombstones"),
+	replicaRule("hardWait", "a vote is sent before it is flushed", "fuzz/sim: TestScenariosNoticeDisabledRules"),
+	replicaRule("truncatedAnswers", "truncated entries are acknowledged", "raftstore: TestConflict"),
+	replicaRule("gate", "an entry is appended without its body", "fuzz/sim: TestScenariosNoticeDisabledRules"),
+	replicaRule("incarnation", "responses from before a restart count", "fuzz/sim: TestScenariosNoticeDisabledRules"),
+	replicaRule("bodyProof", "a body is accepted without a digest check", "fuzz/sim: TestScenariosNoticeDisabledRules"),
+	replicaRule("tombstones", "peers are not told that a body is settled", "raftstore: TestTombstones"),
 	replicaRule("installBodies", "a snapshot counts without its bodies", "raftstore: TestInstall"),
 	replicaRule("installFlush", "a snapshot counts before its bodies are flushed", "raftstore: TestInstallFlush"),
 	replicaRule("firstEntry", "a leader serves before its first entry", "raftstore: TestFirstEntry"),
-	replicaRule("forgetLeader", "the followers of a quiet leader wait for it", "raftstore: TestQuiescentLeaderDies"),
-	replicaRule("quietEqual", "a group is quiet that is not in step", "raftstore: TestLateQuiesceFrame"),
-	replicaRule("handOver", "a leader that is removed does not hand over", "raftstore: TestLeaderHandsOver"),
-	replicaRule("decided", "a decided configuration is not known as such", "raftstore: TestNoOldConfiguration"),
-	replicaRule("known", "who asks for votes in an old one is not told", "raftstore: TestCandidateLearnsOfJointEnd"),
+	replicaRule("forgetLeader", "followers wait for a dead quiescent leader", "raftstore: TestQuiescentLeaderDies"),
+	replicaRule("quietEqual", "a group quiesces while a follower lags", "raftstore: TestLateQuiesceFrame"),
+	replicaRule("handOver", "a removed leader does not transfer leadership", "raftstore: TestLeaderHandsOver"),
+	replicaRule("decided", "a committed configuration is not recognized", "raftstore: TestNoOldConfiguration"),
+	replicaRule("known", "an outdated candidate is not corrected", "raftstore: TestCandidateLearnsOfJointEnd"),
 }
 
-// notice runs seeds from first on until one breaks a rule; tried is how many it took, problem is "" if none did.
+// notice runs seeds from first on until one breaks a rule. It returns how many it ran, and the problem or "".
 func (m *mutation) notice(first, seeds uint64) (tried uint64, problem string) {
 	if m.off != nil {
 		defer m.off()()
@@ -83,8 +92,8 @@ func (m *mutation) notice(first, seeds uint64) (tried uint64, problem string) {
 	return tried, ""
 }
 
-// runMutations prints for each mutation how many seeds it took, and which rule was broken. It fails where random runs
-// notice nothing and there is no directed test.
+// runMutations prints for each mutation how many seeds it took, and which rule was broken. It fails if random runs
+// miss a mutation that has no directed test.
 func runMutations(first uint64, seeds int, only string, out io.Writer) error {
 	var missed []string
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
@@ -100,39 +109,59 @@ func runMutations(first uint64, seeds int, only string, out io.Writer) error {
 		case m.directed != "":
 			rule = m.directed
 		default:
-			rule = "nobody"
+			rule = "nothing"
 			missed = append(missed, m.name)
 		}
 		fmt.Fprintf(w, "%s\t%d\t%s\t%s\n", m.name, tried, strings.TrimSuffix(rule, ":"), m.what)
-		_ = w.Flush() // a table on the screen, line by line
+		_ = w.Flush() // shows progress; a failed print changes no result
 	}
 	if len(missed) > 0 {
-		return fmt.Errorf("within %d seeds nobody notices %q", seeds, missed)
+		return fmt.Errorf("%d seeds did not notice %q", seeds, missed)
 	}
 	return nil
 }
 
-// mutate changes what a command does, on every replica alike.
-func (d *desk) mutate(c *queue.Command) {
-	switch {
-	case d.o.mutate.twice && c.Kind == queue.PublishFrom:
-		c.Kind, c.Slot, c.Seq, c.Low = queue.Publish, 0, 0, 0
-	case d.o.mutate.again && c.Kind == queue.Settle && c.Verb == queue.Accept && c.Offset%20 == 0 && c.Attempt == 1:
-		c.Verb = queue.Release
+// items changes the commands of an entry, in the same way on every replica.
+func (m *mutations) items(items []raftstore.Item) []raftstore.Item {
+	if !m.twice && !m.again {
+		return items
 	}
+	items = slices.Clone(items)
+	for i := range items {
+		c := commandOf(items[i])
+		switch {
+		case m.twice && (c.Kind == queue.PublishFrom || c.Kind == queue.PublishClaimed):
+			c = queue.Command{Kind: queue.Publish}
+		case m.again && c.Kind == queue.Settle && c.Verb == queue.Accept && c.Offset%20 == 0 && c.Attempt == 1:
+			c.Verb = queue.Release
+		}
+		items[i].Command = c.Append(nil)
+	}
+	return items
 }
 
-// distort changes what leaves for a consumer.
-func (d *desk) distort(e queue.Effect, b []byte) queue.Effect {
-	switch m := d.o.mutate; {
-	case m.flip && d.chance(30):
-		b[d.rng.IntN(len(b))] ^= 4
+// marks changes the watermarks from which the engine derives evidence. The checker sees the true ones.
+func (m *mutations) marks(marks raftstore.Marks) raftstore.Marks {
+	if m.overstate {
+		copy(marks.Held[1:], marks.Held[:])
+	}
+	if m.unflushed {
+		marks.Flushed = marks.Written
+	}
+	return marks
+}
+
+// distort changes a delivery before the checker sees it.
+func (r *replica) distort(e queue.Effect, b []byte) queue.Effect {
+	switch m := r.n.o.mutate; {
+	case m.flip && r.n.chance(30):
+		b[r.n.rng.IntN(len(b))] ^= 4
 	case m.swap && e.Offset%20 == 0:
 		e.Offset++
 	case m.swap && e.Offset%20 == 1:
 		e.Offset--
-	case m.early && d.chance(30):
-		e.Offset = d.state.Counts().In
+	case m.early && r.n.chance(30):
+		e.Offset = r.queue.Counts().In
 	}
 	return e
 }

@@ -1,13 +1,17 @@
 package main
 
 import (
+	"errors"
+	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
 
-// noticedWithin are so many seeds, from 1 on, within which random runs notice what no directed test is for.
+// noticedWithin is how many seeds, from 1 on, must notice a mutation that has no directed test.
 const noticedWithin = 12
 
 func TestMutations(t *testing.T) {
@@ -17,7 +21,7 @@ func TestMutations(t *testing.T) {
 		}
 		t.Run(m.name, func(t *testing.T) {
 			if _, problem := m.notice(1, noticedWithin); problem == "" {
-				t.Errorf("%d seeds, and nobody noticed", noticedWithin)
+				t.Errorf("%d seeds, and no rule was broken", noticedWithin)
 			} else {
 				t.Logf("%.300s", problem)
 			}
@@ -47,5 +51,42 @@ func TestMutationsHaveTests(t *testing.T) {
 		if !found {
 			t.Errorf("%s: there is no %s", m.name, m.directed)
 		}
+	}
+}
+
+// The simulator fails if the engine's own evidence code is wrong. Each case builds it with one edit to that code.
+func TestBrokenEvidenceIsNoticed(t *testing.T) {
+	source, err := filepath.Abs("../../broker/engine/evidence.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := os.ReadFile(source)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, edit := range map[string][2]string{
+		"one replica too many": {"n := m.marks.HeldBy(i);", "n := m.marks.HeldBy(i) + 1;"},
+		"flushed when written": {"if i <= m.marks.Flushed {", "if i <= m.marks.Written {"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if strings.Count(string(text), edit[0]) != 1 {
+				t.Fatalf("%s does not contain %q exactly once", source, edit[0])
+			}
+			dir := t.TempDir()
+			broken, overlay := filepath.Join(dir, "evidence.go"), filepath.Join(dir, "overlay.json")
+			if err := errors.Join(
+				os.WriteFile(broken, []byte(strings.Replace(string(text), edit[0], edit[1], 1)), 0o600),
+				os.WriteFile(overlay, fmt.Appendf(nil, `{"Replace": {%q: %q}}`, source, broken), 0o600),
+			); err != nil {
+				t.Fatal(err)
+			}
+			out, err := exec.CommandContext(t.Context(), "go", "run", "-overlay", overlay, ".",
+				"--seed", "1", "--seeds", fmt.Sprint(noticedWithin)).CombinedOutput()
+			found := regexp.MustCompile(`seed \d+: Q8 .*the evidence of .*`).Find(out)
+			if err == nil || found == nil {
+				t.Fatalf("the oracle did not notice (%v):\n%s", err, out)
+			}
+			t.Logf("%s", found)
+		})
 	}
 }

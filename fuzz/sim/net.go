@@ -9,28 +9,29 @@ import (
 	"weida/segment"
 )
 
-// network is what lies between the nodes.
+// network carries packets and transfers between the nodes.
 type network struct {
 	c     *cluster
 	links map[[2]raftstore.NodeID]*link // lower node first
 	cut   map[[2]raftstore.NodeID]bool  // one way
-	// of a thousand packets so many are lost, doubled, late
-	loss, double, late int
-	streamCuts         int // of a thousand transfers so many are cut
-	spoiled            int // of a thousand bodies so many have other bytes
-	stalls             int // of a thousand large bodies so many stop coming half-way
-	loose              map[looseWant]bool
-	stale              bool
-	lose               func(from, to *node, kind string) bool // a scene loses what it says
-	streams            []*stream                              // under way
-	packets            uint64
+
+	// Rates of faults, per thousand.
+	loss, double, late int // packets that are lost, duplicated, delayed
+	transferCuts       int // transfers that are cut
+	corrupt            int // bodies that are changed
+	stalls             int // large bodies that a client stops sending
+
+	loose     map[looseWant]bool
+	lose      func(from, to *node, kind string) bool // lets a scenario drop packets; may be nil
+	transfers []*transfer                            // in progress
+	packets   uint64
 }
 
-// link is the pair of connections between two nodes. What was on its way in an earlier one does not arrive.
+// link is the connection between two nodes. Packets of an earlier epoch do not arrive.
 type link struct {
-	up    bool
-	epoch uint64
-	lives [2]uint64
+	up           bool
+	epoch        uint64
+	incarnations [2]uint64
 }
 
 func newNetwork(c *cluster) *network {
@@ -52,79 +53,87 @@ func (w *network) link(a, b raftstore.NodeID) *link {
 	return l
 }
 
-// passes says whether what is sent now can arrive.
-func (w *network) passes(from, to *node) bool {
-	l := w.link(from.id, to.id)
-	return from.up && to.up && l.up && l.lives == w.lives(from, to) && !w.cut[[2]raftstore.NodeID{from.id, to.id}]
+// connected reports whether two running nodes can exchange packets now. A running node is connected to itself.
+func (w *network) connected(a, b *node) bool {
+	return a.up && b.up && !a.paused() && !b.paused() && (a == b || w.passes(a, b) && w.passes(b, a))
 }
 
-func (w *network) lives(a, b *node) [2]uint64 {
+// passes reports whether a packet that is sent now can arrive.
+func (w *network) passes(from, to *node) bool {
+	l := w.link(from.id, to.id)
+	return from.up && to.up && l.up && l.incarnations == w.incarnations(from, to) &&
+		!w.cut[[2]raftstore.NodeID{from.id, to.id}]
+}
+
+func (w *network) incarnations(a, b *node) [2]uint64 {
 	if a.id > b.id {
 		a, b = b, a
 	}
-	return [2]uint64{a.life, b.life}
+	return [2]uint64{a.incarnation, b.incarnation}
 }
 
-// nodeUp connects a node to all that it reaches.
+// nodeUp connects a node to the peers that it reaches.
 func (w *network) nodeUp(n *node) {
 	for _, o := range w.c.nodes {
 		if o != n {
-			w.look(n, o, w.c.between(millisecond, 100*millisecond))
+			w.updateLink(n, o, w.c.between(millisecond, 100*millisecond))
 		}
 	}
 }
 
-// nodeDown is noticed by the others after a while, or when it is back.
+// nodeDown lets the peers notice, after a while, that a node is down.
 func (w *network) nodeDown(n *node) {
 	for _, o := range w.c.nodes {
 		if o != n {
-			w.look(n, o, w.c.between(millisecond, 2*second))
+			w.updateLink(n, o, w.c.between(millisecond, 2*second))
 		}
 	}
-	for _, s := range slices.Clone(w.streams) {
+	for _, s := range slices.Clone(w.transfers) {
 		if s.from == n || s.to == n {
 			s.lost()
 		}
 	}
 }
 
-// look brings the connection of two nodes, after a while, into the state that it has to be in.
-func (w *network) look(a, b *node, d micros) {
+// updateLink connects or disconnects two nodes after d, according to their state at that time.
+func (w *network) updateLink(a, b *node, d micros) {
 	if a.id > b.id {
 		a, b = b, a
 	}
 	l := w.link(a.id, b.id)
 	w.c.after(d, func() {
 		open := a.up && b.up && !w.cut[[2]raftstore.NodeID{a.id, b.id}] && !w.cut[[2]raftstore.NodeID{b.id, a.id}]
-		lives := w.lives(a, b)
-		if open == l.up && (!open || l.lives == lives) {
+		incarnations := w.incarnations(a, b)
+		if open == l.up && (!open || l.incarnations == incarnations) {
 			return
 		}
 		l.epoch++
-		l.up, l.lives = open, lives
+		l.up, l.incarnations = open, incarnations
 		w.c.note("%v and %v connected: %v", a, b, open)
-		w.tell(a, b, open)
-		w.tell(b, a, open)
+		w.notify(a, b, open)
+		w.notify(b, a, open)
 	})
 }
 
-// tell lets a node know of another one.
-func (w *network) tell(n, other *node, up bool) {
+// notify tells a node that its connection to another one is up or down.
+func (w *network) notify(n, other *node, up bool) {
 	if !n.up {
 		return
 	}
-	life := other.life
-	n.alive(w.c.between(10, millisecond), func() {
+	incarnation := other.incarnation
+	n.schedule(w.c.between(10, millisecond), func() {
 		if up {
-			n.host.PeerUp(other.id, life)
+			n.host.PeerUp(other.id, incarnation)
 		} else {
 			n.host.PeerDown(other.id)
 		}
+		n.peers[other.id] = up
+		n.controller.wakeAll()
 		n.wake()
 	})
 }
 
-// setCut cuts or mends one way. A connection that is cut long enough, even one way, is given up by both.
+// setCut cuts or restores one direction. Both nodes close a connection that stays cut, even in one direction.
 func (w *network) setCut(from, to raftstore.NodeID, cut bool) {
 	if cut {
 		w.cut[[2]raftstore.NodeID{from, to}] = true
@@ -135,10 +144,10 @@ func (w *network) setCut(from, to raftstore.NodeID, cut bool) {
 	if cut {
 		d = w.c.between(500*millisecond, 3*second)
 	}
-	w.look(w.c.node(from), w.c.node(to), d)
+	w.updateLink(w.c.node(from), w.c.node(to), d)
 }
 
-// heal mends everything.
+// heal restores every cut.
 func (w *network) heal() {
 	for _, a := range w.c.nodes {
 		for _, b := range w.c.nodes {
@@ -149,9 +158,9 @@ func (w *network) heal() {
 	}
 }
 
-// send carries one packet: deliver is called when it arrives, if it does.
+// send carries one packet, and calls deliver if it arrives.
 func (w *network) send(from, to *node, kind string, deliver func()) {
-	if !w.passes(from, to) && !w.stale || w.lose != nil && w.lose(from, to, kind) {
+	if !w.passes(from, to) || w.lose != nil && w.lose(from, to, kind) {
 		return
 	}
 	w.packets++
@@ -162,17 +171,16 @@ func (w *network) send(from, to *node, kind string, deliver func()) {
 	if w.c.rng.IntN(1000) < w.late {
 		d = w.c.between(millisecond, 400*millisecond)
 	}
-	l, epoch, life := w.link(from.id, to.id), w.link(from.id, to.id).epoch, to.life
+	l, epoch, incarnation := w.link(from.id, to.id), w.link(from.id, to.id).epoch, to.incarnation
 	w.c.after(d, func() { // the sender may be dead by now
-		arrives := to.life == life && l.epoch == epoch && !w.cut[[2]raftstore.NodeID{from.id, to.id}]
-		if w.stale && to.up || arrives {
-			to.alive(0, deliver)
+		if to.incarnation == incarnation && l.epoch == epoch && !w.cut[[2]raftstore.NodeID{from.id, to.id}] {
+			to.schedule(0, deliver)
 		}
 	})
 }
 
-// twice says whether a packet arrives a second time.
-func (w *network) twice() int {
+// copies draws how many times a packet is sent.
+func (w *network) copies() int {
 	if w.c.rng.IntN(1000) < w.double {
 		return 2
 	}
@@ -190,7 +198,7 @@ func copyFrames(list []raftstore.Frame) []raftstore.Frame {
 // Raft implements raftstore.Transport.
 func (n *node) Raft(id raftstore.NodeID, _ int, frames []raftstore.Frame) {
 	to := n.node(id)
-	for range n.net.twice() {
+	for range n.net.copies() {
 		list := copyFrames(frames)
 		n.net.send(n, to, "raft", func() {
 			if refused := to.host.ReceiveRaft(n.id, list); len(refused) > 0 {
@@ -216,18 +224,18 @@ func (n *node) Beat(id raftstore.NodeID, data []byte) {
 // Payload implements raftstore.Transport.
 func (n *node) Payload(id raftstore.NodeID, _ int, frames []raftstore.Frame) {
 	to := n.node(id)
-	for range n.net.twice() {
+	for range n.net.copies() {
 		list := copyFrames(frames)
-		n.net.trust(n, list)
+		n.net.noteLooseWants(n, list)
 		n.net.send(n, to, "payload", func() {
-			n.net.spoil(to, list)
+			n.net.corruptBodies(to, list)
 			to.host.ReceivePayload(n.id, list)
 			to.wake()
 		})
 	}
 }
 
-// The layout of frames with a body and with wants, as far as it is needed to put another body into one.
+// The layout of body frames and want frames, as far as corruptBodies needs it.
 const (
 	bodyFrame       = 1
 	bodyFrameDigest = 1 + 16
@@ -249,9 +257,9 @@ type looseWant struct {
 	ref   [16]byte
 }
 
-// trust notes the bodies that a node asks for without a digest: no commit record proves them, and who answers is
-// trusted as the snapshot is.
-func (w *network) trust(from *node, list []raftstore.Frame) {
+// noteLooseWants records the bodies that a node asks for without a digest. No commit record can verify them: they are
+// trusted as the snapshot is, so they must not be corrupted.
+func (w *network) noteLooseWants(from *node, list []raftstore.Frame) {
 	for _, f := range list {
 		if len(f.Data) < wantFrameWants || f.Data[0] != wantFrame {
 			continue
@@ -264,11 +272,11 @@ func (w *network) trust(from *node, list []raftstore.Frame) {
 	}
 }
 
-// spoil gives some bodies other bytes, with the digest of these: only who asks the commit record can know.
-func (w *network) spoil(to *node, list []raftstore.Frame) {
+// corruptBodies changes some bodies together with their digests. Only a comparison with the commit record detects it.
+func (w *network) corruptBodies(to *node, list []raftstore.Frame) {
 	for i := range list {
 		b := list[i].Data
-		if len(b) <= bodyFrameBytes || b[0] != bodyFrame || w.c.rng.IntN(1000) >= w.spoiled ||
+		if len(b) <= bodyFrameBytes || b[0] != bodyFrame || w.c.rng.IntN(1000) >= w.corrupt ||
 			int(binary.LittleEndian.Uint32(b[bodyFrameLength:])) != len(b)-bodyFrameBytes ||
 			w.loose[looseWant{to.id, list[i].Group, [16]byte(b[1:])}] {
 			continue

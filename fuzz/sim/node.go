@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"syscall"
 	"time"
 
 	"weida/fsync"
@@ -22,56 +23,87 @@ const (
 	quickFlush   = 2 * millisecond
 )
 
+// errInjected is the error of a file system call that a fault makes fail.
+var errInjected error = syscall.EIO
+
 // node is one machine: a disk, and the process that runs on it while it is up.
 type node struct {
 	*cluster
-	id   raftstore.NodeID
-	disk *memfs.FS
-	// of this life
-	fs    *faultfs.FS
-	flush *fsync.Flusher
-	store *wal.Store
-	host  *raftstore.Host
-	desks map[raftstore.GroupID]*desk
-	up    bool
-	life  uint64
-	dies  func(*node) // what becomes of it when it dies in a call
-	// stepDue, flushDue say that the event is planned.
-	stepDue, flushDue bool
-	standsUntil       micros   // paused
-	waiting           []func() // until it goes on
-	speed             float64  // of its clock
-	flushTakes        micros   // about so long
-	image             image    // what its disk holds, for the oracle
+	id             raftstore.NodeID
+	disk           *memfs.FS
+	logs           map[raftstore.GroupID]bool // that may be on the disk
+	controlApplied int                        // entries of the control log that the node has stored
+	image          image                      // the oracle's copy of the disk
+	speed          float64                    // of its clock
+	flushTakes     micros                     // on average
+	up             bool
+	incarnation    uint64 // rises at every start and end of the process
+
+	// The fields below belong to the running process.
+	fs                *faultfs.FS
+	flush             *fsync.Flusher
+	store             *wal.Store
+	host              *raftstore.Host
+	controller        *controller
+	replicas          map[raftstore.GroupID]*replica
+	closing           []*replica                // stopped, with streams that have not ended yet
+	peers             map[raftstore.NodeID]bool // that the node believes to be connected
+	dies              func(*node)               // ends the node when it dies in a file system call
+	stepDue, flushDue bool                      // the event is scheduled
+	pausedUntil       micros
+	waiting           []func() // events that came during a pause
 }
 
 func newNode(c *cluster, id raftstore.NodeID) *node {
-	return &node{cluster: c, id: id, disk: memfs.New(), speed: 1, flushTakes: quickFlush}
+	return &node{
+		cluster: c, id: id, disk: memfs.New(), logs: map[raftstore.GroupID]bool{}, speed: 1, flushTakes: quickFlush,
+	}
 }
 
-func (n *node) String() string { return fmt.Sprintf("n%d", n.id) }
+func nodeName(id raftstore.NodeID) string { return fmt.Sprintf("n%d", id) }
 
-// boot starts the process on what the disk holds, and opens what the registry says is here.
+func (n *node) String() string { return nodeName(n.id) }
+
+// key is the node's fingerprint. Keys sort as ids do, so the registry gives each node its id as its number.
+func (n *node) key() string { return fmt.Sprintf("%064d", n.id) }
+
+// Now implements engine.Clock.
+func (n *node) Now() time.Time { return time.UnixMicro(int64(n.now)) }
+
+// AfterFunc implements engine.Clock.
+func (n *node) AfterFunc(d time.Duration, f func()) (stop func() bool) {
+	pending := true
+	stop = func() (was bool) {
+		was, pending = pending, false
+		return was
+	}
+	n.schedule(micros(max(d.Microseconds(), 0)), func() {
+		if stop() {
+			f()
+			n.wake()
+		}
+	})
+	return stop
+}
+
+// boot starts the process on what the disk holds. Its reconciler then opens the replicas.
 func (n *node) boot() {
 	if n.up {
 		return
 	}
-	n.life++
+	n.incarnation++
 	n.fs = faultfs.New(n.disk)
 	n.fs.Count(faultfs.Changes...)
 	n.mutateDisk()
 	n.dies = (*node).killed
-	n.desks = map[raftstore.GroupID]*desk{}
-	n.stepDue, n.flushDue, n.standsUntil, n.waiting = false, false, 0, nil
+	n.replicas, n.peers = map[raftstore.GroupID]*replica{}, map[raftstore.NodeID]bool{}
+	n.stepDue, n.flushDue, n.pausedUntil, n.waiting = false, false, 0, nil
 	root, err := n.fs.OpenDir("/")
 	if err != nil {
 		n.fail("%v: %v", n, err)
 		return
 	}
-	n.flush = fsync.NewFlusher(fsync.Options{
-		Root: root, Strategy: fsync.Files,
-		Now: func() time.Time { return time.UnixMicro(int64(n.now)) },
-	})
+	n.flush = fsync.NewFlusher(fsync.Options{Root: root, Strategy: fsync.Files, Now: n.Now})
 	n.store, err = wal.OpenStore(n.fs, dataDir, wal.Options{
 		Flusher: n.flush, Boot: segment.Boot(n.disk.BootID()), SegmentBytes: segmentBytes,
 	})
@@ -79,61 +111,61 @@ func (n *node) boot() {
 		n.bootFailed(err)
 		return
 	}
+	n.controller = newController(n)
 	n.host = raftstore.NewHost(raftstore.HostOptions{
 		Store: n.store, Shards: 1 + int(n.seed%2), ParkTicks: 5, SnapshotBytes: n.o.snapshotBytes,
-		Node: n.id, Transport: n, TransferBytes: n.o.transfer, RoomBytes: 1 << 20,
-		Retired: func(g raftstore.GroupID) bool { return n.retiredHere(g) },
-		Event:   func(e raftstore.Event) { n.told(e) },
+		Node: n.id, Transport: n, TransferBytes: n.o.transferBytes, RoomBytes: 1 << 20,
+		InboxMessages: n.o.inboxMessages, Event: n.hostEvent,
+		Retired: func(g raftstore.GroupID) bool { return n.controller.state.GroupRetired(uint64(g)) },
 	})
 	n.up = true
-	n.note("%v up, life %d", n, n.life)
-	n.openAll()
-	if n.up {
-		n.net.nodeUp(n)
-		n.planTick()
-		n.wake()
-	}
+	n.note("%v is up in incarnation %d", n, n.incarnation)
+	n.net.nodeUp(n)
+	n.scheduleTick()
+	n.controller.wake()
 }
 
-// bootFailed is fine where the process was to die or the disk is full, and nowhere else.
+// bootFailed retries the boot later. It fails the run unless an injected fault explains err.
 func (n *node) bootFailed(err error) {
-	n.note("%v does not come up: %v", n, err)
-	n.full(err, "disk full, start")
-	if !errors.Is(err, fsync.ErrDiskFull) && !errors.Is(err, faultfs.ErrDied) && !errors.Is(err, errInjected) {
-		n.fail("%v does not come up: %v", n, err)
+	n.note("%v cannot start: %v", n, err)
+	n.countDiskFull(err, "disk full, start")
+	if !injected(err) {
+		n.fail("%v cannot start: %v", n, err)
 	}
-	n.check.powerCut(n)
-	n.down("died while it came up", func() { n.disk.Kill() })
+	n.check.mayLoseWrites(n)
+	n.down("it failed to start", func() { n.disk.Kill() })
 	n.after(n.between(100*millisecond, 2*second), n.bootAgain())
 }
 
-// bootAgain boots a node that is down, unless somebody else did.
+// bootAgain returns an event that boots the node, unless it has been booted since.
 func (n *node) bootAgain() func() {
-	life := n.life
+	incarnation := n.incarnation
 	return func() {
-		if n.life == life {
+		if n.incarnation == incarnation {
 			n.boot()
 		}
 	}
 }
 
-// told takes an event of the host.
-func (n *node) told(e raftstore.Event) {
-	n.stats.told[e.Kind]++
+func (n *node) hostEvent(e raftstore.Event) {
+	n.stats.hostEvents[e.Kind]++
 	if e.Kind == raftstore.SnapshotFailed || e.Kind == raftstore.SnapshotRefused || e.Kind == raftstore.JobFailed {
-		n.full(e.Err, "disk full, snapshot")
+		n.countDiskFull(e.Err, "disk full, snapshot")
+	}
+	if e.Group == 0 { // the state of a disk has changed
+		n.controller.wakeAll()
 	}
 	n.note("%v g%d %s index %d node %d: %v", n, e.Group, e.Kind, e.Index, e.Node, e.Err)
 }
 
-// full counts what a full disk got in the way of.
-func (n *node) full(err error, what string) {
+// countDiskFull counts a fault if err was caused by a full disk.
+func (n *node) countDiskFull(err error, what string) {
 	if errors.Is(err, fsync.ErrDiskFull) {
 		n.stats.fault(what)
 	}
 }
 
-// kill ends the process; what was written stays.
+// kill ends the process. Everything that it wrote is kept.
 func (n *node) kill(why string) {
 	if n.up {
 		n.stats.fault("kill -9")
@@ -141,52 +173,48 @@ func (n *node) kill(why string) {
 	}
 }
 
-// cutPower ends the machine; what was not flushed may go.
+// cutPower ends the machine. keep says which unflushed writes survive.
 func (n *node) cutPower(keep memfs.Keep) {
 	word := map[memfs.Keep]string{
-		memfs.KeepNone: "nothing", memfs.KeepRandom: "something", memfs.KeepAll: "all", memfs.KeepAstray: "something astray",
+		memfs.KeepNone: "nothing", memfs.KeepRandom: "some", memfs.KeepAll: "all", memfs.KeepAstray: "some misplaced",
 	}[keep]
-	n.stats.fault("power cut, " + word + " stays")
-	n.down("power cut, "+word+" unflushed stays", func() {
+	n.stats.fault("power cut, " + word + " kept")
+	n.down("power cut, "+word+" kept", func() {
 		names, astray := n.disk.Files(), n.disk.Astray()
 		n.disk.PowerCut(keep, rand.New(rand.NewPCG(n.rng.Uint64(), 1)))
 		left := n.disk.Files()
 		lost := slices.DeleteFunc(names, func(f string) bool { return slices.Contains(left, f) })
-		n.stats.faults["name lost"] += uint64(len(lost))
-		n.stats.faults["sector astray"] += uint64(n.disk.Astray() - astray)
+		n.stats.faults["file name lost"] += uint64(len(lost))
+		n.stats.faults["sector misplaced"] += uint64(n.disk.Astray() - astray)
 	})
-	n.check.powerCut(n)
+	n.check.mayLoseWrites(n)
 }
 
 func (n *node) down(why string, end func()) {
 	n.note("%v down: %s", n, why)
-	n.up, n.standsUntil, n.waiting = false, 0, nil
-	n.life++ // nothing that was planned for it comes any more
+	n.up, n.pausedUntil, n.waiting = false, 0, nil
+	n.incarnation++ // cancels its scheduled events
 	end()
 	n.net.nodeDown(n)
-	for _, g := range n.groups {
-		if d := n.desks[g.id]; d != nil {
-			d.vanish()
-		}
-	}
-	n.desks = nil
+	n.abortStreams()
+	n.replicas, n.closing = nil, nil
 }
 
-// wake plans a step.
+// wake schedules a step.
 func (n *node) wake() {
 	if n.up && !n.stepDue {
 		n.stepDue = true
-		n.alive(n.between(20, 300), n.step)
+		n.schedule(n.between(20, 300), n.step)
 	}
 }
 
-// alive plans something of this life. What comes while the node stands still waits, in order.
-func (n *node) alive(d micros, fn func()) {
-	life := n.life
+// schedule runs fn after d, unless the process ends first. Events that come during a pause wait, in order.
+func (n *node) schedule(d micros, fn func()) {
+	incarnation := n.incarnation
 	n.after(d, func() {
 		switch {
-		case n.life != life:
-		case n.stands():
+		case n.incarnation != incarnation:
+		case n.paused():
 			n.waiting = append(n.waiting, fn)
 		default:
 			fn()
@@ -194,32 +222,31 @@ func (n *node) alive(d micros, fn func()) {
 	})
 }
 
-// stands says whether the node stands still.
-func (n *node) stands() bool { return n.now < n.standsUntil || len(n.waiting) > 0 }
+func (n *node) paused() bool { return n.now < n.pausedUntil || len(n.waiting) > 0 }
 
-// stand stops the node for a while.
-func (n *node) stand(until micros) {
+// pauseUntil stops the process for a while.
+func (n *node) pauseUntil(until micros) {
 	n.stats.fault("pause")
-	n.note("%v stands until %v", n, until)
-	n.standsUntil = until
-	life := n.life
+	n.note("%v is paused until %v", n, until)
+	n.pausedUntil = until
+	incarnation := n.incarnation
 	n.after(until-n.now, func() {
-		if n.life == life && n.now >= n.standsUntil {
-			n.goOn(life)
+		if n.incarnation == incarnation && n.now >= n.pausedUntil {
+			n.resume(incarnation)
 		}
 	})
 }
 
-// goOn does what has waited.
-func (n *node) goOn(life uint64) {
-	for n.life == life && len(n.waiting) > 0 {
+// resume runs the events that came during a pause.
+func (n *node) resume(incarnation uint64) {
+	for n.incarnation == incarnation && len(n.waiting) > 0 {
 		fn := n.waiting[0]
 		n.waiting = n.waiting[1:]
 		fn()
 	}
 }
 
-// step does one round of all shards.
+// step runs one round of all shards, and lets the streams work.
 func (n *node) step() {
 	n.stepDue = false
 	worked := n.host.Step()
@@ -229,13 +256,16 @@ func (n *node) step() {
 	if worked {
 		n.wake()
 	}
-	n.planFlush()
+	for _, r := range n.allReplicas() {
+		r.poll()
+	}
+	n.scheduleFlush()
 }
 
-func (n *node) planFlush() {
+func (n *node) scheduleFlush() {
 	if !n.flushDue {
 		n.flushDue = true
-		n.alive(n.between(n.flushTakes/2+1, n.flushTakes*3/2+2), n.flushRound)
+		n.schedule(n.between(n.flushTakes/2+1, n.flushTakes*3/2+2), n.flushRound)
 	}
 }
 
@@ -245,33 +275,34 @@ func (n *node) flushRound() {
 		return
 	}
 	n.wake()
-	n.planFlush()
+	n.scheduleFlush()
 }
 
-// died notices that the process came to its end in a call, or has to end because its storage failed.
+// died takes the node down if its process died in a file system call or its storage failed. It reports whether the
+// node is down.
 func (n *node) died() bool {
 	select {
 	case <-n.host.Failed():
 		n.stats.fault("storage failed")
-		n.check.powerCut(n)
+		n.check.mayLoseWrites(n)
 		n.down("its storage failed", func() { n.disk.Kill() })
 	default:
 		if !n.fs.Dead() {
 			return !n.up
 		}
-		n.stats.fault("end in a call")
-		n.note("%v ends in a call", n)
+		n.stats.fault("death in a call")
+		n.note("%v dies in a file system call", n)
 		n.dies(n)
 	}
 	n.after(n.between(50*millisecond, 3*second), n.bootAgain())
 	return true
 }
 
-func (n *node) planTick() {
+func (n *node) scheduleTick() {
 	d := micros(float64(tickEvery) / n.speed)
-	n.alive(d+n.between(0, millisecond), func() {
+	n.schedule(d+n.between(0, millisecond), func() {
 		n.tick(1)
-		n.planTick()
+		n.scheduleTick()
 	})
 }
 
@@ -282,92 +313,36 @@ func (n *node) tick(times int) {
 	n.wake()
 }
 
-// openAll opens the groups whose replicas are here, and removes those that are retired.
-func (n *node) openAll() {
+// closeReplica stops a replica. r may be nil.
+func (n *node) closeReplica(r *replica) {
+	if r != nil {
+		delete(n.replicas, r.id)
+		n.closing = append(n.closing, r)
+		r.queue.Stop()
+	}
+}
+
+// allReplicas returns the replicas that may have streams, in a deterministic order.
+func (n *node) allReplicas() []*replica {
+	n.closing = slices.DeleteFunc(n.closing, func(r *replica) bool { return len(r.streams) == 0 })
+	list := slices.Clone(n.closing)
 	for _, g := range n.groups {
-		if n.up {
-			n.open(g)
+		if r := n.replicas[g.id]; r != nil {
+			list = append(list, r)
+		}
+	}
+	return list
+}
+
+func (n *node) abortStreams() {
+	for _, r := range n.allReplicas() {
+		for _, s := range r.streams {
+			s.abort()
 		}
 	}
 }
 
-// open opens this node's replica of a group.
-func (n *node) open(g *group) {
-	rid, here := g.replicas[n.id]
-	if err := n.removeRetired(g, rid); err != nil {
-		n.openFailed(g, err)
-		return
-	}
-	if !here || n.desks[g.id] != nil {
-		return
-	}
-	d := newDesk(n, g, rid)
-	n.desks[g.id] = d
-	var err error
-	if g.owned {
-		_, err = n.host.OpenOwner(g.id, d, raftstore.OwnerOptions{Create: true})
-	} else {
-		_, err = n.host.OpenReplica(g.id, d, raftstore.ReplicaOptions{Self: rid, Genesis: g.genesisOf(rid)})
-	}
-	if err != nil {
-		delete(n.desks, g.id)
-		n.openFailed(g, err)
-		return
-	}
-	g.onDisk[n.id] = rid
-	n.note("%v g%d open as r%d at %d", n, g.id, rid, d.last)
-	d.opened()
-	n.wake()
-}
-
-func (n *node) openFailed(g *group, err error) {
-	n.note("%v g%d not opened: %v", n, g.id, err)
-	n.full(err, "disk full, start")
-	if n.fs.Dead() {
-		n.died()
-		return
-	}
-	if !errors.Is(err, fsync.ErrDiskFull) && !errors.Is(err, errInjected) && !errors.Is(err, fsync.ErrPoisoned) {
-		n.fail("%v g%d not opened: %v", n, g.id, err)
-		return
-	}
-	n.alive(n.between(second, 2*second), func() { n.open(g) })
-}
-
-// removeRetired takes down what an earlier membership left here.
-func (n *node) removeRetired(g *group, now raftstore.ReplicaID) error {
-	was, ok := g.onDisk[n.id]
-	if !ok || was == now {
-		return nil
-	}
-	if d := n.desks[g.id]; d != nil {
-		d.group.Stop()
-		d.vanish()
-		delete(n.desks, g.id)
-	}
-	if log := n.oracle.logOf(n, g.id); log != nil {
-		g.past = append(g.past, log.Last().Index)
-	}
-	if err := n.store.RemoveLog(g.id); err != nil {
-		return err
-	}
-	n.note("%v g%d r%d removed", n, g.id, was)
-	delete(g.onDisk, n.id)
-	delete(n.image.logs, g.id)
-	g.removed[n.id] = true
-	return nil
-}
-
-// retiredHere says whether a group had a replica here that was taken down.
-func (n *node) retiredHere(id raftstore.GroupID) bool {
-	if id == 0 || int(id) > len(n.groups) {
-		return false
-	}
-	g := n.groups[id-1]
-	return g.removed[n.id] && g.replicas[n.id] == 0
-}
-
-// mutateDisk makes the disk of this life as bad as the options say.
+// mutateDisk makes the disk ignore flushes if a mutation says so.
 func (n *node) mutateDisk() {
 	if n.o.mutate.ignoreFlush {
 		n.fs.IgnoreSync("*.seg")

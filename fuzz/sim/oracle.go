@@ -12,31 +12,30 @@ import (
 	"weida/wal"
 )
 
-// oracle looks at the disks of a cluster as a power cut would leave them at this moment (Q8).
+// oracle checks evidence (Q8) against the disks as a power cut would leave them at this moment.
 type oracle struct {
 	*cluster
-	looks uint64
+	images uint64 // opened so far
 }
 
-// image is such a copy of one disk. It stands until the disk changes.
+// image is a copy of one disk after a power cut that kept nothing unflushed. It is valid until the disk changes.
 type image struct {
-	life  uint64
-	ops   int
-	store *wal.Store
-	logs  map[raftstore.GroupID]*wal.Log
+	incarnation uint64
+	ops         int
+	store       *wal.Store
+	logs        map[raftstore.GroupID]*wal.Log
 }
 
-// imageOf is the copy of a node's disk.
 func (o *oracle) imageOf(n *node) *image {
 	ops := 0
 	if n.up {
 		ops = n.fs.Ops()
 	}
-	if n.image.store != nil && n.image.life == n.life && n.image.ops == ops {
+	if n.image.store != nil && n.image.incarnation == n.incarnation && n.image.ops == ops {
 		return &n.image
 	}
-	o.looks++
-	n.image = image{life: n.life, ops: ops, logs: map[raftstore.GroupID]*wal.Log{}}
+	o.images++
+	n.image = image{incarnation: n.incarnation, ops: ops, logs: map[raftstore.GroupID]*wal.Log{}}
 	disk := n.disk.Clone()
 	disk.SetCapacity(0)
 	disk.PowerCut(memfs.KeepNone, nil)
@@ -72,56 +71,58 @@ func (o *oracle) logOf(n *node, g raftstore.GroupID) *wal.Log {
 	return log
 }
 
-// prove fails unless as many disks hold what an acknowledgement says.
-func (o *oracle) prove(d *desk, e evidence) {
-	if e.n == 0 || !e.flushed {
-		return
-	}
+// prove fails the run unless n disks hold an entry and its bodies, flushed. what names the claim that r has made.
+func (o *oracle) prove(r *replica, n int, entry wal.Mark, what string) {
 	o.stats.proofs++
-	o.proveEntry(d, e.n, wal.Mark{Term: e.term, Index: e.index}, "acknowledgement")
-}
-
-func (o *oracle) proveEntry(d *desk, n int, m wal.Mark, what string) {
 	var on []raftstore.NodeID
 	for _, other := range o.nodes {
-		if _, here := d.g.onDisk[other.id]; here && o.holds(other, d.g.id, m) {
+		if other.logs[r.id] && o.holds(other, r.id, entry) {
 			if on = append(on, other.id); len(on) == n {
 				return
 			}
 		}
 	}
-	// A leader that stood still, and does not know that another one leads, may name replicas that were taken down since.
-	if top := o.leader(d.g); top != nil && top.term > d.term {
-		held := len(on)
-		for _, end := range d.g.past {
-			if end >= m.Index {
+	// A leader that was paused, and does not know of its successor, may count replicas that have been removed since.
+	held := len(on)
+	if l := o.check.ledger(r.id); l.lastTerm > r.ledTerm {
+		for _, end := range l.removed {
+			if end >= entry.Index {
 				held++
 			}
 		}
-		if held >= n {
-			return
-		}
 	}
-	o.fail("Q8 g%d: the %s of entry %d of term %d says that %d hold it, the disks of %v do",
-		d.g.id, what, m.Index, m.Term, n, on)
+	if held < n {
+		o.fail("Q8 %v: the %s says that %d disks hold entry %d of term %d, and only those of %v do",
+			r, what, n, entry.Index, entry.Term, on)
+	}
 }
 
-// proveHeld does it for everything that a leader knows.
-func (o *oracle) proveHeld(d *desk, m *raftstore.Marks) {
+// proveHeld proves every count of replicas in a leader's marks.
+func (o *oracle) proveHeld(r *replica, m *raftstore.Marks) {
 	for k := raftstore.MaxVoters; k > 0; k-- {
 		i := m.Held[k-1]
-		sum, ok := o.check.ledger(d.g.id).entries[i]
-		if i == 0 || !ok || k < raftstore.MaxVoters && m.Held[k] == i {
-			continue
+		if sum, ok := o.check.ledger(r.id).entries[i]; ok && (k == raftstore.MaxVoters || m.Held[k] != i) {
+			o.prove(r, k, wal.Mark{Term: sum.term, Index: i}, "watermark")
 		}
-		o.stats.proofs++
-		o.proveEntry(d, k, wal.Mark{Term: sum.term, Index: i}, "mark")
 	}
 }
 
-// holds reports whether a disk has an entry and its bodies. What an earlier copy has, in this life of its node, it has.
+// removing records the end of a log before its node removes it.
+func (o *oracle) removing(n *node, g raftstore.GroupID) {
+	if !n.logs[g] {
+		return
+	}
+	if log := o.logOf(n, g); log != nil {
+		l := o.check.ledger(g)
+		l.removed = append(l.removed, log.Last().Index)
+	}
+	n.image = image{}
+}
+
+// holds reports whether a disk has an entry and its bodies. An older image of the same incarnation is tried first,
+// because opening a new one is expensive.
 func (o *oracle) holds(n *node, g raftstore.GroupID, m wal.Mark) bool {
-	if log := n.image.logs[g]; log != nil && n.image.life == n.life && o.inLog(n, g, log, m) {
+	if log := n.image.logs[g]; log != nil && n.image.incarnation == n.incarnation && o.inLog(n, g, log, m) {
 		return true
 	}
 	return o.inLog(n, g, o.logOf(n, g), m)
@@ -153,7 +154,7 @@ func (o *oracle) inLog(n *node, g raftstore.GroupID, log *wal.Log, m wal.Mark) b
 	return true
 }
 
-// onDisk says what is wrong with a body that an entry names: nothing if it, or a tombstone for it, is there.
+// onDisk returns an error unless the log has a sound body for c, or a tombstone that says it was settled.
 func onDisk(log *wal.Log, c segment.Commit) error {
 	r, err := log.OpenBody(c)
 	if errors.Is(err, wal.ErrAbsent) {

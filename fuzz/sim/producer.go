@@ -2,200 +2,253 @@ package main
 
 import (
 	"fmt"
+	"slices"
 
-	"weida/broker/queue"
+	"weida/broker/engine"
+	"weida/broker/wire"
 	"weida/raftstore"
 )
 
-// producer sends messages of one group, some at a time, and repeats what it does not know the end of.
+// producer is one instance of a publishing client. With an id it sends a message again until the message is answered.
+// Without one it does so only after a refusal, because the queue could not recognize a duplicate.
 type producer struct {
 	*cluster
-	id      string
-	g       *group
-	window  int
-	quota   uint64 // messages it is to send
-	slot    uint64 // 0: not registered
-	asking  bool
-	seq     uint64 // of the last one made
-	open    map[uint64]*sending
-	target  raftstore.NodeID
-	wants   []want
-	arrives micros // when the last one that it sent does
-	big     int    // of a thousand messages so many are large
+	g        *group
+	id       string
+	instance uint64
+	window   int
+	target   raftstore.NodeID
+
+	conn    *conn // nil between streams
+	stream  *producerStream
+	offer   wire.Evidence       // zero until the stream is open
+	sending map[uint64]*message // the stream's unanswered messages, by their sequence on the wire
+	frames  uint64              // sent on the stream
+
+	claimed  bool       // a stream of this instance has been opened
+	seq      uint64     // of the last message
+	open     []*message // without a final answer, in order
+	replaced bool       // a newer instance has been started
+	stopped  bool
 }
 
-// sending is a message without an answer.
-type sending struct {
-	m        *message
-	want     want
-	attempts int
+// wants are the requests that producers choose from. The zero Want takes the stream's default.
+var wants = []wire.Want{
+	{}, wire.Accepted(), wire.Stored(wire.Written), wire.Stored(wire.Flushed), wire.Replicated(2, wire.Flushed),
+	wire.Replicated(2, wire.Written), wire.Replicated(3, wire.Flushed), wire.Replicated(5, wire.Flushed),
 }
 
-func newProducer(c *cluster, g *group, id string, wants []want) *producer {
-	return &producer{
-		cluster: c, g: g, id: id, window: 1 + c.rng.IntN(8), wants: wants, open: map[uint64]*sending{},
-		target: c.anyNode(), big: c.o.big,
-	}
+func (c *cluster) newProducer(g *group, id string) *producer {
+	c.instances++
+	return &producer{cluster: c, g: g, id: id, instance: c.instances, window: 1 + c.rng.IntN(8), target: c.anyNode()}
 }
 
-// run makes messages as long as there is room, and comes again.
+func (c *cluster) startProducer(g *group, id string) {
+	p := c.newProducer(g, id)
+	c.producers = append(c.producers, p)
+	c.after(c.between(0, 100*millisecond), p.run)
+}
+
+func (p *producer) String() string {
+	return fmt.Sprintf("g%d producer %s#%d", p.g.id, p.id, p.instance)
+}
+
+func (p *producer) finished() bool { return p.stopped || p.calm && len(p.open) == 0 }
+
+// run takes the producer's next step and schedules the one after it.
 func (p *producer) run() {
-	if p.id != "" && p.slot == 0 {
-		p.register()
-	} else if len(p.open) < p.window && p.seq < p.quota {
-		p.make()
-	}
-	if !p.finished() {
-		p.after(p.between(p.o.pace/2, p.o.pace*2), p.run)
-	}
-}
-
-// finished says that all it is to send has an answer.
-func (p *producer) finished() bool { return p.seq >= p.quota && len(p.open) == 0 }
-
-func (p *producer) register() {
-	if p.asking {
+	if p.finished() {
+		p.disconnect(false)
 		return
 	}
-	p.asking = true
-	answered := false
-	reply := func(r result) {
-		if answered {
-			return
-		}
-		answered, p.asking = true, false
-		if r.kind == done || r.kind == below {
-			if r.effect.Kind != queue.Registered {
-				p.fail("Q1 %s is not registered: effect %d", p.id, r.effect.Kind)
-			}
-			p.slot = r.effect.Slot
-			return
-		}
-		p.redirect(r)
+	p.after(p.between(p.o.pace/2, p.o.pace*2), p.run)
+	if p.conn != nil && p.conn.givenUp(p.offer.IsZero() || len(p.sending) > 0) {
+		p.disconnect(false)
 	}
-	p.ask(p.g, p.target, func(d *desk, answer func(result)) {
-		c := queue.Command{Kind: queue.Register, Producer: p.id}
-		if err := d.propose(c, &ask{what: "register " + p.id, want: want{kind: wantStored}, reply: answer}); err != nil {
-			answer(result{kind: refused, lead: d.lead})
-		}
-	}, reply)
-	p.after(3*second, func() { reply(result{kind: unknown}) })
-}
-
-func (p *producer) make() {
-	p.seq++
-	seq := p.seq
-	if p.id == "" {
-		p.nameless++
-		seq = p.nameless
-	}
-	size := p.rng.IntN(600)
-	switch k := p.rng.IntN(1000); {
-	case k < p.big:
-		size = 70_000 + p.rng.IntN(120_000)
-	case k < 100 || p.o.fat && k < 800:
-		size = p.rng.IntN(40_000)
-	}
-	s := &sending{m: newMessage(p.g.id, p.id, seq, size), want: pick(p.loop, p.wants)}
-	p.open[seq] = s
-	p.check.made(s.m)
-	p.send(s)
-}
-
-// low is the lowest sequence without an answer.
-func (p *producer) low() uint64 {
-	low := p.seq + 1
-	for seq := range p.open {
-		low = min(low, seq)
-	}
-	return low
-}
-
-// send tries once.
-func (p *producer) send(s *sending) {
-	if p.id != "" && p.slot == 0 { // its registration went with the log of an owner
-		p.register()
-		p.after(p.between(10*millisecond, 200*millisecond), func() { p.send(s) })
-		return
-	}
-	s.attempts++
-	attempt := s.attempts
-	low := p.low()
-	answered := false
-	to := p.target
-	reply := func(r result) {
-		if answered {
-			return
-		}
-		answered = true
-		p.answered(s, attempt, r)
-	}
-	p.check.sent(s.m)
-	p.inOrder(to, func(d *desk, answer func(result)) {
-		cmd := queue.Command{Kind: queue.Publish}
-		if p.id != "" && p.slot == 0 { // it went with the log of an owner, while this was on its way
-			answer(result{kind: refused, lead: d.lead})
-			return
-		}
-		if p.id != "" {
-			cmd = queue.Command{Kind: queue.PublishFrom, Slot: p.slot, Seq: s.m.seq, Low: low}
-		}
-		d.publish(s.m, cmd, s.want, answer)
-	}, reply)
-	p.after(lateAfter+3*second, func() { reply(result{kind: unknown}) })
-}
-
-// answered takes the end of one attempt.
-func (p *producer) answered(s *sending, attempt int, r result) {
-	switch r.kind {
-	case accepted:
-		p.note("%s %v: accepted", p.name(), s.m)
-		p.stats.acks++
-		delete(p.open, s.m.seq)
-		return
-	case done, below:
-		e := r.effect
-		switch {
-		case e.Kind == queue.Published || e.Kind == queue.Duplicate:
-			p.check.acked(p.g, s.m, s.want, r, attempt)
-			p.stats.acks++
-			delete(p.open, s.m.seq)
-			return
-		case e.Kind == queue.Refused && e.Reason == queue.Full:
-			r.kind = refused
-		default:
-			p.fail("Q9 %s %v: effect %d, reason %d", p.name(), s.m, e.Kind, e.Reason)
-			return
-		}
+	switch {
+	case p.conn == nil:
+		p.connect()
+	case p.offer.IsZero():
+	case p.id != "" && !p.calm && p.chance(100):
+		p.replace()
 	default:
-	}
-	if r.kind == unknown {
-		p.note("%s %v: unknown", p.name(), s.m)
-		p.stats.unknown++
-		if p.id == "" { // it is not told apart from a new one: once is enough
-			delete(p.open, s.m.seq)
-			return
+		for range pick(p.loop, []int{0, 1, 1, 1, 1, 3}) {
+			if !p.calm && len(p.open) < p.window {
+				p.add(p.drawSize(), p.drawWant())
+			}
 		}
-	} else {
-		p.stats.refused++
-		p.check.refused(s.m)
-	}
-	p.redirect(r)
-	p.after(p.between(10*millisecond, 200*millisecond), func() { p.send(s) })
-}
-
-func (p *producer) name() string { return fmt.Sprintf("g%d producer %q", p.g.id, p.id) }
-
-// redirect chooses whom to ask next.
-func (p *producer) redirect(r result) {
-	p.target = p.anyNode()
-	if r.lead.Node != 0 && !p.chance(8) {
-		p.target = r.lead.Node
+		p.send()
 	}
 }
 
-// inOrder is ask, behind everything that this producer sent before: it has one stream.
-func (p *producer) inOrder(to raftstore.NodeID, fn func(d *desk, answer func(result)), reply func(result)) {
-	p.arrives = max(p.arrives, p.now+p.between(10, 400))
-	p.after(p.arrives-p.now, func() { p.askNow(p.g, to, fn, reply) })
+// replace starts a new instance under the same id. This instance keeps publishing until it is fenced, but only if the
+// cluster has always recorded the holders of ids. Before that, only a crashed instance may be replaced.
+func (p *producer) replace() {
+	if !p.replaced {
+		p.note("%v is replaced", p)
+		p.stats.fault("producer replaced")
+		p.replaced = true
+		p.startProducer(p.g, p.id)
+	}
+	if p.o.raiseAt > 0 {
+		p.stop()
+	}
+}
+
+// stop ends the instance. Its open messages may or may not be stored.
+func (p *producer) stop() {
+	p.stopped = true
+	p.disconnect(false)
+}
+
+func (p *producer) drawSize() int {
+	switch k := p.rng.IntN(1000); {
+	case k < p.o.largePerMille:
+		return 70_000 + p.rng.IntN(120_000)
+	case k < 100 || p.o.fat && k < 800:
+		return p.rng.IntN(40_000)
+	}
+	return p.rng.IntN(600)
+}
+
+// drawWant mostly returns a want that the queue offers.
+func (p *producer) drawWant() wire.Want {
+	for {
+		if w := pick(p.loop, wants); w.IsZero() || p.offer.Covers(w) || p.chance(20) {
+			return w
+		}
+	}
+}
+
+func (p *producer) add(size int, want wire.Want) *message {
+	p.seq++
+	m := newMessage(p.g.id, p.id, p.instance, p.seq, size)
+	m.want = want
+	p.open = append(p.open, m)
+	p.check.created(m)
+	return m
+}
+
+func (p *producer) connect() {
+	claim := engine.Claim{ID: p.id, Instance: p.instance}
+	if p.claimed {
+		claim.Resume = p.seq + 1
+	}
+	s := &producerStream{conn: dial(p.node(p.target)), client: p, claim: claim, pending: map[uint64]attempt{}}
+	p.conn, p.stream, p.sending, p.frames, p.target = s.conn, s, map[uint64]*message{}, 0, p.anyNode()
+	p.conn.toNode(s.open)
+}
+
+// opened takes the node's answer to connect. next is the first unused sequence of the id.
+func (p *producer) opened(offer wire.Evidence, next uint64) {
+	if p.id != "" && !p.claimed {
+		p.seq = max(next, 1) - 1
+	}
+	p.offer, p.claimed = offer, true
+	p.send()
+}
+
+// send writes the open messages that are not in flight.
+func (p *producer) send() {
+	var frames []attempt
+	for _, m := range p.open {
+		if m.pending {
+			continue
+		}
+		m.sent++
+		m.pending = true
+		p.frames++
+		f := &wire.Publish{Seq: p.frames, Want: m.want, Within: pick(p.loop, []uint64{0, 1, 300, 2000})}
+		if p.id != "" {
+			f.Seq, f.Low = m.seq, p.open[0].seq
+		}
+		if f.Large = len(m.body) > wire.InlineMax; f.Large {
+			f.Length = uint64(len(m.body))
+		} else {
+			f.Body = m.body
+		}
+		p.sending[f.Seq] = m
+		frames = append(frames, attempt{m, f})
+	}
+	if s := p.stream; len(frames) > 0 {
+		p.conn.toNode(func() { s.inbox = append(s.inbox, frames...) })
+	}
+}
+
+// take returns the message that an answer is for.
+func (p *producer) take(seq uint64) *message {
+	m := p.sending[seq]
+	delete(p.sending, seq)
+	m.pending = false
+	return m
+}
+
+func (p *producer) resolve(m *message) {
+	p.open = slices.DeleteFunc(p.open, func(o *message) bool { return o == m })
+}
+
+func (p *producer) confirmed(seq uint64, e wire.Evidence, offset uint64) {
+	m := p.take(seq)
+	m.evidence, m.offset = e, offset
+	p.stats.acks++
+	p.resolve(m)
+}
+
+func (p *producer) indeterminate(seq uint64) {
+	p.stats.unknown++
+	if m := p.take(seq); p.id == "" {
+		p.resolve(m)
+	}
+}
+
+func (p *producer) refused(seq uint64, why *wire.Error) {
+	m := p.take(seq)
+	m.refused++
+	p.stats.refusals[why.Code.String()]++
+	switch why.Code {
+	case wire.NotOffered, wire.TooLarge:
+		p.resolve(m)
+	case wire.ProducerFenced, wire.UnknownProducer:
+		p.lostID()
+	case wire.SequenceRetired, wire.SequenceTooFar, wire.SequenceConflict, wire.BadSequence:
+		p.fail("Q9 %v follows the protocol and is refused: %v", m, why)
+	default: // it is sent again
+	}
+}
+
+// ended takes the end of the stream. why is nil if the client should just try again at target.
+func (p *producer) ended(why *wire.Error, target raftstore.NodeID) {
+	p.target = target
+	lost := why != nil && (why.Code == wire.ProducerFenced || why.Code == wire.UnknownProducer)
+	p.disconnect(lost) // a stream that ends with these codes has answered every message that it stored
+	if lost {
+		p.lostID()
+	}
+}
+
+// lostID stops an instance whose id belongs to another one. The newest instance is restarted: a late registration of an
+// older one may have fenced it, or a power cut may have taken its registration.
+func (p *producer) lostID() {
+	p.note("%v has lost its id", p)
+	p.stats.fault("producer fenced")
+	if p.stop(); !p.replaced && !p.calm {
+		p.startProducer(p.g, p.id)
+	}
+}
+
+// disconnect leaves the stream. Its unanswered messages count as refused or as indeterminate.
+func (p *producer) disconnect(refused bool) {
+	if p.conn == nil {
+		return
+	}
+	for _, seq := range sortedKeys(p.sending) {
+		if refused {
+			p.take(seq).refused++
+		} else {
+			p.indeterminate(seq)
+		}
+	}
+	p.conn.closed = true
+	p.conn.toNode(p.stream.hangUp)
+	p.conn, p.stream, p.offer = nil, nil, wire.Evidence{}
 }

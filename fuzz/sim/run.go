@@ -2,17 +2,19 @@ package main
 
 import (
 	"fmt"
-	"slices"
 	"strings"
+
+	"weida/broker/control"
+	"weida/raftstore"
 )
 
 const (
-	healLimit  = 60 * second // after the faults everything has to be in order
-	faultTime  = 12 * second
-	linesShown = 60
+	faultTime     = 10 * second
+	convergeLimit = 60 * second
+	linesShown    = 60
 )
 
-// outcome is how a run ended.
+// outcome is the result of one run.
 type outcome struct {
 	seed     uint64
 	problems []string
@@ -21,162 +23,143 @@ type outcome struct {
 	stats    stats
 }
 
-// runSeed runs one cluster drawn from a seed.
+// runSeed runs the cluster of one seed. change, if not nil, adjusts its options.
 func runSeed(seed uint64, change func(*options)) (out outcome) {
 	seeded(seed, func() {
-		o := drawn(seed)
+		o := optionsOf(seed)
 		if change != nil {
 			change(&o)
 		}
 		c := newCluster(o)
-		c.populate()
+		defer c.stop()
 		c.play()
-		out = outcome{
-			seed: seed, problems: c.problems, lines: c.lines, hash: c.hash.Sum64(), stats: c.stats,
-		}
-		out.stats.events, out.stats.packets, out.stats.looks = c.count, c.net.packets, c.oracle.looks
+		out = outcome{seed: seed, problems: c.problems, lines: c.lines, hash: c.hash.Sum64(), stats: c.stats}
+		out.stats.events, out.stats.packets, out.stats.images = c.count, c.net.packets, c.oracle.images
 	})
 	return out
 }
 
-// drawn are the options of a seed.
-func drawn(seed uint64) options {
+func optionsOf(seed uint64) options {
 	return options{
-		seed: seed, nodes: 3 + 2*int(seed%2), faultTime: faultTime, snapshotBytes: 40_000 << (seed % 3),
-		transfer: []int64{8 << 20, 20 << 10}[seed/2%2],
-		pace:     60 * millisecond, big: int(seed%4) * 8, heldEvery: 60, members: seed%3 != 0,
-		fat: seed%5 == 4,
+		seed: seed, nodes: 3 + 2*int(seed%2), snapshotBytes: 40_000 << (seed % 3),
+		transferBytes: []int64{8 << 20, 20 << 10}[seed/2%2], inboxMessages: []int{0, 0, 2}[seed/3%3],
+		pace: 60 * millisecond, largePerMille: int(seed%4) * 8, fat: seed%5 == 4, heldEvery: 60, moves: seed%3 != 0,
+		raiseAt: []micros{0, 0, 0, 0, 0, 6 * second, 11 * second}[seed%7],
 	}
 }
 
-// populate makes queues with producers and consumers.
-func (c *cluster) populate() {
-	groups := 1 + c.rng.IntN(3)
-	for i := range groups {
-		c.addGroup(i, 3)
-	}
+// addQueues creates queues with three replicas, and sometimes one with an owner and one with five replicas.
+func (c *cluster) addQueues() {
+	sizes := []int{3, 3, 3}[c.rng.IntN(3):]
 	if c.chance(2) {
-		c.addGroup(c.rng.IntN(len(c.nodes)), 0)
+		sizes = append(sizes, 1)
 	}
 	if len(c.nodes) == 5 && c.chance(2) {
-		c.addGroup(0, 5)
+		sizes = append(sizes, 5)
 	}
-	for _, g := range c.groups {
-		for i := range 1 + c.rng.IntN(2) {
-			c.addProducer(g, fmt.Sprint("p", i))
+	for _, size := range sizes {
+		spec := pinned(control.QueueSpec{}, c.shuffled()[:size]...)
+		if size == 1 && c.chance(3) {
+			spec.Durability = control.Written
 		}
-		if c.chance(2) {
-			c.addProducer(g, "")
+		if c.chance(4) {
+			spec.Limits = control.QueueLimits{Messages: 8, MessageBytes: 150_000}
 		}
-		for i := range 1 + c.rng.IntN(2) {
-			c.consumers = append(c.consumers, newConsumer(c, g, fmt.Sprint("s", i)))
-		}
+		c.addQueue(spec)
 	}
 }
 
-// addProducer adds a producer that wants what the queue offers.
-func (c *cluster) addProducer(g *group, id string) {
-	wants := []want{{kind: wantStored, n: 1}, {kind: wantStored, n: 1, flushed: true}, {kind: wantAccepted}}
-	if !g.owned {
-		wants = append(wants, want{wantReplicated, 2, true}, want{wantReplicated, 3, true}, want{wantReplicated, 2, true})
+func (c *cluster) startClients(g *group) {
+	for i := range 1 + c.rng.IntN(2) {
+		c.startProducer(g, fmt.Sprint("p", i))
 	}
-	p := newProducer(c, g, id, wants)
-	p.quota = 1 << 40
-	c.producers = append(c.producers, p)
+	if c.chance(2) {
+		c.startProducer(g, "")
+	}
+	for i := range 1 + c.rng.IntN(2) {
+		c.startConsumer(g, pick(c.loop, []string{fmt.Sprint("s", i), fmt.Sprint("s", i), ""}))
+	}
+	if c.o.moves {
+		c.after(c.between(0, 2*second), func() { c.operate(g) })
+	}
 }
 
-// play is the run: faults, then none, then the books.
+// play runs the clients under faults, lets the cluster recover, and checks the result.
 func (c *cluster) play() {
-	c.guard(c.start)
-	for _, p := range c.producers {
-		c.after(c.between(0, second), p.run)
-	}
-	for _, s := range c.consumers {
-		c.after(c.between(0, second), s.run)
-	}
+	c.addQueues()
+	c.start()
 	for _, g := range c.groups {
-		if !g.owned {
-			c.operate(g)
-		}
+		c.startClients(g)
 	}
-	var kinds []fault
+	var kinds []func(*cluster)
 	for _, f := range faults {
 		if c.chance(2) {
 			kinds = append(kinds, f)
 		}
 	}
-	c.after(c.between(second, 3*second), func() { c.plague(kinds) })
+	c.after(c.between(0, second), func() { c.injectFaults(kinds) })
 	if c.chance(2) {
-		c.net.streamCuts = c.rng.IntN(400)
+		c.net.transferCuts = c.rng.IntN(400)
 	}
 	c.net.stalls = c.rng.IntN(600)
-	c.runUntil(c.o.faultTime, nil)
-	if len(c.problems) == 0 {
-		c.guard(c.heal)
-	}
-	began := c.now
-	c.runUntil(began+healLimit, c.settledDown)
-	c.stats.healed = c.now - began
-	if len(c.problems) == 0 {
-		c.conclude()
-	}
+	c.runUntil(c.now+faultTime, nil)
+	c.conclude()
 }
 
-// conclude is what has to be true in the end.
+// conclude ends the faults, waits for the cluster to converge and checks its final state. Then it deletes the queues.
 func (c *cluster) conclude() {
-	if !c.settledDown() {
-		c.fail("Q10 %v s after the faults ended not all is in order: %s", healLimit, c.trouble())
+	began := c.now
+	c.after(0, c.heal)
+	c.await("the end of the faults", c.unconverged)
+	if c.stats.recovery = c.now - began; len(c.problems) > 0 {
 		return
 	}
-	c.note("in order")
-	c.finish()
-}
-
-// trouble says what is not in order.
-func (c *cluster) trouble() string {
-	var list []string
-	for _, p := range c.producers {
-		if !p.finished() {
-			list = append(list, fmt.Sprintf("%s waits for %d answers", p.name(), len(p.open)))
-		}
-	}
 	for _, g := range c.groups {
-		d := c.leader(g)
-		if d == nil {
-			list = append(list, fmt.Sprintf("g%d has no leader", g.id))
-			continue
+		c.check.history(g.id)
+		q := c.registry.queue(g)
+		for _, row := range q.Status.Placement {
+			c.check.finalState(c.node(raftstore.NodeID(row.Number)).replicas[g.id])
 		}
-		n := d.state.Counts()
-		list = append(list, fmt.Sprintf("g%d led by n%d: %d ready, %d unsettled, goal %v, marks %+v", g.id, d.node.id,
-			n.Ready, n.Unsettled, g.goal, d.marks))
-		if rep := d.group.Status().Replication; rep != nil && g.goal != nil {
-			list = append(list, fmt.Sprintf("g%d %+v", g.id, *rep))
-		}
-		for _, id := range sortedKeys(g.replicas) {
-			if o := c.node(id).desks[g.id]; o == nil {
-				list = append(list, fmt.Sprintf("n%d has no g%d", id, g.id))
-			} else if o.marks.Applied != d.marks.Applied {
-				list = append(list, fmt.Sprintf("n%d applied %d of g%d", id, o.marks.Applied, g.id))
+		c.registry.mutate(control.Mutation{Verb: control.Delete, Name: q.Metadata.Name})
+	}
+	c.await("the deletion of the queues", func() string {
+		for _, n := range c.nodes {
+			if len(n.logs) > 0 {
+				return fmt.Sprintf("%v still has the logs %v", n, sortedKeys(n.logs))
 			}
 		}
-	}
-	return strings.Join(list, "; ")
+		return ""
+	})
 }
 
-// report is what is printed of a run that broke a rule.
+// await runs until obstacle returns "", and fails the run if that takes longer than convergeLimit.
+func (c *cluster) await(since string, obstacle func() string) {
+	for deadline := c.now + convergeLimit; len(c.problems) == 0; {
+		c.runUntil(c.now+100*millisecond, nil)
+		why := obstacle()
+		if why == "" {
+			return
+		}
+		if c.now >= deadline {
+			c.fail("Q10 %v s after %s, %s", convergeLimit, since, why)
+		}
+	}
+}
+
+// report returns the transcript of a run, or only its end, and the rules that the run broke.
 func (o *outcome) report(all bool) string {
 	var b strings.Builder
 	lines := o.lines
 	if !all && len(lines) > linesShown {
-		fmt.Fprintf(&b, "… %d lines before\n", len(lines)-linesShown)
+		fmt.Fprintf(&b, "… %d earlier lines\n", len(lines)-linesShown)
 		lines = lines[len(lines)-linesShown:]
 	}
 	for _, l := range lines {
 		fmt.Fprintln(&b, l)
 	}
-	for _, p := range slices.Clip(o.problems) {
+	for _, p := range o.problems {
 		fmt.Fprintf(&b, "seed %d: %s\n", o.seed, p)
 	}
-	fmt.Fprintf(&b, "again: go run ./fuzz/sim --seed %d --verbose\n", o.seed)
+	fmt.Fprintf(&b, "to replay it: go run ./fuzz/sim --seed %d --verbose\n", o.seed)
 	return b.String()
 }

@@ -2,66 +2,58 @@ package main
 
 import (
 	"errors"
+	"slices"
 	"testing"
 
-	"weida/broker/queue"
+	"weida/broker/control"
+	"weida/broker/wire"
 	"weida/fsync/memfs"
 	"weida/raftstore"
 )
 
-// scene is a cluster whose story is told step by step.
+// scene is a cluster with one queue, which a test drives step by step.
 type scene struct {
 	*cluster
 	t *testing.T
 	g *group
 }
 
-// stage runs a story on a cluster with one queue on all nodes, and sees to its end that all is in order.
-func stage(t *testing.T, nodes int, story func(s *scene)) {
+// stage plays a scenario, and fails the test if a rule is broken.
+func stage(t *testing.T, nodes int, scenario func(s *scene)) {
 	t.Helper()
-	c := tell(t, nodes, story)
-	if len(c.problems) == 0 && !t.Failed() {
-		return
-	}
-	for _, l := range c.lines[max(0, len(c.lines)-linesShown):] {
-		t.Log(l)
-	}
-	if len(c.problems) > 0 {
-		t.Error(c.problems[0])
+	if c := playScenario(t, nodes, scenario); len(c.problems) > 0 || t.Failed() {
+		out := outcome{seed: 1, problems: c.problems, lines: c.lines}
+		t.Error(out.report(false))
 	}
 }
 
-// errEnded ends a story in which a rule is broken.
+// errEnded ends a scenario in which a rule is broken.
 var errEnded = errors.New("a rule is broken")
 
-// tell runs a story.
-func tell(t *testing.T, nodes int, story func(s *scene)) (c *cluster) {
+// playScenario runs a scenario on a queue with a replica on every node and node 1 as its leader. Afterwards a consumer
+// empties the queue, and the run ends as a random one does.
+func playScenario(t *testing.T, nodes int, scenario func(s *scene)) (c *cluster) {
 	t.Helper()
 	seeded(1, func() {
 		c = newCluster(options{
-			seed: 1, nodes: nodes, snapshotBytes: 1 << 20, transfer: 8 << 20,
-			pace: 50 * millisecond, heldEvery: 5,
+			seed: 1, nodes: nodes, snapshotBytes: 1 << 20, transferBytes: 8 << 20, pace: 50 * millisecond, heldEvery: 5,
 		})
-		s := &scene{cluster: c, t: t, g: c.addGroup(0, nodes)}
-		c.guard(c.start)
-		s.Run(3 * second)
+		defer c.stop()
+		all := []raftstore.NodeID{1, 2, 3, 4, 5}[:nodes]
+		s := &scene{cluster: c, t: t, g: c.addQueue(pinned(control.QueueSpec{}, all...))}
+		c.start()
 		c.guard(func() {
 			defer func() {
-				if p := recover(); p != nil && p != errEnded { //nolint:errorlint // it is this very one
+				if p := recover(); p != nil && p != errEnded { //nolint:errorlint // panicked with, never wrapped
 					panic(p)
 				}
 			}()
-			s.Elect(1)
-			story(s)
+			s.RunUntil("node 1 leads", func() bool { return s.leader(s.g) != nil && s.leader(s.g).n.id == 1 })
+			c.keepLeaders = true
+			scenario(s)
 		})
-		if len(c.problems) == 0 {
-			c.guard(c.heal)
-			s.consume()
-			c.runUntil(c.now+healLimit, c.settledDown)
-		}
-		if len(c.problems) == 0 {
-			c.conclude()
-		}
+		s.consume()
+		c.conclude()
 	})
 	return c
 }
@@ -69,93 +61,62 @@ func tell(t *testing.T, nodes int, story func(s *scene)) (c *cluster) {
 // Run lets time pass.
 func (s *scene) Run(d micros) { s.runUntil(s.now+d, nil) }
 
-// RunUntil lets time pass until something is so.
+// RunUntil lets time pass until a condition holds, for at most a minute.
 func (s *scene) RunUntil(what string, is func() bool) {
 	s.t.Helper()
 	if s.runUntil(s.now+60*second, is); len(s.problems) == 0 && !is() {
-		s.fail("Q10 a minute has passed, and not: %s", what)
+		s.fail("Q10 waited for a minute until %s", what)
 	}
 	if len(s.problems) > 0 {
 		panic(errEnded)
 	}
 }
 
-// Elect makes a node lead.
-func (s *scene) Elect(id raftstore.NodeID) {
+// Leads waits until a node other than the given ones leads, and returns it.
+func (s *scene) Leads(except ...raftstore.NodeID) raftstore.NodeID {
 	s.t.Helper()
-	s.RunUntil("it leads", func() bool {
-		d := s.leader(s.g)
-		if d != nil && d.node.id != id && s.chance(20) {
-			_ = d.group.Reconfigure(raftstore.Change{TransferTo: s.g.replicas[id]}) // asked again
-			d.wake()
-		}
-		return d != nil && d.node.id == id
+	s.RunUntil("another node leads", func() bool {
+		r := s.leader(s.g)
+		return r != nil && r.queue.Ready() && !slices.Contains(except, r.n.id)
 	})
+	return s.leader(s.g).n.id
 }
 
-// Leads waits until somebody but these leads.
-func (s *scene) Leads(but ...raftstore.NodeID) (id raftstore.NodeID) {
+// Publish sends a message to a node, once.
+func (s *scene) Publish(to raftstore.NodeID, w wire.Want) *message { return s.PublishBytes(to, 100, w) }
+
+// PublishBytes is Publish with a body of the given size.
+func (s *scene) PublishBytes(to raftstore.NodeID, size int, w wire.Want) *message {
+	p := s.newProducer(s.g, "")
+	p.target = to
+	m := p.add(size, w)
+	p.connect()
+	s.after(clientTimeout, p.stop)
+	return m
+}
+
+// Acked waits until a message is confirmed.
+func (s *scene) Acked(m *message) {
 	s.t.Helper()
-	s.RunUntil("another one leads", func() bool {
-		d := s.leader(s.g)
-		if d == nil {
-			return false
-		}
-		id = d.node.id
-		for _, b := range but {
-			if b == id {
-				return false
-			}
-		}
-		return true
-	})
-	return id
+	s.RunUntil(m.String()+" is confirmed", func() bool { return !m.evidence.IsZero() })
 }
 
-// sent is a publish under way.
-type sent struct {
-	m      *message
-	result result
-}
-
-// Publish sends a message to a node; nobody repeats it.
-func (s *scene) Publish(to raftstore.NodeID, w want) *sent { return s.PublishBytes(to, 100, w) }
-
-// PublishBytes sends a message of a size.
-func (s *scene) PublishBytes(to raftstore.NodeID, size int, w want) *sent {
-	s.nameless++
-	one := &sent{m: newMessage(s.g.id, "", s.nameless, size)}
-	s.check.made(one.m)
-	s.check.sent(one.m)
-	s.ask(s.g, to, func(d *desk, answer func(result)) {
-		d.publish(one.m, queue.Command{Kind: queue.Publish}, w, answer)
-	}, func(r result) {
-		if one.result.kind != 0 {
-			return
-		}
-		one.result = r
-		switch r.kind {
-		case done, below:
-			s.check.acked(s.g, one.m, w, r, 1)
-		case refused:
-			s.check.refused(one.m)
-		default:
-		}
-	})
-	return one
-}
-
-// Acked waits for the acknowledgement.
-func (s *scene) Acked(one *sent) {
-	s.t.Helper()
-	s.RunUntil("it is acknowledged", func() bool { return one.result.kind == done || one.result.kind == below })
-}
-
-// NotAcked fails if it was acknowledged.
-func (s *scene) NotAcked(one *sent) {
-	if one.result.kind == done || one.result.kind == below {
-		s.fail("Q2 %v was acknowledged: %+v", one.m, one.result)
+// NotAcked fails the run if a message was confirmed.
+func (s *scene) NotAcked(m *message) {
+	if !m.evidence.IsZero() {
+		s.fail("Q2 %v was confirmed as %v", m, m.evidence)
 	}
+}
+
+// Move waits until the reconcilers have moved the queue to the nodes, with the first as its leader.
+func (s *scene) Move(nodes ...raftstore.NodeID) {
+	s.t.Helper()
+	s.keepLeaders = false
+	s.registry.move(s.g, nodes...)
+	s.RunUntil("the queue has moved", func() bool {
+		r := s.leader(s.g)
+		return r != nil && r.n.id == nodes[0] && s.registry.converged(s.g)
+	})
 }
 
 // Cut cuts two nodes off from each other, both ways.
@@ -164,8 +125,8 @@ func (s *scene) Cut(a, b raftstore.NodeID) {
 	s.net.setCut(b, a, true)
 }
 
-// Mend undoes it.
-func (s *scene) Mend(a, b raftstore.NodeID) {
+// Reconnect undoes Cut.
+func (s *scene) Reconnect(a, b raftstore.NodeID) {
 	s.net.setCut(a, b, false)
 	s.net.setCut(b, a, false)
 }
@@ -179,7 +140,7 @@ func (s *scene) Isolate(id raftstore.NodeID) {
 	}
 }
 
-// Kill ends a process; Boot starts it again.
+// Kill ends a process.
 func (s *scene) Kill(id raftstore.NodeID) { s.node(id).kill("killed") }
 
 // PowerCut loses what is not flushed.
@@ -188,35 +149,13 @@ func (s *scene) PowerCut(id raftstore.NodeID) { s.node(id).cutPower(memfs.KeepNo
 // Boot starts a node again.
 func (s *scene) Boot(id raftstore.NodeID) { s.node(id).boot() }
 
-// Pause makes a node stand still.
-func (s *scene) Pause(id raftstore.NodeID, d micros) { s.node(id).stand(s.now + d) }
+// Pause stops a node for a while.
+func (s *scene) Pause(id raftstore.NodeID, d micros) { s.node(id).pauseUntil(s.now + d) }
 
-// Members asks the leader for other members, and for nothing else meanwhile.
-func (s *scene) Members(at raftstore.NodeID, list ...raftstore.Member) error {
-	d := s.node(at).desks[s.g.id]
-	err := d.group.Reconfigure(raftstore.Change{Members: list})
-	d.wake()
-	return err
-}
-
-// consume adds a consumer that takes all there is.
-func (s *scene) consume() {
-	c := newConsumer(s.cluster, s.g, "all")
-	s.consumers = append(s.consumers, c)
-	c.run()
-}
-
-func (s *scene) member(id raftstore.NodeID) raftstore.Member {
-	return raftstore.Member{Replica: s.g.replicas[id], Node: id}
-}
-
-// joiner is a new replica on a node.
-func (s *scene) joiner(id raftstore.NodeID) raftstore.Member {
-	s.replicas++
-	return raftstore.Member{Replica: s.replicas, Node: id}
-}
+func (s *scene) consume() { s.startConsumer(s.g, "") }
 
 var (
-	onTwo   = want{wantReplicated, 2, true}
-	onThree = want{wantReplicated, 3, true}
+	flushed = wire.Stored(wire.Flushed)
+	onTwo   = wire.Replicated(2, wire.Flushed)
+	onThree = wire.Replicated(3, wire.Flushed)
 )

@@ -1,0 +1,220 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"weida/broker/control"
+	"weida/broker/engine"
+	"weida/fsync"
+	"weida/fsync/faultfs"
+	"weida/raftstore"
+)
+
+// controller steps the real reconciler of one incarnation of a node, and is its control.Runtime.
+type controller struct {
+	n          *node
+	state      *control.State
+	reconciler *control.Reconciler
+	leads      bool   // the node believes that it leads the control group
+	stepAt     micros // of the next step; 0 if none is scheduled
+}
+
+// newController restores the node's copy of the registry.
+func newController(n *node) *controller {
+	c := &controller{n: n, state: control.NewState()}
+	for i, command := range n.registry.log[:n.controlApplied] {
+		c.state.Apply(controlIndex(i), command)
+	}
+	c.reconciler = control.NewReconciler(c, control.Options{ // short times, so that a run sees several changes finish
+		Node: n.key(), Name: n.String(), Disk: "disk-" + n.String(), Incarnation: n.incarnation, Founded: true,
+		Poll: 200, BackoffMax: 2000, Patience: 3000,
+	})
+	c.reconciler.Load(c.state)
+	return c
+}
+
+// catchUp applies the first end entries of the control log.
+func (c *controller) catchUp(end int, leads bool) {
+	for n := c.n; n.controlApplied < end; n.controlApplied++ {
+		command := n.registry.log[n.controlApplied]
+		c.reconciler.Applied(command, c.state.Apply(controlIndex(n.controlApplied), command))
+	}
+	if c.leads = leads; leads {
+		c.reconciler.Lead(c.state)
+	} else {
+		c.reconciler.Follow()
+	}
+	c.wake()
+}
+
+func (c *controller) wake() { c.stepIn(c.n.between(20, millisecond)) }
+
+func (c *controller) wakeQueue(uid uint64) {
+	c.reconciler.Wake(uid)
+	c.wake()
+}
+
+func (c *controller) wakeAll() {
+	c.reconciler.WakeAll()
+	c.wake()
+}
+
+// stepIn schedules a step, unless an earlier one is scheduled.
+func (c *controller) stepIn(d micros) {
+	at := c.n.now + d
+	if c.stepAt != 0 && c.stepAt <= at {
+		return
+	}
+	c.stepAt = at
+	c.n.schedule(d, func() {
+		if c.stepAt != at {
+			return
+		}
+		c.stepAt = 0
+		wait := c.reconciler.Step(c.n.unixMilli(), c.state)
+		if c.n.died() {
+			return
+		}
+		if c.n.wake(); wait != control.Idle {
+			c.stepIn(micros(wait)*millisecond + 100)
+		}
+	})
+}
+
+func (c *controller) replica(k control.Queue) *replica {
+	return c.n.replicas[raftstore.GroupID(k.Metadata.UID)]
+}
+
+// Ensure implements control.NodeRuntime.
+func (c *controller) Ensure(k control.Queue) (bool, error) {
+	row := k.Status.Placement[slices.IndexFunc(k.Status.Placement, func(p control.Replica) bool {
+		return p.Number == uint64(c.n.id)
+	})]
+	r := c.replica(k)
+	if r == nil || r.queue.Owned() != row.Owner {
+		c.n.closeReplica(r)
+		r = newReplica(c.n, k, row)
+		if err := r.open(k, row); err != nil {
+			return false, c.failed(fmt.Sprintf("open g%d", k.Metadata.UID), err)
+		}
+	}
+	deleting := k.Metadata.DeletionTimestamp != 0
+	if deleting {
+		r.queue.StopAdmission()
+	}
+	if configure, adopted := r.queue.SetSpec(k.Spec, deleting); !adopted {
+		return false, r.configure(configure)
+	}
+	if !deleting && k.Status.ObservedGeneration > 0 {
+		r.queue.SetReady()
+	}
+	return true, nil
+}
+
+// failed returns err, and fails the run unless an injected fault explains it.
+func (c *controller) failed(what string, err error) error {
+	c.n.note("%v cannot %s: %v", c.n, what, err)
+	c.n.countDiskFull(err, "disk full, start")
+	if !c.n.fs.Dead() && !injected(err) && !errors.Is(err, fsync.ErrPoisoned) {
+		c.n.fail("%v cannot %s: %v", c.n, what, err)
+	}
+	return err
+}
+
+// injected reports whether err is the direct result of a fault.
+func injected(err error) bool {
+	return errors.Is(err, fsync.ErrDiskFull) || errors.Is(err, faultfs.ErrDied) || errors.Is(err, errInjected)
+}
+
+// Group implements control.NodeRuntime.
+func (c *controller) Group(k control.Queue) (control.Group, error) {
+	q := c.replica(k).queue
+	g := engine.GroupOf(q.Group().Status())
+	g.Serves = g.Serves && q.Leadership().Local != nil
+	return g, q.Err()
+}
+
+// Reconfigure implements control.NodeRuntime.
+func (c *controller) Reconfigure(k control.Queue, members []control.Replica) error {
+	err := c.replica(k).queue.Group().Reconfigure(raftstore.Change{Members: engine.Members(members)})
+	c.n.note("%v g%d proposes the members %v: %v", c.n, k.Metadata.UID, engine.Members(members), err)
+	if errors.Is(err, raftstore.ErrChangePending) {
+		return nil
+	}
+	return err
+}
+
+// Transfer implements control.NodeRuntime.
+func (c *controller) Transfer(k control.Queue, to control.Replica) error {
+	if c.n.keepLeaders {
+		return nil
+	}
+	return c.replica(k).queue.Group().Reconfigure(raftstore.Change{TransferTo: raftstore.ReplicaID(to.Replica)})
+}
+
+// StopAdmission implements control.NodeRuntime.
+func (c *controller) StopAdmission(k control.Queue) (bool, error) {
+	if r := c.replica(k); r != nil {
+		r.queue.StartDrain()
+	}
+	return true, nil
+}
+
+// Drained implements control.NodeRuntime.
+func (c *controller) Drained(k control.Queue) (control.Drain, error) {
+	return c.replica(k).queue.Drained(), nil
+}
+
+// Disconnect implements control.NodeRuntime.
+func (c *controller) Disconnect(k control.Queue) (ended bool, d control.Drain, _ error) {
+	r := c.replica(k)
+	if r == nil {
+		return true, d, nil
+	}
+	ended, d = r.queue.Disconnect()
+	return ended, d, nil
+}
+
+// Destroy implements control.NodeRuntime.
+func (c *controller) Destroy(uid uint64, row control.Replica) (bool, error) {
+	n, id := c.n, raftstore.GroupID(uid)
+	n.closeReplica(n.replicas[id])
+	n.oracle.removing(n, id)
+	if err := n.store.RemoveLog(id); err != nil {
+		return false, c.failed(fmt.Sprintf("remove g%d", id), err)
+	}
+	n.note("%v g%d r%d removed", n, id, row.Replica)
+	delete(n.logs, id)
+	return true, nil
+}
+
+// Propose implements control.NodeRuntime.
+func (c *controller) Propose(command control.Command) error {
+	c.n.registry.propose(c.n, command)
+	return nil
+}
+
+// Reachable implements control.LeaderRuntime.
+func (c *controller) Reachable(number uint64) bool {
+	return c.n.id == raftstore.NodeID(number) || c.n.peers[raftstore.NodeID(number)]
+}
+
+// Sound implements control.LeaderRuntime.
+func (c *controller) Sound(number uint64) bool { return c.n.host.DiskOf(raftstore.NodeID(number)) == 0 }
+
+// ControlGroup implements control.LeaderRuntime.
+func (c *controller) ControlGroup() (control.Group, error) {
+	return control.Group{Serves: c.leads, Members: c.n.registry.members}, nil
+}
+
+// SetAside implements control.NodeRuntime. No simulated fault damages a replica for good.
+func (c *controller) SetAside(k control.Queue, r control.Replica) (bool, error) {
+	panic(fmt.Sprintf("replica %d of g%d is set aside, and no replica was reported lost", r.Replica, k.Metadata.UID))
+}
+
+// ReconfigureControl implements control.LeaderRuntime. No node joins or leaves a simulated cluster.
+func (c *controller) ReconfigureControl(members []control.Replica) error {
+	panic(fmt.Sprintf("the control group is changed to %v, and no node has joined or left", members))
+}
