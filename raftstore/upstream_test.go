@@ -51,7 +51,7 @@ func (c *cluster) reconnect(nd *node) {
 	}
 }
 
-// The link to a deposed leader comes up in the tick in which the group quiesces. The leader must not send it a quiesce
+// The link to a former leader comes up in the tick in which the group quiesces. The leader must not send it a quiesce
 // frame, because a receiver of the first release commits whatever the frame names.
 func TestQuiesceSkipsUnmatchedMember(t *testing.T) {
 	c, old, next := staleLeader(t)
