@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// TestMain lets the test binary be its own child, as the bench's binary is.
+// TestMain lets the test binary run as its own child, as the bench binary does.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == "child" {
 		main()
@@ -53,8 +53,8 @@ func TestQuantile(t *testing.T) {
 	}
 }
 
-// TestJudge: each target is judged, in the right direction.
-func TestJudge(t *testing.T) {
+// TestWALTargets checks the direction of each comparison with a target.
+func TestWALTargets(t *testing.T) {
 	r := &report{
 		Rounds: []roundRow{
 			{Groups: 1, Strategy: flusherAuto, Plain: 0.8},
@@ -68,7 +68,7 @@ func TestJudge(t *testing.T) {
 		Memory: &memory{RSSOne: 10 << 20, RSSMany: 50 << 20, DiskMany: 99 << 20},
 		Reopen: &reopen{Seconds: sample{Median: 2.9}},
 	}
-	r.judge()
+	r.checkWAL()
 	var got []string
 	for _, g := range r.Gates {
 		got = append(got, map[bool]string{true: "ok", false: "no"}[g.OK])
@@ -89,7 +89,7 @@ func TestWAL(t *testing.T) {
 	c.SetOut(&out)
 	c.SetErr(&bytes.Buffer{})
 	dir := t.TempDir()
-	err := measureWAL(c, walOptions{dir: dir, output: "json", only: walParts}, tiny)
+	err := measureWAL(c, walOptions{runOptions: runOptions{dir, "json"}, only: walParts}, tiny)
 	measured(t, err)
 	var r report
 	if err := json.Unmarshal(out.Bytes(), &r); err != nil {
@@ -109,11 +109,11 @@ func TestWAL(t *testing.T) {
 	}
 	left, err := os.ReadDir(dir)
 	if err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v, %v", left, err)
+		t.Errorf("files remain: %v, %v", left, err)
 	}
 }
 
-// measured fails a test whose measurement failed, and skips it where the temporary directory is on no disk.
+// measured fails the test on an error, or skips it if the temporary directory is in memory.
 func measured(t *testing.T, err error) {
 	t.Helper()
 	if err != nil && strings.Contains(err.Error(), "in memory") {

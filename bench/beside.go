@@ -14,8 +14,7 @@ import (
 
 // besideOptions are the flags of `bench beside`.
 type besideOptions struct {
-	dir      string
-	output   string
+	runOptions
 	what     string
 	replicas int
 	want     string
@@ -32,25 +31,24 @@ type besideOptions struct {
 	probes int           // writes of the raw disk, before and after
 }
 
-// besideKinds are what can happen to the other queue.
+// besideKinds are the faults that the other queue can have.
 var besideKinds = []string{"nothing", "damaged", "failing", "stalled", "large"}
 
-// ratioMax is how much longer a queue's p99 may be while the other one is in trouble. With nothing there is none.
+// ratioMax is the target per fault: the largest allowed ratio of p99 in fault phases to p99 in healthy phases.
 var ratioMax = map[string]float64{"damaged": 1.3, "failing": 1.3, "stalled": 1.3, "large": 2}
 
 func besideCommand() *cobra.Command {
 	o := besideOptions{warm: 2 * time.Second, probes: 200}
 	c := &cobra.Command{
 		Use:   "beside",
-		Short: "One queue's latency while another queue on the same node is in trouble",
-		Long: `Publishes to one queue and consumes from it at a fixed rate, and measures each message from the moment when
-it was to be sent. Meanwhile the node has another queue, which is by turns well and in trouble; the report compares the
-two.
+		Short: "One queue's latency while another queue on the same node has a fault",
+		Long: `Publishes to one queue and consumes from it at a fixed rate. Latency runs from the time when a message was
+due. Another queue on the node alternates between healthy phases and fault phases, and the report compares the two.
 
-  nothing   no trouble: how far the figures wander by themselves
-  damaged   bits of its files flip all the time, while everything is scrubbed and the whole queue is read
-  failing   what is written to its file cannot be written back: an I/O error (needs root, FUSE and loop devices)
-  stalled   what is written to its file does not reach the disk, and its flush does not end (needs the same)
+  nothing   no fault; shows the noise of the measurement
+  damaged   bits flip in its files, while the node scrubs continuously and the whole queue is read
+  failing   write-back of its file fails with an I/O error (needs root, FUSE and loop devices)
+  stalled   writes to its file hang, and so does its flush (needs the same)
   large     one body of --body bytes is published and read back`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -61,25 +59,22 @@ two.
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&o.what, "what", "nothing", "what happens to the other queue: "+strings.Join(besideKinds, ", "))
-	f.StringVar(&o.dir, "dir", ".", "directory on the disk to measure; the run's files lie in bench-data-* below")
-	f.StringVarP(&o.output, "output", "o", "text", "text or json")
-	f.IntVar(&o.replicas, "replicas", 1, "replicas of each queue, on as many nodes, each a process: 1 or 3")
-	f.StringVar(&o.want, "want", "", "evidence that is asked for (default stored:flushed, or replicated:2:flushed)")
-	f.IntVar(&o.bytes, "bytes", 1024, "body size of the queue that is measured")
-	f.Float64Var(&o.rate, "rate", 250, "its messages per second")
-	f.IntVar(&o.pairs, "pairs", 6, "how often the other queue is in trouble")
-	f.DurationVar(&o.phase, "phase", 8*time.Second,
-		"how long it is well and how long in trouble; large takes its own time")
+	f.StringVar(&o.what, "what", "nothing", "the fault of the other queue: "+strings.Join(besideKinds, ", "))
+	f.IntVar(&o.replicas, "replicas", 1, "replicas per queue, and number of node processes: 1 or 3")
+	f.StringVar(&o.want, "want", "", "requested evidence (default stored:flushed, or replicated:2:flushed)")
+	f.IntVar(&o.bytes, "bytes", 1024, "body size on the measured queue")
+	f.Float64Var(&o.rate, "rate", 250, "messages per second on the measured queue")
+	f.IntVar(&o.pairs, "pairs", 6, "number of fault phases")
+	f.DurationVar(&o.phase, "phase", 8*time.Second, "length of each phase; a large phase lasts as long as it needs")
 	f.Int64Var(&o.body, "body", 1<<30, "size of the large body in bytes")
-	f.BoolVar(&o.ownDisk, "own-disk", false, "give each node a disk of its own, in memory if there is room: a file "+
-		"system on a device that this command plays, so that no other program's writes are in the figures (failing and "+
-		"stalled have one; needs root, FUSE and loop devices)")
-	f.BoolVar(&o.gate, "gate", false, "end with status 1 if a target is missed")
+	f.BoolVar(&o.ownDisk, "own-disk", false, "give each node an emulated disk, in memory if possible, to exclude other "+
+		"programs' writes (implied by failing and stalled; needs root, FUSE and loop devices)")
+	f.BoolVar(&o.gate, "gate", false, "exit with status 1 if a target is missed")
+	o.addFlags(c)
 	return c
 }
 
-// complete checks the options and fills in what depends on others.
+// complete validates the options and fills in the defaults that depend on other options.
 func (o *besideOptions) complete() (err error) {
 	o.ownDisk = o.ownDisk || o.what == "failing" || o.what == "stalled"
 	if o.want == "" {
@@ -92,16 +87,14 @@ func (o *besideOptions) complete() (err error) {
 		return err
 	}
 	switch {
-	case o.output != "text" && o.output != "json":
-		return fmt.Errorf("--output %s: want text or json", o.output)
 	case !slices.Contains(besideKinds, o.what):
 		return fmt.Errorf("--what %s: want one of %s", o.what, strings.Join(besideKinds, ", "))
 	case o.replicas != 1 && o.replicas != 3:
 		return fmt.Errorf("--replicas %d: 1 or 3", o.replicas)
-	case o.bytes < watchedMin || o.bytes > wire.InlineMax:
-		return fmt.Errorf("--bytes %d: between %d and %d", o.bytes, watchedMin, wire.InlineMax)
+	case o.bytes < measuredBodyMin || o.bytes > wire.InlineMax:
+		return fmt.Errorf("--bytes %d: between %d and %d", o.bytes, measuredBodyMin, wire.InlineMax)
 	case o.rate <= 0 || o.pairs < 1 || o.phase <= 0 || o.body <= wire.InlineMax:
-		return errors.New("--rate, --pairs and --phase are more than nothing, and --body is more than fits into a frame")
+		return errors.New("--rate, --pairs and --phase must be positive, and --body must exceed the largest inline body")
 	}
 	return nil
 }
@@ -112,7 +105,7 @@ func runBeside(c *cobra.Command, o besideOptions) error {
 		if err := b.start(c.Context(), dir); err != nil {
 			return errors.Join(err, b.end())
 		}
-		err = b.play(c.Context())
+		err = b.run(c.Context())
 		if err == nil {
 			r.Beside, err = b.summary()
 		}
@@ -121,6 +114,6 @@ func runBeside(c *cobra.Command, o besideOptions) error {
 	if err != nil {
 		return err
 	}
-	r.judgeBeside()
+	r.checkBeside()
 	return r.finish(c.OutOrStdout(), o.output, o.gate)
 }

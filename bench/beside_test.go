@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// TestBeside plays one pair, small, with a real process.
+// TestBeside runs one short fault phase against a real node.
 func TestBeside(t *testing.T) {
 	dir := t.TempDir()
 	var out bytes.Buffer
@@ -21,7 +21,8 @@ func TestBeside(t *testing.T) {
 	c.SetOut(&out)
 	c.SetErr(&bytes.Buffer{})
 	o := besideOptions{
-		dir: dir, output: "json", what: "nothing", replicas: 1, bytes: 64, rate: 100, pairs: 1,
+		runOptions: runOptions{dir, "json"}, what: "nothing", replicas: 1, bytes: 64, rate: 100,
+		pairs: 1,
 		phase: 100 * time.Millisecond, body: 1 << 20, probes: 5,
 	}
 	if err := o.complete(); err != nil {
@@ -46,19 +47,19 @@ func TestBeside(t *testing.T) {
 	if err := r.writeText(&text); err != nil {
 		t.Fatal(err)
 	}
-	if !strings.Contains(text.String(), "p99, nothing by well") {
+	if !strings.Contains(text.String(), "p99, nothing / healthy") {
 		t.Errorf("the table lacks the ratio:\n%s", text.Bytes())
 	}
 	left, err := os.ReadDir(dir)
 	if err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v, %v", left, err)
+		t.Errorf("files remain: %v, %v", left, err)
 	}
 }
 
-// TestCompare: a phase of trouble is compared with what is around it, and the noise is between phases without.
+// TestCompare checks the ratio and the noise against known latencies.
 func TestCompare(t *testing.T) {
 	all := func(d time.Duration) []time.Duration { return slices.Repeat([]time.Duration{d}, 10) }
-	b := &besideRun{phases: []phase{{}, {trouble: true}, {}, {trouble: true}, {}}}
+	b := &besideRun{phases: []phase{{}, {fault: true}, {}, {fault: true}, {}}}
 	c := b.compare([][]time.Duration{all(10), all(30), all(20), all(10), all(10)})
 	if want := (sample{Median: 1, Min: 0.5, Max: 1.5, N: 2}); c.Ratio != want {
 		t.Errorf("ratio %+v, want %+v", c.Ratio, want)
@@ -71,8 +72,8 @@ func TestCompare(t *testing.T) {
 	}
 }
 
-// TestJudgeBeside: each trouble has its limit, and a large body three more.
-func TestJudgeBeside(t *testing.T) {
+// TestBesideTargets checks the target of each fault, and the extra targets for a large body.
+func TestBesideTargets(t *testing.T) {
 	for _, c := range []struct {
 		what      string
 		ratio     float64
@@ -90,7 +91,7 @@ func TestJudgeBeside(t *testing.T) {
 		r := report{Beside: &beside{
 			What: c.what, Confirmed: x, Delivered: x, Elections: c.elections, PeakRSS: c.rss,
 		}}
-		r.judgeBeside()
+		r.checkBeside()
 		var got []string
 		for _, g := range r.Gates {
 			got = append(got, map[bool]string{true: "ok", false: "no"}[g.OK])
@@ -101,12 +102,12 @@ func TestJudgeBeside(t *testing.T) {
 	}
 }
 
-// TestBetween: a phase has the messages that were due in it, whenever they were answered.
+// TestBetween checks that a phase includes the messages that were due in it.
 func TestBetween(t *testing.T) {
 	began := time.Now()
 	at := func(n int) time.Time { return began.Add(time.Duration(n) * time.Second) }
-	w := &watched{
-		pace: &pacer{began: began, every: time.Second, bells: make([]chan struct{}, 1)}, sent: 5,
+	w := &measuredQueue{
+		pace: &pacer{began: began, every: time.Second, wakeups: make([]chan struct{}, 1)}, sent: 5,
 		confirmed: []time.Duration{0, 1, 2, 3, 4}, delivered: []time.Duration{0, 1, 2, 3, 4},
 	}
 	for _, c := range []struct {

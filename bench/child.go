@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,153 +9,129 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 )
 
-// A child is this binary again in a process of its own, so that its memory and its CPU time are its own and so that it
-// can be killed. It prints one line of JSON when it is ready, then answers what it is told until it is killed or its
-// parent is gone: nothing is closed in order.
+// A child is this binary in a separate process, so that its memory and CPU time can be measured alone and it can be
+// killed. It prints one line of JSON when it is ready. It then runs until it is killed or its standard input closes,
+// and never shuts down cleanly.
 
-// talker is what a child printed, if it goes on answering: one line of JSON for each line that it is told.
-type talker interface {
-	say(line string) (any, error)
-}
+// childFunc is the body of a child. It gets the run's directory and the child's numeric arguments.
+type childFunc func(dir string, args []int) error
 
-func childCommands() []*cobra.Command {
+func childCommand() *cobra.Command {
 	child := &cobra.Command{Use: "child", Hidden: true}
-	var dir string
-	child.PersistentFlags().StringVar(&dir, "dir", "", "directory of the run")
-	sub := func(use string, args int, run func(dir string, n []int) (any, error)) {
-		work := func(c *cobra.Command, a []string) error {
-			n := make([]int, len(a))
-			for i, s := range a {
-				var err error
-				if n[i], err = strconv.Atoi(s); err != nil {
+	dir := child.PersistentFlags().String("dir", "", "directory of the run")
+	add := func(name string, count cobra.PositionalArgs, run childFunc) {
+		child.AddCommand(&cobra.Command{Use: name, Args: count, RunE: func(_ *cobra.Command, args []string) (err error) {
+			numbers := make([]int, len(args))
+			for i, s := range args {
+				if numbers[i], err = strconv.Atoi(s); err != nil {
 					return err
 				}
 			}
-			v, err := run(dir, n)
-			if err != nil {
-				return err
-			}
-			return converse(v, os.Stdin, c.OutOrStdout())
-		}
-		count := cobra.ExactArgs(args)
-		if args < 0 {
-			count = cobra.MinimumNArgs(-args)
-		}
-		child.AddCommand(&cobra.Command{Use: use, Args: count, RunE: work})
+			return run(*dir, numbers)
+		}})
 	}
-	sub("idle", 1, childIdle)
-	sub("heap", 2, childHeap)
-	sub("fill", 3, childFill)
-	sub("reopen", 2, childReopen)
-	sub("broker", -2, childBroker)
-	sub("scrubbed", -2, childScrubbed)
-	sub("quic", 1, childQUIC)
-	return []*cobra.Command{child}
+	add("idle", cobra.ExactArgs(1), printResult(childIdle))
+	add("heap", cobra.ExactArgs(2), printResult(childHeap))
+	add("fill", cobra.ExactArgs(3), printResult(childFill))
+	add("reopen", cobra.ExactArgs(2), printResult(childReopen))
+	add("quic", cobra.ExactArgs(1), printResult(childQUIC))
+	add("broker", cobra.MinimumNArgs(2), childNode(0))
+	add("scrubbed", cobra.MinimumNArgs(2), childNode(time.Second))
+	return child
 }
 
-// converse prints v and answers the parent's lines until there are no more.
-func converse(v any, in io.Reader, out io.Writer) error {
-	enc := json.NewEncoder(out)
-	if err := enc.Encode(v); err != nil {
-		return err
-	}
-	t, ok := v.(talker)
-	if !ok {
-		_, err := io.Copy(io.Discard, in)
-		return err
-	}
-	for s := bufio.NewScanner(in); ; {
-		if !s.Scan() {
-			return s.Err()
-		}
-		answer, err := t.say(s.Text())
+// printResult returns a child that prints the result of f and then waits to be killed.
+func printResult[T any](f func(dir string, args []int) (T, error)) childFunc {
+	return func(dir string, args []int) error {
+		result, err := f(dir, args)
 		if err != nil {
 			return err
 		}
-		if err := enc.Encode(answer); err != nil {
+		if err := json.NewEncoder(os.Stdout).Encode(result); err != nil {
 			return err
 		}
+		_, err = io.Copy(io.Discard, os.Stdin)
+		return err
 	}
 }
 
-// process is a child that runs.
+// process is a running child.
 type process struct {
-	name string
-	cmd  *exec.Cmd
-	in   io.WriteCloser
-	out  *bufio.Reader
-	talk strings.Builder
+	name   string
+	cmd    *exec.Cmd
+	in     io.WriteCloser
+	out    *json.Decoder
+	stderr strings.Builder
 }
 
-// startChild starts a child, waits until it has printed its line and decodes that into v. The caller kills it.
-func startChild(v any, dir, name string, args ...int) (*process, error) {
+// startChild starts a child and returns the first value that it prints. On success the caller must kill the child.
+func startChild[T any](dir, name string, args ...int) (_ *process, ready T, err error) {
 	self, err := os.Executable()
 	if err != nil {
-		return nil, err
+		return nil, ready, err
 	}
 	argv := []string{"child", name, "--dir", dir}
 	for _, a := range args {
 		argv = append(argv, strconv.Itoa(a))
 	}
 	p := &process{name: name, cmd: exec.Command(self, argv...)}
-	p.cmd.Stderr = &p.talk
+	p.cmd.Stderr = &p.stderr
 	if p.in, err = p.cmd.StdinPipe(); err != nil {
-		return nil, err
+		return nil, ready, err
 	}
 	out, err := p.cmd.StdoutPipe()
 	if err != nil {
-		return nil, err
+		return nil, ready, err
 	}
-	p.out = bufio.NewReader(out)
+	p.out = json.NewDecoder(out)
 	if err := p.cmd.Start(); err != nil {
-		return nil, err
+		return nil, ready, err
 	}
-	return p, p.hear(v)
+	if err := p.out.Decode(&ready); err != nil {
+		return nil, ready, p.abort(err)
+	}
+	return p, ready, nil
 }
 
-// hear decodes the child's next line. A child without one is killed, and the error is what it said.
-func (p *process) hear(v any) error {
-	line, readErr := p.out.ReadBytes('\n')
-	if readErr == nil {
-		return json.Unmarshal(line, v)
+// runChild starts a child, kill it once it has printed its result, and returns the result.
+func runChild[T any](dir, name string, args ...int) (T, error) {
+	p, result, err := startChild[T](dir, name, args...)
+	if err != nil {
+		return result, err
 	}
-	// Killed is how it has to end; what went wrong before is in what it said.
-	waitErr := errors.Join(p.cmd.Process.Kill(), p.cmd.Wait())
-	return fmt.Errorf("child %s: %w: %s", p.name, errors.Join(readErr, waitErr), p.talk.String())
+	return result, p.kill()
 }
 
-// ask tells the child a line and decodes its answer into v.
-func (p *process) ask(v any, line string) error {
-	if _, err := io.WriteString(p.in, line+"\n"); err != nil {
-		return fmt.Errorf("child %s: %w", p.name, err)
+// call sends a request to a node child and waits for the reply.
+func (p *process) call(req nodeRequest) (reply nodeReply, err error) {
+	if err := json.NewEncoder(p.in).Encode(req); err != nil {
+		return reply, p.abort(err)
 	}
-	return p.hear(v)
+	if err := p.out.Decode(&reply); err != nil {
+		return reply, p.abort(err)
+	}
+	return reply, nil
+}
+
+// abort kill a child that stopped responding. The error includes its exit status and its standard error.
+func (p *process) abort(cause error) error {
+	err := errors.Join(cause, p.cmd.Process.Kill(), p.cmd.Wait())
+	return fmt.Errorf("child %s: %w: %s", p.name, err, p.stderr.String())
 }
 
 func (p *process) pid() int { return p.cmd.Process.Pid }
 
-// kill ends the child with SIGKILL and waits for its end. One that has ended already is no error.
+// kill sends SIGKILL and waits for the child to exit. It does nothing if the child was already killed.
 func (p *process) kill() error {
 	if p.cmd.ProcessState != nil {
 		return nil
 	}
 	err := p.cmd.Process.Kill()
-	_ = p.cmd.Wait() // killed is how it has to end
-	if closing := p.in.Close(); !errors.Is(closing, os.ErrClosed) {
-		err = errors.Join(err, closing)
-	}
+	_ = p.cmd.Wait() // reports the kill, and closes the pipes
 	return err
-}
-
-// runChild runs one child until it has printed its line, kills it and decodes the line into v.
-func runChild(v any, dir, name string, args ...int) error {
-	p, err := startChild(v, dir, name, args...)
-	if p == nil {
-		return err
-	}
-	return errors.Join(err, p.kill())
 }

@@ -1,3 +1,11 @@
+// Command bench measures weida against simple baselines that run on the same disk, interleaved with it. It refuses
+// in-memory file systems, and any failed call ends the run. docs/reference/benchmarks.md gives the methods and targets.
+//
+//	bench wal     the store: flush rounds, appends, memory, reopening after kill -9
+//	bench pub     publish rate and latency, compared with the raw disk and with QUIC alone
+//	bench sub     consumers that compete for one queue
+//	bench scale   many queues and many messages
+//	bench beside  the latency of one queue while another has a fault
 package main
 
 import (
@@ -10,12 +18,11 @@ import (
 func main() {
 	root := &cobra.Command{
 		Use:           "bench",
-		Short:         "Measure weida beside the plain way of doing the same",
+		Short:         "Benchmark weida against simple baselines",
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
-	root.AddCommand(walCommand(), pubCommand(), subCommand(), besideCommand(), scaleCommand())
-	root.AddCommand(childCommands()...)
+	root.AddCommand(walCommand(), pubCommand(), subCommand(), besideCommand(), scaleCommand(), childCommand())
 	if err := root.Execute(); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)

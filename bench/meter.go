@@ -6,23 +6,24 @@ import (
 	"time"
 )
 
-// spent is the use of resources between the two edges of a pass.
+// spent is the resource use during one pass.
 type spent struct {
 	broker, client time.Duration
 	nodes          []time.Duration // of broker, by node
-	busy, all      time.Duration   // CPU time of the machine: used by anybody, and there
-	rounds         float64         // of the node's flushes, as its metrics count them
+	busy, all      time.Duration   // CPU time of the machine: used, and available
+	rounds         float64         // flush rounds, from the node's metrics
 	hasRounds      bool
-	device         int64 // flushes that the device did, for everybody
+	device         int64 // flushes of the device, for all programs
 	hasDevice      bool
 }
 
-// totals are spent over several passes.
+// totals is the resource use of several passes.
 type totals struct {
 	spent
 	messages int64
 }
 
+// add adds the use between the last two readings to the total.
 func (t *totals) add(s spent, messages int64) {
 	first := t.messages == 0
 	t.broker += s.broker
@@ -46,7 +47,7 @@ func (t *totals) perMessage() (broker, client float64) {
 	return micros(t.broker) / n, micros(t.client) / n
 }
 
-// byNode is the CPU time of each node in microseconds per message, and nothing where one node is all.
+// byNode returns each node's CPU time per message in microseconds, or nil for a single node.
 func (t *totals) byNode() (list []float64) {
 	if len(t.nodes) < 2 {
 		return nil
@@ -57,12 +58,12 @@ func (t *totals) byNode() (list []float64) {
 	return list
 }
 
-// others is the share of the machine's CPU time that other programs had.
+// others returns the share of the machine's CPU time that other programs used.
 func (t *totals) others() float64 {
 	return max(0, float64(t.busy-t.broker-t.client)/max(1, float64(t.all)))
 }
 
-// perFlush is how many messages shared a flush; nil where nobody counts.
+// perFlush returns the messages per flush round and per device flush. A result is nil if its count is unavailable.
 func (t *totals) perFlush() (node, device *float64) {
 	ratio := func(flushes float64, counted bool) *float64 {
 		if !counted || flushes == 0 {
@@ -74,7 +75,7 @@ func (t *totals) perFlush() (node, device *float64) {
 	return ratio(t.rounds, t.hasRounds), ratio(float64(t.device), t.hasDevice)
 }
 
-// meter reads what a child and this process use.
+// meter measures the resource use of the children and of this process.
 type meter struct {
 	pids   []int
 	dir    string                  // on the device whose flushes are counted
@@ -87,7 +88,7 @@ type meter struct {
 // add counts what was spent between the last two readings.
 func (m *meter) add(messages int64) { m.total.add(m.used(), messages) }
 
-// read notes where the counters stand.
+// read records the current counters.
 func (m *meter) read() (err error) {
 	var s spent
 	for _, pid := range m.pids {
@@ -113,7 +114,7 @@ func (m *meter) read() (err error) {
 	return err
 }
 
-// used is what was spent between the last two readings.
+// used returns the use between the last two readings.
 func (m *meter) used() spent {
 	a, b := m.readings[len(m.readings)-2], m.readings[len(m.readings)-1]
 	nodes := slices.Clone(b.nodes)

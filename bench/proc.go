@@ -27,7 +27,7 @@ func cpuTime(pid int) (time.Duration, error) {
 	fields := strings.Fields(rest)
 	const utime, stime = 14 - 3, 15 - 3
 	if len(fields) <= stime {
-		return 0, fmt.Errorf("%s: %d fields behind the command", path, len(fields))
+		return 0, fmt.Errorf("%s: only %d fields after the command name", path, len(fields))
 	}
 	var ticks int64
 	for _, f := range []string{fields[utime], fields[stime]} {
@@ -40,14 +40,14 @@ func cpuTime(pid int) (time.Duration, error) {
 	return time.Duration(ticks) * clockTick, nil
 }
 
-// machineTime is the CPU time that all processors together were busy since the machine started, and that there was.
+// machineTime returns the busy and the total CPU time of all processors since boot.
 func machineTime() (busy, all time.Duration, err error) {
 	b, err := os.ReadFile("/proc/stat")
 	if err != nil {
 		return 0, 0, err
 	}
 	line, _, _ := strings.Cut(string(b), "\n")
-	fields := strings.Fields(line) // cpu user nice system idle iowait irq softirq steal; guests are counted in user
+	fields := strings.Fields(line) // cpu user nice system idle iowait irq softirq steal; user includes virtual machines
 	const first, idle, iowait, limit = 1, 4, 5, 9
 	if len(fields) < limit {
 		return 0, 0, fmt.Errorf("/proc/stat begins with %q", line)
@@ -66,14 +66,14 @@ func machineTime() (busy, all time.Duration, err error) {
 	return busy, all, nil
 }
 
-// residentSize is the RSS of a process in bytes; pid may be "self".
-func residentSize(pid string) (size int64, err error) { return statusSize(pid, "VmRSS:") }
+// residentSize returns the RSS of a process in bytes.
+func residentSize(pid int) (size int64, err error) { return statusSize(pid, "VmRSS:") }
 
-// peakSize is the most RSS in bytes that a process has had.
-func peakSize(pid string) (size int64, err error) { return statusSize(pid, "VmHWM:") }
+// peakSize returns the peak RSS of a process in bytes.
+func peakSize(pid int) (size int64, err error) { return statusSize(pid, "VmHWM:") }
 
-func statusSize(pid, name string) (size int64, err error) {
-	status, err := os.ReadFile(filepath.Join("/proc", pid, "status"))
+func statusSize(pid int, name string) (size int64, err error) {
+	status, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "status"))
 	if err != nil {
 		return 0, err
 	}
@@ -85,11 +85,10 @@ func statusSize(pid, name string) (size int64, err error) {
 			return size * 1024, nil
 		}
 	}
-	return 0, fmt.Errorf("process %s: no %s", pid, name)
+	return 0, fmt.Errorf("status of process %d has no field %s", pid, name)
 }
 
-// deviceFlushes is how many flushes the device below dir has done for everybody since the machine started; false where
-// the kernel does not count them for that device.
+// deviceFlushes returns the number of flushes of dir's device since boot, or false if the kernel does not count them.
 func deviceFlushes(dir string) (int64, bool) {
 	info, err := os.Stat(dir)
 	if err != nil {
@@ -103,7 +102,7 @@ func deviceFlushes(dir string) (int64, bool) {
 	if err != nil {
 		return 0, false
 	}
-	const flushes = 15 // of the fields of Documentation/block/stat.rst, counted from 0
+	const flushes = 15 // zero-based field index; see Documentation/block/stat.rst in Linux
 	fields := strings.Fields(string(b))
 	if len(fields) <= flushes {
 		return 0, false

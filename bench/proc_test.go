@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// TestProc: what /proc says of this process rises with what it does, and the machine's time holds it.
+// TestProc checks that the CPU time of this process rises when it works, and that the machine's CPU time includes it.
 func TestProc(t *testing.T) {
 	busy, all, err := machineTime()
 	if err != nil {
@@ -32,7 +32,7 @@ func TestProc(t *testing.T) {
 	if slack := 2 * clockTick; busyNow-busy < used-before-slack || allNow-all < busyNow-busy {
 		t.Errorf("this process used %v, the machine %v of %v", used-before, busyNow-busy, allNow-all)
 	}
-	if size, err := residentSize("self"); err != nil || size < 1<<20 {
+	if size, err := residentSize(os.Getpid()); err != nil || size < 1<<20 {
 		t.Errorf("RSS of %d, %v", size, err)
 	}
 }
@@ -52,11 +52,11 @@ func TestTotals(t *testing.T) {
 		t.Errorf("others: %v", got)
 	}
 	if node, device := sum.perFlush(); node == nil || *node != 40 || device != nil {
-		t.Errorf("per flush: %s, %s", maybe(node), maybe(device))
+		t.Errorf("per flush: %s, %s", formatOptional(node), formatOptional(device))
 	}
 }
 
-// TestPacer: messages of all lanes are evenly spread, in turn.
+// TestPacer checks that the messages of all lanes are evenly spaced and interleaved.
 func TestPacer(t *testing.T) {
 	p := newPacer(1000, 4)
 	for n := range int64(12) {

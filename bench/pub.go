@@ -14,8 +14,7 @@ import (
 
 // pubOptions are the flags of `bench pub`.
 type pubOptions struct {
-	dir         string
-	output      string
+	runOptions
 	queues      []int
 	replicas    int
 	bytes       []int
@@ -28,7 +27,7 @@ type pubOptions struct {
 	gate        bool
 }
 
-// pubSizes are how much a run does.
+// pubSizes are the workload sizes of `bench pub`.
 type pubSizes struct {
 	queues, bytes []int
 	passes        int
@@ -36,44 +35,41 @@ type pubSizes struct {
 	open          time.Duration // of the open loop
 	piece         time.Duration // of one pass of a QUIC probe
 	probeWrites   int           // before and after the run
-	turnWrites    int           // in each turn
+	roundWrites   int           // in each round
 }
 
 var (
 	pubFull = pubSizes{
 		queues: []int{1, 16, 128}, bytes: []int{256, 16 << 10}, passes: 5, ramp: 300 * time.Millisecond,
-		measure: 2 * time.Second, open: 5 * time.Second, piece: time.Second, probeWrites: 1000, turnWrites: 500,
+		measure: 2 * time.Second, open: 5 * time.Second, piece: time.Second, probeWrites: 1000, roundWrites: 500,
 	}
 	pubQuick = pubSizes{
 		queues: []int{1, 16}, bytes: []int{256, 16 << 10}, passes: 1, ramp: 100 * time.Millisecond,
 		measure: 300 * time.Millisecond, open: 300 * time.Millisecond, piece: 200 * time.Millisecond,
-		probeWrites: 100, turnWrites: 50,
+		probeWrites: 100, roundWrites: 50,
 	}
 	pubWants = []string{"accepted", "stored:written", "stored:flushed"}
 	// replicatedWants are for queues with several replicas, whose commit is flushed on a majority.
 	replicatedWants = []string{"replicated:2:flushed", "replicated:3:flushed"}
 )
 
-// inFlight is the number of unanswered messages that targets are stated for.
+// inFlight is the number of unanswered messages that the targets assume.
 const inFlight = 256
 
-// streamsPerConnection is how many queues share a connection unless --connections says otherwise; a node lets a
-// connection have 64 streams.
+// streamsPerConnection is the default number of queues per connection. A node allows 64 streams on a connection.
 const streamsPerConnection = 64
 
 func pubCommand() *cobra.Command {
 	var o pubOptions
 	c := &cobra.Command{
 		Use:   "pub",
-		Short: "The broker: messages confirmed per second and their latency, beside the raw disk and QUIC alone",
+		Short: "The broker: messages confirmed per second and their latency, compared with the raw disk and QUIC alone",
 		Args:  cobra.NoArgs,
 		RunE:  func(c *cobra.Command, _ []string) error { return runPub(c, o) },
 	}
 	f := c.Flags()
-	f.StringVar(&o.dir, "dir", ".", "directory on the disk to measure; the run's files lie in bench-data-* below")
-	f.StringVarP(&o.output, "output", "o", "text", "text or json")
 	f.IntSliceVar(&o.queues, "queues", nil, "numbers of queues (default 1,16,128)")
-	f.IntVar(&o.replicas, "replicas", 1, "replicas of each queue, on as many nodes, each a process: 1 or 3; with 3, the "+
+	f.IntVar(&o.replicas, "replicas", 1, "replicas per queue, and number of node processes: 1 or 3; with 3, the "+
 		"defaults are 1,16,128,1000 queues, 256 bytes and "+strings.Join(replicatedWants, ","))
 	f.IntSliceVar(&o.bytes, "bytes", nil, "body sizes (default 256,16384)")
 	f.StringSliceVar(&o.want, "want", pubWants, "levels of evidence")
@@ -82,17 +78,14 @@ func pubCommand() *cobra.Command {
 	f.Float64Var(&o.rate, "rate", 0, "messages per second of the open loop, over all queues "+
 		"(default half the closed loop's)")
 	f.StringVar(&o.profile, "profile", "",
-		"write CPU profiles to this `FILE`, the broker's (of the other nodes FILE.node2, …), and FILE.client, the "+
-			"client's, from a pass of its own")
-	f.BoolVar(&o.quick, "quick", false, "short passes and fewer rows: shows that it works, not how fast")
-	f.BoolVar(&o.gate, "gate", false, "end with status 1 if a target is missed; not with --quick")
+		"add a pass that writes CPU profiles to `FILE` (first node), FILE.node2, … and FILE.client")
+	f.BoolVar(&o.quick, "quick", false, "short passes and fewer rows: checks that the benchmark works")
+	f.BoolVar(&o.gate, "gate", false, "exit with status 1 if a target is missed; not with --quick")
+	o.addFlags(c)
 	return c
 }
 
 func (o pubOptions) validate() error {
-	if o.output != "text" && o.output != "json" {
-		return fmt.Errorf("--output %s: want text or json", o.output)
-	}
 	known := pubWants
 	if o.replicas > 1 {
 		known = slices.Concat(pubWants, replicatedWants)
@@ -110,17 +103,17 @@ func (o pubOptions) validate() error {
 			return fmt.Errorf("--queues %d: between 1 and 1000", n)
 		}
 		if o.connections > 0 && (n+o.connections-1)/o.connections > streamsPerConnection {
-			return fmt.Errorf("--connections %d: a connection has at most %d of %d queues", o.connections,
+			return fmt.Errorf("--connections %d: a connection can serve only %d of the %d queues", o.connections,
 				streamsPerConnection, n)
 		}
 	}
 	for _, n := range o.bytes {
 		if n < 1 || n > wire.InlineMax {
-			return fmt.Errorf("--bytes %d: between 1 and %d, which is what travels in a frame", n, wire.InlineMax)
+			return fmt.Errorf("--bytes %d: between 1 and %d, the largest inline body", n, wire.InlineMax)
 		}
 	}
 	if o.inFlight < 1 || o.rate < 0 || o.connections < 0 {
-		return errors.New("--in-flight, --rate and --connections are not negative, and something has to be in flight")
+		return errors.New("--in-flight must be positive, and --rate and --connections must not be negative")
 	}
 	return nil
 }
@@ -128,8 +121,8 @@ func (o pubOptions) validate() error {
 func runPub(c *cobra.Command, o pubOptions) error {
 	other := o.quick || len(o.queues)+len(o.bytes) > 0 || len(o.want) != len(pubWants) || o.inFlight != inFlight
 	if o.gate && o.replicas == 1 && other {
-		return errors.New("--gate needs the rows and sizes that the targets are stated for; " +
-			"leave --quick, --queues, --bytes, --want and --in-flight out")
+		return errors.New("--gate cannot be combined with --quick, --queues, --bytes, --want or --in-flight: " +
+			"the targets apply to the default sizes")
 	}
 	sz := pubFull
 	if o.quick {
@@ -151,7 +144,7 @@ func runPub(c *cobra.Command, o pubOptions) error {
 	return measurePub(c, o, sz)
 }
 
-// replicated makes the sizes those of queues with several replicas.
+// replicated sets the defaults for queues with several replicas. wants reports whether --want was given.
 func (sz *pubSizes) replicated(o *pubOptions, wants bool) {
 	sz.bytes = []int{256}
 	if !o.quick {
@@ -178,10 +171,10 @@ func measurePub(c *cobra.Command, o pubOptions, sz pubSizes) error {
 		return err
 	}
 	if !o.quick && o.replicas == 1 {
-		r.judgePub()
+		r.checkPub()
 	}
 	if !o.quick && o.replicas > 1 {
-		r.judgeReplicated()
+		r.checkReplicated()
 	}
 	return r.finish(c.OutOrStdout(), o.output, o.gate)
 }

@@ -11,11 +11,11 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// TestPub measures, small, with real processes, a real disk and a real network.
+// TestPub runs a small benchmark with real processes and a real disk.
 func TestPub(t *testing.T) {
 	tiny := pubSizes{
 		queues: []int{1, 3}, bytes: []int{300}, passes: 1, ramp: 10 * time.Millisecond, measure: 50 * time.Millisecond,
-		open: 100 * time.Millisecond, piece: 20 * time.Millisecond, probeWrites: 5, turnWrites: 5,
+		open: 100 * time.Millisecond, piece: 20 * time.Millisecond, probeWrites: 5, roundWrites: 5,
 	}
 	dir := t.TempDir()
 	var out bytes.Buffer
@@ -24,8 +24,9 @@ func TestPub(t *testing.T) {
 	c.SetOut(&out)
 	c.SetErr(&bytes.Buffer{})
 	o := pubOptions{
-		replicas: 1,
-		dir:      dir, output: "json", want: pubWants, inFlight: 32, connections: 2, queues: tiny.queues, bytes: tiny.bytes,
+		replicas:   1,
+		runOptions: runOptions{dir, "json"}, want: pubWants, inFlight: 32, connections: 2,
+		queues: tiny.queues, bytes: tiny.bytes,
 	}
 	err := measurePub(c, o, tiny)
 	measured(t, err)
@@ -52,7 +53,7 @@ func TestPub(t *testing.T) {
 			}
 			// Of 32 messages in flight several share a round, or nothing would be counted here.
 			if row.Want == "stored:flushed" && (row.PerFlush == nil || *row.PerFlush <= 1) {
-				t.Errorf("%d queues, messages per flush round: %s", cell.Queues, maybe(row.PerFlush))
+				t.Errorf("%d queues, messages per flush round: %s", cell.Queues, formatOptional(row.PerFlush))
 			}
 		}
 	}
@@ -69,12 +70,12 @@ func TestPub(t *testing.T) {
 	}
 	left, err := os.ReadDir(dir)
 	if err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v, %v", left, err)
+		t.Errorf("files remain: %v, %v", left, err)
 	}
 }
 
-// TestJudgePub: each target is judged, in the right direction, on the row it is stated for.
-func TestJudgePub(t *testing.T) {
+// TestPubTargets checks that each target is applied to the right row, in the right direction.
+func TestPubTargets(t *testing.T) {
 	cell := func(queues, bytes int, rate, raw, calls, bulk float64) pubCell {
 		row := pubRow{Want: "stored:flushed", Rate: sample{Median: rate}, Raw: raw, Calls: calls, Bulk: bulk}
 		other := pubRow{Want: "accepted", Rate: sample{Median: 1e9}, Raw: 1e9, Calls: 1e9, Bulk: 1e9}
@@ -95,7 +96,7 @@ func TestJudgePub(t *testing.T) {
 		{[]pubCell{cell(16, 256, 100, 0, 0, 0), cell(16, 16<<10, 1, 0, 0, 0)}, ""},
 	} {
 		r := report{Publish: c.cells}
-		r.judgePub()
+		r.checkPub()
 		var got []string
 		for _, g := range r.Gates {
 			got = append(got, map[bool]string{true: "ok", false: "no"}[g.OK])

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
+	"time"
 )
 
 // report is everything one run measured.
@@ -36,7 +37,7 @@ type report struct {
 	Gates      []gate      `json:"gates,omitempty"`
 }
 
-// gate is one target and what this run reached.
+// gate is one target and the value that this run reached.
 type gate struct {
 	What string  `json:"what"`
 	Want string  `json:"want"`
@@ -51,7 +52,7 @@ func newReport(bench, kind string, samples int) *report {
 	}
 }
 
-// commit is what git says about the sources, as far as it can be asked: go run leaves no trace of it in the binary.
+// commit asks git for the current commit, because `go run` does not record it in the binary.
 func commit() string {
 	out, err := exec.Command("git", "describe", "--always", "--dirty", "--abbrev=12").Output()
 	if err != nil {
@@ -60,7 +61,7 @@ func commit() string {
 	return strings.TrimSpace(string(out))
 }
 
-// finish prints the report. With gate, a target that was missed is an error.
+// finish prints the report. If gated is set, a missed target is an error.
 func (r *report) finish(w io.Writer, output string, gated bool) error {
 	write := r.writeText
 	if output == "json" {
@@ -124,30 +125,41 @@ func (r *report) writeText(w io.Writer) error {
 	return nil
 }
 
-func (r *report) roundTable(tw io.Writer) {
-	last := [2]int{}
-	for _, row := range r.Rounds {
-		if key := [2]int{row.Groups, row.Bytes}; key != last {
-			last = key
-			fmt.Fprintf(tw, "\nflush rounds: %d dirty, %d B each\tmedian\tmin\tmax\t× one by one\t× 64 goroutines\t\n",
-				row.Groups, row.Bytes)
-		}
-		fmt.Fprintf(tw, "%s\t%.0f µs\t%.0f\t%.0f\t%.2f\t%.2f\t\n", row.Strategy, row.Time.Median, row.Time.Min,
-			row.Time.Max, row.Plain, row.Parallel)
-	}
-}
-
-func (r *report) appendTable(tw io.Writer) {
-	last := 0
-	for _, row := range r.Appends {
-		if row.Groups != last {
-			last = row.Groups
-			fmt.Fprintf(tw, "\nflushed appends: %d logs, one writer each, %d B\tper second\tmin\tmax\t"+
-				"× growing\t× preallocated\t\n", row.Groups, row.Bytes)
-		}
-		fmt.Fprintf(tw, "%s\t%.0f\t%.0f\t%.0f\t%.2f\t%.2f\t\n", row.Way, row.Rate.Median, row.Rate.Min,
-			row.Rate.Max, row.Plain, row.Reserved)
-	}
-}
-
 func mib(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
+
+func (r *report) atLeast(what string, got, want float64) {
+	r.Gates = append(r.Gates, gate{what, fmt.Sprintf("at least %.2f", want), got, got >= want})
+}
+
+func (r *report) below(what string, got, limit float64) {
+	r.Gates = append(r.Gates, gate{what, fmt.Sprintf("below %.0f", limit), got, got < limit})
+}
+
+// sample is the median of a few measurements with its extremes.
+type sample struct {
+	Median float64 `json:"median"`
+	Min    float64 `json:"min"`
+	Max    float64 `json:"max"`
+	N      int     `json:"n"`
+}
+
+func summarize(values []float64) sample {
+	if len(values) == 0 {
+		panic("bug: bench: summary of nothing")
+	}
+	v := slices.Clone(values)
+	slices.Sort(v)
+	mid := v[len(v)/2]
+	if len(v)%2 == 0 {
+		mid = (v[len(v)/2-1] + mid) / 2
+	}
+	return sample{Median: mid, Min: v[0], Max: v[len(v)-1], N: len(v)}
+}
+
+// quantile returns the q-quantile of the sorted values, by the nearest-rank method.
+func quantile(sorted []time.Duration, q float64) time.Duration {
+	at := int(q*float64(len(sorted))+0.999999) - 1
+	return sorted[min(max(at, 0), len(sorted)-1)]
+}
+
+func micros(d time.Duration) float64 { return float64(d.Nanoseconds()) / 1e3 }

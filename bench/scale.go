@@ -18,31 +18,31 @@ import (
 
 // scaleOptions are the flags of `bench scale`.
 type scaleOptions struct {
-	dir, output                string
+	runOptions
 	queues, replicas, messages int
 	rest                       time.Duration
 	gate                       bool
 }
 
-// The sizes that the targets are stated for.
+// The sizes that the targets assume.
 const (
 	scaleQueues   = 1000
 	scaleMessages = 10_000_000
 	backlogBytes  = 256
 )
 
-// manyQueues is what it costs to make queues, and to have them.
+// manyQueues is the cost of creating many queues and of keeping them idle.
 type manyQueues struct {
 	Queues   int     `json:"queues"`
 	Replicas int     `json:"replicas"`
 	Seconds  float64 `json:"seconds"`     // until all serve
-	Work     float64 `json:"cpu_seconds"` // of all nodes meanwhile
+	Work     float64 `json:"cpu_seconds"` // of all nodes during the creation
 	Idle     float64 `json:"idle_cores"`  // of all nodes together
-	RSSOne   int64   `json:"rss_one"`     // bytes with one queue, of the node that has most
+	RSSOne   int64   `json:"rss_one"`     // bytes with one queue, on the largest node
 	RSSMany  int64   `json:"rss_many"`
 }
 
-// backlog is what it costs to have many messages ready in one queue.
+// backlog is the cost of many ready messages in one queue.
 type backlog struct {
 	Messages int    `json:"messages"`
 	PeakRSS  int64  `json:"peak_rss"` // bytes, while it was filled and in the restarts
@@ -53,29 +53,26 @@ func scaleCommand() *cobra.Command {
 	var o scaleOptions
 	c := &cobra.Command{
 		Use:   "scale",
-		Short: "Many queues and many messages: making, memory, idle processor, restart after kill -9",
+		Short: "Many queues and many messages: creation time, memory, idle CPU, restart after kill -9",
 		Args:  cobra.NoArgs,
 		RunE:  func(c *cobra.Command, _ []string) error { return runScale(c, o) },
 	}
 	f := c.Flags()
-	f.StringVar(&o.dir, "dir", ".", "directory on the disk to measure; the run's files lie in bench-data-* below")
-	f.StringVarP(&o.output, "output", "o", "text", "text or json")
-	f.IntVar(&o.queues, "queues", scaleQueues, "queues that are made and left idle; 0 leaves that out")
-	f.IntVar(&o.replicas, "replicas", 1, "of each of them, on as many nodes: 1 or 3")
-	f.DurationVar(&o.rest, "rest", 20*time.Second, "how long they are left alone, and then watched")
-	f.IntVar(&o.messages, "messages", scaleMessages, "of 256 bytes, ready in one queue of one node; 0 leaves that out")
-	f.BoolVar(&o.gate, "gate", false, "end with status 1 if a target is missed; only the default sizes have targets")
+	f.IntVar(&o.queues, "queues", scaleQueues, "number of idle queues to create; 0 skips this part")
+	f.IntVar(&o.replicas, "replicas", 1, "replicas per queue, and number of nodes: 1 or 3")
+	f.DurationVar(&o.rest, "rest", 20*time.Second, "how long the queues idle before and during the measurement")
+	f.IntVar(&o.messages, "messages", scaleMessages, "backlog of 256-byte messages in one queue; 0 skips this part")
+	f.BoolVar(&o.gate, "gate", false, "exit with status 1 if a target is missed; only the default sizes have targets")
+	o.addFlags(c)
 	return c
 }
 
 func runScale(c *cobra.Command, o scaleOptions) error {
 	switch {
-	case o.output != "text" && o.output != "json":
-		return fmt.Errorf("--output %s: want text or json", o.output)
 	case o.replicas != 1 && o.replicas != 3:
 		return fmt.Errorf("--replicas %d: 1 or 3", o.replicas)
 	case o.queues < 0 || o.messages < 0 || o.rest <= 0:
-		return errors.New("--queues and --messages are not below 0, and --rest is above")
+		return errors.New("--queues and --messages must not be negative, and --rest must be positive")
 	}
 	r, err := measure("scale", o.dir, 3, 200, func(r *report, dir string) (err error) {
 		if o.queues > 0 {
@@ -91,21 +88,21 @@ func runScale(c *cobra.Command, o scaleOptions) error {
 	if err != nil {
 		return err
 	}
-	r.judgeScale()
+	r.checkScale()
 	return r.finish(c.OutOrStdout(), o.output, o.gate)
 }
 
 func benchQueues(ctx context.Context, dir string, o scaleOptions) (_ *manyQueues, err error) {
-	n, err := startNodes(dir, 1, o.replicas)
+	n, err := startCluster(dir, 1, o.replicas)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, n.end()) }()
 	m := &manyQueues{Queues: o.queues, Replicas: o.replicas}
-	if m.RSSOne, err = n.residentSize(); err != nil {
+	if m.RSSOne, err = n.maxSize(residentSize); err != nil {
 		return nil, err
 	}
-	if m.Seconds, m.Work, err = n.spent(func() error { return n.makeQueues(o.queues, o.replicas) }); err != nil {
+	if m.Seconds, m.Work, err = n.spent(func() error { return n.createQueues(o.queues, o.replicas) }); err != nil {
 		return nil, err
 	}
 	if err := pause(ctx, o.rest); err != nil {
@@ -116,37 +113,22 @@ func benchQueues(ctx context.Context, dir string, o scaleOptions) (_ *manyQueues
 		return nil, err
 	}
 	m.Idle = work / seconds
-	m.RSSMany, err = n.residentSize()
+	m.RSSMany, err = n.maxSize(residentSize)
 	return m, err
 }
 
-// spent is the time that f takes and the CPU time of all nodes in it, in seconds.
-func (n *nodeProcess) spent(f func() error) (seconds, work float64, err error) {
-	used := func() (sum time.Duration) {
-		for _, pid := range n.pids() {
-			d, failed := cpuTime(pid)
-			sum, err = sum+d, errors.Join(err, failed)
-		}
-		return sum
-	}
-	before, began := used(), time.Now()
-	err = errors.Join(err, f())
-	seconds, work = time.Since(began).Seconds(), (used() - before).Seconds()
-	return seconds, work, err
-}
-
 func benchBacklog(ctx context.Context, dir string, messages, restarts int) (_ *backlog, err error) {
-	n, err := startNodes(dir, 1, 1)
+	n, err := startCluster(dir, 1, 1)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, n.end()) }()
-	if err := fillQueue(ctx, n.o, messages); err != nil {
+	if err := fillQueue(ctx, n.dial, messages); err != nil {
 		return nil, err
 	}
 	b := &backlog{Messages: messages}
 	for times := []float64(nil); ; {
-		peak, err := peakSize(fmt.Sprint(n.pid()))
+		peak, err := n.maxSize(peakSize)
 		if err := errors.Join(err, n.kill()); err != nil {
 			return nil, err
 		}
@@ -155,22 +137,24 @@ func benchBacklog(ctx context.Context, dir string, messages, restarts int) (_ *b
 			return b, nil
 		}
 		began := time.Now()
-		if n.process, err = startChild(new(brokerChild), dir, "broker", 0, 0); err != nil {
+		p, _, err := startChild[nodeInfo](dir, "broker", 0, 0)
+		if err != nil {
 			return nil, err
 		}
-		var groups []admin.Group
-		if err := n.ask(&groups, "groups"); err != nil {
+		n.procs[0] = p
+		reply, err := p.call(nodeRequest{Op: opListGroups})
+		if err != nil {
 			return nil, err
 		}
 		times = append(times, time.Since(began).Seconds())
 		whole := func(g admin.Group) bool { return g.Live != nil && g.Live.Ready == uint64(messages) }
-		if !slices.ContainsFunc(groups, whole) {
-			return nil, fmt.Errorf("after a restart no queue has %d messages ready: %+v", messages, groups)
+		if !slices.ContainsFunc(reply.Groups, whole) {
+			return nil, fmt.Errorf("after a restart no queue has %d messages ready: %+v", messages, reply.Groups)
 		}
 	}
 }
 
-// fillQueue publishes to the first queue, and returns when all is confirmed as flushed.
+// fillQueue publishes to the first queue and waits until every message is confirmed as flushed.
 func fillQueue(ctx context.Context, o client.Options, messages int) error {
 	c, err := client.Dial(ctx, o)
 	if err != nil {
@@ -200,7 +184,7 @@ func fillQueue(ctx context.Context, o client.Options, messages int) error {
 
 func (r *report) scaleLines(w io.Writer) {
 	if m := r.Queues; m != nil {
-		fmt.Fprintf(w, "\n%s of %s\n  made in %.2f s, with %.2f s of processor\n", plural(m.Queues, "queue"),
+		fmt.Fprintf(w, "\n%s of %s\n  created in %.2f s, using %.2f s of CPU\n", plural(m.Queues, "queue"),
 			plural(m.Replicas, "replica"), m.Seconds, m.Work)
 		fmt.Fprintf(w, "  idle: %.2f %% of a core for all nodes; RSS of a node %s, with one queue %s\n", 100*m.Idle,
 			mib(m.RSSMany), mib(m.RSSOne))
@@ -211,19 +195,19 @@ func (r *report) scaleLines(w io.Writer) {
 	}
 }
 
-func (r *report) judgeScale() {
+func (r *report) checkScale() {
 	switch m := r.Queues; {
 	case m == nil || m.Queues != scaleQueues:
 	case m.Replicas == 1:
 		r.below("MiB more RSS than with one queue", float64(m.RSSMany-m.RSSOne)/(1<<20), 32)
 		r.below("% of a core, idle", 100*m.Idle, 1)
 	default:
-		r.below("seconds to make them", m.Seconds, 5)
+		r.below("seconds to create the queues", m.Seconds, 5)
 		r.below("MiB of RSS of a node", float64(m.RSSMany)/(1<<20), 96)
 		r.below("% of a core, idle", 100*m.Idle, 5)
 	}
 	if b := r.Backlog; b != nil && b.Messages == scaleMessages {
 		r.below("MiB of RSS with the backlog", float64(b.PeakRSS)/(1<<20), 256)
-		r.below("seconds to restart with it", b.Restart.Median, 10)
+		r.below("seconds to restart with the backlog", b.Restart.Median, 10)
 	}
 }

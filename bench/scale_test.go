@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Both parts at a small size, which has no targets; the restarts find every message or end the run.
+// TestScale runs both parts at a size without targets. The run fails if a restart loses a message.
 func TestScale(t *testing.T) {
 	var out bytes.Buffer
 	c := &cobra.Command{}
@@ -18,7 +18,8 @@ func TestScale(t *testing.T) {
 	c.SetOut(&out)
 	c.SetErr(io.Discard)
 	measured(t, runScale(c, scaleOptions{
-		dir: t.TempDir(), output: "json", queues: 3, replicas: 1, messages: 1000, rest: time.Millisecond,
+		runOptions: runOptions{t.TempDir(), "json"}, queues: 3, replicas: 1, messages: 1000,
+		rest: time.Millisecond,
 	}))
 	var r report
 	if err := json.Unmarshal(out.Bytes(), &r); err != nil {
@@ -29,14 +30,15 @@ func TestScale(t *testing.T) {
 	}
 }
 
-// Every message of every pass is settled, or the run ends.
+// TestSub runs a small benchmark, which fails unless every message is settled.
 func TestSub(t *testing.T) {
 	var out bytes.Buffer
 	c := &cobra.Command{}
 	c.SetContext(t.Context())
 	c.SetOut(&out)
 	c.SetErr(io.Discard)
-	measured(t, runSub(c, subOptions{dir: t.TempDir(), output: "json", consumers: []int{3}, messages: 1000}))
+	o := subOptions{runOptions: runOptions{t.TempDir(), "json"}, consumers: []int{3}, messages: 1000}
+	measured(t, runSub(c, o))
 	var r report
 	if err := json.Unmarshal(out.Bytes(), &r); err != nil || len(r.Consume) != 1 || r.Consume[0].Rate.N != 3 {
 		t.Errorf("%s: %v", out.Bytes(), err)

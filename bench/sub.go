@@ -17,19 +17,19 @@ import (
 
 // subOptions are the flags of `bench sub`.
 type subOptions struct {
-	dir, output string
-	consumers   []int
-	messages    int
+	runOptions
+	consumers []int
+	messages  int
 }
 
-// subRow is how fast so many consumers empty one queue.
+// subRow is the rate at which a number of consumers empty one queue.
 type subRow struct {
 	Consumers int    `json:"consumers"`
 	Rate      sample `json:"rate"`      // messages a second, delivered and settled
-	Broker    sample `json:"broker_us"` // processor time for each
+	Broker    sample `json:"broker_us"` // CPU time per message
 }
 
-// subSettling is how many settles one consumer has under way.
+// subSettling is the number of settles that one consumer has in flight.
 const subSettling = 256
 
 func subCommand() *cobra.Command {
@@ -41,22 +41,18 @@ func subCommand() *cobra.Command {
 		RunE:  func(c *cobra.Command, _ []string) error { return runSub(c, o) },
 	}
 	f := c.Flags()
-	f.StringVar(&o.dir, "dir", ".", "directory on the disk to measure; the run's files lie in bench-data-* below")
-	f.StringVarP(&o.output, "output", "o", "text", "text or json")
 	f.IntSliceVar(&o.consumers, "consumers", []int{1, 8, 64}, "numbers of consumers, each with a connection")
-	f.IntVar(&o.messages, "messages", 100_000, "of 256 bytes, in the queue when a pass begins")
+	f.IntVar(&o.messages, "messages", 100_000, "number of 256-byte messages in the queue at the start of a pass")
+	o.addFlags(c)
 	return c
 }
 
 func runSub(c *cobra.Command, o subOptions) error {
-	switch {
-	case o.output != "text" && o.output != "json":
-		return fmt.Errorf("--output %s: want text or json", o.output)
-	case o.messages < 1 || len(o.consumers) == 0 || slices.Min(o.consumers) < 1:
-		return errors.New("--messages and --consumers are at least 1")
+	if o.messages < 1 || len(o.consumers) == 0 || slices.Min(o.consumers) < 1 {
+		return errors.New("--messages and --consumers must be at least 1")
 	}
 	r, err := measure("sub", o.dir, 3, 200, func(r *report, dir string) (err error) {
-		n, err := startNodes(filepath.Join(dir, "node"), 1, 1)
+		n, err := startCluster(filepath.Join(dir, "node"), 1, 1)
 		if err != nil {
 			return err
 		}
@@ -65,10 +61,10 @@ func runSub(c *cobra.Command, o subOptions) error {
 			fmt.Fprintf(c.ErrOrStderr(), "bench: %s\n", plural(consumers, "consumer"))
 			var rates, costs []float64
 			for range r.Samples {
-				if err := fillQueue(c.Context(), n.o, o.messages); err != nil {
+				if err := fillQueue(c.Context(), n.dial, o.messages); err != nil {
 					return err
 				}
-				seconds, work, err := n.spent(func() error { return emptyQueue(c.Context(), n.o, consumers, o.messages) })
+				seconds, work, err := n.spent(func() error { return emptyQueue(c.Context(), n.dial, consumers, o.messages) })
 				if err != nil {
 					return err
 				}
@@ -84,7 +80,7 @@ func runSub(c *cobra.Command, o subOptions) error {
 	return r.finish(c.OutOrStdout(), o.output, false)
 }
 
-// emptyQueue returns when so many settles are confirmed.
+// emptyQueue runs the consumers until the given number of settles is confirmed.
 func emptyQueue(ctx context.Context, o client.Options, consumers, messages int) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
@@ -105,7 +101,7 @@ func emptyQueue(ctx context.Context, o client.Options, consumers, messages int) 
 	return nil
 }
 
-// acceptAll is one consumer of the first queue, until ctx ends. done is told how each settle ended.
+// acceptAll consumes the first queue until ctx ends. It calls done with the result of each settle.
 func acceptAll(ctx context.Context, o client.Options, done func(error)) error {
 	c, err := client.Dial(ctx, o)
 	if err != nil {

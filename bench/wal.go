@@ -3,7 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
-	"os"
+	"io"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -11,14 +11,13 @@ import (
 
 // walOptions are the flags of `bench wal`.
 type walOptions struct {
-	dir    string
-	output string
-	only   []string
-	quick  bool
-	gate   bool
+	runOptions
+	only  []string
+	quick bool
+	gate  bool
 }
 
-// sizes are how much a run does; quick shows that everything works, full gives figures.
+// sizes are the workload sizes of `bench wal`.
 type sizes struct {
 	groups, bytes  []int
 	samples        int
@@ -50,25 +49,21 @@ func walCommand() *cobra.Command {
 		Args:  cobra.NoArgs,
 		RunE:  func(c *cobra.Command, _ []string) error { return runWAL(c, o) },
 	}
-	c.Flags().StringVar(&o.dir, "dir", ".", "directory on the disk to measure; the run's files lie in bench-data-* below")
-	c.Flags().StringVarP(&o.output, "output", "o", "text", "text or json")
 	c.Flags().StringSliceVar(&o.only, "only", walParts, "parts to run")
-	c.Flags().BoolVar(&o.quick, "quick", false, "small sizes: shows that it works, not how fast")
-	c.Flags().BoolVar(&o.gate, "gate", false, "end with status 1 if a target is missed; not with --quick")
+	c.Flags().BoolVar(&o.quick, "quick", false, "small sizes: checks that the benchmark works")
+	c.Flags().BoolVar(&o.gate, "gate", false, "exit with status 1 if a target is missed; not with --quick")
+	o.addFlags(c)
 	return c
 }
 
 func (o walOptions) validate() error {
-	if o.output != "text" && o.output != "json" {
-		return fmt.Errorf("--output %s: want text or json", o.output)
-	}
 	for _, p := range o.only {
 		if !slices.Contains(walParts, p) {
 			return fmt.Errorf("--only %s: want some of %v", p, walParts)
 		}
 	}
 	if o.gate && o.quick {
-		return errors.New("--gate needs the sizes that the targets are stated for; leave --quick out")
+		return errors.New("--gate cannot be combined with --quick: the targets apply to the default sizes")
 	}
 	return nil
 }
@@ -101,30 +96,9 @@ func measureWAL(c *cobra.Command, o walOptions, sz sizes) error {
 		return err
 	}
 	if !o.quick {
-		r.judge()
+		r.checkWAL()
 	}
 	return r.finish(c.OutOrStdout(), o.output, o.gate)
-}
-
-// measure does work in an empty directory below parent, with a probe of the raw disk before and after.
-func measure(bench, parent string, samples, writes int, work func(*report, string) error) (
-	r *report, err error,
-) {
-	dir, kind, err := makeDir(parent)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	defer removeOnSignal(dir)()
-	r = newReport(bench, kind, samples)
-	if r.Before, err = probeDisk(dir, "probe", writes); err != nil {
-		return nil, err
-	}
-	if err := work(r, dir); err != nil {
-		return nil, err
-	}
-	r.After, err = probeDisk(dir, "probe", writes)
-	return r, err
 }
 
 func (r *report) runPart(part, dir string, sz sizes) (err error) {
@@ -153,4 +127,60 @@ func (r *report) runPart(part, dir string, sz sizes) (err error) {
 		r.Reopen, err = benchReopen(dir, sz)
 	}
 	return err
+}
+
+// checkWAL compares the run with the store's targets.
+func (r *report) checkWAL() {
+	for _, row := range r.Rounds {
+		if row.Strategy != flusherAuto {
+			continue
+		}
+		what := fmt.Sprintf("rounds, %d dirty of %d B, times as fast as ", row.Groups, row.Bytes)
+		switch row.Groups {
+		case 1:
+			r.atLeast(what+"fdatasync", row.Plain, 1/1.15)
+		case 128:
+			r.atLeast(what+"64 goroutines", row.Parallel, 3)
+		case 1000:
+			r.atLeast(what+"64 goroutines", row.Parallel, 2)
+		}
+	}
+	for _, row := range r.Appends {
+		if row.Way == storeWay && row.Groups >= 128 {
+			r.atLeast(fmt.Sprintf("appends/s, %d logs, times plain", row.Groups), row.Plain, 4)
+		}
+	}
+	if m := r.Memory; m != nil {
+		r.below(fmt.Sprintf("MiB more RSS for %d idle groups", m.Groups), float64(m.RSSMany-m.RSSOne)/(1<<20), 32)
+		r.below(fmt.Sprintf("MiB of disk for %d idle groups", m.Groups), float64(m.DiskMany)/(1<<20), 100)
+	}
+	if o := r.Reopen; o != nil {
+		r.below("seconds to reopen after kill -9", o.Seconds.Median, 3)
+	}
+}
+
+func (r *report) roundTable(tw io.Writer) {
+	last := [2]int{}
+	for _, row := range r.Rounds {
+		if key := [2]int{row.Groups, row.Bytes}; key != last {
+			last = key
+			fmt.Fprintf(tw, "\nflush rounds: %d dirty, %d B each\tmedian\tmin\tmax\t× one by one\t× 64 goroutines\t\n",
+				row.Groups, row.Bytes)
+		}
+		fmt.Fprintf(tw, "%s\t%.0f µs\t%.0f\t%.0f\t%.2f\t%.2f\t\n", row.Strategy, row.Time.Median, row.Time.Min,
+			row.Time.Max, row.Plain, row.Parallel)
+	}
+}
+
+func (r *report) appendTable(tw io.Writer) {
+	last := 0
+	for _, row := range r.Appends {
+		if row.Groups != last {
+			last = row.Groups
+			fmt.Fprintf(tw, "\nflushed appends: %d logs, one writer each, %d B\tper second\tmin\tmax\t"+
+				"× growing\t× preallocated\t\n", row.Groups, row.Bytes)
+		}
+		fmt.Fprintf(tw, "%s\t%.0f\t%.0f\t%.0f\t%.2f\t%.2f\t\n", row.Way, row.Rate.Median, row.Rate.Min,
+			row.Rate.Max, row.Plain, row.Reserved)
+	}
 }

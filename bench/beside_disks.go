@@ -9,29 +9,29 @@ import (
 	"weida/fuzz/powercut"
 )
 
-// ownDisks are a disk for each node, on which writes fail or wait by what they contain. Where there is a file system in
-// memory they lie there: nobody else's writes are in what they take.
-type ownDisks struct {
+// emulatedDisks are one disk per node, on which writes fail or hang depending on their contents. They are kept in
+// memory if possible, so that other programs' writes do not slow them.
+type emulatedDisks struct {
 	dir  string
 	list []*powercut.Disk
 }
 
-// diskName is where the i-th node's disk lies below the nodes' directory.
+// diskName returns the name of node i's disk in the cluster's directory.
 func diskName(i int) string { return fmt.Sprintf("disk%d", i+1) }
 
-// memoryDir is where files are in memory.
+// memoryDir is an in-memory file system.
 const memoryDir = "/dev/shm"
 
-// newOwnDisks makes n disks; nodes that are started in dir put their data on them.
-func newOwnDisks(dir string, n int) (*ownDisks, error) {
+// newEmulatedDisks creates n disks and links them into dir. Nodes that start in dir store their data on them.
+func newEmulatedDisks(dir string, n int) (*emulatedDisks, error) {
 	if err := powercut.Available(); err != nil {
-		return nil, fmt.Errorf("a disk of its own: %w", err)
+		return nil, fmt.Errorf("emulated disks are unavailable: %w", err)
 	}
 	parent := memoryDir
 	if _, err := os.Stat(parent); err != nil {
 		parent = dir
 	}
-	d := new(ownDisks)
+	d := new(emulatedDisks)
 	var err error
 	if d.dir, err = os.MkdirTemp(parent, "bench-disks-"); err != nil {
 		return nil, err
@@ -50,7 +50,7 @@ func newOwnDisks(dir string, n int) (*ownDisks, error) {
 	return d, nil
 }
 
-// dataParent is where the i-th node's data directory is made: on its disk if it has one.
+// dataParent returns the parent of node i's data directory: its emulated disk if it has one, and otherwise dir.
 func dataParent(dir string, i int) (string, error) {
 	on := filepath.Join(dir, diskName(i), "mnt")
 	_, err := os.Stat(on)
@@ -60,20 +60,20 @@ func dataParent(dir string, i int) (string, error) {
 	return on, err
 }
 
-func (d *ownDisks) heal() {
+func (d *emulatedDisks) heal() {
 	for _, one := range d.list {
 		one.Heal()
 	}
 }
 
-// close takes the disks away; nobody may use them any more.
-func (d *ownDisks) close() error {
+// close removes the disks. The nodes must have exited.
+func (d *emulatedDisks) close() error {
 	var errs []error
 	for _, one := range d.list {
 		errs = append(errs, one.Close())
 	}
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("%w; what is left is in %s", err, d.dir)
+		return fmt.Errorf("%w; files remain in %s", err, d.dir)
 	}
 	return os.RemoveAll(d.dir)
 }

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// pubCell is one number of queues with one size of bodies.
+// pubCell holds the results for one queue count and one body size.
 type pubCell struct {
 	Queues      int      `json:"queues"`
 	Bytes       int      `json:"bytes"`
@@ -20,8 +20,7 @@ type pubCell struct {
 	Window      int      `json:"in_flight_per_queue"`
 	Connections int      `json:"connections"`
 	Rows        []pubRow `json:"rows"`
-	// Framed is exchanges per second over QUIC with frames of these sizes and nothing behind, Calls the same by callers
-	// that wait for their answers one by one; Bulk is MB/s of one stream.
+	// Framed, Calls and Bulk are the results of the QUIC probes; see quicProbe.
 	Framed       sample  `json:"quic_framed_per_second"`
 	FramedServer float64 `json:"quic_framed_server_us"`
 	FramedClient float64 `json:"quic_framed_client_us"`
@@ -35,20 +34,20 @@ type pubCell struct {
 	framedUse           totals
 }
 
-// pubRow is one level of evidence.
+// pubRow holds the results for one level of evidence.
 type pubRow struct {
 	Want   string  `json:"want"`
 	Rate   sample  `json:"per_second"`
 	MB     float64 `json:"mb_per_second"`
 	Broker float64 `json:"broker_cpu_us"` // per message
-	// Nodes is Broker by node, where there are several.
+	// Nodes is Broker by node, if there are several.
 	Nodes  []float64 `json:"node_cpu_us,omitempty"`
 	Client float64   `json:"client_cpu_us"` // per message
-	Others float64   `json:"others_cpu"`    // the share of the machine's CPU time that other programs had
+	Others float64   `json:"others_cpu"`    // the share of the machine's CPU time that other programs used
 	// PerFlush is messages per flush round of the node; PerDeviceFlush per flush of the device, whoever caused it.
 	PerFlush       *float64 `json:"messages_per_flush"`
 	PerDeviceFlush *float64 `json:"messages_per_device_flush"`
-	// Framed, Calls, Bulk and Raw are the rate as a share of the probes of the same turns.
+	// Framed, Calls, Bulk and Raw are the rate as a share of the probes of the same rounds.
 	Framed float64   `json:"times_quic_framed"`
 	Calls  float64   `json:"times_quic_calls"`
 	Bulk   float64   `json:"times_quic_bulk"`
@@ -58,7 +57,7 @@ type pubRow struct {
 	Open   openRow   `json:"open_loop"`
 }
 
-// openRow is a row's open loop. Latency is measured from the time when a message was to be sent.
+// openRow holds the results of the open loop. Latency runs from the time when a message was due.
 type openRow struct {
 	Offered  float64   `json:"offered_per_second"`
 	Reached  float64   `json:"per_second"`
@@ -78,7 +77,8 @@ func (r *report) pubTable(tw io.Writer) {
 			plural(c.Connections, "connection"))
 		for _, row := range c.Rows {
 			fmt.Fprintf(tw, "%s\t%.0f\t%.0f\t%.0f\t%.1f\t%s\t%s\t%.1f\t%.1f\t%.0f %%\t%.2f\t%.2f\t%.2f\t%.1f\t%s\t\n", row.Want,
-				row.Rate.Median, row.Rate.Min, row.Rate.Max, row.MB, maybe(row.PerFlush), maybe(row.PerDeviceFlush),
+				row.Rate.Median, row.Rate.Min, row.Rate.Max, row.MB, formatOptional(row.PerFlush),
+				formatOptional(row.PerDeviceFlush),
 				row.Broker, row.Client, 100*row.Others, row.Framed, row.Calls, row.Bulk, row.Raw, mib(row.RSS))
 		}
 		probeLine(tw, "QUIC framed", c.Framed, c.Framed.Median*float64(c.Bytes)/1e6,
@@ -92,7 +92,7 @@ func (r *report) pubTable(tw io.Writer) {
 		for _, row := range c.Rows {
 			o := &row.Open
 			latencyLine(tw, row.Want+", open loop", fmt.Sprintf("%.0f", o.Offered), o.Reached, o.Latency,
-				fmt.Sprintf("%.1f %%\t%s\t%.1f\t%.1f\t%.0f %%", 100*o.Late, maybe(o.PerFlush), o.Broker, o.Client,
+				fmt.Sprintf("%.1f %%\t%s\t%.1f\t%.1f\t%.0f %%", 100*o.Late, formatOptional(o.PerFlush), o.Broker, o.Client,
 					100*o.Others))
 		}
 		for _, row := range c.Rows {
@@ -102,14 +102,14 @@ func (r *report) pubTable(tw io.Writer) {
 	}
 }
 
-// processorTable says what a message of the closed loop costs each process, where the broker is several.
+// processorTable prints each process's CPU time per message in the closed loop, if there are several nodes.
 func (c *pubCell) processorTable(tw io.Writer) {
 	if c.Replicas <= 1 {
 		return
 	}
 	fmt.Fprint(tw, "\nCPU µs a message\tall")
 	for i := range c.Replicas {
-		fmt.Fprintf(tw, "\t%s", nodeKey(i))
+		fmt.Fprintf(tw, "\t%s", nodeName(i))
 	}
 	fmt.Fprint(tw, "\tclient\t\n")
 	for _, row := range c.Rows {
@@ -130,7 +130,7 @@ func latencyLine(tw io.Writer, name, offered string, reached float64, l latencie
 		l.P999, l.Max, late)
 }
 
-func maybe(v *float64) string {
+func formatOptional(v *float64) string {
 	if v == nil {
 		return "-"
 	}
@@ -139,7 +139,7 @@ func maybe(v *float64) string {
 
 func spread(s sample) string { return fmt.Sprintf("%.0f to %.0f", s.Min, s.Max) }
 
-// factor says how many replicas there are, if there are several.
+// factor describes the replication factor, or is empty for one replica.
 func (c *pubCell) factor() string {
 	if c.Replicas <= 1 {
 		return ""
@@ -147,26 +147,26 @@ func (c *pubCell) factor() string {
 	return fmt.Sprintf(" at factor %d", c.Replicas)
 }
 
-// replicatedAims are messages per fdatasync call of the raw disk, by number of queues.
-var replicatedAims = map[int]float64{1: 25, 16: 13, 128: 8, 1000: 5}
+// replicatedTargets are the target messages per raw fdatasync, by number of queues.
+var replicatedTargets = map[int]float64{1: 25, 16: 13, 128: 8, 1000: 5}
 
-// judgeReplicated compares the rows of factor 3 with what they aim at.
-func (r *report) judgeReplicated() {
+// checkReplicated compares the rows with three replicas with their targets.
+func (r *report) checkReplicated() {
 	for i := range r.Publish {
 		c := &r.Publish[i]
-		aim, ok := replicatedAims[c.Queues]
+		target, ok := replicatedTargets[c.Queues]
 		if !ok || c.Replicas != 3 || c.Bytes != 256 || c.InFlight < inFlight {
 			continue
 		}
 		for k := range c.Rows {
 			r.atLeast(fmt.Sprintf("%s, factor 3, 256 B, %s: messages per raw fdatasync", plural(c.Queues, "queue"),
-				c.Rows[k].Want), c.Rows[k].Raw, aim)
+				c.Rows[k].Want), c.Rows[k].Raw, target)
 		}
 	}
 }
 
-// judgePub compares the run with the targets that the broker is built to.
-func (r *report) judgePub() {
+// checkPub compares the rows with one replica with their targets.
+func (r *report) checkPub() {
 	row := func(queues, bytes int) *pubRow {
 		for i := range r.Publish {
 			c := &r.Publish[i]
@@ -194,7 +194,7 @@ func (r *report) judgePub() {
 	}
 }
 
-// profile is where the two processes spent their time, in a closed pass of its own.
+// profile runs one more closed-loop pass with CPU profiling.
 type profile struct {
 	Row    string   `json:"row"`
 	Rate   float64  `json:"per_second"`
@@ -224,7 +224,7 @@ func (c *cellRun) profile(ctx context.Context, w *rowRun) (_ *profile, err error
 	if err != nil {
 		return nil, err
 	}
-	if err := w.node.profiled(); err != nil {
+	if err := w.node.stopProfile(); err != nil {
 		return nil, err
 	}
 	p := &profile{
@@ -238,7 +238,7 @@ func (c *cellRun) profile(ctx context.Context, w *rowRun) (_ *profile, err error
 	return p, err
 }
 
-// topTen is the beginning of what `go tool pprof -top` prints of the files together.
+// topTen returns the ten heaviest functions of the merged profiles, as `go tool pprof -top` prints them.
 func topTen(files ...string) ([]string, error) {
 	out, err := exec.Command("go", append([]string{"tool", "pprof", "-top", "-nodecount=10"}, files...)...).Output()
 	if err != nil {

@@ -12,42 +12,42 @@ import (
 	"weida/broker/client"
 )
 
-// besideRun is one run: nodes, the queue that is watched, and others that get into trouble one after the other.
+// besideRun is one run of `bench beside`: a cluster, the measured queue, and other queues that have faults.
 type besideRun struct {
-	o       besideOptions
-	live    io.Writer
-	dir     string
-	disks   *ownDisks // nil if the nodes have none
-	nodes   *nodeProcess
-	client  *client.Client // of the queue that is watched
-	other   *client.Client
-	watched *watched
-	trouble trouble
-	terms   uint64 // of all groups at the beginning
-	changed int64  // by how much they had risen at the end
-	phases  []phase
+	o        besideOptions
+	live     io.Writer
+	dir      string
+	disks    *emulatedDisks // nil if the nodes have none
+	nodes    *cluster
+	client   *client.Client // for the measured queue
+	other    *client.Client // for the queues with faults
+	measured *measuredQueue
+	fault    fault
+	terms    uint64 // sumTerms at the start
+	changed  int64  // the increase of sumTerms during the run
+	phases   []phase
 }
 
-// phase is a stretch of the run.
+// phase is a period of the run, with or without the fault.
 type phase struct {
 	from, to time.Time
-	trouble  bool
+	fault    bool
 }
 
-// start brings up nodes and traffic.
+// start starts the nodes and the traffic.
 func (b *besideRun) start(ctx context.Context, dir string) (err error) {
 	b.dir = filepath.Join(dir, "beside")
 	queues := 2
 	if b.o.what == "failing" {
-		queues = 1 + b.o.pairs // a queue whose flush failed stays so
+		queues = 1 + b.o.pairs // a queue whose flush failed stays read-only
 	}
 	child := "broker"
 	if b.o.what == "damaged" {
 		child = "scrubbed"
 	}
-	b.nodes, err = startNodesAs(child, b.dir, queues, b.o.replicas, func() (err error) {
+	b.nodes, err = startClusterWith(child, b.dir, queues, b.o.replicas, func() (err error) {
 		if b.o.ownDisk {
-			b.disks, err = newOwnDisks(b.dir, b.o.replicas)
+			b.disks, err = newEmulatedDisks(b.dir, b.o.replicas)
 		}
 		return err
 	})
@@ -55,21 +55,19 @@ func (b *besideRun) start(ctx context.Context, dir string) (err error) {
 		return err
 	}
 	for _, c := range []**client.Client{&b.client, &b.other} {
-		if *c, err = client.Dial(ctx, b.nodes.o); err != nil {
+		if *c, err = client.Dial(ctx, b.nodes.dial); err != nil {
 			return err
 		}
 	}
-	if b.trouble, err = b.newTrouble(ctx); err != nil {
+	if b.fault, err = b.newFault(ctx); err != nil {
 		return err
 	}
-	if b.watched, err = watch(ctx, b.client, queueName(0), b.o); err != nil {
-		return err
-	}
-	return nil
+	b.measured, err = watch(ctx, b.client, queueName(0), b.o)
+	return err
 }
 
-// play plays all phases.
-func (b *besideRun) play(ctx context.Context) (err error) {
+// run alternates healthy phases and fault phases, beginning and ending with a healthy one.
+func (b *besideRun) run(ctx context.Context) (err error) {
 	if err := pause(ctx, b.o.warm); err != nil {
 		return err
 	}
@@ -77,30 +75,30 @@ func (b *besideRun) play(ctx context.Context) (err error) {
 		return err
 	}
 	for pair := range b.o.pairs {
-		fmt.Fprintf(b.live, "bench: pair %d of %d: well\n", pair+1, b.o.pairs)
-		if err := b.well(ctx); err != nil {
+		fmt.Fprintf(b.live, "bench: pair %d of %d: healthy\n", pair+1, b.o.pairs)
+		if err := b.healthyPhase(ctx); err != nil {
 			return err
 		}
 		fmt.Fprintf(b.live, "bench: pair %d of %d: %s\n", pair+1, b.o.pairs, b.o.what)
-		p := phase{from: time.Now(), trouble: true}
-		if err := b.trouble.play(ctx, pair, b.o.phase); err != nil {
+		p := phase{from: time.Now(), fault: true}
+		if err := b.fault.run(ctx, pair, b.o.phase); err != nil {
 			return fmt.Errorf("%s: %w", b.o.what, err)
 		}
 		p.to = time.Now()
 		b.phases = append(b.phases, p)
-		if err := b.trouble.over(ctx); err != nil {
+		if err := b.fault.awaitRecovery(ctx); err != nil {
 			return fmt.Errorf("after %s: %w", b.o.what, err)
 		}
 	}
-	if err := b.well(ctx); err != nil {
+	if err := b.healthyPhase(ctx); err != nil {
 		return err
 	}
 	terms, err := b.sumTerms()
 	b.changed = int64(terms) - int64(b.terms)
-	return errors.Join(err, b.watched.end(ctx))
+	return errors.Join(err, b.measured.end(ctx))
 }
 
-func (b *besideRun) well(ctx context.Context) error {
+func (b *besideRun) healthyPhase(ctx context.Context) error {
 	p := phase{from: time.Now()}
 	err := pause(ctx, b.o.phase)
 	p.to = time.Now()
@@ -108,19 +106,19 @@ func (b *besideRun) well(ctx context.Context) error {
 	return err
 }
 
-// groups are each node's, as it sees them.
+// groups returns each node's view of its groups.
 func (b *besideRun) groups() (all [][]admin.Group, err error) {
-	for _, p := range b.nodes.processes() {
-		var list []admin.Group
-		if err := p.ask(&list, "groups"); err != nil {
+	for _, p := range b.nodes.procs {
+		reply, err := p.call(nodeRequest{Op: opListGroups})
+		if err != nil {
 			return nil, err
 		}
-		all = append(all, list)
+		all = append(all, reply.Groups)
 	}
 	return all, nil
 }
 
-// sumTerms is that of the terms of the watched queue and the control group: it rises with each election.
+// sumTerms returns the sum of the terms of the measured queue and the control group. Each election increases it.
 func (b *besideRun) sumTerms() (sum uint64, err error) {
 	all, err := b.groups()
 	if err != nil {
@@ -140,8 +138,8 @@ func (b *besideRun) sumTerms() (sum uint64, err error) {
 	return sum, nil
 }
 
-// leads is which node leads a queue, and the queue's group.
-func (b *besideRun) leads(queue string) (node int, group uint64, err error) {
+// leaderOf returns the index of the node that leads the queue, and the queue's group id.
+func (b *besideRun) leaderOf(queue string) (node int, group uint64, err error) {
 	all, err := b.groups()
 	if err != nil {
 		return 0, 0, err
@@ -153,14 +151,14 @@ func (b *besideRun) leads(queue string) (node int, group uint64, err error) {
 			}
 		}
 	}
-	return 0, 0, fmt.Errorf("nobody leads %s", queue)
+	return 0, 0, fmt.Errorf("queue %s has no leader", queue)
 }
 
-// end ends everything that was started.
+// end stops everything that start started.
 func (b *besideRun) end() error {
 	var errs []error
-	if b.trouble != nil {
-		errs = append(errs, b.trouble.end())
+	if b.fault != nil {
+		errs = append(errs, b.fault.end())
 	}
 	for _, c := range []*client.Client{b.client, b.other} {
 		if c != nil {
@@ -168,7 +166,7 @@ func (b *besideRun) end() error {
 		}
 	}
 	if b.nodes != nil {
-		errs = append(errs, b.nodes.kills())
+		errs = append(errs, b.nodes.kill())
 	}
 	if b.disks != nil {
 		errs = append(errs, b.disks.close())

@@ -14,8 +14,8 @@ import (
 	"weida/broker/wire"
 )
 
-// cellRun measures one number of queues with one size of bodies: a node for each level of evidence, a server for the
-// QUIC probes, and the raw disk, all taking turns, so that a machine that changes its mood does so for all.
+// cellRun measures one queue count with one body size. It alternates between the raw disk, the QUIC probes and one
+// cluster per level of evidence, so that a change in the machine's speed affects them all.
 type cellRun struct {
 	o    pubOptions
 	sz   pubSizes
@@ -26,9 +26,9 @@ type cellRun struct {
 	rows []*rowRun
 }
 
-// rowRun is one level of evidence.
+// rowRun measures one level of evidence.
 type rowRun struct {
-	node    *nodeProcess
+	node    *cluster
 	clients []*client.Client
 	want    wire.Want
 	meter   meter
@@ -54,8 +54,8 @@ func (r *report) benchPub(ctx context.Context, dir string, o pubOptions, sz pubS
 	if err := c.start(ctx); err != nil {
 		return err
 	}
-	for turn := range sz.passes + 1 {
-		if err := c.turn(ctx, turn > 0); err != nil { // the first is warm-up
+	for round := range sz.passes + 1 {
+		if err := c.round(ctx, round > 0); err != nil { // the first is warm-up
 			return err
 		}
 	}
@@ -64,7 +64,7 @@ func (r *report) benchPub(ctx context.Context, dir string, o pubOptions, sz pubS
 		if err := c.openLoop(ctx, w); err != nil {
 			return fmt.Errorf("%v, open loop: %w", w.want, err)
 		}
-		if w.row.RSS, err = w.node.residentSize(); err != nil {
+		if w.row.RSS, err = w.node.maxSize(residentSize); err != nil {
 			return err
 		}
 		if o.profile != "" && profiled(o, queues, size, w.want.String()) {
@@ -78,7 +78,7 @@ func (r *report) benchPub(ctx context.Context, dir string, o pubOptions, sz pubS
 	return nil
 }
 
-// start brings up the server of the QUIC probes, and a node for each level.
+// start starts the server for the QUIC probes and one cluster per level of evidence.
 func (c *cellRun) start(ctx context.Context) (err error) {
 	c.quic, err = startQUIC(filepath.Join(c.dir, "quic"), c.cell.Bytes, c.cell.Connections, c.cell.Queues, c.cell.Window)
 	if err != nil {
@@ -89,13 +89,13 @@ func (c *cellRun) start(ctx context.Context) (err error) {
 		if w.want, err = wire.ParseWant(name); err != nil {
 			return err
 		}
-		if w.node, err = startNodes(filepath.Join(c.dir, fmt.Sprint("node-", i)), c.cell.Queues, c.o.replicas); err != nil {
+		if w.node, err = startCluster(filepath.Join(c.dir, fmt.Sprint("node-", i)), c.cell.Queues, c.o.replicas); err != nil {
 			return err
 		}
 		c.rows = append(c.rows, w)
 		w.meter = meter{pids: w.node.pids(), dir: c.dir, rounds: w.node.rounds}
 		for range c.cell.Connections {
-			k, err := client.Dial(ctx, w.node.o)
+			k, err := client.Dial(ctx, w.node.dial)
 			if err != nil {
 				return err
 			}
@@ -119,13 +119,13 @@ func (c *cellRun) end() error {
 	return errors.Join(append(errs, os.RemoveAll(c.dir))...)
 }
 
-// rawSizes are the writes of the raw disk that rows are compared with.
+// rawSizes are the write sizes of the disk probes.
 var rawSizes = []int{probeBlock, 256}
 
-// turn measures everything once; warm-up counts nowhere.
-func (c *cellRun) turn(ctx context.Context, counts bool) error {
+// round measures everything once. It records the results only if counts is set.
+func (c *cellRun) round(ctx context.Context, counts bool) error {
 	for _, size := range rawSizes {
-		p, err := probeWrites(c.dir, "probe", size, c.sz.turnWrites)
+		p, err := probeDisk(c.dir, size, c.sz.roundWrites)
 		if err != nil {
 			return err
 		}
@@ -133,7 +133,7 @@ func (c *cellRun) turn(ctx context.Context, counts bool) error {
 			c.raw[size] = append(c.raw[size], p.Rate)
 		}
 	}
-	if err := c.turnQUIC(ctx, counts); err != nil {
+	if err := c.roundQUIC(ctx, counts); err != nil {
 		return fmt.Errorf("QUIC probe: %w", err)
 	}
 	for _, w := range c.rows {
@@ -150,7 +150,7 @@ func (c *cellRun) turn(ctx context.Context, counts bool) error {
 	return nil
 }
 
-func (c *cellRun) turnQUIC(ctx context.Context, counts bool) error {
+func (c *cellRun) roundQUIC(ctx context.Context, counts bool) error {
 	m := meter{pids: []int{c.quic.pid()}, dir: c.dir}
 	f, err := c.quic.framed(ctx, c.sz.piece, m.read)
 	if err != nil {
@@ -171,7 +171,7 @@ func (c *cellRun) turnQUIC(ctx context.Context, counts bool) error {
 	return nil
 }
 
-// load is a pass of a row; rate 0 is the closed loop.
+// load returns the workload of one pass. Rate 0 selects the closed loop.
 func (c *cellRun) load(w *rowRun, rate float64) *loadSpec {
 	s := &loadSpec{
 		clients: w.clients, queues: c.cell.Queues, want: w.want, body: make([]byte, c.cell.Bytes),
@@ -226,7 +226,8 @@ func (c *cellRun) openLoop(ctx context.Context, w *rowRun) error {
 	return nil
 }
 
-// profiled says whether the profile is of that row: the one of the first target if it is measured, else the last.
+// profiled reports whether to profile this case: the case of the first target if it is measured, and otherwise the
+// last.
 func profiled(o pubOptions, queues, size int, want string) bool {
 	if slices.Contains(o.queues, 1) && slices.Contains(o.bytes, 256) && slices.Contains(o.want, "stored:flushed") {
 		return queues == 1 && size == 256 && want == "stored:flushed"

@@ -14,17 +14,17 @@ import (
 	"weida/broker/wire"
 )
 
-// The QUIC probes are what the transport does alone, between two processes, with the broker's own keys and settings:
-// no queue and no disk behind. A stream begins with a byte that says which probe it is.
+// The QUIC probes measure the transport alone, between two processes, with the broker's keys and settings but without
+// a queue or a disk. The first byte of a stream selects the probe.
 const (
 	bulkProbe   = 'b' // bytes in one direction, read and thrown away
 	framedProbe = 'f' // every frame is answered by one
 )
 
-// probePiece is what bulk writes and reads at a time, in bytes.
+// probePiece is the size in bytes of the probes' reads and bulk writes.
 const probePiece = 64 << 10
 
-// frameSizes are the sizes on the wire of what one publish costs: its frame and its answer.
+// frameSizes returns the encoded sizes of one publish frame and of its evidence frame.
 func frameSizes(body int) (publish, evidence int) {
 	const seq = 1 << 20
 	p := wire.Publish{Seq: seq, Low: seq, Body: make([]byte, body)}
@@ -32,22 +32,22 @@ func frameSizes(body int) (publish, evidence int) {
 	return len(wire.Append(nil, &p)), len(wire.Append(nil, &e))
 }
 
-// childQUIC answers the probes for bodies of n[0] bytes.
-func childQUIC(dir string, n []int) (any, error) {
+// childQUIC serves the probes for bodies of n[0] bytes and returns its address.
+func childQUIC(dir string, n []int) (addr string, err error) {
 	id, err := makeKey(dir, "node")
 	if err != nil {
-		return nil, err
+		return "", err
 	}
-	trust, err := trusting(dir, "client", endpoint.RoleClient)
+	trust, err := trustKey(dir, "client", endpoint.RoleClient)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	l, err := endpoint.Listen(endpoint.ListenOptions{Addr: "127.0.0.1:0", Identity: id, Trust: trust})
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	go acceptProbes(l, n[0])
-	return map[string]string{"addr": l.Addr().String()}, nil
+	return l.Addr().String(), nil
 }
 
 func acceptProbes(l *endpoint.Listener, body int) {
@@ -55,7 +55,7 @@ func acceptProbes(l *endpoint.Listener, body int) {
 	for {
 		conn, err := l.Accept(ctx)
 		if err != nil {
-			return // it is never closed: the process is killed
+			return // the listener is never closed: the process is killed
 		}
 		go func() {
 			for {
@@ -68,7 +68,7 @@ func acceptProbes(l *endpoint.Listener, body int) {
 					if err := answerProbe(stream, body); err != nil {
 						fmt.Fprintln(os.Stderr, "bench: QUIC probe:", err)
 					}
-					_ = stream.Close() // the client has gone, too
+					_ = stream.Close() // the client has already finished
 				}()
 			}
 		}()
@@ -87,10 +87,10 @@ func answerProbe(s io.ReadWriter, body int) error {
 	case framedProbe:
 		return answerFrames(s, body)
 	}
-	return fmt.Errorf("no probe is called %q", kind)
+	return fmt.Errorf("unknown probe %q", kind)
 }
 
-// answerFrames writes the answers to all frames that one read has completed at once.
+// answerFrames answers all frames that a read has completed with a single write.
 func answerFrames(s io.ReadWriter, body int) error {
 	publish, evidence := frameSizes(body)
 	in := make([]byte, probePiece)
@@ -113,18 +113,18 @@ func answerFrames(s io.ReadWriter, body int) error {
 	}
 }
 
-// quicProbe is the probing side.
+// quicProbe is the client of the QUIC probes.
 type quicProbe struct {
 	*process
 	dir      string
 	conns    []*endpoint.Conn
-	streams  int // of the framed probe, taking turns on the connections
+	streams  int // of the framed probe, spread over the connections
 	window   int // unanswered frames per stream
 	publish  int // frame size in bytes
 	evidence int
 }
 
-// startQUIC starts a server for the probes and connects to it as often as a broker's clients do.
+// startQUIC starts a probe server and opens the given number of connections to it.
 func startQUIC(dir string, body, connections, streams, window int) (q *quicProbe, err error) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
@@ -138,18 +138,18 @@ func startQUIC(dir string, body, connections, streams, window int) (q *quicProbe
 	}()
 	id, err := makeKey(dir, "client")
 	if err != nil {
-		return nil, err
+		return q, err
 	}
-	trust, err := trusting(dir, "node", endpoint.RoleNode)
+	trust, err := trustKey(dir, "node", endpoint.RoleNode)
 	if err != nil {
-		return nil, err
+		return q, err
 	}
-	var ready struct{ Addr string }
-	if q.process, err = startChild(&ready, dir, "quic", body); err != nil {
+	var addr string
+	if q.process, addr, err = startChild[string](dir, "quic", body); err != nil {
 		return q, err
 	}
 	for range connections {
-		c, err := endpoint.Dial(context.Background(), ready.Addr, endpoint.DialOptions{Identity: id, Trust: trust})
+		c, err := endpoint.Dial(context.Background(), addr, endpoint.DialOptions{Identity: id, Trust: trust})
 		if err != nil {
 			return q, err
 		}
@@ -205,8 +205,8 @@ func (q *quicProbe) bulk(ctx context.Context, d time.Duration) (float64, error) 
 	return rate, err
 }
 
-// framed returns the exchanges over all streams in a time of about d; edge is called at its beginning and its end.
-func (q *quicProbe) framed(ctx context.Context, d time.Duration, edge func() error) (f passFigures, err error) {
+// framed counts the exchanges on all streams for about d. It calls snapshot at the start and at the end.
+func (q *quicProbe) framed(ctx context.Context, d time.Duration, snapshot func() error) (f passFigures, err error) {
 	var answered atomic.Int64
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -218,8 +218,8 @@ func (q *quicProbe) framed(ctx context.Context, d time.Duration, edge func() err
 		if err != nil {
 			return f, err
 		}
-		x := &exchange{q: q, stream: s, answered: &answered, room: make(chan int, q.window)}
-		x.room <- q.window
+		x := &exchange{q: q, stream: s, answered: &answered, credit: make(chan int, q.window)}
+		x.credit <- q.window
 		wg.Go(func() {
 			if err := x.write(sending); err != nil {
 				cancel(err)
@@ -234,13 +234,13 @@ func (q *quicProbe) framed(ctx context.Context, d time.Duration, edge func() err
 			}
 		})
 	}
-	err = errors.Join(pause(ctx, d/5), edge())
+	err = errors.Join(pause(ctx, d/5), snapshot())
 	began, before := time.Now(), answered.Load()
 	if err == nil {
 		err = measureFor(ctx, d, func() bool { return answered.Load() > before })
 	}
 	f.took, f.messages = time.Since(began), answered.Load()-before
-	err = errors.Join(err, edge())
+	err = errors.Join(err, snapshot())
 	stop()
 	wg.Wait()
 	return f, errors.Join(err, context.Cause(ctx))
@@ -251,10 +251,10 @@ type exchange struct {
 	q        *quicProbe
 	stream   io.ReadWriter
 	answered *atomic.Int64
-	room     chan int // frames that may be sent; holds as many numbers as there are frames
+	credit   chan int // grants of frames that may be sent; its capacity is the window
 }
 
-// write sends all frames that there is room for at once.
+// write sends as many frames in each write as the credit allows.
 func (x *exchange) write(ctx context.Context) error {
 	if _, err := x.stream.Write([]byte{framedProbe}); err != nil {
 		return err
@@ -263,13 +263,13 @@ func (x *exchange) write(ctx context.Context) error {
 	for {
 		n := 0
 		select {
-		case n = <-x.room:
+		case n = <-x.credit:
 		case <-ctx.Done():
 			return nil
 		}
 		for more := true; more; {
 			select {
-			case k := <-x.room:
+			case k := <-x.credit:
 				n += k
 			default:
 				more = false
@@ -289,7 +289,123 @@ func (x *exchange) read() error {
 		if k := part / x.q.evidence; k > 0 {
 			part -= k * x.q.evidence
 			x.answered.Add(int64(k))
-			x.room <- k
+			x.credit <- k
+		}
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// calls returns exchanges per second. Unlike in framed, each goroutine waits for its answer before it sends again, as a
+// program that cannot batch does. Frames that are ready at the same time still share a write.
+func (q *quicProbe) calls(ctx context.Context, d time.Duration) (float64, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	calling, stop := context.WithCancel(ctx)
+	defer stop()
+	var answered atomic.Int64
+	var callers, served sync.WaitGroup
+	for i := range q.streams {
+		s, err := q.conns[i%len(q.conns)].OpenStreamSync(ctx)
+		if err != nil {
+			return 0, err
+		}
+		c := &callStream{frame: make([]byte, q.publish), answers: make(chan chan struct{}, q.window)}
+		c.moved = sync.NewCond(&c.mu)
+		c.buf = append(c.buf, framedProbe)
+		var mine sync.WaitGroup
+		for range q.window {
+			mine.Go(func() { c.call(calling, &answered) })
+		}
+		callers.Go(func() { mine.Wait(); c.end() })
+		served.Go(func() {
+			if err := errors.Join(c.write(s), s.Close()); err != nil {
+				cancel(err)
+			}
+		})
+		served.Go(func() {
+			if err := c.read(s, q.evidence); err != nil {
+				cancel(err)
+			}
+		})
+	}
+	err := pause(ctx, d/5)
+	began, before := time.Now(), answered.Load()
+	if err == nil {
+		err = measureFor(ctx, d, func() bool { return answered.Load() > before })
+	}
+	n, took := answered.Load()-before, time.Since(began)
+	stop()
+	callers.Wait()
+	served.Wait()
+	return float64(n) / took.Seconds(), errors.Join(err, context.Cause(ctx))
+}
+
+// callStream is one stream with its callers.
+type callStream struct {
+	frame   []byte
+	answers chan chan struct{} // of the callers that wait, in order
+
+	mu    sync.Mutex
+	moved *sync.Cond
+	buf   []byte // guarded by mu; frames to write
+	ended bool   // guarded by mu; all callers have returned
+}
+
+func (c *callStream) call(ctx context.Context, answered *atomic.Int64) {
+	answer := make(chan struct{}, 1)
+	for ctx.Err() == nil {
+		c.mu.Lock()
+		c.buf = append(c.buf, c.frame...)
+		c.answers <- answer // never blocks: the capacity is the number of callers
+		c.mu.Unlock()
+		c.moved.Signal()
+		select {
+		case <-answer:
+			answered.Add(1)
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (c *callStream) end() {
+	c.mu.Lock()
+	c.ended = true
+	c.mu.Unlock()
+	c.moved.Signal()
+}
+
+func (c *callStream) write(w io.Writer) error {
+	var spare []byte
+	for {
+		c.mu.Lock()
+		for len(c.buf) == 0 && !c.ended {
+			c.moved.Wait()
+		}
+		out := c.buf
+		c.buf = spare[:0]
+		c.mu.Unlock()
+		if len(out) == 0 {
+			return nil
+		}
+		if _, err := w.Write(out); err != nil {
+			return err
+		}
+		spare = out
+	}
+}
+
+// read passes each answer to its caller, which may already have returned.
+func (c *callStream) read(r io.Reader, size int) error {
+	in := make([]byte, probePiece)
+	for part := 0; ; {
+		n, err := r.Read(in)
+		for part += n; part >= size; part -= size {
+			(<-c.answers) <- struct{}{}
 		}
 		if errors.Is(err, io.EOF) {
 			return nil

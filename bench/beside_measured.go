@@ -16,42 +16,43 @@ import (
 	"weida/broker/wire"
 )
 
-// watchedMin is the smallest body of the queue that is watched: it carries the message's number.
-const watchedMin = 8
+// measuredBodyMin is the smallest body on the measured queue. A body starts with the message's number.
+const measuredBodyMin = 8
 
-// watched is the traffic of one queue at a fixed rate, from one end of a run to the other. It keeps what each message
-// took from when it was to be sent, until it was confirmed and until it was delivered, so that a phase of the run is
-// charged with all messages that were due in it, however late their answers came.
-type watched struct {
+// measuredQueue publishes to one queue and consumes from it at a fixed rate for the whole run. For each message it
+// records the time from when it was due until it was confirmed and until it was delivered. A phase therefore includes
+// every message that was due in it, however late the answer came.
+type measuredQueue struct {
 	producer *client.Producer
 	consumer *client.Consumer
 	pace     *pacer
 	body     []byte
 	cancel   context.CancelCauseFunc
 	stop     context.CancelFunc // of the pacer
-	last     atomic.Int64       // so many messages are sent, at most
+	last     atomic.Int64       // upper bound on the number of messages to send
 	sender   sync.WaitGroup
-	taker    sync.WaitGroup
+	receiver sync.WaitGroup
 
 	mu        sync.Mutex
 	confirmed []time.Duration // guarded by mu; by number of the message, -1 without an answer yet
 	delivered []time.Duration // guarded by mu; likewise
 	sent      int             // guarded by mu
-	got       int             // guarded by mu; different messages
+	got       int             // guarded by mu; distinct messages delivered
 	failed    error           // guarded by mu
 	all       chan struct{}   // closed when the sender has ended and every message was delivered
-	ended     bool            // guarded by mu; the sender has
+	ended     bool            // guarded by mu; the sender has ended
 }
 
-// watch begins to publish and to consume.
-func watch(ctx context.Context, c *client.Client, queue string, o besideOptions) (*watched, error) {
-	w := &watched{body: make([]byte, o.bytes), all: make(chan struct{})}
+// watch starts publishing and consuming.
+func watch(ctx context.Context, c *client.Client, queue string, o besideOptions) (*measuredQueue, error) {
+	w := &measuredQueue{body: make([]byte, o.bytes), all: make(chan struct{})}
 	var err error
-	w.producer, err = c.Producer(ctx, queue, client.ProducerOptions{Want: o.wanted, ID: "watched", Patience: time.Minute})
+	const id = "measured"
+	w.producer, err = c.Producer(ctx, queue, client.ProducerOptions{Want: o.wanted, ID: id, Patience: time.Minute})
 	if err != nil {
 		return nil, err
 	}
-	w.consumer, err = c.Consumer(ctx, queue, client.ConsumerOptions{Subscription: "watched", Patience: time.Minute})
+	w.consumer, err = c.Consumer(ctx, queue, client.ConsumerOptions{Subscription: id, Patience: time.Minute})
 	if err != nil {
 		return nil, err
 	}
@@ -62,12 +63,12 @@ func watch(ctx context.Context, c *client.Client, queue string, o besideOptions)
 	w.pace = newPacer(o.rate, 1)
 	go w.pace.run(sending)
 	w.sender.Go(func() { w.fail(w.send(ctx)) })
-	w.taker.Go(func() { w.fail(w.take(ctx)) })
+	w.receiver.Go(func() { w.fail(w.take(ctx)) })
 	return w, nil
 }
 
-// fail notes the first error and ends everything.
-func (w *watched) fail(err error) {
+// fail records the first error and stops the traffic.
+func (w *measuredQueue) fail(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if err != nil && w.failed == nil {
@@ -76,7 +77,7 @@ func (w *watched) fail(err error) {
 	}
 }
 
-func (w *watched) send(ctx context.Context) error {
+func (w *measuredQueue) send(ctx context.Context) error {
 	for k := int64(0); k < w.last.Load() && w.pace.await(ctx, 0, k); k++ {
 		binary.LittleEndian.PutUint64(w.body, uint64(k))
 		w.mu.Lock()
@@ -85,15 +86,15 @@ func (w *watched) send(ctx context.Context) error {
 		w.mu.Unlock()
 		m := client.Message{Body: bytes.NewReader(w.body), Length: int64(len(w.body))}
 		if err := w.producer.Send(ctx, m, w.done); err != nil {
-			return fmt.Errorf("message %d of the queue that is watched: %w", k, err)
+			return fmt.Errorf("message %d of the measured queue: %w", k, err)
 		}
 	}
 	return nil
 }
 
-func (w *watched) done(r client.Result) {
+func (w *measuredQueue) done(r client.Result) {
 	if r.Outcome != client.OK {
-		w.fail(fmt.Errorf("message %d of the queue that is watched: %s: %w", r.Seq, r.Outcome, r.Err))
+		w.fail(fmt.Errorf("message %d of the measured queue: %s: %w", r.Seq, r.Outcome, r.Err))
 		return
 	}
 	k := int64(r.Seq) - 1
@@ -103,14 +104,14 @@ func (w *watched) done(r client.Result) {
 	w.confirmed[k] = took
 }
 
-func (w *watched) take(ctx context.Context) error {
+func (w *measuredQueue) take(ctx context.Context) error {
 	for d, err := range w.consumer.Deliveries(ctx) {
 		if err != nil {
-			return fmt.Errorf("a delivery of the queue that is watched: %w", err)
+			return fmt.Errorf("a delivery of the measured queue: %w", err)
 		}
 		b, err := io.ReadAll(d.Body())
-		if err != nil || len(b) < watchedMin {
-			return fmt.Errorf("message at offset %d of the queue that is watched: %d bytes: %w", d.Offset, len(b), err)
+		if err != nil || len(b) < measuredBodyMin {
+			return fmt.Errorf("message at offset %d of the measured queue: %d bytes: %w", d.Offset, len(b), err)
 		}
 		k := int64(binary.LittleEndian.Uint64(b))
 		took := time.Since(w.pace.due(0, k))
@@ -132,8 +133,8 @@ func (w *watched) take(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// end sends what is due by now, and waits until all that was sent was confirmed and delivered.
-func (w *watched) end(ctx context.Context) error {
+// end sends the messages that are already due, and waits until all are confirmed and delivered.
+func (w *measuredQueue) end(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	w.last.Store(w.number(time.Now()))
@@ -148,35 +149,35 @@ func (w *watched) end(ctx context.Context) error {
 		select {
 		case <-w.all:
 		case <-ctx.Done():
-			err = errors.New("not everything that was confirmed was delivered within a minute")
+			err = errors.New("some confirmed messages were not delivered within a minute")
 		}
 	}
 	w.cancel(nil)
-	w.taker.Wait()
+	w.receiver.Wait()
 	w.consumer.Close()
 	w.mu.Lock()
 	failed := w.failed
 	w.mu.Unlock()
 	if errors.Is(failed, context.Canceled) {
-		failed = nil // that is how the taker ends
+		failed = nil // the receiver ends by cancellation
 	}
 	return errors.Join(failed, err, w.producer.Close(ctx))
 }
 
-// between is what the messages took that were due in a stretch of the run, in their order.
-func (w *watched) between(from, to time.Time) (confirmed, delivered []time.Duration) {
+// between returns the latencies of the messages that were due in a period, in order.
+func (w *measuredQueue) between(from, to time.Time) (confirmed, delivered []time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	a, b := min(w.number(from), int64(w.sent)), min(w.number(to), int64(w.sent))
 	return w.confirmed[a:b:b], w.delivered[a:b:b]
 }
 
-// number is that of the first message that is due at t or later.
-func (w *watched) number(t time.Time) int64 {
+// number returns the number of the first message that is due at or after t.
+func (w *measuredQueue) number(t time.Time) int64 {
 	return max(0, int64((t.Sub(w.pace.began)+w.pace.every-1)/w.pace.every))
 }
 
-// wantOf is what is asked for where it does not matter.
+// wantOf returns the evidence that background traffic requests.
 func wantOf(replicas int) wire.Want {
 	if replicas > 1 {
 		return wire.Want(wire.Replicated(2, wire.Flushed))

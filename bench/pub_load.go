@@ -15,23 +15,23 @@ import (
 	"weida/broker/wire"
 )
 
-// loadSpec is one pass of load on the queues of one node: one producer each.
+// loadSpec describes one pass of load, with one producer per queue.
 type loadSpec struct {
-	clients []*client.Client // the connections; producers take turns
+	clients []*client.Client // the connections; producers are spread over them
 	queues  int
 	want    wire.Want
 	body    []byte
 	window  int     // unanswered messages per queue
-	rate    float64 // messages per second over all queues, offered whatever happens; 0 is a closed loop
+	rate    float64 // messages per second over all queues, whether or not the node keeps up; 0 is a closed loop
 	ramp    time.Duration
 	measure time.Duration
 }
 
-// passFigures are what happened in the measured part of a pass.
+// passFigures are the results of the measured part of a pass.
 type passFigures struct {
 	took     time.Duration
 	messages int64
-	late     int64 // sent more than lateAfter behind their time
+	late     int64 // sent more than lateAfter after they were due
 	latency  *hdrhistogram.Histogram
 }
 
@@ -49,7 +49,7 @@ type lane struct {
 	producer *client.Producer
 	spec     *loadSpec
 	pace     *pacer
-	at       int // its place among the lanes
+	at       int // index of the lane and of its queue
 	cancel   context.CancelCauseFunc
 
 	measuring *atomic.Bool
@@ -61,8 +61,8 @@ type lane struct {
 	latency *hdrhistogram.Histogram
 }
 
-// run applies one pass. edge is called at the beginning and at the end of the measured part.
-func (s *loadSpec) run(ctx context.Context, edge func() error) (f passFigures, err error) {
+// run runs one pass. It calls snapshot at the start and at the end of the measured part.
+func (s *loadSpec) run(ctx context.Context, snapshot func() error) (f passFigures, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var measuring atomic.Bool
@@ -76,11 +76,11 @@ func (s *loadSpec) run(ctx context.Context, edge func() error) (f passFigures, e
 		}
 		lanes[i] = &lane{
 			producer: p, spec: s, at: i, cancel: cancel, measuring: &measuring,
-			latency: hdrhistogram.New(1, latencyMax, latencyDigits),
+			latency: newLatency(),
 		}
 	}
 	stop, sent := s.begin(ctx, lanes)
-	f, err = s.measured(ctx, lanes, &measuring, edge)
+	f, err = s.measured(ctx, lanes, &measuring, snapshot)
 	stop()
 	sent.Wait()
 	if err == nil {
@@ -89,7 +89,7 @@ func (s *loadSpec) run(ctx context.Context, edge func() error) (f passFigures, e
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
 	}
-	f.latency = hdrhistogram.New(1, latencyMax, latencyDigits)
+	f.latency = newLatency()
 	for _, l := range lanes {
 		f.latency.Merge(l.latency)
 		f.late += l.late
@@ -97,7 +97,7 @@ func (s *loadSpec) run(ctx context.Context, edge func() error) (f passFigures, e
 	return f, err
 }
 
-// begin starts the senders; stop makes them end.
+// begin starts the senders. They run until stop is called.
 func (s *loadSpec) begin(ctx context.Context, lanes []*lane) (stop func(), sent *sync.WaitGroup) {
 	sending, stop := context.WithCancel(ctx)
 	sent = new(sync.WaitGroup)
@@ -118,13 +118,13 @@ func (s *loadSpec) begin(ctx context.Context, lanes []*lane) (stop func(), sent 
 	return stop, sent
 }
 
-func (s *loadSpec) measured(ctx context.Context, lanes []*lane, measuring *atomic.Bool, edge func() error) (
+func (s *loadSpec) measured(ctx context.Context, lanes []*lane, measuring *atomic.Bool, snapshot func() error) (
 	f passFigures, err error,
 ) {
 	if err := pause(ctx, s.ramp); err != nil {
 		return f, err
 	}
-	if err := edge(); err != nil {
+	if err := snapshot(); err != nil {
 		return f, err
 	}
 	began, before := time.Now(), answers(lanes)
@@ -135,7 +135,7 @@ func (s *loadSpec) measured(ctx context.Context, lanes []*lane, measuring *atomi
 	}
 	measuring.Store(false)
 	f.took, f.messages = time.Since(began), answers(lanes)-before
-	return f, edge()
+	return f, snapshot()
 }
 
 func answers(lanes []*lane) (n int64) {
@@ -180,7 +180,7 @@ func flushLanes(ctx context.Context, lanes []*lane) error {
 	return errors.Join(errs...)
 }
 
-// closeLanes ends the producers. What it has to say was said by their flush.
+// closeLanes closes the producers. It ignores their errors, which flushLanes has already reported.
 func closeLanes(lanes []*lane) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -191,7 +191,7 @@ func closeLanes(lanes []*lane) {
 	}
 }
 
-// send publishes until ctx ends. In a closed loop the producer's window is what holds it back.
+// send publishes until ctx ends. In a closed loop, the producer's window limits the rate.
 func (l *lane) send(ctx context.Context) error {
 	body := bytes.NewReader(l.spec.body)
 	done := l.done
@@ -213,8 +213,8 @@ func (l *lane) send(ctx context.Context) error {
 	}
 }
 
-// done is called for each answer, in order of sequence. In an open loop a message's latency begins when it was to be
-// sent, so that a broker which stands still is charged for those that could not even be sent.
+// done is called for each result, in sequence order. In an open loop, latency runs from the time when the message was
+// due, so that a stall also counts against the messages that it kept from being sent.
 func (l *lane) done(r client.Result) {
 	if r.Outcome != client.OK {
 		l.cancel(fmt.Errorf("%s: message %d: %s: %w", queueName(l.at), r.Seq, r.Outcome, r.Err))
@@ -228,5 +228,5 @@ func (l *lane) done(r client.Result) {
 	if l.pace != nil {
 		took = time.Since(l.pace.due(l.at, int64(r.Seq)-1))
 	}
-	_ = l.latency.RecordValue(min(took.Microseconds(), latencyMax)) // within its bounds
+	_ = l.latency.RecordValue(min(took.Microseconds(), latencyMax)) // cannot fail: the value is clamped
 }

@@ -4,25 +4,23 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"weida/fsync"
 )
 
-// roundRow is one strategy making a number of dirty files durable.
+// roundRow is the time that one strategy takes to flush a number of dirty files.
 type roundRow struct {
 	Groups   int    `json:"groups"`
 	Bytes    int    `json:"bytes"`
 	Strategy string `json:"strategy"`
 	Time     sample `json:"us"`
-	// Plain and Parallel are how many times as fast this is as one fdatasync after the other, and as 64 at a time.
+	// Plain and Parallel are the speed-ups over serial fdatasync calls and over 64 concurrent calls.
 	Plain    float64 `json:"times_plain"`
 	Parallel float64 `json:"times_parallel"`
 }
 
-// The baselines, by the names they have in tables.
+// The flush strategies, as the report names them.
 const (
 	onePlain     = "fdatasync one by one"
 	oneParallel  = "fdatasync, 64 goroutines"
@@ -30,26 +28,28 @@ const (
 	oneElsewhere = "fdatasync on another goroutine"
 )
 
-// way is one strategy: how the files that were just written become durable.
+// way is one strategy for flushing the dirty files.
 type way struct {
 	name  string
 	flush func() error
 	close func() error
 }
 
-// dirtyFiles are preallocated files that are appended to in step.
+// dirtyFiles are preallocated files that all receive the same appends.
 type dirtyFiles struct {
 	dir   string
 	files []fsync.File
 	pos   int64
 }
 
-// benchRounds appends size bytes to each of n files and times how long each strategy takes to make them durable. The
-// strategies take turns, so that a disk that changes its mood does so for all.
+// benchRounds appends size bytes to each of n files and times how long each strategy takes to flush them. The
+// strategies alternate, so that a change in disk speed affects them all.
 func benchRounds(dir string, n, size, samples int) ([]roundRow, error) {
 	per := roundsPerSample(n)
-	df, err := makeFiles(filepath.Join(dir, fmt.Sprintf("rounds-%d-%d", n, size)), n, size, (samples+1)*per)
-	if err != nil {
+	const strategies = 6
+	df := &dirtyFiles{dir: filepath.Join(dir, fmt.Sprintf("rounds-%d-%d", n, size))}
+	var err error
+	if df.files, err = createFiles(df.dir, n, int64((samples+1)*per*strategies*size)); err != nil {
 		return nil, err
 	}
 	ways, err := df.ways()
@@ -75,7 +75,7 @@ func benchRounds(dir string, n, size, samples int) ([]roundRow, error) {
 	return roundRows(n, size, ways, times), errors.Join(append(errs, df.remove())...)
 }
 
-// roundsPerSample spreads a sample over several rounds where one is short.
+// roundsPerSample returns more rounds for fewer files, because those rounds are short.
 func roundsPerSample(n int) int {
 	switch {
 	case n <= 1:
@@ -88,40 +88,15 @@ func roundsPerSample(n int) int {
 	return 1
 }
 
-func makeFiles(dir string, n, size, rounds int) (*dirtyFiles, error) {
-	if err := fsync.OS().Mkdir(dir); err != nil {
-		return nil, err
-	}
-	df := &dirtyFiles{dir: dir}
-	const strategies = 6
-	for i := range n {
-		f, err := fsync.OS().Create(df.name(i))
-		if err != nil {
-			return nil, err
-		}
-		df.files = append(df.files, f)
-		if err := f.Allocate(0, int64(rounds*strategies*size)); err != nil {
-			return nil, err
-		}
-	}
-	d, err := fsync.OS().OpenDir(dir)
-	if err != nil {
-		return nil, err
-	}
-	return df, errors.Join(d.SyncFS(), d.Close())
-}
-
-func (df *dirtyFiles) name(i int) string { return filepath.Join(df.dir, fmt.Sprintf("%04d", i)) }
-
 func (df *dirtyFiles) remove() error {
 	var errs []error
 	for i, f := range df.files {
-		errs = append(errs, f.Close(), fsync.OS().Remove(df.name(i)))
+		errs = append(errs, f.Close(), fsync.OS().Remove(fileName(df.dir, i)))
 	}
 	return errors.Join(append(errs, fsync.OS().Remove(df.dir))...)
 }
 
-// time is the mean of several rounds; writing is not part of it.
+// time returns the mean flush time of several rounds, excluding the writes.
 func (df *dirtyFiles) time(flush func() error, size, rounds int) (time.Duration, error) {
 	buf := make([]byte, size)
 	var sum time.Duration
@@ -175,8 +150,8 @@ func (df *dirtyFiles) oneByOne() error {
 	return nil
 }
 
-// elsewhere flushes on another goroutine, one by one: what a Flusher cannot do without, so that whoever asks for a
-// flush need not wait for it.
+// elsewhere flushes the files one by one on another goroutine. This is the baseline for the hand-off that a Flusher
+// needs so that its callers do not block.
 func (df *dirtyFiles) elsewhere() (flush, stop func() error) {
 	ask, answer := make(chan struct{}), make(chan error)
 	go func() {
@@ -195,44 +170,18 @@ func (df *dirtyFiles) elsewhere() (flush, stop func() error) {
 	return flush, stop
 }
 
-// parallel is what a careful program does without a Flusher: at most 64 calls at a time.
+// parallel flushes the files with at most 64 concurrent calls.
 func (df *dirtyFiles) parallel() error {
-	var next atomic.Int64
-	var wg sync.WaitGroup
-	workers := min(64, len(df.files))
-	errs := make([]error, workers)
-	for w := range workers {
-		wg.Go(func() {
-			for errs[w] == nil {
-				i := int(next.Add(1)) - 1
-				if i >= len(df.files) {
-					return
-				}
-				errs[w] = df.files[i].Sync()
-			}
-		})
-	}
-	wg.Wait()
-	return errors.Join(errs...)
-}
-
-// bell is a Waker that a goroutine can wait for.
-type bell chan struct{}
-
-func (b bell) Wake() {
-	select {
-	case b <- struct{}{}:
-	default:
-	}
+	return forEach(len(df.files), 64, func(i int) error { return df.files[i].Sync() })
 }
 
 // flusher requests a flush of every file through its own target, as the owner of many logs does, and waits for the
 // last mark. The first request starts a round at once; the others share the next.
 func (df *dirtyFiles) flusher(f *fsync.Flusher) func() error {
-	waker := &ringer{bell: make(bell, 1)}
+	w := newWaker()
 	targets := make([]*fsync.Target, len(df.files))
 	for i := range targets {
-		targets[i] = f.NewTarget(df.name(i), waker)
+		targets[i] = f.NewTarget(fileName(df.dir, i), w)
 	}
 	mark := uint64(0)
 	return func() error {
@@ -247,15 +196,12 @@ func (df *dirtyFiles) flusher(f *fsync.Flusher) func() error {
 			} else if err := errors.Join(t.Err(), f.Err()); err != nil {
 				return err
 			} else {
-				<-waker.bell
+				<-w.woken
 			}
 		}
 		return nil
 	}
 }
-
-// ringer makes a bell comparable, as a Waker has to be.
-type ringer struct{ bell }
 
 func roundRows(n, size int, ways []way, times [][]float64) []roundRow {
 	rows := make([]roundRow, len(ways))

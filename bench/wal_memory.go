@@ -1,0 +1,121 @@
+package main
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"runtime"
+	"runtime/debug"
+	"time"
+)
+
+// memory is the memory and disk cost of messages and idle groups.
+type memory struct {
+	Messages       int     `json:"messages"`
+	MessageBytes   int     `json:"message_bytes"`
+	HeapPerMessage float64 `json:"heap_bytes_per_message"`
+	DiskPerMessage float64 `json:"disk_bytes_per_message"`
+	Groups         int     `json:"groups"`
+	RSSOne         int64   `json:"rss_one_bytes"`
+	RSSMany        int64   `json:"rss_many_bytes"`
+	DiskMany       int64   `json:"disk_many_bytes"`
+	RSSPerGroup    float64 `json:"rss_bytes_per_group"`
+	DiskPerGroup   float64 `json:"disk_bytes_per_group"`
+}
+
+// usage is a child's measurement of its own resources.
+type usage struct {
+	RSS      int64 `json:"rss"`
+	Heap     int64 `json:"heap"`
+	HeapUsed int64 `json:"heap_used"`
+	Files    int   `json:"files"`
+}
+
+// benchMemory compares one idle group with many, each holding one message, and an empty group with a full one.
+func benchMemory(dir string, sz sizes) (*memory, error) {
+	one, _, err := childUsage(dir, "idle", 1)
+	if err != nil {
+		return nil, err
+	}
+	many, diskMany, err := childUsage(dir, "idle", sz.idleGroups)
+	if err != nil {
+		return nil, err
+	}
+	heap, disk, err := childUsage(dir, "heap", sz.heapMessages, appendBytes)
+	if err != nil {
+		return nil, err
+	}
+	m := &memory{Messages: sz.heapMessages, MessageBytes: appendBytes, Groups: sz.idleGroups, DiskMany: diskMany}
+	m.RSSOne, m.RSSMany = one.RSS, many.RSS
+	m.RSSPerGroup = float64(many.RSS-one.RSS) / float64(sz.idleGroups)
+	m.DiskPerGroup = float64(m.DiskMany) / float64(sz.idleGroups)
+	m.HeapPerMessage = float64(heap.HeapUsed) / float64(sz.heapMessages)
+	m.DiskPerMessage = float64(disk) / float64(sz.heapMessages)
+	return m, nil
+}
+
+// childUsage runs a child in a temporary directory, and returns its usage and the disk space of its files.
+func childUsage(dir, child string, args ...int) (u usage, disk int64, err error) {
+	dir = filepath.Join(dir, child)
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return u, 0, err
+	}
+	if u, err = runChild[usage](dir, child, args...); err != nil {
+		return u, 0, err
+	}
+	disk, err = allocated(dir)
+	return u, disk, errors.Join(err, os.RemoveAll(dir))
+}
+
+// childIdle opens n[0] groups, stores one message in each, and waits until they have closed their files.
+func childIdle(dir string, n []int) (usage, error) {
+	nd, err := openHost(dir, n[0], true)
+	if err != nil {
+		return usage{}, err
+	}
+	if err := nd.fill(1, appendBytes); err != nil {
+		return usage{}, err
+	}
+	const idleFiles = 32
+	for range 600 {
+		if u, err := ownUsage(); err != nil || u.Files <= idleFiles {
+			return u, err
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+	return usage{}, errors.New("idle groups still hold descriptors after a minute")
+}
+
+// childHeap stores n[0] messages of n[1] bytes in one group and reports the growth of the heap.
+func childHeap(dir string, n []int) (usage, error) {
+	nd, err := openHost(dir, 1, true)
+	if err != nil {
+		return usage{}, err
+	}
+	before, err := ownUsage()
+	if err != nil {
+		return usage{}, err
+	}
+	if err := nd.fill(n[0], n[1]); err != nil {
+		return usage{}, err
+	}
+	after, err := ownUsage()
+	after.HeapUsed = after.Heap - before.Heap
+	runtime.KeepAlive(nd)
+	return after, err
+}
+
+// ownUsage collects garbage, returns free memory to the system and measures this process.
+func ownUsage() (usage, error) {
+	debug.FreeOSMemory()
+	var ms runtime.MemStats
+	runtime.ReadMemStats(&ms)
+	u := usage{Heap: int64(ms.HeapAlloc)}
+	var err error
+	if u.RSS, err = residentSize(os.Getpid()); err != nil {
+		return u, err
+	}
+	fds, err := os.ReadDir("/proc/self/fd")
+	u.Files = len(fds)
+	return u, err
+}

@@ -1,0 +1,215 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
+
+	"weida/fsync"
+	"weida/raftstore"
+	"weida/segment"
+	"weida/wal"
+)
+
+// runningStore is a store on the real file system with a running Flusher.
+type runningStore struct {
+	flusher *fsync.Flusher
+	store   *wal.Store
+}
+
+// openStore opens or creates the store dir/name, as the broker does.
+func openStore(dir, name string) (*runningStore, error) {
+	if err := fsync.CheckKernel(); err != nil {
+		return nil, err
+	}
+	boot, err := fsync.BootID(dir)
+	if err != nil {
+		return nil, err
+	}
+	root, err := fsync.OS().OpenDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	f := fsync.NewFlusher(fsync.Options{Root: root})
+	f.Start()
+	s, err := wal.OpenStore(fsync.OS(), filepath.Join(dir, name), wal.Options{Flusher: f, Boot: segment.Boot(boot)})
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return &runningStore{flusher: f, store: s}, nil
+}
+
+func (r *runningStore) close() error { return errors.Join(r.store.Close(), r.flusher.Close()) }
+
+// waker is an fsync.Waker that a goroutine can wait for by receiving from woken.
+type waker struct{ woken chan struct{} }
+
+func newWaker() *waker { return &waker{make(chan struct{}, 1)} }
+
+func (w *waker) Wake() {
+	select {
+	case w.woken <- struct{}{}:
+	default:
+	}
+}
+
+// forEach calls f for 0 to n-1 on a fixed number of goroutines, and returns the first error.
+func forEach(n, workers int, f func(i int) error) error {
+	var next atomic.Int64
+	var g errgroup.Group
+	for range min(n, workers) {
+		g.Go(func() (err error) {
+			for i := next.Add(1) - 1; i < int64(n) && err == nil; i = next.Add(1) - 1 {
+				err = f(int(i))
+			}
+			return err
+		})
+	}
+	return g.Wait()
+}
+
+func fileName(dir string, i int) string { return filepath.Join(dir, fmt.Sprintf("%04d", i)) }
+
+// createFiles creates dir with n files, preallocates reserve bytes for each, and flushes the file system.
+func createFiles(dir string, n int, reserve int64) ([]fsync.File, error) {
+	if err := fsync.OS().Mkdir(dir); err != nil {
+		return nil, err
+	}
+	files := make([]fsync.File, n)
+	for i := range files {
+		f, err := fsync.OS().Create(fileName(dir, i))
+		if err == nil && reserve > 0 {
+			err = f.Allocate(0, reserve)
+		}
+		if err != nil {
+			return nil, err
+		}
+		files[i] = f
+	}
+	d, err := fsync.OS().OpenDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	return files, errors.Join(d.SyncFS(), d.Close())
+}
+
+// counter is a minimal state machine that counts messages and never releases their bodies.
+type counter struct {
+	applied atomic.Int64
+	flushed atomic.Uint64
+	last    atomic.Uint64 // index of the last entry appended
+	dropped atomic.Pointer[error]
+	waker   *waker
+}
+
+func (c *counter) Appended(_ uint64, _ raftstore.Term, i raftstore.Index) { c.last.Store(uint64(i)) }
+
+func (c *counter) Dropped(_ uint64, o raftstore.Outcome) {
+	c.dropped.Store(&o.Err)
+	c.waker.Wake()
+}
+
+func (c *counter) Apply(_ raftstore.Term, _ raftstore.Index, items []raftstore.Item) {
+	c.applied.Add(int64(len(items)))
+}
+
+func (c *counter) Moved(m raftstore.Marks) {
+	c.flushed.Store(uint64(m.Flushed))
+	c.waker.Wake()
+}
+
+func (c *counter) Role(raftstore.Role, raftstore.Term, raftstore.Leader) {}
+
+func (c *counter) Snapshot() raftstore.Source { return emptySnapshot{} }
+
+func (c *counter) Restore(s raftstore.Source) error {
+	_, err := s.WriteTo(io.Discard)
+	return err
+}
+
+type emptySnapshot struct{}
+
+func (emptySnapshot) WriteTo(io.Writer) (int64, error) { return 0, nil }
+
+// hostedGroups is a store with a running host and groups 1 to n.
+type hostedGroups struct {
+	*runningStore
+	host     *raftstore.Host
+	groups   []raftstore.Group
+	counters []*counter
+	waker    *waker
+}
+
+// openHost opens n groups from several goroutines, as a starting broker does.
+func openHost(dir string, n int, create bool) (*hostedGroups, error) {
+	r, err := openStore(dir, "data")
+	if err != nil {
+		return nil, err
+	}
+	nd := &hostedGroups{
+		runningStore: r, host: raftstore.NewHost(raftstore.HostOptions{Store: r.store}), waker: newWaker(),
+		groups: make([]raftstore.Group, n), counters: make([]*counter, n),
+	}
+	nd.host.Start()
+	return nd, forEach(n, openers, func(i int) (err error) {
+		nd.counters[i] = &counter{waker: nd.waker}
+		nd.groups[i], err = nd.host.OpenOwner(raftstore.GroupID(i+1), nd.counters[i], raftstore.OwnerOptions{Create: create})
+		return err
+	})
+}
+
+// openers is how many groups are opened concurrently. Opening mostly waits for the disk.
+const openers = 64
+
+// fill publishes messages of size bytes to every group, a batch at a time, and returns when all is flushed.
+func (nd *hostedGroups) fill(messages, size int) error {
+	const batch = 100
+	body := make([]byte, size)
+	for i := range body {
+		body[i] = byte(i)
+	}
+	for sent := 0; sent < messages; {
+		n := min(batch, messages-sent)
+		for g, group := range nd.groups {
+			for {
+				b := &raftstore.Batch{Tag: uint64(sent) + 1, Items: make([]raftstore.Item, n)}
+				for i := range b.Items {
+					b.Items[i] = raftstore.Item{HasBody: true, Inline: body}
+				}
+				err := group.Propose(b)
+				if err == nil {
+					break
+				}
+				if !errors.Is(err, raftstore.ErrFull) {
+					return fmt.Errorf("group %d: %w", g+1, err)
+				}
+				<-nd.waker.woken
+			}
+		}
+		sent += n
+	}
+	return nd.awaitFlushed(int64(messages))
+}
+
+// awaitFlushed waits until every group has applied and flushed that many messages.
+func (nd *hostedGroups) awaitFlushed(messages int64) error {
+	for i := 0; i < len(nd.counters); {
+		c := nd.counters[i]
+		if e := c.dropped.Load(); e != nil {
+			return *e
+		}
+		if err := nd.host.Err(); err != nil {
+			return err
+		}
+		if c.applied.Load() >= messages && c.flushed.Load() >= c.last.Load() {
+			i++
+			continue
+		}
+		<-nd.waker.woken
+	}
+	return nil
+}
