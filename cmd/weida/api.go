@@ -166,8 +166,8 @@ func adminOf(cmd *cobra.Command) (*api, error) {
 		bases = c.Admins
 	}
 	if len(bases) == 0 {
-		return nil, &exitError{statusUnreachable, fmt.Errorf("%s has no `admin: http://HOST:PORT`, so there is no address "+
-			"to go to with resources; nothing was sent; add the line, or start the node once more with `%s dev`",
+		return nil, &exitError{statusUnreachable, fmt.Errorf("%s has no `admin: http://HOST:PORT`, which this command "+
+			"needs; nothing was sent; add that line, or restart the node with `%s dev`",
 			path, self())}
 	}
 	for i, base := range bases {
@@ -329,7 +329,7 @@ func newItem(b []byte) (*item, error) {
 		return nil, err
 	}
 	if it.Kind == "" || it.Metadata.Name == "" {
-		return nil, errors.New("it is not a resource")
+		return nil, errors.New("the response is not a resource")
 	}
 	return it, nil
 }

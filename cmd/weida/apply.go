@@ -21,20 +21,21 @@ import (
 func newApply() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "apply -f FILE|DIR|-",
-		Short: "make resources, or change them to what a file says",
-		Long: "Reads resources, as many as there are in the files, and asks the node for each in order. The same again\n" +
-			"changes nothing. What a spec leaves out is the default, not what it was. Files are YAML or JSON; of a\n" +
-			"directory all .yaml, .yml and .json files are read. A file with a slip in it is refused before anything\n" +
-			"is sent; after that every resource is tried, and the worst answer is the exit status. Of a long list,\n" +
-			"neighbours of one kind are asked for together; the answers stand in the order of the list.\n\n" +
-			"The answer says that the change is committed, which is not that it is done: --wait returns when it is, and\n" +
-			"`describe` shows why it is not.",
+		Short: "create or update resources from files",
+		Long: "Creates or updates the resources in YAML or JSON files. For a directory, all .yaml, .yml and .json\n" +
+			"files are read. Applying the same file again changes nothing. Fields that a spec omits are reset to\n" +
+			"their defaults.\n\n" +
+			"If any file is invalid, nothing is sent. Otherwise every resource is tried, and the worst result\n" +
+			"sets the exit status. Long lists are sent in parallel batches of one kind; results are printed in\n" +
+			"input order.\n\n" +
+			"The command returns once the changes are committed. Use --wait to wait until they take effect, and\n" +
+			"`describe` to see why one is pending.",
 		Example: "  weida apply -f orders.yaml\n  weida get queue orders -o yaml | weida apply -f -\n" +
 			"  weida apply -f orders.yaml --expected-version 12",
 		Args: cobra.NoArgs,
 	}
 	files := cmd.Flags().StringArrayP("file", "f", nil,
-		"`FILE`, directory, or - for standard input; may stand more than once")
+		"`FILE` or directory to read, or - for standard input; can be repeated")
 	o := putFlags(cmd, control.Apply)
 	output := outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -57,7 +58,7 @@ func newApply() *cobra.Command {
 // expectedFlag adds --expected-version; nil is none.
 func expectedFlag(cmd *cobra.Command) func() *uint64 {
 	v := cmd.Flags().Uint64("expected-version", 0,
-		"refuse unless the resource stands at version `N` (metadata.resourceVersion); 0 is \"there is none\"")
+		"fail unless metadata.resourceVersion is `N`; 0 means the resource must not exist")
 	return func() *uint64 {
 		if !cmd.Flags().Changed("expected-version") {
 			return nil
@@ -77,7 +78,7 @@ type putOptions struct {
 // putFlags adds --expected-version and --wait.
 func putFlags(cmd *cobra.Command, verb control.Verb) func() putOptions {
 	expected := expectedFlag(cmd)
-	wait := cmd.Flags().Bool("wait", false, "return when what is wanted is done")
+	wait := cmd.Flags().Bool("wait", false, "wait until the changes take effect")
 	dry := dryFlag(cmd)
 	return func() putOptions { return putOptions{verb, expected(), *wait && !*dry, *dry} }
 }
@@ -85,8 +86,8 @@ func putFlags(cmd *cobra.Command, verb control.Verb) func() putOptions {
 // putAll asks for every resource in order and answers for each.
 func putAll(cmd *cobra.Command, all []*manifest, o putOptions, asJSON bool) error {
 	if o.expected != nil && len(all) > 1 {
-		return fmt.Errorf("--expected-version is of one resource, and %d were given; nothing was changed; "+
-			"write metadata.resourceVersion into each", len(all))
+		return fmt.Errorf("--expected-version applies to one resource, but %d were given; nothing was changed; set "+
+			"metadata.resourceVersion in each instead", len(all))
 	}
 	a, err := adminOf(cmd)
 	if err != nil {
@@ -110,7 +111,7 @@ func putAll(cmd *cobra.Command, all []*manifest, o putOptions, asJSON bool) erro
 	for i, it := range under {
 		now, err := listed.done(ctx, a, it, len(under)-i)
 		if err != nil && ctx.Err() != nil {
-			return errors.New("interrupted; the change is committed, and the node goes on with it without this command")
+			return errors.New("interrupted; the change is committed and will still take effect")
 		}
 		if r.gaveUp(a, err, len(under)-i) {
 			break
@@ -133,7 +134,7 @@ func done(ctx context.Context, a *api, asked *item) (it *item, err error) {
 		case err != nil:
 			return false, err
 		case it.Metadata.UID != asked.Metadata.UID:
-			return false, fmt.Errorf("it was deleted meanwhile, and another one stands in its place")
+			return false, fmt.Errorf("the resource was deleted and recreated during the wait")
 		case it.fulfils(asked):
 			return true, nil
 		}
@@ -190,7 +191,7 @@ func outcomeOf(it *item, dry bool) string {
 
 // dryFlag adds --dry-run.
 func dryFlag(cmd *cobra.Command) *bool {
-	return cmd.Flags().Bool("dry-run", false, "have the node say what would be done, and do nothing")
+	return cmd.Flags().Bool("dry-run", false, "validate the request on the server without changing anything")
 }
 
 // addVersions puts both versions into a conflict that does not name them.
@@ -205,7 +206,7 @@ func addVersions(err error, expected *uint64, version uint64) error {
 	stands := refused.Now.Metadata.ResourceVersion
 	if !strings.Contains(refused.Message, strconv.FormatUint(version, 10)) ||
 		!strings.Contains(refused.Message, strconv.FormatUint(stands, 10)) {
-		refused.Message += fmt.Sprintf(" Version %d was expected, %d stands.", version, stands)
+		refused.Message += fmt.Sprintf(" Version %d was expected, but the current version is %d.", version, stands)
 	}
 	return err
 }
@@ -277,8 +278,8 @@ func (r *answers) gaveUp(a *api, err error, left int) bool {
 	if err == nil || status(err) != statusUnreachable {
 		return false
 	}
-	fmt.Fprintf(os.Stderr, "no node answers at %s any more; changes that are committed, and not waited for: %d; "+
-		"the nodes go on with them\n", a.base(), left)
+	fmt.Fprintf(os.Stderr, "lost contact with the node at %s; committed changes not waited for: %d; "+
+		"they will still take effect\n", a.base(), left)
 	r.worst = worse(r.worst, statusUnreachable)
 	return true
 }
@@ -305,7 +306,7 @@ func (r *answers) end(ctx context.Context, total int) error {
 		fmt.Fprintf(os.Stderr, "the other %d were not tried\n", total-r.told)
 	}
 	if r.worst == 0 && ctx.Err() != nil {
-		return &exitError{statusUsage, errors.New("interrupted; what was not answered was not asked for")}
+		return &exitError{statusUsage, errors.New("interrupted; the remaining resources were not sent")}
 	}
 	if r.worst == 0 {
 		return nil

@@ -15,26 +15,28 @@ import (
 func newCheck() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check can-stop NODE|leaderless|under-replicated",
-		Short: "ask whether something holds of all groups, before it matters",
+		Short: "run a safety check on all groups",
 	}
-	stop := newCheckOf(admin.CheckCanStop, "NODE", "whether every group keeps a majority without a node",
-		"Judged by the committed voters. While a change of a group's members is under way, or where a group's leader does\n"+
-			"not answer, it cannot be shown, and the answer is no. One-replica queues that the node owns are named, and are\n"+
-			"no reason: they have no majority to lose.", "weida check can-stop n2")
+	stop := newCheckOf(admin.CheckCanStop, "NODE", "check that every group keeps a majority if a node stops",
+		"Counts committed voters. The check fails if a group is changing its members or its leader does not answer.\n"+
+			"Single-replica queues on the node are listed, but do not fail the check.", "weida check can-stop n2")
 	stop.ValidArgsFunction = completeNode
 	cmd.AddCommand(stop,
-		newCheckOf(admin.CheckLeaderless, "", "which groups nobody leads", "A group whose leader did not answer counts, too.",
+		newCheckOf(admin.CheckLeaderless, "", "list groups that have no leader",
+			"Includes groups whose leader does not answer.",
 			"weida check leaderless"),
-		newCheckOf(admin.CheckUnderReplicated, "", "which groups have fewer voters in step than are wanted",
-			"A voter is in step if it answers its leader and is not being brought up.", "weida check under-replicated"))
+		newCheckOf(admin.CheckUnderReplicated, "", "list groups that have too few voters in sync",
+			"A voter is in sync (\"in step\") if it answers its leader and is not catching up.",
+			"weida check under-replicated"))
 	return cmd
 }
 
 // newCheckOf is one check; arg is what it is about, "" for all groups.
 func newCheckOf(name, arg, short, long, example string) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: name, Short: short, Long: long + " Status 0 is yes or none, 10 is no or some.", Example: "  " + example,
-		Args: cobra.NoArgs,
+		Use: name, Short: short, Long: long + "\nThe exit status is 0 if the check passes and 10 if it fails.",
+		Example: "  " + example,
+		Args:    cobra.NoArgs,
 	}
 	if arg != "" {
 		cmd.Use, cmd.Args = name+" "+arg, cobra.ExactArgs(1)

@@ -214,8 +214,8 @@ func missingContext(path string, cause error) error {
 	if _, broken := errors.AsType[*input.BrokenLinkError](cause); broken {
 		return &exitError{statusUnreachable, fmt.Errorf("%w; nothing was sent", cause)}
 	}
-	return &exitError{statusUnreachable, fmt.Errorf("no context file at %s, so there is no "+
-		"address to go to; nothing was sent; start a node with `%s dev`, or name a file with --context", path, self())}
+	return &exitError{statusUnreachable, fmt.Errorf("no context file at %s; nothing was sent; start a node with `%s "+
+		"dev`, or name a file with --context", path, self())}
 }
 
 func loadContext(cmd *cobra.Command) (client.Options, error) {
@@ -232,13 +232,14 @@ func loadContext(cmd *cobra.Command) (client.Options, error) {
 		roles[f] = endpoint.RoleNode
 	}
 	if c.Name == "" {
-		return client.Options{}, fmt.Errorf("%s: name is missing: it names the key to use; nothing was sent", path)
+		return client.Options{}, fmt.Errorf("%s: name is missing: set it to the name of the "+
+			"client key; nothing was sent", path)
 	}
 	// A client never makes a key: nobody would trust it.
 	key := filepath.Join(beside(path, c.Keys), c.Name+".key")
 	if _, err := fsync.Mode(key); err != nil {
-		return client.Options{}, fmt.Errorf("%s names a key that cannot be used: %w; nothing was sent; "+
-			"correct keys and name there, or make the key with `%s key new`", path, err, self())
+		return client.Options{}, fmt.Errorf("%s names a key that cannot be used: %w; nothing was sent; check its keys "+
+			"and name fields, or create the key with `%s key new`", path, err, self())
 	}
 	id, err := endpoint.LoadOrCreateIdentity(fsync.OS(), beside(path, c.Keys), c.Name)
 	if err != nil {
@@ -251,8 +252,8 @@ func loadContext(cmd *cobra.Command) (client.Options, error) {
 // what makes it one. Whether this node is among them is a matter of its key.
 func (n *nodeFile) seeds() error {
 	if len(n.Seeds) == 2 {
-		return errors.New("seeds: two nodes are no cluster: when one is away the other has no majority, so two are worse " +
-			"than one; name one seed, or three")
+		return errors.New("seeds: a cluster of two nodes is not supported, because it cannot survive the loss of either; " +
+			"list one seed, or at least three")
 	}
 	seen := make(map[string]string)
 	for i, s := range n.Seeds {
@@ -264,11 +265,11 @@ func (n *nodeFile) seeds() error {
 			return fmt.Errorf("%s: address %q is not of the form HOST:PORT", at, s.Address)
 		}
 		if s.Name == "" {
-			return fmt.Errorf("%s: it has no name", at)
+			return fmt.Errorf("%s: name is missing", at)
 		}
 		for _, value := range []string{s.Name, s.Address, s.Fingerprint} {
 			if other, twice := seen[value]; twice {
-				return fmt.Errorf("%s: %q stands in %s already", at, value, other)
+				return fmt.Errorf("%s: %q is already used in %s", at, value, other)
 			}
 			seen[value] = at
 		}

@@ -110,16 +110,16 @@ func TestSeeds(t *testing.T) {
 	}{
 		{"none", nil, ""},
 		{"one", three[:1], ""},
-		{"two", three[:2], "two nodes are no cluster"},
+		{"two", three[:2], "a cluster of two nodes is not supported"},
 		{"three", three, ""},
 		{"others", []seedEntry{one(2), one(3), one(4)}, ""}, // one that joins later
 		{"four", append(slices.Clone(three), one(4)), ""},
-		{"a name twice", with(func(s *seedEntry) { s.Name = "n1" }), `seeds[1]: "n1" stands in seeds[0] already`},
-		{"an address twice", with(func(s *seedEntry) { s.Address = "h:3" }), `seeds[2]: "h:3" stands in seeds[1]`},
-		{"a key twice", with(func(s *seedEntry) { s.Fingerprint = three[0].Fingerprint }), "stands in seeds[0]"},
+		{"a name twice", with(func(s *seedEntry) { s.Name = "n1" }), `seeds[1]: "n1" is already used in seeds[0]`},
+		{"an address twice", with(func(s *seedEntry) { s.Address = "h:3" }), `seeds[2]: "h:3" is already used in seeds[1]`},
+		{"a key twice", with(func(s *seedEntry) { s.Fingerprint = three[0].Fingerprint }), "is already used in seeds[0]"},
 		{"no key", with(func(s *seedEntry) { s.Fingerprint = "" }), "seeds[1]: \"\" is not a fingerprint"},
 		{"no port", with(func(s *seedEntry) { s.Address = "h" }), "not of the form HOST:PORT"},
-		{"no name", with(func(s *seedEntry) { s.Name = "" }), "it has no name"},
+		{"no name", with(func(s *seedEntry) { s.Name = "" }), "name is missing"},
 	} {
 		err := (&nodeFile{Name: "n1", Seeds: row.seeds}).seeds()
 		if (err != nil) != (row.err != "") || err != nil && !strings.Contains(err.Error(), row.err) {

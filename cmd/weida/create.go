@@ -17,9 +17,9 @@ import (
 func newCreate() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create queue NAME | create -f FILE|DIR|-",
-		Short: "make resources, refused where the name is taken",
-		Long: "Makes a queue from flags, or resources from files as apply reads them. What is not given is the default.\n" +
-			"Where there is one of that name it is refused and nothing changes.",
+		Short: "create a queue, or resources from files",
+		Long: "Creates a queue from flags, or resources from files in the format of apply. Omitted settings take\n" +
+			"their defaults. Fails if a resource of that name already exists.",
 		Example: "  weida create queue orders\n" +
 			"  weida create queue audit --durability written --messages 100000 --bytes 1GiB\n" +
 			"  weida create -f orders.yaml",
@@ -55,14 +55,17 @@ type createFlags struct {
 }
 
 func (f *createFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringArrayVarP(&f.files, "file", "f", nil, "`FILE`, directory, or - for standard input, instead of flags")
-	cmd.Flags().Uint64Var(&f.messages, "messages", 0, "limit: `N` messages; 0 is the default")
+	cmd.Flags().StringArrayVarP(&f.files, "file", "f", nil, "`FILE` or directory to read instead of "+
+		"flags, or - for standard input")
+	cmd.Flags().Uint64Var(&f.messages, "messages", 0, "hold at most `N` messages; 0 uses the default")
 	cmd.Flags().StringVar(&f.bytes, "bytes", "",
-		"limit: `N` bytes of bodies, with 256 more for each; units such as 512Mi, 512MiB and 1GB are understood")
-	cmd.Flags().StringVar(&f.messageBytes, "message-bytes", "", "limit: `N` bytes of one body")
-	cmd.Flags().IntVar(&f.replicas, "replicas", 1, "`N` copies")
-	cmd.Flags().StringVar(&f.durability, "durability", "flushed", "`LEVEL` that replicas reach: flushed or written")
-	cmd.Flags().DurationVar(&f.drain, "drain-deadline", 0, "`TIME` that a deletion lets consumers drain it, as 30s or 5m")
+		"hold at most `N` bytes, counting 256 extra per message; accepts units such as 512Mi, 512MiB and 1GB")
+	cmd.Flags().StringVar(&f.messageBytes, "message-bytes", "", "accept bodies of at most `N` bytes")
+	cmd.Flags().IntVar(&f.replicas, "replicas", 1, "keep `N` replicas")
+	cmd.Flags().StringVar(&f.durability, "durability", "flushed", "durability `LEVEL` of the "+
+		"replicas: flushed or written")
+	cmd.Flags().DurationVar(&f.drain, "drain-deadline", 0, "`TIME` that consumers get to drain the queue when it is "+
+		"deleted, such as 30s or 5m")
 	_ = cmd.RegisterFlagCompletionFunc("durability", completeFlag("flushed", "written")) // the flag is there
 }
 
@@ -73,16 +76,17 @@ func (f *createFlags) manifests(cmd *cobra.Command, args []string) ([]*manifest,
 	if len(f.files) > 0 {
 		for _, name := range specFlags {
 			if cmd.Flags().Changed(name) {
-				return nil, fmt.Errorf("--%s goes with `create queue NAME`, not with -f; nothing was changed", name)
+				return nil, fmt.Errorf("--%s requires `create queue NAME` and cannot be used "+
+					"with -f; nothing was changed", name)
 			}
 		}
 		if len(args) > 0 {
-			return nil, errors.New("either -f FILE or `queue NAME`; nothing was changed")
+			return nil, errors.New("specify either -f FILE or `queue NAME`, not both; nothing was changed")
 		}
 		return readManifests(f.files)
 	}
 	if len(args) == 1 && slices.Contains(manifestExtensions, filepath.Ext(args[0])) {
-		return nil, fmt.Errorf("create reads the files that -f names; nothing was changed; say `%s create -f %s`", self(),
+		return nil, fmt.Errorf("create needs -f to read a file; nothing was changed; use `%s create -f %s`", self(),
 			args[0])
 	}
 	t, err := parseTarget(args)
@@ -139,7 +143,7 @@ func parseSize(s string) (uint64, error) {
 	if err == nil {
 		return n, nil
 	}
-	wrong := fmt.Errorf("%q is no number of bytes, as 65536, 64KiB or 2GiB", s)
+	wrong := fmt.Errorf("%q is not a size such as 65536, 64KiB or 2GiB", s)
 	if errors.Is(err, input.ErrNotNumber) {
 		return 0, wrong
 	}

@@ -15,17 +15,20 @@ import (
 func newDelete() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete queue NAME…|connector NAME…",
-		Short: "delete resources, with a time to drain",
-		Long: "Asks for a deletion, which survives every crash: the queue takes no more messages, consumers may drain it\n" +
-			"until the deadline, then it goes with what is left in it. The answer says that the deletion is committed;\n" +
-			"--wait goes on until the resource is gone. Asked again, it may only bring the deadline nearer.",
+		Short: "delete queues or connectors",
+		Long: "Deletes resources. A deleted queue refuses new messages, and consumers can drain it until the\n" +
+			"deadline. It is then removed with any remaining messages. Repeating the command can only shorten the\n" +
+			"deadline.\n\n" +
+			"The command returns once the deletion is committed, after which it survives crashes. Use --wait to\n" +
+			"wait until the resource is gone.",
 		Example: "  weida delete queue orders --drain-deadline 10m\n" +
 			"  weida delete queue orders --drain-deadline 0s --wait\n  weida delete queue orders --expected-version 12",
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: completeTarget(false),
 	}
-	drain := cmd.Flags().Duration("drain-deadline", 0, "`TIME` that consumers may go on for, as 30s; else the spec's")
-	wait := cmd.Flags().Bool("wait", false, "return when the resources are gone")
+	drain := cmd.Flags().Duration("drain-deadline", 0, "`TIME` that consumers get to drain the queue, such as 30s; "+
+		"overrides the spec's drainDeadline")
+	wait := cmd.Flags().Bool("wait", false, "wait until the resources are gone")
 	expected := expectedFlag(cmd)
 	dry := dryFlag(cmd)
 	output := outputFlag(cmd)
@@ -57,14 +60,14 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 	case err != nil:
 		return err
 	case t.kind == nodeKind:
-		return errors.New("a node is no resource that can be deleted; nothing was changed; say `node remove NAME`")
+		return errors.New("delete does not apply to nodes; nothing was changed; use `node remove NAME`")
 	case len(t.names) == 0:
-		return errors.New("nothing was named, and everything of a kind is never deleted at once; nothing was changed; " +
-			"say `delete queue NAME`")
+		return errors.New("delete needs at least one name; nothing was changed; use `delete queue NAME`")
 	case d.expected != nil && len(t.names) > 1:
-		return fmt.Errorf("--expected-version is of one resource, and %d were named; nothing was changed", len(t.names))
+		return fmt.Errorf("--expected-version applies to one resource, but %d were given; nothing was changed",
+			len(t.names))
 	case d.drain != nil && *d.drain < 0:
-		return errors.New("--drain-deadline is 0s or more; nothing was changed")
+		return errors.New("--drain-deadline must not be negative; nothing was changed")
 	}
 	a, err := adminOf(cmd)
 	if err != nil {
@@ -98,7 +101,7 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 		for i, it := range under {
 			err := gone(cmd.Context(), a, t.kind, it)
 			if err != nil && cmd.Context().Err() != nil {
-				return errors.New("interrupted; the deletion is committed and goes on without this command")
+				return errors.New("interrupted; the deletion is committed and will still take effect")
 			}
 			if r.gaveUp(a, err, len(under)-i) {
 				break

@@ -20,9 +20,9 @@ import (
 func newDescribe() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "describe queue NAME…|connector NAME…|node NAME…",
-		Short: "show all that is known of a resource",
-		Long: "Shows what is wanted of a resource, what was done and why it is not done, where it is, and what is in it:\n" +
-			"every message that came in is ready, unsettled, or went out for a reason.",
+		Short: "show the details of a resource",
+		Long: "Shows the spec, status, conditions and placement of a resource. For a queue it also accounts for\n" +
+			"every message: ready, unsettled, accepted, rejected or purged.",
 		Example:           "  weida describe queue orders\n  weida describe queue orders -o json",
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: completeTarget(false),
@@ -164,7 +164,7 @@ func onlyFirst(i int, name string) string {
 func (s sheet) queue(it *item) error {
 	var spec control.QueueSpec
 	if err := json.Unmarshal(it.Spec, &spec); err != nil {
-		return fmt.Errorf("the spec cannot be read by this version: %w; -o json shows it", err)
+		return fmt.Errorf("the spec cannot be decoded by this version of weida: %w; use -o json to see it", err)
 	}
 	s.row("spec", "replicas %d · durability %s · drain deadline %v", spec.Replicas, spec.Durability,
 		time.Duration(spec.DrainDeadline))
@@ -194,7 +194,7 @@ func limit(n uint64, text func(uint64) string) string {
 func (s sheet) connector(it *item) error {
 	var spec control.ConnectorSpec
 	if err := json.Unmarshal(it.Spec, &spec); err != nil {
-		return fmt.Errorf("the spec cannot be read by this version: %w; -o json shows it", err)
+		return fmt.Errorf("the spec cannot be decoded by this version of weida: %w; use -o json to see it", err)
 	}
 	s.row("spec", "%s %s · address %s · queue %s", spec.Protocol, spec.Direction, spec.Address, spec.Queue)
 	s.row("evidence", "%s · loss %s", spec.Evidence, spec.Loss)
@@ -213,7 +213,7 @@ func (s sheet) connector(it *item) error {
 func (s sheet) node(it *item, now time.Time) error {
 	var n nodeItem
 	if err := json.Unmarshal(it.raw, &n); err != nil {
-		return fmt.Errorf("the node cannot be read by this version: %w; -o json shows it", err)
+		return fmt.Errorf("the node cannot be decoded by this version of weida: %w; use -o json to see it", err)
 	}
 	m, part := it.Metadata, "learner"
 	if n.Status.Voter {
@@ -244,14 +244,14 @@ func (s sheet) live(it *item) {
 	l := it.Live
 	if l == nil {
 		s.row("leader", "%s", cmp.Or(it.Leader, "none that answers"))
-		s.row("messages", "not known: whoever leads or owns this queue did not answer; `%s status` says what to do", self())
+		s.row("messages", "not known: the queue's leader or owner did not answer; see `%s status`", self())
 		return
 	}
 	s.row("leader", "%s · term %d", l.Leader, l.Term)
 	s.row("messages", "%d in = %d ready + %d unsettled + out: %d accepted, %d rejected, %d purged", l.In, l.Ready,
 		l.Unsettled, l.Accepted, l.Rejected, l.Purged)
 	if sum := l.Ready + l.Unsettled + l.Accepted + l.Rejected + l.Purged; sum != l.In {
-		s.row("", "! these are %d, not %d: counts that do not agree are a defect of weida, please report it", sum, l.In)
+		s.row("", "! the counts add up to %d, not %d; this is a bug in weida, please report it", sum, l.In)
 	}
 	s.row("returned", "%d times a message was released", l.Released)
 	s.row("bytes", "%s of bodies · %s on disk", size(l.Bytes), size(l.DiskBytes))

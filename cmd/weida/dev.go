@@ -31,18 +31,18 @@ const devNodesMax = 9
 func newDev() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dev",
-		Short: "run nodes on this machine, with keys and a queue made for you",
-		Long: "Runs nodes on the loopback interface over the same code and trust as serve, with one queue, demo. With\n" +
-			"several each is a process of its own, with its data in DIR/n1, DIR/n2 and so on: kill one, and bring it back\n" +
-			"with `dev restart`. The first start makes keys, node files and a context file in the directory; later starts\n" +
-			"use them.",
+		Short: "run a local cluster for development",
+		Long: "Runs nodes on the loopback interface, with the same code and authentication as serve, and creates\n" +
+			"the queue demo. In a cluster each node is a separate process with its data in DIR/n1, DIR/n2 and so\n" +
+			"on, so you can kill one and bring it back with `dev restart`.\n\n" +
+			"The first start creates keys, node files and a context file in DIR. Later starts reuse them.",
 		Args: cobra.NoArgs,
 	}
 	dir := cmd.Flags().String("data", defaultDev, "`DIR` for keys, configuration and data")
 	nodes := cmd.Flags().Int("nodes", devNodes,
-		"`N` nodes: 1, or 3 to 9; a directory keeps the number it was made with")
-	reset := cmd.Flags().Bool("reset", false, "forget everything that an earlier dev left in DIR, then start")
-	yes := cmd.Flags().Bool("yes", false, "with --reset: do not ask")
+		"run `N` nodes: 1, or 3 to 9; fixed once the directory exists")
+	reset := cmd.Flags().Bool("reset", false, "delete DIR, including its keys and messages, before starting")
+	yes := cmd.Flags().Bool("yes", false, "with --reset: skip the confirmation prompt")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *reset {
 			if err := forget(*dir, *yes); err != nil {
@@ -68,10 +68,10 @@ func newDev() *cobra.Command {
 func devCount(dir string, nodes int, asked bool) (int, error) {
 	switch {
 	case nodes == 2:
-		return 0, errors.New("--nodes 2: two nodes are no cluster: when one is away the other has no majority, so two are " +
-			"worse than one; nothing was started; say 1 or 3")
+		return 0, errors.New("--nodes 2: a cluster of two nodes is not supported, because it cannot survive the loss of " +
+			"either; nothing was started; use 1 or 3")
 	case nodes < 1 || nodes > devNodesMax:
-		return 0, fmt.Errorf("--nodes is 1, or 3 to %d; nothing was started", devNodesMax)
+		return 0, fmt.Errorf("--nodes must be 1, or 3 to %d; nothing was started", devNodesMax)
 	}
 	var first nodeFile
 	have := 0
@@ -82,8 +82,8 @@ func devCount(dir string, nodes int, asked bool) (int, error) {
 		return 0, err
 	}
 	if have > 0 && asked && have != nodes {
-		return 0, fmt.Errorf("%s was made with %d nodes, not %d; nothing was started; say --reset to forget it, or another "+
-			"--data", dir, have, nodes)
+		return 0, fmt.Errorf("%s was made with %d nodes, not %d; nothing was started; use --reset to delete it, or "+
+			"choose another --data", dir, have, nodes)
 	}
 	if have > 0 {
 		return have, nil
@@ -142,10 +142,10 @@ func announce(w io.Writer, n *broker.Node, dir, contextPath string) {
 	fmt.Fprintf(w, "publish   %s pub demo 'hello'%s --want stored:flushed\n", me, with)
 	fmt.Fprintf(w, "a file    %s pub demo%s --file README.md --want stored:flushed\n", me, with)
 	fmt.Fprintf(w, "consume   %s sub demo%s --count 2\n", me, with)
-	fmt.Fprintf(w, "kill -9   kill -9 $(cat %s)     # then start dev again: what was confirmed is there\n",
+	fmt.Fprintf(w, "kill -9   kill -9 $(cat %s)     # then start dev again: acknowledged messages survive\n",
 		quoted(filepath.Join(data, "pid")))
 	fmt.Fprintf(w, "look      %s log stat %s\n", me, quoted(data))
-	fmt.Fprintf(w, "admin     http://%v/     # a page for your browser\n\nCtrl-C stops the node in order.\n",
+	fmt.Fprintf(w, "admin     http://%v/     # a page for your browser\n\nCtrl-C stops the node cleanly.\n",
 		n.AdminAddr())
 }
 
@@ -199,12 +199,12 @@ func forget(dir string, yes bool) error {
 		return nil
 	}
 	if _, err := os.Lstat(filepath.Join(dir, "n1.yaml")); err != nil {
-		return fmt.Errorf("%s has no n1.yaml, so it is not what dev made; nothing was removed", dir)
+		return fmt.Errorf("%s has no n1.yaml, so dev did not create it; nothing was removed", dir)
 	}
 	for i := 1; i <= devNodesMax; i++ {
 		lock, err := fsync.OS().Lock(filepath.Join(dir, nodeName(i), "LOCK"))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("%w; nothing was removed; stop what runs there first", err)
+			return fmt.Errorf("%w; nothing was removed; stop the running node first", err)
 		}
 		if err == nil {
 			defer func() { _ = lock.Close() }() // its file is gone by then
@@ -218,10 +218,10 @@ func forget(dir string, yes bool) error {
 	for _, e := range entries {
 		names = append(names, e.Name())
 	}
-	what := fmt.Sprintf("%s with all that is in it (%s): the keys, and every queue and message",
+	what := fmt.Sprintf("%s and its contents (%s): the keys, and every queue and message",
 		dir, strings.Join(names, ", "))
 	if terminal(os.Stdin) {
-		if err := confirm(yes, "Remove "+what+", for good?"); err != nil {
+		if err := confirm(yes, "Remove "+what+" permanently?"); err != nil {
 			return err
 		}
 	}

@@ -47,8 +47,8 @@ func listenDev(dir string) (*devDoor, error) {
 		return nil, err
 	}
 	if c, err := net.Dial("unix", path); err == nil {
-		return nil, errors.Join(fmt.Errorf("a `dev` runs in %s already; nothing was started; stop it first, or say another "+
-			"--data", dir), c.Close(), d.Close())
+		return nil, errors.Join(fmt.Errorf("`dev` is already running in %s; nothing was started; stop it first, or "+
+			"choose another --data", dir), c.Close(), d.Close())
 	}
 	// Nobody listens: what is there was left by one that was killed.
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -101,13 +101,13 @@ func (d *devDoor) close() error {
 func newDevRestart() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restart NODE",
-		Short: "bring back a node that was killed",
-		Long: "Has the `dev` that runs in the directory start the node again, on the same ports and with its data, and\n" +
-			"returns when it is ready.",
+		Short: "restart a dev node that has exited",
+		Long: "Asks the running `dev` to restart a node with the same ports and data, and waits until the node is\n" +
+			"ready.",
 		Example: "  weida dev restart n1",
 		Args:    cobra.ExactArgs(1),
 	}
-	dir := cmd.Flags().String("data", defaultDev, "`DIR` of the `dev` that runs")
+	dir := cmd.Flags().String("data", defaultDev, "data `DIR` of the running dev cluster")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		d, path, err := openDir(*dir, devSocket)
 		if err == nil {
@@ -117,7 +117,7 @@ func newDevRestart() *cobra.Command {
 				return askDev(cmd.Context(), c, args[0])
 			}
 		}
-		return &exitError{statusUnreachable, fmt.Errorf("no `dev` with several nodes runs in %s (%w); nothing was started; "+
+		return &exitError{statusUnreachable, fmt.Errorf("no `dev` cluster is running in %s (%w); nothing was started; "+
 			"start it with `%s dev --data %s`", filepath.Clean(*dir), err, self(), quoted(*dir))}
 	}
 	return cmd
@@ -132,10 +132,10 @@ func askDev(ctx context.Context, c net.Conn, name string) error {
 	}
 	line, err := bufio.NewReader(c).ReadString('\n')
 	if ctx.Err() != nil {
-		return errors.New("interrupted; the node goes on starting")
+		return errors.New("interrupted; the node is still starting")
 	}
 	if err != nil {
-		return &exitError{statusUnreachable, fmt.Errorf("the `dev` ended before the node was ready: %w", err)}
+		return &exitError{statusUnreachable, fmt.Errorf("`dev` exited before the node was ready: %w", err)}
 	}
 	word, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
 	if word != "ok" {

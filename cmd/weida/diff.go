@@ -18,14 +18,14 @@ import (
 func newDiff() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "diff -f FILE|DIR|-",
-		Short: "show what apply would change, and change nothing",
-		Long: "Has the node judge each resource as apply would, and shows line by line how the spec that stands differs\n" +
-			"from the one that would. Status 0 is no difference, 10 is some.",
+		Short: "show what apply would change",
+		Long: "Runs apply as a dry run and prints a diff between each resource's current spec and its new spec. The\n" +
+			"exit status is 0 if there are no differences and 10 if there are.",
 		Example: "  weida diff -f orders.yaml\n  weida get queue orders -o yaml | weida diff -f -",
 		Args:    cobra.NoArgs,
 	}
 	files := cmd.Flags().StringArrayP("file", "f", nil,
-		"`FILE`, directory, or - for standard input; may stand more than once")
+		"`FILE` or directory to read, or - for standard input; can be repeated")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if len(*files) == 0 {
 			return errors.New("diff needs -f FILE; nothing was changed")

@@ -16,12 +16,11 @@ import (
 func newDoctor() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "doctor --config FILE|--data DIR",
-		Short: "look at this machine before you trust it with messages",
-		Long: "Measures what the disk's flush takes and whether it can be honest, and looks at the file system, limits, " +
-			"clock,\n" +
-			"keys, ports and peers of a node. Each finding says what to do. Where a node runs on the data directory it is\n" +
-			"not disturbed, and what would do so is skipped. Nothing is changed: one probe file is written and removed.\n" +
-			"Status 0 is nothing failed, 10 is something did.",
+		Short: "check that this machine is fit to run a node",
+		Long: "Measures flush latency and whether it is plausible for the disk, and checks the node's file system,\n" +
+			"limits, clock, keys, ports and peers. Each finding comes with a remedy.\n\n" +
+			"The only write is a temporary probe file. Checks that would disturb a running node are skipped. The\n" +
+			"exit status is 10 if a check fails and 0 otherwise.",
 		Example: "  weida doctor --config weida-dev/n1.yaml\n" +
 			"  weida doctor --data /var/lib/weida --peer 10.0.0.4:7443 -o json",
 		Args: cobra.NoArgs,
@@ -39,7 +38,7 @@ func newDoctor() *cobra.Command {
 		}
 		r := doctor.NewReport(doctor.Gather(cmd.Context(), t, tellProgress()))
 		if err := cmd.Context().Err(); err != nil {
-			return errors.New("interrupted; nothing was changed, and what was found so far is not shown")
+			return errors.New("interrupted; nothing was changed, and partial results are not shown")
 		}
 		if asJSON {
 			err = json.NewEncoder(os.Stdout).Encode(r)
@@ -63,10 +62,9 @@ type doctorFlags struct {
 
 func addDoctorFlags(cmd *cobra.Command) doctorFlags {
 	return doctorFlags{
-		cmd.Flags().String("config", "", "node `FILE`: the data directory, addresses and seeds are those in it"),
-		cmd.Flags().String("data", "", "data `DIR`, which need not be there yet, instead of --config"),
-		cmd.Flags().StringArray("peer", nil, "`ADDRESS` of another node, HOST:PORT, to reach besides; may stand more than "+
-			"once"),
+		cmd.Flags().String("config", "", "node `FILE` to take the data directory, addresses and seeds from"),
+		cmd.Flags().String("data", "", "data `DIR` to check instead of --config; it need not exist"),
+		cmd.Flags().StringArray("peer", nil, "`ADDRESS` (HOST:PORT) of an additional peer to check; can be repeated"),
 	}
 }
 
@@ -75,8 +73,8 @@ func (f doctorFlags) target(cmd *cobra.Command) (t doctor.Target, file *nodeFile
 	t = doctor.Target{Data: *f.data, Peers: *f.peers, Version: buildVersion()}
 	switch {
 	case (*f.config == "") == (*f.data == ""):
-		return t, nil, fmt.Errorf("%s looks at a node file or at a directory: say --config FILE or --data DIR, one of them; "+
-			"nothing was looked at", strings.TrimPrefix(cmd.CommandPath(), "weida "))
+		return t, nil, fmt.Errorf("%s needs exactly one of --config FILE and --data DIR; nothing was checked",
+			strings.TrimPrefix(cmd.CommandPath(), "weida "))
 	case *f.config == "":
 		return t, nil, nil
 	}
@@ -88,7 +86,7 @@ func (f doctorFlags) target(cmd *cobra.Command) (t doctor.Target, file *nodeFile
 		err = file.seeds()
 	}
 	if err != nil {
-		return t, nil, fmt.Errorf("%s: %w; nothing was looked at", *f.config, err)
+		return t, nil, fmt.Errorf("%s: %w; nothing was checked", *f.config, err)
 	}
 	t.Config, t.Data, t.Name = *f.config, beside(*f.config, file.Data), file.Name
 	t.Listen, t.Admin, t.MessageMax, t.Number = file.Listen, file.Admin, file.MessageMax, file.Number

@@ -17,19 +17,16 @@ import (
 func newDoctorBundle() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bundle --out FILE",
-		Short: "gather what is needed to help, with every secret left out",
-		Long: "Writes one archive with the doctor's report, the node file, the state of the cluster, metrics, names and " +
-			"sizes\n" +
-			"of the data directory's files, and the end of a log. No keys, no bodies, no ids of producers: only what is " +
-			"known\n" +
-			"to be harmless is in it. Prints what is in it and what was left out.",
+		Short: "collect diagnostics for a bug report, without secrets",
+		Long: "Writes an archive with the doctor's report, the node file, the cluster state, metrics, the names and\n" +
+			"sizes of the data files, and the end of the logs. Only fields known to be harmless are included: no\n" +
+			"private keys, message bodies or producer ids. Prints what was included and what was omitted.",
 		Example: "  weida doctor bundle --config weida-dev/n1.yaml --out weida.tar.gz",
 		Args:    cobra.NoArgs,
 	}
 	f := addDoctorFlags(cmd)
-	out := cmd.Flags().String("out", "", "`FILE` that is made, a .tar.gz (required)")
-	logs := cmd.Flags().StringArray("log", nil, "`FILE` with what the node wrote to standard error; may stand more "+
-		"than once")
+	out := cmd.Flags().String("out", "", "the .tar.gz `FILE` to create (required)")
+	logs := cmd.Flags().StringArray("log", nil, "log `FILE` (the node's standard error) to include; can be repeated")
 	output := outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		asJSON, err := output()
@@ -90,8 +87,7 @@ func asker(a *api) func(context.Context, string, string, url.Values, []byte) ([]
 func writeBundle(ctx context.Context, path string, b *doctor.Bundle) (c *doctor.Contents, err error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, os.ErrExist) {
-		return nil, fmt.Errorf("there is a file at %s already; it was not changed, and nothing was gathered; give another "+
-			"name",
+		return nil, fmt.Errorf("%s already exists; it was not changed, and nothing was gathered; choose another name",
 			path)
 	}
 	if err != nil {
@@ -99,7 +95,7 @@ func writeBundle(ctx context.Context, path string, b *doctor.Bundle) (c *doctor.
 	}
 	c, err = b.Write(ctx, f)
 	if err = errors.Join(err, f.Close()); err != nil {
-		return nil, errors.Join(fmt.Errorf("%w; there is no archive", err), os.Remove(path))
+		return nil, errors.Join(fmt.Errorf("%w; no archive was written", err), os.Remove(path))
 	}
 	return c, nil
 }

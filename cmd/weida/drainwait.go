@@ -82,7 +82,7 @@ func stalledGroup(c *admin.ClusterStatus, key string) string {
 		if n.Spec.Fingerprint == key {
 			number = n.Metadata.UID
 		} else if n.Live != nil && !n.Live.Reached && n.Status.State == control.NodeMember {
-			away = n.Metadata.Name + " does not answer, and takes no replica until it does"
+			away = n.Metadata.Name + " does not answer, so no replica can move to it"
 		}
 	}
 	for i := range c.Groups {

@@ -18,7 +18,7 @@ import (
 func newExplain() *cobra.Command {
 	return &cobra.Command{
 		Use:     "explain [CODE]",
-		Short:   "say what an error code means, for your data too, and what to do",
+		Short:   "explain an error code: its cause, effect on data and remedy",
 		Example: "  weida explain E1003\n  weida explain not_offered\n  weida explain",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
@@ -30,10 +30,10 @@ func newExplain() *cobra.Command {
 			}
 			i, ok := lookup(args[0])
 			if near := nearestCode(args[0]); !ok && near != "" {
-				return fmt.Errorf("%q is no code of this version; did you mean `%s explain %s`?", args[0], self(), near)
+				return fmt.Errorf("unknown error code %q; did you mean `%s explain %s`?", args[0], self(), near)
 			}
 			if !ok {
-				return fmt.Errorf("%q is no code of this version; `%s explain` alone lists them", args[0], self())
+				return fmt.Errorf("unknown error code %q; `%s explain` lists all codes", args[0], self())
 			}
 			fmt.Printf("E%d %s\n\nWhat happened:  %s\nYour data:      %s\nWhat to do:     %s\nRetry:          %s\n",
 				uint64(i.Code), i.Name, i.Meaning, i.Effect, i.Remedy, i.Retry)

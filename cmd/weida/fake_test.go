@@ -234,7 +234,8 @@ func (f *fakeAdmin) stale(w http.ResponseWriter, r *http.Request, old *fakeQueue
 	if want == stands {
 		return false
 	}
-	f.refuse(w, 409, wire.Conflict, fmt.Sprintf("Version %d was expected, %d stands", want, stands), "", old)
+	f.refuse(w, 409, wire.Conflict, fmt.Sprintf("Version %d was expected, but the current version is %d",
+		want, stands), "", old)
 	return true
 }
 

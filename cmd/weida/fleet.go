@@ -108,7 +108,7 @@ func (f *fleet) launch(n devNode) (*child, error) {
 	case f.stopping:
 		return nil, errors.New("the nodes are being stopped; nothing was started")
 	case c != nil:
-		return nil, fmt.Errorf("%s runs, process %d; nothing was started", name, c.cmd.Process.Pid)
+		return nil, fmt.Errorf("%s is already running, process %d; nothing was started", name, c.cmd.Process.Pid)
 	}
 	exe, err := exec.LookPath(os.Args[0])
 	if err != nil {
@@ -162,7 +162,7 @@ func (f *fleet) attend(c *child, out, talk io.Reader) {
 	delete(f.children, c.name)
 	stopping := f.stopping
 	if stopping && err != nil {
-		f.failed = append(f.failed, fmt.Errorf("%s did not stop in order: %w", c.name, err))
+		f.failed = append(f.failed, fmt.Errorf("%s did not stop cleanly: %w", c.name, err))
 	}
 	f.mu.Unlock()
 	close(c.gone)
@@ -170,7 +170,7 @@ func (f *fleet) attend(c *child, out, talk io.Reader) {
 		if last == "" {
 			last = fmt.Sprint(err)
 		}
-		c.ready <- fmt.Errorf("%s ended before it was ready: %s", c.name, strings.TrimPrefix(last, "weida: "))
+		c.ready <- fmt.Errorf("%s exited before it was ready: %s", c.name, strings.TrimPrefix(last, "weida: "))
 	}
 	if stopping {
 		return
@@ -183,7 +183,8 @@ func (f *fleet) attend(c *child, out, talk io.Reader) {
 	if f.dir != defaultDev {
 		where = " --data " + quoted(f.dir)
 	}
-	f.say("%s has ended (%s); the others go on; bring it back with `%s dev restart %s%s`", c.name, how, self(), c.name,
+	f.say("%s has exited (%s); the others keep running; restart it with `%s dev restart %s%s`",
+		c.name, how, self(), c.name,
 		where)
 }
 

@@ -22,17 +22,18 @@ func newGet() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "get queues|queue NAME…|connectors|nodes|all",
 		Short: "list resources",
-		Long: "Lists resources as a table, or as they are: one object a line with -o json, one document each with\n" +
-			"-o yaml. Both can be given back to `apply`; they carry the version that was seen, so that a change in\n" +
-			"between is a conflict. READY and UNSETTLED count messages, BYTES those of their bodies; a limit of 0 is\n" +
-			"the default. --watch goes on with every change, each once and in order, until it is interrupted.",
+		Long: "Lists resources as a table, as one JSON object per line (-o json) or as YAML documents (-o yaml).\n" +
+			"JSON and YAML output can be passed to `apply`. It includes the resource version, so a concurrent\n" +
+			"change causes a conflict.\n\n" +
+			"READY and UNSETTLED count messages; BYTES is the size of their bodies. A limit of 0 means the\n" +
+			"default. --watch prints each change once, in order, until interrupted.",
 		Example: "  weida get queues\n  weida get queues -o wide\n  weida get queue orders -o yaml\n" +
 			"  weida get all -o json | jq -r .metadata.name\n  weida get queues --watch",
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: completeTarget(true),
 	}
 	format := formatFlag(cmd, "table", "wide", "json", "yaml")
-	follow := cmd.Flags().BoolP("watch", "w", false, "go on with every change")
+	follow := cmd.Flags().BoolP("watch", "w", false, "keep running and print each change")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		form, err := format()
 		if err != nil {
@@ -67,12 +68,12 @@ func sayEmpty(what string) {
 	default:
 		what = "queues"
 	}
-	fmt.Fprintf(os.Stderr, "there are no %s; make one with `%s %s`\n", what, self(), how)
+	fmt.Fprintf(os.Stderr, "there are no %s; create one with `%s %s`\n", what, self(), how)
 }
 
 // formatFlag adds -o with these formats, the first of which is the default.
 func formatFlag(cmd *cobra.Command, formats ...string) func() (string, error) {
-	o := cmd.Flags().StringP("output", "o", formats[0], "`FORMAT` of what is printed: "+either(formats, "or"))
+	o := cmd.Flags().StringP("output", "o", formats[0], "output `FORMAT`: "+either(formats, "or"))
 	_ = cmd.RegisterFlagCompletionFunc("output", completeFlag(formats...)) // the flag is there
 	return func() (string, error) {
 		if !slices.Contains(formats, *o) {
@@ -108,9 +109,9 @@ func (t target) kinds() []kindInfo {
 
 // parseTarget reads `queue NAME…`, `queues`, `queue/NAME…` and `all`.
 func parseTarget(args []string) (target, error) {
-	const forms = "say `queue NAME`, `queues`, `connector NAME`, `connectors`, `nodes` or `all`"
+	const forms = "use `queue NAME`, `queues`, `connector NAME`, `connectors`, `nodes` or `all`"
 	if len(args) == 0 {
-		return target{}, fmt.Errorf("nothing was named; %s", forms)
+		return target{}, fmt.Errorf("no resource specified; %s", forms)
 	}
 	if args[0] == "all" && len(args) == 1 {
 		return target{all: true}, nil
@@ -126,13 +127,13 @@ func parseTarget(args []string) (target, error) {
 		for _, arg := range args {
 			name, ok := strings.CutPrefix(arg, k.word+"/")
 			if !ok || name == "" {
-				return target{}, fmt.Errorf("%q is not of the form %s/NAME, as the one before it", arg, k.word)
+				return target{}, fmt.Errorf("%q is not of the form %s/NAME like the previous argument", arg, k.word)
 			}
 			t.names = append(t.names, name)
 		}
 		return t, nil
 	}
-	return target{}, fmt.Errorf("%q is no kind of resource; %s", args[0], forms)
+	return target{}, fmt.Errorf("unknown resource kind %q; %s", args[0], forms)
 }
 
 // fetchAll reads what args name. With an error there may be items, too: those that were found.
@@ -243,7 +244,8 @@ func printTables(out io.Writer, items []*item, wide bool, now time.Time) error {
 			warn(k, it)
 		}
 		if unseen > 0 {
-			fmt.Fprintf(os.Stderr, "! dashes: who leads or owns %d of these did not answer; `%s status` says what to do\n",
+			fmt.Fprintf(os.Stderr, "! the leader or owner of %d of these queues did not answer (shown as "+
+				"dashes); see `%s status`\n",
 				unseen, self())
 		}
 	}

@@ -25,7 +25,7 @@ const leftPatience = 15 * time.Second
 // heldBy adds to the error of a directory in use which process has it.
 func heldBy(data string, err error) error {
 	if pid := holder(data); errors.Is(err, wal.ErrInUse) && pid != 0 {
-		return fmt.Errorf("%w; process %d has it%s", err, pid, commandOf(pid))
+		return fmt.Errorf("%w; it is locked by process %d%s", err, pid, commandOf(pid))
 	}
 	return err
 }
@@ -69,14 +69,14 @@ func awaitLeft(ctx context.Context, name, data string, talk io.Writer) error {
 		pid := holder(data)
 		if !told {
 			told = true
-			fmt.Fprintf(talk, "%s: process %d%s of an earlier dev still has %s; it stops by itself, and is waited for\n",
+			fmt.Fprintf(talk, "%s: process %d%s of an earlier dev still holds %s; waiting for it to exit\n",
 				name, pid, commandOf(pid), data)
 		}
 		select {
 		case <-time.After(endPoll):
 		case <-ctx.Done():
-			return fmt.Errorf("%s: process %d%s has %s and did not stop within %v; no node was started, and nothing was "+
-				"changed; see what it is, and end it with `kill %d`", name, pid, commandOf(pid), data, leftPatience, pid)
+			return fmt.Errorf("%s: process %d%s holds %s and did not stop within %v; no node was started, and nothing was "+
+				"changed; check the process, and stop it with `kill %d`", name, pid, commandOf(pid), data, leftPatience, pid)
 		}
 	}
 }

@@ -18,9 +18,9 @@ import (
 func newKey() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "key",
-		Short: "make or show the key pair that a client comes with",
-		Long: "A node lets in the keys that its node file lists, and nobody else. `key new` makes a pair, `key show`\n" +
-			"shows one; both print the lines for the list.",
+		Short: "create or show a client key pair",
+		Long: "A node accepts only the client keys in the trust list of its node file. `key new` creates a key pair\n" +
+			"and `key show` shows an existing one. Both print the entry for the trust list.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -31,9 +31,9 @@ func newKey() *cobra.Command {
 func newKeyNew() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "new DIR/NAME",
-		Short: "make a key pair",
-		Long: "Makes DIR/NAME.key, which is secret, and DIR/NAME.crt, and prints the lines that let the key in. A key\n" +
-			"that is there stays as it is.",
+		Short: "create a key pair",
+		Long: "Creates the private key DIR/NAME.key and the certificate DIR/NAME.crt, and prints the entry for a\n" +
+			"node's trust list. An existing key is never overwritten.",
 		Example: "  weida key new keys/till\n  weida key new keys/ops --role admin",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -55,8 +55,8 @@ func newKeyNew() *cobra.Command {
 		path := filepath.Join(dir, name+".key")
 		switch _, err := fsync.Mode(path); {
 		case err == nil:
-			return fmt.Errorf("there is a key at %s already; it was not changed; `%s key show %s` shows it, or give "+
-				"another name", path, self(), filepath.Join(dir, name))
+			return fmt.Errorf("the key %s already exists; it was not changed; `%s key show %s` shows "+
+				"it, or choose another name", path, self(), filepath.Join(dir, name))
 		case !errors.Is(err, fs.ErrNotExist):
 			return err
 		}
@@ -76,7 +76,7 @@ func newKeyShow() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "show [DIR/NAME]",
 		Short:   "show the fingerprint of a key pair",
-		Long:    "Shows the key that the context file names, or the one at DIR/NAME, and changes nothing.",
+		Long:    "Shows the key at DIR/NAME, or by default the key named in the context file.",
 		Example: "  weida key show\n  weida key show keys/till -o json",
 		Args:    cobra.MaximumNArgs(1),
 	}
@@ -106,13 +106,13 @@ func newKeyShow() *cobra.Command {
 
 // roleFlag adds --role.
 func roleFlag(cmd *cobra.Command) func() (endpoint.Role, error) {
-	s := cmd.Flags().String("role", string(endpoint.RoleClient), "`ROLE` in the lines that are printed: client or admin")
+	s := cmd.Flags().String("role", string(endpoint.RoleClient), "`ROLE` in the printed trust entry: client or admin")
 	_ = cmd.RegisterFlagCompletionFunc("role", completeFlag("client", "admin")) // the flag is there
 	return func() (endpoint.Role, error) {
 		if r := endpoint.Role(*s); r == endpoint.RoleClient || r == endpoint.RoleAdmin {
 			return r, nil
 		}
-		return "", fmt.Errorf("--role %q: the roles of a client are client and admin; nothing was done", *s)
+		return "", fmt.Errorf("--role %q: the role must be client or admin; nothing was done", *s)
 	}
 }
 
@@ -120,7 +120,7 @@ func roleFlag(cmd *cobra.Command) func() (endpoint.Role, error) {
 func keyPlace(path string) (dir, name string, err error) {
 	dir, name = filepath.Split(strings.TrimSuffix(path, ".key"))
 	if name == "" || name == "." || name == ".." {
-		return "", "", fmt.Errorf("%q names no key; it is DIR/NAME, as keys/till; nothing was done", path)
+		return "", "", fmt.Errorf("%q is not a key path of the form DIR/NAME, such as keys/till; nothing was done", path)
 	}
 	return filepath.Clean(dir), name, nil
 }
@@ -140,7 +140,7 @@ func keyWanted(cmd *cobra.Command, args []string) (dir, name string, err error) 
 // existingKey never makes a key.
 func existingKey(dir, name string) (*endpoint.Identity, error) {
 	if _, err := fsync.Mode(filepath.Join(dir, name+".key")); err != nil {
-		return nil, fmt.Errorf("%w; `%s key new %s` makes one", err, self(), filepath.Join(dir, name))
+		return nil, fmt.Errorf("%w; `%s key new %s` creates one", err, self(), filepath.Join(dir, name))
 	}
 	return endpoint.LoadOrCreateIdentity(fsync.OS(), dir, name)
 }
@@ -155,8 +155,8 @@ func showKey(id *endpoint.Identity, path string, role endpoint.Role, asJSON bool
 			Path        string `json:"path"`
 		}{f, string(role), path})
 	}
-	fmt.Fprintf(os.Stderr, "%s has the fingerprint %s\nlines for the list `trust` of the node file, "+
-		"which counts from the node's next start:\n", path, f)
+	fmt.Fprintf(os.Stderr, "%s has the fingerprint %s\nadd this entry to `trust` in the node "+
+		"file, then restart the node:\n", path, f)
 	_, err := fmt.Printf("- fingerprint: %s\n  role: %s\n", f, role)
 	return err
 }
@@ -171,6 +171,6 @@ func ownKey(cmd *cobra.Command, err error) error {
 	if unread != nil {
 		return err // which is what there is to say
 	}
-	return fmt.Errorf("%w\nthis client's fingerprint is %v; `%s key show` prints the lines for the list",
+	return fmt.Errorf("%w\nthis client's fingerprint is %v; `%s key show` prints its trust entry",
 		err, o.Identity.Fingerprint(), self())
 }

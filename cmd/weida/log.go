@@ -19,9 +19,9 @@ import (
 func newLog() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "log",
-		Short: "look at a data directory, changing nothing",
-		Long: "Reads the files of a node, running or stopped, without its lock and without changing anything. While a\n" +
-			"node runs, the end of a log is what a start after a power cut would find at that moment.",
+		Short: "inspect a data directory (read-only)",
+		Long: "Reads the files of a running or stopped node without locking or changing them. On a running node,\n" +
+			"the end of a log is what recovery would find after a power cut at that moment.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -31,7 +31,7 @@ func newLog() *cobra.Command {
 
 func newLogStat() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "stat DIR", Short: "count what each group holds",
+		Use: "stat DIR", Short: "show log statistics for each group",
 		Example: "  weida log stat weida-dev/n1",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -97,7 +97,7 @@ type findingLine struct {
 
 func newLogVerify() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "verify DIR", Short: "read everything and judge it", Args: cobra.ExactArgs(1),
+		Use: "verify DIR", Short: "check all stored data for damage", Args: cobra.ExactArgs(1),
 		Example: "  weida log verify weida-dev/n1",
 		Long:    "Reads every byte, payloads included. Exit status 10 if anything is damaged.",
 	}
@@ -145,7 +145,7 @@ func newLogDump() *cobra.Command {
 		Example: "  weida log dump weida-dev/n1 --group 1",
 		Args:    cobra.ExactArgs(1),
 	}
-	only := cmd.Flags().Uint64("group", 0, "only group `N`; 0 is all")
+	only := cmd.Flags().Uint64("group", 0, "dump only group `N`; 0 dumps all")
 	output := outputFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		asJSON, err := output()

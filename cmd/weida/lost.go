@@ -19,7 +19,7 @@ func tellLost(err error, patience time.Duration) {
 	var refused *wire.Error
 	cause := err.Error()
 	if errors.As(err, &refused) && refused.To != nil {
-		fmt.Fprintf(os.Stderr, "another node leads the queue now (%s), going on there\n", refused.To.Addr())
+		fmt.Fprintf(os.Stderr, "the queue has a new leader (%s), reconnecting\n", refused.To.Addr())
 		return
 	}
 	switch {
@@ -39,8 +39,8 @@ type bodyError struct {
 }
 
 func (e *bodyError) Error() string {
-	return fmt.Sprintf("the connection was lost inside the body of %s/%d (%d bytes), and what was written of it is "+
-		"not whole; it was not settled, so it stays in the queue; a consumer gets it again, with a higher attempt",
+	return fmt.Sprintf("the connection was lost inside the body of %s/%d (%d bytes), so the output is incomplete; the "+
+		"message stays in the queue and is delivered again, with a higher attempt",
 		e.d.Queue, e.d.Offset, e.d.Length)
 }
 
@@ -80,8 +80,8 @@ func tellStale(talk io.Writer, queue string, stale []client.Stale) error {
 			which = fmt.Sprintf("%s: %d deliveries, of offsets %d to %d,", queue, n, low, high)
 		}
 		if err := stale[0].Err; err.Code == wire.ConnectionLost {
-			fmt.Fprintf(talk, "%s may not be settled: the connection was lost before the answer came; what is not settled "+
-				"comes again, with a higher attempt\n", which)
+			fmt.Fprintf(talk, "%s may not be settled: the connection was lost before the answer came; unsettled messages "+
+				"are delivered again, with a higher attempt\n", which)
 			worst = worse(worst, statusIndeterminate)
 		} else {
 			fmt.Fprintf(talk, "%s had no settlement: %v\n", which, err)
@@ -119,15 +119,15 @@ func consumerWords(err error) error {
 }
 
 // errStopping is a node that ended a consumer because it stops.
-var errStopping = errors.New("the node is stopping; what was not settled stays in the queue and comes again, with a " +
-	"higher attempt; start the command again when the node is back")
+var errStopping = errors.New("the node is stopping; unsettled messages stay in the queue and are delivered again, " +
+	"with a higher attempt; start the command again when the node is back")
 
 // lostConsumer is a LostError for who consumes.
 type lostConsumer struct{ lost *client.LostError }
 
 func (e *lostConsumer) Error() string {
-	return fmt.Sprintf("the connection to %s ended: %v; what was not settled stays in the queue and comes again, with a "+
-		"higher attempt; start the command again", e.lost.Addr, e.lost.Err)
+	return fmt.Sprintf("the connection to %s ended: %v; unsettled messages stay in the queue and are delivered again, "+
+		"with a higher attempt; start the command again", e.lost.Addr, e.lost.Err)
 }
 
 func (e *lostConsumer) Unwrap() error { return e.lost }

@@ -94,7 +94,8 @@ func newRoot() *cobra.Command {
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
-	root.PersistentFlags().String("context", "", "context `FILE`; else WEIDA_CONTEXT, else ./weida-dev/context.yaml")
+	root.PersistentFlags().String("context", "", "context `FILE`; defaults to $WEIDA_CONTEXT, then "+
+		"./weida-dev/context.yaml")
 	root.SetFlagErrorFunc(flagSlip)
 	dev, serve := newDev(), newServe()
 	dev.Example = "  weida dev\n  weida dev --data /tmp/try --reset"
@@ -118,7 +119,7 @@ func self() string {
 
 // outputFlag adds -o and returns whether JSON was asked for, once flags are parsed.
 func outputFlag(cmd *cobra.Command) func() (bool, error) {
-	o := cmd.Flags().StringP("output", "o", "text", "`FORMAT` of what is printed: text or json")
+	o := cmd.Flags().StringP("output", "o", "text", "output `FORMAT`: text or json")
 	return func() (bool, error) {
 		switch *o {
 		case "text":

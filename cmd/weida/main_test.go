@@ -252,7 +252,7 @@ func (n *node) read(out io.Reader, last string, ready chan<- error) {
 		}
 	}
 	if !told {
-		ready <- errors.Join(lines.Err(), errors.New("the node ended before it was ready"))
+		ready <- errors.Join(lines.Err(), errors.New("the node exited before it was ready"))
 	}
 }
 

@@ -17,14 +17,14 @@ import (
 func newPurge() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "purge QUEUE",
-		Short: "take all messages out of a queue that are not under delivery",
-		Long: "Takes out every message that no consumer has, for good, and counts it as purged. What is under delivery\n" +
-			"stays. It asks before it does so; where nobody can be asked it needs --yes.",
+		Short: "delete all ready messages from a queue",
+		Long: "Permanently deletes all ready messages and counts them as purged. Messages that are being delivered\n" +
+			"stay. Asks for confirmation; without a terminal, --yes is required.",
 		Example:           "  weida purge demo\n  weida purge demo --yes -o json",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: completeQueue,
 	}
-	yes := cmd.Flags().Bool("yes", false, "do not ask")
+	yes := cmd.Flags().Bool("yes", false, "skip the confirmation prompt")
 	singleFlag(cmd)
 	output := outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -35,7 +35,7 @@ func newPurge() *cobra.Command {
 		if err := checkNames(args[0], "", ""); err != nil {
 			return err
 		}
-		err = confirm(*yes, fmt.Sprintf("Take every message that is not under delivery out of %q, for good?", args[0]))
+		err = confirm(*yes, fmt.Sprintf("Delete all ready messages from %q permanently?", args[0]))
 		if err != nil {
 			return err
 		}
@@ -59,9 +59,9 @@ func newPurge() *cobra.Command {
 func newUnsubscribe() *cobra.Command {
 	return manageCommand(&cobra.Command{
 		Use:   "unsubscribe QUEUE ID",
-		Short: "end a subscription for good",
-		Long: "Ends a durable subscription: what it has not settled goes back to its place in the queue, and a consumer\n" +
-			"that holds it is told. Ending one that is not there is no error.",
+		Short: "delete a durable subscription",
+		Long: "Deletes a durable subscription. Its unsettled messages return to their positions in the queue, and\n" +
+			"its consumer is notified. Succeeds if the subscription does not exist.",
 		Example: "  weida unsubscribe demo billing",
 	}, "subscription", "unsubscribed", (*client.Client).Unsubscribe)
 }
@@ -69,9 +69,9 @@ func newUnsubscribe() *cobra.Command {
 func newRetire() *cobra.Command {
 	return manageCommand(&cobra.Command{
 		Use:   "retire QUEUE PRODUCER",
-		Short: "forget a producer id",
-		Long: "Forgets a producer id and its sequences, which makes room for another. What was under way with it is not\n" +
-			"recognized any more when it is sent again. Retiring one that is not there is no error.",
+		Short: "delete a producer id",
+		Long: "Deletes a producer id and its sequence numbers, which frees a slot for another id. Messages resent\n" +
+			"under it are no longer detected as duplicates. Succeeds if the id does not exist.",
 		Example: "  weida retire demo till-7",
 	}, "producer", "retired", (*client.Client).Retire)
 }
@@ -135,8 +135,8 @@ func request(cmd *cobra.Command, queue string, do func(context.Context, *client.
 	case err == nil:
 		return nil
 	case cmd.Context().Err() != nil:
-		return &exitError{statusIndeterminate, errors.New("interrupted before the answer came; it may or may not have been " +
-			"done; look at the queue, or ask for the same again, which is safe")}
+		return &exitError{statusIndeterminate, errors.New("interrupted before the answer came; it may or may not have " +
+			"been done; check the queue, or retry, which is safe")}
 	case errors.As(err, &lost), errors.As(err, &protocol):
 		return &exitError{statusIndeterminate, err}
 	}
@@ -149,7 +149,7 @@ func confirm(yes bool, question string) error {
 	case yes:
 		return nil
 	case !terminal(os.Stdin):
-		return errors.New("there is nobody to ask whether this is meant; nothing was changed; say --yes")
+		return errors.New("cannot ask for confirmation without a terminal; nothing was changed; use --yes")
 	}
 	ask := os.Stderr
 	if tty, err := os.OpenFile("/dev/tty", os.O_WRONLY, 0); err == nil { // standard error may go elsewhere

@@ -72,7 +72,7 @@ func readManifests(paths []string) (all []*manifest, err error) {
 		}
 	}
 	if len(all) == 0 {
-		return nil, fmt.Errorf("%s: no resource in it; nothing was changed; a document has kind, metadata.name and spec",
+		return nil, fmt.Errorf("%s: no resources found; nothing was changed; a document needs kind, metadata.name and spec",
 			strings.Join(paths, ", "))
 	}
 	return all, nil

@@ -21,18 +21,18 @@ import (
 func newNode() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "node add|drain|undrain|remove",
-		Short: "change the members of the cluster",
+		Short: "add, drain or remove cluster nodes",
 	}
 	cmd.AddCommand(newNodeAdd(),
 		newNodeVerb(control.NodeDrain, "move replicas and leaderships away from a node",
-			"The node stays a member and serves what it still has. `get nodes` shows how much that is; --wait returns when\n"+
-				"it has no replica of a queue any more.", "weida node drain n3 --wait"),
-		newNodeVerb(control.NodeUndrain, "let a node have replicas again",
-			"Nothing is moved back at once: placements that are decided from now on count the node in.",
+			"The node stays a member and serves its remaining replicas. `get nodes` shows how many are left.",
+			"weida node drain n3 --wait"),
+		newNodeVerb(control.NodeUndrain, "allow replicas on a drained node again",
+			"Existing replicas are not moved back. The node is considered for future placements.",
 			"weida node undrain n3"),
-		newNodeVerb(control.NodeRemove, "take a node out of the cluster, for good",
-			"Refused where a group would lose its majority of committed voters, or where the only copy of a queue is on the\n"+
-				"node: drain it first. Its key is no member any more, and its number is never given again.",
+		newNodeVerb(control.NodeRemove, "remove a node from the cluster permanently",
+			"Fails if a group would lose its majority of committed voters, or if the node holds the only copy of a\n"+
+				"queue; drain the node first. Its key is no longer accepted, and its number is never reused.",
 			"weida node remove n3 --dry-run\n  weida node remove n3"))
 	return cmd
 }
@@ -51,14 +51,16 @@ func addNodeFlags(cmd *cobra.Command) nodeFlags {
 func newNodeAdd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add NAME",
-		Short: "let another node join the cluster",
-		Long: "Makes a key a member. The node joins when it is started with a node file that names the cluster's seeds;\n" +
-			"until then it is `joining`. A member is known by its key: another node under the same address is none.",
+		Short: "add a node to the cluster",
+		Long: "Registers a node by its key. The node is `joining` until it is started with a node file that lists\n" +
+			"the cluster's seeds. A node with another key at the same address is not a member.",
 		Example: "  weida node add n4 --fingerprint sha256:4f1c… --address 10.0.0.4:7443",
 		Args:    cobra.ExactArgs(1),
 	}
-	fingerprint := cmd.Flags().String("fingerprint", "", "the node's `KEY`, as `key show` prints it (required)")
-	address := cmd.Flags().String("address", "", "`ADDRESS` of its messaging port, HOST:PORT; else it tells when it joins")
+	fingerprint := cmd.Flags().String("fingerprint", "",
+		"fingerprint of the node's `KEY`, as printed by 'key show' (required)")
+	address := cmd.Flags().String("address", "", "`ADDRESS` (HOST:PORT) of the node's messaging port; by default the "+
+		"node reports it when it joins")
 	f := addNodeFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *fingerprint == "" {
@@ -84,7 +86,7 @@ func newNodeVerb(verb control.Verb, short, long, example string) *cobra.Command 
 	f := addNodeFlags(cmd)
 	wait := new(bool)
 	if verb == control.NodeDrain {
-		wait = cmd.Flags().Bool("wait", false, "return when it has no replica of a queue any more")
+		wait = cmd.Flags().Bool("wait", false, "wait until the node has no queue replicas")
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return f.change(cmd, verb, args[0], nodeKind.path(args[0])+"/"+string(verb), nil, *wait && !*f.dry)
@@ -146,7 +148,7 @@ func (f nodeFlags) change(cmd *cobra.Command, verb control.Verb, name, path stri
 	}
 	err = (&drainWait{api: a, name: name, talk: os.Stderr}).run(cmd.Context())
 	if err != nil && cmd.Context().Err() != nil {
-		return errors.New("interrupted; the change is committed, and the cluster goes on with it without this command")
+		return errors.New("interrupted; the change is committed and will still take effect")
 	}
 	if !r.gaveUp(a, err, 1) {
 		r.follow(nodeKind, name, "drained", nil, err)
@@ -228,7 +230,7 @@ func orDash(v string) string {
 }
 
 // pauseAway is what a node that is away means for a queue of one replica.
-const pauseAway = "its only copy is there: nobody serves it while the node is away"
+const pauseAway = "its only copy is there: it is unavailable while the node is down"
 
 // tellVerdict says what a check found, and what the one-replica queues of the node have to expect.
 func tellVerdict(out io.Writer, v *admin.Verdict, pause string) {

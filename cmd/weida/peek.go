@@ -16,17 +16,17 @@ const peekCount = 10
 func newPeek() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "peek QUEUE",
-		Short: "look at messages without taking them",
-		Long: "Shows messages in the queue's order and changes nothing: they are nobody's delivery and are not settled.\n" +
-			"What is printed is what `sub` prints; attempt is the number of deliveries made so far.",
+		Short: "show messages without consuming them",
+		Long: "Prints messages in queue order without delivering or settling them. The output has the format of\n" +
+			"`sub`; attempt is the number of deliveries so far.",
 		Example: "  weida peek demo\n  weida peek demo --from 4211 --count 1 -o json\n" +
 			"  weida peek demo --count 0 --out bodies",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: completeQueue,
 	}
-	from := cmd.Flags().Uint64("from", 0, "lowest `OFFSET` to look at")
-	count := cmd.Flags().Uint64("count", peekCount, "at most `N` messages; 0 is all")
-	dir := cmd.Flags().String("out", "-", "`DIR` to write each body to a file DIR/OFFSET; - is standard output")
+	from := cmd.Flags().Uint64("from", 0, "start at this `OFFSET`")
+	count := cmd.Flags().Uint64("count", peekCount, "show at most `N` messages; 0 shows all")
+	dir := cmd.Flags().String("out", "-", "write each body to the file `DIR`/OFFSET; - is standard output")
 	singleFlag(cmd)
 	output := outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -29,28 +29,30 @@ func newPub() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pub QUEUE [TEXT|-]",
 		Short: "publish messages and print the evidence of each",
-		Long: "Publishes TEXT, standard input (-), a file as one message (--file) or each line of a file as a message\n" +
-			"(--lines; a line's end is not part of it). The answer is the evidence that was achieved, which covers\n" +
-			"what was asked for, or the reason why not.\n\n" +
-			"With --producer the queue knows the messages by their sequences: they go on from the highest it has, and\n" +
-			"one that is sent again under its --seq is answered for and not stored twice.",
-		Example: "  weida pub demo hello --want stored:flushed\n  weida pub demo --lines orders.txt -o json\n" +
-			"  weida pub demo hello --producer till-7\n  weida pub demo hello --producer till-7 --seq 1   # the same again",
+		Long: "Publishes TEXT, standard input (-), a file (--file) or each line of a file without its line ending\n" +
+			"(--lines). Prints the evidence that was reached, which is at least what --want asks for, or the\n" +
+			"reason for the failure.\n\n" +
+			"With --producer, messages have sequence numbers that continue from the highest one the queue has\n" +
+			"seen. A message resent with its original --seq is acknowledged but not stored twice.",
+		Example: "  weida pub demo hello --want stored:flushed\n" +
+			"  weida pub demo --lines orders.txt -o json\n" +
+			"  weida pub demo hello --producer till-7\n" +
+			"  weida pub demo hello --producer till-7 --seq 1   # safe retry",
 		Args:              cobra.RangeArgs(1, 2),
 		ValidArgsFunction: completeQueue,
 	}
 	cmd.Flags().StringVar(&f.file, "file", "", "publish the `FILE` as one message")
 	cmd.Flags().StringVar(&f.lines, "lines", "", "publish each line of the `FILE`, - for standard input")
 	cmd.Flags().StringVar(&f.want, "want", "stored:flushed",
-		"`EVIDENCE`: accepted, stored:written, stored:flushed, replicated:N[:flushed]")
+		"required `EVIDENCE`: accepted, stored:written, stored:flushed, replicated:N[:flushed]")
 	cmd.Flags().IntVar(&f.count, "count", 1, "publish TEXT `N` times")
-	cmd.Flags().Float64Var(&f.rate, "rate", 0, "`R` messages per second at most; 0 is no limit")
-	cmd.Flags().StringVar(&f.producer, "producer", "", "durable `ID`, yours from its first use on, which makes sending "+
-		"again safe")
+	cmd.Flags().Float64Var(&f.rate, "rate", 0, "publish at most `R` messages per second; 0 is unlimited")
+	cmd.Flags().StringVar(&f.producer, "producer", "", "producer `ID` for deduplicating retries; it belongs to the "+
+		"first key that uses it")
 	cmd.Flags().Uint64Var(&f.seq, "seq", 0,
-		"sequence `N` of the first message, from 1; else what follows on what the queue knows")
-	cmd.Flags().DurationVar(&f.within, "within", 0, "how long `D`, up to 1m, a message that is committed waits for the "+
-		"replicas that --want asks for; 0 is 5s")
+		"sequence number `N` of the first message, from 1; by default the producer's next one")
+	cmd.Flags().DurationVar(&f.within, "within", 0, "after the commit, wait up to `D` (at most 1m) for the replicas "+
+		"that --want requires; 0 means 5s")
 	singleFlag(cmd)
 	_ = cmd.RegisterFlagCompletionFunc("want", completeFlag("accepted", "stored:written", "stored:flushed")) // it is there
 	output := outputFlag(cmd)
@@ -59,11 +61,10 @@ func newPub() *cobra.Command {
 			return err
 		}
 		if f.seq != 0 && f.producer == "" || cmd.Flags().Changed("seq") && f.seq == 0 {
-			return errors.New("--seq counts from 1 and goes with --producer: without an id the queue keeps no sequences; " +
-				"nothing was sent")
+			return errors.New("--seq must be at least 1 and requires --producer; nothing was sent")
 		}
 		if f.within < 0 || f.within > time.Minute {
-			return fmt.Errorf("--within %v: it is between 1ms and 1m; nothing was sent", f.within)
+			return fmt.Errorf("--within %v: must be between 1ms and 1m; nothing was sent", f.within)
 		}
 		if err := checkNames(args[0], "producer", f.producer); err != nil {
 			return err
@@ -102,7 +103,7 @@ func pub(cmd *cobra.Command, args []string, f pubFlags) error {
 	r.begin()
 	err = send(cmd.Context(), p, src, f, r)
 	if cmd.Context().Err() != nil {
-		err = errors.New("interrupted; what had been sent is answered, the rest was not sent")
+		err = errors.New("interrupted; the messages already sent are reported; the rest were not sent")
 	}
 	closeCtx, cancel := context.WithTimeout(context.WithoutCancel(cmd.Context()), 60*time.Second)
 	defer cancel()
@@ -180,7 +181,7 @@ func (e *unsentError) Error() string {
 }
 
 func (e *unsentError) what() string {
-	return fmt.Sprintf("%s %d, and what follows it, was not sent", e.number, e.seq)
+	return fmt.Sprintf("%s %d and later ones were not sent", e.number, e.seq)
 }
 
 func (e *unsentError) Unwrap() error { return e.err }

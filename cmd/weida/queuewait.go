@@ -191,9 +191,9 @@ func whyOf(it *item, members map[string]string) string {
 			parts = append(parts, "the queue's leader is "+it.Leader)
 		}
 	case len(where) == 1:
-		parts = append(parts, "nobody serves it; its only copy is on "+where[0])
+		parts = append(parts, "it is unavailable; its only copy is on "+where[0])
 	case len(where) > 1:
-		parts = append(parts, "nobody leads it, which takes most of its replicas: "+strings.Join(where, "; "))
+		parts = append(parts, "it has no leader; electing one needs a majority of its replicas: "+strings.Join(where, "; "))
 	}
 	return strings.Join(parts, "; ")
 }

@@ -65,7 +65,7 @@ func TestQueueWaitEndsAtOnce(t *testing.T) {
 	cancel()
 	for _, err := range []error{
 		ended(t.Context(), nil), ended(t.Context(), &wire.Error{Code: wire.QueueFull}),
-		ended(gone, interruptedAs(gone, context.Canceled, "nothing was taken")),
+		ended(gone, interruptedAs(gone, context.Canceled, "nothing was consumed")),
 	} {
 		if err != nil && strings.Contains(err.Error(), "n2") {
 			t.Error(err)
@@ -89,9 +89,9 @@ func TestWhyOf(t *testing.T) {
 	three.Status.Placement = []control.Replica{{Node: "k1"}, {Node: "k2"}, {Node: "k3"}}
 	got := []string{whyOf(one(), members), whyOf(damaged, members), whyOf(led, members), whyOf(three, members)}
 	want := []string{
-		"nobody serves it; its only copy is on n2, which does not answer",
-		"its file is damaged; nobody serves it; its only copy is on n2, which does not answer", "",
-		"nobody leads it, which takes most of its replicas: n1; n2, which does not answer; node k3",
+		"it is unavailable; its only copy is on n2, which does not answer",
+		"its file is damaged; it is unavailable; its only copy is on n2, which does not answer", "",
+		"it has no leader; electing one needs a majority of its replicas: n1; n2, which does not answer; node k3",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("%q", got)

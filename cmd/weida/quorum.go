@@ -22,7 +22,7 @@ import (
 
 func newQuorum() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "quorum describe|transfer-leader", Short: "look at consensus groups, and move their leaders",
+		Use: "quorum describe|transfer-leader", Short: "inspect Raft groups and transfer leadership",
 	}
 	cmd.AddCommand(newQuorumDescribe(), newQuorumTransfer())
 	return cmd
@@ -40,17 +40,18 @@ func groupName(arg string) string {
 func newQuorumDescribe() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "describe QUEUE|control…",
-		Short: "show who leads and who votes in groups",
-		Long: "Shows what the leader of each group knows: with --status its term, its commit index and the voters, those\n" +
-			"that count now and those that are committed; with --replication how far each replica is. A change of members\n" +
-			"that is not committed is in the current voters only. A one-replica queue has no group, and says who owns it.",
+		Short: "show the leader and voters of groups",
+		Long: "Shows each group as its leader sees it. --status prints the term, the commit index, and the current\n" +
+			"and committed voters. An uncommitted membership change appears only in the current voters.\n" +
+			"--replication prints the progress of each replica. A single-replica queue has no Raft group, so its\n" +
+			"owner is shown.",
 		Example: "  weida quorum describe orders --status\n" +
 			"  weida quorum describe control orders --replication --human-readable",
 		Args: cobra.MinimumNArgs(1), ValidArgsFunction: completeGroup,
 	}
 	status := cmd.Flags().Bool("status", false, "show leader and voters; the default")
-	replication := cmd.Flags().Bool("replication", false, "show each replica")
-	human := cmd.Flags().Bool("human-readable", false, "with --replication: show times as how long ago they were")
+	replication := cmd.Flags().Bool("replication", false, "show the progress of each replica")
+	human := cmd.Flags().Bool("human-readable", false, "with --replication: show relative times")
 	output := outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		asJSON, err := output()
@@ -58,9 +59,9 @@ func newQuorumDescribe() *cobra.Command {
 		case err != nil:
 			return err
 		case *status && *replication:
-			return errors.New("--status and --replication are two different looks; say one")
+			return errors.New("--status and --replication cannot be used together")
 		case *human && !*replication:
-			return errors.New("--human-readable goes with --replication")
+			return errors.New("--human-readable requires --replication")
 		}
 		a, err := adminOf(cmd)
 		if err != nil {
@@ -139,8 +140,8 @@ func undescribed(g *admin.GroupQuorum, err error) string {
 	if g.ErrorCode != int16(wire.NotLeader) || g.ErrorMessage == nil {
 		return err.Error()
 	}
-	return fmt.Sprintf("nobody who answers leads it: %s. Nothing was changed. `%s status` says what to do. "+
-		"[E%d: weida explain E%d]", *g.ErrorMessage, self(), g.ErrorCode, g.ErrorCode)
+	return fmt.Sprintf("no reachable node is its leader: %s. Nothing was changed. See `%s "+
+		"status`. [E%d: weida explain E%d]", *g.ErrorMessage, self(), g.ErrorCode, g.ErrorCode)
 }
 
 // tellVoters prints a group's leader and voters.
@@ -232,7 +233,7 @@ func voterList(list []admin.ReplicaState, r *admin.QuorumResponse) string {
 	}
 	b, err := json.Marshal(voters)
 	if err != nil {
-		panic("bug: weida: voters have no JSON: " + err.Error())
+		panic("bug: weida: encode voters: " + err.Error())
 	}
 	return string(b)
 }
@@ -301,14 +302,14 @@ func lostStatus(s *admin.ReplicaState) string {
 func newQuorumTransfer() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "transfer-leader QUEUE|control NODE",
-		Short: "let another voter lead a group",
-		Long: "Asks the leader to step back for another voter that is in step. Messages go on: producers and consumers\n" +
-			"are sent to the new leader. --wait returns when it leads.",
+		Short: "transfer the leadership of a group to another node",
+		Long: "Transfers leadership to a voter that is in sync. Producers and consumers are redirected to the new\n" +
+			"leader.",
 		Example: "  weida quorum transfer-leader orders n2 --wait",
 		Args:    cobra.ExactArgs(2), ValidArgsFunction: completeGroup,
 	}
 	dry := dryFlag(cmd)
-	wait := cmd.Flags().Bool("wait", false, "return when the node leads")
+	wait := cmd.Flags().Bool("wait", false, "wait until the node is the leader")
 	output := outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		asJSON, err := output()

@@ -119,7 +119,7 @@ func TestAlike(t *testing.T) {
 	if got := status(err); got != statusIndeterminate {
 		t.Errorf("status %d", got)
 	}
-	if want := "message 1037, and what follows it, was not sent\ndisk gone"; err.Error() != want {
+	if want := "message 1037 and later ones were not sent\ndisk gone"; err.Error() != want {
 		t.Errorf("the end says\n%v\nwant\n%s", err, want)
 	}
 	want := []string{

@@ -76,7 +76,7 @@ func (a *api) once(ctx context.Context, method, path string, q url.Values, body 
 		return nil, 0, a.unanswered(method, err)
 	}
 	if len(b) > apiAnswerMax {
-		return nil, 0, a.unsure(method, a.strange(fmt.Errorf("an answer of more than %d bytes", apiAnswerMax)))
+		return nil, 0, a.unsure(method, a.strange(fmt.Errorf("response exceeds %d bytes", apiAnswerMax)))
 	}
 	if res.StatusCode/100 == 2 {
 		return bytes.TrimSpace(b), res.StatusCode, nil
@@ -118,8 +118,8 @@ func changesNothing(method string) bool { return method == http.MethodGet || met
 
 // strange is an answer that no node gives.
 func (a *api) strange(err error) error {
-	return &exitError{statusUnreachable, fmt.Errorf("what answers at %s is no weida node of this version: %w; "+
-		"nothing was changed; correct `admin` in the context file", a.base(), err)}
+	return &exitError{statusUnreachable, fmt.Errorf("the server at %s is not a compatible weida node: %w; nothing was "+
+		"changed; correct `admin` in the context file", a.base(), err)}
 }
 
 // unsure makes an error of a request that changes something indeterminate.

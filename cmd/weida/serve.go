@@ -20,16 +20,17 @@ func newServe() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve --config FILE",
 		Short: "run a node from a configuration file",
-		Long: "Runs a node until it is interrupted. The file holds name, data, listen, admin, messageMax, trust and\n" +
-			"seeds. Queues are never in it: they are made with apply or create, and kept in the node's control log.",
+		Long: "Runs a node until it is interrupted. The node file sets name, data, listen, admin, messageMax, trust\n" +
+			"and seeds. Queues are not configured there: create them with apply or create, which store them in\n" +
+			"the control log.",
 		Args: cobra.NoArgs,
 	}
 	config := cmd.Flags().String("config", "", "node `FILE` (required)")
-	child := cmd.Flags().Bool(childFlag, false, "stop when standard input ends: who started this node is gone then")
+	child := cmd.Flags().Bool(childFlag, false, "exit when standard input closes, which means that the parent has exited")
 	_ = cmd.Flags().MarkHidden(childFlag) // the flag is there
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *config == "" {
-			return errors.New("serve needs --config FILE; `weida dev` makes one, in its directory")
+			return errors.New("serve needs --config FILE; `weida dev` creates one in its directory")
 		}
 		ctx := cmd.Context()
 		if *child {
@@ -62,7 +63,7 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 		err = f.seeds()
 	}
 	if err == nil && f.Data == "" {
-		err = errors.New("data is missing: it names the data directory")
+		err = errors.New("data is missing: set it to the data directory")
 	}
 	if err == nil {
 		err = checkNumericData(config, f.Data)
@@ -80,7 +81,7 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 	}
 	if dir := f.connectors(config); dir != "" {
 		if err := fsync.MkdirAll(fsync.OS(), dir); err != nil {
-			return fmt.Errorf("make the directory of connectors' files, connectors.dir in %s: %w; nothing was started", config,
+			return fmt.Errorf("create connectors.dir of %s: %w; nothing was started", config,
 				err)
 		}
 	}
@@ -107,7 +108,7 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 	}
 	pid := filepath.Join(data, "pid")
 	if err = os.WriteFile(pid, []byte(strconv.Itoa(os.Getpid())+"\n"), 0o600); err != nil {
-		err = &exitError{statusStorage, fmt.Errorf("%w; the node ends, and nothing is lost; free some space", err)}
+		err = &exitError{statusStorage, fmt.Errorf("%w; the node is stopping, and no data is lost; free some space", err)}
 	} else {
 		err = ready(n, &f)
 	}
@@ -115,8 +116,8 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 		select {
 		case <-ctx.Done():
 		case <-n.Failed():
-			err = &exitError{statusStorage, fmt.Errorf("storage failed and the node ended: %w; evidence given before "+
-				"stands as far as the disk does; mend the storage and start it again", n.Err())}
+			err = &exitError{statusStorage, fmt.Errorf("storage failed and the node stopped: %w; earlier acknowledgements "+
+				"hold if the disk kept its data; repair the storage and restart the node", n.Err())}
 		case <-n.Displaced():
 			err = &exitError{statusDisplaced, n.DisplacedBy()}
 		}

@@ -4,7 +4,7 @@ import "github.com/spf13/cobra"
 
 // singleFlag adds --single, which dial heeds.
 func singleFlag(cmd *cobra.Command) {
-	cmd.Flags().Bool("single", false, "have the node that answers ask the others, instead of going to them")
+	cmd.Flags().Bool("single", false, "connect to one node only and let it forward requests to the others")
 }
 
 // isSingle says whether --single was given.

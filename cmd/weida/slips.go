@@ -16,7 +16,7 @@ import (
 var flagWords = map[string]string{
 	"uint64":   "a whole number, 0 or more",
 	"int":      "a whole number",
-	"float64":  "a number, as 100 or 0.5",
+	"float64":  "a number such as 100 or 0.5",
 	"duration": "a time: a number with a unit, as 30s, 5m or 1h",
 	"bool":     "true or false",
 }
@@ -55,11 +55,11 @@ func plainArgs(cmd *cobra.Command) {
 			given = "`" + strings.Join(args, " ") + "`"
 		}
 		if cmd.Name() == "apply" && len(args) > 0 {
-			return fmt.Errorf("apply reads the files that -f names, and was given %s without it; nothing was changed; "+
-				"say `%s -f %s`", given, cmd.CommandPath(), strings.Join(args, " -f "))
+			return fmt.Errorf("apply needs -f before each file, but was given %s without it; nothing "+
+				"was changed; use `%s -f %s`", given, cmd.CommandPath(), strings.Join(args, " -f "))
 		}
 		parent := strings.TrimSuffix(cmd.CommandPath(), cmd.Name())
-		return fmt.Errorf("%s was given %s; it is used as `%s%s`; nothing was done; `%s --help` says more",
+		return fmt.Errorf("%s was given %s; usage: `%s%s`; nothing was done; see `%s --help`",
 			cmd.CommandPath(), given, parent, cmd.Use, cmd.CommandPath())
 	}
 }

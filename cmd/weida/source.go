@@ -31,12 +31,12 @@ func openSource(text []string, f pubFlags) (*source, error) {
 	}
 	switch {
 	case given != 1:
-		return nil, errors.New("say what to publish in exactly one way: TEXT, -, --file FILE or --lines FILE; " +
-			"nothing was sent")
+		return nil, errors.New("specify the message in exactly one way: TEXT, -, --file FILE or " +
+			"--lines FILE; nothing was sent")
 	case f.count != 1 && (len(text) == 0 || text[0] == "-"):
-		return nil, errors.New("--count repeats a TEXT; a file is published once; nothing was sent")
+		return nil, errors.New("--count requires TEXT and cannot be used with a file; nothing was sent")
 	case f.count < 1 || f.rate < 0:
-		return nil, errors.New("--count is 1 or more, and --rate 0 or more; nothing was sent")
+		return nil, errors.New("--count must be at least 1 and --rate must not be negative; nothing was sent")
 	}
 	switch {
 	case f.file != "":
@@ -72,7 +72,7 @@ func inputSource(in *os.File) (*source, error) {
 	}
 	b, err := io.ReadAll(io.LimitReader(in, inputMax+1))
 	if err == nil && len(b) > inputMax {
-		err = fmt.Errorf("a pipe gives at most %d bytes for one message; nothing was sent; use --file", inputMax)
+		err = fmt.Errorf("a message read from a pipe is limited to %d bytes; nothing was sent; use --file", inputMax)
 	}
 	return once(client.Message{Body: bytes.NewReader(b), Length: int64(len(b))}), err
 }
@@ -122,7 +122,7 @@ func lineSource(r io.Reader, size int64, closer func()) *source {
 		var long *input.LineTooLongError
 		switch {
 		case errors.As(err, &long):
-			return client.Message{}, fmt.Errorf("%w; it and those behind it were not sent; send such bodies with --file", err)
+			return client.Message{}, fmt.Errorf("%w; it and later lines were not sent; send such bodies with --file", err)
 		case errors.Is(err, io.EOF):
 			return client.Message{}, err
 		case err != nil:

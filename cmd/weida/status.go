@@ -22,17 +22,17 @@ import (
 func newStatus() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "show how nodes and groups are, the worst first",
-		Long: "Asks every node and shows each group as its leader sees it: how many voters are in step, and how far the\n" +
-			"last one is behind, in entries and in time. A group that has something to commit and commits nothing is not\n" +
-			"healthy, whatever else it says. Status 0 is healthy, 10 is not.",
+		Short: "show the health of nodes and groups",
+		Long: "Shows each group as its leader sees it, worst first: how many voters are in sync, and how far the\n" +
+			"slowest one lags in entries and in time. A group with pending entries that commits nothing is always\n" +
+			"unhealthy. The exit status is 0 if the cluster is healthy and 10 otherwise.",
 		Example: "  weida status\n  weida status --watch\n  weida status --wait healthy --timeout 1m",
 		Args:    cobra.NoArgs,
 	}
-	follow := cmd.Flags().Bool("watch", false, "show it again whenever it has changed")
-	wait := cmd.Flags().String("wait", "", "return when everything is `STATE`, which is healthy")
-	timeout := cmd.Flags().Duration("timeout", 0, "with --wait: give up after this `TIME`; 0s is never")
-	all := cmd.Flags().Bool("all", false, "show all groups, not only the first 20 of those that are healthy")
+	follow := cmd.Flags().Bool("watch", false, "keep running and print the status whenever it changes")
+	wait := cmd.Flags().String("wait", "", "wait until the cluster is in `STATE`; only healthy is supported")
+	timeout := cmd.Flags().Duration("timeout", 0, "with --wait: give up after this `TIME`; 0s waits forever")
+	all := cmd.Flags().Bool("all", false, "show all groups instead of only the first 20 healthy ones")
 	output := outputFlag(cmd)
 	_ = cmd.RegisterFlagCompletionFunc("wait", completeFlag("healthy")) // the flag is there
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -43,7 +43,7 @@ func newStatus() *cobra.Command {
 		case *wait != "" && *wait != string(admin.Healthy):
 			return fmt.Errorf("--wait %q: the only state to wait for is healthy", *wait)
 		case *timeout != 0 && *wait == "":
-			return errors.New("--timeout goes with --wait healthy")
+			return errors.New("--timeout requires --wait healthy")
 		}
 		a, err := adminOf(cmd)
 		if err != nil {
@@ -197,7 +197,7 @@ func statusText(c *admin.ClusterStatus, all bool) []byte {
 	for i := range c.Nodes {
 		n := &c.Nodes[i]
 		if n.Live != nil && !n.Live.Reached {
-			fmt.Fprintf(&b, "! %s does not answer: see whether it runs, and start it (%s)\n", n.Metadata.Name, n.Live.Why)
+			fmt.Fprintf(&b, "! %s does not answer: check that it is running (%s)\n", n.Metadata.Name, n.Live.Why)
 		} else if what, remedy := n.Trouble(); what != "" {
 			fmt.Fprintf(&b, "! %s: %s; %s\n", n.Metadata.Name, what, remedy)
 		}
@@ -316,6 +316,6 @@ func whoAnswers(cmd *cobra.Command, err error) error {
 	if unread != nil || len(c.Addresses) < 2 {
 		return err // which is what there is to say
 	}
-	return fmt.Errorf("%w\nother nodes may answer: `%s status` says which do, and who leads the queue",
+	return fmt.Errorf("%w\nother nodes may answer: `%s status` shows them and the queue's leader",
 		err, self())
 }

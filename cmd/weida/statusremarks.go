@@ -23,8 +23,8 @@ const remarkNames = 5
 var goesOn = map[admin.GroupHealth][2]string{
 	admin.Degraded:    {"goes on", "go on"},
 	admin.Changing:    {"goes on", "go on"},
-	admin.Unavailable: {"takes nothing", "take nothing"},
-	admin.Unknown:     {"is out of sight", "are out of sight"},
+	admin.Unavailable: {"is unavailable", "are unavailable"},
+	admin.Unknown:     {"is unreachable", "are unreachable"},
 }
 
 // writeRemarks says once for all groups that it is true of what is wrong, what that means, and what to do.

@@ -33,20 +33,20 @@ func newSub() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sub QUEUE",
 		Short: "consume messages",
-		Long: "Prints messages in the queue's order, each followed by a line end, and settles them.\n" +
-			"Without --count it goes on until it is interrupted.",
+		Long: "Prints messages in queue order, each followed by a newline, and settles them. Without --count it\n" +
+			"runs until interrupted.",
 		Example: "  weida sub demo --count 10\n  weida sub demo --subscription billing -o json\n" +
 			"  weida sub demo --out bodies --settle none",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: completeQueue,
 	}
 	cmd.Flags().StringVar(&f.subscription, "subscription", "",
-		"durable `ID` to resume with; without one the subscription ends with the command")
+		"`ID` of a durable subscription to create or resume; by default the subscription is temporary")
 	cmd.Flags().StringVar(&f.settle, "settle", "accept",
-		"`VERB`: accept, release, reject, or none to leave them unsettled")
-	cmd.Flags().StringVar(&f.out, "out", "-", "`DIR` to write each body to a file DIR/OFFSET; - is standard output")
-	cmd.Flags().Uint64Var(&f.count, "count", 0, "stop after `N` messages; 0 is never")
-	cmd.Flags().IntVar(&f.credit, "credit", 256, "`N` deliveries may be under way")
+		"settle messages with `VERB`: accept, release, reject, or none to leave them unsettled")
+	cmd.Flags().StringVar(&f.out, "out", "-", "write each body to the file `DIR`/OFFSET; - is standard output")
+	cmd.Flags().Uint64Var(&f.count, "count", 0, "stop after `N` messages; 0 is unlimited")
+	cmd.Flags().IntVar(&f.credit, "credit", 256, "allow `N` deliveries in flight")
 	singleFlag(cmd)
 	_ = cmd.RegisterFlagCompletionFunc("settle", completeFlag("accept", "release", "reject", "none")) // it is there
 	output := outputFlag(cmd)
@@ -74,7 +74,7 @@ func sub(cmd *cobra.Command, name string, f subFlags) error {
 		return fmt.Errorf("--settle %q: the verbs are accept, release, reject and none", f.settle)
 	}
 	if f.credit < 1 {
-		return errors.New("--credit: without credit nothing is delivered")
+		return errors.New("--credit must be at least 1")
 	}
 	if err := checkNames(name, "subscription", f.subscription); err != nil {
 		return err
@@ -86,12 +86,12 @@ func sub(cmd *cobra.Command, name string, f subFlags) error {
 	opening := awaitQueue(cmd, name)
 	c, err := dial(cmd)
 	if err != nil {
-		return opening.end(cmd.Context(), interruptedAs(cmd.Context(), err, "nothing was taken"))
+		return opening.end(cmd.Context(), interruptedAs(cmd.Context(), err, "nothing was consumed"))
 	}
 	defer c.Close()
 	k, err := c.Consumer(cmd.Context(), name,
 		client.ConsumerOptions{Subscription: f.subscription, Credit: f.credit, Limit: f.count})
-	if err = opening.end(cmd.Context(), interruptedAs(cmd.Context(), err, "nothing was taken")); err != nil {
+	if err = opening.end(cmd.Context(), interruptedAs(cmd.Context(), err, "nothing was consumed")); err != nil {
 		return asRead(err)
 	}
 	defer k.Close()
@@ -124,7 +124,7 @@ func consume(
 	open := 0
 	waiting := time.AfterFunc(barDelay, func() {
 		if terminal(os.Stderr) {
-			fmt.Fprintln(os.Stderr, "waiting for messages; Ctrl-C ends")
+			fmt.Fprintln(os.Stderr, "waiting for messages; press Ctrl-C to stop")
 		}
 	})
 	defer waiting.Stop()
@@ -138,9 +138,9 @@ func consume(
 			return err
 		}
 		if open++; f.settle == "none" && open == queue.UnsettledMax && f.count != uint64(open) {
-			fmt.Fprintf(os.Stderr, "%s: %d deliveries are open, which is as many as a subscription may have: no more come. "+
-				"Nothing was settled, all of them stay in the queue. End this command, and settle what it takes, or look "+
-				"with `%s peek %s --from %d`\n", d.Queue, open, self(), d.Queue, d.Offset+1)
+			fmt.Fprintf(os.Stderr, "%s: %d deliveries are open, which is the limit of a subscription. None was settled, so "+
+				"all stay in the queue. Run sub with another --settle, or see the rest with `%s peek %s --from %d`\n",
+				d.Queue, open, self(), d.Queue, d.Offset+1)
 		}
 	}
 	return nil

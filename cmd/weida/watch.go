@@ -36,9 +36,9 @@ func watch(cmd *cobra.Command, args []string, form string) error {
 	case err != nil:
 		return err
 	case t.all:
-		return errors.New("--watch is of one kind; say `queues`, `connectors` or `nodes`")
+		return errors.New("--watch needs a single resource kind; use `queues`, `connectors` or `nodes`")
 	case form == "yaml":
-		return errors.New("--watch prints a table, or one change a line with -o json")
+		return errors.New("--watch does not support -o yaml; use a table or -o json")
 	}
 	a, err := adminOf(cmd)
 	if err != nil {
@@ -57,7 +57,7 @@ func watch(cmd *cobra.Command, args []string, form string) error {
 		case ctx.Err() != nil:
 			return nil
 		case errors.As(err, &refused) && refused.Code == wire.WatchCompacted:
-			fmt.Fprintln(os.Stderr, "the changes behind the last one are not held any more; this is what stands now")
+			fmt.Fprintln(os.Stderr, "the watch history was compacted; listing the current state again")
 			err = w.list(ctx)
 		case errors.As(err, &refused) && refused.Code != wire.Stopping:
 			return err

@@ -52,8 +52,8 @@ var never = []Left{
 	{"private keys", "secret"},
 	{"message bodies, and the logs and snapshots that hold them", "secret; sizes and names of files are there"},
 	{"producer and subscription ids, headers of messages", "they belong to those who chose them"},
-	{"comments of the node file, names of files that the store does not know", "nobody knows what stands there"},
-	{"values of connector policies, and what stands in quotes in messages of errors", "they may be passwords"},
+	{"comments of the node file, names of files that the store does not know", "they may contain anything"},
+	{"values of connector policies, and quoted text in error messages", "they may be passwords"},
 	{"environment and command line of processes", "they may hold passwords"},
 }
 
@@ -76,19 +76,19 @@ type source struct {
 
 var sources = []source{
 	{"doctor.txt", "what the doctor found", doctorText},
-	{"doctor.json", "the same, with the facts behind it", doctorJSON},
-	{"node.yaml", "the node file, known keys alone", nodeFile},
-	{"version.json", "version of the node that runs", ask("/version", func() any { return new(versionDoc) })},
+	{"doctor.json", "the same as JSON, with the underlying facts", doctorJSON},
+	{"node.yaml", "the node file, known keys only", nodeFile},
+	{"version.json", "version of the running node", ask("/version", func() any { return new(versionDoc) })},
 	{"status.json", "nodes and groups, as `weida status -o " +
 		"json`", ask("/v1/cluster", func() any { return new(clusterDoc) })},
-	{"node-status.json", "the node in one look", ask("/v1/status", func() any { return new(statusDoc) })},
+	{"node-status.json", "summary of this node", ask("/v1/status", func() any { return new(statusDoc) })},
 	{"groups.json", "what this node knows of its groups", ask("/v1/local/groups", func() any { return new(factsDoc) })},
 	{"quorum.json", "leaders and voters, as `weida quorum describe -o json`", quorum},
 	{"nodes.json", "the members of the cluster", ask("/v1/nodes", func() any { return new(nodesDoc) })},
 	{"queues.json", "the registry: queues", ask("/v1/queues", func() any { return new(queuesDoc) })},
 	{"connectors.json", "the registry: connectors", ask("/v1/connectors", func() any { return new(connectorsDoc) })},
 	{"metrics.txt", "metrics, sums over all queues", metrics},
-	{"goroutines.txt", "what the node's goroutines do", goroutines},
+	{"goroutines.txt", "the node's goroutine stacks", goroutines},
 	{"files.txt", "names and sizes of the data directory's files", files},
 	{"kernel.txt", "kernel, memory and settings of this machine", kernelFacts},
 	{"log.txt", "ends of logs", logs},
@@ -143,8 +143,8 @@ func (c *Contents) Text() []byte {
 	for _, l := range c.Out {
 		fmt.Fprintf(&b, "  %s: %s\n", l.What, l.Why)
 	}
-	b.WriteString("\nNames of queues and nodes, addresses, fingerprints and paths are in it: look into it before you " +
-		"send it.\n")
+	b.WriteString("\nNames of queues and nodes, addresses, fingerprints and paths are in it: " +
+		"review it before you send it.\n")
 	return b.Bytes()
 }
 

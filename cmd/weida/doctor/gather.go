@@ -17,9 +17,9 @@ func Gather(ctx context.Context, t Target, progress func(string)) *Facts {
 	// Whoever cannot see that no node runs takes it that one does.
 	busy := ""
 	if f.Running.Why != "" {
-		busy = "whether a node runs on it cannot be seen; run the doctor as its user, or stop it, to have this looked at"
+		busy = "cannot tell whether a node is running on it; run the doctor as the node's user, or stop the node"
 	} else if f.Running.Held {
-		busy = "a node runs on it and is not disturbed; stop it to have this looked at"
+		busy = "a node runs on it and is not disturbed; stop the node to run this check"
 	}
 	f.Kernel = lookKernel()
 	f.Mount = lookMount(t.Data)
@@ -36,7 +36,7 @@ func Gather(ctx context.Context, t Target, progress func(string)) *Facts {
 	f.Key = lookKey(t.Data)
 	f.Seeds = Seeds{List: t.Seeds, Number: t.Number, Name: t.Name, Listen: t.Listen}
 	if t.Config == "" {
-		f.Seeds.Why = "no node file was named; --config does"
+		f.Seeds.Why = "no node file was given; use --config"
 	}
 	f.Ports = lookPorts(&t, busy)
 	progress("asking nodes")

@@ -19,7 +19,7 @@ var (
 	}
 )
 
-const ownDisk = "put the data directory on ext4 or xfs on a disk of this machine"
+const ownDisk = "put the data directory on a local disk with ext4 or xfs"
 
 func fileSystem(m *Mount) Check {
 	kind, _, _ := strings.Cut(m.Type, ".")
@@ -31,18 +31,18 @@ func fileSystem(m *Mount) Check {
 		return ok("%s", where)
 	case m.Type == "overlay" || m.Type == "aufs":
 		return fail("mount a volume for the data directory: "+ownDisk,
-			"%s: a layer of a container's image, gone with the container, and flushed as its runtime pleases", where)
+			"%s: a container layer, which is deleted with the container and may ignore flushes", where)
 	case slices.Contains(volatileTypes, m.Type):
-		return fail(ownDisk, "%s: it is in memory, so every message is gone when the machine is off", where)
+		return fail(ownDisk, "%s: it is in memory, so all messages are lost at power-off", where)
 	case slices.Contains(remoteTypes, kind):
-		return fail(ownDisk+"; replication is the broker's own work",
-			"%s: whether a flush reached a disk, and whether a lock holds, is decided on another machine or by another program",
+		return fail(ownDisk+"; weida replicates the data itself",
+			"%s: flushes and locks depend on another machine or program",
 			where)
 	case m.Type == "btrfs":
 		return warn("prefer ext4 or xfs; the power-cut tests run there",
-			"%s: it reports lost writes as it should, and copies on every write, so preallocated room is not kept", where)
+			"%s: it reports lost writes correctly, but copies on every write, so preallocation has no effect", where)
 	}
-	return warn("prefer ext4 or xfs; elsewhere nobody has cut the power under load", "%s: not tested with this "+
+	return warn("prefer ext4 or xfs; other file systems have no power-cut tests", "%s: not tested with this "+
 		"store", where)
 }
 
@@ -59,33 +59,34 @@ func mountOptions(m *Mount) Check {
 	}
 	for _, o := range m.Options {
 		if why := badOptions[o]; why != "" {
-			return fail("mount it without "+o, "%s is mounted with %s: %s, so a confirmed message is lost with the power",
+			return fail("mount it without "+o, "%s is mounted with %s: %s, so acknowledged messages "+
+				"can be lost in a power cut",
 				m.Point, o, why)
 		}
 	}
 	switch {
 	case slices.Contains(m.Options, "ro"):
-		return fail("look into the kernel's log for why, mend the disk, then mount it for writing",
-			"%s is read-only; a file system often turns so by itself after an error", m.Point)
+		return fail("check the kernel log for the cause, repair the disk, then remount it read-write",
+			"%s is read-only; the kernel often remounts it so after an I/O error", m.Point)
 	case slices.Contains(m.Options, "sync"):
 		return warn("mount it without sync; the store flushes what it promises",
-			"%s is mounted with sync: every write waits for the disk, also those that nobody waits for", m.Point)
+			"%s is mounted with sync: every write waits for the disk, even if it needs no flush", m.Point)
 	}
 	return ok("%s", commas(m.Options))
 }
 
 func ownFileSystem(m *Mount) Check {
-	const do = "give the data directory a file system of its own, so that a flush writes nobody else's bytes and nobody " +
-		"else fills its disk"
+	const do = "give the data directory its own file system, so that other programs cannot slow " +
+		"its flushes or fill its disk"
 	switch {
 	case m.Why != "":
 		return skipped(m.Why)
 	case m.Point == "/":
 		return warn(do, "the data directory shares / with the system")
 	case m.Root != "/":
-		return warn(do, "%s is a part of a file system, which has others (%s of %s)", m.Point, m.Root, m.Source)
+		return warn(do, "%s is only part of a file system (%s of %s)", m.Point, m.Root, m.Source)
 	case m.Others > 0:
-		return warn(do, "%d other names lie at %s beside the data directory", m.Others, m.Point)
+		return warn(do, "%d other entries share %s with the data directory", m.Others, m.Point)
 	}
 	return ok("%s holds nothing else", m.Point)
 }
@@ -98,7 +99,7 @@ func writeCache(d *Devices) Check {
 	for _, v := range d.List {
 		switch {
 		case v.Memory:
-			return fail(ownDisk, "%s is memory, not a disk: everything is gone with the power", v.Name)
+			return fail(ownDisk, "%s is memory, not a disk: all data is lost at power-off", v.Name)
 		case v.Cache == "write through" && strings.HasPrefix(v.DriveCache, "write back"):
 			return fail(fmt.Sprintf("echo 'write back' > /sys/block/%s/queue/write_cache, and find out who changed it", v.Name),
 				"the drive %s has a volatile write cache, and the kernel was told that it has none: flushes never reach it",
@@ -120,9 +121,9 @@ func plausible(d Device) (floor float64, why string) {
 	case d.Persistent:
 		return 0, "persistent memory"
 	case d.Virtual:
-		return 30, "storage of a host or a file, which has to be asked"
+		return 30, "a virtual disk backed by a host or a file"
 	case d.Rotational:
-		return 1000, "a disk that turns, which passes a place once in 4 ms at best"
+		return 1000, "a rotating disk, which turns once in 4 ms at best"
 	case d.Cache == "write back":
 		return 100, "flash with a volatile cache, which takes longer to program"
 	}
@@ -134,9 +135,8 @@ const floorAny = 5
 
 func flushHonesty(f *Flush, d *Devices) Check {
 	const lie = "the flush may be a lie"
-	const do = "find out what answers it: a host's cache (`cache=unsafe` and the like), a controller's without a " +
-		"battery, a " +
-		"library such as eatmydata; until then count on losing confirmed messages with the power"
+	const do = "look for a host cache (such as `cache=unsafe`), a controller cache without a battery, or a library " +
+		"such as eatmydata; until then, expect a power cut to lose acknowledged messages"
 	if f.Why != "" {
 		return skipped(f.Why)
 	}
@@ -173,11 +173,10 @@ func flushSpeed(f *Flush) Check {
 		micros(f.P99), micros(f.Max))
 	switch {
 	case f.Max >= stallMax || f.P50 >= slowMax:
-		return fail("replace the disk: a node on it gives leadership up, or ends",
+		return fail("replace the disk: a node on it will give up leadership or exit",
 			"%s; a flush of more than %s counts as failed", found, micros(stallMax))
 	case f.P50 >= slowP50 || f.P99 >= slowP99 || f.Max >= slowMax:
-		return warn("see what else writes there (`iostat -x 1`), or take a faster disk: every confirmed message waits for "+
-			"a flush",
+		return warn("check for other writers (`iostat -x 1`) or use a faster disk: flushed acknowledgements wait for it",
 			"%s; that is slow", found)
 	}
 	return ok("%s", found)
@@ -188,10 +187,11 @@ func preallocation(a *Allocate) Check {
 	case a.Why != "":
 		return skipped(a.Why)
 	case !a.Kept:
-		return warn("prefer ext4 or xfs: without it a disk that is full is noticed later, and flushes have more to write",
-			"the file system keeps no room that is asked for (fallocate)")
+		return warn("prefer ext4 or xfs: without preallocation a full disk is noticed later, and "+
+			"flushes have more to write",
+			"the file system does not reserve preallocated space (fallocate)")
 	}
-	return ok("room that is asked for is kept (fallocate)")
+	return ok("preallocated space is reserved (fallocate)")
 }
 
 const (
@@ -212,13 +212,13 @@ func space(s *Space) Check {
 	found := fmt.Sprintf("%s of %s free", size(s.FreeBytes), size(s.Bytes))
 	switch {
 	case s.FreeBytes < spaceLeast:
-		return fail("free space, or take a larger disk: when it is full, messages are refused",
-			"%s; %s is the least to begin with", found, size(spaceLeast))
+		return fail("free space, or use a larger disk: when it is full, messages are refused",
+			"%s; %s is the minimum", found, size(spaceLeast))
 	case s.FreeBytes < need:
 		return warn("free space, or set a smaller messageMax in the node file",
 			"%s; one message of %s and a segment for each queue need %s", found, size(message), size(need))
 	case s.FreeBytes < s.Bytes/10:
-		return warn("free space, or take a larger disk", "%s; that is less than a tenth", found)
+		return warn("free space, or use a larger disk", "%s; that is less than a tenth", found)
 	}
 	return ok("%s", found)
 }
@@ -231,13 +231,13 @@ func inodes(s *Space) Check {
 	case s.Why != "":
 		return skipped(s.Why)
 	case s.Inodes == 0:
-		return ok("made as they are needed")
+		return ok("allocated on demand")
 	case n < 100:
-		return fail("remove small files, or make the file system anew with more inodes (`mkfs.ext4 -N`)",
-			"%d of %d free: room for %d queues", s.FreeInodes, s.Inodes, n)
+		return fail("remove small files, or recreate the file system with more inodes (`mkfs.ext4 -N`)",
+			"%d of %d free: enough for %d queues", s.FreeInodes, s.Inodes, n)
 	case n < 2000:
-		return warn("make the file system with more inodes (`mkfs.ext4 -N`) if there are to be thousands of queues",
-			"%d of %d free: room for about %d queues", s.FreeInodes, s.Inodes, n)
+		return warn("make the file system with more inodes (`mkfs.ext4 -N`) if you expect thousands of queues",
+			"%d of %d free: enough for about %d queues", s.FreeInodes, s.Inodes, n)
 	}
 	return ok("%d of %d free", s.FreeInodes, s.Inodes)
 }

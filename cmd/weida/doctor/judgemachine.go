@@ -27,15 +27,15 @@ func openFiles(n *Files) Check {
 	}
 	whose := "a node started from here"
 	if n.OfNode {
-		whose = "the node that runs"
+		whose = "the running node"
 	}
 	const do = "raise it: `LimitNOFILE=65536` in its systemd unit, `ulimit -Hn 65536` in a shell, " +
 		"`--ulimit nofile=65536` for a container"
 	busy := (max(n.Max, filesOfNode) - filesOfNode) / filesOfQueue
-	found := fmt.Sprintf("%s may have %d files open: enough for %d queues that are busy at once", whose, n.Max, busy)
+	found := fmt.Sprintf("%s may have %d files open: enough for %d busy queues", whose, n.Max, busy)
 	switch {
 	case n.Max < filesLeast:
-		return fail(do, "%s; %d is the least", found, filesLeast)
+		return fail(do, "%s; %d is the minimum", found, filesLeast)
 	case busy < queuesWanted:
 		return warn(do, "%s", found)
 	}
@@ -57,10 +57,10 @@ func memory(m *Memory) Check {
 	}
 	switch {
 	case have < memoryLeast:
-		return fail("give it more: where it ends, the kernel kills the node",
-			"%s; %s is the least", found, size(memoryLeast))
+		return fail("add memory: the kernel kills a node that runs out",
+			"%s; %s is the minimum", found, size(memoryLeast))
 	case have < memoryGood:
-		return warn("give it 1 GiB or more if there are to be many queues or large messages", "%s", found)
+		return warn("give it 1 GiB or more if you expect many queues or large messages", "%s", found)
 	}
 	return ok("%s", found)
 }
@@ -83,11 +83,11 @@ func clock(c *Clock) Check {
 	case c.Why != "":
 		return skipped(c.Why)
 	case !c.Synced:
-		return warn("run chrony or systemd-timesyncd; on a guest its host may do it, and then this can be left",
-			"nobody keeps the clock right, as far as the kernel knows; no promise hangs on it, but times in logs, deadlines of "+
-				"deletions and the history of two nodes do")
+		return warn("run chrony or systemd-timesyncd; ignore this in a virtual machine whose host sets the clock",
+			"the kernel reports that the clock is not synchronised; no guarantee depends on it, but log timestamps, drain "+
+				"deadlines and comparisons between nodes do")
 	}
-	return ok("kept right, at most %s off", span(c.MaxError))
+	return ok("synchronised, at most %s off", span(c.MaxError))
 }
 
 // jumpMax is how far a clock that is being corrected may move while it is watched.
@@ -99,7 +99,7 @@ func clockJumps(c *Clock) Check {
 	case c.Why != "":
 		return skipped(c.Why)
 	case c.Jump.Abs() > jumpMax:
-		return warn("find out who sets it: two programs at once, or a guest whose host corrects it",
+		return warn("check for two time services running at once, or a hypervisor that adjusts the clock",
 			"the clock jumped by %s within %v", span(c.Jump), watched)
 	}
 	return ok("none within %v", watched)

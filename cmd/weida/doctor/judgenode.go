@@ -17,15 +17,15 @@ func node(f *Facts) Check {
 	switch {
 	case r.Why != "":
 		return warn("run the doctor as the user of the node, or as root",
-			"whether a node has the data directory open cannot be seen: %s; nothing was written", r.Why)
+			"cannot tell whether a node has the data directory open: %s; nothing was written", r.Why)
 	case !r.Held:
-		return ok("none has the data directory open, so everything may be measured")
+		return ok("no node has the data directory open, so all checks can run")
 	case len(f.Builds.Ready) > 0:
 		p := f.Builds.Ready[0]
-		return warn("see `weida status`; "+p.Remedy, "%s, and tells of %d problems, the first is %s: %s", who,
+		return warn("see `weida status`; "+p.Remedy, "%s, and reports %d problems, the first is %s: %s", who,
 			len(f.Builds.Ready), p.Object, p.What)
 	}
-	return ok("%s; it is left alone, so nothing is written there and no port is tried", who)
+	return ok("%s; it is left alone: the write and port checks are skipped", who)
 }
 
 func owner(a *Access) Check {
@@ -33,11 +33,11 @@ func owner(a *Access) Check {
 	case a.Why != "":
 		return skipped(a.Why)
 	case !a.There:
-		return skipped("there is no data directory yet; the node makes it, with mode 0700")
+		return skipped("there is no data directory yet; the node creates it with mode 0700")
 	case a.Foreign > 0:
 		return fail(fmt.Sprintf("chown -R %d the data directory while no node runs, and start the node as that user alone",
-			a.Owner), "%d files belong to another user than the directory (user %d), the first is %s: the node was started "+
-			"once as somebody else", a.Foreign, a.Owner, a.Example)
+			a.Owner), "%d files belong to another user than the directory (user %d), the first is %s: the "+
+			"node once ran as another user", a.Foreign, a.Owner, a.Example)
 	case a.NodeUser >= 0 && a.NodeUser != 0 && a.NodeUser != a.Owner:
 		return fail(fmt.Sprintf("chown -R %d the data directory", a.NodeUser),
 			"the node runs as user %d, the directory belongs to user %d", a.NodeUser, a.Owner)
@@ -53,16 +53,15 @@ func permissions(a *Access) Check {
 	case a.Why != "":
 		return skipped(a.Why)
 	case a.KeyMode&0o077 != 0:
-		return fail("chmod 600 node.key if nobody else can have read it; else move it away, and a new one is made, which "+
-			"the "+
-			"other nodes and all clients have to be told of",
+		return fail("chmod 600 node.key; if someone may have read it, move it away so that the node creates a new key, "+
+			"and give the new fingerprint to all nodes and clients",
 			"others can read the private key (mode %04o), so the node does not start with it", a.KeyMode)
 	case a.FileMode&0o022 != 0:
 		return fail("chmod 644 the node file", "others can write the node file (mode %04o), and so decide whom the node "+
 			"trusts",
 			a.FileMode)
 	case !a.There:
-		return skipped("there is no data directory yet; the node makes it, with mode 0700")
+		return skipped("there is no data directory yet; the node creates it with mode 0700")
 	case a.Mode&0o022 != 0:
 		return fail("chmod 700 the data directory", "others can write to the data directory (mode %04o)", a.Mode)
 	case a.Mode&0o055 != 0:
@@ -77,7 +76,7 @@ func store(s *Store) Check {
 	case s.Why != "":
 		return skipped(s.Why)
 	case s.Absent:
-		return ok("none yet; the first start makes it, in format %d", s.Format)
+		return ok("none yet; the first start creates it, in format %d", s.Format)
 	case s.Foreign:
 		return fail("name another directory; the node touches nothing in one that is not its own", "%s", s.Bad)
 	case s.Version:
@@ -85,14 +84,14 @@ func store(s *Store) Check {
 	case s.Bad != "":
 		return fail("copy the directory before anything else, then `weida log verify DIR`; delete nothing", "%s", s.Bad)
 	}
-	how := "stopped in order"
+	how := "stopped cleanly"
 	if !s.Clean {
-		how = "not stopped in order, or running"
+		how = "not stopped cleanly, or running"
 	}
 	found := fmt.Sprintf("format %d, %d groups, disk %s, %s", s.Format, s.Groups, s.Disk, how)
 	if s.Left > 0 {
-		return warn("nothing: the next start moves them aside and deletes none", "%s; %d names in it are not the "+
-			"store's", found,
+		return warn("no action needed: the next start moves them aside without deleting them",
+			"%s; %d names in it do not belong to the store", found,
 			s.Left)
 	}
 	return ok("%s", found)
@@ -106,20 +105,19 @@ func version(b *Builds) Check {
 	case b.Node == nil:
 		return ok("%s", mine)
 	case b.Node.StoreFormat != b.Mine.StoreFormat:
-		return fail("use the binary of the node's version to look at its files, and a newer one only after its notes were "+
-			"read",
-			"%s; the node that runs has store format %d", mine, b.Node.StoreFormat)
+		return fail("inspect the files with the node's own version of weida, and read the upgrade "+
+			"notes before using a newer one",
+			"%s; the running node has store format %d", mine, b.Node.StoreFormat)
 	case b.Node.Version != b.Mine.Version || b.Node.Commit != b.Mine.Commit:
 		return warn("restart the node if this binary is the newer one",
-			"%s; the node that runs is %s, commit %s", mine, b.Node.Version, b.Node.Commit)
+			"%s; the running node is %s, commit %s", mine, b.Node.Version, b.Node.Commit)
 	}
-	return ok("%s, as the node that runs", mine)
+	return ok("%s, same as the running node", mine)
 }
 
 func peerVersions(b *Builds) Check {
 	if len(b.Peers) == 0 {
-		return skipped("no other node's admin port can be asked from here, because they listen to their own machine only; " +
-			"`weida version` there says it")
+		return skipped("the admin ports of peers are reachable from their own machine only; run `weida version` there")
 	}
 	var names, other []string
 	for _, p := range b.Peers {
@@ -131,7 +129,7 @@ func peerVersions(b *Builds) Check {
 		}
 	}
 	if len(other) > 0 {
-		return warn("bring all nodes to one version; mixed ones are for the time of a change only", "%s", commas(other))
+		return warn("run one version on all nodes; mix versions only during an upgrade", "%s", commas(other))
 	}
 	return ok("the same on %s", commas(names))
 }
@@ -144,22 +142,22 @@ func key(k *Key, now time.Time) Check {
 	case k.Why != "":
 		return skipped(k.Why)
 	case k.Absent:
-		return ok("none yet; the first start makes it")
+		return ok("none yet; the first start creates it")
 	case k.Bad != "":
-		return fail("restore node.key from a copy: it is the node's identity, and a new one is another node", "%s", k.Bad)
+		return fail("restore node.key from a backup: the key is the node's identity", "%s", k.Bad)
 	case k.NotAfter.IsZero():
-		return ok("%s; its certificate is made again at the next start", k.Fingerprint)
+		return ok("%s; its certificate is recreated at the next start", k.Fingerprint)
 	case now.After(k.NotAfter) || now.Before(k.NotBefore):
-		return warn("look at the clock; else remove node.crt while the node is stopped: it is made again from the same key, "+
-			"and the fingerprint stays",
-			"%s; its certificate counts from %s to %s; weida trusts the key and not the dates, other programs may not",
+		return warn("check the clock; if it is right, remove node.crt while the node is stopped: it is recreated from "+
+			"the same key, with the same fingerprint",
+			"%s; its certificate is valid from %s to %s; weida trusts the key and not the dates, other programs may not",
 			k.Fingerprint, k.NotBefore.Format(time.DateOnly), k.NotAfter.Format(time.DateOnly))
 	case k.NotAfter.Sub(now) < keyEnds:
-		return warn("remove node.crt while the node is stopped: it is made again from the same key, and the fingerprint "+
-			"stays",
-			"%s; its certificate ends on %s", k.Fingerprint, k.NotAfter.Format(time.DateOnly))
+		return warn("remove node.crt while the node is stopped: it is recreated from the same key, "+
+			"with the same fingerprint",
+			"%s; its certificate expires on %s", k.Fingerprint, k.NotAfter.Format(time.DateOnly))
 	}
-	return ok("%s, its certificate matches and ends on %s", k.Fingerprint, k.NotAfter.Format(time.DateOnly))
+	return ok("%s, its certificate matches and expires on %s", k.Fingerprint, k.NotAfter.Format(time.DateOnly))
 }
 
 func seeds(s *Seeds, k *Key) Check {
@@ -176,16 +174,15 @@ func seeds(s *Seeds, k *Key) Check {
 	at := slices.IndexFunc(s.List, func(v Seed) bool { return v.Fingerprint == k.Fingerprint })
 	switch {
 	case k.Absent:
-		return warn("start it once; it makes its key, names it, and ends; then write that fingerprint into the seeds of "+
-			"every "+
-			"node file", "this node has no key yet, so it cannot be among the %d seeds", len(s.List))
+		return warn("start the node once: it creates its key, prints the fingerprint and exits; add that fingerprint to "+
+			"the seeds in every node file", "this node has no key yet, so it cannot be among the %d seeds", len(s.List))
 	case at < 0:
 		return fail("write the fingerprint that `key` shows into the seeds of every node file, the same list in all; if "+
 			"the key "+
 			"was lost, restore node.key", "this node's key is not among the %d seeds, so it does not start with "+
 			"them", len(s.List))
 	case s.List[at].Name != s.Name:
-		return warn("give it one name in all files", "this node is called %q here and %q in the "+
+		return warn("use the same name in all files", "this node is called %q here and %q in the "+
 			"seeds", s.Name, s.List[at].Name)
 	}
 	if _, mine, err := net.SplitHostPort(s.Listen); err == nil {
@@ -203,9 +200,10 @@ func port(p *Port) Check {
 		return skipped(p.Why)
 	case p.Bad != "" && strings.Contains(p.Bad, "assign"):
 		return fail("correct it in the node file: 0.0.0.0 is every address of this machine",
-			"%s is no address of this machine: %s", p.Address, p.Bad)
+			"%s is not an address of this machine: %s", p.Address, p.Bad)
 	case p.Bad != "":
-		return fail(fmt.Sprintf("see who has it (`ss -lnp 'sport = :%s'`), or choose another one in the node file",
+		return fail(fmt.Sprintf("find the process that uses it (`ss -lnp 'sport = :%s'`), or choose "+
+			"another one in the node file",
 			portOf(p.Address)), "%s cannot be listened on: %s", p.Address, p.Bad)
 	}
 	return ok("%s is free", p.Address)
@@ -235,27 +233,27 @@ func peer(p *Peer, runs bool) Check {
 		return skipped(p.Why)
 	case p.NoName != "":
 		return fail("correct its address, or the name service of this machine (`getent hosts NAME`)",
-			"the name in %s leads nowhere: %s", p.Address, p.NoName)
+			"the host name in %s does not resolve: %s", p.Address, p.NoName)
 	case p.Proved != "" && p.Fingerprint != "" && p.Proved != p.Fingerprint:
 		return fail("correct address or fingerprint in the seeds; if its key was lost, restore its node.key",
 			"another node answers at %s: it proved %s and not %s", where, p.Proved, p.Fingerprint)
 	case p.Proved != "" && p.Fingerprint == "":
 		return ok("%s answers in %s as %s", where, took, p.Proved)
 	case p.Away && p.NotMine:
-		return ok("%s answers in %s, and proved its key; whether it lets this node in shows when this node has a key", where,
+		return ok("%s answers in %s, and proved its key; this node has no key yet, so access was not checked", where,
 			took)
 	case p.Away:
-		return fail("see that the node files of both have the same seeds, or `weida node add` this key",
-			"%s answers in %s, and turned this node's key away", where, took)
+		return fail("check that both node files have the same seeds, or `weida node add` this key",
+			"%s answers in %s, and rejected this node's key", where, took)
 	case !p.Answered && !runs && p.Fingerprint != "":
-		return warn("start it and look again; if it runs, let UDP through to that port in both directions (firewall, "+
-			"security "+
-			"group)", "%s does not answer, as a node does that is not started yet: %s", where, p.Bad)
+		return warn("start it and check again; if it runs, let UDP through to that port in both directions "+
+			"(firewall, security group)", "%s does not answer, perhaps because it is not started yet: %s", where, p.Bad)
 	case !p.Answered:
 		return fail("start it; if it runs, let UDP through to that port in both directions (firewall, security group)",
 			"%s does not answer: %s", where, p.Bad)
 	case p.Took > farAway:
-		return warn("see what is slow between them; an election waits 1.5 s for a leader", "%s answers in %s", where, took)
+		return warn("check the network between the nodes; an election waits 1.5 s for a leader",
+			"%s answers in %s", where, took)
 	}
 	return ok("%s answers in %s, with the right key", where, took)
 }

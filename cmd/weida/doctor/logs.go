@@ -20,8 +20,8 @@ const logTail = 1 << 20
 
 func logs(_ context.Context, b *Bundle) ([]byte, error) {
 	if len(b.Logs) == 0 {
-		return nil, errNone("no log is known: a node writes to standard error, and --log names a file that has it, as from " +
-			"`journalctl -u weida > FILE`")
+		return nil, errNone("no log was given: save the node's standard error to a file, for example with `journalctl -u " +
+			"weida > FILE`, and pass it with --log")
 	}
 	var out bytes.Buffer
 	for i, path := range b.Logs {

@@ -308,7 +308,7 @@ func TestPorts(t *testing.T) {
 	defer func() { _ = c.Close() }() // nothing was sent
 	list := lookPorts(&Target{Listen: c.LocalAddr().String(), Admin: "192.0.2.1:7444"}, "")
 	if a, b := port(&list[0]), port(&list[1]); a.Verdict != Fail || !strings.Contains(a.Found, "in use") ||
-		b.Verdict != Fail || !strings.Contains(b.Found, "no address of this machine") {
+		b.Verdict != Fail || !strings.Contains(b.Found, "not an address of this machine") {
 		t.Errorf("%+v\n%+v", a, b)
 	}
 }

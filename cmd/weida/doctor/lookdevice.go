@@ -42,7 +42,7 @@ const stackMax = 16
 func leaves(sys, number string, depth int) ([]Device, error) {
 	dir, err := filepath.EvalSymlinks(filepath.Join(sys, "dev", "block", number))
 	if err != nil {
-		return nil, fmt.Errorf("the device %s is not to be seen from here: %w", number, err)
+		return nil, fmt.Errorf("the device %s is not visible from here: %w", number, err)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "partition")); err == nil {
 		dir = filepath.Dir(dir)

@@ -33,7 +33,7 @@ func deepest(path string) (string, error) {
 		case err == nil && info.IsDir():
 			return filepath.EvalSymlinks(path)
 		case err == nil:
-			return "", fmt.Errorf("%s is no directory", path)
+			return "", fmt.Errorf("%s is not a directory", path)
 		case !errors.Is(err, fs.ErrNotExist) || path == filepath.Dir(path):
 			return "", err
 		}
@@ -56,7 +56,7 @@ func lookMount(data string) Mount {
 	}
 	m, found := parseMount(string(b), st.Mnt_id)
 	if !found {
-		return Mount{Why: fmt.Sprintf("the mount of %s is not to be seen from here", at)}
+		return Mount{Why: fmt.Sprintf("the mount of %s is not visible from here", at)}
 	}
 	m.Looked = at
 	m.Others = others(m.Point, at)

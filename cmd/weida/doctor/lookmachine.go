@@ -166,7 +166,7 @@ func lookClock(from watched) Clock {
 	var t unix.Timex
 	state, err := unix.Adjtimex(&t)
 	if err != nil {
-		return Clock{Why: "the kernel was not to be asked about its clock: " + err.Error()}
+		return Clock{Why: "cannot read the kernel's clock state: " + err.Error()}
 	}
 	now := watchClock()
 	took := now.mono - from.mono

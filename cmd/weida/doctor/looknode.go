@@ -38,7 +38,7 @@ func lookRunning(data string) Running {
 // ownedMax bounds the files whose owner is looked at.
 const ownedMax = 20_000
 
-var errOwned = errors.New("as many as are looked at")
+var errOwned = errors.New("too many files to check")
 
 func lookAccess(data, config string, pid int) Access {
 	a := Access{Me: os.Geteuid(), NodeUser: -1}
@@ -164,7 +164,7 @@ func lookKey(data string) Key {
 		err = errors.New("it is the certificate of another key")
 	}
 	if err != nil {
-		k.Bad = "node.crt: " + err.Error() + "; node.key is sound: remove node.crt, and it is made again from it"
+		k.Bad = "node.crt: " + err.Error() + "; node.key is sound: remove node.crt, and it is recreated from the key"
 		return k
 	}
 	k.NotBefore, k.NotAfter = leaf.NotBefore, leaf.NotAfter

@@ -57,7 +57,7 @@ func lookBuilds(ctx context.Context, t *Target, held bool) Builds {
 	case !held:
 		return b
 	case t.Admin == "":
-		b.Why = "no admin port is known, the node file names it as `admin`"
+		b.Why = "no admin port is known; set `admin` in the node file"
 		return b
 	}
 	var s admin.Status
@@ -66,7 +66,7 @@ func lookBuilds(ctx context.Context, t *Target, held bool) Builds {
 		return b
 	}
 	if s.Node != t.Name {
-		b.Why = fmt.Sprintf("what answers at %s is the node %q", t.Admin, s.Node)
+		b.Why = fmt.Sprintf("the server at %s is the node %q", t.Admin, s.Node)
 		return b
 	}
 	b.Node, b.Ready = &s.Version, slices.Concat(s.Alive, s.Ready)

@@ -89,7 +89,7 @@ func ask(path string, doc func() any) func(context.Context, *Bundle) ([]byte, er
 		}
 		d := doc()
 		if err := json.Unmarshal(raw, d); err != nil {
-			return nil, errors.New("the answer is none of this version's")
+			return nil, errors.New("this version of weida cannot decode the response")
 		}
 		if r, ok := d.(redacts); ok {
 			r.redact()
@@ -108,7 +108,7 @@ func quorum(ctx context.Context, b *Bundle) ([]byte, error) {
 	}
 	var list queuesDoc
 	if err := json.Unmarshal(raw, &list); err != nil {
-		return nil, errors.New("the answer is none of this version's")
+		return nil, errors.New("this version of weida cannot decode the response")
 	}
 	groups := []string{admin.ControlName}
 	for i := range list.Items {
@@ -126,7 +126,7 @@ func quorum(ctx context.Context, b *Bundle) ([]byte, error) {
 	}
 	var r admin.QuorumResponse
 	if err := json.Unmarshal(raw, &r); err != nil {
-		return nil, errors.New("the answer is none of this version's")
+		return nil, errors.New("this version of weida cannot decode the response")
 	}
 	return tidyJSON(&r)
 }
@@ -242,7 +242,7 @@ func told(f *Facts) *Facts {
 
 func nodeFile(_ context.Context, b *Bundle) ([]byte, error) {
 	if b.Node == nil {
-		return nil, errNone("no node file was named: --config does")
+		return nil, errNone("no node file was given; use --config")
 	}
 	raw, err := yaml.Marshal(b.Node)
 	return []byte(scrub(string(raw))), err
