@@ -52,7 +52,7 @@ func TestLeftNodeIsNamedAndWaitedFor(t *testing.T) {
 	if err := awaitLeft(t.Context(), "n1", data, release); err != nil {
 		t.Error(err)
 	}
-	if len(said) != 2 || !strings.Contains(said[1], me) || !strings.Contains(said[1], "waited for") {
+	if len(said) != 2 || !strings.Contains(said[1], me) || !strings.Contains(said[1], "waiting for it to exit") {
 		t.Errorf("%q", said)
 	}
 	if err := heldBy(filepath.Join(data, "none"), wal.ErrInUse); err != wal.ErrInUse { //nolint:errorlint // as it was

@@ -33,7 +33,7 @@ func TestRemarks(t *testing.T) {
 	add("queue/fine", admin.Healthy, "", "", 1, 2, 3)
 	var b bytes.Buffer
 	writeRemarks(&b, c)
-	const want = `! queue/one takes nothing: its owner, n2, does not answer; bring it back
+	const want = `! queue/one is unavailable: its owner, n2, does not answer; bring it back
 ! queue/q0, queue/q1, queue/q2, queue/q3, queue/q4 and 2 more go on: 2 of 3 voters are in step, n2 does not answer; wait
 ! queue/both goes on: 3 of 5 voters are in step, n2 and n4 do not answer; wait
 ! queue/here goes on: 2 of 3 voters are in step; wait

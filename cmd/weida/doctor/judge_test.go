@@ -113,8 +113,8 @@ var badDisks = []badRow{
 
 var badMachines = []badRow{
 	{"kernel", func(f *Facts) { f.Kernel = Kernel{"4.18.0", "too old"} }, Fail, "4.18.0"},
-	{"open files", func(f *Facts) { f.Files.Max = 256 }, Fail, "0 queues"},
-	{"open files", func(f *Facts) { f.Files.Max = 4096 }, Warn, "960 queues"},
+	{"open files", func(f *Facts) { f.Files.Max = 256 }, Fail, "0 busy queues"},
+	{"open files", func(f *Facts) { f.Files.Max = 4096 }, Warn, "960 busy queues"},
 	{"open files", func(f *Facts) { f.Files = Files{Max: 2048, OfNode: true} }, Warn, "the running node"},
 	{"open files", func(f *Facts) { f.Files.Why = "no" }, Skipped, "no"},
 	{"memory", func(f *Facts) { f.Memory.Limit = 128 << 20 }, Fail, "limit of the control group"},
@@ -220,7 +220,7 @@ func TestBadMachines(t *testing.T) {
 func TestSoundInItsWay(t *testing.T) {
 	for name, row := range map[string]badRow{
 		"a node that has no key": {"key", func(f *Facts) { f.Key = Key{Absent: true} }, OK, "first start"},
-		"no certificate":         {"key", func(f *Facts) { f.Key.NotAfter = time.Time{} }, OK, "made again"},
+		"no certificate":         {"key", func(f *Facts) { f.Key.NotAfter = time.Time{} }, OK, "recreated"},
 		"a cluster of one":       {"seeds", func(f *Facts) { f.Seeds.List = nil }, OK, "this node alone"},
 		"a node that joins": {"seeds", func(f *Facts) {
 			f.Seeds.Number, f.Key.Fingerprint = 9, "sha256:z"
@@ -228,7 +228,7 @@ func TestSoundInItsWay(t *testing.T) {
 		"a new directory":  {"store", func(f *Facts) { f.Store = Store{Absent: true, Format: 1} }, OK, "none yet"},
 		"root looks":       {"owner", func(f *Facts) { f.Access.Me = 0 }, OK, "user 990"},
 		"a node runs":      {"node", func(f *Facts) { f.Running.Held = true }, OK, "left alone"},
-		"inodes on demand": {"inodes", func(f *Facts) { f.Space.Inodes, f.Space.FreeInodes = 0, 0 }, OK, "needed"},
+		"inodes on demand": {"inodes", func(f *Facts) { f.Space.Inodes, f.Space.FreeInodes = 0, 0 }, OK, "on demand"},
 		"a volatile cache": {"write cache", func(f *Facts) { f.Devices.List[0].Cache = "write back" }, OK, "kernel flushes"},
 		"persistent memory": {"flush " +
 			"honesty", func(f *Facts) { f.Flush.P50, f.Devices.List[0].Persistent = 2, true }, OK, "p50"},
@@ -262,7 +262,8 @@ func TestText(t *testing.T) {
 	text := string(NewReport(f).Text(80))
 	at := 0
 	for _, part := range []string{
-		"n1, data in /var/lib/weida", "fail     file system", "-> put the data directory on ext4 or xfs", "warn     clock",
+		"n1, data in /var/lib/weida", "fail     file system", "-> put the data directory on a local disk with ext4",
+		"warn     clock",
 		"skipped  UDP buffers", "ok       kernel", "300 writes of 4 KiB", "32 µs  to 64 µs   1 #\n",
 		"128 µs to 256 µs 299 ########################################\n", "1 to look at, 1 failed, 1 skipped",
 	} {
