@@ -6,11 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
+	"io"
+	"net"
 	"net/http"
 	"net/url"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,28 +18,29 @@ import (
 	"github.com/spf13/cobra"
 
 	"weida/broker/control"
+	"weida/broker/endpoint"
 	"weida/broker/wire"
 )
 
-// api speaks to the admin addresses of nodes: to one, and to the next where nothing listens there.
+// api is a client of the admin API. It uses one address, and moves to the next if it cannot connect.
 type api struct {
-	bases []string // http://HOST:PORT; the first one is spoken to
+	bases []string // http://HOST:PORT; the first is in use
 	http  *http.Client
 }
 
-// base is the address that is spoken to.
+// base returns the address in use.
 func (a *api) base() string { return a.bases[0] }
 
 const (
-	// apiPatience bounds one request; a node answers a change within 30 s.
-	apiPatience = 45 * time.Second
-	// apiAnswerMax bounds one answer, in bytes; a list is taken in pages.
+	// apiTimeout bounds one request; a node answers a change within 30 s.
+	apiTimeout = 45 * time.Second
+	// apiAnswerMax limits one response, in bytes. Lists are fetched in pages.
 	apiAnswerMax = 64 << 20
 	apiPage      = 1000
 )
 
-// asking is the method of a request that changes nothing though it has a body.
-const asking = "ASK"
+// methodQuery is a pseudo-method for a POST that changes nothing.
+const methodQuery = "ASK"
 
 // kindInfo is how a kind is written on the command line, in paths and in manifests.
 type kindInfo struct {
@@ -48,15 +48,16 @@ type kindInfo struct {
 	word, plural string
 }
 
-var kinds = []kindInfo{
-	{control.KindQueue, "queue", "queues"},
-	{control.KindConnector, "connector", "connectors"},
-}
+var (
+	queueKind = kindInfo{control.KindQueue, "queue", "queues"}
+	// kinds are the kinds that can be applied.
+	kinds = []kindInfo{queueKind, {control.KindConnector, "connector", "connectors"}}
+)
 
-// nodeKind is that of the members, which are listed as resources are and changed by verbs of their own.
+// nodeKind describes cluster members. They are listed like resources, but changed by their own commands.
 var nodeKind = kindInfo{control.KindNode, "node", "nodes"}
 
-// kindOf is how a kind is written; a kind that this version does not know is written as it is.
+// kindOf returns the spellings of a kind. An unknown kind is spelled as given.
 func kindOf(kind control.Kind) kindInfo {
 	for _, k := range append([]kindInfo{nodeKind}, kinds...) {
 		if k.kind == kind {
@@ -66,22 +67,22 @@ func kindOf(kind control.Kind) kindInfo {
 	return kindInfo{kind, string(kind), string(kind)}
 }
 
-// item is a resource as a node answers with it.
+// item is a resource as the admin API returns it.
 type item struct {
 	Kind     control.Kind     `json:"kind"`
 	Metadata control.Metadata `json:"metadata"`
 	Spec     json.RawMessage  `json:"spec"`
 	Status   control.Status   `json:"status"`
-	Live     *liveItem        `json:"-"` // of a queue
+	Live     *liveItem        `json:"-"` // queues only
 	Changed  bool             `json:"changed"`
 
-	Leader string // of a queue: the name of the node, "" if it is not known
+	Leader string // queues only: the node's name, or "" if unknown
 
-	raw  json.RawMessage // the whole, as it came
-	made bool            // by the request that it answers
+	raw  json.RawMessage // the response as received
+	made bool            // this request created the resource
 }
 
-// liveItem is what the node that answered knows of a running queue.
+// liveItem holds the counters of a running queue.
 type liveItem struct {
 	Leader        string `json:"leader"`
 	Term          uint64 `json:"term"`
@@ -100,7 +101,7 @@ type liveItem struct {
 	Trouble       string `json:"trouble"`
 }
 
-// apiError is a request that the node refused, in the node's words.
+// apiError is an error response of the admin API.
 type apiError struct {
 	Code    string `json:"code"`
 	Name    string `json:"name"`
@@ -121,7 +122,7 @@ func (e *apiError) Error() string {
 	return s
 }
 
-// Unwrap is the code, for the exit status.
+// Unwrap exposes the code, which decides the exit status.
 func (e *apiError) Unwrap() error { return &wire.Error{Code: e.code(), Detail: e.Detail} }
 
 func (e *apiError) code() wire.Code {
@@ -132,32 +133,9 @@ func (e *apiError) code() wire.Code {
 	return wire.Code(n)
 }
 
-// contextPath is the context file that this command goes by.
-func contextPath(cmd *cobra.Command) (string, error) {
-	path, err := cmd.Flags().GetString("context")
-	if err != nil {
-		return "", err
-	}
-	if path == "" {
-		path = os.Getenv("WEIDA_CONTEXT")
-	}
-	if path == "" {
-		path = filepath.Join(defaultDev, "context.yaml")
-	}
-	return path, nil
-}
-
-// adminOf finds the node's admin address.
+// adminOf returns a client for the admin addresses in the context file.
 func adminOf(cmd *cobra.Command) (*api, error) {
-	path, err := contextPath(cmd)
-	if err != nil {
-		return nil, err
-	}
-	var c contextFile
-	err = readYAML(path, &c)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, missingContext(path, err)
-	}
+	c, path, err := readContext(cmd)
 	if err != nil {
 		return nil, err
 	}
@@ -183,14 +161,14 @@ func adminOf(cmd *cobra.Command) (*api, error) {
 
 func newAPI(bases ...string) *api {
 	return &api{bases: bases, http: &http.Client{
-		Timeout:   apiPatience,
-		Transport: &http.Transport{MaxIdleConnsPerHost: togetherMax}, // no proxy: the address is on this machine
-		// What answers with another address is no node.
+		Timeout:   apiTimeout,
+		Transport: &http.Transport{MaxIdleConnsPerHost: batchMax}, // no proxy: the address is on this machine
+		// A node never redirects.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
 }
 
-// path is that of one resource, or of all of a kind if name is empty.
+// path returns the URL path of a resource, or of the whole kind if name is empty.
 func (k kindInfo) path(name string) string {
 	if name == "" {
 		return "/v1/" + k.plural
@@ -205,17 +183,13 @@ func (a *api) get(ctx context.Context, k kindInfo, name string) (*item, error) {
 
 // list reads all resources of a kind, sorted by name, in pages.
 func (a *api) list(ctx context.Context, k kindInfo) (items []*item, err error) {
-	items, _, err = a.listAt(ctx, k)
+	items, _, err = a.listAt(ctx, k, url.Values{})
 	return items, err
 }
 
-// listAt is list, and the version behind which a watch tells of everything that may be missing in it.
-func (a *api) listAt(ctx context.Context, k kindInfo) (items []*item, at uint64, err error) {
-	return a.pages(ctx, k, url.Values{})
-}
-
-// pages is listAt with the parameters q, which it changes.
-func (a *api) pages(ctx context.Context, k kindInfo, q url.Values) (items []*item, at uint64, err error) {
+// listAt lists resources with the query q, which it modifies. A watch that starts after version at reports every change
+// that the list may lack.
+func (a *api) listAt(ctx context.Context, k kindInfo, q url.Values) (items []*item, at uint64, err error) {
 	q.Set("limit", strconv.Itoa(apiPage))
 	for first := true; ; first = false {
 		b, _, err := a.do(ctx, http.MethodGet, k.path(""), q, nil)
@@ -228,7 +202,7 @@ func (a *api) pages(ctx context.Context, k kindInfo, q url.Values) (items []*ite
 			Next    string            `json:"next"`
 		}
 		if err := json.Unmarshal(b, &page); err != nil {
-			return nil, 0, a.strange(err)
+			return nil, 0, a.badResponse(err)
 		}
 		if first {
 			at = page.Version
@@ -236,7 +210,7 @@ func (a *api) pages(ctx context.Context, k kindInfo, q url.Values) (items []*ite
 		for _, raw := range page.Items {
 			it, err := newItem(raw)
 			if err != nil {
-				return nil, 0, a.strange(err)
+				return nil, 0, a.badResponse(err)
 			}
 			items = append(items, it)
 		}
@@ -247,7 +221,7 @@ func (a *api) pages(ctx context.Context, k kindInfo, q url.Values) (items []*ite
 	}
 }
 
-// put applies a resource, or creates it; expected is nil for "whatever stands".
+// put applies or creates a resource. A nil expected accepts any version.
 func (a *api) put(ctx context.Context, m *manifest, verb control.Verb, expected *uint64, dry bool) (*item, error) {
 	body, err := m.body()
 	if err != nil {
@@ -263,7 +237,7 @@ func (a *api) put(ctx context.Context, m *manifest, verb control.Verb, expected 
 	return a.item(ctx, http.MethodPut, m.kind.path(m.name), q, body)
 }
 
-// remove asks for a deletion; drain is nil for the spec's own deadline.
+// remove requests a deletion. A nil drain uses the deadline in the spec.
 func (a *api) remove(ctx context.Context, k kindInfo, name string, drain *time.Duration,
 	expected *uint64, dry bool,
 ) (*item, error) {
@@ -277,7 +251,6 @@ func (a *api) remove(ctx context.Context, k kindInfo, name string, drain *time.D
 	return a.item(ctx, http.MethodDelete, k.path(name), q, nil)
 }
 
-// dryQuery asks for what would be, if dry.
 func dryQuery(dry bool) url.Values {
 	if dry {
 		return url.Values{"dryRun": {"1"}}
@@ -292,13 +265,13 @@ func (a *api) item(ctx context.Context, method, path string, q url.Values, body 
 	}
 	it, err := newItem(b)
 	if err != nil {
-		return nil, a.unsure(method, a.strange(err))
+		return nil, a.indeterminate(method, a.badResponse(err))
 	}
 	it.made = status == http.StatusCreated
 	return it, nil
 }
 
-// UnmarshalJSON keeps the whole beside the fields.
+// UnmarshalJSON decodes the fields and keeps the raw JSON.
 func (it *item) UnmarshalJSON(b []byte) error {
 	type plain item
 	if err := json.Unmarshal(b, (*plain)(it)); err != nil {
@@ -316,7 +289,7 @@ func (it *item) UnmarshalJSON(b []byte) error {
 		}
 		it.Live, it.Leader = run.Live, run.Status.Leader
 		if it.Leader == "" && it.Live != nil {
-			it.Leader = it.Live.Leader // of a node of an earlier version
+			it.Leader = it.Live.Leader // older nodes do not set status.leader
 		}
 	}
 	it.raw = bytes.Clone(b)
@@ -332,4 +305,113 @@ func newItem(b []byte) (*item, error) {
 		return nil, errors.New("the response is not a resource")
 	}
 	return it, nil
+}
+
+// do sends one request and reads the response. It tries the next address only if it cannot connect. A change that may
+// have been applied is reported as indeterminate, never as refused or unreachable.
+func (a *api) do(ctx context.Context, method, path string, q url.Values, body []byte) (
+	b []byte, status int, err error,
+) {
+	for range a.bases {
+		b, status, err = a.once(ctx, method, path, q, body)
+		var unreachable *endpoint.UnreachableError
+		if !errors.As(err, &unreachable) || !dialFailed(err) {
+			break
+		}
+		a.bases = append(a.bases[1:], a.bases[0])
+	}
+	return b, status, err
+}
+
+// dialFailed reports whether a request failed before it was sent.
+func dialFailed(err error) bool {
+	var op *net.OpError
+	return errors.As(err, &op) && op.Op == "dial"
+}
+
+// send sends a request to the address in use.
+func (a *api) send(ctx context.Context, c *http.Client, method, path string, q url.Values, body []byte) (
+	*http.Response, error,
+) {
+	target := a.base() + path
+	if len(q) > 0 {
+		target += "?" + q.Encode()
+	}
+	sent := method
+	if method == methodQuery {
+		sent = http.MethodPost
+	}
+	req, err := http.NewRequestWithContext(ctx, sent, target, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	if method != http.MethodGet {
+		req.Header.Set("X-Weida", "1")
+		req.Header.Set("Content-Type", "application/json")
+	}
+	res, err := c.Do(req)
+	if err != nil {
+		return nil, a.unanswered(method, err)
+	}
+	return res, nil
+}
+
+func (a *api) once(ctx context.Context, method, path string, q url.Values, body []byte) ([]byte, int, error) {
+	res, err := a.send(ctx, a.http, method, path, q, body)
+	if err != nil {
+		return nil, 0, err
+	}
+	defer func() { _ = res.Body.Close() }() // read only
+	b, err := io.ReadAll(io.LimitReader(res.Body, apiAnswerMax+1))
+	if err != nil {
+		return nil, 0, a.unanswered(method, err)
+	}
+	if len(b) > apiAnswerMax {
+		return nil, 0, a.indeterminate(method, a.badResponse(fmt.Errorf("response exceeds %d bytes", apiAnswerMax)))
+	}
+	if res.StatusCode/100 == 2 {
+		return bytes.TrimSpace(b), res.StatusCode, nil
+	}
+	return nil, res.StatusCode, a.refusal(method, res.Status, res.StatusCode, b)
+}
+
+// refusal converts an error response to an error.
+func (a *api) refusal(method, text string, status int, b []byte) error {
+	refused := &apiError{}
+	if json.Unmarshal(b, refused) == nil && refused.Code != "" && refused.Message != "" {
+		return refused
+	}
+	err := a.badResponse(fmt.Errorf("%s", text))
+	if status/100 == 5 {
+		err = a.indeterminate(method, err)
+	}
+	return err
+}
+
+// unanswered classifies a transport error as unreachable or, for a change that was sent, indeterminate.
+func (a *api) unanswered(method string, err error) error {
+	var wrapped *url.Error
+	if errors.As(err, &wrapped) {
+		err = wrapped.Err
+	}
+	if dialFailed(err) || changesNothing(method) {
+		return &endpoint.UnreachableError{Addr: a.base(), Err: err}
+	}
+	return a.indeterminate(method, fmt.Errorf("%s did not answer: %w", a.base(), err))
+}
+
+func changesNothing(method string) bool { return method == http.MethodGet || method == methodQuery }
+
+// badResponse reports a response that no weida node would give.
+func (a *api) badResponse(err error) error {
+	return &exitError{statusUnreachable, fmt.Errorf("the server at %s is not a compatible weida node: %w; nothing was "+
+		"changed; correct `admin` in the context file", a.base(), err)}
+}
+
+// indeterminate marks err as indeterminate if the request could have changed something.
+func (a *api) indeterminate(method string, err error) error {
+	if changesNothing(method) {
+		return err
+	}
+	return &wire.Error{Code: wire.MutationIndeterminate, Detail: strings.TrimSuffix(err.Error(), ".")}
 }

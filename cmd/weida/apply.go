@@ -55,7 +55,7 @@ func newApply() *cobra.Command {
 	return cmd
 }
 
-// expectedFlag adds --expected-version; nil is none.
+// expectedFlag adds --expected-version. The result is nil if the flag is not given.
 func expectedFlag(cmd *cobra.Command) func() *uint64 {
 	v := cmd.Flags().Uint64("expected-version", 0,
 		"fail unless metadata.resourceVersion is `N`; 0 means the resource must not exist")
@@ -67,7 +67,6 @@ func expectedFlag(cmd *cobra.Command) func() *uint64 {
 	}
 }
 
-// putOptions say how resources are asked for.
 type putOptions struct {
 	verb     control.Verb
 	expected *uint64
@@ -75,7 +74,7 @@ type putOptions struct {
 	dry      bool
 }
 
-// putFlags adds --expected-version and --wait.
+// putFlags adds --expected-version, --wait and --dry-run.
 func putFlags(cmd *cobra.Command, verb control.Verb) func() putOptions {
 	expected := expectedFlag(cmd)
 	wait := cmd.Flags().Bool("wait", false, "wait until the changes take effect")
@@ -83,7 +82,7 @@ func putFlags(cmd *cobra.Command, verb control.Verb) func() putOptions {
 	return func() putOptions { return putOptions{verb, expected(), *wait && !*dry, *dry} }
 }
 
-// putAll asks for every resource in order and answers for each.
+// putAll sends every resource and prints the results in order.
 func putAll(cmd *cobra.Command, all []*manifest, o putOptions, asJSON bool) error {
 	if o.expected != nil && len(all) > 1 {
 		return fmt.Errorf("--expected-version applies to one resource, but %d were given; nothing was changed; set "+
@@ -93,15 +92,15 @@ func putAll(cmd *cobra.Command, all []*manifest, o putOptions, asJSON bool) erro
 	if err != nil {
 		return err
 	}
-	r := &answers{out: os.Stdout, json: asJSON}
+	r := &resultPrinter{out: os.Stdout, json: asJSON}
 	var under []*item
 	ctx := cmd.Context()
-	for goOn := true; goOn && r.told < len(all) && ctx.Err() == nil; {
-		next := all[r.told:][:independent(all, r.told)]
+	for goOn := true; goOn && r.printed < len(all) && ctx.Err() == nil; {
+		next := all[r.printed:][:batchSize(all, r.printed)]
 		put := func(a *api, m *manifest) (*item, error) { return a.put(ctx, m, o.verb, o.expected, o.dry) }
-		for i, x := range together(a, next, put) {
+		for i, x := range sendBatch(a, next, put) {
 			m := next[i]
-			goOn = r.tell(m.kind, m.name, outcomeOf(x.item, o.dry), x.item, addVersions(x.err, o.expected, m.version)) && goOn
+			goOn = r.print(m.kind, m.name, outcomeOf(x.item, o.dry), x.item, addVersions(x.err, o.expected, m.version)) && goOn
 			if x.item != nil && o.wait {
 				under = append(under, x.item)
 			}
@@ -109,7 +108,7 @@ func putAll(cmd *cobra.Command, all []*manifest, o putOptions, asJSON bool) erro
 	}
 	listed := make(listing)
 	for i, it := range under {
-		now, err := listed.done(ctx, a, it, len(under)-i)
+		now, err := listed.waitReady(ctx, a, it, len(under)-i)
 		if err != nil && ctx.Err() != nil {
 			return errors.New("interrupted; the change is committed and will still take effect")
 		}
@@ -121,12 +120,12 @@ func putAll(cmd *cobra.Command, all []*manifest, o putOptions, asJSON bool) erro
 	return r.end(ctx, len(all))
 }
 
-// patienceTold is how often a node is asked before people are told why it takes so long: about a second.
-const patienceTold = 7
+// silentPolls is the number of polls, about a second's worth, before a wait starts to print its reason.
+const silentPolls = 7
 
-// done waits until the generation that was asked for, or a later one, is done. Where that takes long, why
-// it is not done is told as often as the reason changes.
-func done(ctx context.Context, a *api, asked *item) (it *item, err error) {
+// waitReady waits until the requested generation, or a later one, has taken effect. A long wait prints its reason
+// whenever that changes.
+func waitReady(ctx context.Context, a *api, asked *item) (it *item, err error) {
 	k, reason, tries := kindOf(asked.Kind), "", 0
 	err = poll(ctx, func() (bool, error) {
 		it, err = a.get(ctx, k, asked.Metadata.Name)
@@ -139,7 +138,7 @@ func done(ctx context.Context, a *api, asked *item) (it *item, err error) {
 			return true, nil
 		}
 		tries++
-		if now := fmt.Sprint(it.Status.Conditions); tries > patienceTold && now != reason {
+		if now := fmt.Sprint(it.Status.Conditions); tries > silentPolls && now != reason {
 			reason = now
 			warn(k, it)
 		}
@@ -148,7 +147,7 @@ func done(ctx context.Context, a *api, asked *item) (it *item, err error) {
 	return it, err
 }
 
-// fulfils says whether the generation that was asked for, or a later one, is done.
+// fulfils reports whether the requested generation, or a later one, has taken effect.
 func (it *item) fulfils(asked *item) bool {
 	return it != nil && it.Status.ObservedGeneration >= asked.Metadata.Generation && it.Status.Phase != control.Pending
 }
@@ -158,7 +157,7 @@ const (
 	pollLast  = time.Second
 )
 
-// poll asks again and again, with growing pauses, until it has its answer.
+// poll calls ask with exponential backoff until it returns true or an error.
 func poll(ctx context.Context, ask func() (bool, error)) error {
 	for pause := pollFirst; ; pause = min(2*pause, pollLast) {
 		if ok, err := ask(); ok || err != nil {
@@ -172,7 +171,7 @@ func poll(ctx context.Context, ask func() (bool, error)) error {
 	}
 }
 
-// outcomeOf says what a change did, or would do if it is dry.
+// outcomeOf names what a change did, or would do in a dry run.
 func outcomeOf(it *item, dry bool) string {
 	switch {
 	case it == nil:
@@ -189,12 +188,11 @@ func outcomeOf(it *item, dry bool) string {
 	return "unchanged"
 }
 
-// dryFlag adds --dry-run.
 func dryFlag(cmd *cobra.Command) *bool {
 	return cmd.Flags().Bool("dry-run", false, "validate the request on the server without changing anything")
 }
 
-// addVersions puts both versions into a conflict that does not name them.
+// addVersions adds the expected and current versions to a conflict error that lacks them.
 func addVersions(err error, expected *uint64, version uint64) error {
 	var refused *apiError
 	if !errors.As(err, &refused) || refused.code() != wire.Conflict || refused.Now == nil {
@@ -203,36 +201,36 @@ func addVersions(err error, expected *uint64, version uint64) error {
 	if expected != nil {
 		version = *expected
 	}
-	stands := refused.Now.Metadata.ResourceVersion
+	current := refused.Now.Metadata.ResourceVersion
 	if !strings.Contains(refused.Message, strconv.FormatUint(version, 10)) ||
-		!strings.Contains(refused.Message, strconv.FormatUint(stands, 10)) {
-		refused.Message += fmt.Sprintf(" Version %d was expected, but the current version is %d.", version, stands)
+		!strings.Contains(refused.Message, strconv.FormatUint(current, 10)) {
+		refused.Message += fmt.Sprintf(" Version %d was expected, but the current version is %d.", version, current)
 	}
 	return err
 }
 
-// answers prints what became of each resource and remembers the worst.
-type answers struct {
-	out   io.Writer
-	json  bool
-	told  int
-	worst int
+// resultPrinter prints the result for each resource and tracks the worst exit status.
+type resultPrinter struct {
+	out     io.Writer
+	json    bool
+	printed int
+	worst   int
 }
 
-// answerLine is one answer as JSON.
-type answerLine struct {
+// resultLine is one result as JSON.
+type resultLine struct {
 	Kind     control.Kind    `json:"kind"`
 	Name     string          `json:"name"`
-	Result   string          `json:"result"` // created, configured, unchanged, deleting, deleted, refused, indeterminate …
+	Result   string          `json:"result"` // such as created, unchanged or refused
 	Code     string          `json:"code,omitempty"`
 	Detail   string          `json:"detail,omitempty"`
-	Resource json.RawMessage `json:"resource"` // as it stands
+	Resource json.RawMessage `json:"resource"` // current state
 }
 
-// tell prints one answer; false says that there is no use in trying the next.
-func (r *answers) tell(k kindInfo, name, result string, it *item, err error) bool {
-	r.told++
-	line := answerLine{Kind: k.kind, Name: name, Result: result}
+// print prints one result. It returns false if trying further resources is pointless.
+func (r *resultPrinter) print(k kindInfo, name, result string, it *item, err error) bool {
+	r.printed++
+	line := resultLine{Kind: k.kind, Name: name, Result: result}
 	if it != nil {
 		line.Resource = it.raw
 	}
@@ -266,15 +264,16 @@ func (r *answers) tell(k kindInfo, name, result string, it *item, err error) boo
 		}
 	case err == nil:
 		fmt.Fprintf(r.out, "%s/%s %s\n", k.word, name, result)
-		if it != nil && !it.Changed { // else the node has only just heard of it
+		if it != nil && !it.Changed { // after a change, the conditions are still stale
 			warn(k, it)
 		}
 	}
 	return err == nil || status(err) != statusUnreachable
 }
 
-// gaveUp says whether a wait has ended because no node answers, and tells that so many changes hold all the same.
-func (r *answers) gaveUp(a *api, err error, left int) bool {
+// gaveUp reports whether a wait failed because no node is reachable. If so, it prints that the remaining changes are
+// still committed.
+func (r *resultPrinter) gaveUp(a *api, err error, left int) bool {
 	if err == nil || status(err) != statusUnreachable {
 		return false
 	}
@@ -284,13 +283,13 @@ func (r *answers) gaveUp(a *api, err error, left int) bool {
 	return true
 }
 
-// follow prints what became of a resource that was answered for already.
-func (r *answers) follow(k kindInfo, name, result string, it *item, err error) {
-	r.told--
-	r.tell(k, name, result, it, err)
+// follow prints a second result for a resource, without counting it again.
+func (r *resultPrinter) follow(k kindInfo, name, result string, it *item, err error) {
+	r.printed--
+	r.print(k, name, result, it, err)
 }
 
-// warn shows why a resource is not, or not yet, what its spec wants.
+// warn prints a resource's conditions.
 func warn(k kindInfo, it *item) {
 	if it == nil {
 		return
@@ -300,10 +299,10 @@ func warn(k kindInfo, it *item) {
 	}
 }
 
-// end is the worst answer as an error that has been told.
-func (r *answers) end(ctx context.Context, total int) error {
-	if r.told < total {
-		fmt.Fprintf(os.Stderr, "the other %d were not tried\n", total-r.told)
+// end returns the worst result as an exit status. Its message has already been printed.
+func (r *resultPrinter) end(ctx context.Context, total int) error {
+	if r.printed < total {
+		fmt.Fprintf(os.Stderr, "the other %d were not tried\n", total-r.printed)
 	}
 	if r.worst == 0 && ctx.Err() != nil {
 		return &exitError{statusUsage, errors.New("interrupted; the remaining resources were not sent")}
@@ -314,7 +313,7 @@ func (r *answers) end(ctx context.Context, total int) error {
 	return &exitError{status: r.worst}
 }
 
-// failed says in one word how a request ended.
+// failed names the result of a failed request.
 func failed(err error) string {
 	switch status(err) {
 	case statusIndeterminate:
@@ -327,7 +326,7 @@ func failed(err error) string {
 	return "failed"
 }
 
-// codeOf is an error's code as scripts read it, "" if it has none.
+// codeOf returns an error's code, such as E1003, or "" if it has none.
 func codeOf(err error) string {
 	var refused *wire.Error
 	if !errors.As(err, &refused) {

@@ -20,7 +20,7 @@ func newCheck() *cobra.Command {
 	stop := newCheckOf(admin.CheckCanStop, "NODE", "check that every group keeps a majority if a node stops",
 		"Counts committed voters. The check fails if a group is changing its members or its leader does not answer.\n"+
 			"Single-replica queues on the node are listed, but do not fail the check.", "weida check can-stop n2")
-	stop.ValidArgsFunction = completeNode
+	stop.ValidArgsFunction = completeNames(nodeKind)
 	cmd.AddCommand(stop,
 		newCheckOf(admin.CheckLeaderless, "", "list groups that have no leader",
 			"Includes groups whose leader does not answer.",
@@ -31,7 +31,7 @@ func newCheck() *cobra.Command {
 	return cmd
 }
 
-// newCheckOf is one check; arg is what it is about, "" for all groups.
+// newCheckOf returns the command for one check. arg names its argument, or is "" if it has none.
 func newCheckOf(name, arg, short, long, example string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: name, Short: short, Long: long + "\nThe exit status is 0 if the check passes and 10 if it fails.",
@@ -61,7 +61,7 @@ func newCheckOf(name, arg, short, long, example string) *cobra.Command {
 		}
 		var v admin.Verdict
 		if err := json.Unmarshal(b, &v); err != nil {
-			return a.strange(err)
+			return a.badResponse(err)
 		}
 		if asJSON {
 			_, err = fmt.Fprintf(os.Stdout, "%s\n", b)
@@ -76,7 +76,7 @@ func newCheckOf(name, arg, short, long, example string) *cobra.Command {
 				}
 			}
 			fmt.Println(v.Check + ": " + word)
-			tellVerdict(os.Stdout, &v, pauseAway)
+			printVerdict(os.Stdout, &v, pauseAway)
 		}
 		if err == nil && !v.OK {
 			return &exitError{status: statusUnhealthy}

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// leaves are the commands that do something, without those that cobra brings.
+// leaves returns the runnable commands, without cobra's built-in ones.
 func leaves(t *testing.T) map[string]*cobra.Command {
 	t.Helper()
 	all := make(map[string]*cobra.Command)

@@ -7,12 +7,12 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// completePatience is how long a shell may wait for names. Without an answer nothing is offered.
-const completePatience = 500 * time.Millisecond
+// completeTimeout limits how long shell completion waits for names.
+const completeTimeout = 500 * time.Millisecond
 
 type completer = func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective)
 
-// completeWords offers these words for the first argument.
+// completeWords completes the first argument from a fixed list.
 func completeWords(words ...string) completer {
 	return func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(args) > 0 {
@@ -22,30 +22,24 @@ func completeWords(words ...string) completer {
 	}
 }
 
-// completeFlag offers these words for a flag.
+// completeFlag completes a flag's value from a fixed list.
 func completeFlag(words ...string) completer {
 	return func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 		return words, cobra.ShellCompDirectiveNoFileComp
 	}
 }
 
-// completeQueue offers the names of queues for the first argument.
-func completeQueue(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-	if len(args) > 0 {
-		return nil, cobra.ShellCompDirectiveNoFileComp
+// completeNames completes the first argument with the names of a kind's resources.
+func completeNames(k kindInfo) completer {
+	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+		if len(args) > 0 {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		return namesOf(cmd, k), cobra.ShellCompDirectiveNoFileComp
 	}
-	return namesOf(cmd, kinds[0]), cobra.ShellCompDirectiveNoFileComp
 }
 
-// completeNode offers the names of nodes for the first argument.
-func completeNode(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-	if len(args) > 0 {
-		return nil, cobra.ShellCompDirectiveNoFileComp
-	}
-	return namesOf(cmd, nodeKind), cobra.ShellCompDirectiveNoFileComp
-}
-
-// completeTarget offers kinds, then the names of what is there of the kind.
+// completeTarget completes a kind, then the names of that kind's resources.
 func completeTarget(lists bool) completer {
 	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(args) == 0 {
@@ -67,9 +61,9 @@ func completeTarget(lists bool) completer {
 func namesOf(cmd *cobra.Command, k kindInfo) (names []string) {
 	a, err := adminOf(cmd)
 	if err != nil {
-		return nil // a shell has no use for the reason
+		return nil // completion cannot show errors
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(cmd.Context()), completePatience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(cmd.Context()), completeTimeout)
 	defer cancel()
 	items, err := a.list(ctx, k)
 	if err != nil {

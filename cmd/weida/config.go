@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -24,41 +25,39 @@ import (
 	"weida/internal/spelling"
 )
 
-// nodeFile is a node's configuration: identity, paths, addresses and node-wide numbers, never a queue.
+// nodeFile is a node's configuration: identity, paths, addresses and node-wide settings. It holds no queues.
 type nodeFile struct {
 	Name       string `yaml:"name"`
 	Data       string `yaml:"data"`            // data directory, relative to the file
 	Listen     string `yaml:"listen"`          // UDP address
 	Admin      string `yaml:"admin,omitempty"` // TCP address of the HTTP side, on the loopback interface
 	MessageMax int64  `yaml:"messageMax,omitempty"`
-	// Seeds are the nodes that the cluster begins with, this one included: one, or three or more. None is a cluster of
-	// this node alone.
+	// Seeds are the cluster's initial nodes, including this one: one, or at least three. Empty means this node alone.
 	Seeds []seedEntry `yaml:"seeds,omitempty"`
-	// Number is that of a node that joins later, as `node add` prints it; one of the seeds has none here.
+	// Number is set only on a node that joins later, to the value that `node add` printed.
 	Number uint64 `yaml:"number,omitempty"`
-	// Trust is last, so that an entry can be written to the end of a file.
+	// Trust is last so that an entry can be appended to the file.
 	Trust []trustEntry `yaml:"trust"`
-	// HurryLargeBodies keeps large bodies from yielding to small messages.
+	// HurryLargeBodies disables the throttling of large bodies in favour of small messages.
 	HurryLargeBodies bool `yaml:"hurryLargeBodies,omitempty"`
 	// Connectors lets this node run connectors.
 	Connectors *connectorsEntry `yaml:"connectors,omitempty"`
-	// Scrub says how what is stored is read again to find damage.
+	// Scrub configures the background search for damage.
 	Scrub *scrubEntry `yaml:"scrub,omitempty"`
-	// Consensus holds the numbers of replicated groups, which are the same on all nodes of a cluster.
+	// Consensus holds the Raft settings, which must be the same on all nodes.
 	Consensus consensusEntry `yaml:"consensus,omitempty"`
 }
 
-// consensusEntry is broker.Consensus.
+// consensusEntry is the YAML form of broker.Consensus.
 type consensusEntry struct {
-	Election  control.Duration `yaml:"election,omitempty"`  // 1.5s if not there
-	Heartbeat control.Duration `yaml:"heartbeat,omitempty"` // 200ms if not there
-	Streams   int              `yaml:"streams,omitempty"`   // 1024 if not there
+	Election  control.Duration `yaml:"election,omitempty"`  // default 1.5s
+	Heartbeat control.Duration `yaml:"heartbeat,omitempty"` // default 200ms
+	Streams   int              `yaml:"streams,omitempty"`   // default 1024
 }
 
-// scrubEntry says how much is read again, and how often.
 type scrubEntry struct {
-	BytesPerSecond int64            `yaml:"bytesPerSecond,omitempty"` // 8 MiB if it is not there; below 0 is not at all
-	Every          control.Duration `yaml:"every,omitempty"`          // from one beginning to the next; else 30s to 24h
+	BytesPerSecond int64            `yaml:"bytesPerSecond,omitempty"` // default 8 MiB; negative disables scrubbing
+	Every          control.Duration `yaml:"every,omitempty"`          // between the starts of passes; default 30s to 24h
 }
 
 func (c consensusEntry) numbers() broker.Consensus {
@@ -69,10 +68,10 @@ func (c consensusEntry) numbers() broker.Consensus {
 
 // connectorsEntry says what connectors may touch on this machine.
 type connectorsEntry struct {
-	Dir string `yaml:"dir"` // the files of file connectors lie in it, relative to the node file
+	Dir string `yaml:"dir"` // holds the files of file connectors; relative to the node file
 }
 
-// seedEntry is one node that a cluster begins with.
+// seedEntry is one of a cluster's initial nodes.
 type seedEntry struct {
 	Name        string `yaml:"name"`
 	Address     string `yaml:"address"` // of its messaging port
@@ -84,12 +83,12 @@ type trustEntry struct {
 	Role        string `yaml:"role"`
 }
 
-// contextFile says where a client finds its broker and as whom it comes.
+// contextFile tells a client where the nodes are and which key to use.
 type contextFile struct {
 	Addresses []string `yaml:"addresses"`
 	Nodes     []string `yaml:"nodes"`            // fingerprints
 	Admin     string   `yaml:"admin,omitempty"`  // http://HOST:PORT of a node's HTTP side
-	Admins    []string `yaml:"admins,omitempty"` // those of other nodes, which are asked where it does not answer
+	Admins    []string `yaml:"admins,omitempty"` // tried in turn if Admin does not answer
 	Keys      string   `yaml:"keys"`             // directory, relative to the file
 	Name      string   `yaml:"name"`             // of the key in it
 }
@@ -130,7 +129,7 @@ func decodeYAML(path string, b []byte, into any) error {
 	return nil
 }
 
-// nearest names the known key that an unknown one is most like.
+// nearest returns a hint with the known key that is closest to an unknown one.
 func nearest(unknown string, into any) string {
 	if unknown == "" {
 		return ""
@@ -167,7 +166,7 @@ func writeYAML(path string, v any) error {
 	return fsync.WriteFileAtomic(fsync.OS(), filepath.Dir(path), filepath.Base(path), b)
 }
 
-// beside makes a path of a file absolute from the file's own place.
+// beside resolves path relative to the directory of file.
 func beside(file, path string) string {
 	if filepath.IsAbs(path) {
 		return path
@@ -235,7 +234,7 @@ func loadContext(cmd *cobra.Command) (client.Options, error) {
 		return client.Options{}, fmt.Errorf("%s: name is missing: set it to the name of the "+
 			"client key; nothing was sent", path)
 	}
-	// A client never makes a key: nobody would trust it.
+	// Never create a key here: no node would trust it.
 	key := filepath.Join(beside(path, c.Keys), c.Name+".key")
 	if _, err := fsync.Mode(key); err != nil {
 		return client.Options{}, fmt.Errorf("%s names a key that cannot be used: %w; nothing was sent; check its keys "+
@@ -248,9 +247,9 @@ func loadContext(cmd *cobra.Command) (client.Options, error) {
 	return client.Options{Addrs: c.Addresses, Identity: id, Trust: endpoint.NewTrust(roles)}, nil
 }
 
-// seeds checks the seeds: a cluster of two is refused, and so is a list in which a node stands twice, or lacks
-// what makes it one. Whether this node is among them is a matter of its key.
-func (n *nodeFile) seeds() error {
+// checkSeeds rejects a list of two seeds, incomplete entries and duplicates. Whether this node is a seed depends on its
+// key, and is checked later.
+func (n *nodeFile) checkSeeds() error {
 	if len(n.Seeds) == 2 {
 		return errors.New("seeds: a cluster of two nodes is not supported, because it cannot survive the loss of either; " +
 			"list one seed, or at least three")
@@ -277,7 +276,7 @@ func (n *nodeFile) seeds() error {
 	return nil
 }
 
-// cluster is the nodes that the cluster begins with.
+// cluster returns the seeds.
 func (n *nodeFile) cluster() []control.Seed {
 	var list []control.Seed
 	for _, s := range n.Seeds {
@@ -286,7 +285,7 @@ func (n *nodeFile) cluster() []control.Seed {
 	return list
 }
 
-// scrub is how many bytes a second are read again, and how often all of them; 0 is the default.
+// scrub returns the scrub rate and interval. Zero means the default.
 func (n *nodeFile) scrub() (bytes int64, every time.Duration) {
 	if n.Scrub == nil {
 		return 0, 0
@@ -294,10 +293,30 @@ func (n *nodeFile) scrub() (bytes int64, every time.Duration) {
 	return n.Scrub.BytesPerSecond, max(time.Duration(n.Scrub.Every), 0)
 }
 
-// connectors is the directory of connectors' files, "" for none.
+// connectors returns the directory of connector files, or "" if none is set.
 func (n *nodeFile) connectors(config string) string {
 	if n.Connectors == nil || n.Connectors.Dir == "" {
 		return ""
 	}
 	return beside(config, n.Connectors.Dir)
+}
+
+// checkNumericData stops a node from starting empty next to its own data. Earlier releases parsed `data: 01` as a
+// number and stored the data in the directory 1.
+func checkNumericData(config, data string) error {
+	var earlier string
+	if n, err := strconv.ParseInt(data, 0, 64); err == nil {
+		earlier = fmt.Sprint(n)
+	} else if f, err := strconv.ParseFloat(data, 64); err == nil {
+		earlier = fmt.Sprint(f)
+	} else {
+		return nil
+	}
+	_, named := os.Stat(beside(config, data))
+	_, stored := os.Stat(filepath.Join(beside(config, earlier), "LOCK"))
+	if errors.Is(named, fs.ErrNotExist) && stored == nil {
+		return fmt.Errorf("data: the directory %s does not exist, but %s holds a node's data, and earlier releases read "+
+			"%[1]s as %[2]s; write `data: %[2]s` to keep that data, or create %[1]s to start without it", data, earlier)
+	}
+	return nil
 }

@@ -32,7 +32,7 @@ func TestNodeFileKeys(t *testing.T) {
 	}
 }
 
-// The numbers of consensus are the node's, and what cannot be is refused before anything starts.
+// Invalid consensus settings are refused before anything starts.
 func TestConsensusOfANodeFile(t *testing.T) {
 	var f nodeFile
 	text := "name: n1\nconsensus:\n  election: 3s\n  heartbeat: 300ms\n  streams: 64\n"
@@ -92,7 +92,7 @@ func FuzzNodeFile(f *testing.F) {
 	})
 }
 
-// What may stand as seeds.
+// Valid and invalid seed lists.
 func TestSeeds(t *testing.T) {
 	one := func(i int) seedEntry {
 		return seedEntry{fmt.Sprintf("n%d", i), fmt.Sprintf("h:%d", i), "sha256:" + strings.Repeat(fmt.Sprint(i), 64)}
@@ -121,14 +121,14 @@ func TestSeeds(t *testing.T) {
 		{"no port", with(func(s *seedEntry) { s.Address = "h" }), "not of the form HOST:PORT"},
 		{"no name", with(func(s *seedEntry) { s.Name = "" }), "name is missing"},
 	} {
-		err := (&nodeFile{Name: "n1", Seeds: row.seeds}).seeds()
+		err := (&nodeFile{Name: "n1", Seeds: row.seeds}).checkSeeds()
 		if (err != nil) != (row.err != "") || err != nil && !strings.Contains(err.Error(), row.err) {
 			t.Errorf("%s: %v", row.name, err)
 		}
 	}
 }
 
-// The next address is asked where nothing listens, and only there: what was sent is never sent again elsewhere.
+// The next address is tried only after a failed dial. A request that was sent is never repeated elsewhere.
 func TestNextAddress(t *testing.T) {
 	gone := httptest.NewServer(nil)
 	gone.Close()
@@ -159,7 +159,7 @@ func TestNextAddress(t *testing.T) {
 	}
 }
 
-// A diff shows what is not alike with the fewest marks.
+// The diff is minimal.
 func TestLineDiff(t *testing.T) {
 	for _, row := range []struct{ a, b, want string }{
 		{"", "", ""},

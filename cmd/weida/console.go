@@ -21,13 +21,13 @@ type console struct{ out, err *asynclog.Writer }
 const consoleAnnotation = "console"
 
 func openConsole(cmd *cobra.Command) *console {
-	// A write to a closed pipe now fails with EPIPE. Unlike signal.Ignore, this is not inherited by child processes.
+	// Make a write to a closed pipe fail with EPIPE. Unlike signal.Ignore, this is not inherited by child processes.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	cmd.Annotations = map[string]string{consoleAnnotation: "open"}
 	return &console{out: asynclog.NewWriter(os.Stdout), err: asynclog.NewWriter(os.Stderr)}
 }
 
-// close waits a bounded time for what was written.
+// close flushes both outputs, with a timeout.
 func (c *console) close() {
 	c.out.Close()
 	c.err.Close()

@@ -102,7 +102,7 @@ func (r *consoleRig) await(admin, path, pattern string) {
 
 func TestNodesReplicateWithStalledOutput(t *testing.T) {
 	r := newConsoleRig(t)
-	files, err := prepareFleet(r.dir, 3)
+	files, err := prepareCluster(r.dir, 3)
 	r.check(err)
 	var nodes []*exec.Cmd
 	for _, n := range files {
@@ -111,9 +111,9 @@ func TestNodesReplicateWithStalledOutput(t *testing.T) {
 	for _, n := range files {
 		r.await("http://"+n.file.Admin, "/readyz", "")
 	}
-	c := fleetContext(files)
+	c := clusterContext(files)
 	r.check(writeYAML(r.contextPath(), c))
-	r.check(makeDemo(r.ctx, c, len(files)))
+	r.check(makeDemo(r.ctx, c))
 	r.command("pub", "demo", "x", "--want", "replicated:2:flushed")
 	r.stop(nodes...)
 }

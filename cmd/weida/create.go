@@ -66,10 +66,10 @@ func (f *createFlags) add(cmd *cobra.Command) {
 		"replicas: flushed or written")
 	cmd.Flags().DurationVar(&f.drain, "drain-deadline", 0, "`TIME` that consumers get to drain the queue when it is "+
 		"deleted, such as 30s or 5m")
-	_ = cmd.RegisterFlagCompletionFunc("durability", completeFlag("flushed", "written")) // the flag is there
+	_ = cmd.RegisterFlagCompletionFunc("durability", completeFlag("flushed", "written")) // the flag exists
 }
 
-// specFlags are those that say what the queue is to be.
+// specFlags are the flags that set a field of the queue's spec.
 var specFlags = []string{"messages", "bytes", "message-bytes", "replicas", "durability", "drain-deadline"}
 
 func (f *createFlags) manifests(cmd *cobra.Command, args []string) ([]*manifest, error) {
@@ -103,7 +103,7 @@ func (f *createFlags) manifests(cmd *cobra.Command, args []string) ([]*manifest,
 	return []*manifest{{kind: t.kind, name: t.names[0], spec: spec}}, nil
 }
 
-// spec holds what was given and nothing else: the defaults are the node's.
+// spec encodes only the flags that were given, so that the node fills in the defaults.
 func (f *createFlags) spec(cmd *cobra.Command) ([]byte, error) {
 	spec, limits := map[string]any{}, map[string]any{}
 	changed := cmd.Flags().Changed
@@ -137,7 +137,7 @@ func (f *createFlags) spec(cmd *cobra.Command) ([]byte, error) {
 	return json.Marshal(spec)
 }
 
-// parseSize reads a number of bytes, with a unit or without.
+// parseSize parses a byte count with an optional unit.
 func parseSize(s string) (uint64, error) {
 	n, err := input.ParseSize(s)
 	if err == nil {

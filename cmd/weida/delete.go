@@ -46,7 +46,7 @@ func newDelete() *cobra.Command {
 	return cmd
 }
 
-// deletion is what `delete` asks for.
+// deletion holds the flags of `delete`.
 type deletion struct {
 	drain    *time.Duration
 	expected *uint64
@@ -73,7 +73,7 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 	if err != nil {
 		return err
 	}
-	r := &answers{out: os.Stdout, json: asJSON}
+	r := &resultPrinter{out: os.Stdout, json: asJSON}
 	var under []*item
 	for _, name := range t.names {
 		if cmd.Context().Err() != nil {
@@ -90,7 +90,7 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 		if it != nil && !asJSON && it.Metadata.DrainUntil != 0 {
 			result += ", drains until " + when(it.Metadata.DrainUntil) + " at the latest"
 		}
-		if !r.tell(t.kind, name, result, it, err) {
+		if !r.print(t.kind, name, result, it, err) {
 			break
 		}
 		if it != nil {
@@ -99,7 +99,7 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 	}
 	if d.wait {
 		for i, it := range under {
-			err := gone(cmd.Context(), a, t.kind, it)
+			err := waitGone(cmd.Context(), a, t.kind, it)
 			if err != nil && cmd.Context().Err() != nil {
 				return errors.New("interrupted; the deletion is committed and will still take effect")
 			}
@@ -112,8 +112,8 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 	return r.end(cmd.Context(), len(t.names))
 }
 
-// gone waits until the resource, not another of its name, is no more.
-func gone(ctx context.Context, a *api, k kindInfo, it *item) error {
+// waitGone waits until the resource is removed. A new resource of the same name counts as removal.
+func waitGone(ctx context.Context, a *api, k kindInfo, it *item) error {
 	return poll(ctx, func() (bool, error) {
 		now, err := a.get(ctx, k, it.Metadata.Name)
 		var refused *wire.Error

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -61,8 +62,7 @@ func (s sheet) row(name, format string, args ...any) {
 	fmt.Fprintf(s.w, "  %s\t%s\n", name, fmt.Sprintf(format, args...))
 }
 
-// membersOf is what the nodes are called, by their keys, and which of them do not answer. Where it cannot be had the
-// keys stand for them.
+// membersOf returns namesByKey for the cluster, or nil if the names are not needed or not available.
 func membersOf(cmd *cobra.Command, items []*item) map[string]string {
 	if !slices.ContainsFunc(items, func(it *item) bool { return len(it.Status.Placement) > 0 }) {
 		return nil
@@ -78,7 +78,7 @@ func membersOf(cmd *cobra.Command, items []*item) map[string]string {
 	return namesByKey(nodes)
 }
 
-// describe prints a resource for people. members are the names of nodes by their keys.
+// describe prints a resource as text. members maps node keys to names.
 func describe(out io.Writer, it *item, members map[string]string, now time.Time) error {
 	s := sheet{tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)}
 	if it.Kind == control.KindNode {
@@ -107,10 +107,7 @@ func describe(out io.Writer, it *item, members map[string]string, now time.Time)
 		return err
 	}
 	for i, r := range it.Status.Placement {
-		name := members[r.Node]
-		if name == "" {
-			name = "node " + r.Node
-		}
+		name := cmp.Or(members[r.Node], "node "+r.Node)
 		s.row(onlyFirst(i, "placement"), "%s · disk %s · %s", name, r.Disk, roleOf(&r))
 	}
 	if it.Status.Step != control.Steady {
@@ -131,7 +128,7 @@ func describe(out io.Writer, it *item, members map[string]string, now time.Time)
 	return s.w.Flush()
 }
 
-// roleOf is a replica's part, and what becomes of it.
+// roleOf describes a replica's role and any pending change.
 func roleOf(r *control.Replica) string {
 	role := "replica"
 	switch {
@@ -172,16 +169,9 @@ func (s sheet) queue(it *item) error {
 	s.row("limits", "messages %s · bytes %s · bytes of a message %s",
 		limit(l.Messages, func(n uint64) string { return fmt.Sprint(n) }), limit(l.Bytes, size), limit(l.MessageBytes, size))
 	if p := spec.Placement; len(p.Nodes) > 0 || p.PreferredLeader != "" {
-		s.row("pinned to", "%s · preferred leader %s", strings.Join(p.Nodes, ", "), orNone(p.PreferredLeader))
+		s.row("pinned to", "%s · preferred leader %s", strings.Join(p.Nodes, ", "), cmp.Or(p.PreferredLeader, "none"))
 	}
 	return nil
-}
-
-func orNone(v string) string {
-	if v == "" {
-		return "none"
-	}
-	return v
 }
 
 func limit(n uint64, text func(uint64) string) string {
@@ -198,12 +188,7 @@ func (s sheet) connector(it *item) error {
 	}
 	s.row("spec", "%s %s · address %s · queue %s", spec.Protocol, spec.Direction, spec.Address, spec.Queue)
 	s.row("evidence", "%s · loss %s", spec.Evidence, spec.Loss)
-	var names []string
-	for name := range spec.Policy {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	for i, name := range names {
+	for i, name := range slices.Sorted(maps.Keys(spec.Policy)) {
 		s.row(onlyFirst(i, "policy"), "%s: %s", name, spec.Policy[name])
 	}
 	return nil
@@ -239,7 +224,7 @@ func (s sheet) node(it *item, now time.Time) error {
 	return nil
 }
 
-// live shows what the node that answered knows of a running queue.
+// live shows the counters of a running queue.
 func (s sheet) live(it *item) {
 	l := it.Live
 	if l == nil {

@@ -45,7 +45,7 @@ func newDev() *cobra.Command {
 	yes := cmd.Flags().Bool("yes", false, "with --reset: skip the confirmation prompt")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *reset {
-			if err := forget(*dir, *yes); err != nil {
+			if err := resetDev(*dir, *yes); err != nil {
 				return err
 			}
 		}
@@ -58,13 +58,13 @@ func newDev() *cobra.Command {
 		case n == 1:
 			return dev(cmd.Context(), con, *dir)
 		}
-		return devFleet(cmd.Context(), con, *dir, n)
+		return devCluster(cmd.Context(), con, *dir, n)
 	}
 	cmd.AddCommand(newDevRestart())
 	return cmd
 }
 
-// devCount is how many nodes there are to be: as many as the directory has, else as many as were asked for.
+// devCount returns the number of nodes to run: the number the directory was created with, or else the requested one.
 func devCount(dir string, nodes int, asked bool) (int, error) {
 	switch {
 	case nodes == 2:
@@ -91,7 +91,7 @@ func devCount(dir string, nodes int, asked bool) (int, error) {
 	return nodes, nil
 }
 
-// nodeName and nodeConfig are what the nodes of a directory, from 1, are called, and their node files.
+// nodeName returns the name of dev node i, counting from 1.
 func nodeName(i int) string { return fmt.Sprintf("n%d", i) }
 
 func nodeConfig(dir string, i int) string { return filepath.Join(dir, nodeName(i)+".yaml") }
@@ -101,11 +101,11 @@ func dev(ctx context.Context, con *console, dir string) error {
 	if err := prepare(dir, config); err != nil {
 		return err
 	}
-	// The context file is written last: without it nothing was ever made here.
+	// The context file is written last, so its absence marks the first start.
 	_, made := os.Lstat(contextPath)
 	return serve(ctx, config, func(n *broker.Node, f *nodeFile) error {
 		listen, admin := n.Addr().String(), n.AdminAddr().String()
-		if f.Listen != listen || f.Admin != admin { // the ports that were free are kept for the next start
+		if f.Listen != listen || f.Admin != admin { // keep the ports for the next start
 			f.Listen, f.Admin = listen, admin
 			if err := writeYAML(config, f); err != nil {
 				return err
@@ -128,15 +128,12 @@ func dev(ctx context.Context, con *console, dir string) error {
 	})
 }
 
-// announce prints lines that work as they stand.
+// announce prints commands that the user can copy and run.
 func announce(w io.Writer, n *broker.Node, dir, contextPath string) {
-	with, me := "", self()
-	if dir != defaultDev || os.Getenv("WEIDA_CONTEXT") != "" {
-		with = " --context " + quoted(contextPath)
-	}
+	me, with := self(), contextArg(dir, contextPath)
 	data := filepath.Join(dir, "n1")
 	fmt.Fprintf(w, "weida n1 is ready at %v, loopback only, data in %s\n\n", n.Addr(), data)
-	if !hasDemo(n) { // somebody deleted it, and that stays so
+	if !hasDemo(n) { // the user deleted it
 		fmt.Fprintf(w, "a queue   %s create queue demo%s --wait   # it was deleted\n", me, with)
 	}
 	fmt.Fprintf(w, "publish   %s pub demo 'hello'%s --want stored:flushed\n", me, with)
@@ -149,37 +146,61 @@ func announce(w io.Writer, n *broker.Node, dir, contextPath string) {
 		n.AdminAddr())
 }
 
+// contextArg returns the --context argument for a printed command, or "" if the default is right.
+func contextArg(dir, contextPath string) string {
+	if dir == defaultDev && os.Getenv("WEIDA_CONTEXT") == "" {
+		return ""
+	}
+	return " --context " + quoted(contextPath)
+}
+
+// dataArg returns the --data argument for a printed command, or "" if the default is right.
+func dataArg(dir string) string {
+	if dir == defaultDev {
+		return ""
+	}
+	return " --data " + quoted(dir)
+}
+
+// devTrust returns a trust list with the directory's client key as admin. It creates the key if it is missing.
+func devTrust(dir string) ([]trustEntry, error) {
+	keys := filepath.Join(dir, "keys")
+	if err := fsync.MkdirAll(fsync.OS(), keys); err != nil {
+		return nil, err
+	}
+	id, err := endpoint.LoadOrCreateIdentity(fsync.OS(), keys, "client")
+	if err != nil {
+		return nil, err
+	}
+	return []trustEntry{{id.Fingerprint().String(), string(endpoint.RoleAdmin)}}, nil
+}
+
 func hasDemo(n *broker.Node) bool {
 	return slices.ContainsFunc(n.Registry().Queues, func(q control.Queue) bool {
 		return q.Metadata.Name == "demo" && q.Metadata.DeletionTimestamp == 0
 	})
 }
 
-// quoted is a path as a shell takes it.
+// quoted quotes a path for a shell.
 func quoted(path string) string {
-	if strings.ContainsFunc(path, func(r rune) bool { return !strings.ContainsRune(plain, r) }) {
+	if strings.ContainsFunc(path, func(r rune) bool { return !strings.ContainsRune(shellSafe, r) }) {
 		return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
 	}
 	return path
 }
 
-// plain are the characters that mean nothing to a shell.
-const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-+=:@%"
+// shellSafe lists the characters that need no quoting in a shell.
+const shellSafe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-+=:@%"
 
-// prepare makes keys and the node file, once.
+// prepare creates the client key and the node file if they are missing.
 func prepare(dir, config string) error {
-	files := fsync.OS()
-	keys := filepath.Join(dir, "keys")
-	if err := fsync.MkdirAll(files, keys); err != nil {
-		return err
-	}
-	id, err := endpoint.LoadOrCreateIdentity(files, keys, "client")
+	trust, err := devTrust(dir)
 	if err != nil {
 		return err
 	}
 	var f nodeFile
 	err = readYAML(config, &f)
-	if err == nil && f.Admin == "" { // of an earlier version
+	if err == nil && f.Admin == "" { // written by an earlier release
 		f.Admin = "127.0.0.1:0"
 		return writeYAML(config, f)
 	}
@@ -188,12 +209,12 @@ func prepare(dir, config string) error {
 	}
 	return writeYAML(config, nodeFile{
 		Name: "n1", Data: "n1", Listen: "127.0.0.1:0", Admin: "127.0.0.1:0",
-		Trust: []trustEntry{{id.Fingerprint().String(), string(endpoint.RoleAdmin)}},
+		Trust: trust,
 	})
 }
 
-// forget removes a dev directory, and nothing else, and says what that was. On a terminal it asks before.
-func forget(dir string, yes bool) error {
+// resetDev deletes a directory that dev created, and prints what it held. On a terminal it asks first.
+func resetDev(dir string, yes bool) error {
 	_, err := os.Lstat(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -207,7 +228,7 @@ func forget(dir string, yes bool) error {
 			return fmt.Errorf("%w; nothing was removed; stop the running node first", err)
 		}
 		if err == nil {
-			defer func() { _ = lock.Close() }() // its file is gone by then
+			defer func() { _ = lock.Close() }() // the lock file is deleted by then
 		}
 	}
 	entries, err := os.ReadDir(dir)

@@ -61,7 +61,7 @@ func newDiff() *cobra.Command {
 	return cmd
 }
 
-// diff prints how one resource would change, and says whether it would.
+// diff prints how one resource would change, and reports whether it would.
 func diff(cmd *cobra.Command, a *api, m *manifest, out io.Writer) (bool, error) {
 	now, err := a.get(cmd.Context(), m.kind, m.name)
 	var refused *wire.Error
@@ -106,8 +106,7 @@ func specLines(it *item) ([]string, error) {
 	return strings.Split(strings.TrimSuffix(b.String(), "\n"), "\n"), err
 }
 
-// lineDiff marks the lines that only one of the two has; the others stand as they are. Of several ways it shows one
-// with the fewest marks.
+// lineDiff returns a minimal line diff of a and b, including the common lines.
 func lineDiff(a, b []string) (lines []string) {
 	// common[i][j] is how many lines a[i:] and b[j:] can have in common.
 	common := make([][]int, len(a)+1)

@@ -1,7 +1,5 @@
-// Command weida is the broker and everything one does with it.
+// Command weida runs a broker node, and is the client and administration tool for a cluster.
 //
-// Data goes to standard output, talk to standard error. Exit status: 0 done, 1 usage, 2 cannot reach the
-// node, 3 refused, 4 indeterminate, 5 committed below request, 10 unhealthy, 12 storage failed; of many
-// messages or resources the worst of 4, 5 and 3 counts, in this order. The commands are described in
-// docs/reference/cli.md.
+// Data goes to standard output, and diagnostics to standard error. docs/reference/cli.md describes the commands and
+// exit statuses.
 package main

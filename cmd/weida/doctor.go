@@ -1,9 +1,12 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/url"
 	"os"
 	"strings"
 
@@ -36,7 +39,7 @@ func newDoctor() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		r := doctor.NewReport(doctor.Gather(cmd.Context(), t, tellProgress()))
+		r := doctor.NewReport(doctor.Gather(cmd.Context(), t, progressLine()))
 		if err := cmd.Context().Err(); err != nil {
 			return errors.New("interrupted; nothing was changed, and partial results are not shown")
 		}
@@ -54,7 +57,7 @@ func newDoctor() *cobra.Command {
 	return cmd
 }
 
-// doctorFlags say what is looked at.
+// doctorFlags select what the doctor checks.
 type doctorFlags struct {
 	config, data *string
 	peers        *[]string
@@ -68,7 +71,7 @@ func addDoctorFlags(cmd *cobra.Command) doctorFlags {
 	}
 }
 
-// target is what is looked at, and the node file if one was named.
+// target returns what to check, and the node file if one was given.
 func (f doctorFlags) target(cmd *cobra.Command) (t doctor.Target, file *nodeFile, err error) {
 	t = doctor.Target{Data: *f.data, Peers: *f.peers, Version: buildVersion()}
 	switch {
@@ -83,7 +86,7 @@ func (f doctorFlags) target(cmd *cobra.Command) (t doctor.Target, file *nodeFile
 		return t, nil, err
 	}
 	if _, err = file.trust(); err == nil {
-		err = file.seeds()
+		err = file.checkSeeds()
 	}
 	if err != nil {
 		return t, nil, fmt.Errorf("%s: %w; nothing was checked", *f.config, err)
@@ -96,15 +99,15 @@ func (f doctorFlags) target(cmd *cobra.Command) (t doctor.Target, file *nodeFile
 	return t, file, nil
 }
 
-// tellProgress shows what is being done on a terminal, in one line that goes away.
-func tellProgress() func(string) {
+// progressLine returns a function that shows the current step on a terminal, or nil without one.
+func progressLine() func(string) {
 	if !terminal(os.Stderr) {
 		return nil
 	}
 	return func(what string) { fmt.Fprint(os.Stderr, "\r\x1b[K"+what) }
 }
 
-// columns is the width of a terminal; of anything else 120.
+// columns returns the output width: that of the terminal within 60 to 120, or 120 without one.
 func columns(f *os.File) int {
 	const otherwise = 120
 	if os.Getenv("TERM") == "dumb" {
@@ -115,4 +118,89 @@ func columns(f *os.File) int {
 		return otherwise
 	}
 	return max(min(int(size.Col), otherwise), 60)
+}
+
+func newDoctorBundle() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "bundle --out FILE",
+		Short: "collect diagnostics for a bug report, without secrets",
+		Long: "Writes an archive with the doctor's report, the node file, the cluster state, metrics, the names and\n" +
+			"sizes of the data files, and the end of the logs. Only fields known to be harmless are included: no\n" +
+			"private keys, message bodies or producer ids. Prints what was included and what was omitted.",
+		Example: "  weida doctor bundle --config weida-dev/n1.yaml --out weida.tar.gz",
+		Args:    cobra.NoArgs,
+	}
+	f := addDoctorFlags(cmd)
+	out := cmd.Flags().String("out", "", "the .tar.gz `FILE` to create (required)")
+	logs := cmd.Flags().StringArray("log", nil, "log `FILE` (the node's standard error) to include; can be repeated")
+	output := outputFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		asJSON, err := output()
+		if err != nil {
+			return err
+		}
+		if *out == "" {
+			return errors.New("doctor bundle needs --out FILE; nothing was gathered")
+		}
+		t, file, err := f.target(cmd)
+		if err != nil {
+			return err
+		}
+		for _, path := range *logs {
+			if _, err := os.Stat(path); err != nil {
+				return fmt.Errorf("%w; nothing was gathered", err)
+			}
+		}
+		progress := progressLine()
+		b := &doctor.Bundle{
+			Report: doctor.NewReport(doctor.Gather(cmd.Context(), t, progress)), Logs: *logs, Progress: progress,
+		}
+		if file != nil {
+			b.Node = file
+		}
+		if t.Admin != "" {
+			b.Ask = asker(newAPI("http://" + t.Admin))
+		}
+		c, err := writeBundle(cmd.Context(), *out, b)
+		if err != nil {
+			return err
+		}
+		if asJSON {
+			return json.NewEncoder(os.Stdout).Encode(struct {
+				File string `json:"file"`
+				*doctor.Contents
+			}{*out, c})
+		}
+		_, err = fmt.Printf("wrote %s\n\n%s", *out, c.Text())
+		return err
+	}
+	return cmd
+}
+
+// asker adapts an api for doctor.Bundle, whose POST requests change nothing.
+func asker(a *api) func(context.Context, string, string, url.Values, []byte) ([]byte, error) {
+	return func(ctx context.Context, method, path string, q url.Values, body []byte) ([]byte, error) {
+		if method == http.MethodPost {
+			method = methodQuery
+		}
+		b, _, err := a.do(ctx, method, path, q, body)
+		return b, err
+	}
+}
+
+// writeBundle creates the archive with mode 0600. It never overwrites a file, and removes a partial archive.
+func writeBundle(ctx context.Context, path string, b *doctor.Bundle) (c *doctor.Contents, err error) {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if errors.Is(err, os.ErrExist) {
+		return nil, fmt.Errorf("%s already exists; it was not changed, and nothing was gathered; choose another name",
+			path)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w; nothing was gathered", err)
+	}
+	c, err = b.Write(ctx, f)
+	if err = errors.Join(err, f.Close()); err != nil {
+		return nil, errors.Join(fmt.Errorf("%w; no archive was written", err), os.Remove(path))
+	}
+	return c, nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"weida/broker/admin"
 	"weida/broker/wire"
+	"weida/internal/spelling"
 	"weida/segment"
 )
 
@@ -77,7 +78,6 @@ func newVersion() *cobra.Command {
 	return cmd
 }
 
-// buildVersion is what this binary was built from.
 func buildVersion() admin.Version {
 	v := admin.Version{Version: "devel", Commit: "unknown", StoreFormat: segment.Version}
 	if b, ok := debug.ReadBuildInfo(); ok {
@@ -89,4 +89,16 @@ func buildVersion() admin.Version {
 		}
 	}
 	return v
+}
+
+// nearestCode returns the code name closest to word, or "".
+func nearestCode(word string) string {
+	names := make([]string, len(wire.Codes))
+	for i, code := range wire.Codes {
+		names[i] = code.Name
+	}
+	if i := spelling.Nearest(word, names); i >= 0 {
+		return names[i]
+	}
+	return ""
 }

@@ -224,18 +224,18 @@ func (f *fakeAdmin) stale(w http.ResponseWriter, r *http.Request, old *fakeQueue
 	if s == "" && version == 0 {
 		return false
 	}
-	want, stands := version, uint64(0)
+	want, current := version, uint64(0)
 	if s != "" {
 		want, _ = strconv.ParseUint(s, 10, 64)
 	}
 	if old != nil {
-		stands = old.Metadata.ResourceVersion
+		current = old.Metadata.ResourceVersion
 	}
-	if want == stands {
+	if want == current {
 		return false
 	}
 	f.refuse(w, 409, wire.Conflict, fmt.Sprintf("Version %d was expected, but the current version is %d",
-		want, stands), "", old)
+		want, current), "", old)
 	return true
 }
 
@@ -275,7 +275,7 @@ type fakeKey struct{}
 
 type fakeHolder struct{ admin *fakeAdmin }
 
-// TestParseManifests: what a document may be, and how a slip is shown.
+// TestParseManifests checks valid documents and the errors for invalid ones.
 func TestParseManifests(t *testing.T) {
 	const good = "kind: Queue\nmetadata: {name: a}\nspec: {replicas: 1, drainDeadline: 30s}\n"
 	const body = `{"kind":"Queue","metadata":{"name":"a"},"spec":{"drainDeadline":"30s","replicas":1}}`
@@ -348,7 +348,7 @@ func TestParseManifests(t *testing.T) {
 	}
 }
 
-// TestWorse: of many answers the worst counts: 4 before 5 before 3, then those that sent nothing.
+// TestWorse checks the order of exit statuses: 4, 5, 3, then those for which nothing was sent.
 func TestWorse(t *testing.T) {
 	order := []int{0, statusUsage, statusUnreachable, statusRefused, statusBelow, statusIndeterminate}
 	for i, a := range order {
@@ -360,7 +360,7 @@ func TestWorse(t *testing.T) {
 	}
 }
 
-func TestForPeople(t *testing.T) {
+func TestFormatting(t *testing.T) {
 	for n, want := range map[uint64]string{
 		0: "0 B", 1023: "1023 B", 1024: "1.0 KiB", 1536 << 20: "1.5 GiB", 1 << 63: "8388608.0 TiB",
 	} {

@@ -55,7 +55,7 @@ func newGet() *cobra.Command {
 	return cmd
 }
 
-// sayEmpty says that there is nothing of the kind that was asked for, and how one is made.
+// sayEmpty prints that no resources of a kind exist, and how to create one.
 func sayEmpty(what string) {
 	how := "create queue NAME"
 	switch what {
@@ -71,20 +71,8 @@ func sayEmpty(what string) {
 	fmt.Fprintf(os.Stderr, "there are no %s; create one with `%s %s`\n", what, self(), how)
 }
 
-// formatFlag adds -o with these formats, the first of which is the default.
-func formatFlag(cmd *cobra.Command, formats ...string) func() (string, error) {
-	o := cmd.Flags().StringP("output", "o", formats[0], "output `FORMAT`: "+either(formats, "or"))
-	_ = cmd.RegisterFlagCompletionFunc("output", completeFlag(formats...)) // the flag is there
-	return func() (string, error) {
-		if !slices.Contains(formats, *o) {
-			return "", fmt.Errorf("-o %q: the formats are %s", *o, either(formats, "and"))
-		}
-		return *o, nil
-	}
-}
-
-// either joins words as people do.
-func either(words []string, last string) string {
+// joinWords joins words with commas, and the last two with the conjunction last.
+func joinWords(words []string, last string) string {
 	n := len(words) - 1
 	if n == 0 {
 		return words[0]
@@ -92,14 +80,14 @@ func either(words []string, last string) string {
 	return strings.Join(words[:n], ", ") + " " + last + " " + words[n]
 }
 
-// target is what a command is about.
+// target is the set of resources that a command acts on.
 type target struct {
 	kind  kindInfo
 	names []string // none: all of the kind
 	all   bool     // of every kind
 }
 
-// kinds are those whose lists are meant. Nodes are no resources that could be applied, so they are not among all.
+// kinds returns the kinds to list. "all" excludes nodes, because they cannot be applied.
 func (t target) kinds() []kindInfo {
 	if t.all {
 		return kinds
@@ -136,7 +124,7 @@ func parseTarget(args []string) (target, error) {
 	return target{}, fmt.Errorf("unknown resource kind %q; %s", args[0], forms)
 }
 
-// fetchAll reads what args name. With an error there may be items, too: those that were found.
+// fetchAll fetches the resources that args name. It can return both an error and the items that were found.
 func fetchAll(cmd *cobra.Command, args []string) (items []*item, err error) {
 	t, err := parseTarget(args)
 	if err != nil {
@@ -209,7 +197,7 @@ func printYAML(out io.Writer, raw []byte) error {
 	return err
 }
 
-// printTables prints a table for each kind that is there, and below it what is not as it should be.
+// printTables prints one table per kind, each followed by its problems.
 func printTables(out io.Writer, items []*item, wide bool, now time.Time) error {
 	for i, k := range append(slices.Clone(kinds), nodeKind) {
 		var some []*item
@@ -252,7 +240,7 @@ func printTables(out io.Writer, items []*item, wide bool, now time.Time) error {
 	return nil
 }
 
-// rowOf makes the rows of a kind's table.
+// rowOf returns the row formatter for a kind.
 func rowOf(k kindInfo) func(it *item, wide bool, now time.Time) []string {
 	switch k.kind {
 	case control.KindConnector:
@@ -264,7 +252,7 @@ func rowOf(k kindInfo) func(it *item, wide bool, now time.Time) []string {
 	}
 }
 
-// queueRow is a row of the table of queues, or its head if it is nil.
+// queueRow returns a row of the queue table, or the header if it is nil.
 func queueRow(it *item, wide bool, now time.Time) []string {
 	if it == nil {
 		head := []string{"NAME", "PHASE", "REPLICAS", "DURABILITY", "READY", "UNSETTLED", "BYTES", "AGE"}
@@ -274,7 +262,7 @@ func queueRow(it *item, wide bool, now time.Time) []string {
 		return head
 	}
 	var spec control.QueueSpec
-	_ = json.Unmarshal(it.Spec, &spec) // what cannot be read of a later version's is left empty
+	_ = json.Unmarshal(it.Spec, &spec) // fields that a later version changed stay empty
 	live := it.Live
 	row := []string{
 		it.Metadata.Name, string(it.Status.Phase), strconv.Itoa(spec.Replicas), string(spec.Durability),
@@ -293,7 +281,7 @@ func queueRow(it *item, wide bool, now time.Time) []string {
 	return row
 }
 
-// known is a value of a running queue, or a dash where this node does not run it.
+// known returns value(), or a dash if the queue's counters are unknown.
 func known(live *liveItem, value func() string) string {
 	if live == nil {
 		return "-"
@@ -301,7 +289,7 @@ func known(live *liveItem, value func() string) string {
 	return value()
 }
 
-// connectorRow is a row of the table of connectors, or its head if it is nil.
+// connectorRow returns a row of the connector table, or the header if it is nil.
 func connectorRow(it *item, wide bool, now time.Time) []string {
 	if it == nil {
 		head := []string{"NAME", "PHASE", "PROTOCOL", "DIRECTION", "QUEUE", "EVIDENCE", "LOSS", "AGE"}
@@ -311,7 +299,7 @@ func connectorRow(it *item, wide bool, now time.Time) []string {
 		return head
 	}
 	var spec control.ConnectorSpec
-	_ = json.Unmarshal(it.Spec, &spec) // what cannot be read of a later version's is left empty
+	_ = json.Unmarshal(it.Spec, &spec) // fields that a later version changed stay empty
 	row := []string{
 		it.Metadata.Name, string(it.Status.Phase), spec.Protocol, spec.Direction, spec.Queue, spec.Evidence, spec.Loss,
 		age(it.Metadata.CreationTimestamp, now),
@@ -323,7 +311,7 @@ func connectorRow(it *item, wide bool, now time.Time) []string {
 	return row
 }
 
-// size is a number of bytes for people.
+// size formats a byte count.
 func size(n uint64) string {
 	if n < 1<<10 {
 		return fmt.Sprintf("%d B", n)
@@ -337,7 +325,7 @@ func size(n uint64) string {
 	return fmt.Sprintf("%.1f %s", v, unit)
 }
 
-// age is how long ago a time in milliseconds was, for people.
+// age formats the time since a Unix timestamp in milliseconds.
 func age(ms int64, now time.Time) string {
 	if ms == 0 {
 		return "-"
@@ -354,13 +342,13 @@ func age(ms int64, now time.Time) string {
 	return fmt.Sprintf("%dd", int(d.Hours()/24))
 }
 
-// summary is a resource in one line, for a refusal.
+// summary describes a resource in one line, for an error message.
 func summary(it *item) string {
 	m := it.Metadata
 	phase := string(it.Status.Phase)
 	if it.Kind == control.KindNode {
 		var n nodeItem
-		_ = json.Unmarshal(it.raw, &n) // what cannot be read of a later version's is left empty
+		_ = json.Unmarshal(it.raw, &n) // fields that a later version changed stay empty
 		phase = string(n.Status.State)
 	}
 	s := fmt.Sprintf("%s %q · version %d · generation %d · %s", it.Kind, m.Name, m.ResourceVersion, m.Generation, phase)
@@ -373,5 +361,5 @@ func summary(it *item) string {
 	return s
 }
 
-// when is a time in milliseconds since 1970 for people, in UTC.
+// when formats a Unix timestamp in milliseconds, in UTC.
 func when(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04:05 MST") }

@@ -48,7 +48,7 @@ func newKeyNew() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		dir, name, err := keyPlace(args[0])
+		dir, name, err := splitKeyPath(args[0])
 		if err != nil {
 			return err
 		}
@@ -104,10 +104,9 @@ func newKeyShow() *cobra.Command {
 	return cmd
 }
 
-// roleFlag adds --role.
 func roleFlag(cmd *cobra.Command) func() (endpoint.Role, error) {
 	s := cmd.Flags().String("role", string(endpoint.RoleClient), "`ROLE` in the printed trust entry: client or admin")
-	_ = cmd.RegisterFlagCompletionFunc("role", completeFlag("client", "admin")) // the flag is there
+	_ = cmd.RegisterFlagCompletionFunc("role", completeFlag("client", "admin")) // the flag exists
 	return func() (endpoint.Role, error) {
 		if r := endpoint.Role(*s); r == endpoint.RoleClient || r == endpoint.RoleAdmin {
 			return r, nil
@@ -116,8 +115,8 @@ func roleFlag(cmd *cobra.Command) func() (endpoint.Role, error) {
 	}
 }
 
-// keyPlace takes DIR/NAME apart.
-func keyPlace(path string) (dir, name string, err error) {
+// splitKeyPath splits DIR/NAME.
+func splitKeyPath(path string) (dir, name string, err error) {
 	dir, name = filepath.Split(strings.TrimSuffix(path, ".key"))
 	if name == "" || name == "." || name == ".." {
 		return "", "", fmt.Errorf("%q is not a key path of the form DIR/NAME, such as keys/till; nothing was done", path)
@@ -125,10 +124,10 @@ func keyPlace(path string) (dir, name string, err error) {
 	return filepath.Clean(dir), name, nil
 }
 
-// keyWanted is the key at DIR/NAME, or the one that the context file names.
+// keyWanted returns the key that args name, or else the one in the context file.
 func keyWanted(cmd *cobra.Command, args []string) (dir, name string, err error) {
 	if len(args) > 0 {
-		return keyPlace(args[0])
+		return splitKeyPath(args[0])
 	}
 	c, path, err := readContext(cmd)
 	if err != nil {
@@ -137,7 +136,7 @@ func keyWanted(cmd *cobra.Command, args []string) (dir, name string, err error) 
 	return beside(path, c.Keys), c.Name, nil
 }
 
-// existingKey never makes a key.
+// existingKey loads a key, and fails instead of creating it.
 func existingKey(dir, name string) (*endpoint.Identity, error) {
 	if _, err := fsync.Mode(filepath.Join(dir, name+".key")); err != nil {
 		return nil, fmt.Errorf("%w; `%s key new %s` creates one", err, self(), filepath.Join(dir, name))
@@ -145,7 +144,7 @@ func existingKey(dir, name string) (*endpoint.Identity, error) {
 	return endpoint.LoadOrCreateIdentity(fsync.OS(), dir, name)
 }
 
-// showKey prints what goes into a node file; what to do with it is talk.
+// showKey prints the trust entry to standard output, and instructions to standard error.
 func showKey(id *endpoint.Identity, path string, role endpoint.Role, asJSON bool) error {
 	f := id.Fingerprint().String()
 	if asJSON {
@@ -161,15 +160,15 @@ func showKey(id *endpoint.Identity, path string, role endpoint.Role, asJSON bool
 	return err
 }
 
-// ownKey adds this client's fingerprint to the answer of a node that does not know it.
-func ownKey(cmd *cobra.Command, err error) error {
+// hintOwnKey adds this client's fingerprint to the error of a node that rejected it.
+func hintOwnKey(cmd *cobra.Command, err error) error {
 	var unreachable *endpoint.UnreachableError
 	if !errors.As(err, &unreachable) || !unreachable.TurnedAway() {
 		return err
 	}
 	o, unread := loadContext(cmd)
 	if unread != nil {
-		return err // which is what there is to say
+		return err // no hint to add
 	}
 	return fmt.Errorf("%w\nthis client's fingerprint is %v; `%s key show` prints its trust entry",
 		err, o.Identity.Fingerprint(), self())

@@ -174,7 +174,7 @@ func newLogDump() *cobra.Command {
 	return cmd
 }
 
-// groupWords name the groups that there are.
+// groupWords lists group ids for a message.
 func groupWords(groups []segment.GroupID) string {
 	if len(groups) == 0 {
 		return "none"
@@ -183,7 +183,7 @@ func groupWords(groups []segment.GroupID) string {
 	for _, g := range groups {
 		names = append(names, strconv.FormatUint(uint64(g), 10))
 	}
-	return either(names, "and")
+	return joinWords(names, "and")
 }
 
 func dumpLine(w *bufio.Writer, g segment.GroupID, l wal.DumpLine, asJSON bool) error {

@@ -17,7 +17,7 @@ import (
 	"weida/broker/wire"
 )
 
-// The exit statuses.
+// The exit statuses; see docs/reference/cli.md.
 const (
 	statusUsage         = 1
 	statusUnreachable   = 2
@@ -29,7 +29,7 @@ const (
 	statusDisplaced     = 13
 )
 
-// exitError ends the process with a status of its own. A nil Err has been told already.
+// exitError sets the exit status. A nil err means that the message has already been printed.
 type exitError struct {
 	status int
 	err    error
@@ -56,7 +56,7 @@ func run() int {
 	if err == nil {
 		return 0
 	}
-	err = whoAnswers(cmd, ownKey(cmd, err))
+	err = hintOtherNodes(cmd, hintOwnKey(cmd, err))
 	var exit *exitError
 	if !errors.As(err, &exit) || exit.err != nil {
 		printError(cmd, err)
@@ -64,7 +64,7 @@ func run() int {
 	return status(err)
 }
 
-// status is the exit status that an error stands for.
+// status returns the exit status for an error.
 func status(err error) int {
 	var exit *exitError
 	var unreachable *endpoint.UnreachableError
@@ -96,19 +96,19 @@ func newRoot() *cobra.Command {
 	}
 	root.PersistentFlags().String("context", "", "context `FILE`; defaults to $WEIDA_CONTEXT, then "+
 		"./weida-dev/context.yaml")
-	root.SetFlagErrorFunc(flagSlip)
+	root.SetFlagErrorFunc(flagError)
 	dev, serve := newDev(), newServe()
 	dev.Example = "  weida dev\n  weida dev --data /tmp/try --reset"
 	serve.Example = "  weida serve --config weida-dev/n1.yaml"
 	root.AddCommand(dev, serve, newApply(), newCreate(), newGet(), newDescribe(), newDelete(), newPub(),
 		newSub(), newPeek(), newPurge(), newDiff(), newStatus(), newCheck(), newQuorum(), newNode(),
 		newUnsubscribe(), newRetire(), newKey(), newLog(), newDoctor(), newExplain(), newVersion())
-	plainArgs(root)
+	usageOnBadArgs(root)
 	decimalFlags(root)
 	return root
 }
 
-// self is how this process was called, to print lines that can be copied.
+// self returns the command that started this process, for hints that the user can copy.
 func self() string {
 	exe, err := os.Executable()
 	if err == nil && strings.Contains(exe, string(filepath.Separator)+"go-build") {
@@ -117,26 +117,12 @@ func self() string {
 	return os.Args[0]
 }
 
-// outputFlag adds -o and returns whether JSON was asked for, once flags are parsed.
-func outputFlag(cmd *cobra.Command) func() (bool, error) {
-	o := cmd.Flags().StringP("output", "o", "text", "output `FORMAT`: text or json")
-	return func() (bool, error) {
-		switch *o {
-		case "text":
-			return false, nil
-		case "json":
-			return true, nil
-		}
-		return false, fmt.Errorf("-o %q: the formats are text and json", *o)
-	}
-}
-
 // dial connects with the context file.
 func dial(cmd *cobra.Command) (*client.Client, error) {
 	o, err := loadContext(cmd)
 	if err != nil {
 		return nil, err
 	}
-	o.Lost, o.Single = tellLost, isSingle(cmd)
+	o.Lost, o.Single = printReconnect, isSingle(cmd)
 	return client.Dial(cmd.Context(), o)
 }

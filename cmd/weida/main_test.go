@@ -26,8 +26,8 @@ import (
 	"weida/wal"
 )
 
-// patience bounds a hang and decides nothing else: all scripts together may take long on a slow machine.
-const patience = 9 * time.Minute
+// hangTimeout only catches hangs. All scripts together can take long on a slow machine.
+const hangTimeout = 9 * time.Minute
 
 func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", "4"); err != nil { // scripts wait more than they work
@@ -40,8 +40,8 @@ func TestMain(m *testing.M) {
 	}})
 }
 
-// switchOff leaves out rules, wal.RULE and raftstore.RULE: suites that run this binary as weida show with it that they
-// would notice.
+// switchOff disables rules (wal.RULE, raftstore.RULE), so that suites that run this binary can prove that they detect
+// faults.
 func switchOff(rules string) {
 	for _, rule := range strings.Fields(rules) {
 		if name, ok := strings.CutPrefix(rule, "wal."); ok {
@@ -59,7 +59,7 @@ func switchOff(rules string) {
 //	node kill              kill -9
 //	said                   what the node printed becomes stdout
 //	status N COMMAND ARGS  run a command, which has to end with status N
-//	copied WORD            run the line that the node offered for copying behind WORD
+//	copied WORD            run the command that the node printed after the label WORD
 //	fake broker            start a broker that ends a publish as the body says, in scripted.yaml
 //	seen FILE PATTERN      wait until the file, which something in the background writes, has a line like that
 //	until COMMAND ARGS     run a command again and again until it ends with status 0
@@ -70,7 +70,7 @@ func switchOff(rules string) {
 func TestScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir:      "testdata/script",
-		Deadline: time.Now().Add(patience),
+		Deadline: time.Now().Add(hangTimeout),
 		Condition: func(cond string) (bool, error) {
 			if cond != "disk" {
 				return false, fmt.Errorf("there is no condition %q", cond)
@@ -160,7 +160,7 @@ func cmdSeen(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	want, err := regexp.Compile("(?m)" + args[1])
 	ts.Check(err)
-	for start := time.Now(); time.Since(start) < patience; time.Sleep(10 * time.Millisecond) {
+	for start := time.Now(); time.Since(start) < hangTimeout; time.Sleep(10 * time.Millisecond) {
 		if b, err := os.ReadFile(ts.MkAbs(args[0])); err == nil && want.Match(b) {
 			return
 		}
@@ -170,7 +170,7 @@ func cmdSeen(ts *testscript.TestScript, neg bool, args []string) {
 
 func cmdUntil(ts *testscript.TestScript, _ bool, args []string) {
 	var err error
-	for start := time.Now(); time.Since(start) < patience; time.Sleep(50 * time.Millisecond) {
+	for start := time.Now(); time.Since(start) < hangTimeout; time.Sleep(50 * time.Millisecond) {
 		if err = ts.Exec(args[0], args[1:]...); err == nil {
 			return
 		}
@@ -181,7 +181,7 @@ func cmdUntil(ts *testscript.TestScript, _ bool, args []string) {
 func cmdEnded(ts *testscript.TestScript, _ bool, args []string) {
 	pid, err := strconv.Atoi(strings.TrimSpace(ts.ReadFile(args[0])))
 	ts.Check(err)
-	for start := time.Now(); time.Since(start) < patience; time.Sleep(10 * time.Millisecond) {
+	for start := time.Now(); time.Since(start) < hangTimeout; time.Sleep(10 * time.Millisecond) {
 		if errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) {
 			return
 		}
@@ -198,7 +198,7 @@ type node struct {
 	reader sync.WaitGroup
 
 	mu  sync.Mutex
-	out bytes.Buffer // guarded by mu; of the present life
+	out bytes.Buffer // guarded by mu; output of the current process
 	err bytes.Buffer // read when the process is over
 }
 
@@ -208,7 +208,7 @@ func (n *node) said() string {
 	return n.out.String()
 }
 
-// start runs weida and returns when it has said all that it says at its start.
+// start runs weida and waits for the end of its startup output.
 func (n *node) start(args ...string) error {
 	if n.cmd != nil {
 		return errors.New("the node runs already")
@@ -286,7 +286,7 @@ func (n *node) kill() error {
 	return err
 }
 
-// TestCopyReady: what dev prints for copying begins as dev itself was started.
+// TestCopyReady checks that dev's hints begin with the command that started dev.
 func TestCopyReady(t *testing.T) {
 	// A test binary lies where `go run` puts its own.
 	exe, err := os.Executable()

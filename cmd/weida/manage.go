@@ -22,7 +22,7 @@ func newPurge() *cobra.Command {
 			"stay. Asks for confirmation; without a terminal, --yes is required.",
 		Example:           "  weida purge demo\n  weida purge demo --yes -o json",
 		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: completeQueue,
+		ValidArgsFunction: completeNames(queueKind),
 	}
 	yes := cmd.Flags().Bool("yes", false, "skip the confirmation prompt")
 	singleFlag(cmd)
@@ -76,12 +76,12 @@ func newRetire() *cobra.Command {
 	}, "producer", "retired", (*client.Client).Retire)
 }
 
-// manageCommand is a command that ends something of a queue by its id.
+// manageCommand completes a command that deletes a subscription or producer by id.
 func manageCommand(cmd *cobra.Command, what, result string,
 	do func(*client.Client, context.Context, string, string) error,
 ) *cobra.Command {
 	cmd.Args = cobra.ExactArgs(2)
-	cmd.ValidArgsFunction = completeQueue
+	cmd.ValidArgsFunction = completeNames(queueKind)
 	singleFlag(cmd)
 	output := outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -105,7 +105,7 @@ func manageCommand(cmd *cobra.Command, what, result string,
 	return cmd
 }
 
-// printJSON prints an object of names and values, in this order.
+// printJSON prints alternating keys and values as one JSON object, in order.
 func printJSON(pairs ...any) error {
 	line := []byte{'{'}
 	for i, v := range pairs {
@@ -120,7 +120,7 @@ func printJSON(pairs ...any) error {
 	return err
 }
 
-// request makes one change over the messaging port. When its answer does not come it is indeterminate.
+// request makes one change over the messaging port. A missing answer makes the result indeterminate.
 func request(cmd *cobra.Command, queue string, do func(context.Context, *client.Client) error) error {
 	waits := awaitQueue(cmd, queue)
 	c, err := dial(cmd)
@@ -143,7 +143,7 @@ func request(cmd *cobra.Command, queue string, do func(context.Context, *client.
 	return err
 }
 
-// confirm asks on a terminal.
+// confirm prompts on the terminal unless yes is set.
 func confirm(yes bool, question string) error {
 	switch {
 	case yes:
@@ -152,8 +152,8 @@ func confirm(yes bool, question string) error {
 		return errors.New("cannot ask for confirmation without a terminal; nothing was changed; use --yes")
 	}
 	ask := os.Stderr
-	if tty, err := os.OpenFile("/dev/tty", os.O_WRONLY, 0); err == nil { // standard error may go elsewhere
-		defer func() { _ = tty.Close() }() // a terminal keeps nothing back
+	if tty, err := os.OpenFile("/dev/tty", os.O_WRONLY, 0); err == nil { // standard error may be redirected
+		defer func() { _ = tty.Close() }() // a terminal is unbuffered
 		ask = tty
 	}
 	fmt.Fprintf(ask, "%s [y/N] ", question)

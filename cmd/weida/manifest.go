@@ -16,7 +16,7 @@ import (
 	"weida/internal/spelling"
 )
 
-// manifest is one resource that a user wants, as it was written down.
+// manifest is one resource from a user's file or flags.
 type manifest struct {
 	kind    kindInfo
 	name    string
@@ -27,7 +27,7 @@ type manifest struct {
 // manifestMax bounds one file, in bytes.
 const manifestMax = 16 << 20
 
-// manifestOf names every key that a document may have. What only a node sets is ignored, so that the output of get
+// manifestOf lists every key that a document may have. Keys that the node sets are ignored, so that the output of get
 // can be applied.
 type manifestOf[Spec any] struct {
 	Kind     control.Kind     `json:"kind"`
@@ -40,7 +40,7 @@ type manifestOf[Spec any] struct {
 
 var manifestSchema = document.Schema{Tag: "json", Sizes: []string{"bytes", "messageBytes"}}
 
-// body is what is sent for it.
+// body returns the request body.
 func (m *manifest) body() ([]byte, error) {
 	meta := map[string]any{"name": m.name}
 	if m.version != 0 {
@@ -49,7 +49,7 @@ func (m *manifest) body() ([]byte, error) {
 	return json.Marshal(map[string]any{"kind": m.kind.kind, "metadata": meta, "spec": m.spec})
 }
 
-// String is what answers call the resource.
+// String returns KIND/NAME.
 func (m *manifest) String() string { return m.kind.word + "/" + m.name }
 
 // readManifests reads all documents of all files, before anything is sent.
@@ -78,10 +78,10 @@ func readManifests(paths []string) (all []*manifest, err error) {
 	return all, nil
 }
 
-// manifestExtensions are those of the files that are read of a directory.
+// manifestExtensions selects the files to read from a directory.
 var manifestExtensions = []string{".yaml", ".yml", ".json"}
 
-// manifestFiles are the files that a path names: itself, or those in a directory, sorted by name.
+// manifestFiles returns path itself, or the manifest files in it if it is a directory, sorted by name.
 func manifestFiles(path string) (files []string, err error) {
 	if path == "-" {
 		return []string{path}, nil
@@ -148,7 +148,7 @@ func parseDocument(doc document.Value) (*manifest, error) {
 	case head.Spec.IsNull():
 		return nil, doc.Errorf("spec is missing; `spec: {}` takes every default")
 	}
-	// Only what was written is sent: the defaults are the node's.
+	// Send only the fields that were written, so that the node fills in the defaults.
 	written, err := manifestSchema.JSON(head.Spec, spec)
 	if err != nil {
 		return nil, fmt.Errorf("%w%s", err, nearestPath(unknownField(err), whole))
@@ -166,7 +166,7 @@ func unknownField(err error) string {
 	return ""
 }
 
-// nearestPath names the known key, with its path, that an unknown one is most like.
+// nearestPath returns a hint with the path of the known key that is closest to an unknown one.
 func nearestPath(unknown string, t reflect.Type) string {
 	if unknown == "" {
 		return ""

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strconv"
 	"time"
 
@@ -37,7 +38,7 @@ func newNode() *cobra.Command {
 	return cmd
 }
 
-// nodeFlags are those of every change of a node.
+// nodeFlags are the flags shared by all node commands.
 type nodeFlags struct {
 	expected func() *uint64
 	dry      *bool
@@ -81,7 +82,7 @@ func newNodeAdd() *cobra.Command {
 func newNodeVerb(verb control.Verb, short, long, example string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: string(verb) + " NAME", Short: short, Long: long, Example: "  " + example, Args: cobra.ExactArgs(1),
-		ValidArgsFunction: completeNode,
+		ValidArgsFunction: completeNames(nodeKind),
 	}
 	f := addNodeFlags(cmd)
 	wait := new(bool)
@@ -94,7 +95,7 @@ func newNodeVerb(verb control.Verb, short, long, example string) *cobra.Command 
 	return cmd
 }
 
-// nodeAnswer is what the node answered to a change of the members.
+// nodeAnswer is the response to a membership change.
 type nodeAnswer struct {
 	Node    json.RawMessage `json:"node"`
 	Changed bool            `json:"changed"`
@@ -102,13 +103,13 @@ type nodeAnswer struct {
 	Verdict admin.Verdict   `json:"verdict"`
 }
 
-// nodeResults says in a word what each verb did.
+// nodeResults names the result of each verb.
 var nodeResults = map[control.Verb]string{
 	control.NodeAdd: "added", control.NodeDrain: "draining", control.NodeUndrain: "undrained",
 	control.NodeRemove: "removed",
 }
 
-// change asks for a change of a member and answers for it; with wait it returns when the node is drained.
+// change requests a membership change and prints the result. With wait, it returns once the node is drained.
 func (f nodeFlags) change(cmd *cobra.Command, verb control.Verb, name, path string, body []byte, wait bool) error {
 	asJSON, err := f.output()
 	if err != nil {
@@ -123,7 +124,7 @@ func (f nodeFlags) change(cmd *cobra.Command, verb control.Verb, name, path stri
 		q.Set("expectedVersion", strconv.FormatUint(*v, 10))
 	}
 	answer, it, err := a.changeNode(cmd.Context(), path, q, body)
-	r := &answers{out: os.Stdout, json: asJSON}
+	r := &resultPrinter{out: os.Stdout, json: asJSON}
 	result := nodeResults[verb]
 	if err == nil && !answer.Changed {
 		result = "unchanged"
@@ -133,7 +134,7 @@ func (f nodeFlags) change(cmd *cobra.Command, verb control.Verb, name, path stri
 	if err == nil && verb == control.NodeAdd && !asJSON && it.Metadata.UID != 0 {
 		result += fmt.Sprintf(", number %d", it.Metadata.UID)
 	}
-	if !r.tell(nodeKind, name, result, it, err) || err != nil {
+	if !r.print(nodeKind, name, result, it, err) || err != nil {
 		return r.end(cmd.Context(), 1)
 	}
 	if *f.dry && !asJSON {
@@ -141,12 +142,12 @@ func (f nodeFlags) change(cmd *cobra.Command, verb control.Verb, name, path stri
 		if verb == control.NodeDrain {
 			pause = "its only copy is there until another node has it"
 		}
-		tellVerdict(os.Stdout, &answer.Verdict, pause)
+		printVerdict(os.Stdout, &answer.Verdict, pause)
 	}
 	if !wait {
 		return r.end(cmd.Context(), 1)
 	}
-	err = (&drainWait{api: a, name: name, talk: os.Stderr}).run(cmd.Context())
+	err = (&drainWait{api: a, name: name, stderr: os.Stderr}).run(cmd.Context())
 	if err != nil && cmd.Context().Err() != nil {
 		return errors.New("interrupted; the change is committed and will still take effect")
 	}
@@ -167,13 +168,13 @@ func (a *api) changeNode(ctx context.Context, path string, q url.Values, body []
 		it, err = newItem(answer.Node)
 	}
 	if err != nil {
-		return answer, nil, a.unsure(http.MethodPost, a.strange(err))
+		return answer, nil, a.indeterminate(http.MethodPost, a.badResponse(err))
 	}
 	it.Changed = answer.Changed
 	return answer, it, nil
 }
 
-// nodeItem is a member as a node answers with it, beside what every item has.
+// nodeItem holds the node-specific fields of an item.
 type nodeItem struct {
 	Spec   control.NodeSpec   `json:"spec"`
 	Status control.NodeStatus `json:"status"`
@@ -190,7 +191,7 @@ func (a *api) node(ctx context.Context, name string) (*nodeItem, error) {
 	return n, json.Unmarshal(it.raw, n)
 }
 
-// nodeRow is a row of the table of nodes, or its head if it is nil.
+// nodeRow returns a row of the node table, or the header if it is nil.
 func nodeRow(it *item, wide bool, now time.Time) []string {
 	if it == nil {
 		head := []string{"NAME", "NUMBER", "STATE", "CONTROL", "ADDRESS", "ANSWERS", "REPLICAS", "LEADS", "AGE"}
@@ -200,7 +201,7 @@ func nodeRow(it *item, wide bool, now time.Time) []string {
 		return head
 	}
 	var n nodeItem
-	_ = json.Unmarshal(it.raw, &n) // what cannot be read of a later version's is left empty
+	_ = json.Unmarshal(it.raw, &n) // fields that a later version changed stay empty
 	voter, answers, replicas, leads := "learner", "-", "-", "-"
 	if n.Status.Voter {
 		voter = "voter"
@@ -229,15 +230,98 @@ func orDash(v string) string {
 	return v
 }
 
-// pauseAway is what a node that is away means for a queue of one replica.
+// pauseAway explains what stopping a node means for its single-replica queues.
 const pauseAway = "its only copy is there: it is unavailable while the node is down"
 
-// tellVerdict says what a check found, and what the one-replica queues of the node have to expect.
-func tellVerdict(out io.Writer, v *admin.Verdict, pause string) {
+// printVerdict prints a check's findings, then each affected single-replica queue with the text pause.
+func printVerdict(out io.Writer, v *admin.Verdict, pause string) {
 	for _, f := range v.Findings {
 		fmt.Fprintf(out, "  %s: %s; needed: %s\n", f.Group, f.Why, f.Needed)
 	}
 	for _, name := range v.Pauses {
 		fmt.Fprintf(out, "  queue/%s: %s\n", name, pause)
 	}
+}
+
+// drainStall is how long a drain may make no progress before the node's groups are checked for a cause.
+const drainStall = 3 * time.Second
+
+// drainWait waits until a node has no queue replicas. It prints what blocks the drain whenever that changes.
+type drainWait struct {
+	api    *api
+	name   string
+	stderr io.Writer
+
+	replicas int
+	lookedAt time.Time // when the replicas last changed, or the groups were last asked
+	told     string
+}
+
+func (w *drainWait) run(ctx context.Context) error {
+	w.lookedAt = time.Now()
+	return poll(ctx, func() (bool, error) {
+		n, err := w.api.node(ctx, w.name)
+		if err != nil {
+			return false, err
+		}
+		if n.Live != nil && n.Live.Reached && n.Live.Replicas == 0 {
+			return true, nil
+		}
+		if why := w.obstacle(ctx, n); why != "" && why != w.told {
+			w.told = why
+			fmt.Fprintf(w.stderr, "node/%s: the drain is blocked: %s; still waiting\n", w.name, why)
+		}
+		return false, nil
+	})
+}
+
+// obstacle returns what blocks the drain, or "" if nothing is known to.
+func (w *drainWait) obstacle(ctx context.Context, n *nodeItem) string {
+	if n.Status.State == control.NodeMember {
+		return "the node was undrained"
+	}
+	for _, c := range n.Status.Conditions {
+		if c.Reason == control.ReasonBlocked {
+			return c.Message
+		}
+	}
+	switch {
+	case n.Live == nil:
+		return ""
+	case !n.Live.Reached:
+		return "the node does not answer: " + n.Live.Why
+	case n.Live.Replicas != w.replicas:
+		w.replicas, w.lookedAt = n.Live.Replicas, time.Now()
+		return ""
+	case time.Since(w.lookedAt) < drainStall:
+		return ""
+	}
+	w.lookedAt = time.Now()
+	_, c, err := w.api.clusterStatus(ctx)
+	if err != nil {
+		return "" // the next request for the node reports it
+	}
+	return stalledGroup(c, n.Spec.Fingerprint)
+}
+
+// stalledGroup describes the least healthy group with a voter on the node with that key. Failing that, it names an
+// unreachable node, which cannot take over a replica.
+func stalledGroup(c *admin.ClusterStatus, key string) string {
+	var number uint64
+	away := ""
+	for i := range c.Nodes {
+		n := &c.Nodes[i]
+		if n.Spec.Fingerprint == key {
+			number = n.Metadata.UID
+		} else if n.Live != nil && !n.Live.Reached && n.Status.State == control.NodeMember {
+			away = n.Metadata.Name + " does not answer, so no replica can move to it"
+		}
+	}
+	for i := range c.Groups {
+		g := &c.Groups[i]
+		if g.Health != admin.Healthy && g.Health != admin.Changing && slices.Contains(g.CurrentVoters, number) {
+			return fmt.Sprintf("%s is %s: %s%s", g.Group, g.Health, g.Why, unreachableVoters(g, c))
+		}
+	}
+	return away
 }

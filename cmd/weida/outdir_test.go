@@ -72,22 +72,22 @@ func TestOutDirLeavesNoPartialBody(t *testing.T) {
 }
 
 // A delivery is settled only after a sync that began when its line had been written, and not after one that failed.
-func TestTakerSettlesOnlyWhatIsSynced(t *testing.T) {
+func TestSettleLoopSettlesOnlyWhatIsSynced(t *testing.T) {
 	out, broken := &sink{}, errors.New("fsync failed")
 	synced, settled := 0, 0
-	tk := newTaker(t.Context(), bufio.NewWriter(out), func(d *client.Delivery, _ context.Context) error {
+	tk := newSettleLoop(t.Context(), bufio.NewWriter(out), func(d *client.Delivery, _ context.Context) error {
 		if settled++; int(d.Offset) >= synced {
 			t.Errorf("settled %d with %d lines synced", d.Offset, synced)
 		}
 		return nil
 	}, func() error {
-		if synced >= takerMax {
+		if synced >= unflushedMax {
 			return broken
 		}
 		synced = out.left()
 		return nil
 	})
-	for i := range 10 * takerMax {
+	for i := range 10 * unflushedMax {
 		if tk.take(&client.Delivery{Offset: uint64(i)}, lineOf(i)) != nil {
 			break
 		}

@@ -10,7 +10,7 @@ import (
 	"weida/broker/client"
 )
 
-// peekCount is how many messages are shown where nothing is said.
+// peekCount is the default of --count.
 const peekCount = 10
 
 func newPeek() *cobra.Command {
@@ -22,7 +22,7 @@ func newPeek() *cobra.Command {
 		Example: "  weida peek demo\n  weida peek demo --from 4211 --count 1 -o json\n" +
 			"  weida peek demo --count 0 --out bodies",
 		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: completeQueue,
+		ValidArgsFunction: completeNames(queueKind),
 	}
 	from := cmd.Flags().Uint64("from", 0, "start at this `OFFSET`")
 	count := cmd.Flags().Uint64("count", peekCount, "show at most `N` messages; 0 shows all")
@@ -56,7 +56,7 @@ func newPeek() *cobra.Command {
 				break
 			}
 		}
-		_ = waits.end(cmd.Context(), nil) // there was nothing to look at
+		_ = waits.end(cmd.Context(), nil) // in case the queue was empty
 		if cmd.Context().Err() != nil {
 			err = errors.New("interrupted; nothing was changed")
 		}

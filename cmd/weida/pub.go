@@ -17,10 +17,10 @@ import (
 type pubFlags struct {
 	file, lines, want string
 	producer          string
-	seq               uint64 // 0: what follows on what the queue knows
+	seq               uint64 // 0 means the producer's next sequence number
 	count             int
 	rate              float64
-	within            time.Duration // 0: the node's own
+	within            time.Duration // 0 means the node's default
 	json              bool
 }
 
@@ -39,7 +39,7 @@ func newPub() *cobra.Command {
 			"  weida pub demo hello --producer till-7\n" +
 			"  weida pub demo hello --producer till-7 --seq 1   # safe retry",
 		Args:              cobra.RangeArgs(1, 2),
-		ValidArgsFunction: completeQueue,
+		ValidArgsFunction: completeNames(queueKind),
 	}
 	cmd.Flags().StringVar(&f.file, "file", "", "publish the `FILE` as one message")
 	cmd.Flags().StringVar(&f.lines, "lines", "", "publish each line of the `FILE`, - for standard input")
@@ -54,7 +54,7 @@ func newPub() *cobra.Command {
 	cmd.Flags().DurationVar(&f.within, "within", 0, "after the commit, wait up to `D` (at most 1m) for the replicas "+
 		"that --want requires; 0 means 5s")
 	singleFlag(cmd)
-	_ = cmd.RegisterFlagCompletionFunc("want", completeFlag("accepted", "stored:written", "stored:flushed")) // it is there
+	_ = cmd.RegisterFlagCompletionFunc("want", completeFlag("accepted", "stored:written", "stored:flushed")) // it exists
 	output := outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if f.json, err = output(); err != nil {
@@ -112,7 +112,7 @@ func pub(cmd *cobra.Command, args []string, f pubFlags) error {
 	return r.end(errors.Join(err, closed))
 }
 
-// parseWant tells evidence that no broker may report, which is refused, from a slip of the pen.
+// parseWant parses --want. Evidence that no broker can offer is a refusal; anything else invalid is a usage error.
 func parseWant(f pubFlags) (wire.Want, error) {
 	want, err := wire.ParseWant(f.want)
 	switch {
@@ -126,8 +126,8 @@ func parseWant(f pubFlags) (wire.Want, error) {
 	return want, fmt.Errorf("--want: %w; nothing was sent", err)
 }
 
-// refusedAtOnce tells why nothing was sent. With JSON it stands for the first message, too; its sequence is
-// 0 where only the queue would know it.
+// refusedAtOnce reports a refusal that came before any message was sent. With JSON it prints the first message's
+// result, whose sequence number is 0 if only the queue knows it.
 func refusedAtOnce(queue string, f pubFlags, err error) error {
 	var refused *wire.Error
 	if !f.json || !errors.As(err, &refused) {
@@ -142,7 +142,7 @@ func refusedAtOnce(queue string, f pubFlags, err error) error {
 	return r.end(nil)
 }
 
-// send gives every message of the source to the producer.
+// send publishes every message of the source.
 func send(ctx context.Context, p *client.Producer, src *source, f pubFlags, r *pubReport) error {
 	start := time.Now()
 	for seq := r.first; ; seq++ {
@@ -171,7 +171,7 @@ func send(ctx context.Context, p *client.Producer, src *source, f pubFlags, r *p
 
 // unsentError is the first message that was not sent, and why.
 type unsentError struct {
-	number string // what seq is called
+	number string // "message" or "sequence"
 	seq    uint64
 	err    error
 }

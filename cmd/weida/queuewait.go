@@ -21,41 +21,41 @@ import (
 )
 
 const (
-	// waitQuiet is how long a command may wait for a queue without a word.
-	waitQuiet = 2 * time.Second
-	// waitAgain is the pause between two looks at why it still waits.
-	waitAgain = time.Second
-	// waitLook bounds one such look.
-	waitLook = 2 * time.Second
+	// waitDelay is how long a command waits for a queue before it prints a reason.
+	waitDelay = 2 * time.Second
+	// waitInterval is the pause between lookups of the reason.
+	waitInterval = time.Second
+	// lookupTimeout limits one lookup.
+	lookupTimeout = 2 * time.Second
 )
 
-// queueWait tells why a command waits for a queue: after waitQuiet, and whenever the reason changes. It only looks, at
-// the admin addresses of the context file, and only then.
+// queueWait prints why a command is waiting for a queue: first after waitDelay, then whenever the reason changes. It
+// looks the reason up in the admin API, so a command that does not wait makes no admin request.
 type queueWait struct {
-	queue string
-	talk  io.Writer
-	why   func(context.Context) string // "" where the queue is well
-	quiet time.Duration
-	again time.Duration
-	begun bool // the queue was opened, its answers are waited for
+	queue    string
+	stderr   io.Writer
+	why      func(context.Context) string // returns "" if the queue is healthy
+	delay    time.Duration
+	interval time.Duration
+	begun    bool // the queue is open, and the wait is for answers
 
-	stop  context.CancelFunc
-	ended sync.WaitGroup
-	told  string // what was told last; read once ended
+	stop    context.CancelFunc
+	ended   sync.WaitGroup
+	printed string // the last reason printed; read only after ended
 }
 
-// awaitQueue starts to wait; end has to be called.
+// awaitQueue starts reporting on the wait to open a queue. The caller must call end.
 func awaitQueue(cmd *cobra.Command, queue string) *queueWait {
-	why := func(ctx context.Context) string { return whyNot(ctx, cmd, queue) }
-	w := &queueWait{queue: queue, talk: os.Stderr, why: why, quiet: waitQuiet, again: waitAgain}
+	why := func(ctx context.Context) string { return lookupReason(ctx, cmd, queue) }
+	w := &queueWait{queue: queue, stderr: os.Stderr, why: why, delay: waitDelay, interval: waitInterval}
 	w.begin(cmd.Context())
 	return w
 }
 
-// awaitAnswers waits for the answers of a queue that took what it is to answer for.
+// awaitAnswers is awaitQueue for the answers to messages already sent. It continues after an interrupt.
 func awaitAnswers(cmd *cobra.Command, queue string) *queueWait {
-	why := func(ctx context.Context) string { return whyNot(ctx, cmd, queue) }
-	w := &queueWait{queue: queue, talk: os.Stderr, why: why, quiet: waitQuiet, again: waitAgain, begun: true}
+	why := func(ctx context.Context) string { return lookupReason(ctx, cmd, queue) }
+	w := &queueWait{queue: queue, stderr: os.Stderr, why: why, delay: waitDelay, interval: waitInterval, begun: true}
 	w.begin(context.WithoutCancel(cmd.Context()))
 	return w
 }
@@ -66,43 +66,43 @@ func (w *queueWait) begin(ctx context.Context) {
 }
 
 func (w *queueWait) run(ctx context.Context) {
-	for pause := w.quiet; ; pause = w.again {
+	for pause := w.delay; ; pause = w.interval {
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
 			return
 		}
-		look, cancel := context.WithTimeout(ctx, waitLook)
-		why := w.why(look)
+		lookup, cancel := context.WithTimeout(ctx, lookupTimeout)
+		why := w.why(lookup)
 		cancel()
 		switch {
 		case ctx.Err() != nil:
 			return
-		case why == "" || why == w.told:
+		case why == "" || why == w.printed:
 		case w.begun:
-			fmt.Fprintf(w.talk, "queue/%s: still waiting for answers: %s\n", w.queue, why)
+			fmt.Fprintf(w.stderr, "queue/%s: still waiting for answers: %s\n", w.queue, why)
 		default:
-			fmt.Fprintf(w.talk, "queue/%s: still trying for %v: %s\n", w.queue, patienceWords, why)
+			fmt.Fprintf(w.stderr, "queue/%s: still trying for %v: %s\n", w.queue, clientRetryTime, why)
 		}
-		w.told = cmp.Or(why, w.told)
+		w.printed = cmp.Or(why, w.printed)
 	}
 }
 
-// patienceWords is for how long a client tries.
-const patienceWords = 30 * time.Second
+// clientRetryTime is how long the client retries, for use in messages.
+const clientRetryTime = 30 * time.Second
 
-// end is the end of the wait. An error is told with what is known of the queue, unless it says that itself.
+// end stops reporting. It adds the known reason to err, unless err already contains it.
 func (w *queueWait) end(ctx context.Context, err error) error {
 	w.stop()
 	w.ended.Wait()
 	if err == nil {
 		return nil
 	}
-	why := w.told
-	if why == "" && ctx.Err() == nil && unanswering(err) {
-		look, cancel := context.WithTimeout(ctx, waitLook)
+	why := w.printed
+	if why == "" && ctx.Err() == nil && needsReason(err) {
+		lookup, cancel := context.WithTimeout(ctx, lookupTimeout)
 		defer cancel()
-		why = w.why(look)
+		why = w.why(lookup)
 	}
 	if why == "" || why == noAnswer || strings.Contains(err.Error(), why) {
 		return err
@@ -110,8 +110,8 @@ func (w *queueWait) end(ctx context.Context, err error) error {
 	return fmt.Errorf("%w\nqueue/%s: %s", err, w.queue, why)
 }
 
-// unanswering says that an error leaves open what is wrong with the queue.
-func unanswering(err error) bool {
+// needsReason reports whether err leaves open what is wrong with the queue.
+func needsReason(err error) bool {
 	var lost *client.LostError
 	var unreachable *endpoint.UnreachableError
 	var refused *wire.Error
@@ -121,35 +121,35 @@ func unanswering(err error) bool {
 	return errors.As(err, &lost) || errors.As(err, &unreachable)
 }
 
-// noAnswer is what there is to say where nobody can be asked.
+// noAnswer is the reason given when the admin API cannot be reached.
 const noAnswer = "no answer yet"
 
-// whyNot says why a queue may not answer, as the nodes see it; "" where it is well.
-func whyNot(ctx context.Context, cmd *cobra.Command, queue string) string {
+// lookupReason asks the admin API why a queue may not be answering. It returns "" for a healthy queue.
+func lookupReason(ctx context.Context, cmd *cobra.Command, queue string) string {
 	a, err := adminOf(cmd)
 	if err != nil {
 		return noAnswer
 	}
-	it, err := a.get(ctx, kinds[0], queue)
+	it, err := a.get(ctx, queueKind, queue)
 	var refused *apiError
 	switch {
 	case errors.As(err, &refused) && refused.code() == wire.NoSuchResource:
 		return "there is no such queue"
 	case errors.As(err, &refused):
 		return refused.Message
-	case err != nil && nothingThere(err):
+	case err != nil && dialFailed(err):
 		return "no node answers at " + strings.Join(a.bases, ", ")
 	case err != nil:
 		return noAnswer
 	}
 	nodes, err := a.list(ctx, nodeKind)
 	if err != nil {
-		nodes = nil // their keys stand for them
+		nodes = nil // fall back to printing keys
 	}
-	return whyOf(it, namesByKey(nodes))
+	return unavailableReason(it, namesByKey(nodes))
 }
 
-// namesByKey are the names of nodes by their keys, with a remark where one does not answer.
+// namesByKey maps node keys to names, marking the nodes that do not answer.
 func namesByKey(nodes []*item) map[string]string {
 	names := make(map[string]string)
 	for _, it := range nodes {
@@ -166,8 +166,8 @@ func namesByKey(nodes []*item) map[string]string {
 	return names
 }
 
-// whyOf is whyNot of a queue as a node shows it.
-func whyOf(it *item, members map[string]string) string {
+// unavailableReason explains from a queue's status why it may not be answering.
+func unavailableReason(it *item, members map[string]string) string {
 	var parts []string
 	if it.Live != nil && it.Live.Trouble != "" {
 		parts = append(parts, it.Live.Trouble)
@@ -177,11 +177,7 @@ func whyOf(it *item, members map[string]string) string {
 	}
 	var where []string
 	for _, r := range it.Status.Placement {
-		name := members[r.Node]
-		if name == "" {
-			name = "node " + r.Node
-		}
-		where = append(where, name)
+		where = append(where, cmp.Or(members[r.Node], "node "+r.Node))
 	}
 	switch {
 	case it.Status.Phase == control.Pending && len(where) == 0:
@@ -198,7 +194,7 @@ func whyOf(it *item, members map[string]string) string {
 	return strings.Join(parts, "; ")
 }
 
-// interruptedAs says in a person's words that a wait was ended from outside, and what that means.
+// interruptedAs replaces err after an interrupt with a message that ends in means.
 func interruptedAs(ctx context.Context, err error, means string) error {
 	if err == nil || ctx.Err() == nil {
 		return err
@@ -206,18 +202,18 @@ func interruptedAs(ctx context.Context, err error, means string) error {
 	return errors.New("interrupted before the queue was opened; " + means)
 }
 
-// asked is an error of a command that publishes nothing: that a message was not stored says nothing there.
-type asked struct{ err error }
+// readError rewords an error for a command that publishes nothing, where "the message was not stored" would mislead.
+type readError struct{ err error }
 
 func asRead(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &asked{err}
+	return &readError{err}
 }
 
-func (e *asked) Error() string {
+func (e *readError) Error() string {
 	return strings.ReplaceAll(e.err.Error(), "The message was not stored.", "Nothing was changed.")
 }
 
-func (e *asked) Unwrap() error { return e.err }
+func (e *readError) Unwrap() error { return e.err }

@@ -21,11 +21,11 @@ func (l lineWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// A wait tells its reason, once for as long as it stays the same, and its error has the last one.
-func TestQueueWaitTells(t *testing.T) {
+// A wait prints each new reason once, and adds the last one to its error.
+func TestQueueWaitPrintsReasons(t *testing.T) {
 	said := make(lineWriter)
 	reasons := []string{"", noAnswer, "its copy is damaged", "its copy is damaged", "nobody serves it"}
-	w := &queueWait{queue: "a", talk: said, quiet: time.Nanosecond, again: time.Nanosecond}
+	w := &queueWait{queue: "a", stderr: said, delay: time.Nanosecond, interval: time.Nanosecond}
 	w.why = func(context.Context) string {
 		first := reasons[0]
 		if len(reasons) > 1 {
@@ -45,12 +45,12 @@ func TestQueueWaitTells(t *testing.T) {
 	}
 }
 
-// What ends before anything was told looks once, where the error leaves open what is wrong; one that ends well, or
-// because it was interrupted, does not look.
+// A wait that fails before printing a reason looks one up once, if the error gives none. A successful or interrupted
+// wait does not.
 func TestQueueWaitEndsAtOnce(t *testing.T) {
 	looks := 0
 	ended := func(ctx context.Context, err error) error {
-		w := &queueWait{queue: "a", talk: io.Discard, quiet: time.Hour, why: func(context.Context) string {
+		w := &queueWait{queue: "a", stderr: io.Discard, delay: time.Hour, why: func(context.Context) string {
 			looks++
 			return "its only copy is on n2"
 		}}
@@ -76,7 +76,7 @@ func TestQueueWaitEndsAtOnce(t *testing.T) {
 	}
 }
 
-func TestWhyOf(t *testing.T) {
+func TestUnavailableReason(t *testing.T) {
 	members := map[string]string{"k1": "n1", "k2": "n2, which does not answer"}
 	one := func() *item {
 		it := &item{}
@@ -87,7 +87,10 @@ func TestWhyOf(t *testing.T) {
 	damaged.Live = &liveItem{Trouble: "its file is damaged"}
 	led.Leader = "n1"
 	three.Status.Placement = []control.Replica{{Node: "k1"}, {Node: "k2"}, {Node: "k3"}}
-	got := []string{whyOf(one(), members), whyOf(damaged, members), whyOf(led, members), whyOf(three, members)}
+	got := []string{
+		unavailableReason(one(), members), unavailableReason(damaged, members),
+		unavailableReason(led, members), unavailableReason(three, members),
+	}
 	want := []string{
 		"it is unavailable; its only copy is on n2, which does not answer",
 		"its file is damaged; it is unavailable; its only copy is on n2, which does not answer", "",
@@ -97,12 +100,12 @@ func TestWhyOf(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 	led.Live = damaged.Live
-	if got := whyOf(led, members); got != "its file is damaged; the queue's leader is n1" {
+	if got := unavailableReason(led, members); got != "its file is damaged; the queue's leader is n1" {
 		t.Errorf("%q", got)
 	}
 }
 
-// A look does not speak of a message that was not stored.
+// The error of a read-only command does not say that a message was not stored.
 func TestReadsStoreNothing(t *testing.T) {
 	refused := &wire.Error{Code: wire.NotReady}
 	err := asRead(refused)

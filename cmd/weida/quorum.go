@@ -28,8 +28,7 @@ func newQuorum() *cobra.Command {
 	return cmd
 }
 
-// groupName is what a group is called in requests: the control group, or a queue's. A queue of that name is
-// queue/control.
+// groupName converts an argument to a group name. A queue named control must be written queue/control.
 func groupName(arg string) string {
 	if arg == admin.ControlName || strings.HasPrefix(arg, "queue/") {
 		return arg
@@ -80,11 +79,11 @@ func newQuorumDescribe() *cobra.Command {
 				return err
 			}
 		}
-		return tellQuorum(os.Stdout, r, asJSON, func(out io.Writer, g *admin.GroupQuorum) {
+		return printQuorum(os.Stdout, r, asJSON, func(out io.Writer, g *admin.GroupQuorum) {
 			if *replication {
-				tellReplication(out, g, *human, time.Now())
+				printReplication(out, g, *human, time.Now())
 			} else {
-				tellVoters(out, g, r)
+				printVoters(out, g, r)
 			}
 		})
 	}
@@ -96,37 +95,40 @@ func (a *api) describeQuorum(cmd *cobra.Command, groups []string) ([]byte, *admi
 	if err != nil {
 		return nil, nil, err
 	}
-	raw, _, err := a.do(cmd.Context(), asking, "/v1/quorum/describe", url.Values{"relay": {"1"}}, body)
+	raw, _, err := a.do(cmd.Context(), methodQuery, "/v1/quorum/describe", url.Values{"relay": {"1"}}, body)
 	if err != nil {
 		return nil, nil, err
 	}
 	r := &admin.QuorumResponse{}
 	if err := json.Unmarshal(raw, r); err != nil {
-		return nil, nil, a.strange(err)
+		return nil, nil, a.badResponse(err)
 	}
 	return raw, r, nil
 }
 
-// tellQuorum prints each group, or why it cannot; that a queue has no group is an answer and no refusal.
-func tellQuorum(out io.Writer, r *admin.QuorumResponse, quiet bool, tell func(io.Writer, *admin.GroupQuorum)) error {
+// printQuorum prints each group with show, or its error. A queue without a group is not an error. With statusOnly, it
+// prints nothing.
+func printQuorum(
+	out io.Writer, r *admin.QuorumResponse, statusOnly bool, show func(io.Writer, *admin.GroupQuorum),
+) error {
 	worst := 0
 	for i := range r.Groups {
 		g := &r.Groups[i]
 		_, err := r.Info(g.Group)
-		if i > 0 && !quiet {
+		if i > 0 && !statusOnly {
 			fmt.Fprintln(out)
 		}
 		switch {
-		case g.ErrorCode == int16(wire.NoGroup) && !quiet:
+		case g.ErrorCode == int16(wire.NoGroup) && !statusOnly:
 			fmt.Fprintf(out, "%s: %s\n", g.Group, *g.ErrorMessage)
 		case g.ErrorCode == int16(wire.NoGroup):
 		case err != nil:
-			if !quiet {
-				fmt.Fprintf(os.Stderr, "%s: %s\n", g.Group, undescribed(g, err))
+			if !statusOnly {
+				fmt.Fprintf(os.Stderr, "%s: %s\n", g.Group, describeError(g, err))
 			}
 			worst = statusRefused
-		case !quiet:
-			tell(out, g)
+		case !statusOnly:
+			show(out, g)
 		}
 	}
 	if worst != 0 {
@@ -135,8 +137,9 @@ func tellQuorum(out io.Writer, r *admin.QuorumResponse, quiet bool, tell func(io
 	return nil
 }
 
-// undescribed is why a group cannot be described. All nodes were asked, so that nobody is sent to ask another one.
-func undescribed(g *admin.GroupQuorum, err error) string {
+// describeError explains why a group cannot be described. All nodes were asked already, so it omits the usual advice to
+// ask the leader.
+func describeError(g *admin.GroupQuorum, err error) string {
 	if g.ErrorCode != int16(wire.NotLeader) || g.ErrorMessage == nil {
 		return err.Error()
 	}
@@ -144,8 +147,8 @@ func undescribed(g *admin.GroupQuorum, err error) string {
 		"status`. [E%d: weida explain E%d]", *g.ErrorMessage, self(), g.ErrorCode, g.ErrorCode)
 }
 
-// tellVoters prints a group's leader and voters.
-func tellVoters(out io.Writer, g *admin.GroupQuorum, r *admin.QuorumResponse) {
+// printVoters prints a group's leader and voters.
+func printVoters(out io.Writer, g *admin.GroupQuorum, r *admin.QuorumResponse) {
 	lag, lagMS := maxLag(g)
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	row := func(name, format string, args ...any) {
@@ -160,11 +163,10 @@ func tellVoters(out io.Writer, g *admin.GroupQuorum, r *admin.QuorumResponse) {
 	row("CurrentVoters", "%s", voterList(g.CurrentVoters, r))
 	row("CommittedVoters", "%s", voterList(g.CommittedVoters, r))
 	row("CurrentObservers", "%s", voterList(g.Observers, r))
-	_ = w.Flush() // what it goes to is told by the next line, or at the end
+	_ = w.Flush() // a write error shows on the next write, or at exit
 }
 
-// maxLag is how far the last follower is behind the leader, in entries and in time; -1 is not known.
-// One that was given up is no follower any more.
+// maxLag returns the slowest follower's lag in entries and milliseconds, or -1 if unknown. Lost replicas do not count.
 func maxLag(g *admin.GroupQuorum) (entries, ms int64) {
 	var leader, last *admin.ReplicaState
 	for _, list := range [][]admin.ReplicaState{g.CurrentVoters, g.Observers} {
@@ -193,8 +195,8 @@ func maxLag(g *admin.GroupQuorum) (entries, ms int64) {
 	return entries, leader.LastCaughtUpTimestamp - last.LastCaughtUpTimestamp
 }
 
-// longestSilence is for how long the replica that was heard least lately has said nothing, in milliseconds; 0 while
-// all answer. One that stands still has everything up to then, and is not in step.
+// longestSilence returns the longest time, in milliseconds, that a replica has been silent, or 0 if all answer. A
+// stalled replica can have every entry and still be out of sync.
 func longestSilence(g *admin.GroupQuorum, leader *admin.ReplicaState) (ms int64) {
 	for _, list := range [][]admin.ReplicaState{g.CurrentVoters, g.Observers} {
 		for i := range list {
@@ -206,13 +208,14 @@ func longestSilence(g *admin.GroupQuorum, leader *admin.ReplicaState) (ms int64)
 	return ms
 }
 
-// silent says whether a replica has said nothing for longer than an election takes. The leader's own time is now.
+// silent reports whether a replica has not answered for longer than an election timeout. The leader's timestamp serves
+// as the current time.
 func silent(s, leader *admin.ReplicaState) bool {
 	return leader != nil && s.Lost == "" && s.ReplicaID != leader.ReplicaID && s.LastFetchTimestamp >= 0 &&
 		leader.LastCaughtUpTimestamp-s.LastFetchTimestamp > admin.HeardMaxMS
 }
 
-// voterList is replicas as other tools of the kind print them.
+// voterList formats replicas as a JSON array with their endpoints.
 func voterList(list []admin.ReplicaState, r *admin.QuorumResponse) string {
 	type voter struct {
 		ID        int32    `json:"id"`
@@ -238,8 +241,8 @@ func voterList(list []admin.ReplicaState, r *admin.QuorumResponse) string {
 	return string(b)
 }
 
-// tellReplication prints how far each replica is.
-func tellReplication(out io.Writer, g *admin.GroupQuorum, human bool, now time.Time) {
+// printReplication prints each replica's progress.
+func printReplication(out io.Writer, g *admin.GroupQuorum, human bool, now time.Time) {
 	fmt.Fprintf(out, "%s\n", g.Group)
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(w, "NodeId\tDirectoryId\tLogEndOffset\tLag\tLastFetchTimestamp\tLastCaughtUpTimestamp\tStatus")
@@ -248,12 +251,10 @@ func tellReplication(out io.Writer, g *admin.GroupQuorum, human bool, now time.T
 		end = max(end, s.LogEndOffset)
 	}
 	at := func(ms int64) string {
-		switch {
-		case !human || ms < 0:
+		if !human || ms < 0 {
 			return count(ms)
-		default:
-			return fmt.Sprintf("%d ms ago", max(now.UnixMilli()-ms, 0))
 		}
+		return fmt.Sprintf("%d ms ago", max(now.UnixMilli()-ms, 0))
 	}
 	var leader *admin.ReplicaState
 	for i := range g.CurrentVoters {
@@ -287,10 +288,10 @@ func tellReplication(out io.Writer, g *admin.GroupQuorum, human bool, now time.T
 	for i := range g.Observers {
 		row(&g.Observers[i], "Observer")
 	}
-	_ = w.Flush() // what it goes to is told by the next line, or at the end
+	_ = w.Flush() // a write error shows on the next write, or at exit
 }
 
-// lostStatus says that a replica was given up, why, and since when it has said nothing.
+// lostStatus describes an abandoned replica: the reason, and when it last answered.
 func lostStatus(s *admin.ReplicaState) string {
 	since := "of which its leader never heard"
 	if s.LastFetchTimestamp >= 0 {
@@ -330,10 +331,10 @@ func newQuorumTransfer() *cobra.Command {
 		}
 		var t admin.TransferResponse
 		if err := json.Unmarshal(b, &t); err != nil {
-			return a.unsure(http.MethodPost, a.strange(err))
+			return a.indeterminate(http.MethodPost, a.badResponse(err))
 		}
 		if *wait && !*dry {
-			if err := leads(cmd, a, t.Group, args[1]); err != nil {
+			if err := waitLeader(cmd, a, t.Group, args[1]); err != nil {
 				return err
 			}
 		}
@@ -359,11 +360,10 @@ func transferText(t *admin.TransferResponse, waited bool) string {
 	return fmt.Sprintf("%s goes from %s to %s", t.Group, t.From, t.To)
 }
 
-// leads waits until a node leads a group.
-func leads(cmd *cobra.Command, a *api, group, node string) error {
-	s := &statusCommand{api: a}
+// waitLeader waits until a node leads a group.
+func waitLeader(cmd *cobra.Command, a *api, group, node string) error {
 	return poll(cmd.Context(), func() (bool, error) {
-		_, c, err := s.ask(cmd.Context())
+		_, c, err := a.clusterStatus(cmd.Context())
 		if err != nil {
 			return false, err
 		}
@@ -381,5 +381,5 @@ func completeGroup(cmd *cobra.Command, args []string, _ string) ([]string, cobra
 	if len(args) == 1 && strings.HasPrefix(cmd.Use, "transfer-leader") {
 		return namesOf(cmd, nodeKind), cobra.ShellCompDirectiveNoFileComp
 	}
-	return append([]string{admin.ControlName}, namesOf(cmd, kinds[0])...), cobra.ShellCompDirectiveNoFileComp
+	return append([]string{admin.ControlName}, namesOf(cmd, queueKind)...), cobra.ShellCompDirectiveNoFileComp
 }

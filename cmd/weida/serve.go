@@ -27,7 +27,7 @@ func newServe() *cobra.Command {
 	}
 	config := cmd.Flags().String("config", "", "node `FILE` (required)")
 	child := cmd.Flags().Bool(childFlag, false, "exit when standard input closes, which means that the parent has exited")
-	_ = cmd.Flags().MarkHidden(childFlag) // the flag is there
+	_ = cmd.Flags().MarkHidden(childFlag) // the flag exists
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *config == "" {
 			return errors.New("serve needs --config FILE; `weida dev` creates one in its directory")
@@ -49,7 +49,7 @@ func newServe() *cobra.Command {
 	return cmd
 }
 
-// spareDescriptors are kept for the store's files: a node that clients have taken all others from goes on to store.
+// spareDescriptors are reserved for the store, so that it keeps working when clients use up all other descriptors.
 const spareDescriptors = 64
 
 // serve runs the node of a configuration file until ctx ends or its storage fails.
@@ -60,7 +60,7 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 	}
 	trust, err := f.trust()
 	if err == nil {
-		err = f.seeds()
+		err = f.checkSeeds()
 	}
 	if err == nil && f.Data == "" {
 		err = errors.New("data is missing: set it to the data directory")

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"strconv"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -34,7 +35,7 @@ func newStatus() *cobra.Command {
 	timeout := cmd.Flags().Duration("timeout", 0, "with --wait: give up after this `TIME`; 0s waits forever")
 	all := cmd.Flags().Bool("all", false, "show all groups instead of only the first 20 healthy ones")
 	output := outputFlag(cmd)
-	_ = cmd.RegisterFlagCompletionFunc("wait", completeFlag("healthy")) // the flag is there
+	_ = cmd.RegisterFlagCompletionFunc("wait", completeFlag("healthy")) // the flag exists
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		asJSON, err := output()
 		switch {
@@ -61,7 +62,7 @@ func newStatus() *cobra.Command {
 	return cmd
 }
 
-// statusCommand is one `status`.
+// statusCommand is one run of `status`.
 type statusCommand struct {
 	api  *api
 	json bool
@@ -69,21 +70,22 @@ type statusCommand struct {
 	out  io.Writer
 }
 
-func (s *statusCommand) ask(ctx context.Context) (raw []byte, c *admin.ClusterStatus, err error) {
-	raw, _, err = s.api.do(ctx, http.MethodGet, "/v1/cluster", nil, nil)
+// clusterStatus fetches the health of all nodes and groups.
+func (a *api) clusterStatus(ctx context.Context) (raw []byte, c *admin.ClusterStatus, err error) {
+	raw, _, err = a.do(ctx, http.MethodGet, "/v1/cluster", nil, nil)
 	if err != nil {
 		return nil, nil, err
 	}
 	c = &admin.ClusterStatus{}
 	if err := json.Unmarshal(raw, c); err != nil {
-		return nil, nil, s.api.strange(err)
+		return nil, nil, a.badResponse(err)
 	}
 	return raw, c, nil
 }
 
-// once shows it and ends with its status.
+// once prints the status and returns its exit status.
 func (s *statusCommand) once(ctx context.Context) error {
-	raw, c, err := s.ask(ctx)
+	raw, c, err := s.api.clusterStatus(ctx)
 	if err != nil {
 		return err
 	}
@@ -106,19 +108,19 @@ func (s *statusCommand) print(raw []byte, c *admin.ClusterStatus) error {
 	return err
 }
 
-// wait returns when everything is healthy, or says what is not when the time is over.
+// wait waits until the cluster is healthy or the timeout expires, and prints the last status.
 func (s *statusCommand) wait(ctx context.Context, timeout time.Duration) error {
-	patience := ctx
+	deadline := ctx
 	if timeout > 0 {
 		var cancel context.CancelFunc
-		patience, cancel = context.WithTimeout(ctx, timeout)
+		deadline, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
 	var raw []byte
 	var c *admin.ClusterStatus
 	var last error
-	err := poll(patience, func() (bool, error) {
-		r, now, err := s.ask(ctx) // what is asked is waited for: a node that is away takes a moment to be told of
+	err := poll(deadline, func() (bool, error) {
+		r, now, err := s.api.clusterStatus(ctx) // not bound by the timeout: detecting a stopped node takes a moment
 		if err != nil {
 			last = err // the node may be coming up
 			return false, nil
@@ -143,7 +145,7 @@ func (s *statusCommand) wait(ctx context.Context, timeout time.Duration) error {
 	return nil
 }
 
-// watch shows it whenever it has changed, until it is interrupted.
+// watch prints the status whenever it changes, until interrupted.
 func (s *statusCommand) watch(ctx context.Context) error {
 	clear := ""
 	if terminal(os.Stdout) && !s.json {
@@ -151,7 +153,7 @@ func (s *statusCommand) watch(ctx context.Context) error {
 	}
 	var last []byte
 	for {
-		raw, c, err := s.ask(ctx)
+		raw, c, err := s.api.clusterStatus(ctx)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -177,10 +179,10 @@ func (s *statusCommand) watch(ctx context.Context) error {
 // healthyShown is how many healthy groups are shown unless all are asked for.
 const healthyShown = 20
 
-// statusText is a cluster for people.
+// statusText formats a cluster's status.
 func statusText(c *admin.ClusterStatus, all bool) []byte {
 	var b bytes.Buffer
-	ill := len(c.Groups) - c.Counts[admin.Healthy]
+	unhealthy := len(c.Groups) - c.Counts[admin.Healthy]
 	away := 0
 	for i := range c.Nodes {
 		if n := &c.Nodes[i]; n.Live == nil || !n.Live.Reached {
@@ -191,7 +193,7 @@ func statusText(c *admin.ClusterStatus, all bool) []byte {
 	if !c.Healthy {
 		word = "not healthy"
 	}
-	fmt.Fprintf(&b, "%s: %d of %d groups are healthy, %d of %d nodes answer%s\n", word, len(c.Groups)-ill,
+	fmt.Fprintf(&b, "%s: %d of %d groups are healthy, %d of %d nodes answer%s\n", word, len(c.Groups)-unhealthy,
 		len(c.Groups), len(c.Nodes)-away, len(c.Nodes), otherCauses(c))
 	writeVersion(&b, &c.ClusterVersion)
 	for i := range c.Nodes {
@@ -215,12 +217,12 @@ func statusText(c *admin.ClusterStatus, all bool) []byte {
 		}
 		term := int64(g.Term)
 		if term == 0 {
-			term = -1 // nobody told it
+			term = -1 // unknown
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%d of %d\t%s\t%s\t%s\n", g.Health, g.Group, orDash(g.Leader), g.InStep, g.Factor,
 			count(g.BehindEntries), span(g.BehindMS), count(term))
 	}
-	_ = w.Flush() // a buffer takes everything
+	_ = w.Flush() // writes to a buffer cannot fail
 	writeRemarks(&b, c)
 	writeNotices(&b, c.Notices, all)
 	if hidden > 0 {
@@ -229,7 +231,7 @@ func statusText(c *admin.ClusterStatus, all bool) []byte {
 	return b.Bytes()
 }
 
-// otherCauses names, for the headline, what makes a cluster not healthy and is in neither of the headline's counts.
+// otherCauses returns the causes of an unhealthy cluster that the headline's two counts do not show.
 func otherCauses(c *admin.ClusterStatus) string {
 	var causes []string
 	for _, n := range c.Notices {
@@ -270,11 +272,10 @@ func writeVersion(b *bytes.Buffer, v *admin.ClusterVersion) {
 	b.WriteByte('\n')
 }
 
-// noticesShown is how many notices are shown unless all are asked for. Those that make the cluster not healthy always
-// are.
+// noticesShown is the number of notices shown without --all. Notices that make the cluster unhealthy are always shown.
 const noticesShown = 20
 
-// writeNotices shows the connectors that do not run, the drains that are blocked and the nodes' lasting errors.
+// writeNotices shows stopped connectors, blocked drains and persistent node errors.
 func writeNotices(b *bytes.Buffer, list []admin.Notice, all bool) {
 	hidden := 0
 	for i, n := range list {
@@ -289,7 +290,7 @@ func writeNotices(b *bytes.Buffer, list []admin.Notice, all bool) {
 	}
 }
 
-// count is a number that may not be known.
+// count formats a number, or a dash if it is negative (unknown).
 func count(n int64) string {
 	if n < 0 {
 		return "-"
@@ -297,7 +298,7 @@ func count(n int64) string {
 	return strconv.FormatInt(n, 10)
 }
 
-// span is a time in milliseconds that may not be known.
+// span formats milliseconds, or a dash if they are negative (unknown).
 func span(ms int64) string {
 	if ms < 0 {
 		return "-"
@@ -305,17 +306,94 @@ func span(ms int64) string {
 	return (time.Duration(ms) * time.Millisecond).String()
 }
 
-// whoAnswers adds to the error of a command that could not reach a queue how one learns why: of several nodes the one
-// that leads the queue may be away alone.
-func whoAnswers(cmd *cobra.Command, err error) error {
+// hintOtherNodes suggests `status` when a messaging command cannot reach a cluster, because only the queue's leader may
+// be down.
+func hintOtherNodes(cmd *cobra.Command, err error) error {
 	var unreachable *endpoint.UnreachableError
 	if cmd.Flags().Lookup("single") == nil || !errors.As(err, &unreachable) || unreachable.TurnedAway() {
 		return err
 	}
 	c, _, unread := readContext(cmd)
 	if unread != nil || len(c.Addresses) < 2 {
-		return err // which is what there is to say
+		return err // no hint to add
 	}
 	return fmt.Errorf("%w\nother nodes may answer: `%s status` shows them and the queue's leader",
 		err, self())
+}
+
+// remark is one problem shared by several groups.
+type remark struct {
+	health admin.GroupHealth
+	why    string
+	remedy string
+	groups []string
+}
+
+// remarkNames bounds the groups that one remark names.
+const remarkNames = 5
+
+// healthEffect describes each health state's effect on clients, in singular and plural.
+var healthEffect = map[admin.GroupHealth][2]string{
+	admin.Degraded:    {"goes on", "go on"},
+	admin.Changing:    {"goes on", "go on"},
+	admin.Unavailable: {"is unavailable", "are unavailable"},
+	admin.Unknown:     {"is unreachable", "are unreachable"},
+}
+
+// writeRemarks prints each distinct problem once, with its groups, effect and remedy.
+func writeRemarks(b *bytes.Buffer, c *admin.ClusterStatus) {
+	var list []*remark
+	seen := make(map[string]*remark)
+	for i := range c.Groups {
+		g := &c.Groups[i]
+		if g.Why == "" {
+			continue
+		}
+		why := g.Why + unreachableVoters(g, c)
+		key := strings.Join([]string{string(g.Health), why, g.Remedy}, "\x00")
+		r := seen[key]
+		if r == nil {
+			r = &remark{health: g.Health, why: why, remedy: g.Remedy}
+			seen[key] = r
+			list = append(list, r)
+		}
+		r.groups = append(r.groups, g.Group)
+	}
+	for _, r := range list {
+		names, verb := strings.Join(r.groups, ", "), healthEffect[r.health][0]
+		if len(r.groups) > 1 {
+			verb = healthEffect[r.health][1]
+		}
+		if more := len(r.groups) - remarkNames; more > 0 {
+			names = fmt.Sprintf("%s and %d more", strings.Join(r.groups[:remarkNames], ", "), more)
+		}
+		if verb != "" {
+			verb = " " + verb
+		}
+		fmt.Fprintf(b, "! %s%s: %s; %s\n", names, verb, r.why, r.remedy)
+	}
+}
+
+// unreachableVoters names a group's voters that do not answer, except those that its reason already names.
+func unreachableVoters(g *admin.GroupState, c *admin.ClusterStatus) string {
+	away := make(map[uint64]string)
+	for i := range c.Nodes {
+		if n := &c.Nodes[i]; n.Live != nil && !n.Live.Reached {
+			away[n.Metadata.UID] = n.Metadata.Name
+		}
+	}
+	var names []string
+	for _, number := range g.CurrentVoters {
+		name := away[number]
+		if name != "" && !strings.Contains(g.Why, name+",") && !strings.Contains(g.Why, name+" ") {
+			names = append(names, name)
+		}
+	}
+	switch len(names) {
+	case 0:
+		return ""
+	case 1:
+		return ", " + names[0] + " does not answer"
+	}
+	return ", " + joinWords(names, "and") + " do not answer"
 }

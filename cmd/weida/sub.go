@@ -38,7 +38,7 @@ func newSub() *cobra.Command {
 		Example: "  weida sub demo --count 10\n  weida sub demo --subscription billing -o json\n" +
 			"  weida sub demo --out bodies --settle none",
 		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: completeQueue,
+		ValidArgsFunction: completeNames(queueKind),
 	}
 	cmd.Flags().StringVar(&f.subscription, "subscription", "",
 		"`ID` of a durable subscription to create or resume; by default the subscription is temporary")
@@ -48,7 +48,7 @@ func newSub() *cobra.Command {
 	cmd.Flags().Uint64Var(&f.count, "count", 0, "stop after `N` messages; 0 is unlimited")
 	cmd.Flags().IntVar(&f.credit, "credit", 256, "allow `N` deliveries in flight")
 	singleFlag(cmd)
-	_ = cmd.RegisterFlagCompletionFunc("settle", completeFlag("accept", "release", "reject", "none")) // it is there
+	_ = cmd.RegisterFlagCompletionFunc("settle", completeFlag("accept", "release", "reject", "none")) // the flag exists
 	output := outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if f.json, err = output(); err != nil {
@@ -98,7 +98,7 @@ func sub(cmd *cobra.Command, name string, f subFlags) error {
 	out := bufio.NewWriterSize(os.Stdout, 64<<10)
 	err = consume(cmd.Context(), k, out, dir, f, settle)
 	stale, ferr := k.Flush(context.WithoutCancel(cmd.Context()))
-	return consumerWords(distinct(err, out.Flush(), ferr, tellStale(os.Stderr, name, stale)))
+	return consumerError(distinct(err, out.Flush(), ferr, printStale(os.Stderr, name, stale)))
 }
 
 // outputSync returns the call that makes written bodies durable before they are settled, or nil if none is needed.
@@ -115,11 +115,11 @@ func outputSync(dir *outDir, f subFlags) func() error {
 	return func() error { return syncFile(os.Stdout) }
 }
 
-// consume prints and settles until the deliveries end. Only what left this process is settled.
+// consume prints and settles deliveries until they end. A delivery is settled only after its output is flushed.
 func consume(
 	ctx context.Context, k *client.Consumer, out *bufio.Writer, dir *outDir, f subFlags, settle settler,
 ) (err error) {
-	t := newTaker(context.WithoutCancel(ctx), out, settle, outputSync(dir, f))
+	t := newSettleLoop(context.WithoutCancel(ctx), out, settle, outputSync(dir, f))
 	defer func() { err = distinct(err, t.end()) }()
 	open := 0
 	waiting := time.AfterFunc(barDelay, func() {
@@ -146,7 +146,7 @@ func consume(
 	return nil
 }
 
-// write prints a body, or its description, or puts it into a file.
+// write outputs one delivery as a body, a JSON object or a file.
 func write(d *client.Delivery, out *bufio.Writer, dir *outDir, asJSON bool) error {
 	switch {
 	case dir != nil:
@@ -154,14 +154,14 @@ func write(d *client.Delivery, out *bufio.Writer, dir *outDir, asJSON bool) erro
 	case asJSON:
 		return writeJSON(d, out, true)
 	}
-	if _, err := io.Copy(out, bodyOf{d}); err != nil {
+	if _, err := io.Copy(out, bodyReader{d}); err != nil {
 		return err
 	}
 	return out.WriteByte('\n')
 }
 
 func writeFile(d *client.Delivery, dir *outDir, out *bufio.Writer, asJSON bool) error {
-	path, err := dir.store(d.Offset, bodyOf{d})
+	path, err := dir.store(d.Offset, bodyReader{d})
 	if err != nil {
 		return err
 	}
@@ -189,7 +189,7 @@ func writeJSON(d *client.Delivery, out *bufio.Writer, body bool) error {
 			return err
 		}
 		enc := base64.NewEncoder(base64.StdEncoding, out)
-		if _, err := io.Copy(enc, bodyOf{d}); err != nil {
+		if _, err := io.Copy(enc, bodyReader{d}); err != nil {
 			return err
 		}
 		if err := enc.Close(); err != nil {

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
@@ -23,13 +24,13 @@ import (
 
 // watchLine is one change as JSON.
 type watchLine struct {
-	Type            admin.EventType `json:"type"` // added, modified, deleted; listed of what was there at the start
+	Type            admin.EventType `json:"type"` // added, modified, deleted, or listed for the initial state
 	ResourceVersion uint64          `json:"resourceVersion"`
 	Object          json.RawMessage `json:"object"`
 }
 
-// watch prints what there is and goes on with every change, until it is interrupted. A connection that is lost is made
-// again behind the last change that was told; where that is not held any more, it lists anew.
+// watch lists resources, then prints each change until interrupted. After a lost connection it resumes after the last
+// change printed, or lists again if that history was compacted.
 func watch(cmd *cobra.Command, args []string, form string) error {
 	t, err := parseTarget(args)
 	switch {
@@ -51,7 +52,7 @@ func watch(cmd *cobra.Command, args []string, form string) error {
 	}
 	pause := pollFirst
 	for {
-		told, err := w.follow(ctx)
+		received, err := w.follow(ctx)
 		var refused *wire.Error
 		switch {
 		case ctx.Err() != nil:
@@ -62,7 +63,7 @@ func watch(cmd *cobra.Command, args []string, form string) error {
 		case errors.As(err, &refused) && refused.Code != wire.Stopping:
 			return err
 		}
-		if told {
+		if received {
 			pause = pollFirst
 		}
 		if err != nil {
@@ -76,28 +77,23 @@ func watch(cmd *cobra.Command, args []string, form string) error {
 	}
 }
 
-// watcher prints what a watch tells.
+// watcher prints the events of a watch.
 type watcher struct {
 	api    *api
 	target target
 	form   string
 	out    io.Writer
-	at     uint64 // everything up to here was printed
+	at     uint64 // the last version printed
 	headed bool
 }
 
 func (w *watcher) wanted(name string) bool {
-	for _, n := range w.target.names {
-		if n == name {
-			return true
-		}
-	}
-	return len(w.target.names) == 0
+	return len(w.target.names) == 0 || slices.Contains(w.target.names, name)
 }
 
-// list prints what there is.
+// list prints the current resources.
 func (w *watcher) list(ctx context.Context) error {
-	items, at, err := w.api.listAt(ctx, w.target.kind)
+	items, at, err := w.api.listAt(ctx, w.target.kind, url.Values{})
 	if err != nil {
 		return err
 	}
@@ -132,21 +128,21 @@ func (w *watcher) print(typ admin.EventType, version uint64, it *item) error {
 	return tab.Flush()
 }
 
-// watchCell is how wide a column is at least: lines come one by one, and are to stand below each other.
+// watchCell is the minimum column width, which aligns rows that are printed one at a time.
 const watchCell = 12
 
-// follow prints the changes of one connection, and says whether there were some.
-func (w *watcher) follow(ctx context.Context) (told bool, err error) {
+// follow prints the changes from one connection, and reports whether any event arrived.
+func (w *watcher) follow(ctx context.Context) (received bool, err error) {
 	q := url.Values{"watch": {"1"}, "resourceVersion": {strconv.FormatUint(w.at, 10)}}
-	patient := &http.Client{Transport: w.api.http.Transport, CheckRedirect: w.api.http.CheckRedirect} // it has no end
-	res, err := w.api.send(ctx, patient, http.MethodGet, w.target.kind.path(""), q, nil)
+	streaming := &http.Client{Transport: w.api.http.Transport, CheckRedirect: w.api.http.CheckRedirect} // no timeout
+	res, err := w.api.send(ctx, streaming, http.MethodGet, w.target.kind.path(""), q, nil)
 	if err != nil {
-		if nothingThere(err) {
+		if dialFailed(err) {
 			w.api.bases = append(w.api.bases[1:], w.api.bases[0])
 		}
 		return false, err
 	}
-	defer func() { _ = res.Body.Close() }() // of no more use
+	defer func() { _ = res.Body.Close() }() // read only
 	if res.StatusCode != http.StatusOK {
 		b, err := io.ReadAll(io.LimitReader(res.Body, apiAnswerMax))
 		if err != nil {
@@ -155,19 +151,19 @@ func (w *watcher) follow(ctx context.Context) (told bool, err error) {
 		return false, w.api.refusal(http.MethodGet, res.Status, res.StatusCode, b)
 	}
 	lines := bufio.NewReader(res.Body)
-	var entry []watchLine // of the entry that is being told
+	var entry []watchLine // events of the current log entry
 	for {
 		e, id, err := nextEvent(lines)
 		if err != nil {
-			return told, err
+			return received, err
 		}
-		told = true
+		received = true
 		switch e.Type {
 		case admin.Ended:
 			if e.Error != nil {
-				return told, e.Error
+				return received, e.Error
 			}
-			return told, io.ErrUnexpectedEOF
+			return received, io.ErrUnexpectedEOF
 		case admin.Progress:
 		default:
 			entry = append(entry, watchLine{e.Type, e.ResourceVersion, e.Object})
@@ -175,21 +171,21 @@ func (w *watcher) follow(ctx context.Context) (told bool, err error) {
 		if id == 0 {
 			continue
 		}
-		// Only now is the entry whole: what a cut connection told of one is told again.
+		// Print an entry only once it is complete, because a reconnect repeats a partial one.
 		for _, l := range entry {
 			it, err := newItem(l.Object)
 			if err != nil {
-				return told, w.api.strange(err)
+				return received, w.api.badResponse(err)
 			}
 			if err := w.print(l.Type, l.ResourceVersion, it); err != nil {
-				return told, err
+				return received, err
 			}
 		}
 		entry, w.at = nil, id
 	}
 }
 
-// event is an event of a watch as this side reads it.
+// event is a decoded watch event.
 type event struct {
 	Type            admin.EventType `json:"type"`
 	ResourceVersion uint64          `json:"resourceVersion"`

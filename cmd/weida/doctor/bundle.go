@@ -13,16 +13,16 @@ import (
 	"time"
 )
 
-// Bundle is what an archive is made of. Only Report is required.
+// Bundle holds the inputs of a diagnostics archive. Only Report is required.
 type Bundle struct {
-	Report *Report // made of the same target
-	// Node is the node file as it was read: known keys alone, no comments. Nil leaves it out.
+	Report *Report // for the same target
+	// Node is the parsed node file, which has only known keys and no comments. Nil omits it.
 	Node any
-	// Ask asks the node's admin port, which reads and changes nothing; nil where none is known.
+	// Ask sends a read-only request to the node's admin port. It is nil if no port is known.
 	Ask func(ctx context.Context, method, path string, q url.Values, body []byte) ([]byte, error)
 	// Logs are files that hold what nodes wrote to standard error.
 	Logs []string
-	// Progress is told what is being done now; nil is not.
+	// Progress, if not nil, is called with each step.
 	Progress func(string)
 }
 
@@ -41,13 +41,13 @@ type Entry struct {
 	data []byte
 }
 
-// Left is something that an archive has not, and why.
+// Left is something omitted from an archive, with the reason.
 type Left struct {
 	What string `json:"what"`
 	Why  string `json:"why"`
 }
 
-// never is what no archive has, whatever there is.
+// never lists what every archive omits.
 var never = []Left{
 	{"private keys", "secret"},
 	{"message bodies, and the logs and snapshots that hold them", "secret; sizes and names of files are there"},
@@ -60,15 +60,15 @@ var never = []Left{
 // bundleDir is the directory in the archive.
 const bundleDir = "weida-bundle"
 
-// fileMax bounds one file of an archive, in bytes; what is beyond it is left out as a whole.
+// fileMax limits one file of an archive, in bytes. A larger file is omitted entirely.
 const fileMax = 64 << 20
 
-// errNone is a source that there is not here; its text is why.
+// errNone explains why a source is not available.
 type errNone string
 
 func (e errNone) Error() string { return string(e) }
 
-// source gives one file of an archive, with nothing secret in it.
+// source produces one redacted file of an archive.
 type source struct {
 	name, what string
 	get        func(context.Context, *Bundle) ([]byte, error)
@@ -94,8 +94,8 @@ var sources = []source{
 	{"log.txt", "ends of logs", logs},
 }
 
-// Write gathers an archive and writes it. What cannot be had is left out and told; an error is one of writing, or of
-// ctx.
+// Write collects the archive and writes it to w. Sources that fail are listed as omitted. It returns an error only if
+// writing fails or ctx ends.
 func (b *Bundle) Write(ctx context.Context, w io.Writer) (*Contents, error) {
 	c := &Contents{}
 	secrets := secretsOf(b.Report.Facts.Data)
@@ -128,7 +128,7 @@ func (b *Bundle) Write(ctx context.Context, w io.Writer) (*Contents, error) {
 	return c, writeTar(w, c.In, b.Report.Facts.At)
 }
 
-// Text is the list for people.
+// Text formats the contents for a terminal.
 func (c *Contents) Text() []byte {
 	var b bytes.Buffer
 	longest := 0

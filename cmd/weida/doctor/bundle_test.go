@@ -22,7 +22,7 @@ import (
 	"weida/wal"
 )
 
-// canary is a secret that stands in every source. It has no mark that a filter could know it by.
+// canary is a secret planted in every source. No filter could recognise it by its form.
 const canary = "Xk7Qz9Pw2Lm4"
 
 // untar reads an archive.
@@ -52,9 +52,9 @@ func untar(t *testing.T, b []byte) map[string]string {
 	}
 }
 
-// talkative are answers of an admin port with the canary, as CANARY, wherever a later version, a user or a mistake
-// could put one. A mark that has to come through shows that the rest of the answer does.
-var talkative = map[string]string{
+// leakyResponses are admin responses with CANARY wherever a later version, a user or a bug could put a secret. Each has
+// a marker that must survive, to show that the rest is kept.
+var leakyResponses = map[string]string{
 	"/version": `{"version":"mark-version","commit":"c","go":"go1","store_format":1,"builder":"CANARY"}`,
 	"/v1/cluster": `{"healthy":false,
 		"nodes":[{"metadata":{"name":"mark-cluster"},"spec":{"password":"CANARY"},
@@ -91,8 +91,8 @@ CANARY
 `,
 }
 
-// chatter is a log with the canary in every way in which one could come into it.
-const chatter = `time=2030-01-01T00:00:00Z level=INFO msg="mark-log link up" node=2 producer=CANARY
+// leakyLog is a log with the canary in every position that a secret could take.
+const leakyLog = `time=2030-01-01T00:00:00Z level=INFO msg="mark-log link up" node=2 producer=CANARY
 n1 | time=2030-01-01T00:00:00Z level=WARN msg=x err="no \"CANARY\" here" body="CANARY"
 Jan 01 host weida[1]: CANARY time=2030-01-01T00:00:00Z level=WARN msg=x err="token: CANARY"
 time=2030-01-01T00:00:00Z level=ERROR msg="connector does not run" uid=7 err="CANARY is not known"
@@ -113,8 +113,8 @@ CANARY
 
 func withCanary(text string) string { return strings.ReplaceAll(text, "CANARY", canary) }
 
-// cagey has a canary in everything that is in reach of an archive.
-func cagey(t *testing.T) (b *Bundle, keyLine string) {
+// leakyBundle plants the canary in everything that an archive can reach.
+func leakyBundle(t *testing.T) (b *Bundle, keyLine string) {
 	t.Helper()
 	dir := t.TempDir()
 	data := filepath.Join(dir, "n1")
@@ -131,7 +131,7 @@ func cagey(t *testing.T) (b *Bundle, keyLine string) {
 	block, _ := pem.Decode(key)
 	log := filepath.Join(dir, "log")
 	for name, text := range map[string]string{
-		log: withCanary(chatter), filepath.Join(data, canary): canary, filepath.Join(data, "groups", canary+".seg"): canary,
+		log: withCanary(leakyLog), filepath.Join(data, canary): canary, filepath.Join(data, "groups", canary+".seg"): canary,
 		filepath.Join(data, "node.crt"): canary, filepath.Join(dir, "n1.yaml"): "# " + canary,
 	} {
 		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
@@ -152,7 +152,7 @@ func cagey(t *testing.T) (b *Bundle, keyLine string) {
 			Pass string `yaml:"password"`
 		}{"mark-node", "nats://a:" + canary + "@b", canary},
 		Ask: func(_ context.Context, _, path string, _ url.Values, _ []byte) ([]byte, error) {
-			return []byte(withCanary(talkative[path])), nil
+			return []byte(withCanary(leakyResponses[path])), nil
 		},
 	}, base64.StdEncoding.EncodeToString(block.Bytes)
 }
@@ -160,7 +160,7 @@ func cagey(t *testing.T) (b *Bundle, keyLine string) {
 // TestNoSecretComesOut is the promise of the archive: a canary in every source, none in the archive, and of every
 // source that which is meant to come.
 func TestNoSecretComesOut(t *testing.T) {
-	b, keyLine := cagey(t)
+	b, keyLine := leakyBundle(t)
 	var out bytes.Buffer
 	c, err := b.Write(context.Background(), &out)
 	if err != nil {
@@ -204,9 +204,9 @@ func TestNoSecretComesOut(t *testing.T) {
 	}
 }
 
-// TestKeyIsStoppedAtTheDoor: were a filter to let the key through, the last door would not.
-func TestKeyIsStoppedAtTheDoor(t *testing.T) {
-	b, keyLine := cagey(t)
+// TestFinalScanStopsTheKey checks that the private key stays out of the archive even if a filter misses it.
+func TestFinalScanStopsTheKey(t *testing.T) {
+	b, keyLine := leakyBundle(t)
 	ask := b.Ask
 	b.Ask = func(ctx context.Context, method, path string, q url.Values, body []byte) ([]byte, error) {
 		if path == "/version" {
@@ -227,7 +227,7 @@ func TestKeyIsStoppedAtTheDoor(t *testing.T) {
 	}
 }
 
-// TestBundleOfLittle: with nothing there and nobody to ask it is made all the same, and says what is missing.
+// TestBundleOfLittle checks that an archive is written without a store or a node, and lists what is missing.
 func TestBundleOfLittle(t *testing.T) {
 	f := sound()
 	f.Data = filepath.Join(t.TempDir(), "none")

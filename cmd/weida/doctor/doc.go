@@ -1,25 +1,12 @@
-// Package doctor looks at a machine before somebody trusts it with messages, and gathers what is needed to help
-// somebody whose node is in trouble.
+// Package doctor checks whether a machine is fit to run a node, and collects diagnostics for bug reports.
 //
-// # What it is for
+// Gather probes the machine and returns Facts. Judge is a pure function from Facts to Checks, so bad machines can be
+// tested without having one. Bundle writes an archive without secrets. `weida doctor` is a thin wrapper around them.
 //
-// Gather fills Facts by looking; Judge turns Facts into Checks, each with what was found and what to do. Bundle
-// writes an
-// archive from which every secret is left out. `weida doctor` is a thin shell around them.
+// The package writes only one temporary probe file and the requested archive. If a node holds the data directory's
+// lock, nothing is written to that file system and no port is tested. An archive holds only fields on an allow list.
 //
-// # What it promises
+// A probe that fails records the reason in its part of Facts, and its check is skipped with that reason.
 //
-//   - Judge is a function of its argument: what a bad machine looks like is tested without one.
-//   - It writes nothing but one probe file, which it removes, and the archive that it is told to write.
-//   - A node that runs is not disturbed: where one holds the lock of the data directory, nothing is written to that
-//     file system and no port is tried, and those checks say so.
-//   - An archive holds only what is on a list of things known to be harmless. What nobody thought of is left out.
-//
-// # Who may call what
-//
-// Any goroutine; nothing is shared. Gather waits for disks and peers, at most a few seconds for each peer.
-//
-// # On failure
-//
-// What cannot be looked at is a fact too: its part of Facts says why, and its check is skipped with that reason.
+// All functions are safe for concurrent use. Gather blocks on disks, and for at most a few seconds on each peer.
 package doctor

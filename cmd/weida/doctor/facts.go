@@ -6,7 +6,7 @@ import (
 	"weida/broker/admin"
 )
 
-// Target is what is looked at: a data directory, and what the node file says about the node on it.
+// Target is what to check: a data directory, and the settings from its node file.
 type Target struct {
 	Data string // the data directory, which may not be there yet
 	// Config is the node file, "" if only the directory was named; then the fields below are empty.
@@ -15,19 +15,20 @@ type Target struct {
 	Listen, Admin string
 	MessageMax    int64 // bytes; 1 GiB if zero
 	Seeds         []Seed
-	Number        uint64 // of a node that joins, which no seed has
+	Number        uint64 // set only on a node that joins later
 	Peers         []string
 	Version       admin.Version // of this binary
 }
 
-// Seed is another node as a node file names it. The fingerprint of one that was only named by its address is "".
+// Seed is a peer from the node file. Fingerprint is empty for a peer given only by address.
 type Seed struct {
 	Name        string `json:"name"`
 	Address     string `json:"address"`
 	Fingerprint string `json:"fingerprint"`
 }
 
-// Facts are what was seen. A part that could not be looked at says in Why why not, and nothing else in it counts.
+// Facts are the results of all probes. If a part's Why is set, its probe did not run and its other fields are
+// meaningless.
 type Facts struct {
 	Data     string    `json:"data"`
 	Config   string    `json:"config"`
@@ -69,16 +70,16 @@ type Running struct {
 	PID  int    `json:"pid"`  // of the node; 0 if it is not known, or not to be seen from here
 }
 
-// Kernel is the kernel, and why it does not do, "" if it does.
+// Kernel is the kernel release. Bad says why it is unsupported, or is empty.
 type Kernel struct {
 	Release string `json:"release"`
 	Bad     string `json:"bad"`
 }
 
-// Mount is the file system under the data directory, or under what is there of its path.
+// Mount is the file system that holds the data directory, or its deepest existing ancestor.
 type Mount struct {
 	Why     string   `json:"why"`
-	Looked  string   `json:"looked"` // the directory that was looked at: the deepest one that is there
+	Looked  string   `json:"looked"` // the deepest existing directory on the path
 	Point   string   `json:"point"`
 	Root    string   `json:"root"` // the part of the file system that is mounted there; / is all of it
 	Type    string   `json:"type"`
@@ -87,7 +88,7 @@ type Mount struct {
 	Others  int      `json:"others"`  // names at the mount point that do not lead to the data directory
 }
 
-// Devices are what is under the file system, down to those that keep the bytes.
+// Devices are the lowest block devices under the file system.
 type Devices struct {
 	Why  string   `json:"why"`
 	List []Device `json:"list"`
@@ -99,13 +100,13 @@ type Device struct {
 	Cache      string `json:"cache"`      // as the kernel has it: "write back", "write through", "" if not known
 	DriveCache string `json:"driveCache"` // as the drive itself says, of SCSI and SATA; "" if it is not known
 	Rotational bool   `json:"rotational"`
-	Virtual    bool   `json:"virtual"` // somebody else's storage: of a host, of a network, of a file
-	Memory     bool   `json:"memory"`  // it is gone with the power
+	Virtual    bool   `json:"virtual"` // backed by a host, a network or a file
+	Memory     bool   `json:"memory"`  // loses its data at power-off
 	Persistent bool   `json:"persistent"`
 	Model      string `json:"model"`
 }
 
-// Space is what is free, for somebody without privileges.
+// Space is the free space available to an unprivileged user.
 type Space struct {
 	Why         string `json:"why"`
 	Bytes       uint64 `json:"bytes"`
@@ -116,13 +117,13 @@ type Space struct {
 	GroupsThere int    `json:"groupsThere"`
 }
 
-// Allocate says whether the file system keeps room that was asked for.
+// Allocate says whether the file system reserves preallocated space.
 type Allocate struct {
 	Why  string `json:"why"`
 	Kept bool   `json:"kept"`
 }
 
-// Flush is what flushes were measured to take, in microseconds.
+// Flush holds the measured flush latencies, in microseconds.
 type Flush struct {
 	Why    string   `json:"why"`
 	Writes int      `json:"writes"`
@@ -146,7 +147,7 @@ type Files struct {
 	OfNode bool   `json:"ofNode"` // the limit is that of the node that runs
 }
 
-// Memory is what there is for the node, in bytes.
+// Memory is the memory available to the node, in bytes.
 type Memory struct {
 	Why     string `json:"why"`
 	Machine uint64 `json:"machine"`
@@ -161,7 +162,7 @@ type UDP struct {
 	Wanted int    `json:"wanted"`
 }
 
-// Clock is what the kernel says about its clock, and what was seen of it meanwhile.
+// Clock is the kernel's clock state, and any jump seen during the probes.
 type Clock struct {
 	Why      string        `json:"why"`
 	Synced   bool          `json:"kept"`
@@ -170,31 +171,31 @@ type Clock struct {
 	Jump     time.Duration `json:"jump_ns"` // of the wall clock against the monotonic one, while it was watched
 }
 
-// Access is who may do what with the node's files.
+// Access holds the owners and modes of the node's files.
 type Access struct {
 	Why      string `json:"why"`
 	There    bool   `json:"there"` // there is a data directory
-	Me       int    `json:"me"`    // the user that looks
+	Me       int    `json:"me"`    // the user running the doctor
 	Owner    int    `json:"owner"`
 	Mode     uint32 `json:"mode"`
 	KeyMode  uint32 `json:"keyMode"` // 0: there is no key
 	FileMode uint32 `json:"fileMode"`
-	Foreign  int    `json:"foreign"` // files in it of another owner than its own
+	Foreign  int    `json:"foreign"` // files whose owner differs from the directory's
 	Example  string `json:"example"` // one of them
 	NodeUser int    `json:"nodeUser"`
 }
 
-// Store is what the data directory says it is.
+// Store describes the store in the data directory.
 type Store struct {
 	Why     string `json:"why"`
 	Absent  bool   `json:"absent"` // there is nothing yet
 	Bad     string `json:"bad"`    // what is wrong, "" if it is sound
 	Foreign bool   `json:"foreign"`
-	Version bool   `json:"version"` // what is wrong is that another version wrote it
+	Version bool   `json:"version"` // Bad is a format version mismatch
 	Disk    string `json:"disk"`
 	Clean   bool   `json:"clean"`
 	Groups  int    `json:"groups"`
-	Left    int    `json:"left"` // names that are none of the store's
+	Left    int    `json:"left"` // entries that do not belong to the store
 	Format  int    `json:"format"`
 }
 
@@ -202,9 +203,9 @@ type Store struct {
 type Builds struct {
 	Mine  admin.Version   `json:"mine"`
 	Why   string          `json:"why"`  // the node was not asked
-	Node  *admin.Version  `json:"node"` // nil: it runs not, or was not asked
+	Node  *admin.Version  `json:"node"` // nil if the node is stopped or was not asked
 	Peers []PeerBuild     `json:"peers"`
-	Ready []admin.Problem `json:"problems"` // that the node itself tells of
+	Ready []admin.Problem `json:"problems"` // as reported by the node
 }
 
 // PeerBuild is the version of another node.
@@ -245,10 +246,10 @@ type Peer struct {
 	Seed
 	Why      string        `json:"why"`
 	Resolved []string      `json:"resolved"`
-	NoName   string        `json:"noName"`   // why its name leads nowhere
-	Answered bool          `json:"answered"` // somebody speaks QUIC and the protocol there
-	Away     bool          `json:"away"`     // it turned this key away
-	NotMine  bool          `json:"notMine"`  // this node has no key yet, so one made for the moment was shown
+	NoName   string        `json:"noName"`   // why its host name does not resolve
+	Answered bool          `json:"answered"` // the handshake succeeded
+	Away     bool          `json:"away"`     // it rejected this node's key
+	NotMine  bool          `json:"notMine"`  // a temporary key was used, because this node has none yet
 	Proved   string        `json:"proved"`   // the key that it proved
 	Bad      string        `json:"bad"`      // why it could not be reached
 	Took     time.Duration `json:"took_ns"`  // of the handshake

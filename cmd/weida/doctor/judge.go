@@ -8,18 +8,18 @@ import (
 	"time"
 )
 
-// Verdict is how one check came out.
+// Verdict is the result of one check.
 type Verdict string
 
 // The verdicts.
 const (
 	OK      Verdict = "ok"
-	Warn    Verdict = "warn"    // it works, worse than it could or with less safety
-	Fail    Verdict = "fail"    // it will not work, or what is confirmed may be lost
-	Skipped Verdict = "skipped" // it was not looked at, and Found says why
+	Warn    Verdict = "warn"    // the node works, but is slower or less safe than it could be
+	Fail    Verdict = "fail"    // the node will not work, or acknowledged messages may be lost
+	Skipped Verdict = "skipped" // the check did not run; Found says why
 )
 
-// Check is one judgement: what was found, and what to do about it, "" where there is nothing to do.
+// Check is one finding and its remedy. Do is empty if no action is needed.
 type Check struct {
 	Name    string  `json:"name"`
 	Verdict Verdict `json:"verdict"`
@@ -41,8 +41,8 @@ func fail(do, found string, args ...any) Check {
 	return Check{"", Fail, fmt.Sprintf(found, args...), do}
 }
 
-// Judge judges everything. It is a function of its argument. Every check comes once, in the order in which one looks;
-// each peer and each port is a check of its own.
+// Judge evaluates the facts. It is a pure function. Each check appears once, in a fixed order, and each peer and port
+// has its own.
 func Judge(f *Facts) []Check {
 	var list []Check
 	add := func(name string, c Check) {
@@ -83,7 +83,7 @@ func Judge(f *Facts) []Check {
 	return list
 }
 
-// WorstFirst sorts checks for people: what has to be done stands at the top.
+// WorstFirst returns the checks sorted by verdict, worst first.
 func WorstFirst(list []Check) []Check {
 	order := []Verdict{Fail, Warn, Skipped, OK}
 	list = slices.Clone(list)
@@ -102,7 +102,7 @@ func Counts(list []Check) map[Verdict]int {
 	return counts
 }
 
-// size is a number of bytes for people.
+// size formats a byte count.
 func size(n uint64) string {
 	v, unit := float64(n), 0
 	units := []string{"B", "KiB", "MiB", "GiB", "TiB"}
@@ -115,7 +115,7 @@ func size(n uint64) string {
 	return fmt.Sprintf("%.1f %s", v, units[unit])
 }
 
-// micros is a time in microseconds for people.
+// micros formats a time given in microseconds.
 func micros(us float64) string {
 	switch {
 	case us < 1000:

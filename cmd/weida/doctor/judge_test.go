@@ -10,7 +10,7 @@ import (
 
 var noon = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 
-// sound are the facts of a machine on which nothing is to be done.
+// sound returns the facts of a machine without findings.
 func sound() *Facts {
 	build := admin.Version{Version: "v1", Commit: "c0ffee", StoreFormat: 1}
 	return &Facts{
@@ -183,7 +183,7 @@ var badNodes = []badRow{
 	{"peer n2", func(f *Facts) { f.Peers[0].Why = "no" }, Skipped, "no"},
 }
 
-// TestBadMachines: each thing that is wrong is told by its own check, with what to do, and alone decides the verdict.
+// TestBadMachines checks that each fault is reported by its own check, with a remedy, and decides the verdict.
 func TestBadMachines(t *testing.T) {
 	seen := make(map[string]bool)
 	for _, rows := range [][]badRow{badDisks, badMachines, badNodes} {
@@ -216,8 +216,8 @@ func TestBadMachines(t *testing.T) {
 	}
 }
 
-// TestSoundInItsWay: what looks odd and is right is not complained about.
-func TestSoundInItsWay(t *testing.T) {
+// TestUnusualButSound checks that unusual but valid setups cause no finding.
+func TestUnusualButSound(t *testing.T) {
 	for name, row := range map[string]badRow{
 		"a node that has no key": {"key", func(f *Facts) { f.Key = Key{Absent: true} }, OK, "first start"},
 		"no certificate":         {"key", func(f *Facts) { f.Key.NotAfter = time.Time{} }, OK, "recreated"},
@@ -254,7 +254,7 @@ func TestSoundInItsWay(t *testing.T) {
 	}
 }
 
-// TestText: the worst stands first, a finding with what to do behind it, and no line is wider than asked for.
+// TestText checks that the worst finding comes first, that remedies follow findings, and that lines fit the width.
 func TestText(t *testing.T) {
 	f := sound()
 	f.Mount.Type, f.Clock.Synced, f.UDP.Why = "tmpfs", false, "no"

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// logTail is how much of the end of each log is told, in bytes.
+// logTail is how much of the end of each log is read, in bytes.
 const logTail = 1 << 20
 
 func logs(_ context.Context, b *Bundle) ([]byte, error) {
@@ -29,15 +29,15 @@ func logs(_ context.Context, b *Bundle) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		told, dropped := tellLog(text)
+		kept, dropped := filterLog(text)
 		fmt.Fprintf(&out, "== log %d, its last %s; %d lines that are not a node's were left out\n", i+1,
 			size(uint64(len(text))), dropped)
-		out.Write(told)
+		out.Write(kept)
 	}
 	return out.Bytes(), nil
 }
 
-// tail is the end of a file, from the beginning of a line on.
+// tail returns the end of a file, starting at a line boundary.
 func tail(path string, limit int64) (_ string, err error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -59,7 +59,7 @@ func tail(path string, limit int64) (_ string, err error) {
 	return string(b), nil
 }
 
-// logKeys are the attributes of a node's log that are told. Texts are scrubbed.
+// logKeys are the log attributes to keep. Their text is scrubbed.
 var logKeys = map[string]bool{
 	"time": true, "level": true, "msg": true, "err": true, "queue": true, "group": true, "index": true, "node": true,
 	"peer": true, "offset": true, "path": true, "target": true, "took": true, "detail": true, "uid": true, "number": true,
@@ -68,10 +68,10 @@ var logKeys = map[string]bool{
 }
 
 var (
-	// logLine is a line of a node, as itself, as `dev` shows it, or behind what journald puts before it.
+	// logLine matches a node's log line, with an optional prefix from `dev` or journald.
 	logLine = regexp.MustCompile(`(?:^|[ |])time=\d{4}-\S+ level=[A-Z]+ `)
 	devName = regexp.MustCompile(`^(\S{1,64}) \| `)
-	// traceLine is a line of what a Go program says when it ends by a panic.
+	// traceLine matches a line of a Go panic trace.
 	traceLine = regexp.MustCompile(`^(goroutine \d+ .*\[[a-z ,0-9]+\]:|` +
 		`\t\S+\.(?:go|s):\d+( \+0x[0-9a-f]+)?|` +
 		`(?:created by )?[\w./*()\[\]-]+\.[\w./*()\[\]-]+( in goroutine \d+)?|` +
@@ -79,8 +79,8 @@ var (
 	traceArgs = regexp.MustCompile(`\((?:0x[0-9a-f]+\??|\{|\}|,| |\.\.\.|_)+\)$`)
 )
 
-// tellLog keeps of a log what a node of this version writes, and counts the lines that it does not keep.
-func tellLog(text string) (told []byte, dropped int) {
+// filterLog keeps the lines that a node of this version writes, and counts the others.
+func filterLog(text string) (kept []byte, dropped int) {
 	var out bytes.Buffer
 	for l := range strings.Lines(text) {
 		l = strings.TrimRight(l, "\r\n")
@@ -101,7 +101,7 @@ func tellLine(l string) (string, bool) {
 	}
 	if at := logLine.FindStringIndex(l); at != nil {
 		l = l[at[0]:]
-		return prefix + tellAttrs(strings.TrimLeft(l, " |")), true
+		return prefix + filterAttrs(strings.TrimLeft(l, " |")), true
 	}
 	l = traceArgs.ReplaceAllString(l, "")
 	if l != "" && (traceLine.MatchString(l) || strings.HasPrefix(l, "weida: ")) { // how the process ended
@@ -113,22 +113,22 @@ func tellLine(l string) (string, bool) {
 // knownNode is what `dev` calls its nodes.
 var knownNode = regexp.MustCompile(`^n\d$`)
 
-// tellAttrs keeps the attributes that are known.
-func tellAttrs(l string) string {
+// filterAttrs keeps the known attributes.
+func filterAttrs(l string) string {
 	var parts []string
 	left := 0
-	foreign := false // it is about something that others have named: a connector's spec, a file that nobody knows
+	foreign := false // the line quotes user input, such as a connector's spec or an unknown file
 	for l != "" {
 		key, value, rest := nextAttr(l)
 		l = rest
 		if key == "path" && !knownName.MatchString(filepath.Base(value)) {
-			foreign, value = true, filepath.Join(filepath.Dir(value), gone)
+			foreign, value = true, filepath.Join(filepath.Dir(value), redacted)
 		}
 		switch {
 		case !logKeys[key]:
 			left++
 		case foreign && (key == "err" || key == "detail"):
-			parts = append(parts, key+"="+gone)
+			parts = append(parts, key+"="+redacted)
 		default:
 			foreign = foreign || key == "msg" && strings.Contains(value, "connector")
 			if value = scrub(value); strings.ContainsAny(value, " \"=") {
@@ -143,7 +143,7 @@ func tellAttrs(l string) string {
 	return strings.Join(parts, " ")
 }
 
-// nextAttr reads key=value from the front of a line; what is none has the key "".
+// nextAttr reads key=value from the start of a line. The key is empty if there is no such pair.
 func nextAttr(l string) (key, value, rest string) {
 	word, _, _ := strings.Cut(l, " ")
 	key, _, is := strings.Cut(word, "=")
@@ -159,7 +159,7 @@ func nextAttr(l string) (key, value, rest string) {
 	return key, value, strings.TrimLeft(rest, " ")
 }
 
-// settings are those of the kernel that a store feels.
+// settings are the kernel settings that affect a store.
 var settings = []string{
 	"vm/dirty_background_ratio", "vm/dirty_ratio", "vm/dirty_bytes", "vm/dirty_expire_centisecs", "vm/swappiness",
 	"vm/overcommit_memory", "vm/max_map_count", "fs/file-max", "net/core/rmem_max", "net/core/wmem_max",

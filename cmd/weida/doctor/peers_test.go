@@ -54,7 +54,7 @@ func TestPeers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mine := lookKey(data)
+	mine := probeKey(data)
 	right, rightKey := listening(t, id.Fingerprint())
 	closed, closedKey := listening(t)
 	other, _ := listening(t, id.Fingerprint())
@@ -73,7 +73,7 @@ func TestPeers(t *testing.T) {
 			{"silent", silent.LocalAddr().String(), closedKey},
 		},
 	}
-	list := lookPeers(context.Background(), target, &mine)
+	list := probePeers(context.Background(), target, &mine)
 	want := map[string]Verdict{
 		"right": OK, "closed": Fail, "wrong": Fail, "silent": Warn, "nowhere.invalid:7443": Fail, "no-port": Fail,
 	}
@@ -95,9 +95,9 @@ func TestPeers(t *testing.T) {
 	if !list[0].Answered || list[0].Took <= 0 || list[0].NotMine {
 		t.Errorf("%+v", list[0])
 	}
-	// A node without a key asks with one for the moment, and makes none.
+	// A node without a key uses a temporary one, and creates none.
 	none := Key{Absent: true}
-	list = lookPeers(context.Background(), &Target{
+	list = probePeers(context.Background(), &Target{
 		Data: t.TempDir(), Name: "me", Peers: []string{right},
 		Seeds: []Seed{{"me", "127.0.0.1:1", ""}, {"closed", closed, closedKey}},
 	}, &none)

@@ -13,28 +13,28 @@ import (
 	"weida/fsync"
 )
 
-// gone stands where something was taken out.
-const gone = "(left out)"
+// redacted replaces removed text.
+const redacted = "(left out)"
 
-// What looks like a secret in a text, and what is left of it.
+// Patterns that look like secrets, and their replacements.
 var secretLooks = []struct {
 	re   *regexp.Regexp
 	with string
 }{
-	{regexp.MustCompile(`(?s)-----BEGIN [A-Z ]+-----.*?(-----END [A-Z ]+-----|\z)`), gone},
-	{regexp.MustCompile(`([A-Za-z][A-Za-z0-9+.-]*://)[^/@\s]*@`), "${1}" + gone + "@"},
-	{regexp.MustCompile(`(?i)\b(bearer|basic)\s+[A-Za-z0-9._~+/=-]+`), "${1} " + gone},
+	{regexp.MustCompile(`(?s)-----BEGIN [A-Z ]+-----.*?(-----END [A-Z ]+-----|\z)`), redacted},
+	{regexp.MustCompile(`([A-Za-z][A-Za-z0-9+.-]*://)[^/@\s]*@`), "${1}" + redacted + "@"},
+	{regexp.MustCompile(`(?i)\b(bearer|basic)\s+[A-Za-z0-9._~+/=-]+`), "${1} " + redacted},
 	{
 		regexp.MustCompile(`(?i)\b([a-z_-]*(?:passw(?:or)?d|passphrase|secret|token|api[_-]?key|credentials?|` +
-			`authorization))(["']?\s*[:=]\s*)("[^"]*"|'[^']*'|\S+(?: ` + regexp.QuoteMeta(gone) + `)?)`),
-		"${1}${2}" + gone,
+			`authorization))(["']?\s*[:=]\s*)("[^"]*"|'[^']*'|\S+(?: ` + regexp.QuoteMeta(redacted) + `)?)`),
+		"${1}${2}" + redacted,
 	},
-	// What an error quotes came from outside.
+	// Quoted text in an error is user input.
 	{regexp.MustCompile(`"[^"\n]*"`), `"…"`},
 	{regexp.MustCompile(`'[^'\s]*'`), `'…'`},
 }
 
-// scrub takes out of a text what looks like a secret, and what is quoted in it.
+// scrub redacts quoted text and anything that looks like a secret.
 func scrub(text string) string {
 	for _, l := range secretLooks {
 		text = l.re.ReplaceAllString(text, l.with)
@@ -42,7 +42,7 @@ func scrub(text string) string {
 	return text
 }
 
-// tidyJSON writes a document of a known type with every text in it scrubbed. What the type does not know is not in it.
+// tidyJSON encodes a document with every string scrubbed. Fields unknown to its type are dropped.
 func tidyJSON(doc any) ([]byte, error) {
 	b, err := json.Marshal(doc)
 	if err != nil {
@@ -74,14 +74,14 @@ func scrubAll(v any) any {
 	return v
 }
 
-// secrets are the ways in which the node's private key could stand in a file. They are looked for in everything before
-// it is let out, as the last of several doors.
+// secrets returns the encodings in which the node's private key could appear. As a last defence, every file is searched
+// for them before it enters the archive.
 type secrets [][]byte
 
 func secretsOf(data string) (s secrets) {
 	b, err := fsync.ReadFile(fsync.OS(), filepath.Join(data, "node.key"), keyFileMax)
 	if err != nil {
-		return nil // what cannot be read cannot get out
+		return nil // an unreadable key cannot leak
 	}
 	block, _ := pem.Decode(b)
 	if block == nil {

@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 )
 
-// Report is what the doctor says: the judgement, and the facts behind it.
+// Report holds the checks and the facts they are based on.
 type Report struct {
 	Worst  Verdict         `json:"worst"` // fail, warn or ok
 	Counts map[Verdict]int `json:"counts"`
@@ -29,7 +29,7 @@ func NewReport(f *Facts) *Report {
 	return r
 }
 
-// Text is the report for people, width columns wide; what does not fit goes on in the next line.
+// Text formats the report, wrapped to width columns.
 func (r *Report) Text(width int) []byte {
 	var b bytes.Buffer
 	f := r.Facts
@@ -70,22 +70,22 @@ func histogram(b *bytes.Buffer, bars []Bucket) {
 	most := slices.MaxFunc(bars, func(a, b Bucket) int { return a.Count - b.Count }).Count
 	w := tabwriter.NewWriter(b, 0, 8, 1, ' ', tabwriter.AlignRight)
 	for _, one := range bars {
-		full := (one.Count*barWidth + most - 1) / most // one that is there is seen
+		full := (one.Count*barWidth + most - 1) / most // round up, so that no bucket is invisible
 		fmt.Fprintf(w, "  %s\tto %s\t%d\t %s\n", micros(one.From), micros(one.To), one.Count, strings.Repeat("#", full))
 	}
-	_ = w.Flush() // a buffer takes everything
+	_ = w.Flush() // writes to a buffer cannot fail
 }
 
-// wrap breaks a text at spaces; lines behind the first begin at indent.
+// wrap breaks text at spaces and indents the continuation lines.
 func wrap(text string, indent, width int) string {
-	room := max(width-indent, 30)
+	usable := max(width-indent, 30)
 	var b strings.Builder
 	at := 0
 	for i, word := range strings.Fields(text) {
 		n := utf8.RuneCountInString(word)
 		switch {
 		case i == 0:
-		case at+1+n > room:
+		case at+1+n > usable:
 			b.WriteString("\n" + strings.Repeat(" ", indent))
 			at = 0
 		default:

@@ -19,7 +19,7 @@ import (
 	"weida/broker/endpoint"
 )
 
-// The documents of the admin port, each with what is not to be told taken out by a redact of its own.
+// The admin API's documents. Those that can hold secrets have a redact method.
 type (
 	versionDoc    struct{ admin.Version }
 	clusterDoc    struct{ admin.ClusterStatus }
@@ -30,10 +30,10 @@ type (
 	connectorsDoc struct{ admin.List[admin.Connector] }
 )
 
-// redacts is a document that takes out of itself what is known to be somebody's secret.
+// redacts is a document that can remove its own secrets.
 type redacts interface{ redact() }
 
-// policyKnown are the values of a connector's policy that say nothing.
+// policyKnown are the connector policy values that cannot be secret.
 var policyKnown = []string{"newline", "length", "true", "false", "begin", "end"}
 
 func (d *connectorsDoc) redact() {
@@ -42,10 +42,10 @@ func (d *connectorsDoc) redact() {
 		policy := make(map[string]string)
 		for k, v := range c.Spec.Policy {
 			if k != "framing" && k != "follow" && k != "startAt" {
-				policy[gone] = gone
+				policy[redacted] = redacted
 				continue
 			}
-			policy[k] = gone
+			policy[k] = redacted
 			for _, known := range policyKnown {
 				if v == known {
 					policy[k] = v
@@ -54,10 +54,10 @@ func (d *connectorsDoc) redact() {
 		}
 		c.Spec.Policy = policy
 		if c.Spec.Protocol != "file" { // there it is a name in a directory; elsewhere it may hold a password
-			c.Spec.Address = gone
+			c.Spec.Address = redacted
 		}
 		for j := range c.Status.Conditions {
-			c.Status.Conditions[j].Message = gone // it may quote the spec
+			c.Status.Conditions[j].Message = redacted // it may quote the spec
 		}
 	}
 }
@@ -66,7 +66,7 @@ func (d *statusDoc) redact() {
 	for _, list := range [][]admin.Problem{d.Alive, d.Ready} {
 		for i := range list {
 			if !strings.HasPrefix(list[i].Object, "queue ") && list[i].Object != "node" {
-				list[i].What = gone // as the conditions of connectors
+				list[i].What = redacted // as the conditions of connectors
 			}
 		}
 	}
@@ -131,11 +131,11 @@ func quorum(ctx context.Context, b *Bundle) ([]byte, error) {
 	return tidyJSON(&r)
 }
 
-// metricLine is a line that a scrape may have: a comment, or a value with labels whose values say nothing.
+// metricLine matches a comment, or a sample with harmless label values.
 var metricLine = regexp.MustCompile(`^(# (HELP|TYPE) )?` +
 	`(weida|go|process|promhttp)_[a-z0-9_]+(\{([a-z_]+="[^"]*",?)*\})? .*$`)
 
-// metricLabels are the labels that are told.
+// metricLabels are the labels to keep.
 var metricLabels = map[string]bool{
 	"node": true, "version": true, "commit": true, "evidence": true, "code": true, "check": true, "phase": true,
 	"state": true, "reason": true, "peer": true, "connection": true, "direction": true, "outcome": true, "le": true,
@@ -185,7 +185,7 @@ func cutLabels(l string) (labels, name, value string) {
 	return labels, name, value
 }
 
-// scrubComment leaves values, which were looked at, as they are.
+// scrubComment scrubs a comment line. Samples were already checked.
 func scrubComment(l string) string {
 	if strings.HasPrefix(l, "#") {
 		return scrub(l)
@@ -215,18 +215,18 @@ func goroutines(ctx context.Context, b *Bundle) ([]byte, error) {
 }
 
 func doctorText(_ context.Context, b *Bundle) ([]byte, error) {
-	return []byte(scrub(string(NewReport(told(b.Report.Facts)).Text(120)))), nil
+	return []byte(scrub(string(NewReport(withoutQuotes(b.Report.Facts)).Text(120)))), nil
 }
 
 func doctorJSON(_ context.Context, b *Bundle) ([]byte, error) {
-	return tidyJSON(NewReport(told(b.Report.Facts)))
+	return tidyJSON(NewReport(withoutQuotes(b.Report.Facts)))
 }
 
-// told are facts without what they quote of files that nobody knows.
-func told(f *Facts) *Facts {
+// withoutQuotes removes from the facts any quotes of unknown files.
+func withoutQuotes(f *Facts) *Facts {
 	c := *f
 	if c.Access.Example != "" {
-		c.Access.Example = gone
+		c.Access.Example = redacted
 	}
 	if c.Store.Foreign {
 		c.Store.Bad = "not a weida data directory"
@@ -234,7 +234,7 @@ func told(f *Facts) *Facts {
 	for i := range c.Builds.Ready {
 		if o := c.Builds.Ready[i].Object; !strings.HasPrefix(o, "queue ") && o != "node" {
 			c.Builds.Ready = append([]admin.Problem(nil), c.Builds.Ready...)
-			c.Builds.Ready[i].What = gone
+			c.Builds.Ready[i].What = redacted
 		}
 	}
 	return &c
@@ -248,7 +248,7 @@ func nodeFile(_ context.Context, b *Bundle) ([]byte, error) {
 	return []byte(scrub(string(raw))), err
 }
 
-// knownName are the names that the store and the node give.
+// knownName matches the file names that the store and the node create.
 var knownName = regexp.MustCompile(`^(LOCK|disk|clean|incarnation|pid|joined|node\.(key|crt)|control|groups|` +
 	`quarantine|lost\+found|manifest|hardstate|[0-9a-f-]+(\.(seg|body|snap))?)(\.(tmp|new|old))*$`)
 
@@ -260,7 +260,7 @@ func files(_ context.Context, b *Bundle) ([]byte, error) {
 	data, count := b.Report.Facts.Data, 0
 	err := filepath.WalkDir(data, func(path string, d fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) && path != data {
-			return nil // a node that runs makes and removes files
+			return nil // a running node creates and removes files
 		}
 		if err != nil {
 			return err
@@ -290,7 +290,7 @@ func files(_ context.Context, b *Bundle) ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// knownPath is a path with every name left out that nobody but its maker knows.
+// knownPath redacts every path element that the store did not name.
 func knownPath(path string) string {
 	if path == "." {
 		return path
@@ -298,7 +298,7 @@ func knownPath(path string) string {
 	parts := strings.Split(path, string(filepath.Separator))
 	for i, p := range parts {
 		if !knownName.MatchString(p) {
-			parts[i] = gone
+			parts[i] = redacted
 		}
 	}
 	return strings.Join(parts, "/")

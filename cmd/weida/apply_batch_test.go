@@ -1,0 +1,92 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"weida/broker/control"
+	"weida/broker/wire"
+)
+
+// A resource is never batched with one that it depends on or replaces.
+func TestBatchSize(t *testing.T) {
+	var all []*manifest
+	add := func(kind kindInfo, from, to int) {
+		for i := from; i < to; i++ {
+			all = append(all, &manifest{kind: kind, name: fmt.Sprint("r", i)})
+		}
+	}
+	add(queueKind, 0, 90)
+	add(queueKind, 89, 92)
+	add(kinds[1], 100, 102)
+	var got []int
+	for at := 0; at < len(all); at += got[len(got)-1] {
+		got = append(got, batchSize(all, at))
+	}
+	if want := append(slices.Repeat([]int{1}, 16), 64, 10, 3, 2); !slices.Equal(got, want) {
+		t.Fatalf("asked for in groups of %v, want %v", got, want)
+	}
+}
+
+// Replies keep the order of the list even if the last arrives first.
+func TestSendBatch(t *testing.T) {
+	turn := []chan bool{make(chan bool), make(chan bool), make(chan bool), make(chan bool)}
+	close(turn[3])
+	for i, r := range sendBatch(newAPI("http://a"), []int{0, 1, 2}, func(_ *api, i int) (*item, error) {
+		<-turn[i+1]
+		close(turn[i])
+		return &item{Leader: fmt.Sprint(i)}, nil
+	}) {
+		if r.err != nil || r.item.Leader != fmt.Sprint(i) {
+			t.Errorf("reply %d: %+v, %v", i, r.item, r.err)
+		}
+	}
+}
+
+// A change that a busy node did not commit is retried. An indeterminate one is not.
+func TestSendBatchRetries(t *testing.T) {
+	first := []wire.Code{wire.NotCommitted, wire.MutationIndeterminate, wire.NotCommitted}
+	asked := make([]int, len(first))
+	got := sendBatch(newAPI("http://a"), []int{0, 1, 2}, func(_ *api, i int) (*item, error) {
+		if asked[i]++; asked[i] == 1 {
+			return nil, &apiError{Code: fmt.Sprintf("E%d", uint64(first[i]))}
+		}
+		return new(item), nil
+	})
+	if !slices.Equal(asked, []int{2, 1, 2}) || got[0].err != nil || got[1].err == nil || got[2].err != nil {
+		t.Fatalf("asked %v times: %+v", asked, got)
+	}
+}
+
+// Waiting for many costs a few lists of one node, not a look at the whole cluster for each.
+func TestWaitForMany(t *testing.T) {
+	const n = 100
+	var requests atomic.Int64
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/v1/queues" || r.URL.Query().Get("local") != "1" {
+			t.Errorf("asked for %s", r.URL)
+		}
+		var items []string
+		for uid := range min(n, requests.Add(1)*n/2) { // half of them at first
+			items = append(items, fmt.Sprintf(`{"kind":"Queue","metadata":{"name":"q%d","uid":%[1]d},`+
+				`"status":{"observedGeneration":1,"phase":"Ready"}}`, uid+1))
+		}
+		fmt.Fprintf(w, `{"items":[%s]}`, strings.Join(items, ","))
+	}))
+	defer node.Close()
+	a, listed := newAPI(node.URL), make(listing)
+	for i := range n {
+		asked := &item{Kind: control.KindQueue, Metadata: control.Metadata{UID: uint64(i + 1), Generation: 1}}
+		if it, err := listed.waitReady(t.Context(), a, asked, n-i); err != nil || it.Metadata.UID != asked.Metadata.UID {
+			t.Fatalf("%d: %+v, %v", i, it, err)
+		}
+	}
+	if requests.Load() != 2 {
+		t.Errorf("%d requests", requests.Load())
+	}
+}

@@ -1,0 +1,232 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"weida/broker/admin"
+	"weida/broker/control"
+	"weida/broker/endpoint"
+	"weida/broker/wire"
+	"weida/fsync"
+	"weida/wal"
+)
+
+// devCluster runs each node as a child process until ctx ends.
+func devCluster(ctx context.Context, con *console, dir string, nodes int) (err error) {
+	restarts, err := listenDev(dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, restarts.close()) }()
+	for i := range nodes {
+		if err := awaitUnlocked(ctx, nodeName(i+1), filepath.Join(dir, nodeName(i+1)), con.err); err != nil {
+			return err
+		}
+	}
+	files, err := prepareCluster(dir, nodes)
+	if err != nil {
+		return err
+	}
+	f := newSupervisor(dir, files, con.err)
+	defer func() { err = errors.Join(err, f.stop()) }()
+	if err := f.startAll(ctx); err != nil {
+		return err
+	}
+	contextPath := filepath.Join(dir, "context.yaml")
+	_, made := os.Lstat(contextPath) // written last, so its absence marks the first start
+	c := clusterContext(files)
+	if errors.Is(made, fs.ErrNotExist) {
+		if err := makeDemo(ctx, c); err != nil {
+			return err
+		}
+	}
+	if err := writeYAML(contextPath, c); err != nil {
+		return err
+	}
+	awaitLeaders(ctx, con.err, c)
+	announceCluster(con.out, dir, contextPath, files)
+	restarts.serve(f)
+	<-ctx.Done()
+	return nil
+}
+
+// devNode is the configuration and key of one dev node.
+type devNode struct {
+	config string
+	file   nodeFile
+	key    endpoint.Fingerprint
+}
+
+// prepareCluster loads the node files and keys, creating them if they are missing.
+func prepareCluster(dir string, nodes int) ([]devNode, error) {
+	trust, err := devTrust(dir)
+	if err != nil {
+		return nil, err
+	}
+	list := make([]devNode, nodes)
+	fresh := false
+	for i := range list {
+		n := &list[i]
+		n.config = nodeConfig(dir, i+1)
+		err := readYAML(n.config, &n.file)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+		fresh = fresh || err != nil
+	}
+	for i := range list {
+		data, wanted := filepath.Join(dir, nodeName(i+1)), func(endpoint.Fingerprint) bool { return true }
+		if fresh {
+			wanted = func(f endpoint.Fingerprint) bool { return int(f[0])*nodes/256 == i }
+		}
+		if list[i].key, err = keyOfNode(fsync.OS(), data, wanted); err != nil {
+			return nil, err
+		}
+	}
+	if !fresh {
+		return list, nil
+	}
+	// A node file is missing. Rewrite all of them so that they list the same seeds.
+	ports, err := endpoint.FreePorts(nodes) // stored in the node files, so a restarted node keeps its port
+	if err != nil {
+		return nil, err
+	}
+	var seeds []seedEntry
+	for i := range list {
+		addr := fmt.Sprint("127.0.0.1:", ports[i])
+		list[i].file = nodeFile{
+			Name: nodeName(i + 1), Data: nodeName(i + 1), Listen: addr, Admin: addr,
+			Trust: trust,
+		}
+		seeds = append(seeds, seedEntry{nodeName(i + 1), addr, list[i].key.String()})
+	}
+	for i := len(list) - 1; i >= 0; i-- { // n1 last: its file marks the directory as complete
+		list[i].file.Seeds = seeds
+		if err := writeYAML(list[i].config, list[i].file); err != nil {
+			return nil, err
+		}
+	}
+	return list, nil
+}
+
+// keyTries limits the keys generated in search of a wanted one.
+const keyTries = 1000
+
+// keyOfNode creates a node's data directory and key, which the seeds need before any node starts. Nodes are numbered in
+// key order, so keys are regenerated until wanted accepts one. That gives n1 the number 1.
+func keyOfNode(files fsync.FS, data string, wanted func(endpoint.Fingerprint) bool) (
+	f endpoint.Fingerprint, err error,
+) {
+	if err := wal.InitStore(files, data, nil); err != nil {
+		return f, err
+	}
+	for range keyTries {
+		id, err := endpoint.LoadOrCreateIdentity(files, data, "node")
+		if err != nil {
+			return f, err
+		}
+		if f = id.Fingerprint(); wanted(f) {
+			break
+		}
+		for _, name := range []string{"node.crt", "node.key"} { // the key last: it marks the identity as present
+			if err := os.Remove(filepath.Join(data, name)); err != nil {
+				return f, err
+			}
+		}
+	}
+	return f, nil
+}
+
+// clusterContext returns the context file for a dev cluster.
+func clusterContext(nodes []devNode) contextFile {
+	c := contextFile{Keys: "keys", Name: "client"}
+	for i, n := range nodes {
+		c.Addresses = append(c.Addresses, n.file.Listen)
+		c.Nodes = append(c.Nodes, n.key.String())
+		if base := "http://" + n.file.Admin; i == 0 {
+			c.Admin = base
+		} else {
+			c.Admins = append(c.Admins, base)
+		}
+	}
+	return c
+}
+
+// makeDemo creates the queue demo with three replicas, and waits until it is ready.
+func makeDemo(ctx context.Context, c contextFile) error {
+	a := newAPI(append([]string{c.Admin}, c.Admins...)...)
+	m := &manifest{kind: queueKind, name: "demo", spec: []byte(`{"replicas": 3}`)}
+	var it *item
+	return poll(ctx, func() (_ bool, err error) {
+		if it != nil {
+			it, err = a.get(ctx, m.kind, m.name)
+			return err == nil && it.Status.Phase == control.Ready, err
+		}
+		it, err = a.put(ctx, m, control.Apply, nil, false) // idempotent
+		var refused *wire.Error
+		if errors.As(err, &refused) && (refused.Code == wire.NotCommitted || refused.Code == wire.MutationIndeterminate) {
+			return false, nil // the nodes have not found each other yet
+		}
+		return false, err
+	})
+}
+
+// leadersTimeout limits the wait for all groups to have a leader.
+const leadersTimeout = 15 * time.Second
+
+// awaitLeaders waits for the first elections, so that the printed commands work at once. On timeout it prints the
+// reason and leaves the nodes running.
+func awaitLeaders(ctx context.Context, w io.Writer, c contextFile) {
+	ctx, cancel := context.WithTimeout(ctx, leadersTimeout)
+	defer cancel()
+	a := newAPI(append([]string{c.Admin}, c.Admins...)...)
+	var v admin.Verdict
+	err := poll(ctx, func() (bool, error) {
+		b, _, err := a.do(ctx, http.MethodGet, "/v1/check/"+admin.CheckLeaderless, nil, nil)
+		if err == nil {
+			err = json.Unmarshal(b, &v)
+		}
+		return err == nil && v.OK, err
+	})
+	if err != nil {
+		fmt.Fprintf(w, "weida: not every group has a leader yet: %v\n", err)
+		printVerdict(w, &v, pauseAway)
+	}
+}
+
+// announceCluster prints commands that the user can copy and run.
+func announceCluster(w io.Writer, dir, contextPath string, nodes []devNode) {
+	me, with, where := self(), contextArg(dir, contextPath), dataArg(dir)
+	for _, n := range nodes {
+		fmt.Fprintf(w, "weida %s is ready at %s, loopback only, data in %s\n", n.file.Name, n.file.Listen,
+			filepath.Join(dir, n.file.Name))
+	}
+	pid := quoted(filepath.Join(dir, nodes[0].file.Name, "pid"))
+	fmt.Fprintf(w, "\npublish   %s pub demo 'hello'%s --want replicated:2:flushed\n", me, with)
+	fmt.Fprintf(w, "consume   %s sub demo%s --count 1\n", me, with)
+	fmt.Fprintf(w, "who leads %s get queues -o wide%s\n", me, with)
+	fmt.Fprintf(w, "watch     %s status --watch%s\n", me, with)
+	fmt.Fprintf(w, "kill -9   kill -9 $(cat %s)     # one node; the others keep running\n", pid)
+	fmt.Fprintf(w, "again     %s dev restart %s%s\n", me, nodes[0].file.Name, where)
+	fmt.Fprintf(w, "admin     http://%s/     # a page for your browser\n\nCtrl-C stops all %d nodes cleanly.\n",
+		nodes[0].file.Admin, len(nodes))
+}
+
+// names lists the nodes' names for a message.
+func names(nodes []devNode) string {
+	var list []string
+	for _, n := range nodes {
+		list = append(list, n.file.Name)
+	}
+	return strings.Join(list, ", ")
+}

@@ -1,0 +1,209 @@
+package doctor
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"weida/broker/admin"
+	"weida/broker/endpoint"
+	"weida/broker/wire"
+	"weida/fsync"
+)
+
+const (
+	resolveTimeout   = 3 * time.Second
+	handshakeTimeout = 5 * time.Second
+	adminTimeout     = 3 * time.Second
+	answerMax        = 16 << 20 // bytes of an answer of an admin port
+)
+
+// askAdmin reads one document of an admin port.
+func askAdmin(ctx context.Context, address, path string, into any) error {
+	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+path, nil)
+	if err != nil {
+		return err
+	}
+	c := &http.Client{
+		Transport:     &http.Transport{DisableKeepAlives: true}, // no proxy: it is on this machine
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+	res, err := c.Do(req)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = res.Body.Close() }() // read only
+	if res.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s%s: %s", address, path, res.Status)
+	}
+	return json.NewDecoder(io.LimitReader(res.Body, answerMax)).Decode(into)
+}
+
+// probeBuilds asks for the version of the running node, and of peers on this machine.
+func probeBuilds(ctx context.Context, t *Target, held bool) Builds {
+	b := Builds{Mine: t.Version}
+	switch {
+	case !held:
+		return b
+	case t.Admin == "":
+		b.Why = "no admin port is known; set `admin` in the node file"
+		return b
+	}
+	var s admin.Status
+	if err := askAdmin(ctx, t.Admin, "/v1/status", &s); err != nil {
+		b.Why = err.Error()
+		return b
+	}
+	if s.Node != t.Name {
+		b.Why = fmt.Sprintf("the server at %s is the node %q", t.Admin, s.Node)
+		return b
+	}
+	b.Node, b.Ready = &s.Version, slices.Concat(s.Alive, s.Ready)
+	var members admin.List[admin.Member]
+	if err := askAdmin(ctx, t.Admin, "/v1/nodes", &members); err != nil {
+		return b // its own answer says enough
+	}
+	for i := range members.Items {
+		m := &members.Items[i]
+		if m.Metadata.Name == t.Name || !loopback(m.Spec.Admin) {
+			continue
+		}
+		var s admin.Status
+		// A remote node's loopback admin address would reach a different process here.
+		if askAdmin(ctx, m.Spec.Admin, "/v1/status", &s) == nil && s.Node == m.Metadata.Name {
+			b.Peers = append(b.Peers, PeerBuild{s.Node, s.Version})
+		}
+	}
+	return b
+}
+
+func loopback(address string) bool {
+	a, err := netip.ParseAddrPort(address)
+	return err == nil && a.Addr().IsLoopback()
+}
+
+// probePeers connects to all peers in parallel.
+func probePeers(ctx context.Context, t *Target, mine *Key) []Peer {
+	var list []Peer
+	for _, s := range t.Seeds {
+		me := s.Fingerprint == mine.Fingerprint || mine.Fingerprint == "" && s.Name == t.Name
+		if !me {
+			list = append(list, Peer{Seed: s})
+		}
+	}
+	for _, address := range t.Peers {
+		if !slices.ContainsFunc(list, func(p Peer) bool { return p.Address == address }) {
+			list = append(list, Peer{Seed: Seed{Address: address}})
+		}
+	}
+	if len(list) == 0 {
+		return nil
+	}
+	id, own, err := identity(t.Data, mine)
+	var all sync.WaitGroup
+	for i := range list {
+		p := &list[i]
+		if err != nil {
+			p.Why = err.Error()
+			continue
+		}
+		p.NotMine = !own
+		all.Go(func() { reach(ctx, p, id) })
+	}
+	all.Wait()
+	return list
+}
+
+// identity returns the node's identity, or a temporary one if it has none yet.
+func identity(data string, k *Key) (id *endpoint.Identity, own bool, err error) {
+	if k.Fingerprint != "" && k.Bad == "" && !k.NotAfter.IsZero() { // both parts are there, so neither is made
+		id, err = endpoint.LoadOrCreateIdentity(fsync.OS(), filepath.Clean(data), "node")
+		if err == nil {
+			return id, true, nil
+		}
+	}
+	id, err = endpoint.NewIdentity("doctor")
+	return id, false, err
+}
+
+// reach resolves a peer's name and performs a handshake.
+func reach(ctx context.Context, p *Peer, id *endpoint.Identity) {
+	host, port, err := net.SplitHostPort(p.Address)
+	if err != nil {
+		p.NoName = err.Error()
+		return
+	}
+	naming, cancel := context.WithTimeout(ctx, resolveTimeout)
+	defer cancel()
+	if p.Resolved, err = net.DefaultResolver.LookupHost(naming, host); err != nil {
+		p.NoName = err.Error()
+		return
+	}
+	roles := make(map[endpoint.Fingerprint]endpoint.Role)
+	if p.Fingerprint != "" {
+		f, err := endpoint.ParseFingerprint(p.Fingerprint)
+		if err != nil {
+			p.Bad = err.Error()
+			return
+		}
+		roles[f] = endpoint.RoleNode
+	}
+	shaking, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	began := time.Now()
+	conn, err := endpoint.Dial(shaking, net.JoinHostPort(p.Resolved[0], port), endpoint.DialOptions{
+		Identity: id, Trust: endpoint.NewTrust(roles),
+	})
+	if err == nil {
+		err = confirmAccepted(shaking, conn, p.Address)
+		conn.Close()
+	}
+	p.Took = time.Since(began)
+	var untrusted *endpoint.UntrustedError
+	var unreachable *endpoint.UnreachableError
+	switch {
+	case err == nil:
+		p.Answered, p.Proved = true, p.Fingerprint
+	case errors.As(err, &untrusted):
+		p.Answered, p.Proved = true, untrusted.Peer.String()
+	case errors.As(err, &unreachable) && unreachable.TurnedAway():
+		p.Answered, p.Away = true, true
+	case errors.As(err, &unreachable):
+		p.Bad = unreachable.Err.Error()
+	default:
+		p.Bad = err.Error()
+	}
+}
+
+// confirmAccepted checks that the peer accepted the connection, which a completed client handshake does not prove. It
+// opens an empty stream and expects the peer to close it.
+func confirmAccepted(ctx context.Context, conn *endpoint.Conn, address string) error {
+	stream, err := conn.OpenStreamSync(ctx)
+	if err == nil {
+		_, err = stream.Write(wire.Append(nil, &wire.Single{}))
+	}
+	if err == nil {
+		err = stream.Close()
+	}
+	if end, set := ctx.Deadline(); err == nil && set {
+		err = stream.SetReadDeadline(end)
+	}
+	if err == nil {
+		_, err = io.Copy(io.Discard, io.LimitReader(stream, wire.InlineMax))
+	}
+	if err != nil {
+		return &endpoint.UnreachableError{Addr: address, Protocol: endpoint.ALPNMessaging, Err: err}
+	}
+	return nil
+}

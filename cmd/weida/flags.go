@@ -1,0 +1,135 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"weida/broker/wire"
+	"weida/internal/input"
+)
+
+// flagWords describes the valid values of each flag type.
+var flagWords = map[string]string{
+	"uint64":   "a whole number, 0 or more",
+	"int":      "a whole number",
+	"float64":  "a number such as 100 or 0.5",
+	"duration": "a time: a number with a unit, as 30s, 5m or 1h",
+	"bool":     "true or false",
+}
+
+// invalidFlag finds the flag in an error about its value.
+var invalidFlag = regexp.MustCompile(`(?s)^invalid argument .* for "(?:-\w, )?--([a-z-]+)" flag: `)
+
+// flagError rewords a flag parsing error.
+func flagError(cmd *cobra.Command, err error) error {
+	var invalid interface{ GetValue() string }
+	if m := invalidFlag.FindStringSubmatch(err.Error()); m != nil && errors.As(err, &invalid) {
+		f := cmd.Flags().Lookup(m[1])
+		if words := flagWords[f.Value.Type()]; words != "" {
+			err = fmt.Errorf("--%s is %q; it has to be %s", f.Name, invalid.GetValue(), words)
+		}
+	}
+	return fmt.Errorf("%w; nothing was done; `%s --help` lists the flags", err, cmd.CommandPath())
+}
+
+// usageOnBadArgs makes every command print its usage line when it gets the wrong number of arguments.
+func usageOnBadArgs(cmd *cobra.Command) {
+	for _, sub := range cmd.Commands() {
+		usageOnBadArgs(sub)
+	}
+	judge := cmd.Args
+	if judge == nil || cmd.HasSubCommands() {
+		return
+	}
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		err := judge(cmd, args)
+		if err == nil {
+			return nil
+		}
+		given := "nothing"
+		if len(args) > 0 {
+			given = "`" + strings.Join(args, " ") + "`"
+		}
+		if cmd.Name() == "apply" && len(args) > 0 {
+			return fmt.Errorf("apply needs -f before each file, but was given %s without it; nothing "+
+				"was changed; use `%s -f %s`", given, cmd.CommandPath(), strings.Join(args, " -f "))
+		}
+		parent := strings.TrimSuffix(cmd.CommandPath(), cmd.Name())
+		return fmt.Errorf("%s was given %s; usage: `%s%s`; nothing was done; see `%s --help`",
+			cmd.CommandPath(), given, parent, cmd.Use, cmd.CommandPath())
+	}
+}
+
+// formatFlag adds -o with these formats, the first of which is the default.
+func formatFlag(cmd *cobra.Command, formats ...string) func() (string, error) {
+	o := cmd.Flags().StringP("output", "o", formats[0], "output `FORMAT`: "+joinWords(formats, "or"))
+	_ = cmd.RegisterFlagCompletionFunc("output", completeFlag(formats...)) // the flag exists
+	return func() (string, error) {
+		if !slices.Contains(formats, *o) {
+			return "", fmt.Errorf("-o %q: the formats are %s", *o, joinWords(formats, "and"))
+		}
+		return *o, nil
+	}
+}
+
+// outputFlag adds -o and returns whether JSON was asked for, once flags are parsed.
+func outputFlag(cmd *cobra.Command) func() (bool, error) {
+	format := formatFlag(cmd, "text", "json")
+	return func() (bool, error) {
+		f, err := format()
+		return f == "json", err
+	}
+}
+
+// decimalFlags makes the integer flags of all commands read numbers as files do. pflag alone reads 0100 as 64.
+func decimalFlags(cmd *cobra.Command) {
+	for _, sub := range cmd.Commands() {
+		decimalFlags(sub)
+	}
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if t := f.Value.Type(); strings.HasPrefix(t, "int") || strings.HasPrefix(t, "uint") {
+			f.Value = decimalValue{f.Value}
+		}
+	})
+}
+
+// decimalValue is the value of an integer flag.
+type decimalValue struct{ pflag.Value }
+
+// Set implements pflag.Value.
+func (v decimalValue) Set(s string) error {
+	digits := strings.TrimPrefix(s, "-")
+	n, err := input.ParseUint(digits)
+	if err != nil {
+		return err
+	}
+	return v.Value.Set(s[:len(s)-len(digits)] + strconv.FormatUint(n, 10))
+}
+
+// singleFlag adds --single, which dial reads.
+func singleFlag(cmd *cobra.Command) {
+	cmd.Flags().Bool("single", false, "connect to one node only and let it forward requests to the others")
+}
+
+func isSingle(cmd *cobra.Command) bool {
+	single, err := cmd.Flags().GetBool("single")
+	return err == nil && single // not every command has the flag
+}
+
+// checkNames rejects a queue name or id that does not fit in a frame. what names the kind of id.
+func checkNames(queue, what, id string) error {
+	if n := len(queue); n > wire.QueueMax || n == 0 {
+		return fmt.Errorf("the queue name has %d bytes; it must have 1 to %d; nothing was sent", n, wire.QueueMax)
+	}
+	if n := len(id); n > wire.IDMax {
+		return fmt.Errorf("the %s id has %d bytes; the limit is %d; nothing was sent", what, n, wire.IDMax)
+	}
+	return nil
+}
