@@ -241,8 +241,9 @@ func TestBundleOfLittle(t *testing.T) {
 	if got["doctor.txt"] == "" || got["kernel.txt"] == "" || len(got) != 4 || len(c.In) != len(got) {
 		t.Errorf("%v", c.In)
 	}
-	for _, part := range []string{"status.json", "no admin port is known", "there is no data directory", "no log is " +
-		"known"} {
+	for _, part := range []string{
+		"status.json", "no admin port is known", "there is no data directory", "no log was given",
+	} {
 		if !strings.Contains(got["CONTENTS.txt"], part) {
 			t.Errorf("%q is not told:\n%s", part, got["CONTENTS.txt"])
 		}

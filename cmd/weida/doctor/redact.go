@@ -16,8 +16,8 @@ import (
 // redacted replaces removed text.
 const redacted = "(left out)"
 
-// Patterns that look like secrets, and their replacements.
-var secretLooks = []struct {
+// secretPatterns match text that looks like a secret, each with its replacement.
+var secretPatterns = []struct {
 	re   *regexp.Regexp
 	with string
 }{
@@ -36,7 +36,7 @@ var secretLooks = []struct {
 
 // scrub redacts quoted text and anything that looks like a secret.
 func scrub(text string) string {
-	for _, l := range secretLooks {
+	for _, l := range secretPatterns {
 		text = l.re.ReplaceAllString(text, l.with)
 	}
 	return text
