@@ -41,10 +41,7 @@ func (g *groupBase) newBodyWriter(refs *refs, n int64, refusal func() error) (*b
 		return nil, err
 	}
 	ref := refs.allocate()
-	f, err := g.log.NewBody(ref, n)
-	for try := 0; g.host.awaitShortage(err, try); try++ {
-		f, err = g.log.NewBody(ref, n)
-	}
+	f, err := retryShortage(g.host, func() (*wal.BodyFile, error) { return g.log.NewBody(ref, n) })
 	if err != nil {
 		return nil, groupError(g.id, fmt.Errorf("body %v: %w", ref, storeError(err)))
 	}

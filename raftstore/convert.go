@@ -72,7 +72,7 @@ func (g *groupBase) loadSnapshot(s *wal.SnapshotReader, past *pastMembership) er
 	}
 	g.snap.taken, g.snap.done = g.last.Index, g.last.Index
 	b := bufio.NewReader(s)
-	var src Source = readerSource{b}
+	var src Source = b // s verifies every byte before it returns it
 	if magic, err := b.Peek(len(codec.SnapshotMagic)); err == nil && string(magic) == codec.SnapshotMagic {
 		f, err := codec.ReadSnapshot(b)
 		if err != nil {
@@ -99,12 +99,6 @@ func (g *groupBase) restoreMachine(src Source) error {
 	g.retainHeld()
 	return nil
 }
-
-// readerSource is a stored snapshot as a Source. The reader verifies every byte before it returns it.
-type readerSource struct{ r io.Reader }
-
-// WriteTo implements Source.
-func (s readerSource) WriteTo(w io.Writer) (int64, error) { return io.Copy(w, s.r) }
 
 // withSnapshot calls fn with the newest snapshot, if the log has one.
 func withSnapshot(log *wal.Log, fn func(*wal.SnapshotReader) error) error {

@@ -270,14 +270,14 @@ func (h *Host) openGroups() (list []*groupBase) {
 // shortageTries limits the attempts of a call that cannot wait for a later round.
 const shortageTries = 300
 
-// awaitShortage reports whether to repeat a call whose attempt number try, from 0, failed with err. If so, it pauses
-// first.
-func (h *Host) awaitShortage(err error, try int) bool {
-	if !fsync.IsShortage(err) || try >= shortageTries {
-		return false
+// retryShortage repeats call, with pauses, while it fails for lack of descriptors or memory.
+func retryShortage[T any](h *Host, call func() (T, error)) (T, error) {
+	for try := 0; ; try++ {
+		if v, err := call(); !fsync.IsShortage(err) || try >= shortageTries {
+			return v, err
+		}
+		if h.o.Pause != nil {
+			h.o.Pause()
+		}
 	}
-	if h.o.Pause != nil {
-		h.o.Pause()
-	}
-	return true
 }

@@ -311,10 +311,7 @@ func (r *replica) installed(s *transfer.Snapshot) error {
 	}
 	r.raft.storage.forget()
 	r.members.pending = nil
-	f, err := r.log.OpenSnapshot()
-	for try := 0; r.host.awaitShortage(err, try); try++ {
-		f, err = r.log.OpenSnapshot()
-	}
+	f, err := retryShortage(r.host, r.log.OpenSnapshot)
 	if err != nil {
 		return fmt.Errorf("snapshot: %w", err)
 	}

@@ -64,10 +64,9 @@ func (l *raftLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 		return list, nil
 	}
 	limit := int64(min(maxSize, codec.MessageBytes))
-	entries, err := l.log.Entries(Index(lo), Index(hi), limit)
-	for try := 0; l.host.awaitShortage(err, try); try++ {
-		entries, err = l.log.Entries(Index(lo), Index(hi), limit)
-	}
+	entries, err := retryShortage(l.host, func() ([]segment.Entry, error) {
+		return l.log.Entries(Index(lo), Index(hi), limit)
+	})
 	if err != nil {
 		return nil, l.raftError(err)
 	}
@@ -148,10 +147,7 @@ func (l *raftLog) forget() { l.recent, l.bytes = nil, 0 }
 
 // Term implements raft.Storage.
 func (l *raftLog) Term(i uint64) (uint64, error) {
-	t, err := l.log.Term(Index(i))
-	for try := 0; l.host.awaitShortage(err, try); try++ {
-		t, err = l.log.Term(Index(i))
-	}
+	t, err := retryShortage(l.host, func() (Term, error) { return l.log.Term(Index(i)) })
 	return uint64(t), l.raftError(err)
 }
 

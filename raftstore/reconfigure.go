@@ -51,7 +51,7 @@ func (v *changeValidator) validate(c *Change) (differs bool, err error) {
 	rep := v.status.Replication
 	switch {
 	case (len(c.Members) == 0) == (c.TransferTo == 0):
-		return false, v.refuse("a change names either the members wanted, at least one, or the voter that is to lead")
+		return false, v.refuse("a change names either one or more members, or the voter that is to lead")
 	case c.TransferTo != 0:
 		return c.TransferTo != rep.Self, v.checkTransferee(c.TransferTo)
 	}
@@ -60,7 +60,7 @@ func (v *changeValidator) validate(c *Change) (differs bool, err error) {
 	}
 	wanted := newConfig(0, c.Members)
 	if len(wanted.state.Voters) == 2 {
-		return false, v.refuse("two voters are refused: the loss of either would stop the group; use one, or three and more")
+		return false, v.refuse("two voters are refused: the loss of either would stop the group; use one, or at least three")
 	}
 	if v.requested || rep.changing() {
 		return false, groupError(v.status.Group, ErrChangePending)
@@ -123,7 +123,7 @@ func (v *changeValidator) checkMember(m Member) error {
 		return v.refuse("replica %d on node %d is not caught up: it holds entry %d of %d; wait until it is",
 			uint64(m.Replica), uint64(m.Node), uint64(p.Match), uint64(v.status.Marks.Written))
 	}
-	return v.refuse("replica %d on node %d is to vote and holds nothing yet; add it as a learner first, and promote "+
+	return v.refuse("replica %d on node %d holds nothing yet and cannot vote; add it as a learner first, and promote "+
 		"it when it is caught up", uint64(m.Replica), uint64(m.Node))
 }
 

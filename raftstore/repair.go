@@ -50,9 +50,9 @@ type DamagedError struct {
 }
 
 func (e *DamagedError) Error() string {
-	do := "this replica gets it from another one; try again"
+	do := "it is being fetched from another replica; try again"
 	if e.Alone {
-		do = "the group has this one replica: the message stays, unsettled and unreadable, and everything else goes on; " +
+		do = "there is no other replica, so the message stays unsettled and unreadable; other messages are not affected; " +
 			"release or reject it, or stop the node and put back a copy of the group's directory"
 	}
 	return fmt.Sprintf("raftstore: group %d: body %v is damaged on this node's disk: %v; %s", uint64(e.Group), e.Ref,
