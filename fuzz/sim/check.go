@@ -50,6 +50,8 @@ type ledger struct {
 	offsets  map[sequence]uint64 // of the messages of producers with an id
 	removed  []raftstore.Index   // the flushed ends of the logs of removed replicas
 
+	deleted bool // the queue is being deleted
+
 	owner   *node          // the node that wrote the last entries as owner; nil in a replicated group
 	mayLose map[*node]bool // the node may have lost unflushed writes since it last opened the queue
 }

@@ -82,9 +82,10 @@ func (o *oracle) prove(r *replica, n int, entry wal.Mark, what string) {
 			}
 		}
 	}
-	// A leader that was paused, and does not know of its successor, may count replicas that have been removed since.
+	// A leader that was paused, and does not know of its successor, may count replicas that have been removed since. So
+	// may the leader of a deleted queue, whose replicas are removed without a membership change.
 	held := len(on)
-	if l := o.check.ledger(r.id); l.lastTerm > r.ledTerm {
+	if l := o.check.ledger(r.id); l.lastTerm > r.ledTerm || l.deleted {
 		for _, end := range l.removed {
 			if end >= entry.Index {
 				held++

@@ -120,6 +120,7 @@ func (c *cluster) conclude() {
 		for _, row := range q.Status.Placement {
 			c.check.finalState(c.node(raftstore.NodeID(row.Number)).replicas[g.id])
 		}
+		c.check.ledger(g.id).deleted = true
 		c.registry.mutate(control.Mutation{Verb: control.Delete, Name: q.Metadata.Name})
 	}
 	c.await("the deletion of the queues", func() string {
