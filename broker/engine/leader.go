@@ -16,10 +16,9 @@ const ReattachGrace = 10 * time.Second
 // LeaderTerm is one period in which this node serves a queue, as its owner or as the Raft leader of one term.
 // Producers and consumers belong to one LeaderTerm and end with it.
 type LeaderTerm struct {
-	term raftstore.Term
-	done chan struct{}
-	// sessions is the last session number given out. It starts above every session that was attached before this term.
-	sessions atomic.Uint64
+	term     raftstore.Term
+	done     chan struct{}
+	sessions *sessionCounter
 	holders  holders
 }
 
@@ -27,7 +26,16 @@ type LeaderTerm struct {
 func (t *LeaderTerm) Done() <-chan struct{} { return t.done }
 
 // NewSession returns an unused session number for a command.
-func (t *LeaderTerm) NewSession() uint64 { return t.sessions.Add(1) }
+func (t *LeaderTerm) NewSession() uint64 { return t.sessions.last.Add(1) }
+
+// sessionCounter gives out the session numbers of a queue. It outlives leader terms, because the streams of an ended
+// term may still use their numbers.
+type sessionCounter struct{ last atomic.Uint64 }
+
+// skipTo makes all further numbers greater than n, and returns the last number that is used or skipped.
+func (c *sessionCounter) skipTo(n uint64) uint64 {
+	return c.last.Add(n - min(n, c.last.Load()))
+}
 
 // Leadership is what this node knows about the leader of a queue.
 type Leadership struct {
@@ -92,9 +100,7 @@ func (q *Queue) Start(firstSession uint64) error {
 		return nil
 	}
 	l := q.leftovers(firstSession)
-	if t := q.Leadership().Local; t != nil && t.sessions.Load() < l.above {
-		t.sessions.Store(l.above)
-	}
+	q.sessions.skipTo(l.above)
 	var commands []queue.Command
 	if l.attached { // detach all first, so that an unsubscribe assigns nothing to another departed consumer
 		commands = append(commands, queue.Command{Kind: queue.DetachBelow, Session: l.above})
@@ -125,8 +131,8 @@ func (m *Machine) Role(r raftstore.Role, term raftstore.Term, leader raftstore.L
 func (m *Machine) becomeLeader(self raftstore.Leader, term raftstore.Term) {
 	q := m.q
 	l := q.leftovers(uint64(term) << 32)
-	t := &LeaderTerm{term: term, done: make(chan struct{})}
-	t.sessions.Store(l.above)
+	t := &LeaderTerm{term: term, done: make(chan struct{}), sessions: &q.sessions}
+	firstOwn := q.sessions.skipTo(l.above) + 1
 	m.leading, m.marks.Held = true, [raftstore.MaxVoters]raftstore.Index{}
 	q.leader.set(t, self, term)
 	if !q.Replicated() {
@@ -135,7 +141,7 @@ func (m *Machine) becomeLeader(self raftstore.Leader, term raftstore.Term) {
 	if l.attached {
 		m.stopGrace = q.o.Clock.AfterFunc(ReattachGrace, func() {
 			if !closed(t.done) {
-				q.proposer.proposeCleanup(queue.Command{Kind: queue.DetachBelow, Session: l.above + 1})
+				q.proposer.proposeCleanup(queue.Command{Kind: queue.DetachBelow, Session: firstOwn})
 			}
 		})
 	}

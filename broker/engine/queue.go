@@ -49,6 +49,7 @@ type Queue struct {
 	proposer proposer
 	leader   leaderState
 	streams  streamSet
+	sessions sessionCounter
 
 	stateMu sync.Mutex   // held briefly, by Apply and by readers
 	state   *queue.State // guarded by stateMu; only the shard changes it
