@@ -1,9 +1,11 @@
 package engine
 
 import (
+	"context"
 	"testing"
 
 	"weida/broker/queue"
+	"weida/broker/wire"
 	"weida/raftstore"
 )
 
@@ -23,5 +25,25 @@ func TestSessionsAreNotReusedInALaterTerm(t *testing.T) {
 	old, fresh := attach(2), attach(4)
 	if old.Close(); r.q.streams.consumer(fresh.session) == nil {
 		t.Errorf("closing session %x has removed session %x", old.session, fresh.session)
+	}
+}
+
+// A registration fences only producers of its own term. A producer of an earlier term must therefore stop by itself, or
+// it could store a message under a sequence that the new holder of the id was told is unused.
+func TestProducerOfAnEndedTermProposesNothing(t *testing.T) {
+	r := newRig(raftstore.LeaderRole)
+	p, refused := r.q.NewProducer(r.q.Leadership().Local, wire.Stored(wire.Flushed), new(countingStream))
+	if refused != nil {
+		t.Fatal(refused)
+	}
+	registered := func(context.Context, queue.Command) (queue.Effect, *wire.Error) {
+		return queue.Effect{Kind: queue.Registered, Slot: 1}, nil
+	}
+	if _, _, refused := p.Register(t.Context(), Claim{ID: "svc"}, registered); refused != nil {
+		t.Fatal(refused)
+	}
+	r.Role(raftstore.LeaderRole, 3, raftstore.Leader{})
+	if err := p.propose(Batch{Messages: make([]Message, 1), Items: make([]raftstore.Item, 1)}); !IsNotLeader(err) {
+		t.Errorf("%d batches were proposed in the new term: %v", len(r.group.batches), err)
 	}
 }

@@ -230,6 +230,9 @@ func (p *Producer) propose(b Batch) error {
 	if closed(p.fenced) {
 		return errFenced
 	}
+	if p.hasID() && closed(p.term.done) { // the node may lead again, and registrations of that term do not fence p
+		return &raftstore.NotLeaderError{Group: p.q.o.ID, Term: p.term.term}
+	}
 	return p.q.proposer.propose(&proposal{producer: p, messages: b.Messages, free: b.Free}, b.Items)
 }
 
