@@ -130,7 +130,7 @@ func TestLeadershipAgain(t *testing.T) {
 	if f := one[*wire.Indeterminate](p); f.Seq != 1 || f.Code != wire.LeaderChanged {
 		t.Errorf("%+v", f)
 	}
-	if now := d.q.Leadership().Local; now == nil || now.NewSession() <= first.NewSession() {
+	if now := d.q.Leadership().Local; now == nil || first.NewSession() >= now.NewSession() {
 		t.Error("the second term reuses session numbers of the first")
 	}
 }
