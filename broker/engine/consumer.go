@@ -45,7 +45,7 @@ type Consumer struct {
 // NewConsumer returns a consumer that is not attached yet. An empty subscription asks for an ephemeral one.
 func (q *Queue) NewConsumer(t *LeaderTerm, subscription string, stream ConsumerStream) (*Consumer, *wire.Error) {
 	if IsEphemeral(subscription) {
-		return nil, &wire.Error{Code: wire.NotAllowed, Detail: "A subscription id does not start with " + ephemeralPrefix}
+		return nil, &wire.Error{Code: wire.NotAllowed, Detail: "A subscription id must not start with " + ephemeralPrefix}
 	}
 	c := &Consumer{q: q, stream: stream, session: t.NewSession(), subscription: subscription}
 	if subscription == "" {

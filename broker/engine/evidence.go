@@ -24,21 +24,22 @@ func (q *Queue) Offer() wire.Evidence {
 	return wire.Stored(wire.Flushed)
 }
 
-// checkWant refuses a want that exceeds the offer, and says whether replicas or persistence fall short.
+// checkWant refuses a want that exceeds the offer, and names the setting that limits the offer.
 func (q *Queue) checkWant(want wire.Want) *wire.Error {
 	offer, why := q.Offer(), ""
 	switch {
 	case offer.Covers(want):
 		return nil
-	case want.Replicas > offer.Replicas && offer.Replicas == 1:
-		why = "it has one replica, which cannot report Replicated, and falls short in replicas"
-	case want.Replicas > offer.Replicas:
-		why = fmt.Sprintf("it has %d replicas and falls short in replicas", offer.Replicas)
+	case want.Replicas <= offer.Replicas:
+		why = "its durability is written"
+	case offer.Replicas == 1:
+		why = "it has one replica"
 	default:
-		why = "its durability is written, so that it falls short in persistence"
+		why = fmt.Sprintf("it has %d replicas", offer.Replicas)
 	}
-	return &wire.Error{Code: wire.NotOffered, Detail: fmt.Sprintf("Wanted %v, the queue offers up to %v; %s",
-		want, offer, why)}
+	return &wire.Error{
+		Code: wire.NotOffered, Detail: fmt.Sprintf("Wanted %v, but the queue offers at most %v because %s", want, offer, why),
+	}
 }
 
 // durable returns the index up to which commands are as durable as the queue is. In a replicated group a committed

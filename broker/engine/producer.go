@@ -114,7 +114,7 @@ func (p *Producer) over() bool { return closed(p.term.done) || closed(p.moved) }
 // CheckOrder returns the error that ends the stream if the sequences of a producer without an id do not rise.
 func (p *Producer) CheckOrder(seq uint64) *wire.Error {
 	if !p.hasID() && seq <= p.highest {
-		return &wire.Error{Code: wire.BadSequence, Detail: fmt.Sprintf("%d came after %d", seq, p.highest)}
+		return &wire.Error{Code: wire.BadSequence, Detail: fmt.Sprintf("Sequence %d came after %d", seq, p.highest)}
 	}
 	return nil
 }
@@ -142,12 +142,13 @@ func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) 
 	switch limit := p.q.MessageMax(nodeMax); {
 	case f.Large && f.Length > uint64(limit) || m.Size > limit:
 		size := max(f.Length, uint64(m.Size))
-		return m, &wire.Error{Code: wire.TooLarge, Detail: fmt.Sprintf("%d bytes, at most %d", size, limit)}
+		return m, &wire.Error{Code: wire.TooLarge, Detail: fmt.Sprintf("It has %d bytes; the limit is %d", size, limit)}
 	case len(f.Headers) > 0:
-		return m, &wire.Error{Code: wire.NotOffered, Detail: "Headers are not built yet; publish without them"}
+		return m, &wire.Error{Code: wire.NotOffered, Detail: "Headers are not supported; publish without them"}
 	case p.hasID() && (f.Seq == 0 || f.Low > f.Seq):
 		return m, &wire.Error{
-			Code: wire.BadSequence, Detail: fmt.Sprintf("%d with a lowest unresolved sequence of %d", f.Seq, f.Low),
+			Code:   wire.BadSequence,
+			Detail: fmt.Sprintf("Sequence %d is 0 or below the lowest unresolved sequence, %d", f.Seq, f.Low),
 		}
 	case lookup: // a duplicate needs no capacity
 		return m, nil

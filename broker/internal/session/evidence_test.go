@@ -145,16 +145,16 @@ func TestOfferByConfiguration(t *testing.T) {
 		refused    map[wire.Want]string
 	}{
 		{1, control.Written, true, storedWritten, map[wire.Want]string{
-			storedFlushed: "falls short in persistence", replicated(2): "cannot report Replicated",
-			wire.Replicated(2, wire.Written): "cannot report Replicated",
+			storedFlushed: "its durability is written", replicated(2): "it has one replica",
+			wire.Replicated(2, wire.Written): "it has one replica",
 		}},
-		{1, control.Flushed, true, storedFlushed, map[wire.Want]string{replicated(2): "cannot report Replicated"}},
-		{3, control.Flushed, true, storedFlushed, map[wire.Want]string{replicated(2): "cannot report Replicated"}},
+		{1, control.Flushed, true, storedFlushed, map[wire.Want]string{replicated(2): "it has one replica"}},
+		{3, control.Flushed, true, storedFlushed, map[wire.Want]string{replicated(2): "it has one replica"}},
 		{3, control.Flushed, false, replicated(3), map[wire.Want]string{
 			replicated(4): "it has 3 replicas", wire.Replicated(4, wire.Written): "it has 3 replicas",
 		}},
 		{5, control.Flushed, false, replicated(5), map[wire.Want]string{replicated(6): "it has 5 replicas"}},
-		{1, control.Flushed, false, storedFlushed, map[wire.Want]string{replicated(2): "cannot report Replicated"}},
+		{1, control.Flushed, false, storedFlushed, map[wire.Want]string{replicated(2): "it has one replica"}},
 	} {
 		d := newScriptedGroupWith(t, control.QueueSpec{Replicas: c.replicas, Durability: c.durability}, testClock{})
 		if c.owner {
