@@ -1,9 +1,12 @@
 package weida_test
 
 import (
+	"go/ast"
+	"go/types"
 	"os"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -100,4 +103,56 @@ func prefixOf(prefix string, names map[string]bool) bool {
 		}
 	}
 	return false
+}
+
+// codeName matches `Type.name` or `name`, and the source file that may follow it in parentheses.
+var codeName = regexp.MustCompile("`(\\w+(?:\\.\\w+)?)`(?:\\s+(?:\\(|in )`([\\w/]+\\.go)`)?")
+
+// TestArchitectureNames checks that the architecture page names existing code, and the file that declares it.
+func TestArchitectureNames(t *testing.T) {
+	files := declaringFiles(t)
+	text, err := os.ReadFile("docs/architecture.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range codeName.FindAllStringSubmatch(string(text), -1) {
+		name, file := m[1], m[2]
+		if file != "" && !slices.Contains(files[name], file) {
+			t.Errorf("%s is declared in %v, not in %s", name, files[name], file)
+		} else if strings.Contains(name, ".") && path.Ext(name) != ".go" && files[name] == nil {
+			t.Errorf("%s is declared nowhere", name)
+		}
+	}
+}
+
+// declaringFiles maps name, package.name, Type.method and Type.field to the files that declare them.
+func declaringFiles(t *testing.T) map[string][]string {
+	files := make(map[string][]string)
+	for _, s := range tree(t) {
+		add := func(owner, name string) {
+			files[name] = append(files[name], s.name)
+			files[owner+"."+name] = append(files[owner+"."+name], s.name)
+		}
+		ast.Inspect(s.file, func(n ast.Node) bool {
+			switch n := n.(type) {
+			case *ast.FuncDecl:
+				owner := s.file.Name.Name
+				if n.Recv != nil {
+					owner = strings.TrimPrefix(types.ExprString(n.Recv.List[0].Type), "*")
+				}
+				add(owner, n.Name.Name)
+			case *ast.TypeSpec:
+				add(s.file.Name.Name, n.Name.Name)
+				if st, ok := n.Type.(*ast.StructType); ok {
+					for _, field := range st.Fields.List {
+						for _, name := range field.Names {
+							add(n.Name.Name, name.Name)
+						}
+					}
+				}
+			}
+			return true
+		})
+	}
+	return files
 }
