@@ -15,7 +15,7 @@ var fuzzFile = segment.File{Group: 7, Segment: 1, Salt: 0x5a17}
 // fuzzLog is a small segment: header, five batches of every record kind, footer.
 type fuzzLog struct {
 	data  []byte // the whole file
-	end   int64  // of the log; the footer stands there
+	end   int64  // of the log; the footer starts there
 	first []byte // the first batch
 	chain segment.Chain
 	rows  []segment.Row

@@ -80,7 +80,7 @@ func put(t testing.TB, disk *memfs.FS, path string, data []byte) {
 	}
 }
 
-// seal returns the record that stands at pos of a file with the salt, filled up with zeros to n bytes.
+// seal returns the record for position pos of a file with the salt, filled up with zeros to n bytes.
 func seal(salt segment.Salt, pos int64, k segment.Kind, c segment.Chain, body []byte, n int64) ([]byte, segment.Chain) {
 	rec, next := segment.AppendRecord(nil, segment.File{Group: fuzzGroup, Salt: salt}, pos, k, c, body)
 	return append(rec, make([]byte, max(0, n-int64(len(rec))))...), next
@@ -273,7 +273,7 @@ func framed(head, content []byte, length, plain uint64) ([]byte, segment.Digest)
 	return append(file, rec...), digest
 }
 
-// FuzzBodyFile changes bytes of a body file, seals one frame anew, and reads it: what comes back is the
+// FuzzBodyFile changes bytes of a body file, reseals one frame, and reads it: what comes back is the
 // body or an error, never other bytes.
 func FuzzBodyFile(f *testing.F) {
 	disk := fuzzDisk(f)
@@ -281,7 +281,7 @@ func FuzzBodyFile(f *testing.F) {
 	for i, v := range []uint64{1, 3, 1, 0} {
 		le.PutUint64(head[8*i:], v)
 	}
-	f.Add([]byte("a body that stands for a large one"), uint16(0), byte(0), []byte{})
+	f.Add([]byte("a body in place of a large one"), uint16(0), byte(0), []byte{})
 	f.Add(bytes.Repeat([]byte{7}, 5000), uint16(200), byte(3), []byte{})
 	f.Add([]byte("a body"), uint16(0), byte(0), []byte("another"))
 	f.Add([]byte{}, uint16(60), byte(1), []byte{})

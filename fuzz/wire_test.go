@@ -67,7 +67,7 @@ func wireSeeds() [][]byte {
 		&wire.Publish{Seq: 2, Low: 1, Large: true, Stream: 6, Length: 1 << 30},
 		&wire.EvidenceFrame{First: 1, Count: 300, Evidence: wire.Stored(wire.Written), Offset: 17, Term: 6},
 		&wire.EvidenceFrame{First: 1, Count: 1, Evidence: wire.Accepted()},
-		&wire.Refused{Seq: 9, Code: wire.DiskFull, Detail: "no room"},
+		&wire.Refused{Seq: 9, Code: wire.DiskFull, Detail: "no space"},
 		&wire.Below{Seq: 9, Evidence: wire.Stored(wire.Flushed), Offset: 4, Term: 2, Code: wire.NotOffered},
 		&wire.Indeterminate{Seq: 9, Code: wire.StoreFailed},
 		&wire.Deliver{Offset: 17, Attempt: 1, Term: 6, Body: []byte("hello")},
@@ -127,7 +127,7 @@ func checkEnd(t *testing.T, err, rerr error, clean bool) {
 	}
 }
 
-// FuzzPublishFrame puts any payload behind the head of a PUBLISH frame, so that the fuzzer does not
+// FuzzPublishFrame puts any payload after the header of a PUBLISH frame, so that the fuzzer does not
 // have to find type and length first.
 func FuzzPublishFrame(f *testing.F) {
 	for _, s := range wireSeeds() {

@@ -19,7 +19,7 @@ func (r *rig) ask(x *node, method, path string, body any) (process.Reply, error)
 
 func queuePath(name string) string { return fleet.QueuePath(name) }
 
-// change asks one node after another that runs until a change is made.
+// change sends a change to the running nodes in turn until one accepts it.
 func (r *rig) change(method, path string, body any) {
 	r.t.Helper()
 	turn := 0
@@ -41,7 +41,7 @@ func (r *rig) change(method, path string, body any) {
 	})
 }
 
-// apply makes a queue what a spec says, and waits until it is.
+// apply applies a spec and waits until it is in effect.
 func (r *rig) apply(name string, spec control.QueueSpec) {
 	r.t.Helper()
 	r.applyAll(spec, name)
@@ -59,7 +59,7 @@ func (r *rig) applyAll(spec control.QueueSpec, names ...string) {
 	r.observed(names...)
 }
 
-// observed waits until queues are as their specs say.
+// observed waits until the specs of the queues are in effect.
 func (r *rig) observed(names ...string) {
 	r.t.Helper()
 	for _, name := range names {
@@ -79,10 +79,10 @@ func (r *rig) observed(names ...string) {
 // queue is what the first node that runs knows of a queue.
 func (r *rig) queue(name string) (admin.Queue, error) { return r.alive()[0].Queue(r.ctx, name) }
 
-// status is what all nodes that run say of all groups.
+// status returns the cluster status as the first running node collects it.
 func (r *rig) status() (admin.ClusterStatus, error) { return r.alive()[0].Status(r.ctx) }
 
-// group is one of them: control, or queue/NAME.
+// group returns the state of a group: "control" or "queue/NAME".
 func (r *rig) group(name string) (admin.GroupState, error) {
 	s, err := r.status()
 	if err != nil {
@@ -113,14 +113,14 @@ func (r *rig) leader(name string) (x *node) {
 	return x
 }
 
-// healthy waits until every group is.
+// healthy waits until every group is healthy.
 func (r *rig) healthy(most time.Duration) {
 	r.t.Helper()
-	r.within(most, "every group is healthy", r.sound)
+	r.within(most, "every group is healthy", r.unhealthy)
 }
 
-// sound says which group is not healthy.
-func (r *rig) sound() error {
+// unhealthy returns an error that names an unhealthy group, or nil.
+func (r *rig) unhealthy() error {
 	s, err := r.status()
 	if err == nil && !s.Healthy {
 		err = fmt.Errorf("%s is %s: %s; counts %v", s.Groups[0].Group, s.Groups[0].Health, s.Groups[0].Why, s.Counts)

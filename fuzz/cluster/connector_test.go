@@ -15,8 +15,8 @@ import (
 // The majority of the control group is killed: a connector that runs goes on with what it was told last, and so it does
 // after its node was killed and started again with nobody to ask.
 func TestConnectorGoesOnWithoutControl(t *testing.T) {
-	every(t)
-	t.Parallel() // mostly it waits for elections and for what is silent
+	skipUnlessAll(t)
+	t.Parallel() // it mostly waits for elections and timeouts
 	r := newRig(t, 5)
 	r.apply("lines", pinned("n1", "n2", "n3"))
 	r.voters(5)

@@ -13,22 +13,21 @@ import (
 	"weida/broker/wire"
 )
 
-// While a producer and a consumer never pause, nodes are killed, a byte in the middle of a log is changed, a directory
-// goes, and they are started again: the leader's replica of the queue, a follower's, and a node's control log. Every
-// group is healthy again without anybody's help, nothing that was confirmed is missing, and what was damaged lies
-// aside.
+// Under load, a node is killed and restarted with a corrupt log or a missing directory: the queue's leader, a follower,
+// and a control log in turn. Every group recovers without an operator, no confirmed message is lost, and the damaged
+// files are set aside.
 func TestDamageHealsInUse(t *testing.T) {
-	every(t)
-	t.Parallel() // mostly it waits for elections and for what is silent
+	skipUnlessAll(t)
+	t.Parallel() // it mostly waits for elections and timeouts
 	r := newRig(t, 3)
 	r.apply("q", control.QueueSpec{Replicas: 3})
 	q, err := r.queue("q")
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := newLedger(t, "q")
-	p := &producing{r: r, l: l, id: "p", want: wire.Replicated(2, wire.Flushed), size: 200, every: time.Millisecond}
-	k := &consuming{r: r, l: l, id: "k"}
+	l := r.record("q")
+	p := &producer{r: r, l: l, id: "p", want: wire.Replicated(2, wire.Flushed), size: 200, every: time.Millisecond}
+	k := &consumer{r: r, l: l, id: "k"}
 	stopConsuming, stopProducing := r.background(k.run), r.background(p.run)
 	goesOn := func() {
 		before, _ := l.tally()
@@ -58,14 +57,14 @@ func TestDamageHealsInUse(t *testing.T) {
 			x = r.others(x)[0]
 		}
 		dir := filepath.Join(x.Dir, "groups", fmt.Sprint(s.group))
-		before := aside(t, dir)
+		before := quarantined(t, dir)
 		r.kill(x)
 		s.ruin(t, dir)
 		goesOn()
 		began := time.Now()
 		r.start(x)
 		r.within(hang, "what was damaged lies aside", func() error {
-			if n := aside(t, dir); n != before+1 {
+			if n := quarantined(t, dir); n != before+1 {
 				return fmt.Errorf("%d of group %d do", n-before, s.group)
 			}
 			return nil
@@ -78,11 +77,11 @@ func TestDamageHealsInUse(t *testing.T) {
 	r.await(l, "all are accepted", func(c tally) bool { return c.accepted == c.sent })
 	stopConsuming()
 	r.finish(l)
-	r.owned(l)
+	r.checkStoredCount(l)
 }
 
-// aside counts what lies aside of a group.
-func aside(t *testing.T, dir string) (n int) {
+// quarantined counts the directories that were set aside for a group.
+func quarantined(t *testing.T, dir string) (n int) {
 	t.Helper()
 	rows, err := os.ReadDir(filepath.Dir(dir))
 	if err != nil {

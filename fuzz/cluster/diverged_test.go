@@ -14,7 +14,7 @@ import (
 // The leader is killed right after it confirmed a burst. The one follower that has the burst is restored from an older
 // copy, and elects a leader with the node that was down. The status names the old leader's replica.
 func TestDivergenceAfterKill(t *testing.T) {
-	every(t)
+	skipUnlessAll(t)
 	t.Parallel()
 	r := newRig(t, 3)
 	r.apply("q", control.QueueSpec{Replicas: 3, Placement: control.PlacementSpec{PreferredLeader: "n1"}})
@@ -27,14 +27,14 @@ func TestDivergenceAfterKill(t *testing.T) {
 		}
 	}
 	publish(3, 5)
-	full, restored, behind := r.nodes[0], r.nodes[1], r.nodes[2]
+	full, restored, lagging := r.nodes[0], r.nodes[1], r.nodes[2]
 	dir, backup := r.groupDir(restored, "q"), filepath.Join(r.dir, "backup")
 	r.stop(restored)
 	if err := os.CopyFS(backup, os.DirFS(dir)); err != nil {
 		t.Fatal(err)
 	}
 	r.start(restored)
-	r.stop(behind)
+	r.stop(lagging)
 	r.within(hang, "n1 leads", func() error {
 		if x := r.leader("q"); x != full {
 			return fmt.Errorf("%s leads", x.Name)
@@ -46,7 +46,7 @@ func TestDivergenceAfterKill(t *testing.T) {
 	if err := errors.Join(os.RemoveAll(dir), os.Rename(backup, dir)); err != nil {
 		t.Fatal(err)
 	}
-	r.start(restored, behind)
+	r.start(restored, lagging)
 	publish(2, 3)
 	r.start(full)
 	r.within(hang, "the status names the diverged replica", func() error {

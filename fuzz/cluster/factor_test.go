@@ -17,14 +17,13 @@ import (
 	"weida/broker/wire"
 )
 
-// A queue is made with three replicas, brought to one and to three again, while a producer and a consumer never pause:
-// nothing is lost, nothing comes twice, and nothing is refused that is not done when it is tried again.
+// A queue goes from three replicas to one and back under continuous load. No message is lost, duplicated or refused.
 func TestFactorFallsAndRisesInUse(t *testing.T) {
 	r := newRig(t, 3)
 	r.apply("q", control.QueueSpec{Replicas: 3})
-	l := newLedger(t, "q")
-	p := &producing{r: r, l: l, id: "p", want: wire.Stored(wire.Flushed), size: 200, every: time.Millisecond}
-	k := &consuming{r: r, l: l, id: "k"}
+	l := r.record("q")
+	p := &producer{r: r, l: l, id: "p", want: wire.Stored(wire.Flushed), size: 200, every: time.Millisecond}
+	k := &consumer{r: r, l: l, id: "k"}
 	stopConsuming := r.background(k.run)
 	stopProducing := r.background(p.run)
 	sinceThen := func() {
@@ -45,15 +44,12 @@ func TestFactorFallsAndRisesInUse(t *testing.T) {
 	stopProducing()
 	r.await(l, "all are accepted", func(c tally) bool { return c.accepted == c.sent })
 	stopConsuming()
-	if l.again > 0 {
-		t.Logf("%d were delivered again, with a higher attempt", l.again)
-	}
 	r.finish(l)
-	r.owned(l)
+	r.checkStoredCount(l)
 }
 
-// owned checks a queue's own count: as many came in as were sent.
-func (r *rig) owned(l *ledger) {
+// checkStoredCount waits until the queue's count of stored messages equals the number sent.
+func (r *rig) checkStoredCount(l *recorder) {
 	r.t.Helper()
 	r.within(hang, "the leader of "+l.queue+" counts as many messages as were sent", func() error {
 		a, err := r.ask(r.leader(l.queue), http.MethodGet, queuePath(l.queue), nil)
@@ -69,20 +65,20 @@ func (r *rig) owned(l *ledger) {
 	})
 }
 
-// A queue is deleted and made again under its name while a node is down that has a replica of it. When that node
-// returns, nothing of the old queue appears, and nothing of it is left there.
+// A queue is deleted and recreated while one of its replicas is down. When that node returns, it serves nothing of the
+// old queue and deletes its files.
 func TestNameIsTakenAgainWhileANodeIsDown(t *testing.T) {
-	every(t)
-	t.Parallel() // mostly it waits for elections and for what is silent
+	skipUnlessAll(t)
+	t.Parallel() // it mostly waits for elections and timeouts
 	r := newRig(t, 3)
 	r.apply("q", control.QueueSpec{Replicas: 3})
 	first, err := r.queue("q")
 	if err != nil {
 		t.Fatal(err)
 	}
-	old := newLedger(t, "q")
-	(&producing{r: r, l: old, id: "old", want: wire.Replicated(3, wire.Flushed), size: 100, most: 100}).run(r.ctx)
-	old.judge(r.peek(r.client(), old))
+	old := r.record("q")
+	(&producer{r: r, l: old, id: "old", want: wire.Replicated(3, wire.Flushed), size: 100, most: 100}).run(r.ctx)
+	old.check(r.peek(r.client(), old))
 	down := r.others(r.leader("q"))[0]
 	r.kill(down)
 	r.change(http.MethodDelete, queuePath("q")+"?drainDeadline=0s", nil)
@@ -98,8 +94,8 @@ func TestNameIsTakenAgainWhileANodeIsDown(t *testing.T) {
 	if err != nil || second.Metadata.UID == first.Metadata.UID {
 		t.Fatalf("uid %d after %d, %v", second.Metadata.UID, first.Metadata.UID, err)
 	}
-	l := newLedger(t, "q")
-	p := &producing{r: r, l: l, id: "new", want: wire.Stored(wire.Flushed), size: 100, most: 50}
+	l := r.record("q")
+	p := &producer{r: r, l: l, id: "new", want: wire.Stored(wire.Flushed), size: 100, most: 50}
 	p.run(r.ctx)
 	r.start(down)
 	p.run(r.ctx)
@@ -117,7 +113,7 @@ func TestNameIsTakenAgainWhileANodeIsDown(t *testing.T) {
 		return nil
 	})
 	r.finish(l)
-	r.owned(l)
+	r.checkStoredCount(l)
 }
 
 // groupDirs are the groups that a data directory has.
@@ -133,45 +129,39 @@ func groupDirs(dir string) (list []uint64, err error) {
 
 // Every node is killed at once, in the middle of publishes, and started again: what was confirmed is there.
 func TestAllAreKilledAtOnce(t *testing.T) {
-	every(t)
+	skipUnlessAll(t)
 	t.Parallel()
 	r := newRig(t, 3)
 	names := []string{"a", "b", "c", "d"}
 	r.applyAll(control.QueueSpec{Replicas: 3}, names...)
-	uids := make(map[string]uint64)
-	var ledgers []*ledger
+	var recorders []*recorder
 	var work []func(context.Context)
 	for _, name := range names {
-		q, err := r.queue(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		uids[name] = q.Metadata.UID
-		l := newLedger(t, name)
-		ledgers = append(ledgers, l)
+		l := r.record(name)
+		recorders = append(recorders, l)
 		for i := range 2 {
-			p := &producing{r: r, l: l, id: fmt.Sprintf("p%d", i), want: wire.Replicated(2, wire.Flushed), size: 300}
+			p := &producer{r: r, l: l, id: fmt.Sprintf("p%d", i), want: wire.Replicated(2, wire.Flushed), size: 300}
 			p.every = 2 * time.Millisecond
 			work = append(work, p.run)
 		}
 	}
 	stop := r.background(work...)
 	for round := range count(2, 10) {
-		before := make(map[*ledger]tally)
-		for _, l := range ledgers {
+		before := make(map[*recorder]tally)
+		for _, l := range recorders {
 			before[l], _ = l.tally()
 			r.await(l, "some are confirmed", func(c tally) bool { return c.confirmed > before[l].confirmed+50 })
 		}
 		r.kill(r.nodes...)
 		if round == 0 { // what the disks have now is all that there is
-			for _, l := range ledgers {
-				r.disks(l, uids[l.queue])
+			for _, l := range recorders {
+				r.checkDisks(l)
 			}
 		}
 		r.start(r.nodes...)
 	}
 	stop()
-	for _, l := range ledgers {
+	for _, l := range recorders {
 		r.finish(l)
 	}
 }

@@ -12,12 +12,8 @@ import (
 func TestLeaderIsKilledWhilePublishing(t *testing.T) {
 	r := newRig(t, 3)
 	r.apply("q", control.QueueSpec{Replicas: 3})
-	q, err := r.queue("q")
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, n := newLedger(t, "q"), count(3_000, 50_000)
-	p := &producing{r: r, l: l, id: "p", want: wire.Replicated(2, wire.Flushed), size: 256, most: n}
+	l, n := r.record("q"), count(3_000, 50_000)
+	p := &producer{r: r, l: l, id: "p", want: wire.Replicated(2, wire.Flushed), size: 256, most: n}
 	stop := r.background(p.run)
 	r.await(l, "a third is answered", func(c tally) bool { return c.answered > n/3 })
 	x := r.leader("q")
@@ -28,9 +24,9 @@ func TestLeaderIsKilledWhilePublishing(t *testing.T) {
 	r.start(x)
 	r.await(l, "all are answered", func(c tally) bool { return c.answered == n })
 	stop()
-	l.judge(r.peek(r.client(), l))
+	l.check(r.peek(r.client(), l))
 	r.stop(r.nodes...)
-	r.disks(l, q.Metadata.UID)
+	r.checkDisks(l)
 	r.start(r.nodes...)
 	r.finish(l)
 }

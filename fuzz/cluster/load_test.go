@@ -19,27 +19,27 @@ import (
 	"weida/broker/wire"
 )
 
-// electionMax is how long a group may be without a leader after a node was started again. It is a promise, and judged
-// in a long run: a machine that is slow breaks it.
+// electionMax is how long a group may lack a leader after a restart. Only a long run checks it, because a slow machine
+// exceeds it.
 const electionMax = 10 * time.Second
 
 // Three nodes are stopped and started, one after the other, under load: every group has a leader soon after each, no
 // message that was confirmed is lost, and in the end the leaders are spread evenly.
 func TestRollingRestart(t *testing.T) {
-	every(t)
+	skipUnlessAll(t)
 	r := newRig(t, 3)
 	names := queueNames(count(20, 200))
 	r.applyMany(control.QueueSpec{Replicas: 3}, names)
-	var ledgers []*ledger
+	var recorders []*recorder
 	var work []func(context.Context)
 	for _, name := range names[:count(4, 20)] {
-		l := newLedger(t, name)
-		ledgers = append(ledgers, l)
-		p := &producing{r: r, l: l, id: "p", want: wire.Replicated(2, wire.Flushed), size: 256, every: 10 * time.Millisecond}
+		l := r.record(name)
+		recorders = append(recorders, l)
+		p := &producer{r: r, l: l, id: "p", want: wire.Replicated(2, wire.Flushed), size: 256, every: 10 * time.Millisecond}
 		work = append(work, p.run)
 	}
 	stop := r.background(work...)
-	for _, l := range ledgers {
+	for _, l := range recorders {
 		r.await(l, "some are confirmed", func(c tally) bool { return c.confirmed > 10 })
 	}
 	var began time.Time
@@ -58,7 +58,7 @@ func TestRollingRestart(t *testing.T) {
 	r.within(hang, "the leaders are spread", func() error { return r.spread(names) })
 	t.Logf("the leaders are spread %v after the last restart", time.Since(began).Round(time.Millisecond))
 	stop()
-	for _, l := range ledgers {
+	for _, l := range recorders {
 		r.finish(l)
 	}
 }
@@ -91,7 +91,7 @@ func (r *rig) applyMany(spec control.QueueSpec, names []string) {
 	r.healthy(hang)
 }
 
-// led says which group has no leader that runs.
+// led returns an error that names a group without a running leader, or nil.
 func (r *rig) led() error {
 	s, err := r.status()
 	if err != nil {
@@ -105,7 +105,7 @@ func (r *rig) led() error {
 	return nil
 }
 
-// spread says whether some node leads more queues than it should: a tenth more than its share, or one.
+// spread returns an error if a node's number of leaderships is off its share by more than a tenth and more than one.
 func (r *rig) spread(names []string) error {
 	s, err := r.status()
 	if err != nil {
@@ -128,11 +128,11 @@ func (r *rig) spread(names []string) error {
 
 // A large message goes to three nodes beside small ones: nobody is elected meanwhile, and memory stays flat.
 func TestLargeBesideSmall(t *testing.T) {
-	every(t)
+	skipUnlessAll(t)
 	r := newRig(t, 3)
 	r.applyAll(control.QueueSpec{Replicas: 3}, "large", "small")
-	small := newLedger(t, "small")
-	p := &producing{r: r, l: small, id: "p", want: wire.Replicated(2, wire.Flushed), size: 1024, every: time.Millisecond}
+	small := r.record("small")
+	p := &producer{r: r, l: small, id: "p", want: wire.Replicated(2, wire.Flushed), size: 1024, every: time.Millisecond}
 	stop := r.background(p.run)
 	r.await(small, "some are confirmed", func(c tally) bool { return c.confirmed > 100 })
 	before := r.terms()
@@ -181,12 +181,12 @@ func TestLargeBesideSmall(t *testing.T) {
 	r.finish(small)
 }
 
-func (l *ledger) answers() int {
+func (l *recorder) answers() int {
 	c, _ := l.tally()
 	return c.answered
 }
 
-// terms are those of all groups, in words.
+// terms formats the terms of all groups.
 func (r *rig) terms() string {
 	r.t.Helper()
 	var b strings.Builder
@@ -248,7 +248,7 @@ func (p *pattern) same(body io.Reader) error {
 	}
 }
 
-// memory is a figure of a node's process, in bytes.
+// memory returns a field of a node's /proc status, in bytes.
 func (r *rig) memory(x *node, field string) int64 {
 	r.t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", x.Pid()))
@@ -287,10 +287,10 @@ func (r *rig) processor(x *node) time.Duration {
 	return time.Duration(ticks) * 10 * time.Millisecond
 }
 
-// Many queues with three replicas that nobody uses cost little. The figures are printed; what they should be is judged
-// by people, and only what would be a mistake fails.
+// Many idle queues with three replicas use little CPU and memory. The test prints the figures and fails only on a gross
+// excess.
 func TestIdleQueuesCostLittle(t *testing.T) {
-	every(t)
+	skipUnlessAll(t)
 	r := newRig(t, 3)
 	names := queueNames(count(100, 1_000))
 	began := time.Now()

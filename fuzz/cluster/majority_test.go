@@ -18,24 +18,25 @@ func pinned(names ...string) control.QueueSpec {
 	return control.QueueSpec{Replicas: len(names), Placement: control.PlacementSpec{Nodes: names}}
 }
 
-// The majority of the control group is killed. Every change of resources and members is refused, with the reason, and
-// every queue that has its own majority takes and delivers messages, also after a survivor was killed and started
-// again, with nobody to ask.
+// Without a majority of the control group, every change is refused with the reason. Queues that have their own majority
+// keep working, even after a survivor restarts.
 func TestControlMajorityIsKilled(t *testing.T) {
-	every(t)
-	t.Parallel() // mostly it waits for elections and for what is silent
+	skipUnlessAll(t)
+	t.Parallel() // it mostly waits for elections and timeouts
 	r := newRig(t, 5)
 	r.apply("three", pinned("n1", "n4", "n5"))
 	r.apply("alone", pinned("n4"))
 	r.voters(5)
-	ledgers := []*ledger{newLedger(t, "three"), newLedger(t, "alone")}
-	k3, k1 := &consuming{r: r, l: ledgers[0], id: "k"}, &consuming{r: r, l: ledgers[1], id: "k"}
+	recorders := []*recorder{r.record("three"), r.record("alone")}
+	k3, k1 := &consumer{r: r, l: recorders[0], id: "k"}, &consumer{r: r, l: recorders[1], id: "k"}
 	stopConsuming := r.background(k3.run, k1.run)
-	p3 := &producing{r: r, l: ledgers[0], id: "p", want: wire.Stored(wire.Flushed), size: 100, every: 5 * time.Millisecond}
-	p1 := &producing{r: r, l: ledgers[1], id: "p", want: wire.Stored(wire.Flushed), size: 100, every: 5 * time.Millisecond}
+	p3 := &producer{r: r, l: recorders[0], id: "p", want: wire.Stored(wire.Flushed), size: 100}
+	p3.every = 5 * time.Millisecond
+	p1 := &producer{r: r, l: recorders[1], id: "p", want: wire.Stored(wire.Flushed), size: 100}
+	p1.every = 5 * time.Millisecond
 	stopProducing := r.background(p3.run, p1.run)
 	goOn := func() {
-		for _, l := range ledgers {
+		for _, l := range recorders {
 			before, _ := l.tally()
 			r.await(l, "messages are confirmed and settled", func(c tally) bool {
 				return c.confirmed > before.confirmed+100 && c.settled > before.settled+100
@@ -68,13 +69,13 @@ func TestControlMajorityIsKilled(t *testing.T) {
 		}
 	}
 	stopProducing()
-	for _, l := range ledgers {
+	for _, l := range recorders {
 		r.await(l, "all are accepted", func(c tally) bool { return c.accepted == c.sent })
 	}
 	stopConsuming()
-	for _, l := range ledgers {
+	for _, l := range recorders {
 		r.finish(l)
-		r.owned(l)
+		r.checkStoredCount(l)
 	}
 }
 
@@ -90,8 +91,7 @@ func (r *rig) voters(n int) {
 	})
 }
 
-// refusals tries every change of resources and members at once, on a node that runs, and wants each refused as not
-// committed, which is to say that nothing was changed.
+// refusals tries every kind of change at once on a running node. Each must be refused as not committed.
 func (r *rig) refusals() {
 	r.t.Helper()
 	type ask struct {
@@ -128,22 +128,22 @@ func (r *rig) refusals() {
 	r.t.Logf("%d changes were refused in %v", len(list), time.Since(began).Round(time.Millisecond))
 }
 
-// The majority of one queue's replicas is killed: it alone takes and delivers nothing. Another queue goes on, and
-// queues are made and deleted. When the nodes are back, it goes on by itself.
+// A queue that loses its majority refuses publishes, while other queues and the registry keep working. It recovers when
+// the nodes return.
 func TestQueueMajorityIsKilled(t *testing.T) {
-	every(t)
-	t.Parallel() // mostly it waits for elections and for what is silent
+	skipUnlessAll(t)
+	t.Parallel() // it mostly waits for elections and timeouts
 	r := newRig(t, 5)
 	r.apply("broken", pinned("n1", "n2", "n3"))
 	r.apply("whole", pinned("n3", "n4", "n5"))
 	r.voters(5)
-	broken, whole := newLedger(t, "broken"), newLedger(t, "whole")
+	broken, whole := r.record("broken"), r.record("whole")
 	c := r.client()
 	for range 5 {
 		r.send(c, broken, wire.Replicated(2, wire.Flushed), hang)
 	}
-	k := &consuming{r: r, l: whole, id: "k"}
-	p := &producing{r: r, l: whole, id: "p", want: wire.Replicated(2, wire.Flushed), size: 100}
+	k := &consumer{r: r, l: whole, id: "k"}
+	p := &producer{r: r, l: whole, id: "p", want: wire.Replicated(2, wire.Flushed), size: 100}
 	p.every = 5 * time.Millisecond
 	stopConsuming := r.background(k.run)
 	stopProducing := r.background(p.run)
@@ -171,5 +171,5 @@ func TestQueueMajorityIsKilled(t *testing.T) {
 	stopConsuming()
 	r.finish(broken)
 	r.finish(whole)
-	r.owned(whole)
+	r.checkStoredCount(whole)
 }

@@ -21,8 +21,7 @@ import (
 	"weida/internal/testseed"
 )
 
-// powered skips a test that needs disks of its own, unless it is asked for and they can be made. The test then
-// runs beside the others of its kind.
+// powered skips a test unless power cuts are requested and possible. The test runs in parallel with others.
 func powered(t *testing.T) {
 	t.Helper()
 	if !long && os.Getenv("WEIDA_POWERCUT") == "" {
@@ -70,16 +69,16 @@ func poweredRigOf(t *testing.T, o fleet.Options, n int, fs string, rng *rand.Ran
 				t.Error(err)
 			}
 		})
-		d.Slow(asDisksAre)
+		d.Slow(diskLatency)
 		disks = append(disks, d)
 	}
 	return newRigOn(t, o, disks)
 }
 
-// asDisksAre is what a write and a flush take: at any moment something is on its way.
-const asDisksAre = 2 * time.Millisecond
+// diskLatency is the duration of each write and flush, so that some are in flight at any moment.
+const diskLatency = 2 * time.Millisecond
 
-// cut takes the power of some nodes at a random moment at which a disk holds unflushed writes, if one comes soon.
+// cut cuts the power of some nodes at a random moment, preferably while a disk has unflushed writes.
 func (r *rig) cut(rng *rand.Rand, keep func() powercut.Keep, list ...*node) powercut.Loss {
 	r.t.Helper()
 	moments := rand.New(rand.NewPCG(rng.Uint64(), 0)) // how many are drawn depends on timing
@@ -97,14 +96,14 @@ func anyKeep(rng *rand.Rand) func() powercut.Keep {
 	return func() powercut.Keep { return powercut.Keep(rng.IntN(3)) }
 }
 
-// cutNow takes the power of some nodes at one moment and gives it back to their disks. The nodes are dead then.
+// cutNow kills some nodes by cutting their power simultaneously, and remounts their disks.
 func (r *rig) cutNow(keep func() powercut.Keep, list ...*node) (sum powercut.Loss) {
 	r.t.Helper()
 	for _, x := range list { // nothing ends any more, and nobody learns of it
 		x.disk.Stall()
 	}
 	for _, x := range list {
-		if err := x.Strike(); err != nil {
+		if err := x.KillNoWait(); err != nil {
 			r.t.Fatal(err)
 		}
 	}
@@ -113,7 +112,7 @@ func (r *rig) cutNow(keep func() powercut.Keep, list ...*node) (sum powercut.Los
 		sum.Unflushed, sum.Kept = sum.Unflushed+one.Unflushed, sum.Kept+one.Kept
 	}
 	for _, x := range list {
-		x.Gone()
+		x.Wait()
 	}
 	r.remount(list...)
 	return sum
@@ -127,7 +126,7 @@ func (r *rig) remount(list ...*node) {
 		go func() {
 			x.disk.Slow(0)
 			err := x.disk.Remount()
-			x.disk.Slow(asDisksAre)
+			x.disk.Slow(diskLatency)
 			done <- err
 		}()
 	}
@@ -141,7 +140,7 @@ func (r *rig) remount(list ...*node) {
 	}
 }
 
-// eachFS plays a story on each kind of file system, side by side.
+// eachFS runs a scenario on ext4 and xfs concurrently.
 func eachFS(t *testing.T, story func(t *testing.T, fs string, rng *rand.Rand)) {
 	powered(t)
 	var stories sync.WaitGroup
@@ -151,13 +150,12 @@ func eachFS(t *testing.T, story func(t *testing.T, fs string, rng *rand.Rand)) {
 	stories.Wait()
 }
 
-// cuts is a story of many cuts of all nodes under load.
+// cuts is a series of power cuts of all nodes under load.
 type cuts struct {
 	r       *rig
 	rng     *rand.Rand
 	keep    func() powercut.Keep // of each disk at each cut
-	queues  []*ledger
-	groups  map[*ledger]uint64
+	queues  []*recorder
 	done    int
 	total   powercut.Loss
 	stop    func()
@@ -168,23 +166,21 @@ type cuts struct {
 func newCuts(r *rig, rng *rand.Rand, spec control.QueueSpec, want wire.Want, names ...string) *cuts {
 	r.t.Helper()
 	r.applyAll(spec, names...)
-	c := &cuts{r: r, rng: rng, keep: anyKeep(rng), groups: make(map[*ledger]uint64)}
+	c := &cuts{r: r, rng: rng, keep: anyKeep(rng)}
 	var work []func(context.Context)
 	for i, name := range names {
-		l := newLedger(r.t, name)
-		l.early = spec.Replicas == 1
-		q, err := r.queue(name)
-		if err != nil {
-			r.t.Fatal(err)
+		l := r.record(name)
+		if spec.Replicas == 1 {
+			l.allowRewinds()
 		}
-		c.queues, c.groups[l] = append(c.queues, l), q.Metadata.UID
+		c.queues = append(c.queues, l)
 		for k := range 2 {
-			p := &producing{r: r, l: l, id: fmt.Sprintf("p%d", k), want: want, size: 100 + 9900*k, window: 32}
+			p := &producer{r: r, l: l, id: fmt.Sprintf("p%d", k), want: want, size: 100 + 9900*k, window: 32}
 			p.every = time.Duration(count(25, 5)) * time.Millisecond // several clusters share the processors
 			work = append(work, p.run)
 		}
 		if i == len(names)-1 {
-			work = append(work, (&consuming{r: r, l: l, id: "k"}).run)
+			work = append(work, (&consumer{r: r, l: l, id: "k"}).run)
 		}
 	}
 	c.stop = r.background(work...)
@@ -194,14 +190,14 @@ func newCuts(r *rig, rng *rand.Rand, spec control.QueueSpec, want wire.Want, nam
 // once loads, cuts, counts and starts the nodes again.
 func (c *cuts) once() {
 	c.r.t.Helper()
-	for _, why := range c.strike() {
-		c.queues[0].fault("%s", why)
+	for _, why := range c.cutAndCheck() {
+		c.queues[0].fail("%s", why)
 	}
 	c.serve()
 }
 
-// strike loads every queue for a moment, cuts all nodes, and says what of the confirmed is on too few disks.
-func (c *cuts) strike() (short []string) {
+// cutAndCheck waits for some load, cuts all nodes, and describes the confirmed messages that are on too few disks.
+func (c *cuts) cutAndCheck() (short []string) {
 	r := c.r
 	r.t.Helper()
 	c.await("some more are confirmed", 1+c.rng.IntN(60))
@@ -210,7 +206,7 @@ func (c *cuts) strike() (short []string) {
 	c.done++
 	disks := r.read(history.AtPowerCut)
 	for _, l := range c.queues {
-		for _, why := range l.short(disks, c.groups[l]) {
+		for _, why := range l.underReplicated(disks) {
 			short = append(short, fmt.Sprintf("cut %d: %s", c.done, why))
 		}
 	}
@@ -236,7 +232,7 @@ func (c *cuts) serve() {
 	c.service = max(c.service, time.Since(began))
 }
 
-// end stops the load and judges. A cut can fall on a moment at which all is flushed; where all did, more are made.
+// end stops the load and checks the queues. If no cut has hit an unflushed write, it first makes more cuts.
 func (c *cuts) end() {
 	c.r.t.Helper()
 	for more := 0; c.total.Unflushed == 0 && more < 10; more++ {
@@ -257,7 +253,7 @@ func (c *cuts) end() {
 	}
 }
 
-// play cuts so many times, each few of them with queues of their own.
+// play makes n cuts, with new queues after every ten.
 func (r *rig) play(rng *rand.Rand, n int, spec control.QueueSpec, want wire.Want) {
 	r.t.Helper()
 	for round := 0; n > 0; round++ {
@@ -278,8 +274,7 @@ func (r *rig) play(rng *rand.Rand, n int, spec control.QueueSpec, want wire.Want
 	}
 }
 
-// The power of a node alone is cut again and again, at any moment: what was confirmed as stored and flushed is there,
-// and nothing else.
+// A single node loses power repeatedly at random moments. Every message that was confirmed as flushed survives.
 func TestPowerOfOneNode(t *testing.T) {
 	eachFS(t, func(t *testing.T, fs string, rng *rand.Rand) {
 		r := poweredRig(t, 1, fs, rng)

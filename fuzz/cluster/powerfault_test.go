@@ -16,8 +16,8 @@ import (
 	"weida/fuzz/powercut"
 )
 
-// trouble is what happens to the disk of one node of three, which leads a queue.
-type trouble struct {
+// diskFault is a fault of the disk of a queue's leader, in a cluster of three.
+type diskFault struct {
 	name string
 	// begin makes it.
 	begin func(d *powercut.Disk)
@@ -25,7 +25,7 @@ type trouble struct {
 	ends bool
 }
 
-var troubles = []trouble{
+var diskFaults = []diskFault{
 	{name: "one queue's blocks fail", begin: func(d *powercut.Disk) {
 		d.FailWrites(powercut.Fault{Pattern: []byte("queue a producer")})
 	}},
@@ -43,24 +43,23 @@ var troubles = []trouble{
 	}},
 }
 
-// The disk of a node that leads fails in one way or another: the others serve all queues, and the node serves again
-// when the disk does, by itself or after a start. Nothing that was confirmed is missing, also not after a power cut of
-// all (rows 6, 8 and 17 of the fault matrix).
+// The disk of a leader fails in several ways. The other nodes serve all queues, and the node recovers when its disk
+// does, by itself or after a restart. No confirmed message is lost, even after a power cut of all nodes.
 func TestPowerTroubles(t *testing.T) {
 	eachFS(t, func(t *testing.T, fs string, _ *rand.Rand) {
-		// Each trouble mostly waits, so two clusters share them.
+		// Each diskFault mostly waits, so two clusters share them.
 		var clusters sync.WaitGroup
-		for i, list := range [][]trouble{troubles[:2], troubles[2:]} {
+		for i, list := range [][]diskFault{diskFaults[:2], diskFaults[2:]} {
 			clusters.Go(func() {
-				t.Run(fmt.Sprint("cluster", i+1), func(t *testing.T) { sufferAll(t, fs, list) })
+				t.Run(fmt.Sprint("cluster", i+1), func(t *testing.T) { runDiskFaults(t, fs, list) })
 			})
 		}
 		clusters.Wait()
 	})
 }
 
-// sufferAll plays troubles on one cluster, one after the other.
-func sufferAll(t *testing.T, fs string, list []trouble) {
+// runDiskFaults injects faults into one cluster, one after the other.
+func runDiskFaults(t *testing.T, fs string, list []diskFault) {
 	rng := seeded(t)
 	r := poweredRig(t, 3, fs, rng)
 	for _, x := range list {
@@ -68,7 +67,7 @@ func sufferAll(t *testing.T, fs string, list []trouble) {
 			outer := r.t
 			r.t = t
 			defer func() { r.t = outer }()
-			r.suffer(rng, x)
+			r.runDiskFault(rng, x)
 		})
 		if t.Failed() {
 			return
@@ -76,8 +75,8 @@ func sufferAll(t *testing.T, fs string, list []trouble) {
 	}
 }
 
-// suffer plays one of the troubles.
-func (r *rig) suffer(rng *rand.Rand, t trouble) {
+// runDiskFault injects one fault and waits for the recovery.
+func (r *rig) runDiskFault(rng *rand.Rand, t diskFault) {
 	r.t.Helper()
 	names := []string{"a", "b", "c"}
 	c := newCuts(r, rng, control.QueueSpec{Replicas: 3}, wire.Replicated(2, wire.Flushed), names...)
@@ -101,7 +100,7 @@ func (r *rig) suffer(rng *rand.Rand, t trouble) {
 			r.remount(x)
 			r.start(x)
 		}
-		return r.sound()
+		return r.unhealthy()
 	})
 	r.t.Logf("all is well %v after it began", time.Since(began).Round(time.Millisecond))
 	c.once()
@@ -109,17 +108,17 @@ func (r *rig) suffer(rng *rand.Rand, t trouble) {
 	r.drop(names)
 }
 
-// heal makes a disk well.
-func (r *rig) heal(x *node, t trouble) {
+// heal ends a disk's fault.
+func (r *rig) heal(x *node, t diskFault) {
 	r.t.Helper()
 	x.disk.Heal()
-	x.disk.Slow(asDisksAre)
+	x.disk.Slow(diskLatency)
 	if t.ends {
 		r.refusesReadOnly(x)
 	}
 }
 
-// refusesReadOnly wants a node not to start on a file system that takes no writes, and to say why.
+// refusesReadOnly checks that a node refuses to start on a read-only file system and says why.
 func (r *rig) refusesReadOnly(x *node) {
 	r.t.Helper()
 	if err := x.disk.RemountReadOnly(); err != nil {
@@ -130,7 +129,7 @@ func (r *rig) refusesReadOnly(x *node) {
 	if !errors.As(err, &ended) {
 		r.t.Fatalf("a start on a read-only file system: %v", err)
 	}
-	b, err := os.ReadFile(ended.Said)
+	b, err := os.ReadFile(ended.Output)
 	if err != nil || !strings.Contains(string(b[max(0, len(b)-1000):]), "read-only") {
 		r.t.Errorf("a node on a read-only file system said: %s, %v", b[max(0, len(b)-1000):], err)
 	}

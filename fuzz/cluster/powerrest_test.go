@@ -62,8 +62,7 @@ func TestPowerAfterRest(t *testing.T) {
 type restCuts struct {
 	r      *rig
 	rng    *rand.Rand
-	queues []*ledger
-	groups map[*ledger]uint64
+	queues []*recorder
 	done   int // cuts
 }
 
@@ -77,7 +76,7 @@ func (s *restCuts) play(cuts int) {
 		}
 		c := r.client()
 		for _, l := range s.queues {
-			confirmed += l.judge(r.peek(c, l)).confirmed
+			confirmed += l.check(r.peek(c, l)).confirmed
 		}
 		c.Close()
 		if s.done < cuts {
@@ -94,14 +93,9 @@ func (s *restCuts) createQueues() (names []string) {
 		names = append(names, fmt.Sprintf("q%d-%d", s.done, i))
 	}
 	r.applyAll(control.QueueSpec{Replicas: len(r.nodes)}, names...)
-	s.queues, s.groups = nil, make(map[*ledger]uint64)
+	s.queues = nil
 	for _, name := range names {
-		q, err := r.queue(name)
-		if err != nil {
-			r.t.Fatal(err)
-		}
-		l := newLedger(r.t, name)
-		s.queues, s.groups[l] = append(s.queues, l), q.Metadata.UID
+		s.queues = append(s.queues, r.record(name))
 	}
 	return names
 }
@@ -131,7 +125,7 @@ func (s *restCuts) once() {
 	disks := r.read(history.AtPowerCut)
 	var lost []string
 	for _, l := range s.queues {
-		lost = append(lost, l.short(disks, s.groups[l])...)
+		lost = append(lost, l.underReplicated(disks)...)
 	}
 	if len(lost) > 0 {
 		r.t.Fatalf("cut %d lost %d confirmed messages; the first: %s", s.done, len(lost), lost[0])
@@ -149,22 +143,22 @@ func (s *restCuts) burst(c *client.Client) {
 	}
 	id := fmt.Sprint("p", s.done)
 	producers := make([]*client.Producer, len(s.queues))
-	s.eachQueue(func(i int, l *ledger) (err error) {
+	s.eachQueue(func(i int, l *recorder) (err error) {
 		producers[i], err = c.Producer(r.ctx, l.queue, client.ProducerOptions{ID: id, Want: want, Patience: hang})
 		return err
 	})
 	// On a disk that takes time, messages arrive while a flush runs, and several queues share the next one.
-	s.latency(asDisksAre)
+	s.latency(diskLatency)
 	seed := s.rng.Uint64()
-	s.eachQueue(func(i int, l *ledger) error {
+	s.eachQueue(func(i int, l *recorder) error {
 		rng := rand.New(rand.NewPCG(seed, uint64(i)))
 		for range 2 + rng.IntN(3) {
 			time.Sleep(time.Duration(rng.IntN(4_000)) * time.Microsecond)
 			m := l.next(id, 64+rng.IntN(64), want)
-			err := producers[i].Send(r.ctx, client.Message{Bytes: l.body(m), Within: hang}, func(res client.Result) {
+			err := producers[i].Send(r.ctx, client.Message{Bytes: m.body, Within: hang}, func(res client.Result) {
 				l.answered(m, res)
 				if res.Outcome != client.OK {
-					l.fault("%v ended as %s: %v", m, res.Outcome, res.Err)
+					l.fail("%v ended as %s: %v", m, res.Outcome, res.Err)
 				}
 			})
 			if err != nil {
@@ -179,7 +173,7 @@ func (s *restCuts) burst(c *client.Client) {
 }
 
 // eachQueue calls f for all queues at once and fails the test on an error.
-func (s *restCuts) eachQueue(f func(i int, l *ledger) error) {
+func (s *restCuts) eachQueue(f func(i int, l *recorder) error) {
 	errs := make([]error, len(s.queues))
 	var calls sync.WaitGroup
 	for i, l := range s.queues {

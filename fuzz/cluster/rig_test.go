@@ -16,10 +16,10 @@ import (
 	"weida/fuzz/powercut"
 )
 
-// patience bounds a test that hangs, and hang one step of it. They decide nothing else: a machine may be slow.
+// testTimeout detects a hung test, and hang a hung step. They are not performance limits.
 const (
-	patience = time.Hour
-	hang     = 5 * time.Minute
+	testTimeout = time.Hour
+	hang        = 5 * time.Minute
 )
 
 // weida is built once for all tests.
@@ -43,17 +43,17 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// long says that the large counts are wanted, and the time that they take.
+// long selects the large sizes.
 var long = os.Getenv("WEIDA_LONG") != ""
 
-// every skips a test unless all of them are wanted: a plain run of the module's tests has the first few.
-func every(t *testing.T) {
+// skipUnlessAll skips a test unless WEIDA_CLUSTER or WEIDA_LONG is set.
+func skipUnlessAll(t *testing.T) {
 	if !long && os.Getenv("WEIDA_CLUSTER") == "" {
 		t.Skip("WEIDA_CLUSTER=1 runs all scenarios")
 	}
 }
 
-// count is how much of something a test does.
+// count returns the size for a short or a long run.
 func count(short, large int) int {
 	if long {
 		return large
@@ -64,10 +64,10 @@ func count(short, large int) int {
 // node is one process of a cluster.
 type node struct {
 	*fleet.Node
-	disk *powercut.Disk // that holds the data; nil where it is one of everybody
+	disk *powercut.Disk // that holds the data; nil for the machine's own file system
 }
 
-// rig is a cluster of n1, n2 and so on, and one client's key that may do everything.
+// rig is a cluster under test.
 type rig struct {
 	*fleet.Fleet
 	t     *testing.T
@@ -80,10 +80,10 @@ func newRig(t *testing.T, n int) *rig {
 	return newRigOn(t, fleet.Options{Bin: weida}, make([]*powercut.Disk, n))
 }
 
-// newRigOn has a node with these options for each disk, which holds its data directory; nil is the disk of everybody.
+// newRigOn starts one node per disk. A nil disk means the machine's own file system.
 func newRigOn(t *testing.T, o fleet.Options, disks []*powercut.Disk) *rig {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	r := &rig{t: t, ctx: ctx, dir: directory(t)}
 	o.Dir, o.Nodes = r.dir, len(disks)
@@ -105,7 +105,7 @@ func newRigOn(t *testing.T, o fleet.Options, disks []*powercut.Disk) *rig {
 	return r
 }
 
-// directory is one of the test's own, kept where it fails.
+// directory returns a temporary directory that is kept if the test fails.
 func directory(t *testing.T) string {
 	name := strings.ReplaceAll(t.Name(), "/", "-")
 	dir, err := os.MkdirTemp("", name) //nolint:usetesting // t.TempDir's goes where the test fails
@@ -124,19 +124,19 @@ func directory(t *testing.T) string {
 	return dir
 }
 
-// start begins a life of each and waits until all are ready.
+// start starts the nodes and waits until all are ready.
 func (r *rig) start(list ...*node) {
 	r.t.Helper()
-	var lives []*fleet.Node
+	var nodes []*fleet.Node
 	for _, x := range list {
-		lives = append(lives, x.Node)
+		nodes = append(nodes, x.Node)
 	}
-	if err := r.Start(lives...); err != nil {
+	if err := r.Start(nodes...); err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-// kill is kill -9 of each.
+// kill sends SIGKILL to each node.
 func (r *rig) kill(list ...*node) {
 	r.t.Helper()
 	for _, x := range list {
@@ -146,7 +146,7 @@ func (r *rig) kill(list ...*node) {
 	}
 }
 
-// stop ends each in order.
+// stop shuts each node down cleanly.
 func (r *rig) stop(list ...*node) {
 	r.t.Helper()
 	for _, x := range list {
@@ -156,11 +156,11 @@ func (r *rig) stop(list ...*node) {
 	}
 }
 
-// end ends whatever still runs. A node that ended by itself is a failure.
+// end kills the nodes that still run. After a failure it logs their output.
 func (r *rig) end() {
 	for _, x := range r.nodes {
 		if x.disk != nil {
-			x.disk.Heal() // who waits for a disk that stalls cannot end
+			x.disk.Heal() // a process that waits for a stalled disk cannot exit
 		}
 	}
 	if err := r.End(); err != nil {
@@ -168,7 +168,7 @@ func (r *rig) end() {
 	}
 	if r.t.Failed() {
 		for _, x := range r.nodes {
-			r.t.Logf("%s said last:\n%s", x.Name, x.Said(3000))
+			r.t.Logf("last output of %s:\n%s", x.Name, x.Output(3000))
 		}
 	}
 }
@@ -214,7 +214,7 @@ func (r *rig) client() *client.Client {
 	return c
 }
 
-// within asks again and again until there is no error.
+// within polls until so returns nil, and fails the test after most.
 func (r *rig) within(most time.Duration, what string, so func() error) {
 	r.t.Helper()
 	began := time.Now()
@@ -224,7 +224,7 @@ func (r *rig) within(most time.Duration, what string, so func() error) {
 			return
 		}
 		if time.Since(began) > most || r.ctx.Err() != nil {
-			r.t.Fatalf("after %v it is not so that %s: %v", time.Since(began).Round(time.Millisecond), what, err)
+			r.t.Fatalf("timed out after %v waiting until %s: %v", time.Since(began).Round(time.Millisecond), what, err)
 		}
 		select {
 		case <-r.ctx.Done():

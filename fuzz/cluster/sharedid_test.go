@@ -185,7 +185,7 @@ func checkShared(t *testing.T, queue string, processes []*pubProcess, stored map
 // Processes share a producer id, with equal bodies and with different ones, and the leader is killed meanwhile. Every
 // ok is one stored message, the newest process publishes all that it has, and the others end as fenced.
 func TestProcessesShareProducerID(t *testing.T) {
-	every(t)
+	skipUnlessAll(t)
 	t.Parallel()
 	r := newRig(t, 3)
 	context, c := r.contextFile(), r.client()

@@ -94,7 +94,7 @@ func (r *rig) groupDir(x *node, queue string) string {
 // A cluster with more queues than its nodes have descriptors takes messages for all of them, and gives up no replica
 // after an orderly restart or a kill.
 func TestMoreQueuesThanDescriptors(t *testing.T) {
-	every(t)
+	skipUnlessAll(t)
 	t.Parallel()
 	queues, limit := count(120, 2000), count(128, 1024)
 	by := []string{"sh", "-c", fmt.Sprintf(`ulimit -n %d && exec "$@"`, limit), "sh"}
@@ -129,13 +129,13 @@ func TestMoreQueuesThanDescriptors(t *testing.T) {
 	}
 	nothingDamaged := func() error {
 		for _, x := range r.nodes {
-			for line := range strings.Lines(x.Said(1 << 30)) {
+			for line := range strings.Lines(x.Output(1 << 30)) {
 				if strings.Contains(line, "damaged") || strings.Contains(line, "poisoned") {
 					t.Fatalf("%s: %s", x.Name, line)
 				}
 			}
 		}
-		return r.sound()
+		return r.unhealthy()
 	}
 	for _, end := range []func(...*node){r.stop, r.kill} {
 		eachQueue(func(c *client.Client, i int, body []byte) error {
@@ -155,7 +155,7 @@ func TestMoreQueuesThanDescriptors(t *testing.T) {
 // The space of messages that were accepted, rejected or purged comes back on every replica although the queues are
 // idle, also on a node that is killed right afterwards. raftstore's tests bound the time in ticks.
 func TestSpaceComesBack(t *testing.T) {
-	every(t)
+	skipUnlessAll(t)
 	t.Parallel()
 	r := newRig(t, 3)
 	queues := []struct {
@@ -218,7 +218,7 @@ func dirBytes(dir string) (n int64, err error) {
 // After an orderly stop, the segments of a queue and of the control log are overwritten with zeros after their headers.
 // `log verify` reports both, and the node replaces both replicas when it starts.
 func TestZeroedSegmentsAreReplaced(t *testing.T) {
-	every(t)
+	skipUnlessAll(t)
 	t.Parallel()
 	r := newRig(t, 3)
 	r.apply("q", control.QueueSpec{Replicas: 3})
@@ -248,7 +248,7 @@ func TestZeroedSegmentsAreReplaced(t *testing.T) {
 	r.start(x)
 	r.within(hang, "both replicas lie aside", func() error {
 		for _, dir := range dirs {
-			if n := aside(t, dir); n != 1 {
+			if n := quarantined(t, dir); n != 1 {
 				return fmt.Errorf("%d of %s do", n, dir)
 			}
 		}

@@ -9,12 +9,13 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/fuzz/internal/history"
 )
 
-// producing is one producer with an id. Every message has to end as ok, whatever happens to nodes meanwhile.
-type producing struct {
+// producer publishes with a producer id. Every message must end as ok, whatever happens to the nodes.
+type producer struct {
 	r    *rig
-	l    *ledger
+	l    *recorder
 	id   string
 	want wire.Want
 	size int // of bodies, in bytes
@@ -29,13 +30,13 @@ type producing struct {
 }
 
 // run publishes.
-func (p *producing) run(ctx context.Context) {
+func (p *producer) run(ctx context.Context) {
 	if err := p.publish(ctx, p.r.client()); err != nil {
-		p.l.fault("producer %s: %v", p.id, err)
+		p.l.fail("producer %s: %v", p.id, err)
 	}
 }
 
-func (p *producing) publish(ctx context.Context, c *client.Client) error {
+func (p *producer) publish(ctx context.Context, c *client.Client) error {
 	prod, err := c.Producer(p.r.ctx, p.l.queue, client.ProducerOptions{
 		ID: p.id, Want: p.want, Patience: hang, Window: p.window,
 	})
@@ -44,10 +45,10 @@ func (p *producing) publish(ctx context.Context, c *client.Client) error {
 	}
 	for i := 0; (p.most == 0 || i < p.most) && ctx.Err() == nil; i++ {
 		m := p.l.next(p.id, p.size, p.want)
-		err := prod.Send(p.r.ctx, client.Message{Bytes: p.l.body(m)}, func(res client.Result) {
+		err := prod.Send(p.r.ctx, client.Message{Bytes: m.body}, func(res client.Result) {
 			p.l.answered(m, res)
 			if res.Outcome != client.OK && (!p.below || res.Outcome != client.BelowRequest) {
-				p.l.fault("%v ended as %s: %v", m, res.Outcome, res.Err)
+				p.l.fail("%v ended as %s: %v", m, res.Outcome, res.Err)
 			}
 		})
 		if err != nil {
@@ -63,27 +64,30 @@ func (p *producing) publish(ctx context.Context, c *client.Client) error {
 	return prod.Close(p.r.ctx)
 }
 
-// consuming is one consumer with a subscription, which accepts whatever comes.
-type consuming struct {
+// consumer accepts every delivery of one subscription.
+type consumer struct {
 	r  *rig
-	l  *ledger
+	l  *recorder
 	id string
 }
 
 // run consumes until ctx ends.
-func (k *consuming) run(ctx context.Context) {
+func (k *consumer) run(ctx context.Context) {
 	if err := k.consume(ctx, k.r.client()); err != nil {
-		k.l.fault("consumer %s: %v", k.id, err)
+		k.l.fail("consumer %s: %v", k.id, err)
 	}
 }
 
-func (k *consuming) consume(ctx context.Context, c *client.Client) error {
+func (k *consumer) consume(ctx context.Context, c *client.Client) error {
 	sub, err := c.Consumer(k.r.ctx, k.l.queue, client.ConsumerOptions{Subscription: k.id, Patience: hang})
 	if err != nil {
 		return err
 	}
 	defer sub.Close()
-	var list []asked
+	h := &history.Consumer{Client: sub, To: k.l, Queue: k.l.id(), Subscription: k.id, Sole: true}
+	if !k.l.rewinds { // a power cut can undo the first attempt of a message that survives
+		h.Session = k.id
+	}
 	for d, err := range sub.Deliveries(ctx) {
 		if err != nil {
 			return err
@@ -95,63 +99,22 @@ func (k *consuming) consume(ctx context.Context, c *client.Client) error {
 		if err != nil {
 			return err
 		}
-		m := k.l.delivered(d, body)
-		if m == nil {
-			return errors.New("what came is not known")
+		h.Delivered(d, body)
+		err = h.Settle(k.r.ctx, d, history.Accept)
+		if coded := new(wire.Error); errors.As(err, &coded) && coded.Code == wire.StaleSettle {
+			continue // its connection was lost, so it will be delivered again
 		}
-		if sent, err := k.accept(d, m); err != nil {
+		if err == nil && h.Pending() >= 64 {
+			err = h.Flush(k.r.ctx)
+		}
+		if err != nil {
 			return err
-		} else if sent {
-			list = append(list, asked{m, d})
-		}
-		if len(list) >= 64 {
-			if list, err = k.flush(sub, list); err != nil {
-				return err
-			}
 		}
 	}
-	_, err = k.flush(sub, list)
-	return err
+	return h.Flush(k.r.ctx)
 }
 
-// accept settles a delivery; one whose connection was lost comes again.
-func (k *consuming) accept(d *client.Delivery, m *message) (sent bool, err error) {
-	k.l.accepts(m)
-	err = d.Accept(k.r.ctx)
-	var coded *wire.Error
-	if errors.As(err, &coded) && coded.Code == wire.StaleSettle {
-		return false, nil
-	}
-	return true, err
-}
-
-// asked is a delivery whose settle was sent.
-type asked struct {
-	m *message
-	d *client.Delivery
-}
-
-// flush waits for the answers to settles.
-func (k *consuming) flush(sub *client.Consumer, list []asked) ([]asked, error) {
-	stale, err := sub.Flush(k.r.ctx)
-	if err != nil {
-		return nil, fmt.Errorf("flush: %w", err)
-	}
-	type at struct{ offset, attempt uint64 }
-	bad := make(map[at]bool)
-	for _, s := range stale {
-		if s.Err.Code != wire.StaleSettle && s.Err.Code != wire.ConnectionLost {
-			return nil, fmt.Errorf("settle offset %d: %w", s.Offset, s.Err)
-		}
-		bad[at{s.Offset, s.Attempt}] = true
-	}
-	for _, a := range list {
-		k.l.settled(a.m, a.d, !bad[at{a.d.Offset, a.d.Attempt}])
-	}
-	return list[:0], nil
-}
-
-// background runs something until stop is called, which waits for its end.
+// background runs functions until stop is called, which waits for them.
 func (r *rig) background(what ...func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(r.ctx)
 	done := make(chan struct{}, len(what))
@@ -170,16 +133,13 @@ func (r *rig) background(what ...func(context.Context)) (stop func()) {
 	}
 }
 
-// await waits until a ledger's tally is as wanted, or something is wrong.
-func (r *rig) await(l *ledger, what string, so func(tally) bool) {
+// await waits until the recorder's tally satisfies a condition or shows a problem.
+func (r *rig) await(l *recorder, what string, so func(tally) bool) {
 	r.t.Helper()
 	late := time.After(hang)
 	for {
 		c, moved := l.tally()
-		l.mu.Lock()
-		wrong := len(l.wrong) > 0
-		l.mu.Unlock()
-		if so(c) || wrong {
+		if so(c) || c.problems > 0 {
 			return
 		}
 		select {
@@ -188,15 +148,15 @@ func (r *rig) await(l *ledger, what string, so func(tally) bool) {
 		case <-late:
 		case <-r.ctx.Done():
 		}
-		r.t.Fatalf("queue %s: waited in vain until %s: %+v", l.queue, what, c)
+		r.t.Fatalf("queue %s: timed out waiting until %s: %+v", l.queue, what, c)
 	}
 }
 
-// peek looks at everything in a queue.
-func (r *rig) peek(c *client.Client, l *ledger) (list []*message) {
+// peek returns an audit of the queue.
+func (r *rig) peek(c *client.Client, l *recorder) (audit *history.Audit) {
 	r.t.Helper()
 	r.within(hang, "queue "+l.queue+" can be looked at", func() error {
-		list = nil
+		audit = &history.Audit{Queue: l.id()}
 		for d, err := range c.Peek(r.ctx, l.queue, client.PeekOptions{}) {
 			if err != nil {
 				return err
@@ -205,34 +165,30 @@ func (r *rig) peek(c *client.Client, l *ledger) (list []*message) {
 			if err != nil {
 				return err
 			}
-			m := l.seen(d.Offset, d.Term, body)
-			if m == nil {
-				return nil // it is noted
-			}
-			list = append(list, m)
+			audit.Add(d, body)
 		}
 		return nil
 	})
-	return list
+	return audit
 }
 
-// finish judges what is in a queue, takes everything out, and judges that nothing is left.
-func (r *rig) finish(l *ledger) {
+// finish audits the queue, drains it and audits it again.
+func (r *rig) finish(l *recorder) {
 	r.t.Helper()
 	c := r.client()
-	t := l.judge(r.peek(c, l))
-	r.t.Logf("queue %s: %+v, %d delivered again", l.queue, t, l.again)
+	t := l.check(r.peek(c, l))
+	r.t.Logf("queue %s: %+v", l.queue, t)
 	if r.t.Failed() {
 		return
 	}
-	k := &consuming{r: r, l: l, id: "last"}
+	k := &consumer{r: r, l: l, id: "last"}
 	stop := r.background(k.run)
 	r.within(hang, "queue "+l.queue+" is empty", func() error {
-		if left := l.left(); left > 0 {
-			return fmt.Errorf("%d are left", left)
+		if c, _ := l.tally(); c.left > 0 && c.problems == 0 {
+			return fmt.Errorf("%d are left", c.left)
 		}
 		return nil
 	})
 	stop()
-	l.judge(r.peek(c, l))
+	l.check(r.peek(c, l))
 }

@@ -9,8 +9,8 @@ import (
 	"weida/fuzz/internal/process"
 )
 
-// breakable are the rules that a run can be without, to see whether it would notice, and the switches that leave each
-// out of a binary that has them. What users run has none: process.Build looks.
+// breakable maps each value of --break to the switches that disable its safety rule. Only the binary of
+// process.BuildSwitched has these switches.
 var breakable = []struct{ name, switches string }{
 	{"flush-before-ack", "wal.advanceEarly raftstore.answersWait"},
 	{"body-before-entry", "raftstore.gate"},
@@ -19,7 +19,7 @@ var breakable = []struct{ name, switches string }{
 	{"incarnation", "raftstore.incarnation"},
 }
 
-// breakables are their names.
+// breakables lists the values of --break.
 func breakables() string {
 	var names []string
 	for _, b := range breakable {
@@ -28,7 +28,7 @@ func breakables() string {
 	return strings.Join(names, ", ")
 }
 
-// breakRule has every node from now on be without a rule, none for "".
+// breakRule disables a safety rule in all nodes that start afterwards. It does nothing for "".
 func breakRule(name string) error {
 	if name == "" {
 		return nil
@@ -38,14 +38,15 @@ func breakRule(name string) error {
 			return os.Setenv(process.OffVariable, b.switches)
 		}
 	}
-	return fmt.Errorf("there is no rule %q to break; there are %s", name, breakables())
+	return fmt.Errorf("unknown rule %q; --break takes %s", name, breakables())
 }
 
-// tellBroken says whether a run without a rule noticed. It is wrong with the run, not with the cluster, if it did not.
-func (res *result) tellBroken() string {
+// brokenVerdict says whether the run detected the disabled rule.
+func (res *result) brokenVerdict() string {
 	if !res.failed() {
-		return fmt.Sprintf("NOT NOTICED: without the rule %s nothing was found in %v\n", res.o.broken,
+		return fmt.Sprintf("NOT NOTICED: rule %s was disabled, but no violation was found in %v\n", res.o.broken,
 			res.o.duration.Round(time.Second))
 	}
-	return fmt.Sprintf("NOTICED: without the rule %s, after %v\n", res.o.broken, res.noticed.Round(time.Second))
+	return fmt.Sprintf("NOTICED: disabling rule %s caused a violation after %v\n", res.o.broken,
+		res.noticed.Round(time.Second))
 }

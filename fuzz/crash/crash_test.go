@@ -10,8 +10,7 @@ import (
 	"weida/internal/testseed"
 )
 
-// Disks that say that they flushed and did not lose what was confirmed when all lose power, and the run says so: what
-// is not found on honest disks is not there.
+// Disks that ignore flushes lose confirmed messages in a power cut of all nodes. The run must report that.
 func TestLyingDisksAreFound(t *testing.T) {
 	if os.Getenv("WEIDA_POWERCUT") == "" {
 		t.Skip("WEIDA_POWERCUT=1 runs it, as root: it takes half a minute")

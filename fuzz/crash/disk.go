@@ -12,27 +12,26 @@ import (
 	"weida/fuzz/powercut"
 )
 
-// disk is what a node's data directory is on.
+// disk is the file system that holds a node's data directory.
 type disk interface {
-	// root is a directory on it, where the data directory is.
+	// root is the parent of the data directory.
 	root() string
-	// fill takes all room that is left, and free gives it back.
+	// fill uses up all free space, and free releases it.
 	fill() error
 	free() error
-	// cut takes its power away, keeping what how says of what was not flushed; whoever uses it is stopped. back gives it
-	// power again, when nobody uses it.
+	// cut cuts the power; how says which unflushed writes survive. The disk's user must be stopped. back restores the
+	// power once that user has exited.
 	cut(how string)
 	back() error
-	// lie has it say, from now on, that it flushed, and not do it.
+	// lie makes it acknowledge flushes without doing them.
 	lie()
 	close() error
 }
 
-// tmpfsBytes is how large a disk in memory is.
+// tmpfsBytes is the size of a tmpfs disk.
 const tmpfsBytes = 512 << 20
 
-// newDisk makes one: a directory of the machine's own disk (none), a file system in memory, or one on a device whose
-// power can be cut.
+// newDisk creates a disk of the kind that --fs names.
 func newDisk(dir, kind string, seed uint64) (disk, error) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
@@ -50,7 +49,7 @@ func newDisk(dir, kind string, seed uint64) (disk, error) {
 	return device{d}, err
 }
 
-// diskMissing says what a kind of disk needs and is not there; "" if there is nothing.
+// diskMissing says why this machine cannot provide a kind of disk, or returns "".
 func diskMissing(kind string) string {
 	switch kind {
 	case "none":
@@ -67,7 +66,7 @@ func diskMissing(kind string) string {
 	return ""
 }
 
-// directory is what plain and tmpfs have in common. Neither has power that could be cut.
+// directory is the common part of plain and tmpfs. Neither supports power cuts.
 type directory string
 
 func (d directory) root() string { return string(d) }
@@ -79,11 +78,11 @@ func (d directory) lie() { panic("bug: crash: this disk cannot lie") }
 // plain is a directory of the machine's own disk.
 type plain struct{ directory }
 
-func (d plain) fill() error  { panic("bug: crash: this disk has no end") }
+func (d plain) fill() error  { panic("bug: crash: this disk cannot be filled") }
 func (d plain) free() error  { return nil }
 func (d plain) close() error { return nil }
 
-// tmpfs is a file system in memory that has an end.
+// tmpfs is an in-memory file system of limited size.
 type tmpfs struct{ directory }
 
 func (d tmpfs) ballast() string { return filepath.Join(d.root(), "ballast") }
@@ -112,7 +111,7 @@ func (d tmpfs) free() error {
 
 func (d tmpfs) close() error { return syscall.Unmount(string(d.directory), syscall.MNT_DETACH) }
 
-// device is a file system on a device of our own.
+// device is a file system on a powercut.Disk.
 type device struct{ d *powercut.Disk }
 
 func (d device) root() string { return d.d.Mount() }
@@ -136,11 +135,11 @@ func (d device) back() error  { return d.d.Remount() }
 func (d device) lie()         { d.d.Lie() }
 func (d device) close() error { return d.d.Close() }
 
-// volume is a disk with the lock that those who write to it beside the node share with its power.
+// volume is a disk with a lock that keeps fills and bit flips from overlapping a power cut.
 type volume struct {
 	disk
 	mu   sync.Mutex
-	full bool // guarded by mu; it is meant to be
+	full bool // guarded by mu; a diskfull fault is in progress
 }
 
 func (v *volume) fill() error { return v.set(true, v.disk.fill) }
@@ -153,7 +152,7 @@ func (v *volume) set(full bool, do func() error) error {
 	return do()
 }
 
-// lose takes the power away, kills whoever uses the disk, and gives it back.
+// lose cuts the power, kills the disk's user, and restores the power.
 func (v *volume) lose(how string, kill func() error) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -164,5 +163,5 @@ func (v *volume) lose(how string, kill func() error) error {
 	if err := v.back(); err != nil || v.full {
 		return err
 	}
-	return v.disk.free() // what had filled it is back if its removal was not flushed
+	return v.disk.free() // the filler file returns if its removal was not flushed
 }

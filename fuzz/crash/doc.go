@@ -1,21 +1,15 @@
-// Command crash attacks a cluster of real nodes under load and judges every acknowledgement that it gave.
+// Command crash injects faults into a loaded cluster of real nodes and checks every acknowledgement that it gave.
 //
 //	go run ./fuzz/crash --nodes 3 --queues 20 --duration 5m --faults kill,powercut,partition,pause,bitflip,diskfull \
 //	  --fs ext4 --seed N
 //
-// It starts `weida serve` processes, makes queues of one replica and of several, and lets producers with ids and
-// sequences, and consumers that accept, release, reject and crash, work on them, while queues are made, moved and
-// deleted and leaders moved. Faults come by a schedule that is a pure function of the seed and the options: kill -9
-// and power cuts of one node, a majority or all; pauses; orderly restarts; networks that are split, one way or
-// both, or lose packets; full disks; flipped bits. A correct cluster survives all of it: never are more disks
-// damaged than a minority, so every loss is a bug. At the end everything is healed, every queue is drained up to a
-// marker, the nodes are stopped, and package history judges what everybody was told.
+// It starts `weida serve` processes and creates queues with one and with several replicas. Producers publish, consumers
+// accept, release, reject and crash, and an operator creates, moves and deletes queues and transfers leadership. The
+// fault schedule depends only on the seed and the options. It never damages more than a minority of disks, so every
+// loss is a bug. At the end all faults are healed, every queue is drained, the nodes are stopped, and package history
+// checks the run.
 //
-// A live line says how far it is. Whatever is wrong ends the command with status 1 and leaves the history, the
-// schedule, what the nodes said, their data directories and the command that repeats it in crash-artefacts-SEED; a
-// picture of the run, run.svg, is there in any case. The same seed is the same schedule and the same load; what the
-// moments hit is the operating system's.
-//
-// Power cuts, full disks and partitions need root; --target attacks nobody and only loads and judges a cluster of one's
-// own. The page docs/reference/crash-test.md shows all of it.
+// After a failure the exit status is 1, and crash-artefacts-SEED keeps the history, the schedule, the nodes' output and
+// their data directories. Power cuts, full disks and partitions need root. With --target the command injects no faults
+// and loads an existing cluster. See docs/reference/crash-test.md.
 package main

@@ -8,18 +8,18 @@ import (
 	"weida/fuzz/internal/history"
 )
 
-// look notes what the disks of nodes hold that do not run. taken is when they came to be as they are. What the flipped
-// bits of one did to it is not judged here.
-func (r *run) look(at history.DumpAt, taken history.Time) {
+// dumpDisks records the contents of all disks. The nodes must be down since taken. A disk with flipped bits may be
+// unreadable.
+func (r *run) dumpDisks(at history.DumpAt, taken history.Time) {
 	scratch := filepath.Join(r.dir, "scratch")
 	if err := os.MkdirAll(scratch, 0o700); err != nil {
-		r.trouble("look at the disks: %v", err)
+		r.trouble("dump the disks: %v", err)
 		return
 	}
-	// Each disk is noted as one: the lines of two would lie among each other.
-	lists := make([][]history.Event, len(r.seats))
+	// The dumps are collected first, so that the events of different disks do not interleave.
+	lists := make([][]history.Event, len(r.nodes))
 	var work sync.WaitGroup
-	for i, s := range r.seats {
+	for i, s := range r.nodes {
 		work.Go(func() {
 			err := history.DumpDisk(s.Dir, history.DiskOptions{Node: s.Name, At: at, Taken: taken, Scratch: scratch},
 				func(e history.Event) { lists[i] = append(lists[i], e) })
@@ -39,8 +39,8 @@ func (r *run) look(at history.DumpAt, taken history.Time) {
 	}
 }
 
-// lookNow looks at all disks when all nodes were struck at once: the first time that it happens, for it takes a while.
-func (r *run) lookNow(f fault, taken history.Time) {
+// dumpAfter dumps the disks after a kill or a power cut of all nodes. It does so once per kind, because it is slow.
+func (r *run) dumpAfter(f fault, taken history.Time) {
 	at := history.AtKill
 	if f.Kind == powerOff {
 		at = history.AtPowerCut
@@ -49,5 +49,5 @@ func (r *run) lookNow(f fault, taken history.Time) {
 		return
 	}
 	r.looked[at] = true
-	r.look(at, taken)
+	r.dumpDisks(at, taken)
 }

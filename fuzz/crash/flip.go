@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -13,20 +14,20 @@ import (
 	"time"
 )
 
-// scrubEvery is how often nodes look for damage where bits are flipped: a run is short.
+// scrubEvery is the nodes' scrub interval when bits are flipped. It is short because a run is.
 const scrubEvery = 2 * time.Second
 
-// The variants of bitflip. All but the first are of a node that was killed.
+// The variants of bitflip. All but the first kill the node beforehand.
 const (
 	flipLive    = "live"
 	flipStopped = "stopped"
-	flipCut     = "cut"  // the end of a file is gone
-	flipGone    = "gone" // a file is
+	flipCut     = "cut"  // a file is truncated
+	flipGone    = "gone" // a file is removed
 )
 
-// flip changes one bit of one file below a data directory, cuts its end off or moves it away, and says which and where.
-// The number decides. Files of one kind are as likely as those of another. What says who the node is stays: with its
-// spare hit, too, that would be a lost disk (package broker harms each of them alone).
+// flip flips one bit of a file in a data directory, truncates the file, or moves it away, and describes what it did.
+// roll seeds the choice, and every kind of file is equally likely. The files that identify the node are spared, because
+// losing both copies amounts to a lost disk. Package broker tests damage to each of them.
 func flip(dir, how, away string, roll uint64) (what string, err error) {
 	rng := rand.New(rand.NewPCG(roll, 0))
 	byKind := make(map[string][]string)
@@ -36,7 +37,7 @@ func flip(dir, how, away string, roll uint64) (what string, err error) {
 			return nil
 		case err != nil:
 			return err
-		case d.IsDir() && d.Name() == "quarantine": // nobody reads what was put aside
+		case d.IsDir() && d.Name() == "quarantine": // quarantined files are never read
 			return fs.SkipDir
 		case d.IsDir():
 			return nil
@@ -45,7 +46,7 @@ func flip(dir, how, away string, roll uint64) (what string, err error) {
 		switch ext := filepath.Ext(kind); {
 		case slices.Contains([]string{"LOCK", "disk", "node.key", "node.crt", "pid"}, kind):
 			return nil
-		case kind == "incarnation" && (how == flipGone || how == flipCut): // one bit of it the other copy mends
+		case kind == "incarnation" && (how == flipGone || how == flipCut): // its second copy covers only a flip
 			return nil
 		case ext != "":
 			kind = ext
@@ -56,11 +57,7 @@ func flip(dir, how, away string, roll uint64) (what string, err error) {
 	if err != nil || len(byKind) == 0 {
 		return "nothing", err
 	}
-	var names []string
-	for kind := range byKind {
-		names = append(names, kind)
-	}
-	slices.Sort(names)
+	names := slices.Sorted(maps.Keys(byKind))
 	list := byKind[names[rng.IntN(len(names))]]
 	slices.Sort(list)
 	path := list[rng.IntN(len(list))]
@@ -85,8 +82,7 @@ func cutIn(path string, rng *rand.Rand) (where string, err error) {
 	return fmt.Sprintf("has %d bytes of %d", to, s.Size()), os.Truncate(path, to)
 }
 
-// flipIn leaves bytes behind the last that is not zero alone: nobody reads them.
-
+// flipIn flips a random bit. It spares trailing zeros, which are never read.
 func flipIn(path string, rng *rand.Rand) (where string, err error) {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {

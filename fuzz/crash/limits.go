@@ -8,20 +8,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// This file is processes that have too little of something.
-
 // The variants of limits.
 const (
-	descriptors = "descriptors" // hardly more than are open
-	memory      = "memory"      // little, for one life
+	descriptors = "descriptors" // barely more than are open
+	memory      = "memory"      // a low GOMEMLIMIT until the next restart
 )
 
-// memoryLimit is what a life with little memory has: less than a node under load likes, and enough to go on.
+// memoryLimit is less than a loaded node normally uses, but enough for it to work.
 const memoryLimit = "GOMEMLIMIT=48MiB"
 
-// limit begins it.
+// limit starts unknown fault kind limits.
 func (r *run) limit(b *bar) error {
-	s := r.seats[b.Nodes[0]]
+	s := r.nodes[b.Nodes[0]]
 	if b.How == memory {
 		if err := r.stop(s); err != nil {
 			return err
@@ -30,7 +28,7 @@ func (r *run) limit(b *bar) error {
 		return r.launch(s)
 	}
 	if !s.Alive() {
-		b.detail = "it did not run"
+		b.detail = "skipped: the node was down"
 		return nil
 	}
 	list, err := os.ReadDir(filepath.Join("/proc", fmt.Sprint(s.Pid()), "fd"))
@@ -38,24 +36,24 @@ func (r *run) limit(b *bar) error {
 		return r.unlessGone(s, err)
 	}
 	most := uint64(len(list)) + b.Roll%9
-	b.detail = fmt.Sprintf("%d are open, and %d may be", len(list), most)
+	b.detail = fmt.Sprintf("%d descriptors open, limit %d", len(list), most)
 	if err := unix.Prlimit(s.Pid(), unix.RLIMIT_NOFILE, nil, &s.fds); err != nil {
 		return r.unlessGone(s, err)
 	}
 	return r.unlessGone(s, unix.Prlimit(s.Pid(), unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: most, Max: s.fds.Max}, nil))
 }
 
-// unlessGone forgives what cannot be done to a process that ended by itself meanwhile, which is seen elsewhere.
-func (r *run) unlessGone(s *seat, err error) error {
+// unlessGone ignores an error if the process has exited, which watch reports.
+func (r *run) unlessGone(s *node, err error) error {
 	if err != nil && !s.Alive() {
 		return nil
 	}
 	return err
 }
 
-// unlimit ends it.
+// unlimit ends unknown fault kind limits.
 func (r *run) unlimit(b *bar) error {
-	s := r.seats[b.Nodes[0]]
+	s := r.nodes[b.Nodes[0]]
 	if b.How == memory {
 		s.With()
 		if err := r.stop(s); err != nil {

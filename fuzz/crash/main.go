@@ -28,25 +28,24 @@ func main() {
 	}
 }
 
-// commandLine does what the command is asked for. It says whether something is wrong with the cluster; an error is that
-// nobody knows.
+// commandLine runs the command. bad means that the cluster failed the test; an error means that the test could not run.
 func commandLine(args []string, out, live io.Writer) (bad bool, err error) {
 	o := options{live: live}
 	flags := flag.NewFlagSet("crash", flag.ExitOnError)
-	flags.IntVar(&o.nodes, "nodes", 3, "how many nodes: 1, 3, 5 or 7")
-	flags.IntVar(&o.queues, "queues", 20, "how many queues")
-	flags.DurationVar(&o.duration, "duration", 5*time.Minute, "how long there is load, and faults")
-	words := flags.String("faults", "kill,pause,restart", "which `KINDS`, with commas: "+join(kinds)+"; or none")
-	flags.StringVar(&o.fs, "fs", "none", "what is below the data directories: none, tmpfs, ext4 or xfs")
-	flags.Uint64Var(&o.seed, "seed", rand.Uint64()>>16, "decides faults and load")
-	flags.IntVar(&o.rate, "rate", 400, "messages a second, all producers together")
-	flags.DurationVar(&o.heal, "heal", 90*time.Second, "how long everything may take to be well again at the end")
-	flags.StringVar(&o.dir, "dir", ".", "where crash-artefacts-SEED is made")
-	flags.BoolVar(&o.keep, "keep", false, "keep the data directories also if nothing is wrong")
-	flags.StringVar(&o.bin, "bin", "", "the `PROGRAM` weida; built from these sources if empty")
-	flags.StringVar(&o.target, "target", "", "a context `FILE`: load and judge that cluster, and hurt nobody")
-	flags.StringVar(&o.broken, "break", "", "have nodes without a `RULE`, and be content if that shows: "+breakables())
-	plan := flags.Bool("plan", false, "print the schedule and do nothing")
+	flags.IntVar(&o.nodes, "nodes", 3, "number of nodes: 1, 3, 5 or 7")
+	flags.IntVar(&o.queues, "queues", 20, "number of queues")
+	flags.DurationVar(&o.duration, "duration", 5*time.Minute, "duration of the load and the faults")
+	words := flags.String("faults", "kill,pause,restart", "comma-separated `KINDS` of fault: "+join(kinds)+"; or none")
+	flags.StringVar(&o.fs, "fs", "none", "file system for the data directories: none, tmpfs, ext4 or xfs")
+	flags.Uint64Var(&o.seed, "seed", rand.Uint64()>>16, "seed for the fault schedule and the load")
+	flags.IntVar(&o.rate, "rate", 400, "total messages per second")
+	flags.DurationVar(&o.heal, "heal", 90*time.Second, "time within which the cluster must recover after the last fault")
+	flags.StringVar(&o.dir, "dir", ".", "directory in which to create crash-artefacts-SEED")
+	flags.BoolVar(&o.keep, "keep", false, "keep the data directories after a successful run too")
+	flags.StringVar(&o.bin, "bin", "", "the weida `PROGRAM` to run; built from this source tree if empty")
+	flags.StringVar(&o.target, "target", "", "load and check the cluster of this context `FILE`, without faults")
+	flags.StringVar(&o.broken, "break", "", "disable a safety `RULE` and succeed if that is detected: "+breakables())
+	plan := flags.Bool("plan", false, "print the schedule and exit")
 	if err := flags.Parse(args); err != nil {
 		return false, err
 	}
@@ -54,10 +53,10 @@ func commandLine(args []string, out, live io.Writer) (bad bool, err error) {
 		return false, err
 	}
 	if !slices.Contains([]string{"none", "tmpfs", "ext4", "xfs", "btrfs"}, o.fs) {
-		return false, fmt.Errorf("--fs is none, tmpfs, ext4, xfs or btrfs, not %q", o.fs)
+		return false, fmt.Errorf("--fs must be none, tmpfs, ext4, xfs or btrfs, not %q", o.fs)
 	}
 	if o.nodes < 1 || o.nodes%2 == 0 || o.nodes > 7 || o.queues < 1 || o.rate < 1 {
-		return false, fmt.Errorf("--nodes is 1, 3, 5 or 7, --queues and --rate at least 1")
+		return false, fmt.Errorf("--nodes must be 1, 3, 5 or 7, and --queues and --rate at least 1")
 	}
 	if o.target != "" {
 		o.kinds, o.fs, o.bin, o.broken = nil, "none", "none", ""
@@ -74,7 +73,7 @@ func commandLine(args []string, out, live io.Writer) (bad bool, err error) {
 		return false, nil
 	}
 	if o.has(partition) && os.Getenv(ownNamespace) == "" {
-		if err := o.build(); err != nil { // in there nothing can be fetched
+		if err := o.build(); err != nil { // the namespace has no network for downloading modules
 			return false, err
 		}
 		return false, enterNamespace("--seed", fmt.Sprint(o.seed), "--bin", o.bin)
@@ -96,11 +95,11 @@ func commandLine(args []string, out, live io.Writer) (bad bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	res.tell(out)
+	res.print(out)
 	return res.failed() == (o.broken == ""), nil
 }
 
-// repeat is the command that does the same once more.
+// repeat returns the command line that repeats the run.
 func (o *options) repeat() string {
 	text := "go run ./fuzz/crash "
 	if o.target != "" {
@@ -114,7 +113,7 @@ func (o *options) repeat() string {
 	return text + fmt.Sprintf(" --queues %d --duration %v --rate %d --seed %d", o.queues, o.duration, o.rate, o.seed)
 }
 
-// build makes the binary where the run's directory will be.
+// build builds the binary in the run's directory, unless one was given.
 func (o *options) build() (err error) {
 	if o.bin != "" {
 		return nil
@@ -124,7 +123,7 @@ func (o *options) build() (err error) {
 		err = os.Mkdir(dir, 0o700)
 	}
 	if err != nil {
-		return fmt.Errorf("%w; what an earlier run kept is not touched: move it away, or take another seed", err)
+		return fmt.Errorf("%w; move the files of the earlier run away, or use another seed", err)
 	}
 	if o.broken != "" {
 		o.bin, err = process.BuildSwitched(dir)
@@ -134,16 +133,16 @@ func (o *options) build() (err error) {
 	return err
 }
 
-// directory is where everything of the run is.
+// directory returns the path of the run's directory.
 func (o *options) directory() (string, error) {
 	return filepath.Abs(filepath.Join(o.dir, fmt.Sprintf("crash-artefacts-%d", o.seed)))
 }
 
-// shownMax is how many violations are printed: one mistake makes many.
+// shownMax bounds the violations that are printed, because one bug usually causes many.
 const shownMax = 10
 
-// tell says what a run showed.
-func (res *result) tell(out io.Writer) {
+// print prints the tables, the violations and the verdict.
+func (res *result) print(out io.Writer) {
 	fmt.Fprint(out, res.table())
 	for _, w := range res.wrong {
 		fmt.Fprintf(out, "VIOLATION %s\n", w)
@@ -160,16 +159,16 @@ func (res *result) tell(out io.Writer) {
 		}
 	}
 	for _, w := range res.troubles {
-		fmt.Fprintf(out, "the harness had trouble: %s\n", w)
+		fmt.Fprintf(out, "error in the test rig: %s\n", w)
 	}
 	if res.o.broken != "" {
-		fmt.Fprint(out, res.tellBroken())
+		fmt.Fprint(out, res.brokenVerdict())
 	}
 	if res.failed() {
 		fmt.Fprintf(out, "kept: %s\nagain: %s\n", res.dir, res.o.again)
 		return
 	}
-	fmt.Fprintf(out, "nothing contradicts what was acknowledged; picture: %s/run.svg\nagain: %s\n", res.dir, res.o.again)
+	fmt.Fprintf(out, "no violations; picture: %s/run.svg\nagain: %s\n", res.dir, res.o.again)
 }
 
 func join(list []kind) string {
@@ -190,7 +189,7 @@ func parse(words string) (list []kind, err error) {
 	for _, w := range strings.Split(words, ",") {
 		k := kind(strings.TrimSpace(w))
 		if !slices.Contains(kinds, k) {
-			return nil, fmt.Errorf("there is no fault %q; there are %s", w, join(kinds))
+			return nil, fmt.Errorf("unknown fault %q; the faults are %s", w, join(kinds))
 		}
 		if !slices.Contains(list, k) {
 			list = append(list, k)
@@ -199,15 +198,15 @@ func parse(words string) (list []kind, err error) {
 	return list, nil
 }
 
-// possible leaves out what cannot be done here, and says why.
+// possible removes the faults that this machine or configuration cannot inject, and says why.
 func (o *options) possible(live io.Writer) {
 	missing := map[kind]string{}
 	if why := networkMissing(); why != "" {
 		missing[partition] = why
 	}
-	if o.nodes == 1 {
-		missing[partition], missing[bitflip] = "one node has nobody to be cut off from", "one node has nobody to heal it"
-		missing[rollback], missing[emptied] = "one node has nobody to tell it", "one node has nobody to tell it"
+	if needsPeers := "it needs more than one node"; o.nodes == 1 {
+		missing[partition], missing[bitflip] = needsPeers, needsPeers
+		missing[rollback], missing[emptied] = needsPeers, needsPeers
 	}
 	if why := diskMissing(o.fs); why != "" {
 		fmt.Fprintf(live, "left out: --fs %s: %s\n", o.fs, why)
@@ -215,9 +214,9 @@ func (o *options) possible(live io.Writer) {
 	}
 	switch o.fs {
 	case "none":
-		missing[powerOff], missing[diskfull] = "--fs none has no power to cut", "--fs none has no end"
+		missing[powerOff], missing[diskfull] = "--fs none does not support power cuts", "--fs none cannot be filled"
 	case "tmpfs":
-		missing[powerOff] = "--fs tmpfs has no power to cut"
+		missing[powerOff] = "--fs tmpfs does not support power cuts"
 	}
 	o.kinds = slices.DeleteFunc(o.kinds, func(k kind) bool {
 		if why := missing[k]; why != "" {

@@ -19,18 +19,18 @@ import (
 	"weida/fuzz/internal/fleet"
 )
 
-// clients is the place of everybody who is no node.
+// clients means all clients where a node index is expected.
 const clients = -1
 
-// network is a network of the run's own: each node in a namespace, and this process, with all clients, in another. They
-// meet at a bridge. What is to be lost is dropped where it would be received. All of it ends with this process.
+// network puts each node into its own network namespace, and this process with its clients into another. A bridge
+// connects them. Packets are dropped at the receiver. The namespaces end with this process.
 type network struct {
 	spaces []*space
 
 	mu sync.Mutex // held while rules are changed
 }
 
-// space is a namespace. A process that does nothing holds it.
+// space is a network namespace, kept alive by an idle process.
 type space struct {
 	holder *exec.Cmd
 	addr   string
@@ -39,7 +39,7 @@ type space struct {
 // ownNamespace is in the environment of a process that is in a network namespace of its own.
 const ownNamespace = "WEIDA_CRASH_NAMESPACE"
 
-// networkMissing says what partitions need and is not there; "" if they are possible.
+// networkMissing says why this machine cannot inject partitions, or returns "".
 func networkMissing() string {
 	if os.Geteuid() != 0 {
 		return "partitions need root"
@@ -52,8 +52,7 @@ func networkMissing() string {
 	return ""
 }
 
-// enterNamespace starts this program once more, with more arguments, in a network namespace of its own. It returns only
-// in there, or with an error.
+// enterNamespace re-executes this program with more arguments in a new network namespace. It returns only on error.
 func enterNamespace(more ...string) error {
 	self, err := os.Executable()
 	if err != nil {
@@ -66,7 +65,7 @@ func enterNamespace(more ...string) error {
 	return syscall.Exec(self, append(slices.Clone(os.Args), more...), append(os.Environ(), ownNamespace+"=1"))
 }
 
-// command runs a program of the system's to its end.
+// command runs a system command and waits for it.
 func command(input, name string, args ...string) error {
 	cmd := exec.Command(name, args...)
 	cmd.Stdin = strings.NewReader(input)
@@ -118,7 +117,7 @@ func (s *space) open(link string) error {
 	return nil
 }
 
-// enter is the command that becomes another one in the namespace.
+// enter returns the wrapper command that runs a program in the namespace.
 func (s *space) enter() []string {
 	return []string{"nsenter", "-t", fmt.Sprint(s.holder.Process.Pid), "-n"}
 }
@@ -131,7 +130,7 @@ func (n *network) close() (err error) {
 	return err
 }
 
-// dial connects from within a node's namespace, where its HTTP side is on the loopback interface.
+// dial connects from inside a node's namespace, because the admin API listens only on loopback.
 func (s *space) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	runtime.LockOSThread()
 	own, err := os.Open(filepath.Join("/proc/thread-self/ns/net"))
@@ -150,13 +149,13 @@ func (s *space) dial(ctx context.Context, network, addr string) (net.Conn, error
 	var d net.Dialer
 	c, err := d.DialContext(ctx, network, addr)
 	if back := unix.Setns(int(own.Fd()), unix.CLONE_NEWNET); back != nil {
-		panic(fmt.Sprintf("bug: crash: no way back to the namespace: %v", back))
+		panic(fmt.Sprintf("bug: crash: cannot return to the original namespace: %v", back))
 	}
 	runtime.UnlockOSThread()
 	return c, err
 }
 
-// ports are the nodes' addresses: each has the network to itself.
+// ports returns the nodes' addresses. The ports are fixed, because each node has its own namespace.
 func (n *network) ports() (list []fleet.Ports) {
 	for _, s := range n.spaces {
 		list = append(list, fleet.Ports{UDP: s.addr + ":7443", TCP: "127.0.0.1:7444"})
@@ -164,7 +163,7 @@ func (n *network) ports() (list []fleet.Ports) {
 	return list
 }
 
-// addrOf is where somebody's packets come from.
+// addrOf returns the source address of a node or of the clients.
 func (n *network) addrOf(who int) string {
 	if who == clients {
 		return "10.0.0.254"
@@ -172,7 +171,7 @@ func (n *network) addrOf(who int) string {
 	return n.spaces[who].addr
 }
 
-// drops says whether a partition lets nothing through from one to another.
+// drops reports whether a partition drops all packets from one party to another.
 func drops(f fault, nodes, from, to int) bool {
 	in := func(i int) bool { return slices.Contains(f.Nodes, i) }
 	node := from != clients && to != clients
@@ -203,7 +202,7 @@ func drops(f fault, nodes, from, to int) bool {
 	return false
 }
 
-// rules are what one receiver is told, in the form of iptables-restore.
+// rules returns one receiver's input for iptables-restore.
 func (n *network) rules(f *fault, to int) string {
 	var b strings.Builder
 	b.WriteString("*filter\n:INPUT ACCEPT [0:0]\n")
@@ -221,7 +220,7 @@ func (n *network) rules(f *fault, to int) string {
 	return b.String()
 }
 
-// set makes the network as a partition has it, whole for nil.
+// set applies a partition, or heals the network if f is nil.
 func (n *network) set(f *fault) (err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

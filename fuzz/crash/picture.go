@@ -36,7 +36,7 @@ const picStyle = `
   }
 `
 
-// picture is a run as a drawing.
+// picture builds the SVG of a run.
 type picture struct {
 	b     strings.Builder
 	total time.Duration
@@ -116,7 +116,7 @@ func (p *picture) curves(y float64, samples []sample) {
 	}
 }
 
-// changes draws a line for each group that got another leader.
+// changes draws a mark for each leader change.
 func (p *picture) changes(y float64, elected []change) {
 	p.text(picLeft-8, y+picStrip/2+4, "dim", "end", "leaders")
 	p.add(`<line class="rule" x1="%d" x2="%d" y1="%.1f" y2="%.1f"/>`, picLeft, picWidth-picRight, y+picStrip, y+picStrip)
@@ -129,7 +129,7 @@ func (p *picture) changes(y float64, elected []change) {
 	}
 }
 
-// row draws what was done to one node.
+// row draws the faults of one node.
 func (p *picture) row(y float64, node int, name string, bars []*bar) {
 	p.text(picLeft-8, y+picRow/2+4, "ink", "end", name)
 	p.add(`<line class="rule" x1="%d" x2="%d" y1="%.1f" y2="%.1f"/>`, picLeft, picWidth-picRight, y+picRow, y+picRow)
@@ -175,7 +175,7 @@ func (b *bar) hits(node int) bool {
 	return false
 }
 
-// axis draws the time.
+// axis draws the time axis.
 func (p *picture) axis(y float64) {
 	step := time.Second
 	for _, s := range []time.Duration{1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1200, 3600} {
@@ -188,7 +188,6 @@ func (p *picture) axis(y float64) {
 	}
 }
 
-// legend says what is what.
 func (p *picture) legend(y float64) {
 	x := float64(picLeft)
 	for _, c := range []string{"acked", "delivered", "elected"} {

@@ -16,8 +16,8 @@ import (
 	"weida/fuzz/internal/label"
 )
 
-// producer publishes to the queues of one name, session after session. One with an id sends again what an earlier
-// session left in doubt, or gives it up.
+// producer publishes to the queues of one name in successive sessions. With an id it resends or abandons the messages
+// that an earlier session left undecided.
 type producer struct {
 	r    *run
 	slot *slot
@@ -25,7 +25,7 @@ type producer struct {
 	id   string        // "" without one
 	pace time.Duration // from one message to the next
 
-	uid    uint64 // of the queue that what follows is about
+	uid    uint64 // of the queue that next and open belong to
 	next   uint64 // sequence
 	stream int64  // without an id: which one
 
@@ -33,7 +33,7 @@ type producer struct {
 	open []*message // guarded by mu; with an id: what may be sent again, by sequence
 }
 
-// message is one that was given to a client.
+// message is a message that a producer has made.
 type message struct {
 	history.Message
 	queue  *queue
@@ -44,14 +44,14 @@ type message struct {
 }
 
 const (
-	// openMax is how many messages in doubt a producer remembers; a queue remembers more.
+	// openMax is how many undecided messages a producer keeps. A queue deduplicates many more.
 	openMax = 200
 	// backlogMax is how many messages a queue may hold before its producers wait for consumers.
 	backlogMax = 400
-	// patience is how long a client tries to have another connection.
-	patience = 20 * time.Second
-	// calm is how long a session may take to end in order.
-	calm = 2 * time.Second
+	// reconnectMax is how long a client tries to reconnect.
+	reconnectMax = 20 * time.Second
+	// closeMax is how long a session may take to end cleanly.
+	closeMax = 2 * time.Second
 )
 
 // work publishes until ctx ends.
@@ -61,12 +61,12 @@ func (p *producer) work(ctx context.Context) {
 			p.session(ctx, q)
 			p.slot.quit()
 		}
-		nap(ctx, time.Duration(p.rng.IntN(300))*time.Millisecond)
+		sleep(ctx, time.Duration(p.rng.IntN(300))*time.Millisecond)
 	}
 }
 
-// nap waits, or until ctx ends.
-func nap(ctx context.Context, d time.Duration) {
+// sleep waits for d, or until ctx ends.
+func sleep(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
 	case <-time.After(d):
@@ -80,11 +80,11 @@ func either(a, b context.Context) (context.Context, context.CancelFunc) {
 	return ctx, func() { stop(); cancel() }
 }
 
-// session is one life of a program that publishes.
+// session runs one client.Producer until it is closed or crashes.
 func (p *producer) session(ctx context.Context, q *queue) {
 	p.stream = p.r.history.sessions.Add(1)
 	p.mu.Lock()
-	if p.uid != q.uid || p.rng.IntN(4) == 0 { // of a new queue, which knows nothing of the old one's, or given up
+	if p.uid != q.uid || p.rng.IntN(4) == 0 { // the queue is new, or the messages are abandoned
 		p.open = nil
 	}
 	if p.uid != q.uid {
@@ -93,26 +93,26 @@ func (p *producer) session(ctx context.Context, q *queue) {
 	p.mu.Unlock()
 	ctx, cancel := either(ctx, q.leaving)
 	defer cancel()
-	life, end := context.WithTimeout(ctx, time.Second+time.Duration(p.rng.IntN(20_000))*time.Millisecond)
+	limited, end := context.WithTimeout(ctx, time.Second+time.Duration(p.rng.IntN(20_000))*time.Millisecond)
 	defer end()
-	c, err := p.r.dial(life, p.rng)
+	c, err := p.r.dial(limited, p.rng)
 	if err != nil {
 		return
 	}
 	defer c.Close()
-	o := client.ProducerOptions{Want: wire.Stored(wire.Flushed), Window: 1 + p.rng.IntN(60), Patience: patience}
+	o := client.ProducerOptions{Want: wire.Stored(wire.Flushed), Window: 1 + p.rng.IntN(60), Patience: reconnectMax}
 	if p.id != "" {
 		o.ID = p.id
 	}
-	prod, err := c.Producer(life, p.slot.name, o)
+	prod, err := c.Producer(limited, p.slot.name, o)
 	if err != nil {
 		return
 	}
-	p.publish(life, q, prod)
+	p.publish(limited, q, prod)
 	if ctx.Err() == nil && p.rng.IntN(2) == 0 {
 		c.Close() // the program crashes
 	}
-	ctx, cancel = context.WithTimeout(context.Background(), calm)
+	ctx, cancel = context.WithTimeout(context.Background(), closeMax)
 	defer cancel()
 	_ = prod.Close(ctx) // every message has its result
 }
@@ -123,13 +123,13 @@ func (p *producer) publish(ctx context.Context, q *queue, prod *client.Producer)
 		if !p.again(ctx, prod) {
 			return
 		}
-		p.next = max(p.next, prod.Next()) // what was given up may still come: its sequence is not used again
+		p.next = max(p.next, prod.Next()) // an abandoned message may still arrive, so its sequence is not reused
 	} else {
 		p.next = 1
 	}
 	for ctx.Err() == nil {
-		nap(ctx, p.pace/2+time.Duration(p.rng.Int64N(int64(p.pace))))
-		if p.r.history.backlog(q) > backlogMax || !p.room() || !q.takes() {
+		sleep(ctx, p.pace/2+time.Duration(p.rng.Int64N(int64(p.pace))))
+		if p.r.history.backlog(q) > backlogMax || !p.canSend() || !q.takes() {
 			continue
 		}
 		if !p.send(ctx, prod, p.make(q)) {
@@ -138,8 +138,8 @@ func (p *producer) publish(ctx context.Context, q *queue, prod *client.Producer)
 	}
 }
 
-// room says whether few enough messages are in doubt, and gives the oldest up that nothing is known of.
-func (p *producer) room() bool {
+// canSend reports whether the resend list has space. If it is full, the oldest message is abandoned.
+func (p *producer) canSend() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.open) >= openMax && !p.open[0].busy {
@@ -148,12 +148,12 @@ func (p *producer) room() bool {
 	return len(p.open) < openMax
 }
 
-// make decides on a new message.
+// make makes the next message.
 func (p *producer) make(q *queue) *message {
-	length := label.Room + p.rng.IntN(600)
+	length := label.MinLength + p.rng.IntN(600)
 	switch p.rng.IntN(100) {
 	case 0:
-		length = 64<<10 + p.rng.IntN(64<<10) // beside the log
+		length = 64<<10 + p.rng.IntN(64<<10) // too large to be stored inline
 	case 1, 2, 3:
 		length += p.rng.IntN(16 << 10)
 	}
@@ -166,7 +166,7 @@ func (p *producer) make(q *queue) *message {
 	return m
 }
 
-// message makes a message of a producer, "" for none, which is unlike all others of the run.
+// message makes a message whose body is unique in the run. producer is "" for one without an id.
 func (r *run) message(q *queue, producer string, seq uint64, length int) *message {
 	l := label.Label{
 		Run: r.o.seed, Queue: q.slot.name, UID: q.uid, Producer: producer, Seq: seq, Message: r.number(), Length: length,
@@ -204,7 +204,7 @@ func (p *producer) send(ctx context.Context, prod *client.Producer, m *message) 
 	return false
 }
 
-// answered notes what became of a sending.
+// answered records the result of a send.
 func (p *producer) answered(m *message, ref uint64, res client.Result) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -215,7 +215,7 @@ func (p *producer) answered(m *message, ref uint64, res client.Result) {
 	}
 }
 
-// again sends once more what is in doubt, in order; false if the session is over.
+// again resends the undecided messages in order. It returns false if the session is over.
 func (p *producer) again(ctx context.Context, prod *client.Producer) bool {
 	p.mu.Lock()
 	list := slices.Clone(p.open)

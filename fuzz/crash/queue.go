@@ -14,46 +14,45 @@ import (
 	"weida/fuzz/internal/history"
 )
 
-// plan is what becomes of the queues of one name.
+// plan says what the operator does with the queues of one name.
 type plan int
 
 const (
-	steady plan = iota // it stays as it is
-	moved              // its replicas get more, fewer, and go to other nodes
-	reborn             // it is deleted and made again
-	brief              // the same, after few messages: one order of all that was done is looked for (rule Q12)
+	steady     plan = iota // it stays as it is
+	moved                  // its replicas are added, removed and moved
+	recreated              // it is deleted and made again
+	shortLived             // recreated after a few messages, so that rule history.Linear can be checked
 )
 
-// slot is a name at which queues come and go.
+// slot is a queue name, which successive queues may have.
 type slot struct {
 	name string
 	plan plan
 	most int // replicas
 
-	moving atomic.Bool // a change of its replicas is on its way
+	moving atomic.Bool // a move is in progress
 
 	mu   sync.Mutex
-	now  *queue // guarded by mu; nil while there is none that anybody may use
+	now  *queue // guarded by mu; nil while no queue is ready
 	last uint64 // guarded by mu; uid of the last one
-	// deleted is the uid of the last one that was told to be gone; of who deletes.
+	// deleted is the uid of the last queue that was recorded as deleted. Only the operator uses it.
 	deleted uint64
 
 	users int // guarded by mu; sessions of producers and consumers
 	idle  *sync.Cond
 }
 
-// queue is one queue. What is made again under its name is another.
+// queue is one of the queues that have a slot's name.
 type queue struct {
 	slot     *slot
 	uid      uint64
 	replicas int             // as it was made
 	taken    atomic.Int64    // messages that producers made for it
-	leaving  context.Context // ends when its deletion is about to be asked for
+	leaving  context.Context // ends when its deletion is about to be requested
 	leave    context.CancelFunc
 }
 
-// slots are the names of a run and what is done with them: of ten queues one has one replica, one moves, and two are
-// deleted and made again, one of them after few messages.
+// slots returns the queue names of a run. Of every ten, one has a single replica, one is moved, and two are recreated.
 func slots(o options) (list []*slot) {
 	name := "q%03d"
 	if o.target != "" {
@@ -65,13 +64,13 @@ func slots(o options) (list []*slot) {
 		case 1:
 			s.plan = moved
 		case 2:
-			s.plan = reborn
+			s.plan = recreated
 		case 3:
 			s.most = 1
 		case 4, 5:
 			s.most = o.nodes
 		case 6:
-			s.plan = brief
+			s.plan = shortLived
 		}
 		s.idle = sync.NewCond(&s.mu)
 		list = append(list, s)
@@ -82,16 +81,16 @@ func slots(o options) (list []*slot) {
 // id names the queue in the history.
 func (q *queue) id() history.Queue { return history.Queue{Name: q.slot.name, UID: q.uid} }
 
-// briefMax is how many messages a brief queue gets: the time that it takes to judge it rises exponentially.
-const briefMax = 8
+// shortLivedMax is how many messages a short-lived queue gets. The time to check it grows exponentially.
+const shortLivedMax = 8
 
-// takes says whether one more message may be made for the queue.
-func (q *queue) takes() bool { return q.slot.plan != brief || q.taken.Add(1) <= briefMax }
+// takes reports whether another message may be published to the queue.
+func (q *queue) takes() bool { return q.slot.plan != shortLived || q.taken.Add(1) <= shortLivedMax }
 
 func (q *queue) String() string { return fmt.Sprintf("queue %s (uid %d)", q.slot.name, q.uid) }
 
-// let gives the name to a queue.
-func (s *slot) let(uid uint64, replicas int) *queue {
+// assign gives the name to a new queue.
+func (s *slot) assign(uid uint64, replicas int) *queue {
 	q := &queue{slot: s, uid: uid, replicas: replicas}
 	q.leaving, q.leave = context.WithCancel(context.Background())
 	s.mu.Lock()
@@ -100,7 +99,7 @@ func (s *slot) let(uid uint64, replicas int) *queue {
 	return q
 }
 
-// join begins a session with the present queue; nil if there is none.
+// join starts a session with the current queue and returns it, or nil if there is none.
 func (s *slot) join() *queue {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -118,7 +117,7 @@ func (s *slot) quit() {
 	s.idle.Broadcast()
 }
 
-// clear ends all sessions with the present queue and takes it away; nil if there is none.
+// clear ends all sessions, and removes and returns the current queue, if any.
 func (s *slot) clear() *queue {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -140,7 +139,7 @@ func (s *slot) queue() *queue {
 	return s.now
 }
 
-// spec is what a queue is made with. Where one node's disk is spoiled, what has one replica is on another one.
+// spec returns the spec of a new queue. A single replica is never placed on the fragile node.
 func (r *run) spec(replicas int, rng *rand.Rand) control.QueueSpec {
 	spec := control.QueueSpec{Replicas: replicas, Durability: control.Flushed}
 	if replicas == 1 && r.o.nodes > 1 && r.o.target == "" {
@@ -148,12 +147,12 @@ func (r *run) spec(replicas int, rng *rand.Rand) control.QueueSpec {
 		if i == r.fragile {
 			i = (i + 1) % r.o.nodes
 		}
-		spec.Placement.Nodes = []string{r.seats[i].Name}
+		spec.Placement.Nodes = []string{r.nodes[i].Name}
 	}
 	return spec
 }
 
-// want is some evidence that a queue may give.
+// want returns a random level of evidence that the queue can give.
 func (q *queue) want(rng *rand.Rand) wire.Want {
 	switch v := rng.IntN(10); {
 	case v == 0:
@@ -166,7 +165,7 @@ func (q *queue) want(rng *rand.Rand) wire.Want {
 	return wire.Replicated(uint32(q.replicas/2+1), wire.Flushed)
 }
 
-// dial connects as a user's program does, to any node.
+// dial connects to the nodes in random order.
 func (r *run) dial(ctx context.Context, rng *rand.Rand) (*client.Client, error) {
 	addrs := slices.Clone(r.addrs)
 	rng.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })

@@ -21,65 +21,65 @@ import (
 	"weida/fuzz/internal/process"
 )
 
-// options of a run; each field's flag is in main.go.
+// options configure a run. Their flags are in main.go.
 type options struct {
 	nodes, queues int
 	duration      time.Duration
 	kinds         []kind
 	fs            string
 	seed          uint64
-	rate          int // messages a second, all producers together
+	rate          int // total messages per second
 	heal          time.Duration
-	dir           string // where the run's directory is made
+	dir           string // parent of the run's directory
 	bin           string // the binary; built if empty
 	keep          bool
-	live          io.Writer     // the live line; nil for none
-	plan          []fault       // of a test; else the seed's
-	lieAt         time.Duration // of a test: from when on disks say that they flushed, and do not; 0 for never
+	live          io.Writer     // for the progress line; optional
+	plan          []fault       // replaces the seed's schedule, for tests
+	lieAt         time.Duration // for tests: when the disks start to ignore flushes; 0 is never
 	tty           bool
-	target        string // a context file: somebody else's cluster
-	broken        string // the rule that the nodes are without, "" for none
+	target        string // context file of an existing cluster
+	broken        string // the disabled safety rule, if any
 	again         string // the command that repeats it
 }
 
-// run is one attack on one cluster.
+// run is one test of one cluster.
 type run struct {
 	o       options
 	dir     string // everything of this run
 	fleet   *fleet.Fleet
-	seats   []*seat
+	nodes   []*node
 	net     *network // nil where there are no partitions
-	fragile int      // the only node whose bytes are spoiled
+	fragile int      // the only node whose files are damaged
 	history *recorder
 	slots   []*slot
 	began   time.Time
 	numbers atomic.Int64
-	changes atomic.Int64            // that the administrator made
-	looked  map[history.DumpAt]bool // of the process lane
-	moves   sync.WaitGroup          // changes of replicas that are on their way
-	all     context.Context         // ends when nothing is waited for any more
+	changes atomic.Int64            // made by the operator
+	looked  map[history.DumpAt]bool // kinds of dump already taken; used by the process lane
+	moves   sync.WaitGroup          // replica moves in progress
+	all     context.Context         // ends when the run gives up waiting
 	over    context.CancelFunc
 
 	names   []string // of nodes
 	addrs   []string // UDP
 	key     *endpoint.Identity
 	trust   *endpoint.Trust
-	remotes []*fleet.Node // HTTP sides of somebody else's cluster
+	remotes []*fleet.Node // admin APIs of a --target cluster
 
 	mu       sync.Mutex
-	problems []string // guarded by mu; what is wrong, beside what the history says
-	lates    []string // guarded by mu; what did not come in time
-	troubles []string // guarded by mu; what went wrong with the harness
-	bars     []*bar   // guarded by mu; faults as they were
+	problems []string // guarded by mu; violations outside the history
+	lates    []string // guarded by mu; what did not recover in time
+	troubles []string // guarded by mu; failures of the rig
+	bars     []*bar   // guarded by mu; faults as they happened
 	begun    map[kind]int
-	turned   int           // guarded by mu; processes that said that they are not the node
-	noticed  time.Duration // when something wrong was seen first; of who samples
-	said     time.Duration // when the live line was written last; of who samples
+	rejected int           // guarded by mu; processes that exited because their directory was foreign
+	noticed  time.Duration // time of the first violation; used by the sampler
+	said     time.Duration // time of the last progress line; used by the sampler
 	samples  []sample      // guarded by mu
 	elected  []change      // guarded by mu
 }
 
-// attackAll does a whole run and returns what it showed. An error is that there was no run to judge.
+// attackAll performs a whole run. An error means that the run could not be completed.
 func attackAll(ctx context.Context, o options) (res *result, err error) {
 	r := &run{o: o, begun: make(map[kind]int), looked: make(map[history.DumpAt]bool)}
 	r.all, r.over = context.WithCancel(context.Background())
@@ -101,12 +101,12 @@ func attackAll(ctx context.Context, o options) (res *result, err error) {
 	if err := os.WriteFile(filepath.Join(r.dir, "schedule"), []byte(text.String()), 0o600); err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, r.leave(err == nil && !res.failed())) }()
+	defer func() { err = errors.Join(err, r.cleanUp(err == nil && !res.failed())) }()
 	if r.history, err = newRecorder(r.dir, o.heal); err != nil {
 		return nil, err
 	}
 	if o.target != "" {
-		err = r.visit(ctx)
+		err = r.attachTarget(ctx)
 	} else {
 		err = r.build()
 	}
@@ -116,10 +116,10 @@ func attackAll(ctx context.Context, o options) (res *result, err error) {
 	if err := r.load(ctx, plan); err != nil {
 		return nil, err
 	}
-	return r.judge()
+	return r.finish()
 }
 
-// build makes network, disks and nodes, and starts them.
+// build creates the network, the disks and the nodes, and starts the nodes.
 func (r *run) build() (err error) {
 	o := fleet.Options{Bin: r.o.bin, Dir: r.dir, Nodes: r.o.nodes}
 	if r.o.has(bitflip) {
@@ -141,25 +141,25 @@ func (r *run) build() (err error) {
 		if err != nil {
 			return err
 		}
-		r.seats = append(r.seats, &seat{index: i, disk: &volume{disk: d}})
+		r.nodes = append(r.nodes, &node{index: i, disk: &volume{disk: d}})
 	}
-	o.Data = func(i int, _ string) string { return filepath.Join(r.seats[i].disk.root(), "data") }
+	o.Data = func(i int, _ string) string { return filepath.Join(r.nodes[i].disk.root(), "data") }
 	if r.fleet, err = fleet.New(o); err != nil {
 		return err
 	}
 	r.key, r.trust, r.addrs = r.fleet.Key, r.fleet.Trust, r.fleet.Addrs()
 	for i, x := range r.fleet.Nodes {
-		r.seats[i].Node, r.names = x, append(r.names, x.Name)
+		r.nodes[i].Node, r.names = x, append(r.names, x.Name)
 	}
 	if r.fragile = -1; r.o.has(bitflip) || r.o.has(rollback) || r.o.has(emptied) {
 		r.fragile = fragileOf(r.o.seed, r.o.nodes)
 	}
-	for _, s := range r.seats {
+	for _, s := range r.nodes {
 		if err := r.launch(s); err != nil {
 			return err
 		}
 	}
-	for _, s := range r.seats {
+	for _, s := range r.nodes {
 		up := <-s.ready
 		if s.ready = nil; up.err != nil {
 			return fmt.Errorf("%s: %w", s.Name, up.err)
@@ -168,20 +168,13 @@ func (r *run) build() (err error) {
 	return nil
 }
 
-func (o options) has(k kind) bool {
-	for _, x := range o.kinds {
-		if x == k {
-			return true
-		}
-	}
-	return false
-}
+func (o *options) has(k kind) bool { return slices.Contains(o.kinds, k) }
 
-// load lets everybody work while faults come, until the time is up or ctx ends.
+// load runs the clients and injects the faults until the time is up or ctx ends.
 func (r *run) load(ctx context.Context, plan []fault) error {
 	r.slots = slots(r.o)
 	draw := drawers(r.o.seed)
-	g := &governor{r: r, rng: draw()}
+	g := &operator{r: r, rng: draw()}
 	making, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	r.began = time.Now()
@@ -213,7 +206,7 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 	return err
 }
 
-// drawers gives everybody a source of numbers of their own.
+// drawers returns a function that gives each worker its own random source.
 func drawers(seed uint64) func() *rand.Rand {
 	n := uint64(0)
 	return func() *rand.Rand {
@@ -222,69 +215,67 @@ func drawers(seed uint64) func() *rand.Rand {
 	}
 }
 
-// now is the time of the run.
+// now returns the time since the load began.
 func (r *run) now() time.Duration { return time.Since(r.began) }
 
 func (r *run) number() int { return int(r.numbers.Add(1)) }
 
-// anyone is some node that may answer; nil if there is none.
+// anyone returns a random node that should be able to answer, or nil.
 func (r *run) anyone(rng *rand.Rand) *fleet.Node {
 	if n := len(r.remotes); n > 0 {
 		return r.remotes[rng.IntN(n)]
 	}
-	for _, i := range rng.Perm(len(r.seats)) {
-		if r.seats[i].usable() {
-			return r.seats[i].Node
+	for _, i := range rng.Perm(len(r.nodes)) {
+		if r.nodes[i].usable() {
+			return r.nodes[i].Node
 		}
 	}
 	return nil
 }
 
-// problemsMax bounds what is kept of what is wrong.
+// problemsMax bounds the problems that are kept.
 const problemsMax = 50
 
-// wrong notes something that must not be.
+// wrong records a violation that the history does not show, such as a node that exited.
 func (r *run) wrong(format string, args ...any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.problems) < problemsMax {
 		r.problems = append(r.problems, fmt.Sprintf(format, args...))
 	}
-	if len(r.problems) == 1 && r.o.live != nil { // nobody should wait half an hour to learn what it is
+	if len(r.problems) == 1 && r.o.live != nil { // show the first one without waiting for the end
 		fmt.Fprintf(r.o.live, "\nVIOLATION %s\n", r.problems[0])
 	}
 }
 
-// trouble notes what went wrong with the harness itself.
+// trouble records a failure of the rig itself.
 func (r *run) trouble(format string, args ...any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.troubles = append(r.troubles, fmt.Sprintf(format, args...))
 }
 
-// struck notes the beginning or the end of a fault.
-func (r *run) struck(b *bar, begin bool) {
+// faultBegan records the start of a fault for the report and the picture.
+func (r *run) faultBegan(b *bar) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if begin {
-		r.bars = append(r.bars, b)
-		r.begun[b.Kind]++
-	}
+	r.bars = append(r.bars, b)
+	r.begun[b.Kind]++
 }
 
-// leave ends what outlives this process. Of a run that was good only the picture stays, and what was planned and done,
-// unless more is wanted.
-func (r *run) leave(good bool) (err error) {
-	for _, s := range r.seats {
+// cleanUp ends the processes and removes the mounts and namespaces. After a successful run without --keep it also
+// removes all files except the picture, the schedule and the list of faults.
+func (r *run) cleanUp(good bool) (err error) {
+	for _, s := range r.nodes {
 		s.set(func() { s.frozen = false })
 		if s.Node != nil && s.Alive() {
-			_ = s.Kill() // one that ended by itself meanwhile is dead as well
+			_ = s.Kill() // it may have exited by itself
 		}
 	}
 	if r.fleet != nil {
 		_ = r.fleet.End() // likewise
 	}
-	for _, s := range r.seats {
+	for _, s := range r.nodes {
 		if s.Node != nil && r.o.fs != "none" && (r.o.keep || !good) {
 			err = errors.Join(err, command("", "cp", "-a", s.Dir, filepath.Join(r.dir, "data-"+s.Name)))
 		}

@@ -9,21 +9,21 @@ import (
 	"weida/broker/admin"
 )
 
-// sample is what was done by a moment.
+// sample is the cumulative counts at one time.
 type sample struct {
 	at               time.Duration
 	acked, delivered int
 }
 
-// change is a group that got another leader.
+// change is a leader change of one group.
 type change struct {
 	at    time.Duration
 	group string
 	to    string
 }
 
-// sampling looks at the run twice a second, for the live line and the picture, until ctx ends. A run without a rule is
-// ended when that is noticed.
+// sampling samples the run twice a second for the progress line and the picture, until ctx ends. With --break it calls
+// enough at the first violation.
 func (r *run) sampling(ctx context.Context, enough func()) {
 	rng := rand.New(rand.NewPCG(r.o.seed, 3))
 	leaders := make(map[string]string)
@@ -42,7 +42,7 @@ func (r *run) sampling(ctx context.Context, enough func()) {
 		if n%2 == 0 {
 			r.leaders(ctx, rng, leaders)
 		}
-		if bad := r.say(c); bad > 0 && r.noticed == 0 {
+		if bad := r.progress(c); bad > 0 && r.noticed == 0 {
 			r.noticed = r.now()
 			if r.o.broken != "" {
 				enough()
@@ -51,7 +51,7 @@ func (r *run) sampling(ctx context.Context, enough func()) {
 	}
 }
 
-// leaders asks somebody who leads, and notes what is different.
+// leaders asks a node for the leaders and records the changes.
 func (r *run) leaders(ctx context.Context, rng *rand.Rand, was map[string]string) {
 	x := r.anyone(rng)
 	if x == nil {
@@ -80,11 +80,11 @@ func (r *run) leaders(ctx context.Context, rng *rand.Rand, was map[string]string
 	}
 }
 
-// sayEvery is how often the live line is written where there is no terminal.
-const sayEvery = 10 * time.Second
+// progressEvery is the interval of the progress line if the output is not a terminal.
+const progressEvery = 10 * time.Second
 
-// say writes the live line, and returns how many violations there are.
-func (r *run) say(c counts) (bad int) {
+// progress prints the progress line and returns the number of violations.
+func (r *run) progress(c counts) (bad int) {
 	r.mu.Lock()
 	bad = len(r.problems) + int(r.history.broken.Load())
 	text := fmt.Sprintf("%s of %s · seed %d · %d acknowledged, %d delivered · %s · %d leader changes · %d violations",
@@ -95,14 +95,14 @@ func (r *run) say(c counts) (bad int) {
 	case r.o.live == nil:
 	case r.o.tty:
 		fmt.Fprintf(r.o.live, "\r%s\x1b[K", text)
-	case r.now() >= r.said+sayEvery:
-		r.said = r.now().Truncate(sayEvery)
+	case r.now() >= r.said+progressEvery:
+		r.said = r.now().Truncate(progressEvery)
 		fmt.Fprintln(r.o.live, text)
 	}
 	return bad
 }
 
-// faultsOf counts faults in words.
+// faultsOf formats the number of faults of each kind.
 func faultsOf(begun map[kind]int) string {
 	text := ""
 	for _, k := range kinds {

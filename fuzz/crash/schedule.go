@@ -8,19 +8,19 @@ import (
 	"time"
 )
 
-// kind is what a fault is.
+// kind is a kind of fault.
 type kind string
 
 // The kinds. Each is a word of --faults.
 const (
 	kill      kind = "kill"      // kill -9
 	pause     kind = "pause"     // SIGSTOP, and SIGCONT when it is over
-	restart   kind = "restart"   // an orderly stop, and a start
+	restart   kind = "restart"   // a clean shutdown and a start
 	powerOff  kind = "powercut"  // of the device below the data directory, and the process with it
 	bitflip   kind = "bitflip"   // one bit of one file, of a running or a stopped node, or the file itself
-	diskfull  kind = "diskfull"  // no room is left
-	rollback  kind = "rollback"  // the data directory is put back to a copy; the own one comes back when it is over
-	emptied   kind = "emptied"   // the data directory is empty, likewise
+	diskfull  kind = "diskfull"  // the disk has no free space
+	rollback  kind = "rollback"  // the data directory is temporarily replaced by an older copy
+	emptied   kind = "emptied"   // the data directory is temporarily empty
 	limits    kind = "limits"    // hardly any descriptors, or little memory
 	partition kind = "partition" // some are cut off from the others, in one or in both directions, or packets are lost
 )
@@ -33,8 +33,8 @@ type fault struct {
 	At, For time.Duration // from the beginning of the load
 	Kind    kind
 	How     string // a variant of the kind
-	Nodes   []int  // whom it hits
-	Roll    uint64 // decides what is left to decide
+	Nodes   []int  // the affected nodes
+	Roll    uint64 // seeds the remaining choices
 	Percent int    // of packets that are lost
 }
 
@@ -62,21 +62,21 @@ const (
 	longest  = 8 * time.Second
 )
 
-// lane is a sequence of faults of which one ends before the next begins. Those of different lanes overlap: a node may
-// be killed in a partition, with a full disk.
+// lane is a sequence of faults that do not overlap. Faults of different lanes may: a node can be killed during a
+// partition while its disk is full.
 type lane struct {
-	kinds     []kind
-	breathing time.Duration // the longest time from one to the next
+	kinds  []kind
+	gapMax time.Duration // the longest time between two faults
 }
 
-// lanes: the first has the processes.
+// lanes lists all lanes. The first is the process lane, which starts and stops nodes.
 var lanes = []lane{
 	{[]kind{kill, pause, restart, powerOff, bitflip, rollback, emptied, limits}, 6 * time.Second},
 	{[]kind{partition}, 12 * time.Second},
 	{[]kind{diskfull}, 15 * time.Second},
 }
 
-// schedule is the faults of a run: a pure function of its arguments, sorted by time.
+// schedule returns the faults of a run, sorted by time. It is a pure function of its arguments.
 func schedule(seed uint64, nodes int, duration time.Duration, chosen []kind) (list []fault) {
 	fragile := fragileOf(seed, nodes)
 	for i, l := range lanes {
@@ -90,39 +90,39 @@ func schedule(seed uint64, nodes int, duration time.Duration, chosen []kind) (li
 			continue
 		}
 		d := &drawer{rng: rand.New(rand.NewPCG(seed, 100+uint64(i))), nodes: nodes, fragile: fragile}
-		for at := warmUp + d.span(0, l.breathing); ; {
+		for at := warmUp + d.span(0, l.gapMax); ; {
 			f := d.draw(possible[d.rng.IntN(len(possible))])
 			if f.At = at; f.At+f.For > duration-coolDown {
 				break
 			}
 			list = append(list, f)
-			at += f.For + d.span(0, l.breathing)
+			at += f.For + d.span(0, l.gapMax)
 		}
 	}
 	slices.SortStableFunc(list, func(a, b fault) int { return int(a.At - b.At) })
 	return list
 }
 
-// fragileOf is the node whose bytes may be spoiled, and whose directory may be another one for a while.
+// fragileOf returns the only node whose files may be damaged or swapped.
 func fragileOf(seed uint64, nodes int) int { return rand.New(rand.NewPCG(seed, 99)).IntN(nodes) }
 
 // drawer draws faults.
 type drawer struct {
 	rng   *rand.Rand
 	nodes int
-	// fragile is the only node whose bytes are spoiled or whose directory is another one for a while: a queue of three
-	// replicas must keep a majority of sound ones, and of five nodes any three may have one. Queues with one replica are
-	// elsewhere: what such a queue confirms lasts as its disk does.
+	// fragile is the only node whose files are damaged or swapped. A queue with three replicas must keep an intact
+	// majority, and it may be on any three nodes. Queues with one replica are placed on other nodes, because they cannot
+	// survive damage.
 	fragile int
 }
 
-// span is a time between two bounds, most often nearer to the lower.
+// span returns a random duration between two bounds, biased towards the lower.
 func (d *drawer) span(low, high time.Duration) time.Duration {
 	x := d.rng.Float64()
 	return low + time.Duration(x*x*float64(high-low))
 }
 
-// some are so many nodes.
+// some returns n random nodes.
 func (d *drawer) some(n int) []int {
 	list := d.rng.Perm(d.nodes)[:n]
 	slices.Sort(list)
@@ -143,7 +143,7 @@ func (d *drawer) draw(k kind) fault {
 			f.Nodes = d.some(d.nodes)
 		}
 		if k == powerOff {
-			f.How = [...]string{"none", "some", "some", "all"}[d.rng.IntN(4)] // of what was not flushed is left
+			f.How = [...]string{"none", "some", "some", "all"}[d.rng.IntN(4)] // which unflushed writes survive
 		}
 	case pause:
 		f.Nodes = d.some(1 + d.rng.IntN(majority))
@@ -166,7 +166,7 @@ func (d *drawer) draw(k kind) fault {
 	return f
 }
 
-// split draws a partition. Of a side, of a way and of bridges, Nodes are those who are cut off from the others.
+// split draws a partition. f.Nodes are the nodes that are cut off, or all nodes in random order for a bridge.
 func (d *drawer) split(f *fault) {
 	f.For = max(f.For, time.Second)
 	part := 1 + d.rng.IntN(max(d.nodes/2, 1))

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// A schedule is a pure function of its arguments, within its time; of a lane one fault ends before the next begins, and
-// only one node's bytes are spoiled. Ten seeds show every kind and every variant.
+// A schedule is deterministic and stays within its duration. Faults of one lane do not overlap, and only one node's
+// files are damaged. Ten seeds cover every kind and variant.
 func TestSchedule(t *testing.T) {
 	const long = 10 * time.Minute
 	seen := make(map[string]bool)
@@ -64,7 +64,7 @@ func TestSchedule(t *testing.T) {
 	}
 }
 
-// Who gets nothing from whom, by the kind of partition.
+// Each kind of partition drops packets between the right parties.
 func TestDrops(t *testing.T) {
 	for _, c := range []struct {
 		how   string

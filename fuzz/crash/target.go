@@ -16,12 +16,10 @@ import (
 	"weida/fuzz/internal/fleet"
 )
 
-// This file is a cluster that somebody else runs.
-
-// prefix is that of the queues that a run makes there.
+// prefix starts the names of the queues that a run creates in a --target cluster.
 const prefix = "crash-"
 
-// target is what a run needs of a context file; `weida dev` writes one.
+// target is the part of a context file that a run needs. `weida dev` writes such a file.
 type target struct {
 	Addresses []string `yaml:"addresses"`
 	Nodes     []string `yaml:"nodes"` // fingerprints
@@ -31,11 +29,11 @@ type target struct {
 	Name      string   `yaml:"name"`
 }
 
-// visit finds the cluster of a context file.
-func (r *run) visit(ctx context.Context) error {
+// attachTarget connects the run to the cluster of a context file.
+func (r *run) attachTarget(ctx context.Context) error {
 	b, err := os.ReadFile(r.o.target)
 	if err != nil {
-		return fmt.Errorf("--target is the context file of a cluster that runs: %w; nothing was asked or made; name the "+
+		return fmt.Errorf("--target needs the context file of a running cluster: %w; use the "+
 			"file that `weida dev` wrote, DIR/context.yaml (weida-dev/context.yaml), or that of your cluster's clients", err)
 	}
 	var t target
@@ -67,11 +65,11 @@ func (r *run) visit(ctx context.Context) error {
 		}
 	}
 	if len(r.remotes) == 0 || len(r.addrs) == 0 {
-		return fmt.Errorf("%s names no addresses, or no admin", r.o.target)
+		return fmt.Errorf("%s lacks addresses or an admin URL", r.o.target)
 	}
 	s, err := r.remotes[0].Status(ctx)
 	if err != nil {
-		return fmt.Errorf("ask %s for the cluster: %w", r.remotes[0].Admin, err)
+		return fmt.Errorf("get the cluster status from %s: %w", r.remotes[0].Admin, err)
 	}
 	for _, n := range s.Nodes {
 		r.names = append(r.names, n.Metadata.Name)
@@ -82,16 +80,16 @@ func (r *run) visit(ctx context.Context) error {
 	return nil
 }
 
-// depart deletes what the run made there.
-func (r *run) depart() {
+// cleanTarget deletes the queues that the run created in a --target cluster.
+func (r *run) cleanTarget() {
 	if r.o.target == "" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	g := &governor{r: r, rng: rand.New(rand.NewPCG(r.o.seed, 6))}
+	g := &operator{r: r, rng: rand.New(rand.NewPCG(r.o.seed, 6))}
 	for _, s := range r.slots {
-		if _, err := g.insist(ctx, http.MethodDelete, fleet.QueuePath(s.name)+"?drainDeadline=0s", nil); err != nil {
+		if _, err := g.askWithRetry(ctx, http.MethodDelete, fleet.QueuePath(s.name)+"?drainDeadline=0s", nil); err != nil {
 			r.trouble("delete queue %s: %v", s.name, err)
 		}
 	}

@@ -1,11 +1,11 @@
-// Command history judges histories that runs have kept: of each directory all files *.jsonl in it and below it are one
-// history.
+// Command history checks the histories that test runs have stored. All *.jsonl files in a directory and its
+// subdirectories form one history.
 //
 //	go run ./fuzz/history DIR...
 //
-// It prints what each history holds, how often each rule was asked and broken, which part of what each producer sent is
-// missing, and every contradiction with the lines that show it. It ends with status 1 if a rule is broken, and with
-// status 2 if a history cannot be read. The rules are in fuzz/internal/history/rules.go.
+// It prints how often each rule was checked and violated, which messages are lost, and every violation with the lines
+// that show it. The exit status is 1 if a rule is violated and 2 if a history cannot be read. The rules are in
+// fuzz/internal/history/rules.go.
 package main
 
 import (
@@ -21,17 +21,17 @@ import (
 
 func main() {
 	var o history.Options
-	flag.DurationVar(&o.HealMax, "heal", 2*time.Minute, "within how long after the faults everything has to go on")
-	flag.IntVar(&o.LinearMax, "linear", 300, "up to how many operations of a queue one order of them is looked for")
-	flag.StringVar(&o.Pictures, "pictures", "", "a directory for pictures of operations that have no order")
+	flag.DurationVar(&o.HealMax, "heal", 2*time.Minute, "time within which service must resume after the last fault")
+	flag.IntVar(&o.LinearMax, "linear", 300, "check linearizability for queues with at most this many operations")
+	flag.StringVar(&o.Pictures, "pictures", "", "directory for diagrams of histories that are not linearizable")
 	flag.Parse()
 	if flag.NArg() == 0 {
-		fmt.Fprintln(os.Stderr, "history: name the directories to judge: go run ./fuzz/history DIR...")
+		fmt.Fprintln(os.Stderr, "history: name the directories to check: go run ./fuzz/history DIR...")
 		os.Exit(2)
 	}
 	status := 0
 	for _, dir := range flag.Args() {
-		err := judge(os.Stdout, dir, o)
+		err := check(os.Stdout, dir, o)
 		switch {
 		case errors.Is(err, errBroken):
 			status = max(status, 1)
@@ -43,10 +43,10 @@ func main() {
 	os.Exit(status)
 }
 
-var errBroken = errors.New("history: a rule is broken")
+var errBroken = errors.New("history: a rule is violated")
 
-// judge prints what is to be said of one history. Its error is errBroken, or why it cannot be read.
-func judge(w io.Writer, dir string, o history.Options) error {
+// check prints the report of one history. It returns errBroken if a rule is violated.
+func check(w io.Writer, dir string, o history.Options) error {
 	r, files, err := history.Check(dir, o)
 	if err != nil {
 		return err
@@ -58,9 +58,9 @@ func judge(w io.Writer, dir string, o history.Options) error {
 		}
 	}
 	if !r.OK() {
-		fmt.Fprintf(w, "\n%d contradictions to safety, %d to liveness\n\n", len(r.Safety), len(r.Liveness))
+		fmt.Fprintf(w, "\n%d safety violations, %d liveness violations\n\n", len(r.Safety), len(r.Liveness))
 		return errBroken
 	}
-	fmt.Fprintf(w, "nothing contradicts what was confirmed\n\n")
+	fmt.Fprintf(w, "no violations\n\n")
 	return nil
 }

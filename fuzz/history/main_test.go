@@ -10,8 +10,8 @@ import (
 	"weida/fuzz/internal/history"
 )
 
-// A kept history is judged, and a contradiction is printed with the lines that show it.
-func TestJudge(t *testing.T) {
+// A stored history is checked, and a violation is printed with the lines that show it.
+func TestCheck(t *testing.T) {
 	dir := t.TempDir()
 	w, err := history.NewWriter(dir, "p", nil)
 	if err != nil {
@@ -26,7 +26,7 @@ func TestJudge(t *testing.T) {
 		t.Fatal(err)
 	}
 	var b strings.Builder
-	if err := judge(&b, dir, history.Options{}); err != nil {
+	if err := check(&b, dir, history.Options{}); err != nil {
 		t.Fatalf("%v\n%s", err, &b)
 	}
 	w.Note(&history.Audit{Queue: q})
@@ -34,18 +34,18 @@ func TestJudge(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.Reset()
-	if err := judge(&b, dir, history.Options{}); !errors.Is(err, errBroken) {
+	if err := check(&b, dir, history.Options{}); !errors.Is(err, errBroken) {
 		t.Fatalf("%v\n%s", err, &b)
 	}
 	for _, want := range []string{
-		"Q2  nothing confirmed is lost", "BROKEN 1", "lost of queue q (uid 7), producer p: whole 1",
-		"Q2: message p/1 of queue q (uid 7) was confirmed", "p.jsonl:1: {", "p.jsonl:2: {", "p.jsonl:3: {",
+		"Q2  no confirmed message is lost", "BROKEN 1", "lost from queue q (uid 7), producer p: whole 1",
+		"Q2: message p/1 of queue q (uid 7) is lost", "p.jsonl:1: {", "p.jsonl:2: {", "p.jsonl:3: {",
 	} {
 		if !strings.Contains(b.String(), want) {
-			t.Errorf("it says nothing of %q:\n%s", want, &b)
+			t.Errorf("the output lacks %q:\n%s", want, &b)
 		}
 	}
-	if err := judge(&b, t.TempDir(), history.Options{}); err == nil || errors.Is(err, errBroken) {
-		t.Errorf("no history at all is judged: %v", err)
+	if err := check(&b, t.TempDir(), history.Options{}); err == nil || errors.Is(err, errBroken) {
+		t.Errorf("an empty directory gives: %v", err)
 	}
 }

@@ -11,10 +11,8 @@ import (
 	"time"
 )
 
-// This file is attacks on the HTTP side.
-
-// adminHost asks as a web page would, or as a name that leads to the loopback interface.
-func adminHost(f *foe) {
+// adminHost sends the requests of a foreign web page and of DNS rebinding.
+func adminHost(f *attacker) {
 	client := f.http()
 	requests := []func(*http.Request){
 		func(r *http.Request) { r.Host = "example.org" },
@@ -25,7 +23,7 @@ func adminHost(f *foe) {
 	}
 	f.each(4*f.Size, func(i int) error {
 		for k, change := range requests {
-			r, err := http.NewRequestWithContext(f.ctx, http.MethodPut, f.Admin+fmt.Sprintf("/v1/queues/foe-%d", k),
+			r, err := http.NewRequestWithContext(f.ctx, http.MethodPut, f.Admin+fmt.Sprintf("/v1/queues/attacker-%d", k),
 				strings.NewReader(`{"spec":{}}`))
 			if err != nil {
 				return err
@@ -40,12 +38,12 @@ func adminHost(f *foe) {
 	})
 }
 
-// adminBodies sends more than is read.
-func adminBodies(f *foe) {
+// adminBodies sends bodies and headers that exceed the limits.
+func adminBodies(f *attacker) {
 	client := f.http()
 	f.each(2*f.Size, func(i int) error {
 		var body io.Reader = endless{}
-		r, err := http.NewRequestWithContext(f.ctx, http.MethodPut, f.Admin+"/v1/queues/foe", body)
+		r, err := http.NewRequestWithContext(f.ctx, http.MethodPut, f.Admin+"/v1/queues/attacker", body)
 		if err != nil {
 			return err
 		}
@@ -66,7 +64,7 @@ func adminBodies(f *foe) {
 	})
 }
 
-// endless is spaces without end.
+// endless reads as an endless run of spaces.
 type endless struct{}
 
 func (endless) Read(b []byte) (int, error) {
@@ -76,18 +74,18 @@ func (endless) Read(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (f *foe) http() *http.Client {
+func (f *attacker) http() *http.Client {
 	t := &http.Transport{MaxIdleConnsPerHost: 64}
 	f.atEnd(t.CloseIdleConnections)
 	return &http.Client{Transport: t, Timeout: 20 * time.Second}
 }
 
-// request sends one request, whose answer has to be a refusal with that status, or an end of the connection.
-func (f *foe) request(c *http.Client, r *http.Request, want int) error {
+// request sends one request. The node must refuse it with the given status or close the connection.
+func (f *attacker) request(c *http.Client, r *http.Request, want int) error {
 	f.did("requests", 1)
 	resp, err := c.Do(r)
 	if err != nil {
-		// A node that has said no does not read on, and the client may be told of that alone.
+		// The node stops reading after a refusal, so the client may see only the closed connection.
 		var closed net.Error
 		if f.ctx.Err() == nil && errors.As(err, &closed) && !closed.Timeout() {
 			f.saw("connection closed")
@@ -104,8 +102,8 @@ func (f *foe) request(c *http.Client, r *http.Request, want int) error {
 	return err
 }
 
-// adminSlow holds connections: with nothing, with one request and then nothing, and with headers that never end.
-func adminSlow(f *foe) {
+// adminSlow holds connections open: idle from the start, idle after one request, or with headers that never end.
+func adminSlow(f *attacker) {
 	const head = "GET /livez HTTP/1.1\r\nHost: localhost\r\n"
 	firsts := []string{"", head + "\r\n", head + "X-Slow: "}
 	f.each(64*f.Size, func(i int) error {

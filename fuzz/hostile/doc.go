@@ -1,28 +1,23 @@
-// Command hostile attacks a real node and looks at what that does to somebody else.
+// Command hostile attacks a node of its own and measures the effect on a well-behaved client.
 //
-// A node is started as users start it. A well-behaved client publishes to one queue at a fixed modest rate with
-// stored:flushed, and consumes what it publishes. One attack after another runs beside it, each in a process of its
-// own, most with a key that the node trusts, some with one that it does not:
+// The good client publishes to one queue at a fixed rate with stored:flushed, and consumes its own messages. The
+// attacks run one at a time, each in its own process. Most use a key that the node trusts.
 //
 //	go run ./fuzz/hostile
 //	go run ./fuzz/hostile -list
 //	go run ./fuzz/hostile -attacks half-open,strangers -passes 5
 //
-// For each attack a table shows what the good client's publishes and deliveries took before and during it, counted from
-// when they were meant to start, so that a stall shows in full; what the node held at most, and after it; and which
-// typed refusals the attacker saw. Several passes are interleaved, so that a busy machine hurts all attacks alike. Two
-// rows are no attacks: `calm` does nothing, which shows how far the figures wander by themselves, and `burn` only takes
-// the processors, which shows what any neighbour on the machine does.
+// For each attack the report shows the good client's latency before and during it, the node's resource use, and the
+// refusals that the attacker got. Latency counts from when a message was due, so a stall shows in full. Passes are
+// interleaved, so a busy machine affects all attacks alike. Two rows are baselines: `calm` does nothing and shows the
+// natural variation, and `burn` only uses the CPU.
 //
-// Attackers are mostly somewhere else. Here they share the processors with whom they attack, so they get one of
-// them at the lowest priority (-processors, -yield): what the node does for them is measured, and not what they do to
-// the machine. An attack waits until others leave the machine alone (-patience), and times in which they do not are not
-// judged.
+// A real attacker is on another machine, so here it gets one CPU at idle priority (-processors, -yield). Each attack
+// waits for the machine to be idle (-patience), and latency is ignored while other processes use it.
 //
-// The status is 1 when the good client had an error, a limit did not hold, memory, goroutines, files or connections
-// did not come back near the level before, or a p99 more than doubled. Times are not judged where `calm` itself wanders
-// by half either. `go test ./fuzz/hostile` plays every attack for a moment and judges all of that but times.
+// The exit status is 1 if the good client had an error, a limit was exceeded, the node did not release memory,
+// goroutines, files or connections, or a p99 more than doubled. Latency is not checked if the p99 of `calm` rises by
+// more than half. `go test ./fuzz/hostile` runs every attack briefly and checks everything except latency.
 //
-// It promises nothing about what it does not try. An attack that finds something is mended beside a directed test in
-// package broker; this command stays as it is.
+// The fix for a successful attack gets a directed test in package broker. See docs/reference/client-isolation.md.
 package main

@@ -10,12 +10,10 @@ import (
 	"weida/broker/wire"
 )
 
-// This file is attacks by what stands in frames.
-
 const giant = 1<<62 - 1 // the largest number of the wire
 
-// giantLengths claims sizes that nobody has.
-func giantLengths(f *foe) {
+// giantLengths declares impossibly large sizes.
+func giantLengths(f *attacker) {
 	number := binary.BigEndian.AppendUint64(nil, 3<<62|giant)
 	of := func(t wire.Type, rest ...byte) []byte { return append([]byte{byte(t)}, rest...) }
 	producer := wire.Append(nil, &wire.OpenProducer{Queue: f.Queue, Want: asked})
@@ -54,8 +52,8 @@ func giantLengths(f *foe) {
 	})
 }
 
-// replayFrames sends what was answered before: no message may be stored twice, no settle count twice.
-func replayFrames(f *foe) {
+// replayFrames repeats frames that were already answered. No message may be stored twice and no settle may count twice.
+func replayFrames(f *attacker) {
 	f.each(f.Size, func(i int) error {
 		c, err := f.dial()
 		if err != nil {
@@ -73,7 +71,7 @@ func replayFrames(f *foe) {
 }
 
 // replayStream sends one sequence twice on a stream without an id.
-func (f *foe) replayStream(c *endpoint.Conn) error {
+func (f *attacker) replayStream(c *endpoint.Conn) error {
 	m := &wire.Publish{Seq: 1, Low: 1, Body: []byte("once")}
 	s, err := f.open(c, &wire.OpenProducer{Queue: f.Queue, Want: asked}, m, m, m)
 	if err != nil {
@@ -93,7 +91,7 @@ func (f *foe) replayStream(c *endpoint.Conn) error {
 }
 
 // replayProducer sends the same messages of a producer again: they keep their offsets.
-func (f *foe) replayProducer(c *endpoint.Conn, id string) error {
+func (f *attacker) replayProducer(c *endpoint.Conn, id string) error {
 	frames := []wire.Frame{&wire.OpenProducer{Queue: f.Queue, Producer: id, Want: asked}}
 	const messages, rounds = 16, 20
 	for range rounds {
@@ -127,7 +125,7 @@ func (f *foe) replayProducer(c *endpoint.Conn, id string) error {
 }
 
 // replaySettles settles one delivery again and again: it counts once.
-func (f *foe) replaySettles(c *endpoint.Conn, id string) error {
+func (f *attacker) replaySettles(c *endpoint.Conn, id string) error {
 	s, err := f.open(c, &wire.OpenConsumer{Queue: f.Queue, Subscription: id, Credit: giant})
 	if err != nil {
 		return err
@@ -167,29 +165,29 @@ func (f *foe) replaySettles(c *endpoint.Conn, id string) error {
 	})
 }
 
-// unreadRefusals makes the node refuse and does not listen.
-func unreadRefusals(f *foe) {
+// unreadRefusals provokes refusals and never reads them.
+func unreadRefusals(f *attacker) {
 	f.flood(&wire.OpenProducer{Queue: f.Queue, Want: asked}, func(b []byte, k uint64) []byte {
 		return wire.Append(b, &wire.Publish{Seq: k + 1, Low: 1, Want: wire.Replicated(3, wire.Written)})
 	}, func(int) bool { return false })
 }
 
 // credits raises a subscription's credit without end.
-func credits(f *foe) {
+func credits(f *attacker) {
 	f.flood(&wire.OpenConsumer{Queue: f.Queue}, func(b []byte, k uint64) []byte {
 		return wire.Append(b, &wire.Credit{Limit: k + 1})
 	}, func(int) bool { return true })
 }
 
-// settleNothing settles deliveries that never were.
-func settleNothing(f *foe) {
+// settleNothing settles deliveries that do not exist.
+func settleNothing(f *attacker) {
 	f.flood(&wire.OpenConsumer{Queue: f.Queue}, func(b []byte, k uint64) []byte {
 		return wire.Append(b, &wire.Settle{Offset: k, Attempt: k%3 + 1, Term: 1, Verb: wire.Accept})
 	}, func(i int) bool { return i%2 == 0 })
 }
 
 // flood writes frames on one stream each of many connections as fast as they are read, and reads the answers or not.
-func (f *foe) flood(first wire.Frame, next func([]byte, uint64) []byte, reads func(i int) bool) {
+func (f *attacker) flood(first wire.Frame, next func([]byte, uint64) []byte, reads func(i int) bool) {
 	const many = 4
 	f.each(many*f.Size, func(i int) error {
 		c, err := f.dial()

@@ -49,7 +49,7 @@ func newGood(ctx context.Context, n *node, rate int) (*good, error) {
 		return nil, err
 	}
 	g := &good{node: n, interval: time.Second / time.Duration(rate), client: c, arrived: make(chan struct{}, 1)}
-	// Without an id and patience of its own it ends with its connection: nothing is hidden by trying again.
+	// It has no id and does not reconnect, so no retry can hide a failure.
 	if g.producer, err = c.Producer(ctx, goodQueue, client.ProducerOptions{Want: wire.Stored(wire.Flushed)}); err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func newGood(ctx context.Context, n *node, rate int) (*good, error) {
 	return g, nil
 }
 
-// send publishes each message when it is due, whatever became of those before it.
+// send publishes each message when it is due, without waiting for earlier ones.
 func (g *good) send(ctx context.Context) {
 	body := make([]byte, goodSize)
 	for k := 0; ; k++ {
@@ -154,7 +154,7 @@ func (g *good) fail(err error) {
 	g.mu.Unlock()
 }
 
-// errors are what went wrong so far.
+// errors returns the errors so far.
 func (g *good) errors() []error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -190,7 +190,7 @@ func (g *good) left() int {
 	return g.missing
 }
 
-// times are what messages took.
+// times summarizes latencies.
 type times struct {
 	Count int           `json:"count"`
 	P50   time.Duration `json:"p50_ns"`
@@ -198,10 +198,10 @@ type times struct {
 	Most  time.Duration `json:"max_ns"`
 }
 
-// samples are what the messages took that were meant to be sent within a window.
+// samples are the latencies of the messages that were due within a window.
 type samples struct{ published, delivered []time.Duration }
 
-// within looks up a window. It is for when everything has its answer.
+// within returns the samples of a window. All messages must have been answered.
 func (g *good) within(w window) (s samples) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -222,13 +222,13 @@ func quantiles(list []time.Duration) times {
 	return times{Count: len(s), P50: at(0.5), P99: at(0.99), Most: s[len(s)-1]}
 }
 
-// newcomer is a client that comes now: it connects and leaves. Where there should be a place for it, it comes again
-// when a handshake took too long, as on a slow machine.
+// newcomer connects a new client and disconnects it. If the node should have a slot for it, a handshake that times out
+// is retried, because the machine may be slow.
 func (g *good) newcomer(ctx context.Context, place bool) error {
 	ctx, cancel := context.WithTimeout(ctx, g.node.answer)
 	defer cancel()
 	dial := func() (*endpoint.Conn, error) {
-		return endpoint.Dial(ctx, g.node.listen, endpoint.DialOptions{Identity: g.node.good, Trust: g.node.trust})
+		return endpoint.Dial(ctx, g.node.Listen, endpoint.DialOptions{Identity: g.node.fleet.Key, Trust: g.node.fleet.Trust})
 	}
 	conn, err := dial()
 	for late := net.Error(nil); place && errors.As(err, &late) && late.Timeout() && ctx.Err() == nil; {

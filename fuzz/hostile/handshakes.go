@@ -15,15 +15,13 @@ import (
 	"weida/broker/wire"
 )
 
-// This file is attacks before a connection is there, and by the number of connections.
-
-// deaf is a socket that lets nothing in but the node's demand to prove the address, and says nothing once it is mute.
-type deaf struct {
+// retryOnlySocket drops all incoming packets except QUIC Retry. Once mute is set, it sends nothing.
+type retryOnlySocket struct {
 	net.PacketConn
 	mute atomic.Bool
 }
 
-func (d *deaf) ReadFrom(b []byte) (int, net.Addr, error) {
+func (d *retryOnlySocket) ReadFrom(b []byte) (int, net.Addr, error) {
 	for {
 		n, from, err := d.PacketConn.ReadFrom(b)
 		const retry = 0xf0 // long header, fixed bit, type 3
@@ -33,15 +31,15 @@ func (d *deaf) ReadFrom(b []byte) (int, net.Addr, error) {
 	}
 }
 
-func (d *deaf) WriteTo(b []byte, to net.Addr) (int, error) {
+func (d *retryOnlySocket) WriteTo(b []byte, to net.Addr) (int, error) {
 	if d.mute.Load() {
 		return len(b), nil
 	}
 	return d.PacketConn.WriteTo(b, to)
 }
 
-// halfOpen begins handshakes and never goes on with them.
-func halfOpen(f *foe) {
+// halfOpen starts handshakes and never completes them.
+func halfOpen(f *attacker) {
 	const at, hold = 64, time.Second
 	f.each(f.Size, func(int) error {
 		to, err := net.ResolveUDPAddr("udp", f.Listen)
@@ -52,14 +50,14 @@ func halfOpen(f *foe) {
 		if err != nil {
 			return err
 		}
-		socket := &deaf{PacketConn: udp}
+		socket := &retryOnlySocket{PacketConn: udp}
 		t := &quic.Transport{Conn: socket}
 		ctx, cancel := context.WithCancel(context.Background())
 		for range at {
 			f.work.Go(func() {
-				conf := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{endpoint.ALPNMessaging}} //nolint:gosec // a foe
+				conf := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{endpoint.ALPNMessaging}} //nolint:gosec // a test
 				if c, err := t.Dial(ctx, to, conf, &quic.Config{}); err == nil {
-					f.broken("a handshake ended that never heard the node")
+					f.broken("a handshake completed without a packet from the node")
 					_ = c.CloseWithError(0, "")
 				}
 			})
@@ -72,8 +70,8 @@ func halfOpen(f *foe) {
 	})
 }
 
-// strangers come with keys that nobody trusts, without any, and with another protocol.
-func strangers(f *foe) {
+// strangers connects with untrusted keys, without a key, and with the wrong protocol.
+func strangers(f *attacker) {
 	f.each(f.Size, func(i int) error {
 		f.did("handshakes", 1)
 		if i%2 == 0 {
@@ -83,7 +81,7 @@ func strangers(f *foe) {
 		if err != nil {
 			return err
 		}
-		conf := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{endpoint.ALPNMessaging}} //nolint:gosec // a foe
+		conf := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{endpoint.ALPNMessaging}} //nolint:gosec // a test
 		if i%4 == 1 {
 			conf.NextProtos = []string{"h3"}
 		}
@@ -92,7 +90,7 @@ func strangers(f *foe) {
 }
 
 // strange is a key that the node does not trust.
-func (f *foe) strange() error {
+func (f *attacker) strange() error {
 	c, err := endpoint.Dial(f.ctx, f.Listen, endpoint.DialOptions{Identity: f.stranger, Trust: f.trust})
 	if err != nil {
 		return err
@@ -101,7 +99,7 @@ func (f *foe) strange() error {
 	return f.mustBeOut(c.Conn)
 }
 
-func (f *foe) comeIn(to net.Addr, conf *tls.Config) error {
+func (f *attacker) comeIn(to net.Addr, conf *tls.Config) error {
 	udp, err := net.ListenUDP("udp", nil)
 	if err != nil {
 		return err
@@ -118,7 +116,7 @@ func (f *foe) comeIn(to net.Addr, conf *tls.Config) error {
 }
 
 // mustBeOut uses a connection whose client has finished its part of the handshake: the node must not have.
-func (f *foe) mustBeOut(c *quic.Conn) error {
+func (f *attacker) mustBeOut(c *quic.Conn) error {
 	s, err := c.OpenStreamSync(f.ctx)
 	if err != nil {
 		return f.away(err)
@@ -134,15 +132,15 @@ func (f *foe) mustBeOut(c *quic.Conn) error {
 }
 
 // away makes a refusal after the client's handshake look like one within it.
-func (f *foe) away(err error) error {
+func (f *attacker) away(err error) error {
 	if err == nil {
 		return nil
 	}
 	return &endpoint.UnreachableError{Addr: f.Listen, Err: err}
 }
 
-// noise sends datagrams that are no packets, or packets of nobody.
-func noise(f *foe) {
+// noise sends random datagrams, and packets that belong to no connection.
+func noise(f *attacker) {
 	const each, rate = 100, 10_000
 	f.each(1, func(int) error {
 		c, err := net.Dial("udp", f.Listen)
@@ -163,7 +161,7 @@ func noise(f *foe) {
 					copy(b[1:], []byte{0, 0, 0, 1, 8}) // a version that the node speaks
 				}
 				if _, err := c.Write(b[:1+rand.IntN(len(b))]); err != nil {
-					f.failed(err) // the kernel had no room for it
+					f.failed(err) // the socket buffer was full
 				}
 			}
 			f.did("datagrams", each)
@@ -174,8 +172,8 @@ func noise(f *foe) {
 	})
 }
 
-// crowd holds as many connections as its key gets, and goes on asking for more.
-func crowd(f *foe) {
+// crowd holds as many connections as one key may have, and keeps opening more.
+func crowd(f *attacker) {
 	f.each(min(16*f.Size, 128), func(int) error {
 		c, err := f.dial()
 		if err != nil {
@@ -193,8 +191,8 @@ func crowd(f *foe) {
 	})
 }
 
-// vanish holds connections with streams and messages under way. How it ends is not its own doing.
-func vanish(f *foe) {
+// vanish holds connections with streams and messages in flight until its process is killed.
+func vanish(f *attacker) {
 	f.each(8*f.Size, func(i int) error {
 		c, err := f.dial()
 		if err != nil {

@@ -16,8 +16,8 @@ import (
 // nodes are attacked at a time.
 const nodes = 3
 
-// patience bounds a hang and decides nothing else: a machine may be slow.
-const patience = 9 * time.Minute
+// timeout detects a hang. It is not a performance limit.
+const timeout = 9 * time.Minute
 
 // TestMain is also how the attackers of the tests start.
 func TestMain(m *testing.M) {
@@ -35,8 +35,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// Every attack for a moment, beside a good client: no error of that one, every limit, everything back. Times are
-// judged by the command alone. The attacks are spread over nodes so that one waits while another works.
+// Every attack runs briefly beside a good client. That client must see no error, every limit must hold, and all
+// resources must be released. Latency is not checked. Several nodes run in parallel because the attacks mostly wait.
 func TestHostile(t *testing.T) {
 	bin, err := process.Build(t.TempDir())
 	if err != nil {
@@ -51,11 +51,11 @@ func TestHostile(t *testing.T) {
 	for i, part := range parts {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			t.Parallel()
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			r, err := hostile(ctx, options{
 				attacks: part, passes: 1, before: 20 * time.Millisecond, during: 300 * time.Millisecond,
-				back: patience / 3, answer: patience / 3, rate: 100, size: 2, live: io.Discard,
+				back: timeout / 3, answer: timeout / 3, rate: 100, size: 2, live: io.Discard,
 			}, bin, t.TempDir())
 			if err != nil {
 				t.Fatal(err)

@@ -28,26 +28,26 @@ func main() {
 	}
 }
 
-// errFound is a run that found something; the report has said what.
+// errFound means that the report lists a problem.
 var errFound = errors.New("see above")
 
 func command(args []string, out, live io.Writer) (err error) {
 	o := options{kill: true, live: live}
 	flags := flag.NewFlagSet("hostile", flag.ExitOnError)
-	names := flags.String("attacks", "", "`NAMES` with commas between them; all if empty, and calm and burn always")
-	list := flags.Bool("list", false, "say what attacks there are")
+	names := flags.String("attacks", "", "comma-separated attack `NAMES`; all if empty; calm and burn always run")
+	list := flags.Bool("list", false, "list the attacks and exit")
 	format := flags.String("o", "table", "`FORMAT` of the report: table or json")
-	flags.IntVar(&o.passes, "passes", 3, "how often each attack is played")
-	flags.DurationVar(&o.before, "before", 4*time.Second, "how long the node is watched before each attack")
-	flags.DurationVar(&o.during, "during", 4*time.Second, "how long each attack is")
-	flags.DurationVar(&o.back, "back", 30*time.Second, "how long the node may take to be as before")
-	flags.DurationVar(&o.answer, "answer", 5*time.Second, "how long the node may take to let a newcomer in")
-	flags.DurationVar(&o.patience, "patience", 20*time.Second,
-		"how long to wait before each attack for others to leave the machine alone")
-	flags.IntVar(&o.rate, "rate", 200, "messages a second of the good client")
-	flags.IntVar(&o.size, "size", 8, "how many connections an attack uses; some use a multiple")
-	flags.IntVar(&o.processors, "processors", 1, "how many processors an attacker may use")
-	flags.BoolVar(&o.yield, "yield", true, "attackers run only where a processor is idle")
+	flags.IntVar(&o.passes, "passes", 3, "number of times that each attack runs")
+	flags.DurationVar(&o.before, "before", 4*time.Second, "duration of the baseline before each attack")
+	flags.DurationVar(&o.during, "during", 4*time.Second, "duration of each attack")
+	flags.DurationVar(&o.back, "back", 30*time.Second, "time within which the node must release its resources")
+	flags.DurationVar(&o.answer, "answer", 5*time.Second, "time within which the node must accept a new client")
+	flags.DurationVar(&o.idleWait, "patience", 20*time.Second,
+		"maximum wait for an idle machine before each attack")
+	flags.IntVar(&o.rate, "rate", 200, "messages per second of the good client")
+	flags.IntVar(&o.size, "size", 8, "connections per attack; some attacks use a multiple")
+	flags.IntVar(&o.processors, "processors", 1, "number of CPUs that an attacker may use")
+	flags.BoolVar(&o.idleClass, "yield", true, "run attackers in the scheduler's idle class")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func command(args []string, out, live io.Writer) (err error) {
 		return nil
 	}
 	if *format != "table" && *format != "json" {
-		return fmt.Errorf("-o is table or json, not %q", *format)
+		return fmt.Errorf("-o must be table or json, not %q", *format)
 	}
 	if o.attacks, err = choose(*names); err != nil {
 		return err
@@ -74,10 +74,10 @@ func command(args []string, out, live io.Writer) (err error) {
 	r, err := hostile(context.Background(), o, bin, dir)
 	fmt.Fprintf(live, "\r%40s\r", "")
 	if err != nil {
-		return fmt.Errorf("%w; what the node said is in %s", err, dir)
+		return fmt.Errorf("%w; the node's output is in %s", err, dir)
 	}
 	if err := r.report(out, *format); err != nil {
-		return fmt.Errorf("%w; what the node said is in %s", err, dir)
+		return fmt.Errorf("%w; the node's output is in %s", err, dir)
 	}
 	return os.RemoveAll(dir)
 }
@@ -90,7 +90,7 @@ func choose(names string) ([]attack, error) {
 	wanted := strings.Split(names, ",")
 	for _, name := range wanted {
 		if _, ok := attackNamed(name); !ok {
-			return nil, fmt.Errorf("there is no attack %q; -list says which there are", name)
+			return nil, fmt.Errorf("unknown attack %q; -list shows the attacks", name)
 		}
 	}
 	var list []attack

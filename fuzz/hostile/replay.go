@@ -9,7 +9,7 @@ import (
 	"weida/broker/wire"
 )
 
-// relay stands between a client and the node and keeps what the client said.
+// relay forwards datagrams between a client and the node, and records the client's.
 type relay struct {
 	inside  *net.UDPConn // the client talks to it
 	outside *net.UDPConn // it talks to the node
@@ -19,8 +19,8 @@ type relay struct {
 	said   [][]byte // guarded by mu
 }
 
-// replayPackets records whole sessions and sends their datagrams again, from where they came and from elsewhere.
-func replayPackets(f *foe) {
+// replayPackets records whole sessions and resends their datagrams, from the original address and from another.
+func replayPackets(f *attacker) {
 	f.each(f.Size, func(int) error {
 		r, err := f.relay()
 		if err != nil {
@@ -49,7 +49,7 @@ func replayPackets(f *foe) {
 }
 
 // recorded is a session worth to be sent again: each message is stored once, or somebody's counters say so.
-func (f *foe) recorded(c *endpoint.Conn) error {
+func (f *attacker) recorded(c *endpoint.Conn) error {
 	frames := []wire.Frame{&wire.OpenProducer{Queue: f.Queue, Want: asked}}
 	const messages = 10
 	for seq := range uint64(messages) {
@@ -76,14 +76,14 @@ func (f *foe) recorded(c *endpoint.Conn) error {
 	return err
 }
 
-// Messages that were sent on purpose, and those whose answer was read: the bait holds no more than the former
+// Messages that were sent on purpose, and those whose answer was read: the target holds no more than the former
 // and no fewer than the latter.
 const (
 	messagesSent      = "messages sent"
 	messagesConfirmed = "messages confirmed"
 )
 
-func (f *foe) again(r *relay, from net.Conn) error {
+func (f *attacker) again(r *relay, from net.Conn) error {
 	const rounds = 20
 	r.mu.Lock()
 	said := r.said
@@ -103,7 +103,7 @@ func (f *foe) again(r *relay, from net.Conn) error {
 	return nil
 }
 
-func (f *foe) relay() (*relay, error) {
+func (f *attacker) relay() (*relay, error) {
 	inside, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		return nil, err

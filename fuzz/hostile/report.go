@@ -11,14 +11,14 @@ import (
 	"time"
 )
 
-// report writes what the passes showed; errFound if something is wrong.
+// report writes the report. It returns errFound if that lists a problem.
 func (r *run) report(out io.Writer, format string) error {
 	rows := r.rows()
 	var errs []string
 	for _, err := range r.good.errors() {
 		errs = append(errs, err.Error())
 	}
-	found, doubt := len(errs) > 0, judgeTimes(rows)
+	found, doubt := len(errs) > 0, checkLatency(rows)
 	for _, w := range rows {
 		found = found || len(w.Problems) > 0 || len(w.Slow) > 0
 	}
@@ -31,7 +31,7 @@ func (r *run) report(out io.Writer, format string) error {
 			Rate       int      `json:"rate"`
 			Size       int      `json:"size"`
 			GoodErrors []string `json:"good_client_errors"`
-			Unsure     string   `json:"unsure"` // why times are not judged
+			Unsure     string   `json:"unsure"` // why latency was not checked
 			Rows       []row    `json:"rows"`
 		}{r.o.passes, r.o.rate, r.o.size, errs, doubt, rows})
 	} else {
@@ -50,7 +50,7 @@ func (r *run) table(rows []row, errs []string, doubt string) string {
 	w := tabwriter.NewWriter(&b, 0, 8, 2, ' ', 0)
 	line := func(cells ...string) { fmt.Fprintln(w, strings.Join(cells, "\t")) }
 	line("", "publish", "", "", "p99 by before", "", "deliver", "", "", "p99 by", "passes")
-	line("attack", "p50", "p99", "max", "all", "each pass", "p50", "p99", "max", "before", "quiet")
+	line("attack", "p50", "p99", "max", "all", "each pass", "p50", "p99", "max", "before", "undisturbed")
 	cells := func(p, d times) []string {
 		return []string{ms(p.P50), ms(p.P99), ms(p.Most), "", "", ms(d.P50), ms(d.P99), ms(d.Most), "", ""}
 	}
@@ -60,13 +60,13 @@ func (r *run) table(rows []row, errs []string, doubt string) string {
 	for _, x := range rows {
 		c := cells(x.PublishDuring, x.DeliverDuring)
 		c[3], c[8] = factor(x.PublishRatio), factor(x.DeliverRatio)
-		if x.Quiet > 0 {
-			c[4] = fmt.Sprintf("%.2f-%.2f", x.EachPublish[0], x.EachPublish[x.Quiet-1])
+		if x.Undisturbed > 0 {
+			c[4] = fmt.Sprintf("%.2f-%.2f", x.EachPublish[0], x.EachPublish[x.Undisturbed-1])
 		}
-		c[9] = fmt.Sprintf("%d of %d", x.Quiet, x.Passes)
+		c[9] = fmt.Sprintf("%d of %d", x.Undisturbed, x.Passes)
 		line(append([]string{x.Attack}, c...)...)
 	}
-	_ = w.Flush() // memory takes everything
+	_ = w.Flush() // a strings.Builder cannot fail
 	b.WriteString("\nthe node: before / at most during / after\n\n")
 	line("attack", "RSS MiB", "in use MiB", "goroutines", "files", "connections", "processors", "back s", "newcomers in")
 	for _, x := range rows {
@@ -102,7 +102,7 @@ func (r *run) table(rows []row, errs []string, doubt string) string {
 		clean = clean && len(x.Problems) == 0
 	}
 	if clean {
-		b.WriteString("the good client had no error, every limit held, everything came back\n")
+		b.WriteString("the good client had no error, every limit held, and all resources were released\n")
 	}
 	if doubt != "" {
 		fmt.Fprintln(&b, doubt)
@@ -112,7 +112,7 @@ func (r *run) table(rows []row, errs []string, doubt string) string {
 	return b.String()
 }
 
-// ms is a time in milliseconds; none was measured where it is 0.
+// ms formats a duration in milliseconds. Zero means that it was not measured.
 func ms(d time.Duration) string {
 	if d == 0 {
 		return unmeasured
@@ -127,10 +127,10 @@ func factor(r float64) string {
 	return fmt.Sprintf("%.2f", r)
 }
 
-// unmeasured stands where there is no number: others used the machine in all passes.
+// unmeasured replaces a figure if other processes used the machine in every pass.
 const unmeasured = "-"
 
-// counts are names with numbers, the largest first.
+// counts formats named counts, the largest first.
 func counts(m map[string]uint64) string {
 	if len(m) == 0 {
 		return "nothing"

@@ -20,36 +20,36 @@ import (
 	"weida/broker/admin"
 )
 
-// options of a run.
+// options configure a run. Their flags are in main.go.
 type options struct {
 	attacks []attack
 	passes  int
 	before  time.Duration // watched before each attack
 	during  time.Duration // of each attack
-	back    time.Duration // how long the node may take to be as before
-	answer  time.Duration // how long the node may take to let a newcomer in, and to say how it is
-	rate    int           // messages a second of the good client
+	back    time.Duration // for the node to release its resources
+	answer  time.Duration // for the node to accept a client or answer a request
+	rate    int           // messages per second of the good client
 	size    int           // of the attacks
-	// patience is how long to wait for a quiet machine before each attack
-	patience   time.Duration
+	// idleWait is how long to wait for an idle machine before each attack.
+	idleWait   time.Duration
 	processors int       // that an attacker may use
-	yield      bool      // attackers run only where a processor is idle
-	kill       bool      // attackers that vanish are killed; else they leave
-	live       io.Writer // how far it is
+	idleClass  bool      // run attackers in the scheduler's idle class
+	kill       bool      // kill the attacker of "vanish" instead of letting it disconnect
+	live       io.Writer // for the progress line
 }
 
-// played is one attack, once.
+// played is one pass of one attack.
 type played struct {
 	attack             attack
 	before, during     watched
-	after, last        levels        // when all was back, but 10 s after it at most; and however long that took
-	back               time.Duration // how long it took to be as before
-	newcomers, refused int           // clients that came during the attack, and of these those that did not get in
+	after, last        levels        // at most 10 s after the attack, and at the end of the wait
+	back               time.Duration // time until the resources were released
+	newcomers, refused int           // new clients during the attack, and how many were refused
 	tally              tally
 	problems           []error
 }
 
-// run is one node under attack after attack.
+// run is one node and the attacks on it.
 type run struct {
 	o    options
 	node *node
@@ -58,7 +58,7 @@ type run struct {
 	list []*played
 }
 
-// hostile plays all passes on a node in dir. The error is what kept it from being played.
+// hostile runs all passes against a node in dir. An error means that the run could not be completed.
 func hostile(ctx context.Context, o options, bin, dir string) (*run, error) {
 	n, err := start(bin, dir)
 	if err != nil {
@@ -97,14 +97,14 @@ func (r *run) passes(ctx context.Context) error {
 	return nil
 }
 
-// play plays one attack: a look before it, the attack, and a look at what is left.
+// play runs one attack and measures the node before, during and after it.
 func (r *run) play(ctx context.Context, a attack) (*played, error) {
 	p := &played{attack: a, tally: newTally()}
-	bait, err := r.node.beside(ctx, r.home)
+	target, err := r.node.beside(ctx, r.home)
 	if err != nil {
 		return nil, err
 	}
-	name := bait.Metadata.Name
+	name := target.Metadata.Name
 	if a.fill > 0 {
 		if err := r.node.fill(ctx, name, a.fill, a.fillSize); err != nil {
 			return nil, err
@@ -113,7 +113,7 @@ func (r *run) play(ctx context.Context, a attack) (*played, error) {
 	if err := r.node.collect(ctx); err != nil {
 		return nil, err
 	}
-	if err := r.awaitQuiet(ctx); err != nil {
+	if err := r.awaitIdle(ctx); err != nil {
 		return nil, err
 	}
 	if p.before, err = r.watch(ctx, r.o.before, nil, nil); err != nil {
@@ -127,7 +127,7 @@ func (r *run) play(ctx context.Context, a attack) (*played, error) {
 	if err := errors.Join(err, f.end(r.o.kill && a.name == "vanish", &p.tally)); err != nil {
 		return nil, err
 	}
-	if err := r.books(ctx, name, p); err != nil {
+	if err := r.counters(ctx, name, p); err != nil {
 		return nil, err
 	}
 	if a.leaves != "" {
@@ -139,28 +139,28 @@ func (r *run) play(ctx context.Context, a attack) (*played, error) {
 		return nil, err
 	}
 	if err := r.node.healthy(ctx); err != nil {
-		p.problems = append(p.problems, fmt.Errorf("the node is not well: %w", err))
+		p.problems = append(p.problems, fmt.Errorf("the node is unhealthy: %w", err))
 	}
-	p.judge()
+	p.check()
 	if a.leaves == "" {
 		err = r.node.remove(ctx, name)
 	}
 	return p, err
 }
 
-// attacker is a process that attacks.
-type attacker struct {
+// child is the process of an attacker.
+type child struct {
 	cmd   *exec.Cmd
 	in    io.WriteCloser
 	out   *bufio.Reader
 	ended chan struct{} // nil, or keeps the thread that started it
 }
 
-// attack starts an attacker and returns when it has begun. It is this very program, told what to do.
-func (r *run) attack(a attack, bait string) (*attacker, error) {
+// attack re-executes this program as an attacker and returns when the attack has begun.
+func (r *run) attack(a attack, target string) (*child, error) {
 	text, err := json.Marshal(order{
-		Attack: a.name, Listen: r.node.listen, Admin: r.node.admin, Key: r.node.key, Queue: bait, Size: r.o.size,
-		Keys: filepath.Join(r.node.dir, "keys"),
+		Attack: a.name, Listen: r.node.Listen, Admin: r.node.Admin, Key: r.node.fleet.NodeKeys[0].String(),
+		Queue: target, Size: r.o.size, Keys: filepath.Join(r.node.fleet.Dir, "keys"),
 	})
 	if err != nil {
 		return nil, err
@@ -169,8 +169,8 @@ func (r *run) attack(a attack, bait string) (*attacker, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &attacker{cmd: exec.Command(self)}
-	// An attacker's sockets need not be large, and nobody has to be told.
+	f := &child{cmd: exec.Command(self)}
+	// An attacker does not need large socket buffers, so the warning is off.
 	f.cmd.Env = append(os.Environ(), orderEnv+"="+string(text), "QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING=true",
 		"GOMAXPROCS="+strconv.Itoa(max(1, r.o.processors)))
 	f.cmd.Stderr = os.Stderr
@@ -182,7 +182,7 @@ func (r *run) attack(a attack, bait string) (*attacker, error) {
 	if f.in, err = f.cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
-	if err := f.start(r.o.yield); err != nil {
+	if err := f.start(r.o.idleClass); err != nil {
 		return nil, err
 	}
 	f.out = bufio.NewReader(out)
@@ -192,11 +192,11 @@ func (r *run) attack(a attack, bait string) (*attacker, error) {
 	return f, nil
 }
 
-// start starts the process, with yield in the idle class: one that is merely nice keeps a processor for its whole slice
-// while the node waits. It inherits the class of the thread that starts it, which is kept as long as the process lives:
-// the system kills the process when that thread ends.
-func (f *attacker) start(yield bool) error {
-	if !yield {
+// start starts the process. With idleClass it runs under SCHED_IDLE, because a process that is only niced keeps the CPU
+// for its whole time slice. It inherits the class from the thread that starts it. That thread must outlive the process,
+// because Pdeathsig fires when the thread ends.
+func (f *child) start(idleClass bool) error {
+	if !idleClass {
 		return f.cmd.Start()
 	}
 	started := make(chan error)
@@ -213,8 +213,8 @@ func (f *attacker) start(yield bool) error {
 	return <-started
 }
 
-// end ends the attack and takes its tally; a killed attacker has none.
-func (f *attacker) end(kill bool, into *tally) error {
+// end ends the attack and reads its tally. A killed attacker has none.
+func (f *child) end(kill bool, into *tally) error {
 	if f.ended != nil {
 		defer close(f.ended)
 	}
@@ -223,31 +223,31 @@ func (f *attacker) end(kill bool, into *tally) error {
 		f.cmd.Wait() //nolint:errcheck // it was killed
 		return err
 	}
-	const patience = 3 * time.Minute                                           // it ends what it has begun
-	defer time.AfterFunc(patience, func() { _ = f.cmd.Process.Kill() }).Stop() // the decoder says that it is gone
+	const timeout = 3 * time.Minute                                           // for the attacker to finish
+	defer time.AfterFunc(timeout, func() { _ = f.cmd.Process.Kill() }).Stop() // Decode then fails
 	if err := f.in.Close(); err != nil {
 		return err
 	}
 	if err := json.NewDecoder(f.out).Decode(into); err != nil {
-		return errors.Join(fmt.Errorf("the attacker gave no tally within %v", patience), err, f.cmd.Wait())
+		return errors.Join(fmt.Errorf("the attacker gave no tally within %v", timeout), err, f.cmd.Wait())
 	}
 	return f.cmd.Wait()
 }
 
-// books looks at what the bait queue says of itself: its limits, and that every message is counted once.
-func (r *run) books(ctx context.Context, name string, p *played) error {
+// counters checks the counters of the attacked queue.
+func (r *run) counters(ctx context.Context, name string, p *played) error {
 	q, err := r.node.queue(ctx, "GET", name, "")
 	if err != nil {
 		return err
 	}
 	if q == nil || q.Live == nil {
-		return fmt.Errorf("the queue %s is not there", name)
+		return fmt.Errorf("queue %s is not served", name)
 	}
-	p.checkBooks(q.Live)
+	p.checkCounters(q.Live)
 	return nil
 }
 
-// awaitBack waits until the node holds what it held before.
+// awaitBack waits until the node's resource use is back at its level before the attack.
 func (r *run) awaitBack(ctx context.Context, p *played) error {
 	const shown = 10 * time.Second
 	began := time.Now()
@@ -256,7 +256,7 @@ func (r *run) awaitBack(ctx context.Context, p *played) error {
 		if err != nil {
 			return err
 		}
-		if p.last = l; len(p.held()) == 0 { // what is still held is not worth a collection
+		if p.last = l; len(p.held()) == 0 { // a collection is pointless before then
 			if err := r.node.collect(ctx); err != nil {
 				return err
 			}

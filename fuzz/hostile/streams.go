@@ -10,15 +10,13 @@ import (
 	"weida/broker/wire"
 )
 
-// This file is attacks by the number, the size and the pace of streams.
-
 var (
 	asked     = wire.Stored(wire.Written)
 	halfFrame = []byte{byte(wire.TypeOpenProducer)}
 )
 
-// floodStreams opens as many streams as it may, and then as many more as come free.
-func floodStreams(f *foe) {
+// floodStreams opens as many streams as allowed, and another whenever one is freed.
+func floodStreams(f *attacker) {
 	f.each(f.Size, func(int) error {
 		c, err := f.dial()
 		if err != nil {
@@ -42,7 +40,7 @@ func floodStreams(f *foe) {
 }
 
 // fillStreams opens streams of both kinds up to the limit, which has to be there.
-func (f *foe) fillStreams(c *endpoint.Conn) {
+func (f *attacker) fillStreams(c *endpoint.Conn) {
 	n := 0
 	for ; n <= endpoint.StreamsMax; n++ {
 		s, err := c.OpenStream()
@@ -76,7 +74,7 @@ func (f *foe) fillStreams(c *endpoint.Conn) {
 }
 
 // openAndReset opens streams of all kinds and resets them before any answer.
-func openAndReset(f *foe) {
+func openAndReset(f *attacker) {
 	firsts := [][]byte{
 		halfFrame,
 		wire.Append(nil, &wire.OpenProducer{Queue: f.Queue, Want: asked}),
@@ -124,8 +122,8 @@ type trickled struct {
 	left  []byte
 }
 
-// trickle keeps streams busy with next to nothing: a byte at a time, of what would be long.
-func trickle(f *foe) {
+// trickle keeps streams busy by sending long frames and bodies one byte at a time.
+func trickle(f *attacker) {
 	long := wire.Append(nil, &wire.Publish{Seq: 1, Low: 1, Body: make([]byte, wire.InlineMax)})
 	f.each(f.Size, func(int) error {
 		c, err := f.dial()
@@ -161,7 +159,7 @@ func trickle(f *foe) {
 }
 
 // trickledBody announces a body on a producer's stream, and trickles it.
-func (f *foe) trickledBody(c *endpoint.Conn) (trickled, error) {
+func (f *attacker) trickledBody(c *endpoint.Conn) (trickled, error) {
 	body, err := c.OpenUniStreamSync(f.ctx)
 	if err != nil {
 		return trickled{}, err
@@ -181,7 +179,7 @@ func streamWriter(s *quic.Stream) func([]byte) error {
 }
 
 // drip writes one byte of each until all of them have ended.
-func (f *foe) drip(list []trickled) error {
+func (f *attacker) drip(list []trickled) error {
 	for f.ctx.Err() == nil {
 		open := 0
 		for i := range list {
@@ -206,8 +204,8 @@ func (f *foe) drip(list []trickled) error {
 	return nil
 }
 
-// unfinished pins what a node keeps of a frame that has not come to its end.
-func unfinished(f *foe) {
+// unfinished makes the node buffer frames whose last bytes never arrive.
+func unfinished(f *attacker) {
 	first := wire.Append(nil, &wire.OpenProducer{Queue: f.Queue, Want: asked})
 	first = wire.Append(first, &wire.Publish{Seq: 1, Low: 1, Body: make([]byte, wire.InlineMax)})
 	f.each(f.Size, func(int) error {
@@ -229,8 +227,8 @@ func unfinished(f *foe) {
 	})
 }
 
-// namelessBodies sends bodies that nobody asked for, and names bodies that it does not send.
-func namelessBodies(f *foe) {
+// namelessBodies sends bodies that no frame refers to, and frames whose bodies never arrive.
+func namelessBodies(f *attacker) {
 	f.each(f.Size, func(int) error {
 		c, err := f.dial()
 		if err != nil {

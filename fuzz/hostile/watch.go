@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// window is a stretch of time, from including to excluding.
+// window is the half-open time interval [from, to).
 type window struct{ from, to time.Time }
 
 // watched is what was seen of the node in a window.
@@ -21,14 +21,14 @@ type watched struct {
 	others float64 // processors that neither the node nor this command nor its attacker took
 }
 
-// othersMax is how many processors others may take in a window whose times count.
+// othersMax is how many CPUs other processes may use in a window whose latencies count.
 const othersMax = 0.4
 
-func (w *watched) quiet() bool { return w.others <= othersMax }
+func (w *watched) undisturbed() bool { return w.others <= othersMax }
 
-// watch looks at the node for a while, while newcomers come. With p, the node is under attack by f: what cannot be had
-// is counted there.
-func (r *run) watch(ctx context.Context, d time.Duration, p *played, f *attacker) (w watched, _ error) {
+// watch samples the node for a while and connects new clients meanwhile. If p is not nil, f is attacking, and failures
+// are counted in p instead of being returned.
+func (r *run) watch(ctx context.Context, d time.Duration, p *played, f *child) (w watched, _ error) {
 	first, err := r.node.look(ctx)
 	if err != nil && p == nil {
 		return w, err
@@ -49,7 +49,7 @@ func (r *run) watch(ctx context.Context, d time.Duration, p *played, f *attacker
 		if err != nil && (p == nil || !r.node.Alive()) {
 			return w, err
 		}
-		if err == nil { // a scrape more than the admin side takes at a time is refused
+		if err == nil { // a flooded admin API may refuse the scrape
 			w.most.over(m)
 			seen++
 		}
@@ -67,7 +67,7 @@ func (r *run) watch(ctx context.Context, d time.Duration, p *played, f *attacker
 	}
 	w.to = time.Now()
 	if seen == 0 && p != nil {
-		p.problems = append(p.problems, errors.New("the admin side answered nobody else"))
+		p.problems = append(p.problems, errors.New("the admin API answered no request during the attack"))
 	}
 	after, err := r.elsewhere(f)
 	took := w.to.Sub(w.from).Seconds()
@@ -76,8 +76,8 @@ func (r *run) watch(ctx context.Context, d time.Duration, p *played, f *attacker
 	return w, err
 }
 
-// elsewhere is the processor time of this machine that went to others than the node, this command and its attacker.
-func (r *run) elsewhere(f *attacker) (time.Duration, error) {
+// elsewhere returns the machine's CPU time, except that of the node, this command and the attacker.
+func (r *run) elsewhere(f *child) (time.Duration, error) {
 	b, err := os.ReadFile("/proc/stat")
 	if err != nil {
 		return 0, err
@@ -111,10 +111,10 @@ func (r *run) elsewhere(f *attacker) (time.Duration, error) {
 	return sum, nil
 }
 
-// awaitQuiet waits until others leave the machine alone, but no longer than the run's patience.
-func (r *run) awaitQuiet(ctx context.Context) error {
+// awaitIdle waits until other processes leave the machine idle, for at most idleWait.
+func (r *run) awaitIdle(ctx context.Context) error {
 	const glance = 250 * time.Millisecond
-	for until := time.Now().Add(r.o.patience); time.Now().Before(until); {
+	for until := time.Now().Add(r.o.idleWait); time.Now().Before(until); {
 		before, err := r.elsewhere(nil)
 		if err != nil {
 			return err

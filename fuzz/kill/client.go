@@ -6,23 +6,21 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
-	"strings"
 
 	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
+	"weida/fuzz/internal/fleet"
+	"weida/fuzz/internal/history"
 	"weida/fuzz/internal/process"
 )
 
-// dial connects to the node as a user's client does.
 func (r *run) dial(ctx context.Context) (*client.Client, error) {
-	addr, trust := r.node.where()
-	return client.Dial(ctx, client.Options{Addrs: []string{addr}, Identity: r.node.identity, Trust: trust})
+	return client.Dial(ctx, client.Options{Addrs: r.fleet.Addrs(), Identity: r.fleet.Key, Trust: r.fleet.Trust})
 }
 
-// codeOf is the broker's code in an error: ConnectionLost for what a dead node is a reason for, OK for what has none.
+// codeOf returns the broker's code in err. Without one it returns ConnectionLost if a kill can explain err, or else OK.
 func codeOf(err error) wire.Code {
 	var coded *wire.Error
 	var protocol *client.ProtocolError
@@ -37,68 +35,67 @@ func codeOf(err error) wire.Code {
 	return wire.ConnectionLost
 }
 
-// registry is the node's HTTP side.
-type registry struct{ base string }
-
-// reply is an answer of it.
+// reply is a response of the admin API. queue is the resource in it, if any.
 type reply struct {
 	process.Reply
 	queue *admin.Queue
 }
 
-func (a *registry) ask(ctx context.Context, method, path string, body any) (r reply, err error) {
-	if r.Reply, err = process.Ask(ctx, a.base, method, path, body); err != nil {
+// askQueue sends a request about one queue to the admin API.
+func (r *run) askQueue(ctx context.Context, method, path string, body any) (a reply, err error) {
+	if a.Reply, err = r.node.Ask(ctx, method, path, body); err != nil {
 		return reply{}, err
 	}
-	if r.Status >= 400 {
-		if len(r.Now) > 0 {
-			err = json.Unmarshal(r.Now, &r.queue)
-		}
-		return r, err
-	}
-	if strings.HasPrefix(path, "/v1/queues") && path != "/v1/queues" || method == http.MethodPost {
-		r.queue = new(admin.Queue)
-		if err := json.Unmarshal(r.Body, r.queue); err != nil {
-			return reply{}, fmt.Errorf("%s %s: %w: %s", method, path, err, r.Body)
-		}
-		if r.queue.Metadata.UID == 0 { // a deletion that left nothing
-			r.queue = nil
+	document := a.Body
+	if a.Status >= http.StatusBadRequest {
+		if document = a.Now; len(document) == 0 {
+			return a, nil
 		}
 	}
-	return r, nil
+	if err := json.Unmarshal(document, &a.queue); err != nil {
+		return reply{}, fmt.Errorf("%s %s: %w: %s", method, path, err, a.Body)
+	}
+	if a.queue != nil && a.queue.Metadata.UID == 0 { // a deletion that left nothing
+		a.queue = nil
+	}
+	return a, nil
 }
 
-func queuePath(name string) string { return "/v1/queues/" + url.PathEscape(name) }
-
-// resourceOf is what a run looks at of a resource.
-func resourceOf(q *admin.Queue) *resource {
+func resourceOf(q *admin.Queue) *history.Resource {
 	if q == nil {
 		return nil
 	}
 	m, l := q.Metadata, q.Spec.Limits
-	return &resource{
+	return &history.Resource{
 		UID: m.UID, Generation: m.Generation, Version: m.ResourceVersion, Observed: q.Status.ObservedGeneration,
-		Spec:     spec{string(q.Spec.Durability), l.Messages, l.Bytes, l.MessageBytes},
+		Spec: history.Spec{
+			Durability: string(q.Spec.Durability),
+			Limits:     history.Limits{Messages: l.Messages, Bytes: l.Bytes, MessageBytes: l.MessageBytes},
+		},
 		Deleting: m.DeletionTimestamp != 0, DrainUntil: m.DrainUntil, Destroying: q.Status.Destroying,
 		Phase: string(q.Status.Phase),
 	}
 }
 
-func (s spec) json() map[string]any {
-	return map[string]any{"durability": s.Durability, "limits": map[string]any{
-		"messages": s.Messages, "bytes": s.Bytes, "messageBytes": s.MessageBytes,
-	}}
+// lookup reads and records the resource of a name, which is nil if there is none. It returns false without an answer.
+func (r *run) lookup(ctx context.Context, name string) (now *history.Resource, ok bool) {
+	a, err := r.askQueue(ctx, http.MethodGet, fleet.QueuePath(name), nil)
+	if err != nil || a.Status >= http.StatusInternalServerError {
+		return nil, false
+	}
+	if a.Status != http.StatusNotFound {
+		now = resourceOf(a.queue)
+	}
+	r.history.Note(&history.Lookup{Name: name, Resource: now})
+	return now, true
 }
 
-// connections is how many clients the node has.
-func (a *registry) connections(ctx context.Context) (int, error) {
-	r, err := a.ask(ctx, http.MethodGet, "/v1/status", nil)
-	if err != nil {
-		return 0, err
-	}
+// connections returns the number of clients that are connected to the node.
+func (r *run) connections(ctx context.Context) (int, error) {
+	a, err := r.node.Ask(ctx, http.MethodGet, "/v1/status", nil)
 	var s admin.Status
-	if err := json.Unmarshal(r.Body, &s); err != nil {
-		return 0, err
+	if err == nil {
+		err = json.Unmarshal(a.Body, &s)
 	}
-	return s.Counters.Connections, nil
+	return s.Counters.Connections, err
 }

@@ -2,51 +2,69 @@ package main
 
 import (
 	"context"
+	"math/rand/v2"
 	"sync"
+	"time"
+
+	"weida/fuzz/internal/history"
 )
 
-// gate tells those who work on the node when there is one. They work in sessions: a session begins while the node is
-// up and nobody wants quiet, and ends by itself soon after that changes.
+// gate lets workers run sessions while the node is up and no pause is requested. A session ends by itself soon after
+// either changes.
 type gate struct {
-	mu      sync.Mutex
-	cond    *sync.Cond
-	life    context.Context // ends with the node's present life; nil between lives
-	end     context.CancelFunc
-	quiet   context.Context // ends when quiet is asked for
-	hush    context.CancelFunc
-	run     context.Context // ends with the run
-	abort   context.CancelFunc
-	parking bool
-	active  int // sessions
+	mu           sync.Mutex
+	cond         *sync.Cond
+	incarnation  context.Context // ends when the node is killed; nil while it is down
+	end          context.CancelFunc
+	paused       context.Context // ends when a pause is requested
+	requestPause context.CancelFunc
+	run          context.Context // ends with the run
+	abort        context.CancelFunc
+	parking      bool
+	active       int // sessions
 }
 
 func newGate() *gate {
 	g := &gate{}
 	g.cond = sync.NewCond(&g.mu)
 	g.run, g.abort = context.WithCancel(context.Background())
-	g.quiet, g.hush = context.WithCancel(g.run)
+	g.paused, g.requestPause = context.WithCancel(g.run)
 	return g
 }
 
-// session is one worker's time at work.
-type session struct {
-	life  context.Context // ends when the node is killed
-	quiet context.Context // ends when the worker is to come to an end
-	run   context.Context // ends when there will be no life any more
+// session holds the gate's contexts for one turn of one worker.
+type session struct{ incarnation, paused, run context.Context }
+
+// repeat runs one session after another, with a random delay between them, until the run is over.
+func (g *gate) repeat(rng *rand.Rand, delayMax time.Duration, work func(session)) {
+	for s, ok := g.enter(); ok; s, ok = g.enter() {
+		work(s)
+		g.leave()
+		pause(s.paused, rng, delayMax)
+	}
 }
 
-// enter waits until there is something to work on; false when the run is over.
+// pause waits for a random time, or until ctx ends.
+func pause(ctx context.Context, rng *rand.Rand, most time.Duration) {
+	select {
+	case <-ctx.Done():
+		time.Sleep(time.Millisecond) // the caller must not spin
+	case <-time.After(time.Duration(rng.Int64N(int64(most)))):
+	}
+}
+
+// enter waits until a session may start. It returns false when the run is over.
 func (g *gate) enter() (session, bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for g.run.Err() == nil && (g.life == nil || g.parking) {
+	for g.run.Err() == nil && (g.incarnation == nil || g.parking) {
 		g.cond.Wait()
 	}
 	if g.run.Err() != nil {
 		return session{}, false
 	}
 	g.active++
-	return session{g.life, g.quiet, g.run}, true
+	return session{g.incarnation, g.paused, g.run}, true
 }
 
 func (g *gate) leave() {
@@ -56,10 +74,10 @@ func (g *gate) leave() {
 	g.cond.Broadcast()
 }
 
-// begin says that a life is ready, ended that it is not any more.
+// begin announces that the node is ready, and ended that it was killed.
 func (g *gate) begin() {
 	g.mu.Lock()
-	g.life, g.end = context.WithCancel(g.run)
+	g.incarnation, g.end = context.WithCancel(g.run)
 	g.mu.Unlock()
 	g.cond.Broadcast()
 }
@@ -67,20 +85,20 @@ func (g *gate) begin() {
 func (g *gate) ended() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.life != nil {
+	if g.incarnation != nil {
 		g.end()
-		g.life = nil
+		g.incarnation = nil
 	}
 }
 
-// park asks for quiet and waits until all sessions have ended; false if ctx ends first.
+// park requests a pause and waits until all sessions have ended. It returns false if ctx ends first.
 func (g *gate) park(ctx context.Context) bool {
 	stop := context.AfterFunc(ctx, g.cond.Broadcast)
 	defer stop()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.parking = true
-	g.hush()
+	g.requestPause()
 	for g.active > 0 && ctx.Err() == nil {
 		g.cond.Wait()
 	}
@@ -91,12 +109,12 @@ func (g *gate) park(ctx context.Context) bool {
 func (g *gate) resume() {
 	g.mu.Lock()
 	g.parking = false
-	g.quiet, g.hush = context.WithCancel(g.run)
+	g.paused, g.requestPause = context.WithCancel(g.run)
 	g.mu.Unlock()
 	g.cond.Broadcast()
 }
 
-// close lets nobody in any more.
+// close ends the run.
 func (g *gate) close() {
 	g.mu.Lock()
 	g.abort()
@@ -104,56 +122,57 @@ func (g *gate) close() {
 	g.cond.Broadcast()
 }
 
-// slot is a name at which queues come and go.
+// slot is a queue name, which successive queues may have.
 type slot struct {
-	name string
-	plan plan
+	plan
 
 	mu    sync.Mutex
-	now   *tenant // guarded by mu; nil while there is none that anybody may use
+	now   *tenant // guarded by mu; nil while no queue is ready
 	users int     // guarded by mu; sessions of all tenants
 }
 
-// plan is what is done with the queues of a name.
+// plan says what the manager does with the queues of a name.
 type plan struct {
+	name       string
 	durability string
-	limits     bool // they come, change and go
+	limits     bool // limits are set, changed and removed
 	purges     bool
-	reborn     bool // it is deleted and made again
+	recreate   bool // the queue is deleted and created again
 }
 
-// tenant is one queue.
+// tenant is one of the queues that have a slot's name.
 type tenant struct {
-	place
+	history.Queue
 	durability string
-	leaving    context.Context // ends when its deletion is about to be asked for
+	leaving    context.Context // ends when its deletion is about to be requested
 	leave      context.CancelFunc
 	over       context.Context // ends when it is gone
 	gone       context.CancelFunc
 }
 
-func newTenant(p place, durability string) *tenant {
-	t := &tenant{place: p, durability: durability}
+func newTenant(q history.Queue, durability string) *tenant {
+	t := &tenant{Queue: q, durability: durability}
 	t.leaving, t.leave = context.WithCancel(context.Background())
 	t.over, t.gone = context.WithCancel(context.Background())
 	return t
 }
 
-// join begins a session with the present queue; nil if there is none.
-func (s *slot) join() *tenant {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.now != nil && s.now.over.Err() == nil {
+// using wraps work so that it runs with the current queue and counts as its user. Without a queue it does nothing.
+func (s *slot) using(work func(session, *tenant)) func(session) {
+	return func(turn session) {
+		s.mu.Lock()
+		t := s.now
+		if t == nil || t.over.Err() != nil {
+			s.mu.Unlock()
+			return
+		}
 		s.users++
-		return s.now
+		s.mu.Unlock()
+		work(turn, t)
+		s.mu.Lock()
+		s.users--
+		s.mu.Unlock()
 	}
-	return nil
-}
-
-func (s *slot) quit() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.users--
 }
 
 func (s *slot) tenant() *tenant {
@@ -162,21 +181,21 @@ func (s *slot) tenant() *tenant {
 	return s.now
 }
 
-// let gives the name to a queue, or to none.
-func (s *slot) let(t *tenant) {
+// assign gives the name to a queue, or to none.
+func (s *slot) assign(t *tenant) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.now = t
 }
 
-// empty says that no session knows the queues that had the name.
+// empty reports whether no session uses a current or former queue of this name.
 func (s *slot) empty() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.users == 0
 }
 
-// either is a context that ends with the first of several.
+// either returns a context that ends when any of its arguments does.
 func either(all ...context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(all[0])
 	var stops []func() bool

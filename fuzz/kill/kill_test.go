@@ -8,11 +8,12 @@ import (
 	"strconv"
 	"testing"
 
+	"weida/fuzz/internal/history"
 	"weida/internal/testseed"
 )
 
-// TestKill kills a real node a few times under everything that can be done to it (nats-server 6888). WEIDA_KILLS sets
-// how often, WEIDA_SEED repeats a load.
+// TestKill kills a real node a few times under a mixed load (nats-server 6888). WEIDA_KILLS sets
+// the number of kills and WEIDA_SEED the seed.
 func TestKill(t *testing.T) {
 	o := options{kills: 6, seed: testseed.First(t), dir: os.TempDir(), loadMS: 2000}
 	if text := os.Getenv("WEIDA_KILLS"); text != "" {
@@ -22,25 +23,24 @@ func TestKill(t *testing.T) {
 		}
 	}
 	t.Logf("seed %d; repeat with WEIDA_SEED=%d WEIDA_KILLS=%d go test -run TestKill ./fuzz/kill", o.seed, o.seed, o.kills)
-	var list []event
+	var list []history.Event
 	if o.kills <= 20 {
-		o.record = func(e event) { list = append(list, e) }
+		o.record = func(e history.Event) { list = append(list, e) }
 	}
 	c, err := crash(o)
 	t.Logf("\n%s", table(o, c))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if c.written+c.flushed == 0 {
+	if c.Written+c.Flushed == 0 {
 		t.Fatal("no message was confirmed: the run shows nothing")
 	}
 	if list != nil {
-		t.Run("Lies", func(t *testing.T) { spoil(t, list, o.seed) })
+		t.Run("Mutations", func(t *testing.T) { checkMutations(t, list, o.seed) })
 	}
 }
 
-// TestKillSeesLoss: a disk that forgets what it was given between two lives is found out, though all that stands on it
-// is whole.
+// TestKillSeesLoss: a data directory that is rolled back between two starts is detected, although its files are intact.
 func TestKillSeesLoss(t *testing.T) {
 	saved := filepath.Join(t.TempDir(), "saved")
 	rollBack := func(data string, kills int) error {
@@ -56,7 +56,7 @@ func TestKillSeesLoss(t *testing.T) {
 	_, err := crash(o)
 	var found *violation
 	if !errors.As(err, &found) {
-		t.Fatalf("seed %d: written bytes were taken away, and the check says %v", o.seed, err)
+		t.Fatalf("seed %d: the data directory was rolled back, but the run returned %v", o.seed, err)
 	}
 	t.Logf("%.300v", err)
 }

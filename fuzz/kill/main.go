@@ -11,10 +11,10 @@ import (
 
 func main() {
 	o := options{live: os.Stderr}
-	flag.IntVar(&o.kills, "kills", 100, "how often to kill")
-	flag.Uint64Var(&o.seed, "seed", rand.Uint64()>>16, "decides load and moments")
-	flag.StringVar(&o.dir, "dir", ".", "where kill-artefacts-SEED is made; removed if nothing is wrong")
-	flag.IntVar(&o.loadMS, "load", 2000, "longest load before a kill, in milliseconds; mostly it is far shorter")
+	flag.IntVar(&o.kills, "kills", 100, "number of kills")
+	flag.Uint64Var(&o.seed, "seed", rand.Uint64()>>16, "seed for the load and the timing of kills")
+	flag.StringVar(&o.dir, "dir", ".", "parent directory of kill-artefacts-SEED, which a successful run removes")
+	flag.IntVar(&o.loadMS, "load", 2000, "maximum time under load before each kill, in milliseconds")
 	flag.Parse()
 	c, err := crash(o)
 	fmt.Fprintln(os.Stderr)
@@ -23,26 +23,28 @@ func main() {
 		fmt.Fprintln(os.Stderr, "kill:", err)
 		os.Exit(1)
 	}
-	fmt.Printf("nothing contradicts what was confirmed; more: go run ./fuzz/kill --kills 10000 --seed %d\n", o.seed)
+	fmt.Printf("no violations; for a longer run: go run ./fuzz/kill --kills 10000 --seed %d\n", o.seed)
 }
 
-// table says what a run did.
+// table summarizes a run.
 func table(o options, c counts) string {
 	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 8, 2, ' ', 0)
 	row := func(format string, args ...any) { fmt.Fprintf(w, format+"\n", args...) }
 	row("kills, seed\t%d, %d", o.kills, o.seed)
-	row("messages sent, sent again\t%d, %d", c.messages, c.again)
-	row("confirmed: written, flushed\t%d, %d", c.written, c.flushed)
-	row("accepted only, refused, no answer\t%d, %d, %d", c.accepted, c.refused, c.unknown)
-	row("confirmed in a later life than sent in\t%d", c.crossed)
-	row("refused for a limit; found without an answer\t%d; %d", c.limited, c.found)
-	row("deliveries, of these again\t%d, %d", c.deliveries, c.redeliveries)
-	row("accepts, releases, rejects, no answer\t%d, %d, %d, %d", c.accepts, c.releases, c.rejects, c.settlesUnknown)
-	row("purges, messages purged\t%d, %d", c.purges, c.purged)
-	row("changes asked for, refused; queues made, deleted\t%d, %d; %d, %d", c.mutations, c.conflicts, c.made, c.deletions)
-	row("queues looked through, messages found there\t%d, %d", c.audits, c.present)
-	row("data directories verified offline, 0 damaged\t%d", c.verified)
-	_ = w.Flush() // memory takes everything
+	row("messages, resends\t%d, %d", c.Published-c.Resent, c.Resent)
+	row("confirmed: written, flushed\t%d, %d", c.Written, c.Flushed)
+	row("accepted only, refused, indeterminate\t%d, %d, %d", c.Uncommitted, c.Refused, c.Unknown)
+	row("sent before a restart and confirmed after it\t%d", c.AcrossRestart)
+	row("refused by a limit; indeterminate but stored\t%d; %d", c.OverLimit, c.Found)
+	row("deliveries, redeliveries\t%d, %d", c.Delivered, c.Redelivered)
+	row("accepts, releases, rejects, unanswered settles\t%d, %d, %d, %d", c.Accepted, c.Released, c.Rejected,
+		c.SettlesUnknown)
+	row("purges, messages purged\t%d, %d", c.Purges, c.Purged)
+	row("changes requested, refused; queues created, deleted\t%d, %d; %d, %d", c.Changes, c.ChangesRefused, c.Created,
+		c.Deleted)
+	row("queue audits, messages listed\t%d, %d", c.Audits, c.Audited)
+	row("offline verifications of the data directory\t%d", c.verified)
+	_ = w.Flush() // a strings.Builder cannot fail
 	return b.String()
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -10,109 +9,96 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"weida/broker/client"
+	"weida/fuzz/internal/fleet"
+	"weida/fuzz/internal/history"
 	"weida/fuzz/internal/process"
 )
 
-// options of a run; each field's flag or variable is in main.go.
+// workMax is the timeout after which a run counts as stuck. It is not a performance limit.
+const workMax = 60 * time.Second
+
+// options configure a run. Their flags are in main.go.
 type options struct {
 	kills  int
 	seed   uint64
-	dir    string    // where the run's directory is made
-	loadMS int       // longest load before a kill
-	live   io.Writer // the live line; nil for none
-	// tamper spoils the data directory between a kill and the next start; nil for none. It shows that the check sees.
+	dir    string    // parent of the run's directory
+	loadMS int       // maximum time under load before a kill
+	live   io.Writer // for the progress line; optional
+	// tamper modifies the data directory between a kill and the next start, to prove that loss is detected. Optional.
 	tamper func(data string, kills int) error
-	record func(event) // is given the history, in order; nil for none
+	record func(history.Event) // receives every event in order; optional
 }
 
-// run is one node with those who work on it, and the model of both.
+// counts are the figures of the final table.
+type counts struct {
+	history.Counted
+	verified int
+}
+
+// run is one node, the workers that load it, and their history.
 type run struct {
 	o        options
 	rng      *rand.Rand
-	dir      string // everything of this run
-	node     *node
+	bin      string
+	fleet    *fleet.Fleet
+	node     *fleet.Node
+	history  *recorder
 	gate     *gate
 	slots    []*slot
 	workers  sync.WaitGroup
-	kills    int
-	lives    int
 	began    time.Time
-	numbers  atomic.Int64
-	streams  atomic.Int64
-	verified atomic.Int64
-	wrong    chan struct{} // closed at the first violation
-
-	mu      sync.Mutex
-	model   *model   // guarded by mu
-	journal *journal // guarded by mu
-	failed  error    // guarded by mu; of the journal
+	kills    int
+	boots    uint64
+	verified int
 }
 
-// plans are the names of a run's queues and what is done with them.
-var plans = map[string]plan{
-	"steady":  {durability: "flushed"},
-	"written": {durability: "written", purges: true},
-	"purged":  {durability: "flushed", purges: true},
-	"limited": {durability: "flushed", limits: true},
-	"reborn":  {durability: "flushed", reborn: true, purges: true},
-	"again":   {durability: "flushed", reborn: true, limits: true},
+// plans describe the queues of a run.
+var plans = []plan{
+	{name: "steady", durability: "flushed"},
+	{name: "written", durability: "written", purges: true},
+	{name: "purged", durability: "flushed", purges: true},
+	{name: "limited", durability: "flushed", limits: true},
+	{name: "recreated", durability: "flushed", recreate: true, purges: true},
+	{name: "recreated-limited", durability: "flushed", recreate: true, limits: true},
 }
 
-var planNames = []string{"steady", "written", "purged", "limited", "reborn", "again"}
-
-// crash does a whole run. On an error the run's directory is kept, and the error names it.
+// crash performs a whole run. After a failure it keeps the run's directory and names it in the error.
 func crash(o options) (c counts, err error) {
-	r := &run{
-		o: o, rng: rand.New(rand.NewPCG(o.seed, 1)), model: newModel(), gate: newGate(),
-		wrong: make(chan struct{}),
-	}
-	if r.dir, err = filepath.Abs(filepath.Join(o.dir, fmt.Sprintf("kill-artefacts-%d", o.seed))); err != nil {
-		return c, err
-	}
-	if err := os.Mkdir(r.dir, 0o700); err != nil {
-		return c, fmt.Errorf("%w; what an earlier run kept is not touched: move it away, or take another seed", err)
-	}
-	said, err := os.Create(filepath.Join(r.dir, "node.out"))
+	r := &run{o: o, rng: rand.New(rand.NewPCG(o.seed, 1)), gate: newGate()}
+	dir, err := filepath.Abs(filepath.Join(o.dir, fmt.Sprintf("kill-artefacts-%d", o.seed)))
 	if err != nil {
 		return c, err
 	}
-	defer func() { _ = said.Close() }() // for people to read
-	bin, err := process.Build(r.dir)
-	if err != nil {
-		return c, errors.Join(err, os.RemoveAll(r.dir))
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return c, fmt.Errorf("%w; move the files of the earlier run away, or use another seed", err)
 	}
-	r.node = newNode(bin, filepath.Join(r.dir, "node"), said)
-	if r.journal, err = newJournal(r.dir); err != nil {
-		return c, err
-	}
-	if err = r.node.prepare(); err == nil {
-		err = r.play()
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.model.counts.verified = int(r.verified.Load())
-	err = errors.Join(err, r.failed, r.journal.close())
-	for i := range r.model.wrong {
-		err = errors.Join(err, &r.model.wrong[i])
+	if r.bin, err = process.Build(dir); err == nil {
+		r.fleet, err = fleet.New(fleet.Options{Bin: r.bin, Dir: dir, Nodes: 1, Standalone: true})
 	}
 	if err != nil {
-		return r.model.counts, fmt.Errorf("seed %d, after %d kills: %w\nkept: %s", o.seed, r.kills, err, r.dir)
+		return c, errors.Join(err, os.RemoveAll(dir))
 	}
-	return r.model.counts, os.RemoveAll(r.dir)
+	r.node = r.fleet.Nodes[0]
+	if r.history, err = newRecorder(dir, o.record); err != nil {
+		return c, errors.Join(err, r.fleet.End())
+	}
+	err = errors.Join(r.play(), r.history.finish())
+	c = counts{r.history.counted(), r.verified}
+	if err != nil {
+		return c, fmt.Errorf("seed %d, after %d kills: %w\nkept: %s", o.seed, r.kills, err, dir)
+	}
+	return c, os.RemoveAll(dir)
 }
 
-// play starts those who work on the node, and gives them one life of it after another.
+// play starts the workers, makes the kills and ends with the final audit.
 func (r *run) play() (err error) {
 	defer func() {
 		r.gate.ended()
 		r.gate.close()
-		if r.node.Alive() {
-			err = errors.Join(err, r.node.Kill())
-		}
+		err = errors.Join(err, r.fleet.End())
 		r.workers.Wait()
 	}()
 	r.began = time.Now()
@@ -121,30 +107,30 @@ func (r *run) play() (err error) {
 		worker++
 		return rand.New(rand.NewPCG(r.o.seed, worker))
 	}
-	for _, name := range planNames {
-		s := &slot{name: name, plan: plans[name]}
+	for _, plan := range plans {
+		s := &slot{plan: plan}
 		r.slots = append(r.slots, s)
 		g := &manager{r: r, slot: s, rng: draw()}
-		r.workers.Go(g.work)
+		r.workers.Go(func() { r.gate.repeat(g.rng, 60*time.Millisecond, g.step) })
 		for _, id := range []string{"", "p1", "p2"} {
 			p := &producer{r: r, slot: s, rng: draw(), id: id}
-			r.workers.Go(p.work)
+			r.workers.Go(func() { r.gate.repeat(p.rng, 10*time.Millisecond, s.using(p.session)) })
 		}
 		for _, own := range []string{"c1", "c2"} {
 			k := &consumer{r: r, slot: s, rng: draw(), own: own}
-			r.workers.Go(k.work)
+			r.workers.Go(func() { r.gate.repeat(k.rng, 10*time.Millisecond, s.using(k.session)) })
 		}
 	}
-	if err := r.loop(); err != nil || r.contradicted() {
+	if err := r.loop(); err != nil || r.history.failed.Load() {
 		return err
 	}
 	return r.last()
 }
 
-// loop alternates: start, now and then look at everything, load, kill.
+// loop repeats: start the node, sometimes audit, apply load, kill.
 func (r *run) loop() error {
 	for audit := 0; r.kills < r.o.kills; audit++ {
-		if err := r.begin(true); err != nil {
+		if err := r.start(true); err != nil {
 			return err
 		}
 		if audit > 2 && r.rng.IntN(8) == 0 || audit == 12 {
@@ -156,19 +142,18 @@ func (r *run) loop() error {
 		}
 		r.gate.begin()
 		r.load()
-		if err := r.strike(); err != nil {
+		if err := r.kill(); err != nil {
 			return err
 		}
 		r.report()
-		if r.contradicted() {
+		if r.history.failed.Load() {
 			return nil
 		}
 	}
 	return nil
 }
 
-// load lets everybody work until so many things were answered, which is a moment of no particular kind, or until it
-// takes too long.
+// load lets the workers run until a random number of calls were answered, or until loadMS has passed.
 func (r *run) load() {
 	goal := r.rng.IntN(800)
 	if r.rng.IntN(10) == 0 {
@@ -176,119 +161,68 @@ func (r *run) load() {
 	}
 	from := r.answers()
 	end := time.Now().Add(time.Duration(r.o.loadMS) * time.Millisecond)
-	for r.answers() < from+goal && time.Now().Before(end) && !r.contradicted() {
+	for r.answers() < from+goal && time.Now().Before(end) && !r.history.failed.Load() {
 		time.Sleep(time.Duration(r.rng.IntN(2000)) * time.Microsecond)
 	}
 }
 
 func (r *run) answers() int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	c := &r.model.counts
-	return c.written + c.flushed + c.refused + c.deliveries + c.accepts + c.rejects + c.releases
+	c := r.history.counted()
+	return c.Written + c.Flushed + c.Refused + c.Delivered + c.Settled
 }
 
-// begin starts the node; with strikes it is now and then killed on the way up, once or more.
-func (r *run) begin(strikes bool) error {
-	for strikes && r.kills > 0 && r.kills < r.o.kills && r.rng.IntN(8) == 0 {
+// start starts the node. With earlyKills it sometimes kills it during startup first.
+func (r *run) start(earlyKills bool) error {
+	for earlyKills && r.kills > 0 && r.kills < r.o.kills && r.rng.IntN(8) == 0 {
 		if err := r.node.Launch(); err != nil {
 			return err
 		}
 		time.Sleep(time.Duration(r.rng.IntN(80_000)) * time.Microsecond)
-		if err := r.strike(); err != nil {
+		if err := r.kill(); err != nil {
 			return err
 		}
 	}
 	if r.o.tamper != nil && r.kills > 0 {
-		if err := r.o.tamper(r.node.data(), r.kills); err != nil {
+		if err := r.o.tamper(r.node.Dir, r.kills); err != nil {
 			return err
 		}
 	}
-	err := r.node.start()
-	var ended *process.EndedError
-	for tries := 0; errors.As(err, &ended) && r.node.AddressTaken() && tries < 10; tries++ {
-		if err = r.node.configure("127.0.0.1:0", "127.0.0.1:0"); err == nil {
-			err = r.node.start()
-		}
+	if _, err := r.node.Start(); err != nil {
+		return err
 	}
-	if err == nil {
-		r.lives++
-		r.note(started{r.lives})
-	}
-	return err
+	r.boots++
+	r.history.Note(&history.Boot{Node: r.node.Name, Incarnation: r.boots})
+	return nil
 }
 
-// strike is the kill.
-func (r *run) strike() error {
+// kill kills the node and sometimes verifies its files.
+func (r *run) kill() error {
 	r.kills++
 	err := r.node.Kill()
-	r.note(killed{r.lives})
+	ref := r.history.Ref()
+	r.history.Note(&history.Fault{Ref: ref, Fault: history.Kill, Nodes: []string{r.node.Name}})
+	r.history.Note(&history.FaultDone{Ref: ref})
 	r.gate.ended()
 	if err == nil && r.kills > 1 && r.rng.IntN(12) == 0 {
-		_, err = r.whole()
+		_, err = r.verifyFiles()
 	}
 	return err
 }
 
-func (r *run) contradicted() bool {
-	select {
-	case <-r.wrong:
-		return true
-	default:
-		return false
+// noteError records a client error, unless the client's own shutdown caused it.
+func (r *run) noteError(q history.Queue, doing string, err error) {
+	if err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, client.ErrClosed) {
+		r.history.Note(&history.Failure{Queue: q, Doing: doing, Code: codeOf(err), Text: err.Error()})
 	}
 }
 
-// number is one that names a message or an operation.
-func (r *run) number() int { return int(r.numbers.Add(1)) }
-
-func (r *run) stream() int { return int(r.streams.Add(1)) }
-
-func (r *run) registry() *registry { return &registry{r.node.adminAt()} }
-
-// note tells the model of an event.
-func (r *run) note(e event) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	before := len(r.model.wrong)
-	r.model.apply(e)
-	if r.o.record != nil {
-		r.o.record(e)
-	}
-	r.failed = errors.Join(r.failed, r.journal.add(r.model.now, e))
-	if before == 0 && (len(r.model.wrong) > 0 || r.failed != nil) && !r.contradicted() {
-		close(r.wrong)
-	}
-}
-
-// odd notes an error that a client got, unless it is that of its own end.
-func (r *run) odd(p place, doing string, err error) {
-	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, client.ErrClosed) {
-		return
-	}
-	r.note(trouble{place: p, Doing: doing, Code: codeOf(err), Text: err.Error()})
-}
-
-// backlog is how many messages a queue holds, about.
-func (r *run) backlog(uid uint64) int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if q := r.model.queues[uid]; q != nil {
-		return q.backlog
-	}
-	return 0
-}
-
+// report prints the progress line.
 func (r *run) report() {
 	if r.o.live == nil {
 		return
 	}
-	r.mu.Lock()
-	c := r.model.counts
-	r.mu.Unlock()
-	var b bytes.Buffer
-	fmt.Fprintf(&b, "\rkill %d of %d · seed %d · %.2f s a kill · %d messages, %d deliveries, %d settled, %d purges, "+
-		"%d deletions \x1b[K", r.kills, r.o.kills, r.o.seed, time.Since(r.began).Seconds()/float64(r.kills), c.messages,
-		c.deliveries, c.accepts+c.rejects, c.purges, c.deletions)
-	_, _ = r.o.live.Write(b.Bytes()) // nobody has to look
+	c := r.history.counted()
+	fmt.Fprintf(r.o.live, "\rkill %d of %d · seed %d · %.2f s per kill · %d messages, %d deliveries, %d settled, "+
+		"%d purges, %d deletions \x1b[K", r.kills, r.o.kills, r.o.seed, time.Since(r.began).Seconds()/float64(r.kills),
+		c.Published-c.Resent, c.Delivered, c.Accepted+c.Rejected, c.Purges, c.Deleted)
 }

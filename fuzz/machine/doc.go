@@ -1,10 +1,7 @@
-// Package machine tests the store on real, small file systems that it makes, mounts and breaks: what `go test ./...`
-// cannot do without root. It has tests only.
+// Package machine tests the store on small real file systems that it creates, mounts and breaks. It has only tests, and
+// they need root.
 //
-// Its tests are called TestMachine…; they are skipped with a reason where they are not asked for, and run in the step
-// `.ci/run machine`, which sets WEIDA_MACHINE: then a missing tool or right is a failure. Each test has an image and a
-// mount of its own in its temporary directory and takes both away again. One process at a time; nothing outside the
-// test's directory is touched but one loop device.
-//
-// The faults that it makes are those of docs/guarantees.md.
+// The tests are skipped unless WEIDA_MACHINE is set, as `.ci/run machine` does; then a missing tool or privilege is a
+// failure. Each test uses one loop device, and an image and a mount in its temporary directory. Run one test process at
+// a time. The fault model is in docs/guarantees.md.
 package machine

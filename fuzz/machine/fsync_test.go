@@ -29,7 +29,7 @@ func TestMachineConformance(t *testing.T) {
 	}
 }
 
-// TestMachineFull: a full disk is ErrDiskFull from whatever needs room, and no longer once there is room.
+// TestMachineFull: a full disk is ErrDiskFull from every call that needs space, until space is freed.
 func TestMachineFull(t *testing.T) {
 	asked(t)
 	dir := mount(t, image(t, "ext4", 8))
@@ -60,10 +60,10 @@ func TestMachineFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := f.Allocate(0, 1<<20); err != nil {
-		t.Fatalf("preallocating after room was made: %v", err)
+		t.Fatalf("preallocating after space was freed: %v", err)
 	}
 	if err := fsync.WriteFileAtomic(fs, dir, "small", block); err != nil {
-		t.Fatalf("WriteFileAtomic after room was made: %v", err)
+		t.Fatalf("WriteFileAtomic after space was freed: %v", err)
 	}
 	if err := f.Close(); err != nil {
 		t.Fatal(err)

@@ -271,7 +271,7 @@ func (p *powerCut) cut(t *testing.T, rng *rand.Rand) error {
 	return err
 }
 
-// look opens what a cut left, checks it and lives on with it for a moment.
+// look opens what a cut left, checks it and uses it briefly.
 func (p *powerCut) look(dir string, flushed []segment.Index) error {
 	b, err := openBox(fsync.OS(), dir, p.strategy)
 	if err != nil {
@@ -291,7 +291,7 @@ func (p *powerCut) look(dir string, flushed []segment.Index) error {
 	return errors.Join(err, b.flush(), b.close())
 }
 
-// TestMachineStoreFull: a full disk refuses appends and loses nothing; with room again they go on, without a restart.
+// TestMachineStoreFull: a full disk refuses appends and loses nothing; they resume once space is freed.
 func TestMachineStoreFull(t *testing.T) {
 	asked(t)
 	dir := mount(t, image(t, "ext4", 24))

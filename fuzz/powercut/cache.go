@@ -9,7 +9,7 @@ import (
 // Sector is the unit in which a cut keeps or loses what was written, in bytes. Every write is made of whole sectors.
 const Sector = 512
 
-// Keep is what a cut leaves of what no flush has reached.
+// Keep says which unflushed writes survive a cut.
 type Keep int
 
 // What a cut may leave.
@@ -31,19 +31,19 @@ func (k Keep) String() string {
 	return fmt.Sprintf("keep %d", int(k))
 }
 
-// Loss is what a cut did with what no flush had reached, in sectors. A sector that was written twice counts twice.
+// Loss counts the unflushed sectors at a cut, and how many were kept. A sector that was written twice counts twice.
 type Loss struct {
 	Unflushed int
 	Kept      int
 }
 
-// media is what stays when the power goes.
+// media is the storage that survives a power cut.
 type media interface {
 	io.ReaderAt
 	io.WriterAt
 }
 
-// cache is what a disk keeps of writes until they are flushed. Not safe for concurrent use.
+// cache holds a device's unflushed writes. It is not safe for concurrent use.
 type cache struct {
 	media  media
 	limit  int64            // of held
@@ -75,13 +75,13 @@ func (c *cache) read(b []byte, off int64) error {
 	return nil
 }
 
-// write takes data, which is the cache's from now on.
+// write takes ownership of data.
 func (c *cache) write(data []byte, off int64) error {
 	w := write{off, data}
 	c.writes = append(c.writes, w)
 	c.held += int64(len(data))
 	w.each(func(sector int64, s []byte) { c.newest[sector] = s })
-	for c.held > c.limit { // a disk makes room as it likes
+	for c.held > c.limit { // a real disk also writes back without a flush
 		if err := c.settle(c.writes[0]); err != nil {
 			return err
 		}
@@ -128,7 +128,7 @@ func (c *cache) drop() {
 	clear(c.newest)
 }
 
-// cut ends all writes: what is kept is on the media, in the order of writing, and the rest is gone.
+// cut writes the surviving sectors to the media in their original order, and discards the rest.
 func (c *cache) cut(k Keep, rng *rand.Rand) (l Loss, err error) {
 	chance := map[Keep]float64{Nothing: 0, Some: rng.Float64(), Everything: 1}[k]
 	for _, w := range c.writes {

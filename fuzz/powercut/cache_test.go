@@ -101,7 +101,7 @@ func playCut(t *testing.T, v *device, disk memory, k Keep, rng *rand.Rand) Loss 
 		"read": v.read(1, all, 0), "write": v.write(1, all, 0), "flush": v.flush(1),
 	} {
 		if err == nil {
-			t.Errorf("%s of a life that is over", what)
+			t.Errorf("%s of an incarnation that is over", what)
 		}
 	}
 	return l

@@ -8,18 +8,18 @@ import (
 	"time"
 )
 
-// errIO is what a device says of whatever it does not do.
-var errIO = errors.New("powercut: input/output error, as ordered")
+// errIO is the error of every injected failure.
+var errIO = errors.New("powercut: input/output error, injected")
 
 // Fault says which writes fail. The zero value is all of them.
 type Fault struct {
 	// Pattern is in the bytes of those that fail; nil is any.
 	Pattern []byte
-	// Count is how many fail before the device is well again; 0 is no end.
+	// Count is how many writes fail; 0 means all.
 	Count int
 }
 
-// Stats counts what a device was asked since New.
+// Stats counts a device's requests since New.
 type Stats struct {
 	Writes    int   // carried out
 	Bytes     int64 // of them
@@ -28,40 +28,40 @@ type Stats struct {
 	Unflushed int64 // bytes that no flush has reached now
 }
 
-// device is the disk behind its interface. A life is what lies between two cuts; who came in one is dead in the next.
+// device is the simulated block device. Each cut starts a new incarnation, and requests of earlier ones fail.
 type device struct {
 	size int64
 
-	mu     sync.Mutex
-	cache  *cache        // guarded by mu
-	rng    *rand.Rand    // guarded by mu; what a cut keeps
-	life   uint64        // guarded by mu
-	dead   chan struct{} // guarded by mu; closed by the cut that ends the life
-	faults []Fault       // guarded by mu
-	bad    int           // guarded by mu; flushes that are yet to fail
-	lies   bool          // guarded by mu; flushes do nothing
-	slow   time.Duration // guarded by mu; how much longer writes and flushes take
-	stall  chan struct{} // guarded by mu; nil, or closed when the device goes on
-	hold   []byte        // guarded by mu; what is in writes that wait for held
-	held   chan struct{} // guarded by mu; nil, or closed when they go on
-	stats  Stats         // guarded by mu
-	broken error         // guarded by mu; the image could not be written, which no test ordered
+	mu          sync.Mutex
+	cache       *cache        // guarded by mu
+	rng         *rand.Rand    // guarded by mu; what a cut keeps
+	incarnation uint64        // guarded by mu
+	dead        chan struct{} // guarded by mu; closed by the cut that ends the incarnation
+	faults      []Fault       // guarded by mu
+	bad         int           // guarded by mu; flushes that are yet to fail
+	lies        bool          // guarded by mu; flushes do nothing
+	slow        time.Duration // guarded by mu; how much longer writes and flushes take
+	stall       chan struct{} // guarded by mu; nil, or closed when the device goes on
+	hold        []byte        // guarded by mu; what is in writes that wait for held
+	held        chan struct{} // guarded by mu; nil, or closed when they go on
+	stats       Stats         // guarded by mu
+	broken      error         // guarded by mu; the image could not be written, which was not injected
 }
 
 func newDevice(m media, size, cache int64, seed uint64) *device {
 	return &device{
-		size: size, cache: newCache(m, cache), rng: rand.New(rand.NewPCG(seed, 0)), life: 1, dead: make(chan struct{}),
+		size: size, cache: newCache(m, cache), rng: rand.New(rand.NewPCG(seed, 0)), incarnation: 1, dead: make(chan struct{}),
 	}
 }
 
 // admit waits while the device is slow or stalled. If it returns nil it holds mu, and the device is neither stalled nor
 // cut: no request takes effect after Stall has returned.
-func (v *device) admit(life uint64, reads bool) error {
+func (v *device) admit(incarnation uint64, reads bool) error {
 	delayed := reads // reads are never slow
 	for {
 		v.mu.Lock()
 		dead, stall, slow := v.dead, v.stall, v.slow
-		over := life != v.life
+		over := incarnation != v.incarnation
 		if !over && stall == nil && (delayed || slow == 0) {
 			return nil
 		}
@@ -84,8 +84,8 @@ func (v *device) admit(life uint64, reads bool) error {
 	}
 }
 
-func (v *device) read(life uint64, b []byte, off int64) error {
-	if err := v.admit(life, true); err != nil {
+func (v *device) read(incarnation uint64, b []byte, off int64) error {
+	if err := v.admit(incarnation, true); err != nil {
 		return err
 	}
 	defer v.mu.Unlock()
@@ -113,9 +113,9 @@ func (v *device) holdBack(data []byte) {
 }
 
 // write takes a copy of data.
-func (v *device) write(life uint64, data []byte, off int64) error {
+func (v *device) write(incarnation uint64, data []byte, off int64) error {
 	v.holdBack(data)
-	if err := v.admit(life, false); err != nil {
+	if err := v.admit(incarnation, false); err != nil {
 		return err
 	}
 	defer v.mu.Unlock()
@@ -131,7 +131,7 @@ func (v *device) write(life uint64, data []byte, off int64) error {
 	return v.mark(v.cache.write(bytes.Clone(data), off))
 }
 
-// mark keeps, with mu held, an error that is not the device's but the machine's: what follows shows nothing.
+// mark remembers an error of the real disk, which invalidates the test. The caller holds mu.
 func (v *device) mark(err error) error {
 	if v.broken == nil {
 		v.broken = err
@@ -139,12 +139,12 @@ func (v *device) mark(err error) error {
 	return err
 }
 
-// whole says whether bytes at off are sectors of the device.
+// whole reports whether a range consists of whole sectors of the device.
 func (v *device) whole(b []byte, off int64) bool {
 	return off >= 0 && off%Sector == 0 && len(b)%Sector == 0 && off+int64(len(b)) <= v.size
 }
 
-// refuses says, with mu held, whether a fault takes this write.
+// refuses reports whether an injected fault fails this write. The caller holds mu.
 func (v *device) refuses(data []byte) bool {
 	for i := range v.faults {
 		f := &v.faults[i]
@@ -161,8 +161,8 @@ func (v *device) refuses(data []byte) bool {
 	return false
 }
 
-func (v *device) flush(life uint64) error {
-	if err := v.admit(life, false); err != nil {
+func (v *device) flush(incarnation uint64) error {
+	if err := v.admit(incarnation, false); err != nil {
 		return err
 	}
 	defer v.mu.Unlock()
@@ -178,11 +178,11 @@ func (v *device) flush(life uint64) error {
 	return v.mark(v.cache.flush())
 }
 
-// cut ends the life.
+// cut ends the incarnation.
 func (v *device) cut(k Keep) Loss {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.life++
+	v.incarnation++
 	close(v.dead)
 	v.dead, v.stall, v.held = make(chan struct{}), nil, nil
 	l, err := v.cache.cut(k, v.rng)
@@ -190,14 +190,14 @@ func (v *device) cut(k Keep) Loss {
 	return l
 }
 
-// now is the present life.
+// now is the present incarnation.
 func (v *device) now() uint64 {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.life
+	return v.incarnation
 }
 
-// order changes what the device does from now on.
+// order changes the device's faults.
 func (v *device) order(change func()) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Options are what a disk is. The zero value is one of ext4.
+// Options configure a disk. The zero value gives ext4.
 type Options struct {
 	// FS is the kind of file system: ext4, xfs or btrfs. Default ext4.
 	FS string
@@ -19,7 +19,7 @@ type Options struct {
 	Format string
 	// MountOptions holds more options for the mount, separated by commas.
 	MountOptions string
-	// Size is the device's, in bytes; what is not written takes no room. Default 320 MiB, which is enough for xfs.
+	// Size is the device's, in bytes; what is not written takes no space. Default 320 MiB, which is enough for xfs.
 	Size int64
 	// Cache bounds the writes that no flush has reached, in bytes. Default 32 MiB, all of it in memory.
 	Cache int64
@@ -64,7 +64,7 @@ func New(dir string, o Options) (d *Disk, err error) {
 		return nil, err
 	}
 	if err := sweep(); err != nil {
-		return nil, fmt.Errorf("powercut: take away what a killed process left: %w", err)
+		return nil, fmt.Errorf("powercut: remove the mounts of a killed process: %w", err)
 	}
 	if dir, err = filepath.Abs(dir); err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func New(dir string, o Options) (d *Disk, err error) {
 	return d, nil
 }
 
-// on gives the device's present life to the kernel, and mounts what is on it.
+// on attaches the device's current incarnation to a loop device and mounts it.
 func (d *Disk) on(flags uintptr) error {
 	device, fd, err := attach(d.Device())
 	if err != nil {
@@ -113,25 +113,24 @@ func (d *Disk) on(flags uintptr) error {
 	return nil
 }
 
-// Mount is the directory where the file system is, as long as there is power.
+// Mount returns the mount point.
 func (d *Disk) Mount() string { return d.mount }
 
-// Image is the file that holds what flushes have reached. Whoever reads it while the disk is in use sees it in motion.
+// Image returns the path of the file with the flushed data. It changes while the disk is in use.
 func (d *Disk) Image() string { return d.image }
 
-// Device is the device as a file: bytes in whole sectors. A descriptor is of the life in which it was opened.
+// Device returns the path of the device as a file, accessed in whole sectors. A cut invalidates open descriptors.
 func (d *Disk) Device() string { return filepath.Join(d.fuseDir, fileName) }
 
-// Cut takes the power, at once, and returns what became of what no flush had reached. From now on the device answers
-// nothing but errors, until Remount. Who still runs sees an input/output error, so the caller stalls the disk first and
-// kills who runs on it; a cut ends a stall, and what waits for the disk can end.
+// Cut cuts the power. Until Remount every request fails with an I/O error. So that no process sees that error, the
+// caller first stalls the disk and kills its users. The cut ends the stall.
 func (d *Disk) Cut(k Keep) Loss { return d.v.cut(k) }
 
-// Remount gives the power back and mounts what the cut has left. Nobody may use the disk any more. Without a cut
-// before it, the file system is unmounted in order. Faults that were ordered stay, but for a stall: a cut ends it.
+// Remount restores the power and mounts the file system again. The disk must have no users. Without a preceding cut it
+// unmounts cleanly. Injected faults stay in effect, except for a stall that a cut has ended.
 func (d *Disk) Remount() error { return d.remount(0) }
 
-// RemountReadOnly is Remount of a file system that takes no writes, like one that was found damaged.
+// RemountReadOnly is Remount with a read-only mount, like that of a damaged file system.
 func (d *Disk) RemountReadOnly() error { return d.remount(unix.MS_RDONLY) }
 
 func (d *Disk) remount(flags uintptr) error {
@@ -148,12 +147,12 @@ func (d *Disk) broken() error {
 	d.v.mu.Lock()
 	defer d.v.mu.Unlock()
 	if d.v.broken != nil {
-		return fmt.Errorf("powercut: image %s: %w; nothing that this disk did counts", d.image, d.v.broken)
+		return fmt.Errorf("powercut: image %s: %w; the test's result is invalid", d.image, d.v.broken)
 	}
 	return nil
 }
 
-// Close takes mounts and devices away and keeps the image. It lets a stalled device go on first.
+// Close ends a stall and removes the mounts and devices. It keeps the image.
 func (d *Disk) Close() error {
 	d.Heal()
 	err := unmount(d.mount)
@@ -171,19 +170,19 @@ func (d *Disk) Close() error {
 	return errors.Join(err, d.broken(), d.media.Close())
 }
 
-// FailWrites lets writes fail from now on, as f says. Several faults are in force side by side.
+// FailWrites makes the writes that f matches fail. Several faults can be in effect at once.
 func (d *Disk) FailWrites(f Fault) { d.v.order(func() { d.v.faults = append(d.v.faults, f) }) }
 
 // FailFlush lets the next n flushes of the device fail. What they were to flush stays in the cache.
 func (d *Disk) FailFlush(n int) { d.v.order(func() { d.v.bad += n }) }
 
-// Lie lets flushes report success and do nothing, from now on: a device that is not worth its name.
+// Lie makes flushes report success without doing anything.
 func (d *Disk) Lie() { d.v.order(func() { d.v.lies = true }) }
 
 // Slow makes every write and every flush take so much longer, from now on.
 func (d *Disk) Slow(by time.Duration) { d.v.order(func() { d.v.slow = by }) }
 
-// Stall lets no request end, until Heal or a cut.
+// Stall blocks all requests until Heal or a cut.
 func (d *Disk) Stall() {
 	d.v.order(func() {
 		if d.v.stall == nil {
@@ -203,8 +202,8 @@ func (d *Disk) StallIfUnflushed() (stalled bool) {
 	return stalled
 }
 
-// HoldWrites lets no write end that has pattern in its bytes, until Heal or a cut; all others go on. A second call
-// holds by its own pattern what comes from then on.
+// HoldWrites blocks the writes that contain pattern, until Heal or a cut. A second call replaces the pattern for later
+// writes.
 func (d *Disk) HoldWrites(pattern []byte) {
 	d.v.order(func() {
 		d.v.hold = pattern
@@ -214,13 +213,13 @@ func (d *Disk) HoldWrites(pattern []byte) {
 	})
 }
 
-// Heal ends every fault. What the file system made of it stays until Remount.
+// Heal ends every fault. Their effects on the file system stay until Remount.
 func (d *Disk) Heal() { d.v.order(d.v.heal) }
 
-// fillerName is the file that somebody else fills the file system with.
+// fillerName is the file that Fill creates.
 const fillerName = "foreign"
 
-// Fill leaves so many bytes free, about, by a file that is not the node's; Free takes it away.
+// Fill creates a file that leaves about the given number of bytes free.
 func (d *Disk) Fill(leave int64) error {
 	var s unix.Statfs_t
 	if err := unix.Statfs(d.mount, &s); err != nil {
@@ -247,14 +246,14 @@ func (d *Disk) Fill(leave int64) error {
 	return errors.Join(err, f.Close())
 }
 
-// Free takes away what Fill put there; a cut may bring it back. The room is there when it returns: of a file that is
-// only removed, xfs gives it back later.
+// Free removes the file of Fill; a cut may bring it back. The space is free on return, although xfs frees that of a
+// merely unlinked file later.
 func (d *Disk) Free() error {
 	path := filepath.Join(d.mount, fillerName)
 	return errors.Join(os.Truncate(path, 0), os.Remove(path))
 }
 
-// Stats counts what the device was asked.
+// Stats returns the device's request counts.
 func (d *Disk) Stats() Stats {
 	d.v.mu.Lock()
 	defer d.v.mu.Unlock()

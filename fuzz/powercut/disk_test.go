@@ -49,7 +49,7 @@ func put(t *testing.T, path string, data []byte) *os.File {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = f.Close() }) // of a life that may be over
+	t.Cleanup(func() { _ = f.Close() }) // of an incarnation that may be over
 	if _, err := f.Write(data); err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +85,7 @@ func TestDiskKeepsWhatWasFlushed(t *testing.T) {
 				}
 			}
 			for _, f := range []*os.File{f, lost, under} {
-				_ = f.Close() // of a life that is over
+				_ = f.Close() // of an incarnation that is over
 			}
 			must(t, d.Remount())
 			got, err := os.ReadFile(flushed)

@@ -47,7 +47,7 @@ func ends(t *testing.T, what string, f *os.File, want error) {
 
 // TestWhatAFailedFlushLeaves asks the kernel what the store's rules for failed flushes rest on: it reports a lost write
 // once to each who had the file open, the next flush succeeds, the cache shows what the disk does not have, and only
-// what is written anew is there.
+// what is written again is there.
 func TestWhatAFailedFlushLeaves(t *testing.T) {
 	each(t, Options{}, func(t *testing.T, d *Disk) {
 		path := filepath.Join(d.Mount(), "f")
@@ -70,9 +70,9 @@ func TestWhatAFailedFlushLeaves(t *testing.T) {
 		d.Heal()
 		_, err = a.WriteAt(newBytes, 0)
 		must(t, err)
-		ends(t, "what is written anew", a, nil)
+		ends(t, "what is written again", a, nil)
 		d.Cut(Nothing)
-		_, _ = a.Close(), b.Close() // of a life that is over
+		_, _ = a.Close(), b.Close() // of an incarnation that is over
 		_ = c.Close()
 		must(t, d.Remount())
 		if got, err := os.ReadFile(path); err != nil || !bytes.Equal(got, newBytes) {
@@ -104,10 +104,10 @@ func TestEveryWriteFails(t *testing.T) {
 			t.Errorf("making a file: %v", err)
 		}
 		d.Heal()
-		_, _ = f.Close(), made.Close() // of a life that is over
+		_, _ = f.Close(), made.Close() // of an incarnation that is over
 		must(t, d.Remount())
 		if got, err := os.ReadFile(f.Name()); err != nil || !bytes.Equal(got, oldBytes) {
-			t.Errorf("mounted anew, the file shows %.8q, %v", got, err)
+			t.Errorf("mounted again, the file shows %.8q, %v", got, err)
 		}
 	})
 }

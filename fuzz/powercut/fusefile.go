@@ -22,8 +22,8 @@ const requestMax = 128 << 10
 // requestsMax is how many requests may be under way at a time: as many as the loop device sends.
 const requestsMax = 128
 
-// fuseFile shows a device to the kernel as a file system that has one file. Whoever opens the file gets the present
-// life of the device: a loop device of an earlier life, which some mount of another namespace may still hold, is dead.
+// fuseFile serves the device as a FUSE file system with one file. A handle belongs to the incarnation in which it was
+// opened, so a loop device that survived a cut in another mount namespace cannot write.
 type fuseFile struct {
 	fuse.RawFileSystem // refuses what is not here
 	v                  *device
@@ -80,7 +80,7 @@ func (f *fuseFile) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.Attr
 	return fuse.OK
 }
 
-// Open begins a handle of the present life.
+// Open begins a handle of the present incarnation.
 func (f *fuseFile) Open(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
 	if in.NodeId != fileIno {
 		return fuse.EISDIR

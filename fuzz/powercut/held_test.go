@@ -10,10 +10,10 @@ import (
 )
 
 // TestHeldFileHoldsNoOther: one file's blocks do not reach the device, and the flush of another file of the same file
-// system ends all the same, if both have their room; that of the whole file system does not.
+// system ends all the same, if both have preallocated space; that of the whole file system does not.
 func TestHeldFileHoldsNoOther(t *testing.T) {
 	each(t, Options{}, func(t *testing.T, d *Disk) {
-		room := func(name string) *os.File {
+		preallocate := func(name string) *os.File {
 			f, err := os.Create(filepath.Join(d.Mount(), name))
 			must(t, err)
 			t.Cleanup(func() { must(t, f.Close()) })
@@ -21,7 +21,7 @@ func TestHeldFileHoldsNoOther(t *testing.T) {
 			must(t, f.Sync())
 			return f
 		}
-		held, free := room("held"), room("free")
+		held, free := preallocate("held"), preallocate("free")
 		d.HoldWrites(newBytes[:64])
 		_, err := held.WriteAt(newBytes, 0)
 		must(t, err)

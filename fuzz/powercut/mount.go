@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// system is what is particular to a kind of file system.
+// system describes one kind of file system.
 type system struct {
 	make    []string // makes one in an image
 	options string   // of its mount
@@ -25,13 +25,13 @@ type system struct {
 var systems = map[string]system{
 	// A write error turns ext4 read-only rather than going on.
 	"ext4": {strings.Fields("mkfs.ext4 -q -F -E lazy_itable_init=0,lazy_journal_init=0"), "errors=remount-ro", 4 << 20},
-	// A mount of an earlier life, with the same uuid, may still be there.
+	// A mount of an earlier incarnation, with the same uuid, may still be there.
 	"xfs":   {strings.Fields("mkfs.xfs -q -f"), "nouuid", 300 << 20},
 	"btrfs": {strings.Fields("mkfs.btrfs -q -f"), "", 128 << 20},
 }
 
-// attach makes a loop device of a file, which goes by itself when nobody has it open or mounted any more. The
-// descriptor returned holds it.
+// attach creates a loop device for a file. The device disappears when it is no longer open or mounted; the returned
+// descriptor keeps it open.
 func attach(path string) (device string, fd int, err error) {
 	file, err := unix.Open(path, unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -69,8 +69,8 @@ func attach(path string) (device string, fd int, err error) {
 	return "", 0, errors.New("powercut: others took every loop device that was free")
 }
 
-// bound keeps a loop device's requests small enough to be one request of FUSE each: of one that is split the kernel may
-// take a part that failed for a short write, which the loop device calls a success.
+// bound limits a loop device's requests to the size of one FUSE request. If part of a split request fails, the kernel
+// may treat it as a short write, which the loop device reports as success.
 func bound(loop int) error {
 	name := fmt.Sprintf("/sys/block/loop%d/queue/max_sectors_kb", loop)
 	return os.WriteFile(name, []byte(strconv.Itoa(requestMax>>10)), 0o644)
@@ -85,10 +85,10 @@ func format(kind, more, image string) error {
 	return nil
 }
 
-// busyMax bounds how long an unmount may be refused because what was killed has not let go yet.
+// busyMax is how long an unmount is retried while killed processes still hold the mount.
 const busyMax = 5 * time.Second
 
-// unmount takes a mount away. Where others still use it, it is out of sight, and an error says so.
+// unmount removes a mount. If it is still in use, it is detached and an error is returned.
 func unmount(dir string) error {
 	began := time.Now()
 	for {
@@ -99,20 +99,20 @@ func unmount(dir string) error {
 		case !errors.Is(err, unix.EBUSY):
 			return fmt.Errorf("powercut: unmount %s: %w", dir, err)
 		case time.Since(began) > busyMax:
-			err = fmt.Errorf("powercut: somebody still uses %s: %w", dir, err)
+			err = fmt.Errorf("powercut: %s is still in use: %w", dir, err)
 			return errors.Join(err, unix.Unmount(dir, unix.MNT_DETACH))
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
 }
 
-// sourceOf is what a FUSE mount of this package says it is of: which process serves it.
+// sourceOf returns the source of this package's FUSE mounts, which names the serving process.
 func sourceOf(pid int) string { return fmt.Sprintf("weida-powercut-%d", pid) }
 
 // sweeping keeps disks that are made at the same time from unmounting the same leftovers.
 var sweeping sync.Mutex
 
-// sweep takes away what processes that are no more left mounted.
+// sweep removes the mounts that dead processes left.
 func sweep() error {
 	sweeping.Lock()
 	defer sweeping.Unlock()
@@ -164,7 +164,7 @@ func mounts() (list []mounted, err error) {
 	return list, nil
 }
 
-// Available says why there can be no Disk here; nil if there can.
+// Available returns why this machine cannot provide a Disk, or nil.
 func Available() error {
 	if os.Geteuid() != 0 {
 		return errors.New("powercut: mounting needs root")

@@ -8,13 +8,14 @@ import (
 	"net/url"
 
 	"weida/broker/admin"
+	"weida/fuzz/internal/history"
 	"weida/fuzz/internal/process"
 )
 
-// QueuePath is where a queue's resource is.
+// QueuePath returns the admin API path of a queue.
 func QueuePath(name string) string { return "/v1/queues/" + url.PathEscape(name) }
 
-// Ask sends a request to the node's HTTP side. A refusal is a Reply.
+// Ask sends a request to the node's admin API. A refusal is a Reply, not an error.
 func (x *Node) Ask(ctx context.Context, method, path string, body any) (process.Reply, error) {
 	if x.http != nil {
 		return process.AskBy(ctx, x.http, x.Admin, method, path, body)
@@ -22,7 +23,7 @@ func (x *Node) Ask(ctx context.Context, method, path string, body any) (process.
 	return process.Ask(ctx, x.Admin, method, path, body)
 }
 
-// read asks for something that is read only.
+// read gets a document and decodes it.
 func (x *Node) read(ctx context.Context, path string, into any) error {
 	a, err := x.Ask(ctx, http.MethodGet, path, nil)
 	if err != nil {
@@ -34,12 +35,20 @@ func (x *Node) read(ctx context.Context, path string, into any) error {
 	return json.Unmarshal(a.Body, into)
 }
 
-// Queue is what the node knows of a queue. An error is also that there is none.
+// Queue returns the node's view of a queue. It fails if there is no such queue.
 func (x *Node) Queue(ctx context.Context, name string) (q admin.Queue, err error) {
 	return q, x.read(ctx, QueuePath(name), &q)
 }
 
-// Status is what all nodes that run say of all groups, asked by way of this one.
+// Status returns the cluster status as this node collects it.
 func (x *Node) Status(ctx context.Context) (s admin.ClusterStatus, err error) {
 	return s, x.read(ctx, "/v1/cluster", &s)
+}
+
+// Counters converts a queue's live counters for a history.Audit.
+func Counters(l *admin.Live) *history.Counters {
+	return &history.Counters{
+		In: l.In, Ready: l.Ready, Unsettled: l.Unsettled, Accepted: l.Accepted, Rejected: l.Rejected, Purged: l.Purged,
+		Released: l.Released,
+	}
 }

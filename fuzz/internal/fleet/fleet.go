@@ -20,22 +20,25 @@ import (
 	"weida/wal"
 )
 
-// Options say what a fleet is made of. Bin, Dir and Nodes are required.
+// Options configure a fleet. Bin, Dir and Nodes are required.
 type Options struct {
-	Bin   string // the binary
-	Dir   string // of node files, keys and what the nodes say; it exists
+	Bin   string // path of the weida binary
+	Dir   string // existing directory for node files, keys and the nodes' output
 	Nodes int
-	// Data is where a node's data directory is made, Dir/NAME if nil. The directory above it exists.
+	// Standalone omits the seed list from the node file, as a user with a single node does.
+	Standalone bool
+	// Clients are keys that the nodes trust with the role "client".
+	Clients []endpoint.Fingerprint
+	// Data returns a node's data directory, whose parent must exist. The default is Dir/NAME.
 	Data func(node int, name string) string
-	// Scrub is how often the nodes read again what they store, to find damage; their default if zero.
-	Scrub time.Duration
-	// Election and Heartbeat are the nodes' consensus timers; their defaults if zero.
-	Election, Heartbeat time.Duration
+	// Scrub, Election and Heartbeat override the nodes' intervals if they are not zero.
+	Scrub, Election, Heartbeat time.Duration
 	// Env is added to the nodes' environment, as NAME=VALUE.
 	Env []string
-	// Ports are the nodes' addresses; free ones of the loopback interface if nil.
+	// Ports are the nodes' addresses. The default is free loopback ports.
 	Ports []Ports
-	// By is the command that starts a node's lives, see process.Node.By; HTTP asks it. Both may be nil.
+	// By returns a wrapper command for a node (see process.Node.By), and HTTP a client for its admin API. Both are
+	// optional.
 	By   func(node int) []string
 	HTTP func(node int) *http.Client
 }
@@ -43,7 +46,7 @@ type Options struct {
 // Ports are a node's addresses.
 type Ports struct{ UDP, TCP string }
 
-// Node is one process of a fleet. Every life of it has the same addresses.
+// Node is one process of a fleet. Its addresses stay the same across restarts.
 type Node struct {
 	*process.Node
 	Name   string
@@ -52,10 +55,10 @@ type Node struct {
 	Admin  string // http://HOST:PORT
 	config string
 	http   *http.Client
-	said   *os.File
+	output *os.File
 }
 
-// Fleet is n1, n2 and so on, all of them seeds, and one client's key that may do everything.
+// Fleet is the nodes n1, n2, ... and a client key with the role "admin".
 type Fleet struct {
 	Dir   string
 	Nodes []*Node
@@ -63,16 +66,13 @@ type Fleet struct {
 	Trust *endpoint.Trust
 	// NodeKeys are the fingerprints of Nodes, in the same order.
 	NodeKeys []endpoint.Fingerprint
-	scrub    time.Duration
-
-	election, heartbeat time.Duration
 }
 
-// New makes everything that nodes need and starts none.
+// New creates keys, data directories and node files. It starts no node.
 func New(o Options) (*Fleet, error) {
-	f := &Fleet{Dir: o.Dir, scrub: o.Scrub, election: o.Election, heartbeat: o.Heartbeat}
+	f := &Fleet{Dir: o.Dir}
 	var err error
-	if f.Key, err = identity(filepath.Join(o.Dir, "keys"), "client"); err != nil {
+	if f.Key, err = Identity(filepath.Join(o.Dir, "keys"), "client"); err != nil {
 		return nil, err
 	}
 	if err := os.Mkdir(filepath.Join(o.Dir, "files"), 0o700); err != nil {
@@ -83,7 +83,7 @@ func New(o Options) (*Fleet, error) {
 			return nil, err
 		}
 	}
-	keys, err := f.make(o)
+	keys, err := f.createNodes(o)
 	if err != nil {
 		return nil, errors.Join(err, f.End())
 	}
@@ -95,19 +95,19 @@ func New(o Options) (*Fleet, error) {
 	}
 	f.Trust, f.NodeKeys = endpoint.NewTrust(trust), keys
 	for _, x := range f.Nodes {
-		if err := f.configure(x, seeds); err != nil {
+		if err := f.configure(x, &o, seeds); err != nil {
 			return nil, errors.Join(err, f.End())
 		}
 	}
 	return f, nil
 }
 
-// make makes the nodes with their data directories, in the order of their keys, which is that of their numbers.
-func (f *Fleet) make(o Options) (keys []endpoint.Fingerprint, err error) {
+// createNodes creates the nodes and their data directories. Names follow key order, because node ids do.
+func (f *Fleet) createNodes(o Options) (keys []endpoint.Fingerprint, err error) {
 	made := make(map[endpoint.Fingerprint]string)
 	for i := range o.Nodes {
 		dir := filepath.Join(o.Dir, "keys", fmt.Sprint(i))
-		id, err := identity(dir, "node")
+		id, err := Identity(dir, "node")
 		if err != nil {
 			return nil, err
 		}
@@ -125,10 +125,10 @@ func (f *Fleet) make(o Options) (keys []endpoint.Fingerprint, err error) {
 		if o.HTTP != nil {
 			x.http = o.HTTP(i)
 		}
-		if x.said, err = os.Create(filepath.Join(o.Dir, x.Name+".out")); err != nil {
+		if x.output, err = os.Create(filepath.Join(o.Dir, x.Name+".out")); err != nil {
 			return nil, err
 		}
-		x.Node = process.New(o.Bin, x.config, x.said)
+		x.Node = process.New(o.Bin, x.config, x.output)
 		x.With(o.Env...)
 		if o.By != nil {
 			x.By(o.By(i)...)
@@ -144,7 +144,7 @@ func (f *Fleet) make(o Options) (keys []endpoint.Fingerprint, err error) {
 	return keys, nil
 }
 
-// move brings an identity's files to a data directory, which may be on another file system.
+// move moves an identity's files to a data directory, which may be on another file system.
 func move(from, to string) error {
 	list, err := os.ReadDir(from)
 	if err != nil {
@@ -162,7 +162,8 @@ func move(from, to string) error {
 	return os.RemoveAll(from)
 }
 
-func identity(dir, name string) (*endpoint.Identity, error) {
+// Identity loads or creates a key in dir, and creates dir if necessary.
+func Identity(dir, name string) (*endpoint.Identity, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
@@ -173,7 +174,7 @@ func identity(dir, name string) (*endpoint.Identity, error) {
 // that runs at the same time.
 var given sync.Map
 
-// freePorts finds ports on the loopback interface that nobody has, and that nobody is given while a node is down.
+// freePorts finds ports on the loopback interface that are free and outside the ephemeral range.
 func freePorts(n int) (list []Ports, err error) {
 	for len(list) < n {
 		ports, err := endpoint.FreePorts(n - len(list))
@@ -190,17 +191,23 @@ func freePorts(n int) (list []Ports, err error) {
 	return list, nil
 }
 
-func (f *Fleet) configure(x *Node, seeds []map[string]string) error {
+func (f *Fleet) configure(x *Node, o *Options, seeds []map[string]string) error {
+	trust := []map[string]string{{"fingerprint": f.Key.Fingerprint().String(), "role": "admin"}}
+	for _, key := range o.Clients {
+		trust = append(trust, map[string]string{"fingerprint": key.String(), "role": "client"})
+	}
 	file := map[string]any{
 		"name": x.Name, "data": x.Dir, "listen": x.Listen, "admin": strings.TrimPrefix(x.Admin, "http://"),
-		"trust": []map[string]string{{"fingerprint": f.Key.Fingerprint().String(), "role": "admin"}},
-		"seeds": seeds, "connectors": map[string]string{"dir": "files"},
+		"trust": trust, "connectors": map[string]string{"dir": "files"},
 	}
-	if f.scrub > 0 {
-		file["scrub"] = map[string]string{"every": f.scrub.String()}
+	if !o.Standalone {
+		file["seeds"] = seeds
 	}
-	if f.election > 0 || f.heartbeat > 0 {
-		file["consensus"] = map[string]string{"election": f.election.String(), "heartbeat": f.heartbeat.String()}
+	if o.Scrub > 0 {
+		file["scrub"] = map[string]string{"every": o.Scrub.String()}
+	}
+	if o.Election > 0 || o.Heartbeat > 0 {
+		file["consensus"] = map[string]string{"election": o.Election.String(), "heartbeat": o.Heartbeat.String()}
 	}
 	b, err := yaml.Marshal(file)
 	if err != nil {
@@ -209,7 +216,7 @@ func (f *Fleet) configure(x *Node, seeds []map[string]string) error {
 	return os.WriteFile(x.config, b, 0o600)
 }
 
-// Start begins a life of each and waits until all are ready.
+// Start starts the nodes and waits until all are ready.
 func (f *Fleet) Start(list ...*Node) error {
 	for _, x := range list {
 		if err := x.Launch(); err != nil {
@@ -224,14 +231,13 @@ func (f *Fleet) Start(list ...*Node) error {
 	return nil
 }
 
-// End kills whatever still runs, and closes the files that the nodes wrote to. A node that ended by itself in the
-// very moment is an error.
+// End kills the running nodes and closes their output files. It fails if a node exits by itself at that moment.
 func (f *Fleet) End() (err error) {
 	for _, x := range f.Nodes {
 		if x.Alive() {
 			err = errors.Join(err, x.Kill())
 		}
-		_ = x.said.Close() // for people to read
+		_ = x.output.Close() // only diagnostics
 	}
 	return err
 }
@@ -244,9 +250,9 @@ func (f *Fleet) Addrs() (list []string) {
 	return list
 }
 
-// Said is the end of what a node's lives wrote.
-func (x *Node) Said(most int) string {
-	b, err := os.ReadFile(x.said.Name())
+// Output returns the last bytes that the node wrote to stdout and stderr, across restarts.
+func (x *Node) Output(most int) string {
+	b, err := os.ReadFile(x.output.Name())
 	if err != nil {
 		return err.Error()
 	}

@@ -8,8 +8,8 @@ import (
 
 // A line is one JSON object: t, client, event, then the event's own fields.
 
-// made makes an empty event by its name.
-var made = func() map[string]func() Event {
+// constructors return an empty event for each event name.
+var constructors = func() map[string]func() Event {
 	m := make(map[string]func() Event)
 	for _, f := range []func() Event{
 		func() Event { return new(Publish) }, func() Event { return new(Answer) },
@@ -21,14 +21,15 @@ var made = func() map[string]func() Event {
 		func() Event { return new(Lost) }, func() Event { return new(Audit) },
 		func() Event { return new(Dump) }, func() Event { return new(Entry) },
 		func() Event { return new(DumpEnd) }, func() Event { return new(Healed) },
-		func() Event { return new(Health) },
+		func() Event { return new(Health) }, func() Event { return new(Opened) },
+		func() Event { return new(Failure) }, func() Event { return new(Lookup) },
 	} {
 		m[f().name()] = f
 	}
 	return m
 }()
 
-// head is what every line begins with. The client's name is first, because a Publish has fields of all kinds.
+// head is the start of every line.
 type head struct {
 	T      Time   `json:"t"`
 	Client string `json:"client"`
@@ -54,21 +55,20 @@ func appendLine(dst []byte, l *Line) ([]byte, error) {
 	return append(dst, '\n'), nil
 }
 
-// decodeLine is the inverse.
 func decodeLine(b []byte) (l Line, err error) {
 	var h head
 	if err := json.Unmarshal(b, &h); err != nil {
 		return l, err
 	}
-	f := made[h.Event]
+	f := constructors[h.Event]
 	if f == nil {
-		return l, fmt.Errorf("an event of unknown kind %q", h.Event)
+		return l, fmt.Errorf("unknown event %q", h.Event)
 	}
 	l = Line{T: h.T, Client: h.Client, Event: f()}
 	return l, json.Unmarshal(b, l.Event)
 }
 
-// String is the line as it stands in the file.
+// String returns the line as it is stored.
 func (l *Line) String() string {
 	b, err := appendLine(nil, l)
 	if err != nil {

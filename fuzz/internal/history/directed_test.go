@@ -241,7 +241,7 @@ func TestNoOrder(t *testing.T) {
 		s.note(&Changed{Ref: 100, Fate: Done, UID: 7})
 		s.stored(2, 1, 1, e)
 	}
-	beside := func(s *script) { // the deletion may have come behind it
+	beside := func(s *script) { // the deletion may have come after it
 		s.note(&Change{Ref: 100, Name: "q", Do: Delete})
 		s.stored(1, 0, 1, e)
 		s.note(&Changed{Ref: 100, Fate: Done, UID: 7})
@@ -265,5 +265,54 @@ func TestNoOrder(t *testing.T) {
 				t.Errorf("broken are %q, want %q", got, c.want)
 			}
 		})
+	}
+}
+
+// An outcome must agree with its evidence in both directions.
+func TestBelowRequestWithEnoughEvidence(t *testing.T) {
+	s := &script{}
+	s.stored(1, 0, 1, wire.Replicated(2, wire.Flushed))
+	s.lines[1].Event.(*Answer).Outcome = client.BelowRequest
+	if got := strings.Join(s.broken(), " "); got != string(Held) {
+		t.Errorf("violated %q, want %q", got, Held)
+	}
+}
+
+// A confirmed settle makes a message durable even if its publish was never confirmed: a power cut cannot move it.
+func TestSettledMessageDoesNotMove(t *testing.T) {
+	for _, settleFirst := range []bool{true, false} {
+		s := &script{}
+		s.note(&Change{Ref: 100, Name: "q", Do: Create, Replicas: 1, Durability: "flushed"})
+		s.note(&Changed{Ref: 100, Fate: Done, UID: 7})
+		s.note(&Publish{Ref: 101, Queue: scripted, Message: sentBy("p", 1)})
+		s.note(&Deliver{Queue: scripted, Stored: Stored{0, 1, sentBy("p", 1)}, Attempt: 1})
+		s.note(&Settle{102, scripted, 0, 1, 1, Accept})
+		if settleFirst {
+			s.note(&Settled{Ref: 102, Fate: Done})
+		}
+		s.fault(PowerCut, true, "n1")
+		s.note(&Deliver{Queue: scripted, Stored: Stored{0, 2, sentBy("p", 1)}, Attempt: 1})
+		if !settleFirst {
+			s.note(&Settled{Ref: 102, Fate: Done})
+		}
+		if len(s.broken()) == 0 {
+			t.Errorf("settle confirmed first: %v: no violation", settleFirst)
+		}
+	}
+}
+
+// Each round of dumps is counted by itself: a disk that is dumped twice is not two replicas.
+func TestRoundsOfDumps(t *testing.T) {
+	s, c := &script{}, New(Options{})
+	s.stored(1, 0, 1, wire.Replicated(2, wire.Flushed))
+	for round := range 2 {
+		s.dump("n1", AtPowerCut, 1)
+		s.dump("n2", AtPowerCut)
+		for i := c.Counted().Events; i < len(s.lines); i++ {
+			c.Add(&s.lines[i])
+		}
+		if c.CheckDisks(); c.Broken() != round+1 {
+			t.Errorf("%d violations after round %d", c.Broken(), round+1)
+		}
 	}
 }

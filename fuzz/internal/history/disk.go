@@ -15,25 +15,21 @@ import (
 	"weida/wal"
 )
 
-// This file reads what a stopped node's disk holds.
-
-// controlGroup is the group that is no queue's.
+// controlGroup is the registry's group, which holds no queue.
 const controlGroup segment.GroupID = 1
 
-// DiskOptions say what a disk is, for DumpDisk.
+// DiskOptions describe a disk for DumpDisk. See Dump for Taken and Idle.
 type DiskOptions struct {
 	Node  string
 	At    DumpAt
-	Taken Time // when it came to be so; 0 is when its lines are noted
-	Quiet bool
-	// Scratch is where a copy of the data directory is made and removed; the system's place for that if "".
+	Taken Time
+	Idle  bool
+	// Scratch holds a temporary copy of the data directory. The default is os.TempDir.
 	Scratch string
 }
 
-// DumpDisk notes what the data directory dir of a node that does not run holds: of each queue a Dump, its entries with
-// the messages they add, and its end. It recovers the logs as a start of the node would, after a power cut if that is
-// how the directory came to be, but on a copy: dir itself is only read. An error says that the disk cannot be read
-// through, which is damage or a mistake; what was noted before it is of whole queues.
+// DumpDisk passes the contents of a stopped node's data directory to note: a Dump, the entries and a DumpEnd for each
+// queue. It runs normal recovery on a copy and does not modify dir. After an error, the dumps so far are complete.
 func DumpDisk(dir string, o DiskOptions, note func(Event)) (err error) {
 	defer func() {
 		if err != nil {
@@ -49,7 +45,7 @@ func DumpDisk(dir string, o DiskOptions, note func(Event)) (err error) {
 	if err := os.CopyFS(data, os.DirFS(dir)); err != nil {
 		return err
 	}
-	boot := [16]byte{1} // of no kernel: what was not flushed may be gone
+	boot := [16]byte{1} // matches no kernel's boot id, so recovery assumes a power cut
 	if o.At != AtPowerCut {
 		if boot, err = fsync.BootID(dir); err != nil {
 			return err
@@ -104,9 +100,9 @@ func dumpGroup(s *wal.Store, g segment.GroupID, o DiskOptions, note func(Event))
 	return nil
 }
 
-// base reads the snapshot that the log goes on from.
+// base reads the snapshot that precedes the log.
 func (d *diskGroup) base() error {
-	e := &Dump{Node: d.o.Node, Group: uint64(d.g), At: d.o.At, Taken: d.o.Taken, Quiet: d.o.Quiet}
+	e := &Dump{Node: d.o.Node, Group: uint64(d.g), At: d.o.At, Taken: d.o.Taken, Idle: d.o.Idle}
 	d.lines = append(d.lines, e)
 	r, err := d.log.OpenSnapshot()
 	if errors.Is(err, wal.ErrAbsent) {
@@ -140,7 +136,7 @@ type restoring struct{ machine.Restorer }
 // Write implements io.Writer.
 func (r *restoring) Write(b []byte) (int, error) { return len(b), r.Restorer.Write(b) }
 
-// entries reads the log behind the snapshot.
+// entries reads the log after the snapshot.
 func (d *diskGroup) entries() error {
 	next := max(d.log.First(), d.log.Recovered().Snapshot.Index+1)
 	for last := d.log.Last().Index; next <= last; {
@@ -179,7 +175,7 @@ func (d *diskGroup) entry(e *segment.Entry) error {
 	return nil
 }
 
-// item applies one command, and notes the message that it adds.
+// item applies one command, and records the message that it adds.
 func (d *diskGroup) item(line *Entry, it *raftstore.Item) error {
 	c, err := machine.Decode(it.Command)
 	if err != nil {
@@ -203,14 +199,14 @@ func (d *diskGroup) item(line *Entry, it *raftstore.Item) error {
 		s.Producer = d.state.ProducerIn(c.Slot)
 	}
 	line.Adds = append(line.Adds, s)
-	if !d.whole(it.Body) {
+	if !d.intact(it.Body) {
 		line.Missing = append(line.Missing, offset)
 	}
 	return nil
 }
 
-// whole says that a body, or a tombstone for it, is there.
-func (d *diskGroup) whole(c segment.Commit) bool {
+// intact reports whether the log has a readable body or a tombstone.
+func (d *diskGroup) intact(c segment.Commit) bool {
 	r, err := d.log.OpenBody(c)
 	if errors.Is(err, wal.ErrAbsent) {
 		ok, err := d.log.Holds(c)

@@ -1,16 +1,26 @@
-// Package history is what a run of a cluster leaves behind, and the judge of it: everything that clients asked for and
-// were told, every fault that was done to the nodes, and what their disks held in the end.
+// Package history records what happens in a test run and checks it against weida's guarantees. A history holds every
+// client call with its result, every injected fault, and the contents of the nodes' disks.
 //
-// A history is a directory of files, one per client, one event per line as JSON. Who writes one notes what it asks for
-// before it asks and what it was told after it was told, with the machine's monotonic clock, so that the files of all
-// processes of one machine merge into one order. A Checker takes the events in that order, live or from the files, and
-// notes what contradicts the rules; its work and its memory are linear in the history. It never guesses: what was
-// asked for without an answer may have been done or not. What a fault may cost is decided by the evidence that was
-// given and by the faults that were noted, and by nothing else.
+// On disk a history is a directory with one file per client and one JSON event per line. A client records a call before
+// it makes it and the result after it arrives. Timestamps come from the machine's monotonic clock, so the files of all
+// processes on one machine merge into one order. A history that cannot be read completely is rejected.
 //
-// A Writer may be used by any goroutine, a Checker by one at a time. Neither starts goroutines. A Writer that cannot
-// write keeps the error and gives it back when it is closed; a history that cannot be read is refused as a whole, so
-// that a missing piece is never taken for silence.
+// A Checker takes the events in that order, live or from files. A call without a result may or may not have taken
+// effect. Only the evidence given for a message and the recorded faults decide whether it may be lost.
 //
-// The rules are in rules.go, the events in event.go. `go run ./fuzz/history DIR` judges a kept history.
+// The events are in event.go and the rules in rules.go. The Checker routes each event to parts that own one family of
+// rules each:
+//
+//	placement    which message is at which offset
+//	retention    which messages must be in the queue, and which must not return
+//	deliveries   attempts and settlements
+//	ordering     the order of each producer's messages
+//	accounting   the queue's own counters, and purges
+//	operations   linearizability of small histories
+//	admission    limits and error codes of a single node
+//	registry     versions, generations and specs of queue resources
+//	replicas     disk dumps, compared with each other and with evidence
+//	liveness     recovery after the last fault
+//
+// A Writer is safe for concurrent use; a Checker is not. `go run ./fuzz/history DIR` checks a stored history.
 package history

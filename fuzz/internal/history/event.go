@@ -6,74 +6,87 @@ import (
 	"weida/segment"
 )
 
-// Time is nanoseconds of the machine's monotonic clock: comparable between processes of one machine and one boot.
+// Time is nanoseconds on the machine's monotonic clock. It is comparable between the processes of one boot.
 type Time int64
 
 // Line is one event of a history.
 type Line struct {
 	T      Time
-	Client string // whose file it is in
+	Client string // the client that recorded it
 	Event  Event
-	Source Source // where it was read; zero for one that was not
+	Source Source // zero unless it was read from a file
 }
 
-// Event is one of the types of this file.
+// Event is a pointer to one of the event types in this file. Events that start and end a call share a Ref, which is
+// unique per client.
 type Event interface{ name() string }
 
-// Queue names a queue: its name, and which of the queues that had it.
+// Queue identifies a queue. The UID distinguishes queues that had the same name at different times.
 type Queue struct {
 	Name string `json:"queue"`
 	UID  uint64 `json:"uid"`
 }
 
-// Message is who sent a message and what is in it. With a producer id, producer and sequence say which one it is;
-// without one, its bytes do, which must then be unlike those of every other message.
+// Message is identified by producer id and sequence. A message without a producer id is identified by its digest, so
+// its body must be unique.
 type Message struct {
 	Producer string `json:"producer,omitempty"`
 	Seq      uint64 `json:"seq,omitempty"` // 0 without a producer id
-	Length   int64  `json:"length"`        // of the body in bytes
+	Length   int64  `json:"length"`        // of the body, in bytes
 	Digest   Digest `json:"digest"`
 }
 
-// Publish: a message is about to be handed to a client, for the first time or again. Answer says how that ended.
-type Publish struct {
-	Ref uint64 `json:"ref"` // of this client's calls
-	Queue
+// Stored is a message at its position in a queue.
+type Stored struct {
+	Offset uint64 `json:"offset"`
+	Term   uint64 `json:"term"` // of its log entry
 	Message
-	// Stream groups messages without a producer id that are stored in the order of their sending, if at all; "" for none.
-	Stream string   `json:"stream,omitempty"`
-	Want   Evidence `json:"want"`
 }
 
-// Answer: a publish ended.
+// Publish starts a first or repeated send of a message.
+type Publish struct {
+	Ref uint64 `json:"ref"`
+	Queue
+	Message
+	// Stream groups messages without a producer id that must be stored in the order they were sent.
+	Stream string `json:"stream,omitempty"`
+	// Gapless means that the stream uses one connection: if a message is stored, all earlier ones were stored too.
+	Gapless bool     `json:"gapless,omitempty"`
+	Want    Evidence `json:"want"`
+}
+
+// Answer ends a Publish.
 type Answer struct {
 	Ref      uint64         `json:"ref"`
 	Outcome  client.Outcome `json:"outcome"`
 	Evidence Evidence       `json:"evidence,omitzero"`
-	// Offset and Term are known if Committed.
+	// Offset and Term are valid if Committed.
 	Committed bool      `json:"committed,omitempty"`
 	Offset    uint64    `json:"offset"`
 	Term      uint64    `json:"term"`
-	Code      wire.Code `json:"code,omitempty"` // of what is not ok
+	Code      wire.Code `json:"code,omitempty"` // set unless the outcome is ok
 }
 
-// Deliver: a consumer has a message, whole.
+// Opened records the next sequence that a queue reported to a producer.
+type Opened struct {
+	Queue
+	Producer string `json:"producer"`
+	Next     uint64 `json:"next"`
+}
+
+// Deliver records that a consumer received a complete message.
 type Deliver struct {
 	Queue
 	Subscription string `json:"subscription"`
-	Session      string `json:"session"` // one attachment of one consumer; no other has the same
+	// Session is unique to one attachment of one consumer. If it is empty, rule DeliveryOrder is not checked.
+	Session string `json:"session"`
 	Stored
-	Attempt uint64 `json:"attempt"` // 1 is the first
+	Attempt uint64 `json:"attempt"` // counts from 1
+	// Sole means that the queue has one consumer, so deliveries are recorded in the order the queue made them.
+	Sole bool `json:"sole,omitempty"`
 }
 
-// Stored is a message at its place in a queue.
-type Stored struct {
-	Offset uint64 `json:"offset"`
-	Term   uint64 `json:"term"` // of its entry
-	Message
-}
-
-// Settle: a consumer is about to settle a delivery. Settled says how that ended.
+// Settle starts the settlement of a delivery.
 type Settle struct {
 	Ref uint64 `json:"ref"`
 	Queue
@@ -83,44 +96,93 @@ type Settle struct {
 	Verb    Verb   `json:"verb"`
 }
 
-// Settled: a settle was confirmed (done), refused (it has and will have no effect), or nobody knows.
+// Settled ends a Settle.
 type Settled struct {
 	Ref  uint64 `json:"ref"`
 	Fate Fate   `json:"fate"`
+	// Exclusive means that the consumer had the subscription to itself on one connection, so a refusal is an error.
+	Exclusive bool `json:"exclusive,omitempty"`
 }
 
-// Purge and Purged: everything in a queue that is not under delivery is to be taken out.
+// Purge starts the removal of all messages that are not being delivered.
 type Purge struct {
 	Ref uint64 `json:"ref"`
 	Queue
 }
 
-// Purged ends a Purge.
+// Purged ends a Purge. If it is done, Count messages were removed and Left remained.
 type Purged struct {
 	Ref   uint64 `json:"ref"`
 	Fate  Fate   `json:"fate"`
-	Count uint64 `json:"count"` // if done
+	Count uint64 `json:"count"`
+	Left  uint64 `json:"left,omitempty"`
 }
 
-// Change: a queue is about to be made, changed or deleted. Changed says how that ended.
+// Failure records a client error that is not the result of a publish or a settle.
+type Failure struct {
+	Queue
+	Doing string    `json:"doing"`
+	Code  wire.Code `json:"code"` // wire.OK if it is not a broker error
+	Text  string    `json:"text"`
+}
+
+// Change starts the creation, update or deletion of a queue.
 type Change struct {
 	Ref  uint64 `json:"ref"`
 	Name string `json:"queue"`
 	Do   Do     `json:"do"`
-	// Replicas and Durability are those that are wanted, of a queue that is made or changed.
+	// Replicas, Durability and Limits are the requested spec of a Create or an Apply.
 	Replicas   int    `json:"replicas,omitempty"`
 	Durability string `json:"durability,omitempty"`
+	Limits     Limits `json:"limits,omitzero"`
+	// Expected is the resource version that the change is conditional on, if any.
+	Expected *uint64 `json:"expected,omitempty"`
 }
 
-// Changed ends a Change. UID is that of the queue that was made, changed or deleted, if done.
+// Changed ends a Change.
 type Changed struct {
-	Ref  uint64 `json:"ref"`
-	Fate Fate   `json:"fate"`
-	UID  uint64 `json:"uid,omitempty"`
+	Ref  uint64    `json:"ref"`
+	Fate Fate      `json:"fate"`
+	UID  uint64    `json:"uid,omitempty"`  // of the queue, if done
+	Code wire.Code `json:"code,omitempty"` // if refused
+	// Resource is the one in the response, if it was recorded. After a Delete it means that the queue is still draining.
+	Resource *Resource `json:"resource,omitempty"`
 }
 
-// Fault: something is about to be done to nodes. FaultDone says that it is over or, of what cannot be over, that it was
-// done: a power cut that is under way may cost what is sent now.
+// Lookup records what the registry returned for a name.
+type Lookup struct {
+	Name     string    `json:"queue"`
+	Version  uint64    `json:"version,omitempty"`  // of the whole registry, if known
+	Resource *Resource `json:"resource,omitempty"` // nil if there is no such queue
+}
+
+// Resource is a queue as the registry shows it.
+type Resource struct {
+	UID        uint64 `json:"uid"`
+	Generation uint64 `json:"generation"`
+	Version    uint64 `json:"version"`
+	Observed   uint64 `json:"observed"` // the generation that is in effect
+	Spec       Spec   `json:"spec"`
+	Deleting   bool   `json:"deleting,omitempty"`
+	DrainUntil int64  `json:"drainUntil,omitempty"`
+	Destroying bool   `json:"destroying,omitempty"`
+	Phase      string `json:"phase"`
+}
+
+// Spec is the part of a queue's spec that the rules use. Its JSON form is that of the admin API.
+type Spec struct {
+	Durability string `json:"durability"`
+	Limits     Limits `json:"limits"`
+}
+
+// Limits are a queue's limits. Zero means unlimited.
+type Limits struct {
+	Messages     uint64 `json:"messages"`
+	Bytes        uint64 `json:"bytes"`
+	MessageBytes uint64 `json:"messageBytes"`
+}
+
+// Fault starts a fault on some nodes. It can affect messages that are sent before its FaultDone.
 type Fault struct {
 	Ref    uint64    `json:"ref"`
 	Fault  FaultKind `json:"fault"`
@@ -133,33 +195,34 @@ type FaultDone struct {
 	Ref uint64 `json:"ref"`
 }
 
-// Boot: a node has started.
+// Boot records that a node has started.
 type Boot struct {
 	Node        string `json:"node"`
 	Incarnation uint64 `json:"incarnation"`
 	BootID      string `json:"bootId,omitempty"`
 }
 
-// Lost: users were told that messages from an offset up to another, exclusive, are lost.
+// Lost records that users were told that the offsets in [From, To) are lost.
 type Lost struct {
 	Queue
 	From uint64 `json:"from"`
 	To   uint64 `json:"to"`
 }
 
-// Audit: everything that is in a queue, looked at while nobody publishes to it, consumes from it or changes it, and
-// after all of that had its answer. T is when the look ended.
+// Audit lists all messages of a queue. It must be taken while no client uses the queue and no call is outstanding.
 type Audit struct {
 	Queue
-	Messages []Stored `json:"messages"` // by rising offset
-	Books    *Books   `json:"books,omitempty"`
-	// Final: consumers had asked until nothing came any more, before this look.
+	Messages []Stored `json:"messages"` // by ascending offset
+	// Attempts is how often the queue says it has delivered each message, by offset. It is optional.
+	Attempts map[uint64]uint64 `json:"attempts,omitempty"`
+	Counters *Counters         `json:"books,omitempty"`
+	// Final means that consumers drained the queue before the audit.
 	Final bool `json:"final,omitempty"`
 }
 
-// Books are a queue's own counts.
-type Books struct {
-	In        uint64 `json:"in"` // messages that ever came in: the offset of the next one
+// Counters are the counts that a queue reports about itself.
+type Counters struct {
+	In        uint64 `json:"in"` // messages ever stored, which is also the next offset
 	Ready     uint64 `json:"ready"`
 	Unsettled uint64 `json:"unsettled"`
 	Accepted  uint64 `json:"accepted"`
@@ -168,23 +231,22 @@ type Books struct {
 	Released  uint64 `json:"released"`
 }
 
-// Dump begins what the disk of one node holds of one group: the messages that are in the queue at the snapshot that the
-// log goes on from, then one Entry for each entry of the log in order, then DumpEnd.
+// Dump starts the contents of one group on one node's disk and describes its snapshot. One Entry per log entry
+// follows, in order, and then a DumpEnd.
 type Dump struct {
 	Node  string `json:"node"`
 	Group uint64 `json:"group"` // the uid of its queue
-	// At says in which way the disk came to be as it is.
-	At DumpAt `json:"at"`
-	// Taken is when: what was confirmed before has to be there. 0 is the time of the line.
+	At    DumpAt `json:"at"`
+	// Taken is when the node stopped: messages confirmed before then must be on disk. Zero means the time of the line.
 	Taken Time   `json:"taken,omitempty"`
-	Base  uint64 `json:"base"` // index of the snapshot; 0 without one
-	Next  uint64 `json:"next"` // offset of the first message that is not in the snapshot
-	Held  []Run  `json:"held,omitempty"`
-	// Quiet: nothing was under way when the node stopped, and the replicas had been told to be equal.
-	Quiet bool `json:"quiet,omitempty"`
+	Base  uint64 `json:"base"`           // index of the snapshot; 0 without one
+	Next  uint64 `json:"next"`           // first offset after the snapshot
+	Held  []Run  `json:"held,omitempty"` // messages that are in the queue at the snapshot
+	// Idle means that the replicas had converged and nothing was in flight when the node stopped.
+	Idle bool `json:"quiet,omitempty"`
 }
 
-// Run is a run of messages that a snapshot has in the queue: Count offsets from Offset on.
+// Run is Count consecutive offsets starting at Offset.
 type Run struct {
 	Offset uint64 `json:"offset"`
 	Count  uint64 `json:"count"`
@@ -196,9 +258,9 @@ type Entry struct {
 	Group uint64   `json:"group"`
 	Index uint64   `json:"index"`
 	Term  uint64   `json:"term"`
-	Sum   Digest   `json:"sum"` // of its type and data: replicas have the same bytes
+	Sum   Digest   `json:"sum"` // of its type and data
 	Adds  []Stored `json:"adds,omitempty"`
-	// Missing are offsets of Adds whose bodies are not there, whole, and have no tombstone.
+	// Missing are the offsets in Adds that have neither an intact body nor a tombstone.
 	Missing []uint64 `json:"missing,omitempty"`
 }
 
@@ -208,34 +270,37 @@ type DumpEnd struct {
 	Group    uint64 `json:"group"`
 	Last     uint64 `json:"last"` // index of the last entry
 	LastTerm uint64 `json:"lastTerm"`
-	Commit   uint64 `json:"commit"`         // committed for certain; what is behind may be, too
-	Next     uint64 `json:"next"`           // offset of the next message, if all entries are
-	State    Digest `json:"state,omitzero"` // of the queue's state after all entries; 0 if it is not known
+	Commit   uint64 `json:"commit"`         // stored commit index; later entries may be committed too
+	Next     uint64 `json:"next"`           // next offset after applying all entries
+	State    Digest `json:"state,omitzero"` // of the queue's state after applying all entries; zero if unknown
 }
 
-// Healed: all faults are over and every node runs. What comes after is judged for liveness.
+// Healed records that all faults have ended and every node is running. Rule Liveness applies from here on.
 type Healed struct{}
 
-// Health is what the cluster says of itself: whatever is wrong, in words. The last one after Healed counts.
+// Health lists the problems that the cluster reports. Only the last one is checked.
 type Health struct {
 	Wrong []string `json:"wrong,omitempty"`
 }
 
-// Digest is that of a body, or of anything else that is compared.
+// Digest is the hash of a body or of other bytes that are compared.
 type Digest segment.Digest
 
-// Evidence is what was asked or answered, in JSON as text: replicated:2:flushed.
+// Evidence is requested or granted evidence. In JSON it is text, such as "replicated:2:flushed".
 type Evidence struct{ wire.Evidence }
 
 func (*Publish) name() string   { return "publish" }
 func (*Answer) name() string    { return "answer" }
+func (*Opened) name() string    { return "opened" }
 func (*Deliver) name() string   { return "deliver" }
 func (*Settle) name() string    { return "settle" }
 func (*Settled) name() string   { return "settled" }
 func (*Purge) name() string     { return "purge" }
 func (*Purged) name() string    { return "purged" }
+func (*Failure) name() string   { return "failure" }
 func (*Change) name() string    { return "change" }
 func (*Changed) name() string   { return "changed" }
+func (*Lookup) name() string    { return "lookup" }
 func (*Fault) name() string     { return "fault" }
 func (*FaultDone) name() string { return "fault.done" }
 func (*Boot) name() string      { return "boot" }

@@ -1,41 +1,38 @@
 package history
 
 import (
+	"fmt"
 	"slices"
-	"time"
 )
-
-// This file is what faults may cost.
-
-// fault is one that was done to nodes; over is when it was over, never while it is not.
-type fault struct {
-	kind        FaultKind
-	nodes       []string
-	began, over Time
-}
 
 const never = Time(1<<63 - 1)
 
-func (t Time) duration() time.Duration { return time.Duration(t).Round(time.Millisecond) }
-
-func (c *Checker) fault(e *Fault) {
-	f := &fault{kind: e.Fault, nodes: e.Nodes, began: c.line.T, over: never}
-	c.report.Counted.Faults[e.Fault]++
-	c.faults = append(c.faults, f)
-	c.begin(e.Ref, &pending{fault: f})
+// fault is a power cut or disk damage. ended is never while it lasts.
+type fault struct {
+	kind         FaultKind
+	nodes        []string
+	began, ended Time
 }
 
-func (c *Checker) faultDone(e *FaultDone) {
-	if p := c.end(e.Ref); p != nil && p.fault != nil {
-		p.fault.over = c.line.T
+func (f *fault) damages() bool { return f.kind == DiskLost || f.kind == DiskFault }
+
+// faultLog holds the faults that can destroy data and decides what they may have destroyed.
+type faultLog struct{ list []*fault }
+
+// begin records a fault and returns the function that ends it.
+func (l *faultLog) begin(e *Fault, now Time) (end func(Time)) {
+	f := &fault{kind: e.Fault, nodes: e.Nodes, began: now, ended: never}
+	if f.damages() || f.kind == PowerCut {
+		l.list = append(l.list, f)
 	}
+	return func(t Time) { f.ended = t }
 }
 
-// struck counts the nodes that a fault of one of the kinds hit at or after a time.
-func (c *Checker) struck(since Time, kinds ...FaultKind) int {
+// hit counts the nodes whose disk was damaged at or after a time. With cuts it also counts those that lost power.
+func (l *faultLog) hit(since Time, cuts bool) int {
 	nodes := make(map[string]bool)
-	for _, f := range c.faults {
-		if f.over >= since && slices.Contains(kinds, f.kind) {
+	for _, f := range l.list {
+		if f.ended >= since && (cuts || f.damages()) {
 			for _, n := range f.nodes {
 				nodes[n] = true
 			}
@@ -44,15 +41,15 @@ func (c *Checker) struck(since Time, kinds ...FaultKind) int {
 	return len(nodes)
 }
 
-// together counts the nodes that were damaged at the same time, at most, at or after a time.
-func (c *Checker) together(since Time) (most int) {
-	for _, f := range c.faults {
-		if f.over < since || !f.damages() {
+// damagedAtOnce returns the most nodes whose disks were damaged simultaneously, at or after a time.
+func (l *faultLog) damagedAtOnce(since Time) (most int) {
+	for _, f := range l.list {
+		if f.ended < since || !f.damages() {
 			continue
 		}
 		nodes := make(map[string]bool)
-		for _, g := range c.faults {
-			if g.damages() && g.began <= f.began && g.over >= f.began && g.over >= since {
+		for _, g := range l.list {
+			if g.damages() && g.began <= f.began && g.ended >= f.began && g.ended >= since {
 				for _, n := range g.nodes {
 					nodes[n] = true
 				}
@@ -63,44 +60,45 @@ func (c *Checker) together(since Time) (most int) {
 	return most
 }
 
-func (f *fault) damages() bool { return f.kind == DiskLost || f.kind == DiskFault }
-
-// mayLose says whether the faults that happened may cost a message, with the evidence that there is for it: all n
-// replicas that held it flushed were damaged at a time, or all that held it written lost power or were damaged.
-func (c *Checker) mayLose(p proofs) bool {
-	if p.flushed.n > 0 && c.together(p.flushed.since) < p.flushed.n {
-		return false
-	}
-	if p.written.n > 0 && c.struck(p.written.since, PowerCut, DiskLost, DiskFault) < p.written.n {
-		return false
-	}
-	return true
+// mayLose reports whether the faults exceed a message's evidence: all replicas that had flushed it were damaged
+// simultaneously, and all that had written it lost power or were damaged.
+func (l *faultLog) mayLose(p proofs) bool {
+	return l.damagedAtOnce(p.flushed.since) >= p.flushed.n && l.hit(p.written.since, true) >= p.written.n
 }
 
-// mayForget says whether a message that was seen somewhere may be there no longer, though nobody took it out.
-func (c *Checker) mayForget(m *message, seen Time) bool {
+// scope is what all rules about one queue share: its identity, where to report, and what faults may do to it.
+type scope struct {
+	Queue
+	*findings
+	faults  *faultLog
+	owned   bool // it has or had one replica
+	written bool // its durability is or was "written"
+}
+
+func (s *scope) String() string { return fmt.Sprintf("queue %s (uid %d)", s.Name, s.UID) }
+
+// mayRewind reports whether the queue may have lost unconfirmed changes made after a time. A single replica shows
+// consumers what it has written but not flushed. Several replicas show only what a majority has flushed.
+func (s *scope) mayRewind(since Time) bool {
+	if s.owned {
+		return s.faults.hit(since, true) > 0
+	}
+	return s.faults.damagedAtOnce(since) > 1
+}
+
+// mayUnsettle reports whether the queue may have lost a confirmed settle that was requested at a time.
+func (s *scope) mayUnsettle(since Time) bool {
+	if s.owned && !s.written {
+		return s.faults.damagedAtOnce(since) > 0
+	}
+	return s.mayRewind(since)
+}
+
+// mayForget reports whether faults may have taken a message from the position at which it was seen at a time.
+func (s *scope) mayForget(m *message, seen Time) bool {
 	if m.confirmed {
-		return c.mayLose(m.proofs)
+		return s.faults.mayLose(m.proofs)
 	}
-	return c.mayRewind(m.queue, seen)
-}
-
-// mayRewind says whether a queue may have forgotten what it did after a time without confirming it. What one replica
-// alone has written is shown to consumers before it is flushed; what several have is committed, and flushed by most.
-func (c *Checker) mayRewind(q *queue, since Time) bool {
-	if q.owned {
-		return c.struck(since, PowerCut, DiskLost, DiskFault) > 0
-	}
-	return c.together(since) > 1
-}
-
-// mayUnsettle says the same of what it confirmed: a queue that confirms what is not flushed may lose it with the power.
-func (c *Checker) mayUnsettle(m *message, since Time) bool {
-	if m.queue.owned && m.queue.written {
-		return c.struck(since, PowerCut, DiskLost, DiskFault) > 0
-	}
-	if m.queue.owned {
-		return c.together(since) > 0
-	}
-	return c.together(since) > 1
+	pinned := slices.ContainsFunc(m.deliveries, func(d *delivery) bool { return d.removed && !s.mayUnsettle(d.asked) })
+	return !pinned && s.mayRewind(seen)
 }

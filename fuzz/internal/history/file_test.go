@@ -35,13 +35,16 @@ func samples() []Event {
 		&FaultDone{Ref: 6},
 		&Boot{Node: "n1", Incarnation: 2, BootID: "b"},
 		&Lost{Queue: q, From: 3, To: 5},
-		&Audit{Queue: q, Messages: []Stored{s}, Books: &Books{1, 2, 3, 4, 5, 6, 7}, Final: true},
+		&Audit{Queue: q, Messages: []Stored{s}, Counters: &Counters{1, 2, 3, 4, 5, 6, 7}, Final: true},
 		&Dump{
-			Node: "n1", Group: 7, At: AtStop, Taken: 4, Base: 2, Next: 9, Held: []Run{{1, 2}}, Quiet: true,
+			Node: "n1", Group: 7, At: AtStop, Taken: 4, Base: 2, Next: 9, Held: []Run{{1, 2}}, Idle: true,
 		},
 		&Entry{Node: "n1", Group: 7, Index: 3, Term: 2, Sum: DigestOf(nil), Adds: []Stored{s}, Missing: []uint64{9}},
 		&DumpEnd{Node: "n1", Group: 7, Last: 3, LastTerm: 2, Commit: 2, Next: 10, State: DigestOf(nil)},
 		&Healed{},
+		&Opened{q, "p", 4},
+		&Failure{q, "open", wire.NotReady, "text"},
+		&Lookup{"q", 9, &Resource{7, 2, 8, 1, Spec{"flushed", Limits{1, 2, 3}}, true, 5, true, "Deleting"}},
 		&Health{Wrong: []string{"x"}},
 	}
 }
@@ -84,8 +87,8 @@ func TestFilesSurvive(t *testing.T) {
 	if d := cmp.Diff(want, got, cmpopts.EquateComparable(Evidence{})); d != "" {
 		t.Fatal(d)
 	}
-	if len(seen) != len(made) {
-		t.Errorf("samples have %d of %d kinds", len(seen), len(made))
+	if len(seen) != len(constructors) {
+		t.Errorf("samples have %d of %d kinds", len(seen), len(constructors))
 	}
 }
 
@@ -93,9 +96,9 @@ func TestFilesSurvive(t *testing.T) {
 func TestDamagedFilesAreRefused(t *testing.T) {
 	good := `{"t":5,"client":"c","event":"healed"}` + "\n"
 	for _, c := range []struct{ text, want string }{
-		{good + `{"t":6,"client":"c","event":"healed"}`, "line 2: the last line is not whole"},
+		{good + `{"t":6,"client":"c","event":"healed"}`, "line 2: the last line is incomplete"},
 		{good + `{"t":4,"client":"c","event":"healed"}` + "\n", "line 2: it is older"},
-		{good + `{"t":6,"client":"c","event":"rumour"}` + "\n", `line 2: an event of unknown kind "rumour"`},
+		{good + `{"t":6,"client":"c","event":"rumour"}` + "\n", `line 2: unknown event "rumour"`},
 		{good + "\n", "line 2: "},
 		{`{"t":6,"client":"c","event":"fault.done","ref":"x"}` + "\n", "line 1: "},
 	} {

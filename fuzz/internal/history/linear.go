@@ -3,32 +3,27 @@ package history
 import (
 	"fmt"
 	"hash/maphash"
-	"os"
 	"path/filepath"
 	"slices"
 
 	"github.com/anishathalye/porcupine"
 )
 
-// This file asks porcupine whether one order of everything that was done to a queue explains all results (rule Linear).
-// That is exponential, and for small histories only.
-
-// opKind is what one operation on a queue is.
 type opKind uint8
 
 const (
-	opMake opKind = iota
+	opCreate opKind = iota
 	opDelete
 	opPublish
 	opDeliver
 	opSettle
 )
 
-// op is one of them, with its result.
+// op is an operation on a queue, with its result.
 type op struct {
 	kind    opKind
 	m       *message
-	fate    Fate // Done, or Unknown: it may have happened, at any time from then on
+	fate    Fate // Done, or Unknown: it may take effect at any time after its start
 	offset  uint64
 	term    uint64
 	attempt uint64
@@ -37,8 +32,8 @@ type op struct {
 
 func (o op) String() string {
 	switch o.kind {
-	case opMake:
-		return "make"
+	case opCreate:
+		return "create"
 	case opDelete:
 		return "delete " + string(o.fate)
 	case opPublish:
@@ -51,79 +46,61 @@ func (o op) String() string {
 	return "?"
 }
 
-// record keeps an operation that a call made and that ends now, as long as there are few.
-func (p *pending) record(c *Checker, q *queue, o op) { c.record(q, p.t, o) }
+// operations collects a queue's operations while they are few, and checks rule Linear on them with porcupine.
+type operations struct {
+	*scope
+	limit      int // negative if the rule is disabled
+	list       []porcupine.Operation
+	overflowed bool
+	purged     bool // the model has no purge
+}
 
-func (c *Checker) record(q *queue, began Time, o op) {
-	if q.tooMany || c.o.LinearMax < 0 {
+// record adds an operation that began at a time. If it is done, it ends now.
+func (x *operations) record(began Time, o op) {
+	if x.overflowed || x.limit < 0 {
 		return
 	}
-	if len(q.ops) == c.o.LinearMax {
-		q.tooMany, q.ops = true, nil
+	if len(x.list) == x.limit {
+		x.overflowed, x.list = true, nil
 		return
 	}
-	x := porcupine.Operation{Input: o, Output: o, Call: int64(began), Return: int64(never)}
+	// Every operation has its own client id, because any two may be concurrent.
+	p := porcupine.Operation{ClientId: len(x.list), Input: o, Output: o, Call: int64(began), Return: int64(never)}
 	if o.fate == Done {
-		x.Return = int64(c.line.T)
+		p.Return = int64(x.now())
 	}
-	q.ops = append(q.ops, x)
+	x.list = append(x.list, p)
 }
 
-// linearize asks rule Linear of every queue that is small enough.
-func (c *Checker) linearize() {
-	many := 0
-	for _, q := range c.sorted() {
-		switch {
-		case q.tooMany:
-			many++
-			continue
-		case len(q.ops) == 0 || c.mayRewind(q, 0) || q.emptied > 0 || len(q.purges) > 0:
-			continue // what was forgotten or purged is no operation of the model
-		}
-		for i := range q.ops {
-			q.ops[i].ClientId = i // each may be beside all others
-		}
-		model := linearModel(q)
-		result, info := porcupine.CheckOperationsVerbose(model, q.ops, c.o.LinearTime)
-		switch result {
-		case porcupine.Unknown:
-			c.unjudged("rule %s, queue %s (uid %d): not decided within %v", Linear, q.Name, q.UID, c.o.LinearTime)
-		case porcupine.Illegal:
-			c.judged(Linear)
-			c.breach(Linear, []mark{q.tried}, "queue %s (uid %d): no order explains the results of its %d operations%s",
-				q.Name, q.UID, len(q.ops), c.picture(q, model, info))
-		default:
-			c.judged(Linear)
+// check searches for a linearization. The model does not cover queues that may have lost data.
+func (x *operations) check(o *Options, shown mark) {
+	if len(x.list) == 0 || x.purged || x.mayRewind(0) {
+		return
+	}
+	model := linearModel(x.list)
+	result, info := porcupine.CheckOperationsVerbose(model, x.list, o.LinearTime)
+	if result == porcupine.Unknown {
+		x.unchecked("rule %s for %v: not decided within %v", Linear, x.scope, o.LinearTime)
+		return
+	}
+	if x.checked(Linear); result != porcupine.Illegal {
+		return
+	}
+	picture := ""
+	if o.Pictures != "" {
+		path := filepath.Join(o.Pictures, fmt.Sprintf("linear-%d.html", x.UID))
+		picture = "; see " + path
+		if err := porcupine.VisualizePath(model, info, path); err != nil {
+			picture = fmt.Sprintf("; write diagram: %v", err)
 		}
 	}
-	if many > 0 {
-		c.unjudged("rule %s of %d queues with more than %d operations", Linear, many, c.o.LinearMax)
-	}
+	x.violate(Linear, []mark{shown}, "%v: its %d operations are not linearizable%s", x.scope, len(x.list), picture)
 }
 
-// picture draws a history that has no order.
-func (c *Checker) picture(q *queue, model porcupine.Model, info porcupine.LinearizationInfo) string {
-	if c.o.Pictures == "" {
-		return ""
-	}
-	path := filepath.Join(c.o.Pictures, fmt.Sprintf("linear-%d.html", q.UID))
-	f, err := os.Create(path)
-	if err == nil {
-		err = porcupine.Visualize(model, info, f)
-	}
-	if err != nil {
-		return fmt.Sprintf("; there is no picture of it: %v", err)
-	}
-	if err := f.Close(); err != nil {
-		return fmt.Sprintf("; there is no picture of it: %v", err)
-	}
-	return "; see " + path
-}
-
-// linearState is a queue between two operations. It is never changed.
+// linearState is a queue between two operations. It is immutable.
 type linearState struct {
 	made, closed bool
-	cursor       uint64 // offsets below were delivered first
+	cursor       uint64 // the next first delivery is at or after this offset
 	list         []linearMessage
 }
 
@@ -134,9 +111,9 @@ type linearMessage struct {
 	out     bool
 }
 
-func linearModel(q *queue) porcupine.Model {
+func linearModel(ops []porcupine.Operation) porcupine.Model {
 	first := linearState{
-		made: !slices.ContainsFunc(q.ops, func(o porcupine.Operation) bool { return o.Input.(op).kind == opMake }),
+		made: !slices.ContainsFunc(ops, func(o porcupine.Operation) bool { return o.Input.(op).kind == opCreate }),
 	}
 	seed := maphash.MakeSeed()
 	m := porcupine.NondeterministicModel{
@@ -169,10 +146,10 @@ func (s linearState) equal(t linearState) bool {
 	return s.made == t.made && s.closed == t.closed && s.cursor == t.cursor && slices.Equal(s.list, t.list)
 }
 
-// step does one operation, if it may have this result here.
+// step applies an operation and reports whether its result is legal in this state.
 func (s linearState) step(o op) (linearState, bool) {
 	switch o.kind {
-	case opMake:
+	case opCreate:
 		s.made = true
 		return s, !s.closed
 	case opDelete:

@@ -70,7 +70,7 @@ var messageLies = []mutation{
 			return false
 		}
 		c := *d
-		c.Offset = w.books.In
+		c.Offset = w.counters.In
 		w.insert(i+1, &c)
 		return true
 	}},
@@ -80,7 +80,7 @@ var messageLies = []mutation{
 			return false
 		}
 		c := *d
-		c.Offset = w.books.In
+		c.Offset = w.counters.In
 		w.insert(i+1, &c)
 		return true
 	}},
@@ -126,7 +126,7 @@ var messageLies = []mutation{
 			}
 			for _, k := range w.lines {
 				if p, ok := k.Event.(*Publish); ok && p.Ref == a.Ref {
-					s := Stored{w.books.In, w.term, p.Message}
+					s := Stored{w.counters.In, w.term, p.Message}
 					w.insert(len(w.lines), &Deliver{Queue: w.q, Session: "x", Stored: s, Attempt: 1})
 					return true
 				}
@@ -192,20 +192,20 @@ var deliveryLies = []mutation{
 		return true
 	}},
 	{"TheBooksForget", Counts, func(w *world) bool {
-		i, a := pick[Audit](w, func(a *Audit) bool { return a.Books.Accepted > 0 })
-		c, b := *a, *a.Books
+		i, a := pick[Audit](w, func(a *Audit) bool { return a.Counters.Accepted > 0 })
+		c, b := *a, *a.Counters
 		b.Accepted--
 		b.Purged++
-		c.Books = &b
+		c.Counters = &b
 		w.lines[i].Event = &c
 		return true
 	}},
 	{"TheBooksInvent", Counts, func(w *world) bool {
 		i, a := pick[Audit](w, func(a *Audit) bool { return a.Final })
-		c, b := *a, *a.Books
+		c, b := *a, *a.Counters
 		b.In += 1000
 		b.Purged += 1000
-		c.Books = &b
+		c.Counters = &b
 		w.lines[i].Event = &c
 		return true
 	}},

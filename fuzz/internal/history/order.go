@@ -2,91 +2,84 @@ package history
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 )
 
-// This file is what only the end of a history decides about a queue.
+// ordering holds the messages of each producer id and each stream. It checks Order and classifies losses.
+type ordering struct {
+	*scope
+	streams map[string][]*message
+	changed bool // a message was added or located since the last check
+}
 
-// atEnd judges what was confirmed and not looked for since: what consumers had is not lost.
-func (c *Checker) atEnd(q *queue) {
-	if q.leaving > 0 {
-		return
-	}
-	open := 0
-	for m := range q.live {
-		if m.answered > q.audited && !m.seen && !q.removable(m) {
-			open++
-		}
-	}
-	if open > 0 {
-		c.unjudged("%d messages that were confirmed to queue %s (uid %d) were neither delivered nor looked for afterwards",
-			open, q.Name, q.UID)
+func (o *ordering) add(m *message) {
+	if m.stream != "" {
+		o.streams[m.stream] = append(o.streams[m.stream], m)
 	}
 }
 
-// order judges each producer, and each stream, by itself.
-func (c *Checker) order(q *queue) {
-	for _, name := range sortedKeys(q.streams) {
-		var last *message
-		for _, m := range inSequence(q.streams[name]) {
-			if len(m.places) == 0 || m.sent > 1 {
-				continue // of a message that was sent again, which copy is first is not known
+// names returns the names of the streams, and sorts each stream by sequence.
+func (o *ordering) names() []string {
+	for _, list := range o.streams {
+		slices.SortStableFunc(list, func(a, b *message) int { return cmp.Compare(a.Seq, b.Seq) })
+	}
+	return slices.Sorted(maps.Keys(o.streams))
+}
+
+// check checks the order of all known positions. excused reports whether a message may be absent without a trace.
+func (o *ordering) check(excused func(*message) bool) {
+	if !o.changed {
+		return
+	}
+	o.changed = false
+	for _, name := range o.names() {
+		var last, skipped *message
+		for _, m := range o.streams[name] {
+			if m.gapless && len(m.places) == 0 && !m.alwaysRefused() && !excused(m) {
+				skipped = m
 			}
-			c.judged(Order)
-			if last != nil && last.places[0].offset >= m.places[0].offset && !c.mayForget(last, last.places[0].at) {
-				c.breach(Order, append(m.shown(m.places[0].mark), last.shown(last.places[0].mark)...),
-					"%v is at %v, and %v, which was sent before it, at %v", m, m.places[0], last, last.places[0])
+			if len(m.places) == 0 || m.sends > 1 {
+				continue // a resent message may be stored after later ones
+			}
+			o.checked(Order)
+			if skipped != nil {
+				o.violate(Order, append(m.shown(), skipped.shown()...), "%v is stored, but %v, which was sent before it on "+
+					"the same connection, is not", m, skipped)
+			}
+			if last != nil && last.first().offset >= m.first().offset && !o.mayForget(last, last.first().at) {
+				o.violate(Order, append(m.shown(m.first().mark), last.shown(last.first().mark)...),
+					"%v is at %v, but %v, which was sent before it, is at %v", m, m.first(), last, last.first())
 			}
 			last = m
 		}
 	}
 }
 
-// inSequence sorts the messages of one producer, which are mostly sorted, as they were numbered or sent.
-func inSequence(list []*message) []*message {
-	less := func(a, b *message) int { return cmp.Compare(a.Seq, b.Seq) }
-	if !slices.IsSortedFunc(list, less) {
-		slices.SortStableFunc(list, less)
+// prune forgets messages. Lost ones are kept for the report.
+func (o *ordering) prune(pruned map[*message]bool) {
+	for name, list := range o.streams {
+		o.streams[name] = slices.DeleteFunc(list, func(m *message) bool { return pruned[m] && !m.lost })
 	}
-	return list
+	maps.DeleteFunc(o.streams, func(_ string, list []*message) bool { return len(list) == 0 })
 }
 
-func sortedKeys[V any](m map[string]V) (list []string) {
-	for k := range m {
-		list = append(list, k)
-	}
-	slices.Sort(list)
-	return list
-}
-
-// parts sorts what a queue lost by producer, and by its place in what the producer had confirmed.
-func (c *Checker) parts(q *queue) {
-	for _, name := range sortedKeys(q.streams) {
-		list := q.streams[name]
-		first, last := -1, -1
-		lost := Losses{Queue: q.Queue, Producer: name, Parts: make(map[Part]int)}
-		any := false
-		for i, m := range list {
-			switch {
-			case m.lost:
-				any = true
-			case m.confirmed && first < 0:
-				first, last = i, i
-			case m.confirmed:
-				last = i
-			}
+// losses classifies each producer's lost messages by their position among its confirmed survivors.
+func (o *ordering) losses() (all []Losses) {
+	for _, name := range o.names() {
+		list := o.streams[name]
+		survives := func(m *message) bool { return m.confirmed && !m.lost }
+		first, last := slices.IndexFunc(list, survives), len(list)-1
+		for last >= 0 && !survives(list[last]) {
+			last--
 		}
-		if !any {
-			continue
-		}
+		lost := Losses{Queue: o.Queue, Producer: name, Parts: make(map[Part]int)}
 		for i, m := range list {
-			if !m.lost {
-				continue
-			}
 			if m.allowed {
 				lost.Allowed++
 			}
 			switch {
+			case !m.lost:
 			case first < 0:
 				lost.Parts[Whole]++
 			case i < first:
@@ -97,6 +90,9 @@ func (c *Checker) parts(q *queue) {
 				lost.Parts[Middle]++
 			}
 		}
-		c.report.Lost = append(c.report.Lost, lost)
+		if len(lost.Parts) > 0 {
+			all = append(all, lost)
+		}
 	}
+	return all
 }

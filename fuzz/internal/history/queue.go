@@ -1,344 +1,322 @@
 package history
 
 import (
-	"cmp"
 	"fmt"
-	"maps"
-	"slices"
-	"strconv"
 
-	"github.com/anishathalye/porcupine"
+	"weida/broker/client"
+	"weida/broker/wire"
 )
 
-// queue is one queue, and what is known of it.
+// queue routes the events of one queue to the parts that check them.
 type queue struct {
-	Queue
-	named     map[key]*message
-	anonymous map[Digest]*message
-	offsets   map[uint64]*message // where whom is, or was
-	live      map[*message]bool   // those that have to be there
-	streams   map[string][]*message
-	sessions  map[string]first
-	owned     bool     // it has, or had, one replica
-	written   bool     // and confirms what is not flushed
-	born      bool     // this history saw it made
-	replicas  int      // 0: not known
-	reshaped  Time     // replicas were changed last, or may be on other disks since
-	leaving   Time     // its deletion was asked for, and may happen; 0: not so
-	deleted   *mark    // when that was confirmed
-	closed    Time     // the same
-	purges    []*purge // without an answer
-	emptied   Time     // end of the last one that may have had an effect
-	told      []*Lost
-	audited   Time                  // last audit
-	final     bool                  // it was asked until nothing came any more
-	room      int                   // places that messages may have and that nobody saw
-	located   int                   // places that were seen
-	touched   bool                  // something was sent to it
-	goesOn    Time                  // when the first message that was sent after the faults was confirmed; 0: none was
-	tried     mark                  // of the last sending
-	base      Books                 // at the last audit
-	ops       []porcupine.Operation // while they are few
-	tooMany   bool
-	since     settles
+	*scope
+	placement  placement
+	retention  retention
+	deliveries deliveries
+	ordering   ordering
+	accounting accounting
+	admission  admission
+	operations operations
+	progress   progress
+
+	options  *Options
+	replicas int  // 0 if unknown
+	moved    Time // when its replicas were last changed
+	closed   Time // since when it must store no new message; 0 if it is open
+	closing  mark
 }
 
-// key is who sent a message, with a producer id.
-type key struct {
-	producer string
-	seq      uint64
-}
-
-// first is the last first delivery of a session.
-type first struct {
-	offset, term uint64
-	t            Time
-	mark
-}
-
-// settles are what went out since the last audit: for certain, and perhaps.
-type settles struct {
-	began                        Time
-	accepted, rejected, released span
-	purged                       span
-}
-
-type span struct{ certain, perhaps uint64 }
-
-// purge is one that has no answer yet.
-type purge struct{ began Time }
-
-// message is one message of one queue.
-type message struct {
-	Message
-	queue     *queue
-	stream    string
-	sent      int // sendings
-	open      int // of them without an answer
-	refused   int // of them
-	accepted  int // of them, confirmed as accepted only
-	began     Time
-	published mark
-	places    []place // where it is: one, more of what has no producer id
-	proofs
-	confirmed bool // in the queue, at a level
-	answered  Time // when that was told first
-	proved    mark
-	seen      bool // the queue showed it
-	sighted   mark
-	tries     []*delivery
-	gone      *delivery // a confirmed settle took it out
-	missed    *mark     // an audit did not find it, with reason
-	lost      bool      // without one
-	allowed   bool      // and the faults since allow it
-}
-
-// place is where a message is.
-type place struct {
-	offset, term uint64
-	at           Time // when that was heard first
-	mark
-}
-
-// proofs are the evidence that a message has: its persistence and its number of replicas.
-type proofs struct{ flushed, written proof }
-
-// proof is evidence: on how many replicas, and when the call that got it began.
-type proof struct {
-	n     int
-	since Time
-}
-
-// delivery is one attempt.
-type delivery struct {
-	attempt, term uint64
-	took          bool // a confirmed settle of it took the message out
-	perhaps       int  // settles of it that may have
-	t             Time // of the delivery
-	asked         Time // when the settle was asked for that is confirmed
-	verb          Verb // of the settle that is confirmed
-	mark
-	settled mark
-}
-
-func (m *message) String() string {
-	who := "bytes " + m.Digest.String()[:8]
-	if m.Producer != "" {
-		who = fmt.Sprintf("%s/%d", m.Producer, m.Seq)
-	} else if m.stream != "" {
-		who += " of stream " + m.stream
+func newQueue(s *scope, o *Options) *queue {
+	return &queue{
+		scope: s, options: o,
+		placement: placement{
+			scope: s, messages: make(map[identity]*message), offsets: make(map[uint64]*message),
+			producers: make(map[string]sequences),
+		},
+		retention:  retention{scope: s, required: make(map[*message]bool), undecided: make(map[*message]bool)},
+		deliveries: deliveries{scope: s, sessions: make(map[string]place)},
+		ordering:   ordering{scope: s, streams: make(map[string][]*message)},
+		accounting: accounting{scope: s, since: window{began: s.now()}},
+		admission:  admission{scope: s},
+		operations: operations{scope: s, limit: o.LinearMax},
 	}
-	return fmt.Sprintf("message %s of queue %s (uid %d)", who, m.queue.Name, m.queue.UID)
 }
 
-// shown are the events that a violation about a message always shows.
-func (m *message) shown(more ...mark) []mark {
-	list := []mark{m.published}
-	if m.confirmed {
-		list = append(list, m.proved)
+// publishCall is a Publish without an answer.
+type publishCall struct {
+	m      *message
+	want   wire.Want
+	ticket ticket
+}
+
+func (q *queue) publish(e *Publish) publishCall {
+	m := q.placement.send(e)
+	if q.report.Counted.Published++; m.sends > 1 {
+		q.report.Counted.Resent++
+	} else {
+		q.ordering.add(m)
 	}
-	return append(list, more...)
+	p := publishCall{m, e.Want.Evidence, q.admission.send(m)}
+	q.retention.sent(m)
+	q.progress.used, q.progress.lastSend = true, q.here()
+	return p
 }
 
-// refusedOnly says that it was never anything but refused.
-func (m *message) refusedOnly() bool { return m.sent > 0 && m.sent == m.refused }
-
-// queue returns the state of a queue.
-func (c *Checker) queue(id Queue) *queue {
-	q := c.queues[id.UID]
-	if q == nil {
-		q = &queue{
-			Queue: id, named: make(map[key]*message), anonymous: make(map[Digest]*message),
-			offsets: make(map[uint64]*message), live: make(map[*message]bool), streams: make(map[string][]*message),
-			sessions: make(map[string]first),
+func (q *queue) answer(c *call, e *Answer) {
+	m, want, n := c.publish.m, c.publish.want, &q.report.Counted
+	m.open--
+	if q.options.SingleNode {
+		q.admission.answer(m, want, c.publish.ticket, e, q.retention.deleting > 0)
+	}
+	switch e.Outcome {
+	case client.OK, client.BelowRequest:
+		q.checked(Held)
+		if e.Evidence.Covers(want) != (e.Outcome == client.OK) {
+			q.violate(Held, m.shown(c.mark), "%v asked for %v and got %v with outcome %s", m, want, e.Evidence, e.Outcome)
 		}
-		q.since.began = c.line.T
-		c.queues[id.UID] = q
-		c.names[id.Name] = append(c.names[id.Name], q)
-	}
-	c.judged(Form)
-	if q.Name != id.Name {
-		c.breach(Form, nil, "uid %d is queue %s, and was queue %s", id.UID, id.Name, q.Name)
-	}
-	return q
-}
-
-// sorted are the queues by uid.
-func (c *Checker) sorted() []*queue {
-	return slices.SortedFunc(maps.Values(c.queues), func(a, b *queue) int { return cmp.Compare(a.UID, b.UID) })
-}
-
-// find returns a message of the queue.
-func (q *queue) find(m *Message) *message {
-	if m.Producer != "" {
-		return q.named[key{m.Producer, m.Seq}]
-	}
-	return q.anonymous[m.Digest]
-}
-
-// publish takes a sending.
-func (c *Checker) publish(e *Publish) {
-	c.report.Counted.Published++
-	q := c.queue(e.Queue)
-	m := q.find(&e.Message)
-	if m == nil {
-		m = &message{Message: e.Message, queue: q, stream: e.Stream, began: c.line.T, published: c.here()}
-		if e.Producer != "" {
-			q.named[key{e.Producer, e.Seq}] = m
-			m.stream = "producer " + e.Producer
+		if e.Outcome == client.OK {
+			n.Confirmed++
 		} else {
-			q.anonymous[e.Digest] = m
+			n.Below++
 		}
-		if m.stream != "" {
-			q.streams[m.stream] = append(q.streams[m.stream], m)
+		if e.Committed {
+			q.confirm(c, e)
+			return
 		}
-	} else if m.Message != e.Message {
-		c.breach(Form, []mark{m.published}, "%v is sent again with other bytes", m)
+		n.Uncommitted++
+		m.accepted = true
+		q.operations.record(c.began, op{kind: opPublish, m: m, fate: Unknown})
+	case client.Refused:
+		if n.Refused++; e.Code == wire.QueueFull || e.Code == wire.TooLarge {
+			n.OverLimit++
+		}
+		if m.refused++; m.alwaysRefused() {
+			q.admission.release(1)
+		}
+		q.placement.checkRefused(m)
+	case client.Indeterminate:
+		n.Unknown++
+		q.operations.record(c.began, op{kind: opPublish, m: m, fate: Unknown})
+	default:
+		q.violate(Form, m.shown(c.mark), "%v has the unknown outcome %q", m, e.Outcome)
 	}
-	q.reckon(m, func() {
-		m.sent++
-		m.open++
-	})
-	q.touched, q.tried = true, c.here()
-	c.begin(e.Ref, &pending{message: m, asked: e.Want.Evidence})
 }
 
-// change takes that a queue is about to be made, changed or deleted.
-func (c *Checker) change(e *Change) {
-	if e.Do == Delete {
-		for _, q := range c.names[e.Name] {
-			if q.deleted == nil && q.leaving == 0 {
-				q.leaving = c.line.T
-			}
-		}
-	}
-	c.begin(e.Ref, &pending{change: e})
-}
-
-// changed takes how that ended.
-func (c *Checker) changed(e *Changed) {
-	p := c.end(e.Ref)
-	if p == nil || p.change == nil {
+// confirm handles an answer that says that the message is committed.
+func (q *queue) confirm(c *call, e *Answer) {
+	m := c.publish.m
+	q.operations.record(c.began, op{kind: opPublish, m: m, fate: Done, offset: e.Offset, term: e.Term})
+	q.owned = q.owned || e.Evidence.Level() == "stored"
+	if q.closed > 0 && c.began > q.closed {
+		q.checked(Linear)
+		q.violate(Linear, m.shown(c.mark, q.closing), "%v is confirmed although it was sent after the queue's deletion", m)
 		return
 	}
-	switch {
-	case p.change.Do == Delete:
-		c.deleted(p, e)
-	case e.Fate == Done:
-		known := c.queues[e.UID] != nil
-		q := c.queue(Queue{p.change.Name, e.UID})
-		q.born = q.born || !known
-		c.shape(q, p.change)
-		p.record(c, q, op{kind: opMake, fate: Done})
-	case e.Fate == Unknown:
-		for _, q := range c.names[p.change.Name] {
-			c.shape(q, p.change)
-		}
-	case e.Fate == Refused: // nothing was changed
+	own := proofs{written: proof{int(e.Evidence.Replicas), c.began}}
+	if e.Evidence.Persistence == wire.Flushed {
+		own.flushed = own.written
+		q.report.Counted.Flushed++
+	} else {
+		q.report.Counted.Written++
+	}
+	// The position is checked first: only earlier evidence decides whether the message may have moved.
+	evicted := q.locate(m, e.Offset, e.Term, q.faults.mayLose(own))
+	m.written.raise(own.written)
+	m.flushed.raise(own.flushed)
+	if !m.confirmed {
+		m.confirmed, m.answered, m.answer = true, q.now(), q.here()
+		q.retention.require(m)
+	}
+	if evicted != nil {
+		q.retention.evicted(evicted)
 	}
 }
 
-// shape notes what a queue is, or may be.
-func (c *Checker) shape(q *queue, e *Change) {
+// locate records a reported position of m and returns the message that a fault took from that offset, if any.
+func (q *queue) locate(m *message, offset, term uint64, stale bool) *message {
+	added, evicted := q.placement.locate(m, place{offset, term, q.now(), q.here()}, stale)
+	q.ordering.changed = true
+	if added && q.accounting.located(offset) {
+		audit := q.retention.audit
+		if m.began > q.retention.audited {
+			q.violate(Offsets, m.shown(audit), "%v is at offset %d, which was assigned before it was sent", m, offset)
+		}
+		m.missed = &audit // it was stored and removed before that audit
+	}
+	return evicted
+}
+
+// show checks a message that a delivery, an audit or a dump shows. It returns nil if no such message was published.
+func (q *queue) show(s *Stored, how string) *message {
+	m := q.placement.identify(s, how)
+	if m == nil {
+		return nil
+	}
+	if evicted := q.locate(m, s.Offset, s.Term, q.mayRewind(m.began)); evicted != nil && evicted != m {
+		q.retention.evicted(evicted)
+	}
+	q.retention.require(m)
+	return m
+}
+
+func (q *queue) deliver(e *Deliver) {
+	if q.report.Counted.Delivered++; e.Attempt > 1 {
+		q.report.Counted.Redelivered++
+	}
+	if m := q.show(&e.Stored, "delivers"); m != nil {
+		q.retention.checkNotBack(m)
+		q.deliveries.deliver(m, e)
+		q.operations.record(m.began, op{kind: opDeliver, m: m, fate: Done, offset: e.Offset, attempt: e.Attempt})
+	}
+}
+
+// settleCall is a Settle without an answer. d is nil if the delivery is not known.
+type settleCall struct {
+	op
+	d *delivery
+}
+
+func (q *queue) settle(e *Settle) (s settleCall) {
+	m := q.placement.offsets[e.Offset]
+	if m != nil {
+		s.d = m.delivery(e.Attempt, e.Term)
+	}
+	if s.d == nil {
+		// The delivery itself may have been a violation, or a fault may have given its offset to another message.
+		if q.report.OK() && (m == nil || m.first().term <= e.Term || !q.mayRewind(0)) {
+			q.violate(Form, nil, "%v: offset %d, attempt %d is settled but was not delivered", q.scope, e.Offset, e.Attempt)
+		}
+		return s
+	}
+	s.op = op{kind: opSettle, m: m, fate: Unknown, offset: e.Offset, attempt: e.Attempt, verb: e.Verb}
+	if q.accounting.settles(e.Verb).possible++; e.Verb != Release {
+		s.d.unanswered++
+	}
+	return s
+}
+
+func (q *queue) settled(c *call, e *Settled) {
+	s, n := c.settle, &q.report.Counted
+	if s.fate = e.Fate; e.Fate != Refused {
+		q.operations.record(c.began, s.op)
+	}
+	if e.Fate != Unknown && s.verb != Release {
+		s.d.unanswered -= min(s.d.unanswered, 1)
+	}
+	switch e.Fate {
+	case Unknown:
+		n.SettlesUnknown++
+	case Refused:
+		q.accounting.settles(s.verb).resolve(1, 0)
+		if e.Exclusive && q.retention.deleting == 0 {
+			q.violate(Errors, s.m.shown(c.mark), "%v: the settle of attempt %d is refused although no other consumer had "+
+				"the subscription", s.m, s.attempt)
+		}
+	case Done:
+		q.accounting.settles(s.verb).resolve(1, 1)
+		n.Settled++
+		switch s.verb {
+		case Release:
+			n.Released++
+			return
+		case Accept:
+			n.Accepted++
+		case Reject:
+			n.Rejected++
+		}
+		if s.m.gone == nil {
+			q.accounting.backlog--
+			q.admission.release(1)
+		}
+		q.deliveries.remove(s.m, s.d, s.verb, c.began)
+		delete(q.retention.required, s.m)
+	}
+}
+
+// purge starts a purge and returns the offset below which every message was stored before it.
+func (q *queue) purge() (bound uint64) {
+	q.retention.purging++
+	q.operations.purged = true
+	q.accounting.since.purged.possible += unbounded
+	return max(q.accounting.base.In, q.accounting.since.next)
+}
+
+func (q *queue) purged(bound uint64, e *Purged) {
+	a := &q.accounting
+	if q.retention.purging--; e.Fate == Refused {
+		a.since.purged.resolve(unbounded, 0)
+		return
+	}
+	if q.retention.purged = q.now(); e.Fate == Done {
+		q.report.Counted.Purges++
+		q.report.Counted.Purged += int(e.Count)
+		a.since.purged.resolve(unbounded, e.Count)
+		a.since.purges = append(a.since.purges, purge{bound, e.Left, q.here()})
+		a.backlog -= int(e.Count)
+		q.admission.release(e.Count)
+	}
+}
+
+func (q *queue) failure(e *Failure) {
+	if q.options.SingleNode {
+		q.admission.checkCause(e.Code, q.retention.deleting > 0, nil, fmt.Sprintf("%s failed (%s)", e.Doing, e.Text))
+	}
+}
+
+func (q *queue) audit(e *Audit) {
+	q.report.Counted.Audits++
+	q.report.Counted.Audited += len(e.Messages)
+	for i := range e.Messages {
+		s := &e.Messages[i]
+		if i > 0 && s.Offset <= e.Messages[i-1].Offset {
+			q.violate(Offsets, nil, "%v lists offset %d after offset %d", q.scope, s.Offset, e.Messages[i-1].Offset)
+		}
+		m := q.show(s, "lists")
+		if m == nil {
+			continue
+		}
+		q.retention.listed(m)
+		if n, ok := e.Attempts[s.Offset]; ok {
+			q.deliveries.counted(m, n)
+		}
+		if e.Final && i == 0 {
+			q.checked(Liveness)
+			q.violate(Liveness, m.shown(), "%v and %d more were never delivered, although consumers drained the queue", m,
+				len(e.Messages)-1)
+		}
+	}
+	q.ordering.check(func(m *message) bool {
+		return q.retention.removable(m) || q.admission.limited() || q.mayRewind(m.began)
+	})
+	q.accounting.audit(e, q.retention.unseenCopies())
+	q.retention.endAudit()
+	if q.options.SingleNode {
+		q.admission.audit(uint64(len(e.Messages)))
+	}
+	if q.progress.drained = 0; e.Final {
+		q.progress.drained = q.now()
+	}
+	if q.options.ResendWindow > 0 {
+		q.ordering.prune(q.placement.prune(q.options.ResendWindow))
+		clear(q.deliveries.sessions)
+	}
+}
+
+// reshape records a spec that is or may be in effect.
+func (q *queue) reshape(e *Change) {
 	q.owned = q.owned || e.Replicas == 1
 	q.written = q.written || e.Durability == "written"
 	if e.Replicas > 0 {
-		if q.replicas > 0 { // as many may be elsewhere, and were more on the way there
-			q.reshaped = c.line.T
+		if q.replicas > 0 { // even with the same factor the replicas may be on other disks now
+			q.moved = q.now()
 		}
 		q.replicas = e.Replicas
 	}
 }
 
-func (c *Checker) deleted(p *pending, e *Changed) {
-	for _, q := range c.names[p.change.Name] {
-		switch {
-		case e.Fate == Refused && q.leaving == p.t:
-			q.leaving = 0
-		case e.Fate == Done && q.UID == e.UID:
-			here := c.here()
-			q.deleted, q.closed = &here, c.line.T
-			q.leaving = cmp.Or(q.leaving, p.t)
-			p.record(c, q, op{kind: opDelete, fate: Done})
-		case e.Fate == Unknown:
-			p.record(c, q, op{kind: opDelete, fate: Unknown})
-		}
+// close records that the queue must store no message that is sent from now on.
+func (q *queue) close() {
+	if q.closed == 0 {
+		q.closed, q.closing = q.now(), q.here()
 	}
 }
-
-// purge takes that a queue is about to be emptied.
-func (c *Checker) purge(e *Purge) {
-	q := c.queue(e.Queue)
-	p := &purge{began: c.line.T}
-	q.purges = append(q.purges, p)
-	q.since.purged.perhaps = manyMax
-	c.begin(e.Ref, &pending{queue: q, purge: p})
-}
-
-// manyMax is more than anything is counted.
-const manyMax = 1 << 62
-
-// purged takes how that ended.
-func (c *Checker) purged(e *Purged) {
-	p := c.end(e.Ref)
-	if p == nil || p.purge == nil {
-		return
-	}
-	q := p.queue
-	q.purges = slices.DeleteFunc(q.purges, func(x *purge) bool { return x == p.purge })
-	if e.Fate != Refused {
-		q.emptied = c.line.T
-	}
-	if e.Fate == Done {
-		q.since.purged.certain += e.Count
-	}
-}
-
-// removable says that something may have taken a message out, or did.
-func (q *queue) removable(m *message) bool {
-	if q.leaving > 0 || m.missed != nil {
-		return true
-	}
-	for _, d := range m.tries {
-		if d.took || d.perhaps > 0 {
-			return true
-		}
-	}
-	return len(q.purges) > 0 || m.began < q.emptied
-}
-
-// reckon does something that changes how many places the message may have that nobody saw.
-func (q *queue) reckon(m *message, do func()) {
-	before := m.room()
-	do()
-	q.room += m.room() - before
-}
-
-// room is how many places the message may have that nobody saw.
-func (m *message) room() int {
-	most := m.sent - m.refused
-	if m.Producer != "" {
-		most = min(most, 1)
-	}
-	return max(0, most-len(m.places))
-}
-
-// lost takes that users were told of a loss.
-func (c *Checker) lost(e *Lost) {
-	q := c.queue(e.Queue)
-	q.told = append(q.told, e)
-}
-
-// toldOf says that users were told that the message is lost.
-func (q *queue) toldOf(m *message) bool {
-	for _, e := range q.told {
-		for _, p := range m.places {
-			if p.offset >= e.From && p.offset < e.To {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-func (p place) String() string { return "offset " + strconv.FormatUint(p.offset, 10) }

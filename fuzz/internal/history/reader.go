@@ -13,10 +13,10 @@ import (
 	"slices"
 )
 
-// Source is where a line stands: the number of its file in Files, from 1, and its line, from 1. 0 is nowhere.
+// Source is the position of a line: its file's position in Files and its line number. Both count from 1.
 type Source struct{ File, Line int }
 
-// Files lists the files of a history: those of all clients in dir and below it, by name. None is an error.
+// Files lists the history files in dir and its subdirectories, sorted by name. It fails if there are none.
 func Files(dir string) (list []string, err error) {
 	err = filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {
 		if err == nil && !d.IsDir() && filepath.Ext(path) == suffix {
@@ -34,8 +34,8 @@ func Files(dir string) (list []string, err error) {
 	return list, nil
 }
 
-// Read yields the lines of all files in the order of time; of equal times, a file's own order stands, and then that of
-// the files. The first error ends it: a line that is damaged, or out of its file's order, makes the history useless.
+// Read returns the lines of all files in time order. Lines with equal times are ordered by file and then by line. It
+// stops at the first line that is damaged or out of order.
 func Read(files []string) iter.Seq2[Line, error] {
 	return func(yield func(Line, error) bool) {
 		var m merge
@@ -85,14 +85,14 @@ func (s *stream) advance() error {
 		s.ended = true
 		return nil
 	case errors.Is(err, io.EOF):
-		err = errors.New("the last line is not whole")
+		err = errors.New("the last line is incomplete")
 	}
 	before := s.next.T
 	if err == nil {
 		s.next, err = decodeLine(bytes.TrimSuffix(b, []byte("\n")))
 	}
 	if err == nil && s.next.T < before {
-		err = errors.New("it is older than the line before")
+		err = errors.New("it is older than the previous line")
 	}
 	if err != nil {
 		return fmt.Errorf("history: %s line %d: %w", s.f.Name(), at.Line, err)
@@ -101,7 +101,7 @@ func (s *stream) advance() error {
 	return nil
 }
 
-// merge is the files by the time of their next lines.
+// merge is a heap of files, ordered by the time of their next line.
 type merge []*stream
 
 func (m *merge) open(n int, name string) error {
@@ -134,17 +134,16 @@ func (m merge) Less(i, j int) bool {
 
 func (m merge) Swap(i, j int) { m[i], m[j] = m[j], m[i] }
 
-// Push is not used: files are opened before.
+// Push is never called, because all files are opened before heap.Init.
 func (m *merge) Push(x any) { *m = append(*m, x.(*stream)) }
 
-// Pop takes the last one off.
 func (m *merge) Pop() any {
 	last := (*m)[len(*m)-1]
 	*m = (*m)[:len(*m)-1]
 	return last
 }
 
-// Quote reads lines again, for people: each as "file:line: text".
+// Quote rereads lines and formats each as "file:line: text".
 func Quote(files []string, places []Source) (quoted []string, err error) {
 	wanted := make(map[int][]int)
 	for _, p := range places {

@@ -2,32 +2,34 @@ package history
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 )
 
-// This file is what a checker makes of disks.
+// replicas compares the dumps of each group with each other. It checks Agreement.
+type replicas struct {
+	*findings
+	groups map[uint64]*group
+	open   map[dumpID]*dump // dumps that have not ended
+}
 
-// group is one group's entries, as the first disk that has them has them.
+// group remembers each entry and state as the first disk that had it showed it.
 type group struct {
-	queue     *queue // nil: not known
-	entries   map[entryID]*entrySum
-	committed map[uint64]*entrySum  // by index
-	states    map[entryID]*stateSum // by last entry
-	dumps     []*dump               // that have ended
+	entries   map[entryID]*dumpedEntry
+	committed map[uint64]*dumpedEntry  // by index
+	states    map[entryID]*dumpedState // by last entry
+	dumps     disks
 }
 
 type entryID struct{ index, term uint64 }
 
-type entrySum struct {
-	Entry
-	taken Time // when the disk was as it is
+type dumpedEntry struct {
+	*Entry
+	taken Time
 	mark
 }
 
-type stateSum struct {
-	node string
-	sum  Digest
+type dumpedState struct {
+	*DumpEnd
 	mark
 }
 
@@ -36,201 +38,158 @@ type dumpID struct {
 	group uint64
 }
 
-// dump is one disk's part of one group.
+// dump is one group on one disk.
 type dump struct {
-	Dump
-	end     DumpEnd
+	*Dump
+	end     *DumpEnd
 	taken   Time
 	mark    mark
-	entries []*entrySum // until it ends
-	has     map[uint64]Stored
+	entries []*dumpedEntry    // until the dump ends
+	intact  map[uint64]Stored // messages in the log that have a body or a tombstone, by offset
 }
 
-func (c *Checker) dump(e *Dump) {
+func (r *replicas) begin(e *Dump) {
 	id := dumpID{e.Node, e.Group}
-	c.judged(Form)
-	if c.dumps[id] != nil {
-		c.breach(Form, nil, "a dump of group %d of %s begins within another", e.Group, e.Node)
+	if r.checked(Form); r.open[id] != nil {
+		r.violate(Form, nil, "a dump of group %d on %s starts within another", e.Group, e.Node)
 	}
-	d := &dump{Dump: *e, taken: cmp.Or(e.Taken, c.line.T), mark: c.here(), has: make(map[uint64]Stored)}
-	c.dumps[id] = d
-	g := c.groups[e.Group]
-	if g == nil {
-		g = &group{
-			entries: make(map[entryID]*entrySum), committed: make(map[uint64]*entrySum), states: make(map[entryID]*stateSum),
+	r.open[id] = &dump{Dump: e, taken: cmp.Or(e.Taken, r.now()), mark: r.here(), intact: make(map[uint64]Stored)}
+	if r.groups[e.Group] == nil {
+		r.groups[e.Group] = &group{
+			entries: make(map[entryID]*dumpedEntry), committed: make(map[uint64]*dumpedEntry),
+			states: make(map[entryID]*dumpedState),
 		}
-		c.groups[e.Group] = g
 	}
-	g.queue = c.queues[e.Group]
 }
 
-func (c *Checker) entry(e *Entry) {
-	d := c.dumps[dumpID{e.Node, e.Group}]
+func (r *replicas) entry(e *Entry) {
+	d := r.open[dumpID{e.Node, e.Group}]
 	if d == nil {
-		c.breach(Form, nil, "an entry of group %d of %s outside of a dump", e.Group, e.Node)
+		r.violate(Form, nil, "an entry of group %d on %s is outside a dump", e.Group, e.Node)
 		return
 	}
-	c.report.Counted.Entries++
-	g, sum := c.groups[e.Group], &entrySum{*e, d.taken, c.here()}
-	c.judged(Agreement)
-	id := entryID{e.Index, e.Term}
+	r.report.Counted.Entries++
+	r.checked(Agreement)
+	g, id, entry := r.groups[e.Group], entryID{e.Index, e.Term}, &dumpedEntry{e, d.taken, r.here()}
 	if was := g.entries[id]; was == nil {
-		g.entries[id] = sum
+		g.entries[id] = entry
 	} else if was.Sum != e.Sum {
-		c.breach(Agreement, []mark{was.mark}, "group %d: entry %d of term %d differs on %s and %s", e.Group, e.Index, e.Term,
-			was.Node, e.Node)
+		r.violate(Agreement, []mark{was.mark}, "group %d: entry %d of term %d differs between %s and %s", e.Group, e.Index,
+			e.Term, was.Node, e.Node)
 	}
-	d.entries = append(d.entries, sum)
+	d.entries = append(d.entries, entry)
 	for _, s := range e.Adds {
 		if !slices.Contains(e.Missing, s.Offset) {
-			d.has[s.Offset] = s
+			d.intact[s.Offset] = s
 		}
 	}
 }
 
-func (c *Checker) dumpEnd(e *DumpEnd) {
+// end ends a dump and returns the messages of its committed entries. mayRewind is that of the group's queue.
+func (r *replicas) end(e *DumpEnd, mayRewind func(since Time) bool) (committed []Stored) {
 	id := dumpID{e.Node, e.Group}
-	d := c.dumps[id]
+	d, g := r.open[id], r.groups[e.Group]
 	if d == nil {
-		c.breach(Form, nil, "a dump of group %d of %s ends, and did not begin", e.Group, e.Node)
-		return
+		r.violate(Form, nil, "a dump of group %d on %s ends but was not started", e.Group, e.Node)
+		return nil
 	}
-	delete(c.dumps, id)
-	c.report.Counted.Dumps++
-	d.end = *e
-	g := c.groups[e.Group]
-	g.dumps = append(g.dumps, d)
+	delete(r.open, id)
+	r.report.Counted.Dumps++
 	for _, s := range d.entries {
 		if s.Index > e.Commit {
 			break
 		}
-		c.judged(Agreement)
-		was := g.committed[s.Index]
-		switch {
-		case was == nil || was.Term != s.Term && g.queue != nil && c.mayRewind(g.queue, was.taken):
-			g.committed[s.Index] = s // what one replica has written is committed, and may go with the power
-		case was.Term != s.Term:
-			c.breach(Agreement, []mark{was.mark, s.mark}, "group %d: entry %d is committed of term %d on %s, and of term %d "+
-				"on %s", e.Group, s.Index, was.Term, was.Node, s.Term, s.Node)
+		r.checked(Agreement)
+		// A single replica commits an entry when it is written, so a power cut can undo it.
+		if was := g.committed[s.Index]; was == nil || was.Term != s.Term && mayRewind(was.taken) {
+			g.committed[s.Index] = s
+		} else if was.Term != s.Term {
+			r.violate(Agreement, []mark{was.mark, s.mark}, "group %d: entry %d is committed with term %d on %s and with "+
+				"term %d on %s", e.Group, s.Index, was.Term, was.Node, s.Term, s.Node)
 			continue
 		}
-		if g.queue == nil {
-			continue
+		committed = append(committed, s.Adds...)
+	}
+	d.end, d.entries, g.dumps = e, nil, append(g.dumps, d)
+	if e.State != (Digest{}) {
+		r.checked(Agreement)
+		last := entryID{e.Last, e.LastTerm}
+		if was := g.states[last]; was == nil {
+			g.states[last] = &dumpedState{e, r.here()}
+		} else if was.State != e.State {
+			r.violate(Agreement, []mark{was.mark}, "group %d: the state after entry %d differs between %s and %s", e.Group,
+				e.Last, was.Node, e.Node)
 		}
-		for i := range s.Adds {
-			c.sight(g.queue, &s.Adds[i], "of "+e.Node+" holds")
-		}
 	}
-	d.entries = nil
-	if e.State == (Digest{}) {
-		return
-	}
-	c.judged(Agreement)
-	last := entryID{e.Last, e.LastTerm}
-	if was := g.states[last]; was == nil {
-		g.states[last] = &stateSum{e.Node, e.State, c.here()}
-	} else if was.sum != e.State {
-		c.breach(Agreement, []mark{was.mark}, "group %d: the states of %s and %s after entry %d differ", e.Group, was.node,
-			e.Node, e.Last)
-	}
+	return committed
 }
 
-// replicas judges the disks against each other, and against what was confirmed.
-func (c *Checker) replicas() {
-	for _, id := range slices.Sorted(maps.Keys(c.groups)) {
-		g := c.groups[id]
-		c.ends(id, g)
-		if g.queue == nil {
-			continue
-		}
-		for _, name := range sortedKeys(g.queue.streams) {
-			for _, m := range g.queue.streams[name] {
-				c.held(g, m)
-			}
-		}
-	}
-	for id, d := range c.dumps {
-		c.unjudged("the dump of group %d of %s has no end", id.group, d.Node)
-	}
-}
-
-// ends judges that the replicas that were stopped while nothing was under way have come equally far.
-func (c *Checker) ends(id uint64, g *group) {
+// take removes and returns the finished dumps of a group, after checking that the idle ones end at the same entry.
+func (r *replicas) take(id uint64) disks {
+	dumps := r.groups[id].dumps
+	r.groups[id].dumps = nil
 	var first *dump
-	for _, d := range g.dumps {
-		if !d.Quiet {
+	for _, d := range dumps {
+		if !d.Idle {
 			continue
 		}
-		c.judged(Agreement)
-		if first == nil {
-			first = d
-		} else if d.end.Last != first.end.Last || d.end.Next != first.end.Next {
-			c.breach(Agreement, []mark{first.mark, d.mark}, "group %d: nothing was under way, and the log of %s ends with "+
-				"entry %d and offset %d, and that of %s with entry %d and offset %d", id, first.Node, first.end.Last,
-				first.end.Next, d.Node, d.end.Last, d.end.Next)
+		r.checked(Agreement)
+		if first = cmp.Or(first, d); d.end.Last != first.end.Last || d.end.Next != first.end.Next {
+			r.violate(Agreement, []mark{first.mark, d.mark}, "group %d was idle, but %s ends at entry %d and offset %d, and "+
+				"%s at entry %d and offset %d", id, first.Node, first.end.Last, first.end.Next, d.Node, d.end.Last, d.end.Next)
 		}
 	}
+	return dumps
 }
 
-// held judges that as many disks as its evidence says hold a message, of those that were looked at afterwards.
-func (c *Checker) held(g *group, m *message) {
-	if !m.confirmed || m.lost || len(m.places) == 0 || g.queue.reshaped > m.answered {
-		return
-	}
+// disks are finished dumps of one group.
+type disks []*dump
+
+// checkHeld checks that as many disks hold m as its evidence says. Only dumps taken after its confirmation count.
+// replicas is the queue's replication factor, or 0. removable means that m may have left the queue.
+func (list disks) checkHeld(q *scope, m *message, replicas int, removable bool) {
 	for _, at := range []DumpAt{AtStop, AtKill, AtPowerCut} {
-		on, looked := 0, 0
-		for _, d := range g.dumps {
+		holding, dumped := 0, 0
+		for _, d := range list {
 			if d.At == at && d.taken >= m.answered {
-				looked++
-				if d.holds(m, g.queue) {
-					on++
+				if dumped++; d.holds(m, removable) {
+					holding++
 				}
 			}
 		}
-		if looked == 0 {
+		if dumped == 0 {
 			continue
 		}
-		on += max(0, g.queue.replicas-looked) // those that nobody looked at
-		ok := c.enough(g, m, m.flushed, on+c.struck(m.flushed.since, DiskLost, DiskFault), at, "flushed")
-		if ok && at != AtPowerCut { // what is only written is not there after a power cut
-			c.enough(g, m, m.written, on+c.struck(m.written.since, DiskLost, DiskFault, PowerCut), at, "written")
+		holding += max(0, replicas-dumped) // a replica that was not dumped may hold it
+		// A power cut may take what was only written.
+		if list.enough(q, m, "flushed", m.flushed.n, holding+q.faults.hit(m.flushed.since, false), at) && at != AtPowerCut {
+			list.enough(q, m, "written", m.written.n, holding+q.faults.hit(m.written.since, true), at)
 		}
 	}
 }
 
-// enough judges one axis: on so many disks a message is, or was before they were struck.
-func (c *Checker) enough(g *group, m *message, want proof, on int, at DumpAt, how string) bool {
-	if want.n == 0 {
-		return true
+// enough checks one level of persistence. have includes the disks that a fault may have taken m from.
+func (list disks) enough(q *scope, m *message, level string, want, have int, at DumpAt) bool {
+	if want > 0 {
+		q.checked(Held)
 	}
-	c.judged(Held)
-	if on >= want.n {
-		return true
+	if have < want {
+		shown := m.shown(m.first().mark)
+		for _, d := range list {
+			shown = append(shown, d.mark)
+		}
+		q.violate(Held, shown, "%v was confirmed as %s on %d replicas, but %d disks hold it after a %s", m, level, want, have,
+			at)
 	}
-	shown := m.shown(m.where().mark)
-	for _, d := range g.dumps {
-		shown = append(shown, d.mark)
-	}
-	c.breach(Held, shown, "%v was confirmed as %s on %d, and %d disks hold it (%s)", m, how, want.n, on, at)
-	return false
+	return have >= want
 }
 
-// holds says that a disk has a message, or has had it until it was taken out.
-func (d *dump) holds(m *message, q *queue) bool {
-	p := m.where()
-	if s, ok := d.has[p.offset]; ok {
+// holds reports whether the disk has m, or had it until it was removed from the queue.
+func (d *dump) holds(m *message, removable bool) bool {
+	p := m.first()
+	if s, ok := d.intact[p.offset]; ok {
 		return s.Term == p.term && s.Message == m.Message
 	}
-	if p.offset >= d.Next {
-		return false
-	}
-	if q.removable(m) {
-		return true
-	}
-	for _, h := range d.Held {
-		if p.offset >= h.Offset && p.offset < h.Offset+h.Count {
-			return true
-		}
-	}
-	return false
+	inSnapshot := func(h Run) bool { return p.offset >= h.Offset && p.offset < h.Offset+h.Count }
+	return p.offset < d.Next && (removable || slices.ContainsFunc(d.Held, inSnapshot))
 }

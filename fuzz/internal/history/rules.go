@@ -1,196 +1,93 @@
 package history
 
-import (
-	"cmp"
-	"fmt"
-	"maps"
-	"slices"
-	"time"
-)
-
-// Rule is what a history is judged by.
+// Rule identifies one guarantee that a history is checked against.
 type Rule string
 
-// The rules. A message is identified by producer and sequence, or by its bytes where there is no producer id.
+// The rules for every history.
 const (
-	// Form: the history is well formed; what breaks it is a mistake of whoever wrote it.
+	// Form requires a well-formed history. A violation is a bug in the rig that recorded it.
 	Form Rule = "form"
-	// Phantom: what is delivered and stored was published before, to that queue, byte for byte.
+	// Phantom requires that every delivered or stored message was published to that queue, byte for byte.
 	Phantom Rule = "Q1"
-	// Loss: what was confirmed with evidence is there until it is taken out, but for what the faults since may have cost
-	// that evidence.
+	// Loss requires that a message that was confirmed or shown stays until it is removed, unless later faults exceed
+	// what its evidence covers.
 	Loss Rule = "Q2"
-	// Silence: of what may be lost nothing is lost in silence. It is asked of replicated evidence: a queue with one
-	// replica cannot know what its disk forgot.
+	// Silence requires that a permitted loss of a replicated message is reported. A queue with one replica cannot know
+	// what its disk lost.
 	Silence Rule = "Q2b"
-	// Offsets: an offset and term stand for one message, in every answer, delivery, audit and dump of every node.
+	// Offsets requires that an offset and term name the same message in every answer, delivery, audit and dump.
 	Offsets Rule = "Q3"
-	// Agreement: replicas hold the same entries, and in the end all of them.
+	// Agreement requires that replicas hold the same entries and that idle replicas hold all of them.
 	Agreement Rule = "Q4"
-	// Order: messages of one producer that were sent once stand in the order of their sequence.
+	// Order requires that a producer's messages that were sent once are stored in order, and that a gapless stream
+	// skips none.
 	Order Rule = "Q5"
-	// DeliveryOrder: first deliveries of one session rise.
+	// DeliveryOrder requires that the first deliveries within a session have ascending offsets.
 	DeliveryOrder Rule = "Q5b"
-	// Duplicates: a sequence of a producer with an id is stored once.
+	// Duplicates requires that each sequence of a producer id is stored once.
 	Duplicates Rule = "Q6"
-	// Copies: of a message without a producer id there are no more copies than sendings that were not refused.
+	// Copies requires that a message without a producer id has at most one copy per send that was not refused.
 	Copies Rule = "Q6b"
-	// Attempts: deliveries of a message have different attempts, from 1.
+	// Attempts requires that the deliveries of a message have distinct attempts from 1, and that its count never falls.
 	Attempts Rule = "Q6c"
-	// Settles: what a confirmed settle took out is not delivered with a later attempt, and does not return.
+	// Sequences requires that a producer's next sequence is above all stored ones and at most one above all sent ones.
+	Sequences Rule = "Q6d"
+	// Settles requires that a message does not return after a confirmed settle or after an audit found it gone.
 	Settles Rule = "Q7"
-	// OneHolder: of a message's attempts one at most takes it out.
+	// OneHolder requires that at most one attempt removes a message.
 	OneHolder Rule = "Q7b"
-	// Held: as many disks hold a message as its evidence says, at any later time.
+	// Purges requires that no more messages survive a purge than it reported as left.
+	Purges Rule = "Q7c"
+	// Held requires that the outcome of a publish matches its evidence, and that as many disks hold the message as the
+	// evidence says.
 	Held Rule = "Q8b"
-	// Refusals: a message of which every sending was refused is nowhere.
+	// Refusals requires that a message is not stored if every send of it was refused.
 	Refusals Rule = "Q9"
-	// Liveness: when the faults are over, every queue takes and gives messages again, and nothing is wrong any more.
+	// Liveness requires that after the faults every queue stores and delivers again and the cluster reports no problem.
 	Liveness Rule = "Q10"
-	// Counts: a queue's own counts are what went in and out.
+	// Counts requires that a queue's counters match the messages that entered and left it.
 	Counts Rule = "Q11"
-	// Linear: making, deleting, publishing, delivering and settling have an order in which all results are right.
+	// Linear requires that creations, deletions, publishes, deliveries and settles are linearizable.
 	Linear Rule = "Q12"
 )
 
-// rules are all of them, in the order of tables, in few words.
-var rules = []struct {
-	Rule
-	words string
-}{
-	{Form, "the history is well formed"},
-	{Phantom, "nothing was made up or changed"},
-	{Loss, "nothing confirmed is lost"},
-	{Silence, "no loss is silent"},
-	{Offsets, "an offset is one message"},
-	{Agreement, "replicas agree"},
-	{Order, "a producer's order is kept"},
-	{DeliveryOrder, "first deliveries rise"},
-	{Duplicates, "a sequence is stored once"},
-	{Copies, "no copy without a sending"},
-	{Attempts, "every delivery is another attempt"},
-	{Settles, "settled does not return"},
-	{OneHolder, "one attempt takes it out"},
-	{Held, "disks hold what evidence says"},
-	{Refusals, "refused is nowhere"},
-	{Liveness, "all goes on after the faults"},
-	{Counts, "the queue's books are right"},
-	{Linear, "one order explains all results"},
-}
-
-// Violation is one contradiction: the rule, what exactly, and the events that show it.
-type Violation struct {
-	Rule   Rule
-	What   string
-	Events []Line   // of a live checker
-	Places []Source // of a history that was read
-}
-
-func (v *Violation) Error() string { return fmt.Sprintf("%s: %s", v.Rule, v.What) }
-
-// Part is which part of what one producer had confirmed is missing: the kind of loss names the bug.
-type Part string
-
-// The parts.
+// The rules that Options.SingleNode adds.
 const (
-	Prefix Part = "prefix" // before everything that is there: a beginning that was trimmed or replaced
-	Middle Part = "middle" // others before it and behind it are there
-	Suffix Part = "suffix" // behind everything that is there: an end that was cut
-	Whole  Part = "whole"  // nothing of the producer's is there
+	// Limit requires that a queue enforces its limits and refuses nothing that is within them.
+	Limit Rule = "Q13"
+	// Errors requires that every error a client gets has a cause in the history.
+	Errors Rule = "Q14"
+	// Registry requires that a resource changes only as requested and that its version and generation never fall.
+	Registry Rule = "Q15"
 )
 
-// Losses counts lost messages of one producer of one queue.
-type Losses struct {
-	Queue    Queue
-	Producer string // with an id; of others the stream
-	Parts    map[Part]int
-	Allowed  int // of them the evidence and the faults allow
-}
-
-// Tally is how often a rule was asked and broken.
-type Tally struct{ Judged, Broken int }
-
-// Report is what a checker found.
-type Report struct {
-	Counted  Counted
-	Rules    map[Rule]Tally
-	Safety   []Violation // the first ones of each rule
-	Liveness []Violation // the same of rule Liveness, which is kept apart
-	Lost     []Losses
-	// Unjudged are things that this history cannot decide, in words: none of them is a success.
-	Unjudged []string
-}
-
-// Counted is how much a history holds.
-type Counted struct {
-	Events, Published, Confirmed, Below, Refused, Unknown int
-	Delivered, Redelivered, Settled                       int
-	Audits, Dumps, Entries                                int
-	Faults                                                map[FaultKind]int
-	First, Last                                           Time
-}
-
-// Span is the time from the first event to the last.
-func (c *Counted) Span() time.Duration { return time.Duration(c.Last - c.First) }
-
-// OK says that no rule is broken.
-func (r *Report) OK() bool { return len(r.Safety) == 0 && len(r.Liveness) == 0 }
-
-// violationsMax bounds those of one rule that are kept: one mistake makes many.
-const violationsMax = 20
-
-// breach notes a violation with the events that show it.
-func (c *Checker) breach(rule Rule, shown []mark, format string, args ...any) {
-	t := c.tally(rule)
-	if t.Broken++; t.Broken > violationsMax {
-		return
-	}
-	v := Violation{Rule: rule, What: fmt.Sprintf(format, args...)}
-	if c.line != nil {
-		shown = append(slices.Clip(shown), c.here())
-	}
-	for _, m := range shown {
-		switch {
-		case m.line != nil && !slices.ContainsFunc(v.Events, func(l Line) bool { return l.Event == m.line.Event }):
-			v.Events = append(v.Events, *m.line)
-		case m.source.File > 0 && !slices.Contains(v.Places, m.source):
-			v.Places = append(v.Places, m.source)
-		}
-	}
-	if rule == Liveness {
-		c.report.Liveness = append(c.report.Liveness, v)
-	} else {
-		c.report.Safety = append(c.report.Safety, v)
-	}
-}
-
-func (c *Checker) tally(rule Rule) *Tally {
-	t := c.tallies[rule]
-	if t == nil {
-		panic("bug: history: a rule without a name: " + string(rule))
-	}
-	return t
-}
-
-// judged notes that a rule was asked.
-func (c *Checker) judged(rule Rule) { c.tally(rule).Judged++ }
-
-func (c *Checker) unjudged(format string, args ...any) {
-	text := fmt.Sprintf(format, args...)
-	if !slices.Contains(c.report.Unjudged, text) {
-		c.report.Unjudged = append(c.report.Unjudged, text)
-	}
-}
-
-// finishReport copies the tallies.
-func (c *Checker) finishReport() *Report {
-	c.report.Rules = make(map[Rule]Tally)
-	for rule, t := range c.tallies {
-		c.report.Rules[rule] = *t
-	}
-	slices.SortFunc(c.report.Lost, func(a, b Losses) int {
-		return cmp.Or(cmp.Compare(a.Queue.UID, b.Queue.UID), cmp.Compare(a.Producer, b.Producer))
-	})
-	c.report.Counted.Faults = maps.Clone(c.report.Counted.Faults)
-	return &c.report
+// rules lists all rules in the order of the report's table.
+var rules = []struct {
+	Rule
+	summary  string
+	optional bool // it needs events that not every rig records, and has no row if it was never checked
+}{
+	{Form, "the history is well formed", false},
+	{Phantom, "no message is invented or changed", false},
+	{Loss, "no confirmed message is lost", false},
+	{Silence, "every permitted loss is reported", false},
+	{Offsets, "an offset names one message", false},
+	{Agreement, "replicas agree", false},
+	{Order, "a producer's order is kept", false},
+	{DeliveryOrder, "first deliveries are in order", false},
+	{Duplicates, "a sequence is stored once", false},
+	{Copies, "at most one copy per send", false},
+	{Attempts, "every delivery has a new attempt", false},
+	{Sequences, "a producer's sequence is remembered", true},
+	{Settles, "a settled message does not return", false},
+	{OneHolder, "one attempt removes a message", false},
+	{Purges, "a purge removes what it reports", true},
+	{Held, "disks hold what the evidence says", false},
+	{Refusals, "a refused message is not stored", false},
+	{Liveness, "service resumes after the faults", false},
+	{Counts, "the queue's counters are right", false},
+	{Linear, "operations are linearizable", false},
+	{Limit, "limits are enforced exactly", true},
+	{Errors, "every error has a cause", true},
+	{Registry, "resources change only as requested", true},
 }

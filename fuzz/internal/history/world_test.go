@@ -37,10 +37,10 @@ type shape struct {
 
 // state is a queue, with its log.
 type state struct {
-	log    []logged
-	msgs   []kept
-	books  Books
-	cursor int // offsets below were delivered
+	log      []logged
+	msgs     []kept
+	counters Counters
+	cursor   int // offsets below were delivered
 }
 
 // logged is an entry.
@@ -244,7 +244,7 @@ func (w *world) store(m Message) uint64 {
 	s := Stored{uint64(len(w.msgs)), w.term, m}
 	w.msgs = append(w.msgs, kept{Stored: s})
 	w.log = append(w.log, logged{w.term, []Stored{s}})
-	w.books.In++
+	w.counters.In++
 	return s.Offset
 }
 
@@ -320,7 +320,7 @@ func (w *world) settleOne(x try, verb Verb, fate Fate) {
 		m := &w.msgs[x.offset]
 		m.out = verb != Release
 		*map[Verb]*uint64{
-			Accept: &w.books.Accepted, Reject: &w.books.Rejected, Release: &w.books.Released,
+			Accept: &w.counters.Accepted, Reject: &w.counters.Rejected, Release: &w.counters.Released,
 		}[verb]++
 		w.log = append(w.log, logged{term: w.term})
 		if !w.shape.owned {
@@ -349,8 +349,8 @@ func (w *world) fault() {
 func (w *world) audit(final bool) {
 	w.calm()
 	w.sess++
-	b := w.books
-	e := &Audit{Queue: w.q, Final: final, Books: &b}
+	b := w.counters
+	e := &Audit{Queue: w.q, Final: final, Counters: &b}
 	for _, m := range w.msgs {
 		if !m.out {
 			b.Ready++
@@ -363,7 +363,7 @@ func (w *world) audit(final bool) {
 // dumps are what all disks hold when the nodes have stopped, after all is replicated.
 func (w *world) dumps() {
 	for _, node := range w.nodes {
-		w.note("dumps", &Dump{Node: node, Group: 7, At: AtStop, Quiet: true})
+		w.note("dumps", &Dump{Node: node, Group: 7, At: AtStop, Idle: true})
 		for i, e := range w.log {
 			w.note("dumps", &Entry{
 				Node: node, Group: 7, Index: uint64(i + 1), Term: e.term, Sum: DigestOf(fmt.Append(nil, e)), Adds: e.adds,

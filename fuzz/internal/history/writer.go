@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Now is the time for events.
+// Now returns the current time of the monotonic clock.
 func Now() Time {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &ts); err != nil {
@@ -20,7 +20,7 @@ func Now() Time {
 	return Time(ts.Nano())
 }
 
-// suffix is that of the files of a history.
+// suffix is the extension of history files.
 const suffix = ".jsonl"
 
 // Writer writes the file of one client. Its methods may be called from any goroutine.
@@ -31,14 +31,14 @@ type Writer struct {
 	mu   sync.Mutex
 	file *os.File
 	w    *bufio.Writer
-	line []byte // memory of the one that is written
+	line []byte // reused buffer
 	last Time
 	ref  uint64
-	err  error // the first one
+	err  error // the first error
 }
 
-// NewWriter makes the file of a client in dir, which is made too; a file that is there is refused. tee, unless it is
-// nil, is given every event as it is noted, in the order of the file: a Checker that looks on.
+// NewWriter creates dir and the client's file in it. It fails if the file exists. If tee is not nil, it is called with
+// every event in file order, typically to feed a live Checker.
 func NewWriter(dir, client string, tee func(*Line)) (*Writer, error) {
 	err := os.MkdirAll(dir, 0o755)
 	var f *os.File
@@ -46,12 +46,12 @@ func NewWriter(dir, client string, tee func(*Line)) (*Writer, error) {
 		f, err = os.OpenFile(filepath.Join(dir, client+suffix), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("history: begin the file of %s: %w", client, err)
+		return nil, fmt.Errorf("history: create the file of %s: %w", client, err)
 	}
 	return &Writer{client: client, tee: tee, file: f, w: bufio.NewWriterSize(f, 1<<16)}, nil
 }
 
-// Ref is a new reference for a call of this client: 1, 2, ...
+// Ref returns a new call reference.
 func (w *Writer) Ref() uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -59,7 +59,7 @@ func (w *Writer) Ref() uint64 {
 	return w.ref
 }
 
-// Note writes an event of this moment: what is asked for before it is asked, what was told after it was told.
+// Note records an event at the current time. Record a call before making it, and a result after receiving it.
 func (w *Writer) Note(e Event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -76,8 +76,7 @@ func (w *Writer) Note(e Event) {
 	}
 }
 
-// Flush hands what was noted to the operating system, so that a reader sees it and the end of this process does not
-// cost it.
+// Flush writes the buffered events to the file.
 func (w *Writer) Flush() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -87,7 +86,7 @@ func (w *Writer) Flush() error {
 	return w.wrapped()
 }
 
-// Close ends the file. Its error is the first one of all calls: with one the history is not whole.
+// Close flushes and closes the file. It returns the first error of any call; the history is then incomplete.
 func (w *Writer) Close() error {
 	err := w.Flush()
 	return errors.Join(err, w.file.Close())
@@ -97,5 +96,5 @@ func (w *Writer) wrapped() error {
 	if w.err == nil {
 		return nil
 	}
-	return fmt.Errorf("history: write the file of %s: %w; the history is not whole", w.client, w.err)
+	return fmt.Errorf("history: write the file of %s: %w; the history is incomplete", w.client, w.err)
 }

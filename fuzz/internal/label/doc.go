@@ -1,5 +1,3 @@
-// Package label makes bodies that say whose they are, for the suites that publish to real nodes and judge what comes
-// back.
-//
-// It is pure: any goroutine may call it. The same Label makes the same bytes, so nobody has to keep them.
+// Package label generates message bodies that identify themselves. The same Label always gives the same bytes, so a rig
+// does not have to keep the bodies that it sent.
 package label

@@ -8,8 +8,7 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// Label is what a body says of itself in its first line. A body shorter than that line is told apart by producer and
-// sequence.
+// Label identifies a message. It is the first line of the body, unless the body is shorter than MinLength.
 type Label struct {
 	Run      uint64 // seed of the run
 	Queue    string // never with a space
@@ -22,13 +21,13 @@ type Label struct {
 
 const form = "crash %d queue %s uid %d producer %s seq %d message %d length %d digest %016x\n"
 
-// Room is more than any label takes: longer bodies have one.
-const Room = 256
+// MinLength is the length of the shortest body that contains its label.
+const MinLength = 256
 
 // Body makes the message's bytes. The same label makes the same bytes.
 func (l Label) Body() []byte {
 	rng := rand.New(rand.NewPCG(l.Run, uint64(l.Message)))
-	if l.Length < Room {
+	if l.Length < MinLength {
 		return fill(rng, l.Length)
 	}
 	head := len(l.line(0))
@@ -51,9 +50,9 @@ func fill(rng *rand.Rand, n int) []byte {
 	return b[:n]
 }
 
-// Read returns what a body says of itself, nil if it says nothing, or not the truth.
+// Read returns a body's label, or nil if it has none or its length or digest is wrong.
 func Read(body []byte) *Label {
-	head, _, found := bytes.Cut(body[:min(len(body), Room)], []byte("\n"))
+	head, _, found := bytes.Cut(body[:min(len(body), MinLength)], []byte("\n"))
 	if !found {
 		return nil
 	}

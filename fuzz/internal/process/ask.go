@@ -16,32 +16,32 @@ import (
 	"weida/broker/wire"
 )
 
-// askMax bounds one request. A change that has no answer by then may have been made.
+// askMax bounds one request. A change that times out may have been made.
 const askMax = 20 * time.Second
 
-// Asker is a client for AskBy that connects as dial says.
+// Asker returns a client for AskBy that connects with dial.
 func Asker(dial func(ctx context.Context, network, addr string) (net.Conn, error)) *http.Client {
 	return &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}, Timeout: askMax}
 }
 
-// A connection of an earlier life must not make the client send a change twice.
+// Keep-alive is off, because net/http would resend a change on a connection that a restart has broken.
 var asker = Asker(nil)
 
-// Reply is an answer of a node's HTTP side.
+// Reply is a response of the admin API.
 type Reply struct {
 	Status  int
 	Code    wire.Code       // of a refusal
-	Message string          // likewise
-	Now     json.RawMessage // likewise: the resource as it stands
-	Body    []byte          // all of it
+	Message string          // of a refusal
+	Now     json.RawMessage // of a refusal: the current resource
+	Body    []byte
 }
 
-// Ask sends one request to the HTTP side at base. A refusal is a Reply; an error is that there was none.
+// Ask sends one request to the admin API at base. A refusal is a Reply; an error means there was no valid response.
 func Ask(ctx context.Context, base, method, path string, body any) (r Reply, err error) {
 	return AskBy(ctx, asker, base, method, path, body)
 }
 
-// AskBy is Ask by a client of the caller's own, which has to be without keep-alive and with a bound.
+// AskBy is Ask with the caller's client, which must have a timeout and no keep-alive.
 func AskBy(ctx context.Context, by *http.Client, base, method, path string, body any) (r Reply, err error) {
 	var in io.Reader
 	if body != nil {

@@ -9,8 +9,7 @@ import (
 	"strings"
 )
 
-// Build makes the binary in a directory, from the sources of this module, and returns its path. It is an error if the
-// binary holds anything that leaves out a rule.
+// Build builds weida in dir and returns its path. It fails if the binary contains code that disables a safety rule.
 func Build(dir string) (string, error) {
 	bin := filepath.Join(dir, "weida")
 	out, err := exec.Command("go", "build", "-o", bin, "weida/cmd/weida").CombinedOutput()
@@ -19,16 +18,16 @@ func Build(dir string) (string, error) {
 	}
 	list, err := Switches(bin)
 	if len(list) > 0 {
-		err = fmt.Errorf("bug: process: what users run can leave out rules: %v", list)
+		err = fmt.Errorf("bug: process: the production binary can disable safety rules: %v", list)
 	}
 	return bin, err
 }
 
-// BuildSwitched makes a binary that is weida, too, but leaves out the rules that OffVariable names in its environment:
-// wal.RULE and raftstore.RULE, separated by spaces. Suites show with it that they would notice. It is the test binary
-// of the command, so that nothing of this is in what users run.
+// BuildSwitched builds a weida that disables the safety rules listed in OffVariable: wal.RULE or raftstore.RULE,
+// separated by spaces. The rigs use it to prove that they detect faults. It is the command's test binary, which keeps
+// the switches out of production builds.
 func BuildSwitched(dir string) (string, error) {
-	bin := filepath.Join(dir, "weida") // by this name it is the command
+	bin := filepath.Join(dir, "weida") // under this name the test binary runs main
 	out, err := exec.Command("go", "test", "-c", "-o", bin, "weida/cmd/weida").CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("build weida with rules to switch off: %w\n%s", err, out)
@@ -39,7 +38,7 @@ func BuildSwitched(dir string) (string, error) {
 // OffVariable is the variable that a binary of BuildSwitched reads.
 const OffVariable = "WEIDA_SWITCH_OFF"
 
-// Switches are the functions of a binary that leave out rules: none, in what users run.
+// Switches lists the functions in a binary that disable safety rules.
 func Switches(bin string) (list []string, err error) {
 	f, err := elf.Open(bin)
 	if err != nil {

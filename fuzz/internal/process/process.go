@@ -16,50 +16,50 @@ import (
 	"weida/broker/endpoint"
 )
 
-// The longest that a start and a stop may take before the node is called stuck. They bound a hang and decide nothing
-// else.
+// These timeouts only detect a hung start or stop. They are not performance limits.
 const (
 	readyMax = 3 * time.Minute
 	stopMax  = 3 * time.Minute
 )
 
-// Node is `weida serve` on one node file, started again and again.
+// Node is `weida serve` on one node file, across restarts.
 type Node struct {
 	bin, config string
-	by          []string // another command, which becomes it
-	env         []string // more than this process has
-	said        *os.File // everything that its lives wrote
+	by          []string // wrapper command
+	env         []string // additional environment
+	output      *os.File // stdout and stderr of all incarnations
 	cmd         *exec.Cmd
-	ready       chan string                   // what the present life says when it is ready; closed when it says no more
-	exited      chan struct{}                 // closed when the present life is over
-	over        atomic.Pointer[chan struct{}] // the same, for anybody
+	ready       chan string                   // the first lines of stdout; closed at its end
+	exited      chan struct{}                 // closed when the process has exited
+	over        atomic.Pointer[chan struct{}] // exited, for Alive
 }
 
-// Place is where a life is reached, as it says itself.
+// Place is the addresses and key that a node prints when it is ready.
 type Place struct {
 	Listen string // UDP address
 	Admin  string // http://HOST:PORT
 	Key    endpoint.Fingerprint
 }
 
-// EndedError is a life that ended before it was ready.
-type EndedError struct{ How, Said string }
+// EndedError means that the node exited before it was ready. Output is the path of its output file.
+type EndedError struct{ How, Output string }
 
 func (e *EndedError) Error() string {
-	return fmt.Sprintf("the node ended before it was ready: %s; see %s", e.How, e.Said)
+	return fmt.Sprintf("the node exited before it was ready: %s; see %s", e.How, e.Output)
 }
 
-// New is a node that was not started yet. What its lives write is appended to said, which stays the caller's.
-func New(bin, config string, said *os.File) *Node { return &Node{bin: bin, config: config, said: said} }
+// New returns a node that has not been started. The caller remains responsible for closing output.
+func New(bin, config string, output *os.File) *Node {
+	return &Node{bin: bin, config: config, output: output}
+}
 
-// By has every life from now on started by another command, which has to become the node: no process of its own may
-// stay between them, or signals miss the node.
+// By sets a wrapper command for later starts. The wrapper must exec the node, so that signals reach it.
 func (n *Node) By(command ...string) { n.by = command }
 
-// With has every life from now on have more in its environment, NAME=VALUE, than this process has.
+// With adds NAME=VALUE pairs to the environment of later starts.
 func (n *Node) With(env ...string) { n.env = env }
 
-// Launch starts a life and does not wait for it to be ready.
+// Launch starts the process and does not wait for it to be ready.
 func (n *Node) Launch() error {
 	out, in, err := os.Pipe()
 	if err != nil {
@@ -67,7 +67,7 @@ func (n *Node) Launch() error {
 	}
 	args := append(slices.Clone(n.by), n.bin, "serve", "--config", n.config)
 	n.cmd = exec.Command(args[0], args[1:]...)
-	n.cmd.Stdout, n.cmd.Stderr = in, n.said
+	n.cmd.Stdout, n.cmd.Stderr = in, n.output
 	if len(n.env) > 0 {
 		n.cmd.Env = append(os.Environ(), n.env...)
 	}
@@ -81,7 +81,7 @@ func (n *Node) Launch() error {
 	exited := make(chan struct{})
 	n.exited, n.ready = exited, make(chan string, 2)
 	n.over.Store(&exited)
-	go n.listenTo(out, n.ready)
+	go n.copyOutput(out, n.ready)
 	go func(cmd *exec.Cmd) {
 		cmd.Wait() //nolint:errcheck // how it ended is in ProcessState; a kill is an error here by design
 		close(exited)
@@ -89,11 +89,11 @@ func (n *Node) Launch() error {
 	return nil
 }
 
-// listenTo copies what a life says and passes on its first two lines.
-func (n *Node) listenTo(out *os.File, ready chan<- string) {
+// copyOutput copies stdout to the output file and sends its first two lines to ready.
+func (n *Node) copyOutput(out *os.File, ready chan<- string) {
 	defer func() { _ = out.Close() }() // read only
 	defer close(ready)
-	lines := bufio.NewScanner(io.TeeReader(out, n.said))
+	lines := bufio.NewScanner(io.TeeReader(out, n.output))
 	for k := 0; lines.Scan(); k++ {
 		if k < cap(ready) {
 			ready <- lines.Text()
@@ -101,7 +101,7 @@ func (n *Node) listenTo(out *os.File, ready chan<- string) {
 	}
 }
 
-// Ready waits until the life that was launched is ready, and says where it is. Errors: *EndedError.
+// Ready waits until the launched node is ready. It returns an *EndedError if the node exits first.
 func (n *Node) Ready() (p Place, err error) {
 	key := ""
 	timeout := time.After(readyMax)
@@ -111,11 +111,11 @@ func (n *Node) Ready() (p Place, err error) {
 		select {
 		case text, ok = <-n.ready:
 		case <-timeout:
-			return p, fmt.Errorf("the node was not ready after %v; see %s", readyMax, n.said.Name())
+			return p, fmt.Errorf("the node was not ready after %v; see %s", readyMax, n.output.Name())
 		}
 		if !ok {
 			<-n.exited
-			return p, &EndedError{n.cmd.ProcessState.String(), n.said.Name()}
+			return p, &EndedError{n.cmd.ProcessState.String(), n.output.Name()}
 		}
 		if fields := strings.Fields(strings.ReplaceAll(text, ",", "")); k == 0 && len(fields) == 8 {
 			p.Listen, key = fields[5], fields[7]
@@ -124,7 +124,7 @@ func (n *Node) Ready() (p Place, err error) {
 		}
 	}
 	if p.Key, err = endpoint.ParseFingerprint(key); err != nil || p.Listen == "" || p.Admin == "" {
-		return p, fmt.Errorf("the node said something else when it was ready: listens at %q, admin at %q: %w", p.Listen,
+		return p, fmt.Errorf("unexpected ready message: listen address %q, admin address %q: %w", p.Listen,
 			p.Admin, err)
 	}
 	return p, nil
@@ -138,24 +138,23 @@ func (n *Node) Start() (Place, error) {
 	return n.Ready()
 }
 
-// Strike is kill -9 that does not wait: nothing of the node runs any more, though the process may stay until what it
-// asked of a disk has ended.
-func (n *Node) Strike() error { return n.cmd.Process.Kill() }
+// KillNoWait sends SIGKILL and returns. The process may linger until its disk I/O completes.
+func (n *Node) KillNoWait() error { return n.cmd.Process.Kill() }
 
-// Gone waits until the present life is over.
-func (n *Node) Gone() { <-n.exited }
+// Wait waits until the process has exited.
+func (n *Node) Wait() { <-n.exited }
 
-// Kill is kill -9. It returns when the process is gone; an error says that it was gone before.
+// Kill sends SIGKILL and waits for the exit. It fails if the process had already exited.
 func (n *Node) Kill() error {
 	err := n.cmd.Process.Kill()
 	<-n.exited
 	if errors.Is(err, os.ErrProcessDone) {
-		return fmt.Errorf("the node ended by itself: %v; see %s", n.cmd.ProcessState, n.said.Name())
+		return fmt.Errorf("the node exited by itself: %v; see %s", n.cmd.ProcessState, n.output.Name())
 	}
 	return err
 }
 
-// Stop asks the node to end in order, as Ctrl-C does, and expects status 0.
+// Stop sends SIGINT and expects exit status 0.
 func (n *Node) Stop() error {
 	if err := n.cmd.Process.Signal(os.Interrupt); err != nil {
 		return err
@@ -163,24 +162,24 @@ func (n *Node) Stop() error {
 	select {
 	case <-n.exited:
 	case <-time.After(stopMax):
-		return errors.Join(fmt.Errorf("the node did not stop in %v; see %s", stopMax, n.said.Name()), n.Kill())
+		return errors.Join(fmt.Errorf("the node did not stop in %v; see %s", stopMax, n.output.Name()), n.Kill())
 	}
 	if !n.cmd.ProcessState.Success() {
-		return fmt.Errorf("the node stopped with %v; see %s", n.cmd.ProcessState, n.said.Name())
+		return fmt.Errorf("the node stopped with %v; see %s", n.cmd.ProcessState, n.output.Name())
 	}
 	return nil
 }
 
-// Freeze stops the process where it stands, as SIGSTOP does, until Thaw.
+// Freeze sends SIGSTOP.
 func (n *Node) Freeze() error { return n.cmd.Process.Signal(syscall.SIGSTOP) }
 
-// Thaw lets a frozen process go on.
+// Thaw sends SIGCONT.
 func (n *Node) Thaw() error { return n.cmd.Process.Signal(syscall.SIGCONT) }
 
-// Pid is the present life's process id.
+// Pid returns the id of the current process.
 func (n *Node) Pid() int { return n.cmd.Process.Pid }
 
-// Alive says whether a life is running.
+// Alive reports whether the process is running.
 func (n *Node) Alive() bool {
 	over := n.over.Load()
 	if over == nil {
@@ -194,11 +193,5 @@ func (n *Node) Alive() bool {
 	}
 }
 
-// ExitStatus is that of a life that is over, -1 if a signal ended it.
+// ExitStatus returns the status of an exited process, or -1 if a signal ended it.
 func (n *Node) ExitStatus() int { return n.cmd.ProcessState.ExitCode() }
-
-// AddressTaken says that the life that ended found its port in use.
-func (n *Node) AddressTaken() bool {
-	text, err := os.ReadFile(n.said.Name())
-	return err == nil && strings.Contains(string(text[max(0, len(text)-2000):]), "address already in use")
-}

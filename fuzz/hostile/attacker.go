@@ -18,20 +18,20 @@ import (
 	"weida/fsync"
 )
 
-// orderEnv is where the attacking process finds what to do; without it the command is the harness.
+// orderEnv names the variable that makes this program an attacker. Its value is an order in JSON.
 const orderEnv = "WEIDA_HOSTILE_ORDER"
 
-// attacking is what an attacker says once it has begun.
+// attacking is the line that an attacker prints when it has begun.
 const attacking = "attacking"
 
-// order is what an attacker is told.
+// order tells an attacker what to do.
 type order struct {
 	Attack string
 	Listen string // of the node
 	Admin  string // http://HOST:PORT
 	Key    string // the node's fingerprint
-	Keys   string // directory of foe.key and stranger.key
-	Queue  string // what it may hit besides the node
+	Keys   string // directory of attacker.key and stranger.key
+	Queue  string // the queue to attack
 	Size   int    // how many connections most attacks use; some a multiple
 }
 
@@ -46,7 +46,7 @@ func newTally() tally {
 	return tally{Did: make(map[string]uint64), Refusals: make(map[string]uint64)}
 }
 
-// add counts another pass of the same attack in.
+// add adds another pass of the same attack.
 func (t *tally) add(u tally) {
 	for _, m := range []struct{ to, from map[string]uint64 }{{t.Did, u.Did}, {t.Refusals, u.Refusals}} {
 		for k, v := range maps.All(m.from) {
@@ -56,31 +56,31 @@ func (t *tally) add(u tally) {
 	t.Broken = append(t.Broken, u.Broken...)
 }
 
-// foe is an attacker.
-type foe struct {
+// attacker runs one attack, inside the child process.
+type attacker struct {
 	order
 	ctx      context.Context // ends with the attack
 	id       *endpoint.Identity
-	stranger *endpoint.Identity // whom nobody trusts
+	stranger *endpoint.Identity // a key that the node does not trust
 	trust    *endpoint.Trust
 	work     sync.WaitGroup
 
 	mu     sync.Mutex
 	tally  tally    // guarded by mu
-	closes []func() // guarded by mu; what ends with the attack
+	closes []func() // guarded by mu; called when the attack ends
 }
 
-// attackBy plays an order until in ends, and writes the tally to out.
+// attackBy runs an order until in is closed, and writes the tally to out.
 func attackBy(text string, in io.Reader, out io.Writer) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	f := &foe{ctx: ctx, tally: newTally()}
+	f := &attacker{ctx: ctx, tally: newTally()}
 	if err := json.Unmarshal([]byte(text), &f.order); err != nil {
 		return err
 	}
 	a, ok := attackNamed(f.Attack)
 	if !ok {
-		return fmt.Errorf("there is no attack %q", f.Attack)
+		return fmt.Errorf("unknown attack %q", f.Attack)
 	}
 	if err := f.arm(); err != nil {
 		return err
@@ -104,13 +104,13 @@ func attackBy(text string, in io.Reader, out io.Writer) error {
 	return json.NewEncoder(out).Encode(f.tally)
 }
 
-func (f *foe) arm() error {
-	print, err := endpoint.ParseFingerprint(f.Key)
+func (f *attacker) arm() error {
+	key, err := endpoint.ParseFingerprint(f.Key)
 	if err != nil {
 		return err
 	}
-	f.trust = trustOf(print)
-	if f.id, err = endpoint.LoadOrCreateIdentity(fsync.OS(), f.Keys, "foe"); err != nil {
+	f.trust = endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{key: endpoint.RoleNode})
+	if f.id, err = endpoint.LoadOrCreateIdentity(fsync.OS(), f.Keys, "attacker"); err != nil {
 		return err
 	}
 	f.stranger, err = endpoint.LoadOrCreateIdentity(fsync.OS(), f.Keys, "stranger")
@@ -118,21 +118,21 @@ func (f *foe) arm() error {
 }
 
 // did counts something that the attacker did.
-func (f *foe) did(what string, n int) {
+func (f *attacker) did(what string, n int) {
 	f.mu.Lock()
 	f.tally.Did[what] += uint64(n)
 	f.mu.Unlock()
 }
 
 // saw counts a refusal.
-func (f *foe) saw(name string) {
+func (f *attacker) saw(name string) {
 	f.mu.Lock()
 	f.tally.Refusals[name]++
 	f.mu.Unlock()
 }
 
-// broken notes a limit that did not hold.
-func (f *foe) broken(format string, args ...any) {
+// broken records a limit that the node did not enforce.
+func (f *attacker) broken(format string, args ...any) {
 	f.mu.Lock()
 	if len(f.tally.Broken) < 20 {
 		f.tally.Broken = append(f.tally.Broken, fmt.Sprintf(format, args...))
@@ -140,8 +140,8 @@ func (f *foe) broken(format string, args ...any) {
 	f.mu.Unlock()
 }
 
-// atEnd calls c when the attack ends; at once if it has.
-func (f *foe) atEnd(c func()) {
+// atEnd calls c when the attack ends, or at once if it has ended.
+func (f *attacker) atEnd(c func()) {
 	f.mu.Lock()
 	over := f.ctx.Err() != nil
 	if !over {
@@ -153,9 +153,8 @@ func (f *foe) atEnd(c func()) {
 	}
 }
 
-// each repeats act on n goroutines until the attack ends. What ends one round is counted and is a reason to begin
-// the next.
-func (f *foe) each(n int, act func(i int) error) {
+// each repeats act on n goroutines until the attack ends. It counts each error and continues.
+func (f *attacker) each(n int, act func(i int) error) {
 	for i := range n {
 		f.work.Go(func() {
 			for f.ctx.Err() == nil {
@@ -169,15 +168,15 @@ func (f *foe) each(n int, act func(i int) error) {
 }
 
 // pause waits, or until the attack ends.
-func (f *foe) pause(d time.Duration) {
+func (f *attacker) pause(d time.Duration) {
 	select {
 	case <-time.After(d):
 	case <-f.ctx.Done():
 	}
 }
 
-// failed counts why something ended.
-func (f *foe) failed(err error) {
+// failed counts an error by its cause.
+func (f *attacker) failed(err error) {
 	var away *endpoint.UnreachableError
 	var stream *quic.StreamError
 	var transport *quic.TransportError
@@ -195,7 +194,7 @@ func (f *foe) failed(err error) {
 	case errors.As(err, &app) && app.Remote:
 		f.saw(fmt.Sprintf("connection closed with %d %s", app.ErrorCode, app.ErrorMessage))
 	case errors.As(err, &stream) && stream.Remote && stream.ErrorCode == 0:
-		f.saw("stream not read on")
+		f.saw("stream closed by the node")
 	case errors.As(err, &stream) && stream.Remote:
 		f.saw("stream reset: " + named(wire.Code(stream.ErrorCode)))
 	case errors.As(err, &limit):
@@ -213,11 +212,11 @@ func (f *foe) failed(err error) {
 
 func clip(s string) string { return s[:min(len(s), 60)] }
 
-// named is a code as people know it.
+// named formats a code with its number and name.
 func named(c wire.Code) string { return fmt.Sprintf("E%d %v", uint64(c), c) }
 
 // dial returns a connection with the trusted key, which ends with the attack.
-func (f *foe) dial() (*endpoint.Conn, error) {
+func (f *attacker) dial() (*endpoint.Conn, error) {
 	c, err := endpoint.Dial(f.ctx, f.Listen, endpoint.DialOptions{Identity: f.id, Trust: f.trust})
 	if err != nil {
 		return nil, err
@@ -228,7 +227,7 @@ func (f *foe) dial() (*endpoint.Conn, error) {
 }
 
 // open opens a stream with frames on it.
-func (f *foe) open(c *endpoint.Conn, frames ...wire.Frame) (*quic.Stream, error) {
+func (f *attacker) open(c *endpoint.Conn, frames ...wire.Frame) (*quic.Stream, error) {
 	var b []byte
 	for _, x := range frames {
 		b = wire.Append(b, x)
@@ -236,7 +235,7 @@ func (f *foe) open(c *endpoint.Conn, frames ...wire.Frame) (*quic.Stream, error)
 	return f.openRaw(c, b)
 }
 
-func (f *foe) openRaw(c *endpoint.Conn, b []byte) (*quic.Stream, error) {
+func (f *attacker) openRaw(c *endpoint.Conn, b []byte) (*quic.Stream, error) {
 	s, err := c.OpenStreamSync(f.ctx)
 	if err != nil {
 		return nil, err
@@ -246,8 +245,8 @@ func (f *foe) openRaw(c *endpoint.Conn, b []byte) (*quic.Stream, error) {
 	return s, err
 }
 
-// read takes frames off a stream until it ends, counts the refusals among them and gives each to see, if any.
-func (f *foe) read(s *quic.Stream, see func(wire.Frame)) error {
+// read reads frames until the stream ends and counts the refusals. It passes each frame to see, if not nil.
+func (f *attacker) read(s *quic.Stream, see func(wire.Frame)) error {
 	in := wire.NewReader(s)
 	for {
 		x, err := in.Next()
@@ -264,7 +263,7 @@ func (f *foe) read(s *quic.Stream, see func(wire.Frame)) error {
 	}
 }
 
-func (f *foe) refusal(x wire.Frame) {
+func (f *attacker) refusal(x wire.Frame) {
 	switch x := x.(type) {
 	case *wire.ErrorFrame:
 		f.saw(named(x.Code))
@@ -277,7 +276,7 @@ func (f *foe) refusal(x wire.Frame) {
 	}
 }
 
-// drop gives a stream up without a word.
+// drop resets both directions of a stream.
 func drop(s *quic.Stream) {
 	s.CancelRead(0)
 	s.CancelWrite(0)

@@ -13,10 +13,8 @@ import (
 	"weida/broker/wire"
 )
 
-// This file is attacks on what a queue keeps.
-
-// crowdProducers registers producers until no more are taken, and goes on asking.
-func crowdProducers(f *foe) {
+// crowdProducers registers producers up to the limit, and keeps trying.
+func crowdProducers(f *attacker) {
 	var taken, number atomic.Int64
 	f.each(16*f.Size, func(int) error {
 		c, err := f.dial()
@@ -46,8 +44,8 @@ func crowdProducers(f *foe) {
 	})
 }
 
-// crowdSubscriptions makes durable subscriptions until no more are taken, and goes on asking.
-func crowdSubscriptions(f *foe) {
+// crowdSubscriptions creates durable subscriptions up to the limit, and keeps trying.
+func crowdSubscriptions(f *attacker) {
 	var taken, number atomic.Int64
 	f.each(16*f.Size, func(int) error {
 		c, err := f.dial()
@@ -76,7 +74,7 @@ func crowdSubscriptions(f *foe) {
 }
 
 // firstAnswer reads one frame and gives the stream up.
-func (f *foe) firstAnswer(s *quic.Stream, see func(wire.Frame)) error {
+func (f *attacker) firstAnswer(s *quic.Stream, see func(wire.Frame)) error {
 	defer drop(s)
 	x, err := wire.NewReader(s).Next()
 	if err != nil {
@@ -87,8 +85,8 @@ func (f *foe) firstAnswer(s *quic.Stream, see func(wire.Frame)) error {
 	return nil
 }
 
-// neverRead attaches consumers that read nothing. Each takes over what the one before it had.
-func neverRead(f *foe) {
+// neverRead attaches consumers that read nothing. Each supersedes the previous one.
+func neverRead(f *attacker) {
 	f.each(f.Size, func(i int) error {
 		c, err := f.dial()
 		if err != nil {
@@ -112,8 +110,8 @@ func neverRead(f *foe) {
 	})
 }
 
-// peeks looks at as much as is shown, all the time; every other one does not read what it asked for.
-func peeks(f *foe) {
+// peeks peeks at as many messages as allowed, in a loop. Half of the peeks are not read.
+func peeks(f *attacker) {
 	f.each(2*f.Size, func(i int) error {
 		c, err := f.dial()
 		if err != nil {
@@ -154,8 +152,8 @@ func peeks(f *foe) {
 	})
 }
 
-// requests asks for what is not there, or not allowed, on as many streams as there are.
-func requests(f *foe) {
+// requests sends requests for things that do not exist or are not allowed, on all available streams.
+func requests(f *attacker) {
 	firsts := []wire.Frame{
 		&wire.Unsubscribe{Queue: f.Queue, Subscription: "nobody"},
 		&wire.Retire{Queue: f.Queue, Producer: "nobody"},

@@ -8,63 +8,62 @@ import (
 	"weida/segment"
 )
 
-// Fate is what somebody who asked for something knows of it.
+// Fate is what a caller knows about the effect of its call.
 type Fate string
 
 // The fates.
 const (
 	Done    Fate = "done"
-	Refused Fate = "refused" // certainly not done, and it will not be
-	Unknown Fate = "unknown" // perhaps done
+	Refused Fate = "refused" // it has had no effect and never will
+	Unknown Fate = "unknown" // it may have had an effect
 )
 
 // Verb is how a delivery is settled.
 type Verb string
 
-// The verbs. Accept and Reject take the message out.
+// The verbs. Accept and Reject remove the message.
 const (
 	Accept  Verb = "accept"
 	Release Verb = "release"
 	Reject  Verb = "reject"
 )
 
-// Do is what is done to a queue.
+// Do is the kind of a Change.
 type Do string
 
-// What is done to queues.
+// The kinds of change.
 const (
-	Create Do = "create" // refused if it is there
-	Apply  Do = "apply"  // makes it or changes it
+	Create Do = "create" // refused if the queue exists
+	Apply  Do = "apply"  // creates or updates it
 	Delete Do = "delete"
 )
 
-// FaultKind is what is done to nodes. The first group decides what a message's evidence may cost; whatever else has a
-// name of its own takes nothing that was confirmed.
+// FaultKind is the kind of a Fault. Only PowerCut, DiskLost and DiskFault permit the loss of a message.
 type FaultKind string
 
-// The faults that matter to evidence.
+// The faults that evidence is defined against.
 const (
 	Kill      FaultKind = "kill"       // the process; the kernel keeps what was written
 	PowerCut  FaultKind = "power cut"  // what was not flushed may be gone
-	DiskLost  FaultKind = "disk lost"  // everything on it is gone, or of an earlier day
-	DiskFault FaultKind = "disk fault" // bytes of it are damaged, a file is cut or gone, a flush failed
+	DiskLost  FaultKind = "disk lost"  // the disk is empty or restored from a backup
+	DiskFault FaultKind = "disk fault" // corrupt bytes, a truncated or missing file, or a failed flush
 )
 
-// The faults that cost nothing.
+// The faults that must not lose anything.
 const (
 	Pause     FaultKind = "pause"
 	Partition FaultKind = "partition"
 	DiskFull  FaultKind = "disk full"
 	DiskSlow  FaultKind = "disk slow"
-	Restart   FaultKind = "restart" // in order
+	Restart   FaultKind = "restart" // after a clean shutdown
 )
 
-// DumpAt is the way in which a disk came to be as it is in a dump.
+// DumpAt is how a node ended before its disk was dumped.
 type DumpAt string
 
-// The ways.
+// The ways a node can end.
 const (
-	AtStop     DumpAt = "stop"      // in order
+	AtStop     DumpAt = "stop"      // clean shutdown
 	AtKill     DumpAt = "kill"      // what was written counts
 	AtPowerCut DumpAt = "power cut" // only what was flushed counts
 )
@@ -78,7 +77,7 @@ func (d Digest) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, d[:
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (d *Digest) UnmarshalText(b []byte) error {
 	if hex.DecodedLen(len(b)) != len(d) {
-		return fmt.Errorf("a digest of %d bytes", hex.DecodedLen(len(b)))
+		return fmt.Errorf("invalid digest length %d", hex.DecodedLen(len(b)))
 	}
 	_, err := hex.Decode(d[:], b)
 	return err
@@ -86,7 +85,7 @@ func (d *Digest) UnmarshalText(b []byte) error {
 
 func (d Digest) String() string { return hex.EncodeToString(d[:]) }
 
-// Of makes Evidence of what the client library has.
+// Of wraps the client library's evidence.
 func Of(e wire.Evidence) Evidence { return Evidence{e} }
 
 // MarshalText implements encoding.TextMarshaler.

@@ -10,8 +10,7 @@ import (
 	"weida/fuzz/powercut"
 )
 
-// Nodes that confirm before the flush are found out by a few cuts: what the tests of this file's neighbours find to be
-// there is not there by itself.
+// A few power cuts detect nodes that confirm before the flush. This shows that the other power tests can fail.
 func TestPowerSeesWhatIsNotFlushed(t *testing.T) {
 	powered(t)
 	bin, err := process.BuildSwitched(t.TempDir())
@@ -33,7 +32,7 @@ func TestPowerSeesWhatIsNotFlushed(t *testing.T) {
 			c := newCuts(r, rng, control.QueueSpec{Replicas: s.nodes}, s.want, "a", "b")
 			c.keep = func() powercut.Keep { return powercut.Nothing }
 			for c.done < 10 {
-				if list := c.strike(); len(list) > 0 { // who still publishes ends with the test: there is nobody to answer
+				if list := c.cutAndCheck(); len(list) > 0 { // who still publishes ends with the test: there is nobody to answer
 					t.Logf("after %d cuts %d messages are missing: %s", c.done, len(list), list[0])
 					return
 				}

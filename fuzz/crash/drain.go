@@ -12,18 +12,19 @@ import (
 
 	"weida/broker/client"
 	"weida/broker/wire"
+	"weida/fuzz/internal/fleet"
 	"weida/fuzz/internal/history"
 	"weida/fuzz/internal/label"
 )
 
-// heal ends every fault, starts every node, and waits until all serve or say why not.
+// recover ends every fault, starts every node, and waits until each is ready or has failed to start.
 func (r *run) recover() {
 	if r.net != nil {
 		if err := r.net.set(nil); err != nil {
 			r.trouble("heal the network: %v", err)
 		}
 	}
-	for _, s := range r.seats {
+	for _, s := range r.nodes {
 		err := errors.Join(s.freeze(false), s.disk.free())
 		if err == nil && !s.Alive() && s.ready == nil {
 			err = r.launch(s)
@@ -36,7 +37,7 @@ func (r *run) recover() {
 	for end := time.Now().Add(r.o.heal); time.Now().Before(end); {
 		r.watch()
 		ready := true
-		for _, s := range r.seats {
+		for _, s := range r.nodes {
 			s.mu.Lock()
 			ready = ready && (s.out != "" || s.ready == nil && s.Alive())
 			s.mu.Unlock()
@@ -44,16 +45,16 @@ func (r *run) recover() {
 		if ready {
 			return
 		}
-		time.Sleep(50 * time.Millisecond) // between looks at processes
+		time.Sleep(50 * time.Millisecond) // polling interval
 	}
-	for _, s := range r.seats {
+	for _, s := range r.nodes {
 		if s.ready != nil {
-			r.late("%s is not ready %v after everything was healed", s.Name, r.o.heal)
+			r.late("%s is not ready %v after the last fault", s.Name, r.o.heal)
 		}
 	}
 }
 
-// drainAll publishes a marker to every queue, takes everything out up to it, and waits until nothing is left.
+// drainAll publishes a marker to every queue and consumes until the queue is empty.
 func (r *run) drainAll(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, r.o.heal)
 	defer cancel()
@@ -63,16 +64,16 @@ func (r *run) drainAll(ctx context.Context) {
 		work.Go(func() {
 			rng := rand.New(rand.NewPCG(r.o.seed, 5000+uint64(i)))
 			if s.queue() == nil { // it was being made again when the load ended
-				(&governor{r: r, rng: rng}).replace(ctx, s)
+				(&operator{r: r, rng: rng}).replace(ctx, s)
 			}
 			q := s.queue()
 			if q == nil {
-				r.late("queue %s is not there %v after everything was healed", s.name, time.Since(began).Round(time.Second))
+				r.late("queue %s is not there %v after the last fault", s.name, time.Since(began).Round(time.Second))
 				return
 			}
-			e := &ending{r: r, q: q, rng: rng, own: rand.New(rand.NewPCG(r.o.seed, 6000+uint64(i)))}
+			e := &drainer{r: r, q: q, rng: rng, own: rand.New(rand.NewPCG(r.o.seed, 6000+uint64(i)))}
 			if err := e.drain(ctx); err != nil {
-				r.late("%v was not drained %v after everything was healed: %v", q,
+				r.late("%v was not drained %v after the last fault: %v", q,
 					time.Since(began).Round(time.Second), err)
 			}
 		})
@@ -80,27 +81,27 @@ func (r *run) drainAll(ctx context.Context) {
 	work.Wait()
 }
 
-// ending takes everything out of one queue.
-type ending struct {
+// drainer empties one queue at the end of a run.
+type drainer struct {
 	r   *run
 	q   *queue
-	rng *rand.Rand // of who asks and publishes
-	own *rand.Rand // of who consumes
+	rng *rand.Rand // for the marker and the admin requests
+	own *rand.Rand // for the consumer
 
 	mu   sync.Mutex
-	last error // guarded by mu; why it did not go on
+	last error // guarded by mu; the consumer's last error
 }
 
-func (e *ending) drain(ctx context.Context) error {
+func (e *drainer) drain(ctx context.Context) error {
 	if err := e.mark(ctx); err != nil {
-		return fmt.Errorf("it took no marker: %w", err)
+		return fmt.Errorf("publish the marker: %w", err)
 	}
 	taking, enough := context.WithCancel(ctx)
 	var work sync.WaitGroup
 	work.Go(func() {
 		for taking.Err() == nil {
 			e.take(taking)
-			nap(taking, 100*time.Millisecond)
+			sleep(taking, 100*time.Millisecond)
 		}
 	})
 	err := e.empty(ctx)
@@ -113,16 +114,16 @@ func (e *ending) drain(ctx context.Context) error {
 }
 
 // empty waits until nothing is left.
-func (e *ending) empty(ctx context.Context) error {
-	g := &governor{r: e.r, rng: e.rng}
+func (e *drainer) empty(ctx context.Context) error {
+	g := &operator{r: e.r, rng: e.rng}
 	for {
 		q, err := g.look(ctx, e.q.slot.name)
 		switch {
 		case err != nil:
 		case q == nil:
-			err = errors.New("nobody knows of it")
+			err = errors.New("the queue does not exist")
 		case q.Live == nil:
-			err = errors.New("nobody serves it")
+			err = errors.New("no node serves the queue")
 		case q.Live.Ready+q.Live.Unsettled > 0:
 			err = fmt.Errorf("%d messages are ready and %d unsettled", q.Live.Ready, q.Live.Unsettled)
 		default:
@@ -133,12 +134,12 @@ func (e *ending) empty(ctx context.Context) error {
 			defer e.mu.Unlock()
 			return errors.Join(err, e.last)
 		}
-		nap(ctx, 200*time.Millisecond)
+		sleep(ctx, 200*time.Millisecond)
 	}
 }
 
-// note keeps why something failed, but not that the time was up.
-func (e *ending) note(ctx context.Context, err error) {
+// note remembers an error, unless ctx has ended.
+func (e *drainer) note(ctx context.Context, err error) {
 	if ctx.Err() != nil {
 		return
 	}
@@ -147,9 +148,9 @@ func (e *ending) note(ctx context.Context, err error) {
 	e.last = err
 }
 
-// mark publishes the marker, again and again until it is confirmed.
-func (e *ending) mark(ctx context.Context) error {
-	m := e.r.message(e.q, "marker", 1, label.Room)
+// mark publishes the marker until it is confirmed.
+func (e *drainer) mark(ctx context.Context) error {
+	m := e.r.message(e.q, "marker", 1, label.MinLength)
 	m.want = wire.Stored(wire.Flushed)
 	var last error
 	for ctx.Err() == nil {
@@ -160,12 +161,12 @@ func (e *ending) mark(ctx context.Context) error {
 		if ctx.Err() == nil {
 			last = errors.Join(err, fmt.Errorf("%s: %w", res.Outcome, res.Err))
 		}
-		nap(ctx, 200*time.Millisecond)
+		sleep(ctx, 200*time.Millisecond)
 	}
 	return errors.Join(ctx.Err(), last)
 }
 
-func (e *ending) publish(ctx context.Context, m *message) (res client.Result, err error) {
+func (e *drainer) publish(ctx context.Context, m *message) (res client.Result, err error) {
 	c, err := e.r.dial(ctx, e.rng)
 	if err != nil {
 		return res, err
@@ -187,7 +188,7 @@ func (e *ending) publish(ctx context.Context, m *message) (res client.Result, er
 }
 
 // take consumes until ctx ends or the consumer does.
-func (e *ending) take(ctx context.Context) {
+func (e *drainer) take(ctx context.Context) {
 	c, err := e.r.dial(ctx, e.own)
 	if err != nil {
 		e.note(ctx, err)
@@ -200,22 +201,21 @@ func (e *ending) take(ctx context.Context) {
 		return
 	}
 	defer sub.Close()
-	k := &consumer{r: e.r, slot: e.q.slot, rng: e.own, id: "s1"}
-	x := &taking{consumer: k, q: e.q, name: e.r.history.session(), sub: sub, plain: true}
+	x := &attachment{Consumer: e.r.history.consumer(e.q, "s1", sub), r: e.r, rng: e.own, acceptAll: true}
 	x.take(ctx)
-	out, cancel := context.WithTimeout(context.Background(), calm)
+	out, cancel := context.WithTimeout(context.Background(), closeMax)
 	defer cancel()
-	e.note(ctx, x.flush(out))
+	e.note(ctx, x.Flush(out))
 }
 
-// audit looks at everything that is in the queue, which should be nothing, and at its books.
-func (e *ending) audit(ctx context.Context) error {
+// audit records the contents of the queue, which should be empty, and its counters.
+func (e *drainer) audit(ctx context.Context) error {
 	c, err := e.r.dial(ctx, e.rng)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	var list []history.Stored
+	audit := &history.Audit{Queue: e.q.id(), Final: true}
 	for d, err := range c.Peek(ctx, e.q.slot.name, client.PeekOptions{}) {
 		if err != nil {
 			return err
@@ -224,26 +224,27 @@ func (e *ending) audit(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		list = append(list, stored(d, history.DigestOf(body)))
+		audit.Add(d, body)
 	}
-	q, err := (&governor{r: e.r, rng: e.rng}).look(ctx, e.q.slot.name)
+	q, err := (&operator{r: e.r, rng: e.rng}).look(ctx, e.q.slot.name)
 	switch {
 	case err != nil:
-		return fmt.Errorf("it was drained, and nobody tells of it: %w", err)
+		return fmt.Errorf("get the queue after draining it: %w", err)
 	case q == nil || q.Live == nil:
-		return errors.New("it was drained, and nobody serves it")
+		return errors.New("no node serves the queue after it was drained")
 	}
-	e.r.history.audit(e.q, list, q.Live)
+	audit.Counters = fleet.Counters(q.Live)
+	e.r.history.Note(audit)
 	return nil
 }
 
-// healthy waits until the cluster says that nothing is wrong with it, and notes what it says. What is wrong after a
-// flipped bit is returned instead: what is spoiled may be an operator's to mend.
+// healthy waits until the cluster reports no problem, and records its last report. After a flipped bit it returns the
+// problems instead, because some damage needs an operator.
 func (r *run) healthy(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, r.o.heal)
 	defer cancel()
 	rng := rand.New(rand.NewPCG(r.o.seed, 4))
-	h := &history.Health{Wrong: []string{"nobody answered"}}
+	h := &history.Health{Wrong: []string{"no node answered"}}
 	for ctx.Err() == nil {
 		if x := r.anyone(rng); x != nil {
 			s, err := x.Status(ctx)
@@ -260,9 +261,9 @@ func (r *run) healthy(ctx context.Context) []string {
 				}
 			}
 		}
-		nap(ctx, 200*time.Millisecond)
+		sleep(ctx, 200*time.Millisecond)
 	}
-	if len(h.Wrong) > 0 && r.spoiled() {
+	if len(h.Wrong) > 0 && r.anyFlipped() {
 		return h.Wrong
 	}
 	r.history.Note(h)

@@ -1,24 +1,24 @@
 package main
 
-// attack is one way to be hostile.
+// attack is one kind of hostile behaviour.
 type attack struct {
 	name string
 	what string // in one line
-	run  func(*foe)
-	// fill is what the bait queue holds when it begins.
+	run  func(*attacker)
+	// fill messages of fillSize bytes are in the attacked queue at the start.
 	fill, fillSize int
-	// leaves says what of it stays in the bait queue by design: it is gone when that is deleted.
+	// leaves names what the attack leaves in the queue by design. Deleting the queue must release it.
 	leaves string
-	// fills says that it takes every place there is: newcomers are refused meanwhile.
+	// fills means that the attack takes all connection slots, so new clients may be refused.
 	fills bool
 	// want are refusals that the attacker has to see.
 	want []string
 }
 
-// attacks is every attack, in the order in which they are played.
+// attacks lists all attacks in the order in which they run.
 var attacks = []attack{
-	{name: "calm", what: "no attack: how far the figures wander by themselves", run: func(*foe) {}},
-	{name: "burn", what: "no attack: a neighbour that takes the processors of an attacker", run: burn},
+	{name: "calm", what: "no attack: the natural variation of the figures", run: func(*attacker) {}},
+	{name: "burn", what: "no attack: a process that uses as much CPU as an attacker", run: burn},
 
 	{
 		name: "half-open", what: "untrusted: handshakes that stop after their first packets", run: halfOpen,
@@ -31,14 +31,14 @@ var attacks = []attack{
 	{name: "noise", what: "untrusted: datagrams of garbage, 10,000 a second", run: noise},
 	{name: "replay-packets", what: "untrusted: a recorded session's datagrams, again and again", run: replayPackets},
 	{
-		name: "crowd", what: "as many connections of one key as are taken, all idle", run: crowd,
+		name: "crowd", what: "the maximum number of connections for one key, all idle", run: crowd,
 		want: []string{"connection closed with 2003 This key has 256 connections, and may have no more"},
 	},
 	{
-		name: "vanish", what: "connections with open streams whose client is gone without a word", run: vanish,
+		name: "vanish", what: "connections with open streams whose client disappears without closing them", run: vanish,
 	},
 
-	{name: "streams", what: "all streams there are, one byte on each", run: floodStreams},
+	{name: "streams", what: "the maximum number of streams, one byte on each", run: floodStreams},
 	{name: "open-and-reset", what: "streams of every kind, opened and reset at once", run: openAndReset},
 	{
 		name: "giant-lengths", what: "length prefixes, bodies, credits and counts near 2^62", run: giantLengths,
@@ -53,28 +53,28 @@ var attacks = []attack{
 	},
 
 	{
-		name: "producers", what: "producers until there may be no more, with the longest ids", run: crowdProducers,
+		name: "producers", what: "producers up to the limit, with the longest ids", run: crowdProducers,
 		leaves: "its producers",
 	},
 	{
-		name: "subscriptions", what: "durable subscriptions until there may be no more", run: crowdSubscriptions,
+		name: "subscriptions", what: "durable subscriptions up to the limit", run: crowdSubscriptions,
 		fill: 2000, fillSize: 64, leaves: "its subscriptions", want: []string{"E3004 too_many_subscriptions"},
 	},
 	{
-		name: "never-read", what: "consumers with all credit there is that read nothing, each superseding the last",
+		name: "never-read", what: "consumers with maximum credit that read nothing, each superseding the last",
 		run: neverRead, fill: 60_000, fillSize: 64,
 	},
 	{
-		name: "settles-of-nothing", what: "settles of deliveries that never were, half without reading the answers",
+		name: "settles-of-nothing", what: "settles of deliveries that do not exist, half without reading the answers",
 		run: settleNothing, want: []string{"E3001 stale_settle"},
 	},
-	{name: "credits", what: "credit frames without end", run: credits},
+	{name: "credits", what: "an endless run of credit frames", run: credits},
 	{
 		name: "peeks", what: "peeks of a thousand messages in a loop, half of them not read", run: peeks,
 		fill: 2000, fillSize: 16 << 10,
 	},
 	{
-		name: "requests", what: "unsubscribes and retires of what is not there, purges without the role", run: requests,
+		name: "requests", what: "unsubscribes and retires of unknown names, purges without the admin role", run: requests,
 		want: []string{"E1201 not_allowed"},
 	},
 	{
@@ -86,10 +86,10 @@ var attacks = []attack{
 		want: []string{"HTTP 403"},
 	},
 	{
-		name: "admin-bodies", what: "HTTP: bodies without end, headers without end", run: adminBodies,
+		name: "admin-bodies", what: "HTTP: endless bodies and endless headers", run: adminBodies,
 		want: []string{"HTTP 413", "HTTP 431"},
 	},
-	{name: "admin-slow", what: "HTTP: connections by the hundred, with headers that trickle or nothing", run: adminSlow},
+	{name: "admin-slow", what: "HTTP: hundreds of connections that send headers slowly or not at all", run: adminSlow},
 }
 
 func attackNamed(name string) (attack, bool) {
@@ -101,8 +101,8 @@ func attackNamed(name string) (attack, bool) {
 	return attack{}, false
 }
 
-// burn takes what processors it gets and touches no node.
-func burn(f *foe) {
+// burn uses the CPU and does not touch the node.
+func burn(f *attacker) {
 	f.each(2, func(int) error {
 		x := uint64(1)
 		for range 1 << 20 {

@@ -20,41 +20,41 @@ import (
 	"weida/fuzz/internal/process"
 )
 
-// seat is a node with what it stands on. The process lane has it; the fields behind mu, everybody.
-type seat struct {
+// node is one node with its disk. Only the goroutine of the process lane uses the fields before mu.
+type node struct {
 	*fleet.Node
 	index int
 	disk  *volume
-	ready chan start // tells how the start of the present life went; nil if that is known
+	ready chan start // receives the result of a start in progress; otherwise nil
 	up    bool       // it should be running
-	late  time.Time  // when it is started again after it ended by itself
+	late  time.Time  // when to restart it after it exited by itself
 
-	before control.NodeStatus // what the others had on record when its directory was taken away
-	fds    unix.Rlimit        // what it had before it was limited; zero if it is not
+	before control.NodeStatus // its registration when its directory was swapped
+	fds    unix.Rlimit        // its normal limit while a limits fault lasts
 
 	mu      sync.Mutex
 	flipped bool   // guarded by mu; a bit of it was flipped
-	full    bool   // guarded by mu; its disk is
-	wasFull bool   // guarded by mu; at some time in this life
-	out     string // guarded by mu; why it takes no part, "" if it does
+	full    bool   // guarded by mu; its disk is full
+	wasFull bool   // guarded by mu; its disk was full at some time since its last start
+	out     string // guarded by mu; why it is down with an excuse, or ""
 	frozen  bool   // guarded by mu
 	foreign bool   // guarded by mu; its directory is not its own
 }
 
-// start is how one went.
+// start is the result of starting a node.
 type start struct{ err error }
 
-// bar is a fault as it was, for the picture.
+// bar is a fault as it actually happened.
 type bar struct {
 	fault
 	began, ended time.Duration
 	detail       string
 }
 
-// againAfter is how long a node that ended by itself is left alone.
-const againAfter = time.Second
+// restartDelay is how long a node that exited by itself stays down.
+const restartDelay = time.Second
 
-// attack plays the schedule, every lane beside the others, and returns when all of it is over and healed.
+// attack runs the lanes of the schedule concurrently and returns when all their faults have ended.
 func (r *run) attack(ctx context.Context, list []fault) error {
 	var work sync.WaitGroup
 	errs := make([]error, len(lanes))
@@ -70,7 +70,7 @@ func (r *run) attack(ctx context.Context, list []fault) error {
 	if r.o.lieAt > 0 {
 		work.Go(func() {
 			r.until(ctx, r.o.lieAt, false)
-			for _, s := range r.seats {
+			for _, s := range r.nodes {
 				s.disk.lie()
 			}
 		})
@@ -79,33 +79,32 @@ func (r *run) attack(ctx context.Context, list []fault) error {
 	return errors.Join(errs...)
 }
 
-// play plays one lane. The one that has the processes watches them to the end of the load.
+// play runs one lane. With watch it also supervises the processes until the load ends.
 func (r *run) play(ctx context.Context, list []fault, watch bool) error {
 	for _, f := range list {
 		if !r.until(ctx, f.At, watch) {
 			break
 		}
 		b := &bar{fault: f, began: r.now()}
-		r.struck(b, true)
+		r.faultBegan(b)
 		ref := r.history.fault(f, r.names)
 		taken := history.Now()
 		if err := r.begin(b); err != nil {
 			return fmt.Errorf("begin %v: %w", f, err)
 		}
-		if f.Kind == kill || f.Kind == powerOff { // what comes from now on is not hit by it
+		if f.Kind == kill || f.Kind == powerOff { // it cannot affect later messages
 			r.history.Note(&history.FaultDone{Ref: ref})
 			ref = 0
 		}
-		r.lookNow(f, taken)
+		r.dumpAfter(f, taken)
 		until := max(b.began+shortest, f.At+f.For)
-		if f.Kind == rollback { // its beginning takes a life
+		if f.Kind == rollback { // starting it takes a restart
 			until = r.now() + f.For
 		}
 		r.until(ctx, until, watch && f.Kind != kill && f.Kind != powerOff)
 		err := r.end(b)
 		b.ended = r.now()
-		r.struck(b, false)
-		if ref > 0 && f.Kind != bitflip { // which is not over until somebody mends it
+		if ref > 0 && f.Kind != bitflip { // damage lasts until it is repaired
 			r.history.Note(&history.FaultDone{Ref: ref})
 		}
 		if err != nil {
@@ -118,7 +117,7 @@ func (r *run) play(ctx context.Context, list []fault, watch bool) error {
 	return nil
 }
 
-// until waits for a moment of the run; false if the run ends before.
+// until waits until a time of the run. It returns false if ctx ends first.
 func (r *run) until(ctx context.Context, at time.Duration, watch bool) bool {
 	for r.now() < at && ctx.Err() == nil {
 		if watch {
@@ -135,19 +134,19 @@ func (r *run) until(ctx context.Context, at time.Duration, watch bool) bool {
 func (r *run) begin(b *bar) (err error) {
 	switch b.Kind {
 	case kill:
-		return r.each(b.Nodes, (*run).strike)
+		return r.each(b.Nodes, (*run).killNode)
 	case powerOff:
-		return r.each(b.Nodes, func(r *run, s *seat) error {
+		return r.each(b.Nodes, func(r *run, s *node) error {
 			if s.Alive() {
-				// What it would write from now on would be lost in any case.
+				// Freeze it first, so that it sees no I/O error.
 				if err := s.Freeze(); err != nil && !s.wasGone(err) {
 					return err
 				}
 			}
-			return s.disk.lose(b.How, func() error { return r.strike(s) })
+			return s.disk.lose(b.How, func() error { return r.killNode(s) })
 		})
 	case pause:
-		return r.each(b.Nodes, func(_ *run, s *seat) error { return s.freeze(true) })
+		return r.each(b.Nodes, func(_ *run, s *node) error { return s.freeze(true) })
 	case restart:
 		return r.each(b.Nodes, (*run).stop)
 	case bitflip:
@@ -159,22 +158,22 @@ func (r *run) begin(b *bar) (err error) {
 	case limits:
 		return r.limit(b)
 	case diskfull:
-		return r.each(b.Nodes, func(_ *run, s *seat) error {
+		return r.each(b.Nodes, func(_ *run, s *node) error {
 			s.set(func() { s.full, s.wasFull = true, true })
 			return s.disk.fill()
 		})
 	case partition:
 		return r.net.set(&b.fault)
 	}
-	panic("bug: crash: a fault of kind " + string(b.Kind))
+	panic("bug: crash: unknown fault kind " + string(b.Kind))
 }
 
 func (r *run) end(b *bar) error {
 	switch b.Kind {
 	case pause:
-		return r.each(b.Nodes, func(_ *run, s *seat) error { return s.freeze(false) })
+		return r.each(b.Nodes, func(_ *run, s *node) error { return s.freeze(false) })
 	case diskfull:
-		return r.each(b.Nodes, func(_ *run, s *seat) error {
+		return r.each(b.Nodes, func(_ *run, s *node) error {
 			defer s.set(func() { s.full = false })
 			return s.disk.free()
 		})
@@ -183,12 +182,12 @@ func (r *run) end(b *bar) error {
 	case limits:
 		return r.unlimit(b)
 	case rollback, emptied:
-		if err := r.putRight(r.seats[b.Nodes[0]], b); err != nil {
+		if err := r.restoreOwnDir(r.nodes[b.Nodes[0]], b); err != nil {
 			return err
 		}
 		fallthrough
 	case kill, powerOff, restart, bitflip:
-		return r.each(b.Nodes, func(r *run, s *seat) error {
+		return r.each(b.Nodes, func(r *run, s *node) error {
 			if s.Alive() {
 				return nil // a live flip does not end it
 			}
@@ -198,37 +197,37 @@ func (r *run) end(b *bar) error {
 	return nil
 }
 
-// each does something to several nodes at once.
-func (r *run) each(nodes []int, do func(*run, *seat) error) error {
+// each calls do for several nodes concurrently.
+func (r *run) each(nodes []int, do func(*run, *node) error) error {
 	errs := make([]error, len(nodes))
 	var work sync.WaitGroup
 	for i, n := range nodes {
-		work.Go(func() { errs[i] = do(r, r.seats[n]) })
+		work.Go(func() { errs[i] = do(r, r.nodes[n]) })
 	}
 	work.Wait()
 	return errors.Join(errs...)
 }
 
-func (s *seat) set(change func()) {
+func (s *node) set(change func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	change()
 }
 
-// usable says that the node may answer.
-func (s *seat) usable() bool {
+// usable reports whether the node should be able to answer.
+func (s *node) usable() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return !s.frozen && !s.foreign && s.out == "" && s.Alive()
 }
 
-func (s *seat) isForeign() bool {
+func (s *node) isForeign() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.foreign
 }
 
-func (s *seat) freeze(on bool) (err error) {
+func (s *node) freeze(on bool) (err error) {
 	if !s.Alive() {
 		return nil
 	}
@@ -239,16 +238,16 @@ func (s *seat) freeze(on bool) (err error) {
 		err = s.Thaw()
 	}
 	if err != nil && s.wasGone(err) {
-		return nil // it ended by itself, which is seen elsewhere
+		return nil // it has exited, which watch reports
 	}
 	return err
 }
 
-// wasGone says that a signal failed because the process had ended; Alive learns of that a moment later.
-func (s *seat) wasGone(err error) bool { return errors.Is(err, os.ErrProcessDone) || !s.Alive() }
+// wasGone reports whether a signal failed because the process had exited. Alive notices that slightly later.
+func (s *node) wasGone(err error) bool { return errors.Is(err, os.ErrProcessDone) || !s.Alive() }
 
-// launch begins a life and does not wait.
-func (r *run) launch(s *seat) error {
+// launch starts a node without waiting until it is ready.
+func (r *run) launch(s *node) error {
 	s.set(func() { s.wasFull = s.full })
 	if err := s.Launch(); err != nil {
 		return err
@@ -263,31 +262,31 @@ func (r *run) launch(s *seat) error {
 	return nil
 }
 
-// strike is kill -9. A node that ended by itself meanwhile is seen as such.
-func (r *run) strike(s *seat) error {
+// killNode sends SIGKILL. It reports a node that had already exited by itself.
+func (r *run) killNode(s *node) error {
 	alive := s.Alive()
 	if alive {
 		if err := s.Kill(); err != nil {
 			r.ended(s, err)
 		}
 	} else if s.up && s.late.IsZero() {
-		r.ended(s, errors.New("it ended by itself"))
+		r.ended(s, errors.New("it exited by itself"))
 	}
 	s.settle()
 	s.up = false
 	return nil
 }
 
-// stop is an orderly stop.
-func (r *run) stop(s *seat) error {
+// stop shuts a node down cleanly.
+func (r *run) stop(s *node) error {
 	if !s.Alive() {
-		return r.strike(s)
+		return r.killNode(s)
 	}
-	if s.ready != nil { // it is still on its way up
+	if s.ready != nil { // it is still starting
 		if up := <-s.ready; up.err != nil {
 			s.ready = nil
 			r.ended(s, up.err)
-			return r.strike(s)
+			return r.killNode(s)
 		}
 		s.ready = nil
 	}
@@ -298,20 +297,20 @@ func (r *run) stop(s *seat) error {
 	return nil
 }
 
-// settle waits for the end of the wait for a start.
-func (s *seat) settle() {
+// settle waits for the result of a start that is in progress.
+func (s *node) settle() {
 	if s.ready != nil {
-		<-s.ready // it was killed, and says so
+		<-s.ready // the error only says that it was killed
 		s.ready = nil
 	}
 }
 
-// flip spoils the node that may be spoiled.
+// flip damages a file of the fragile node.
 func (r *run) flip(b *bar) error {
-	s := r.seats[b.Nodes[0]]
+	s := r.nodes[b.Nodes[0]]
 	s.set(func() { s.flipped = true })
 	if b.How != flipLive {
-		if err := r.strike(s); err != nil {
+		if err := r.killNode(s); err != nil {
 			return err
 		}
 	}
@@ -322,11 +321,11 @@ func (r *run) flip(b *bar) error {
 	return err
 }
 
-// watch looks after the processes: one that ended by itself is told of, and started again.
+// watch reports and restarts the nodes that exited by themselves.
 func (r *run) watch() {
-	for _, s := range r.seats {
+	for _, s := range r.nodes {
 		if s.isForeign() {
-			r.foreigner(s)
+			r.watchForeign(s)
 			continue
 		}
 		if s.ready != nil {
@@ -336,7 +335,7 @@ func (r *run) watch() {
 				s.set(func() { s.out = "" })
 				if up.err != nil {
 					r.ended(s, up.err)
-					s.late = time.Now().Add(againAfter)
+					s.late = time.Now().Add(restartDelay)
 				}
 			default:
 			}
@@ -345,8 +344,8 @@ func (r *run) watch() {
 		switch {
 		case !s.up || s.Alive():
 		case s.late.IsZero():
-			r.ended(s, errors.New("it ended by itself"))
-			s.late = time.Now().Add(againAfter)
+			r.ended(s, errors.New("it exited by itself"))
+			s.late = time.Now().Add(restartDelay)
 		case time.Now().After(s.late):
 			if err := r.launch(s); err != nil {
 				r.trouble("start %s: %v", s.Name, err)
@@ -355,12 +354,12 @@ func (r *run) watch() {
 	}
 }
 
-// ended notes that a node ended, or did not start, though nobody ended it. One with a flipped bit may refuse to work
-// with it, and one without room to begin; that may be seen only when the room is back.
-func (r *run) ended(s *seat, err error) {
+// ended handles a node that exited or failed to start by itself. That is allowed after a flipped bit or on a full disk.
+// The exit may be noticed only after the disk has free space again.
+func (r *run) ended(s *node, err error) {
 	s.mu.Lock()
-	excused := s.flipped || s.full || s.wasFull && strings.Contains(s.Said(1000), syscall.ENOSPC.Error())
-	excused = excused && !strings.Contains(s.Said(8000), "\ngoroutine ") // nothing excuses a panic
+	excused := s.flipped || s.full || s.wasFull && strings.Contains(s.Output(1000), syscall.ENOSPC.Error())
+	excused = excused && !strings.Contains(s.Output(8000), "\ngoroutine ") // nothing excuses a panic
 	if excused {
 		s.out = err.Error()
 	}
@@ -371,6 +370,6 @@ func (r *run) ended(s *seat, err error) {
 		if errors.As(err, &ended) {
 			what = "did not start"
 		}
-		r.wrong("%s %s by itself at %.1fs: %v; it said last: %s", s.Name, what, r.now().Seconds(), err, s.Said(600))
+		r.wrong("%s %s by itself at %.1fs: %v; last output: %s", s.Name, what, r.now().Seconds(), err, s.Output(600))
 	}
 }

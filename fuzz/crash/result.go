@@ -13,42 +13,42 @@ import (
 	"weida/fuzz/internal/history"
 )
 
-// result is what a run showed.
+// result is the outcome of a run.
 type result struct {
-	o        options
-	dir      string
-	counts   counts
-	begun    map[kind]int
-	turned   int // processes on a directory that is not their own that found out
-	cuts     int // nodes whose power was cut
-	elected  int
-	changes  int64
-	noticed  time.Duration // when the first violation was seen, from the beginning of the load
-	healed   time.Duration // from the last fault until everything was drained
-	report   *history.Report
-	wrong    []string
-	late     []string // what did not come in time after the heal
-	out      []string // nodes with flipped bits that take no part
-	ill      []string // what the cluster said of itself in the end, though that is not judged: bits were flipped
-	troubles []string
+	o         options
+	dir       string
+	counts    counts
+	begun     map[kind]int
+	rejected  int // processes that exited because their directory was foreign
+	cuts      int // nodes whose power was cut
+	elected   int
+	changes   int64
+	noticed   time.Duration // when the first violation was seen, from the beginning of the load
+	healed    time.Duration // from the last fault until everything was drained
+	report    *history.Report
+	wrong     []string
+	late      []string // what did not recover in time
+	out       []string // nodes that are down because of a flipped bit
+	unhealthy []string // problems that the cluster reported at the end, excused by a flipped bit
+	troubles  []string
 }
 
-// late notes what did not happen in time after everything was healed.
+// late records something that did not recover in time after the faults.
 func (r *run) late(format string, args ...any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.lates = append(r.lates, fmt.Sprintf(format, args...))
 }
 
-// judge heals, drains, stops and reads everything.
-func (r *run) judge() (*result, error) {
+// finish heals all faults, drains the queues, stops the nodes, dumps their disks and checks the history.
+func (r *run) finish() (*result, error) {
 	began := time.Now()
 	r.recover()
-	var ill []string
-	if r.o.broken == "" || r.noticed == 0 { // else it is known that something is wrong
+	var unhealthy []string
+	if r.o.broken == "" || r.noticed == 0 { // otherwise the expected violation was already found
 		r.history.Note(&history.Healed{})
 		r.drainAll(context.Background())
-		ill = r.healthy(context.Background())
+		unhealthy = r.healthy(context.Background())
 	} else {
 		r.over()
 	}
@@ -58,9 +58,9 @@ func (r *run) judge() (*result, error) {
 	r.over()
 	healed := time.Since(began)
 	total := r.now()
-	r.depart()
+	r.cleanTarget()
 	var work sync.WaitGroup
-	for _, s := range r.seats {
+	for _, s := range r.nodes {
 		work.Go(func() {
 			if err := r.stop(s); err != nil {
 				r.wrong("%v", err)
@@ -68,22 +68,22 @@ func (r *run) judge() (*result, error) {
 		})
 	}
 	work.Wait()
-	r.look(history.AtStop, history.Now())
+	r.dumpDisks(history.AtStop, history.Now())
 	if err := r.history.Flush(); err != nil {
 		return nil, err
 	}
 	res := r.result(healed)
-	res.ill = ill
-	res.report = r.history.judge.Finish()
+	res.unhealthy = unhealthy
+	res.report = r.history.checker.Finish()
 	if res.noticed = r.noticed; res.noticed == 0 {
 		res.noticed = r.now() // only the end showed it, if anything did
 	}
 	return res, r.paint(res, total)
 }
 
-// spoiled says whether a bit was flipped.
-func (r *run) spoiled() bool {
-	for _, s := range r.seats {
+// anyFlipped reports whether a bit was flipped on any node.
+func (r *run) anyFlipped() bool {
+	for _, s := range r.nodes {
 		s.mu.Lock()
 		flipped := s.flipped
 		s.mu.Unlock()
@@ -100,14 +100,14 @@ func (r *run) result(healed time.Duration) *result {
 	defer r.mu.Unlock()
 	res := &result{
 		o: r.o, dir: r.dir, counts: c, begun: r.begun, elected: len(r.elected), changes: r.changes.Load(), healed: healed,
-		turned: r.turned, wrong: r.problems, late: r.lates, troubles: r.troubles,
+		rejected: r.rejected, wrong: r.problems, late: r.lates, troubles: r.troubles,
 	}
 	for _, b := range r.bars {
 		if b.Kind == powerOff {
 			res.cuts += len(b.Nodes)
 		}
 	}
-	for _, s := range r.seats {
+	for _, s := range r.nodes {
 		s.mu.Lock()
 		if s.out != "" {
 			res.out = append(res.out, s.Name+": "+s.out)
@@ -117,7 +117,7 @@ func (r *run) result(healed time.Duration) *result {
 	return res
 }
 
-// paint writes the picture, and in words what was done when.
+// paint writes the picture and the list of faults.
 func (r *run) paint(res *result, total time.Duration) (err error) {
 	var text strings.Builder
 	for _, b := range r.bars {
@@ -141,15 +141,13 @@ func (r *run) paint(res *result, total time.Duration) (err error) {
 	return draw(f, title, total, r.names, r.samples, r.elected, r.bars)
 }
 
-// failed says that something is wrong.
 func (res *result) failed() bool { return res.violations()+len(res.late) > 0 }
 
-// violations counts what contradicts what was acknowledged.
 func (res *result) violations() int {
 	return len(res.wrong) + len(res.report.Safety) + len(res.report.Liveness)
 }
 
-// table says what a run did.
+// table summarizes the run.
 func (res *result) table() string {
 	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 8, 2, ' ', 0)
@@ -163,19 +161,19 @@ func (res *result) table() string {
 	row("faults\t%s", faultsOf(res.begun))
 	row("nodes whose power was cut\t%d", res.cuts)
 	if res.begun[rollback]+res.begun[emptied] > 0 {
-		row("processes turned away from a directory not their own\t%d", res.turned)
+		row("processes that refused a foreign directory\t%d", res.rejected)
 	}
-	row("leader changes, changes by the administrator\t%d, %d", res.elected, res.changes)
+	row("leader changes, changes by the operator\t%d, %d", res.elected, res.changes)
 	row("healed and drained after\t%v", res.healed.Round(10*time.Millisecond))
 	for _, out := range res.out {
-		row("out with a flipped bit\t%.200s", out)
+		row("down after a flipped bit\t%.200s", out)
 	}
-	for _, what := range res.ill {
-		row("not well again after a flipped bit\t%.200s", what)
+	for _, what := range res.unhealthy {
+		row("unhealthy after a flipped bit\t%.200s", what)
 	}
-	row("nodes that ended or started wrongly\t%d", len(res.wrong))
-	row("not in time after the heal\t%d", len(res.late)+len(res.report.Liveness))
+	row("unexpected exits and failed starts\t%d", len(res.wrong))
+	row("late recoveries\t%d", len(res.late)+len(res.report.Liveness))
 	row("violations\t%d", res.violations())
-	_ = w.Flush() // memory takes everything
+	_ = w.Flush() // a strings.Builder cannot fail
 	return b.String() + "\n" + res.report.Table()
 }

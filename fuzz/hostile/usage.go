@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// levels is what a node holds at one moment.
+// levels is a node's resource use at one moment.
 type levels struct {
 	RSS        int64         `json:"rss"`  // bytes
 	Live       int64         `json:"live"` // bytes of the heap that the last collection found in use
@@ -25,14 +25,14 @@ type levels struct {
 	collections int64
 }
 
-// over takes what is higher of each; of processor time, the later.
+// over keeps the higher value of each level, and the later CPU time.
 func (l *levels) over(m levels) {
 	l.RSS, l.Live = max(l.RSS, m.RSS), max(l.Live, m.Live)
 	l.Goroutines, l.Files = max(l.Goroutines, m.Goroutines), max(l.Files, m.Files)
 	l.Conns, l.CPU = max(l.Conns, m.Conns), max(l.CPU, m.CPU)
 }
 
-// tick is the unit of processor time in /proc: Linux says 100 a second to every process.
+// tick is the unit of CPU time in /proc, which is 10 ms on every Linux.
 const tick = 10 * time.Millisecond
 
 // look reads the levels from the node's metrics and from the system.
@@ -121,7 +121,7 @@ func (n *node) metrics(ctx context.Context) (map[string]float64, error) {
 
 // ask sends one request on a connection of its own, so that none is kept that counts as a file of the node.
 func (n *node) ask(ctx context.Context, method, path string, body io.Reader) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, method, n.admin+path, body)
+	req, err := http.NewRequestWithContext(ctx, method, n.Admin+path, body)
 	if err != nil {
 		return nil, err
 	}
@@ -130,8 +130,8 @@ func (n *node) ask(ctx context.Context, method, path string, body io.Reader) (*h
 	return http.DefaultClient.Do(req)
 }
 
-// collect makes the node collect its garbage, by requests that it refuses once they are read: it collects by itself
-// when its heap has doubled, which on a node with little to do may be minutes after an attack.
+// collect forces a garbage collection by sending requests that the node reads and then refuses. An idle node might
+// otherwise take minutes to double its heap and collect.
 func (n *node) collect(ctx context.Context) error {
 	from, err := n.look(ctx)
 	if err != nil {
@@ -165,7 +165,7 @@ func (n *node) collect(ctx context.Context) error {
 // healthy asks whether the node is alive and ready.
 func (n *node) healthy(ctx context.Context) error {
 	if !n.Alive() {
-		return fmt.Errorf("the node ended by itself with status %d", n.ExitStatus())
+		return fmt.Errorf("the node exited by itself with status %d", n.ExitStatus())
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*n.answer)
 	defer cancel()

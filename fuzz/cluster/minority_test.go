@@ -14,20 +14,16 @@ import (
 	"weida/fuzz/internal/history"
 )
 
-// One node of three is dead: what asks for three replicas ends as committed below request with two, and two disks hold
-// it; what asks for two is ok. Two are dead: it is refused as no quorum, in bounded time, and a queue that has one
-// replica goes on. Both come back, and it goes on by itself.
+// With one of three nodes dead, a publish that asks for three replicas is committed below request, and one that asks
+// for two is ok. With two dead, publishes are refused for lack of a quorum, while a single-replica queue keeps working.
+// The queue recovers when both return.
 func TestNodesAreMissing(t *testing.T) {
-	every(t)
-	t.Parallel() // mostly it waits for elections and for what is silent
+	skipUnlessAll(t)
+	t.Parallel() // it mostly waits for elections and timeouts
 	r := newRig(t, 3)
 	r.apply("q", control.QueueSpec{Replicas: 3})
 	r.apply("alone", control.QueueSpec{Replicas: 1, Placement: control.PlacementSpec{Nodes: []string{"n1"}}})
-	q, err := r.queue("q")
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, alone := newLedger(t, "q"), newLedger(t, "alone")
+	l, alone := r.record("q"), r.record("alone")
 	c := r.client()
 	n2, n3 := r.nodes[1], r.nodes[2]
 
@@ -55,58 +51,58 @@ func TestNodesAreMissing(t *testing.T) {
 	}
 
 	r.start(n2, n3)
-	p := &producing{r: r, l: l, id: "p", want: wire.Replicated(3, wire.Flushed), size: 100, most: 20, below: true}
+	p := &producer{r: r, l: l, id: "p", want: wire.Replicated(3, wire.Flushed), size: 100, most: 20, below: true}
 	p.run(r.ctx)
 	r.healthy(hang)
 	if m := r.send(c, l, wire.Replicated(3, wire.Flushed), hang); m.result.Outcome != client.OK {
 		t.Errorf("all are back: %s with %v, %v", m.result.Outcome, m.result.Evidence, m.result.Err)
 	}
-	l.judge(r.peek(c, l))
+	l.check(r.peek(c, l))
 	r.stop(r.nodes...)
-	r.disks(l, q.Metadata.UID)
+	r.checkDisks(l)
 	r.start(r.nodes...)
 	r.finish(l)
 	r.finish(alone)
 }
 
-// A minority's disk has nothing of what was confirmed without it, and the count says so: what disks are counted to
-// hold is not what a node says of itself.
+// The disk check detects evidence that overstates the number of replicas.
 func TestDisksAreCounted(t *testing.T) {
-	every(t)
-	t.Parallel() // mostly it waits for elections and for what is silent
+	skipUnlessAll(t)
+	t.Parallel() // it mostly waits for elections and timeouts
 	r := newRig(t, 3)
 	r.apply("q", control.QueueSpec{Replicas: 3})
-	q, err := r.queue("q")
-	if err != nil {
-		t.Fatal(err)
-	}
-	l := newLedger(t, "q")
+	l := r.record("q")
 	c := r.client()
 	dead := r.others(r.leader("q"))[0]
 	r.kill(dead)
+	var sent []*message
 	for range 20 {
-		if m := r.send(c, l, wire.Replicated(2, wire.Flushed), hang); m.result.Outcome != client.OK {
+		m := r.send(c, l, wire.Replicated(2, wire.Flushed), hang)
+		if m.result.Outcome != client.OK {
 			t.Fatalf("%s, %v", m.result.Outcome, m.result.Err)
 		}
+		sent = append(sent, m)
 	}
 	r.stop(r.others(dead)...)
-	r.disks(l, q.Metadata.UID)
+	r.checkDisks(l)
 	all := r.read(history.AtStop)
-	if k := all[slices.Index(r.nodes, dead)][q.Metadata.UID]; k != nil && len(k.digests)+len(k.runs) > 0 {
+	if k := all[slices.Index(r.nodes, dead)].offsets(l.uid); len(k) > 0 {
 		t.Fatalf("the node that was dead holds %+v", k)
 	}
-	for _, m := range l.confirmed() {
+	for _, m := range sent { // pretend that a resend was confirmed on three replicas
 		m.result.Evidence = wire.Replicated(3, wire.Flushed)
+		l.Note(&m.Publish)
+		l.answered(m, m.result)
 	}
-	if short := l.short(all, q.Metadata.UID); len(short) != 20 {
+	if short := l.underReplicated(all); len(short) != 20 {
 		t.Fatalf("of 20 messages that two disks hold, %d are seen not to be on three", len(short))
 	}
 }
 
-// send publishes one message, without an id, whose evidence has to be reached within a time, and notes its end.
-func (r *rig) send(c *client.Client, l *ledger, want wire.Want, within time.Duration) *message {
+// send publishes one message without a producer id and records its result. within bounds the wait for its evidence.
+func (r *rig) send(c *client.Client, l *recorder, want wire.Want, within time.Duration) *message {
 	r.t.Helper()
-	m := l.next("-", 100, want)
+	m := l.next(anonymous, 100, want)
 	var prod *client.Producer
 	r.within(hang, "queue "+l.queue+" takes a producer", func() (err error) {
 		prod, err = c.Producer(r.ctx, l.queue, client.ProducerOptions{Want: want, Patience: -1})
@@ -114,7 +110,7 @@ func (r *rig) send(c *client.Client, l *ledger, want wire.Want, within time.Dura
 	})
 	ctx, cancel := context.WithTimeout(r.ctx, hang)
 	defer cancel()
-	res, err := prod.Publish(ctx, client.Message{Bytes: l.body(m), Within: within})
+	res, err := prod.Publish(ctx, client.Message{Bytes: m.body, Within: within})
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -123,9 +119,9 @@ func (r *rig) send(c *client.Client, l *ledger, want wire.Want, within time.Dura
 	return m
 }
 
-// refused publishes until that is refused with a code, which has to be soon. Of a message that a leader had before it
-// knew that it leads no more nobody knows the end.
-func (r *rig) refused(c *client.Client, l *ledger, code wire.Code) {
+// refused publishes until the queue refuses with a code. Earlier attempts may be indeterminate, because a leader does
+// not notice at once that it has lost its majority.
+func (r *rig) refused(c *client.Client, l *recorder, code wire.Code) {
 	r.t.Helper()
 	want := wire.Stored(wire.Flushed)
 	r.within(hang, fmt.Sprintf("queue %s refuses with %v", l.queue, code), func() error {
@@ -133,8 +129,8 @@ func (r *rig) refused(c *client.Client, l *ledger, code wire.Code) {
 		defer cancel()
 		prod, err := c.Producer(ctx, l.queue, client.ProducerOptions{Want: want, Patience: -1})
 		if err == nil {
-			m := l.next("-", 100, want)
-			res, lost := prod.Publish(ctx, client.Message{Bytes: l.body(m)})
+			m := l.next(anonymous, 100, want)
+			res, lost := prod.Publish(ctx, client.Message{Bytes: m.body})
 			if err = lost; lost == nil {
 				l.answered(m, res)
 				err = res.Err

@@ -10,13 +10,13 @@ import (
 	"weida/broker/queue"
 )
 
-// What a node may hold more after an attack than before it. Both are looked at while others use the node: a scrape, a
+// How much more a node may hold after an attack than before. It is in use at both times, and a scrape, a
 // flush and a collection each have goroutines and files of their own for a moment.
 const (
 	goroutinesSlack = 12
 	filesSlack      = 6
 	liveSlack       = 8 << 20  // bytes
-	rssSlack        = 64 << 20 // bytes: what a collection freed goes back to the system bit by bit
+	rssSlack        = 64 << 20 // bytes: the runtime returns freed memory gradually
 )
 
 // What a node may hold in an attack of the default size, whatever the attacker does.
@@ -26,21 +26,21 @@ const (
 	rssMax   = 384 << 20 // bytes
 )
 
-// ratioMax is how many times longer another client's p99 may be; calmMax how far it may wander by itself for that to
-// say something.
+// ratioMax is the factor by which an attack may raise the good client's p99. If the p99 rises by more than calmMax
+// without an attack, latency is not checked.
 const (
 	ratioMax = 2.0
 	calmMax  = 1.5
 )
 
-// above says what is not back near the level before.
+// above lists the resources that are not back near their level before the attack.
 func (p *played) above() []error {
 	b, l := p.before.most, p.last
 	return errorsOf(p.held(), higher("memory in use", b.Live, l.Live, liveSlack),
 		higher("memory of the process", b.RSS, l.RSS, rssSlack))
 }
 
-// held is what of that no collection frees.
+// held is the part of above that garbage collection cannot free.
 func (p *played) held() []error {
 	b, l := p.before.most, p.last
 	return errorsOf(nil, higher("goroutines", b.Goroutines, l.Goroutines, goroutinesSlack),
@@ -51,16 +51,16 @@ func higher(what string, before, after, slack int64) error {
 	if after <= before+slack {
 		return nil
 	}
-	return fmt.Errorf("%s did not come back: %d before, %d after it, and %d at most in it", what, before, after, slack)
+	return fmt.Errorf("%s not released: %d before the attack, %d after it, tolerance %d", what, before, after, slack)
 }
 
-// errorsOf appends those that are errors.
+// errorsOf appends the errors that are not nil.
 func errorsOf(list []error, more ...error) []error {
 	return append(list, slices.DeleteFunc(more, func(err error) bool { return err == nil })...)
 }
 
-// judge adds what is wrong besides times.
-func (p *played) judge() {
+// check records all problems except latency.
+func (p *played) check() {
 	p.problems = append(p.problems, p.above()...)
 	for _, b := range p.tally.Broken {
 		p.problems = append(p.problems, fmt.Errorf("a limit did not hold: %s", b))
@@ -74,12 +74,12 @@ func (p *played) judge() {
 	limit("more files", p.during.most.Files-p.before.most.Files, filesMax)
 	limit("bytes of memory", p.during.most.RSS, rssMax)
 	if p.refused > 0 && !p.attack.fills {
-		p.problems = append(p.problems, fmt.Errorf("%d of %d newcomers did not get in", p.refused, p.newcomers))
+		p.problems = append(p.problems, fmt.Errorf("%d of %d new clients were refused", p.refused, p.newcomers))
 	}
 }
 
-// checkBooks compares a queue's books with its limits, and with what was put in.
-func (p *played) checkBooks(l *admin.Live) {
+// checkCounters compares a queue's counters with its limits and with what the attacker sent.
+func (p *played) checkCounters(l *admin.Live) {
 	limit := func(what string, n, most int) {
 		if n > most {
 			p.problems = append(p.problems, fmt.Errorf("a limit did not hold: %d %s, at most %d", n, what, most))
@@ -88,13 +88,13 @@ func (p *played) checkBooks(l *admin.Live) {
 	limit("producers", l.Producers, queue.ProducersMax)
 	limit("subscriptions", l.Subscriptions, queue.SubscriptionsMax)
 	if out := l.Accepted + l.Rejected + l.Purged; l.In != l.Ready+l.Unsettled+out {
-		p.problems = append(p.problems, fmt.Errorf("%d messages went in, %d are there and %d went out", l.In,
+		p.problems = append(p.problems, fmt.Errorf("the queue counts %d messages stored, %d present and %d removed", l.In,
 			l.Ready+l.Unsettled, out))
 	}
-	// What was sent when the attack was over may be there without its answer having been read.
+	// Messages sent at the end of the attack may be stored although their answers were not read.
 	sent, counted := p.tally.Did[messagesSent]
 	if confirmed := p.tally.Did[messagesConfirmed]; counted && (l.In > sent || l.In < confirmed) {
-		p.problems = append(p.problems, fmt.Errorf("%d messages are in the queue's books, %d were sent and %d confirmed",
+		p.problems = append(p.problems, fmt.Errorf("the queue counts %d messages, but %d were sent and %d confirmed",
 			l.In, sent, confirmed))
 	}
 }
@@ -103,15 +103,15 @@ func (p *played) checkBooks(l *admin.Live) {
 type row struct {
 	Attack string `json:"attack"`
 	What   string `json:"what"`
-	// Before is of all times of the run without an attack, During of this attack in all passes, where nobody else used
-	// the machine: the median of their quantiles, since a disk that stalls once in a run is nobody's attack.
+	// Before covers all baselines of the run, and During all passes of this attack. Both use only undisturbed windows,
+	// and take the median of their quantiles, so that a single disk stall is not blamed on an attack.
 	Passes        int   `json:"passes"`
-	Quiet         int   `json:"quiet_passes"`
+	Undisturbed   int   `json:"quiet_passes"`
 	PublishBefore times `json:"publish_before"`
 	PublishDuring times `json:"publish_during"`
 	DeliverBefore times `json:"deliver_before"`
 	DeliverDuring times `json:"deliver_during"`
-	// The ratios are During by Before, 0 without any. EachPublish are those of the quiet passes, sorted.
+	// The ratios are During by Before, 0 without any. EachPublish are those of the undisturbed passes, sorted.
 	PublishRatio float64   `json:"publish_p99_ratio"`
 	DeliverRatio float64   `json:"deliver_p99_ratio"`
 	EachPublish  []float64 `json:"publish_p99_ratio_passes"`
@@ -129,15 +129,15 @@ type row struct {
 	Slow             []string `json:"slow"` // what took more than ratioMax times as long
 }
 
-// rows sums the passes up, in the order of the attacks, when the good client has every answer.
+// rows aggregates the passes of each attack. The good client must have all its answers.
 func (r *run) rows() []row {
-	var quiet []window
+	var baseline []window
 	for _, p := range r.list {
-		if p.before.quiet() {
-			quiet = append(quiet, p.before.window)
+		if p.before.undisturbed() {
+			baseline = append(baseline, p.before.window)
 		}
 	}
-	before := r.good.middles(quiet)
+	before := r.good.middles(baseline)
 	var list []row
 	for _, a := range r.o.attacks {
 		w := row{Attack: a.name, What: a.what, Tally: newTally()}
@@ -146,7 +146,7 @@ func (r *run) rows() []row {
 			if p.attack.name != a.name {
 				continue
 			}
-			if w.Passes++; p.during.quiet() {
+			if w.Passes++; p.during.undisturbed() {
 				attacked = append(attacked, p.during.window)
 			}
 			w.add(p)
@@ -154,7 +154,7 @@ func (r *run) rows() []row {
 		if w.Passes == 0 {
 			continue
 		}
-		w.Quiet = len(attacked)
+		w.Undisturbed = len(attacked)
 		during := r.good.middles(attacked)
 		w.PublishBefore, w.DeliverBefore = before[0], before[1]
 		w.PublishDuring, w.DeliverDuring = during[0], during[1]
@@ -166,7 +166,7 @@ func (r *run) rows() []row {
 		slices.Sort(w.EachPublish)
 		for _, want := range a.want {
 			if w.Tally.Refusals[want] == 0 {
-				w.Problems = append(w.Problems, "nobody was refused with "+want)
+				w.Problems = append(w.Problems, "the attacker never got the refusal "+want)
 			}
 		}
 		list = append(list, w)
@@ -174,7 +174,7 @@ func (r *run) rows() []row {
 	return list
 }
 
-// add counts one pass in.
+// add adds one pass.
 func (w *row) add(p *played) {
 	w.Calm.over(p.before.most)
 	w.Most.over(p.during.most)
@@ -188,7 +188,7 @@ func (w *row) add(p *played) {
 	}
 }
 
-// middles are the medians of the quantiles of windows, of publishes and of deliveries.
+// middles returns the medians of the windows' quantiles, for publishes and for deliveries.
 func (g *good) middles(list []window) (m [2]times) {
 	var each [2][]times
 	for _, w := range list {
@@ -225,17 +225,16 @@ func ratio(during, before times) float64 {
 	return float64(during.P99) / float64(before.P99)
 }
 
-// judgeTimes notes what took too long, and says why times say little, "" if they say what they should. The rows that
-// are no attacks are measures.
-func judgeTimes(rows []row) (doubt string) {
-	var loud []string
+// checkLatency marks the rows whose latency is too high. It returns why the latencies are unreliable, or "".
+func checkLatency(rows []row) (doubt string) {
+	var disturbed []string
 	for _, w := range rows {
-		if m := max(w.PublishRatio, w.DeliverRatio); w.Attack == "calm" && w.Quiet > 0 && m > calmMax {
-			return fmt.Sprintf("times are not judged: without an attack the p99 wandered by a factor of %.1f; "+
-				"try again on a quieter machine, or with more passes", m)
+		if m := max(w.PublishRatio, w.DeliverRatio); w.Attack == "calm" && w.Undisturbed > 0 && m > calmMax {
+			return fmt.Sprintf("latency was not checked: without an attack the p99 varied by a factor of %.1f; "+
+				"try again on an idle machine, or with more passes", m)
 		}
-		if w.Quiet == 0 || w.PublishBefore.Count == 0 {
-			loud = append(loud, w.Attack)
+		if w.Undisturbed == 0 || w.PublishBefore.Count == 0 {
+			disturbed = append(disturbed, w.Attack)
 		}
 	}
 	for i := range rows {
@@ -243,20 +242,20 @@ func judgeTimes(rows []row) (doubt string) {
 			rows[i].tooSlow()
 		}
 	}
-	if len(loud) > 0 {
-		return "times are not judged where others used the machine in all passes: " + strings.Join(loud, ", ")
+	if len(disturbed) > 0 {
+		return "latency was not checked where other processes disturbed every pass: " + strings.Join(disturbed, ", ")
 	}
 	return ""
 }
 
-// tooSlow notes what took too long.
+// tooSlow records the latencies that rose by more than ratioMax.
 func (w *row) tooSlow() {
 	for _, x := range []struct {
 		what  string
 		ratio float64
 	}{{"publishes", w.PublishRatio}, {"deliveries", w.DeliverRatio}} {
 		if x.ratio > ratioMax {
-			w.Slow = append(w.Slow, fmt.Sprintf("the p99 of %s is %.1f times what it is without", x.what, x.ratio))
+			w.Slow = append(w.Slow, fmt.Sprintf("the p99 of %s is %.1f times the baseline", x.what, x.ratio))
 		}
 	}
 }

@@ -1,0 +1,112 @@
+package history
+
+// deliveries checks Attempts, DeliveryOrder, OneHolder and the part of Settles that consumers observe.
+type deliveries struct {
+	*scope
+	sessions map[string]place // the last first delivery of each session
+}
+
+// delivery is one attempt of one message.
+type delivery struct {
+	attempt, term uint64
+	t             Time
+	mark
+	unanswered int  // accepts and rejects of it whose result is unknown
+	removed    bool // an accept or reject of it was confirmed
+	asked      Time // when that settle was requested
+	verb       Verb
+	settled    mark
+}
+
+func (m *message) delivery(attempt, term uint64) *delivery {
+	for _, d := range m.deliveries {
+		if d.attempt == attempt && d.term == term {
+			return d
+		}
+	}
+	return nil
+}
+
+// deliver checks and records a delivery of m.
+func (x *deliveries) deliver(m *message, e *Deliver) {
+	x.checked(Settles)
+	// With several consumers, an earlier attempt may be recorded after the settle of a later one.
+	if g := m.gone; g != nil && (e.Sole || e.Attempt > g.attempt && e.Term == g.term) && !x.mayUnsettle(g.asked) {
+		x.violate(Settles, m.shown(g.mark, g.settled), "%v is delivered as attempt %d after the %s of attempt %d was "+
+			"confirmed", m, e.Attempt, g.verb, g.attempt)
+	}
+	x.checkOrder(e)
+	x.checked(Attempts)
+	if e.Attempt == 0 || e.Attempt <= m.attempts && !x.mayRewind(m.began) {
+		x.violate(Attempts, m.shown(), "%v is delivered as attempt %d after %d deliveries", m, e.Attempt, m.attempts)
+	}
+	for _, d := range m.deliveries {
+		if (d.attempt == e.Attempt || e.Sole && d.attempt > e.Attempt) && d.term == e.Term && !m.copied() &&
+			!x.mayRewind(d.t) {
+			x.violate(Attempts, m.shown(d.mark), "%v is delivered as attempt %d after attempt %d", m, e.Attempt, d.attempt)
+		}
+	}
+	if d := m.delivery(e.Attempt, e.Term); d != nil && !m.copied() {
+		d.t, d.mark = x.now(), x.here()
+		return
+	}
+	m.deliveries = append(m.deliveries, &delivery{attempt: e.Attempt, term: e.Term, t: x.now(), mark: x.here()})
+}
+
+// checkOrder checks the first deliveries of a session. A queue that lost unconfirmed messages reuses their offsets in a
+// higher term.
+func (x *deliveries) checkOrder(e *Deliver) {
+	if e.Attempt != 1 || e.Session == "" {
+		return
+	}
+	x.checked(DeliveryOrder)
+	last, ok := x.sessions[e.Session]
+	if ok && last.offset >= e.Offset && (last.term >= e.Term || !x.mayRewind(last.at)) {
+		x.violate(DeliveryOrder, []mark{last.mark}, "%v, session %s: the first delivery of offset %d comes after that of "+
+			"offset %d", x.scope, e.Session, e.Offset, last.offset)
+	}
+	x.sessions[e.Session] = place{e.Offset, e.Term, x.now(), x.here()}
+}
+
+// counted checks the number of deliveries that an audit shows for m.
+func (x *deliveries) counted(m *message, n uint64) {
+	x.checked(Attempts)
+	least := m.attempts
+	for _, d := range m.deliveries {
+		least = max(least, d.attempt)
+	}
+	if n < least && !m.copied() && !x.mayRewind(m.began) {
+		x.violate(Attempts, m.shown(), "%v has had %d deliveries, but the queue counts %d", m, least, n)
+	}
+	m.attempts = n
+}
+
+// remove records a confirmed accept or reject of d that was requested at a time.
+func (x *deliveries) remove(m *message, d *delivery, verb Verb, asked Time) {
+	x.checked(OneHolder)
+	x.checked(Settles)
+	d.asked, d.verb = asked, verb
+	durable := !m.copied() && !x.mayUnsettle(asked)
+	if durable && m.first().term != d.term {
+		x.violate(Settles, m.shown(d.mark), "%v: the settle of its copy of term %d is confirmed, but that copy was lost",
+			m, d.term)
+	}
+	for _, other := range m.deliveries {
+		if !durable || other.term != d.term || other == d {
+			continue
+		}
+		// Either settle may be the one that a fault undid, because answers can arrive out of order.
+		if other.removed && !x.mayUnsettle(other.asked) {
+			x.violate(OneHolder, m.shown(other.settled, d.mark), "%v was removed by both attempt %d and attempt %d", m,
+				other.attempt, d.attempt)
+		}
+		if other.attempt > d.attempt && !x.mayRewind(other.t) {
+			x.violate(Settles, m.shown(other.mark, d.mark), "%v: the settle of attempt %d is confirmed, but attempt %d was "+
+				"delivered", m, d.attempt, other.attempt)
+		}
+	}
+	d.removed, d.settled = true, x.here()
+	if m.gone == nil {
+		m.gone = d
+	}
+}

@@ -1,0 +1,230 @@
+package main
+
+import (
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"weida/broker/client"
+	"weida/broker/wire"
+	"weida/fuzz/internal/history"
+)
+
+// mutation makes the valid history of a real run wrong. apply returns the events that replace event i, or nil if the
+// mutation does not fit there. The checker must then report one of the rules.
+type mutation struct {
+	name  string
+	rules []history.Rule
+	apply func(h *recorded, i int) []history.Event
+}
+
+// recorded is the history of a run, with the calls by reference.
+type recorded struct {
+	list    []history.Event
+	sends   map[uint64]*history.Publish
+	settles map[uint64]*history.Settle
+	rng     *rand.Rand
+}
+
+// newRef is a call reference that no run uses.
+const newRef = 1 << 40
+
+// at defines a mutation of events of type E. f gets a copy of the event.
+func at[E any](f func(h *recorded, i int, e *E) []history.Event) func(*recorded, int) []history.Event {
+	return func(h *recorded, i int) []history.Event {
+		if e, ok := any(h.list[i]).(*E); ok {
+			c := *e
+			return f(h, i, &c)
+		}
+		return nil
+	}
+}
+
+// atAudit defines a mutation of audits that list a message. f gets a deep copy and the index of a random message.
+func atAudit(f func(e *history.Audit, k int) []history.Event) func(*recorded, int) []history.Event {
+	return at(func(h *recorded, _ int, e *history.Audit) []history.Event {
+		if len(e.Messages) == 0 {
+			return nil
+		}
+		counters := *e.Counters
+		e.Messages, e.Attempts, e.Counters = slices.Clone(e.Messages), maps.Clone(e.Attempts), &counters
+		return f(e, h.rng.IntN(len(e.Messages)))
+	})
+}
+
+func eventsIf(fits bool, list ...history.Event) []history.Event {
+	if !fits {
+		return nil
+	}
+	return list
+}
+
+// find returns the first event of type E in list that matches, or nil.
+func find[E any](list []history.Event, match func(*E) bool) *E {
+	for _, x := range list {
+		if e, ok := any(x).(*E); ok && match(e) {
+			return e
+		}
+	}
+	return nil
+}
+
+// delivery returns a delivery of an offset in list, or nil. Attempt 0 matches any.
+func delivery(list []history.Event, q history.Queue, offset, attempt uint64) *history.Deliver {
+	return find(list, func(d *history.Deliver) bool {
+		return d.Queue == q && d.Offset == offset && (attempt == 0 || d.Attempt == attempt)
+	})
+}
+
+var (
+	twice     = []history.Rule{history.Duplicates, history.Copies}
+	mutations = []mutation{
+		{"a confirmed message is lost", []history.Rule{history.Loss}, atAudit(func(e *history.Audit, k int) []history.Event {
+			e.Messages = slices.Delete(e.Messages, k, k+1)
+			e.Counters.Ready--
+			e.Counters.Accepted++
+			return eventsIf(true, e)
+		})},
+		{"a message is stored twice", twice, atAudit(func(e *history.Audit, k int) []history.Event {
+			s := e.Messages[k]
+			s.Offset = e.Counters.In
+			e.Messages = append(e.Messages, s)
+			e.Counters.In++
+			e.Counters.Ready++
+			return eventsIf(true, e)
+		})},
+		{"a purge removes nothing", []history.Rule{history.Purges}, atAudit(func(e *history.Audit, _ int) []history.Event {
+			purged := &history.Purged{Ref: newRef, Fate: history.Done, Count: uint64(len(e.Messages))}
+			return eventsIf(true, &history.Purge{Ref: newRef, Queue: e.Queue}, purged, e)
+		})},
+		{"a byte is changed", []history.Rule{history.Phantom}, at(changeByte)},
+		{"a body of another queue is delivered", []history.Rule{history.Phantom}, at(swapQueue)},
+		{"a settled message returns", []history.Rule{history.Settles}, at(redeliverSettled)},
+		{"an attempt does not rise", []history.Rule{history.Attempts}, at(repeatAttempt)},
+		{"a refused message is stored", []history.Rule{history.Refusals}, at(refuseStored)},
+		{"the evidence is less than requested", []history.Rule{history.Held}, at(weakenEvidence)},
+		{"a resend makes a second copy", twice, at(storeResend)},
+		{"a producer is forgotten", []history.Rule{history.Sequences}, at(forgetProducer)},
+		{"a queue is lost", []history.Rule{history.Registry}, at(loseQueue)},
+		{"a version falls", []history.Rule{history.Registry}, at(lowerVersion)},
+	}
+)
+
+func changeByte(_ *recorded, _ int, e *history.Deliver) []history.Event {
+	e.Digest[0] ^= 1
+	return eventsIf(true, e)
+}
+
+func swapQueue(h *recorded, _ int, e *history.Deliver) []history.Event {
+	other := find(h.list, func(p *history.Publish) bool { return p.UID != e.UID && p.Producer == "" })
+	if other == nil {
+		return nil
+	}
+	e.Message = other.Message
+	return eventsIf(true, e)
+}
+
+func redeliverSettled(h *recorded, i int, e *history.Settled) []history.Event {
+	s := h.settles[e.Ref]
+	d := *delivery(h.list[:i], s.Queue, s.Offset, s.Attempt)
+	d.Attempt += 1000
+	return eventsIf(e.Fate == history.Done && s.Verb != history.Release, e, &d)
+}
+
+func repeatAttempt(h *recorded, i int, e *history.Deliver) []history.Event {
+	e.Attempt--
+	return eventsIf(e.Attempt > 0 && delivery(h.list[:i], e.Queue, e.Offset, e.Attempt) != nil, e)
+}
+
+func refuseStored(h *recorded, i int, e *history.Answer) []history.Event {
+	p := h.sends[e.Ref]
+	first := find(h.list, func(x *history.Publish) bool { return x.Queue == p.Queue && x.Message == p.Message })
+	return eventsIf(e.Committed && first == p && delivery(h.list[i:], p.Queue, e.Offset, 0) != nil,
+		&history.Answer{Ref: e.Ref, Outcome: client.Refused, Code: wire.Overloaded})
+}
+
+func weakenEvidence(h *recorded, _ int, e *history.Answer) []history.Event {
+	e.Evidence = history.Of(wire.Stored(wire.Written))
+	return eventsIf(e.Committed && h.sends[e.Ref].Want.Persistence == wire.Flushed, e)
+}
+
+func storeResend(h *recorded, _ int, e *history.Answer) []history.Event {
+	p, second := *h.sends[e.Ref], *e
+	p.Ref, second.Ref, second.Offset = newRef, newRef, e.Offset+100_000
+	return eventsIf(e.Committed && p.Producer != "", e, &p, &second)
+}
+
+func forgetProducer(h *recorded, i int, e *history.Opened) []history.Event {
+	e.Next = 1
+	return eventsIf(nil != find(h.list[:i], func(a *history.Answer) bool {
+		return a.Committed && h.sends[a.Ref].Queue == e.Queue && h.sends[a.Ref].Producer == e.Producer
+	}), e)
+}
+
+func loseQueue(_ *recorded, _ int, e *history.Lookup) []history.Event {
+	return eventsIf(e.Resource != nil && !strings.HasPrefix(e.Name, "recreated"), &history.Lookup{Name: e.Name})
+}
+
+func lowerVersion(_ *recorded, _ int, e *history.Lookup) []history.Event {
+	if e.Resource == nil || e.Resource.Version < 3 {
+		return nil
+	}
+	r := *e.Resource
+	r.Version, e.Resource = 1, &r
+	return eventsIf(true, e)
+}
+
+func violations(list []history.Event) []history.Violation {
+	c := history.New(checkOptions)
+	for i, e := range list {
+		c.Add(&history.Line{T: history.Time(i + 1), Event: e})
+	}
+	c.Finish()
+	return c.Violations()
+}
+
+// checkMutations applies each mutation at a few places of a valid history. The checker must detect every one.
+func checkMutations(t *testing.T, list []history.Event, seed uint64) {
+	if found := violations(list); len(found) > 0 {
+		t.Fatalf("the unchanged history has violations: %s", found[0].Text(nil))
+	}
+	h := &recorded{
+		list: list, sends: make(map[uint64]*history.Publish), settles: make(map[uint64]*history.Settle),
+		rng: rand.New(rand.NewPCG(seed, 3)),
+	}
+	for _, e := range list {
+		switch e := e.(type) {
+		case *history.Publish:
+			h.sends[e.Ref] = e
+		case *history.Settle:
+			h.settles[e.Ref] = e
+		}
+	}
+	for _, m := range mutations {
+		tried, matched := 0, false
+		for _, i := range h.rng.Perm(len(list)) {
+			replacement := m.apply(h, i)
+			if replacement == nil {
+				continue
+			}
+			found := violations(slices.Concat(list[:i], replacement, list[i+1:]))
+			if len(found) == 0 {
+				t.Errorf("%s, at event %d %+v: not detected", m.name, i, list[i])
+			}
+			// At some places another rule reports it, for example if a purge follows.
+			matched = matched || slices.ContainsFunc(found, func(v history.Violation) bool {
+				return slices.Contains(m.rules, v.Rule)
+			})
+			if tried++; tried >= 2 && matched || tried == 10 {
+				break
+			}
+		}
+		if tried == 0 {
+			t.Logf("%s: the run has no place for it", m.name)
+		} else if !matched {
+			t.Errorf("%s: tried %d times and never reported as %v", m.name, tried, m.rules)
+		}
+	}
+}
