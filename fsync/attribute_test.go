@@ -12,8 +12,8 @@ import (
 
 func whole() fsync.Options { return fsync.Options{Strategy: fsync.Whole} }
 
-// After an error of SyncFS the file that lost writes is found, its target is poisoned, and the others
-// advance on the word of their own files.
+// After a SyncFS error, the target whose file lost writes is poisoned. The others advance once their own files are
+// flushed.
 func TestErrorIsAttributed(t *testing.T) {
 	for _, started := range []bool{false, true} {
 		r := newRig(t, whole())
@@ -68,7 +68,7 @@ func TestErrorIsAttributed(t *testing.T) {
 	}
 }
 
-// If nobody accounts for the lost writes, nobody may count on his own.
+// If no file explains a SyncFS error, the node fails and no target advances.
 func TestUnclaimedErrorFailsTheNode(t *testing.T) {
 	for _, started := range []bool{false, true} {
 		r := newRig(t, whole())
@@ -87,7 +87,7 @@ func TestUnclaimedErrorFailsTheNode(t *testing.T) {
 			t.Fatalf("the node's error is %v", err)
 		}
 		for _, g := range list {
-			g.healthy() // it is the node's failure, not theirs
+			g.healthy() // the node has failed, but the target is not poisoned
 			g.request()
 		}
 		if err := r.Flush("x", list[0].file); !errors.Is(err, fsync.ErrUnclaimed) {
@@ -105,7 +105,7 @@ func TestUnclaimedErrorFailsTheNode(t *testing.T) {
 	}
 }
 
-// A file that was closed with unflushed bytes and evicted is told by SyncFS only.
+// Only SyncFS reports the loss in a file that was closed with unflushed bytes and then evicted.
 func TestLossOfAnEvictedFileFailsTheNode(t *testing.T) {
 	r := newRig(t, whole())
 	list := r.groups(3)
@@ -138,7 +138,7 @@ func TestClaimFromOutsideTheRound(t *testing.T) {
 	stepAll(r)
 	r.ok(r.Flusher.Err())
 	list[3].poisoned()
-	<-list[3].wake // its owner is told, though it was in no round
+	<-list[3].wake // its owner is woken, although it was in no round
 	for _, g := range list[:3] {
 		g.flushed(1)
 	}
@@ -162,7 +162,7 @@ func TestClaimOfABulkWriter(t *testing.T) {
 		t.Fatalf("the writer goes on: %v", err)
 	}
 	b.Done()
-	// The file's own second answer would be nil.
+	// A second flush of the file would succeed.
 	if err := r.Flush("body", f); !errors.Is(err, fsync.ErrPoisoned) {
 		t.Fatalf("the file was flushed: %v", err)
 	}
@@ -184,7 +184,7 @@ func TestReportOfAKnownFailureIsExplained(t *testing.T) {
 	for _, g := range list[1:] {
 		g.flushed(1)
 	}
-	// It is explained once. A later report must find another culprit.
+	// A failure explains only one SyncFS error. A later error needs another cause.
 	r.fs.Fail(faultfs.Match{Op: faultfs.OpSyncFS}, 1, 1, syscall.EIO)
 	for _, g := range list[1:] {
 		g.request()
@@ -195,8 +195,7 @@ func TestReportOfAKnownFailureIsExplained(t *testing.T) {
 	}
 }
 
-// What a poisoned target wrote since is lost too, and is no reason to stop the node: not while its
-// file is open, and not when it has been closed.
+// Later lost writes of a poisoned target do not fail the node, whether its file is still open or closed.
 func TestPoisonedTargetAccountsForLaterLosses(t *testing.T) {
 	for _, closed := range []bool{false, true} {
 		r := newRig(t, whole())
@@ -236,7 +235,7 @@ func TestReadOnlyFileSystemFailsTheNode(t *testing.T) {
 		r := newRig(t, o)
 		list := r.groups(2)
 		r.fs.Fail(faultfs.Match{Op: op}, 1, 1, syscall.EROFS)
-		r.ok(r.disk.FailWriteback("/g0")) // no excuse
+		r.ok(r.disk.FailWriteback("/g0")) // a poisoned target does not explain EROFS
 		for _, g := range list {
 			g.request()
 		}
@@ -248,7 +247,7 @@ func TestReadOnlyFileSystemFailsTheNode(t *testing.T) {
 	}
 }
 
-// Three targets within ten seconds are the disk's failure; over a longer time they are their own.
+// Three poisoned targets within ten seconds fail the node. Spread over a longer time, they do not.
 func TestSeveralPoisonedTargetsFailTheNode(t *testing.T) {
 	for _, pause := range []time.Duration{4 * time.Second, 6 * time.Second} {
 		r := newRig(t, fsync.Options{Strategy: fsync.Files})
@@ -269,8 +268,8 @@ func TestSeveralPoisonedTargetsFailTheNode(t *testing.T) {
 	}
 }
 
-// Bytes that were written but not yet made Dirty when SyncFS reported their loss: the next SyncFS says
-// nothing of them, so the file has to speak for itself.
+// SyncFS reports the loss of bytes that were written but not yet marked Dirty. The next SyncFS does not repeat the
+// error, so the file must be flushed individually.
 func TestLossBeforeDirtyIsFound(t *testing.T) {
 	r := newRig(t, whole())
 	list := r.groups(4)
@@ -292,7 +291,7 @@ func TestLossBeforeDirtyIsFound(t *testing.T) {
 	list[0].flushed(0)
 	list[2].flushed(2)
 	n := r.calls(faultfs.OpSync, "/g2")
-	list[2].request() // proved once, it rests on SyncFS again
+	list[2].request() // after one individual flush, SyncFS is enough again
 	r.Step()
 	list[2].flushed(3)
 	if r.calls(faultfs.OpSync, "/g2") != n {
@@ -301,7 +300,7 @@ func TestLossBeforeDirtyIsFound(t *testing.T) {
 	r.ok(r.Flusher.Err())
 }
 
-// The file of an earlier round is asked even if nothing of it is Dirty now.
+// A file of an earlier round is probed even if it is not marked Dirty.
 func TestClaimOfBytesNotYetDirty(t *testing.T) {
 	r := newRig(t, whole())
 	list := r.groups(3)

@@ -58,8 +58,7 @@ func (stuckWriteBack) StartWrite(_, _ int64) error {
 	return fsync.NewError("sync_file_range", "x", syscall.EIO)
 }
 
-// The dirty-bytes rule: SyncFS would have to write what bulk writers left, so while that is too much,
-// rounds go file by file.
+// Rounds go file by file while bulk writers have too many dirty bytes, because SyncFS would have to write them.
 func TestBulkBytesForceFiles(t *testing.T) {
 	r := newRig(t, fsync.Options{BulkDirtyMax: 1 << 18})
 	list := r.groups(5)
@@ -96,7 +95,7 @@ func TestBulkBytesForceFiles(t *testing.T) {
 	}
 }
 
-// A bulk writer does not run ahead of the disk: others would wait for all that it left there.
+// A bulk writer does not run ahead of the disk, because other flushes would wait for its backlog.
 func TestBulkWriterWaitsForTheDisk(t *testing.T) {
 	r := newRig(t, fsync.Options{})
 	f, err := r.fs.Create("/bulk")
@@ -112,7 +111,7 @@ func TestBulkWriterWaitsForTheDisk(t *testing.T) {
 	b.Done()
 }
 
-// What that flush is told of lost writes is final, and explains what SyncFS says of the same.
+// A bulk writer's failed flush is permanent, and explains the SyncFS error for the same loss.
 func TestBulkWriterLosesWrites(t *testing.T) {
 	r := newRig(t, fsync.Options{})
 	list := r.groups(4)

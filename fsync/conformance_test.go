@@ -114,14 +114,14 @@ func TestBootIDIsStable(t *testing.T) {
 		t.Fatal(err)
 	}
 	if a != b || a == ([16]byte{}) {
-		t.Fatalf("two answers %x and %x for one life", a, b)
+		t.Fatalf("two boot IDs %x and %x for one incarnation", a, b)
 	}
 	if _, err := fsync.BootID(filepath.Join(dir, "none")); !errors.Is(err, os.ErrNotExist) {
 		t.Fatalf("of nothing: %v", err)
 	}
 }
 
-// Another file system is another page cache with a life of its own, where the kernel can tell.
+// Another mount has another boot ID, if the kernel has unique mount IDs.
 func TestBootIDNamesTheMount(t *testing.T) {
 	const other = "/dev/shm"
 	var here, there unix.Statx_t

@@ -28,7 +28,7 @@ const perFile = 4
 
 func (j *journal) path(m uint64) string { return fmt.Sprintf("/%s-%d", j.name, m/perFile) }
 
-// write puts one more mark into the file and asks for it. Errors end the story, not the test.
+// write writes the next mark and requests its flush. An error ends the history, not the test.
 func (j *journal) write(fs fsync.FS) error {
 	m := j.mark + 1
 	if j.file == nil || m%perFile == 0 {
@@ -71,7 +71,7 @@ func (j *journal) check(disk *memfs.FS) error {
 	return nil
 }
 
-// story is one random history of journals and rounds on a disk, under faults that order arranges.
+// story is one random history of writes and rounds, with the faults that order injects.
 type story struct {
 	disk     *memfs.FS
 	fs       *faultfs.FS
@@ -245,7 +245,7 @@ func TestLostWriteBacks(t *testing.T) {
 	}
 }
 
-// Each kind of flush left out loses marks, so the tests above can see it.
+// Skipping any kind of flush loses marks, which shows that the tests above detect a missing flush.
 func TestSkippedFlushIsNoticed(t *testing.T) {
 	for _, c := range []struct {
 		name     string

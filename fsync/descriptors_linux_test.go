@@ -11,9 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Matrix 36: a process that has no descriptors left opens, makes and lists the files of its store, as many at a time as
-// it kept descriptors for, and keeps them again when there are some. Without any it cannot. It runs in a process of its
-// own, whose limit is its own.
+// A process that is out of descriptors can still open, create and list files, up to the size of its reserve. The
+// reserve is refilled when descriptors are free again. The test runs in a child process with its own limit.
 func TestDescriptorsAreKept(t *testing.T) {
 	if os.Getenv("WEIDA_SPARE") != "" {
 		exhausted(t)

@@ -121,7 +121,7 @@ func TestEveryFileOfATargetCounts(t *testing.T) {
 	}
 }
 
-// A file that failed under one target is no better under another one.
+// A file whose flush failed under one target also fails under another.
 func TestFailedFileStaysFailed(t *testing.T) {
 	eachStrategy(t, func(t *testing.T, o fsync.Options, _ faultfs.Op) {
 		r := newRig(t, o)
@@ -220,8 +220,7 @@ func TestMarksMustRise(t *testing.T) {
 	g.Request(1)
 }
 
-// failsOnce is a file whose first flush fails without a trace on the file system, as when the device
-// refuses to empty its cache.
+// failsOnce is a file whose first flush fails without SyncFS noticing, as when the device cannot flush its cache.
 type failsOnce struct {
 	fsync.File
 	failed bool
@@ -235,7 +234,7 @@ func (f *failsOnce) Sync() error {
 	return f.File.Sync()
 }
 
-// Not even a SyncFS that succeeds makes up for a failed flush.
+// A successful SyncFS does not undo a failed flush.
 func TestSyncFSDoesNotHeal(t *testing.T) {
 	r := newRig(t, fsync.Options{})
 	list := r.groups(4)
@@ -281,7 +280,7 @@ func TestFlushSteps(t *testing.T) {
 	}
 }
 
-func TestCloseServesWhatCameBefore(t *testing.T) {
+func TestCloseCompletesEarlierRequests(t *testing.T) {
 	for _, started := range []bool{false, true} {
 		r := newRig(t, fsync.Options{Strategy: fsync.Files})
 		g := r.group("a")
@@ -290,7 +289,7 @@ func TestCloseServesWhatCameBefore(t *testing.T) {
 			r.Start()
 			g.request()
 			<-gate.Entered()
-			g.request() // waits behind the running round
+			g.request() // queued until the running round ends
 			gate.Open()
 		} else {
 			g.request()
@@ -322,12 +321,12 @@ func TestClosedTargetIsForgotten(t *testing.T) {
 	r.ok(list[0].file.Close())
 	list[1].request()
 	r.ok(r.disk.FailWriteback("/g1"))
-	r.Step() // asks everybody; the closed file must not be asked
+	r.Step() // probes all targets, but must skip the closed file
 	list[1].poisoned()
 	r.ok(r.Flusher.Err())
 }
 
-// Many owners, many rounds, on real files: no mark is lost, no wake is lost.
+// With many owners and rounds on real files, no mark and no wake-up is lost.
 func TestStressOnRealFiles(t *testing.T) {
 	for _, strategy := range []fsync.Strategy{fsync.Auto, fsync.Files, fsync.Whole} {
 		dir := t.TempDir()

@@ -13,8 +13,8 @@ import (
 	"weida/fsync/memfs"
 )
 
-// everyCrash plays do on clones of disk, once for each operation as the last one and then whole, and
-// calls check with what the power cuts leave; done says whether do had returned.
+// everyCrash runs do on clones of disk, crashing after each operation in turn and finally not at all. It calls check on
+// what each power cut leaves; done says whether do had returned.
 func everyCrash(t *testing.T, disk *memfs.FS, order func(*faultfs.FS), do func(fs fsync.FS) error,
 	check func(after *memfs.FS, done bool) error,
 ) error {
@@ -119,7 +119,7 @@ func TestMkdirAllCompletesAnEarlierOne(t *testing.T) {
 	}
 }
 
-// A directory inside one that may be passed through, not read, is no obstacle.
+// MkdirAll works below a directory that may be traversed but not read.
 func TestMkdirAllUnderUnreadableParent(t *testing.T) {
 	disk := memfs.New()
 	if err := disk.Mkdir("/a"); err != nil {
@@ -145,14 +145,14 @@ func TestWriteFileAtomicOnAFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := disk.Files(); !slices.Equal(got, []string{"/a"}) {
-		t.Fatalf("left behind: %q", got)
+		t.Fatalf("files left over: %q", got)
 	}
 	if err := fsync.WriteFileAtomic(disk, "/", "a", make([]byte, 4000)); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// Every call that WriteFileAtomic and ReadFile make fails in turn, and they say so.
+// WriteFileAtomic and ReadFile report the failure of each call they make.
 func TestHelpersReportEveryFailure(t *testing.T) {
 	for n := 1; ; n++ {
 		fs := faultfs.New(memfs.New())

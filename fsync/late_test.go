@@ -17,8 +17,8 @@ func bubble(t *testing.T, test func(t *testing.T)) {
 
 func auto() fsync.Options { return fsync.Options{Now: time.Now} }
 
-// One group's flush is stuck, the others go on, under the disk's own rules.
-func TestStuckFileLeavesTheRound(t *testing.T) {
+// While one group's flush is stuck, the other groups keep advancing.
+func TestStuckFileIsDetached(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t, auto())
 		list := r.groups(6)
@@ -65,7 +65,7 @@ func TestStuckFileLeavesTheRound(t *testing.T) {
 		hold := r.fs.Gate(faultfs.Match{Op: faultfs.OpSync, Path: "g1"})
 		b.request()
 		<-hold.Entered()
-		for _, g := range list { // gather behind that round
+		for _, g := range list { // queue up during that round
 			g.request()
 		}
 		hold.Open()
@@ -79,8 +79,8 @@ func TestStuckFileLeavesTheRound(t *testing.T) {
 	})
 }
 
-// A stuck SyncFS holds nobody whose own file is flushed.
-func TestStuckSyncFSGetsCompany(t *testing.T) {
+// A stuck SyncFS does not delay a target whose file was flushed individually.
+func TestStuckSyncFSFallsBackToFiles(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t, auto())
 		list := r.groups(10)
@@ -119,8 +119,8 @@ func TestStuckSyncFSGetsCompany(t *testing.T) {
 	})
 }
 
-// The company does not weaken attribution: an error of the stuck SyncFS that nobody accounts for
-// fails the node, though all have been flushed by then.
+// If a stuck SyncFS later returns an error that no file explains, the node fails, although all files were flushed
+// individually by then.
 func TestStuckSyncFSMayStillFail(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t, auto())
@@ -146,7 +146,7 @@ func TestStuckSyncFSMayStillFail(t *testing.T) {
 	})
 }
 
-// Many slow targets are a slow disk: they stay together.
+// If many targets are slow, the disk is slow, and none is detached.
 func TestSlowDiskSplitsNothing(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		o := auto()
@@ -173,7 +173,7 @@ func TestSlowDiskSplitsNothing(t *testing.T) {
 	})
 }
 
-// A flush is reported while it is stuck, once, and ends the node at the limit.
+// A stuck flush is reported once as slow, and fails the node after StallAfter.
 func TestSlowThenStalled(t *testing.T) {
 	eachStrategy(t, func(t *testing.T, o fsync.Options, op faultfs.Op) {
 		bubble(t, func(t *testing.T) {
@@ -214,7 +214,7 @@ func TestSlowThenStalled(t *testing.T) {
 	})
 }
 
-// A flush alone on its goroutine is watched like any other.
+// The flush of a late target is watched like any other.
 func TestLateTargetStalls(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t, auto())
@@ -251,7 +251,7 @@ func (s *slowFile) Sync() error {
 	return s.File.Sync()
 }
 
-// Stepped, a target with a slow history is flushed after the others have been woken.
+// In stepped mode, a late target is flushed after the others have been woken.
 func TestSteppedLateTargetComesLast(t *testing.T) {
 	r := newRig(t, fsync.Options{Strategy: fsync.Files})
 	list := r.groups(3)

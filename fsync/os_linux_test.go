@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// An interrupted call is made again; anything else is told.
+// An interrupted call is retried. Any other error is returned.
 func TestControlRepeatsInterruptedCalls(t *testing.T) {
 	f, err := os.Create(filepath.Join(t.TempDir(), "a"))
 	if err != nil {
@@ -52,7 +52,7 @@ func TestErrorConditions(t *testing.T) {
 	}
 }
 
-// Who looks whether a lock is held makes no file, takes nothing, and is right.
+// Held reports the state of a lock without creating its file or keeping the lock.
 func TestHeld(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "LOCK")
 	if held, err := Held(name); held || err != nil {

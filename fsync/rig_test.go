@@ -28,7 +28,7 @@ func runs(t *testing.T, def int) int {
 	return n
 }
 
-// rig is a Flusher on a disk in memory that fails on order.
+// rig is a Flusher on an in-memory disk with fault injection.
 type rig struct {
 	*testing.T
 	*fsync.Flusher
@@ -151,7 +151,7 @@ func (g *group) write() {
 	g.Dirty(g.file)
 }
 
-// request writes the next mark and asks for it.
+// request writes the next mark and requests its flush.
 func (g *group) request() {
 	g.Helper()
 	g.write()
@@ -202,7 +202,7 @@ func stepAll(r *rig) {
 	}
 }
 
-// eachStrategy runs a test with file by file and with one call for all forced.
+// eachStrategy runs a test once with Files and once with Whole.
 func eachStrategy(t *testing.T, test func(t *testing.T, o fsync.Options, op faultfs.Op)) {
 	t.Run("Files", func(t *testing.T) { test(t, fsync.Options{Strategy: fsync.Files}, faultfs.OpSync) })
 	t.Run("Whole", func(t *testing.T) { test(t, fsync.Options{Strategy: fsync.Whole}, faultfs.OpSyncFS) })

@@ -11,8 +11,8 @@ import (
 	"weida/fsync/faultfs"
 )
 
-// A round of one file runs on the loop's own goroutine. When the disk holds that, another goroutine goes
-// on, and Close still waits for what was requested before.
+// A round of one file runs on the loop's goroutine. If its flush blocks, another goroutine takes over, and Close still
+// waits for earlier requests.
 func TestCloseWaitsForTheLoopThatWasReplaced(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t, auto())
@@ -37,8 +37,8 @@ func TestCloseWaitsForTheLoopThatWasReplaced(t *testing.T) {
 	})
 }
 
-// Two loops are stuck one after the other, the third serves the rest; what the stuck flushes say in the
-// end still counts.
+// Two loop goroutines get stuck in turn and a third serves the other targets. The results of the stuck flushes still
+// count.
 func TestReplacedLoopsReportTheirFlushes(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		o := auto()
@@ -71,7 +71,7 @@ func TestReplacedLoopsReportTheirFlushes(t *testing.T) {
 	})
 }
 
-// A flush that hangs on the loop's goroutine ends the node like any other, and Close does not wait.
+// A flush that stalls on the loop's goroutine fails the node, and Close does not wait for it.
 func TestCloseLeavesAStuckLoop(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t, auto())
@@ -91,7 +91,7 @@ func TestCloseLeavesAStuckLoop(t *testing.T) {
 	})
 }
 
-// The watcher's one timer runs on from round to round, and each round is looked at in its own time.
+// All rounds share one timer, but each round's timeout counts from its own start.
 func TestEachRoundIsWatchedFromItsBeginning(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newRig(t, auto())

@@ -14,12 +14,12 @@ import (
 	"weida/internal/testseed"
 )
 
-// Owners, rounds, rescues and departures at once, with lost write-backs in between: no wake is lost,
-// no flushed mark is lost, and only those who lost something are poisoned.
+// Many owners run while rounds time out and write-backs fail. No wake-up and no flushed mark is lost, and only targets
+// that lost writes are poisoned.
 func TestStressWithLosses(t *testing.T) {
 	base := testseed.First(t)
 	for i := range runs(t, 20) {
-		// A round is late at once, so that everything that is done about it happens all the time.
+		// Every round times out at once, so that the code for slow flushes runs constantly.
 		o := fsync.Options{Now: time.Now, LateAfter: time.Microsecond, Workers: 3, FewFiles: 1}
 		stressWithLosses(t, base+uint64(i), o)
 	}
@@ -38,7 +38,7 @@ func stressWithLosses(t *testing.T, seed uint64, o fsync.Options) {
 		rng := rand.New(rand.NewPCG(seed, uint64(i)))
 		wg.Go(func() {
 			for g.mark < 40 && g.Err() == nil {
-				if i < 2 && g.mark == 20 { // two targets are still no broken disk
+				if i < 2 && g.mark == 20 { // two poisoned targets do not fail the node
 					r.ok(r.disk.FailWriteback(g.name))
 				}
 				g.request()

@@ -17,7 +17,7 @@ func (s sleepy) Sync() error {
 	return s.File.Sync()
 }
 
-// used is a rig whose Flusher knows how long flushes take.
+// used returns a rig whose Flusher has learned the usual flush time.
 func used(t *testing.T, n int) (*rig, []*group) {
 	t.Helper()
 	r := newRig(t, auto())
@@ -35,8 +35,8 @@ func used(t *testing.T, n int) (*rig, []*group) {
 	return r, list
 }
 
-// Once it is known how long flushes take, a stuck file does not hold others for much longer than that.
-func TestStuckFileHoldsOthersAsLongAsFlushesTake(t *testing.T) {
+// Once the usual flush time is known, a stuck file delays the others by a small multiple of it at most.
+func TestStuckFileDelaysOthersBriefly(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r, list := used(t, 2)
 		a, b := list[0], list[1]
@@ -55,11 +55,11 @@ func TestStuckFileHoldsOthersAsLongAsFlushesTake(t *testing.T) {
 	})
 }
 
-// So it is when all are flushed by one SyncFS, which waits for the stuck file.
-func TestStuckSyncFSHoldsOthersAsLongAsItTakes(t *testing.T) {
+// The same holds when one SyncFS flushes all files and waits for the stuck one.
+func TestStuckSyncFSDelaysOthersBriefly(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r, list := used(t, 6)
-		together := func() { // all in one round, behind one of a single file
+		together := func() { // all in one round, after a round of a single file
 			hold := r.fs.Gate(faultfs.Match{Op: faultfs.OpSync, Path: "g5"})
 			list[5].request()
 			<-hold.Entered()
@@ -96,7 +96,7 @@ func TestStuckSyncFSHoldsOthersAsLongAsItTakes(t *testing.T) {
 	})
 }
 
-// A file that is slow again and again is flushed alone, and holds nobody any more.
+// A file that is repeatedly slow is flushed alone and stops delaying the others.
 func TestSlowFileIsFlushedAlone(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r, list := used(t, 2)
@@ -130,15 +130,15 @@ func TestSlowFileIsFlushedAlone(t *testing.T) {
 	})
 }
 
-// A disk that has a bad moment makes nobody late: who left the round comes back into it.
-func TestBadMomentMakesNobodyLate(t *testing.T) {
+// A brief slowdown of the whole disk marks no target as late. A detached target rejoins the shared rounds.
+func TestBriefSlowdownMarksNoTargetLate(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r, list := used(t, 3)
 		gate := r.fs.Gate(faultfs.Match{Op: faultfs.OpSync})
 		list[0].request()
 		<-gate.Entered()
 		list[1].request()
-		time.Sleep(15 * time.Millisecond) // the first leaves the round
+		time.Sleep(15 * time.Millisecond) // the first target is detached
 		synctest.Wait()
 		list[2].request()
 		time.Sleep(50 * time.Millisecond)

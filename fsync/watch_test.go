@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// A part whose flush has ended, but whose target has not been told, is not left behind: its goroutine
-// goes on as the loop, and a second one in its place would run rounds beside it.
-func TestEndedFlushIsNotLeftBehind(t *testing.T) {
+// A part whose flush has ended is not detached, even before it is finished. Its goroutine continues as the loop, so a
+// replacement would be a second loop.
+func TestEndedFlushIsNotDetached(t *testing.T) {
 	now := time.Unix(0, 0)
 	f := NewFlusher(Options{Strategy: Files, LateAfter: time.Second, Now: func() time.Time { return now }})
 	slow, other := f.NewTarget("slow", nil), f.NewTarget("other", nil)

@@ -80,7 +80,7 @@ func parseBatch(b []byte, f File, seed uint64, pos int64, rows []Row) (Batch, fa
 	at, end, chain := int64(batchRecord), h.size-trailerRecord, h.hash
 	for i := 0; i < h.count; i++ {
 		if at >= end {
-			return Batch{}, fault{code: damaged, pos: pos + at, cause: "the batch holds fewer records than its header says"}
+			return Batch{}, fault{code: damaged, pos: pos + at, cause: "the batch holds fewer records than declared"}
 		}
 		r, hash, bad := parseRecord(b[min(at, int64(len(b))):], f, seed, pos+at)
 		if bad.code != sound {

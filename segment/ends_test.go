@@ -255,7 +255,7 @@ var endCases = []struct {
 		l.known.Promise = Position{1, l.cur().pos + n}
 		return Valid, l.place(), 1
 	}},
-	{"a footer with something behind it, other boot", func(l *lab) (Verdict, Position, int) {
+	{"a footer with data after it, other boot", func(l *lab) (Verdict, Position, int) {
 		l.batch(100)
 		n := l.footer()
 		l.cur().data[l.cur().pos+n+4000] = 1
@@ -311,7 +311,7 @@ var endCases = []struct {
 		l.cur().limit = l.cur().pos + l.footer()
 		return Corrupt, Position{}, 1
 	}},
-	{"one byte of dirt behind the end after a clean stop", func(l *lab) (Verdict, Position, int) {
+	{"one byte of dirt after the end after a clean stop", func(l *lab) (Verdict, Position, int) {
 		l.batch(100)
 		l.cur().data[len(l.cur().data)-1] = 1
 		l.known.CleanStop = true

@@ -83,8 +83,7 @@ func TestFooter(t *testing.T) {
 	}
 }
 
-// TestFooterTruncated: a truncation takes the rows of the entries it makes void; the entry written
-// in their place has the row.
+// A truncation removes the rows of the entries it discards. The entry that replaces one gets the row.
 func TestFooterTruncated(t *testing.T) {
 	l, ft := sealed(t, 5)
 	r := bytes.NewReader(l.cur().data)
@@ -107,8 +106,7 @@ func sortedIndexes(rows []Row, k Kind) (list []Index) {
 	return list
 }
 
-// TestFooterEveryByte: damage in a footer is an error wherever it is met, never a wrong row and
-// never "not there".
+// Damage anywhere in a footer is reported as an error, never as a wrong row or as "not found".
 func TestFooterEveryByte(t *testing.T) {
 	l, ft := sealed(t, 5)
 	p := l.cur()

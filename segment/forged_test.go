@@ -8,7 +8,7 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// forger writes what no Builder writes: records that verify, in batches that are none.
+// forger writes invalid batches of valid records, which a Builder cannot.
 type forger struct {
 	raw   []byte
 	chain Chain
@@ -34,7 +34,7 @@ func (g *forger) trailer(size, end uint32) {
 	g.record(KindTrailer, b...)
 }
 
-// TestForgedBatch: a batch whose records all verify is still refused if it is not one.
+// A malformed batch is refused even if all its records verify.
 func TestForgedBatch(t *testing.T) {
 	const void = 80 // bytes of a void record
 	one := []byte{1, 16: 1, 23: 0}
@@ -60,7 +60,7 @@ func TestForgedBatch(t *testing.T) {
 		{"length too small", "impossible length", func(g *forger) { g.batch(BatchOverhead-8, 0, Position{}) }},
 		{"length too great", "impossible length", func(g *forger) { g.batch(BatchMax+8, 0, Position{}) }},
 		{"length not aligned", "impossible length", func(g *forger) { g.batch(BatchOverhead+4, 0, Position{}) }},
-		{"promise behind itself", "promises more", func(g *forger) {
+		{"promise beyond itself", "promises more", func(g *forger) {
 			g.batch(BatchOverhead, 0, Position{testFile.Segment, FirstBatch + 8})
 		}},
 		{"negative promise", "promises more", func(g *forger) { g.batch(BatchOverhead, 0, Position{1, -8}) }},
@@ -120,7 +120,7 @@ func TestForgedBatch(t *testing.T) {
 	}
 }
 
-// TestForgedChain: a kind outside the chain carries none.
+// A record of an unchained kind is refused if it has a chain value.
 func TestForgedChain(t *testing.T) {
 	b := EncodeHeader(testFile, Header{})
 	le.PutUint64(b[offChain:], 1)
@@ -131,14 +131,14 @@ func TestForgedChain(t *testing.T) {
 	}
 }
 
-// TestForgedFooter: rows that verify but place nothing a segment can hold, and a wrong end, are refused.
+// A footer is refused if a row verifies but points outside the segment, or if its tail is wrong.
 func TestForgedFooter(t *testing.T) {
 	const pos = 4096
 	good := Row{Kind: KindEntry, Index: 1, Term: 1, Pos: FirstBatch, Size: 80}
 	var corrupt *CorruptError
 	for name, row := range map[string]Row{
 		"before the first batch": {Kind: KindEntry, Index: 1, Pos: 8, Size: 80},
-		"behind the footer":      {Kind: KindBody, Pos: pos, Size: 80},
+		"after the footer":       {Kind: KindBody, Pos: pos, Size: 80},
 		"too small":              {Kind: KindVoid, Pos: FirstBatch, Size: 8},
 		"too big":                {Kind: KindTruncate, Index: 1, Pos: FirstBatch, Size: BatchMax + 8},
 	} {

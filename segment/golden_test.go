@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "write testdata/golden.txt anew; only for kinds that are new")
+var update = flag.Bool("update", false, "write testdata/golden.txt again; only for new kinds")
 
 const goldenFile = "testdata/golden.txt"
 
@@ -63,7 +63,7 @@ func formatGoldens(list []golden) string {
 	return s.String()
 }
 
-// TestGolden: version 1 writes these bytes for ever, and reads them.
+// The bytes that version 1 writes and reads never change.
 func TestGolden(t *testing.T) {
 	list := goldens()
 	got := formatGoldens(list)

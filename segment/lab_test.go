@@ -34,7 +34,7 @@ type labPart struct {
 	chain Chain // at its end
 }
 
-// written is one batch as it went to its file.
+// written records one batch that was written.
 type written struct {
 	part    int
 	pos     int64
@@ -44,7 +44,7 @@ type written struct {
 
 const labBytes = 64 << 10
 
-// reporter is a test of the standard library or of rapid.
+// reporter is the part of testing.T and rapid.T that the lab uses.
 type reporter interface {
 	Helper()
 	Errorf(format string, args ...any)
@@ -71,10 +71,10 @@ func (l *lab) roll() *labPart {
 
 func (l *lab) cur() *labPart { return l.parts[len(l.parts)-1] }
 
-// place is where the next batch goes.
+// place returns the position of the next batch.
 func (l *lab) place() Position { return Position{l.cur().file.Segment, l.cur().pos} }
 
-// flushed makes later batches promise all that is written by now.
+// flushed makes later batches promise everything written so far.
 func (l *lab) flushed() { l.promise = l.end }
 
 // batch writes a batch of one entry and its bodies of the given lengths.
@@ -146,8 +146,8 @@ func (l *lab) input() []Part {
 	return in
 }
 
-// recover runs Recover and fails the test if a record comes back that was not written, or out of
-// order. It returns how many whole batches came back.
+// recover runs Recover and returns the number of complete batches. It fails the test if a recovered record was never
+// written or is out of order.
 func (l *lab) recover() (End, int) {
 	end, got := l.scan()
 	n := l.prefix(got)
@@ -169,7 +169,7 @@ func (l *lab) scan() (End, []uint64) {
 	return end, got
 }
 
-// prefix returns of how many batches the records are the whole, -1 if they are anything else.
+// prefix returns n if the records are exactly those of the first n batches, and -1 otherwise.
 func (l *lab) prefix(got []uint64) int {
 	for i, w := range l.wrote {
 		if w.part < l.sealed {

@@ -13,7 +13,7 @@ import (
 type disk struct {
 	*lab
 	rt      *rapid.T
-	image   [][]byte // as it stands on the medium, per part
+	image   [][]byte // the durable content of each part
 	flushed int      // batches certainly on the medium
 	last    struct { // the last write
 		part int
@@ -156,14 +156,14 @@ func (d *disk) reopen(least int) {
 	}
 }
 
-// TestCrashes: through any number of kills, power cuts and clean stops, nothing that was flushed or
-// survived a kill is lost, nothing is invented, and what a crash leaves is never called corrupt.
+// After any sequence of kills, power cuts and clean stops, everything that was flushed or survived a kill is recovered.
+// Nothing is invented, and no crash is reported as corruption.
 func TestCrashes(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		d := &disk{lab: newLab(rt), rt: rt}
 		d.image = [][]byte{bytes.Clone(d.cur().data)}
 		d.promise = Position{}
-		for range rapid.IntRange(1, 4).Draw(rt, "lives") {
+		for range rapid.IntRange(1, 4).Draw(rt, "incarnations") {
 			for range rapid.IntRange(0, 12).Draw(rt, "steps") {
 				switch rapid.IntRange(0, 9).Draw(rt, "step") {
 				case 0, 1:
@@ -195,8 +195,8 @@ func TestCrashes(t *testing.T) {
 	})
 }
 
-// TestRot: a changed byte in the flushed part of a log is found whatever else happened, is never
-// called torn, and nothing that was not written is read.
+// A changed byte in the flushed part of a log is always detected and never reported as torn. Only records that were
+// written are returned.
 func TestRot(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		d := &disk{lab: newLab(rt), rt: rt}
@@ -227,7 +227,7 @@ func TestRot(t *testing.T) {
 	})
 }
 
-// TestScanAnything: whatever stands in a file, every record that comes back was written there.
+// Whatever a file contains, every recovered record was written at that position.
 func TestScanAnything(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		l := newLab(rt)
@@ -257,7 +257,7 @@ func TestScanAnything(t *testing.T) {
 	})
 }
 
-// TestRoundTrip: what a builder takes in comes out of ParseBatch.
+// ParseBatch returns what was added to the Builder.
 func TestRoundTrip(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		f := File{
@@ -325,7 +325,7 @@ func TestRoundTrip(t *testing.T) {
 	})
 }
 
-// offsetReader reads bytes that stand at an offset of a file.
+// offsetReader serves a byte slice as if it began at an offset of a file.
 type offsetReader struct {
 	b  []byte
 	at int64

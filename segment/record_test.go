@@ -28,7 +28,7 @@ func TestRecordRoundTrip(t *testing.T) {
 	}
 }
 
-// TestRecordMisplaced: a record verifies at its own place only.
+// A record verifies only in its own file and at its own position.
 func TestRecordMisplaced(t *testing.T) {
 	b, _ := testRecord(testFile, 4096, "body")
 	other := testFile
@@ -49,8 +49,7 @@ func TestRecordMisplaced(t *testing.T) {
 	}
 }
 
-// TestRecordEveryBit: no single bit of a record can change without being noticed, and none makes it
-// a record of another version.
+// Every flipped bit in a record is detected, and none is mistaken for another format version.
 func TestRecordEveryBit(t *testing.T) {
 	b, _ := testRecord(testFile, 4096, "thirteen byte")
 	for i := range len(b) * 8 {
@@ -73,7 +72,7 @@ func TestRecordShort(t *testing.T) {
 	}
 }
 
-// TestRecordVersion: another version is told from damage before any checksum is trusted.
+// Another format version is distinguished from damage before any checksum is trusted.
 func TestRecordVersion(t *testing.T) {
 	b, _ := testRecord(testFile, 4096, "body")
 	flipped := bytes.Clone(b)
@@ -105,8 +104,7 @@ func TestRecordVersion(t *testing.T) {
 	}
 }
 
-// TestRecordNoAlloc: a good record costs no allocation, and a bad one none that grows with what it
-// says about itself.
+// Parsing a valid record does not allocate. Allocation for an invalid one does not depend on the length it claims.
 func TestRecordNoAlloc(t *testing.T) {
 	b, _ := testRecord(testFile, 4096, "body")
 	if n := testing.AllocsPerRun(100, func() {
@@ -254,8 +252,8 @@ func TestParseBodies(t *testing.T) {
 	}
 }
 
-// TestBug: what a caller must never ask for is refused at once, not written.
-func TestBug(t *testing.T) {
+// Misuse panics before anything is written.
+func TestMisusePanics(t *testing.T) {
 	for name, f := range map[string]func(b *Builder){
 		"promise beyond itself": func(b *Builder) { b.Reset(testFile, 160, 0, Stamp{Promise: Position{3, 168}}) },
 		"before the header":     func(b *Builder) { b.Reset(testFile, 8, 0, Stamp{}) },
@@ -293,7 +291,7 @@ func TestBug(t *testing.T) {
 	}
 }
 
-// TestBatchBounds: the constants callers plan with.
+// TestBatchBounds checks the size constants against real batches.
 func TestBatchBounds(t *testing.T) {
 	var b Builder
 	b.Reset(testFile, FirstBatch, 0, Stamp{})

@@ -10,8 +10,8 @@ import (
 	"weida/segment/rules"
 )
 
-// ruleCase is a scene in which one rule decides. The scene builds the files, and says what must come
-// out; TestRules also runs it with the rule off and demands that something else comes out.
+// ruleCase is a scenario whose result depends on one rule. It builds the files and returns the expected result.
+// TestRules also runs it with the rule off and requires a different result.
 type ruleCase struct {
 	name  string
 	rule  *bool
@@ -22,7 +22,7 @@ func otherBoot(l *lab) { l.known.Boot = Boot{99} }
 
 func flip(p *labPart, pos int64) { p.data[pos] ^= 0x40 }
 
-// threeBatches: the third promises that the second is flushed; the second is damaged.
+// threeBatches writes three batches and damages the second, which the third promises to be flushed.
 func threeBatches(l *lab) Position {
 	l.batch(100)
 	second := l.batch(200)
@@ -144,7 +144,7 @@ var ruleCases = []ruleCase{
 	}},
 }
 
-// TestRules: every rule decides in its scene, and without it something else comes out.
+// Each scenario gives its expected result with its rule on, and a different one with the rule off.
 func TestRules(t *testing.T) {
 	for _, c := range ruleCases {
 		t.Run(c.name, func(t *testing.T) {
@@ -184,7 +184,7 @@ func TestRecoverReusable(t *testing.T) {
 	}
 }
 
-// TestRecoverEnd: what Recover says besides the verdict.
+// TestRecoverEnd checks the fields of End other than the verdict.
 func TestRecoverEnd(t *testing.T) {
 	l := newLab(t)
 	l.batch(100)
@@ -197,7 +197,7 @@ func TestRecoverEnd(t *testing.T) {
 	l.batch(100)
 	p := l.cur()
 	l.b.Reset(p.file, p.pos, l.chain, Stamp{Promise: l.promise, Commit: 1, Boot: l.boot}) // an older hint
-	l.b.Truncate(100)                                                                     // nothing stands there
+	l.b.Truncate(100)                                                                     // there is no such entry
 	l.write()
 	end, _ := l.recover()
 	if end.Promise != promise || end.Commit != 2 || end.Boot != l.boot || end.Chain != l.chain || end.At != l.place() {
@@ -215,7 +215,7 @@ type brokenReader struct{ err error }
 
 func (r brokenReader) ReadAt([]byte, int64) (int, error) { return 0, r.err }
 
-// TestRecoverReadError: an error of the disk is neither torn nor corrupt.
+// A read error is reported as neither torn nor corrupt.
 func TestRecoverReadError(t *testing.T) {
 	l := newLab(t)
 	l.batch(100)
@@ -236,13 +236,13 @@ func TestRecoverReadError(t *testing.T) {
 	}
 }
 
-// TestRecoverCauses: a person reads where the damage is and why it is called that.
+// A CorruptError gives the position and the cause of the damage.
 func TestRecoverCauses(t *testing.T) {
 	for _, c := range []struct {
 		name, cause string
 		scene       func(l *lab) Position
 	}{
-		{"whole batch behind", "a later batch header is at 00000001.seg@", func(l *lab) Position {
+		{"whole batch after it", "a later batch header is at 00000001.seg@", func(l *lab) Position {
 			w := l.batch(5000)
 			l.batch(10)
 			clear(l.cur().data[w.pos+4096 : w.pos+int64(len(w.bytes))])
@@ -254,7 +254,7 @@ func TestRecoverCauses(t *testing.T) {
 			l.roll().data[9000] = 1
 			return Position{1, w.pos}
 		}},
-		{"dirt behind", "data follows the end of the batch", func(l *lab) Position {
+		{"dirt after it", "data follows the end of the batch", func(l *lab) Position {
 			w := l.batch(5000)
 			l.cur().zero(4096)
 			l.cur().data[w.pos+int64(len(w.bytes))] = 1

@@ -84,7 +84,7 @@ func writeStore(t *testing.T, large []byte) *memfs.FS {
 	return disk
 }
 
-// fields reads a piece of a file by a table of STORE.md. The second result is its length.
+// fields decodes part of a file according to a table of STORE.md. It also returns the decoded length.
 func fields(t *testing.T, tables map[string][][]string, name string, b []byte) (map[string]uint64, int) {
 	t.Helper()
 	m := map[string]uint64{}
@@ -122,7 +122,7 @@ func want(t *testing.T, what string, got map[string]uint64, want map[string]uint
 	}
 }
 
-// TestStoreFiles: a data directory as it is really written is as STORE.md says, file by file.
+// Each file of a real data directory matches its description in STORE.md.
 func TestStoreFiles(t *testing.T) {
 	tables := segment.DocTables(t)
 	large := bytes.Repeat([]byte("0123456789abcdef"), 10_000)

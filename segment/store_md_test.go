@@ -16,7 +16,7 @@ import (
 	"testing"
 )
 
-var updateExample = flag.Bool("update-example", false, "write the worked example of STORE.md anew")
+var updateExample = flag.Bool("update-example", false, "rewrite the worked example of STORE.md")
 
 const storeDoc = "../STORE.md"
 
@@ -39,7 +39,7 @@ func docTables(t *testing.T) map[string][][]string {
 		if n, ok := strings.CutPrefix(line, "<!-- table: "); ok {
 			name, skip = strings.TrimSuffix(n, " -->"), 2
 			if tables[name] != nil {
-				t.Errorf("table %q stands twice", name)
+				t.Errorf("table %q occurs twice", name)
 			}
 			continue
 		}
@@ -63,7 +63,7 @@ func docTables(t *testing.T) map[string][][]string {
 	return tables
 }
 
-// layout is what a table of offsets must say: how long the thing is, and where a sample has what.
+// layout is the expected content of a table of offsets: the total size and a sample's field values.
 type layout struct {
 	size   int // 0 if the last field has no fixed size
 	sample []byte
@@ -131,8 +131,7 @@ func addFooterLayouts(m map[string]layout, foot []byte, body Row, chain Chain) {
 	}}
 }
 
-// TestStoreTables: every table of offsets is without gaps, as long as the code's, and finds in a
-// record what was put there.
+// Every table of offsets has no gaps, matches the size in the code and decodes a sample record correctly.
 func TestStoreTables(t *testing.T) {
 	tables := docTables(t)
 	for name, l := range sampleLayouts() {
@@ -157,7 +156,7 @@ func TestStoreTables(t *testing.T) {
 				got = got<<8 | uint64(l.sample[at+i])
 			}
 			if fmt.Sprintf("%d", want) != strconv.FormatUint(got, 10) || size == 0 {
-				t.Errorf("table %q: at %d, %d bytes, stands %d; %q is %d", name, at, size, got, field, want)
+				t.Errorf("table %q: at %d, %d bytes, found %d; %q is %d", name, at, size, got, field, want)
 			}
 		})
 		if end != l.size {
@@ -166,8 +165,8 @@ func TestStoreTables(t *testing.T) {
 	}
 }
 
-// checkOffsets sees that a table's fields follow each other, and returns where they end, 0 if the
-// last has no fixed size.
+// checkOffsets checks that a table's fields are contiguous. It returns their total size, or 0 if the last has no fixed
+// size.
 func checkOffsets(t *testing.T, name string, rows [][]string, field func(name string, at, size int)) int {
 	t.Helper()
 	end := 0
@@ -251,7 +250,7 @@ func TestStoreDecisions(t *testing.T) {
 	}
 }
 
-// TestStoreCrashPoints: every letter of the operations has a row, and every row a letter.
+// The crash points marked in the operations match the rows of the crash point table.
 func TestStoreCrashPoints(t *testing.T) {
 	doc := readStoreDoc(t)
 	_, section, ok := strings.Cut(doc, "## 8. Operations")
@@ -294,7 +293,7 @@ func TestStoreInvariants(t *testing.T) {
 		}
 		name, text := section[m[2]:m[3]], section[m[0]:end]
 		if want := "S" + strconv.Itoa(i+1); name != want {
-			t.Errorf("%s stands where %s is due", name, want)
+			t.Errorf("found %s, want %s", name, want)
 		}
 		_, checked, ok := strings.Cut(strings.Join(strings.Fields(text), " "), "Checked by ")
 		found := regexp.MustCompile("`((?:Test|Fuzz)\\w+)`").FindAllStringSubmatch(checked, -1)
@@ -405,7 +404,7 @@ func exampleSegment() (File, []byte) {
 	return f, append(b, raw...)
 }
 
-// exampleTables says which tables lay out the body of a kind, one behind the other.
+// exampleTables lists, for each kind, the tables that describe its body, in order.
 var exampleTables = map[Kind][]string{
 	KindSegment: {"segment"}, KindBatch: {"batch"}, KindBody: {"body"}, KindVoid: {"void"}, KindTrailer: {"trailer"},
 	KindEntry: {"entry", "commit table", "commit record"},
@@ -511,7 +510,7 @@ func undump(t *testing.T, dump string) []byte {
 			t.Fatalf("line %q", line)
 		}
 		if at, err := strconv.ParseInt(line[:6], 16, 64); err != nil || at != int64(len(raw)) {
-			t.Fatalf("line %q stands at byte %x", line, len(raw))
+			t.Fatalf("line %q is at byte %x", line, len(raw))
 		}
 		for _, h := range strings.Fields(line[8:min(56, len(line))]) {
 			v, err := strconv.ParseUint(h, 16, 8)

@@ -5,9 +5,8 @@ import (
 	"testing"
 )
 
-// TestLookBehindWindows: a batch header behind the end is found wherever the pieces in which the
-// file is read have their borders.
-func TestLookBehindWindows(t *testing.T) {
+// A batch header after the end of the log is found even if it spans two reads.
+func TestSweepAcrossReadBoundaries(t *testing.T) {
 	const size = 5 << 19 // two and a half pieces
 	data := make([]byte, size)
 	var b Builder

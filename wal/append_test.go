@@ -47,7 +47,7 @@ func TestAppendRefusals(t *testing.T) {
 }
 
 // A full disk refuses what does not fit, keeps what is stored, and needs no restart.
-func TestDiskFullAndOn(t *testing.T) {
+func TestAppendContinuesAfterDiskFull(t *testing.T) {
 	mem := memfs.New()
 	l := mustProcess(t, mem, processOptions{})
 	mem.SetCapacity(mem.Used() + 60_000)
@@ -112,8 +112,7 @@ func TestReserveHolds(t *testing.T) {
 	}
 }
 
-// TestReserveRolls reserves at the end of a segment: ErrNotReady until the next one is made, and then
-// the append needs nothing more.
+// At the end of a segment, Reserve returns ErrNotReady until the next segment exists. The append then succeeds at once.
 func TestReserveRolls(t *testing.T) {
 	smallSegments(t, 32<<10)
 	fs := memfs.New()

@@ -32,7 +32,7 @@ func realStore(t testing.TB, dir string) *Store {
 	return s
 }
 
-// fill appends entries [1, n] of one body of size bytes, per to a batch.
+// fill appends entries [1, n], each with one body of size bytes, in batches of per entries.
 func fill(l *Log, n, per, size int) error {
 	w := &process{log: l}
 	body := payload(segment.BodyRef{}, size)
@@ -153,7 +153,7 @@ func BenchmarkOpenBody(b *testing.B) {
 	}
 }
 
-// BenchmarkReadInOrder reads as a queue is consumed.
+// BenchmarkReadInOrder reads bodies in the order in which a consumer would.
 func BenchmarkReadInOrder(b *testing.B) {
 	s := realStore(b, b.TempDir())
 	l, err := s.OpenLog(testGroup)

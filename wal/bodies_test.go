@@ -32,7 +32,7 @@ func TestTombstoneOfLargeBody(t *testing.T) {
 }
 
 // An entry cannot name a body whose file a crash may have left unfinished, until the body is written again.
-func TestLeftoverIsNoBody(t *testing.T) {
+func TestEntryCannotNameUnfinishedBody(t *testing.T) {
 	disk, o := memfs.New(), processOptions{seed: 1}
 	l := mustProcess(t, disk, o)
 	must(t, l.append(oneEntry(1, 1, 1, 100)))
@@ -116,7 +116,7 @@ func TestHolderRandom(t *testing.T) {
 					s.release(ref)
 				}
 			}
-		case 5: // it comes again
+		case 5: // append a body again
 			ref := segment.BodyRef{Term: 1, Seq: 1 + rng.Uint64N(uint64(s.next))}
 			if ref.Seq < uint64(s.next) {
 				must(t, s.append(&Append{Bodies: []Body{{ref, payload(ref, 100)}}}))
@@ -136,9 +136,9 @@ func TestHolderRandom(t *testing.T) {
 	must(t, s.store.Close())
 }
 
-// TestDroppedIsForgotten looks a body up just before its segment is dropped. Afterwards the body is absent and no entry
+// TestDroppedBodyIsAbsent looks a body up just before its segment is dropped. Afterwards the body is absent and no entry
 // may name it.
-func TestDroppedIsForgotten(t *testing.T) {
+func TestDroppedBodyIsAbsent(t *testing.T) {
 	s := newTestQueue(t, 8<<10)
 	s.take(60, 256, 0)
 	c := commitOf(segment.BodyRef{Term: 1, Seq: 1}, 256, false)
@@ -187,8 +187,7 @@ func TestMemoryPerLive(t *testing.T) {
 	must(t, s.Close())
 }
 
-// TestRetainTwice: a body stays until it is released as often as it was retained, also when it is copied
-// or appended again in between.
+// A body is kept until it is released as often as it was retained, even if it is copied or appended again in between.
 func TestRetainTwice(t *testing.T) {
 	s := newTestQueue(t, 16<<10)
 	s.take(1, 300, 1)
@@ -220,7 +219,7 @@ func TestRetainTwice(t *testing.T) {
 }
 
 // A large body's file that a crash left unfinished does not count as the body until it is written again.
-func TestUnprovedLarge(t *testing.T) {
+func TestUnfinishedLargeBodyIsAbsent(t *testing.T) {
 	fs := memfs.New()
 	l := mustProcess(t, fs, processOptions{seed: 1})
 	must(t, l.append(oneEntry(1, 1, 1, 100)))
@@ -259,7 +258,7 @@ func TestUnprovedLarge(t *testing.T) {
 
 // The unfinished file of a large body with a tombstone is not damage for a reader, a scrub or recovery, even if an
 // entry names the body.
-func TestTombstoneBesideAPart(t *testing.T) {
+func TestUnfinishedBodyWithTombstone(t *testing.T) {
 	fs := memfs.New()
 	l := mustProcess(t, fs, processOptions{seed: 1})
 	must(t, l.append(oneEntry(1, 1, 1, 100)))

@@ -78,7 +78,7 @@ func TestBodyFileRoundTrip(t *testing.T) {
 	}
 }
 
-// TestBodyFileReadersShare: several readers of one file, each at its own place.
+// Several readers of one file each keep their own position.
 func TestBodyFileReadersShare(t *testing.T) {
 	b := newDisk(t)
 	want := content(200_000, 1)
@@ -114,7 +114,7 @@ func TestBodyFileReadersShare(t *testing.T) {
 	}
 }
 
-// A body that differs from its announcement leaves no file.
+// A body that differs from its declared length or digest leaves no file.
 func TestBodyFileRefuses(t *testing.T) {
 	want := content(100_000, 1)
 	digest := segment.DigestOf(want)
@@ -193,9 +193,9 @@ func TestBodyFileDiskFull(t *testing.T) {
 	}
 }
 
-// noWrong checks that a read returned the content, or damage that names the file. Bytes returned before an error must
+// checkRead checks that a read returned the content, or damage that names the file. Bytes returned before an error must
 // be right too.
-func noWrong(got, want []byte, err error, path string) error {
+func checkRead(got, want []byte, err error, path string) error {
 	switch {
 	case err == nil && !bytes.Equal(got, want):
 		return fmt.Errorf("%d wrong bytes", len(got))
@@ -223,7 +223,7 @@ func TestBodyFileOneBit(t *testing.T) {
 			if err == nil {
 				t.Fatalf("%d bytes, byte %d: nothing noticed", n, off)
 			}
-			if err := noWrong(got, want, err, path); err != nil {
+			if err := checkRead(got, want, err, path); err != nil {
 				t.Fatalf("%d bytes, byte %d: %v", n, off, err)
 			}
 			flip(t, b.disk, path, off)
@@ -330,7 +330,7 @@ func bodyFlushed() everyOp {
 			if b.acked == 0 && format.IsAbsent(err) {
 				return nil
 			}
-			if err := noWrong(got, want, err, under(format.BodyName(bodyRef))); err != nil {
+			if err := checkRead(got, want, err, under(format.BodyName(bodyRef))); err != nil {
 				return err
 			}
 			if b.acked == 1 {

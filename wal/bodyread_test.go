@@ -13,8 +13,7 @@ import (
 	"weida/wal/internal/index"
 )
 
-// TestOpenRef asks for bodies by ref alone, inline and large, appended and not, before and after a
-// restart.
+// TestOpenRef opens bodies by ref alone: inline and large, appended or not, before and after a restart.
 func TestOpenRef(t *testing.T) {
 	fs := memfs.New()
 	l := mustProcess(t, fs, processOptions{seed: 1})
@@ -131,7 +130,7 @@ func TestCompetingReadersReadLittle(t *testing.T) {
 }
 
 // Refs of two terms share slots in the position cache, and each still returns its own body.
-func TestNotedPlaceIsAGuess(t *testing.T) {
+func TestPositionCacheCollision(t *testing.T) {
 	const n = 100
 	l := mustProcess(t, memfs.New(), processOptions{})
 	appendPlaced(t, l, 1, n)

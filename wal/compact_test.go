@@ -48,7 +48,7 @@ func (s *testQueue) open() {
 	s.log.Trim()
 }
 
-// take appends n messages of size bytes, of which every stay-th stays; 0 for none.
+// take appends n messages of size bytes. Every stay-th one remains live; none does if stay is 0.
 func (s *testQueue) take(n, size, stay int) {
 	s.t.Helper()
 	for i := range n {
@@ -63,7 +63,7 @@ func (s *testQueue) take(n, size, stay int) {
 	must(s.t, s.flush())
 }
 
-// settle makes a snapshot of everything, trims, and does all slow work.
+// settle takes a snapshot of everything, trims and runs all jobs.
 func (s *testQueue) settle() {
 	s.t.Helper()
 	must(s.t, s.jobs())
@@ -106,7 +106,7 @@ func (s *testQueue) crash() {
 
 // One old live message, followed by many settled ones, keeps only a few segments on disk and survives a power cut.
 // WEIDA_RUNS sets the thousands of messages.
-func TestCompactOneOld(t *testing.T) {
+func TestCompactOneOldMessage(t *testing.T) {
 	const segBytes = 32 << 10
 	s := newTestQueue(t, segBytes)
 	s.take(1, 256, 1)
@@ -271,8 +271,8 @@ func TestCompactCrashEverywhere(t *testing.T) {
 	}
 }
 
-// TestCompactAwaited: a body that no entry names yet is copied too, and the entry may still come.
-func TestCompactAwaited(t *testing.T) {
+// Compaction also copies a body that no entry names yet, so that its entry can still be appended.
+func TestCompactCopiesUnnamedBody(t *testing.T) {
 	s := newTestQueue(t, 16<<10)
 	c := commitOf(segment.BodyRef{Term: 2, Seq: 1}, 200, false)
 	must(t, s.append(&Append{Bodies: []Body{{c.Ref, payload(c.Ref, 200)}}}))
@@ -368,7 +368,7 @@ func TestCompactDiskFull(t *testing.T) {
 	s.take(200, 256, 0)
 	must(t, s.jobs())
 	for s.log.segs.cur.end < 5000 || s.log.segs.cur.end > 7000 || len(s.log.segs.ready) > 0 {
-		s.take(1, 256, 0) // until the copy needs the next segment, and none is made ahead yet
+		s.take(1, 256, 0) // until the copy needs a next segment that does not exist yet
 		must(t, s.jobs())
 	}
 	w, err := s.log.NewSnapshot(s.log.Flushed())
@@ -530,7 +530,7 @@ func TestReadDuringTrim(t *testing.T) {
 	}
 }
 
-// The scrub does not take a file that a running trim has removed for a lost one.
+// The scrub does not report a file as lost if a running trim has removed it.
 func TestScrubDuringTrim(t *testing.T) {
 	if list, _ := scrubAll(t, duringTrim(t).log, 1<<20); len(list) > 0 {
 		t.Errorf("the scrub reports %+v", list)

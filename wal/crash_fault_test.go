@@ -60,8 +60,8 @@ func TestFaultEverywhere(t *testing.T) {
 	}
 }
 
-// faultRun runs the script with one fault and returns how many calls it made. brief crashes it in two
-// ways only.
+// faultRun runs the script with one fault and returns how many calls it made. If brief is set, it tries only two kinds
+// of crash.
 func faultRun(seed uint64, kind faultKind, n int, brief bool) (calls int, err error) {
 	strategy := []fsync.Strategy{fsync.Auto, fsync.Files, fsync.Whole}[n%3]
 	w := newWorld(memfs.New(), processOptions{seed: seed, strategy: strategy, segBytes: 16 << 10})
@@ -106,10 +106,10 @@ func directoryFlush(fault *faultfs.FS, n int) bool {
 	return false
 }
 
-// crashAfterFault crashes a copy of the disk and checks what comes back.
+// crashAfterFault crashes a copy of the disk and checks the recovered log.
 func (w *world) crashAfterFault(kind faultKind, crash crashKind, seed uint64) error {
 	disk := w.mem.Clone()
-	lo, hi := w.bounds(true) // after a failed flush only what was flushed before is sure
+	lo, hi := w.bounds(true) // after a failed flush, only earlier flushes are guaranteed
 	if errors.Is(kind.err, errNoSpace) && w.failure() == nil {
 		lo, _ = w.bounds(crash != killed)
 	}
@@ -122,7 +122,7 @@ func (w *world) crashAfterFault(kind faultKind, crash crashKind, seed uint64) er
 	if err != nil {
 		return err
 	}
-	return w.goOn(l, disk, k, seed+10)
+	return w.appendAndReopen(l, disk, k, seed+10)
 }
 
 const (
@@ -214,7 +214,7 @@ func (w *world) faultyRecovery(crash crashKind, kind faultKind, n int) (more boo
 	disk.PowerCut(memfs.KeepAll, nil) // a failed flush may have lost what was not flushed before
 	l, k, err := w.recoverAndCheck(disk, disk, min(lo, w.sure), hi, w.o.seed+4)
 	if err == nil {
-		err = w.goOn(l, disk, k, w.o.seed+5)
+		err = w.appendAndReopen(l, disk, k, w.o.seed+5)
 	}
 	return more && kind.short < 0 || more && n < 40, err
 }

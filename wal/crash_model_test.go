@@ -14,10 +14,9 @@ import (
 	"weida/segment"
 )
 
-// The crash suite runs a script against a real store on a disk in memory, and beside it a model of
-// what must come back. Every step that changes the log gives the model another state; whatever the
-// crash, what comes back must be exactly one of the states between what was confirmed and what was
-// begun:
+// The crash suite runs a script against a real store on an in-memory disk, and against a model. Every step that
+// changes the log adds a state to the model. After a crash, the recovered log must equal one state, no older than the
+// last confirmed one and no newer than the one in progress:
 //
 //	kill -9      every state whose call had returned, at most the one in progress
 //	power cut    every state up to the last confirmed flush, at most the one in progress
@@ -70,7 +69,7 @@ type world struct {
 	lies func(fs fsync.FS) fsync.FS // between process and disk, for mutations; nil for none
 
 	states []modelState
-	acked  int // state that must survive a kill
+	acked  int // index of the state that must survive a kill
 	sure   int // state that must survive a power cut
 	next   *modelState
 	born   map[Mark]int // the state in which a mark appeared
@@ -85,7 +84,7 @@ type world struct {
 
 	hard, hardNext HardState
 	snap, snapNext Mark
-	doubt          bool // a call failed in a way that leaves open whether it counts
+	doubt          bool // a call failed and may or may not have taken effect
 }
 
 func newWorld(mem *memfs.FS, o processOptions) *world {
@@ -143,7 +142,7 @@ func sortedRefs(set map[segment.BodyRef]bool) []segment.BodyRef {
 	return list
 }
 
-// flushed takes note of what the log says is flushed.
+// flushed records in the model what the log reports as flushed.
 func (w *world) flushed() {
 	k, ok := w.born[w.log.Flushed()]
 	if !ok {
@@ -161,12 +160,12 @@ func (w *world) change(next modelState, call func() error) error {
 	w.next = &next
 	err := call()
 	if err != nil && (w.log.failure() != nil || errors.Is(err, faultfs.ErrDied)) {
-		w.doubt = true // it may have come to the disk
+		w.doubt = true // it may have reached the disk
 		return err
 	}
 	w.next = nil
 	if err != nil {
-		return err // the promise of an error: nothing of it counts
+		return err // this error guarantees that nothing was stored
 	}
 	w.states = append(w.states[:w.acked+1], next)
 	w.acked++
@@ -174,7 +173,7 @@ func (w *world) change(next modelState, call func() error) error {
 	return nil
 }
 
-// note remembers the state in which its marks appeared.
+// note records the state in which each of its marks first appeared.
 func (w *world) note(k int) {
 	s := &w.states[k]
 	for _, m := range append([]Mark{s.base}, marksOf(s.entries)...) {
@@ -253,7 +252,7 @@ func (w *world) step(c byte) error {
 		return w.tombstonesAlone()
 	case 't':
 		return w.truncate()
-	case 'R': // and what was truncated comes again
+	case 'R': // truncate, then append the same entries again
 		return w.truncateAndBack()
 	case 'C':
 		return w.confChange()
@@ -275,15 +274,15 @@ func (w *world) step(c byte) error {
 	case 'i':
 		return w.install()
 	case 'B':
-		return w.bringUp()
+		return w.installAhead()
 	case 'D':
 		w.log.DropUnnamed(w.term)
 	case 'T':
 		return w.trim()
 	case 'h':
 		return w.setHard()
-	case 'H': // beside an append and a job
-		return w.setHardBeside()
+	case 'H': // concurrently with an append and a job
+		return w.setHardConcurrently()
 	case 'p':
 		return w.park()
 	case 'z':
@@ -477,7 +476,7 @@ func (w *world) park() error {
 	return errors.New("the log never parked")
 }
 
-// reopen closes the store in order and opens it again.
+// reopen closes the store cleanly and opens it again.
 func (w *world) reopen() error {
 	if err := w.store.Close(); err != nil {
 		return err
@@ -492,8 +491,8 @@ func (w *world) reopen() error {
 
 // Steps of the script that only replicas of a group with several members make.
 
-// setHardBeside runs a HardStateJob, with an append and another job between its start and its end.
-func (w *world) setHardBeside() error {
+// setHardConcurrently runs a HardStateJob, with an append and another job between its start and its end.
+func (w *world) setHardConcurrently() error {
 	term := max(w.hard.Term, w.now().last().Term) + segment.Term(w.rng.IntN(2))
 	w.hardNext = HardState{Term: term, Vote: w.rng.Uint64N(9)}
 	j := w.log.HardStateJob(w.hardNext)
@@ -579,8 +578,8 @@ func (w *world) truncateAndBack() error {
 	return err
 }
 
-// bringUp installs a snapshot far ahead of the log, after appending its live bodies.
-func (w *world) bringUp() error {
+// installAhead installs a snapshot far ahead of the log, after appending its live bodies.
+func (w *world) installAhead() error {
 	w.term++
 	m := Mark{Term: w.term, Index: max(w.commit, w.now().last().Index) + 1 + segment.Index(w.rng.IntN(6))}
 	var live []segment.Commit
@@ -623,7 +622,7 @@ func (w *world) bringUp() error {
 	return w.installed(m, live)
 }
 
-// installed commits a snapshot at m that takes the log's place and restores it.
+// installed commits a snapshot at m that replaces the log, and restores it.
 func (w *world) installed(m Mark, live []segment.Commit) error {
 	err := w.writeSnapshot(m, func(commit func() error) error {
 		return w.change(modelState{base: m, live: live}, func() error {
@@ -638,7 +637,7 @@ func (w *world) installed(m Mark, live []segment.Commit) error {
 		return err
 	}
 	w.commit, w.loose = m.Index, nil
-	if w.rng.IntN(2) == 0 { // nothing may go before what is live is retained
+	if w.rng.IntN(2) == 0 { // nothing may be dropped before the live bodies are retained
 		w.log.DropUnnamed(w.term)
 		if err := w.jobs(); err != nil {
 			return err

@@ -13,17 +13,16 @@ import (
 	"weida/fsync/memfs"
 )
 
-// lie makes a flush report success without effect if it follows a given call. That singles out one flush of a
-// directory.
-type lie struct {
+// flushSkipper makes a flush succeed without effect if it follows a given call. That selects one flush of a directory.
+type flushSkipper struct {
 	fsync.FS
 	skip func(before, dir string) bool
 	last string // the last call that changed the disk
 }
 
-func (l *lie) note(op, name string) { l.last = op + " " + filepath.Base(name) }
+func (l *flushSkipper) note(op, name string) { l.last = op + " " + filepath.Base(name) }
 
-func (l *lie) Create(name string) (fsync.File, error) {
+func (l *flushSkipper) Create(name string) (fsync.File, error) {
 	l.note("create", name)
 	f, err := l.FS.Create(name)
 	if err != nil {
@@ -32,7 +31,7 @@ func (l *lie) Create(name string) (fsync.File, error) {
 	return &lieFile{f, l, name}, nil
 }
 
-func (l *lie) Open(name string, access fsync.Access) (fsync.File, error) {
+func (l *flushSkipper) Open(name string, access fsync.Access) (fsync.File, error) {
 	f, err := l.FS.Open(name, access)
 	if err != nil {
 		return nil, err
@@ -40,7 +39,7 @@ func (l *lie) Open(name string, access fsync.Access) (fsync.File, error) {
 	return &lieFile{f, l, name}, nil
 }
 
-func (l *lie) OpenDir(name string) (fsync.Dir, error) {
+func (l *flushSkipper) OpenDir(name string) (fsync.Dir, error) {
 	d, err := l.FS.OpenDir(name)
 	if err != nil {
 		return nil, err
@@ -48,14 +47,14 @@ func (l *lie) OpenDir(name string) (fsync.Dir, error) {
 	return &lieDir{d, l, name}, nil
 }
 
-func (l *lie) Rename(oldName, newName string) error {
+func (l *flushSkipper) Rename(oldName, newName string) error {
 	l.note("rename", newName)
 	return l.FS.Rename(oldName, newName)
 }
 
 type lieFile struct {
 	fsync.File
-	l    *lie
+	l    *flushSkipper
 	name string
 }
 
@@ -66,7 +65,7 @@ func (f *lieFile) Sync() error {
 
 type lieDir struct {
 	fsync.Dir
-	l    *lie
+	l    *flushSkipper
 	name string
 }
 
@@ -80,7 +79,7 @@ func (d *lieDir) Sync() error {
 // skipDir skips the flush of the group's directory after a call that matches.
 func skipDir(pattern string) func(fsync.FS) fsync.FS {
 	return func(fs fsync.FS) fsync.FS {
-		return &lie{FS: fs, skip: func(before, dir string) bool {
+		return &flushSkipper{FS: fs, skip: func(before, dir string) bool {
 			ok, err := filepath.Match(pattern, before)
 			if err != nil {
 				panic(err)
@@ -104,7 +103,7 @@ type mutation struct {
 	name     string
 	off      *bool
 	lies     func(fsync.FS) fsync.FS
-	strategy fsync.Strategy // that the lie works with; Auto for any
+	strategy fsync.Strategy // the strategy under which the skipped flush matters; Auto for any
 	hint     uint64         // a random run that notices it; tried first
 	fault    int            // a short write, of the script with seed 1, that notices it; tried first
 }
@@ -137,7 +136,7 @@ var mutations = []mutation{
 	{name: "body files not flushed", lies: skipFile("*.body"), strategy: fsync.Files},
 }
 
-// TestCrashSuiteFindsEachRule switches each rule off and asks the suite to notice.
+// TestCrashSuiteFindsEachRule switches off each rule in turn and requires the suite to fail.
 func TestCrashSuiteFindsEachRule(t *testing.T) {
 	relaxGC(t)
 	smallSegments(t, 16<<10)
@@ -162,7 +161,8 @@ func TestRulesAreOn(t *testing.T) {
 	v := reflect.ValueOf(&off).Elem()
 	directed := map[string]string{
 		"promise": "TestDamageBelowPromise", "reread": "TestLostWriteBack", "trimFlushedVoids": "TestTrimWaitsForTruncation",
-		"copyVerify": "TestCompactDamage", "restoreFirst": "TestBringUp", "passOver": "TestDamagedBodyIsAlone",
+		"copyVerify": "TestCompactDamage", "restoreFirst": "TestInstallSnapshotOnEmptyReplica",
+		"passOver":     "TestDamagedBodyAffectsNoOther",
 		"recoverFlush": "TestReopenFlushesTail", "recoverDirFlush": "TestReopenFlushesDirectory",
 	}
 	for i := range v.NumField() {
@@ -181,7 +181,7 @@ func TestRulesAreOn(t *testing.T) {
 	}
 }
 
-// detect runs the suites until one fails and says how it noticed, "" if none did.
+// detect runs the suites until one fails and returns its failure, or "" if all pass.
 func (m mutation) detect() (how string) {
 	const randomRuns = 1500
 	if m.hint > 0 {
@@ -245,7 +245,7 @@ func (m mutation) everywhere(seed uint64) error {
 
 var errStop = errors.New("stop")
 
-// faults lets writes [lo, hi) of the script be cut short.
+// faults runs the script with each of the writes [lo, hi) cut short.
 func (m mutation) faults(seed uint64, lo, hi int) error {
 	if m.lies != nil {
 		return nil

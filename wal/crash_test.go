@@ -66,9 +66,9 @@ func (w *world) recoverAndCheck(fs fsync.FS, mem *memfs.FS, lo, hi int, seed uin
 	return l, k, nil
 }
 
-// goOn appends to a recovered log, flushes, cuts the power and opens once more: what was recovered
-// and what was added must be there.
-func (w *world) goOn(l *process, mem *memfs.FS, k int, seed uint64) error {
+// appendAndReopen appends to a recovered log, flushes, cuts the power and reopens it. Both the recovered and the new
+// entries must be present.
+func (w *world) appendAndReopen(l *process, mem *memfs.FS, k int, seed uint64) error {
 	last := l.log.Last()
 	term := max(l.log.HardState().Term, last.Term, w.term) + 1
 	if err := l.append(oneEntry(last.Index+1, term, 1, 700)); err != nil {
@@ -110,7 +110,7 @@ type suite struct {
 	stop   bool
 }
 
-// fork is the tap of the script's file system.
+// fork is the hook that tapFS calls before each change to the disk.
 func (s *suite) fork(op string, mids []mid) {
 	s.crashAll(op, nil)
 	for i, m := range mids {
@@ -125,8 +125,8 @@ func (s *suite) crashAll(op string, m mid) {
 	s.forks++
 	kinds := []crashKind{killed, powerNone, powerRandom, powerAll}
 	if strings.HasPrefix(op, "fsync ") {
-		// A directory is about to be flushed, and any subset of its changes may survive. One draw meets a given subset
-		// too seldom.
+		// A directory is about to be flushed, and any subset of its changes may survive. One random draw would rarely
+		// hit a given subset.
 		kinds = append(kinds, slices.Repeat([]crashKind{powerRandom}, 4)...)
 	}
 	for _, kind := range kinds {
@@ -171,7 +171,7 @@ func (s *suite) crashOne(disk *memfs.FS, kind crashKind) error {
 		}
 	}
 	if s.rng.IntN(4) == 0 {
-		return w.goOn(l, disk, k, seed+1)
+		return w.appendAndReopen(l, disk, k, seed+1)
 	}
 	return nil
 }
@@ -217,8 +217,8 @@ func (s *suite) crashTwice(disk *memfs.FS, lo, hi int, seed uint64) error {
 	return errors.Join(failed, err)
 }
 
-// script is the script of the exhaustive suites: every kind of step, several rolls, trims after each
-// kind of snapshot, in an order that makes each recovery rule matter.
+// script returns the steps of the exhaustive suites. It has every kind of step, several rolls, and trims after each
+// kind of snapshot, in an order that exercises each recovery rule.
 const script = "haafaAraHf" + "tacfab" + "lAAJAAJf" + "lafcas" + "JTaaxj" + "vaAfc" + "sTtrafc" + "paabaf" +
 	"zaatHfcs" + "TlaiaafaA" + "fcsTJpiatf" + "aczaAafcsTa" +
 	"CRafVcBaafcsTDJ" + "aaRCfcVsaBzTaBfTaacsTJ" + "AaafcsTAaafcsTAaf"
@@ -237,9 +237,8 @@ func runScript(w *world, steps string) error {
 
 var strategies = map[string]fsync.Strategy{"files": fsync.Files, "whole": fsync.Whole, "auto": fsync.Auto}
 
-// TestCrashEverywhere crashes a script before every call that changes the disk and in the middle of
-// every write, in every way, with every flush strategy forced; and the recoveries of a part of these
-// crashes likewise. WEIDA_FULL=1 crashes every recovery.
+// TestCrashEverywhere crashes a script before every call that changes the disk and in the middle of every write, with
+// each kind of crash and each flush strategy. It also crashes some of the recoveries, or all with WEIDA_FULL=1.
 func TestCrashEverywhere(t *testing.T) {
 	relaxGC(t)
 	smallSegments(t, 16<<10)
@@ -409,7 +408,7 @@ func TestCrashRandom(t *testing.T) {
 	}
 }
 
-// randomRun is one run; trail is what was done. A strategy other than Auto is forced.
+// randomRun runs one random script; trail lists its steps. A strategy other than Auto is forced.
 func randomRun(seed uint64, forced fsync.Strategy, lies func(fsync.FS) fsync.FS) (trail string, err error) {
 	var done strings.Builder
 	rng := newRand(seed)
@@ -438,7 +437,7 @@ func randomRun(seed uint64, forced fsync.Strategy, lies func(fsync.FS) fsync.FS)
 		if err := w.runUntilCrash(&done, fault); err != nil {
 			return done.String(), err
 		}
-		if err := w.comeBack(&done); err != nil {
+		if err := w.crashAndRecover(&done); err != nil {
 			return done.String(), err
 		}
 	}
@@ -471,10 +470,10 @@ func (w *world) runUntilCrash(done *strings.Builder, fault *faultfs.FS) error {
 	return nil
 }
 
-// comeBack crashes the machine, recovers, perhaps crashes in between, and makes what came back the
-// model's present.
+// crashAndRecover crashes the machine and recovers, sometimes with a second crash. The recovered log becomes the
+// model's current state.
 
-func (w *world) comeBack(done *strings.Builder) error {
+func (w *world) crashAndRecover(done *strings.Builder) error {
 	kind := crashKind(w.rng.IntN(int(crashKinds)))
 	lo, hi := w.bounds(kind != killed)
 	kind.crash(w.mem, w.rng)

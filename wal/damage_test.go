@@ -23,11 +23,11 @@ type damagedLog struct {
 	last    Mark
 	promise segment.Position // greatest one on the disk
 	entries []segment.Entry
-	voided  segment.Entry // the entry that the truncation voids: a log cut before it ends with this one
+	voided  segment.Entry // the truncated entry; a log that is cut before the truncation ends with it
 }
 
-// newDamagedLog makes a log of two sealed segments and an open one, with bodies of all kinds. stop is how
-// the last process ends: in order, killed, or with the power.
+// newDamagedLog makes a log of two sealed segments and an active one, with bodies of all kinds. stop says how the last
+// process ends: cleanly, by a kill or by a power cut.
 func newDamagedLog(t testing.TB, stop string) *damagedLog {
 	t.Helper()
 	r := &damagedLog{disk: memfs.New(), o: processOptions{segBytes: 4 << 10}}
@@ -261,7 +261,7 @@ func TestDamageFiles(t *testing.T) {
 					if err != nil {
 						t.Fatalf("%s cut to %d of %d bytes: %v", e.Name, size, e.Size, err)
 					}
-					if opened == nil && bad == 0 && takesSomething(r, disk, e.Name, size) {
+					if opened == nil && bad == 0 && losesData(r, disk, e.Name, size) {
 						t.Fatalf("%s cut to %d of %d bytes: nobody notices", e.Name, size, e.Size)
 					}
 				}
@@ -270,8 +270,8 @@ func TestDamageFiles(t *testing.T) {
 	}
 }
 
-// takesSomething reports whether shortening the file to size removes non-zero bytes that have no second copy.
-func takesSomething(r *damagedLog, disk *memfs.FS, name string, size int64) bool {
+// losesData reports whether shortening the file to size removes non-zero bytes that have no second copy.
+func losesData(r *damagedLog, disk *memfs.FS, name string, size int64) bool {
 	if size < 0 {
 		return true
 	}
@@ -307,7 +307,7 @@ func TestDamageBelowPromise(t *testing.T) {
 	})
 }
 
-// A log that was parked promises its last batch too, so that damage there is seen.
+// Parking a log promises its last batch, so damage in that batch is detected.
 func TestDamageOfParkedLog(t *testing.T) {
 	mem := memfs.New()
 	l := mustProcess(t, mem, processOptions{})
@@ -324,7 +324,7 @@ func TestDamageOfParkedLog(t *testing.T) {
 	}
 }
 
-// numberOf is the number of a segment's file, 0 of another one.
+// numberOf returns the segment number of a file, or 0 if it is not a segment.
 func numberOf(path string) segment.Number {
 	n, err := strconv.ParseUint(strings.TrimSuffix(filepath.Base(path), ".seg"), 10, 64)
 	if err != nil {

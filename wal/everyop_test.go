@@ -48,10 +48,10 @@ func otherVersion(t *testing.T, disk *memfs.FS, path string, pos int64) {
 // everyOp interrupts one operation at each of its file-system calls, with every kind of crash and fault, and checks the
 // disk each time. It tests the metadata files and the store; the log has its own crash suite.
 type everyOp struct {
-	setup func(*bench) error // what is there before, in order and flushed
-	act   func(*bench) error // the operation; it says with ack what it has promised so far
+	setup func(*bench) error // creates and flushes the initial state
+	act   func(*bench) error // the operation under test; it calls ack for each step that has become durable
 	check func(*bench) error // after the restart
-	// skew changes the file system under act: to show that a flush carries weight, it is left out.
+	// skew makes the file system skip a flush during act, to show that the flush is needed.
 	skew func(*faultfs.FS)
 	// retry says that act may be called again after a full disk, and must then succeed.
 	retry bool
@@ -62,7 +62,7 @@ type bench struct {
 	fs    fsync.FS
 	disk  *memfs.FS
 	fl    *fsync.Flusher
-	acked int // what act has promised; carried over to the process after the crash
+	acked int // the last step that act acknowledged; carried over to the process after the crash
 	boot  segment.Boot
 }
 
@@ -166,7 +166,7 @@ func (e everyOp) whole(disk *memfs.FS, s fsync.Strategy) (int, error) {
 	}
 	ops := f.Ops()
 	for _, a := range afters(1) {
-		if err := e.judge(b, s, a); err != nil {
+		if err := e.crashAndCheck(b, s, a); err != nil {
 			return 0, fmt.Errorf("strategy %d, done, %s: %w", s, a.name, err)
 		}
 	}
@@ -188,7 +188,7 @@ func (e everyOp) crashAt(disk *memfs.FS, s fsync.Strategy, n int) error {
 			return fmt.Errorf("died %s call %d and nobody noticed", mode, n)
 		}
 		for _, a := range afters(uint64(n) * 10) {
-			if err := e.judge(b, s, a); err != nil {
+			if err := e.crashAndCheck(b, s, a); err != nil {
 				trace := f.Trace()
 				return fmt.Errorf("strategy %d, died %s call %d (%v), %s: %w", s, mode, n, trace[len(trace)-1], a.name, err)
 			}
@@ -197,8 +197,8 @@ func (e everyOp) crashAt(disk *memfs.FS, s fsync.Strategy, n int) error {
 	return nil
 }
 
-// judge ends a copy of b's process as a says, and starts another to check the disk. b can be judged again.
-func (e everyOp) judge(b *bench, s fsync.Strategy, a after) error {
+// crashAndCheck crashes a copy of b's process as a says, and checks the disk in a new process. b is not changed.
+func (e everyOp) crashAndCheck(b *bench, s fsync.Strategy, a after) error {
 	disk := b.disk.Clone()
 	a.end(disk)
 	next, err := newBench(disk, disk, s)
@@ -233,10 +233,10 @@ func (e everyOp) faults(disk *memfs.FS, s fsync.Strategy) error {
 				}
 			}
 			for _, a := range afters(uint64(n) * 10) {
-				err := e.judge(b, s, a)
+				err := e.crashAndCheck(b, s, a)
 				if _, system := errors.AsType[*fsync.Error](err); system && a.name == "kill" {
-					// The kernel tells the next process, once, of a write that the last one lost.
-					err = e.judge(b, s, after{a.name, func(m *memfs.FS) { a.end(m); e.lookOnce(m, s) }})
+					// The kernel reports a write that the last process lost to the next one, once.
+					err = e.crashAndCheck(b, s, after{a.name, func(m *memfs.FS) { a.end(m); e.lookOnce(m, s) }})
 				}
 				if err != nil {
 					return fmt.Errorf("%s, %s: %w", where, a.name, err)
@@ -259,7 +259,7 @@ func (e everyOp) lookOnce(disk *memfs.FS, s fsync.Strategy) {
 
 var errBroken = errors.New("input/output error")
 
-// mustFail asserts that the suite notices what skew leaves out.
+// mustFail asserts that the suite detects the flush that skew skips.
 func (e everyOp) mustFail(t *testing.T, skew func(*faultfs.FS)) {
 	t.Helper()
 	e.skew = skew

@@ -7,7 +7,7 @@ import (
 	"weida/segment"
 )
 
-// TestFlushedEnd follows an append without entries to the disk: Flushed cannot name it, FlushedEnd does.
+// FlushedEnd covers an append without entries, which Flushed cannot express.
 func TestFlushedEnd(t *testing.T) {
 	fs := memfs.New()
 	l := mustProcess(t, fs, processOptions{seed: 1})

@@ -51,16 +51,16 @@ func mustLoadState(t *testing.T, fs fsync.FS) *format.HardStateFile {
 	return h
 }
 
-// The files in testdata are what version 1 wrote. They are kept for ever: a reader that does not
-// understand one of them any more has lost somebody's data. -update writes those that are missing.
+// The files in testdata were written by version 1 and must never change: every later build has to read them. -update
+// writes only those that are missing.
 var update = flag.Bool("update", false, "write missing golden files")
 
-// golden is one file: its name, what writes it today, and what reading it must give.
+// golden describes one file: its name, the code that writes it and the expected result of reading it.
 type golden struct {
 	name string
 	make func(*testing.T, *bench)
 	read func(*testing.T, *bench)
-	// loose: what is written today may differ in bytes (the compressor's choice), reading may not.
+	// loose allows the written bytes to differ, as they may with another compressor. The decoded content may not.
 	loose bool
 }
 
@@ -179,7 +179,7 @@ func TestGoldenFiles(t *testing.T) {
 	}
 }
 
-// keptDisk is a disk with one golden file; the files of the node come together.
+// keptDisk returns a disk with one golden file, or with all of the node's files if it is one of them.
 func keptDisk(t *testing.T, name string, kept []byte) *bench {
 	t.Helper()
 	b := newDisk(t)

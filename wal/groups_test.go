@@ -21,7 +21,7 @@ var testOrigin = &Origin{
 	Mark: Mark{Term: 2, Index: 9}, Snapshot: []byte("three members"), HardState: HardState{Term: 3, Vote: 7},
 }
 
-// createFromOrigin: 1 the log is made.
+// createFromOrigin creates a log from an origin. Ack 1 means that the log exists.
 func createFromOrigin() everyOp {
 	e := createRemove()
 	e.act = func(b *bench) error {
@@ -66,7 +66,7 @@ func beginsWith(l *Log, o *Origin) error {
 	return errors.Join(err, r.Close())
 }
 
-// A log that begins with an origin is there with all of it, or not at all.
+// After a crash, a log created from an origin is either complete or absent.
 func TestOriginCrashAtEveryCall(t *testing.T) { must(t, createFromOrigin().run(t)) }
 
 func TestOriginNeedsItsFlushes(t *testing.T) {
@@ -79,7 +79,7 @@ func TestOriginNeedsItsFlushes(t *testing.T) {
 
 // A new log is not read back from disk. It must equal, field by field, what recovery makes of its files, and take two
 // flush rounds.
-func TestNewLogIsAsRecovered(t *testing.T) {
+func TestNewLogEqualsRecoveredLog(t *testing.T) {
 	long := &Origin{Mark: testOrigin.Mark, Snapshot: make([]byte, 3*segment.FrameMax)}
 	for i := 0; i < len(long.Snapshot); i += len(segment.Digest{}) {
 		d := segment.DigestOf(fmt.Append(nil, i))
@@ -170,9 +170,9 @@ func checkAsides(b *bench) error {
 	first := s.IsAside(Aside{3, 41})
 	switch {
 	case b.acked >= 1 && !first:
-		return errors.New("the first does not lie aside")
+		return errors.New("the first is not set aside")
 	case b.acked >= 3 && !s.IsAside(Aside{4, 42}):
-		return errors.New("the second does not lie aside")
+		return errors.New("the second is not set aside")
 	case b.acked >= 2 && !slices.Contains(list, 3):
 		return errors.New("what took its place is gone")
 	}
@@ -215,7 +215,7 @@ func TestSetAsideNeedsItsFlush(t *testing.T) {
 }
 
 // The store never touches a directory that was set aside, and does not list it as a group.
-func TestAsidesStay(t *testing.T) {
+func TestSetAsideDirectoriesAreKept(t *testing.T) {
 	b := newDisk(t)
 	s := mustOpenAt(t, b, benchDir)
 	l, err := s.OpenLog(5)

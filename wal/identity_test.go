@@ -18,7 +18,7 @@ import (
 	"weida/wal/internal/format"
 )
 
-// oldStore is a disk whose store was opened and closed in order, with groups that were used.
+// oldStore returns a disk with a cleanly closed store whose groups have been used.
 func oldStore(t *testing.T, groups ...segment.GroupID) (*bench, Identity) {
 	t.Helper()
 	b := newDisk(t)
@@ -179,7 +179,7 @@ func TestIdentityOtherVersion(t *testing.T) {
 }
 
 // A clean marker that is damaged, or belongs to another incarnation, does not count.
-func TestCleanMarkerProvesOrNothing(t *testing.T) {
+func TestInvalidCleanMarkerIsIgnored(t *testing.T) {
 	old, _ := oldStore(t, 3, 4)
 	marker, err := old.disk.Bytes(under(format.CleanName))
 	must(t, err)
@@ -210,12 +210,12 @@ func TestCleanMarkerProvesOrNothing(t *testing.T) {
 
 // A group that was not closed cleanly stays unclean, however often the store is closed, until the group itself is
 // opened and closed cleanly.
-func TestCleanMarkerSpeaksForClosedGroups(t *testing.T) {
+func TestCleanMarkerCoversOnlyClosedGroups(t *testing.T) {
 	b, _ := oldStore(t, 3, 4)
 	s := mustOpenAt(t, b, benchDir)
 	for _, g := range []segment.GroupID{3, 4} {
 		if !s.cleanStop(g) {
-			t.Fatalf("group %d was closed in order", g)
+			t.Fatalf("group %d was closed cleanly", g)
 		}
 	}
 	_, err := s.OpenLog(3)
@@ -226,12 +226,12 @@ func TestCleanMarkerSpeaksForClosedGroups(t *testing.T) {
 		if s.cleanStop(3) || s.cleanStop(4) {
 			t.Fatalf("start %d after the crash: %v, %v", n, s.cleanStop(3), s.cleanStop(4))
 		}
-		must(t, s.Close()) // in order, and says nothing about groups that were not opened
+		must(t, s.Close()) // a clean close, which does not cover groups that were not opened
 		b = nextProcess(t, b, cutNone)
 	}
 	s = mustOpenAt(t, b, benchDir)
 	if !s.Identity().CleanStop {
-		t.Fatal("the store was closed in order")
+		t.Fatal("the store was closed cleanly")
 	}
 	l, err := s.OpenLog(3)
 	must(t, err)
@@ -240,12 +240,12 @@ func TestCleanMarkerSpeaksForClosedGroups(t *testing.T) {
 	b = nextProcess(t, b, cutNone)
 	s = mustOpenAt(t, b, benchDir)
 	if !s.cleanStop(3) || s.cleanStop(4) {
-		t.Fatalf("group 3 was closed in order, 4 was not: %v, %v", s.cleanStop(3), s.cleanStop(4))
+		t.Fatalf("group 3 was closed cleanly, 4 was not: %v, %v", s.cleanStop(3), s.cleanStop(4))
 	}
 	must(t, s.Close())
 }
 
-// TestNoMarkerAfterFailure: a store whose storage failed does not say that it stopped in order.
+// A store whose storage has failed writes no clean marker.
 func TestNoMarkerAfterFailure(t *testing.T) {
 	for name, rule := range map[string]faultfs.Match{
 		"syncfs": {Op: faultfs.OpSyncFS},
@@ -261,7 +261,7 @@ func TestNoMarkerAfterFailure(t *testing.T) {
 		}
 		b = nextProcess(t, b, kill)
 		var err error
-		if s, err = b.openAt(benchDir); err != nil { // told of the lost write, once
+		if s, err = b.openAt(benchDir); err != nil { // the lost write is reported once
 			b = nextProcess(t, b, kill)
 			s = mustOpenAt(t, b, benchDir)
 		}
@@ -354,8 +354,8 @@ func TestLogsOfAStore(t *testing.T) {
 	}
 }
 
-// TestLogsOpenSideBySide opens many groups at once on real files.
-func TestLogsOpenSideBySide(t *testing.T) {
+// TestLogsOpenConcurrently opens many groups at once on real files.
+func TestLogsOpenConcurrently(t *testing.T) {
 	fs, dir := fsync.OS(), t.TempDir()
 	root, err := fs.OpenDir(dir)
 	must(t, err)

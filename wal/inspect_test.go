@@ -72,7 +72,7 @@ func findingsOf(t *testing.T, fs fsync.FS) ([]Finding, Verified) {
 	return list, sum
 }
 
-// TestInspectChangesNothing looks at the directory of a running node.
+// Inspecting the directory of a running node does not change it.
 func TestInspectChangesNothing(t *testing.T) {
 	disk, l := fullGroup(t)
 	before := snapshotOf(t, disk)
@@ -105,7 +105,7 @@ func TestInspectChangesNothing(t *testing.T) {
 	if d := cmp.Diff(before, snapshotOf(t, disk)); d != "" {
 		t.Error(d)
 	}
-	must(t, l.append(oneEntry(59, 2, 200, 30))) // and the node goes on
+	must(t, l.append(oneEntry(59, 2, 200, 30))) // the node still works
 }
 
 // storeTables reads the field names of the tables in STORE.md that follow a heading or a marker.
@@ -127,8 +127,8 @@ func storeTables(t *testing.T) map[string][]string {
 	return tables
 }
 
-// TestDumpSpeaksLikeTheSpecification: every line's fields are those of the table of its kind, in order.
-func TestDumpSpeaksLikeTheSpecification(t *testing.T) {
+// Each line of a dump has the fields of its kind's table in STORE.md, in order.
+func TestDumpMatchesSpecification(t *testing.T) {
 	disk, _ := fullGroup(t)
 	tables := storeTables(t)
 	seen := map[string]bool{}
@@ -167,8 +167,8 @@ func TestDumpSpeaksLikeTheSpecification(t *testing.T) {
 	}
 }
 
-// TestVerifySeesDamageAnywhere flips bits all over a data directory: each one is found, in the file it
-// is in, and a dump of the rest still works.
+// TestVerifySeesDamageAnywhere flips bits throughout a data directory. Each flip is reported in the right file, and the
+// rest can still be dumped.
 func TestVerifySeesDamageAnywhere(t *testing.T) {
 	disk, _ := fullGroup(t)
 	named := map[string]bool{}
@@ -233,7 +233,7 @@ func TestVerifySeesMissingFiles(t *testing.T) {
 		unnamed := strings.HasSuffix(base, ".seg") && !isNamed(t, source, base)
 		body, isBody := format.ParseBodyName(base)
 		switch {
-		case unnamed, isBody && body.Seq <= 1001: // below the snapshot, settled for all that is known
+		case unnamed, isBody && body.Seq <= 1001: // covered by the snapshot, so presumed settled
 			if len(list) != 0 {
 				t.Errorf("%s: %+v", base, list)
 			}

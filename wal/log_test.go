@@ -14,7 +14,7 @@ import (
 	"weida/wal/internal/format"
 )
 
-// The log comes back after a stop in order, a kill and a power cut.
+// The log is recovered after a clean stop, a kill and a power cut.
 func TestAppendReadReopen(t *testing.T) {
 	smallSegments(t, 8<<10)
 	fs := memfs.New()
@@ -119,7 +119,7 @@ func TestTruncate(t *testing.T) {
 		}
 	}
 	check()
-	// Bodies of void entries stay.
+	// The bodies of truncated entries are kept.
 	c := commitOf(segment.BodyRef{Term: 1, Seq: 40}, 300, false)
 	if got := readAll(t, l.log, c); !bytes.Equal(got, payload(c.Ref, 300)) {
 		t.Fatal("the body of a void entry is another")
@@ -234,7 +234,7 @@ func TestParkedLogKnowsWhatIsCommitted(t *testing.T) {
 	}
 }
 
-// A snapshot that contradicts the log takes its place.
+// A snapshot that conflicts with the log replaces it.
 func TestSnapshotReplacesLog(t *testing.T) {
 	for _, mark := range []Mark{{Term: 5, Index: 50}, {Term: 3, Index: 15}} {
 		fs := memfs.New()
@@ -299,7 +299,7 @@ func TestEntriesBounds(t *testing.T) {
 }
 
 // A failed flush poisons only its own log, which stays readable.
-func TestPoisonIsOneGroups(t *testing.T) {
+func TestPoisonAffectsOneGroup(t *testing.T) {
 	fs := memfs.New()
 	l := mustProcess(t, fs, processOptions{})
 	other, err := l.store.OpenLog(testGroup + 1)
@@ -337,10 +337,9 @@ func TestPoisonIsOneGroups(t *testing.T) {
 	checkEntries(t, other)
 }
 
-// TestReadersBesideOwner reads bodies on several goroutines while the owner appends, rolls, seals and trims on real
-// files, with jobs on another goroutine. A body is correct, or absent once released. Every 40th body stays live and is
-// copied forward.
-func TestReadersBesideOwner(t *testing.T) {
+// Several goroutines read bodies while the owner appends, rolls, seals and trims on real files, with jobs on another
+// goroutine. A body is correct, or absent once released. Every 40th body stays live and is copied forward.
+func TestReadersConcurrentWithOwner(t *testing.T) {
 	smallSegments(t, 32<<10)
 	s := realStore(t, t.TempDir())
 	s.o.SegmentBytes = 32 << 10

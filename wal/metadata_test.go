@@ -189,8 +189,7 @@ func TestHardStateJob(t *testing.T) {
 	}
 }
 
-// TestHardStateJobFails: a failed flush poisons the log, a full disk does not, and what was not made
-// durable is not shown.
+// A failed flush poisons the log and a full disk does not. A hard state that is not durable is never returned.
 func TestHardStateJobFails(t *testing.T) {
 	for _, c := range []struct {
 		op     faultfs.Op
@@ -338,7 +337,7 @@ func TestIdleLogIsCheckpointedOnce(t *testing.T) {
 	}
 }
 
-// A full disk prevents the checkpoint and nothing else: the log parks and closes in order.
+// A full disk prevents only the checkpoint. The log still parks and closes cleanly.
 func TestCheckpointOnFullDisk(t *testing.T) {
 	disk := memfs.New()
 	fs := faultfs.New(disk)

@@ -29,7 +29,7 @@ func TestUnnamedFilesAreQuarantined(t *testing.T) {
 		must(t, format.JoinClose(err, f))
 	}
 	write("notes.txt", []byte("mine"))
-	write(format.SegmentName(9), make([]byte, 4096)) // a creation that got no further
+	write(format.SegmentName(9), make([]byte, 4096)) // an interrupted creation
 	write(format.SnapshotName(7), []byte("half"))
 	l = mustProcess(t, mem, processOptions{})
 	checkEntries(t, l.log)
@@ -49,8 +49,7 @@ func TestUnnamedFilesAreQuarantined(t *testing.T) {
 	}
 }
 
-// TestStaleManifest: a segment with batches that the manifest does not name means that the manifest is
-// older than the log.
+// A segment that holds batches but is not in the manifest shows that the manifest is older than the log.
 func TestStaleManifest(t *testing.T) {
 	smallSegments(t, 4<<10)
 	mem := memfs.New()
@@ -122,7 +121,7 @@ func TestReopenFlushesTail(t *testing.T) {
 			return errors.New("a failed hard state was accepted")
 		}
 		if err := l.log.Close(); err == nil {
-			return errors.New("a poisoned log was closed in order")
+			return errors.New("a poisoned log was closed cleanly")
 		}
 		again, err := l.store.OpenLog(testGroup)
 		if err != nil {
@@ -218,7 +217,7 @@ func TestLostWriteBack(t *testing.T) {
 		}
 		mem.Kill()
 		if l, err = openDisk(mem); errors.Is(err, syscall.EIO) {
-			mem.Kill() // the file system told of it; once
+			mem.Kill() // the file system has already reported the error
 			l, err = openDisk(mem)
 		}
 		if err != nil {
@@ -257,7 +256,7 @@ func TestTrimWaitsForTruncation(t *testing.T) {
 		if err := errors.Join(l.flush(), l.jobs()); err != nil {
 			return err
 		}
-		w, err := l.log.NewSnapshot(Mark{Term: 2, Index: 5}) // voids all, with the next append
+		w, err := l.log.NewSnapshot(Mark{Term: 2, Index: 5}) // discards all entries, with the next append
 		if err != nil {
 			return err
 		}
@@ -279,7 +278,7 @@ func TestTrimWaitsForTruncation(t *testing.T) {
 	})
 }
 
-// A snapshot that contradicts a log whose beginning was voided before replaces it all the same.
+// A conflicting snapshot replaces a log even if the log's beginning was discarded earlier.
 func TestSnapshotContradictsLogWithGap(t *testing.T) {
 	mem := memfs.New()
 	l := mustProcess(t, mem, processOptions{})
@@ -309,8 +308,8 @@ func TestSnapshotContradictsLogWithGap(t *testing.T) {
 	checkEntries(t, l.log)
 }
 
-// A segment is sealed only when the large bodies that its entries name are flushed too: its sealing is
-// a promise.
+// A segment is sealed only after the large bodies that its entries name are flushed, because sealing promises that they
+// are.
 func TestSealWaitsForLargeBody(t *testing.T) {
 	smallSegments(t, 4<<10)
 	provesRule(t, &off.sealFlush, func() error {

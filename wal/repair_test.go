@@ -52,7 +52,7 @@ func (l *process) grow(lo, hi segment.Index) error {
 
 // A segment with a damaged live body is not sealed, because its footer would omit the body. The log continues, and
 // seals the segment once the body is rewritten.
-func TestFlawedSegmentWaits(t *testing.T) {
+func TestDamagedLiveBodyDelaysSealing(t *testing.T) {
 	disk, l := newScrubbed(t, 24)
 	ref := segment.BodyRef{Term: 1, Seq: 24}
 	path, at := l.find(t, disk, payload(ref, 300))
@@ -166,7 +166,7 @@ func TestReplaceLarge(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := l.log.Stats()
-	for range 2 { // the first one is given up
+	for range 2 { // the first writer is aborted
 		if !l.log.MarkDamaged(c.Ref) {
 			t.Fatal("it is not here")
 		}
@@ -224,7 +224,7 @@ func TestRepairMetadata(t *testing.T) {
 func TestLeaveDamagedSegment(t *testing.T) {
 	disk, l := newScrubbed(t, 24)
 	n := l.log.segs.cur.file.Segment
-	must(t, disk.FlipBit(l.log.segPath(n), segment.FirstBatch+20, 1)) // the head of a batch: nothing is lost by it
+	must(t, disk.FlipBit(l.log.segPath(n), segment.FirstBatch+20, 1)) // a batch header, whose loss loses no data
 	list, err := l.log.Entries(22, 23, 1)
 	must(t, err)
 	path, at := l.find(t, disk, list[0].Data)

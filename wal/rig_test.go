@@ -167,7 +167,7 @@ func commitOf(ref segment.BodyRef, n int, large bool) segment.Commit {
 	return segment.Commit{Ref: ref, Length: int64(n), Digest: segment.DigestOf(payload(ref, n)), Large: large}
 }
 
-// oneEntry is an entry of one inline body of n bytes.
+// oneEntry returns an entry with one inline body of n bytes.
 func oneEntry(i segment.Index, term segment.Term, seq uint64, n int) *Append {
 	ref := segment.BodyRef{Term: term, Seq: seq}
 	data := segment.AppendData(nil, []segment.Commit{commitOf(ref, n, false)}, fmt.Appendf(nil, "cmd %d.%d", term, i))
@@ -218,13 +218,13 @@ func checkEntries(t testing.TB, l *Log) {
 
 func newStepped(root fsync.Dir) *fsync.Flusher { return fsync.NewFlusher(fsync.Options{Root: root}) }
 
-// seedOf is the seed of a random test: WEIDA_SEED, or 1 so that an ordinary run repeats.
+// seedOf returns WEIDA_SEED, or 1 so that an ordinary run is repeatable.
 func seedOf(t testing.TB) uint64 {
 	t.Helper()
 	return uint64(numberEnv(t, "WEIDA_SEED", 1))
 }
 
-// runsOf is how many random runs a test makes: WEIDA_RUNS or few.
+// runsOf returns the number of random runs: WEIDA_RUNS, or few.
 func runsOf(t testing.TB, few int) int {
 	t.Helper()
 	return numberEnv(t, "WEIDA_RUNS", few)
@@ -243,7 +243,7 @@ func numberEnv(t testing.TB, name string, or int) int {
 	return n
 }
 
-// full reports whether tests are to try every place, which takes minutes, and not a part of them.
+// full reports whether tests try every position, which takes minutes, instead of a sample.
 func full() bool { return os.Getenv("WEIDA_FULL") != "" }
 
 // secondCrash returns n, where every n-th crash is followed by a crash of its recovery.

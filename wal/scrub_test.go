@@ -15,15 +15,15 @@ import (
 	"weida/wal/internal/format"
 )
 
-// newScrubbed is an open log with sealed segments, one that is appended to, a large body and two snapshots; what is
-// not settled is retained. Bodies are 1.1 to 1.n, one an entry, the large one is 1.5000.
+// newScrubbed returns an open log with sealed segments, an active one, a large body and two snapshots. Unsettled bodies
+// are retained. Entry i has body 1.i, and the large body is 1.5000.
 func newScrubbed(t testing.TB, n segment.Index) (*memfs.FS, *process) {
 	t.Helper()
 	disk := memfs.New()
 	return disk, newScrubbedOn(t, disk, disk.BootID(), n)
 }
 
-// newScrubbedOn is that on a file system that may fail.
+// newScrubbedOn is newScrubbed on a file system that may fail.
 func newScrubbedOn(t testing.TB, fs fsync.FS, boot [16]byte, n segment.Index) *process {
 	t.Helper()
 	smallSegments(t, 4<<10)
@@ -145,7 +145,7 @@ func TestScrubFindsDamage(t *testing.T) {
 	must(t, l.store.Close())
 }
 
-// scrubbedEnd is where what is written in a segment ends.
+// scrubbedEnd returns the end of the written part of a segment.
 func scrubbedEnd(l *Log, n segment.Number) int64 {
 	for _, s := range l.segs.list {
 		if s.file.Segment == n {
@@ -157,7 +157,7 @@ func scrubbedEnd(l *Log, n segment.Number) int64 {
 
 // A scrub reports a damaged body by its ref, with its commit record and entry, in sealed and active segments. No other
 // body or entry becomes unreadable.
-func TestDamagedBodyIsAlone(t *testing.T) {
+func TestDamagedBodyAffectsNoOther(t *testing.T) {
 	provesRule(t, &off.passOver, func() error {
 		disk, l := newScrubbed(t, 24)
 		for _, i := range []segment.Index{3, 23} {
@@ -228,7 +228,7 @@ func (l *process) allBut(ref segment.BodyRef, n segment.Index) error {
 }
 
 // While a log is appended to, rolled, sealed and trimmed, a scrub of it finds nothing.
-func TestScrubBesideAppends(t *testing.T) {
+func TestScrubDuringAppends(t *testing.T) {
 	_, l := newScrubbed(t, 10)
 	next := segment.Index(11)
 	for round := range 40 {
@@ -286,7 +286,7 @@ func TestScrubReadErrors(t *testing.T) {
 	must(t, l.store.Close())
 }
 
-// A scrub of a log that is closed ends with the reason.
+// A scrub of a closed log ends with an error that says so.
 func TestScrubOfClosedLog(t *testing.T) {
 	_, l := newScrubbed(t, 10)
 	s := l.log.NewScrub(func(d Damage) { t.Errorf("%+v", d) })

@@ -29,7 +29,7 @@ var shortages = []struct {
 }
 
 // TestShortageRandom runs random scripts in which calls fail in bursts with a shortage. No step poisons the log or
-// finds corruption, no file is left over, and a crash afterwards brings back what it must.
+// finds corruption, no file is left over, and recovery after a crash matches the model.
 func TestShortageRandom(t *testing.T) {
 	relaxGC(t)
 	smallSegments(t, 16<<10)

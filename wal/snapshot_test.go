@@ -82,7 +82,7 @@ func TestSnapshotRoundTrip(t *testing.T) {
 	}
 }
 
-// TestSnapshotStartsNoGoroutine: the package has none, and the compressor must not bring its own.
+// Package wal starts no goroutine, and its compressor must not either.
 func TestSnapshotStartsNoGoroutine(t *testing.T) {
 	b := newDisk(t)
 	before := runtime.NumGoroutine()
@@ -139,7 +139,7 @@ func TestSnapshotDiskFull(t *testing.T) {
 }
 
 // If the disk is full when the manifest is saved, the snapshot's file is removed.
-func TestSnapshotNotNamed(t *testing.T) {
+func TestSnapshotRemovedIfManifestSaveFails(t *testing.T) {
 	b := newDisk(t)
 	w, err := newSnapshot(b.fs, b.fl, benchDir, fileGroup, snapMark, newFixedRand(1))
 	must(t, err)
@@ -154,8 +154,8 @@ func TestSnapshotNotNamed(t *testing.T) {
 	}
 }
 
-// TestSnapshotOneBit flips a bit in every byte of a small snapshot, in many of a larger one, and cuts
-// them at every length.
+// TestSnapshotOneBit flips a bit in every byte of a small snapshot and in many bytes of a larger one. It also truncates
+// both at every length.
 func TestSnapshotOneBit(t *testing.T) {
 	path := under(format.SnapshotName(snapMark.Index))
 	for n, step := range map[int]int64{0: 1, 200: 1, 150_000: 149} {
@@ -168,7 +168,7 @@ func TestSnapshotOneBit(t *testing.T) {
 			if err == nil {
 				t.Fatalf("%d bytes, byte %d: nothing noticed", n, off)
 			}
-			if err := noWrong(got, want, err, path); err != nil {
+			if err := checkRead(got, want, err, path); err != nil {
 				t.Fatalf("%d bytes, byte %d: %v", n, off, err)
 			}
 			flip(t, b.disk, path, off)
@@ -183,7 +183,7 @@ func TestSnapshotOneBit(t *testing.T) {
 }
 
 // An intact snapshot that differs from the manifest's row is refused.
-func TestSnapshotIsTheOneNamed(t *testing.T) {
+func TestSnapshotMustMatchManifest(t *testing.T) {
 	b := newDisk(t)
 	info := mustWriteSnapshot(t, b, content(1000, 1))
 	for name, change := range map[string]func(*format.SnapshotInfo){
@@ -301,9 +301,9 @@ func TestSnapshotNeedsItsFlushes(t *testing.T) {
 	op.mustFail(t, func(f *faultfs.FS) { f.IgnoreDirSync("data"); f.IgnoreSyncFS() })
 }
 
-// TestBringUp installs a leader's snapshot on an empty replica: first its bodies, over several segments, then the
-// snapshot. Nothing is dropped while the state is restored in steps, and everything survives a power cut at each stage.
-func TestBringUp(t *testing.T) {
+// An empty replica installs a leader's snapshot: first its bodies, over several segments, then the snapshot. Nothing is
+// dropped while the state is restored in steps, and everything survives a power cut at each stage.
+func TestInstallSnapshotOnEmptyReplica(t *testing.T) {
 	if err := bringUpEmpty(t); err != nil {
 		t.Fatal(err)
 	}
@@ -342,7 +342,7 @@ func bringUpEmpty(t *testing.T) error {
 	must(t, l.flush())
 	must(t, l.jobs())
 	o.seed++
-	if err := bodiesThere(t, disk, o, live); err != nil {
+	if err := requireBodies(t, disk, o, live); err != nil {
 		return err
 	}
 	m := Mark{Term: 50, Index: 1 << 30}
@@ -364,7 +364,7 @@ func bringUpEmpty(t *testing.T) error {
 	must(t, l.append(oneEntry(m.Index+1, m.Term, 5000, 100)))
 	must(t, l.flush())
 	must(t, l.jobs())
-	if err := bodiesThere(t, disk, o, live); err != nil {
+	if err := requireBodies(t, disk, o, live); err != nil {
 		return err
 	}
 	for _, c := range live {
@@ -378,8 +378,8 @@ func bringUpEmpty(t *testing.T) error {
 	return l.store.Close()
 }
 
-// bodiesThere reads bodies from a copy of the disk, after a power cut and recovery.
-func bodiesThere(t *testing.T, disk *memfs.FS, o processOptions, list []segment.Commit) error {
+// requireBodies reads bodies from a copy of the disk, after a power cut and recovery.
+func requireBodies(t *testing.T, disk *memfs.FS, o processOptions, list []segment.Commit) error {
 	disk = disk.Clone()
 	disk.PowerCut(memfs.KeepNone, nil)
 	l := mustProcess(t, disk, o)
@@ -395,9 +395,9 @@ func bodiesThere(t *testing.T, disk *memfs.FS, o processOptions, list []segment.
 	return l.store.Close()
 }
 
-// TestSnapshotsSideBySide writes a local snapshot and an incoming one at the same time. They do not touch each other's
+// TestConcurrentSnapshots writes a local snapshot and an incoming one at the same time. They do not touch each other's
 // files, and a second one at the same index is refused.
-func TestSnapshotsSideBySide(t *testing.T) {
+func TestConcurrentSnapshots(t *testing.T) {
 	l := mustProcess(t, memfs.New(), processOptions{seed: 1})
 	for i := segment.Index(1); i <= 5; i++ {
 		must(t, l.append(oneEntry(i, 1, uint64(i), 100)))

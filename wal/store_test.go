@@ -62,7 +62,7 @@ type storeState struct {
 	opened bool
 }
 
-// openClose opens a store twice and closes it once in order. Acks: 1 first open, 2 closed, 3 second open.
+// openClose opens a store, closes it cleanly and opens it again. Acks: 1 first open, 2 closed, 3 second open.
 func openClose(dir string) everyOp {
 	var seen storeState
 	return everyOp{
@@ -126,7 +126,7 @@ func TestFirstStartNeedsItsFlushes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			openClose(under("node")).mustFail(t, func(f *faultfs.FS) {
 				f.IgnoreDirSync(pattern)
-				f.IgnoreSyncFS() // which an open after an unclean stop begins with: either of the two does
+				f.IgnoreSyncFS() // an open after an unclean stop begins with SyncFS, which would hide the missing flush
 			})
 		})
 	}
@@ -160,7 +160,7 @@ func TestGroupsNeedTheirFlushes(t *testing.T) {
 	}
 }
 
-// createRemove: 1 group 3 made, 2 group 4 made, 3 group 3 removed.
+// createRemove creates two groups and removes one. Acks: 1 group 3 created, 2 group 4 created, 3 group 3 removed.
 func createRemove() everyOp {
 	return everyOp{
 		setup: func(b *bench) error {
@@ -372,8 +372,7 @@ func TestRemoveLogLeavesDirectories(t *testing.T) {
 	must(t, s.Close())
 }
 
-// TestQuarantineLosesNothing: a crash or fault at any call of moving a file aside leaves its content in
-// at least one place.
+// After a crash or fault at any call of a quarantine, the file's content is in at least one place.
 func TestQuarantineLosesNothing(t *testing.T) {
 	text := string(content(9000, 1))
 	op := everyOp{

@@ -127,7 +127,7 @@ func TestShortWrite(t *testing.T) {
 	}
 }
 
-// An injected failure of Sync loses what the kernel would lose, and the next Sync says nothing.
+// An injected Sync failure loses what the kernel would lose, and the next Sync succeeds.
 func TestFailedSyncLosesBytes(t *testing.T) {
 	disk := memfs.New()
 	fs := faultfs.New(disk)

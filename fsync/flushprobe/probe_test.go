@@ -12,7 +12,7 @@ import (
 	"weida/fsync/flushprobe"
 )
 
-// TestRun: every write is counted and flushed, and nothing is left behind.
+// Every write is counted and flushed, and the file is removed.
 func TestRun(t *testing.T) {
 	dir := t.TempDir()
 	var told []int
@@ -35,7 +35,7 @@ func TestRun(t *testing.T) {
 	empty(t, dir)
 }
 
-// TestStopped: who stops it gets what was measured until then, and the file is gone.
+// A stopped measurement returns its partial result and removes the file.
 func TestStopped(t *testing.T) {
 	dir, stop := t.TempDir(), errors.New("stop")
 	r, err := flushprobe.Run(fsync.OS(), filepath.Join(dir, "probe"), flushprobe.Options{

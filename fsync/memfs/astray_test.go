@@ -8,7 +8,7 @@ import (
 	"weida/fsync/memfs"
 )
 
-// Sectors go astray among those that were under way, across files too; what was flushed is never touched (fault 4).
+// Misdirected writes hit only unflushed sectors, also across files. Flushed data is never changed.
 func TestAstray(t *testing.T) {
 	const size = 512
 	own, other := map[byte]bool{}, 0
@@ -38,7 +38,7 @@ func TestAstray(t *testing.T) {
 			}
 		}
 		if strange > d.Astray() {
-			t.Errorf("seed %d: %d sectors stand where others belong, %d are counted", seed, strange, d.Astray())
+			t.Errorf("seed %d: %d sectors are misdirected, %d are counted", seed, strange, d.Astray())
 		}
 		other += strange
 	}
@@ -47,7 +47,7 @@ func TestAstray(t *testing.T) {
 	}
 }
 
-// A file that was removed, and comes back because its directory was not flushed, has nothing that could go astray.
+// A removed file that reappears, because its directory was not flushed, takes part in no misdirected write.
 func TestAstrayRemoved(t *testing.T) {
 	for seed := range uint64(20) {
 		d := newDisk(t)

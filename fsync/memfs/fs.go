@@ -163,7 +163,8 @@ func (m *FS) Open(name string, access fsync.Access) (fsync.File, error) {
 
 func (m *FS) open(n *inode, name string, access fsync.Access) *file {
 	n.opens++
-	return &file{handle: handle{fs: m, ino: n, name: name, incarnation: m.incarnation, since: n.err.sample()}, access: access}
+	h := handle{fs: m, ino: n, name: name, incarnation: m.incarnation, since: n.err.sample()}
+	return &file{handle: h, access: access}
 }
 
 // OpenDir implements fsync.FS.

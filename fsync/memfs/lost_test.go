@@ -76,8 +76,8 @@ func TestFailedAppendLeavesZeros(t *testing.T) {
 	}
 }
 
-// The error of a file that was closed and evicted is told by SyncFS alone.
-func TestEvictedErrorIsToldBySyncFSOnly(t *testing.T) {
+// Only SyncFS reports the error of a file that was closed and evicted.
+func TestEvictedErrorIsReportedBySyncFSOnly(t *testing.T) {
 	d := newDisk(t)
 	root := d.dir("/")
 	f := d.flushed("/d/a", "old")
@@ -95,8 +95,8 @@ func TestEvictedErrorIsToldBySyncFSOnly(t *testing.T) {
 	}
 }
 
-// An error that nobody has seen is told to a descriptor opened later; a seen one is not.
-func TestUnseenErrorIsToldToLaterDescriptor(t *testing.T) {
+// An error is reported to a descriptor opened later only if no descriptor has seen it.
+func TestUnseenErrorIsReportedToLaterDescriptor(t *testing.T) {
 	d := newDisk(t)
 	f := d.flushed("/d/a", "old")
 	d.ok(d.FailWriteback("/d/a"))

@@ -28,7 +28,7 @@ func runs(t *testing.T, def int) int {
 	return n
 }
 
-// model is one file told in the slowest and plainest way: every version of every sector.
+// model is the simplest representation of a file: every version of every sector.
 type model struct {
 	now     []byte
 	durable []byte           // flushed content, by sector valid up to its length
@@ -56,7 +56,7 @@ func (m *model) flush() {
 	m.sectors, m.sizes = map[int][][]byte{}, nil
 }
 
-// padded is sector s of p with zeros behind the end.
+// padded returns sector s of p, padded with zeros.
 func padded(p []byte, s int) []byte {
 	out := make([]byte, 512)
 	if s*512 < len(p) {

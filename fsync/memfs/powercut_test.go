@@ -200,7 +200,7 @@ func TestDamage(t *testing.T) {
 		t.Errorf("after a power cut: %q", got)
 	}
 	if err := d.FlipBit("/d/a", 2, 0); err == nil {
-		t.Error("flipped a bit behind the end")
+		t.Error("flipped a bit past the end")
 	}
 }
 

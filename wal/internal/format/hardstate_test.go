@@ -109,7 +109,7 @@ func TestHardStateWithStraySectors(t *testing.T) {
 }
 
 // If both copies of the newest version are damaged, loading fails. Using the older version could cast a second vote.
-func TestHardStateNewestSlotRotten(t *testing.T) {
+func TestHardStateNewestSlotDamaged(t *testing.T) {
 	for off := range int64(segment.HeaderSize + hardStateLen) {
 		b := benchState(t, 4)
 		for _, pos := range slotOf(4, 0) {
@@ -158,7 +158,7 @@ func TestHardStateTornSlot(t *testing.T) {
 			}
 			h, err := LoadHardState(b.fs, benchDir, fileGroup)
 			if err != nil {
-				// A splice that shows no trace of one version at its end is not told from rot.
+				// A splice whose end shows no trace of one of the versions cannot be distinguished from bit rot.
 				if seq := segment.HeaderSize; cut > seq && cut <= last-8 {
 					t.Fatalf("cut at %d, end first %v: %v", cut, endFirst, err)
 				}
@@ -171,7 +171,7 @@ func TestHardStateTornSlot(t *testing.T) {
 	}
 }
 
-// TestHardStateLostWrite: a slot shows an older version than it must.
+// TestHardStateLostWrite covers a slot that holds an older version than it should.
 func TestHardStateLostWrite(t *testing.T) {
 	b := benchState(t, 3)
 	path := under(HardStateName)
@@ -207,7 +207,7 @@ func TestHardStateOtherVersion(t *testing.T) {
 	}
 }
 
-// TestHardStatePoisonIsFinal: after a failed flush no later Set is believed.
+// After a failed flush, no later Set succeeds.
 func TestHardStatePoisonIsFinal(t *testing.T) {
 	b := benchState(t, 2)
 	h := mustLoadState(t, b.fs)

@@ -202,8 +202,8 @@ func TestManifestFlaws(t *testing.T) {
 	}
 }
 
-// TestManifestDecodeEncode: every manifest without a flaw comes back as it was, and a changed byte never
-// makes the decoder panic or give a manifest with a flaw.
+// Every valid manifest survives encoding and decoding. A changed byte never makes the decoder panic or return an
+// invalid manifest.
 func TestManifestDecodeEncode(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := drawManifest(t)

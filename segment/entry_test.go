@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestEntryHoldsNoBody: an entry names its body and holds nothing of it. It is as long for 16 bytes as for the longest
-// inline body, and what only the body says stands in the body's own record.
+// An entry refers to its body and contains none of it. Its size is the same for a body of 16 bytes and for the longest
+// inline one.
 func TestEntryHoldsNoBody(t *testing.T) {
 	mark := []byte("only the body says this")
 	var length int64
