@@ -1,10 +1,12 @@
 package broker_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime/pprof"
 	"strings"
 	"testing"
 	"time"
@@ -141,6 +143,58 @@ func TestFileConnectors(t *testing.T) {
 	}
 	if n := len(r.any().Registry().Connectors); n != 1 {
 		t.Errorf("%d connectors are left", n)
+	}
+}
+
+// labelledTasks returns the stacks of the cluster manager's tasks that were started under the test's pprof label.
+func labelledTasks(t *testing.T) (stacks []string) {
+	t.Helper()
+	var profile strings.Builder
+	if err := pprof.Lookup("goroutine").WriteTo(&profile, 1); err != nil {
+		t.Fatal(err)
+	}
+	for stack := range strings.SplitSeq(profile.String(), "\n\n") {
+		if strings.Contains(stack, fmt.Sprintf("%q", t.Name())) && strings.Contains(stack, "(*tasks).run") {
+			stacks = append(stacks, stack)
+		}
+	}
+	return stacks
+}
+
+// The reconciler takes its first step inside Open, and may start jobs and connectors. If Open then fails, it stops
+// them.
+func TestFailedOpenStopsItsTasks(t *testing.T) {
+	t.Parallel()
+	files := t.TempDir()
+	r := newClusterWith(t, 3, func(c *broker.Config) { c.Connectors = files })
+	r.make("q", control.QueueSpec{Replicas: 3})
+	r.connect("out", control.ConnectorSpec{
+		Protocol: "file", Direction: "sink", Address: "out", Queue: "q", Evidence: "flushed", Loss: "duplicates",
+		Policy: map[string]string{"node": "n1"},
+	})
+	r.becomes("out", control.Ready)
+	r.stop(0)
+
+	// A connector starts only once the node listens. A node that must ask for its replica id listens early.
+	c := r.configs[0]
+	if err := os.WriteFile(filepath.Join(c.Dir, "joined"), []byte("damaged"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c.Admin, c.Wait = "not an address", r.ctx // the admin API is the last part that can fail
+	pprof.Do(r.ctx, pprof.Labels("test", t.Name()), func(context.Context) {
+		if _, err := broker.Open(c); err == nil || !strings.Contains(err.Error(), "admin address") {
+			t.Fatalf("Open returned %v, want an error about the admin address", err)
+		}
+		if stacks := labelledTasks(t); len(stacks) > 0 {
+			t.Fatalf("tasks outlive a failed Open:\n%s", strings.Join(stacks, "\n\n"))
+		}
+		r.start(0) // the directory and the port are free again
+	})
+	for len(labelledTasks(t)) == 0 {
+		if r.ctx.Err() != nil {
+			t.Fatal("labelledTasks does not find the tasks of a running node")
+		}
+		time.Sleep(time.Millisecond)
 	}
 }
 
