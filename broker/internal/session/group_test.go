@@ -90,8 +90,15 @@ func (d *scriptedGroup) Propose(b *raftstore.Batch) error {
 func (d *scriptedGroup) NewBody(int64) (raftstore.BodyWriter, error) { return nil, raftstore.ErrFull }
 
 func (d *scriptedGroup) OpenBody(segment.Commit) (raftstore.BodyReader, error) {
-	return nil, raftstore.ErrBody
+	return emptyBody{}, nil
 }
+
+// emptyBody stands in for every body, because a scriptedGroup stores none.
+type emptyBody struct{ raftstore.BodyReader }
+
+func (emptyBody) Length() int64 { return 0 }
+
+func (emptyBody) Close() error { return nil }
 
 func (d *scriptedGroup) Release(raftstore.BodyRef) {}
 

@@ -126,17 +126,21 @@ func TestConnectionsOfOneKeyAreBounded(t *testing.T) {
 	}
 }
 
-// While a key is in debt, its new streams and its frames without effect wait. Its publishes are still answered.
+// While a key is in debt, its new streams and its frames without effect wait. Its publishes, deliveries and
+// successful settles do not.
 func TestKeyInDebtWaits(t *testing.T) {
 	l := listen(t)
+	commitNext := func() {
+		for l.append() == 0 {
+			time.Sleep(time.Millisecond)
+		}
+		l.commit(l.last())
+	}
 	conn := l.dial(t, 0)
 	p := openStream(t, conn, &wire.OpenProducer{Queue: "demo", Want: wire.Accepted()})
 	receive[*wire.Opened](t, p)
-	c := openStream(t, conn, &wire.OpenConsumer{Queue: "demo", Subscription: "s"})
-	for l.append() == 0 {
-		time.Sleep(time.Millisecond)
-	}
-	l.commit(l.last())
+	c := openStream(t, conn, &wire.OpenConsumer{Queue: "demo", Subscription: "s", Credit: 1})
+	commitNext()
 	receive[*wire.Opened](t, c)
 
 	key := l.server.throttle(l.clients[0].Fingerprint())
@@ -171,6 +175,19 @@ func TestKeyInDebtWaits(t *testing.T) {
 	key.charge(time.Minute)
 	p.send(&wire.Publish{Seq: 1, Low: 1, Body: []byte("x")})
 	if receive[*wire.EvidenceFrame](t, p); key.debt() == 0 {
-		t.Error("a publish waited until the key's debt was paid")
+		t.Fatal("a publish waited until the key's debt was paid")
+	}
+	commitNext()
+	d := receive[*wire.Deliver](t, c)
+	if key.debt() == 0 {
+		t.Fatal("a delivery waited until the key's debt was paid")
+	}
+	c.send(&wire.Settle{Offset: d.Offset, Attempt: d.Attempt, Term: d.Term, Verb: wire.Accept})
+	commitNext()
+	if f := receive[*wire.Settled](t, c); f.Code != wire.OK {
+		t.Errorf("the settle was answered with %+v", f)
+	}
+	if key.debt() == 0 {
+		t.Error("a successful settle waited until the key's debt was paid")
 	}
 }

@@ -24,7 +24,7 @@ const (
 const (
 	// voidFrames is how many frames without effect are charged together.
 	voidFrames = 64
-	// crumbWait is the pause between the reads of a frame that arrives in tiny pieces.
+	// trickleWait is the pause between the reads of a frame that arrives in tiny pieces.
 	trickleWait = 200 * time.Millisecond
 	// throttleBurst is the CPU time that an idle key may use without waiting.
 	throttleBurst = 5 * time.Millisecond / ThrottleShare
