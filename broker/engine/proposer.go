@@ -88,7 +88,11 @@ func (r *proposer) proposeWithRetry(commands ...queue.Command) error {
 // proposeCleanup is proposeWithRetry for commands that the next leader, or the next start, proposes again if they fail.
 func (r *proposer) proposeCleanup(commands ...queue.Command) {
 	if err := r.proposeWithRetry(commands...); err != nil && !IsNotLeader(err) {
-		r.log.Info("cannot detach departed consumers; the next leader or the next start detaches them", "err", err)
+		log := r.log
+		if len(commands) == 1 && commands[0].Subscription != "" {
+			log = log.With("subscription", commands[0].Subscription)
+		}
+		log.Info("cannot detach departed consumers; the next leader or the next start detaches them", "err", err)
 	}
 }
 
