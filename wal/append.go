@@ -108,14 +108,20 @@ func (ap *appender) reserve(n int64) error {
 	return nil
 }
 
+func (ap *appender) unreserve() { ap.reserved = 0 }
+
 // Committed tells the log that entry i is committed. The next batch records it, and Park writes a batch if none
 // follows, so that recovery knows the last entries to be committed. i must not exceed the last index.
 func (l *Log) Committed(i segment.Index) {
 	if i > l.entries.last.Index {
 		panic(fmt.Sprintf("bug: wal: entry %d is committed, and the last one is %d", i, l.entries.last.Index))
 	}
-	if i > l.entries.commit {
-		l.entries.commit, l.appender.promised = i, false
+	l.appender.committed(i)
+}
+
+func (ap *appender) committed(i segment.Index) {
+	if ap.entries.advanceCommit(i) {
+		ap.promised = false
 	}
 }
 
@@ -263,7 +269,8 @@ func (ap *appender) makeSpace(n int64) error {
 	left := s != nil && s.file.Segment == ap.leave
 	if s == nil || left || full && n > segment.BatchOverhead { // a promise alone does not roll
 		if len(ap.segs.ready) == 0 {
-			ap.segs.wanted, ap.stalled = true, false
+			ap.segs.wantNext()
+			ap.stalled = false
 			return ErrNotReady
 		}
 		s = ap.segs.ready[0]
@@ -428,7 +435,7 @@ func (ap *appender) noteRow(s *seg, row segment.Row, isCopy bool) {
 	case segment.KindBody:
 		ap.bodies.noteBody(s, row.Ref, isCopy)
 	case segment.KindVoid:
-		ap.bodies.voids.Add(row.Ref)
+		ap.bodies.noteVoid(row.Ref)
 	default:
 	}
 }
@@ -453,16 +460,26 @@ func (ap *appender) settleTail() (bool, error) {
 	return false, nil
 }
 
+// parked notes that the log is idle, so that no segment is created ahead of need.
+func (ap *appender) parked() { ap.active = false }
+
 // Roll ends the active segment before it is full, so that it can be sealed and dropped. Jobs do the work, and Rolling
 // reports when they are done. Appends do not wait for it.
-func (l *Log) Roll() {
-	if l.segs.cur == nil || l.segs.cur.end == segment.FirstBatch {
+func (l *Log) Roll() { l.appender.beginRoll() }
+
+func (ap *appender) beginRoll() {
+	if ap.segs.cur == nil || ap.segs.cur.end == segment.FirstBatch {
 		return
 	}
-	l.appender.earlyRoll = earlyRoll{from: l.segs.cur.file.Segment, create: true}
-	l.stalled = false
-	l.appender.rollEarly()
+	ap.earlyRoll = earlyRoll{from: ap.segs.cur.file.Segment, create: true}
+	ap.stalled = false
+	ap.rollEarly()
 }
+
+// retryRoll offers the job that creates the next segment once more.
+func (ap *appender) retryRoll() { ap.earlyRoll.create = true }
+
+func (ap *appender) cancelRoll() { ap.earlyRoll = earlyRoll{} }
 
 // Rolling reports whether the segment that Roll was called for is not sealed yet.
 func (l *Log) Rolling() bool {
@@ -489,7 +506,7 @@ func (ap *appender) rollEarly() {
 	}
 	ap.earlyRoll.create = false
 	if ap.allocate(ap.segs.ready[0], ap.reserved) != nil { // the reservation must hold in the next segment too
-		ap.earlyRoll = earlyRoll{}
+		ap.cancelRoll()
 		return
 	}
 	ap.segs.roll()

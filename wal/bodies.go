@@ -110,7 +110,7 @@ func (bt *bodyTable) release(ref segment.BodyRef) {
 // ReleaseAll undoes every Retain, because the owner is about to restore another state. Nothing is dropped until the
 // next Trim, by which the owner says that it has retained that state's bodies.
 func (l *Log) ReleaseAll() {
-	l.compactor.restoring = true
+	l.compactor.awaitRestore()
 	l.bodies.releaseAll()
 }
 
@@ -176,12 +176,24 @@ func (bt *bodyTable) hasLarge(a *Append, ref segment.BodyRef) bool {
 	return b != nil && !b.unproved() || bt.voids.Has(ref)
 }
 
-// removeLocked forgets body files that a trim has dropped, and the cached lookup, whose segment may be gone too.
-func (bt *bodyTable) removeLocked(refs []segment.BodyRef) {
+// trimLocked forgets the body files that a trim has dropped, the pending bodies of terms before the snapshot's, and the
+// cached lookup, whose segment may be gone.
+func (bt *bodyTable) trimLocked(refs []segment.BodyRef, snap segment.Term) {
 	for _, ref := range refs {
 		delete(bt.large, ref)
 	}
+	bt.pending.DropBelow(snap)
 	bt.holder = holder{}
+}
+
+// noteVoid adds a tombstone. segs.mu is held.
+func (bt *bodyTable) noteVoid(ref segment.BodyRef) { bt.voids.Add(ref) }
+
+// dropVoids forgets the tombstones of the terms before t.
+func (bt *bodyTable) dropVoids(t segment.Term) {
+	bt.segs.mu.Lock()
+	defer bt.segs.mu.Unlock()
+	bt.voids.DropBelow(t)
 }
 
 // pinLocked keeps every segment that may hold the body until the log is opened again. It is called when a read error

@@ -76,9 +76,24 @@ func (cp *compactor) trim() {
 
 // DropUnnamed says that no future entry will name a body of a term below t, and schedules the removal of such body
 // files that no entry names. The owner of a group with one replica knows this once its new epoch is flushed.
-func (l *Log) DropUnnamed(t segment.Term) {
-	l.compactor.trimDue, l.compactor.deadTerm, l.stalled = true, max(l.compactor.deadTerm, t), false
+func (l *Log) DropUnnamed(t segment.Term) { l.compactor.dropUnnamed(t) }
+
+func (cp *compactor) dropUnnamed(t segment.Term) {
+	cp.trimDue, cp.deadTerm, cp.stalled = true, max(cp.deadTerm, t), false
 }
+
+func (cp *compactor) dropThrough(i segment.Index) { cp.through = max(cp.through, i) }
+
+func (cp *compactor) evictThrough(n segment.Number) { cp.evict = max(cp.evict, n) }
+
+// awaitRestore stops all removals until the next trim, because the live bodies are not retained yet.
+func (cp *compactor) awaitRestore() { cp.restoring = true }
+
+// suspend stops the compaction after a failed job. The next trim starts it again.
+func (cp *compactor) suspend() { cp.copying.list, cp.copying.due = nil, false }
+
+// cancel forgets the compaction in progress.
+func (cp *compactor) cancel() { cp.copying = copying{} }
 
 // nextWork returns the next step of a trim or compaction, or nil.
 func (cp *compactor) nextWork() *work {
@@ -258,18 +273,15 @@ func (cp *compactor) drop(p trimPlan, facts segFacts, numbers []segment.Number, 
 func (cp *compactor) dropped(p trimPlan) {
 	cp.segs.mu.Lock()
 	cp.segs.removeLocked(p.segs)
-	cp.bodies.removeLocked(p.bodies)
-	cp.bodies.pending.DropBelow(cp.entries.snap.Term)
+	cp.bodies.trimLocked(p.bodies, cp.entries.snap.Term)
 	cp.segs.mu.Unlock()
 	if slices.ContainsFunc(p.segs, func(s *seg) bool { return s.file.Segment == cp.evict }) {
 		cp.evict = 0
 	}
 	if p.upto.Index > cp.entries.base.Index {
 		cp.entries.trim(p.upto)
-		cp.segs.retrySeals() // a damaged entry that prevented sealing may just have been dropped
-		cp.segs.mu.Lock()
-		cp.bodies.voids.DropBelow(cp.entries.base.Term) // no remaining entry can name these bodies
-		cp.segs.mu.Unlock()
+		cp.segs.retrySeals()                      // a damaged entry that prevented sealing may just have been dropped
+		cp.bodies.dropVoids(cp.entries.base.Term) // no remaining entry can name these bodies
 	}
 	cp.emit(Event{Kind: EventTrimmed, Path: cp.dir, Detail: fmt.Sprintf(
 		"%d segments and %d body files; the log begins with entry %d", len(p.segs), len(p.bodies), cp.entries.first())})

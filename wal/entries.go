@@ -138,6 +138,25 @@ func (et *entryTable) appended(p *appendPlan, commit segment.Index, end segment.
 	}
 }
 
+// advanceCommit raises the commit index to i, and reports whether it was lower.
+func (et *entryTable) advanceCommit(i segment.Index) bool {
+	lower := et.commit < i
+	et.commit = max(et.commit, i)
+	return lower
+}
+
+// applySnapshot makes m the newest snapshot. If the log ends before m or contradicts it, the log restarts after m.
+func (et *entryTable) applySnapshot(m Mark) (restarted bool) {
+	term, err := et.term(m.Index)
+	et.snap = m
+	et.advanceCommit(m.Index)
+	restarted = m.Index > et.last.Index || err == nil && term != m.Term
+	if restarted {
+		et.restart(m)
+	}
+	return restarted
+}
+
 // trim makes the log begin after base, and forgets the terms before that.
 func (et *entryTable) trim(base Mark) {
 	et.base = base

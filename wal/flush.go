@@ -33,11 +33,13 @@ type flushMark struct {
 
 // SetWaker sets who is woken when a flush ends or the log is poisoned. The owner calls it once, before the first
 // append. An owner's logs share one waker, so that it is woken once per round.
-func (l *Log) SetWaker(w fsync.Waker) {
-	if l.flush.target != nil {
+func (l *Log) SetWaker(w fsync.Waker) { l.flush.setWaker(w) }
+
+func (ft *flushTracker) setWaker(w fsync.Waker) {
+	if ft.target != nil {
 		panic("bug: wal: SetWaker after the first append")
 	}
-	l.flush.waker = w
+	ft.waker = w
 }
 
 // Written returns the last entry that is written with its bodies. It equals Last, because Append returns only after the

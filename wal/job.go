@@ -90,12 +90,16 @@ func (l *Log) takeWork() {
 	}
 	if fsync.IsShortage(w.err) { // the same work is offered again
 		l.shortage = w.err
-		l.compactor.trimDue = l.compactor.trimDue || w.kind == JobTrim
-		l.appender.earlyRoll.create = l.appender.earlyRoll.create || w.kind == JobCreate && l.Rolling()
+		switch {
+		case w.kind == JobTrim:
+			l.compactor.retryTrim(w.err)
+		case w.kind == JobCreate && l.Rolling():
+			l.appender.retryRoll()
+		}
 		return
 	}
 	l.stalled = true
-	l.compactor.copying.list, l.compactor.copying.due = nil, false // the next trim starts the compaction again
+	l.compactor.suspend()
 	if errors.Is(w.err, fsync.ErrDiskFull) {
 		l.emit(Event{Kind: EventDiskFull, Path: l.dir, Detail: w.kind, Err: w.err})
 	}

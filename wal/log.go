@@ -26,7 +26,9 @@ var (
 
 // Log is one group's segmented log. Only its owner may call its methods, unless a method says "Any goroutine".
 //
-// Log coordinates the parts below. A part refers only to logEnv and to parts listed before it.
+// Log coordinates the parts below. A part refers only to logEnv and to parts listed before it. It may read their
+// fields, but changes them only through their methods. The exceptions are logEnv and the seg records, which the parts
+// share, and creation and recovery, which fill in the parts before the log is used.
 //
 // The mutexes are taken in this order, and no others are nested:
 //
@@ -105,12 +107,8 @@ func (l *Log) Advance() error {
 // takeSnapshots applies the snapshots that were committed since the last call.
 func (l *Log) takeSnapshots() {
 	for _, m := range l.snaps.takeCommitted() {
-		term, err := l.Term(m.Index)
-		l.entries.snap = m
-		l.entries.commit = max(l.entries.commit, m.Index)
-		if m.Index > l.entries.last.Index || err == nil && term != m.Term {
-			l.entries.restart(m)
-			l.compactor.restoring = true // the owner retains the snapshot's bodies only after restoring it
+		if restarted := l.entries.applySnapshot(m); restarted {
+			l.compactor.awaitRestore() // the owner retains the snapshot's bodies only after restoring it
 		}
 	}
 }
@@ -171,7 +169,7 @@ func (l *Log) Park() error {
 	if l.segs.closed {
 		return errClosed
 	}
-	l.appender.reserved = 0 // no append follows, and the next segment would be allocated for it
+	l.appender.unreserve() // no append follows, and the next segment would be allocated for it
 	if l.work != nil {
 		return ErrNotReady
 	}
@@ -179,14 +177,14 @@ func (l *Log) Park() error {
 	if err != nil {
 		return err
 	}
-	l.checkpoints.wanted = l.checkpoints.lags()
+	l.checkpoints.schedule()
 	if !settled {
 		return ErrNotReady
 	}
 	if !l.segs.park() {
 		return ErrNotReady
 	}
-	l.appender.active = false
+	l.appender.parked()
 	return nil
 }
 
@@ -201,7 +199,9 @@ func (l *Log) Close() error {
 		w.err = errClosed // it was offered and never run
 		w.done.Store(true)
 	}
-	l.compactor.copying, l.appender.earlyRoll, l.segs.closing = copying{}, earlyRoll{}, true
+	l.compactor.cancel()
+	l.appender.cancelRoll()
+	l.segs.beginClose()
 	err := l.drain()
 	if err == nil && l.checkpoints.lags() {
 		err = l.checkpoints.save(l.segs.facts(), l.flush.flushedEnd)

@@ -133,6 +133,13 @@ func (hs *hardStateStore) advance() {
 	}
 }
 
+// repair rewrites the file from memory. Any goroutine.
+func (hs *hardStateStore) repair() error {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	return hs.file.Repair(hs.fs, hs.fl)
+}
+
 // checkpointer rewrites metadata when no file was added or removed: for a checkpoint, or to repair a damaged copy.
 // Owner only.
 //
@@ -156,7 +163,14 @@ func (l *Log) CheckpointDue() bool { return l.checkpoints.wanted && l.checkpoint
 
 // HoldCheckpoint keeps Job from offering a checkpoint while hold is true, so that the owner can limit their rate. Close
 // is not affected.
-func (l *Log) HoldCheckpoint(hold bool) { l.checkpoints.held = hold }
+func (l *Log) HoldCheckpoint(hold bool) { l.checkpoints.hold(hold) }
+
+func (ck *checkpointer) hold(held bool) { ck.held = held }
+
+// schedule asks for a checkpoint if the manifest lags behind the flushed end.
+func (ck *checkpointer) schedule() { ck.wanted = ck.lags() }
+
+func (ck *checkpointer) scheduleRepair() { ck.repairDue, ck.stalled = true, false }
 
 // lags reports whether a flushed batch with records lies after the manifest's promise.
 func (ck *checkpointer) lags() bool {
@@ -203,9 +217,7 @@ func (ck *checkpointer) repairWork() *work {
 			if err := ck.manifest.change(facts, promise, func(*format.Manifest) {}); err != nil {
 				return ck.fault("rewrite the manifest", err)
 			}
-			ck.hard.mu.Lock()
-			defer ck.hard.mu.Unlock()
-			return ck.fault("rewrite the hard state", ck.hard.file.Repair(ck.fs, ck.fl))
+			return ck.fault("rewrite the hard state", ck.hard.repair())
 		},
 		take: func() {
 			ck.repairDue = false

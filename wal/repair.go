@@ -78,16 +78,18 @@ func (bt *bodyTable) replace(f *BodyFile) error {
 
 // Leave makes the log continue in a new segment if the damaged segment n is the active one. Recovery tolerates damage
 // only in sealed segments. Leave returns false until an append has moved the log on.
-func (l *Log) Leave(n segment.Number) bool {
-	if l.segs.cur == nil || l.segs.cur.file.Segment != n {
+func (l *Log) Leave(n segment.Number) bool { return l.appender.leaveSegment(n) }
+
+func (ap *appender) leaveSegment(n segment.Number) bool {
+	if ap.segs.cur == nil || ap.segs.cur.file.Segment != n {
 		return true
 	}
-	l.appender.leave = n
+	ap.leave = n
 	return false
 }
 
 // RepairMetadata schedules a job that rewrites the manifest and the hard state from memory.
-func (l *Log) RepairMetadata() { l.checkpoints.repairDue, l.stalled = true, false }
+func (l *Log) RepairMetadata() { l.checkpoints.scheduleRepair() }
 
 // RepairingMetadata reports whether that job is still pending.
 func (l *Log) RepairingMetadata() bool { return l.checkpoints.repairDue }
@@ -99,7 +101,7 @@ func (l *Log) DropThrough(i segment.Index) {
 		panic(fmt.Sprintf("bug: wal: entry %d is dropped, and the newest snapshot is at %d", i, l.entries.snap.Index))
 	}
 	if i > l.entries.base.Index {
-		l.compactor.through = max(l.compactor.through, i)
+		l.compactor.dropThrough(i)
 		l.Trim()
 	}
 }
@@ -107,14 +109,16 @@ func (l *Log) DropThrough(i segment.Index) {
 // Evict schedules the removal of segment n and all before it, copying their live bodies forward however many there are.
 // The removal waits until a snapshot covers the segment and all its live bodies are readable.
 func (l *Log) Evict(n segment.Number) {
-	l.compactor.evict = max(l.compactor.evict, n)
+	l.compactor.evictThrough(n)
 	l.Trim()
 }
 
 // RetakeSnapshot says that the newest snapshot, at index i, is damaged, so that a new snapshot at the same mark may
 // replace it.
-func (l *Log) RetakeSnapshot(i segment.Index) {
-	l.snaps.mu.Lock()
-	defer l.snaps.mu.Unlock()
-	l.snaps.retake = i
+func (l *Log) RetakeSnapshot(i segment.Index) { l.snaps.allowRetake(i) }
+
+func (sn *snapshotSet) allowRetake(i segment.Index) {
+	sn.mu.Lock()
+	defer sn.mu.Unlock()
+	sn.retake = i
 }

@@ -203,7 +203,7 @@ func (r *recovery) sealedOthers(before []*seg, s *seg) error {
 		defer l.segs.release(h)
 		err = segment.EachOther(h.f, s.footer, func(row segment.Row) error {
 			if row.Kind == segment.KindVoid {
-				l.bodies.voids.Add(row.Ref)
+				l.bodies.noteVoid(row.Ref)
 				return nil
 			}
 			s.PushCut(row.Pos, row.Index)

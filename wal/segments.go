@@ -136,6 +136,9 @@ func (ss *segmentSet) facts() segFacts {
 	return named
 }
 
+// wantNext notes that an append waits for the next segment.
+func (ss *segmentSet) wantNext() { ss.wanted = true }
+
 type segFacts map[segment.Number]segment.Index
 
 // addReady adds a new, empty segment.
@@ -371,6 +374,9 @@ func (ss *segmentSet) park() bool {
 	}
 	return len(ss.retired) == 0
 }
+
+// beginClose lets the last appends of Close open their file even if the file cache is full.
+func (ss *segmentSet) beginClose() { ss.closing = true }
 
 // close closes every file. A file that a reader still holds is closed when it is released.
 func (ss *segmentSet) close() {
