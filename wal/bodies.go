@@ -2,6 +2,7 @@ package wal
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"weida/segment"
@@ -18,6 +19,7 @@ type bodyTable struct {
 	flush *flushTracker
 	segs  *segmentSet
 
+	// NewBody deletes from large on any goroutine, so even the owner holds segs.mu to read it.
 	large        map[segment.BodyRef]*largeBody
 	voids        index.RefSet              // tombstones
 	pending      index.RefSet              // inline bodies that no entry names yet
@@ -135,8 +137,7 @@ func (bt *bodyTable) holds(c segment.Commit) (bool, error) {
 		return true, nil
 	}
 	if c.Large {
-		b := bt.large[c.Ref]
-		return b != nil && !b.unproved(), nil
+		return bt.holdsLarge(c.Ref), nil
 	}
 	if bt.pending.Has(c.Ref) {
 		return true, nil
@@ -172,8 +173,22 @@ func (bt *bodyTable) hasLarge(a *Append, ref segment.BodyRef) bool {
 			return true
 		}
 	}
+	return bt.holdsLarge(ref) || bt.voids.Has(ref)
+}
+
+// holdsLarge reports whether the log has a finished file for the body.
+func (bt *bodyTable) holdsLarge(ref segment.BodyRef) bool {
+	bt.segs.mu.Lock()
+	defer bt.segs.mu.Unlock()
 	b := bt.large[ref]
-	return b != nil && !b.unproved() || bt.voids.Has(ref)
+	return b != nil && !b.unproved()
+}
+
+// largeBodies returns a copy of the table of large bodies, which the owner can iterate without segs.mu.
+func (bt *bodyTable) largeBodies() map[segment.BodyRef]*largeBody {
+	bt.segs.mu.Lock()
+	defer bt.segs.mu.Unlock()
+	return maps.Clone(bt.large)
 }
 
 // trimLocked forgets the body files that a trim has dropped, the pending bodies of terms before the snapshot's, and the

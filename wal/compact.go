@@ -167,7 +167,7 @@ func (cp *compactor) planTrim() trimPlan {
 		p.segs = append(p.segs, s)
 		p.chain = s.chain
 	}
-	for ref, b := range cp.bodies.large {
+	for ref, b := range cp.bodies.largeBodies() {
 		if b.index == 0 && b.live == 0 && ref.Term < cp.deadTerm {
 			p.bodies = append(p.bodies, ref)
 			continue

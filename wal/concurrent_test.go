@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"weida/fsync"
+	"weida/fsync/memfs"
 	"weida/segment"
 )
 
@@ -54,4 +55,33 @@ func TestTrimDuringScrub(t *testing.T) {
 	if l.First() != 2 {
 		t.Fatalf("the log begins with entry %d, want 2", l.First())
 	}
+}
+
+// NewBody, on any goroutine, forgets a file that a crash may have left unfinished. The race detector fails this test if
+// the owner meanwhile reads the table of large bodies without the mutex.
+func TestNewBodyDuringOwnerReads(t *testing.T) {
+	c := commitOf(segment.BodyRef{Term: 1, Seq: 1}, 150_000, true)
+	p := mustProcess(t, memfs.New(), processOptions{})
+	_, err := p.log.NewBody(c.Ref, c.Length)
+	must(t, errors.Join(err, p.log.Close()))
+	l, err := p.store.OpenLog(testGroup)
+	must(t, err)
+
+	done := make(chan error, 1)
+	go func() {
+		_, err := l.NewBody(c.Ref, c.Length)
+		done <- err
+	}()
+	if held, err := l.Holds(c); held || err != nil {
+		t.Errorf("Holds = %v, %v for an unfinished body", held, err)
+	}
+	entry := segment.Entry{Index: 1, Term: 1, Data: segment.AppendData(nil, []segment.Commit{c}, nil)}
+	if err := l.Append(&Append{Entries: []segment.Entry{entry}}); !errors.Is(err, ErrAbsent) {
+		t.Errorf("Append = %v for an entry that names an unfinished body", err)
+	}
+	l.DropUnnamed(1)
+	if j := l.Job(); j != nil {
+		t.Errorf("job %q is offered, but nothing can be dropped", j.Kind)
+	}
+	must(t, <-done)
 }
