@@ -1,14 +1,12 @@
 package wal
 
 import (
-	"bytes"
 	"errors"
 	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
 
-	"weida/fsync"
 	"weida/fsync/memfs"
 	"weida/segment"
 )
@@ -16,17 +14,9 @@ import (
 // A scrub that reports a damaged body reads the pending set, which a trim changes. The race detector fails this test
 // if the trim does that without the mutex.
 func TestTrimDuringScrub(t *testing.T) {
-	disk, p := newScrubbed(t, 24)
+	_, p := newScrubbed(t, 24)
 	l, ref := p.log, segment.BodyRef{Term: 1, Seq: 12}
 	l.Release(ref) // the scrub consults the pending set only for a body that is not retained
-	path := l.segPath(l.segs.segmentOf(12).file.Segment)
-	raw, err := disk.Bytes(path)
-	must(t, err)
-	at := bytes.Index(raw, payload(ref, 300))
-	f, err := disk.Open(path, fsync.ReadWrite)
-	must(t, err)
-	_, err = f.WriteAt([]byte{^raw[at]}, int64(at))
-	must(t, errors.Join(err, f.Sync(), f.Close()))
 
 	var reports atomic.Int64
 	var stop atomic.Bool
@@ -39,15 +29,12 @@ func TestTrimDuringScrub(t *testing.T) {
 	var scrubs sync.WaitGroup
 	defer scrubs.Wait()
 	defer stop.Store(true)
+	// Only the report is repeated. A whole scrub shares the pools of package fmt with the trim, which orders them too.
+	s := l.NewScrub(func(Damage) { reports.Add(1) })
+	v := s.segmentNow(l.segs.segmentOf(12).file.Segment)
 	scrubs.Go(func() {
 		for !stop.Load() {
-			var found []Damage
-			_, _, err := l.NewScrub(func(d Damage) { found = append(found, d) }).Step(1 << 30)
-			if err != nil || len(found) != 1 || found[0].Ref != ref {
-				t.Errorf("the scrub found %+v, %v; want body %v", found, err, ref)
-				stop.Store(true)
-			}
-			reports.Add(1)
+			s.reportBody(&scrubFile{segment: v.n}, nil, v, ref, 0, &segment.CorruptError{})
 		}
 	})
 	l.DropThrough(1)
