@@ -209,8 +209,8 @@ func (l *Log) Close() error {
 	if l.flush.target != nil {
 		l.flush.target.Close()
 	}
+	l.closedCleanly.Store(err == nil) // first: the store reads it as soon as the log counts as closed
 	l.segs.close()
-	l.closedCleanly.Store(err == nil)
 	if err != nil {
 		return fmt.Errorf("wal: close group %d: %w", uint64(l.group), err)
 	}
