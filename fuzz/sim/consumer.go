@@ -9,6 +9,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
+	"weida/wal"
 )
 
 // consumer is a consuming client. It keeps one stream open and settles what it gets.
@@ -189,6 +190,7 @@ func (s *consumerStream) deliver(e queue.Effect) {
 	}
 	switch {
 	case s.n.fs.Dead():
+	case errors.Is(err, wal.ErrAbsent) && isClosed(s.term.Done()): // a follower may never get a body that is settled
 	case err != nil:
 		s.n.fail("Q2 %v cannot read the body of offset %d: %v", s.r, e.Offset, err)
 	default:
@@ -202,7 +204,7 @@ func (s *consumerStream) Settled(f wire.Settled) {
 	d := delivery{f.Offset, f.Attempt}
 	verb, ok := s.settling[d]
 	switch delete(s.settling, d); {
-	case s.n.fs.Dead():
+	case s.n.fs.Dead(), !ok && isClosed(s.term.Done()): // another leader may use the session's number again
 		return
 	case !ok:
 		s.n.fail("Q12 %v: the settle of %+v by %v is answered twice, or was never sent", s.r, d, s.client)
