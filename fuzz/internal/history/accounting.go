@@ -62,7 +62,7 @@ func (a *accounting) located(offset uint64) (old bool) {
 // audit checks an audit and starts a new window. unseen is how many messages may have been stored in the window at
 // positions that were never reported.
 func (a *accounting) audit(e *Audit, unseen uint64) {
-	comparable := !a.mayRewind(a.since.began)
+	intact := !a.mayRewind(a.since.began)
 	for _, p := range a.since.purges {
 		a.checked(Purges)
 		n := uint64(0)
@@ -71,14 +71,14 @@ func (a *accounting) audit(e *Audit, unseen uint64) {
 				n++
 			}
 		}
-		if n > p.left && comparable {
+		if n > p.left && intact {
 			a.violate(Purges, []mark{p.mark}, "%v: a purge left %d messages, but %d older ones remain", a.scope, p.left, n)
 		}
 	}
 	if e.Counters != nil {
 		a.checked(Counts)
 		a.checkSums(e)
-		if a.known && comparable {
+		if a.known && intact {
 			a.checkWindow(e.Counters, unseen)
 		}
 		a.base = *e.Counters

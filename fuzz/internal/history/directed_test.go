@@ -9,7 +9,7 @@ import (
 	"weida/broker/wire"
 )
 
-// script is a history that is written down by hand: one producer, one queue, every call with its answer.
+// script builds a fixed history with one producer and one queue.
 type script struct {
 	lines []Line
 	ref   uint64
@@ -40,8 +40,8 @@ func (s *script) fault(k FaultKind, over bool, nodes ...string) {
 	}
 }
 
-// looked shows messages of p at offsets that are one below their sequences.
-func (s *script) looked(seqs ...uint64) {
+// audit lists messages of p, each at the offset one below its sequence.
+func (s *script) audit(seqs ...uint64) {
 	e := &Audit{Queue: scripted}
 	for _, seq := range seqs {
 		e.Messages = append(e.Messages, Stored{seq - 1, 1, sentBy("p", seq)})
@@ -61,7 +61,7 @@ func (s *script) dump(node string, at DumpAt, seqs ...uint64) {
 }
 
 func (s *script) broken() (list []string) {
-	r := judge(s.lines, 30)
+	r := checkLines(s.lines, 30)
 	for _, x := range rules {
 		if x.Rule != Liveness && r.Rules[x.Rule].Broken > 0 {
 			list = append(list, string(x.Rule))
@@ -70,8 +70,7 @@ func (s *script) broken() (list []string) {
 	return list
 }
 
-// What evidence may cost is decided by evidence and faults alone (nats-server 7564: what was confirmed as flushed is
-// there after all nodes lost power, and of what was only written it is said exactly what is gone).
+// Only a message's evidence and the later faults decide whether it may be lost (nats-server 7564).
 func TestWhatFaultsMayCost(t *testing.T) {
 	written, flushed := wire.Stored(wire.Written), wire.Stored(wire.Flushed)
 	two, twoFlushed := wire.Replicated(2, wire.Written), wire.Replicated(2, wire.Flushed)
@@ -111,33 +110,33 @@ func TestWhatFaultsMayCost(t *testing.T) {
 			s.stored(3, 2, 1, c.e)
 			c.fault(s)
 			s.stored(4, 3, 1, c.e)
-			s.looked(1, 2, 4)
+			s.audit(1, 2, 4)
 			if got := strings.Join(s.broken(), " "); got != c.want {
-				t.Errorf("broken are %q, want %q\n%s", got, c.want, judge(s.lines, -1).Table())
+				t.Errorf("violated %q, want %q\n%s", got, c.want, checkLines(s.lines, -1).Table())
 			}
 		})
 	}
 }
 
-// A fault from before a message costs it nothing, and one that is not over may.
+// A fault that ended before a message was sent does not excuse its loss. One that is still in progress does.
 func TestFaultsOfBefore(t *testing.T) {
 	s := &script{}
 	s.fault(PowerCut, true, "n1")
 	s.stored(1, 0, 1, wire.Stored(wire.Written))
-	s.looked()
+	s.audit()
 	if got := s.broken(); len(got) != 1 || got[0] != "Q2" {
 		t.Errorf("a cut of before: %v", got)
 	}
 	s = &script{}
 	s.fault(PowerCut, false, "n1")
 	s.stored(1, 0, 1, wire.Stored(wire.Written))
-	s.looked()
+	s.audit()
 	if got := s.broken(); len(got) != 0 {
 		t.Errorf("a cut under way: %v", got)
 	}
 }
 
-// The kind of a loss names the bug.
+// Losses are classified by their position among the surviving messages.
 func TestPartsOfLosses(t *testing.T) {
 	for _, c := range []struct {
 		there []uint64
@@ -154,8 +153,8 @@ func TestPartsOfLosses(t *testing.T) {
 		for seq := range uint64(5) {
 			s.stored(seq+1, seq, 1, wire.Stored(wire.Flushed))
 		}
-		s.looked(c.there...)
-		r := judge(s.lines, -1)
+		s.audit(c.there...)
+		r := checkLines(s.lines, -1)
 		var got map[Part]int
 		for _, l := range r.Lost {
 			got = l.Parts
@@ -169,8 +168,7 @@ func TestPartsOfLosses(t *testing.T) {
 	}
 }
 
-// Evidence is compared with disks: images after a power cut hold what was flushed, those after a kill what was written,
-// and neither is asked for what was confirmed later.
+// After a power cut the disks must hold what was flushed, and after a kill what was written. Later messages are exempt.
 func TestEvidenceAgainstDisks(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -201,13 +199,13 @@ func TestEvidenceAgainstDisks(t *testing.T) {
 			}
 			s.stored(3, 2, 1, wire.Replicated(3, wire.Flushed))
 			if got := strings.Join(s.broken(), " "); got != c.want {
-				t.Errorf("broken are %q, want %q", got, c.want)
+				t.Errorf("violated %q, want %q", got, c.want)
 			}
 		})
 	}
 }
 
-// A snapshot holds what it says, and what was taken out before it.
+// A snapshot holds the messages that it lists.
 func TestEvidenceInSnapshots(t *testing.T) {
 	for _, c := range []struct {
 		held []Run
@@ -218,12 +216,12 @@ func TestEvidenceInSnapshots(t *testing.T) {
 		s.note(&Dump{Node: "n1", Group: 7, At: AtStop, Base: 9, Next: 6, Held: c.held})
 		s.note(&DumpEnd{Node: "n1", Group: 7, Last: 9, Next: 6})
 		if got := strings.Join(s.broken(), " "); got != c.want {
-			t.Errorf("%v: broken are %q, want %q", c.held, got, c.want)
+			t.Errorf("%v: violated %q, want %q", c.held, got, c.want)
 		}
 	}
 }
 
-// Results that each rule for itself allows, and that no one order explains.
+// Results that satisfy every other rule can still be non-linearizable.
 func TestNoOrder(t *testing.T) {
 	e := wire.Replicated(2, wire.Flushed)
 	reversed := func(s *script) {
@@ -262,7 +260,7 @@ func TestNoOrder(t *testing.T) {
 			s := &script{}
 			c.do(s)
 			if got := strings.Join(s.broken(), " "); got != c.want {
-				t.Errorf("broken are %q, want %q", got, c.want)
+				t.Errorf("violated %q, want %q", got, c.want)
 			}
 		})
 	}

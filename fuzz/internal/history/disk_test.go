@@ -145,7 +145,7 @@ func TestDumpDisk(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		r := judge(x.lines, 0)
+		r := checkLines(x.lines, 0)
 		if !r.OK() || r.Counted.Dumps != 3 || r.Rules[Held].Judged < 160 || r.Rules[Agreement].Judged < 240 {
 			t.Fatalf("%s\n%v", r.Table(), r.Safety)
 		}
@@ -157,7 +157,7 @@ func TestDumpDisk(t *testing.T) {
 				x.lines[i].Event = &c
 			}
 		}
-		if r := judge(x.lines, 0); r.Rules[Held].Broken != 80 {
+		if r := checkLines(x.lines, 0); r.Rules[Held].Broken != 80 {
 			t.Errorf("%d messages are on fewer disks than was said, and %d are seen", 80, r.Rules[Held].Broken)
 		}
 		x.lines = lines

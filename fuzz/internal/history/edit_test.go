@@ -6,8 +6,6 @@ import (
 	"pgregory.net/rapid"
 )
 
-// This file is how mutations change the lines of a world.
-
 // pick draws an event of one type for which so holds, nil for any, and returns its place; -1 if there is none.
 func pick[E any](w *world, so func(*E) bool) (int, *E) {
 	var list []int
@@ -56,7 +54,7 @@ func (w *world) sendings(s *Stored) (n int) {
 	return n
 }
 
-// erase takes everything out that was seen or done of an offset, but for the answer to its publisher.
+// erase removes every trace of an offset except the answer to its publisher.
 func (w *world) erase(offset uint64) {
 	refs := make(map[uint64]bool)
 	w.rewrite(func(e Event) Event {

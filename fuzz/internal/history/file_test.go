@@ -49,7 +49,7 @@ func samples() []Event {
 	}
 }
 
-// What is written is read again, of all kinds, in the order of time across files.
+// Every kind of event is read back as written, in time order across files.
 func TestFilesSurvive(t *testing.T) {
 	dir := t.TempDir()
 	var want []Line
@@ -92,7 +92,7 @@ func TestFilesSurvive(t *testing.T) {
 	}
 }
 
-// A history that is not whole is refused: what is missing is not silence.
+// An incomplete or damaged history is rejected.
 func TestDamagedFilesAreRefused(t *testing.T) {
 	good := `{"t":5,"client":"c","event":"healed"}` + "\n"
 	for _, c := range []struct{ text, want string }{

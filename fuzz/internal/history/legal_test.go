@@ -9,8 +9,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// judge checks lines; linear is up to how many operations one order of them is looked for.
-func judge(lines []Line, linear int) *Report {
+// checkLines checks a history. linear is Options.LinearMax.
+func checkLines(lines []Line, linear int) *Report {
 	c := New(Options{LinearMax: linear, LinearTime: time.Second})
 	for i := range lines {
 		c.Add(&lines[i])
@@ -24,22 +24,22 @@ var shapes = map[string]shape{
 	"OwnedWritten": {owned: true, written: true},
 }
 
-// Random histories of a cluster that does nothing wrong pass, and all that can be judged is.
+// Random histories of a correct cluster violate no rule.
 func TestLegalHistoriesPass(t *testing.T) {
 	for name, s := range shapes {
 		t.Run(name, func(t *testing.T) {
 			rapid.Check(t, func(rt *rapid.T) {
 				w := newWorld(rt, s)
 				w.run(rapid.IntRange(5, 120).Draw(rt, "steps"))
-				if r := judge(w.lines, 30); !r.OK() {
-					rt.Fatal(w.tell(r))
+				if r := checkLines(w.lines, 30); !r.OK() {
+					rt.Fatal(w.describe(r))
 				}
 			})
 		})
 	}
 }
 
-func (w *world) tell(r *Report) string {
+func (w *world) describe(r *Report) string {
 	text := r.Table()
 	for _, list := range [][]Violation{r.Safety, r.Liveness} {
 		for i := range list {

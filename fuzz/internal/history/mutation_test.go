@@ -10,17 +10,16 @@ import (
 	"weida/broker/wire"
 )
 
-// mutation makes a good history wrong in one way. It says whether it found a place for that.
+// mutation makes a valid history wrong in one way. do reports whether it found a place to apply.
 type mutation struct {
 	name string
 	rule Rule // that has to catch it
 	do   func(w *world) bool
 }
 
-// TestMutations: each lie that is told in a random good history is caught, by the rule that is for it. A cluster that
-// skips a directory's flush, tells of flushes early or forgets a rule of recovery is not made here: fuzz/sim has those.
+// Each mutation of a random valid history violates the rule that is meant to detect it.
 func TestMutations(t *testing.T) {
-	for _, m := range slices.Concat(messageLies, deliveryLies, diskLies, endLies) {
+	for _, m := range slices.Concat(messageMutations, deliveryMutations, diskMutations, endMutations) {
 		t.Run(m.name, func(t *testing.T) {
 			found := 0
 			rapid.Check(t, func(rt *rapid.T) {
@@ -30,8 +29,8 @@ func TestMutations(t *testing.T) {
 					return
 				}
 				found++
-				if r := judge(w.lines, -1); r.Rules[m.rule].Broken == 0 {
-					rt.Fatalf("rule %s sees nothing\n%s", m.rule, w.tell(r))
+				if r := checkLines(w.lines, -1); r.Rules[m.rule].Broken == 0 {
+					rt.Fatalf("rule %s sees nothing\n%s", m.rule, w.describe(r))
 				}
 			})
 			if found == 0 {
@@ -41,8 +40,8 @@ func TestMutations(t *testing.T) {
 	}
 }
 
-// messageLies are about what was published.
-var messageLies = []mutation{
+// messageMutations concern publishing.
+var messageMutations = []mutation{
 	{"ConfirmedMessageIsGone", Loss, func(w *world) bool {
 		_, a := pick[Answer](w, func(a *Answer) bool { return a.Committed })
 		w.erase(a.Offset)
@@ -143,8 +142,8 @@ var messageLies = []mutation{
 	}},
 }
 
-// deliveryLies are about consuming.
-var deliveryLies = []mutation{
+// deliveryMutations concern consuming.
+var deliveryMutations = []mutation{
 	{"SettledIsDeliveredAgain", Settles, func(w *world) bool {
 		i, s := pick[Settled](w, func(s *Settled) bool { return s.Fate == Done && w.asked(s.Ref).Verb != Release })
 		q := w.asked(s.Ref)
@@ -191,7 +190,7 @@ var deliveryLies = []mutation{
 		w.insert(i+1, &Deliver{Queue: w.q, Session: d.Session, Stored: s, Attempt: 1})
 		return true
 	}},
-	{"TheBooksForget", Counts, func(w *world) bool {
+	{"TheCountersForget", Counts, func(w *world) bool {
 		i, a := pick[Audit](w, func(a *Audit) bool { return a.Counters.Accepted > 0 })
 		c, b := *a, *a.Counters
 		b.Accepted--
@@ -200,7 +199,7 @@ var deliveryLies = []mutation{
 		w.lines[i].Event = &c
 		return true
 	}},
-	{"TheBooksInvent", Counts, func(w *world) bool {
+	{"TheCountersInvent", Counts, func(w *world) bool {
 		i, a := pick[Audit](w, func(a *Audit) bool { return a.Final })
 		c, b := *a, *a.Counters
 		b.In += 1000
@@ -211,8 +210,8 @@ var deliveryLies = []mutation{
 	}},
 }
 
-// diskLies are about replicas.
-var diskLies = []mutation{
+// diskMutations concern replicas.
+var diskMutations = []mutation{
 	{"OneReplicaTooMany", Held, func(w *world) bool {
 		i, a := pick[Answer](w, func(a *Answer) bool { return a.Evidence.Replicas == 3 })
 		if i < 0 {
@@ -270,8 +269,8 @@ var diskLies = []mutation{
 	}},
 }
 
-// endLies are about the time after the faults, and about the history itself.
-var endLies = []mutation{
+// endMutations concern liveness and the form of the history.
+var endMutations = []mutation{
 	{"NothingGoesOn", Liveness, func(w *world) bool {
 		_, h := pick[Healed](w, nil)
 		w.lines = slices.DeleteFunc(w.lines, func(l Line) bool { return l.Event == h })
@@ -292,7 +291,7 @@ var endLies = []mutation{
 	}},
 	{"SomethingIsStuck", Liveness, func(w *world) bool {
 		w.send(w.make("p1"), client.OK)
-		w.calm()
+		w.finishCalls()
 		w.audit(true)
 		return true
 	}},

@@ -7,8 +7,8 @@ import (
 	"weida/broker/wire"
 )
 
-// A queue with one replica shows what it has written; the power takes it, and a session that goes on sees its offsets
-// again, in a higher term. Without a cut, and in one term, first deliveries rise.
+// After a power cut, a queue with one replica may reuse delivered offsets in a higher term. Without a cut, or within
+// one term, first deliveries must ascend.
 func TestOffsetsAreGivenAgain(t *testing.T) {
 	for _, c := range []struct {
 		cut  bool
@@ -36,8 +36,7 @@ func TestOffsetsAreGivenAgain(t *testing.T) {
 	}
 }
 
-// What one replica had written and not flushed was committed; the power took it, and its entries are given again. Of
-// several replicas, and without a cut, an entry that was committed stays.
+// A power cut may undo a committed entry of a single replica. Without a cut, or with several replicas, it must stay.
 func TestEntriesAreGivenAgain(t *testing.T) {
 	for _, c := range []struct {
 		replicas int
@@ -64,8 +63,8 @@ func TestEntriesAreGivenAgain(t *testing.T) {
 	}
 }
 
-// A queue with one replica moves: on its way it has two, which confirm, and then one again, on another disk. What two
-// confirmed without such a change has to be on two.
+// A single-replica queue has two replicas while it moves, so a message confirmed by both may end up on one disk.
+// Without a move it must be on two.
 func TestMovedQueueHasFewerDisks(t *testing.T) {
 	for _, moves := range []bool{true, false} {
 		s := &script{}

@@ -10,7 +10,7 @@ import (
 	"weida/broker/wire"
 )
 
-// world is a cluster that does nothing wrong, and writes its history.
+// world is a model of a correct cluster that generates random histories.
 type world struct {
 	rt    *rapid.T
 	lines []Line
@@ -92,7 +92,7 @@ func (w *world) note(client string, e Event) {
 	w.lines = append(w.lines, Line{T: w.t, Client: client, Event: e})
 }
 
-// run does so many things, and then everything comes to its end.
+// run takes random steps and then finishes the history.
 func (w *world) run(steps int) {
 	for range steps {
 		switch w.pick(14) {
@@ -119,24 +119,24 @@ func (w *world) run(steps int) {
 
 // finish heals, drains and looks.
 func (w *world) finish() {
-	w.calm()
+	w.finishCalls()
 	w.note("faults", &Healed{})
 	w.send(w.make("p1"), client.OK)
-	w.calm()
+	w.finishCalls()
 	for i := range w.msgs {
 		if !w.msgs[i].out {
-			w.hand(uint64(i))
+			w.deliverAt(uint64(i))
 			w.settleOne(w.last(uint64(i)), Accept, Done)
 		}
 	}
-	w.calm()
+	w.finishCalls()
 	w.audit(true)
 	w.note("admin", &Health{})
 	w.dumps()
 }
 
-// calm lets everything end.
-func (w *world) calm() {
+// finishCalls answers all open calls.
+func (w *world) finishCalls() {
 	for len(w.open) > 0 {
 		w.finishOne()
 	}
@@ -175,7 +175,7 @@ func (w *world) publish() {
 	w.send(w.make(producer), outcome)
 }
 
-// again sends one once more that nobody knows the end of.
+// again resends a message whose outcome is unknown.
 func (w *world) again() {
 	if len(w.doubt) > 0 {
 		i := w.pick(len(w.doubt))
@@ -265,12 +265,12 @@ func (w *world) deliver() {
 		}
 	}
 	if len(list) > 0 {
-		w.hand(list[w.pick(len(list))])
+		w.deliverAt(list[w.pick(len(list))])
 	}
 }
 
-// hand delivers a message, as a new attempt. A message that is first delivered is that at the cursor.
-func (w *world) hand(offset uint64) {
+// deliverAt delivers a new attempt of a message. First deliveries are in offset order.
+func (w *world) deliverAt(offset uint64) {
 	m := &w.msgs[offset]
 	if m.attempt == 0 && w.cursor <= int(offset) {
 		w.cursor = int(offset) + 1
@@ -333,7 +333,7 @@ func (w *world) settleOne(x try, verb Verb, fate Fate) {
 	w.open = append(w.open, func() { w.note("k", &Settled{Ref: ref, Fate: fate}) })
 }
 
-// fault does something to one node. What it costs, it costs a queue with one replica.
+// fault injects a fault on one node. Only a queue with one replica loses anything.
 func (w *world) fault() {
 	kind := []FaultKind{Kill, PowerCut, Pause}[w.pick(3)]
 	ref := w.refs()
@@ -347,7 +347,7 @@ func (w *world) fault() {
 }
 
 func (w *world) audit(final bool) {
-	w.calm()
+	w.finishCalls()
 	w.sess++
 	b := w.counters
 	e := &Audit{Queue: w.q, Final: final, Counters: &b}
@@ -360,7 +360,7 @@ func (w *world) audit(final bool) {
 	w.note("admin", e)
 }
 
-// dumps are what all disks hold when the nodes have stopped, after all is replicated.
+// dumps records the disks of all nodes after a clean stop.
 func (w *world) dumps() {
 	for _, node := range w.nodes {
 		w.note("dumps", &Dump{Node: node, Group: 7, At: AtStop, Idle: true})

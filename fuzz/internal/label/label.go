@@ -1,7 +1,6 @@
 package label
 
 import (
-	"bytes"
 	"fmt"
 	"math/rand/v2"
 
@@ -48,21 +47,4 @@ func fill(rng *rand.Rand, n int) []byte {
 		}
 	}
 	return b[:n]
-}
-
-// Read returns a body's label, or nil if it has none or its length or digest is wrong.
-func Read(body []byte) *Label {
-	head, _, found := bytes.Cut(body[:min(len(body), MinLength)], []byte("\n"))
-	if !found {
-		return nil
-	}
-	rest := body[len(head)+1:]
-	var l Label
-	var digest uint64
-	_, err := fmt.Sscanf(string(head)+"\n", form, &l.Run, &l.Queue, &l.UID, &l.Producer, &l.Seq, &l.Message,
-		&l.Length, &digest)
-	if err != nil || l.Length != len(body) || digest != xxh3.Hash(rest) {
-		return nil
-	}
-	return &l
 }
