@@ -366,7 +366,9 @@ func TestAbandonedOpeningFencesNobody(t *testing.T) {
 		p.until("the attempt has ended", streams(1))
 	}
 	answer <- &wire.Error{Code: wire.Stopping}
-	<-answer
+	if err := <-answer; err == nil {
+		t.Fatal("the stale instance was registered")
+	}
 	p.say(1, 1, "x")
 	p.storedAt(1, 0)
 }

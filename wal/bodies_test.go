@@ -136,8 +136,8 @@ func TestHolderRandom(t *testing.T) {
 	must(t, s.store.Close())
 }
 
-// TestDroppedBodyIsAbsent looks a body up just before its segment is dropped. Afterwards the body is absent and no entry
-// may name it.
+// TestDroppedBodyIsAbsent looks a body up just before its segment is dropped. Afterwards the body is absent and no
+// entry may name it.
 func TestDroppedBodyIsAbsent(t *testing.T) {
 	s := newTestQueue(t, 8<<10)
 	s.take(60, 256, 0)

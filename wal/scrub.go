@@ -532,7 +532,6 @@ type spanCheck struct {
 	seen  map[segment.Index]bool
 	at    int64 // of the first damage
 	cause error // of the first damage; nil if there is none
-
 }
 
 func (h *spanCheck) note(pos int64, err error) {

@@ -85,8 +85,10 @@ var outcomeNames = [outcomesEnd]string{"done", "refused", "not_committed", "inde
 // number of requests at a time.
 func NewHandler(n Node, o Options) http.Handler {
 	o = o.withDefaults()
-	h := &handler{node: n, o: o, mutating: make(chan struct{}, o.MutationsMax), origin: originCheck{log: o.Log,
-		now: time.Now}}
+	h := &handler{node: n, o: o, mutating: make(chan struct{}, o.MutationsMax), origin: originCheck{
+		log: o.Log,
+		now: time.Now,
+	}}
 	h.metrics = newMetrics(h)
 	h.routes = h.routesOf()
 	return h

@@ -217,7 +217,8 @@ func (t *nodeTable) withoutLost(c *Lost, step Step, rows []Replica) ([]Replica, 
 // configuration, rest is the membership without it. Once it has left, stuck is true. That is final even for a leader
 // with a stale registry, because only a learner can become a voter.
 func (t *nodeTable) withoutUnpromotable(step Step, rows []Replica, have []Member, version uint64) (rest []Replica,
-	stuck bool) {
+	stuck bool,
+) {
 	if step != Switching || !sameVoters(rows, have, version) {
 		return nil, false
 	}

@@ -178,7 +178,7 @@ func (p *Producer) Command(f *wire.Publish) []byte {
 func (p *Producer) NewBody(n int64) (raftstore.BodyWriter, error) {
 	body, err := p.q.Group().NewBody(n)
 	if err != nil {
-		p.explain(err)
+		_ = p.explain(err) // ends the stream if the queue has moved
 	}
 	return body, err
 }

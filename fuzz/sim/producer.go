@@ -34,7 +34,8 @@ type producer struct {
 
 // wants are the requests that producers choose from. The zero Want takes the stream's default.
 var wants = []wire.Want{
-	{}, wire.Accepted(), wire.Stored(wire.Written), wire.Stored(wire.Flushed), wire.Replicated(2, wire.Flushed),
+	{},
+	wire.Accepted(), wire.Stored(wire.Written), wire.Stored(wire.Flushed), wire.Replicated(2, wire.Flushed),
 	wire.Replicated(2, wire.Written), wire.Replicated(3, wire.Flushed), wire.Replicated(5, wire.Flushed),
 }
 

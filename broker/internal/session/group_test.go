@@ -295,6 +295,7 @@ var second = NodeAddress{Fingerprint: endpoint.Fingerprint{2}, Host: "n2.example
 func (r secondNode) Node(id raftstore.NodeID) (NodeAddress, bool) {
 	return second, !r.unknown && id == 2
 }
+
 func (r secondNode) Queue(name string) (NodeAddress, bool) {
 	return second, !r.unknown && name == "far"
 }

@@ -168,8 +168,10 @@ var badNodes = []badRow{
 	{"seeds", func(f *Facts) { f.Seeds.Why = "no" }, Skipped, "no"},
 	{"seeds", func(f *Facts) { f.Key.Bad = "torn" }, Skipped, "could not be read"},
 	{"port udp", func(f *Facts) { f.Ports[0].Bad = "address already in use" }, Fail, "already in use"},
-	{"port tcp", func(f *Facts) { f.Ports[1].Bad = "cannot assign requested address" }, Fail,
-		"not an address of this machine"},
+	{
+		"port tcp", func(f *Facts) { f.Ports[1].Bad = "cannot assign requested address" }, Fail,
+		"not an address of this machine",
+	},
 	{"port tcp", func(f *Facts) { f.Ports[1].Why = "no" }, Skipped, "no"},
 	{"peer n2", func(f *Facts) { f.Peers[0].NoName = "no such host" }, Fail, "does not resolve"},
 	{"peer n2", func(f *Facts) { f.Peers[0].Proved = "sha256:x" }, Fail, "another node"},

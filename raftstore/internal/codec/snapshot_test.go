@@ -21,8 +21,11 @@ func sampleHead() SnapshotHead {
 			LearnersNext: []base.ReplicaID{3}, AutoLeave: true,
 		},
 		Members: []base.Member{
-			{Replica: 1, Node: 10}, {Replica: 2, Node: 20}, {Replica: 3, Node: 30},
-			{Replica: 7, Node: 40, Learner: true}, {Replica: 900, Node: 50},
+			{Replica: 1, Node: 10},
+			{Replica: 2, Node: 20},
+			{Replica: 3, Node: 30},
+			{Replica: 7, Node: 40, Learner: true},
+			{Replica: 900, Node: 50},
 		},
 	}
 }
@@ -53,7 +56,8 @@ func TestSnapshotFile(t *testing.T) {
 		t.Fatalf("%+v, %v", f.Head, err)
 	}
 	want := []BodyRun{
-		{First: fixture.Ref(1, 4), N: 3}, {First: fixture.Ref(2, 1), N: 1 << 40},
+		{First: fixture.Ref(1, 4), N: 3},
+		{First: fixture.Ref(2, 1), N: 1 << 40},
 		{First: src.Large[0].Ref, N: 1, Large: src.Large[0]},
 	}
 	for _, w := range want {

@@ -243,8 +243,8 @@ func TestSenderStall(t *testing.T) {
 }
 
 // sending reports whether any transfer is active or waiting.
-func (c *sender) sending() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return len(c.active)+len(c.waiting) > 0
+func (s *sender) sending() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.active)+len(s.waiting) > 0
 }
