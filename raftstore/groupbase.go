@@ -344,9 +344,9 @@ func (g *groupBase) applyEntry(p *plan, t Term, i Index, data []byte) error {
 	return nil
 }
 
-// tellMarks calls Machine.Moved if the marks changed, after it has asserted the invariants on which all evidence rests.
+// reportMarks calls Machine.Moved if the marks changed. It first asserts the invariants that evidence depends on.
 // Written and Flushed may decrease, when a new leader replaces an uncommitted suffix.
-func (g *groupBase) tellMarks() {
+func (g *groupBase) reportMarks() {
 	now, before := &g.marks, &g.told
 	switch {
 	case *now == *before:

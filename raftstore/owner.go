@@ -231,14 +231,14 @@ func (o *owner) apply(p *plan) {
 	o.entries = o.entries[:0]
 }
 
-// moved is step 7.
+// moved is step 7: it reports the watermarks to the machine.
 func (o *owner) moved() {
 	if o.marks.Written < o.told.Written || o.marks.Flushed < o.told.Flushed {
 		panic(fmt.Sprintf("bug: raftstore: a mark decreased: %+v after %+v", o.marks, o.told))
 	}
 	o.noSpaceErr = o.checkFreeSpace()
 	o.publish()
-	o.tellMarks()
+	o.reportMarks()
 	o.freeWritten()
 }
 

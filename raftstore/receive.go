@@ -27,7 +27,7 @@ type nodes struct {
 type nodeState struct {
 	up          bool
 	incarnation uint64
-	// epoch increases whenever the node comes or goes. An acknowledgement from an earlier epoch is no evidence.
+	// epoch increases whenever the node goes up or down. An acknowledgement from an earlier epoch does not count.
 	epoch uint64
 	// disk is the state that the node announced at the tick diskAt.
 	disk   DiskState

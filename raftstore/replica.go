@@ -112,15 +112,15 @@ func (r *replica) stepDown() {
 	}
 	r.bodies.stopPushes()
 	if r.halted == nil {
-		r.tellRole()
+		r.reportRole()
 		r.reads.fail(r.lead.notLeader())
 		r.refuseAll(r.lead.notLeader())
 	}
 }
 
-// tellRole calls Machine.Role if the role changed. It updates Status first, because the machine may wake goroutines
+// reportRole calls Machine.Role if the role changed. It updates Status first, because the machine may wake goroutines
 // that read it.
-func (r *replica) tellRole() {
+func (r *replica) reportRole() {
 	if r.halted == nil && r.lead.update() {
 		r.publishReplication()
 		r.machine.Role(r.lead.told.role, r.lead.told.term, r.lead.told.leader)

@@ -135,7 +135,7 @@ func (r *replica) failAll(why error) {
 	r.refuseAll(why)
 }
 
-// receive checks one message from a peer and passes it on, appends to the gate and the others to raft.
+// receive checks one message from a peer and passes it on. An append goes to the gate, any other message to raft.
 func (r *replica) receive(in *inboundMessage) (cost int) {
 	if in.refused != 0 {
 		r.peers.unreachable(in.from)
@@ -336,7 +336,7 @@ func (r *replica) writeCommitIndex() {
 	}
 }
 
-// wrote is step 5.
+// wrote reports whether this round appended to the log, so that step 5 must request a flush.
 func (r *replica) wrote() bool { return r.appended }
 
 // apply is step 6: it applies the committed entries in order, and reports that to raft.
@@ -344,7 +344,7 @@ func (r *replica) apply(p *plan) {
 	if len(r.applies) == 0 || r.halted != nil {
 		return
 	}
-	r.tellRole()
+	r.reportRole()
 	for i, m := range r.applies {
 		r.applies[i] = nil
 		for _, e := range m.GetEntries() {
@@ -389,12 +389,12 @@ func (r *replica) applyOne(p *plan, e *raftpb.Entry) error {
 	return nil
 }
 
-// moved is step 7.
+// moved is step 7: it updates the watermarks and reports them to the machine.
 func (r *replica) moved() {
 	if r.halted != nil { // possibly since step 3
 		r.failAll(r.halted)
 	} else if !r.closed() {
-		r.tellRole()
+		r.reportRole()
 		m := &r.marks
 		m.Term, m.Written = r.raft.term, r.log.Last().Index
 		m.Flushed = min(r.log.Flushed().Index, m.Written)
@@ -406,13 +406,13 @@ func (r *replica) moved() {
 	}
 	r.publish()
 	r.publishReplication()
-	r.tellMarks()
+	r.reportMarks()
 	r.appended = false
 	r.reads.complete(r.last.Index)
 	r.freeWritten()
 }
 
-// beginTask is step 8. The hard state is written beside any other task, and closing waits for it.
+// beginTask is step 8. The hard state is written concurrently with any other task, and closing waits for it.
 func (r *replica) beginTask() {
 	if r.beginInstallCommit() {
 		return

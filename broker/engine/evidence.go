@@ -42,8 +42,8 @@ func (q *Queue) checkWant(want wire.Want) *wire.Error {
 	}
 }
 
-// durable returns the index up to which commands are as durable as the queue is. In a replicated group a committed
-// entry is flushed on a majority.
+// durable returns the index up to which commands have the durability that the queue is configured for. In a replicated
+// group a committed entry is flushed on a majority.
 func (m *Machine) durable() raftstore.Index {
 	if m.q.Replicated() || m.q.spec.Load().Durability == control.Written {
 		return m.marks.Applied
@@ -69,7 +69,7 @@ func (m *Machine) reached(i raftstore.Index) wire.Evidence {
 	return wire.Evidence{}
 }
 
-// replicaWait holds the committed proposals that want more replicas than have them. The shard visits them when the
+// replicaWait holds the committed proposals that are on fewer replicas than they want. The shard visits them when the
 // watermarks move, and a timer visits them at the earliest deadline.
 type replicaWait struct {
 	clock   Clock

@@ -225,6 +225,7 @@ func (p *Producer) TryPublish(b Batch) bool {
 
 var errFenced = errors.New("the producer is fenced")
 
+// propose makes one attempt to put the batch into the group's inbox. It fails if the producer is fenced.
 func (p *Producer) propose(b Batch) error {
 	p.fenceMu.Lock()
 	defer p.fenceMu.Unlock()

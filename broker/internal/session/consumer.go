@@ -322,10 +322,10 @@ func (c *consumer) chargeAhead(e *queue.Effect) time.Duration {
 func (c *consumer) read(ctx context.Context, r *wire.Reader) *wire.Error {
 	var cmds []queue.Command
 	granted := uint64(0) // by this stream
-	void := 0            // frames without effect
-	payForVoid := func() {
-		if void++; void%voidFrames == 0 {
-			c.session.throttle.pay(ctx, voidFrames*voidCost)
+	noops := 0           // frames without effect
+	payForNoop := func() {
+		if noops++; noops%noopFrames == 0 {
+			c.session.throttle.pay(ctx, noopFrames*noopCost)
 		}
 	}
 	for {
@@ -350,7 +350,7 @@ func (c *consumer) read(ctx context.Context, r *wire.Reader) *wire.Error {
 				cmds = grant(cmds, f.Limit)
 			}
 			if len(cmds) == n {
-				payForVoid()
+				payForNoop()
 			}
 		case *wire.Settle:
 			admitted, stale := c.admitSettle(false)
@@ -364,7 +364,7 @@ func (c *consumer) read(ctx context.Context, r *wire.Reader) *wire.Error {
 			case stale:
 				c.out.add(&wire.Settled{Offset: f.Offset, Attempt: f.Attempt, Code: wire.StaleSettle})
 				c.out.wake()
-				payForVoid()
+				payForNoop()
 			case !admitted:
 				return nil
 			default:

@@ -31,7 +31,7 @@ type producer struct {
 	messages  []engine.Message
 	size      int64
 	lastBatch int // the length of the previous batch, as a capacity hint
-	void      int // messages refused on admission
+	refusals  int // messages refused on admission
 }
 
 // batchBuffer is the memory of one proposal. The group frees it after the entry is written and applied.
@@ -209,8 +209,8 @@ func (p *producer) publish(ctx context.Context, m *wire.Publish) {
 	if err != nil {
 		p.refused(msg.Seq, err)
 		p.Flush()
-		if p.void++; p.void%voidFrames == 0 {
-			p.session.throttle.pay(ctx, voidFrames*voidCost)
+		if p.refusals++; p.refusals%noopFrames == 0 {
+			p.session.throttle.pay(ctx, noopFrames*noopCost)
 		}
 		if m.Large {
 			p.session.refuseBody(p.reading, m.Stream, err.Code)

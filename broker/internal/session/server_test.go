@@ -153,7 +153,7 @@ func TestKeyInDebtWaits(t *testing.T) {
 			}
 		},
 		"frames without effect": func() {
-			const settles = voidFrames + 3 // the last ones are answered after the wait
+			const settles = noopFrames + 3 // the last ones are answered after the wait
 			for k := range uint64(settles) {
 				c.send(&wire.Settle{Offset: 1 << 40, Attempt: k + 1, Term: 1, Verb: wire.Accept})
 			}

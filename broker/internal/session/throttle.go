@@ -11,19 +11,19 @@ import (
 	"weida/broker/wire"
 )
 
-// Estimates of the CPU time of work that brings nobody a message. Only their order of magnitude matters.
+// Estimates of the CPU time of work that stores or settles no message. Only their order of magnitude matters.
 const (
 	streamCost     = 150 * time.Microsecond // opening a stream
 	messageCost    = 10 * time.Microsecond  // sending a message that is not settled
 	byteCost       = 3 * time.Nanosecond    // each inline byte of such a message
 	redeliveryCost = 25 * time.Microsecond  // a delivery that returns to the queue
 	faultCost      = time.Millisecond       // extra, for a stream that a correct client would not have opened
-	voidCost       = 2 * time.Microsecond   // a frame without effect
+	noopCost       = 2 * time.Microsecond   // a frame without effect
 )
 
 const (
-	// voidFrames is how many frames without effect are charged together.
-	voidFrames = 64
+	// noopFrames is how many frames without effect are charged together.
+	noopFrames = 64
 	// trickleWait is the pause between the reads of a frame that arrives in tiny pieces.
 	trickleWait = 200 * time.Millisecond
 	// throttleBurst is the CPU time that an idle key may use without waiting.
