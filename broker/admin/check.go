@@ -97,8 +97,8 @@ func (c *Cluster) canLose(v *Verdict, g *view, node uint64) {
 		}
 	}
 	if need := len(voters)/2 + 1; left < need {
-		v.find(g.name, fmt.Sprintf("%d more voters in step", need-left),
-			"without the node %d of its %d committed voters are in step, a majority is %d", left, len(voters), need)
+		v.find(g.name, fmt.Sprintf("%d more voters in sync", need-left),
+			"without the node %d of its %d committed voters are in sync, a majority is %d", left, len(voters), need)
 	}
 }
 
@@ -143,13 +143,13 @@ func (c *Cluster) Leaderless() Verdict {
 	return v.done()
 }
 
-// UnderReplicated finds the groups that have fewer voters in step than are wanted.
+// UnderReplicated finds the groups that have fewer voters in sync than are wanted.
 func (c *Cluster) UnderReplicated() Verdict {
 	v := newVerdict(CheckUnderReplicated)
 	for _, g := range c.views() {
 		s := c.state(g)
 		if s.InStep < s.Factor {
-			why := fmt.Sprintf("%d of %d voters are in step", s.InStep, s.Factor)
+			why := fmt.Sprintf("%d of %d voters are in sync", s.InStep, s.Factor)
 			switch {
 			case strings.HasPrefix(s.Why, why):
 				why = s.Why

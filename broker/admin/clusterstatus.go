@@ -124,7 +124,8 @@ func (h *handler) clusterRoutes() []route {
 			"whether every group keeps its majority of committed voters without the node", nil, nil, ok(Verdict{}), h.canStop,
 		},
 		check(CheckLeaderless, "which groups have no leader", (*Cluster).Leaderless),
-		check(CheckUnderReplicated, "which groups have fewer voters in step than are wanted", (*Cluster).UnderReplicated),
+		check(CheckUnderReplicated, "which groups have fewer voters in sync than are wanted",
+			(*Cluster).UnderReplicated),
 	}
 }
 

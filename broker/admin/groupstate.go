@@ -257,7 +257,7 @@ func voterNodes(list []Replica) []uint64 {
 }
 
 // judge sets the health of a group that has a leader. The voters that answer decide whether it has a majority. Those
-// that are in step decide whether it is degraded.
+// that are in sync decide whether it is degraded.
 func (s *GroupState) judge(g *Group, a attendance) {
 	say := func(h GroupHealth, why, remedy string, args ...any) {
 		s.Health, s.Why, s.Remedy = h, fmt.Sprintf(why, args...), remedy
@@ -288,11 +288,11 @@ func (s *GroupState) judge(g *Group, a attendance) {
 		if a.answering-s.InStep == 1 {
 			verbs = "answers and is"
 		}
-		say(Degraded, "%d of %d voters are in step, %d more %s catching up", remedy, s.InStep, voters,
+		say(Degraded, "%d of %d voters are in sync, %d more %s catching up", remedy, s.InStep, voters,
 			a.answering-s.InStep, verbs)
 	case s.InStep < min(s.Factor, voters):
-		say(Degraded, "%d of %d voters are in step", "bring back the node of the voter that is not, or wait until it has "+
-			"caught up", s.InStep, voters)
+		say(Degraded, "%d of %d voters are in sync", "restart or reconnect the missing voters, or wait until they "+
+			"have caught up", s.InStep, voters)
 	case s.Changing:
 		say(Changing, "a change of its members is under way", "wait")
 	case voters < s.Factor:
@@ -345,14 +345,14 @@ func (c *Cluster) nameOfKey(fingerprint string) string {
 	return fingerprint
 }
 
-// attendance counts the voters of a group that answer, whether they are in step or catching up.
+// attendance counts the voters of a group that answer, whether they are in sync or catching up.
 type attendance struct {
 	heard     int // that the leader has heard from recently
 	answering int // of those, the ones whose nodes also answered this request
 }
 
 // follow computes the voters' lag, and counts those that answer. A voter whose node did not answer this request is not
-// in step, however recently its leader heard from it.
+// in sync, however recently its leader heard from it.
 func (c *Cluster) follow(s *GroupState, g *Group) (a attendance) {
 	unknown := false
 	for _, f := range g.Replication.Followers {

@@ -121,7 +121,7 @@ func TestGroupHealth(t *testing.T) {
 		why    string
 	}{
 		{"all is well", func(*Cluster) {}, Healthy, ""},
-		{"a follower is down", func(c *Cluster) { c.down(3) }, Degraded, "2 of 3 voters are in step"},
+		{"a follower is down", func(c *Cluster) { c.down(3) }, Degraded, "2 of 3 voters are in sync"},
 		{
 			"a change is not in force yet", func(c *Cluster) { c.Registry.Queues[0].Metadata.Generation += 2 }, Changing,
 			"and 1 is in force",
@@ -270,7 +270,7 @@ func TestCanStop(t *testing.T) {
 		{"the leader of three", 3, func(*Cluster) {}, 1, true, ""},
 		{"the second of three", 3, func(c *Cluster) {
 			c.down(2)
-		}, 3, false, "1 of its 3 committed voters are in step, a majority is 2"},
+		}, 3, false, "1 of its 3 committed voters are in sync, a majority is 2"},
 		{"the one that is down already", 3, func(c *Cluster) { c.down(2) }, 2, true, ""},
 		{"the second of five", 5, func(c *Cluster) { c.down(2) }, 3, true, ""},
 		{"the third of five", 5, func(c *Cluster) { c.down(2); c.down(4) }, 3, false, "2 of its 5"},
@@ -565,7 +565,7 @@ func (c *Cluster) alone(fingerprint string, said ...control.Condition) {
 	}
 }
 
-// TestSilentVoters: a voter whose node did not answer this request is not in step, however lately its leader heard it.
+// TestSilentVoters: a voter whose node did not answer this request is not in sync, however lately its leader heard it.
 func TestSilentVoters(t *testing.T) {
 	c := town(3)
 	c.disconnect(2, 3)
@@ -578,7 +578,7 @@ func TestSilentVoters(t *testing.T) {
 	}
 	c = town(3)
 	c.disconnect(3)
-	if g := c.group("queue/a"); g.Health != Degraded || g.InStep != 2 || g.Why != "2 of 3 voters are in step" {
+	if g := c.group("queue/a"); g.Health != Degraded || g.InStep != 2 || g.Why != "2 of 3 voters are in sync" {
 		t.Errorf("one does not answer: %+v", g)
 	}
 	// The third voter was never heard from. Its lag is unknown, and the second's lag of 0 does not hide that.
@@ -673,10 +673,10 @@ func TestNotServedIsACondition(t *testing.T) {
 	}
 }
 
-// A voter that answers and is catching up counts for the majority, and never as in step.
+// A voter that answers and is catching up counts for the majority, and never as in sync.
 func TestVotersThatCatchUpAnswer(t *testing.T) {
 	const wait = "wait; if it lasts, check the load, disks and network of the voters' nodes"
-	const both = "1 of 3 voters are in step, 2 more answer and are catching up"
+	const both = "1 of 3 voters are in sync, 2 more answer and are catching up"
 	for _, row := range []struct {
 		name        string
 		state       string
@@ -688,7 +688,7 @@ func TestVotersThatCatchUpAnswer(t *testing.T) {
 		{"both get a snapshot", "snapshot", func(*Cluster) {}, Degraded, both, wait},
 		{
 			"one is down", "probe", func(c *Cluster) { c.down(3) }, Degraded,
-			"1 of 3 voters are in step, 1 more answers and is catching up", "bring back the voters that do not answer",
+			"1 of 3 voters are in sync, 1 more answers and is catching up", "bring back the voters that do not answer",
 		},
 		{
 			"both are down", "probe", func(c *Cluster) { c.down(2); c.down(3) }, Unavailable,

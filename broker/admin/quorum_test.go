@@ -263,7 +263,7 @@ func TestTransfer(t *testing.T) {
 
 	path, body = post("", "n3")
 	c.queueOn(1).Replication.Followers[2].State = "snapshot"
-	if e := r.refused(http.StatusConflict, "E5012", "POST", path, body); !strings.Contains(e.Detail, "in step") {
+	if e := r.refused(http.StatusConflict, "E5012", "POST", path, body); !strings.Contains(e.Detail, "in sync") {
 		t.Errorf("%+v", e)
 	}
 	c.queueOn(1).Replication.Followers[2].State = "replicate"

@@ -104,7 +104,7 @@ var Codes = []Info{
 	},
 	{
 		NotOffered, "not_offered", "The queue cannot provide the requested persistence or number of replicas.",
-		notStored, "Request at most the evidence named in the detail; weida never lowers a request.", RetryFix,
+		notStored, "Request evidence that the queue offers; weida never lowers a request.", RetryFix,
 	},
 	{
 		NoLevel, "no_level", "Stored was asked for without a level.", notStored,
@@ -152,7 +152,7 @@ var Codes = []Info{
 	},
 	{
 		NotReached, "not_reached", "Fewer replicas than requested held the message at its deadline.",
-		"The message is in the queue, with the evidence that is attached.",
+		"The message is in the queue, with the evidence that it has reached.",
 		"Bring the missing replicas back, or request fewer. Resending it with its producer id and sequence returns " +
 			"the current evidence and stores no second copy.", RetryLater,
 	},

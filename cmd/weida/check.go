@@ -26,7 +26,7 @@ func newCheck() *cobra.Command {
 			"Includes groups whose leader does not answer.",
 			"weida check leaderless"),
 		newCheckOf(admin.CheckUnderReplicated, "", "list groups that have too few voters in sync",
-			"A voter is in sync (\"in step\") if it answers its leader and is not catching up.",
+			"A voter is in sync if it answers its leader and is not catching up.",
 			"weida check under-replicated"))
 	return cmd
 }

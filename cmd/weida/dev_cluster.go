@@ -214,10 +214,10 @@ func announceCluster(w io.Writer, dir, contextPath string, nodes []devNode) {
 	pid := quoted(filepath.Join(dir, nodes[0].file.Name, "pid"))
 	fmt.Fprintf(w, "\npublish   %s pub demo 'hello'%s --want replicated:2:flushed\n", me, with)
 	fmt.Fprintf(w, "consume   %s sub demo%s --count 1\n", me, with)
-	fmt.Fprintf(w, "who leads %s get queues -o wide%s\n", me, with)
+	fmt.Fprintf(w, "leaders   %s get queues -o wide%s\n", me, with)
 	fmt.Fprintf(w, "watch     %s status --watch%s\n", me, with)
 	fmt.Fprintf(w, "kill -9   kill -9 $(cat %s)     # one node; the others keep running\n", pid)
-	fmt.Fprintf(w, "again     %s dev restart %s%s\n", me, nodes[0].file.Name, where)
+	fmt.Fprintf(w, "restart   %s dev restart %s%s\n", me, nodes[0].file.Name, where)
 	fmt.Fprintf(w, "admin     http://%s/     # a page for your browser\n\nCtrl-C stops all %d nodes cleanly.\n",
 		nodes[0].file.Admin, len(nodes))
 }

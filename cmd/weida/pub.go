@@ -121,7 +121,9 @@ func parseWant(f pubFlags) (wire.Want, error) {
 	case f.want == "stored":
 		return want, &wire.Error{Code: wire.NoLevel}
 	case f.want == "replicated:1" || f.want == "replicated:1:flushed":
-		return want, &wire.Error{Code: wire.NotOffered, Detail: "One replica is stored, not replicated"}
+		return want, &wire.Error{
+			Code: wire.NotOffered, Detail: "Level replicated:N needs N of at least 2; for one copy, use stored:flushed",
+		}
 	}
 	return want, fmt.Errorf("--want: %w; nothing was sent", err)
 }

@@ -82,7 +82,7 @@ func (w *queueWait) run(ctx context.Context) {
 		case w.begun:
 			fmt.Fprintf(w.stderr, "queue/%s: still waiting for answers: %s\n", w.queue, why)
 		default:
-			fmt.Fprintf(w.stderr, "queue/%s: still trying for %v: %s\n", w.queue, clientRetryTime, why)
+			fmt.Fprintf(w.stderr, "queue/%s: retrying for up to %v: %s\n", w.queue, clientRetryTime, why)
 		}
 		w.printed = cmp.Or(why, w.printed)
 	}

@@ -35,7 +35,7 @@ func TestQueueWaitPrintsReasons(t *testing.T) {
 	}
 	w.begin(t.Context())
 	for _, want := range []string{noAnswer, "its copy is damaged", "nobody serves it"} {
-		if got := <-said; got != "queue/a: still trying for 30s: "+want+"\n" {
+		if got := <-said; got != "queue/a: retrying for up to 30s: "+want+"\n" {
 			t.Errorf("it said %q, not %q", got, want)
 		}
 	}

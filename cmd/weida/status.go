@@ -205,7 +205,7 @@ func statusText(c *admin.ClusterStatus, all bool) []byte {
 		}
 	}
 	w := tabwriter.NewWriter(&b, 0, 8, 2, ' ', 0)
-	fmt.Fprintln(w, "HEALTH\tGROUP\tLEADER\tIN STEP\tBEHIND\tTIME BEHIND\tTERM")
+	fmt.Fprintln(w, "HEALTH\tGROUP\tLEADER\tIN SYNC\tBEHIND\tTIME BEHIND\tTERM")
 	shown, hidden := 0, 0
 	for i := range c.Groups {
 		g := &c.Groups[i]
@@ -334,8 +334,8 @@ const remarkNames = 5
 
 // healthEffect describes each health state's effect on clients, in singular and plural.
 var healthEffect = map[admin.GroupHealth][2]string{
-	admin.Degraded:    {"goes on", "go on"},
-	admin.Changing:    {"goes on", "go on"},
+	admin.Degraded:    {"is still available", "are still available"},
+	admin.Changing:    {"is still available", "are still available"},
 	admin.Unavailable: {"is unavailable", "are unavailable"},
 	admin.Unknown:     {"is unreachable", "are unreachable"},
 }

@@ -53,7 +53,7 @@ func TestStatusShowsTroubleWithItsReason(t *testing.T) {
 		{"! node/n1 is failing (Error): on n1: cannot remove\n", true, func(c *admin.Cluster) {
 			c.Facts[0].Failures = []admin.Failure{{UID: 9, Reason: "Error", Message: "cannot remove"}}
 		}},
-		{"! control goes on: replica 1 on n1 has diverged", false, func(c *admin.Cluster) {
+		{"! control is still available: replica 1 on n1 has diverged", false, func(c *admin.Cluster) {
 			c.Facts[0].Diverged = []admin.Divergence{{Group: 1, Replica: 1, Index: 70}}
 		}},
 		{"cluster version 1; version 2 is held back by n1 (supports only version 1)\n", true, func(*admin.Cluster) {}},
@@ -84,17 +84,17 @@ func TestRemarks(t *testing.T) {
 	}
 	add("queue/one", admin.Unavailable, "its owner, n2, does not answer", "bring it back", 2)
 	for i := range 7 {
-		add(fmt.Sprintf("queue/q%d", i), admin.Degraded, "2 of 3 voters are in step", "wait", 1, 2, 3)
+		add(fmt.Sprintf("queue/q%d", i), admin.Degraded, "2 of 3 voters are in sync", "wait", 1, 2, 3)
 	}
-	add("queue/both", admin.Degraded, "3 of 5 voters are in step", "wait", 1, 2, 3, 4)
-	add("queue/here", admin.Degraded, "2 of 3 voters are in step", "wait", 1, 3)
+	add("queue/both", admin.Degraded, "3 of 5 voters are in sync", "wait", 1, 2, 3, 4)
+	add("queue/here", admin.Degraded, "2 of 3 voters are in sync", "wait", 1, 3)
 	add("queue/fine", admin.Healthy, "", "", 1, 2, 3)
 	var b bytes.Buffer
 	writeRemarks(&b, c)
 	const want = `! queue/one is unavailable: its owner, n2, does not answer; bring it back
-! queue/q0, queue/q1, queue/q2, queue/q3, queue/q4 and 2 more go on: 2 of 3 voters are in step, n2 does not answer; wait
-! queue/both goes on: 3 of 5 voters are in step, n2 and n4 do not answer; wait
-! queue/here goes on: 2 of 3 voters are in step; wait
+! queue/q0, queue/q1, queue/q2, queue/q3, queue/q4 and 2 more are still available: 2 of 3 voters are in sync, n2 does not answer; wait
+! queue/both is still available: 3 of 5 voters are in sync, n2 and n4 do not answer; wait
+! queue/here is still available: 2 of 3 voters are in sync; wait
 `
 	if b.String() != want {
 		t.Errorf("got\n%swant\n%s", b.String(), want)

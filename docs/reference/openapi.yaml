@@ -769,7 +769,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
   /v1/check/under-replicated:
     get:
-      summary: which groups have fewer voters in step than are wanted
+      summary: which groups have fewer voters in sync than are wanted
       responses:
         "200":
           description: OK

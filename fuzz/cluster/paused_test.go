@@ -87,7 +87,7 @@ func TestPausedAndCut(t *testing.T) {
 	r.within(hang, "all replicas hold everything", func() error {
 		g, err := r.group(admin.QueueGroup("q"))
 		if err == nil && (g.InStep != 3 || g.BehindEntries != 0) {
-			err = fmt.Errorf("%d are in step, one is %d entries behind", g.InStep, g.BehindEntries)
+			err = fmt.Errorf("%d are in sync, one is %d entries behind", g.InStep, g.BehindEntries)
 		}
 		return err
 	})
