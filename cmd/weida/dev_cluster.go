@@ -217,7 +217,7 @@ func announceCluster(w io.Writer, dir, contextPath string, nodes []devNode) {
 	fmt.Fprintf(w, "leaders   %s get queues -o wide%s\n", me, with)
 	fmt.Fprintf(w, "watch     %s status --watch%s\n", me, with)
 	fmt.Fprintf(w, "kill -9   kill -9 $(cat %s)     # one node; the others keep running\n", pid)
-	fmt.Fprintf(w, "restart   %s dev restart %s%s\n", me, nodes[0].file.Name, where)
+	fmt.Fprintf(w, "again     %s dev restart %s%s\n", me, nodes[0].file.Name, where)
 	fmt.Fprintf(w, "admin     http://%s/     # a page for your browser\n\nCtrl-C stops all %d nodes cleanly.\n",
 		nodes[0].file.Admin, len(nodes))
 }
