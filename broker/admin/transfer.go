@@ -99,7 +99,7 @@ func (c *Cluster) transferable(q TransferRequest) (v *view, to uint64, err error
 		}
 		if !c.inStep(v.leader, f) {
 			return nil, 0, refuse(http.StatusConflict, wire.Unsafe, "%s does not answer or is catching up, and must be in "+
-				"step first: `weida quorum describe %s --replication` shows it", q.To, q.Group)
+				"sync first: `weida quorum describe %s --replication` shows it", q.To, q.Group)
 		}
 		return v, to, nil
 	}
