@@ -29,20 +29,20 @@ type taskEnd struct {
 
 // beginTask is step 8.
 func (g *groupBase) beginTask() {
-	switch w := g.snap.writer; {
+	switch s := &g.snap; {
 	case g.phase == phaseFinished:
 	case g.phase == phaseClosed:
 		g.finish()
-	case g.task != noTask:
+	case g.task != noTask: // its worker may be setting s.writer
 	case g.phase != phaseOpen:
 		g.runTask(closeTask, g.closeLog)
-	case g.halted != nil && w == nil:
+	case g.halted != nil && s.writer == nil:
 		g.endSnapshot()
 	case g.halted != nil:
-		g.runTask(abortTask, w.Abort)
-		g.snap.writer = nil
-	case w != nil && g.snap.mark.Index <= g.marks.Flushed:
-		g.runTask(commitTask, w.Commit)
+		g.runTask(abortTask, s.writer.Abort)
+		s.writer = nil
+	case s.writer != nil && s.mark.Index <= g.marks.Flushed:
+		g.runTask(commitTask, s.writer.Commit)
 	default:
 		g.beginMaintenance(g.host.clock.Load())
 	}
