@@ -83,7 +83,7 @@ func (p *Producer) sendLarge(ctx context.Context, m Message, done func(Result)) 
 func (p *Producer) copyLocked(ctx context.Context, b *outgoingBody) {
 	to := b.target
 	p.mu.Unlock()
-	stop := context.AfterFunc(ctx, func() { to.CancelWrite(0) })
+	stop := context.AfterFunc(ctx, func() { p.cancelBody(to, b, ctx.Err()) })
 	err := p.copyOut(to, b, &p.piece)
 	stop()
 	if ctx.Err() != nil && err != nil {
@@ -186,7 +186,10 @@ func (e *readFailed) Unwrap() error { return e.error }
 // copyOut copies the body from its start. On an error it cancels the stream, and the broker refuses the message.
 func (p *Producer) copyOut(to *quic.SendStream, b *outgoingBody, memory *[]byte) (err error) {
 	defer func() {
-		if err != nil {
+		var local *readFailed
+		if errors.As(err, &local) {
+			p.cancelBody(to, b, local.error)
+		} else if err != nil {
 			to.CancelWrite(0)
 		}
 	}()
@@ -219,6 +222,17 @@ func (p *Producer) copyOut(to *quic.SendStream, b *outgoingBody, memory *[]byte)
 		return err
 	}
 	return to.Close()
+}
+
+// cancelBody cancels a body's stream for a local reason. It records the reason first, because the broker's refusal can
+// arrive at once.
+func (p *Producer) cancelBody(to *quic.SendStream, b *outgoingBody, cause error) {
+	p.mu.Lock()
+	if !b.answered && !b.whole {
+		b.cause = cause
+	}
+	p.mu.Unlock()
+	to.CancelWrite(0)
 }
 
 // rewind seeks to the start of the body if it was read before.
