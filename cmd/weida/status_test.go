@@ -92,7 +92,8 @@ func TestRemarks(t *testing.T) {
 	var b bytes.Buffer
 	writeRemarks(&b, c)
 	const want = `! queue/one is unavailable: its owner, n2, does not answer; bring it back
-! queue/q0, queue/q1, queue/q2, queue/q3, queue/q4 and 2 more are still available: 2 of 3 voters are in sync, n2 does not answer; wait
+! queue/q0, queue/q1, queue/q2, queue/q3, queue/q4 and 2 more are still available: ` +
+		`2 of 3 voters are in sync, n2 does not answer; wait
 ! queue/both is still available: 3 of 5 voters are in sync, n2 and n4 do not answer; wait
 ! queue/here is still available: 2 of 3 voters are in sync; wait
 `
