@@ -116,6 +116,10 @@ func TestCreditOfAnEarlierConsumer(t *testing.T) {
 	}
 	b.credit(51)
 	b.send(delivery(50, "x"), delivery(51, "x"))
+	// Taking 50 would grant credit for 51, so the test first waits until the client has ended the stream.
+	if f, err := b.in.Next(); err == nil {
+		t.Fatalf("got %+v, want the stream's end", f)
+	}
 	p.get(50)
 	var broke *client.ProtocolError
 	p.fails(&broke) // 51 had no credit
