@@ -39,6 +39,10 @@ func checkFrame(t *testing.T, f wire.Frame, b []byte) {
 		if f.Large && f.Length <= wire.InlineMax {
 			t.Fatalf("a large body of %d bytes", f.Length)
 		}
+	case *wire.ChannelData:
+		if f.Channel == 0 || len(f.Data) == 0 || len(f.Data) > wire.ChannelDataMax {
+			t.Fatalf("%d bytes for channel %d", len(f.Data), f.Channel)
+		}
 	case *wire.Deliver: // a short body may come as a stream, which can end with a reason
 		checkBody(t, f.Large, f.Length, f.Body)
 	}
@@ -77,6 +81,14 @@ func wireSeeds() [][]byte {
 		&wire.Settled{Offset: 17, Attempt: 1, Code: wire.StaleSettle},
 		&wire.ErrorFrame{Code: wire.UnknownQueue, Detail: "nope"},
 		&wire.BodyHead{Length: 70_000},
+		&wire.OpenChannels{},
+		&wire.ChannelLimit{Limit: 1024},
+		&wire.ChannelOpen{Channel: 1},
+		&wire.ChannelData{Channel: 1, Data: []byte("hello")},
+		&wire.ChannelWindow{Channel: 1, Limit: 1 << 20},
+		&wire.ChannelEnd{Channel: 1},
+		&wire.ChannelReset{Channel: 1},
+		&wire.ChannelStop{Channel: 1, Code: wire.Stopping},
 	} {
 		seeds = append(seeds, wire.Append(nil, f))
 	}

@@ -14,6 +14,9 @@ import (
 // ALPNMessaging is the protocol between clients and nodes. Peers have protocols of their own.
 const ALPNMessaging = "weida/1"
 
+// ALPNChannels is ALPNMessaging with channels, which carry many queues on one stream.
+const ALPNChannels = "weida/2"
+
 // The limits of a connection (docs/reference/limits.md).
 const (
 	// StreamsMax and BodyStreamsMax bound the streams that a client may have open.
@@ -126,6 +129,7 @@ func newConn(q *quic.Conn, t *Trust) (*Conn, error) {
 type DialOptions struct {
 	Identity *Identity // required
 	Trust    *Trust    // the nodes; required
+	Channels bool      // offer ALPNChannels too; Conn.Protocol tells whether the node chose it
 }
 
 // UnreachableError says that a node could not be reached, or refused this key.
@@ -190,7 +194,11 @@ func dialNode(ctx context.Context, addr string, o DialOptions, limits *quic.Conf
 	}
 	t := &quic.Transport{Conn: newSocket(udp), ConnectionIDLength: connectionIDLength}
 	check := verify(o.Trust, func(r Role) bool { return r == RoleNode }, "node")
-	q, err := dial(ctx, t, to, dialing{o.Identity, ALPNMessaging, check, limits})
+	protocol := ALPNMessaging
+	if o.Channels {
+		protocol = ALPNChannels
+	}
+	q, err := dial(ctx, t, to, dialing{o.Identity, protocol, check, limits})
 	var c *Conn
 	if err == nil {
 		c, err = newConn(q, o.Trust)
@@ -224,6 +232,9 @@ func dial(ctx context.Context, t *quic.Transport, to net.Addr, d dialing) (*quic
 	defer cancel()
 	var refused error
 	conf := tlsConfig(d.identity, d.protocol)
+	if d.protocol == ALPNChannels {
+		conf.NextProtos = append(conf.NextProtos, ALPNMessaging) // for an older node
+	}
 	conf.ServerName = "weida"
 	conf.VerifyConnection = func(s tls.ConnectionState) error { refused = d.check(s); return refused }
 	q, err := t.Dial(ctx, to, conf, d.limits)

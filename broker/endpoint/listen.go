@@ -31,6 +31,8 @@ type ListenOptions struct {
 	// Nodes lets keys that are trusted as nodes connect like clients: they forward the streams of their clients. Keys
 	// that Peers knows may always do so.
 	Nodes bool
+	// Channels makes the listener choose ALPNChannels for a client that offers it.
+	Channels bool
 	// Connections bounds the connections that are open or in their handshake; 1024 if zero.
 	Connections int
 	// OneAddress bounds the connections from one address, except loopback; 256 if zero.
@@ -154,6 +156,9 @@ func serverTLS(o ListenOptions) *tls.Config {
 		return client(s)
 	}
 	base := tlsConfig(o.Identity, o.Peers.protocols()...)
+	if o.Channels {
+		base.NextProtos = append([]string{ALPNChannels}, base.NextProtos...) // the listener's order decides
+	}
 	base.VerifyConnection = check
 	var pacer handshakePacer
 	base.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {

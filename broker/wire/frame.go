@@ -40,6 +40,14 @@ const (
 	TypeSingle        Type = 24
 	TypePublishWithin Type = 25
 	TypeOpenInstance  Type = 26
+	TypeOpenChannels  Type = 27
+	TypeChannelLimit  Type = 28
+	TypeChannelOpen   Type = 29
+	TypeChannelData   Type = 30
+	TypeChannelWindow Type = 31
+	TypeChannelEnd    Type = 32
+	TypeChannelReset  Type = 33
+	TypeChannelStop   Type = 34
 )
 
 // Limits of a frame's fields, in bytes.
@@ -76,7 +84,9 @@ var frameNames = [...]string{
 	TypeOpenPeek: "OPEN_PEEK", TypePeekEnd: "PEEK_END", TypePurge: "PURGE", TypePurged: "PURGED",
 	TypeUnsubscribe: "UNSUBSCRIBE", TypeRetire: "RETIRE", TypeDone: "DONE",
 	TypeRedirect: "REDIRECT", TypeForwarded: "FORWARDED", TypeSingle: "SINGLE", TypePublishWithin: "PUBLISH_WITHIN",
-	TypeOpenInstance: "OPEN_INSTANCE",
+	TypeOpenInstance: "OPEN_INSTANCE", TypeOpenChannels: "OPEN_CHANNELS", TypeChannelLimit: "CHANNEL_LIMIT",
+	TypeChannelOpen: "CHANNEL_OPEN", TypeChannelData: "CHANNEL_DATA", TypeChannelWindow: "CHANNEL_WINDOW",
+	TypeChannelEnd: "CHANNEL_END", TypeChannelReset: "CHANNEL_RESET", TypeChannelStop: "CHANNEL_STOP",
 }
 
 func (t Type) String() string {
@@ -114,6 +124,14 @@ var makers = [...]func() Frame{
 	TypeSingle:        func() Frame { return new(Single) },
 	TypePublishWithin: func() Frame { return &Publish{Within: 1} },
 	TypeOpenInstance:  func() Frame { return &OpenProducer{Instance: 1} },
+	TypeOpenChannels:  func() Frame { return new(OpenChannels) },
+	TypeChannelLimit:  func() Frame { return new(ChannelLimit) },
+	TypeChannelOpen:   func() Frame { return new(ChannelOpen) },
+	TypeChannelData:   func() Frame { return new(ChannelData) },
+	TypeChannelWindow: func() Frame { return new(ChannelWindow) },
+	TypeChannelEnd:    func() Frame { return new(ChannelEnd) },
+	TypeChannelReset:  func() Frame { return new(ChannelReset) },
+	TypeChannelStop:   func() Frame { return new(ChannelStop) },
 }
 
 func newFrame(t Type) Frame { return makers[t]() }
@@ -209,7 +227,8 @@ type Reader struct {
 	filled    bool // the last read filled the buffer, so the sender is ahead
 	tinyReads int  // consecutive reads of this frame that returned less than tinyReadBytes
 	dec       dec
-	publish   Publish // reused for each PUBLISH that Next returns
+	publish   Publish     // reused for each PUBLISH that Next returns
+	data      ChannelData // reused for each CHANNEL_DATA
 }
 
 // headMax is the most bytes that a frame's type and length take.
@@ -248,6 +267,20 @@ func (r *Reader) Next() (Frame, error) {
 	}
 }
 
+// NextIn is Next for bytes of the stream that bypass r. It returns the first frame of b and its size. It returns nil if
+// r holds bytes that come before b, or if b does not start with a whole and valid frame. It may be called while Next
+// waits for the stream.
+func (r *Reader) NextIn(b []byte) (Frame, int) {
+	if r.end > r.at {
+		return nil, 0
+	}
+	f, n, err := r.parse(b)
+	if err != nil {
+		return nil, 0
+	}
+	return f, n
+}
+
 // parse is like Parse, but reuses r's memory.
 func (r *Reader) parse(b []byte) (Frame, int, error) {
 	t, size, err := frameSize(b)
@@ -262,6 +295,8 @@ func (r *Reader) parse(b []byte) (Frame, int, error) {
 	case TypePublishWithin:
 		r.publish = Publish{Within: 1}
 		f = &r.publish
+	case TypeChannelData:
+		f = &r.data
 	default:
 		f = newFrame(t)
 	}

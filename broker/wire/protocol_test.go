@@ -129,7 +129,7 @@ func TestPageReadsTheVectors(t *testing.T) {
 	_, frames := protocolPage(t)
 	bounds := map[string]uint64{
 		"queue": wire.QueueMax, "producer": wire.IDMax, "subscription": wire.IDMax, "headers": wire.HeadersMax,
-		"detail": wire.DetailMax, "host": wire.HostMax,
+		"detail": wire.DetailMax, "host": wire.HostMax, "data": wire.ChannelDataMax,
 	}
 	for _, s := range samples {
 		d := frames[s.frame.Type()-1]

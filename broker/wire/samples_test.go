@@ -79,6 +79,14 @@ var samples = []sample{
 		Seq: 3, Low: 1, Want: wire.Replicated(3, wire.Flushed), Within: 1500, Body: []byte("hello"),
 	}},
 	{"error", &wire.ErrorFrame{Code: wire.UnknownQueue, Detail: `The name was "nope"`}},
+	{"open channels", &wire.OpenChannels{}},
+	{"channel limit", &wire.ChannelLimit{Limit: 1024}},
+	{"channel open", &wire.ChannelOpen{Channel: 1}},
+	{"channel data", &wire.ChannelData{Channel: 1, Data: wire.Append(nil, &wire.Credit{Limit: 512})}},
+	{"channel window", &wire.ChannelWindow{Channel: 70, Limit: 1 << 20}},
+	{"channel end", &wire.ChannelEnd{Channel: 1}},
+	{"channel reset", &wire.ChannelReset{Channel: 1}},
+	{"channel stop", &wire.ChannelStop{Channel: 1, Code: wire.Stopping}},
 }
 
 // number draws QUIC varints of every length.
@@ -120,7 +128,7 @@ func anyCode(t *rapid.T) wire.Code {
 
 // anyFrame draws a frame whose every field is within its bounds.
 func anyFrame(t *rapid.T) wire.Frame {
-	kind := rapid.IntRange(1, int(wire.TypeOpenInstance)).Draw(t, "type")
+	kind := rapid.IntRange(1, int(wire.TypeChannelStop)).Draw(t, "type")
 	detail := string(blob(t, 300, "detail"))
 	switch wire.Type(kind) {
 	case wire.TypeOpenProducer:
@@ -227,6 +235,29 @@ func anyManageFrame(t *rapid.T, kind wire.Type) wire.Frame {
 		return &wire.Forwarded{Client: fingerprint(t)}
 	case wire.TypeSingle:
 		return &wire.Single{}
+	}
+	return anyChannelFrame(t, kind)
+}
+
+func anyChannelFrame(t *rapid.T, kind wire.Type) wire.Frame {
+	channel := max(1, number(t, "channel"))
+	switch kind {
+	case wire.TypeOpenChannels:
+		return &wire.OpenChannels{}
+	case wire.TypeChannelLimit:
+		return &wire.ChannelLimit{Limit: number(t, "limit")}
+	case wire.TypeChannelOpen:
+		return &wire.ChannelOpen{Channel: channel}
+	case wire.TypeChannelData:
+		return &wire.ChannelData{Channel: channel, Data: append(blob(t, wire.ChannelDataMax-1, "data"), 1)}
+	case wire.TypeChannelWindow:
+		return &wire.ChannelWindow{Channel: channel, Limit: number(t, "limit")}
+	case wire.TypeChannelEnd:
+		return &wire.ChannelEnd{Channel: channel}
+	case wire.TypeChannelReset:
+		return &wire.ChannelReset{Channel: channel, Code: wire.Code(number(t, "code"))}
+	case wire.TypeChannelStop:
+		return &wire.ChannelStop{Channel: channel, Code: wire.Code(number(t, "code"))}
 	}
 	panic("no generator for " + kind.String())
 }

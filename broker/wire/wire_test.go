@@ -51,7 +51,7 @@ func TestSamplesCoverEveryType(t *testing.T) {
 	for _, s := range samples {
 		seen[s.frame.Type()] = true
 	}
-	for kind := wire.Type(1); kind <= wire.TypePublishWithin; kind++ {
+	for kind := wire.Type(1); kind <= wire.TypeChannelStop; kind++ {
 		if !seen[kind] {
 			t.Errorf("no golden sample of %v", kind)
 		}
@@ -134,6 +134,9 @@ func TestMalformed(t *testing.T) {
 		{"below that was only accepted", "not stored", frame(below, 1, 1, 0, 0, 1, 0)},
 		{"undefined verb", "verb", frame(settle, 1, 1, 1, 4)},
 		{"verb zero", "verb", frame(settle, 1, 1, 1, 0)},
+		{"channel zero", "channel is 0", frame(29, 0)},
+		{"channel data without bytes", "data is empty", frame(30, 1, 0)},
+		{"channel data beyond its bound", "data of 65537 bytes", frame(30, 1, 0x80, 1, 0, 1)},
 		{"error without a code", "without a code", frame(13, 0, 0)},
 	}
 	for _, c := range cases {

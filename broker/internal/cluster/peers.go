@@ -152,7 +152,7 @@ func (p *Peers) Links() *peer.Links { return p.links }
 
 // Accept hands a connection to the links and returns true, unless it is a client's. p may be nil.
 func (p *Peers) Accept(conn *endpoint.Conn) bool {
-	if p == nil || conn.Protocol() == endpoint.ALPNMessaging {
+	if p == nil || conn.Protocol() == endpoint.ALPNMessaging || conn.Protocol() == endpoint.ALPNChannels {
 		return false
 	}
 	p.links.Accept(conn)
