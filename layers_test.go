@@ -69,7 +69,7 @@ var layerTable = []layer{
 		"github.com/spf13 github.com/goccy/go-yaml github.com/vbauerster/mpb/v8 golang.org/x/sys/unix", "",
 	},
 	{
-		"bench", "bench broker raftstore wal segment fsync fuzz/powercut",
+		"bench", "bench broker raftstore wal segment fsync fuzz/powercut internal/input",
 		"github.com/HdrHistogram/hdrhistogram-go github.com/spf13/cobra golang.org/x/sys/unix golang.org/x/sync/errgroup",
 		"",
 	},

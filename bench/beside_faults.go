@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weida/bench/internal/load"
 	"weida/broker/client"
 	"weida/fuzz/powercut"
 )
@@ -79,7 +80,7 @@ func (b *besideRun) publish(ctx context.Context, queue string, confirmed *atomic
 	for ctx.Err() == nil {
 		p, err := b.other.Producer(ctx, queue, client.ProducerOptions{Want: wantOf(b.o.replicas), Patience: -1})
 		for err == nil {
-			if err = pause(ctx, trafficEvery); err == nil {
+			if err = load.Pause(ctx, trafficEvery); err == nil {
 				err = p.Send(ctx, client.Message{Bytes: body}, done)
 			}
 		}
@@ -88,14 +89,14 @@ func (b *besideRun) publish(ctx context.Context, queue string, confirmed *atomic
 			_ = p.Close(closing) // errors are expected during a fault
 			cancel()
 		}
-		_ = pause(ctx, trafficEvery) // ends with ctx, as the loop does
+		_ = load.Pause(ctx, trafficEvery) // ends with ctx, as the loop does
 	}
 }
 
 // noFault leaves the other queue healthy.
 type noFault struct{ traffic *traffic }
 
-func (t *noFault) run(ctx context.Context, _ int, d time.Duration) error { return pause(ctx, d) }
+func (t *noFault) run(ctx context.Context, _ int, d time.Duration) error { return load.Pause(ctx, d) }
 func (t *noFault) awaitRecovery(context.Context) error                   { return nil }
 func (t *noFault) end() error                                            { t.traffic.stop(); return nil }
 
@@ -111,7 +112,7 @@ func (t *failing) run(ctx context.Context, pair int, d time.Duration) error {
 		return err
 	}
 	t.b.disks.list[node].FailWrites(powercut.Fault{Pattern: marker(queueName(pair + 1))})
-	if err := pause(ctx, d); err != nil {
+	if err := load.Pause(ctx, d); err != nil {
 		return err
 	}
 	if n := t.b.disks.list[node].Stats().Failed; n <= pair {
@@ -138,11 +139,11 @@ func (t *stalled) run(ctx context.Context, _ int, d time.Duration) error {
 	t.b.disks.list[node].HoldWrites(marker(queueName(1)))
 	defer t.b.disks.heal()
 	const flushed = time.Second // time for earlier writes to be flushed
-	if err := pause(ctx, min(flushed, d/2)); err != nil {
+	if err := load.Pause(ctx, min(flushed, d/2)); err != nil {
 		return err
 	}
 	before := t.traffic.confirmed[0].Load()
-	if err := pause(ctx, d-min(flushed, d/2)); err != nil {
+	if err := load.Pause(ctx, d-min(flushed, d/2)); err != nil {
 		return err
 	}
 	if n := t.traffic.confirmed[0].Load() - before; n > 0 && t.b.o.replicas == 1 {
@@ -159,7 +160,7 @@ func (t *stalled) awaitRecovery(ctx context.Context) error {
 		if time.Since(began) > most {
 			return fmt.Errorf("the queue confirmed no message within %v after the stall ended", most)
 		}
-		if err := pause(ctx, trafficEvery); err != nil {
+		if err := load.Pause(ctx, trafficEvery); err != nil {
 			return err
 		}
 	}
@@ -209,7 +210,7 @@ func (t *large) run(ctx context.Context, _ int, _ time.Duration) error {
 		return err
 	}
 	// The nodes remove the body's files next. That belongs to this phase, because it would inflate the healthy baseline.
-	return pause(ctx, time.Second+time.Duration(t.b.o.body>>20)*removalPerMiB)
+	return load.Pause(ctx, time.Second+time.Duration(t.b.o.body>>20)*removalPerMiB)
 }
 
 // removalPerMiB is the time that the nodes are given to remove the file of a settled body.
@@ -290,7 +291,7 @@ func (t *damaged) read(ctx context.Context, queue string) {
 		if n == 0 && from > damagedMessages {
 			from = 0
 		}
-		_ = pause(ctx, every) // ends with ctx, as the loop does
+		_ = load.Pause(ctx, every) // ends with ctx, as the loop does
 	}
 }
 
@@ -308,7 +309,7 @@ func (t *damaged) run(ctx context.Context, _ int, d time.Duration) error {
 		if err := t.flip(pattern, t.b.nodes.data[node]); err != nil {
 			return err
 		}
-		if err := pause(ctx, min(flipEvery, time.Until(until))); err != nil {
+		if err := load.Pause(ctx, min(flipEvery, time.Until(until))); err != nil {
 			return err
 		}
 	}
@@ -358,7 +359,7 @@ func (t *damaged) awaitRecovery(ctx context.Context) error {
 		if now != last {
 			last, since = now, time.Now()
 		}
-		if err := pause(ctx, 100*time.Millisecond); err != nil {
+		if err := load.Pause(ctx, 100*time.Millisecond); err != nil {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"weida/bench/internal/load"
 	"weida/broker/admin"
 	"weida/broker/client"
 )
@@ -68,7 +69,7 @@ func (b *besideRun) start(ctx context.Context, dir string) (err error) {
 
 // run alternates healthy phases and fault phases, beginning and ending with a healthy one.
 func (b *besideRun) run(ctx context.Context) (err error) {
-	if err := pause(ctx, b.o.warm); err != nil {
+	if err := load.Pause(ctx, b.o.warm); err != nil {
 		return err
 	}
 	if b.terms, err = b.sumTerms(); err != nil {
@@ -100,7 +101,7 @@ func (b *besideRun) run(ctx context.Context) (err error) {
 
 func (b *besideRun) healthyPhase(ctx context.Context) error {
 	p := phase{from: time.Now()}
-	err := pause(ctx, b.o.phase)
+	err := load.Pause(ctx, b.o.phase)
 	p.to = time.Now()
 	b.phases = append(b.phases, p)
 	return err

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -40,6 +41,7 @@ func childCommand() *cobra.Command {
 	add("fill", cobra.ExactArgs(3), printResult(childFill))
 	add("reopen", cobra.ExactArgs(2), printResult(childReopen))
 	add("quic", cobra.ExactArgs(1), printResult(childQUIC))
+	add("sweep", cobra.ExactArgs(1), childSweep)
 	add("broker", cobra.MinimumNArgs(2), childNode(0))
 	add("scrubbed", cobra.MinimumNArgs(2), childNode(time.Second))
 	return child
@@ -75,11 +77,23 @@ func startChild[T any](dir, name string, args ...int) (_ *process, ready T, err 
 	if err != nil {
 		return nil, ready, err
 	}
-	argv := []string{"child", name, "--dir", dir}
+	return start[T](exec.Command(self), dir, name, args)
+}
+
+// startProgram is startChild for a program that has children of its own. They share a process group, and are killed
+// together.
+func startProgram[T any](program, dir, name string, args ...int) (*process, T, error) {
+	cmd := exec.Command(program)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	return start[T](cmd, dir, name, args)
+}
+
+func start[T any](cmd *exec.Cmd, dir, name string, args []int) (_ *process, ready T, err error) {
+	cmd.Args = append(cmd.Args, "child", name, "--dir", dir)
 	for _, a := range args {
-		argv = append(argv, strconv.Itoa(a))
+		cmd.Args = append(cmd.Args, strconv.Itoa(a))
 	}
-	p := &process{name: name, cmd: exec.Command(self, argv...)}
+	p := &process{name: name, cmd: cmd}
 	p.cmd.Stderr = &p.stderr
 	if p.in, err = p.cmd.StdinPipe(); err != nil {
 		return nil, ready, err
@@ -89,7 +103,7 @@ func startChild[T any](dir, name string, args ...int) (_ *process, ready T, err 
 		return nil, ready, err
 	}
 	p.out = json.NewDecoder(out)
-	if err := p.cmd.Start(); err != nil {
+	if err := children.start(p); err != nil {
 		return nil, ready, err
 	}
 	if err := p.out.Decode(&ready); err != nil {
@@ -98,7 +112,7 @@ func startChild[T any](dir, name string, args ...int) (_ *process, ready T, err 
 	return p, ready, nil
 }
 
-// runChild starts a child, kill it once it has printed its result, and returns the result.
+// runChild starts a child, kills it once it has printed its result, and returns the result.
 func runChild[T any](dir, name string, args ...int) (T, error) {
 	p, result, err := startChild[T](dir, name, args...)
 	if err != nil {
@@ -118,9 +132,9 @@ func (p *process) call(req nodeRequest) (reply nodeReply, err error) {
 	return reply, nil
 }
 
-// abort kill a child that stopped responding. The error includes its exit status and its standard error.
+// abort kills a child that stopped responding. The error includes its exit status and its standard error.
 func (p *process) abort(cause error) error {
-	err := errors.Join(cause, p.cmd.Process.Kill(), p.cmd.Wait())
+	err := errors.Join(cause, p.sendKill(), p.wait())
 	return fmt.Errorf("child %s: %w: %s", p.name, err, p.stderr.String())
 }
 
@@ -131,7 +145,29 @@ func (p *process) kill() error {
 	if p.cmd.ProcessState != nil {
 		return nil
 	}
-	err := p.cmd.Process.Kill()
-	_ = p.cmd.Wait() // reports the kill, and closes the pipes
+	err := p.sendKill()
+	_ = p.wait() // reports the kill
 	return err
+}
+
+// stop closes the child's standard input and waits for it to exit.
+func (p *process) stop() error {
+	if err := errors.Join(p.in.Close(), p.wait()); err != nil {
+		return fmt.Errorf("child %s: %w: %s", p.name, err, p.stderr.String())
+	}
+	return nil
+}
+
+// sendKill sends SIGKILL to the child, or to its process group if it has one.
+func (p *process) sendKill() error {
+	if p.cmd.SysProcAttr != nil {
+		return syscall.Kill(-p.pid(), syscall.SIGKILL)
+	}
+	return p.cmd.Process.Kill()
+}
+
+// wait waits for the child to exit, and closes its pipes.
+func (p *process) wait() error {
+	defer children.remove(p)
+	return p.cmd.Wait()
 }

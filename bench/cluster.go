@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"weida/bench/internal/load"
 	"weida/broker/client"
 	"weida/broker/endpoint"
 )
@@ -186,7 +187,7 @@ func (n *cluster) awaitLeaders(ctx context.Context) error {
 			if reply.PendingLeaders == 0 {
 				break
 			}
-			if err := pause(ctx, 200*time.Millisecond); err != nil {
+			if err := load.Pause(ctx, 200*time.Millisecond); err != nil {
 				return fmt.Errorf("%s not on the planned leader: %w", plural(reply.PendingLeaders, "queue"), err)
 			}
 		}
@@ -207,4 +208,24 @@ func (n *cluster) spent(f func() error) (seconds, work float64, err error) {
 	err = errors.Join(err, f())
 	seconds, work = time.Since(began).Seconds(), (used() - before).Seconds()
 	return seconds, work, err
+}
+
+// messageCounts are the messages that all queues have stored, and those that consumers have accepted.
+type messageCounts struct{ stored, accepted int64 }
+
+// messageCounts asks the queues' leaders for their counts.
+func (n *cluster) messageCounts() (c messageCounts, err error) {
+	for _, p := range n.procs {
+		reply, err := p.call(nodeRequest{Op: opListGroups})
+		if err != nil {
+			return c, err
+		}
+		for _, g := range reply.Groups {
+			if g.Live != nil {
+				c.stored += int64(g.Live.In)
+				c.accepted += int64(g.Live.Accepted)
+			}
+		}
+	}
+	return c, nil
 }

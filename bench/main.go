@@ -1,6 +1,7 @@
 // Command bench measures weida against simple baselines that run on the same disk, interleaved with it. It refuses
 // in-memory file systems, and any failed call ends the run. docs/reference/benchmarks.md gives the methods and targets.
 //
+//	bench sweep   replicated throughput against queues and body size, beside NATS JetStream
 //	bench wal     the store: flush rounds, appends, memory, reopening after kill -9
 //	bench pub     publish rate and latency, compared with the raw disk and with QUIC alone
 //	bench sub     consumers that compete for one queue
@@ -22,7 +23,7 @@ func main() {
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
-	root.AddCommand(walCommand(), pubCommand(), subCommand(), besideCommand(), scaleCommand(), childCommand())
+	root.AddCommand(sweepCommand(), walCommand(), pubCommand(), subCommand(), besideCommand(), scaleCommand(), childCommand())
 	if err := root.Execute(); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)

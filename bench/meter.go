@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"os"
 	"slices"
 	"time"
@@ -75,9 +76,10 @@ func (t *totals) perFlush() (node, device *float64) {
 	return ratio(t.rounds, t.hasRounds), ratio(float64(t.device), t.hasDevice)
 }
 
-// meter measures the resource use of the children and of this process.
+// meter measures the resource use of the nodes and of their client.
 type meter struct {
 	pids   []int
+	client int                     // process id of the client; 0 is this process
 	dir    string                  // on the device whose flushes are counted
 	rounds func() (float64, error) // flush rounds of the child; nil if it has none
 
@@ -99,7 +101,7 @@ func (m *meter) read() (err error) {
 		s.broker += t
 		s.nodes = append(s.nodes, t)
 	}
-	if s.client, err = cpuTime(os.Getpid()); err != nil {
+	if s.client, err = cpuTime(cmp.Or(m.client, os.Getpid())); err != nil {
 		return err
 	}
 	if s.busy, s.all, err = machineTime(); err != nil {

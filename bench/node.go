@@ -105,7 +105,7 @@ func childNode(scrub time.Duration) childFunc {
 }
 
 func nodeConfig(dir string, index int, ports []int) (c broker.Config, err error) {
-	trust, err := trustKey(dir, "client", endpoint.RoleClient)
+	trust, err := trustKey(dir, "client", endpoint.RoleAdmin) // a sweep purges queues
 	if err != nil {
 		return c, err
 	}

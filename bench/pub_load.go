@@ -11,6 +11,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
+	"weida/bench/internal/load"
 	"weida/broker/client"
 	"weida/broker/wire"
 )
@@ -121,7 +122,7 @@ func (s *loadSpec) begin(ctx context.Context, lanes []*lane) (stop func(), sent 
 func (s *loadSpec) measured(ctx context.Context, lanes []*lane, measuring *atomic.Bool, snapshot func() error) (
 	f passFigures, err error,
 ) {
-	if err := pause(ctx, s.ramp); err != nil {
+	if err := load.Pause(ctx, s.ramp); err != nil {
 		return f, err
 	}
 	if err := snapshot(); err != nil {
@@ -151,23 +152,13 @@ const samplesMin = 4
 // measureFor sleeps for d, and then until enough reports true. A machine that stalls for all of d therefore gives a
 // low rate instead of none.
 func measureFor(ctx context.Context, d time.Duration, enough func() bool) error {
-	err := pause(ctx, d)
-	for end := time.Now().Add(time.Minute); err == nil && !enough(); err = pause(ctx, time.Millisecond) {
+	err := load.Pause(ctx, d)
+	for end := time.Now().Add(time.Minute); err == nil && !enough(); err = load.Pause(ctx, time.Millisecond) {
 		if time.Now().After(end) {
 			return errors.New("too few messages were answered within a minute")
 		}
 	}
 	return err
-}
-
-// pause sleeps, unless ctx ends.
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }
 
 func flushLanes(ctx context.Context, lanes []*lane) error {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weida/bench/internal/load"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
 )
@@ -234,7 +235,7 @@ func (q *quicProbe) framed(ctx context.Context, d time.Duration, snapshot func()
 			}
 		})
 	}
-	err = errors.Join(pause(ctx, d/5), snapshot())
+	err = errors.Join(load.Pause(ctx, d/5), snapshot())
 	began, before := time.Now(), answered.Load()
 	if err == nil {
 		err = measureFor(ctx, d, func() bool { return answered.Load() > before })
@@ -333,7 +334,7 @@ func (q *quicProbe) calls(ctx context.Context, d time.Duration) (float64, error)
 			}
 		})
 	}
-	err := pause(ctx, d/5)
+	err := load.Pause(ctx, d/5)
 	began, before := time.Now(), answered.Load()
 	if err == nil {
 		err = measureFor(ctx, d, func() bool { return answered.Load() > before })

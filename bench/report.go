@@ -33,6 +33,7 @@ type report struct {
 	Consume    []subRow    `json:"consume,omitempty"`
 	Queues     *manyQueues `json:"queues,omitempty"`
 	Backlog    *backlog    `json:"backlog,omitempty"`
+	Sweep      *sweep      `json:"sweep,omitempty"`
 	Profile    *profile    `json:"profile,omitempty"`
 	Gates      []gate      `json:"gates,omitempty"`
 }
@@ -106,6 +107,9 @@ func (r *report) writeText(w io.Writer) error {
 	if o := r.Reopen; o != nil {
 		fmt.Fprintf(w, "\nreopen after kill -9: %d groups of %d messages of %d B: median %.2f s (%.2f to %.2f)\n",
 			o.Groups, o.Messages, o.MessageBytes, o.Seconds.Median, o.Seconds.Min, o.Seconds.Max)
+	}
+	if err := r.sweepTables(w); err != nil {
+		return err
 	}
 	r.subLines(w)
 	r.scaleLines(w)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"syscall"
 
@@ -38,8 +37,8 @@ func measure(bench, parent string, samples, writes int, work func(*report, strin
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	defer removeOnSignal(dir)()
+	defer func() { err = errors.Join(err, removeAll(dir)) }()
 	r = newReport(bench, kind, samples)
 	if r.Before, err = probeDisk(dir, probeBlock, writes); err != nil {
 		return nil, err
@@ -77,28 +76,6 @@ func makeDir(parent string) (dir, kind string, err error) {
 	}
 	dir, err = os.MkdirTemp(parent, "bench-data-")
 	return dir, kind, err
-}
-
-// removeOnSignal removes dir if the run is interrupted. The returned function stops watching for signals.
-func removeOnSignal(dir string) func() {
-	signals := make(chan os.Signal, 1)
-	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGPIPE)
-	done := make(chan struct{})
-	go func() {
-		select {
-		case s := <-signals:
-			fmt.Fprintf(os.Stderr, "bench: %v: removing %s\n", s, dir)
-			if err := os.RemoveAll(dir); err != nil {
-				fmt.Fprintln(os.Stderr, "bench:", err)
-			}
-			os.Exit(1)
-		case <-done:
-		}
-	}()
-	return func() {
-		signal.Stop(signals)
-		close(done)
-	}
 }
 
 // allocated is the space that the files below dir take on disk, in bytes.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/bench/internal/load"
 	"weida/broker/admin"
 	"weida/broker/client"
 )
@@ -105,10 +106,10 @@ func benchQueues(ctx context.Context, dir string, o scaleOptions) (_ *manyQueues
 	if m.Seconds, m.Work, err = n.spent(func() error { return n.createQueues(o.queues, o.replicas) }); err != nil {
 		return nil, err
 	}
-	if err := pause(ctx, o.rest); err != nil {
+	if err := load.Pause(ctx, o.rest); err != nil {
 		return nil, err
 	}
-	seconds, work, err := n.spent(func() error { return pause(ctx, o.rest) })
+	seconds, work, err := n.spent(func() error { return load.Pause(ctx, o.rest) })
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,80 @@
+// Package load is the workload of `bench sweep`. Every broker gets its load from this code, so that the brokers differ
+// only in their client library and their nodes.
+//
+// A driver is a process that starts one broker's cluster and is its only client. It implements Cluster and calls
+// Serve.
+package load
+
+import (
+	"context"
+	"time"
+)
+
+// Nodes is the number of nodes of a cluster, and of replicas of each queue.
+const Nodes = 3
+
+// Spec describes one pass.
+type Spec struct {
+	Bytes    int  // of each body
+	InFlight int  // unanswered messages over all queues; 0 leaves the limit to each producer's default window
+	Consume  bool // each queue has a consumer that settles every message
+
+	Warm     time.Duration // load before the measured part
+	Duration time.Duration // of the measured part
+	Profile  string        // if set, a driver that can write CPU profiles begins their paths with it
+}
+
+// Result holds the figures of one pass.
+type Result struct {
+	// Messages were acknowledged during the measured part. With consumers, at least as many were settled.
+	Messages int64
+	Took     time.Duration
+	P50, P99 time.Duration // from the call that publishes a message to its acknowledgement
+	PerRound float64       // messages per flush round of one node; 0 if the broker does not count rounds
+}
+
+// Cluster is a running broker with its queues.
+type Cluster interface {
+	// Pids returns the process ids of the nodes.
+	Pids() []int
+	// Open opens a producer on each queue. For a pass with consumers, it empties each queue and opens a consumer on it.
+	Open(ctx context.Context, s Spec, e Events) (Session, error)
+}
+
+// Events receives what a session's consumers report. Its functions may be called concurrently.
+type Events struct {
+	Settled func() // a consumer has read a whole body and accepted the message
+	Failed  func(error)
+}
+
+// Session holds the producers and consumers of one pass.
+type Session interface {
+	// Send publishes a body that never changes. Unless Send fails, it calls done once. The error for done is nil only if
+	// the broker acknowledged the message as replicated.
+	Send(ctx context.Context, queue int, body []byte, done func(error)) error
+	// Verify asks the nodes whether they stored exactly the published messages, and whether they stored a settle for each
+	// one if the pass has consumers. It returns the flush rounds of all nodes since Open, or 0 if they are not counted.
+	Verify(ctx context.Context, published int64) (rounds float64, err error)
+	// Close closes the producers and consumers.
+	Close() error
+}
+
+// Await calls check until it returns nil. If ctx ends first, Await returns check's last error.
+func Await(ctx context.Context, check func() error) error {
+	for delay := time.Millisecond; ; delay = min(2*delay, 100*time.Millisecond) {
+		err := check()
+		if err == nil || Pause(ctx, delay) != nil {
+			return err
+		}
+	}
+}
+
+// Pause sleeps, unless ctx ends.
+func Pause(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}

@@ -1,0 +1,111 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// sweepBroker is weida or a rival. Its driver is the command `PROGRAM child KIND --dir DIR QUEUES`.
+type sweepBroker struct {
+	name    string
+	program string
+	kind    string
+	version string // as the driver reports it
+}
+
+// The names of the brokers.
+const (
+	weidaName   = "weida"
+	natsAlways  = "nats-always"  // JetStream with sync_interval: always
+	natsDefault = "nats-default" // JetStream with its default, which acknowledges before it flushes
+)
+
+var natsRivals = []string{natsAlways, natsDefault}
+
+func (b *sweepBroker) isNATS() bool { return slices.Contains(natsRivals, b.kind) }
+
+// runs reports whether the broker runs a workload. The default window is a property of weida's client.
+func (b *sweepBroker) runs(w workload) bool { return w.InFlight > 0 || !b.isNATS() }
+
+// sweepBrokers returns weida and the named rivals. buildNATS sets the program of JetStream's drivers.
+func sweepBrokers(rivals []string) ([]*sweepBroker, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	if i := slices.Index(rivals, "nats"); i >= 0 {
+		rivals = slices.Concat(rivals[:i], natsRivals, rivals[i+1:])
+	}
+	list := []*sweepBroker{{name: weidaName, program: self, kind: "sweep"}}
+	for _, rival := range rivals {
+		b := &sweepBroker{name: filepath.Base(rival), kind: rival}
+		if slices.ContainsFunc(list, func(other *sweepBroker) bool { return other.name == b.name }) {
+			return nil, fmt.Errorf("--rival %s: two brokers would have the name %s", rival, b.name)
+		}
+		if !b.isNATS() {
+			if !strings.Contains(rival, "/") {
+				return nil, fmt.Errorf("--rival %s: want nats, %s or the path of a build of bench, such as ./bench",
+					rival, strings.Join(natsRivals, ", "))
+			}
+			if b.program, err = exec.LookPath(rival); err != nil {
+				return nil, fmt.Errorf("--rival: %w", err)
+			}
+			b.kind = "sweep"
+		}
+		list = append(list, b)
+	}
+	return list, nil
+}
+
+// buildNATS builds nats-server and JetStream's driver in dir, if one of the brokers needs them. Both come from the
+// module in bench/nats.
+func buildNATS(ctx context.Context, progress io.Writer, dir string, brokers []*sweepBroker) error {
+	if !slices.ContainsFunc(brokers, (*sweepBroker).isNATS) {
+		return nil
+	}
+	source, err := findNATSModule()
+	if err != nil {
+		return err
+	}
+	bin, err := filepath.Abs(filepath.Join(dir, "bin"))
+	if err != nil {
+		return err
+	}
+	fmt.Fprintln(progress, "bench: building nats-server and its client")
+	build := exec.CommandContext(ctx, "go", "build", "-o", bin+"/", ".", "github.com/nats-io/nats-server/v2")
+	build.Dir = source
+	if out, err := build.CombinedOutput(); err != nil {
+		return fmt.Errorf("go build in %s: %w\n%s", source, err, out)
+	}
+	for _, b := range brokers {
+		if b.isNATS() {
+			b.program = filepath.Join(bin, "nats")
+		}
+	}
+	return nil
+}
+
+// findNATSModule looks for bench/nats in the working directory and above it.
+func findNATSModule() (string, error) {
+	dir, err := os.Getwd()
+	if err != nil {
+		return "", err
+	}
+	for {
+		module := filepath.Join(dir, "bench", "nats")
+		if _, err := os.Stat(filepath.Join(module, "go.mod")); err == nil {
+			return module, nil
+		}
+		if dir == filepath.Dir(dir) {
+			return "", errors.New("--rival nats builds the module in bench/nats; run bench inside weida's repository")
+		}
+		dir = filepath.Dir(dir)
+	}
+}

@@ -1,0 +1,212 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"text/tabwriter"
+)
+
+// sweep is the result of `bench sweep`.
+type sweep struct {
+	Seconds float64           `json:"pass_seconds"`
+	Rivals  map[string]string `json:"rival_versions,omitempty"`
+	Points  []sweepPoint      `json:"points"`
+	Falls   []fall            `json:"largest_falls,omitempty"`
+}
+
+// sweepPoint holds each broker's figures for one workload.
+type sweepPoint struct {
+	workload
+	Rows []sweepRow `json:"brokers"`
+}
+
+// sweepRow holds one broker's figures at one point. Rates and latencies are medians over the runs, and costs are
+// averages over all messages.
+type sweepRow struct {
+	Broker         string   `json:"broker"`
+	Rate           sample   `json:"per_second"`
+	MB             float64  `json:"mb_per_second"`
+	P50            float64  `json:"p50_ms"`
+	P99            float64  `json:"p99_ms"`
+	Nodes          float64  `json:"nodes_us"` // CPU time per message, of all nodes
+	Client         float64  `json:"client_us"`
+	PerRound       *float64 `json:"per_flush_round,omitempty"`  // messages per flush round of one node
+	PerDeviceFlush *float64 `json:"per_device_flush,omitempty"` // messages per flush of the disk that all nodes share
+	Others         float64  `json:"others"`                     // share of the machine's CPU time that other programs used
+	Ratio          float64  `json:"weida_ratio,omitempty"`      // weida's rate divided by this rival's
+}
+
+// fall is the largest loss of MB/s from one body size to the next larger, at the default window.
+type fall struct {
+	Broker string  `json:"broker"`
+	From   int     `json:"from_bytes"`
+	To     int     `json:"to_bytes"`
+	Share  float64 `json:"share"` // negative if MB/s rises at every step
+}
+
+// row returns the figures of a broker.
+func (p sweepPoint) row(broker string) (sweepRow, bool) {
+	i := slices.IndexFunc(p.Rows, func(r sweepRow) bool { return r.Broker == broker })
+	if i < 0 {
+		return sweepRow{}, false
+	}
+	return p.Rows[i], true
+}
+
+// summary returns the points for which weida has at least one pass.
+func (s *sweepRun) summary(plan []workload, brokers []*sweepBroker) *sweep {
+	result := &sweep{Seconds: s.o.duration.Seconds(), Rivals: make(map[string]string)}
+	for _, w := range plan {
+		if len(s.passes[passKey{weidaName, w}]) == 0 {
+			continue
+		}
+		point := sweepPoint{workload: w}
+		for _, b := range brokers {
+			passes := s.passes[passKey{b.name, w}]
+			if len(passes) == 0 {
+				continue
+			}
+			row := summarizePasses(b.name, w.Bytes, passes)
+			if b.name != weidaName {
+				row.Ratio = point.Rows[0].Rate.Median / row.Rate.Median
+			}
+			point.Rows = append(point.Rows, row)
+		}
+		result.Points = append(result.Points, point)
+	}
+	for _, b := range brokers {
+		if b.version != "" {
+			result.Rivals[b.name] = b.version
+		}
+		if f, ok := largestFall(result.Points, b.name); ok {
+			result.Falls = append(result.Falls, f)
+		}
+	}
+	return result
+}
+
+func summarizePasses(broker string, size int, passes []sweepPass) sweepRow {
+	var rates, p50, p99, rounds []float64
+	var total totals
+	for _, p := range passes {
+		rates = append(rates, float64(p.Messages)/p.Took.Seconds())
+		p50, p99, rounds = append(p50, micros(p.P50)/1e3), append(p99, micros(p.P99)/1e3), append(rounds, p.PerRound)
+		total.add(p.spent, p.Messages)
+	}
+	row := sweepRow{
+		Broker: broker, Rate: summarize(rates), P50: summarize(p50).Median, P99: summarize(p99).Median,
+		Others: total.others(),
+	}
+	row.MB = row.Rate.Median * float64(size) / 1e6
+	row.Nodes, row.Client = total.perMessage()
+	_, row.PerDeviceFlush = total.perFlush()
+	if n := summarize(rounds).Median; n > 0 {
+		row.PerRound = &n
+	}
+	return row
+}
+
+// largestFall compares neighbouring body sizes among the points with one queue and the default window. It returns false
+// if the broker has fewer than two.
+func largestFall(points []sweepPoint, broker string) (largest fall, found bool) {
+	points = slices.DeleteFunc(slices.Clone(points), func(p sweepPoint) bool {
+		_, ok := p.row(broker)
+		return !ok || p.InFlight != 0 || p.Queues != 1
+	})
+	slices.SortFunc(points, func(a, b sweepPoint) int { return a.Bytes - b.Bytes })
+	for i := 1; i < len(points); i++ {
+		from, _ := points[i-1].row(broker)
+		to, _ := points[i].row(broker)
+		if share := 1 - to.MB/from.MB; !found || share > largest.Share {
+			largest, found = fall{broker, points[i-1].Bytes, points[i].Bytes, share}, true
+		}
+	}
+	return largest, found
+}
+
+// parts splits the points by their part, in order.
+func (s *sweep) parts() (parts [][]sweepPoint) {
+	for i, p := range s.Points {
+		if i == 0 || p.Part != s.Points[i-1].Part {
+			parts = append(parts, nil)
+		}
+		parts[len(parts)-1] = append(parts[len(parts)-1], p)
+	}
+	return parts
+}
+
+// othersMax is the share of the machine's CPU time above which the report warns of other programs.
+const othersMax = 0.25
+
+func (r *report) sweepTables(w io.Writer) error {
+	s := r.Sweep
+	if s == nil {
+		return nil
+	}
+	fmt.Fprintf(w, "three replicas, replicated:2:flushed; medians of %s of %g s\n", plural(r.Samples, "run"), s.Seconds)
+	for _, name := range natsRivals {
+		if version := s.Rivals[name]; version != "" {
+			fmt.Fprintf(w, "%s: %s\n", name, version)
+		}
+	}
+	var others float64
+	for _, part := range s.parts() {
+		what := "publish"
+		if part[0].Consume {
+			what = "publish, deliver and settle"
+		}
+		fmt.Fprintf(w, "\n%s: %s\n", part[0].Part, what)
+		tw := tabwriter.NewWriter(w, 2, 0, 2, ' ', tabwriter.AlignRight)
+		fmt.Fprint(tw, "queues\tbody\tin flight\tbroker\tmsgs/s\tmin-max\tMB/s\tp50 ms\tp99 ms\tnodes µs\tclient µs\t"+
+			"/round\t/flush\tweida ×\t\n")
+		for _, p := range part {
+			p.writeRows(tw)
+			for _, row := range p.Rows {
+				others = max(others, row.Others)
+			}
+		}
+		if err := tw.Flush(); err != nil {
+			return err
+		}
+	}
+	for _, f := range s.Falls {
+		if f.Share <= 0 {
+			fmt.Fprintf(w, "%s: MB/s never falls from one size to the next\n", f.Broker)
+			continue
+		}
+		fmt.Fprintf(w, "%s: the largest fall of MB/s is %.0f %%, from %s to %s\n", f.Broker, 100*f.Share,
+			sizeName(int64(f.From)), sizeName(int64(f.To)))
+	}
+	fmt.Fprint(w, "\nµs: CPU time per message. /round: messages per flush round of one node. "+
+		"/flush: messages per flush of the disk.\n")
+	if others > othersMax {
+		fmt.Fprintf(w, "Other programs and the kernel's threads used up to %.0f %% of the CPU time.\n", 100*others)
+	}
+	return nil
+}
+
+func (p sweepPoint) writeRows(w io.Writer) {
+	flight := strconv.Itoa(p.InFlight)
+	if p.InFlight == 0 {
+		flight = "window"
+	}
+	point := fmt.Sprintf("%d\t%s\t%s", p.Queues, sizeName(int64(p.Bytes)), flight)
+	optional := func(v *float64) string {
+		if v == nil {
+			return "-"
+		}
+		return fmt.Sprintf("%.1f", *v)
+	}
+	for _, r := range p.Rows {
+		ratio := ""
+		if r.Ratio > 0 {
+			ratio = fmt.Sprintf("%.2f", r.Ratio)
+		}
+		fmt.Fprintf(w, "%s\t%s\t%.0f\t%.0f-%.0f\t%.1f\t%.1f\t%.1f\t%.1f\t%.1f\t%s\t%s\t%s\t\n", point, r.Broker,
+			r.Rate.Median, r.Rate.Min, r.Rate.Max, r.MB, r.P50, r.P99, r.Nodes, r.Client, optional(r.PerRound),
+			optional(r.PerDeviceFlush), ratio)
+		point = "\t\t"
+	}
+}

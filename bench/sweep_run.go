@@ -1,0 +1,146 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"weida/bench/internal/load"
+)
+
+// sweepStep is the life of one cluster: a broker measures the points that share a queue count and a body size. Only
+// one cluster runs at a time, because an idle one would take CPU time from the others.
+type sweepStep struct {
+	broker *sweepBroker
+	run    int // from 1
+	points []workload
+}
+
+// schedule returns the steps in order. The brokers take turns on each group of points, and a different one goes first
+// in each run.
+func schedule(plan []workload, brokers []*sweepBroker, runs int) (steps []sweepStep) {
+	var groups [][]workload
+	for _, w := range plan {
+		i := slices.IndexFunc(groups, func(g []workload) bool { return g[0].Queues == w.Queues && g[0].Bytes == w.Bytes })
+		if i < 0 {
+			i, groups = len(groups), append(groups, nil)
+		}
+		groups[i] = append(groups[i], w)
+	}
+	for run := range runs {
+		for _, group := range groups {
+			for i := range brokers {
+				b := brokers[(run+i)%len(brokers)]
+				points := slices.DeleteFunc(slices.Clone(group), func(w workload) bool { return !b.runs(w) })
+				if len(points) > 0 {
+					steps = append(steps, sweepStep{b, run + 1, points})
+				}
+			}
+		}
+	}
+	return steps
+}
+
+// sweepRun runs the steps of a sweep and collects their passes.
+type sweepRun struct {
+	o      sweepOptions
+	dir    string
+	passes map[passKey][]sweepPass
+}
+
+type passKey struct {
+	broker string
+	point  workload
+}
+
+// sweepPass is the result of one pass and what the measured part cost.
+type sweepPass struct {
+	load.Result
+	spent spent
+}
+
+func (s *sweepRun) run(steps []sweepStep, out io.Writer) error {
+	p := newProgress(out, steps, s.o.warm+s.o.duration)
+	defer p.clear()
+	for _, step := range steps {
+		if err := s.runStep(step, p); err != nil {
+			return fmt.Errorf("%s, %v: %w", step.broker.name, step.points[0], err)
+		}
+		p.finishStep()
+	}
+	return nil
+}
+
+func (s *sweepRun) runStep(step sweepStep, p *progress) (err error) {
+	dir := filepath.Join(s.dir, "cluster")
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, removeAll(dir)) }()
+	p.show(step.points[0])
+	driver, ready, err := startProgram[load.Ready](step.broker.program, dir, step.broker.kind, step.points[0].Queues)
+	if err != nil {
+		return err
+	}
+	step.broker.version = ready.Version
+	m := &meter{pids: ready.Pids, client: driver.pid(), dir: dir}
+	for i, w := range step.points {
+		if i > 0 {
+			p.show(w)
+		}
+		result, err := runPass(driver, m, s.spec(step, w))
+		if err != nil {
+			return driver.abort(err)
+		}
+		key := passKey{step.broker.name, w}
+		s.passes[key] = append(s.passes[key], sweepPass{result, m.used()})
+	}
+	return driver.stop()
+}
+
+func (s *sweepRun) spec(step sweepStep, w workload) load.Spec {
+	spec := load.Spec{Bytes: w.Bytes, InFlight: w.InFlight, Consume: w.Consume, Warm: s.o.warm, Duration: s.o.duration}
+	if s.o.profile != "" && step.run == s.o.runs {
+		size := strings.ReplaceAll(sizeName(int64(w.Bytes)), " ", "")
+		spec.Profile = filepath.Join(s.o.profile, fmt.Sprintf("%s-%s-%d-%s", step.broker.name, w.Part, w.Queues, size))
+	}
+	return spec
+}
+
+// runPass has a driver run one pass, and reads the meter at the start and at the end of the measured part.
+func runPass(driver *process, m *meter, spec load.Spec) (load.Result, error) {
+	if err := flushFileSystem(m.dir); err != nil {
+		return load.Result{}, err
+	}
+	if err := json.NewEncoder(driver.in).Encode(spec); err != nil {
+		return load.Result{}, err
+	}
+	for {
+		var reply load.Reply
+		if err := driver.out.Decode(&reply); err != nil {
+			return load.Result{}, err
+		}
+		if reply.Result != nil {
+			return *reply.Result, nil
+		}
+		if err := m.read(); err != nil {
+			return load.Result{}, err
+		}
+	}
+}
+
+// flushFileSystem writes out what earlier passes left in the page cache, so that the next pass does not pay for it.
+func flushFileSystem(dir string) error {
+	f, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(unix.Syncfs(int(f.Fd())), f.Close())
+}
