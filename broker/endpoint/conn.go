@@ -192,7 +192,7 @@ func dialNode(ctx context.Context, addr string, o DialOptions, limits *quic.Conf
 	if err != nil {
 		return nil, &UnreachableError{addr, ALPNMessaging, err}
 	}
-	t := &quic.Transport{Conn: newSocket(udp), ConnectionIDLength: connectionIDLength}
+	t := &quic.Transport{Conn: newSocket(udp, diallerBuffers), ConnectionIDLength: connectionIDLength}
 	check := verify(o.Trust, func(r Role) bool { return r == RoleNode }, "node")
 	protocol := ALPNMessaging
 	if o.Channels {

@@ -130,7 +130,7 @@ func Listen(o ListenOptions) (*Listener, error) {
 	near := &classifier{peers: o.Peers, budget: &windowBudget{left: uint64(o.WindowBudget)}}
 	// The reset key survives a restart, so the clients of the previous process are reset at once.
 	t := &quic.Transport{
-		Conn: newSocket(udp), ConnectionIDLength: connectionIDLength, MaxTokenAge: tokenAgeMax,
+		Conn: newSocket(udp, listenerBuffers), ConnectionIDLength: connectionIDLength, MaxTokenAge: tokenAgeMax,
 		StatelessResetKey: (*quic.StatelessResetKey)(&reset), TokenGeneratorKey: (*quic.TokenGeneratorKey)(&tokens),
 		VerifySourceAddress: retry.verify, ConnContext: near.enter(d),
 	}

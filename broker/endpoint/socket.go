@@ -15,22 +15,50 @@ const (
 	acceptedPacketMax = 1280
 )
 
-// socket is a UDP socket that discards packets above acceptedPacketMax. The probes of a peer that still discovers the
-// path MTU fail, so that peer keeps its initial packet size. QUIC's max_udp_payload_size parameter would do the same,
-// but quic-go does not let it be set.
+// socket is the UDP socket that quic-go uses. It discards packets above acceptedPacketMax. The probes of a peer that
+// still discovers the path MTU fail, so that peer keeps its initial packet size. QUIC's max_udp_payload_size parameter
+// would do the same, but quic-go does not let it be set.
 type socket struct {
 	*net.UDPConn
-	batches *ipv4.PacketConn // reads both address families
+	reader batchReader
+	writer messageWriter
 }
 
-func newSocket(udp *net.UDPConn) *socket {
-	return &socket{UDPConn: udp, batches: ipv4.NewPacketConn(udp)}
+// batchReader reads one datagram into each message.
+type batchReader interface {
+	ReadBatch(messages []ipv4.Message, flags int) (int, error)
+}
+
+// messageWriter sends a datagram, or several of one size if a control message in oob says so.
+type messageWriter interface {
+	WriteMsgUDP(b, oob []byte, to *net.UDPAddr) (n, oobn int, err error)
+}
+
+// These say how many receive buffers of 64 KiB a socket has on Linux. A socket that dials has one connection.
+const (
+	listenerBuffers = 8
+	diallerBuffers  = 1
+)
+
+func newSocket(udp *net.UDPConn, buffers int) *socket {
+	s := portableSocket(udp)
+	s.useOffload(buffers)
+	return s
+}
+
+func portableSocket(udp *net.UDPConn) *socket {
+	return &socket{UDPConn: udp, reader: ipv4.NewPacketConn(udp), writer: udp} // the reader takes both address families
+}
+
+// WriteMsgUDP is how quic-go sends.
+func (s *socket) WriteMsgUDP(b, oob []byte, to *net.UDPAddr) (n, oobn int, err error) {
+	return s.writer.WriteMsgUDP(b, oob, to)
 }
 
 // ReadBatch is how quic-go reads from a socket that has this method. quic-go ignores a datagram of length zero.
 func (s *socket) ReadBatch(messages []ipv4.Message, flags int) (int, error) {
 	const longHeader = 0x80 // marks the packets of the handshake
-	n, err := s.batches.ReadBatch(messages, flags)
+	n, err := s.reader.ReadBatch(messages, flags)
 	for i := range n {
 		if m := &messages[i]; m.N > acceptedPacketMax && m.Buffers[0][0]&longHeader == 0 {
 			m.N = 0
