@@ -10,13 +10,16 @@ import (
 
 // The first byte of a unidirectional stream says what it carries.
 const (
-	uniBeats   = 1
-	uniPayload = 2
+	uniBeats    = 1
+	uniPayload  = 2
+	uniShard    = 3
+	uniRefusals = 4
 )
 
 // Stream priorities. Heartbeats go first on the Raft connection, and transfers go last on the payload connection.
 const (
 	urgentFirst = 0
+	urgentShard = 2 // what a shard stream holds is older than any exchange on a stream of its own
 	urgentNext  = 3 // the default
 	urgentLast  = 6
 )
@@ -122,10 +125,7 @@ func beginUni(r io.Reader, want byte) error {
 }
 
 // serveBeats reads heartbeat frames until the connection ends.
-func (p *pair) serveBeats(s *quic.ReceiveStream) error {
-	if err := beginUni(s, uniBeats); err != nil {
-		return err
-	}
+func (p *pair) serveBeats(s io.Reader) error {
 	count := &p.link.count.received
 	var buf []byte
 	for {

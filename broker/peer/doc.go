@@ -4,7 +4,8 @@
 // Two nodes share two connections, however many groups they have in common. The node with the smaller fingerprint dials
 // both, to the UDP port that clients also use.
 //
-//	Raft connection     an exchange: one shard's messages of one round     one bidirectional stream each
+//	Raft connection     an exchange: one shard's messages of one round     one stream per shard
+//	                    an exchange that its shard's stream cannot take    one bidirectional stream each
 //	                    the heartbeats of all groups, one frame per tick   one stream
 //	payload connection  inline bodies and requests for bodies              one stream per shard
 //	                    a transfer (large body or snapshot), or a call     one bidirectional stream each
@@ -15,8 +16,8 @@
 //     later incarnation is known, nothing from an earlier one is delivered.
 //   - The frames of one group are delivered in order. A frame waits only for a gap in its own group's sequence, and for
 //     at most one heartbeat interval. The missing frames then count as lost.
-//   - A stalled stream delays no other. Every exchange has a deadline and waits for no group, and the exchanges in
-//     flight never fill the connection's flow-control window.
+//   - A stalled stream delays no other. No stream waits for a group, and an exchange on a stream of its own has a
+//     deadline. Unread exchanges never fill the connection's flow-control window.
 //   - At most Options.RaftStreams exchanges are in flight to a node. Further frames are merged into later exchanges,
 //     and beyond Options.PendingBytes the oldest are dropped. Stats counts both.
 //   - Every length from the wire is checked against a limit, and memory per node is bounded in both directions.

@@ -12,9 +12,9 @@ import (
 	"weida/raftstore"
 )
 
-// An exchange is one stream. Its head has the number of frames and their total size. Each frame has a group, the
-// group's sequence number on this connection, a length and the data. The response lists refusals, each a group and a
-// reason.
+// An exchange is a batch of frames, on a shard stream or on a stream of its own. Its head has the number of frames and
+// their total size. Each frame has a group, the group's sequence number on this connection, a length and the data. The
+// response lists refusals, each a group and a reason.
 const (
 	exchangeHead = 4 + 4
 	frameHead    = 8 + 8 + 4
@@ -68,8 +68,16 @@ func (b *batch) add(f raftstore.Frame) {
 
 func (b *batch) size() int { return len(b.buf) - exchangeHead }
 
-// exchanges sends Raft frames to one node. Each send starts an exchange, unless one is about to start or the limit is
-// reached. The frames then join the next exchange.
+// group returns the group of the frame at an offset.
+func (b *batch) group(at int) raftstore.GroupID { return raftstore.GroupID(be.Uint64(b.buf[at:])) }
+
+func (b *batch) putHead(frames, size int) {
+	be.PutUint32(b.buf, uint32(frames))
+	be.PutUint32(b.buf[4:], uint32(size))
+}
+
+// exchanges sends Raft frames to one node. A send uses its shard's stream if it can. Otherwise it starts an exchange on
+// a new stream, unless one is about to start or the limit is reached. The frames then join the next exchange.
 type exchanges struct {
 	p        *pair
 	budget   int // limit of inFlight
@@ -84,6 +92,7 @@ type exchanges struct {
 	next     bool                         // guarded by mu; an exchange is opening its stream and will take the queue
 	bytes    int                          // guarded by mu; the flow-control window that exchanges in flight may use
 	numbers  map[raftstore.GroupID]uint64 // guarded by mu; each group's last sequence number
+	shards   []lazyStream                 // guarded by mu; empty if the peer reads no shard streams
 }
 
 func (e *exchanges) open(p *pair, h *hello) {
@@ -95,10 +104,13 @@ func (e *exchanges) open(p *pair, h *hello) {
 		e.groups = n
 	}
 	e.numbers = make(map[raftstore.GroupID]uint64)
+	if h.readsShardStreams() {
+		e.shards = make([]lazyStream, shardStreamsMax)
+	}
 }
 
 // send queues the frames of one Links.Raft call.
-func (e *exchanges) send(frames []raftstore.Frame) {
+func (e *exchanges) send(shard int, frames []raftstore.Frame) {
 	count := &e.p.link.count
 	b := newBatch()
 	for _, f := range frames {
@@ -107,7 +119,7 @@ func (e *exchanges) send(frames []raftstore.Frame) {
 			continue
 		}
 		if len(b.frames) > 0 && b.size()+len(f.Data) > exchangeBytes {
-			e.push(b)
+			e.push(shard, b)
 			b = newBatch()
 		}
 		b.add(f)
@@ -116,15 +128,19 @@ func (e *exchanges) send(frames []raftstore.Frame) {
 		b.free()
 		return
 	}
-	e.push(b)
+	e.push(shard, b)
 }
 
-func (e *exchanges) push(b *batch) {
+func (e *exchanges) push(shard int, b *batch) {
 	count := &e.p.link.count
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.dead {
 		count.down.Add(uint64(len(b.frames)))
+		b.free()
+		return
+	}
+	if e.sendOnShardStream(shard, b) {
 		b.free()
 		return
 	}
@@ -200,22 +216,27 @@ func (e *exchanges) take() (list []*batch, size int) {
 	}
 	for len(e.queue) > 0 && (size == 0 || size+e.queue[0].size() <= exchangeBytes) {
 		b := e.pop()
-		for _, at := range b.frames {
-			group := raftstore.GroupID(be.Uint64(b.buf[at:]))
-			e.numbers[group]++
-			be.PutUint64(b.buf[at+8:], e.numbers[group])
-		}
+		e.number(b)
 		list = append(list, b)
 		size += b.size()
 		frames += len(b.frames)
 	}
-	be.PutUint32(list[0].buf, uint32(frames))
-	be.PutUint32(list[0].buf[4:], uint32(size))
+	list[0].putHead(frames, size)
 	e.bytes += min(size, endpoint.PeerStreamWindow)
+	return list, size
+}
+
+// number gives each frame the next sequence number of its group. The caller holds mu.
+func (e *exchanges) number(b *batch) {
+	for _, at := range b.frames {
+		group := b.group(at)
+		n := e.numbers[group] + 1
+		e.numbers[group] = n
+		be.PutUint64(b.buf[at+8:], n)
+	}
 	if len(e.numbers) > e.groups {
 		e.p.link.links.work.Go(func() { e.p.fail(Renewed) })
 	}
-	return list, size
 }
 
 // exchange sends the batches, delivers the refusals and frees the batches.
@@ -235,13 +256,8 @@ func (e *exchanges) exchange(s *quic.Stream, list []*batch, size int) {
 		e.p.failIfMalformed(err)
 		return
 	}
-	count.sent.exchanges.Add(1)
-	count.sent.raftFrames.Add(uint64(frames))
-	count.sent.raftBytes.Add(uint64(size))
-	if len(refusals) > 0 && e.p.enter() {
-		defer e.p.leave()
-		e.p.receiver().ReceiveRefusals(e.p.link.id, refusals)
-	}
+	count.sent.addExchange(frames, size)
+	e.p.deliverRefusals(refusals)
 }
 
 func (e *exchanges) roundTrip(s *quic.Stream, list []*batch) ([]raftstore.Refusal, error) {
@@ -267,22 +283,33 @@ func (e *exchanges) roundTrip(s *quic.Stream, list []*batch) ([]raftstore.Refusa
 
 func readRefusals(r io.Reader) (list []raftstore.Refusal, err error) {
 	for {
-		var b [refusalLen]byte
-		switch _, err := io.ReadFull(r, b[:]); {
+		f, err := readRefusal(r)
+		switch {
 		case errors.Is(err, io.EOF):
 			return list, nil
 		case err != nil:
-			return nil, cutShort(err)
-		}
-		f := raftstore.Refusal{Group: raftstore.GroupID(be.Uint64(b[:])), Why: raftstore.RefusalKind(b[8])}
-		if f.Group == 0 || f.Why != raftstore.UnknownGroup && f.Why != raftstore.RetiredGroup {
-			return nil, malformed("refusal of group %d: %v", f.Group, f.Why)
-		}
-		if len(list) == refusalsMax {
+			return nil, err
+		case len(list) == refusalsMax:
 			return nil, malformed("answer of more than %d refusals", refusalsMax)
 		}
 		list = append(list, f)
 	}
+}
+
+// readRefusal returns io.EOF if the stream ends before the refusal.
+func readRefusal(r io.Reader) (f raftstore.Refusal, err error) {
+	var b [refusalLen]byte
+	switch _, err := io.ReadFull(r, b[:]); {
+	case errors.Is(err, io.EOF):
+		return f, err
+	case err != nil:
+		return f, cutShort(err)
+	}
+	f = raftstore.Refusal{Group: raftstore.GroupID(be.Uint64(b[:])), Why: raftstore.RefusalKind(b[8])}
+	if f.Group == 0 || f.Why != raftstore.UnknownGroup && f.Why != raftstore.RetiredGroup {
+		return f, malformed("refusal of group %d: %v", f.Group, f.Why)
+	}
+	return f, nil
 }
 
 // cutShort turns an early end of a stream into a protocol violation.

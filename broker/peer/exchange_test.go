@@ -29,6 +29,7 @@ func TestStalledStreamStallsNothingElse(t *testing.T) {
 	r := newRig(t, 2, func(o *Options) {
 		if o.Node == 2 {
 			o.Clock = clock
+			o.hooks.lacks = featureShardStreams
 			o.hooks.exchange = func(nth int) {
 				if nth == 0 && armed.Swap(false) {
 					close(stalled)
@@ -72,6 +73,7 @@ func TestHeartbeatsComeBesideAFullWindow(t *testing.T) {
 	r := newRig(t, 2, func(o *Options) {
 		o.PendingBytes = 256 << 20
 		if o.Node == 2 {
+			o.hooks.lacks = featureShardStreams
 			o.hooks.exchange = func(int) { <-held }
 		}
 	})
@@ -135,6 +137,7 @@ func TestBudgetOfExchanges(t *testing.T) {
 	r := newRig(t, 2, func(o *Options) {
 		o.RaftStreams = budget
 		if o.Node == 2 {
+			o.hooks.lacks = featureShardStreams
 			o.hooks.exchange = func(int) {
 				n := reading.Add(1)
 				for m := most.Load(); n > m && !most.CompareAndSwap(m, n); m = most.Load() {
@@ -191,6 +194,7 @@ func TestOldestIsDroppedBeyondTheBound(t *testing.T) {
 	r := newRig(t, 2, func(o *Options) {
 		o.RaftStreams, o.PendingBytes = 1, 1000
 		if o.Node == 2 {
+			o.hooks.lacks = featureShardStreams
 			o.hooks.exchange = func(int) { <-held }
 		}
 	})

@@ -51,7 +51,7 @@ func FuzzExchange(f *testing.F) {
 		if err != nil {
 			return
 		}
-		list, err := parseFrames(buf, frames)
+		list, err := parseFrames(nil, buf, frames)
 		if err != nil {
 			return
 		}

@@ -27,15 +27,26 @@ const processLen = 16 + 8 + 16
 // helloGo is the dialler's last byte of the handshake. Both sides may send frames after it.
 const helloGo = 1
 
+// features is the set of optional streams and frames that a node reads. It takes the lowest byte of a hello's window,
+// which earlier releases send as zero and read as part of the window. Unknown bits are ignored.
+type features uint8
+
+const (
+	featureShardStreams features = 1 << iota
+
+	ownFeatures = featureShardStreams
+)
+
 // hello is the first message in each direction of a connection. TLS has already authenticated the sender's key.
 type hello struct {
 	cluster  [16]byte
 	from, to raftstore.NodeID
 	process
-	attempt uint64  // the dialler's; both connections of a pair have the same
-	streams uint32  // bidirectional streams that the other side may have open
-	window  uint32  // the sender's flow-control window, in bytes
-	known   process // the receiver's latest incarnation that the sender knows; zero if none
+	attempt  uint64   // the dialler's; both connections of a pair have the same
+	streams  uint32   // bidirectional streams that the other side may have open
+	window   uint32   // the sender's flow-control window, in bytes; a multiple of 256
+	features features // the sender's
+	known    process  // the receiver's latest incarnation that the sender knows; zero if none
 
 	// The highest cluster version that each side supports; see versionByte.
 	dialerVersion, acceptorVersion uint8
@@ -51,7 +62,7 @@ func (h *hello) encode() []byte {
 	b = h.process.append(b)
 	b = be.AppendUint64(b, uint64(h.dialerVersion)<<56|uint64(h.acceptorVersion)<<attemptBits|h.attempt)
 	b = be.AppendUint32(b, h.streams)
-	b = be.AppendUint32(b, h.window)
+	b = be.AppendUint32(b, h.window|uint32(h.features))
 	return h.known.append(b)
 }
 
@@ -68,7 +79,7 @@ func parseHello(b []byte) (h hello, err error) {
 	h.process = parseProcess(b[16:])
 	b = b[16+processLen:]
 	h.dialerVersion, h.acceptorVersion, h.attempt = b[0], b[1], be.Uint64(b)&(1<<attemptBits-1)
-	h.streams, h.window = be.Uint32(b[8:]), be.Uint32(b[12:])
+	h.streams, h.window, h.features = be.Uint32(b[8:]), be.Uint32(b[12:])&^0xff, features(b[15])
 	h.known = parseProcess(b[16:])
 	if h.from == 0 || h.to == 0 || h.incarnation == 0 || h.streams == 0 || h.window == 0 {
 		return h, malformed("hello: a required field is zero")
@@ -81,6 +92,7 @@ func (l *Links) ownHello(k *link, attempt uint64, s endpoint.Share) hello {
 	return hello{
 		cluster: l.o.Cluster, from: l.o.Node, to: k.id, process: process{l.o.Disk, l.o.Incarnation, l.o.Nonce},
 		attempt: attempt, streams: uint32(s.Streams), window: uint32(s.Window), known: k.known(),
+		features: ownFeatures &^ l.o.hooks.lacks,
 	}
 }
 

@@ -2,6 +2,7 @@ package peer
 
 import (
 	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,8 +23,12 @@ type arrivals struct {
 	p       *pair
 	reading atomic.Int64 // bytes of exchanges that are being read
 
+	shardStreams atomic.Int64 // that the peer has opened
+	refusals     refusalStream
+
 	mu       sync.Mutex // held during delivery, to keep the order
 	order    order
+	ready    []raftstore.Frame // reused by take
 	deferred []raftstore.Refusal
 	stop     func() bool // stops the timer of the oldest gap; nil if there is none
 	dead     bool
@@ -87,17 +92,11 @@ func (a *arrivals) serve(s *quic.Stream) error {
 	if err := drained(s); err != nil {
 		return err
 	}
-	list, err := parseFrames(buf, frames)
+	list, err := parseFrames(nil, buf, frames)
 	if err != nil {
 		return err
 	}
-	if hook := a.p.link.links.o.hooks.parsed; hook != nil {
-		hook()
-	}
-	count.received.exchanges.Add(1)
-	count.received.raftFrames.Add(uint64(frames))
-	count.received.raftBytes.Add(uint64(size))
-	refusals := a.take(list)
+	refusals := a.take(list, size)
 	if len(refusals) > 0 {
 		if _, err := s.Write(encodeRefusals(refusals)); err != nil {
 			return err
@@ -118,9 +117,9 @@ func readHead(r io.Reader) (frames, size int, err error) {
 	return int(f), int(n), nil
 }
 
-// parseFrames splits an exchange into frames, which alias b.
-func parseFrames(b []byte, frames int) ([]numbered, error) {
-	list := make([]numbered, 0, frames)
+// parseFrames appends the frames of an exchange to list. They alias b.
+func parseFrames(list []numbered, b []byte, frames int) ([]numbered, error) {
+	list = slices.Grow(list, frames)
 	for range frames {
 		if len(b) < frameHead {
 			return nil, malformed("exchange: truncated frame")
@@ -147,17 +146,22 @@ func encodeRefusals(list []raftstore.Refusal) []byte {
 	return b
 }
 
-// take delivers the frames that are in order. It returns their refusals and any deferred ones.
-func (a *arrivals) take(list []numbered) []raftstore.Refusal {
+// take delivers those frames of an exchange that are in order. It returns their refusals and any deferred ones.
+func (a *arrivals) take(list []numbered, size int) []raftstore.Refusal {
+	if hook := a.p.link.links.o.hooks.parsed; hook != nil {
+		hook()
+	}
+	a.p.link.count.received.addExchange(len(list), size)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	now := a.p.link.links.o.Clock.Now()
-	ready := make([]raftstore.Frame, 0, len(list))
+	ready := a.ready[:0]
 	for _, f := range list {
 		ready = a.order.take(ready, f, now)
 	}
 	refusals := append(a.deferred, a.deliver(ready)...)
-	a.deferred = nil
+	clear(ready)
+	a.ready, a.deferred = ready, nil
 	if len(a.order.next) > 2*groupsMax {
 		a.p.link.links.work.Go(func() { a.p.fail(Renewed) })
 	}

@@ -238,9 +238,9 @@ func (l *Links) pairTo(id raftstore.NodeID, frames int) *pair {
 }
 
 // Raft implements raftstore.Transport.
-func (l *Links) Raft(to raftstore.NodeID, _ int, frames []raftstore.Frame) {
+func (l *Links) Raft(to raftstore.NodeID, shard int, frames []raftstore.Frame) {
 	if p := l.pairTo(to, len(frames)); p != nil {
-		p.exchanges.send(frames)
+		p.exchanges.send(shard, frames)
 	}
 }
 

@@ -88,6 +88,10 @@ type Options struct {
 type hooks struct {
 	// exchange is called before an exchange is read, with its ordinal on the connection.
 	exchange func(nth int)
+	// shardStream is called before a shard stream is read, with its ordinal on the connection.
+	shardStream func(nth int)
+	// lacks holds the features that the hello leaves out, like that of an earlier release.
+	lacks features
 	// parsed is called after an exchange is read, before its frames are delivered.
 	parsed func()
 	// groups replaces groupsMax, unless zero.

@@ -58,7 +58,7 @@ func newPair(k *link, conn [kinds]*endpoint.Conn, h [kinds]hello) *pair {
 func (p *pair) start() {
 	o := &p.link.links.work
 	o.Go(p.acceptExchanges)
-	o.Go(func() { p.acceptUni(kindRaft, p.serveBeats) })
+	o.Go(func() { p.acceptUni(kindRaft, p.serveRaftUni) })
 	o.Go(p.acceptTransfers)
 	o.Go(func() { p.acceptUni(kindPayload, p.servePayload) })
 }

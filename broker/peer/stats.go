@@ -58,6 +58,12 @@ type traffic struct {
 	payloadFrames, payloadBytes, streams, streamBytes  atomic.Uint64
 }
 
+func (t *traffic) addExchange(frames, size int) {
+	t.exchanges.Add(1)
+	t.raftFrames.Add(uint64(frames))
+	t.raftBytes.Add(uint64(size))
+}
+
 func (t *traffic) read() Traffic {
 	return Traffic{
 		Exchanges: t.exchanges.Load(), RaftFrames: t.raftFrames.Load(), RaftBytes: t.raftBytes.Load(),
