@@ -133,7 +133,7 @@ func (g *groupBase) readError(c segment.Commit, err error) error {
 	g.reportDamage(d)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return &DamagedError{Group: g.id, Ref: c.Ref, Alone: g.status.Replication == nil, Err: err}
+	return &DamagedError{Group: g.id, Ref: c.Ref, Alone: g.replication == nil, Err: err}
 }
 
 // watchedBody reads a large body, and reports the damage that it meets.

@@ -28,11 +28,12 @@ func (c *config) joint() bool { return len(c.state.VotersOutgoing) > 0 }
 
 // find returns the member with the given ID.
 func (c *config) find(id ReplicaID) (Member, bool) {
-	i, ok := slices.BinarySearchFunc(c.members, id, func(m Member, id ReplicaID) int { return cmp.Compare(m.Replica, id) })
-	if !ok {
-		return Member{}, false
+	for _, m := range c.members {
+		if m.Replica == id {
+			return m, true
+		}
 	}
-	return c.members[i], true
+	return Member{}, false
 }
 
 // votes reports whether a replica is a voter. During joint consensus, outgoing voters count too.

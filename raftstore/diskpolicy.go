@@ -3,8 +3,6 @@ package raftstore
 import (
 	"fmt"
 	"sync/atomic"
-
-	"go.etcd.io/raft/v3/tracker"
 )
 
 const (
@@ -136,8 +134,8 @@ func (r *replica) transferIfDegraded() {
 	}
 	own.exhausted, own.hung = r.host.disk.isExhausted(), responses.stalled(r.now-hungTimeouts*election)
 	best := r.peers.bestTransferee(r.now, replicating)
-	ahead := r.peers.bestTransferee(r.now, func(pr tracker.Progress) bool {
-		return replicating(pr) && Index(pr.Match) > r.marks.Flushed
+	ahead := r.peers.bestTransferee(r.now, func(pr memberProgress) bool {
+		return replicating(pr) && pr.match > r.marks.Flushed
 	})
 	if to := r.disks.choose(own, r.peers.countSpace(), best, ahead, r.now); to != 0 {
 		r.wake()

@@ -178,7 +178,7 @@ type Status struct {
 	Replication *Replication
 }
 
-// Replication is what a replica knows of its group. A published Replication is never modified.
+// Replication is what a replica knows of its group. The caller must not change its lists of members.
 type Replication struct {
 	Self   ReplicaID
 	Leader Leader
@@ -192,8 +192,6 @@ type Replication struct {
 	Quiesced bool
 	// WaitingForBodies counts the received entries that wait for a body.
 	WaitingForBodies int
-
-	at int64 // of the host's clock, when it was published
 }
 
 // Progress is how far a member is, as the leader knows it.
@@ -206,8 +204,6 @@ type Progress struct {
 	HeardTicks    int64
 	CaughtUpTicks int64
 	Disk          DiskState // of its node
-
-	assumedUp bool // the ticks stay 0: the member is the leader, or its node was up when the group quiesced
 }
 
 // BodyWriter receives a large body. One goroutine at a time.

@@ -51,15 +51,16 @@ type groupBase struct {
 	stopped chan struct{} // closed when the machine will not be called again
 
 	// guarded by shard.mu
-	queued  bool // in shard.ready
+	queued  workSet // not empty while the group is in shard.ready
 	stopReq bool
 
 	mu sync.Mutex
 	// guarded by mu
-	status  Status // without Store and Inbox
-	taskEnd taskEnd
-	reports []damageReport
-	scrub   groupScrub
+	status      Status            // without Store, Inbox and Replication
+	replication *replicationState // nil for an owner
+	taskEnd     taskEnd
+	reports     []damageReport
+	scrub       groupScrub
 
 	// owned by the shard goroutine
 	pending []proposal // taken from the inbox and not answered; the oldest is at next
@@ -89,8 +90,8 @@ type groupBase struct {
 	checkpoint  checkpointTimer
 
 	// the group's place in the shard's lists
-	inRound    bool // in shard.groups
-	listed     bool // in shard.members, at place
+	work       workSet // of this round; not empty while the group is in shard.groups
+	listed     bool    // in shard.members, at place
 	place      int
 	flushing   bool // in shard.flushing
 	awake      bool // in shard.awake
@@ -164,7 +165,7 @@ func (g *groupBase) enqueue(p proposal) error {
 		freeBodies(p.batch.Items)
 		return err
 	}
-	g.shard.enqueue(g.as)
+	g.shard.enqueueFor(g.as, workProposals)
 	return nil
 }
 
@@ -371,7 +372,9 @@ func (g *groupBase) publish() {
 	defer g.mu.Unlock()
 	st := &g.status
 	st.Marks, st.First = g.marks, g.log.First()
-	st.Damage, st.Damaged = g.repairs.status(g.as.repairContext())
+	if !g.work.routine() || g.repairs.active() || st.Damage.Open > 0 {
+		st.Damage, st.Damaged = g.repairs.status(g.as.repairContext())
+	}
 	if st.ReadOnly = cmp.Or(g.halted, g.noSpaceErr); st.ReadOnly == nil && g.full {
 		st.ReadOnly = ErrDiskFull
 	}
@@ -380,15 +383,12 @@ func (g *groupBase) publish() {
 // Status implements Group.
 func (g *groupBase) Status() Status {
 	g.mu.Lock()
-	st := g.status
+	st := g.statusLocked()
 	scrub := g.scrub
 	g.mu.Unlock()
 	st.Damage.Scrubbed, st.Damage.Passes, st.Damage.SincePass = scrub.bytes, scrub.done, -1
 	if scrub.done > 0 {
 		st.Damage.SincePass = g.host.scrub.since(scrub.ended)
-	}
-	if st.Replication != nil {
-		st.Replication = st.Replication.aged(g.host.clock.Load())
 	}
 	st.Inbox = g.in.waiting()
 	st.Store = g.log.Stats()

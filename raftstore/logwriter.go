@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"errors"
+	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -41,8 +42,9 @@ type logAppend struct {
 	truncate  Index   // first entry that it replaces; 0 for none
 	last      Index   // 0 if it has no entries
 	responses pendingResponse
-	planned   plannedEntry // if the entry was proposed here
-	proposals []proposal   // of planned; set only once the append is held
+	planned   plannedEntry  // if the entry was proposed here
+	proposals []proposal    // of planned; set only once the append is held
+	scratch   *batchScratch // holds the first batch until detach; may be nil
 }
 
 // batch is one write.
@@ -51,9 +53,33 @@ type batch struct {
 	entries []*raftpb.Entry
 }
 
+// batchScratch is a shard's memory for the first batch of an append, which is nearly always the only one.
+type batchScratch [1]batch
+
+// detach copies the unwritten batches out of the scratch memory.
+func (a *logAppend) detach() {
+	a.batches = slices.Clone(a.batches)
+	for i := range a.batches {
+		app := &a.batches[i].app
+		app.Bodies, app.Large = slices.Clone(app.Bodies), slices.Clone(app.Large)
+		app.Voids, app.Entries = slices.Clone(app.Voids), slices.Clone(app.Entries)
+	}
+}
+
+// releaseScratch empties the scratch memory, so that it references no body or entry.
+func (a *logAppend) releaseScratch() {
+	if a.scratch == nil {
+		return
+	}
+	app := &a.scratch[0].app
+	clear(app.Bodies)
+	clear(app.Entries)
+	a.scratch[0] = batch{app: wal.Append{Bodies: app.Bodies[:0], Entries: app.Entries[:0]}}
+}
+
 // prepare splits a MsgStorageAppend into batches. Each entry is in the same batch as its bodies, which come from the
 // planned proposal or from staging.
-func (w *logWriter) prepare(m *raftpb.Message, staged *staging.Area) logAppend {
+func (w *logWriter) prepare(m *raftpb.Message, staged *staging.Area, scratch *batchScratch) logAppend {
 	a := logAppend{responses: pendingResponse{hard: w.hard.version, list: m.GetResponses()}}
 	entries := m.GetEntries()
 	if len(entries) == 0 {
@@ -68,25 +94,30 @@ func (w *logWriter) prepare(m *raftpb.Message, staged *staging.Area) logAppend {
 		a.truncate, w.replaced = first, first
 	}
 	a.last = Index(entries[len(entries)-1].GetIndex())
-	b := batch{app: wal.Append{Truncate: a.truncate}}
+	a.scratch, a.batches = scratch, scratch[:]
+	b, start := &a.batches[0], 0
+	b.app.Truncate = a.truncate
 	for i, e := range entries {
-		one := wal.Append{Entries: []segment.Entry{fromRaftEntry(e)}}
+		before := b.app
+		b.app.Entries = append(b.app.Entries, fromRaftEntry(e))
 		if a.planned.index != 0 && Index(e.GetIndex()) == a.planned.index {
-			one.Bodies, one.Large = a.planned.app.Bodies, a.planned.app.Large
+			b.app.Bodies = append(b.app.Bodies, a.planned.app.Bodies...)
+			b.app.Large = append(b.app.Large, a.planned.app.Large...)
 		} else {
-			staged.Take(&one.Entries[0], &one)
+			staged.Take(&b.app.Entries[i-start], &b.app)
 		}
-		if i > 0 && b.app.Size()+one.Size() > segment.BatchMax {
-			a.batches = append(a.batches, b)
-			b = batch{}
+		if i > 0 && b.app.Size()+segment.BatchOverhead > segment.BatchMax { // the entry begins the next batch
+			next := wal.Append{
+				Bodies: b.app.Bodies[len(before.Bodies):], Large: b.app.Large[len(before.Large):],
+				Voids: b.app.Voids[len(before.Voids):], Entries: b.app.Entries[len(before.Entries):],
+			}
+			a.batches = append(a.batches, batch{app: next})
+			a.batches[len(a.batches)-2].app = before
+			scratch[0] = batch{} // its lists now belong to the batches
+			b, start = &a.batches[len(a.batches)-1], i
 		}
-		b.app.Bodies = append(b.app.Bodies, one.Bodies...)
-		b.app.Large = append(b.app.Large, one.Large...)
-		b.app.Voids = append(b.app.Voids, one.Voids...)
-		b.app.Entries = append(b.app.Entries, one.Entries...)
-		b.entries = append(b.entries, e)
+		b.entries = entries[start : i+1]
 	}
-	a.batches = append(a.batches, b)
 	return a
 }
 
@@ -275,11 +306,24 @@ func (p *pendingResponses) next(flushed Index, hard uint64) []*raftpb.Message {
 	if (first.need > flushed && !off.responsesWait) || (first.hard > hard && !off.hardWait) {
 		return nil
 	}
-	p.list[0] = pendingResponse{}
-	if p.list = p.list[1:]; len(p.list) == 0 {
+	p.list = dropFirst(p.list)
+	return first.list
+}
+
+// shrink frees idle memory.
+func (p *pendingResponses) shrink() {
+	if len(p.list) == 0 {
 		p.list = nil
 	}
-	return first.list
+}
+
+// dropFirst removes the first element of a queue. A queue that becomes empty keeps the space of that element.
+func dropFirst[T any](list []T) []T {
+	clear(list[:1])
+	if len(list) == 1 {
+		return list[:0]
+	}
+	return list[1:]
 }
 
 // hardState tracks the term and the vote on their way to the disk. No message may be sent before they are durable, so

@@ -154,8 +154,8 @@ func (ms *membership) alone() bool {
 }
 
 // describe returns the membership as Status shows it at a commit index.
-func (ms *membership) describe(commit Index) *Replication {
-	rep := &Replication{
+func (ms *membership) describe(commit Index) Replication {
+	rep := Replication{
 		Self: ms.self, Committed: ms.conf.members, Current: ms.conf.target(), Joint: ms.conf.joint() || !ms.recorded,
 	}
 	for _, c := range ms.pending {

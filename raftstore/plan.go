@@ -13,6 +13,7 @@ const planBytesKept = 1 << 20
 // until they are applied.
 type plan struct {
 	app     wal.Append
+	batch   batchScratch
 	commits []segment.Commit
 	command []byte
 	arena   []byte // data of the round's entries

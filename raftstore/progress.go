@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
-	"go.etcd.io/raft/v3/tracker"
 
 	"weida/raftstore/internal/base"
 )
@@ -26,11 +25,12 @@ type peers struct {
 	nodes    nodeView
 	election int64 // timeout, in ticks
 
-	list map[ReplicaID]*peer
+	list []peer
 }
 
 // peer is one member as its leader sees it.
 type peer struct {
+	id      ReplicaID
 	acked   uint64 // epoch of its node when it last accepted an append; 0 if it has not in this term
 	heard   int64  // replica tick of its last response; -1 for none
 	heardAt int64  // the same on the host's clock
@@ -79,25 +79,42 @@ func (p *peer) reached(match, last Index, clock int64) {
 
 func (p *peers) newTerm() { p.list = nil }
 
-func (p *peers) of(id ReplicaID) *peer {
-	one := p.list[id]
-	if one == nil {
-		if p.list == nil {
-			p.list = make(map[ReplicaID]*peer)
+// find returns a peer, or nil if nothing is known of it. The result is valid until of adds another.
+func (p *peers) find(id ReplicaID) *peer {
+	for i := range p.list {
+		if p.list[i].id == id {
+			return &p.list[i]
 		}
-		one = &peer{heard: -1, caughtUp: -1}
-		p.list[id] = one
 	}
-	return one
+	return nil
+}
+
+// of is like find, but adds an unknown peer.
+func (p *peers) of(id ReplicaID) *peer {
+	if one := p.find(id); one != nil {
+		return one
+	}
+	p.list = append(p.list, peer{id: id, heard: -1, caughtUp: -1})
+	return &p.list[len(p.list)-1]
 }
 
 // each calls fn for every other member of the applied configuration that raft tracks.
-func (p *peers) each(fn func(Member, tracker.Progress)) {
-	p.raft.progress(func(id ReplicaID, pr tracker.Progress) {
-		if m, ok := p.members.conf.find(id); ok && id != p.members.self {
+func (p *peers) each(fn func(Member, memberProgress)) {
+	for _, pr := range p.raft.progress() {
+		if m, ok := p.members.conf.find(pr.id); ok && pr.id != p.members.self {
 			fn(m, pr)
 		}
-	})
+	}
+}
+
+// allAcked reports whether every other member has acknowledged an index, and an append that was sent after a tick.
+func (p *peers) allAcked(last Index, tick int64) bool {
+	for _, pr := range p.raft.progress() {
+		if pr.id != p.members.self && (pr.match < last || !replicating(pr) || !p.find(pr.id).ackedSince(tick)) {
+			return false
+		}
+	}
+	return true
 }
 
 // responded notes a response to an append or a heartbeat, which arrived in an epoch of the sender's node.
@@ -126,21 +143,18 @@ func (p *peers) responsive(one *peer, now int64) bool {
 }
 
 func (p *peers) clearProbed() {
-	for _, one := range p.list {
-		one.probed = false
+	for i := range p.list {
+		p.list[i].probed = false
 	}
 }
 
 // streaming reports whether the leader sends to a member without probing it.
-func (p *peers) streaming(id ReplicaID) (yes bool) {
-	if one := p.list[id]; one == nil || one.probed || !p.raft.isLeader() {
+func (p *peers) streaming(id ReplicaID) bool {
+	if one := p.find(id); one == nil || one.probed || !p.raft.isLeader() {
 		return false
 	}
-	p.raft.progress(func(other ReplicaID, pr tracker.Progress) { yes = yes || other == id && replicating(pr) })
-	return yes
+	return slices.ContainsFunc(p.raft.progress(), func(pr memberProgress) bool { return pr.id == id && replicating(pr) })
 }
-
-func replicating(pr tracker.Progress) bool { return pr.State == tracker.StateReplicate }
 
 // unreachable tells a leader's raft that messages to a node may have been lost.
 func (p *peers) unreachable(n NodeID) {
@@ -165,9 +179,9 @@ func (p *peers) heldBy(flushed, last Index, clock int64) (held [MaxVoters]Index)
 	var match [2*MaxVoters + 1]Index
 	var on [len(match)]NodeID
 	n := 0
-	p.each(func(m Member, pr tracker.Progress) {
+	p.each(func(m Member, pr memberProgress) {
 		one := p.of(m.Replica)
-		one.reached(Index(pr.Match), last, clock)
+		one.reached(pr.match, last, clock)
 		if !conf.votes(m.Replica) || n == len(match) {
 			return
 		}
@@ -177,7 +191,7 @@ func (p *peers) heldBy(flushed, last Index, clock int64) (held [MaxVoters]Index)
 				k = n
 				n++
 			}
-			on[k], match[k] = m.Node, max(match[k], Index(pr.Match))
+			on[k], match[k] = m.Node, max(match[k], pr.match)
 		}
 	})
 	slices.Sort(match[:n])
@@ -192,31 +206,32 @@ func (p *peers) heldBy(flushed, last Index, clock int64) (held [MaxVoters]Index)
 // last index in the current epoch of its node.
 func (p *peers) allCaughtUp(last Index, now int64) bool {
 	voters, upVoters, all := 0, 0, true
-	p.raft.progress(func(id ReplicaID, pr tracker.Progress) {
-		m, ok := p.members.conf.find(id)
+	for _, pr := range p.raft.progress() {
+		m, ok := p.members.conf.find(pr.id)
 		if !ok {
-			return
+			continue
 		}
-		self := id == p.members.self
+		self := pr.id == p.members.self
 		epoch, up := p.nodes.epochOf(m.Node)
 		if !m.Learner {
 			voters++
 		}
 		if !up && !self {
-			return
+			continue
 		}
 		if !m.Learner {
 			upVoters++
 		}
-		one := p.of(id)
-		all = all && Index(pr.Match) == last && (self || one.acked == epoch && replicating(pr) && p.responsive(one, now))
-	})
+		one := p.of(pr.id)
+		all = all && pr.match == last && (self || one.acked == epoch && replicating(pr) && p.responsive(one, now))
+	}
 	return all && upVoters > voters/2
 }
 
 // wake credits the peers that were up during quiescence with a response.
 func (p *peers) wake(clock int64) {
-	for _, one := range p.list {
+	for i := range p.list {
+		one := &p.list[i]
 		if one.assumedUp && one.heard >= 0 {
 			one.heardAt, one.caughtUp = clock, clock
 		}
@@ -232,9 +247,9 @@ type transferee struct {
 
 // bestTransferee chooses among the eligible voters of the incoming configuration whose nodes are up. It prefers a
 // responsive one, then the better disk, then the higher match index. A nil eligible admits all.
-func (p *peers) bestTransferee(now int64, eligible func(tracker.Progress) bool) (best transferee) {
+func (p *peers) bestTransferee(now int64, eligible func(memberProgress) bool) (best transferee) {
 	bestMatch, bestResponsive := Index(0), false
-	p.each(func(m Member, pr tracker.Progress) {
+	p.each(func(m Member, pr memberProgress) {
 		if !slices.Contains(p.members.conf.state.Voters, m.Replica) || eligible != nil && !eligible(pr) {
 			return
 		}
@@ -244,10 +259,10 @@ func (p *peers) bestTransferee(now int64, eligible func(tracker.Progress) bool) 
 		disk, responsive := p.nodes.DiskOf(m.Node), p.responsive(p.of(m.Replica), now)
 		better := responsive
 		if responsive == bestResponsive {
-			better = disk < best.disk || disk == best.disk && Index(pr.Match) > bestMatch
+			better = disk < best.disk || disk == best.disk && pr.match > bestMatch
 		}
 		if best.id == 0 || better {
-			best, bestMatch, bestResponsive = transferee{m.Replica, disk}, Index(pr.Match), responsive
+			best, bestMatch, bestResponsive = transferee{m.Replica, disk}, pr.match, responsive
 		}
 	})
 	return best
@@ -296,59 +311,4 @@ func (p *peers) countSpace() (c spaceCount) {
 		}
 	}
 	return c
-}
-
-// stateNames are the values of Progress.State.
-var stateNames = [...]string{
-	tracker.StateProbe: "probe", tracker.StateReplicate: "replicate", tracker.StateSnapshot: "snapshot",
-}
-
-// describe returns a leader's Replication.Progress: one row for each member of rep.Current.
-func (p *peers) describe(rep *Replication, flushed Index) []Progress {
-	rows := make([]Progress, len(rep.Current))
-	for i, m := range rep.Current {
-		rows[i] = Progress{Member: m, HeardTicks: -1, CaughtUpTicks: -1}
-		if m.Replica == rep.Self {
-			rows[i] = Progress{Member: m, Match: flushed, State: "leader", assumedUp: true}
-		}
-		rows[i].Disk = p.nodes.DiskOf(m.Node)
-	}
-	p.raft.progress(func(id ReplicaID, pr tracker.Progress) {
-		i := slices.IndexFunc(rows, func(row Progress) bool { return row.Replica == id })
-		if i < 0 || id == rep.Self {
-			return
-		}
-		row, one := &rows[i], p.of(id)
-		row.Match, row.State = Index(pr.Match), stateNames[pr.State]
-		if one.heard >= 0 {
-			row.HeardTicks = rep.at - one.heardAt
-		}
-		if one.caughtUp >= 0 {
-			row.CaughtUpTicks = rep.at - one.caughtUp
-		}
-		if rep.Quiesced && one.assumedUp {
-			row.HeardTicks, row.CaughtUpTicks, row.assumedUp = 0, 0, true
-		}
-	})
-	return rows
-}
-
-// aged returns rep with the ticks since its publication added, because a quiescent group publishes nothing.
-func (rep *Replication) aged(clock int64) *Replication {
-	since := clock - rep.at
-	if since == 0 || len(rep.Progress) == 0 {
-		return rep
-	}
-	c := *rep
-	c.Progress = slices.Clone(rep.Progress)
-	for i := range c.Progress {
-		p := &c.Progress[i]
-		if p.HeardTicks >= 0 && !p.assumedUp {
-			p.HeardTicks += since
-		}
-		if p.CaughtUpTicks >= 0 && !p.assumedUp {
-			p.CaughtUpTicks += since
-		}
-	}
-	return &c
 }

@@ -89,7 +89,7 @@ func (r *replica) ticked(n int) bool {
 		return false
 	}
 	r.ticks += n
-	if r.inRound || r.now%roundEveryTicks == 0 || r.needsRound() {
+	if r.work != 0 || r.now%roundEveryTicks == 0 && !r.steady.holds(r.now) || r.needsRound() {
 		return true
 	}
 	role, quiescent := r.lead.told, r.quiescer.quiescent
@@ -148,7 +148,12 @@ func (r *replica) tickRaft() {
 		return
 	}
 	q.draining = 0
-	for range min(n, 2) {
+	if n = min(n, 2); r.raft.isLeader() {
+		n = r.steady.leaderTicks(n, r.now, r.marks.Written, r.sender.heartbeat, &r.peers)
+	} else {
+		n = r.steady.followerTicks(n, r.now)
+	}
+	for range n {
 		if r.halted == nil {
 			r.raft.tick()
 		}
@@ -157,10 +162,13 @@ func (r *replica) tickRaft() {
 
 // mayQuiesce reports whether this replica leads, has nothing in progress, and has replicated everything.
 func (r *replica) mayQuiesce() bool {
+	if !r.quiescer.rested(r.host.o.ElectionTicks) {
+		return false
+	}
 	last := r.log.Last().Index
 	busy := r.members.changing() || r.hasPending() || !r.writer.idle() || r.snap.request != notRequested ||
 		len(r.reads.waiting) > 0 || r.disks.transferAt != 0
-	return r.lead.active() && !busy && r.quiescer.rested(r.host.o.ElectionTicks) && r.raft.commit == last &&
+	return r.lead.active() && !busy && r.raft.commit == last &&
 		r.last.Index == last && r.peers.allCaughtUp(last, r.now) && !r.raft.transferring()
 }
 

@@ -132,15 +132,11 @@ func (l *raftLog) applied(i Index) {
 	for len(l.recent) > 0 && Index(l.recent[0].GetIndex()) <= i {
 		l.dropFirst()
 	}
-	if len(l.recent) == 0 {
-		l.recent = nil
-	}
 }
 
 func (l *raftLog) dropFirst() {
 	l.bytes -= len(l.recent[0].GetData()) + entryOverhead
-	l.recent[0] = nil
-	l.recent = l.recent[1:]
+	l.recent = dropFirst(l.recent)
 }
 
 func (l *raftLog) forget() { l.recent, l.bytes = nil, 0 }

@@ -33,7 +33,24 @@ type raftNode struct {
 	commit Index
 	// mayHaveReady is set by every call that can change raft's state, so that an idle group never polls HasReady.
 	mayHaveReady bool
+
+	// tracked is a copy of raft's progress, in order of replica, which is costly to read from raft. It is valid while
+	// trackedValid is set. Only the calls on the path of a message keep it so.
+	tracked      []memberProgress
+	trackedValid bool
+	trackedTerm  Term // in which raft was the leader when tracked was copied; 0 if it was not
+	mayTransfer  bool // a leadership transfer was begun, and transferring has not seen its end
 }
+
+// memberProgress is raft's progress of one member.
+type memberProgress struct {
+	id    ReplicaID
+	match Index
+	state tracker.StateType
+}
+
+// replicating reports whether the leader sends to the member without probing it.
+func replicating(pr memberProgress) bool { return pr.state == tracker.StateReplicate }
 
 // start creates the RawNode from the storage's initial state.
 func (n *raftNode) start(self ReplicaID, applied Index, o *HostOptions) {
@@ -66,6 +83,12 @@ func (n *raftNode) start(self ReplicaID, applied Index, o *HostOptions) {
 
 // call runs fn, which may change raft's state.
 func (n *raftNode) call(fn func()) {
+	n.trackedValid = false
+	n.callKeepingProgress(fn)
+}
+
+// callKeepingProgress is call for an fn that changes the progress of no member, unless it makes raft send a snapshot.
+func (n *raftNode) callKeepingProgress(fn func()) {
 	n.mayHaveReady = true
 	n.query(fn)
 }
@@ -97,6 +120,9 @@ func (n *raftNode) nextReady(rd *raft.Ready) (ok bool) {
 		n.mayHaveReady = false
 		return false
 	}
+	for _, m := range rd.Messages {
+		n.trackedValid = n.trackedValid && m.GetType() != raftpb.MsgSnap
+	}
 	if rd.SoftState != nil {
 		n.soft = *rd.SoftState
 	}
@@ -112,15 +138,54 @@ func (n *raftNode) isLeader() bool { return n.soft.RaftState == raft.StateLeader
 func (n *raftNode) leader() ReplicaID { return ReplicaID(n.soft.Lead) }
 
 // transferring reports whether a leadership transfer is in progress.
-func (n *raftNode) transferring() bool { return n.raw.BasicStatus().LeadTransferee != raft.None }
+func (n *raftNode) transferring() bool {
+	n.mayTransfer = n.mayTransfer && n.raw.BasicStatus().LeadTransferee != raft.None
+	return n.mayTransfer
+}
 
-// progress calls fn for every member that raft tracks.
-func (n *raftNode) progress(fn func(ReplicaID, tracker.Progress)) {
-	n.raw.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) { fn(ReplicaID(id), pr) })
+// progress returns the members that raft tracks, in order of replica. The result is valid until raft is called again.
+func (n *raftNode) progress() []memberProgress {
+	if !n.trackedValid {
+		n.tracked, n.trackedValid = n.tracked[:0], true
+		n.raw.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
+			n.tracked = append(n.tracked, memberProgress{ReplicaID(id), Index(pr.Match), pr.State})
+		})
+		n.trackedTerm = 0
+		if st := n.raw.BasicStatus(); st.RaftState == raft.StateLeader {
+			n.trackedTerm = Term(st.GetTerm())
+		}
+	}
+	return n.tracked
 }
 
 // step gives raft a message. A message that raft rejects counts as lost.
-func (n *raftNode) step(m *raftpb.Message) { n.call(func() { _ = n.raw.Step(m) }) }
+func (n *raftNode) step(m *raftpb.Message) {
+	n.trackedValid = n.trackedValid && n.track(m)
+	n.callKeepingProgress(func() { _ = n.raw.Step(m) })
+}
+
+// track applies to tracked what a message will do to a leader's progress. It returns false if only raft can tell.
+func (n *raftNode) track(m *raftpb.Message) bool {
+	switch kind := m.GetType(); {
+	case n.trackedTerm == 0:
+		return false
+	case kind == raftpb.MsgStorageApplyResp:
+		return true
+	case Term(m.GetTerm()) != n.trackedTerm:
+		return false
+	case kind == raftpb.MsgStorageAppendResp, kind == raftpb.MsgHeartbeatResp:
+		return true
+	case kind != raftpb.MsgAppResp || m.GetReject():
+		return false
+	}
+	for i := range n.tracked {
+		if pr := &n.tracked[i]; pr.id == ReplicaID(m.GetFrom()) && replicating(*pr) {
+			pr.match = max(pr.match, Index(m.GetIndex()))
+			return true
+		}
+	}
+	return false
+}
 
 // stepCommit advances the commit index by stepping a heartbeat that no peer sent as such.
 func (n *raftNode) stepCommit(from, to ReplicaID, term Term, commit Index) {
@@ -147,12 +212,13 @@ func (n *raftNode) campaign() { n.call(func() { _ = n.raw.Campaign() }) }
 func (n *raftNode) forgetLeader() { n.call(func() { _ = n.raw.ForgetLeader() }) }
 
 func (n *raftNode) transferLeadership(to ReplicaID) {
+	n.mayTransfer = true
 	n.call(func() { n.raw.TransferLeader(uint64(to)) })
 }
 
 // propose reports whether raft accepted the entry. Raft copies data.
 func (n *raftNode) propose(data []byte) (ok bool) {
-	n.call(func() { ok = n.raw.Propose(data) == nil })
+	n.callKeepingProgress(func() { ok = n.raw.Propose(data) == nil })
 	return ok
 }
 

@@ -135,7 +135,7 @@ func (h *Host) ReceiveRaft(from NodeID, frames []Frame) (refused []Refusal) {
 			continue
 		}
 		if r.received.put(l) {
-			r.shard.enqueue(r)
+			r.shard.enqueueFor(r, workMessages)
 		}
 	}
 	return refused
@@ -188,7 +188,7 @@ func (h *Host) badFrame(from NodeID, g GroupID, err error) {
 func (h *Host) ReceiveRefusals(from NodeID, list []Refusal) {
 	for _, f := range list {
 		if r, _ := h.served(f.Group); r != nil && r.received.put(inboundMessage{from: from, refused: f.Why}) {
-			r.shard.enqueue(r)
+			r.shard.enqueueFor(r, workMessages)
 		}
 	}
 }
@@ -198,7 +198,7 @@ func (h *Host) ReceiveBeat(from NodeID, data []byte) {
 	epoch, _ := h.epochOf(from)
 	disk, err := codec.ParseBeats(data, func(g GroupID, m *raftpb.Message) {
 		if r, _ := h.served(g); r != nil && r.received.put(inboundMessage{from: from, epoch: epoch, m: m}) {
-			r.shard.enqueue(r)
+			r.shard.enqueueFor(r, workMessages)
 		}
 	})
 	if err != nil {

@@ -22,11 +22,12 @@ func (r *replica) Reconfigure(c Change) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.status.Replication == nil {
+	status := r.statusLocked()
+	if status.Replication == nil {
 		return r.lead.notLeader()
 	}
 	v := changeValidator{
-		status: &r.status, requested: r.requested != nil, nodes: r.host, node: r.host.o.Node, election: r.peers.election,
+		status: &status, requested: r.requested != nil, nodes: r.host, node: r.host.o.Node, election: r.peers.election,
 	}
 	if differs, err := v.validate(&c); err != nil || !differs {
 		return err

@@ -26,7 +26,8 @@ type replica struct {
 	bodies    bodyReplicator
 	reads     readIndex
 	lead      leadership
-	requested *Change // accepted by Reconfigure and not yet proposed; guarded by mu
+	requested *Change          // accepted by Reconfigure and not yet proposed; guarded by mu
+	published replicationState // guarded by mu
 
 	// owned by the shard goroutine
 	raft       raftNode
@@ -37,6 +38,7 @@ type replica struct {
 	members    membership
 	peers      peers
 	quiescer   quiescer
+	steady     steadyAppends
 	campaign   campaignTimer
 	disks      diskPolicy
 
@@ -129,19 +131,20 @@ func (r *replica) reportRole() {
 
 // publishReplication updates the role and Replication in Status.
 func (r *replica) publishReplication() {
-	rep := r.members.describe(r.marks.Committed)
-	rep.Joint = rep.Joint || r.extraUnflushed // see recordJointEnd
-	rep.Quiesced, rep.WaitingForBodies, rep.at = r.quiescer.quiescent, r.gate.entries(), r.host.clock.Load()
-	role := Follower
-	if r.halted == nil {
-		role, rep.Leader = r.lead.told.role, r.lead.told.leader
-		if r.lead.active() {
-			rep.Progress = r.peers.describe(rep, r.marks.Flushed)
-		}
-	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.status.Group, r.status.Role, r.status.Replication = r.id, role, rep
+	s := &r.published
+	r.status.Group, r.status.Role, r.replication = r.id, Follower, s
+	s.rep = r.members.describe(r.marks.Committed)
+	s.rep.Joint = s.rep.Joint || r.extraUnflushed // see recordJointEnd
+	s.rep.Quiesced, s.rep.WaitingForBodies = r.quiescer.quiescent, r.gate.entries()
+	if r.halted == nil {
+		r.status.Role, s.rep.Leader = r.lead.told.role, r.lead.told.leader
+	}
+	if s.leading = r.halted == nil && r.lead.active(); s.leading {
+		s.flushed = r.marks.Flushed
+		s.setMembers(&r.peers)
+	}
 }
 
 // onHalt implements shardGroup. Raft is not used afterwards.
@@ -157,6 +160,7 @@ func (r *replica) onHalt() {
 func (r *replica) shrink() {
 	r.applies, r.inbound = nil, nil
 	r.raft.storage.forget()
+	r.writer.responses.shrink()
 }
 
 // replicaSnapshots is the snapshotHooks of a replica. It adds the configuration to each snapshot, keeps local and

@@ -106,6 +106,7 @@ func newReplica(h *Host, id GroupID, log *wal.Log, m Machine, o *ReplicaOptions)
 	r.raft.storage = raftLog{log: log, host: h, conf: r.members.conf, members: &r.members, snapshots: &r.snap}
 	r.lead.group, r.lead.raft, r.lead.members = id, &r.raft, &r.members
 	r.writer.log = log
+	r.steady.gap = steadyGap(&h.o, o.Prompt)
 	r.divergence = divergenceCheck{raft: &r.raft, writer: &r.writer}
 	r.peers = peers{raft: &r.raft, members: &r.members, nodes: h, election: int64(h.o.ElectionTicks)}
 	r.sender = sender{
@@ -113,8 +114,8 @@ func newReplica(h *Host, id GroupID, log *wal.Log, m Machine, o *ReplicaOptions)
 		heartbeat: int64(h.o.HeartbeatTicks), prompt: o.Prompt,
 	}
 	r.bodies.init(bodyReplicatorOptions{
-		group: id, self: o.Self, log: log, stored: r.holds, wake: func() { r.shard.enqueue(r) }, out: &r.shard.out,
-		report: h.o.Event, workers: &h.pool, transfers: h.transfers, budget: &h.staging,
+		group: id, self: o.Self, log: log, stored: r.holds, wake: func() { r.shard.enqueueFor(r, workMessages) },
+		out: &r.shard.out, report: h.o.Event, workers: &h.pool, transfers: h.transfers, budget: &h.staging,
 	})
 	r.gate.staged = r.bodies.staged
 	r.snap.hooks = &replicaSnapshots{members: &r.members, storage: &r.raft.storage, receiver: r.bodies.receiver}

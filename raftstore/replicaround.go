@@ -17,6 +17,9 @@ import (
 
 // advance is step 2: it sends the responses whose appends and hard state have become durable.
 func (r *replica) advance() {
+	if r.work&(workFlush|workOther) == 0 && r.members.recorded {
+		return
+	}
 	if h := &r.writer.hard; h.running != 0 {
 		if end := r.takeEnd(&h.end); end.done {
 			if h.finish(end.err); errors.Is(end.err, fsync.ErrDiskFull) {
@@ -84,12 +87,17 @@ func (r *replica) writeAll(p *plan, budget int) (cost int) {
 		return 0
 	}
 	r.writer.retryHeld(r.write)
-	r.handleBodyEvents()
-	r.repair()
-	r.inbound = r.received.take(r.inbound)
-	for i := range r.inbound {
-		if r.halted == nil {
-			cost += r.receive(&r.inbound[i])
+	routine := r.work.routine() && !r.repairs.active()
+	if !routine || r.work&workMessages != 0 {
+		r.handleBodyEvents()
+		if !routine {
+			r.repair()
+		}
+		r.inbound = r.received.take(r.inbound)
+		for i := range r.inbound {
+			if r.halted == nil {
+				cost += r.receive(&r.inbound[i])
+			}
 		}
 	}
 	if r.task == noTask {
@@ -99,15 +107,20 @@ func (r *replica) writeAll(p *plan, budget int) (cost int) {
 		cost += r.gate.retry(r.admit)
 	}
 	r.tickRaft()
-	r.transferIfDegraded()
+	if !routine || r.host.anyDiskDegraded() || r.noSpaceErr != nil || r.disks.transferAt != 0 {
+		r.transferIfDegraded()
+		r.ready()
+		r.checkFreeSpace()
+	}
 	r.ready()
-	r.checkFreeSpace()
-	r.beginChange()
-	if context := r.reads.nextBatch(); context != nil && r.lead.active() {
-		r.wake()
-		r.raft.readIndex(context)
-	} else if context != nil {
-		r.reads.fail(r.lead.notLeader())
+	if !routine {
+		r.beginChange()
+		if context := r.reads.nextBatch(); context != nil && r.lead.active() {
+			r.wake()
+			r.raft.readIndex(context)
+		} else if context != nil {
+			r.reads.fail(r.lead.notLeader())
+		}
 	}
 	r.leaveJoint()
 	if r.halted == nil {
@@ -181,6 +194,7 @@ func (r *replica) receive(in *inboundMessage) (cost int) {
 		r.sendKnown(in.from, m)
 	default:
 	}
+	r.steady.withheld = 0 // the message may reset the election timer
 	r.raft.step(m)
 	return 0
 }
@@ -274,10 +288,12 @@ func (r *replica) ready() {
 
 // store writes a MsgStorageAppend, or holds it if the log cannot take it or an earlier one is held.
 func (r *replica) store(m *raftpb.Message) {
-	a := r.writer.prepare(m, r.bodies.staged)
+	a := r.writer.prepare(m, r.bodies.staged, &r.shard.plan.batch)
+	defer a.releaseScratch()
 	if !r.writer.holding() && r.write(&a) {
 		return
 	}
+	a.detach()
 	if a.planned.index != 0 {
 		a.proposals = slices.Clone(r.pop(a.planned.proposals))
 	}
@@ -297,6 +313,7 @@ func (r *replica) write(a *logAppend) bool {
 			return false
 		}
 		r.appended = true
+		r.steady.appended(r.now, r.shard.load.appended(r.host.clock.Load()))
 		r.countWrite(b.app.Size(), len(b.app.Bodies))
 		if from := b.app.Truncate; from != 0 {
 			r.members.truncated(from)
@@ -330,6 +347,9 @@ func (r *replica) write(a *logAppend) bool {
 
 // writeCommitIndex brings the commit index in the log up to date, before the machine hears of the commit.
 func (r *replica) writeCommitIndex() {
+	if r.steady.holds(r.now) {
+		return // the next append carries it
+	}
 	if r.running() && r.bodies.install == nil && !r.stuck && !r.full &&
 		r.writer.writeCommitIndex(r.raft.commit, r.host.clock.Load(), &r.shard.commitWrites) {
 		r.quiescer.parked = false

@@ -2,7 +2,6 @@ package raftstore
 
 import (
 	"go.etcd.io/raft/v3/raftpb"
-	"go.etcd.io/raft/v3/tracker"
 
 	"weida/raftstore/internal/codec"
 	"weida/wal"
@@ -30,7 +29,7 @@ func (s *sender) sendRaft(to NodeID, m *raftpb.Message, now int64) {
 	switch {
 	case s.commitOnly(m), s.muted && m.GetType() == raftpb.MsgHeartbeatResp:
 	case m.GetType() == raftpb.MsgHeartbeat && len(m.GetContext()) == 0: // a read waits for one with a context
-		if !s.peers.list[id].ackedSince(now - s.heartbeat) {
+		if !s.peers.find(id).ackedSince(now - s.heartbeat) {
 			s.beats.add(to, s.group, m)
 		}
 	default:
@@ -80,8 +79,8 @@ func (s *sender) sendKnown(node NodeID, to ReplicaID, entries ...wal.Mark) {
 // leader.
 func (s *sender) sendQuiesce() {
 	last := s.log.Last().Index
-	s.peers.each(func(m Member, pr tracker.Progress) {
-		if Index(pr.Match) != last {
+	s.peers.each(func(m Member, pr memberProgress) {
+		if pr.match != last {
 			return
 		}
 		_, s.peers.of(m.Replica).assumedUp = s.peers.nodes.epochOf(m.Node)

@@ -34,7 +34,23 @@ type shard struct {
 	waits        waitLists
 	checkpoints  checkpointSpread
 	commitWrites tickQuota
+	load         shardLoad
 }
+
+// workSet says why a group takes part in a round. The round skips what cannot have changed.
+type workSet uint8
+
+const (
+	workProposals workSet = 1 << iota // the inbox has proposals
+	workMessages                      // messages or bodies have arrived from peers
+	workFlush                         // a flush has ended
+	workOther                         // a tick, a task, a read, a change, damage, news of a node, or a retry
+
+	workAll = workProposals | workMessages | workFlush | workOther
+)
+
+// routine reports whether the group is in a round only to move messages.
+func (w workSet) routine() bool { return w != 0 && w&workOther == 0 }
 
 func newShard(h *Host, id int) *shard {
 	return &shard{host: h, id: id, signal: make(chan struct{}, 1)}
@@ -56,25 +72,32 @@ func (s *shard) poke() {
 	}
 }
 
-// enqueue schedules a round for the group. Any goroutine may call it.
-func (s *shard) enqueue(m shardGroup) {
+// enqueue schedules a round in which the group looks at everything. Any goroutine may call it.
+func (s *shard) enqueue(m shardGroup) { s.enqueueFor(m, workAll) }
+
+// enqueueFor schedules a round for some of a group's work. Any goroutine may call it.
+func (s *shard) enqueueFor(m shardGroup, work workSet) {
 	s.mu.Lock()
-	s.enqueueLocked(m)
+	first := len(s.ready) == 0
+	s.enqueueLocked(m, work)
 	s.mu.Unlock()
-	s.poke()
+	if first { // otherwise whoever enqueued the first group wakes the shard
+		s.poke()
+	}
 }
 
-func (s *shard) enqueueLocked(m shardGroup) {
-	if g := m.common(); !g.queued {
-		g.queued = true
+func (s *shard) enqueueLocked(m shardGroup, work workSet) {
+	g := m.common()
+	if g.queued == 0 {
 		s.ready = append(s.ready, m)
 	}
+	g.queued |= work
 }
 
 func (s *shard) requestStop(m shardGroup) {
 	s.mu.Lock()
 	m.common().stopReq = true
-	s.enqueueLocked(m)
+	s.enqueueLocked(m, workAll)
 	s.mu.Unlock()
 	s.poke()
 }
@@ -95,8 +118,8 @@ func (s *shard) tick() {
 // package comment lists the steps.
 func (s *shard) round() bool {
 	// 1. Collect the groups that have work.
-	ticks, work := s.drain()
-	if !work {
+	ticks, flushed := s.drain()
+	if ticks == 0 && !flushed && len(s.groups) == 0 {
 		return false
 	}
 	// 2. Take the results of flushes and tasks.
@@ -132,11 +155,11 @@ func (s *shard) round() bool {
 	for _, m := range s.groups {
 		m.beginTask()
 		s.waits.note(m)
-		m.common().inRound = false
+		m.common().work = 0
 	}
 	s.requeue(s.groups[served:])
 	s.requeue(s.groups[:served])
-	s.pruneLists(ticks)
+	s.pruneLists(ticks, flushed)
 	s.plan.reset()
 	return true
 }
@@ -150,18 +173,18 @@ func (s *shard) requeue(list []shardGroup) {
 }
 
 // drain collects this round's groups in s.groups, in the order in which they were enqueued.
-func (s *shard) drain() (ticks int, work bool) {
+func (s *shard) drain() (ticks int, flushed bool) {
 	clear(s.groups)
 	s.groups = s.groups[:0]
 	s.mu.Lock()
 	s.groups, s.ready = s.ready, s.groups
-	flushed := s.flushed
+	flushed = s.flushed
 	ticks, s.ticks, s.flushed = s.ticks, 0, false
 	news := s.news
 	s.news = nil
 	for _, m := range s.groups {
 		g := m.common()
-		g.queued = false
+		g.work, g.queued = g.queued, 0
 		if g.stopReq {
 			g.phase = max(g.phase, phaseStopping)
 		}
@@ -169,23 +192,24 @@ func (s *shard) drain() (ticks int, work bool) {
 	s.mu.Unlock()
 	for _, m := range s.groups {
 		g := m.common()
-		g.inRound = true
 		g.idleBefore, g.idle = g.idle, 0
 		if !g.listed {
 			g.listed, g.place = true, len(s.members)
 			s.members = append(s.members, m)
 		}
 		s.wake(m)
-		g.pending = g.in.take(g.pending)
+		if g.work&workProposals != 0 {
+			g.pending = g.in.take(g.pending)
+		}
 	}
 	s.waits.resume(s.host, ticks > 0, flushed, func(m shardGroup) {
 		s.wake(m)
-		s.join(m)
+		s.join(m, workAll)
 	})
 	if flushed {
 		for _, m := range s.flushing {
-			if m.common().log.FlushEnded() { // skip logs that wait for a later flush
-				s.join(m)
+			if g := m.common(); g.awaitsFlush() && g.log.FlushEnded() { // skip logs that wait for a later flush
+				s.join(m, workFlush)
 			}
 		}
 	}
@@ -193,19 +217,19 @@ func (s *shard) drain() (ticks int, work bool) {
 		for _, m := range s.members {
 			if m.news(n) {
 				s.wake(m)
-				s.join(m)
+				s.join(m, workAll)
 			}
 		}
 	}
 	if ticks > 0 {
 		for _, m := range s.awake {
 			if m.ticked(ticks) {
-				s.join(m)
+				s.join(m, workAll)
 			}
 		}
 	}
 	s.groups = s.waits.shortageFirst(s.groups)
-	return ticks, flushed || ticks > 0 || len(s.groups) > 0
+	return ticks, flushed
 }
 
 // wake adds a group to the list of those that get ticks.
@@ -238,11 +262,12 @@ func (s *shard) nodeNews(n NodeID) {
 }
 
 // join adds a group to the current round although it was not enqueued.
-func (s *shard) join(m shardGroup) {
-	if g := m.common(); !g.inRound {
-		g.inRound = true
+func (s *shard) join(m shardGroup, work workSet) {
+	g := m.common()
+	if g.work == 0 {
 		s.groups = append(s.groups, m)
 	}
+	g.work |= work
 }
 
 func (s *shard) awaitFlush(m shardGroup) {
@@ -253,12 +278,14 @@ func (s *shard) awaitFlush(m shardGroup) {
 }
 
 // pruneLists ticks the awake groups, and removes those that need no more flushes or ticks from the lists.
-func (s *shard) pruneLists(ticks int) {
-	s.flushing = keep(s.flushing, func(m shardGroup) bool {
-		g := m.common()
-		g.flushing = g.awaitsFlush()
-		return g.flushing
-	})
+func (s *shard) pruneLists(ticks int, flushed bool) {
+	if flushed || ticks > 0 {
+		s.flushing = keep(s.flushing, func(m shardGroup) bool {
+			g := m.common()
+			g.flushing = g.awaitsFlush()
+			return g.flushing
+		})
+	}
 	if ticks > 0 {
 		s.awake = keep(s.awake, func(m shardGroup) bool {
 			g := m.common()
@@ -402,7 +429,7 @@ func (w *waitLists) shortageFirst(groups []shardGroup) []shardGroup {
 	if len(w.shortage) == 0 {
 		return groups
 	}
-	first := slices.DeleteFunc(slices.Clone(w.shortage), func(m shardGroup) bool { return !m.common().inRound })
+	first := slices.DeleteFunc(slices.Clone(w.shortage), func(m shardGroup) bool { return m.common().work == 0 })
 	rest := slices.DeleteFunc(groups, func(m shardGroup) bool { return m.common().wait.inShortage })
 	return slices.Insert(rest, 0, first...)
 }

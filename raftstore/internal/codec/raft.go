@@ -6,8 +6,6 @@ import (
 	"fmt"
 
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 
 	"weida/raftstore/internal/base"
 	"weida/segment"
@@ -46,17 +44,7 @@ var ErrFrame = errors.New("raftstore: invalid Raft frame")
 
 // AppendMessage appends the frame of a Raft message.
 func AppendMessage(dst []byte, m *raftpb.Message) []byte {
-	if n := len(m.GetEntries()); n > raftEntriesMax {
-		m = &raftpb.Message{
-			Type: m.Type, To: m.To, From: m.From, Term: m.Term, LogTerm: m.LogTerm, Index: m.Index, Commit: m.Commit,
-			Entries: m.Entries[:raftEntriesMax],
-		}
-	}
-	dst, err := proto.MarshalOptions{}.MarshalAppend(append(dst, MessageFrame), m)
-	if err != nil {
-		panic("bug: raftstore: encode Raft message: " + err.Error())
-	}
-	return dst
+	return appendMessage(append(dst, MessageFrame), m)
 }
 
 // ParseMessage decodes the frame of a Raft message. The result is safe to step: its type is one that replicas send, and
@@ -65,41 +53,14 @@ func ParseMessage(b []byte) (*raftpb.Message, error) {
 	if len(b) > raftFrameMax || len(b) == 0 || b[0] != MessageFrame {
 		return nil, fmt.Errorf("%w: %d bytes", ErrFrame, len(b))
 	}
-	if err := scanMessage(b[1:]); err != nil {
+	m, err := parseMessage(b[1:])
+	if err != nil {
 		return nil, err
-	}
-	m := &raftpb.Message{}
-	if err := proto.Unmarshal(b[1:], m); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrFrame, err)
 	}
 	if err := checkMessage(m); err != nil {
 		return nil, err
 	}
 	return m, nil
-}
-
-// scanMessage rejects unexpected and repeated fields, and too many entries, before decoding allocates anything.
-func scanMessage(b []byte) error {
-	const snapshot, responses, entries, last = 9, 14, 7, 13
-	var seen [last + 1]bool
-	count := 0
-	for len(b) > 0 {
-		num, _, n := protowire.ConsumeField(b)
-		if n < 0 || num > last || num == snapshot || num == responses {
-			return fmt.Errorf("%w: field %d of %d bytes", ErrFrame, num, len(b))
-		}
-		if num == entries {
-			count++
-		} else if seen[num] {
-			return fmt.Errorf("%w: field %d twice", ErrFrame, num)
-		}
-		seen[num] = true
-		b = b[n:]
-	}
-	if count > raftEntriesMax {
-		return fmt.Errorf("%w: %d entries", ErrFrame, count)
-	}
-	return nil
 }
 
 // checkMessage verifies that a message from a peer is safe to step.
@@ -255,9 +216,11 @@ func ParseBeats(b []byte, fn func(segment.GroupID, *raftpb.Message)) (base.DiskS
 		if v[1]&1 == 1 {
 			kind = raftpb.MsgHeartbeatResp
 		}
-		m := &raftpb.Message{Type: kind.Enum(), From: new(v[1] >> 1), To: new(v[2]), Term: new(v[3])}
+		values := &messageValues{kind: kind, from: v[1] >> 1, to: v[2], term: v[3], commit: v[4]}
+		m := &values.m
+		m.Type, m.From, m.To, m.Term = &values.kind, &values.from, &values.to, &values.term
 		if kind == raftpb.MsgHeartbeat {
-			m.Commit = new(v[4])
+			m.Commit = &values.commit
 		}
 		if err := checkMessage(m); err != nil {
 			return disk, err

@@ -1,0 +1,86 @@
+package raftstore
+
+import (
+	"slices"
+
+	"go.etcd.io/raft/v3/tracker"
+)
+
+// replicationState is what a round leaves for the readers of a replica's Status. A round only overwrites its fields.
+// The reader builds the Replication, and computes what changes without a round: times and disk states.
+type replicationState struct {
+	rep     Replication // without Progress
+	leading bool
+	flushed Index
+	members []memberState // of a leader: the others that raft tracks
+}
+
+// memberState is what a leader knows of one member.
+type memberState struct {
+	memberProgress
+	heardAt, caughtUp int64 // on the host's clock; -1 for never
+	assumedUp         bool
+}
+
+// setMembers records the members of a leader.
+func (s *replicationState) setMembers(p *peers) {
+	s.members = s.members[:0]
+	for _, pr := range p.raft.progress() {
+		if pr.id == p.members.self {
+			continue
+		}
+		one := p.of(pr.id)
+		m := memberState{memberProgress: pr, heardAt: -1, caughtUp: one.caughtUp, assumedUp: one.assumedUp}
+		if one.heard >= 0 {
+			m.heardAt = one.heardAt
+		}
+		s.members = append(s.members, m)
+	}
+}
+
+// stateNames are the values of Progress.State.
+var stateNames = [...]string{
+	tracker.StateProbe: "probe", tracker.StateReplicate: "replicate", tracker.StateSnapshot: "snapshot",
+}
+
+// describe returns the Replication at a time of the host's clock.
+func (s *replicationState) describe(nodes nodeView, clock int64) *Replication {
+	rep := s.rep
+	if !s.leading {
+		return &rep
+	}
+	rep.Progress = make([]Progress, len(rep.Current))
+	for i, m := range rep.Current {
+		row := Progress{Member: m, HeardTicks: -1, CaughtUpTicks: -1}
+		if m.Replica == rep.Self {
+			row = Progress{Member: m, Match: s.flushed, State: "leader"}
+		} else if k := slices.IndexFunc(s.members, func(o memberState) bool { return o.id == m.Replica }); k >= 0 {
+			s.members[k].describe(&row, rep.Quiesced, clock)
+		}
+		row.Disk = nodes.DiskOf(m.Node)
+		rep.Progress[i] = row
+	}
+	return &rep
+}
+
+func (m *memberState) describe(row *Progress, quiescent bool, clock int64) {
+	row.Match, row.State = m.match, stateNames[m.state]
+	if m.heardAt >= 0 {
+		row.HeardTicks = clock - m.heardAt
+	}
+	if m.caughtUp >= 0 {
+		row.CaughtUpTicks = clock - m.caughtUp
+	}
+	if quiescent && m.assumedUp {
+		row.HeardTicks, row.CaughtUpTicks = 0, 0
+	}
+}
+
+// statusLocked returns what the last round published. The caller holds mu.
+func (g *groupBase) statusLocked() Status {
+	st := g.status
+	if g.replication != nil {
+		st.Replication = g.replication.describe(g.host, g.host.clock.Load())
+	}
+	return st
+}
