@@ -22,7 +22,7 @@ type besideOptions struct {
 	rate     float64
 	pairs    int
 	phase    time.Duration
-	body     int64
+	body     sizeFlag
 	ownDisk  bool
 	gate     bool
 
@@ -35,10 +35,10 @@ type besideOptions struct {
 var besideKinds = []string{"nothing", "damaged", "failing", "stalled", "large"}
 
 // ratioMax is the target per fault: the largest allowed ratio of p99 in fault phases to p99 in healthy phases.
-var ratioMax = map[string]float64{"damaged": 1.3, "failing": 1.3, "stalled": 1.3, "large": 2}
+var ratioMax = map[string]float64{"damaged": 1.3, "failing": 1.3, "stalled": 1.3, "large": 3}
 
 func besideCommand() *cobra.Command {
-	o := besideOptions{warm: 2 * time.Second, probes: 200}
+	o := besideOptions{body: 1 << 30, warm: 2 * time.Second, probes: 200}
 	c := &cobra.Command{
 		Use:   "beside",
 		Short: "One queue's latency while another queue on the same node has a fault",
@@ -49,7 +49,7 @@ due. Another queue on the node alternates between healthy phases and fault phase
   damaged   bits flip in its files, while the node scrubs continuously and the whole queue is read
   failing   write-back of its file fails with an I/O error (needs root, FUSE and loop devices)
   stalled   writes to its file hang, and so does its flush (needs the same)
-  large     one body of --body bytes is published and read back`,
+  large     one body of --body bytes is published and read back; its speed is compared with its speed alone`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := o.complete(); err != nil {
@@ -66,7 +66,7 @@ due. Another queue on the node alternates between healthy phases and fault phase
 	f.Float64Var(&o.rate, "rate", 250, "messages per second on the measured queue")
 	f.IntVar(&o.pairs, "pairs", 6, "number of fault phases")
 	f.DurationVar(&o.phase, "phase", 8*time.Second, "length of each phase; a large phase lasts as long as it needs")
-	f.Int64Var(&o.body, "body", 1<<30, "size of the large body in bytes")
+	f.Var(&o.body, "body", "size of the large body")
 	f.BoolVar(&o.ownDisk, "own-disk", false, "give each node an emulated disk, in memory if possible, to exclude other "+
 		"programs' writes (implied by failing and stalled; needs root, FUSE and loop devices)")
 	f.BoolVar(&o.gate, "gate", false, "exit with status 1 if a target is missed")

@@ -5,12 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,7 +35,7 @@ func (b *besideRun) newFault(ctx context.Context) (fault, error) {
 	case "stalled":
 		return &stalled{b: b, traffic: b.startTraffic(ctx, 1)}, nil
 	case "large":
-		return &large{b: b}, nil
+		return newLarge(ctx, b)
 	}
 	return &noFault{traffic: b.startTraffic(ctx, 1)}, nil
 }
@@ -172,60 +170,6 @@ func (t *stalled) end() error {
 	t.traffic.stop()
 	return nil
 }
-
-// large publishes and consumes one large body.
-type large struct{ b *besideRun }
-
-func (t *large) run(ctx context.Context, _ int, _ time.Duration) error {
-	queue := queueName(1)
-	p, err := t.b.other.Producer(ctx, queue, client.ProducerOptions{Want: wantOf(t.b.o.replicas)})
-	if err != nil {
-		return err
-	}
-	body := io.LimitReader(endless{}, t.b.o.body)
-	r, err := p.Publish(ctx, client.Message{Body: body, Length: t.b.o.body})
-	if err != nil || r.Outcome != client.OK {
-		return fmt.Errorf("%s: %w", r.Outcome, r.Err)
-	}
-	if err := p.Close(ctx); err != nil {
-		return err
-	}
-	k, err := t.b.other.Consumer(ctx, queue, client.ConsumerOptions{Limit: 1})
-	if err != nil {
-		return err
-	}
-	defer k.Close()
-	for d, err := range k.Deliveries(ctx) {
-		if err != nil {
-			return err
-		}
-		if _, err := io.Copy(io.Discard, d.Body()); err != nil {
-			return err
-		}
-		if err := d.Accept(ctx); err != nil {
-			return err
-		}
-	}
-	if _, err := k.Flush(ctx); err != nil {
-		return err
-	}
-	// The nodes remove the body's files next. That belongs to this phase, because it would inflate the healthy baseline.
-	return load.Pause(ctx, time.Second+time.Duration(t.b.o.body>>20)*removalPerMiB)
-}
-
-// removalPerMiB is the time that the nodes are given to remove the file of a settled body.
-const removalPerMiB = 4 * time.Millisecond
-
-func (t *large) awaitRecovery(context.Context) error { return nil }
-func (t *large) end() error                          { return nil }
-
-// endless is an infinite, highly compressible body that costs almost nothing to produce.
-type endless struct{}
-
-var endlessText = []byte(strings.Repeat("0123456789abcdef", 4<<10))
-
-// Read implements io.Reader.
-func (endless) Read(b []byte) (int, error) { return copy(b, endlessText), nil }
 
 // damaged flips bits in a queue's files while the queue is scrubbed and read.
 type damaged struct {

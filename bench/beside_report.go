@@ -19,6 +19,7 @@ type beside struct {
 	Phases    []phaseRow `json:"phases"`
 	Confirmed comparison `json:"confirmed"`
 	Delivered comparison `json:"delivered"`
+	Large     *largeBody `json:"large,omitempty"`
 
 	PeakRSS   int64 `json:"peak_rss"`  // bytes, on the largest node
 	Elections int64 `json:"elections"` // in the control group and the measured queue
@@ -73,6 +74,9 @@ func (b *besideRun) summary() (*beside, error) {
 		})
 	}
 	r.Confirmed, r.Delivered = b.compare(confirmed), b.compare(delivered)
+	if l, ok := b.fault.(*large); ok {
+		r.Large = l.summary(r.Confirmed.Well)
+	}
 	var err error
 	r.PeakRSS, err = b.nodes.maxSize(peakSize)
 	return r, err
@@ -140,5 +144,9 @@ func (r *report) checkBeside() {
 	if b.What == "large" {
 		atMost("elections", float64(b.Elections), 0)
 		r.below("MiB of RSS at the peak", float64(b.PeakRSS)/(1<<20), 192)
+	}
+	if l := b.Large; l != nil {
+		atMost("p99 until confirmed while the body is published, times undisturbed", l.Ratio, limit)
+		r.atLeast("speed of the body, times its speed alone", l.Share, 1.0/3)
 	}
 }

@@ -96,7 +96,13 @@ func (b *besideRun) run(ctx context.Context) (err error) {
 	}
 	terms, err := b.sumTerms()
 	b.changed = int64(terms) - int64(b.terms)
-	return errors.Join(err, b.measured.end(ctx))
+	if err := errors.Join(err, b.measured.end(ctx)); err != nil {
+		return err
+	}
+	if l, ok := b.fault.(*large); ok {
+		return l.runAlone(ctx)
+	}
+	return nil
 }
 
 func (b *besideRun) healthyPhase(ctx context.Context) error {

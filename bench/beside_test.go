@@ -84,8 +84,8 @@ func TestBesideTargets(t *testing.T) {
 		{"nothing", 9, 9, 9 << 30, ""},
 		{"stalled", 1.3, 9, 9 << 30, "ok ok"},
 		{"damaged", 1.4, 0, 0, "no no"},
-		{"large", 1.9, 0, 191 << 20, "ok ok ok ok"},
-		{"large", 2.1, 1, 192 << 20, "no no no no"},
+		{"large", 2.9, 0, 191 << 20, "ok ok ok ok"},
+		{"large", 3.1, 1, 192 << 20, "no no no no"},
 	} {
 		x := comparison{Ratio: sample{Median: c.ratio}}
 		r := report{Beside: &beside{

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"weida/broker"
 )
 
 // A child is this binary in a separate process, so that its memory and CPU time can be measured alone and it can be
@@ -42,8 +44,9 @@ func childCommand() *cobra.Command {
 	add("reopen", cobra.ExactArgs(2), printResult(childReopen))
 	add("quic", cobra.ExactArgs(1), printResult(childQUIC))
 	add("sweep", cobra.ExactArgs(1), childSweep)
-	add("broker", cobra.MinimumNArgs(2), childNode(0))
-	add("scrubbed", cobra.MinimumNArgs(2), childNode(time.Second))
+	add("broker", cobra.MinimumNArgs(2), childNode(broker.Config{}))
+	add("scrubbed", cobra.MinimumNArgs(2), childNode(broker.Config{ScrubEvery: time.Second}))
+	add("unlimited", cobra.MinimumNArgs(2), childNode(broker.Config{MessageMax: bodyMax}))
 	return child
 }
 

@@ -6,6 +6,7 @@
 //	bench pub     publish rate and latency, compared with the raw disk and with QUIC alone
 //	bench sub     consumers that compete for one queue
 //	bench scale   many queues and many messages
+//	bench body    one large body
 //	bench beside  the latency of one queue while another has a fault
 package main
 
@@ -23,7 +24,8 @@ func main() {
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
-	root.AddCommand(sweepCommand(), walCommand(), pubCommand(), subCommand(), besideCommand(), scaleCommand(), childCommand())
+	root.AddCommand(sweepCommand(), walCommand(), pubCommand(), subCommand(), besideCommand(), scaleCommand(),
+		bodyCommand(), childCommand())
 	if err := root.Execute(); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)

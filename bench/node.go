@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/pprof"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -88,14 +87,14 @@ type nodeReply struct {
 }
 
 // childNode returns a child that opens a node as `weida serve` does and then serves nodeRequests. Its first argument is
-// the node's index, and the others are the ports of all nodes. A scrub interval of 0 selects the default.
-func childNode(scrub time.Duration) childFunc {
+// the node's index, and the others are the ports of all nodes. The node takes ScrubEvery and MessageMax from settings.
+func childNode(settings broker.Config) childFunc {
 	return func(dir string, args []int) error {
 		c, err := nodeConfig(dir, args[0], args[1:])
 		if err != nil {
 			return err
 		}
-		c.ScrubEvery = scrub
+		c.ScrubEvery, c.MessageMax = settings.ScrubEvery, settings.MessageMax
 		node, err := broker.Open(c)
 		if err != nil {
 			return err

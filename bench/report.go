@@ -34,6 +34,7 @@ type report struct {
 	Queues     *manyQueues `json:"queues,omitempty"`
 	Backlog    *backlog    `json:"backlog,omitempty"`
 	Sweep      *sweep      `json:"sweep,omitempty"`
+	Body       *oneBody    `json:"body,omitempty"`
 	Profile    *profile    `json:"profile,omitempty"`
 	Gates      []gate      `json:"gates,omitempty"`
 }
@@ -111,6 +112,8 @@ func (r *report) writeText(w io.Writer) error {
 	if err := r.sweepTables(w); err != nil {
 		return err
 	}
+	r.largeLines(w)
+	r.bodyLines(w)
 	r.subLines(w)
 	r.scaleLines(w)
 	if p := r.Profile; p != nil {

@@ -172,7 +172,7 @@ func fillQueue(ctx context.Context, o client.Options, messages int) error {
 			failed.CompareAndSwap(nil, new(r))
 		}
 	}
-	m := client.Message{Bytes: endlessText[:backlogBytes]}
+	m := client.Message{Bytes: new(load.Bodies).Next(backlogBytes)}
 	for i := 0; i < messages && err == nil && failed.Load() == nil; i++ {
 		err = p.Send(ctx, m, done)
 	}

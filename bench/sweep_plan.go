@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"weida/bench/internal/load"
-	"weida/internal/input"
 )
 
 // workload is the load at one point of a sweep.
@@ -77,12 +76,14 @@ func customPlan(queues []int, sizes []string, flight string, consume bool) (plan
 		return nil, errors.New("--queues and --sizes need at least one value")
 	}
 	for _, size := range sizes {
-		w := workload{Part: partCustom, Consume: consume}
-		n, err := parseSize("--sizes", size, 1, load.BodyMax)
-		if err != nil {
-			return nil, err
+		var n sizeFlag
+		if err := n.Set(size); err != nil {
+			return nil, fmt.Errorf("--sizes %s: %w", size, err)
 		}
-		w.Bytes = int(n)
+		if n < 1 || n > load.BodyMax {
+			return nil, fmt.Errorf("--sizes %s: want 1 B to %s; bench body measures larger ones", size, sizeName(load.BodyMax))
+		}
+		w := workload{Part: partCustom, Bytes: int(n), Consume: consume}
 		if w.InFlight, err = parseInFlight(flight, w.Bytes); err != nil {
 			return nil, err
 		}
@@ -112,29 +113,4 @@ func parseInFlight(s string, size int) (int, error) {
 		return 0, fmt.Errorf("--in-flight %s: want auto, window or a number from 1 to %d", s, inFlightMax)
 	}
 	return n, nil
-}
-
-// parseSize reads the value of a flag that holds a number of bytes.
-func parseSize(flag, s string, least, most int64) (int64, error) {
-	n, err := input.ParseSize(s)
-	if err != nil {
-		return 0, fmt.Errorf("%s %s: %w; want a size such as 256, 70KB or 1MiB", flag, s, err)
-	}
-	if int64(n) < least || int64(n) > most {
-		return 0, fmt.Errorf("%s %s: want %s to %s", flag, s, sizeName(least), sizeName(most))
-	}
-	return int64(n), nil
-}
-
-// sizeName returns a size in the largest unit that divides it.
-func sizeName(n int64) string {
-	for _, u := range []struct {
-		name string
-		size int64
-	}{{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"GB", 1e9}, {"MiB", 1 << 20}, {"MB", 1e6}, {"KiB", 1 << 10}, {"KB", 1e3}} {
-		if n >= u.size && n%u.size == 0 {
-			return fmt.Sprintf("%d %s", n/u.size, u.name)
-		}
-	}
-	return fmt.Sprintf("%d B", n)
 }

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -108,7 +107,7 @@ func (s *sweepRun) runStep(step sweepStep, p *progress) (err error) {
 func (s *sweepRun) spec(step sweepStep, w workload) load.Spec {
 	spec := load.Spec{Bytes: w.Bytes, InFlight: w.InFlight, Consume: w.Consume, Warm: s.o.warm, Duration: s.o.duration}
 	if s.o.profile != "" && step.run == s.o.runs {
-		size := strings.ReplaceAll(sizeName(int64(w.Bytes)), " ", "")
+		size := new(sizeFlag(w.Bytes))
 		spec.Profile = filepath.Join(s.o.profile, fmt.Sprintf("%s-%s-%d-%s", step.broker.name, w.Part, w.Queues, size))
 	}
 	return spec
