@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"weida/broker/admin"
@@ -32,6 +33,7 @@ type adminView struct {
 	registry   *registry.Registry
 	clients    *session.Server
 	logDropped func() uint64
+	listener   atomic.Pointer[endpoint.Listener] // nil until the UDP port is open
 	// askNode calls serveNode on another node. It is nil on a node without seeds.
 	askNode func(ctx context.Context, to raftstore.NodeID, request []byte) ([]byte, error)
 }
@@ -267,6 +269,9 @@ func (v *adminView) queueProblem(k *control.Queue) string {
 func (v *adminView) Counters() admin.Counters {
 	out := v.clients.Counters()
 	out.LogDropped = v.logDropped()
+	if l := v.listener.Load(); l != nil {
+		out.UDPDropped = l.DroppedDatagrams()
+	}
 	flushes := v.storage.flusher.Stats()
 	out.FlushRounds = flushes.FilesRounds + flushes.WholeRounds + flushes.AloneRounds
 	out.FlushFiles, out.FlushErrors, out.FlushSeconds = flushes.RoundFiles.Sum, flushes.Errors, seconds(flushes.RoundTime)

@@ -82,6 +82,7 @@ func (n *Node) open() (err error) {
 	if _, err := n.listen(); err != nil {
 		return err
 	}
+	n.view.listener.Store(n.listener)
 	if c.Admin != "" {
 		if n.admin, err = listenAdmin(c, n.view); err != nil {
 			return err

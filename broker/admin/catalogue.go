@@ -46,6 +46,10 @@ var sumFamilies = []metric{
 		"weida_log_dropped_total", counter, nil,
 		"Log lines dropped since the node started, because the log's reader was stalled or gone.",
 	},
+	{
+		"weida_udp_dropped_total", counter, nil,
+		"Times that the kernel dropped packets for the node's UDP port, mostly because the receive buffer was full.",
+	},
 
 	{"weida_flush_rounds_total", counter, nil, "Flush rounds since the node started."},
 	{"weida_flush_files_total", counter, nil, "Files made durable in flush rounds since the node started."},

@@ -193,6 +193,7 @@ func emitCounters(e emit, c Counters) {
 	e.count("weida_settles_total", c.Settled)
 	e.count("weida_bodies_in_flight_bytes", c.BodyBytes)
 	e.count("weida_log_dropped_total", c.LogDropped)
+	e.count("weida_udp_dropped_total", c.UDPDropped)
 	e.count("weida_flush_rounds_total", c.FlushRounds)
 	e.count("weida_flush_files_total", c.FlushFiles)
 	e.count("weida_flush_errors_total", c.FlushErrors)

@@ -118,8 +118,9 @@ type Counters struct {
 	Indeterminate    uint64            `json:"indeterminate"`
 	Delivered        uint64            `json:"delivered"`
 	Settled          uint64            `json:"settled"`
-	BodyBytes        uint64            `json:"bodyBytes"`  // in flight, of large bodies
-	LogDropped       uint64            `json:"logDropped"` // log lines that the log's reader did not take
+	BodyBytes        uint64            `json:"bodyBytes"`            // in flight, of large bodies
+	LogDropped       uint64            `json:"logDropped"`           // log lines that the log's reader did not take
+	UDPDropped       uint64            `json:"udpDropped,omitempty"` // drops of received packets by the kernel
 
 	FlushRounds  uint64    `json:"flushRounds"`
 	FlushFiles   uint64    `json:"flushFiles"` // files made durable in these rounds

@@ -215,6 +215,10 @@ func (l *Listener) open(q *quic.Conn) (*Conn, error) {
 // Addr is the address in use.
 func (l *Listener) Addr() net.Addr { return l.udp.LocalAddr() }
 
+// DroppedDatagrams returns how often the kernel has dropped received data for the socket, mostly because its buffer was
+// full. A coalesced run of datagrams may count once. The result is zero if the system keeps no such count.
+func (l *Listener) DroppedDatagrams() uint64 { return droppedDatagrams(l.udp) }
+
 // Refuse stops accepting connections; a peer that dials gets no answer. Accepted connections stay open.
 func (l *Listener) Refuse() error { return l.listener.Close() }
 

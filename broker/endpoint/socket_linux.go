@@ -2,6 +2,7 @@ package endpoint
 
 import (
 	"net"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -25,4 +26,23 @@ func (s *socket) useOffload(buffers int) {
 	local, ok := s.LocalAddr().(*net.UDPAddr)
 	s.reader = newCoalescedReader(raw, buffers)
 	s.writer = &rawWriter{udp: s.UDPConn, raw: raw, ipv4: ok && len(local.IP) == net.IPv4len}
+}
+
+// droppedDatagrams reads the kernel's count of drops. It returns zero for a closed socket.
+func droppedDatagrams(udp *net.UDPConn) uint64 {
+	raw, err := udp.SyscallConn()
+	if err != nil {
+		return 0
+	}
+	var info [unix.SK_MEMINFO_VARS]uint32
+	var errno unix.Errno
+	err = raw.Control(func(fd uintptr) {
+		size := uint32(unsafe.Sizeof(info))
+		_, _, errno = unix.Syscall6(unix.SYS_GETSOCKOPT, fd, unix.SOL_SOCKET, unix.SO_MEMINFO,
+			uintptr(unsafe.Pointer(&info)), uintptr(unsafe.Pointer(&size)), 0)
+	})
+	if err != nil || errno != 0 {
+		return 0
+	}
+	return uint64(info[unix.SK_MEMINFO_DROPS])
 }

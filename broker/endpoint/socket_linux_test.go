@@ -160,6 +160,29 @@ func TestSocketErrors(t *testing.T) {
 	}
 }
 
+// Every datagram is either read or counted as dropped.
+func TestDropsAreCounted(t *testing.T) {
+	in, out := openSocket(t, "127.0.0.1", listenerBuffers), openSocket(t, "127.0.0.1", 1)
+	check(t, in.SetReadBuffer(8<<10))
+	const sent = 100
+	for range sent {
+		_, _, err := out.WriteMsgUDP(make([]byte, packetSize), nil, in.at("127.0.0.1"))
+		check(t, err)
+	}
+	var read, dropped int
+	for began := time.Now(); read+dropped < sent && time.Since(began) < time.Minute; {
+		check(t, in.SetReadDeadline(time.Now().Add(10*time.Millisecond)))
+		n, err := in.ReadBatch([]ipv4.Message{{Buffers: [][]byte{make([]byte, packetSize)}}}, 0)
+		if !errors.Is(err, os.ErrDeadlineExceeded) {
+			check(t, err)
+		}
+		read, dropped = read+n, int(droppedDatagrams(in.UDPConn))
+	}
+	if read == 0 || dropped == 0 || read+dropped != sent {
+		t.Errorf("of %d datagrams, %d were read and %d dropped", sent, read, dropped)
+	}
+}
+
 func TestSenderCacheIsBounded(t *testing.T) {
 	var c senderCache
 	for i := range 3 * sendersMax {

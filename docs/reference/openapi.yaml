@@ -1202,6 +1202,9 @@ components:
         logDropped:
           type: integer
           format: uint64
+        udpDropped:
+          type: integer
+          format: uint64
         flushRounds:
           type: integer
           format: uint64
