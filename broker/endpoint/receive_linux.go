@@ -97,7 +97,8 @@ func (r *coalescedReader) fill() error {
 		return err
 	}
 	if r.errno != 0 {
-		return os.NewSyscallError("recvmmsg", r.errno)
+		// quic-go continues after a temporary error only if it is a net.Error.
+		return &net.OpError{Op: "read", Net: "udp", Err: os.NewSyscallError("recvmmsg", r.errno)}
 	}
 	return nil
 }
