@@ -10,8 +10,8 @@ import (
 	"weida/raftstore"
 )
 
-// BenchmarkExchanges sends batches of 300-byte frames over loopback, with as many exchanges in flight as the limit
-// allows. exchanges/op shows how many batches were merged.
+// BenchmarkExchanges sends batches of 300-byte frames over loopback. exchanges/op
+// shows how many batches were merged.
 func BenchmarkExchanges(b *testing.B) {
 	for _, frames := range []int{1, 16, 128} {
 		b.Run(fmt.Sprintf("frames-%d", frames), func(b *testing.B) {
@@ -36,15 +36,22 @@ func BenchmarkExchanges(b *testing.B) {
 	}
 }
 
-// BenchmarkExchangeRoundTrip waits for each exchange before the next.
+// BenchmarkExchangeRoundTrip waits for each exchange before the next, with and without shard streams.
 func BenchmarkExchangeRoundTrip(b *testing.B) {
-	a, c := benchPair(b)
-	list := []raftstore.Frame{frame(1, string(make([]byte, 300)))}
-	sent := 0
-	for b.Loop() {
-		a.links.Raft(2, 0, list)
-		sent++
-		c.got.atLeast(sent)
+	for _, lacks := range []features{0, featureShardStreams} {
+		b.Run(fmt.Sprintf("shard-stream-%t", lacks == 0), func(b *testing.B) {
+			r := newRig(b, 2, func(o *Options) { o.hooks.lacks = lacks })
+			a, c := r.nodes[0], r.nodes[1]
+			c.got.countOnly = true
+			r.meet()
+			list := []raftstore.Frame{frame(1, string(make([]byte, 300)))}
+			sent := 0
+			for b.Loop() {
+				a.links.Raft(2, 0, list)
+				sent++
+				c.got.atLeast(sent)
+			}
+		})
 	}
 }
 

@@ -117,7 +117,12 @@ func (w *network) set(f func()) {
 // Lost, duplicated, delayed and corrupted packets only cost time.
 func TestTalkOverABadNetwork(t *testing.T) {
 	seed := testseed.First(t)
-	r := newRig(t, 2, func(o *Options) { o.GapWait = testTimeout })
+	r := newRig(t, 2, func(o *Options) {
+		o.GapWait = testTimeout
+		if o.Node == 1 { // so each direction carries exchanges in another way
+			o.hooks.lacks = featureShardStreams
+		}
+	})
 	a, b := r.nodes[0], r.nodes[1]
 	w := between(t, a, b, seed)
 	a.got.await(t, "up 2 in 1")
