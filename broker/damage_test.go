@@ -18,6 +18,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/segment"
 )
 
 // harms are what can happen to any file.
@@ -115,7 +116,11 @@ func (r *clusterRig) victim(c *client.Client, kind, how string, node, leader int
 	for range 12 {
 		v.publish(r, replicaFiles[kind].size, 2)
 	}
-	r.until("all three have it", func() bool { return v.publish(r, 2*wire.InlineMax, 3) })
+	last := 2 * wire.InlineMax
+	if kind == "body" {
+		last = segment.MediumMax + 1
+	}
+	r.until("all three have it", func() bool { return v.publish(r, last, 3) })
 	for _, q := range r.any().Registry().Queues {
 		if q.Metadata.Name == v.name {
 			v.group = q.Metadata.UID

@@ -14,6 +14,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
+	"weida/segment"
 )
 
 const (
@@ -32,7 +33,13 @@ func queueLimits() []LimitRow {
 	return []LimitRow{
 		{"messaging port", "UDP 7443 in examples; `dev` takes a free one and keeps it", "address in use"},
 		{"admin port", "TCP 7444 in examples, loopback only; the node file names it", "address in use"},
-		{"inline body", size(wire.InlineMax), "a larger body gets its own stream and its own file"},
+		{"inline body", size(wire.InlineMax), "a larger body gets its own stream"},
+		{"medium body", size(segment.MediumMax) + ", from cluster version 3 on", "a larger body also gets its own file"},
+		{
+			"memory for medium bodies on their way from or to clients",
+			size(session.ConnectionMediumMax) + " per connection, " + size(session.MediumMax) + " per node",
+			"a further body gets its own file, or is delivered piece by piece",
+		},
 		{
 			"message size", size(messageMaxDefault) + ", or the queue's `messageBytes`",
 			code(wire.TooLarge) + ", before the body is read",

@@ -28,7 +28,7 @@ func TestAllPortsChange(t *testing.T) {
 		return s.Healthy && len(s.Nodes) == 3 &&
 			!slices.ContainsFunc(s.Nodes, func(m admin.Member) bool { return m.Status.Disk == "" })
 	})
-	r.awaitVersion2()
+	r.awaitNewestVersion()
 	moved := slices.Clone(r.configs[0].Seeds)
 	for i := range r.nodes {
 		r.stop(i)

@@ -37,19 +37,21 @@ func (r *clusterRig) awaitStatus(i int, what string, ok func(admin.ClusterStatus
 	}
 }
 
-func (r *clusterRig) awaitVersion2() {
+const newest = control.MaxClusterVersion
+
+func (r *clusterRig) awaitNewestVersion() {
 	r.t.Helper()
 	for i, n := range r.nodes {
-		r.awaitStatus(i, "version 2", func(s admin.ClusterStatus) bool {
-			return broker.ClusterVersionOf(n) == 2 && s.ClusterVersion.Current == 2
+		r.awaitStatus(i, "the newest version", func(s admin.ClusterStatus) bool {
+			return broker.ClusterVersionOf(n) == newest && s.ClusterVersion.Current == newest
 		})
 	}
 }
 
-// A node without seeds is at version 2 when Open returns, on a new directory and on one of version 1.
+// A node without seeds is at its newest version when Open returns, on a new directory and on an older one.
 func TestVersionOfSingleNode(t *testing.T) {
 	t.Parallel()
-	for _, limits := range [][]uint32{{2, 2}, {1, 1, 2, 2}} {
+	for _, limits := range [][]uint32{{3, 3}, {1, 1, 2, 2, 3}} {
 		r := &clusterRig{t: t, dir: t.TempDir(), nodes: make([]*broker.Node, 1)}
 		trust := endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{})
 		r.configs = []broker.Config{{Dir: filepath.Join(r.dir, "data"), Listen: "127.0.0.1:0", Trust: trust}}
@@ -64,11 +66,12 @@ func TestVersionOfSingleNode(t *testing.T) {
 	}
 }
 
-// A new cluster reaches version 2. A node keeps it across a restart without a leader, also with a damaged file.
+// A new cluster reaches the newest version. A node keeps it across a restart without a leader, even with a damaged
+// file.
 func TestVersionOfNewCluster(t *testing.T) {
 	t.Parallel()
 	r := newCluster(t, 3)
-	r.awaitVersion2()
+	r.awaitNewestVersion()
 	for i := range r.nodes {
 		r.stop(i)
 	}
@@ -77,7 +80,7 @@ func TestVersionOfNewCluster(t *testing.T) {
 	}
 	for i := range 2 {
 		r.start(i)
-		if got := broker.ClusterVersionOf(r.nodes[i]); got != 2 {
+		if got := broker.ClusterVersionOf(r.nodes[i]); got != newest {
 			t.Errorf("n%d is at version %d after a restart", i+1, got)
 		}
 		r.stop(i)
@@ -87,7 +90,7 @@ func TestVersionOfNewCluster(t *testing.T) {
 	if err == nil {
 		t.Fatal("an older build opened the directory", n.Close())
 	}
-	if !strings.Contains(err.Error(), "is at cluster version 2") {
+	if !strings.Contains(err.Error(), "is at cluster version 3") {
 		t.Error(err)
 	}
 }
@@ -110,13 +113,13 @@ func TestVersionRisesWithTheLastMember(t *testing.T) {
 	r.stop(2)
 	heldBack("does not answer")
 	id, addr := r.identity("n4"), freeAddr(t)
-	r.make("q", control.QueueSpec{Replicas: 1}) // the control group has a leader of version 2 that commits
+	r.make("q", control.QueueSpec{Replicas: 1}) // the control group has a leader of the newest version that commits
 	if got := r.nodes[0].Registry().ClusterVersion; got != 1 {
 		t.Fatalf("version %d with a member of version 1", got)
 	}
-	broker.SupportVersion(&r.configs[2], 2)
+	broker.SupportVersion(&r.configs[2], newest)
 	r.start(2)
-	r.awaitVersion2()
+	r.awaitNewestVersion()
 
 	res := r.change(control.Mutation{
 		Verb: control.NodeAdd, Kind: control.KindNode, Name: "n4",
@@ -141,12 +144,12 @@ func TestVersionRisesWithTheLastMember(t *testing.T) {
 		refused <- true
 	}()
 	r.awaitStatus(0, "the refusal", func(s admin.ClusterStatus) bool {
-		return strings.Contains(s.Nodes[3].Live.Why, "supports cluster version 1, and the cluster requires version 2")
+		return strings.Contains(s.Nodes[3].Live.Why, "supports cluster version 1, and the cluster requires version 3")
 	})
 	cancel()
 	<-refused
 	c.Wait = r.ctx
 	r.configs, r.nodes = append(r.configs, c), append(r.nodes, nil)
 	r.start(3)
-	r.awaitVersion2()
+	r.awaitNewestVersion()
 }

@@ -138,7 +138,7 @@ func (r *replica) admit(m *raftpb.Message) (cost int, rest *raftpb.Message) {
 			if n, size = r.gate.storable(r.log, m.GetEntries()); n == 0 {
 				return cost, m
 			}
-			if err := r.reserve(min(size, segment.BatchMax)); errors.Is(err, fsync.ErrDiskFull) {
+			if err := r.reserve(min(size, segment.MediumBatchMax)); errors.Is(err, fsync.ErrDiskFull) {
 				return cost, nil
 			} else if err != nil {
 				return cost, m

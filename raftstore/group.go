@@ -77,6 +77,10 @@ type Item struct {
 	Inline  []byte
 	Large   BodyWriter
 	Body    segment.Commit
+	// Medium allows Inline to have up to segment.MediumMax bytes. Set it only if every node that has or may get a replica
+	// reads segment.VersionMedium. The medium bodies of a batch may have segment.MediumMax bytes in all, and do not count
+	// against MaxBatchBytes.
+	Medium bool
 }
 
 // Batch is what one proposal carries: its items become neighbours in one entry, in order.

@@ -128,6 +128,7 @@ func (g *groupBase) init(as shardGroup, h *Host, id GroupID, log *wal.Log, m Mac
 // check validates a batch on the caller's goroutine, and computes its size and the digests of its inline bodies.
 func (g *groupBase) check(b *Batch) (p proposal, err error) {
 	p.batch = b
+	medium := 0 // bytes of medium bodies
 	for i := range b.Items {
 		it := &b.Items[i]
 		switch {
@@ -139,12 +140,14 @@ func (g *groupBase) check(b *Batch) (p proposal, err error) {
 			if w, ok := it.Large.(*bodyWriter); !ok || w.group != g {
 				return p, groupError(g.id, ErrBody)
 			}
+		case it.Medium && segment.IsMedium(int64(len(it.Inline))):
+			medium += len(it.Inline)
 		case len(it.Inline) > segment.InlineMax:
 			return p, groupError(g.id, fmt.Errorf("inline body of %d bytes: %w", len(it.Inline), ErrTooLarge))
 		}
 		p.size += itemSize(it)
 	}
-	if p.size > MaxBatchBytes {
+	if p.size-medium > MaxBatchBytes || medium > segment.MediumMax {
 		return p, groupError(g.id, fmt.Errorf("batch of %d bytes: %w", p.size, ErrTooLarge))
 	}
 	for i := range b.Items {

@@ -98,7 +98,12 @@ func (b *bodyReplicator) appendArrived() (bool, error) {
 	if !slices.ContainsFunc(in.pending, arrived) {
 		return false, nil
 	}
-	if err := b.log.Reserve(segment.BatchMax); err != nil {
+	size := int64(segment.BatchMax)
+	medium := func(c segment.Commit) bool { return len(b.staged.Peek(c.Ref).Payload) > segment.InlineMax }
+	if slices.ContainsFunc(in.pending, medium) {
+		size = segment.MediumBatchMax // the last body of the batch may be a medium one
+	}
+	if err := b.log.Reserve(size); err != nil {
 		return false, err
 	}
 	var batch wal.Append

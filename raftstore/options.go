@@ -37,7 +37,7 @@ type HostOptions struct {
 	// TransferBytes limits their combined bytes per second; 64 MiB if zero.
 	TransferBytes int64
 	// RoomBytes limits the inline bodies that all replicas together have received but not appended; 64 MiB if zero. Each
-	// replica may hold the bodies of two entries regardless.
+	// replica may hold the bodies of one entry regardless.
 	RoomBytes int64
 	// ScrubBytes is the rate at which the scrubber reads, in bytes per second; 8 MiB if zero.
 	ScrubBytes int64

@@ -314,7 +314,7 @@ func (p *repairer) fetchBodies(staged *staging.Area, applied Index) (inline []*r
 				return nil, replaced, err
 			}
 		default:
-			if n := segment.SizeOf(codec.RefSize + len(it.Payload)); size+n <= segment.BatchMax {
+			if n := segment.SizeOf(codec.RefSize + len(it.Payload)); size+n <= segment.BatchMax || len(inline) == 0 {
 				size += n
 				inline = append(inline, m)
 			}

@@ -27,6 +27,8 @@ const (
 	MaxVoters = base.MaxVoters
 	// PayloadFrameMax is the size limit of a frame of Transport.Payload, in bytes.
 	PayloadFrameMax = base.PayloadFrameMax
+	// MediumFrameMax is the same limit for the frame of a medium body.
+	MediumFrameMax = base.MediumFrameMax
 	// StreamHeadMax is the size limit of the head of a Stream, in bytes.
 	StreamHeadMax = base.StreamHeadMax
 )

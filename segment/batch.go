@@ -63,7 +63,7 @@ func parseBatchHead(b []byte, f File, seed uint64, pos int64) (batchHead, fault)
 		},
 	}
 	switch {
-	case h.size < BatchOverhead || h.size > BatchMax || h.size%align != 0:
+	case h.size < BatchOverhead || h.size > batchLimit(b[offVersion]) || h.size%align != 0:
 		return batchHead{}, fault{code: damaged, pos: pos, cause: "the batch has an impossible length"}
 	case h.stamp.Promise.Pos < 0 || (Position{Segment: f.Segment, Pos: pos}).Less(h.stamp.Promise):
 		return batchHead{}, fault{code: damaged, pos: pos, cause: "the batch promises more than was written before it"}

@@ -12,8 +12,8 @@ const (
 	endMagic      = 0xe7d5c3b1 // its last byte on disk is not zero
 )
 
-// Builder builds one batch after another in one buffer. A batch is at most BatchMax bytes, so that
-// one write carries it. Zero value: call Reset first. One goroutine at a time.
+// Builder builds one batch after another in one buffer. A batch is at most BatchMax bytes, or MediumBatchMax
+// with a medium body, so that one write carries it. Zero value: call Reset first. One goroutine at a time.
 type Builder struct {
 	file  File
 	seed  uint64
@@ -23,6 +23,8 @@ type Builder struct {
 	buf   []byte
 	rows  []Row
 	done  bool
+	// version is that of the batch header.
+	version uint8
 }
 
 // Reset begins a batch for position pos of f, after a record whose header hashes to c. It invalidates earlier results
@@ -31,13 +33,13 @@ func (b *Builder) Reset(f File, pos int64, c Chain, s Stamp) {
 	if (Position{Segment: f.Segment, Pos: pos}).Less(s.Promise) {
 		panic("bug: segment: a batch promises more than was written before it")
 	}
-	if f.Segment == 0 || pos < FirstBatch || pos%align != 0 || pos > math.MaxUint32-BatchMax {
+	if f.Segment == 0 || pos < FirstBatch || pos%align != 0 || pos > math.MaxUint32-MediumBatchMax {
 		panic("bug: segment: batch at an impossible position")
 	}
 	b.file, b.seed, b.pos, b.chain, b.stamp = f, f.seed(), pos, c, s
 	b.buf = append(b.buf[:0], zeros[:batchRecord]...)
 	b.rows = b.rows[:0]
-	b.done = false
+	b.done, b.version = false, Version
 }
 
 // Len returns the length of the batch in bytes if it were finished now.
@@ -50,10 +52,10 @@ func (b *Builder) Fits(lens ...int) bool {
 	for _, l := range lens {
 		n += SizeOf(entryPrefix + l)
 	}
-	return n <= BatchMax
+	return n <= batchLimit(b.version)
 }
 
-// Body adds a body. The pieces of its payload are copied and must total at most InlineMax.
+// Body adds a body. The pieces of its payload are copied and must total at most MediumMax.
 func (b *Builder) Body(r BodyRef, payload ...[]byte) {
 	var prefix [bodyPrefix]byte
 	putRef(prefix[:], r)
@@ -104,21 +106,20 @@ func (b *Builder) add(row Row, prefix []byte, parts ...[]byte) {
 		b.buf = append(b.buf, p...)
 	}
 	body := b.buf[start+HeaderSize:]
-	if s := kinds[row.Kind]; len(body) < s.min || len(body) > s.max {
+	v := versionOf(row.Kind == KindBody && len(body) > bodyPrefix+InlineMax)
+	b.version = max(b.version, v)
+	if s := kinds[row.Kind].inVersion(v, row.Kind); len(body) < s.min || len(body) > s.max {
 		panic("bug: segment: body length outside the bounds of its kind")
 	}
 	row.Size = SizeOf(len(body))
 	h := b.buf[start : start+HeaderSize]
 	le.PutUint32(h[offMagic:], magic)
-	h[offVersion], h[offKind] = Version, byte(row.Kind)
+	h[offVersion], h[offKind] = v, byte(row.Kind)
 	le.PutUint32(h[offLength:], uint32(len(body)))
 	le.PutUint64(h[offGroup:], uint64(b.file.Group))
 	le.PutUint64(h[offSalt:], uint64(b.file.Salt))
 	le.PutUint64(h[offBodySum:], xxh3.HashSeed(body, seedAt(b.seed, row.Pos)))
 	b.buf = append(b.buf, zeros[:start+int(row.Size)-len(b.buf)]...)
-	if b.Len() > BatchMax {
-		panic("bug: segment: batch above BatchMax")
-	}
 	b.rows = append(b.rows, row)
 }
 
@@ -127,6 +128,9 @@ func (b *Builder) add(row Row, prefix []byte, parts ...[]byte) {
 func (b *Builder) Finish() ([]byte, Chain) {
 	if b.done || len(b.buf) == 0 {
 		panic("bug: segment: Finish without Reset")
+	}
+	if b.Len() > batchLimit(b.version) {
+		panic("bug: segment: batch above BatchMax")
 	}
 	b.done = true
 	size := uint32(b.Len())
@@ -138,7 +142,7 @@ func (b *Builder) Finish() ([]byte, Chain) {
 	le.PutUint64(body[16:], uint64(b.stamp.Promise.Pos))
 	le.PutUint64(body[24:], uint64(b.stamp.Commit))
 	copy(body[32:], b.stamp.Boot[:])
-	_, chain := appendRecord(b.buf[:0], b.file, b.seed, b.pos, KindBatch, b.chain, body[:])
+	_, chain := appendRecord(b.buf[:0], b.file, b.seed, b.pos, b.version, KindBatch, b.chain, body[:])
 
 	for _, row := range b.rows {
 		h := b.buf[row.Pos-b.pos:][:HeaderSize]
@@ -150,7 +154,7 @@ func (b *Builder) Finish() ([]byte, Chain) {
 	var trailer [trailerLen]byte
 	le.PutUint32(trailer[:], size)
 	le.PutUint32(trailer[4:], endMagic)
-	b.buf, chain = appendRecord(b.buf, b.file, b.seed, b.pos+int64(len(b.buf)), KindTrailer, chain, trailer[:])
+	b.buf, chain = appendRecord(b.buf, b.file, b.seed, b.pos+int64(len(b.buf)), Version, KindTrailer, chain, trailer[:])
 	return b.buf, chain
 }
 

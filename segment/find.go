@@ -119,14 +119,14 @@ func readRows(r io.ReaderAt, t Footer, first, n int, buf []byte) ([]byte, error)
 }
 
 // ReadRecord reads and verifies the record that a row of file f points to, and checks that it matches the row. A row
-// must not be trusted without this check. It reads into buf, growing it to at most BatchMax. The record aliases the
+// must not be trusted without this check. It reads into buf, growing it to the row's size. The record aliases the
 // returned buffer.
 func ReadRecord(r io.ReaderAt, f File, row Row, buf []byte) (Record, []byte, error) {
 	at := Position{f.Segment, row.Pos}
 	corrupt := func(cause string) (Record, []byte, error) {
 		return Record{}, buf, &CorruptError{Group: f.Group, At: at, Index: row.Index, Cause: cause}
 	}
-	if row.Size < HeaderSize || row.Size > BatchMax || row.Pos < FirstBatch || row.Pos%align != 0 {
+	if row.Size < HeaderSize || row.Size > row.sizeMax() || row.Pos < FirstBatch || row.Pos%align != 0 {
 		return corrupt("the index row has an impossible size or position")
 	}
 	if int64(cap(buf)) < row.Size {

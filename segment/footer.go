@@ -78,7 +78,8 @@ func EncodeFooter(f File, pos int64, rows []Row, chain Chain, last Index) []byte
 	}
 	b = le.AppendUint32(b, uint32(SizeOf(size)))
 	b = le.AppendUint32(b, footerMagic)
-	rec, _ := appendRecord(make([]byte, 0, SizeOf(size)), f, seed, pos, KindFooter, 0, b)
+	v := versionOf(slices.ContainsFunc(bodies, Row.medium))
+	rec, _ := appendRecord(make([]byte, 0, SizeOf(size)), f, seed, pos, v, KindFooter, 0, b)
 	return rec
 }
 
@@ -228,7 +229,7 @@ func (t Footer) rowFits(i int, r Row) bool {
 	default:
 		kind = r.Kind == KindTruncate || r.Kind == KindVoid
 	}
-	return kind && r.Pos >= FirstBatch && r.Size >= HeaderSize && r.Size <= BatchMax && r.Pos+r.Size <= t.Pos
+	return kind && r.Pos >= FirstBatch && r.Size >= HeaderSize && r.Size <= r.sizeMax() && r.Pos+r.Size <= t.Pos
 }
 
 // OpenFooter reads and verifies only the head of the footer at pos of f. FindEntry, FindBody and EachRow verify the

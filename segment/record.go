@@ -13,10 +13,10 @@ import (
 // Sizes of the format, in bytes.
 const (
 	HeaderSize = 56        // of a record header
-	Version    = 1         // the format version this build writes and reads
-	BatchMax   = 256 << 10 // of a batch from its header to its trailer: one write
-	InlineMax  = 64 << 10  // of a body's payload in a segment; above it the body has its own file
-	FrameMax   = 64 << 10  // of the content of one frame of such a file
+	Version    = 1         // the format version of every record that does not need VersionMedium
+	BatchMax   = 256 << 10 // of a batch without a medium body, from its header to its trailer: one write
+	InlineMax  = 64 << 10  // of a body's payload in a segment, unless it is a medium body
+	FrameMax   = 64 << 10  // of the content of one frame of a body file or snapshot
 
 	align = 8
 	magic = 0x43524557 // "WERC"
@@ -79,10 +79,12 @@ func seedAt(seed uint64, pos int64) uint64 {
 // also returns the chain value for the next record, which is the hash of the new header. Unchained kinds (segment
 // header, footer, manifest, hard state) store 0 and return chain unchanged.
 func AppendRecord(dst []byte, f File, pos int64, k Kind, chain Chain, body ...[]byte) ([]byte, Chain) {
-	return appendRecord(dst, f, f.seed(), pos, k, chain, body...)
+	return appendRecord(dst, f, f.seed(), pos, Version, k, chain, body...)
 }
 
-func appendRecord(dst []byte, f File, seed uint64, pos int64, k Kind, c Chain, body ...[]byte) ([]byte, Chain) {
+func appendRecord(dst []byte, f File, seed uint64, pos int64, v uint8, k Kind, c Chain, body ...[]byte) (
+	[]byte, Chain,
+) {
 	if pos < 0 || pos%align != 0 {
 		panic("bug: segment: record at an unaligned position")
 	}
@@ -100,7 +102,7 @@ func appendRecord(dst []byte, f File, seed uint64, pos int64, k Kind, c Chain, b
 
 	h, s := dst[start:start+HeaderSize], seedAt(seed, pos)
 	le.PutUint32(h[offMagic:], magic)
-	h[offVersion] = Version
+	h[offVersion] = v
 	h[offKind] = byte(k)
 	le.PutUint32(h[offLength:], uint32(n))
 	le.PutUint64(h[offGroup:], uint64(f.Group))
@@ -152,7 +154,7 @@ func (t fault) err(f File) error {
 	case short:
 		return ErrShort
 	case foreignVersion:
-		return &VersionError{Group: f.Group, At: at, Got: t.got, Want: Version}
+		return &VersionError{Group: f.Group, At: at, Got: t.got, Want: VersionMedium}
 	case damaged:
 		return &CorruptError{Group: f.Group, At: at, Cause: t.cause}
 	}
@@ -205,8 +207,9 @@ func parseHead(b []byte, f File, seed uint64, pos int64) (head, fault) {
 	}
 	ours := GroupID(le.Uint64(b[offGroup:])) == f.Group && Salt(le.Uint64(b[offSalt:])) == f.Salt
 	s := seedAt(seed, pos)
-	if v := b[offVersion]; v != Version {
-		if v != 0 && ours && !wasVersion1(b, s) {
+	v := b[offVersion]
+	if !knownVersion(v) {
+		if v != 0 && ours && !hadVersion(b, s, Version) && !hadVersion(b, s, VersionMedium) {
 			return head{}, fault{code: foreignVersion, got: v, pos: pos}
 		}
 		return bad("the version byte is damaged")
@@ -225,6 +228,7 @@ func parseHead(b []byte, f File, seed uint64, pos int64) (head, fault) {
 	if !ok {
 		return bad("the kind is not one of this version")
 	}
+	spec = spec.inVersion(v, h.kind)
 	if n := le.Uint32(b[offLength:]); int64(n) < int64(spec.min) || int64(n) > int64(spec.max) {
 		return bad("the body length is outside the bounds of its kind")
 	} else {
@@ -237,12 +241,12 @@ func parseHead(b []byte, f File, seed uint64, pos int64) (head, fault) {
 	return h, fault{}
 }
 
-// wasVersion1 reports whether the header verifies once its version byte is set to 1. If so, that byte is damaged and
+// hadVersion reports whether the header verifies once its version byte is set to v. If so, that byte is damaged and
 // the record is not of another version.
-func wasVersion1(b []byte, seed uint64) bool {
+func hadVersion(b []byte, seed uint64, v uint8) bool {
 	var h [offHeadSum]byte
 	copy(h[:], b)
-	h[offVersion] = Version
+	h[offVersion] = v
 	return xxh3.HashSeed(h[:], seed) == le.Uint64(b[offHeadSum:])
 }
 

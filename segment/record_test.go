@@ -87,7 +87,7 @@ func TestRecordVersion(t *testing.T) {
 	if _, _, err := ParseRecord(foreign, testFile, 4096); !errors.As(err, &version) {
 		t.Fatalf("another version: %v", err)
 	}
-	if version.Got != 3 || version.Want != Version || version.At != (Position{3, 4096}) {
+	if version.Got != 3 || version.Want != VersionMedium || version.At != (Position{3, 4096}) {
 		t.Errorf("%+v", version)
 	}
 	if msg := version.Error(); !strings.Contains(msg, "version 3") || !strings.Contains(msg, "00000003.seg") {
@@ -136,7 +136,7 @@ func TestSegmentHeader(t *testing.T) {
 	if _, _, err := ParseHeader(b[:20], testFile.Group, testFile.Segment); !errors.Is(err, ErrShort) {
 		t.Errorf("cut short: %v", err)
 	}
-	b[offVersion], b[offHeadSum] = 2, b[offHeadSum]+1
+	b[offVersion], b[offHeadSum] = 3, b[offHeadSum]+1
 	var version *VersionError
 	if _, _, err := ParseHeader(b, testFile.Group, testFile.Segment); !errors.As(err, &version) {
 		t.Errorf("of another version: %v", err)
@@ -266,13 +266,14 @@ func TestMisusePanics(t *testing.T) {
 		},
 		"body above the bound": func(b *Builder) {
 			b.Reset(testFile, 160, 0, Stamp{})
-			b.Body(BodyRef{1, 1}, make([]byte, InlineMax+1))
+			b.Body(BodyRef{1, 1}, make([]byte, MediumMax+1))
 		},
 		"batch above the bound": func(b *Builder) {
 			b.Reset(testFile, 160, 0, Stamp{})
 			for range 4 {
 				b.Body(BodyRef{1, 1}, make([]byte, InlineMax))
 			}
+			b.Finish()
 		},
 		"entry 0":        func(b *Builder) { b.Reset(testFile, 160, 0, Stamp{}); b.Entry(Entry{}) },
 		"truncate all":   func(b *Builder) { b.Reset(testFile, 160, 0, Stamp{}); b.Truncate(0) },

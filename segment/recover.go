@@ -54,9 +54,9 @@ type PartEnd struct {
 // Recover reads the unsealed segments of a group in order and calls visit for every record of every complete batch. It
 // reports where the log ends and classifies the bytes after that. STORE.md section 9 lists the steps.
 //
-// Recover writes nothing. It reads each byte at most a few times through one buffer of at most 1 MiB. The record passed
-// to visit is valid during the call. An error from visit or from a reader stops the scan and is returned in End.Err
-// with the verdict Unreadable.
+// Recover writes nothing. It reads each byte at most a few times through one buffer of 1 MiB or one batch. The record
+// passed to visit is valid during the call. An error from visit or from a reader stops the scan and is returned in
+// End.Err with the verdict Unreadable.
 func Recover(parts []Part, k Known, visit func(n Number, row Row, r Record) error) End {
 	s := newScan(parts, k, visit)
 	err := s.readBatches()
@@ -138,11 +138,18 @@ func (s *scan) cutAt(i int, pos int64) bool {
 
 // bytes returns n bytes of part i from pos, or fewer at the end of the part. They are valid until the next call.
 func (s *scan) bytes(i int, pos int64, n int) ([]byte, error) {
+	return s.windowOf(i).bytes(pos, n)
+}
+
+// batchBytes returns the bytes that a batch at the scan position may take. They are valid until the next call.
+func (s *scan) batchBytes() ([]byte, error) { return s.windowOf(s.part).batch(s.pos) }
+
+func (s *scan) windowOf(i int) *window {
 	if s.over != i {
 		s.win = window{r: s.parts[i].R, size: s.limit(i), buf: s.win.buf}
 		s.over = i
 	}
-	return s.win.bytes(pos, n)
+	return &s.win
 }
 
 // readBatches is steps 1 to 4: it reads batches until none follows, and leaves the scan position there.
@@ -197,7 +204,7 @@ func (s *scan) enter(i int) { s.part, s.pos = i, s.parts[i].Start }
 // batch reads the batch at the scan position and visits its records. It returns false if there is no valid batch.
 func (s *scan) batch() (bool, error) {
 	f := s.parts[s.part].File
-	b, err := s.bytes(s.part, s.pos, BatchMax)
+	b, err := s.batchBytes()
 	if err != nil {
 		return false, err
 	}

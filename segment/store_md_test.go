@@ -217,6 +217,7 @@ func TestStoreLimits(t *testing.T) {
 	want := map[string]int64{
 		"HeaderSize": HeaderSize, "FirstBatch": FirstBatch, "BatchMax": BatchMax, "BatchOverhead": BatchOverhead,
 		"InlineMax": InlineMax, "FrameMax": FrameMax, "DataMax": DataMax, "segment": 1<<32 - 1, "page": pageSize,
+		"MediumMax": MediumMax, "MediumBatchMax": MediumBatchMax,
 	}
 	rows := docTables(t)["limits"]
 	for _, row := range rows {

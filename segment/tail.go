@@ -92,7 +92,7 @@ func (s *scan) nextIndex() Index {
 
 // whyNoBatch explains why there is no valid batch at the scan position.
 func (s *scan) whyNoBatch() string {
-	b, err := s.bytes(s.part, s.pos, BatchMax)
+	b, err := s.batchBytes()
 	if err != nil || len(b) == 0 {
 		return "the file ends here"
 	}
@@ -119,7 +119,7 @@ func (s *scan) interrupted(b tail) (string, error) {
 	if b.last != s.part {
 		return "a later segment also holds data", nil
 	}
-	buf, err := s.bytes(s.part, s.pos, BatchMax)
+	buf, err := s.batchBytes()
 	if err != nil {
 		return "", err
 	}
@@ -157,13 +157,13 @@ func (s *scan) cutHeader(buf []byte, lastByte int64) bool {
 	f := s.parts[s.part].File
 	var want [HeaderSize]byte
 	le.PutUint32(want[offMagic:], magic)
-	want[offVersion] = Version
 	le.PutUint64(want[offGroup:], uint64(f.Group))
 	le.PutUint64(want[offSalt:], uint64(f.Salt))
 	n = min(n, int64(len(buf)))
-	if n <= offFlags {
+	if n <= offFlags || !knownVersion(buf[offVersion]) {
 		return false
 	}
+	want[offVersion] = buf[offVersion]
 	copy(want[offLength:offReserved], buf[min(offLength, len(buf)):])
 	le.PutUint64(want[offChain:], uint64(s.chain))
 	copy(want[offBodySum:], buf[min(offBodySum, len(buf)):])
@@ -284,7 +284,7 @@ func (s *scan) headAt(b *tail, i int, pos int64, buf []byte) {
 	here := i == s.part && pos == s.pos
 	switch {
 	case bad.code == foreignVersion && b.foreign == nil && (here || Kind(buf[offKind]) == KindBatch):
-		b.foreign = &VersionError{Group: p.File.Group, At: Position{p.File.Segment, pos}, Got: bad.got, Want: Version}
+		b.foreign = &VersionError{Group: p.File.Group, At: Position{p.File.Segment, pos}, Got: bad.got, Want: VersionMedium}
 	case bad.code != sound:
 	case here:
 		b.boot, b.atPos = h.stamp.Boot, true
@@ -312,7 +312,7 @@ type Sizes struct{ First, Full int64 }
 // Space is allocated before it is written, so only a power cut shrinks a file, and only to a size it had before. Any
 // other error comes from the reader.
 func CheckFileEnd(p Part, end int64, boot Boot, sizes Sizes) error {
-	if p.Limit > 0 || p.Size-end >= BatchMax {
+	if p.Limit > 0 || p.Size-end >= MediumBatchMax {
 		return nil
 	}
 	var buf [batchRecord]byte

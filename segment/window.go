@@ -6,7 +6,7 @@ import (
 	"io"
 )
 
-const windowMax = 1 << 20 // largest read buffer of a scan, in bytes
+const windowMax = 1 << 20 // largest read buffer of a scan, in bytes, unless a batch is larger
 
 // window buffers large reads of a file and serves small ones from the buffer.
 type window struct {
@@ -39,6 +39,23 @@ func (w *window) bytes(pos int64, n int) ([]byte, error) {
 	return w.buf[:min(n, got)], nil
 }
 
+// batch returns the bytes from pos that a batch there may take. Only a header of VersionMedium can ask for more than
+// BatchMax. The header is not verified here.
+func (w *window) batch(pos int64) ([]byte, error) {
+	b, err := w.bytes(pos, batchRecord)
+	if err != nil {
+		return nil, err
+	}
+	n := BatchMax
+	if len(b) == batchRecord && b[offVersion] == VersionMedium {
+		n = int(min(max(le.Uint32(b[HeaderSize:]), BatchMax), MediumBatchMax))
+	}
+	if min(int64(n), w.size-pos) > int64(len(w.buf)) {
+		w.buf, w.n = make([]byte, MediumBatchMax), 0
+	}
+	return w.bytes(pos, n)
+}
+
 func newBuffer(size int64) []byte { return make([]byte, min(max(size, 4096), windowMax)) }
 
 // EachBatch calls fn for every complete batch of one segment, starting at from. The batch is valid during the call.
@@ -52,7 +69,7 @@ func EachBatch(r io.ReaderAt, size int64, f File, from int64, fn func(*Batch) er
 	seed, pos, chain, first := f.seed(), from, Chain(0), true
 	var rows []Row
 	for pos < size {
-		b, err := w.bytes(pos, BatchMax)
+		b, err := w.batch(pos)
 		if err != nil {
 			return pos, chain, err
 		}

@@ -30,7 +30,7 @@ type Append struct {
 // Body is an inline body: one that is stored in a segment. Append copies the payload.
 type Body struct {
 	Ref     segment.BodyRef
-	Payload []byte // at most segment.InlineMax bytes
+	Payload []byte // at most segment.MediumMax bytes; above segment.InlineMax it needs segment.VersionMedium
 }
 
 // Void is a tombstone. It says that the body was settled as of a committed index, and takes the body's place.
@@ -40,7 +40,7 @@ type Void struct {
 }
 
 // Size returns the bytes that the batch takes in the log, framing and padding included. It must not exceed
-// segment.BatchMax.
+// segment.BatchMax, or segment.MediumBatchMax if the batch has a medium body.
 func (a *Append) Size() int64 {
 	n := int64(segment.BatchOverhead)
 	if a.Truncate != 0 {
@@ -97,7 +97,7 @@ func (ap *appender) reserve(n int64) error {
 	if err := ap.writable(); err != nil {
 		return err
 	}
-	if limit := max(segment.BatchMax, ap.segBytes-segment.FirstBatch-voidAllSize); n > limit {
+	if limit := max(segment.MediumBatchMax, ap.segBytes-segment.FirstBatch-voidAllSize); n > limit {
 		return ap.errorf("reserve: %w: %d bytes, at most %d", ErrTooLarge, n, limit)
 	}
 	ap.reserved = 0
@@ -214,12 +214,15 @@ func (ap *appender) plan(a *Append) (*appendPlan, error) {
 		p.void = 1
 		p.size += voidAllSize
 	}
-	here := index.RefSet{}
+	here, limit := index.RefSet{}, int64(segment.BatchMax)
 	for i := range a.Bodies {
 		b := &a.Bodies[i]
-		if len(b.Payload) > segment.InlineMax {
+		if len(b.Payload) > segment.MediumMax {
 			return nil, fmt.Errorf("%w: body %v has %d bytes, an inline body has at most %d", ErrTooLarge, b.Ref,
-				len(b.Payload), segment.InlineMax)
+				len(b.Payload), segment.MediumMax)
+		}
+		if len(b.Payload) > segment.InlineMax {
+			limit = segment.MediumBatchMax
 		}
 		here.Add(b.Ref)
 	}
@@ -231,8 +234,8 @@ func (ap *appender) plan(a *Append) (*appendPlan, error) {
 			return nil, err
 		}
 	}
-	if p.size > segment.BatchMax {
-		return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, p.size, segment.BatchMax)
+	if p.size > limit {
+		return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, p.size, limit)
 	}
 	return p, nil
 }

@@ -25,7 +25,7 @@ func TestAppendRefusals(t *testing.T) {
 	c := commitOf(segment.BodyRef{Term: 1, Seq: 3}, 70_000, true)
 	data := segment.AppendData(nil, []segment.Commit{c}, nil)
 	noFile := &Append{Entries: []segment.Entry{{Index: 2, Term: 1, Data: data}}}
-	long := &Append{Bodies: []Body{{segment.BodyRef{Term: 1, Seq: 4}, make([]byte, segment.InlineMax+1)}}}
+	long := &Append{Bodies: []Body{{segment.BodyRef{Term: 1, Seq: 4}, make([]byte, segment.MediumMax+1)}}}
 	for _, tt := range []struct {
 		name string
 		a    *Append
@@ -138,7 +138,7 @@ func TestReserveRolls(t *testing.T) {
 	if rolls < 5 {
 		t.Fatalf("only %d rolls", rolls)
 	}
-	if err := l.log.Reserve(segment.BatchMax + 1); !errors.Is(err, ErrTooLarge) {
+	if err := l.log.Reserve(segment.MediumBatchMax + 1); !errors.Is(err, ErrTooLarge) {
 		t.Fatalf("Reserve of more than a batch and a segment hold: %v", err)
 	}
 	checkEntries(t, l.log)

@@ -11,8 +11,8 @@ import (
 	"weida/wal/internal/format"
 )
 
-// A body larger than segment.InlineMax is stored in a framed file of its own, <term>-<seq>.body. The file counts only
-// once an entry names it. The file and its directory are flushed before that entry counts as flushed.
+// A large body is stored in a framed file of its own, <term>-<seq>.body. The file counts only once an entry names it.
+// The file and its directory are flushed before that entry counts as flushed.
 
 // bodyBytesMax bounds a body, so that no size overflows. The broker's own limit is far below.
 const bodyBytesMax = 1 << 50

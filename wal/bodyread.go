@@ -20,6 +20,7 @@ type BodyReader struct {
 	bytes.Reader                      // of an inline body
 	file         *format.FramedReader // of a large body
 	commit       segment.Commit
+	inline       []byte // the bytes of Reader
 }
 
 // Commit describes the body: it is the argument of OpenBody, or what OpenRef found.
@@ -32,6 +33,9 @@ func (r *BodyReader) Length() int64 {
 	}
 	return r.Reader.Size()
 }
+
+// Bytes returns the whole of an inline body, or nil for a large one. The caller may keep the bytes.
+func (r *BodyReader) Bytes() []byte { return r.inline }
 
 // Read implements io.Reader.
 func (r *BodyReader) Read(p []byte) (int, error) {
@@ -79,7 +83,7 @@ func (bt *bodyTable) open(c segment.Commit) (*BodyReader, error) {
 			return nil, bt.errorf("%w", format.CorruptAt(bt.dir, bt.group, 0,
 				fmt.Sprintf("body %v is intact, but its length or digest differs from its commit record", c.Ref)))
 		}
-		r := &BodyReader{commit: c}
+		r := &BodyReader{commit: c, inline: body}
 		r.Reset(body)
 		return r, nil
 	}
@@ -99,12 +103,7 @@ func (bt *bodyTable) openRef(ref segment.BodyRef) (*BodyReader, error) {
 	if err != nil {
 		return nil, err
 	}
-	var whole [segment.InlineMax]byte
-	n, err := r.ReadAt(whole[:], 0)
-	if err != nil && !errors.Is(err, io.EOF) {
-		return nil, err
-	}
-	r.commit.Length, r.commit.Digest = int64(n), segment.DigestOf(whole[:n])
+	r.commit.Length, r.commit.Digest = int64(len(r.inline)), segment.DigestOf(r.inline)
 	return r, nil
 }
 
@@ -345,7 +344,7 @@ func (bt *bodyTable) commitOf(ref segment.BodyRef) (found segment.Commit, i segm
 		w.spans = []index.Extent{{From: row.Pos + row.Size, End: row.Pos + row.Size}}
 	}
 	for _, x := range w.spans {
-		end := min(x.End+segment.BatchMax, w.end)
+		end := min(x.End+segment.MediumBatchMax, w.end)
 		if found, i = commitAfter(w.h.f, w.s.file, ref, index.Extent{From: x.From, End: end}); i != 0 {
 			break
 		}

@@ -293,7 +293,7 @@ func (v *groupView) unfinishedBytes(end segment.End) int64 {
 		return 0
 	}
 	defer f.Close() //nolint:errcheck // only read
-	buf := make([]byte, segment.BatchMax)
+	buf := make([]byte, segment.MediumBatchMax)
 	n, err := f.ReadAt(buf, end.At.Pos)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return 0

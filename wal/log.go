@@ -18,7 +18,7 @@ var (
 	// ErrNotReady means that nothing was written because slow work must come first: run Log.Job, call Advance and retry.
 	// If the error is also a shortage (fsync.IsShortage), retry after a pause.
 	ErrNotReady = errors.New("wal: not ready")
-	// ErrTooLarge means that nothing was written because an Append exceeds segment.BatchMax bytes.
+	// ErrTooLarge means that nothing was written because an Append exceeds the size limit of a batch or a body.
 	ErrTooLarge = errors.New("wal: batch too large")
 
 	errClosed = fmt.Errorf("wal: log: %w", fsync.ErrClosed)

@@ -17,6 +17,9 @@ const windowBytes = 128 << 10 // read at once when walking a segment
 // windows are shared by all logs, so that an idle one holds none.
 var windows = sync.Pool{New: func() any { b := make([]byte, windowBytes); return &b }}
 
+// wideWindows are for records that exceed a window.
+var wideWindows = sync.Pool{New: func() any { return new([segment.MediumBatchMax]byte) }}
+
 // walkRecords calls fn for each record in x until fn returns false. A record is valid only during the call. x must
 // begin at a record and lie within the valid log, so a record that does not verify is damage. If its header is intact,
 // pass decides whether to skip it.
@@ -26,11 +29,23 @@ func walkRecords(r io.ReaderAt, f segment.File, x index.Extent, pass func(segmen
 	w := windows.Get().(*[]byte)
 	defer windows.Put(w)
 	buf := (*w)[:min(windowBytes, x.End-x.From)]
+	var wide *[segment.MediumBatchMax]byte
+	defer func() {
+		if wide != nil {
+			wideWindows.Put(wide)
+		}
+	}()
 	have := buf[:0]
 	for pos := x.From; pos < x.End; {
 		rec, _, err := segment.ParseRecord(have, f, pos)
 		if errors.Is(err, segment.ErrShort) {
-			if have, buf, err = refill(r, buf, len(have), pos, x.End); err != nil {
+			if _, size, _ := segment.HeadAt(have, f, pos); size > int64(len(buf)) && size <= segment.MediumBatchMax {
+				if wide == nil {
+					wide = wideWindows.Get().(*[segment.MediumBatchMax]byte)
+				}
+				buf = wide[:size]
+			}
+			if have, err = refill(r, buf, len(have), pos, x.End); err != nil {
 				return err
 			}
 			if have == nil {
@@ -61,26 +76,19 @@ func walkRecords(r io.ReaderAt, f segment.File, x index.Extent, pass func(segmen
 
 // refill reads from pos on, more than the had bytes that did not hold a complete record. It returns nil if there are no
 // more bytes.
-func refill(r io.ReaderAt, buf []byte, had int, pos, end int64) (have, grown []byte, err error) {
-	want := int64(len(buf))
-	if int64(had) >= want {
-		want = segment.BatchMax + segment.HeaderSize
-	}
-	want = min(want, end-pos)
+func refill(r io.ReaderAt, buf []byte, had int, pos, end int64) (have []byte, err error) {
+	want := min(int64(len(buf)), end-pos)
 	if want <= int64(had) {
-		return nil, buf, nil
-	}
-	if int64(len(buf)) < want {
-		buf = make([]byte, want)
+		return nil, nil
 	}
 	n, err := r.ReadAt(buf[:want], pos)
 	if int64(n) < want {
 		if err == nil || errors.Is(err, io.EOF) {
-			return nil, buf, nil
+			return nil, nil
 		}
-		return nil, buf, fmt.Errorf("read %d bytes at byte %d: %w", want, pos, err)
+		return nil, fmt.Errorf("read %d bytes at byte %d: %w", want, pos, err)
 	}
-	return buf[:want], buf, nil
+	return buf[:want], nil
 }
 
 // passable returns the size of the damaged record at the start of have if it may be skipped, else 0.

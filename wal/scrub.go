@@ -75,7 +75,7 @@ type scrubFile struct {
 	snap    format.SnapshotInfo
 }
 
-// scrubWindow is how much is read at a time. Any record fits.
+// scrubWindow is how much is read at a time. Any record fits, except a medium body.
 const scrubWindow = segment.BatchMax + segment.HeaderSize
 
 // NewScrub begins a scrub of the files that the log has now. Step calls found for each damage. Any goroutine.
@@ -365,11 +365,16 @@ func noEOF(err error) error {
 
 // records reads one window of a segment and verifies its records.
 func (s *Scrub) records(t *scrubFile, f fsync.File, v *scrubSegment) (n int64, err error) {
-	if s.buf == nil {
-		s.buf = make([]byte, scrubWindow)
+	return s.recordsIn(t, f, v, scrubWindow)
+}
+
+// recordsIn is records with a window of the given size. It enlarges the window if the first record needs that.
+func (s *Scrub) recordsIn(t *scrubFile, f fsync.File, v *scrubSegment, window int64) (n int64, err error) {
+	if int64(len(s.buf)) < window {
+		s.buf = make([]byte, window)
 	}
 	from := s.pos
-	buf := s.buf[:min(scrubWindow, s.end-from)]
+	buf := s.buf[:min(window, s.end-from)]
 	if v.sealed {
 		if err := f.DropCache(from, int64(len(buf))); err != nil {
 			return 0, err
@@ -391,6 +396,9 @@ func (s *Scrub) records(t *scrubFile, f fsync.File, v *scrubSegment) (n int64, e
 		case errors.Is(err, segment.ErrShort) && s.pos > from:
 			return s.pos - from, nil
 		case errors.Is(err, segment.ErrShort):
+			if _, size, _ := segment.HeadAt(b, v.file, s.pos); size > window && size <= segment.MediumBatchMax {
+				return s.recordsIn(t, f, v, size)
+			}
 			s.damaged(t, f, v, nil, s.corruptSegment(v.n, s.pos, causeOverrun))
 		case err != nil:
 			s.damaged(t, f, v, b, err)
@@ -481,7 +489,8 @@ func (s *Scrub) reportBody(t *scrubFile, f fsync.File, v *scrubSegment, ref segm
 	d.Needed = (herr != nil || h == v.seg) && (v.kept.Has(ref) || v.pinned || s.bodies.pending.Has(ref))
 	s.segs.mu.Unlock()
 	if d.Needed && pos > 0 {
-		d.Commit, d.Index = commitAfter(f, v.file, ref, index.Extent{From: pos, End: min(pos+segment.BatchMax, v.end)})
+		end := min(pos+segment.MediumBatchMax, v.end)
+		d.Commit, d.Index = commitAfter(f, v.file, ref, index.Extent{From: pos, End: end})
 	}
 	s.report(t, d)
 }

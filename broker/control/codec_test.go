@@ -471,7 +471,7 @@ func TestClusterVersionInLogAndSnapshot(t *testing.T) {
 	if err != nil || b[0] != 4 || back.ClusterVersion() != 2 || string(back.Snapshot()) != string(b) {
 		t.Fatalf("snapshot %x: %v", b, err)
 	}
-	for _, version := range []byte{0, 1, 3} {
+	for _, version := range []byte{0, 1, byte(MaxClusterVersion) + 1} {
 		b[1] = version
 		if _, err := Restore(b); err == nil {
 			t.Errorf("a snapshot raised to version %d was restored", version)

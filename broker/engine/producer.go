@@ -174,6 +174,9 @@ func (p *Producer) Command(f *wire.Publish) []byte {
 	return c.Append(make([]byte, 0, publishCommandBytes))
 }
 
+// MediumVersion is the cluster version from which an item may have a medium body (raftstore.Item.Medium).
+const MediumVersion = 3
+
 // NewBody starts the file of a large body of n bytes.
 func (p *Producer) NewBody(n int64) (raftstore.BodyWriter, error) {
 	body, err := p.q.Group().NewBody(n)

@@ -121,7 +121,7 @@ func (o Options) withDefaults() Options {
 	setDefault(&o.PendingBytes, PendingBytesDefault)
 	setDefault(&o.PayloadBytes, PayloadBytesDefault)
 	setDefault(&o.GapWait, GapWaitDefault)
-	o.PayloadBytes = max(o.PayloadBytes, raftstore.PayloadFrameMax+payloadHead)
+	o.PayloadBytes = max(o.PayloadBytes, raftstore.MediumFrameMax+payloadHead)
 	if o.Clock == nil {
 		o.Clock = systemClock{}
 	}

@@ -71,7 +71,7 @@ func (q *shardQueue) send(frames []raftstore.Frame) {
 	}
 	for _, f := range frames {
 		switch {
-		case len(f.Data) > raftstore.PayloadFrameMax || f.Group == 0:
+		case len(f.Data) > raftstore.MediumFrameMax || f.Group == 0:
 			count.tooLarge.Add(1)
 		case len(q.next)+q.writing+payloadHead+len(f.Data) > limit:
 			count.payload.Add(1)
@@ -170,7 +170,7 @@ func readPayload(r *bufio.Reader) (list []raftstore.Frame, err error) {
 		}
 		f := raftstore.Frame{Group: raftstore.GroupID(be.Uint64(head[:]))}
 		n := be.Uint32(head[8:])
-		if f.Group == 0 || n > raftstore.PayloadFrameMax {
+		if f.Group == 0 || n > raftstore.MediumFrameMax {
 			return nil, malformed("payload frame of group %d with %d bytes", f.Group, n)
 		}
 		if f.Data, err = grow(r, nil, int(n)); err != nil {

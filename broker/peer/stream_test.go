@@ -251,11 +251,11 @@ func TestPayloadKeepsOrderAndDropsWhatDoesNotFit(t *testing.T) {
 		}
 		last = int(got[0])
 	}
-	a.links.Payload(2, 0, []raftstore.Frame{{Group: 1, Data: make([]byte, raftstore.PayloadFrameMax+1)}})
+	a.links.Payload(2, 0, []raftstore.Frame{{Group: 1, Data: make([]byte, raftstore.MediumFrameMax+1)}})
 	if got := a.stats(b).Drops.TooLarge; got != 1 {
 		t.Errorf("%d frames were too large", got)
 	}
-	a.links.Payload(2, 0, []raftstore.Frame{{Group: 3, Data: make([]byte, raftstore.PayloadFrameMax)}})
+	a.links.Payload(2, 0, []raftstore.Frame{{Group: 3, Data: make([]byte, raftstore.MediumFrameMax)}})
 	b.got.until(t, "the largest", func() bool { return len(b.got.payload[3]) == 1 })
 }
 

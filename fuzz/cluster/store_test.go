@@ -115,7 +115,7 @@ func TestMoreQueuesThanDescriptors(t *testing.T) {
 				for i := w; i < queues && !t.Failed(); i += workers {
 					body := []byte(names[i])
 					if i%10 == 0 { // a body with a file of its own
-						body = append(body, make([]byte, segment.InlineMax)...)
+						body = append(body, make([]byte, segment.MediumMax)...)
 					}
 					if err := do(c, i, body); err != nil {
 						t.Errorf("%s: %v", names[i], err)
@@ -163,8 +163,8 @@ func TestSpaceComesBack(t *testing.T) {
 		n, size int
 	}{
 		{"accept", count(1000, 50_000), 4000},
-		{"reject", 20, segment.InlineMax + 1},
-		{"purge", 20, segment.InlineMax},
+		{"reject", 20, segment.MediumMax + 1},
+		{"purge", 20, segment.InlineMax + 1},
 	}
 	r.applyAll(control.QueueSpec{Replicas: 3}, "accept", "reject", "purge")
 	c := r.client()

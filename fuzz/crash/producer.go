@@ -153,7 +153,10 @@ func (p *producer) make(q *queue) *message {
 	length := label.MinLength + p.rng.IntN(600)
 	switch p.rng.IntN(100) {
 	case 0:
-		length = 64<<10 + p.rng.IntN(64<<10) // too large to be stored inline
+		length = 64<<10 + p.rng.IntN(64<<10) // a medium body
+		if p.rng.IntN(4) == 0 {
+			length += 1 << 20 // a body with a file of its own
+		}
 	case 1, 2, 3:
 		length += p.rng.IntN(16 << 10)
 	}

@@ -170,10 +170,13 @@ func (p *producer) newMessage(t *tenant, stream string, gapless bool) *outgoing 
 	return o
 }
 
-// length is mostly small, sometimes zero, and sometimes too large to be stored inline.
+// length is mostly small, sometimes zero, and sometimes too large for a frame.
 func (p *producer) length() int {
 	switch p.rng.IntN(200) {
 	case 0:
+		if p.rng.IntN(4) == 0 {
+			return 960<<10 + p.rng.IntN(256<<10) // the largest medium bodies, and bodies with a file of their own
+		}
 		return 64<<10 + p.rng.IntN(136<<10)
 	case 1, 2:
 		return p.rng.IntN(64 << 10)

@@ -158,11 +158,18 @@ func (s *producerStream) admit(a attempt) {
 		s.Refused(m, refused)
 	case s.n.o.mutate.drop && s.n.chance(30):
 		s.Evidence(wire.EvidenceFrame{First: m.Seq, Count: 1, Evidence: s.r.queue.Offer(), Offset: s.r.queue.Counts().In}, 0)
+	case a.frame.Large && a.frame.Seq%2 == 0 && s.takesMedium(len(a.m.body)):
+		s.gather(a, m, raftstore.Item{Inline: bytes.Clone(a.m.body), Medium: true})
 	case a.frame.Large:
 		s.upload(a, m)
 	default:
 		s.gather(a, m, raftstore.Item{Inline: bytes.Clone(a.m.body)})
 	}
+}
+
+// takesMedium reports whether a body of n bytes may be proposed as a medium one.
+func (s *producerStream) takesMedium(n int) bool {
+	return segment.IsMedium(int64(n)) && s.n.controller.state.ClusterVersion() >= engine.MediumVersion
 }
 
 func (s *producerStream) gather(a attempt, m engine.Message, item raftstore.Item) {

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -56,19 +57,25 @@ func (d *delivery) append(ctx context.Context, buf []byte, f *wire.Deliver, ref 
 		d.queue.Log().Error("a message cannot be read and is held back", "offset", f.Offset, "err", err)
 		return buf, nil
 	}
-	defer func() { _ = body.Close() }() // read only
 	d.session.server.counters.delivered.Add(1)
 	if large != nil {
-		if err := write(d.stream, buf); err != nil {
-			return nil, err
-		}
-		return buf[:0], d.large(ctx, f, body, large)
+		defer func(body io.Closer) { _ = body.Close() }(body) // read only
+		f.Length, f.Digest = uint64(large.Length), large.Digest
+		return buf[:0], d.streamed(ctx, buf, f, struct{ io.Reader }{body})
 	}
-	f.Body = make([]byte, body.Length())
-	if _, err := io.ReadFull(body, f.Body); err != nil {
+	whole, err := inlineBytes(body)
+	if err := errors.Join(err, body.Close()); err != nil {
 		return nil, err
 	}
-	f.Digest = segment.DigestOf(f.Body)
+	if f.Digest = segment.DigestOf(whole); len(whole) > wire.InlineMax {
+		f.Length = uint64(len(whole))
+		if !d.session.takeMemory(int64(f.Length)) {
+			return buf[:0], d.streamed(ctx, buf, f, &rereader{ctx: ctx, queue: d.queue, ref: ref, size: len(whole)})
+		}
+		defer d.session.giveMemory(int64(f.Length))
+		return buf[:0], d.streamed(ctx, buf, f, bytes.NewReader(whole))
+	}
+	f.Body = whole
 	buf = wire.Append(buf, f)
 	if len(buf) < deliverPiece {
 		return buf, nil
@@ -88,27 +95,30 @@ func (d *delivery) unreadable(ctx context.Context, buf []byte, f *wire.Deliver) 
 	return wire.Append(buf, f), nil
 }
 
-// large streams a body from its file. The stream's later messages wait for it. The client may take any time to read the
-// body, which costs the node one buffer of StreamPiece bytes.
-func (d *delivery) large(ctx context.Context, f *wire.Deliver, body raftstore.BodyReader, large *queue.Large) error {
+// streamed writes buf, and then delivers a message whose body needs a stream of its own. f has the body's length and
+// digest. Later messages wait for the body. The client may take any time to read it, which costs the node one buffer of
+// StreamPiece bytes, or a medium body that counts against MediumMax.
+func (d *delivery) streamed(ctx context.Context, buf []byte, f *wire.Deliver, body io.Reader) error {
+	if err := write(d.stream, buf); err != nil {
+		return err
+	}
 	to, err := d.session.conn.OpenUniStreamSync(ctx)
 	if err != nil {
 		return err
 	}
 	// A client that has left reads no more, so unblock the writes below.
 	defer context.AfterFunc(ctx, func() { to.CancelWrite(0) })()
-	f.Large, f.Stream, f.Length, f.Digest = true, uint64(to.StreamID()), uint64(large.Length), large.Digest
+	f.Large, f.Stream = true, uint64(to.StreamID())
 	if err := write(d.stream, wire.Append(nil, f)); err != nil {
 		to.CancelWrite(0)
 		return err
 	}
 	err = write(to, wire.Append(nil, &wire.BodyHead{Length: f.Length}))
 	if err == nil {
-		w := paced(to, d.session.server.o.InlineBodies)
-		_, err = io.CopyBuffer(w, struct{ io.Reader }{body}, make([]byte, StreamPiece))
+		err = d.copyBody(to, body)
 	}
 	if err == nil {
-		err = write(to, large.Digest[:])
+		err = write(to, f.Digest[:])
 	}
 	if err == nil {
 		return to.Close()
@@ -120,10 +130,22 @@ func (d *delivery) large(ctx context.Context, f *wire.Deliver, body raftstore.Bo
 		to.CancelWrite(quic.StreamErrorCode(wire.BodyDamaged))
 		d.queue.Log().Error("a message is damaged and is held back", "offset", f.Offset, "err", err)
 		return nil
+	case errors.Is(err, wal.ErrAbsent): // a rereader's message was settled meanwhile
+		to.CancelWrite(0)
+		return nil
 	case errors.As(err, &stopped) && stopped.Remote:
 		return nil // the consumer does not want the body, and still settles the delivery
 	}
 	to.CancelWrite(0)
+	return err
+}
+
+func (d *delivery) copyBody(to io.Writer, body io.Reader) (err error) {
+	if whole, ok := body.(*bytes.Reader); ok {
+		_, err = whole.WriteTo(to)
+	} else {
+		_, err = io.CopyBuffer(paced(to, d.session.server.o.InlineBodies), body, make([]byte, StreamPiece))
+	}
 	return err
 }
 

@@ -28,6 +28,9 @@ const (
 	BodyPace, BodyStall = 30 << 10, 30 * time.Second
 	// StreamPiece is the size in bytes of the buffer that copies one large body.
 	StreamPiece = 64 << 10
+	// MediumMax limits the bytes of the medium bodies that a node is receiving or delivering from memory, and
+	// ConnectionMediumMax those of one connection. Further ones get a file, or are delivered piece by piece.
+	MediumMax, ConnectionMediumMax = 256 << 20, 32 << 20
 
 	// OpenTimeout is how long a new stream may take to send its first frame.
 	OpenTimeout = 10 * time.Second

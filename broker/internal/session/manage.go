@@ -95,7 +95,7 @@ func (s *session) peek(ctx context.Context, stream *quic.Stream, f wire.OpenPeek
 				found, end.Next, end.More = found[:i], m.Offset, true
 				break
 			}
-			if m.Large != nil {
+			if m.Large != nil || m.Length > wire.InlineMax {
 				bodies++
 			}
 		}

@@ -217,28 +217,19 @@ func (p *producer) publish(ctx context.Context, m *wire.Publish) {
 		}
 		return
 	}
-	item := raftstore.Item{Command: p.engine.Command(m), HasBody: true}
 	if m.Large {
 		p.propose(ctx) // earlier messages must not wait for this body
-		body, err := p.receive(m)
-		if err != nil {
-			p.engine.RefuseBody(msg, err)
-			p.Flush()
-			return
-		}
-		item.Large = body
-	} else {
-		item.Inline = m.Body // copied below, once its batch is known
+		p.publishStreamed(ctx, m, msg)
+		return
 	}
+	item := raftstore.Item{Command: p.engine.Command(m), HasBody: true, Inline: m.Body}
 	cost := int64(item.Size())
 	if len(p.items) == engine.BatchMax || p.size+cost > raftstore.MaxBatchBytes {
 		p.propose(ctx)
 	}
-	if !m.Large {
-		start := len(p.bodies)
-		p.bodies = append(p.bodies, m.Body...) // if this reallocates, earlier items keep the old array
-		item.Inline = p.bodies[start:len(p.bodies):len(p.bodies)]
-	}
+	start := len(p.bodies)
+	p.bodies = append(p.bodies, m.Body...) // if this reallocates, earlier items keep the old array
+	item.Inline = p.bodies[start:len(p.bodies):len(p.bodies)]
 	if p.messages == nil {
 		p.messages = make([]engine.Message, 0, p.lastBatch)
 	}

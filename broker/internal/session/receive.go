@@ -15,16 +15,41 @@ import (
 	"weida/segment"
 )
 
-// receive copies a large body from its stream to a file, piece by piece.
-func (p *producer) receive(m *wire.Publish) (raftstore.BodyWriter, *wire.Error) {
+// publishStreamed receives a body that has a stream of its own, and proposes its message. A medium body is read into
+// memory if the cluster version and the memory limits allow that. Any other body gets a file.
+func (p *producer) publishStreamed(ctx context.Context, m *wire.Publish, msg engine.Message) {
+	item, free := raftstore.Item{Command: p.engine.Command(m), HasBody: true}, func() {}
+	store := func(in *bodyStream) (err *wire.Error) {
+		item.Large, err = p.storeFile(in)
+		return err
+	}
+	if n := int64(m.Length); segment.IsMedium(n) && p.session.server.o.ClusterVersion() >= engine.MediumVersion {
+		if _, size := mediumClass(n); p.session.takeMemory(size) {
+			defer p.session.giveMemory(size) // from then on the body counts against the inbox
+			item.Inline, free = newMediumBuffer(n)
+			item.Medium = true
+			store = func(in *bodyStream) *wire.Error { return in.readAll(item.Inline) }
+		}
+	}
+	if err := p.receive(m, store); err != nil {
+		free()
+		p.engine.RefuseBody(msg, err)
+		p.Flush()
+		return
+	}
+	p.engine.Publish(ctx, engine.Batch{Messages: []engine.Message{msg}, Items: []raftstore.Item{item}, Free: free})
+}
+
+// receive waits for the stream of a body and has store read it.
+func (p *producer) receive(m *wire.Publish, store func(*bodyStream) *wire.Error) *wire.Error {
 	waiting, cancel := context.WithTimeout(p.reading, BodyStall)
 	defer cancel()
 	stream, err := p.session.bodies.Take(waiting, m.Stream)
 	if err != nil {
 		if why := p.whyEnded(); why != nil {
-			return nil, why
+			return why
 		}
-		return nil, &wire.Error{Code: wire.BodyBroken, Detail: "The body's stream did not arrive"}
+		return &wire.Error{Code: wire.BodyBroken, Detail: "The body's stream did not arrive"}
 	}
 	defer stream.ReleaseStreamCredit()
 	p.session.server.counters.bodyBytes.Add(int64(m.Length))
@@ -36,24 +61,32 @@ func (p *producer) receive(m *wire.Publish) (raftstore.BodyWriter, *wire.Error) 
 		}
 		stream.CancelRead(quic.StreamErrorCode(code))
 	})()
-	body, err := p.engine.NewBody(int64(m.Length))
+	refused := store(&bodyStream{stream: stream, length: m.Length})
+	if refused == nil {
+		return nil
+	}
+	if why := p.whyEnded(); why != nil {
+		refused = why
+	}
+	stream.CancelRead(quic.StreamErrorCode(refused.Code))
+	return refused
+}
+
+// storeFile copies a body to a file of its own, piece by piece.
+func (p *producer) storeFile(in *bodyStream) (raftstore.BodyWriter, *wire.Error) {
+	body, err := p.engine.NewBody(int64(in.length))
 	if err != nil {
-		stream.CancelRead(quic.StreamErrorCode(engine.Refusal(err).Code))
 		return nil, p.session.server.locator.refusal(p.queue, err)
 	}
-	digest, werr := copyBody(paced(body, p.session.server.o.InlineBodies), stream, m.Length)
-	if why := p.whyEnded(); werr != nil && why != nil {
-		werr = why
-	}
-	if werr == nil {
+	digest, refused := in.copyTo(paced(body, p.session.server.o.InlineBodies))
+	if refused == nil {
 		if err := body.Finish(digest); err != nil {
-			werr = p.session.server.locator.refusal(p.queue, err)
+			refused = p.session.server.locator.refusal(p.queue, err)
 		}
 	}
-	if werr != nil {
-		stream.CancelRead(quic.StreamErrorCode(werr.Code))
+	if refused != nil {
 		body.Abort()
-		return nil, werr
+		return nil, refused
 	}
 	return body, nil
 }
@@ -78,25 +111,33 @@ func (r *minRateReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// copyBody copies a body of the announced length to w, and verifies the digest that follows it.
-func copyBody(w io.Writer, stream *quic.ReceiveStream, length uint64) (
-	digest segment.Digest, _ *wire.Error,
-) {
-	r := wire.NewReader(&minRateReader{ReceiveStream: stream})
-	f, err := r.Next()
-	var format *wire.FormatError
-	if err != nil && !errors.As(err, &format) {
-		return digest, &wire.Error{Code: wire.BodyBroken, Detail: "The body's stream ended before its first byte"}
+// bodyStream reads the stream of one body: its head, the announced number of bytes, and their digest.
+type bodyStream struct {
+	stream *quic.ReceiveStream
+	length uint64
+	rest   io.Reader // what follows the head
+}
+
+// readAll reads and verifies the body, which is as long as buf.
+func (s *bodyStream) readAll(buf []byte) *wire.Error {
+	if err := s.readHead(); err != nil {
+		return err
 	}
-	if head, ok := f.(*wire.BodyHead); err != nil || !ok || head.Length != length {
-		const detail = "The body's stream does not start with the announced length"
-		return digest, &wire.Error{Code: wire.BodyMismatch, Detail: detail}
+	if n, err := io.ReadFull(s.rest, buf); err != nil {
+		return s.endedAfter(uint64(n))
+	}
+	return s.verify(segment.DigestOf(buf))
+}
+
+// copyTo copies the body to w, and verifies it.
+func (s *bodyStream) copyTo(w io.Writer) (digest segment.Digest, _ *wire.Error) {
+	if err := s.readHead(); err != nil {
+		return digest, err
 	}
 	var h segment.Hasher
-	in := r.Rest()
 	piece := make([]byte, StreamPiece)
-	for left := length; left > 0; {
-		n, err := in.Read(piece[:min(left, StreamPiece)])
+	for left := s.length; left > 0; {
+		n, err := s.rest.Read(piece[:min(left, StreamPiece)])
 		if n > 0 {
 			h.Write(piece[:n])
 			if _, err := w.Write(piece[:n]); err != nil {
@@ -105,19 +146,42 @@ func copyBody(w io.Writer, stream *quic.ReceiveStream, length uint64) (
 			left -= uint64(n)
 		}
 		if err != nil && left > 0 {
-			detail := fmt.Sprintf("%d of %d bytes arrived", length-left, length)
-			return digest, &wire.Error{Code: wire.BodyBroken, Detail: detail}
+			return digest, s.endedAfter(s.length - left)
 		}
 	}
+	digest = h.Sum()
+	return digest, s.verify(digest)
+}
+
+func (s *bodyStream) readHead() *wire.Error {
+	r := wire.NewReader(&minRateReader{ReceiveStream: s.stream})
+	f, err := r.Next()
+	var format *wire.FormatError
+	if err != nil && !errors.As(err, &format) {
+		return &wire.Error{Code: wire.BodyBroken, Detail: "The body's stream ended before its first byte"}
+	}
+	if head, ok := f.(*wire.BodyHead); err != nil || !ok || head.Length != s.length {
+		return &wire.Error{Code: wire.BodyMismatch, Detail: "The body's stream does not start with the announced length"}
+	}
+	s.rest = r.Rest()
+	return nil
+}
+
+func (s *bodyStream) endedAfter(n uint64) *wire.Error {
+	return &wire.Error{Code: wire.BodyBroken, Detail: fmt.Sprintf("%d of %d bytes arrived", n, s.length)}
+}
+
+// verify reads the end of the stream, and compares the digest in it with that of the bytes that arrived.
+func (s *bodyStream) verify(digest segment.Digest) *wire.Error {
 	var want segment.Digest
-	if _, err := io.ReadFull(in, want[:]); err != nil {
-		return digest, &wire.Error{Code: wire.BodyBroken, Detail: "The body's digest did not arrive"}
+	if _, err := io.ReadFull(s.rest, want[:]); err != nil {
+		return &wire.Error{Code: wire.BodyBroken, Detail: "The body's digest did not arrive"}
 	}
-	if n, err := in.Read(piece[:1]); n > 0 || !errors.Is(err, io.EOF) {
-		return digest, &wire.Error{Code: wire.BodyMismatch, Detail: "The body's stream has extra bytes after the digest"}
+	if n, err := s.rest.Read(make([]byte, 1)); n > 0 || !errors.Is(err, io.EOF) {
+		return &wire.Error{Code: wire.BodyMismatch, Detail: "The body's stream has extra bytes after the digest"}
 	}
-	if digest = h.Sum(); digest != want {
-		return digest, &wire.Error{Code: wire.BodyMismatch, Detail: "The digest does not match the bytes"}
+	if digest != want {
+		return &wire.Error{Code: wire.BodyMismatch, Detail: "The digest does not match the bytes"}
 	}
-	return digest, nil
+	return nil
 }

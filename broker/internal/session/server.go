@@ -24,7 +24,7 @@ type Options struct {
 	Principal func(endpoint.Fingerprint) endpoint.Fingerprint
 	// Role returns the role of a client that another node forwards for, or false if this node does not trust it.
 	Role func(endpoint.Fingerprint) (endpoint.Role, bool)
-	// ClusterVersion returns the cluster version, which selects the form of a producer's registration.
+	// ClusterVersion returns the cluster version, which selects the forms of registrations and bodies.
 	ClusterVersion func() uint32
 	// InlineBodies counts the small messages that the node has written. Large bodies are paced while it rises. If it is
 	// nil, they are never paced.
@@ -36,6 +36,7 @@ type Server struct {
 	o        Options
 	locator  locator
 	counters counters
+	medium   mediumMemory
 	warn     rate.Sometimes // keeps a client that retries from filling the log
 
 	ctx      context.Context // ends when the remaining streams must end
@@ -94,6 +95,7 @@ func (s *Server) accept(conn *endpoint.Conn) {
 	s.counters.connections.Add(1)
 	c := &session{
 		server: s, conn: conn, bodies: new(endpoint.BodyStreams), upstreams: newUpstreams(s.o.Identity, s.o.Router),
+		medium: new(mediumMemory),
 		caller: caller{peer: s.o.Principal(conn.Peer()), role: conn.Role(), throttle: key.throttle},
 	}
 	s.served.Go(func() {

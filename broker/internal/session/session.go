@@ -18,6 +18,7 @@ type session struct {
 	server    *Server
 	conn      *endpoint.Conn
 	bodies    *endpoint.BodyStreams
+	medium    *mediumMemory
 	upstreams *upstreams
 	caller
 }

@@ -46,7 +46,7 @@ type Transport interface {
 	// replaces any that are still queued.
 	Beat(to NodeID, data []byte)
 	// Payload sends inline bodies, requests for bodies and their responses on the payload connection, in order per
-	// shard. A frame has at most PayloadFrameMax bytes of data.
+	// shard. A frame has at most PayloadFrameMax bytes of data, or MediumFrameMax if it carries a medium body.
 	Payload(to NodeID, shard int, frames []Frame)
 	// Stream opens a stream on the payload connection for a large body or a snapshot. The peer's ReceiveStream gets head
 	// and then the bytes written. Stream may block until ctx ends and is never called on a shard.
@@ -65,6 +65,8 @@ type Stream interface {
 const (
 	// PayloadFrameMax is the size limit of a frame of Transport.Payload, in bytes. It fits one inline body.
 	PayloadFrameMax = 128 << 10
+	// MediumFrameMax is the same limit for the frame of a medium body.
+	MediumFrameMax = segment.MediumMax + 1<<10
 	// StreamHeadMax is the size limit of the head of a Stream, in bytes.
 	StreamHeadMax = 1 << 10
 )

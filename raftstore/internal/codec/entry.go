@@ -82,7 +82,7 @@ func checkItems(data []byte) error {
 	}
 	err = segment.EachCommit(data, func(c segment.Commit) error {
 		bodies--
-		if !validRef(c.Ref) || c.Length < 0 || !c.Large && c.Length > segment.InlineMax {
+		if !validRef(c.Ref) || c.Length < 0 || !c.Large && c.Length > segment.MediumMax {
 			return ErrCommands
 		}
 		return nil

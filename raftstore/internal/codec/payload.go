@@ -48,7 +48,7 @@ const (
 )
 
 var (
-	_ = [1]struct{}{}[(bodyFrameHead+segment.InlineMax)/base.PayloadFrameMax] // a body and its head fit into a frame
+	_ = [1]struct{}{}[(bodyFrameHead+segment.MediumMax)/base.MediumFrameMax] // a body and its head fit into a frame
 	_ = [1]struct{}{}[(wantFrameHead+RefsMax*wantSize)/base.PayloadFrameMax]
 )
 
@@ -85,7 +85,7 @@ func (p *Payload) Size() int64 {
 
 // AppendBody appends the frame of an inline body. d must be the digest of body.
 func AppendBody(dst []byte, ref segment.BodyRef, d segment.Digest, body []byte) []byte {
-	if len(body) > segment.InlineMax {
+	if len(body) > segment.MediumMax {
 		panic("bug: raftstore: a body frame with a large body")
 	}
 	dst = append(dst, byte(BodyFrame))
@@ -150,7 +150,7 @@ func getRef(b []byte) segment.BodyRef {
 
 // ParsePayload decodes a payload frame and verifies the digest of a body.
 func ParsePayload(b []byte) (p Payload, err error) {
-	if len(b) == 0 || len(b) > base.PayloadFrameMax {
+	if len(b) == 0 || len(b) > base.MediumFrameMax {
 		return p, fmt.Errorf("%w: %d bytes", errPayload, len(b))
 	}
 	p.Kind = PayloadKind(b[0])
@@ -182,7 +182,7 @@ func (p *Payload) decodeBody(b []byte) error {
 	p.Body.Ref = getRef(b[1:])
 	copy(p.Body.Digest[:], b[1+RefSize:])
 	n := int64(le.Uint32(b[1+RefSize+16:]))
-	if n > segment.InlineMax || n != int64(len(b)-bodyFrameHead) || !validRef(p.Body.Ref) {
+	if n > segment.MediumMax || n != int64(len(b)-bodyFrameHead) || !validRef(p.Body.Ref) {
 		return fmt.Errorf("%w: body %v of %d bytes in %d", errPayload, p.Body.Ref, n, len(b))
 	}
 	p.Body.Length, p.Bytes = n, b[bodyFrameHead:]

@@ -1,6 +1,10 @@
 package staging
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"weida/segment"
+)
 
 // Budget limits the inline bytes that all replicas of a node hold before they can append them. It is safe for
 // concurrent use. A nil Budget has no limit.
@@ -10,8 +14,8 @@ type Budget struct {
 }
 
 // guaranteedBytes is what each holder may use however full the budget is, so that no group can starve another. It fits
-// the bodies of two entries.
-const guaranteedBytes = 512 << 10
+// the bodies of any one entry.
+const guaranteedBytes = segment.MediumBatchMax
 
 // Fits reports whether a holder that has held bytes may take n more.
 func (b *Budget) Fits(held, n int64) bool {

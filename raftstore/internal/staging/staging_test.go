@@ -339,12 +339,12 @@ func TestTerms(t *testing.T) {
 
 // The areas of a node share a budget, but each can always hold the bodies of one entry.
 func TestBudget(t *testing.T) {
-	b := &Budget{Limit: 1 << 20}
+	b := &Budget{Limit: 2 << 20}
 	one, two := newRig(t, b), newRig(t, b)
 	for i := range uint64(100) {
 		one.body(1, fixture.Ref(2, 1+i), 60<<10)
 	}
-	if one.bytes > 1<<20 {
+	if one.bytes > 2<<20 {
 		t.Fatalf("%d bytes", one.bytes)
 	}
 	var list []segment.Commit

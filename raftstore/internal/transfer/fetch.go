@@ -2,7 +2,6 @@ package transfer
 
 import (
 	"errors"
-	"io"
 
 	"weida/fsync"
 	"weida/raftstore/internal/base"
@@ -116,16 +115,13 @@ func (f *Fetched) read(log *wal.Log, w codec.Want) (n int, err error) {
 		return 0, nil
 	case err != nil:
 		return 0, err
-	case r.Length() > segment.InlineMax:
+	case r.Commit().Large:
 		f.Large = append(f.Large, r.Commit())
 	default:
-		var body []byte
-		if body, err = io.ReadAll(r); err == nil {
-			f.frames = append(f.frames, codec.AppendBody(nil, w.Body.Ref, segment.DigestOf(body), body))
-			n = len(body)
-		}
+		f.frames = append(f.frames, codec.AppendBody(nil, w.Body.Ref, r.Commit().Digest, r.Bytes()))
+		n = len(r.Bytes())
 	}
-	return n, errors.Join(err, r.Close())
+	return n, r.Close()
 }
 
 // Responder is the state of the responding replica that decides what it says about a body that its log lacks.
