@@ -39,6 +39,9 @@
 //	7  report    call Machine.Moved; return buffers to the proposers
 //	8  begin     give slow work to workers: hard state, a new segment, a snapshot, closing the log
 //
+// A group skips the steps that its work in this round (workSet) cannot affect. On a busy shard, appends also take the
+// place of most heartbeats and ticks (see tickSaver).
+//
 // # Bodies and snapshots
 //
 // Bodies travel outside of Raft's messages (see bodyReplicator). A leader sends an inline body to the other members

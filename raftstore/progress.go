@@ -107,16 +107,6 @@ func (p *peers) each(fn func(Member, memberProgress)) {
 	}
 }
 
-// allAcked reports whether every other member has acknowledged an index, and an append that was sent after a tick.
-func (p *peers) allAcked(last Index, tick int64) bool {
-	for _, pr := range p.raft.progress() {
-		if pr.id != p.members.self && (pr.match < last || !replicating(pr) || !p.find(pr.id).ackedSince(tick)) {
-			return false
-		}
-	}
-	return true
-}
-
 // responded notes a response to an append or a heartbeat, which arrived in an epoch of the sender's node.
 func (p *peers) responded(m *raftpb.Message, epoch uint64, now, clock int64) {
 	id := ReplicaID(m.GetFrom())

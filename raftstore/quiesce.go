@@ -25,7 +25,7 @@ const (
 	founderRetryTicks = 2
 	// campaignSpreadTicks spreads the elections of the groups that lose the same node.
 	campaignSpreadTicks = 5
-	// roundEveryTicks is the longest that a ticking replica stays out of rounds, which update its Status.
+	// roundEveryTicks is the longest that a ticking replica stays out of rounds, unless its shard is busy.
 	roundEveryTicks = 5
 )
 
@@ -89,7 +89,7 @@ func (r *replica) ticked(n int) bool {
 		return false
 	}
 	r.ticks += n
-	if r.work != 0 || r.now%roundEveryTicks == 0 && !r.steady.holds(r.now) || r.needsRound() {
+	if r.work != 0 || r.now%roundEveryTicks == 0 && !r.shard.busy() || r.needsRound() {
 		return true
 	}
 	role, quiescent := r.lead.told, r.quiescer.quiescent
@@ -148,10 +148,10 @@ func (r *replica) tickRaft() {
 		return
 	}
 	q.draining = 0
-	if n = min(n, 2); r.raft.isLeader() {
-		n = r.steady.leaderTicks(n, r.now, r.marks.Written, r.sender.heartbeat, &r.peers)
-	} else {
-		n = r.steady.followerTicks(n, r.now)
+	if n = min(n, 2); !r.raft.isLeader() {
+		n = r.saver.followerTicks(n, r.now)
+	} else if r.shard.busy() && r.saver.leaderRests(&r.peers, r.now, r.sender.heartbeat, r.marks.Written) {
+		n = 0
 	}
 	for range n {
 		if r.halted == nil {

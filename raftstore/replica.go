@@ -38,7 +38,7 @@ type replica struct {
 	members    membership
 	peers      peers
 	quiescer   quiescer
-	steady     steadyAppends
+	saver      tickSaver
 	campaign   campaignTimer
 	disks      diskPolicy
 

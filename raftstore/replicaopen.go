@@ -106,7 +106,7 @@ func newReplica(h *Host, id GroupID, log *wal.Log, m Machine, o *ReplicaOptions)
 	r.raft.storage = raftLog{log: log, host: h, conf: r.members.conf, members: &r.members, snapshots: &r.snap}
 	r.lead.group, r.lead.raft, r.lead.members = id, &r.raft, &r.members
 	r.writer.log = log
-	r.steady.gap = steadyGap(&h.o, o.Prompt)
+	r.saver = newTickSaver(&h.o, o.Prompt)
 	r.divergence = divergenceCheck{raft: &r.raft, writer: &r.writer}
 	r.peers = peers{raft: &r.raft, members: &r.members, nodes: h, election: int64(h.o.ElectionTicks)}
 	r.sender = sender{

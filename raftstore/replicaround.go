@@ -194,7 +194,7 @@ func (r *replica) receive(in *inboundMessage) (cost int) {
 		r.sendKnown(in.from, m)
 	default:
 	}
-	r.steady.withheld = 0 // the message may reset the election timer
+	r.saver.withheld = 0 // the message may reset the election timer
 	r.raft.step(m)
 	return 0
 }
@@ -313,7 +313,8 @@ func (r *replica) write(a *logAppend) bool {
 			return false
 		}
 		r.appended = true
-		r.steady.appended(r.now, r.shard.load.appended(r.host.clock.Load()))
+		r.shard.load.appended(r.host.clock.Load())
+		r.saver.appended(r.now, r.shard.busy())
 		r.countWrite(b.app.Size(), len(b.app.Bodies))
 		if from := b.app.Truncate; from != 0 {
 			r.members.truncated(from)
@@ -347,8 +348,8 @@ func (r *replica) write(a *logAppend) bool {
 
 // writeCommitIndex brings the commit index in the log up to date, before the machine hears of the commit.
 func (r *replica) writeCommitIndex() {
-	if r.steady.holds(r.now) {
-		return // the next append carries it
+	if r.shard.busy() && !r.sender.prompt {
+		return // the next append carries it, or the replica records it when it parks
 	}
 	if r.running() && r.bodies.install == nil && !r.stuck && !r.full &&
 		r.writer.writeCommitIndex(r.raft.commit, r.host.clock.Load(), &r.shard.commitWrites) {

@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"errors"
+	"runtime"
 	"slices"
 	"sync"
 
@@ -313,6 +314,9 @@ func keep(list []shardGroup, want func(shardGroup) bool) []shardGroup {
 	return kept
 }
 
+// busy reports whether the shard has been appending at a high rate.
+func (s *shard) busy() bool { return s.load.busy(s.host.clock.Load()) }
+
 // run performs rounds while there is work, and sleeps otherwise.
 func (s *shard) run(stop <-chan struct{}) {
 	for {
@@ -322,6 +326,11 @@ func (s *shard) run(stop <-chan struct{}) {
 		case <-s.signal:
 		case <-stop:
 			return
+		}
+		// Go runs a woken goroutine next, ahead of those that are about to bring more work. Letting them go first makes
+		// fewer and larger rounds, and so fewer packets.
+		if s.busy() {
+			runtime.Gosched()
 		}
 	}
 }

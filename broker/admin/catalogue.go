@@ -75,7 +75,7 @@ var sumFamilies = []metric{
 		"weida_consensus_election_seconds", gauge, nil,
 		"Election timeout. A follower waits between one and two times this long for its leader.",
 	},
-	{"weida_consensus_heartbeat_seconds", gauge, nil, "Longest interval between a leader's heartbeats."},
+	{"weida_consensus_heartbeat_seconds", gauge, nil, "Configured interval between a leader's heartbeats."},
 	{"weida_consensus_streams_max", gauge, nil, "Limit of exchanges in flight to one peer."},
 	{"weida_scrub_passes_total", counter, nil, "Complete scrub passes since the node started."},
 	{"weida_scrub_pass_age_seconds", gauge, nil, "Time since the last complete scrub pass; -1 if there was none."},
