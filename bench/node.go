@@ -95,6 +95,7 @@ func childNode(settings broker.Config) childFunc {
 			return err
 		}
 		c.ScrubEvery, c.MessageMax = settings.ScrubEvery, settings.MessageMax
+		defer broker.TuneCollector()()
 		node, err := broker.Open(c)
 		if err != nil {
 			return err

@@ -85,6 +85,7 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 				err)
 		}
 	}
+	defer broker.TuneCollector()()
 	log, closeLog := openNodeLog()
 	defer closeLog()
 	n, err := broker.Open(broker.Config{

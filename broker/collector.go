@@ -1,0 +1,90 @@
+package broker
+
+import (
+	"os"
+	"runtime/debug"
+	"runtime/metrics"
+	"sync"
+	"time"
+)
+
+const (
+	// collectorEvery is the interval at which the allocation rate is measured.
+	collectorEvery = time.Second
+	// collectorBusyBytes is how much a process allocates in one interval when it is under load.
+	collectorBusyBytes = 4 << 20
+	// collectorExtraBytes is how much further the heap may grow between collections under load.
+	collectorExtraBytes = 32 << 20
+	// collectorRestIntervals is after how many intervals without load the extra memory is returned.
+	collectorRestIntervals = 2
+	// defaultGCPercent is Go's default, and heapMinBytes the heap size below which Go does not collect at that value.
+	defaultGCPercent = 100
+	heapMinBytes     = 4 << 20
+)
+
+// TuneCollector makes Go's garbage collector run less often while the process is under load, at the cost of 32 MiB. It
+// returns that memory to the operating system when the load ends. The setting is that of the whole process, so only a
+// program whose work is to run a node should call it. It does nothing if GOGC or GOMEMLIMIT is set.
+//
+// stop restores the default.
+func TuneCollector() (stop func()) {
+	if os.Getenv("GOGC") != "" || os.Getenv("GOMEMLIMIT") != "" {
+		return func() {}
+	}
+	done := make(chan struct{})
+	var running sync.WaitGroup
+	running.Go(func() { tuneCollector(done) })
+	return sync.OnceFunc(func() {
+		close(done)
+		running.Wait()
+	})
+}
+
+func tuneCollector(done <-chan struct{}) {
+	samples := []metrics.Sample{
+		{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"},
+	}
+	ticker := time.NewTicker(collectorEvery)
+	defer ticker.Stop()
+	var policy collectorPolicy
+	for {
+		select {
+		case <-ticker.C:
+		case <-done:
+			debug.SetGCPercent(defaultGCPercent)
+			return
+		}
+		metrics.Read(samples)
+		percent, release := policy.next(samples[0].Value.Uint64(), samples[1].Value.Uint64()+samples[2].Value.Uint64())
+		if percent != 0 {
+			debug.SetGCPercent(percent)
+		}
+		if release {
+			debug.FreeOSMemory()
+		}
+	}
+}
+
+// collectorPolicy chooses the value of GOGC.
+type collectorPolicy struct {
+	allocated uint64 // bytes since the start of the process, at the last interval
+	restLeft  int    // intervals without load until the default applies again; 0 while it does
+}
+
+// next is called once in each interval, with the bytes allocated so far and the bytes that a collection has to mark. It
+// returns the new value of GOGC or 0 to keep it, and whether to return free memory.
+func (p *collectorPolicy) next(allocated, live uint64) (percent int, release bool) {
+	busy := allocated-p.allocated >= collectorBusyBytes
+	p.allocated = allocated
+	if busy {
+		p.restLeft = collectorRestIntervals
+		return defaultGCPercent + int(100*collectorExtraBytes/max(live, heapMinBytes)), false
+	}
+	if p.restLeft == 0 {
+		return 0, false
+	}
+	if p.restLeft--; p.restLeft > 0 {
+		return 0, false
+	}
+	return defaultGCPercent, true
+}
