@@ -45,9 +45,10 @@ var layerTable = []layer{
 		"log syscall",
 	},
 	{"broker/peer", "broker/peer broker/wire broker/endpoint raftstore segment", "github.com/quic-go/quic-go", "os log"},
+	{"broker/internal/channel", "broker/wire", "github.com/quic-go/quic-go", system},
 	{
-		"broker/client", "broker/client broker/wire broker/endpoint", "github.com/quic-go/quic-go github.com/zeebo/xxh3",
-		"os log syscall",
+		"broker/client", "broker/client broker/wire broker/endpoint broker/internal/channel",
+		"github.com/quic-go/quic-go github.com/zeebo/xxh3", "os log syscall",
 	},
 	{
 		"broker/connector", "broker/connector broker/client broker/control broker/wire broker/endpoint fsync",
@@ -55,7 +56,7 @@ var layerTable = []layer{
 	},
 	{
 		"broker/internal/session", "broker/engine broker/queue broker/wire broker/endpoint broker/admin raftstore wal " +
-			"segment fsync", "github.com/quic-go/quic-go golang.org/x/time/rate", "os syscall",
+			"segment fsync broker/internal/channel", "github.com/quic-go/quic-go golang.org/x/time/rate", "os syscall",
 	},
 	{
 		"broker", "broker raftstore wal segment fsync internal",

@@ -8,6 +8,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/engine"
+	"weida/broker/internal/channel"
 	"weida/broker/internal/cluster"
 	"weida/broker/internal/registry"
 	"weida/broker/internal/session"
@@ -133,6 +134,18 @@ func nodeLimits() []LimitRow {
 		{
 			"streams per connection", fmt.Sprintf("%d and %d bodies", endpoint.StreamsMax, endpoint.BodyStreamsMax),
 			"the Go client opens another connection; a body waits",
+		},
+		{
+			"channels per connection",
+			fmt.Sprintf("%d, and up to %d with a share of %d for all connections",
+				session.ChannelsMin, session.ChannelsMax, session.ChannelBudget),
+			"the Go client opens another connection",
+		},
+		{
+			"unread bytes on one channel of a client",
+			fmt.Sprintf("%s, and up to %s with a share of %s for all channels",
+				size(wire.ChannelWindowMin), size(channel.WindowMax), size(session.ChannelWindowBudget)),
+			"the sender of that channel waits; other channels go on",
 		},
 		{
 			"handshake; silent connection; first frame; pace of a large body",

@@ -127,7 +127,7 @@ func (n *Node) listen() (_ *endpoint.Listener, err error) {
 		return n.listener, nil
 	}
 	o := endpoint.ListenOptions{
-		Addr: n.c.Listen, Identity: n.c.Identity, Nodes: true,
+		Addr: n.c.Listen, Identity: n.c.Identity, Nodes: true, Channels: true,
 		Trust:       n.c.Trust.With(map[endpoint.Fingerprint]endpoint.Role{n.inner.Fingerprint(): endpoint.RoleClient}),
 		Connections: session.ConnectionsMax, OnRefused: n.clients.HandshakeRefused, WindowBudget: windowBudget,
 	}

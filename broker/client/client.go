@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weida/broker/endpoint"
+	"weida/broker/internal/channel"
 	"weida/broker/wire"
 )
 
@@ -35,13 +36,15 @@ type Options struct {
 
 // Client has a connection to one node, and one to each other node that leads a queue it uses. It opens further
 // connections to a node when it has more producers and consumers than one connection carries. A connection that has
-// ended is replaced when it is next needed.
+// ended is replaced when it is next needed. The producers and consumers of a connection share one stream if the node
+// allows that.
 type Client struct {
-	o      Options
-	srv    srvOrder
-	ctx    context.Context // ends with Close
-	cancel context.CancelFunc
-	open   sync.WaitGroup // connections that have not ended
+	o       Options
+	srv     srvOrder
+	ctx     context.Context // ends with Close
+	cancel  context.CancelFunc
+	open    sync.WaitGroup  // connections that have not ended
+	windows *channel.Budget // of all channels
 
 	mu        sync.Mutex
 	home      *link                                  // guarded by mu; used for queues with no known leader; may be nil
@@ -115,7 +118,7 @@ func Dial(ctx context.Context, o Options) (*Client, error) {
 	lifetime, end := context.WithCancel(context.Background())
 	c := &Client{
 		o: o, ctx: lifetime, cancel: end, links: make(map[endpoint.Fingerprint]*link), leaders: make(map[string]leaderHint),
-		dialLocks: make(map[endpoint.Fingerprint]chan struct{}),
+		dialLocks: make(map[endpoint.Fingerprint]chan struct{}), windows: channel.NewBudget(windowBudget),
 	}
 	if _, _, err := c.connect(ctx); err != nil {
 		end()

@@ -55,6 +55,7 @@ type Consumer struct {
 
 	mu       sync.Mutex
 	changed  *sync.Cond      // on mu
+	work     *sync.Cond      // on mu: there are frames to write, or the writer must stop
 	stream   *consumerStream // guarded by mu; the current stream, or nil
 	ready    []*Delivery     // guarded by mu; received and not yet taken; bounded by the credit
 	current  *Delivery       // guarded by mu; the delivery that the application took last
@@ -88,7 +89,7 @@ func (c *Client) Consumer(ctx context.Context, queue string, o ConsumerOptions) 
 	if err != nil {
 		return nil, err
 	}
-	k.changed = sync.NewCond(&k.mu)
+	k.changed, k.work = sync.NewCond(&k.mu), sync.NewCond(&k.mu)
 	k.ctx, k.cancel = context.WithCancel(context.Background())
 	k.attach(first)
 	k.ended.Go(k.run)
@@ -158,6 +159,7 @@ func (k *Consumer) discardLocked() {
 func (k *Consumer) wakeAll() {
 	k.mu.Lock()
 	k.changed.Broadcast()
+	k.work.Broadcast()
 	k.mu.Unlock()
 }
 
@@ -181,7 +183,7 @@ func (k *Consumer) settle(ctx context.Context, d *Delivery, v wire.Verb) error {
 	k.settling = append(k.settling, settle{d.Offset, d.Attempt})
 	d.stream.frame = wire.Settle{Offset: d.Offset, Attempt: d.Attempt, Term: d.Term, Verb: v}
 	d.stream.buf = wire.Append(d.stream.buf, &d.stream.frame)
-	k.changed.Broadcast()
+	k.writeNowLocked(d.stream)
 	return nil
 }
 

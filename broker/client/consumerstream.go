@@ -24,6 +24,7 @@ type consumerStream struct {
 	received uint64      // guarded by Consumer.mu; deliveries read from the stream
 	taken    uint64      // guarded by Consumer.mu; deliveries passed to the application
 	over     bool        // guarded by Consumer.mu; reading has ended
+	writing  bool        // guarded by Consumer.mu; the writer has taken frames that it has not written yet
 }
 
 // attach makes o the current stream and grants credit on it, counted from the subscription's deliveries so far.
@@ -54,7 +55,7 @@ func (k *Consumer) grantLocked(a *consumerStream) {
 	if want > a.granted && ((want-a.granted)*2 >= credit || want == a.limit) {
 		a.granted = want
 		a.buf = wire.Append(a.buf, &wire.Credit{Limit: want})
-		k.changed.Broadcast()
+		k.writeNowLocked(a)
 	}
 }
 
@@ -78,6 +79,9 @@ func (k *Consumer) run() {
 
 // serve writes and reads until the stream ends, and returns the reason.
 func (k *Consumer) serve(a *consumerStream) error {
+	if a.channel != nil {
+		a.channel.SetReceiver(func(data []byte) (int, bool) { return k.receiveNow(a, data) })
+	}
 	var writer sync.WaitGroup
 	writer.Go(func() { k.write(a) })
 	stop := context.AfterFunc(k.ctx, a.cancel)
@@ -86,7 +90,7 @@ func (k *Consumer) serve(a *consumerStream) error {
 	a.cancel()
 	k.mu.Lock()
 	a.over = true
-	k.changed.Broadcast()
+	k.work.Broadcast()
 	k.mu.Unlock()
 	abandon(a.stream)
 	writer.Wait()
@@ -128,11 +132,12 @@ func (k *Consumer) write(a *consumerStream) {
 	var spare []byte
 	for {
 		k.mu.Lock()
+		a.writing = false
 		for len(a.buf) == 0 && !k.closing && !a.over {
-			k.changed.Wait()
+			k.work.Wait()
 		}
 		out := a.buf
-		a.buf = spare[:0]
+		a.buf, a.writing = spare[:0], true
 		k.mu.Unlock()
 		if len(out) == 0 {
 			_ = a.stream.Close() // an error means that the stream has ended already
@@ -152,18 +157,21 @@ func (k *Consumer) readFrames(a *consumerStream) error {
 		if err != nil {
 			return k.readEnded(a, err)
 		}
-		switch f := f.(type) {
-		case *wire.Deliver:
-			err = k.deliver(a, f)
-		case *wire.Settled:
-			err = k.settled(f)
-		default:
-			err = frameError(f, "on a consumer stream")
-		}
-		if err != nil {
+		if err := k.handle(a, f); err != nil {
 			return err
 		}
 	}
+}
+
+// handle handles one frame without waiting. A frame that ends the stream with an error changes nothing.
+func (k *Consumer) handle(a *consumerStream, f wire.Frame) error {
+	switch f := f.(type) {
+	case *wire.Deliver:
+		return k.deliver(a, f)
+	case *wire.Settled:
+		return k.settled(f)
+	}
+	return frameError(f, "on a consumer stream")
 }
 
 func (k *Consumer) readEnded(a *consumerStream, err error) error {

@@ -13,6 +13,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"weida/broker/endpoint"
+	"weida/broker/internal/channel"
 )
 
 // link is one QUIC connection to a node.
@@ -23,6 +24,9 @@ type link struct {
 	single bool          // its streams ask to be forwarded
 	idle   *time.Timer   // closes an extra connection; nil for the others
 	opened atomic.Uint64 // counts the streams that the node has opened
+
+	channels      *channel.Mux // nil if the link opens streams instead of channels
+	channelStream *quic.Stream // carries them
 
 	noInstances atomic.Bool // the node does not know OPEN_INSTANCE
 
@@ -196,11 +200,14 @@ func (c *Client) dial(ctx context.Context, addr string, trust *endpoint.Trust, e
 	ctx, cancel := context.WithTimeout(ctx, each)
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)()
-	conn, err := endpoint.Dial(ctx, addr, endpoint.DialOptions{Identity: c.o.Identity, Trust: trust})
+	// A node forwards each stream on a stream of its own, so channels would gain nothing with Single.
+	conn, err := endpoint.Dial(ctx, addr, endpoint.DialOptions{Identity: c.o.Identity, Trust: trust, Channels: !c.o.Single})
 	if err != nil {
 		return nil, err
 	}
-	return &link{conn: conn, addr: addr, single: c.o.Single}, nil
+	l := &link{conn: conn, addr: addr, single: c.o.Single}
+	c.startChannels(l)
+	return l, nil
 }
 
 // liveHome returns the home connection, or nil if it has ended.
@@ -258,8 +265,11 @@ func (c *Client) addLink(l *link) bool {
 	return true
 }
 
-// serveLocked accepts a connection's body streams until it ends or the client closes.
+// serveLocked serves a connection's channels and body streams until it ends or the client closes.
 func (c *Client) serveLocked(l *link) {
+	if l.channels != nil {
+		c.open.Go(func() { c.serveChannels(l) })
+	}
 	c.open.Go(func() {
 		l.bodies.Serve(c.ctx, l.conn)
 		l.conn.Close()
@@ -296,19 +306,20 @@ func (c *Client) retire(l *link) {
 	l.finish()
 }
 
-// A node allows endpoint.StreamsMax streams on a connection. When a connection is full, the client opens extra
+// A node limits the streams or channels of a connection. When a connection is full, the client opens extra
 // connections to the same address. It closes an extra connection that has been unused for a while.
 const (
-	// linkStreams leaves some slots spare, because the node frees a slot a little later than the client does.
-	linkStreams = endpoint.StreamsMax - 4
-	extraIdle   = 5 * time.Second
+	// spareSlots stay unused, because the node frees a slot a little later than the client does.
+	spareSlots = 4
+	extraIdle  = 5 * time.Second
 )
 
 // reserve counts one more stream on a connection that is open and has a free slot. finish ends the reservation.
-func (l *link) reserve() bool {
+func (l *link) reserve(ctx context.Context) bool {
+	slots := max(l.capacity(ctx)-spareSlots, 1)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.retired || l.users >= linkStreams {
+	if l.retired || l.users >= slots {
 		return false
 	}
 	l.users++
@@ -317,10 +328,10 @@ func (l *link) reserve() bool {
 
 // reserveAt reserves a stream on l, or on an extra connection to l's address if l is full.
 func (c *Client) reserveAt(ctx context.Context, l *link) (*link, error) {
-	if l.reserve() {
+	if l.reserve(ctx) {
 		return l, nil
 	}
-	if extra := c.reserveExtra(l.addr); extra != nil {
+	if extra := c.reserveExtra(ctx, l.addr); extra != nil {
 		return extra, nil
 	}
 	release, err := c.lockDial(ctx, l.conn.Peer())
@@ -328,7 +339,7 @@ func (c *Client) reserveAt(ctx context.Context, l *link) (*link, error) {
 		return nil, err
 	}
 	defer release()
-	if extra := c.reserveExtra(l.addr); extra != nil { // the previous holder of the dial lock dialed it
+	if extra := c.reserveExtra(ctx, l.addr); extra != nil { // the previous holder of the dial lock dialed it
 		return extra, nil
 	}
 	extra, err := c.dial(ctx, l.addr, c.o.Trust, dialMax)
@@ -347,12 +358,13 @@ func (c *Client) reserveAt(ctx context.Context, l *link) (*link, error) {
 	return extra, nil
 }
 
-func (c *Client) reserveExtra(addr string) *link {
+func (c *Client) reserveExtra(ctx context.Context, addr string) *link {
 	c.mu.Lock()
-	defer c.mu.Unlock()
 	c.extras = slices.DeleteFunc(c.extras, func(l *link) bool { return l.conn.Context().Err() != nil })
-	for _, l := range c.extras {
-		if l.addr == addr && l.reserve() {
+	extras := slices.Clone(c.extras)
+	c.mu.Unlock()
+	for _, l := range extras {
+		if l.addr == addr && l.reserve(ctx) {
 			return l
 		}
 	}

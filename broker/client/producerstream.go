@@ -22,6 +22,7 @@ type producerStream struct {
 	inFlight     int              // guarded by Producer.mu; messages written and unanswered
 	inFlightSize int64            // guarded by Producer.mu; their inline bytes
 	over         bool             // guarded by Producer.mu; reading has ended
+	writing      bool             // guarded by Producer.mu; the writer has taken messages that it has not written yet
 	piece        []byte           // used only by the writer; buffer for resending large bodies
 	body         *quic.SendStream // guarded by Producer.mu; the stream of the large body being sent
 }

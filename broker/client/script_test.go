@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quic-go/quic-go"
-
 	"weida/broker/client"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
@@ -20,12 +18,13 @@ const testTimeout = 5 * time.Minute
 
 // script is a broker that does what the test says, frame by frame, over real QUIC.
 type script struct {
-	t    *testing.T
-	ctx  context.Context
-	l    *endpoint.Listener
-	c    *client.Client
-	conn *endpoint.Conn // the broker's end
-	in   *endpoint.BodyStreams
+	t        *testing.T
+	ctx      context.Context
+	l        *endpoint.Listener
+	c        *client.Client
+	conn     *endpoint.Conn // the broker's end
+	in       *endpoint.BodyStreams
+	channels chan heldStream // those that the client opens on conn; nil if it opens streams
 }
 
 func newScript(t *testing.T) *script {
@@ -64,7 +63,7 @@ func newScriptAt(t *testing.T, more ...func(func() *endpoint.Listener) string) *
 	node, key := id("node"), id("client")
 	listen := func() *endpoint.Listener {
 		l, err := endpoint.Listen(endpoint.ListenOptions{
-			Addr: "127.0.0.1:0", Identity: node,
+			Addr: "127.0.0.1:0", Identity: node, Channels: overChannels(t),
 			Trust: endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{key.Fingerprint(): endpoint.RoleClient}),
 		})
 		if err != nil {
@@ -119,19 +118,22 @@ func (s *script) connectedAt(l *endpoint.Listener) {
 	in := new(endpoint.BodyStreams)
 	s.conn, s.in = conn, in
 	go in.Serve(s.ctx, conn)
+	if overChannels(s.t) {
+		s.channels = s.serveChannels(conn)
+	}
 }
 
 // side is the broker's end of one stream.
 type side struct {
 	*script
-	stream *quic.Stream
+	stream heldStream
 	in     *wire.Reader
 }
 
 // accept takes the client's next stream and its first frame.
 func (s *script) accept() (*side, wire.Frame) {
 	s.t.Helper()
-	stream, err := s.conn.AcceptStream(s.ctx)
+	stream, err := s.acceptStream()
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -50,7 +50,7 @@ func (p *Producer) send(ctx context.Context, m Message, done func(Result)) (uint
 	}
 	u := p.window.add(seq, start, body, done)
 	u.want, u.within = p.wanted(&m), m.within()
-	p.work.Signal()
+	p.writeNowLocked()
 	return seq, nil
 }
 
@@ -120,9 +120,11 @@ func (p *Producer) write(s *producerStream) {
 
 // nextLocked waits for the next message to write. It returns nil if the writer must stop.
 func (p *Producer) nextLocked(s *producerStream) (uint64, *slot) {
+	s.writing = false
 	for !s.over {
 		seq, u := p.window.head()
 		if u != nil && s.takes(u) {
+			s.writing = true
 			return seq, u
 		}
 		if u == nil && p.closing {

@@ -5,19 +5,20 @@ import (
 	"errors"
 	"time"
 
-	"github.com/quic-go/quic-go"
-
 	"weida/broker/endpoint"
+	"weida/broker/internal/channel"
 	"weida/broker/wire"
 )
 
-// opened is a bidirectional stream to a node. For a producer or consumer, answer is the broker's OPENED frame.
+// opened is a bidirectional stream or a channel to a node. For a producer or consumer, answer is the broker's OPENED
+// frame.
 type opened struct {
-	link   *link
-	stream *quic.Stream
-	frames *endpoint.FrameStream
-	reader *wire.Reader
-	answer wire.Opened
+	link    *link
+	stream  channel.Stream
+	channel *channel.Channel // stream if it is a channel, and otherwise nil
+	frames  *endpoint.FrameStream
+	reader  *wire.Reader
+	answer  wire.Opened
 }
 
 // begin opens the first stream of a producer or consumer. If it fails, nothing was published or delivered. It takes at
@@ -57,11 +58,12 @@ func (l *link) encodeFirst(first wire.Frame) []byte {
 
 // newStream opens a stream that will start with first. The caller holds a reservation on l.
 func (l *link) newStream(ctx context.Context, first wire.Frame) (*opened, error) {
-	stream, err := l.conn.OpenStreamSync(ctx)
+	stream, err := l.openStream(ctx)
 	if err != nil {
 		return nil, l.openError(ctx, err)
 	}
 	o := &opened{link: l, stream: stream, frames: l.bodies.Frames(stream)}
+	o.channel, _ = stream.(*channel.Channel)
 	o.reader = wire.NewReader(o.frames)
 	switch first.(type) {
 	case *wire.OpenConsumer, *wire.OpenPeek:
@@ -152,7 +154,7 @@ func (o *opened) next(ctx context.Context) (wire.Frame, error) {
 }
 
 // abandon cancels a stream in both directions.
-func abandon(s *quic.Stream) {
+func abandon(s channel.Stream) {
 	s.CancelRead(0)
 	s.CancelWrite(0)
 }

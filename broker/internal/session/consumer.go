@@ -2,14 +2,14 @@ package session
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"sync"
 	"time"
 
-	"github.com/quic-go/quic-go"
-
 	"weida/broker/engine"
+	"weida/broker/internal/channel"
 	"weida/broker/queue"
 	"weida/broker/wire"
 )
@@ -23,11 +23,12 @@ const (
 
 // consumer is one stream that consumes from one queue.
 type consumer struct {
-	session *session
-	queue   *engine.Queue
-	term    *engine.LeaderTerm
-	engine  *engine.Consumer
-	out     *outbox // responses to settles; deliveries are written between them
+	session  *session
+	queue    *engine.Queue
+	term     *engine.LeaderTerm
+	engine   *engine.Consumer
+	out      *outbox // responses to settles; deliveries are written between them
+	requests requests
 
 	mu       sync.Mutex
 	wakeup   chan struct{}  // signals that events is not empty
@@ -45,7 +46,7 @@ type consumer struct {
 }
 
 // consume serves a consumer's stream.
-func (s *session) consume(ctx context.Context, stream *quic.Stream, r *wire.Reader, open wire.OpenConsumer) {
+func (s *session) consume(ctx context.Context, stream channel.Stream, r *wire.Reader, open wire.OpenConsumer) {
 	c, refused := s.openConsumer(ctx, open)
 	if refused != nil {
 		s.refuse(stream, refused)
@@ -87,7 +88,11 @@ func (s *session) consume(ctx context.Context, stream *quic.Stream, r *wire.Read
 
 // run reads the client's frames while two goroutines write whole frames. One writes deliveries. The other writes the
 // responses to settles, which must not wait for a large body that the client reads later.
-func (c *consumer) run(ctx context.Context, cancel func(), stream *quic.Stream, r *wire.Reader) *wire.Error {
+func (c *consumer) run(ctx context.Context, cancel func(), stream channel.Stream, r *wire.Reader) *wire.Error {
+	if ch, ok := stream.(*channel.Channel); ok {
+		c.out.use(ch)
+		ch.SetReceiver(func(data []byte) (int, bool) { return c.receiveNow(r, data) })
+	}
 	out := &sharedWriter{stream: stream}
 	var writers sync.WaitGroup
 	writers.Go(func() { c.deliver(ctx, out); stream.CancelRead(0) })
@@ -115,7 +120,7 @@ func (c *consumer) run(ctx context.Context, cancel func(), stream *quic.Stream, 
 // stream.
 type sharedWriter struct {
 	mu     sync.Mutex
-	stream *quic.Stream
+	stream channel.Stream
 }
 
 func (s *sharedWriter) Write(b []byte) (int, error) {
@@ -318,74 +323,87 @@ func (c *consumer) chargeAhead(e *queue.Effect) time.Duration {
 	return c.session.throttle.charge(costOf([]queue.Message{{Length: e.Length, Large: e.Large}}))
 }
 
+// requests is what a consumer has read and not yet proposed or paid for. Only read and receiveNow use it, and never at
+// the same time.
+type requests struct {
+	commands []queue.Command
+	granted  uint64 // by this stream
+	noops    int    // frames without effect
+}
+
+// due reports whether the commands must be proposed, or the frames without effect paid for, before the next frame.
+func (q *requests) due() bool { return len(q.commands) == engine.BatchMax || q.noops >= noopFrames }
+
 // read reads settles and credit until the stream ends.
 func (c *consumer) read(ctx context.Context, r *wire.Reader) *wire.Error {
-	var cmds []queue.Command
-	granted := uint64(0) // by this stream
-	noops := 0           // frames without effect
-	payForNoop := func() {
-		if noops++; noops%noopFrames == 0 {
-			c.session.throttle.pay(ctx, noopFrames*noopCost)
-		}
-	}
 	for {
-		if len(cmds) == engine.BatchMax || !r.Buffered() {
-			if err := c.propose(ctx, &cmds); err != nil {
+		if c.requests.due() || !r.Buffered() {
+			if err := c.propose(ctx); err != nil {
 				return err
 			}
+		}
+		if c.requests.noops >= noopFrames {
+			c.requests.noops = 0
+			c.session.throttle.pay(ctx, noopFrames*noopCost)
 		}
 		c.out.await()
 		f, err := r.Next()
-		if err != nil {
-			if err := c.propose(ctx, &cmds); err != nil { // the valid frames before the broken one
-				return err
-			}
-			return readError(err)
+		if errors.Is(err, channel.ErrResume) || err == nil && c.take(f, false) {
+			continue
 		}
-		switch f := f.(type) {
-		case *wire.Credit:
-			n := len(cmds)
-			if f.Limit > granted {
-				granted = f.Limit
-				cmds = grant(cmds, f.Limit)
-			}
-			if len(cmds) == n {
-				payForNoop()
-			}
-		case *wire.Settle:
-			admitted, stale := c.admitSettle(false)
-			if !admitted && !stale {
-				if err := c.propose(ctx, &cmds); err != nil {
-					return err
-				}
-				admitted, stale = c.admitSettle(true)
-			}
-			switch {
-			case stale:
-				c.out.add(&wire.Settled{Offset: f.Offset, Attempt: f.Attempt, Code: wire.StaleSettle})
-				c.out.wake()
-				payForNoop()
-			case !admitted:
-				return nil
-			default:
-				cmds = append(cmds, queue.Command{
-					Kind: queue.Settle, Offset: f.Offset, Attempt: f.Attempt, Term: f.Term, Verb: queue.Verb(f.Verb),
-				})
-			}
-		default:
+		if err := c.propose(ctx); err != nil { // the frames before this one
+			return err
+		}
+		switch _, settles := f.(*wire.Settle); {
+		case err != nil:
+			return readError(err)
+		case !settles:
 			return &wire.Error{Code: wire.Malformed, Detail: "A consumer's stream carries only CREDIT and SETTLE"}
+		case !c.take(f, true):
+			return nil
 		}
 	}
 }
 
+// take handles a CREDIT or SETTLE. It returns false for any other frame, and for a settle that admitSettle leaves open.
+func (c *consumer) take(f wire.Frame, wait bool) bool {
+	q := &c.requests
+	switch f := f.(type) {
+	case *wire.Credit:
+		n := len(q.commands)
+		if f.Limit > q.granted {
+			q.granted = f.Limit
+			q.commands = grant(q.commands, f.Limit)
+		}
+		if len(q.commands) == n {
+			q.noops++
+		}
+		return true
+	case *wire.Settle:
+		admitted, stale := c.admitSettle(wait)
+		if admitted {
+			q.commands = append(q.commands, queue.Command{
+				Kind: queue.Settle, Offset: f.Offset, Attempt: f.Attempt, Term: f.Term, Verb: queue.Verb(f.Verb),
+			})
+		}
+		if stale {
+			c.out.add(&wire.Settled{Offset: f.Offset, Attempt: f.Attempt, Code: wire.StaleSettle})
+			c.out.flush()
+			q.noops++
+		}
+		return admitted || stale
+	}
+	return false
+}
+
 // propose hands the gathered commands to the engine.
-func (c *consumer) propose(ctx context.Context, cmds *[]queue.Command) *wire.Error {
-	if len(*cmds) == 0 {
+func (c *consumer) propose(ctx context.Context) *wire.Error {
+	commands := c.requests.commands
+	if len(commands) == 0 {
 		return nil
 	}
-	err := c.queue.RetryWhileFull(ctx, func() error { return c.engine.Propose(*cmds...) })
-	*cmds = (*cmds)[:0]
-	if err != nil {
+	c.requests.commands = commands[:0]
+	if err := c.queue.RetryWhileFull(ctx, func() error { return c.engine.Propose(commands...) }); err != nil {
 		return c.session.server.locator.refusal(c.queue, err)
 	}
 	return nil
@@ -438,5 +456,5 @@ func (c *consumer) Settled(f wire.Settled) {
 	}
 	c.mu.Unlock()
 	c.settled.Signal()
-	c.out.wake()
+	c.out.flush()
 }

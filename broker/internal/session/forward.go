@@ -9,6 +9,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"weida/broker/endpoint"
+	"weida/broker/internal/channel"
 	"weida/broker/wire"
 )
 
@@ -149,7 +150,7 @@ func (s *session) elsewhere(ctx context.Context, f wire.Frame) *wire.Redirect {
 // relay is one forwarded stream.
 type relay struct {
 	*session
-	down   *quic.Stream          // from the client
+	down   channel.Stream        // from the client
 	up     *quic.Stream          // to the leader
 	conn   *endpoint.Conn        // to the leader
 	theirs *endpoint.BodyStreams // of conn
@@ -161,7 +162,7 @@ type relay struct {
 
 // forward serves a client's stream by relaying it to another node.
 func (s *session) forward(
-	ctx context.Context, down *quic.Stream, in *wire.Reader, first wire.Frame, to *wire.Redirect,
+	ctx context.Context, down channel.Stream, in *wire.Reader, first wire.Frame, to *wire.Redirect,
 ) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -215,8 +215,8 @@ func TestSettleDuringLeaderChange(t *testing.T) {
 	c.settled = sync.NewCond(&c.mu)
 	c.engine, _ = d.q.NewConsumer(d.q.Leadership().Local, "s", c)
 	d.full = &raftstore.NotLeaderError{Group: 9, Term: 6}
-	settle := []queue.Command{{Kind: queue.Settle}}
-	if err := c.propose(t.Context(), &settle); err == nil || err.Code != wire.LeaderChanged {
+	c.requests.commands = []queue.Command{{Kind: queue.Settle}}
+	if err := c.propose(t.Context()); err == nil || err.Code != wire.LeaderChanged {
 		t.Errorf("not taken: %v", err)
 	}
 	c.Dropped(d.full)
@@ -225,8 +225,8 @@ func TestSettleDuringLeaderChange(t *testing.T) {
 	}
 	d.server.locator.router = secondNode{}
 	d.follows(6, 2)
-	settle = []queue.Command{{Kind: queue.Settle}}
-	if err := c.propose(t.Context(), &settle); err == nil || err.To == nil || err.To.Term != 6 {
+	c.requests.commands = []queue.Command{{Kind: queue.Settle}}
+	if err := c.propose(t.Context()); err == nil || err.To == nil || err.To.Term != 6 {
 		t.Errorf("with a leader known: %v", err)
 	}
 }

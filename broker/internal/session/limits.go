@@ -10,6 +10,10 @@ import (
 const (
 	// ConnectionsMax limits the connections of a node, and KeyConnectionsMax those of one key from all addresses.
 	ConnectionsMax, KeyConnectionsMax = 1024, 256
+	// A connection may have ChannelsMin channels, and up to ChannelsMax with its share of the node's ChannelBudget.
+	ChannelsMin, ChannelsMax, ChannelBudget = 32, 1024, 16 << 10
+	// ChannelWindowBudget limits the bytes that the windows of all channels hold beyond wire.ChannelWindowMin each.
+	ChannelWindowBudget = 64 << 20
 	// InFlightMessagesMax and InFlightBytesMax limit the unanswered messages of a producer's stream.
 	InFlightMessagesMax, InFlightBytesMax = 1024, 16 << 20
 	// PeekMax limits the messages in one response to a peek.

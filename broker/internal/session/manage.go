@@ -6,10 +6,9 @@ import (
 	"io"
 	"time"
 
-	"github.com/quic-go/quic-go"
-
 	"weida/broker/endpoint"
 	"weida/broker/engine"
+	"weida/broker/internal/channel"
 	"weida/broker/queue"
 	"weida/broker/wire"
 )
@@ -69,7 +68,7 @@ func (s *session) reply(w io.Writer, f wire.Frame, err *wire.Error) {
 }
 
 // peek sends the queue's current messages and changes nothing.
-func (s *session) peek(ctx context.Context, stream *quic.Stream, f wire.OpenPeek) {
+func (s *session) peek(ctx context.Context, stream channel.Stream, f wire.OpenPeek) {
 	q, _, refused := s.server.locator.find(ctx, f.Queue)
 	if refused == nil && q.Replicated() {
 		// Committing an entry proves that this node still leads, so its state is the latest.

@@ -4,6 +4,7 @@ import (
 	"io"
 	"sync"
 
+	"weida/broker/internal/channel"
 	"weida/broker/wire"
 )
 
@@ -17,6 +18,8 @@ type outbox struct {
 	last    wire.EvidenceFrame // guarded by mu; the evidence range that can still grow; Count is 0 if none
 	done    bool               // guarded by mu
 	failed  bool               // guarded by mu; run has ended
+	writing bool               // guarded by mu; run has taken frames that it has not written yet
+	channel *channel.Channel   // guarded by mu; the stream if it is a channel
 }
 
 func newOutbox() *outbox {
@@ -32,6 +35,13 @@ func (o *outbox) await() {
 	for len(o.buf) >= OutboxMax && !o.failed {
 		o.drained.Wait()
 	}
+}
+
+// full reports whether await would block.
+func (o *outbox) full() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return len(o.buf) >= OutboxMax && !o.failed
 }
 
 // add queues a frame.
@@ -75,7 +85,30 @@ func (o *outbox) closeEvidence() {
 	}
 }
 
-// wake lets the writer take what was added. It never blocks.
+// flush sends what was added, and never blocks. A channel takes the frames at once if it can. Otherwise run writes them.
+func (o *outbox) flush() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.channel == nil || o.writing || !o.channel.TryAppend(o.moveLocked) {
+		o.wake()
+	}
+}
+
+// moveLocked moves the queued frames to the end of b.
+func (o *outbox) moveLocked(b []byte) []byte {
+	o.closeEvidence()
+	b, o.buf = append(b, o.buf...), o.buf[:0]
+	o.drained.Broadcast()
+	return b
+}
+
+// use lets flush give frames to c.
+func (o *outbox) use(c *channel.Channel) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.channel = c
+}
+
 func (o *outbox) wake() {
 	select {
 	case o.wakeup <- struct{}{}:
@@ -104,12 +137,15 @@ func (o *outbox) run(w io.Writer) error {
 		o.mu.Lock()
 		o.closeEvidence()
 		out, done := o.buf, o.done
-		o.buf = spare[:0]
+		o.buf, o.writing = spare[:0], true
 		o.mu.Unlock()
 		o.drained.Broadcast()
 		if err := write(w, out); err != nil {
 			return err
 		}
+		o.mu.Lock()
+		o.writing = false
+		o.mu.Unlock()
 		spare = out
 		if done {
 			return nil

@@ -2,12 +2,14 @@ package session
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
 	"github.com/quic-go/quic-go"
 
 	"weida/broker/engine"
+	"weida/broker/internal/channel"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
@@ -26,12 +28,12 @@ type producer struct {
 	count int   // guarded by mu; unanswered messages
 	bytes int64 // guarded by mu; their size
 
-	// The batch being gathered. Only the reading goroutine uses these fields.
+	// The batch being gathered. Only read and receiveNow use these fields, and never at the same time.
 	*batchBuffer
 	messages  []engine.Message
 	size      int64
 	lastBatch int // the length of the previous batch, as a capacity hint
-	refusals  int // messages refused on admission
+	refusals  int // messages refused on admission that the key has not paid for
 }
 
 // batchBuffer is the memory of one proposal. The group frees it after the entry is written and applied.
@@ -49,8 +51,8 @@ func (p *batchBuffer) free() {
 }
 
 // produce serves a producer's stream. This goroutine reads, a second one writes the responses, and a third waits for a
-// reason to stop reading.
-func (s *session) produce(ctx context.Context, stream *quic.Stream, r *wire.Reader, open wire.OpenProducer) {
+// reason to stop reading. On a channel all three sleep unless something has to wait.
+func (s *session) produce(ctx context.Context, stream channel.Stream, r *wire.Reader, open wire.OpenProducer) {
 	opening, cancel := openingContext(ctx, stream, &open)
 	defer cancel()
 	p, opened, refused := s.openProducer(opening, open)
@@ -65,6 +67,10 @@ func (s *session) produce(ctx context.Context, stream *quic.Stream, r *wire.Read
 	p.reading = reading
 	defer stop()
 	defer context.AfterFunc(s.server.work, stop)()
+	if c, ok := stream.(*channel.Channel); ok {
+		p.out.use(c)
+		c.SetReceiver(func(data []byte) (int, bool) { return p.receiveNow(ctx, r, data) })
+	}
 	p.out.add(opened)
 	p.Flush()
 	var writer, watch sync.WaitGroup
@@ -95,7 +101,7 @@ func (s *session) produce(ctx context.Context, stream *quic.Stream, r *wire.Read
 
 // watch stops the reading when the producer is fenced, the leader term ends or the queue closes. Messages that have
 // arrived are still answered. It returns at the latest when ended is closed.
-func (p *producer) watch(stream *quic.Stream, stopBodies func(), ended <-chan struct{}) {
+func (p *producer) watch(stream channel.Stream, stopBodies func(), ended <-chan struct{}) {
 	code := wire.LeaderChanged
 	for closed := p.engine.Fenced(); ; closed = nil {
 		select {
@@ -123,7 +129,7 @@ func (p *producer) watch(stream *quic.Stream, stopBodies func(), ended <-chan st
 
 // limitWrites gives the client StopTimeout to read the rest, so that it cannot delay whatever waits for the stream to
 // end.
-func limitWrites(stream *quic.Stream) {
+func limitWrites(stream channel.Stream) {
 	if err := stream.SetWriteDeadline(time.Now().Add(StopTimeout)); err != nil {
 		stream.CancelWrite(0)
 	}
@@ -181,8 +187,15 @@ func (p *producer) read(ctx context.Context, r *wire.Reader) *wire.Error {
 		if !r.Buffered() {
 			p.propose(ctx)
 		}
+		if p.refusals >= noopFrames {
+			p.refusals = 0
+			p.session.throttle.pay(ctx, noopFrames*noopCost)
+		}
 		p.out.await()
 		f, err := r.Next()
+		if errors.Is(err, channel.ErrResume) {
+			continue
+		}
 		if err != nil {
 			p.propose(ctx)
 			return readError(err)
@@ -200,7 +213,8 @@ func (p *producer) read(ctx context.Context, r *wire.Reader) *wire.Error {
 	}
 }
 
-// publish adds one message to the batch, or refuses it at once.
+// publish adds one message to the batch, or refuses it at once. It waits only for a large body, or if the batch
+// is full.
 func (p *producer) publish(ctx context.Context, m *wire.Publish) {
 	msg, err := p.engine.Admit(m, p.session.server.o.MessageMax)
 	if err == nil {
@@ -209,9 +223,7 @@ func (p *producer) publish(ctx context.Context, m *wire.Publish) {
 	if err != nil {
 		p.refused(msg.Seq, err)
 		p.Flush()
-		if p.refusals++; p.refusals%noopFrames == 0 {
-			p.session.throttle.pay(ctx, noopFrames*noopCost)
-		}
+		p.refusals++
 		if m.Large {
 			p.session.refuseBody(p.reading, m.Stream, err.Code)
 		}
@@ -223,8 +235,7 @@ func (p *producer) publish(ctx context.Context, m *wire.Publish) {
 		return
 	}
 	item := raftstore.Item{Command: p.engine.Command(m), HasBody: true, Inline: m.Body}
-	cost := int64(item.Size())
-	if len(p.items) == engine.BatchMax || p.size+cost > raftstore.MaxBatchBytes {
+	if p.batchFull(len(m.Body)) {
 		p.propose(ctx)
 	}
 	start := len(p.bodies)
@@ -235,7 +246,15 @@ func (p *producer) publish(ctx context.Context, m *wire.Publish) {
 	}
 	p.items = append(p.items, item)
 	p.messages = append(p.messages, msg)
-	p.size += cost
+	p.size += int64(item.Size())
+}
+
+// itemOverheadMax is more than the bytes that a message adds to a batch beside its inline body.
+const itemOverheadMax = 256
+
+// batchFull reports whether the batch may have no space for one more message with an inline body of n bytes.
+func (p *producer) batchFull(n int) bool {
+	return len(p.items) == engine.BatchMax || p.size+int64(n)+itemOverheadMax > raftstore.MaxBatchBytes
 }
 
 // reserve counts a message against the stream's in-flight limit.
@@ -252,25 +271,44 @@ func (p *producer) reserve(size int64) *wire.Error {
 
 // propose hands the gathered batch to the engine. While the group's inbox is full it blocks, so the stream is not read.
 func (p *producer) propose(ctx context.Context) {
-	if len(p.items) == 0 {
-		return
+	if !p.tryPropose() {
+		p.engine.Publish(ctx, p.batch())
+		p.nextBatch()
 	}
-	taken, items, messages := p.batchBuffer, p.items, p.messages
-	p.batchBuffer, p.messages, p.size, p.lastBatch = batchBuffers.Get().(*batchBuffer), nil, 0, len(items)
-	p.engine.Publish(ctx, engine.Batch{Messages: messages, Items: items, Free: taken.free})
+}
+
+// tryPropose is propose without waiting. It keeps the batch and returns false if the group's inbox is full.
+func (p *producer) tryPropose() bool {
+	if len(p.messages) == 0 {
+		return true
+	}
+	if !p.engine.TryPublish(p.batch()) {
+		return false
+	}
+	p.nextBatch()
+	return true
+}
+
+func (p *producer) batch() engine.Batch {
+	return engine.Batch{Messages: p.messages, Items: p.items, Free: p.batchBuffer.free}
+}
+
+// nextBatch starts an empty batch. The engine owns the previous one, and may have freed it.
+func (p *producer) nextBatch() {
+	p.batchBuffer, p.messages, p.size, p.lastBatch = batchBuffers.Get().(*batchBuffer), nil, 0, len(p.messages)
 }
 
 // openingContext bounds the opening of a stream. For a producer with an id it ends when the client abandons the stream:
 // a late registration would fence the client's next stream.
-func openingContext(ctx context.Context, stream *quic.Stream, first wire.Frame) (context.Context, context.CancelFunc) {
+func openingContext(ctx context.Context, s channel.Stream, first wire.Frame) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	if open, ok := first.(*wire.OpenProducer); !ok || open.Producer == "" {
 		return ctx, cancel
 	}
-	if stream.Context().Err() != nil {
+	if s.Context().Err() != nil {
 		cancel()
 	}
-	stop := context.AfterFunc(stream.Context(), cancel)
+	stop := context.AfterFunc(s.Context(), cancel)
 	return ctx, func() { stop(); cancel() }
 }
 
@@ -325,7 +363,7 @@ func (p *producer) answered(count int, bytes int64) {
 }
 
 // Flush implements engine.ProducerStream.
-func (p *producer) Flush() { p.out.wake() }
+func (p *producer) Flush() { p.out.flush() }
 
 // Evidence implements engine.ProducerStream.
 func (p *producer) Evidence(f wire.EvidenceFrame, bytes int64) {

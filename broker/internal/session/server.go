@@ -10,6 +10,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"weida/broker/endpoint"
+	"weida/broker/internal/channel"
 	"weida/broker/wire"
 )
 
@@ -37,7 +38,9 @@ type Server struct {
 	locator  locator
 	counters counters
 	medium   mediumMemory
-	warn     rate.Sometimes // keeps a client that retries from filling the log
+	channels *channel.Budget // the channels of all connections beyond ChannelsMin each
+	windows  *channel.Budget // the bytes of their windows beyond wire.ChannelWindowMin each
+	warn     rate.Sometimes  // keeps a client that retries from filling the log
 
 	ctx      context.Context // ends when the remaining streams must end
 	cancel   context.CancelFunc
@@ -60,6 +63,7 @@ type clientKey struct {
 func NewServer(o Options) *Server {
 	s := &Server{
 		o: o, warn: rate.Sometimes{Interval: time.Second},
+		channels: channel.NewBudget(ChannelBudget), windows: channel.NewBudget(ChannelWindowBudget),
 		conns: make(map[*endpoint.Conn]bool), keys: make(map[endpoint.Fingerprint]*clientKey),
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
@@ -95,7 +99,7 @@ func (s *Server) accept(conn *endpoint.Conn) {
 	s.counters.connections.Add(1)
 	c := &session{
 		server: s, conn: conn, bodies: new(endpoint.BodyStreams), upstreams: newUpstreams(s.o.Identity, s.o.Router),
-		medium: new(mediumMemory),
+		medium: new(mediumMemory), channels: new(channelStream),
 		caller: caller{peer: s.o.Principal(conn.Peer()), role: conn.Role(), throttle: key.throttle},
 	}
 	s.served.Go(func() {

@@ -10,6 +10,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"weida/broker/endpoint"
+	"weida/broker/internal/channel"
 	"weida/broker/wire"
 )
 
@@ -28,7 +29,8 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func listen(t *testing.T) *listening {
+// listen starts a server, after it has applied the changes to it.
+func listen(t *testing.T, changes ...func(*Server)) *listening {
 	node := must(endpoint.NewIdentity("node"))
 	l := &listening{
 		scriptedGroup: newScriptedGroup(t, 3),
@@ -41,9 +43,13 @@ func listen(t *testing.T) *listening {
 	}
 	listener := must(endpoint.Listen(endpoint.ListenOptions{
 		Addr: "127.0.0.1:0", Identity: node, Trust: endpoint.NewTrust(roles), Connections: ConnectionsMax,
+		Channels: true,
 	}))
 	l.addr = listener.Addr().String()
 	l.leads(5)
+	for _, change := range changes {
+		change(l.server)
+	}
 	l.server.Start(listener, func(*endpoint.Conn) bool { return false })
 	t.Cleanup(func() {
 		l.follows(6, 0) // ends the streams that wait for a commit
@@ -56,7 +62,10 @@ func listen(t *testing.T) *listening {
 }
 
 func (l *listening) dial(t *testing.T, client int) *endpoint.Conn {
-	o := endpoint.DialOptions{Identity: l.clients[client], Trust: l.trust}
+	return l.dialWith(t, endpoint.DialOptions{Identity: l.clients[client], Trust: l.trust})
+}
+
+func (l *listening) dialWith(t *testing.T, o endpoint.DialOptions) *endpoint.Conn {
 	conn, err := endpoint.Dial(t.Context(), l.addr, o)
 	for tries := 0; err != nil && tries < 20; tries++ { // a handshake can time out on a slow machine
 		conn, err = endpoint.Dial(t.Context(), l.addr, o)
@@ -70,7 +79,7 @@ func (l *listening) dial(t *testing.T, client int) *endpoint.Conn {
 
 // clientStream is one stream as a client sees it.
 type clientStream struct {
-	stream *quic.Stream
+	stream channel.Stream
 	in     *wire.Reader
 }
 

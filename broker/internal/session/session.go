@@ -10,6 +10,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"weida/broker/endpoint"
+	"weida/broker/internal/channel"
 	"weida/broker/wire"
 )
 
@@ -20,6 +21,7 @@ type session struct {
 	bodies    *endpoint.BodyStreams
 	medium    *mediumMemory
 	upstreams *upstreams
+	channels  *channelStream
 	caller
 }
 
@@ -43,7 +45,10 @@ func (s *session) serve(ctx context.Context) {
 		if err != nil {
 			break
 		}
-		streams.Go(func() { s.stream(ctx, stream) })
+		streams.Go(func() {
+			defer stream.ReleaseStreamCredit()
+			s.stream(ctx, stream)
+		})
 	}
 	if s.server.work.Err() != nil && conn.Context().Err() == nil { // the node stops
 		streams.Wait()
@@ -63,13 +68,13 @@ func (s *session) serve(ctx context.Context) {
 // stopping returns the error for a stream that ends because the node stops.
 func stopping() *wire.Error { return &wire.Error{Code: wire.Stopping} }
 
-// stream serves one stream. Its first frame says what it is for.
-func (s *session) stream(ctx context.Context, stream *quic.Stream) {
-	defer stream.ReleaseStreamCredit()
+// stream serves one stream or channel. Its first frame says what it is for.
+func (s *session) stream(ctx context.Context, stream channel.Stream) {
 	defer stream.CancelRead(0)
 	defer func() { _ = stream.Close() }() // fails only if the stream has ended already
 	// A stopping node reads what has arrived, and no more.
-	defer context.AfterFunc(s.server.work, func() { stream.CancelRead(quic.StreamErrorCode(wire.Stopping)) })()
+	keepReading := context.AfterFunc(s.server.work, func() { stream.CancelRead(quic.StreamErrorCode(wire.Stopping)) })
+	defer keepReading()
 	s.throttle.pay(ctx, streamCost)
 	frames := s.bodies.Frames(stream)
 	r := wire.NewReader(frames)
@@ -89,6 +94,15 @@ func (s *session) stream(ctx context.Context, stream *quic.Stream) {
 		return
 	}
 	if err := stream.SetReadDeadline(time.Time{}); err != nil {
+		return
+	}
+	if _, isChannel := stream.(*channel.Channel); isChannel && as != s {
+		s.refuse(stream, &wire.Error{Code: wire.Malformed, Detail: "A channel cannot be forwarded"})
+		return
+	}
+	if _, ok := f.(*wire.OpenChannels); ok && as == s {
+		keepReading() // each channel stops its own reading, and needs the client's windows to answer
+		s.serveChannels(ctx, stream, r)
 		return
 	}
 	if _, publishes := f.(*wire.OpenProducer); publishes {
@@ -133,7 +147,7 @@ func (s *session) first(r *wire.Reader) (as *session, f wire.Frame, refused *wir
 	return as, f, nil
 }
 
-func (s *session) dispatch(ctx context.Context, stream *quic.Stream, r *wire.Reader, f wire.Frame) {
+func (s *session) dispatch(ctx context.Context, stream channel.Stream, r *wire.Reader, f wire.Frame) {
 	switch f := f.(type) {
 	case *wire.OpenProducer:
 		s.produce(ctx, stream, r, *f)
