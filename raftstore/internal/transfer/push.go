@@ -17,6 +17,9 @@ import (
 // member that lags by more than pushLagMax, but for at most pushWaitTicks per body. After that the member is dropped
 // from the push, and requests the body later from this node's disk.
 //
+// A series of bodies is paced in the same way: a push begins only when those members have confirmed all but pushesAhead
+// of the group's finished bodies.
+//
 //	client ─▶ Write ─▶ one target per member: queued chunks ─▶ worker ─▶ Stream
 type Push struct {
 	pusher  *pusher
@@ -44,6 +47,7 @@ type target struct {
 	bytes     int64
 	running   bool
 	ended     bool // complete, failed or dropped
+	confirmed bool // complete
 	delays    bool // the writer waited for it in this tick
 	waited    int  // ticks in which the writer waited for it
 	idleTicks int  // ticks without progress while a worker runs
@@ -53,8 +57,11 @@ const (
 	// pushWindow and pushLagMax limit the queued bytes of a target; see Push.
 	pushWindow = 1 << 20
 	pushLagMax = 4 << 20
-	// pushesMax limits the bodies that a node pushes at a time.
-	pushesMax = 8
+	// pushesMax limits the bodies that a node pushes at a time, and nodePushesMax those that it pushes to one node. A slow
+	// node therefore does not stop the pushes to the others.
+	pushesMax, nodePushesMax = 24, 8
+	// pushesAhead limits the finished bodies of a group that a majority has not confirmed; see Push.
+	pushesAhead = 2
 	// pushWaitTicks is how long one member may delay the writer of a body, in total.
 	pushWaitTicks = 20
 	// pushStallTicks is how long a member may make no progress before it is dropped.
@@ -68,8 +75,9 @@ type pusher struct {
 
 	mu sync.Mutex
 	// guarded by mu
-	list   []*Push
-	closed bool
+	list    []*Push
+	streams map[base.NodeID]int // the targets that have not ended
+	closed  bool
 }
 
 // Targets says where a leader pushes its large bodies.
@@ -83,6 +91,9 @@ func (ps *pusher) begin(g segment.GroupID, ref segment.BodyRef, n int64, to *Tar
 	if to == nil || len(to.Members) == 0 || ps.transport == nil {
 		return nil
 	}
+	if ps.pool.Spawned() {
+		ps.awaitEarlier(g)
+	}
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if ps.closed || len(ps.list) >= pushesMax {
@@ -92,11 +103,62 @@ func (ps *pusher) begin(g segment.GroupID, ref segment.BodyRef, n int64, to *Tar
 	p.moved.L = &p.mu
 	p.ctx, p.stopAll = context.WithCancel(context.Background())
 	for _, m := range to.Members {
+		if ps.streams[m.Node] >= nodePushesMax {
+			continue
+		}
 		h := codec.StreamHead{Kind: codec.BodyStream, Group: g, From: to.Self, To: m.Replica, Ref: ref, Length: n}
 		p.targets = append(p.targets, &target{to: m.Node, head: h.Encode()})
 	}
+	if len(p.targets) == 0 {
+		p.stopAll()
+		return nil
+	}
+	if ps.streams == nil {
+		ps.streams = make(map[base.NodeID]int)
+	}
+	for _, t := range p.targets {
+		ps.streams[t.to]++
+	}
 	ps.list = append(ps.list, p)
 	return p
+}
+
+// awaitEarlier waits until at most pushesAhead finished bodies of a group are on their way to a majority. The wait ends
+// also if their pushes stall or are cancelled.
+func (ps *pusher) awaitEarlier(g segment.GroupID) {
+	ahead := slices.DeleteFunc(ps.all(), func(p *Push) bool {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return p.group != g || !p.aheadLocked()
+	})
+	for _, p := range ahead[:max(0, len(ahead)-pushesAhead)] {
+		p.mu.Lock()
+		for p.aheadLocked() {
+			p.moved.Wait()
+		}
+		p.mu.Unlock()
+	}
+}
+
+// aheadLocked reports whether the body is finished, and a commit still waits for one of its streams.
+func (p *Push) aheadLocked() bool {
+	confirmed, running := 0, false
+	for _, t := range p.targets {
+		if t.confirmed {
+			confirmed++
+		}
+		running = running || !t.ended
+	}
+	return p.sum != nil && running && confirmed < p.need
+}
+
+// streamEnded frees a node's place for another push.
+func (ps *pusher) streamEnded(to base.NodeID) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	if ps.streams[to]--; ps.streams[to] == 0 {
+		delete(ps.streams, to)
+	}
 }
 
 func (ps *pusher) tick() {
@@ -262,6 +324,7 @@ func (p *Push) endLocked(t *target) {
 		return
 	}
 	t.ended, t.chunks, t.bytes = true, nil, 0
+	p.pusher.streamEnded(t.to)
 	if t.stream != nil {
 		t.stream.Cancel()
 	}
@@ -306,7 +369,7 @@ func (p *Push) work(t *target) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err == nil {
-		t.stream = nil // nothing to cancel
+		t.stream, t.confirmed = nil, true // nothing to cancel
 	}
 	p.endLocked(t)
 }

@@ -7,7 +7,9 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"weida/raftstore/internal/base"
 	"weida/raftstore/internal/codec"
@@ -81,20 +83,59 @@ func TestPush(t *testing.T) {
 	none.Write(body)
 	none.Finish(segment.Digest{})
 	none.Abort()
-	for range pushesMax {
+	for range nodePushesMax {
 		p.begin(n, 1, 2)
 	}
 	if p.begin(n, 1, 2) != nil {
-		t.Fatal("no bound")
+		t.Fatal("no bound for one node")
+	}
+	if x := p.begin(n, 1, 2, 3); len(x.targets) != 1 || x.targets[0].to != 3 {
+		t.Fatal("a busy node is not left out alone")
+	}
+	for to := base.NodeID(4); p.begin(n, 1, to) != nil; to++ {
+		if len(p.pusher.list) > pushesMax {
+			t.Fatal("no bound")
+		}
 	}
 	p.pusher.cancelGroup(1)
-	if len(p.pusher.list) != 0 {
+	if len(p.pusher.list) != 0 || len(p.pusher.streams) != 0 {
 		t.Fatal("pushes of a group that leads no more")
 	}
 	p.pusher.close()
 	if p.begin(n, 1, 2) != nil {
 		t.Fatal("a push after close")
 	}
+}
+
+// A series of bodies waits for a majority, but not for a stalled member, which gets no more than its share of pushes.
+func TestPushSeries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPushRig(t)
+		gate := make(chan struct{})
+		p.net.stalled[3], p.net.slow = true, map[base.NodeID]chan struct{}{2: gate}
+		running := base.Pool{Limit: workersMax}
+		p.pusher.pool = &running
+		spawnPool(t, &running, func() { p.pusher.close() })
+		body := make([]byte, segment.InlineMax+1)
+		var pushed atomic.Int64
+		go func() {
+			for range 2 * pushesMax {
+				x := p.begin(int64(len(body)), 1, 2, 3)
+				x.Write(body)
+				x.Finish(segment.DigestOf(body))
+				if x != nil && x.targets[0].to == 2 {
+					pushed.Add(1)
+				}
+			}
+		}()
+		if synctest.Wait(); pushed.Load() != pushesAhead+1 {
+			t.Errorf("%d bodies were pushed before any was confirmed", pushed.Load())
+		}
+		close(gate)
+		if synctest.Wait(); pushed.Load() != 2*pushesMax || len(p.pusher.all()) != nodePushesMax {
+			t.Errorf("%d bodies were pushed to the fast member, and %d pushes are left", pushed.Load(), len(p.pusher.all()))
+		}
+	})
 }
 
 // A stream that fails at any chunk ends without blocking the writer.

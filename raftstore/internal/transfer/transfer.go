@@ -93,8 +93,9 @@ func (s *Service) SendBody(to base.NodeID, log *wal.Log, head codec.StreamHead, 
 	}
 }
 
-// BeginPush starts to push a body of n bytes. It returns nil if there is no target or too many pushes are running; the
-// members then request the body when its entry arrives.
+// BeginPush starts to push a body of n bytes. It may wait for the group's earlier pushes, so no shard calls it. It
+// returns nil if there is no target or too many pushes are running; the members then request the body when its entry
+// arrives.
 func (s *Service) BeginPush(g segment.GroupID, ref segment.BodyRef, n int64, to *Targets) *Push {
 	return s.pusher.begin(g, ref, n, to)
 }
