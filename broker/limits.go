@@ -46,9 +46,8 @@ func queueLimits() []LimitRow {
 			code(wire.TooLarge) + ", before the body is read",
 		},
 		{
-			"large body at full speed while the node writes small messages", "its first " + size(session.PacingFree),
-			fmt.Sprintf("it pauses for up to %v after each %s, unless the node file has `hurryLargeBodies`",
-				session.PacingPauseMax, size(session.StreamPiece)),
+			"large body at full speed while the node writes small messages", "its first " + size(session.PacingProbe),
+			"it moves at about two thirds of that speed, unless the node file has `hurryLargeBodies`",
 		},
 		{
 			"in flight per producer",

@@ -5,17 +5,24 @@ import (
 	"time"
 )
 
-// A large body at full speed fills the CPU, socket and disk queues of all replicas, and small messages wait in each. So
-// while this node writes small messages, for any queue and in any role, a large body pauses after each piece for a
-// multiple of the time that its pieces take. This needs no configured rate. A slow client loses nothing, because what
-// it sends or reads during a pause makes the next piece quick.
+// A large body at full speed fills the CPU, socket and disk queues of all replicas, and small messages wait in each.
+// Somewhat below full speed those queues stay short. So while this node writes small messages, for any queue and in any
+// role, a large body moves at two thirds of its full speed. It learns that speed from probes: stretches without pauses.
+//
+//	probe | paced, 4 probes long | probe | paced, 16 probes long | probe | paced, 64 probes long | probe | …
 const (
-	PacingFree     = 1 << 20                // bytes at the start of a body that are never paced
-	PacingPauseMax = 16 * time.Millisecond  // per piece; a body can still reach 4 MB a second
-	pacingFactor   = 16                     // times a piece's time here; most of its cost is in QUIC and on other replicas
+	// PacingProbe is the length of a probe in bytes. A body begins with one, so a body up to this size never pauses.
+	PacingProbe = 8 << 20
+	// pacingPieceMax is the most time that pacing gives to a piece. A client that is slower loses nothing.
+	pacingPieceMax = 16 * time.Millisecond
+
+	probeUntimed   = 2 << 20                // bytes at the start of a probe, which only fill the buffers on the way
+	pacedProbesMax = 64                     // length of a paced stretch, in probes
+	pacingCatchUp  = 8                      // pieces that may follow a delay without a pause
 	pacingPauseMin = time.Millisecond       // shorter pauses are saved up, because timers are not that precise
-	pacingSpread   = 32                     // pieces over which the pause for one slow piece is spread
 	pacingWindow   = 100 * time.Millisecond // how long pacing lasts after a small message
+	probePieces    = PacingProbe / StreamPiece
+	untimedPieces  = probeUntimed / StreamPiece
 )
 
 // pacedWriter writes one large body, and pauses between its pieces. One goroutine uses it.
@@ -23,11 +30,15 @@ type pacedWriter struct {
 	to    io.Writer
 	small func() uint64 // counts the node's small messages
 
-	written int64         // bytes written
-	seen    uint64        // the last value of small
-	until   time.Time     // when pacing ends
-	began   time.Time     // when the wait for the current piece began
-	due     time.Duration // pause time not yet taken
+	written int64     // bytes written
+	seen    uint64    // the last value of small
+	until   time.Time // when pacing ends
+
+	piece     int           // pieces since the last probe began
+	paced     int           // pieces between that probe and the next
+	timed     time.Time     // when the timed part of the probe began
+	fullSpeed time.Duration // time of a piece without pauses; 0 during the first probe
+	next      time.Time     // when the next piece may begin
 }
 
 // paced returns a writer for a large body that paces it, unless small is nil.
@@ -35,32 +46,50 @@ func paced(w io.Writer, small func() uint64) io.Writer {
 	if small == nil {
 		return w
 	}
-	return &pacedWriter{to: w, small: small, seen: small(), began: time.Now()}
+	return &pacedWriter{to: w, small: small, seen: small(), paced: 4 * probePieces}
 }
 
-// Write implements io.Writer.
+// Write implements io.Writer. b has at most StreamPiece bytes.
 func (w *pacedWriter) Write(b []byte) (int, error) {
 	n, err := w.to.Write(b)
 	if w.written += int64(n); err == nil && w.written%StreamPiece < int64(n) {
-		w.pause()
+		w.endPiece(time.Now())
 	}
 	return n, err
 }
 
-// pause is called after each piece.
-func (w *pacedWriter) pause() {
-	now := time.Now()
+func (w *pacedWriter) endPiece(now time.Time) {
 	if count := w.small(); count != w.seen {
 		w.seen, w.until = count, now.Add(pacingWindow)
 	}
-	if w.written <= PacingFree || now.After(w.until) {
-		w.began, w.due = now, 0
-		return
+	switch w.piece++; {
+	case w.piece == untimedPieces:
+		w.timed = now
+	case w.piece == probePieces:
+		w.endProbe(now)
+	case w.piece == probePieces+w.paced:
+		w.piece, w.paced = 0, min(4*w.paced, pacedProbesMax*probePieces)
+	case w.piece > probePieces && now.Before(w.until):
+		w.pause(now)
 	}
-	w.due = min(w.due+pacingFactor*now.Sub(w.began), pacingSpread*PacingPauseMax)
-	if d := w.due / pacingSpread; d >= pacingPauseMin {
+}
+
+// endProbe updates the estimate of the full speed. One probe can at most halve it, because a probe may meet a stall.
+func (w *pacedWriter) endProbe(now time.Time) {
+	took := now.Sub(w.timed) / (probePieces - untimedPieces)
+	if w.fullSpeed > 0 && took > w.fullSpeed {
+		took = min((took+w.fullSpeed)/2, 2*w.fullSpeed)
+	}
+	w.fullSpeed, w.next = took, now
+}
+
+func (w *pacedWriter) pause(now time.Time) {
+	interval := min(w.fullSpeed*3/2, pacingPieceMax)
+	w.next = w.next.Add(interval)
+	if earliest := now.Add(-pacingCatchUp * interval); w.next.Before(earliest) {
+		w.next = earliest
+	}
+	if d := w.next.Sub(now); d >= pacingPauseMin {
 		time.Sleep(d)
 	}
-	w.began = time.Now()
-	w.due = max(0, w.due-w.began.Sub(now))
 }

@@ -7,39 +7,46 @@ import (
 )
 
 // slowly is a writer that takes its time for every piece.
-type slowly time.Duration
+type slowly struct{ piece time.Duration }
 
-func (s slowly) Write(b []byte) (int, error) {
-	time.Sleep(time.Duration(s) * time.Duration(len(b)) / StreamPiece)
+func (s *slowly) Write(b []byte) (int, error) {
+	time.Sleep(s.piece * time.Duration(len(b)) / StreamPiece)
 	return len(b), nil
 }
 
-// A large body pauses only while small messages are written, in proportion to the time of its pieces, up to a limit.
+// A large body pauses only while small messages are written, and then takes about half as long again as at full speed.
 func TestLargeBodyIsPaced(t *testing.T) {
-	const pieces, quick = 1000, 64 * time.Microsecond
+	const pieces, quick = 32 * probePieces, 640 * time.Microsecond
 	for _, c := range []struct {
-		name        string
-		piece       time.Duration
-		write, busy int           // bytes at a time; pieces during which there are small messages
-		least, most time.Duration // of rest
+		name         string
+		first, later time.Duration // time of a piece in the first probe, and after it
+		write        int           // bytes at a time
+		pieces, busy int           // in all, and while there are small messages
+		least, most  float64       // of the pauses, as a share of the time without them
 	}{
-		{"alone", quick, StreamPiece, 0, 0, 0},
-		{"beside small ones", quick, StreamPiece, pieces, 900 * pacingFactor * quick, pieces * pacingFactor * quick},
-		{"in small writes", quick, 1 << 10, pieces, 900 * pacingFactor * quick, pieces * pacingFactor * quick},
-		{"they end early", quick, StreamPiece, 1, pacingPauseMin, pacingWindow},
-		{"on a slow disk", time.Second, StreamPiece, pieces, 900 * PacingPauseMax, pieces * PacingPauseMax},
+		{"alone", quick, quick, StreamPiece, pieces, 0, 0, 0},
+		{"beside small ones", quick, quick, StreamPiece, pieces, pieces, 0.4, 0.5},
+		{"in small writes", quick, quick, 16 << 10, pieces, pieces, 0.4, 0.5},
+		{"they end early", quick, quick, StreamPiece, pieces, 2 * probePieces, 0.01, 0.05},
+		{"no longer than a probe", quick, quick, StreamPiece, probePieces, pieces, 0, 0},
+		{"after a slow start", 4 * quick, quick, StreamPiece, pieces, pieces, 0.4, 1},
+		{"a slow client", pacingPieceMax, pacingPieceMax, StreamPiece, pieces, pieces, 0, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			at := 0
-			y := paced(slowly(c.piece), func() uint64 { return uint64(min(at, c.busy*StreamPiece)) })
+			at, to := 0, &slowly{c.first}
+			w := paced(to, func() uint64 { return uint64(min(at, c.busy*StreamPiece)) })
 			began, b := time.Now(), make([]byte, c.write)
-			for ; at < pieces*StreamPiece; at += len(b) {
-				if n, err := y.Write(b); n != len(b) || err != nil {
+			for ; at < c.pieces*StreamPiece; at += len(b) {
+				if at == PacingProbe {
+					to.piece = c.later
+				}
+				if n, err := w.Write(b); n != len(b) || err != nil {
 					t.Fatal(n, err)
 				}
 			}
-			if rest := time.Since(began) - pieces*c.piece; rest < c.least || rest > c.most {
-				t.Errorf("%s: it rested for %v, want %v to %v", c.name, rest, c.least, c.most)
+			work := probePieces*c.first + time.Duration(c.pieces-probePieces)*c.later
+			if share := float64(time.Since(began)-work) / float64(work); share < c.least || share > c.most {
+				t.Errorf("%s: the pauses took %.2f of the working time, want %.2f to %.2f", c.name, share, c.least, c.most)
 			}
 		})
 	}
