@@ -38,6 +38,7 @@ type bodyReplicator struct {
 	expecting  bool             // the last argument of events.Expect
 	staged     *staging.Area
 	fetcher    transfer.Fetcher
+	fetchTurn  fetchTurn
 	install    *install // nil unless a snapshot is being installed
 	retries    []snapshotRetry
 	pauseTicks int // until snapshots are accepted again
@@ -68,7 +69,7 @@ type snapshotRetry struct {
 }
 
 func (b *bodyReplicator) init(o bodyReplicatorOptions) {
-	b.bodyReplicatorOptions, b.events.Budget = o, o.budget
+	b.bodyReplicatorOptions, b.events.Budget, b.fetchTurn.wake = o, o.budget, o.wake
 	b.receiver = o.transfers.NewReceiver(o.log, o.self, b.deliver)
 	b.staged = staging.New(staging.Options{
 		Stored: o.stored, Streaming: b.receiver.Receiving, DropFile: b.dropFile, Budget: o.budget,
@@ -130,7 +131,7 @@ func (b *bodyReplicator) receive(e *transfer.Event, members *membership) {
 }
 
 // request asks other nodes for the missing bodies that are due. It runs on every tick, and in every round of an
-// install.
+// install or of a follower that is behind.
 func (b *bodyReplicator) request(leaderID ReplicaID, members *membership) {
 	if !b.staged.HasClaims() {
 		return
@@ -152,12 +153,42 @@ func (b *bodyReplicator) request(leaderID ReplicaID, members *membership) {
 func (b *bodyReplicator) send(to NodeID, data []byte) {
 	g := b.out.to(to)
 	g.payload = append(g.payload, Frame{Group: b.group, Data: data})
+	g.link.sent(len(data) + frameOverhead)
 }
 
-// beginFetch has a worker read the bodies of the next request.
-func (b *bodyReplicator) beginFetch() {
-	if next, ok := b.fetcher.Next(); ok {
+// fetchTurn is the share of a payload link that a replica's responses to requests wait for or hold.
+type fetchTurn struct {
+	linkWaiter
+	link     *payloadLink // nil unless a worker is reading
+	reserved int
+}
+
+func (t *fetchTurn) reserve(link *payloadLink, bytes int) {
+	t.link, t.reserved, t.granted = link, bytes, nil
+	link.reserved += bytes
+}
+
+// release ends the reservation, if there is one.
+func (t *fetchTurn) release() {
+	if t.link != nil {
+		t.link.reserved -= t.reserved
+		t.link = nil
+	}
+}
+
+// beginFetch has a worker read the bodies of the oldest request whose link has space for the response.
+func (b *bodyReplicator) beginFetch(h *Host) {
+	next, ok := b.fetcher.NextFor(func(n NodeID) bool {
+		link := b.out.link(h, n)
+		space := link.hasSpace(&b.fetchTurn.linkWaiter)
+		if !space {
+			link.await(&b.fetchTurn.linkWaiter)
+		}
+		return space
+	})
+	if ok {
 		req := next // escapes to the heap only if there is a request
+		b.fetchTurn.reserve(b.out.link(h, req.From), req.ResponseBytes())
 		b.workers.Submit(func() { b.deliver(transfer.Event{Kind: transfer.BodiesFetched, Fetched: req.Read(b.log)}) })
 	}
 }
@@ -168,6 +199,7 @@ func (b *bodyReplicator) respond(f *transfer.Fetched, state transfer.Responder, 
 	damage []wal.Damage, inLog bool,
 ) {
 	b.fetcher.Done(f)
+	b.fetchTurn.release()
 	state.Last, state.TermAt, state.Staged = b.log.Last().Index, b.termAt, b.staged.Peek
 	for _, data := range f.Responses(&state) {
 		b.send(f.From, data)
@@ -234,6 +266,7 @@ func (b *bodyReplicator) retrySnapshot(to ReplicaID, err error) {
 
 // tick advances time by n ticks. It returns the members whose failed snapshot transfer Raft must now be told of.
 func (b *bodyReplicator) tick(n int) (failed []ReplicaID) {
+	b.fetcher.Tick(n)
 	if b.pauseTicks > 0 {
 		if b.pauseTicks -= n; b.pauseTicks <= 0 {
 			b.receiver.PauseSnapshots(false)
@@ -285,7 +318,7 @@ func (b *bodyReplicator) stopPushes() {
 
 // busy reports whether there is work that needs ticks or an open log.
 func (b *bodyReplicator) busy(leader bool) bool {
-	return b.install != nil || b.fetcher.Running() || leader && len(b.retries) > 0 || b.staged.HasClaims()
+	return b.install != nil || b.fetcher.Busy() || leader && len(b.retries) > 0 || b.staged.HasClaims()
 }
 
 // committed drops the bodies that became obsolete when an entry of term t was applied.
@@ -308,6 +341,8 @@ func (b *bodyReplicator) close() (aborted bool) {
 	}
 	b.reportCleanup(b.receiver.Close())
 	b.staged.Clear()
+	b.fetchTurn.release()
+	b.fetchTurn.leave()
 	b.targets.Store(nil)
 	b.transfers.CancelGroup(b.group)
 	return aborted

@@ -113,7 +113,7 @@ func TestWrongBytes(t *testing.T) {
 	tag := lead.kvs[1].must(put("k", "the body"))
 	c.settle()
 	i := lead.kvs[1].appended(tag)
-	c.until("the late one has it", func() bool { return lead.heldBy(i) == 3 })
+	c.until("the late one has applied it", func() bool { return lead.heldBy(i) == 3 && late.kvs[1].lastI == i })
 	if got := late.kvs[1].read("k"); got != "the body" || lies == 0 {
 		t.Fatalf("stored %q after %d lies", got, lies)
 	}

@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	// gateAppendsMax and gateBytesMax bound the appends that wait, and gateTicksMax how long each of them waits.
-	gateAppendsMax = 64
+	// gateAppendsMax and gateBytesMax bound the appends that wait, and gateTicksMax how long they wait without progress.
+	gateAppendsMax = 2 * inflightMessages
 	gateBytesMax   = 1 << 20
 	gateTicksMax   = 10
-	// gateRequestMax bounds the entries whose bodies are requested at a time.
-	gateRequestMax = 64
+	// gateClaimBytes bounds the entries whose bodies are claimed at a time, by entryCost.
+	gateClaimBytes = 2 << 20
 )
 
 // gate keeps from raft the appends that a follower cannot store yet. An append is stepped only when every body that its
@@ -30,6 +30,14 @@ type gate struct {
 	waiting []gatedAppend // in order of arrival
 	bytes   int           // of the entries in waiting
 	now     int           // ticks
+	movedAt int           // tick at which a waiting entry was last admitted
+	claimed gateClaim
+}
+
+// gateClaim is the state of a gate at the last claim of the waiting entries' bodies.
+type gateClaim struct {
+	tick, appends int
+	first         uint64 // index before the first waiting entry
 }
 
 type gatedAppend struct {
@@ -63,6 +71,9 @@ func (g *gate) retry(admit admitFunc) (cost int) {
 		if cost += n; len(g.waiting) == 0 { // admit halted the replica, which cleared the gate
 			return cost
 		}
+		if n > 0 {
+			g.movedAt = g.now
+		}
 		if rest != nil {
 			g.bytes += messageSize(rest) - messageSize(g.waiting[0].m)
 			g.waiting[0].m = rest
@@ -70,26 +81,47 @@ func (g *gate) retry(admit admitFunc) (cost int) {
 		}
 		g.shift()
 	}
-	for len(g.waiting) > 0 && g.now-g.waiting[0].since > gateTicksMax {
+	for len(g.waiting) > 0 && g.now-max(g.waiting[0].since, g.movedAt) > gateTicksMax {
 		g.shift()
 	}
 	return cost
 }
 
-// storable returns how many of the entries have all their bodies and fit into one write, and the size of that write.
-// It requests the bodies that are missing.
-func (g *gate) storable(log *wal.Log, entries []*raftpb.Entry) (n int, size int64) {
+// claimAhead claims the bodies of the waiting entries, so that those that are missing are requested together. It
+// reports whether the follower is behind, and so must request bodies without waiting for a tick.
+func (g *gate) claimAhead(log *wal.Log) (behind bool) {
+	if len(g.waiting) == 0 {
+		return false
+	}
+	behind = g.staged.Behind()
+	state := gateClaim{tick: g.now, appends: len(g.waiting), first: g.waiting[0].m.GetIndex()}
+	if state == g.claimed || !behind && state.tick == g.claimed.tick {
+		return behind
+	}
+	g.claimed = state
+	size := int64(0)
+	for _, a := range g.waiting {
+		for _, e := range a.m.GetEntries() {
+			if hasEntry(log, e) {
+				continue
+			}
+			g.hasBodies(e, Index(a.m.GetCommit()))
+			if size += entryCost(e); size >= gateClaimBytes {
+				return behind
+			}
+		}
+	}
+	return behind
+}
+
+// storable returns how many entries of m have all their bodies and fit into one write, and the size of that write.
+// It claims the bodies of the first entry that lacks some.
+func (g *gate) storable(log *wal.Log, m *raftpb.Message) (n int, size int64) {
 	size = segment.BatchOverhead + segment.SizeOf(8)
-	for k, e := range entries {
+	for _, e := range m.GetEntries() {
 		one := int64(0)
 		if !hasEntry(log, e) {
-			if !g.hasBodies(e) {
-				// Request the bodies of the following entries too, so that they arrive together.
-				for _, later := range entries[k:min(len(entries), k+gateRequestMax)] {
-					if !hasEntry(log, later) {
-						g.hasBodies(later)
-					}
-				}
+			if !g.hasBodies(e, Index(m.GetCommit())) {
 				break
 			}
 			one = entryCost(e)
@@ -103,9 +135,11 @@ func (g *gate) storable(log *wal.Log, entries []*raftpb.Entry) (n int, size int6
 	return n, size
 }
 
-// hasBodies reports whether every body that an entry names has arrived, and requests those that have not.
-func (g *gate) hasBodies(e *raftpb.Entry) bool {
+// hasBodies reports whether every body that an entry names has arrived, and claims them. An entry that was committed
+// when it was sent is a repetition, which comes without its bodies.
+func (g *gate) hasBodies(e *raftpb.Entry, commit Index) bool {
 	s := fromRaftEntry(e)
+	g.staged.Resent(commit)
 	return off.gate || g.staged.Ready(&s)
 }
 
@@ -135,7 +169,10 @@ func (r *replica) admit(m *raftpb.Message) (cost int, rest *raftpb.Message) {
 			if r.writer.holding() {
 				return cost, m
 			}
-			if n, size = r.gate.storable(r.log, m.GetEntries()); n == 0 {
+			if Index(m.GetIndex()) > r.log.Last().Index { // raft rejects it, so it needs no entries and no bodies
+				size = segment.BatchOverhead + entryCost(m.GetEntries()[0])
+				m = cutAppend(m, m.GetIndex(), m.GetLogTerm(), nil)
+			} else if n, size = r.gate.storable(r.log, m); n == 0 {
 				return cost, m
 			}
 			if err := r.reserve(min(size, segment.MediumBatchMax)); errors.Is(err, fsync.ErrDiskFull) {
@@ -192,14 +229,16 @@ func split(m *raftpb.Message, n int) (head, tail *raftpb.Message) {
 	if n == len(list) {
 		return m, nil
 	}
-	cut := func(index, term uint64, entries []*raftpb.Entry) *raftpb.Message {
-		return &raftpb.Message{
-			Type: m.Type, To: m.To, From: m.From, Term: m.Term, Commit: m.Commit,
-			Index: new(index), LogTerm: new(term), Entries: entries,
-		}
-	}
 	last := list[n-1]
-	return cut(m.GetIndex(), m.GetLogTerm(), list[:n:n]), cut(last.GetIndex(), last.GetTerm(), list[n:])
+	return cutAppend(m, m.GetIndex(), m.GetLogTerm(), list[:n:n]), cutAppend(m, last.GetIndex(), last.GetTerm(), list[n:])
+}
+
+// cutAppend returns a copy of an append with other entries, which follow the given index and term.
+func cutAppend(m *raftpb.Message, index, term uint64, entries []*raftpb.Entry) *raftpb.Message {
+	return &raftpb.Message{
+		Type: m.Type, To: m.To, From: m.From, Term: m.Term, Commit: m.Commit,
+		Index: new(index), LogTerm: new(term), Entries: entries,
+	}
 }
 
 func messageSize(m *raftpb.Message) (n int) {

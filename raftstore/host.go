@@ -26,6 +26,7 @@ type Host struct {
 	beats     beats
 	transfers *transfer.Service
 	staging   staging.Budget
+	windows   windowBudget
 	disk      disk
 	clock     atomic.Int64  // ticks since NewHost
 	inline    atomic.Uint64 // inline bodies written
@@ -49,6 +50,7 @@ func NewHost(o HostOptions) *Host {
 	h := &Host{o: o.withDefaults(), groups: make(map[GroupID]shardGroup), stop: make(chan struct{})}
 	h.pool.Limit, h.disk.poller.Limit, h.disk.host = h.o.JobWorkers, 1, h
 	h.staging.Limit = h.o.RoomBytes
+	h.windows.limit = h.o.RoomBytes / 4 // a follower has several leaders
 	h.transfers = transfer.New(transfer.Options{
 		Transport: h.o.Transport, Concurrent: h.o.Transfers, BytesPerTick: h.o.TransferBytes / ticksPerSecond,
 		Spend: h.disk.spend,
@@ -77,6 +79,7 @@ func (h *Host) Step() bool {
 func (h *Host) Tick() {
 	h.clock.Add(1)
 	h.disk.tick()
+	h.staging.Tick()
 	if h.o.Transport != nil {
 		h.sendBeats(true)
 		h.transfers.Tick()

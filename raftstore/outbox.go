@@ -12,8 +12,11 @@ import (
 
 // outbox collects what a shard sends in one round, as one exchange per node.
 type outbox struct {
-	list []*outgoing // by node
-	buf  []byte      // the frames' data
+	shard  int
+	list   []*outgoing  // by node
+	buf    []byte       // the frames' data
+	chunks []*bodyChunk // the data of the frames with bodies
+	bodies []Frame      // the result of encodeBodies
 }
 
 // outgoing holds the frames for one node.
@@ -21,7 +24,19 @@ type outgoing struct {
 	to      NodeID
 	raft    []Frame
 	payload []Frame
+	link    payloadLink
 }
+
+// bodyChunk holds encoded bodies until the outbox is sent. Chunks are pooled, so that a round copies each body once and
+// an idle shard keeps no memory.
+type bodyChunk struct{ data []byte }
+
+const (
+	bodyChunkBytes = 256 << 10
+	bodyHeadBytes  = 64 // exceeds what a frame adds to a body
+)
+
+var bodyChunks = sync.Pool{New: func() any { return &bodyChunk{make([]byte, 0, bodyChunkBytes)} }}
 
 // outboxBytesKept is the capacity of the largest buffer that a shard reuses in its next round.
 const outboxBytesKept = 1 << 20
@@ -41,6 +56,34 @@ func (o *outbox) add(data func(dst []byte) []byte) []byte {
 	return o.buf[start:len(o.buf):len(o.buf)]
 }
 
+// addBody encodes the frame of an inline body and returns it.
+func (o *outbox) addBody(it *Item) []byte {
+	if n := len(o.chunks); n == 0 || len(o.chunks[n-1].data)+bodyHeadBytes+len(it.Inline) > bodyChunkBytes {
+		o.chunks = append(o.chunks, bodyChunks.Get().(*bodyChunk))
+	}
+	c := o.chunks[len(o.chunks)-1]
+	start := len(c.data)
+	c.data = codec.AppendBody(c.data, it.Body.Ref, it.Body.Digest, it.Inline)
+	return slices.Clip(c.data[start:])
+}
+
+// encodeBodies encodes the inline bodies of an entry. It returns their frames, which are valid until the next call, the
+// last body's ref, and the bytes that the frames take in a transport.
+func (o *outbox) encodeBodies(group GroupID, list []proposal) (frames []Frame, last BodyRef, size int) {
+	clear(o.bodies)
+	o.bodies = o.bodies[:0]
+	for _, q := range list {
+		for i := range q.batch.Items {
+			if it := &q.batch.Items[i]; it.HasBody && it.Large == nil {
+				data := o.addBody(it)
+				o.bodies = append(o.bodies, Frame{Group: group, Data: data})
+				last, size = it.Body.Ref, size+len(data)+frameOverhead
+			}
+		}
+	}
+	return o.bodies, last, size
+}
+
 // send hands everything to the transport, bodies before the entries that name them.
 func (o *outbox) send(t Transport, shard int) {
 	for _, g := range o.list {
@@ -53,10 +96,18 @@ func (o *outbox) send(t Transport, shard int) {
 		clear(g.payload)
 		clear(g.raft)
 		g.payload, g.raft = g.payload[:0], g.raft[:0]
+		g.link.current, g.link.unsent = false, 0
 	}
 	if o.buf = o.buf[:0]; cap(o.buf) > outboxBytesKept {
 		o.buf = nil
 	}
+	for _, c := range o.chunks {
+		c.data = c.data[:0]
+		bodyChunks.Put(c)
+	}
+	clear(o.chunks)
+	clear(o.bodies)
+	o.chunks, o.bodies = o.chunks[:0], o.bodies[:0]
 }
 
 // beats collects the heartbeats of all groups until the next tick sends them, one frame per node.

@@ -35,6 +35,7 @@ type replica struct {
 	divergence divergenceCheck
 	writer     logWriter
 	sender     sender
+	pacer      pacer
 	members    membership
 	peers      peers
 	quiescer   quiescer
@@ -113,6 +114,7 @@ func (r *replica) stepDown() {
 		return
 	}
 	r.bodies.stopPushes()
+	r.pacer.reset()
 	if r.halted == nil {
 		r.reportRole()
 		r.reads.fail(r.lead.notLeader())
@@ -161,6 +163,7 @@ func (r *replica) shrink() {
 	r.applies, r.inbound = nil, nil
 	r.raft.storage.forget()
 	r.writer.responses.shrink()
+	r.pacer.shrink()
 }
 
 // replicaSnapshots is the snapshotHooks of a replica. It adds the configuration to each snapshot, keeps local and

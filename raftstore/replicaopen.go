@@ -113,9 +113,11 @@ func newReplica(h *Host, id GroupID, log *wal.Log, m Machine, o *ReplicaOptions)
 		group: id, log: log, raft: &r.raft, members: &r.members, peers: &r.peers, out: &r.shard.out, beats: &h.beats,
 		heartbeat: int64(h.o.HeartbeatTicks), prompt: o.Prompt,
 	}
+	wake := func() { r.shard.enqueueFor(r, workMessages) }
+	r.pacer = pacer{group: id, host: h, members: &r.members, out: &r.shard.out, turn: linkWaiter{wake: wake}}
 	r.bodies.init(bodyReplicatorOptions{
-		group: id, self: o.Self, log: log, stored: r.holds, wake: func() { r.shard.enqueueFor(r, workMessages) },
-		out: &r.shard.out, report: h.o.Event, workers: &h.pool, transfers: h.transfers, budget: &h.staging,
+		group: id, self: o.Self, log: log, stored: r.holds, wake: wake, out: &r.shard.out,
+		report: h.o.Event, workers: &h.pool, transfers: h.transfers, budget: &h.staging,
 	})
 	r.gate.staged = r.bodies.staged
 	r.snap.hooks = &replicaSnapshots{members: &r.members, storage: &r.raft.storage, receiver: r.bodies.receiver}

@@ -76,6 +76,7 @@ func (r *replica) writeAll(p *plan, budget int) (cost int) {
 	if why := r.refusal(); why != nil {
 		r.sender.sendGoodbye(r.now)
 		r.received.close()
+		r.pacer.reset()
 		if r.bodies.close() {
 			r.reclaim()
 		}
@@ -105,6 +106,9 @@ func (r *replica) writeAll(p *plan, budget int) (cost int) {
 	}
 	if r.halted == nil {
 		cost += r.gate.retry(r.admit)
+		if r.gate.claimAhead(r.log) {
+			r.bodies.request(r.raft.leader(), &r.members)
+		}
 	}
 	r.tickRaft()
 	if !routine || r.host.anyDiskDegraded() || r.noSpaceErr != nil || r.disks.transferAt != 0 {
@@ -123,6 +127,7 @@ func (r *replica) writeAll(p *plan, budget int) (cost int) {
 		}
 	}
 	r.leaveJoint()
+	r.pacer.beginRound(r.raft.commit)
 	if r.halted == nil {
 		cost += r.proposeAll(p, min(budget-cost, roundBytesGroup))
 	}
@@ -185,6 +190,7 @@ func (r *replica) receive(in *inboundMessage) (cost int) {
 			return 0
 		}
 		r.peers.responded(m, in.epoch, r.now, r.host.clock.Load())
+		r.pacer.responded(in.from, m, r.raft.term)
 	case raftpb.MsgHeartbeat:
 		if r.divergence.lostEntries(m) {
 			r.halt(ErrForgot)
@@ -199,7 +205,8 @@ func (r *replica) receive(in *inboundMessage) (cost int) {
 	return 0
 }
 
-// proposeAll turns the pending proposals into entries, until the budget is used or raft or the log takes no more.
+// proposeAll turns the pending proposals into entries, until the budget is used, or raft, the log or the followers
+// take no more.
 func (r *replica) proposeAll(p *plan, budget int) (cost int) {
 	if !r.hasPending() {
 		return 0
@@ -211,7 +218,11 @@ func (r *replica) proposeAll(p *plan, budget int) (cost int) {
 		return 0
 	}
 	for r.hasPending() && cost < budget && !r.stuck && !r.blocked && !r.writer.holding() {
-		size := r.proposeOne(p)
+		admitted := r.pacer.admitted(r.pending[r.next:], r.raft.commit)
+		if len(admitted) == 0 {
+			break
+		}
+		size := r.proposeOne(p, admitted)
 		if r.halted != nil || !r.lead.active() {
 			break
 		}
@@ -222,9 +233,9 @@ func (r *replica) proposeAll(p *plan, budget int) (cost int) {
 
 // proposeOne makes one entry and returns its size. If it cannot, it refuses the proposals, sets stuck or blocked, or
 // halts the replica.
-func (r *replica) proposeOne(p *plan) int {
+func (r *replica) proposeOne(p *plan, pending []proposal) int {
 	index, lead := r.log.Last().Index+1, r.lead.refs.Load()
-	n, size := p.build(r.pending[r.next:], lead, index, r.marks.Committed)
+	n, size := p.build(pending, lead, index, r.marks.Committed)
 	if err := r.log.Reserve(p.app.Size()); err != nil {
 		p.discard()
 		switch {
@@ -339,7 +350,9 @@ func (r *replica) write(a *logAppend) bool {
 		}
 		for _, q := range list {
 			r.accept(q, a.planned.term, a.planned.index)
-			r.sender.sendBodies(q.batch.Items)
+		}
+		if r.lead.active() {
+			r.pacer.sendBodies(a.planned.index, list)
 		}
 		clear(list)
 	}
@@ -443,7 +456,7 @@ func (r *replica) beginTask() {
 		r.submit(r.log.HardStateJob(h.want).Run, &h.end)
 	}
 	if r.running() {
-		r.bodies.beginFetch()
+		r.bodies.beginFetch(r.host)
 	}
 	if r.phase != phaseOpen && h.running != 0 {
 		return
@@ -461,5 +474,5 @@ func (r *replica) canWrite() bool {
 	if !r.running() || r.bodies.committing() {
 		return false
 	}
-	return r.hasPending() && !r.stuck && !r.blocked && !r.writer.holding() || r.raft.hasReady()
+	return r.hasPending() && !r.stuck && !r.blocked && !r.pacer.waiting && !r.writer.holding() || r.raft.hasReady()
 }

@@ -107,23 +107,3 @@ func (s *sender) sendGoodbye(now int64) {
 		}
 	}
 }
-
-// sendBodies sends the inline bodies of a written proposal to every other member.
-func (s *sender) sendBodies(items []Item) {
-	for i := range items {
-		it := &items[i]
-		if !it.HasBody || it.Large != nil {
-			continue
-		}
-		var data []byte
-		s.members.otherNodes(func(n NodeID) {
-			if data == nil {
-				data = s.out.add(func(dst []byte) []byte {
-					return codec.AppendBody(dst, it.Body.Ref, it.Body.Digest, it.Inline)
-				})
-			}
-			g := s.out.to(n)
-			g.payload = append(g.payload, Frame{Group: s.group, Data: data})
-		})
-	}
-}

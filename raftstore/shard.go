@@ -54,7 +54,7 @@ const (
 func (w workSet) routine() bool { return w != 0 && w&workOther == 0 }
 
 func newShard(h *Host, id int) *shard {
-	return &shard{host: h, id: id, signal: make(chan struct{}, 1)}
+	return &shard{host: h, id: id, signal: make(chan struct{}, 1), out: outbox{shard: id}}
 }
 
 // Wake implements fsync.Waker: a flush has ended or a log is poisoned. The next round reads the state from the logs, so
@@ -160,6 +160,7 @@ func (s *shard) round() bool {
 	}
 	s.requeue(s.groups[served:])
 	s.requeue(s.groups[:served])
+	s.out.grantTurns(s.host)
 	s.pruneLists(ticks, flushed)
 	s.plan.reset()
 	return true

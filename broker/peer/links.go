@@ -38,7 +38,10 @@ type Links struct {
 	byKey    map[endpoint.Fingerprint]*link // guarded by mu
 }
 
-var _ raftstore.Transport = (*Links)(nil)
+var (
+	_ raftstore.Transport         = (*Links)(nil)
+	_ raftstore.PayloadBacklogger = (*Links)(nil)
+)
 
 // hellosMax limits the concurrent incoming handshakes of one peer.
 const hellosMax = 4
@@ -256,6 +259,14 @@ func (l *Links) Payload(to raftstore.NodeID, shard int, frames []raftstore.Frame
 	if p := l.pairTo(to, len(frames)); p != nil {
 		p.shard(shard).send(frames)
 	}
+}
+
+// PayloadBacklog implements raftstore.PayloadBacklogger.
+func (l *Links) PayloadBacklog(to raftstore.NodeID, shard int) int {
+	if p := l.pairTo(to, 0); p != nil {
+		return p.shard(shard).backlog()
+	}
+	return 0
 }
 
 // Stream implements raftstore.Transport. ctx limits only the opening of the stream. The error is a *DownError, or that

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 
 	"github.com/quic-go/quic-go"
@@ -21,21 +22,30 @@ const (
 	payloadBytes  = 256 << 10
 )
 
-// shardQueue sends the payload frames of one shard in order, on a stream of its own. It drops frames when it is full;
-// the receiver then requests the missing bodies.
+// shardQueue sends the payload frames of one shard in order, on a stream of its own. A host paces itself by the backlog.
+// If the queue is full nevertheless, it drops frames, and the receiver requests the missing bodies.
 type shardQueue struct {
 	p *pair
 
 	mu      sync.Mutex
-	dead    bool   // guarded by mu
-	running bool   // guarded by mu; the writer goroutine is running
-	next    []byte // guarded by mu; frames that wait
-	frames  uint64 // guarded by mu; in next
-	writing int    // guarded by mu; bytes that are being written
+	dead    bool            // guarded by mu
+	running bool            // guarded by mu; the writer goroutine is running
+	chunks  []*payloadChunk // guarded by mu; frames that wait, oldest first
+	bytes   int             // guarded by mu; of chunks, and of the chunk that is being written
 
 	stream *quic.SendStream // owned by the writer goroutine
-	spare  []byte           // owned by the writer goroutine
 }
+
+// payloadChunk holds whole frames for one write. Chunks are pooled, so that a queue neither copies its frames when it
+// grows nor keeps memory when it is idle.
+type payloadChunk struct {
+	data   []byte
+	frames uint64
+}
+
+const payloadChunkBytes = 2 * (payloadHead + raftstore.PayloadFrameMax)
+
+var payloadChunks = sync.Pool{New: func() any { return &payloadChunk{data: make([]byte, 0, payloadChunkBytes)} }}
 
 // payloadStreams returns how many payload streams the peer allows. A peer that does not know this node's address
 // applies a client's limits, which shows in the smaller window of its hello.
@@ -73,42 +83,68 @@ func (q *shardQueue) send(frames []raftstore.Frame) {
 		switch {
 		case len(f.Data) > raftstore.MediumFrameMax || f.Group == 0:
 			count.tooLarge.Add(1)
-		case len(q.next)+q.writing+payloadHead+len(f.Data) > limit:
+		case q.bytes+payloadHead+len(f.Data) > limit:
 			count.payload.Add(1)
 		default:
-			q.next = be.AppendUint64(q.next, uint64(f.Group))
-			q.next = be.AppendUint32(q.next, uint32(len(f.Data)))
-			q.next = append(q.next, f.Data...)
-			q.frames++
+			q.add(f)
 		}
 	}
-	if !q.running && len(q.next) > 0 {
+	if !q.running && len(q.chunks) > 0 {
 		q.running = true
 		q.p.link.links.work.Go(q.run)
 	}
 }
 
+// add queues one frame. The caller holds mu.
+func (q *shardQueue) add(f raftstore.Frame) {
+	size := payloadHead + len(f.Data)
+	if n := len(q.chunks); n == 0 || len(q.chunks[n-1].data)+size > payloadChunkBytes {
+		q.chunks = append(q.chunks, payloadChunks.Get().(*payloadChunk))
+	}
+	c := q.chunks[len(q.chunks)-1]
+	c.data = be.AppendUint64(c.data, uint64(f.Group))
+	c.data = be.AppendUint32(c.data, uint32(len(f.Data)))
+	c.data = append(c.data, f.Data...)
+	c.frames++
+	q.bytes += size
+}
+
+// backlog returns the bytes that count against the queue's limit.
+func (q *shardQueue) backlog() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.bytes
+}
+
 func (q *shardQueue) run() {
-	for {
-		q.mu.Lock()
-		q.writing = 0
-		if len(q.next) == 0 || q.dead {
-			q.running = false
-			q.mu.Unlock()
+	for written := 0; ; {
+		c := q.next(written)
+		if c == nil {
 			return
 		}
-		buf, frames := q.next, q.frames
-		q.next, q.frames, q.writing = q.spare[:0], 0, len(buf)
-		q.mu.Unlock()
-		if err := q.write(buf, frames); err != nil {
-			q.p.link.count.failed.Add(frames)
+		if err := q.write(c.data, c.frames); err != nil {
+			q.p.link.count.failed.Add(c.frames)
 			q.p.fail(Stopping) // the connection has ended, or the peer has stopped reading
 			q.end()
+			continue
 		}
-		if q.spare = buf; cap(buf) > batchKept {
-			q.spare = nil
-		}
+		written = len(c.data)
+		c.data, c.frames = c.data[:0], 0
+		payloadChunks.Put(c)
 	}
+}
+
+// next takes the written bytes off the backlog and returns the oldest chunk. With nil, the writer goroutine must exit.
+func (q *shardQueue) next(written int) *payloadChunk {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.chunks) == 0 {
+		q.running, q.bytes = false, 0
+		return nil
+	}
+	c := q.chunks[0]
+	q.chunks, q.bytes = slices.Delete(q.chunks, 0, 1), q.bytes-written
+	return c
 }
 
 func (q *shardQueue) write(buf []byte, frames uint64) (err error) {
@@ -129,7 +165,7 @@ func (q *shardQueue) end() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.dead = true
-	q.next = nil
+	q.chunks = nil
 }
 
 // servePayload reads the payload stream of a shard until the connection ends.

@@ -236,6 +236,9 @@ func TestPayloadKeepsOrderAndDropsWhatDoesNotFit(t *testing.T) {
 		a.links.Payload(2, 0, []raftstore.Frame{{Group: 1, Data: body}})
 		a.links.Payload(2, 1, []raftstore.Frame{frame(2, fmt.Sprint(i))})
 	}
+	if got := a.links.PayloadBacklog(2, 0); got > 512<<10 {
+		t.Errorf("a backlog of %d bytes exceeds the limit", got)
+	}
 	b.got.mu.Unlock()
 	dropped := a.stats(b).Drops.Payload
 	if dropped == 0 {
@@ -257,6 +260,27 @@ func TestPayloadKeepsOrderAndDropsWhatDoesNotFit(t *testing.T) {
 	}
 	a.links.Payload(2, 0, []raftstore.Frame{{Group: 3, Data: make([]byte, raftstore.MediumFrameMax)}})
 	b.got.until(t, "the largest", func() bool { return len(b.got.payload[3]) == 1 })
+}
+
+// A sender that stays below the limit by the backlog loses nothing, also while the receiver does not read.
+func TestPayloadBacklogPreventsDrops(t *testing.T) {
+	const limit, size = 512 << 10, 60_000
+	r := newRig(t, 2, func(o *Options) { o.PayloadBytes = limit })
+	a, b := r.nodes[0], r.nodes[1]
+	r.meet()
+	b.got.mu.Lock() // blocks the receiver
+	sent := 0
+	for ; sent < 1000 && a.links.PayloadBacklog(2, 0)+payloadHead+size <= limit; sent++ {
+		a.links.Payload(2, 0, []raftstore.Frame{{Group: 1, Data: make([]byte, size)}})
+	}
+	b.got.mu.Unlock()
+	if other := a.links.PayloadBacklog(2, 1); sent < limit/size || sent == 1000 || other != 0 {
+		t.Fatalf("the backlog was full after %d frames; another shard has %d bytes", sent, other)
+	}
+	b.got.until(t, "all frames", func() bool { return len(b.got.payload[1]) == sent })
+	if got := a.stats(b).Drops.Payload; got != 0 {
+		t.Errorf("%d frames were dropped", got)
+	}
 }
 
 // A heartbeat frame that waits is replaced by a newer one.

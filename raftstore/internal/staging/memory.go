@@ -11,7 +11,21 @@ import (
 type Budget struct {
 	Limit int64
 	used  atomic.Int64
+	// arrived says that a body has arrived since the last Tick, and flowing that one arrived in the tick before.
+	arrived, flowing atomic.Bool
 }
+
+// Tick is called once per tick of the node.
+func (b *Budget) Tick() { b.flowing.Store(b.arrived.Swap(false)) }
+
+func (b *Budget) noteArrival() {
+	if b != nil && !b.arrived.Load() {
+		b.arrived.Store(true)
+	}
+}
+
+// receiving reports whether inline bodies are arriving for any replica of the node.
+func (b *Budget) receiving() bool { return b != nil && b.flowing.Load() }
 
 // guaranteedBytes is what each holder may use however full the budget is, so that no group can starve another. It fits
 // the bodies of any one entry.
@@ -50,7 +64,7 @@ func (a *Area) reserve(it *item) bool {
 			a.drop(victim)
 		default: // an inline body; its claim stays, so it is requested again
 			a.release(victim)
-			victim.claim.inFlight, victim.claim.due = false, a.tick+retryTicks
+			victim.claim.inFlight, victim.claim.expected, victim.claim.due = false, false, a.tick+retryTicks
 		}
 	}
 }

@@ -17,6 +17,10 @@ const (
 	retryLargeTicks = 20
 	// inFlightBytes limits the inline bytes that are requested and have not arrived. codec.RefsMax limits the count.
 	inFlightBytes = 1 << 20
+	// queuedTicks is added to the wait for an inline body while other bodies are arriving. It may be queued after them.
+	queuedTicks = 6
+	// requestsMax limits the unanswered calls of Requests, so that they fit the responder's queue.
+	requestsMax = 8
 	// looseBytes is the size assumed for a body of unknown length.
 	looseBytes = 16 << 10
 )
@@ -30,6 +34,8 @@ type claim struct {
 
 	asked    []base.NodeID // every node that was asked
 	inFlight bool          // the last request has no response yet
+	expected bool          // it was never requested, and the leader is believed to send it
+	request  int           // the value of Area.requests at the last request
 	due      uint64        // tick of the next request
 	turn     int           // number of requests so far; selects the next node
 	left     int           // nodes not yet asked in this pass over all nodes
@@ -37,7 +43,7 @@ type claim struct {
 
 // tryNext schedules a request to the next node: at once, or after a pause if a whole pass has failed.
 func (c *claim) tryNext(now uint64) {
-	c.inFlight, c.due = false, now
+	c.inFlight, c.expected, c.due = false, false, now
 	if c.left == 0 && len(c.asked) > 0 {
 		c.due += retryTicks
 	}
@@ -72,16 +78,22 @@ func (a *Area) Requests(leader base.NodeID, others []base.NodeID) (list []Reques
 	if leader != 0 {
 		nodes = slices.Insert(nodes, 0, leader)
 	}
-	count, bytes := a.inFlight()
+	a.position.behind = false
+	count, bytes, requests := a.inFlight()
+	if requests >= requestsMax {
+		return nil
+	}
+	a.requests++
 	for it := range a.claimed.all {
 		if len(nodes) == 0 || count >= codec.RefsMax || bytes >= inFlightBytes {
 			break
 		}
 		c := it.claim
-		if it.Arrived() || a.tick < c.due || c.body.Large && a.o.Streaming(it.ref) {
+		if it.Arrived() || a.waits(c) || c.body.Large && a.o.Streaming(it.ref) {
 			continue
 		}
 		to := c.ask(nodes, a.tick)
+		c.request = a.requests
 		count++
 		bytes += c.cost()
 		i := slices.IndexFunc(list, func(r Request) bool { return r.To == to })
@@ -100,7 +112,7 @@ func (c *claim) ask(nodes []base.NodeID, now uint64) base.NodeID {
 		c.left = len(nodes)
 	}
 	c.left--
-	c.inFlight, c.due = true, now+retryTicks
+	c.inFlight, c.expected, c.due = true, false, now+retryTicks
 	if c.body.Large {
 		c.due = now + retryLargeTicks
 	}
@@ -110,13 +122,28 @@ func (c *claim) ask(nodes []base.NodeID, now uint64) base.NodeID {
 	return to
 }
 
+// waits reports whether it is too early to request a body.
+func (a *Area) waits(c *claim) bool {
+	if (c.expected || c.inFlight && !c.body.Large) && a.o.Budget.receiving() {
+		return a.tick < c.due+queuedTicks
+	}
+	return a.tick < c.due
+}
+
 // inFlight sums up the requests that are neither answered nor timed out.
-func (a *Area) inFlight() (count int, bytes int64) {
+func (a *Area) inFlight() (count int, bytes int64, requests int) {
+	last := 0
 	for it := range a.claimed.all {
-		if c := it.claim; c.inFlight && !it.Arrived() && a.tick < c.due {
-			count++
-			bytes += c.cost()
+		c := it.claim
+		if !c.inFlight || it.Arrived() || !a.waits(c) {
+			continue
+		}
+		count++
+		bytes += c.cost()
+		if c.request != last && !c.body.Large {
+			last = c.request
+			requests++
 		}
 	}
-	return count, bytes
+	return count, bytes, requests
 }

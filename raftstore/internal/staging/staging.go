@@ -61,6 +61,8 @@ type Area struct {
 	bytes      int64    // of all inline bodies
 	files      int      // large bodies in unclaimed
 	mismatches map[base.NodeID]uint64
+	position   streamPosition
+	requests   int // made so far
 }
 
 // Content is what has arrived for a reference: an inline body, a large body, a tombstone, or nothing.
@@ -115,7 +117,12 @@ func (a *Area) readyBody(i segment.Index, c segment.Commit) bool {
 		return true
 	}
 	if it != nil || a.claimed.len < a.countMax { // otherwise earlier claims are served first
-		a.claim(it, i, c)
+		if fresh := a.claim(it, i, c); fresh != nil {
+			fresh.expected = !c.Large
+		}
+		if !arrived && !c.Large {
+			a.position.missing(a.items[c.Ref].claim, a.tick)
+		}
 	}
 	return arrived
 }
@@ -201,7 +208,9 @@ func (a *Area) Take(e *segment.Entry, batch *wal.Append) {
 		return
 	}
 	err := segment.EachCommit(e.Data, func(c segment.Commit) error {
-		a.TakeBody(c.Ref, batch)
+		if a.TakeBody(c.Ref, batch); !c.Large {
+			a.position.taken = c.Ref
+		}
 		return nil
 	})
 	if err != nil {
@@ -252,6 +261,10 @@ func (a *Area) drop(it *item) {
 
 // PutBody stages an inline body whose digest d has been verified. It reports whether the body was accepted.
 func (a *Area) PutBody(from base.NodeID, ref segment.BodyRef, d segment.Digest, payload []byte) bool {
+	a.o.Budget.noteArrival()
+	if a.position.pass(ref); a.position.duplicate(ref) && a.items[ref] == nil {
+		return false
+	}
 	return a.put(&item{ref: ref, from: from, Content: Content{Inline: true, Digest: d, Payload: payload}})
 }
 
@@ -270,8 +283,10 @@ func (a *Area) PutSettled(from base.NodeID, ref segment.BodyRef, at segment.Inde
 	return a.put(&item{ref: ref, from: from, Content: Content{Settled: at}})
 }
 
-// PutAbsent records that the node that was asked cannot provide a body, so that the next node is asked.
+// PutAbsent records that the node that was asked cannot provide a body, so that the next node is asked. A leader
+// also says so unasked, of the last body that it has skipped.
 func (a *Area) PutAbsent(ref segment.BodyRef) {
+	a.position.pass(ref)
 	if it := a.items[ref]; it != nil && it.claim != nil && it.claim.inFlight && !it.Arrived() {
 		it.claim.tryNext(a.tick)
 	}

@@ -40,7 +40,7 @@ type Event struct {
 
 const (
 	// queueEventsMax and queueBytesMax limit the events that peers can cause at will.
-	queueEventsMax = 4096
+	queueEventsMax = 8192
 	queueBytesMax  = 4 << 20
 	// wakeEvents is how many such events wake the shard even though nothing waits for a body.
 	wakeEvents = 64

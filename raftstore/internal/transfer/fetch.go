@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"errors"
+	"slices"
 
 	"weida/fsync"
 	"weida/raftstore/internal/base"
@@ -12,16 +13,19 @@ import (
 )
 
 const (
-	// fetchQueueMax limits the queued requests of one replica. A dropped request is repeated by its sender.
+	// fetchQueueMax limits the queued requests from one node. A dropped request is repeated by its sender.
 	fetchQueueMax = 16
+	// fetchWaitTicks is how long a request may wait for its link. The requester then asks again, so a later response
+	// would be a duplicate.
+	fetchWaitTicks = 5
 	// fetchBytes limits the inline bytes that one worker job reads.
 	fetchBytes = 1 << 20
 )
 
 // Fetcher queues the requests of other replicas for bodies, and serves one at a time. Only the shard uses it.
 //
-//	Add ─▶ Next ─▶ Request.Read, on a worker ─▶ Done ─▶ Fetched.Responses: body, settled and absent frames
-//	                                                 └▶ Fetched.Large: bodies to stream
+//	Add ─▶ NextFor ─▶ Request.Read, on a worker ─▶ Done ─▶ Fetched.Responses: body, settled and absent frames
+//	                                                    └▶ Fetched.Large: bodies to stream
 type Fetcher struct {
 	queue   []Request
 	running bool
@@ -29,35 +33,72 @@ type Fetcher struct {
 
 // Request is one node's request for bodies.
 type Request struct {
-	From  base.NodeID
-	Wants []codec.Want
+	From   base.NodeID
+	Wants  []codec.Want
+	waited int // ticks
 }
 
-// Add queues a request. It returns false if the queue is full.
+// ResponseBytes returns an upper bound on the bytes of the frames that answer one Read of the request.
+func (r Request) ResponseBytes() int {
+	const frameBytes = 64 // exceeds the heads of a body's frame
+	bodies := int64(0)
+	for _, w := range r.Wants {
+		switch {
+		case w.Body.Large:
+		case w.Loose:
+			bodies += segment.InlineMax
+		default:
+			bodies += min(w.Body.Length, segment.InlineMax)
+		}
+	}
+	return int(min(bodies, fetchBytes+segment.InlineMax)) + len(r.Wants)*frameBytes
+}
+
+// Add queues a request. It returns false if too many from that node are queued.
 func (f *Fetcher) Add(r Request) bool {
-	if len(f.queue) >= fetchQueueMax {
+	queued := 0
+	for i := range f.queue {
+		if f.queue[i].From == r.From {
+			queued++
+		}
+	}
+	if queued >= fetchQueueMax {
 		return false
 	}
 	f.queue = append(f.queue, r)
 	return true
 }
 
-// Next dequeues a request, unless the previous one is not yet Done.
-func (f *Fetcher) Next() (Request, bool) {
-	if f.running || len(f.queue) == 0 {
+// NextFor dequeues the oldest request from a node that ready accepts, unless the previous one is not yet Done.
+func (f *Fetcher) NextFor(ready func(base.NodeID) bool) (Request, bool) {
+	if f.running {
 		return Request{}, false
 	}
-	r := f.queue[0]
-	f.queue[0] = Request{}
-	if f.queue = f.queue[1:]; len(f.queue) == 0 {
+	i := slices.IndexFunc(f.queue, func(r Request) bool { return ready(r.From) })
+	if i < 0 {
+		return Request{}, false
+	}
+	r := f.queue[i]
+	if f.queue = slices.Delete(f.queue, i, i+1); len(f.queue) == 0 {
 		f.queue = nil
 	}
 	f.running = true
 	return r, true
 }
 
-// Running reports whether a request is between Next and Done.
-func (f *Fetcher) Running() bool { return f.running }
+// Tick advances time by n ticks, and drops the requests that have waited too long while none was running.
+func (f *Fetcher) Tick(n int) {
+	if f.running {
+		return
+	}
+	for i := range f.queue {
+		f.queue[i].waited += n
+	}
+	f.queue = slices.DeleteFunc(f.queue, func(r Request) bool { return r.waited > fetchWaitTicks })
+}
+
+// Busy reports whether a request is queued, or between NextFor and Done.
+func (f *Fetcher) Busy() bool { return f.running || len(f.queue) > 0 }
 
 // Done ends the running request, and queues the part of it that was not read.
 func (f *Fetcher) Done(result *Fetched) {

@@ -8,6 +8,7 @@ import (
 
 	"weida/fsync"
 	"weida/fsync/memfs"
+	"weida/raftstore/internal/base"
 	"weida/raftstore/internal/codec"
 	"weida/raftstore/internal/fixture"
 	"weida/raftstore/internal/staging"
@@ -183,10 +184,10 @@ func TestFetchBounds(t *testing.T) {
 	if f.Add(Request{From: 1}) {
 		t.Fatal("no bound")
 	}
-	if _, ok := f.Next(); !ok {
+	if _, ok := f.NextFor(func(base.NodeID) bool { return true }); !ok {
 		t.Fatal("nothing to do")
 	}
-	if _, ok := f.Next(); ok {
+	if _, ok := f.NextFor(func(base.NodeID) bool { return true }); ok {
 		t.Fatal("two jobs of one group")
 	}
 	var job Request
