@@ -74,6 +74,7 @@ var layerTable = []layer{
 		"github.com/HdrHistogram/hdrhistogram-go github.com/spf13/cobra golang.org/x/sys/unix golang.org/x/sync/errgroup",
 		"",
 	},
+	{"bench/nats", "bench/internal/load", "github.com/nats-io/nats.go golang.org/x/sync/errgroup", ""},
 	{"internal/testseed", "", "", ""},
 	{"fuzz", "fuzz broker raftstore wal segment fsync", "*", ""},
 }

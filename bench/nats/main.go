@@ -1,0 +1,60 @@
+// Command nats is the driver of NATS JetStream for `bench sweep --rival nats`, which builds and starts it. It is a
+// module of its own, so that weida does not depend on NATS.
+//
+//	nats child nats-always|nats-default --dir DIR QUEUES
+//
+// It runs the nats-server binary in its own directory.
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"time"
+
+	"weida/bench/internal/load"
+)
+
+// setupTimeout limits the start of the cluster with its streams, and the opening of a session.
+const setupTimeout = 5 * time.Minute
+
+func main() {
+	if err := run(os.Args[1:]); err != nil {
+		fmt.Fprintln(os.Stderr, "nats:", err)
+		os.Exit(1)
+	}
+}
+
+func run(args []string) (err error) {
+	if len(args) != 5 || args[0] != "child" || args[1] != "nats-always" && args[1] != "nats-default" {
+		return errors.New("this is a part of the benchmark; run `go run ./bench sweep --rival nats`")
+	}
+	flush, dir := args[1] == "nats-always", args[3]
+	queues, err := strconv.Atoi(args[4])
+	if err != nil {
+		return err
+	}
+	nodes, err := startServers(dir, flush)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("%w\n%s", err, nodes.lastLogLines())
+		}
+		nodes.kill()
+	}()
+	ctx, cancel := context.WithTimeout(context.Background(), setupTimeout)
+	defer cancel()
+	d := &driver{nodes: nodes, queues: queues}
+	defer d.close()
+	if err := d.connect(ctx); err != nil {
+		return err
+	}
+	if err := d.createStreams(ctx); err != nil {
+		return err
+	}
+	return load.Serve(os.Stdin, os.Stdout, d, queues, "nats-server "+d.conns[0].nats.ConnectedServerVersion())
+}
