@@ -1,8 +1,11 @@
 package main
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -10,6 +13,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
 )
 
 // sweepOptions are the flags of `bench sweep`.
@@ -25,6 +29,9 @@ type sweepOptions struct {
 	runs           int
 	warm, duration time.Duration
 	profile        string
+
+	from, save, plot string // paths
+	gate             bool
 }
 
 func sweepCommand() *cobra.Command {
@@ -44,6 +51,7 @@ The default plan has four parts:
 
 --queues, --sizes, --in-flight and --consume describe other points instead.`,
 		Example: `  bench sweep --rival nats --plot sweep.svg --save sweep.json
+  bench sweep --from sweep.json --plot sweep.svg
   bench sweep --plan sizes,window --runs 1
   bench sweep --queues 16,1000 --sizes 256,4KB --rival ./older-bench --profile profiles`,
 		Args: cobra.NoArgs,
@@ -62,6 +70,10 @@ The default plan has four parts:
 	f.DurationVar(&o.duration, "duration", 2*time.Second, "measured time of a pass")
 	f.DurationVar(&o.warm, "warm-up", 500*time.Millisecond, "load before the measured time")
 	f.StringVar(&o.profile, "profile", "", "write CPU profiles of weida's nodes and client in the last run to `DIR`")
+	f.StringVar(&o.plot, "plot", "", "also draw the report as SVG in `FILE`")
+	f.StringVar(&o.save, "save", "", "also write the report as JSON to `FILE`")
+	f.StringVar(&o.from, "from", "", "measure nothing, and read the report from the JSON in `FILE`")
+	f.BoolVar(&o.gate, "gate", false, "exit with status 1 if a target is missed; only the default plan has targets")
 	o.addFlags(c)
 	return c
 }
@@ -85,6 +97,75 @@ func (o sweepOptions) plan(changed func(flag string) bool) ([]workload, error) {
 }
 
 func runSweep(c *cobra.Command, o sweepOptions) error {
+	for _, path := range []string{o.plot, o.save} {
+		if err := checkWritable(path); err != nil {
+			return err
+		}
+	}
+	if o.from == "" {
+		return measureSweep(c, o)
+	}
+	if i := slices.IndexFunc(measuringFlags, c.Flags().Changed); i >= 0 {
+		return fmt.Errorf("--from measures nothing, so --%s has no effect", measuringFlags[i])
+	}
+	r, err := readSweep(o.from)
+	if err != nil {
+		return fmt.Errorf("--from: %w", err)
+	}
+	return o.write(c.OutOrStdout(), r)
+}
+
+// measuringFlags are the flags that describe a measurement.
+var measuringFlags = strings.Fields("plan queues sizes in-flight consume rival runs duration warm-up profile")
+
+// checkWritable returns an error if the report could not be written to path, so that no measurement is lost.
+func checkWritable(path string) error {
+	if path == "" {
+		return nil
+	}
+	if info, err := os.Stat(path); err == nil && info.IsDir() {
+		return fmt.Errorf("cannot write %s: it is a directory", path)
+	}
+	if err := unix.Access(filepath.Dir(path), unix.W_OK); err != nil {
+		return fmt.Errorf("cannot write %s: %w", path, err)
+	}
+	return nil
+}
+
+// readSweep reads a report that a sweep wrote as JSON.
+func readSweep(path string) (*report, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	var r report
+	if err := json.Unmarshal(text, &r); err != nil {
+		return nil, fmt.Errorf("%s is not a report in JSON: %w", path, err)
+	}
+	if r.Sweep == nil || len(r.Sweep.Points) == 0 {
+		return nil, fmt.Errorf("%s holds no points of a sweep", path)
+	}
+	return &r, nil
+}
+
+// write checks the targets, writes the requested files and prints the report.
+func (o sweepOptions) write(out io.Writer, r *report) error {
+	r.checkSweep()
+	var errs []error
+	if o.save != "" {
+		var text bytes.Buffer
+		errs = append(errs, r.writeJSON(&text), os.WriteFile(o.save, text.Bytes(), 0o644))
+	}
+	if o.plot != "" {
+		errs = append(errs, os.WriteFile(o.plot, r.plot(), 0o644))
+	}
+	if o.gate && len(r.Gates) == 0 {
+		errs = append(errs, errors.New("--gate: no point has a target; use the default plan and --rival nats"))
+	}
+	return errors.Join(append(errs, r.finish(out, o.output, o.gate))...)
+}
+
+func measureSweep(c *cobra.Command, o sweepOptions) error {
 	plan, err := o.plan(c.Flags().Changed)
 	if err != nil {
 		return err
@@ -116,5 +197,5 @@ func runSweep(c *cobra.Command, o sweepOptions) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(failure, r.finish(c.OutOrStdout(), o.output, false))
+	return errors.Join(failure, o.write(c.OutOrStdout(), r))
 }

@@ -10,10 +10,11 @@ import (
 
 // sweep is the result of `bench sweep`.
 type sweep struct {
-	Seconds float64           `json:"pass_seconds"`
-	Rivals  map[string]string `json:"rival_versions,omitempty"`
-	Points  []sweepPoint      `json:"points"`
-	Falls   []fall            `json:"largest_falls,omitempty"`
+	Seconds  float64           `json:"pass_seconds"`
+	Rivals   map[string]string `json:"rival_versions,omitempty"`
+	Points   []sweepPoint      `json:"points"`
+	Falls    []fall            `json:"largest_falls,omitempty"`
+	Repeated []string          `json:"repeated,omitempty"` // failures of a rival, after which its passes ran again
 }
 
 // sweepPoint holds each broker's figures for one workload.
@@ -57,7 +58,7 @@ func (p sweepPoint) row(broker string) (sweepRow, bool) {
 
 // summary returns the points for which weida has at least one pass.
 func (s *sweepRun) summary(plan []workload, brokers []*sweepBroker) *sweep {
-	result := &sweep{Seconds: s.o.duration.Seconds(), Rivals: make(map[string]string)}
+	result := &sweep{Seconds: s.o.duration.Seconds(), Rivals: make(map[string]string), Repeated: s.repeated}
 	for _, w := range plan {
 		if len(s.passes[passKey{weidaName, w}]) == 0 {
 			continue
@@ -181,6 +182,9 @@ func (r *report) sweepTables(w io.Writer) error {
 	}
 	fmt.Fprint(w, "\nµs: CPU time per message. /round: messages per flush round of one node. "+
 		"/flush: messages per flush of the disk.\n")
+	for _, failure := range s.Repeated {
+		fmt.Fprintf(w, "Repeated after a failure: %s\n", failure)
+	}
 	if others > othersMax {
 		fmt.Fprintf(w, "Other programs and the kernel's threads used up to %.0f %% of the CPU time.\n", 100*others)
 	}

@@ -49,9 +49,10 @@ func schedule(plan []workload, brokers []*sweepBroker, runs int) (steps []sweepS
 
 // sweepRun runs the steps of a sweep and collects their passes.
 type sweepRun struct {
-	o      sweepOptions
-	dir    string
-	passes map[passKey][]sweepPass
+	o        sweepOptions
+	dir      string
+	passes   map[passKey][]sweepPass
+	repeated []string // the failures after which a step ran again
 }
 
 type passKey struct {
@@ -69,7 +70,13 @@ func (s *sweepRun) run(steps []sweepStep, out io.Writer) error {
 	p := newProgress(out, steps, s.o.warm+s.o.duration)
 	defer p.clear()
 	for _, step := range steps {
-		if err := s.runStep(step, p); err != nil {
+		err := s.runStep(step, p)
+		if err != nil && step.broker.isNATS() {
+			// A failure of the rival says nothing about weida, and would cost the rest of a long run.
+			s.repeated = append(s.repeated, fmt.Sprintf("%s, %v: %v", step.broker.name, step.points[0], err))
+			err = s.runStep(step, p)
+		}
+		if err != nil {
 			return fmt.Errorf("%s, %v: %w", step.broker.name, step.points[0], err)
 		}
 		p.finishStep()
@@ -90,6 +97,7 @@ func (s *sweepRun) runStep(step sweepStep, p *progress) (err error) {
 	}
 	step.broker.version = ready.Version
 	m := &meter{pids: ready.Pids, client: driver.pid(), dir: dir}
+	var passes []sweepPass
 	for i, w := range step.points {
 		if i > 0 {
 			p.show(w)
@@ -98,17 +106,23 @@ func (s *sweepRun) runStep(step sweepStep, p *progress) (err error) {
 		if err != nil {
 			return driver.abort(err)
 		}
-		key := passKey{step.broker.name, w}
-		s.passes[key] = append(s.passes[key], sweepPass{result, m.used()})
+		passes = append(passes, sweepPass{result, m.used()})
 	}
-	return driver.stop()
+	if err := driver.stop(); err != nil {
+		return err
+	}
+	for i, w := range step.points {
+		key := passKey{step.broker.name, w}
+		s.passes[key] = append(s.passes[key], passes[i])
+	}
+	return nil
 }
 
 func (s *sweepRun) spec(step sweepStep, w workload) load.Spec {
 	spec := load.Spec{Bytes: w.Bytes, InFlight: w.InFlight, Consume: w.Consume, Warm: s.o.warm, Duration: s.o.duration}
 	if s.o.profile != "" && step.run == s.o.runs {
 		size := new(sizeFlag(w.Bytes))
-		spec.Profile = filepath.Join(s.o.profile, fmt.Sprintf("%s-%s-%d-%s", step.broker.name, w.Part, w.Queues, size))
+		spec.Profile = filepath.Join(s.o.profile, fmt.Sprintf("%s-%s-%d-%v", step.broker.name, w.Part, w.Queues, size))
 	}
 	return spec
 }

@@ -1,0 +1,115 @@
+package load
+
+import (
+	"bytes"
+	"compress/flate"
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// fakeBroker answers each message after a moment, and records what it saw.
+type fakeBroker struct {
+	refuse error // the answer to every message
+	verify error // the result of Verify
+
+	mu             sync.Mutex
+	settled        func() // nil without consumers
+	perQueue       []int64
+	inFlight, most int
+	verified       int64
+}
+
+func (b *fakeBroker) Pids() []int  { return nil }
+func (b *fakeBroker) Close() error { return nil }
+
+func (b *fakeBroker) Open(_ context.Context, s Spec, e Events) (Session, error) {
+	if s.Consume {
+		b.settled = e.Settled
+	}
+	return b, nil
+}
+
+func (b *fakeBroker) Send(_ context.Context, queue int, _ []byte, done func(error)) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.perQueue[queue]++
+	b.inFlight++
+	b.most = max(b.most, b.inFlight)
+	time.AfterFunc(time.Millisecond, func() {
+		b.mu.Lock()
+		b.inFlight--
+		b.mu.Unlock()
+		done(b.refuse)
+		if b.settled != nil {
+			b.settled()
+		}
+	})
+	return nil
+}
+
+func (b *fakeBroker) Verify(_ context.Context, published int64) (float64, error) {
+	b.verified = published
+	return float64(published), b.verify
+}
+
+// TestRun checks the limit in flight, that every queue gets messages, and the count that the broker must confirm.
+func TestRun(t *testing.T) {
+	for _, c := range []struct {
+		queues int
+		spec   Spec
+	}{
+		{1, Spec{Bytes: 256, InFlight: 8}},
+		{4, Spec{Bytes: 256, InFlight: 8, Consume: true}},
+		{10, Spec{Bytes: 256, InFlight: 4}},
+		{10, Spec{Bytes: streamedMin, InFlight: 4}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			b, marks := &fakeBroker{perQueue: make([]int64, c.queues)}, 0
+			c.spec.Duration = 20 * time.Millisecond
+			r, err := Run(t.Context(), b, c.queues, c.spec, func() error { marks++; return nil })
+			if err != nil {
+				t.Fatal(err)
+			}
+			var sent int64
+			for _, n := range b.perQueue {
+				sent += n
+			}
+			if b.most != c.spec.InFlight || b.inFlight != 0 || slices.Min(b.perQueue) == 0 || b.verified != sent {
+				t.Errorf("%+v: %+v", c, b)
+			}
+			if marks != 2 || r.Messages == 0 || r.Messages >= sent || r.P99 != time.Millisecond || r.PerRound != Nodes {
+				t.Errorf("%+v: %d marks, %d sent, %+v", c, marks, sent, r)
+			}
+		})
+	}
+}
+
+func TestRunFailsWithTheBroker(t *testing.T) {
+	want := errors.New("the broker failed")
+	for _, b := range []*fakeBroker{{refuse: want}, {verify: want}} {
+		b.perQueue = make([]int64, 1)
+		spec := Spec{Bytes: 1, InFlight: 1, Duration: time.Millisecond}
+		if _, err := Run(t.Context(), b, 1, spec, func() error { return nil }); !errors.Is(err, want) {
+			t.Errorf("got %v", err)
+		}
+	}
+}
+
+func TestBodiesDoNotCompress(t *testing.T) {
+	const size = 64 << 10
+	var packed bytes.Buffer
+	w, err := flate.NewWriter(&packed, flate.BestCompression)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = io.CopyBuffer(w, io.LimitReader(&Bodies{}, size), make([]byte, 256))
+	if err := errors.Join(err, w.Close()); err != nil || packed.Len() < size {
+		t.Errorf("%d bytes became %d: %v", size, packed.Len(), err)
+	}
+}

@@ -1,0 +1,221 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"html"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// The plot's geometry, in pixels.
+const (
+	panelWidth   = 440
+	panelHeight  = 290
+	headerHeight = 76
+	footerHeight = 30
+	axesLeft     = 52 // inside a panel
+	axesTop      = 58
+	axesWidth    = panelWidth - axesLeft - 20
+	axesHeight   = panelHeight - axesTop - 46
+)
+
+// plotStyle has a light and a dark scheme. The plot draws its own background, so it is legible on a page of either.
+const plotStyle = `<style>
+text{font:12px -apple-system,"Segoe UI",Helvetica,Arial,"DejaVu Sans",sans-serif;fill:#59636e}
+.title{font-size:14px;font-weight:600;fill:#1f2328}.value{font-size:11px;font-weight:600;fill:#0969da}
+.page{fill:#fff;stroke:#d1d9e0}.grid{stroke:#e6eaef}
+polyline,.key{fill:none;stroke-width:2;stroke-linejoin:round}
+g{stroke:currentColor;fill:currentColor}
+.b0{color:#0969da}.b1{color:#bc4c00}.b2{color:#818b98}.b3{color:#8250df}
+.b2 polyline,.b2 .key{stroke-dasharray:5 4}
+@media (prefers-color-scheme:dark){
+text{fill:#9198a1}.title{fill:#f0f6fc}.value{fill:#4493f8}.page{fill:#0d1117;stroke:#3d444d}.grid{stroke:#262c36}
+.b0{color:#4493f8}.b1{color:#f0883e}.b2{color:#9198a1}.b3{color:#ab7df8}
+}
+</style>
+`
+
+// plotColours is the number of classes b0, b1 and so on in plotStyle.
+const plotColours = 4
+
+// legendNames describe the brokers whose names do not.
+var legendNames = map[string]string{
+	weidaName:   "weida, flushed",
+	natsAlways:  "JetStream, flushed (sync_interval: always)",
+	natsDefault: "JetStream, not flushed (default)",
+}
+
+// panel is one chart: the rate against the number of queues, or MB/s against the body size.
+type panel struct {
+	points   []sweepPoint // in the order of the horizontal axis
+	byQueues bool
+}
+
+// panels returns a panel for each part. A part with several queue counts has one for each body size.
+func (s *sweep) panels() (list []panel) {
+	for _, part := range s.parts() {
+		points := slices.Clone(part)
+		slices.SortFunc(points, func(a, b sweepPoint) int { return cmp.Or(a.Bytes-b.Bytes, a.Queues-b.Queues) })
+		byQueues := slices.ContainsFunc(points, func(p sweepPoint) bool { return p.Queues != points[0].Queues })
+		for i, p := range points {
+			if i == 0 || byQueues && p.Bytes != points[i-1].Bytes {
+				list = append(list, panel{byQueues: byQueues})
+			}
+			last := &list[len(list)-1]
+			last.points = append(last.points, p)
+		}
+	}
+	return list
+}
+
+// brokers returns the names of all brokers, in the order of their first rows.
+func (s *sweep) brokers() (names []string) {
+	for _, p := range s.Points {
+		for _, r := range p.Rows {
+			if !slices.Contains(names, r.Broker) {
+				names = append(names, r.Broker)
+			}
+		}
+	}
+	return names
+}
+
+// svg is an image that is being drawn.
+type svg struct{ bytes.Buffer }
+
+func (g *svg) text(x, y float64, class, anchor, text string) {
+	fmt.Fprintf(g, `<text x="%.0f" y="%.0f" class="%s" text-anchor="%s">%s</text>`+"\n", x, y, class, anchor,
+		html.EscapeString(text))
+}
+
+// plot draws the sweep as SVG, with two panels in a row.
+func (r *report) plot() []byte {
+	panels, brokers := r.Sweep.panels(), r.Sweep.brokers()
+	width, height := 2*panelWidth, headerHeight+(len(panels)+1)/2*panelHeight+footerHeight
+	var g svg
+	fmt.Fprintf(&g, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" `+
+		`role="img">`+"\n<title>Throughput with three replicas</title>\n%s", width, height, plotStyle)
+	fmt.Fprintf(&g, `<rect class="page" x=".5" y=".5" width="%d" height="%d" rx="6"/>`+"\n", width-1, height-1)
+	g.text(20, 30, "title", "start", "Throughput with three replicas")
+	x := 20.0
+	for i, name := range brokers {
+		fmt.Fprintf(&g, `<g class="b%d"><path class="key" d="M%.0f 52h24"/></g>`+"\n", i%plotColours, x)
+		label := cmp.Or(legendNames[name], name)
+		g.text(x+30, 56, "", "start", label)
+		x += 60 + 6.2*float64(len(label))
+	}
+	for i, p := range panels {
+		p.draw(&g, float64(i%2*panelWidth), float64(headerHeight+i/2*panelHeight), brokers)
+	}
+	g.text(20, float64(height-14), "", "start", fmt.Sprintf(
+		"Medians of %s; bars show the range. Three nodes and the client share %s and one %s disk. Commit %s.",
+		plural(r.Samples, "run"), plural(r.CPUs, "core"), r.FileSystem, r.Commit))
+	g.WriteString("</svg>\n")
+	return g.Bytes()
+}
+
+// labels returns the panel's title, the line below it, and the name of the horizontal axis.
+func (p panel) labels() (title, subtitle, axis string) {
+	first, last := p.points[0], p.points[len(p.points)-1]
+	title = "Publish"
+	if first.Consume {
+		title = "Publish, deliver and settle"
+	}
+	flight := fmt.Sprintf("%d in flight", first.InFlight)
+	if first.InFlight == 0 {
+		flight = "default producer window"
+	} else if last.InFlight != first.InFlight {
+		flight = fmt.Sprintf("%d or %d in flight", first.InFlight, last.InFlight)
+	}
+	if p.byQueues {
+		return title + ", " + sizeName(int64(first.Bytes)), "thousand messages a second; " + flight, "queues"
+	}
+	return title + ", " + plural(first.Queues, "queue"), "MB a second; " + flight, "body size"
+}
+
+// value converts a rate at a point to the unit of the vertical axis.
+func (p panel) value(at sweepPoint, rate float64) float64 {
+	if p.byQueues {
+		return rate / 1e3
+	}
+	return rate * float64(at.Bytes) / 1e6
+}
+
+// tickStep returns the least of 1, 2 or 5 times a power of ten that reaches highest in five steps.
+func tickStep(highest float64) float64 {
+	power := math.Pow(10, math.Floor(math.Log10(highest/5)))
+	for _, factor := range []float64{1, 2, 5} {
+		if 5*factor*power >= highest {
+			return factor * power
+		}
+	}
+	return 10 * power
+}
+
+// axes maps a panel's points and values to pixels.
+type axes struct {
+	left, top float64
+	points    int
+	limit     float64 // the value at the top
+}
+
+func (a axes) x(point int) float64 { return a.left + axesWidth*(float64(point)+0.5)/float64(a.points) }
+
+func (a axes) y(value float64) float64 { return a.top + axesHeight*(1-value/a.limit) }
+
+func (p panel) draw(g *svg, left, top float64, brokers []string) {
+	highest := 1e-3
+	for _, at := range p.points {
+		for _, r := range at.Rows {
+			highest = max(highest, p.value(at, r.Rate.Max))
+		}
+	}
+	step := tickStep(highest)
+	ticks := math.Ceil(highest / step)
+	a := axes{left + axesLeft, top + axesTop, len(p.points), ticks * step}
+	title, subtitle, axis := p.labels()
+	g.text(left+20, top+16, "title", "start", title)
+	g.text(left+20, top+34, "", "start", subtitle)
+	for i := range int(ticks) + 1 {
+		v := float64(i) * step
+		fmt.Fprintf(g, `<path class="grid" d="M%.0f %.0f.5h%d"/>`+"\n", a.left, a.y(v), axesWidth)
+		g.text(a.left-8, a.y(v)+4, "", "end", strconv.FormatFloat(v, 'g', 6, 64))
+	}
+	for i, at := range p.points {
+		label := strconv.Itoa(at.Queues)
+		if !p.byQueues {
+			label = new(sizeFlag(at.Bytes)).String()
+		}
+		g.text(a.x(i), a.y(0)+17, "", "middle", label)
+	}
+	g.text(a.left+axesWidth/2, a.y(0)+34, "", "middle", axis)
+	for i, name := range slices.Backward(brokers) { // weida is drawn last, on top
+		p.drawCurve(g, a, name, i%plotColours)
+	}
+	for i, at := range p.points {
+		if r, ok := at.row(weidaName); ok {
+			v := p.value(at, r.Rate.Median)
+			g.text(a.x(i)+6, a.y(v)-7, "value", "start", strconv.FormatFloat(v, 'f', 1, 64))
+		}
+	}
+}
+
+func (p panel) drawCurve(g *svg, a axes, broker string, colour int) {
+	var line []string
+	fmt.Fprintf(g, `<g class="b%d">`, colour)
+	for i, at := range p.points {
+		r, ok := at.row(broker)
+		if !ok {
+			continue
+		}
+		x, y := a.x(i), a.y(p.value(at, r.Rate.Median))
+		line = append(line, fmt.Sprintf("%.1f,%.1f", x, y))
+		fmt.Fprintf(g, `<path d="M%.1f %.1fV%.1f"/><circle cx="%.1f" cy="%.1f" r="3"/>`,
+			x, a.y(p.value(at, r.Rate.Min)), a.y(p.value(at, r.Rate.Max)), x, y)
+	}
+	fmt.Fprintf(g, `<polyline points="%s"/></g>`+"\n", strings.Join(line, " "))
+}

@@ -1,0 +1,50 @@
+package main
+
+import "fmt"
+
+// The targets of the default plan: weida's rate as a multiple of JetStream's with sync_interval: always.
+var (
+	queuesTargets = map[int]float64{1: 1.6, 16: 2.4, 128: 3.5, 1000: 3.5}
+	sizesTargets  = map[int]float64{16 << 10: 1, 70_000: 1, 1 << 20: 0.9}
+)
+
+const (
+	// manyQueuesMin is the number of queues from which weida must be as fast as JetStream without flushes.
+	manyQueuesMin = 128
+	// fallMax is the largest allowed loss of MB/s from one body size to the next.
+	fallMax = 0.2
+)
+
+// target returns the least ratio to a rival that the workload must reach, or 0 if it has none.
+func (w workload) target(rival string) float64 {
+	switch {
+	case rival == natsAlways && w.Part == partQueues:
+		return queuesTargets[w.Queues]
+	case rival == natsAlways && w.Part == partSizes:
+		return sizesTargets[w.Bytes]
+	case rival == natsAlways && w.Part == partConsume:
+		return 1
+	case rival == natsDefault && w.Part == partQueues && w.Queues >= manyQueuesMin:
+		return 1
+	}
+	return 0
+}
+
+// checkSweep compares the points of the default plan with their targets.
+func (r *report) checkSweep() {
+	r.Gates = nil
+	var window []sweepPoint
+	for _, p := range r.Sweep.Points {
+		for _, row := range p.Rows {
+			if want := p.target(row.Broker); want > 0 {
+				r.atLeast(fmt.Sprintf("%v, times %s", p.workload, row.Broker), row.Ratio, want)
+			}
+		}
+		if p.Part == partWindow {
+			window = append(window, p)
+		}
+	}
+	if f, ok := largestFall(window, weidaName); ok {
+		r.atLeast("MB/s at the default window, times that of the next smaller size", 1-f.Share, 1-fallMax)
+	}
+}

@@ -1,0 +1,179 @@
+package main
+
+import (
+	"bytes"
+	"encoding/xml"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weida/bench/internal/load"
+	"weida/broker/client"
+	"weida/broker/wire"
+)
+
+func executeSweep(t *testing.T, args ...string) (string, error) {
+	t.Helper()
+	var out bytes.Buffer
+	c := sweepCommand()
+	c.SilenceUsage = true
+	c.SetArgs(args)
+	c.SetOut(&out)
+	c.SetErr(io.Discard)
+	err := c.ExecuteContext(t.Context())
+	return out.String(), err
+}
+
+// TestSweep runs one pass on real nodes, and reads its saved report again.
+func TestSweep(t *testing.T) {
+	dir, files := t.TempDir(), t.TempDir()
+	saved, plot := filepath.Join(files, "sweep.json"), filepath.Join(files, "sweep.svg")
+	text, err := executeSweep(t, "--dir", dir, "--queues", "3", "--in-flight", "2", "--consume", "--runs", "1",
+		"--duration", "50ms", "--warm-up", "0", "--save", saved)
+	measured(t, err)
+	r, err := readSweep(saved)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := r.Sweep.Points[0]
+	row, _ := p.row(weidaName)
+	if p.workload != (workload{partCustom, 3, 256, 2, true}) || row.Rate.Median <= 0 || row.PerRound == nil {
+		t.Errorf("%+v", p)
+	}
+	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
+		t.Errorf("files remain: %v, %v", left, err)
+	}
+	again, err := executeSweep(t, "--from", saved, "--plot", plot)
+	if err != nil || again != text {
+		t.Errorf("%v; the saved report reads\n%s\nand the run printed\n%s", err, again, text)
+	}
+	if image, err := os.ReadFile(plot); err != nil || !bytes.Equal(image, r.plot()) {
+		t.Errorf("the plot is not that of the report: %v", err)
+	}
+}
+
+func TestSweepRefusesBadFlags(t *testing.T) {
+	for args, want := range map[string]string{
+		"--queues 0":                 "--queues 0: want 1 to 10000",
+		"--sizes 1M":                 "ambiguous",
+		"--sizes 0":                  "want 1 B to 8 MiB",
+		"--sizes 9MiB":               "want 1 B to 8 MiB",
+		"--in-flight 0":              "want auto, window or a number",
+		"--plan all":                 "want some of queues, consume, sizes, window",
+		"--plan sizes --queues 2":    "cannot be combined",
+		"--runs 0":                   "want at least 1",
+		"--duration 0s":              "want a positive time",
+		"--rival other":              "want nats",
+		"--rival ./absent":           "no such file",
+		"--rival nats,nats-always":   "two brokers",
+		"--plot absent/sweep.svg":    "cannot write",
+		"--save .":                   "is a directory",
+		"--from main.go":             "not a report",
+		"--from sweep.json --runs 2": "--runs has no effect",
+	} {
+		if _, err := executeSweep(t, strings.Fields(args)...); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", args, err, want)
+		}
+	}
+}
+
+// TestSchedule checks that the brokers alternate, that points share a cluster, and that JetStream skips the window.
+func TestSchedule(t *testing.T) {
+	plan := []workload{{partQueues, 1, 256, 8, false}, {partWindow, 1, 1000, 0, false}, {partConsume, 1, 256, 8, true}}
+	var got []string
+	for _, s := range schedule(plan, []*sweepBroker{{name: "w"}, {name: "n", kind: natsAlways}}, 2) {
+		got = append(got, fmt.Sprintf("%s:%dx%d", s.broker.name, len(s.points), s.points[0].Bytes))
+	}
+	if want := strings.Fields("w:2x256 n:2x256 w:1x1000 n:2x256 w:2x256 w:1x1000"); !slices.Equal(got, want) {
+		t.Errorf("%v, want %v", got, want)
+	}
+}
+
+// inventedSweep returns a report of the default plan in which weida has twice the rate of each rival. Its MB/s is the
+// same at every size, except that it halves at 70 KB.
+func inventedSweep(t *testing.T) *report {
+	t.Helper()
+	brokers, err := sweepBrokers([]string{"nats"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &sweepRun{passes: make(map[passKey][]sweepPass)}
+	for _, step := range schedule(defaultPlan(), brokers, 3) {
+		for _, w := range step.points {
+			r := load.Result{Messages: 1e9 / int64(w.Bytes), Took: time.Duration(step.run) * time.Second}
+			if w.Bytes == 70_000 {
+				r.Took *= 2
+			}
+			if step.broker.isNATS() {
+				r.Took *= 2
+			}
+			key := passKey{step.broker.name, w}
+			s.passes[key] = append(s.passes[key], sweepPass{Result: r})
+		}
+	}
+	return &report{Sweep: s.summary(defaultPlan(), brokers)}
+}
+
+func TestSweepTargets(t *testing.T) {
+	r := inventedSweep(t)
+	r.checkSweep()
+	var missed []string
+	for _, g := range r.Gates {
+		if !g.OK {
+			missed = append(missed, fmt.Sprintf("%s: %.2f", g.What, g.Got))
+		}
+	}
+	want := []string{
+		"16 queues, 256 B, times nats-always: 2.00",
+		"128 queues, 256 B, times nats-always: 2.00",
+		"1000 queues, 256 B, times nats-always: 2.00",
+		"MB/s at the default window, times that of the next smaller size: 0.50",
+	}
+	if len(r.Gates) != 4+2+4+3+1 || !slices.Equal(missed, want) {
+		t.Errorf("%d targets, of which these are missed:\n%s", len(r.Gates), strings.Join(missed, "\n"))
+	}
+	if f := r.Sweep.Falls; len(f) != 1 || f[0].From != 64<<10 || f[0].To != 70_000 {
+		t.Errorf("largest falls: %+v", f)
+	}
+}
+
+// TestPlot checks that the plot is valid XML with one mark for each row.
+func TestPlot(t *testing.T) {
+	r := inventedSweep(t)
+	r.Commit = "<a & b>"
+	var image struct {
+		Marks []struct{} `xml:"g>circle"`
+	}
+	if err := xml.Unmarshal(r.plot(), &image); err != nil {
+		t.Fatal(err)
+	}
+	if want := 3*(4+4+3) + 8; len(image.Marks) != want {
+		t.Errorf("%d marks, want %d", len(image.Marks), want)
+	}
+}
+
+func TestCheckResultNeedsTheEvidence(t *testing.T) {
+	for evidence, ok := range map[wire.Evidence]bool{
+		wire.Replicated(2, wire.Flushed): true,
+		wire.Replicated(2, wire.Written): false,
+		wire.Stored(wire.Flushed):        false,
+	} {
+		if err := checkResult(client.Result{Outcome: client.OK, Evidence: evidence}, wantOf(3)); (err == nil) != ok {
+			t.Errorf("%v: %v", evidence, err)
+		}
+	}
+}
+
+// TestBody publishes and reads one body on a real node.
+func TestBody(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "body")
+	b, err := benchBody(t.Context(), io.Discard, dir, bodyOptions{size: 1 << 20, replicas: 1})
+	if err != nil || b.Bytes != 1<<20 || b.Published <= 0 || b.Read <= 0 || b.PeakRSS == 0 {
+		t.Errorf("%+v, %v", b, err)
+	}
+}
