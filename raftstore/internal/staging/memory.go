@@ -28,8 +28,8 @@ func (b *Budget) noteArrival() {
 func (b *Budget) receiving() bool { return b != nil && b.flowing.Load() }
 
 // guaranteedBytes is what each holder may use however full the budget is, so that no group can starve another. It fits
-// the bodies of any one entry.
-const guaranteedBytes = segment.MediumBatchMax
+// a leader's smallest window and one more entry with a medium body.
+const guaranteedBytes = segment.BatchMax + segment.MediumBatchMax
 
 // Fits reports whether a holder that has held bytes may take n more.
 func (b *Budget) Fits(held, n int64) bool {

@@ -21,7 +21,7 @@ const (
 	queuedTicks = 6
 	// requestsMax limits the unanswered calls of Requests, so that they fit the responder's queue.
 	requestsMax = 8
-	// looseBytes is the size assumed for a body of unknown length.
+	// looseBytes is the least size assumed for a body of unknown length. A larger last such body raises it.
 	looseBytes = 16 << 10
 )
 
@@ -55,12 +55,12 @@ func (c *claim) trusts(it *item) bool {
 }
 
 // cost returns the inline bytes that a response may bring.
-func (c *claim) cost() int64 {
+func (a *Area) cost(c *claim) int64 {
 	switch {
 	case c.body.Large:
 		return 0
 	case c.loose:
-		return looseBytes
+		return max(looseBytes, a.looseSize)
 	}
 	return c.body.Length
 }
@@ -95,7 +95,7 @@ func (a *Area) Requests(leader base.NodeID, others []base.NodeID) (list []Reques
 		to := c.ask(nodes, a.tick)
 		c.request = a.requests
 		count++
-		bytes += c.cost()
+		bytes += a.cost(c)
 		i := slices.IndexFunc(list, func(r Request) bool { return r.To == to })
 		if i < 0 {
 			i, list = len(list), append(list, Request{To: to})
@@ -139,7 +139,7 @@ func (a *Area) inFlight() (count int, bytes int64, requests int) {
 			continue
 		}
 		count++
-		bytes += c.cost()
+		bytes += a.cost(c)
 		if c.request != last && !c.body.Large {
 			last = c.request
 			requests++

@@ -34,8 +34,8 @@ type Options struct {
 }
 
 const (
-	// bytesMax limits the inline bytes of one area. It must be at least two batches.
-	bytesMax = 4 << 20
+	// bytesMax limits the inline bytes of one area. It fits a leader's window and one more entry with a medium body.
+	bytesMax = 5 << 20
 	// countMax limits the unclaimed bodies and, separately, the claimed ones.
 	countMax = 8192
 	// filesMax limits the unclaimed large bodies.
@@ -62,7 +62,8 @@ type Area struct {
 	files      int      // large bodies in unclaimed
 	mismatches map[base.NodeID]uint64
 	position   streamPosition
-	requests   int // made so far
+	looseSize  int64 // of the last loose body that arrived
+	requests   int   // made so far
 }
 
 // Content is what has arrived for a reference: an inline body, a large body, a tombstone, or nothing.
@@ -304,7 +305,9 @@ func (a *Area) put(it *item) bool {
 		a.PutAbsent(it.ref)
 		return false
 	default:
-		it.claim = old.claim
+		if it.claim = old.claim; it.claim.loose && it.Inline {
+			a.looseSize = int64(len(it.Payload))
+		}
 	}
 	if !a.reserve(it) {
 		return false

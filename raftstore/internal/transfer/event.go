@@ -41,7 +41,7 @@ type Event struct {
 const (
 	// queueEventsMax and queueBytesMax limit the events that peers can cause at will.
 	queueEventsMax = 8192
-	queueBytesMax  = 4 << 20
+	queueBytesMax  = 5 << 20
 	// wakeEvents is how many such events wake the shard even though nothing waits for a body.
 	wakeEvents = 64
 )

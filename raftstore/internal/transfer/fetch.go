@@ -18,8 +18,8 @@ const (
 	// fetchWaitTicks is how long a request may wait for its link. The requester then asks again, so a later response
 	// would be a duplicate.
 	fetchWaitTicks = 5
-	// fetchBytes limits the inline bytes that one worker job reads.
-	fetchBytes = 1 << 20
+	// fetchBytes limits the inline bytes that one worker job reads. It fits a medium body.
+	fetchBytes = segment.MediumMax
 )
 
 // Fetcher queues the requests of other replicas for bodies, and serves one at a time. Only the shard uses it.
@@ -129,7 +129,8 @@ func (r Request) Read(log *wal.Log) *Fetched {
 	f := &Fetched{From: r.From}
 	bytes := 0
 	for i, w := range r.Wants {
-		if bytes >= fetchBytes {
+		medium := !w.Body.Large && segment.IsMedium(w.Body.Length)
+		if bytes >= fetchBytes || medium && int64(bytes)+w.Body.Length > fetchBytes {
 			f.unread = r.Wants[i:]
 			break
 		}
