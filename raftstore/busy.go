@@ -5,7 +5,8 @@ package raftstore
 //
 //   - A leader does not tick Raft, and so sends no heartbeats, while every member has recently responded.
 //   - A follower does not tick Raft while appends arrive.
-//   - A replica leaves the commit index to its next append, or records it when it parks.
+//   - A replica leaves the commit index to its next append, if that comes within HostOptions.ParkTicks.
+//   - A group waits longer before it parks, which costs two flushes and a checkpoint.
 //
 // "Recently" is a third of an election timeout (tickSaver.gap). A follower therefore still hears from its leader well
 // before it would campaign, and it notices a dead leader as early as on any other shard.
@@ -18,6 +19,8 @@ const (
 	busyAfter = 3
 	// busyTicks is how long a shard stays busy without such a tick.
 	busyTicks = 5
+	// busyParkTimes multiplies HostOptions.ParkTicks on a busy shard.
+	busyParkTimes = 5
 )
 
 // shardLoad tracks whether a shard is busy. All times are ticks of the host.

@@ -106,6 +106,33 @@ func TestBusyShardCatchesUpAfterTheLastAppend(t *testing.T) {
 	}
 }
 
+// A pause of two seconds does not park a group on a busy shard, but a longer one does.
+func TestBusyShardParksLater(t *testing.T) {
+	c := newBusyCluster(t, 7)
+	c.put()
+	r := c.group(c.lead, 1)
+	if c.run(2*defaultParkTicks, 0); r.quiescer.parked {
+		t.Error("parked after a short pause")
+	}
+	if c.run((busyParkTimes-1)*defaultParkTicks, 0); !r.quiescer.parked {
+		t.Error("not parked after a long pause")
+	}
+}
+
+// Cancelled checkpoints do not delay the next one.
+func TestCancelledCheckpointIsNotCounted(t *testing.T) {
+	var c checkpointTimer
+	var spread checkpointSpread
+	for now := int64(1); now < 10*checkpointBurst; now += 2 {
+		if c.schedule(now, &spread); !c.reached(now + 1) {
+			t.Fatalf("at tick %d the checkpoint is due at %d", now, c.due)
+		}
+		if c.cancel(); c.reached(now + 1) {
+			t.Fatal("a cancelled checkpoint is due")
+		}
+	}
+}
+
 // An append that is lost, and that no other follows, is sent again.
 func TestBusyShardRepeatsALostAppend(t *testing.T) {
 	c := newBusyCluster(t, 3)

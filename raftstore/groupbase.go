@@ -228,6 +228,9 @@ func (p proposal) free() {
 
 // countWrite accounts for a successful append.
 func (g *groupBase) countWrite(size int64, inlineBodies int) {
+	if g.shard.load.appended(g.host.clock.Load()); g.shard.busy() {
+		g.checkpoint.cancel() // the log is not idle any more
+	}
 	g.host.disk.spend(size)
 	g.host.inline.Add(uint64(inlineBodies))
 	if g.full {

@@ -193,6 +193,13 @@ func (c *checkpointTimer) schedule(now int64, shard *checkpointSpread) {
 	c.paidOff = max(c.paidOff, now) + checkpointTicks
 }
 
+// cancel withdraws a checkpoint that has not begun. It then does not count against the burst.
+func (c *checkpointTimer) cancel() {
+	if c.due != 0 {
+		c.due, c.paidOff = 0, c.paidOff-checkpointTicks
+	}
+}
+
 // reached reports whether a checkpoint is scheduled and its time has come.
 func (c *checkpointTimer) reached(now int64) bool { return c.due != 0 && c.due <= now }
 

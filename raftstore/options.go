@@ -21,7 +21,8 @@ type HostOptions struct {
 	// SnapshotBytes is how much a group's log, or its reclaimable space, must grow before a snapshot is taken; 16 MiB if
 	// zero. A log in which nothing is settled may grow sixteen times as much.
 	SnapshotBytes int64
-	// ParkTicks is the number of idle ticks after which a group closes its files; 10 if zero.
+	// ParkTicks is the number of idle ticks after which a group closes its files; 10 if zero. A shard that appends at
+	// a high rate waits five times as long.
 	ParkTicks int
 	// Node is this node's ID, which its owners report as their leader; 0 means unknown.
 	Node NodeID

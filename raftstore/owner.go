@@ -247,7 +247,7 @@ func (o *owner) tick(n int) bool {
 		return false
 	}
 	o.idle += n
-	return o.busy() || o.idle <= o.host.o.ParkTicks || !o.park()
+	return o.busy() || o.idle <= o.shard.parkTicks() || !o.park()
 }
 
 func (o *owner) wrote() bool                            { return len(o.entries) > 0 }

@@ -240,7 +240,7 @@ func (r *replica) tick(n int) bool {
 	}
 	busy := r.busy() || r.bodies.busy(r.raft.isLeader()) || w.hard.running != 0 || w.holding() ||
 		len(w.responses.list) > 0 || r.repairs.active()
-	if !busy && !q.parked && q.idle > r.host.o.ParkTicks {
+	if !busy && !q.parked && q.idle > r.shard.parkTicks() {
 		// If the node restarts without reaching a peer, it still knows that the last entries are committed.
 		r.log.Committed(w.recordableCommit(r.raft.commit))
 		q.parked = r.park()

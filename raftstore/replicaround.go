@@ -324,7 +324,6 @@ func (r *replica) write(a *logAppend) bool {
 			return false
 		}
 		r.appended = true
-		r.shard.load.appended(r.host.clock.Load())
 		r.saver.appended(r.now, r.shard.busy())
 		r.countWrite(b.app.Size(), len(b.app.Bodies))
 		if from := b.app.Truncate; from != 0 {
@@ -361,8 +360,8 @@ func (r *replica) write(a *logAppend) bool {
 
 // writeCommitIndex brings the commit index in the log up to date, before the machine hears of the commit.
 func (r *replica) writeCommitIndex() {
-	if r.shard.busy() && !r.sender.prompt {
-		return // the next append carries it, or the replica records it when it parks
+	if r.shard.busy() && !r.sender.prompt && r.now-r.saver.last <= int64(r.host.o.ParkTicks) {
+		return // the next append carries it
 	}
 	if r.running() && r.bodies.install == nil && !r.stuck && !r.full &&
 		r.writer.writeCommitIndex(r.raft.commit, r.host.clock.Load(), &r.shard.commitWrites) {

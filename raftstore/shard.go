@@ -318,6 +318,14 @@ func keep(list []shardGroup, want func(shardGroup) bool) []shardGroup {
 // busy reports whether the shard has been appending at a high rate.
 func (s *shard) busy() bool { return s.load.busy(s.host.clock.Load()) }
 
+// parkTicks returns the number of idle ticks after which a group closes its files.
+func (s *shard) parkTicks() int {
+	if s.busy() {
+		return busyParkTimes * s.host.o.ParkTicks
+	}
+	return s.host.o.ParkTicks
+}
+
 // run performs rounds while there is work, and sleeps otherwise.
 func (s *shard) run(stop <-chan struct{}) {
 	for {
