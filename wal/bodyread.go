@@ -169,6 +169,10 @@ type readHint struct {
 	seq  uint64 // of its ref
 }
 
+// hintGapBytes is how far after the hint the next body is looked for. A slow queue has one body in a batch, and batches
+// with settles and credit between two of them.
+const hintGapBytes = 1536
+
 // readBody returns the payload of an inline body, or nil if the log does not have it.
 func (bt *bodyTable) readBody(ref segment.BodyRef) ([]byte, error) {
 	w, err := bt.locate(ref)
@@ -232,7 +236,7 @@ func (w *bodyLocation) readAhead(ref segment.BodyRef) []byte {
 		if w.hint.s != w.s || from >= w.end {
 			return nil
 		}
-		x = index.Extent{From: from, End: min(from+2*w.hint.size+segment.HeaderSize, w.end)}
+		x = index.Extent{From: from, End: min(from+2*w.hint.size+hintGapBytes, w.end)}
 	}
 	body, err := w.find(ref, x)
 	if err != nil {
