@@ -58,11 +58,12 @@ func (o *outbox) add(data func(dst []byte) []byte) []byte {
 
 // addBody encodes the frame of an inline body and returns it.
 func (o *outbox) addBody(it *Item) []byte {
-	if n := len(o.chunks); n == 0 || len(o.chunks[n-1].data)+bodyHeadBytes+len(it.Inline) > bodyChunkBytes {
+	if n := len(o.chunks); n == 0 || len(o.chunks[n-1].data)+bodyHeadBytes+len(it.Inline) > cap(o.chunks[n-1].data) {
 		o.chunks = append(o.chunks, bodyChunks.Get().(*bodyChunk))
 	}
 	c := o.chunks[len(o.chunks)-1]
 	start := len(c.data)
+	c.data = slices.Grow(c.data, bodyHeadBytes+len(it.Inline)) // only a medium body exceeds a new chunk
 	c.data = codec.AppendBody(c.data, it.Body.Ref, it.Body.Digest, it.Inline)
 	return slices.Clip(c.data[start:])
 }

@@ -25,7 +25,7 @@ import (
 const (
 	// windowMax is a group's window, in the units of pacingCost. With one more entry it fits a follower's event queue,
 	// staging area and gate.
-	windowMax = 3 << 20
+	windowMax = 4<<20 - segment.MediumBatchMax
 	// windowMin is the window while the node's windowBudget is used up. With one more entry it fits what a follower
 	// grants to each replica regardless of its own budget.
 	windowMin = segment.BatchMax

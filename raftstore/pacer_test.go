@@ -95,6 +95,7 @@ func (l *pacedLoad) fill() {
 			items := make([]Item, l.perBatch)
 			for i := range items {
 				items[i] = put(fmt.Sprintf("%d-%d", l.left, i), l.body)
+				items[i].Medium = len(l.body) > segment.InlineMax
 			}
 			l.lead.kvs[GroupID(g+1)].must(items...)
 		}
@@ -140,9 +141,9 @@ func (l *pacedLoad) move(i int) bool {
 		if l.credit[p.to] <= 0 {
 			return false
 		}
-		if len(p.frames) > 16 {
+		if n := max(1, min(16, (1<<20)/len(p.frames[0].Data))); len(p.frames) > n {
 			head := *p
-			head.frames, p.frames = p.frames[:16], p.frames[16:]
+			head.frames, p.frames = p.frames[:n], p.frames[n:]
 			l.net = slices.Insert(l.net, i, head)
 		}
 		l.credit[l.net[i].to] -= packetBytes(&l.net[i])
@@ -194,7 +195,9 @@ func TestPacedFollowersRequestNothing(t *testing.T) {
 		{1, 1000, 6 << 20},
 		{1, 8000, 8 << 20},
 		{1, segment.InlineMax, 8 << 20},
+		{1, segment.MediumMax, 9 << 20},
 		{12, 16 << 10, 1 << 20},
+		{4, segment.MediumMax, 3 << 20},
 	} {
 		t.Run(fmt.Sprintf("%d groups, %d bytes", c.groups, c.size), func(t *testing.T) {
 			l := newPacedLoad(t, c.groups, c.size, c.bytes, HostOptions{})
