@@ -114,7 +114,7 @@ func (b *bodyReplicator) receive(e *transfer.Event, members *membership) {
 	case e.Kind == transfer.BodyLost:
 		b.staged.PutAbsent(e.Ref)
 	case p.Kind == codec.BodyFrame:
-		b.staged.PutBody(e.From, p.Body.Ref, p.Body.Digest, p.Bytes)
+		b.staged.PutFrame(e.From, p)
 	case p.Kind == codec.WantFrame:
 		if _, ok := members.replicaOn(e.From); ok {
 			b.fetcher.Add(transfer.Request{From: e.From, Wants: p.Wants})

@@ -166,7 +166,7 @@ func (n *node) put(p packet) {
 
 func copyFrames(list []Frame) (out []Frame) {
 	for _, f := range list {
-		out = append(out, Frame{Group: f.Group, Data: bytes.Clone(f.Data)})
+		out = append(out, Frame{Group: f.Group, Data: append(NewPayloadBuffer(len(f.Data))[:0], f.Data...)})
 	}
 	return out
 }

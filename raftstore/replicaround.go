@@ -135,6 +135,9 @@ func (r *replica) writeAll(p *plan, budget int) (cost int) {
 	r.ready()
 	r.writeCommitIndex()
 	r.peers.clearProbed()
+	if !r.writer.holding() {
+		r.bodies.staged.Written()
+	}
 	r.bodies.expect(len(r.gate.waiting) > 0 || r.repairs.active())
 	if cost > 0 {
 		r.quiescer.active()

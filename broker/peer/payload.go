@@ -98,10 +98,11 @@ func (q *shardQueue) send(frames []raftstore.Frame) {
 // add queues one frame. The caller holds mu.
 func (q *shardQueue) add(f raftstore.Frame) {
 	size := payloadHead + len(f.Data)
-	if n := len(q.chunks); n == 0 || len(q.chunks[n-1].data)+size > payloadChunkBytes {
+	if n := len(q.chunks); n == 0 || len(q.chunks[n-1].data)+size > cap(q.chunks[n-1].data) {
 		q.chunks = append(q.chunks, payloadChunks.Get().(*payloadChunk))
 	}
 	c := q.chunks[len(q.chunks)-1]
+	c.data = slices.Grow(c.data, size) // only a medium body exceeds a new chunk
 	c.data = be.AppendUint64(c.data, uint64(f.Group))
 	c.data = be.AppendUint32(c.data, uint32(len(f.Data)))
 	c.data = append(c.data, f.Data...)
@@ -209,13 +210,27 @@ func readPayload(r *bufio.Reader) (list []raftstore.Frame, err error) {
 		if f.Group == 0 || n > raftstore.MediumFrameMax {
 			return nil, malformed("payload frame of group %d with %d bytes", f.Group, n)
 		}
-		if f.Data, err = grow(r, nil, int(n)); err != nil {
+		if f.Data, err = readFrameData(r, int(n)); err != nil {
 			return nil, err
 		}
 		list = append(list, f)
 		size += payloadHead + len(f.Data)
 	}
 	return list, nil
+}
+
+// readFrameData reads the n bytes of a frame. It allocates more than chunkMax only after some of them have arrived.
+func readFrameData(r *bufio.Reader, n int) ([]byte, error) {
+	if n > chunkMax {
+		if _, err := r.Peek(min(r.Size(), chunkMax)); err != nil {
+			return nil, cutShort(err)
+		}
+	}
+	data := raftstore.NewPayloadBuffer(n)
+	if _, err := io.ReadFull(r, data); err != nil {
+		return nil, cutShort(err)
+	}
+	return data, nil
 }
 
 // frameBuffered reports whether a whole frame can be read without blocking.

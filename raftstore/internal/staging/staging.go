@@ -15,6 +15,7 @@ import (
 	"slices"
 
 	"weida/raftstore/internal/base"
+	"weida/raftstore/internal/codec"
 	"weida/segment"
 	"weida/wal"
 )
@@ -61,6 +62,7 @@ type Area struct {
 	bytes      int64    // of all inline bodies
 	files      int      // large bodies in unclaimed
 	mismatches map[base.NodeID]uint64
+	spent      [][]byte // frames of the bodies that Take has handed out
 	position   streamPosition
 	looseSize  int64 // of the last loose body that arrived
 	requests   int   // made so far
@@ -71,6 +73,7 @@ type Content struct {
 	Inline  bool
 	Payload []byte         // of an inline body
 	Digest  segment.Digest // of an inline body
+	frame   []byte         // holds Payload, and may be reused once that is written
 	File    *wal.BodyFile
 	Settled segment.Index // of a tombstone: the body was settled at or before this index
 }
@@ -209,6 +212,9 @@ func (a *Area) Take(e *segment.Entry, batch *wal.Append) {
 		return
 	}
 	err := segment.EachCommit(e.Data, func(c segment.Commit) error {
+		if frame := a.Peek(c.Ref).frame; frame != nil {
+			a.spent = append(a.spent, frame)
+		}
 		if a.TakeBody(c.Ref, batch); !c.Large {
 			a.position.taken = c.Ref
 		}
@@ -217,6 +223,14 @@ func (a *Area) Take(e *segment.Entry, batch *wal.Append) {
 	if err != nil {
 		panic("bug: raftstore: decode an entry that was ready: " + err.Error())
 	}
+}
+
+// Written says that every batch that Take has filled is written, so that the memory of its bodies can be reused.
+func (a *Area) Written() {
+	for _, frame := range a.spent {
+		base.FreeBuffer(frame)
+	}
+	a.spent = nil
 }
 
 // TakeBody moves whatever has arrived for ref into a batch, and ends its claim.
@@ -262,11 +276,24 @@ func (a *Area) drop(it *item) {
 
 // PutBody stages an inline body whose digest d has been verified. It reports whether the body was accepted.
 func (a *Area) PutBody(from base.NodeID, ref segment.BodyRef, d segment.Digest, payload []byte) bool {
+	return a.putInline(from, ref, Content{Inline: true, Digest: d, Payload: payload})
+}
+
+// PutFrame is PutBody for a decoded body frame, whose memory the area then owns.
+func (a *Area) PutFrame(from base.NodeID, p *codec.Payload) bool {
+	c := Content{Inline: true, Digest: p.Body.Digest, Payload: p.Bytes}
+	if base.Reusable(p.Frame) {
+		c.frame = p.Frame
+	}
+	return a.putInline(from, p.Body.Ref, c)
+}
+
+func (a *Area) putInline(from base.NodeID, ref segment.BodyRef, c Content) bool {
 	a.o.Budget.noteArrival()
 	if a.position.pass(ref); a.position.duplicate(ref) && a.items[ref] == nil {
 		return false
 	}
-	return a.put(&item{ref: ref, from: from, Content: Content{Inline: true, Digest: d, Payload: payload}})
+	return a.put(&item{ref: ref, from: from, Content: c})
 }
 
 // PutFile stages a finished large body. If it returns false, the caller still owns the file.
@@ -357,6 +384,7 @@ func (a *Area) HasClaims() bool { return a.claimed.len > 0 }
 
 // Clear drops all bodies and claims.
 func (a *Area) Clear() {
+	a.spent = nil
 	for it := range a.unclaimed.all {
 		a.drop(it)
 	}
