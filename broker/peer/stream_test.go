@@ -236,7 +236,7 @@ func TestPayloadKeepsOrderAndDropsWhatDoesNotFit(t *testing.T) {
 		a.links.Payload(2, 0, []raftstore.Frame{{Group: 1, Data: body}})
 		a.links.Payload(2, 1, []raftstore.Frame{frame(2, fmt.Sprint(i))})
 	}
-	if got := a.links.PayloadBacklog(2, 0); got > 512<<10 {
+	if got := a.links.PayloadBacklog(2, 0); got > a.links.o.PayloadBytes {
 		t.Errorf("a backlog of %d bytes exceeds the limit", got)
 	}
 	b.got.mu.Unlock()
