@@ -127,7 +127,7 @@ func (n *cluster) kill() error {
 }
 
 // end kills the nodes and removes their files.
-func (n *cluster) end() error { return errors.Join(n.kill(), os.RemoveAll(n.dir)) }
+func (n *cluster) end() error { return errors.Join(n.kill(), removeAll(n.dir)) }
 
 // maxSize returns the largest value of read over all nodes.
 func (n *cluster) maxSize(read func(pid int) (int64, error)) (most int64, err error) {

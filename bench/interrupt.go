@@ -6,7 +6,6 @@ import (
 	"os/signal"
 	"sync"
 	"syscall"
-	"time"
 )
 
 // children holds the running children, so that an interrupted run can kill them.
@@ -68,16 +67,4 @@ func removeOnSignal(dir string) func() {
 		close(done)
 		<-stopped
 	}
-}
-
-// removeAll removes a directory. It tries again after a failure, because a process that was just killed may still
-// create a file there.
-func removeAll(dir string) (err error) {
-	for range 10 {
-		if err = os.RemoveAll(dir); err == nil {
-			break
-		}
-		time.Sleep(100 * time.Millisecond)
-	}
-	return err
 }

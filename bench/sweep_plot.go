@@ -27,13 +27,15 @@ const (
 const plotStyle = `<style>
 text{font:12px -apple-system,"Segoe UI",Helvetica,Arial,"DejaVu Sans",sans-serif;fill:#59636e}
 .title{font-size:14px;font-weight:600;fill:#1f2328}.value{font-size:11px;font-weight:600;fill:#0969da}
+.value{stroke:#fff;stroke-width:4;stroke-linejoin:round;paint-order:stroke}
 .page{fill:#fff;stroke:#d1d9e0}.grid{stroke:#e6eaef}
 polyline,.key{fill:none;stroke-width:2;stroke-linejoin:round}
 g{stroke:currentColor;fill:currentColor}
 .b0{color:#0969da}.b1{color:#bc4c00}.b2{color:#818b98}.b3{color:#8250df}
 .b2 polyline,.b2 .key{stroke-dasharray:5 4}
 @media (prefers-color-scheme:dark){
-text{fill:#9198a1}.title{fill:#f0f6fc}.value{fill:#4493f8}.page{fill:#0d1117;stroke:#3d444d}.grid{stroke:#262c36}
+text{fill:#9198a1}.title{fill:#f0f6fc}.value{fill:#4493f8;stroke:#0d1117}
+.page{fill:#0d1117;stroke:#3d444d}.grid{stroke:#262c36}
 .b0{color:#4493f8}.b1{color:#f0883e}.b2{color:#9198a1}.b3{color:#ab7df8}
 }
 </style>
@@ -199,7 +201,7 @@ func (p panel) draw(g *svg, left, top float64, brokers []string) {
 	for i, at := range p.points {
 		if r, ok := at.row(weidaName); ok {
 			v := p.value(at, r.Rate.Median)
-			g.text(a.x(i)+6, a.y(v)-7, "value", "start", strconv.FormatFloat(v, 'f', 1, 64))
+			g.text(a.x(i), a.y(p.value(at, r.Rate.Max))-7, "value", "middle", strconv.FormatFloat(v, 'f', 1, 64))
 		}
 	}
 }

@@ -28,6 +28,15 @@ type overheadKey struct {
 
 func (s sweepStep) overheadKey() overheadKey { return overheadKey{s.broker.name, s.points[0].Queues} }
 
+// guessOverhead estimates the time to start and remove a cluster of a kind that has not run yet.
+func (s sweepStep) guessOverhead() time.Duration {
+	perQueue := 20 * time.Millisecond
+	if s.broker.isNATS() {
+		perQueue = 80 * time.Millisecond
+	}
+	return time.Second + time.Duration(s.points[0].Queues)*perQueue
+}
+
 func newProgress(out io.Writer, steps []sweepStep, pass time.Duration) *progress {
 	p := &progress{out: out, steps: steps, began: time.Now(), pass: pass, overhead: make(map[overheadKey]time.Duration)}
 	if f, ok := out.(*os.File); ok {
@@ -42,7 +51,7 @@ func (p *progress) left(elapsed time.Duration) (sum time.Duration) {
 	for i, s := range p.steps[p.at:] {
 		overhead, known := p.overhead[s.overheadKey()]
 		if !known {
-			overhead = time.Second + time.Duration(s.points[0].Queues)*15*time.Millisecond
+			overhead = s.guessOverhead()
 		}
 		d := overhead + time.Duration(len(s.points))*p.pass
 		if i == 0 {
@@ -56,8 +65,8 @@ func (p *progress) left(elapsed time.Duration) (sum time.Duration) {
 func (p *progress) show(w workload) {
 	s := p.steps[p.at]
 	p.clear()
-	fmt.Fprintf(p.out, "bench: about %v left; run %d of %d: %s, %v", p.left(time.Since(p.began)).Round(time.Second),
-		s.run, p.steps[len(p.steps)-1].run, s.broker.name, w)
+	fmt.Fprintf(p.out, "bench: about %v left; cluster %d of %d: %s, %v", p.left(time.Since(p.began)).Round(time.Second),
+		p.at+1, len(p.steps), s.broker.name, w)
 	if !p.terminal {
 		fmt.Fprintln(p.out)
 	}

@@ -14,12 +14,12 @@ import (
 	"weida/bench/internal/load"
 )
 
-// sweepStep is the life of one cluster: a broker measures the points that share a queue count and a body size. Only
+// sweepStep is the work of one cluster: a broker measures the points that share a queue count and a body size. Only
 // one cluster runs at a time, because an idle one would take CPU time from the others.
 type sweepStep struct {
 	broker *sweepBroker
 	run    int // from 1
-	points []workload
+	points []workload // one for each pass
 }
 
 // schedule returns the steps in order. The brokers take turns on each group of points, and a different one goes first
@@ -33,18 +33,56 @@ func schedule(plan []workload, brokers []*sweepBroker, runs int) (steps []sweepS
 		}
 		groups[i] = append(groups[i], w)
 	}
+	var last []sweepStep
+	if slices.ContainsFunc(brokers, (*sweepBroker).isNATS) {
+		groups = slices.DeleteFunc(groups, func(group []workload) bool {
+			slow := group[0].Queues >= slowSetupQueues
+			if slow {
+				last = append(last, interleave(group, brokers, runs)...)
+			}
+			return slow
+		})
+	}
 	for run := range runs {
 		for _, group := range groups {
 			for i := range brokers {
-				b := brokers[(run+i)%len(brokers)]
-				points := slices.DeleteFunc(slices.Clone(group), func(w workload) bool { return !b.runs(w) })
-				if len(points) > 0 {
-					steps = append(steps, sweepStep{b, run + 1, points})
-				}
+				steps = appendStep(steps, brokers[(run+i)%len(brokers)], run+1, group, 1)
+			}
+		}
+	}
+	return append(steps, last...)
+}
+
+// slowSetupQueues is the number of queues from which creating and removing JetStream's streams takes minutes.
+const slowSetupQueues = 1000
+
+// interleave returns steps in which each JetStream cluster starts once and makes all its passes. These clusters run
+// between the runs of the other brokers.
+func interleave(group []workload, brokers []*sweepBroker, runs int) (steps []sweepStep) {
+	for run := range runs {
+		for _, b := range brokers {
+			if !b.isNATS() {
+				steps = appendStep(steps, b, run+1, group, 1)
+			} else if run == slices.Index(natsRivals, b.kind)%runs {
+				steps = appendStep(steps, b, run+1, group, runs)
 			}
 		}
 	}
 	return steps
+}
+
+// appendStep appends a step with the given number of passes for each point that the broker runs, if there is one.
+func appendStep(steps []sweepStep, b *sweepBroker, run int, group []workload, passes int) []sweepStep {
+	step := sweepStep{broker: b, run: run}
+	for _, w := range group {
+		if b.runs(w) {
+			step.points = append(step.points, slices.Repeat([]workload{w}, passes)...)
+		}
+	}
+	if len(step.points) == 0 {
+		return steps
+	}
+	return append(steps, step)
 }
 
 // sweepRun runs the steps of a sweep and collects their passes.

@@ -94,6 +94,20 @@ func TestSchedule(t *testing.T) {
 	}
 }
 
+// TestScheduleWithManyQueues checks that each JetStream cluster starts once, between weida's runs.
+func TestScheduleWithManyQueues(t *testing.T) {
+	brokers := []*sweepBroker{{name: "w"}, {name: "a", kind: natsAlways}, {name: "d", kind: natsDefault}}
+	for runs, want := range map[int]string{1: "w1 a1 d1", 3: "w1 a3 w1 d3 w1"} {
+		var got []string
+		for _, s := range schedule([]workload{{partQueues, 1000, 256, 8, false}}, brokers, runs) {
+			got = append(got, fmt.Sprint(s.broker.name, len(s.points)))
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%d runs: %v, want %s", runs, got, want)
+		}
+	}
+}
+
 // inventedSweep returns a report of the default plan in which weida has twice the rate of each rival. Its MB/s is the
 // same at every size, except that it halves at 70 KB.
 func inventedSweep(t *testing.T) *report {
@@ -105,7 +119,7 @@ func inventedSweep(t *testing.T) *report {
 	s := &sweepRun{passes: make(map[passKey][]sweepPass)}
 	for _, step := range schedule(defaultPlan(), brokers, 3) {
 		for _, w := range step.points {
-			r := load.Result{Messages: 1e9 / int64(w.Bytes), Took: time.Duration(step.run) * time.Second}
+			r := load.Result{Messages: 1e9 / int64(w.Bytes), Took: time.Second}
 			if w.Bytes == 70_000 {
 				r.Took *= 2
 			}

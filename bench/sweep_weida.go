@@ -46,7 +46,7 @@ func (d *weidaDriver) Pids() []int { return d.nodes.pids() }
 // eachQueue calls f for every queue, for several at a time.
 func (d *weidaDriver) eachQueue(f func(i int) error) error {
 	var all errgroup.Group
-	all.SetLimit(32)
+	all.SetLimit(256)
 	for i := range d.queues {
 		all.Go(func() error {
 			if err := f(i); err != nil {

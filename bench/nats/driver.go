@@ -80,10 +80,10 @@ func retry(ctx context.Context, timeout time.Duration, request func(context.Cont
 // eachQueue retries an idempotent request for every queue, for several at a time.
 func (d *driver) eachQueue(ctx context.Context, request func(ctx context.Context, queue int) error) error {
 	var all errgroup.Group
-	all.SetLimit(64)
+	all.SetLimit(256)
 	for i := range d.queues {
 		all.Go(func() error {
-			if err := retry(ctx, 10*time.Second, func(ctx context.Context) error { return request(ctx, i) }); err != nil {
+			if err := retry(ctx, 30*time.Second, func(ctx context.Context) error { return request(ctx, i) }); err != nil {
 				return fmt.Errorf("%s: %w", streamName(i), err)
 			}
 			return nil

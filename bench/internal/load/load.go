@@ -29,7 +29,7 @@ type Result struct {
 	// Messages were acknowledged during the measured part. With consumers, at least as many were settled.
 	Messages int64
 	Took     time.Duration
-	P50, P99 time.Duration // from the call that publishes a message to its acknowledgement
+	P50, P99 time.Duration // from the time when a message may be sent to its acknowledgement
 	PerRound float64       // messages per flush round of one node; 0 if the broker does not count rounds
 }
 

@@ -21,15 +21,15 @@ const (
 	timeout = time.Minute
 )
 
-// pass is one run of a closed loop: each answer makes room for the next message.
+// pass is one run of a closed loop: each answer allows the next message.
 type pass struct {
 	spec    Spec
 	queues  int
 	session Session
 	fail    context.CancelCauseFunc
 
-	// turns has one channel per sender, which holds the queues to send to next. It is nil without a limit in flight.
-	turns []chan int
+	// turns has one channel per sender, which holds the messages to send next. It is nil without a limit in flight.
+	turns []chan turn
 	// backlog holds one element per unsettled message. It is nil without consumers.
 	backlog chan struct{}
 
@@ -37,6 +37,13 @@ type pass struct {
 
 	mu      sync.Mutex
 	latency *hdrhistogram.Histogram // in microseconds
+}
+
+// turn is the permission to send one message. Its latency runs from since, so it includes the time that the message
+// waits behind a Send that blocks.
+type turn struct {
+	queue int
+	since time.Time
 }
 
 // Run runs one pass on a cluster with the given number of queues. It calls mark at the start and at the end of the
@@ -66,31 +73,31 @@ func Run(ctx context.Context, c Cluster, queues int, s Spec, mark func() error) 
 
 // start starts the senders. stop waits until each has finished its current message.
 func (p *pass) start(ctx context.Context) (stop func()) {
+	random() // before any latency is counted
 	senders := 1
 	if p.spec.InFlight == 0 || p.spec.Bytes >= streamedMin {
 		senders = p.queues
 	}
 	if p.spec.InFlight > 0 {
-		p.turns = make([]chan int, senders)
+		p.turns = make([]chan turn, senders)
 		for i := range p.turns {
-			p.turns[i] = make(chan int, p.spec.InFlight)
+			p.turns[i] = make(chan turn, p.spec.InFlight)
 		}
 		for i := range p.spec.InFlight {
 			p.schedule(i % p.queues)
 		}
 	}
-	random() // before the load begins
 	sending, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	for i := range senders {
 		running.Go(func() {
 			var bodies Bodies
 			for {
-				queue, ok := p.next(sending, i)
+				t, ok := p.next(sending, i)
 				if !ok {
 					return
 				}
-				p.send(ctx, queue, bodies.Next(p.spec.Bytes))
+				p.send(ctx, t, bodies.Next(p.spec.Bytes))
 			}
 		})
 	}
@@ -102,14 +109,15 @@ func (p *pass) start(ctx context.Context) (stop func()) {
 	}
 }
 
-func (p *pass) schedule(queue int) { p.turns[queue%len(p.turns)] <- queue }
+func (p *pass) schedule(queue int) { p.turns[queue%len(p.turns)] <- turn{queue, time.Now()} }
 
-// next waits until a sender may send, and returns the queue. It returns false when ctx has ended.
-func (p *pass) next(ctx context.Context, sender int) (queue int, ok bool) {
-	queue = sender
-	if p.turns != nil {
+// next waits until a sender may send. It returns false when ctx has ended.
+func (p *pass) next(ctx context.Context, sender int) (t turn, ok bool) {
+	if p.turns == nil {
+		t = turn{sender, time.Now()}
+	} else {
 		select {
-		case queue = <-p.turns[sender]:
+		case t = <-p.turns[sender]:
 		case <-ctx.Done():
 		}
 	}
@@ -119,14 +127,13 @@ func (p *pass) next(ctx context.Context, sender int) (queue int, ok bool) {
 		case <-ctx.Done():
 		}
 	}
-	return queue, ctx.Err() == nil
+	return t, ctx.Err() == nil
 }
 
-func (p *pass) send(ctx context.Context, queue int, body []byte) {
-	began := time.Now()
+func (p *pass) send(ctx context.Context, t turn, body []byte) {
 	p.sent.Add(1)
-	if err := p.session.Send(ctx, queue, body, func(err error) { p.answer(queue, began, err) }); err != nil {
-		p.fail(fmt.Errorf("publish to queue %d: %w", queue+1, err))
+	if err := p.session.Send(ctx, t.queue, body, func(err error) { p.answer(t.queue, t.since, err) }); err != nil {
+		p.fail(fmt.Errorf("publish to queue %d: %w", t.queue+1, err))
 	}
 }
 
