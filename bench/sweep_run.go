@@ -18,7 +18,7 @@ import (
 // one cluster runs at a time, because an idle one would take CPU time from the others.
 type sweepStep struct {
 	broker *sweepBroker
-	run    int // from 1
+	run    int        // from 1
 	points []workload // one for each pass
 }
 
