@@ -9,7 +9,8 @@ import (
 // Medium bodies are read from open and sealed segments, survive a power cut, and are copied by a compaction.
 func TestMediumBodies(t *testing.T) {
 	s := newTestQueue(t, 2<<20)
-	for _, size := range []int{segment.InlineMax, segment.InlineMax + 1, windowBytes, segment.BatchMax, segment.MediumMax} {
+	sizes := []int{segment.InlineMax, segment.InlineMax + 1, windowBytes, segment.BatchMax, segment.MediumMax}
+	for _, size := range sizes {
 		s.take(1, 100, 1)
 		s.take(1, size, 1)
 		s.check()
