@@ -48,7 +48,8 @@
 // when it writes the body's entry. It pushes a large body while the client is still sending it. A follower stages
 // bodies until their entry arrives, and accepts only those that match the length and digest in the entry's commit
 // record. It requests a missing body from the leader and then from the other members. If the body has been settled and
-// deleted, the leader says so, and the follower stores a tombstone in its place.
+// deleted, the leader says so, and the follower stores a tombstone in its place. A medium body (see Item.Medium) is an
+// inline body in all of this.
 //
 // A member that needs compacted entries receives the newest snapshot as a stream, and then requests the live bodies
 // that it lacks. Raft learns of the snapshot only after all of that is flushed (see install).
