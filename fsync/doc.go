@@ -22,6 +22,10 @@
 // being flushed, rounds go file by file, because SyncFS would wait for its file too. If a SyncFS takes unusually long,
 // the round's files are also flushed one by one, and the first result counts.
 //
+// # Writes
+//
+// A Writer makes the write calls of many logs on a goroutine of its own, and detaches a call that blocks (writer.go).
+//
 // # Concurrency and lifecycle
 //
 // FS and its files are safe for concurrent use. Only a target's owner calls Dirty, Request and Close; any goroutine may

@@ -157,7 +157,7 @@ func (r *replica) checkFreeSpace() {
 	}
 	r.disks.setRefusal(r.id, why)
 	r.noSpaceErr = r.disks.refusal()
-	last := r.disks.overdue(r.raft.commit, r.marks.Written, r.now)
+	last := r.disks.overdue(r.raft.commit, r.log.Last().Index, r.now)
 	if last == 0 {
 		return
 	}

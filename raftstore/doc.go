@@ -10,8 +10,9 @@
 //
 //   - A batch that Propose accepted gets exactly one answer: Appended, or Dropped. A dropped batch is either Refused
 //     (certainly not stored) or Indeterminate (unknown until the log is read again).
-//   - Appended means written: the entry and its bodies survive the death of the process. An entry at or below
-//     Marks.Flushed survives a power cut. On an owner neither is ever undone, and no watermark decreases.
+//   - An entry at or below Marks.Written survives the death of the process with its bodies, and one at or below
+//     Marks.Flushed survives a power cut. On an owner Appended means written, neither is ever undone, and no watermark
+//     decreases. On a replica Appended precedes the write, and Written shows the write in the group's next round.
 //   - On a replica, an entry at or below Marks.Committed is never undone while a majority of the disks survives. A
 //     later entry may be replaced by another leader's, and Written and Flushed then decrease.
 //   - Marks.Held[n-1] never exceeds what n disks have flushed, bodies included. Terms, votes and acknowledgements leave
@@ -19,8 +20,8 @@
 //   - Items are applied in log order, each once per run of the process, and never before their bodies are written.
 //   - Body references and (term, index) pairs are never reused. A term has one leader, and an owner increments and
 //     flushes its term each time it is opened.
-//   - A group that is slow, full, stalled or poisoned delays no other. A round waits for no flush, worker or peer, and
-//     each group's queues and share of a round are bounded.
+//   - A group that is slow, full, stalled or poisoned delays no other. A round waits for no write, flush, worker or
+//     peer, and each group's queues and share of a round are bounded.
 //   - A body is deleted only after a flushed snapshot covers the entry that settled it.
 //   - An idle group costs no CPU: no round visits it, and its replicas are not ticked.
 //
@@ -34,7 +35,7 @@
 //	2  advance   take the results of flushes and tasks; release the Raft responses that waited for them
 //	3  append    step messages that pass the input gate; write proposals as entries, each with its bodies
 //	4  answer    call Machine.Appended or Machine.Dropped
-//	5  send      send one exchange per peer, bodies before entries; then request flushes, without waiting
+//	5  send      send one exchange per peer, bodies before entries; then start the writes, and flushes after them
 //	6  apply     call Machine.Apply for committed entries
 //	7  report    call Machine.Moved; return buffers to the proposers
 //	8  begin     give slow work to workers: hard state, a new segment, a snapshot, closing the log

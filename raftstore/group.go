@@ -49,7 +49,7 @@ type Group interface {
 // Machine is the deterministic state machine that a group drives, with the sessions around it. It is called on the
 // group's shard, one call at a time, and must not block.
 type Machine interface {
-	// Appended answers a proposal: its items are written on this node as entry (term, index). The entry is committed when
+	// Appended answers a proposal: its items are in this node's log as entry (term, index). The entry is committed when
 	// Marks.Committed reaches the index in this term.
 	Appended(tag uint64, t Term, i Index)
 	// Dropped answers a proposal that did not get an entry, or lost it.

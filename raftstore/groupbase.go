@@ -45,6 +45,7 @@ type groupBase struct {
 	shard   *shard
 	id      GroupID
 	log     *wal.Log
+	writes  *wal.Background // set when the group joins its shard
 	machine Machine
 	holder  Holder // the machine, or nil if it does not implement Holder
 	in      inbox
@@ -72,6 +73,7 @@ type groupBase struct {
 
 	stuck      bool  // the log returned ErrNotReady and has to run a job first
 	full       bool  // the last append met a full disk
+	refused    bool  // buffered appends met a full disk, and are not written yet
 	noSpaceErr error // why messages are refused for lack of space, or nil
 	halted     error // why the group is read-only, or nil
 	phase      groupPhase
@@ -184,7 +186,7 @@ func (g *groupBase) pop(n int) []proposal {
 	return list
 }
 
-// accept answers a proposal whose entry is written.
+// accept answers a proposal whose entry is in the log.
 func (g *groupBase) accept(q proposal, t Term, i Index) {
 	g.in.answered(q)
 	g.machine.Appended(q.batch.Tag, t, i)
@@ -308,8 +310,10 @@ func (g *groupBase) busy() bool {
 
 // awaitsFlush reports whether the group needs a round when a flush ends.
 func (g *groupBase) awaitsFlush() bool {
-	unflushed := g.marks.Flushed < g.marks.Written || g.extraUnflushed || g.expects
-	return unflushed && !g.closed() && g.halted == nil
+	if g.closed() || g.halted != nil {
+		return false
+	}
+	return g.marks.Flushed < g.log.Last().Index || g.extraUnflushed || g.expects
 }
 
 // advanceLog takes the results of the finished task and of flushes. It returns false if the log must not be used.
@@ -324,9 +328,25 @@ func (g *groupBase) advanceLog() bool {
 		return false
 	}
 	if f := g.log.Flushed().Index; f > g.marks.Flushed {
-		g.stuck, g.marks.Flushed = false, f
+		g.stuck, g.marks.Flushed, g.marks.Written = false, f, max(g.marks.Written, f)
 	}
+	g.takeWrites()
 	return true
+}
+
+// takeWrites reacts to the end of a write or an allocation that the group was waiting for.
+func (g *groupBase) takeWrites() {
+	if !g.writes.Woken() {
+		return
+	}
+	g.stuck = false
+	refused := errors.Is(g.writes.Refused(), fsync.ErrDiskFull)
+	if refused {
+		g.diskFull(g.writes.Refused())
+	} else if g.refused {
+		g.countWrite(0, 0)
+	}
+	g.refused = refused
 }
 
 // applyEntry decodes a committed entry, retains its bodies and gives it to the machine.

@@ -114,6 +114,7 @@ func (g *groupBase) finishTask() {
 	case kind == closeTask:
 		g.phase, g.closeErr = phaseClosed, end.err
 		g.marks.Flushed = max(g.marks.Flushed, g.log.Flushed().Index) // closing flushes
+		g.marks.Written = max(g.marks.Written, g.marks.Flushed)
 	case end.err != nil:
 		g.snap.writer = nil
 		g.endSnapshot()

@@ -62,13 +62,14 @@ func NewHost(o HostOptions) *Host {
 	return h
 }
 
-// Step runs one round of every shard and then the queued jobs, on the caller's goroutine and in a fixed order. It
-// reports whether there was any work. The caller steps the flusher separately.
+// Step runs one round of every shard with its writes, and then the queued jobs, on the caller's goroutine and in a
+// fixed order. It reports whether there was any work. The caller steps the flusher separately.
 func (h *Host) Step() bool {
 	h.disk.poller.RunInline() // counts as work only through the groups that it wakes
 	worked := false
 	for _, s := range h.shards {
 		worked = s.round() || worked
+		worked = s.writer.Step() || worked
 	}
 	worked = h.pool.RunInline() || worked
 	return h.transfers.Pool.RunInline() || worked
@@ -217,6 +218,7 @@ func (h *Host) Start() {
 	}
 	h.started = true
 	for _, s := range h.shards {
+		s.writer.Start()
 		h.done.Go(func() { s.run(h.stop) })
 	}
 	h.done.Go(func() {

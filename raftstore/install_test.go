@@ -225,11 +225,12 @@ func installCrash(t *testing.T, n int, power bool) (died bool) {
 // cut.
 func TestInstallFlush(t *testing.T) {
 	failed := 0
-	for nth := 1; nth < 6; nth++ {
+	for k := range 6 {
+		files, nth := []string{"*.seg", "*.body"}[k%2], 1+k/2
 		c, lead, gone := needsSnapshot(t, 36)
 		c.start(gone)
 		m := c.open(gone, 1, nil)
-		gone.fs.Fail(faultfs.Match{Op: faultfs.OpSync, Path: "*.seg"}, nth, 1, syscall.EIO)
+		gone.fs.Fail(faultfs.Match{Op: faultfs.OpSync, Path: files}, nth, 1, syscall.EIO)
 		c.until("it stops, or is up", func() bool { return m.halted != nil || m.lastI == lead.kvs[1].lastI })
 		stopped := m.halted != nil && gone.told(SnapshotInstalled) == 0
 		c.crash(gone, true, memfs.KeepNone)
@@ -238,7 +239,7 @@ func TestInstallFlush(t *testing.T) {
 		if stopped {
 			failed++
 			if m.lastI < 101 || m.lastI > 102 {
-				t.Errorf("flush %d failed: applied %d", nth, m.lastI)
+				t.Errorf("flush %d of %s failed: applied %d", nth, files, m.lastI)
 			}
 		}
 		c.until("it is up", func() bool { return m.lastI == lead.kvs[1].lastI })

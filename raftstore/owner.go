@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
 	"sync/atomic"
 
 	"weida/fsync"
@@ -16,7 +18,9 @@ type owner struct {
 	groupBase
 	refs
 
-	entries []writtenEntry // of this round, to be applied; owned by the shard goroutine
+	// owned by the shard goroutine
+	writing *pendingEntry // is being written; nil for none
+	toApply *pendingEntry // was written before this round; nil for none
 }
 
 var _ shardGroup = (*owner)(nil)
@@ -29,9 +33,22 @@ type refs struct {
 
 func (r *refs) allocate() BodyRef { return BodyRef{Term: r.term, Seq: r.seq.Add(1)} }
 
-type writtenEntry struct {
-	index Index
-	data  []byte
+// pendingEntry is an owner's entry from the start of its write until it is applied. An entry is committed once it is
+// written, and its proposals are refused if the disk is full. An owner therefore writes one entry at a time, and the
+// proposals that arrive meanwhile form the next one.
+type pendingEntry struct {
+	plan      plan
+	proposals []proposal
+	size      int
+}
+
+// pendingEntries are shared by all owners, so that an idle one holds none.
+var pendingEntries = sync.Pool{New: func() any { return new(pendingEntry) }}
+
+func (e *pendingEntry) free() {
+	e.plan.reset()
+	clear(e.proposals)
+	pendingEntries.Put(e)
 }
 
 // OpenOwner opens a group of which this node is the only replica, in these steps:
@@ -76,6 +93,7 @@ func (h *Host) openGroup(id GroupID, open func() (Group, error)) (g Group, err e
 // join gives a group that has started without an error to its shard. Otherwise it closes the log.
 func (g *groupBase) join(err error) error {
 	if err == nil {
+		g.writes = wal.InBackground(g.log, g.shard.writer, func() { g.shard.enqueue(g.as) })
 		err = g.host.admit(g.as)
 	}
 	if err != nil {
@@ -166,40 +184,73 @@ func (o *owner) advance() {
 	}
 }
 
-// writeAll is steps 3 and 4: it writes pending proposals until the budget is used or the log needs a job first.
-func (o *owner) writeAll(p *plan, budget int) (cost int) {
+// writeAll is steps 3 and 4: it answers the proposals of the entry that has been written, and begins the next one.
+func (o *owner) writeAll(_ *plan, budget int) (cost int) {
+	if o.hasPending() && o.task == noTask {
+		o.stuck = false // try again what failed before
+	}
+	if o.writing != nil {
+		o.endWrite()
+	}
 	if why := o.refusal(); why != nil {
 		o.refuseAll(why)
 		return 0
 	}
-	if o.hasPending() && o.task == noTask {
-		o.stuck = false // try again what failed before
-	}
-	for o.canWrite() && o.halted == nil && cost < min(budget, roundBytesGroup) {
-		cost += o.writeOne(p)
+	for o.canWrite() && o.halted == nil && budget > 0 {
+		cost += o.beginWrite()
 	}
 	return cost
 }
 
-// writeOne writes one entry, answers its proposals and returns its size, or 0 if the write failed.
-func (o *owner) writeOne(p *plan) int {
-	index := o.marks.Written + 1
-	n, size := p.build(o.pending[o.next:], &o.refs, index, o.marks.Committed)
-	if err := o.log.Append(&p.app); err != nil {
-		p.discard()
+// beginWrite hands one entry to the log and returns its size, or 0 if the log does not take it.
+func (o *owner) beginWrite() int {
+	e := pendingEntries.Get().(*pendingEntry)
+	n, size := e.plan.build(o.pending[o.next:], &o.refs, o.marks.Written+1, o.marks.Committed)
+	if err := o.writes.Begin(&e.plan.app); err != nil {
+		e.free()
 		o.appendFailed(n, err)
 		return 0
 	}
-	o.countWrite(int64(size), len(p.app.Bodies))
-	o.marks.Written, o.marks.Committed = index, index
-	o.entries = append(o.entries, writtenEntry{index: index, data: p.app.Entries[0].Data})
-	o.snap.grown += int64(size)
 	list := o.pop(n)
-	for _, q := range list {
+	e.proposals, e.size = append(e.proposals[:0], list...), size
+	clear(list)
+	o.writing = e
+	return size
+}
+
+// endWrite answers the proposals of the entry that is being written, if its write is over.
+func (o *owner) endWrite() {
+	over, err := o.writes.End()
+	if !over {
+		if o.phase != phaseOpen && o.host.Err() != nil { // the write may never return
+			o.halt(o.host.Err())
+		}
+		return
+	}
+	e := o.writing
+	o.writing = nil
+	if err != nil {
+		o.pending = slices.Insert(o.pending, o.next, e.proposals...)
+		o.appendFailed(len(e.proposals), err)
+		e.free()
+		return
+	}
+	index := o.marks.Written + 1
+	o.countWrite(int64(e.size), len(e.plan.app.Bodies))
+	o.marks.Written, o.marks.Committed, o.toApply = index, index, e
+	o.snap.grown += int64(e.size)
+	for _, q := range e.proposals {
 		o.accept(q, o.term, index)
 	}
-	clear(list)
-	return size
+}
+
+// onHalt answers the proposals of an entry that is still being written. Whether it reaches the file is unknown until
+// the log is read again. The log still refers to the entry, so it is not freed.
+func (o *owner) onHalt() {
+	if e := o.writing; e != nil {
+		o.writing = nil
+		o.drop(e.proposals, Outcome{Kind: Indeterminate, Err: o.halted})
+	}
 }
 
 // appendFailed handles the failed append of the n oldest pending proposals.
@@ -222,13 +273,22 @@ func (o *owner) appendFailed(n int, err error) {
 
 // apply is step 6.
 func (o *owner) apply(p *plan) {
-	for _, e := range o.entries {
-		if err := o.applyEntry(p, o.term, e.index, e.data); err != nil {
-			panic(fmt.Sprintf("bug: raftstore: decode entry %d, which this round encoded: %v", e.index, err))
-		}
+	if o.toApply == nil {
+		return
 	}
-	clear(o.entries)
-	o.entries = o.entries[:0]
+	e := &o.toApply.plan.app.Entries[0]
+	if err := o.applyEntry(p, o.term, e.Index, e.Data); err != nil {
+		panic(fmt.Sprintf("bug: raftstore: decode entry %d, which this owner encoded: %v", e.Index, err))
+	}
+	o.toApply.free()
+	o.toApply = nil
+}
+
+// beginTask is step 8. A stopping owner first waits for the result of its write.
+func (o *owner) beginTask() {
+	if o.phase == phaseOpen || o.writing == nil {
+		o.groupBase.beginTask()
+	}
 }
 
 // moved is step 7: it reports the watermarks to the machine.
@@ -247,15 +307,14 @@ func (o *owner) tick(n int) bool {
 		return false
 	}
 	o.idle += n
-	return o.busy() || o.idle <= o.shard.parkTicks() || !o.park()
+	return o.busy() || o.writing != nil || o.idle <= o.shard.parkTicks() || !o.park()
 }
 
-func (o *owner) wrote() bool                            { return len(o.entries) > 0 }
-func (o *owner) canWrite() bool                         { return o.hasPending() && !o.stuck }
+func (o *owner) wrote() bool                            { return o.toApply != nil }
+func (o *owner) canWrite() bool                         { return o.hasPending() && !o.stuck && o.writing == nil }
 func (o *owner) news(n NodeID) bool                     { return n == o.host.o.Node }
-func (o *owner) ticked(int) bool                        { return o.snapshotUrgent() }
-func (o *owner) onHalt()                                {}
-func (o *owner) shrink()                                { o.entries = nil }
+func (o *owner) ticked(int) bool                        { return o.snapshotUrgent() || o.phase == phaseStopping }
+func (o *owner) shrink()                                {}
 func (o *owner) repairContext() (now int64, alone bool) { return 0, true }
 
 // ownerSnapshots is the snapshotHooks of an owner, whose snapshot holds only the machine's state.

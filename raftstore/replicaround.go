@@ -342,7 +342,7 @@ func (r *replica) write(a *logAppend) bool {
 		for i := range b.app.Bodies {
 			r.snap.grown += int64(len(b.app.Bodies[i].Payload))
 		}
-		r.marks.Written, r.marks.Flushed = r.log.Last().Index, r.log.Flushed().Index
+		r.marks.Written, r.marks.Flushed = r.log.Written().Index, r.log.Flushed().Index
 	}
 	r.writer.finish(a, r.now)
 	if a.planned.index != 0 {
@@ -361,7 +361,7 @@ func (r *replica) write(a *logAppend) bool {
 	return true
 }
 
-// writeCommitIndex brings the commit index in the log up to date, before the machine hears of the commit.
+// writeCommitIndex brings the commit index in the log up to date.
 func (r *replica) writeCommitIndex() {
 	if r.shard.busy() && !r.sender.prompt && r.now-r.saver.last <= int64(r.host.o.ParkTicks) {
 		return // the next append carries it
@@ -432,11 +432,11 @@ func (r *replica) moved() {
 	} else if !r.closed() {
 		r.reportRole()
 		m := &r.marks
-		m.Term, m.Written = r.raft.term, r.log.Last().Index
+		m.Term, m.Written = r.raft.term, r.log.Written().Index
 		m.Flushed = min(r.log.Flushed().Index, m.Written)
-		m.Committed = max(m.Committed, r.writer.storedCommit(r.raft.commit))
+		m.Committed = max(m.Committed, min(r.writer.storedCommit(r.raft.commit), m.Written))
 		if m.Held = [MaxVoters]Index{}; r.lead.active() {
-			m.Held = r.peers.heldBy(m.Flushed, m.Written, r.host.clock.Load())
+			m.Held = r.peers.heldBy(m.Flushed, r.log.Last().Index, r.host.clock.Load())
 		}
 		r.bodies.updateTargets(r.lead.active(), &r.members)
 	}

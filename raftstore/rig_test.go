@@ -346,11 +346,16 @@ func (m *kv) free(tag uint64, items []Item) {
 	}
 }
 
-// indeterminate returns the commands of proposals with that outcome, in order.
+// indeterminate returns the commands of proposals with that outcome, and then those that an owner is writing, in order.
 func (m *kv) indeterminate() (lines []string) {
 	for tag := range m.nextTag {
 		if a, ok := m.answers[tag+1]; ok && a.outcome.Kind == Indeterminate {
 			lines = append(lines, m.lines[tag+1]...)
+		}
+	}
+	if o, ok := m.group.(*owner); ok && o.writing != nil {
+		for _, q := range o.writing.proposals {
+			lines = append(lines, m.lines[q.batch.Tag]...)
 		}
 	}
 	return lines

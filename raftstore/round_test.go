@@ -117,8 +117,10 @@ func TestRoundBudget(t *testing.T) {
 		big.must(put(fmt.Sprint("k", i), strings.Repeat("x", segment.InlineMax)))
 	}
 	tag := small.must(note("quick"))
+	r.host.Step() // begins the writes; the big group first has to allocate space
 	r.host.Step()
 	small.appended(tag)
+	r.host.Step()
 	written := int(big.now().Written-1) * 3 * segment.InlineMax
 	if written == 0 || written > roundBytesGroup+MaxBatchBytes {
 		t.Fatalf("about %d bytes in one round", written)
@@ -135,31 +137,35 @@ func TestRoundBudget(t *testing.T) {
 func TestRoundIsFair(t *testing.T) {
 	r := newRigWith(t, HostOptions{Shards: 1})
 	var all []*kv
-	for g := range GroupID(10) {
+	for g := range GroupID(60) {
 		m := newKV(t, fmt.Sprint("g", g+1))
 		r.open(g+1, m)
-		m.must(note("make the segment"))
 		all = append(all, m)
+		for range 5 { // allocates space for another entry of three bodies
+			m.must(put("k", strings.Repeat("x", 55<<10)))
+		}
 	}
 	r.settle()
+	before := all[0].now().Written
 	for _, m := range all {
-		for i := range 100 {
+		for i := range 9 {
 			m.must(put(fmt.Sprint("k", i), strings.Repeat("x", segment.InlineMax)))
 		}
 	}
 	r.host.Step()
+	r.host.Step() // answers what the first round wrote
 	first := 0
 	for _, m := range all {
-		first += int(m.now().Written-1) * 3 * segment.InlineMax
+		first += int(m.now().Written-before) * 3 * segment.InlineMax
 	}
 	if first == 0 || first > roundBytesShard+roundBytesGroup {
 		t.Errorf("%d bytes in one round", first)
 	}
-	for range 2 { // 10 MiB of 4 MiB a round
+	for range 2 { // 11 MiB of 4 MiB a round
 		r.host.Step()
 	}
 	for _, m := range all {
-		if m.now().Written == 1 {
+		if m.now().Written == before {
 			t.Errorf("%s has waited three rounds", m.name)
 		}
 	}

@@ -15,6 +15,7 @@ type shard struct {
 	host   *Host
 	id     int
 	signal chan struct{} // capacity 1; wakes the shard's goroutine
+	writer *fsync.Writer // makes the write calls of the shard's logs
 
 	mu sync.Mutex
 	// guarded by mu
@@ -54,7 +55,9 @@ const (
 func (w workSet) routine() bool { return w != 0 && w&workOther == 0 }
 
 func newShard(h *Host, id int) *shard {
-	return &shard{host: h, id: id, signal: make(chan struct{}, 1), out: outbox{shard: id}}
+	return &shard{
+		host: h, id: id, signal: make(chan struct{}, 1), writer: h.o.Store.Flusher().NewWriter(), out: outbox{shard: id},
+	}
 }
 
 // Wake implements fsync.Waker: a flush has ended or a log is poisoned. The next round reads the state from the logs, so
@@ -115,8 +118,8 @@ func (s *shard) tick() {
 	}
 }
 
-// round performs one round and reports whether there was any work. It never waits for a flush, a worker or a peer. The
-// package comment lists the steps.
+// round performs one round and reports whether there was any work. It never waits for a write, a flush, a worker or a
+// peer. The package comment lists the steps.
 func (s *shard) round() bool {
 	// 1. Collect the groups that have work.
 	ticks, flushed := s.drain()
@@ -143,7 +146,8 @@ func (s *shard) round() bool {
 			s.awaitFlush(m)
 		}
 	}
-	// 6. Apply the committed entries. For an owner, those are all that are written.
+	s.writer.Kick()
+	// 6. Apply the committed entries. For an owner, that is the one that has been written.
 	for _, m := range s.groups {
 		m.apply(&s.plan)
 	}
@@ -163,6 +167,7 @@ func (s *shard) round() bool {
 	s.out.grantTurns(s.host)
 	s.pruneLists(ticks, flushed)
 	s.plan.reset()
+	s.writer.Kick()
 	return true
 }
 
@@ -378,7 +383,7 @@ func (w *waitLists) note(m shardGroup) {
 		return
 	}
 	err := g.log.TakeShortage()
-	st.shortage = err != nil
+	st.shortage = err != nil || g.writes.Refused() != nil // a refused write is repeated at the same times
 	st.timer = earliest(earliest(g.space.due, g.checkpoint.due), st.jobsAfter)
 	w.timers = enlist(w.timers, m, st.timer != 0, &st.inTimers)
 	w.shortage = enlist(w.shortage, m, st.shortage, &st.inShortage)

@@ -109,6 +109,7 @@ func TestTrimAfterCrash(t *testing.T) {
 			if r.told(SnapshotTaken) > 0 {
 				break // the trim was offered, and is not run
 			}
+			worked = s.writer.Step() || worked
 			worked = r.host.pool.RunInline() || worked
 			if worked = r.fl.Step() || worked; !worked {
 				break

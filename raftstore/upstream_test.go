@@ -3,6 +3,7 @@ package raftstore
 import (
 	"errors"
 	"fmt"
+	"syscall"
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -96,15 +97,21 @@ func TestQuiesceFrameCommitsOnlyMatchingEntry(t *testing.T) {
 	c.same(1, true)
 }
 
-// A follower accepts entries that replace its own, and the write fails for lack of space. Raft's commit index then
-// covers the new entries while the log holds the old ones. Neither the marks nor the log may call those committed.
+// A follower accepts entries that replace its own, and cannot write them. Raft's commit index then covers the new
+// entries while the file holds the old ones. Neither the marks nor the log may call those committed.
 func TestCommitIndexExcludesReplacedEntries(t *testing.T) {
+	t.Run("held", func(t *testing.T) { replacedEntries(t, faultfs.OpOpen, syscall.EMFILE) })
+	t.Run("buffered", func(t *testing.T) { replacedEntries(t, faultfs.OpWrite, fsync.ErrDiskFull) })
+}
+
+func replacedEntries(t *testing.T, op faultfs.Op, fault error) {
 	c, old, _ := staleLeader(t)
 	m, r := old.kvs[1], c.group(old, 1)
 	common := m.now().Committed
-	old.fs.Fail(faultfs.Match{Op: faultfs.OpWrite, Path: "*.seg"}, 1, 1, fsync.ErrDiskFull)
+	c.until("the log closes its file", func() bool { return r.log.Park() == nil })
+	old.fs.Fail(faultfs.Match{Op: op, Path: "*.seg"}, 1, -1, fault)
 	c.reconnect(old)
-	for i := 0; len(r.writer.held) == 0; i++ {
+	for i := 0; len(r.writer.held) == 0 && !r.refused; i++ {
 		if i == 10_000 {
 			t.Fatal("no append was held back")
 		}
@@ -123,6 +130,7 @@ func TestCommitIndexExcludesReplacedEntries(t *testing.T) {
 		t.Errorf("raft committed %d and the marks say %d, want %d in the marks", r.raft.commit, now.Committed, common)
 	}
 	m.group.Stop()
+	old.fs.Heal()
 	c.isolate(old, true)
 	if got := fmt.Sprint(c.open(old, 1, nil).applied); got != "[ncommon]" {
 		t.Errorf("applied after a restart: %s", got)

@@ -158,5 +158,12 @@ func (b *Builder) Finish() ([]byte, Chain) {
 	return b.buf, chain
 }
 
+// Take returns the finished batch, which the caller then owns, and keeps spare as the buffer for the next one.
+func (b *Builder) Take(spare []byte) []byte {
+	batch := b.buf
+	b.buf = spare[:0]
+	return batch
+}
+
 // Rows returns the locations of the batch's records, in order. The slice is valid until the next Reset.
 func (b *Builder) Rows() []Row { return b.rows }

@@ -3,7 +3,6 @@ package wal
 import (
 	"errors"
 	"fmt"
-	"io"
 	"sync"
 
 	"weida/fsync"
@@ -59,7 +58,7 @@ func (a *Append) Size() int64 {
 // voidAllSize is the size of the truncation record that the first append after a leader's snapshot adds to its Size.
 const voidAllSize = segment.HeaderSize + 8
 
-// builders are shared by all logs. A batch is built and written within one call, so an idle log holds none.
+// builders are shared by all logs. A log holds one only while it appends.
 var builders = sync.Pool{New: func() any { return new(segment.Builder) }}
 
 // appender writes batches at the end of the active segment and adds them to the entry and body tables. Owner only.
@@ -76,6 +75,8 @@ type appender struct {
 	reserved  int64          // bytes after the end of the log that Reserve guarantees
 	leave     segment.Number // a damaged segment that must take no more batches
 	earlyRoll earlyRoll
+
+	background *Background // nil if the owner makes the write calls
 }
 
 // Append writes one batch with one write. RequestFlush makes it durable. Entries must continue the log, after the
@@ -84,6 +85,8 @@ type appender struct {
 //
 // On an error nothing of the batch counts. The errors are ErrNotReady, ErrTooLarge, ErrAbsent if an entry names a
 // missing body, fsync.ErrDiskFull, after which the log stays usable, and fsync.ErrPoisoned, after which it does not.
+//
+// See Background for a log that leaves the write to another goroutine.
 func (l *Log) Append(a *Append) error { return l.appender.append(a) }
 
 // Reserve allocates space so that the next appends, of at most n bytes by Append.Size in total, cannot fail on a full
@@ -126,8 +129,8 @@ func (ap *appender) committed(i segment.Index) {
 }
 
 // WriteCommitIndex appends a batch that holds nothing but a commit index, which is at most the last index. The batch
-// survives a kill of the process at once, and a power cut after the next flush. It follows the entries that it covers,
-// so recovery never finds it without them. The errors are those of Append.
+// survives a kill of the process once it is written, and a power cut after the next flush. It follows the entries that
+// it covers, so recovery never finds it without them. The errors are those of Append.
 //
 // A file cannot be closed while it has unflushed writes. The batch is therefore flushed if descriptors are scarce.
 func (l *Log) WriteCommitIndex(i segment.Index) error {
@@ -160,33 +163,62 @@ func (ap *appender) writable() error {
 }
 
 func (ap *appender) append(a *Append) error {
-	if err := ap.writable(); err != nil {
+	b, err := ap.prepare(a)
+	if err != nil {
 		return err
 	}
-	p, err := ap.plan(a)
-	if err != nil {
-		return ap.errorf("append: %w", err)
+	defer b.free()
+	if err := ap.write(&b); err != nil {
+		return err
+	}
+	ap.apply(&b)
+	if ap.background != nil {
+		ap.flush.buffered(b.end(), b.plan.before, b.plan.after)
+	}
+	return nil
+}
+
+// builtBatch is an append that is checked and encoded, and has its space.
+type builtBatch struct {
+	app     *Append
+	plan    appendPlan
+	builder *segment.Builder
+	bytes   []byte // only their number may be used after the batch is buffered
+	at      segment.Position
+	chain   segment.Chain // after it
+}
+
+func (b *builtBatch) end() segment.Position {
+	return segment.Position{Segment: b.at.Segment, Pos: b.at.Pos + int64(len(b.bytes))}
+}
+
+func (b *builtBatch) free() { builders.Put(b.builder) }
+
+// prepare does everything that precedes the write of a batch. The caller frees the result.
+func (ap *appender) prepare(a *Append) (builtBatch, error) {
+	if err := ap.writable(); err != nil {
+		return builtBatch{}, err
+	}
+	b := builtBatch{app: a}
+	if err := ap.plan(a, &b.plan); err != nil {
+		return b, ap.errorf("append: %w", err)
 	}
 	if len(a.Large) > 0 {
 		if err := ap.segs.openDir(); err != nil {
-			return ap.notWritten(err)
+			return b, ap.notWritten(err)
 		}
 	}
-	need := p.size
+	need := b.plan.size
 	if a.copies { // copies must not use up the reservation
 		need += ap.reserved
 	}
 	if err := ap.makeSpace(need); err != nil {
-		return err
+		return b, err
 	}
-	b := builders.Get().(*segment.Builder)
-	defer builders.Put(b)
-	bytes, chain := ap.build(b, a, p.void)
-	if err := ap.write(bytes); err != nil {
-		return err
-	}
-	ap.apply(a, p, b.Rows(), int64(len(bytes)), chain)
-	return nil
+	b.builder = builders.Get().(*segment.Builder)
+	b.at = segment.Position{Segment: ap.segs.cur.file.Segment, Pos: ap.segs.cur.end}
+	b.bytes, b.chain = ap.build(b.builder, a, b.plan.void)
+	return b, nil
 }
 
 // appendPlan is the effect of an append, computed and checked before anything is written.
@@ -197,15 +229,15 @@ type appendPlan struct {
 	after  Mark          // last entry after the append
 }
 
-func (ap *appender) plan(a *Append) (*appendPlan, error) {
-	p := &appendPlan{size: a.Size(), before: ap.entries.last}
+func (ap *appender) plan(a *Append, p *appendPlan) error {
+	*p = appendPlan{size: a.Size(), before: ap.entries.last}
 	if a.Truncate != 0 && a.Truncate <= ap.entries.base.Index {
 		panic(fmt.Sprintf("bug: wal: truncation from %d, but the log is trimmed up to %d", a.Truncate, ap.entries.base.Index))
 	}
 	if a.Truncate != 0 && a.Truncate <= ap.entries.last.Index {
 		term, err := ap.entries.term(a.Truncate - 1)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		p.void, p.before = a.Truncate, Mark{Term: term, Index: a.Truncate - 1}
 	}
@@ -218,7 +250,7 @@ func (ap *appender) plan(a *Append) (*appendPlan, error) {
 	for i := range a.Bodies {
 		b := &a.Bodies[i]
 		if len(b.Payload) > segment.MediumMax {
-			return nil, fmt.Errorf("%w: body %v has %d bytes, an inline body has at most %d", ErrTooLarge, b.Ref,
+			return fmt.Errorf("%w: body %v has %d bytes, an inline body has at most %d", ErrTooLarge, b.Ref,
 				len(b.Payload), segment.MediumMax)
 		}
 		if len(b.Payload) > segment.InlineMax {
@@ -231,13 +263,13 @@ func (ap *appender) plan(a *Append) (*appendPlan, error) {
 	}
 	for i := range a.Entries {
 		if err := ap.planEntry(a, p, &a.Entries[i], &here); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	if p.size > limit {
-		return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, p.size, limit)
+		return fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, p.size, limit)
 	}
-	return p, nil
+	return nil
 }
 
 // planEntry checks that an entry continues the log and that every body it names is stored. An entry without its body
@@ -267,6 +299,9 @@ func (ap *appender) planEntry(a *Append, p *appendPlan, e *segment.Entry, here *
 // makeSpace allocates space for a batch of n bytes, in the active segment or else in the next one, which must be ready.
 // On an error the active segment does not change.
 func (ap *appender) makeSpace(n int64) error {
+	if err := ap.background.admit(bufferBytesMax); err != nil {
+		return err
+	}
 	s := ap.segs.cur
 	full := s != nil && s.end > segment.FirstBatch && s.end+n > ap.segBytes
 	left := s != nil && s.file.Segment == ap.leave
@@ -274,6 +309,9 @@ func (ap *appender) makeSpace(n int64) error {
 		if len(ap.segs.ready) == 0 {
 			ap.segs.wantNext()
 			ap.stalled = false
+			return ErrNotReady
+		}
+		if !ap.background.idle() { // the pending calls belong to the active segment
 			return ErrNotReady
 		}
 		s = ap.segs.ready[0]
@@ -301,20 +339,29 @@ func (ap *appender) allocate(s *seg, n int64) error {
 	if err != nil {
 		return ap.notWritten(err)
 	}
-	defer ap.segs.release(h)
-	if err := h.f.Allocate(s.size, size-s.size); err != nil {
-		if errors.Is(err, fsync.ErrDiskFull) {
-			return ap.diskFull(err)
-		}
-		if fsync.IsShortage(err) {
-			return ap.notWritten(err)
-		}
-		ap.poison(fmt.Errorf("preallocate at %v: %w", segment.Position{Segment: s.file.Segment, Pos: s.size}, err))
+	a := allocation{seg: s, h: h, from: s.size, size: size}
+	if ap.background != nil {
+		return ap.background.allocate(a)
+	}
+	a.err = h.f.Allocate(a.from, a.size-a.from)
+	return ap.allocated(&a)
+}
+
+// allocated applies the result of an allocation, and releases its file.
+func (ap *appender) allocated(a *allocation) error {
+	defer ap.segs.release(a.h)
+	switch {
+	case errors.Is(a.err, fsync.ErrDiskFull):
+		return ap.diskFull(a.err)
+	case fsync.IsShortage(a.err):
+		return ap.notWritten(a.err)
+	case a.err != nil:
+		ap.poison(fmt.Errorf("preallocate at %v: %w", segment.Position{Segment: a.seg.file.Segment, Pos: a.from}, a.err))
 		return ap.failure()
 	}
-	ap.flush.dirty(h.f)
+	ap.flush.dirty(a.h.f)
 	ap.segs.mu.Lock()
-	s.size = size
+	a.seg.size = a.size
 	ap.segs.mu.Unlock()
 	return nil
 }
@@ -344,36 +391,25 @@ func (ap *appender) build(b *segment.Builder, a *Append, void segment.Index) ([]
 	return b.Finish()
 }
 
-// write writes a batch at the end of the log.
-func (ap *appender) write(p []byte) error {
-	s := ap.segs.cur
-	h, err := ap.segs.acquireToAppend(s, ap.entries.last)
+// write writes a batch at the end of the log, or buffers it if the log writes in the background.
+func (ap *appender) write(b *builtBatch) error {
+	h, err := ap.segs.acquireToAppend(ap.segs.cur, ap.entries.last)
 	if err != nil {
 		return ap.notWritten(err)
 	}
 	defer ap.segs.release(h)
-	n, err := h.f.WriteAt(p, s.end)
-	ap.flush.dirty(h.f)
-	if err == nil && n < len(p) {
-		err = io.ErrShortWrite
-	}
-	switch {
-	case err == nil:
-		return nil
-	case !format.Harmless(err) && !errors.Is(err, io.ErrShortWrite):
-		ap.poison(fmt.Errorf("write a batch at %v: %w", segment.Position{Segment: s.file.Segment, Pos: s.end}, err))
-		return ap.failure()
-	}
-	if n > 0 && !off.zeroAfterShort {
-		if zerr := clearBack(h.f, s.end, int64(n)); zerr != nil {
-			ap.poison(fmt.Errorf("zero a partly written batch: %w", zerr))
-			return ap.failure()
+	if ap.background != nil {
+		if !ap.flush.buf.add(ap.flush.unrequested(), h.f, b, ap.background.begun == b) {
+			return ErrNotReady
 		}
+		return nil
 	}
-	if fsync.IsShortage(err) {
-		return ap.notWritten(err)
+	err = ap.writeBatches(h.f, b.at, b.bytes)
+	ap.flush.dirty(h.f)
+	if err != nil {
+		return ap.writeError(err)
 	}
-	return ap.diskFull(err)
+	return nil
 }
 
 // clearBack overwrites [from, from+n) with zeros. Otherwise the rest of a partly written batch would follow a later,
@@ -391,9 +427,9 @@ func clearBack(f fsync.File, from, n int64) error {
 	return nil
 }
 
-// apply adds a written batch to the state of the log.
-func (ap *appender) apply(a *Append, p *appendPlan, rows []segment.Row, n int64, chain segment.Chain) {
-	s := ap.segs.cur
+// apply adds a written or buffered batch to the state of the log.
+func (ap *appender) apply(b *builtBatch) {
+	s, a, p, rows, n := ap.segs.cur, b.app, &b.plan, b.builder.Rows(), int64(len(b.bytes))
 	ap.segs.mu.Lock()
 	if p.void != 0 {
 		ap.entries.truncateLocked(p.void, p.before)
@@ -414,7 +450,7 @@ func (ap *appender) apply(a *Append, p *appendPlan, rows []segment.Row, n int64,
 		}
 	}
 	s.end += n
-	ap.chain, s.chain = chain, chain
+	ap.chain, s.chain = b.chain, b.chain
 	ap.segs.mu.Unlock()
 	if !a.copies {
 		ap.reserved = max(0, ap.reserved-n)
@@ -508,11 +544,15 @@ func (ap *appender) rollEarly() {
 		return
 	}
 	ap.earlyRoll.create = false
-	if ap.allocate(ap.segs.ready[0], ap.reserved) != nil { // the reservation must hold in the next segment too
-		ap.cancelRoll()
+	if !ap.background.idle() {
 		return
 	}
-	ap.segs.roll()
+	switch err := ap.allocate(ap.segs.ready[0], ap.reserved); { // the reservation must hold in the next segment too
+	case err == nil:
+		ap.segs.roll()
+	case !errors.Is(err, ErrNotReady) || fsync.IsShortage(err):
+		ap.cancelRoll()
+	}
 }
 
 // takeCreate reports whether the next segment should be created now. It is created when the active one is half full, so

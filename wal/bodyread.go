@@ -8,7 +8,6 @@ import (
 	"io"
 	iofs "io/fs"
 
-	"weida/fsync"
 	"weida/segment"
 	"weida/wal/internal/format"
 	"weida/wal/internal/index"
@@ -285,7 +284,7 @@ func (w *bodyLocation) find(ref segment.BodyRef, x index.Extent) (body []byte, e
 		damage = cmp.Or(damage, err)
 		return !off.passOver
 	}
-	err = walkRecords(w.h.f, w.s.file, x, pass, func(r segment.Record) (bool, error) {
+	err = walkRecords(w.h, w.s.file, x, pass, func(r segment.Record) (bool, error) {
 		if r.Kind != segment.KindBody {
 			return true, nil
 		}
@@ -315,7 +314,7 @@ func (w *bodyLocation) survey() {
 	x := index.Extent{From: w.hint.pos, End: min(w.hint.pos+index.SpanBytes, w.end)}
 	never := func(segment.Kind, error) bool { return false }
 	// The walk ends inside a record or at damage. Damage is reported to the reader that asks for that body.
-	_ = walkRecords(w.h.f, w.s.file, x, never, func(r segment.Record) (bool, error) {
+	_ = walkRecords(w.h, w.s.file, x, never, func(r segment.Record) (bool, error) {
 		if r.Kind != segment.KindBody {
 			return true, nil
 		}
@@ -349,7 +348,7 @@ func (bt *bodyTable) commitOf(ref segment.BodyRef) (found segment.Commit, i segm
 	}
 	for _, x := range w.spans {
 		end := min(x.End+segment.MediumBatchMax, w.end)
-		if found, i = commitAfter(w.h.f, w.s.file, ref, index.Extent{From: x.From, End: end}); i != 0 {
+		if found, i = commitAfter(w.h, w.s.file, ref, index.Extent{From: x.From, End: end}); i != 0 {
 			break
 		}
 	}
@@ -357,7 +356,7 @@ func (bt *bodyTable) commitOf(ref segment.BodyRef) (found segment.Commit, i segm
 }
 
 // commitAfter searches x for the entry that names an inline body. It returns zeros if there is none.
-func commitAfter(f fsync.File, file segment.File, ref segment.BodyRef, x index.Extent) (
+func commitAfter(f io.ReaderAt, file segment.File, ref segment.BodyRef, x index.Extent) (
 	found segment.Commit, i segment.Index,
 ) {
 	pass := func(segment.Kind, error) bool { return true }

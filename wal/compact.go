@@ -458,9 +458,13 @@ func (cp *compactor) copiesAppended(err error) {
 	}
 }
 
-// flushCopiesWork returns work that waits until the copies are durable. The originals must not be dropped before.
+// flushCopiesWork returns work that waits until the copies are durable. The originals must not be dropped before. It
+// returns nil while the copies are not written.
 func (cp *compactor) flushCopiesWork() *work {
 	cp.flush.request(cp.entries.last)
+	if cp.flush.awaitsWrite(cp.copying.end) {
+		return nil
+	}
 	s := cp.segs.cur
 	return &work{
 		kind: JobCompact,

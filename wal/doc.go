@@ -10,9 +10,10 @@
 //
 //   - When Append returns nil, the batch is written: it survives a crash of the process. When Flushed reaches an entry,
 //     the entry and all its bodies survive a power cut. Flushed never returns a truncated entry.
+//     A log that writes in the Background gives the first guarantee only when Written reaches the entry.
 //   - An entry is never stored without its bodies: Append refuses an entry whose body is missing.
 //   - Recovery returns the log as it was at one moment between the last confirmed flush and the crash. After a process
-//     crash, that moment is no earlier than the last Append that returned.
+//     crash, that moment is no earlier than the last written batch.
 //   - Recovery cuts off an unfinished tail, but never cuts or skips damage. Damage is a *segment.CorruptError that
 //     gives the file, the position and advice. Every body is verified before any of it is returned.
 //   - Only files that the manifest marks as dropped are deleted. Unknown files are moved to quarantine/.

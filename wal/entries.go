@@ -269,7 +269,7 @@ func (et *entryTable) collect(s *seg, c *collector) error {
 	}
 	notEntry := func(k segment.Kind, _ error) bool { return k != segment.KindEntry && !off.passOver }
 	x := index.Extent{From: max(from, segment.FirstBatch), End: end}
-	return walkRecords(h.f, s.file, x, notEntry, func(r segment.Record) (bool, error) {
+	return walkRecords(h, s.file, x, notEntry, func(r segment.Record) (bool, error) {
 		if r.Kind != segment.KindEntry {
 			return true, nil
 		}

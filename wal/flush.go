@@ -1,22 +1,26 @@
 package wal
 
 import (
+	"slices"
 	"sync/atomic"
 
 	"weida/fsync"
 	"weida/segment"
 )
 
-// flushTracker tracks how far the log is written and how far it is confirmed flushed. Only busy may be called outside
-// the owner's goroutine.
+// flushTracker tracks how far the log is written and how far it is confirmed flushed. Only busy and buf may be used
+// outside the owner's goroutine.
 type flushTracker struct {
 	*logEnv
 	waker        fsync.Waker
 	target       *fsync.Target                // nil before the first write
 	sharedTarget atomic.Pointer[fsync.Target] // target, for busy
+	buf          writeBuffer
 
 	end        segment.Position // of the last batch
 	recordsEnd segment.Position // of the last batch that holds records
+	unwritten  []flushMark      // one for each batch in buf, oldest first
+	written    Mark             // last entry before the first of them
 	marks      []flushMark      // requested and not confirmed, oldest first
 	lastMark   uint64           // number of the newest mark
 	requested  bool             // a mark covers everything that is written
@@ -42,9 +46,14 @@ func (ft *flushTracker) setWaker(w fsync.Waker) {
 	ft.waker = w
 }
 
-// Written returns the last entry that is written with its bodies. It equals Last, because Append returns only after the
-// write.
-func (l *Log) Written() Mark { return l.entries.last }
+// Written returns the last entry that is written with its bodies. It equals Last unless the log writes in the
+// Background, where it moves forward in Advance.
+func (l *Log) Written() Mark {
+	if len(l.flush.unwritten) > 0 {
+		return l.flush.written
+	}
+	return l.entries.last
+}
 
 // Flushed returns the last entry that is confirmed flushed with all its bodies. It never returns a truncated entry. It
 // moves forward in Advance.
@@ -64,21 +73,47 @@ func (l *Log) FlushEnded() bool {
 }
 
 // dirty adds s to the next flush.
-func (ft *flushTracker) dirty(s fsync.Syncer) {
+func (ft *flushTracker) dirty(s fsync.Syncer) { ft.unrequested().Dirty(s) }
+
+// unrequested notes a change that no requested flush covers, and returns the target.
+func (ft *flushTracker) unrequested() *fsync.Target {
 	if ft.target == nil {
 		ft.target = ft.fl.NewTarget(ft.dir, ft.waker)
 		ft.sharedTarget.Store(ft.target)
 	}
-	ft.target.Dirty(s)
 	ft.requested = false
+	return ft.target
 }
 
-// wrote records a written batch that ends at end.
+// buffered notes an unwritten batch that ends at end and moves the last entry of the log from before to after.
+func (ft *flushTracker) buffered(end segment.Position, before, after Mark) {
+	if len(ft.unwritten) == 0 {
+		ft.written = before
+	}
+	ft.unwritten = append(ft.unwritten, flushMark{pos: end, last: after})
+}
+
+// confirmWritten notes that the batches up to end are written.
+func (ft *flushTracker) confirmWritten(end segment.Position) {
+	n := 0
+	for ; n < len(ft.unwritten) && !end.Less(ft.unwritten[n].pos); n++ {
+		ft.written = ft.unwritten[n].last
+	}
+	ft.unwritten = slices.Delete(ft.unwritten, 0, n)
+}
+
+// wrote records a written or buffered batch that ends at end.
 func (ft *flushTracker) wrote(end segment.Position, hasRecords bool) {
 	ft.end = end
 	if hasRecords {
 		ft.recordsEnd = end
 	}
+}
+
+// awaitsWrite reports whether a batch before end is still in the buffer. If so, the owner is woken after the next
+// write.
+func (ft *flushTracker) awaitsWrite(end segment.Position) bool {
+	return len(ft.unwritten) > 0 && !end.Less(ft.unwritten[0].pos) && ft.buf.holdsOrAwait(1)
 }
 
 // request asks for a flush of everything that is written. last is the last entry of the log.
@@ -89,7 +124,9 @@ func (ft *flushTracker) request(last Mark) {
 	ft.requested = true
 	ft.lastMark++
 	ft.marks = append(ft.marks, flushMark{n: ft.lastMark, pos: ft.end, last: last})
-	ft.target.Request(ft.lastMark)
+	if !ft.buf.deferFlush(ft.lastMark) {
+		ft.target.Request(ft.lastMark)
+	}
 }
 
 // advance applies the confirmed marks, and poisons the log if a flush failed.
@@ -101,8 +138,10 @@ func (ft *flushTracker) advance() {
 	if off.advanceEarly {
 		done = ft.lastMark
 	}
-	for ; len(ft.marks) > 0 && ft.marks[0].n <= done; ft.marks = ft.marks[1:] {
-		m := ft.marks[0]
+	n := 0
+	for ; n < len(ft.marks) && ft.marks[n].n <= done; n++ {
+		m := ft.marks[n]
+		ft.confirmWritten(m.pos)
 		if ft.flushedEnd.Less(m.pos) {
 			ft.flushedEnd = m.pos
 		}
@@ -110,36 +149,48 @@ func (ft *flushTracker) advance() {
 			ft.flushed = m.last
 		}
 	}
+	ft.marks = slices.Delete(ft.marks, 0, n)
 	if err := ft.target.Err(); err != nil {
 		ft.poison(err)
 	}
 }
 
-// truncate keeps past and pending flushes from confirming any entry after m.
+// truncate keeps past and pending writes and flushes from confirming any entry after m.
 func (ft *flushTracker) truncate(m Mark) {
+	if ft.written.Index > m.Index {
+		ft.written = m
+	}
+	limitMarks(ft.unwritten, m)
 	if off.flushedVoid {
 		return
 	}
 	if ft.flushed.Index > m.Index {
 		ft.flushed = m
 	}
-	for i := range ft.marks {
-		if ft.marks[i].last.Index > m.Index {
-			ft.marks[i].last = m
+	limitMarks(ft.marks, m)
+}
+
+func limitMarks(list []flushMark, m Mark) {
+	for i := range list {
+		if list[i].last.Index > m.Index {
+			list[i].last = m
 		}
 	}
 }
 
 // restart makes m, which a flushed snapshot covers, the last flushed entry.
 func (ft *flushTracker) restart(m Mark) {
-	ft.flushed = m
+	ft.written, ft.flushed = m, m
+	for i := range ft.unwritten {
+		ft.unwritten[i].last = m
+	}
 	for i := range ft.marks {
 		ft.marks[i].last = m
 	}
 }
 
-// busy reports whether a flush of s is due or running, in which case s must stay open.
+// busy reports whether a write or a flush of s is due or running, in which case s must stay open.
 func (ft *flushTracker) busy(s fsync.Syncer) bool {
 	t := ft.sharedTarget.Load()
-	return t != nil && t.Err() == nil && t.Busy(s)
+	return t != nil && t.Err() == nil && (ft.buf.uses(s) || t.Busy(s)) // a write ends by marking s dirty
 }

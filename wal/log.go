@@ -32,7 +32,7 @@ var (
 //
 // The mutexes are taken in this order, and no others are nested:
 //
-//	segmentSet.mu, then fileCache.mu   (the cache only tries the mutex of another log)
+//	segmentSet.mu, then fileCache.mu   (the cache only tries the mutex of another log), then writeBuffer.mu
 //	manifestStore.mu, then snapshotSet.mu
 //	Store.mu, then segmentSet.mu
 //
@@ -63,7 +63,7 @@ func newLog(s *Store, g segment.GroupID) *Log {
 		fs: s.fs, fl: s.o.Flusher, group: g, dir: s.groupDir(g), boot: s.o.Boot, clean: s.cleanStop(g),
 		rand: s.o.Rand, event: s.o.Event, segBytes: s.o.SegmentBytes, firstBytes: s.o.FirstBytes,
 	}
-	ft := &flushTracker{logEnv: e}
+	ft := &flushTracker{logEnv: e, buf: writeBuffer{env: e}}
 	ss := &segmentSet{logEnv: e, flush: ft, files: &s.files}
 	et := &entryTable{logEnv: e, flush: ft, segs: ss}
 	bt := &bodyTable{logEnv: e, flush: ft, segs: ss, large: map[segment.BodyRef]*largeBody{}}
@@ -84,17 +84,26 @@ func (l *Log) Recovered() Recovery { return l.recovered }
 // RequestFlush asks for everything appended so far to be made durable. It never blocks; Advance applies the result.
 func (l *Log) RequestFlush() { l.flush.request(l.entries.last) }
 
-// Advance applies confirmed flushes, finished jobs and committed snapshots. The owner calls it after a wake-up and
-// after a job. It returns an error only if the log is poisoned; a job returns its own error from Run.
+// Advance applies confirmed writes and flushes, finished jobs and committed snapshots. The owner calls it after a
+// wake-up and after a job. It returns an error only if the log is poisoned; a job returns its own error from Run.
 func (l *Log) Advance() error {
+	bg := l.appender.background
+	if bg != nil {
+		bg.advance()
+	}
 	l.takeWork()
 	l.hard.advance()
 	l.takeSnapshots()
 	l.flush.advance()
-	l.segs.closeRetired()
+	if !bg.writing() { // a begun batch needs the open directory
+		l.segs.closeRetired()
+	}
 	l.appender.rollEarly()
 	if list := l.compactor.liveCopies(); len(list) > 0 {
 		l.compactor.copiesAppended(l.appender.append(&Append{Bodies: list, copies: true}))
+	}
+	if bg.writing() {
+		return nil
 	}
 	err := l.failure()
 	if err != nil && !l.poisonReported {
@@ -170,7 +179,7 @@ func (l *Log) Park() error {
 		return errClosed
 	}
 	l.appender.unreserve() // no append follows, and the next segment would be allocated for it
-	if l.work != nil {
+	if l.work != nil || !l.appender.background.idle() {
 		return ErrNotReady
 	}
 	settled, err := l.appender.settleTail()
@@ -202,7 +211,10 @@ func (l *Log) Close() error {
 	l.compactor.cancel()
 	l.appender.cancelRoll()
 	l.segs.beginClose()
-	err := l.drain()
+	err := l.appender.background.close()
+	if err == nil {
+		err = l.drain()
+	}
 	if err == nil && l.checkpoints.lags() {
 		err = l.checkpoints.save(l.segs.facts(), l.flush.flushedEnd)
 	}

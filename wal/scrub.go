@@ -288,7 +288,7 @@ func (s *Scrub) segmentNow(n segment.Number) *scrubSegment {
 	defer s.segs.mu.Unlock()
 	for _, one := range s.segs.list {
 		if one.file.Segment == n {
-			return &scrubSegment{one, n, one.end, one.state == format.Sealed, one.footer}
+			return &scrubSegment{one, n, s.segs.flush.buf.writtenEnd(n, one.end), one.state == format.Sealed, one.footer}
 		}
 	}
 	return nil

@@ -92,6 +92,11 @@ type handle struct {
 	wanted bool          // another log waits for the descriptor, so appends must stop using it
 }
 
+// ReadAt reads a range of a segment's log, including batches that are not written yet.
+func (h *handle) ReadAt(p []byte, off int64) (int, error) {
+	return h.set.flush.buf.readAt(h.f, h.seg.file.Segment, p, off)
+}
+
 // sealedOpenMax bounds the idle files of sealed segments that one log keeps open.
 const sealedOpenMax = 2
 

@@ -1,0 +1,93 @@
+package broker_test
+
+import (
+	"fmt"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"testing"
+
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/fsync/faultfs"
+)
+
+// makeOnFirstShard makes queues until one runs on shard 0, and returns its name and its group.
+func (d *disks) makeOnFirstShard(prefix string, spec control.QueueSpec) (name string, group uint64) {
+	for i := 0; ; i++ {
+		name = fmt.Sprint(prefix, i)
+		d.make(name, spec)
+		list := d.any().Registry().Queues
+		q := list[slices.IndexFunc(list, func(q control.Queue) bool { return q.Metadata.Name == name })]
+		if group = uint64(q.Metadata.UID); group%uint64(runtime.GOMAXPROCS(0)) == 0 {
+			return name, group
+		}
+	}
+}
+
+// A write or an allocation blocks in two queues on every node. Their messages get no evidence of storage, and queues of
+// the same shard go on at every level.
+func TestBlockedWriteStallsNoOtherQueue(t *testing.T) {
+	t.Parallel()
+	d := newDisks(t)
+	one, oneGroup := d.makeOnFirstShard("blocked-one", control.QueueSpec{Replicas: 1})
+	three, threeGroup := d.makeOnFirstShard("blocked-three", control.QueueSpec{Replicas: 3})
+	blocked := []*writer{d.writer(one, wire.Stored(wire.Written)), d.writer(three, wire.Replicated(2, wire.Flushed))}
+	others := []*writer{}
+	for i, want := range []wire.Evidence{
+		wire.Accepted(), wire.Stored(wire.Written), wire.Stored(wire.Flushed),
+		wire.Replicated(2, wire.Flushed), wire.Replicated(3, wire.Flushed),
+	} {
+		spec := control.QueueSpec{Replicas: 1}
+		if want.Replicas > 1 {
+			spec.Replicas = 3
+		}
+		name, _ := d.makeOnFirstShard(fmt.Sprintf("other%d-", i), spec)
+		others = append(others, d.writer(name, want))
+	}
+	for _, w := range blocked {
+		w.put(1)
+	}
+	for _, op := range []faultfs.Op{faultfs.OpAllocate, faultfs.OpWrite} {
+		var gates []*faultfs.Gate
+		for i, f := range d.files {
+			for _, group := range []uint64{oneGroup, threeGroup} {
+				segments := filepath.Join(d.configs[i].Dir, "groups", fmt.Sprint(group), "*.seg")
+				g := f.Gate(faultfs.Match{Op: op, Path: segments})
+				t.Cleanup(g.Open)
+				gates = append(gates, g)
+			}
+		}
+		results := make(chan client.Result, len(blocked))
+		for _, w := range blocked {
+			m := client.Message{Bytes: make([]byte, 60<<10)} // the first does not fit into the allocated space
+			if err := w.p.Send(d.ctx, m, func(r client.Result) { results <- r }); err != nil {
+				t.Fatal(err)
+			}
+		}
+		d.until("both queues block", func() bool {
+			var entered [2]int
+			for i, g := range gates {
+				entered[i%2] += len(g.Entered())
+			}
+			return entered[0] > 0 && entered[1] > 0
+		})
+		for _, w := range others {
+			if w.put(3); w.refused > 0 {
+				t.Errorf("%s blocks: %d messages of another queue were refused", op, w.refused)
+			}
+		}
+		if len(results) > 0 {
+			t.Fatalf("%s blocks, and a message ends as %+v", op, <-results)
+		}
+		for _, g := range gates {
+			g.Open()
+		}
+		for range blocked {
+			if r := <-results; r.Outcome != client.OK {
+				t.Errorf("after the %s: %+v", op, r)
+			}
+		}
+	}
+}
