@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"reflect"
 	"testing"
 
 	"weida/broker/wire"
@@ -105,16 +106,22 @@ func FuzzFrames(f *testing.F) {
 	}
 	f.Add(all)
 	f.Fuzz(func(t *testing.T, b []byte) {
-		r := wire.NewReader(bytes.NewReader(b))
+		r, bypassed := wire.NewReader(bytes.NewReader(b)), wire.NewReader(nil)
 		for at := 0; ; {
 			frame, n, err := wire.Parse(b[at:])
 			got, rerr := r.Next()
 			if err != nil {
+				if direct, _ := bypassed.NextIn(b[at:]); direct != nil {
+					t.Fatalf("at %d: Parse says %v, NextIn %+v", at, err, direct)
+				}
 				checkEnd(t, err, rerr, len(b) == at)
 				return
 			}
 			if rerr != nil || !bytes.Equal(wire.Append(nil, got), b[at:at+n]) {
 				t.Fatalf("at %d: Parse took %d bytes, the Reader says %v, %v", at, n, got, rerr)
+			}
+			if direct, size := bypassed.NextIn(b[at:]); size != n || !reflect.DeepEqual(direct, frame) {
+				t.Fatalf("at %d: Parse says %+v, NextIn %+v", at, frame, direct)
 			}
 			checkFrame(t, frame, b[at:at+n])
 			at += n

@@ -38,30 +38,29 @@ func (m *Message) within() uint64 {
 // large reports whether the body needs its own stream.
 func (m *Message) large() bool { return m.Body != nil && m.Length > wire.InlineMax }
 
-// appendBody appends a small body to dst.
-func (m *Message) appendBody(dst []byte) ([]byte, error) {
+// smallBody returns a small body. One that comes from Body may be in *buf, whose memory is reused.
+func (m *Message) smallBody(buf *[]byte) ([]byte, error) {
 	if m.Body == nil {
 		if len(m.Bytes) > wire.InlineMax {
-			return dst, fmt.Errorf("client: Message.Bytes exceeds %d bytes; use Body and Length", wire.InlineMax)
+			return nil, fmt.Errorf("client: Message.Bytes exceeds %d bytes; use Body and Length", wire.InlineMax)
 		}
-		return append(dst, m.Bytes...), nil
+		return m.Bytes, nil
 	}
 	if m.Length >= 0 {
-		at := len(dst)
-		dst = slices.Grow(dst, int(m.Length))[:at+int(m.Length)]
-		if _, err := io.ReadFull(m.Body, dst[at:]); err != nil {
-			return dst, fmt.Errorf("client: read the message's body: %w", noEOF(err))
+		*buf = slices.Grow((*buf)[:0], int(m.Length))[:m.Length]
+		if _, err := io.ReadFull(m.Body, *buf); err != nil {
+			return nil, fmt.Errorf("client: read the message's body: %w", noEOF(err))
 		}
-		return dst, nil
+		return *buf, nil
 	}
 	b, err := io.ReadAll(io.LimitReader(m.Body, wire.InlineMax+1))
 	switch {
 	case err != nil:
-		return dst, fmt.Errorf("client: read the message's body: %w", err)
+		return nil, fmt.Errorf("client: read the message's body: %w", err)
 	case len(b) > wire.InlineMax:
-		return dst, fmt.Errorf("client: Message.Body exceeds %d bytes; set Length", wire.InlineMax)
+		return nil, fmt.Errorf("client: Message.Body exceeds %d bytes; set Length", wire.InlineMax)
 	}
-	return append(dst, b...), nil
+	return b, nil
 }
 
 func noEOF(err error) error {

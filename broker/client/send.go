@@ -27,17 +27,14 @@ func (p *Producer) send(ctx context.Context, m Message, done func(Result)) (uint
 			return 0, &wire.Error{Code: wire.NoLevel, Detail: err.Error()}
 		}
 	}
-	select {
-	case p.order <- struct{}{}:
-	case <-ctx.Done():
-		return 0, ctx.Err()
+	if err := p.lockOrder(ctx); err != nil {
+		return 0, err
 	}
 	defer func() { <-p.order }()
 	if m.large() {
 		return p.sendLarge(ctx, m, done)
 	}
-	body, err := m.appendBody(p.small[:0])
-	p.small = body[:0]
+	body, err := m.smallBody(&p.small)
 	if err != nil {
 		return 0, err
 	}
@@ -52,6 +49,23 @@ func (p *Producer) send(ctx context.Context, m Message, done func(Result)) (uint
 	u.want, u.within = p.wanted(&m), m.within()
 	p.writeNowLocked()
 	return seq, nil
+}
+
+// lockOrder takes order, and waits for it until ctx ends.
+func (p *Producer) lockOrder(ctx context.Context) error {
+	if ctx.Err() == nil {
+		select {
+		case p.order <- struct{}{}: // the usual case, which does not lock ctx's channel
+			return nil
+		default:
+		}
+	}
+	select {
+	case p.order <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 func (p *Producer) wanted(m *Message) wire.Want {

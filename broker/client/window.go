@@ -16,7 +16,7 @@ const (
 	gap                      // refused or indeterminate, so it may be sent again
 )
 
-// slot holds one message of the window.
+// slot holds one message of the window, or a gap.
 type slot struct {
 	state  slotState
 	start  time.Time
@@ -54,7 +54,8 @@ func (u *slot) keep(body []byte) []byte {
 // arrive out of order, but low passes only resolved messages, so it bounds what the broker must remember. A gap holds
 // low back until a new message needs its slot.
 type window struct {
-	slots     []slot // by sequence, modulo its length
+	slots     []*slot // by sequence, modulo its length; nil if the sequence is free
+	unused    []*slot // for the next messages, so that a window has only as many slots as it needed at one time
 	low, high uint64
 	next      uint64 // the sequence for a message without a Seq; never below high
 	fresh     bool   // nothing was added yet, so the first message may be below next
@@ -69,12 +70,40 @@ type window struct {
 
 func newWindow(messages int, bytes int64, next uint64) window {
 	return window{
-		slots: make([]slot, messages), low: next, high: next, next: next, fresh: true, sizeMax: bytes,
+		slots: make([]*slot, messages), low: next, high: next, next: next, fresh: true, sizeMax: bytes,
 		queued: make([]uint64, messages),
 	}
 }
 
-func (w *window) at(seq uint64) *slot { return &w.slots[seq%uint64(len(w.slots))] }
+// at returns the slot of seq, or nil if it is free.
+func (w *window) at(seq uint64) *slot { return w.slots[seq%uint64(len(w.slots))] }
+
+func (w *window) state(seq uint64) slotState {
+	if u := w.at(seq); u != nil {
+		return u.state
+	}
+	return free
+}
+
+// occupy returns the slot of seq, and gives it one if it is free.
+func (w *window) occupy(seq uint64) *slot {
+	at := &w.slots[seq%uint64(len(w.slots))]
+	switch last := len(w.unused) - 1; {
+	case *at != nil:
+	case last >= 0:
+		*at, w.unused = w.unused[last], w.unused[:last]
+	default:
+		*at = new(slot)
+	}
+	return *at
+}
+
+// vacate makes seq free.
+func (w *window) vacate(seq uint64) {
+	at := &w.slots[seq%uint64(len(w.slots))]
+	(*at).state = free
+	w.unused, *at = append(w.unused, *at), nil
+}
 
 // makeSpace reports whether a message fits, and drops gaps to make it fit. A message larger than sizeMax fits only into
 // an empty window.
@@ -83,10 +112,10 @@ func (w *window) makeSpace(seq uint64, size int64) bool {
 		return false
 	}
 	for w.low < w.high && seq >= w.low+uint64(len(w.slots)) {
-		if w.at(w.low).state != gap {
+		if w.state(w.low) != gap {
 			return false
 		}
-		w.at(w.low).state = free
+		w.vacate(w.low)
 		w.trim()
 	}
 	return true
@@ -101,7 +130,7 @@ func (w *window) refusal(seq uint64) *wire.Error {
 	case seq < w.low:
 		return &wire.Error{Code: wire.SequenceRetired, Detail: "The sequence is below the producer's window"}
 	}
-	switch w.at(seq).state {
+	switch w.state(seq) {
 	case waiting:
 		return &wire.Error{Code: wire.BadSequence, Detail: "The sequence is still in flight"}
 	case free:
@@ -118,7 +147,7 @@ func (w *window) add(seq uint64, start time.Time, body []byte, done func(Result)
 		w.fresh = false
 		w.low, w.high = seq, seq
 	}
-	u := w.at(seq)
+	u := w.occupy(seq)
 	if seq < w.low || seq >= w.low+uint64(len(w.slots)) || seq < w.high && u.state != gap {
 		panic("bug: client: no free slot in the window")
 	}
@@ -161,7 +190,7 @@ func (w *window) pop() {
 func (w *window) rewrite() {
 	w.first, w.queuedCount = 0, 0
 	for seq := w.low; seq < w.high; seq++ {
-		if w.at(seq).state == waiting {
+		if w.state(seq) == waiting {
 			w.push(seq)
 		}
 	}
@@ -172,7 +201,7 @@ func (w *window) get(seq uint64) *slot {
 	if seq < w.low || seq >= w.high {
 		return nil
 	}
-	if u := w.at(seq); u.state == waiting {
+	if u := w.at(seq); u != nil && u.state == waiting {
 		return u
 	}
 	return nil
@@ -191,7 +220,9 @@ func (w *window) release(seq uint64) {
 	if u.keepGap {
 		left.state, left.doubt = gap, u.doubt
 	}
-	*u = left
+	if *u = left; left.state == free {
+		w.vacate(seq)
+	}
 }
 
 // busy reports whether a message below limit is in the state waiting.
@@ -200,7 +231,7 @@ func (w *window) busy(limit uint64) bool {
 		return false
 	}
 	for seq := w.low; seq < min(limit, w.high); seq++ {
-		if w.at(seq).state == waiting {
+		if w.state(seq) == waiting {
 			return true
 		}
 	}
@@ -209,7 +240,7 @@ func (w *window) busy(limit uint64) bool {
 
 // trim advances low to the first unresolved message.
 func (w *window) trim() {
-	for w.low < w.high && w.at(w.low).state == free {
+	for w.low < w.high && w.state(w.low) == free {
 		w.low++
 	}
 }

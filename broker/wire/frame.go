@@ -229,6 +229,7 @@ type Reader struct {
 	dec       dec
 	publish   Publish     // reused for each PUBLISH that Next returns
 	data      ChannelData // reused for each CHANNEL_DATA
+	bypass    Frame       // the last frame of NextIn, reused for the next one of its type
 }
 
 // headMax is the most bytes that a frame's type and length take.
@@ -269,16 +270,25 @@ func (r *Reader) Next() (Frame, error) {
 
 // NextIn is Next for bytes of the stream that bypass r. It returns the first frame of b and its size. It returns nil if
 // r holds bytes that come before b, or if b does not start with a whole and valid frame. It may be called while Next
-// waits for the stream.
+// waits for the stream. The frame is valid until the next call.
 func (r *Reader) NextIn(b []byte) (Frame, int) {
 	if r.end > r.at {
 		return nil, 0
 	}
-	f, n, err := r.parse(b)
+	t, size, err := frameSize(b)
 	if err != nil {
 		return nil, 0
 	}
-	return f, n
+	f := r.bypass // the frames of a busy stream have few types, and come in runs
+	if f == nil || f.Type() != t {
+		f = newFrame(t)
+	}
+	r.bypass, r.dec = nil, dec{b: b[size.head:size.limit]}
+	if r.dec.frame(f) != nil {
+		return nil, 0
+	}
+	r.bypass = f
+	return f, size.limit
 }
 
 // parse is like Parse, but reuses r's memory.

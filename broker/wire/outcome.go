@@ -22,7 +22,7 @@ func (f *EvidenceFrame) encode(e *enc) {
 }
 
 func (f *EvidenceFrame) decode(d *dec) {
-	f.First = d.uint()
+	*f = EvidenceFrame{First: d.uint()} // a Reader may reuse f
 	f.Count = d.uint()
 	f.Evidence = d.evidence(false)
 	if f.Evidence.Replicas > 0 {

@@ -59,3 +59,18 @@ func TestTrickledFrame(t *testing.T) {
 		}
 	}
 }
+
+// Bytes cannot bypass a Reader that holds the beginning of a frame.
+func TestNextInKeepsTheOrder(t *testing.T) {
+	b := Append(nil, &Credit{Limit: 7})
+	r := NewReader(bytes.NewReader(append(bytes.Clone(b), b[0])))
+	if f, n := r.NextIn(b); f == nil || n != len(b) {
+		t.Errorf("an empty Reader returned %+v of %d bytes", f, n)
+	}
+	if _, err := r.Next(); err != nil {
+		t.Fatal(err)
+	}
+	if f, _ := r.NextIn(b); f != nil {
+		t.Errorf("%+v overtook a byte", f)
+	}
+}

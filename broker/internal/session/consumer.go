@@ -224,16 +224,16 @@ func (c *consumer) wake() {
 func (c *consumer) deliver(ctx context.Context, stream io.Writer) {
 	defer c.end()
 	var buf []byte
+	var events []queue.Effect
 	for {
 		var again <-chan time.Time
 		if len(c.later) > 0 {
 			again = time.After(repairRetry)
 		}
-		var events []queue.Effect
 		select {
 		case <-c.wakeup:
 			c.mu.Lock()
-			events, c.events = c.events, nil
+			events, c.events = c.events, reuse(events)
 			c.mu.Unlock()
 		case <-again:
 			events, c.later = c.later, nil
@@ -262,6 +262,15 @@ func (c *consumer) deliver(ctx context.Context, stream io.Writer) {
 			return
 		}
 	}
+}
+
+// reuse returns an empty slice with the memory of events, unless that is more than an idle consumer should hold.
+func reuse(events []queue.Effect) []queue.Effect {
+	if cap(events) > engine.BatchMax {
+		return nil
+	}
+	clear(events)
+	return events[:0]
 }
 
 func write(w io.Writer, b []byte) error {
