@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -181,6 +182,9 @@ func (m *Mux) write() {
 		b = wire.Append(b, &wire.OpenChannels{})
 	}
 	for more := true; ; <-m.wakeup {
+		// The scheduler runs a woken goroutine next. Without this, each of several ready goroutines would get a write,
+		// and a packet, of its own.
+		runtime.Gosched()
 		if b, turn, more = m.nextTurn(b, turn); !more {
 			return
 		}
