@@ -13,7 +13,7 @@ const (
 	// The node fails when poisonsMax targets are poisoned within poisonWindow.
 	poisonsMax   = 3
 	poisonWindow = 10 * time.Second
-	// lateMax bounds the targets that are flushed alone. If more are slow, the disk is the cause.
+	// lateMax bounds the targets that are late. If more are slow, the disk is the cause.
 	lateMax = 8
 	// A late target rejoins the shared rounds after quickMin consecutive timely flushes.
 	quickMin = 8
@@ -56,8 +56,8 @@ type Flusher struct {
 	// poisonSeq counts the events that can explain a SyncFS error. explained is its value when the last completed
 	// SyncFS began.
 	poisonSeq, explained uint64
-	late                 int // targets flushed alone
-	apart                int // flushes running that no shared round waits for
+	late                 int // targets that are late
+	detached             int // flushes running that no shared round waits for
 	wholeBusy            bool
 	wholeUsual           time.Duration // smoothed time of a SyncFS
 	usual                time.Duration // smoothed time of the flush of one target by itself
@@ -96,7 +96,7 @@ func (f *Flusher) Start() {
 	go f.loop()
 }
 
-// loop runs the shared rounds. One goroutine runs it at a time. If that goroutine gets stuck in a solo round while
+// loop runs the shared rounds. One goroutine runs it at a time. If that goroutine gets stuck in its own flush while
 // others wait, a new one takes over.
 func (f *Flusher) loop() {
 	for {
@@ -108,7 +108,7 @@ func (f *Flusher) loop() {
 			continue
 		}
 		f.mu.Lock()
-		end := f.err != nil || f.closed && len(f.waiting) == 0 && f.apart == 0
+		end := f.err != nil || f.closed && len(f.waiting) == 0 && f.detached == 0
 		f.mu.Unlock()
 		if end {
 			close(f.loopDone)
@@ -121,8 +121,8 @@ func (f *Flusher) loop() {
 	}
 }
 
-// Step runs one whole round on the caller's goroutine and returns false if nothing waited. Targets
-// that are flushed alone come after the others.
+// Step runs one whole round on the caller's goroutine and returns false if nothing waited. Late
+// targets come after the others.
 func (f *Flusher) Step() bool {
 	f.step.Lock()
 	defer f.step.Unlock()
@@ -273,7 +273,7 @@ func (f *Flusher) Close() error {
 
 // take builds the next rounds from the waiting targets: one for each late target, and a shared one for the rest. shared
 // is nil if it would be empty.
-func (f *Flusher) take() (shared *round, alone []*round) {
+func (f *Flusher) take() (shared *round, late []*round) {
 	f.mu.Lock()
 	list := f.waiting
 	f.waiting, f.spare = f.spare, nil
@@ -292,7 +292,7 @@ func (f *Flusher) take() (shared *round, alone []*round) {
 		case f.isLate(t):
 			r := newRound(f, []part{p}, Files)
 			r.rejectFailed()
-			alone = append(alone, r)
+			late = append(late, r)
 		default:
 			parts = append(parts, p)
 		}
@@ -302,7 +302,7 @@ func (f *Flusher) take() (shared *round, alone []*round) {
 		shared.rejectFailed()
 		shared.findUnproved()
 	}
-	return shared, alone
+	return shared, late
 }
 
 // reuse keeps list as the buffer for a later f.waiting.
@@ -350,7 +350,7 @@ func (f *Flusher) wholePays(parts []part) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	// SyncFS also writes what bulk writers left dirty, and waits for the file of a late target.
-	return files > f.o.FewFiles && f.bulkSum.Load() <= f.o.BulkDirtyMax && f.apart == 0 && !f.wholeBusy
+	return files > f.o.FewFiles && f.bulkSum.Load() <= f.o.BulkDirtyMax && f.detached == 0 && !f.wholeBusy
 }
 
 // Fail marks the node's storage as failed; see Err. The first reason is kept. It is safe for concurrent use.

@@ -13,9 +13,9 @@ type round struct {
 	strategy Strategy
 	began    time.Time
 	inline   bool // stepped: everything on the caller's goroutine
-	apart    bool // flushes one late target; no shared round waits for it
+	late     bool // flushes one late target; no shared round waits for it
 	files    int  // dirty when it began
-	solo     bool // one part, flushed by the loop's own goroutine
+	onLoop   bool // one part, flushed by the loop's own goroutine
 	done     chan struct{}
 	due      time.Time // when the watcher checks it next; guarded by watcher.mu
 
@@ -73,32 +73,32 @@ func newRound(f *Flusher, parts []part, s Strategy) *round {
 
 // steppedRound runs one whole round on the caller's goroutine.
 func (f *Flusher) steppedRound() bool {
-	shared, alone := f.take()
+	shared, late := f.take()
 	if shared != nil {
 		shared.inline = true
 		shared.run()
 		shared.close()
 	}
-	for _, r := range alone {
-		r.inline, r.apart = true, true
+	for _, r := range late {
+		r.inline, r.late = true, true
 		r.run()
 		r.close()
 	}
-	return shared != nil || len(alone) > 0
+	return shared != nil || len(late) > 0
 }
 
 // sharedRound runs one round and returns when the next may start. more is false if no target was waiting. detached is
 // true if another goroutine has taken over the loop.
 func (f *Flusher) sharedRound() (more, detached bool) {
-	shared, alone := f.take()
-	for _, r := range alone {
-		f.runApart(r)
+	shared, late := f.take()
+	for _, r := range late {
+		f.runLate(r)
 	}
 	if shared == nil {
-		return len(alone) > 0, false
+		return len(late) > 0, false
 	}
 	if shared.strategy == Files && len(shared.parts) == 1 {
-		return true, shared.runSolo()
+		return true, shared.runOnLoop()
 	}
 	shared.watch()
 	shared.run()
@@ -110,10 +110,10 @@ func (f *Flusher) sharedRound() (more, detached bool) {
 	return true, false
 }
 
-// runSolo flushes a round's only part on the loop's goroutine, because a hand-off costs about a tenth of a flush. If
+// runOnLoop flushes a round's only part on the loop's goroutine, because a hand-off costs about a tenth of a flush. If
 // the flush times out while others wait, the watcher starts a new loop goroutine (replace), and detached is true.
-func (r *round) runSolo() (detached bool) {
-	r.solo = true
+func (r *round) runOnLoop() (detached bool) {
+	r.onLoop = true
 	r.watch()
 	if p := r.takePart(); p != nil && r.flushPart(p) {
 		r.f.jobs.Done() // added by detachSlowLocked
@@ -125,7 +125,7 @@ func (r *round) runSolo() (detached bool) {
 
 // replace starts goroutines that take over from n stuck ones.
 func (r *round) replace(n int) {
-	if r.solo && n > 0 {
+	if r.onLoop && n > 0 {
 		go func() {
 			r.close()
 			r.f.loop()
@@ -137,20 +137,20 @@ func (r *round) replace(n int) {
 	}
 }
 
-// runApart runs the round of a late target in the background.
-func (f *Flusher) runApart(r *round) {
+// runLate runs the round of a late target in the background.
+func (f *Flusher) runLate(r *round) {
 	f.mu.Lock()
-	f.apart++
+	f.detached++
 	f.mu.Unlock()
 	f.jobs.Add(1)
-	r.apart = true
+	r.late = true
 	r.watch()
 	r.run()
 	go func() {
 		defer f.jobs.Done()
 		<-r.done
 		r.close()
-		f.endApart()
+		f.endDetached()
 	}()
 }
 
@@ -300,7 +300,7 @@ func (r *round) finish(p *part, ok bool) {
 		r.f.requeue(p.t)
 	}
 	if detached {
-		r.f.endApart()
+		r.f.endDetached()
 		wakeAll([]*Target{p.t})
 	}
 

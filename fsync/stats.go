@@ -15,7 +15,7 @@ type Stats struct {
 	Marks       uint64 // marks advanced
 	Errors      uint64 // failed calls
 	Poisoned    uint64 // targets poisoned
-	Late        int    // targets flushed alone now
+	Late        int    // targets that are late now
 	// RoundTime counts shared rounds by duration; bucket i holds those below 64 µs << i.
 	RoundTime Histogram
 	// RoundFiles counts shared rounds by number of dirty files; bucket i holds those below 1 << i.
@@ -60,7 +60,7 @@ func (f *Flusher) countRound(r *round) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
-	case r.apart:
+	case r.late:
 		f.stats.AloneRounds++
 		return
 	case r.strategy == Whole:

@@ -24,7 +24,7 @@ type Target struct {
 
 	// guarded by Flusher.mu
 	slot  int  // in Flusher.targets
-	late  bool // flushed alone, so that other targets do not wait for it
+	late  bool // has rounds of its own, so that other targets do not wait for it
 	quick int  // flushes in time since it became late
 
 	// syncing serializes flushes of the target's files, so that an error is recorded before the next flush starts.

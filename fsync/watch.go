@@ -169,7 +169,7 @@ func (r *round) slowLocked(now time.Time) (events []Event, stalled string) {
 // classifyDetached later decides whether the target or the whole disk was slow.
 func (r *round) detachSlowLocked(now time.Time) (detached int) {
 	f := r.f
-	if r.apart || r.hold {
+	if r.late || r.hold {
 		return 0
 	}
 	timeout := f.timeout()
@@ -186,14 +186,14 @@ func (r *round) detachSlowLocked(now time.Time) (detached int) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(slow) == len(r.parts) && len(f.waiting) == 0 || !fewEnough(len(slow), len(r.parts), f.apart) {
+	if len(slow) == len(r.parts) && len(f.waiting) == 0 || !fewEnough(len(slow), len(r.parts), f.detached) {
 		return 0
 	}
 	for _, p := range slow {
 		p.detached, p.detachedAt = true, f.inTime
-		f.apart++
+		f.detached++
 	}
-	if r.solo {
+	if r.onLoop {
 		f.jobs.Add(1) // the stuck loop goroutine counts as a job from here on
 	}
 	r.open -= len(slow)
@@ -201,7 +201,7 @@ func (r *round) detachSlowLocked(now time.Time) (detached int) {
 	return len(slow)
 }
 
-// fewEnough reports whether n slow targets in a round of total, in addition to others already set apart, are few enough
+// fewEnough reports whether n slow targets in a round of total, in addition to others already detached, are few enough
 // to blame the targets rather than the disk.
 func fewEnough(n, total, others int) bool {
 	return n <= max(1, total/8) && others+n <= lateMax
@@ -224,10 +224,10 @@ func (f *Flusher) classifyDetached(p *part) {
 	}
 }
 
-// endApart records the end of a flush that no shared round waited for.
-func (f *Flusher) endApart() {
+// endDetached records the end of a flush that no shared round waited for.
+func (f *Flusher) endDetached() {
 	f.mu.Lock()
-	f.apart--
+	f.detached--
 	f.mu.Unlock()
 	f.poke()
 }
@@ -274,9 +274,9 @@ func (f *Flusher) updateLate(r *round) {
 	timeout, inTime := f.timeoutLocked(), false
 	for i := range r.parts {
 		p := &r.parts[i]
-		inTime = inTime || !p.detached && !r.apart
+		inTime = inTime || !p.detached && !r.late
 		switch {
-		case p.detached || p.worker || p.took == 0 && !r.apart:
+		case p.detached || p.worker || p.took == 0 && !r.late:
 			continue
 		case p.took >= f.o.LateAfter, p.t.late && p.took >= timeout:
 			slow = append(slow, p.t)

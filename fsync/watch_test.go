@@ -13,7 +13,7 @@ func TestEndedFlushIsNotDetached(t *testing.T) {
 	slow, other := f.NewTarget("slow", nil), f.NewTarget("other", nil)
 	f.waiting = []*Target{other}
 	r := newRound(f, []part{{t: slow}}, Files)
-	r.solo = true
+	r.onLoop = true
 	p := r.takePart()
 	now = now.Add(2 * time.Second)
 	detach := func() int {
