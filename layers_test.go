@@ -40,8 +40,9 @@ var layerTable = []layer{
 	{"broker/control", "broker/control", "github.com/goccy/go-yaml", system},
 	{"broker/engine", "broker/queue broker/control broker/wire raftstore segment", "", "os net syscall math/rand"},
 	{"broker/wire", "broker/wire", "github.com/quic-go/quic-go/quicvarint", system},
+	{"broker/internal/udp", "", "golang.org/x/net/ipv4 golang.org/x/sys/unix", "log"},
 	{
-		"broker/endpoint", "broker/endpoint fsync internal/input", "github.com/quic-go/quic-go golang.org/x/net/ipv4",
+		"broker/endpoint", "broker/endpoint broker/internal/udp fsync internal/input", "github.com/quic-go/quic-go",
 		"log syscall",
 	},
 	{"broker/peer", "broker/peer broker/wire broker/endpoint raftstore segment", "github.com/quic-go/quic-go", "os log"},

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
+
+	"weida/broker/internal/udp"
 )
 
 // ALPNMessaging is the protocol between clients and nodes. Peers have protocols of their own.
@@ -45,7 +47,7 @@ func quicConfig() *quic.Config {
 		EnableDatagrams:                  false,
 		EnableStreamResetPartialDelivery: false,
 		DisablePathMTUDiscovery:          true,
-		InitialPacketSize:                packetSize,
+		InitialPacketSize:                udp.PacketSize,
 	}
 }
 
@@ -188,11 +190,11 @@ func dialNode(ctx context.Context, addr string, o DialOptions, limits *quic.Conf
 	if err != nil {
 		return nil, &UnreachableError{addr, ALPNMessaging, err}
 	}
-	udp, err := net.ListenUDP("udp", nil)
+	socket, err := net.ListenUDP("udp", nil)
 	if err != nil {
 		return nil, &UnreachableError{addr, ALPNMessaging, err}
 	}
-	t := &quic.Transport{Conn: newSocket(udp, diallerBuffers), ConnectionIDLength: connectionIDLength}
+	t := &quic.Transport{Conn: udp.NewSocket(socket, udp.DiallerBuffers), ConnectionIDLength: connectionIDLength}
 	check := verify(o.Trust, func(r Role) bool { return r == RoleNode }, "node")
 	protocol := ALPNMessaging
 	if o.Channels {
@@ -204,7 +206,7 @@ func dialNode(ctx context.Context, addr string, o DialOptions, limits *quic.Conf
 		c, err = newConn(q, o.Trust)
 	}
 	if err != nil {
-		_ = errors.Join(t.Close(), udp.Close()) // the dial's own error says more
+		_ = errors.Join(t.Close(), socket.Close()) // the dial's own error says more
 		return nil, dialError(addr, ALPNMessaging, err)
 	}
 	c.owned = t

@@ -1,4 +1,4 @@
-// Package endpoint owns the UDP socket, the keys, and the decision who may connect.
+// Package endpoint owns the QUIC connections, the keys, and the decision who may connect.
 //
 // Clients and nodes connect over QUIC with TLS 1.3 and a certificate on both sides. A certificate only carries a key.
 // A peer's identity is the SHA-256 fingerprint of the public key that it proves in the handshake, and the trust set

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
+
+	"weida/broker/internal/udp"
 )
 
 const (
@@ -74,7 +76,7 @@ func (o *ListenOptions) forwards(key Fingerprint) bool {
 // Listener accepts connections from trusted clients, and from other nodes if it has Peers.
 type Listener struct {
 	o         ListenOptions
-	udp       *net.UDPConn
+	socket    *net.UDPConn
 	transport *quic.Transport
 	listener  *quic.Listener
 }
@@ -121,7 +123,7 @@ func Listen(o ListenOptions) (*Listener, error) {
 	if err != nil {
 		return nil, &AddressError{o.Addr, err}
 	}
-	udp, err := net.ListenUDP("udp", addr)
+	socket, err := net.ListenUDP("udp", addr)
 	if err != nil {
 		return nil, &AddressError{o.Addr, err}
 	}
@@ -130,7 +132,7 @@ func Listen(o ListenOptions) (*Listener, error) {
 	near := &classifier{peers: o.Peers, budget: &windowBudget{left: uint64(o.WindowBudget)}}
 	// The reset key survives a restart, so the clients of the previous process are reset at once.
 	t := &quic.Transport{
-		Conn: newSocket(udp, listenerBuffers), ConnectionIDLength: connectionIDLength, MaxTokenAge: tokenAgeMax,
+		Conn: udp.NewSocket(socket, udp.ListenerBuffers), ConnectionIDLength: connectionIDLength, MaxTokenAge: tokenAgeMax,
 		StatelessResetKey: (*quic.StatelessResetKey)(&reset), TokenGeneratorKey: (*quic.TokenGeneratorKey)(&tokens),
 		VerifySourceAddress: retry.verify, ConnContext: near.enter(d),
 	}
@@ -138,9 +140,9 @@ func Listen(o ListenOptions) (*Listener, error) {
 	conf.GetConfigForClient = near.config
 	l, err := t.Listen(serverTLS(o), conf)
 	if err != nil {
-		return nil, errors.Join(err, t.Close(), udp.Close())
+		return nil, errors.Join(err, t.Close(), socket.Close())
 	}
-	return &Listener{o: o, udp: udp, transport: t, listener: l}, nil
+	return &Listener{o: o, socket: socket, transport: t, listener: l}, nil
 }
 
 // serverTLS makes a configuration for each handshake, so that a refusal can say where it came from.
@@ -213,16 +215,16 @@ func (l *Listener) open(q *quic.Conn) (*Conn, error) {
 }
 
 // Addr is the address in use.
-func (l *Listener) Addr() net.Addr { return l.udp.LocalAddr() }
+func (l *Listener) Addr() net.Addr { return l.socket.LocalAddr() }
 
 // DroppedDatagrams returns how often the kernel has dropped received data for the socket, mostly because its buffer was
 // full. A coalesced run of datagrams may count once. The result is zero if the system keeps no such count.
-func (l *Listener) DroppedDatagrams() uint64 { return droppedDatagrams(l.udp) }
+func (l *Listener) DroppedDatagrams() uint64 { return udp.DroppedDatagrams(l.socket) }
 
 // Refuse stops accepting connections; a peer that dials gets no answer. Accepted connections stay open.
 func (l *Listener) Refuse() error { return l.listener.Close() }
 
 // Close stops listening and ends every connection that was accepted, or made by DialPeer.
 func (l *Listener) Close() error {
-	return errors.Join(l.listener.Close(), l.transport.Close(), l.udp.Close())
+	return errors.Join(l.listener.Close(), l.transport.Close(), l.socket.Close())
 }

@@ -1,4 +1,4 @@
-package endpoint
+package udp
 
 import (
 	"encoding/binary"

@@ -1,4 +1,4 @@
-package endpoint
+package udp
 
 import (
 	"net"
@@ -13,7 +13,7 @@ import (
 
 // useOffload installs the reader and the writer of Linux, and asks the kernel to coalesce received datagrams. The
 // socket stays portable if the kernel refuses.
-func (s *socket) useOffload(buffers int) {
+func (s *Socket) useOffload(buffers int) {
 	raw, err := s.SyscallConn()
 	if err != nil {
 		return
@@ -28,8 +28,8 @@ func (s *socket) useOffload(buffers int) {
 	s.writer = &rawWriter{udp: s.UDPConn, raw: raw, ipv4: ok && len(local.IP) == net.IPv4len}
 }
 
-// droppedDatagrams reads the kernel's count of drops. It returns zero for a closed socket.
-func droppedDatagrams(udp *net.UDPConn) uint64 {
+// DroppedDatagrams reads the kernel's count of drops. It returns zero for a closed socket.
+func DroppedDatagrams(udp *net.UDPConn) uint64 {
 	raw, err := udp.SyscallConn()
 	if err != nil {
 		return 0

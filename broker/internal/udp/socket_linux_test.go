@@ -1,8 +1,11 @@
-package endpoint
+package udp
 
 import (
 	"bytes"
+	"crypto/ed25519"
+	"crypto/rand"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -17,8 +20,6 @@ import (
 	"github.com/quic-go/quic-go"
 	"golang.org/x/net/ipv4"
 	"golang.org/x/sys/unix"
-
-	"weida/fsync"
 )
 
 func check(t *testing.T, err error) {
@@ -29,7 +30,7 @@ func check(t *testing.T, err error) {
 }
 
 // openSocket opens a socket at a free port. It skips the test if the host lacks the address family or UDP_GRO.
-func openSocket(t *testing.T, ip string, buffers int) *socket {
+func openSocket(t *testing.T, ip string, buffers int) *Socket {
 	t.Helper()
 	udp, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.ParseIP(ip)})
 	if err != nil {
@@ -37,14 +38,14 @@ func openSocket(t *testing.T, ip string, buffers int) *socket {
 	}
 	t.Cleanup(func() { _ = udp.Close() }) // a test may have closed it
 	check(t, udp.SetDeadline(time.Now().Add(time.Minute)))
-	s := newSocket(udp, buffers)
+	s := NewSocket(udp, buffers)
 	if _, ok := s.reader.(*coalescedReader); !ok {
 		t.Skip("the kernel has no UDP_GRO")
 	}
 	return s
 }
 
-func (s *socket) at(ip string) *net.UDPAddr {
+func (s *Socket) at(ip string) *net.UDPAddr {
 	return &net.UDPAddr{IP: net.ParseIP(ip), Port: int(netip.MustParseAddrPort(s.LocalAddr().String()).Port())}
 }
 
@@ -61,7 +62,7 @@ func segmented(t *testing.T, size int) []byte {
 }
 
 // readDatagrams reads n datagrams in batches, as quic-go does.
-func readDatagrams(t *testing.T, s *socket, n int) (list []ipv4.Message) {
+func readDatagrams(t *testing.T, s *Socket, n int) (list []ipv4.Message) {
 	t.Helper()
 	for len(list) < n {
 		batch := make([]ipv4.Message, 8)
@@ -82,9 +83,9 @@ func TestRunsOfDatagramsAreSplit(t *testing.T) {
 		buffers          int
 		portable         bool
 	}{
-		{"IPv4", "127.0.0.1", "127.0.0.1", listenerBuffers, false},
-		{"IPv6", "::1", "::1", listenerBuffers, false},
-		{"IPv4 on a socket of both families", "", "127.0.0.1", diallerBuffers, false},
+		{"IPv4", "127.0.0.1", "127.0.0.1", ListenerBuffers, false},
+		{"IPv6", "::1", "::1", ListenerBuffers, false},
+		{"IPv4 on a socket of both families", "", "127.0.0.1", DiallerBuffers, false},
 		{"without UDP_GRO", "127.0.0.1", "127.0.0.1", 0, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -95,7 +96,7 @@ func TestRunsOfDatagramsAreSplit(t *testing.T) {
 				defer func() { check(t, udp.Close()) }()
 				in = portableSocket(udp)
 			}
-			senders := []*socket{openSocket(t, c.ip, 1), openSocket(t, c.listen, 1)}
+			senders := []*Socket{openSocket(t, c.ip, 1), openSocket(t, c.listen, 1)}
 			var want [][]byte
 			var from []string
 			for i, run := range []struct{ size, total int }{
@@ -162,21 +163,21 @@ func TestSocketErrors(t *testing.T) {
 
 // Every datagram is either read or counted as dropped.
 func TestDropsAreCounted(t *testing.T) {
-	in, out := openSocket(t, "127.0.0.1", listenerBuffers), openSocket(t, "127.0.0.1", 1)
+	in, out := openSocket(t, "127.0.0.1", ListenerBuffers), openSocket(t, "127.0.0.1", 1)
 	check(t, in.SetReadBuffer(8<<10))
 	const sent = 100
 	for range sent {
-		_, _, err := out.WriteMsgUDP(make([]byte, packetSize), nil, in.at("127.0.0.1"))
+		_, _, err := out.WriteMsgUDP(make([]byte, PacketSize), nil, in.at("127.0.0.1"))
 		check(t, err)
 	}
 	var read, dropped int
 	for began := time.Now(); read+dropped < sent && time.Since(began) < time.Minute; {
 		check(t, in.SetReadDeadline(time.Now().Add(10*time.Millisecond)))
-		n, err := in.ReadBatch([]ipv4.Message{{Buffers: [][]byte{make([]byte, packetSize)}}}, 0)
+		n, err := in.ReadBatch([]ipv4.Message{{Buffers: [][]byte{make([]byte, PacketSize)}}}, 0)
 		if !errors.Is(err, os.ErrDeadlineExceeded) {
 			check(t, err)
 		}
-		read, dropped = read+n, int(droppedDatagrams(in.UDPConn))
+		read, dropped = read+n, int(DroppedDatagrams(in.UDPConn))
 	}
 	if read == 0 || dropped == 0 || read+dropped != sent {
 		t.Errorf("of %d datagrams, %d were read and %d dropped", sent, read, dropped)
@@ -200,7 +201,7 @@ type runCounter struct {
 }
 
 func (c *runCounter) WriteMsgUDP(b, oob []byte, to *net.UDPAddr) (n, oobn int, err error) {
-	if len(b) > packetSize {
+	if len(b) > PacketSize {
 		c.runs.Add(1)
 	}
 	return c.messageWriter.WriteMsgUDP(b, oob, to)
@@ -208,19 +209,24 @@ func (c *runCounter) WriteMsgUDP(b, oob []byte, to *net.UDPAddr) (n, oobn int, e
 
 // quic-go uses segmentation offload only on a socket that has all the methods it looks for.
 func TestPacketsAreSentInRuns(t *testing.T) {
-	id, err := LoadOrCreateIdentity(fsync.OS(), t.TempDir(), "key")
+	public, key, err := ed25519.GenerateKey(nil)
 	check(t, err)
-	trust := NewTrust(map[Fingerprint]Role{id.Fingerprint(): RoleClient})
-	l, err := Listen(ListenOptions{Addr: "127.0.0.1:0", Identity: id, Trust: trust})
+	cert, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{}, &x509.Certificate{}, public, key)
+	check(t, err)
+	config := &tls.Config{
+		Certificates: []tls.Certificate{{Certificate: [][]byte{cert}, PrivateKey: key}},
+		NextProtos:   []string{"test"}, InsecureSkipVerify: true,
+	}
+	limits := &quic.Config{InitialPacketSize: PacketSize, DisablePathMTUDiscovery: true}
+	l, err := quic.Listen(openSocket(t, "127.0.0.1", ListenerBuffers), config, limits)
 	check(t, err)
 	defer func() { check(t, l.Close()) }()
-	s := openSocket(t, "127.0.0.1", diallerBuffers)
+	s := openSocket(t, "127.0.0.1", DiallerBuffers)
 	counter := &runCounter{messageWriter: s.writer}
 	s.writer = counter
 	transport := &quic.Transport{Conn: s}
 	defer func() { check(t, transport.Close()) }()
-	anyone := func(tls.ConnectionState) error { return nil }
-	here, err := dial(t.Context(), transport, l.Addr(), dialing{id, ALPNMessaging, anyone, clientConfig()})
+	here, err := transport.Dial(t.Context(), l.Addr(), config, limits)
 	check(t, err)
 	there, err := l.Accept(t.Context())
 	check(t, err)
