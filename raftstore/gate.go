@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// gateAppendsMax and gateBytesMax bound the appends that wait, and gateTicksMax how long they wait without progress.
+	// gateAppendsMax and gateBytesMax bound the appends that wait, and gateTicksMax how long they wait without
+	// progress.
 	gateAppendsMax = 2 * inflightMessages
 	gateBytesMax   = 1 << 20
 	gateTicksMax   = 10
@@ -230,7 +231,8 @@ func split(m *raftpb.Message, n int) (head, tail *raftpb.Message) {
 		return m, nil
 	}
 	last := list[n-1]
-	return cutAppend(m, m.GetIndex(), m.GetLogTerm(), list[:n:n]), cutAppend(m, last.GetIndex(), last.GetTerm(), list[n:])
+	head = cutAppend(m, m.GetIndex(), m.GetLogTerm(), list[:n:n])
+	return head, cutAppend(m, last.GetIndex(), last.GetTerm(), list[n:])
 }
 
 // cutAppend returns a copy of an append with other entries, which follow the given index and term.

@@ -252,7 +252,9 @@ func (h *costHistory) add(index Index, cost int64) {
 
 // after returns the cost of the entries after an index. It reports false if some of them were removed.
 func (h *costHistory) after(index Index) (cost int64, known bool) {
-	i, _ := slices.BinarySearchFunc(h.entries, index+1, func(e entryStart, i Index) int { return cmp.Compare(e.index, i) })
+	i, _ := slices.BinarySearchFunc(h.entries, index+1, func(e entryStart, i Index) int {
+		return cmp.Compare(e.index, i)
+	})
 	if i < len(h.entries) {
 		cost = h.total - h.entries[i].start
 	}

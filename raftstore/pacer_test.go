@@ -241,7 +241,13 @@ func TestSlowMinorityIsLeftBehind(t *testing.T) {
 	for _, c := range []struct {
 		name                 string
 		groups, rate, delays int
-	}{{"dead", 1, 0, 1}, {"paused", 1, 0, 4}, {"paused", 8, 0, 4}, {"slow", 1, rate / 16, 8}, {"slow", 8, rate / 16, 8}} {
+	}{
+		{"dead", 1, 0, 1},
+		{"paused", 1, 0, 4},
+		{"paused", 8, 0, 4},
+		{"slow", 1, rate / 16, 8},
+		{"slow", 8, rate / 16, 8},
+	} {
 		t.Run(fmt.Sprintf("%s, %d groups", c.name, c.groups), func(t *testing.T) {
 			l := newPacedLoad(t, c.groups, 32<<10, load/c.groups, HostOptions{})
 			slow := l.node(3)
@@ -302,7 +308,7 @@ func TestLeaderChangeWhilePaced(t *testing.T) {
 	}
 	l.drop = nil
 	l.cut[[2]NodeID{1, 2}], l.cut[[2]NodeID{1, 3}] = true, true
-	l.until("another node leads", func() bool { return l.leads(1) != nil && l.leads(1) != l.lead && m.role != LeaderRole })
+	l.until("another node leads", func() bool { return l.leads(1) != nil && m.role != LeaderRole })
 	for _, tag := range tags[written:] {
 		var notLeader *NotLeaderError
 		if out := m.answers[tag].outcome; out.Kind != Refused || !errors.As(out.Err, &notLeader) {

@@ -9,7 +9,8 @@ import (
 // PayloadBacklogger is an optional interface of a Transport. With it, a host keeps the payload frames that wait for one
 // node and shard below 4 MiB, however many groups share the shard.
 type PayloadBacklogger interface {
-	// PayloadBacklog returns the bytes that Payload has queued and not yet sent. It is called on shards and must not block.
+	// PayloadBacklog returns the bytes that Payload has queued and not yet sent. It is called on shards and must
+	// not block.
 	PayloadBacklog(to NodeID, shard int) int
 }
 

@@ -9,8 +9,8 @@ const (
 )
 
 // delayScore tells a follower that is much slower than the majority from one that is briefly delayed. A tick adds to
-// the score if proposals wait for the follower, a majority is idle, and the commitRate is low. Any other tick takes away
-// twice as much.
+// the score if proposals wait for the follower, a majority is idle, and the commitRate is low. Any other tick takes
+// away twice as much.
 type delayScore struct {
 	score int64
 	at    int64 // tick of the last addition

@@ -22,8 +22,8 @@ const (
 	payloadBytes  = 256 << 10
 )
 
-// shardQueue sends the payload frames of one shard in order, on a stream of its own. A host paces itself by the backlog.
-// If the queue is full nevertheless, it drops frames, and the receiver requests the missing bodies.
+// shardQueue sends the payload frames of one shard in order, on a stream of its own. A host paces itself by the
+// backlog. If the queue is full nevertheless, it drops frames, and the receiver requests the missing bodies.
 type shardQueue struct {
 	p *pair
 
