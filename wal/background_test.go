@@ -228,3 +228,24 @@ func TestBackgroundAllocation(t *testing.T) {
 		t.Errorf("%d wake-ups", r.wakes)
 	}
 }
+
+// A flush that was requested while a begun batch waited covers the earlier entries, even if that batch is refused.
+func TestRefusedBatchKeepsEarlierFlush(t *testing.T) {
+	r := newBackgroundRig(t)
+	must(t, r.bg.Begin(numbered(2, 100)))
+	r.write()
+	if over, err := r.bg.End(); !over || err != nil {
+		t.Fatalf("over %v with %v", over, err)
+	}
+	r.fs.ShortWrite(segmentWrites, 1, 5000, syscall.ENOSPC)
+	must(t, r.bg.Begin(numbered(3, 9000)))
+	r.log.RequestFlush()
+	r.write()
+	if over, err := r.bg.End(); !over || !errors.Is(err, fsync.ErrDiskFull) {
+		t.Fatalf("over %v with %v", over, err)
+	}
+	r.fl.Step()
+	must(t, r.log.Advance())
+	r.marks(2, 2, 2)
+	must(t, r.log.Close())
+}

@@ -228,10 +228,14 @@ func (b *writeBuffer) poll() bufferState {
 	return st
 }
 
-// discard forgets a batch whose write has failed. No other may follow it.
+// discard forgets a batch whose write has failed. No other may follow it. A flush that waited for the write is
+// requested, because it covers the earlier batches.
 func (b *writeBuffer) discard() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if b.head.mark != 0 {
+		b.target.Request(b.head.mark)
+	}
 	b.head.free()
 	b.file, b.err = nil, nil
 }
