@@ -357,10 +357,10 @@ func (r *Reader) more() error {
 		n, err := r.r.Read(r.buf[r.end:])
 		r.end += n
 		r.filled = r.end == len(r.buf)
-		if r.tinyReads++; n >= tinyReadBytes {
-			r.tinyReads = 0
-		}
 		if n > 0 {
+			if r.tinyReads++; n >= tinyReadBytes {
+				r.tinyReads = 0
+			}
 			return nil
 		}
 		if err != nil {

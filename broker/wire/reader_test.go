@@ -74,3 +74,15 @@ func TestNextInKeepsTheOrder(t *testing.T) {
 		t.Errorf("%+v overtook a byte", f)
 	}
 }
+
+// A read that fails without bytes is no piece of a frame. A channel's Read fails so each time its receiver leaves work.
+func TestFailedReadsDoNotTrickle(t *testing.T) {
+	again := errors.New("read again")
+	r := NewReader(iotest.ErrReader(again))
+	r.Trickled = func() { t.Error("Trickled is called although no byte has arrived") }
+	for range tinyReadsMax + 1 {
+		if _, err := r.Next(); !errors.Is(err, again) {
+			t.Fatal(err)
+		}
+	}
+}
