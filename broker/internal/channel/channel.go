@@ -110,8 +110,6 @@ func (c *Channel) fail(err error) {
 	c.abortWriteLocked(err)
 }
 
-var errDeadline = errors.New("channel: deadline exceeded")
-
 // deadline limits the waits on one condition variable, whose lock guards it. The zero value is no deadline.
 type deadline struct {
 	at    time.Time

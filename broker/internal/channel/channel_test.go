@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -333,6 +334,21 @@ func FuzzChannels(f *testing.F) {
 		_, malformed := errors.AsType[*wire.FormatError](err)
 		if !malformed && !errors.Is(err, errEnded) && !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Errorf("the stream ended with %v", err)
+		}
+	})
+}
+
+// A passed deadline is reported as a stream reports it, because applications find that error in a client's LostError.
+func TestDeadlineIsATimeout(t *testing.T) {
+	withPair(t, 1, 0, func(t *testing.T, p *pair) {
+		c, _ := p.open()
+		must(0, c.SetDeadline(time.Now().Add(time.Second)))
+		_, readErr := c.Read(make([]byte, 1))
+		_, writeErr := c.Write([]byte("x"))
+		for _, err := range []error{readErr, writeErr} {
+			if e, ok := errors.AsType[net.Error](err); !ok || !e.Timeout() || !errors.Is(err, os.ErrDeadlineExceeded) {
+				t.Errorf("%v is not a timeout", err)
+			}
 		}
 	})
 }

@@ -3,6 +3,7 @@ package channel
 import (
 	"errors"
 	"io"
+	"os"
 	"sync"
 	"time"
 
@@ -66,7 +67,7 @@ func (c *Channel) Read(p []byte) (int, error) {
 		in.resume = false
 		return 0, ErrResume
 	case in.deadline.passed():
-		return 0, errDeadline
+		return 0, os.ErrDeadlineExceeded
 	case in.unread.len() == 0:
 		return 0, in.err
 	}

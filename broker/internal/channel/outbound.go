@@ -2,6 +2,7 @@ package channel
 
 import (
 	"errors"
+	"os"
 	"sync"
 	"time"
 
@@ -49,7 +50,7 @@ func (c *Channel) Write(p []byte) (n int, _ error) {
 		case out.err != nil:
 			return n, out.err
 		case out.deadline.passed():
-			return n, errDeadline
+			return n, os.ErrDeadlineExceeded
 		}
 		if piece := min(len(p)-n, out.space()); piece > 0 {
 			out.unsent.add(p[n : n+piece])
