@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -146,10 +147,14 @@ func (r *replica) beginChange() {
 	case c.TransferTo != 0:
 		r.raft.transferLeadership(c.TransferTo)
 		r.quiescer.active()
-	case !r.members.changing() && !r.writer.holding() && r.reserve(changeBytes) == nil:
-		r.ready()
-		r.raft.proposeChange(changeTo(r.members.conf, c.Members))
-		r.quiescer.active()
+	case !r.members.changing() && !r.writer.holding():
+		if err := r.reserve(changeBytes); errors.Is(err, wal.ErrNotReady) {
+			return // the change stays requested, and the log wakes the group
+		} else if err == nil {
+			r.ready()
+			r.raft.proposeChange(changeTo(r.members.conf, c.Members))
+			r.quiescer.active()
+		}
 	}
 	r.ready()
 	r.mu.Lock()

@@ -475,3 +475,26 @@ func TestCandidateLearnsOfJointEnd(t *testing.T) {
 	}
 	c.same(1, true)
 }
+
+// An accepted change is made even if the log must first allocate space or create a segment for it.
+func TestChangeWaitsForTheLog(t *testing.T) {
+	c := newCluster(t, 4, 9)
+	c.openAll(1, 3)
+	lead := c.leader(1)
+	r := c.group(lead, 1)
+	for i := range 120 {
+		lead.kvs[1].must(put(fmt.Sprint(i), textOf(i, changeBytes*3/4)))
+		c.settle()
+		want := members(3)
+		if i%2 == 0 {
+			want = append(want, Member{Replica: ReplicaID(100 + i), Node: 4, Learner: true})
+		}
+		if err := r.Reconfigure(Change{Members: want}); err != nil {
+			t.Fatal(err)
+		}
+		c.settle()
+		if got := r.Status().Replication.Committed; !slices.Equal(got, want) {
+			t.Fatalf("change %d: members %v, want %v", i, got, want)
+		}
+	}
+}
