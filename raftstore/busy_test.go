@@ -238,3 +238,15 @@ func TestProgressCopyEqualsRaft(t *testing.T) {
 		t.Errorf("the copy was in use only %d times", compared)
 	}
 }
+
+// A read whose heartbeats are lost is confirmed by later ones, although appends would replace them.
+func TestBusyShardRepeatsTheHeartbeatOfARead(t *testing.T) {
+	c := newBusyCluster(t, 8)
+	c.lose = func(p *packet) bool { return p.kind == "raft" && carries(p) }
+	answers := c.asked(c.lead)
+	c.settle()
+	c.lose = nil
+	if c.run(2*HeartbeatTicksDefault+1, 1); len(*answers) != 1 || (*answers)[0] != nil {
+		t.Errorf("confirmed: %v", *answers)
+	}
+}

@@ -150,7 +150,8 @@ func (r *replica) tickRaft() {
 	q.draining = 0
 	if n = min(n, 2); !r.raft.isLeader() {
 		n = r.saver.followerTicks(n, r.now)
-	} else if r.shard.busy() && r.saver.leaderRests(&r.peers, r.now, r.sender.heartbeat, r.log.Last().Index) {
+	} else if r.shard.busy() && len(r.reads.waiting) == 0 && // only a tick repeats the heartbeat of a read
+		r.saver.leaderRests(&r.peers, r.now, r.sender.heartbeat, r.log.Last().Index) {
 		n = 0
 	}
 	for range n {
