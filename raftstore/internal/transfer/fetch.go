@@ -20,6 +20,8 @@ const (
 	fetchWaitTicks = 5
 	// fetchBytes limits the inline bytes that one worker job reads. It fits a medium body.
 	fetchBytes = segment.MediumMax
+	// responseBytesMax limits the inline bytes of one response. Its last body may exceed fetchBytes.
+	responseBytesMax = fetchBytes + segment.InlineMax
 )
 
 // Fetcher queues the requests of other replicas for bodies, and serves one at a time. Only the shard uses it.
@@ -46,12 +48,12 @@ func (r Request) ResponseBytes() int {
 		switch {
 		case w.Body.Large:
 		case w.Loose:
-			bodies += segment.InlineMax
+			bodies += segment.MediumMax
 		default:
-			bodies += min(w.Body.Length, segment.InlineMax)
+			bodies += min(w.Body.Length, segment.MediumMax)
 		}
 	}
-	return int(min(bodies, fetchBytes+segment.InlineMax)) + len(r.Wants)*frameBytes
+	return int(min(bodies, responseBytesMax)) + len(r.Wants)*frameBytes
 }
 
 // Add queues a request. It returns false if too many from that node are queued.
@@ -135,6 +137,10 @@ func (r Request) Read(log *wal.Log) *Fetched {
 			break
 		}
 		n, err := f.read(log, w)
+		if bytes+n > responseBytesMax { // the length of a loose body is known only now
+			f.frames, f.unread = f.frames[:len(f.frames)-1], r.Wants[i:]
+			break
+		}
 		// After a shortage of descriptors the body gets no response, and is requested again.
 		if bytes += n; err != nil && !fsync.IsShortage(err) {
 			f.Damaged = append(f.Damaged, Damaged{w, err})

@@ -199,3 +199,39 @@ func TestFetchBounds(t *testing.T) {
 		t.Fatalf("%d frames, %d left", len(found.frames), len(found.unread))
 	}
 }
+
+// A link reserves ResponseBytes for a response, so no Read may return more. Medium bodies are the largest.
+func TestResponseBytesBoundsMediumBodies(t *testing.T) {
+	_, log, _ := fetchLog(t)
+	var commits []segment.Commit
+	for i, n := range []int{segment.MediumMax - 1, segment.MediumMax, segment.InlineMax + 1, 1000} {
+		c := fixture.Commit(fixture.Ref(2, uint64(10+i)), n)
+		commits = append(commits, c)
+		err := log.Append(&wal.Append{
+			Bodies:  []wal.Body{{Ref: c.Ref, Payload: fixture.Body(c.Ref, n)}},
+			Entries: []segment.Entry{*fixture.Entry(segment.Index(2+i), 2, c)},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, loose := range []bool{false, true} {
+		request, served := Request{From: 7}, 0
+		for _, c := range commits {
+			if loose {
+				c = segment.Commit{Ref: c.Ref}
+			}
+			request.Wants = append(request.Wants, codec.Want{Index: 5, Body: c, Loose: loose})
+		}
+		for reads := 0; len(request.Wants) > 0 && reads < len(commits); reads++ {
+			f := request.Read(log)
+			if got, bound := len(slices.Concat(f.frames...)), request.ResponseBytes(); got > bound {
+				t.Errorf("loose %v: a response of %d bytes, but the bound is %d", loose, got, bound)
+			}
+			request.Wants, served = f.unread, served+len(f.frames)
+		}
+		if served != len(commits) {
+			t.Errorf("loose %v: %d bodies were served", loose, served)
+		}
+	}
+}
