@@ -165,6 +165,12 @@ func nodeLimits() []LimitRow {
 			"the leadership is transferred; the replica is replaced",
 		},
 		{
+			"growth of the heap between collections under load",
+			fmt.Sprintf("%s beyond Go's default, returned within %v after the load; `GOGC` or `GOMEMLIMIT` in the "+
+				"environment replaces this rule", size(collectorExtraBytes), (collectorRestIntervals+1)*collectorEvery),
+			"the garbage collector runs",
+		},
+		{
 			"election timeout; heartbeat interval",
 			fmt.Sprintf("%v to twice that; %v; `consensus` in the node file, the same on all nodes",
 				raftstore.ElectionTicksDefault*tickTime, raftstore.HeartbeatTicksDefault*tickTime),

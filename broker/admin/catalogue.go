@@ -41,7 +41,7 @@ var sumFamilies = []metric{
 	},
 	{"weida_deliveries_total", counter, nil, "Deliveries sent since the node started, including redeliveries."},
 	{"weida_settles_total", counter, nil, "Settles answered since the node started."},
-	{"weida_bodies_in_flight_bytes", gauge, nil, "Memory held by large bodies that are being received or sent."},
+	{"weida_bodies_in_flight_bytes", gauge, nil, "Announced bytes of the bodies above 64 KiB that are being received."},
 	{
 		"weida_log_dropped_total", counter, nil,
 		"Log lines dropped since the node started, because the log's reader was stalled or gone.",
