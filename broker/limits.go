@@ -47,7 +47,7 @@ func queueLimits() []LimitRow {
 		},
 		{
 			"large body at full speed while the node writes small messages", "its first " + size(session.PacingProbe),
-			"it moves at about two thirds of that speed, unless the node file has `hurryLargeBodies`",
+			"it moves at a little under half of that speed, unless the node file has `hurryLargeBodies`",
 		},
 		{
 			"in flight per producer",

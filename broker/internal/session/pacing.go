@@ -6,10 +6,11 @@ import (
 )
 
 // A large body at full speed fills the CPU, socket and disk queues of all replicas, and small messages wait in each.
-// Somewhat below full speed those queues stay short. So while this node writes small messages, for any queue and in any
-// role, a large body moves at two thirds of its full speed. It learns that speed from probes: stretches without pauses.
+// Below half of that speed those queues stay short. So while this node writes small messages, for any queue and in any
+// role, a large body moves at four ninths of its full speed. It learns that speed from probes: stretches without
+// pauses. Probes delay small messages, so they take less than a hundredth of a long transfer's time.
 //
-//	probe | paced, 4 probes long | probe | paced, 16 probes long | probe | paced, 64 probes long | probe | …
+//	probe | paced, 16 probes long | probe | paced, 128 probes long | probe | paced, 128 probes long | …
 const (
 	// PacingProbe is the length of a probe in bytes. A body begins with one, so a body up to this size never pauses.
 	PacingProbe = 8 << 20
@@ -17,8 +18,9 @@ const (
 	pacingPieceMax = 16 * time.Millisecond
 
 	probeUntimed   = 2 << 20                // bytes at the start of a probe, which only fill the buffers on the way
-	pacedProbesMax = 64                     // length of a paced stretch, in probes
-	pacingCatchUp  = 8                      // pieces that may follow a delay without a pause
+	pacedFirst     = 16 * probePieces       // pieces between the first two probes
+	pacedLater     = 128 * probePieces      // pieces between later probes
+	pacingCatchUp  = 1                      // pieces that may follow a delay without a pause
 	pacingPauseMin = time.Millisecond       // shorter pauses are saved up, because timers are not that precise
 	pacingWindow   = 100 * time.Millisecond // how long pacing lasts after a small message
 	probePieces    = PacingProbe / StreamPiece
@@ -46,7 +48,7 @@ func paced(w io.Writer, small func() uint64) io.Writer {
 	if small == nil {
 		return w
 	}
-	return &pacedWriter{to: w, small: small, seen: small(), paced: 4 * probePieces}
+	return &pacedWriter{to: w, small: small, seen: small(), paced: pacedFirst}
 }
 
 // Write implements io.Writer. b has at most StreamPiece bytes.
@@ -68,7 +70,7 @@ func (w *pacedWriter) endPiece(now time.Time) {
 	case w.piece == probePieces:
 		w.endProbe(now)
 	case w.piece == probePieces+w.paced:
-		w.piece, w.paced = 0, min(4*w.paced, pacedProbesMax*probePieces)
+		w.piece, w.paced = 0, pacedLater
 	case w.piece > probePieces && now.Before(w.until):
 		w.pause(now)
 	}
@@ -84,7 +86,7 @@ func (w *pacedWriter) endProbe(now time.Time) {
 }
 
 func (w *pacedWriter) pause(now time.Time) {
-	interval := min(w.fullSpeed*3/2, pacingPieceMax)
+	interval := min(w.fullSpeed*9/4, pacingPieceMax)
 	w.next = w.next.Add(interval)
 	if earliest := now.Add(-pacingCatchUp * interval); w.next.Before(earliest) {
 		w.next = earliest

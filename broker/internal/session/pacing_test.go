@@ -14,9 +14,9 @@ func (s *slowly) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// A large body pauses only while small messages are written, and then takes about half as long again as at full speed.
+// A large body pauses only while small messages are written, and then takes a little over twice as long as at full speed.
 func TestLargeBodyIsPaced(t *testing.T) {
-	const pieces, quick = 32 * probePieces, 640 * time.Microsecond
+	const pieces, quick = 256 * probePieces, 640 * time.Microsecond
 	for _, c := range []struct {
 		name         string
 		first, later time.Duration // time of a piece in the first probe, and after it
@@ -25,11 +25,11 @@ func TestLargeBodyIsPaced(t *testing.T) {
 		least, most  float64       // of the pauses, as a share of the time without them
 	}{
 		{"alone", quick, quick, StreamPiece, pieces, 0, 0, 0},
-		{"beside small ones", quick, quick, StreamPiece, pieces, pieces, 0.4, 0.5},
-		{"in small writes", quick, quick, 16 << 10, pieces, pieces, 0.4, 0.5},
-		{"they end early", quick, quick, StreamPiece, pieces, 2 * probePieces, 0.01, 0.05},
+		{"beside small ones", quick, quick, StreamPiece, pieces, pieces, 1.15, 1.25},
+		{"in small writes", quick, quick, 16 << 10, pieces, pieces, 1.15, 1.25},
+		{"they end early", quick, quick, StreamPiece, pieces, 9 * probePieces, 0.02, 0.06},
 		{"no longer than a probe", quick, quick, StreamPiece, probePieces, pieces, 0, 0},
-		{"after a slow start", 4 * quick, quick, StreamPiece, pieces, pieces, 0.4, 1},
+		{"after a slow start", 4 * quick, quick, StreamPiece, pieces, pieces, 1.15, 1.75},
 		{"a slow client", pacingPieceMax, pacingPieceMax, StreamPiece, pieces, pieces, 0, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
