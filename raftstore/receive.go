@@ -142,7 +142,15 @@ func (h *Host) ReceiveRaft(from NodeID, frames []Frame) (refused []Refusal) {
 }
 
 // ReceivePayload implements Receiver. It verifies the digests of bodies on the caller's goroutine.
-func (h *Host) ReceivePayload(from NodeID, frames []Frame) {
+func (h *Host) ReceivePayload(from NodeID, frames []Frame) { h.receivePayload(from, frames, false) }
+
+// ReceivePooledPayload is ReceivePayload for frames whose data each came from a call of NewPayloadBuffer. The host
+// reuses their memory, so the caller must not keep them or deliver them twice.
+func (h *Host) ReceivePooledPayload(from NodeID, frames []Frame) {
+	h.receivePayload(from, frames, true)
+}
+
+func (h *Host) receivePayload(from NodeID, frames []Frame, pooled bool) {
 	for _, f := range frames {
 		r, _ := h.served(f.Group)
 		if r == nil {
@@ -152,6 +160,9 @@ func (h *Host) ReceivePayload(from NodeID, frames []Frame) {
 		if err != nil {
 			h.badFrame(from, f.Group, err)
 			continue
+		}
+		if pooled {
+			p.Frame = f.Data
 		}
 		r.bodies.deliver(transfer.Event{Kind: transfer.FrameReceived, From: from, Payload: p})
 	}

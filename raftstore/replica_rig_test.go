@@ -206,7 +206,7 @@ func (c *cluster) deliver(i int) {
 	case "beat":
 		to.host.ReceiveBeat(p.from, p.data)
 	case "payload":
-		to.host.ReceivePayload(p.from, p.frames)
+		to.host.ReceivePooledPayload(p.from, p.frames)
 	}
 }
 

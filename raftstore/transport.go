@@ -55,8 +55,8 @@ type Receiver interface {
 	PeerDown(node NodeID)
 }
 
-// NewPayloadBuffer returns n bytes with any content, for the data of one frame of Receiver.ReceivePayload. A Host
-// reuses such a buffer once its body is written.
+// NewPayloadBuffer returns n bytes with any content, for the data of one frame of Host.ReceivePooledPayload. The
+// host reuses such a buffer once its body is written.
 func NewPayloadBuffer(n int) []byte { return base.NewBuffer(n) }
 
 // Refusal is the response to a message for a group that is not on the receiving node.

@@ -189,7 +189,11 @@ func (p *pair) servePayload(s *quic.ReceiveStream) error {
 		if !p.enter() {
 			return nil
 		}
-		p.receiver().ReceivePayload(p.link.id, list)
+		if host, ok := p.receiver().(*raftstore.Host); ok { // any other receiver may keep the frames
+			host.ReceivePooledPayload(p.link.id, list)
+		} else {
+			p.receiver().ReceivePayload(p.link.id, list)
+		}
 		p.leave()
 	}
 }

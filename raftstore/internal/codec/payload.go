@@ -73,7 +73,7 @@ type Payload struct {
 	Kind    PayloadKind
 	Body    segment.Commit    // BodyFrame
 	Bytes   []byte            // BodyFrame; aliases the frame
-	Frame   []byte            // BodyFrame; the whole frame
+	Frame   []byte            // the whole frame; the receiver sets it if its memory may be reused
 	Wants   []Want            // WantFrame
 	Refs    []segment.BodyRef // SettledFrame and AbsentFrame
 	Settled segment.Index     // SettledFrame
@@ -186,7 +186,7 @@ func (p *Payload) decodeBody(b []byte) error {
 	if n > segment.MediumMax || n != int64(len(b)-bodyFrameHead) || !validRef(p.Body.Ref) {
 		return fmt.Errorf("%w: body %v of %d bytes in %d", errPayload, p.Body.Ref, n, len(b))
 	}
-	p.Body.Length, p.Bytes, p.Frame = n, b[bodyFrameHead:], b
+	p.Body.Length, p.Bytes = n, b[bodyFrameHead:]
 	if segment.DigestOf(p.Bytes) != p.Body.Digest {
 		return fmt.Errorf("%w: body %v", errBodyDigest, p.Body.Ref)
 	}

@@ -279,7 +279,7 @@ func (a *Area) PutBody(from base.NodeID, ref segment.BodyRef, d segment.Digest, 
 	return a.putInline(from, ref, Content{Inline: true, Digest: d, Payload: payload})
 }
 
-// PutFrame is PutBody for a decoded body frame, whose memory the area then owns.
+// PutFrame is PutBody for a decoded body frame. The area reuses p.Frame, if that is set, once the body is written.
 func (a *Area) PutFrame(from base.NodeID, p *codec.Payload) bool {
 	c := Content{Inline: true, Digest: p.Body.Digest, Payload: p.Bytes}
 	if base.Reusable(p.Frame) {
