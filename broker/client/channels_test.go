@@ -28,6 +28,7 @@ func TestOverChannels(t *testing.T) {
 		TestNarrowerSecondStream, TestStoppingBrokerIsLeft, TestForgottenProducer, TestWithoutIDNothingIsSentAgain,
 		TestLargeSentAgain, TestLargeInFlightSentAgain, TestAnotherAddress, TestRequestOnDeadConnection,
 		TestConsumerResumes, TestSettlesLostInBetween, TestLimitOverTwoStreams, TestConsumersThatEnd,
+		TestUnreadBodiesStallNoOtherQueue,
 	} {
 		t.Run(path.Ext(runtime.FuncForPC(reflect.ValueOf(test).Pointer()).Name())[1:], test)
 	}

@@ -107,12 +107,13 @@ func (p *Producer) copyLocked(ctx context.Context, b *outgoingBody) {
 
 // writeLarge writes a large message's frame and has its body copied. It returns false if the stream failed.
 func (p *Producer) writeLarge(s *producerStream, seq uint64) bool {
-	to, err := s.link.conn.OpenUniStreamSync(s.ctx)
-	if err != nil {
+	to := s.link.slots.open(s.ctx, p.queue)
+	if to == nil {
 		s.endReading()
 		return false
 	}
 	p.mu.Lock()
+	s.bodies++
 	u := p.window.get(seq)
 	for !s.over && u != nil && u.large.target != nil { // Send is still copying to the previous stream
 		p.work.Wait()

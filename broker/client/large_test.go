@@ -6,13 +6,17 @@ import (
 	"errors"
 	"io"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/iotest"
+	"time"
 
 	"github.com/quic-go/quic-go"
 	"github.com/zeebo/xxh3"
 
 	"weida/broker/client"
+	"weida/broker/endpoint"
 	"weida/broker/wire"
 )
 
@@ -221,3 +225,48 @@ func (zeros) Read(b []byte) (int, error) { clear(b); return len(b), nil }
 type canceller struct{ cancel func() }
 
 func (c *canceller) Read(b []byte) (int, error) { c.cancel(); return len(b), nil }
+
+// A queue whose bodies the node does not read leaves body streams to other queues, however many producers it has.
+func TestUnreadBodiesStallNoOtherQueue(t *testing.T) {
+	for _, producers := range []int{1, endpoint.BodyStreamsMax} {
+		s := newScript(t)
+		body := client.Message{Body: zeros{}, Length: wire.InlineMax + 1}
+		ctx, cancel := context.WithTimeout(s.ctx, testTimeout)
+		var senders sync.WaitGroup
+		var stalled []*side
+		var sent atomic.Int32
+		for range producers {
+			p, b := s.producer(client.ProducerOptions{Want: written}, 100, 1<<20)
+			stalled = append(stalled, b)
+			senders.Go(func() {
+				for p.Send(ctx, body, nil) == nil {
+					sent.Add(1)
+				}
+			})
+		}
+		for was := int32(0); ctx.Err() == nil && (was == 0 || was != sent.Load()); time.Sleep(100 * time.Millisecond) {
+			was = sent.Load()
+		}
+		senders.Go(func() {
+			p, err := s.c.Producer(ctx, "other", client.ProducerOptions{Want: written})
+			for err == nil {
+				err = p.Send(ctx, body, nil)
+			}
+		})
+		b, _ := s.accept()
+		b.send(&wire.Opened{Offer: flushed, MessageMax: 1 << 30, InFlight: 100, InFlightSize: 1 << 20})
+		for seq := uint64(1); seq <= 2*endpoint.BodyStreamsMax; seq++ {
+			stream := b.take(b.publish(seq))
+			if _, err := io.Copy(io.Discard, stream); err != nil {
+				t.Fatal(err)
+			}
+			stream.ReleaseStreamCredit()
+			b.send(&wire.EvidenceFrame{First: seq, Count: 1, Evidence: written, Offset: seq, Term: 1})
+		}
+		cancel()
+		for _, b := range append(stalled, b) {
+			b.close()
+		}
+		senders.Wait()
+	}
+}

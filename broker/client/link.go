@@ -21,6 +21,7 @@ type link struct {
 	conn   *endpoint.Conn
 	addr   string
 	bodies endpoint.BodyStreams
+	slots  *bodySlots    // for the bodies that the client sends
 	single bool          // its streams ask to be forwarded
 	idle   *time.Timer   // closes an extra connection; nil for the others
 	opened atomic.Uint64 // counts the streams that the node has opened
@@ -201,11 +202,12 @@ func (c *Client) dial(ctx context.Context, addr string, trust *endpoint.Trust, e
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)()
 	// A node forwards each stream on a stream of its own, so channels would gain nothing with Single.
-	conn, err := endpoint.Dial(ctx, addr, endpoint.DialOptions{Identity: c.o.Identity, Trust: trust, Channels: !c.o.Single})
+	o := endpoint.DialOptions{Identity: c.o.Identity, Trust: trust, Channels: !c.o.Single}
+	conn, err := endpoint.Dial(ctx, addr, o)
 	if err != nil {
 		return nil, err
 	}
-	l := &link{conn: conn, addr: addr, single: c.o.Single}
+	l := &link{conn: conn, addr: addr, slots: newBodySlots(conn), single: c.o.Single}
 	c.startChannels(l)
 	return l, nil
 }

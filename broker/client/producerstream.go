@@ -21,6 +21,7 @@ type producerStream struct {
 
 	inFlight     int              // guarded by Producer.mu; messages written and unanswered
 	inFlightSize int64            // guarded by Producer.mu; their inline bytes
+	bodies       int              // guarded by Producer.mu; its large bodies that link.slots counts as unanswered
 	over         bool             // guarded by Producer.mu; reading has ended
 	writing      bool             // guarded by Producer.mu; the writer has taken messages that it has not written yet
 	piece        []byte           // used only by the writer; buffer for resending large bodies
@@ -84,6 +85,7 @@ func (p *Producer) serve(s *producerStream) error {
 	p.mu.Unlock()
 	abandon(s.stream)
 	writer.Wait()
+	s.link.slots.answered(p.queue, s.bodies) // the reader and the writer have ended
 	s.link.finish()
 	return err
 }

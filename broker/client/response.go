@@ -119,6 +119,10 @@ func (p *Producer) finish(s *producerStream, first, count uint64, result func(ui
 			u.markAnswered()
 			s.inFlight--
 			s.inFlightSize -= int64(len(u.body))
+			if u.large != nil {
+				s.bodies--
+				s.link.slots.answered(p.queue, 1)
+			}
 		}
 		p.mu.Unlock()
 		p.report(first, n, result)
