@@ -1,9 +1,16 @@
 package broker_test
 
 import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
 	"iter"
 	"maps"
+	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"testing"
 
 	"weida/broker"
@@ -11,21 +18,43 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/internal/session"
+	"weida/broker/wire"
 	"weida/segment"
 )
 
 // bodyFiles counts the large bodies in a node's data directory.
-func (r *clusterRig) bodyFiles(i int) int {
+func (r *clusterRig) bodyFiles(i int) int { return len(r.bodyFileNames(i)) }
+
+func (r *clusterRig) bodyFileNames(i int) []string {
 	r.t.Helper()
 	list, err := filepath.Glob(filepath.Join(r.configs[i].Dir, "groups", "*", "*.body"))
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	return len(list)
+	return list
+}
+
+var bodyLabel = regexp.MustCompile(`<body \w+ \d+>`)
+
+// labelsInFiles returns, sorted, the labels with which a node's large bodies start. A body that was sent again after a
+// change of leader may have several files, and is listed once.
+func (r *clusterRig) labelsInFiles(i int) (labels []string) {
+	r.t.Helper()
+	for _, name := range r.bodyFileNames(i) {
+		content, err := os.ReadFile(name)
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			r.t.Fatal(err)
+		}
+		if label := bodyLabel.Find(content); label != nil {
+			labels = append(labels, string(label))
+		}
+	}
+	slices.Sort(labels)
+	return slices.Compact(labels)
 }
 
 // Medium bodies get files while a member is too old for them, and none once it is upgraded. Both kinds are peeked and
-// delivered after a restart.
+// delivered after a restart. The leadership may move at any time, so the producers and the consumer have ids.
 func TestMediumBodiesNeedEveryMember(t *testing.T) {
 	t.Parallel()
 	r := newClusterWith(t, 3, func(c *broker.Config) {
@@ -35,27 +64,42 @@ func TestMediumBodiesNeedEveryMember(t *testing.T) {
 	})
 	r.make("q", control.QueueSpec{Replicas: 3})
 	source, stored := newBodySource(t), make(map[uint64][]byte)
-	publish := func(files int) {
+	var files []string // the labels of the bodies that must have a file
+	publish := func(id string, segmentMax int) {
 		t.Helper()
-		var bodies [][]byte
-		for _, n := range []int{segment.InlineMax, segment.InlineMax + 1, segment.MediumMax, segment.MediumMax + 1} {
-			bodies = append(bodies, source.sized(1, n)...)
+		p, err := r.client().Producer(r.ctx, "q", client.ProducerOptions{ID: id, Want: wire.Stored(wire.Flushed)})
+		if err != nil {
+			t.Fatal(err)
 		}
-		maps.Copy(stored, route{client: r.client(), queue: "q"}.publish(t, bodies, 1, len(bodies)))
+		for _, n := range []int{segment.InlineMax, segment.InlineMax + 1, segment.MediumMax, segment.MediumMax + 1} {
+			label := fmt.Sprintf("<body %s %d>", id, n)
+			body := append([]byte(label), source.sized(1, n-len(label))[0]...)
+			result, err := p.Publish(r.ctx, client.Message{Body: bytes.NewReader(body), Length: int64(n)})
+			if err != nil || result.Outcome != client.OK || stored[result.Offset] != nil {
+				t.Fatalf("%s: %+v, %v", label, result, err)
+			}
+			if stored[result.Offset] = body; n > segmentMax {
+				files = append(files, label)
+			}
+		}
+		if err := p.Close(r.ctx); err != nil {
+			t.Fatal(err)
+		}
+		slices.Sort(files)
 		for i := range r.nodes {
-			r.until("every node has the files", func() bool { return r.bodyFiles(i) >= files })
-			if got := r.bodyFiles(i); got != files {
-				t.Fatalf("n%d has %d body files, want %d", i+1, got, files)
+			r.until("every node has the files", func() bool { return len(r.labelsInFiles(i)) >= len(files) })
+			if got := r.labelsInFiles(i); !slices.Equal(got, files) {
+				t.Fatalf("n%d has files of %v, want %v", i+1, got, files)
 			}
 		}
 	}
-	publish(3)
+	publish("old", segment.InlineMax)
 	r.stop(2)
 	broker.SupportVersion(&r.configs[2], newest)
 	r.start(2)
 	r.awaitNewestVersion()
 	r.awaitStatus(0, "health", func(s admin.ClusterStatus) bool { return s.Healthy })
-	publish(4)
+	publish("new", segment.MediumMax)
 	for i := range r.nodes {
 		r.stop(i)
 	}
@@ -73,7 +117,32 @@ func TestMediumBodiesNeedEveryMember(t *testing.T) {
 	if peeked != len(stored) {
 		t.Fatalf("a peek showed %d of %d messages", peeked, len(stored))
 	}
-	rt.consume(t, stored)
+	k, err := rt.client.Consumer(r.ctx, rt.queue, client.ConsumerOptions{Subscription: "s"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer k.Close()
+	left := maps.Clone(stored)
+	for d, err := range k.Deliveries(r.ctx) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, err := io.ReadAll(d.Body())
+		if err != nil { // a new leader delivers the message again
+			t.Logf("offset %d: %v", d.Offset, err)
+			continue
+		}
+		if !bytes.Equal(got, stored[d.Offset]) {
+			t.Fatalf("offset %d: %d bytes differ from the %d published", d.Offset, len(got), len(stored[d.Offset]))
+		}
+		if err := d.Accept(r.ctx); err != nil {
+			t.Fatal(err)
+		}
+		if delete(left, d.Offset); len(left) == 0 {
+			return
+		}
+	}
+	t.Fatalf("%d bodies were not delivered", len(left))
 }
 
 // Once consumers that do not read have used up a connection's memory for medium bodies, further ones are still
