@@ -24,10 +24,12 @@ func (c *Client) startChannels(l *link) {
 		return // the connection has ended, and its first use reports why
 	}
 	l.channelStream, l.channels = stream, channel.New(stream, channel.Options{Windows: c.windows})
+	l.bodies.CountTurns(l.channels.Turns)
 }
 
 // serveChannels reads l's channels until their stream ends. A link whose connection outlives that stream is retired.
 func (c *Client) serveChannels(l *link) {
+	defer l.bodies.CountTurns(nil)
 	if err := l.channels.Run(wire.NewReader(l.channelStream)); !l.endedBy(err) {
 		c.retire(l)
 	}

@@ -20,6 +20,7 @@ type BodyStreams struct {
 	tick         atomic.Uint64         // advances only while sweeping
 	watched      map[*FrameStream]bool // guarded by mu
 	suspectUntil uint64                // guarded by mu; a body that arrives after this tick is no orphan
+	turns        func() uint64         // guarded by mu; see CountTurns
 	sweeping     bool                  // guarded by mu
 }
 
@@ -27,6 +28,8 @@ type BodyStreams struct {
 type arrival struct {
 	stream *quic.ReceiveStream
 	tick   uint64
+	turns  uint64 // the count of turns when its grace ended
+	due    uint64 // the tick by which its frame has arrived; 0 until that is known
 }
 
 // Serve accepts streams until the connection or ctx ends.
@@ -55,7 +58,7 @@ func (b *BodyStreams) arrive(stream *quic.ReceiveStream) {
 		if b.arrived == nil {
 			b.arrived = make(map[uint64]arrival)
 		}
-		b.arrived[id] = arrival{stream, b.tick.Load()}
+		b.arrived[id] = arrival{stream: stream, tick: b.tick.Load()}
 	}
 }
 

@@ -14,6 +14,9 @@ const (
 	orphanTick = 250 * time.Millisecond
 	// orphanGrace is by how many ticks a frame may be later than its body, because of lost packets.
 	orphanGrace = 8
+	// orphanTurns is for how many turns a frame may wait on a channel: the current one, one for the channel's earlier
+	// data, and two for a frame that is split.
+	orphanTurns = 4
 )
 
 // FrameStream reads a stream whose frames may name bodies. Its reader must take, claim or drop the bodies of all
@@ -72,6 +75,14 @@ func (f *FrameStream) End() {
 	}
 }
 
+// CountTurns says that frames travel on channels, where they can wait behind the data of other channels for any time.
+// turns returns how often the peer has let every channel send. It must not wait. It is nil after the channels end.
+func (b *BodyStreams) CountTurns(turns func() uint64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.turns = turns
+}
+
 // sweep drops orphans. It runs once a tick while a body may be one.
 func (b *BodyStreams) sweep() {
 	b.mu.Lock()
@@ -86,10 +97,24 @@ func (b *BodyStreams) sweep() {
 		f.swept = calls
 	}
 	b.sweeping = now <= b.suspectUntil
+	var turns uint64
+	if b.turns != nil {
+		turns = b.turns()
+	}
 	for id, body := range b.arrived {
+		switch graceEnd := body.tick + orphanGrace; {
+		case body.due > 0:
+		case b.turns == nil:
+			body.due = max(graceEnd, now)
+		case now <= graceEnd:
+			body.turns = turns
+		case turns >= body.turns+orphanTurns:
+			body.due = now + 1 // the channel's reader has woken by then
+		}
+		b.arrived[id] = body
 		switch {
 		case b.claimed[id] || body.tick > b.suspectUntil:
-		case body.tick+orphanGrace <= handled:
+		case body.due > 0 && body.due <= handled:
 			delete(b.arrived, id)
 			drop(body.stream)
 		default:

@@ -324,6 +324,17 @@ func (r *Reader) Buffered() bool {
 	return !errors.Is(err, io.ErrUnexpectedEOF)
 }
 
+// Empty reports whether r holds no byte of the next frame.
+func (r *Reader) Empty() bool { return r.at == r.end }
+
+// Fill waits until r is not Empty. It returns io.EOF if the stream ends first.
+func (r *Reader) Fill() error {
+	if !r.Empty() {
+		return nil
+	}
+	return r.more()
+}
+
 // Rest returns the raw bytes after the last frame.
 func (r *Reader) Rest() io.Reader {
 	return io.MultiReader(&leftover{r}, r.r)

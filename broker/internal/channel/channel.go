@@ -34,6 +34,10 @@ type Channel struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 
+	// Only the goroutine that reads the stream uses these fields.
+	framing  framing
+	dataTurn uint64 // the peer's turn, from 1, in which the last CHANNEL_DATA arrived
+
 	mu        sync.Mutex // is taken before Mux.mu
 	in        inbound    // guarded by mu
 	out       outbound   // guarded by mu

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -119,7 +120,8 @@ func TestChannelsKeepTheirBytesApart(t *testing.T) {
 
 // A channel that is not read takes one window, and delays no other. Its window grows only within the budget.
 func TestUnreadChannelIsBounded(t *testing.T) {
-	for budget, most := range map[uint64]int{0: wire.ChannelWindowMin, 1 << 20: 2 * wire.ChannelWindowMin, 1 << 30: WindowMax} {
+	windows := map[uint64]int{0: wire.ChannelWindowMin, 1 << 20: 2 * wire.ChannelWindowMin, 1 << 30: WindowMax}
+	for budget, most := range windows {
 		withPair(t, 2, budget, func(t *testing.T, p *pair) {
 			slow, slowThere := p.open()
 			const read = 4 << 20
@@ -291,6 +293,7 @@ func encode(frames ...wire.Frame) (b []byte) {
 var (
 	one, two = &wire.ChannelOpen{Channel: 1}, &wire.ChannelOpen{Channel: 2}
 	oneByte  = &wire.ChannelData{Channel: 1, Data: []byte{1}}
+	window   = &wire.ChannelData{Channel: 1, Data: make([]byte, wire.ChannelWindowMin)}
 
 	// violations are inputs that end a node's stream, by a part of the error.
 	violations = map[string][]byte{
@@ -298,7 +301,7 @@ var (
 		"follows channel 0":    encode(two),
 		"follows channel 1":    encode(one, one),
 		"above the limit":      encode(one, two, &wire.ChannelOpen{Channel: 3}),
-		"exceeds its window":   encode(one, &wire.ChannelData{Channel: 1, Data: make([]byte, wire.ChannelWindowMin)}, oneByte),
+		"exceeds its window":   encode(one, window, oneByte),
 		"channel 1 has ended":  encode(one, &wire.ChannelEnd{Channel: 1}, oneByte),
 		"only a node sends it": encode(&wire.ChannelLimit{Limit: 9}),
 		"outside a channel":    encode(one, &wire.Credit{Limit: 1}),
@@ -318,8 +321,32 @@ func TestViolationsEndTheStream(t *testing.T) {
 func TestFramesWithoutEffectAreReported(t *testing.T) {
 	end, useful := &wire.ChannelEnd{Channel: 1}, &wire.ChannelWindow{Channel: 1, Limit: 2 * wire.ChannelWindowMin}
 	tiny := &wire.ChannelWindow{Channel: 1, Limit: useful.Limit + 1}
-	if noops, err := play(t, encode(one, oneByte, useful, useful, tiny, end, end)); noops != 3 || !errors.Is(err, errEnded) {
+	if noops, err := play(t, encode(one, useful, useful, tiny, end, end)); noops != 3 || !errors.Is(err, errEnded) {
 		t.Errorf("%d frames had no effect, and the stream ended with %v", noops, err)
+	}
+}
+
+// A small piece of data counts as a frame without effect, unless a frame of the channel ends in it.
+func TestSmallPiecesAreReported(t *testing.T) {
+	credit, long := encode(&wire.Credit{Limit: 1}), encode(&wire.Publish{Seq: 1, Low: 1, Body: make([]byte, 1000)})
+	for _, c := range []struct {
+		data        []byte
+		piece, want int
+	}{
+		{bytes.Repeat(credit, 100), len(credit), 0},
+		{bytes.Repeat(credit, 100), 1, 100 * (len(credit) - 1)},
+		{encode(&wire.Done{}, &wire.Done{}), 2, 0},
+		{bytes.Repeat(long, 2), 1, 2 * (len(long) - 1)},
+		{long, 255, 3},
+		{long, 256, 0},
+	} {
+		input := encode(one)
+		for piece := range slices.Chunk(c.data, c.piece) {
+			input = wire.Append(input, &wire.ChannelData{Channel: 1, Data: piece})
+		}
+		if noops, _ := play(t, input); noops != c.want {
+			t.Errorf("%d bytes in pieces of %d: %d are reported, want %d", len(c.data), c.piece, noops, c.want)
+		}
 	}
 }
 

@@ -42,7 +42,8 @@ type Mux struct {
 	stream  Stream
 	wakeup  chan struct{}    // signals that the writer has work
 	data    wire.ChannelData // used only by the writer; reused for encoding
-	serving sync.WaitGroup   // calls of Options.Serve
+	turns   turnCounter
+	serving sync.WaitGroup // calls of Options.Serve
 
 	mu       sync.Mutex
 	raised   sync.Cond           // on mu: limit rose, or err was set
@@ -241,7 +242,7 @@ func (m *Mux) send(b []byte) bool {
 // read hands each frame to its channel until the stream ends, and returns the reason.
 func (m *Mux) read(r *wire.Reader) error {
 	for {
-		f, err := r.Next()
+		f, err := m.next(r)
 		if errors.Is(err, io.EOF) {
 			return errEnded
 		}
@@ -258,13 +259,26 @@ func (m *Mux) read(r *wire.Reader) error {
 	}
 }
 
+// next returns the next frame, and records a wait for its first byte.
+func (m *Mux) next(r *wire.Reader) (wire.Frame, error) {
+	if r.Empty() {
+		if err := m.turns.wait(r.Fill); err != nil {
+			return nil, err
+		}
+	}
+	return r.Next()
+}
+
 // handle handles one frame, and reports whether it had an effect. A frame for a finished channel has none.
 func (m *Mux) handle(f wire.Frame) (effect bool, err error) {
 	var c *Channel
 	switch f := f.(type) {
 	case *wire.ChannelData:
 		if c, err = m.find(f, f.Channel); c != nil {
-			return c.receiveData(f.Data)
+			m.turns.data(c, len(f.Data))
+			progress := c.framing.advance(f.Data) || len(f.Data) >= pieceMin
+			effect, err = c.receiveData(f.Data)
+			effect = effect && progress
 		}
 	case *wire.ChannelWindow:
 		c, err = m.find(f, f.Channel)

@@ -37,6 +37,8 @@ func (s *session) serveChannels(ctx context.Context, stream channel.Stream, r *w
 			}
 		},
 	})
+	s.bodies.CountTurns(mux.Turns)
+	defer s.bodies.CountTurns(nil)
 	defer context.AfterFunc(s.server.work, mux.Drain)()
 	s.refuse(stream, readError(mux.Run(r)))
 }

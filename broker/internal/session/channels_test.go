@@ -1,8 +1,11 @@
 package session
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -194,5 +197,47 @@ func TestChannelsEndLikeStreams(t *testing.T) {
 				t.Errorf("got %+v, want %v", f, code)
 			}
 		}
+	}
+}
+
+// A body is kept while its frame waits behind the data of other channels, although another producer has ended. Orphans
+// are dropped all the same, whether the stream is silent afterwards or stays busy.
+func TestBodyWaitsForTheTurnOfItsChannel(t *testing.T) {
+	t.Parallel()
+	for _, busy := range []bool{false, true} {
+		t.Run(fmt.Sprint("busy=", busy), func(t *testing.T) {
+			t.Parallel()
+			conn := listen(t).dialChannels(t)
+			s := openStream(t, conn, &wire.OpenChannels{})
+			receive[*wire.ChannelLimit](t, s)
+			data := func(channel uint64, f wire.Frame) *wire.ChannelData {
+				return &wire.ChannelData{Channel: channel, Data: wire.Append(nil, f)}
+			}
+			for n := uint64(1); n <= 3; n++ {
+				s.send(&wire.ChannelOpen{Channel: n})
+				s.send(data(n, &wire.OpenProducer{Queue: "demo", Want: wire.Accepted()}))
+				receive[*wire.ChannelData](t, s)
+			}
+			body := must(conn.OpenUniStream())
+			must(body.Write(wire.Append(nil, &wire.BodyHead{Length: 1 << 20})))
+			s.send(&wire.ChannelEnd{Channel: 1})
+			slow := wire.Append(nil, data(2, &wire.Publish{Seq: 1, Low: 1, Body: make([]byte, 35<<10)}))
+			for piece := range slices.Chunk(slow, 1<<10) {
+				must(s.stream.Write(piece))
+				time.Sleep(100 * time.Millisecond)
+			}
+			if err := context.Cause(body.Context()); err != nil {
+				t.Fatalf("the body was stopped before channel 3 had its turn: %v", err)
+			}
+			for seq, end := uint64(2), time.Now().Add(time.Minute); body.Context().Err() == nil; seq++ {
+				if time.Now().After(end) {
+					t.Fatal("a body that no frame names is kept")
+				}
+				if busy {
+					s.send(data(2, &wire.Publish{Seq: seq, Low: seq}))
+				}
+				time.Sleep(50 * time.Millisecond)
+			}
+		})
 	}
 }

@@ -85,7 +85,7 @@ func (o *outbox) closeEvidence() {
 	}
 }
 
-// flush sends what was added, and never blocks. A channel takes the frames at once if it can. Otherwise run writes them.
+// flush sends what was added, and never blocks. A channel takes the frames at once if it can, or else run writes them.
 func (o *outbox) flush() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
