@@ -216,8 +216,10 @@ func clip(s string) string { return s[:min(len(s), 60)] }
 func named(c wire.Code) string { return fmt.Sprintf("E%d %v", uint64(c), c) }
 
 // dial returns a connection with the trusted key, which ends with the attack.
-func (f *attacker) dial() (*endpoint.Conn, error) {
-	c, err := endpoint.Dial(f.ctx, f.Listen, endpoint.DialOptions{Identity: f.id, Trust: f.trust})
+func (f *attacker) dial() (*endpoint.Conn, error) { return f.dialWith(false) }
+
+func (f *attacker) dialWith(channels bool) (*endpoint.Conn, error) {
+	c, err := endpoint.Dial(f.ctx, f.Listen, endpoint.DialOptions{Identity: f.id, Trust: f.trust, Channels: channels})
 	if err != nil {
 		return nil, err
 	}

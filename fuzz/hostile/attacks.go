@@ -81,6 +81,13 @@ var attacks = []attack{
 		name: "unread-refusals", what: "messages that are refused, whose refusals are not read", run: unreadRefusals,
 	},
 
+	{name: "channel-pieces", what: "messages on a channel, one byte in each CHANNEL_DATA", run: channelPieces},
+	{name: "channel-resets", what: "channels up to the limit, opened and reset at once", run: channelResets},
+	{
+		name: "channel-violations", what: "channels out of order, above the limit and beyond their window",
+		run: channelViolations, want: []string{"E1101 malformed"},
+	},
+
 	{
 		name: "admin-host", what: "HTTP: wrong hosts, foreign origins, changes without the header", run: adminHost,
 		want: []string{"HTTP 403"},
