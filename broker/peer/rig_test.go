@@ -135,7 +135,14 @@ func (r *rig) meet() {
 	for _, n := range r.nodes {
 		table = append(table, n.as())
 	}
-	for _, n := range r.nodes {
+	// A node that does not know the dialler's address yet would give it a client's limits, so diallers come last.
+	diallersLast := func(a, b *node) int {
+		if dialsFirst(a.o.Fingerprint, b.o.Fingerprint) {
+			return 1
+		}
+		return -1
+	}
+	for _, n := range slices.SortedFunc(slices.Values(r.nodes), diallersLast) {
 		n.set(table...)
 	}
 	for _, n := range r.nodes {
