@@ -167,7 +167,7 @@ func TestMalformedShardStreams(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			r.nodes[1].got.refusal(t, Malformed)
+			_ = r.nodes[1].got.refusal(t, Malformed) // it has checked the reason
 			r.nodes[0].got.await(t, "down 2")
 		})
 	}

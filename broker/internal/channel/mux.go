@@ -182,7 +182,8 @@ func (m *Mux) write() {
 	if !m.isNode() {
 		b = wire.Append(b, &wire.OpenChannels{})
 	}
-	for more := true; ; <-m.wakeup {
+	var more bool
+	for ; ; <-m.wakeup {
 		// The scheduler runs a woken goroutine next. Without this, each of several ready goroutines would get a write,
 		// and a packet, of its own.
 		runtime.Gosched()

@@ -100,8 +100,16 @@ func TestRunsOfDatagramsAreSplit(t *testing.T) {
 			var want [][]byte
 			var from []string
 			for i, run := range []struct{ size, total int }{
-				{1200, 1}, {1200, 1200}, {1200, 1201}, {1200, 8 * 1200}, {1200, 17*1200 + 5}, {100, 950},
-				{acceptedPacketMax, 2 * acceptedPacketMax}, {acceptedPacketMax + 1, 3000}, {5000, 5000}, {1200, 30},
+				{1200, 1},
+				{1200, 1200},
+				{1200, 1201},
+				{1200, 8 * 1200},
+				{1200, 17*1200 + 5},
+				{100, 950},
+				{acceptedPacketMax, 2 * acceptedPacketMax},
+				{acceptedPacketMax + 1, 3000},
+				{5000, 5000},
+				{1200, 30},
 			} {
 				data := make([]byte, run.total)
 				for j := range data {
