@@ -34,6 +34,8 @@ func start(bin, dir string) (*node, error) {
 	}
 	f, err := fleet.New(fleet.Options{
 		Bin: bin, Dir: dir, Nodes: 1, Standalone: true, Clients: []endpoint.Fingerprint{key.Fingerprint()},
+		// The node would take the requests of collect for load, and keep their garbage, which then looks like a leak.
+		Env: []string{"GOGC=100"},
 	})
 	if err != nil {
 		return nil, err
