@@ -75,7 +75,7 @@ func (f *FrameStream) End() {
 	}
 }
 
-// CountTurns says that frames travel on channels, where they can wait behind the data of other channels for any time.
+// CountTurns says that frames travel on channels, where the data of other channels can delay them for any time.
 // turns returns how often the peer has let every channel send. It must not wait. It is nil after the channels end.
 func (b *BodyStreams) CountTurns(turns func() uint64) {
 	b.mu.Lock()
