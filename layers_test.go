@@ -46,7 +46,7 @@ var layerTable = []layer{
 		"log syscall",
 	},
 	{"broker/peer", "broker/peer broker/wire broker/endpoint raftstore segment", "github.com/quic-go/quic-go", "os log"},
-	{"broker/internal/channel", "broker/wire", "github.com/quic-go/quic-go", system},
+	{"broker/internal/channel", "broker/wire", "github.com/quic-go/quic-go", "net log syscall math/rand"},
 	{
 		"broker/client", "broker/client broker/wire broker/endpoint broker/internal/channel",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3", "os log syscall",
