@@ -273,7 +273,7 @@ func (v *adminView) Counters() admin.Counters {
 		out.UDPDropped = l.DroppedDatagrams()
 	}
 	flushes := v.storage.flusher.Stats()
-	out.FlushRounds = flushes.FilesRounds + flushes.WholeRounds + flushes.AloneRounds
+	out.FlushRounds = flushes.FilesRounds + flushes.WholeRounds + flushes.DeviceRounds + flushes.AloneRounds
 	out.FlushFiles, out.FlushErrors, out.FlushSeconds = flushes.RoundFiles.Sum, flushes.Errors, seconds(flushes.RoundTime)
 	out.Disk = admin.DiskOf(v.storage.host.Disk())
 	out.Consensus = admin.ConsensusSettings{

@@ -68,14 +68,21 @@ func (r *round) callWhole() {
 	f.mu.Lock()
 	seq := f.poisonSeq
 	f.mu.Unlock()
-	err := f.o.Root.SyncFS()
+	flush := f.o.Root.SyncFS
+	if r.device {
+		flush = f.o.Root.(deviceFlusher).flushDevice
+	}
+	err := flush()
 	took := f.o.Now().Sub(r.began)
 
 	f.mu.Lock()
 	f.wholeBusy = err != nil // until the error is attributed
-	f.wholeUsual += (took - f.wholeUsual) / 8
-	known := f.explained
-	f.explained = max(f.explained, seq)
+	known := seq             // a flush of the device neither reports nor consumes earlier write-back errors
+	if !r.device {
+		f.wholeUsual += (took - f.wholeUsual) / 8
+		known = f.explained
+		f.explained = max(f.explained, seq)
+	}
 	if err != nil {
 		f.stats.Errors++
 		f.reports.Add(1)

@@ -25,6 +25,8 @@
 // # Writes
 //
 // A Writer makes the write calls of many logs on a goroutine of its own, and detaches a call that blocks (writer.go).
+// While many logs share the rounds, it writes their small appends past the page cache, with one submission
+// (direct_linux.go). On ext4, a round that holds only such writes to zeroed blocks flushes just the device's cache.
 //
 // # Concurrency and lifecycle
 //

@@ -40,6 +40,10 @@ type Flusher struct {
 	reports  atomic.Uint64 // SyncFS errors so far
 	bulkSum  atomic.Int64  // bytes written by bulk writers whose write-back has not started
 
+	aio        aioPool
+	crowded    atomic.Int32  // shared rounds for which writes may still be direct
+	overwrites atomic.Uint64 // Stats.Overwrites
+
 	eventMu sync.Mutex
 	watcher watcher
 
@@ -266,7 +270,7 @@ func (f *Flusher) Close() error {
 		err = f.Err()
 	}
 	if f.o.Root != nil {
-		err = errors.Join(err, f.o.Root.Close())
+		err = errors.Join(err, f.aio.close(), f.o.Root.Close())
 	}
 	return err
 }
@@ -298,7 +302,13 @@ func (f *Flusher) take() (shared *round, late []*round) {
 		}
 	}
 	if len(parts) > 0 {
-		shared = newRound(f, parts, f.choose(parts))
+		f.noteRound(len(parts))
+		if f.deviceSuffices(parts) {
+			shared = newRound(f, parts, Whole)
+			shared.device = true
+		} else {
+			shared = newRound(f, parts, f.choose(parts))
+		}
 		shared.rejectFailed()
 		shared.findUnproved()
 	}
@@ -324,6 +334,30 @@ func (f *Flusher) drop(t *Target) {
 		close(t.done)
 		t.done = nil
 	}
+}
+
+// deviceFlusher is a Dir that can flush the cache of its device alone.
+type deviceFlusher interface {
+	overwritesInPlace() bool
+	flushDevice() error
+}
+
+// deviceSuffices reports whether a flush of the device's cache makes the parts durable, and saves calls.
+func (f *Flusher) deviceSuffices(parts []part) bool {
+	root, ok := f.o.Root.(deviceFlusher)
+	if !ok || len(parts) < 2 || f.o.Strategy == Files || !root.overwritesInPlace() {
+		return false
+	}
+	overwritten := false
+	for i := range parts {
+		if parts[i].changed {
+			return false
+		}
+		overwritten = overwritten || len(parts[i].syncers) > 0
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return overwritten && !f.wholeBusy
 }
 
 // choose picks the strategy of a shared round.

@@ -15,12 +15,17 @@ type unixStat = syscall.Stat_t
 
 // osFile is an open regular file.
 type osFile struct {
-	f    *os.File
-	name string
-	dev  deviceID
+	f      *os.File
+	name   string
+	dev    deviceID
+	direct directFile
 }
 
 func (o *osFile) ReadAt(p []byte, off int64) (int, error) {
+	if err := o.direct.enter(o, true); err != nil {
+		return 0, err
+	}
+	defer o.direct.leave()
 	n, err := o.f.ReadAt(p, off)
 	if err == nil || errors.Is(err, io.EOF) {
 		return n, err // io.EOF stays bare, as io.ReaderAt asks
@@ -29,6 +34,10 @@ func (o *osFile) ReadAt(p []byte, off int64) (int, error) {
 }
 
 func (o *osFile) WriteAt(p []byte, off int64) (int, error) {
+	if err := o.direct.enter(o, false); err != nil {
+		return 0, err
+	}
+	defer o.direct.leave()
 	n, err := o.f.WriteAt(p, off)
 	return n, osError("write", o.name, err)
 }

@@ -14,6 +14,7 @@ type round struct {
 	began    time.Time
 	inline   bool // stepped: everything on the caller's goroutine
 	late     bool // flushes one late target; no shared round waits for it
+	device   bool // Whole, but a flush of the device takes the place of SyncFS
 	files    int  // dirty when it began
 	onLoop   bool // one part, flushed by the loop's own goroutine
 	done     chan struct{}
@@ -36,6 +37,7 @@ type part struct {
 	t       *Target
 	syncers []Syncer
 	mark    uint64
+	changed bool // see Target.changed
 	// unproved means that SyncFS has reported lost writes since one of the files was last flushed individually. The
 	// loss may be in that file, written but not yet marked Dirty at the time, and SyncFS will not report it again.
 	unproved bool

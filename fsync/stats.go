@@ -16,6 +16,10 @@ type Stats struct {
 	Errors      uint64 // failed calls
 	Poisoned    uint64 // targets poisoned
 	Late        int    // targets that are late now
+	// Overwrites counts the appends that were written past the page cache, to blocks that were zeroed before.
+	Overwrites uint64
+	// DeviceRounds counts the shared rounds that held only such appends and made one flush of the device.
+	DeviceRounds uint64
 	// RoundTime counts shared rounds by duration; bucket i holds those below 64 µs << i.
 	RoundTime Histogram
 	// RoundFiles counts shared rounds by number of dirty files; bucket i holds those below 1 << i.
@@ -42,7 +46,7 @@ func (f *Flusher) Stats() Stats {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := f.stats
-	s.Late = f.late
+	s.Late, s.Overwrites = f.late, f.overwrites.Load()
 	return s
 }
 
@@ -63,6 +67,8 @@ func (f *Flusher) countRound(r *round) {
 	case r.late:
 		f.stats.AloneRounds++
 		return
+	case r.device:
+		f.stats.DeviceRounds++
 	case r.strategy == Whole:
 		f.stats.WholeRounds++
 	default:

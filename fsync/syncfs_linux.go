@@ -111,6 +111,7 @@ type barrier struct {
 	once   sync.Once
 	method Method
 	file   *os.File // nil unless the method is Whole
+	ext4   bool
 }
 
 func (b *barrier) open(dir *os.File, name string) {
@@ -122,6 +123,7 @@ func (b *barrier) open(dir *os.File, name string) {
 	if b.method = s.method(); b.method.Strategy != Whole {
 		return
 	}
+	b.ext4 = s.magic == unix.EXT4_SUPER_MAGIC
 	b.file, err = withSpare(func() (f *os.File, err error) {
 		err = control(dir, "create a barrier file in", name, func(fd int) error {
 			made, err := unix.Openat(fd, ".", unix.O_TMPFILE|unix.O_RDWR|unix.O_EXCL|unix.O_CLOEXEC, 0o600)
@@ -156,8 +158,18 @@ func (o *osDir) SyncFS() error {
 	if err := o.call("syncfs", unix.Syncfs); err != nil || !whole {
 		return err
 	}
+	return o.flushDevice()
+}
+
+// flushDevice makes the writes durable that the device has completed. The flush method must be Whole.
+func (o *osDir) flushDevice() error {
 	return control(o.barrier.file, "flush the device of", o.name, unix.Fdatasync)
 }
+
+// overwritesInPlace reports whether a direct write to written blocks changes no metadata that is needed to read them.
+// That is not so on xfs. A copy of the file, as cp makes it, shares the blocks, and the next write moves them. xfs also
+// turns a direct write into a buffered one when it cannot drop a cached page (xfs_file_write_iter).
+func (o *osDir) overwritesInPlace() bool { return o.FlushMethod().Strategy == Whole && o.barrier.ext4 }
 
 // hasMountBelow reports whether a directory below o is on another file system.
 func (o *osDir) hasMountBelow() bool {

@@ -39,6 +39,7 @@ type Target struct {
 	queued  bool     // requested and not yet in a round
 	busy    bool     // in a round
 	parked  bool     // requested while busy; queued when its round ends
+	changed bool     // a file in dirty needs more than a flush of the device
 	// proved holds the files that were flushed individually since SyncFS error number provedAt. Forgetting one only
 	// costs an extra flush.
 	proved   []Syncer
@@ -57,9 +58,16 @@ func (f *Flusher) NewTarget(name string, w Waker) *Target {
 
 // Dirty marks a file or directory as needing a flush. Call it after the write. s must belong to this target alone and
 // stay open while Busy reports true. Repeated calls for the same s are cheap.
-func (t *Target) Dirty(s Syncer) {
+func (t *Target) Dirty(s Syncer) { t.add(s, true) }
+
+// overwritten is Dirty after a direct write to blocks that were written before. That earlier write was marked Dirty, so
+// it is flushed with this one or before it: a target is in one round at a time.
+func (t *Target) overwritten(s Syncer) { t.add(s, false) }
+
+func (t *Target) add(s Syncer, changed bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.changed = t.changed || changed
 	if !slices.Contains(t.dirty, s) {
 		t.dirty = append(t.dirty, s)
 	}
@@ -148,7 +156,9 @@ func (t *Target) snapshot() (p part, ok bool) {
 	}
 	t.busy = true
 	t.running, t.dirty, t.spare = t.dirty, t.spare[:0], nil
-	return part{t: t, syncers: t.running, mark: t.want}, true
+	p = part{t: t, syncers: t.running, mark: t.want, changed: t.changed}
+	t.changed = false
+	return p, true
 }
 
 // unproved reports whether any of the files has not been flushed individually since SyncFS error number reports.

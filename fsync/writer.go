@@ -13,6 +13,8 @@ const writeCheckEvery = timeoutMin / 2
 // in order. A job that blocks is detached: it keeps that goroutine, and a new one runs the other jobs. A job that
 // blocked starts detached the next time.
 //
+// While many logs share the flush rounds, a started Writer writes small appends past the page cache; see directBatch.
+//
 // A job that blocks for Options.SlowAfter is reported like a slow flush, and after Options.StallAfter it fails the
 // node. An idle Writer has no goroutine and no timer. It is safe for concurrent use.
 type Writer struct {
@@ -37,6 +39,14 @@ type WriteJob struct {
 	Name string
 	// Run makes the calls. It returns true if it has to run again.
 	Run func() (again bool)
+	// Take, if set, lets the Writer write an append past the page cache in place of a call of Run. It returns false if
+	// Run has to be called. It must not block. After it has returned true, the Writer calls either Wrote or Release.
+	Take func() (a Append, ok bool)
+	// Wrote receives the result of the write, and returns what Run would. The Writer has marked the file as dirty, or has
+	// poisoned the target.
+	Wrote func(err error) (again bool)
+	// Release says that the append is not written, or only in part. Run is called next, and must write the same bytes.
+	Release func()
 
 	// guarded by Writer.mu
 	running  bool
@@ -44,6 +54,16 @@ type WriteJob struct {
 	blocked  bool      // its last run took longer than writeCheckEvery
 	since    time.Time // of a detached run
 	reported bool      // the detached run was reported as slow
+	buffered bool      // Run is called next
+}
+
+// Append is a write at the end of a log. The file holds only zeros after it. Until the write has ended, nothing else
+// writes to the file, and the file belongs to no other target.
+type Append struct {
+	Target *Target
+	File   File
+	At     int64
+	Data   []byte
 }
 
 // NewWriter returns a stepped Writer: jobs run only in Step until Start is called.
@@ -110,10 +130,14 @@ func (w *Writer) runLocked(j *WriteJob) {
 	w.mu.Unlock()
 	again := j.Run()
 	w.mu.Lock()
+	w.endLocked(j, again)
+}
+
+func (w *Writer) endLocked(j *WriteJob, again bool) {
 	if again || j.again {
 		w.queue = append(w.queue, j)
 	}
-	j.running, j.again = false, false
+	j.running, j.again, j.buffered = false, false, false
 }
 
 // work runs jobs until the queue is empty or its job is detached.
@@ -121,7 +145,10 @@ func (w *Writer) work() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for w.next < len(w.queue) {
-		j := w.popLocked()
+		j := w.batchLocked()
+		if j == nil {
+			j = w.popLocked()
+		}
 		if j.blocked && w.detachLocked(j, w.f.o.Now()) {
 			go w.runDetached(j)
 			continue
@@ -175,7 +202,7 @@ func (w *Writer) check() {
 	o := &w.f.o
 	now, failed := o.Now(), w.f.Err() != nil
 	var slow []Event
-	var stalled *WriteJob
+	var stalled error
 	w.mu.Lock()
 	if j := w.current; j != nil && w.checked && w.detachLocked(j, now.Add(-writeCheckEvery)) {
 		w.current, w.working = nil, false
@@ -189,7 +216,7 @@ func (w *Writer) check() {
 			slow = append(slow, Event{Kind: EventFlushSlow, Target: j.Name, Took: took})
 		}
 		if took >= o.StallAfter {
-			stalled = j
+			stalled = NewError("write", j.Name, ErrStalled)
 		}
 	}
 	if w.armed = false; w.working || len(w.detached) > 0 && !failed {
@@ -200,6 +227,6 @@ func (w *Writer) check() {
 		w.f.emit(e)
 	}
 	if stalled != nil {
-		w.f.Fail(NewError("write", stalled.Name, ErrStalled))
+		w.f.Fail(stalled)
 	}
 }

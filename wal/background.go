@@ -32,7 +32,8 @@ type Background struct {
 // called on any goroutine and must not block.
 func InBackground(l *Log, w *fsync.Writer, wake func()) *Background {
 	buf := &l.flush.buf
-	buf.writer, buf.wake, buf.job = w, wake, fsync.WriteJob{Name: l.dir, Run: buf.run}
+	buf.writer, buf.wake = w, wake
+	buf.job = fsync.WriteJob{Name: l.dir, Run: buf.run, Take: buf.take, Wrote: buf.wrote, Release: buf.release}
 	buf.turn = make(chan struct{}, 1)
 	l.appender.background = &Background{ap: l.appender, buf: buf}
 	return l.appender.background

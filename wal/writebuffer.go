@@ -39,6 +39,7 @@ type writeBuffer struct {
 	scheduled bool // the job will run, or is running
 	awaited   bool // the owner is woken after the next run
 	woken     bool // the owner was woken since the last poll
+	waitedFor bool // the owner has waited for a batch, so writes go to the page cache, where they end sooner
 	closed    bool
 }
 
@@ -89,6 +90,7 @@ func (b *writeBuffer) add(t *fsync.Target, f fsync.File, batch *builtBatch, awai
 		*b.tail.data = append(*b.tail.data, batch.bytes...)
 	}
 	b.target, b.file, b.awaited = t, f, b.awaited || await
+	b.waitedFor = b.waitedFor || await
 	b.scheduleLocked()
 	return true
 }
@@ -147,7 +149,7 @@ func (b *writeBuffer) run() (again bool) {
 
 // runInTurn is run for a caller that holds turn. It gives turn up.
 func (b *writeBuffer) runInTurn() (again bool) {
-	defer func() { <-b.turn }()
+	defer b.release()
 	b.mu.Lock()
 	if b.closed {
 		b.scheduled = false
@@ -172,13 +174,53 @@ func (b *writeBuffer) runInTurn() (again bool) {
 	}
 
 	b.mu.Lock()
-	wake := b.awaited || allocates || writeErr != nil || b.err != nil
+	wake := allocates || writeErr != nil || b.err != nil
 	if c.data != nil {
+		b.target.Dirty(b.file)
 		b.endWriteLocked(writeErr)
 	}
 	if allocates {
 		a.done, a.err = true, allocErr
 	}
+	return b.endRunAndUnlock(wake)
+}
+
+// take offers the next write to the Writer, which then holds turn.
+func (b *writeBuffer) take() (a fsync.Append, ok bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	allocates := b.alloc != nil && !b.alloc.done
+	if b.closed || b.waitedFor || allocates || b.file == nil || b.err != nil || b.env.failure() != nil {
+		return a, false
+	}
+	select {
+	case b.turn <- struct{}{}:
+	default:
+		return a, false
+	}
+	if b.head.data == nil {
+		b.head, b.tail = b.tail, chunk{}
+	}
+	return fsync.Append{Target: b.target, File: b.file, At: b.head.at.Pos, Data: *b.head.data}, true
+}
+
+// wrote takes the result of the write that take offered, and gives turn up. Any failure poisons the log.
+func (b *writeBuffer) wrote(err error) (again bool) {
+	defer b.release()
+	if err != nil {
+		b.env.poison(fmt.Errorf("write a batch: %w", err))
+	}
+	b.mu.Lock()
+	b.endWriteLocked(err)
+	return b.endRunAndUnlock(err != nil)
+}
+
+// release gives turn up.
+func (b *writeBuffer) release() { <-b.turn }
+
+// endRunAndUnlock reports whether more is to be done. It wakes the owner if wake is set or the owner waits.
+func (b *writeBuffer) endRunAndUnlock(wake bool) (again bool) {
+	wake = wake || b.awaited
 	again = b.tail.data != nil && b.err == nil || b.alloc != nil && !b.alloc.done
 	b.scheduled, b.awaited, b.woken = again, false, b.woken || wake
 	b.mu.Unlock()
@@ -190,7 +232,6 @@ func (b *writeBuffer) runInTurn() (again bool) {
 
 // endWriteLocked takes the result of the write of head. A failed write stays in the buffer.
 func (b *writeBuffer) endWriteLocked(err error) {
-	b.target.Dirty(b.file)
 	if b.err, b.errTaken = err, false; err != nil {
 		return
 	}

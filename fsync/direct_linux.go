@@ -1,0 +1,226 @@
+package fsync
+
+import (
+	"io"
+	"slices"
+	"sync"
+	"time"
+	"unsafe"
+)
+
+const (
+	// batchWritesMax bounds the jobs of one directBatch.
+	batchWritesMax = 128
+	// blockBufferBytes is the size of a blockBuffer. It holds a preparing write, or the overwrites of one submission.
+	blockBufferBytes = 512 << 10
+	// directBlocksMax bounds the bytes of one overwriting write.
+	directBlocksMax = directBytesMax + directBlock
+	// batchWait is how long a write that has ended waits for the others of its submission.
+	batchWait = 2 * time.Millisecond
+	// preparingMax is the number of detached jobs from which a Writer starts no preparing write.
+	preparingMax = 16
+	// Writes are direct for crowdedRounds flush rounds after one with crowdedTargets targets. With fewer, the page cache
+	// is faster.
+	crowdedTargets = 5
+	crowdedRounds  = 64
+)
+
+// blockBuffer is memory that is aligned for direct writes.
+type blockBuffer struct{ bytes []byte }
+
+var blockBuffers = sync.Pool{New: func() any {
+	p := make([]byte, blockBufferBytes+directBlock)
+	skip := -uintptr(unsafe.Pointer(&p[0])) % directBlock
+	return &blockBuffer{p[skip:][:blockBufferBytes]}
+}}
+
+// noteRound decides from the size of a shared round whether the next appends are offered for direct writes.
+func (f *Flusher) noteRound(targets int) {
+	if _, onOS := f.o.Root.(*osDir); onOS && f.o.Strategy != Files && targets >= crowdedTargets {
+		f.crowded.Store(crowdedRounds)
+	} else if f.crowded.Load() > 0 {
+		f.crowded.Add(-1)
+	}
+}
+
+// directBatch writes the appends of several jobs past the page cache. It is itself a job of the Writer, which detaches
+// it if it blocks. Each of its jobs ends with its own write.
+//
+// Only overwrites share a submission, because io_submit has no reason to wait for one of their files alone. A preparing
+// write has, so it runs detached.
+type directBatch struct {
+	w      *Writer
+	job    WriteJob
+	jobs   []*WriteJob
+	writes []directWrite // of the current submission; job is nil once a write has ended
+}
+
+// batchLocked takes the jobs from the front of the queue that may write directly, and returns the job that runs them.
+// It returns nil if there are none.
+func (w *Writer) batchLocked() *WriteJob {
+	if w.f.crowded.Load() <= 0 {
+		return nil
+	}
+	var jobs []*WriteJob
+	for len(jobs) < batchWritesMax && w.next < len(w.queue) && w.queue[w.next].Take != nil && !w.queue[w.next].buffered {
+		jobs = append(jobs, w.popLocked())
+	}
+	if jobs == nil {
+		return nil
+	}
+	b := &directBatch{w: w, jobs: jobs}
+	b.job = WriteJob{Name: jobs[0].Name, Run: b.run}
+	return &b.job
+}
+
+func (b *directBatch) run() (again bool) {
+	c := b.w.f.aio.get()
+	if c == nil {
+		for _, j := range b.jobs {
+			b.w.endDirect(j, true, true)
+		}
+		return false
+	}
+	buf := blockBuffers.Get().(*blockBuffer)
+	b.collect(buf.bytes)
+	if err := b.await(c, b.submit(c, 0)); err != nil {
+		b.w.f.Fail(NewError("io_getevents", b.jobs[0].Name, err)) // the writes may still be running
+		return false
+	}
+	blockBuffers.Put(buf)
+	b.w.f.aio.put(c)
+	return false
+}
+
+// collect takes the append of each job. It keeps the overwrites, with their blocks in buf, and passes on the others.
+func (b *directBatch) collect(buf []byte) {
+	b.writes = make([]directWrite, 0, len(b.jobs))
+	for _, j := range b.jobs {
+		if len(buf) < directBlocksMax {
+			b.w.endDirect(j, true, false) // it joins the next batch
+			continue
+		}
+		a, ok := j.Take()
+		if !ok {
+			b.w.endDirect(j, true, true)
+			continue
+		}
+		w := directWrite{Append: a, job: j}
+		if w.file, ok = a.File.(*osFile); ok && covers(b.w.f.o.Root, w.file) {
+			w.plan(buf)
+		}
+		switch {
+		case w.kind == overwriting:
+			b.writes, buf = append(b.writes, w), buf[len(w.blocks):]
+		case w.kind == buffered || !b.w.startPreparing(w):
+			b.w.decline(&w)
+		}
+	}
+}
+
+// submit starts the writes from number i on, and returns how many are running. It nests one call for each file, which
+// keeps the file's descriptor valid even if the file is closed meanwhile.
+func (b *directBatch) submit(c *aioContext, i int) (running int) {
+	if i == len(b.writes) {
+		return c.submit()
+	}
+	w, position := &b.writes[i], len(c.queued)
+	err := control(w.file.f, "write", w.file.name, func(fd int) error {
+		c.queue(i, fd, w.blocks, w.start())
+		running = b.submit(c, i+1)
+		return nil
+	})
+	if err != nil {
+		running = b.submit(c, i+1)
+	}
+	if err != nil || position >= running {
+		w.file.direct.refuse()
+		b.w.decline(w)
+		w.job = nil
+	}
+	return running
+}
+
+// await ends the jobs of the running writes.
+func (b *directBatch) await(c *aioContext, running int) error {
+	for running > 0 {
+		results, err := c.wait(running, batchWait)
+		if err != nil {
+			return err
+		}
+		for _, r := range results {
+			w := &b.writes[r.id]
+			n, err := r.written()
+			b.w.wrote(w, n, osError("write", w.file.name, err))
+			w.job = nil
+		}
+		running -= len(results)
+		if i := slices.IndexFunc(b.writes, func(w directWrite) bool { return w.job != nil }); i >= 0 {
+			b.w.mu.Lock()
+			b.job.Name = b.writes[i].job.Name // reports name a log whose write is slow
+			b.w.mu.Unlock()
+		}
+	}
+	return nil
+}
+
+// startPreparing runs a preparing write as a detached job, unless there are too many.
+func (w *Writer) startPreparing(d directWrite) bool {
+	j := &WriteJob{Name: d.job.Name, Run: func() bool {
+		buf := blockBuffers.Get().(*blockBuffer)
+		defer blockBuffers.Put(buf)
+		if d.prepare(buf.bytes) {
+			n, err := d.write()
+			w.wrote(&d, n, err)
+		} else {
+			w.decline(&d)
+		}
+		return false
+	}}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.detached) >= preparingMax || !w.detachLocked(j, w.f.o.Now()) {
+		return false
+	}
+	go w.runDetached(j)
+	return true
+}
+
+// wrote ends the job of a direct write that has returned. A failure of the device poisons the target, as it does when
+// the device fails write-back.
+func (w *Writer) wrote(d *directWrite, n int, err error) {
+	if err == nil && n < len(d.blocks) {
+		err = io.ErrShortWrite
+	}
+	switch {
+	case err == nil && d.completed() && d.kind == overwriting:
+		d.Target.overwritten(d.File)
+		w.f.overwrites.Add(1)
+	case err == nil:
+		d.Target.Dirty(d.File)
+	case isRefusal(err):
+		d.file.direct.refuse()
+		w.decline(d)
+		return
+	default:
+		d.file.direct.refuse()
+		w.f.recordFailure(d.File, d.Target.name, err)
+		w.f.poison(d.Target, err)
+	}
+	w.endDirect(d.job, d.job.Wrote(err), false)
+}
+
+// decline leaves an append to the Run of its job.
+func (w *Writer) decline(d *directWrite) {
+	d.job.Release()
+	w.endDirect(d.job, true, true)
+}
+
+// endDirect ends the part of j in a batch. If buffered is set, the Writer calls j.Run next.
+func (w *Writer) endDirect(j *WriteJob, again, buffered bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.endLocked(j, again)
+	j.buffered = buffered
+	w.kickLocked()
+}
