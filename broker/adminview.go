@@ -275,6 +275,7 @@ func (v *adminView) Counters() admin.Counters {
 	flushes := v.storage.flusher.Stats()
 	out.FlushRounds = flushes.FilesRounds + flushes.WholeRounds + flushes.DeviceRounds + flushes.AloneRounds
 	out.FlushFiles, out.FlushErrors, out.FlushSeconds = flushes.RoundFiles.Sum, flushes.Errors, seconds(flushes.RoundTime)
+	out.DirectWrites = flushes.Overwrites
 	out.Disk = admin.DiskOf(v.storage.host.Disk())
 	out.Consensus = admin.ConsensusSettings{
 		Election: v.c.Consensus.Election.Seconds(), Heartbeat: v.c.Consensus.Heartbeat.Seconds(),

@@ -52,6 +52,7 @@ var sumFamilies = []metric{
 	},
 
 	{"weida_flush_rounds_total", counter, nil, "Flush rounds since the node started."},
+	{"weida_direct_writes_total", counter, nil, "Small appends that bypassed the page cache since the node started."},
 	{"weida_flush_files_total", counter, nil, "Files made durable in flush rounds since the node started."},
 	{
 		"weida_flush_errors_total", counter, nil,

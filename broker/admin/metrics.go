@@ -195,6 +195,7 @@ func emitCounters(e emit, c Counters) {
 	e.count("weida_log_dropped_total", c.LogDropped)
 	e.count("weida_udp_dropped_total", c.UDPDropped)
 	e.count("weida_flush_rounds_total", c.FlushRounds)
+	e.count("weida_direct_writes_total", c.DirectWrites)
 	e.count("weida_flush_files_total", c.FlushFiles)
 	e.count("weida_flush_errors_total", c.FlushErrors)
 	e.histogram("weida_flush_duration_seconds", c.FlushSeconds)

@@ -123,6 +123,7 @@ type Counters struct {
 	UDPDropped       uint64            `json:"udpDropped,omitempty"` // drops of received packets by the kernel
 
 	FlushRounds  uint64    `json:"flushRounds"`
+	DirectWrites uint64    `json:"directWrites,omitempty"`
 	FlushFiles   uint64    `json:"flushFiles"` // files made durable in these rounds
 	FlushErrors  uint64    `json:"flushErrors"`
 	FlushSeconds Histogram `json:"flushSeconds"`

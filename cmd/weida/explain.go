@@ -79,7 +79,7 @@ func newVersion() *cobra.Command {
 }
 
 func buildVersion() admin.Version {
-	v := admin.Version{Version: "devel", Commit: "unknown", StoreFormat: segment.Version}
+	v := admin.Version{Version: "devel", Commit: "unknown", StoreFormat: segment.VersionMedium}
 	if b, ok := debug.ReadBuildInfo(); ok {
 		v.Version, v.Go = b.Main.Version, b.GoVersion
 		for _, s := range b.Settings {

@@ -1208,6 +1208,9 @@ components:
         flushRounds:
           type: integer
           format: uint64
+        directWrites:
+          type: integer
+          format: uint64
         flushFiles:
           type: integer
           format: uint64

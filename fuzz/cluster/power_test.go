@@ -165,6 +165,12 @@ type cuts struct {
 // newCuts makes queues, with producers at all of them and a consumer at the last.
 func newCuts(r *rig, rng *rand.Rand, spec control.QueueSpec, want wire.Want, names ...string) *cuts {
 	r.t.Helper()
+	return newCutsOf(r, rng, spec, want, []int{100, 10_000}, names)
+}
+
+// newCutsOf is newCuts with one producer per queue for each body size.
+func newCutsOf(r *rig, rng *rand.Rand, spec control.QueueSpec, want wire.Want, sizes []int, names []string) *cuts {
+	r.t.Helper()
 	r.applyAll(spec, names...)
 	c := &cuts{r: r, rng: rng, keep: anyKeep(rng)}
 	var work []func(context.Context)
@@ -174,8 +180,8 @@ func newCuts(r *rig, rng *rand.Rand, spec control.QueueSpec, want wire.Want, nam
 			l.allowRewinds()
 		}
 		c.queues = append(c.queues, l)
-		for k := range 2 {
-			p := &producer{r: r, l: l, id: fmt.Sprintf("p%d", k), want: want, size: 100 + 9900*k, window: 32}
+		for k, size := range sizes {
+			p := &producer{r: r, l: l, id: fmt.Sprintf("p%d", k), want: want, size: size, window: 32}
 			p.every = time.Duration(count(25, 5)) * time.Millisecond // several clusters share the processors
 			work = append(work, p.run)
 		}

@@ -47,7 +47,12 @@ func openBusyLogs(t *testing.T, d *Disk) *busyLogs {
 }
 
 // abandon closes the files. Errors are expected, because the disk may have failed.
-func (b *busyLogs) abandon() { _, _ = b.store.Abandon(), b.flusher.Close() }
+func (b *busyLogs) abandon() {
+	for _, log := range b.logs {
+		_ = log.Close()
+	}
+	_, _ = b.store.Abandon(), b.flusher.Close()
+}
 
 // entryText is in entry i of log g, and in no other.
 func entryText(g int, i segment.Index) []byte { return fmt.Appendf(nil, "<log %d entry %d>", g, i) }

@@ -23,8 +23,11 @@ type system struct {
 }
 
 var systems = map[string]system{
-	// A write error turns ext4 read-only rather than going on.
-	"ext4": {strings.Fields("mkfs.ext4 -q -F -E lazy_itable_init=0,lazy_journal_init=0"), "errors=remount-ro", 4 << 20},
+	// A write error turns ext4 read-only rather than going on. A small image gets the blocks of a real disk, because
+	// direct writes need them.
+	"ext4": {
+		strings.Fields("mkfs.ext4 -q -F -b 4096 -E lazy_itable_init=0,lazy_journal_init=0"), "errors=remount-ro", 4 << 20,
+	},
 	// A mount of an earlier incarnation, with the same uuid, may still be there.
 	"xfs":   {strings.Fields("mkfs.xfs -q -f"), "nouuid", 300 << 20},
 	"btrfs": {strings.Fields("mkfs.btrfs -q -f"), "", 128 << 20},
