@@ -68,7 +68,8 @@ The default plan has four parts:
 		", nats for both, or the path of another build of bench")
 	f.IntVar(&o.runs, "runs", 3, "passes per point and broker; the report gives their medians")
 	f.DurationVar(&o.duration, "duration", 2*time.Second, "measured time of a pass")
-	f.DurationVar(&o.warm, "warm-up", 500*time.Millisecond, "load before the measured time")
+	f.DurationVar(&o.warm, "warm-up", 500*time.Millisecond,
+		"load before the measured time; every 80 queues add as much again")
 	f.StringVar(&o.profile, "profile", "", "write CPU profiles of weida's nodes and client in the last run to `DIR`")
 	f.StringVar(&o.plot, "plot", "", "also draw the report as SVG in `FILE`")
 	f.StringVar(&o.save, "save", "", "also write the report as JSON to `FILE`")

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -156,8 +157,13 @@ func (s *sweepRun) runStep(step sweepStep, p *progress) (err error) {
 	return nil
 }
 
+// warmUpQueues is the number of queues that double the warm-up. Each queue needs some dozens of messages before its rate
+// is steady.
+const warmUpQueues = 80
+
 func (s *sweepRun) spec(step sweepStep, w workload) load.Spec {
-	spec := load.Spec{Bytes: w.Bytes, InFlight: w.InFlight, Consume: w.Consume, Warm: s.o.warm, Duration: s.o.duration}
+	warm := s.o.warm + s.o.warm*time.Duration(w.Queues)/warmUpQueues
+	spec := load.Spec{Bytes: w.Bytes, InFlight: w.InFlight, Consume: w.Consume, Warm: warm, Duration: s.o.duration}
 	if s.o.profile != "" && step.run == s.o.runs {
 		size := new(sizeFlag(w.Bytes))
 		spec.Profile = filepath.Join(s.o.profile, fmt.Sprintf("%s-%s-%d-%v", step.broker.name, w.Part, w.Queues, size))
