@@ -204,8 +204,8 @@ func (r *report) checkScale() {
 		r.below("% of a core, idle", 100*m.Idle, 1)
 	default:
 		r.below("seconds to create the queues", m.Seconds, 5)
-		r.below("MiB of RSS of a node", float64(m.RSSMany)/(1<<20), 96)
-		r.below("% of a core, idle", 100*m.Idle, 5)
+		r.below("MiB of RSS of a node", float64(m.RSSMany)/(1<<20), 64)
+		r.below("% of a core, idle", 100*m.Idle, 2)
 	}
 	if b := r.Backlog; b != nil && b.Messages == scaleMessages {
 		r.below("MiB of RSS with the backlog", float64(b.PeakRSS)/(1<<20), 256)
