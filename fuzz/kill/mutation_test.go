@@ -140,8 +140,9 @@ func repeatAttempt(h *recorded, i int, e *history.Deliver) []history.Event {
 
 func refuseStored(h *recorded, i int, e *history.Answer) []history.Event {
 	p := h.sends[e.Ref]
-	first := find(h.list, func(x *history.Publish) bool { return x.Queue == p.Queue && x.Message == p.Message })
-	return eventsIf(e.Committed && first == p && delivery(h.list[i:], p.Queue, e.Offset, 0) != nil,
+	// Producers also resend confirmed messages. Such a history stays valid, because the other send may have stored it.
+	other := find(h.list, func(x *history.Publish) bool { return x != p && x.Queue == p.Queue && x.Message == p.Message })
+	return eventsIf(e.Committed && other == nil && delivery(h.list[i:], p.Queue, e.Offset, 0) != nil,
 		&history.Answer{Ref: e.Ref, Outcome: client.Refused, Code: wire.Overloaded})
 }
 
