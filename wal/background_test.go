@@ -249,3 +249,14 @@ func TestRefusedBatchKeepsEarlierFlush(t *testing.T) {
 	r.marks(2, 2, 2)
 	must(t, r.log.Close())
 }
+
+// A scrub does not take the zeros in the place of unwritten batches for damage.
+func TestScrubReadsUnwrittenBatches(t *testing.T) {
+	r := newBackgroundRig(t)
+	must(t, r.log.Append(numbered(2, 100)))
+	must(t, r.log.Append(numbered(3, 100)))
+	r.marks(3, 1, 1)
+	if list, _ := scrubAll(t, r.log, 1<<20); len(list) != 0 {
+		t.Errorf("damage in an intact log: %+v", list)
+	}
+}

@@ -304,3 +304,24 @@ func TestRetakeSnapshot(t *testing.T) {
 	checkEntries(t, l.log)
 	must(t, l.store.Close())
 }
+
+// A body is rewritten after the sealing job has found it damaged, and before the log has taken that result.
+func TestSealingIsRepeatedAfterAConcurrentRepair(t *testing.T) {
+	disk, l := newScrubbed(t, 24)
+	ref := segment.BodyRef{Term: 1, Seq: 24}
+	path, at := l.find(t, disk, payload(ref, 300))
+	n, _ := format.ParseSegmentName(filepath.Base(path))
+	must(t, disk.FlipBit(path, at+100, 0))
+	must(t, l.grow(25, 60))
+	l.log.segs.retrySeals()
+	job := l.log.Job()
+	if job == nil || l.log.work.kind != JobSeal {
+		t.Fatal("the next job does not seal")
+	}
+	must(t, job.Run())
+	must(t, l.log.Rewrite([]Body{{Ref: ref, Payload: payload(ref, 300)}}))
+	must(t, errors.Join(l.flush(), l.jobs()))
+	if !l.log.HasSegment(n, true) {
+		t.Error("the repaired segment is not sealed")
+	}
+}

@@ -288,7 +288,7 @@ func (s *Scrub) segmentNow(n segment.Number) *scrubSegment {
 	defer s.segs.mu.Unlock()
 	for _, one := range s.segs.list {
 		if one.file.Segment == n {
-			return &scrubSegment{one, n, s.segs.flush.buf.writtenEnd(n, one.end), one.state == format.Sealed, one.footer}
+			return &scrubSegment{one, n, one.end, one.state == format.Sealed, one.footer}
 		}
 	}
 	return nil
@@ -303,7 +303,7 @@ func (s *Scrub) segment(t *scrubFile, limit int64) (n int64, over bool, err erro
 	if s.end == 0 || v.sealed {
 		s.end = v.end
 	}
-	f, err := s.fs.Open(s.path(t.name), fsync.ReadOnly)
+	file, err := s.fs.Open(s.path(t.name), fsync.ReadOnly)
 	if format.IsAbsent(err) {
 		if !v.trimming.Load() {
 			err = format.CorruptAt("", s.group, 0, causeMissing)
@@ -314,7 +314,8 @@ func (s *Scrub) segment(t *scrubFile, limit int64) (n int64, over bool, err erro
 	if err != nil {
 		return 0, false, err
 	}
-	defer func() { s.closeFile(f) }()
+	defer func() { s.closeFile(file) }()
+	f := bufferedFile{file, &s.segs.flush.buf, v.n}
 	if s.pos == 0 {
 		s.header(t, f, v)
 		s.pos, n = segment.FirstBatch, segment.FirstBatch

@@ -141,6 +141,7 @@ func (sj *segmentJobs) sealWork(s *seg) *work {
 	records := int(s.Bodies) + int(s.Hi-s.Lo)
 	var footer segment.Footer
 	var flaw error
+	retries := sj.segs.sealRetries
 	return &work{
 		kind: JobSeal,
 		run: func() (err error) {
@@ -169,7 +170,7 @@ func (sj *segmentJobs) sealWork(s *seg) *work {
 				sj.segs.markSealed(s, footer)
 				return
 			}
-			s.flawed = true
+			s.flawed = sj.segs.sealRetries == retries // the job may have missed a repair that was made while it ran
 			sj.emit(Event{Kind: EventPinned, Path: sj.segPath(s.file.Segment), Err: flaw})
 		},
 	}

@@ -65,6 +65,8 @@ type segmentSet struct {
 	flush *flushTracker
 	files *fileCache
 
+	sealRetries uint32 // calls of retrySeals; owner only
+
 	// mu guards the fields below, the segments with their handles, and the bodyTable, whose lookups walk the segments. The
 	// owner may read without mu what only the owner changes.
 	mu      sync.Mutex
@@ -182,6 +184,7 @@ func (ss *segmentSet) markSealed(s *seg, footer segment.Footer) {
 
 // retrySeals lets sealing be tried again for segments whose damage prevented it.
 func (ss *segmentSet) retrySeals() {
+	ss.sealRetries++
 	for _, s := range ss.list {
 		s.flawed = false
 	}

@@ -300,16 +300,16 @@ func (b *writeBuffer) close() error {
 	return nil
 }
 
-// writtenEnd returns how much of a segment that ends at end is in its file.
-func (b *writeBuffer) writtenEnd(n segment.Number, end int64) int64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, c := range [...]*chunk{&b.head, &b.tail} {
-		if c.data != nil && c.at.Segment == n {
-			return min(end, c.at.Pos)
-		}
-	}
-	return end
+// bufferedFile is a segment's file whose reads include the batches that are not written yet.
+type bufferedFile struct {
+	fsync.File
+	buf     *writeBuffer
+	segment segment.Number
+}
+
+// ReadAt implements io.ReaderAt.
+func (f bufferedFile) ReadAt(p []byte, off int64) (int, error) {
+	return f.buf.readAt(f.File, f.segment, p, off)
 }
 
 // readAt reads from segment n, whose file is f, and takes what is not written yet from the buffer. The range must end
