@@ -3,36 +3,31 @@ package broker_test
 import (
 	"fmt"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"testing"
 
+	"weida/broker"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fsync/faultfs"
 )
 
-// makeOnFirstShard makes queues until one runs on shard 0, and returns its name and its group.
-func (d *disks) makeOnFirstShard(prefix string, spec control.QueueSpec) (name string, group uint64) {
-	for i := 0; ; i++ {
-		name = fmt.Sprint(prefix, i)
-		d.make(name, spec)
-		list := d.any().Registry().Queues
-		q := list[slices.IndexFunc(list, func(q control.Queue) bool { return q.Metadata.Name == name })]
-		if group = uint64(q.Metadata.UID); group%uint64(runtime.GOMAXPROCS(0)) == 0 {
-			return name, group
-		}
-	}
+// makeGroup makes a queue, and returns its name and its group.
+func (d *disks) makeGroup(name string, spec control.QueueSpec) (_ string, group uint64) {
+	d.make(name, spec)
+	list := d.any().Registry().Queues
+	q := list[slices.IndexFunc(list, func(q control.Queue) bool { return q.Metadata.Name == name })]
+	return name, uint64(q.Metadata.UID)
 }
 
 // A write or an allocation blocks in two queues on every node. Their messages get no evidence of storage, and queues of
 // the same shard go on at every level.
 func TestBlockedWriteStallsNoOtherQueue(t *testing.T) {
 	t.Parallel()
-	d := newDisks(t)
-	one, oneGroup := d.makeOnFirstShard("blocked-one", control.QueueSpec{Replicas: 1})
-	three, threeGroup := d.makeOnFirstShard("blocked-three", control.QueueSpec{Replicas: 3})
+	d := newDisks(t, broker.OneShard)
+	one, oneGroup := d.makeGroup("blocked-one", control.QueueSpec{Replicas: 1})
+	three, threeGroup := d.makeGroup("blocked-three", control.QueueSpec{Replicas: 3})
 	blocked := []*writer{d.writer(one, wire.Stored(wire.Written)), d.writer(three, wire.Replicated(2, wire.Flushed))}
 	others := []*writer{}
 	for i, want := range []wire.Evidence{
@@ -43,7 +38,7 @@ func TestBlockedWriteStallsNoOtherQueue(t *testing.T) {
 		if want.Replicas > 1 {
 			spec.Replicas = 3
 		}
-		name, _ := d.makeOnFirstShard(fmt.Sprintf("other%d-", i), spec)
+		name, _ := d.makeGroup(fmt.Sprintf("other%d", i), spec)
 		others = append(others, d.writer(name, want))
 	}
 	for _, w := range blocked {

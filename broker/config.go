@@ -68,6 +68,7 @@ type Config struct {
 	router       Router        // for a node without seeds
 	absent       time.Duration // the reconciler's timeout
 	segmentBytes int64         // the size at which a segment is rolled
+	shards       int           // the number of shards
 	versionLimit uint32        // the highest cluster version that the node supports
 }
 

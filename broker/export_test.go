@@ -9,6 +9,9 @@ import (
 // OnFiles makes a node use another file system than the operating system's.
 func OnFiles(c *Config, files fsync.FS) { c.files = files }
 
+// OneShard makes a node run all groups on one shard.
+func OneShard(c *Config) { c.shards = 1 }
+
 // ShortTimeouts makes a node report after 100 ms that replicas are created or absent.
 func ShortTimeouts(c *Config) { c.absent = 100 * time.Millisecond }
 

@@ -23,11 +23,14 @@ type disks struct {
 	files []*faultfs.FS
 }
 
-func newDisks(t *testing.T) *disks {
+func newDisks(t *testing.T, changes ...func(*broker.Config)) *disks {
 	d := &disks{}
 	d.clusterRig = newClusterWith(t, 3, func(c *broker.Config) {
 		d.files = append(d.files, faultfs.New(fsync.OS()))
 		broker.OnFiles(c, d.files[len(d.files)-1])
+		for _, change := range changes {
+			change(c)
+		}
 	})
 	t.Cleanup(func() { // before the nodes stop
 		for _, f := range d.files {

@@ -75,7 +75,7 @@ func onFileSystem(dir string) string {
 
 func (s *storage) startHost(c *Config, m *cluster.Manager) {
 	o := raftstore.HostOptions{
-		Store: s.store, JobWorkers: min(max(s.descriptors/16, 2), 64),
+		Store: s.store, Shards: c.shards, JobWorkers: min(max(s.descriptors/16, 2), 64),
 		Pause:      func() { time.Sleep(session.ShortagePause) },
 		ScrubBytes: max(c.ScrubBytes, 0), ScrubOff: c.ScrubBytes < 0,
 		ScrubEvery:    int((c.ScrubEvery + tickTime - 1) / tickTime),
