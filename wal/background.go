@@ -154,6 +154,9 @@ func (bg *Background) close() error {
 	}
 	if err := bg.buf.close(); err != nil {
 		bg.ap.poison(err)
+		if a := bg.buf.dropAllocation(); a != nil {
+			bg.ap.segs.release(a.h)
+		}
 		return bg.ap.failure()
 	}
 	bg.advance()

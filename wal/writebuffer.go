@@ -141,6 +141,14 @@ func (b *writeBuffer) uses(s fsync.Syncer) bool {
 	return b.file != nil && b.file == s
 }
 
+// dropAllocation returns the allocation whose result nobody will take, or nil.
+func (b *writeBuffer) dropAllocation() (a *allocation) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	a, b.alloc = b.alloc, nil
+	return a
+}
+
 // run makes the allocation and one write, and reports whether more is to be done.
 func (b *writeBuffer) run() (again bool) {
 	b.turn <- struct{}{}
