@@ -157,8 +157,8 @@ func (s *sweepRun) runStep(step sweepStep, p *progress) (err error) {
 	return nil
 }
 
-// warmUpQueues is the number of queues that double the warm-up. Each queue needs some dozens of messages before its rate
-// is steady.
+// warmUpQueues is the number of queues that double the warm-up. Each queue needs some dozens of messages before its
+// rate is steady.
 const warmUpQueues = 80
 
 func (s *sweepRun) spec(step sweepStep, w workload) load.Spec {

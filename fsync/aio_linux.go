@@ -74,8 +74,9 @@ func (c *aioContext) wait(n int, timeout time.Duration) ([]aioResult, error) {
 		return c.results[:got], nil
 	case unix.EINTR:
 		return nil, nil
+	default:
+		return nil, errno
 	}
-	return nil, errno
 }
 
 func (c *aioContext) destroy() error {

@@ -14,7 +14,7 @@ func (s *slowly) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// A large body pauses only while small messages are written, and then takes a little over twice as long as at full speed.
+// A large body pauses only while small messages are written, and then takes over twice as long as at full speed.
 func TestLargeBodyIsPaced(t *testing.T) {
 	const pieces, quick = 256 * probePieces, 640 * time.Microsecond
 	for _, c := range []struct {
