@@ -29,6 +29,12 @@ type Config struct {
 	Name string
 	// Admin is the TCP address of the admin API, on the loopback interface. Port 0 takes a free one; "" disables it.
 	Admin string
+	// API is the TCP address of the admin API over TLS, on any interface. Callers are identified by their keys. Port 0
+	// takes a free one; "" disables it.
+	API string
+	// Monitor is the TCP address, on any interface, that serves only /metrics, /livez and /readyz, without a key. Port 0
+	// takes a free one; "" disables it.
+	Monitor string
 	// Version is what the admin API reports as the node's version.
 	Version admin.Version
 	// Profile makes the admin API serve profiles.

@@ -32,6 +32,10 @@ type nodeFile struct {
 	Listen     string `yaml:"listen"`          // UDP address
 	Admin      string `yaml:"admin,omitempty"` // TCP address of the HTTP side, on the loopback interface
 	MessageMax int64  `yaml:"messageMax,omitempty"`
+	// API is the TCP address of the admin API over TLS.
+	API string `yaml:"api,omitempty"`
+	// Monitor is the TCP address that serves only metrics and probes.
+	Monitor string `yaml:"monitor,omitempty"`
 	// Seeds are the cluster's initial nodes, including this one: one, or at least three. Empty means this node alone.
 	Seeds []seedEntry `yaml:"seeds,omitempty"`
 	// Number is set only on a node that joins later, to the value that `node add` printed.
