@@ -48,8 +48,8 @@ var layerTable = []layer{
 	{"broker/peer", "broker/peer broker/wire broker/endpoint raftstore segment", "github.com/quic-go/quic-go", "os log"},
 	{"broker/internal/channel", "broker/wire", "github.com/quic-go/quic-go", "net log syscall math/rand"},
 	{
-		"broker/client", "broker/client broker/wire broker/endpoint broker/internal/channel",
-		"github.com/quic-go/quic-go github.com/zeebo/xxh3", "os log syscall",
+		"broker/client", "broker/client broker/wire broker/endpoint broker/internal/channel fsync internal/input " +
+			"internal/spelling", "github.com/quic-go/quic-go github.com/zeebo/xxh3", "log syscall",
 	},
 	{
 		"broker/connector", "broker/connector broker/client broker/control broker/wire broker/endpoint fsync",

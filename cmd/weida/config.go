@@ -88,14 +88,7 @@ type trustEntry struct {
 }
 
 // contextFile tells a client where the nodes are and which key to use.
-type contextFile struct {
-	Addresses []string `yaml:"addresses"`
-	Nodes     []string `yaml:"nodes"`            // fingerprints
-	Admin     string   `yaml:"admin,omitempty"`  // http://HOST:PORT of a node's HTTP side
-	Admins    []string `yaml:"admins,omitempty"` // tried in turn if Admin does not answer
-	Keys      string   `yaml:"keys"`             // directory, relative to the file
-	Name      string   `yaml:"name"`             // of the key in it
-}
+type contextFile = client.ContextFile
 
 const configFileMax = 1 << 20
 
@@ -199,12 +192,7 @@ func readContext(cmd *cobra.Command) (c contextFile, path string, err error) {
 	if path, err = cmd.Flags().GetString("context"); err != nil {
 		return c, "", err
 	}
-	if path == "" {
-		path = os.Getenv("WEIDA_CONTEXT")
-	}
-	if path == "" {
-		path = filepath.Join(defaultDev, "context.yaml")
-	}
+	path = client.ContextPath(path)
 	err = readYAML(path, &c)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = missingContext(path, err)
@@ -226,29 +214,7 @@ func loadContext(cmd *cobra.Command) (client.Options, error) {
 	if err != nil {
 		return client.Options{}, err
 	}
-	roles := make(map[endpoint.Fingerprint]endpoint.Role)
-	for _, s := range c.Nodes {
-		f, err := endpoint.ParseFingerprint(s)
-		if err != nil {
-			return client.Options{}, fmt.Errorf("%s: nodes: %w", path, err)
-		}
-		roles[f] = endpoint.RoleNode
-	}
-	if c.Name == "" {
-		return client.Options{}, fmt.Errorf("%s: name is missing: set it to the name of the "+
-			"client key; nothing was sent", path)
-	}
-	// Never create a key here: no node would trust it.
-	key := filepath.Join(beside(path, c.Keys), c.Name+".key")
-	if _, err := fsync.Mode(key); err != nil {
-		return client.Options{}, fmt.Errorf("%s names a key that cannot be used: %w; nothing was sent; check its keys "+
-			"and name fields, or create the key with `%s key new`", path, err, self())
-	}
-	id, err := endpoint.LoadOrCreateIdentity(fsync.OS(), beside(path, c.Keys), c.Name)
-	if err != nil {
-		return client.Options{}, err
-	}
-	return client.Options{Addrs: c.Addresses, Identity: id, Trust: endpoint.NewTrust(roles)}, nil
+	return c.Options(path)
 }
 
 // checkSeeds rejects a list of two seeds, incomplete entries and duplicates. Whether this node is a seed depends on its
