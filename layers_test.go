@@ -46,6 +46,7 @@ var layerTable = []layer{
 		"log syscall",
 	},
 	{"broker/peer", "broker/peer broker/wire broker/endpoint raftstore segment", "github.com/quic-go/quic-go", "os log"},
+	{"broker/internal/access", "broker/endpoint broker/control", "", system},
 	{"broker/internal/channel", "broker/wire", "github.com/quic-go/quic-go", "net log syscall math/rand"},
 	{
 		"broker/client", "broker/client broker/wire broker/endpoint broker/internal/channel fsync internal/input " +
@@ -57,7 +58,8 @@ var layerTable = []layer{
 	},
 	{
 		"broker/internal/session", "broker/engine broker/queue broker/wire broker/endpoint broker/admin raftstore wal " +
-			"segment fsync broker/internal/channel", "github.com/quic-go/quic-go golang.org/x/time/rate", "os syscall",
+			"segment fsync broker/internal/channel broker/internal/access",
+		"github.com/quic-go/quic-go golang.org/x/time/rate", "os syscall",
 	},
 	{
 		"broker", "broker raftstore wal segment fsync internal",

@@ -11,6 +11,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/broker/internal/access"
 	"weida/broker/internal/cluster"
 	"weida/broker/internal/datadir"
 	"weida/broker/internal/session"
@@ -22,6 +23,7 @@ type Node struct {
 	log      nodeLog
 	storage  storage
 	cluster  *cluster.Manager
+	access   *access.Table
 	clients  *session.Server
 	view     *adminView
 	listener *endpoint.Listener
@@ -57,6 +59,7 @@ func (n *Node) open() (err error) {
 	if n.inner, err = endpoint.NewIdentity("inner"); err != nil {
 		return err
 	}
+	n.access = access.NewTable(c.Trust)
 	n.cluster, err = cluster.New(cluster.Config{
 		Dir: dir, Store: n.storage.store, Key: n.Fingerprint(), Name: c.Name, Seeds: c.Seeds, Number: c.Number,
 		Address: cmp.Or(c.Advertise, c.Listen), Admin: c.Admin, RaftStreams: c.Consensus.Streams,

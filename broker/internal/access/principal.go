@@ -1,0 +1,89 @@
+// Package access decides what a key may do. It merges the node file's trust list with the Client resources.
+package access
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"weida/broker/endpoint"
+)
+
+// Action is something that a principal does with a queue. No action implies another.
+type Action string
+
+// The actions.
+const (
+	Publish Action = "publish" // send messages, and retire producer ids
+	Consume Action = "consume" // receive, settle and peek at messages, and delete subscriptions
+	Admin   Action = "admin"   // create, change, purge and delete the queue
+)
+
+// Permissions list the queues for each action. An entry is a queue's name, or a prefix followed by "*".
+type Permissions struct {
+	Publish, Consume, Admin []string
+}
+
+// Principal is the holder of a key, with its rights. The zero value may do nothing. Its lists must not be changed.
+type Principal struct {
+	Key  endpoint.Fingerprint // zero on the loopback port
+	Name string               // of the Client resource; empty for a key of the trust list
+	Role endpoint.Role
+	// Owner is the identity that producer ids are bound to. For a Client resource it stays the same when the key is
+	// rotated. For a key of the trust list it is the key.
+	Owner endpoint.Fingerprint
+	// Permissions apply to the role client. The role admin has all of them.
+	Permissions Permissions
+}
+
+// Loopback returns the principal of a request on the loopback admin port.
+func Loopback() Principal { return Principal{Role: endpoint.RoleAdmin} }
+
+var allQueues = []string{"*"}
+
+// Trusted returns the principal of a key in the trust list. The role client may publish and consume on every queue.
+func Trusted(key endpoint.Fingerprint, role endpoint.Role) Principal {
+	p := Principal{Key: key, Role: role, Owner: key}
+	if role == endpoint.RoleClient {
+		p.Permissions = Permissions{Publish: allQueues, Consume: allQueues}
+	}
+	return p
+}
+
+// IsAdmin reports whether the principal may administer the cluster.
+func (p Principal) IsAdmin() bool { return p.Role == endpoint.RoleAdmin }
+
+// May reports whether the principal may do the action with a queue of that name, whether or not the queue exists.
+func (p Principal) May(a Action, queue string) bool {
+	if p.Role != endpoint.RoleClient {
+		return p.IsAdmin()
+	}
+	var patterns []string
+	switch a {
+	case Publish:
+		patterns = p.Permissions.Publish
+	case Consume:
+		patterns = p.Permissions.Consume
+	case Admin:
+		patterns = p.Permissions.Admin
+	}
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		if prefix, ok := strings.CutSuffix(pattern, "*"); ok {
+			return strings.HasPrefix(queue, prefix)
+		}
+		return pattern == queue
+	})
+}
+
+// String names the principal for logs and errors.
+func (p Principal) String() string {
+	switch {
+	case p.Name != "":
+		return fmt.Sprintf("client %s (%v)", p.Name, p.Key)
+	case p.Key != endpoint.Fingerprint{}:
+		return fmt.Sprintf("key %v", p.Key)
+	case p.IsAdmin():
+		return "loopback"
+	}
+	return "nobody"
+}

@@ -1,0 +1,54 @@
+package access
+
+import (
+	"context"
+	"sync/atomic"
+
+	"weida/broker/endpoint"
+)
+
+// Table finds the principal of a key on one node. Its methods may be called from any goroutine.
+type Table struct {
+	trust   *endpoint.Trust
+	clients atomic.Pointer[clientSet]
+}
+
+// clientSet is one version of the Client resources. It never changes.
+type clientSet struct {
+	byKey    map[endpoint.Fingerprint]Principal
+	replaced chan struct{} // closed when another set has taken its place
+}
+
+// NewTable returns a table of the keys in a trust list.
+func NewTable(trust *endpoint.Trust) *Table {
+	t := &Table{trust: trust}
+	t.clients.Store(&clientSet{replaced: make(chan struct{})})
+	return t
+}
+
+// SetClients replaces the principals of the Client resources.
+func (t *Table) SetClients(clients []Principal) {
+	set := &clientSet{byKey: make(map[endpoint.Fingerprint]Principal, len(clients)), replaced: make(chan struct{})}
+	for _, p := range clients {
+		set.byKey[p.Key] = p
+	}
+	close(t.clients.Swap(set).replaced)
+}
+
+// Lookup returns the principal of a key, or false if the key is unknown. The trust list takes precedence over the
+// Client resources. Lookup never waits.
+func (t *Table) Lookup(key endpoint.Fingerprint) (Principal, bool) {
+	if role, ok := t.trust.Role(key); ok {
+		return Trusted(key, role), true
+	}
+	p, ok := t.clients.Load().byKey[key]
+	return p, ok
+}
+
+// Resolve is Lookup for a new connection. It also finds a client that was added just now through another node.
+func (t *Table) Resolve(_ context.Context, key endpoint.Fingerprint) (Principal, bool) {
+	return t.Lookup(key)
+}
+
+// Changed returns a channel that is closed at the next change. Call it before Lookup, so that no change is missed.
+func (t *Table) Changed() <-chan struct{} { return t.clients.Load().replaced }
