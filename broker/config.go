@@ -23,6 +23,9 @@ type Config struct {
 	Listen string
 	// Identity is the node's key pair. If it is nil, one is kept in the data directory (node.key, node.crt).
 	Identity *endpoint.Identity
+	// KeyFile is the path of a private key, NAME.key, and is used if Identity is nil. A new data directory gets a copy
+	// of the key pair. A directory that has another key is refused.
+	KeyFile string
 	// Trust lists the keys that may connect, and their roles.
 	Trust *endpoint.Trust
 	// Name is the node's name for people. Its key identifies it.

@@ -52,7 +52,7 @@ func (n *Node) open() (err error) {
 		return err
 	}
 	if c.Identity == nil {
-		if c.Identity, err = nodeKey(dir); err != nil {
+		if c.Identity, err = givenNodeKey(dir, c.KeyFile); err != nil {
 			return err
 		}
 	}

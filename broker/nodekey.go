@@ -3,9 +3,14 @@ package broker
 import (
 	"bytes"
 	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
 
 	"weida/broker/endpoint"
 	"weida/broker/internal/datadir"
+	"weida/fsync"
+	"weida/internal/input"
 )
 
 // The files of a node's key pair. No peer can restore a key, and with a new key the node would be a different node, so
@@ -15,6 +20,8 @@ const (
 	certFile     = "node.crt"
 	spareKeyFile = "node.spare"
 )
+
+const keyFileMax = 16 << 10
 
 // nodeKey reads or creates the key pair in a data directory. A lost or mismatched pair is restored from the spare. A
 // different sound pair is the operator's choice, and replaces the spare.
@@ -44,6 +51,45 @@ func nodeKey(dir datadir.Dir) (*endpoint.Identity, error) {
 		return id, nil
 	}
 	return id, dir.Write(spareKeyFile, current)
+}
+
+// givenNodeKey is nodeKey for a node whose key may come from a file outside the data directory. The copy in the
+// directory says whose data it is, so a node never takes over the votes and replicas of the node that it replaces.
+func givenNodeKey(dir datadir.Dir, path string) (*endpoint.Identity, error) {
+	if path == "" {
+		return nodeKey(dir)
+	}
+	if _, err := fsync.Mode(path); err != nil {
+		return nil, fmt.Errorf("the node's key cannot be used: %w; copy the whole folder of the node file", err)
+	}
+	given, err := endpoint.LoadOrCreateIdentity(dir.FS, filepath.Dir(path), strings.TrimSuffix(filepath.Base(path), ".key"))
+	if err != nil {
+		return nil, err
+	}
+	if err := copyFirstKey(dir, path); err != nil {
+		return nil, err
+	}
+	id, err := nodeKey(dir)
+	if err == nil && id.Fingerprint() != given.Fingerprint() {
+		return nil, fmt.Errorf("%s holds the data of the node with the key %v, but %s is the key %v; the data was not "+
+			"used; a node that replaces another starts on an empty directory, so move the old one away",
+			dir.Path, id.Fingerprint(), path, given.Fingerprint())
+	}
+	return id, err
+}
+
+// copyFirstKey copies a private key into a data directory that has neither a key nor a spare.
+func copyFirstKey(dir datadir.Dir, path string) error {
+	for _, name := range []string{keyFile, spareKeyFile} {
+		if b, err := dir.Read(name); err != nil || b != nil {
+			return err
+		}
+	}
+	key, err := input.ReadFile(path, keyFileMax)
+	if err != nil {
+		return err
+	}
+	return dir.Write(keyFile, key)
 }
 
 func readKeyPair(dir datadir.Dir) (key, cert []byte, err error) {

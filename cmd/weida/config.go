@@ -28,9 +28,11 @@ import (
 // nodeFile is a node's configuration: identity, paths, addresses and node-wide settings. It holds no queues.
 type nodeFile struct {
 	Name       string `yaml:"name"`
-	Data       string `yaml:"data"`            // data directory, relative to the file
-	Listen     string `yaml:"listen"`          // UDP address
-	Admin      string `yaml:"admin,omitempty"` // TCP address of the HTTP side, on the loopback interface
+	Key        string `yaml:"key,omitempty"`       // file of the private key, relative to the node file
+	Data       string `yaml:"data,omitempty"`      // data directory, relative to the file
+	Listen     string `yaml:"listen"`              // UDP address
+	Advertise  string `yaml:"advertise,omitempty"` // where other nodes and clients reach Listen
+	Admin      string `yaml:"admin,omitempty"`     // TCP address of the HTTP side, on the loopback interface
 	MessageMax int64  `yaml:"messageMax,omitempty"`
 	// API is the TCP address of the admin API over TLS.
 	API string `yaml:"api,omitempty"`
@@ -246,10 +248,13 @@ func (n *nodeFile) checkSeeds() error {
 	return nil
 }
 
-// cluster returns the seeds.
+// cluster returns the seeds. `advertise` overrides the address in this node's own entry.
 func (n *nodeFile) cluster() []control.Seed {
 	var list []control.Seed
 	for _, s := range n.Seeds {
+		if s.Name == n.Name && n.Number == 0 && n.Advertise != "" {
+			s.Address = n.Advertise
+		}
 		list = append(list, control.Seed{Name: s.Name, Address: s.Address, Fingerprint: s.Fingerprint})
 	}
 	return list

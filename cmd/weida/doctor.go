@@ -86,12 +86,15 @@ func (f doctorFlags) target(cmd *cobra.Command) (t doctor.Target, file *nodeFile
 		return t, nil, err
 	}
 	if _, err = file.trust(); err == nil {
-		err = file.checkSeeds()
+		err = file.check()
+	}
+	if t.Data = beside(*f.config, file.Data); err == nil && file.Key != "" {
+		t.Data, err = file.dataDir(*f.config)
 	}
 	if err != nil {
 		return t, nil, fmt.Errorf("%s: %w; nothing was checked", *f.config, err)
 	}
-	t.Config, t.Data, t.Name = *f.config, beside(*f.config, file.Data), file.Name
+	t.Config, t.Name, t.Key = *f.config, file.Name, file.keyFile(*f.config)
 	t.Listen, t.Admin, t.MessageMax, t.Number = file.Listen, file.Admin, file.MessageMax, file.Number
 	for _, s := range file.Seeds {
 		t.Seeds = append(t.Seeds, doctor.Seed(s))

@@ -100,6 +100,7 @@ func newRoot() *cobra.Command {
 	dev, serve := newDev(), newServe()
 	dev.Example = "  weida dev\n  weida dev --data /tmp/try --reset"
 	serve.Example = "  weida serve --config weida-dev/n1.yaml"
+	root.AddCommand(newInit())
 	root.AddCommand(dev, serve, newApply(), newCreate(), newGet(), newDescribe(), newDelete(), newPub(),
 		newSub(), newPeek(), newPurge(), newDiff(), newStatus(), newCheck(), newQuorum(), newNode(),
 		newUnsubscribe(), newRetire(), newKey(), newLog(), newDoctor(), newExplain(), newVersion())

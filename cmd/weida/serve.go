@@ -30,7 +30,7 @@ func newServe() *cobra.Command {
 	_ = cmd.Flags().MarkHidden(childFlag) // the flag exists
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *config == "" {
-			return errors.New("serve needs --config FILE; `weida dev` creates one in its directory")
+			return errors.New("serve needs --config FILE; `weida init` and `weida dev` create one")
 		}
 		ctx := cmd.Context()
 		if *child {
@@ -60,19 +60,16 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 	}
 	trust, err := f.trust()
 	if err == nil {
-		err = f.checkSeeds()
+		err = f.check()
 	}
-	if err == nil && f.Data == "" {
-		err = errors.New("data is missing: set it to the data directory")
-	}
+	var data string
 	if err == nil {
-		err = checkNumericData(config, f.Data)
+		data, err = f.dataDir(config)
 	}
 	scrubBytes, scrubEvery := f.scrub()
 	if err != nil {
 		return fmt.Errorf("%s: %w; nothing was started", config, err)
 	}
-	data := beside(config, f.Data)
 	if err := fsync.KeepDescriptors(spareDescriptors); err != nil {
 		return fmt.Errorf("%w; nothing was started; raise the limit of open files (ulimit -n)", err)
 	}
@@ -92,6 +89,7 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 		Dir: data, Listen: f.Listen, Trust: trust, MessageMax: f.MessageMax, Keep: []string{"pid"},
 		Name: f.Name, Admin: f.Admin, Version: buildVersion(), Seeds: f.cluster(), Number: raftstore.NodeID(f.Number),
 		API: f.API, Monitor: f.Monitor,
+		KeyFile: f.keyFile(config), Advertise: f.Advertise,
 		Wait:       ctx,
 		Connectors: f.connectors(config), ScrubBytes: scrubBytes, ScrubEvery: scrubEvery,
 		Consensus: f.Consensus.numbers(), HurryLargeBodies: f.HurryLargeBodies,

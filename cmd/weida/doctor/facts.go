@@ -12,6 +12,7 @@ type Target struct {
 	// Config is the node file, "" if only the directory was named; then the fields below are empty.
 	Config        string
 	Name          string
+	Key           string // the key file that the node file names, or ""
 	Listen, Admin string
 	MessageMax    int64 // bytes; 1 GiB if zero
 	Seeds         []Seed

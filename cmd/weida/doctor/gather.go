@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"context"
+	"strings"
 	"time"
 )
 
@@ -33,7 +34,9 @@ func Gather(ctx context.Context, t Target, progress func(string)) *Facts {
 	f.Access = probeAccess(t.Data, t.Config, f.Running.PID)
 	f.Store = probeStore(t.Data)
 	f.Space.GroupsThere = f.Store.Groups
-	f.Key = probeKey(t.Data)
+	if f.Key = probeKey(t.Data); f.Key.Absent && t.Key != "" { // the first start copies it
+		f.Key = probeKeyPair(strings.TrimSuffix(t.Key, ".key"))
+	}
 	f.Seeds = Seeds{List: t.Seeds, Number: t.Number, Name: t.Name, Listen: t.Listen}
 	if t.Config == "" {
 		f.Seeds.Why = "no node file was given; use --config"

@@ -129,8 +129,11 @@ func probeStore(data string) Store {
 const keyFileMax = 16 << 10
 
 // probeKey reads the key pair. Unlike a node, it creates neither file.
-func probeKey(data string) Key {
-	b, err := fsync.ReadFile(fsync.OS(), filepath.Join(data, "node.key"), keyFileMax)
+func probeKey(data string) Key { return probeKeyPair(filepath.Join(data, "node")) }
+
+// probeKeyPair reads the files pair.key and pair.crt.
+func probeKeyPair(pair string) Key {
+	b, err := fsync.ReadFile(fsync.OS(), pair+".key", keyFileMax)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return Key{Absent: true}
@@ -148,7 +151,7 @@ func probeKey(data string) Key {
 		return Key{Bad: "node.key: " + err.Error()}
 	}
 	k := Key{Fingerprint: endpoint.Fingerprint(sha256.Sum256(public)).String()}
-	b, err = fsync.ReadFile(fsync.OS(), filepath.Join(data, "node.crt"), keyFileMax)
+	b, err = fsync.ReadFile(fsync.OS(), pair+".crt", keyFileMax)
 	if errors.Is(err, fs.ErrNotExist) {
 		return k
 	}

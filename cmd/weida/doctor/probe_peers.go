@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -110,7 +111,7 @@ func probePeers(ctx context.Context, t *Target, mine *Key) []Peer {
 	if len(list) == 0 {
 		return nil
 	}
-	id, own, err := identity(t.Data, mine)
+	id, own, err := identity(t, mine)
 	var all sync.WaitGroup
 	for i := range list {
 		p := &list[i]
@@ -126,9 +127,13 @@ func probePeers(ctx context.Context, t *Target, mine *Key) []Peer {
 }
 
 // identity returns the node's identity, or a temporary one if it has none yet.
-func identity(data string, k *Key) (id *endpoint.Identity, own bool, err error) {
+func identity(t *Target, k *Key) (id *endpoint.Identity, own bool, err error) {
 	if k.Fingerprint != "" && k.Bad == "" && !k.NotAfter.IsZero() { // both parts are there, so neither is made
-		id, err = endpoint.LoadOrCreateIdentity(fsync.OS(), filepath.Clean(data), "node")
+		dir, name := filepath.Clean(t.Data), "node"
+		if t.Key != "" && probeKey(t.Data).Absent {
+			dir, name = filepath.Dir(t.Key), strings.TrimSuffix(filepath.Base(t.Key), ".key")
+		}
+		id, err = endpoint.LoadOrCreateIdentity(fsync.OS(), dir, name)
 		if err == nil {
 			return id, true, nil
 		}

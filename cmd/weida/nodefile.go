@@ -1,0 +1,73 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+const (
+	keySuffix   = ".key"
+	defaultData = "data"
+)
+
+// check refuses a node file whose keys are invalid or contradict each other.
+func (n *nodeFile) check() error {
+	if err := n.checkSeeds(); err != nil {
+		return err
+	}
+	if n.Key != "" && !strings.HasSuffix(n.Key, keySuffix) {
+		return fmt.Errorf("key: %q is not the path of a key file, whose name ends in %s", n.Key, keySuffix)
+	}
+	if n.Advertise == "" {
+		return nil
+	}
+	if _, err := parseNodeAddress(n.Advertise); err != nil {
+		return fmt.Errorf("advertise: %w", err)
+	}
+	named := slices.ContainsFunc(n.Seeds, func(s seedEntry) bool { return s.Name == n.Name })
+	if len(n.Seeds) > 0 && n.Number == 0 && !named {
+		return fmt.Errorf("advertise: no seed is called %q; use the name of this node's seed, or give a node that joins "+
+			"later its number", n.Name)
+	}
+	return nil
+}
+
+// keyFile returns the path of the node's key, or "" if the node creates its own.
+func (n *nodeFile) keyFile(config string) string {
+	if n.Key == "" {
+		return ""
+	}
+	return beside(config, n.Key)
+}
+
+// dataDir returns the data directory of the node file at config.
+//
+// A file without `key` has no default beside it. Its identity is in the data directory, so a forgotten `data` would
+// start a different, empty node.
+func (n *nodeFile) dataDir(config string) (string, error) {
+	if n.Data != "" {
+		return beside(config, n.Data), checkNumericData(config, n.Data)
+	}
+	local := beside(config, defaultData)
+	state, _, _ := strings.Cut(os.Getenv("STATE_DIRECTORY"), ":") // systemd lists a unit's directories
+	switch {
+	case state == "" && n.Key == "":
+		return "", errors.New("data is missing: set it to the data directory")
+	case state == "":
+		return local, nil
+	case holdsNode(local) && !holdsNode(state):
+		return "", fmt.Errorf("%s holds this node's data, but $STATE_DIRECTORY names %s, which holds none; move the "+
+			"data there, or set `data` in the node file", local, state)
+	}
+	return state, nil
+}
+
+// holdsNode reports whether a node has run on a directory.
+func holdsNode(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, "groups"))
+	return err == nil
+}
