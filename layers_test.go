@@ -64,7 +64,7 @@ var layerTable = []layer{
 	{
 		"broker", "broker raftstore wal segment fsync internal",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3 github.com/prometheus/client_golang github.com/goccy/go-yaml " +
-			"github.com/go-json-experiment/json",
+			"github.com/go-json-experiment/json golang.org/x/time/rate",
 		"syscall",
 	},
 

@@ -2,11 +2,14 @@ package broker
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	stdlog "log"
 	"log/slog"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 
 	"weida/broker/admin"
@@ -14,39 +17,101 @@ import (
 	"weida/broker/internal/session"
 )
 
-// adminServer is the HTTP server of the admin API.
-type adminServer struct {
+// httpPorts are the HTTP servers of a node. Each is nil unless it is configured.
+type httpPorts struct{ admin, api, monitor *httpServer }
+
+// listen opens the configured ports. After an error the caller must still call close.
+func (p *httpPorts) listen(c *Config, node admin.Node, keys admin.Keys) (err error) {
+	handlers := admin.NewPorts(node, admin.Options{Version: c.Version, Node: c.Name, Profile: c.Profile, Log: c.Log})
+	if c.Admin != "" {
+		host, _, err := net.SplitHostPort(c.Admin)
+		if ip := net.ParseIP(host); err != nil || ip == nil || !ip.IsLoopback() {
+			return fmt.Errorf("the admin address %q is not a loopback address with a port, such as 127.0.0.1:7444; "+
+				"nothing was started; that port has no authentication, so it listens on this machine only; set `api` "+
+				"to administer the node from other hosts", c.Admin)
+		}
+	}
+	if p.admin, err = listenHTTP("admin", c.Admin, handlers.Loopback(), nil, c.Log); err != nil {
+		return err
+	}
+	if p.api, err = listenHTTP("api", c.API, handlers.API(keys), endpoint.ServerTLS(c.Identity), c.Log); err != nil {
+		return err
+	}
+	p.monitor, err = listenHTTP("monitor", c.Monitor, handlers.Monitor(), nil, c.Log)
+	return err
+}
+
+// close closes all ports at the same time.
+func (p *httpPorts) close() error {
+	var closing sync.WaitGroup
+	servers := []*httpServer{p.admin, p.api, p.monitor}
+	errs := make([]error, len(servers))
+	for i, s := range servers {
+		if s != nil {
+			closing.Go(func() { errs[i] = s.close() })
+		}
+	}
+	closing.Wait()
+	return errors.Join(errs...)
+}
+
+// httpServer serves one HTTP port.
+type httpServer struct {
 	addr    net.Addr
 	log     *slog.Logger
 	http    *http.Server
 	serving sync.WaitGroup
 }
 
-// listenAdmin starts the server. It refuses any address outside the loopback interface.
-func listenAdmin(c *Config, node admin.Node) (*adminServer, error) {
-	host, _, err := net.SplitHostPort(c.Admin)
-	if ip := net.ParseIP(host); err != nil || ip == nil || !ip.IsLoopback() {
-		return nil, fmt.Errorf("the admin address %q is not a loopback address with a port, such as 127.0.0.1:7444; "+
-			"nothing was started; the admin API has no authentication, so it listens on this machine only", c.Admin)
+// listenHTTP starts the server of the setting with that name, with TLS unless secure is nil. It returns nil if the
+// address is empty.
+func listenHTTP(name, address string, h http.Handler, secure *tls.Config, log *slog.Logger) (s *httpServer, _ error) {
+	if address == "" {
+		return s, nil
 	}
-	l, err := net.Listen("tcp", c.Admin)
+	if _, _, err := net.SplitHostPort(address); err != nil {
+		return nil, fmt.Errorf("the %s address %q is not of the form HOST:PORT; nothing was started", name, address)
+	}
+	l, err := net.Listen("tcp", address)
 	if err != nil {
-		return nil, &endpoint.AddressError{Addr: c.Admin, Err: err}
+		return nil, &endpoint.AddressError{Addr: address, Err: err}
 	}
-	s := &adminServer{addr: l.Addr(), log: c.Log, http: admin.NewServer(admin.NewHandler(node, admin.Options{
-		Version: c.Version, Node: c.Name, Profile: c.Profile, Log: c.Log,
-	}))}
-	s.http.ErrorLog = slog.NewLogLogger(c.Log.Handler(), slog.LevelWarn)
+	if secure != nil {
+		l = tls.NewListener(l, secure)
+	}
+	s = &httpServer{addr: l.Addr(), log: log.With("port", name), http: admin.NewServer(h)}
+	s.http.ErrorLog = stdlog.New(serverLog{s.log}, "", 0)
 	s.serving.Go(func() {
 		if err := s.http.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-			s.log.Error("the admin API stopped; queues keep serving", "err", err)
+			s.log.Error("an HTTP port stopped; queues keep serving", "err", err)
 		}
 	})
 	return s, nil
 }
 
+// serverLog logs the lines of an http.Server. Anybody can make a handshake fail, so that is not a warning.
+type serverLog struct{ log *slog.Logger }
+
+// Write implements io.Writer.
+func (l serverLog) Write(line []byte) (int, error) {
+	level, text := slog.LevelWarn, strings.TrimSpace(string(line))
+	if strings.HasPrefix(text, "http: TLS handshake error") {
+		level = slog.LevelDebug
+	}
+	l.log.Log(context.Background(), level, text)
+	return len(line), nil
+}
+
+// address returns nil for a port that is not configured.
+func (s *httpServer) address() net.Addr {
+	if s == nil {
+		return nil
+	}
+	return s.addr
+}
+
 // close gives running requests as long to finish as client sessions get.
-func (s *adminServer) close() error {
+func (s *httpServer) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), session.StopTimeout)
 	defer cancel()
 	err := s.http.Shutdown(ctx)

@@ -27,7 +27,7 @@ type Node struct {
 	clients  *session.Server
 	view     *adminView
 	listener *endpoint.Listener
-	admin    *adminServer       // nil if Config.Admin is empty
+	ports    httpPorts
 	inner    *endpoint.Identity // the key with which connectors dial this node; it exists only in memory
 }
 
@@ -86,10 +86,8 @@ func (n *Node) open() (err error) {
 		return err
 	}
 	n.view.listener.Store(n.listener)
-	if c.Admin != "" {
-		if n.admin, err = listenAdmin(c, n.view); err != nil {
-			return err
-		}
+	if err := n.ports.listen(c, n.view, apiKeys{n.access, n.Fingerprint(), n.view.registry}); err != nil {
+		return errors.Join(err, n.ports.close())
 	}
 	n.cluster.Start(n.listener)
 	n.clients.Start(n.listener, n.cluster.Peers.Accept)
@@ -159,9 +157,7 @@ func (n *Node) Close() error {
 	n.cluster.Stop()
 	err := n.listener.Refuse() // before Stop: a client that is told that the node stops may dial again at once
 	n.clients.Stop()
-	if n.admin != nil {
-		err = errors.Join(err, n.admin.close())
-	}
+	err = errors.Join(err, n.ports.close())
 	n.clients.Close()
 	return errors.Join(err, n.release())
 }
@@ -182,13 +178,14 @@ func (n *Node) release() (err error) {
 // Addr is the address the node listens on.
 func (n *Node) Addr() net.Addr { return n.listener.Addr() }
 
-// AdminAddr is the address of the admin API, or nil if it is disabled.
-func (n *Node) AdminAddr() net.Addr {
-	if n.admin == nil {
-		return nil
-	}
-	return n.admin.addr
-}
+// AdminAddr is the address of the loopback admin port, or nil if it is disabled.
+func (n *Node) AdminAddr() net.Addr { return n.ports.admin.address() }
+
+// APIAddr is the address of the admin API over TLS, or nil if it is disabled.
+func (n *Node) APIAddr() net.Addr { return n.ports.api.address() }
+
+// MonitorAddr is the address of the port for metrics and probes, or nil if it is disabled.
+func (n *Node) MonitorAddr() net.Addr { return n.ports.monitor.address() }
 
 // Fingerprint identifies the node's key.
 func (n *Node) Fingerprint() endpoint.Fingerprint { return n.c.Identity.Fingerprint() }

@@ -90,6 +90,9 @@ func (c *Cluster) live(number uint64) *MemberLive {
 	return l
 }
 
+// describePath is the path of a POST that changes nothing.
+const describePath = "/v1/quorum/describe"
+
 // clusterRoutes returns the routes about groups.
 func (h *handler) clusterRoutes() []route {
 	check := func(name, does string, f func(*Cluster) Verdict) route {
@@ -99,29 +102,31 @@ func (h *handler) clusterRoutes() []route {
 				writeJSON(w, http.StatusOK, f(h.cluster(c, true)))
 				return nil
 			},
+			clusterAdmin,
 		}
 	}
 	return []route{
 		{
 			"GET", "/v1/cluster", "the state of all nodes and groups, the worst first", nil, nil, ok(ClusterStatus{}),
-			h.clusterStatus,
+			h.clusterStatus, clusterAdmin,
 		},
-		{"GET", "/v1/local/groups", "what this node knows of its groups", nil, nil, ok(Facts{}), h.local},
+		{"GET", "/v1/local/groups", "what this node knows of its groups", nil, nil, ok(Facts{}), h.local, clusterAdmin},
 		{
-			"POST", "/v1/quorum/describe", "leaders and voters of groups",
+			"POST", describePath, "leaders and voters of groups",
 			[]param{{"relay", "1 asks the other nodes too; otherwise only groups that this node leads are described"}},
 			QuorumRequest{},
-			ok(QuorumResponse{}), h.describeQuorum,
+			ok(QuorumResponse{}), h.describeQuorum, clusterAdmin,
 		},
 		{
 			"POST", "/v1/quorum/transfer-leader", "transfer a group's leadership to another voter",
 			[]param{paramDryRun, {"stay", "1 refuses the request if the leader is on another node, instead of forwarding it"}},
 			TransferRequest{},
-			ok(TransferResponse{}), h.transfer,
+			ok(TransferResponse{}), h.transfer, clusterAdmin,
 		},
 		{
 			"GET", "/v1/check/" + CheckCanStop + "/{name}",
-			"whether every group keeps its majority of committed voters without the node", nil, nil, ok(Verdict{}), h.canStop,
+			"whether every group keeps its majority of committed voters without the node", nil, nil, ok(Verdict{}),
+			h.canStop, clusterAdmin,
 		},
 		check(CheckLeaderless, "which groups have no leader", (*Cluster).Leaderless),
 		check(CheckUnderReplicated, "which groups have fewer voters in sync than are wanted",

@@ -3,16 +3,18 @@ package admin
 import (
 	"container/list"
 	"context"
+	"crypto/tls"
 	"net"
 	"net/http"
+	"net/netip"
 	"sync"
 )
 
-// connectionsMax limits the connections to the admin port, to leave file descriptors for the store.
+// connectionsMax limits the connections to one HTTP port, to leave file descriptors for the store.
 const connectionsMax = 256
 
-// connTracker tracks the connections to the admin port. It always accepts a new one. Above connectionsMax it closes the
-// one that has been idle longest, so that silent or slow clients cannot lock others out.
+// connTracker tracks the connections to one HTTP port. It always accepts a new one. Above connectionsMax it closes an
+// idle one, so that silent or slow clients cannot lock others out.
 type connTracker struct {
 	mu sync.Mutex
 	// guarded by mu; *trackedConn, longest idle first
@@ -22,6 +24,7 @@ type connTracker struct {
 
 type trackedConn struct {
 	conn  net.Conn
+	host  netip.Addr    // of the client
 	place *list.Element // in waiting; nil while a request is being served
 }
 
@@ -34,18 +37,38 @@ func newConnTracker() *connTracker { return &connTracker{all: make(map[net.Conn]
 func (g *connTracker) enter(ctx context.Context, c net.Conn) context.Context {
 	g.mu.Lock()
 	x := &trackedConn{conn: c}
+	if a, ok := c.RemoteAddr().(*net.TCPAddr); ok {
+		x.host = a.AddrPort().Addr()
+	}
 	x.place = g.waiting.PushBack(x)
 	g.all[c] = x
 	var out net.Conn
 	if len(g.all) > connectionsMax {
-		out = g.waiting.Front().Value.(*trackedConn).conn // the new one, if all others are busy
+		out = g.toEvict() // the new one, if all others are busy
 		g.forget(out)
 	}
 	g.mu.Unlock()
+	if secure, ok := out.(*tls.Conn); ok {
+		out = secure.NetConn() // closing TLS writes to the client, which could block the listener
+	}
 	if out != nil {
 		_ = out.Close() // it is being evicted anyway
 	}
 	return context.WithValue(ctx, connKey{}, x)
+}
+
+// toEvict returns the longest idle connection of the host that has the most idle ones. A host that opens many
+// connections therefore cannot end the handshakes of others. It is called with mu held.
+func (g *connTracker) toEvict() net.Conn {
+	idle := make(map[netip.Addr]int)
+	var out *trackedConn
+	for e := g.waiting.Back(); e != nil; e = e.Prev() {
+		x := e.Value.(*trackedConn)
+		if idle[x.host]++; out == nil || idle[x.host] >= idle[out.host] {
+			out = x
+		}
+	}
+	return out.conn
 }
 
 // changed is http.Server's ConnState.

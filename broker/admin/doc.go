@@ -1,8 +1,10 @@
 // Package admin owns a node's HTTP API: resources as JSON, cluster status, health and metrics. No messages pass
 // through it.
 //
-// It serves only requests whose Host is the loopback interface. A change must also carry the header X-Weida, which a
-// web page from another site cannot send.
+// It has three ports. The loopback port serves only requests whose Host is the loopback interface, and treats them as
+// an admin's. The API port identifies the caller by the key of its TLS connection, and checks the route's permission
+// on each request. The monitor port serves only metrics and probes. A change must carry the header X-Weida, which a web
+// page from another site cannot send.
 //
 // # Guarantees
 //
@@ -15,9 +17,9 @@
 //
 // # Use
 //
-// NewHandler takes an open Node, and reads and changes state only through it. It is safe for concurrent use. NewServer
-// returns a server with the admin port's limits. The caller listens, serves and shuts down; nothing here starts a
-// goroutine or outlives a request.
+// NewPorts takes an open Node, and its handlers read and change state only through it. They are safe for concurrent
+// use. NewServer returns a server with a port's limits. The caller listens, serves and shuts down; nothing here
+// outlives a request.
 //
 // # Errors
 //

@@ -3,7 +3,6 @@ package admin
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"log/slog"
 	"net/http"
 	"net/url"
@@ -27,7 +26,7 @@ type Options struct {
 	MutationsMax int
 	// MutationTime is how long a mutation may take to be committed; then it is answered 504. Default: 30 s.
 	MutationTime time.Duration
-	// Log receives mutations and requests refused by the origin check. Default: silent.
+	// Log receives the audit log, and requests refused by the origin check. Default: silent.
 	Log *slog.Logger
 }
 
@@ -66,6 +65,10 @@ type handler struct {
 	seen     fetches
 	api      described
 	outcomes [outcomesEnd]atomic.Uint64
+
+	audit     *auditLog
+	clients   clientRequests
+	resolving chan struct{} // a semaphore for the requests that wait in Keys.Resolve
 }
 
 // outcome is what became of a mutation.
@@ -83,19 +86,22 @@ var outcomeNames = [outcomesEnd]string{"done", "refused", "not_committed", "inde
 
 // NewHandler returns the handler of a node's admin port. It reads and changes state through n alone, and may serve any
 // number of requests at a time.
-func NewHandler(n Node, o Options) http.Handler {
+func NewHandler(n Node, o Options) http.Handler { return newHandler(n, o) }
+
+func newHandler(n Node, o Options) *handler {
 	o = o.withDefaults()
 	h := &handler{node: n, o: o, mutating: make(chan struct{}, o.MutationsMax), origin: originCheck{
 		log: o.Log,
 		now: time.Now,
 	}}
+	h.audit, h.resolving = newAuditLog(o.Log), make(chan struct{}, resolvesMax)
 	h.metrics = newMetrics(h)
 	h.routes = h.routesOf()
 	return h
 }
 
-// NewServer returns a server for the handler with the limits of the admin port. The caller listens, on the loopback
-// interface, calls Serve and, at the end, Shutdown.
+// NewServer returns a server for the handler with the limits of a node's HTTP ports. The caller listens, calls Serve
+// and, at the end, Shutdown.
 func NewServer(handler http.Handler) *http.Server {
 	g := newConnTracker()
 	return &http.Server{
@@ -108,35 +114,6 @@ func NewServer(handler http.Handler) *http.Server {
 		IdleTimeout:       60 * time.Second,
 		MaxHeaderBytes:    16 << 10,
 	}
-}
-
-// ServeHTTP implements http.Handler.
-func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	for name, value := range answerHeaders {
-		w.Header().Set(name, value)
-	}
-	err := h.origin.admit(r)
-	if err == nil {
-		err = h.route(w, r)
-	}
-	if err == nil {
-		return
-	}
-	var no *refusal
-	if !errors.As(err, &no) {
-		panic("bug: admin: a handler ended in " + err.Error())
-	}
-	if no.allow != "" {
-		w.Header().Set("Allow", no.allow)
-	}
-	if no.status == http.StatusServiceUnavailable {
-		w.Header().Set("Retry-After", "1")
-	}
-	if r.Method == http.MethodHead {
-		w.WriteHeader(no.status)
-		return
-	}
-	writeJSON(w, no.status, no.body())
 }
 
 // answerHeaders keep a browser from framing a response, guessing its type or caching it.

@@ -179,7 +179,7 @@ func sumsOf(h *handler) func(emit) {
 			e.count("weida_admin_mutations_total", h.outcomes[o].Load(), outcomeNames[o])
 		}
 		e.put("weida_admin_mutations_under_way", float64(len(h.mutating)))
-		e.count("weida_admin_turned_away_total", h.origin.count())
+		e.count("weida_admin_turned_away_total", h.origin.count()+h.audit.denied.Load())
 	}
 }
 

@@ -42,14 +42,15 @@ func (h *handler) nodeRoutes() []route {
 		{
 			"GET", "/v1/nodes", "list the nodes by name, or watch them", list, nil,
 			[]answered{{http.StatusOK, List[Member]{}, ""}, {http.StatusOK, Event{}, eventKind}},
-			func(w http.ResponseWriter, c *call) error { return h.all(w, c, nodes) },
+			func(w http.ResponseWriter, c *call) error { return h.all(w, c, nodes) }, clusterAdmin,
 		},
 		{
-			"POST", "/v1/nodes", "add a node, which joins when it starts", change, NodeRequest{}, ok(NodeAnswer{}), h.addNode,
+			"POST", "/v1/nodes", "add a node, which joins when it starts", change, NodeRequest{}, ok(NodeAnswer{}),
+			h.addNode, clusterAdmin,
 		},
 		{
 			"GET", "/v1/nodes/{name}", "get a node", nil, nil, ok(Member{}),
-			func(w http.ResponseWriter, c *call) error { return h.one(w, c, nodes) },
+			func(w http.ResponseWriter, c *call) error { return h.one(w, c, nodes) }, clusterAdmin,
 		},
 	}
 	for _, v := range []struct {
@@ -65,6 +66,7 @@ func (h *handler) nodeRoutes() []route {
 			func(w http.ResponseWriter, c *call) error {
 				return h.changeNode(w, c, control.Mutation{Verb: v.verb, Kind: control.KindNode, Name: c.name})
 			},
+			clusterAdmin,
 		})
 	}
 	return routes

@@ -59,9 +59,16 @@ func describeAPI(routes []route) []byte {
 			field("description", "Resources, health and metrics of a node. docs/reference/admin.md explains it."),
 			field("version", "v1"),
 		}),
-		field("servers", []fields{{field("url", "http://localhost:7444")}}),
+		field("servers", []fields{
+			{field("url", "http://localhost:7444"), field("description", "the loopback port, which needs no key")},
+			{field("url", "https://localhost:7443"), field("description", "the api port, on any interface")},
+		}),
+		field("security", []fields{{field("key", []string{})}, {}}),
 		field("paths", paths),
-		field("components", fields{field("schemas", all)}),
+		field("components", fields{field("schemas", all), field("securitySchemes", fields{field("key", fields{
+			field("type", "mutualTLS"),
+			field("description", "The client's key, on the api port. It needs the x-permission of the operation."),
+		})})}),
 	})
 	if err != nil {
 		panic("bug: admin: cannot encode the OpenAPI description: " + err.Error())
@@ -86,7 +93,7 @@ func (s *schemas) operation(rt route, refused fields) fields {
 			field("schema", fields{field("type", "string")}),
 		})
 	}
-	op := fields{field("summary", rt.does)}
+	op := fields{field("summary", rt.does), field("x-permission", rt.needs.String())}
 	if rt.method != http.MethodGet {
 		params = append(params, fields{
 			field("name", Header), field("in", "header"), field("required", true),

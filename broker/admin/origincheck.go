@@ -1,11 +1,12 @@
 package admin
 
 import (
+	"cmp"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
-	"strconv"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -30,27 +31,53 @@ type originCheck struct {
 	unlogged int // refusals since the last log line
 }
 
-// admit returns a *refusal for a request that must not be served.
+// admit returns a *refusal for a request that the loopback port must not serve.
 func (d *originCheck) admit(r *http.Request) error {
-	why := ""
-	switch {
-	case !loopback(r.Host):
-		why = "the host " + strconv.Quote(clip(r.Host)) + " is not the loopback interface: use localhost, 127.0.0.1 or [::1]"
-	case !reads(r):
-		for _, h := range browserHeaders {
-			if _, ok := r.Header[h]; ok {
-				why = "a change must not carry the header " + h + ": web pages may not make changes"
-			}
-		}
-		if why == "" && (len(r.Header[Header]) != 1 || r.Header.Get(Header) != "1") {
-			why = "a change has to carry the header " + Header + ": 1"
-		}
-	}
+	return d.admitUnless(r, foreignHost(r), unmarkedChange(r))
+}
+
+// admitUnless refuses a request for the first reason that is not empty.
+func (d *originCheck) admitUnless(r *http.Request, reasons ...string) error {
+	why := cmp.Or(reasons...)
 	if why == "" {
 		return nil
 	}
 	d.logRefusal(r, why)
 	return refuse(http.StatusForbidden, wire.BadRequest, "%s", why)
+}
+
+// foreignHost returns a reason to refuse a request that is not addressed to the loopback interface, or "".
+func foreignHost(r *http.Request) string {
+	if loopback(r.Host) {
+		return ""
+	}
+	return "the host " + quoted(r.Host) + " is not the loopback interface: use localhost, 127.0.0.1 or [::1]"
+}
+
+// unmarkedChange returns a reason to refuse a change that a web page could have sent, or "".
+func unmarkedChange(r *http.Request) string {
+	if reads(r) {
+		return ""
+	}
+	for _, h := range slices.Backward(browserHeaders) {
+		if _, ok := r.Header[h]; ok {
+			return "a change must not carry the header " + h + ": web pages may not make changes"
+		}
+	}
+	if len(r.Header[Header]) != 1 || r.Header.Get(Header) != "1" {
+		return "a change has to carry the header " + Header + ": 1"
+	}
+	return ""
+}
+
+// anotherSite returns a reason to refuse a request that a browser sent for a page of another site, or "". A browser
+// shows a client certificate to a node whichever page asks.
+func anotherSite(r *http.Request) string {
+	site := r.Header.Get("Sec-Fetch-Site")
+	if site == "same-origin" || site == "none" || site == "" && len(r.Header["Origin"]) == 0 {
+		return ""
+	}
+	return "a web page of another site may not use this port"
 }
 
 // logRefusal counts a refusal, and logs at most one line a second.

@@ -34,8 +34,12 @@ func page(w http.ResponseWriter, c *call) error {
 	return nil
 }
 
+// profiles serves every path under profilePath.
+var profiles = route{serve: profile, needs: clusterAdmin}
+
 // profile serves net/http/pprof.
-func profile(w http.ResponseWriter, r *http.Request) error {
+func profile(w http.ResponseWriter, c *call) error {
+	r := c.Request
 	serve := pprof.Index // it finds the named profiles too
 	switch strings.TrimPrefix(r.URL.Path, profilePath) {
 	case "cmdline":

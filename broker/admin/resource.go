@@ -115,7 +115,11 @@ func (h *handler) all(w http.ResponseWriter, c *call, k kind) error {
 	case c.given("resourceVersion"):
 		return bad("resourceVersion goes with watch=1")
 	}
-	q, reg := c.query, h.node.Registry()
+	reg, err := c.visible(h.node.Registry())
+	if err != nil {
+		return err
+	}
+	q := c.query
 	from, to := 0, k.count(&reg)
 	if after, ok := q["after"]; ok {
 		var found bool
@@ -288,12 +292,15 @@ func (h *handler) mutate(w http.ResponseWriter, c *call, k kind, m control.Mutat
 // propose commits a mutation, or tries it in a dry run. An error is a *refusal; a refusal by the registry is in the
 // result.
 func (h *handler) propose(c *call, k kind, m control.Mutation, dry bool) (control.Result, error) {
+	c.noteMutation(m)
+	if err := c.mayChange(m); err != nil {
+		return control.Result{}, err
+	}
 	if dry {
 		return h.node.Try(m), nil
 	}
 	ctx, cancel := context.WithTimeout(c.Context(), h.o.MutationTime)
 	defer cancel()
-	log := h.o.Log.With("verb", m.Verb, "kind", m.Kind, "name", clip(m.Name), "from", c.RemoteAddr)
 	res, err := h.node.Mutate(ctx, m)
 	if err != nil {
 		no := notAnswered(err)
@@ -303,15 +310,13 @@ func (h *handler) propose(c *call, k kind, m control.Mutation, dry bool) (contro
 		} else {
 			h.outcomes[outcomeIndeterminate].Add(1)
 		}
-		log.Warn("admin mutation has no result", "code", no.code.String(), "err", err)
 		return res, no
 	}
 	if res.Err != nil {
 		h.outcomes[outcomeRefused].Add(1)
-		log.Info("admin mutation refused", "reason", res.Err.Reason)
 	} else {
 		h.outcomes[outcomeDone].Add(1)
-		log.Info("admin mutation done", "changed", res.Changed)
+		c.audit.unchanged = !res.Changed
 	}
 	return res, nil
 }

@@ -20,6 +20,7 @@ type route struct {
 	body    any // zero value of what the request carries; nil is nothing
 	answers []answered
 	serve   func(http.ResponseWriter, *call) error
+	needs   need
 }
 
 // param is one parameter of a query.
@@ -37,6 +38,9 @@ type call struct {
 	*http.Request
 	name  string            // of the path; "" where it has none
 	query map[string]string // known parameters only, each once
+
+	caller caller
+	audit  auditNote
 }
 
 func (c *call) given(name string) bool {
@@ -88,36 +92,41 @@ func (h *handler) resourceRoutes(k kind, one, list, body any) []route {
 	local := param{"local", "1 asks no other node, so live is set only for what this node serves"}
 	paramsList := []param{paramLimit, paramAfter, local, paramWatch, paramWatchFrom}
 	gone := answered{http.StatusOK, Gone{}, ""} // where nothing is left
+	// Only queues have permissions of their own. A connector reads and writes files on a node.
+	toList, toRead, toChange := clusterAdmin, clusterAdmin, clusterAdmin
+	if k.kind == control.KindQueue {
+		toList, toRead, toChange = anyKey, queueUser, queueAdmin
+	}
 	return []route{
 		{
 			"GET", base, "list the resources by name, or watch them", paramsList, nil,
 			[]answered{{http.StatusOK, list, ""}, {http.StatusOK, Event{}, eventKind}},
-			func(w http.ResponseWriter, c *call) error { return h.all(w, c, k) },
+			func(w http.ResponseWriter, c *call) error { return h.all(w, c, k) }, toList,
 		},
 		{
 			"POST", base, "create a resource; refused if the name is taken",
 			[]param{paramExpected, paramDryRun},
 			body,
 			[]answered{{http.StatusCreated, one, ""}, {http.StatusOK, one, ""}},
-			func(w http.ResponseWriter, c *call) error { return h.put(w, c, k, control.Create) },
+			func(w http.ResponseWriter, c *call) error { return h.put(w, c, k, control.Create) }, toChange,
 		},
 		{
 			"GET", base + "/{name}", "get a resource", nil, nil, ok(one),
-			func(w http.ResponseWriter, c *call) error { return h.one(w, c, k) },
+			func(w http.ResponseWriter, c *call) error { return h.one(w, c, k) }, toRead,
 		},
 		{
 			"PUT", base + "/{name}", "create a resource or change its spec; the same spec again changes nothing",
 			[]param{paramExpected, paramDryRun},
 			body,
 			[]answered{{http.StatusOK, one, ""}, {http.StatusCreated, one, ""}},
-			func(w http.ResponseWriter, c *call) error { return h.put(w, c, k, control.Apply) },
+			func(w http.ResponseWriter, c *call) error { return h.put(w, c, k, control.Apply) }, toChange,
 		},
 		{
 			"DELETE", base + "/{name}", "request the deletion of a resource",
 			[]param{paramExpected, {"drainDeadline", "how long consumers may drain the queue; overrides the spec"}, paramDryRun},
 			nil,
 			[]answered{{http.StatusAccepted, one, ""}, gone},
-			func(w http.ResponseWriter, c *call) error { return h.remove(w, c, k) },
+			func(w http.ResponseWriter, c *call) error { return h.remove(w, c, k) }, toChange,
 		},
 	}
 }
@@ -128,27 +137,31 @@ func (h *handler) plainRoutes() []route {
 	}
 	verbose := []param{{"verbose", "also show the effect and remedy of each problem"}}
 	list := []route{
-		{"GET", "/v1/status", "a summary of this node", nil, nil, ok(Status{}), h.status},
-		{"GET", "/v1/openapi.yaml", "this description", nil, nil, []answered{{http.StatusOK, nil, yamlKind}}, h.openAPI},
-		{"GET", "/livez", "whether the node should be restarted", verbose, nil, health, h.livez},
-		{"GET", "/readyz", "whether the node takes traffic", verbose, nil, health, h.readyz},
+		{"GET", "/v1/status", "a summary of this node", nil, nil, ok(Status{}), h.status, clusterAdmin},
+		{
+			"GET", "/v1/openapi.yaml", "this description", nil, nil,
+			[]answered{{http.StatusOK, nil, yamlKind}},
+			h.openAPI, anyKey,
+		},
+		{"GET", "/livez", "whether the node should be restarted", verbose, nil, health, h.livez, clusterAdmin},
+		{"GET", "/readyz", "whether the node takes traffic", verbose, nil, health, h.readyz, clusterAdmin},
 		{
 			"GET", "/metrics", "Prometheus text",
 			[]param{{"queues", "1 adds each queue"}},
 			nil,
 			[]answered{{http.StatusOK, nil, metricKind}},
-			h.metrics.sums,
+			h.metrics.sums, clusterAdmin,
 		},
 		{
 			"GET", "/metrics/queues", "Prometheus text of each queue", nil, nil,
 			[]answered{{http.StatusOK, nil, metricKind}},
-			h.metrics.queues,
+			h.metrics.queues, clusterAdmin,
 		},
-		{"GET", "/version", "the node's build", nil, nil, ok(Version{}), h.version},
+		{"GET", "/version", "the node's build", nil, nil, ok(Version{}), h.version, anyKey},
 	}
 	for _, path := range []string{"/", "/page.css", "/page.js"} {
 		list = append(list, route{
-			"GET", path, "the status page", nil, nil, []answered{{http.StatusOK, nil, pages[path].kind}}, page,
+			"GET", path, "the status page", nil, nil, []answered{{http.StatusOK, nil, pages[path].kind}}, page, clusterAdmin,
 		})
 	}
 	return list
@@ -170,7 +183,8 @@ func (rt *route) fits(path string) (segment string, ok bool) {
 
 // route dispatches a request. It matches the path as it was sent, because a name may contain an escaped slash. The path
 // is never cleaned, because "." and ".." are valid names.
-func (h *handler) route(w http.ResponseWriter, r *http.Request) error {
+func (h *handler) route(w *response, c *call) error {
+	r := c.Request
 	path := r.URL.EscapedPath()
 	var allow []string
 	var found *route
@@ -194,7 +208,10 @@ func (h *handler) route(w http.ResponseWriter, r *http.Request) error {
 		if !reads(r) {
 			return wrongMethod(r, "GET, HEAD")
 		}
-		return profile(w, r)
+		if err := c.caller.may(clusterAdmin, ""); err != nil {
+			return err
+		}
+		return profiles.run(w, c)
 	}
 	if found == nil {
 		return refuse(http.StatusNotFound, wire.BadRequest, "there is no %s here", clip(path))
@@ -202,28 +219,45 @@ func (h *handler) route(w http.ResponseWriter, r *http.Request) error {
 	for i := range h.routes {
 		rt := &h.routes[i]
 		if rt.path == found.path && (rt.method == r.Method || rt.method == "GET" && reads(r)) {
-			return rt.answer(w, r, segment)
+			return rt.answer(w, c, segment)
 		}
 	}
 	return wrongMethod(r, strings.Join(allow, ", "))
 }
 
-// answer parses the name and the query, and serves the request.
-func (rt *route) answer(w http.ResponseWriter, r *http.Request, segment string) (err error) {
-	c := &call{Request: r}
+// answer parses the name, checks the caller's permission, parses the query, and serves the request.
+func (rt *route) answer(w *response, c *call, segment string) (err error) {
+	c.audit.logged = rt.audited(c)
 	if strings.Contains(rt.path, "{name}") {
 		if c.name, err = unescape(segment); err != nil {
 			return err
 		}
 	}
+	if err := c.caller.may(rt.needs, c.name); err != nil {
+		return err
+	}
+	if err := rt.parseQuery(c); err != nil {
+		return err
+	}
+	return rt.run(w, c)
+}
+
+// parseQuery sets c.query.
+func (rt *route) parseQuery(c *call) (err error) {
 	known := make([]string, len(rt.params))
 	for i, p := range rt.params {
 		known[i] = p.name
 	}
-	if c.query, err = query(r, known...); err != nil {
-		return err
+	c.query, err = query(c.Request, known...)
+	return err
+}
+
+// run serves a request that is allowed.
+func (rt *route) run(w *response, c *call) error {
+	if c.caller.keys == nil {
+		return rt.serve(w, c)
 	}
-	return rt.serve(w, c)
+	return rt.serveWhileAllowed(w, c)
 }
 
 func unescape(segment string) (string, error) {

@@ -37,6 +37,8 @@ func (h *handler) transfer(w http.ResponseWriter, c *call) error {
 	if err := h.body(w, c, &q); err != nil {
 		return err
 	}
+	c.note("group", q.Group)
+	c.note("to", q.To)
 	done, err := h.begin()
 	if err != nil {
 		return err
@@ -54,8 +56,8 @@ func (h *handler) transfer(w http.ResponseWriter, c *call) error {
 		if err := h.node.Transfer(ctx, v.id, to, stay); err != nil {
 			return notTransferred(err)
 		}
-		h.o.Log.Info("admin transfer of leadership", "group", q.Group, "to", q.To, "from", c.RemoteAddr)
 	}
+	c.audit.unchanged = !a.Begun
 	writeJSON(w, http.StatusOK, a)
 	return nil
 }

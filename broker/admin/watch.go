@@ -46,12 +46,16 @@ func (h *handler) watch(w http.ResponseWriter, c *call, k kind) error {
 		w.WriteHeader(http.StatusOK)
 		return nil
 	}
-	if h.watches.Add(1) > watchesMax {
+	limit := int64(watchesMax)
+	if !c.caller.who.IsAdmin() {
+		limit = clientWatchesMax
+	}
+	if h.watches.Add(1) > limit {
 		h.watches.Add(-1)
-		return refuse(http.StatusServiceUnavailable, wire.Overloaded, "%d watches are open, no more are taken", watchesMax)
+		return refuse(http.StatusServiceUnavailable, wire.Overloaded, "%d watches are open, no more are taken", limit)
 	}
 	defer h.watches.Add(-1)
-	s := stream{w: w, out: http.NewResponseController(w), kind: k, at: at, sent: at}
+	s := stream{w: w, out: http.NewResponseController(w), kind: k, caller: c.caller, at: at, sent: at}
 	w.Header().Set("Content-Type", eventKind)
 	w.WriteHeader(http.StatusOK)
 	beat := time.NewTicker(watchBeat)
@@ -141,13 +145,14 @@ func compacted(v, now uint64, k kind) *refusal {
 
 // stream writes the events of one watch.
 type stream struct {
-	w    http.ResponseWriter
-	out  *http.ResponseController
-	kind kind
-	at   uint64 // all changes up to this version were read
-	sent uint64 // the last id
-	open bool   // an event was written after the last id
-	b    bytes.Buffer
+	w      http.ResponseWriter
+	out    *http.ResponseController
+	kind   kind
+	caller caller
+	at     uint64 // all changes up to this version were read
+	sent   uint64 // the last id
+	open   bool   // an event was written after the last id
+	b      bytes.Buffer
 }
 
 // send writes the changes after s.at, and reports whether there may be more. An error ends the watch.
@@ -156,10 +161,14 @@ func (s *stream) send(n Node) (more bool, err error) {
 	if piece.Gone {
 		return false, s.end(compacted(s.at, n.Registry().Version, s.kind))
 	}
+	who, err := s.caller.principal()
+	if err != nil {
+		return false, err
+	}
 	list := piece.List
 	for i, c := range list {
 		last := i == len(list)-1 || list[i+1].Version != c.Version
-		if c.Kind == s.kind.kind {
+		if c.Kind == s.kind.kind && maySee(who, c) {
 			s.put(Event{Type: c.Type, ResourceVersion: c.Version, Object: c.Object}, last)
 		} else if last && s.open {
 			s.put(Event{Type: Progress, ResourceVersion: c.Version}, true)

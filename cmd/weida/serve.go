@@ -43,6 +43,12 @@ func newServe() *cobra.Command {
 			if a := n.AdminAddr(); a != nil {
 				fmt.Fprintf(con.out, "admin     http://%v\n", a)
 			}
+			if a := n.APIAddr(); a != nil {
+				fmt.Fprintf(con.out, "api       https://%v\n", a)
+			}
+			if a := n.MonitorAddr(); a != nil {
+				fmt.Fprintf(con.out, "monitor   http://%v/metrics\n", a)
+			}
 			return nil
 		})
 	}

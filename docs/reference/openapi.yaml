@@ -5,10 +5,17 @@ info:
   version: v1
 servers:
 - url: http://localhost:7444
+  description: the loopback port, which needs no key
+- url: https://localhost:7443
+  description: the api port, on any interface
+security:
+- key: []
+- {}
 paths:
   /v1/queues:
     get:
       summary: list the resources by name, or watch them
+      x-permission: any-key
       parameters:
       - name: limit
         in: query
@@ -53,6 +60,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
     post:
       summary: create a resource; refused if the name is taken
+      x-permission: queue-admin
       parameters:
       - name: expectedVersion
         in: query
@@ -97,6 +105,7 @@ paths:
   /v1/queues/{name}:
     get:
       summary: get a resource
+      x-permission: queue-user
       parameters:
       - name: name
         in: path
@@ -118,6 +127,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
     put:
       summary: create a resource or change its spec; the same spec again changes nothing
+      x-permission: queue-admin
       parameters:
       - name: name
         in: path
@@ -166,6 +176,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
     delete:
       summary: request the deletion of a resource
+      x-permission: queue-admin
       parameters:
       - name: name
         in: path
@@ -214,6 +225,7 @@ paths:
   /v1/connectors:
     get:
       summary: list the resources by name, or watch them
+      x-permission: cluster-admin
       parameters:
       - name: limit
         in: query
@@ -258,6 +270,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
     post:
       summary: create a resource; refused if the name is taken
+      x-permission: cluster-admin
       parameters:
       - name: expectedVersion
         in: query
@@ -302,6 +315,7 @@ paths:
   /v1/connectors/{name}:
     get:
       summary: get a resource
+      x-permission: cluster-admin
       parameters:
       - name: name
         in: path
@@ -323,6 +337,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
     put:
       summary: create a resource or change its spec; the same spec again changes nothing
+      x-permission: cluster-admin
       parameters:
       - name: name
         in: path
@@ -371,6 +386,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
     delete:
       summary: request the deletion of a resource
+      x-permission: cluster-admin
       parameters:
       - name: name
         in: path
@@ -419,6 +435,7 @@ paths:
   /v1/nodes:
     get:
       summary: list the nodes by name, or watch them
+      x-permission: cluster-admin
       parameters:
       - name: limit
         in: query
@@ -458,6 +475,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
     post:
       summary: add a node, which joins when it starts
+      x-permission: cluster-admin
       parameters:
       - name: expectedVersion
         in: query
@@ -496,6 +514,7 @@ paths:
   /v1/nodes/{name}:
     get:
       summary: get a node
+      x-permission: cluster-admin
       parameters:
       - name: name
         in: path
@@ -518,6 +537,7 @@ paths:
   /v1/nodes/{name}/drain:
     post:
       summary: move replicas and leaderships off the node
+      x-permission: cluster-admin
       parameters:
       - name: name
         in: path
@@ -555,6 +575,7 @@ paths:
   /v1/nodes/{name}/undrain:
     post:
       summary: allow replicas on the node again
+      x-permission: cluster-admin
       parameters:
       - name: name
         in: path
@@ -592,6 +613,7 @@ paths:
   /v1/nodes/{name}/remove:
     post:
       summary: remove the node from the cluster permanently
+      x-permission: cluster-admin
       parameters:
       - name: name
         in: path
@@ -629,6 +651,7 @@ paths:
   /v1/cluster:
     get:
       summary: the state of all nodes and groups, the worst first
+      x-permission: cluster-admin
       responses:
         "200":
           description: OK
@@ -645,6 +668,7 @@ paths:
   /v1/local/groups:
     get:
       summary: what this node knows of its groups
+      x-permission: cluster-admin
       responses:
         "200":
           description: OK
@@ -661,6 +685,7 @@ paths:
   /v1/quorum/describe:
     post:
       summary: leaders and voters of groups
+      x-permission: cluster-admin
       parameters:
       - name: relay
         in: query
@@ -694,6 +719,7 @@ paths:
   /v1/quorum/transfer-leader:
     post:
       summary: transfer a group's leadership to another voter
+      x-permission: cluster-admin
       parameters:
       - name: dryRun
         in: query
@@ -732,6 +758,7 @@ paths:
   /v1/check/can-stop/{name}:
     get:
       summary: whether every group keeps its majority of committed voters without the node
+      x-permission: cluster-admin
       parameters:
       - name: name
         in: path
@@ -754,6 +781,7 @@ paths:
   /v1/check/leaderless:
     get:
       summary: which groups have no leader
+      x-permission: cluster-admin
       responses:
         "200":
           description: OK
@@ -770,6 +798,7 @@ paths:
   /v1/check/under-replicated:
     get:
       summary: which groups have fewer voters in sync than are wanted
+      x-permission: cluster-admin
       responses:
         "200":
           description: OK
@@ -786,6 +815,7 @@ paths:
   /v1/status:
     get:
       summary: a summary of this node
+      x-permission: cluster-admin
       responses:
         "200":
           description: OK
@@ -802,6 +832,7 @@ paths:
   /v1/openapi.yaml:
     get:
       summary: this description
+      x-permission: any-key
       responses:
         "200":
           description: OK
@@ -818,6 +849,7 @@ paths:
   /livez:
     get:
       summary: whether the node should be restarted
+      x-permission: cluster-admin
       parameters:
       - name: verbose
         in: query
@@ -852,6 +884,7 @@ paths:
   /readyz:
     get:
       summary: whether the node takes traffic
+      x-permission: cluster-admin
       parameters:
       - name: verbose
         in: query
@@ -886,6 +919,7 @@ paths:
   /metrics:
     get:
       summary: Prometheus text
+      x-permission: cluster-admin
       parameters:
       - name: queues
         in: query
@@ -908,6 +942,7 @@ paths:
   /metrics/queues:
     get:
       summary: Prometheus text of each queue
+      x-permission: cluster-admin
       responses:
         "200":
           description: OK
@@ -924,6 +959,7 @@ paths:
   /version:
     get:
       summary: the node's build
+      x-permission: any-key
       responses:
         "200":
           description: OK
@@ -940,6 +976,7 @@ paths:
   /:
     get:
       summary: the status page
+      x-permission: cluster-admin
       responses:
         "200":
           description: OK
@@ -956,6 +993,7 @@ paths:
   /page.css:
     get:
       summary: the status page
+      x-permission: cluster-admin
       responses:
         "200":
           description: OK
@@ -972,6 +1010,7 @@ paths:
   /page.js:
     get:
       summary: the status page
+      x-permission: cluster-admin
       responses:
         "200":
           description: OK
@@ -2671,3 +2710,7 @@ components:
       required:
       - node
       - why
+  securitySchemes:
+    key:
+      type: mutualTLS
+      description: The client's key, on the api port. It needs the x-permission of the operation.

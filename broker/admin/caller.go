@@ -1,0 +1,116 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+	"sync"
+
+	"weida/broker/endpoint"
+	"weida/broker/internal/access"
+	"weida/broker/wire"
+)
+
+// Keys finds the holder of a key. Its methods are those of a node's access table.
+type Keys interface {
+	// Lookup returns the principal of a key, or false if the key is unknown. It never waits.
+	Lookup(endpoint.Fingerprint) (access.Principal, bool)
+	// Resolve is Lookup, but may wait for a client that was added through another node.
+	Resolve(context.Context, endpoint.Fingerprint) (access.Principal, bool)
+	// Changed returns a channel that is closed at the next change.
+	Changed() <-chan struct{}
+}
+
+// These limits keep connections, watches and slots for mutations free for admins.
+const (
+	resolvesMax       = 16 // requests with an unknown key that wait for the registry
+	keyRequestsMax    = 64 // concurrent requests of one key without the role admin
+	clientRequestsMax = 96 // concurrent requests of all such keys
+	clientWatchesMax  = 48 // such keys get no watch while this many are open
+)
+
+// caller is the sender of a request. The zero value is nobody.
+type caller struct {
+	who  access.Principal // as of the start of the request; it has only a key if that key is unknown
+	keys Keys             // nil unless a known key sent the request
+}
+
+// principal returns the caller's current rights, or a *refusal if its key has been revoked.
+func (c caller) principal() (access.Principal, error) {
+	if c.keys == nil {
+		return c.who, nil
+	}
+	who, ok := c.keys.Lookup(c.who.Key)
+	if !ok {
+		return access.Principal{}, unknownKey(c.who.Key)
+	}
+	return who, nil
+}
+
+// may returns a *refusal unless the caller has a permission now.
+func (c caller) may(n need, queue string) error {
+	who, err := c.principal()
+	if err != nil {
+		return err
+	}
+	return n.check(who, queue)
+}
+
+func unknownKey(key endpoint.Fingerprint) *refusal {
+	return notAllowed("the key %v is not known here: it was never added, or it was revoked or rotated", key)
+}
+
+// identify returns the holder of the key that a request's TLS connection has proved.
+func (h *handler) identify(r *http.Request, keys Keys) (caller, error) {
+	key, ok := endpoint.PeerKey(r.TLS)
+	if !ok {
+		return caller{}, notAllowed("no key was shown: use a context file, or send its key as a TLS client certificate")
+	}
+	who, ok := keys.Lookup(key)
+	if !ok {
+		select {
+		case h.resolving <- struct{}{}:
+			who, ok = keys.Resolve(r.Context(), key)
+			<-h.resolving
+		default:
+		}
+	}
+	if !ok {
+		return caller{who: access.Principal{Key: key}}, unknownKey(key)
+	}
+	return caller{who: who, keys: keys}, nil
+}
+
+// clientRequests counts the requests in progress of keys without the role admin.
+type clientRequests struct {
+	mu    sync.Mutex
+	byKey map[endpoint.Fingerprint]int // guarded by mu
+	total int                          // guarded by mu
+}
+
+// begin counts a request, or refuses it. The caller must call end unless there is an error.
+func (q *clientRequests) begin(r *http.Request, key endpoint.Fingerprint) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.byKey[key] >= keyRequestsMax || q.total >= clientRequestsMax {
+		code := wire.NotCommitted
+		if reads(r) {
+			code = wire.Overloaded
+		}
+		return refuse(http.StatusServiceUnavailable, code, "too many requests of clients are under way")
+	}
+	if q.byKey == nil {
+		q.byKey = make(map[endpoint.Fingerprint]int)
+	}
+	q.byKey[key]++
+	q.total++
+	return nil
+}
+
+func (q *clientRequests) end(key endpoint.Fingerprint) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.total--
+	if q.byKey[key]--; q.byKey[key] == 0 {
+		delete(q.byKey, key)
+	}
+}

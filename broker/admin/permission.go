@@ -1,0 +1,88 @@
+package admin
+
+import (
+	"net/http"
+	"slices"
+
+	"weida/broker/control"
+	"weida/broker/internal/access"
+	"weida/broker/wire"
+)
+
+// need is the permission that a route requires.
+type need int
+
+const (
+	clusterAdmin need = iota // the role admin; a route that declares nothing needs it
+	queueAdmin               // admin on the queue that the request names
+	queueUser                // publish, consume or admin on the queue in the path
+	anyKey                   // any key that the node knows
+)
+
+// String returns the name of the permission in the OpenAPI description.
+func (n need) String() string {
+	return [...]string{"cluster-admin", "queue-admin", "queue-user", "any-key"}[n]
+}
+
+// check returns a *refusal unless who has the permission. The queue is "" while its name is not known. The result never
+// depends on which resources exist.
+func (n need) check(who access.Principal, queue string) error {
+	lacks := "the role admin"
+	switch {
+	case who.IsAdmin() || n == anyKey:
+		return nil
+	case n == queueUser:
+		if mayUse(who, queue) {
+			return nil
+		}
+		lacks = "a permission on the queue " + quoted(queue)
+	case n == queueAdmin && queue == "":
+		if len(who.Permissions.Admin) > 0 {
+			return nil
+		}
+		lacks = "the permission admin on the queue"
+	case n == queueAdmin:
+		if who.May(access.Admin, queue) {
+			return nil
+		}
+		lacks = "the permission admin on the queue " + quoted(queue)
+	}
+	return notAllowed("this request needs %s, which %v does not have", lacks, who)
+}
+
+func notAllowed(format string, args ...any) *refusal {
+	return refuse(http.StatusForbidden, wire.NotAllowed, format, args...)
+}
+
+func mayUse(who access.Principal, queue string) bool {
+	return who.May(access.Publish, queue) || who.May(access.Consume, queue) || who.May(access.Admin, queue)
+}
+
+// mayChange returns a *refusal unless the caller may make a mutation now.
+func (c *call) mayChange(m control.Mutation) error {
+	who, err := c.caller.principal()
+	if err != nil {
+		return err
+	}
+	if m.Kind == control.KindQueue {
+		return queueAdmin.check(who, m.Name)
+	}
+	return clusterAdmin.check(who, "")
+}
+
+// visible returns the registry without the queues that the caller may not use.
+func (c *call) visible(reg Registry) (Registry, error) {
+	who, err := c.caller.principal()
+	if err == nil && !who.IsAdmin() {
+		reg.Queues = slices.DeleteFunc(slices.Clone(reg.Queues), func(q control.Queue) bool {
+			return !mayUse(who, q.Metadata.Name)
+		})
+	}
+	return reg, err
+}
+
+// maySee reports whether a watch may show a change to who.
+func maySee(who access.Principal, c Change) bool {
+	q, isQueue := c.Object.(*control.Queue)
+	return who.IsAdmin() || isQueue && mayUse(who, q.Metadata.Name)
+}
