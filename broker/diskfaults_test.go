@@ -23,8 +23,9 @@ import (
 	"weida/fsync/memfs"
 )
 
-// haltInside makes the flush of what demo has written so far fail while what send sends is being written:
-// the group turns read-only between the entry's writing and its application.
+// haltInside makes a flush of demo fail while the entry from send is being written. The group turns read-only between
+// the writing of that entry and its application. If an earlier entry may be unflushed, before must wait until its own
+// entry is applied: the flush that blocks may be the earlier one's.
 func (r *rig) haltInside(files *faultfs.FS, before, send func()) {
 	r.t.Helper()
 	segments := filepath.Join(r.groupDir("demo"), "*.seg")
@@ -102,9 +103,11 @@ func TestHaltBeforeASettleIsApplied(t *testing.T) {
 	c := r.consumer("s", 10)
 	d := c.get(0, 1, "x")
 	r.haltInside(files,
-		func() { p.send(&wire.Publish{Seq: 2, Low: 1, Body: []byte("y")}) },
+		func() {
+			p.send(&wire.Publish{Seq: 2, Low: 1, Body: []byte("y")})
+			c.get(1, 1, "y")
+		},
 		func() { c.send(&wire.Settle{Offset: d.Offset, Attempt: d.Attempt, Term: d.Term, Verb: wire.Accept}) })
-	c.get(1, 1, "y")
 	if f := frame[*wire.Settled](c); f.Offset != 0 || f.Code != wire.StoreFailed {
 		t.Errorf("%+v", f)
 	}
