@@ -63,7 +63,8 @@ func (e *KeyError) Error() string {
 const keyFileMax = 16 << 10
 
 // LoadOrCreateIdentity reads dir/name.key and dir/name.crt, or creates both durably if there is no key.
-// A key that others can read is refused. Both files may be symbolic links, as in a mounted Kubernetes secret.
+// A key that users other than its owner and group can read is refused. Both files may be symbolic links, as in a
+// mounted Kubernetes secret.
 func LoadOrCreateIdentity(files fsync.FS, dir, name string) (*Identity, error) {
 	keyName := filepath.Join(dir, name+".key")
 	keyPath, err := input.FollowLink(keyName)
@@ -89,13 +90,14 @@ func LoadOrCreateIdentity(files fsync.FS, dir, name string) (*Identity, error) {
 	return loadCertificate(files, dir, name, key, keyPath == keyName)
 }
 
-// checkPrivate refuses a key file that group or others may read.
+// checkPrivate refuses a key file that is open to every user. Its group may have access, because that is how a service
+// reads a key that root owns, and how a Kubernetes pod gets its volumes.
 func checkPrivate(path string) error {
 	mode, err := fsync.Mode(path)
 	if err != nil {
 		return err
 	}
-	if mode = mode.Perm(); mode&0o077 != 0 {
+	if mode = mode.Perm(); mode&0o007 != 0 {
 		return &KeyError{path, fmt.Sprintf("the private key is open to others (mode %#o); "+
 			"if nobody else can have read it: chmod 600 it", mode)}
 	}

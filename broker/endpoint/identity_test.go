@@ -83,8 +83,8 @@ func TestKeysThatAreRefused(t *testing.T) {
 		spoil            func(dir string) error
 	}{
 		{"readable by all", "n.key", "0644", func(dir string) error { return os.Chmod(filepath.Join(dir, "n.key"), 0o644) }},
-		{"readable by group", "n.key", "0640", func(dir string) error {
-			return os.Chmod(filepath.Join(dir, "n.key"), 0o640)
+		{"writable by all", "n.key", "0602", func(dir string) error {
+			return os.Chmod(filepath.Join(dir, "n.key"), 0o602)
 		}},
 		{"empty key", "n.key", "no PEM block", write("n.key", nil)},
 		{

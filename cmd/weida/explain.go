@@ -1,19 +1,14 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
-	"os"
-	"runtime/debug"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"weida/broker/admin"
 	"weida/broker/wire"
 	"weida/internal/spelling"
-	"weida/segment"
 )
 
 func newExplain() *cobra.Command {
@@ -54,41 +49,6 @@ func lookup(s string) (wire.Info, bool) {
 		}
 	}
 	return wire.Info{}, false
-}
-
-func newVersion() *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "version", Short: "print version, commit and format version",
-		Example: "  weida version -o json",
-		Args:    cobra.NoArgs,
-	}
-	output := outputFlag(cmd)
-	cmd.RunE = func(*cobra.Command, []string) error {
-		asJSON, err := output()
-		if err != nil {
-			return err
-		}
-		v := buildVersion()
-		if asJSON {
-			return json.NewEncoder(os.Stdout).Encode(v)
-		}
-		fmt.Printf("weida %s, commit %s, %s, store format %d\n", v.Version, v.Commit, v.Go, v.StoreFormat)
-		return nil
-	}
-	return cmd
-}
-
-func buildVersion() admin.Version {
-	v := admin.Version{Version: "devel", Commit: "unknown", StoreFormat: segment.VersionMedium}
-	if b, ok := debug.ReadBuildInfo(); ok {
-		v.Version, v.Go = b.Main.Version, b.GoVersion
-		for _, s := range b.Settings {
-			if s.Key == "vcs.revision" {
-				v.Commit = s.Value
-			}
-		}
-	}
-	return v
 }
 
 // nearestCode returns the code name closest to word, or "".

@@ -104,6 +104,7 @@ func newRoot() *cobra.Command {
 	root.AddCommand(dev, serve, newApply(), newCreate(), newGet(), newDescribe(), newDelete(), newPub(),
 		newSub(), newPeek(), newPurge(), newDiff(), newStatus(), newCheck(), newQuorum(), newNode(),
 		newUnsubscribe(), newRetire(), newKey(), newLog(), newDoctor(), newExplain(), newVersion())
+	addVersionFlag(root)
 	usageOnBadArgs(root)
 	decimalFlags(root)
 	return root

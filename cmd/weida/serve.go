@@ -38,6 +38,8 @@ func newServe() *cobra.Command {
 		}
 		con := openConsole(cmd)
 		defer con.close()
+		manager := startService(ctx, con.err)
+		defer manager.close()
 		return serve(ctx, *config, func(n *broker.Node, f *nodeFile) error {
 			fmt.Fprintf(con.out, "weida %s is ready at %v, key %v\n", f.Name, n.Addr(), n.Fingerprint())
 			if a := n.AdminAddr(); a != nil {
@@ -49,6 +51,7 @@ func newServe() *cobra.Command {
 			if a := n.MonitorAddr(); a != nil {
 				fmt.Fprintf(con.out, "monitor   http://%v/metrics\n", a)
 			}
+			manager.notify("READY=1")
 			return nil
 		})
 	}
@@ -91,6 +94,7 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 	defer broker.TuneCollector()()
 	log, closeLog := openNodeLog()
 	defer closeLog()
+	defer followMemoryLimit(log, ownMemoryLimit, memoryLimitEvery)()
 	n, err := broker.Open(broker.Config{
 		Dir: data, Listen: f.Listen, Trust: trust, MessageMax: f.MessageMax, Keep: []string{"pid"},
 		Name: f.Name, Admin: f.Admin, Version: buildVersion(), Seeds: f.cluster(), Number: raftstore.NodeID(f.Number),

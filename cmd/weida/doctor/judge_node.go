@@ -52,21 +52,24 @@ func permissions(a *Access) Check {
 	switch {
 	case a.Why != "":
 		return skipped(a.Why)
-	case a.KeyMode&0o077 != 0:
+	case a.KeyMode&0o007 != 0:
 		return fail("chmod 600 node.key; if someone may have read it, move it away so that the node creates a new key, "+
 			"and give the new fingerprint to all nodes and clients",
 			"others can read the private key (mode %04o), so the node does not start with it", a.KeyMode)
-	case a.FileMode&0o022 != 0:
+	case a.FileMode&0o002 != 0:
 		return fail("chmod 644 the node file", "others can write the node file (mode %04o), and so decide whom the node "+
 			"trusts",
 			a.FileMode)
 	case !a.There:
 		return skipped("there is no data directory yet; the node creates it with mode 0700")
-	case a.Mode&0o022 != 0:
+	case a.Mode&0o002 != 0:
 		return fail("chmod 700 the data directory", "others can write to the data directory (mode %04o)", a.Mode)
-	case a.Mode&0o055 != 0:
+	case a.Mode&0o005 != 0:
 		return warn("chmod 700 the data directory", "others can read the data directory (mode %04o); its files are not "+
 			"encrypted, and each has mode 0600", a.Mode)
+	case (a.Mode|a.FileMode)&0o020 != 0 || a.Mode&0o050 != 0:
+		return warn("keep other users out of that group, or remove the group's access with chmod",
+			"a group has access: data directory %04o, key %04o, node file %04o", a.Mode, a.KeyMode, a.FileMode)
 	}
 	return ok("data directory %04o, key %04o", a.Mode, a.KeyMode)
 }

@@ -144,6 +144,7 @@ var badNodes = []badRow{
 	{"permissions", func(f *Facts) { f.Access.KeyMode = 0o644 }, Fail, "read the private key"},
 	{"permissions", func(f *Facts) { f.Access.FileMode = 0o666 }, Fail, "whom the node trusts"},
 	{"permissions", func(f *Facts) { f.Access.Mode = 0o777 }, Fail, "write to the data directory"},
+	{"permissions", func(f *Facts) { f.Access.Mode, f.Access.KeyMode = 0o770, 0o660 }, Warn, "a group has access"},
 	{"permissions", func(f *Facts) { f.Access.Mode = 0o755 }, Warn, "not encrypted"},
 	{"permissions", func(f *Facts) { f.Access.There = false }, Skipped, "no data directory yet"},
 	{"permissions", func(f *Facts) { f.Access.Why = "no" }, Skipped, "no"},

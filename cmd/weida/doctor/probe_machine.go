@@ -6,13 +6,13 @@ import (
 	"math"
 	"net"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"weida/cmd/weida/internal/cgroup"
 	"weida/fsync"
 )
 
@@ -79,7 +79,7 @@ func probeMemory(pid int) Memory {
 	if err != nil {
 		return m // no control groups, no limit
 	}
-	m.Limit = groupLimit("/sys/fs/cgroup", string(groups))
+	m.Limit = cgroup.MemoryLimit(cgroup.Root, string(groups))
 	return m
 }
 
@@ -92,37 +92,6 @@ func parseMemory(text string) uint64 {
 		}
 	}
 	return 0
-}
-
-// groupLimit is the smallest limit of memory on the way from a control group to the root, 0 if there is none. text is
-// that of /proc/PID/cgroup; root is where the hierarchies are mounted.
-func groupLimit(root, text string) (limit uint64) {
-	for l := range strings.Lines(text) {
-		parts := strings.SplitN(strings.TrimSpace(l), ":", 3)
-		if len(parts) < 3 {
-			continue
-		}
-		var bases []string
-		file := "memory.max"
-		switch {
-		case parts[0] == "0":
-			bases = []string{root, filepath.Join(root, "unified")}
-		case parts[1] == "memory":
-			bases, file = []string{filepath.Join(root, "memory")}, "memory.limit_in_bytes"
-		}
-		for _, base := range bases {
-			for at := filepath.Clean("/" + parts[2]); ; at = filepath.Dir(at) {
-				n, err := strconv.ParseUint(line(filepath.Join(base, at, file)), 10, 64) // "max" is none
-				if err == nil && n < math.MaxInt64/2 && (limit == 0 || n < limit) {
-					limit = n
-				}
-				if at == "/" {
-					break
-				}
-			}
-		}
-	}
-	return limit
 }
 
 // udpWanted is how large quic-go wants a socket's buffers to be, in bytes, as the kernel counts them.

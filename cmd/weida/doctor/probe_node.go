@@ -60,6 +60,9 @@ func probeAccess(data, config string, pid int) Access {
 		return Access{Why: err.Error()}
 	}
 	a.There, a.Owner, a.Mode = true, ownerOf(info), uint32(info.Mode().Perm())
+	if lock, err := os.Stat(filepath.Join(data, "LOCK")); err == nil && a.Owner == 0 && a.Mode&0o020 != 0 {
+		a.Owner = ownerOf(lock) // root owns the volume, and the node writes to it through its group
+	}
 	if mode, err := fsync.Mode(filepath.Join(data, "node.key")); err == nil {
 		a.KeyMode = uint32(mode.Perm())
 	}
@@ -74,7 +77,7 @@ func probeAccess(data, config string, pid int) Access {
 		if seen++; seen > ownedMax {
 			return errOwned
 		}
-		if info, err := d.Info(); err == nil && ownerOf(info) != a.Owner && d.Name() != "lost+found" {
+		if info, err := d.Info(); err == nil && ownerOf(info) != a.Owner && path != data && d.Name() != "lost+found" {
 			if a.Foreign++; a.Foreign == 1 {
 				a.Example = path
 			}

@@ -46,30 +46,6 @@ func TestParseLimit(t *testing.T) {
 }
 
 // TestGroupLimit: the smallest limit on the way up counts, in either version of control groups.
-func TestGroupLimit(t *testing.T) {
-	root := t.TempDir()
-	put := func(name, text string) {
-		if err := os.MkdirAll(filepath.Dir(filepath.Join(root, name)), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(filepath.Join(root, name), []byte(text+"\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	put("a/memory.max", "2147483648")
-	put("a/b/memory.max", "max")
-	put("memory/x/memory.limit_in_bytes", "1073741824")
-	put("memory/memory.limit_in_bytes", "9223372036854771712")
-	for text, want := range map[string]uint64{
-		"0::/a/b\n": 2 << 30, "0::/\n": 0, "0::/c\n": 0, "4:memory:/x/y\n": 1 << 30, "4:memory:/\n": 0,
-		"3:cpu:/x\n4:memory:/x\n0::/a\n": 1 << 30, "nonsense": 0, "": 0,
-	} {
-		if got := groupLimit(root, text); got != want {
-			t.Errorf("%q: %d, want %d", text, got, want)
-		}
-	}
-}
-
 // TestDevices walks a made sysfs: a logical volume on a partition of a drive that says what the kernel does not.
 func TestDevices(t *testing.T) {
 	sys := t.TempDir()

@@ -1,0 +1,80 @@
+package main
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"weida/broker/admin"
+	"weida/segment"
+)
+
+// nextRelease is the version that this source leads to. packaging/build reads this line.
+const nextRelease = "0.1.0"
+
+// packaging/build sets these with the linker's flag -X.
+var stampedVersion, stampedCommit string
+
+func newVersion() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "version", Short: "print version, commit and format version",
+		Example: "  weida version -o json",
+		Args:    cobra.NoArgs,
+	}
+	output := outputFlag(cmd)
+	cmd.RunE = func(*cobra.Command, []string) error {
+		asJSON, err := output()
+		if err != nil {
+			return err
+		}
+		v := buildVersion()
+		if asJSON {
+			return json.NewEncoder(os.Stdout).Encode(v)
+		}
+		fmt.Printf("weida %s, commit %s, %s, store format %d\n", v.Version, v.Commit, v.Go, v.StoreFormat)
+		return nil
+	}
+	return cmd
+}
+
+// addVersionFlag adds --version to the root command. Cobra's own flag would also take -v.
+func addVersionFlag(root *cobra.Command) {
+	root.Version = buildVersion().Version
+	root.Flags().Bool("version", false, "print the version")
+}
+
+// buildVersion returns the version that the package build stamped, or else the one that the go command recorded.
+func buildVersion() admin.Version {
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		info = new(debug.BuildInfo)
+	}
+	version, commit := recordedVersion(info)
+	return admin.Version{
+		Version: cmp.Or(stampedVersion, version), Commit: cmp.Or(stampedCommit, commit, "unknown"),
+		Go: runtime.Version(), StoreFormat: segment.VersionMedium,
+	}
+}
+
+// recordedVersion returns the module's version and commit. The go command records no version for `go run` or outside
+// a repository, and v0.0.0 with a suffix before the first tag. Such a build is a development build of nextRelease.
+func recordedVersion(info *debug.BuildInfo) (version, commit string) {
+	for _, s := range info.Settings {
+		if s.Key == "vcs.revision" {
+			commit = s.Value
+		}
+	}
+	if v, ok := strings.CutPrefix(info.Main.Version, "v"); ok && !strings.HasPrefix(v, "0.0.0-") {
+		return v, commit
+	}
+	if commit == "" {
+		return nextRelease + "-dev", ""
+	}
+	return fmt.Sprintf("%s-dev+g%.7s", nextRelease, commit), commit
+}
