@@ -47,6 +47,9 @@ func (v *adminView) Try(m control.Mutation) control.Result {
 	if err := validate(&m, v.c.MessageMax); err != nil {
 		return control.Result{Err: err}
 	}
+	if err := checkClientKey(&m, v.c.Trust); err != nil {
+		return control.Result{Err: err}
+	}
 	return v.registry.Try(m)
 }
 
@@ -61,6 +64,9 @@ func (v *adminView) Mutate(ctx context.Context, m control.Mutation) (control.Res
 	if v.registry.Await(wait, func(s *control.State) bool { return len(s.Nodes()) > 0 }) != nil {
 		return control.Result{}, registry.NotCommitted("The nodes of this cluster have not found each other yet: a " +
 			"majority of them must be up for the cluster to start")
+	}
+	if err := v.admitClient(wait, &m); err != nil {
+		return control.Result{Err: err}, nil
 	}
 	res, err := v.commit(ctx, control.Command{Mutation: &m})
 	if k := res.Queue; err == nil && k != nil && k.Metadata.DeletionTimestamp != 0 {
@@ -84,6 +90,8 @@ func (v *adminView) commit(ctx context.Context, c control.Command) (control.Resu
 		version = res.Queue.Metadata.ResourceVersion
 	case res.Connector != nil:
 		version = res.Connector.Metadata.ResourceVersion
+	case res.Client != nil:
+		version = res.Client.Metadata.ResourceVersion
 	case res.Node != nil:
 		version = res.Node.Metadata.ResourceVersion
 	}
@@ -127,6 +135,8 @@ func (v *adminView) Changes(after uint64, most int) (page admin.Changes) {
 				change.Object = c.Queue
 			} else if c.Connector != nil {
 				change.Object = c.Connector
+			} else if c.Client != nil {
+				change.Object = c.Client
 			}
 			page.List = append(page.List, change)
 		}

@@ -74,6 +74,11 @@ func queueLimits() []LimitRow {
 			"the client asks again",
 		},
 		{"queues; connectors", fmt.Sprintf("%d; %d", control.QueuesMax, control.ConnectorsMax), code(wire.RegistryFull)},
+		{"clients", fmt.Sprint(control.ClientsMax), code(wire.RegistryFull)},
+		{
+			"permissions of a client", fmt.Sprintf("%d, with %s", control.PermissionsMax, size(control.PermissionBytesMax)),
+			code(wire.InvalidResource),
+		},
 		{"replicas of a queue", fmt.Sprintf("1, or 3 to %d", control.ReplicasMax), code(wire.InvalidResource)},
 		{
 			"nodes of a cluster; voters of the control group",

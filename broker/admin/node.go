@@ -70,6 +70,7 @@ type Registry struct {
 	Nodes      []control.Node
 	Queues     []control.Queue
 	Connectors []control.Connector
+	Clients    []control.Client
 	// ClusterVersion is the committed cluster version; 0 means 1.
 	ClusterVersion uint32
 }

@@ -148,7 +148,7 @@ func (s *schemas) content(kind string, v any) fields {
 
 // enums lists the values of the string types that have a fixed set.
 var enums = map[reflect.Type][]any{
-	reflect.TypeFor[control.Kind]():       {control.KindQueue, control.KindConnector, control.KindNode},
+	reflect.TypeFor[control.Kind]():       {control.KindQueue, control.KindConnector, control.KindClient, control.KindNode},
 	reflect.TypeFor[control.Phase]():      {control.Pending, control.Ready, control.Degraded, control.Deleting},
 	reflect.TypeFor[control.Durability](): {control.Flushed, control.Written},
 	reflect.TypeFor[GroupHealth]():        {Healthy, Changing, Degraded, Unknown, Unavailable},
@@ -266,7 +266,7 @@ func schemaName(t reflect.Type) string {
 	case t == reflect.TypeFor[requestMeta]():
 		return "RequestMetadata"
 	case t == reflect.TypeFor[control.Queue](), t == reflect.TypeFor[control.Connector](),
-		t == reflect.TypeFor[control.Node]():
+		t == reflect.TypeFor[control.Client](), t == reflect.TypeFor[control.Node]():
 		panic("bug: admin: " + name + " is answered bare")
 	case t.PkgPath() == reflect.TypeFor[control.Status]().PkgPath() && name == "Status":
 		return "ResourceStatus"

@@ -98,6 +98,8 @@ func TestOpenAPIFields(t *testing.T) {
 	for _, v := range []any{
 		Queue{},
 		Connector{},
+		List[Client]{},
+		ClientRequest{},
 		Member{},
 		List[Queue]{},
 		QueueRequest{},

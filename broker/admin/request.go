@@ -11,7 +11,7 @@ import (
 	"weida/broker/wire"
 )
 
-// request is what a client may send to make or change a resource. Spec is a control.QueueSpec or ConnectorSpec.
+// request is what a client may send to make or change a resource. Spec is the spec of its kind.
 type request[Spec any] struct {
 	Kind     control.Kind `json:"kind,omitempty"`
 	Metadata requestMeta  `json:"metadata"`
@@ -48,11 +48,16 @@ func decodeMutation(verb control.Verb, kind control.Kind, path *string, query *u
 	m = control.Mutation{Verb: verb, Kind: kind}
 	var meta requestMeta
 	var stated control.Kind
-	if kind == control.KindQueue {
+	switch kind {
+	case control.KindQueue:
 		var r request[control.QueueSpec]
 		err = unmarshal(body, &r)
 		m.Queue, meta, stated = r.Spec, r.Metadata, r.Kind
-	} else {
+	case control.KindClient:
+		var r ClientRequest
+		err = unmarshal(body, &r)
+		m.Client, meta, stated = r.Spec, r.Metadata, r.Kind
+	default:
 		var r request[control.ConnectorSpec]
 		err = unmarshal(body, &r)
 		m.Connector, meta, stated = r.Spec, r.Metadata, r.Kind
@@ -74,7 +79,7 @@ func decodeMutation(verb control.Verb, kind control.Kind, path *string, query *u
 		return m, wrongField("metadata.name", "%q is not the name in the path, %q", clip(meta.Name), clip(*path))
 	case path == nil && meta.Name == "":
 		return m, wrongField("metadata.name", "a name is missing")
-	case m.Queue == nil && m.Connector == nil:
+	case m.Queue == nil && m.Connector == nil && m.Client == nil:
 		return m, wrongField("spec", "a spec is missing; {} takes every default")
 	}
 	if m.Name = meta.Name; path != nil {

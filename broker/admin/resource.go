@@ -356,6 +356,8 @@ func (h *handler) result(res *control.Result, how answerOf) (view any, meta *con
 		return h.look(nil, Registry{}).queue(res.Queue, how), &res.Queue.Metadata
 	case res.Connector != nil:
 		return viewConnector(res.Connector, how), &res.Connector.Metadata
+	case res.Client != nil && !res.Removed:
+		return &Client{Client: *res.Client, Changed: how.changed, DryRun: how.dry}, &res.Client.Metadata
 	case res.Node != nil:
 		return &Member{Node: *res.Node, Changed: how.changed, DryRun: how.dry}, &res.Node.Metadata
 	}

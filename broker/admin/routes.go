@@ -73,6 +73,7 @@ func ok(v any) []answered { return []answered{{http.StatusOK, v, ""}} }
 func (h *handler) routesOf() []route {
 	list := append(h.resourceRoutes(queues, Queue{}, List[Queue]{}, QueueRequest{}),
 		h.resourceRoutes(connectors, Connector{}, List[Connector]{}, ConnectorRequest{})...)
+	list = append(list, h.resourceRoutes(clients, Client{}, List[Client]{}, ClientRequest{})...)
 	list = append(list, h.nodeRoutes()...)
 	list = append(list, h.clusterRoutes()...)
 	return append(list, h.plainRoutes()...)

@@ -12,6 +12,9 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 	if m.Kind == KindNode {
 		return s.mutateNode(m)
 	}
+	if m.Kind == KindClient {
+		return s.clients.mutate(s, m)
+	}
 	o := s.find(m.Kind, m.Name)
 	if err := s.admit(m, o); err != nil {
 		return o.result(false, err)
@@ -43,6 +46,9 @@ func (s *State) admit(m *Mutation, o object) *Error {
 		count, limit := len(s.queues), QueuesMax
 		if m.Kind == KindConnector {
 			count, limit = len(s.connectors), ConnectorsMax
+		}
+		if m.Kind == KindClient {
+			count, limit = len(s.clients.byName), ClientsMax
 		}
 		if count >= limit {
 			return refuse(TooMany, "the registry is at its limit of %d; delete one first", count)

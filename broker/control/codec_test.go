@@ -289,6 +289,7 @@ func TestSnapshotSurvives(t *testing.T) {
 		}
 		s.history, back.history = history{}, history{}
 		if d := cmp.Diff(s, back, cmp.AllowUnexported(State{}, nodeTable{}, retiredSet{}, named{}, history{}),
+			cmp.AllowUnexported(ClientTable{}),
 			emptyIsNil); d != "" {
 			t.Error(d)
 		}

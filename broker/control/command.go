@@ -80,10 +80,11 @@ const (
 	hasConnector
 	hasExpected
 	hasDrain
-	hasNode // since version 2
-	hasWant // since version 2
-	hasAll  = hasQueue | hasConnector | hasExpected | hasDrain | hasNode | hasWant
-	hasAll1 = hasAll &^ (hasNode | hasWant)
+	hasNode   // since version 2
+	hasWant   // since version 2
+	hasClient // since cluster version 4
+	hasAll    = hasAll1 | hasNode | hasWant | hasClient
+	hasAll1   = hasQueue | hasConnector | hasExpected | hasDrain
 )
 
 // rules returns the version whose validation rules apply to the command.
@@ -156,6 +157,7 @@ func (m *Mutation) append(b []byte) []byte {
 	has := byte(0)
 	for i, set := range []bool{
 		m.Queue != nil, m.Connector != nil, m.Expected != nil, m.Drain != nil, m.Node != nil, len(m.Want) > 0,
+		m.Client != nil,
 	} {
 		if set {
 			has |= 1 << i
@@ -181,6 +183,9 @@ func (m *Mutation) append(b []byte) []byte {
 	}
 	if len(m.Want) > 0 {
 		b = appendSpots(b, m.Want)
+	}
+	if m.Client != nil {
+		b = m.Client.append(b)
 	}
 	return b
 }
@@ -282,6 +287,9 @@ func (d *decoder) mutation(rules int) *Mutation {
 		if m.Want = d.spots(); len(m.Want) == 0 {
 			d.fail("a placement has no nodes")
 		}
+	}
+	if has&hasClient != 0 {
+		m.Client = new(d.clientSpec())
 	}
 	return m
 }

@@ -26,6 +26,7 @@ type Change struct {
 	Queue     *Queue
 	Connector *Connector
 	Node      *Node
+	Client    *Client
 	// More says that the next change belongs to the same entry. A watch may resume from this version only after both.
 	More bool
 }

@@ -5,7 +5,7 @@ import "fmt"
 // Verb is what a mutation does.
 type Verb string
 
-// The verbs for queues and connectors.
+// The verbs for queues, connectors and clients.
 const (
 	// Apply creates the resource or changes its spec. The same spec again changes nothing.
 	Apply Verb = "apply"
@@ -34,6 +34,7 @@ type Mutation struct {
 	Queue     *QueueSpec     `json:"queue,omitempty"`     // of apply and create
 	Connector *ConnectorSpec `json:"connector,omitempty"` // of apply and create
 	Node      *NodeSpec      `json:"node,omitempty"`      // of add
+	Client    *ClientSpec    `json:"client,omitempty"`    // of apply and create
 	// Want is the initial placement of a new queue, set by the control leader with Prepare. If it is no longer valid when
 	// the entry is applied, it is ignored and a Place follows.
 	Want []Spot `json:"want,omitempty"`
@@ -51,6 +52,7 @@ type Result struct {
 	Queue     *Queue     // after the command, even if refused, or just before its removal; nil if there is none
 	Connector *Connector // likewise
 	Node      *Node      // likewise
+	Client    *Client    // likewise; a removed one has the version of the entry that removed it
 	Changed   bool       // false if there was nothing to do
 	Removed   bool       // this entry deleted the record
 	Err       *Error     // refused; then nothing changed

@@ -148,6 +148,9 @@ func (s *State) addNode(m *Mutation, o object) Result {
 	case o.meta == nil && same != nil:
 		return refuse(Exists, "the key %s belongs to node %q; each node needs its own key", m.Node.Fingerprint,
 			same.Metadata.Name)
+	case s.clients.withKey(m.Node.Fingerprint) != nil:
+		return refuse(Exists, "the key %s belongs to client %q; each node needs its own key", m.Node.Fingerprint,
+			s.clients.withKey(m.Node.Fingerprint).Metadata.Name)
 	case o.meta != nil && o.node.Spec.Fingerprint != m.Node.Fingerprint:
 		return refuse(Exists, "the name is taken by number %d with the key %s; use another, or remove that one first",
 			o.meta.UID, o.node.Spec.Fingerprint)

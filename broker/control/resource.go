@@ -14,6 +14,7 @@ type Kind string
 const (
 	KindQueue     Kind = "Queue"
 	KindConnector Kind = "Connector"
+	KindClient    Kind = "Client"
 	// KindNode is a member of the cluster. It has its own verbs.
 	KindNode Kind = "Node"
 	// KindCluster is not a resource. Commands use it to refer to the control group.

@@ -9,7 +9,8 @@ import (
 )
 
 // snapshotVersion is the first byte of every snapshot. Version 1 had neither nodes nor steps of placements, version 2
-// no nonces of nodes. Version 4 adds the cluster version, and is written only once that has been raised.
+// no nonces of nodes. Version 4 adds the cluster version, and is written only once that has been raised. From
+// cluster version 4 on it ends with the clients.
 const (
 	snapshotVersion         = 4
 	unraisedSnapshotVersion = 3
@@ -43,6 +44,9 @@ func (s *State) Snapshot() []byte {
 			b = appendReplica(binary.AppendUvarint(appendText(b, string(r.Kind)), uid), &r.Replica)
 		}
 	}
+	if s.ClusterVersion() >= OperationsVersion {
+		b = s.clients.append(b)
+	}
 	return b
 }
 
@@ -68,6 +72,9 @@ func Restore(b []byte) (*State, error) {
 	d.resources(s, b[0])
 	if b[0] >= 2 {
 		d.retired(s)
+	}
+	if s.ClusterVersion() >= OperationsVersion {
+		d.clients(s)
 	}
 	if err := d.end(); err != nil {
 		return nil, fmt.Errorf("control: snapshot: %w", err)

@@ -22,11 +22,12 @@ type State struct {
 	queues         map[string]*Queue
 	connectors     map[string]*Connector
 	nodes          nodeTable
+	clients        ClientTable
 	cluster        Cluster
 	retired        retiredSet
 
 	// These are derived, and not in snapshots.
-	names   map[uint64]named // every resource by uid
+	names   map[uint64]named // every queue, connector and node by uid
 	loads   loadTable
 	history history
 }

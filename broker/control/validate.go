@@ -69,11 +69,14 @@ func (m *Mutation) validate(rules int) *Error {
 	refuse := func(field, format string, args ...any) *Error {
 		return invalid(m.Kind, m.Name, field, format, args...)
 	}
+	if m.Client != nil && m.Kind != KindClient {
+		return refuse("spec", "only a client has a client's spec")
+	}
 	if m.Kind == KindNode && rules >= 2 {
 		return m.validateNode(refuse)
 	}
-	if m.Kind != KindQueue && m.Kind != KindConnector {
-		return refuse("kind", "kind %.40q is not known: use %s or %s", m.Kind, KindQueue, KindConnector)
+	if m.Kind != KindQueue && m.Kind != KindConnector && m.Kind != KindClient {
+		return refuse("kind", "kind %.40q is not known: use %s, %s or %s", m.Kind, KindClient, KindQueue, KindConnector)
 	}
 	if m.Verb != Apply && m.Verb != Create && m.Verb != Delete {
 		return refuse("verb", "verb %.40q is not known: use %s, %s or %s", m.Verb, Apply, Create, Delete)
@@ -86,6 +89,9 @@ func (m *Mutation) validate(rules int) *Error {
 	}
 	if m.At > math.MaxInt64-DrainMax.Milliseconds() {
 		return refuse("at", "the time %d of the request is too far ahead", m.At)
+	}
+	if m.Kind == KindClient {
+		return m.validateClient(refuse)
 	}
 	if m.Verb == Delete {
 		return m.validateDelete(refuse)

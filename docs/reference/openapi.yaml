@@ -432,6 +432,211 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+  /v1/clients:
+    get:
+      summary: list the resources by name, or watch them
+      parameters:
+      - name: limit
+        in: query
+        description: the most items to return
+        schema:
+          type: string
+      - name: after
+        in: query
+        description: return only names after this one
+        schema:
+          type: string
+      - name: local
+        in: query
+        description: 1 asks no other node, so live is set only for what this node serves
+        schema:
+          type: string
+      - name: watch
+        in: query
+        description: 1 streams every change after resourceVersion, as server-sent events
+        schema:
+          type: string
+      - name: resourceVersion
+        in: query
+        description: the version after which a watch begins
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ClientList"
+            text/event-stream:
+              schema:
+                $ref: "#/components/schemas/Event"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    post:
+      summary: create a resource; refused if the name is taken
+      parameters:
+      - name: expectedVersion
+        in: query
+        description: refuse unless the resource has this version; 0 means it must not exist
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/ClientRequest"
+      responses:
+        "201":
+          description: Created
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Client"
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Client"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/clients/{name}:
+    get:
+      summary: get a resource
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Client"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    put:
+      summary: create a resource or change its spec; the same spec again changes nothing
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: expectedVersion
+        in: query
+        description: refuse unless the resource has this version; 0 means it must not exist
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/ClientRequest"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Client"
+        "201":
+          description: Created
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Client"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    delete:
+      summary: request the deletion of a resource
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: expectedVersion
+        in: query
+        description: refuse unless the resource has this version; 0 means it must not exist
+        schema:
+          type: string
+      - name: drainDeadline
+        in: query
+        description: how long consumers may drain the queue; overrides the spec
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      responses:
+        "202":
+          description: Accepted
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Client"
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Gone"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /v1/nodes:
     get:
       summary: list the nodes by name, or watch them
@@ -1026,6 +1231,101 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
 components:
   schemas:
+    Client:
+      type: object
+      properties:
+        kind:
+          type: string
+          enum:
+          - Queue
+          - Connector
+          - Client
+          - Node
+        metadata:
+          $ref: "#/components/schemas/Metadata"
+        spec:
+          $ref: "#/components/schemas/ClientSpec"
+        status:
+          $ref: "#/components/schemas/ResourceStatus"
+        changed:
+          anyOf:
+          - type: boolean
+          - type: "null"
+        dryRun:
+          anyOf:
+          - type: boolean
+          - type: "null"
+      required:
+      - kind
+      - metadata
+      - spec
+      - status
+    ClientList:
+      type: object
+      properties:
+        kind:
+          type: string
+        resourceVersion:
+          type: integer
+          format: uint64
+        items:
+          type: array
+          items:
+            $ref: "#/components/schemas/Client"
+        next:
+          type: string
+      required:
+      - kind
+      - resourceVersion
+      - items
+    ClientRequest:
+      type: object
+      properties:
+        kind:
+          type: string
+          enum:
+          - Queue
+          - Connector
+          - Client
+          - Node
+        metadata:
+          $ref: "#/components/schemas/RequestMetadata"
+        spec:
+          anyOf:
+          - $ref: "#/components/schemas/ClientSpec"
+          - type: "null"
+        status:
+          description: set by the node; ignored in a request
+        live:
+          description: set by the node; ignored in a request
+        changed:
+          description: set by the node; ignored in a request
+        dryRun:
+          description: set by the node; ignored in a request
+      required:
+      - metadata
+    ClientSpec:
+      type: object
+      properties:
+        fingerprint:
+          type: string
+        role:
+          type: string
+        publish:
+          type: array
+          items:
+            type: string
+        consume:
+          type: array
+          items:
+            type: string
+        admin:
+          type: array
+          items:
+            type: string
+      required:
+      - fingerprint
+      - role
     ClusterStatus:
       type: object
       properties:
@@ -1099,6 +1399,7 @@ components:
           enum:
           - Queue
           - Connector
+          - Client
           - Node
         metadata:
           $ref: "#/components/schemas/Metadata"
@@ -1150,6 +1451,7 @@ components:
           enum:
           - Queue
           - Connector
+          - Client
           - Node
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
@@ -1514,6 +1816,7 @@ components:
           enum:
           - Queue
           - Connector
+          - Client
           - Node
         metadata:
           $ref: "#/components/schemas/Metadata"
@@ -1955,6 +2258,7 @@ components:
           enum:
           - Queue
           - Connector
+          - Client
           - Node
         metadata:
           $ref: "#/components/schemas/Metadata"
@@ -2022,6 +2326,7 @@ components:
           enum:
           - Queue
           - Connector
+          - Client
           - Node
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
@@ -2161,6 +2466,7 @@ components:
           enum:
           - Queue
           - Connector
+          - Client
           - Node
         metadata:
           $ref: "#/components/schemas/Metadata"
@@ -2228,6 +2534,7 @@ components:
           enum:
           - Queue
           - Connector
+          - Client
           - Node
         metadata:
           $ref: "#/components/schemas/RequestMetadata"

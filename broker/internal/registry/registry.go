@@ -1,4 +1,4 @@
-// Package registry owns a node's copy of the registry: the committed nodes, queues and connectors of the cluster.
+// Package registry owns a node's copy of the registry: the committed nodes, queues, connectors and clients of the cluster.
 //
 // [Registry] is the state machine of the control group. It applies the control log to a [control.State], proposes
 // commands (through the leader, if that is another node), and drives the node's [control.Reconciler].
@@ -56,6 +56,8 @@ type Registry struct {
 	observed   uint64          // the version of state that observe saw last
 	copied     admin.Registry  // cache of Copy
 	halted     error
+
+	copiedClients uint64 // the version of the clients in copied
 }
 
 // Leadership says who leads the control group.
@@ -392,9 +394,13 @@ func (r *Registry) Copy() admin.Registry {
 	if r.copied.Version != r.state.Version() {
 		nodes := r.state.Nodes()
 		slices.SortFunc(nodes, func(a, b control.Node) int { return cmp.Compare(a.Metadata.Name, b.Metadata.Name) })
+		clients := r.copied.Clients
+		if t := control.ClientsOf(r.state); t.Version() != r.copiedClients {
+			clients, r.copiedClients = t.List(), t.Version()
+		}
 		r.copied = admin.Registry{
 			Version: r.state.Version(), Nodes: nodes, Queues: r.state.Queues(),
-			Connectors: r.state.Connectors(), ClusterVersion: r.state.ClusterVersion(),
+			Connectors: r.state.Connectors(), Clients: clients, ClusterVersion: r.state.ClusterVersion(),
 		}
 	}
 	return r.copied

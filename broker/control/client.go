@@ -1,0 +1,163 @@
+package control
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Bounds of clients (docs/reference/limits.md).
+const (
+	ClientsMax         = 10_000
+	ClientNameMax      = 128     // bytes
+	PermissionsMax     = 256     // entries of one client's three lists together
+	PermissionBytesMax = 8 << 10 // bytes of these entries
+)
+
+// The roles of a client.
+const (
+	ClientRole = "client" // has the permissions that its spec lists
+	AdminRole  = "admin"  // has all permissions, and administers the cluster
+)
+
+// ClientSpec is a client's key and its rights. An entry of a list is a queue's name, or a prefix followed by "*".
+type ClientSpec struct {
+	// Fingerprint identifies the key. A change of an existing client that omits it keeps the current key.
+	Fingerprint string   `json:"fingerprint"`
+	Role        string   `json:"role"` // ClientRole if empty
+	Publish     []string `json:"publish,omitempty"`
+	Consume     []string `json:"consume,omitempty"`
+	Admin       []string `json:"admin,omitempty"`
+}
+
+// Client is one client as the registry knows it. No reconciler works on it, so it is ready as soon as it is committed,
+// and its deletion is a single entry.
+type Client struct {
+	Kind     Kind       `json:"kind"`
+	Metadata Metadata   `json:"metadata"`
+	Spec     ClientSpec `json:"spec"`
+	Status   Status     `json:"status"`
+}
+
+func newClient(m Metadata, spec ClientSpec) *Client {
+	return &Client{Kind: KindClient, Metadata: m, Spec: spec, Status: Status{ObservedGeneration: m.Generation, Phase: Ready}}
+}
+
+// clone returns a deep copy, or nil if c is nil.
+func (c *Client) clone() *Client {
+	if c == nil {
+		return nil
+	}
+	return newClient(c.Metadata, c.Spec.WithDefaults())
+}
+
+// WithDefaults returns a copy of the spec as it is stored.
+func (s ClientSpec) WithDefaults() ClientSpec {
+	if s.Role == "" {
+		s.Role = ClientRole
+	}
+	s.Fingerprint = strings.ToLower(s.Fingerprint) // so that a key has one spelling
+	s.Publish, s.Consume, s.Admin = cloneList(s.Publish), cloneList(s.Consume), cloneList(s.Admin)
+	return s
+}
+
+// Equal reports whether two specs are the same once their defaults are filled in.
+func (s ClientSpec) Equal(other ClientSpec) bool {
+	s, other = s.WithDefaults(), other.WithDefaults()
+	return slices.Equal(s.append(nil), other.append(nil))
+}
+
+// validateClient is Mutation.validate for a client, apart from the checks that all resources share.
+func (m *Mutation) validateClient(refuse func(string, string, ...any) *Error) *Error {
+	switch {
+	case m.Drain != nil:
+		return refuse("drain", "a client is deleted at once, so it takes no drain deadline")
+	case m.Queue != nil || m.Connector != nil || m.Node != nil || (m.Client == nil) != (m.Verb == Delete):
+		return refuse("spec", "a change of a client carries a client's spec, and its deletion carries none")
+	case m.Verb == Delete:
+		return nil
+	}
+	return ValidateClient(m.Name, *m.Client)
+}
+
+// ValidateClient returns an error for the first invalid field of a client, or nil. It accepts an empty fingerprint.
+func ValidateClient(name string, s ClientSpec) *Error {
+	s = s.WithDefaults()
+	refuse := func(field, format string, args ...any) *Error {
+		return invalid(KindClient, name, field, field+" "+format, args...)
+	}
+	if why := clientNameFlaw(name); why != "" {
+		return refuse("metadata.name", "%s", why)
+	}
+	if why := flaw(s.Fingerprint, 0, memberMax); why != "" {
+		return refuse("spec.fingerprint", "%s", why)
+	}
+	if s.Role != ClientRole && s.Role != AdminRole {
+		return refuse("spec.role", "%.40q is not known: use %s or %s", s.Role, ClientRole, AdminRole)
+	}
+	entries, bytes := 0, 0
+	for _, list := range []struct {
+		field    string
+		patterns []string
+	}{{"spec.publish", s.Publish}, {"spec.consume", s.Consume}, {"spec.admin", s.Admin}} {
+		if s.Role == AdminRole && len(list.patterns) > 0 {
+			return refuse(list.field, "would not limit the role %s, which has every permission: leave it out, or use "+
+				"the role %s", AdminRole, ClientRole)
+		}
+		for i, pattern := range list.patterns {
+			if why := patternFlaw(pattern); why != "" {
+				return refuse(fmt.Sprintf("%s[%d]", list.field, i), "%s", why)
+			}
+			if entries, bytes = entries+1, bytes+len(pattern); entries > PermissionsMax || bytes > PermissionBytesMax {
+				return refuse(list.field, "is too long: a client's lists may have %d entries and %d bytes together; "+
+					"use a prefix such as orders.*", PermissionsMax, PermissionBytesMax)
+			}
+		}
+	}
+	return nil
+}
+
+// clientNameFlaw returns what is wrong with a client's name, or "". A valid name is safe in a log and as a file name.
+func clientNameFlaw(name string) string {
+	if why := flaw(name, 1, ClientNameMax); why != "" {
+		return why
+	}
+	for i, r := range name {
+		alphanumeric := 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9'
+		if !alphanumeric && (i == 0 || !strings.ContainsRune("._-@", r)) {
+			return fmt.Sprintf("has the character %q: use ASCII letters and digits, and after the first also . _ - @", r)
+		}
+	}
+	return ""
+}
+
+func patternFlaw(pattern string) string {
+	if why := flaw(pattern, 1, NameMax); why != "" {
+		return why
+	}
+	if strings.Contains(strings.TrimSuffix(pattern, "*"), "*") {
+		return fmt.Sprintf("%.80q has a * before its end: write a queue's name, or a prefix followed by *", pattern)
+	}
+	return ""
+}
+
+func (s *ClientSpec) append(b []byte) []byte {
+	b = appendText(appendText(b, s.Fingerprint), s.Role)
+	for _, list := range [][]string{s.Publish, s.Consume, s.Admin} {
+		b = appendUints(b, uint64(len(list)))
+		for _, pattern := range list {
+			b = appendText(b, pattern)
+		}
+	}
+	return b
+}
+
+func (d *decoder) clientSpec() ClientSpec {
+	s := ClientSpec{Fingerprint: d.text(), Role: d.text()}
+	for _, list := range []*[]string{&s.Publish, &s.Consume, &s.Admin} {
+		for range d.count(1) {
+			*list = append(*list, d.text())
+		}
+	}
+	return s
+}

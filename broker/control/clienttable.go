@@ -1,0 +1,157 @@
+package control
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// ClientTable holds the clients of a registry. The zero value is empty.
+type ClientTable struct {
+	byName  map[string]*Client // a stored client is replaced, never changed
+	byKey   map[string]*Client
+	version uint64
+}
+
+// ClientsOf returns a registry's clients. The table changes with the state.
+func ClientsOf(s *State) *ClientTable { return &s.clients }
+
+// Version is a number that differs whenever the clients may differ. It is not part of the replicated state.
+func (t *ClientTable) Version() uint64 { return t.version }
+
+// List returns all clients in order of name. Their lists of permissions are shared and must not be changed.
+func (t *ClientTable) List() []Client {
+	list := make([]Client, 0, len(t.byName))
+	for _, name := range slices.Sorted(maps.Keys(t.byName)) {
+		list = append(list, *t.byName[name])
+	}
+	return list
+}
+
+// withKey returns the client that has a key, or nil.
+func (t *ClientTable) withKey(fingerprint string) *Client {
+	return t.byKey[strings.ToLower(fingerprint)]
+}
+
+func (t *ClientTable) put(c *Client) {
+	insert(&t.byName, c.Metadata.Name, c)
+	insert(&t.byKey, c.Spec.Fingerprint, c)
+}
+
+func (t *ClientTable) remove(c *Client) {
+	delete(t.byName, c.Metadata.Name)
+	delete(t.byKey, c.Spec.Fingerprint)
+}
+
+// mutate applies a valid mutation of a client. t is the table of s.
+func (t *ClientTable) mutate(s *State, m *Mutation) Result {
+	old := t.byName[m.Name]
+	if err := t.admit(s, m, old); err != nil {
+		return Result{Client: old.clone(), Err: err}
+	}
+	now, event := old, Deleted
+	if m.Verb != Delete {
+		spec := m.Client.WithDefaults()
+		meta := Metadata{Name: m.Name, UID: s.version, CreationTimestamp: m.At}
+		if event = Added; old != nil {
+			if spec.Fingerprint == "" {
+				spec.Fingerprint = old.Spec.Fingerprint
+			}
+			if spec.Equal(old.Spec) {
+				return Result{Client: old.clone()}
+			}
+			meta, event = old.Metadata, Modified
+		}
+		meta.Generation, meta.ResourceVersion = meta.Generation+1, s.version
+		now = newClient(meta, spec)
+	}
+	if old != nil {
+		t.remove(old)
+	}
+	t.version = s.version
+	s.history.add(Change{
+		Version: s.version, Event: event, Kind: KindClient, Name: m.Name, UID: now.Metadata.UID, Client: now,
+	})
+	res := Result{Client: now.clone(), Changed: true, Removed: event == Deleted}
+	if res.Removed {
+		res.Client.Metadata.ResourceVersion = s.version
+	} else {
+		t.put(now)
+	}
+	return res
+}
+
+// admit returns why a mutation is refused, or nil. old is the client of that name, or nil.
+func (t *ClientTable) admit(s *State, m *Mutation, old *Client) *Error {
+	refuse := func(r Reason, format string, args ...any) *Error {
+		return &Error{Reason: r, Kind: KindClient, Name: m.Name, Message: fmt.Sprintf(format, args...)}
+	}
+	if err := m.CheckVersion(s.ClusterVersion()); err != nil {
+		return err
+	}
+	var o object
+	if old != nil {
+		o.meta = &old.Metadata
+	}
+	if err := s.admit(m, o); err != nil || m.Verb == Delete {
+		return err
+	}
+	key := m.Client.Fingerprint
+	if key == "" && old == nil {
+		return invalid(KindClient, m.Name, "spec.fingerprint", "spec.fingerprint is missing, and a new client needs a "+
+			"key; `weida client add` makes one")
+	}
+	if other := t.withKey(key); other != nil && other != old {
+		return refuse(Exists, "the key %s belongs to client %q; each client needs its own key", key, other.Metadata.Name)
+	}
+	for _, n := range s.nodes.sorted() {
+		if strings.EqualFold(n.Spec.Fingerprint, key) {
+			return refuse(Exists, "the key %s belongs to node %q; a client needs its own key", key, n.Metadata.Name)
+		}
+	}
+	return nil
+}
+
+// CheckVersion returns why the mutation must not enter the log at a cluster version, or nil.
+func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
+	if m.Kind != KindClient && m.Client == nil || clusterVersion >= OperationsVersion {
+		return nil
+	}
+	return &Error{Reason: Unsafe, Kind: m.Kind, Name: m.Name, Message: fmt.Sprintf("clients need cluster version %d, "+
+		"and the cluster is at version %d; start every member with this build; `weida status` names the members that "+
+		"hold the version back", OperationsVersion, clusterVersion)}
+}
+
+// clientSizeMin is the fewest bytes that a client takes in a snapshot.
+const clientSizeMin = 7 + 5
+
+func (t *ClientTable) append(b []byte) []byte {
+	b = appendUints(b, uint64(len(t.byName)))
+	for _, c := range t.List() {
+		b = c.Spec.append(appendMetadata(b, &c.Metadata))
+	}
+	return b
+}
+
+// clients reads the clients of a snapshot.
+func (d *decoder) clients(s *State) {
+	s.clients.version = s.version
+	last := ""
+	for range d.count(clientSizeMin) {
+		c := newClient(d.metadata(), d.clientSpec())
+		if d.err != nil {
+			return
+		}
+		why := ""
+		switch key := c.Spec.Fingerprint; {
+		case key == "" || key != strings.ToLower(key) || s.clients.withKey(key) != nil:
+			why = "fingerprint is empty, not in lower case, or duplicate"
+		case c.Spec.Role != ClientRole && c.Spec.Role != AdminRole:
+			why = "unknown role"
+		}
+		d.check(s, KindClient, &c.Metadata, &c.Status, last, why)
+		s.clients.put(c)
+		last = c.Metadata.Name
+	}
+}
