@@ -32,7 +32,7 @@ var layerTable = []layer{
 		"go.etcd.io/raft/v3 google.golang.org/protobuf github.com/zeebo/xxh3", system,
 	},
 
-	{"internal/input", "internal/input", "go.yaml.in/yaml/v4", "net log syscall"},
+	{"internal/input", "internal/input", "go.yaml.in/yaml/v4", "net log"},
 	{"internal/spelling", "", "", system},
 	{"internal/asynclog", "internal/asynclog", "", "os net syscall"},
 

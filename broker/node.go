@@ -113,7 +113,7 @@ func (n *Node) sessionOptions() session.Options {
 		},
 	}
 	if n.cluster.Peers != nil {
-		o.Router = n.cluster.Peers
+		o.Router, o.Members = n.cluster.Peers, &n.cluster.Peers.Members
 	}
 	if !n.c.HurryLargeBodies {
 		o.InlineBodies = n.storage.host.InlineBodies

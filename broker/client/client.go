@@ -22,7 +22,10 @@ type Options struct {
 	// 7443. At most 8 resolved addresses are used.
 	Addrs    []string
 	Identity *endpoint.Identity // required
-	Trust    *endpoint.Trust    // the trusted nodes; the client follows no redirect to another node
+	Trust    *endpoint.Trust    // the trusted nodes; without Members, the client follows no redirect to another node
+	// Members, if not nil, makes the client learn the cluster's members from the nodes that it trusts. It then trusts
+	// their keys too and, unless Single is set, tries their addresses after Addrs. Connect sets it.
+	Members *Members
 	// Single makes the client use one node, which forwards streams to their queue's leader instead of redirecting.
 	Single bool
 	// Resolver looks up names. If nil, the system's resolver is used.
@@ -120,9 +123,13 @@ func Dial(ctx context.Context, o Options) (*Client, error) {
 		o: o, ctx: lifetime, cancel: end, links: make(map[endpoint.Fingerprint]*link), leaders: make(map[string]leaderHint),
 		dialLocks: make(map[endpoint.Fingerprint]chan struct{}), windows: channel.NewBudget(windowBudget),
 	}
-	if _, _, err := c.connect(ctx); err != nil {
+	l, _, err := c.connect(ctx)
+	if err != nil {
 		end()
 		return nil, err
+	}
+	if o.Members != nil {
+		c.startLearning(ctx, l)
 	}
 	return c, nil
 }

@@ -110,5 +110,5 @@ func (c ContextFile) Options(path string) (Options, error) {
 	if err != nil {
 		return Options{}, err
 	}
-	return Options{Addrs: c.Addresses, Identity: id, Trust: endpoint.NewTrust(roles)}, nil
+	return Options{Addrs: c.Addresses, Identity: id, Trust: endpoint.NewTrust(roles), Members: c.Members(path)}, nil
 }

@@ -31,6 +31,9 @@ type link struct {
 
 	noInstances atomic.Bool // the node does not know OPEN_INSTANCE
 
+	listed     context.Context // ends when the node has listed the members, or will not
+	markListed context.CancelFunc
+
 	mu      sync.Mutex
 	users   int  // guarded by mu; streams that have not ended
 	retired bool // guarded by mu; the link is retired and opens no more streams
@@ -96,7 +99,7 @@ func (c *Client) dialAny(ctx context.Context, addrs []string, each time.Duration
 	var errs []error
 	for k := range addrs {
 		turn := (from + k) % len(addrs)
-		l, err := c.dial(ctx, addrs[turn], c.o.Trust, each)
+		l, err := c.dial(ctx, addrs[turn], c.trust(), each)
 		if err == nil && c.setHome(l, turn) {
 			return l, nil
 		}
@@ -130,9 +133,9 @@ func (c *Client) connectAt(ctx context.Context, addrs []string, turn int, each t
 		}
 		return l, nil
 	}
-	l, err := c.dial(ctx, addrs[turn], c.o.Trust, each)
+	l, err := c.dial(ctx, addrs[turn], c.trust(), each)
 	if err != nil {
-		return nil, c.orClosed(err)
+		return nil, c.orClosed(c.otherKey(addrs[turn], err))
 	}
 	if !c.setHome(l, turn) {
 		return nil, ErrClosed
@@ -153,7 +156,7 @@ func (c *Client) connectNode(ctx context.Context, at nodeAt, each time.Duration)
 	trust := endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{at.node: endpoint.RoleNode})
 	l, err = c.dial(ctx, at.addr, trust, each)
 	if err != nil {
-		return nil, false, c.orClosed(err)
+		return nil, false, c.orClosed(c.otherKey(at.addr, err))
 	}
 	if !c.addLink(l) {
 		return nil, false, ErrClosed
@@ -208,6 +211,7 @@ func (c *Client) dial(ctx context.Context, addr string, trust *endpoint.Trust, e
 		return nil, err
 	}
 	l := &link{conn: conn, addr: addr, slots: newBodySlots(conn), single: c.o.Single}
+	l.listed, l.markListed = context.WithCancel(conn.Context())
 	c.startChannels(l)
 	return l, nil
 }
@@ -260,6 +264,9 @@ func (c *Client) addLink(l *link) bool {
 	old := c.links[l.conn.Peer()]
 	c.links[l.conn.Peer()] = l
 	c.serveLocked(l)
+	if c.o.Members != nil {
+		c.open.Go(func() { c.watchMembers(l) })
+	}
 	c.mu.Unlock()
 	if old != nil {
 		c.retire(old)
@@ -344,7 +351,7 @@ func (c *Client) reserveAt(ctx context.Context, l *link) (*link, error) {
 	if extra := c.reserveExtra(ctx, l.addr); extra != nil { // the previous holder of the dial lock dialed it
 		return extra, nil
 	}
-	extra, err := c.dial(ctx, l.addr, c.o.Trust, dialMax)
+	extra, err := c.dial(ctx, l.addr, c.trust(), dialMax)
 	if err != nil {
 		return nil, c.orClosed(err)
 	}

@@ -44,6 +44,11 @@ func retryable(err error) bool {
 	return errors.As(err, &lost)
 }
 
+func isTurnedAway(err error) bool {
+	e, ok := errors.AsType[*endpoint.UnreachableError](err)
+	return ok && e.TurnedAway()
+}
+
 // isStopping reports whether the broker ended the stream because it is stopping. It has then answered all that it read.
 func isStopping(err error) bool { return hasCode(err, wire.Stopping) }
 
@@ -119,18 +124,26 @@ func (c *Client) tryRound(
 		return nil, unknown
 	}
 	from := c.lastTurn()
+	var turnedAway, answered error
 	for k := range addrs {
 		l, dialErr := c.connectAt(ctx, addrs, (from+k)%len(addrs), each, tried)
 		if l == nil && dialErr == nil {
 			continue
 		}
 		tried[l] = true
-		if o, err = c.tryAt(ctx, queue, l, dialErr, each, first); err == nil || !retryable(err) {
+		o, err = c.tryAt(ctx, queue, l, dialErr, each, first)
+		switch {
+		case c.o.Members != nil && isTurnedAway(err): // a new member may not know the client's key yet
+			turnedAway = err
+		case err == nil || !retryable(err):
 			return o, err
-		}
-		if dialErr == nil {
+		case dialErr == nil:
+			answered = err
 			heard(err)
 		}
+	}
+	if turnedAway != nil {
+		return nil, cmp.Or(answered, turnedAway)
 	}
 	return nil, err
 }

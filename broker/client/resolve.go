@@ -32,13 +32,18 @@ type Resolver interface {
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
-// addresses resolves Options.Addrs to at most AddressesMax addresses. A name without a port resolves to the targets of
-// _weida._udp.NAME, by priority and weight, or else to its own addresses with PortDefault. DNS is not trusted: the node
-// at an address must prove a trusted key.
+// addresses resolves Options.Addrs and the learnt members, to at most AddressesMax addresses and one more for each
+// such member. A name without a port resolves to the targets of _weida._udp.NAME, by priority and weight, or else to
+// its own addresses with PortDefault. DNS is not trusted: the node at an address must prove a trusted key.
 func (c *Client) addresses(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialMax)
 	defer cancel()
-	found, errs := resolveAll(c.o.Addrs, func(addr string) ([]string, error) {
+	names := c.o.Addrs
+	if !c.o.Single {
+		names = c.o.Members.Addresses(names)
+	}
+	limit := AddressesMax + len(names) - len(c.o.Addrs)
+	found, errs := resolveAll(names, func(addr string) ([]string, error) {
 		some, err := c.resolve(ctx, addr)
 		if err != nil {
 			return nil, &endpoint.UnreachableError{Addr: addr, Err: err}
@@ -47,7 +52,7 @@ func (c *Client) addresses(ctx context.Context) ([]string, error) {
 	})
 	var list []string
 	for _, at := range slices.Concat(found...) {
-		if len(list) < AddressesMax && !slices.Contains(list, at) {
+		if len(list) < limit && !slices.Contains(list, at) {
 			list = append(list, at)
 		}
 	}

@@ -99,14 +99,18 @@ func (c *Client) follow(ctx context.Context, queue string, l *link, fresh bool, 
 	}
 }
 
-// acceptRedirect validates a redirect and records the leader. It rejects an untrusted node and a stale term.
+// acceptRedirect validates a redirect and records the leader. It rejects a stale term, and an untrusted node
+// unless the client learns members.
 func (c *Client) acceptRedirect(queue string, to *wire.Redirect) (nodeAt, error) {
 	at := nodeAt{to.Addr(), endpoint.Fingerprint(to.Node)}
 	if to.Queue != queue {
 		return nodeAt{}, protocolError("redirect for queue %.80q in response to queue %.80q", to.Queue, queue)
 	}
-	if role, ok := c.o.Trust.Role(at.node); !ok || role != endpoint.RoleNode {
-		return nodeAt{}, &wire.Error{Code: wire.Untrusted, Detail: fmt.Sprintf("The node is %v at %s", at.node, at.addr)}
+	if role, _ := c.trust().Role(at.node); role != endpoint.RoleNode {
+		if c.o.Members == nil {
+			return nodeAt{}, &wire.Error{Code: wire.Untrusted, Detail: fmt.Sprintf("The node is %v at %s", at.node, at.addr)}
+		}
+		c.o.Members.Learn(0, []Member{{at.node, at.addr}}) // the list may be on its way, and an older node sends none
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -48,6 +48,9 @@ const (
 	TypeChannelEnd    Type = 32
 	TypeChannelReset  Type = 33
 	TypeChannelStop   Type = 34
+	TypeOpenMembers   Type = 35
+	TypeMember        Type = 36
+	TypeMembersEnd    Type = 37
 )
 
 // Limits of a frame's fields, in bytes.
@@ -87,6 +90,7 @@ var frameNames = [...]string{
 	TypeOpenInstance: "OPEN_INSTANCE", TypeOpenChannels: "OPEN_CHANNELS", TypeChannelLimit: "CHANNEL_LIMIT",
 	TypeChannelOpen: "CHANNEL_OPEN", TypeChannelData: "CHANNEL_DATA", TypeChannelWindow: "CHANNEL_WINDOW",
 	TypeChannelEnd: "CHANNEL_END", TypeChannelReset: "CHANNEL_RESET", TypeChannelStop: "CHANNEL_STOP",
+	TypeOpenMembers: "OPEN_MEMBERS", TypeMember: "MEMBER", TypeMembersEnd: "MEMBERS_END",
 }
 
 func (t Type) String() string {
@@ -132,6 +136,9 @@ var makers = [...]func() Frame{
 	TypeChannelEnd:    func() Frame { return new(ChannelEnd) },
 	TypeChannelReset:  func() Frame { return new(ChannelReset) },
 	TypeChannelStop:   func() Frame { return new(ChannelStop) },
+	TypeOpenMembers:   func() Frame { return new(OpenMembers) },
+	TypeMember:        func() Frame { return new(Member) },
+	TypeMembersEnd:    func() Frame { return new(MembersEnd) },
 }
 
 func newFrame(t Type) Frame { return makers[t]() }

@@ -1,10 +1,5 @@
 package wire
 
-import (
-	"strconv"
-	"strings"
-)
-
 // Redirect names the leader of a queue, or a replica that may know the leader. It answers a stream's first frame, or
 // ends a stream after a leader change. Unanswered messages are then indeterminate.
 type Redirect struct {
@@ -19,13 +14,7 @@ type Redirect struct {
 func (*Redirect) Type() Type { return TypeRedirect }
 
 // Addr returns host:port.
-func (f *Redirect) Addr() string {
-	port := ":" + strconv.FormatUint(f.Port, 10)
-	if strings.Contains(f.Host, ":") { // IPv6
-		return "[" + f.Host + "]" + port
-	}
-	return f.Host + port
-}
+func (f *Redirect) Addr() string { return joinHostPort(f.Host, f.Port) }
 
 func (f *Redirect) encode(e *enc) {
 	e.text(f.Queue)

@@ -87,6 +87,9 @@ var samples = []sample{
 	{"channel end", &wire.ChannelEnd{Channel: 1}},
 	{"channel reset", &wire.ChannelReset{Channel: 1}},
 	{"channel stop", &wire.ChannelStop{Channel: 1, Code: wire.Stopping}},
+	{"open members", &wire.OpenMembers{}},
+	{"member", &wire.Member{Node: [32]byte{1, 2, 31: 32}, Host: "n2.example", Port: 7443}},
+	{"members end", &wire.MembersEnd{Version: 70}},
 }
 
 // number draws QUIC varints of every length.
@@ -128,7 +131,7 @@ func anyCode(t *rapid.T) wire.Code {
 
 // anyFrame draws a frame whose every field is within its bounds.
 func anyFrame(t *rapid.T) wire.Frame {
-	kind := rapid.IntRange(1, int(wire.TypeChannelStop)).Draw(t, "type")
+	kind := rapid.IntRange(1, int(wire.TypeMembersEnd)).Draw(t, "type")
 	detail := string(blob(t, 300, "detail"))
 	switch wire.Type(kind) {
 	case wire.TypeOpenProducer:
@@ -235,6 +238,16 @@ func anyManageFrame(t *rapid.T, kind wire.Type) wire.Frame {
 		return &wire.Forwarded{Client: fingerprint(t)}
 	case wire.TypeSingle:
 		return &wire.Single{}
+	case wire.TypeOpenMembers:
+		return &wire.OpenMembers{}
+	case wire.TypeMember:
+		f := &wire.Member{Node: fingerprint(t), Host: string(blob(t, wire.HostMax, "host"))}
+		if f.Host != "" {
+			f.Port = rapid.Uint64Range(1, 65535).Draw(t, "port")
+		}
+		return f
+	case wire.TypeMembersEnd:
+		return &wire.MembersEnd{Version: number(t, "version")}
 	}
 	return anyChannelFrame(t, kind)
 }

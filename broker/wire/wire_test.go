@@ -107,6 +107,8 @@ func TestMalformed(t *testing.T) {
 		{"redirect to no host", "no address", frame(22, append(make([]byte, 2+32), 0, 1)...)},
 		{"redirect to no port", "no address", frame(22, append(make([]byte, 2+32), 1, 'h', 0)...)},
 		{"redirect beyond every port", "no address", frame(22, append(make([]byte, 2+32), 1, 'h', 0x80, 1, 0, 0)...)},
+		{"member with a host and no port", "invalid address", frame(36, append(make([]byte, 32), 1, 'h', 0)...)},
+		{"member with a port and no host", "invalid address", frame(36, append(make([]byte, 32), 0, 1)...)},
 		{"a fingerprint cut short", "bytes are missing", frame(23, make([]byte, 31)...)},
 		{"PUBLISH_WITHIN without a time", "within is 0", frame(25, 1, 1, 0, 0, 0, 0, 0)},
 		{"PUBLISH_WITHIN beyond its bound", "above its limit", frame(25, 1, 1, 0, 0x80, 0, 0xea, 0x61, 0, 0, 0)},

@@ -230,6 +230,7 @@ func (m *Manager) observe(s *control.State) {
 	if !m.membership.update(s.Nodes()) {
 		return
 	}
+	m.Peers.Members.Set(s.Version(), clientAddresses(s.Nodes()))
 	m.tasks.run(func(context.Context) {
 		m.relinking.Lock()
 		defer m.relinking.Unlock()

@@ -19,6 +19,8 @@ import (
 
 // Peers is the other nodes of the cluster: the links to them, and their addresses for clients.
 type Peers struct {
+	Members session.MemberList // all nodes, for clients that ask
+
 	number         raftstore.NodeID // of this node
 	founder        bool             // this node is a seed
 	address, admin string           // this node's, as advertised

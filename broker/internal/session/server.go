@@ -14,13 +14,14 @@ import (
 	"weida/broker/wire"
 )
 
-// Options connect a Server to its node. All but InlineBodies are required.
+// Options connect a Server to its node. All but Members and InlineBodies are required.
 type Options struct {
 	Log        *slog.Logger
 	Identity   *endpoint.Identity // the node's key, which it presents when it forwards a stream
 	MessageMax int64              // the node's limit on a body, in bytes
 	Queues     Queues
 	Router     Router
+	Members    *MemberList
 	// Principal returns the identity that a connection's key acts as. That is the key itself, except for connectors.
 	Principal func(endpoint.Fingerprint) endpoint.Fingerprint
 	// Role returns the role of a client that another node forwards for, or false if this node does not trust it.
@@ -61,6 +62,9 @@ type clientKey struct {
 
 // NewServer returns a server that has no connections yet.
 func NewServer(o Options) *Server {
+	if o.Members == nil {
+		o.Members = new(MemberList)
+	}
 	s := &Server{
 		o: o, warn: rate.Sometimes{Interval: time.Second},
 		channels: channel.NewBudget(ChannelBudget), windows: channel.NewBudget(ChannelWindowBudget),

@@ -155,6 +155,8 @@ func (s *session) dispatch(ctx context.Context, stream channel.Stream, r *wire.R
 		s.consume(ctx, stream, r, *f)
 	case *wire.OpenPeek:
 		s.peek(ctx, stream, *f)
+	case *wire.OpenMembers:
+		s.members(ctx, stream)
 	case *wire.Purge:
 		s.purge(ctx, stream, *f)
 	case *wire.Unsubscribe:

@@ -1,0 +1,64 @@
+package session
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"weida/broker/internal/channel"
+	"weida/broker/wire"
+)
+
+// MemberList is the cluster's members as clients are told them. The zero value is an empty list. Any goroutine may call
+// its methods.
+type MemberList struct {
+	mu      sync.Mutex
+	members []NodeAddress // guarded by mu; never modified
+	version uint64        // guarded by mu
+	changed chan struct{} // guarded by mu; nil while nobody waits
+}
+
+// Set stores the members that the registry has at a version. It wakes the clients' streams only if the members differ.
+func (l *MemberList) Set(version uint64, members []NodeAddress) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.changed != nil && !slices.Equal(l.members, members) {
+		close(l.changed)
+		l.changed = nil
+	}
+	l.members, l.version = members, version
+}
+
+// frames returns the encoded list, and a channel that is closed when the members change.
+func (l *MemberList) frames() (b []byte, changed <-chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, m := range l.members {
+		b = wire.Append(b, &wire.Member{Node: m.Fingerprint, Host: m.Host, Port: uint64(m.Port)})
+	}
+	if l.changed == nil {
+		l.changed = make(chan struct{})
+	}
+	return wire.Append(b, &wire.MembersEnd{Version: l.version}), l.changed
+}
+
+// members sends the list of members, and sends it again after each change. Every trusted key may ask, because a
+// redirect names the same addresses and keys.
+func (s *session) members(ctx context.Context, stream channel.Stream) {
+	defer context.AfterFunc(s.server.work, func() { stream.CancelWrite(0) })()
+	for {
+		b, changed := s.server.o.Members.frames()
+		if err := write(stream, b); err != nil {
+			return // the client has left
+		}
+		select {
+		case <-changed:
+		case <-stream.Context().Done():
+			return
+		case <-s.server.work.Done():
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
