@@ -132,3 +132,6 @@ formatters:
   settings:
     gofumpt:
       module-path: weida
+  exclusions:
+    # The examples are written as programs of another module, where gofumpt groups their imports differently.
+    paths: ['^examples/']

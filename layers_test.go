@@ -78,6 +78,7 @@ var layerTable = []layer{
 		"",
 	},
 	{"bench/nats", "bench/internal/load", "github.com/nats-io/nats.go golang.org/x/sync/errgroup", ""},
+	{"examples", "broker/client", "", ""},
 	{"internal/testseed", "", "", ""},
 	{"fuzz", "fuzz broker raftstore wal segment fsync", "*", ""},
 }

@@ -48,6 +48,7 @@ type Client struct {
 	cancel  context.CancelFunc
 	open    sync.WaitGroup  // connections that have not ended
 	windows *channel.Budget // of all channels
+	shared  sharedProducers // of Publish
 
 	mu        sync.Mutex
 	home      *link                                  // guarded by mu; used for queues with no known leader; may be nil

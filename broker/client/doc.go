@@ -3,14 +3,18 @@
 //
 // # Overview
 //
+// Connect connects from a context file. Client.Publish then stores one message, and Client.Work runs a handler for the
+// messages of a queue. The directory examples has a complete program for each. The package builds for Linux, macOS and
+// Windows.
+//
 // Dial connects with the client's key to nodes whose keys it trusts. A Producer publishes to one queue: Publish waits
 // for a message's Result, and Send passes it to a callback. The Result's Outcome is ok (with Evidence), refused,
 // below_request or indeterminate. A Consumer receives Deliveries, each of which is settled by Accept, Release or
 // Reject. With a Subscription it resumes where it stopped.
 //
 // Peek reads messages without taking them, and Purge empties a queue. Unsubscribe and Retire delete a subscription
-// and a producer id. An administrator creates queues; publishing and consuming never do. The package example is a
-// complete program, and docs/queues-and-clients.md shows how to use this module from another.
+// and a producer id. An administrator creates queues; publishing and consuming never do. docs/queues-and-clients.md
+// shows how to use this module from another.
 //
 // # Guarantees
 //

@@ -1,0 +1,162 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"weida/broker/wire"
+)
+
+// PublishError reports a call of Client.Publish whose outcome is not ok.
+type PublishError struct {
+	Queue  string
+	Result Result // its Outcome is Refused, BelowRequest or Indeterminate
+	Err    error  // the cause, such as a *wire.Error or an *endpoint.UnreachableError
+}
+
+func (e *PublishError) Error() string {
+	effect := "was not stored"
+	if e.Result.Outcome == Indeterminate {
+		effect = "may or may not be stored"
+	} else if e.Result.Outcome == BelowRequest {
+		effect = "is stored, but only as " + e.Result.Evidence.String()
+	}
+	return fmt.Sprintf("%s: the message to queue %.80q %s: %v", e.Result.Outcome, e.Queue, effect, e.Err)
+}
+
+// Unwrap returns the cause.
+func (e *PublishError) Unwrap() error { return e.Err }
+
+// Publish sends one message and waits until it is flushed: on a majority of the replicas, if the queue has several. If
+// the error is nil, the result has the evidence. Otherwise the error is a *PublishError, and the result's Outcome says
+// whether the message may be stored.
+//
+// Publish never sends a message twice, so a lost connection or leader makes it indeterminate. The next call connects
+// again. Concurrent calls share flushes. Use a Producer to request other evidence, or to resend without duplicates.
+func (c *Client) Publish(ctx context.Context, queue string, body []byte) (Result, error) {
+	r, err := c.publish(ctx, queue, body)
+	switch {
+	case err != nil:
+		r = Result{Outcome: Refused}
+		r.Err, _ = errors.AsType[*wire.Error](err)
+	case r.Outcome == OK:
+		return r, nil
+	default:
+		err = r.Err
+	}
+	return r, &PublishError{Queue: queue, Result: r, Err: err}
+}
+
+// publish returns an error only if the message was not sent.
+func (c *Client) publish(ctx context.Context, queue string, body []byte) (Result, error) {
+	for retried := false; ; retried = true {
+		s, err := c.shared.take(ctx, c, queue)
+		if err != nil {
+			return Result{}, err
+		}
+		m := Message{Bytes: body}
+		if len(body) > wire.InlineMax {
+			m = Message{Body: bytes.NewReader(body), Length: int64(len(body))}
+		}
+		r, err := s.producer.Publish(ctx, m)
+		ended := err != nil && s.producer.hasEnded()
+		c.shared.put(s)
+		if !ended || retried || ctx.Err() != nil {
+			return r, err
+		}
+	}
+}
+
+func (p *Producer) hasEnded() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.err != nil
+}
+
+// sharedMax is how many producers Client.Publish keeps open while no call uses them.
+const sharedMax = 256
+
+// sharedProducers holds the producers of Client.Publish, one for each queue. The zero value is ready.
+type sharedProducers struct {
+	mu      sync.Mutex
+	byQueue map[string]*sharedProducer // guarded by mu
+}
+
+type sharedProducer struct {
+	queue    string
+	lock     chan struct{} // held while the producer is opened
+	producer *Producer     // set once, while lock is held
+	users    int           // guarded by sharedProducers.mu
+}
+
+// take returns the queue's producer, and opens it if it is missing or has ended. The caller must put it back.
+func (all *sharedProducers) take(ctx context.Context, c *Client, queue string) (*sharedProducer, error) {
+	for {
+		s := all.use(queue)
+		opened, err := s.open(ctx, c)
+		if err != nil {
+			all.put(s)
+			return nil, err
+		}
+		if opened || !s.producer.hasEnded() {
+			return s, nil
+		}
+		all.mu.Lock()
+		if all.byQueue[queue] == s {
+			delete(all.byQueue, queue)
+		}
+		all.mu.Unlock()
+		all.put(s)
+	}
+}
+
+func (all *sharedProducers) use(queue string) *sharedProducer {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	s := all.byQueue[queue]
+	if s == nil {
+		if all.byQueue == nil {
+			all.byQueue = make(map[string]*sharedProducer)
+		}
+		s = &sharedProducer{queue: queue, lock: make(chan struct{}, 1)}
+		all.byQueue[queue] = s
+	}
+	s.users++
+	return s
+}
+
+// open opens the producer unless an earlier call has, and reports whether this call did.
+func (s *sharedProducer) open(ctx context.Context, c *Client) (opened bool, err error) {
+	select {
+	case s.lock <- struct{}{}:
+		defer func() { <-s.lock }()
+	case <-ctx.Done():
+		return false, ctx.Err()
+	}
+	if s.producer != nil {
+		return false, nil
+	}
+	s.producer, err = c.Producer(ctx, s.queue, ProducerOptions{Want: wire.Stored(wire.Flushed)})
+	return err == nil, err
+}
+
+// put ends a use of s. The last user ends a producer that is not kept.
+func (all *sharedProducers) put(s *sharedProducer) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if s.users--; s.users > 0 {
+		return
+	}
+	if all.byQueue[s.queue] == s {
+		if s.producer != nil && len(all.byQueue) <= sharedMax {
+			return
+		}
+		delete(all.byQueue, s.queue)
+	}
+	if s.producer != nil {
+		s.producer.cancel() // nobody waits for a result any more
+	}
+}
