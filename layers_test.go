@@ -33,6 +33,7 @@ var layerTable = []layer{
 	},
 
 	{"internal/input", "internal/input", "go.yaml.in/yaml/v4", "net log"},
+	{"internal/backup", "", "", system},
 	{"internal/spelling", "", "", system},
 	{"internal/asynclog", "internal/asynclog", "", "os net syscall"},
 

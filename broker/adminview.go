@@ -42,6 +42,9 @@ func (v *adminView) Registry() admin.Registry { return v.registry.Copy() }
 func (v *adminView) Moved() <-chan struct{}   { return v.registry.Changed() }
 func (v *adminView) Done() <-chan struct{}    { return v.clients.Context().Done() }
 
+// CatchUp implements the optional method of an admin.Node.
+func (v *adminView) CatchUp(ctx context.Context) bool { return v.cluster.CatchUp(ctx) }
+
 func (v *adminView) Try(m control.Mutation) control.Result {
 	m.At = time.Now().UnixMilli()
 	if err := validate(&m, v.c.MessageMax); err != nil {

@@ -115,6 +115,9 @@ func (h *handler) all(w http.ResponseWriter, c *call, k kind) error {
 	case c.given("resourceVersion"):
 		return bad("resourceVersion goes with watch=1")
 	}
+	if err := h.catchUp(c); err != nil {
+		return err
+	}
 	reg, err := c.visible(h.node.Registry())
 	if err != nil {
 		return err

@@ -91,7 +91,7 @@ var (
 func (h *handler) resourceRoutes(k kind, one, list, body any) []route {
 	base := "/v1/" + k.plural
 	local := param{"local", "1 asks no other node, so live is set only for what this node serves"}
-	paramsList := []param{paramLimit, paramAfter, local, paramWatch, paramWatchFrom}
+	paramsList := []param{paramLimit, paramAfter, local, paramCurrent, paramWatch, paramWatchFrom}
 	gone := answered{http.StatusOK, Gone{}, ""} // where nothing is left
 	// Only queues have permissions of their own. A connector reads and writes files on a node.
 	toList, toRead, toChange := clusterAdmin, clusterAdmin, clusterAdmin

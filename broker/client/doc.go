@@ -12,6 +12,8 @@
 // below_request or indeterminate. A Consumer receives Deliveries, each of which is settled by Accept, Release or
 // Reject. With a Subscription it resumes where it stopped.
 //
+// Inventory and Export read a queue for a backup.
+//
 // Peek reads messages without taking them, and Purge empties a queue. Unsubscribe and Retire delete a subscription
 // and a producer id. An administrator creates queues; publishing and consuming never do. docs/queues-and-clients.md
 // shows how to use this module from another.

@@ -51,6 +51,11 @@ const (
 	TypeOpenMembers   Type = 35
 	TypeMember        Type = 36
 	TypeMembersEnd    Type = 37
+	TypeOpenInventory Type = 38
+	TypeOffsets       Type = 39
+	TypeInventory     Type = 40
+	TypeOpenExport    Type = 41
+	TypeExportData    Type = 42
 )
 
 // Limits of a frame's fields, in bytes.
@@ -91,6 +96,8 @@ var frameNames = [...]string{
 	TypeChannelOpen: "CHANNEL_OPEN", TypeChannelData: "CHANNEL_DATA", TypeChannelWindow: "CHANNEL_WINDOW",
 	TypeChannelEnd: "CHANNEL_END", TypeChannelReset: "CHANNEL_RESET", TypeChannelStop: "CHANNEL_STOP",
 	TypeOpenMembers: "OPEN_MEMBERS", TypeMember: "MEMBER", TypeMembersEnd: "MEMBERS_END",
+	TypeOpenInventory: "OPEN_INVENTORY", TypeOffsets: "OFFSETS", TypeInventory: "INVENTORY",
+	TypeOpenExport: "OPEN_EXPORT", TypeExportData: "EXPORT_DATA",
 }
 
 func (t Type) String() string {
@@ -139,6 +146,11 @@ var makers = [...]func() Frame{
 	TypeOpenMembers:   func() Frame { return new(OpenMembers) },
 	TypeMember:        func() Frame { return new(Member) },
 	TypeMembersEnd:    func() Frame { return new(MembersEnd) },
+	TypeOpenInventory: func() Frame { return new(OpenInventory) },
+	TypeOffsets:       func() Frame { return new(Offsets) },
+	TypeInventory:     func() Frame { return new(Inventory) },
+	TypeOpenExport:    func() Frame { return new(OpenExport) },
+	TypeExportData:    func() Frame { return new(ExportData) },
 }
 
 func newFrame(t Type) Frame { return makers[t]() }

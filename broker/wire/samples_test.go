@@ -90,6 +90,11 @@ var samples = []sample{
 	{"open members", &wire.OpenMembers{}},
 	{"member", &wire.Member{Node: [32]byte{1, 2, 31: 32}, Host: "n2.example", Port: 7443}},
 	{"members end", &wire.MembersEnd{Version: 70}},
+	{"open inventory", &wire.OpenInventory{Queue: "demo", Group: 9, Producer: "p1"}},
+	{"offsets", &wire.Offsets{First: 17, Count: 10}},
+	{"inventory", &wire.Inventory{Bytes: 50, Missing: 3, Next: 5}},
+	{"open export", &wire.OpenExport{Queue: "demo", Group: 9, From: 17, End: 27}},
+	{"export data", &wire.ExportData{Offset: 17, Length: 5, Data: []byte("hello")}},
 }
 
 // number draws QUIC varints of every length.
@@ -131,7 +136,7 @@ func anyCode(t *rapid.T) wire.Code {
 
 // anyFrame draws a frame whose every field is within its bounds.
 func anyFrame(t *rapid.T) wire.Frame {
-	kind := rapid.IntRange(1, int(wire.TypeMembersEnd)).Draw(t, "type")
+	kind := rapid.IntRange(1, int(wire.TypeExportData)).Draw(t, "type")
 	detail := string(blob(t, 300, "detail"))
 	switch wire.Type(kind) {
 	case wire.TypeOpenProducer:
@@ -236,6 +241,17 @@ func anyManageFrame(t *rapid.T, kind wire.Type) wire.Frame {
 		}
 	case wire.TypeForwarded:
 		return &wire.Forwarded{Client: fingerprint(t)}
+	case wire.TypeOpenInventory:
+		return &wire.OpenInventory{Queue: name, Group: number(t, "uid"), Producer: id}
+	case wire.TypeOffsets:
+		return &wire.Offsets{First: number(t, "first"), Count: number(t, "count")}
+	case wire.TypeInventory:
+		return &wire.Inventory{Bytes: number(t, "bytes"), Missing: number(t, "missing"), Next: number(t, "next")}
+	case wire.TypeOpenExport:
+		return &wire.OpenExport{Queue: name, Group: number(t, "uid"), From: number(t, "from"), End: number(t, "end")}
+	case wire.TypeExportData:
+		data := blob(t, wire.InlineMax, "data")
+		return &wire.ExportData{Offset: number(t, "offset"), Length: number(t, "length"), Data: data}
 	case wire.TypeSingle:
 		return &wire.Single{}
 	case wire.TypeOpenMembers:

@@ -51,7 +51,7 @@ func TestSamplesCoverEveryType(t *testing.T) {
 	for _, s := range samples {
 		seen[s.frame.Type()] = true
 	}
-	for kind := wire.Type(1); kind <= wire.TypeChannelStop; kind++ {
+	for kind := wire.Type(1); kind <= wire.TypeExportData; kind++ {
 		if !seen[kind] {
 			t.Errorf("no golden sample of %v", kind)
 		}

@@ -32,6 +32,11 @@ paths:
         description: 1 asks no other node, so live is set only for what this node serves
         schema:
           type: string
+      - name: current
+        in: query
+        description: 1 refuses the list unless this node has caught up with the control group's leader
+        schema:
+          type: string
       - name: watch
         in: query
         description: 1 streams every change after resourceVersion, as server-sent events
@@ -242,6 +247,11 @@ paths:
         description: 1 asks no other node, so live is set only for what this node serves
         schema:
           type: string
+      - name: current
+        in: query
+        description: 1 refuses the list unless this node has caught up with the control group's leader
+        schema:
+          type: string
       - name: watch
         in: query
         description: 1 streams every change after resourceVersion, as server-sent events
@@ -435,6 +445,7 @@ paths:
   /v1/clients:
     get:
       summary: list the resources by name, or watch them
+      x-permission: cluster-admin
       parameters:
       - name: limit
         in: query
@@ -449,6 +460,11 @@ paths:
       - name: local
         in: query
         description: 1 asks no other node, so live is set only for what this node serves
+        schema:
+          type: string
+      - name: current
+        in: query
+        description: 1 refuses the list unless this node has caught up with the control group's leader
         schema:
           type: string
       - name: watch
@@ -479,6 +495,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
     post:
       summary: create a resource; refused if the name is taken
+      x-permission: cluster-admin
       parameters:
       - name: expectedVersion
         in: query
@@ -523,6 +540,7 @@ paths:
   /v1/clients/{name}:
     get:
       summary: get a resource
+      x-permission: cluster-admin
       parameters:
       - name: name
         in: path
@@ -544,6 +562,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
     put:
       summary: create a resource or change its spec; the same spec again changes nothing
+      x-permission: cluster-admin
       parameters:
       - name: name
         in: path
@@ -592,6 +611,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
     delete:
       summary: request the deletion of a resource
+      x-permission: cluster-admin
       parameters:
       - name: name
         in: path

@@ -125,6 +125,10 @@ func queueOf(f wire.Frame) (string, bool) {
 		return f.Queue, true
 	case *wire.OpenPeek:
 		return f.Queue, true
+	case *wire.OpenInventory:
+		return f.Queue, true
+	case *wire.OpenExport:
+		return f.Queue, true
 	case *wire.Purge:
 		return f.Queue, true
 	case *wire.Unsubscribe:

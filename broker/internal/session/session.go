@@ -157,6 +157,10 @@ func (s *session) dispatch(ctx context.Context, stream channel.Stream, r *wire.R
 		s.peek(ctx, stream, *f)
 	case *wire.OpenMembers:
 		s.members(ctx, stream)
+	case *wire.OpenInventory:
+		s.inventory(ctx, stream, *f)
+	case *wire.OpenExport:
+		s.export(ctx, stream, *f)
 	case *wire.Purge:
 		s.purge(ctx, stream, *f)
 	case *wire.Unsubscribe:

@@ -1,0 +1,184 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"weida/broker/endpoint"
+	"weida/broker/engine"
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/raftstore"
+)
+
+// exportPage is how many messages an export looks up at a time.
+const exportPage = 1024
+
+// current returns the queue with that name and uid, once this node has proved that its state is the latest.
+func (s *session) current(ctx context.Context, name string, uid uint64) (*engine.Queue, *wire.Error) {
+	if s.role != endpoint.RoleAdmin {
+		return nil, &wire.Error{Code: wire.NotAllowed, Detail: "A backup or restore needs the role admin"}
+	}
+	loc := s.server.locator
+	q, _, refused := loc.find(ctx, name)
+	switch {
+	case refused != nil:
+		return nil, refused
+	case uint64(q.ID()) > uid:
+		return nil, &wire.Error{Code: wire.QueueDeleted, Detail: "A newer queue has the name " + quote(name)}
+	case uint64(q.ID()) < uid:
+		return nil, &wire.Error{Code: wire.NotReady, Detail: "This node still has an older queue of that name"}
+	case q.Replicated(): // committing an entry proves that this node still leads
+		_, refused = loc.ask(ctx, q, queue.Continue())
+	}
+	return q, refused
+}
+
+// inventory sends the offsets of a queue's messages.
+func (s *session) inventory(ctx context.Context, w io.Writer, f wire.OpenInventory) {
+	q, refused := s.current(ctx, f.Queue, f.Group)
+	if refused != nil {
+		s.refuse(w, refused)
+		return
+	}
+	var view *queue.View
+	var end wire.Inventory
+	q.Read(func(state *queue.State) {
+		view = state.View()
+		end.Missing, end.Next = state.Sequences(f.Producer)
+	})
+	counts := view.Counts()
+	end.Bytes = counts.Bytes - (counts.Ready+counts.Unsettled)*queue.MessageCost
+	out := frameBuffer{to: w}
+	for first, n := range view.Offsets {
+		if out.add(&wire.Offsets{First: first, Count: n}); out.err != nil {
+			break
+		}
+	}
+	out.add(&end)
+	if out.flush(); out.err != nil {
+		q.Log().Debug("inventory ended", "err", out.err)
+	}
+}
+
+// export sends the bodies of a queue's messages. It goes on after a leader change, because committed messages are the
+// same on every replica.
+func (s *session) export(ctx context.Context, w io.Writer, f wire.OpenExport) {
+	q, refused := s.current(ctx, f.Queue, f.Group)
+	if refused != nil {
+		s.refuse(w, refused)
+		return
+	}
+	e := exporter{
+		queue: q, work: s.server.work, piece: make([]byte, wire.InlineMax),
+		out: frameBuffer{to: paced(w, s.server.o.InlineBodies)}, // like a large body, it gives way to small messages
+	}
+	if refused = e.run(ctx, f.From, f.End); refused == nil {
+		e.out.add(&wire.Done{})
+	}
+	if e.out.flush(); e.out.err != nil {
+		q.Log().Debug("export ended", "err", e.out.err)
+		return
+	}
+	s.refuse(w, refused)
+}
+
+// exporter writes messages as EXPORT_DATA frames.
+type exporter struct {
+	queue *engine.Queue
+	work  context.Context // ends when the node stops
+	out   frameBuffer
+	piece []byte
+	frame wire.ExportData
+}
+
+func (e *exporter) run(ctx context.Context, from, end uint64) *wire.Error {
+	for more := true; more && from < end; {
+		var page []queue.Message
+		page, from, more = e.queue.Peek(from, exportPage)
+		for i := range page {
+			if page[i].Offset >= end || e.out.err != nil {
+				return nil
+			}
+			giveWay(i)
+			if refused := e.message(ctx, &page[i]); refused != nil {
+				return refused
+			}
+		}
+	}
+	return nil
+}
+
+// message sends one message, or nothing if it has left the queue and its body is gone.
+func (e *exporter) message(ctx context.Context, m *queue.Message) *wire.Error {
+	body, err := openBody(ctx, e.queue, m.Ref, m.Large)
+	if err != nil && !e.holds(m) {
+		return nil
+	}
+	if err != nil {
+		return e.unreadable(m, err)
+	}
+	defer func() { _ = body.Close() }() // read only
+	for left := m.Length; ; {
+		if e.work.Err() != nil {
+			return stopping()
+		}
+		piece := e.piece[:min(left, wire.InlineMax)]
+		left -= uint64(len(piece))
+		if err := readPiece(body, piece, left == 0); err != nil {
+			return e.unreadable(m, err)
+		}
+		e.frame = wire.ExportData{Offset: m.Offset, Length: m.Length, Data: piece}
+		if e.out.add(&e.frame); left == 0 || e.out.err != nil {
+			return nil
+		}
+	}
+}
+
+// readPiece fills piece. After the last piece it reads on to the end, where a large body's digest is checked.
+func readPiece(body io.Reader, piece []byte, last bool) error {
+	if _, err := io.ReadFull(body, piece); err != nil || !last {
+		return err
+	}
+	extra, err := io.Copy(io.Discard, body)
+	if extra > 0 {
+		return fmt.Errorf("the body has %d bytes too many", extra)
+	}
+	return err
+}
+
+func (e *exporter) holds(m *queue.Message) (held bool) {
+	e.queue.Read(func(s *queue.State) { held = s.Holds(m.Offset) })
+	return held
+}
+
+// unreadable returns the error for a body that could not be read. Only the damage of a sole copy is final.
+func (e *exporter) unreadable(m *queue.Message, err error) *wire.Error {
+	e.queue.Log().Warn("a message cannot be exported", "offset", m.Offset, "err", err)
+	if damaged, ok := errors.AsType[*raftstore.DamagedError](err); ok && damaged.Alone && e.holds(m) {
+		return &wire.Error{Code: wire.BodyDamaged, Detail: fmt.Sprintf("Its offset is %d", m.Offset)}
+	}
+	return &wire.Error{Code: wire.NotReady, Detail: fmt.Sprintf("The message at offset %d cannot be read now", m.Offset)}
+}
+
+// frameBuffer gathers frames into writes of about deliverPiece bytes. After a failed write it drops all frames.
+type frameBuffer struct {
+	to  io.Writer
+	buf []byte
+	err error
+}
+
+func (b *frameBuffer) add(f wire.Frame) {
+	if b.buf = wire.Append(b.buf, f); len(b.buf) >= deliverPiece {
+		b.flush()
+	}
+}
+
+func (b *frameBuffer) flush() {
+	if b.err == nil {
+		b.err = write(b.to, b.buf)
+	}
+	b.buf = b.buf[:0]
+}

@@ -1,0 +1,230 @@
+package backup
+
+import (
+	"bytes"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/iotest"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+var update = flag.Bool("update", false, "write testdata/v1.hex again: only with a new format version")
+
+var testHeader = Header{ID: "0123456789abcdef", Created: time.Date(2001, 2, 3, 4, 5, 6, 0, time.UTC)}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func queueNamed(name string) Resource {
+	return Resource{Kind: "Queue", Name: name, Spec: json.RawMessage(`{"replicas":3}`)}
+}
+
+func add(t *testing.T, w *Writer, offset uint64, body string) {
+	t.Helper()
+	must(t, w.Message(offset, int64(len(body)), strings.NewReader(body)))
+}
+
+// written returns the file that fill produces.
+func written(t *testing.T, fill func(*Writer)) []byte {
+	t.Helper()
+	f, err := os.Create(filepath.Join(t.TempDir(), "backup"))
+	must(t, err)
+	defer f.Close()
+	w, err := NewWriter(f, testHeader)
+	must(t, err)
+	fill(w)
+	must(t, w.Close())
+	b, err := os.ReadFile(f.Name())
+	must(t, err)
+	return b
+}
+
+func small(t *testing.T) []byte {
+	return written(t, func(w *Writer) {
+		must(t, w.Resource(Resource{Kind: "Connector", Name: "out", Spec: json.RawMessage(`{"queue":"orders"}`)}))
+		must(t, w.BeginQueue(queueNamed("empty")))
+		must(t, w.EndQueue(nil))
+		must(t, w.BeginQueue(queueNamed("orders")))
+		add(t, w, 3, "first")
+		add(t, w, 4, "settled meanwhile")
+		add(t, w, 5, "")
+		add(t, w, 9, "last")
+		must(t, w.EndQueue(Ranges{{3, 4}, {5, 6}, {9, 10}}))
+	})
+}
+
+// contents lists what a restore of the file loads.
+func contents(t *testing.T, file []byte) (lines []string) {
+	t.Helper()
+	b, err := Verify(bytes.NewReader(file))
+	must(t, err)
+	for _, r := range b.Resources {
+		lines = append(lines, fmt.Sprintf("%s %s %s", r.Kind, r.Name, r.Spec))
+	}
+	for _, q := range b.Queues {
+		lines = append(lines, fmt.Sprintf("%s: %d messages, %d bytes, largest %d", q.Name, q.Messages, q.Bytes, q.Largest))
+		for m, err := range q.All() {
+			must(t, err)
+			if m.Body != nil {
+				m.Bytes, err = io.ReadAll(m.Body)
+				must(t, err)
+			}
+			lines = append(lines, fmt.Sprintf("%d %s", m.Offset, m.Bytes))
+		}
+	}
+	return lines
+}
+
+func TestGolden(t *testing.T) {
+	const path = "testdata/v1.hex"
+	if *update {
+		var text []byte
+		for b := small(t); len(b) > 0; b = b[min(len(b), 32):] {
+			text = append(hex.AppendEncode(text, b[:min(len(b), 32)]), '\n')
+		}
+		must(t, os.WriteFile(path, text, 0o644))
+	}
+	text, err := os.ReadFile(path)
+	must(t, err)
+	golden, err := hex.DecodeString(strings.ReplaceAll(string(text), "\n", ""))
+	must(t, err)
+	if !bytes.Equal(small(t), golden) {
+		t.Error("the writer no longer produces " + path)
+	}
+	want := []string{
+		`Connector out {"queue":"orders"}`, "empty: 0 messages, 0 bytes, largest 0",
+		"orders: 3 messages, 9 bytes, largest 5", "3 first", "5 ", "9 last",
+	}
+	if d := cmp.Diff(want, contents(t, golden)); d != "" {
+		t.Error(d)
+	}
+}
+
+func refused(t *testing.T, file []byte, what string, args ...any) {
+	t.Helper()
+	if _, err := Verify(bytes.NewReader(file)); !errors.As(err, new(*DamagedError)) {
+		t.Fatalf("%s: got %v, want a DamagedError", fmt.Sprintf(what, args...), err)
+	}
+}
+
+func TestEveryTruncationAndBitFlipIsRefused(t *testing.T) {
+	file := small(t)
+	for n := range file {
+		refused(t, file[:n], "cut to %d bytes", n)
+		for bit := range 8 {
+			file[n] ^= 1 << bit
+			refused(t, file, "bit %d of byte %d flipped", bit, n)
+			file[n] ^= 1 << bit
+		}
+	}
+	refused(t, append(file, 0), "a byte appended")
+}
+
+func pattern(n int) string {
+	var b strings.Builder
+	for i := 0; b.Len() < n; i++ {
+		fmt.Fprintf(&b, "%d,", i)
+	}
+	return b.String()[:n]
+}
+
+func TestBodiesOfEverySize(t *testing.T) {
+	sizes := []int{0, 1, PieceSize - 1, PieceSize, PieceSize + 1, 2 * PieceSize, 5*PieceSize + 7, 3}
+	var want []string
+	file := written(t, func(w *Writer) {
+		must(t, w.BeginQueue(queueNamed("q")))
+		for i, n := range sizes {
+			add(t, w, uint64(i), pattern(n))
+			want = append(want, fmt.Sprintf("%d %s", i, pattern(n)))
+		}
+		must(t, w.EndQueue(Ranges{{0, uint64(len(sizes))}}))
+	})
+	if !cmp.Equal(want, contents(t, file)[1:]) {
+		t.Error("the bodies differ")
+	}
+}
+
+func TestLargeBody(t *testing.T) {
+	text := pattern(4 * PieceSize)
+	var second int // where the body's second piece begins
+	const pieceRecord = headSize + PieceSize + sumSize
+	file := written(t, func(w *Writer) {
+		must(t, w.BeginQueue(queueNamed("q")))
+		second = int(w.Size()) + messageHead + pieceRecord
+		add(t, w, 0, text)
+		must(t, w.EndQueue(Ranges{{0, 1}}))
+	})
+	swapped := bytes.Clone(file)
+	copy(swapped[second:], file[second+pieceRecord:][:pieceRecord])
+	copy(swapped[second+pieceRecord:], file[second:][:pieceRecord])
+	refused(t, swapped, "two pieces swapped")
+
+	b, err := Verify(bytes.NewReader(file))
+	must(t, err)
+	for m, err := range b.Queues[0].All() {
+		must(t, err)
+		_, err = io.CopyN(io.Discard, m.Body, PieceSize+5)
+		must(t, err)
+		_, err = m.Body.Seek(0, io.SeekStart)
+		must(t, err)
+		if got, err := io.ReadAll(m.Body); err != nil || string(got) != text {
+			t.Errorf("after a seek: %d bytes, %v", len(got), err)
+		}
+		file[second+100] ^= 1
+		_, err = m.Body.Seek(0, io.SeekStart)
+		must(t, err)
+		if _, err := io.ReadAll(m.Body); !errors.As(err, new(*DamagedError)) {
+			t.Errorf("a change after Verify gave %v", err)
+		}
+	}
+}
+
+func TestBrokenBodyAndDroppedQueueLeaveNothing(t *testing.T) {
+	got := written(t, func(w *Writer) {
+		must(t, w.BeginQueue(queueNamed("deleted")))
+		add(t, w, 0, pattern(3*PieceSize))
+		must(t, w.DropQueue())
+		must(t, w.BeginQueue(queueNamed("q")))
+		broken := io.MultiReader(strings.NewReader(pattern(2*PieceSize)), iotest.ErrReader(io.ErrClosedPipe))
+		if err := w.Message(7, 3*PieceSize, broken); !errors.As(err, new(*BodyError)) {
+			t.Fatalf("got %v, want a BodyError", err)
+		}
+		add(t, w, 7, "again")
+		must(t, w.EndQueue(Ranges{{7, 8}}))
+	})
+	want := written(t, func(w *Writer) {
+		must(t, w.BeginQueue(queueNamed("q")))
+		add(t, w, 7, "again")
+		must(t, w.EndQueue(Ranges{{7, 8}}))
+	})
+	if !bytes.Equal(got, want) {
+		t.Errorf("the file has %d bytes, want %d equal ones", len(got), len(want))
+	}
+}
+
+func TestMissingMessageFailsTheQueue(t *testing.T) {
+	written(t, func(w *Writer) {
+		must(t, w.BeginQueue(queueNamed("q")))
+		add(t, w, 1, "a")
+		add(t, w, 3, "b")
+		for _, kept := range []Ranges{{{0, 2}}, {{1, 4}}, {{1, 2}, {4, 5}}} {
+			if err := w.EndQueue(kept); err == nil {
+				t.Errorf("EndQueue(%v) succeeded", kept)
+			}
+		}
+	})
+}

@@ -1,0 +1,114 @@
+// Package backup reads and writes backup files, which hold a cluster's resources and messages.
+// docs/reference/backup.md specifies the format.
+//
+// A file is a preamble and a series of records. Each record ends in the CRC-32C of the preamble and of all records so
+// far, so a record cannot be changed, dropped or moved unnoticed. Bodies are read and written in pieces.
+package backup
+
+import (
+	"encoding/json"
+	"fmt"
+	"hash/crc32"
+	"time"
+)
+
+// Version is the version of the format that this package reads and writes.
+const Version = 1
+
+const magic = "WEIDABAK"
+
+// Sizes in bytes.
+const (
+	preambleSize = len(magic) + 4
+	headSize     = 5 // kind and length of a record
+	sumSize      = 4
+	payloadMax   = 2 << 20
+	messageHead  = 16 // offset and length of a message
+	rangeSize    = 16
+	// PieceSize is how much of a body one record holds. Only the last piece of a body is shorter.
+	PieceSize = 64 << 10
+)
+
+// The kinds of records.
+const (
+	kindHeader   = 'H'
+	kindResource = 'R'
+	kindQueue    = 'Q'
+	kindMessage  = 'M'
+	kindPiece    = 'P'
+	kindKept     = 'K'
+	kindEnd      = 'E'
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// Header describes a backup.
+type Header struct {
+	ID      string    `json:"id"` // random; at most IDMax bytes
+	Created time.Time `json:"created"`
+}
+
+// IDMax is the longest Header.ID.
+const IDMax = 32
+
+// Resource is a resource of the cluster, without its status.
+type Resource struct {
+	Kind string          `json:"kind"`
+	Name string          `json:"name"`
+	Spec json.RawMessage `json:"spec"`
+}
+
+// DamagedError reports a file that is truncated, changed, or no backup.
+type DamagedError struct {
+	At    int64 // position in the file
+	Cause string
+}
+
+func (e *DamagedError) Error() string { return fmt.Sprintf("%s (at byte %d)", e.Cause, e.At) }
+
+// Range is the offsets from First up to, but not including, End.
+type Range struct{ First, End uint64 }
+
+// Ranges is a set of offsets. The ranges are in order, not empty and not adjacent.
+type Ranges []Range
+
+// Add adds a range that lies above all others.
+func (s *Ranges) Add(r Range) {
+	if n := len(*s); n > 0 && (*s)[n-1].End == r.First {
+		(*s)[n-1].End = r.End
+		return
+	}
+	*s = append(*s, r)
+}
+
+// Count returns the number of offsets.
+func (s Ranges) Count() (n uint64) {
+	for _, r := range s {
+		n += r.End - r.First
+	}
+	return n
+}
+
+// end returns the offset after the highest one.
+func (s Ranges) end() uint64 {
+	if len(s) == 0 {
+		return 0
+	}
+	return s[len(s)-1].End
+}
+
+// missing returns the lowest offset of s that is not in from.
+func (s Ranges) missing(from Ranges) (offset uint64, found bool) {
+	for _, r := range s {
+		for len(from) > 0 && from[0].End <= r.First {
+			from = from[1:]
+		}
+		if len(from) == 0 || from[0].First > r.First {
+			return r.First, true
+		}
+		if from[0].End < r.End {
+			return from[0].End, true
+		}
+	}
+	return 0, false
+}
