@@ -76,7 +76,7 @@ linters:
         fsync:
           files: ["**/fsync/**/*.go", "!$test"]
           list-mode: strict
-          allow: [$gostd, weida/fsync, golang.org/x/sys/unix]
+          allow: [$gostd, weida/fsync, golang.org/x/sys]
         wal:
           files: ["**/wal/*.go", "**/wal/internal/**/*.go", "!$test"]
           list-mode: strict

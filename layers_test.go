@@ -25,7 +25,7 @@ const system = " os net log syscall math/rand"
 // layerTable lists the layers from the bottom up. No layer imports a higher one.
 var layerTable = []layer{
 	{"segment", "segment", "github.com/zeebo/xxh3", "time io/fs io/ioutil sync context" + system},
-	{"fsync", "fsync", "golang.org/x/sys/unix", "net log"},
+	{"fsync", "fsync", "golang.org/x/sys", "net log"},
 	{"wal", "wal segment fsync", "github.com/klauspost/compress", system},
 	{
 		"raftstore", "raftstore wal segment fsync",
@@ -71,7 +71,7 @@ var layerTable = []layer{
 
 	{
 		"cmd", "cmd broker raftstore wal segment fsync internal",
-		"github.com/spf13 github.com/goccy/go-yaml github.com/vbauerster/mpb/v8 golang.org/x/sys/unix", "",
+		"github.com/spf13 github.com/goccy/go-yaml github.com/vbauerster/mpb/v8 golang.org/x/sys", "",
 	},
 	{
 		"bench", "bench broker raftstore wal segment fsync fuzz/powercut internal/input",

@@ -3,6 +3,8 @@ package fsync
 import (
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"syscall"
 )
 
@@ -72,4 +74,37 @@ func condition(err error) error {
 		return ErrReadOnlyFS
 	}
 	return nil
+}
+
+// osError turns an error of package os into an *Error, nil into nil.
+func osError(op, name string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if pe, ok := errors.AsType[*fs.PathError](err); ok {
+		err = pe.Err
+	} else if le, ok := errors.AsType[*os.LinkError](err); ok {
+		err = le.Err
+	}
+	return NewError(op, name, err)
+}
+
+// ErrShortage means that a budget of descriptors is used up. The same call may succeed later.
+var ErrShortage = errors.New("too many files are in use")
+
+// IsShortage reports whether a call failed only because the process or the system lacked descriptors or memory. Such an
+// error says nothing about the disk, and the call can be repeated. A failed flush is never a shortage, whatever its
+// cause.
+func IsShortage(err error) bool {
+	if err == nil || errors.Is(err, ErrPoisoned) || DeviceFailed(err) {
+		return false
+	}
+	for _, cause := range []error{
+		ErrShortage, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.ENOBUFS, syscall.EAGAIN,
+	} {
+		if errors.Is(err, cause) {
+			return true
+		}
+	}
+	return false
 }

@@ -138,19 +138,6 @@ func (osFS) Space(name string) (Space, error) {
 	return Space{Free: int64(st.Bavail) * st.Bsize, Total: int64(st.Blocks) * st.Bsize}, nil
 }
 
-// osError turns an error of package os into an *Error, nil into nil.
-func osError(op, name string, err error) error {
-	if err == nil {
-		return nil
-	}
-	if pe, ok := errors.AsType[*fs.PathError](err); ok {
-		err = pe.Err
-	} else if le, ok := errors.AsType[*os.LinkError](err); ok {
-		err = le.Err
-	}
-	return NewError(op, name, err)
-}
-
 // control runs one system call on the descriptor of f and retries it on EINTR. The descriptor stays valid during the
 // call even if f is closed.
 func control(f *os.File, op, name string, call func(fd int) error) error {

@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 )
 
@@ -120,7 +119,7 @@ func (f *supervisor) launch(n devNode) (*child, error) {
 	c := &child{name: name, ready: make(chan error, 1), gone: make(chan struct{})}
 	c.cmd = exec.Command(exe, "serve", "--config", n.config, "--"+childFlag)
 	// Use a separate process group, so that Ctrl-C reaches only the parent, which stops the nodes cleanly.
-	c.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	c.cmd.SysProcAttr = ownProcessGroup()
 	out, oerr := c.cmd.StdoutPipe()
 	stderr, terr := c.cmd.StderrPipe()
 	input, ierr := c.cmd.StdinPipe()

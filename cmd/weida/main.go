@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 
@@ -107,6 +108,7 @@ func newRoot() *cobra.Command {
 	addVersionFlag(root)
 	usageOnBadArgs(root)
 	decimalFlags(root)
+	refuseLinuxCommands(root, runtime.GOOS)
 	return root
 }
 

@@ -9,8 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-
-	"golang.org/x/sys/unix"
+	"syscall"
 )
 
 // outDir is the directory of --out. Each body becomes the file DIR/OFFSET. A file appears whole or not at all, and an
@@ -70,18 +69,6 @@ func (o *outDir) store(offset uint64, body io.Reader) (path string, err error) {
 	return path, err
 }
 
-// nameFile gives a file a name that must not exist. renamed reports whether the old name is gone.
-func nameFile(from, to string) (renamed bool, err error) {
-	err = unix.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, unix.RENAME_NOREPLACE)
-	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOSYS) { // the file system does not have the flag
-		return false, os.Link(from, to)
-	}
-	if err != nil {
-		return false, &os.LinkError{Op: "rename", Old: from, New: to, Err: err}
-	}
-	return true, nil
-}
-
 // keep accepts an existing file in place of the new one if their contents are equal.
 func (o *outDir) keep(existing, fresh string) error {
 	same, err := sameContent(existing, fresh)
@@ -128,17 +115,9 @@ func sameContent(a, b string) (same bool, err error) {
 	}
 }
 
-func syncPath(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(syncFile(f), f.Close())
-}
-
 // syncFile flushes a file or directory. A pipe, a terminal or a file system without fsync has nothing to flush.
 func syncFile(f *os.File) error {
-	if err := f.Sync(); !errors.Is(err, unix.EINVAL) && !errors.Is(err, errors.ErrUnsupported) {
+	if err := f.Sync(); !errors.Is(err, syscall.EINVAL) && !errors.Is(err, errors.ErrUnsupported) {
 		return err
 	}
 	return nil

@@ -6,8 +6,6 @@ import (
 	"os"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // bar is a progress bar. It prints nothing unless standard error is a terminal.
@@ -30,11 +28,6 @@ func newBar(what string, total int64) *bar {
 	}
 	go b.run()
 	return b
-}
-
-func terminal(f *os.File) bool {
-	_, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS)
-	return err == nil
 }
 
 func (b *bar) run() {
