@@ -106,6 +106,7 @@ func newRoot() *cobra.Command {
 		newSub(), newPeek(), newPurge(), newDiff(), newStatus(), newCheck(), newQuorum(), newNode(),
 		newUnsubscribe(), newRetire(), newKey(), newLog(), newDoctor(), newExplain(), newVersion())
 	addVersionFlag(root)
+	root.AddCommand(newBackup(), newRestore())
 	usageOnBadArgs(root)
 	decimalFlags(root)
 	refuseLinuxCommands(root, runtime.GOOS)

@@ -1,0 +1,297 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/internal/backup"
+)
+
+// backupCommand is one run of `weida backup`.
+type backupCommand struct {
+	out          string
+	force, stale bool
+	selection    queueSelection
+	timeout      time.Duration
+
+	client *client.Client
+	writer *backup.Writer
+	bar    *bar
+}
+
+func newBackup() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "backup --out FILE",
+		Short: "copy the resources and unsettled messages to a file",
+		Long: "Copies the queues, connectors and clients of a running cluster, and every message that is not settled.\n" +
+			"Producers and consumers go on meanwhile. The file appears only when it is complete and flushed.\n" +
+			"It needs a key with the role admin.",
+		Example: "  weida backup --out cluster.backup\n  weida backup --out orders.backup --queue orders --force",
+		Args:    cobra.NoArgs,
+	}
+	b := &backupCommand{}
+	cmd.Flags().StringVar(&b.out, "out", "", "write the backup to this `FILE`")
+	cmd.Flags().BoolVar(&b.force, "force", false, "replace the file if it exists")
+	cmd.Flags().BoolVar(&b.stale, "allow-stale", false, "use one node's list of resources even if it may be out of date")
+	cmd.Flags().DurationVar(&b.timeout, "timeout", clientRetryTime, "fail if a queue is unavailable for this `TIME`")
+	b.selection.addFlags(cmd)
+	singleFlag(cmd)
+	output := outputFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		asJSON, err := output()
+		if err != nil {
+			return err
+		}
+		report, err := b.run(cmd)
+		if err != nil && cmd.Context().Err() != nil {
+			err = errors.New("interrupted")
+		}
+		if err != nil {
+			return fmt.Errorf("%w\nno backup was written", asRead(err))
+		}
+		return report.print(asJSON, fmt.Sprintf("wrote %s (%s)", b.out, size(uint64(b.writer.Size()))))
+	}
+	return cmd
+}
+
+func (b *backupCommand) run(cmd *cobra.Command) (_ *backupReport, err error) {
+	file, err := createBackupFile(b.out, b.force)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, file.discard()) }()
+	header := backup.Header{ID: rand.Text(), Created: time.Now().UTC().Truncate(time.Second)}
+	report := newBackupReport(b.out, header)
+	queues, others, err := b.resources(cmd, report)
+	if err != nil {
+		return nil, err
+	}
+	if b.client, err = dial(cmd); err != nil {
+		return nil, err
+	}
+	defer b.client.Close()
+	if b.writer, err = backup.NewWriter(file, header); err != nil {
+		return nil, err
+	}
+	for _, it := range others {
+		if err := b.writer.Resource(resourceOf(it)); err != nil {
+			return nil, err
+		}
+		report.add(reportLine{Kind: it.Kind, Name: it.Metadata.Name, Result: "saved"})
+	}
+	b.bar = newBar("backup", liveBytes(queues))
+	defer b.bar.done()
+	for _, it := range queues {
+		line, err := b.queue(cmd.Context(), it)
+		if err != nil {
+			return nil, queueFailure(cmd, it.Metadata.Name, err)
+		}
+		report.add(line)
+	}
+	if err := b.writer.Close(); err != nil {
+		return nil, err
+	}
+	return report, file.commit()
+}
+
+func resourceOf(it *item) backup.Resource {
+	return backup.Resource{Kind: string(it.Kind), Name: it.Metadata.Name, Spec: it.Spec}
+}
+
+// liveBytes estimates the bytes of the queues' bodies.
+func liveBytes(queues []*item) (total int64) {
+	for _, it := range queues {
+		if l := it.Live; l != nil {
+			total += int64(l.Bytes - min(l.Bytes, (l.Ready+l.Unsettled)*control.MessageOverhead))
+		}
+	}
+	return total
+}
+
+// resources lists what the backup takes, and reports what it leaves out.
+func (b *backupCommand) resources(cmd *cobra.Command, report *backupReport) (queues, others []*item, err error) {
+	a, err := adminOf(cmd)
+	if err != nil {
+		return nil, nil, err
+	}
+	var names []string
+	for _, k := range kinds {
+		items, err := a.listCurrent(cmd.Context(), k, !b.stale)
+		if refused, ok := errors.AsType[*apiError](err); ok && refused.code() == wire.NotCommitted {
+			err = &exitError{statusRefused, fmt.Errorf("%s; restore the control group's majority, or pass "+
+				"--allow-stale, which may miss the newest resources", refused.Detail)}
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+		for _, it := range items {
+			if k == queueKind {
+				names = append(names, it.Metadata.Name)
+			}
+			switch {
+			case !b.selection.takes(resourceOf(it)):
+			case it.Status.Destroying || k != queueKind && it.Metadata.DeletionTimestamp != 0:
+				report.add(reportLine{Kind: it.Kind, Name: it.Metadata.Name, Result: "deleted"})
+			case k == queueKind:
+				queues = append(queues, it)
+			default:
+				others = append(others, it)
+			}
+		}
+	}
+	return queues, others, b.selection.check(names, "the cluster")
+}
+
+// listCurrent is list. If current is set, the node first catches up with the control group's leader.
+func (a *api) listCurrent(ctx context.Context, k kindInfo, current bool) ([]*item, error) {
+	q := url.Values{}
+	if current {
+		q.Set("current", "1")
+	}
+	items, _, err := a.listAt(ctx, k, q)
+	if refused, ok := errors.AsType[*apiError](err); ok && current && refused.code() == wire.BadRequest {
+		err = fmt.Errorf("%w\nthe node may be too old for backups; upgrade the cluster first", err)
+	}
+	return items, err
+}
+
+// queueFailure names the queue that failed a backup, and the way around it.
+func queueFailure(cmd *cobra.Command, name string, err error) error {
+	if status(err) == statusUsage { // the file is at fault, not the queue
+		return err
+	}
+	if needsReason(err) {
+		ctx, cancel := context.WithTimeout(cmd.Context(), lookupTimeout)
+		defer cancel()
+		if why := lookupReason(ctx, cmd, name); why != "" && why != noAnswer {
+			err = fmt.Errorf("%w\nqueue/%s: %s", err, name, why)
+		}
+	}
+	return fmt.Errorf("queue/%s cannot be read: %w\nrepair the queue, or leave it out with --skip-queue %s", name, err,
+		quoted(name))
+}
+
+// queue copies one queue.
+func (b *backupCommand) queue(ctx context.Context, it *item) (reportLine, error) {
+	line := reportLine{Kind: it.Kind, Name: it.Metadata.Name, Result: "saved"}
+	if err := b.writer.BeginQueue(resourceOf(it)); err != nil {
+		return line, err
+	}
+	if it.Status.Phase == control.Pending && it.Status.Epoch == 0 && len(it.Status.Placement) == 0 {
+		return line, b.writer.EndQueue(nil) // it was never placed, so it has no messages
+	}
+	if it.Metadata.DeletionTimestamp != 0 {
+		line.Notes = append(line.Notes, "it is being deleted; a restore creates it as an ordinary queue")
+	}
+	c := &queueCopy{backupCommand: b, name: it.Metadata.Name, uid: it.Metadata.UID, retry: retrier{timeout: b.timeout}}
+	kept, err := c.run(ctx)
+	if hasCode(err, wire.UnknownQueue, wire.QueueDeleted) {
+		return reportLine{Kind: it.Kind, Name: it.Metadata.Name, Result: "deleted"}, b.writer.DropQueue()
+	}
+	if err != nil {
+		return line, err
+	}
+	line.Messages = kept.Count()
+	return line, b.writer.EndQueue(kept)
+}
+
+// queueCopy is the progress of copying one queue's messages.
+type queueCopy struct {
+	*backupCommand
+	name  string
+	uid   uint64
+	from  uint64 // the offset after the last complete message
+	retry retrier
+}
+
+// run copies the messages that the queue holds now. It returns those of them that the queue still holds afterwards,
+// which is the queue's state at that moment without the newer messages.
+func (c *queueCopy) run(ctx context.Context) (kept backup.Ranges, err error) {
+	before, err := c.retry.inventory(ctx, c.client, c.name, client.InventoryOptions{UID: c.uid})
+	if err != nil || len(before.Offsets) == 0 {
+		return nil, err
+	}
+	last := before.Offsets[len(before.Offsets)-1]
+	end := last.First + last.Count
+	err = c.retry.do(ctx, func() error {
+		return c.client.Export(ctx, c.name, client.ExportOptions{UID: c.uid, From: c.from, End: end}, c.message)
+	})
+	if err != nil {
+		return nil, err
+	}
+	after, err := c.retry.inventory(ctx, c.client, c.name, client.InventoryOptions{UID: c.uid})
+	for _, some := range after.Offsets {
+		if some.First < end {
+			kept.Add(backup.Range{First: some.First, End: min(some.First+some.Count, end)})
+		}
+	}
+	return kept, err
+}
+
+func (c *queueCopy) message(offset uint64, length int64, body io.Reader) error {
+	counter := &counted{r: body, b: c.bar}
+	if err := c.writer.Message(offset, length, counter); err != nil {
+		c.bar.bytes.Add(-counter.n)
+		return err
+	}
+	c.from = offset + 1
+	c.retry.progressed()
+	return nil
+}
+
+// retrier repeats a read while its queue is unavailable.
+type retrier struct {
+	timeout time.Duration
+	since   time.Time // of the first failure after the last progress
+}
+
+func (r *retrier) progressed() { r.since = time.Time{} }
+
+// do calls read until it succeeds, fails for good, or has failed for the timeout.
+func (r *retrier) do(ctx context.Context, read func() error) error {
+	r.progressed()
+	return poll(ctx, func() (bool, error) {
+		err := read()
+		if r.since.IsZero() {
+			r.since = time.Now()
+		}
+		if err == nil || !unavailable(err) || time.Since(r.since) >= r.timeout {
+			return true, err
+		}
+		return false, nil
+	})
+}
+
+func (r *retrier) inventory(ctx context.Context, c *client.Client, queue string, o client.InventoryOptions) (
+	inv client.Inventory, err error,
+) {
+	err = r.do(ctx, func() (err error) {
+		inv, err = c.Inventory(ctx, queue, o)
+		return err
+	})
+	return inv, err
+}
+
+// unavailable reports whether a request may succeed once a leader or a connection is back.
+func unavailable(err error) bool {
+	return needsReason(err) || errors.Is(err, os.ErrDeadlineExceeded) ||
+		hasCode(err, wire.LedElsewhere, wire.LeaderChanged, wire.ForwardBroken, wire.Stopping, wire.ConnectionLost)
+}
+
+// hasCode reports whether err is a *wire.Error with one of the codes.
+func hasCode(err error, codes ...wire.Code) bool {
+	e, ok := errors.AsType[*wire.Error](err)
+	return ok && slices.Contains(codes, e.Code)
+}

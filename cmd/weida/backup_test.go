@@ -1,0 +1,246 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/wire"
+	"weida/internal/backup"
+)
+
+// testCluster is a running `weida dev` with a client of each port. Its queue is demo.
+type testCluster struct {
+	t      *testing.T
+	dir    string
+	api    *api
+	client *client.Client
+}
+
+func succeed(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func startTestCluster(t *testing.T, nodes string) *testCluster {
+	t.Helper()
+	n := &node{dir: t.TempDir(), env: os.Environ()}
+	succeed(t, n.start("dev", "--nodes", nodes))
+	t.Cleanup(func() { _ = n.stop() }) // dev may report the node that the test has ended
+	c := &testCluster{t: t, dir: filepath.Join(n.dir, "weida-dev")}
+	cmd := newRoot()
+	cmd.SetContext(t.Context())
+	succeed(t, cmd.ParseFlags([]string{"--context", filepath.Join(c.dir, "context.yaml")}))
+	var err error
+	c.api, err = adminOf(cmd)
+	succeed(t, err)
+	c.client, err = dial(cmd)
+	succeed(t, err)
+	t.Cleanup(c.client.Close)
+	return c
+}
+
+// queue returns demo once it has a leader.
+func (c *testCluster) queue() (it *item) {
+	succeed(c.t, poll(c.t.Context(), func() (_ bool, err error) {
+		it, err = c.api.get(c.t.Context(), queueKind, "demo")
+		return err == nil && it.Live != nil, err
+	}))
+	return it
+}
+
+// numberedBody returns the body of message n. Most are small, and some are medium or large.
+func numberedBody(n uint64) []byte {
+	size := 8 + n%700
+	switch n % 200 {
+	case 50:
+		size = 300 << 10
+	case 150:
+		size = 3<<20 + n
+	}
+	return bytes.Repeat(binary.BigEndian.AppendUint64(nil, n), int(size+7)/8)[:size]
+}
+
+// publishNumbered stores the numbered messages from first up to end.
+func publishNumbered(ctx context.Context, p *client.Producer, first, end uint64) error {
+	l := &queueLoader{producer: p}
+	for n := first; n < end; n++ {
+		b := numberedBody(n)
+		if err := p.Send(ctx, client.Message{Body: bytes.NewReader(b), Length: int64(len(b))}, l.done); err != nil {
+			return err
+		}
+	}
+	return l.flush(ctx)
+}
+
+// numbers returns the numbers of demo's messages, and checks their bodies.
+func (c *testCluster) numbers() (list []uint64) {
+	for d, err := range c.client.Peek(c.t.Context(), "demo", client.PeekOptions{}) {
+		succeed(c.t, err)
+		b, err := io.ReadAll(d.Body())
+		succeed(c.t, err)
+		n := binary.BigEndian.Uint64(b)
+		if !bytes.Equal(b, numberedBody(n)) {
+			c.t.Fatalf("the body of message %d differs", n)
+		}
+		list = append(list, n)
+	}
+	return list
+}
+
+// consume takes limit messages. It accepts those with an even offset, and holds the others until the test ends.
+func (c *testCluster) consume(limit uint64) {
+	ctx := c.t.Context()
+	k, err := c.client.Consumer(ctx, "demo", client.ConsumerOptions{Limit: limit})
+	succeed(c.t, err)
+	c.t.Cleanup(k.Close)
+	for d, err := range k.Deliveries(ctx) {
+		succeed(c.t, err)
+		if d.Offset%2 == 0 {
+			succeed(c.t, d.Accept(ctx))
+		}
+	}
+	_, err = k.Flush(ctx)
+	succeed(c.t, err)
+}
+
+// hookedFile calls a hook before each write and read. An error from it fails the call.
+type hookedFile struct {
+	*os.File
+	hook func() error
+}
+
+func (f *hookedFile) Write(p []byte) (int, error) {
+	if err := f.hook(); err != nil {
+		return 0, err
+	}
+	return f.File.Write(p)
+}
+
+func (f *hookedFile) ReadAt(p []byte, pos int64) (int, error) {
+	if err := f.hook(); err != nil {
+		return 0, err
+	}
+	return f.File.ReadAt(p, pos)
+}
+
+// TestBackupUnderLoad takes a backup while a producer publishes, consumers settle and hold messages, and the leader
+// stops. It then restores it into one node, with interruptions.
+func TestBackupUnderLoad(t *testing.T) {
+	t.Parallel()
+	const confirmed, consumed = 2000, 120
+	ctx, source := t.Context(), startTestCluster(t, "3")
+	p, err := source.client.Producer(ctx, "demo", client.ProducerOptions{
+		ID: "load", Want: wire.Stored(wire.Flushed), Patience: hangTimeout,
+	})
+	succeed(t, err)
+	succeed(t, publishNumbered(ctx, p, 0, confirmed))
+	source.consume(consumed / 2)
+
+	loading, stopLoad := context.WithCancel(ctx)
+	var load sync.WaitGroup
+	load.Go(func() {
+		for n := uint64(confirmed); loading.Err() == nil; n++ {
+			if err := publishNumbered(ctx, p, n, n+1); err != nil {
+				t.Error(err)
+				return
+			}
+			time.Sleep(5 * time.Millisecond)
+		}
+	})
+	defer load.Wait()
+	defer stopLoad()
+
+	f, err := os.Create(filepath.Join(t.TempDir(), "backup"))
+	succeed(t, err)
+	defer f.Close()
+	before := source.queue()
+	file := &hookedFile{File: f, hook: sync.OnceValue(func() error { // the first MiB has been copied
+		source.consume(consumed / 2)
+		return syscall.Kill(holder(filepath.Join(source.dir, source.queue().Leader)), syscall.SIGTERM)
+	})}
+	b := &backupCommand{client: source.client, timeout: hangTimeout, bar: &bar{}}
+	b.writer, err = backup.NewWriter(file, backup.Header{ID: "test"})
+	succeed(t, err)
+	_, err = b.queue(ctx, before)
+	succeed(t, errors.Join(err, b.writer.Close()))
+	stopLoad()
+	load.Wait()
+	succeed(t, p.Close(ctx))
+
+	target := startTestCluster(t, "1")
+	restoreWithInterruptions(t, target, file)
+	got, left := target.numbers(), source.numbers()
+	if want := confirmed - consumed/2; len(got) < want || len(got) > len(left) || !slices.Equal(got, left[:len(got)]) {
+		t.Fatalf("restored %d messages; want at least the first %d of the source's %d, in order", len(got), want, len(left))
+	}
+	if after := source.queue(); after.Live.Term == before.Live.Term {
+		t.Errorf("the leader did not change: the term is still %d", after.Live.Term)
+	}
+}
+
+// restoreWithInterruptions lets the file fail at a later read in each run, until a run is complete.
+func restoreWithInterruptions(t *testing.T, target *testCluster, file *hookedFile) {
+	file.hook = func() error { return nil }
+	contents, err := backup.Verify(file)
+	succeed(t, err)
+	r := &restoreCommand{api: target.api, client: target.client, producer: "restore-test", timeout: hangTimeout}
+	partial := 0
+	for reads := 20; ; reads += 45 {
+		var mu sync.Mutex
+		left := reads
+		file.hook = func() error {
+			mu.Lock()
+			defer mu.Unlock()
+			if left--; left < 0 {
+				return io.ErrClosedPipe
+			}
+			return nil
+		}
+		steps, err := r.plan(t.Context(), contents)
+		succeed(t, err)
+		if steps[0].stored > 0 {
+			partial++
+		}
+		if err = r.execute(t.Context(), steps); err == nil {
+			break
+		}
+		if left >= 0 {
+			t.Fatal(err)
+		}
+	}
+	if partial < 2 {
+		t.Errorf("only %d runs continued an earlier one", partial)
+	}
+}
+
+// TestRestoreRefusesAGap covers a run in which the queue refused one message and stored the next.
+func TestRestoreRefusesAGap(t *testing.T) {
+	t.Parallel()
+	ctx, target := t.Context(), startTestCluster(t, "1")
+	r := &restoreCommand{api: target.api, client: target.client, producer: "restore-test", timeout: hangTimeout}
+	p, err := r.client.Producer(ctx, "demo", client.ProducerOptions{ID: r.producer, Want: wire.Stored(wire.Flushed)})
+	succeed(t, err)
+	for _, m := range []client.Message{{}, {Want: wire.Replicated(3, wire.Flushed)}, {}} {
+		_, err := p.Publish(ctx, m)
+		succeed(t, err)
+	}
+	succeed(t, p.Close(ctx))
+	queue := &backup.Queue{Resource: backup.Resource{Name: "demo"}, Messages: 3}
+	inv, err := r.progress(ctx, &restoreStep{existing: target.queue(), queue: queue})
+	if err == nil || inv.Missing != 2 {
+		t.Errorf("message %d is missing, and the error is %v; want message 2 and a refusal", inv.Missing, err)
+	}
+}

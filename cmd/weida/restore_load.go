@@ -1,0 +1,130 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/wire"
+	"weida/internal/backup"
+)
+
+const (
+	// restoreBatch is how many messages are sent before all results are awaited. It is below a producer's window, so the
+	// window never moves past a refused message, and the queue can tell a later run that the message is missing.
+	restoreBatch = 512
+	// restoreAlone is the size in bytes above which no message follows a body until it is stored. Such a body gets a
+	// file of its own, and may be refused when a smaller one is not.
+	restoreAlone = 1 << 20
+)
+
+// load publishes the messages of one queue. Message n of the backup has the sequence n of a producer that is named
+// after the backup, so the queue itself records how far the restore has come.
+func (r *restoreCommand) load(ctx context.Context, s *restoreStep, progress *bar) error {
+	if s.queue.Messages == 0 {
+		return nil
+	}
+	if err := r.awaitReady(ctx, s.existing); err != nil {
+		return err
+	}
+	p, err := r.client.Producer(ctx, s.queue.Name, client.ProducerOptions{
+		ID: r.producer, Want: wire.Stored(wire.Written), Patience: r.timeout,
+	})
+	if hasCode(err, wire.ProducerOwned) {
+		return fmt.Errorf("%w\nanother key began this restore; use that key's context", err)
+	}
+	if err != nil {
+		return err
+	}
+	defer func() { _ = p.Close(ctx) }() // the loader has reported every result that matters
+	// Opening the producer has fenced earlier runs, so only now is their progress final.
+	if _, err := r.progress(ctx, s); err != nil {
+		return err
+	}
+	l := &queueLoader{producer: p, want: p.Offer(), within: r.timeout, progress: progress}
+	if r.majority && l.want.Replicas > 1 {
+		l.want = wire.Replicated(l.want.Replicas/2+1, wire.Flushed)
+	}
+	// The last message is always sent, if only as a duplicate: its evidence covers all messages before it.
+	return l.run(ctx, s.queue, min(s.stored+1, s.queue.Messages))
+}
+
+// awaitReady waits until a queue has all that its spec asks for, so that it offers its strongest evidence.
+func (r *restoreCommand) awaitReady(ctx context.Context, queue *item) error {
+	ctx, cancel := context.WithTimeout(ctx, r.timeout)
+	defer cancel()
+	_, err := waitReady(ctx, r.api, queue)
+	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return &exitError{statusRefused, fmt.Errorf("it is not ready after %v; `%s describe queue %s` gives the reason",
+			r.timeout, self(), quoted(queue.Metadata.Name))}
+	}
+	return err
+}
+
+// queueLoader publishes a queue's messages in batches, and stops at the first that fails.
+type queueLoader struct {
+	producer *client.Producer
+	want     wire.Want
+	within   time.Duration
+	progress *bar
+	failed   atomic.Pointer[client.Result] // the first result that is not ok
+}
+
+// run publishes the messages from the sequence first on.
+func (l *queueLoader) run(ctx context.Context, q *backup.Queue, first uint64) error {
+	var seq uint64
+	for m, err := range q.All() {
+		if err != nil {
+			return err
+		}
+		if seq++; seq < first {
+			l.progress.bytes.Add(m.Length)
+			continue
+		}
+		if err := l.send(ctx, seq, m); err != nil {
+			return err
+		}
+		if seq%restoreBatch == 0 || m.Length > restoreAlone || l.failed.Load() != nil {
+			if err := l.flush(ctx); err != nil {
+				return err
+			}
+		}
+	}
+	return l.flush(ctx)
+}
+
+func (l *queueLoader) send(ctx context.Context, seq uint64, m backup.Message) error {
+	message := client.Message{Seq: seq, Want: l.want, Within: l.within, Bytes: m.Bytes}
+	if m.Body != nil {
+		message.Body, message.Length = l.progress.count(m.Body), m.Length
+	}
+	l.progress.bytes.Add(int64(len(m.Bytes)))
+	return l.producer.Send(ctx, message, l.done)
+}
+
+func (l *queueLoader) done(r client.Result) {
+	if r.Outcome != client.OK {
+		l.failed.CompareAndSwap(nil, new(r))
+	}
+}
+
+// flush waits for the results of the messages sent so far.
+func (l *queueLoader) flush(ctx context.Context) error {
+	err := l.producer.Flush(ctx)
+	r := l.failed.Load()
+	if r == nil {
+		return err
+	}
+	switch r.Outcome {
+	case client.BelowRequest:
+		return &exitError{statusBelow, fmt.Errorf("message %d is stored as %v instead of %v; bring all replicas back, "+
+			"or pass --majority", r.Seq, r.Evidence, l.want)}
+	case client.Indeterminate:
+		return &exitError{statusIndeterminate, fmt.Errorf("message %d: %w", r.Seq, r.Err)}
+	default:
+		return fmt.Errorf("message %d: %w", r.Seq, r.Err)
+	}
+}

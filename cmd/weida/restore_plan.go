@@ -1,0 +1,308 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/internal/backup"
+)
+
+// restoreStep is what a restore does for one resource.
+type restoreStep struct {
+	manifest *manifest
+	existing *item         // the resource in the cluster; nil until it exists
+	queue    *backup.Queue // nil for other kinds
+	stored   uint64        // messages that an earlier run has stored
+	notes    []string
+}
+
+func (s *restoreStep) note(format string, args ...any) {
+	s.notes = append(s.notes, fmt.Sprintf(format, args...))
+}
+
+// left returns the number of messages that remain to be stored.
+func (s *restoreStep) left() uint64 {
+	if s.queue == nil {
+		return 0
+	}
+	return s.queue.Messages - s.stored
+}
+
+// line describes a step that has not been executed.
+func (s *restoreStep) line() reportLine {
+	line := reportLine{Kind: s.manifest.kind.kind, Name: s.manifest.name, Messages: s.left(), Notes: s.notes}
+	switch {
+	case s.existing == nil:
+		line.Result = "created"
+	case s.left() > 0:
+		line.Result = "loaded"
+	default:
+		line.Result = "unchanged"
+	}
+	return line
+}
+
+// restorePlanner checks a backup against a cluster. It changes nothing.
+type restorePlanner struct {
+	*restoreCommand
+	existing   map[string]*item // by KIND/NAME
+	connectors []*item
+	nodes      map[string]bool // names and fingerprints of the members
+	members    int             // that take replicas
+}
+
+// plan returns the steps of a restore: the queues first and the connectors last. Its error lists every obstacle.
+func (r *restoreCommand) plan(ctx context.Context, b *backup.Backup) ([]*restoreStep, error) {
+	p := &restorePlanner{restoreCommand: r, existing: make(map[string]*item), nodes: make(map[string]bool)}
+	if err := p.survey(ctx); err != nil {
+		return nil, err
+	}
+	var steps, connectors []*restoreStep
+	for _, q := range b.Queues {
+		steps = append(steps, p.step(q.Resource, q))
+	}
+	for _, other := range b.Resources {
+		if s := p.step(other, nil); s.manifest.kind.kind == control.KindConnector {
+			connectors = append(connectors, s)
+		} else {
+			steps = append(steps, s)
+		}
+	}
+	steps = append(steps, connectors...)
+	var obstacles []error
+	for _, s := range steps {
+		err := p.check(ctx, s)
+		if err != nil && (ctx.Err() != nil || status(err) == statusUnreachable) {
+			return nil, fmt.Errorf("%v: %w", s.manifest, err)
+		}
+		if err != nil {
+			obstacles = append(obstacles, fmt.Errorf("%v: %w", s.manifest, err))
+		}
+	}
+	if len(obstacles) > 0 {
+		return nil, &exitError{statusRefused, errors.Join(obstacles...)}
+	}
+	return steps, nil
+}
+
+// survey reads the cluster's resources and members.
+func (p *restorePlanner) survey(ctx context.Context) error {
+	for _, k := range kinds {
+		items, err := p.api.listCurrent(ctx, k, true)
+		if err != nil {
+			return err
+		}
+		for _, it := range items {
+			p.existing[k.word+"/"+it.Metadata.Name] = it
+		}
+		if k.kind == control.KindConnector {
+			p.connectors = items
+		}
+	}
+	members, err := p.api.list(ctx, nodeKind)
+	if err != nil {
+		return err
+	}
+	for _, it := range members {
+		var n nodeItem
+		if err := json.Unmarshal(it.raw, &n); err != nil {
+			return p.api.badResponse(err)
+		}
+		p.nodes[it.Metadata.Name], p.nodes[n.Spec.Fingerprint] = true, true
+		if n.Status.State == control.NodeMember {
+			p.members++
+		}
+	}
+	return nil
+}
+
+func (p *restorePlanner) step(r backup.Resource, q *backup.Queue) *restoreStep {
+	m := &manifest{kind: kindOf(control.Kind(r.Kind)), name: r.Name, spec: r.Spec}
+	return &restoreStep{manifest: m, existing: p.existing[m.String()], queue: q}
+}
+
+// check returns why a step cannot be executed.
+func (p *restorePlanner) check(ctx context.Context, s *restoreStep) (err error) {
+	switch {
+	case !slices.Contains(kinds, s.manifest.kind):
+		return errors.New("this build does not know its kind; use the version of weida that took the backup")
+	case s.existing != nil && s.existing.Metadata.DeletionTimestamp != 0:
+		return errors.New("it is being deleted; wait until it is gone")
+	case s.existing != nil && !bytes.Equal(s.existing.Spec, s.manifest.spec):
+		s.note("it exists with another spec, which is kept")
+	case s.existing != nil:
+	case s.queue != nil:
+		err = changeSpec(s, p.fitQueue)
+	case s.manifest.kind.kind == control.KindConnector:
+		err = changeSpec(s, p.fitConnector)
+	}
+	if err == nil && s.existing == nil {
+		_, err = p.api.put(ctx, s.manifest, control.Create, nil, true)
+	}
+	if err == nil && s.left() > 0 {
+		err = p.checkMessages(ctx, s)
+	}
+	return err
+}
+
+// changeSpec lets fit change the spec of a step. A spec that needs no change stays as the backup has it.
+func changeSpec[Spec any](s *restoreStep, fit func(*restoreStep, *Spec) (changed bool, err error)) error {
+	var spec Spec
+	if err := json.Unmarshal(s.manifest.spec, &spec); err != nil {
+		return err
+	}
+	changed, err := fit(s, &spec)
+	if changed && err == nil {
+		s.manifest.spec, err = json.Marshal(spec)
+	}
+	return err
+}
+
+// fitQueue checks that the cluster can place a queue. With --adapt it changes the spec instead of failing.
+func (p *restorePlanner) fitQueue(s *restoreStep, spec *control.QueueSpec) (changed bool, err error) {
+	if spec.Replicas > p.members {
+		if !p.adapt {
+			return false, fmt.Errorf("it has %d replicas, and the cluster has %s to place them on; add nodes, or "+
+				"pass --adapt to create it with fewer replicas", spec.Replicas, amount(uint64(p.members), "node"))
+		}
+		fewer := 1
+		if p.members > 2 { // two replicas are not allowed
+			fewer = p.members
+		}
+		s.note("spec.replicas is %d instead of %d", fewer, spec.Replicas)
+		spec.Replicas, changed = fewer, true
+	}
+	pins := append(slices.Clone(spec.Placement.Nodes), spec.Placement.PreferredLeader)
+	switch i := slices.IndexFunc(pins, p.lacks); {
+	case i >= 0 && !p.adapt:
+		return false, unknownPin(pins[i])
+	case i >= 0 || changed && slices.Max(pins) != "":
+		s.note("spec.placement is dropped")
+		spec.Placement, changed = control.PlacementSpec{}, true
+	}
+	return changed, nil
+}
+
+// fitConnector is fitQueue for a connector.
+func (p *restorePlanner) fitConnector(s *restoreStep, spec *control.ConnectorSpec) (changed bool, err error) {
+	if spec.Direction == "source" && spec.Policy["startAt"] != "end" {
+		s.note("a restored source publishes its file from the first line; --skip-connectors leaves it out")
+	}
+	node := spec.Policy["node"]
+	if !p.lacks(node) {
+		return false, nil
+	}
+	if !p.adapt {
+		return false, unknownPin(node)
+	}
+	s.note("spec.policy.node is dropped")
+	delete(spec.Policy, "node")
+	return true, nil
+}
+
+func (p *restorePlanner) lacks(node string) bool { return node != "" && !p.nodes[node] }
+
+func unknownPin(node string) error {
+	return fmt.Errorf("it is pinned to node %q, which the cluster does not have; pass --adapt to drop the pin", node)
+}
+
+// checkMessages checks that a queue can take its messages, and finds out how many it has from an earlier run.
+func (p *restorePlanner) checkMessages(ctx context.Context, s *restoreStep) error {
+	spec, held := s.manifest.spec, uint64(0)
+	if s.existing != nil {
+		inv, err := p.progress(ctx, s)
+		if err != nil {
+			return err
+		}
+		for _, some := range inv.Offsets {
+			held += some.Count
+		}
+		switch spec = s.existing.Spec; {
+		case s.stored > 0:
+			s.note("an earlier run has stored %d of its %s", s.stored, amount(s.queue.Messages, "message"))
+		case held > 0:
+			return fmt.Errorf("it holds %s already; purge or delete it, or leave it out with --skip-queue",
+				amount(held, "message"))
+		}
+	}
+	if s.left() == 0 {
+		return nil
+	}
+	for _, c := range p.connectors {
+		if connectorQueue(c.Spec) == s.queue.Name {
+			return fmt.Errorf("connector/%s would move its messages before the restore is complete; delete the connector, "+
+				"and apply it again afterwards", c.Metadata.Name)
+		}
+	}
+	if err := checkLimits(s, spec, held); err != nil {
+		return err
+	}
+	return p.checkNodeLimit(ctx, s)
+}
+
+// progress reads from the queue how many messages earlier runs have stored, and sets s.stored.
+func (r *restoreCommand) progress(ctx context.Context, s *restoreStep) (client.Inventory, error) {
+	retry := retrier{timeout: r.timeout}
+	inv, err := retry.inventory(ctx, r.client, s.queue.Name, client.InventoryOptions{
+		UID: s.existing.Metadata.UID, Producer: r.producer,
+	})
+	switch {
+	case err != nil:
+		return inv, err
+	case inv.Missing != inv.Next:
+		return inv, fmt.Errorf("an earlier run stored later messages after message %d was refused; to keep the order, "+
+			"delete the queue and restore again", inv.Missing)
+	case inv.Next-1 > s.queue.Messages:
+		return inv, fmt.Errorf("another program has published as producer %q; delete the queue and restore again", r.producer)
+	}
+	s.stored = inv.Next - 1
+	return inv, nil
+}
+
+// checkLimits checks the remaining messages against the limits of a queue that holds some already.
+func checkLimits(s *restoreStep, rawSpec json.RawMessage, held uint64) error {
+	var spec control.QueueSpec
+	if err := json.Unmarshal(rawSpec, &spec); err != nil {
+		return err
+	}
+	var bytes uint64 // unknown for a part of the messages; the first run has checked them all
+	if s.stored == 0 {
+		bytes = s.queue.Bytes + s.queue.Messages*control.MessageOverhead
+	}
+	for _, l := range []struct {
+		field       string
+		limit, need uint64
+	}{
+		{"messages", spec.Limits.Messages, held + s.left()},
+		{"bytes", spec.Limits.Bytes, bytes},
+		{"messageBytes", spec.Limits.MessageBytes, uint64(s.queue.Largest)},
+	} {
+		if l.limit > 0 && l.need > l.limit {
+			return fmt.Errorf("spec.limits.%s is %d, and the backup needs %d; apply the queue with a higher limit first",
+				l.field, l.limit, l.need)
+		}
+	}
+	return nil
+}
+
+// checkNodeLimit checks the largest body against the node's messageMax. A node refuses a spec whose messageBytes is
+// above that, so a dry run of such a spec tells.
+func (p *restorePlanner) checkNodeLimit(ctx context.Context, s *restoreStep) error {
+	probe := *s.manifest
+	probe.spec = fmt.Appendf(nil, `{"limits":{"messageBytes":%d}}`, s.queue.Largest)
+	_, err := p.api.put(ctx, &probe, control.Apply, nil, true)
+	if refused, ok := errors.AsType[*apiError](err); ok {
+		if refused.Field != "spec.limits.messageBytes" {
+			return nil // the rest of the probe's spec does not matter
+		}
+		return fmt.Errorf("its largest message has %d bytes, more than the node takes; raise messageMax in the node files",
+			s.queue.Largest)
+	}
+	return err
+}
