@@ -7,6 +7,7 @@
 //	bench sub     consumers that compete for one queue
 //	bench scale   many queues and many messages
 //	bench body    one large body
+//	bench backup  the memory and speed of a backup
 //	bench beside  the latency of one queue while another has a fault
 package main
 
@@ -25,7 +26,7 @@ func main() {
 		SilenceErrors: true,
 	}
 	root.AddCommand(sweepCommand(), walCommand(), pubCommand(), subCommand(), besideCommand(), scaleCommand(),
-		bodyCommand(), childCommand())
+		bodyCommand(), backupCommand(), childCommand())
 	if err := root.Execute(); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)

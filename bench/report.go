@@ -35,6 +35,7 @@ type report struct {
 	Backlog    *backlog    `json:"backlog,omitempty"`
 	Sweep      *sweep      `json:"sweep,omitempty"`
 	Body       *oneBody    `json:"body,omitempty"`
+	Backup     *oneBackup  `json:"backup,omitempty"`
 	Profile    *profile    `json:"profile,omitempty"`
 	Gates      []gate      `json:"gates,omitempty"`
 }
@@ -114,6 +115,7 @@ func (r *report) writeText(w io.Writer) error {
 	}
 	r.largeLines(w)
 	r.bodyLines(w)
+	r.backupLines(w)
 	r.subLines(w)
 	r.scaleLines(w)
 	if p := r.Profile; p != nil {
