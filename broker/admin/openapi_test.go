@@ -119,6 +119,7 @@ func TestOpenAPIFields(t *testing.T) {
 		TransferResponse{},
 		Verdict{},
 		Gone{},
+		MemberList{},
 	} {
 		walkFields(t, reflect.TypeOf(v), d, seen)
 	}

@@ -158,6 +158,7 @@ func (h *handler) plainRoutes() []route {
 			[]answered{{http.StatusOK, nil, metricKind}},
 			h.metrics.queues, clusterAdmin,
 		},
+		{"GET", "/v1/members", "the nodes' keys and addresses", nil, nil, ok(MemberList{}), h.members, anyKey},
 		{"GET", "/version", "the node's build", nil, nil, ok(Version{}), h.version, anyKey},
 	}
 	for _, path := range []string{"/", "/page.css", "/page.js"} {

@@ -24,8 +24,9 @@ import (
 
 // api is a client of the admin API. It uses one address, and moves to the next if it cannot connect.
 type api struct {
-	bases []string // http://HOST:PORT; the first is in use
-	http  *http.Client
+	bases  []string // http://HOST:PORT or https://HOST:PORT; the first is in use
+	http   *http.Client
+	remote *remoteNodes // nil unless an address is https
 }
 
 // base returns the address in use.
@@ -34,6 +35,8 @@ func (a *api) base() string { return a.bases[0] }
 const (
 	// apiTimeout bounds one request; a node answers a change within 30 s.
 	apiTimeout = 45 * time.Second
+	// apiIdleTimeout is how long an unused connection is kept. A node keeps it longer.
+	apiIdleTimeout = 15 * time.Second
 	// apiAnswerMax limits one response, in bytes. Lists are fetched in pages.
 	apiAnswerMax = 64 << 20
 	apiPage      = 1000
@@ -145,24 +148,32 @@ func adminOf(cmd *cobra.Command) (*api, error) {
 	}
 	if len(bases) == 0 {
 		return nil, &exitError{statusUnreachable, fmt.Errorf("%s has no `admin: http://HOST:PORT`, which this command "+
-			"needs; nothing was sent; add that line, or restart the node with `%s dev`",
-			path, self())}
+			"needs; nothing was sent; add that line (with https for a node's `api` port), "+
+			"or restart the node with `%s dev`", path, self())}
 	}
 	for i, base := range bases {
 		u, err := url.Parse(base)
-		if err != nil || u.Scheme != "http" || u.Host == "" || strings.Trim(u.Path, "/") != "" {
-			return nil, fmt.Errorf("%s: admin: %q is not an address of the form http://HOST:PORT; nothing was sent",
-				path, base)
+		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Trim(u.Path, "/") != "" {
+			return nil, fmt.Errorf("%s: admin: %q is not an address of the form http://HOST:PORT or "+
+				"https://HOST:PORT; nothing was sent", path, base)
 		}
-		bases[i] = "http://" + u.Host
+		bases[i] = u.Scheme + "://" + u.Host
 	}
-	return newAPI(slices.Compact(bases)...), nil
+	bases = slices.Compact(bases)
+	if !slices.ContainsFunc(bases, isHTTPS) {
+		return newAPI(bases...), nil
+	}
+	o, err := c.Options(path)
+	if err != nil {
+		return nil, err
+	}
+	return newSecureAPI(o, bases...), nil
 }
 
 func newAPI(bases ...string) *api {
 	return &api{bases: bases, http: &http.Client{
 		Timeout:   apiTimeout,
-		Transport: &http.Transport{MaxIdleConnsPerHost: batchMax}, // no proxy: the address is on this machine
+		Transport: &http.Transport{MaxIdleConnsPerHost: batchMax, IdleConnTimeout: apiIdleTimeout}, // no proxy
 		// A node never redirects.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
@@ -313,12 +324,15 @@ func (a *api) do(ctx context.Context, method, path string, q url.Values, body []
 	b []byte, status int, err error,
 ) {
 	for range a.bases {
+		if err := a.choose(ctx); err != nil {
+			return nil, 0, err
+		}
 		b, status, err = a.once(ctx, method, path, q, body)
 		var unreachable *endpoint.UnreachableError
 		if !errors.As(err, &unreachable) || !dialFailed(err) {
 			break
 		}
-		a.bases = append(a.bases[1:], a.bases[0])
+		a.next()
 	}
 	return b, status, err
 }
@@ -333,6 +347,9 @@ func dialFailed(err error) bool {
 func (a *api) send(ctx context.Context, c *http.Client, method, path string, q url.Values, body []byte) (
 	*http.Response, error,
 ) {
+	if err := a.choose(ctx); err != nil {
+		return nil, err
+	}
 	target := a.base() + path
 	if len(q) > 0 {
 		target += "?" + q.Encode()

@@ -71,11 +71,7 @@ func membersOf(cmd *cobra.Command, items []*item) map[string]string {
 	if err != nil {
 		return nil
 	}
-	nodes, err := a.list(cmd.Context(), nodeKind)
-	if err != nil {
-		return nil
-	}
-	return namesByKey(nodes)
+	return a.nodeNames(cmd.Context())
 }
 
 // describe prints a resource as text. members maps node keys to names.

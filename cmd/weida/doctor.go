@@ -23,7 +23,8 @@ func newDoctor() *cobra.Command {
 		Use:   "doctor --config FILE|--data DIR",
 		Short: "check that this machine is fit to run a node",
 		Long: "Measures flush latency and whether it is plausible for the disk, and checks the node's file system,\n" +
-			"limits, clock, keys, ports and peers. Each finding comes with a remedy.\n\n" +
+			"limits, clock, keys, ports and peers. Each finding comes with a remedy. With only --context, it\n" +
+			"checks from this host that each node of that cluster answers, and which version it runs.\n\n" +
 			"The only write is a temporary probe file. Checks that would disturb a running node are skipped. The\n" +
 			"exit status is 10 if a check fails and 0 otherwise.",
 		Example: "  weida doctor --config weida-dev/n1.yaml\n" +
@@ -77,8 +78,12 @@ func addDoctorFlags(cmd *cobra.Command) doctorFlags {
 func (f doctorFlags) target(cmd *cobra.Command) (t doctor.Target, file *nodeFile, err error) {
 	t = doctor.Target{Data: *f.data, Peers: *f.peers, Version: buildVersion()}
 	switch {
+	case *f.config == "" && *f.data == "" && namesContext(cmd):
+		t.Cluster, err = clusterOf(cmd)
+		return t, nil, err
 	case (*f.config == "") == (*f.data == ""):
-		return t, nil, fmt.Errorf("%s needs exactly one of --config FILE and --data DIR; nothing was checked",
+		return t, nil, fmt.Errorf("%s needs exactly one of --config FILE and --data DIR; nothing was checked; "+
+			"with only --context FILE it checks a cluster from this host",
 			strings.TrimPrefix(cmd.CommandPath(), "weida "))
 	case *f.config == "":
 		return t, nil, nil
@@ -98,6 +103,7 @@ func (f doctorFlags) target(cmd *cobra.Command) (t doctor.Target, file *nodeFile
 	}
 	t.Config, t.Name, t.Key = *f.config, file.Name, file.keyFile(*f.config)
 	t.Listen, t.Admin, t.MessageMax, t.Number = file.Listen, file.Admin, file.MessageMax, file.Number
+	t.API, t.Monitor = file.API, file.Monitor
 	for _, s := range file.Seeds {
 		t.Seeds = append(t.Seeds, doctor.Seed(s))
 	}
@@ -156,6 +162,10 @@ func newDoctorBundle() *cobra.Command {
 				return fmt.Errorf("%w; nothing was gathered", err)
 			}
 		}
+		a, err := bundleAPI(cmd, &t)
+		if err != nil {
+			return err
+		}
 		progress := progressLine()
 		b := &doctor.Bundle{
 			Report: doctor.NewReport(doctor.Gather(cmd.Context(), t, progress)), Logs: *logs, Progress: progress,
@@ -163,8 +173,8 @@ func newDoctorBundle() *cobra.Command {
 		if file != nil {
 			b.Node = file
 		}
-		if t.Admin != "" {
-			b.Ask = asker(newAPI("http://" + t.Admin))
+		if a != nil {
+			b.Ask = asker(a)
 		}
 		c, err := writeBundle(cmd.Context(), *out, b)
 		if err != nil {

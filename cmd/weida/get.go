@@ -137,6 +137,9 @@ func fetchAll(cmd *cobra.Command, args []string) (items []*item, err error) {
 	if t.all || len(t.names) == 0 {
 		for _, k := range t.kinds() {
 			some, err := a.list(cmd.Context(), k)
+			if t.all && k != queueKind && isNotAllowed(err) {
+				continue // "all" is all that the key may see
+			}
 			if err != nil {
 				return nil, err
 			}

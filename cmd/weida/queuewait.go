@@ -142,11 +142,7 @@ func lookupReason(ctx context.Context, cmd *cobra.Command, queue string) string 
 	case err != nil:
 		return noAnswer
 	}
-	nodes, err := a.list(ctx, nodeKind)
-	if err != nil {
-		nodes = nil // fall back to printing keys
-	}
-	return unavailableReason(it, namesByKey(nodes))
+	return unavailableReason(it, a.nodeNames(ctx))
 }
 
 // namesByKey maps node keys to names, marking the nodes that do not answer.

@@ -138,7 +138,7 @@ func (w *watcher) follow(ctx context.Context) (received bool, err error) {
 	res, err := w.api.send(ctx, streaming, http.MethodGet, w.target.kind.path(""), q, nil)
 	if err != nil {
 		if dialFailed(err) {
-			w.api.bases = append(w.api.bases[1:], w.api.bases[0])
+			w.api.next()
 		}
 		return false, err
 	}

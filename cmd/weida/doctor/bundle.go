@@ -68,6 +68,8 @@ type errNone string
 
 func (e errNone) Error() string { return string(e) }
 
+const errOtherHost = errNone("the bundle was made on another host; make one on the node with --config")
+
 // source produces one redacted file of an archive.
 type source struct {
 	name, what string

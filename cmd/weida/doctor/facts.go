@@ -14,11 +14,14 @@ type Target struct {
 	Name          string
 	Key           string // the key file that the node file names, or ""
 	Listen, Admin string
+	API, Monitor  string
 	MessageMax    int64 // bytes; 1 GiB if zero
 	Seeds         []Seed
 	Number        uint64 // set only on a node that joins later
 	Peers         []string
 	Version       admin.Version // of this binary
+	// Cluster, if not nil, is checked in place of this machine and a data directory.
+	Cluster *Cluster
 }
 
 // Seed is a peer from the node file. Fingerprint is empty for a peer given only by address.
@@ -55,6 +58,8 @@ type Facts struct {
 	Peers    []Peer    `json:"peers"`
 
 	FlushMethod FlushMethod `json:"flushMethod"`
+	// Remote says that a cluster was checked from another host. Only At, Builds and Peers are set.
+	Remote bool `json:"remote,omitempty"`
 }
 
 // FlushMethod says how a node makes the files of many queues durable on this file system and kernel.

@@ -9,6 +9,9 @@ import (
 // Gather runs all probes. If progress is not nil, one goroutine calls it with each step. If ctx ends, the remaining
 // probes are cut short and record that in their facts.
 func Gather(ctx context.Context, t Target, progress func(string)) *Facts {
+	if t.Cluster != nil {
+		return gatherCluster(ctx, &t)
+	}
 	if progress == nil {
 		progress = func(string) {}
 	}

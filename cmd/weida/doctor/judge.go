@@ -49,6 +49,17 @@ func Judge(f *Facts) []Check {
 		c.Name = name
 		list = append(list, c)
 	}
+	addPeers := func() {
+		for i := range f.Peers {
+			p := &f.Peers[i]
+			add("peer "+cmp.Or(p.Name, p.Address), peer(p, f.Running.Held || f.Remote))
+		}
+	}
+	if f.Remote {
+		add("versions of peers", peerVersions(&f.Builds))
+		addPeers()
+		return list
+	}
 	add("node", node(f))
 	add("kernel", kernel(&f.Kernel))
 	add("file system", fileSystem(&f.Mount))
@@ -76,10 +87,7 @@ func Judge(f *Facts) []Check {
 	for i := range f.Ports {
 		add("port "+f.Ports[i].Network, port(&f.Ports[i]))
 	}
-	for i := range f.Peers {
-		p := &f.Peers[i]
-		add("peer "+cmp.Or(p.Name, p.Address), peer(p, f.Running.Held))
-	}
+	addPeers()
 	return list
 }
 

@@ -167,6 +167,9 @@ var settings = []string{
 }
 
 func kernelFacts(_ context.Context, b *Bundle) ([]byte, error) {
+	if b.Report.Facts.Remote {
+		return nil, errOtherHost
+	}
 	var u unix.Utsname
 	if err := unix.Uname(&u); err != nil {
 		return nil, err

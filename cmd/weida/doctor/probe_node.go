@@ -190,10 +190,13 @@ func probePorts(t *Target, busy string) (list []Port) {
 		}
 		list = append(list, p)
 	}
-	if t.Admin != "" {
-		p := Port{Network: "tcp", Address: t.Admin, Why: busy}
+	for _, address := range []string{t.Admin, t.API, t.Monitor} {
+		if address == "" {
+			continue
+		}
+		p := Port{Network: "tcp", Address: address, Why: busy}
 		if busy == "" {
-			if l, err := net.Listen("tcp", t.Admin); err != nil {
+			if l, err := net.Listen("tcp", address); err != nil {
 				p.Bad = err.Error()
 			} else {
 				_ = l.Close() // nothing was accepted

@@ -2,12 +2,10 @@ package doctor
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"net/netip"
 	"path/filepath"
 	"slices"
@@ -28,64 +26,50 @@ const (
 	answerMax        = 16 << 20 // bytes of an answer of an admin port
 )
 
-// askAdmin reads one document of an admin port.
-func askAdmin(ctx context.Context, address, path string, into any) error {
-	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+path, nil)
-	if err != nil {
-		return err
-	}
-	c := &http.Client{
-		Transport:     &http.Transport{DisableKeepAlives: true}, // no proxy: it is on this machine
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
-	res, err := c.Do(req)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = res.Body.Close() }() // read only
-	if res.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s%s: %s", address, path, res.Status)
-	}
-	return json.NewDecoder(io.LimitReader(res.Body, answerMax)).Decode(into)
-}
-
-// probeBuilds asks for the version of the running node, and of peers on this machine.
+// probeBuilds asks for the version of the running node, and of the peers that it can reach.
 func probeBuilds(ctx context.Context, t *Target, held bool) Builds {
 	b := Builds{Mine: t.Version}
-	switch {
-	case !held:
+	if !held {
 		return b
-	case t.Admin == "":
-		b.Why = "no admin port is known; set `admin` in the node file"
+	}
+	node, secure := t.OwnAPI()
+	id := node.Identity
+	if t.Admin != "" {
+		node = API{Address: t.Admin}
+	} else if !secure {
+		b.Why = "no admin port is known; set `admin` or `api` in the node file, and run the doctor as the node's user"
 		return b
 	}
 	var s admin.Status
-	if err := askAdmin(ctx, t.Admin, "/v1/status", &s); err != nil {
+	if err := node.ask(ctx, "/v1/status", &s); err != nil {
 		b.Why = err.Error()
 		return b
 	}
 	if s.Node != t.Name {
-		b.Why = fmt.Sprintf("the server at %s is the node %q", t.Admin, s.Node)
+		b.Why = fmt.Sprintf("the server at %s is the node %q", node.Address, s.Node)
 		return b
 	}
 	b.Node, b.Ready = &s.Version, slices.Concat(s.Alive, s.Ready)
 	var members admin.List[admin.Member]
-	if err := askAdmin(ctx, t.Admin, "/v1/nodes", &members); err != nil {
+	if err := node.ask(ctx, "/v1/nodes", &members); err != nil {
 		return b // its own answer says enough
 	}
+	var remote []Seed
 	for i := range members.Items {
 		m := &members.Items[i]
-		if m.Metadata.Name == t.Name || !loopback(m.Spec.Admin) {
+		if m.Metadata.Name == t.Name {
 			continue
 		}
 		var s admin.Status
 		// A remote node's loopback admin address would reach a different process here.
-		if askAdmin(ctx, m.Spec.Admin, "/v1/status", &s) == nil && s.Node == m.Metadata.Name {
+		if loopback(m.Spec.Admin) && (API{Address: m.Spec.Admin}).ask(ctx, "/v1/status", &s) == nil &&
+			s.Node == m.Metadata.Name {
 			b.Peers = append(b.Peers, PeerBuild{s.Node, s.Version})
+		} else if secure {
+			remote = append(remote, Seed{m.Metadata.Name, m.Spec.Address, m.Spec.Fingerprint})
 		}
 	}
+	b.Peers = append(b.Peers, askBuilds(ctx, id, remote)...)
 	return b
 }
 

@@ -37,7 +37,11 @@ func (r *Report) Text(width int) []byte {
 	if name != "" {
 		name += ", "
 	}
-	fmt.Fprintf(&b, "%sdata in %s\n\n", name, f.Data)
+	if f.Remote {
+		b.WriteString("the cluster, as this host reaches it\n\n")
+	} else {
+		fmt.Fprintf(&b, "%sdata in %s\n\n", name, f.Data)
+	}
 	longest := 0
 	for _, c := range r.Checks {
 		longest = max(longest, utf8.RuneCountInString(c.Name))
@@ -50,7 +54,7 @@ func (r *Report) Text(width int) []byte {
 			fmt.Fprintf(&b, "%*s-> %s\n", indent, "", wrap(c.Do, indent+3, width))
 		}
 	}
-	if f.Flush.Why == "" {
+	if f.Flush.Why == "" && !f.Remote {
 		fmt.Fprintf(&b, "\n%d writes of 4 KiB, each with its flush, on %s at %s:\n", f.Flush.Writes, f.Mount.Type,
 			f.Mount.Point)
 		histogram(&b, f.Flush.Bars)

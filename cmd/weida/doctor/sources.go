@@ -256,6 +256,9 @@ var knownName = regexp.MustCompile(`^(LOCK|disk|clean|incarnation|pid|joined|nod
 const filesMax = 100_000
 
 func files(_ context.Context, b *Bundle) ([]byte, error) {
+	if b.Report.Facts.Remote {
+		return nil, errOtherHost
+	}
 	var out bytes.Buffer
 	data, count := b.Report.Facts.Data, 0
 	err := filepath.WalkDir(data, func(path string, d fs.DirEntry, err error) error {

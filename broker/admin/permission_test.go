@@ -1,0 +1,277 @@
+package admin
+
+import (
+	"bytes"
+	"crypto/tls"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"weida/broker/endpoint"
+	"weida/broker/internal/access"
+)
+
+// apiRig is a rig that also serves the API port, over real TLS on loopback.
+type apiRig struct {
+	*rig
+	ports   Ports
+	table   *access.Table
+	url     string
+	nodeKey *endpoint.Identity
+	clients map[string]access.Principal
+	log     lockedBuffer
+}
+
+type lockedBuffer struct {
+	mu sync.Mutex
+	b  bytes.Buffer
+}
+
+func (l *lockedBuffer) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.b.Write(p)
+}
+
+// take returns what was written since the last call.
+func (l *lockedBuffer) take() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	defer l.b.Reset()
+	return l.b.String()
+}
+
+// newAPIRig starts the port. prepare, if not nil, may change the handler first.
+func newAPIRig(t *testing.T, prepare func(*handler)) *apiRig {
+	r := &apiRig{rig: newRig(t, Options{}), table: access.NewTable(nil), clients: make(map[string]access.Principal)}
+	r.ports = NewPorts(r.rig, Options{Profile: true, Log: slog.New(slog.NewTextHandler(&r.log, nil))})
+	if prepare != nil {
+		prepare(r.ports.h)
+	}
+	r.h, r.nodeKey = r.ports.Loopback(), r.newKey()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	r.check(err)
+	s, ended := NewServer(r.ports.API(r.table)), make(chan error)
+	go func() { ended <- s.Serve(tls.NewListener(l, endpoint.ServerTLS(r.nodeKey))) }()
+	t.Cleanup(func() {
+		r.check(s.Close())
+		<-ended
+	})
+	r.url = "https://" + l.Addr().String()
+	return r
+}
+
+func (r *apiRig) check(err error) {
+	r.t.Helper()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func (r *apiRig) newKey() *endpoint.Identity {
+	id, err := endpoint.NewIdentity("test")
+	r.check(err)
+	return id
+}
+
+// user calls the API port with one key, and reuses its connection.
+type user struct {
+	r      *apiRig
+	key    endpoint.Fingerprint
+	tls    *tls.Config
+	client *http.Client
+}
+
+// stranger returns a user whose key the node does not know.
+func (r *apiRig) stranger() *user {
+	id := r.newKey()
+	nodes := endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{r.nodeKey.Fingerprint(): endpoint.RoleNode})
+	u := &user{r: r, key: id.Fingerprint(), tls: endpoint.ClientTLS(id, nodes)}
+	u.client = &http.Client{Transport: &http.Transport{TLSClientConfig: u.tls}}
+	r.t.Cleanup(u.client.CloseIdleConnections)
+	return u
+}
+
+// add returns a user that the node knows.
+func (r *apiRig) add(name string, role endpoint.Role, p access.Permissions) *user {
+	u := r.stranger()
+	r.set(access.Principal{Key: u.key, Name: name, Role: role, Permissions: p})
+	return u
+}
+
+// set adds or changes a client. One without a role is revoked.
+func (r *apiRig) set(p access.Principal) {
+	r.clients[p.Name] = p
+	var list []access.Principal
+	for _, c := range r.clients {
+		if c.Role != "" {
+			list = append(list, c)
+		}
+	}
+	r.table.SetClients(list)
+}
+
+func (r *apiRig) revoke(name string) { r.set(access.Principal{Name: name}) }
+
+// open sends a request with headers in pairs. The caller closes the response's body.
+func (u *user) open(method, target string, body io.Reader, headers ...string) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(u.r.t.Context(), method, u.r.url+target, body)
+	if err != nil {
+		return nil, err
+	}
+	req.Host, req.Header = "weida.example:7443", sent(method, "/", nil, headers...).Header
+	return u.client.Do(req)
+}
+
+func (u *user) do(method, target, body string, headers ...string) answer {
+	u.r.t.Helper()
+	res, err := u.open(method, target, strings.NewReader(body), headers...)
+	u.r.check(err)
+	b, err := io.ReadAll(res.Body)
+	u.r.check(err)
+	u.r.check(res.Body.Close())
+	return answer{res.StatusCode, res.Header, b}
+}
+
+func (u *user) want(status int, method, target, body string, headers ...string) answer {
+	u.r.t.Helper()
+	a := u.do(method, target, body, headers...)
+	if a.status != status {
+		u.r.t.Fatalf("%s %s: status %d, want %d: %s", method, target, a.status, status, a.body)
+	}
+	return a
+}
+
+// openRoutes are the routes that a key without the role admin may use. A route that is not here must refuse it.
+var openRoutes = map[string]need{
+	"GET /version": anyKey, "GET /v1/openapi.yaml": anyKey, "GET /v1/members": anyKey, "GET /v1/queues": anyKey,
+	"GET /v1/queues/{name}": queueUser,
+	"PUT /v1/queues/{name}": queueAdmin, "DELETE /v1/queues/{name}": queueAdmin, "POST /v1/queues": queueAdmin,
+}
+
+// Every route of the route table refuses a caller with no key, a wrong key, a revoked key, or a key without the route's
+// permission. The refusal changes nothing, and is the same whether or not the resource exists.
+func TestEveryRouteChecksTheKey(t *testing.T) {
+	var served atomic.Int64
+	r := newAPIRig(t, func(h *handler) {
+		for i, rt := range h.routes {
+			h.routes[i].serve = func(w http.ResponseWriter, c *call) error {
+				served.Add(1)
+				return rt.serve(w, c)
+			}
+		}
+	})
+	r.want(http.StatusCreated, "PUT", "/v1/queues/exists", `{"spec":{}}`)
+	r.want(http.StatusCreated, "PUT", "/v1/queues/secret", `{"spec":{}}`)
+	all, others := []string{"*"}, []string{"other", "exists.*", "exist"}
+	keyless := r.stranger()
+	keyless.tls.Certificates = nil
+	revoked := r.add("revoked", endpoint.RoleAdmin, access.Permissions{})
+	callers := []struct {
+		name    string
+		user    *user
+		refused func(need) bool
+	}{
+		{"no key", keyless, func(need) bool { return true }},
+		{"a wrong key", r.stranger(), func(need) bool { return true }},
+		{"a revoked key", revoked, func(need) bool { return true }},
+		{"a node's key", r.add("node", endpoint.RoleNode, access.Permissions{}), func(n need) bool { return n != anyKey }},
+		{
+			"a client of other queues",
+			r.add("other", endpoint.RoleClient, access.Permissions{Publish: others, Consume: others, Admin: others}),
+			func(n need) bool { return n != anyKey },
+		},
+		{
+			"a publisher and consumer", r.add("app", endpoint.RoleClient, access.Permissions{Publish: all, Consume: all}),
+			func(n need) bool { return n == queueAdmin || n == clusterAdmin },
+		},
+		{
+			"an admin of all queues",
+			r.add("owner", endpoint.RoleClient, access.Permissions{Publish: all, Consume: all, Admin: all}),
+			func(n need) bool { return n == clusterAdmin },
+		},
+	}
+	routes := append([]route{{method: "GET", path: profilePath + "goroutine"}}, r.ports.h.routes...)
+	version := r.version()
+	for _, rt := range routes {
+		id := rt.method + " " + rt.path
+		if rt.needs != openRoutes[id] {
+			t.Errorf("%s needs %v, want %v", id, rt.needs, openRoutes[id])
+		}
+		for _, c := range callers {
+			if !c.refused(openRoutes[id]) {
+				continue
+			}
+			try := func(method, name, query string) string {
+				if c.user == revoked { // on a connection that the key has used
+					r.set(access.Principal{Key: revoked.key, Name: "revoked", Role: endpoint.RoleAdmin})
+					revoked.want(http.StatusOK, "GET", "/version", "")
+					r.revoke("revoked")
+				}
+				body, before := "", served.Load()
+				if rt.body != nil {
+					body = `{"metadata":{"name":"` + name + `"},"spec":{}}`
+				}
+				a := c.user.do(method, strings.ReplaceAll(rt.path, "{name}", name)+query, body)
+				if a.status != http.StatusForbidden || method != "HEAD" && decoded[ErrorBody](t, a).Code != "E1201" {
+					t.Errorf("%s with %s: %d %s", id, c.name, a.status, a.body)
+				}
+				if served.Load() != before && id != "POST /v1/queues" { // that route must read the name from its body
+					t.Errorf("%s with %s was served", id, c.name)
+				}
+				return strings.ReplaceAll(string(a.body), name, "NAME")
+			}
+			there, absent := try(rt.method, "exists", ""), try(rt.method, "absent", "")
+			if there != absent || strings.Contains(there, "secret") {
+				t.Errorf("%s with %s discloses a resource:\n%s%s", id, c.name, there, absent)
+			}
+			if rt.method == "GET" {
+				try("HEAD", "exists", "")
+			} else if id == "POST /v1/queues" {
+				try(rt.method, "exists", "?dryRun=1")
+			}
+		}
+	}
+	if r.version() != version {
+		t.Error("a refused request made an entry")
+	}
+}
+
+func TestClientUsesItsOwnQueues(t *testing.T) {
+	r := newAPIRig(t, nil)
+	for _, name := range []string{"a", "in", "j", "out", "p", "z"} {
+		r.want(http.StatusCreated, "PUT", "/v1/queues/"+name, `{"spec":{}}`)
+	}
+	app := r.add("app", endpoint.RoleClient, access.Permissions{
+		Publish: []string{"out"}, Consume: []string{"in"}, Admin: []string{"team/*"},
+	})
+	app.want(http.StatusOK, "GET", "/v1/queues/in", "")
+	app.want(http.StatusOK, "GET", "/v1/queues/out", "")
+	app.want(http.StatusNotFound, "GET", "/v1/queues/team%2Fa", "")
+	app.want(http.StatusCreated, "PUT", "/v1/queues/team%2Fa", `{"spec":{}}`)
+	app.want(http.StatusCreated, "POST", "/v1/queues", `{"metadata":{"name":"team/b"},"spec":{}}`)
+	app.want(http.StatusAccepted, "DELETE", "/v1/queues/team%2Fb", "")
+	app.want(http.StatusBadRequest, "PUT", "/v1/queues/team%2Fa", `{"metadata":{"name":"z"},"spec":{}}`)
+	app.want(http.StatusBadRequest, "PUT", "/v1/queues/team%2Fa", `{"kind":"Connector","spec":{}}`)
+
+	var pages []string
+	for after := ""; ; {
+		page := decoded[List[Queue]](t, app.want(http.StatusOK, "GET", "/v1/queues?limit=1&after="+after, ""))
+		pages = append(pages, page.Items[0].Metadata.Name+">"+page.Next)
+		if after = page.Next; after == "" {
+			break
+		}
+	}
+	if got := strings.Join(pages, " "); got != "in>in out>out team/a>team/a team/b>" {
+		t.Errorf("the pages are %s", got)
+	}
+	root := r.add("root", endpoint.RoleAdmin, access.Permissions{})
+	if n := len(decoded[List[Queue]](t, root.want(http.StatusOK, "GET", "/v1/queues", "")).Items); n != 8 {
+		t.Errorf("an admin sees %d queues", n)
+	}
+}
