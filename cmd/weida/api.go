@@ -167,7 +167,7 @@ func adminOf(cmd *cobra.Command) (*api, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newSecureAPI(o, bases...), nil
+	return newSecureAPI(o, withMembers(o, bases)...), nil
 }
 
 func newAPI(bases ...string) *api {

@@ -43,11 +43,48 @@ func newSecureAPI(o client.Options, bases ...string) *api {
 	return a
 }
 
+// withMembers adds the nodes that the context's admin addresses lack: those of its messaging addresses, and the learnt
+// members. A node's api port has the number of its messaging port.
+func withMembers(o client.Options, bases []string) (all []string) {
+	var hosts []string
+	plain := make(map[string]bool)
+	for _, base := range bases {
+		_, host, _ := strings.Cut(base, "://")
+		hosts, plain[host] = append(hosts, host), !isHTTPS(base)
+	}
+	for _, host := range o.Addrs {
+		if _, _, err := net.SplitHostPort(host); err == nil {
+			hosts = append(hosts, host)
+		}
+	}
+	for _, host := range o.Members.Addresses(hosts) {
+		base := httpsPrefix + host
+		if plain[host] {
+			base = "http://" + host
+		}
+		if !slices.Contains(all, base) {
+			all = append(all, base)
+		}
+	}
+	return all
+}
+
+// learn stores the members that a trusted node has listed, so that later commands can use them too.
+func (r *remoteNodes) learn(list *admin.MemberList) {
+	var members []client.Member
+	for _, m := range list.Members {
+		if key, err := endpoint.ParseFingerprint(m.Fingerprint); err == nil {
+			members = append(members, client.Member{Key: key, Address: m.Address})
+		}
+	}
+	r.options.Members.Learn(list.ResourceVersion, members)
+}
+
 // dial connects and checks the node's key. Every error counts as a failed dial, because no request was sent.
 func (r *remoteNodes) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	d := tls.Dialer{
 		NetDialer: &net.Dialer{Timeout: connectTimeout},
-		Config:    endpoint.ClientTLS(r.options.Identity, r.options.Trust),
+		Config:    endpoint.ClientTLS(r.options.Identity, r.options.Members.Trust(r.options.Trust)),
 	}
 	conn, err := d.DialContext(ctx, network, address)
 	if _, plain := errors.AsType[tls.RecordHeaderError](err); plain {
@@ -125,6 +162,9 @@ func (a *api) use(base string, list *admin.MemberList) {
 	i := slices.Index(a.bases, base)
 	a.bases = slices.Concat(a.bases[i:], a.bases[:i])
 	a.remote.chosen, a.remote.list = true, list
+	if list != nil && isHTTPS(base) {
+		a.remote.learn(list)
+	}
 }
 
 // next gives up the address in use.

@@ -1181,6 +1181,23 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+  /v1/members:
+    get:
+      summary: the nodes' keys and addresses
+      x-permission: any-key
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/MemberList"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /version:
     get:
       summary: the node's build
@@ -2222,6 +2239,35 @@ components:
       - consumers
       - producers
       - trouble
+    MemberAddress:
+      type: object
+      properties:
+        name:
+          type: string
+        fingerprint:
+          type: string
+        address:
+          type: string
+      required:
+      - name
+      - fingerprint
+      - address
+    MemberList:
+      type: object
+      properties:
+        resourceVersion:
+          type: integer
+          format: uint64
+        members:
+          type: array
+          items:
+            $ref: "#/components/schemas/MemberAddress"
+        clusterAdmin:
+          type: boolean
+      required:
+      - resourceVersion
+      - members
+      - clusterAdmin
     MemberLive:
       type: object
       properties:

@@ -1,0 +1,145 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"weida/broker/client"
+	"weida/broker/endpoint"
+	"weida/fsync"
+)
+
+// remoteRig is a cluster of three processes that have no loopback admin port.
+type remoteRig struct {
+	*consoleRig
+	files []devNode
+	nodes []*exec.Cmd
+}
+
+func newRemoteRig(t *testing.T) *remoteRig {
+	r := &remoteRig{consoleRig: newConsoleRig(t)}
+	var err error
+	r.files, err = prepareCluster(r.dir, 3)
+	r.check(err)
+	trust := []trustEntry{{r.key("admin"), "admin"}, {r.key("client"), "client"}}
+	for i := range r.files {
+		n := &r.files[i]
+		n.file.Trust = trust
+		n.file.Admin, n.file.API, n.file.Monitor = "", n.file.Listen, "127.0.0.1:0"
+		r.check(writeYAML(n.config, n.file))
+		out, err := os.Create(n.config + ".log")
+		r.check(err)
+		r.nodes = append(r.nodes, r.start(out, "serve", "--config", n.config))
+		r.check(out.Close())
+	}
+	return r
+}
+
+// key creates a key if it is missing, and returns its fingerprint.
+func (r *remoteRig) key(name string) string {
+	id, err := endpoint.LoadOrCreateIdentity(fsync.OS(), filepath.Join(r.dir, "keys"), name)
+	r.check(err)
+	return id.Fingerprint().String()
+}
+
+// context writes a context file that knows only the first node, and returns its path.
+func (r *remoteRig) context(key string, change func(*contextFile)) string {
+	n := r.files[0]
+	c := contextFile{
+		Addresses: []string{n.file.Listen}, Nodes: []string{n.key.String()}, Admin: httpsPrefix + n.file.API,
+		Keys: filepath.Join(r.dir, "keys"), Name: key,
+	}
+	if change != nil {
+		change(&c)
+	}
+	path := filepath.Join(r.t.TempDir(), "context.yaml")
+	r.check(c.Write(path))
+	return path
+}
+
+// run runs a command, checks its exit status, and returns its output.
+func (r *remoteRig) run(status int, context, pattern string, args ...string) string {
+	r.t.Helper()
+	cmd := exec.CommandContext(r.ctx, "weida", append(args, "--context", context)...)
+	out, err := cmd.CombinedOutput()
+	if cmd.ProcessState.ExitCode() != status || !regexp.MustCompile("(?s)"+pattern).Match(out) {
+		r.t.Fatalf("weida %s: %v, want status %d and %q\n%s", strings.Join(args, " "), err, status, pattern, out)
+	}
+	return string(out)
+}
+
+// logged waits until a node has printed a pattern, and returns the pattern's first group.
+func (r *remoteRig) logged(node int, pattern string) (group string) {
+	r.t.Helper()
+	r.check(poll(r.ctx, func() (bool, error) {
+		b, err := os.ReadFile(r.files[node].config + ".log")
+		m := regexp.MustCompile(pattern).FindSubmatch(b)
+		if m != nil {
+			group = string(m[1])
+		}
+		return m != nil, err
+	}))
+	return group
+}
+
+func TestAdministrationFromAnotherHost(t *testing.T) {
+	r := newRemoteRig(t)
+	root := r.context("admin", nil)
+	r.run(0, root, "healthy", "status", "--wait", "healthy")
+	r.run(0, root, "queue/orders created", "create", "queue", "orders", "--replicas", "3", "--wait")
+	r.run(0, root, "placement +n[123] ", "describe", "queue", "orders")
+	r.run(0, root, "control", "quorum", "describe", "control")
+	r.run(0, root, "the same on n1, n2.* n3", "doctor")
+	r.run(0, root, `status\.json +\d`, "doctor", "bundle", "--out", filepath.Join(r.dir, "far.tar.gz"))
+	r.run(0, "", `status\.json +\d`, "doctor", "bundle", "--config", r.files[1].config, "--out",
+		filepath.Join(r.dir, "near.tar.gz"))
+
+	res, err := http.Get(r.logged(0, `monitor +(\S+)\n`))
+	r.check(err)
+	metrics, err := io.ReadAll(res.Body)
+	r.check(errors.Join(err, res.Body.Close()))
+	if !strings.Contains(string(metrics), "weida_admin_turned_away_total") {
+		t.Errorf("the monitor port answers %s", metrics)
+	}
+
+	r.checkRefusals()
+
+	// The context names only n1. The commands have learnt the others, and use them while n1 is down.
+	r.run(0, root, "healthy", "status", "--wait", "healthy")
+	r.run(0, root, "", "check", "can-stop", "n1")
+	r.stop(r.nodes[0])
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // like a host that is down, it never answers
+	r.check(err)
+	defer silent.Close()
+	c, err := client.ReadContext(root)
+	r.check(err)
+	c.Admin, c.Admins = httpsPrefix+silent.Addr().String(), []string{c.Admin}
+	r.check(c.Write(root))
+	r.run(statusUnhealthy, root, "n1", "status")
+	r.run(0, root, "queue/orders deleting", "delete", "queue", "orders")
+	r.stop(r.nodes[1:]...)
+}
+
+// checkRefusals tries keys that lack a permission, on either side.
+func (r *remoteRig) checkRefusals() {
+	key := r.key("stranger")
+	r.run(statusRefused, r.context("stranger", nil), key+" is not known here", "delete", "queue", "orders")
+	r.logged(0, fmt.Sprintf(`msg=audit who="key %s" .*(DELETE /v1/queues/orders).* result=denied`, key))
+	impostor := r.context("admin", func(c *contextFile) { c.Nodes = []string{key} })
+	r.run(statusUnreachable, impostor, "not in the trust list; nothing was sent", "delete", "queue", "orders")
+
+	app := r.context("client", nil)
+	r.run(0, app, "orders", "get", "all")
+	r.run(0, app, "placement +n[123] ", "describe", "queue", "orders")
+	r.run(statusRefused, app, "needs the role admin", "status")
+	r.run(statusRefused, app, "needs the permission admin on the queue", "delete", "queue", "orders")
+}
