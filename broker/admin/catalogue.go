@@ -157,7 +157,7 @@ var sumFamilies = []metric{
 	{"weida_admin_mutations_under_way", gauge, nil, "Resource changes in progress."},
 	{
 		"weida_admin_turned_away_total", counter, nil,
-		"Admin requests refused for their Host or other headers since the node started.",
+		"Admin requests refused for their key, permissions or headers since the node started.",
 	},
 }
 

@@ -155,7 +155,7 @@ func TestPageCodes(t *testing.T) {
 		"400 invalid_resource", "413 invalid_resource", "503 not_committed", "504 mutation_indeterminate",
 		"400 bad_request", "403 bad_request", "404 bad_request", "405 bad_request", "415 bad_request",
 		"409 change_pending", "409 unsafe", "409 no_group", "409 not_leader", "503 not_leader", "410 watch_compacted",
-		"503 overloaded",
+		"503 overloaded", "403 not_allowed",
 	}
 	for _, how := range reasons {
 		want = append(want, fmt.Sprintf("%d %s", how.status, how.code))
@@ -203,6 +203,8 @@ func TestPageLimits(t *testing.T) {
 			span(s.ReadHeaderTimeout),
 			span(s.ReadTimeout), span(s.WriteTimeout)),
 		fmt.Sprintf("| connections | %d |", connectionsMax),
+		fmt.Sprintf("of one key; of all | %d; %d |", keyRequestsMax, clientRequestsMax),
+		fmt.Sprintf("from %d on, only admins", clientWatchesMax),
 		fmt.Sprintf("| idle connection | %s |", span(s.IdleTimeout)),
 		fmt.Sprintf("| concurrent changes | %d |", o.MutationsMax),
 		fmt.Sprintf("| time to commit a change | %s |", span(o.MutationTime)),

@@ -120,7 +120,8 @@ func version(b *Builds) Check {
 
 func peerVersions(b *Builds) Check {
 	if len(b.Peers) == 0 {
-		return skipped("no peer was asked, or none answers on an `api` port; run `weida version` there")
+		return skipped("no peer answered on an `api` port, and loopback ports are reachable from their own machine " +
+			"only; run `weida version` there")
 	}
 	var names, other []string
 	for _, p := range b.Peers {
