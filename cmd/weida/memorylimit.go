@@ -28,8 +28,8 @@ func ownMemoryLimit() uint64 {
 	return cgroup.MemoryLimit(cgroup.Root, string(groups))
 }
 
-// followMemoryLimit keeps the soft memory limit of Go's runtime below the limit that read returns, until stop is called.
-// It does nothing if GOMEMLIMIT is set.
+// followMemoryLimit keeps the soft memory limit of Go's runtime below the limit that read returns, until stop is
+// called. It does nothing if GOMEMLIMIT is set.
 //
 // broker.TuneCollector changes only GOGC. The runtime collects at the lower of the two heap goals, so the limit wins.
 func followMemoryLimit(log *slog.Logger, read func() uint64, every time.Duration) (stop func()) {

@@ -1,0 +1,130 @@
+# A cluster of three nodes. docs/reference/deployment.md has the commands that create the Secrets.
+apiVersion: v1
+kind: Service
+metadata:
+  name: weida
+  labels: {app.kubernetes.io/name: weida}
+spec:
+  clusterIP: None
+  # The nodes need each other's DNS names to become ready.
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/name: weida}
+  ports:
+    - {name: messages, port: 7443, protocol: UDP}
+    - {name: api, port: 7443, protocol: TCP}
+    - {name: monitor, port: 7444, protocol: TCP}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: weida
+  labels: {app.kubernetes.io/name: weida}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: weida}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: weida
+  labels: {app.kubernetes.io/name: weida}
+spec:
+  serviceName: weida
+  replicas: 3
+  # A node is not ready while its queues lack a majority, so no pod may wait for the one before it.
+  podManagementPolicy: Parallel
+  # This gives a restarted node time to catch up before an update stops the next one.
+  minReadySeconds: 30
+  selector:
+    matchLabels: {app.kubernetes.io/name: weida}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: weida}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 90
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      affinity:
+        podAntiAffinity:
+          # Replicas on one machine fail together. Remove this rule to try weida on fewer than three machines.
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app.kubernetes.io/name: weida}
+      containers:
+        - name: weida
+          image: weida # replace with the image that you built from packaging/Containerfile
+          imagePullPolicy: IfNotPresent
+          args: [serve, --config, /etc/weida/node.yaml]
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - {name: STATE_DIRECTORY, value: /var/lib/weida}
+          ports:
+            - {name: messages, containerPort: 7443, protocol: UDP}
+            - {name: api, containerPort: 7443, protocol: TCP}
+            - {name: monitor, containerPort: 7444, protocol: TCP}
+          # The monitor port opens after recovery, which may take up to an hour here.
+          startupProbe:
+            httpGet: {path: /livez, port: monitor}
+            periodSeconds: 2
+            failureThreshold: 1800
+          livenessProbe:
+            httpGet: {path: /livez, port: monitor}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /readyz, port: monitor}
+            periodSeconds: 5
+            timeoutSeconds: 5
+          resources:
+            requests: {cpu: "1", memory: 2Gi}
+            limits: {memory: 2Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            # Each container sees only its own folder, and so only its own key.
+            - {name: config, mountPath: /etc/weida, subPathExpr: $(POD_NAME), readOnly: true}
+            - {name: data, mountPath: /var/lib/weida}
+      volumes:
+        - name: config
+          projected:
+            defaultMode: 0440
+            sources:
+              - secret:
+                  name: weida-0
+                  items:
+                    - {key: node.yaml, path: weida-0/node.yaml}
+                    - {key: node.key, path: weida-0/node.key}
+                    - {key: node.crt, path: weida-0/node.crt}
+              - secret:
+                  name: weida-1
+                  items:
+                    - {key: node.yaml, path: weida-1/node.yaml}
+                    - {key: node.key, path: weida-1/node.key}
+                    - {key: node.crt, path: weida-1/node.crt}
+              - secret:
+                  name: weida-2
+                  items:
+                    - {key: node.yaml, path: weida-2/node.yaml}
+                    - {key: node.key, path: weida-2/node.key}
+                    - {key: node.crt, path: weida-2/node.crt}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 20Gi}

@@ -1,0 +1,105 @@
+# Alert rules for Prometheus. They expect the nodes in a job named weida.
+groups:
+  - name: weida
+    rules:
+      - alert: WeidaNodeDown
+        expr: up{job="weida"} == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer."
+          description: Start the node. With a second node down, queues of three replicas stop.
+      - alert: WeidaNotScraped
+        expr: absent(up{job="weida"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Prometheus has no target in the job weida.
+          description: Add the nodes' monitor ports to the job weida.
+      - alert: WeidaNodeNeedsRestart
+        expr: weida_health_problems{check="alive"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: The storage of {{ $labels.instance }} has failed.
+          description: Read /livez?verbose and the node's log. Repair the storage, and restart the node.
+      - alert: WeidaNodeNotReady
+        expr: weida_health_problems{check="ready"} > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has queues that take no messages, or its control log has failed."
+          description: Run weida status for the cause and the remedy.
+      - alert: WeidaPeerUnreachable
+        expr: weida_peer_up == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no link to node {{ $labels.peer }}."
+          description: Check that the node runs, and that UDP passes in both directions.
+      - alert: WeidaQueuesDegraded
+        expr: max by (job) (weida_queues{phase="Degraded"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Queues are not as their spec says.
+          description: Run weida status for the cause and the remedy.
+      - alert: WeidaReplicaNotReplaced
+        expr: max by (job) (weida_replicas_lost) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A lost replica has not been replaced.
+          description: Run weida status for the cause and the remedy.
+      - alert: WeidaFlushFailed
+        expr: increase(weida_flush_errors_total[15m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: A flush failed on {{ $labels.instance }}.
+          description: Read the kernel log and repair the disk. A queue with one replica is read-only until the node restarts.
+      - alert: WeidaDiskDamagesData
+        expr: increase(weida_damage_found_total[1h]) > 0 or increase(weida_replicas_set_aside_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} found damaged data."
+          description: The node's log names the files. Replace a disk that shows damage repeatedly.
+      - alert: WeidaDamageNotRepaired
+        expr: weida_damage_open > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot repair damaged data."
+          description: Run weida status, and bring up the other replicas.
+      - alert: WeidaDiskFillsUp
+        expr: (weida_disk_free_bytes - weida_disk_reserve_bytes) / weida_disk_total_bytes < 0.15
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Less than 15% of the disk of {{ $labels.instance }} is left for messages.
+          description: Consume or purge messages, or enlarge the disk.
+      - alert: WeidaDiskFull
+        expr: weida_disk_state{state=~"full.*"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: The disk of {{ $labels.instance }} is full.
+          description: Free some space. Publishes are refused when a majority of a queue's replicas has none.
+      - alert: WeidaDiskSlow
+        expr: weida_disk_state{state=~".*slow"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Flushes on {{ $labels.instance }} keep taking over a second.
+          description: Run weida doctor on the node.
+      - alert: WeidaPublishesIndeterminate
+        expr: increase(weida_publishes_indeterminate_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Producers of {{ $labels.instance }} keep getting no outcome for their messages.
+          description: Run weida status, and look for leaders that keep changing.
+      - alert: WeidaPacketsDropped
+        expr: rate(weida_udp_dropped_total[5m]) > 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The kernel of {{ $labels.instance }} drops UDP packets.
+          description: Raise net.core.rmem_max to 7500000 and restart the node, or give it more processor time.

@@ -1,0 +1,149 @@
+// Package packaging_test checks the packages and the deployment files by using them.
+package packaging_test
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// needTools skips the test unless WEIDA_PACKAGE is set and the programs are installed.
+func needTools(t *testing.T, programs ...string) {
+	t.Helper()
+	if os.Getenv("WEIDA_PACKAGE") == "" {
+		t.Skip("set WEIDA_PACKAGE=1; the test needs", strings.Join(programs, ", "))
+	}
+	for _, p := range programs {
+		if _, err := exec.LookPath(p); err != nil {
+			t.Skip(err)
+		}
+	}
+}
+
+func TestBuildRefusesBadArguments(t *testing.T) {
+	if _, err := exec.LookPath("bash"); err != nil {
+		t.Skip(err)
+	}
+	out := filepath.Join(t.TempDir(), "dist")
+	for args, want := range map[string]string{
+		"--deb":            "unknown argument --deb",
+		"--version":        "--version needs a value",
+		"--version latest": "the version latest is not of the form 1.2.3",
+	} {
+		said, err := exec.Command("./build", append([]string{"--out", out}, strings.Fields(args)...)...).CombinedOutput()
+		if err == nil || !strings.Contains(string(said), want) {
+			t.Errorf("%s: %v, %q; want an error that says %q", args, err, said, want)
+		}
+	}
+	if _, err := os.Stat(out); err == nil {
+		t.Error("a refused build created its output directory")
+	}
+}
+
+func TestPackage(t *testing.T) {
+	needTools(t, "dpkg", "ip", "nsenter", "setpriv", "systemd-nspawn", "prometheus", "promtool")
+	if os.Geteuid() != 0 {
+		t.Skip("namespaces need root")
+	}
+	dist := t.TempDir()
+	if out, err := exec.Command("./build", "--host-deb", "--out", dist).CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	t.Run("systemd", func(t *testing.T) {
+		t.Parallel()
+		testInstalledCluster(t, dist)
+	})
+	t.Run("StatefulSet", func(t *testing.T) {
+		t.Parallel()
+		testStatefulSet(t, dist)
+	})
+}
+
+// testInstalledCluster follows the operations page on three hosts and a workstation.
+func testInstalledCluster(t *testing.T, dist string) {
+	w, nodes := newNetwork(t)
+	bootAll(t, w, nodes)
+	w.run(t, "cp "+dist+"/* . && sha256sum --check SHA256SUMS")
+
+	commands := documentedCommands(t, "Install", "Start a cluster")
+	if len(commands) > 5 || strings.Contains(strings.Join(commands, "\n"), "sha256:") {
+		t.Errorf("want at most five commands and no fingerprint, got\n%s", strings.Join(commands, "\n"))
+	}
+	for _, command := range commands {
+		w.run(t, command)
+	}
+	w.env = append(w.env, "WEIDA_CONTEXT=cluster/admin/context.yaml")
+	w.expect(t, "ssh root@10.0.0.1 'systemd-analyze verify weida.service 2>&1'", "")
+	w.expect(t, "ssh root@10.0.0.1 stat -c %U:%G:%a /etc/weida/node.key /var/lib/weida/LOCK",
+		"root:weida:640\nweida:weida:600")
+	version := strings.ReplaceAll(w.run(t, "dpkg-query --show --showformat '${Version}' weida"), "~", "-")
+	w.expect(t, "weida --version", "weida version "+version)
+
+	p := startPrometheus(t, w)
+	w.run(t, "weida create queue orders --replicas 3 --wait")
+	w.run(t, "seq 100 | weida pub orders --lines - --want replicated:3:flushed --within 1m")
+	if _, err := w.try(t, "weida pub missing hello"); err == nil { // gives weida_refusals_total a series
+		t.Error("a queue that does not exist took a message")
+	}
+	w.run(t, "weida status --wait healthy && weida check can-stop n1")
+	p.check(t, version)
+
+	checkProcessSurvives(t, w)
+	checkPurgeKeepsData(t, w)
+	w.expect(t, "weida sub orders --count 100 | sort -n", w.run(t, "seq 100"))
+}
+
+// checkProcessSurvives checks that neither SIGHUP nor an upgrade of the package stops a node.
+func checkProcessSurvives(t *testing.T, w *host) {
+	t.Helper()
+	const state = "ssh root@10.0.0.1 systemctl show --property ActiveState,MainPID weida"
+	before := w.run(t, state)
+	w.run(t, "ssh root@10.0.0.1 'systemctl kill --signal HUP weida && dpkg -i weida_*.deb'")
+	eventually(t, func() error {
+		_, err := w.try(t, "ssh root@10.0.0.1 journalctl -u weida | grep 'SIGHUP is ignored'")
+		return err
+	})
+	w.expect(t, state, before)
+}
+
+// checkPurgeKeepsData stops all nodes, purges and installs the package on one, and starts them one after the other.
+func checkPurgeKeepsData(t *testing.T, w *host) {
+	t.Helper()
+	const files = "ssh root@10.0.0.1 'find /etc/weida /var/lib/weida -type f -exec sha256sum {} +' | sort"
+	w.run(t, "ssh root@10.0.0.1 'dpkg --remove weida && ! systemctl is-active weida'")
+	before := w.run(t, files)
+	w.run(t, "ssh root@10.0.0.1 'dpkg --purge weida && test ! -e /usr/bin/weida'")
+	w.expect(t, files, before)
+	for _, address := range nodeAddresses[1:] {
+		w.run(t, "ssh root@"+address+" 'systemctl stop weida && ! systemctl is-failed weida'")
+	}
+	w.run(t, "ssh root@10.0.0.1 'dpkg -i weida_*.deb'")
+	for _, address := range nodeAddresses {
+		w.run(t, "ssh root@"+address+" systemctl start weida")
+	}
+	w.run(t, "weida status --wait healthy")
+}
+
+// pageCommand matches a line of an indented block, or a fenced shell block of one line.
+var pageCommand = regexp.MustCompile("(?m)^(?:    |```sh\n)(.+)$")
+
+// documentedCommands returns the commands in sections of the operations page.
+func documentedCommands(t *testing.T, titles ...string) (commands []string) {
+	t.Helper()
+	page := readFile(t, "../docs/operations.md")
+	for _, title := range titles {
+		_, section, _ := strings.Cut(page, "\n## "+title+"\n")
+		section, _, _ = strings.Cut(section, "\n## ")
+		found := pageCommand.FindAllStringSubmatch(section, -1)
+		if len(found) == 0 {
+			t.Fatalf("the operations page has no commands in a section %q", title)
+		}
+		for _, m := range found {
+			commands = append(commands, m[1])
+		}
+	}
+	return commands
+}

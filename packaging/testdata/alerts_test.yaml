@@ -1,0 +1,172 @@
+# Run with `promtool test rules`. Each series is healthy for 30 minutes, and then shows the fault.
+rule_files: [../monitoring/alerts.yaml]
+tests:
+  - name: WeidaNodeDown
+    interval: 1m
+    input_series:
+      - {series: 'up{job="weida",instance="n1"}', values: 1x29 0x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaNodeDown"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaNodeDown"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaNodeDown", alertstate="firing", job="weida", instance="n1", severity="critical"}
+  - name: WeidaNotScraped
+    interval: 1m
+    input_series:
+      - {series: 'up{job="weida",instance="n1"}', values: 1x29 stale}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaNotScraped"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaNotScraped"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaNotScraped", alertstate="firing", job="weida", severity="warning"}
+  - name: WeidaNodeNeedsRestart
+    interval: 1m
+    input_series:
+      - {series: 'weida_health_problems{job="weida",instance="n1",check="alive"}', values: 0x29 1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaNodeNeedsRestart"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaNodeNeedsRestart"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaNodeNeedsRestart", alertstate="firing", job="weida", instance="n1", severity="critical", check="alive"}
+  - name: WeidaNodeNotReady
+    interval: 1m
+    input_series:
+      - {series: 'weida_health_problems{job="weida",instance="n1",check="ready"}', values: 0x29 1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaNodeNotReady"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaNodeNotReady"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaNodeNotReady", alertstate="firing", job="weida", instance="n1", severity="critical", check="ready"}
+  - name: WeidaPeerUnreachable
+    interval: 1m
+    input_series:
+      - {series: 'weida_peer_up{job="weida",instance="n1",peer="2"}', values: 1x29 0x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaPeerUnreachable"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaPeerUnreachable"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaPeerUnreachable", alertstate="firing", job="weida", instance="n1", severity="warning", peer="2"}
+  - name: WeidaQueuesDegraded
+    interval: 1m
+    input_series:
+      - {series: 'weida_queues{job="weida",instance="n1",phase="Degraded"}', values: 0x29 1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaQueuesDegraded"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaQueuesDegraded"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaQueuesDegraded", alertstate="firing", job="weida", severity="warning"}
+  - name: WeidaReplicaNotReplaced
+    interval: 1m
+    input_series:
+      - {series: 'weida_replicas_lost{job="weida",instance="n1"}', values: 0x29 1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaReplicaNotReplaced"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaReplicaNotReplaced"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaReplicaNotReplaced", alertstate="firing", job="weida", severity="warning"}
+  - name: WeidaFlushFailed
+    interval: 1m
+    input_series:
+      - {series: 'weida_flush_errors_total{job="weida",instance="n1"}', values: 0x29 0+1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaFlushFailed"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaFlushFailed"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaFlushFailed", alertstate="firing", job="weida", instance="n1", severity="critical"}
+  - name: WeidaDiskDamagesData
+    interval: 1m
+    input_series:
+      - {series: 'weida_damage_found_total{job="weida",instance="n1"}', values: 0x29 0+1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaDiskDamagesData"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaDiskDamagesData"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaDiskDamagesData", alertstate="firing", job="weida", instance="n1", severity="warning"}
+  - name: WeidaDamageNotRepaired
+    interval: 1m
+    input_series:
+      - {series: 'weida_damage_open{job="weida",instance="n1"}', values: 0x29 1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaDamageNotRepaired"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaDamageNotRepaired"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaDamageNotRepaired", alertstate="firing", job="weida", instance="n1", severity="critical"}
+  - name: WeidaDiskFillsUp
+    interval: 1m
+    input_series:
+      - {series: 'weida_disk_free_bytes{job="weida",instance="n1"}', values: 210x29 190x30}
+      - {series: 'weida_disk_reserve_bytes{job="weida",instance="n1"}', values: 50x29 50x30}
+      - {series: 'weida_disk_total_bytes{job="weida",instance="n1"}', values: 1000x29 1000x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaDiskFillsUp"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaDiskFillsUp"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaDiskFillsUp", alertstate="firing", job="weida", instance="n1", severity="warning"}
+  - name: WeidaDiskFull
+    interval: 1m
+    input_series:
+      - {series: 'weida_disk_state{job="weida",instance="n1",state="ok"}', values: 1x29 stale}
+      - {series: 'weida_disk_state{job="weida",instance="n1",state="full"}', values: _x30 1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaDiskFull"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaDiskFull"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaDiskFull", alertstate="firing", job="weida", instance="n1", severity="critical", state="full"}
+  - name: WeidaDiskSlow
+    interval: 1m
+    input_series:
+      - {series: 'weida_disk_state{job="weida",instance="n1",state="ok"}', values: 1x29 stale}
+      - {series: 'weida_disk_state{job="weida",instance="n1",state="slow"}', values: _x30 1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaDiskSlow"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaDiskSlow"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaDiskSlow", alertstate="firing", job="weida", instance="n1", severity="warning", state="slow"}
+  - name: WeidaPublishesIndeterminate
+    interval: 1m
+    input_series:
+      - {series: 'weida_publishes_indeterminate_total{job="weida",instance="n1"}', values: 0x29 0+1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaPublishesIndeterminate"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaPublishesIndeterminate"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaPublishesIndeterminate", alertstate="firing", job="weida", instance="n1", severity="warning"}
+  - name: WeidaPacketsDropped
+    interval: 1m
+    input_series:
+      - {series: 'weida_udp_dropped_total{job="weida",instance="n1"}', values: 0+30x29 900+600x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaPacketsDropped"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaPacketsDropped"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaPacketsDropped", alertstate="firing", job="weida", instance="n1", severity="warning"}
