@@ -2,46 +2,17 @@ package client_test
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"io"
 	"log"
-	"strings"
 
 	"weida/broker/client"
-	"weida/broker/endpoint"
 	"weida/broker/wire"
-	"weida/fsync"
 )
 
 func Example() {
-	addrs := flag.String("addrs", "", "comma-separated HOST:PORT of some nodes")
-	nodes := flag.String("nodes", "", "comma-separated key fingerprints of all nodes")
-	keys := flag.String("keys", "keys", "directory of this program's key pair")
-	name := flag.String("name", "client", "name of the key pair")
-	flag.Parse()
 	ctx := context.Background()
-
-	// Load or create the program's key. The nodes must trust it.
-	id, err := endpoint.LoadOrCreateIdentity(fsync.OS(), *keys, *name)
-	if err != nil {
-		log.Fatal(err)
-	}
-	fmt.Println("this program's key is", id.Fingerprint())
-	// Trust every node: the client follows a redirect to the queue's leader only if it trusts that node.
-	trust := make(map[endpoint.Fingerprint]endpoint.Role)
-	for _, s := range strings.Split(*nodes, ",") {
-		f, err := endpoint.ParseFingerprint(s)
-		if err != nil {
-			log.Fatal(err)
-		}
-		trust[f] = endpoint.RoleNode
-	}
-	c, err := client.Dial(ctx, client.Options{
-		Addrs:    strings.Split(*addrs, ","),
-		Identity: id,
-		Trust:    endpoint.NewTrust(trust),
-	})
+	c, err := client.Connect(ctx, "")
 	if err != nil {
 		log.Fatal(err)
 	}

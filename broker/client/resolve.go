@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"weida/broker/endpoint"
 )
@@ -24,6 +25,8 @@ const (
 	AddressesMax = 8
 	// targetsMax bounds the targets of SRV records that are looked up for one name.
 	targetsMax = 4 * AddressesMax
+	// learntLookupMax limits the lookup of a learnt name, which may exist only in the cluster's own network.
+	learntLookupMax = 2 * time.Second
 )
 
 // Resolver looks up names. *net.Resolver implements it.
@@ -42,8 +45,14 @@ func (c *Client) addresses(ctx context.Context) ([]string, error) {
 	if !c.o.Single {
 		names = c.o.Members.Addresses(names)
 	}
-	limit := AddressesMax + len(names) - len(c.o.Addrs)
+	most := AddressesMax + len(names) - len(c.o.Addrs)
 	found, errs := resolveAll(names, func(addr string) ([]string, error) {
+		limit := dialMax
+		if !slices.Contains(c.o.Addrs, addr) {
+			limit = learntLookupMax
+		}
+		ctx, cancel := context.WithTimeout(ctx, limit)
+		defer cancel()
 		some, err := c.resolve(ctx, addr)
 		if err != nil {
 			return nil, &endpoint.UnreachableError{Addr: addr, Err: err}
@@ -52,7 +61,7 @@ func (c *Client) addresses(ctx context.Context) ([]string, error) {
 	})
 	var list []string
 	for _, at := range slices.Concat(found...) {
-		if len(list) < limit && !slices.Contains(list, at) {
+		if len(list) < most && !slices.Contains(list, at) {
 			list = append(list, at)
 		}
 	}

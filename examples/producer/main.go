@@ -11,7 +11,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	r, err := c.Publish(context.Background(), "jobs", []byte("hello"))
+	r, err := c.Publish(context.Background(), "demo", []byte("hello"))
 	if err != nil {
 		log.Fatal(err) // refused, below_request or indeterminate
 	}

@@ -11,7 +11,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	log.Fatal(c.Work(context.Background(), "jobs", func(_ context.Context, job client.Job) error {
+	log.Fatal(c.Work(context.Background(), "demo", func(_ context.Context, job client.Job) error {
 		log.Printf("received: %s", job.Body)
 		return nil // nil accepts the message, and an error releases it
 	}))

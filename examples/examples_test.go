@@ -1,0 +1,142 @@
+package examples_test
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"go/format"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"weida/broker"
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/endpoint"
+	"weida/fsync"
+)
+
+// hangTimeout only ends a command that hangs.
+const hangTimeout = 8 * time.Minute
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func read(t *testing.T, path string) string {
+	t.Helper()
+	b, err := os.ReadFile(path)
+	must(t, err)
+	return string(b)
+}
+
+// shell runs commands in a directory, with variables that are added to the test's.
+type shell struct {
+	t   *testing.T
+	dir string
+	env []string
+}
+
+func (s shell) command(name string, args ...string) *exec.Cmd {
+	ctx, cancel := context.WithTimeout(s.t.Context(), hangTimeout)
+	s.t.Cleanup(cancel)
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Dir, cmd.WaitDelay = s.dir, 30*time.Second
+	cmd.Env = append(append(cmd.Environ(), "WEIDA_CONTEXT="), s.env...)
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	return cmd
+}
+
+// run returns all output of a command that must succeed.
+func (s shell) run(name string, args ...string) string {
+	s.t.Helper()
+	out, err := s.command(name, args...).CombinedOutput()
+	if err != nil {
+		s.t.Fatalf("%s %q: %v\n%s", name, args, err, out)
+	}
+	return string(out)
+}
+
+// start starts a command and waits until it has printed text. The command is interrupted when the test ends.
+func (s shell) start(text, name string, args ...string) {
+	s.t.Helper()
+	r, w, err := os.Pipe()
+	must(s.t, err)
+	cmd := s.command(name, args...)
+	cmd.Stdout, cmd.Stderr = w, w
+	must(s.t, errors.Join(cmd.Start(), w.Close()))
+	s.t.Cleanup(func() { _ = errors.Join(cmd.Wait(), r.Close()) }) // it ends by the interrupt
+	var out bytes.Buffer
+	for lines := bufio.NewScanner(r); lines.Scan(); {
+		if out.WriteString(lines.Text() + "\n"); strings.Contains(lines.Text(), text) {
+			return
+		}
+	}
+	s.t.Fatalf("%s ended without printing %q:\n%s", name, text, &out)
+}
+
+// startNode starts a node without queues, and writes its context file where a program in dir finds it by default.
+func startNode(t *testing.T, dir string) *broker.Node {
+	t.Helper()
+	dir = filepath.Join(dir, "weida-dev")
+	must(t, os.Mkdir(dir, 0o700))
+	key, err := endpoint.LoadOrCreateIdentity(fsync.OS(), dir, "client")
+	must(t, err)
+	node, err := broker.Open(broker.Config{
+		Dir: filepath.Join(dir, "n1"), Listen: "127.0.0.1:0",
+		Trust: endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{key.Fingerprint(): endpoint.RoleClient}),
+	})
+	must(t, err)
+	t.Cleanup(func() { must(t, node.Close()) })
+	must(t, client.ContextFile{
+		Addresses: []string{node.Addr().String()}, Nodes: []string{node.Fingerprint().String()}, Name: "client",
+	}.Write(filepath.Join(dir, "context.yaml")))
+	return node
+}
+
+// runPrograms runs the built producer and worker in their directory, first without their queue.
+func runPrograms(t *testing.T, dir string) {
+	t.Helper()
+	node, s := startNode(t, dir), shell{t: t, dir: dir}
+	for program, says := range map[string]string{"./producer": "refused: ", "./worker": "E1001"} {
+		if out, err := s.command(program).CombinedOutput(); err == nil || !strings.Contains(string(out), says) {
+			t.Errorf("%s without the queue: %v: %s", program, err, out)
+		}
+	}
+	must(t, node.MakeQueue(t.Context(), "demo", control.QueueSpec{}))
+	if out := s.run("./producer"); !strings.Contains(out, "published: stored:flushed") {
+		t.Errorf("the producer printed %q", out)
+	}
+	s.start("received: hello", "./worker")
+}
+
+func TestProgramsRun(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	shell{t: t}.run("go", "build", "-buildvcs=false", "-o", dir, "./producer", "./worker")
+	runPrograms(t, dir)
+}
+
+func TestProgramsAreShortAndInTheManual(t *testing.T) {
+	t.Parallel()
+	page := read(t, "../docs/queues-and-clients.md")
+	for _, name := range []string{"producer", "worker"} {
+		text := read(t, name+"/main.go")
+		if formatted, err := format.Source([]byte(text)); err != nil || string(formatted) != text {
+			t.Errorf("%s is not formatted: %v", name, err)
+		}
+		if n := strings.Count(text, "\n"); n >= 20 {
+			t.Errorf("%s has %d lines, want under 20", name, n)
+		}
+		if !strings.Contains(page, "```go "+name+".go\n"+text+"```\n") {
+			t.Errorf("the manual does not show %s/main.go as it is", name)
+		}
+	}
+}
