@@ -59,7 +59,6 @@ func (n *Node) open() (err error) {
 	if n.inner, err = endpoint.NewIdentity("inner"); err != nil {
 		return err
 	}
-	n.access = access.NewTable(c.Trust)
 	n.cluster, err = cluster.New(cluster.Config{
 		Dir: dir, Store: n.storage.store, Key: n.Fingerprint(), Name: c.Name, Seeds: c.Seeds, Number: c.Number,
 		Address: cmp.Or(c.Advertise, c.Listen), Admin: c.Admin, RaftStreams: c.Consensus.Streams,
@@ -70,6 +69,10 @@ func (n *Node) open() (err error) {
 	if err != nil {
 		return err
 	}
+	// The other nodes forward the streams of their connectors under the shared identity.
+	shared := map[endpoint.Fingerprint]endpoint.Role{n.cluster.SharedIdentity(): endpoint.RoleClient}
+	n.access = access.NewTable(c.Trust.With(shared))
+	follower := access.NewFollower(n.access, n.cluster.Registry, n.cluster.CatchUp)
 	n.storage.startHost(c, n.cluster)
 	n.clients = session.NewServer(n.sessionOptions())
 	n.view = &adminView{
@@ -90,6 +93,7 @@ func (n *Node) open() (err error) {
 		return errors.Join(err, n.ports.close())
 	}
 	n.cluster.Start(n.listener)
+	n.cluster.Go(follower.Run)
 	n.clients.Start(n.listener, n.cluster.Peers.Accept)
 	return nil
 }
@@ -98,18 +102,12 @@ func (n *Node) sessionOptions() session.Options {
 	shared := n.cluster.SharedIdentity()
 	o := session.Options{
 		Log: n.c.Log, Identity: n.c.Identity, MessageMax: n.c.MessageMax, Queues: n.cluster, Router: n.c.router,
-		ClusterVersion: n.cluster.Version,
+		ClusterVersion: n.cluster.Version, Access: n.access,
 		Principal: func(key endpoint.Fingerprint) endpoint.Fingerprint {
 			if key == n.inner.Fingerprint() {
 				return shared
 			}
 			return key
-		},
-		Role: func(key endpoint.Fingerprint) (endpoint.Role, bool) {
-			if key == shared {
-				return endpoint.RoleClient, true
-			}
-			return n.c.Trust.Role(key)
 		},
 	}
 	if n.cluster.Peers != nil {
@@ -131,6 +129,10 @@ func (n *Node) listen() (_ *endpoint.Listener, err error) {
 		Addr: n.c.Listen, Identity: n.c.Identity, Nodes: true, Channels: true,
 		Trust:       n.c.Trust.With(map[endpoint.Fingerprint]endpoint.Role{n.inner.Fingerprint(): endpoint.RoleClient}),
 		Connections: session.ConnectionsMax, OnRefused: n.clients.HandshakeRefused, WindowBudget: windowBudget,
+		Clients: func(ctx context.Context, key endpoint.Fingerprint) bool {
+			p, ok := n.access.Resolve(ctx, key)
+			return ok && p.Name != ""
+		},
 	}
 	if peers := n.cluster.Peers; peers != nil {
 		o.Peers = peers.Links().Peers()

@@ -13,7 +13,7 @@ type Purged struct {
 }
 
 // Purge removes all messages that are not being delivered. It may also remove messages that arrive meanwhile. When it
-// returns, the purge is stored at the queue's durability. It needs the role admin.
+// returns, the purge is stored at the queue's durability. It needs the admin permission for the queue.
 //
 // The error is a *wire.Error (such as wire.UnknownQueue or wire.NotAllowed), or a *LostError if the outcome is unknown.
 func (c *Client) Purge(ctx context.Context, queue string) (Purged, error) {

@@ -108,7 +108,7 @@ func (p *Producer) detach(s *producerStream, cause error) bool {
 		if u == nil || u.stream != s.number {
 			continue
 		}
-		if u.doubt == wire.OK && !stopping && !isFenced(cause) && (u.large == nil || u.large.whole) {
+		if u.doubt == wire.OK && !stopping && !isFencedOrDenied(cause) && (u.large == nil || u.large.whole) {
 			u.doubt = wire.ConnectionLost
 		}
 	}
@@ -190,7 +190,7 @@ func unfinished(u *slot, cause, err error) Result {
 	case u.doubt != wire.OK:
 	case b != nil && b.cause != nil:
 		return Result{Outcome: Refused, Err: &wire.Error{Code: wire.BodyBroken, Detail: bodyCause(b.cause)}}
-	case isFenced(err) && errors.As(err, &fenced):
+	case isFencedOrDenied(err) && errors.As(err, &fenced):
 		return Result{Outcome: Refused, Err: fenced}
 	case isStopping(cause) && errors.As(cause, &stopping): // the broker answered all that it read
 		return Result{Outcome: Refused, Err: stopping}
@@ -234,10 +234,11 @@ func (l *link) negotiate(ctx context.Context, first wire.Frame) (*opened, error)
 	return l.open(ctx, &wire.OpenProducer{Queue: open.Queue, Producer: open.Producer, Want: open.Want})
 }
 
-// isFenced reports whether a newer producer has taken the id. The broker has then answered all that it read.
-func isFenced(err error) bool {
+// isFencedOrDenied reports whether a newer producer has taken the id, or the client has lost its permission. The broker
+// has then answered all that it read.
+func isFencedOrDenied(err error) bool {
 	var lost *LostError
-	return !errors.As(err, &lost) && hasCode(err, wire.ProducerFenced)
+	return !errors.As(err, &lost) && hasCode(err, wire.ProducerFenced, wire.NotAllowed)
 }
 
 // overtaken reports whether the queue's next sequence shows messages from another producer with the same id. An older

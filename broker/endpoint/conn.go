@@ -146,7 +146,7 @@ func (e *UnreachableError) Error() string {
 	switch {
 	case e.TurnedAway():
 		return fmt.Sprintf("%s turned this key away; nothing was sent; "+
-			"add this client's fingerprint to the node's trust list", e.Addr)
+			"it was revoked, replaced or never added: use `weida client add`, or the node's trust list", e.Addr)
 	case errors.As(e.Err, &t) && t.ErrorCode == alertNoProtocol:
 		return fmt.Sprintf("%s does not speak %s; nothing was sent; use a client of the node's version",
 			e.Addr, e.Protocol)

@@ -30,6 +30,9 @@ type ListenOptions struct {
 	Addr     string    // UDP; port 0 takes a free one
 	Identity *Identity // required
 	Trust    *Trust    // clients and admins connect
+	// Clients, if not nil, reports whether a key that is not in Trust may connect as a client. It is called during the
+	// handshake, and may wait for less than HandshakeIdle. Such a connection has RoleClient.
+	Clients func(context.Context, Fingerprint) bool
 	// Nodes lets keys that are trusted as nodes connect like clients: they forward the streams of their clients. Keys
 	// that Peers knows may always do so.
 	Nodes bool
@@ -71,6 +74,12 @@ func (o *ListenOptions) forwards(key Fingerprint) bool {
 		return role == RoleNode && o.Nodes
 	}
 	return o.Peers != nil && o.Peers.Known(key)
+}
+
+// asksClients reports whether Clients decides about a key.
+func (o *ListenOptions) asksClients(key Fingerprint) bool {
+	_, listed := o.Trust.Role(key)
+	return !listed && o.Clients != nil
 }
 
 // Listener accepts connections from trusted clients, and from other nodes if it has Peers.
@@ -148,11 +157,14 @@ func Listen(o ListenOptions) (*Listener, error) {
 // serverTLS makes a configuration for each handshake, so that a refusal can say where it came from.
 func serverTLS(o ListenOptions) *tls.Config {
 	client := verify(o.Trust, func(r Role) bool { return r == RoleClient || r == RoleAdmin }, "client")
-	check := func(s tls.ConnectionState) error {
+	check := func(ctx context.Context, s tls.ConnectionState) error {
 		switch {
 		case betweenNodes(s.NegotiatedProtocol):
 			return o.Peers.verify(s)
 		case len(s.PeerCertificates) > 0 && o.forwards(fingerprintOf(s.PeerCertificates[0])):
+			return nil
+		case len(s.PeerCertificates) > 0 && o.asksClients(fingerprintOf(s.PeerCertificates[0])) &&
+			o.Clients(ctx, fingerprintOf(s.PeerCertificates[0])):
 			return nil
 		}
 		return client(s)
@@ -161,7 +173,7 @@ func serverTLS(o ListenOptions) *tls.Config {
 	if o.Channels {
 		base.NextProtos = append([]string{ALPNChannels}, base.NextProtos...) // the listener's order decides
 	}
-	base.VerifyConnection = check
+	base.VerifyConnection = func(s tls.ConnectionState) error { return check(context.Background(), s) }
 	var pacer handshakePacer
 	base.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		from := hello.Conn.RemoteAddr()
@@ -173,7 +185,7 @@ func serverTLS(o ListenOptions) *tls.Config {
 		c := base.Clone()
 		c.GetConfigForClient = nil
 		c.VerifyConnection = func(s tls.ConnectionState) error {
-			err := check(s)
+			err := check(hello.Context(), s)
 			if err != nil {
 				o.OnRefused(&RefusedError{from, err})
 				return err
@@ -209,6 +221,8 @@ func (l *Listener) open(q *quic.Conn) (*Conn, error) {
 	if certs := q.ConnectionState().TLS.PeerCertificates; len(certs) > 0 {
 		if key := fingerprintOf(certs[0]); l.o.forwards(key) {
 			return &Conn{Conn: q, peer: key, role: RoleNode}, nil
+		} else if l.o.asksClients(key) {
+			return &Conn{Conn: q, peer: key, role: RoleClient}, nil
 		}
 	}
 	return newConn(q, l.o.Trust)

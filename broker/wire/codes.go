@@ -181,7 +181,7 @@ var Codes = []Info{
 	},
 	{
 		NotAllowed, "not_allowed", "This identity may not do that.", "Nothing was changed.",
-		"Add its fingerprint to the node file's trust list with a role that may.", RetryFix,
+		"Ask an admin for the permission: `weida describe client NAME` shows what a client may do.", RetryFix,
 	},
 	{
 		DiskFull, "disk_full", "The node's disk is full.", notStored,

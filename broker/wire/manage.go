@@ -33,7 +33,7 @@ func (*PeekEnd) Type() Type { return TypePeekEnd }
 func (f *PeekEnd) encode(e *enc) { e.uint(f.Next); e.bool(f.More) }
 func (f *PeekEnd) decode(d *dec) { f.Next = d.uint(); f.More = d.bool() }
 
-// Purge removes all messages that are not being delivered. It needs the role admin.
+// Purge removes all messages that are not being delivered. It needs the admin permission for the queue.
 type Purge struct{ Queue string }
 
 // Type is TypePurge.

@@ -9,8 +9,9 @@ import (
 
 // Table finds the principal of a key on one node. Its methods may be called from any goroutine.
 type Table struct {
-	trust   *endpoint.Trust
-	clients atomic.Pointer[clientSet]
+	trust    *endpoint.Trust
+	clients  atomic.Pointer[clientSet]
+	follower *Follower // nil if no registry fills the table
 }
 
 // clientSet is one version of the Client resources. It never changes.
@@ -45,9 +46,22 @@ func (t *Table) Lookup(key endpoint.Fingerprint) (Principal, bool) {
 	return p, ok
 }
 
-// Resolve is Lookup for a new connection. It also finds a client that was added just now through another node.
-func (t *Table) Resolve(_ context.Context, key endpoint.Fingerprint) (Principal, bool) {
+// Resolve is Lookup for a new connection or request. It calls Refresh before it reports that a key is unknown, because
+// the client may have been added just now through another node.
+func (t *Table) Resolve(ctx context.Context, key endpoint.Fingerprint) (Principal, bool) {
+	if p, ok := t.Lookup(key); ok {
+		return p, true
+	}
+	t.Refresh(ctx)
 	return t.Lookup(key)
+}
+
+// Refresh waits until the table has every change that was committed before the call. If the control leader does not
+// answer within CatchUpTimeout, the table keeps the clients that this node has.
+func (t *Table) Refresh(ctx context.Context) {
+	if t.follower != nil {
+		t.follower.refresh(ctx)
+	}
 }
 
 // Changed returns a channel that is closed at the next change. Call it before Lookup, so that no change is missed.

@@ -181,6 +181,9 @@ func (m *Manager) Start(l *endpoint.Listener) {
 	m.tasks.run(m.Registry.Reconcile)
 }
 
+// Go runs f as background work. Its context ends with Stop.
+func (m *Manager) Go(f func(context.Context)) { m.tasks.run(f) }
+
 // Stop ends the background work and waits for it. The links stay up.
 func (m *Manager) Stop() { m.tasks.stop() }
 

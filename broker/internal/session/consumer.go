@@ -69,11 +69,16 @@ func (s *session) consume(ctx context.Context, stream channel.Stream, r *wire.Re
 			c.fail(s.server.locator.gone(q))
 		case <-c.term.Done():
 			c.fail(s.server.locator.moved(q))
+		case <-s.revoked().Done():
+			c.fail(s.denial())
+			cancel() // ends a large body that is being delivered
 		case <-ctx.Done():
 		}
 	}()
 	err := q.RetryWhileFull(ctx, func() error { return c.engine.Attach(open.Credit) })
 	switch {
+	case s.denial() != nil:
+		s.refuse(stream, s.denial())
 	case q.LedElsewhere(err):
 		s.refuse(stream, s.server.locator.nextLeader(ctx, q))
 	case err != nil:
@@ -110,8 +115,8 @@ func (c *consumer) run(ctx context.Context, cancel func(), stream channel.Stream
 	if failure := c.failed(); failure != nil {
 		return failure
 	}
-	if err == nil && c.session.server.work.Err() != nil {
-		return stopping()
+	if err == nil {
+		return c.session.whyNoWork()
 	}
 	return err
 }

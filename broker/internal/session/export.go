@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 
-	"weida/broker/endpoint"
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
@@ -18,9 +17,6 @@ const exportPage = 1024
 
 // current returns the queue with that name and uid, once this node has proved that its state is the latest.
 func (s *session) current(ctx context.Context, name string, uid uint64) (*engine.Queue, *wire.Error) {
-	if s.role != endpoint.RoleAdmin {
-		return nil, &wire.Error{Code: wire.NotAllowed, Detail: "A backup or restore needs the role admin"}
-	}
 	loc := s.server.locator
 	q, _, refused := loc.find(ctx, name)
 	switch {
@@ -72,7 +68,7 @@ func (s *session) export(ctx context.Context, w io.Writer, f wire.OpenExport) {
 		return
 	}
 	e := exporter{
-		queue: q, work: s.server.work, piece: make([]byte, wire.InlineMax),
+		queue: q, whyEnd: s.whyNoWork, piece: make([]byte, wire.InlineMax),
 		out: frameBuffer{to: paced(w, s.server.o.InlineBodies)}, // like a large body, it gives way to small messages
 	}
 	if refused = e.run(ctx, f.From, f.End); refused == nil {
@@ -87,11 +83,11 @@ func (s *session) export(ctx context.Context, w io.Writer, f wire.OpenExport) {
 
 // exporter writes messages as EXPORT_DATA frames.
 type exporter struct {
-	queue *engine.Queue
-	work  context.Context // ends when the node stops
-	out   frameBuffer
-	piece []byte
-	frame wire.ExportData
+	queue  *engine.Queue
+	whyEnd func() *wire.Error // not nil once the node stops or the permission is lost
+	out    frameBuffer
+	piece  []byte
+	frame  wire.ExportData
 }
 
 func (e *exporter) run(ctx context.Context, from, end uint64) *wire.Error {
@@ -122,8 +118,8 @@ func (e *exporter) message(ctx context.Context, m *queue.Message) *wire.Error {
 	}
 	defer func() { _ = body.Close() }() // read only
 	for left := m.Length; ; {
-		if e.work.Err() != nil {
-			return stopping()
+		if why := e.whyEnd(); why != nil {
+			return why
 		}
 		piece := e.piece[:min(left, wire.InlineMax)]
 		left -= uint64(len(piece))

@@ -100,55 +100,19 @@ func (o *upstreams) close() {
 	o.work.Wait()
 }
 
-// forwarded returns the session for the client that FORWARDED names. This node's own trust list gives the client's
-// role.
-func (s *session) forwarded(f *wire.Forwarded) (*session, *wire.Error) {
+// forwarded returns the session for the client that FORWARDED names. This node's own table gives the client's rights.
+func (s *session) forwarded(ctx context.Context, f *wire.Forwarded) (*session, *wire.Error) {
 	if s.role != endpoint.RoleNode {
-		return nil, &wire.Error{Code: wire.NotAllowed, Detail: "Only nodes forward; this key has the role " + string(s.role)}
+		return nil, &wire.Error{Code: wire.NotAllowed, Detail: "Only nodes forward; this key is a client's"}
 	}
 	key := endpoint.Fingerprint(f.Client)
-	role, ok := s.server.o.Role(key)
-	if !ok || role == endpoint.RoleNode {
+	p, ok := s.server.o.Access.Resolve(ctx, key)
+	if !ok || p.Role == endpoint.RoleNode {
 		return nil, &wire.Error{Code: wire.NotAllowed, Detail: "The node that leads the queue does not trust this client"}
 	}
 	as := *s
-	as.caller = caller{peer: key, role: role, throttle: s.server.throttle(key)}
+	as.caller = caller{key: key, role: p.Role, throttle: s.server.throttle(key)}
 	return &as, nil
-}
-
-// queueOf returns the queue that a first frame names.
-func queueOf(f wire.Frame) (string, bool) {
-	switch f := f.(type) {
-	case *wire.OpenProducer:
-		return f.Queue, true
-	case *wire.OpenConsumer:
-		return f.Queue, true
-	case *wire.OpenPeek:
-		return f.Queue, true
-	case *wire.OpenInventory:
-		return f.Queue, true
-	case *wire.OpenExport:
-		return f.Queue, true
-	case *wire.Purge:
-		return f.Queue, true
-	case *wire.Unsubscribe:
-		return f.Queue, true
-	case *wire.Retire:
-		return f.Queue, true
-	}
-	return "", false
-}
-
-// elsewhere returns the node that serves a first frame's queue, or nil if this node is to answer the frame.
-func (s *session) elsewhere(ctx context.Context, f wire.Frame) *wire.Redirect {
-	name, ok := queueOf(f)
-	if !ok {
-		return nil
-	}
-	if _, _, refused := s.server.locator.find(ctx, name); refused != nil {
-		return refused.To
-	}
-	return nil
 }
 
 // relay is one forwarded stream.
@@ -237,7 +201,7 @@ func (r *relay) openAt(ctx context.Context, first wire.Frame, to *wire.Redirect)
 	stop := context.AfterFunc(ctx, func() { up.CancelRead(0); up.CancelWrite(0) })
 	defer stop()
 	r.up, r.conn, r.theirs = up, conn, theirs
-	b := wire.Append(nil, &wire.Forwarded{Client: [32]byte(r.peer)})
+	b := wire.Append(nil, &wire.Forwarded{Client: [32]byte(r.key)})
 	if _, err := up.Write(wire.Append(b, first)); err != nil {
 		return nil, nil, err
 	}
@@ -258,7 +222,7 @@ func (r *relay) relayRequests(ctx context.Context, in *wire.Reader) error {
 	var buf []byte
 	for {
 		f, err := in.Next()
-		if errors.Is(err, io.EOF) || err != nil && r.server.work.Err() != nil {
+		if errors.Is(err, io.EOF) || err != nil && r.whyNoWork() != nil {
 			return write(r.up, buf)
 		}
 		if err != nil {
@@ -322,10 +286,8 @@ func (r *relay) relayResponses(ctx context.Context, out *wire.Reader, f wire.Fra
 		}
 		var err error
 		switch f, err = out.Next(); {
-		case errors.Is(err, io.EOF) && r.server.work.Err() != nil:
-			return r.flush(buf, stopping()) // the leader has answered all that this node read
 		case errors.Is(err, io.EOF):
-			return r.flush(buf, nil)
+			return r.flush(buf, r.whyNoWork()) // the leader has answered all that this node read
 		case err != nil:
 			return r.flush(buf, &wire.Error{Code: wire.ForwardBroken, Detail: clip(err.Error())})
 		}

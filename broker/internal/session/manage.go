@@ -6,7 +6,6 @@ import (
 	"io"
 	"time"
 
-	"weida/broker/endpoint"
 	"weida/broker/engine"
 	"weida/broker/internal/channel"
 	"weida/broker/queue"
@@ -16,10 +15,6 @@ import (
 // purge removes all messages that are not being delivered.
 func (s *session) purge(ctx context.Context, w io.Writer, f wire.Purge) {
 	q, term, err := s.server.locator.find(ctx, f.Queue)
-	if err == nil && s.role != endpoint.RoleAdmin {
-		err = &wire.Error{Code: wire.NotAllowed, Detail: "A purge needs the role admin; this key has the role " +
-			string(s.role)}
-	}
 	if err != nil {
 		s.refuse(w, err)
 		return
@@ -49,7 +44,7 @@ func (s *session) retire(ctx context.Context, w io.Writer, f wire.Retire) {
 		s.refuse(w, err)
 		return
 	}
-	e, err := s.server.locator.ask(ctx, q, term.Retire(f.Producer, s.peer))
+	e, err := s.server.locator.ask(ctx, q, term.Retire(f.Producer, s.owner))
 	if err == nil && e.Kind == queue.Owned {
 		err = &wire.Error{Code: wire.ProducerOwned, Detail: "The id was " + quote(f.Producer)}
 	}
@@ -81,6 +76,7 @@ func (s *session) peek(ctx context.Context, stream channel.Stream, f wire.OpenPe
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(stream.Context(), cancel)() // a client that left reads no more bodies
+	defer context.AfterFunc(s.revoked(), cancel)()
 	d := delivery{session: s, queue: q, stream: stream, peek: true}
 	end := wire.PeekEnd{Next: f.From, More: true}
 	var buf []byte
@@ -104,8 +100,9 @@ func (s *session) peek(ctx context.Context, stream channel.Stream, f wire.OpenPe
 			var err error
 			if buf, err = d.append(ctx, buf, &wire.Deliver{
 				Offset: m.Offset, Attempt: m.Attempt, Term: m.Ref.Term, Producer: m.Producer, Seq: m.Seq,
-			}, m.Ref, m.Large); err != nil {
+			}, m.Ref, m.Large); err != nil || s.denial() != nil {
 				q.Log().Debug("peek ended", "err", err)
+				s.refuse(stream, s.denial())
 				return
 			}
 		}

@@ -57,6 +57,9 @@ func (s *session) members(ctx context.Context, stream channel.Stream) {
 			return
 		case <-s.server.work.Done():
 			return
+		case <-s.revoked().Done():
+			s.refuse(stream, s.denial())
+			return
 		case <-ctx.Done():
 			return
 		}

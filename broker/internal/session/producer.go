@@ -66,7 +66,7 @@ func (s *session) produce(ctx context.Context, stream channel.Stream, r *wire.Re
 	reading, stop := context.WithCancel(ctx)
 	p.reading = reading
 	defer stop()
-	defer context.AfterFunc(s.server.work, stop)()
+	defer context.AfterFunc(s.work(), stop)()
 	if c, ok := stream.(*channel.Channel); ok {
 		p.out.use(c)
 		c.SetReceiver(func(data []byte) (int, bool) { return p.receiveNow(ctx, r, data) })
@@ -149,10 +149,7 @@ func (p *producer) whyEnded() *wire.Error {
 	if err := p.engine.FenceErr(); err != nil {
 		return err // like Stopping, it tells the client that unanswered messages were not stored
 	}
-	if p.session.server.work.Err() != nil {
-		return stopping() // tells the client that unanswered messages were not read
-	}
-	return nil
+	return p.session.whyNoWork() // tells the client that unanswered messages were not read
 }
 
 // openProducer admits the stream. A producer with an id is first registered in the queue's log.
@@ -316,7 +313,7 @@ func openingContext(ctx context.Context, s channel.Stream, first wire.Frame) (co
 func (p *producer) register(ctx context.Context, open wire.OpenProducer, opened *wire.Opened) (err *wire.Error) {
 	s := p.session
 	claim := engine.Claim{
-		ID: open.Producer, Client: s.peer, Instance: open.Instance, Resume: open.Resume,
+		ID: open.Producer, Client: s.owner, Instance: open.Instance, Resume: open.Resume,
 		ClusterVersion: s.server.o.ClusterVersion(),
 	}
 	opened.Low, opened.Next, err = p.engine.Register(ctx, claim,

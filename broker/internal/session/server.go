@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"sync"
 	"time"
 
 	"golang.org/x/time/rate"
 
 	"weida/broker/endpoint"
+	"weida/broker/internal/access"
 	"weida/broker/internal/channel"
 	"weida/broker/wire"
 )
@@ -24,8 +26,8 @@ type Options struct {
 	Members    *MemberList
 	// Principal returns the identity that a connection's key acts as. That is the key itself, except for connectors.
 	Principal func(endpoint.Fingerprint) endpoint.Fingerprint
-	// Role returns the role of a client that another node forwards for, or false if this node does not trust it.
-	Role func(endpoint.Fingerprint) (endpoint.Role, bool)
+	// Access says what an identity may do.
+	Access *access.Table
 	// ClusterVersion returns the cluster version, which selects the forms of registrations and bodies.
 	ClusterVersion func() uint32
 	// InlineBodies counts the small messages that the node has written. Large bodies are paced while it rises. If it is
@@ -39,6 +41,7 @@ type Server struct {
 	locator  locator
 	counters counters
 	medium   mediumMemory
+	permits  permits
 	channels *channel.Budget // the channels of all connections beyond ChannelsMin each
 	windows  *channel.Budget // the bytes of their windows beyond wire.ChannelWindowMin each
 	warn     rate.Sometimes  // keeps a client that retries from filling the log
@@ -51,7 +54,7 @@ type Server struct {
 
 	mu    sync.Mutex
 	conns map[*endpoint.Conn]bool             // guarded by mu
-	keys  map[endpoint.Fingerprint]*clientKey // guarded by mu; bounded, because only trusted keys are added
+	keys  map[endpoint.Fingerprint]*clientKey // guarded by mu; bounded, because it has only known keys
 }
 
 // clientKey is what all connections of one key share.
@@ -79,6 +82,7 @@ func NewServer(o Options) *Server {
 // Start accepts connections in the background until Stop. Nodes and clients share one port, so each connection is first
 // offered to takePeer, which returns true if it takes the connection.
 func (s *Server) Start(l *endpoint.Listener, takePeer func(*endpoint.Conn) bool) {
+	s.served.Go(s.reviewPermits)
 	s.served.Go(func() {
 		for {
 			conn, err := l.Accept(s.work)
@@ -104,7 +108,7 @@ func (s *Server) accept(conn *endpoint.Conn) {
 	c := &session{
 		server: s, conn: conn, bodies: new(endpoint.BodyStreams), upstreams: newUpstreams(s.o.Identity, s.o.Router),
 		medium: new(mediumMemory), channels: new(channelStream),
-		caller: caller{peer: s.o.Principal(conn.Peer()), role: conn.Role(), throttle: key.throttle},
+		caller: caller{key: s.o.Principal(conn.Peer()), role: conn.Role(), throttle: key.throttle},
 	}
 	s.served.Go(func() {
 		c.serve(s.ctx)
@@ -143,6 +147,16 @@ func (s *Server) leave(conn *endpoint.Conn) {
 	defer s.mu.Unlock()
 	delete(s.conns, conn)
 	s.keys[conn.Peer()].conns--
+}
+
+// forgetRevokedKeys removes the keys that have no connection and are no longer known.
+func (s *Server) forgetRevokedKeys() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.keys, func(f endpoint.Fingerprint, k *clientKey) bool {
+		_, known := s.o.Access.Lookup(f)
+		return !known && k.conns == 0
+	})
 }
 
 func (s *Server) keyLocked(f endpoint.Fingerprint) *clientKey {

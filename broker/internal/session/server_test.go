@@ -10,6 +10,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"weida/broker/endpoint"
+	"weida/broker/internal/access"
 	"weida/broker/internal/channel"
 	"weida/broker/wire"
 )
@@ -45,6 +46,7 @@ func listen(t *testing.T, changes ...func(*Server)) *listening {
 		Addr: "127.0.0.1:0", Identity: node, Trust: endpoint.NewTrust(roles), Connections: ConnectionsMax,
 		Channels: true,
 	}))
+	l.server.o.Access = access.NewTable(endpoint.NewTrust(roles))
 	l.addr = listener.Addr().String()
 	l.leads(5)
 	for _, change := range changes {

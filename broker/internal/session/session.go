@@ -14,7 +14,7 @@ import (
 	"weida/broker/wire"
 )
 
-// session is one client connection. A stream that starts with SINGLE or FORWARDED gets a copy with another caller.
+// session is one client connection. Each stream gets a copy with its own caller.
 type session struct {
 	server    *Server
 	conn      *endpoint.Conn
@@ -27,10 +27,12 @@ type session struct {
 
 // caller is the client that a stream acts for: the connection's peer, or the client of a node that forwards.
 type caller struct {
-	peer     endpoint.Fingerprint
-	role     endpoint.Role
-	throttle *throttle // shared by all connections of the key
-	single   bool      // the client sent SINGLE: forward its stream instead of redirecting it
+	key      endpoint.Fingerprint
+	role     endpoint.Role        // of the connection's key; it tells nodes from clients
+	owner    endpoint.Fingerprint // the identity that producer ids are bound to; set by guardStream
+	permit   *permit              // set by guardStream; nil for a key of the trust list
+	throttle *throttle            // shared by all connections of the key
+	single   bool                 // the client sent SINGLE: forward its stream instead of redirecting it
 }
 
 // serve runs each stream on its own goroutine until the connection ends. When the node stops, the streams answer what
@@ -38,6 +40,7 @@ type caller struct {
 func (s *session) serve(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	conn := s.conn
+	defer s.guardConnection()()
 	var streams, bodies sync.WaitGroup
 	bodies.Go(func() { s.bodies.Serve(ctx, conn) })
 	for {
@@ -82,7 +85,7 @@ func (s *session) stream(ctx context.Context, stream channel.Stream) {
 	if err := stream.SetReadDeadline(time.Now().Add(OpenTimeout)); err != nil {
 		return
 	}
-	as, f, refused := s.first(r)
+	as, f, refused := s.first(ctx, r)
 	if refused != nil {
 		s.refuse(stream, refused)
 		return
@@ -109,18 +112,36 @@ func (s *session) stream(ctx context.Context, stream channel.Stream) {
 		frames.Watch()
 		defer frames.End()
 	}
-	if as.single {
-		if to := as.elsewhere(ctx, f); to != nil {
-			as.forward(ctx, stream, r, f, to)
+	as.admit(ctx, stream, r, f)
+}
+
+// admit checks the permission for a stream's first frame, and serves or forwards the stream. The check comes before
+// the queue is looked up, so a refusal says nothing about the queue.
+func (s *session) admit(ctx context.Context, stream channel.Stream, r *wire.Reader, f wire.Frame) {
+	n, ok := needOf(f)
+	if !ok {
+		s.refuse(stream, &wire.Error{Code: wire.Malformed, Detail: "A stream cannot start with " + f.Type().String()})
+		return
+	}
+	holder, denied := s.authorize(ctx, n)
+	if denied != nil {
+		s.refuse(stream, denied)
+		return
+	}
+	s, ctx, release := s.guardStream(ctx, stream, holder, n)
+	defer release()
+	if s.single && n != (need{}) {
+		if _, _, refused := s.server.locator.find(ctx, n.queue); refused != nil && refused.To != nil {
+			s.forward(ctx, stream, r, f, refused.To)
 			return
 		}
 	}
-	as.dispatch(ctx, stream, r, f)
+	s.dispatch(ctx, stream, r, f)
 }
 
 // first reads a stream's first frame, and the SINGLE or FORWARDED before it. It returns the session that serves the
 // stream. If the stream just ended, both the frame and the error are nil.
-func (s *session) first(r *wire.Reader) (as *session, f wire.Frame, refused *wire.Error) {
+func (s *session) first(ctx context.Context, r *wire.Reader) (as *session, f wire.Frame, refused *wire.Error) {
 	as = s
 	f, err := r.Next()
 	switch before := f.(type) {
@@ -129,7 +150,7 @@ func (s *session) first(r *wire.Reader) (as *session, f wire.Frame, refused *wir
 		as.single = true
 		f, err = r.Next()
 	case *wire.Forwarded:
-		if as, refused = s.forwarded(before); refused != nil {
+		if as, refused = s.forwarded(ctx, before); refused != nil {
 			return nil, nil, refused
 		}
 		f, err = r.Next()
@@ -167,8 +188,6 @@ func (s *session) dispatch(ctx context.Context, stream channel.Stream, r *wire.R
 		s.unsubscribe(ctx, stream, *f)
 	case *wire.Retire:
 		s.retire(ctx, stream, *f)
-	default:
-		s.refuse(stream, &wire.Error{Code: wire.Malformed, Detail: "A stream cannot start with " + f.Type().String()})
 	}
 }
 

@@ -1,0 +1,235 @@
+package broker_test
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"weida/broker"
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/endpoint"
+	"weida/broker/wire"
+)
+
+// dialAs connects to one node with the key of that name. It returns an error only if the node turns the key away.
+func (r *clusterRig) dialAs(key string, node int, single bool) (*client.Client, error) {
+	o := client.Options{Addrs: []string{r.configs[node].Listen}, Identity: r.identity(key), Trust: r.trust, Single: single}
+	for {
+		c, err := client.Dial(r.ctx, o)
+		if err == nil {
+			r.t.Cleanup(c.Close)
+		}
+		if err == nil || turnedAway(err) || r.ctx.Err() != nil { // a handshake can time out on a slow machine
+			return c, err
+		}
+	}
+}
+
+func (r *clusterRig) clientAs(key string, node int, single bool) *client.Client {
+	r.t.Helper()
+	c, err := r.dialAs(key, node, single)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return c
+}
+
+func denied(err error) bool {
+	e, ok := errors.AsType[*wire.Error](err)
+	return ok && e.Code == wire.NotAllowed || turnedAway(err)
+}
+
+// nextDelivery opens a consumer on the subscription "s", and returns it with its first delivery.
+func (r *clusterRig) nextDelivery(c *client.Client, queue string) (*client.Consumer, *client.Delivery) {
+	r.t.Helper()
+	k, err := c.Consumer(r.ctx, queue, client.ConsumerOptions{Subscription: "s", Credit: 1, Patience: clusterTimeout})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	for d, err := range k.Deliveries(r.ctx) {
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		return k, d
+	}
+	r.t.Fatal("no delivery came")
+	return nil, nil
+}
+
+// awaitNoConsumer waits until a queue on n2 has no consumer.
+func (r *clusterRig) awaitNoConsumer(queue string) {
+	for r.ctx.Err() == nil {
+		for _, g := range r.nodes[1].Local().Groups {
+			if g.Queue == queue && g.Live != nil && g.Live.Consumers == 0 {
+				return
+			}
+		}
+		time.Sleep(time.Millisecond)
+	}
+	r.t.Fatal("the consumer stays")
+}
+
+// endless is a body that arrives slowly, and closes begun when it is first read.
+type endless struct{ begun chan struct{} }
+
+func (e *endless) Read(b []byte) (int, error) {
+	if e.begun != nil {
+		close(e.begun)
+		e.begun = nil
+	}
+	time.Sleep(10 * time.Millisecond)
+	return min(len(b), 4<<10), nil
+}
+
+// Open producers, consumers and body transfers end when their permission is lost, and the client does not retry. The
+// unsettled message returns to the queue. The client's other streams continue as long as its key is valid.
+func TestLostPermissionEndsStreams(t *testing.T) {
+	t.Parallel()
+	r := newCluster(t, 3)
+	all, other := []string{"*"}, []string{"other"}
+	r.make("other", control.QueueSpec{})
+	for i, change := range []struct {
+		key    string
+		spec   *control.ClientSpec
+		single bool
+	}{
+		{"", &control.ClientSpec{Publish: other}, false},
+		{"", &control.ClientSpec{Publish: other}, true},
+		{"-rotated", &control.ClientSpec{Publish: all, Consume: all}, false},
+		{"", nil, false},
+		{"", nil, true},
+	} {
+		name := fmt.Sprint("c", i)
+		r.make(name, control.QueueSpec{Placement: control.PlacementSpec{Nodes: []string{"n2"}}})
+		r.setClient(name, name, &control.ClientSpec{Publish: all, Consume: all})
+		c := r.clientAs(name, 2, change.single)
+		r.publishOne(c, name, "", make([]byte, 24<<20)) // more than the windows hold, so its delivery stays open
+		k, d := r.nextDelivery(c, name)
+		producers := make(map[string]*client.Producer)
+		for _, queue := range []string{name, "other"} {
+			p, err := c.Producer(r.ctx, queue, client.ProducerOptions{Want: wire.Want(flushed), Patience: clusterTimeout})
+			if err != nil {
+				t.Fatal(err)
+			}
+			producers[queue] = p
+		}
+		begun, upload := make(chan struct{}), make(chan client.Result)
+		go func() {
+			res, _ := producers[name].Publish(r.ctx, client.Message{Body: &endless{begun}, Length: 1 << 30}) // res says why
+			upload <- res
+		}()
+		<-begun
+
+		r.setClient(name, name+change.key, change.spec)
+
+		if res := <-upload; res.Outcome != client.Refused || res.Err.Code != wire.NotAllowed {
+			t.Errorf("%d: the upload ended with %+v, %v", i, res, res.Err)
+		}
+		r.awaitNoConsumer(name)
+		if n, err := io.Copy(io.Discard, d.Body()); err == nil {
+			t.Errorf("%d: all %d bytes of the open delivery arrived", i, n)
+		}
+		var ended error
+		for _, ended = range k.Deliveries(r.ctx) {
+		}
+		if !denied(ended) {
+			t.Errorf("%d: the consumer ended with %v", i, ended)
+		}
+		if res, err := producers[name].Publish(r.ctx, client.Message{}); res.Outcome == client.OK && err == nil {
+			t.Errorf("%d: a message was stored without permission", i)
+		}
+		if change.spec != nil && change.key == "" {
+			if res, err := producers["other"].Publish(r.ctx, client.Message{}); err != nil || res.Outcome != client.OK {
+				t.Errorf("%d: the producer that kept its permission: %+v, %v", i, res, err)
+			}
+		}
+		if _, again := r.nextDelivery(r.client(), name); again.Offset != d.Offset || again.Attempt != 2 {
+			t.Errorf("%d: the queue delivered offset %d, attempt %d", i, again.Offset, again.Attempt)
+		}
+	}
+}
+
+// A new client, a new permission and a new key work at once on every node. Producer ids follow the client.
+func TestClientChangesApplyAtOnce(t *testing.T) {
+	t.Parallel()
+	r := newCluster(t, 3)
+	r.make("q", control.QueueSpec{Replicas: 3})
+	for i := range 6 {
+		key := fmt.Sprint("key", i)
+		r.setClient("app", key, &control.ClientSpec{Publish: []string{"q"}})
+		c := r.clientAs(key, i%3, i%2 == 0)
+		if seq := r.publishOne(c, "q", "id", nil); seq != uint64(i+1) {
+			t.Errorf("key %d continued the id at sequence %d", i, seq)
+		}
+		r.setClient("app", key, &control.ClientSpec{Consume: []string{"q"}})
+		if _, d := r.nextDelivery(c, "q"); d.Offset != 0 {
+			t.Errorf("key %d continued the subscription at offset %d", i, d.Offset)
+		}
+	}
+	r.setClient("other", "other", &control.ClientSpec{Publish: []string{"q"}})
+	for _, c := range []*client.Client{r.clientAs("other", 0, false), r.client()} {
+		_, err := c.Producer(r.ctx, "q", client.ProducerOptions{ID: "id", Want: wire.Want(flushed)})
+		if e, ok := errors.AsType[*wire.Error](err); !ok || e.Code != wire.ProducerOwned {
+			t.Errorf("another client took the id: %v", err)
+		}
+	}
+}
+
+// A node that starts without a majority of the control group serves the clients that it has stored. A node that missed a
+// revocation learns of it when it starts.
+func TestClientsAfterRestart(t *testing.T) {
+	t.Parallel()
+	r := newCluster(t, 3)
+	r.make("q", control.QueueSpec{Placement: control.PlacementSpec{Nodes: []string{"n3"}}})
+	for _, name := range []string{"stays", "goes"} {
+		r.setClient(name, name, &control.ClientSpec{Publish: []string{"q"}})
+		r.publishOne(r.clientAs(name, 2, false), "q", "", nil)
+	}
+	for i := range r.nodes {
+		r.stop(i)
+	}
+	r.start(2)
+	r.publishOne(r.clientAs("stays", 2, false), "q", "", nil)
+	r.stop(2)
+
+	r.start(0)
+	r.start(1)
+	r.setClient("goes", "", nil)
+	r.start(2)
+	for { // on a slow machine the node may start before it reaches the leader
+		c, err := r.dialAs("goes", 2, false)
+		if err == nil {
+			_, err = c.Producer(r.ctx, "q", client.ProducerOptions{Want: wire.Want(flushed)})
+			c.Close()
+		}
+		if denied(err) {
+			break
+		}
+		if r.ctx.Err() != nil {
+			t.Fatalf("the revoked key still works: %v", err)
+		}
+	}
+}
+
+// A client is refused with a key that is malformed or in the trust list, and before the cluster has version 4.
+func TestClientsThatAreRefused(t *testing.T) {
+	t.Parallel()
+	r := newClusterWith(t, 1, func(c *broker.Config) { c.Seeds = nil; broker.SupportVersion(c, 3) })
+	for key, want := range map[string]string{
+		"sha256:12":                     "is not a fingerprint",
+		r.key.Fingerprint().String():    "trust list",
+		endpoint.Fingerprint{}.String(): "need cluster version 4",
+	} {
+		before := r.any().Registry().Version
+		res, err := r.any().Mutate(r.ctx, control.Mutation{
+			Verb: control.Apply, Kind: control.KindClient, Name: "a", Client: &control.ClientSpec{Fingerprint: key},
+		})
+		if err != nil || res.Err == nil || !strings.Contains(res.Err.Message, want) || r.any().Registry().Version != before {
+			t.Errorf("%s: %v, %v, registry version %d after %d", key, res.Err, err, r.any().Registry().Version, before)
+		}
+	}
+}

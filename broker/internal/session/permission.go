@@ -1,0 +1,234 @@
+package session
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/quic-go/quic-go"
+
+	"weida/broker/endpoint"
+	"weida/broker/internal/access"
+	"weida/broker/internal/channel"
+	"weida/broker/wire"
+)
+
+// need is the permission that a stream requires. The zero value requires only a known key.
+type need struct {
+	action access.Action
+	queue  string
+}
+
+// backUp is an action that no list of permissions names, so only the role admin may do it.
+const backUp access.Action = "back up"
+
+// needOf returns the permission for a stream's first frame, or false if a stream cannot start with that frame.
+func needOf(f wire.Frame) (need, bool) {
+	switch f := f.(type) {
+	case *wire.OpenProducer:
+		return need{access.Publish, f.Queue}, true
+	case *wire.Retire:
+		return need{access.Publish, f.Queue}, true
+	case *wire.OpenConsumer:
+		return need{access.Consume, f.Queue}, true
+	case *wire.OpenPeek:
+		return need{access.Consume, f.Queue}, true
+	case *wire.Unsubscribe:
+		return need{access.Consume, f.Queue}, true
+	case *wire.Purge:
+		return need{access.Admin, f.Queue}, true
+	case *wire.OpenInventory:
+		return need{backUp, f.Queue}, true
+	case *wire.OpenExport:
+		return need{backUp, f.Queue}, true
+	case *wire.OpenMembers:
+		return need{}, true
+	}
+	return need{}, false
+}
+
+// check returns why a key does not have the permission, or nil. Its arguments are the results of a lookup. The error
+// does not depend on the queue's existence.
+func (n need) check(p access.Principal, known bool) *wire.Error {
+	var detail string
+	switch {
+	case !known || p.Role == endpoint.RoleNode:
+		detail = "The node does not trust this key: it was revoked, replaced or never added"
+	case n == need{} || p.May(n.action, n.queue):
+		return nil
+	case n.action == backUp:
+		detail = "A backup or restore needs the role admin"
+	case p.Name == "":
+		detail = "A purge needs the role admin; this key has the role " + string(p.Role)
+	default:
+		detail = fmt.Sprintf("Client %s has no %s permission for the queue %s", p.Name, n.action, quote(n.queue))
+	}
+	return &wire.Error{Code: wire.NotAllowed, Detail: detail}
+}
+
+// authorize returns the caller's principal if it has a permission. A client's permission may have been granted just now
+// through another node, so this node catches up before it refuses.
+func (s *session) authorize(ctx context.Context, n need) (access.Principal, *wire.Error) {
+	table := s.server.o.Access
+	p, known := table.Resolve(ctx, s.key)
+	if p.Name != "" && n.check(p, known) != nil {
+		table.Refresh(ctx)
+		p, known = table.Lookup(s.key)
+	}
+	return p, n.check(p, known)
+}
+
+// permit is the use of a permission by one open stream or connection of a Client resource. Keys of the trust list need
+// none, because their rights never change.
+type permit struct {
+	holder access.Principal
+	need   need
+
+	revoked context.Context // ends when the permission is lost
+	revoke  context.CancelFunc
+	denial  *wire.Error     // set before revoked ends
+	work    context.Context // ends with revoked, or when the server takes no new work
+	endWork context.CancelFunc
+}
+
+// permits are the permits in use on a node. The zero value is empty.
+type permits struct {
+	mu   sync.Mutex
+	open map[*permit]struct{} // guarded by mu
+}
+
+// watchPermission returns a permit that is revoked once the holder lacks the permission. The caller must release it.
+func (s *Server) watchPermission(holder access.Principal, n need) (_ *permit, release func()) {
+	p := &permit{holder: holder, need: n}
+	p.revoked, p.revoke = context.WithCancel(context.Background())
+	p.work, p.endWork = context.WithCancel(s.work)
+	s.permits.mu.Lock()
+	defer s.permits.mu.Unlock()
+	if s.permits.open == nil {
+		s.permits.open = make(map[*permit]struct{})
+	}
+	s.permits.open[p] = struct{}{}
+	p.review(s.o.Access) // the table may have changed since the holder was looked up
+	return p, func() {
+		s.permits.mu.Lock()
+		defer s.permits.mu.Unlock()
+		delete(s.permits.open, p)
+		p.endWork()
+	}
+}
+
+// review revokes the permit if its holder has lost the permission. The caller holds permits.mu.
+func (p *permit) review(table *access.Table) {
+	now, known := table.Lookup(p.holder.Key)
+	if why := p.need.check(now, known && now.Owner == p.holder.Owner); why != nil && p.denial == nil {
+		p.denial = why
+		p.revoke()
+		p.endWork()
+	}
+}
+
+// reviewPermits reviews all permits after each change of the clients, until the server takes no new work.
+func (s *Server) reviewPermits() {
+	for {
+		changed := s.o.Access.Changed()
+		s.permits.mu.Lock()
+		for p := range s.permits.open {
+			p.review(s.o.Access)
+		}
+		s.permits.mu.Unlock()
+		s.forgetRevokedKeys()
+		select {
+		case <-changed:
+		case <-s.work.Done():
+			return
+		}
+	}
+}
+
+// enforce calls abort RevokeGrace after the permit is revoked, unless ctx ends first.
+func (p *permit) enforce(ctx context.Context, abort func()) {
+	context.AfterFunc(p.revoked, func() {
+		if sleep(ctx, RevokeGrace); ctx.Err() == nil {
+			abort()
+		}
+	})
+}
+
+// guardConnection closes a client's connection when its key is revoked. Its streams end with their own errors before
+// that. The caller must call release when the connection has ended.
+func (s *session) guardConnection() (release func()) {
+	holder, known := s.server.o.Access.Lookup(s.key)
+	if s.role == endpoint.RoleNode || known && holder.Name == "" {
+		return func() {}
+	}
+	holder.Key = s.key // also if the key was revoked just after its handshake
+	p, release := s.server.watchPermission(holder, need{})
+	p.enforce(s.conn.Context(), func() { s.conn.Refuse(uint64(wire.NotAllowed), p.denial.Detail) })
+	return release
+}
+
+// guardStream returns the session and the context for a stream of an authorized client. When the client loses the
+// permission, the stream reads nothing more, answers what it has read, and ends with the denial. The caller must call
+// release when the stream has ended.
+func (s *session) guardStream(ctx context.Context, stream channel.Stream, holder access.Principal, n need) (
+	_ *session, _ context.Context, release func(),
+) {
+	as := new(*s)
+	as.owner = holder.Owner
+	if holder.Name == "" {
+		return as, ctx, func() {}
+	}
+	const code = quic.StreamErrorCode(wire.NotAllowed)
+	ctx, cancel := context.WithCancel(ctx)
+	p, unwatch := s.server.watchPermission(holder, n)
+	as.permit = p
+	// A client whose writes fail would reconnect instead of reading the error, so the stream stays intact.
+	keepReading := context.AfterFunc(p.revoked, func() {
+		if stream.SetReadDeadline(time.Now()) != nil {
+			stream.CancelRead(code)
+		}
+	})
+	p.enforce(ctx, func() {
+		stream.CancelWrite(code)
+		stream.CancelRead(code)
+		cancel()
+	})
+	return as, ctx, func() {
+		unwatch()
+		keepReading()
+		cancel()
+	}
+}
+
+// work returns a context that ends when the stream must take no new work.
+func (s *session) work() context.Context {
+	if s.permit == nil {
+		return s.server.work
+	}
+	return s.permit.work
+}
+
+// revoked returns a context that ends when the stream loses its permission.
+func (s *session) revoked() context.Context {
+	if s.permit == nil {
+		return context.Background()
+	}
+	return s.permit.revoked
+}
+
+// denial returns the error for a stream that has lost its permission, or nil.
+func (s *session) denial() *wire.Error {
+	if s.revoked().Err() == nil {
+		return nil
+	}
+	return s.permit.denial
+}
+
+// whyNoWork returns the error for a stream that takes no new work, or nil.
+func (s *session) whyNoWork() *wire.Error {
+	if why := s.denial(); why != nil || s.server.work.Err() == nil {
+		return why
+	}
+	return stopping()
+}

@@ -1,0 +1,377 @@
+package broker_test
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/quic-go/quic-go"
+
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/endpoint"
+	"weida/broker/internal/access"
+	"weida/broker/internal/channel"
+	"weida/broker/wire"
+)
+
+// frameCase is a frame type, as the first frame of a stream.
+type frameCase struct {
+	frame func(queue string) wire.Frame
+	needs access.Action // the permission; empty if the frame names no queue
+	ends  wire.Code     // without needs: how a stream of any known key ends; OK if it is served
+}
+
+// refusedWith reports whether a code is a correct refusal of the frame. FORWARDED is malformed after SINGLE.
+func (c frameCase) refusedWith(code wire.Code) bool {
+	return code == cmp.Or(c.ends, wire.NotAllowed) || c.ends == wire.NotAllowed && code == wire.Malformed
+}
+
+// cannotStart is the case of a frame that only a node sends, or that follows a first frame.
+func cannotStart(f wire.Frame) frameCase {
+	return frameCase{frame: func(string) wire.Frame { return f }, ends: wire.Malformed}
+}
+
+// roleAdmin stands for the permission that only the role admin has.
+const roleAdmin access.Action = "role"
+
+var flushed = wire.Stored(wire.Flushed)
+
+var frameCases = map[wire.Type]frameCase{
+	wire.TypeOpenProducer: {needs: access.Publish, frame: func(q string) wire.Frame {
+		return &wire.OpenProducer{Queue: q, Producer: "p", Want: wire.Want(flushed)}
+	}},
+	wire.TypeOpenInstance: {needs: access.Publish, frame: func(q string) wire.Frame {
+		return &wire.OpenProducer{Queue: q, Producer: "p", Want: wire.Want(flushed), Instance: 7}
+	}},
+	wire.TypeRetire: {needs: access.Publish, frame: func(q string) wire.Frame {
+		return &wire.Retire{Queue: q, Producer: "kept"}
+	}},
+	wire.TypeOpenConsumer: {needs: access.Consume, frame: func(q string) wire.Frame {
+		return &wire.OpenConsumer{Queue: q, Subscription: "s", Credit: 5}
+	}},
+	wire.TypeOpenPeek: {needs: access.Consume, frame: func(q string) wire.Frame {
+		return &wire.OpenPeek{Queue: q, Count: 5}
+	}},
+	wire.TypeUnsubscribe: {needs: access.Consume, frame: func(q string) wire.Frame {
+		return &wire.Unsubscribe{Queue: q, Subscription: "kept"}
+	}},
+	wire.TypePurge: {needs: access.Admin, frame: func(q string) wire.Frame { return &wire.Purge{Queue: q} }},
+	wire.TypeOpenInventory: {needs: roleAdmin, frame: func(q string) wire.Frame {
+		return &wire.OpenInventory{Queue: q, Group: 9}
+	}},
+	wire.TypeOpenExport: {needs: roleAdmin, frame: func(q string) wire.Frame {
+		return &wire.OpenExport{Queue: q, Group: 9, End: 5}
+	}},
+
+	wire.TypeForwarded:    {ends: wire.NotAllowed, frame: func(string) wire.Frame { return &wire.Forwarded{} }},
+	wire.TypeOpenMembers:  {frame: func(string) wire.Frame { return &wire.OpenMembers{} }},
+	wire.TypeOpenChannels: {frame: func(string) wire.Frame { return &wire.OpenChannels{} }},
+	wire.TypeSingle:       cannotStart(&wire.Single{}), // alone; every frame is also sent after it
+
+	wire.TypePublish:       cannotStart(&wire.Publish{Seq: 1, Low: 1, Body: []byte("x")}),
+	wire.TypePublishWithin: cannotStart(&wire.Publish{Seq: 1, Low: 1, Within: 1, Body: []byte("x")}),
+	wire.TypeCredit:        cannotStart(&wire.Credit{Limit: 5}),
+	wire.TypeSettle:        cannotStart(&wire.Settle{Attempt: 1, Verb: wire.Accept}),
+	wire.TypeBodyHead:      cannotStart(&wire.BodyHead{Length: 1}),
+	wire.TypeOpened:        cannotStart(&wire.Opened{}),
+	wire.TypeEvidence:      cannotStart(&wire.EvidenceFrame{}),
+	wire.TypeRefused:       cannotStart(&wire.Refused{}),
+	wire.TypeBelow:         cannotStart(&wire.Below{}),
+	wire.TypeIndeterminate: cannotStart(&wire.Indeterminate{}),
+	wire.TypeDeliver:       cannotStart(&wire.Deliver{}),
+	wire.TypeSettled:       cannotStart(&wire.Settled{}),
+	wire.TypeError:         cannotStart(&wire.ErrorFrame{}),
+	wire.TypePeekEnd:       cannotStart(&wire.PeekEnd{}),
+	wire.TypePurged:        cannotStart(&wire.Purged{}),
+	wire.TypeDone:          cannotStart(&wire.Done{}),
+	wire.TypeRedirect:      cannotStart(&wire.Redirect{}),
+	wire.TypeMember:        cannotStart(&wire.Member{}),
+	wire.TypeOffsets:       cannotStart(&wire.Offsets{}),
+	wire.TypeInventory:     cannotStart(&wire.Inventory{}),
+	wire.TypeExportData:    cannotStart(&wire.ExportData{}),
+	wire.TypeMembersEnd:    cannotStart(&wire.MembersEnd{}),
+	wire.TypeChannelLimit:  cannotStart(&wire.ChannelLimit{}),
+	wire.TypeChannelOpen:   cannotStart(&wire.ChannelOpen{}),
+	wire.TypeChannelData:   cannotStart(&wire.ChannelData{}),
+	wire.TypeChannelWindow: cannotStart(&wire.ChannelWindow{}),
+	wire.TypeChannelEnd:    cannotStart(&wire.ChannelEnd{}),
+	wire.TypeChannelReset:  cannotStart(&wire.ChannelReset{}),
+	wire.TypeChannelStop:   cannotStart(&wire.ChannelStop{}),
+}
+
+// A new frame type must get a case, which says what permission it needs.
+func TestEveryFrameHasAPermissionCase(t *testing.T) {
+	for typ := wire.Type(1); typ < 1<<10; typ++ {
+		c, ok := frameCases[typ]
+		if named := !strings.HasPrefix(typ.String(), "type "); ok != named || ok && c.frame("q").Type() != typ {
+			t.Errorf("frameCases has no correct case for %v", typ)
+		}
+	}
+}
+
+// setClient applies a client with the key of that name, or deletes it if spec is nil.
+func (r *clusterRig) setClient(name, key string, spec *control.ClientSpec) {
+	r.t.Helper()
+	m := control.Mutation{Verb: control.Delete, Kind: control.KindClient, Name: name}
+	if spec != nil {
+		m.Verb, m.Client = control.Apply, new(*spec)
+		m.Client.Fingerprint = r.identity(key).Fingerprint().String()
+	}
+	for again := false; ; again = true {
+		res, err := r.any().Mutate(r.ctx, m)
+		switch {
+		case r.ctx.Err() != nil:
+			r.t.Fatal(res.Err, err)
+		case err != nil || res.Err != nil && res.Err.Reason == control.Unsafe: // no leader or cluster version yet
+		case res.Err == nil || again && res.Err.Reason == control.NotFound:
+			return
+		default:
+			r.t.Fatal(res.Err)
+		}
+	}
+}
+
+// dialQUIC connects to a node with the key of that name, or with none. It returns nil if the node refuses the handshake.
+func (r *clusterRig) dialQUIC(node int, key, protocol string) *quic.Conn {
+	//nolint:gosec // the test knows whom it dials
+	conf := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}}
+	if key != "" {
+		cert, err := tls.LoadX509KeyPair(filepath.Join(r.dir, key+".crt"), filepath.Join(r.dir, key+".key"))
+		if err != nil {
+			r.t.Error(err)
+		}
+		conf.Certificates = []tls.Certificate{cert}
+	}
+	for {
+		conn, err := quic.DialAddr(r.ctx, r.configs[node].Listen, conf, nil)
+		if err == nil {
+			r.t.Cleanup(func() { _ = conn.CloseWithError(0, "") })
+			return conn
+		}
+		if turnedAway(err) || r.ctx.Err() != nil { // a handshake can time out on a slow machine
+			return nil
+		}
+	}
+}
+
+func turnedAway(err error) bool { return (&endpoint.UnreachableError{Err: err}).TurnedAway() }
+
+// exchange sends frames, followed by a message, a credit and a settle. It returns the first frame of the answer.
+func exchange(s channel.Stream, frames ...wire.Frame) (wire.Frame, error) {
+	defer s.CancelRead(0)
+	defer s.CancelWrite(0)
+	var b []byte
+	for _, f := range frames {
+		b = wire.Append(b, f)
+	}
+	for _, typ := range []wire.Type{wire.TypePublish, wire.TypeCredit, wire.TypeSettle} {
+		b = wire.Append(b, frameCases[typ].frame(""))
+	}
+	_, _ = s.Write(b) // the node may refuse before it has read all; its answer counts
+	return wire.NewReader(s).Next()
+}
+
+// An entrance is one way in which a first frame reaches a node.
+type entrance struct {
+	name   string
+	prefix []wire.Frame
+	open   func() (channel.Stream, error)
+}
+
+// entrances connects with both protocols, and returns their streams, their forwarded streams, and the channels.
+func (r *clusterRig) entrances(node int, key string) (list []entrance) {
+	for _, protocol := range []string{endpoint.ALPNMessaging, endpoint.ALPNChannels} {
+		conn := r.dialQUIC(node, key, protocol)
+		if conn == nil {
+			r.t.Fatalf("the key %s was turned away", key)
+		}
+		open := func() (channel.Stream, error) { return conn.OpenStreamSync(r.ctx) }
+		list = append(list, entrance{protocol, nil, open}, entrance{protocol + " SINGLE", []wire.Frame{&wire.Single{}}, open})
+	}
+	stream, err := list[len(list)-1].open()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	mux := channel.New(stream, channel.Options{Windows: channel.NewBudget(0)})
+	go func() { _ = mux.Run(wire.NewReader(stream)) }() // the channels report the error
+	return append(list, entrance{"channel", nil, func() (channel.Stream, error) { return mux.Open(r.ctx) }})
+}
+
+func (via entrance) ask(f wire.Frame) (wire.Frame, error) {
+	s, err := via.open()
+	if err != nil {
+		return nil, err
+	}
+	return exchange(s, append(via.prefix[:len(via.prefix):len(via.prefix)], f)...)
+}
+
+// commitIndex returns a queue's highest commit index on any node. Every change of the queue raises it.
+func (r *clusterRig) commitIndex(queue string) (index uint64) {
+	for _, n := range r.nodes {
+		for _, g := range n.Local().Groups {
+			if g.Queue == queue {
+				index = max(index, g.Committed)
+			}
+		}
+	}
+	return index
+}
+
+// Every frame is refused for no key, a wrong key, a revoked key and a key without the permission. The answer is the same
+// for a queue that exists and one that does not, on the queue's owner and on another node, and the queue does not change.
+func TestFramesNeedPermission(t *testing.T) {
+	t.Parallel()
+	r := newCluster(t, 3)
+	r.make("here", control.QueueSpec{Placement: control.PlacementSpec{Nodes: []string{"n1"}}})
+	r.make("away", control.QueueSpec{Placement: control.PlacementSpec{Nodes: []string{"n2"}}})
+	c := r.client()
+	for _, queue := range []string{"here", "away"} {
+		r.publishOne(c, queue, "kept", []byte("secret"))
+	}
+	before := [2]uint64{r.commitIndex("here"), r.commitIndex("away")}
+	if before[0] == 0 || before[1] == 0 {
+		t.Fatalf("commit indexes %v", before)
+	}
+
+	t.Run("without permission", func(t *testing.T) {
+		all, others := []string{"*"}, []string{"her", "heres*", "aw"}
+		var work sync.WaitGroup
+		for action, spec := range map[access.Action]*control.ClientSpec{
+			access.Publish: {Publish: others, Consume: all, Admin: all},
+			access.Consume: {Publish: all, Consume: others, Admin: all},
+			access.Admin:   {Publish: all, Consume: all, Admin: others},
+			roleAdmin:      {Publish: all, Consume: all, Admin: all},
+			"":             {},
+		} {
+			name := "no-" + string(action)
+			r.setClient(name, name, spec)
+			for _, via := range r.entrances(0, name) {
+				work.Go(func() { checkRefusals(t, via, action) })
+			}
+		}
+		work.Wait()
+	})
+
+	t.Run("revoked while connected", func(t *testing.T) {
+		r.setClient("revoked", "revoked", &control.ClientSpec{Role: control.AdminRole})
+		entrances := r.entrances(0, "revoked")
+		watch, err := entrances[0].open()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := watch.Write(wire.Append(nil, &wire.OpenMembers{})); err != nil {
+			t.Fatal(err)
+		}
+		members := wire.NewReader(watch)
+		if f, err := members.Next(); err != nil || f.Type() != wire.TypeMember {
+			t.Fatalf("before the revocation: %+v, %v", f, err)
+		}
+		r.setClient("revoked", "", nil)
+		for f, err := members.Next(); err == nil && f.Type() != wire.TypeError; {
+			f, err = members.Next()
+		}
+		var work sync.WaitGroup
+		for _, via := range entrances {
+			for typ, c := range frameCases {
+				if typ == wire.TypeOpenChannels {
+					continue // it opened the entrance "channel"
+				}
+				work.Go(func() {
+					f, err := via.ask(c.frame("here")) // fails once the node has closed the connection
+					if e, ok := f.(*wire.ErrorFrame); err == nil && (!ok || !c.refusedWith(e.Code)) {
+						t.Errorf("%s: %v was answered with %+v", via.name, typ, f)
+					}
+				})
+			}
+		}
+		work.Wait()
+	})
+
+	t.Run("handshake", func(t *testing.T) {
+		r.identity("wrong")
+		peers := []string{endpoint.ALPNRaft, endpoint.ALPNPayload}
+		all := append([]string{endpoint.ALPNMessaging, endpoint.ALPNChannels}, peers...)
+		r.setClient("admin", "admin", &control.ClientSpec{Role: control.AdminRole})
+		for key, protocols := range map[string][]string{"": all, "wrong": all, "revoked": all, "admin": peers, "client": peers} {
+			for _, protocol := range protocols {
+				r.checkTurnedAway(t, key, protocol)
+			}
+		}
+	})
+
+	if after := [2]uint64{r.commitIndex("here"), r.commitIndex("away")}; after != before {
+		t.Errorf("the commit indexes went from %v to %v", before, after)
+	}
+}
+
+// checkRefusals sends the frames that need an action, or with "" those that name no queue, for a key that lacks it.
+func checkRefusals(t *testing.T, via entrance, lacks access.Action) {
+	for typ, c := range frameCases {
+		switch {
+		case c.needs != lacks || c.needs == "" && c.ends == wire.OK:
+		case c.needs == "":
+			f, err := via.ask(c.frame(""))
+			if e, ok := f.(*wire.ErrorFrame); !ok || !c.refusedWith(e.Code) {
+				t.Errorf("%s: %v was answered with %+v, %v", via.name, typ, f, err)
+			}
+		default:
+			for _, queue := range []string{"here", "away", "none"} {
+				want := wire.ErrorFrame{
+					Code:   wire.NotAllowed,
+					Detail: fmt.Sprintf("Client no-%s has no %[1]s permission for the queue %q", lacks, queue),
+				}
+				if lacks == roleAdmin {
+					want.Detail = "A backup or restore needs the role admin"
+				}
+				f, err := via.ask(c.frame(queue))
+				if e, ok := f.(*wire.ErrorFrame); !ok || *e != want {
+					t.Errorf("%s: %v for %s was answered with %+v, %v", via.name, typ, queue, f, err)
+				}
+			}
+		}
+	}
+}
+
+// checkTurnedAway sends every frame right after the client's side of the handshake, before the node has checked the key.
+// On a protocol between nodes, the refusal of the handshake covers all frames between nodes.
+func (r *clusterRig) checkTurnedAway(t *testing.T, key, protocol string) {
+	conn := r.dialQUIC(0, key, protocol)
+	if conn == nil {
+		return
+	}
+	var work sync.WaitGroup
+	for typ, c := range frameCases {
+		work.Go(func() {
+			if s, err := conn.OpenStreamSync(r.ctx); err == nil {
+				if f, err := exchange(s, c.frame("here")); err == nil {
+					t.Errorf("key %q on %s: %v was answered with %+v", key, protocol, typ, f)
+				}
+			}
+		})
+	}
+	work.Wait()
+	if _, err := conn.AcceptStream(r.ctx); !turnedAway(err) {
+		t.Errorf("key %q on %s: the connection ended with %v", key, protocol, err)
+	}
+}
+
+// publishOne publishes a message under a producer id, and returns its sequence.
+func (r *clusterRig) publishOne(c *client.Client, queue, id string, body []byte) uint64 {
+	r.t.Helper()
+	p, err := c.Producer(r.ctx, queue, client.ProducerOptions{ID: id, Want: wire.Want(flushed)})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	res, err := p.Publish(r.ctx, client.Message{Body: bytes.NewReader(body), Length: int64(len(body))})
+	if err := errors.Join(err, p.Close(r.ctx)); err != nil || res.Outcome != client.OK {
+		r.t.Fatalf("%+v, %v", res, err)
+	}
+	return res.Seq
+}
