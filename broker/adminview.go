@@ -106,15 +106,18 @@ func (v *adminView) commit(ctx context.Context, c control.Command) (control.Resu
 	return res, nil
 }
 
-// validate makes the checks that package control cannot. It refuses an invalid fingerprint, a connector that could
-// never run, and a queue that allows larger messages than this node.
+// validate makes the checks that package control cannot. It refuses an invalid fingerprint or address, a connector
+// that could never run, and a queue that allows larger messages than this node.
 func validate(m *control.Mutation, messageMax int64) *control.Error {
 	invalid := func(field, message string) *control.Error {
 		return &control.Error{Reason: control.Invalid, Kind: m.Kind, Name: m.Name, Field: field, Message: message}
 	}
-	if m.Verb == control.NodeAdd && m.Node != nil {
+	if m.Node != nil {
 		if _, err := endpoint.ParseFingerprint(m.Node.Fingerprint); err != nil {
 			return invalid("spec.fingerprint", err.Error())
+		}
+		if a := m.Node.Address; a != "" && !cluster.Dialable(a) {
+			return invalid("spec.address", fmt.Sprintf("%.80q is not a HOST:PORT that other nodes can dial", a))
 		}
 	}
 	var bad *connector.SpecError

@@ -53,9 +53,12 @@ type Config struct {
 	Consensus Consensus
 	// Number is the number that the cluster assigned to this node when it was added. Seeds need none.
 	Number raftstore.NodeID
+	// Join takes the place of Seeds on a node that was added to a running cluster. It needs Number.
+	Join *control.Join
 	// Wait ends Open's wait for the cluster to let this node join; nil waits for ever.
 	Wait context.Context
-	// Advertise is the host:port at which others reach this node; Listen if empty. A seed uses its entry in Seeds.
+	// Advertise is the host:port at which others reach this node. A seed uses its entry in Seeds. If it is empty, it
+	// is Listen; a node that listens on all interfaces keeps the address with which it was added.
 	Advertise string
 	// Connectors is the directory for the files of file connectors; "" runs no connectors on this node.
 	Connectors string

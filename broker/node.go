@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -48,6 +47,11 @@ func Open(c Config) (*Node, error) {
 func (n *Node) open() (err error) {
 	c := &n.c
 	dir := datadir.Dir{FS: c.files, Path: c.Dir, Log: c.Log}
+	if c.Join != nil && c.Join.Replaces != "" {
+		if err := setReplacedAside(dir, c.Join.Replaces); err != nil {
+			return err
+		}
+	}
 	if err := n.storage.open(c); err != nil {
 		return err
 	}
@@ -61,7 +65,7 @@ func (n *Node) open() (err error) {
 	}
 	n.cluster, err = cluster.New(cluster.Config{
 		Dir: dir, Store: n.storage.store, Key: n.Fingerprint(), Name: c.Name, Seeds: c.Seeds, Number: c.Number,
-		Address: cmp.Or(c.Advertise, c.Listen), Admin: c.Admin, RaftStreams: c.Consensus.Streams,
+		Join: c.Join, Advertise: c.Advertise, ListenAddress: c.Listen, Admin: c.Admin, RaftStreams: c.Consensus.Streams,
 		MaxVersion: c.versionLimit, Connectors: c.Connectors, AbsentTimeout: c.absent,
 		Listen: n.listen, Client: n.clientOptions,
 		ServeAdmin: func(ctx context.Context, request []byte) ([]byte, error) { return n.view.serveNode(ctx, request) },

@@ -30,7 +30,7 @@ const (
 )
 
 // foreignNames are created in a data directory by other parts of the node or by mkfs. The store ignores them.
-var foreignNames = []string{"node.key", "node.crt", "lost+found"}
+var foreignNames = []string{"node.key", "node.crt", "replaced", "lost+found"}
 
 // nodeFiles are the store's regular files at the top of a data directory.
 var nodeFiles = []string{format.LockName, format.DiskName, format.IncarnationName, format.CleanName, format.SpareName}

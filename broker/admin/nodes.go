@@ -69,7 +69,7 @@ func (h *handler) nodeRoutes() []route {
 			clusterAdmin,
 		})
 	}
-	return routes
+	return append(routes, h.joinRoutes()...)
 }
 
 func (h *handler) addNode(w http.ResponseWriter, c *call) error {
@@ -99,6 +99,10 @@ func (h *handler) changeNode(w http.ResponseWriter, c *call, m control.Mutation)
 	if m.Expected, err = version(c.query); err != nil {
 		return err
 	}
+	force, err := c.flag("force")
+	if err != nil {
+		return err
+	}
 	done, err := h.begin()
 	if err != nil {
 		return err
@@ -107,6 +111,11 @@ func (h *handler) changeNode(w http.ResponseWriter, c *call, m control.Mutation)
 	a := NodeAnswer{DryRun: dry, Verdict: *newVerdict("")}
 	if m.Verb == control.NodeDrain || m.Verb == control.NodeRemove {
 		if a.Verdict, err = h.cluster(c, true).leaving(m, dry); err != nil {
+			return err
+		}
+	}
+	if m.Verb == control.NodeReplace {
+		if err := h.cluster(c, true).replacing(m, force); err != nil {
 			return err
 		}
 	}

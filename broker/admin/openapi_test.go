@@ -106,6 +106,8 @@ func TestOpenAPIFields(t *testing.T) {
 		ConnectorRequest{},
 		NodeRequest{},
 		NodeAnswer{},
+		JoinSettings{},
+		ReplaceRequest{},
 		Status{},
 		HealthBody{},
 		Version{},

@@ -24,6 +24,8 @@ const (
 	NodeUndrain Verb = "undrain"
 	// NodeRemove drains a node and then takes it out of the cluster. It cannot be taken back.
 	NodeRemove Verb = "remove"
+	// NodeReplace gives a node a new key and gives up its replicas. It needs OperationsVersion.
+	NodeReplace Verb = "replace"
 )
 
 // Mutation is one change that a user asks for: one entry of the control log.
@@ -33,7 +35,7 @@ type Mutation struct {
 	Name      string         `json:"name"`
 	Queue     *QueueSpec     `json:"queue,omitempty"`     // of apply and create
 	Connector *ConnectorSpec `json:"connector,omitempty"` // of apply and create
-	Node      *NodeSpec      `json:"node,omitempty"`      // of add
+	Node      *NodeSpec      `json:"node,omitempty"`      // of add and replace
 	Client    *ClientSpec    `json:"client,omitempty"`    // of apply and create
 	// Want is the initial placement of a new queue, set by the control leader with Prepare. If it is no longer valid when
 	// the entry is applied, it is ignored and a Place follows.

@@ -106,6 +106,8 @@ func (s *State) mutateNode(m *Mutation) Result {
 		return refuse(NotFound, "no node has the name or fingerprint %.200q; the nodes are %s", m.Name, s.nodes.names())
 	case m.Expected != nil && *m.Expected != o.meta.ResourceVersion:
 		return refuse(Conflict, "version %d was expected, but the current version is %d", *m.Expected, o.meta.ResourceVersion)
+	case m.Verb == NodeReplace:
+		return s.replaceNode(m, o)
 	case m.Verb == NodeRemove:
 		if why := s.nodes.removalFlaw(o.node); why != "" {
 			return refuse(Unsafe, "%s", why)

@@ -74,6 +74,9 @@ func (r *NodeReconciler) self(s *State) outcome {
 		Incarnation: r.o.Incarnation, Nonce: r.o.Nonce, At: max(r.now, 1),
 	}
 	n := s.nodes.find(r.o.Node)
+	if n != nil && c.Address == "" && r.o.AddressFor != nil {
+		c.Address = r.o.AddressFor(n.Spec.Address)
+	}
 	switch {
 	case n == nil && (s.nodes.len() > 0 || r.o.Founded):
 		return outcome{wait: r.o.BackoffMax} // this node is not in the registry yet, or was removed

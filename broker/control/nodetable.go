@@ -76,10 +76,10 @@ func (t *nodeTable) removalFlaw(n *Node) string {
 	return ""
 }
 
-// usable reports whether a replica can serve: it is not lost, and its node exists and still has its disk.
+// usable reports whether a replica can serve: it is not lost, and its node exists and still has its key and disk.
 func (t *nodeTable) usable(r *Replica) bool {
 	n := t.get(r.Number)
-	return n != nil && n.Status.Disk == r.Disk && r.Lost == ""
+	return n != nil && n.Spec.Fingerprint == r.Node && n.Status.Disk == r.Disk && r.Lost == ""
 }
 
 // unpromotable reports whether a learner that should become a voter never will: it is not usable, or its node is being

@@ -15,6 +15,9 @@ type Options struct {
 	Founded bool
 	Address string // host:port of the messaging port, as others reach it; none if empty
 	Admin   string // host:port of the admin port; none if empty
+	// AddressFor is used if Address is empty. It returns the address to register in place of the registered one, or ""
+	// to keep that. It must not block, and may be nil.
+	AddressFor func(registered string) string
 
 	Connectors ConnectorRuntime // runs connectors; none if nil: they stay pending
 	// LeaderStays is called on the control leader when a drained node keeps leading a queue because all of the queue's

@@ -120,10 +120,10 @@ func (m *Mutation) validateDelete(refuse func(string, string, ...any) *Error) *E
 
 func (m *Mutation) validateNode(refuse func(string, string, ...any) *Error) *Error {
 	switch m.Verb {
-	case NodeAdd, NodeDrain, NodeUndrain, NodeRemove:
+	case NodeAdd, NodeReplace, NodeDrain, NodeUndrain, NodeRemove:
 	default:
-		return refuse("verb", "a node is not changed by verb %.40q: use %s, %s, %s or %s", m.Verb, NodeAdd, NodeDrain,
-			NodeUndrain, NodeRemove)
+		return refuse("verb", "a node is not changed by verb %.40q: use %s, %s, %s, %s or %s", m.Verb, NodeAdd,
+			NodeReplace, NodeDrain, NodeUndrain, NodeRemove)
 	}
 	if why := flaw(m.Name, 1, memberMax); why != "" {
 		return refuse("metadata.name", "metadata.name %s", why)
@@ -131,8 +131,9 @@ func (m *Mutation) validateNode(refuse func(string, string, ...any) *Error) *Err
 	if m.At <= 0 {
 		return refuse("at", "the request time %d is invalid: it must be positive, in milliseconds since 1970", m.At)
 	}
-	if m.Queue != nil || m.Connector != nil || m.Drain != nil || (m.Node != nil) != (m.Verb == NodeAdd) {
-		return refuse("spec", "%s of a node carries a node's spec if it adds one, and nothing else", m.Verb)
+	hasKey := m.Verb == NodeAdd || m.Verb == NodeReplace
+	if m.Queue != nil || m.Connector != nil || m.Drain != nil || (m.Node != nil) != hasKey {
+		return refuse("spec", "%s of a node carries a node's spec if it adds or replaces one, and nothing else", m.Verb)
 	}
 	if m.Node == nil {
 		return nil

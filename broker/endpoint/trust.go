@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 )
 
@@ -91,4 +92,12 @@ func tlsConfig(id *Identity, protocols ...string) *tls.Config {
 		InsecureSkipVerify:     true, //nolint:gosec // VerifyConnection pins the key itself
 		SessionTicketsDisabled: true,
 	}
+}
+
+// All returns the keys and their roles, in no particular order.
+func (t *Trust) All() iter.Seq2[Fingerprint, Role] {
+	if t == nil {
+		t = new(Trust)
+	}
+	return maps.All(t.roles)
 }

@@ -26,9 +26,15 @@ type DisplacedError struct {
 	Incarnation uint64           // of this process
 	Known       uint64           // the incarnation that the other node knows; 0 if it did not say
 	Twin        bool             // another process with this key is running, or has the same incarnation
+	OtherDisk   bool             // the node is known with another data directory
 }
 
 func (e *DisplacedError) Error() string {
+	if e.OtherDisk {
+		return fmt.Sprintf("peer: node %d knows this node with another data directory. This one lacks what the node "+
+			"acknowledged and voted for, so this process does not vote or count towards evidence. Run the node on its "+
+			"original directory, and check that its volume is mounted. If that is lost, run `weida node replace`", e.By)
+	}
 	what := fmt.Sprintf("node %d has seen a later incarnation of this node", e.By)
 	switch {
 	case e.Twin:
@@ -45,13 +51,12 @@ func (e *DisplacedError) Error() string {
 	return "peer: " + what + ": this data directory is a copy. It lacks what the node acknowledged and voted for " +
 		"after the copy was made, so this process does not vote or count towards evidence. The other nodes' data is " +
 		"unaffected. Stop this process and run the node on its original directory. If that is lost, run " +
-		"`weida node remove` and add the node again with an empty directory. `weida log dump` lists the records in " +
-		"this directory"
+		"`weida node replace`. `weida log dump` lists the records in this directory"
 }
 
 // displaces reports whether the peer refused this process because it knows another process as this node.
 func (e *RefusedError) displaces() bool {
-	return e.Remote && (e.Why == OldIncarnation || e.Why == TwinIncarnation)
+	return e.Remote && (e.Why == OldIncarnation || e.Why == TwinIncarnation || e.Why == OtherDisk)
 }
 
 // known returns the latest known incarnation of the peer: the registered one, or a later one that was linked.

@@ -55,7 +55,7 @@ func TestDirectoryPutBackIsDisplaced(t *testing.T) {
 				other.set(known)
 				n.set(other.as())
 				e := n.displaced()
-				if e.By != other.o.Node || e.Incarnation != n.o.Incarnation || !strings.Contains(e.Error(), "weida node remove") {
+				if e.By != other.o.Node || e.Incarnation != n.o.Incarnation || !strings.Contains(e.Error(), "weida node replace") {
 					t.Errorf("%+v: %v", e, e)
 				}
 				other.refusedAt(n)

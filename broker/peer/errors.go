@@ -42,9 +42,9 @@ var reasons = map[Why]string{
 	OtherNode:    "the node ID does not match the key; the data directory belongs to another node",
 	NotHere:      "the address belongs to a different node; correct the addresses",
 	Itself:       "the node dialled itself; correct the addresses",
-	OtherDisk:    "the node's disk is not the member's; remove the member and add the node again",
+	OtherDisk:    "the node's disk is not the member's; run `weida node replace`",
 	OldIncarnation: "a later incarnation of the node was seen; stop the old process or, if the directory was " +
-		"restored from a copy, remove the member and add the node again",
+		"restored from a copy, run `weida node replace`",
 	TwinIncarnation: "two processes run with one identity; stop the one whose directory is a copy",
 	DialBack:        "the other node will dial; no action is needed",
 	Replaced:        "a later connection replaced this one; no action is needed",
@@ -52,7 +52,7 @@ var reasons = map[Why]string{
 	Busy:            "too many handshakes are in progress; no action is needed",
 	Renewed:         "the groups' sequence numbers restart; no action is needed",
 	PutBack: "the closing node runs on an old copy of its data directory; stop that process and run the node on " +
-		"its original directory, or remove the member and add the node again",
+		"its original directory, or run `weida node replace`",
 }
 
 func (w Why) String() string {

@@ -282,6 +282,7 @@ func (k *link) reportRefused(e *RefusedError) {
 		if e.displaces() {
 			k.reportDisplaced(&DisplacedError{
 				By: k.id, Incarnation: k.links.o.Incarnation, Twin: e.Why == TwinIncarnation,
+				OtherDisk: e.Why == OtherDisk,
 			})
 		}
 	}

@@ -42,6 +42,8 @@ type nodeFile struct {
 	Seeds []seedEntry `yaml:"seeds,omitempty"`
 	// Number is set only on a node that joins later, to the value that `node add` printed.
 	Number uint64 `yaml:"number,omitempty"`
+	// Join takes the place of Seeds in the files that `node add --out` and `node replace` write.
+	Join *joinEntry `yaml:"join,omitempty"`
 	// Trust is last so that an entry can be appended to the file.
 	Trust []trustEntry `yaml:"trust"`
 	// HurryLargeBodies disables the throttling of large bodies in favour of small messages.

@@ -19,7 +19,7 @@ const repositoryRoot = "../.."
 var (
 	fencedBlock   = regexp.MustCompile("(?ms)^```([a-z]+)([^\n]*)\n(.*?)^```")
 	inlineCommand = regexp.MustCompile("`weida ([^`]+)`")
-	scriptCommand = regexp.MustCompile(`go run \./cmd/weida ([a-z -]+)`)
+	scriptCommand = regexp.MustCompile(`(?m)(?:go run \./cmd/|^)weida ([a-z -]+)`)
 	goCommand     = regexp.MustCompile(`(?m)^go (-C|doc) .*\n(  .*\n)*`)
 	number        = regexp.MustCompile(`[0-9.]+`)
 
@@ -31,6 +31,9 @@ var (
 		"": {0}, "fails": {1}, "refused": {statusRefused}, "findings": {0, statusUnhealthy},
 	}
 )
+
+// addedAddress is where the manual adds a node. The test takes a free port instead.
+const addedAddress = "127.0.0.1:7453"
 
 // TestManual runs the fenced blocks of the walk-through in order:
 //
@@ -132,6 +135,9 @@ func (m *manualRun) linkModule() {
 func (m *manualRun) block(page, kind, mark, text string) {
 	t := m.t
 	script := strings.ReplaceAll(text, "go run ./cmd/weida", "weida")
+	if strings.Contains(script, addedAddress) {
+		script = strings.ReplaceAll(script, addedAddress, newSite(t).address())
+	}
 	if !m.withGo {
 		script = goCommand.ReplaceAllString(script, "")
 	}

@@ -21,10 +21,10 @@ import (
 
 func newNode() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "node add|drain|undrain|remove",
-		Short: "add, drain or remove cluster nodes",
+		Use:   "node add|replace|drain|undrain|remove",
+		Short: "add, replace, drain or remove cluster nodes",
 	}
-	cmd.AddCommand(newNodeAdd(),
+	cmd.AddCommand(newNodeAdd(), newNodeReplace(),
 		newNodeVerb(control.NodeDrain, "move replicas and leaderships away from a node",
 			"The node stays a member and serves its remaining replicas. `get nodes` shows how many are left.",
 			"weida node drain n3 --wait"),
@@ -51,32 +51,50 @@ func addNodeFlags(cmd *cobra.Command) nodeFlags {
 
 func newNodeAdd() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "add NAME",
+		Use:   "add NAME=HOST:PORT --out DIR",
 		Short: "add a node to the cluster",
-		Long: "Registers a node by its key. The node is `joining` until it is started with a node file that lists\n" +
-			"the cluster's seeds. A node with another key at the same address is not a member.",
-		Example: "  weida node add n4 --fingerprint sha256:4f1c… --address 10.0.0.4:7443",
-		Args:    cobra.ExactArgs(1),
+		Long: "Adds a member, and writes the folder DIR/NAME with its key and node file. Copy it to the host and start\n" +
+			"it with serve; the node is `joining` until then. After an interruption, run the same command again.\n\n" +
+			"With --fingerprint in place of --out, it registers a key that exists, and writes nothing. That node needs\n" +
+			"a node file with the cluster's seeds and the printed number.",
+		Example: "  weida node add n4=10.0.0.4:7443 --out cluster\n" +
+			"  weida node add n4 --fingerprint sha256:4f1c… --address 10.0.0.4:7443",
+		Args: cobra.ExactArgs(1),
 	}
 	fingerprint := cmd.Flags().String("fingerprint", "",
-		"fingerprint of the node's `KEY`, as printed by 'key show' (required)")
+		"fingerprint of the node's existing `KEY`, as printed by 'key show'")
 	address := cmd.Flags().String("address", "", "`ADDRESS` (HOST:PORT) of the node's messaging port; by default the "+
 		"node reports it when it joins")
 	f := addNodeFlags(cmd)
+	layout := addLayoutFlags(cmd, "`DIR` in which to create the node's folder")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if *fingerprint == "" {
-			return errors.New("node add needs --fingerprint: the key is the node's identity; nothing was changed")
+		switch {
+		case layout.out != "" && *fingerprint != "":
+			return errors.New("--out makes a new key, so it cannot be used with --fingerprint; nothing was changed")
+		case layout.out != "" && *address != "":
+			return (&enrolment{verb: control.NodeAdd, flags: f, layout: layout}).run(cmd, args[0]+"="+*address)
+		case layout.out != "":
+			return (&enrolment{verb: control.NodeAdd, flags: f, layout: layout}).run(cmd, args[0])
+		case *fingerprint == "":
+			return errors.New("node add needs --fingerprint for a key that exists, or NAME=HOST:PORT and --out DIR to " +
+				"make one; nothing was changed")
+		case *layout != nodeLayout{}:
+			return errors.New("--data and --loopback-admin need --out; nothing was changed")
 		}
-		body, err := json.Marshal(map[string]any{
-			"kind": control.KindNode, "metadata": map[string]any{"name": args[0]},
-			"spec": map[string]any{"fingerprint": *fingerprint, "address": *address},
-		})
+		body, err := addNodeBody(args[0], *fingerprint, *address)
 		if err != nil {
 			return err
 		}
 		return f.change(cmd, control.NodeAdd, args[0], "/v1/nodes", body, false)
 	}
 	return cmd
+}
+
+func addNodeBody(name, fingerprint, address string) ([]byte, error) {
+	return json.Marshal(map[string]any{
+		"kind": control.KindNode, "metadata": map[string]any{"name": name},
+		"spec": map[string]any{"fingerprint": fingerprint, "address": address},
+	})
 }
 
 func newNodeVerb(verb control.Verb, short, long, example string) *cobra.Command {
@@ -106,7 +124,7 @@ type nodeAnswer struct {
 // nodeResults names the result of each verb.
 var nodeResults = map[control.Verb]string{
 	control.NodeAdd: "added", control.NodeDrain: "draining", control.NodeUndrain: "undrained",
-	control.NodeRemove: "removed",
+	control.NodeRemove: "removed", control.NodeReplace: "replaced",
 }
 
 // change requests a membership change and prints the result. With wait, it returns once the node is drained.

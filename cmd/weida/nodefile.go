@@ -1,12 +1,16 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"weida/broker/control"
+	"weida/broker/endpoint"
 )
 
 const (
@@ -16,7 +20,7 @@ const (
 
 // check refuses a node file whose keys are invalid or contradict each other.
 func (n *nodeFile) check() error {
-	if err := n.checkSeeds(); err != nil {
+	if err := cmp.Or(n.checkSeeds(), n.checkJoin()); err != nil {
 		return err
 	}
 	if n.Key != "" && !strings.HasSuffix(n.Key, keySuffix) {
@@ -70,4 +74,62 @@ func (n *nodeFile) dataDir(config string) (string, error) {
 func holdsNode(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, "groups"))
 	return err == nil
+}
+
+// joinEntry introduces a running cluster to a node that is not one of its seeds. See control.Join.
+type joinEntry struct {
+	Cluster  string        `yaml:"cluster"`
+	Replaces string        `yaml:"replaces,omitempty"`
+	Members  []memberEntry `yaml:"members"`
+}
+
+type memberEntry struct {
+	Name        string `yaml:"name"`
+	Number      uint64 `yaml:"number"`
+	Address     string `yaml:"address,omitempty"`
+	Fingerprint string `yaml:"fingerprint"`
+}
+
+func (n *nodeFile) checkJoin() error {
+	switch {
+	case n.Join == nil:
+		return nil
+	case len(n.Seeds) > 0:
+		return errors.New("the file has both seeds and join; a node founds a cluster or joins one")
+	case n.Number == 0:
+		return errors.New("number is missing: a node with join needs the number that the cluster gave it")
+	}
+	for i, m := range n.Join.Members {
+		if _, err := endpoint.ParseFingerprint(m.Fingerprint); err != nil {
+			return fmt.Errorf("join.members[%d]: %w", i, err)
+		}
+	}
+	return nil
+}
+
+// join returns the cluster that the node joins, or nil.
+func (n *nodeFile) join() *control.Join {
+	if n.Join == nil {
+		return nil
+	}
+	j := &control.Join{ClusterID: n.Join.Cluster, Replaces: n.Join.Replaces}
+	for _, m := range n.Join.Members {
+		j.Members = append(j.Members, control.JoinMember{
+			Number: m.Number, Name: m.Name, Fingerprint: m.Fingerprint, Address: m.Address,
+		})
+	}
+	return j
+}
+
+// peers returns the nodes that the file names.
+func (n *nodeFile) peers() []seedEntry {
+	list := slices.Clone(n.Seeds)
+	if n.Join != nil {
+		for _, m := range n.Join.Members {
+			if m.Address != "" {
+				list = append(list, seedEntry{m.Name, m.Address, m.Fingerprint})
+			}
+		}
+	}
+	return list
 }

@@ -99,7 +99,7 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 		Dir: data, Listen: f.Listen, Trust: trust, MessageMax: f.MessageMax, Keep: []string{"pid"},
 		Name: f.Name, Admin: f.Admin, Version: buildVersion(), Seeds: f.cluster(), Number: raftstore.NodeID(f.Number),
 		API: f.API, Monitor: f.Monitor,
-		KeyFile: f.keyFile(config), Advertise: f.Advertise,
+		KeyFile: f.keyFile(config), Advertise: f.Advertise, Join: f.join(),
 		Wait:       ctx,
 		Connectors: f.connectors(config), ScrubBytes: scrubBytes, ScrubEvery: scrubEvery,
 		Consensus: f.Consensus.numbers(), HurryLargeBodies: f.HurryLargeBodies,

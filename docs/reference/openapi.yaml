@@ -873,6 +873,72 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+  /v1/join:
+    get:
+      summary: the settings that a new node takes over
+      x-permission: cluster-admin
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/JoinSettings"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/nodes/{name}/replace:
+    post:
+      summary: give the node a new key, and rebuild its replicas
+      x-permission: cluster-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: expectedVersion
+        in: query
+        description: refuse unless the resource has this version; 0 means it must not exist
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: force
+        in: query
+        description: 1 replaces a node that still answers, or that a queue needs for its majority
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/ReplaceRequest"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/NodeAnswer"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /v1/cluster:
     get:
       summary: the state of all nodes and groups, the worst first
@@ -2125,6 +2191,28 @@ components:
       - counts
       - count
       - sum
+    JoinSettings:
+      type: object
+      properties:
+        cluster:
+          type: string
+        trust:
+          type: array
+          items:
+            $ref: "#/components/schemas/TrustedKey"
+        messageMax:
+          type: integer
+          format: int64
+        election:
+          type: string
+        heartbeat:
+          type: string
+        streams:
+          type: integer
+          format: int
+      required:
+      - cluster
+      - trust
     LinkCounters:
       type: object
       properties:
@@ -2747,6 +2835,13 @@ components:
       - errorMessage
       - groups
       - nodes
+    ReplaceRequest:
+      type: object
+      properties:
+        spec:
+          anyOf:
+          - $ref: "#/components/schemas/NodeSpec"
+          - type: "null"
     Replica:
       type: object
       properties:
@@ -3036,6 +3131,16 @@ components:
       - to
       - begun
       - dryRun
+    TrustedKey:
+      type: object
+      properties:
+        fingerprint:
+          type: string
+        role:
+          type: string
+      required:
+      - fingerprint
+      - role
     Verdict:
       type: object
       properties:

@@ -25,6 +25,9 @@ const (
 	callJoin = 3
 	// callVersion asks for the control leader's registry version. The reply is 8 bytes, or empty from any other node.
 	callVersion = 4
+	// callMembers carries a registry version in 8 bytes. The reply is a memberList in JSON, empty unless it is later. Only
+	// nodes that support control.OperationsVersion are asked.
+	callMembers = 5
 )
 
 // commandReply says how a forwarded command ended.
@@ -51,15 +54,9 @@ func (p *Peers) serve(ctx context.Context, from raftstore.NodeID, request []byte
 		}
 		return json.Marshal(p.serveCommand(ctx, cmd, content))
 	case callJoin:
-		id := uint64(0)
-		p.registry.Read(func(s *control.State) {
-			for _, r := range s.Cluster().Replicas {
-				if r.Number == uint64(from) && r.Lost == "" {
-					id = r.Replica
-				}
-			}
-		})
-		return binary.BigEndian.AppendUint64(nil, id), nil
+		return binary.BigEndian.AppendUint64(nil, p.controlReplicaOf(from)), nil
+	case callMembers:
+		return p.serveMembers(content)
 	case callVersion:
 		p.registry.ReadAsLeader(func(s *control.State) { reply = binary.BigEndian.AppendUint64(nil, s.Version()) })
 		return reply, nil

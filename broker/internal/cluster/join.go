@@ -53,7 +53,7 @@ func decodeNumber(b []byte) (n uint64, repair bool) {
 // joiner opens the control log of a node with seeds. It exists only while the node starts.
 //
 // A seed's first replica id is its number. Any other node must have been added by an operator. It registers with the
-// seeds, becomes a learner of the control log, and asks for its replica id. The id is stored in joinedFile, so later
+// members, becomes a learner of the control log, and asks for its replica id. The id is stored in joinedFile, so later
 // starts need no other node.
 //
 // If the log is damaged or missing and there are at least three seeds, the node rejoins:
@@ -69,6 +69,8 @@ type joiner struct {
 	host      *raftstore.Host
 	registry  *registry.Registry
 	peers     *Peers
+	linker    *linker
+	address   string // to register; "" keeps the one with which the node was added
 	damage    *DamageLog
 	displaced *displacement
 	listen    func() (*endpoint.Listener, error)
@@ -187,7 +189,7 @@ func (j *joiner) givenUp() (lost bool) {
 
 // rejoin gives up this node's replica of the control log and opens a new one.
 func (j *joiner) rejoin(ctx context.Context, reason string, cause error) error {
-	if len(j.peers.birth.Members) < 3 {
+	if seeds := len(j.peers.birth.Members); seeds > 0 && seeds < 3 {
 		return fmt.Errorf("%w; fewer than two other seeds have the control log, so nothing was moved or changed; "+
 			"restore %s from a backup; the queues' logs are not affected", cause, j.dir.Group(uint64(registry.GroupID)))
 	}
@@ -239,25 +241,25 @@ func (j *joiner) withLinks(ctx context.Context, f func(context.Context) error) e
 	return f(ctx)
 }
 
-// requestReplica registers this node with the seeds until one names a replica id other than j.replica, and stores it.
+// requestReplica registers this node with the members until one names a replica id other than j.replica, and stores it.
 func (j *joiner) requestReplica(ctx context.Context) error {
 	s := j.self
 	register := control.Register{
-		NodeSpec: control.NodeSpec{Fingerprint: s.fingerprint, Address: j.peers.address, Admin: j.peers.admin},
+		NodeSpec: control.NodeSpec{Fingerprint: s.fingerprint, Address: j.address, Admin: j.peers.admin},
 		Name:     s.name, Disk: s.disk, Incarnation: s.id.Incarnation, Nonce: s.nonce, At: time.Now().UnixMilli(),
 	}
 	var id uint64
 	log := j.dir.Log.With("number", uint64(j.peers.number), "key", s.fingerprint)
-	done, _ := j.askSeeds(ctx, log, slog.LevelInfo, "waiting to join the cluster",
-		func(seed raftstore.NodeID) (bool, error) {
-			res, err := j.peers.forward(ctx, seed, control.Command{Register: &register}.Append(nil))
+	done, _ := j.askMembers(ctx, log, slog.LevelInfo, "waiting to join the cluster",
+		func(member raftstore.NodeID) (bool, error) {
+			res, err := j.peers.forward(ctx, member, control.Command{Register: &register}.Append(nil))
 			if err == nil && res.Err != nil {
 				err = res.Err
 			}
 			if n := res.Node; n != nil && n.Status.Disk == s.disk && s.follows(&n.Status) {
 				register.After = n.Status.Nonce // an earlier start of this directory registered, and missed the reply
 			}
-			id, _ = j.peers.callForNumber(ctx, seed, callJoin)
+			id, _ = j.peers.callForNumber(ctx, member, callJoin)
 			return id != 0 && id != uint64(j.replica), err
 		})
 	if done {
@@ -270,16 +272,16 @@ func (j *joiner) requestReplica(ctx context.Context) error {
 		"run `weida node add` on the cluster to add it", context.Cause(ctx), uint64(j.peers.number), s.fingerprint)
 }
 
-// reportLost asks the seeds to mark this node's replica of the control log as lost, until one has done so. They refuse
+// reportLost asks the members to mark this node's replica of the control log as lost, until one has done so. They refuse
 // while the other members are not a majority.
 func (j *joiner) reportLost(ctx context.Context, reason string, cause error) error {
 	command := control.Command{Lost: &control.Lost{
 		Kind: control.KindCluster, Replica: uint64(j.replica), Reason: reason,
 	}}.Append(nil)
-	done, last := j.askSeeds(ctx, j.dir.Log, slog.LevelWarn,
+	done, last := j.askMembers(ctx, j.dir.Log, slog.LevelWarn,
 		"waiting for the other members to give up this node's damaged control log",
-		func(seed raftstore.NodeID) (bool, error) {
-			res, err := j.peers.forward(ctx, seed, command)
+		func(member raftstore.NodeID) (bool, error) {
+			res, err := j.peers.forward(ctx, member, command)
 			if err == nil && res.Err != nil && res.Err.Reason != control.NotFound {
 				err = res.Err
 			}
@@ -296,17 +298,18 @@ func (j *joiner) reportLost(ctx context.Context, reason string, cause error) err
 		"are up, or restore the directory", cause, errors.Join(context.Cause(ctx), last))
 }
 
-// askSeeds calls ask for each other seed, round after round, and logs the message waiting now and then. It stops when
+// askMembers calls ask for each other node, round after round, and logs the message waiting now and then. It stops when
 // ask is done, ctx ends or the node is displaced. last is the latest error of the last round.
-func (j *joiner) askSeeds(
+func (j *joiner) askMembers(
 	ctx context.Context, log *slog.Logger, level slog.Level, waiting string, ask func(raftstore.NodeID) (bool, error),
 ) (done bool, last error) {
 	var logged time.Time
 	for {
 		last = nil
-		for _, m := range j.peers.birth.Members {
-			if seed := raftstore.NodeID(m.Number); seed != j.peers.number && ctx.Err() == nil {
-				done, err := ask(seed)
+		j.linker.learn(ctx)
+		for _, member := range j.peers.others() {
+			if ctx.Err() == nil {
+				done, err := ask(member)
 				if done {
 					return true, nil
 				}

@@ -5,6 +5,7 @@
 //   - [Peers] keeps the links to the other nodes, and makes calls over them.
 //   - joiner opens the control log. It asks the cluster for a replica of it first, if the node has no sound one.
 //   - membership and displacement notice that the node was removed, or that another process has taken its place.
+//   - linker keeps the links in line with the members, and ownAddress decides the address that the node registers.
 //   - [Replicas] opens, closes, sets aside and destroys the replicas of queues. [Queues] lists the open ones.
 //   - reconcilerRuntime and connectorRuntime carry out the decisions of the reconciler in package control.
 //   - versionKeeper raises the cluster version.
@@ -17,7 +18,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"sync"
+	"slices"
 	"time"
 
 	"weida/broker/client"
@@ -42,13 +43,15 @@ type Config struct {
 	Key   endpoint.Fingerprint
 	Name  string
 
-	Seeds       []control.Seed
-	Number      raftstore.NodeID
-	Address     string // advertised to the other nodes, unless the seeds give one
-	Admin       string // likewise
-	RaftStreams int
-	MaxVersion  uint32 // the highest cluster version that this node supports
-	Connectors  string
+	Seeds         []control.Seed
+	Number        raftstore.NodeID
+	Join          *control.Join
+	Advertise     string
+	ListenAddress string // broker.Config.Listen
+	Admin         string // advertised to the other nodes, unless the seeds give one
+	RaftStreams   int
+	MaxVersion    uint32 // the highest cluster version that this node supports
+	Connectors    string
 	// AbsentTimeout replaces the reconciler's default timeout if it is not zero.
 	AbsentTimeout time.Duration
 
@@ -74,7 +77,7 @@ type Manager struct {
 	versions   versionKeeper
 	membership membership
 	displaced  displacement
-	relinking  sync.Mutex // serialises the updates of Peers
+	linker     linker
 }
 
 // New reads the node's files and finds its place among the seeds. It starts nothing.
@@ -82,11 +85,14 @@ func New(c Config) (_ *Manager, err error) {
 	m := &Manager{Registry: registry.New(c.Dir.Log), Queues: new(Queues), c: c, self: newSelf(&c), tasks: newTasks()}
 	m.displaced = displacement{log: c.Dir.Log, done: make(chan struct{}), closeLinks: m.Close}
 	m.versions = versionKeeper{dir: c.Dir, registry: m.Registry, max: c.MaxVersion}
-	if len(c.Seeds) > 0 {
+	if len(c.Seeds) > 0 || c.Join != nil {
 		if m.Peers, err = newPeers(&c, m.Registry, m.linkEvent, m.versions.required); err != nil {
 			return nil, err
 		}
-		m.versions.peers, m.membership.self = m.Peers, m.Peers.number
+		m.versions.peers, m.membership.self, m.membership.key = m.Peers, m.Peers.number, m.self.fingerprint
+		m.linker = linker{peers: m.Peers, membership: &m.membership, failed: func(err error) {
+			c.Dir.Log.Error("cannot link to the nodes of the registry", "err", err)
+		}}
 		m.Registry.Connect(m.Peers.forward, m.observe)
 	}
 	m.Replicas = &Replicas{
@@ -118,22 +124,40 @@ func (m *Manager) Open(ctx context.Context, host *raftstore.Host) error {
 		if err := m.openOwnedControl(host); err != nil {
 			return err
 		}
-	} else {
-		j := joiner{
-			self: m.self, dir: m.c.Dir, store: m.c.Store, host: host, registry: m.Registry, peers: m.Peers,
-			damage: &m.Replicas.Damage, displaced: &m.displaced, listen: m.c.Listen,
+		if Dialable(m.c.Advertise) {
+			o.Address = m.c.Advertise
 		}
-		if err := j.open(ctx); err != nil {
-			return err
-		}
-		m.Peers.serving.Store(true)
-		o.Founded, o.Address, o.Admin = true, m.Peers.address, m.Peers.admin
+	} else if err := m.openSharedControl(ctx, host, &o); err != nil {
+		return err
 	}
 	m.Replicas.openAll()
 	m.Registry.SetReconciler(control.NewReconciler(&reconcilerRuntime{
 		self: m.self, host: host, registry: m.Registry, peers: m.Peers, queues: m.Queues, replicas: m.Replicas,
 		tasks: m.tasks, jobs: jobRunner{tasks: m.tasks, done: m.Registry.Wake}, destroyed: make(map[uint64]uint64),
 	}, o))
+	return nil
+}
+
+// openSharedControl opens the control log of a node that has peers, and completes the reconciler's options.
+func (m *Manager) openSharedControl(ctx context.Context, host *raftstore.Host, o *control.Options) error {
+	address, err := findAddress(ctx, &m.c, m.Peers.seedAddress, m.Peers.otherAddresses())
+	if err != nil {
+		return err
+	}
+	j := joiner{
+		self: m.self, dir: m.c.Dir, store: m.c.Store, host: host, registry: m.Registry, peers: m.Peers, linker: &m.linker,
+		damage: &m.Replicas.Damage, displaced: &m.displaced, listen: m.c.Listen, address: address.stated,
+	}
+	if err := j.open(ctx); err != nil {
+		return err
+	}
+	// The node file may name members that were removed or replaced. They must not be linked, even briefly.
+	var changed bool
+	if m.Registry.Read(func(s *control.State) { changed = m.follow(s) }); changed {
+		m.linker.relink()
+	}
+	m.Peers.serving.Store(true)
+	o.Founded, o.Address, o.AddressFor, o.Admin = true, address.stated, address.given, m.Peers.admin
 	return nil
 }
 
@@ -177,6 +201,7 @@ func (m *Manager) Start(l *endpoint.Listener) {
 	if m.Peers != nil {
 		m.Peers.start(l, m.Replicas.host)
 		m.tasks.run(m.bootstrap)
+		m.tasks.run(m.linker.run)
 	}
 	m.tasks.run(m.Registry.Reconcile)
 }
@@ -223,24 +248,29 @@ func (m *Manager) bootstrap(ctx context.Context) {
 // observe follows the nodes of the registry. The registry is locked, and a link that ends calls back into it, so the
 // links are updated on another goroutine.
 func (m *Manager) observe(s *control.State) {
+	if m.follow(s) {
+		m.tasks.run(func(context.Context) { m.linker.relink() })
+	}
+}
+
+// follow notices that the registry has displaced this process, and reports whether the links must be updated.
+func (m *Manager) follow(s *control.State) bool {
 	number := m.Peers.number
-	if n, ok := s.NodeOf(uint64(number)); ok && !m.self.follows(&n.Status) {
-		m.displaced.set(&peer.DisplacedError{Incarnation: m.self.id.Incarnation, Known: n.Status.Incarnation})
-	} else if !ok && len(s.Nodes()) > 0 && s.Version() >= uint64(number) {
+	n, ok := s.NodeOf(uint64(number))
+	switch {
+	case !ok && len(s.Nodes()) > 0 && s.Version() >= uint64(number):
 		// A node's number is the index of the entry that added it, and is never reused.
 		m.displaced.set(&RemovedError{Number: number})
-	}
-	if !m.membership.update(s.Nodes()) {
-		return
-	}
-	m.Peers.Members.Set(s.Version(), clientAddresses(s.Nodes()))
-	m.tasks.run(func(context.Context) {
-		m.relinking.Lock()
-		defer m.relinking.Unlock()
-		if err := m.Peers.setNodes(m.membership.latest()); err != nil {
-			m.c.Dir.Log.Error("cannot link to the nodes of the registry", "err", err)
+	case ok && n.Spec.Fingerprint != m.self.fingerprint:
+		// A replacement reads its predecessor's record while it catches up, and has no replica in that state.
+		mine := func(r control.Replica) bool { return r.Node == m.self.fingerprint || r.Disk == m.self.disk }
+		if m.Peers.founder || slices.ContainsFunc(s.Cluster().Replicas, mine) {
+			m.displaced.set(&RemovedError{Number: number})
 		}
-	})
+	case ok && !m.self.follows(&n.Status):
+		m.displaced.set(&peer.DisplacedError{Incarnation: m.self.id.Incarnation, Known: n.Status.Incarnation})
+	}
+	return m.membership.offer(memberList{s.Version(), s.Nodes()})
 }
 
 func (m *Manager) linkEvent(e peer.Event) {

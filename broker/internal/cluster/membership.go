@@ -64,10 +64,34 @@ func parseID(text string) (id [16]byte, err error) {
 // membership remembers the registry's nodes, and which of them refuse this node as a member.
 type membership struct {
 	self raftstore.NodeID
+	key  string // this node's fingerprint
+
+	offering sync.Mutex // held by offer, before mu
+	offered  uint64     // guarded by offering; the registry version of nodes
 
 	mu       sync.Mutex
 	nodes    []control.Node            // guarded by mu
 	rejected map[raftstore.NodeID]bool // guarded by mu
+}
+
+// offer is update for a list from any registry. It ignores a list that is older than the current one, and one that
+// lacks this node: a node that catches up must keep its links to the members that were added before it.
+func (m *membership) offer(list memberList) bool {
+	m.offering.Lock()
+	defer m.offering.Unlock()
+	listed := slices.ContainsFunc(list.Nodes, func(n control.Node) bool { return n.Spec.Fingerprint == m.key })
+	if !listed || list.Version < m.offered {
+		return false
+	}
+	m.offered = list.Version
+	return m.update(list.Nodes)
+}
+
+// current returns the newest list that offer has accepted.
+func (m *membership) current() memberList {
+	m.offering.Lock()
+	defer m.offering.Unlock()
+	return memberList{m.offered, m.latest()}
 }
 
 // update stores the registry's nodes, and reports whether the links must be updated.
@@ -117,13 +141,13 @@ func (m *membership) rejectedBy(node raftstore.NodeID) (removed bool) {
 	return listed && 2*against > len(m.nodes)-1
 }
 
-// RemovedError says that the node was removed from its cluster.
+// RemovedError says that the node was removed from its cluster, or replaced.
 type RemovedError struct{ Number raftstore.NodeID }
 
 func (e *RemovedError) Error() string {
-	return fmt.Sprintf("this node, number %d, was removed from its cluster: its queues were moved to other nodes and "+
-		"its data is no longer used, so it serves nothing; stop it; to bring the machine back, run `weida node add` and "+
-		"start it with an empty data directory and the number that the command prints", uint64(e.Number))
+	return fmt.Sprintf("this node, number %d, was removed from its cluster or replaced: its queues were moved to other "+
+		"nodes and its data is no longer used, so it serves nothing; stop it; to bring the machine back, start it with "+
+		"the folder that `weida node add --out` or `weida node replace` writes", uint64(e.Number))
 }
 
 // displacement records that this process must no longer act as the node. Either the node was removed, or the data

@@ -3,8 +3,11 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"encoding/hex"
 	"fmt"
+	"maps"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -21,11 +24,12 @@ import (
 type Peers struct {
 	Members session.MemberList // all nodes, for clients that ask
 
-	number         raftstore.NodeID // of this node
-	founder        bool             // this node is a seed
-	address, admin string           // this node's, as advertised
-	seeds          []control.Seed
-	birth          control.Birth
+	number      raftstore.NodeID // of this node
+	founder     bool             // this node is a seed
+	seedAddress string           // this node's, if it is a seed
+	admin       string           // this node's, as advertised
+	named       []control.Node   // the members that the node file names
+	birth       control.Birth    // only its ClusterID is set on a node that has Config.Join
 
 	registry   *registry.Registry
 	serveAdmin func(ctx context.Context, request []byte) ([]byte, error)
@@ -39,51 +43,101 @@ type Peers struct {
 type routeTable struct {
 	addresses map[raftstore.NodeID]session.NodeAddress
 	keys      map[endpoint.Fingerprint]bool
+	others    map[raftstore.NodeID]endpoint.Fingerprint
 }
 
-// newPeers finds this node's number and prepares the links to the seeds.
+// newPeers finds this node's number and prepares the links to the members that the node file names.
 func newPeers(c *Config, r *registry.Registry, event func(peer.Event), requiredVersion func() uint32) (*Peers, error) {
-	birth, err := control.Genesis(c.Seeds)
-	if err != nil {
+	p := &Peers{number: c.Number, admin: c.Admin, registry: r, serveAdmin: c.ServeAdmin}
+	read := p.readSeeds
+	if c.Join != nil {
+		read = p.readJoin
+	}
+	if err := read(c); err != nil {
 		return nil, err
 	}
-	p := &Peers{
-		number: c.Number, address: c.Address, admin: c.Admin, seeds: c.Seeds, birth: birth, registry: r,
-		serveAdmin: c.ServeAdmin,
+	id := c.Store.Identity()
+	p.links = peer.New(peer.Options{
+		Cluster: p.birth.ClusterID, Node: p.number, Fingerprint: c.Key, Disk: id.Disk, Incarnation: id.Incarnation,
+		Nonce: id.Nonce, Follows: id.Follows, RaftStreams: c.RaftStreams, Serve: p.serve, Event: event,
+		Version: c.MaxVersion, RequiredVersion: requiredVersion,
+	})
+	if err := p.setNodes(p.named); err != nil {
+		p.links.Close()
+		return nil, err
 	}
-	var seeds []control.Node
-	for i, m := range birth.Members {
-		seed := birth.Seed(i)
-		seeds = append(seeds, control.Node{
+	return p, nil
+}
+
+// readSeeds computes the cluster's initial state. An address that is not dialable is used, but not registered.
+func (p *Peers) readSeeds(c *Config) (err error) {
+	seeds, addresses := slices.Clone(c.Seeds), make(map[string]string)
+	for i, s := range seeds {
+		if addresses[s.Fingerprint] = s.Address; !Dialable(s.Address) {
+			seeds[i].Address = ""
+		}
+	}
+	if p.birth, err = control.Genesis(seeds); err != nil {
+		return err
+	}
+	for i, m := range p.birth.Members {
+		seed := p.birth.Seed(i)
+		p.named = append(p.named, control.Node{
 			Metadata: control.Metadata{UID: m.Number, Name: seed.Name},
-			Spec:     control.NodeSpec{Fingerprint: m.Node, Address: seed.Address, Admin: seed.Admin},
+			Spec:     control.NodeSpec{Fingerprint: m.Node, Address: addresses[m.Node], Admin: seed.Admin},
 		})
 		if m.Node != c.Key.String() {
 			continue
 		}
 		if c.Number != 0 && uint64(c.Number) != m.Number {
-			return nil, fmt.Errorf("the node file says number %d, but this node's key has number %d among the seeds; "+
+			return fmt.Errorf("the node file says number %d, but this node's key has number %d among the seeds; "+
 				"a seed needs no number", uint64(c.Number), m.Number)
 		}
 		p.number, p.founder = raftstore.NodeID(m.Number), true
-		p.address, p.admin = seed.Address, cmp.Or(seed.Admin, c.Admin)
+		p.seedAddress, p.admin = seed.Address, cmp.Or(seed.Admin, c.Admin)
 	}
 	if p.number == 0 {
-		return nil, fmt.Errorf("this node's key is not among the seeds, and the node file has no number; run "+
+		return fmt.Errorf("this node's key is not among the seeds, and the node file has no number; run "+
 			"`weida node add %s --fingerprint %s` on the cluster, and put the number that it prints into the node file",
 			c.Name, c.Key)
 	}
-	id := c.Store.Identity()
-	p.links = peer.New(peer.Options{
-		Cluster: birth.ClusterID, Node: p.number, Fingerprint: c.Key, Disk: id.Disk, Incarnation: id.Incarnation,
-		Nonce: id.Nonce, Follows: id.Follows, RaftStreams: c.RaftStreams, Serve: p.serve, Event: event,
-		Version: c.MaxVersion, RequiredVersion: requiredVersion,
-	})
-	if err := p.setNodes(seeds); err != nil {
-		p.links.Close()
-		return nil, err
+	return nil
+}
+
+// readJoin takes the cluster's id and members from Config.Join.
+func (p *Peers) readJoin(c *Config) (err error) {
+	if p.birth.ClusterID, err = parseID(c.Join.ClusterID); err != nil || c.Join.ClusterID == "" {
+		return fmt.Errorf("join: %q is not a cluster id of 32 hexadecimal digits", c.Join.ClusterID)
 	}
-	return p, nil
+	listed := false
+	for _, m := range c.Join.Members {
+		listed = listed || m.Number == uint64(c.Number) && m.Fingerprint == c.Key.String()
+		p.named = append(p.named, control.Node{
+			Metadata: control.Metadata{UID: m.Number, Name: m.Name},
+			Spec:     control.NodeSpec{Fingerprint: m.Fingerprint, Address: m.Address},
+		})
+	}
+	if !listed || c.Number == 0 {
+		return fmt.Errorf("join: no member has this node's number %d and key %v; use the key that was written with the "+
+			"node file", uint64(c.Number), c.Key)
+	}
+	return nil
+}
+
+// ClusterID returns the cluster's id as the registry writes it.
+func (p *Peers) ClusterID() string { return hex.EncodeToString(p.birth.ClusterID[:]) }
+
+// others returns the numbers of the other nodes, in order.
+func (p *Peers) others() []raftstore.NodeID { return slices.Sorted(maps.Keys(p.routes.Load().others)) }
+
+// otherAddresses returns the addresses that the node file has for the other nodes.
+func (p *Peers) otherAddresses() (list []string) {
+	for i := range p.named {
+		if n := &p.named[i]; n.Number() != uint64(p.number) && n.Spec.Address != "" {
+			list = append(list, n.Spec.Address)
+		}
+	}
+	return list
 }
 
 // start starts the links, unless the joiner has done so.
@@ -96,7 +150,10 @@ func (p *Peers) start(l *endpoint.Listener, host *raftstore.Host) {
 // The links get each node's registered disk id and nonce, to recognise a node whose directory was emptied or restored.
 // Such a node has its old key and number, but not the votes and acknowledgements that it gave.
 func (p *Peers) setNodes(nodes []control.Node) error {
-	t := &routeTable{make(map[raftstore.NodeID]session.NodeAddress), make(map[endpoint.Fingerprint]bool)}
+	t := &routeTable{
+		make(map[raftstore.NodeID]session.NodeAddress), make(map[endpoint.Fingerprint]bool),
+		make(map[raftstore.NodeID]endpoint.Fingerprint),
+	}
 	var list []peer.Node
 	for _, n := range nodes {
 		key, err := endpoint.ParseFingerprint(n.Spec.Fingerprint)
@@ -115,9 +172,11 @@ func (p *Peers) setNodes(nodes []control.Node) error {
 			return fmt.Errorf("node %q: %w", n.Metadata.Name, err)
 		}
 		list = append(list, other)
-		t.keys[key] = true
-		if host, port, ok := splitAddress(n.Spec.Address); ok {
-			t.addresses[id] = session.NodeAddress{Fingerprint: key, Host: host, Port: port}
+		t.keys[key], t.others[id] = true, key
+		for _, address := range slices.Backward(other.Addresses) { // the registered one wins
+			if host, port, ok := splitAddress(address); ok {
+				t.addresses[id] = session.NodeAddress{Fingerprint: key, Host: host, Port: port}
+			}
 		}
 	}
 	if err := p.links.Set(list); err != nil {
@@ -127,14 +186,14 @@ func (p *Peers) setNodes(nodes []control.Node) error {
 	return nil
 }
 
-// dialAddresses returns a node's registered address and its address among the seeds. Either may be out of date.
+// dialAddresses returns a node's registered address and the one in the node file. Either may be out of date.
 func (p *Peers) dialAddresses(spec *control.NodeSpec) (list []string) {
 	if spec.Address != "" {
 		list = append(list, spec.Address)
 	}
-	for _, seed := range p.seeds {
-		if seed.Fingerprint == spec.Fingerprint && seed.Address != "" && seed.Address != spec.Address {
-			list = append(list, seed.Address)
+	for i := range p.named {
+		if n := &p.named[i].Spec; n.Fingerprint == spec.Fingerprint && n.Address != "" && n.Address != spec.Address {
+			list = append(list, n.Address)
 		}
 	}
 	return list

@@ -259,4 +259,6 @@ type Peer struct {
 	Proved   string        `json:"proved"`   // the key that it proved
 	Bad      string        `json:"bad"`      // why it could not be reached
 	Took     time.Duration `json:"took_ns"`  // of the handshake
+	// Successor says that the key in Proved is not in the node file, and accepts this node as a member.
+	Successor bool `json:"successor,omitempty"`
 }

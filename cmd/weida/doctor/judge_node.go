@@ -238,6 +238,8 @@ func peer(p *Peer, runs bool) Check {
 	case p.NoName != "":
 		return fail("correct its address, or the name service of this machine (`getent hosts NAME`)",
 			"the host name in %s does not resolve: %s", p.Address, p.NoName)
+	case p.Successor:
+		return ok("%s answers in %s as %s, a member that has replaced the one in the node file", where, took, p.Proved)
 	case p.Proved != "" && p.Fingerprint != "" && p.Proved != p.Fingerprint:
 		return fail("correct address or fingerprint in the seeds; if its key was lost, restore its node.key",
 			"another node answers at %s: it proved %s and not %s", where, p.Proved, p.Fingerprint)

@@ -98,7 +98,7 @@ func ownerOf(info fs.FileInfo) int {
 }
 
 // beforeStore are the names allowed in a directory that has no store yet.
-var beforeStore = []string{"lost+found", "LOCK", "node.key", "node.crt"}
+var beforeStore = []string{"lost+found", "LOCK", "node.key", "node.crt", "replaced"}
 
 func probeStore(data string) Store {
 	s := Store{Format: segment.Version}

@@ -104,10 +104,26 @@ func probePeers(ctx context.Context, t *Target, mine *Key) []Peer {
 			continue
 		}
 		p.NotMine = !own
-		all.Go(func() { reach(ctx, p, id) })
+		all.Go(func() {
+			if reach(ctx, p, id); own && p.Fingerprint != "" && p.Proved != "" {
+				p.Successor = isSuccessor(ctx, t, p, id)
+			}
+		})
 	}
 	all.Wait()
 	return list
+}
+
+// isSuccessor reports whether a key that the node file does not name answered at a peer's address, and accepts this
+// node. If this node has been a member, its file was right, so that is a member which has replaced the peer.
+func isSuccessor(ctx context.Context, t *Target, p *Peer, id *endpoint.Identity) bool {
+	_, err := fsync.Mode(filepath.Join(t.Data, "joined"))
+	if err != nil || slices.ContainsFunc(t.Seeds, func(s Seed) bool { return s.Fingerprint == p.Proved }) {
+		return false
+	}
+	again := Peer{Seed: Seed{Address: p.Address, Fingerprint: p.Proved}}
+	reach(ctx, &again, id)
+	return again.Proved == p.Proved && !again.Away
 }
 
 // identity returns the node's identity, or a temporary one if it has none yet.

@@ -1,0 +1,262 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weida/broker/endpoint"
+)
+
+// site is a directory in which a test runs init, the nodes that it describes, and commands against them.
+type site struct {
+	t     *testing.T
+	dir   string
+	ports []int
+}
+
+func newSite(t *testing.T) *site { return &site{t: t, dir: t.TempDir()} }
+
+func (s *site) path(name string) string { return filepath.Join(s.dir, name) }
+
+// address returns a loopback address whose port and the next one are free.
+func (s *site) address() string {
+	s.t.Helper()
+	for {
+		ports, err := endpoint.FreePorts(1)
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		port := ports[0]
+		next, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port+1))
+		if err != nil {
+			continue
+		}
+		if err := next.Close(); err != nil {
+			s.t.Fatal(err)
+		}
+		if !slices.ContainsFunc(s.ports, func(p int) bool { return max(p-port, port-p) < 2 }) {
+			s.ports = append(s.ports, port)
+			return fmt.Sprint("127.0.0.1:", port)
+		}
+	}
+}
+
+func (s *site) try(args ...string) (status int, output string) {
+	cmd := exec.CommandContext(s.t.Context(), "weida", args...)
+	cmd.Dir, cmd.Env = s.dir, append(os.Environ(), "WEIDA_CONTEXT=c/admin/context.yaml", "STATE_DIRECTORY=")
+	out, err := cmd.CombinedOutput()
+	if cmd.ProcessState == nil {
+		s.t.Fatal(err)
+	}
+	return cmd.ProcessState.ExitCode(), string(out)
+}
+
+// run runs a command that must end with the status and print the text.
+func (s *site) run(status int, text, command string) string {
+	s.t.Helper()
+	got, out := s.try(strings.Fields(command)...)
+	if got != status || !strings.Contains(out, text) {
+		s.t.Fatalf("weida %s: status %d, want %d and %q:\n%s", command, got, status, text, out)
+	}
+	return out
+}
+
+// until repeats a command until it succeeds and its output has the text so many times.
+func (s *site) until(text string, times int, command string) {
+	s.t.Helper()
+	var out string
+	for start := time.Now(); time.Since(start) < 2*time.Minute; time.Sleep(100 * time.Millisecond) {
+		var status int
+		if status, out = s.try(strings.Fields(command)...); status == 0 && strings.Count(out, text) == times {
+			return
+		}
+	}
+	s.t.Fatalf("weida %s never printed %q %d times:\n%s", command, text, times, out)
+}
+
+// serve starts the node of a folder. state is its $STATE_DIRECTORY.
+func (s *site) serve(folder, state string) *node {
+	s.t.Helper()
+	n := &node{dir: s.dir, env: append(os.Environ(), "STATE_DIRECTORY="+state)}
+	s.t.Cleanup(func() { _ = n.kill() }) // the test is over
+	if err := n.start("serve", "--config", filepath.Join(folder, nodeFileName)); err != nil {
+		s.t.Fatal(err)
+	}
+	return n
+}
+
+func (s *site) check(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *site) absent(name string) {
+	s.t.Helper()
+	if _, err := os.Lstat(s.path(name)); !errors.Is(err, fs.ErrNotExist) {
+		s.t.Errorf("%s exists: %v", name, err)
+	}
+}
+
+func TestInitRefusesBadInput(t *testing.T) {
+	for args, want := range map[string]string{
+		"n1":                            "NAME=HOST:PORT",
+		"../n1=h:7443":                  "node name",
+		"Admin=h:7443":                  "cannot be called",
+		"n1=h":                          "HOST:PORT",
+		"n1=2001:db8::1:7443":           "[2001:db8::1]:7443",
+		"n1=h:0":                        "from 1 to 65535",
+		"n1=h:65535":                    "too high",
+		"n1=0.0.0.0:7443":               "no single host",
+		"n1=[::]:7443":                  "no single host",
+		"n1=:7443":                      "no single host",
+		"n1=[fe80::1%eth0]:7443":        "zone",
+		"n1=10.0.0.256:7443":            "neither an IP address nor a DNS name",
+		"n1=a/b:7443":                   "neither an IP address nor a DNS name",
+		"n1=a:1 n2=b:1":                 "two nodes",
+		"n1=a:1 N1=b:1 n3=c:1":          "share a folder",
+		"n1=a:1 n2=A.:1 n3=c:1":         "overlap",
+		"n1=localhost:5 n2=127.0.0.1:4": "overlap",
+		"n1=[2001:db8::1]:5 n2=[2001:DB8:0::1]:6": "overlap",
+		"n1=a:1 n2=b:1 n3=127.0.0.1:1":            "loopback",
+	} {
+		if _, err := planCluster(&nodeLayout{out: "c"}, strings.Fields(args)); err == nil ||
+			!strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", args, err, want)
+		}
+	}
+	oneHost := strings.Fields("n1=a:1 n2=a:3 n3=a:5")
+	for _, l := range []nodeLayout{{out: "c", data: "/srv/weida"}, {out: "c", loopback: true}, {}} {
+		if _, err := planCluster(&l, oneHost); err == nil {
+			t.Errorf("%+v is accepted for three nodes on one host", l)
+		}
+	}
+}
+
+func TestInitWritesEverythingOrNothing(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.run(statusUsage, "nothing was written", "init --out c n1=a:1 n2=b:1 n3=b:2")
+	s.absent("c")
+
+	var w writtenCluster
+	out := s.run(0, "", "init --out c -o json b=[2001:DB8::1]:7443 a=Two.example.com:7443 1=10.0.0.3:7443")
+	s.check(json.Unmarshal([]byte(out), &w))
+	listens := []string{"[::]:7443", "0.0.0.0:7443", "0.0.0.0:7443"}
+	for i, n := range w.Nodes {
+		var f nodeFile
+		s.check(readYAML(s.path(n.Config), &f))
+		s.check(f.check())
+		key, err := existingKey(s.path(filepath.Dir(n.Config)), nodeKeyName) // also checks its mode
+		s.check(err)
+		if f.Name != n.Name || f.Listen != listens[i] || f.Advertise != n.Address || f.Data != "" || f.Admin != "" ||
+			f.Seeds[i].Fingerprint != key.Fingerprint().String() {
+			t.Errorf("%s: %+v", n.Config, f)
+		}
+	}
+
+	before, err := os.ReadFile(s.path("c/admin/admin.key"))
+	s.check(err)
+	s.run(statusUsage, "c/admin exists", "init --out c other=10.0.0.1:7443")
+	s.absent("c/other")
+	after, err := os.ReadFile(s.path("c/admin/admin.key"))
+	s.check(err)
+	entries, err := os.ReadDir(s.path("c"))
+	s.check(err)
+	if !bytes.Equal(before, after) || len(entries) != 4 {
+		t.Errorf("the second init changed the directory: %v", entries)
+	}
+}
+
+// The data directory is systemd's, or else beside the file. A node never starts empty next to its own data, nor on
+// another node's.
+func TestDataDirectoryOfAFolder(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.run(0, "serve --config c/n1/node.yaml", "init --out c n1="+s.address())
+	s.check(s.serve("c/n1", "").stop())
+	state := s.path("state")
+	n := &node{dir: s.dir, env: append(os.Environ(), "STATE_DIRECTORY="+state)}
+	if err := n.start("serve", "--config", "c/n1/node.yaml"); err == nil || !strings.Contains(err.Error(), "move the data") {
+		t.Fatal(errors.Join(errors.New("it started without its data"), err, n.kill()))
+	}
+	s.check(os.Rename(s.path("c/n1/data"), state))
+	s.check(s.serve("c/n1", state+":/other").stop())
+	s.absent("c/n1/data")
+
+	s.run(0, "", "init --out d --data "+state+" n1="+s.address())
+	s.run(statusUsage, "holds the data of the node with the key", "serve --config d/n1/node.yaml")
+	s.check(os.Remove(s.path("d/n1/node.key")))
+	s.run(statusUsage, "the node's key cannot be used", "serve --config d/n1/node.yaml")
+	s.absent("d/n1/node.key")
+}
+
+func TestAddAndReplace(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.run(0, "", fmt.Sprintf("init --out c n1=%s n2=%s n3=%s", s.address(), s.address(), s.address()))
+	state := s.path("state")
+	n1, _, n3 := s.serve("c/n1", ""), s.serve("c/n2", ""), s.serve("c/n3", state)
+	s.run(0, "", "status --wait healthy")
+	s.run(0, "", "create queue orders --replicas 3 --wait")
+	s.run(0, "", "pub orders first --want replicated:3:flushed")
+	s.until(`"current":4`, 1, "status -o json")
+
+	s.run(statusRefused, "stop it first", "node replace n3 --out new")
+	s.run(statusRefused, "n9", "node replace n9 --out new")
+	s.absent("new")
+	s.check(n3.kill())
+	s.run(statusUsage, "never overwritten", "node replace n3 --out c")
+	s.run(0, "would be replaced", "node replace n3 --out new --dry-run")
+	s.absent("new")
+	s.run(0, "node/n3 replaced", "node replace n3 --out new")
+	s.run(0, "node/n3 unchanged", "node replace n3 --out new")
+
+	// An interrupted run leaves the key that the cluster already has.
+	s.check(os.Remove(s.path("new/n3/node.yaml")))
+	s.check(os.Rename(s.path("new/n3"), s.path("new/.n3.pending")))
+	old, err := existingKey(s.path("c/n3"), nodeKeyName)
+	s.check(err)
+	s.check(os.WriteFile(s.path("new/.n3.pending/"+replacedFile), []byte(old.Fingerprint().String()), 0o600))
+	s.run(0, "node/n3 replaced", "node replace n3 --out new")
+	s.absent("new/.n3.pending")
+
+	s.run(0, "", "pub orders second")
+	retired := s.serve("c/n3", state)
+	if exit, ok := errors.AsType[*exec.ExitError](retired.wait()); !ok || exit.ExitCode() != statusDisplaced {
+		t.Fatalf("the replaced node ended with %v, want status 13", exit)
+	}
+	s.serve("new/n3", state)
+	s.run(0, "", "status --wait healthy")
+	s.until("replicated 3", 1, "pub orders third --want replicated:3:flushed")
+	if kept, err := filepath.Glob(filepath.Join(state, "replaced", "*", "groups")); err != nil || len(kept) != 1 {
+		t.Errorf("the replaced node's data is in %v: %v", kept, err)
+	}
+
+	s.run(statusUsage, "overlap", fmt.Sprint("node add --out c n4=127.0.0.1:", s.ports[0]+1))
+	s.run(statusRefused, "name is taken", "node add --out other n2="+s.address())
+	s.absent("other")
+	add := "node add --out c n4=" + s.address()
+	s.run(0, "node/n4 added", add)
+	s.run(0, "node/n4 unchanged", add)
+	s.check(n1.stop())
+	s.serve("c/n1", "") // its file names the old n3, and not n4
+	s.serve("c/n4", "")
+	if _, out := s.try("doctor", "--config", "c/n1/node.yaml", "-o", "json"); !strings.Contains(out, "has replaced") {
+		t.Errorf("the doctor does not recognise the new n3:\n%s", out)
+	}
+	s.until(" member ", 4, "get nodes")
+	s.run(0, "first\nsecond\nthird\n", "sub orders --count 3")
+}
