@@ -14,15 +14,15 @@ import (
 type Keys interface {
 	// Lookup returns the principal of a key, or false if the key is unknown. It never waits.
 	Lookup(endpoint.Fingerprint) (access.Principal, bool)
-	// Resolve is Lookup, but may wait for a client that was added through another node.
-	Resolve(context.Context, endpoint.Fingerprint) (access.Principal, bool)
+	// Refresh waits a bounded time for the changes that were made through other nodes.
+	Refresh(context.Context)
 	// Changed returns a channel that is closed at the next change.
 	Changed() <-chan struct{}
 }
 
 // These limits keep connections, watches and slots for mutations free for admins.
 const (
-	resolvesMax       = 16 // requests with an unknown key that wait for the registry
+	refreshesMax      = 16 // requests that wait for the registry before they are refused
 	keyRequestsMax    = 64 // concurrent requests of one key without the role admin
 	clientRequestsMax = 96 // concurrent requests of all such keys
 	clientWatchesMax  = 48 // such keys get no watch while this many are open
@@ -67,17 +67,34 @@ func (h *handler) identify(r *http.Request, keys Keys) (caller, error) {
 	}
 	who, ok := keys.Lookup(key)
 	if !ok {
-		select {
-		case h.resolving <- struct{}{}:
-			who, ok = keys.Resolve(r.Context(), key)
-			<-h.resolving
-		default:
-		}
+		h.refresh(r, keys)
+		who, ok = keys.Lookup(key)
 	}
 	if !ok {
 		return caller{who: access.Principal{Key: key}}, unknownKey(key)
 	}
 	return caller{who: who, keys: keys}, nil
+}
+
+// authorize returns a *refusal unless the caller has a permission. A client may have been granted it just now through
+// another node, so this node catches up before it refuses.
+func (h *handler) authorize(c *call, n need, queue string) error {
+	err := c.caller.may(n, queue)
+	if err != nil && c.caller.who.Name != "" {
+		h.refresh(c.Request, c.caller.keys)
+		err = c.caller.may(n, queue)
+	}
+	return err
+}
+
+// refresh brings the keys up to date, unless too many requests are waiting for that.
+func (h *handler) refresh(r *http.Request, keys Keys) {
+	select {
+	case h.refreshing <- struct{}{}:
+		keys.Refresh(r.Context())
+		<-h.refreshing
+	default:
+	}
 }
 
 // clientRequests counts the requests in progress of keys without the role admin.

@@ -66,9 +66,9 @@ type handler struct {
 	api      described
 	outcomes [outcomesEnd]atomic.Uint64
 
-	audit     *auditLog
-	clients   clientRequests
-	resolving chan struct{} // a semaphore for the requests that wait in Keys.Resolve
+	audit      *auditLog
+	clients    clientRequests
+	refreshing chan struct{} // a semaphore for the requests that wait in Keys.Refresh
 }
 
 // outcome is what became of a mutation.
@@ -94,7 +94,7 @@ func newHandler(n Node, o Options) *handler {
 		log: o.Log,
 		now: time.Now,
 	}}
-	h.audit, h.resolving = newAuditLog(o.Log), make(chan struct{}, resolvesMax)
+	h.audit, h.refreshing = newAuditLog(o.Log), make(chan struct{}, refreshesMax)
 	h.metrics = newMetrics(h)
 	h.routes = h.routesOf()
 	return h

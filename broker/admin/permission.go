@@ -59,15 +59,11 @@ func mayUse(who access.Principal, queue string) bool {
 }
 
 // mayChange returns a *refusal unless the caller may make a mutation now.
-func (c *call) mayChange(m control.Mutation) error {
-	who, err := c.caller.principal()
-	if err != nil {
-		return err
-	}
+func (h *handler) mayChange(c *call, m control.Mutation) error {
 	if m.Kind == control.KindQueue {
-		return queueAdmin.check(who, m.Name)
+		return h.authorize(c, queueAdmin, m.Name)
 	}
-	return clusterAdmin.check(who, "")
+	return h.authorize(c, clusterAdmin, "")
 }
 
 // visible returns the registry without the queues that the caller may not use.

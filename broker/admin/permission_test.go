@@ -2,7 +2,9 @@ package admin
 
 import (
 	"bytes"
+	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"io"
 	"log/slog"
 	"net"
@@ -273,5 +275,32 @@ func TestClientUsesItsOwnQueues(t *testing.T) {
 	root := r.add("root", endpoint.RoleAdmin, access.Permissions{})
 	if n := len(decoded[List[Queue]](t, root.want(http.StatusOK, "GET", "/v1/queues", "")).Items); n != 8 {
 		t.Errorf("an admin sees %d queues", n)
+	}
+}
+
+// laggingKeys is a table that gets a change only when it is refreshed.
+type laggingKeys struct {
+	*access.Table
+	committed []access.Principal
+}
+
+func (k *laggingKeys) Refresh(context.Context) { k.SetClients(k.committed) }
+
+// A key or permission that was added through another node works at once.
+func TestNodeCatchesUpBeforeItRefuses(t *testing.T) {
+	r := newAPIRig(t, nil)
+	u, keys := r.stranger(), &laggingKeys{Table: access.NewTable(nil)}
+	r.h = r.ports.API(keys)
+	for _, c := range []struct{ queue, method, target string }{
+		{"a", "PUT", "/v1/queues/a"}, {"b", "PUT", "/v1/queues/b"}, {"c", "POST", "/v1/queues"},
+	} {
+		keys.committed = []access.Principal{{
+			Key: u.key, Name: "app", Role: endpoint.RoleClient, Permissions: access.Permissions{Admin: []string{c.queue}},
+		}}
+		req := sent(c.method, c.target, strings.NewReader(`{"metadata":{"name":"`+c.queue+`"},"spec":{}}`))
+		req.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{u.tls.Certificates[0].Leaf}}
+		if a := r.serve(req); a.status != http.StatusCreated {
+			t.Errorf("%s %s: %d %s", c.method, c.target, a.status, a.body)
+		}
 	}
 }

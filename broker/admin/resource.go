@@ -296,7 +296,7 @@ func (h *handler) mutate(w http.ResponseWriter, c *call, k kind, m control.Mutat
 // result.
 func (h *handler) propose(c *call, k kind, m control.Mutation, dry bool) (control.Result, error) {
 	c.noteMutation(m)
-	if err := c.mayChange(m); err != nil {
+	if err := h.mayChange(c, m); err != nil {
 		return control.Result{}, err
 	}
 	if dry {

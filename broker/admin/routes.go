@@ -210,7 +210,7 @@ func (h *handler) route(w *response, c *call) error {
 		if !reads(r) {
 			return wrongMethod(r, "GET, HEAD")
 		}
-		if err := c.caller.may(clusterAdmin, ""); err != nil {
+		if err := h.authorize(c, clusterAdmin, ""); err != nil {
 			return err
 		}
 		return profiles.run(w, c)
@@ -221,21 +221,21 @@ func (h *handler) route(w *response, c *call) error {
 	for i := range h.routes {
 		rt := &h.routes[i]
 		if rt.path == found.path && (rt.method == r.Method || rt.method == "GET" && reads(r)) {
-			return rt.answer(w, c, segment)
+			return h.dispatch(rt, w, c, segment)
 		}
 	}
 	return wrongMethod(r, strings.Join(allow, ", "))
 }
 
-// answer parses the name, checks the caller's permission, parses the query, and serves the request.
-func (rt *route) answer(w *response, c *call, segment string) (err error) {
+// dispatch parses the name, checks the caller's permission, parses the query, and serves the request.
+func (h *handler) dispatch(rt *route, w *response, c *call, segment string) (err error) {
 	c.audit.logged = rt.audited(c)
 	if strings.Contains(rt.path, "{name}") {
 		if c.name, err = unescape(segment); err != nil {
 			return err
 		}
 	}
-	if err := c.caller.may(rt.needs, c.name); err != nil {
+	if err := h.authorize(c, rt.needs, c.name); err != nil {
 		return err
 	}
 	if err := rt.parseQuery(c); err != nil {

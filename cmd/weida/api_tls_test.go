@@ -115,7 +115,7 @@ func TestAdministrationFromAnotherHost(t *testing.T) {
 
 	// The context names only n1. The commands have learnt the others, and use them while n1 is down.
 	r.run(0, root, "healthy", "status", "--wait", "healthy")
-	r.run(0, root, "", "check", "can-stop", "n1")
+	r.run(0, root, "n1", "check", "can-stop", "n1")
 	r.stop(r.nodes[0])
 	silent, err := net.Listen("tcp", "127.0.0.1:0") // like a host that is down, it never answers
 	r.check(err)
@@ -142,4 +142,15 @@ func (r *remoteRig) checkRefusals() {
 	r.run(0, app, "placement +n[123] ", "describe", "queue", "orders")
 	r.run(statusRefused, app, "needs the role admin", "status")
 	r.run(statusRefused, app, "needs the permission admin on the queue", "delete", "queue", "orders")
+
+	// n1 forwards the purge of a queue on n2, which logs the caller's key and not that of n1.
+	root := r.context("admin", nil)
+	manifest := filepath.Join(r.dir, "far.yaml")
+	const far = "kind: Queue\nmetadata: {name: far}\nspec: {placement: {nodes: [n2]}}\n"
+	r.check(os.WriteFile(manifest, []byte(far), 0o600))
+	r.run(0, root, "queue/far ready", "apply", "-f", manifest, "--wait")
+	r.run(statusRefused, app, "E1201", "purge", "far", "--single", "--yes")
+	r.logged(0, fmt.Sprintf(`msg=audit who="key %s" .* request=(PURGE) name=far result=denied`, r.key("client")))
+	r.run(0, root, "", "purge", "far", "--single", "--yes")
+	r.logged(1, fmt.Sprintf(`msg=audit who="key %s" .* request=(PURGE) name=far count=0 result=done`, r.key("admin")))
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"time"
 
 	"weida/broker/engine"
@@ -14,12 +15,12 @@ import (
 
 // purge removes all messages that are not being delivered.
 func (s *session) purge(ctx context.Context, w io.Writer, f wire.Purge) {
+	var e queue.Effect
 	q, term, err := s.server.locator.find(ctx, f.Queue)
-	if err != nil {
-		s.refuse(w, err)
-		return
+	if err == nil {
+		e, err = s.server.locator.ask(ctx, q, queue.Command{Kind: queue.Purge, Session: term.NewSession()})
 	}
-	e, err := s.server.locator.ask(ctx, q, queue.Command{Kind: queue.Purge, Session: term.NewSession()})
+	s.auditChange(&f, f.Queue, err, slog.Uint64("count", e.Count))
 	s.reply(w, &wire.Purged{Count: e.Count, Left: e.Left}, err)
 }
 
@@ -29,25 +30,24 @@ func (s *session) unsubscribe(ctx context.Context, w io.Writer, f wire.Unsubscri
 	if err == nil && (f.Subscription == "" || engine.IsEphemeral(f.Subscription)) {
 		err = &wire.Error{Code: wire.NotAllowed, Detail: "The id does not name a durable subscription"}
 	}
-	if err != nil {
-		s.refuse(w, err)
-		return
+	if err == nil {
+		_, err = s.server.locator.ask(ctx, q, queue.Command{Kind: queue.Unsubscribe, Subscription: f.Subscription})
 	}
-	_, err = s.server.locator.ask(ctx, q, queue.Command{Kind: queue.Unsubscribe, Subscription: f.Subscription})
+	s.auditChange(&f, f.Queue, err, slog.String("subscription", f.Subscription))
 	s.reply(w, &wire.Done{}, err)
 }
 
 // retire deletes a producer id that belongs to the client.
 func (s *session) retire(ctx context.Context, w io.Writer, f wire.Retire) {
+	var e queue.Effect
 	q, term, err := s.server.locator.find(ctx, f.Queue)
-	if err != nil {
-		s.refuse(w, err)
-		return
+	if err == nil {
+		e, err = s.server.locator.ask(ctx, q, term.Retire(f.Producer, s.owner))
 	}
-	e, err := s.server.locator.ask(ctx, q, term.Retire(f.Producer, s.owner))
 	if err == nil && e.Kind == queue.Owned {
 		err = &wire.Error{Code: wire.ProducerOwned, Detail: "The id was " + quote(f.Producer)}
 	}
+	s.auditChange(&f, f.Queue, err, slog.String("producer", f.Producer))
 	s.reply(w, &wire.Done{}, err)
 }
 

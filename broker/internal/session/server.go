@@ -44,6 +44,8 @@ type Server struct {
 	permits  permits
 	channels *channel.Budget // the channels of all connections beyond ChannelsMin each
 	windows  *channel.Budget // the bytes of their windows beyond wire.ChannelWindowMin each
+	denials  *auditLimit     // of streams without a permission
+	cleanups *auditLimit     // of UNSUBSCRIBE and RETIRE
 	warn     rate.Sometimes  // keeps a client that retries from filling the log
 
 	ctx      context.Context // ends when the remaining streams must end
@@ -69,7 +71,7 @@ func NewServer(o Options) *Server {
 		o.Members = new(MemberList)
 	}
 	s := &Server{
-		o: o, warn: rate.Sometimes{Interval: time.Second},
+		o: o, warn: rate.Sometimes{Interval: time.Second}, denials: newAuditLimit(), cleanups: newAuditLimit(),
 		channels: channel.NewBudget(ChannelBudget), windows: channel.NewBudget(ChannelWindowBudget),
 		conns: make(map[*endpoint.Conn]bool), keys: make(map[endpoint.Fingerprint]*clientKey),
 	}

@@ -125,6 +125,7 @@ func (s *session) admit(ctx context.Context, stream channel.Stream, r *wire.Read
 	}
 	holder, denied := s.authorize(ctx, n)
 	if denied != nil {
+		s.auditDenial(f, n.queue, denied)
 		s.refuse(stream, denied)
 		return
 	}
