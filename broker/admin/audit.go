@@ -64,6 +64,8 @@ func (c *call) noteMutation(m control.Mutation) {
 	switch {
 	case m.Queue != nil:
 		c.note("spec", strings.TrimSpace(string(encode(m.Queue))))
+	case m.Client != nil:
+		c.note("spec", strings.TrimSpace(string(encode(m.Client))))
 	case m.Node != nil:
 		c.note("spec", strings.TrimSpace(string(encode(m.Node))))
 	}
