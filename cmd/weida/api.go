@@ -54,7 +54,7 @@ type kindInfo struct {
 var (
 	queueKind = kindInfo{control.KindQueue, "queue", "queues"}
 	// kinds are the kinds that can be applied.
-	kinds = []kindInfo{queueKind, {control.KindConnector, "connector", "connectors"}}
+	kinds = []kindInfo{queueKind, {control.KindConnector, "connector", "connectors"}, clientKind}
 )
 
 // nodeKind describes cluster members. They are listed like resources, but changed by their own commands.

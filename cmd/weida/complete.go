@@ -43,9 +43,9 @@ func completeNames(k kindInfo) completer {
 func completeTarget(lists bool) completer {
 	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(args) == 0 {
-			words := []string{"queue", "connector"}
+			words := []string{"queue", "connector", "client"}
 			if lists {
-				words = []string{"queues", "queue", "connectors", "connector", "nodes", "node", "all"}
+				words = []string{"queues", "queue", "connectors", "connector", "clients", "client", "nodes", "node", "all"}
 			}
 			return words, cobra.ShellCompDirectiveNoFileComp
 		}

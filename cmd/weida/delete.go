@@ -14,11 +14,11 @@ import (
 
 func newDelete() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "delete queue NAME…|connector NAME…",
-		Short: "delete queues or connectors",
+		Use:   "delete queue NAME…|connector NAME…|client NAME…",
+		Short: "delete queues, connectors or clients",
 		Long: "Deletes resources. A deleted queue refuses new messages, and consumers can drain it until the\n" +
 			"deadline. It is then removed with any remaining messages. Repeating the command can only shorten the\n" +
-			"deadline.\n\n" +
+			"deadline. A client is deleted at once, which revokes its key.\n\n" +
 			"The command returns once the deletion is committed, after which it survives crashes. Use --wait to\n" +
 			"wait until the resource is gone.",
 		Example: "  weida delete queue orders --drain-deadline 10m\n" +
@@ -84,6 +84,9 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 			err = addVersions(err, d.expected, 0)
 		}
 		result := "deleting"
+		if t.kind == clientKind {
+			result = "deleted"
+		}
 		if d.dry {
 			result = "would be deleted"
 		}
@@ -93,7 +96,7 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 		if !r.print(t.kind, name, result, it, err) {
 			break
 		}
-		if it != nil {
+		if it != nil && t.kind != clientKind {
 			under = append(under, it)
 		}
 	}

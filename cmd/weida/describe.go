@@ -20,7 +20,7 @@ import (
 
 func newDescribe() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "describe queue NAME…|connector NAME…|node NAME…",
+		Use:   "describe queue NAME…|connector NAME…|client NAME…|node NAME…",
 		Short: "show the details of a resource",
 		Long: "Shows the spec, status, conditions and placement of a resource. For a queue it also accounts for\n" +
 			"every message: ready, unsettled, accepted, rejected or purged.",
@@ -94,6 +94,9 @@ func describe(out io.Writer, it *item, members map[string]string, now time.Time)
 		age(m.CreationTimestamp, now))
 	if m.DeletionTimestamp != 0 {
 		s.row("deletion", "asked for %s · drains until %s at the latest", when(m.DeletionTimestamp), when(m.DrainUntil))
+	}
+	if it.Kind == control.KindClient {
+		return errors.Join(s.client(it), s.w.Flush())
 	}
 	if it.Kind == control.KindConnector {
 		if err := s.connector(it); err != nil {

@@ -20,7 +20,7 @@ import (
 
 func newGet() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "get queues|queue NAME…|connectors|nodes|all",
+		Use:   "get queues|queue NAME…|connectors|clients|nodes|all",
 		Short: "list resources",
 		Long: "Lists resources as a table, as one JSON object per line (-o json) or as YAML documents (-o yaml).\n" +
 			"JSON and YAML output can be passed to `apply`. It includes the resource version, so a concurrent\n" +
@@ -63,6 +63,8 @@ func sayEmpty(what string) {
 		what = "resources"
 	case "connector", "connectors":
 		what, how = "connectors", "apply -f FILE"
+	case "client", "clients":
+		what, how = "clients", "client add NAME"
 	case "node", "nodes":
 		what, how = "nodes", "node add NAME"
 	default:
@@ -97,7 +99,7 @@ func (t target) kinds() []kindInfo {
 
 // parseTarget reads `queue NAME…`, `queues`, `queue/NAME…` and `all`.
 func parseTarget(args []string) (target, error) {
-	const forms = "use `queue NAME`, `queues`, `connector NAME`, `connectors`, `nodes` or `all`"
+	const forms = "use `queue NAME`, `queues`, `connector NAME`, `connectors`, `clients`, `nodes` or `all`"
 	if len(args) == 0 {
 		return target{}, fmt.Errorf("no resource specified; %s", forms)
 	}
@@ -248,6 +250,8 @@ func rowOf(k kindInfo) func(it *item, wide bool, now time.Time) []string {
 	switch k.kind {
 	case control.KindConnector:
 		return connectorRow
+	case control.KindClient:
+		return clientRow
 	case control.KindNode:
 		return nodeRow
 	default:

@@ -19,8 +19,8 @@ func newKey() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "key",
 		Short: "create or show a client key pair",
-		Long: "A node accepts only the client keys in the trust list of its node file. `key new` creates a key pair\n" +
-			"and `key show` shows an existing one. Both print the entry for the trust list.",
+		Long: "`key new` creates a key pair and `key show` shows an existing one. Both print the fingerprint, for a\n" +
+			"Client manifest or a node file's trust list. `client add` makes and registers a key in one step.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}

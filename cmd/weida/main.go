@@ -104,7 +104,7 @@ func newRoot() *cobra.Command {
 	root.AddCommand(newInit())
 	root.AddCommand(dev, serve, newApply(), newCreate(), newGet(), newDescribe(), newDelete(), newPub(),
 		newSub(), newPeek(), newPurge(), newDiff(), newStatus(), newCheck(), newQuorum(), newNode(),
-		newUnsubscribe(), newRetire(), newKey(), newLog(), newDoctor(), newExplain(), newVersion())
+		newUnsubscribe(), newRetire(), newClient(), newKey(), newLog(), newDoctor(), newExplain(), newVersion())
 	addVersionFlag(root)
 	root.AddCommand(newBackup(), newRestore())
 	usageOnBadArgs(root)

@@ -140,9 +140,12 @@ func parseDocument(doc document.Value) (*manifest, error) {
 	if head.Kind == control.KindConnector {
 		whole, spec = reflect.TypeFor[manifestOf[control.ConnectorSpec]](), reflect.TypeFor[control.ConnectorSpec]()
 	}
+	if head.Kind == control.KindClient {
+		whole, spec = reflect.TypeFor[manifestOf[control.ClientSpec]](), reflect.TypeFor[control.ClientSpec]()
+	}
 	switch {
-	case head.Kind != control.KindQueue && head.Kind != control.KindConnector:
-		return nil, doc.Errorf("kind is %.80q; the kinds are Queue and Connector", head.Kind)
+	case !slices.Contains(kinds, kindOf(head.Kind)):
+		return nil, doc.Errorf("kind is %.80q; the kinds are Queue, Connector and Client", head.Kind)
 	case head.Metadata.Name == "":
 		return nil, doc.Errorf("metadata.name is missing; a name such as null, ~ or #1 needs quotes")
 	case head.Spec.IsNull():

@@ -37,7 +37,7 @@ func watch(cmd *cobra.Command, args []string, form string) error {
 	case err != nil:
 		return err
 	case t.all:
-		return errors.New("--watch needs a single resource kind; use `queues`, `connectors` or `nodes`")
+		return errors.New("--watch needs a single resource kind; use `queues`, `connectors`, `clients` or `nodes`")
 	case form == "yaml":
 		return errors.New("--watch does not support -o yaml; use a table or -o json")
 	}
