@@ -26,7 +26,7 @@ type Config struct {
 	// KeyFile is the path of a private key, NAME.key, and is used if Identity is nil. A new data directory gets a copy
 	// of the key pair. A directory that has another key is refused.
 	KeyFile string
-	// Trust lists the keys that may connect, and their roles.
+	// Trust lists the keys that may connect besides those of the cluster's Client resources, and their roles.
 	Trust *endpoint.Trust
 	// Name is the node's name for people. Its key identifies it.
 	Name string

@@ -38,7 +38,7 @@ func cannotStart(f wire.Frame) frameCase {
 	return frameCase{frame: func(string) wire.Frame { return f }, ends: wire.Malformed}
 }
 
-// roleAdmin stands for the permission that only the role admin has.
+// roleAdmin is the permission that only the role admin has.
 const roleAdmin access.Action = "role"
 
 var flushed = wire.Stored(wire.Flushed)

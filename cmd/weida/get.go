@@ -142,7 +142,7 @@ func fetchAll(cmd *cobra.Command, args []string) (items []*item, err error) {
 			if t.all && k != queueKind && isNotAllowed(err) {
 				continue // "all" is all that the key may see
 			}
-			if err != nil {
+			if err != nil && !(t.all && k == clientKind && lacksClients(err)) {
 				return nil, err
 			}
 			items = append(items, some...)
