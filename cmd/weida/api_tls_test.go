@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"io"
@@ -77,16 +78,22 @@ func (r *remoteRig) run(status int, context, pattern string, args ...string) str
 	return string(out)
 }
 
-// logged waits until a node has printed a pattern, and returns the pattern's first group.
-func (r *remoteRig) logged(node int, pattern string) (group string) {
+// logged waits until one of the nodes has printed a pattern, and returns the pattern's first group.
+func (r *remoteRig) logged(nodes []devNode, pattern string) (group string) {
 	r.t.Helper()
+	want := regexp.MustCompile(pattern)
 	r.check(poll(r.ctx, func() (bool, error) {
-		b, err := os.ReadFile(r.files[node].config + ".log")
-		m := regexp.MustCompile(pattern).FindSubmatch(b)
-		if m != nil {
-			group = string(m[1])
+		for _, n := range nodes {
+			b, err := os.ReadFile(n.config + ".log")
+			if err != nil {
+				return false, err
+			}
+			if m := want.FindSubmatch(b); m != nil {
+				group = string(m[1])
+				return true, nil
+			}
 		}
-		return m != nil, err
+		return false, nil
 	}))
 	return group
 }
@@ -103,7 +110,7 @@ func TestAdministrationFromAnotherHost(t *testing.T) {
 	r.run(0, "", `status\.json +\d`, "doctor", "bundle", "--config", r.files[1].config, "--out",
 		filepath.Join(r.dir, "near.tar.gz"))
 
-	res, err := http.Get(r.logged(0, `monitor +(\S+)\n`))
+	res, err := http.Get(r.logged(r.files, `monitor +(\S+)\n`))
 	r.check(err)
 	metrics, err := io.ReadAll(res.Body)
 	r.check(errors.Join(err, res.Body.Close()))
@@ -112,6 +119,7 @@ func TestAdministrationFromAnotherHost(t *testing.T) {
 	}
 
 	r.checkRefusals()
+	r.checkClient(root)
 
 	// The context names only n1. The commands have learnt the others, and use them while n1 is down.
 	r.run(0, root, "healthy", "status", "--wait", "healthy")
@@ -133,7 +141,7 @@ func TestAdministrationFromAnotherHost(t *testing.T) {
 func (r *remoteRig) checkRefusals() {
 	key := r.key("stranger")
 	r.run(statusRefused, r.context("stranger", nil), key+" is not known here", "delete", "queue", "orders")
-	r.logged(0, fmt.Sprintf(`msg=audit who="key %s" .*(DELETE /v1/queues/orders).* result=denied`, key))
+	r.logged(r.files, fmt.Sprintf(`msg=audit who="key %s" .*(DELETE /v1/queues/orders).* result=denied`, key))
 	impostor := r.context("admin", func(c *contextFile) { c.Nodes = []string{key} })
 	r.run(statusUnreachable, impostor, "not in the trust list; nothing was sent", "delete", "queue", "orders")
 
@@ -150,7 +158,42 @@ func (r *remoteRig) checkRefusals() {
 	r.check(os.WriteFile(manifest, []byte(far), 0o600))
 	r.run(0, root, "queue/far ready", "apply", "-f", manifest, "--wait")
 	r.run(statusRefused, app, "E1201", "purge", "far", "--single", "--yes")
-	r.logged(0, fmt.Sprintf(`msg=audit who="key %s" .* request=(PURGE) name=far result=denied`, r.key("client")))
+	r.logged(r.files,
+		fmt.Sprintf(`msg=audit who="key %s" .* request=(PURGE) name=far result=denied`, r.key("client")))
 	r.run(0, root, "", "purge", "far", "--single", "--yes")
-	r.logged(1, fmt.Sprintf(`msg=audit who="key %s" .* request=(PURGE) name=far count=0 result=done`, r.key("admin")))
+	r.logged(r.files[1:2],
+		fmt.Sprintf(`msg=audit who="key %s" .* request=(PURGE) name=far count=0 result=done`, r.key("admin")))
+}
+
+// checkClient uses a Client resource until it is revoked.
+func (r *remoteRig) checkClient(root string) {
+	apply := func(status int, context, pattern, documents string) {
+		r.t.Helper()
+		path := filepath.Join(r.t.TempDir(), "manifest.yaml")
+		r.check(os.WriteFile(path, []byte(documents), 0o600))
+		r.run(status, context, pattern, "apply", "-f", path, "--wait")
+	}
+	apply(0, root, "client/shop created", "kind: Client\nmetadata: {name: shop}\nspec: {fingerprint: '"+r.key("shop")+
+		"', publish: [orders], consume: [orders], admin: ['shop.*']}\n")
+	r.logged(r.files, `msg=audit .* kind=Client name=shop spec=.*(shop\.\*).* result=done`)
+	shop := r.context("shop", nil)
+	apply(statusRefused, shop, `queue/mine refused.*queue/shop\.a ready`,
+		"kind: Queue\nmetadata: {name: mine}\nspec: {}\n---\nkind: Queue\nmetadata: {name: shop.a}\nspec: {}\n")
+	r.run(statusRefused, root, "E5004", "get", "queue", "mine")
+	if out := r.run(0, shop, `orders.*shop\.a`, "get", "queues"); strings.Contains(out, "far") {
+		r.t.Errorf("the client sees another queue:\n%s", out)
+	}
+	r.run(0, shop, "", "pub", "orders", "hello")
+	r.run(0, shop, "hello", "sub", "orders", "--count", "1")
+
+	watch := exec.CommandContext(r.ctx, "weida", "get", "queues", "--watch", "--context", shop)
+	out, err := watch.StdoutPipe()
+	r.check(err)
+	r.check(watch.Start())
+	_, err = bufio.NewReader(out).ReadString('\n')
+	r.check(err)
+	r.run(0, root, "client/shop", "client", "revoke", "shop")
+	if err := watch.Wait(); watch.ProcessState.ExitCode() != statusRefused {
+		r.t.Errorf("the watch of a revoked client ended with %v", err)
+	}
 }
