@@ -50,9 +50,8 @@ func (p Ports) Monitor() http.Handler {
 	h := p.h
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h.serve(w, r, func(w *response, c *call) error {
-			if r.ContentLength != 0 {
-				w.Header().Set("Connection", "close") // otherwise the response would wait for the body
-			}
+			// One request per connection: a client that sends many and reads nothing would block a handler.
+			w.Header().Set("Connection", "close")
 			path := r.URL.EscapedPath()
 			if !slices.Contains(monitorPaths, path) {
 				return refuse(http.StatusNotFound, wire.BadRequest, "this port serves only /metrics, /livez and /readyz")

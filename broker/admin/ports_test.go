@@ -28,6 +28,9 @@ func TestMonitorServesOnlyMetricsAndProbes(t *testing.T) {
 			r.want(want, rt.method, strings.ReplaceAll(rt.path, "{name}", "a"), `{"spec":{}}`, "Host", host)
 		}
 	}
+	if a := r.want(http.StatusOK, "GET", "/livez", ""); a.header.Get("Connection") != "close" {
+		t.Error("the connection takes more requests")
+	}
 	if r.version() != version {
 		t.Error("a request made an entry")
 	}
