@@ -79,6 +79,7 @@ func testInstalledCluster(t *testing.T, dist string) {
 	w.expect(t, "ssh root@10.0.0.1 'systemd-analyze verify weida.service 2>&1'", "")
 	w.expect(t, "ssh root@10.0.0.1 stat -c %U:%G:%a /etc/weida/node.key /var/lib/weida/LOCK",
 		"root:weida:640\nweida:weida:600")
+	checkDoctor(t, w)
 	version := strings.ReplaceAll(w.run(t, "dpkg-query --show --showformat '${Version}' weida"), "~", "-")
 	w.expect(t, "weida --version", "weida version "+version)
 
@@ -94,6 +95,19 @@ func testInstalledCluster(t *testing.T, dist string) {
 	checkProcessSurvives(t, w)
 	checkPurgeKeepsData(t, w)
 	w.expect(t, "weida sub orders --count 100 | sort -n", w.run(t, "seq 100"))
+}
+
+// checkDoctor checks that the doctor, run as the service's user, accepts the owners and modes that the package sets.
+func checkDoctor(t *testing.T, w *host) {
+	t.Helper()
+	// Other checks may fail on a busy machine.
+	report := w.run(t, "ssh root@10.0.0.1 setpriv --reuid weida --regid weida --clear-groups "+
+		"env STATE_DIRECTORY=/var/lib/weida weida doctor --config /etc/weida/node.yaml || test $? = 10")
+	for _, check := range []string{"owner", "permissions", "key"} {
+		if !regexp.MustCompile(`(?m)^ok +` + check + `  `).MatchString(report) {
+			t.Errorf("the doctor's check %q is not ok:\n%s", check, report)
+		}
+	}
 }
 
 // checkProcessSurvives checks that neither SIGHUP nor an upgrade of the package stops a node.
