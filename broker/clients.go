@@ -25,7 +25,7 @@ func (v *adminView) admitClient(ctx context.Context, m *control.Mutation) *contr
 	return tooEarly
 }
 
-// checkClientKey refuses a client's fingerprint that is malformed or in the trust list. The trust list takes precedence,
+// checkClientKey refuses a client's fingerprint that is malformed or in the trust list. That list takes precedence,
 // so the client's permissions would not limit such a key, and its deletion would not revoke it.
 func checkClientKey(m *control.Mutation, trust *endpoint.Trust) *control.Error {
 	if m.Client == nil || m.Client.Fingerprint == "" {

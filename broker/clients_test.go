@@ -179,8 +179,8 @@ func TestClientChangesApplyAtOnce(t *testing.T) {
 	}
 }
 
-// A node that starts without a majority of the control group serves the clients that it has stored. A node that missed a
-// revocation learns of it when it starts.
+// A node that starts without a majority of the control group serves the clients that it has stored. A node that missed
+// a revocation learns of it when it starts.
 func TestClientsAfterRestart(t *testing.T) {
 	t.Parallel()
 	r := newCluster(t, 3)

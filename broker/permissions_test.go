@@ -138,7 +138,7 @@ func (r *clusterRig) setClient(name, key string, spec *control.ClientSpec) {
 	}
 }
 
-// dialQUIC connects to a node with the key of that name, or with none. It returns nil if the node refuses the handshake.
+// dialQUIC connects to a node with the key of that name, or with none. It returns nil if the handshake is refused.
 func (r *clusterRig) dialQUIC(node int, key, protocol string) *quic.Conn {
 	//nolint:gosec // the test knows whom it dials
 	conf := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}}
@@ -224,8 +224,8 @@ func (r *clusterRig) commitIndex(queue string) (index uint64) {
 	return index
 }
 
-// Every frame is refused for no key, a wrong key, a revoked key and a key without the permission. The answer is the same
-// for a queue that exists and one that does not, on the queue's owner and on another node, and the queue does not change.
+// Every frame is refused for no key, a wrong key, a revoked key and a key without the permission. The answer is the
+// same for a queue on this node, one on another node and one that does not exist. No queue changes.
 func TestFramesNeedPermission(t *testing.T) {
 	t.Parallel()
 	r := newCluster(t, 3)
@@ -299,7 +299,8 @@ func TestFramesNeedPermission(t *testing.T) {
 		peers := []string{endpoint.ALPNRaft, endpoint.ALPNPayload}
 		all := append([]string{endpoint.ALPNMessaging, endpoint.ALPNChannels}, peers...)
 		r.setClient("admin", "admin", &control.ClientSpec{Role: control.AdminRole})
-		for key, protocols := range map[string][]string{"": all, "wrong": all, "revoked": all, "admin": peers, "client": peers} {
+		refused := map[string][]string{"": all, "wrong": all, "revoked": all, "admin": peers, "client": peers}
+		for key, protocols := range refused {
 			for _, protocol := range protocols {
 				r.checkTurnedAway(t, key, protocol)
 			}
@@ -339,7 +340,7 @@ func checkRefusals(t *testing.T, via entrance, lacks access.Action) {
 	}
 }
 
-// checkTurnedAway sends every frame right after the client's side of the handshake, before the node has checked the key.
+// checkTurnedAway sends every frame right after the client's side of the handshake, before the node checks the key.
 // On a protocol between nodes, the refusal of the handshake covers all frames between nodes.
 func (r *clusterRig) checkTurnedAway(t *testing.T, key, protocol string) {
 	conn := r.dialQUIC(0, key, protocol)

@@ -148,7 +148,9 @@ func (s *schemas) content(kind string, v any) fields {
 
 // enums lists the values of the string types that have a fixed set.
 var enums = map[reflect.Type][]any{
-	reflect.TypeFor[control.Kind]():       {control.KindQueue, control.KindConnector, control.KindClient, control.KindNode},
+	reflect.TypeFor[control.Kind](): {
+		control.KindQueue, control.KindConnector, control.KindClient, control.KindNode,
+	},
 	reflect.TypeFor[control.Phase]():      {control.Pending, control.Ready, control.Degraded, control.Deleting},
 	reflect.TypeFor[control.Durability](): {control.Flushed, control.Written},
 	reflect.TypeFor[GroupHealth]():        {Healthy, Changing, Degraded, Unknown, Unavailable},

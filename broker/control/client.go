@@ -40,7 +40,8 @@ type Client struct {
 }
 
 func newClient(m Metadata, spec ClientSpec) *Client {
-	return &Client{Kind: KindClient, Metadata: m, Spec: spec, Status: Status{ObservedGeneration: m.Generation, Phase: Ready}}
+	status := Status{ObservedGeneration: m.Generation, Phase: Ready}
+	return &Client{Kind: KindClient, Metadata: m, Spec: spec, Status: status}
 }
 
 // clone returns a deep copy, or nil if c is nil.

@@ -217,8 +217,8 @@ func (s *clientSetup) rotate(ctx context.Context) error {
 	return s.finish(file, key, now.Spec, "rotated")
 }
 
-// contextFile returns the context for the client, without its key. That is the folder's own file if it has one, which is
-// allowed only if the folder has the client's current key.
+// contextFile returns the context for the client, without its key. That is the folder's own file if it has one,
+// which is allowed only if the folder has the client's current key.
 func (s *clientSetup) contextFile(ctx context.Context, hasKey bool) (contextFile, error) {
 	if file, found, err := s.folder.readContext(hasKey); found || err != nil {
 		return file, err

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"crypto/sha256"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -15,10 +17,11 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/fsync"
+	"weida/internal/input"
 )
 
-// clientFolder is the directory that holds a client's context file and keys. The first key is CLIENT.key, and later ones
-// are CLIENT.2.key and so on.
+// clientFolder is the directory that holds a client's context file and keys. The first key is CLIENT.key, and later
+// ones are CLIENT.2.key and so on.
 type clientFolder struct{ dir, client string }
 
 func (f clientFolder) contextPath() string       { return filepath.Join(f.dir, contextFileName) }
@@ -58,15 +61,26 @@ func (f clientFolder) keyWith(fingerprint string) (string, error) {
 		return "", err
 	}
 	for _, key := range slices.Backward(keys) {
-		id, err := existingKey(f.dir, key)
-		if err != nil {
-			return "", err
-		}
-		if id.Fingerprint().String() == fingerprint {
+		if got, err := f.fingerprint(key); err == nil && got == fingerprint { // a damaged key must not stop a rotation
 			return key, nil
 		}
 	}
 	return "", nil
+}
+
+// fingerprint returns the fingerprint of a key. It writes nothing, because another process may be making that key.
+func (f clientFolder) fingerprint(key string) (string, error) {
+	const keyFileMax = 16 << 10
+	b, err := input.ReadFile(f.keyPath(key), keyFileMax)
+	if err != nil {
+		return "", err
+	}
+	private, err := endpoint.ParseKey(b)
+	if err != nil {
+		return "", err
+	}
+	public, err := x509.MarshalPKIXPublicKey(private.Public())
+	return endpoint.Fingerprint(sha256.Sum256(public)).String(), err
 }
 
 // readContext returns the folder's context file, if there is one. It refuses a file that may be another client's or

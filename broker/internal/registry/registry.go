@@ -1,4 +1,4 @@
-// Package registry owns a node's copy of the registry: the committed nodes, queues, connectors and clients of the cluster.
+// Package registry owns a node's copy of the registry: the committed nodes, queues, connectors and clients.
 //
 // [Registry] is the state machine of the control group. It applies the control log to a [control.State], proposes
 // commands (through the leader, if that is another node), and drives the node's [control.Reconciler].

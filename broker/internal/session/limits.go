@@ -42,8 +42,8 @@ const (
 	LeaderTimeout = 5 * time.Second
 	// StopTimeout is how long a stopping node waits for responses to be sent and read.
 	StopTimeout = 5 * time.Second
-	// RevokeGrace is how long a stream that lost its permission has to answer what it has read.
-	RevokeGrace = 2 * time.Second
+	// revokeGrace is how long a stream that lost its permission has to answer what it has read.
+	revokeGrace = 2 * time.Second
 	// stopLinger is how long a stopping node waits for a client to disconnect once everything is answered.
 	stopLinger = time.Second
 	// ShortagePause is the time between two attempts at a call that found no free descriptor or memory.

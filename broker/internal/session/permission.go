@@ -146,10 +146,10 @@ func (s *Server) reviewPermits() {
 	}
 }
 
-// enforce calls abort RevokeGrace after the permit is revoked, unless ctx ends first.
+// enforce calls abort revokeGrace after the permit is revoked, unless ctx ends first.
 func (p *permit) enforce(ctx context.Context, abort func()) {
 	context.AfterFunc(p.revoked, func() {
-		if sleep(ctx, RevokeGrace); ctx.Err() == nil {
+		if sleep(ctx, revokeGrace); ctx.Err() == nil {
 			abort()
 		}
 	})
