@@ -9,11 +9,11 @@ import (
 )
 
 // JoinSettings implements admin.Joinable.
-func (v *adminView) JoinSettings() (s admin.JoinSettings, ok bool) {
-	if v.cluster.Peers == nil {
-		return s, false
+func (v *adminView) JoinSettings() admin.JoinSettings {
+	s := admin.JoinSettings{Trust: []admin.TrustedKey{}}
+	if v.cluster.Peers != nil {
+		s.Cluster = v.cluster.Peers.ClusterID()
 	}
-	s = admin.JoinSettings{Cluster: v.cluster.Peers.ClusterID(), Trust: []admin.TrustedKey{}}
 	for key, role := range v.c.Trust.All() {
 		s.Trust = append(s.Trust, admin.TrustedKey{Fingerprint: key.String(), Role: string(role)})
 	}
@@ -25,8 +25,8 @@ func (v *adminView) JoinSettings() (s admin.JoinSettings, ok bool) {
 		c := v.c.Consensus
 		s.Election, s.Heartbeat, s.Streams = control.Duration(c.Election), control.Duration(c.Heartbeat), c.Streams
 	}
-	return s, true
+	return s
 }
 
 // JoinSettings implements admin.Joinable.
-func (n *Node) JoinSettings() (admin.JoinSettings, bool) { return n.view.JoinSettings() }
+func (n *Node) JoinSettings() admin.JoinSettings { return n.view.JoinSettings() }

@@ -62,7 +62,8 @@ func givenNodeKey(dir datadir.Dir, path string) (*endpoint.Identity, error) {
 	if _, err := fsync.Mode(path); err != nil {
 		return nil, fmt.Errorf("the node's key cannot be used: %w; copy the whole folder of the node file", err)
 	}
-	given, err := endpoint.LoadOrCreateIdentity(dir.FS, filepath.Dir(path), strings.TrimSuffix(filepath.Base(path), ".key"))
+	name := strings.TrimSuffix(filepath.Base(path), ".key")
+	given, err := endpoint.LoadOrCreateIdentity(dir.FS, filepath.Dir(path), name)
 	if err != nil {
 		return nil, err
 	}

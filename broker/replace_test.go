@@ -33,7 +33,7 @@ func (r *clusterRig) enrol(via, i int, verb control.Verb, address string) {
 	r.until("the change is applied", func() bool {
 		return r.nodes[via].Registry().Version >= res.Node.Metadata.ResourceVersion
 	})
-	settings, _ := r.nodes[via].JoinSettings()
+	settings := r.nodes[via].JoinSettings()
 	c := r.configs[via]
 	c.Dir, c.Listen, c.Identity, c.Name = filepath.Join(r.dir, "data-"+name+"-"+string(verb)), address, id, name
 	c.Number, c.Wait, c.Log = raftstore.NodeID(res.Node.Number()), r.ctx, logger(r.t, name)

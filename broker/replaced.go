@@ -62,12 +62,11 @@ func ownedBy(dir datadir.Dir, want endpoint.Fingerprint) (bool, error) {
 			return false, err
 		}
 	}
-	key, unreadable := endpoint.ParseKey(text)
-	if unreadable != nil {
-		return false, nil //nolint:nilerr // a directory without a key belongs to no known node
+	if key, err := endpoint.ParseKey(text); err == nil {
+		public, err := x509.MarshalPKIXPublicKey(key.Public())
+		return err == nil && sha256.Sum256(public) == want, err
 	}
-	public, err := x509.MarshalPKIXPublicKey(key.Public())
-	return err == nil && sha256.Sum256(public) == want, err
+	return false, nil
 }
 
 // moveContent moves a data directory's files into moving under the store's lock, and renames that to final.

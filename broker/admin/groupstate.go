@@ -122,12 +122,18 @@ func (c *Cluster) views() []*view {
 	return list
 }
 
+// controlFactor returns the voters that the control group should have. That is an odd number, so an even one lacks the
+// vote of a replaced node that is still joining.
 func (c *Cluster) controlFactor() int {
-	n := 0
+	n, joining := 0, false
 	for _, m := range c.Registry.Nodes {
 		if m.Status.Voter {
 			n++
 		}
+		joining = joining || m.Status.State == control.NodeJoining
+	}
+	if joining && n%2 == 0 {
+		n++
 	}
 	return max(n, 1)
 }

@@ -10,13 +10,12 @@ import (
 
 // Joinable is a Node that can describe its cluster to a new node.
 type Joinable interface {
-	// JoinSettings returns false on a node without seeds, which no other node can join.
-	JoinSettings() (JoinSettings, bool)
+	JoinSettings() JoinSettings
 }
 
 // JoinSettings is what a new node's file takes over from a member's. Settings at their defaults are left out.
 type JoinSettings struct {
-	Cluster    string           `json:"cluster"` // the cluster's id
+	Cluster    string           `json:"cluster"` // its id; "" on a node without seeds, which none can join
 	Trust      []TrustedKey     `json:"trust"`
 	MessageMax int64            `json:"messageMax,omitempty"`
 	Election   control.Duration `json:"election,omitempty"`
@@ -53,14 +52,12 @@ func (h *handler) joinRoutes() []route {
 }
 
 func (h *handler) joinSettings(w http.ResponseWriter, _ *call) error {
+	s := JoinSettings{Trust: []TrustedKey{}}
 	if node, ok := h.node.(Joinable); ok {
-		if s, ok := node.JoinSettings(); ok {
-			writeJSON(w, http.StatusOK, s)
-			return nil
-		}
+		s = node.JoinSettings()
 	}
-	return refuse(http.StatusConflict, wire.Unsafe, "this node has no seeds, so no other node can join it; create a "+
-		"cluster with `weida init`")
+	writeJSON(w, http.StatusOK, s)
+	return nil
 }
 
 func (h *handler) replaceNode(w http.ResponseWriter, c *call) error {
@@ -71,7 +68,8 @@ func (h *handler) replaceNode(w http.ResponseWriter, c *call) error {
 	if q.Spec == nil || q.Spec.Fingerprint == "" {
 		return wrongField("spec.fingerprint", "the node's new fingerprint is missing")
 	}
-	return h.changeNode(w, c, control.Mutation{Verb: control.NodeReplace, Kind: control.KindNode, Name: c.name, Node: q.Spec})
+	m := control.Mutation{Verb: control.NodeReplace, Kind: control.KindNode, Name: c.name, Node: q.Spec}
+	return h.changeNode(w, c, m)
 }
 
 // replacing refuses a replacement that would give up data or a node that works. It needs no group's leader, so it

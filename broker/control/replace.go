@@ -51,7 +51,8 @@ func (s *State) replaceNode(m *Mutation, o object) Result {
 	case s.controlNeeds(n):
 		return refuse(Unsafe, "the control group has no majority without it; wait until an earlier replacement has joined")
 	}
-	n.Spec = NodeSpec{Fingerprint: m.Node.Fingerprint, Address: cmp.Or(m.Node.Address, n.Spec.Address), Admin: m.Node.Admin}
+	address := cmp.Or(m.Node.Address, n.Spec.Address)
+	n.Spec = NodeSpec{Fingerprint: m.Node.Fingerprint, Address: address, Admin: m.Node.Admin}
 	n.Status = NodeStatus{State: NodeJoining, Conditions: []Condition{nodeReplaced}}
 	s.retired.forgetNode(n.Number(), "")
 	s.bumpVersion(o)

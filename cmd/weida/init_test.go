@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/control"
 	"weida/broker/endpoint"
 )
 
@@ -103,6 +105,12 @@ func (s *site) check(err error) {
 	}
 }
 
+func (s *site) write(name, text string) string {
+	s.t.Helper()
+	s.check(os.WriteFile(s.path(name), []byte(text), 0o600))
+	return name
+}
+
 func (s *site) absent(name string) {
 	s.t.Helper()
 	if _, err := os.Lstat(s.path(name)); !errors.Is(err, fs.ErrNotExist) {
@@ -142,6 +150,29 @@ func TestInitRefusesBadInput(t *testing.T) {
 		if _, err := planCluster(&l, oneHost); err == nil {
 			t.Errorf("%+v is accepted for three nodes on one host", l)
 		}
+	}
+}
+
+func TestNodeFileContradictions(t *testing.T) {
+	seeds := "seeds: [{name: n1, address: 'a:1', fingerprint: 'sha256:" + strings.Repeat("0", 64) + "'}]\n"
+	for text, want := range map[string]string{
+		"advertise: 0.0.0.0:7443":                   "advertise: ",
+		"advertise: host":                           "HOST:PORT",
+		"key: node.pem":                             "ends in .key",
+		seeds + "name: n2\nadvertise: b:1":          `no seed is called "n2"`,
+		seeds + "number: 70\njoin: {cluster: x}":    "both seeds and join",
+		"join: {cluster: x}":                        "number is missing",
+		"number: 70\njoin: {members: [{name: n1}]}": "join.members[0]",
+	} {
+		var f nodeFile
+		if err := cmp.Or(decodeYAML("node.yaml", []byte(text), &f), f.check()); err == nil ||
+			!strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v, want %q", text, err, want)
+		}
+	}
+	moved := nodeFile{Name: "n1", Advertise: "b:2", Seeds: []seedEntry{{Name: "n1", Address: "a:1"}}}
+	if got := moved.cluster()[0].Address; got != moved.Advertise {
+		t.Errorf("a seed with advertise has the address %s", got)
 	}
 }
 
@@ -189,7 +220,8 @@ func TestDataDirectoryOfAFolder(t *testing.T) {
 	s.check(s.serve("c/n1", "").stop())
 	state := s.path("state")
 	n := &node{dir: s.dir, env: append(os.Environ(), "STATE_DIRECTORY="+state)}
-	if err := n.start("serve", "--config", "c/n1/node.yaml"); err == nil || !strings.Contains(err.Error(), "move the data") {
+	err := n.start("serve", "--config", "c/n1/node.yaml")
+	if err == nil || !strings.Contains(err.Error(), "move the data") {
 		t.Fatal(errors.Join(errors.New("it started without its data"), err, n.kill()))
 	}
 	s.check(os.Rename(s.path("c/n1/data"), state))
@@ -203,6 +235,11 @@ func TestDataDirectoryOfAFolder(t *testing.T) {
 	s.absent("d/n1/node.key")
 }
 
+const soloOnN3 = `kind: Queue
+metadata: {name: solo}
+spec: {replicas: 1, placement: {nodes: [n3]}}
+`
+
 func TestAddAndReplace(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -212,16 +249,19 @@ func TestAddAndReplace(t *testing.T) {
 	s.run(0, "", "status --wait healthy")
 	s.run(0, "", "create queue orders --replicas 3 --wait")
 	s.run(0, "", "pub orders first --want replicated:3:flushed")
-	s.until(`"current":4`, 1, "status -o json")
+	s.run(0, "", "apply --wait -f "+s.write("solo.yaml", soloOnN3))
+	s.until(fmt.Sprint(`"current":`, control.MaxClusterVersion), 1, "status -o json")
 
 	s.run(statusRefused, "stop it first", "node replace n3 --out new")
 	s.run(statusRefused, "n9", "node replace n9 --out new")
 	s.absent("new")
 	s.check(n3.kill())
 	s.run(statusUsage, "never overwritten", "node replace n3 --out c")
-	s.run(0, "would be replaced", "node replace n3 --out new --dry-run")
+	s.run(statusRefused, "the first is solo", "node replace n3 --out new")
+	s.run(0, "would be replaced", "node replace n3 --out new --force --dry-run")
 	s.absent("new")
-	s.run(0, "node/n3 replaced", "node replace n3 --out new")
+	s.run(0, "node/n3 replaced", "node replace n3 --out new --force")
+	s.run(0, "", "delete queue solo")
 	s.run(0, "node/n3 unchanged", "node replace n3 --out new")
 
 	// An interrupted run leaves the key that the cluster already has.
@@ -229,7 +269,7 @@ func TestAddAndReplace(t *testing.T) {
 	s.check(os.Rename(s.path("new/n3"), s.path("new/.n3.pending")))
 	old, err := existingKey(s.path("c/n3"), nodeKeyName)
 	s.check(err)
-	s.check(os.WriteFile(s.path("new/.n3.pending/"+replacedFile), []byte(old.Fingerprint().String()), 0o600))
+	s.write("new/.n3.pending/"+replacedFile, old.Fingerprint().String())
 	s.run(0, "node/n3 replaced", "node replace n3 --out new")
 	s.absent("new/.n3.pending")
 

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
-	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -125,7 +124,11 @@ func (e *enrolment) readCluster(ctx context.Context) error {
 	if err := json.Unmarshal(b, &e.settings); err != nil {
 		return e.api.badResponse(err)
 	}
-	items, _, err := e.api.listAt(ctx, nodeKind, url.Values{})
+	if e.settings.Cluster == "" {
+		return fmt.Errorf("the node at %s has no seeds, so no other node can join it; nothing was changed; create a "+
+			"cluster with `%s init`", e.api.base(), self())
+	}
+	items, err := e.api.list(ctx, nodeKind)
 	if err != nil {
 		return err
 	}
@@ -282,7 +285,8 @@ func (e *enrolment) complete(number uint64, key string) error {
 	f.Join = &joinEntry{Cluster: s.Cluster, Replaces: string(replaced)}
 	for i := range e.members {
 		if m := &e.members[i]; m.Number() != number {
-			f.Join.Members = append(f.Join.Members, memberEntry{m.Metadata.Name, m.Number(), m.Spec.Address, m.Spec.Fingerprint})
+			entry := memberEntry{m.Metadata.Name, m.Number(), m.Spec.Address, m.Spec.Fingerprint}
+			f.Join.Members = append(f.Join.Members, entry)
 		}
 	}
 	f.Join.Members = append(f.Join.Members, memberEntry{f.Name, number, f.Advertise, key})
@@ -300,8 +304,8 @@ func (e *enrolment) complete(number uint64, key string) error {
 
 func (e *enrolment) printSteps() {
 	config := filepath.Join(e.folder(), nodeFileName)
-	fmt.Printf("\nThe folder %s holds a secret key. Copy it to the host of %v, and start the node there:\n"+
-		"  %s serve --config %s\n", e.folder(), e.node.address, self(), quoted(config))
+	fmt.Printf("\nThe folder %s holds a secret key. Copy it to %s, and start the node there:\n"+
+		"  %s serve --config %s\n", e.folder(), e.node.address.host, self(), quoted(config))
 	if e.verb == control.NodeAdd && len(e.members) == 2 {
 		fmt.Println("\nTwo nodes tolerate no failure, so it stays `joining` until you add and start a third.")
 	}

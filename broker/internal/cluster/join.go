@@ -272,8 +272,8 @@ func (j *joiner) requestReplica(ctx context.Context) error {
 		"run `weida node add` on the cluster to add it", context.Cause(ctx), uint64(j.peers.number), s.fingerprint)
 }
 
-// reportLost asks the members to mark this node's replica of the control log as lost, until one has done so. They refuse
-// while the other members are not a majority.
+// reportLost asks the members to mark this node's replica of the control log as lost, until one has done so. They
+// refuse while the other members are not a majority.
 func (j *joiner) reportLost(ctx context.Context, reason string, cause error) error {
 	command := control.Command{Lost: &control.Lost{
 		Kind: control.KindCluster, Replica: uint64(j.replica), Reason: reason,
