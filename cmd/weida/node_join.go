@@ -249,7 +249,10 @@ func (e *enrolment) preparePending() (created bool, err error) {
 			return false, err
 		}
 	}
-	return true, moveFolder(stage, e.pending())
+	if err = moveFolder(stage, e.pending()); errors.Is(err, fs.ErrExist) {
+		return false, fmt.Errorf("another weida command is writing %s", e.folder())
+	}
+	return true, err
 }
 
 func (e *enrolment) request(ctx context.Context, key string) (*item, error) {
