@@ -2,7 +2,6 @@ package examples_test
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"go/format"
@@ -73,7 +72,7 @@ func (s shell) start(text, name string, args ...string) {
 	cmd.Stdout, cmd.Stderr = w, w
 	must(s.t, errors.Join(cmd.Start(), w.Close()))
 	s.t.Cleanup(func() { _ = errors.Join(cmd.Wait(), r.Close()) }) // it ends by the interrupt
-	var out bytes.Buffer
+	var out strings.Builder
 	for lines := bufio.NewScanner(r); lines.Scan(); {
 		if out.WriteString(lines.Text() + "\n"); strings.Contains(lines.Text(), text) {
 			return

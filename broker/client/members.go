@@ -106,5 +106,7 @@ func (m *Members) Addresses(given []string) []string {
 // left reports whether the context file pairs addr with a key, and neither of them is in list.
 func (m *Members) left(addr string, list []Member) bool {
 	i := slices.IndexFunc(m.named, func(n Member) bool { return n.Address == addr })
-	return i >= 0 && !slices.ContainsFunc(list, func(n Member) bool { return n.Address == addr || n.Key == m.named[i].Key })
+	return i >= 0 && !slices.ContainsFunc(list, func(n Member) bool {
+		return n.Address == addr || n.Key == m.named[i].Key
+	})
 }

@@ -18,11 +18,14 @@ type PublishError struct {
 }
 
 func (e *PublishError) Error() string {
-	effect := "was not stored"
-	if e.Result.Outcome == Indeterminate {
-		effect = "may or may not be stored"
-	} else if e.Result.Outcome == BelowRequest {
+	var effect string
+	switch e.Result.Outcome {
+	case Refused:
+		effect = "was not stored"
+	case BelowRequest:
 		effect = "is stored, but only as " + e.Result.Evidence.String()
+	default:
+		effect = "may or may not be stored"
 	}
 	return fmt.Sprintf("%s: the message to queue %.80q %s: %v", e.Result.Outcome, e.Queue, effect, e.Err)
 }

@@ -217,3 +217,38 @@ func TestWorkOutlastsARestart(t *testing.T) {
 		t.Errorf("after Close: %v", err)
 	}
 }
+
+// More queues than Publish keeps producers for all get their message.
+func TestPublishToManyQueues(t *testing.T) {
+	t.Parallel()
+	h := newMockCluster(t, 2)
+	node := h.nodes[0]
+	node.answers = []func(wire.Frame) wire.Frame{func(wire.Frame) wire.Frame {
+		return &wire.Opened{Offer: wire.Stored(wire.Flushed), MessageMax: 100, InFlight: 8, InFlightSize: 100}
+	}}
+	c := h.client()
+	for i := range 260 {
+		ended := make(chan error)
+		go func() {
+			_, err := c.Publish(h.ctx, fmt.Sprint("q", i), nil)
+			ended <- err
+		}()
+		s := <-node.opened
+		if _, err := s.in.Next(); err != nil {
+			t.Fatal(err)
+		}
+		answer := &wire.EvidenceFrame{First: 1, Count: 1, Evidence: wire.Stored(wire.Flushed), Term: 1}
+		if _, err := s.stream.Write(wire.Append(nil, answer)); err != nil {
+			t.Fatal(err)
+		}
+		if err := <-ended; err != nil {
+			t.Fatal(err)
+		}
+		if i < 256 {
+			continue
+		}
+		if f, err := s.in.Next(); err == nil { // the producer is not kept, so its stream ends
+			t.Fatalf("queue %d: the node read %v", i, f)
+		}
+	}
+}

@@ -26,15 +26,15 @@ var ErrReject = errors.New("client: the handler rejects the message")
 const releasingMax = 16
 
 // Work calls handle for the messages of a queue, one at a time. If handle returns nil, the message is accepted. If it
-// returns an error, the message is released after a pause that doubles with each attempt, from 50 ms to 2 s, and is then
-// delivered again. Work does not report that error. See also ErrReject.
+// returns an error, the message is released after a pause that doubles with each attempt, from 50 ms to 2 s, and is
+// then delivered again. Work does not report that error. See also ErrReject.
 //
 // A message may be handled twice, if the connection or the leader is lost before its accept is stored. Calls of Work
 // on one queue, in any process, share its messages. Use a Consumer to stream a body instead of holding it in memory.
 //
 // Work runs until ctx ends, and then returns ctx's error once the broker has answered its settles. It reconnects for
-// as long as that takes. It returns earlier if it cannot start, with the errors of Client.Consumer, and at an error that
-// no retry cures, such as a deleted queue, a revoked key, a damaged body or a closed client. It never returns nil.
+// as long as that takes. It returns earlier if it cannot start, with the errors of Client.Consumer, and at an error
+// that no retry cures: a deleted queue, a revoked key, a damaged body or a closed client. It never returns nil.
 func (c *Client) Work(ctx context.Context, queue string, handle Handler) error {
 	started := false
 	for round := 0; ; round++ {

@@ -16,8 +16,8 @@ func terminal(f *os.File) bool {
 		(f == os.Stdin || windows.SetConsoleMode(h, mode|windows.ENABLE_VIRTUAL_TERMINAL_PROCESSING) == nil)
 }
 
-// nameFile gives a file a name that must not exist, and waits until the name is on the disk. renamed reports whether the
-// old name is gone.
+// nameFile gives a file a name that must not exist, and waits until the name is on the disk. renamed reports whether
+// the old name is gone.
 func nameFile(from, to string) (renamed bool, err error) {
 	oldName, oldErr := windows.UTF16PtrFromString(from)
 	newName, newErr := windows.UTF16PtrFromString(to)
