@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"weida/broker/client"
+	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/internal/backup"
 )
@@ -136,6 +137,57 @@ func (f *hookedFile) ReadAt(p []byte, pos int64) (int, error) {
 	return f.File.ReadAt(p, pos)
 }
 
+// backUp copies demo to a file, and calls meanwhile when the first MiB has been copied.
+func (c *testCluster) backUp(meanwhile func() error) (*hookedFile, reportLine) {
+	f, err := os.Create(filepath.Join(c.t.TempDir(), "backup"))
+	succeed(c.t, err)
+	c.t.Cleanup(func() { succeed(c.t, f.Close()) })
+	file := &hookedFile{File: f, hook: sync.OnceValue(meanwhile)}
+	b := &backupCommand{client: c.client, timeout: hangTimeout, bar: &bar{}}
+	b.writer, err = backup.NewWriter(file, backup.Header{ID: "test"})
+	succeed(c.t, err)
+	line, err := b.queue(c.t.Context(), c.queue())
+	succeed(c.t, errors.Join(err, b.writer.Close()))
+	return file, line
+}
+
+// TestBackupOfAVanishingQueue purges the queue during one backup, and replaces it during another.
+func TestBackupOfAVanishingQueue(t *testing.T) {
+	t.Parallel()
+	ctx, c := t.Context(), startTestCluster(t, "1")
+	for _, test := range []struct {
+		meanwhile func() error
+		result    string
+		queues    int
+	}{
+		{func() error { _, err := c.client.Purge(ctx, "demo"); return err }, "saved", 1},
+		{c.recreate, "deleted", 0},
+	} {
+		p, err := c.client.Producer(ctx, "demo", client.ProducerOptions{Want: wire.Stored(wire.Flushed)})
+		succeed(t, err)
+		succeed(t, errors.Join(publishNumbered(ctx, p, 0, 400), p.Close(ctx)))
+		file, line := c.backUp(test.meanwhile)
+		contents, err := backup.Verify(file.File)
+		succeed(t, err)
+		if line.Result != test.result || len(contents.Queues) != test.queues ||
+			test.queues > 0 && contents.Queues[0].Messages > 0 {
+			t.Errorf("got %+v and %d queues; want %s and %d empty ones", line, len(contents.Queues), test.result, test.queues)
+		}
+	}
+}
+
+// recreate deletes demo and creates it again.
+func (c *testCluster) recreate() error {
+	ctx := c.t.Context()
+	if _, err := c.api.remove(ctx, queueKind, "demo", new(time.Duration), nil, false); err != nil {
+		return err
+	}
+	return poll(ctx, func() (bool, error) {
+		_, err := c.api.put(ctx, &manifest{kind: queueKind, name: "demo", spec: []byte("{}")}, control.Create, nil, false)
+		return err == nil, nil
+	})
+}
+
 // TestBackupUnderLoad takes a backup while a producer publishes, consumers settle and hold messages, and the leader
 // stops. It then restores it into one node, with interruptions.
 func TestBackupUnderLoad(t *testing.T) {
@@ -163,19 +215,11 @@ func TestBackupUnderLoad(t *testing.T) {
 	defer load.Wait()
 	defer stopLoad()
 
-	f, err := os.Create(filepath.Join(t.TempDir(), "backup"))
-	succeed(t, err)
-	defer f.Close()
 	before := source.queue()
-	file := &hookedFile{File: f, hook: sync.OnceValue(func() error { // the first MiB has been copied
+	file, _ := source.backUp(func() error {
 		source.consume(consumed / 2)
 		return syscall.Kill(holder(filepath.Join(source.dir, source.queue().Leader)), syscall.SIGTERM)
-	})}
-	b := &backupCommand{client: source.client, timeout: hangTimeout, bar: &bar{}}
-	b.writer, err = backup.NewWriter(file, backup.Header{ID: "test"})
-	succeed(t, err)
-	_, err = b.queue(ctx, before)
-	succeed(t, errors.Join(err, b.writer.Close()))
+	})
 	stopLoad()
 	load.Wait()
 	succeed(t, p.Close(ctx))

@@ -228,3 +228,29 @@ func TestMissingMessageFailsTheQueue(t *testing.T) {
 		}
 	})
 }
+
+// TestInvalidContentIsRefused covers files whose checksums are right.
+func TestInvalidContentIsRefused(t *testing.T) {
+	kept := func(w *Writer, first, end byte) {
+		must(t, w.write(kindKept, []byte{7: first, 15: end}))
+	}
+	for name, fill := range map[string]func(*Writer){
+		"a control character": func(w *Writer) { must(t, w.BeginQueue(queueNamed("a\x1b[2J"))) },
+		"a queue twice":       func(w *Writer) { must(t, w.BeginQueue(queueNamed("q"))) },
+		"a late resource":     func(w *Writer) { must(t, w.Resource(Resource{"Client", "c", []byte("{}")})) },
+		"an unknown record":   func(w *Writer) { must(t, w.write('X', nil)) },
+		"a stray piece":       func(w *Writer) { must(t, w.write(kindPiece, []byte("x"))) },
+		"a short message":     func(w *Writer) { must(t, w.write(kindMessage, []byte{7: 9, 15: 1})) },
+		"a negative length":   func(w *Writer) { must(t, w.write(kindMessage, []byte{7: 9, 8: 0xff, 15: 0})) },
+		"a falling offset":    func(w *Writer) { must(t, w.write(kindMessage, []byte{7: 4, 15: 0})) },
+		"a missing message":   func(w *Writer) { kept(w, 5, 7) },
+		"an empty range":      func(w *Writer) { kept(w, 5, 5) },
+		"a range twice":       func(w *Writer) { kept(w, 5, 6); kept(w, 5, 6) },
+	} {
+		refused(t, written(t, func(w *Writer) {
+			must(t, w.BeginQueue(queueNamed("q")))
+			add(t, w, 5, "body")
+			fill(w)
+		}), "%s", name)
+	}
+}

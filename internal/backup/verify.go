@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"strings"
+	"unicode"
 )
 
 // Backup is a verified file.
@@ -98,15 +100,18 @@ func (v *verifier) header() error {
 		return err
 	}
 	h := &v.backup.Header
-	if r.kind != kindHeader || json.Unmarshal(r.payload, h) != nil || h.ID == "" || len(h.ID) > IDMax {
+	if r.kind != kindHeader || json.Unmarshal(r.payload, h) != nil || !isName(h.ID) || len(h.ID) > IDMax {
 		return r.damaged("the header is invalid")
 	}
 	return nil
 }
 
+// isName reports whether s is not empty and safe to print. No cluster has a name with a control character.
+func isName(s string) bool { return s != "" && !strings.ContainsFunc(s, unicode.IsControl) }
+
 func (v *verifier) resource(r record) (resource Resource, err error) {
-	if json.Unmarshal(r.payload, &resource) != nil || resource.Name == "" || len(resource.Spec) == 0 ||
-		(resource.Kind == "Queue") != (r.kind == kindQueue) {
+	if json.Unmarshal(r.payload, &resource) != nil || !isName(resource.Kind) || !isName(resource.Name) ||
+		len(resource.Spec) == 0 || (resource.Kind == "Queue") != (r.kind == kindQueue) {
 		return resource, r.damaged("a resource is invalid")
 	}
 	key := [2]string{resource.Kind, resource.Name}
