@@ -25,7 +25,8 @@ type restoreCommand struct {
 
 	api      *api
 	client   *client.Client
-	producer string // the id under which the messages are published
+	producer string           // the id under which the messages are published
+	listed   map[uint64]*item // the queues as awaitReady last saw them, by uid
 }
 
 func newRestore() *cobra.Command {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"sync/atomic"
 	"time"
 
@@ -56,7 +57,18 @@ func (r *restoreCommand) load(ctx context.Context, s *restoreStep, progress *bar
 func (r *restoreCommand) awaitReady(ctx context.Context, queue *item) error {
 	ctx, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
-	_, err := waitReady(ctx, r.api, queue)
+	// One list serves the queues that follow too, where a request for each would ask every node each time.
+	err := poll(ctx, func() (bool, error) {
+		if r.listed[queue.Metadata.UID].fulfils(queue) {
+			return true, nil
+		}
+		items, _, err := r.api.listAt(ctx, queueKind, url.Values{"local": {"1"}})
+		r.listed = make(map[uint64]*item, len(items))
+		for _, it := range items {
+			r.listed[it.Metadata.UID] = it
+		}
+		return r.listed[queue.Metadata.UID].fulfils(queue), err
+	})
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return &exitError{statusRefused, fmt.Errorf("it is not ready after %v; `%s describe queue %s` gives the reason",
 			r.timeout, self(), quoted(queue.Metadata.Name))}

@@ -55,6 +55,7 @@ type restorePlanner struct {
 	connectors []*item
 	nodes      map[string]bool // names and fingerprints of the members
 	members    int             // that take replicas
+	bodyTaken  int64           // the largest body that the node is known to take, in bytes
 }
 
 // plan returns the steps of a restore: the queues first and the connectors last. Its error lists every obstacle.
@@ -294,6 +295,9 @@ func checkLimits(s *restoreStep, rawSpec json.RawMessage, held uint64) error {
 // checkNodeLimit checks the largest body against the node's messageMax. A node refuses a spec whose messageBytes is
 // above that, so a dry run of such a spec tells.
 func (p *restorePlanner) checkNodeLimit(ctx context.Context, s *restoreStep) error {
+	if s.queue.Largest <= p.bodyTaken {
+		return nil
+	}
 	probe := *s.manifest
 	probe.spec = fmt.Appendf(nil, `{"limits":{"messageBytes":%d}}`, s.queue.Largest)
 	_, err := p.api.put(ctx, &probe, control.Apply, nil, true)
@@ -303,6 +307,9 @@ func (p *restorePlanner) checkNodeLimit(ctx context.Context, s *restoreStep) err
 		}
 		return fmt.Errorf("its largest message has %d bytes, more than the node takes; raise messageMax in the node files",
 			s.queue.Largest)
+	}
+	if err == nil {
+		p.bodyTaken = s.queue.Largest
 	}
 	return err
 }
