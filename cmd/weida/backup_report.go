@@ -22,7 +22,7 @@ func (s *queueSelection) addFlags(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar(&s.skip, "skip-queue", nil, "leave out this `QUEUE` and its connectors; may be repeated")
 }
 
-// takes reports whether a resource is selected. One that belongs to no queue always is.
+// takes reports whether a resource is selected. One that belongs to no queue is, unless only some queues are.
 func (s *queueSelection) takes(r backup.Resource) bool {
 	queue := r.Name
 	switch control.Kind(r.Kind) {
@@ -30,7 +30,7 @@ func (s *queueSelection) takes(r backup.Resource) bool {
 	case control.KindConnector:
 		queue = connectorQueue(r.Spec)
 	default:
-		return true
+		return len(s.only) == 0
 	}
 	return (len(s.only) == 0 || slices.Contains(s.only, queue)) && !slices.Contains(s.skip, queue)
 }
