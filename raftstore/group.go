@@ -169,6 +169,8 @@ type Status struct {
 	Role  Role
 	Marks Marks
 	First Index // oldest entry still in the log
+	// LastTerm is the term of the last written entry.
+	LastTerm Term
 	// ReadOnly is why the group takes no proposals (poisoned, corrupt, disk full), nil if it does.
 	ReadOnly error
 	// Damage summarizes the corrupt data in the group's files, and its repair.

@@ -123,6 +123,8 @@ type OwnerOptions struct {
 	// Dissolved allows the log of a replica that is its group's only member, and converts it to an owner's log. Without
 	// it, a replica's log is refused.
 	Dissolved bool
+	// Recovery, if not nil, also allows the log of a replica that has other members.
+	Recovery *Recovery
 }
 
 // ReplicaOptions configures OpenReplica.

@@ -75,7 +75,7 @@ func (h *Host) OpenOwner(id GroupID, m Machine, opts OwnerOptions) (Group, error
 		o := &owner{}
 		o.init(o, h, id, log, m)
 		o.snap.hooks = ownerSnapshots{}
-		return o, o.join(o.start(opts.Dissolved))
+		return o, o.join(o.start(opts))
 	})
 }
 
@@ -105,7 +105,7 @@ func (g *groupBase) join(err error) error {
 }
 
 // start is steps 2 to 4 of OpenOwner.
-func (o *owner) start(dissolved bool) error {
+func (o *owner) start(opts OwnerOptions) error {
 	if a, ok := o.machine.(Attacher); ok {
 		a.Attach(o)
 	}
@@ -113,19 +113,26 @@ func (o *owner) start(dissolved bool) error {
 	if err != nil {
 		return err
 	}
-	if past.replicated && (!dissolved || past.joint || len(past.members) != 1) {
+	recovers := opts.Recovery.applies(&past)
+	if past.replicated && !recovers && (!opts.Dissolved || past.joint || len(past.members) != 1) {
 		return errNotDissolved
 	}
 	if o.holder != nil {
 		o.log.Trim() // the live bodies are known, so a trim that a crash interrupted can finish
 	}
 	o.term = nextEpoch(o.log)
-	if past.replicated {
-		if err := o.convert(o.term); err != nil {
-			return err
+	switch {
+	case recovers:
+		err = o.takeOver(opts.Recovery)
+	case past.replicated:
+		err = o.convert(o.term)
+	default:
+		if err = o.log.SetHardState(wal.HardState{Term: o.term}); err != nil {
+			err = fmt.Errorf("raise the epoch to %d: %w", uint64(o.term), storeError(err))
 		}
-	} else if err := o.log.SetHardState(wal.HardState{Term: o.term}); err != nil {
-		return fmt.Errorf("raise the epoch to %d: %w", uint64(o.term), storeError(err))
+	}
+	if err != nil {
+		return err
 	}
 	last := o.log.Last().Index
 	o.log.DropUnnamed(o.term)

@@ -67,6 +67,14 @@ type recovery struct {
 }
 
 func (r *recovery) run() error {
+	if err := r.examine(); err != nil {
+		return err
+	}
+	return r.settle() // step 7
+}
+
+// examine is steps 1 to 6.
+func (r *recovery) examine() error {
 	if err := r.load(); err != nil { // step 1
 		return err
 	}
@@ -79,10 +87,7 @@ func (r *recovery) run() error {
 	if err := r.fit(); err != nil { // step 6
 		return err
 	}
-	if err := r.loadRefs(); err != nil {
-		return err
-	}
-	return r.settle() // step 7
+	return r.loadRefs()
 }
 
 func (r *recovery) closeFiles() error {

@@ -139,6 +139,22 @@ func (s *Store) repairIdentity(names []string) error {
 // Identity returns the identity of the disk and of this incarnation.
 func (s *Store) Identity() Identity { return s.id }
 
+// ChangeDisk durably gives the directory another disk id, so that its earlier copies no longer pass for it. No other
+// call may run meanwhile.
+func (s *Store) ChangeDisk(disk [16]byte) error {
+	id := s.id
+	id.Disk = disk
+	err := format.WriteDisk(s.fs, s.dir, disk)
+	if err == nil {
+		err = format.WriteSpare(s.fs, s.dir, id)
+	}
+	if err != nil {
+		return fmt.Errorf("wal: change the disk id of %s: %w", s.dir, err)
+	}
+	s.id = id
+	return nil
+}
+
 // Space returns the size and free space of the data directory's file system.
 func (s *Store) Space() (fsync.Space, error) {
 	space, err := s.fs.Space(s.dir)

@@ -90,18 +90,11 @@ func (m *Machine) Dropped(tag uint64, o raftstore.Outcome) {
 func (m *Machine) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.Item) {
 	q := m.q
 	own := m.proposalsOf(t, i)
-	for _, item := range items {
-		c, err := queue.Decode(item.Command)
+	for k := range items {
+		c, err := commandOf(&items[k])
 		if err != nil {
 			// The log holds a command that this build does not know. Skipping it would let the replicas diverge.
 			panic("bug: engine: queue " + q.o.Name + ": " + err.Error())
-		}
-		if item.HasBody {
-			c.Body = queue.Ref{Term: uint64(item.Body.Ref.Term), Seq: item.Body.Ref.Seq}
-			c.Length, c.Digest = item.Body.Length, item.Body.Digest
-			if item.Body.Large {
-				c.Large = &queue.Large{Length: item.Body.Length, Digest: item.Body.Digest}
-			}
 		}
 		q.stateMu.Lock()
 		q.terms.note(t, q.state.Next())
@@ -117,6 +110,19 @@ func (m *Machine) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.I
 	if cap(m.effects) > reusedMax {
 		m.effects = nil
 	}
+}
+
+// commandOf decodes the command of an item, and adds what the item says of its body.
+func commandOf(item *raftstore.Item) (c queue.Command, err error) {
+	c, err = queue.Decode(item.Command)
+	if item.HasBody {
+		c.Body = queue.Ref{Term: uint64(item.Body.Ref.Term), Seq: item.Body.Ref.Seq}
+		c.Length, c.Digest = item.Body.Length, item.Body.Digest
+		if item.Body.Large {
+			c.Large = &queue.Large{Length: item.Body.Length, Digest: item.Body.Digest}
+		}
+	}
+	return c, err
 }
 
 // itemCursor matches the items of an entry, as they are applied, with the proposals that they came from.
