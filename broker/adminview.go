@@ -194,7 +194,9 @@ func (v *adminView) Local() admin.Facts {
 		Groups: []admin.Group{admin.GroupOf(v.registry.Group().Status(), "", tickTime)},
 	}
 	for _, q := range v.cluster.Queues.All() {
-		g := admin.GroupOf(q.Group().Status(), q.Name(), tickTime)
+		status, counts := q.Group().Status(), q.Counts()
+		g := admin.GroupOf(status, q.Name(), tickTime)
+		g.Tail = &admin.Tail{Term: uint64(status.LastTerm), Messages: counts.Ready + counts.Unsettled, NextOffset: counts.In}
 		if live, ok := v.Live(g.ID); ok {
 			g.Live = &live
 			var terms []admin.TermStart

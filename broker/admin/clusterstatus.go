@@ -124,6 +124,12 @@ func (h *handler) clusterRoutes() []route {
 			ok(TransferResponse{}), h.transfer, clusterAdmin,
 		},
 		{
+			"POST", "/v1/quorum/recover", "continue a queue that has lost its majority from its most advanced replica",
+			[]param{paramDryRun},
+			RecoverRequest{},
+			ok(RecoverResponse{}), h.recoverQueue, clusterAdmin,
+		},
+		{
 			"GET", "/v1/check/" + CheckCanStop + "/{name}",
 			"whether every group keeps its majority of committed voters without the node", nil, nil, ok(Verdict{}),
 			h.canStop, clusterAdmin,

@@ -79,6 +79,7 @@ type Group struct {
 	// TermStarts are the latest terms of a queue that this node leads, the oldest first. It is a pointer so that Group
 	// stays comparable.
 	TermStarts *[]TermStart `json:"termStarts,omitempty"`
+	Tail       *Tail        `json:"tail,omitempty"` // of a queue
 }
 
 // GroupDamage is the damage found in a replica's files since the group was opened.

@@ -30,6 +30,7 @@ type Command struct {
 	Lost     *Lost     // from the replica's node
 	Stuck    *Stuck    // from the group's leader
 	Raise    *Raise    // from the control leader
+	Recover  *Recover  // from an operator
 }
 
 // Observe records a reconciler's report on a resource. For a node only Status.Conditions is used, and for the control
@@ -128,6 +129,8 @@ func (c Command) Append(dst []byte) []byte {
 		return appendUints(dst, c.Gone.UID, c.Gone.Replica)
 	case c.Lost != nil:
 		return c.Lost.append(dst)
+	case c.Recover != nil:
+		return c.Recover.append(dst)
 	default:
 		dst = appendUints(appendText(append(dst, numberRemove), string(c.Remove.Kind)), c.Remove.UID)
 		if c.rules() >= 2 {
@@ -142,7 +145,7 @@ func (c Command) one() {
 	n := 0
 	for _, set := range []bool{
 		c.Mutation != nil, c.Observe != nil, c.Remove != nil, c.Found != nil, c.Register != nil, c.Place != nil,
-		c.Reached != nil, c.Gone != nil, c.Lost != nil, c.Stuck != nil, c.Raise != nil,
+		c.Reached != nil, c.Gone != nil, c.Lost != nil, c.Stuck != nil, c.Raise != nil, c.Recover != nil,
 	} {
 		if set {
 			n++
@@ -242,6 +245,8 @@ func (d *decoder) command(c *Command, n byte) bool {
 		c.Reached = &Reached{Kind: Kind(d.text()), UID: d.uint(), Epoch: d.uint()}
 	case numberStuck:
 		c.Stuck = &Stuck{Kind: Kind(d.text()), UID: d.uint(), Epoch: d.uint()}
+	case numberRecover:
+		c.Recover = &Recover{UID: d.uint(), Epoch: d.uint(), Number: d.uint(), Replica: d.uint()}
 	case numberGone:
 		c.Gone = &Gone{Kind: Kind(d.text()), UID: d.uint(), Replica: d.uint()}
 	case numberLost:

@@ -44,7 +44,8 @@
 // A refused command changes nothing and returns a Reason. If a command or snapshot cannot be decoded, the caller must
 // stop, because this build does not understand the log. A runtime error becomes a condition and is retried with a
 // bounded backoff. Three cases are reported and left to an operator: an owner whose disk is gone, a group without a
-// majority of its disks, and a group that lost its only incoming voter during the joint configuration.
+// majority of its disks, and a group that lost its only incoming voter during the joint configuration. The operator
+// resolves them with Recover or a Refounding.
 //
 // # Compatibility
 //

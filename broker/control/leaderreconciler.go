@@ -104,7 +104,7 @@ func (r *LeaderReconciler) queue(t *task, q *Queue, s *State) outcome {
 	} else if left > 0 {
 		return outcome{wait: left}
 	}
-	if st.Step == Switching && base != nil {
+	if st.Step == Switching && base != nil || st.Step == Recovering && s.nodes.dataLoss(st) == nil {
 		return outcome{} // the entry that ends the step wakes this task
 	}
 	want, why := s.planner(r.suitable).wanted(q)

@@ -37,7 +37,7 @@ func (r *NodeReconciler) Applied(c Command, res Result) {
 	}
 	switch {
 	case c.Mutation != nil && res.Node == nil, c.Observe != nil, c.Place != nil, c.Reached != nil, c.Gone != nil,
-		c.Remove != nil, c.Lost != nil, c.Stuck != nil:
+		c.Remove != nil, c.Lost != nil, c.Stuck != nil, c.Recover != nil:
 		r.resource(c, res)
 	}
 	if res.Node != nil || c.Found != nil {
@@ -164,6 +164,9 @@ func (r *NodeReconciler) ensure(t *task, q Queue, row *Replica, s *State) outcom
 	}
 	if row.Owner {
 		t.succeeded()
+		if q.Status.Step == Recovering {
+			return outcome{command: &Command{Reached: &Reached{KindQueue, q.Metadata.UID, q.Status.Epoch}}}
+		}
 		return r.report(t, &q, s, nil)
 	}
 	g, err := r.rt.Group(q)

@@ -302,6 +302,9 @@ func (t *nodeTable) spotsFlaw(k Kind, want []Spot, rows []Replica) string {
 
 // rowsFlaw returns why no log can produce a placement, or "".
 func (t *nodeTable) rowsFlaw(step Step, rows []Replica) string {
+	if step == Recovering && len(rows) == 1 && rows[0].Owner {
+		step = Steady
+	}
 	if step != Steady && step != Adding && step != Switching {
 		return "unknown step"
 	}

@@ -249,6 +249,8 @@ func (s *State) admitPlace(c *Place, o object) *Error {
 		return refuse(Conflict, "it has been ready and may hold messages, so its replicas cannot be discarded")
 	case st.Step == Switching && s.nodes.basePlacement(st) != nil && !c.Anew:
 		return refuse(Conflict, "its replicas are being switched; the next decision comes when that is done")
+	case st.Step == Recovering:
+		return refuse(Conflict, "it is being recovered; the next decision comes when that is done")
 	case o.queue != nil && s.nodes.dataLoss(st) != nil:
 		return refuse(Conflict, "%s", s.nodes.dataLoss(st).Message)
 	}
@@ -309,7 +311,7 @@ func stepped(step Step, rows []Replica) (to, away []Replica, next Step) {
 			continue
 		}
 		r.Learner = (r.Learner || r.Next == Sinks) && r.Next != Rises
-		r.Next = Stays
+		r.Next, r.Made = Stays, r.Made || step == Recovering
 		to = append(to, r)
 	}
 	return to, away, Steady

@@ -130,6 +130,8 @@ func (s *State) apply(c Command) Result {
 		return s.gone(c.Gone)
 	case c.Lost != nil:
 		return s.lost(c.Lost)
+	case c.Recover != nil:
+		return c.Recover.apply(s)
 	case c.Raise != nil:
 		return s.raise(c.Raise)
 	default:

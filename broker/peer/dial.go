@@ -93,7 +93,7 @@ func (k *link) announceOnce() *RefusedError {
 	var refused *RefusedError
 	if c, _, err := k.greetAt(k.ctx, kindRaft, addrs, 0); err == nil {
 		refuse(c, DialBack)
-	} else if errors.As(err, &refused) && (refused.displaces() || refused.Why == NotMember) {
+	} else if errors.As(err, &refused) && (refused.displaces() || refused.Why == NotMember || refused.Why == Recovered) {
 		return refused
 	}
 	return nil

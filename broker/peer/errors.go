@@ -31,6 +31,7 @@ const (
 	Busy            Why = 13 // too many handshakes are in progress
 	Renewed         Why = 14 // the groups' sequence numbers restart
 	PutBack         Why = 15 // this node has learned that its own data directory is an old copy
+	Recovered       Why = 16 // the cluster was recovered without the peer's data directory
 )
 
 // reasons has the meaning of each code and, after a semicolon, the remedy.
@@ -53,6 +54,7 @@ var reasons = map[Why]string{
 	Renewed:         "the groups' sequence numbers restart; no action is needed",
 	PutBack: "the closing node runs on an old copy of its data directory; stop that process and run the node on " +
 		"its original directory, or run `weida node replace`",
+	Recovered: "the cluster was recovered without that data directory; stop the process that runs on it",
 }
 
 func (w Why) String() string {

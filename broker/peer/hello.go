@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -118,6 +119,8 @@ func examine(h *hello, o *Options, n *Node, seen process) (Why, bool) {
 	switch {
 	case h.cluster != o.Cluster:
 		return OtherCluster, true
+	case slices.Contains(o.FencedDisks, h.disk):
+		return Recovered, true
 	case h.from != n.ID:
 		return OtherNode, true
 	case h.to != o.Node:

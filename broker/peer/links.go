@@ -66,7 +66,7 @@ func (l *Links) Peers() *endpoint.Peers {
 func (l *Links) known(f endpoint.Fingerprint) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return l.byKey[f] != nil
+	return l.byKey[f] != nil || slices.Contains(l.o.FencedKeys, f)
 }
 
 // isNear reports whether an address is a member's.
@@ -186,6 +186,8 @@ func (l *Links) Accept(c *endpoint.Conn) {
 	case taken:
 	case stops:
 		refuse(c, Stopping)
+	case k == nil && slices.Contains(l.o.FencedKeys, c.Peer()):
+		refuse(c, Recovered)
 	case k == nil:
 		refuse(c, NotMember)
 	default:

@@ -57,6 +57,10 @@ type Options struct {
 	// Follows reports whether the given incarnation of this disk is this process or one of its predecessors. nil compares
 	// the numbers and, if they are equal, the nonces.
 	Follows func(incarnation uint64, nonce [16]byte) bool
+	// FencedKeys and FencedDisks are the nodes and the data directories that a recovery has excluded. They are refused
+	// like any stranger, but are told why. A key that is a member's again is not fenced.
+	FencedKeys  []endpoint.Fingerprint
+	FencedDisks [][16]byte
 	// Version is the highest cluster version that this node supports, at most 255; 1 if zero.
 	Version uint32
 	// RequiredVersion returns the cluster version that another node must support to be linked; nil links all. It must not

@@ -22,9 +22,9 @@ import (
 
 func newQuorum() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "quorum describe|transfer-leader", Short: "inspect Raft groups and transfer leadership",
+		Use: "quorum describe|transfer-leader|recover", Short: "inspect Raft groups, transfer leadership, recover a majority",
 	}
-	cmd.AddCommand(newQuorumDescribe(), newQuorumTransfer())
+	cmd.AddCommand(newQuorumDescribe(), newQuorumTransfer(), newQuorumRecover())
 	return cmd
 }
 

@@ -1046,6 +1046,40 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+  /v1/quorum/recover:
+    post:
+      summary: continue a queue that has lost its majority from its most advanced replica
+      x-permission: cluster-admin
+      parameters:
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/RecoverRequest"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/RecoverResponse"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /v1/check/can-stop/{name}:
     get:
       summary: whether every group keeps its majority of committed voters without the node
@@ -1995,6 +2029,10 @@ components:
             items:
               $ref: "#/components/schemas/TermStart"
           - type: "null"
+        tail:
+          anyOf:
+          - $ref: "#/components/schemas/Tail"
+          - type: "null"
       required:
       - id
       - queue
@@ -2835,6 +2873,68 @@ components:
       - errorMessage
       - groups
       - nodes
+    RecoverReplica:
+      type: object
+      properties:
+        node:
+          type: string
+        term:
+          type: integer
+          format: uint64
+        index:
+          type: integer
+          format: uint64
+        messages:
+          type: integer
+          format: uint64
+        nextOffset:
+          type: integer
+          format: uint64
+        why:
+          type: string
+      required:
+      - node
+      - term
+      - index
+      - messages
+      - nextOffset
+      - why
+    RecoverRequest:
+      type: object
+      properties:
+        group:
+          type: string
+        plan:
+          type: string
+      required:
+      - group
+    RecoverResponse:
+      type: object
+      properties:
+        group:
+          type: string
+        plan:
+          type: string
+        replicas:
+          type: array
+          items:
+            $ref: "#/components/schemas/RecoverReplica"
+        keep:
+          type: string
+        empty:
+          type: boolean
+        loss:
+          type: string
+        dryRun:
+          type: boolean
+      required:
+      - group
+      - plan
+      - replicas
+      - keep
+      - empty
+      - loss
+      - dryRun
     ReplaceRequest:
       type: object
       properties:
@@ -3090,6 +3190,22 @@ components:
       - subscriptions
       - consumers
       - producers
+    Tail:
+      type: object
+      properties:
+        term:
+          type: integer
+          format: uint64
+        messages:
+          type: integer
+          format: uint64
+        nextOffset:
+          type: integer
+          format: uint64
+      required:
+      - term
+      - messages
+      - nextOffset
     TermStart:
       type: object
       properties:

@@ -14,6 +14,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/engine"
 	"weida/broker/internal/datadir"
+	"weida/broker/internal/recovery"
 	"weida/broker/internal/registry"
 	"weida/broker/wire"
 	"weida/raftstore"
@@ -79,11 +80,17 @@ type joiner struct {
 	stored  bool                // joinedFile holds replica
 }
 
-// open opens the control log. It waits for the cluster where it must, until ctx ends.
-func (j *joiner) open(ctx context.Context) error {
+// open opens the control log. It waits for the cluster where it must, until ctx ends. recovered may be nil.
+func (j *joiner) open(ctx context.Context, recovered *recovery.Record) error {
 	wasMember, err := j.findReplica(ctx)
 	if err != nil {
 		return err
+	}
+	if recovered != nil && j.replica == recovered.Placeholder() { // the recovery has kept another node's control log
+		if err := j.withLinks(ctx, j.requestReplica); err != nil {
+			return err
+		}
+		return j.openReplica()
 	}
 	missing, err := controlMissing(j.store, j.dir, wasMember)
 	if err != nil {

@@ -26,6 +26,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/engine"
 	"weida/broker/internal/datadir"
+	"weida/broker/internal/recovery"
 	"weida/broker/internal/registry"
 	"weida/broker/peer"
 	"weida/broker/wire"
@@ -34,7 +35,9 @@ import (
 )
 
 // Files returns the names of the files that this package keeps in the data directory.
-func Files() []string { return []string{joinedFile, begunFile, versionFile, divergedFile} }
+func Files() []string {
+	return []string{joinedFile, begunFile, versionFile, divergedFile, recovery.RecordFile, recovery.FencedFile}
+}
 
 // Config is what a Manager needs from its node. See broker.Config for the fields of the same name.
 type Config struct {
@@ -61,6 +64,8 @@ type Config struct {
 	Client func() (client.Options, bool)
 	// ServeAdmin answers another node's Peers.Ask.
 	ServeAdmin func(ctx context.Context, request []byte) ([]byte, error)
+
+	recovered *recovery.Record // set by New; nil if the directory was never recovered
 }
 
 // Manager is a node's part in its cluster. Its methods are called in this order: New, Configure, Open, Start, Stop,
@@ -78,10 +83,14 @@ type Manager struct {
 	membership membership
 	displaced  displacement
 	linker     linker
+	fence      fence
 }
 
 // New reads the node's files and finds its place among the seeds. It starts nothing.
 func New(c Config) (_ *Manager, err error) {
+	if c.recovered, err = openRecovered(&c); err != nil {
+		return nil, err
+	}
 	m := &Manager{Registry: registry.New(c.Dir.Log), Queues: new(Queues), c: c, self: newSelf(&c), tasks: newTasks()}
 	m.displaced = displacement{log: c.Dir.Log, done: make(chan struct{}), closeLinks: m.Close}
 	m.versions = versionKeeper{dir: c.Dir, registry: m.Registry, max: c.MaxVersion}
@@ -148,7 +157,7 @@ func (m *Manager) openSharedControl(ctx context.Context, host *raftstore.Host, o
 		self: m.self, dir: m.c.Dir, store: m.c.Store, host: host, registry: m.Registry, peers: m.Peers, linker: &m.linker,
 		damage: &m.Replicas.Damage, displaced: &m.displaced, listen: m.c.Listen, address: address.stated,
 	}
-	if err := j.open(ctx); err != nil {
+	if err := j.open(ctx, m.c.recovered); err != nil {
 		return err
 	}
 	// The node file may name members that were removed or replaced. They must not be linked, even briefly.
@@ -274,6 +283,7 @@ func (m *Manager) follow(s *control.State) bool {
 }
 
 func (m *Manager) linkEvent(e peer.Event) {
+	m.fence.check(e.Err, m.c.Dir, &m.displaced)
 	if by, ok := peer.DisownedBy(e.Err); ok {
 		if m.membership.rejectedBy(by) {
 			m.displaced.set(&RemovedError{Number: m.Peers.number})

@@ -1,0 +1,177 @@
+package broker_test
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weida/broker"
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/fsync"
+	"weida/fsync/faultfs"
+)
+
+// recoverAlone recovers a cluster from the directory of one node.
+func recoverAlone(c broker.Config) (plan *broker.RecoveryPlan, err error) {
+	var r broker.Recovery
+	defer func() { err = errors.Join(err, r.Close()) }()
+	if err := r.AddDirectory(c); err != nil {
+		return nil, err
+	}
+	if plan, _, err = r.Plan(); err != nil {
+		return nil, err
+	}
+	return plan, r.Apply()
+}
+
+// survivorOf returns a stopped cluster of three whose queue q holds five messages.
+func survivorOf(t *testing.T) *clusterRig {
+	r := newCluster(t, 3)
+	c := r.client()
+	r.filled(c, "q", 5)
+	c.Close()
+	for i := range r.nodes {
+		r.stop(i)
+	}
+	return r
+}
+
+// serves starts the first node, and checks that it is a cluster of its own whose queue q holds the messages.
+func (r *clusterRig) serves(numbers ...int) {
+	r.t.Helper()
+	r.start(0)
+	defer r.stop(0)
+	if err := r.nodes[0].MakeQueue(r.ctx, "new", control.QueueSpec{Replicas: 1}); err != nil {
+		r.t.Fatal(err)
+	}
+	c, err := client.Dial(r.ctx, client.Options{Identity: r.key, Trust: r.trust, Addrs: []string{r.configs[0].Listen}})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	defer c.Close()
+	var want []string
+	for _, n := range numbers {
+		want = append(want, fmt.Sprint("message ", n))
+	}
+	if got := r.consume(c, "q", len(want)); !slices.Equal(got, want) || len(r.nodes[0].Registry().Nodes) != 1 {
+		r.t.Fatalf("it holds %q, want %q, and has the nodes %v", got, want, r.nodes[0].Registry().Nodes)
+	}
+}
+
+// releasingFS lets a dead process release its locks, as the kernel does.
+type releasingFS struct{ fsync.FS }
+
+func (releasingFS) Lock(name string) (io.Closer, error) { return fsync.OS().Lock(name) }
+
+// A recovery that dies at any change of the disk is completed by the same command, or by a start once it has begun.
+func TestRecoveryInterrupted(t *testing.T) {
+	t.Parallel()
+	r := survivorOf(t)
+	original, plans, step := r.configs[0].Dir, make(map[string]bool), 11
+	if os.Getenv("WEIDA_RECOVERY") != "" {
+		step = 1
+	}
+	for n, died := 1, true; died; n += step {
+		r.configs[0].Dir = filepath.Join(t.TempDir(), "data")
+		r.copyDir(original, r.configs[0].Dir)
+		c, files := r.configs[0], faultfs.New(fsync.OS())
+		files.Count(faultfs.Changes...)
+		files.DieBefore(n)
+		broker.OnFiles(&c, releasingFS{files})
+		_, err := recoverAlone(c)
+		if died = err != nil; died && !errors.Is(err, faultfs.ErrDied) {
+			t.Fatalf("call %d: %v", n, err)
+		}
+		if _, err := os.Stat(filepath.Join(c.Dir, "recovered")); err != nil || n%2 == 0 {
+			plan, err := recoverAlone(r.configs[0])
+			if err != nil {
+				t.Fatalf("after dying at call %d: %v", n, err)
+			}
+			plans[plan.ID] = true
+		}
+		r.serves(0, 1, 2, 3, 4)
+	}
+	if len(plans) != 1 {
+		t.Errorf("the runs had the plans %v", plans)
+	}
+}
+
+// A message whose body the survivor lacks is reported and left out.
+func TestRecoveryWithoutABody(t *testing.T) {
+	t.Parallel()
+	r := newCluster(t, 3)
+	c := r.client()
+	p := r.filled(c, "q", 2)
+	body := bytes.Repeat([]byte("a large body"), 100_000)
+	large := client.Message{
+		Body: bytes.NewReader(body), Length: int64(len(body)), Want: wire.Replicated(3, wire.Flushed), Within: time.Minute,
+	}
+	if res, err := p.Publish(r.ctx, large); err != nil || res.Outcome != client.OK {
+		t.Fatal(res, err)
+	}
+	r.publish(p, 3, 1)
+	r.confirmsThree(c, "q")
+	c.Close()
+	for i := range r.nodes {
+		r.stop(i)
+	}
+	r.flip(0, "a large bodya large body")
+	plan, err := recoverAlone(r.configs[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	if q := plan.Queues[0]; q.Copies[0].Discarded != 1 || !strings.Contains(q.Loss, "1 earlier messages") {
+		t.Errorf("the plan is %+v", q)
+	}
+	r.serves(0, 1, 3)
+}
+
+// Surveys that are damaged, out of date or of another cluster are refused.
+func TestRecoveryRefusesSurveys(t *testing.T) {
+	t.Parallel()
+	survey := func(c broker.Config) []byte {
+		var r broker.Recovery
+		if err := r.AddDirectory(c); err != nil {
+			t.Fatal(err)
+		}
+		b, err := r.Survey(0)
+		if err = errors.Join(err, r.Close()); err != nil {
+			t.Fatal(err)
+		}
+		return b
+	}
+	r, other := survivorOf(t), survivorOf(t)
+	old := survey(r.configs[0])
+	for i := range r.nodes {
+		r.start(i)
+	}
+	r.make("later", control.QueueSpec{Replicas: 3})
+	for i := range r.nodes {
+		r.stop(i)
+	}
+	for want, b := range map[string][]byte{
+		"cut short":          old[:len(old)/2],
+		"was edited":         bytes.Replace(old, []byte(`"term": `), []byte(`"term": 1`), 1),
+		"of format 2":        bytes.Replace(old, []byte(`"format": 1`), []byte(`"format": 2`), 1),
+		"has changed since":  old,
+		"different clusters": survey(other.configs[1]),
+	} {
+		var x broker.Recovery
+		err := errors.Join(x.AddDirectory(r.configs[0]), x.AddSurvey(b))
+		if err == nil {
+			_, _, err = x.Plan()
+		}
+		if err = errors.Join(err, x.Close()); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("want %q: %v", want, err)
+		}
+	}
+}
