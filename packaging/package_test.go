@@ -94,6 +94,7 @@ func testInstalledCluster(t *testing.T, dist string) {
 
 	checkProcessSurvives(t, w)
 	checkPurgeKeepsData(t, w)
+	checkRecovery(t, w)
 	w.expect(t, "weida sub orders --count 100 | sort -n", w.run(t, "seq 100"))
 }
 
@@ -139,6 +140,18 @@ func checkPurgeKeepsData(t *testing.T, w *host) {
 		w.run(t, "ssh root@"+address+" systemctl start weida")
 	}
 	w.run(t, "weida status --wait healthy")
+}
+
+// checkRecovery destroys two disks and recovers the cluster as root. The service has to start on what root wrote.
+func checkRecovery(t *testing.T, w *host) {
+	t.Helper()
+	w.run(t, "for n in 2 3; do ssh root@10.0.0.$n 'systemctl stop weida && rm -r /var/lib/weida'; done")
+	w.run(t, "ssh root@10.0.0.1 systemctl stop weida")
+	w.run(t, "ssh root@10.0.0.1 weida quorum recover --config /etc/weida/node.yaml --yes")
+	w.run(t, "ssh root@10.0.0.1 systemctl start weida")
+	w.run(t, "for n in 2 3; do weida node add n$n=10.0.0.$n:7443 --out new; done")
+	w.run(t, "for n in 2 3; do scp new/n$n/* root@10.0.0.$n:/etc/weida/; ssh root@10.0.0.$n systemctl start weida; done")
+	w.run(t, "weida status --wait healthy --timeout 2m")
 }
 
 // pageCommand matches a line of an indented block, or a fenced shell block of one line.
