@@ -219,6 +219,9 @@ func TestClientsAfterRestart(t *testing.T) {
 func TestClientsThatAreRefused(t *testing.T) {
 	t.Parallel()
 	r := newClusterWith(t, 1, func(c *broker.Config) { c.Seeds = nil; broker.SupportVersion(c, 3) })
+	for len(r.any().Registry().Nodes) == 0 && r.ctx.Err() == nil { // the node's registration is its last entry
+		time.Sleep(time.Millisecond)
+	}
 	for key, want := range map[string]string{
 		"sha256:12":                     "is not a fingerprint",
 		r.key.Fingerprint().String():    "trust list",

@@ -2,6 +2,7 @@ package broker_test
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -90,7 +91,7 @@ func TestVersionOfNewCluster(t *testing.T) {
 	if err == nil {
 		t.Fatal("an older build opened the directory", n.Close())
 	}
-	if !strings.Contains(err.Error(), "is at cluster version 3") {
+	if !strings.Contains(err.Error(), fmt.Sprint("is at cluster version ", newest)) {
 		t.Error(err)
 	}
 }
@@ -144,7 +145,8 @@ func TestVersionRisesWithTheLastMember(t *testing.T) {
 		refused <- true
 	}()
 	r.awaitStatus(0, "the refusal", func(s admin.ClusterStatus) bool {
-		return strings.Contains(s.Nodes[3].Live.Why, "supports cluster version 1, and the cluster requires version 3")
+		want := fmt.Sprint("supports cluster version 1, and the cluster requires version ", newest)
+		return strings.Contains(s.Nodes[3].Live.Why, want)
 	})
 	cancel()
 	<-refused

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weida/broker/engine"
+	"weida/broker/internal/access"
 	"weida/broker/internal/channel"
 	"weida/broker/queue"
 	"weida/broker/wire"
@@ -18,6 +19,11 @@ func (s *session) purge(ctx context.Context, w io.Writer, f wire.Purge) {
 	var e queue.Effect
 	q, term, err := s.server.locator.find(ctx, f.Queue)
 	if err == nil {
+		if _, denied := s.authorize(ctx, need{access.Admin, f.Queue}); denied != nil { // see leaderDecides
+			s.auditDenial(&f, f.Queue, denied)
+			s.refuse(w, denied)
+			return
+		}
 		e, err = s.server.locator.ask(ctx, q, queue.Command{Kind: queue.Purge, Session: term.NewSession()})
 	}
 	s.auditChange(&f, f.Queue, err, slog.Uint64("count", e.Count))

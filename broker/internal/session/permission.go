@@ -79,6 +79,12 @@ func (s *session) authorize(ctx context.Context, n need) (access.Principal, *wir
 	return p, n.check(p, known)
 }
 
+// leaderDecides reports whether a request goes on to the queue's leader although this node would refuse it. That holds
+// for a purge by a client in the trust list: the leader's list may give it another role, and it sees all queues.
+func leaderDecides(p access.Principal, n need) bool {
+	return n.action == access.Admin && p.Name == "" && p.Role == endpoint.RoleClient
+}
+
 // permit is the use of a permission by one open stream or connection of a Client resource. Keys of the trust list need
 // none, because their rights never change.
 type permit struct {

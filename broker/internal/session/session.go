@@ -124,7 +124,7 @@ func (s *session) admit(ctx context.Context, stream channel.Stream, r *wire.Read
 		return
 	}
 	holder, denied := s.authorize(ctx, n)
-	if denied != nil {
+	if denied != nil && !leaderDecides(holder, n) {
 		s.auditDenial(f, n.queue, denied)
 		s.refuse(stream, denied)
 		return
