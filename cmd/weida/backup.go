@@ -26,6 +26,7 @@ type backupCommand struct {
 	selection    queueSelection
 	timeout      time.Duration
 
+	api    *api
 	client *client.Client
 	writer *backup.Writer
 	bar    *bar
@@ -74,7 +75,10 @@ func (b *backupCommand) run(cmd *cobra.Command) (_ *backupReport, err error) {
 	defer func() { err = errors.Join(err, file.discard()) }()
 	header := backup.Header{ID: rand.Text(), Created: time.Now().UTC().Truncate(time.Second)}
 	report := newBackupReport(b.out, header)
-	queues, others, err := b.resources(cmd, report)
+	if b.api, err = adminOf(cmd); err != nil {
+		return nil, err
+	}
+	queues, others, err := b.resources(cmd.Context(), report)
 	if err != nil {
 		return nil, err
 	}
@@ -121,14 +125,10 @@ func liveBytes(queues []*item) (total int64) {
 }
 
 // resources lists what the backup takes, and reports what it leaves out.
-func (b *backupCommand) resources(cmd *cobra.Command, report *backupReport) (queues, others []*item, err error) {
-	a, err := adminOf(cmd)
-	if err != nil {
-		return nil, nil, err
-	}
+func (b *backupCommand) resources(ctx context.Context, report *backupReport) (queues, others []*item, err error) {
 	var names []string
 	for _, k := range kinds {
-		items, err := a.listCurrent(cmd.Context(), k, !b.stale)
+		items, err := b.api.listCurrent(ctx, k, !b.stale)
 		if refused, ok := errors.AsType[*apiError](err); ok && refused.code() == wire.NotCommitted {
 			err = &exitError{statusRefused, fmt.Errorf("%s; restore the control group's majority, or pass "+
 				"--allow-stale, which may miss the newest resources", refused.Detail)}
@@ -197,7 +197,7 @@ func (b *backupCommand) queue(ctx context.Context, it *item) (reportLine, error)
 	}
 	c := &queueCopy{backupCommand: b, name: it.Metadata.Name, uid: it.Metadata.UID, retry: retrier{timeout: b.timeout}}
 	kept, err := c.run(ctx)
-	if hasCode(err, wire.UnknownQueue, wire.QueueDeleted) {
+	if errors.Is(err, errQueueDeleted) {
 		return reportLine{Kind: it.Kind, Name: it.Metadata.Name, Result: "deleted"}, b.writer.DropQueue()
 	}
 	if err != nil {
@@ -206,6 +206,9 @@ func (b *backupCommand) queue(ctx context.Context, it *item) (reportLine, error)
 	line.Messages = kept.Count()
 	return line, b.writer.EndQueue(kept)
 }
+
+// errQueueDeleted says that the registry confirms a queue's deletion.
+var errQueueDeleted = errors.New("the queue was deleted")
 
 // queueCopy is the progress of copying one queue's messages.
 type queueCopy struct {
@@ -219,25 +222,53 @@ type queueCopy struct {
 // run copies the messages that the queue holds now. It returns those of them that the queue still holds afterwards,
 // which is the queue's state at that moment without the newer messages.
 func (c *queueCopy) run(ctx context.Context) (kept backup.Ranges, err error) {
-	before, err := c.retry.inventory(ctx, c.client, c.name, client.InventoryOptions{UID: c.uid})
+	before, err := c.inventory(ctx)
 	if err != nil || len(before.Offsets) == 0 {
 		return nil, err
 	}
 	last := before.Offsets[len(before.Offsets)-1]
 	end := last.First + last.Count
-	err = c.retry.do(ctx, func() error {
+	err = c.read(ctx, func() error {
 		return c.client.Export(ctx, c.name, client.ExportOptions{UID: c.uid, From: c.from, End: end}, c.message)
 	})
 	if err != nil {
 		return nil, err
 	}
-	after, err := c.retry.inventory(ctx, c.client, c.name, client.InventoryOptions{UID: c.uid})
+	after, err := c.inventory(ctx)
 	for _, some := range after.Offsets {
 		if some.First < end {
 			kept.Add(backup.Range{First: some.First, End: min(some.First+some.Count, end)})
 		}
 	}
 	return kept, err
+}
+
+func (c *queueCopy) inventory(ctx context.Context) (inv client.Inventory, err error) {
+	err = c.read(ctx, func() (err error) {
+		inv, err = c.client.Inventory(ctx, c.name, client.InventoryOptions{UID: c.uid})
+		return err
+	})
+	return inv, err
+}
+
+// read repeats a request while the queue is unavailable.
+//
+// Only the registry decides that the queue is gone. A node also reports a deletion when it closes its replica of a
+// draining queue, or of an older queue of the same name.
+func (c *queueCopy) read(ctx context.Context, request func() error) error {
+	return c.retry.do(ctx, func() error {
+		if err := request(); !hasCode(err, wire.UnknownQueue, wire.QueueDeleted) {
+			return err
+		}
+		queues, err := c.api.listCurrent(ctx, queueKind, !c.stale)
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(queues, func(it *item) bool { return it.Metadata.UID == c.uid && !it.Status.Destroying }) {
+			return &wire.Error{Code: wire.NotReady, Detail: "A node reports a deletion that the registry does not confirm"}
+		}
+		return errQueueDeleted
+	})
 }
 
 func (c *queueCopy) message(offset uint64, length int64, body io.Reader) error {
@@ -274,20 +305,11 @@ func (r *retrier) do(ctx context.Context, read func() error) error {
 	})
 }
 
-func (r *retrier) inventory(ctx context.Context, c *client.Client, queue string, o client.InventoryOptions) (
-	inv client.Inventory, err error,
-) {
-	err = r.do(ctx, func() (err error) {
-		inv, err = c.Inventory(ctx, queue, o)
-		return err
-	})
-	return inv, err
-}
-
 // unavailable reports whether a request may succeed once a leader or a connection is back.
 func unavailable(err error) bool {
 	return needsReason(err) || errors.Is(err, os.ErrDeadlineExceeded) ||
-		hasCode(err, wire.LedElsewhere, wire.LeaderChanged, wire.ForwardBroken, wire.Stopping, wire.ConnectionLost)
+		hasCode(err, wire.LedElsewhere, wire.LeaderChanged, wire.ForwardBroken, wire.Stopping, wire.ConnectionLost,
+			wire.Uncommitted, wire.Overloaded)
 }
 
 // hasCode reports whether err is a *wire.Error with one of the codes.

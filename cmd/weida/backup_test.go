@@ -143,7 +143,7 @@ func (c *testCluster) backUp(meanwhile func() error) (*hookedFile, reportLine) {
 	succeed(c.t, err)
 	c.t.Cleanup(func() { succeed(c.t, f.Close()) })
 	file := &hookedFile{File: f, hook: sync.OnceValue(meanwhile)}
-	b := &backupCommand{client: c.client, timeout: hangTimeout, bar: &bar{}}
+	b := &backupCommand{api: c.api, client: c.client, timeout: hangTimeout, bar: &bar{}}
 	b.writer, err = backup.NewWriter(file, backup.Header{ID: "test"})
 	succeed(c.t, err)
 	line, err := b.queue(c.t.Context(), c.queue())
@@ -173,6 +173,29 @@ func TestBackupOfAVanishingQueue(t *testing.T) {
 			test.queues > 0 && contents.Queues[0].Messages > 0 {
 			t.Errorf("got %+v and %d queues; want %s and %d empty ones", line, len(contents.Queues), test.result, test.queues)
 		}
+	}
+}
+
+// A draining queue still has messages, whatever a node says whose replica has closed.
+func TestBackupAsksTheRegistryAboutADeletion(t *testing.T) {
+	t.Parallel()
+	ctx, c := t.Context(), startTestCluster(t, "1")
+	uid := c.queue().Metadata.UID
+	_, err := c.client.Publish(ctx, "demo", []byte("kept"))
+	succeed(t, err)
+	_, err = c.api.remove(ctx, queueKind, "demo", new(time.Hour), nil, false)
+	succeed(t, err)
+	q := &queueCopy{backupCommand: &backupCommand{api: c.api}, uid: uid, retry: retrier{timeout: hangTimeout}}
+	replies := []error{
+		&wire.Error{Code: wire.QueueDeleted}, &wire.Error{Code: wire.UnknownQueue}, &wire.Error{Code: wire.Uncommitted},
+		nil,
+	}
+	succeed(t, q.read(ctx, func() (err error) {
+		err, replies = replies[0], replies[1:]
+		return err
+	}))
+	if len(replies) > 0 {
+		t.Errorf("the request was not repeated for %v", replies)
 	}
 }
 

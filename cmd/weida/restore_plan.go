@@ -248,10 +248,13 @@ func (p *restorePlanner) checkMessages(ctx context.Context, s *restoreStep) erro
 }
 
 // progress reads from the queue how many messages earlier runs have stored, and sets s.stored.
-func (r *restoreCommand) progress(ctx context.Context, s *restoreStep) (client.Inventory, error) {
+func (r *restoreCommand) progress(ctx context.Context, s *restoreStep) (inv client.Inventory, err error) {
 	retry := retrier{timeout: r.timeout}
-	inv, err := retry.inventory(ctx, r.client, s.queue.Name, client.InventoryOptions{
-		UID: s.existing.Metadata.UID, Producer: r.producer,
+	err = retry.do(ctx, func() (err error) {
+		inv, err = r.client.Inventory(ctx, s.queue.Name, client.InventoryOptions{
+			UID: s.existing.Metadata.UID, Producer: r.producer,
+		})
+		return err
 	})
 	switch {
 	case err != nil:
