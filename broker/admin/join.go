@@ -85,7 +85,7 @@ func (c *Cluster) replacing(m control.Mutation, force bool) error {
 	}
 	var needy []string
 	for i := range c.Registry.Queues {
-		if q := &c.Registry.Queues[i]; c.needsVoter(q, n) {
+		if q := &c.Registry.Queues[i]; c.needsNode(q, n) {
 			needy = append(needy, q.Metadata.Name)
 		}
 	}
@@ -97,9 +97,17 @@ func (c *Cluster) replacing(m control.Mutation, force bool) error {
 	return nil
 }
 
-// needsVoter reports whether a queue that may hold messages has a voter on the node, and no majority elsewhere.
-func (c *Cluster) needsVoter(q *control.Queue, n *control.Node) bool {
-	voters := slices.DeleteFunc(slices.Clone(q.Status.Placement), func(r control.Replica) bool { return r.Learner })
+// needsNode reports whether a queue that may hold messages has no majority without the node. While the queue switches
+// its voters, either set may be the one in force.
+func (c *Cluster) needsNode(q *control.Queue, n *control.Node) bool {
+	st := &q.Status
+	return st.ObservedGeneration > 0 && !st.Destroying &&
+		(c.needsVoter(st.Placement, n) || c.needsVoter(control.Members(st.Step, st.Placement), n))
+}
+
+// needsVoter reports whether a placement has a voter on the node, and no majority that answers elsewhere.
+func (c *Cluster) needsVoter(rows []control.Replica, n *control.Node) bool {
+	voters := slices.DeleteFunc(slices.Clone(rows), func(r control.Replica) bool { return r.Learner })
 	here, elsewhere := false, 0
 	for _, r := range voters {
 		at := c.nodeNamed(r.Node)
@@ -111,5 +119,5 @@ func (c *Cluster) needsVoter(q *control.Queue, n *control.Node) bool {
 			elsewhere++
 		}
 	}
-	return here && elsewhere <= len(voters)/2 && q.Status.ObservedGeneration > 0 && q.Metadata.DeletionTimestamp == 0
+	return here && elsewhere <= len(voters)/2
 }

@@ -48,6 +48,12 @@ func (s *State) replaceNode(m *Mutation, o object) Result {
 	case same != nil:
 		return refuse(Exists, "the key %s belongs to node %q; each node needs its own key", m.Node.Fingerprint,
 			same.Metadata.Name)
+	case s.clients.withKey(m.Node.Fingerprint) != nil:
+		return refuse(Exists, "the key %s belongs to client %q; each node needs its own key", m.Node.Fingerprint,
+			s.clients.withKey(m.Node.Fingerprint).Metadata.Name)
+	case hasReplicaOf(s, m.Node.Fingerprint):
+		return refuse(Exists, "the key %s belongs to a node that was replaced, and would bring its replicas back into use; "+
+			"make a new key", m.Node.Fingerprint)
 	case s.controlNeeds(n):
 		return refuse(Unsafe, "the control group has no majority without it; wait until an earlier replacement has joined")
 	}
@@ -57,6 +63,13 @@ func (s *State) replaceNode(m *Mutation, o object) Result {
 	s.retired.forgetNode(n.Number(), "")
 	s.bumpVersion(o)
 	return o.result(true, nil)
+}
+
+// hasReplicaOf reports whether the control group or a queue has a replica that was placed on the key.
+func hasReplicaOf(s *State, key string) bool {
+	placed := func(r Replica) bool { return r.Node == key }
+	return slices.ContainsFunc(s.cluster.Replicas, placed) ||
+		slices.ContainsFunc(s.queuesByUID(), func(q *Queue) bool { return slices.ContainsFunc(q.Status.Placement, placed) })
 }
 
 // controlNeeds reports whether the control group's usable voters on other nodes are no majority, now or after the

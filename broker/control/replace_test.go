@@ -2,6 +2,7 @@ package control
 
 import (
 	"bytes"
+	"strings"
 	"testing"
 )
 
@@ -40,6 +41,9 @@ func TestReplaceNode(t *testing.T) {
 	apply(Command{Raise: &Raise{To: OperationsVersion}}, "")
 	apply(replace("n3", "k1"), Exists)
 	apply(replace("n9", "new"), NotFound)
+	client := &ClientSpec{Fingerprint: "sha256:" + strings.Repeat("a", 64), Role: "admin"}
+	apply(Command{Mutation: &Mutation{Verb: Create, Kind: KindClient, Name: "app", Client: client, At: 1}}, "")
+	apply(replace("n3", client.Fingerprint), Exists)
 	n := apply(replace("n3", "new"), "").Node
 	if n.Number() != 3 || n.Spec.Address != "c:1" || n.Status.State != NodeJoining || n.Status.Disk != "" {
 		t.Errorf("after the replacement: %+v", n)
@@ -48,6 +52,7 @@ func TestReplaceNode(t *testing.T) {
 		t.Error("the same request changed the node again")
 	}
 	apply(replace("n2", "other"), Unsafe)
+	apply(replace("n3", "k3"), Exists) // its disk may have been rolled back
 	apply(register("k3", "disk-k3"), NotFound)
 	apply(register("new", "disk-k3"), "")
 	if s.nodes.usable(&s.cluster.Replicas[2]) {
