@@ -133,10 +133,7 @@ func (n *Node) listen() (_ *endpoint.Listener, err error) {
 		Addr: n.c.Listen, Identity: n.c.Identity, Nodes: true, Channels: true,
 		Trust:       n.c.Trust.With(map[endpoint.Fingerprint]endpoint.Role{n.inner.Fingerprint(): endpoint.RoleClient}),
 		Connections: session.ConnectionsMax, OnRefused: n.clients.HandshakeRefused, WindowBudget: windowBudget,
-		Clients: func(ctx context.Context, key endpoint.Fingerprint) bool {
-			p, ok := n.access.Resolve(ctx, key)
-			return ok && p.Name != ""
-		},
+		Clients: n.access.Admits,
 	}
 	if peers := n.cluster.Peers; peers != nil {
 		o.Peers = peers.Links().Peers()

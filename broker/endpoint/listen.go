@@ -31,8 +31,9 @@ type ListenOptions struct {
 	Identity *Identity // required
 	Trust    *Trust    // clients and admins connect
 	// Clients, if not nil, reports whether a key that is not in Trust may connect as a client. It is called during the
-	// handshake, and may wait for less than HandshakeIdle. Such a connection has RoleClient.
-	Clients func(context.Context, Fingerprint) bool
+	// handshake, and may wait for less than HandshakeIdle. Such a connection has RoleClient. An error means that the
+	// node cannot tell yet: the handshake then fails in a way that clients retry.
+	Clients func(context.Context, Fingerprint) (bool, error)
 	// Nodes lets keys that are trusted as nodes connect like clients: they forward the streams of their clients. Keys
 	// that Peers knows may always do so.
 	Nodes bool
@@ -154,6 +155,10 @@ func Listen(o ListenOptions) (*Listener, error) {
 	return &Listener{o: o, socket: socket, transport: t, listener: l}, nil
 }
 
+// errUndecided is the TLS alert internal_error. QUIC sends the first alert that a handshake's error wraps. That would
+// otherwise be bad_certificate, which a client takes as final.
+const errUndecided = tls.AlertError(80)
+
 // serverTLS makes a configuration for each handshake, so that a refusal can say where it came from.
 func serverTLS(o ListenOptions) *tls.Config {
 	client := verify(o.Trust, func(r Role) bool { return r == RoleClient || r == RoleAdmin }, "client")
@@ -163,9 +168,14 @@ func serverTLS(o ListenOptions) *tls.Config {
 			return o.Peers.verify(s)
 		case len(s.PeerCertificates) > 0 && o.forwards(fingerprintOf(s.PeerCertificates[0])):
 			return nil
-		case len(s.PeerCertificates) > 0 && o.asksClients(fingerprintOf(s.PeerCertificates[0])) &&
-			o.Clients(ctx, fingerprintOf(s.PeerCertificates[0])):
-			return nil
+		case len(s.PeerCertificates) > 0 && o.asksClients(fingerprintOf(s.PeerCertificates[0])):
+			ok, err := o.Clients(ctx, fingerprintOf(s.PeerCertificates[0]))
+			if err != nil {
+				return fmt.Errorf("%w: %w", errUndecided, err)
+			}
+			if ok {
+				return nil
+			}
 		}
 		return client(s)
 	}
@@ -187,7 +197,9 @@ func serverTLS(o ListenOptions) *tls.Config {
 		c.VerifyConnection = func(s tls.ConnectionState) error {
 			err := check(hello.Context(), s)
 			if err != nil {
-				o.OnRefused(&RefusedError{from, err})
+				if !errors.Is(err, errUndecided) {
+					o.OnRefused(&RefusedError{from, err})
+				}
 				return err
 			}
 			cancelPenalty()

@@ -2,6 +2,7 @@ package access_test
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -113,4 +114,23 @@ func TestOwnerIsStable(t *testing.T) {
 	if got := access.OwnerOf("app").String(); got != want {
 		t.Error(got)
 	}
+}
+
+func TestNoKeyIsRefusedBeforeTheClientsAreLoaded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		key, other := endpoint.Fingerprint{1}, endpoint.Fingerprint{2}
+		r := &laggingRegistry{committed: []control.Command{{Raise: &control.Raise{To: control.OperationsVersion}}}}
+		r.commit(control.Apply, key)
+		table := access.NewTable(nil)
+		follower := access.NewFollower(table, r, r.catchUp)
+		if ok, err := table.Admits(t.Context(), key); ok || !errors.Is(err, access.ErrStarting) {
+			t.Errorf("before the start: %v, %v", ok, err)
+		}
+		go follower.Run(t.Context())
+		for _, k := range []endpoint.Fingerprint{key, other} {
+			if ok, err := table.Admits(t.Context(), k); ok != (k == key) || err != nil {
+				t.Errorf("key %v: %v, %v", k, ok, err)
+			}
+		}
+	})
 }

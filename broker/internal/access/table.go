@@ -2,6 +2,7 @@ package access
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 
 	"weida/broker/endpoint"
@@ -54,6 +55,26 @@ func (t *Table) Resolve(ctx context.Context, key endpoint.Fingerprint) (Principa
 	}
 	t.Refresh(ctx)
 	return t.Lookup(key)
+}
+
+// ErrStarting says that a table does not have the Client resources yet.
+var ErrStarting = errors.New("the node is starting, and has not loaded its clients")
+
+// Admits reports whether a key belongs to a Client resource, for a handshake. A node's port may open long before its
+// control log is replayed. Admits then returns ErrStarting, so that no client concludes that it was revoked.
+func (t *Table) Admits(ctx context.Context, key endpoint.Fingerprint) (bool, error) {
+	if p, ok := t.Resolve(ctx, key); ok {
+		return p.Name != "", nil
+	}
+	if t.follower != nil {
+		select {
+		case <-t.follower.started:
+		default:
+			return false, ErrStarting
+		}
+	}
+	p, _ := t.Lookup(key) // the clients may have been loaded since Resolve
+	return p.Name != "", nil
 }
 
 // Refresh waits until the table has every change that was committed before the call. If the control leader does not
