@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/quic-go/quic-go"
 
@@ -150,7 +151,7 @@ func (r *clusterRig) dialQUIC(node int, key, protocol string) *quic.Conn {
 		conf.Certificates = []tls.Certificate{cert}
 	}
 	for {
-		conn, err := quic.DialAddr(r.ctx, r.configs[node].Listen, conf, nil)
+		conn, err := quic.DialAddr(r.ctx, r.configs[node].Listen, conf, &quic.Config{KeepAlivePeriod: time.Second})
 		if err == nil {
 			r.t.Cleanup(func() { _ = conn.CloseWithError(0, "") })
 			return conn

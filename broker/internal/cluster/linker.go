@@ -39,10 +39,11 @@ func (k *linker) relink() {
 	k.relinking.Lock()
 	defer k.relinking.Unlock()
 	list := k.membership.current()
-	k.peers.Members.Set(list.Version, clientAddresses(list.Nodes))
 	if err := k.peers.setNodes(list.Nodes); err != nil {
 		k.failed(err)
 	}
+	// This wakes the sessions, which read the routes that setNodes has stored.
+	k.peers.Members.Set(list.Version, clientAddresses(list.Nodes))
 }
 
 // learn asks each linked node for a later list of members.

@@ -105,6 +105,9 @@ func (s *session) forwarded(ctx context.Context, f *wire.Forwarded) (*session, *
 	if s.role != endpoint.RoleNode {
 		return nil, &wire.Error{Code: wire.NotAllowed, Detail: "Only nodes forward; this key is a client's"}
 	}
+	if !s.fromNode() {
+		return nil, noMember()
+	}
 	key := endpoint.Fingerprint(f.Client)
 	p, ok := s.server.o.Access.Resolve(ctx, key)
 	if !ok || p.Role == endpoint.RoleNode {
@@ -113,6 +116,35 @@ func (s *session) forwarded(ctx context.Context, f *wire.Forwarded) (*session, *
 	as := *s
 	as.caller = caller{key: key, role: p.Role, throttle: s.server.throttle(key)}
 	return &as, nil
+}
+
+// fromNode reports whether the connection's key is still that of a node. The handshake does not settle this: a member
+// can be removed or replaced, and a key that a recovery gave up may connect to be told so.
+func (s *session) fromNode() bool {
+	p, _ := s.server.o.Access.Lookup(s.key)
+	return p.Role == endpoint.RoleNode || s.server.o.Router.Member(s.key)
+}
+
+func noMember() *wire.Error {
+	return &wire.Error{Code: wire.ForwardBroken, Detail: "The node that forwards is not a member of the cluster"}
+}
+
+// guardNodeConnection closes the connection of a node that forwards once it is no member. The caller must call release
+// when the connection has ended.
+func (s *session) guardNodeConnection() (release func()) {
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		for changed := s.server.o.Members.changes(); s.fromNode(); changed = s.server.o.Members.changes() {
+			select {
+			case <-changed:
+			case <-s.conn.Context().Done():
+				return
+			}
+		}
+		why := noMember()
+		s.conn.Refuse(uint64(why.Code), why.Detail)
+	})
+	return watching.Wait
 }
 
 // relay is one forwarded stream.

@@ -29,17 +29,24 @@ func (l *MemberList) Set(version uint64, members []NodeAddress) {
 	l.members, l.version = members, version
 }
 
-// frames returns the encoded list, and a channel that is closed when the members change.
-func (l *MemberList) frames() (b []byte, changed <-chan struct{}) {
+// changes returns a channel that is closed when the members change.
+func (l *MemberList) changes() <-chan struct{} {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.changed == nil {
+		l.changed = make(chan struct{})
+	}
+	return l.changed
+}
+
+// frames returns the encoded list.
+func (l *MemberList) frames() (b []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, m := range l.members {
 		b = wire.Append(b, &wire.Member{Node: m.Fingerprint, Host: m.Host, Port: uint64(m.Port)})
 	}
-	if l.changed == nil {
-		l.changed = make(chan struct{})
-	}
-	return wire.Append(b, &wire.MembersEnd{Version: l.version}), l.changed
+	return wire.Append(b, &wire.MembersEnd{Version: l.version})
 }
 
 // members sends the list of members, and sends it again after each change. Every trusted key may ask, because a
@@ -47,8 +54,8 @@ func (l *MemberList) frames() (b []byte, changed <-chan struct{}) {
 func (s *session) members(ctx context.Context, stream channel.Stream) {
 	defer context.AfterFunc(s.server.work, func() { stream.CancelWrite(0) })()
 	for {
-		b, changed := s.server.o.Members.frames()
-		if err := write(stream, b); err != nil {
+		changed := s.server.o.Members.changes()
+		if err := write(stream, s.server.o.Members.frames()); err != nil {
 			return // the client has left
 		}
 		select {

@@ -164,8 +164,11 @@ func (p *permit) enforce(ctx context.Context, abort func()) {
 // guardConnection closes a client's connection when its key is revoked. Its streams end with their own errors before
 // that. The caller must call release when the connection has ended.
 func (s *session) guardConnection() (release func()) {
+	if s.role == endpoint.RoleNode {
+		return s.guardNodeConnection()
+	}
 	holder, known := s.server.o.Access.Lookup(s.key)
-	if s.role == endpoint.RoleNode || known && holder.Name == "" {
+	if known && holder.Name == "" {
 		return func() {}
 	}
 	holder.Key = s.key // also if the key was revoked just after its handshake
