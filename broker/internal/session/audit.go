@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/time/rate"
 
@@ -12,13 +13,16 @@ import (
 )
 
 // The audit log of the messaging port has the fields of the admin API's. It records purges, deletions of subscriptions
-// and producer ids, and streams that lack a permission.
+// and producer ids, backups, restores, and streams that lack a permission.
 
 // limitedPerSecond and limitedBurst limit the lines that any client can cause, so that they cannot displace others.
 const (
 	limitedPerSecond = 5
 	limitedBurst     = 100
 )
+
+// backupAuditInterval is how long one line covers the backup reads of a connection.
+const backupAuditInterval = time.Hour
 
 // auditLimit limits one class of log lines.
 type auditLimit struct {
@@ -63,6 +67,16 @@ func (s *session) auditChange(f wire.Frame, queue string, err *wire.Error, more 
 	default:
 		s.audit(slog.LevelWarn, f, queue, "failed", err, more)
 	}
+}
+
+// auditBackup logs that this node serves a read of a backup or restore. One command makes several reads for each queue
+// on one connection, so only the first is logged.
+func (s *session) auditBackup(f wire.Frame, queue string) {
+	verb := "backup"
+	if open, ok := f.(*wire.OpenInventory); ok && open.Producer != "" { // it asks what an earlier run has stored
+		verb = "restore"
+	}
+	s.backups.Do(func() { s.audit(slog.LevelInfo, f, queue, "begun", nil, []slog.Attr{slog.String("verb", verb)}) })
 }
 
 func (s *session) audit(level slog.Level, f wire.Frame, queue, result string, err *wire.Error, more []slog.Attr) {

@@ -39,6 +39,7 @@ func (s *session) inventory(ctx context.Context, w io.Writer, f wire.OpenInvento
 		s.refuse(w, refused)
 		return
 	}
+	s.auditBackup(&f, f.Queue)
 	var view *queue.View
 	var end wire.Inventory
 	q.Read(func(state *queue.State) {
@@ -67,6 +68,7 @@ func (s *session) export(ctx context.Context, w io.Writer, f wire.OpenExport) {
 		s.refuse(w, refused)
 		return
 	}
+	s.auditBackup(&f, f.Queue)
 	e := exporter{
 		queue: q, whyEnd: s.whyNoWork, piece: make([]byte, wire.InlineMax),
 		out: frameBuffer{to: paced(w, s.server.o.InlineBodies)}, // like a large body, it gives way to small messages

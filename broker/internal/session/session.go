@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
+	"golang.org/x/time/rate"
 
 	"weida/broker/endpoint"
 	"weida/broker/internal/channel"
@@ -22,6 +23,7 @@ type session struct {
 	medium    *mediumMemory
 	upstreams *upstreams
 	channels  *channelStream
+	backups   *rate.Sometimes // limits the audit lines about backups and restores
 	caller
 }
 
