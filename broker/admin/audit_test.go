@@ -51,6 +51,8 @@ func TestAuditLog(t *testing.T) {
 	if got := r.log.take(); !strings.Contains(got, "kind=Connector") || strings.Contains(got, "hidden") {
 		t.Errorf("logged %q", got)
 	}
+	r.do("POST", "/v1/quorum/recover", `{"group":"queue/none","plan":"1-2"}`)
+	logs("who=loopback", "group=queue/none", "plan=1-2", "result=refused")
 	r.after = func(context.Context) error { return errors.New("no answer") }
 	r.want(http.StatusGatewayTimeout, "DELETE", "/v1/queues/a", "")
 	logs("who=loopback", "verb=delete", "result=indeterminate")

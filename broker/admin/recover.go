@@ -84,6 +84,8 @@ func (h *handler) recoverQueue(w http.ResponseWriter, c *call) error {
 	if err := h.body(w, c, &q); err != nil {
 		return err
 	}
+	c.note("group", q.Group)
+	c.note("plan", q.Plan)
 	done, err := h.begin()
 	if err != nil {
 		return err
