@@ -18,6 +18,7 @@ func TestUndecidedKeyIsNotTurnedAway(t *testing.T) {
 	if err := errors.Join(nodeErr, appErr); err != nil {
 		t.Fatal(err)
 	}
+	trust := endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{node.Fingerprint(): endpoint.RoleNode})
 	for _, undecided := range []error{nil, errors.New("starting")} {
 		var reported atomic.Bool
 		l, err := endpoint.Listen(endpoint.ListenOptions{
@@ -29,10 +30,7 @@ func TestUndecidedKeyIsNotTurnedAway(t *testing.T) {
 		}
 		for ended := false; !ended; { // a handshake can time out on a slow machine
 			var conn *endpoint.Conn
-			conn, err = endpoint.Dial(t.Context(), l.Addr().String(), endpoint.DialOptions{
-				Identity: app,
-				Trust:    endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{node.Fingerprint(): endpoint.RoleNode}),
-			})
+			conn, err = endpoint.Dial(t.Context(), l.Addr().String(), endpoint.DialOptions{Identity: app, Trust: trust})
 			if err == nil {
 				_, err = conn.AcceptStream(t.Context())
 				conn.Close()
@@ -41,7 +39,7 @@ func TestUndecidedKeyIsNotTurnedAway(t *testing.T) {
 		}
 		final := undecided == nil
 		if (&endpoint.UnreachableError{Err: err}).TurnedAway() != final || reported.Load() != final {
-			t.Errorf("undecided: %v; the client got %v, and the refusal was reported: %v", undecided, err, reported.Load())
+			t.Errorf("undecided: %v; the client got %v; reported: %v", undecided, err, reported.Load())
 		}
 		if err := l.Close(); err != nil {
 			t.Error(err)

@@ -109,8 +109,9 @@ func (s *Server) accept(conn *endpoint.Conn) {
 	s.counters.connections.Add(1)
 	c := &session{
 		server: s, conn: conn, bodies: new(endpoint.BodyStreams), upstreams: newUpstreams(s.o.Identity, s.o.Router),
-		medium: new(mediumMemory), channels: new(channelStream), backups: &rate.Sometimes{Interval: backupAuditInterval},
-		caller: caller{key: s.o.Principal(conn.Peer()), role: conn.Role(), throttle: key.throttle},
+		medium: new(mediumMemory), channels: new(channelStream),
+		backups: &rate.Sometimes{Interval: backupAuditInterval},
+		caller:  caller{key: s.o.Principal(conn.Peer()), role: conn.Role(), throttle: key.throttle},
 	}
 	s.served.Go(func() {
 		c.serve(s.ctx)
