@@ -146,6 +146,7 @@ func checkPurgeKeepsData(t *testing.T, w *host) {
 func checkRecovery(t *testing.T, w *host) {
 	t.Helper()
 	w.run(t, "for n in 2 3; do ssh root@10.0.0.$n 'systemctl stop weida && rm -r /var/lib/weida'; done")
+	w.run(t, "ssh root@10.0.0.2 '! systemctl start weida && systemctl show weida | grep -x ExecMainStatus=13'")
 	w.run(t, "ssh root@10.0.0.1 systemctl stop weida")
 	w.run(t, "ssh root@10.0.0.1 weida quorum recover --config /etc/weida/node.yaml --yes")
 	w.run(t, "ssh root@10.0.0.1 systemctl start weida")

@@ -235,6 +235,22 @@ func TestDataDirectoryOfAFolder(t *testing.T) {
 	s.absent("d/n1/node.key")
 }
 
+// A seed whose disk is lost or not mounted must not found its cluster again, unless the operator asks for that.
+func TestStartedNodeRefusesAnEmptyDirectory(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.run(0, "", "init --out c n1="+s.address())
+	s.check(s.serve("c/n1", "").stop())
+	s.check(os.Rename(s.path("c/n1/data"), s.path("unmounted")))
+	s.run(statusDisplaced, "holds none of its data", "serve --config c/n1/node.yaml")
+	s.absent("c/n1/data")
+
+	s.run(0, "", "init --out d n1="+s.address())
+	s.check(os.Rename(s.path("c/n1/node.started"), s.path("d/n1/node.started")))
+	s.check(s.serve("c/n1", "").stop()) // without the mark
+	s.check(s.serve("d/n1", "").stop()) // with the mark of another key
+}
+
 const soloOnN3 = `kind: Queue
 metadata: {name: solo}
 spec: {replicas: 1, placement: {nodes: [n3]}}

@@ -79,6 +79,10 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 	if err != nil {
 		return fmt.Errorf("%s: %w; nothing was started", config, err)
 	}
+	mark := startMarkOf(f.keyFile(config))
+	if err := mark.check(data); err != nil {
+		return err
+	}
 	if err := fsync.KeepDescriptors(spareDescriptors); err != nil {
 		return fmt.Errorf("%w; nothing was started; raise the limit of open files (ulimit -n)", err)
 	}
@@ -115,6 +119,9 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 	}
 	if err != nil {
 		return heldBy(data, err)
+	}
+	if err := mark.set(); err != nil {
+		log.Warn("cannot record the start; a later start on an empty data directory is not refused", "err", err)
 	}
 	pid := filepath.Join(data, "pid")
 	if err = os.WriteFile(pid, []byte(strconv.Itoa(os.Getpid())+"\n"), 0o600); err != nil {
