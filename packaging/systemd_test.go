@@ -2,6 +2,7 @@ package packaging_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"io/fs"
 	"os"
@@ -72,8 +73,8 @@ func newControlGroup(t *testing.T) string {
 	if mount == nil || own == nil {
 		t.Skip("systemd needs a mounted cgroup2 file system")
 	}
-	group, err := os.MkdirTemp(filepath.Join(mount[1], own[1]), "weida-test-")
-	must(t, err)
+	group := filepath.Join(mount[1], own[1], "weida-test-"+rand.Text())
+	must(t, os.Mkdir(group, 0o755))
 	t.Cleanup(func() { eventually(t, func() error { return removeGroup(group) }) })
 	return group
 }

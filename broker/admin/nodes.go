@@ -45,7 +45,9 @@ func (h *handler) nodeRoutes() []route {
 			func(w http.ResponseWriter, c *call) error { return h.all(w, c, nodes) }, clusterAdmin,
 		},
 		{
-			"POST", "/v1/nodes", "add a node, which joins when it starts", change, NodeRequest{}, ok(NodeAnswer{}),
+			"POST", "/v1/nodes", "add a node, which joins when it starts", change,
+			NodeRequest{},
+			ok(NodeAnswer{}),
 			h.addNode, clusterAdmin,
 		},
 		{

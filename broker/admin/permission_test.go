@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"io"
 	"log/slog"
 	"net"
@@ -62,7 +63,9 @@ func newAPIRig(t *testing.T, prepare func(*handler)) *apiRig {
 	go func() { ended <- s.Serve(tls.NewListener(l, endpoint.ServerTLS(r.nodeKey))) }()
 	t.Cleanup(func() {
 		r.check(s.Close())
-		<-ended
+		if err := <-ended; !errors.Is(err, http.ErrServerClosed) {
+			t.Error(err)
+		}
 	})
 	r.url = "https://" + l.Addr().String()
 	return r

@@ -6,7 +6,9 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"strconv"
+	"time"
 )
 
 // The range of FreePorts: above the well-known ports, and below the ephemeral ones.
@@ -15,8 +17,26 @@ const (
 	freeHigh = 32_768
 )
 
+// claimTime is how long FreePorts does not return a port again.
+const claimTime = 10 * time.Minute
+
+// claim reserves a port among all callers of FreePorts, in any process, since a caller may not listen on its port yet.
+// The reservation is an abstract socket, which only Linux has. It ends after claimTime or with the process.
+func claim(port int) error {
+	if runtime.GOOS != "linux" {
+		return nil
+	}
+	c, err := net.ListenPacket("unixgram", "@weida-port-"+strconv.Itoa(port))
+	if err != nil {
+		return err
+	}
+	time.AfterFunc(claimTime, func() { _ = c.Close() }) // the socket was never used
+	return nil
+}
+
 // FreePorts finds n different loopback ports that are free for both UDP and TCP. They are not ephemeral ports, so the
-// system does not give one to another program while its node is stopped.
+// system does not give one to another program while its node is stopped. They are even, which leaves the next port for
+// a node's monitor.
 func FreePorts(n int) (ports []int, err error) {
 	var held []io.Closer
 	defer func() {
@@ -25,7 +45,7 @@ func FreePorts(n int) (ports []int, err error) {
 		}
 	}()
 	for tries := 0; len(ports) < n; tries++ {
-		port := freeLow + rand.IntN(freeHigh-freeLow)
+		port := freeLow + 2*rand.IntN((freeHigh-freeLow)/2)
 		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 		udp, uerr := net.ListenPacket("udp", addr)
 		if uerr == nil {
@@ -35,11 +55,14 @@ func FreePorts(n int) (ports []int, err error) {
 		if terr == nil {
 			held = append(held, tcp)
 		}
+		if err = errors.Join(uerr, terr); err == nil {
+			err = claim(port)
+		}
 		switch {
-		case uerr == nil && terr == nil:
+		case err == nil:
 			ports = append(ports, port)
 		case tries > 100*n:
-			return nil, fmt.Errorf("no free ports from %d to %d on 127.0.0.1: %w", freeLow, freeHigh-1, errors.Join(uerr, terr))
+			return nil, fmt.Errorf("no free ports from %d to %d on 127.0.0.1: %w", freeLow, freeHigh-1, err)
 		}
 	}
 	return ports, nil

@@ -3,6 +3,7 @@ package endpoint
 import (
 	"fmt"
 	"net"
+	"runtime"
 	"testing"
 )
 
@@ -24,5 +25,20 @@ func TestFreePorts(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer func() { _ = udp.Close() }() // nothing was sent
+	}
+}
+
+// A port that nobody listens on yet is not returned again. Without claims, 400 ports would repeat about seven times.
+func TestFreePortsDoNotRepeat(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux has abstract sockets")
+	}
+	seen := make(map[int]bool)
+	for range 400 {
+		ports, err := FreePorts(1)
+		if err != nil || seen[ports[0]] || ports[0]%2 != 0 {
+			t.Fatalf("%v, %v after %d ports", ports, err, len(seen))
+		}
+		seen[ports[0]] = true
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -47,10 +46,8 @@ func (s *site) address() string {
 		if err := next.Close(); err != nil {
 			s.t.Fatal(err)
 		}
-		if !slices.ContainsFunc(s.ports, func(p int) bool { return max(p-port, port-p) < 2 }) {
-			s.ports = append(s.ports, port)
-			return fmt.Sprint("127.0.0.1:", port)
-		}
+		s.ports = append(s.ports, port)
+		return fmt.Sprint("127.0.0.1:", port)
 	}
 }
 
