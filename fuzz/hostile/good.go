@@ -133,17 +133,23 @@ func (g *good) delivery(d *client.Delivery) error {
 		err = fmt.Errorf("message %d came twice", k)
 	default:
 		g.delivered[k] = max(took, 1)
-		g.missing--
 	}
+	g.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	defer g.countArrival() // not before the accept, because end closes the consumer after the last arrival
+	return d.Accept(context.Background())
+}
+
+func (g *good) countArrival() {
+	g.mu.Lock()
+	g.missing--
 	g.mu.Unlock()
 	select {
 	case g.arrived <- struct{}{}:
 	default:
 	}
-	if err != nil {
-		return err
-	}
-	return d.Accept(context.Background())
 }
 
 func (g *good) fail(err error) {
