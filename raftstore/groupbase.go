@@ -397,7 +397,10 @@ func (g *groupBase) publish() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	st := &g.status
-	st.Marks, st.First, st.LastTerm = g.marks, g.log.First(), g.log.Written().Term
+	st.Marks, st.First = g.marks, g.log.First()
+	if g.task != closeTask { // its worker changes the log
+		st.LastTerm = g.log.Written().Term
+	}
 	if !g.work.routine() || g.repairs.active() || st.Damage.Open > 0 {
 		st.Damage, st.Damaged = g.repairs.status(g.as.repairContext())
 	}
