@@ -29,6 +29,7 @@ type Links struct {
 
 	near     atomic.Pointer[map[netip.AddrPort]bool] // the members' addresses, which get a node's limits
 	attempts atomic.Uint64                           // dial attempts, over all links
+	fencing  chan struct{}                           // a slot for each handshake with a fenced key
 
 	changing sync.Mutex // held by Set and Close, before mu
 	mu       sync.RWMutex
@@ -49,9 +50,10 @@ const hellosMax = 4
 // New returns a Links without peers. The caller must call Close.
 func New(o Options) *Links {
 	l := &Links{
-		o:     o.withDefaults(),
-		byID:  make(map[raftstore.NodeID]*link),
-		byKey: make(map[endpoint.Fingerprint]*link),
+		o:       o.withDefaults(),
+		byID:    make(map[raftstore.NodeID]*link),
+		byKey:   make(map[endpoint.Fingerprint]*link),
+		fencing: make(chan struct{}, fencingMax),
 	}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.near.Store(&map[netip.AddrPort]bool{})
@@ -180,15 +182,21 @@ func (l *Links) Accept(c *endpoint.Conn) {
 			taken = false
 		}
 	}
-	stops := !l.started || l.closed
+	stops, fenced := !l.started || l.closed, k == nil && slices.Contains(l.o.FencedKeys, c.Peer())
+	if fenced && !stops {
+		select {
+		case l.fencing <- struct{}{}:
+			taken = true
+			l.work.Go(func() { refuse(c, l.whyFenced(c)); <-l.fencing })
+		default:
+		}
+	}
 	l.mu.RUnlock()
 	switch {
 	case taken:
 	case stops:
 		refuse(c, Stopping)
-	case k == nil && slices.Contains(l.o.FencedKeys, c.Peer()):
-		refuse(c, Recovered)
-	case k == nil:
+	case k == nil && !fenced:
 		refuse(c, NotMember)
 	default:
 		refuse(c, Busy)

@@ -61,6 +61,8 @@ type Options struct {
 	// like any stranger, but are told why. A key that is a member's again is not fenced.
 	FencedKeys  []endpoint.Fingerprint
 	FencedDisks [][16]byte
+	// FencedBelow is above the ID of every excluded node. A node that has a fenced key and no lower ID was added again.
+	FencedBelow raftstore.NodeID
 	// Version is the highest cluster version that this node supports, at most 255; 1 if zero.
 	Version uint32
 	// RequiredVersion returns the cluster version that another node must support to be linked; nil links all. It must not

@@ -56,16 +56,16 @@ func newPeers(c *Config, r *registry.Registry, event func(peer.Event), requiredV
 	if err := read(c); err != nil {
 		return nil, err
 	}
-	fencedKeys, fencedDisks, err := fenceOf(c.recovered)
-	if err != nil {
-		return nil, err
-	}
 	id := c.Store.Identity()
-	p.links = peer.New(peer.Options{
+	o := peer.Options{
 		Cluster: p.birth.ClusterID, Node: p.number, Fingerprint: c.Key, Disk: id.Disk, Incarnation: id.Incarnation,
 		Nonce: id.Nonce, Follows: id.Follows, RaftStreams: c.RaftStreams, Serve: p.serve, Event: event,
-		Version: c.MaxVersion, RequiredVersion: requiredVersion, FencedKeys: fencedKeys, FencedDisks: fencedDisks,
-	})
+		Version: c.MaxVersion, RequiredVersion: requiredVersion,
+	}
+	if err := setFence(&o, c.recovered); err != nil {
+		return nil, err
+	}
+	p.links = peer.New(o)
 	if err := p.setNodes(firstNodes(p.named, c.recovered)); err != nil {
 		p.links.Close()
 		return nil, err

@@ -92,20 +92,21 @@ func firstNodes(named []control.Node, r *recovery.Record) []control.Node {
 	return list
 }
 
-// fenceOf returns the keys and disks that the links refuse as excluded. r may be nil.
-func fenceOf(r *recovery.Record) (keys []endpoint.Fingerprint, disks [][16]byte, err error) {
+// setFence sets the keys and disks that the links refuse as excluded. r may be nil.
+func setFence(o *peer.Options, r *recovery.Record) (err error) {
 	if r == nil {
-		return nil, nil, nil
+		return nil
 	}
+	o.FencedBelow = raftstore.NodeID(r.Index) // a node's number is the index of the entry that added it
 	for _, text := range r.Fence.Keys {
 		key, keyErr := endpoint.ParseFingerprint(text)
-		keys, err = append(keys, key), errors.Join(err, keyErr)
+		o.FencedKeys, err = append(o.FencedKeys, key), errors.Join(err, keyErr)
 	}
 	for _, text := range r.Fence.Disks {
 		disk, diskErr := parseID(text)
-		disks, err = append(disks, disk), errors.Join(err, diskErr)
+		o.FencedDisks, err = append(o.FencedDisks, disk), errors.Join(err, diskErr)
 	}
-	return keys, disks, err
+	return err
 }
 
 // FencedError says that the cluster was recovered without this data directory.
