@@ -52,6 +52,28 @@ type candidate struct {
 	RecoverReplica
 	row    *control.Replica
 	halted bool // it is open, but takes no part in its group
+	damage int  // found in its files and not repaired
+}
+
+// compareLogs orders replicas by Raft's rule.
+func compareLogs(x, y candidate) int {
+	return cmp.Or(cmp.Compare(x.Term, y.Term), cmp.Compare(x.Index, y.Index))
+}
+
+// chooseSurvivor returns the replica with the newest log, and of equal ones the least damaged. The log of a halted
+// replica may not open again, so no sound replica is given up for it.
+func chooseSurvivor(survivors []candidate) (candidate, error) {
+	order := func(x, y candidate) int { return cmp.Or(compareLogs(x, y), cmp.Compare(y.damage, x.damage)) }
+	best := slices.MaxFunc(survivors, order)
+	sound := slices.DeleteFunc(slices.Clone(survivors), func(r candidate) bool { return r.halted })
+	if len(sound) == 0 {
+		return best, nil
+	}
+	if next := slices.MaxFunc(sound, order); compareLogs(next, best) == 0 {
+		return next, nil
+	}
+	return best, unsafeRecovery("%s has the newest log, but its replica has halted and may not open again; restart "+
+		"that node and try again, or stop it to give its replica up", best.Node)
 }
 
 // Tail is the end of a replica's log.
@@ -178,11 +200,14 @@ func (c *Cluster) planRecovery(group string) (a RecoverResponse, command control
 	command = control.Recover{UID: q.Metadata.UID, Epoch: q.Status.Epoch}
 	var best candidate
 	if len(survivors) > 0 {
-		best = slices.MaxFunc(survivors, func(x, y candidate) int {
-			return cmp.Or(cmp.Compare(x.Term, y.Term), cmp.Compare(x.Index, y.Index))
-		})
+		if best, err = chooseSurvivor(survivors); err != nil {
+			return a, command, err
+		}
 		command.Number, command.Replica = best.row.Number, best.row.Replica
 		a.Keep, a.Empty, a.Loss = best.Node, false, LossAfter(best.NextOffset, 0)
+		if best.damage > 0 {
+			a.Loss += "; the earlier messages that are damaged on " + best.Node
+		}
 	} else if n := c.hostOfEmptyQueue(); n != nil {
 		command.Number, a.Keep = n.Number(), n.Metadata.Name
 	} else {
@@ -227,6 +252,9 @@ func (c *Cluster) surveyReplica(q *control.Queue, row *control.Replica) (r candi
 		}
 		r.Term, r.Index, r.Messages, r.NextOffset = g.Tail.Term, g.Written, g.Tail.Messages, g.Tail.NextOffset
 		r.halted = g.Trouble != "" && !g.DiskFull && g.Role != RoleOwner
+		if g.Damage != nil {
+			r.damage = g.Damage.Open
+		}
 		if g.Role == RoleLeader && !r.halted {
 			return r, unsafeRecovery("%s leads the queue, so it needs no recovery; if its majority was lost only seconds "+
 				"ago, try again", r.Node)
