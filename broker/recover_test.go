@@ -161,6 +161,7 @@ func TestRecoveryRefusesSurveys(t *testing.T) {
 	for want, b := range map[string][]byte{
 		"cut short":          old[:len(old)/2],
 		"was edited":         bytes.Replace(old, []byte(`"term": `), []byte(`"term": 1`), 1),
+		"damaged or was":     bytes.Replace(old, []byte(`"fenced": {`), []byte(`"fenced": {"keys": ["x"]`), 1),
 		"of format 2":        bytes.Replace(old, []byte(`"format": 1`), []byte(`"format": 2`), 1),
 		"has changed since":  old,
 		"different clusters": survey(other.configs[1]),
@@ -174,4 +175,49 @@ func TestRecoveryRefusesSurveys(t *testing.T) {
 			t.Errorf("want %q: %v", want, err)
 		}
 	}
+}
+
+// planOf plans the recovery from the directories of some nodes.
+func planOf(t *testing.T, configs ...broker.Config) *broker.RecoveryPlan {
+	t.Helper()
+	var r broker.Recovery
+	var err error
+	for _, c := range configs {
+		err = errors.Join(err, r.AddDirectory(c))
+	}
+	plan, _, planErr := r.Plan()
+	if err = errors.Join(err, planErr, r.Close()); err != nil {
+		t.Fatal(err)
+	}
+	return plan
+}
+
+// Directories that lack files are surveyed as they are, and count only for what they hold.
+func TestRecoveryOfIncompleteDirectories(t *testing.T) {
+	t.Parallel()
+	r := survivorOf(t)
+	if plan := planOf(t, r.configs[:2]...); !plan.Majority {
+		t.Errorf("two whole directories are no majority: %+v", plan)
+	}
+	lost, err := filepath.Glob(filepath.Join(r.configs[1].Dir, "groups", "*", "*.seg"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	lock := filepath.Join(r.configs[0].Dir, "LOCK")
+	for _, path := range append(lost, lock) {
+		if err := os.Remove(path); err != nil {
+			t.Fatal(err)
+		}
+	}
+	plan := planOf(t, r.configs[:2]...)
+	if q := plan.Queues[0]; plan.Majority || q.Keep != q.Copies[0].Node || q.Copies[1].Damage == "" {
+		t.Errorf("the second directory counts without its logs: %+v", plan)
+	}
+	if _, err := os.Stat(lock); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("planning has created the lock file: %v", err)
+	}
+	if _, err := recoverAlone(r.configs[0]); err != nil {
+		t.Fatal(err)
+	}
+	r.serves(0, 1, 2, 3, 4)
 }

@@ -14,6 +14,9 @@ import (
 // becomeOwner makes this process the user who owns a node's files, so that the node can read those that it writes.
 func becomeOwner(data string) error {
 	info, err := os.Stat(filepath.Join(data, "incarnation"))
+	if errors.Is(err, fs.ErrNotExist) { // the store restores it from its spare
+		info, err = os.Stat(filepath.Join(data, "spare"))
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // the survey says what is missing
 	} else if err != nil {

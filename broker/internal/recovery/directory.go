@@ -35,17 +35,31 @@ func Open(dir datadir.Dir, name string, id *endpoint.Identity) (*Directory, erro
 	if _, err := wal.InspectStore(dir.FS, dir.Path); errors.Is(err, fs.ErrNotExist) || errors.Is(err, wal.ErrNotStore) {
 		return nil, fmt.Errorf("%s holds no data of a node; name only the nodes that still have their data", dir.Path)
 	}
-	lock, err := dir.FS.Lock(filepath.Join(dir.Path, "LOCK"))
-	if errors.Is(err, fsync.ErrLocked) {
-		return nil, fmt.Errorf("%s: %w; stop the node first", dir.Path, wal.ErrInUse)
-	} else if err != nil {
-		return nil, err
+	d := &Directory{Dir: dir}
+	// A copy may lack the lock file. A dry run must not create it, because the node may not be able to open root's file.
+	if d.hasLockFile() {
+		if err := d.takeLock(); err != nil {
+			return nil, err
+		}
 	}
-	d := &Directory{Dir: dir, lock: lock}
 	if err := d.read(name, id); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil
+}
+
+func (d *Directory) lockFile() string { return filepath.Join(d.Dir.Path, "LOCK") }
+
+func (d *Directory) hasLockFile() bool {
+	_, err := fsync.Mode(d.lockFile())
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+func (d *Directory) takeLock() (err error) {
+	if d.lock, err = d.Dir.FS.Lock(d.lockFile()); errors.Is(err, fsync.ErrLocked) {
+		return fmt.Errorf("%s: %w; stop the node first", d.Dir.Path, wal.ErrInUse)
+	}
+	return err
 }
 
 func (d *Directory) read(name string, id *endpoint.Identity) error {
@@ -85,6 +99,14 @@ func (d *Directory) Follows(p *Plan) bool { return d.record != nil && d.record.P
 // Begin stores the plan in the directory, unless it is there, and releases the lock. It reports whether Record.Apply is
 // still to be called.
 func (d *Directory) Begin(r *Record) (pending bool, err error) {
+	if d.lock == nil {
+		if d.hasLockFile() {
+			return false, errors.New("its node was started after the survey")
+		}
+		if err := d.takeLock(); err != nil {
+			return false, err
+		}
+	}
 	if !d.Follows(&r.Plan) {
 		own := *r
 		own.Own = d.Survey

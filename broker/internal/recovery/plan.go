@@ -19,7 +19,7 @@ type Plan struct {
 	ID        string   `json:"id"` // the same on every host that has the same surveys
 	Survivors []Member `json:"survivors"`
 	Lost      []Member `json:"lost"`
-	// Majority says that the survivors are a majority of the control group's voters.
+	// Majority says that the survivors with a readable control log are a majority of the control group's voters.
 	Majority bool    `json:"majority"`
 	Control  Group   `json:"control"`
 	Queues   []Group `json:"queues"`
@@ -155,7 +155,9 @@ func (p *planner) listMembers() error {
 	}
 	c := p.state.Cluster()
 	p.plan.Majority = control.HasMajority(c.Step, c.Replicas, func(r *control.Replica) bool {
-		return p.plan.Survivor(r.Node) != nil && r.Lost == ""
+		return r.Lost == "" && slices.ContainsFunc(p.surveys, func(s *Survey) bool {
+			return s.Key == r.Node && s.Registry != nil
+		})
 	})
 	return nil
 }

@@ -59,6 +59,9 @@ func CheckStopped(ctx context.Context, p *Plan, local []*Directory, seeds []cont
 		}
 	}
 	switch list := strings.Join(names, ", "); {
+	case up > voters/2 && !lost:
+		return fmt.Errorf("a majority of the control group is running (%s); if those nodes were recovered by the plan %s, "+
+			"stop them and run this command again; otherwise the cluster needs no recovery", list, p.ID)
 	case up > voters/2:
 		return fmt.Errorf("a majority of the control group is running (%s), so the cluster needs no recovery; replace a "+
 			"lost node with `weida node replace`, and recover a single queue with `weida quorum recover QUEUE`", list)

@@ -47,12 +47,15 @@ func ReadRecord(dir datadir.Dir) (*Record, error) {
 	}
 	path, r := filepath.Join(dir.Path, RecordFile), new(Record)
 	data, ok := datadir.Unseal(sealed)
+	if ok {
+		err = json.Unmarshal(data, r) // it sets Format even if another field has changed its type
+	}
 	switch {
-	case !ok || json.Unmarshal(data, r) != nil:
-		return nil, fmt.Errorf("%s: %w", path, ErrDamagedRecord)
-	case r.Format != recordFormat:
+	case r.Format > recordFormat:
 		return nil, fmt.Errorf("%s has format %d, and this build reads format %d; upgrade weida", path, r.Format,
 			recordFormat)
+	case err != nil || r.Format != recordFormat:
+		return nil, fmt.Errorf("%s: %w", path, ErrDamagedRecord)
 	}
 	return r, nil
 }

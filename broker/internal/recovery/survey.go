@@ -20,6 +20,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 
 	"weida/broker/control"
@@ -67,7 +68,7 @@ type Fence struct {
 
 // Digest identifies what a plan takes from the survey. A start and a stop that store no entry leave it unchanged.
 func (s *Survey) Digest() string {
-	b := fmt.Appendf(nil, "%s %s %x\n", s.Key, s.Disk, sha256.Sum256(s.Registry))
+	b := fmt.Appendf(nil, "%s %s %x %q %q\n", s.Key, s.Disk, sha256.Sum256(s.Registry), s.Fenced.Keys, s.Fenced.Disks)
 	for _, l := range s.Logs {
 		b = fmt.Appendf(b, "%d %d %d %d %t\n", l.Group, l.Term, l.Index, l.Discarded, l.Damage == "")
 	}
@@ -123,7 +124,7 @@ func takeSurvey(dir datadir.Dir, in *wal.Inspection, id *endpoint.Identity) (*Su
 		l := Log{Group: uint64(g)}
 		err := in.ViewLog(dir.FS, g, o, func(log *wal.Log) error { return s.read(log, &l) })
 		var corrupt *segment.CorruptError
-		if errors.As(err, &corrupt) || fsync.DeviceFailed(err) {
+		if errors.As(err, &corrupt) || errors.Is(err, fs.ErrNotExist) || fsync.DeviceFailed(err) {
 			l = Log{Group: uint64(g), Damage: err.Error()}
 		} else if err != nil {
 			return nil, errors.Join(err, flusher.Close())
