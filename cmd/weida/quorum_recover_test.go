@@ -270,14 +270,23 @@ func TestRecoverCopies(t *testing.T) {
 	d.run(statusUsage, "exists", "quorum recover --config c/n1/node.yaml --save-survey n2.survey")
 	d.run(statusRefused, "add --copies", command("n1"))
 	ids := make(map[string]bool)
-	for _, name := range []string{"n1", "n2", "n3"} {
+	recoverCopy := func(name string) {
 		var plan broker.RecoveryPlan
 		d.check(json.Unmarshal([]byte(d.run(0, "", command(name)+" --copies -o json")), &plan))
 		if ids[plan.ID] = true; len(ids) != 1 || plan.Control.Keep != "n3" || len(plan.Lost) != 0 {
 			t.Fatalf("%s has the plan %+v; the plans are %v", name, plan, ids)
 		}
 	}
+	recoverCopy("n2")
+	recoverCopy("n3")
 	d.run(statusRefused, "was recovered by the plan", "quorum recover --yes --config c/n3/node.yaml")
+
+	// n1 has the only copy of a queue, and comes late.
+	d.start("n3", "n2")
+	d.run(statusRefused, "stop them and run this command again", command("n1")+" --copies")
+	d.check(d.nodes["n2"].stop())
+	d.check(d.nodes["n3"].stop())
+	recoverCopy("n1")
 
 	d.start("n3")
 	d.start("n1", "n2")
