@@ -2,9 +2,11 @@ package broker_test
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +15,7 @@ import (
 	"time"
 
 	"weida/broker"
+	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
@@ -220,4 +223,97 @@ func TestRecoveryOfIncompleteDirectories(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.serves(0, 1, 2, 3, 4)
+}
+
+// A queue is recovered in a running cluster, and its node then starts with a registry from before the recovery. The
+// queue serves again once the registry has caught up, whether its log was an owner's by then or a new replica's.
+func TestRecoveryWithStaleRegistry(t *testing.T) {
+	t.Parallel()
+	t.Run("owner", func(t *testing.T) { testStaleRegistry(t, false) })
+	t.Run("growing", func(t *testing.T) { testStaleRegistry(t, true) })
+}
+
+func testStaleRegistry(t *testing.T, grows bool) {
+	t.Parallel()
+	r := newClusterWith(t, 5, func(c *broker.Config) { c.Admin = "127.0.0.1:0" })
+	r.awaitNewestVersion()
+	pins := control.PlacementSpec{Nodes: []string{"n1", "n4", "n5"}}
+	r.make("q", control.QueueSpec{Replicas: 3, Placement: pins})
+	r.placed("q", func(rows []control.Replica) bool {
+		q := r.nodes[0].Registry().Queues
+		return len(q) == 1 && !slices.ContainsFunc(q[0].Status.Placement, func(p control.Replica) bool { return !p.Made })
+	})
+	c := r.client()
+	p, err := c.Producer(r.ctx, "q", client.ProducerOptions{ID: "p", Want: wire.Replicated(3, wire.Flushed)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.publish(p, 0, 3)
+	c.Close()
+	for _, i := range []int{3, 4, 0} {
+		r.stop(i)
+	}
+	controlLog, stale := filepath.Join(r.configs[0].Dir, "groups", "1"), filepath.Join(r.dir, "stale")
+	r.copyDir(controlLog, stale)
+	r.start(0)
+
+	post := func(query string, q admin.RecoverRequest) (status int, a admin.RecoverResponse) {
+		body, err := json.Marshal(q)
+		if err != nil {
+			t.Fatal(err)
+		}
+		url := fmt.Sprintf("http://%v/v1/quorum/recover%s", r.nodes[1].AdminAddr(), query)
+		req, err := http.NewRequestWithContext(r.ctx, http.MethodPost, url, bytes.NewReader(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Header = http.Header{"Content-Type": {"application/json"}, "X-Weida": {"1"}}
+		res, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(json.NewDecoder(res.Body).Decode(&a), res.Body.Close()); err != nil {
+			t.Fatal(err)
+		}
+		return res.StatusCode, a
+	}
+	var plan admin.RecoverResponse
+	r.until("the dry run names the survivor", func() bool {
+		_, plan = post("?dryRun=1", admin.RecoverRequest{Group: "queue/q"})
+		return plan.Keep == "n1"
+	})
+	wantStep := control.Adding
+	if !grows {
+		wantStep = control.Steady
+		r.change(control.Mutation{Verb: control.Apply, Kind: control.KindQueue, Name: "q", Queue: &control.QueueSpec{
+			Replicas: 1, Placement: control.PlacementSpec{Nodes: []string{"n1"}},
+		}})
+		r.until("the queue begins to shrink", func() bool { return r.nodes[1].Registry().Queues[0].Status.Step != wantStep })
+		_, plan = post("?dryRun=1", admin.RecoverRequest{Group: "queue/q"})
+	}
+	for _, try := range []struct {
+		plan string
+		want int
+	}{{"", http.StatusBadRequest}, {"another", http.StatusConflict}, {plan.Plan, http.StatusOK}} {
+		if got, _ := post("", admin.RecoverRequest{Group: "queue/q", Plan: try.plan}); got != try.want {
+			t.Fatalf("the plan %q: status %d, want %d", try.plan, got, try.want)
+		}
+	}
+	r.until("the node has taken the log over", func() bool {
+		st := r.nodes[1].Registry().Queues[0].Status
+		return st.Step == wantStep && (grows || len(st.Placement) == 1)
+	})
+	for i := range r.nodes {
+		r.stop(i)
+	}
+	// This stands for a power cut after which the node does not know that its last entries were committed.
+	if err := errors.Join(os.RemoveAll(controlLog), os.Rename(stale, controlLog)); err != nil {
+		t.Fatal(err)
+	}
+	for i := range 3 {
+		r.start(i)
+	}
+	if got := r.consume(r.client(), "q", 3); !slices.Equal(got, []string{"message 0", "message 1", "message 2"}) {
+		t.Errorf("the queue holds %q", got)
+	}
 }

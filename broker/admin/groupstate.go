@@ -452,7 +452,8 @@ func (c *Cluster) leaderless(v *view, s *GroupState) {
 			return
 		}
 	}
-	s.Health, s.Why, s.Remedy = Unavailable, "no node leads it", "bring back the nodes of its voters"
+	s.Health, s.Why, s.Remedy = Unavailable, "no node leads it",
+		"bring back the nodes of its voters; if their disks are lost, see `weida quorum recover --help`"
 	if there, of := c.present(v); of > 0 {
 		s.Why += fmt.Sprintf(": %d of %d voters answer, a majority is %d", there, of, of/2+1)
 		if there > of/2 {

@@ -119,11 +119,12 @@ func (t *nodeTable) dataLoss(st *Status) *Condition {
 	p := &st.Placement[i]
 	if len(st.Placement) == 1 {
 		return &Condition{CondPlacement, "OwnerAbsent", fmt.Sprintf("its messages are on disk %q of node %q, which is "+
-			"missing; nothing was created or changed; bring that disk back, or delete the queue", p.Disk, p.Node)}
+			"missing; nothing was created or changed; bring that disk back, run `weida quorum recover` to start it "+
+			"empty, or delete the queue", p.Disk, p.Node)}
 	}
 	return &Condition{CondPlacement, "MajorityLost", fmt.Sprintf("most of its replicas are lost, including the one on "+
-		"disk %q of node %q; nothing was created or changed; bring one of those disks back, or delete the queue", p.Disk,
-		p.Node)}
+		"disk %q of node %q; nothing was created or changed; bring one of those disks back, run `weida quorum recover`, "+
+		"or delete the queue", p.Disk, p.Node)}
 }
 
 // relocate returns the placement that results from a decision in the log entry at index. Learners that are no longer

@@ -164,6 +164,7 @@ func (d *disaster) documented() (commands []string) {
 
 // Two of three disks are destroyed, and the commands of the operations page bring back three healthy nodes.
 func TestRecoverTwoLostDisks(t *testing.T) {
+	skipUnlessRecovery(t)
 	t.Parallel()
 	d := newDisaster(t, 3)
 	steps := d.documented()

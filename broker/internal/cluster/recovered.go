@@ -158,3 +158,10 @@ func ownerRecovery(dir datadir.Dir, k *control.Queue, row *control.Replica, next
 		},
 	}
 }
+
+// aloneIn reports whether a replica is the only voter of its queue, before or after the current step.
+func aloneIn(k *control.Queue, row *control.Replica) bool {
+	other := func(r control.Replica) bool { return !r.Learner && r.Replica != row.Replica }
+	rows := k.Status.Placement
+	return !slices.ContainsFunc(rows, other) || !slices.ContainsFunc(control.Members(k.Status.Step, rows), other)
+}

@@ -142,6 +142,11 @@ func (r *Replicas) openRaft(q *engine.Queue, k *control.Queue, row *control.Repl
 		return raftstore.ErrNoSuchGroup
 	}
 	o := raftstore.ReplicaOptions{Self: id, Genesis: engine.GenesisOf(k, row)}
+	if row.Made && !aloneIn(k, row) {
+		// An owner's log here comes from a recovery that this registry has yet to learn of. It must not become the log of
+		// the replica that the recovery gave up.
+		o.Genesis = nil
+	}
 	if !row.Made {
 		o.Stored = func() error { return r.begun.add(q.ID(), id, r.registered) }
 	}
