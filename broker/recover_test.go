@@ -310,9 +310,12 @@ func testStaleRegistry(t *testing.T, grows bool) {
 	if err := errors.Join(os.RemoveAll(controlLog), os.Rename(stale, controlLog)); err != nil {
 		t.Fatal(err)
 	}
-	for i := range 3 {
-		r.start(i)
+	r.start(0)
+	if groups := r.nodes[0].Local().Groups; !grows && len(groups) != 1 {
+		t.Errorf("the owner's log is open as the replica that was given up: %+v", groups)
 	}
+	r.start(1)
+	r.start(2)
 	if got := r.consume(r.client(), "q", 3); !slices.Equal(got, []string{"message 0", "message 1", "message 2"}) {
 		t.Errorf("the queue holds %q", got)
 	}
