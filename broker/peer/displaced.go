@@ -45,13 +45,14 @@ func (e *DisplacedError) Error() string {
 		if e.By == 0 {
 			who = "the registry"
 		}
-		what = fmt.Sprintf("%s knows incarnation %d of this node, which is not in the history of this process "+
-			"(incarnation %d)", who, e.Known, e.Incarnation)
+		what = fmt.Sprintf("%s knows a start of this node (incarnation %d) that is not recorded here",
+			who, e.Known)
 	}
 	return "peer: " + what + ": this data directory is a copy. It lacks what the node acknowledged and voted for " +
 		"after the copy was made, so this process does not vote or count towards evidence. The other nodes' data is " +
 		"unaffected. Stop this process and run the node on its original directory. If that is lost, run " +
-		"`weida node replace`. `weida log dump` lists the records in this directory"
+		"`weida node replace`, which needs a running majority. If most nodes have only copies, stop all nodes and run " +
+		"`weida quorum recover --copies` with their node files. `weida log dump` lists the records in this directory"
 }
 
 // displaces reports whether the peer refused this process because it knows another process as this node.
