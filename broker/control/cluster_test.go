@@ -502,3 +502,37 @@ func TestBlockedDrainNamesItsCause(t *testing.T) {
 		}
 	}
 }
+
+// A placement condition goes with the change that ends it, even while a new replica lags.
+func TestPlacementConditionEndsWithItsCause(t *testing.T) {
+	for lagsFrom, want := range map[Step]string{Adding: "Degraded/Changing", Steady: "Ready"} {
+		f := newFleet(t, 1, 2)
+		f.apply("a", QueueSpec{})
+		f.settle("one replica")
+		f.apply("a", QueueSpec{Replicas: 3})
+		f.settle("too few nodes")
+		status := func() *Status { return &f.truth.queues["a"].Status }
+		f.check(errorKey(status()) == "Degraded/NotEnoughNodes", "%+v", status())
+		// As after a recovery, the spec has been in force before.
+		m := f.truth.queues["a"].Metadata
+		res := f.append(Command{Observe: &Observe{
+			Kind: KindQueue, UID: m.UID, Generation: m.Generation, Epoch: status().Epoch,
+			Status: Status{ObservedGeneration: m.Generation, Phase: Degraded, Conditions: status().Conditions},
+		}})
+		f.check(res.Changed, "%+v", res)
+		for _, n := range f.nodes[1:] {
+			f.user(Mutation{Verb: NodeAdd, Kind: KindNode, Name: n.o.Name, Node: &NodeSpec{Fingerprint: n.o.Node}})
+			n.boot()
+		}
+		for rounds := 0; len(status().Placement) < 3 || status().Step != lagsFrom; rounds++ {
+			f.check(rounds < 1000, "%+v", status())
+			f.round()
+		}
+		f.down = f.nodes[2:]
+		f.nodes[2].die()
+		for range 10 { // half of Options.Patience
+			f.round()
+		}
+		f.check(errorKey(status()) == want, "a replica lags from step %q: %+v", lagsFrom, status())
+	}
+}

@@ -3,6 +3,7 @@ package control
 import (
 	"errors"
 	"fmt"
+	"slices"
 )
 
 // NodeReconciler brings one node in line with the registry. It opens, changes and destroys the node's replicas, even
@@ -296,7 +297,8 @@ func (r *NodeReconciler) reportAbsent(t *task, q *Queue, out outcome, n int) out
 		}}, out.status.Conditions...)
 		out.status.Phase, out.status.Conditions = Degraded, conds
 		out.wait = max(out.wait, r.o.BackoffMax) // Wake is called when they return
-	case q.Status.Phase == Degraded && q.Status.ObservedGeneration == q.Metadata.Generation:
+	case q.Status.Phase == Degraded && q.Status.ObservedGeneration == q.Metadata.Generation &&
+		slices.ContainsFunc(q.Status.Conditions, func(c Condition) bool { return c.Type != CondPlacement }):
 		out.status = nil // it stays degraded until the replica is back
 		out.wait = left
 	default:

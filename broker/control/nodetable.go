@@ -117,14 +117,18 @@ func (t *nodeTable) dataLoss(st *Status) *Condition {
 	}
 	i := slices.IndexFunc(st.Placement, func(p Replica) bool { return !p.Learner && !t.usable(&p) })
 	p := &st.Placement[i]
+	node := p.Node
+	if n := t.get(p.Number); n != nil {
+		node = n.Metadata.Name
+	}
 	if len(st.Placement) == 1 {
 		return &Condition{CondPlacement, "OwnerAbsent", fmt.Sprintf("its messages are on disk %q of node %q, which is "+
 			"missing; nothing was created or changed; bring that disk back, run `weida quorum recover` to start it "+
-			"empty, or delete the queue", p.Disk, p.Node)}
+			"empty, or delete the queue", p.Disk, node)}
 	}
 	return &Condition{CondPlacement, "MajorityLost", fmt.Sprintf("most of its replicas are lost, including the one on "+
 		"disk %q of node %q; nothing was created or changed; bring one of those disks back, run `weida quorum recover`, "+
-		"or delete the queue", p.Disk, p.Node)}
+		"or delete the queue", p.Disk, node)}
 }
 
 // relocate returns the placement that results from a decision in the log entry at index. Learners that are no longer

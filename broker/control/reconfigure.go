@@ -81,16 +81,22 @@ func sameVoters(rows []Replica, have []Member, version uint64) bool {
 	return voters == 0
 }
 
-// changing adds the Changing condition once a placement change has lasted for Options.Patience.
+// changing adds the Changing condition once a placement change has lasted for Options.Patience. It does so at once if
+// the status still says that the queue cannot be placed.
 func (r *NodeReconciler) changing(t *task, q *Queue, out outcome) outcome {
 	if q.Status.Step == Steady {
 		return out
 	}
-	if long, _ := r.overdue(t); long {
+	if long, _ := r.overdue(t); long || slices.ContainsFunc(q.Status.Conditions, unplaceable) {
 		out.status = q.Status.with(q.Status.Phase, Condition{CondPlacement, "Changing", fmt.Sprintf(
 			"its replicas are being changed (%s%s); it serves meanwhile", q.Status.Step, lostOnes(q.Status.Placement))})
 	}
 	return out
+}
+
+// unplaceable reports whether a condition says that the nodes cannot meet a queue's spec.
+func unplaceable(c Condition) bool {
+	return c.Reason == "NotEnoughNodes" || c.Reason == "NoSuchNode" || c.Reason == "NodeNotReady"
 }
 
 // lostOnes says which replicas are lost and why, "" if none are.
