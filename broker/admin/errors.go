@@ -151,3 +151,28 @@ func CodeOf(err error) wire.Code {
 	}
 	return wire.NotCommitted
 }
+
+// counted returns a number with its noun, as "1 voter" or "3 voters".
+func counted(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// firstOf names the first of n things, and counts them if there are several.
+func firstOf(first string, n int, noun string) string {
+	if n == 1 {
+		return noun + " " + first
+	}
+	return fmt.Sprintf("%s (the first is %s)", counted(n, noun), first)
+}
+
+// shellWord quotes a name for a suggested command, if a shell would split or expand it.
+func shellWord(name string) string {
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./"
+	if strings.Trim(name, plain) == "" {
+		return name
+	}
+	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
+}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"weida/broker/control"
 )
@@ -191,7 +192,7 @@ func (c *Cluster) state(v *view) GroupState {
 	}
 	s.Leader, s.LeaderNode, s.Term = c.nameOf(v.node), v.node.Node, g.Term
 	s.Committed, s.Waiting, s.StalledMS = g.Committed, g.Waiting, g.StalledMS
-	present := attendance{heard: 1, answering: 1}
+	present := attendance{heard: 1, answering: 1, reached: 1}
 	if r := g.Replication; r != nil {
 		s.CommittedVoters, s.CurrentVoters = voterNodes(r.CommittedMembers), voterNodes(r.CurrentMembers)
 		s.Changing = changing(r)
@@ -288,7 +289,7 @@ func (s *GroupState) judge(g *Group, a attendance) {
 		say(Unavailable, "%d of %d voters answer, a majority is %d", bringBack, a.answering, voters, voters/2+1)
 	case a.answering > s.InStep && s.InStep < max(min(s.Factor, voters), voters/2+1):
 		remedy, verbs := bringBack, "answer and are"
-		if a.answering >= voters {
+		if a.reached >= voters {
 			remedy = "wait; if it lasts, check the load, disks and network of the voters' nodes"
 		}
 		if a.answering-s.InStep == 1 {
@@ -297,12 +298,16 @@ func (s *GroupState) judge(g *Group, a attendance) {
 		say(Degraded, "%d of %d voters are in sync, %d more %s catching up", remedy, s.InStep, voters,
 			a.answering-s.InStep, verbs)
 	case s.InStep < min(s.Factor, voters):
-		say(Degraded, "%d of %d voters are in sync", "restart or reconnect the missing voters, or wait until they "+
-			"have caught up", s.InStep, voters)
+		remedy := "restart or reconnect the missing voters, or wait until they have caught up"
+		if a.reached >= voters {
+			remedy = "wait: the voters' nodes answer, and open or rebuild the missing replicas; if it lasts, see their logs"
+		}
+		say(Degraded, "%d of %d voters are in sync", remedy, s.InStep, voters)
 	case s.Changing:
 		say(Changing, "a change of its members is under way", "wait")
 	case voters < s.Factor:
-		say(Degraded, "it has %d voters and %d are wanted", "add a node, or wait until it has been placed", voters, s.Factor)
+		say(Degraded, "it has %s and %d are wanted", "add a node, or wait until it has been placed",
+			counted(voters, "voter"), s.Factor)
 	}
 }
 
@@ -355,6 +360,7 @@ func (c *Cluster) nameOfKey(fingerprint string) string {
 type attendance struct {
 	heard     int // that the leader has heard from recently
 	answering int // of those, the ones whose nodes also answered this request
+	reached   int // whose nodes answered this request, even if the leader does not hear the replica
 }
 
 // follow computes the voters' lag, and counts those that answer. A voter whose node did not answer this request is not
@@ -364,6 +370,9 @@ func (c *Cluster) follow(s *GroupState, g *Group) (a attendance) {
 	for _, f := range g.Replication.Followers {
 		if f.Learner {
 			continue
+		}
+		if c.answers(f.Node) {
+			a.reached++
 		}
 		if heardLately(g, f) {
 			a.heard++
@@ -452,8 +461,8 @@ func (c *Cluster) leaderless(v *view, s *GroupState) {
 			return
 		}
 	}
-	s.Health, s.Why, s.Remedy = Unavailable, "no node leads it",
-		"bring back the nodes of its voters; if their disks are lost, see `weida quorum recover --help`"
+	s.Health, s.Why = Unavailable, "no node leads it"
+	s.Remedy = "bring back the nodes of its voters; if their disks are lost, " + v.recovery()
 	if there, of := c.present(v); of > 0 {
 		s.Why += fmt.Sprintf(": %d of %d voters answer, a majority is %d", there, of, of/2+1)
 		if there > of/2 {
@@ -466,16 +475,48 @@ func (c *Cluster) leaderless(v *view, s *GroupState) {
 	}
 }
 
+// recovery says how to continue a group whose majority is lost for good.
+func (v *view) recovery() string {
+	if v.queue == nil {
+		return "stop the survivors and run `weida quorum recover --config FILE` on them"
+	}
+	return "run `weida quorum recover " + shellWord(v.name) + "`"
+}
+
+// disksGone returns the nodes that no longer have the disk of their voter, and the number of voters. Such a node was
+// replaced or removed.
+func (c *Cluster) disksGone(rows []control.Replica) (nodes []string, voters int) {
+	for _, r := range rows {
+		if r.Learner {
+			continue
+		}
+		voters++
+		if n := c.nodeNamed(r.Node); n == nil || r.Disk != "" && n.Status.Disk != r.Disk {
+			nodes = append(nodes, c.nameOfNode(r.Number))
+		}
+	}
+	return nodes, voters
+}
+
 // unserved explains from the registry why no node serves a queue.
 func (c *Cluster) unserved(v *view, s *GroupState) {
 	st := v.queue.Status
 	owner := v.owner()
+	gone, voters := c.disksGone(st.Placement)
+	lost := st.ObservedGeneration > 0 && len(gone) > 0 && voters-len(gone) <= voters/2
 	switch {
 	case v.queue.Metadata.DeletionTimestamp != 0:
 		s.Health, s.Why, s.Remedy = Changing, "it is being deleted", "wait"
+	case lost && voters == 1:
+		s.Why = fmt.Sprintf("its only copy was on %s, and that disk is gone", gone[0])
+		s.Remedy = v.recovery() + " to start it empty, or delete the queue"
+	case lost:
+		s.Why = fmt.Sprintf("%d of its %d voters were on disks that are gone (%s)", len(gone), voters,
+			strings.Join(gone, ", "))
+		s.Remedy = v.recovery() + " to continue from what is left, or delete the queue"
 	case owner != nil && c.away(owner.Node):
 		s.Why = fmt.Sprintf("its owner, %s, does not answer", c.nameOfKey(owner.Node))
-		s.Remedy = "bring that node back: the only copy is there"
+		s.Remedy = "bring that node back: the only copy is there; if its disk is lost, " + v.recovery()
 	case st.ObservedGeneration == 0 && len(st.Conditions) > 0:
 		s.Why, s.Remedy = st.Conditions[0].Message, "`weida describe "+v.name+"` says more"
 	case owner != nil:

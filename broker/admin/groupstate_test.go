@@ -723,3 +723,55 @@ func TestVotersThatCatchUpAnswer(t *testing.T) {
 		}
 	}
 }
+
+// The remedy of a group that has lost disks names the command that recovers it.
+func TestRemedyAfterLostDisks(t *testing.T) {
+	placed := func(c *Cluster, keys ...string) {
+		for i, key := range keys {
+			st := &c.Registry.Queues[0].Status
+			st.Placement = append(st.Placement, control.Replica{Node: key, Number: uint64(i + 1)})
+		}
+	}
+	twoDown := func(c *Cluster) {
+		c.down(2)
+		c.down(3)
+		c.candidates()
+		g := &c.Facts[0].Groups[0]
+		g.Role, g.Replication.LeaderNode = RoleCandidate, 0
+	}
+	for _, row := range []struct {
+		name               string
+		change             func(*Cluster)
+		group, why, remedy string
+	}{
+		{
+			"the owner was replaced", func(c *Cluster) { c.alone("old"); c.Registry.Queues[0].Status.Placement[0].Number = 3 },
+			"queue/a", "its only copy was on n3, and that disk is gone", "`weida quorum recover queue/a` to start it empty",
+		},
+		{
+			"two voters were replaced", func(c *Cluster) { placed(c, "f1", "old2", "old3"); c.candidates() },
+			"queue/a", "2 of its 3 voters were on disks that are gone (n2, n3)", "`weida quorum recover queue/a`",
+		},
+		{
+			"one voter was replaced", func(c *Cluster) { placed(c, "f1", "f2", "old3"); c.candidates() },
+			"queue/a", "an election is under way", "wait a moment",
+		},
+		{
+			"a replica is rebuilt", func(c *Cluster) { c.queueOn(1).Replication.Followers[2].HeardMS = -1 },
+			"queue/a", "2 of 3 voters are in sync", "wait: the voters' nodes answer",
+		},
+		{
+			"the name needs quotes", func(c *Cluster) { twoDown(c); c.Registry.Queues[0].Metadata.Name = "a b's" },
+			"queue/a b's", "1 of 3 voters answer", `recover 'queue/a b'\''s'`,
+		},
+		{"one is down", func(c *Cluster) { c.down(3) }, "queue/a", "2 of 3 voters are in sync", "restart or reconnect"},
+		{"two are down", twoDown, "queue/a", "1 of 3 voters answer", "`weida quorum recover queue/a`"},
+		{"two are down", twoDown, ControlName, "1 of 3 voters answer", "`weida quorum recover --config FILE`"},
+	} {
+		c := town(3)
+		row.change(c)
+		if g := c.group(row.group); !strings.Contains(g.Why, row.why) || !strings.Contains(g.Remedy, row.remedy) {
+			t.Errorf("%s: %s: %q, %q", row.name, row.group, g.Why, g.Remedy)
+		}
+	}
+}

@@ -90,9 +90,9 @@ func (c *Cluster) replacing(m control.Mutation, force bool) error {
 		}
 	}
 	if len(needy) > 0 {
-		return refuse(http.StatusConflict, wire.Unsafe, "%d queues have their only copy on the node, or no majority that "+
-			"answers without it, the first is %s; start the other nodes; if the disk is lost for good, use --force, and "+
-			"recover or delete those queues", len(needy), needy[0])
+		return refuse(http.StatusConflict, wire.Unsafe, "the node has the only copy of %s, or no majority answers "+
+			"without it; start the other nodes; if the disk is lost for good, use --force, and then `weida quorum recover` "+
+			"or `weida delete queue`", firstOf(needy[0], len(needy), "queue"))
 	}
 	return nil
 }

@@ -149,12 +149,12 @@ func (c *Cluster) leaving(m control.Mutation, dry bool) (Verdict, error) {
 	}
 	if !v.OK {
 		f := v.Findings[0]
-		return v, refuse(http.StatusConflict, wire.Unsafe, "%d groups need the node, the first is %s: %s; needed: %s",
-			len(v.Findings), f.Group, f.Why, f.Needed)
+		return v, refuse(http.StatusConflict, wire.Unsafe, "the node is needed by %s: %s; needed: %s",
+			firstOf(f.Group, len(v.Findings), "group"), f.Why, f.Needed)
 	}
 	if len(v.Pauses) > 0 {
-		return v, refuse(http.StatusConflict, wire.Unsafe, "the only copy of %d queues is on it, the first is %s; needed: "+
-			"`weida node drain %s`, and wait until it has none", len(v.Pauses), v.Pauses[0], n.Metadata.Name)
+		return v, refuse(http.StatusConflict, wire.Unsafe, "the node has the only copy of %s; needed: "+
+			"`weida node drain %s`, and wait until it has none", firstOf(v.Pauses[0], len(v.Pauses), "queue"), n.Metadata.Name)
 	}
 	return v, nil
 }

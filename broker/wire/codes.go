@@ -322,8 +322,8 @@ var Codes = []Info{
 		"Try again when the current voters are the committed ones: `weida quorum describe` shows both.", RetryLater,
 	},
 	{
-		Unsafe, "unsafe", "The change could leave a group without a majority.",
-		"Nothing was changed.", "See the detail for the groups, and for what would be needed.", RetryLater,
+		Unsafe, "unsafe", "The change is not safe in the cluster's present state.",
+		"Nothing was changed.", "Check `weida status` before you try again.", RetryLater,
 	},
 	{
 		NoGroup, "no_group", "The queue has one replica: an owner, and no consensus group.", "Nothing was changed.",
