@@ -30,6 +30,8 @@ type backupCommand struct {
 	client *client.Client
 	writer *backup.Writer
 	bar    *bar
+	// awaited is the queue at which the backup failed, if a wait for it was reported.
+	awaited string
 }
 
 func newBackup() *cobra.Command {
@@ -57,7 +59,7 @@ func newBackup() *cobra.Command {
 		}
 		report, err := b.run(cmd)
 		if err != nil && cmd.Context().Err() != nil {
-			err = errors.New("interrupted")
+			err = b.interrupted()
 		}
 		if err != nil {
 			return fmt.Errorf("%w\nno backup was written", asRead(err))
@@ -98,7 +100,7 @@ func (b *backupCommand) run(cmd *cobra.Command) (_ *backupReport, err error) {
 	b.bar = newBar("backup", liveBytes(queues))
 	defer b.bar.done()
 	for _, it := range queues {
-		line, err := b.queue(cmd.Context(), it)
+		line, err := b.watchedQueue(cmd, it)
 		if err != nil {
 			return nil, queueFailure(cmd, it.Metadata.Name, err)
 		}
@@ -181,6 +183,41 @@ func queueFailure(cmd *cobra.Command, name string, err error) error {
 	}
 	return fmt.Errorf("queue/%s cannot be read: %w\nrepair the queue, or leave it out with --skip-queue %s", name, err,
 		quoted(name))
+}
+
+// interrupted returns the error of a backup that a signal has ended.
+func (b *backupCommand) interrupted() error {
+	if b.awaited == "" {
+		return errors.New("interrupted")
+	}
+	return fmt.Errorf("interrupted after waiting for queue/%s; --skip-queue %s leaves it out", b.awaited,
+		quoted(b.awaited))
+}
+
+// watchedQueue is queue, and says on standard error why the copy makes no progress.
+func (b *backupCommand) watchedQueue(cmd *cobra.Command, it *item) (reportLine, error) {
+	name, copied, eraseBar := it.Metadata.Name, b.bar.bytes.Load(), ""
+	if terminal(os.Stderr) {
+		eraseBar = "\r\x1b[K"
+	}
+	w := &queueWait{queue: name, stderr: os.Stderr, delay: waitDelay, interval: waitInterval}
+	w.why = func(ctx context.Context) string {
+		if now := b.bar.bytes.Load(); now != copied {
+			copied = now
+			return ""
+		}
+		return lookupReason(ctx, cmd, name)
+	}
+	w.line = func(why string) string {
+		return fmt.Sprintf("%swaiting for queue/%s (--skip-queue %s leaves it out): %s", eraseBar, name, quoted(name), why)
+	}
+	w.begin(cmd.Context())
+	line, err := b.queue(cmd.Context(), it)
+	w.halt()
+	if err != nil && w.printed != "" {
+		b.awaited = name
+	}
+	return line, err
 }
 
 // queue copies one queue.

@@ -210,7 +210,7 @@ func missingContext(path string, cause error) error {
 		return &exitError{statusUnreachable, fmt.Errorf("%w; nothing was sent", cause)}
 	}
 	return &exitError{statusUnreachable, fmt.Errorf("no context file at %s; nothing was sent; start a node with `%s "+
-		"dev`, or name a file with --context", path, self())}
+		"dev`, or name a file with --context or WEIDA_CONTEXT", path, self())}
 }
 
 func loadContext(cmd *cobra.Command) (client.Options, error) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -21,6 +22,9 @@ import (
 )
 
 const contextFileName = "context.yaml"
+
+// stagePrefix begins the name of the directory in which init builds its folders.
+const stagePrefix = ".weida-init-"
 
 func newInit() *cobra.Command {
 	cmd := &cobra.Command{
@@ -104,7 +108,7 @@ func writeCluster(l *nodeLayout, nodes []plannedNode) (w writtenCluster, err err
 	folders = append(folders, adminFolder)
 	for _, name := range folders {
 		if err := checkAbsent(filepath.Join(l.out, name)); err != nil {
-			return w, err
+			return w, cmp.Or(interruptedInit(l.out, name), err)
 		}
 	}
 	removeEmpty, err := makeOutDir(l.out)
@@ -112,7 +116,7 @@ func writeCluster(l *nodeLayout, nodes []plannedNode) (w writtenCluster, err err
 	if err != nil {
 		return w, err
 	}
-	stage, err := os.MkdirTemp(l.out, ".weida-init-")
+	stage, err := os.MkdirTemp(l.out, stagePrefix)
 	if err != nil {
 		return w, err
 	}
@@ -129,6 +133,31 @@ func writeCluster(l *nodeLayout, nodes []plannedNode) (w writtenCluster, err err
 		}
 	}
 	return w, nil
+}
+
+// interruptedInit returns an error if the folder out/name comes from an init that was killed while it moved its
+// folders. The admin's folder is moved last, so it is still in the stage, and its context names the node's key.
+func interruptedInit(out, name string) error {
+	if checkAbsent(filepath.Join(out, adminFolder)) != nil {
+		return nil
+	}
+	entries, _ := os.ReadDir(out) // without a listing, the caller refuses with its own error
+	for _, e := range entries {
+		if !strings.HasPrefix(e.Name(), stagePrefix) {
+			continue
+		}
+		stage := filepath.Join(out, e.Name())
+		var c contextFile
+		if readYAML(filepath.Join(stage, adminFolder, contextFileName), &c) != nil {
+			continue
+		}
+		if key, err := existingKey(filepath.Join(out, name), nodeKeyName); err == nil &&
+			slices.Contains(c.Nodes, key.Fingerprint().String()) {
+			return fmt.Errorf("%s is left from an init that was interrupted; unless you have started its nodes, delete "+
+				"their folders and %s, and run init again", filepath.Join(out, name), stage)
+		}
+	}
+	return nil
 }
 
 // stageCluster writes the folders into dir.

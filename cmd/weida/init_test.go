@@ -84,6 +84,18 @@ func (s *site) until(text string, times int, command string) {
 	s.t.Fatalf("weida %s never printed %q %d times:\n%s", command, text, times, out)
 }
 
+// untilStatusSays repeats `weida status` until it prints the text, whether or not the cluster is healthy.
+func (s *site) untilStatusSays(text string) {
+	s.t.Helper()
+	var out string
+	for start := time.Now(); time.Since(start) < 2*time.Minute; time.Sleep(100 * time.Millisecond) {
+		if _, out = s.try("status"); strings.Contains(out, text) {
+			return
+		}
+	}
+	s.t.Fatalf("weida status never printed %q:\n%s", text, out)
+}
+
 // serve starts the node of a folder. state is its $STATE_DIRECTORY.
 func (s *site) serve(folder, state string) *node {
 	s.t.Helper()
@@ -270,10 +282,12 @@ func TestAddAndReplace(t *testing.T) {
 	s.absent("new")
 	s.check(n3.kill())
 	s.run(statusUsage, "never overwritten", "node replace n3 --out c")
-	s.run(statusRefused, "the first is solo", "node replace n3 --out new")
+	s.run(statusRefused, "the only copy of queue solo", "node replace n3 --out new")
 	s.run(0, "would be replaced", "node replace n3 --out new --force --dry-run")
 	s.absent("new")
 	s.run(0, "node/n3 replaced", "node replace n3 --out new --force")
+	s.untilStatusSays("its only copy was on n3, and that disk is gone")
+	s.until("starts empty", 1, "quorum recover queue/solo --dry-run")
 	s.run(0, "", "delete queue solo")
 	s.run(0, "node/n3 unchanged", "node replace n3 --out new")
 
@@ -312,4 +326,19 @@ func TestAddAndReplace(t *testing.T) {
 	}
 	s.until(" member ", 4, "get nodes")
 	s.run(0, "first\nsecond\nthird\n", "sub orders --count 3")
+}
+
+func TestInitAfterAKilledInit(t *testing.T) {
+	s := newSite(t)
+	const command = "init --out c n1=127.0.0.1:7443"
+	s.run(0, "", command)
+	s.check(os.Mkdir(s.path("c/"+stagePrefix+"1"), 0o700))
+	s.check(os.Rename(s.path("c/admin"), s.path("c/"+stagePrefix+"1/admin")))
+	s.run(statusUsage, "c/n1 is left from an init that was interrupted", command)
+
+	// The stage that is left says nothing about the folders of a later init.
+	s.check(os.RemoveAll(s.path("c/n1")))
+	s.run(0, "", command)
+	s.check(os.RemoveAll(s.path("c/admin")))
+	s.run(statusUsage, "never overwritten", command)
 }

@@ -30,7 +30,7 @@ func newNodeReplace() *cobra.Command {
 			"host and start it with serve. The node gets its replicas from the others. Its name, number and, unless\n" +
 			"you give another, its address stay. The old key and the old data are never accepted again.\n\n" +
 			"After an interruption, run the same command again.",
-		Example: "  weida node replace n3 --out new\n  weida node replace n3=10.0.0.9:7443 --out new",
+		Example: "  weida node replace n3 --out replacement\n  weida node replace n3=10.0.0.9:7443 --out replacement",
 		Args:    cobra.ExactArgs(1), ValidArgsFunction: completeNames(nodeKind),
 	}
 	e := enrolment{verb: control.NodeReplace, flags: addNodeFlags(cmd)}

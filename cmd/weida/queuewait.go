@@ -38,6 +38,8 @@ type queueWait struct {
 	delay    time.Duration
 	interval time.Duration
 	begun    bool // the queue is open, and the wait is for answers
+	// line words the report, if it is set.
+	line func(why string) string
 
 	stop    context.CancelFunc
 	ended   sync.WaitGroup
@@ -79,6 +81,8 @@ func (w *queueWait) run(ctx context.Context) {
 		case ctx.Err() != nil:
 			return
 		case why == "" || why == w.printed:
+		case w.line != nil:
+			fmt.Fprintln(w.stderr, w.line(why))
 		case w.begun:
 			fmt.Fprintf(w.stderr, "queue/%s: still waiting for answers: %s\n", w.queue, why)
 		default:
@@ -91,10 +95,15 @@ func (w *queueWait) run(ctx context.Context) {
 // clientRetryTime is how long the client retries, for use in messages.
 const clientRetryTime = 30 * time.Second
 
-// end stops reporting. It adds the known reason to err, unless err already contains it.
-func (w *queueWait) end(ctx context.Context, err error) error {
+// halt stops reporting.
+func (w *queueWait) halt() {
 	w.stop()
 	w.ended.Wait()
+}
+
+// end stops reporting. It adds the known reason to err, unless err already contains it.
+func (w *queueWait) end(ctx context.Context, err error) error {
+	w.halt()
 	if err == nil {
 		return nil
 	}

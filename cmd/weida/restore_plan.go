@@ -135,13 +135,11 @@ func (p *restorePlanner) check(ctx context.Context, s *restoreStep) (err error) 
 		return errors.New("this build does not know its kind; use the version of weida that took the backup")
 	case s.existing != nil && s.existing.Metadata.DeletionTimestamp != 0:
 		return errors.New("it is being deleted; wait until it is gone")
-	case s.existing != nil && !bytes.Equal(s.existing.Spec, s.manifest.spec):
+	case s.existing != nil && !bytes.Equal(s.existing.Spec, s.manifest.spec) && !p.adaptedBefore(s):
 		s.note("it exists with another spec, which is kept")
 	case s.existing != nil:
-	case s.queue != nil:
-		err = changeSpec(s, p.fitQueue)
-	case s.manifest.kind.kind == control.KindConnector:
-		err = changeSpec(s, p.fitConnector)
+	default:
+		err = p.fit(s)
 	}
 	if err == nil && s.existing == nil {
 		_, err = p.api.put(ctx, s.manifest, control.Create, nil, true)
@@ -150,6 +148,23 @@ func (p *restorePlanner) check(ctx context.Context, s *restoreStep) (err error) 
 		err = p.checkMessages(ctx, s)
 	}
 	return err
+}
+
+// fit checks that the cluster can place the resource of a step. With --adapt it changes the spec instead of failing.
+func (p *restorePlanner) fit(s *restoreStep) error {
+	switch {
+	case s.queue != nil:
+		return changeSpec(s, p.fitQueue)
+	case s.manifest.kind.kind == control.KindConnector:
+		return changeSpec(s, p.fitConnector)
+	}
+	return nil
+}
+
+// adaptedBefore reports whether an existing resource has the spec with which --adapt would create it.
+func (p *restorePlanner) adaptedBefore(s *restoreStep) bool {
+	adapted := *s.manifest
+	return p.fit(&restoreStep{manifest: &adapted, queue: s.queue}) == nil && bytes.Equal(s.existing.Spec, adapted.spec)
 }
 
 // changeSpec lets fit change the spec of a step. A spec that needs no change stays as the backup has it.
