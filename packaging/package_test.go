@@ -150,8 +150,9 @@ func checkRecovery(t *testing.T, w *host) {
 	w.run(t, "ssh root@10.0.0.1 systemctl stop weida")
 	w.run(t, "ssh root@10.0.0.1 weida quorum recover --config /etc/weida/node.yaml --yes")
 	w.run(t, "ssh root@10.0.0.1 systemctl start weida")
-	w.run(t, "for n in 2 3; do weida node add n$n=10.0.0.$n:7443 --out new; done")
-	w.run(t, "for n in 2 3; do scp new/n$n/* root@10.0.0.$n:/etc/weida/; ssh root@10.0.0.$n systemctl start weida; done")
+	w.run(t, "for n in 2 3; do weida node add n$n=10.0.0.$n:7443 --out recovered; done")
+	w.run(t, "for n in 2 3; do scp recovered/n$n/* root@10.0.0.$n:/etc/weida/; "+
+		"ssh root@10.0.0.$n systemctl start weida; done")
 	w.run(t, "weida status --wait healthy --timeout 2m")
 }
 

@@ -228,8 +228,8 @@ func TestRecoverTwoLostDisks(t *testing.T) {
 
 	d.run(0, "", steps[2])
 	d.run(0, "", steps[3])
-	d.serve("new/n2", "")
-	d.serve("new/n3", "")
+	d.serve("recovered/n2", "")
+	d.serve("recovered/n3", "")
 	d.run(0, "", steps[4])
 	d.until(" member ", 3, "get nodes")
 	d.run(0, "", "check under-replicated")
