@@ -59,7 +59,8 @@ func newDelivery(queue string, f *wire.Deliver, from *origin) *Delivery {
 }
 
 // Body returns the message's body, which can be read once. If the body does not match its digest, the reader returns a
-// *DigestError instead of the last bytes.
+// *DigestError instead of the last bytes. A large body also ends with an error if the queue's leader changes meanwhile;
+// a consumer with a subscription then gets the message again.
 func (d *Delivery) Body() io.Reader {
 	if d.large != nil {
 		return d.verified

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"strconv"
 	"strings"
@@ -165,8 +166,8 @@ func TestLargeBesideSmall(t *testing.T) {
 	if stale, err := sub.Flush(r.ctx); err != nil || len(stale) > 0 {
 		t.Fatal(stale, err)
 	}
-	if after := r.terms(); after != before {
-		t.Errorf("somebody was elected: terms %s, and then %s", before, after)
+	if after := r.terms(); !maps.Equal(after, before) {
+		t.Errorf("somebody was elected: terms %v, and then %v", before, after)
 	}
 	t.Logf("%d MiB on three nodes after %v, and back after %v; %d small messages were answered meanwhile", size>>20,
 		took.Round(time.Millisecond), time.Since(began).Round(time.Millisecond), small.answers()-had)
@@ -186,27 +187,24 @@ func (l *recorder) answers() int {
 	return c.answered
 }
 
-// terms formats the terms of all groups.
-func (r *rig) terms() string {
+// terms returns the term of each group.
+func (r *rig) terms() map[string]uint64 {
 	r.t.Helper()
-	var b strings.Builder
+	terms := make(map[string]uint64)
 	r.within(hang, "every group has a leader", func() error {
-		b.Reset()
 		s, err := r.status()
 		if err != nil {
 			return err
 		}
-		terms := make(map[string]uint64)
 		for _, g := range s.Groups {
 			terms[g.Group] = g.Term
 			if g.Leader == "" {
 				return fmt.Errorf("%s has none", g.Group)
 			}
 		}
-		fmt.Fprint(&b, terms)
 		return nil
 	})
-	return b.String()
+	return terms
 }
 
 // pattern is a body of any size: every eight bytes say where they are.

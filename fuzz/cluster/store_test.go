@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quic-go/quic-go"
+
+	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
@@ -52,18 +56,28 @@ func (r *rig) publishCopies(c *client.Client, queue string, replicas, n int, bod
 	return <-failed
 }
 
-// takeCopies receives n messages, compares each with body, and accepts or rejects it.
+// errBodyCutOff means that the node reset the stream of a large body, as it does when it stops leading the queue.
+var errBodyCutOff = errors.New("a body was cut off")
+
+// takeCopies receives n messages, compares each with body, and accepts or rejects it. After a body that is cut off, it
+// takes the message again and ends with errBodyCutOff.
 func (r *rig) takeCopies(c *client.Client, queue string, n int, body []byte, reject bool) error {
 	sub, err := c.Consumer(r.ctx, queue, client.ConsumerOptions{Subscription: "k", Patience: hang})
 	if err != nil {
 		return err
 	}
 	defer sub.Close()
+	var cutOff error
 	for d, err := range sub.Deliveries(r.ctx) {
 		if err != nil {
 			return err
 		}
-		if got, err := io.ReadAll(d.Body()); err != nil || !bytes.Equal(got, body) {
+		got, err := io.ReadAll(d.Body())
+		if reset, ok := errors.AsType[*quic.StreamError](err); ok && reset.ErrorCode == 0 {
+			cutOff = fmt.Errorf("%w: %w", errBodyCutOff, err)
+			continue
+		}
+		if err != nil || !bytes.Equal(got, body) {
 			return errors.Join(fmt.Errorf("queue %s delivered another body, of %d bytes", queue, len(got)), err)
 		}
 		settle := d.Accept
@@ -78,7 +92,7 @@ func (r *rig) takeCopies(c *client.Client, queue string, n int, body []byte, rej
 		}
 	}
 	_, err = sub.Flush(r.ctx)
-	return err
+	return cmp.Or(err, cutOff)
 }
 
 // groupDir is the directory of a queue's replica on a node.
@@ -148,8 +162,22 @@ func TestMoreQueuesThanDescriptors(t *testing.T) {
 		r.start(r.nodes...)
 		r.within(hang, "every group is healthy", nothingDamaged)
 	}
-	eachQueue(func(c *client.Client, i int, body []byte) error { return r.takeCopies(c, names[i], 2, body, false) })
+	// The cluster is still balancing its leaders. Only a new term excuses a body that was cut off.
+	before, cutOff := r.terms(), make([]error, queues)
+	eachQueue(func(c *client.Client, i int, body []byte) error {
+		err := r.takeCopies(c, names[i], 2, body, false)
+		if errors.Is(err, errBodyCutOff) {
+			cutOff[i], err = err, nil
+		}
+		return err
+	})
 	r.within(hang, "every group is healthy", nothingDamaged)
+	after := r.terms()
+	for i, err := range cutOff {
+		if group := admin.QueueGroup(names[i]); err != nil && after[group] == before[group] {
+			t.Errorf("%s, in term %d throughout: %v", group, after[group], err)
+		}
+	}
 }
 
 // The space of messages that were accepted, rejected or purged comes back on every replica although the queues are
