@@ -132,12 +132,12 @@ func TestMembersFromAnOlderNode(t *testing.T) {
 		&wire.Redirect{Queue: "q", Term: 1, Node: leader.id.Fingerprint(), Host: "127.0.0.1", Port: uint64(at.Port())},
 		&wire.Done{},
 	} {
-		h.nodes[i].answers = []func(wire.Frame) wire.Frame{func(first wire.Frame) wire.Frame {
+		h.nodes[i].answersWith(func(first wire.Frame) wire.Frame {
 			if first.Type() == wire.TypeOpenMembers {
 				return &wire.ErrorFrame{Code: wire.Malformed}
 			}
 			return answer
-		}}
+		})
 	}
 	h.dial.Members = new(client.Members)
 	if err := h.client().Unsubscribe(h.ctx, "q", "s"); err != nil {

@@ -171,6 +171,13 @@ func (m *member) serve(conn *endpoint.Conn) {
 	}
 }
 
+// answersWith sets a function that responds to the first frame of each further stream.
+func (m *member) answersWith(answer func(wire.Frame) wire.Frame) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.answers = []func(wire.Frame) wire.Frame{answer}
+}
+
 // says sets the responses to the node's next streams. The last one repeats.
 func (m *member) says(list ...wire.Frame) {
 	m.mu.Lock()

@@ -135,9 +135,9 @@ func TestPublishWithoutAnswer(t *testing.T) {
 	t.Parallel()
 	h := newMockCluster(t, 2)
 	node := h.nodes[0]
-	node.answers = []func(wire.Frame) wire.Frame{func(wire.Frame) wire.Frame {
+	node.answersWith(func(wire.Frame) wire.Frame {
 		return &wire.Opened{Offer: wire.Stored(wire.Flushed), MessageMax: 100, InFlight: 8, InFlightSize: 100}
-	}}
+	})
 	c := h.client()
 	ended := make(chan error)
 	go func() {
@@ -223,9 +223,9 @@ func TestPublishToManyQueues(t *testing.T) {
 	t.Parallel()
 	h := newMockCluster(t, 2)
 	node := h.nodes[0]
-	node.answers = []func(wire.Frame) wire.Frame{func(wire.Frame) wire.Frame {
+	node.answersWith(func(wire.Frame) wire.Frame {
 		return &wire.Opened{Offer: wire.Stored(wire.Flushed), MessageMax: 100, InFlight: 8, InFlightSize: 100}
-	}}
+	})
 	c := h.client()
 	for i := range 260 {
 		ended := make(chan error)
