@@ -95,7 +95,9 @@ func testInstalledCluster(t *testing.T, dist string) {
 	checkProcessSurvives(t, w)
 	checkPurgeKeepsData(t, w)
 	checkRecovery(t, w)
-	w.expect(t, "weida sub orders --count 100 | sort -n", w.run(t, "seq 100"))
+	// The cluster may still be balancing its leaders, and a change of the leader ends a temporary subscription.
+	const read = "weida sub orders --count 100 --settle none >received"
+	w.expect(t, "{ "+read+" || "+read+"; } && sort -n received", w.run(t, "seq 100"))
 }
 
 // checkDoctor checks that the doctor, run as the service's user, accepts the owners and modes that the package sets.

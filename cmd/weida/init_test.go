@@ -84,6 +84,21 @@ func (s *site) until(text string, times int, command string) {
 	s.t.Fatalf("weida %s never printed %q %d times:\n%s", command, text, times, out)
 }
 
+// receive returns the first n messages of a queue, and leaves them in it. It starts again if the queue's leader changes
+// meanwhile, as it may while the cluster balances its leaders after a node has started.
+func (s *site) receive(queue string, n int) string {
+	s.t.Helper()
+	for tries := 1; ; tries++ {
+		status, out := s.try("sub", queue, "--settle", "none", "--count", fmt.Sprint(n))
+		if status == 0 {
+			return out
+		}
+		if status != statusUnreachable && !strings.Contains(out, "E2010") || tries == 5 {
+			s.t.Fatalf("weida sub %s: status %d:\n%s", queue, status, out[max(0, len(out)-500):])
+		}
+	}
+}
+
 // untilStatusSays repeats `weida status` until it prints the text, whether or not the cluster is healthy.
 func (s *site) untilStatusSays(text string) {
 	s.t.Helper()
@@ -325,7 +340,9 @@ func TestAddAndReplace(t *testing.T) {
 		t.Errorf("the doctor does not recognise the new n3:\n%s", out)
 	}
 	s.until(" member ", 4, "get nodes")
-	s.run(0, "first\nsecond\nthird\n", "sub orders --count 3")
+	if got := s.receive("orders", 3); got != "first\nsecond\nthird\n" {
+		t.Errorf("the queue holds %q", got)
+	}
 }
 
 func TestInitAfterAKilledInit(t *testing.T) {

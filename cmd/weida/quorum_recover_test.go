@@ -88,13 +88,13 @@ func (d *disaster) publish(queue, label string, n int, flags string) string {
 	return lines.String()
 }
 
-// verify checks that each queue holds exactly its lines. It consumes them.
+// verify checks that each queue holds exactly its lines.
 func (d *disaster) verify() {
 	d.t.Helper()
 	for queue, want := range d.want {
 		d.until("replicated 3", 1, "pub "+queue+" end --want replicated:3:flushed --producer end --seq 1")
 		want += "end\n"
-		if got := d.run(0, "", fmt.Sprint("sub ", queue, " --count ", strings.Count(want, "\n"))); got != want {
+		if got := d.receive(queue, strings.Count(want, "\n")); got != want {
 			d.t.Errorf("%s holds\n%.2000s\nwant\n%.2000s", queue, got, want)
 		}
 	}
