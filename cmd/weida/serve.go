@@ -20,9 +20,9 @@ func newServe() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve --config FILE",
 		Short: "run a node from a configuration file",
-		Long: "Runs a node until it is interrupted. The node file sets name, data, listen, admin, messageMax, trust\n" +
-			"and seeds. Queues are not configured there: create them with apply or create, which store them in\n" +
-			"the control log.",
+		Long: "Runs a node until it is interrupted. The node file has its name, addresses and cluster; init and\n" +
+			"node add write one. Queues are not configured there: create them with apply or create, which store\n" +
+			"them in the control log.",
 		Args: cobra.NoArgs,
 	}
 	config := cmd.Flags().String("config", "", "node `FILE` (required)")
