@@ -213,7 +213,19 @@ func dialThrough(t *testing.T, w *world, next *endpoint.Listener) *endpoint.Conn
 		t.Fatal(err)
 	}
 	t.Cleanup(c.Close)
-	if _, err := w.node.Accept(w.ctx); err != nil {
+	accepted, err := w.node.Accept(w.ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	// Until the client hears that the handshake is done, it sends handshake packets, which get no reset.
+	greeting, err := accepted.OpenUniStreamSync(w.ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := greeting.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.AcceptUniStream(w.ctx); err != nil {
 		t.Fatal(err)
 	}
 	<-target
