@@ -2,7 +2,6 @@ package admin
 
 import (
 	"errors"
-	"fmt"
 	"net/http"
 	"reflect"
 	"slices"
@@ -13,104 +12,6 @@ import (
 	"weida/broker/control"
 	"weida/raftstore"
 )
-
-// town is a cluster of nodes n1, n2, … that all answered. n1 leads the control group and one queue "a" of three
-// replicas.
-func town(nodes int) *Cluster {
-	c := &Cluster{Now: 1_000_000, Registry: Registry{Version: 9}}
-	var all []Replica
-	for i := range nodes {
-		n := uint64(i + 1)
-		c.Registry.Nodes = append(c.Registry.Nodes, control.Node{
-			Kind: control.KindNode, Metadata: control.Metadata{Name: fmt.Sprintf("n%d", n), UID: n},
-			Spec:   control.NodeSpec{Fingerprint: fmt.Sprintf("f%d", n), Address: fmt.Sprintf("127.0.0.1:%d", 7443+n)},
-			Status: control.NodeStatus{State: control.NodeMember, Voter: true, Disk: strings.Repeat(fmt.Sprint(n), 32)},
-		})
-		c.Facts = append(c.Facts, Facts{Node: n, Name: fmt.Sprintf("n%d", n), At: c.Now})
-		all = append(all, Replica{Replica: 10 + n, Node: n})
-	}
-	q := control.Queue{Kind: control.KindQueue}
-	q.Metadata.Name, q.Metadata.UID, q.Spec.Replicas = "a", 7, nodes
-	q.Status.ObservedGeneration, q.Status.Phase = 1, control.Ready
-	c.Registry.Queues = []control.Queue{q}
-	for _, id := range []uint64{controlID, 7} {
-		for i := range c.Facts {
-			c.Facts[i].Groups = append(c.Facts[i].Groups, replicaView(id, uint64(i+1), all))
-		}
-	}
-	return c
-}
-
-// replicaView is what a node says of a group that n1 leads in term 5 with everything committed up to 20.
-func replicaView(id, node uint64, all []Replica) Group {
-	g := Group{
-		ID: id, Role: RoleFollower, Term: 5, First: 1, Written: 20, Flushed: 20, Committed: 20, Applied: 20,
-		Replication: &Replication{
-			Self: 10 + node, LeaderReplica: 11, LeaderNode: 1, CommittedMembers: all, CurrentMembers: all,
-		},
-	}
-	if id != controlID {
-		g.Queue = "a"
-	}
-	if node == 1 {
-		g.Role = RoleLeader
-		for _, m := range all {
-			g.Replication.Followers = append(g.Replication.Followers, Follower{
-				Replica: m, Match: 20, State: "replicate", HeardMS: 100, CaughtUpMS: 100,
-			})
-		}
-	}
-	return g
-}
-
-// queueOn returns a node's report of the queue's group.
-func (c *Cluster) queueOn(node int) *Group { return &c.Facts[node-1].Groups[1] }
-
-// down makes a node stop answering, and its leader has not heard from it for a while.
-func (c *Cluster) down(node int) {
-	f := &c.Facts[node-1]
-	f.Why, f.Groups = "connection refused", nil
-	for i := range c.Facts {
-		for j := range c.Facts[i].Groups {
-			r := c.Facts[i].Groups[j].Replication
-			for k := range r.Followers {
-				if x := &r.Followers[k]; x.Node == uint64(node) {
-					x.HeardMS, x.CaughtUpMS, x.Match = HeardMaxMS+1, HeardMaxMS+1, 12
-				}
-			}
-		}
-	}
-}
-
-// elect makes another node lead the queue.
-func (c *Cluster) elect(node int) {
-	all := c.queueOn(node).Replication.CurrentMembers
-	term := c.queueOn(node).Term + 1
-	for i := range c.Facts {
-		if c.Facts[i].Why != "" {
-			continue
-		}
-		g := c.queueOn(i + 1)
-		g.Term, g.Replication.LeaderNode, g.Replication.LeaderReplica = term, uint64(node), uint64(10+node)
-		g.Role, g.Replication.Followers = RoleFollower, nil
-	}
-	g := c.queueOn(node)
-	g.Role = RoleLeader
-	for _, m := range all {
-		g.Replication.Followers = append(g.Replication.Followers, Follower{
-			Replica: m, Match: 20, State: "replicate", HeardMS: 100, CaughtUpMS: 100,
-		})
-	}
-}
-
-func (c *Cluster) group(name string) GroupState {
-	for _, g := range c.Groups() {
-		if g.Group == name {
-			return g
-		}
-	}
-	panic("bug: admin: no such group in the test")
-}
 
 // Each health of a group follows from the facts alone.
 func TestGroupHealth(t *testing.T) {
@@ -256,110 +157,6 @@ func TestDegradedDisk(t *testing.T) {
 	}
 }
 
-// Whether a node may stop is judged by the committed voters, and refused while they are not the current ones.
-func TestCanStop(t *testing.T) {
-	for _, row := range []struct {
-		name   string
-		nodes  int
-		break_ func(*Cluster)
-		node   uint64
-		ok     bool
-		why    string
-	}{
-		{"one of three", 3, func(*Cluster) {}, 3, true, ""},
-		{"the leader of three", 3, func(*Cluster) {}, 1, true, ""},
-		{"the second of three", 3, func(c *Cluster) {
-			c.down(2)
-		}, 3, false, "1 of its 3 committed voters are in sync, a majority is 2"},
-		{"the one that is down already", 3, func(c *Cluster) { c.down(2) }, 2, true, ""},
-		{"the second of five", 5, func(c *Cluster) { c.down(2) }, 3, true, ""},
-		{"the third of five", 5, func(c *Cluster) { c.down(2); c.down(4) }, 3, false, "2 of its 5"},
-		{"a follower that is brought up counts for nothing", 3, func(c *Cluster) {
-			c.queueOn(1).Replication.Followers[1].State = "snapshot"
-		}, 3, false, "1 of its 3"},
-		{"a follower that is only probed", 3, func(c *Cluster) {
-			c.queueOn(1).Replication.Followers[1].State = "probe"
-		}, 3, false, "1 of its 3"},
-		{"a change that is not committed", 3, func(c *Cluster) {
-			r := c.queueOn(1).Replication
-			r.CurrentMembers = []Replica{{11, 1, false}}
-		}, 3, false, "committed voters are [n1 n2 n3], current ones [n1]"},
-		{"a change to this node", 3, func(c *Cluster) {
-			r := c.queueOn(1).Replication
-			r.CommittedMembers = []Replica{{11, 1, false}, {12, 2, false}, {14, 4, false}}
-		}, 3, false, "current ones [n1 n2 n3]"},
-		{"joint", 3, func(c *Cluster) { c.queueOn(1).Replication.Joint = true }, 3, false, "under way"},
-		{"a learner", 3, func(c *Cluster) {
-			r := c.queueOn(1).Replication
-			r.CommittedMembers = slices.Clone(r.CommittedMembers)
-			r.CommittedMembers[2].Learner = true
-			r.CurrentMembers = r.CommittedMembers
-			r.Followers[2].Learner = true
-		}, 3, true, ""},
-		{"a group that it is no member of", 5, func(c *Cluster) {
-			r := c.queueOn(1).Replication
-			r.CommittedMembers, r.CurrentMembers = r.CommittedMembers[:3], r.CommittedMembers[:3]
-			r.Followers = r.Followers[:3]
-			r.Followers[1].HeardMS = -1
-			r.Joint = true
-		}, 5, true, ""},
-		{"no leader answers", 3, func(c *Cluster) { c.down(1) }, 3, false, "which did not answer"},
-	} {
-		c := town(row.nodes)
-		row.break_(c)
-		v := c.CanStop(row.node)
-		if v.OK != row.ok {
-			t.Errorf("%s: %+v", row.name, v)
-		}
-		if !row.ok && (len(v.Findings) == 0 || v.Findings[0].Needed == "" ||
-			!strings.Contains(fmt.Sprint(v.Findings), row.why)) {
-			t.Errorf("%s: found %+v", row.name, v.Findings)
-		}
-	}
-}
-
-// A one-replica queue has no majority to lose. It is listed as a pause, not as a finding.
-func TestCanStopPauses(t *testing.T) {
-	c := town(3)
-	c.Registry.Queues[0].Spec.Replicas = 1
-	for n := 1; n <= 3; n++ {
-		c.Facts[n-1].Groups = c.Facts[n-1].Groups[:1]
-	}
-	c.Facts[1].Groups = append(c.Facts[1].Groups, Group{ID: 7, Queue: "a", Role: RoleOwner, Term: 2})
-	if v := c.CanStop(2); !v.OK || !slices.Equal(v.Pauses, []string{"a"}) {
-		t.Errorf("%+v", v)
-	}
-	if v := c.CanStop(3); !v.OK || len(v.Pauses) != 0 {
-		t.Errorf("%+v", v)
-	}
-	if g := c.group("queue/a"); g.Health != Healthy || g.Leader != "n2" || g.InStep != 1 {
-		t.Errorf("%+v", g)
-	}
-	// If its owner is gone, only that queue is unavailable, and other nodes may still stop.
-	c.Registry.Queues[0].Status.Placement = []control.Replica{{Node: "f2", Owner: true}}
-	c.down(2)
-	if g := c.group("queue/a"); g.Health != Unavailable || !strings.Contains(g.Why, "its owner, n2") {
-		t.Errorf("%+v", g)
-	}
-	if v := c.Leaderless(); v.OK || v.Findings[0].Group != "queue/a" {
-		t.Errorf("%+v", v)
-	}
-}
-
-func TestUnderReplicated(t *testing.T) {
-	c := town(3)
-	if v := c.UnderReplicated(); !v.OK {
-		t.Errorf("%+v", v)
-	}
-	c.down(3)
-	if v := c.UnderReplicated(); v.OK || len(v.Findings) != 2 || v.Findings[1].Group != "queue/a" {
-		t.Errorf("%+v", v)
-	}
-	if v := c.Leaderless(); !v.OK {
-		t.Errorf("%+v", v)
-	}
-}
-
 // A group is stalled if two checks see the same commit index while proposals wait.
 func TestStalls(t *testing.T) {
 	var s stalls
@@ -419,66 +216,6 @@ func TestGroupOf(t *testing.T) {
 	}
 }
 
-// A change of a node is proposed unless a group would lose its majority.
-func TestNodeChanges(t *testing.T) {
-	c := town(3)
-	r := newRig(t, Options{})
-	r.state = stateWithQueue(t, 7)
-	r.nodes, r.local, r.others = c.Registry.Nodes, c.Facts[0], c.Facts[1:]
-	r.node = func(m control.Mutation) control.Result {
-		if m.Name == "n3" {
-			return control.Result{Node: &r.nodes[2], Err: &control.Error{
-				Reason: control.Invalid, Kind: control.KindNode, Name: "n3", Message: "two members would be left",
-			}}
-		}
-		return control.Result{Node: &r.nodes[1], Changed: true}
-	}
-	got := decoded[NodeAnswer](t, r.want(http.StatusOK, "POST", "/v1/nodes/n2/drain?dryRun=1", ""))
-	if !got.DryRun || !got.Verdict.OK || got.Node.Metadata.Name != "n2" || len(r.asked) != 0 {
-		t.Errorf("%+v, asked %+v", got, r.asked)
-	}
-	r.want(http.StatusOK, "POST", "/v1/nodes/n2/remove?expectedVersion=3", "")
-	if m := r.asked[0]; m.Verb != control.NodeRemove || *m.Expected != 3 || m.Kind != control.KindNode {
-		t.Errorf("asked %+v", m)
-	}
-	r.want(http.StatusOK, "POST", "/v1/nodes", `{"metadata":{"name":"n9"},"spec":{"fingerprint":"f9","address":"h:1"}}`)
-	if m := r.asked[1]; m.Verb != control.NodeAdd || m.Node.Fingerprint != "f9" || m.Name != "n9" {
-		t.Errorf("asked %+v", m)
-	}
-	e := r.refused(http.StatusBadRequest, "E5003", "POST", "/v1/nodes/n3/undrain", "")
-	if now, ok := e.Now.(map[string]any); !ok || now["kind"] != "Node" || !strings.Contains(e.Detail, "two members") {
-		t.Errorf("%+v", e)
-	}
-	r.refused(http.StatusBadRequest, "E5003", "POST", "/v1/nodes", `{"metadata":{"name":"n9"},"spec":{"address":"h:1"}}`)
-	r.refused(http.StatusNotFound, "E5004", "POST", "/v1/nodes/none/remove", "")
-	c.down(3)
-	r.local, r.others = c.Facts[0], c.Facts[1:]
-	e = r.refused(http.StatusConflict, "E5012", "POST", "/v1/nodes/n2/remove", "")
-	if !strings.Contains(e.Detail, "1 of its 3 committed voters") || !strings.Contains(e.Detail, "needed: 1 more") {
-		t.Errorf("refused with %s", e.Detail)
-	}
-	if len(r.asked) != 3 {
-		t.Errorf("asked %+v", r.asked[3:])
-	}
-	list := decoded[List[Member]](t, r.want(http.StatusOK, "GET", "/v1/nodes", ""))
-	if len(list.Items) != 3 || list.Kind != "NodeList" {
-		t.Errorf("%+v", list)
-	}
-	r.want(http.StatusOK, "GET", "/v1/nodes/n3", "")
-	v := decoded[Verdict](t, r.want(http.StatusOK, "GET", "/v1/check/can-stop/n2", ""))
-	if v.OK || v.Check != "can-stop n2" {
-		t.Errorf("%+v", v)
-	}
-	r.refused(http.StatusNotFound, "E5004", "GET", "/v1/check/can-stop/n7", "")
-	s := decoded[ClusterStatus](t, r.want(http.StatusOK, "GET", "/v1/cluster", ""))
-	if s.Healthy || s.Nodes[2].Live.Reached {
-		t.Errorf("%+v", s)
-	}
-	if f := decoded[Facts](t, r.want(http.StatusOK, "GET", "/v1/local/groups", "")); len(f.Groups) != 2 {
-		t.Errorf("%+v", f)
-	}
-}
-
 // stateWithQueue is a registry whose queue "a" has that uid.
 func stateWithQueue(t *testing.T, uid uint64) *control.State {
 	s := control.NewState()
@@ -533,35 +270,6 @@ func TestSilentFollowerLags(t *testing.T) {
 	f.HeardMS, f.CaughtUpMS = 100, HeardMaxMS+7_000 // it is idle
 	if g := c.group("queue/a"); g.Health != Healthy || g.BehindMS != 0 || g.BehindEntries != 0 {
 		t.Errorf("%+v", g)
-	}
-}
-
-// disconnect makes nodes stop answering, although their leaders heard from them a moment ago.
-func (c *Cluster) disconnect(nodes ...int) {
-	for _, n := range nodes {
-		c.Facts[n-1].Why, c.Facts[n-1].Groups = "no answer in time", nil
-	}
-}
-
-// candidates makes the answering nodes lose the queue's leader.
-func (c *Cluster) candidates() {
-	for i := range c.Facts {
-		if c.Facts[i].Why == "" {
-			g := c.queueOn(i + 1)
-			g.Role, g.Replication.LeaderNode, g.Replication.Followers = RoleCandidate, 0, nil
-		}
-	}
-}
-
-// alone makes the queue one of one replica, owned by a node that does not serve it.
-func (c *Cluster) alone(fingerprint string, said ...control.Condition) {
-	q := &c.Registry.Queues[0]
-	q.Spec.Replicas = 1
-	q.Status.Placement, q.Status.Conditions = []control.Replica{{Node: fingerprint, Owner: true}}, said
-	for i := range c.Facts {
-		if c.Facts[i].Why == "" {
-			c.Facts[i].Groups = c.Facts[i].Groups[:1]
-		}
 	}
 }
 
