@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -56,43 +57,58 @@ func (r *rig) publishCopies(c *client.Client, queue string, replicas, n int, bod
 	return <-failed
 }
 
-// errBodyCutOff means that the node reset the stream of a large body, as it does when it stops leading the queue.
-var errBodyCutOff = errors.New("a body was cut off")
+// errInterrupted means that a consumer's stream ended during a body or a settle.
+var errInterrupted = errors.New("the consumer was interrupted")
 
-// takeCopies receives n messages, compares each with body, and accepts or rejects it. After a body that is cut off, it
-// takes the message again and ends with errBodyCutOff.
+// interrupts reports whether a consumer gets that error when its node stops leading the queue.
+func interrupts(err error) bool {
+	if reset, ok := errors.AsType[*quic.StreamError](err); ok {
+		return reset.ErrorCode == 0
+	}
+	if e, ok := errors.AsType[*wire.Error](err); ok {
+		return slices.Contains([]wire.Code{wire.StaleSettle, wire.LeaderChanged, wire.LedElsewhere}, e.Code)
+	}
+	_, lost := errors.AsType[*client.LostError](err)
+	return lost
+}
+
+// takeCopies receives n messages, compares each with body, and accepts or rejects it. After an interruption, it takes
+// the message again and ends with errInterrupted.
 func (r *rig) takeCopies(c *client.Client, queue string, n int, body []byte, reject bool) error {
 	sub, err := c.Consumer(r.ctx, queue, client.ConsumerOptions{Subscription: "k", Patience: hang})
 	if err != nil {
 		return err
 	}
 	defer sub.Close()
-	var cutOff error
+	var interrupted error
 	for d, err := range sub.Deliveries(r.ctx) {
 		if err != nil {
 			return err
-		}
-		got, err := io.ReadAll(d.Body())
-		if reset, ok := errors.AsType[*quic.StreamError](err); ok && reset.ErrorCode == 0 {
-			cutOff = fmt.Errorf("%w: %w", errBodyCutOff, err)
-			continue
-		}
-		if err != nil || !bytes.Equal(got, body) {
-			return errors.Join(fmt.Errorf("queue %s delivered another body, of %d bytes", queue, len(got)), err)
 		}
 		settle := d.Accept
 		if reject {
 			settle = d.Reject
 		}
-		if err := settle(r.ctx); err != nil {
+		got, err := io.ReadAll(d.Body())
+		if err == nil && !bytes.Equal(got, body) {
+			return fmt.Errorf("queue %s delivered another body, of %d bytes", queue, len(got))
+		} else if err == nil {
+			err = settle(r.ctx)
+		}
+		if interrupts(err) {
+			interrupted = fmt.Errorf("%w: %w", errInterrupted, err)
+			continue
+		} else if err != nil {
 			return err
 		}
 		if n--; n == 0 {
 			break
 		}
 	}
-	_, err = sub.Flush(r.ctx)
-	return cmp.Or(err, cutOff)
+	if _, err = sub.Flush(r.ctx); interrupts(err) {
+		return fmt.Errorf("%w: %w", errInterrupted, err)
+	}
+	return cmp.Or(err, interrupted)
 }
 
 // groupDir is the directory of a queue's replica on a node.
@@ -162,18 +178,18 @@ func TestMoreQueuesThanDescriptors(t *testing.T) {
 		r.start(r.nodes...)
 		r.within(hang, "every group is healthy", nothingDamaged)
 	}
-	// The cluster is still balancing its leaders. Only a new term excuses a body that was cut off.
-	before, cutOff := r.terms(), make([]error, queues)
+	// The cluster is still balancing its leaders. Only a new term excuses an interruption.
+	before, interrupted := r.terms(), make([]error, queues)
 	eachQueue(func(c *client.Client, i int, body []byte) error {
 		err := r.takeCopies(c, names[i], 2, body, false)
-		if errors.Is(err, errBodyCutOff) {
-			cutOff[i], err = err, nil
+		if errors.Is(err, errInterrupted) {
+			interrupted[i], err = err, nil
 		}
 		return err
 	})
 	r.within(hang, "every group is healthy", nothingDamaged)
 	after := r.terms()
-	for i, err := range cutOff {
+	for i, err := range interrupted {
 		if group := admin.QueueGroup(names[i]); err != nil && after[group] == before[group] {
 			t.Errorf("%s, in term %d throughout: %v", group, after[group], err)
 		}
