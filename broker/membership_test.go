@@ -154,12 +154,7 @@ func (r *clusterRig) until(what string, holds func() bool) {
 
 func (r *clusterRig) copyDir(from, to string) {
 	r.t.Helper()
-	if err := os.CopyFS(to, os.DirFS(from)); err != nil {
-		r.t.Fatal(err)
-	}
-	if err := os.Chmod(to, 0o700); err != nil {
-		r.t.Fatal(err)
-	}
+	broker.CopyDir(r.t, from, to)
 }
 
 // A node whose data directory was emptied keeps its key and number, but has forgotten its votes and acknowledgements.

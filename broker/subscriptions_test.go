@@ -18,12 +18,7 @@ import (
 func (r *rig) crash(fault func()) {
 	r.t.Helper()
 	dir := r.config.Dir + ".copy"
-	if err := os.CopyFS(dir, os.DirFS(r.config.Dir)); err != nil {
-		r.t.Fatal(err)
-	}
-	if err := os.Chmod(dir, 0o700); err != nil {
-		r.t.Fatal(err)
-	}
+	CopyDir(r.t, r.config.Dir, dir)
 	r.close()
 	if err := os.RemoveAll(r.config.Dir); err != nil {
 		r.t.Fatal(err)
