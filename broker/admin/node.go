@@ -75,7 +75,7 @@ type Registry struct {
 	ClusterVersion uint32
 }
 
-// Live is the run-time state of a queue. In = Ready + Unsettled + Accepted + Rejected + Purged.
+// Live is the run-time state of a queue. In = Present() + Removed().
 type Live struct {
 	Leader string `json:"leader"` // name of the node
 	Term   uint64 `json:"term"`
@@ -87,13 +87,33 @@ type Live struct {
 	Rejected  uint64 `json:"rejected"`
 	Purged    uint64 `json:"purged"`
 	Released  uint64 `json:"released"`  // settles by release
-	Bytes     uint64 `json:"bytes"`     // of bodies, ready and unsettled
+	Bytes     uint64 `json:"bytes"`     // of the present messages
 	DiskBytes uint64 `json:"diskBytes"` // of the queue's directory
 
 	Subscriptions int    `json:"subscriptions"`
 	Consumers     int    `json:"consumers"`
 	Producers     int    `json:"producers"`
 	Trouble       string `json:"trouble"` // why it takes no messages, "" if it does
+
+	Delayed      uint64 `json:"delayed,omitempty"`      // present, and not due yet
+	Dead         uint64 `json:"dead,omitempty"`         // present, and waiting for the move to the dead-letter queue
+	DeadLettered uint64 `json:"deadLettered,omitempty"` // moved to the dead-letter queue
+	Redriven     uint64 `json:"redriven,omitempty"`     // moved from this queue by a redrive
+	Expired      uint64 `json:"expired,omitempty"`      // removed at their ttl, without a dead-letter queue
+	Exhausted    uint64 `json:"exhausted,omitempty"`    // removed after maxAttempts, without a dead-letter queue
+	TimedOut     uint64 `json:"timedOut,omitempty"`     // deliveries that reached their ack timeout
+	// OldestAgeSeconds is the age of the oldest present message. It is 0 if there is none, or if its age is not known.
+	OldestAgeSeconds float64 `json:"oldestAgeSeconds,omitempty"`
+	// DeadLetterTrouble says why dead messages cannot be moved; "" if they can.
+	DeadLetterTrouble string `json:"deadLetterTrouble,omitempty"`
+}
+
+// Present returns the number of messages that the queue holds.
+func (l Live) Present() uint64 { return l.Ready + l.Unsettled + l.Delayed + l.Dead }
+
+// Removed returns the number of messages that have left the queue.
+func (l Live) Removed() uint64 {
+	return l.Accepted + l.Rejected + l.Purged + l.DeadLettered + l.Redriven + l.Expired + l.Exhausted
 }
 
 // Problem is one health problem: what is wrong, what it means for the data, and what to do.
