@@ -2349,6 +2349,31 @@ components:
           format: int
         trouble:
           type: string
+        delayed:
+          type: integer
+          format: uint64
+        dead:
+          type: integer
+          format: uint64
+        deadLettered:
+          type: integer
+          format: uint64
+        redriven:
+          type: integer
+          format: uint64
+        expired:
+          type: integer
+          format: uint64
+        exhausted:
+          type: integer
+          format: uint64
+        timedOut:
+          type: integer
+          format: uint64
+        oldestAgeSeconds:
+          type: number
+        deadLetterTrouble:
+          type: string
       required:
       - leader
       - term
