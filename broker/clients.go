@@ -8,10 +8,10 @@ import (
 	"weida/broker/endpoint"
 )
 
-// admitClient returns why a mutation of a client must not be proposed, or nil. A new cluster raises its version just
-// after its start, so admitClient waits for that until ctx ends.
+// admitClient returns why a mutation of a client, or of a queue with a delivery policy, must not be proposed, or nil.
+// A new cluster raises its version just after its start, so admitClient waits for that until ctx ends.
 func (v *adminView) admitClient(ctx context.Context, m *control.Mutation) *control.Error {
-	if m.Kind != control.KindClient && m.Client == nil {
+	if m.CheckVersion(control.FirstClusterVersion) == nil {
 		return nil
 	}
 	if err := checkClientKey(m, v.c.Trust); err != nil {

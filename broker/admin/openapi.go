@@ -175,6 +175,9 @@ func (s *schemas) of(t reflect.Type) fields {
 	if t == ignoredType {
 		return fields{field("description", "set by the node; ignored in a request")}
 	}
+	if t == backoffType {
+		return fields{field("oneOf", []fields{{field("type", "string")}, s.object(t)})}
+	}
 	if t.Implements(marshals) {
 		return fields{field("type", "string")}
 	}

@@ -61,9 +61,25 @@ func mayUse(who access.Principal, queue string) bool {
 // mayChange returns a *refusal unless the caller may make a mutation now.
 func (h *handler) mayChange(c *call, m control.Mutation) error {
 	if m.Kind == control.KindQueue {
-		return h.authorize(c, queueAdmin, m.Name)
+		if err := h.authorize(c, queueAdmin, m.Name); err != nil || m.Queue == nil {
+			return err
+		}
+		return h.mayDeadLetter(c, m.Queue.Delivery.DeadLetterQueue)
 	}
 	return h.authorize(c, clusterAdmin, "")
+}
+
+// mayDeadLetter returns a *refusal unless the caller may name a dead-letter queue, which makes the node publish to it.
+func (h *handler) mayDeadLetter(c *call, target string) error {
+	if target == "" {
+		return nil
+	}
+	who, err := c.caller.principal()
+	if err == nil && !who.May(access.Publish, target) {
+		return notAllowed("spec.delivery.deadLetterQueue needs the permission publish on the queue %s, which %v does not "+
+			"have", quoted(target), who)
+	}
+	return err
 }
 
 // visible returns the registry without the queues that the caller may not use.

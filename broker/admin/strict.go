@@ -16,6 +16,7 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
+	"weida/broker/control"
 	"weida/internal/spelling"
 )
 
@@ -27,6 +28,7 @@ type ignored struct{}
 
 var (
 	ignoredType = reflect.TypeFor[ignored]()
+	backoffType = reflect.TypeFor[control.Backoff]()
 	errNull     = errors.New("null is not allowed; leave the field out")
 	surrogate   = regexp.MustCompile(`^(?i)\\ud[89a-f][0-9a-f]{2}`)
 
@@ -40,8 +42,20 @@ var (
 			}
 			return errors.ErrUnsupported // continue with the default decoding
 		}),
+		json.UnmarshalFromFunc(unmarshalBackoff),
 	)))
 )
+
+// unmarshalBackoff reads both forms of a backoff with the options of dec, which Backoff.UnmarshalJSON does not have.
+func unmarshalBackoff(dec *jsontext.Decoder, b *control.Backoff) error {
+	if dec.PeekKind() == '"' {
+		err := json.UnmarshalDecode(dec, &b.Initial)
+		b.Max = b.Initial
+		return err
+	}
+	type object control.Backoff
+	return json.UnmarshalDecode(dec, (*object)(b))
+}
 
 // unmarshal reads one JSON document into the struct that into points to. It refuses unknown, duplicate and wrongly
 // cased fields, null, and invalid Unicode. The error is a *refusal with the path of the first wrong field. Allocation
@@ -157,8 +171,12 @@ func mismatch(t reflect.Type, rest []byte, cause error) string {
 	}
 	want := "a number"
 	switch k := t.Kind(); {
-	case t.Implements(marshals) && kind == '"':
+	case (t.Implements(marshals) || t == backoffType) && kind == '"':
 		return clip(fmt.Sprint(cause))
+	case t == backoffType:
+		want = `a string such as "5s", or an object with initial and max,`
+	case k == reflect.Bool:
+		want = "true or false"
 	case t.Implements(marshals):
 		want = `a string such as "30s" or "5m"`
 	case k == reflect.Struct, k == reflect.Map:

@@ -208,6 +208,10 @@ func TestEveryFieldIsRead(t *testing.T) {
 		Replicas: 3, Durability: control.Written, Limits: control.QueueLimits{Messages: 1, Bytes: 2, MessageBytes: 3},
 		Placement:     control.PlacementSpec{Nodes: []string{"a", "b"}, PreferredLeader: "a"},
 		DrainDeadline: control.Duration(90 * time.Second),
+		Delivery: control.DeliveryPolicy{
+			MaxAttempts: 4, Backoff: control.Backoff{Initial: 5, Max: 6}, AckTimeout: 7, DeadLetterQueue: "d", TTL: 8,
+			SingleActiveConsumer: true,
+		},
 	}
 	c := control.ConnectorSpec{
 		Protocol: "p", Direction: "d", Address: "a", Policy: map[string]string{"k": "v"}, Queue: "q",

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -21,6 +22,11 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 	}
 	if m.Verb == Delete {
 		return o.result(s.markDeleted(m, o), nil)
+	}
+	if m.Queue != nil {
+		if err := cmp.Or(m.checkPolicyVersion(s.ClusterVersion()), s.admitDeadLetters(m.Name, m.Queue)); err != nil {
+			return o.result(false, err)
+		}
 	}
 	if o.meta == nil {
 		return s.create(m).result(true, nil)
@@ -103,7 +109,9 @@ func (s *State) updateSpec(m *Mutation, o object) bool {
 		if sameQueueSpec(&spec, &o.queue.Spec) {
 			return false
 		}
+		s.deadLetters.remove(o.queue)
 		o.queue.Spec = spec
+		s.deadLetters.add(o.queue)
 	} else {
 		spec := m.Connector.WithDefaults()
 		if sameConnectorSpec(&spec, &o.connector.Spec) {
@@ -259,6 +267,7 @@ func (s *State) drop(o object) Result {
 	switch {
 	case o.queue != nil:
 		delete(s.queues, o.meta.Name)
+		s.deadLetters.remove(o.queue)
 	case o.connector != nil:
 		delete(s.connectors, o.meta.Name)
 	default:

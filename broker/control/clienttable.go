@@ -115,6 +115,9 @@ func (t *ClientTable) admit(s *State, m *Mutation, old *Client) *Error {
 
 // CheckVersion returns why the mutation must not enter the log at a cluster version, or nil.
 func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
+	if err := m.checkPolicyVersion(clusterVersion); err != nil {
+		return err
+	}
 	if m.Kind != KindClient && m.Client == nil || clusterVersion >= OperationsVersion {
 		return nil
 	}

@@ -84,7 +84,8 @@ const (
 	hasNode   // since version 2
 	hasWant   // since version 2
 	hasClient // since cluster version 4
-	hasAll    = hasAll1 | hasNode | hasWant | hasClient
+	hasPolicy // since cluster version 5
+	hasAll    = hasAll1 | hasNode | hasWant | hasClient | hasPolicy
 	hasAll1   = hasQueue | hasConnector | hasExpected | hasDrain
 )
 
@@ -160,7 +161,7 @@ func (m *Mutation) append(b []byte) []byte {
 	has := byte(0)
 	for i, set := range []bool{
 		m.Queue != nil, m.Connector != nil, m.Expected != nil, m.Drain != nil, m.Node != nil, len(m.Want) > 0,
-		m.Client != nil,
+		m.Client != nil, m.hasPolicy(),
 	} {
 		if set {
 			has |= 1 << i
@@ -189,6 +190,9 @@ func (m *Mutation) append(b []byte) []byte {
 	}
 	if m.Client != nil {
 		b = m.Client.append(b)
+	}
+	if m.hasPolicy() {
+		b = m.Queue.Delivery.append(b)
 	}
 	return b
 }
@@ -295,6 +299,11 @@ func (d *decoder) mutation(rules int) *Mutation {
 	}
 	if has&hasClient != 0 {
 		m.Client = new(d.clientSpec())
+	}
+	if has&hasPolicy != 0 && m.Queue == nil {
+		d.fail("a delivery policy without a queue's spec")
+	} else if has&hasPolicy != 0 {
+		m.Queue.Delivery = d.policy()
 	}
 	return m
 }

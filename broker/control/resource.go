@@ -56,6 +56,8 @@ type QueueSpec struct {
 	Placement  PlacementSpec `json:"placement"`
 	// DrainDeadline is how long a deletion lets consumers drain the queue, unless the deletion says otherwise.
 	DrainDeadline Duration `json:"drainDeadline"`
+	// Delivery says what happens to messages that consumers do not accept.
+	Delivery DeliveryPolicy `json:"delivery,omitzero"`
 }
 
 // QueueLimits bound what is in a queue; 0 is the default, which the profile of limits names.

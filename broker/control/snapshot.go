@@ -10,7 +10,7 @@ import (
 
 // snapshotVersion is the first byte of every snapshot. Version 1 had neither nodes nor steps of placements, version 2
 // no nonces of nodes. Version 4 adds the cluster version, and is written only once that has been raised. From
-// cluster version 4 on it ends with the clients.
+// cluster version 4 on the clients follow, and from cluster version 5 on the delivery policies.
 const (
 	snapshotVersion         = 4
 	unraisedSnapshotVersion = 3
@@ -47,6 +47,9 @@ func (s *State) Snapshot() []byte {
 	if s.ClusterVersion() >= OperationsVersion {
 		b = s.clients.append(b)
 	}
+	if s.ClusterVersion() >= DeliveryVersion {
+		b = s.appendPolicies(b)
+	}
 	return b
 }
 
@@ -75,6 +78,9 @@ func Restore(b []byte) (*State, error) {
 	}
 	if s.ClusterVersion() >= OperationsVersion {
 		d.clients(s)
+	}
+	if s.ClusterVersion() >= DeliveryVersion {
+		d.policies(s)
 	}
 	if err := d.end(); err != nil {
 		return nil, fmt.Errorf("control: snapshot: %w", err)

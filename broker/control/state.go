@@ -27,9 +27,10 @@ type State struct {
 	retired        retiredSet
 
 	// These are derived, and not in snapshots.
-	names   map[uint64]named // every queue, connector and node by uid
-	loads   loadTable
-	history history
+	names       map[uint64]named // every queue, connector and node by uid
+	loads       loadTable
+	deadLetters deadLetterIndex
+	history     history
 }
 
 type named struct {
@@ -199,6 +200,7 @@ func (s *State) put(o object) {
 	switch {
 	case o.queue != nil:
 		insert(&s.queues, o.meta.Name, o.queue)
+		s.deadLetters.add(o.queue)
 	case o.connector != nil:
 		insert(&s.connectors, o.meta.Name, o.connector)
 	default:
@@ -263,7 +265,7 @@ func (o object) result(changed bool, err *Error) Result {
 }
 
 func sameQueueSpec(a, b *QueueSpec) bool {
-	return string(appendQueueSpec(nil, a)) == string(appendQueueSpec(nil, b))
+	return a.Delivery == b.Delivery && string(appendQueueSpec(nil, a)) == string(appendQueueSpec(nil, b))
 }
 
 func sameConnectorSpec(a, b *ConnectorSpec) bool {

@@ -40,6 +40,9 @@ func (s QueueSpec) WithDefaults() QueueSpec {
 	if s.DrainDeadline == 0 {
 		s.DrainDeadline = Duration(DrainDefault)
 	}
+	if s.Delivery.Backoff.Max == 0 {
+		s.Delivery.Backoff.Max = s.Delivery.Backoff.Initial
+	}
 	s.Placement.Nodes = cloneList(s.Placement.Nodes)
 	return s
 }
@@ -210,7 +213,7 @@ func validateQueue(name string, s QueueSpec, rules int) *Error {
 		return refuse("spec.drainDeadline", "%v: above 0s and at most %v are allowed",
 			time.Duration(s.DrainDeadline), DrainMax)
 	}
-	return nil
+	return s.Delivery.validate(name, refuse)
 }
 
 func replicasFlaw(n, rules int) string {

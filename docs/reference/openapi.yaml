@@ -1368,6 +1368,15 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
 components:
   schemas:
+    Backoff:
+      type: object
+      properties:
+        initial:
+          type: string
+        max:
+          type: string
+      required:
+      - initial
     Client:
       type: object
       properties:
@@ -1738,6 +1747,24 @@ components:
       - damaged
       - setAside
       - lyingAside
+    DeliveryPolicy:
+      type: object
+      properties:
+        maxAttempts:
+          type: integer
+          format: uint64
+        backoff:
+          oneOf:
+          - type: string
+          - $ref: "#/components/schemas/Backoff"
+        ackTimeout:
+          type: string
+        deadLetterQueue:
+          type: string
+        ttl:
+          type: string
+        singleActiveConsumer:
+          type: boolean
     Disk:
       type: object
       properties:
@@ -2786,6 +2813,8 @@ components:
           $ref: "#/components/schemas/PlacementSpec"
         drainDeadline:
           type: string
+        delivery:
+          $ref: "#/components/schemas/DeliveryPolicy"
       required:
       - replicas
       - durability

@@ -1,0 +1,175 @@
+package control
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+)
+
+// Bounds of a delivery policy (docs/reference/limits.md).
+const (
+	AttemptsMax = 1_000_000            // of maxAttempts
+	DelayMin    = time.Millisecond     // of backoff, ackTimeout and ttl
+	DelayMax    = 365 * 24 * time.Hour // likewise
+)
+
+// DeliveryPolicy says what happens to a message that consumers do not accept. With the zero value a message returns at
+// once and without limit. Any other value needs DeliveryVersion.
+type DeliveryPolicy struct {
+	// MaxAttempts is the number of failed deliveries after which a message is dead; 0 is no limit.
+	MaxAttempts uint64 `json:"maxAttempts,omitzero"`
+	// Backoff delays the next delivery of a message that was released or timed out.
+	Backoff Backoff `json:"backoff,omitzero"`
+	// AckTimeout is how long a consumer may hold a message without settling it; 0 is no limit.
+	AckTimeout Duration `json:"ackTimeout,omitzero"`
+	// DeadLetterQueue names the queue that receives dead messages. Without one they are removed.
+	DeadLetterQueue string `json:"deadLetterQueue,omitzero"`
+	// TTL is the time from its publish after which a message is dead; 0 is no limit.
+	TTL Duration `json:"ttl,omitzero"`
+	// SingleActiveConsumer delivers only to the subscription that has been attached longest.
+	SingleActiveConsumer bool `json:"singleActiveConsumer,omitzero"`
+}
+
+// IsZero reports whether the policy changes nothing.
+func (p DeliveryPolicy) IsZero() bool { return p == DeliveryPolicy{} }
+
+// Backoff is a delay that starts at Initial and doubles with each attempt up to Max. An omitted Max is Initial. In
+// JSON a constant delay is a string, such as "5s", and any other is an object.
+type Backoff struct {
+	Initial Duration `json:"initial"`
+	Max     Duration `json:"max,omitzero"`
+}
+
+// backoffObject is Backoff without its methods.
+type backoffObject Backoff
+
+// MarshalJSON implements json.Marshaler.
+func (b Backoff) MarshalJSON() ([]byte, error) {
+	if b.Max == 0 || b.Max == b.Initial {
+		return json.Marshal(b.Initial)
+	}
+	return json.Marshal(backoffObject(b))
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (b *Backoff) UnmarshalJSON(data []byte) error {
+	if !bytes.HasPrefix(data, []byte(`"`)) {
+		return json.Unmarshal(data, (*backoffObject)(b))
+	}
+	err := json.Unmarshal(data, &b.Initial)
+	b.Max = b.Initial
+	return err
+}
+
+// validate returns an error for the first invalid field of the policy of the queue with that name, or nil.
+func (p *DeliveryPolicy) validate(name string, refuse func(string, string, ...any) *Error) *Error {
+	if p.MaxAttempts > AttemptsMax {
+		return refuse("spec.delivery.maxAttempts", "%d: at most %d are allowed; 0 is no limit", p.MaxAttempts, AttemptsMax)
+	}
+	initial := "spec.delivery.backoff.initial"
+	if p.Backoff.Initial == p.Backoff.Max {
+		initial = "spec.delivery.backoff"
+	}
+	for _, f := range []struct {
+		field string
+		d     Duration
+	}{
+		{initial, p.Backoff.Initial},
+		{"spec.delivery.backoff.max", p.Backoff.Max},
+		{"spec.delivery.ackTimeout", p.AckTimeout},
+		{"spec.delivery.ttl", p.TTL},
+	} {
+		if d := time.Duration(f.d); d != 0 && (d < DelayMin || d > DelayMax) {
+			return refuse(f.field, "%v: between %v and %.0fh (365 days) are allowed", d, DelayMin, DelayMax.Hours())
+		}
+	}
+	switch b := p.Backoff; {
+	case b.Initial == 0 && b.Max != 0:
+		return refuse(initial, "is missing: a backoff with a maximum needs a first delay")
+	case b.Max < b.Initial:
+		return refuse("spec.delivery.backoff.max", "%v is below the first delay of %v", time.Duration(b.Max),
+			time.Duration(b.Initial))
+	}
+	if why := flaw(p.DeadLetterQueue, 0, NameMax); why != "" {
+		return refuse(fieldDeadLetterQueue, "%s", why)
+	}
+	if p.DeadLetterQueue == name {
+		return refuse(fieldDeadLetterQueue, "%q is the queue itself: dead messages would never leave it", name)
+	}
+	return nil
+}
+
+// checkPolicyVersion refuses a queue's policy below DeliveryVersion.
+func (m *Mutation) checkPolicyVersion(clusterVersion uint32) *Error {
+	if !m.hasPolicy() || clusterVersion >= DeliveryVersion {
+		return nil
+	}
+	return &Error{Reason: Unsafe, Kind: m.Kind, Name: m.Name, Message: fmt.Sprintf("spec.delivery needs cluster version "+
+		"%d, and the cluster is at version %d; start every member with this build; `weida status` names the members "+
+		"that hold the version back", DeliveryVersion, clusterVersion)}
+}
+
+func (m *Mutation) hasPolicy() bool { return m.Queue != nil && !m.Queue.Delivery.IsZero() }
+
+// A policy is encoded apart from the rest of its spec, so a spec without one has the same bytes at every version.
+func (p *DeliveryPolicy) append(b []byte) []byte {
+	b = binary.AppendUvarint(b, p.MaxAttempts)
+	for _, d := range []Duration{p.Backoff.Initial, p.Backoff.Max, p.AckTimeout, p.TTL} {
+		b = binary.AppendVarint(b, int64(d))
+	}
+	return appendBool(appendText(b, p.DeadLetterQueue), p.SingleActiveConsumer)
+}
+
+// policySizeMin is the fewest bytes that a policy takes.
+const policySizeMin = 7
+
+func (d *decoder) policy() DeliveryPolicy {
+	p := DeliveryPolicy{
+		MaxAttempts: d.uint(), Backoff: Backoff{Duration(d.int()), Duration(d.int())}, AckTimeout: Duration(d.int()),
+		TTL: Duration(d.int()), DeadLetterQueue: d.text(), SingleActiveConsumer: d.bool(),
+	}
+	if p.IsZero() {
+		d.fail("a delivery policy is empty")
+	}
+	return p
+}
+
+// appendPolicies encodes the section of a snapshot that has the policies, in order of their queues' names.
+func (s *State) appendPolicies(b []byte) []byte {
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(s.queues)), func(name string) bool {
+		return s.queues[name].Spec.Delivery.IsZero()
+	})
+	b = binary.AppendUvarint(b, uint64(len(names)))
+	for _, name := range names {
+		q := s.queues[name]
+		b = q.Spec.Delivery.append(binary.AppendUvarint(b, q.Metadata.UID))
+	}
+	return b
+}
+
+// policies reads what appendPolicies wrote.
+func (d *decoder) policies(s *State) {
+	last := ""
+	for range d.count(1 + policySizeMin) {
+		q, p := s.findUID(KindQueue, d.uint()).queue, d.policy()
+		switch {
+		case d.err != nil:
+			return
+		case q == nil || q.Metadata.Name <= last:
+			d.fail("a delivery policy is out of order or belongs to no queue")
+			return
+		case min(p.Backoff.Initial, p.AckTimeout, p.TTL) < 0 || p.Backoff.Max < p.Backoff.Initial:
+			d.fail(fmt.Sprintf("%s %.80q: a delivery policy with a negative or decreasing delay", KindQueue, q.Metadata.Name))
+			return
+		}
+		q.Spec.Delivery, last = p, q.Metadata.Name
+		s.deadLetters.add(q)
+	}
+	if name := s.queueOnCycle(); name != "" {
+		d.fail(fmt.Sprintf("%s %.80q: a cycle of dead-letter queues", KindQueue, name))
+	}
+}
