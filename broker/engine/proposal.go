@@ -15,6 +15,7 @@ type proposal struct {
 	free  func()          // called when the group no longer reads the items; may be nil
 	index raftstore.Index // of its entry, once it is appended
 	term  raftstore.Term
+	began time.Time // when it was handed to the group
 
 	// For commands. Each callback may be nil, runs at most once, on the shard, and must not block.
 	durable func(queue.Effect) // the entry is applied and as durable as the queue is
@@ -88,6 +89,7 @@ func (p *proposal) sendRefusals() {
 
 func (p *proposal) sendEvidence(e wire.Evidence) {
 	run := evidenceRun{to: p.producer.stream, frame: wire.EvidenceFrame{Evidence: e}}
+	open := p.open
 	for i := range p.messages {
 		if m := &p.messages[i]; m.unanswered() && e.Covers(m.want) {
 			m.answered = true
@@ -96,6 +98,9 @@ func (p *proposal) sendEvidence(e wire.Evidence) {
 		}
 	}
 	run.send()
+	if o := &p.producer.q.o; o.Observe != nil && p.open < open {
+		o.Observe(e, o.Clock.Now().Sub(p.began), open-p.open)
+	}
 }
 
 // finish calls answer for every message that has no answer yet.

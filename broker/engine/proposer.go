@@ -36,7 +36,7 @@ type proposer struct {
 // propose hands items to the group. If it returns nil, the proposal is appended or dropped exactly once.
 func (r *proposer) propose(p *proposal, items []raftstore.Item) error {
 	tag := r.tags.Add(1)
-	p.items = len(items)
+	p.items, p.began = len(items), r.clock.Now()
 	r.mu.Lock()
 	r.pending[tag] = p
 	r.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 	"weida/raftstore"
 )
 
-// Clock is the engine's source of time.
+// Clock is the engine's monotonic source of time. The engine uses only the differences between results of Now.
 type Clock interface {
 	Now() time.Time
 	// AfterFunc calls f once after d, on any goroutine, unless stop is called first.
@@ -32,6 +32,14 @@ type Options struct {
 	Clock   Clock
 	// Changed tells the reconciler to look at the queue again. It must not block.
 	Changed func(uid uint64)
+
+	// ClusterVersion returns the version whose formats this node may write. If it is nil, the version is 1.
+	ClusterVersion func() uint32
+	// WallClock returns the time of day, which may step in either direction. If it is nil, Clock.Now is used.
+	WallClock func() time.Time
+	// Observe, unless it is nil, is told when messages of one proposal are answered with evidence of storage. latency
+	// counts from the proposal. It is called on the shard, and must not block.
+	Observe func(e wire.Evidence, latency time.Duration, messages int)
 }
 
 // Queue is one queue on this node. Its methods may be called from any goroutine.
@@ -59,6 +67,12 @@ type Queue struct {
 // New returns an empty queue. The caller opens the queue's group with NewMachine(q) before it uses the queue.
 func New(o Options) *Queue {
 	o.Log = o.Log.With("queue", o.Name)
+	if o.ClusterVersion == nil {
+		o.ClusterVersion = func() uint32 { return control.FirstClusterVersion }
+	}
+	if o.WallClock == nil {
+		o.WallClock = o.Clock.Now
+	}
 	q := &Queue{
 		o: o, state: new(queue.State),
 		proposer: proposer{clock: o.Clock, log: o.Log, pending: make(map[uint64]*proposal)},

@@ -64,6 +64,8 @@ type Config struct {
 	Client func() (client.Options, bool)
 	// ServeAdmin answers another node's Peers.Ask.
 	ServeAdmin func(ctx context.Context, request []byte) ([]byte, error)
+	// Observe is engine.Options.Observe for every queue. It may be nil.
+	Observe func(e wire.Evidence, latency time.Duration, messages int)
 
 	recovered *recovery.Record // set by New; nil if the directory was never recovered
 }
@@ -106,6 +108,7 @@ func New(c Config) (_ *Manager, err error) {
 	}
 	m.Replicas = &Replicas{
 		self: m.self, dir: c.Dir, store: c.Store, registry: m.Registry, queues: m.Queues, alone: m.Peers == nil,
+		version: m.versions.version, observe: c.Observe,
 	}
 	if err := errors.Join(m.Replicas.load(), m.versions.load()); err != nil {
 		m.Close()

@@ -14,6 +14,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/internal/datadir"
 	"weida/broker/internal/registry"
+	"weida/broker/wire"
 	"weida/raftstore"
 	"weida/wal"
 )
@@ -28,6 +29,8 @@ type Replicas struct {
 	registry *registry.Registry
 	queues   *Queues
 	alone    bool // the node has no seeds
+	version  func() uint32
+	observe  func(wire.Evidence, time.Duration, int) // may be nil
 
 	caughtUp atomic.Bool // the registry has caught up with the control leader since the node started
 	begun    begunSet
@@ -97,6 +100,7 @@ func (r *Replicas) open(k *control.Queue, row *control.Replica) (*engine.Queue, 
 	q := engine.New(engine.Options{
 		Name: k.Metadata.Name, ID: raftstore.GroupID(k.Metadata.UID), Spec: k.Spec, Replica: row.Replica,
 		Owned: row.Owner, Log: r.dir.Log, Clock: SystemClock{}, Changed: r.registry.Wake,
+		ClusterVersion: r.version, Observe: r.observe,
 	})
 	deleting := k.Metadata.DeletionTimestamp != 0
 	if deleting {
