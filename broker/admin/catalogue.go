@@ -130,7 +130,15 @@ var sumFamilies = []metric{
 	{"weida_queues_troubled", gauge, nil, "Queues that this node serves and that take no messages."},
 	{
 		"weida_queues_messages", gauge, labels("state"),
-		"Messages in the queues that this node serves: ready, or delivered and unsettled.",
+		"Messages in the queues that this node serves: ready, unsettled, delayed or dead.",
+	},
+	{
+		"weida_queues_oldest_message_age_seconds", gauge, nil,
+		"Age of the oldest message in the queues that this node serves.",
+	},
+	{
+		"weida_queues_dead_letter_troubled", gauge, nil,
+		"Queues that this node serves and that cannot move their dead messages.",
 	},
 	{"weida_queues_body_bytes", gauge, nil, "Size of the message bodies in the queues that this node serves."},
 	{"weida_queues_disk_bytes", gauge, nil, "Size of the directories of the queues that this node serves."},
@@ -149,6 +157,10 @@ var sumFamilies = []metric{
 		"weida_queues_messages_released_total", counter, nil,
 		"Settles by release in the queues of this node, counted from its first scrape.",
 	},
+	{
+		"weida_queues_ack_timeouts_total", counter, nil,
+		"Deliveries that reached their ack timeout in the queues of this node, counted from its first scrape.",
+	},
 
 	{
 		"weida_admin_mutations_total", counter, labels("outcome"),
@@ -165,7 +177,15 @@ var sumFamilies = []metric{
 var queueFamilies = []metric{
 	{"weida_queue_phase", gauge, labels("queue", "phase"), "Always 1; the label gives the queue's phase."},
 	{"weida_queue_troubled", gauge, labels("queue"), "1 if the queue takes no messages, 0 if it does."},
-	{"weida_queue_messages", gauge, labels("queue", "state"), "Messages: ready, or delivered and unsettled."},
+	{"weida_queue_messages", gauge, labels("queue", "state"), "Messages: ready, unsettled, delayed or dead."},
+	{
+		"weida_queue_oldest_message_age_seconds", gauge, labels("queue"),
+		"Age of the queue's oldest message; 0 if it is empty.",
+	},
+	{
+		"weida_queue_dead_letter_troubled", gauge, labels("queue"),
+		"1 if the queue cannot move its dead messages, 0 if it can.",
+	},
 	{"weida_queue_body_bytes", gauge, labels("queue"), "Size of the message bodies in the queue."},
 	{"weida_queue_disk_bytes", gauge, labels("queue"), "Size of the queue's directory."},
 	{"weida_queue_subscriptions", gauge, labels("queue"), "Subscriptions of the queue."},
@@ -179,5 +199,9 @@ var queueFamilies = []metric{
 	{
 		"weida_queue_messages_released_total", counter, labels("queue"),
 		"Settles by release in the queue since it was created.",
+	},
+	{
+		"weida_queue_ack_timeouts_total", counter, labels("queue"),
+		"Deliveries that reached their ack timeout since the queue was created.",
 	},
 }

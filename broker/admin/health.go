@@ -119,6 +119,12 @@ type Sums struct {
 	Subscriptions int    `json:"subscriptions"`
 	Consumers     int    `json:"consumers"`
 	Producers     int    `json:"producers"`
+
+	Delayed uint64 `json:"delayed,omitempty"`
+	Dead    uint64 `json:"dead,omitempty"`
+	// DeadLetterTroubled counts the served queues that cannot move their dead messages.
+	DeadLetterTroubled int     `json:"deadLetterTroubled,omitempty"`
+	OldestAgeSeconds   float64 `json:"oldestAgeSeconds,omitempty"` // the highest of the served queues
 }
 
 var phases = []control.Phase{control.Pending, control.Ready, control.Degraded, control.Deleting}
@@ -141,6 +147,12 @@ func (s *Sums) add(l Live) {
 	if l.Trouble != "" {
 		s.Troubled++
 	}
+	if l.DeadLetterTrouble != "" {
+		s.DeadLetterTroubled++
+	}
+	s.OldestAgeSeconds = max(s.OldestAgeSeconds, l.OldestAgeSeconds)
+	s.Delayed += l.Delayed
+	s.Dead += l.Dead
 	s.Ready += l.Ready
 	s.Unsettled += l.Unsettled
 	s.Bytes += l.Bytes

@@ -252,6 +252,10 @@ func emitSums(e emit, s Sums, f flows) {
 	e.put("weida_queues_troubled", float64(s.Troubled))
 	e.count("weida_queues_messages", s.Ready, "ready")
 	e.count("weida_queues_messages", s.Unsettled, "unsettled")
+	e.count("weida_queues_messages", s.Delayed, "delayed")
+	e.count("weida_queues_messages", s.Dead, "dead")
+	e.put("weida_queues_oldest_message_age_seconds", s.OldestAgeSeconds)
+	e.put("weida_queues_dead_letter_troubled", float64(s.DeadLetterTroubled))
 	e.count("weida_queues_body_bytes", s.Bytes)
 	e.count("weida_queues_disk_bytes", s.DiskBytes)
 	e.put("weida_queues_subscriptions", float64(s.Subscriptions))
@@ -261,7 +265,12 @@ func emitSums(e emit, s Sums, f flows) {
 	e.count("weida_queues_messages_out_total", f.accepted, "accepted")
 	e.count("weida_queues_messages_out_total", f.rejected, "rejected")
 	e.count("weida_queues_messages_out_total", f.purged, "purged")
+	e.count("weida_queues_messages_out_total", f.deadLettered, "dead_lettered")
+	e.count("weida_queues_messages_out_total", f.redriven, "redriven")
+	e.count("weida_queues_messages_out_total", f.expired, "expired")
+	e.count("weida_queues_messages_out_total", f.exhausted, "exhausted")
 	e.count("weida_queues_messages_released_total", f.released)
+	e.count("weida_queues_ack_timeouts_total", f.timedOut)
 }
 
 // eachOf emits the metrics of each queue.
@@ -296,12 +305,41 @@ func emitQueue(e emit, q *control.Queue, l Live) {
 	e.count("weida_queue_messages_out_total", l.Rejected, name, "rejected")
 	e.count("weida_queue_messages_out_total", l.Purged, name, "purged")
 	e.count("weida_queue_messages_released_total", l.Released, name)
+	e.put("weida_queue_oldest_message_age_seconds", l.OldestAgeSeconds, name)
+	// Queues that use none of the following leave it out, so that a scrape of many queues stays small.
+	used := l.Delayed|l.Dead|l.DeadLettered|l.Redriven|l.Expired|l.Exhausted|l.TimedOut != 0
+	if used || q.Spec.Delivery != (control.DeliveryPolicy{}) {
+		emitDelivery(e, name, l)
+	}
+}
+
+func emitDelivery(e emit, name string, l Live) {
+	troubled := 0.0
+	if l.DeadLetterTrouble != "" {
+		troubled = 1
+	}
+	e.put("weida_queue_dead_letter_troubled", troubled, name)
+	e.count("weida_queue_messages", l.Delayed, name, "delayed")
+	e.count("weida_queue_messages", l.Dead, name, "dead")
+	e.count("weida_queue_messages_out_total", l.DeadLettered, name, "dead_lettered")
+	e.count("weida_queue_messages_out_total", l.Redriven, name, "redriven")
+	e.count("weida_queue_messages_out_total", l.Expired, name, "expired")
+	e.count("weida_queue_messages_out_total", l.Exhausted, name, "exhausted")
+	e.count("weida_queue_ack_timeouts_total", l.TimedOut, name)
 }
 
 // flows count the messages that passed through a queue.
-type flows struct{ in, accepted, rejected, purged, released uint64 }
+type flows struct {
+	in, accepted, rejected, purged, released             uint64
+	deadLettered, redriven, expired, exhausted, timedOut uint64
+}
 
-func flowsOf(l Live) flows { return flows{l.In, l.Accepted, l.Rejected, l.Purged, l.Released} }
+func flowsOf(l Live) flows {
+	return flows{
+		l.In, l.Accepted, l.Rejected, l.Purged, l.Released,
+		l.DeadLettered, l.Redriven, l.Expired, l.Exhausted, l.TimedOut,
+	}
+}
 
 // tally sums the flows of all queues so that the sums never decrease. A plain sum would drop when a queue is deleted,
 // and Prometheus would take that for a counter reset.
@@ -361,4 +399,9 @@ func (f *flows) add(before, now flows) {
 	rise(&f.rejected, before.rejected, now.rejected)
 	rise(&f.purged, before.purged, now.purged)
 	rise(&f.released, before.released, now.released)
+	rise(&f.deadLettered, before.deadLettered, now.deadLettered)
+	rise(&f.redriven, before.redriven, now.redriven)
+	rise(&f.expired, before.expired, now.expired)
+	rise(&f.exhausted, before.exhausted, now.exhausted)
+	rise(&f.timedOut, before.timedOut, now.timedOut)
 }

@@ -69,7 +69,10 @@ func filled(t *testing.T) *rig {
 			Leader: "n1", Term: 2, In: 100, Ready: 40, Unsettled: 10, Accepted: 30, Rejected: 5, Purged: 15, Released: 3,
 			Bytes: 12800, DiskBytes: 65536, Subscriptions: 2, Consumers: 1, Producers: 4,
 		},
-		6: {Leader: "n1", Term: 1, Trouble: "a flush failed"},
+		6: {
+			Leader: "n1", Term: 1, Trouble: "a flush failed", In: 21, Delayed: 1, Dead: 2, DeadLettered: 3, Redriven: 4,
+			Expired: 5, Exhausted: 6, TimedOut: 7, OldestAgeSeconds: 8.5, DeadLetterTrouble: "it is full",
+		},
 	}
 	r.health = Health{Ready: []Problem{{
 		Object: "queue orders", What: "Its log is read only.", Effect: "Nothing is lost.", Remedy: "Repair the disk.",
@@ -100,6 +103,10 @@ func TestMetricsGolden(t *testing.T) {
 	l := r.live[5]
 	l.In, l.Accepted, l.Rejected, l.Purged, l.Released = l.In+11, l.Accepted+7, l.Rejected+2, l.Purged+1, l.Released+4
 	r.live[5] = l
+	l = r.live[6]
+	l.DeadLettered, l.Redriven, l.Expired = l.DeadLettered+10, l.Redriven+20, l.Expired+30
+	l.In, l.Exhausted, l.TimedOut = l.In+100, l.Exhausted+40, l.TimedOut+50
+	r.live[6] = l
 	a := r.want(http.StatusOK, "GET", "/metrics", "")
 	if kind := a.header.Get("Content-Type"); !strings.HasPrefix(kind, "text/plain; version=0.0.4") {
 		t.Errorf("the text is sent as %q", kind)

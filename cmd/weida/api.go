@@ -17,6 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/wire"
@@ -86,23 +87,7 @@ type item struct {
 }
 
 // liveItem holds the counters of a running queue.
-type liveItem struct {
-	Leader        string `json:"leader"`
-	Term          uint64 `json:"term"`
-	In            uint64 `json:"in"`
-	Ready         uint64 `json:"ready"`
-	Unsettled     uint64 `json:"unsettled"`
-	Accepted      uint64 `json:"accepted"`
-	Rejected      uint64 `json:"rejected"`
-	Purged        uint64 `json:"purged"`
-	Released      uint64 `json:"released"`
-	Bytes         uint64 `json:"bytes"`
-	DiskBytes     uint64 `json:"diskBytes"`
-	Subscriptions int    `json:"subscriptions"`
-	Consumers     int    `json:"consumers"`
-	Producers     int    `json:"producers"`
-	Trouble       string `json:"trouble"`
-}
+type liveItem = admin.Live
 
 // apiError is an error response of the admin API.
 type apiError struct {

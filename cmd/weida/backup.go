@@ -120,7 +120,7 @@ func resourceOf(it *item) backup.Resource {
 func liveBytes(queues []*item) (total int64) {
 	for _, it := range queues {
 		if l := it.Live; l != nil {
-			total += int64(l.Bytes - min(l.Bytes, (l.Ready+l.Unsettled)*control.MessageOverhead))
+			total += int64(l.Bytes - min(l.Bytes, l.Present()*control.MessageOverhead))
 		}
 	}
 	return total

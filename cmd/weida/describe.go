@@ -23,7 +23,7 @@ func newDescribe() *cobra.Command {
 		Use:   "describe queue NAME…|connector NAME…|client NAME…|node NAME…",
 		Short: "show the details of a resource",
 		Long: "Shows the spec, status, conditions and placement of a resource. For a queue it also accounts for\n" +
-			"every message: ready, unsettled, accepted, rejected or purged.",
+			"every message, whether it is present or has left, and shows the age of the oldest one.",
 		Example:           "  weida describe queue orders\n  weida describe queue orders -o json",
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: completeTarget(false),
@@ -232,16 +232,22 @@ func (s sheet) live(it *item) {
 		return
 	}
 	s.row("leader", "%s · term %d", l.Leader, l.Term)
-	s.row("messages", "%d in = %d ready + %d unsettled + out: %d accepted, %d rejected, %d purged", l.In, l.Ready,
-		l.Unsettled, l.Accepted, l.Rejected, l.Purged)
-	if sum := l.Ready + l.Unsettled + l.Accepted + l.Rejected + l.Purged; sum != l.In {
+	s.row("messages", "%s", accountOf(l))
+	if sum := l.Present() + l.Removed(); sum != l.In {
 		s.row("", "! the counts add up to %d, not %d; this is a bug in weida, please report it", sum, l.In)
 	}
-	s.row("returned", "%d times a message was released", l.Released)
+	if l.Present() > 0 {
+		s.row("oldest", "%s", oldestAge(l))
+	}
+	s.row("returned", "%d times a message was released%s", l.Released,
+		unlessZero(" · %d times an ack timed out", l.TimedOut))
 	s.row("bytes", "%s of bodies · %s on disk", size(l.Bytes), size(l.DiskBytes))
 	s.row("used by", "%d subscriptions · %d consumers now · %d producers with an id", l.Subscriptions, l.Consumers,
 		l.Producers)
 	if l.Trouble != "" {
 		s.row("trouble", "! it takes no messages: %s", l.Trouble)
+	}
+	if l.DeadLetterTrouble != "" {
+		s.row("trouble", "! its dead messages wait: %s", printable(l.DeadLetterTrouble))
 	}
 }

@@ -219,6 +219,9 @@ func printTables(out io.Writer, items []*item, wide bool, now time.Time) error {
 		}
 		w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 		row := rowOf(k)
+		if k == queueKind {
+			row = queueRowWithCounts(some)
+		}
 		fmt.Fprintln(w, strings.Join(row(nil, wide, now), "\t"))
 		for _, it := range some {
 			fmt.Fprintln(w, strings.Join(row(it, wide, now), "\t"))
@@ -230,6 +233,10 @@ func printTables(out io.Writer, items []*item, wide bool, now time.Time) error {
 		for _, it := range some {
 			if it.Live != nil && it.Live.Trouble != "" {
 				fmt.Fprintf(os.Stderr, "! %s/%s takes no messages: %s\n", k.word, it.Metadata.Name, it.Live.Trouble)
+			}
+			if it.Live != nil && it.Live.DeadLetterTrouble != "" {
+				fmt.Fprintf(os.Stderr, "! the dead messages of %s/%s wait: %s\n", k.word, it.Metadata.Name,
+					printable(it.Live.DeadLetterTrouble))
 			}
 			if k.kind == control.KindQueue && it.Live == nil && it.Status.Phase == control.Ready {
 				unseen++
@@ -337,7 +344,11 @@ func age(ms int64, now time.Time) string {
 	if ms == 0 {
 		return "-"
 	}
-	d := max(now.Sub(time.UnixMilli(ms)), 0)
+	return roughly(max(now.Sub(time.UnixMilli(ms)), 0))
+}
+
+// roughly formats a duration in whole seconds, minutes, hours or days.
+func roughly(d time.Duration) string {
 	switch {
 	case d < 2*time.Minute:
 		return fmt.Sprintf("%ds", int(d.Seconds()))

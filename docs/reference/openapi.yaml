@@ -3232,6 +3232,17 @@ components:
         producers:
           type: integer
           format: int
+        delayed:
+          type: integer
+          format: uint64
+        dead:
+          type: integer
+          format: uint64
+        deadLetterTroubled:
+          type: integer
+          format: int
+        oldestAgeSeconds:
+          type: number
       required:
       - count
       - phases

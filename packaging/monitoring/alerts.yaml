@@ -43,6 +43,13 @@ groups:
         annotations:
           summary: Queues are not as their spec says.
           description: Run weida status for the cause and the remedy.
+      - alert: WeidaDeadLettersWait
+        expr: sum by (job) (weida_queues_dead_letter_troubled) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Queues cannot move their dead messages to their dead-letter queues.
+          description: Run weida get queues for the cause. The messages stay in their queues and count against the limits.
       - alert: WeidaReplicaNotReplaced
         expr: max by (job) (weida_replicas_lost) > 0
         for: 15m
