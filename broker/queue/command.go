@@ -24,16 +24,31 @@ const (
 	DetachBelow
 	Claim          // Register that fences the previous holder of the producer id
 	PublishClaimed // PublishFrom with the epoch of a Claim
+	withOptions    // no command: the prefix of an older kind that has newer fields
+
+	// The commands below need cluster version 5; see Command.Extended.
+
+	Tick             // moves the queue time to Time, and fires up to FireMax deadlines
+	SetPolicy        // replaces the delivery policy with Policy
+	Lease            // Attach for one poll: Subscription, Session, Identity, Limit, and the ack timeout as Delay
+	SettleLease      // Settle of a leased delivery, with Identity in place of Subscription
+	BeginMove        // starts the move that Move describes, unless one is under way
+	EndMove          // removes the messages of the move whose first sequence is Seq
+	AbortMove        // takes back the messages of the move whose first sequence is Seq
+	EndSubscriptions // an admin ends Subscription, or with "" those that have been idle for Idle
+	EndProducers     // an admin ends Producer, or with "" those that have been idle for Idle
 )
 
 // Verb is how a delivery is settled.
 type Verb uint8
 
-// Accept and Reject remove the message. Release requeues it at its original offset.
+// Accept removes the message, and Reject makes it dead. Release requeues it at its original offset. Extend leaves the
+// delivery open and sets its deadline.
 const (
 	Accept Verb = iota + 1
 	Release
 	Reject
+	Extend
 )
 
 const (
@@ -43,21 +58,26 @@ const (
 	ProducerMax = textMax
 )
 
-// Command is one entry of a queue's log.
+// Command is one entry of a queue's log. Times and durations are in milliseconds.
 type Command struct {
-	Kind         Kind
+	Kind   Kind
+	Verb   Verb // of Settle, SettleLease
+	Closed bool // of Configure: refuse all new messages
+	// HeaderBytes, of a publish, is the length of the encoded headers at the start of the body.
+	HeaderBytes uint32
+
 	Subscription string
 	// Session is the subscription's holder for Attach, Detach and Grant, and the requester for Settle, Register, Claim,
-	// Retire and Purge. For DetachBelow it is the lowest session that stays attached.
+	// Retire, Purge, SettleLease, the moves and an admin's commands. For DetachBelow it is the lowest session that stays
+	// attached.
 	Session uint64
 	Limit   uint64 // of Attach, Grant, Limit: absolute number of deliveries allowed
 	Offset  uint64 // of Settle, with Attempt and Term
 	Attempt uint64
 	Term    uint64
-	Verb    Verb
 
 	Producer string   // of Register, Claim, Retire: 1 to ProducerMax bytes
-	Identity [32]byte // of Register, Claim, Retire: the identity that owns the producer id
+	Identity [32]byte // of Register, Claim, Retire: the owner of the producer id; of Attach and leases: the client
 	Slot     uint64   // of PublishFrom, from Registered
 	Seq      uint64   // of PublishFrom: 1 is the lowest
 	Low      uint64   // of PublishFrom: the producer's lowest sequence without an answer; never falls
@@ -68,18 +88,41 @@ type Command struct {
 
 	MaxMessages uint64 // of Configure: 0 means no limit
 	MaxBytes    uint64 // of Configure, in bytes, MessageCost per message included: 0 means no limit
-	Closed      bool   // of Configure: refuse all new messages
 
 	Body   Ref    // of Publish, PublishFrom, from the commit record
 	Length int64  // of the body in bytes, from the commit record
 	Large  *Large // if the body is large
 
 	Digest [16]byte // of the body, from the commit record; zero if unknown
+
+	PayloadDigest [16]byte // of a publish of a large body with headers: the digest of what follows them
+
+	// Delay counts from the queue time. A publish is not delivered before it ends. For Release it replaces the backoff.
+	// For Extend and Lease it is the time until the deadline. 0 leaves the choice to the policy.
+	Delay uint64
+	TTL   uint64 // of a publish: its time to live; 0 means none of its own
+	// Idle, of EndSubscriptions and EndProducers, spares those that were active less than this long ago. It also applies
+	// to a single id.
+	Idle uint64
+
+	Time uint64 // of Tick: the new queue time; an earlier one leaves the time as it is
+	Wall int64  // of Tick: the leader's wall clock at Time, since 1970
+
+	Policy *Policy      // of SetPolicy; nil is the zero policy
+	Move   *MoveRequest // of BeginMove
 }
+
+// Extended reports whether the command needs cluster version 5: it is of a kind from Tick on, a publish with
+// HeaderBytes, Delay or TTL, an Attach with an Identity, or a Settle that extends or releases with a Delay.
+func (c *Command) Extended() bool { return c.Kind > withOptions || c.hasOptions() }
 
 // Append appends the encoded command to dst. Body, Length, Large and Digest are not encoded; the log's commit record
 // has them.
 func (c *Command) Append(dst []byte) []byte {
+	options := c.hasOptions()
+	if options {
+		dst = append(dst, byte(withOptions))
+	}
 	dst = append(dst, byte(c.Kind))
 	switch c.Kind {
 	case Attach, Grant:
@@ -114,14 +157,23 @@ func (c *Command) Append(dst []byte) []byte {
 	case Purge, DetachBelow:
 		dst = appendNumbers(dst, c.Session)
 	case Publish, DetachAll: // nothing but the kind
+	default:
+		dst = c.appendExtended(dst)
+	}
+	if options {
+		dst = c.appendOptions(dst)
 	}
 	return dst
 }
 
 // Decode reads a command. It does not retain b.
-func Decode(b []byte) (Command, error) {
+func Decode(b []byte) (c Command, err error) {
 	d := decoder{b: b}
-	c := Command{Kind: Kind(d.byte())}
+	c.Kind = Kind(d.byte())
+	options := c.Kind == withOptions
+	if options {
+		c.Kind = Kind(d.byte())
+	}
 	switch c.Kind {
 	case Publish, DetachAll:
 	case Attach, Grant:
@@ -136,7 +188,7 @@ func Decode(b []byte) (Command, error) {
 		c.Subscription, c.Session = d.text(), d.uint()
 		c.Offset, c.Attempt, c.Term = d.uint(), d.uint(), d.uint()
 		c.Verb = Verb(d.byte())
-		if c.Verb < Accept || c.Verb > Reject {
+		if c.Verb < Accept || c.Verb > Extend || c.Verb == Extend && !options {
 			d.fail("an undefined verb")
 		}
 	case Register, Retire, Claim:
@@ -158,7 +210,12 @@ func Decode(b []byte) (Command, error) {
 	case Purge, DetachBelow:
 		c.Session = d.uint()
 	default:
-		return Command{}, fmt.Errorf("queue: command of unknown kind %d", c.Kind)
+		if !c.decodeExtended(&d) {
+			return Command{}, fmt.Errorf("queue: command of unknown kind %d", c.Kind)
+		}
+	}
+	if options {
+		c.decodeOptions(&d)
 	}
 	if d.err == nil && len(d.b) > 0 {
 		d.fail("bytes left over")

@@ -21,6 +21,11 @@ const (
 	RetiredProducer                         // Session's producer is retired; Slot is 0 if it was unknown
 	Purged                                  // Session's purge removed Count messages; Left unsettled ones stay
 	Ended                                   // Session's subscription was deleted
+	TimedOut                                // Session's delivery of Offset, Attempt passed its deadline; it used its credit
+	MoveBegun                               // Session's move of Count messages has the first sequence Seq; Count 0: no change
+	MoveEnded                               // Session's EndMove or AbortMove ended a move of Count messages; 0: no change
+	AdminEnded                              // Session's command ended Count subscriptions or producers
+	ProducerEnded                           // an admin ended Producer, which had Slot; Next is its lowest unused sequence
 )
 
 // Reason says why a publish or a Claim was refused.
@@ -38,10 +43,13 @@ const (
 )
 
 // Effect is one consequence of a command. Effects are returned in order. The first effect of a publish is its result:
-// Published, Duplicate or Refused.
+// Published, Duplicate or Refused. So is the first effect of a settle, a lease, a move and an admin's command.
 type Effect struct {
-	Kind      EffectKind
-	Reason    Reason
+	Kind   EffectKind
+	Reason Reason
+	// HeaderBytes, of Assigned, is the length of the encoded headers at the start of the body. Length includes it.
+	HeaderBytes uint32
+
 	Session   uint64 // the session to notify, or 0
 	Offset    uint64
 	Attempt   uint64 // 1 is the first
@@ -64,10 +72,24 @@ type Effect struct {
 // MessageCost is the overhead that each message adds to its body's size for the byte limit.
 const MessageCost = 256
 
-// Counts says where every message is or went: In = Ready + Unsettled + Accepted + Rejected + Purged.
+// Counts says where every message is or went: In = Present() + Removed().
 type Counts struct {
 	In, Ready, Unsettled       uint64
-	Accepted, Rejected, Purged uint64 // removed, by reason
-	Released                   uint64 // settles by release, which remove nothing
+	Accepted, Rejected, Purged uint64 // removed, by reason; a reject with a dead-letter queue counts as DeadLettered
+	Released                   uint64 // settles by release
 	Bytes                      uint64 // of the present messages: their bodies, plus MessageCost for each
+
+	Delayed                uint64 // present, and waiting for the end of a delay or backoff
+	Dead                   uint64 // present, and waiting to be moved; includes all messages of the move under way
+	DeadLettered, Redriven uint64 // removed by a move
+	Expired, Exhausted     uint64 // removed without a dead-letter queue: at their time to live, after the last attempt
+	TimedOut               uint64 // deliveries that passed their deadline
+}
+
+// Present counts the messages that are in the queue.
+func (c Counts) Present() uint64 { return c.Ready + c.Unsettled + c.Delayed + c.Dead }
+
+// Removed counts the messages that have left the queue.
+func (c Counts) Removed() uint64 {
+	return c.Accepted + c.Rejected + c.Purged + c.DeadLettered + c.Redriven + c.Expired + c.Exhausted
 }

@@ -12,6 +12,8 @@ type Ref struct {
 type Large struct {
 	Length int64 // bytes
 	Digest [16]byte
+	// PayloadDigest is the digest of what follows the headers. It is zero for a body without headers: use Digest.
+	PayloadDigest [16]byte
 }
 
 // message is what the queue knows of one message.

@@ -14,6 +14,8 @@ type State struct {
 
 	counts Counts // Ready and Bytes are derived
 	limits limits
+	policy Policy
+	clock  clock
 
 	// Derived: they are not part of a snapshot, and no output follows their order.
 	slots map[string]uint64        // of registered producers, by id

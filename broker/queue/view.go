@@ -30,6 +30,12 @@ func (v *View) Counts() Counts { return v.s.Counts() }
 // Next is the offset that the next message gets.
 func (v *View) Next() uint64 { return v.s.next }
 
+// Time returns the queue time of the view, in milliseconds.
+func (v *View) Time() uint64 { return v.s.Time() }
+
+// Policy returns the delivery policy.
+func (v *View) Policy() Policy { return v.s.policy }
+
 // Message is a message in the queue.
 type Message struct {
 	Offset   uint64
@@ -40,6 +46,25 @@ type Message struct {
 	Length   uint64 // of the body in bytes
 	Producer string // "" without one
 	Seq      uint64 // of the producer, 0 without one
+
+	HeaderBytes uint32     // of the encoded headers at the start of the body; Length includes them
+	Dead        DeadReason // 0 unless it waits for the dead-letter queue
+	Moving      bool       // it belongs to the move under way
+
+	// These are queue times.
+	Published uint64 // 0 before the first Tick
+	Due       uint64 // when its delay ends; 0 if it is not delayed
+	Expires   uint64 // when its own time to live ends; 0 without one. The policy's ends at Published + Policy.TTL.
+}
+
+// Remaining returns what is left of the message's delay and of its own time to live at a queue time, in milliseconds.
+// A time to live that has ended is 1, because 0 means none. State.Time does not advance while the queue is idle, so now
+// should be the leader's estimate.
+func (m *Message) Remaining(now uint64) (delay, ttl uint64) {
+	if m.Expires != 0 {
+		ttl = max(m.Expires-min(now, m.Expires), 1)
+	}
+	return m.Due - min(now, m.Due), ttl
 }
 
 // Peek returns the first n messages at or above offset from, in order, fewer if there are no more.

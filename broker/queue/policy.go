@@ -1,0 +1,40 @@
+package queue
+
+// Policy is a queue's delivery policy. Durations are in milliseconds. With the zero value, a message is delivered until
+// it is accepted or rejected.
+type Policy struct {
+	MaxAttempts uint64 // a message is dead when this many deliveries have failed; 0 means no limit
+	// BackoffInitial is the delay after the first failed attempt. It doubles with each further one, up to BackoffMax. It
+	// is constant if BackoffMax is not higher.
+	BackoffInitial, BackoffMax uint64
+	AckTimeout                 uint64 // how long a delivery may stay unsettled; 0 means for ever
+	TTL                        uint64 // how long after its publish a message is dead; 0 means never
+	DeadLetter                 bool   // dead messages wait to be moved; otherwise they are removed
+	SingleActiveConsumer       bool   // only the subscription that has been attached longest gets messages
+}
+
+// Policy returns what the last SetPolicy set.
+func (s *State) Policy() Policy { return s.policy }
+
+// backoff returns the delay after a failed attempt. The first attempt is 1.
+func (p Policy) backoff(attempt uint64) uint64 {
+	if p.BackoffInitial == 0 || p.BackoffMax <= p.BackoffInitial {
+		return p.BackoffInitial
+	}
+	if p.BackoffInitial > p.BackoffMax>>(attempt-1) {
+		return p.BackoffMax
+	}
+	return p.BackoffInitial << (attempt - 1)
+}
+
+func (p Policy) append(dst []byte) []byte {
+	dst = appendNumbers(dst, p.MaxAttempts, p.BackoffInitial, p.BackoffMax, p.AckTimeout, p.TTL)
+	return appendBool(appendBool(dst, p.DeadLetter), p.SingleActiveConsumer)
+}
+
+func decodePolicy(d *decoder) Policy {
+	return Policy{
+		MaxAttempts: d.uint(), BackoffInitial: d.uint(), BackoffMax: d.uint(), AckTimeout: d.uint(), TTL: d.uint(),
+		DeadLetter: d.bool(), SingleActiveConsumer: d.bool(),
+	}
+}
