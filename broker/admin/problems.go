@@ -106,7 +106,8 @@ func (c *Cluster) connectorConditions(k *control.Connector) []control.Condition 
 	return list
 }
 
-// notices lists the connectors that do not run, the nodes that cannot be emptied, and the nodes' other lasting errors.
+// notices lists the connectors that do not run, the nodes that cannot be emptied, the nodes' other lasting errors,
+// and the queues whose dead letters wait.
 func (c *Cluster) notices() []Notice {
 	list := []Notice{}
 	objects := map[uint64]string{controlID: ControlName} // by uid; "" for connectors
@@ -146,9 +147,19 @@ func (c *Cluster) notices() []Notice {
 				})
 			}
 		}
+		for _, g := range c.Facts[i].Groups {
+			if object := objects[g.ID]; object != "" && g.Live != nil && g.Live.DeadLetterTrouble != "" {
+				list = append(list, Notice{
+					Object: object, State: "waiting", Reason: ReasonDeadLetters, Message: g.Live.DeadLetterTrouble,
+				})
+			}
+		}
 	}
 	return list
 }
+
+// ReasonDeadLetters is the reason of the notice about a queue whose messages cannot be moved to another queue.
+const ReasonDeadLetters = "DeadLetters"
 
 // ReasonDiverged is the reason of the condition that names a diverged replica.
 const ReasonDiverged = "Diverged"

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -93,18 +94,12 @@ func putAll(cmd *cobra.Command, all []*manifest, o putOptions, asJSON bool) erro
 		return err
 	}
 	r := &resultPrinter{out: os.Stdout, json: asJSON}
-	var under []*item
 	ctx := cmd.Context()
-	for goOn := true; goOn && r.printed < len(all) && ctx.Err() == nil; {
-		next := all[r.printed:][:batchSize(all, r.printed)]
-		put := func(a *api, m *manifest) (*item, error) { return a.put(ctx, m, o.verb, o.expected, o.dry) }
-		for i, x := range sendBatch(a, next, put) {
-			m := next[i]
-			goOn = r.print(m.kind, m.name, outcomeOf(x.item, o.dry), x.item, addVersions(x.err, o.expected, m.version)) && goOn
-			if x.item != nil && o.wait {
-				under = append(under, x.item)
-			}
-		}
+	applied := sendAll(ctx, a, all, o, r)
+	warnOfPolicies(ctx, a, applied)
+	var under []*item
+	if o.wait {
+		under = applied
 	}
 	listed := make(listing)
 	for i, it := range under {
@@ -118,6 +113,46 @@ func putAll(cmd *cobra.Command, all []*manifest, o putOptions, asJSON bool) erro
 		r.follow(kindOf(it.Kind), it.Metadata.Name, "ready", now, err)
 	}
 	return r.end(ctx, len(all))
+}
+
+// sendAll sends the resources, prints their results, and returns those that were accepted. A queue that conflicts with
+// its dead-letter queue, or with a queue that names it, is sent again after the others for as long as those change
+// something. The order of such queues in the input therefore does not matter.
+func sendAll(ctx context.Context, a *api, all []*manifest, o putOptions, r *resultPrinter) (applied []*item) {
+	put := func(a *api, m *manifest) (*item, error) { return a.put(ctx, m, o.verb, o.expected, o.dry) }
+	show := func(m *manifest, x reply) bool {
+		if x.item != nil {
+			applied = append(applied, x.item)
+		}
+		return r.print(m.kind, m.name, outcomeOf(x.item, o.dry), x.item, addVersions(x.err, o.expected, m.version))
+	}
+	for len(all) > 0 {
+		var again []*manifest
+		var refusals []reply
+		goOn, changed := true, false
+		for sent := 0; goOn && sent < len(all) && ctx.Err() == nil; {
+			next := all[sent:][:batchSize(all, sent)]
+			sent += len(next)
+			for i, x := range sendBatch(a, next, put) {
+				m := next[i]
+				sameName := func(o *manifest) bool { return o != m && o.kind == m.kind && o.name == m.name }
+				if !o.dry && x.dependsOnOrder() && !slices.ContainsFunc(all, sameName) {
+					again, refusals = append(again, m), append(refusals, x)
+					continue
+				}
+				changed = changed || x.item != nil && x.item.Changed
+				goOn = show(m, x) && goOn
+			}
+		}
+		if !changed || !goOn || ctx.Err() != nil {
+			for i, m := range again {
+				show(m, refusals[i])
+			}
+			break
+		}
+		all = again
+	}
+	return applied
 }
 
 // silentPolls is the number of polls, about a second's worth, before a wait starts to print its reason.

@@ -22,6 +22,7 @@ func newCreate() *cobra.Command {
 			"their defaults. Fails if a resource of that name already exists.",
 		Example: "  weida create queue orders\n" +
 			"  weida create queue audit --durability written --messages 100000 --bytes 1GiB\n" +
+			"  weida create queue jobs --max-attempts 5 --backoff 1s --max-backoff 1m --dead-letter-queue failed\n" +
 			"  weida create -f orders.yaml",
 		Args:              cobra.MaximumNArgs(2),
 		ValidArgsFunction: completeWords("queue"),
@@ -52,6 +53,7 @@ type createFlags struct {
 	replicas            int
 	durability          string
 	drain               time.Duration
+	delivery            policyFlags
 }
 
 func (f *createFlags) add(cmd *cobra.Command) {
@@ -66,11 +68,13 @@ func (f *createFlags) add(cmd *cobra.Command) {
 		"replicas: flushed or written")
 	cmd.Flags().DurationVar(&f.drain, "drain-deadline", 0, "`TIME` that consumers get to drain the queue when it is "+
 		"deleted, such as 30s or 5m")
+	f.delivery.add(cmd)
 	_ = cmd.RegisterFlagCompletionFunc("durability", completeFlag("flushed", "written")) // the flag exists
 }
 
 // specFlags are the flags that set a field of the queue's spec.
-var specFlags = []string{"messages", "bytes", "message-bytes", "replicas", "durability", "drain-deadline"}
+var specFlags = append([]string{"messages", "bytes", "message-bytes", "replicas", "durability", "drain-deadline"},
+	policyFlagNames...)
 
 func (f *createFlags) manifests(cmd *cobra.Command, args []string) ([]*manifest, error) {
 	if len(f.files) > 0 {
@@ -133,6 +137,12 @@ func (f *createFlags) spec(cmd *cobra.Command) ([]byte, error) {
 	}
 	if changed("drain-deadline") {
 		spec["drainDeadline"] = f.drain.String()
+	}
+	if err := f.delivery.check(cmd); err != nil {
+		return nil, err
+	}
+	if !f.delivery.policy.IsZero() {
+		spec["delivery"] = f.delivery.policy
 	}
 	return json.Marshal(spec)
 }

@@ -167,6 +167,7 @@ func (s sheet) queue(it *item) error {
 	l := spec.Limits
 	s.row("limits", "messages %s · bytes %s · bytes of a message %s",
 		limit(l.Messages, func(n uint64) string { return fmt.Sprint(n) }), limit(l.Bytes, size), limit(l.MessageBytes, size))
+	s.policy(spec.Delivery)
 	if p := spec.Placement; len(p.Nodes) > 0 || p.PreferredLeader != "" {
 		s.row("pinned to", "%s · preferred leader %s", strings.Join(p.Nodes, ", "), cmp.Or(p.PreferredLeader, "none"))
 	}

@@ -38,7 +38,9 @@ type manifestOf[Spec any] struct {
 	Changed  document.Value   `json:"changed"`
 }
 
-var manifestSchema = document.Schema{Tag: "json", Sizes: []string{"bytes", "messageBytes"}}
+var manifestSchema = document.Schema{
+	Tag: "json", Sizes: []string{"bytes", "messageBytes"}, Short: []reflect.Type{reflect.TypeFor[control.Backoff]()},
+}
 
 // body returns the request body.
 func (m *manifest) body() ([]byte, error) {

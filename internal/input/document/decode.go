@@ -18,6 +18,8 @@ type Schema struct {
 	Sizes []string
 	// Signed are the keys whose numbers may be negative.
 	Signed []string
+	// Short are the structs that may also be written as one value, which is that of their first field.
+	Short []reflect.Type
 }
 
 // Decode stores v in the struct that into points to. A null leaves its field unchanged.
@@ -56,6 +58,9 @@ func (s Schema) decode(v Value, target reflect.Value) (written any, err error) {
 		target.Set(reflect.New(target.Type().Elem()))
 		return s.decode(v, target.Elem())
 	case reflect.Struct, reflect.Map:
+		if v.node.Kind == yaml.ScalarNode && slices.Contains(s.Short, target.Type()) {
+			return s.scalar(v, target.Field(0))
+		}
 		if v.node.Kind != yaml.MappingNode {
 			return nil, v.wrong("fields with values")
 		}
