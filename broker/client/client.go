@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weida/broker/endpoint"
@@ -28,6 +29,9 @@ type Options struct {
 	Members *Members
 	// Single makes the client use one node, which forwards streams to their queue's leader instead of redirecting.
 	Single bool
+	// OnBehalfOf, if not zero, makes the client act with the identity and the permissions of that key. A node honours it
+	// only from a node's key, and refuses any other with wire.NotAllowed.
+	OnBehalfOf endpoint.Fingerprint
 	// Resolver looks up names. If nil, the system's resolver is used.
 	Resolver Resolver
 	// Jitter returns numbers in [0, 1) that scale the pauses between reconnects. If nil, they are random.
@@ -42,13 +46,14 @@ type Options struct {
 // ended is replaced when it is next needed. The producers and consumers of a connection share one stream if the node
 // allows that.
 type Client struct {
-	o       Options
-	srv     srvOrder
-	ctx     context.Context // ends with Close
-	cancel  context.CancelFunc
-	open    sync.WaitGroup  // connections that have not ended
-	windows *channel.Budget // of all channels
-	shared  sharedProducers // of Publish
+	o        Options
+	srv      srvOrder
+	ctx      context.Context // ends with Close
+	cancel   context.CancelFunc
+	open     sync.WaitGroup  // connections that have not ended
+	windows  *channel.Budget // of all channels
+	shared   sharedProducers // of Publish
+	upgraded atomic.Bool     // the cluster has reached wire.DeliveryVersion
 
 	mu        sync.Mutex
 	home      *link                                  // guarded by mu; used for queues with no known leader; may be nil

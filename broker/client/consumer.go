@@ -13,7 +13,9 @@ import (
 type ConsumerOptions struct {
 	// Subscription is a durable id of at most 64 bytes. If empty, the subscription ends with the consumer.
 	Subscription string
-	// Credit limits the deliveries that are sent but not yet taken from Deliveries. The default is 256.
+	// Credit limits the deliveries that are sent but not yet taken from Deliveries. The default is 256. If the
+	// queue has an ack timeout or a limit of attempts, the delivery that was taken last counts too, until the next is
+	// requested. An ack timeout also runs while a delivery waits to be taken, so keep the credit small then.
 	Credit int
 	// Limit ends Deliveries after this many messages. Zero means no limit.
 	Limit uint64
@@ -97,7 +99,7 @@ func (c *Client) Consumer(ctx context.Context, queue string, o ConsumerOptions) 
 }
 
 func (k *Consumer) opening() *wire.OpenConsumer {
-	return &wire.OpenConsumer{Queue: k.queue, Subscription: k.o.Subscription}
+	return &wire.OpenConsumer{Queue: k.queue, Subscription: k.o.Subscription, Notices: true}
 }
 
 // Deliveries iterates over messages until the limit is reached, ctx ends or the consumer ends. An error ends the
@@ -131,21 +133,43 @@ func (k *Consumer) next(ctx context.Context) (*Delivery, error) {
 		case k.closing:
 			return nil, ErrClosed
 		case len(k.ready) > 0:
-			d := k.ready[0]
-			k.ready[0] = nil
-			if k.ready = k.ready[1:]; len(k.ready) == 0 {
-				k.ready = nil
+			if d := k.takeLocked(); d != nil {
+				return d, nil
 			}
-			k.current = d
-			k.handed++
-			d.stream.taken++
-			k.grantLocked(d.stream)
-			return d, nil
+			continue
 		case k.err != nil:
 			return nil, k.err
+		case k.stream != nil:
+			k.grantLocked(k.stream)
 		}
 		k.changed.Wait()
 	}
+}
+
+// takeLocked takes the first delivery of ready. It returns nil for one that has timed out, which uses up no Limit.
+func (k *Consumer) takeLocked() *Delivery {
+	d := k.ready[0]
+	k.ready[0] = nil
+	if k.ready = k.ready[1:]; len(k.ready) == 0 {
+		k.ready = nil
+	}
+	a := d.stream
+	// While a delivery waits here, its deadline runs and a crash costs it an attempt. Then d's credit is renewed later.
+	strict := a.policy.AckTimeout > 0 || a.policy.MaxAttempts > 0
+	if strict {
+		k.grantLocked(a)
+	}
+	a.taken++
+	if d.timedOut {
+		a.limit = max(a.limit, a.limit+1) // no limit stays no limit
+		return nil
+	}
+	if !strict {
+		k.grantLocked(a)
+	}
+	k.current = d
+	k.handed++
+	return d
 }
 
 // discardLocked cancels the body of the delivery that the application took last.
@@ -164,7 +188,7 @@ func (k *Consumer) wakeAll() {
 }
 
 // settle queues a SETTLE frame, waiting while settlingMax settles are unanswered.
-func (k *Consumer) settle(ctx context.Context, d *Delivery, v wire.Verb) error {
+func (k *Consumer) settle(ctx context.Context, d *Delivery, v wire.Verb, delay uint64) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	err := waitFor(ctx, k.changed, &k.err, func() bool {
@@ -178,10 +202,10 @@ func (k *Consumer) settle(ctx context.Context, d *Delivery, v wire.Verb) error {
 	case k.err != nil:
 		return k.err
 	case k.stream != d.stream:
-		return &wire.Error{Code: wire.StaleSettle, Detail: "The connection that delivered the message was lost"}
+		return streamGone()
 	}
 	k.settling = append(k.settling, settle{d.Offset, d.Attempt})
-	d.stream.frame = wire.Settle{Offset: d.Offset, Attempt: d.Attempt, Term: d.Term, Verb: v}
+	d.stream.frame = wire.Settle{Offset: d.Offset, Attempt: d.Attempt, Term: d.Term, Verb: v, Delay: delay}
 	d.stream.buf = wire.Append(d.stream.buf, &d.stream.frame)
 	k.writeNowLocked(d.stream)
 	return nil

@@ -17,14 +17,16 @@ type consumerStream struct {
 	origin *origin // the source of large bodies; its ctx ends with the stream, or with Close
 	cancel context.CancelFunc
 
-	buf      []byte      // guarded by Consumer.mu; frames to write
-	frame    wire.Settle // guarded by Consumer.mu; reused for encoding
-	limit    uint64      // the most credit to grant, from ConsumerOptions.Limit
-	granted  uint64      // guarded by Consumer.mu
-	received uint64      // guarded by Consumer.mu; deliveries read from the stream
-	taken    uint64      // guarded by Consumer.mu; deliveries passed to the application
-	over     bool        // guarded by Consumer.mu; reading has ended
-	writing  bool        // guarded by Consumer.mu; the writer has taken frames that it has not written yet
+	buf       []byte       // guarded by Consumer.mu; frames to write
+	frame     wire.Settle  // guarded by Consumer.mu; reused for encoding
+	policy    wire.Policy  // guarded by Consumer.mu
+	extending []*extension // guarded by Consumer.mu; unanswered, in order
+	limit     uint64       // guarded by Consumer.mu; the most credit to grant, from ConsumerOptions.Limit
+	granted   uint64       // guarded by Consumer.mu
+	received  uint64       // guarded by Consumer.mu; deliveries read from the stream
+	taken     uint64       // guarded by Consumer.mu; deliveries passed to the application
+	over      bool         // guarded by Consumer.mu; reading has ended
+	writing   bool         // guarded by Consumer.mu; the writer has taken frames that it has not written yet
 }
 
 // attach makes o the current stream and grants credit on it, counted from the subscription's deliveries so far.
@@ -91,6 +93,7 @@ func (k *Consumer) serve(a *consumerStream) error {
 	k.mu.Lock()
 	a.over = true
 	k.work.Broadcast()
+	k.changed.Broadcast()
 	k.mu.Unlock()
 	abandon(a.stream)
 	writer.Wait()
@@ -170,6 +173,14 @@ func (k *Consumer) handle(a *consumerStream, f wire.Frame) error {
 		return k.deliver(a, f)
 	case *wire.Settled:
 		return k.settled(f)
+	case *wire.Extended:
+		return k.extended(a, f)
+	case *wire.Policy:
+		k.setPolicy(a, f)
+		return nil
+	case *wire.TimedOut:
+		k.timedOut(f)
+		return nil
 	}
 	return frameError(f, "on a consumer stream")
 }
@@ -188,7 +199,10 @@ func (k *Consumer) readEnded(a *consumerStream, err error) error {
 }
 
 func (k *Consumer) deliver(a *consumerStream, f *wire.Deliver) error {
-	d := newDelivery(k.queue, f, a.origin)
+	d, err := newDelivery(k.queue, f, a.origin)
+	if err != nil {
+		return err
+	}
 	d.consumer, d.stream = k, a
 	k.mu.Lock()
 	defer k.mu.Unlock()

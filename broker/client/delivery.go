@@ -27,12 +27,18 @@ type Delivery struct {
 	// Producer and Seq are the message's producer id and sequence. They are empty and 0 without a producer id.
 	Producer string
 	Seq      uint64
+	Headers  wire.Headers
+	State    *State // of a message from a Peek with States; otherwise nil
 
-	consumer *Consumer       // nil for a peeked message
+	lessor   *Client         // of a message from Receive
+	consumer *Consumer       // nil for a message from Peek or Receive
 	stream   *consumerStream // the stream that delivered it
 	large    *largeBody      // nil for a small body
 	verified *verifiedBody   // reads large
 	small    smallBody       // used if large is nil
+
+	timedOut  bool   // guarded by Consumer.mu
+	onTimeout func() // guarded by Consumer.mu; may be nil
 }
 
 // origin is the connection on which large bodies arrive.
@@ -42,10 +48,14 @@ type origin struct {
 	lost   func(error) error // wraps the error of a body that did not arrive
 }
 
-func newDelivery(queue string, f *wire.Deliver, from *origin) *Delivery {
+func newDelivery(queue string, f *wire.Deliver, from *origin) (*Delivery, error) {
+	headers, err := wire.ParseHeaders(f.Headers)
+	if err != nil {
+		return nil, protocolError("the headers of offset %d are invalid", f.Offset)
+	}
 	d := &Delivery{
 		Queue: queue, Offset: f.Offset, Attempt: f.Attempt, Term: f.Term, Digest: f.Digest,
-		Length: int64(len(f.Body)), Producer: f.Producer, Seq: f.Seq,
+		Length: int64(len(f.Body)), Producer: f.Producer, Seq: f.Seq, Headers: headers,
 	}
 	if f.Large {
 		d.Length = int64(f.Length)
@@ -55,7 +65,7 @@ func newDelivery(queue string, f *wire.Deliver, from *origin) *Delivery {
 	} else {
 		d.small = smallBody{left: bytes.Clone(f.Body), digest: f.Digest}
 	}
-	return d
+	return d, nil
 }
 
 // Body returns the message's body, which can be read once. If the body does not match its digest, the reader returns a
@@ -66,22 +76,6 @@ func (d *Delivery) Body() io.Reader {
 		return d.verified
 	}
 	return &d.small
-}
-
-// Accept removes the message from the queue as processed. Consumer.Flush waits until the broker has stored that.
-func (d *Delivery) Accept(ctx context.Context) error { return d.settle(ctx, wire.Accept) }
-
-// Release returns the message to the queue. It is delivered again, with the next attempt number.
-func (d *Delivery) Release(ctx context.Context) error { return d.settle(ctx, wire.Release) }
-
-// Reject removes the message from the queue as not processed.
-func (d *Delivery) Reject(ctx context.Context) error { return d.settle(ctx, wire.Reject) }
-
-func (d *Delivery) settle(ctx context.Context, v wire.Verb) error {
-	if d.consumer == nil {
-		return ErrPeeked
-	}
-	return d.consumer.settle(ctx, d, v)
 }
 
 // discard cancels the stream of a large body. A small body stays readable.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"math"
@@ -17,7 +18,7 @@ type InventoryOptions struct {
 // Inventory is what a queue held at one moment.
 type Inventory struct {
 	wire.Inventory
-	Offsets []wire.Offsets // of the ready and unsettled messages, in order
+	Offsets []wire.Offsets // of all messages in the queue, in order
 }
 
 // Inventory asks a queue's leader which messages it holds, after the leader has proved that it is current. It changes
@@ -81,55 +82,97 @@ type ExportOptions struct {
 func (c *Client) Export(ctx context.Context, queue string, o ExportOptions,
 	each func(offset uint64, length int64, body io.Reader) error,
 ) error {
+	return c.export(ctx, queue, o, false, func(m Exported, body io.Reader) error { return each(m.Offset, m.Length, body) })
+}
+
+// Exported describes a message of ExportMessages.
+type Exported struct {
+	Offset   uint64
+	Length   int64  // of the body, in bytes
+	Attempts uint64 // deliveries so far; 0 from a node of an older release
+	Headers  wire.Headers
+	State
+}
+
+// ExportMessages is like Export, and also gives each message's headers and state.
+func (c *Client) ExportMessages(ctx context.Context, queue string, o ExportOptions,
+	each func(m Exported, body io.Reader) error,
+) error {
+	return c.export(ctx, queue, o, true, each)
+}
+
+func (c *Client) export(ctx context.Context, queue string, o ExportOptions, all bool,
+	each func(Exported, io.Reader) error,
+) error {
 	if err := checkNames(queue, ""); err != nil {
 		return err
 	}
-	return c.do(ctx, queue, false, func(l *link) error {
-		request := &wire.OpenExport{Queue: queue, Group: o.UID, From: o.From, End: o.End}
-		return l.read(ctx, request, func(response *opened) error {
-			body := &exportedBody{ctx: ctx, response: response}
-			for {
-				if more, err := body.begin(o.From, o.End); !more {
-					return err
-				}
-				if err := each(body.offset, int64(body.length), body); err != nil {
-					return err
-				}
-				if _, err := io.Copy(io.Discard, body); err != nil {
-					return err
-				}
-				o.From = body.offset + 1
+	var stopped error // by each; it must not be taken for the node's answer
+	read := func(response *opened) error {
+		body := &exportedBody{ctx: ctx, response: response}
+		for {
+			m, more, err := body.begin(o.From, o.End)
+			if !more {
+				return err
 			}
+			if stopped = each(m, body); stopped != nil {
+				return nil
+			}
+			if _, err := io.Copy(io.Discard, body); err != nil {
+				return err
+			}
+			o.From = m.Offset + 1
+		}
+	}
+	return c.do(ctx, queue, false, func(l *link) error {
+		stopped = nil
+		err := l.withFallback(all, func(newer bool) error {
+			request := &wire.OpenExport{Queue: queue, Group: o.UID, From: o.From, End: o.End}
+			if newer {
+				return l.read(ctx, (*wire.OpenExportAll)(request), read)
+			}
+			return l.read(ctx, request, read)
 		})
+		return cmp.Or(stopped, err)
 	})
 }
 
 // exportedBody reads one message after another from the response to OPEN_EXPORT.
 type exportedBody struct {
-	ctx            context.Context
-	response       *opened
-	offset, length uint64
-	left           uint64 // bytes that have not arrived
-	piece          []byte // arrived and not read
+	ctx      context.Context
+	response *opened
+	offset   uint64
+	left     uint64 // bytes that have not arrived
+	piece    []byte // arrived and not read
 }
 
-// begin reads the first frame of the next message, whose offset must be at least from and below end.
-func (b *exportedBody) begin(from, end uint64) (more bool, err error) {
+// begin reads up to the first piece of the next message, whose offset must be at least from and below end.
+func (b *exportedBody) begin(from, end uint64) (m Exported, more bool, err error) {
 	f, err := b.response.next(b.ctx)
+	info, described := f.(*wire.MessageInfo)
+	if described {
+		m = Exported{Offset: info.Offset, Attempts: info.Attempt, State: stateOf(info, info.Offset)}
+		if m.Headers, err = wire.ParseHeaders(info.Headers); err != nil {
+			return m, false, protocolError("the headers of offset %d are invalid", m.Offset)
+		}
+		f, err = b.response.next(b.ctx)
+	}
 	if err != nil {
-		return false, err
+		return m, false, err
 	}
 	switch f := f.(type) {
 	case *wire.Done:
-		return false, nil
+		return m, false, nil
 	case *wire.ExportData:
-		if f.Offset < from || f.Offset >= end || f.Length > math.MaxInt64 || uint64(len(f.Data)) > f.Length {
-			return false, protocolError("an export returned offset %d with a wrong offset or length", f.Offset)
+		if f.Offset < from || f.Offset >= end || described && f.Offset != m.Offset ||
+			f.Length > math.MaxInt64 || uint64(len(f.Data)) > f.Length {
+			return m, false, protocolError("an export returned offset %d with a wrong offset or length", f.Offset)
 		}
-		b.offset, b.length, b.left, b.piece = f.Offset, f.Length, f.Length-uint64(len(f.Data)), f.Data
-		return true, nil
+		b.offset, b.left, b.piece = f.Offset, f.Length-uint64(len(f.Data)), f.Data
+		m.Offset, m.Length = f.Offset, int64(f.Length)
+		return m, true, nil
 	}
-	return false, frameError(f, "in response to OPEN_EXPORT")
+	return m, false, frameError(f, "in response to OPEN_EXPORT")
 }
 
 func (b *exportedBody) Read(p []byte) (int, error) {

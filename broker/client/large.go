@@ -47,17 +47,18 @@ func (p *Producer) newOutgoingBody(m *Message) *outgoingBody {
 // sendLarge waits for a slot in the window, and then for the writer to reach the message and open the body's stream.
 // The writer opens it so that the PUBLISH frame is certain to follow: the broker would keep a stream that no frame
 // names for ever.
-func (p *Producer) sendLarge(ctx context.Context, m Message, done func(Result)) (uint64, error) {
+func (p *Producer) sendLarge(ctx context.Context, m Message, attrs *attributes, done func(Result)) (uint64, error) {
 	b := p.newOutgoingBody(&m)
 	start := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	seq, err := p.waitForSlot(ctx, m.Seq, 0)
+	seq, err := p.waitForSlot(ctx, m.Seq, attrs.size())
 	if err != nil {
 		return 0, err
 	}
 	u := p.window.add(seq, start, nil, done)
 	u.want, u.within, u.large = p.wanted(&m), m.within(), b
+	p.window.describe(u, attrs)
 	p.work.Signal()
 	defer context.AfterFunc(ctx, p.wakeAll)()
 	for b.senderWaiting && !b.answered {

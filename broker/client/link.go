@@ -18,18 +18,20 @@ import (
 
 // link is one QUIC connection to a node.
 type link struct {
-	conn   *endpoint.Conn
-	addr   string
-	bodies endpoint.BodyStreams
-	slots  *bodySlots    // for the bodies that the client sends
-	single bool          // its streams ask to be forwarded
-	idle   *time.Timer   // closes an extra connection; nil for the others
-	opened atomic.Uint64 // counts the streams that the node has opened
+	conn       *endpoint.Conn
+	addr       string
+	bodies     endpoint.BodyStreams
+	slots      *bodySlots           // for the bodies that the client sends
+	single     bool                 // its streams ask to be forwarded
+	onBehalfOf endpoint.Fingerprint // zero unless its streams act for another key
+	idle       *time.Timer          // closes an extra connection; nil for the others
+	opened     atomic.Uint64        // counts the streams that the node has opened
 
 	channels      *channel.Mux // nil if the link opens streams instead of channels
 	channelStream *quic.Stream // carries them
 
 	noInstances atomic.Bool // the node does not know OPEN_INSTANCE
+	noDelivery  atomic.Bool // the node does not know the frames of wire.DeliveryVersion
 
 	listed     context.Context // ends when the node has listed the members, or will not
 	markListed context.CancelFunc
@@ -205,12 +207,13 @@ func (c *Client) dial(ctx context.Context, addr string, trust *endpoint.Trust, e
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)()
 	// A node forwards each stream on a stream of its own, so channels would gain nothing with Single.
-	o := endpoint.DialOptions{Identity: c.o.Identity, Trust: trust, Channels: !c.o.Single}
+	channels := !c.o.Single && c.o.OnBehalfOf == endpoint.Fingerprint{}
+	o := endpoint.DialOptions{Identity: c.o.Identity, Trust: trust, Channels: channels}
 	conn, err := endpoint.Dial(ctx, addr, o)
 	if err != nil {
 		return nil, err
 	}
-	l := &link{conn: conn, addr: addr, slots: newBodySlots(conn), single: c.o.Single}
+	l := &link{conn: conn, addr: addr, slots: newBodySlots(conn), single: c.o.Single, onBehalfOf: c.o.OnBehalfOf}
 	l.listed, l.markListed = context.WithCancel(conn.Context())
 	c.startChannels(l)
 	return l, nil

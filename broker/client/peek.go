@@ -4,14 +4,31 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"time"
 
 	"weida/broker/wire"
 )
 
 // PeekOptions select the messages to peek at. The zero value selects all.
 type PeekOptions struct {
-	From  uint64 // lowest offset
-	Count uint64 // the most messages to return; no limit if zero
+	From   uint64 // lowest offset
+	Count  uint64 // the most messages to return; no limit if zero
+	States bool   // set each Delivery's State
+}
+
+// State says when a message in a queue can be delivered. The zero value means now, and without a time limit.
+type State struct {
+	Delay time.Duration // until the message may be delivered
+	TTL   time.Duration // until it expires, by its own ttl or the queue's; at least 1 ms, or 0 if it does not
+	Dead  string        // why it waits for the dead-letter queue, as in wire.HeaderReason; empty if it does not
+}
+
+// stateOf returns the state of the message at offset. info may describe an earlier message.
+func stateOf(info *wire.MessageInfo, offset uint64) State {
+	if info.Offset != offset {
+		return State{}
+	}
+	return State{Delay: duration(info.Delay), TTL: duration(info.TTL), Dead: info.Dead}
 }
 
 // ErrPeeked is returned by an attempt to settle a message from Peek.
@@ -36,11 +53,13 @@ func (c *Client) Peek(ctx context.Context, queue string, o PeekOptions) iter.Seq
 			left = ^uint64(0)
 		}
 		for left > 0 {
-			page := &peek{queue: queue, from: from, count: min(left, peekPage)}
+			page := &peek{queue: queue, from: from, count: min(left, peekPage), states: o.States}
 			var end *wire.PeekEnd
-			err := c.do(ctx, queue, true, func(l *link) (err error) {
-				end, err = page.run(ctx, l, yield)
-				return err
+			err := c.do(ctx, queue, true, func(l *link) error {
+				return l.withFallback(o.States, func(newer bool) (err error) {
+					end, err = page.run(ctx, l, newer, yield)
+					return err
+				})
 			})
 			switch {
 			case err != nil:
@@ -62,22 +81,29 @@ type peek struct {
 	queue       string
 	from, count uint64
 	seen        uint64
+	states      bool
 }
 
 // run passes the messages of one stream to yield. If the stream is lost, another run resumes after the last message. It
 // returns nil, nil if the caller stopped iterating.
-func (p *peek) run(ctx context.Context, l *link, yield func(*Delivery, error) bool) (*wire.PeekEnd, error) {
+func (p *peek) run(ctx context.Context, l *link, all bool, yield func(*Delivery, error) bool) (*wire.PeekEnd, error) {
 	ctx, cancel := context.WithCancel(ctx) // the bodies end with the page
 	defer cancel()
 	if p.seen == p.count {
 		return &wire.PeekEnd{Next: p.from, More: true}, nil
 	}
-	o, err := l.ask(ctx, &wire.OpenPeek{Queue: p.queue, From: p.from, Count: p.count - p.seen})
+	open := &wire.OpenPeek{Queue: p.queue, From: p.from, Count: p.count - p.seen}
+	var request wire.Frame = open
+	if all {
+		request = (*wire.OpenPeekAll)(open)
+	}
+	o, err := l.ask(ctx, request)
 	if err != nil {
 		return nil, err
 	}
 	defer o.end()
 	defer context.AfterFunc(ctx, func() { abandon(o.stream) })()
+	var info wire.MessageInfo
 	for {
 		f, err := o.next(ctx)
 		if err != nil {
@@ -86,13 +112,21 @@ func (p *peek) run(ctx context.Context, l *link, yield func(*Delivery, error) bo
 		switch f := f.(type) {
 		case *wire.PeekEnd:
 			return f, nil
+		case *wire.MessageInfo:
+			info = *f
 		case *wire.Deliver:
 			if p.seen == p.count || f.Offset < p.from {
 				return nil, protocolError("a peek returned offset %d, which was not requested", f.Offset)
 			}
 			p.from, p.seen = f.Offset+1, p.seen+1
-			if !p.show(ctx, l, f, yield) {
-				return nil, nil
+			more, err := l.show(ctx, p.queue, f, func(d *Delivery) bool {
+				if p.states {
+					d.State = new(stateOf(&info, d.Offset))
+				}
+				return yield(d, nil)
+			})
+			if !more {
+				return nil, err
 			}
 		default:
 			return nil, frameError(f, "in response to a peek")
@@ -100,11 +134,15 @@ func (p *peek) run(ctx context.Context, l *link, yield func(*Delivery, error) bo
 	}
 }
 
-func (p *peek) show(ctx context.Context, l *link, f *wire.Deliver, yield func(*Delivery, error) bool) bool {
-	d := newDelivery(p.queue, f, &origin{bodies: &l.bodies, ctx: ctx, lost: l.lost})
+// show passes a message of a peek or a receive to yield. Its large body can be read until yield returns or ctx ends.
+func (l *link) show(ctx context.Context, queue string, f *wire.Deliver, yield func(*Delivery) bool) (bool, error) {
+	d, err := newDelivery(queue, f, &origin{bodies: &l.bodies, ctx: ctx, lost: l.lost})
+	if err != nil {
+		return false, err
+	}
 	defer d.discard()
 	if f.Large {
 		defer context.AfterFunc(ctx, d.discard)()
 	}
-	return yield(d, nil)
+	return yield(d), nil
 }

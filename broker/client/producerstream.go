@@ -218,8 +218,12 @@ func causeOf(err error) string {
 // newInstance draws the number that distinguishes a producer from others with the same id. It is not a secret.
 func newInstance() uint64 { return 1 + rand.Uint64N(wire.InstanceMax) }
 
-// negotiate opens a stream. An older node refuses OPEN_INSTANCE as malformed, and is then sent OPEN_PRODUCER.
+// negotiate opens a stream. An older node refuses OPEN_INSTANCE or OPEN_NOTIFIED as malformed, and is then sent
+// OPEN_PRODUCER or OPEN_CONSUMER.
 func (l *link) negotiate(ctx context.Context, first wire.Frame) (*opened, error) {
+	if open, ok := first.(*wire.OpenConsumer); ok && open.Notices {
+		return l.openNotified(ctx, *open)
+	}
 	open, ok := first.(*wire.OpenProducer)
 	if !ok || open.Instance == 0 {
 		return l.open(ctx, first)

@@ -40,7 +40,13 @@ func (e *PublishError) Unwrap() error { return e.Err }
 // Publish never sends a message twice, so a lost connection or leader makes it indeterminate. The next call connects
 // again. Concurrent calls share flushes. Use a Producer to request other evidence, or to resend without duplicates.
 func (c *Client) Publish(ctx context.Context, queue string, body []byte) (Result, error) {
-	r, err := c.publish(ctx, queue, body)
+	return c.PublishMessage(ctx, queue, Message{Bytes: body})
+}
+
+// PublishMessage is Publish for a message with headers, a delay, a time to live or its own Want. Its Bytes may have any
+// size. Its Seq and Low are ignored.
+func (c *Client) PublishMessage(ctx context.Context, queue string, m Message) (Result, error) {
+	r, err := c.publish(ctx, queue, m)
 	switch {
 	case err != nil:
 		r = Result{Outcome: Refused}
@@ -54,15 +60,22 @@ func (c *Client) Publish(ctx context.Context, queue string, body []byte) (Result
 }
 
 // publish returns an error only if the message was not sent.
-func (c *Client) publish(ctx context.Context, queue string, body []byte) (Result, error) {
+func (c *Client) publish(ctx context.Context, queue string, m Message) (Result, error) {
+	m.Seq, m.Low = 0, 0
+	if m.Body == nil && len(m.Bytes) > wire.InlineMax {
+		m.Body, m.Length = bytes.NewReader(m.Bytes), int64(len(m.Bytes))
+	}
+	if m.Body != nil && !m.large() { // read it once, although Send may be called twice
+		body, err := m.smallBody(new([]byte))
+		if err != nil {
+			return Result{}, err
+		}
+		m.Bytes, m.Body = body, nil
+	}
 	for retried := false; ; retried = true {
 		s, err := c.shared.take(ctx, c, queue)
 		if err != nil {
 			return Result{}, err
-		}
-		m := Message{Bytes: body}
-		if len(body) > wire.InlineMax {
-			m = Message{Body: bytes.NewReader(body), Length: int64(len(body))}
 		}
 		r, err := s.producer.Publish(ctx, m)
 		ended := err != nil && s.producer.hasEnded()

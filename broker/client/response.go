@@ -3,6 +3,7 @@ package client
 import (
 	"errors"
 	"io"
+	"strings"
 	"time"
 
 	"weida/broker/wire"
@@ -71,6 +72,9 @@ func refused(f *wire.Refused, u *slot) Result {
 				"), but the first attempt may have stored it",
 		}}
 	}
+	if f.Code == wire.NotOffered && u.attrs.size() > 0 && strings.HasPrefix(detail, "Headers") {
+		return Result{Outcome: Refused, Err: olderNode()}
+	}
 	return Result{Outcome: Refused, Err: &wire.Error{Code: f.Code, Detail: detail}}
 }
 
@@ -118,7 +122,7 @@ func (p *Producer) finish(s *producerStream, first, count uint64, result func(ui
 			}
 			u.markAnswered()
 			s.inFlight--
-			s.inFlightSize -= int64(len(u.body))
+			s.inFlightSize -= u.size()
 			if u.large != nil {
 				s.bodies--
 				s.link.slots.answered(p.queue, 1)

@@ -12,7 +12,8 @@ import (
 // exactly once, with the message's result.
 //
 // The error is ErrClosed, ctx's error, the reason why the producer ended (such as a *LostError or
-// wire.ProducerFenced), or a *wire.Error for an invalid message (wire.NoLevel, wire.BadSequence, wire.SequenceRetired).
+// wire.ProducerFenced), or a *wire.Error for an invalid message (wire.NoLevel, wire.BadSequence, wire.SequenceRetired,
+// wire.BadHeaders, wire.HeadersTooLarge, wire.OutOfRange, wire.NeedsUpgrade).
 func (p *Producer) Send(ctx context.Context, m Message, done func(Result)) error {
 	if done == nil {
 		done = func(Result) {}
@@ -27,12 +28,16 @@ func (p *Producer) send(ctx context.Context, m Message, done func(Result)) (uint
 			return 0, &wire.Error{Code: wire.NoLevel, Detail: err.Error()}
 		}
 	}
+	attrs, err := p.attributesOf(ctx, &m)
+	if err != nil {
+		return 0, err
+	}
 	if err := p.lockOrder(ctx); err != nil {
 		return 0, err
 	}
 	defer func() { <-p.order }()
 	if m.large() {
-		return p.sendLarge(ctx, m, done)
+		return p.sendLarge(ctx, m, attrs, done)
 	}
 	body, err := m.smallBody(&p.small)
 	if err != nil {
@@ -41,12 +46,13 @@ func (p *Producer) send(ctx context.Context, m Message, done func(Result)) (uint
 	start := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	seq, err := p.waitForSlot(ctx, m.Seq, int64(len(body)))
+	seq, err := p.waitForSlot(ctx, m.Seq, int64(len(body))+attrs.size())
 	if err != nil {
 		return 0, err
 	}
 	u := p.window.add(seq, start, body, done)
 	u.want, u.within = p.wanted(&m), m.within()
+	p.window.describe(u, attrs)
 	p.writeNowLocked()
 	return seq, nil
 }
@@ -152,7 +158,7 @@ func (p *Producer) nextLocked(s *producerStream) (uint64, *slot) {
 // takes reports whether the broker's in-flight limit allows one more message, u.
 func (s *producerStream) takes(u *slot) bool {
 	return s.inFlight == 0 || uint64(s.inFlight) < s.answer.InFlight &&
-		uint64(s.inFlightSize)+uint64(len(u.body)) <= s.answer.InFlightSize
+		uint64(s.inFlightSize)+uint64(u.size()) <= s.answer.InFlightSize
 }
 
 // gatherLocked encodes the small messages at the head of the write queue.
@@ -173,13 +179,14 @@ func (p *Producer) appendLocked(s *producerStream, out []byte, u *slot) []byte {
 	if u.want != p.o.Want {
 		p.frame.Want = u.want
 	}
+	u.attrs.apply(&p.frame)
 	out = wire.Append(out, &p.frame)
-	p.frame.Body = nil
+	p.frame.Body, p.frame.Headers = nil, nil
 	p.unsent = max(p.unsent, p.frame.Seq+1)
 	p.window.pop()
 	u.stream = s.number
 	s.inFlight++
-	s.inFlightSize += int64(len(u.body))
+	s.inFlightSize += u.size()
 	return out
 }
 

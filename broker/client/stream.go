@@ -47,10 +47,13 @@ func (c *Client) begin(ctx context.Context, queue string, timeout time.Duration,
 	return c.openElsewhere(ctx, queue, timeout-time.Since(began), first, asked, err)
 }
 
-// encodeFirst encodes a stream's first frame, preceded by SINGLE if the link asks for forwarding.
+// encodeFirst encodes a stream's first frame, preceded by FORWARDED if the link acts for another key, or else by
+// SINGLE if it asks for forwarding.
 func (l *link) encodeFirst(first wire.Frame) []byte {
 	var b []byte
-	if l.single {
+	if l.onBehalfOf != (endpoint.Fingerprint{}) {
+		b = wire.Append(b, &wire.Forwarded{Client: l.onBehalfOf})
+	} else if l.single {
 		b = wire.Append(b, &wire.Single{})
 	}
 	return wire.Append(b, first)
@@ -66,7 +69,7 @@ func (l *link) newStream(ctx context.Context, first wire.Frame) (*opened, error)
 	o.channel, _ = stream.(*channel.Channel)
 	o.reader = wire.NewReader(o.frames)
 	switch first.(type) {
-	case *wire.OpenConsumer, *wire.OpenPeek:
+	case *wire.OpenConsumer, *wire.OpenPeek, *wire.OpenPeekAll, *wire.OpenReceive:
 		o.frames.Watch()
 	}
 	return o, nil

@@ -24,6 +24,7 @@ type slot struct {
 	within uint64        // Message.Within in milliseconds
 	body   []byte        // a small body; the slot's next message reuses the memory
 	large  *outgoingBody // a large body
+	attrs  *attributes   // nil for most messages
 	done   func(Result)
 
 	stream uint64 // the number of the stream that it was last written to, or 0
@@ -33,6 +34,9 @@ type slot struct {
 	keepGap  bool // the slot becomes a gap when it is released
 	answered bool // its done callback is running
 }
+
+// size returns the bytes that the message counts against the window and the in-flight limit.
+func (u *slot) size() int64 { return int64(len(u.body)) + u.attrs.size() }
 
 // spareMax is the most bytes that a slot keeps for its next message.
 const spareMax = 4 << 10
@@ -59,7 +63,7 @@ type window struct {
 	low, high uint64
 	next      uint64 // the sequence for a message without a Seq; never below high
 	fresh     bool   // nothing was added yet, so the first message may be below next
-	size      int64  // bytes of the small bodies in the state waiting
+	size      int64  // bytes of the small bodies and headers in the state waiting
 	count     int    // slots in the state waiting
 	sizeMax   int64
 
@@ -164,6 +168,12 @@ func (w *window) add(seq uint64, start time.Time, body []byte, done func(Result)
 	return u
 }
 
+// describe gives a message that was just added its attributes.
+func (w *window) describe(u *slot, attrs *attributes) {
+	u.attrs = attrs
+	w.size += attrs.size()
+}
+
 func (w *window) push(seq uint64) {
 	w.queued[(w.first+w.queuedCount)%len(w.queued)] = seq
 	w.queuedCount++
@@ -210,7 +220,7 @@ func (w *window) get(seq uint64) *slot {
 // release frees the slot of a message whose done callback has returned.
 func (w *window) release(seq uint64) {
 	u := w.at(seq)
-	w.size -= int64(len(u.body))
+	w.size -= u.size()
 	w.count--
 	left := slot{body: u.body[:0]}
 	if cap(left.body) > spareMax {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"time"
 
 	"weida/broker/wire"
 )
@@ -14,27 +15,57 @@ type Job struct {
 	Body    []byte // checked against its digest; the handler may keep it
 	Offset  uint64 // identifies the message in its queue
 	Attempt uint64 // from 1
+	Headers wire.Headers
+
+	delivery *Delivery
+}
+
+// Extend moves the job's deadline to d from now, like Delivery.Extend. Work never does that by itself, so a handler
+// that hangs loses its message at the queue's ack timeout.
+func (j Job) Extend(ctx context.Context, d time.Duration) error {
+	if j.delivery == nil {
+		return errors.New("client: the job does not come from Work")
+	}
+	return j.delivery.Extend(ctx, d)
 }
 
 // Handler processes one message for Work.
 type Handler func(ctx context.Context, job Job) error
 
-// ErrReject makes Work reject a message, if the handler's error is or wraps it. The message is removed from the queue.
+// ErrReject makes Work reject a message, if the handler's error is or wraps it. The message is removed from the queue,
+// or moved to its dead-letter queue.
 var ErrReject = errors.New("client: the handler rejects the message")
+
+// ErrTimedOut is the cause with which a handler's context ends at the queue's ack timeout.
+var ErrTimedOut = errors.New("client: the delivery has timed out, and the message is back in its queue")
+
+// RetryAfter returns an error that makes Work release the message with a delay of d, if the handler's error is or wraps
+// it. The delay replaces Work's pause and the queue's backoff.
+func RetryAfter(d time.Duration) error {
+	return &retryError{min(max(d, time.Millisecond), durationMax)}
+}
+
+type retryError struct{ delay time.Duration }
+
+func (e *retryError) Error() string {
+	return "client: the handler asks for a retry after " + e.delay.String()
+}
 
 // releasingMax limits the failed messages that wait for their release. Work then takes no further message.
 const releasingMax = 16
 
 // Work calls handle for the messages of a queue, one at a time. If handle returns nil, the message is accepted. If it
 // returns an error, the message is released after a pause that doubles with each attempt, from 50 ms to 2 s, and is
-// then delivered again. Work does not report that error. See also ErrReject.
+// then delivered again. A backoff in the queue's policy replaces that pause. Work does not report the error. See also
+// ErrReject and RetryAfter. If the queue has an ack timeout, the handler's context ends when it passes.
 //
 // A message may be handled twice, if the connection or the leader is lost before its accept is stored. Calls of Work
 // on one queue, in any process, share its messages. Use a Consumer to stream a body instead of holding it in memory.
 //
 // Work runs until ctx ends, and then returns ctx's error once the broker has answered its settles. It reconnects for
 // as long as that takes. It returns earlier if it cannot start, with the errors of Client.Consumer, and at an error
-// that no retry cures: a deleted queue, a revoked key, a damaged body or a closed client. It never returns nil.
+// that no retry cures: a deleted queue, a revoked key, a damaged body, a closed client, or RetryAfter in a
+// cluster that is not upgraded. It never returns nil.
 func (c *Client) Work(ctx context.Context, queue string, handle Handler) error {
 	started := false
 	for round := 0; ; round++ {
@@ -99,11 +130,21 @@ func (w *worker) process(ctx context.Context, d *Delivery) error {
 		return d.stream.link.lost(err)
 	}
 	// A settle that is not waiting succeeds after ctx has ended, so finished work is not repeated.
-	switch err := w.handle(ctx, Job{Body: body, Offset: d.Offset, Attempt: d.Attempt}); {
+	policy := d.policy()
+	err = w.call(ctx, policy, Job{Body: body, Offset: d.Offset, Attempt: d.Attempt, Headers: d.Headers, delivery: d})
+	retry, asked := errors.AsType[*retryError](err)
+	pause := backoff(int(min(max(d.Attempt, 1)-1, 16)), 1)
+	switch {
 	case err == nil:
 		return ignoreStale(d.Accept(ctx))
 	case errors.Is(err, ErrReject):
 		return ignoreStale(d.Reject(ctx))
+	case asked:
+		return ignoreStale(d.ReleaseAfter(ctx, retry.delay))
+	case policy.Backoff > 0:
+		return ignoreStale(d.Release(ctx))
+	case policy != wire.Policy{}: // holding the message would use up its ack timeout
+		return ignoreStale(d.ReleaseAfter(ctx, pause))
 	}
 	select {
 	case w.releasing <- struct{}{}:
@@ -112,11 +153,22 @@ func (w *worker) process(ctx context.Context, d *Delivery) error {
 	}
 	w.releases.Go(func() {
 		defer func() { <-w.releasing }()
-		if open := d.consumer.ctx; sleep(open, backoff(int(min(max(d.Attempt, 1)-1, 16)), 1)) {
+		if open := d.consumer.ctx; sleep(open, pause) {
 			_ = d.Release(open) // fails only if the stream has ended, which releases the message too
 		}
 	})
 	return nil
+}
+
+// call runs the handler. On a queue with an ack timeout, its context ends when the delivery times out.
+func (w *worker) call(ctx context.Context, policy wire.Policy, job Job) error {
+	if policy.AckTimeout == 0 {
+		return w.handle(ctx, job)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	job.delivery.afterTimeout(func() { cancel(ErrTimedOut) })
+	return w.handle(ctx, job)
 }
 
 // ignoreStale drops the error of a settle whose stream has just ended. The next delivery reports why it ended.

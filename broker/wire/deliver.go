@@ -73,24 +73,35 @@ func (v Verb) String() string {
 	return "undefined"
 }
 
-// Settle settles one delivery. Offset, attempt and term together can never match another message.
+// Settle settles one delivery. Offset, attempt and term together can never match another message. With Delay it
+// is a SETTLE_AFTER on the wire.
 type Settle struct {
 	Offset  uint64
 	Attempt uint64
 	Term    uint64
 	Verb    Verb
+	Delay   uint64 // of a Release: milliseconds before the next delivery, in place of the queue's backoff
 }
 
-// Type is TypeSettle.
-func (*Settle) Type() Type { return TypeSettle }
+// Type is TypeSettle, or TypeSettleAfter.
+func (f *Settle) Type() Type {
+	if f != nil && f.Delay > 0 {
+		return TypeSettleAfter
+	}
+	return TypeSettle
+}
 
 func (f *Settle) encode(e *enc) {
 	e.uint(f.Offset)
 	e.uint(f.Attempt)
 	e.uint(f.Term)
 	e.byte(byte(f.Verb))
+	if f.Delay > 0 {
+		e.uint(f.Delay)
+	}
 }
 
+// decode reads the frame that f.Type names.
 func (f *Settle) decode(d *dec) {
 	f.Offset = d.uint()
 	f.Attempt = d.uint()
@@ -99,6 +110,15 @@ func (f *Settle) decode(d *dec) {
 	if d.err == nil && (f.Verb < Accept || f.Verb > Reject) {
 		d.fail("an undefined verb")
 	}
+	if f.Delay == 0 {
+		return
+	}
+	delay := d.uint()
+	if delay == 0 || f.Verb != Release {
+		d.fail("the delay is 0 or the verb is not release")
+		return
+	}
+	f.Delay = delay
 }
 
 // Settled answers one Settle after it is committed and applied at the queue's durability. A Code other than 0 means

@@ -82,3 +82,44 @@ func (f *ExportData) decode(d *dec) {
 	f.Length = d.uint()
 	f.Data = d.bytes(InlineMax, "data")
 }
+
+// OpenExportAll is an OpenExport whose response also has MessageInfo frames.
+type OpenExportAll OpenExport
+
+// Type is TypeOpenExportAll.
+func (*OpenExportAll) Type() Type { return TypeOpenExportAll }
+
+func (f *OpenExportAll) encode(e *enc) { (*OpenExport)(f).encode(e) }
+func (f *OpenExportAll) decode(d *dec) { (*OpenExport)(f).decode(d) }
+
+// MessageInfo describes the next message of a response to OpenExportAll or OpenPeekAll. It is left out if it would have
+// only the offset.
+type MessageInfo struct {
+	Offset  uint64
+	Attempt uint64 // the deliveries made so far; 0 in a peek, whose Deliver has them
+	Delay   uint64 // milliseconds until the message may be delivered
+	TTL     uint64 // milliseconds until it expires, at least 1; 0 if it does not
+	Dead    string // why it waits for the dead-letter queue, as in HeaderReason; empty if it does not
+	Headers []byte // empty in a peek, whose Deliver has them
+}
+
+// Type is TypeMessageInfo.
+func (*MessageInfo) Type() Type { return TypeMessageInfo }
+
+func (f *MessageInfo) encode(e *enc) {
+	e.uint(f.Offset)
+	e.uint(f.Attempt)
+	e.uint(f.Delay)
+	e.uint(f.TTL)
+	e.text(f.Dead)
+	e.bytes(f.Headers)
+}
+
+func (f *MessageInfo) decode(d *dec) {
+	f.Offset = d.uint()
+	f.Attempt = d.uint()
+	f.Delay = d.uint()
+	f.TTL = d.uint()
+	f.Dead = d.text(IDMax, "reason")
+	f.Headers = d.bytes(HeadersMax, "headers")
+}

@@ -56,6 +56,20 @@ const (
 	TypeInventory     Type = 40
 	TypeOpenExport    Type = 41
 	TypeExportData    Type = 42
+	TypePublishTimed  Type = 43
+	TypeSettleAfter   Type = 44
+	TypeExtend        Type = 45
+	TypeExtended      Type = 46
+	TypeOpenReceive   Type = 47
+	TypeOpenLeases    Type = 48
+	TypeOpenExportAll Type = 49
+	TypeMessageInfo   Type = 50
+	TypeAskVersion    Type = 51
+	TypeVersion       Type = 52
+	TypeOpenPeekAll   Type = 53
+	TypeOpenNotified  Type = 54
+	TypePolicy        Type = 55
+	TypeTimedOut      Type = 56
 )
 
 // Limits of a frame's fields, in bytes.
@@ -68,7 +82,7 @@ const (
 	IDMax = 64
 	// HostMax is the longest host of a redirect.
 	HostMax = 255
-	// HeadersMax bounds a message's headers.
+	// HeadersMax bounds the headers field of a frame.
 	HeadersMax = 8 << 10
 	// DetailMax bounds the text of an error.
 	DetailMax = 2 << 10
@@ -98,6 +112,11 @@ var frameNames = [...]string{
 	TypeOpenMembers: "OPEN_MEMBERS", TypeMember: "MEMBER", TypeMembersEnd: "MEMBERS_END",
 	TypeOpenInventory: "OPEN_INVENTORY", TypeOffsets: "OFFSETS", TypeInventory: "INVENTORY",
 	TypeOpenExport: "OPEN_EXPORT", TypeExportData: "EXPORT_DATA",
+	TypePublishTimed: "PUBLISH_TIMED", TypeSettleAfter: "SETTLE_AFTER", TypeExtend: "EXTEND",
+	TypeExtended: "EXTENDED", TypeOpenReceive: "OPEN_RECEIVE", TypeOpenLeases: "OPEN_LEASES",
+	TypeOpenExportAll: "OPEN_EXPORT_ALL", TypeMessageInfo: "MESSAGE_INFO", TypeAskVersion: "ASK_VERSION",
+	TypeVersion: "VERSION", TypeOpenPeekAll: "OPEN_PEEK_ALL", TypeOpenNotified: "OPEN_NOTIFIED",
+	TypePolicy: "POLICY", TypeTimedOut: "TIMED_OUT",
 }
 
 func (t Type) String() string {
@@ -151,6 +170,20 @@ var makers = [...]func() Frame{
 	TypeInventory:     func() Frame { return new(Inventory) },
 	TypeOpenExport:    func() Frame { return new(OpenExport) },
 	TypeExportData:    func() Frame { return new(ExportData) },
+	TypePublishTimed:  func() Frame { return &Publish{Delay: 1} },
+	TypeSettleAfter:   func() Frame { return &Settle{Delay: 1} },
+	TypeExtend:        func() Frame { return new(Extend) },
+	TypeExtended:      func() Frame { return new(Extended) },
+	TypeOpenReceive:   func() Frame { return new(OpenReceive) },
+	TypeOpenLeases:    func() Frame { return new(OpenLeases) },
+	TypeOpenExportAll: func() Frame { return new(OpenExportAll) },
+	TypeMessageInfo:   func() Frame { return new(MessageInfo) },
+	TypeAskVersion:    func() Frame { return new(AskVersion) },
+	TypeVersion:       func() Frame { return new(Version) },
+	TypeOpenPeekAll:   func() Frame { return new(OpenPeekAll) },
+	TypeOpenNotified:  func() Frame { return &OpenConsumer{Notices: true} },
+	TypePolicy:        func() Frame { return new(Policy) },
+	TypeTimedOut:      func() Frame { return new(TimedOut) },
 }
 
 func newFrame(t Type) Frame { return makers[t]() }
@@ -323,6 +356,9 @@ func (r *Reader) parse(b []byte) (Frame, int, error) {
 		f = &r.publish
 	case TypePublishWithin:
 		r.publish = Publish{Within: 1}
+		f = &r.publish
+	case TypePublishTimed:
+		r.publish = Publish{Delay: 1}
 		f = &r.publish
 	case TypeChannelData:
 		f = &r.data

@@ -20,6 +20,15 @@ func (f *OpenPeek) decode(d *dec) {
 	f.Count = d.uint()
 }
 
+// OpenPeekAll is an OpenPeek whose response also has MessageInfo frames.
+type OpenPeekAll OpenPeek
+
+// Type is TypeOpenPeekAll.
+func (*OpenPeekAll) Type() Type { return TypeOpenPeekAll }
+
+func (f *OpenPeekAll) encode(e *enc) { (*OpenPeek)(f).encode(e) }
+func (f *OpenPeekAll) decode(d *dec) { (*OpenPeek)(f).decode(d) }
+
 // PeekEnd ends the response to OpenPeek. Next is the offset to continue from. If More is false, the queue had no
 // message at or above Next.
 type PeekEnd struct {

@@ -51,15 +51,22 @@ func (f *OpenProducer) decode(d *dec) {
 	f.Instance = instance
 }
 
-// OpenConsumer is the first frame of a stream that consumes from one queue.
+// OpenConsumer is the first frame of a stream that consumes from one queue. With Notices it is an OPEN_NOTIFIED on the
+// wire.
 type OpenConsumer struct {
 	Queue        string
 	Subscription string
 	Credit       uint64 // absolute delivery limit, counted from the subscription's beginning
+	Notices      bool   // the node may also send Policy and TimedOut
 }
 
-// Type is TypeOpenConsumer.
-func (*OpenConsumer) Type() Type { return TypeOpenConsumer }
+// Type is TypeOpenConsumer, or TypeOpenNotified.
+func (f *OpenConsumer) Type() Type {
+	if f != nil && f.Notices {
+		return TypeOpenNotified
+	}
+	return TypeOpenConsumer
+}
 
 func (f *OpenConsumer) encode(e *enc) {
 	e.text(f.Queue)

@@ -1,25 +1,33 @@
 package wire
 
 // Publish is one message. A body above InlineMax is Large: it follows on the sender's unidirectional
-// stream of number Stream, which starts with a BodyHead. With Within it is a PUBLISH_WITHIN on the wire.
+// stream of number Stream, which starts with a BodyHead. With Delay or TTL it is a PUBLISH_TIMED on the wire, and
+// otherwise with Within a PUBLISH_WITHIN.
 type Publish struct {
 	Seq  uint64
 	Low  uint64 // the producer's lowest unresolved sequence
 	Want Want   // unspecified: the stream's default
 	// Within is how many milliseconds after its commit the message waits for its Want; 0 is the node's default.
 	Within  uint64
-	Headers []byte // opaque to the broker
+	Headers []byte // encoded Headers
 	Large   bool
 	Stream  uint64 // of a large body
 	Length  uint64 // of a large body
 	Body    []byte // of a small one
+	Delay   uint64 // milliseconds before the message may be delivered
+	TTL     uint64 // milliseconds after which it expires; 0 if only the queue limits that
 }
 
 // WithinMax bounds Publish.Within, in milliseconds.
 const WithinMax = 60_000
 
-// Type is TypePublish, or TypePublishWithin.
+func (f *Publish) timed() bool { return f.Delay|f.TTL != 0 }
+
+// Type is TypePublish, TypePublishWithin or TypePublishTimed.
 func (f *Publish) Type() Type {
+	if f.timed() {
+		return TypePublishTimed
+	}
 	if f.Within > 0 {
 		return TypePublishWithin
 	}
@@ -30,20 +38,25 @@ func (f *Publish) encode(e *enc) {
 	e.uint(f.Seq)
 	e.uint(f.Low)
 	e.evidence(f.Want)
-	if f.Within > 0 {
+	if f.timed() {
+		e.uint(f.Within)
+		e.uint(f.Delay)
+		e.uint(f.TTL)
+	} else if f.Within > 0 {
 		e.uint(f.Within)
 	}
 	e.bytes(f.Headers)
 	e.body(f.Large, f.Stream, f.Length, f.Body)
 }
 
-// decode reads PUBLISH_WITHIN if f.Within is set, and otherwise PUBLISH.
+// decode reads the frame that f.Type names.
 func (f *Publish) decode(d *dec) {
-	within := f.Within > 0
 	f.Seq = d.uint()
 	f.Low = d.uint()
 	f.Want = d.evidence(true)
-	if within {
+	if f.timed() {
+		f.decodeTimes(d)
+	} else if f.Within > 0 {
 		if f.Within = d.uint(); d.err == nil && (f.Within == 0 || f.Within > WithinMax) {
 			d.fail("within is 0 or above its limit")
 		}
@@ -52,6 +65,18 @@ func (f *Publish) decode(d *dec) {
 	f.Large, f.Stream, f.Length, f.Body = d.body()
 	if d.err == nil && f.Large && f.Length <= InlineMax {
 		d.fail("a large body that would fit a frame")
+	}
+}
+
+func (f *Publish) decodeTimes(d *dec) {
+	within, delay, ttl := d.uint(), d.uint(), d.uint()
+	switch {
+	case within > WithinMax:
+		d.fail("within is above its limit")
+	case delay|ttl == 0:
+		d.fail("delay and ttl are both 0")
+	default:
+		f.Within, f.Delay, f.TTL = within, delay, ttl
 	}
 }
 

@@ -1,0 +1,78 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"weida/broker/wire"
+)
+
+// attributes are the rarely used fields of a message, as a frame carries them. Its methods accept nil.
+type attributes struct {
+	headers         []byte
+	delay, ttl, low uint64
+}
+
+// attributesOf validates and copies m's attributes. It returns nil if m has none.
+func (p *Producer) attributesOf(ctx context.Context, m *Message) (_ *attributes, err error) {
+	if len(m.Headers) == 0 && m.Delay == 0 && m.TTL == 0 && m.Low == 0 {
+		return nil, nil
+	}
+	headers := m.Headers.Lower()
+	if err := headers.Validate(); err != nil {
+		return nil, err
+	}
+	a := &attributes{headers: headers.Append(nil), low: m.Low}
+	if a.delay, err = millis("delay", m.Delay); err != nil {
+		return nil, err
+	}
+	if a.ttl, err = millis("ttl", m.TTL); err != nil {
+		return nil, err
+	}
+	if a.low > wire.InstanceMax {
+		return nil, &wire.Error{Code: wire.BadSequence, Detail: "Low is above every sequence"}
+	}
+	if a.delay > 0 || a.ttl > 0 {
+		err = p.c.requireUpgrade(ctx, p.queue, p.o.Patience)
+	}
+	return a, err
+}
+
+// size returns the bytes of the headers.
+func (a *attributes) size() int64 {
+	if a == nil {
+		return 0
+	}
+	return int64(len(a.headers))
+}
+
+func (a *attributes) apply(f *wire.Publish) {
+	if a == nil {
+		return
+	}
+	f.Headers, f.Delay, f.TTL = a.headers, a.delay, a.ttl
+	if a.low > 0 {
+		f.Low = a.low
+	}
+}
+
+const durationMax = wire.DurationMax * time.Millisecond
+
+// millis returns d in milliseconds, rounded up, or refuses it with wire.OutOfRange.
+func millis(what string, d time.Duration) (uint64, error) {
+	if d < 0 || d > durationMax {
+		return 0, outOfRange("The %s is %v; it must be from 0 to 365 days", what, d)
+	}
+	return uint64((d + time.Millisecond - 1) / time.Millisecond), nil
+}
+
+// duration converts a frame's milliseconds.
+func duration(ms uint64) time.Duration {
+	const most = uint64(1<<63-1) / uint64(time.Millisecond)
+	return time.Duration(min(ms, most)) * time.Millisecond
+}
+
+func outOfRange(format string, args ...any) error {
+	return &wire.Error{Code: wire.OutOfRange, Detail: fmt.Sprintf(format, args...)}
+}

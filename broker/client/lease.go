@@ -1,0 +1,216 @@
+package client
+
+import (
+	"context"
+	"iter"
+	"sync"
+	"time"
+
+	"weida/broker/wire"
+)
+
+// ReceiveOptions configure Receive. The zero value takes one message if one is ready.
+type ReceiveOptions struct {
+	Max  int           // the most messages to receive, up to wire.ReceiveMax; the default is 1
+	Wait time.Duration // how long to wait for the first message, up to 5 minutes
+	// AckTimeout is how long the deliveries stay unsettled at most. The default is the queue's, or else 30 s.
+	AckTimeout time.Duration
+}
+
+func (o ReceiveOptions) frame(queue string) (_ *wire.OpenReceive, err error) {
+	switch {
+	case o.Max < 0 || o.Max > wire.ReceiveMax:
+		return nil, outOfRange("The number of messages is %d; it must be from 1 to %d", o.Max, wire.ReceiveMax)
+	case o.Wait < 0 || o.Wait > duration(wire.WaitMax):
+		return nil, outOfRange("The wait is %v; it must be from 0 to %v", o.Wait, duration(wire.WaitMax))
+	}
+	f := &wire.OpenReceive{Queue: queue, Count: uint64(max(o.Max, 1))}
+	if f.AckTimeout, err = millis("ack timeout", o.AckTimeout); err != nil {
+		return nil, err
+	}
+	return f, checkNames(queue, "")
+}
+
+// Receipt identifies one delivery of a message in its queue.
+type Receipt struct{ Offset, Attempt, Term uint64 }
+
+// Receipt returns what Client.Settle needs to settle a delivery of Client.Receive.
+func (d *Delivery) Receipt() Receipt { return Receipt{d.Offset, d.Attempt, d.Term} }
+
+// Receive waits until the queue has messages for the caller, and iterates over those. It ends without a message after
+// o.Wait. It takes its turn with the queue's consumers. Read a large body before requesting the next delivery.
+//
+// The deliveries are leased: they stay unsettled after the iteration, across connections and leader changes, until
+// their deadline. Any client with the same identity can settle them with Settle. Their own methods also do that, and
+// wait for the result. Deliveries that the caller does not take return to the queue at their deadline.
+//
+// An error ends the iteration: one of Client.Consumer, wire.OutOfRange, wire.NeedsUpgrade or a *LostError.
+func (c *Client) Receive(ctx context.Context, queue string, o ReceiveOptions) iter.Seq2[*Delivery, error] {
+	return func(yield func(*Delivery, error) bool) {
+		open, err := o.frame(queue)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		end, got := time.Now().Add(o.Wait), false
+		for round := 0; ; round++ {
+			open.Wait, _ = millis("wait", max(time.Until(end), 0)) // in range, like o.Wait
+			stream, err := c.beginNewer(ctx, queue, open)
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			err = stream.readLeases(ctx, open, func(d *Delivery) bool {
+				d.lessor, got = c, true
+				return yield(d, nil)
+			})
+			if err == nil {
+				return
+			}
+			// A poll that loses its leader goes on at the next one.
+			moved := !got && ctx.Err() == nil && leaderMoving(err) && (round == 0 || time.Now().Before(end))
+			if !moved || c.updateLeader(queue, stream.link, err) != nil || !sleep(ctx, backoff(round, c.o.Jitter())) {
+				yield(nil, err)
+				return
+			}
+		}
+	}
+}
+
+// beginNewer is begin for a first frame of wire.DeliveryVersion.
+func (c *Client) beginNewer(ctx context.Context, queue string, first wire.Frame) (*opened, error) {
+	o, err := c.begin(ctx, queue, defaultTimeout, first)
+	if hasCode(err, wire.Malformed) {
+		return nil, olderNode()
+	}
+	return o, err
+}
+
+// readLeases passes the deliveries of a receive to yield until that returns false, and ends the stream.
+func (o *opened) readLeases(ctx context.Context, open *wire.OpenReceive, yield func(*Delivery) bool) error {
+	defer o.finish()
+	ctx, cancel := context.WithCancel(ctx) // the bodies end with the iteration
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { abandon(o.stream) })()
+	for count, wait := uint64(0), duration(open.Wait); ; count, wait = count+1, 0 {
+		if err := o.stream.SetReadDeadline(time.Now().Add(wait + defaultTimeout)); err != nil {
+			return o.link.requestError(ctx, err)
+		}
+		f, err := o.reader.Next()
+		if err != nil {
+			return o.link.requestError(ctx, err)
+		}
+		switch f := f.(type) {
+		case *wire.Done:
+			return nil
+		case *wire.Deliver:
+			if count == open.Count {
+				return protocolError("a receive returned more than %d messages", open.Count)
+			}
+			if more, err := o.link.show(ctx, open.Queue, f, yield); !more {
+				return err
+			}
+		default:
+			return frameError(f, "in response to OPEN_RECEIVE")
+		}
+	}
+}
+
+// Settlement settles or extends one leased delivery. Exactly one of Verb and Extend is set.
+type Settlement struct {
+	Receipt
+	Verb   wire.Verb
+	Delay  time.Duration // with wire.Release: as in Delivery.ReleaseAfter
+	Extend time.Duration // moves the deadline to this long from now
+}
+
+func (s Settlement) frame() (wire.Frame, error) {
+	switch {
+	case max(s.Offset, s.Attempt, s.Term) > wire.InstanceMax:
+		return nil, outOfRange("The receipt has a number that no delivery has")
+	case s.Verb > wire.Reject || (s.Verb == 0) == (s.Extend == 0):
+		return nil, outOfRange("A settlement needs either accept, release or reject, or an extension above 0")
+	case s.Delay != 0 && s.Verb != wire.Release:
+		return nil, outOfRange("Only a release can have a delay")
+	case s.Extend != 0:
+		ms, err := millis("extension", s.Extend)
+		return &wire.Extend{Offset: s.Offset, Attempt: s.Attempt, Term: s.Term, Timeout: ms}, err
+	}
+	ms, err := millis("delay", s.Delay)
+	return &wire.Settle{Offset: s.Offset, Attempt: s.Attempt, Term: s.Term, Verb: s.Verb, Delay: ms}, err
+}
+
+// Settle settles or extends deliveries that Receive leased to this client's identity. It returns one code for each
+// settlement, in order: wire.OK once it is stored at the queue's durability, or wire.StaleSettle if the delivery has
+// timed out, is settled already, or is not this identity's.
+//
+// An error without codes means that nothing was changed; it is one of Receive. An error with codes means that the
+// stream ended early. The settlements whose effect is unknown then have wire.ConnectionLost, and are safe to repeat.
+func (c *Client) Settle(ctx context.Context, queue string, settlements []Settlement) ([]wire.Code, error) {
+	if err := checkNames(queue, ""); err != nil {
+		return nil, err
+	}
+	var frames []byte
+	for _, s := range settlements {
+		f, err := s.frame()
+		if err != nil {
+			return nil, err
+		}
+		frames = wire.Append(frames, f)
+	}
+	o, err := c.beginNewer(ctx, queue, &wire.OpenLeases{Queue: queue})
+	if err != nil {
+		return nil, err
+	}
+	var writer sync.WaitGroup // a node stops reading while its answers are not read
+	defer writer.Wait()
+	defer o.finish()
+	defer context.AfterFunc(ctx, func() { abandon(o.stream) })()
+	writer.Go(func() {
+		if _, err := o.stream.Write(frames); err == nil { // the reader sees a failure too
+			_ = o.stream.Close()
+		}
+	})
+	codes := make([]wire.Code, len(settlements))
+	for i, s := range settlements {
+		if err == nil {
+			codes[i], err = o.readSettlement(ctx, s)
+		}
+		if err != nil {
+			codes[i] = wire.ConnectionLost
+		}
+	}
+	if err != nil {
+		_ = c.updateLeader(queue, o.link, err) // err says more than a refused redirect
+	}
+	return codes, err
+}
+
+// readSettlement reads the answer to s.
+func (o *opened) readSettlement(ctx context.Context, s Settlement) (wire.Code, error) {
+	f, err := o.next(ctx)
+	if err != nil {
+		return 0, err
+	}
+	var answer *wire.Settled
+	switch f := f.(type) {
+	case *wire.Settled:
+		answer = f
+	case *wire.Extended:
+		answer = (*wire.Settled)(f)
+	default:
+		return 0, frameError(f, "in response to a settle")
+	}
+	if answer.Offset != s.Offset || answer.Attempt != s.Attempt {
+		return 0, protocolError("an answer for offset %d came in place of that for %d", answer.Offset, s.Offset)
+	}
+	return answer.Code, nil
+}
+
+func (c *Client) settleOne(ctx context.Context, queue string, s Settlement) error {
+	codes, err := c.Settle(ctx, queue, []Settlement{s})
+	if err == nil && codes[0] != wire.OK {
+		return &wire.Error{Code: codes[0]}
+	}
+	return err
+}

@@ -1,0 +1,80 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"weida/broker/wire"
+)
+
+// A node ends a stream at a frame that it does not know, with wire.Malformed. That is harmless for a first frame. Before
+// the client sends a newer frame in the middle of a stream, it makes sure that every node knows it.
+
+func olderNode() *wire.Error {
+	return &wire.Error{Code: wire.NeedsUpgrade, Detail: "The node runs an older release"}
+}
+
+// requireUpgrade returns wire.NeedsUpgrade unless the cluster has reached wire.DeliveryVersion. If no node answers, it
+// keeps asking for patience.
+func (c *Client) requireUpgrade(ctx context.Context, queue string, patience time.Duration) error {
+	if c.upgraded.Load() {
+		return nil
+	}
+	began := time.Now()
+	for round := 0; ; round++ {
+		err := c.do(ctx, queue, true, func(l *link) error { return l.askVersion(ctx) })
+		if err == nil {
+			c.upgraded.Store(true)
+		}
+		if err == nil || !retryable(err) || time.Since(began) >= patience {
+			return err
+		}
+		if !sleep(ctx, backoff(round, c.o.Jitter())) {
+			return ctx.Err()
+		}
+	}
+}
+
+func (l *link) askVersion(ctx context.Context) error {
+	return l.withFallback(true, func(newer bool) error {
+		if !newer {
+			return olderNode()
+		}
+		f, err := l.request(ctx, &wire.AskVersion{Wanted: wire.DeliveryVersion})
+		if err != nil {
+			return err
+		}
+		v, ok := f.(*wire.Version)
+		if !ok {
+			return frameError(f, "in response to ASK_VERSION")
+		}
+		if v.Cluster < wire.DeliveryVersion {
+			return &wire.Error{Code: wire.NeedsUpgrade, Detail: fmt.Sprintf(
+				"The cluster version is %d, and the feature needs %d", v.Cluster, wire.DeliveryVersion)}
+		}
+		return nil
+	})
+}
+
+// withFallback calls f, which starts a stream. If newer is set, f first tries a frame of wire.DeliveryVersion, and is
+// called again if the node does not know that frame.
+func (l *link) withFallback(newer bool, f func(newer bool) error) error {
+	if newer && !l.noDelivery.Load() {
+		if err := f(true); !hasCode(err, wire.Malformed) {
+			return err
+		}
+		l.noDelivery.Store(!l.single) // a forwarded stream may have been refused by a leader that is replaced later
+	}
+	return f(false)
+}
+
+// openNotified opens a consumer's stream, with notices if the node has them.
+func (l *link) openNotified(ctx context.Context, open wire.OpenConsumer) (o *opened, err error) {
+	err = l.withFallback(true, func(newer bool) error {
+		open.Notices = newer
+		o, err = l.open(ctx, &open)
+		return err
+	})
+	return o, err
+}

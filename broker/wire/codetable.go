@@ -1,0 +1,271 @@
+package wire
+
+const notStored = "The message was not stored."
+
+// Codes is the table of errors, ordered by code. Callers must not change it.
+var Codes = []Info{
+	{
+		UnknownQueue, "unknown_queue", "There is no queue of that name.", "Nothing was stored or changed.",
+		"Check the name, or create the queue first: publishing and subscribing never create one.", RetryFix,
+	},
+	{
+		TooLarge, "too_large", "The message is larger than the queue takes; its body was not read.", notStored,
+		"Send a smaller message, or raise the queue's message size.", RetryFix,
+	},
+	{
+		NotOffered, "not_offered", "The queue cannot provide the requested persistence or number of replicas.",
+		notStored, "Request evidence that the queue offers; weida never lowers a request.", RetryFix,
+	},
+	{
+		NoLevel, "no_level", "Stored was asked for without a level.", notStored,
+		"Ask for stored:written or stored:flushed.", RetryFix,
+	},
+	{
+		InFlightExceeded, "in_flight_exceeded", "The stream has too many unanswered messages or bytes.",
+		notStored, "Wait for answers before sending more; the client library does so.", RetryNow,
+	},
+	{
+		BadSequence, "bad_sequence", "The sequence is not above the previous one on its stream.", notStored,
+		"Number messages from 1 without going back.", RetryFix,
+	},
+	{
+		SequenceRetired, "sequence_retired", "The sequence is below the producer's lowest unresolved one.",
+		"The message was not stored this time; an earlier attempt may have stored it.",
+		"The queue no longer remembers it. Continue above the highest sequence used; a producer learns the next one " +
+			"when it opens the queue with its id.",
+		RetryNever,
+	},
+	{
+		UnknownProducer, "unknown_producer", "The queue does not know the producer: it was retired.", notStored,
+		"Open the queue again with the producer's id; resent messages are then not recognized as duplicates.", RetryFix,
+	},
+	{
+		TooManyProducers, "too_many_producers", "The queue has reached its limit of producer ids.",
+		"Nothing was changed.", "Retire an unused id, or publish without an id.", RetryFix,
+	},
+	{
+		ProducerOwned, "producer_owned", "The producer's id belongs to another identity, which used it first.",
+		"Nothing was changed.", "Use an id of your own.", RetryFix,
+	},
+	{
+		QueueFull, "queue_full", "The queue holds as many messages or bytes as it may.", notStored,
+		"Consume or purge messages, or raise the queue's limits. Confirmed messages are never dropped to free space.",
+		RetryLater,
+	},
+	{
+		QueueClosing, "queue_closing", "The queue is being deleted and takes no messages.", notStored,
+		"Publish to another queue, or create it again after the deletion.", RetryFix,
+	},
+	{
+		SequenceTooFar, "sequence_too_far", "The sequence is too far above the producer's lowest unresolved one.",
+		notStored, "Wait for answers, and name the lowest unresolved sequence with each message.", RetryFix,
+	},
+	{
+		NotReached, "not_reached", "Fewer replicas than requested held the message at its deadline.",
+		"The message is in the queue, with the evidence that it has reached.",
+		"Bring the missing replicas back, or request fewer. Resending it with its producer id and sequence returns " +
+			"the current evidence and stores no second copy.", RetryLater,
+	},
+	{
+		ProducerFenced, "producer_fenced", "Another producer opened the queue with the same id, and this one is ended.",
+		"Messages that were confirmed are in the queue; those that were refused are not.",
+		"Give each process its own producer id. Opening the queue again with this id ends the other producer.", RetryNever,
+	},
+	{
+		SequenceConflict, "sequence_conflict", "The queue has stored a different body under this producer id and sequence.",
+		"The message was not stored. The earlier one is unchanged.",
+		"Send a new message with a new sequence; repeat a sequence only with the same body.", RetryFix,
+	},
+	{
+		BadHeaders, "bad_headers", "The message's headers are invalid.", notStored,
+		"Use each key once, with 1 to 128 of the characters a-z, 0-9, '.', '_' and '-'.", RetryFix,
+	},
+	{
+		HeadersTooLarge, "headers_too_large", "The message has too many headers, or they are too large.", notStored,
+		"Send at most 64 headers with 7 KiB in all; put the rest into the body.", RetryFix,
+	},
+	{
+		OutOfRange, "out_of_range", "A time or a count in the request is outside its range.",
+		"Nothing was stored or changed.", "Correct the value that the detail names.", RetryFix,
+	},
+	{
+		NeedsUpgrade, "needs_upgrade", "The request uses a feature that a node of the cluster does not have.",
+		"Nothing was stored or changed.",
+		"Upgrade every node: `weida status` shows the cluster version. Requests without the feature work.", RetryFix,
+	},
+	{
+		Malformed, "malformed", "A frame could not be read; the stream is closed.",
+		"Messages of this stream without an answer are indeterminate.",
+		"Use a client of the same protocol version; if you already do, report a bug.", RetryNever,
+	},
+	{
+		BodyMismatch, "body_mismatch", "A large body's length or digest is not what was announced.", notStored,
+		"Send it again from the start.", RetryNow,
+	},
+	{
+		BodyBroken, "body_broken", "A large body's stream ended before the body was complete.", notStored,
+		"Send it again from the start.", RetryNow,
+	},
+	{
+		NotAllowed, "not_allowed", "This identity may not do that.", "Nothing was changed.",
+		"Ask an admin for the permission: `weida describe client NAME` shows what a client may do.", RetryFix,
+	},
+	{
+		DiskFull, "disk_full", "The node's disk is full.", notStored,
+		"Free space on the node; it then accepts messages and settles again. Reading still works.", RetryLater,
+	},
+	{
+		ReadOnly, "read_only", "The queue takes no messages on this node: a flush of its log failed, or it is damaged.",
+		"The message was not stored. Earlier evidence is still valid.",
+		"Look at the node's log for the file, repair the disk, and restart the node.", RetryLater,
+	},
+	{
+		Overloaded, "overloaded", "The queue's inbox or the node's memory for bodies is full.", notStored,
+		"Try again after a pause.", RetryLater,
+	},
+	{Stopping, "stopping", "The node is stopping.", notStored, "Try again when it is back.", RetryLater},
+	{
+		StoreFailed, "store_failed", "The node's storage failed while the message was in flight.",
+		"The message may or may not be in the queue.",
+		"Repair the storage and read the queue, or send it again and expect a second copy.", RetryLater,
+	},
+	{
+		StoreRefused, "store_refused", "The node's storage failed before the message was written.", notStored,
+		"Look at the node's log for the file and repair the storage, then send it again.", RetryLater,
+	},
+	{
+		NotReady, "not_ready", "The queue is not served here: it is being created, it cannot be opened, or this node lags.",
+		notStored,
+		"`weida describe queue NAME` shows the reason; try again when its phase is Ready.", RetryLater,
+	},
+	{
+		NoQuorum, "no_quorum", "The queue has no leader that could commit: too few of its replicas reach each other.",
+		"Nothing was stored or changed.",
+		"Bring nodes back until more than half of the queue's replicas run; other queues are not affected.", RetryLater,
+	},
+	{
+		LedElsewhere, "led_elsewhere", "Another node leads the queue.", "This node stored and changed nothing.",
+		"Ask the node that the redirect names; the client library does so. With --single, this node forwards instead.",
+		RetryOther,
+	},
+	{
+		LeaderChanged, "leader_changed", "The queue's leadership moved while the message was in flight.",
+		"A message that is indeterminate may or may not be in the queue; one that is refused is not.",
+		"Send it again; without a producer id a second copy is possible. A consumer with a subscription id resumes.",
+		RetryOther,
+	},
+	{
+		ForwardBroken, "forward_broken", "The node that forwards the stream lost its connection to the queue's leader.",
+		"Unanswered requests may or may not have been done.",
+		"Open the stream again; the client library does so. Without a producer id a second copy is possible.", RetryLater,
+	},
+	{
+		Uncommitted, "uncommitted", "Too few of the queue's replicas have the free space to store what its leader wrote.",
+		"It is on the leader's disk but not committed. It commits when space is freed, or is lost with the leader.",
+		"Free space on the nodes that `weida status` names as full. Sent again with its producer id and sequence, a " +
+			"message has no second copy; without an id expect one.", RetryLater,
+	},
+	{
+		StaleSettle, "stale_settle", "The settle does not name the message's current delivery.",
+		"Nothing was changed: the message was settled before, or was offered again under a later attempt.",
+		"Settle the latest delivery of the message.", RetryNever,
+	},
+	{
+		Superseded, "superseded", "Another consumer attached with the same subscription.",
+		"Unsettled messages went to the other consumer.", "Use a subscription of your own.", RetryFix,
+	},
+	{
+		BodyDamaged, "body_damaged", "The message's body on disk is damaged.",
+		"The body was not delivered as valid, and nothing was deleted; the queue continues with other messages. " +
+			"A replicated queue repairs the body from another replica.",
+		"In a replicated queue, release the message to receive the repaired body. With one replica, find the file in " +
+			"the node's log and restore it from a copy, or reject the message.", RetryNever,
+	},
+	{
+		TooManySubs, "too_many_subscriptions", "The queue has reached its limit of subscriptions.",
+		"Nothing was changed.", "Use an existing subscription, or consume without an id.", RetryFix,
+	},
+	{
+		QueueDeleted, "queue_deleted", "The queue was deleted.", "Its unsettled messages were deleted too.",
+		"Use another queue, or create it again; it starts empty.", RetryFix,
+	},
+	{
+		Unsubscribed, "unsubscribed", "The subscription was deleted by an unsubscribe.",
+		"Its unsettled messages returned to the queue.", "Attach again to create a new subscription.", RetryFix,
+	},
+	{
+		ConnectionLost, "connection_lost", "The connection ended before the answer came.",
+		"The message may or may not be in the queue.",
+		"Send it again; without a producer id a second copy is possible.", RetryNow,
+	},
+	{
+		Untrusted, "untrusted", "A redirect named a node whose key this client does not trust.",
+		"Nothing was sent to it.",
+		"If the node is one of yours, add its fingerprint to the nodes of the context.", RetryFix,
+	},
+	{
+		Conflict, "conflict", "The resource changed since the version that was expected.", "Nothing was changed.",
+		"Get the current resource, and repeat the request with its version.", RetryFix,
+	},
+	{
+		AlreadyExists, "already_exists", "There is a resource of that kind and name.", "Nothing was changed.",
+		"Use apply to change it, or another name.", RetryFix,
+	},
+	{
+		InvalidResource, "invalid_resource", "The resource is invalid, or this version does not support it.",
+		"Nothing was changed.", "Correct the field that the detail names.", RetryFix,
+	},
+	{
+		NoSuchResource, "no_such_resource", "There is no resource of that kind and name.", "Nothing was read or changed.",
+		"List the resources; names are compared byte for byte.", RetryFix,
+	},
+	{
+		BeingDeleted, "being_deleted", "The resource is being deleted and cannot be changed.", "Nothing was changed.",
+		"Wait until it is gone, then create it again; it starts empty.", RetryLater,
+	},
+	{
+		RegistryFull, "registry_full", "The limit of resources of that kind is reached.", "Nothing was changed.",
+		"Delete one that is not used any more.", RetryFix,
+	},
+	{
+		NotCommitted, "not_committed", "The change could not be committed.", "Nothing was changed.",
+		"See the detail for the reason; existing queues keep working.", RetryLater,
+	},
+	{
+		MutationIndeterminate, "mutation_indeterminate", "The answer to the change did not come in time.",
+		"It may or may not have been made.", "Look at the resource; asking for the same again is safe with apply and delete.",
+		RetryNow,
+	},
+	{
+		BadRequest, "bad_request", "The admin request is invalid.", "Nothing was changed.",
+		"Correct what the detail names.", RetryFix,
+	},
+	{
+		WatchCompacted, "watch_compacted", "The changes after that version are no longer kept.", "Nothing was changed.",
+		"List the resources again, and watch from the list's resourceVersion.", RetryFix,
+	},
+	{
+		ChangePending, "change_pending", "A membership change is in progress.", "Nothing was changed.",
+		"Try again when the current voters are the committed ones: `weida quorum describe` shows both.", RetryLater,
+	},
+	{
+		Unsafe, "unsafe", "The change is not safe in the cluster's present state.",
+		"Nothing was changed.", "Check `weida status` before you try again.", RetryLater,
+	},
+	{
+		NoGroup, "no_group", "The queue has one replica: an owner, and no consensus group.", "Nothing was changed.",
+		"Look at it with `weida describe queue NAME`; give it 3 replicas if it is to have a group.", RetryFix,
+	},
+	{
+		NotLeader, "not_leader", "This node does not lead the group.", "Nothing was changed.",
+		"Ask the leader, which the detail names if it is known.", RetryOther,
+	},
+	{
+		MessagesDisabled, "messages_disabled", "This port does not serve messages.", "Nothing was read or changed.",
+		"Use the TLS port with a key or a token, or enable messages on the loopback port in the node file.", RetryFix,
+	},
+	{
+		SlowRequest, "slow_request", "The request arrived too slowly.", "Nothing was stored or changed.",
+		"Send it again, without pauses.", RetryNow,
+	},
+}

@@ -1,0 +1,196 @@
+package wire
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Header is one key and value of a message.
+type Header struct {
+	Key   string // 1 to HeaderKeyMax bytes of a-z, 0-9, '.', '_' and '-'
+	Value string // any bytes
+}
+
+// Headers are the headers of a message, in the order in which they were published. Keys are unique.
+type Headers []Header
+
+// Limits of a message's headers. The count and the size leave out the dead-letter headers, which may use the rest of
+// HeadersMax.
+const (
+	// HeaderKeyMax is the longest key, in bytes.
+	HeaderKeyMax = 128
+	// HeaderCountMax limits the number of headers.
+	HeaderCountMax = 64
+	// HeaderBytesMax limits their encoding: each key and value, with a length of one or two bytes before it.
+	HeaderBytesMax = 7 << 10
+)
+
+// The headers that a message gets when it is moved to a dead-letter queue.
+const (
+	HeaderOriginQueue  = "weida-origin-queue"  // the queue that it came from
+	HeaderOriginOffset = "weida-origin-offset" // its offset there, in decimal
+	HeaderReason       = "weida-reason"        // ReasonRejected, ReasonMaxAttempts or ReasonExpired
+	HeaderAttempts     = "weida-attempts"      // its deliveries there, in decimal
+)
+
+// The values of HeaderReason.
+const (
+	ReasonRejected    = "rejected"
+	ReasonMaxAttempts = "max-attempts"
+	ReasonExpired     = "expired"
+)
+
+// IsDeadLetterHeader reports whether key is one of the four headers of a dead letter.
+func IsDeadLetterHeader(key string) bool { return isDeadLetterKey(key) }
+
+func isDeadLetterKey[T string | []byte](key T) bool {
+	switch string(key) {
+	case HeaderOriginQueue, HeaderOriginOffset, HeaderReason, HeaderAttempts:
+		return true
+	}
+	return false
+}
+
+// Get returns the value of a key, or "" if there is no such header. The key's case is ignored.
+func (h Headers) Get(key string) string {
+	value, _ := h.Lookup(key)
+	return value
+}
+
+// Lookup is like Get, and also reports whether there is such a header.
+func (h Headers) Lookup(key string) (value string, ok bool) {
+	key = lowerKey(key)
+	for _, header := range h {
+		if lowerKey(header.Key) == key {
+			return header.Value, true
+		}
+	}
+	return "", false
+}
+
+// Lower returns the headers with their keys in lower case. It returns h itself if that changes nothing.
+func (h Headers) Lower() Headers {
+	if !slices.ContainsFunc(h, func(header Header) bool { return lowerKey(header.Key) != header.Key }) {
+		return h
+	}
+	lower := slices.Clone(h)
+	for i := range lower {
+		lower[i].Key = lowerKey(lower[i].Key)
+	}
+	return lower
+}
+
+// lowerKey changes only ASCII letters, so that no invalid key becomes valid.
+func lowerKey(key string) string {
+	return strings.Map(func(r rune) rune {
+		if 'A' <= r && r <= 'Z' {
+			return r + 'a' - 'A'
+		}
+		return r
+	}, key)
+}
+
+// Append appends the encoding of the headers to dst. No headers are no bytes.
+func (h Headers) Append(dst []byte) []byte {
+	e := enc{dst}
+	for _, header := range h {
+		e.text(header.Key)
+		e.text(header.Value)
+	}
+	return e.b
+}
+
+// Validate returns nil, or an *Error with the code BadHeaders or HeadersTooLarge.
+func (h Headers) Validate() error {
+	size := 0
+	for _, header := range h {
+		size += len(header.Key) + len(header.Value)
+	}
+	if size > HeadersMax {
+		return headersTooLarge(size)
+	}
+	if err := CheckHeaders(h.Append(nil)); err != nil {
+		return err
+	}
+	return nil
+}
+
+// ParseHeaders decodes and validates the headers field of a frame. The result does not alias b. The errors are those of
+// Headers.Validate.
+func ParseHeaders(b []byte) (Headers, error) {
+	if len(b) == 0 {
+		return nil, nil
+	}
+	count, err := checkHeaders(b)
+	if err != nil {
+		return nil, err
+	}
+	h, all, d := make(Headers, count), string(b), dec{b: b}
+	next := func() string {
+		n := len(d.bytes(HeadersMax, ""))
+		end := len(b) - len(d.b)
+		return all[end-n : end]
+	}
+	for i := range h {
+		h[i].Key = next()
+		h[i].Value = next()
+	}
+	return h, nil
+}
+
+// CheckHeaders validates the headers field of a frame without decoding it. The code is BadHeaders or HeadersTooLarge.
+func CheckHeaders(b []byte) *Error {
+	_, err := checkHeaders(b)
+	return err
+}
+
+func checkHeaders(b []byte) (count int, _ *Error) {
+	if len(b) > HeadersMax {
+		return 0, headersTooLarge(len(b))
+	}
+	keys := make([][]byte, 0, HeaderCountMax+4)
+	counted, size := 0, 0
+	for d := (dec{b: b}); len(d.b) > 0; {
+		before := len(d.b)
+		key := d.bytes(HeadersMax, "key")
+		if d.bytes(HeadersMax, "value"); d.err != nil {
+			return 0, &Error{Code: BadHeaders, Detail: "They cannot be decoded: " + d.err.Error()}
+		}
+		if err := checkKey(key, keys); err != nil {
+			return 0, err
+		}
+		if keys = append(keys, key); !isDeadLetterKey(key) {
+			counted, size = counted+1, size+before-len(d.b)
+		}
+		if counted > HeaderCountMax {
+			return 0, &Error{Code: HeadersTooLarge, Detail: fmt.Sprintf("There are more than %d", HeaderCountMax)}
+		}
+	}
+	if size > HeaderBytesMax {
+		return 0, headersTooLarge(size)
+	}
+	return len(keys), nil
+}
+
+func checkKey(key []byte, earlier [][]byte) *Error {
+	invalid := func(c byte) bool {
+		return (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '.' && c != '_' && c != '-'
+	}
+	var fault string
+	switch {
+	case len(key) == 0 || len(key) > HeaderKeyMax:
+		fault = fmt.Sprintf("does not have 1 to %d bytes", HeaderKeyMax)
+	case slices.ContainsFunc(key, invalid):
+		fault = "has a character other than a-z, 0-9, '.', '_' and '-'"
+	case slices.ContainsFunc(earlier, func(k []byte) bool { return string(k) == string(key) }):
+		fault = "occurs twice"
+	default:
+		return nil
+	}
+	return &Error{Code: BadHeaders, Detail: fmt.Sprintf("The key %.40q %s", string(key), fault)}
+}
+
+func headersTooLarge(size int) *Error {
+	return &Error{Code: HeadersTooLarge, Detail: fmt.Sprintf("They have %d bytes; the limit is %d", size, HeaderBytesMax)}
+}

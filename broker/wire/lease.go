@@ -1,0 +1,88 @@
+package wire
+
+// The frames of this file need cluster version 5. Their times are in milliseconds.
+
+// DurationMax bounds a delay, a time to live and an ack timeout, in milliseconds. It is 365 days.
+const DurationMax = 365 * 24 * 60 * 60 * 1000
+
+// Bounds of OpenReceive.
+const (
+	// ReceiveMax limits the messages of one receive.
+	ReceiveMax = 256
+	// WaitMax limits how long a receive waits, in milliseconds.
+	WaitMax = 300_000
+)
+
+// Extend moves the deadline of one delivery to Timeout from now.
+type Extend struct {
+	Offset  uint64
+	Attempt uint64
+	Term    uint64
+	Timeout uint64
+}
+
+// Type is TypeExtend.
+func (*Extend) Type() Type { return TypeExtend }
+
+func (f *Extend) encode(e *enc) {
+	e.uint(f.Offset)
+	e.uint(f.Attempt)
+	e.uint(f.Term)
+	e.uint(f.Timeout)
+}
+
+func (f *Extend) decode(d *dec) {
+	f.Offset = d.uint()
+	f.Attempt = d.uint()
+	f.Term = d.uint()
+	f.Timeout = d.uint()
+}
+
+// Extended answers one Extend. A Code other than 0 means that the deadline is unchanged.
+type Extended struct {
+	Offset  uint64
+	Attempt uint64
+	Code    Code
+}
+
+// Type is TypeExtended.
+func (*Extended) Type() Type { return TypeExtended }
+
+func (f *Extended) encode(e *enc) { e.uint(f.Offset); e.uint(f.Attempt); e.uint(uint64(f.Code)) }
+func (f *Extended) decode(d *dec) { f.Offset = d.uint(); f.Attempt = d.uint(); f.Code = d.codeOrOK() }
+
+// OpenReceive asks for leased deliveries, which stay unsettled after the stream ends. The response is Opened, then
+// Deliver frames as soon as there are messages, then Done.
+type OpenReceive struct {
+	Queue      string
+	Count      uint64 // the most messages to deliver, from 1 to ReceiveMax
+	Wait       uint64 // how long to wait for the first one; at most WaitMax
+	AckTimeout uint64 // how long the leases last; 0 is the queue's ack timeout, or else 30 s
+}
+
+// Type is TypeOpenReceive.
+func (*OpenReceive) Type() Type { return TypeOpenReceive }
+
+func (f *OpenReceive) encode(e *enc) {
+	e.text(f.Queue)
+	e.uint(f.Count)
+	e.uint(f.Wait)
+	e.uint(f.AckTimeout)
+}
+
+func (f *OpenReceive) decode(d *dec) {
+	f.Queue = d.text(QueueMax, "queue name")
+	f.Count = d.uint()
+	f.Wait = d.uint()
+	f.AckTimeout = d.uint()
+}
+
+// OpenLeases opens a stream that settles or extends the leased deliveries of the client's identity. After Opened, the
+// client sends Settle and Extend frames, and ends its side. The node answers them in order, and then sends Done.
+type OpenLeases struct{ Queue string }
+
+// Type is TypeOpenLeases.
+func (*OpenLeases) Type() Type { return TypeOpenLeases }
+
+func (f *OpenLeases) encode(e *enc) { e.text(f.Queue) }
+func (f *OpenLeases) decode(d *dec) { f.Queue = d.text(QueueMax, "queue name") }

@@ -1,0 +1,25 @@
+package wire
+
+// DeliveryVersion is the cluster version from which a client may use headers, delays, times to live and leases.
+const DeliveryVersion = 5
+
+// AskVersion asks a node for the cluster version. A client asks before it sends a frame that an older node would take
+// for malformed in the middle of a stream.
+type AskVersion struct {
+	Wanted uint64 // the node waits briefly if the cluster is about to reach this version
+}
+
+// Type is TypeAskVersion.
+func (*AskVersion) Type() Type { return TypeAskVersion }
+
+func (f *AskVersion) encode(e *enc) { e.uint(f.Wanted) }
+func (f *AskVersion) decode(d *dec) { f.Wanted = d.uint() }
+
+// Version answers AskVersion.
+type Version struct{ Cluster uint64 }
+
+// Type is TypeVersion.
+func (*Version) Type() Type { return TypeVersion }
+
+func (f *Version) encode(e *enc) { e.uint(f.Cluster) }
+func (f *Version) decode(d *dec) { f.Cluster = d.uint() }
