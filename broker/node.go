@@ -7,7 +7,6 @@ import (
 	"net"
 
 	"weida/broker/admin"
-	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/internal/access"
@@ -27,7 +26,7 @@ type Node struct {
 	view     *adminView
 	listener *endpoint.Listener
 	ports    httpPorts
-	inner    *endpoint.Identity // the key with which connectors dial this node; it exists only in memory
+	inner    *endpoint.Identity // the key with which the node dials itself; it exists only in memory
 }
 
 // Open opens the data directory and the queues, and listens. The caller must close the node.
@@ -74,7 +73,10 @@ func (n *Node) open() (err error) {
 		return err
 	}
 	// The other nodes forward the streams of their connectors under the shared identity.
-	shared := map[endpoint.Fingerprint]endpoint.Role{n.cluster.SharedIdentity(): endpoint.RoleClient}
+	shared := map[endpoint.Fingerprint]endpoint.Role{
+		n.cluster.SharedIdentity(): endpoint.RoleClient,
+		access.LoopbackKey:         endpoint.RoleAdmin, access.MoverKey: endpoint.RoleAdmin,
+	}
 	n.access = access.NewTable(c.Trust.With(shared))
 	follower := access.NewFollower(n.access, n.cluster.Registry, n.cluster.CatchUp)
 	n.storage.startHost(c, n.cluster)
@@ -106,7 +108,7 @@ func (n *Node) sessionOptions() session.Options {
 	shared := n.cluster.SharedIdentity()
 	o := session.Options{
 		Log: n.c.Log, Identity: n.c.Identity, MessageMax: n.c.MessageMax, Queues: n.cluster, Router: n.c.router,
-		ClusterVersion: n.cluster.Version, Access: n.access,
+		ClusterVersion: n.cluster.Version, Access: n.access, Inner: n.inner.Fingerprint(),
 		Principal: func(key endpoint.Fingerprint) endpoint.Fingerprint {
 			if key == n.inner.Fingerprint() {
 				return shared
@@ -140,17 +142,6 @@ func (n *Node) listen() (_ *endpoint.Listener, err error) {
 	}
 	n.listener, err = endpoint.Listen(o)
 	return n.listener, err
-}
-
-// clientOptions makes a connector a client of this node, which forwards its streams to the queue's leader.
-func (n *Node) clientOptions() (_ client.Options, listening bool) {
-	if n.listener == nil {
-		return client.Options{}, false
-	}
-	return client.Options{
-		Identity: n.inner, Addrs: []string{n.Addr().String()}, Single: true,
-		Trust: endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{n.Fingerprint(): endpoint.RoleNode}),
-	}, true
 }
 
 // Close stops the node in order. It takes no new work, and has five seconds to answer the work in flight. Then the

@@ -31,6 +31,7 @@ type Delivery struct {
 	State    *State // of a message from a Peek with States; otherwise nil
 
 	lessor   *Client         // of a message from Receive
+	group    uint64          // of such a message
 	consumer *Consumer       // nil for a message from Peek or Receive
 	stream   *consumerStream // the stream that delivered it
 	large    *largeBody      // nil for a small body

@@ -31,11 +31,14 @@ func (o ReceiveOptions) frame(queue string) (_ *wire.OpenReceive, err error) {
 	return f, checkNames(queue, "")
 }
 
-// Receipt identifies one delivery of a message in its queue.
-type Receipt struct{ Offset, Attempt, Term uint64 }
+// Receipt identifies one delivery of a message.
+type Receipt struct {
+	Offset, Attempt, Term uint64
+	Group                 uint64 // the queue's uid, so that the receipt is stale in a later queue of the same name
+}
 
 // Receipt returns what Client.Settle needs to settle a delivery of Client.Receive.
-func (d *Delivery) Receipt() Receipt { return Receipt{d.Offset, d.Attempt, d.Term} }
+func (d *Delivery) Receipt() Receipt { return Receipt{d.Offset, d.Attempt, d.Term, d.group} }
 
 // Receive waits until the queue has messages for the caller, and iterates over those. It ends without a message after
 // o.Wait. It takes its turn with the queue's consumers. Read a large body before requesting the next delivery.
@@ -55,7 +58,7 @@ func (c *Client) Receive(ctx context.Context, queue string, o ReceiveOptions) it
 		end, got := time.Now().Add(o.Wait), false
 		for round := 0; ; round++ {
 			open.Wait, _ = millis("wait", max(time.Until(end), 0)) // in range, like o.Wait
-			stream, err := c.beginNewer(ctx, queue, open)
+			stream, err := c.begin(ctx, queue, defaultTimeout, open)
 			if err != nil {
 				yield(nil, err)
 				return
@@ -77,22 +80,14 @@ func (c *Client) Receive(ctx context.Context, queue string, o ReceiveOptions) it
 	}
 }
 
-// beginNewer is begin for a first frame of wire.DeliveryVersion.
-func (c *Client) beginNewer(ctx context.Context, queue string, first wire.Frame) (*opened, error) {
-	o, err := c.begin(ctx, queue, defaultTimeout, first)
-	if hasCode(err, wire.Malformed) {
-		return nil, olderNode()
-	}
-	return o, err
-}
-
 // readLeases passes the deliveries of a receive to yield until that returns false, and ends the stream.
 func (o *opened) readLeases(ctx context.Context, open *wire.OpenReceive, yield func(*Delivery) bool) error {
 	defer o.finish()
 	ctx, cancel := context.WithCancel(ctx) // the bodies end with the iteration
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { abandon(o.stream) })()
-	for count, wait := uint64(0), duration(open.Wait); ; count, wait = count+1, 0 {
+	var count, group uint64
+	for wait := duration(open.Wait); ; wait = 0 {
 		if err := o.stream.SetReadDeadline(time.Now().Add(wait + defaultTimeout)); err != nil {
 			return o.link.requestError(ctx, err)
 		}
@@ -103,11 +98,17 @@ func (o *opened) readLeases(ctx context.Context, open *wire.OpenReceive, yield f
 		switch f := f.(type) {
 		case *wire.Done:
 			return nil
+		case *wire.Leased:
+			group = f.Group
 		case *wire.Deliver:
-			if count == open.Count {
+			if count++; count > open.Count {
 				return protocolError("a receive returned more than %d messages", open.Count)
 			}
-			if more, err := o.link.show(ctx, open.Queue, f, yield); !more {
+			more, err := o.link.show(ctx, open.Queue, f, func(d *Delivery) bool {
+				d.group = group
+				return yield(d)
+			})
+			if !more {
 				return err
 			}
 		default:
@@ -126,7 +127,7 @@ type Settlement struct {
 
 func (s Settlement) frame() (wire.Frame, error) {
 	switch {
-	case max(s.Offset, s.Attempt, s.Term) > wire.InstanceMax:
+	case max(s.Offset, s.Attempt, s.Term, s.Group) > wire.InstanceMax:
 		return nil, outOfRange("The receipt has a number that no delivery has")
 	case s.Verb > wire.Reject || (s.Verb == 0) == (s.Extend == 0):
 		return nil, outOfRange("A settlement needs either accept, release or reject, or an extension above 0")
@@ -150,15 +151,22 @@ func (c *Client) Settle(ctx context.Context, queue string, settlements []Settlem
 	if err := checkNames(queue, ""); err != nil {
 		return nil, err
 	}
+	// Uids rise, so only the receipts with the highest one can be those of the present queue.
+	var group uint64
+	for _, s := range settlements {
+		group = max(group, s.Group)
+	}
 	var frames []byte
 	for _, s := range settlements {
 		f, err := s.frame()
 		if err != nil {
 			return nil, err
 		}
-		frames = wire.Append(frames, f)
+		if s.Group == group {
+			frames = wire.Append(frames, f)
+		}
 	}
-	o, err := c.beginNewer(ctx, queue, &wire.OpenLeases{Queue: queue})
+	o, err := c.begin(ctx, queue, defaultTimeout, &wire.OpenLeases{Queue: queue, Group: group})
 	if err != nil {
 		return nil, err
 	}
@@ -173,6 +181,10 @@ func (c *Client) Settle(ctx context.Context, queue string, settlements []Settlem
 	})
 	codes := make([]wire.Code, len(settlements))
 	for i, s := range settlements {
+		if s.Group != group {
+			codes[i] = wire.StaleSettle
+			continue
+		}
 		if err == nil {
 			codes[i], err = o.readSettlement(ctx, s)
 		}

@@ -21,6 +21,9 @@ type ProducerOptions struct {
 	// An id has one producer at a time. Opening a producer ends an older one of the same id, in any process, with
 	// wire.ProducerFenced.
 	ID string
+	// UID, if not 0, binds the producer to the queue with that uid. A later queue of the same name gives
+	// wire.QueueDeleted, also after a reconnect.
+	UID uint64
 	// Window limits the span of sequences from the oldest unanswered message to the newest, inclusive. The default is
 	// 1024. The broker's limit applies if it is lower.
 	Window int
@@ -121,7 +124,7 @@ func (c *Client) Producer(ctx context.Context, queue string, o ProducerOptions) 
 }
 
 func (p *Producer) opening() *wire.OpenProducer {
-	open := &wire.OpenProducer{Queue: p.queue, Producer: p.o.ID, Want: p.o.Want}
+	open := &wire.OpenProducer{Queue: p.queue, Producer: p.o.ID, Want: p.o.Want, Group: min(p.o.UID, wire.InstanceMax)}
 	if p.instance != 0 {
 		p.mu.Lock()
 		defer p.mu.Unlock()

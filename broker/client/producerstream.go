@@ -221,10 +221,16 @@ func newInstance() uint64 { return 1 + rand.Uint64N(wire.InstanceMax) }
 // negotiate opens a stream. An older node refuses OPEN_INSTANCE or OPEN_NOTIFIED as malformed, and is then sent
 // OPEN_PRODUCER or OPEN_CONSUMER.
 func (l *link) negotiate(ctx context.Context, first wire.Frame) (*opened, error) {
-	if open, ok := first.(*wire.OpenConsumer); ok && open.Notices {
+	switch open := first.(type) {
+	case *wire.OpenConsumer:
 		return l.openNotified(ctx, *open)
+	case *wire.OpenReceive, *wire.OpenLeases:
+		return l.openNewer(ctx, first)
 	}
 	open, ok := first.(*wire.OpenProducer)
+	if ok && open.Group != 0 {
+		return l.openNewer(ctx, first)
+	}
 	if !ok || open.Instance == 0 {
 		return l.open(ctx, first)
 	}

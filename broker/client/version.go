@@ -78,3 +78,12 @@ func (l *link) openNotified(ctx context.Context, open wire.OpenConsumer) (o *ope
 	})
 	return o, err
 }
+
+// openNewer opens a stream whose first frame has no older form.
+func (l *link) openNewer(ctx context.Context, first wire.Frame) (*opened, error) {
+	o, err := l.open(ctx, first)
+	if hasCode(err, wire.Malformed) {
+		return nil, olderNode()
+	}
+	return o, err
+}

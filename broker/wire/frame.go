@@ -70,6 +70,8 @@ const (
 	TypeOpenNotified  Type = 54
 	TypePolicy        Type = 55
 	TypeTimedOut      Type = 56
+	TypeLeased        Type = 57
+	TypeOpenBound     Type = 58
 )
 
 // Limits of a frame's fields, in bytes.
@@ -116,7 +118,7 @@ var frameNames = [...]string{
 	TypeExtended: "EXTENDED", TypeOpenReceive: "OPEN_RECEIVE", TypeOpenLeases: "OPEN_LEASES",
 	TypeOpenExportAll: "OPEN_EXPORT_ALL", TypeMessageInfo: "MESSAGE_INFO", TypeAskVersion: "ASK_VERSION",
 	TypeVersion: "VERSION", TypeOpenPeekAll: "OPEN_PEEK_ALL", TypeOpenNotified: "OPEN_NOTIFIED",
-	TypePolicy: "POLICY", TypeTimedOut: "TIMED_OUT",
+	TypePolicy: "POLICY", TypeTimedOut: "TIMED_OUT", TypeLeased: "LEASED", TypeOpenBound: "OPEN_BOUND",
 }
 
 func (t Type) String() string {
@@ -184,6 +186,8 @@ var makers = [...]func() Frame{
 	TypeOpenNotified:  func() Frame { return &OpenConsumer{Notices: true} },
 	TypePolicy:        func() Frame { return new(Policy) },
 	TypeTimedOut:      func() Frame { return new(TimedOut) },
+	TypeLeased:        func() Frame { return new(Leased) },
+	TypeOpenBound:     func() Frame { return &OpenProducer{Group: 1} },
 }
 
 func newFrame(t Type) Frame { return makers[t]() }

@@ -52,7 +52,7 @@ func (f *Extended) encode(e *enc) { e.uint(f.Offset); e.uint(f.Attempt); e.uint(
 func (f *Extended) decode(d *dec) { f.Offset = d.uint(); f.Attempt = d.uint(); f.Code = d.codeOrOK() }
 
 // OpenReceive asks for leased deliveries, which stay unsettled after the stream ends. The response is Opened, then
-// Deliver frames as soon as there are messages, then Done.
+// Leased and Deliver frames as soon as there are messages, then Done.
 type OpenReceive struct {
 	Queue      string
 	Count      uint64 // the most messages to deliver, from 1 to ReceiveMax
@@ -77,12 +77,26 @@ func (f *OpenReceive) decode(d *dec) {
 	f.AckTimeout = d.uint()
 }
 
+// Leased comes before the deliveries of a receive.
+type Leased struct {
+	Group uint64 // the queue's uid
+}
+
+// Type is TypeLeased.
+func (*Leased) Type() Type { return TypeLeased }
+
+func (f *Leased) encode(e *enc) { e.uint(f.Group) }
+func (f *Leased) decode(d *dec) { f.Group = d.uint() }
+
 // OpenLeases opens a stream that settles or extends the leased deliveries of the client's identity. After Opened, the
 // client sends Settle and Extend frames, and ends its side. The node answers them in order, and then sends Done.
-type OpenLeases struct{ Queue string }
+type OpenLeases struct {
+	Queue string
+	Group uint64 // as in Leased; for another queue of that name, every answer is StaleSettle
+}
 
 // Type is TypeOpenLeases.
 func (*OpenLeases) Type() Type { return TypeOpenLeases }
 
-func (f *OpenLeases) encode(e *enc) { e.text(f.Queue) }
-func (f *OpenLeases) decode(d *dec) { f.Queue = d.text(QueueMax, "queue name") }
+func (f *OpenLeases) encode(e *enc) { e.text(f.Queue); e.uint(f.Group) }
+func (f *OpenLeases) decode(d *dec) { f.Queue = d.text(QueueMax, "queue name"); f.Group = d.uint() }

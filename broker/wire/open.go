@@ -1,7 +1,7 @@
 package wire
 
-// OpenProducer is the first frame of a stream that publishes to one queue. With Instance it is an OPEN_INSTANCE on the
-// wire.
+// OpenProducer is the first frame of a stream that publishes to one queue. With Group it is an OPEN_BOUND on the
+// wire, and otherwise with Instance an OPEN_INSTANCE.
 type OpenProducer struct {
 	Queue    string
 	Producer string // if empty, sequences are local to the stream and the queue does not remember them
@@ -12,13 +12,18 @@ type OpenProducer struct {
 	// Resume is 0 on an instance's first stream, which takes the id over. On later streams it is above every sequence
 	// that the instance has sent, and at least the first stream's Opened.Next.
 	Resume uint64
+	// Group, if not 0, is the queue's uid. Another queue of that name is refused.
+	Group uint64
 }
 
 // InstanceMax bounds OpenProducer.Instance.
 const InstanceMax = 1<<62 - 1
 
-// Type is TypeOpenProducer, or TypeOpenInstance.
+// Type is TypeOpenProducer, TypeOpenInstance or TypeOpenBound.
 func (f *OpenProducer) Type() Type {
+	if f != nil && f.Group != 0 {
+		return TypeOpenBound
+	}
 	if f != nil && f.Instance != 0 {
 		return TypeOpenInstance
 	}
@@ -29,17 +34,24 @@ func (f *OpenProducer) encode(e *enc) {
 	e.text(f.Queue)
 	e.text(f.Producer)
 	e.evidence(f.Want)
-	if f.Instance != 0 {
+	if f.Instance != 0 || f.Group != 0 {
 		e.uint(f.Instance)
 		e.uint(f.Resume)
 	}
+	if f.Group != 0 {
+		e.uint(f.Group)
+	}
 }
 
-// decode reads OPEN_INSTANCE if f.Instance is set, and otherwise OPEN_PRODUCER.
+// decode reads the frame that f.Type names.
 func (f *OpenProducer) decode(d *dec) {
 	f.Queue = d.text(QueueMax, "queue name")
 	f.Producer = d.text(IDMax, "producer id")
 	f.Want = d.evidence(false)
+	if f.Group != 0 {
+		f.decodeBound(d)
+		return
+	}
 	if f.Instance == 0 {
 		return
 	}
@@ -49,6 +61,15 @@ func (f *OpenProducer) decode(d *dec) {
 		return
 	}
 	f.Instance = instance
+}
+
+func (f *OpenProducer) decodeBound(d *dec) {
+	instance, resume, group := d.uint(), d.uint(), d.uint()
+	if group == 0 || (instance == 0) != (f.Producer == "") {
+		d.fail("the group is 0, or only one of the instance and the producer id is set")
+		return
+	}
+	f.Instance, f.Resume, f.Group = instance, resume, group
 }
 
 // OpenConsumer is the first frame of a stream that consumes from one queue. With Notices it is an OPEN_NOTIFIED on the

@@ -101,11 +101,13 @@ func (o *upstreams) close() {
 }
 
 // forwarded returns the session for the client that FORWARDED names. This node's own table gives the client's rights.
+// A stream that comes from this node itself is forwarded, as after SINGLE.
 func (s *session) forwarded(ctx context.Context, f *wire.Forwarded) (*session, *wire.Error) {
-	if s.role != endpoint.RoleNode {
+	inner := s.conn.Peer() == s.server.o.Inner
+	if !s.server.delegates(s.conn) {
 		return nil, &wire.Error{Code: wire.NotAllowed, Detail: "Only nodes forward; this key is a client's"}
 	}
-	if !s.fromNode() {
+	if !inner && !s.fromNode() {
 		return nil, noMember()
 	}
 	key := endpoint.Fingerprint(f.Client)
@@ -114,7 +116,7 @@ func (s *session) forwarded(ctx context.Context, f *wire.Forwarded) (*session, *
 		return nil, &wire.Error{Code: wire.NotAllowed, Detail: "The node that leads the queue does not trust this client"}
 	}
 	as := *s
-	as.caller = caller{key: key, role: p.Role, throttle: s.server.throttle(key)}
+	as.caller = caller{key: key, role: p.Role, throttle: s.server.throttle(key), single: inner}
 	return &as, nil
 }
 
@@ -192,7 +194,7 @@ func (s *session) forward(
 	defer left()
 	defer context.AfterFunc(down.Context(), left)()
 	ended := r.relayResponses(listening, out, answer)
-	if _, peek := first.(*wire.OpenPeek); peek && ended == nil && r.delivered != nil {
+	if endsBeforeBodies(first) && ended == nil && r.delivered != nil {
 		<-r.delivered // the leader is done before the client has read the last bodies
 	}
 	down.CancelRead(0)
@@ -200,6 +202,12 @@ func (s *session) forward(
 	s.refuse(down, ended)
 	cancel()
 	r.bodies.Wait()
+}
+
+// endsBeforeBodies reports whether the leader ends a stream without waiting for the client to read its bodies.
+func endsBeforeBodies(first wire.Frame) bool {
+	t := first.Type()
+	return t == wire.TypeOpenPeek || t == wire.TypeOpenPeekAll || t == wire.TypeOpenReceive
 }
 
 // open opens the stream at the leader, following redirects, and returns the leader's first frame.

@@ -16,7 +16,7 @@ import (
 	"weida/broker/wire"
 )
 
-// Options connect a Server to its node. All but Members and InlineBodies are required.
+// Options connect a Server to its node. All but Members, Inner and InlineBodies are required.
 type Options struct {
 	Log        *slog.Logger
 	Identity   *endpoint.Identity // the node's key, which it presents when it forwards a stream
@@ -26,6 +26,8 @@ type Options struct {
 	Members    *MemberList
 	// Principal returns the identity that a connection's key acts as. That is the key itself, except for connectors.
 	Principal func(endpoint.Fingerprint) endpoint.Fingerprint
+	// Inner is the key with which the node dials itself. Like a node's key, it may act for any client.
+	Inner endpoint.Fingerprint
 	// Access says what an identity may do.
 	Access *access.Table
 	// ClusterVersion returns the cluster version, which selects the forms of registrations and bodies.
@@ -136,13 +138,18 @@ func (s *Server) enter(conn *endpoint.Conn) (*clientKey, *wire.Error) {
 	case len(s.conns) >= ConnectionsMax:
 		return nil, &wire.Error{Code: wire.Overloaded, Detail: fmt.Sprintf(
 			"The node has %d connections, and takes no more", ConnectionsMax)}
-	case key.conns >= KeyConnectionsMax && conn.Role() != endpoint.RoleNode: // a node has one per forwarded client
+	case key.conns >= KeyConnectionsMax && !s.delegates(conn): // a node has one per forwarded client
 		return nil, &wire.Error{Code: wire.Overloaded, Detail: fmt.Sprintf(
 			"This key has %d connections, and may have no more", KeyConnectionsMax)}
 	}
 	s.conns[conn] = true
 	key.conns++
 	return key, nil
+}
+
+// delegates reports whether a connection's key may act for clients.
+func (s *Server) delegates(conn *endpoint.Conn) bool {
+	return conn.Role() == endpoint.RoleNode || conn.Peer() == s.o.Inner
 }
 
 func (s *Server) leave(conn *endpoint.Conn) {

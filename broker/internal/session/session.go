@@ -80,7 +80,10 @@ func (s *session) stream(ctx context.Context, stream channel.Stream) {
 	// A stopping node reads what has arrived, and no more.
 	keepReading := context.AfterFunc(s.server.work, func() { stream.CancelRead(quic.StreamErrorCode(wire.Stopping)) })
 	defer keepReading()
-	s.throttle.pay(ctx, streamCost)
+	delegated := s.server.delegates(s.conn)
+	if !delegated {
+		s.throttle.pay(ctx, streamCost)
+	}
 	frames := s.bodies.Frames(stream)
 	r := wire.NewReader(frames)
 	r.Trickled = func() { sleep(ctx, trickleWait) } // wait for more bytes, so that one wake-up reads many
@@ -100,6 +103,9 @@ func (s *session) stream(ctx context.Context, stream channel.Stream) {
 	}
 	if err := stream.SetReadDeadline(time.Time{}); err != nil {
 		return
+	}
+	if delegated { // the client pays, so that it cannot use up the node's share
+		as.throttle.pay(ctx, streamCost)
 	}
 	if _, isChannel := stream.(*channel.Channel); isChannel && as != s {
 		s.refuse(stream, &wire.Error{Code: wire.Malformed, Detail: "A channel cannot be forwarded"})
