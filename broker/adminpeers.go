@@ -31,7 +31,7 @@ const (
 // nodeRequest is what one node's admin API asks of another's, as JSON.
 type nodeRequest struct {
 	Op    string `json:"op"`              // groups or transfer
-	Group uint64 `json:"group,omitempty"` // of transfer
+	Group uint64 `json:"group,omitempty"` // of transfer; of groups, the only one wanted, which an older node ignores
 	To    uint64 `json:"to,omitempty"`    // of transfer
 }
 
@@ -51,7 +51,7 @@ func (v *adminView) serveNode(ctx context.Context, request []byte) ([]byte, erro
 	var reply nodeReply
 	switch req.Op {
 	case "groups":
-		facts := v.Local()
+		facts := v.facts(req.Group)
 		reply.Facts = &facts
 	case "transfer":
 		if err := v.Transfer(ctx, req.Group, req.To, true); err != nil {
@@ -93,7 +93,15 @@ func (v *adminView) ask(ctx context.Context, to uint64, req nodeRequest) (reply 
 	return reply, nil
 }
 
-func (v *adminView) Others(ctx context.Context) []admin.Facts {
+func (v *adminView) Others(ctx context.Context) []admin.Facts { return v.otherFacts(ctx, allGroups) }
+
+// GroupFacts implements the optional method of an admin.Node.
+func (v *adminView) GroupFacts(ctx context.Context, group uint64) []admin.Facts {
+	return append([]admin.Facts{v.facts(group)}, v.otherFacts(ctx, group)...)
+}
+
+// otherFacts asks the other nodes for their facts about one group, or about allGroups.
+func (v *adminView) otherFacts(ctx context.Context, group uint64) []admin.Facts {
 	me := v.number()
 	others := slices.Clone(v.registry.Copy().Nodes)
 	others = slices.DeleteFunc(others, func(n control.Node) bool { return n.Number() == me })
@@ -102,7 +110,7 @@ func (v *adminView) Others(ctx context.Context) []admin.Facts {
 	for i, node := range others {
 		all.Go(func() {
 			f := &list[i]
-			reply, err := v.ask(ctx, node.Number(), nodeRequest{Op: "groups"})
+			reply, err := v.ask(ctx, node.Number(), nodeRequest{Op: "groups", Group: group})
 			if peers := v.cluster.Peers; err != nil && peers != nil {
 				err = cmp.Or(peers.Links().Outdated(raftstore.NodeID(node.Number())), err)
 			}

@@ -14,6 +14,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/engine"
 	"weida/broker/internal/cluster"
+	"weida/broker/internal/latency"
 	"weida/broker/internal/registry"
 	"weida/broker/internal/session"
 	"weida/broker/peer"
@@ -32,6 +33,7 @@ type adminView struct {
 	cluster    *cluster.Manager
 	registry   *registry.Registry
 	clients    *session.Server
+	latency    *latency.Recorder
 	logDropped func() uint64
 	listener   atomic.Pointer[endpoint.Listener] // nil until the UDP port is open
 	// askNode calls serveNode on another node. It is nil on a node without seeds.
@@ -187,13 +189,26 @@ func (v *adminView) Live(uid uint64) (admin.Live, bool) {
 	return live, true
 }
 
-func (v *adminView) Local() admin.Facts {
+// allGroups is no group's id. It selects every group.
+const allGroups = 0
+
+func (v *adminView) Local() admin.Facts { return v.facts(allGroups) }
+
+// facts reports on the control group, and on one other group or allGroups.
+func (v *adminView) facts(group uint64) admin.Facts {
 	disk := admin.DiskOf(v.storage.host.Disk())
 	f := admin.Facts{
 		Node: v.number(), Name: v.c.Name, At: time.Now().UnixMilli(), MaxClusterVersion: v.c.versionLimit, Disk: &disk,
 		Groups: []admin.Group{admin.GroupOf(v.registry.Group().Status(), "", tickTime)},
 	}
-	for _, q := range v.cluster.Queues.All() {
+	f.Latency = v.latency.Histograms()
+	var queues []*engine.Queue
+	if group == allGroups {
+		queues = v.cluster.Queues.All()
+	} else if q := v.openQueue(group); q != nil {
+		queues = append(queues, q)
+	}
+	for _, q := range queues {
 		status, counts := q.Group().Status(), q.Counts()
 		g := admin.GroupOf(status, q.Name(), tickTime)
 		g.Tail = &admin.Tail{Term: uint64(status.LastTerm), Messages: counts.Ready + counts.Unsettled, NextOffset: counts.In}
@@ -286,7 +301,7 @@ func (v *adminView) queueProblem(k *control.Queue) string {
 
 func (v *adminView) Counters() admin.Counters {
 	out := v.clients.Counters()
-	out.LogDropped = v.logDropped()
+	out.LogDropped, out.Latency = v.logDropped(), v.latency.Histograms()
 	if l := v.listener.Load(); l != nil {
 		out.UDPDropped = l.DroppedDatagrams()
 	}

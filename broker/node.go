@@ -12,6 +12,7 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/cluster"
 	"weida/broker/internal/datadir"
+	"weida/broker/internal/latency"
 	"weida/broker/internal/session"
 )
 
@@ -24,6 +25,7 @@ type Node struct {
 	access   *access.Table
 	clients  *session.Server
 	view     *adminView
+	latency  latency.Recorder
 	listener *endpoint.Listener
 	ports    httpPorts
 	inner    *endpoint.Identity // the key with which the node dials itself; it exists only in memory
@@ -66,7 +68,7 @@ func (n *Node) open() (err error) {
 		Dir: dir, Store: n.storage.store, Key: n.Fingerprint(), Name: c.Name, Seeds: c.Seeds, Number: c.Number,
 		Join: c.Join, Advertise: c.Advertise, ListenAddress: c.Listen, Admin: c.Admin, RaftStreams: c.Consensus.Streams,
 		MaxVersion: c.versionLimit, Connectors: c.Connectors, AbsentTimeout: c.absent,
-		Listen: n.listen, Client: n.clientOptions,
+		Listen: n.listen, Client: n.clientOptions, Observe: n.latency.Record,
 		ServeAdmin: func(ctx context.Context, request []byte) ([]byte, error) { return n.view.serveNode(ctx, request) },
 	})
 	if err != nil {
@@ -83,7 +85,7 @@ func (n *Node) open() (err error) {
 	n.clients = session.NewServer(n.sessionOptions())
 	n.view = &adminView{
 		c: c, storage: &n.storage, cluster: n.cluster, registry: n.cluster.Registry, clients: n.clients,
-		logDropped: n.log.handler.Dropped,
+		latency: &n.latency, logDropped: n.log.handler.Dropped,
 	}
 	if peers := n.cluster.Peers; peers != nil {
 		n.view.askNode = peers.Ask

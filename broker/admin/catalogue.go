@@ -34,6 +34,10 @@ var sumFamilies = []metric{
 		"weida_publishes_total", counter, labels("evidence"),
 		"Messages acknowledged since the node started, by evidence.",
 	},
+	{
+		"weida_publish_duration_seconds", histogram, labels("evidence"),
+		"Time from a message's proposal on the queue's leader to its evidence of storage, by evidence.",
+	},
 	{"weida_refusals_total", counter, labels("code"), "Requests refused since the node started, by error code name."},
 	{
 		"weida_publishes_indeterminate_total", counter, nil,

@@ -38,6 +38,8 @@ type Facts struct {
 	MaxClusterVersion uint32       `json:"maxClusterVersion,omitempty"`
 	Diverged          []Divergence `json:"diverged,omitempty"`
 	Failures          []Failure    `json:"failures,omitempty"`
+	// Latency is as in Counters. A node of a version below 5 leaves it out.
+	Latency map[string]Histogram `json:"latency,omitempty"`
 }
 
 // Role is a replica's part in its group.

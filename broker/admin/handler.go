@@ -62,6 +62,7 @@ type handler struct {
 	routes   []route
 	watches  atomic.Int64
 	stalls   stalls
+	sampler  sampler
 	seen     fetches
 	api      described
 	outcomes [outcomesEnd]atomic.Uint64
@@ -95,6 +96,7 @@ func newHandler(n Node, o Options) *handler {
 		now: time.Now,
 	}}
 	h.audit, h.refreshing = newAuditLog(o.Log), make(chan struct{}, refreshesMax)
+	h.sampler.now = time.Now
 	h.metrics = newMetrics(h)
 	h.routes = h.routesOf()
 	return h

@@ -218,3 +218,15 @@ func (s *stalls) note(f *Facts) {
 	}
 	s.since = since
 }
+
+// recall sets StalledMS from what note has seen, in facts that may lack groups.
+func (s *stalls) recall(f *Facts) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := range f.Groups {
+		g := &f.Groups[i]
+		if was, seen := s.since[g.ID]; seen && g.Waiting > 0 && was.committed == g.Committed {
+			g.StalledMS = max(g.StalledMS, f.At-was.from)
+		}
+	}
+}

@@ -136,7 +136,7 @@ func (e emit) each(name string, values map[string]uint64) {
 	}
 }
 
-func (e emit) histogram(name string, h Histogram) {
+func (e emit) histogram(name string, h Histogram, labels ...string) {
 	f := e.family(name)
 	if len(h.Counts) != len(h.Bounds) {
 		e.to <- prometheus.NewInvalidMetric(f.desc, fmt.Errorf("admin: %s: %d bounds, %d counts", name, len(h.Bounds),
@@ -147,7 +147,7 @@ func (e emit) histogram(name string, h Histogram) {
 	for i, b := range h.Bounds {
 		buckets[b] = h.Counts[i]
 	}
-	m, err := prometheus.NewConstHistogram(f.desc, h.Count, h.Sum, buckets)
+	m, err := prometheus.NewConstHistogram(f.desc, h.Count, h.Sum, buckets, labels...)
 	if err != nil {
 		m = prometheus.NewInvalidMetric(f.desc, err)
 	}
@@ -187,6 +187,7 @@ func emitCounters(e emit, c Counters) {
 	e.put("weida_connections_open", float64(c.Connections))
 	e.count("weida_connections_total", c.ConnectionsTotal)
 	e.each("weida_publishes_total", c.Published)
+	emitLatency(e, c.Latency)
 	e.each("weida_refusals_total", c.Refusals)
 	e.count("weida_publishes_indeterminate_total", c.Indeterminate)
 	e.count("weida_deliveries_total", c.Delivered)

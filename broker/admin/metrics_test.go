@@ -79,7 +79,10 @@ func filled(t *testing.T) *rig {
 	}}}
 	r.counters = Counters{
 		Connections: 3, ConnectionsTotal: 17, Refusals: map[string]uint64{"too_large": 2, "queue_full": 1},
-		Published:     map[string]uint64{"stored:flushed": 90, "accepted": 10},
+		Published: map[string]uint64{"stored:flushed": 90, "accepted": 10},
+		Latency: map[string]Histogram{"stored:flushed": {
+			Bounds: []float64{0.001, 0.0015, 0.002}, Counts: []uint64{60, 80, 89}, Count: 90, Sum: 0.1,
+		}},
 		Indeterminate: 1, Delivered: 63, Settled: 50, BodyBytes: 1 << 20,
 		FlushRounds: 9, FlushFiles: 20, FlushErrors: 1,
 		Disk:    Disk{State: "ok", FreeBytes: 7 << 30, TotalBytes: 9 << 30, ReserveBytes: 64 << 20},

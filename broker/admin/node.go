@@ -143,6 +143,9 @@ type Counters struct {
 	LogDropped       uint64            `json:"logDropped"`           // log lines that the log's reader did not take
 	UDPDropped       uint64            `json:"udpDropped,omitempty"` // drops of received packets by the kernel
 
+	// Latency is the time from a message's proposal on the queue's leader to its evidence of storage, by level.
+	Latency map[string]Histogram `json:"latency,omitempty"`
+
 	FlushRounds  uint64    `json:"flushRounds"`
 	DirectWrites uint64    `json:"directWrites,omitempty"`
 	FlushFiles   uint64    `json:"flushFiles"` // files made durable in these rounds

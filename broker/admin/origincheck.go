@@ -60,7 +60,7 @@ func unmarkedChange(r *http.Request) string {
 		return ""
 	}
 	for _, h := range slices.Backward(browserHeaders) {
-		if _, ok := r.Header[h]; ok {
+		if _, ok := r.Header[h]; ok && !ownPagePublishes(r) {
 			return "a change must not carry the header " + h + ": web pages may not make changes"
 		}
 	}
@@ -68,6 +68,19 @@ func unmarkedChange(r *http.Request) string {
 		return "a change has to carry the header " + Header + ": 1"
 	}
 	return ""
+}
+
+// ownPagePublishes reports whether a request is a publish by the node's own web page, which is the only change that a
+// page may make. A script cannot set either of the two headers.
+func ownPagePublishes(r *http.Request) bool {
+	origin := "http://" + r.Host
+	if r.TLS != nil {
+		origin = "https://" + r.Host
+	}
+	publish := route{path: "/v1/queues/{name}/messages"}
+	_, fits := publish.fits(r.URL.EscapedPath())
+	return fits && r.Method == http.MethodPost && slices.Equal(r.Header["Origin"], []string{origin}) &&
+		slices.Equal(r.Header["Sec-Fetch-Site"], []string{"same-origin"})
 }
 
 // anotherSite returns a reason to refuse a request that a browser sent for a page of another site, or "". A browser

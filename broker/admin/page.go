@@ -12,25 +12,37 @@ import (
 //go:embed page
 var pageFiles embed.FS
 
-// pages are the files of the status page, by path.
-var pages = map[string]struct{ file, kind string }{
-	"/":         {"page/index.html", "text/html; charset=utf-8"},
-	"/page.css": {"page/page.css", "text/css; charset=utf-8"},
-	"/page.js":  {"page/page.js", "text/javascript; charset=utf-8"},
-}
+const (
+	htmlKind   = "text/html; charset=utf-8"
+	styleKind  = "text/css; charset=utf-8"
+	scriptKind = "text/javascript; charset=utf-8"
+)
 
 // pagePolicy lets the page contact only this node.
 const pagePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-func page(w http.ResponseWriter, c *call) error {
-	p := pages[c.URL.EscapedPath()]
-	body, err := pageFiles.ReadFile(p.file)
+// pageRoutes returns the routes of the web page's files.
+func pageRoutes() []route {
+	file := func(path, does, name, kind string) route {
+		serve := func(w http.ResponseWriter, c *call) error { return servePageFile(w, name+c.name, kind) }
+		return route{"GET", path, does, nil, nil, []answered{{http.StatusOK, nil, kind}}, serve, clusterAdmin}
+	}
+	return []route{
+		file("/", "the web page", "index.html", htmlKind),
+		file("/page.css", "the web page's style sheet", "page.css", styleKind),
+		file("/page.js", "the web page's script", "page.js", scriptKind),
+		file("/modules/{name}", "a module of the web page's script", "modules/", scriptKind),
+	}
+}
+
+func servePageFile(w http.ResponseWriter, name, kind string) error {
+	body, err := pageFiles.ReadFile("page/" + name)
 	if err != nil {
-		panic("bug: admin: " + err.Error())
+		return refuse(http.StatusNotFound, wire.BadRequest, "the page has no file %q", clip(name))
 	}
 	w.Header().Set("Content-Security-Policy", pagePolicy)
-	write(w, http.StatusOK, p.kind, body)
+	write(w, http.StatusOK, kind, body)
 	return nil
 }
 

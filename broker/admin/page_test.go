@@ -1,79 +1,80 @@
 package admin
 
 import (
+	"io/fs"
 	"net/http"
-	"net/http/httptest"
-	"net/url"
-	"os/exec"
+	"path"
 	"regexp"
 	"strings"
 	"testing"
 )
 
-// The page is embedded in the binary, loads nothing from other hosts, and inserts data only as text.
+// The page is embedded in the binary, loads nothing from other hosts, and inserts data only as text. Package pagetest
+// runs it in a browser.
 func TestPage(t *testing.T) {
 	r := newRig(t, Options{})
-	all := ""
-	for path, kind := range map[string]string{"/": "text/html", "/page.css": "text/css", "/page.js": "text/javascript"} {
-		a := r.want(http.StatusOK, "GET", path, "")
-		if !strings.HasPrefix(a.header.Get("Content-Type"), kind) || a.header.Get("Content-Security-Policy") != pagePolicy {
-			t.Errorf("%s: headers are %v", path, a.header)
-		}
-		all += string(a.body)
-	}
-	if m := regexp.MustCompile(`(https?:)?//[a-z0-9.]+[./:]|innerHTML|outerHTML|insertAdjacent|document\.write|\beval\b|` +
-		`\son[a-z]+=|<script>|<style|style=|localStorage`).FindString(all); m != "" {
-		t.Errorf("the page holds %q", m)
-	}
+	kinds := map[string]string{".html": "text/html", ".css": "text/css", ".js": "text/javascript"}
+	forbidden := regexp.MustCompile(`(https?:)?//[a-z0-9.]+[./:]|innerHTML|outerHTML|insertAdjacent|document\.write|` +
+		`\beval\b|\son[a-z]+=|<script>|<style|style=|localStorage`)
 	html := string(r.want(http.StatusOK, "GET", "/", "").body)
-	for _, m := range regexp.MustCompile(`(?:href|src)="([^"]+)"`).FindAllStringSubmatch(html, -1) {
-		if m[1] != "data:," {
-			r.want(http.StatusOK, "GET", "/"+strings.TrimPrefix(m[1], "/"), "")
+	err := fs.WalkDir(pageFiles, "page", func(name string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
 		}
-	}
-	script := string(r.want(http.StatusOK, "GET", "/page.js", "").body)
-	for _, m := range regexp.MustCompile(`at\("([a-z-]+)"\)`).FindAllStringSubmatch(script, -1) {
-		if !strings.Contains(html, `id="`+m[1]+`"`) {
-			t.Errorf("the script looks for %q, which the page does not have", m[1])
+		a := r.want(http.StatusOK, "GET", strings.TrimSuffix(strings.TrimPrefix(name, "page"), "index.html"), "")
+		if !strings.HasPrefix(a.header.Get("Content-Type"), kinds[path.Ext(name)]+";") ||
+			a.header.Get("Content-Security-Policy") != pagePolicy {
+			t.Errorf("%s: headers are %v", name, a.header)
 		}
-	}
-	r.want(http.StatusOK, "GET", "/v1/queues?limit=50", "") // what the script asks for
-	r.want(http.StatusOK, "GET", "/v1/queues?limit=50&after=a%2Fb", "")
-}
-
-// A real browser renders the numbers, problems and queues, and shows any name as text. The browser runs on virtual
-// time.
-func TestPageInBrowser(t *testing.T) {
-	browser, err := exec.LookPath("chromium")
-	if err != nil {
-		t.Skip("no chromium here:", err)
-	}
-	r := filled(t)
-	evil := `<img src=x onerror="document.title='run'">`
-	r.want(http.StatusCreated, "PUT", "/v1/queues/"+url.PathEscape(evil), `{"spec":{}}`)
-	s := httptest.NewServer(r.h)
-	defer s.Close()
-	cmd := exec.CommandContext(t.Context(), browser, "--headless", "--no-sandbox", "--disable-gpu",
-		"--user-data-dir="+t.TempDir(), "--virtual-time-budget=5000", "--dump-dom", s.URL)
-	out, err := cmd.Output()
+		if m := forbidden.Find(a.body); m != nil {
+			t.Errorf("%s holds %q", name, m)
+		}
+		for _, m := range regexp.MustCompile(`byId\("([a-z-]+)"\)`).FindAllStringSubmatch(string(a.body), -1) {
+			if !strings.Contains(html, `id="`+m[1]+`"`) {
+				t.Errorf("%s looks for %q, which the page does not have", name, m[1])
+			}
+		}
+		return nil
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	dom := string(out)
-	for _, want := range []string{
-		"<title>weida n1</title>", "One thing is not as it should be.", "queue orders: Its log is read only.",
-		`<th scope="row">orders</th>`, `<th scope="row">odd "name"\</th>`, "a flush failed", "too_large",
-		"4 in the registry: 1 Deleting, 3 Pending.", "&lt;img src=x onerror=", "12.5 KiB", "weida v0.1.0, commit 4f1c9ab",
-	} {
-		if !strings.Contains(dom, want) {
-			t.Errorf("the page does not show %q", want)
+	for _, m := range regexp.MustCompile(`(?:href|src)="([^"#][^"]*)"`).FindAllStringSubmatch(html, -1) {
+		if m[1] != "data:," {
+			r.want(http.StatusOK, "GET", "/"+m[1], "")
 		}
 	}
-	if strings.Contains(dom, "<img") {
-		t.Error("a name became an element")
+	for _, name := range []string{"nothing.js", "..", ".", "..%2Findex.html"} {
+		r.refused(http.StatusNotFound, "E5009", "GET", "/modules/"+name, "")
 	}
-	if t.Failed() {
-		t.Log(dom)
+}
+
+// The node's own page may publish. It may change nothing else, and no other page may publish.
+func TestOnlyThePagePublishes(t *testing.T) {
+	const publish, own = "/v1/queues/eu%2Forders/messages", "http://localhost:7444"
+	for _, c := range []struct {
+		method, path, mark, origin, site string
+		admitted                         bool
+	}{
+		{"POST", publish, "1", own, "same-origin", true},
+		{"POST", publish + "?want=accepted", "1", own, "same-origin", true},
+		{"POST", publish, "", own, "same-origin", false},
+		{"POST", publish, "1", "", "same-origin", false},
+		{"POST", publish, "1", own, "", false},
+		{"POST", publish, "1", "null", "same-origin", false},
+		{"POST", publish, "1", "http://localhost:8080", "same-origin", false},
+		{"POST", publish, "1", "https://localhost:7444", "same-origin", false},
+		{"POST", publish, "1", own, "same-site", false},
+		{"POST", publish, "1", own, "cross-site", false},
+		{"DELETE", publish, "1", own, "same-origin", false},
+		{"POST", publish + "/receive", "1", own, "same-origin", false},
+		{"POST", "/v1/queues/messages", "1", own, "same-origin", false},
+		{"POST", "/v1/queues/orders/redrive", "1", own, "same-origin", false},
+	} {
+		req := sent(c.method, c.path, nil, Header, c.mark, "Origin", c.origin, "Sec-Fetch-Site", c.site)
+		if why := unmarkedChange(req); (why == "") != c.admitted {
+			t.Errorf("%+v: %q", c, why)
+		}
 	}
 }
 

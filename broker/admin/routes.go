@@ -76,6 +76,7 @@ func (h *handler) routesOf() []route {
 	list = append(list, h.resourceRoutes(clients, Client{}, List[Client]{}, ClientRequest{})...)
 	list = append(list, h.nodeRoutes()...)
 	list = append(list, h.clusterRoutes()...)
+	list = append(list, h.overviewRoutes()...)
 	return append(list, h.plainRoutes()...)
 }
 
@@ -161,12 +162,7 @@ func (h *handler) plainRoutes() []route {
 		{"GET", "/v1/members", "the nodes' keys and addresses", nil, nil, ok(MemberList{}), h.members, anyKey},
 		{"GET", "/version", "the node's build", nil, nil, ok(Version{}), h.version, anyKey},
 	}
-	for _, path := range []string{"/", "/page.css", "/page.js"} {
-		list = append(list, route{
-			"GET", path, "the status page", nil, nil, []answered{{http.StatusOK, nil, pages[path].kind}}, page, clusterAdmin,
-		})
-	}
-	return list
+	return append(list, pageRoutes()...)
 }
 
 // fits reports whether an escaped path matches the route, and returns the segment for {name}.

@@ -1137,6 +1137,84 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+  /v1/overview:
+    get:
+      summary: the cluster's health and one page of its queues, from a recent sample
+      x-permission: cluster-admin
+      parameters:
+      - name: search
+        in: query
+        description: return only queues whose name contains this text, in any case
+        schema:
+          type: string
+      - name: sort
+        in: query
+        description: "one of consumers, depth, health, in, name, oldest, out, unsettled; a leading - reverses the order"
+        schema:
+          type: string
+      - name: offset
+        in: query
+        description: skip this many queues; beyond the end, the last page is returned
+        schema:
+          type: string
+      - name: limit
+        in: query
+        description: the most items to return
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Overview"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/overview/queues/{name}:
+    get:
+      summary: a queue with its group and replicas
+      x-permission: cluster-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/QueueOverview"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/latency:
+    get:
+      summary: each node's histograms of publish latency, by level of evidence
+      x-permission: cluster-admin
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/LatencyList"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /v1/status:
     get:
       summary: a summary of this node
@@ -1317,7 +1395,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
   /:
     get:
-      summary: the status page
+      summary: the web page
       x-permission: cluster-admin
       responses:
         "200":
@@ -1334,7 +1412,7 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
   /page.css:
     get:
-      summary: the status page
+      summary: the web page's style sheet
       x-permission: cluster-admin
       responses:
         "200":
@@ -1351,8 +1429,31 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
   /page.js:
     get:
-      summary: the status page
+      summary: the web page's script
       x-permission: cluster-admin
+      responses:
+        "200":
+          description: OK
+          content:
+            text/javascript; charset=utf-8:
+              schema:
+                type: string
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /modules/{name}:
+    get:
+      summary: a module of the web page's script
+      x-permission: cluster-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
       responses:
         "200":
           description: OK
@@ -1692,6 +1793,10 @@ components:
         udpDropped:
           type: integer
           format: uint64
+        latency:
+          type: object
+          additionalProperties:
+            $ref: "#/components/schemas/Histogram"
         flushRounds:
           type: integer
           format: uint64
@@ -1893,6 +1998,10 @@ components:
           type: array
           items:
             $ref: "#/components/schemas/Failure"
+        latency:
+          type: object
+          additionalProperties:
+            $ref: "#/components/schemas/Histogram"
       required:
       - node
       - name
@@ -2278,6 +2387,15 @@ components:
       required:
       - cluster
       - trust
+    LatencyList:
+      type: object
+      properties:
+        nodes:
+          type: array
+          items:
+            $ref: "#/components/schemas/NodeLatency"
+      required:
+      - nodes
     LinkCounters:
       type: object
       properties:
@@ -2417,6 +2535,30 @@ components:
       - consumers
       - producers
       - trouble
+    Load:
+      type: object
+      properties:
+        depth:
+          type: integer
+          format: uint64
+        unsettled:
+          type: integer
+          format: uint64
+        consumers:
+          type: integer
+          format: int
+        oldestAgeSeconds:
+          type: number
+        rates:
+          anyOf:
+          - $ref: "#/components/schemas/Rates"
+          - type: "null"
+      required:
+      - depth
+      - unsettled
+      - consumers
+      - oldestAgeSeconds
+      - rates
     MemberAddress:
       type: object
       properties:
@@ -2544,6 +2686,21 @@ components:
       - changed
       - dryRun
       - verdict
+    NodeLatency:
+      type: object
+      properties:
+        node:
+          type: string
+        why:
+          type: string
+        levels:
+          type: object
+          additionalProperties:
+            $ref: "#/components/schemas/Histogram"
+      required:
+      - node
+      - why
+      - levels
     NodeList:
       type: object
       properties:
@@ -2648,6 +2805,78 @@ components:
       - reason
       - message
       - unhealthy
+    Overview:
+      type: object
+      properties:
+        ageSeconds:
+          type: number
+        refreshSeconds:
+          type: number
+        healthy:
+          type: boolean
+        counts:
+          type: object
+          additionalProperties:
+            type: integer
+            format: int
+        problems:
+          type: array
+          items:
+            $ref: "#/components/schemas/OverviewProblem"
+        problemCount:
+          type: integer
+          format: int
+        nodes:
+          type: array
+          items:
+            $ref: "#/components/schemas/Node"
+        counters:
+          $ref: "#/components/schemas/Counters"
+        queueCount:
+          type: integer
+          format: int
+        totals:
+          $ref: "#/components/schemas/Load"
+        matched:
+          type: integer
+          format: int
+        offset:
+          type: integer
+          format: int
+        queues:
+          type: array
+          items:
+            $ref: "#/components/schemas/QueueRow"
+      required:
+      - ageSeconds
+      - refreshSeconds
+      - healthy
+      - counts
+      - problems
+      - problemCount
+      - nodes
+      - counters
+      - queueCount
+      - totals
+      - matched
+      - offset
+      - queues
+    OverviewProblem:
+      type: object
+      properties:
+        object:
+          type: string
+        state:
+          type: string
+        why:
+          type: string
+        remedy:
+          type: string
+      required:
+      - object
+      - state
+      - why
+      - remedy
     Placement:
       type: object
       properties:
@@ -2770,6 +2999,21 @@ components:
       - kind
       - resourceVersion
       - items
+    QueueOverview:
+      type: object
+      properties:
+        queue:
+          $ref: "#/components/schemas/Queue"
+        group:
+          $ref: "#/components/schemas/GroupState"
+        replicas:
+          type: array
+          items:
+            $ref: "#/components/schemas/ReplicaRow"
+      required:
+      - queue
+      - group
+      - replicas
     QueueRequest:
       type: object
       properties:
@@ -2796,6 +3040,36 @@ components:
           description: set by the node; ignored in a request
       required:
       - metadata
+    QueueRow:
+      type: object
+      properties:
+        name:
+          type: string
+        health:
+          type: string
+          enum:
+          - healthy
+          - changing
+          - degraded
+          - unknown
+          - unavailable
+        leader:
+          type: string
+        replicas:
+          type: integer
+          format: int
+        load:
+          anyOf:
+          - $ref: "#/components/schemas/Load"
+          - type: "null"
+        deadLetterTrouble:
+          type: string
+      required:
+      - name
+      - health
+      - leader
+      - replicas
+      - load
     QueueSpec:
       type: object
       properties:
@@ -2927,6 +3201,16 @@ components:
       - errorMessage
       - groups
       - nodes
+    Rates:
+      type: object
+      properties:
+        in:
+          type: number
+        out:
+          type: number
+      required:
+      - in
+      - out
     RecoverReplica:
       type: object
       properties:
@@ -3011,6 +3295,37 @@ components:
       - replica
       - node
       - learner
+    ReplicaRow:
+      type: object
+      properties:
+        node:
+          type: string
+        number:
+          type: integer
+          format: uint64
+        reached:
+          type: boolean
+        role:
+          type: string
+        inSync:
+          type: boolean
+        flushed:
+          type: integer
+          format: uint64
+        applied:
+          type: integer
+          format: uint64
+        trouble:
+          type: string
+      required:
+      - node
+      - number
+      - reached
+      - role
+      - inSync
+      - flushed
+      - applied
+      - trouble
     ReplicaState:
       type: object
       properties:

@@ -1,0 +1,75 @@
+// The cluster's health, totals and nodes.
+
+import { byId, el, render, setText } from "./dom.js";
+import * as format from "./format.js";
+import { percentile } from "./histogram.js";
+import { badge, pairs, queueLink, sentence } from "./parts.js";
+
+export function showCluster(overview) {
+  showHealth(overview);
+  const { depth, rates, oldestAgeSeconds, consumers } = overview.totals;
+  render(byId("totals"), pairs([
+    ["Queues", format.count(overview.queueCount)],
+    ["Messages", format.count(depth)],
+    ["In per second", format.rate(rates?.in)],
+    ["Out per second", format.rate(rates?.out)],
+    ["Oldest message", format.oldest(oldestAgeSeconds)],
+    ["Consumers", format.count(consumers)],
+  ]));
+  render(byId("nodes"), overview.nodes.map(nodeItem));
+  showCounters(overview.counters);
+}
+
+function setHealth(text, tone) {
+  byId("health").className = "badge " + tone;
+  setText(byId("health"), text);
+}
+
+export const showUnknownHealth = () => setHealth("No connection", "bad");
+
+function showHealth({ healthy, counts, problems, problemCount }) {
+  const problemText = format.counted(problemCount, "problem");
+  if (problemCount === 0) setHealth(healthy ? "Healthy" : "Not healthy", healthy ? "good" : "warn");
+  else setHealth(problemText, counts.unavailable > 0 ? "bad" : "warn");
+  byId("problems-card").hidden = problemCount === 0;
+  render(byId("problems"), problems.map(problemItem));
+  render(byId("problems-more"), problemCount > problems.length &&
+    [`The first ${problems.length} of ${problemText}. `, el("code", "weida status"), " has more."]);
+}
+
+function problemItem({ object, state, why, remedy }) {
+  const name = object.startsWith("queue/") ? ["queue/", queueLink(object.slice("queue/".length))] : object;
+  return el("li", { "data-key": object + " " + state },
+    el("div.line", badge(state), el("b", name), el("span", sentence(why))),
+    remedy && el("small", sentence(remedy)));
+}
+
+function nodeBadge({ status, live }) {
+  const state = status.state.toLowerCase();
+  if (!live.reached) return badge(state === "joining" ? state : "unreachable");
+  if (live.disk && live.disk.state !== "ok") return badge("disk " + live.disk.state);
+  return state === "member" ? badge("up", "good") : badge(state, "soft");
+}
+
+function nodeItem(node) {
+  const { reached, replicas, leads, disk } = node.live;
+  const facts = [format.counted(replicas, "replica"), "leads " + format.counted(leads, "group")];
+  if (disk?.totalBytes > 0) facts.push(format.bytes(disk.freeBytes) + " free");
+  return el("li", { "data-key": node.metadata.uid },
+    el("div.line", el("b", node.metadata.name), el("span.soft", node.spec.address), el("span.end", nodeBadge(node))),
+    el("small", reached ? facts.join(" · ") : "It did not answer."));
+}
+
+function showCounters(c) {
+  const byName = (prefix, counts) => Object.entries(counts ?? {}).map(([name, n]) => [prefix + name, format.count(n)]);
+  render(byId("counters"), pairs([
+    ["Open connections", format.count(c.connections)],
+    ...byName("Published, ", c.published),
+    ["Indeterminate", format.count(c.indeterminate)],
+    ["Delivered", format.count(c.delivered)],
+    ["Settled", format.count(c.settled)],
+    ["Flush rounds", format.count(c.flushRounds)],
+    ["Flush time, p99", format.latency(percentile(c.flushSeconds, 0.99))],
+    ...byName("Refused, ", c.refusals),
+  ]));
+}

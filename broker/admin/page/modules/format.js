@@ -1,0 +1,36 @@
+// Formats numbers. A value that is not known is shown as a dash.
+
+export const unknown = "–";
+
+const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
+const rough = new Intl.NumberFormat("en", { maximumSignificantDigits: 2 });
+
+const known = (format) => (value) => value === null || value === undefined ? unknown : format(value);
+
+export const count = known((n) => whole.format(n));
+
+export const counted = (n, noun) => `${count(n)} ${noun}${n === 1 ? "" : "s"}`;
+
+export const rate = known((n) => n < 10 ? rough.format(n) : count(n));
+
+export const bytes = known((n) => {
+  const units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+  let unit = 0;
+  for (; n >= 1024 && unit < units.length - 1; unit++) n /= 1024;
+  return `${unit === 0 || n >= 100 ? count(n) : n.toFixed(1)} ${units[unit]}`;
+});
+
+export const latency = known((seconds) => {
+  if (seconds < 0.000995) return rough.format(seconds * 1e6) + " µs";
+  return seconds < 0.995 ? rough.format(seconds * 1e3) + " ms" : rough.format(seconds) + " s";
+});
+
+export const age = known((seconds) => {
+  const s = Math.floor(seconds), m = Math.floor(s / 60), h = Math.floor(m / 60);
+  if (s < 60) return s < 1 ? "< 1 s" : `${s} s`;
+  if (m < 60) return `${m} min ${s % 60} s`;
+  return h < 24 ? `${h} h ${m % 60} min` : `${Math.floor(h / 24)} d ${h % 24} h`;
+});
+
+// The node reports the age 0 for an empty queue, and for messages whose age it does not know.
+export const oldest = (seconds) => age(seconds || null);

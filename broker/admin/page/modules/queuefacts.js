@@ -1,0 +1,88 @@
+// A queue's totals, policy, counts and replicas. live is null if its leader did not answer.
+
+import { byId, el, render } from "./dom.js";
+import * as format from "./format.js";
+import { badge, pairs, queueLink, table } from "./parts.js";
+
+// The node leaves some counts out when they are 0.
+const countOf = (live, name) => format.count(live && (live[name] ?? 0));
+
+export function showTotals(live, rates) {
+  render(byId("queue-totals"), pairs([
+    ["Ready", countOf(live, "ready")],
+    ["Unsettled", countOf(live, "unsettled")],
+    ["Delayed", countOf(live, "delayed")],
+    ["In per second", format.rate(rates?.in)],
+    ["Out per second", format.rate(rates?.out)],
+    ["Oldest message", format.oldest(live?.oldestAgeSeconds)],
+  ]));
+}
+
+// The node writes durations as Go does: 1m0s.
+const duration = (text) => text?.replace(/(?<=[hm])0[ms]/g, "").replace(/h0s$/, "h");
+
+function backoff(value) {
+  if (typeof value !== "object") return duration(value);
+  return value.max && value.max !== value.initial ? `${duration(value.initial)}, doubling up to ${duration(value.max)}` :
+    duration(value.initial);
+}
+
+export function showPolicy({ replicas, durability, limits, delivery = {} }) {
+  const or = (value, otherwise) => value || el("span.soft", otherwise);
+  const bounds = [
+    limits.messages && format.counted(limits.messages, "message"), limits.bytes && format.bytes(limits.bytes),
+    limits.messageBytes && format.bytes(limits.messageBytes) + " each",
+  ];
+  render(byId("policy"), pairs([
+    ["Storage", `${format.counted(replicas, "replica")}, ${durability}`],
+    ["Limits", or(bounds.filter(Boolean).join(", "), "default")],
+    ["Attempts", or(delivery.maxAttempts && "at most " + format.count(delivery.maxAttempts), "unlimited")],
+    ["Backoff", or(backoff(delivery.backoff), "none")],
+    ["Ack timeout", or(duration(delivery.ackTimeout), "none")],
+    ["Time to live", or(duration(delivery.ttl), "unlimited")],
+    ["Dead-letter queue", or(delivery.deadLetterQueue && queueLink(delivery.deadLetterQueue), "none")],
+    ["Single active consumer", or(delivery.singleActiveConsumer && "yes", "no")],
+  ]));
+}
+
+export function showCounts(live) {
+  const counts = (...names) => names.map((name) => countOf(live, name)).join(" / ");
+  render(byId("counts"), pairs([
+    ["Published", counts("in")],
+    ["Accepted", counts("accepted")],
+    ["Released / timed out", counts("released", "timedOut")],
+    ["Dead-lettered / redriven", counts("deadLettered", "redriven")],
+    ["Rejected / purged", counts("rejected", "purged")],
+    ["Expired / out of attempts", counts("expired", "exhausted")],
+    ["Size of the messages", format.bytes(live?.bytes)],
+    ["On the leader's disk", format.bytes(live?.diskBytes)],
+  ]));
+}
+
+function replicaState(r, group) {
+  if (r.trouble) return el("span.bad", r.trouble);
+  if (!r.reached) return badge("unreachable");
+  if (!r.role) return badge("not open", "warn");
+  if (r.inSync) return badge("in sync", "good");
+  return badge(group.leader ? "catching up" : "no leader", "warn");
+}
+
+export function showReplicas(group, replicas) {
+  const nameOf = (number) => replicas.find((r) => r.number === number)?.node ?? "node " + number;
+  const names = (numbers) => numbers.map(nameOf).join(", ") || format.unknown;
+  const index = (name) => (r) => format.count(r.role ? r[name] : null);
+  render(byId("voters"), pairs([
+    ["Current voters", names(group.currentVoters)],
+    ["Committed voters", names(group.committedVoters)],
+    ["Term", format.count(group.term)],
+    ["Commit index", format.count(group.committed)],
+    group.changing && ["Members", badge("changing")],
+  ]));
+  render(byId("replicas"), replicas.length === 0 ? el("p.empty", "No replica is placed yet.") : table([
+    ["Node", (r) => r.node],
+    ["State", (r) => replicaState(r, group)],
+    ["Role", (r) => r.role || format.unknown],
+    ["Flushed index", index("flushed"), ".n"],
+    ["Applied index", index("applied"), ".n"],
+  ], replicas, (r) => r.number));
+}
