@@ -124,8 +124,8 @@ func (e *drainer) empty(ctx context.Context) error {
 			err = errors.New("the queue does not exist")
 		case q.Live == nil:
 			err = errors.New("no node serves the queue")
-		case q.Live.Ready+q.Live.Unsettled > 0:
-			err = fmt.Errorf("%d messages are ready and %d unsettled", q.Live.Ready, q.Live.Unsettled)
+		case q.Live.Present() > 0:
+			err = fmt.Errorf("%d messages are present, and %d of them unsettled", q.Live.Present(), q.Live.Unsettled)
 		default:
 			return nil
 		}

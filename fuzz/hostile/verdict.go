@@ -87,9 +87,9 @@ func (p *played) checkCounters(l *admin.Live) {
 	}
 	limit("producers", l.Producers, queue.ProducersMax)
 	limit("subscriptions", l.Subscriptions, queue.SubscriptionsMax)
-	if out := l.Accepted + l.Rejected + l.Purged; l.In != l.Ready+l.Unsettled+out {
+	if l.In != l.Present()+l.Removed() {
 		p.problems = append(p.problems, fmt.Errorf("the queue counts %d messages stored, %d present and %d removed", l.In,
-			l.Ready+l.Unsettled, out))
+			l.Present(), l.Removed()))
 	}
 	// Messages sent at the end of the attack may be stored although their answers were not read.
 	sent, counted := p.tally.Did[messagesSent]

@@ -147,8 +147,8 @@ func (c *cluster) unconverged() string {
 			return fmt.Sprintf("%v leads with %+v, and the status is %+v", leader, leader.queue.Group().Status().Replication,
 				q.Status)
 		}
-		if n := leader.queue.Counts(); n.Ready+n.Unsettled > 0 {
-			return fmt.Sprintf("%v holds %d ready and %d unsettled messages", leader, n.Ready, n.Unsettled)
+		if n := leader.queue.Counts(); n.Present() > 0 {
+			return fmt.Sprintf("%v holds messages: %+v", leader, n)
 		}
 		for _, row := range q.Status.Placement {
 			r := c.node(raftstore.NodeID(row.Number)).replicas[g.id]

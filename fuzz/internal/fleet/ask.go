@@ -49,6 +49,7 @@ func (x *Node) Status(ctx context.Context) (s admin.ClusterStatus, err error) {
 func Counters(l *admin.Live) *history.Counters {
 	return &history.Counters{
 		In: l.In, Ready: l.Ready, Unsettled: l.Unsettled, Accepted: l.Accepted, Rejected: l.Rejected, Purged: l.Purged,
-		Released: l.Released,
+		Released: l.Released, Delayed: l.Delayed, Dead: l.Dead, DeadLettered: l.DeadLettered, Redriven: l.Redriven,
+		Expired: l.Expired, Exhausted: l.Exhausted, TimedOut: l.TimedOut,
 	}
 }

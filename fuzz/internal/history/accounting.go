@@ -95,11 +95,11 @@ func (a *accounting) wrong(format string, args ...any) {
 // checkSums checks that an audit is consistent in itself.
 func (a *accounting) checkSums(e *Audit) {
 	c, n := e.Counters, uint64(len(e.Messages))
-	if c.In != c.Ready+c.Unsettled+c.Accepted+c.Rejected+c.Purged {
+	if c.In != c.present()+c.removed() {
 		a.wrong("its counters do not add up: %+v", *c)
 	}
-	if n != c.Ready+c.Unsettled {
-		a.wrong("it lists %d messages but counts %d", n, c.Ready+c.Unsettled)
+	if n != c.present() {
+		a.wrong("it lists %d messages but counts %d", n, c.present())
 	}
 	if n > 0 && e.Messages[n-1].Offset >= c.In {
 		a.wrong("it lists offset %d but counts %d messages in total", e.Messages[n-1].Offset, c.In)
@@ -118,6 +118,12 @@ func (a *accounting) checkWindow(c *Counters, unseen uint64) {
 		{"rejected", a.base.Rejected, c.Rejected, w.rejected},
 		{"released", a.base.Released, c.Released, w.released},
 		{"purged", a.base.Purged, c.Purged, w.purged},
+		// A history has no delivery policy, time to live or redrive, so nothing in it explains these.
+		{"dead-lettered", a.base.DeadLettered, c.DeadLettered, count{}},
+		{"redriven", a.base.Redriven, c.Redriven, count{}},
+		{"expired", a.base.Expired, c.Expired, count{}},
+		{"exhausted", a.base.Exhausted, c.Exhausted, count{}},
+		{"timed-out", a.base.TimedOut, c.TimedOut, count{}},
 		// Only a purge removes a message without showing its position.
 		{"stored", a.base.In, c.In, count{w.located, min(unseen, c.Purged-min(c.Purged, a.base.Purged))}},
 	} {

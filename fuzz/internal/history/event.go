@@ -229,6 +229,22 @@ type Counters struct {
 	Rejected  uint64 `json:"rejected"`
 	Purged    uint64 `json:"purged"`
 	Released  uint64 `json:"released"`
+
+	Delayed      uint64 `json:"delayed,omitempty"`
+	Dead         uint64 `json:"dead,omitempty"`
+	DeadLettered uint64 `json:"deadLettered,omitempty"`
+	Redriven     uint64 `json:"redriven,omitempty"`
+	Expired      uint64 `json:"expired,omitempty"`
+	Exhausted    uint64 `json:"exhausted,omitempty"`
+	TimedOut     uint64 `json:"timedOut,omitempty"`
+}
+
+// present counts the messages that are in the queue.
+func (c *Counters) present() uint64 { return c.Ready + c.Unsettled + c.Delayed + c.Dead }
+
+// removed counts the messages that have left the queue.
+func (c *Counters) removed() uint64 {
+	return c.Accepted + c.Rejected + c.Purged + c.DeadLettered + c.Redriven + c.Expired + c.Exhausted
 }
 
 // Dump starts the contents of one group on one node's disk and describes its snapshot. One Entry per log entry

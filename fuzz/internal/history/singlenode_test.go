@@ -357,8 +357,19 @@ func TestCounters(t *testing.T) {
 		{"rejected", Counters{In: 2, Ready: 1, Rejected: 1}},
 		{"purged", Counters{In: 2, Ready: 1, Purged: 1}},
 		{"released", Counters{In: 1, Ready: 1, Released: 1}},
+		{"delayed", Counters{In: 1, Ready: 1, Delayed: 1}},
+		{"dead", Counters{In: 1, Ready: 1, Dead: 1}},
+		{"timed out", Counters{In: 1, Ready: 1, TimedOut: 1}},
 	} {
 		expect(t, c.name, Counts, steps(one, listing(c.b, b)))
+	}
+	expect(t, "delayed is present", "", steps(one, listing(Counters{In: 1, Delayed: 1}, b)))
+	expect(t, "dead is present", "", steps(one, listing(Counters{In: 1, Dead: 1}, b)))
+	for name, c := range map[string]Counters{
+		"dead-lettered": {In: 1, DeadLettered: 1}, "redriven": {In: 1, Redriven: 1},
+		"expired": {In: 1, Expired: 1}, "exhausted": {In: 1, Exhausted: 1},
+	} {
+		expect(t, name, Counts, steps(send(1, "", 0), indeterminate(1), listing(c)))
 	}
 }
 
