@@ -70,7 +70,26 @@ var frameCases = map[wire.Type]frameCase{
 	wire.TypeOpenExport: {needs: roleAdmin, frame: func(q string) wire.Frame {
 		return &wire.OpenExport{Queue: q, Group: 9, End: 5}
 	}},
+	wire.TypeOpenBound: {needs: access.Publish, frame: func(q string) wire.Frame {
+		return &wire.OpenProducer{Queue: q, Want: flushed, Group: 9}
+	}},
+	wire.TypeOpenNotified: {needs: access.Consume, frame: func(q string) wire.Frame {
+		return &wire.OpenConsumer{Queue: q, Credit: 5, Notices: true}
+	}},
+	wire.TypeOpenPeekAll: {needs: access.Consume, frame: func(q string) wire.Frame {
+		return &wire.OpenPeekAll{Queue: q, Count: 5}
+	}},
+	wire.TypeOpenReceive: {needs: access.Consume, frame: func(q string) wire.Frame {
+		return &wire.OpenReceive{Queue: q, Count: 5}
+	}},
+	wire.TypeOpenLeases: {needs: access.Consume, frame: func(q string) wire.Frame {
+		return &wire.OpenLeases{Queue: q, Group: 9}
+	}},
+	wire.TypeOpenExportAll: {needs: roleAdmin, frame: func(q string) wire.Frame {
+		return &wire.OpenExportAll{Queue: q, Group: 9, End: 5}
+	}},
 
+	wire.TypeAskVersion:   {frame: func(string) wire.Frame { return &wire.AskVersion{} }},
 	wire.TypeForwarded:    {ends: wire.NotAllowed, frame: func(string) wire.Frame { return &wire.Forwarded{} }},
 	wire.TypeOpenMembers:  {frame: func(string) wire.Frame { return &wire.OpenMembers{} }},
 	wire.TypeOpenChannels: {frame: func(string) wire.Frame { return &wire.OpenChannels{} }},
@@ -105,6 +124,15 @@ var frameCases = map[wire.Type]frameCase{
 	wire.TypeChannelEnd:    cannotStart(&wire.ChannelEnd{}),
 	wire.TypeChannelReset:  cannotStart(&wire.ChannelReset{}),
 	wire.TypeChannelStop:   cannotStart(&wire.ChannelStop{}),
+	wire.TypePublishTimed:  cannotStart(&wire.Publish{Seq: 1, Low: 1, Delay: 1}),
+	wire.TypeSettleAfter:   cannotStart(&wire.Settle{Attempt: 1, Verb: wire.Release, Delay: 1}),
+	wire.TypeExtend:        cannotStart(&wire.Extend{}),
+	wire.TypeExtended:      cannotStart(&wire.Extended{}),
+	wire.TypeMessageInfo:   cannotStart(&wire.MessageInfo{}),
+	wire.TypeVersion:       cannotStart(&wire.Version{}),
+	wire.TypePolicy:        cannotStart(&wire.Policy{}),
+	wire.TypeTimedOut:      cannotStart(&wire.TimedOut{}),
+	wire.TypeLeased:        cannotStart(&wire.Leased{}),
 }
 
 // A new frame type must get a case, which says what permission it needs.

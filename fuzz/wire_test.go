@@ -90,6 +90,23 @@ func wireSeeds() [][]byte {
 		&wire.ChannelEnd{Channel: 1},
 		&wire.ChannelReset{Channel: 1},
 		&wire.ChannelStop{Channel: 1, Code: wire.Stopping},
+		&wire.Publish{Seq: 3, Low: 1, Delay: 1500, Headers: wire.Headers{{Key: "k", Value: "v"}}.Append(nil)},
+		&wire.Publish{Seq: 4, Low: 1, Within: 5, TTL: 60_000},
+		&wire.Settle{Offset: 17, Attempt: 1, Term: 6, Verb: wire.Release, Delay: 1500},
+		&wire.Extend{Offset: 17, Attempt: 1, Term: 6, Timeout: 1500},
+		&wire.Extended{Offset: 17, Attempt: 1},
+		&wire.OpenReceive{Queue: "demo", Count: 10, Wait: 20_000},
+		&wire.Leased{Group: 9},
+		&wire.OpenLeases{Queue: "demo", Group: 9},
+		&wire.OpenExportAll{Queue: "demo", Group: 9, End: 27},
+		&wire.OpenPeekAll{Queue: "demo", Count: 10},
+		&wire.MessageInfo{Offset: 17, TTL: 1, Dead: wire.ReasonExpired},
+		&wire.AskVersion{Wanted: 5},
+		&wire.Version{Cluster: 5},
+		&wire.OpenConsumer{Queue: "demo", Notices: true},
+		&wire.Policy{MaxAttempts: 3},
+		&wire.TimedOut{Offset: 17, Attempt: 1},
+		&wire.OpenProducer{Queue: "demo", Want: wire.Accepted(), Group: 9},
 	} {
 		seeds = append(seeds, wire.Append(nil, f))
 	}

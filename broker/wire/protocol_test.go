@@ -94,6 +94,8 @@ func TestPageHasTheBounds(t *testing.T) {
 		fmt.Sprintf("| queue name | %d |", wire.QueueMax),
 		fmt.Sprintf("| producer id, subscription id | %d |", wire.IDMax),
 		fmt.Sprintf("| headers | %d |", wire.HeadersMax),
+		fmt.Sprintf("| key of a header | %d |", wire.HeaderKeyMax),
+		fmt.Sprintf("At most %d headers with %d bytes", wire.HeaderCountMax, wire.HeaderBytesMax),
 		fmt.Sprintf("| host of a redirect | %d |", wire.HostMax),
 		fmt.Sprintf("| detail of an error | %d |", wire.DetailMax),
 		fmt.Sprintf("| payload of a frame | %d |", wire.FrameMax),
@@ -129,7 +131,7 @@ func TestPageReadsTheVectors(t *testing.T) {
 	_, frames := protocolPage(t)
 	bounds := map[string]uint64{
 		"queue": wire.QueueMax, "producer": wire.IDMax, "subscription": wire.IDMax, "headers": wire.HeadersMax,
-		"detail": wire.DetailMax, "host": wire.HostMax, "data": wire.ChannelDataMax,
+		"detail": wire.DetailMax, "host": wire.HostMax, "data": wire.ChannelDataMax, "dead": wire.IDMax,
 	}
 	for _, s := range samples {
 		d := frames[s.frame.Type()-1]
@@ -142,6 +144,9 @@ func TestPageReadsTheVectors(t *testing.T) {
 			t.Errorf("%s has length %d of %d", s.name, n, len(v.b))
 		}
 		got := make(map[string]any)
+		if d.number == wire.TypeOpenNotified {
+			got["Notices"] = true // the type says it
+		}
 		for _, f := range d.fields {
 			if f.bound != bounds[f.name] {
 				t.Errorf("%s: %s has the bound %d, want %d", d.name, f.name, f.bound, bounds[f.name])
@@ -201,6 +206,9 @@ func (v *vector) field(f field, got map[string]any) {
 	name := ""
 	for part := range strings.SplitSeq(f.name, "_") {
 		name += strings.ToUpper(part[:1]) + part[1:]
+	}
+	if name == "Ttl" {
+		name = "TTL"
 	}
 	switch f.encoding {
 	case "number", "code", "code or 0":

@@ -95,7 +95,28 @@ var samples = []sample{
 	{"inventory", &wire.Inventory{Bytes: 50, Missing: 3, Next: 5}},
 	{"open export", &wire.OpenExport{Queue: "demo", Group: 9, From: 17, End: 27}},
 	{"export data", &wire.ExportData{Offset: 17, Length: 5, Data: []byte("hello")}},
+	{"publish timed", &wire.Publish{Seq: 3, Low: 1, Delay: 1500, TTL: 60_000, Headers: trace, Body: []byte("hello")}},
+	{"settle after", &wire.Settle{Offset: 17, Attempt: 1, Term: 6, Verb: wire.Release, Delay: 1500}},
+	{"extend", &wire.Extend{Offset: 17, Attempt: 1, Term: 6, Timeout: 30_000}},
+	{"extended", &wire.Extended{Offset: 17, Attempt: 1}},
+	{"open receive", &wire.OpenReceive{Queue: "demo", Count: 10, Wait: 20_000, AckTimeout: 1500}},
+	{"open leases", &wire.OpenLeases{Queue: "demo", Group: 9}},
+	{"open export all", &wire.OpenExportAll{Queue: "demo", Group: 9, From: 17, End: 27}},
+	{"message info", &wire.MessageInfo{Offset: 17, Attempt: 2, Delay: 5, TTL: 1500, Dead: "rejected", Headers: trace}},
+	{"ask version", &wire.AskVersion{Wanted: 5}},
+	{"version", &wire.Version{Cluster: 5}},
+	{"open peek all", &wire.OpenPeekAll{Queue: "demo", From: 17, Count: 10}},
+	{"open notified", &wire.OpenConsumer{Queue: "demo", Subscription: "s", Credit: 256, Notices: true}},
+	{"policy", &wire.Policy{MaxAttempts: 3, AckTimeout: 30_000, Backoff: 1000}},
+	{"timed out", &wire.TimedOut{Offset: 17, Attempt: 1}},
+	{"leased", &wire.Leased{Group: 9}},
+	{"open bound", &wire.OpenProducer{Queue: "demo", Producer: "p1", Want: wire.Accepted(), Instance: 300, Group: 9}},
 }
+
+var trace = wire.Headers{{Key: "trace", Value: "t1"}}.Append(nil)
+
+// lastType is the highest frame type.
+const lastType = wire.TypeOpenBound
 
 // number draws QUIC varints of every length.
 func number(t *rapid.T, label string) uint64 {
@@ -136,7 +157,7 @@ func anyCode(t *rapid.T) wire.Code {
 
 // anyFrame draws a frame whose every field is within its bounds.
 func anyFrame(t *rapid.T) wire.Frame {
-	kind := rapid.IntRange(1, int(wire.TypeExportData)).Draw(t, "type")
+	kind := rapid.IntRange(1, int(lastType)).Draw(t, "type")
 	detail := string(blob(t, 300, "detail"))
 	switch wire.Type(kind) {
 	case wire.TypeOpenProducer:
@@ -287,6 +308,57 @@ func anyChannelFrame(t *rapid.T, kind wire.Type) wire.Frame {
 		return &wire.ChannelReset{Channel: channel, Code: wire.Code(number(t, "code"))}
 	case wire.TypeChannelStop:
 		return &wire.ChannelStop{Channel: channel, Code: wire.Code(number(t, "code"))}
+	}
+	return anyDeliveryFrame(t, kind)
+}
+
+// anyDeliveryFrame draws the frames of wire.DeliveryVersion.
+func anyDeliveryFrame(t *rapid.T, kind wire.Type) wire.Frame {
+	name, id := string(blob(t, wire.QueueMax, "queue")), string(blob(t, wire.IDMax, "id"))
+	headers := blob(t, wire.HeadersMax, "headers")
+	a, b, c, d := number(t, "a"), number(t, "b"), number(t, "c"), number(t, "d")
+	switch kind {
+	case wire.TypePublishTimed:
+		f := &wire.Publish{Seq: a, Low: b, Within: a % (wire.WithinMax + 1), Delay: c, TTL: d, Headers: headers}
+		if c == 0 {
+			f.TTL = max(d, 1)
+		}
+		f.Large, f.Stream, f.Length, f.Body = anyBody(t)
+		return f
+	case wire.TypeSettleAfter:
+		return &wire.Settle{Offset: a, Attempt: b, Term: c, Verb: wire.Release, Delay: max(d, 1)}
+	case wire.TypeExtend:
+		return &wire.Extend{Offset: a, Attempt: b, Term: c, Timeout: d}
+	case wire.TypeExtended:
+		return &wire.Extended{Offset: a, Attempt: b, Code: wire.Code(c)}
+	case wire.TypeOpenReceive:
+		return &wire.OpenReceive{Queue: name, Count: a, Wait: b, AckTimeout: c}
+	case wire.TypeOpenLeases:
+		return &wire.OpenLeases{Queue: name, Group: a}
+	case wire.TypeOpenExportAll:
+		return &wire.OpenExportAll{Queue: name, Group: a, From: b, End: c}
+	case wire.TypeMessageInfo:
+		return &wire.MessageInfo{Offset: a, Attempt: b, Delay: c, TTL: d, Dead: id, Headers: headers}
+	case wire.TypeAskVersion:
+		return &wire.AskVersion{Wanted: a}
+	case wire.TypeVersion:
+		return &wire.Version{Cluster: a}
+	case wire.TypeOpenPeekAll:
+		return &wire.OpenPeekAll{Queue: name, From: a, Count: b}
+	case wire.TypeOpenNotified:
+		return &wire.OpenConsumer{Queue: name, Subscription: id, Credit: a, Notices: true}
+	case wire.TypePolicy:
+		return &wire.Policy{MaxAttempts: a, AckTimeout: b, Backoff: c}
+	case wire.TypeTimedOut:
+		return &wire.TimedOut{Offset: a, Attempt: b}
+	case wire.TypeLeased:
+		return &wire.Leased{Group: a}
+	case wire.TypeOpenBound:
+		f := &wire.OpenProducer{Queue: name, Producer: id, Want: anyEvidence(t), Resume: b, Group: max(c, 1)}
+		if id != "" {
+			f.Instance = max(a, 1)
+		}
+		return f
 	}
 	panic("no generator for " + kind.String())
 }

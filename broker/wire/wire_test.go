@@ -51,7 +51,7 @@ func TestSamplesCoverEveryType(t *testing.T) {
 	for _, s := range samples {
 		seen[s.frame.Type()] = true
 	}
-	for kind := wire.Type(1); kind <= wire.TypeExportData; kind++ {
+	for kind := wire.Type(1); kind <= lastType; kind++ {
 		if !seen[kind] {
 			t.Errorf("no golden sample of %v", kind)
 		}
@@ -139,6 +139,10 @@ func TestMalformed(t *testing.T) {
 		{"channel zero", "channel is 0", frame(29, 0)},
 		{"channel data without bytes", "data is empty", frame(30, 1, 0)},
 		{"channel data beyond its bound", "data of 65537 bytes", frame(30, 1, 0x80, 1, 0, 1)},
+		{"PUBLISH_TIMED without a time", "both 0", frame(43, 1, 1, 0, 0, 0, 0, 0, 0, 0)},
+		{"SETTLE_AFTER without a delay", "delay is 0", frame(44, 1, 1, 1, 2, 0)},
+		{"SETTLE_AFTER that accepts", "not release", frame(44, 1, 1, 1, 1, 5)},
+		{"OPEN_BOUND without a uid", "group is 0", frame(58, 1, 'a', 0, 1, 0, 0, 0)},
 		{"error without a code", "without a code", frame(13, 0, 0)},
 	}
 	for _, c := range cases {
@@ -217,6 +221,7 @@ func TestLargestFrames(t *testing.T) {
 	const most = 1<<62 - 1
 	for _, f := range []wire.Frame{
 		&wire.Publish{Seq: most, Low: most, Want: wire.Replicated(255, wire.Flushed), Headers: headers, Body: body},
+		&wire.Publish{Seq: most, Low: most, Within: wire.WithinMax, Delay: most, TTL: most, Headers: headers, Body: body},
 		&wire.Deliver{Offset: most, Attempt: most, Term: most, Headers: headers, Body: body},
 		&wire.Below{
 			Seq: most, Evidence: wire.Replicated(255, wire.Flushed), Offset: most, Term: most, Code: most,
