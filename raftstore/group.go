@@ -311,6 +311,14 @@ type Waiter interface {
 	Overdue(last Index, why error)
 }
 
+// Tracker is implemented by machines that must tell the entries that a follower catches up on from those that it
+// receives as they are made.
+type Tracker interface {
+	// LeaderCommitted is called on a follower's shard for each append that arrives from its leader, before any entry of
+	// it is applied. commit is the commit index that the leader had when it sent the append.
+	LeaderCommitted(commit Index)
+}
+
 // BodySource is implemented by the Source of a machine that holds bodies. A replica that installs the snapshot also
 // fetches these bodies.
 type BodySource interface {

@@ -19,7 +19,8 @@ import (
 //	                                   └─▶ Machine.Apply
 type replica struct {
 	groupBase
-	rid ReplicaID
+	rid     ReplicaID
+	tracker Tracker // the machine, if it is one
 
 	// used by any goroutine
 	received  receiveQueue

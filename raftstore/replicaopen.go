@@ -101,6 +101,7 @@ func (g *Genesis) origin(self ReplicaID) (*wal.Origin, error) {
 func newReplica(h *Host, id GroupID, log *wal.Log, m Machine, o *ReplicaOptions) *replica {
 	r := &replica{rid: o.Self}
 	r.init(r, h, id, log, m)
+	r.tracker, _ = m.(Tracker)
 	r.members = membership{self: o.Self, node: h.o.Node, conf: &config{}}
 	r.raft.onFailure = r.halt
 	r.raft.storage = raftLog{log: log, host: h, conf: r.members.conf, members: &r.members, snapshots: &r.snap}

@@ -186,6 +186,9 @@ func (r *replica) receive(in *inboundMessage) (cost int) {
 			r.halt(ErrDiverged)
 			return 0
 		case Term(m.GetTerm()) >= r.raft.term: // raft stores nothing of a stale leader's append, but responds
+			if r.tracker != nil {
+				r.tracker.LeaderCommitted(Index(m.GetCommit()))
+			}
 			return r.gate.offer(m, r.admit)
 		}
 	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp:
