@@ -15,10 +15,13 @@ const ephemeralPrefix = "~"
 // IsEphemeral reports whether a subscription ends with its stream.
 func IsEphemeral(subscription string) bool { return strings.HasPrefix(subscription, ephemeralPrefix) }
 
+func ephemeralID(session uint64) string { return fmt.Sprintf("%s%x", ephemeralPrefix, session) }
+
 // ConsumerStream receives what the queue has for a consumer. Its methods must not block. All but PendingSettles are
 // called on the shard.
 type ConsumerStream interface {
-	// Event passes on a delivery or a change of the subscription. It returns how many events wait to be written.
+	// Event passes on a delivery, its timeout or a change of the subscription. It returns how many events wait to be
+	// written.
 	Event(e queue.Effect) (backlog int)
 	// Settled answers a settle once its entry is as durable as the queue is.
 	Settled(f wire.Settled)
@@ -31,6 +34,12 @@ type ConsumerStream interface {
 	PendingSettles() int
 }
 
+// ExtendingStream is a ConsumerStream whose consumer extends deliveries.
+type ExtendingStream interface {
+	// Extended answers an extension, in order with the settles. The delivery stays open.
+	Extended(f wire.Settled)
+}
+
 // Consumer is the session of one stream on a subscription, during one LeaderTerm. Attach and Propose return the errors
 // of raftstore.Group.Propose.
 type Consumer struct {
@@ -38,6 +47,7 @@ type Consumer struct {
 	stream       ConsumerStream
 	session      uint64
 	subscription string
+	identity     [32]byte
 	proposed     bool        // the group took the attach command
 	dropped      atomic.Bool // the group then dropped it
 }
@@ -49,7 +59,7 @@ func (q *Queue) NewConsumer(t *LeaderTerm, subscription string, stream ConsumerS
 	}
 	c := &Consumer{q: q, stream: stream, session: t.NewSession(), subscription: subscription}
 	if subscription == "" {
-		c.subscription = fmt.Sprintf("%s%x", ephemeralPrefix, c.session)
+		c.subscription = ephemeralID(c.session)
 	}
 	return c, nil
 }
@@ -57,21 +67,32 @@ func (q *Queue) NewConsumer(t *LeaderTerm, subscription string, stream ConsumerS
 // Subscription returns the id of the consumer's subscription.
 func (c *Consumer) Subscription() string { return c.subscription }
 
+// SetIdentity names the consumer's client. It is called before Attach. Below control.DeliveryVersion it has no effect.
+func (c *Consumer) SetIdentity(identity [32]byte) { c.identity = identity }
+
 // Attach proposes the subscription with its first credit. The caller closes the consumer, also after an error.
 func (c *Consumer) Attach(credit uint64) error {
+	attach := queue.Command{Kind: queue.Attach, Subscription: c.subscription, Session: c.session, Limit: credit}
+	if c.q.proposer.mayTick() {
+		attach.Identity = c.identity
+	}
 	c.q.streams.addConsumer(c.session, c.stream)
 	err := c.q.proposer.proposeCommands(&proposal{overdue: c.overdue, dropped: func(err error) {
 		c.dropped.Store(true)
 		c.stream.Dropped(err)
-	}}, queue.Command{Kind: queue.Attach, Subscription: c.subscription, Session: c.session, Limit: credit})
+	}}, attach)
 	c.proposed = err == nil
 	return err
 }
 
-// Propose proposes queue.Grant and queue.Settle commands. It fills in their subscription and session.
+// Propose proposes queue.Grant and queue.Settle commands. It fills in their subscription and session. It
+// refuses them all with a *wire.Error if a delay or an extension is too long or needs a higher cluster version.
 func (c *Consumer) Propose(commands ...queue.Command) error {
 	for i := range commands {
 		commands[i].Subscription, commands[i].Session = c.subscription, c.session
+		if err := checkDuration("delay or extension", commands[i].Delay); err != nil {
+			return err
+		}
 	}
 	return c.q.proposer.proposeCommands(&proposal{overdue: c.overdue, dropped: c.stream.Dropped}, commands...)
 }

@@ -24,7 +24,10 @@ func (q *Queue) LedElsewhere(err error) bool {
 // Refusal converts an error after which the group has stored nothing into the error for a client.
 func Refusal(err error) *wire.Error {
 	code := wire.StoreRefused
+	var refusal *wire.Error
 	switch {
+	case errors.As(err, &refusal):
+		return refusal
 	case IsNotLeader(err):
 		code = wire.LedElsewhere
 	case errors.Is(err, raftstore.ErrDiskFull):

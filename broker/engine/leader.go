@@ -20,6 +20,12 @@ type LeaderTerm struct {
 	done     chan struct{}
 	sessions *sessionCounter
 	holders  holders
+	polls    pollSet
+}
+
+// ended returns the error for something that is asked of the term after its end.
+func (t *LeaderTerm) ended(q *Queue) error {
+	return &raftstore.NotLeaderError{Group: q.o.ID, Term: t.term}
 }
 
 // Done is closed when the term ends.
@@ -105,7 +111,11 @@ func (q *Queue) Start(firstSession uint64) error {
 	if l.attached { // detach all first, so that an unsubscribe assigns nothing to another departed consumer
 		commands = append(commands, queue.Command{Kind: queue.DetachBelow, Session: l.above})
 	}
-	return q.proposer.proposeWithRetry(append(commands, l.unsubscribe...)...)
+	if err := q.proposer.proposeBatches(tickNever, append(commands, l.unsubscribe...)); err != nil {
+		return err
+	}
+	q.timer.start()
+	return nil
 }
 
 // Role implements raftstore.Machine.
@@ -113,6 +123,7 @@ func (m *Machine) Role(r raftstore.Role, term raftstore.Term, leader raftstore.L
 	q := m.q
 	serves := r == raftstore.Owner || r == raftstore.LeaderRole
 	q.replicated.Store(r != raftstore.Owner)
+	m.missed.connected = m.missed.connected && leader.Node != 0
 	local := q.Leadership().Local
 	if local != nil && (!serves || local.term != term) {
 		m.stepDown(local, leader, term, false)
@@ -134,6 +145,8 @@ func (m *Machine) becomeLeader(self raftstore.Leader, term raftstore.Term) {
 	t := &LeaderTerm{term: term, done: make(chan struct{}), sessions: &q.sessions}
 	firstOwn := q.sessions.skipTo(l.above) + 1
 	m.leading, m.marks.Held = true, [raftstore.MaxVoters]raftstore.Index{}
+	q.clock.setLeading(true)
+	m.watchTime()
 	q.leader.set(t, self, term)
 	if !q.Replicated() {
 		return // Start cleans up for an owner
@@ -146,6 +159,7 @@ func (m *Machine) becomeLeader(self raftstore.Leader, term raftstore.Term) {
 		})
 	}
 	q.proposer.proposeCleanup(l.unsubscribe...)
+	q.timer.start()
 }
 
 // stepDown ends a LeaderTerm. An entry that is not known to be committed may or may not survive, and a committed entry
@@ -155,6 +169,9 @@ func (m *Machine) stepDown(t *LeaderTerm, leader raftstore.Leader, term raftstor
 	q := m.q
 	why := &raftstore.NotLeaderError{Group: q.o.ID, Leader: leader, Term: term}
 	q.leader.set(nil, leader, term)
+	q.timer.stop()
+	q.clock.setLeading(false)
+	t.polls.close(why)
 	q.proposer.takeRetries()
 	if m.stopGrace != nil {
 		m.stopGrace()

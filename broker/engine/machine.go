@@ -25,6 +25,8 @@ type Machine struct {
 	waiting  replicaWait     // are committed and want more replicas
 	settles  []pendingSettle // in index order
 	pacer    assignPacer
+	missed   missedEntries
+	watched  timeWatch
 	effects  []queue.Effect // of the command being applied
 }
 
@@ -33,6 +35,16 @@ type pendingSettle struct {
 	index raftstore.Index
 	to    ConsumerStream
 	frame wire.Settled
+	// extends is set for the answer to an extension, which leaves the delivery open.
+	extends bool
+}
+
+func (s *pendingSettle) send() {
+	if to, ok := s.to.(ExtendingStream); ok && s.extends {
+		to.Extended(s.frame)
+	} else {
+		s.to.Settled(s.frame)
+	}
 }
 
 // NewMachine returns the state machine with which the group of q is opened.
@@ -75,7 +87,9 @@ func (m *Machine) Appended(tag uint64, t raftstore.Term, i raftstore.Index) {
 
 // Dropped implements raftstore.Machine.
 func (m *Machine) Dropped(tag uint64, o raftstore.Outcome) {
-	switch p := m.q.proposer.take(tag); {
+	p := m.q.proposer.take(tag)
+	m.q.proposer.lost(p)
+	switch {
 	case p.producer != nil:
 		p.producer.dropped(p.messages, o)
 	case o.Kind != raftstore.Refused && p.unknown != nil:
@@ -90,6 +104,7 @@ func (m *Machine) Dropped(tag uint64, o raftstore.Outcome) {
 func (m *Machine) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.Item) {
 	q := m.q
 	own := m.proposalsOf(t, i)
+	proposals := own.proposals
 	for k := range items {
 		c, err := commandOf(&items[k])
 		if err != nil {
@@ -101,9 +116,17 @@ func (m *Machine) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.I
 		m.effects = q.state.Apply(c, m.effects[:0])
 		q.stateMu.Unlock()
 		own.applied(m.effects)
-		m.dispatch(i)
+		if c.Kind == queue.Tick && c.Time == q.state.Time() {
+			q.clock.applied(c.Time, c.Wall, m.missed.has(t, i))
+		}
+		m.dispatch(i, c.Verb == queue.Extend)
 		if c.Continues() {
 			m.pacer.index = i
+		}
+	}
+	for _, p := range proposals {
+		if p.tick != 0 {
+			q.clock.resolved(p.tick, false)
 		}
 	}
 	clear(m.effects)
@@ -119,7 +142,7 @@ func commandOf(item *raftstore.Item) (c queue.Command, err error) {
 		c.Body = queue.Ref{Term: uint64(item.Body.Ref.Term), Seq: item.Body.Ref.Seq}
 		c.Length, c.Digest = item.Body.Length, item.Body.Digest
 		if item.Body.Large {
-			c.Large = &queue.Large{Length: item.Body.Length, Digest: item.Body.Digest}
+			c.Large = &queue.Large{Length: item.Body.Length, Digest: item.Body.Digest, PayloadDigest: c.PayloadDigest}
 		}
 	}
 	return c, err
@@ -155,8 +178,9 @@ func (c *itemCursor) applied(effects []queue.Effect) {
 	}
 }
 
-// dispatch passes the effects of a command in entry i to the group and to the consumers on this node.
-func (m *Machine) dispatch(i raftstore.Index) {
+// dispatch passes the effects of a command in entry i to the group and to the consumers on this node. extends
+// says that the command extends a delivery.
+func (m *Machine) dispatch(i raftstore.Index, extends bool) {
 	for _, e := range m.effects {
 		switch e.Kind {
 		case queue.Freed:
@@ -172,8 +196,8 @@ func (m *Machine) dispatch(i raftstore.Index) {
 			if e.Kind == queue.Stale {
 				f.Code = wire.StaleSettle
 			}
-			m.settles = append(m.settles, pendingSettle{i, c, f})
-		case queue.Attached, queue.Superseded, queue.Ended, queue.Assigned, queue.SubscriptionsFull:
+			m.settles = append(m.settles, pendingSettle{i, c, f, extends})
+		case queue.Attached, queue.Superseded, queue.Ended, queue.Assigned, queue.SubscriptionsFull, queue.TimedOut:
 			if c := m.q.streams.consumer(e.Session); c != nil && c.Event(e) > backlogMax {
 				m.pacer.backlogged = true
 			}
@@ -192,6 +216,8 @@ func (m *Machine) Moved(marks raftstore.Marks) {
 		marks.Held = m.marks.Held
 	}
 	m.marks = marks
+	m.missed.open(&marks)
+	m.watchTime()
 	durable := m.durable()
 	m.appended = slices.DeleteFunc(m.appended, func(p *proposal) bool {
 		return p.index <= marks.Applied && m.answer(p, durable)
@@ -199,7 +225,7 @@ func (m *Machine) Moved(marks raftstore.Marks) {
 	m.waiting.advance(m.reached)
 	n := 0
 	for n < len(m.settles) && m.settles[n].index <= durable {
-		m.settles[n].to.Settled(m.settles[n].frame)
+		m.settles[n].send()
 		n++
 	}
 	m.settles = dropFirst(m.settles, n)
@@ -250,6 +276,7 @@ func (m *Machine) Halted(err error) {
 	q := m.q
 	q.o.Log.Error("queue is read-only", "err", err)
 	q.halted.Store(&err)
+	q.timer.stop()
 	m.failUnflushed()
 	if q.Replicated() { // another replica takes over
 		m.resign()
@@ -274,7 +301,7 @@ func (m *Machine) failUnflushed() {
 	})
 	for _, s := range m.settles {
 		s.frame.Code = wire.StoreFailed
-		s.to.Settled(s.frame)
+		s.send()
 	}
 	m.settles = nil
 }

@@ -38,13 +38,14 @@ type ProducerStream interface {
 // Message is an admitted message that waits for its answer.
 type Message struct {
 	Seq  uint64
-	Size int64 // of an inline body, in bytes
+	Size int64 // of an inline payload, in bytes
 
 	want         wire.Want
 	timeout      time.Duration // for want, from the commit on
 	offset, term uint64        // set when it is applied
 	refusal      wire.Code     // set when it is applied and the state machine refuses it
 	answered     bool
+	timed        bool // it has a delay or a time to live
 }
 
 // unanswered reports whether the message still needs an answer after it was proposed. One that wants only Accepted got
@@ -119,11 +120,11 @@ func (p *Producer) CheckOrder(seq uint64) *wire.Error {
 	return nil
 }
 
-// Admit checks a message before its large body is read. nodeMax is the node's limit for a body, in bytes. The caller
-// sends a refusal itself.
+// Admit checks a message before its large body is read. nodeMax is the node's limit for a payload, in bytes. The
+// caller sends a refusal itself.
 func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) {
 	m := Message{
-		Seq: f.Seq, Size: int64(len(f.Body)), want: f.Want,
+		Seq: f.Seq, Size: int64(len(f.Body)), want: f.Want, timed: f.Delay|f.TTL != 0,
 		timeout: cmp.Or(time.Duration(f.Within)*time.Millisecond, WantTimeout),
 	}
 	if m.want.IsZero() {
@@ -139,12 +140,13 @@ func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) 
 	if err := p.q.checkWant(m.want); err != nil {
 		return m, err
 	}
+	if err := p.q.checkOptions(f); err != nil {
+		return m, err
+	}
 	switch limit := p.q.MessageMax(nodeMax); {
 	case f.Large && f.Length > uint64(limit) || m.Size > limit:
 		size := max(f.Length, uint64(m.Size))
 		return m, &wire.Error{Code: wire.TooLarge, Detail: fmt.Sprintf("It has %d bytes; the limit is %d", size, limit)}
-	case len(f.Headers) > 0:
-		return m, &wire.Error{Code: wire.NotOffered, Detail: "Headers are not supported; publish without them"}
 	case p.hasID() && (f.Seq == 0 || f.Low > f.Seq):
 		return m, &wire.Error{
 			Code:   wire.BadSequence,
@@ -153,25 +155,35 @@ func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) 
 	case lookup: // a duplicate needs no capacity
 		return m, nil
 	}
-	return m, p.q.checkCapacity(max(int64(f.Length), m.Size))
+	return m, p.q.checkCapacity(StoredLength(f))
 }
 
-// anonymousPublish is the log command of every message of a producer without an id.
+// anonymousPublish is the log command of every plain message of a producer without an id.
 var anonymousPublish = (&queue.Command{Kind: queue.Publish}).Append(nil)
 
 // publishCommandBytes is enough for the usual command of a producer with an id.
 const publishCommandBytes = 16
 
-// Command returns the log command that publishes f. The caller must not change it.
+// Command returns the log command that publishes f. The caller must not change it. The item's body must start with
+// f.Headers; see Item and NewFile.
 func (p *Producer) Command(f *wire.Publish) []byte {
-	if !p.hasID() {
+	if !p.hasID() && len(f.Headers) == 0 && f.Delay|f.TTL == 0 {
 		return anonymousPublish
 	}
-	c := queue.Command{Kind: queue.PublishFrom, Slot: p.slot, Seq: f.Seq, Low: f.Low}
+	var c queue.Command
+	p.describe(&c, f)
+	return c.Append(make([]byte, 0, publishCommandBytes))
+}
+
+// describe makes the zero command c the one that publishes f.
+func (p *Producer) describe(c *queue.Command, f *wire.Publish) {
+	c.Kind, c.HeaderBytes, c.Delay, c.TTL = queue.Publish, uint32(len(f.Headers)), notEarly(f.Delay), notEarly(f.TTL)
+	if p.hasID() {
+		c.Kind, c.Slot, c.Seq, c.Low = queue.PublishFrom, p.slot, f.Seq, f.Low
+	}
 	if p.epoch != 0 {
 		c.Kind, c.Epoch = queue.PublishClaimed, p.epoch
 	}
-	return c.Append(make([]byte, 0, publishCommandBytes))
 }
 
 // MediumVersion is the cluster version from which an item may have a medium body (raftstore.Item.Medium).
@@ -236,9 +248,15 @@ func (p *Producer) propose(b Batch) error {
 		return errFenced
 	}
 	if p.hasID() && closed(p.term.done) { // the node may lead again, and registrations of that term do not fence p
-		return &raftstore.NotLeaderError{Group: p.q.o.ID, Term: p.term.term}
+		return p.term.ended(p.q)
 	}
-	return p.q.proposer.propose(&proposal{producer: p, messages: b.Messages, free: b.Free}, b.Items)
+	need := tickIfDue
+	for i := range b.Messages {
+		if b.Messages[i].timed {
+			need = tickAlways
+		}
+	}
+	return p.q.proposer.propose(&proposal{need: need, producer: p, messages: b.Messages, free: b.Free}, b.Items)
 }
 
 // proposed refuses the batch if err is set. Otherwise it answers the messages that want only Accepted, which means a

@@ -11,18 +11,21 @@ import (
 
 // proposal is a batch in flight: either messages of one producer, or other commands.
 type proposal struct {
-	items int
+	items int // with its Tick
+	need  tickNeed
+	tick  uint64          // the time of the Tick that is its first item; 0 if it has none
 	free  func()          // called when the group no longer reads the items; may be nil
 	index raftstore.Index // of its entry, once it is appended
 	term  raftstore.Term
 	began time.Time // when it was handed to the group
 
 	// For commands. Each callback may be nil, runs at most once, on the shard, and must not block.
-	durable func(queue.Effect) // the entry is applied and as durable as the queue is
-	dropped func(error)        // there is no entry
-	unknown func(error)        // there may be an entry, and this node will not report on it
-	overdue func(error)        // the entry is not committed in time because too few replicas have free space
-	effect  queue.Effect       // the first effect of the command
+	durable func(queue.Effect)      // the entry is applied and as durable as the queue is
+	dropped func(error)             // there is no entry
+	unknown func(error)             // there may be an entry, and this node will not report on it
+	overdue func(error)             // the entry is not committed in time because too few replicas have free space
+	effect  queue.Effect            // the first effect of the command
+	result  func(int, queue.Effect) // gets the first effect of each command that has one; may be nil
 
 	// For messages.
 	producer  *Producer
@@ -36,12 +39,17 @@ type proposal struct {
 
 // applied records the result of item k.
 func (p *proposal) applied(k int, effects []queue.Effect) {
-	if len(effects) == 0 {
+	if p.tick != 0 {
+		k--
+	}
+	if k < 0 || len(effects) == 0 {
 		return
 	}
 	e := effects[0]
 	if p.producer == nil {
-		p.effect = e
+		if p.effect = e; p.result != nil {
+			p.result(k, e)
+		}
 		return
 	}
 	m := &p.messages[k]

@@ -21,10 +21,12 @@ const retryAfter = time.Second
 
 // proposer hands proposals to the group and remembers each one until the group appends or drops it.
 type proposer struct {
-	group raftstore.Group
-	clock Clock
-	log   *slog.Logger
-	tags  atomic.Uint64
+	group   raftstore.Group
+	clock   Clock
+	time    *queueClock
+	version func() uint32
+	log     *slog.Logger
+	tags    atomic.Uint64
 
 	mu       sync.Mutex
 	pending  map[uint64]*proposal // guarded by mu; by tag
@@ -36,21 +38,32 @@ type proposer struct {
 // propose hands items to the group. If it returns nil, the proposal is appended or dropped exactly once.
 func (r *proposer) propose(p *proposal, items []raftstore.Item) error {
 	tag := r.tags.Add(1)
-	p.items, p.began = len(items), r.clock.Now()
+	p.began = r.clock.Now()
+	items = r.stamped(p, items)
+	p.items = len(items)
 	r.mu.Lock()
 	r.pending[tag] = p
 	r.mu.Unlock()
 	err := r.group.Propose(&raftstore.Batch{Tag: tag, Items: items, Free: p.free})
 	if err != nil {
-		r.take(tag)
+		r.lost(r.take(tag))
 	}
 	return err
 }
 
 func (r *proposer) proposeCommands(p *proposal, commands ...queue.Command) error {
 	items := make([]raftstore.Item, len(commands))
-	for i := range commands {
-		items[i].Command = commands[i].Append(nil)
+	for i, c := range commands {
+		if c.Extended() {
+			if err := r.checkVersion("this request"); err != nil {
+				return err
+			}
+			if p.need == tickIfDue {
+				p.need = tickAlways
+			}
+			c.Delay = notEarly(c.Delay)
+		}
+		items[i].Command = c.Append(nil)
 	}
 	return r.propose(p, items)
 }
@@ -70,9 +83,14 @@ func (r *proposer) take(tag uint64) *proposal {
 // proposeWithRetry proposes commands that must reach the log eventually. If the inbox is full or the group drops them,
 // they are proposed again after the next write, and every retryAfter. On any other error they are given up.
 func (r *proposer) proposeWithRetry(commands ...queue.Command) error {
+	return r.proposeBatches(tickIfDue, commands)
+}
+
+// proposeBatches is proposeWithRetry with a choice of Ticks for the first attempt.
+func (r *proposer) proposeBatches(need tickNeed, commands []queue.Command) error {
 	for len(commands) > 0 {
 		batch := commands[:min(len(commands), BatchMax)]
-		err := r.proposeCommands(&proposal{dropped: func(error) { r.retryLater(batch) }}, batch...)
+		err := r.proposeCommands(&proposal{need: need, dropped: func(error) { r.retryLater(batch) }}, batch...)
 		switch {
 		case errors.Is(err, raftstore.ErrFull):
 			r.retryLater(commands)
@@ -180,11 +198,20 @@ func (q *Queue) RetryWhileFull(ctx context.Context, propose func() error) error 
 // Propose puts one command into the log. Unless Propose fails, done is called once, on the shard, and must not block.
 // It gets the command's first effect once the entry is as durable as the queue is; the zero Effect means there is none.
 func (q *Queue) Propose(c queue.Command, done func(queue.Effect, *wire.Error)) error {
-	return q.proposer.proposeCommands(&proposal{
-		durable: func(e queue.Effect) { done(e, nil) },
-		dropped: func(err error) { done(queue.Effect{}, Refusal(err)) },
-		unknown: func(err error) { done(queue.Effect{}, indeterminate(err)) },
+	release := func() {}
+	if c.Kind == queue.SetPolicy && c.Policy != nil { // it applies to the commands that are proposed meanwhile
+		q.clock.hold(c.Policy.AckTimeout)
+		release = q.clock.release
+	}
+	err := q.proposer.proposeCommands(&proposal{
+		durable: func(e queue.Effect) { release(); done(e, nil) },
+		dropped: func(err error) { release(); done(queue.Effect{}, Refusal(err)) },
+		unknown: func(err error) { release(); done(queue.Effect{}, indeterminate(err)) },
 	}, c)
+	if err != nil {
+		release()
+	}
+	return err
 }
 
 // Ask is the blocking form of Propose.

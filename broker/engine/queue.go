@@ -54,6 +54,10 @@ type Queue struct {
 	drainBase atomic.Uint64
 	requeued  atomic.Uint64 // deliveries that were unsettled when the streams were told to end
 
+	leaseSettles atomic.Int64 // proposals of ProposeSettlements without an answer
+
+	clock    queueClock
+	timer    deadlineTimer
 	proposer proposer
 	leader   leaderState
 	streams  streamSet
@@ -75,9 +79,11 @@ func New(o Options) *Queue {
 	}
 	q := &Queue{
 		o: o, state: new(queue.State),
-		proposer: proposer{clock: o.Clock, log: o.Log, pending: make(map[uint64]*proposal)},
+		clock:    queueClock{source: o.Clock, wall: o.WallClock, epoch: o.Clock.Now()},
+		proposer: proposer{clock: o.Clock, version: o.ClusterVersion, log: o.Log, pending: make(map[uint64]*proposal)},
 		streams:  streamSet{gone: make(chan struct{}), consumers: make(map[uint64]ConsumerStream)},
 	}
+	q.proposer.time, q.timer.proposer = &q.clock, &q.proposer
 	q.spec.Store(&o.Spec)
 	return q
 }
@@ -117,22 +123,7 @@ func (q *Queue) Err() error {
 	return nil
 }
 
-// SetSpec adopts a new spec. Limits and admission are replicated state: while the leader's log has other values,
-// SetSpec adopts nothing and returns the command that the caller must propose first.
-func (q *Queue) SetSpec(spec control.QueueSpec, closing bool) (configure queue.Command, adopted bool) {
-	want := queue.Limits{MaxMessages: spec.Limits.Messages, MaxBytes: spec.Limits.Bytes, Closed: closing}
-	var have queue.Limits
-	q.Read(func(s *queue.State) { have = s.Limits() })
-	if have != want && q.Leadership().Local != nil {
-		return queue.Command{
-			Kind: queue.Configure, MaxMessages: want.MaxMessages, MaxBytes: want.MaxBytes, Closed: closing,
-		}, false
-	}
-	q.spec.Store(&spec)
-	return queue.Command{}, true
-}
-
-// MessageMax returns the largest body that the queue takes, given the node's own limit. Both are in bytes.
+// MessageMax returns the largest payload that the queue takes, given the node's own limit. Both are in bytes.
 func (q *Queue) MessageMax(nodeMax int64) int64 {
 	if m := q.spec.Load().Limits.MessageBytes; m > 0 && m < uint64(nodeMax) {
 		return int64(m)
@@ -151,7 +142,7 @@ func (q *Queue) checkCapacity(length int64) *wire.Error {
 		return nil
 	}
 	c := q.Counts()
-	switch messages := c.Ready + c.Unsettled; {
+	switch messages := c.Present(); {
 	case limits.Messages > 0 && messages >= limits.Messages:
 		return &wire.Error{Code: wire.QueueFull, Detail: fmt.Sprintf("It holds %d messages of %d", messages, limits.Messages)}
 	case limits.Bytes > 0 && c.Bytes+uint64(length)+queue.MessageCost > limits.Bytes:

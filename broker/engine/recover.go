@@ -9,7 +9,7 @@ import (
 // Discard implements raftstore.Discarder.
 func (m *Machine) Discard(lacks func(segment.Commit) bool) (n uint64) {
 	m.q.Read(func(s *queue.State) { m.effects, n = discard(s, lacks) })
-	m.dispatch(0)
+	m.dispatch(0, false)
 	m.effects = nil
 	return n
 }

@@ -29,6 +29,9 @@ func (m *Machine) Restore(s raftstore.Source) error {
 	if err != nil {
 		return err
 	}
+	if wall, ticked := state.Wall(); ticked {
+		m.q.clock.applied(state.Time(), wall, true)
+	}
 	m.q.stateMu.Lock()
 	defer m.q.stateMu.Unlock()
 	m.q.state, m.q.terms = state, nil

@@ -109,12 +109,14 @@ func (q *Queue) StartDrain() {
 	q.drainBase.CompareAndSwap(0, k.Accepted+k.Rejected+1)
 }
 
-// Drained reports how far consumers have emptied the queue. An unanswered settle counts as a message that is left,
+// Drained reports how far consumers have emptied the queue. Delayed messages are left until they are delivered, and dead
+// ones until they are moved. An unanswered settle counts as a message that is left,
 // because its consumer must get the answer before the streams end.
 func (q *Queue) Drained() control.Drain {
-	unanswered := q.streams.pendingSettles() // read first: a settle is pending from before it is applied
+	// Read first: a settle is pending from before it is applied.
+	unanswered := q.streams.pendingSettles() + uint64(q.leaseSettles.Load())
 	k := q.Counts()
-	d := control.Drain{Unsettled: k.Unsettled, Left: k.Ready + k.Unsettled}
+	d := control.Drain{Unsettled: k.Unsettled, Left: k.Present()}
 	if base := q.drainBase.Load(); base > 0 {
 		d.Settled = k.Accepted + k.Rejected - (base - 1)
 	}

@@ -10,6 +10,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/internal/registry"
+	"weida/broker/queue"
 	"weida/fsync"
 	"weida/raftstore"
 )
@@ -54,15 +55,34 @@ func (rt *reconcilerRuntime) Ensure(k control.Queue) (bool, error) {
 		})
 	}
 	if configure, adopted := q.SetSpec(k.Spec, deleting); !adopted {
-		return false, rt.jobs.start(uid, func(ctx context.Context) error {
-			if _, err := q.Ask(ctx, configure); err != nil {
-				return err
-			}
-			return nil
-		})
+		if configure.Extended() && q.CheckDelivery("a policy") != nil {
+			return false, nil // the registry has the version, and this node is about to adopt it
+		}
+		return false, rt.jobs.start(uid, func(ctx context.Context) error { return rt.configure(ctx, q, &k, configure) })
 	}
 	markReady(q, &k)
 	return true, nil
+}
+
+// configure writes a command from SetSpec to a queue's log.
+//
+// A policy removes messages, so an outdated one must not replace the current one. A new leader's registry may be older
+// than that of the leader before, and catches up first.
+func (rt *reconcilerRuntime) configure(ctx context.Context, q *engine.Queue, k *control.Queue, c queue.Command) error {
+	if c.Kind == queue.SetPolicy && rt.peers != nil {
+		if !rt.peers.catchUp(ctx) {
+			return errors.New("the delivery policy is not changed until the control group confirms the spec")
+		}
+		var current control.Queue
+		rt.registry.Read(func(s *control.State) { current, _ = s.QueueOf(k.Metadata.UID) })
+		if current.Spec.Delivery != k.Spec.Delivery {
+			return nil // the reconciler decides again
+		}
+	}
+	if _, err := q.Ask(ctx, c); err != nil {
+		return err
+	}
+	return nil
 }
 
 // open opens a replica, or else lets the registry catch up so that the reconciler decides again.
@@ -163,7 +183,9 @@ func (rt *reconcilerRuntime) Group(k control.Queue) (control.Group, error) {
 	}
 	status := q.Group().Status()
 	g := engine.GroupOf(status)
-	g.Serves = g.Serves && q.Leadership().Local != nil
+	// A replica that has begun to lead since Ensure must not report the queue ready before its log has the policy. The
+	// change of role has woken the reconciler.
+	g.Serves = g.Serves && q.Leadership().Local != nil && q.Policy() == engine.PolicyOf(&k.Spec)
 	if !g.Serves && errors.Is(status.ReadOnly, raftstore.ErrDiskFull) {
 		return g, nil // the queue continues without this replica
 	}

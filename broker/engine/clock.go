@@ -1,0 +1,246 @@
+package engine
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// stampEvery is how often proposals get a Tick although no deadline depends on them. It bounds the error of a
+	// message's age and of a client's last activity.
+	stampEvery = time.Second
+	// leadMin is the least that the clock may run ahead of an unapplied Tick, in milliseconds. Without it, one client's
+	// tiny ack timeout would slow the clock at ordinary commit latencies.
+	leadMin = 50
+)
+
+// reading is the queue time at a moment of the monotonic clock. The zero value is no reading.
+type reading struct {
+	time uint64 // in milliseconds; at least 1
+	at   time.Time
+}
+
+// advanced returns the queue time at a later moment, rounded down.
+func (r reading) advanced(now time.Time) uint64 {
+	return r.time + uint64(max(now.Sub(r.at).Milliseconds(), 0))
+}
+
+// when returns the moment at which the queue time reaches t.
+func (r reading) when(t uint64) time.Time { return r.at.Add(duration(t - min(t, r.time))) }
+
+// duration converts milliseconds. It returns about 35 years for anything longer.
+func duration(ms uint64) time.Duration { return time.Duration(min(ms, 1<<40)) * time.Millisecond }
+
+// queueClock is one replica's clock of queue time. The leader writes its readings into Ticks. [Queue.Time] states what
+// the clock guarantees.
+type queueClock struct {
+	source Clock
+	wall   func() time.Time
+	epoch  time.Time // the origin of nextStamp
+
+	ticked    atomic.Bool  // the log has a Tick, so the cluster is at control.DeliveryVersion
+	always    atomic.Bool  // every proposal needs a Tick
+	nextStamp atomic.Int64 // nanoseconds from epoch until any proposal gets a Tick
+
+	mu sync.Mutex
+	// guarded by mu
+	now       reading       // the clock advances from here
+	live      reading       // the last Tick that was applied as it was made
+	fromWall  time.Duration // how much of now the wall clock has supplied
+	issued    uint64        // the time of the last Tick that this leader made
+	leading   bool
+	policy    timing
+	holds     int      // polls, and policies that are proposed and not yet applied
+	heldAck   uint64   // their shortest ack timeout since there were none, in milliseconds; 0 for none
+	unapplied []uint64 // this leader's Ticks whose entries may start an ack timeout, in rising order
+}
+
+// timing is what a delivery policy asks of the clock.
+type timing struct {
+	exact      bool   // the queue time matters to every command
+	ackTimeout uint64 // in milliseconds; 0 for none
+}
+
+// Time returns the queue time in milliseconds, as this replica knows it. It is 0 until the queue's first Tick.
+//
+// Delays, times to live and ack timeouts count in queue time. It is the leader's monotonic clock, which the log records
+// in Ticks. If the monotonic clocks of the nodes run at the same rate, these rules hold:
+//
+//  1. Queue time never runs faster than real time, so a delay or timeout never ends early. It counts from a moment
+//     after the leader received the request. A step of a wall clock, or skew between nodes, changes nothing.
+//  2. A new leader continues from the last Tick, and adds the monotonic time since it applied that Tick. The change
+//     thus loses the time that the Tick took to reach it.
+//  3. The one exception to rule 1 is a new leader that missed the last Tick: it read the Tick from its own disk, got it
+//     in a snapshot, or caught up on it after it had no leader. It also adds the wall time between the Tick and the
+//     moment at which it applied it, if that is positive. If it had applied an earlier Tick live, it adds at most what
+//     its monotonic clock allows since that one. Deadlines are then early or late by at most the difference between
+//     the errors of the two wall clocks. [Queue.TimeFromWall] reports such a leader.
+//  4. An ack timeout counts from the proposal of the command that made the delivery. While the log is slow to commit,
+//     queue time stops at half the ack timeout after that proposal, or at 50 ms if that is more. The rest of the timeout
+//     is therefore left when the delivery is made. Other deadlines are late by as long as queue time stopped.
+func (q *Queue) Time() uint64 {
+	c := &q.clock
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.readLocked(c.source.Now())
+}
+
+// TimeFromWall returns how much wall time this replica has added to the last Tick of an earlier leader, by rule 3 of
+// [Queue.Time]. On a leader it does not change during the term.
+func (q *Queue) TimeFromWall() time.Duration {
+	q.clock.mu.Lock()
+	defer q.clock.mu.Unlock()
+	return q.clock.fromWall
+}
+
+// readLocked returns the queue time. It stops the clock at the limit, so it must be called before the limit changes.
+func (c *queueClock) readLocked(now time.Time) uint64 {
+	if c.now.time == 0 {
+		return 0
+	}
+	t := c.now.advanced(now)
+	if limit, ok := c.limitLocked(); ok && t > limit {
+		c.now = reading{limit, now}
+		return limit
+	}
+	return t
+}
+
+// limitLocked returns the queue time that the clock may not pass until the oldest unapplied Tick is applied.
+func (c *queueClock) limitLocked() (limit uint64, ok bool) {
+	ack := c.ackTimeoutLocked()
+	if ack == 0 || len(c.unapplied) == 0 {
+		return 0, false
+	}
+	// A limit that a new poll has lowered must not take back a time that a Tick has.
+	return max(c.unapplied[0]+max(ack/2, leadMin), c.issued, c.now.time), true
+}
+
+// ackTimeoutLocked returns the shortest timeout that a delivery may get now, or 0 if it gets none.
+func (c *queueClock) ackTimeoutLocked() uint64 { return shorter(c.policy.ackTimeout, c.heldAck) }
+
+// shorter returns the shorter of two timeouts, of which 0 is the longest.
+func shorter(a, b uint64) uint64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
+
+// due reports whether a proposal that is made now gets a Tick, whatever its commands are.
+func (c *queueClock) due(now time.Time) bool {
+	return c.always.Load() || int64(now.Sub(c.epoch)) >= c.nextStamp.Load()
+}
+
+// stamp returns the queue time and the wall time for a new Tick. The caller passes the queue time to resolved when the
+// Tick is applied or lost. The wall time is rounded up, so that no later leader adds too much.
+func (c *queueClock) stamp() (t uint64, wall int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := c.source.Now()
+	if c.now.time == 0 {
+		c.now = reading{1, now}
+	}
+	t = c.readLocked(now)
+	if c.leading && c.ackTimeoutLocked() != 0 {
+		c.unapplied = append(c.unapplied, t)
+	}
+	c.issued = t
+	c.nextStamp.Store(int64(now.Sub(c.epoch) + stampEvery))
+	return t, c.wall().Add(time.Millisecond - 1).UnixMilli()
+}
+
+// resolved notes the end of a Tick from stamp. If the Tick is lost, the next proposal gets one.
+func (c *queueClock) resolved(t uint64, lost bool) {
+	if lost {
+		c.nextStamp.Store(0)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if i, ok := slices.BinarySearch(c.unapplied, t); ok {
+		c.readLocked(c.source.Now())
+		c.unapplied = slices.Delete(c.unapplied, i, i+1)
+	}
+}
+
+// applied notes a Tick that is not below the state's queue time. missed says that the Tick may be old.
+//
+// A follower continues from the last Tick alone. An earlier one could put it ahead, because the clock of a leader may
+// have lost time since.
+func (c *queueClock) applied(t uint64, wall int64, missed bool) {
+	c.ticked.Store(true)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := c.source.Now()
+	var age uint64
+	if missed && !c.leading {
+		age = uint64(max(c.wall().UnixMilli()-wall, 0))
+		if c.live.time != 0 {
+			age = min(age, max(c.live.advanced(now), t)-t)
+		}
+	} else {
+		c.live = reading{t, now}
+	}
+	if !c.leading {
+		c.now, c.fromWall = reading{t + age, now}, duration(age)
+	}
+}
+
+// setLeading starts or ends this replica's time as leader.
+func (c *queueClock) setLeading(leading bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.readLocked(c.source.Now())
+	c.leading, c.unapplied, c.issued = leading, nil, 0
+	c.nextStamp.Store(0)
+}
+
+// setPolicy adopts the needs of the delivery policy.
+func (c *queueClock) setPolicy(p timing) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.readLocked(c.source.Now())
+	c.policy = p
+	c.always.Store(p.exact || c.holds > 0)
+}
+
+// hold gives every proposal a Tick until release, because of something that the state does not show yet. ackTimeout is
+// what a delivery may get because of it, or 0.
+func (c *queueClock) hold(ackTimeout uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.readLocked(c.source.Now())
+	c.holds++
+	c.heldAck = shorter(c.heldAck, ackTimeout)
+	c.always.Store(true)
+}
+
+func (c *queueClock) release() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.readLocked(c.source.Now())
+	if c.holds--; c.holds == 0 {
+		c.heldAck = 0
+	}
+	c.always.Store(c.policy.exact || c.holds > 0)
+}
+
+// pin treats the applied Tick of time t as unapplied until resolved, because its deliveries are not passed on yet.
+func (c *queueClock) pin(t uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.leading {
+		i, _ := slices.BinarySearch(c.unapplied, t)
+		c.unapplied = slices.Insert(c.unapplied, i, t)
+	}
+}
+
+// until returns how long the clock needs to reach queue time t. stopped reports that it has reached its limit before.
+func (c *queueClock) until(t uint64, now time.Time) (wait time.Duration, stopped bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	current := c.readLocked(now)
+	if current >= t || current == 0 {
+		return 0, false
+	}
+	limit, ok := c.limitLocked()
+	return c.now.when(t).Sub(now), ok && current >= limit
+}

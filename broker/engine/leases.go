@@ -1,0 +1,104 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"weida/broker/queue"
+	"weida/broker/wire"
+)
+
+// Settlement settles or extends one leased delivery.
+type Settlement struct {
+	Offset, Attempt, Term uint64
+	Verb                  queue.Verb    // may be 0 if Extend is set
+	Delay                 time.Duration // of queue.Release: replaces the backoff, unless it is 0
+	Extend                time.Duration // the time until the new deadline; 0 with queue.Extend is the default of a lease
+}
+
+// command returns the log command of a settlement, or refuses it.
+func (s *Settlement) command(identity [32]byte) (queue.Command, *wire.Error) {
+	c := queue.Command{
+		Kind: queue.SettleLease, Identity: identity, Offset: s.Offset, Attempt: s.Attempt, Term: s.Term, Verb: s.Verb,
+	}
+	switch {
+	case s.Verb == queue.Extend || s.Verb == 0 && s.Extend > 0:
+		c.Verb, c.Delay = queue.Extend, millis(s.Extend)
+	case s.Verb == queue.Release && s.Extend == 0:
+		c.Delay = millis(s.Delay)
+	case s.Verb != queue.Accept && s.Verb != queue.Reject || s.Extend != 0:
+		return c, &wire.Error{Code: wire.Malformed, Detail: fmt.Sprintf(
+			"The settlement of offset %d must either accept, release, reject or extend", s.Offset)}
+	}
+	return c, checkDuration("delay or extension", c.Delay)
+}
+
+// ProposeSettlements settles or extends 1 to BatchMax leases of an identity. Unless it fails, done is called once, on
+// the shard, and must not block. It gets wire.OK or wire.StaleSettle for each settlement, once their entry is as durable
+// as the queue is. The errors are those of StartReceive.
+func (q *Queue) ProposeSettlements(identity [32]byte, list []Settlement, done func([]wire.Code, *wire.Error)) error {
+	if err := cmp.Or(q.CheckDelivery("leases"), checkCount("settlements", len(list), BatchMax)); err != nil {
+		return err
+	}
+	commands := make([]queue.Command, len(list))
+	for i := range list {
+		var err *wire.Error
+		if commands[i], err = list[i].command(identity); err != nil {
+			return err
+		}
+	}
+	codes := make([]wire.Code, len(list))
+	finish := func(codes []wire.Code, err *wire.Error) {
+		done(codes, err)
+		q.leaseSettles.Add(-1)
+	}
+	q.leaseSettles.Add(1)
+	err := q.proposer.proposeCommands(&proposal{
+		result: func(k int, e queue.Effect) {
+			if e.Kind != queue.Settled {
+				codes[k] = wire.StaleSettle
+			}
+		},
+		durable: func(queue.Effect) { finish(codes, nil) },
+		dropped: func(err error) { finish(nil, Refusal(err)) },
+		unknown: func(err error) { finish(nil, indeterminate(err)) },
+	}, commands...)
+	if err != nil {
+		q.leaseSettles.Add(-1)
+	}
+	return err
+}
+
+// SettleLeases is the blocking form of ProposeSettlements.
+func (q *Queue) SettleLeases(ctx context.Context, identity [32]byte, list []Settlement) ([]wire.Code, *wire.Error) {
+	type result struct {
+		codes []wire.Code
+		err   *wire.Error
+	}
+	results := make(chan result, 1)
+	done := func(codes []wire.Code, err *wire.Error) { results <- result{codes, err} }
+	if err := q.RetryWhileFull(ctx, func() error { return q.ProposeSettlements(identity, list, done) }); err != nil {
+		return nil, Refusal(err)
+	}
+	select {
+	case r := <-results:
+		return r.codes, r.err
+	case <-ctx.Done():
+		return nil, &wire.Error{Code: wire.Stopping}
+	}
+}
+
+// ReturnLeases releases leased deliveries that did not reach their client, and does not wait. As with the loss of a
+// consumer, the attempt counts and no backoff applies. If this node no longer leads, they return at their deadline.
+func (q *Queue) ReturnLeases(identity [32]byte, deliveries []queue.Effect) {
+	commands := make([]queue.Command, len(deliveries))
+	for i, e := range deliveries {
+		commands[i] = queue.Command{
+			Kind: queue.SettleLease, Identity: identity, Offset: e.Offset, Attempt: e.Attempt, Term: e.Ref.Term,
+			Verb: queue.Release, Delay: 1, // 0 would be the backoff
+		}
+	}
+	q.proposer.proposeCleanup(commands...)
+}

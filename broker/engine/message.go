@@ -1,0 +1,171 @@
+package engine
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/raftstore"
+	"weida/segment"
+)
+
+// A message is stored as one body: its encoded headers, then its payload. The publish command has the length of the
+// headers, so they are replicated with the body and are in no entry.
+
+// checkOptions refuses invalid headers, an invalid delay or time to live, and any of them below their cluster version.
+func (q *Queue) checkOptions(f *wire.Publish) *wire.Error {
+	if len(f.Headers) == 0 && f.Delay|f.TTL == 0 {
+		return nil
+	}
+	if err := q.CheckDelivery("headers, a delay or a time to live"); err != nil {
+		return err
+	}
+	if err := checkDuration("delay", f.Delay); err != nil {
+		return err
+	}
+	if err := checkDuration("time to live", f.TTL); err != nil {
+		return err
+	}
+	if len(f.Headers) == 0 {
+		return nil
+	}
+	return wire.CheckHeaders(f.Headers)
+}
+
+// StoredLength returns the length of the body in which an admitted message is stored: its headers and its payload.
+func StoredLength(f *wire.Publish) int64 {
+	return int64(len(f.Headers)) + max(int64(f.Length), int64(len(f.Body)))
+}
+
+// Item returns the item that publishes f from memory. stored is f.Headers followed by the payload, and has at most
+// segment.MediumMax bytes. Headers can make a medium body of a payload that came inline.
+func (p *Producer) Item(f *wire.Publish, stored []byte) raftstore.Item {
+	return raftstore.Item{Command: p.Command(f), HasBody: true, Inline: stored, Medium: len(stored) > segment.InlineMax}
+}
+
+// MessageFile stores a message with a large payload in a file of its own. Its user ends with Finish or Abort.
+type MessageFile struct {
+	body    raftstore.BodyWriter
+	command queue.Command
+	stored  *segment.Hasher // of headers and payload; nil without headers
+}
+
+// NewFile starts the file of an admitted message, and writes its headers. The errors are those of NewBody.
+func (p *Producer) NewFile(f *wire.Publish) (*MessageFile, error) {
+	body, err := p.NewBody(StoredLength(f))
+	if err != nil {
+		return nil, err
+	}
+	file := &MessageFile{body: body}
+	p.describe(&file.command, f)
+	if len(f.Headers) > 0 {
+		file.stored = new(segment.Hasher)
+		if _, err := file.Write(f.Headers); err != nil {
+			file.Abort()
+			return nil, err
+		}
+	}
+	return file, nil
+}
+
+// Write appends a piece of the payload.
+func (f *MessageFile) Write(b []byte) (int, error) {
+	if f.stored != nil {
+		f.stored.Write(b)
+	}
+	return f.body.Write(b)
+}
+
+// Finish completes the file and returns the item that publishes the message. The caller has verified that payload is
+// the digest of what it wrote. After an error the file is gone.
+func (f *MessageFile) Finish(payload segment.Digest) (raftstore.Item, error) {
+	stored := payload
+	if f.stored != nil {
+		stored, f.command.PayloadDigest = f.stored.Sum(), payload
+	}
+	if err := f.body.Finish(stored); err != nil {
+		f.Abort()
+		return raftstore.Item{}, err
+	}
+	return raftstore.Item{Command: f.command.Append(nil), HasBody: true, Large: f.body}, nil
+}
+
+// Abort removes the file. It does nothing once the item is proposed.
+func (f *MessageFile) Abort() { f.body.Abort() }
+
+// MessageOf returns the message of an Assigned effect.
+func MessageOf(e queue.Effect) queue.Message {
+	return queue.Message{
+		Offset: e.Offset, Attempt: e.Attempt, Open: true, Ref: e.Ref, Large: e.Large, Length: e.Length,
+		HeaderBytes: e.HeaderBytes, Producer: e.Producer, Seq: e.Seq,
+	}
+}
+
+// PayloadDigest returns the digest of the payload of a message whose Large is not nil.
+func PayloadDigest(m queue.Message) segment.Digest {
+	if m.HeaderBytes == 0 {
+		return m.Large.Digest
+	}
+	return m.Large.PayloadDigest
+}
+
+// OpenMessage returns the encoded headers of a message and a reader of its payload, which the caller closes. The
+// headers stay valid after that. Unless the message is large, the reader may have a method Bytes that returns the whole
+// payload; with headers it always has. The errors are those of raftstore.Group.OpenBody.
+func (q *Queue) OpenMessage(m queue.Message) (headers []byte, payload raftstore.BodyReader, err error) {
+	body, err := q.OpenBody(m.Ref, m.Large)
+	if err != nil || m.HeaderBytes == 0 {
+		return nil, body, err
+	}
+	if headers, payload, err = splitBody(body, int64(m.HeaderBytes), m.Large != nil); err != nil {
+		return nil, nil, errors.Join(fmt.Errorf("headers of message %d: %w", m.Offset, err), body.Close())
+	}
+	return headers, payload, nil
+}
+
+// splitBody reads the first n bytes of a body, and returns a reader of the rest that closes the body.
+func splitBody(body raftstore.BodyReader, n int64, large bool) ([]byte, raftstore.BodyReader, error) {
+	if n > body.Length() {
+		return nil, nil, fmt.Errorf("they have %d bytes, and the stored body has %d", n, body.Length())
+	}
+	if large {
+		headers := make([]byte, n)
+		_, err := io.ReadFull(body, headers)
+		return headers, &filePayload{BodyReader: body, length: body.Length() - n}, err
+	}
+	var whole []byte
+	if b, ok := body.(interface{ Bytes() []byte }); ok {
+		whole = b.Bytes()
+	} else {
+		whole = make([]byte, body.Length())
+		if _, err := io.ReadFull(body, whole); err != nil {
+			return nil, nil, err
+		}
+	}
+	payload := &memoryPayload{Closer: body, bytes: whole[n:]}
+	payload.Reset(payload.bytes)
+	return bytes.Clone(whole[:n]), payload, nil
+}
+
+// filePayload reads a large body whose headers have been read.
+type filePayload struct {
+	raftstore.BodyReader
+	length int64
+}
+
+func (p *filePayload) Length() int64 { return p.length }
+
+// memoryPayload reads what follows the headers of an inline or medium body.
+type memoryPayload struct {
+	bytes.Reader
+	io.Closer
+	bytes []byte
+}
+
+func (p *memoryPayload) Length() int64 { return int64(len(p.bytes)) }
+
+// Bytes returns the whole payload. The caller must not change it.
+func (p *memoryPayload) Bytes() []byte { return p.bytes }

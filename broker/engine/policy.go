@@ -1,0 +1,46 @@
+package engine
+
+import (
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/queue"
+)
+
+// PolicyOf returns the policy that the log of a queue with a spec must have. Each duration is a millisecond longer than
+// in the spec, so that it cannot end early.
+func PolicyOf(spec *control.QueueSpec) queue.Policy {
+	d := &spec.Delivery
+	ms := func(d control.Duration) uint64 { return notEarly(millis(time.Duration(d))) }
+	return queue.Policy{
+		MaxAttempts: d.MaxAttempts, BackoffInitial: ms(d.Backoff.Initial), BackoffMax: ms(d.Backoff.Max),
+		AckTimeout: ms(d.AckTimeout), TTL: ms(d.TTL), DeadLetter: d.DeadLetterQueue != "",
+		SingleActiveConsumer: d.SingleActiveConsumer,
+	}
+}
+
+// Policy returns the delivery policy that the log has.
+func (q *Queue) Policy() (p queue.Policy) {
+	q.Read(func(s *queue.State) { p = s.Policy() })
+	return p
+}
+
+// SetSpec adopts a new spec. Limits, admission and the delivery policy are replicated state: while the leader's log has
+// other values, SetSpec adopts nothing and returns the command that the caller must propose first. The caller then
+// calls it again, because a spec may need two commands.
+func (q *Queue) SetSpec(spec control.QueueSpec, closing bool) (configure queue.Command, adopted bool) {
+	want := queue.Limits{MaxMessages: spec.Limits.Messages, MaxBytes: spec.Limits.Bytes, Closed: closing}
+	var have queue.Limits
+	q.Read(func(s *queue.State) { have = s.Limits() })
+	switch policy := PolicyOf(&spec); {
+	case q.Leadership().Local == nil:
+	case have != want:
+		return queue.Command{
+			Kind: queue.Configure, MaxMessages: want.MaxMessages, MaxBytes: want.MaxBytes, Closed: closing,
+		}, false
+	case policy != q.Policy():
+		return queue.Command{Kind: queue.SetPolicy, Policy: &policy}, false
+	}
+	q.spec.Store(&spec)
+	return queue.Command{}, true
+}

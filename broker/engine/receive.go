@@ -1,0 +1,266 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"weida/broker/queue"
+	"weida/broker/wire"
+)
+
+// pollEndWait is how long a poll that is over waits for the log to end its subscription. After that it is answered with
+// what it has, and later deliveries are returned to the queue.
+const pollEndWait = 5 * time.Second
+
+// Poll asks for leased deliveries. A lease stays unsettled until its deadline, whatever happens to the poll, its stream
+// or the leader.
+type Poll struct {
+	Identity   [32]byte      // of the client, who alone may settle the leases
+	Max        int           // the most deliveries; 1 to wire.ReceiveMax
+	AckTimeout time.Duration // of the leases; 0 is the policy's, or else queue.LeaseTimeout
+}
+
+// Receiver is one poll. It takes part in the round-robin of the consumers until it has a delivery or is canceled. Its
+// result waits until the log has ended its subscription, so it has every message that was assigned to it.
+type Receiver struct {
+	q       *Queue
+	term    *LeaderTerm
+	poll    Poll
+	session uint64
+	done    chan struct{} // closed under mu
+
+	mu sync.Mutex
+	// guarded by mu
+	got       []queue.Effect
+	err       *wire.Error
+	pinned    uint64      // the queue time of the first delivery, until the result is known
+	ending    bool        // the subscription has ended, or the command for that is proposed
+	stopTimer func() bool // of pollEndWait; nil if there is none
+}
+
+// StartReceive begins a poll without waiting. The caller ends it with Cancel or Abandon, unless Done is closed first.
+// The errors are those of raftstore.Group.Propose, or a *wire.Error; Refusal converts both.
+func (q *Queue) StartReceive(t *LeaderTerm, poll Poll) (*Receiver, error) {
+	lease := queue.Command{
+		Kind: queue.Lease, Identity: poll.Identity, Limit: uint64(poll.Max), Delay: millis(poll.AckTimeout),
+	}
+	if err := cmp.Or(q.CheckDelivery("leases"), checkCount("messages", poll.Max, wire.ReceiveMax),
+		checkDuration("ack timeout", lease.Delay)); err != nil {
+		return nil, err
+	}
+	policy := q.Policy().AckTimeout
+	if lease.Delay == 0 && policy == 0 {
+		lease.Delay = queue.LeaseTimeout
+	}
+	r := &Receiver{q: q, term: t, poll: poll, session: t.NewSession(), done: make(chan struct{})}
+	lease.Session, lease.Subscription = r.session, ephemeralID(r.session)
+	q.clock.hold(cmp.Or(lease.Delay, policy))
+	q.streams.addConsumer(r.session, pollStream{r})
+	if !t.polls.add(r) {
+		q.streams.removeConsumer(r.session)
+		q.clock.release()
+		return nil, t.ended(q)
+	}
+	if err := q.proposer.proposeCommands(&proposal{
+		dropped: func(err error) { r.end(Refusal(err)) },
+		unknown: func(err error) { r.answer(indeterminate(err)); r.Cancel() },
+	}, lease); err != nil {
+		r.end(nil)
+		return nil, err
+	}
+	return r, nil
+}
+
+func checkCount(what string, n, limit int) *wire.Error {
+	if 1 <= n && n <= limit {
+		return nil
+	}
+	return &wire.Error{Code: wire.OutOfRange, Detail: fmt.Sprintf("%d %s; 1 to %d are allowed", n, what, limit)}
+}
+
+// Done is closed when the result is known.
+func (r *Receiver) Done() <-chan struct{} { return r.done }
+
+// Result returns the Assigned effects of a poll that is done, or why it has none. A canceled poll may have neither.
+func (r *Receiver) Result() ([]queue.Effect, *wire.Error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.got) > 0 {
+		return r.got, nil
+	}
+	return nil, r.err
+}
+
+// Cancel stops waiting for messages. Done is closed a little later, and the result may still have deliveries.
+func (r *Receiver) Cancel() {
+	r.mu.Lock()
+	first := !r.ending
+	r.ending = true
+	if first && !closed(r.done) {
+		r.stopTimer = r.q.o.Clock.AfterFunc(pollEndWait, func() { r.answer(nil) })
+	}
+	r.mu.Unlock()
+	if first {
+		r.q.proposer.proposeCleanup(queue.Command{Kind: queue.Unsubscribe, Subscription: ephemeralID(r.session)})
+	}
+}
+
+// Abandon ends a poll whose result nobody will read. Its deliveries return to the queue at once.
+func (r *Receiver) Abandon() {
+	r.answer(nil)
+	r.Cancel() // first, so that the poll is not assigned what it returns
+	r.mu.Lock()
+	got := r.got
+	r.got = nil
+	r.mu.Unlock()
+	r.q.ReturnLeases(r.poll.Identity, got)
+}
+
+// answer fixes the result, unless it is fixed.
+func (r *Receiver) answer(err *wire.Error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if closed(r.done) {
+		return
+	}
+	if r.stopTimer != nil {
+		r.stopTimer()
+	}
+	if r.pinned != 0 {
+		r.q.clock.resolved(r.pinned, false)
+	}
+	r.err = err
+	close(r.done)
+}
+
+// end is called when the poll has no subscription, or this node will hear no more of it.
+func (r *Receiver) end(err *wire.Error) {
+	r.mu.Lock()
+	r.ending = true
+	r.mu.Unlock()
+	if r.term.polls.remove(r) {
+		r.q.streams.removeConsumer(r.session)
+		r.q.clock.release()
+	}
+	r.answer(err)
+}
+
+// assigned takes a delivery. It is called on the shard.
+func (r *Receiver) assigned(e queue.Effect) {
+	r.mu.Lock()
+	late := closed(r.done)
+	if !late {
+		if r.got = append(r.got, e); len(r.got) == 1 {
+			r.pinned = r.q.state.Time()
+			r.q.clock.pin(r.pinned)
+		}
+	}
+	full := len(r.got) == r.poll.Max
+	r.mu.Unlock()
+	r.Cancel()
+	if late {
+		r.q.ReturnLeases(r.poll.Identity, []queue.Effect{e})
+	} else if full { // nothing more can be assigned
+		r.answer(nil)
+	}
+}
+
+// pollStream is the ConsumerStream of a Receiver. It proposes no settles, so it gets only events.
+type pollStream struct{ r *Receiver }
+
+func (s pollStream) Event(e queue.Effect) (backlog int) {
+	switch e.Kind {
+	case queue.Assigned:
+		s.r.assigned(e)
+	case queue.Ended:
+		s.r.end(nil)
+	case queue.SubscriptionsFull:
+		s.r.end(&wire.Error{Code: wire.TooManySubs, Detail: fmt.Sprintf(
+			"The limit is %d, and each waiting receive counts as one", queue.SubscriptionsMax)})
+	default:
+	}
+	return 0
+}
+
+func (pollStream) Settled(wire.Settled) {}
+func (pollStream) Dropped(error)        {}
+func (pollStream) Overdue(*wire.Error)  {}
+func (pollStream) PendingSettles() int  { return 0 }
+
+// pollSet holds the polls of one LeaderTerm that have not ended. The zero value is empty.
+type pollSet struct {
+	mu     sync.Mutex
+	closed bool                 // guarded by mu
+	polls  map[uint64]*Receiver // guarded by mu; by session
+}
+
+// add returns false after close.
+func (s *pollSet) add(r *Receiver) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return false
+	}
+	if s.polls == nil {
+		s.polls = make(map[uint64]*Receiver)
+	}
+	s.polls[r.session] = r
+	return true
+}
+
+// remove reports whether the set had r.
+func (s *pollSet) remove(r *Receiver) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, had := s.polls[r.session]
+	delete(s.polls, r.session)
+	return had
+}
+
+// close ends all polls. What they have received stays leased, and is their result.
+func (s *pollSet) close(why error) {
+	s.mu.Lock()
+	s.closed = true
+	polls := maps.Clone(s.polls)
+	s.mu.Unlock()
+	for _, session := range slices.Sorted(maps.Keys(polls)) {
+		polls[session].end(Refusal(why))
+	}
+}
+
+// Receive runs a poll. It returns the Assigned effects as soon as there are any, and none if wait passes or the queue
+// is Gone first. If ctx ends first, what was assigned returns to the queue. If the term ends first, the code is
+// wire.LedElsewhere or wire.LeaderChanged.
+func (q *Queue) Receive(ctx context.Context, t *LeaderTerm, poll Poll, wait time.Duration) (
+	[]queue.Effect, *wire.Error,
+) {
+	var r *Receiver
+	if err := q.RetryWhileFull(ctx, func() (err error) {
+		r, err = q.StartReceive(t, poll)
+		return err
+	}); err != nil {
+		return nil, Refusal(err)
+	}
+	if wait <= 0 {
+		r.Cancel()
+	} else {
+		defer q.o.Clock.AfterFunc(wait, r.Cancel)()
+	}
+	select {
+	case <-r.Done():
+		if ctx.Err() == nil {
+			return r.Result()
+		}
+	case <-ctx.Done():
+	case <-q.Gone():
+		r.Abandon()
+		return nil, nil
+	}
+	r.Abandon()
+	return nil, &wire.Error{Code: wire.Stopping}
+}

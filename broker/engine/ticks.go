@@ -1,0 +1,117 @@
+package engine
+
+import (
+	"encoding/binary"
+	"fmt"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/raftstore"
+)
+
+const (
+	// tickCommandMax is the longest encoding of a Tick.
+	tickCommandMax = 1 + 2*binary.MaxVarintLen64
+	// BatchBytesMax limits the size of a Batch, as raftstore.Batch.Size counts it. It leaves space for a Tick.
+	BatchBytesMax = raftstore.MaxBatchBytes - 2*tickCommandMax
+)
+
+// tickNeed says whether a proposal gets a Tick as its first item.
+type tickNeed uint8
+
+const (
+	tickIfDue  tickNeed = iota // if the queue has deadlines, or has had no Tick for stampEvery
+	tickAlways                 // a command counts from the queue time
+	tickNever                  // the commands must come before any deadline fires
+)
+
+// CheckDelivery refuses the use of a feature of control.DeliveryVersion in a cluster below that version.
+func (q *Queue) CheckDelivery(feature string) *wire.Error { return q.proposer.checkVersion(feature) }
+
+func (r *proposer) checkVersion(feature string) *wire.Error {
+	if r.mayTick() {
+		return nil
+	}
+	return &wire.Error{Code: wire.NeedsUpgrade, Detail: fmt.Sprintf(
+		"Cluster version %d is needed for %s; the cluster is at version %d", control.DeliveryVersion, feature, r.version())}
+}
+
+// mayTick reports whether the commands of control.DeliveryVersion may be written. A Tick in the log proves that, even
+// if this node has yet to learn of the version.
+func (r *proposer) mayTick() bool {
+	return r.time.ticked.Load() || r.version() >= control.DeliveryVersion
+}
+
+// stamped returns the items of a proposal, after a Tick if it needs one. The Tick is part of the proposal, so the
+// commands never reach the log without it.
+func (r *proposer) stamped(p *proposal, items []raftstore.Item) []raftstore.Item {
+	if p.need == tickNever || p.need == tickIfDue && !r.time.due(p.began) || !r.mayTick() {
+		return items
+	}
+	tick := queue.Command{Kind: queue.Tick}
+	tick.Time, tick.Wall = r.time.stamp()
+	p.tick = tick.Time
+	first := raftstore.Item{Command: tick.Append(make([]byte, 0, tickCommandMax))}
+	return append(append(make([]raftstore.Item, 0, 1+len(items)), first), items...)
+}
+
+// lost tells the clock that a proposal will not be applied, or not as this node's.
+func (r *proposer) lost(p *proposal) {
+	if p.tick != 0 {
+		r.time.resolved(p.tick, true)
+	}
+}
+
+// notEarly lengthens a duration in milliseconds, unless it is 0. A duration counts from a Tick, whose time is rounded
+// down, so it could otherwise end up to a millisecond early.
+func notEarly(ms uint64) uint64 {
+	if ms == 0 {
+		return 0
+	}
+	return max(ms, ms+1)
+}
+
+// millis rounds a duration up to milliseconds. A negative one is 0.
+func millis(d time.Duration) uint64 {
+	if d <= 0 {
+		return 0
+	}
+	return uint64((d-1)/time.Millisecond) + 1
+}
+
+// checkDuration refuses a duration in milliseconds above wire.DurationMax.
+func checkDuration(name string, ms uint64) *wire.Error {
+	if ms <= wire.DurationMax {
+		return nil
+	}
+	return &wire.Error{
+		Code: wire.OutOfRange, Detail: fmt.Sprintf("The %s is %d ms; the limit is %d ms", name, ms, uint64(wire.DurationMax)),
+	}
+}
+
+// timeWatch is the part of the state that the clock and the deadline timer follow.
+type timeWatch struct {
+	timing timing
+	next   deadline
+}
+
+// watchTime passes changes of the state to the leader's clock and deadline timer.
+func (m *Machine) watchTime() {
+	q := m.q
+	if !m.leading || !q.clock.ticked.Load() {
+		return
+	}
+	now := timeWatch{timing: timing{exact: q.state.Timed(), ackTimeout: q.state.Policy().AckTimeout}}
+	if at, ok := q.state.NextDeadline(); ok {
+		now.next = deadline{set: true, at: at, passed: at <= q.state.Time()}
+	}
+	if now.timing != m.watched.timing {
+		q.clock.setPolicy(now.timing)
+	}
+	if now.next != m.watched.next {
+		q.timer.set(now.next)
+	}
+	m.watched = now
+}
