@@ -11,6 +11,7 @@ const (
 	lengthColumn
 	slotColumn
 	seqColumn
+	headersColumn
 	columns
 )
 
@@ -36,6 +37,7 @@ func (c *cells) row() int {
 func (r *run) differences(i uint64, m *message) (d [columns]uint64) {
 	d[refColumn] = m.ref.Seq - i - r.base.ref.Seq
 	d[lengthColumn] = m.length - r.base.length
+	d[headersColumn] = uint64(m.headers - r.base.headers)
 	d[slotColumn] = m.slot - r.base.slot
 	if m.slot != 0 {
 		d[seqColumn] = m.seq - i - r.base.seq
@@ -59,6 +61,7 @@ func (r *run) at(i uint64) message {
 			}
 			m.ref.Seq += d[refColumn]
 			m.length += d[lengthColumn]
+			m.headers += uint32(d[headersColumn])
 			m.slot += d[slotColumn]
 			m.seq += d[seqColumn]
 		}
@@ -146,7 +149,7 @@ func (r *run) pack(gen uint64, rows []message, live uint64) {
 	for k, left := 0, live; left != 0; k, left = k+1, left&(left-1) {
 		i := int64(bits.TrailingZeros64(left))
 		m := &rows[k]
-		v := [columns]int64{int64(m.ref.Seq) - i, int64(m.length), int64(m.slot), int64(m.seq) - i}
+		v := [columns]int64{int64(m.ref.Seq) - i, int64(m.length), int64(m.slot), int64(m.seq) - i, int64(m.headers)}
 		for j := range v {
 			if j == seqColumn {
 				if m.slot == 0 {
@@ -163,6 +166,7 @@ func (r *run) pack(gen uint64, rows []message, live uint64) {
 	}
 	r.base.ref.Seq, r.base.length = uint64(low[refColumn]), uint64(low[lengthColumn])
 	r.base.slot, r.base.seq = uint64(low[slotColumn]), uint64(low[seqColumn])
+	r.base.headers = uint32(low[headersColumn])
 	c := &cells{gen: gen, kept: live, live: live}
 	var all [columns]uint64
 	for k, left := 0, live; left != 0; k, left = k+1, left&(left-1) {

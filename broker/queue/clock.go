@@ -21,6 +21,9 @@ func (c *clock) after(d uint64) uint64 { return c.now + min(d, durationMax) }
 // known returns a recorded time, or that of the first Tick for a time from before it.
 func (c *clock) known(t uint64) uint64 { return max(t, c.first) }
 
+// since returns how long ago a recorded time was.
+func (c *clock) since(t uint64) uint64 { return c.now - c.known(t) }
+
 // Time returns the queue time in milliseconds. It is 0 before the first Tick.
 func (s *State) Time() uint64 { return s.clock.now }
 

@@ -32,11 +32,12 @@ const (
 	SetPolicy        // replaces the delivery policy with Policy
 	Lease            // Attach for one poll: Subscription, Session, Identity, Limit, and the ack timeout as Delay
 	SettleLease      // Settle of a leased delivery, with Identity in place of Subscription
-	BeginMove        // starts the move that Move describes, unless one is under way
-	EndMove          // removes the messages of the move whose first sequence is Seq
+	BeginMove        // starts the move that Move describes, unless one is under way; its sequences are at least Seq
+	EndMove          // removes the first Count messages, or with 0 all, of the move whose first sequence is Seq
 	AbortMove        // takes back the messages of the move whose first sequence is Seq
 	EndSubscriptions // an admin ends Subscription, or with "" those that have been idle for Idle
 	EndProducers     // an admin ends Producer, or with "" those that have been idle for Idle
+	Suspend          // stops assigning to the sessions below Session until they attach again, and ends their polls
 )
 
 // Verb is how a delivery is settled.
@@ -108,6 +109,7 @@ type Command struct {
 	Time uint64 // of Tick: the new queue time; an earlier one leaves the time as it is
 	Wall int64  // of Tick: the leader's wall clock at Time, since 1970
 
+	Count  uint64       // of EndMove
 	Policy *Policy      // of SetPolicy; nil is the zero policy
 	Move   *MoveRequest // of BeginMove
 }

@@ -67,13 +67,17 @@ func (c *Command) appendExtended(dst []byte) []byte {
 		dst = appendNumbers(append(dst, c.Identity[:]...), c.Session, c.Offset, c.Attempt, c.Term, c.Delay)
 		return append(dst, byte(c.Verb))
 	case BeginMove:
-		dst = appendNumbers(dst, c.Session, c.Move.Target, uint64(len(c.Move.Offsets)))
+		dst = appendNumbers(dst, c.Session, c.Seq, c.Move.Target, uint64(len(c.Move.Offsets)))
 		last := uint64(0)
 		for _, offset := range c.Move.Offsets {
 			dst, last = appendInt(dst, offset-last), offset
 		}
 		return dst
-	case EndMove, AbortMove:
+	case Suspend:
+		return appendNumbers(dst, c.Session)
+	case EndMove:
+		return appendNumbers(dst, c.Session, c.Seq, c.Count)
+	case AbortMove:
 		return appendNumbers(dst, c.Session, c.Seq)
 	case EndSubscriptions:
 		return appendNumbers(appendText(dst, c.Subscription), c.Session, c.Idle)
@@ -102,13 +106,17 @@ func (c *Command) decodeExtended(d *decoder) bool {
 			d.fail("an undefined verb")
 		}
 	case BeginMove:
-		c.Session, c.Move = d.uint(), &MoveRequest{Target: d.uint()}
+		c.Session, c.Seq, c.Move = d.uint(), d.uint(), &MoveRequest{Target: d.uint()}
 		last := uint64(0)
 		for n := d.uint(); n > 0 && d.err == nil; n-- {
 			last += d.int()
 			c.Move.Offsets = append(c.Move.Offsets, last)
 		}
-	case EndMove, AbortMove:
+	case Suspend:
+		c.Session = d.uint()
+	case EndMove:
+		c.Session, c.Seq, c.Count = d.uint(), d.uint(), d.uint()
+	case AbortMove:
 		c.Session, c.Seq = d.uint(), d.uint()
 	case EndSubscriptions:
 		c.Subscription, c.Session, c.Idle = d.text(), d.uint(), d.uint()

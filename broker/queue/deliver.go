@@ -5,11 +5,8 @@ import "slices"
 const (
 	// UnsettledMax bounds the open deliveries of one subscription, whatever its credit.
 	UnsettledMax = 1 << 16
-	// SubscriptionsMax bounds the subscriptions of a queue, attached or not.
+	// SubscriptionsMax bounds the subscriptions of a queue, attached or not. As many identities may hold leases.
 	SubscriptionsMax = 1024
-	// AssignMax limits the assignments of one command, so that a large credit does not delay other queues. Later commands
-	// assign the rest; CanAssign reports that one is needed.
-	AssignMax = 256
 )
 
 // subscription is a consumer's position in the queue: its credit and its open deliveries.
@@ -19,19 +16,24 @@ type subscription struct {
 	limit     uint64       // total deliveries allowed
 	delivered uint64       // deliveries made, redeliveries included
 	open      tree[uint64] // deliveries without a settle: attempt by offset
-}
 
-// hasCredit reports whether the subscription may be assigned a message.
-func (s *subscription) hasCredit() bool {
-	return s.session != 0 && s.delivered < s.limit && s.open.len < UnsettledMax
+	stalled   bool     // a delivery timed out, and the session has settled nothing since
+	suspended bool     // the session belongs to an earlier leader
+	poll      bool     // its deliveries are leased; see lease.go
+	leases    bool     // it is the lease subscription of its identity
+	timeout   uint64   // of a poll: its ack timeout, or 0
+	rank      uint64   // while it is attached: a lower one has been attached longer
+	active    uint64   // the queue time of its last activity
+	identity  [32]byte // of the client that attached last
 }
 
 func (s *State) sub(id string) *subscription { return s.byID[id] }
 
-// attach creates or resumes a subscription. Its previous holder loses it, and its unsettled messages are requeued.
-func (s *State) attach(c Command, out []Effect) []Effect {
+// attach creates or resumes a subscription. Its previous holder loses it, and its open deliveries fail.
+func (s *State) attach(c *Command, out []Effect) []Effect {
 	sub := s.sub(c.Subscription)
-	if sub == nil && len(s.subs) >= SubscriptionsMax {
+	if sub == nil && len(s.subs) >= SubscriptionsMax ||
+		c.Kind == Lease && len(s.leases) >= SubscriptionsMax && s.leasesOf(&c.Identity) == nil {
 		return append(out, Effect{Kind: SubscriptionsFull, Session: c.Session})
 	}
 	if sub == nil {
@@ -41,10 +43,15 @@ func (s *State) attach(c Command, out []Effect) []Effect {
 	if sub.session != 0 && sub.session != c.Session {
 		out = append(out, Effect{Kind: Superseded, Session: sub.session})
 	}
-	s.detach(sub)
-	sub.session = c.Session
+	if sub.session == 0 { // a consumer that returns after a change of leader keeps its place
+		sub.rank = s.nextRank()
+	}
 	sub.limit = max(sub.limit, c.Limit)
-	return append(out, Effect{Kind: Attached, Session: c.Session, Delivered: sub.delivered, Limit: sub.limit})
+	out = append(out, Effect{Kind: Attached, Session: c.Session, Delivered: sub.delivered, Limit: sub.limit})
+	out = s.detach(sub, out)
+	sub.session, sub.identity, sub.active = c.Session, c.Identity, s.clock.now
+	s.setPoll(sub, c.Kind == Lease, c.Delay)
+	return out
 }
 
 func (s *State) subscribe(sub *subscription) {
@@ -55,132 +62,127 @@ func (s *State) subscribe(sub *subscription) {
 	s.byID[sub.id] = sub
 }
 
-// detach requeues a subscription's open deliveries and leaves it without a session. It merges the smaller tree into the
-// larger.
-func (s *State) detach(sub *subscription) {
-	sub.session = 0
+// detach leaves a subscription without a session. Its open deliveries fail, without a backoff.
+func (s *State) detach(sub *subscription, out []Effect) []Effect {
+	sub.session, sub.stalled, sub.suspended = 0, false, false
 	s.counts.Unsettled -= uint64(sub.open.len)
-	if s.returned.len < sub.open.len {
+	// If all of them simply return, the smaller tree is merged into the larger.
+	simple := s.policy.MaxAttempts|s.policy.TTL == 0 && s.deadlines.len+s.expiries.paused.len == 0
+	if simple && s.returned.len < sub.open.len {
 		s.returned, sub.open = sub.open, s.returned
 	}
 	sub.open.from(0, func(offset uint64, attempt *uint64) bool {
-		s.returned.put(offset, *attempt)
+		if simple {
+			s.returned.put(offset, *attempt)
+		} else {
+			s.deadlines.take(offset)
+			out = s.fail(offset, *attempt, 0, out)
+		}
 		return true
 	})
 	sub.open.clear()
+	return out
 }
 
-func (s *State) unsubscribe(id string, out []Effect) []Effect {
-	sub := s.sub(id)
+// suspend stops assigning to the sessions below one, and ends their polls. Their open deliveries stay.
+func (s *State) suspend(below uint64, out []Effect) []Effect {
+	for _, sub := range slices.Clone(s.subs) {
+		switch {
+		case sub.session >= below:
+		case sub.poll:
+			out = s.unsubscribe(sub, out)
+		case sub.session != 0:
+			sub.suspended = true
+		}
+	}
+	return out
+}
+
+// unsubscribe deletes a subscription, which may be nil.
+func (s *State) unsubscribe(sub *subscription, out []Effect) []Effect {
 	if sub == nil {
 		return out
 	}
 	if sub.session != 0 {
 		out = append(out, Effect{Kind: Ended, Session: sub.session})
 	}
-	s.detach(sub)
-	delete(s.byID, id)
+	out = s.detach(sub, out)
+	if sub.leases {
+		s.closeLeases(sub)
+		return out
+	}
+	s.setPoll(sub, false, 0)
+	delete(s.byID, sub.id)
 	s.subs = slices.DeleteFunc(s.subs, func(x *subscription) bool { return x == sub })
 	s.turn = 0
 	return out
 }
 
-// settle takes effect only if it names the open delivery exactly, so a stale settle cannot hit another message.
-func (s *State) settle(c Command, out []Effect) []Effect {
-	e := Effect{Kind: Stale, Session: c.Session, Offset: c.Offset, Attempt: c.Attempt}
-	sub := s.sub(c.Subscription)
-	if sub == nil {
-		return append(out, e)
+// openDelivery records that a message is assigned to a subscription.
+func (s *State) openDelivery(to *subscription, offset, attempt uint64) {
+	to.delivered++
+	holder := to
+	if to.poll {
+		holder = s.openLeases(&to.identity)
 	}
+	if to.open.len == 0 && !to.stalled { // a consumer that has waited for a message was not idle
+		to.active, holder.active = s.clock.now, s.clock.now
+	}
+	holder.open.put(offset, attempt)
+	s.counts.Unsettled++
+	if to.poll || s.policy.AckTimeout != 0 {
+		s.startDeadline(holder, offset, to.timeout)
+	}
+}
+
+// closeDelivery ends an open delivery. The caller gives the message a new place.
+func (s *State) closeDelivery(sub *subscription, offset uint64) {
+	sub.open.del(offset)
+	s.counts.Unsettled--
+	if s.deadlines.len > 0 {
+		s.deadlines.take(offset)
+	}
+	if sub.leases && sub.open.len == 0 {
+		s.closeLeases(sub)
+	}
+}
+
+// settle takes effect only if it names the open delivery exactly, so a stale settle cannot hit another message. The
+// subscription may be nil.
+func (s *State) settle(sub *subscription, c *Command, out []Effect) []Effect {
+	out = append(out, Effect{Kind: Stale, Session: c.Session, Offset: c.Offset, Attempt: c.Attempt})
+	if sub == nil {
+		return out
+	}
+	sub.stalled, sub.active = false, s.clock.now
 	attempt, open := sub.open.get(c.Offset)
 	if !open || attempt != c.Attempt {
-		return append(out, e)
+		return out
 	}
 	m, present := s.present.get(c.Offset)
 	if !present {
 		panic("bug: queue: an open delivery of a message that is not present")
 	}
 	if m.ref.Term != c.Term {
-		return append(out, e)
+		return out
 	}
-	e.Kind = Settled
-	out = append(out, e)
-	sub.open.del(c.Offset)
-	s.counts.Unsettled--
+	out[len(out)-1].Kind = Settled
+	if c.Verb == Extend {
+		s.startDeadline(sub, c.Offset, c.Delay)
+		return out
+	}
+	s.closeDelivery(sub, c.Offset)
 	switch c.Verb {
 	case Release:
 		s.counts.Released++
-		s.returned.put(c.Offset, attempt)
-		return out
-	case Accept:
-		s.counts.Accepted++
+		if c.Delay != 0 {
+			return s.fail(c.Offset, attempt, c.Delay, out)
+		}
+		return s.fail(c.Offset, attempt, s.policy.backoff(attempt), out)
 	case Reject:
-		s.counts.Rejected++
+		return s.kill(c.Offset, attempt, DeadRejected, out)
+	default:
+		s.counts.Accepted++
+		return append(out, freed(s.remove(c.Offset)))
 	}
-	s.present.remove(c.Offset)
-	s.leave(m.slot, 1)
-	return append(out, freed(m.ref))
-}
-
-// assign assigns up to AssignMax messages, lowest offset first, round-robin among the subscriptions with credit.
-func (s *State) assign(out []Effect) []Effect {
-	for n := 0; n < AssignMax && !s.idle && s.present.count > s.counts.Unsettled; n++ {
-		i, ok := s.taker()
-		if !ok {
-			s.idle = true
-			return out
-		}
-		offset, attempt, m := s.take()
-		sub := s.subs[i]
-		s.turn = (i + 1) % len(s.subs)
-		sub.delivered++
-		sub.open.put(offset, attempt)
-		s.counts.Unsettled++
-		out = append(out, Effect{
-			Kind: Assigned, Session: sub.session, Offset: offset, Attempt: attempt, Term: m.ref.Term,
-			Ref: m.ref, Large: m.large, Length: m.length, Producer: s.named(m.slot), Seq: m.seq,
-		})
-	}
-	return out
-}
-
-// CanAssign reports whether a message is ready and a subscription has credit for it. Propose Continue then, to assign
-// it.
-func (s *State) CanAssign() bool {
-	if s.idle || s.present.count == s.counts.Unsettled {
-		return false
-	}
-	_, takes := s.taker()
-	return takes
-}
-
-// Continue returns a command that only triggers assignment: a Grant to no subscription.
-func Continue() Command { return Command{Kind: Grant} }
-
-// Continues reports whether c is a Continue command.
-func (c *Command) Continues() bool { return c.Kind == Grant && c.Subscription == "" && c.Session == 0 }
-
-func (s *State) taker() (int, bool) {
-	for k := range s.subs {
-		if i := (s.turn + k) % len(s.subs); s.subs[i].hasCredit() {
-			return i, true
-		}
-	}
-	return 0, false
-}
-
-// take removes and returns the ready message with the lowest offset, which must exist. Returned messages come first,
-// because they are below the cursor.
-func (s *State) take() (offset, attempt uint64, m message) {
-	offset, attempt, ok := s.returned.first()
-	if ok {
-		s.returned.del(offset)
-		m, ok = s.present.get(offset)
-	} else if offset, m, ok = s.present.next(s.cursor); ok {
-		s.cursor = offset + 1
-	}
-	if !ok {
-		panic("bug: queue: a ready message that is not present")
-	}
-	return offset, attempt + 1, m
 }

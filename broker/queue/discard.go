@@ -1,5 +1,7 @@
 package queue
 
+import "slices"
+
 // Discard removes the messages for which lacks returns true, and appends a Freed effect for each. They count as purged.
 //
 // No command does this. It is for a queue that is recovered from one replica, before the snapshot from which all its
@@ -16,20 +18,24 @@ func (s *State) Discard(lacks func(Ref, *Large) bool, out []Effect) []Effect {
 	})
 	at := len(out)
 	for _, offset := range offsets {
-		if _, ok := s.returned.get(offset); ok {
-			s.returned.del(offset)
-		}
-		for _, sub := range s.subs {
-			if _, ok := sub.open.get(offset); ok {
-				sub.open.del(offset)
-				s.counts.Unsettled--
-			}
-		}
-		m := s.present.remove(offset)
-		s.leave(m.slot, 1)
+		s.displace(offset)
 		s.counts.Purged++
-		out = free(out, at, m.ref, 1)
+		out = free(out, at, s.remove(offset), 1)
 	}
 	s.idle = false
 	return out
+}
+
+// displace takes a message from its place, whatever that is, before it is removed.
+func (s *State) displace(offset uint64) {
+	if offset >= s.cursor {
+		return
+	}
+	if sub, _ := s.holder(offset); sub != nil {
+		s.closeDelivery(sub, offset)
+	} else if i, moving := s.move.find(offset); moving {
+		s.move.keep(slices.Concat(s.move.messages[:i], s.move.messages[i+1:]))
+	} else if _, dead := s.dead.take(offset); !dead {
+		s.withdraw(offset)
+	}
 }

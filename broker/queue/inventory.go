@@ -18,18 +18,20 @@ func (v *View) Offsets(yield func(first, n uint64) bool) {
 	}
 }
 
-// Holds reports whether the message at an offset is ready or unsettled.
+// Holds reports whether the message at an offset is present.
 func (s *State) Holds(offset uint64) bool {
 	_, ok := s.present.get(offset)
 	return ok
 }
 
 // Sequences returns a producer's lowest sequence that is neither stored nor forgotten, and the sequence after its
-// highest one. They differ if a message was stored after an earlier one was refused. Both are 1 for an unknown id.
+// highest one. They differ if a message was stored after an earlier one was refused. Both are 1 for an unknown id,
+// unless an admin ended it.
 func (s *State) Sequences(id string) (missing, next uint64) {
 	slot, ok := s.slots[id]
 	if !ok {
-		return 1, 1
+		next = s.tombstones.next(id)
+		return next, next
 	}
 	p, _ := s.producers.get(slot)
 	missing = p.low

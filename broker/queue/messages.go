@@ -18,11 +18,12 @@ type Large struct {
 
 // message is what the queue knows of one message.
 type message struct {
-	ref    Ref
-	length uint64
-	slot   uint64 // of its producer, 0 without one
-	seq    uint64 // of its producer, 0 without one
-	large  *Large
+	ref     Ref
+	length  uint64
+	slot    uint64 // of its producer, 0 without one
+	seq     uint64 // of its producer, 0 without one
+	large   *Large
+	headers uint32 // bytes at the start of the body
 }
 
 // shift returns the message n positions after m in a uniform run.
@@ -40,7 +41,7 @@ func (m message) joins(n uint64, next message) bool {
 }
 
 // run holds the messages at offsets [key, key+count), where key is its key in the tree. A run without cells is uniform:
-// length and producer are equal, and ref and sequence rise with the offset. A large message is a run of its own.
+// length, headers and producer are equal, and ref and sequence rise with the offset. A large message is a run of its own.
 type run struct {
 	count uint64
 	gone  uint64 // messages removed from the front; 0 with cells
@@ -158,6 +159,18 @@ func (s *messages) next(offset uint64) (at uint64, m message, ok bool) {
 		return false
 	})
 	return at, m, ok
+}
+
+// countBetween counts the present messages from first to end.
+func (s *messages) countBetween(first, end uint64) (count uint64) {
+	start, _, _ := s.runs.floor(first)
+	s.runs.from(start, func(key uint64, r *run) bool {
+		return key < end && r.stretches(key, first, func(offset, n uint64, _ message) bool {
+			count += min(n, end-min(offset, end))
+			return offset < end
+		})
+	})
+	return count
 }
 
 // remove takes out a message that is present.

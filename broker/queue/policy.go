@@ -16,6 +16,24 @@ type Policy struct {
 // Policy returns what the last SetPolicy set.
 func (s *State) Policy() Policy { return s.policy }
 
+// setPolicy replaces the policy. Present messages are judged by it from now on: the time to live counts from their
+// publish, and MaxAttempts applies at their next failure. Delays and deadlines that have begun stay as they are. An open
+// delivery without a deadline gets the whole ack timeout.
+func (s *State) setPolicy(p Policy) {
+	s.policy = p
+	if p.AckTimeout == 0 || uint64(s.deadlines.len) == s.counts.Unsettled {
+		return
+	}
+	for _, sub := range s.subs {
+		sub.open.from(0, func(offset uint64, _ *uint64) bool {
+			if !s.deadlines.has(offset) {
+				s.startDeadline(sub, offset, 0)
+			}
+			return true
+		})
+	}
+}
+
 // backoff returns the delay after a failed attempt. The first attempt is 1.
 func (p Policy) backoff(attempt uint64) uint64 {
 	if p.BackoffInitial == 0 || p.BackoffMax <= p.BackoffInitial {

@@ -26,6 +26,7 @@ type producer struct {
 	present  uint64 // messages that are in the queue
 	low      uint64 // at least 1
 	known    []outcomes
+	active   uint64 // the queue time of its last registration or publish
 
 	epoch    uint64  // rises when a Claim changes the holder; 0 before the first Claim
 	instance uint64  // the holder; 0 if its client named no instance
@@ -125,6 +126,9 @@ func (s *State) register(c Command, out []Effect) []Effect {
 			e.Kind = Owned
 			return append(out, e)
 		}
+		if p.active != s.clock.now {
+			s.producer(slot).active = s.clock.now
+		}
 		e.Slot, e.Next, e.Low, e.Epoch = slot, p.next(), p.low, p.epoch
 		return append(out, e)
 	}
@@ -133,7 +137,8 @@ func (s *State) register(c Command, out []Effect) []Effect {
 		return append(out, e)
 	}
 	s.slotsUsed++
-	p := &producer{gen: s.producers.gen, id: c.Producer, identity: c.Identity, low: 1}
+	p := &producer{gen: s.producers.gen, id: c.Producer, identity: c.Identity, active: s.clock.now}
+	p.low = s.tombstones.take(p.id)
 	s.producers.put(s.slotsUsed, p)
 	if s.slots == nil {
 		s.slots = make(map[string]uint64)
@@ -155,13 +160,19 @@ func (s *State) retire(c Command, out []Effect) []Effect {
 		return append(out, e)
 	}
 	e.Slot = slot
-	delete(s.slots, c.Producer)
+	s.retireSlot(slot)
+	return append(out, e)
+}
+
+// retireSlot frees the id of a registered producer.
+func (s *State) retireSlot(slot uint64) {
+	p := s.producer(slot)
+	delete(s.slots, p.id)
 	if p.epoch != 0 {
 		s.claimed--
 	}
 	*p = producer{gen: p.gen, id: p.id, retired: true, present: p.present}
 	s.leave(slot, 0)
-	return append(out, e)
 }
 
 // leave subtracts n from a producer's present messages, and forgets a retired producer that has none left.

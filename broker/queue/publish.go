@@ -1,6 +1,10 @@
 package queue
 
-import "math"
+import (
+	"cmp"
+	"math"
+	"slices"
+)
 
 // limits restrict new messages. Lowering them removes nothing.
 type limits struct {
@@ -8,11 +12,14 @@ type limits struct {
 	closed          bool
 }
 
-func (s *State) publish(c Command, out []Effect) []Effect {
+func (s *State) publish(c *Command, out []Effect) []Effect {
 	if c.Length < 0 {
 		panic("bug: queue: a body of negative length")
 	}
 	m := message{ref: c.Body, length: uint64(c.Length), large: c.Large}
+	if m.headers = uint32(min(uint64(c.HeaderBytes), m.length)); m.headers > 0 && m.large != nil {
+		m.large = &Large{Length: c.Large.Length, Digest: c.Large.Digest, PayloadDigest: c.PayloadDigest}
+	}
 	e := Effect{Kind: Refused}
 	var p *producer
 	if c.Kind != Publish {
@@ -24,6 +31,7 @@ func (s *State) publish(c Command, out []Effect) []Effect {
 			e.Reason = Fenced
 			return append(out, e, freed(c.Body))
 		}
+		p.active = s.clock.now
 		p.forget(c.Low)
 		e.Low = p.low
 		i, known := p.find(c.Seq)
@@ -54,6 +62,12 @@ func (s *State) publish(c Command, out []Effect) []Effect {
 		p.recordDigest(c.Seq, c.Digest)
 		p.present++
 	}
+	if c.Delay != 0 {
+		s.delays.add(offset, s.withdraw(offset), s.clock.after(c.Delay))
+	}
+	if c.TTL != 0 {
+		s.expiries.running.put(offset, s.clock.after(c.TTL))
+	}
 	return append(out, Effect{Kind: Published, Offset: offset, Term: c.Body.Term})
 }
 
@@ -76,9 +90,13 @@ func (s *State) refusal(n uint64) Reason {
 
 func freed(ref Ref) Effect { return Effect{Kind: Freed, Ref: ref, Count: 1} }
 
-// purge removes every message that is not under delivery.
+// purge removes every message that is neither under delivery nor being moved.
 func (s *State) purge(c Command, out []Effect) []Effect {
 	open := s.openOffsets(0, math.MaxUint64)
+	for _, m := range s.move.messages {
+		open = append(open, delivery{offset: m.offset})
+	}
+	slices.SortFunc(open, func(a, b delivery) int { return cmp.Compare(a.offset, b.offset) })
 	at := len(out)
 	out = append(out, Effect{Kind: Purged, Session: c.Session, Left: uint64(len(open))})
 	var left messages
@@ -107,6 +125,11 @@ func (s *State) purge(c Command, out []Effect) []Effect {
 	s.counts.Purged += count
 	s.present = left
 	s.returned.clear()
+	s.skipped.clear()
+	s.delays.due.clear()
+	s.delays.attempts.clear()
+	s.expiries.running.clear()
+	s.dead.clear()
 	return out
 }
 

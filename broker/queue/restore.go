@@ -28,7 +28,8 @@ type Restorer struct {
 	below  uint64            // present messages below the cursor
 	first  bool              // no offset of this list was read
 	offset uint64            // the previous offset of this list
-	claims bool              // the snapshot ends with a list of claims
+	claims bool              // the snapshot has a list of claims
+	ext    extensionReader
 	ended  bool
 }
 
@@ -72,7 +73,9 @@ func (r *Restorer) Finish() (*State, error) {
 		return nil, r.err
 	}
 	err := errShort
-	if r.claims {
+	if r.s.extended {
+		err = fmt.Errorf("version %d: %w", snapshotVersionExtended, errShort)
+	} else if r.claims {
 		err = fmt.Errorf("version %d: %w", snapshotVersionClaims, errShort)
 	}
 	if r.ended {
@@ -99,16 +102,16 @@ func Restore(b []byte) (*State, error) {
 func (r *Restorer) version(d *decoder) {
 	switch v := d.byte(); {
 	case d.err != nil:
-	case v != snapshotVersion && v != snapshotVersionClaims:
-		d.fail(fmt.Sprintf("it is of version %d and this build reads versions %d and %d; nothing was read or changed: "+
-			"start the build that wrote it", v, snapshotVersion, snapshotVersionClaims))
+	case v < snapshotVersion || v > snapshotVersionExtended:
+		d.fail(fmt.Sprintf("it is of version %d and this build reads versions %d to %d; nothing was read or changed: "+
+			"start the build that wrote it", v, snapshotVersion, snapshotVersionExtended))
 	default:
-		r.step, r.claims = (*Restorer).head, v == snapshotVersionClaims
+		r.step, r.claims, r.s.extended = (*Restorer).head, v >= snapshotVersionClaims, v == snapshotVersionExtended
 	}
 }
 
 func (r *Restorer) head(d *decoder) {
-	s := State{}
+	s := State{extended: r.s.extended}
 	s.next, s.cursor = d.uint(), d.uint()
 	s.counts.Accepted, s.counts.Rejected, s.counts.Purged, s.counts.Released = d.uint(), d.uint(), d.uint(), d.uint()
 	s.limits.messages, s.limits.bytes = d.uint(), d.uint()
@@ -158,6 +161,10 @@ func (r *Restorer) producer(d *decoder) {
 		return
 	}
 	_, taken := r.s.slots[p.id]
+	lowMax := uint64(seqMax)
+	if r.s.extended {
+		lowMax++ // after the tombstone of a producer that used the last sequence
+	}
 	switch {
 	case slot <= r.slot || slot > r.s.slotsUsed:
 		d.fail("a producer's slot that is out of order or was never given")
@@ -165,7 +172,7 @@ func (r *Restorer) producer(d *decoder) {
 	case p.id == "" || taken: // of two registrations of one id, the earlier one is retired
 		d.fail("a producer without an id of its own")
 		return
-	case !p.retired && (p.low == 0 || p.low > seqMax || n > SequencesMax || len(r.s.slots) == ProducersMax):
+	case !p.retired && (p.low == 0 || p.low > lowMax || n > SequencesMax || len(r.s.slots) == ProducersMax):
 		d.fail("a producer beyond its bounds")
 		return
 	}
@@ -212,7 +219,7 @@ func (r *Restorer) outcomes(d *decoder) {
 }
 
 func (r *Restorer) stretch(d *decoder) {
-	n, ok := decodeStretch(d, &r.before)
+	n, ok := decodeStretch(d, &r.before, r.s.extended)
 	if d.err != nil {
 		return
 	}
@@ -259,6 +266,8 @@ func (r *Restorer) refuse(n *stretch) string {
 		return "several messages with one large body"
 	case m.length > math.MaxInt64 || (math.MaxUint64-r.s.present.bytes)/n.n < m.length+MessageCost:
 		return "more bytes than can be counted"
+	case uint64(m.headers) > m.length:
+		return "headers that are longer than their body"
 	case (m.slot == 0) != (m.seq == 0):
 		return "a sequence without a producer or a producer's message without one"
 	}
@@ -398,7 +407,7 @@ func (r *Restorer) end(d *decoder) { d.fail("bytes left over") }
 func (r *Restorer) check() error {
 	s := &r.s
 	settled := s.counts.Accepted + s.counts.Rejected
-	if s.present.count+settled+s.counts.Purged != s.next {
+	if !s.balances() {
 		return errors.New("the counts of present and removed messages do not add up to the next offset")
 	}
 	if settled+r.below > s.cursor {
@@ -407,13 +416,18 @@ func (r *Restorer) check() error {
 	if s.counts.Released > 0 && s.cursor == 0 {
 		return errors.New("a release of a message that was never assigned")
 	}
-	if uint64(s.returned.len)+s.counts.Unsettled != r.below {
+	if uint64(s.returned.len)+r.ext.skipped+s.present.count-s.ready() != r.below {
 		return errors.New("an assigned message is neither open nor returned, or is both")
 	}
 	open := s.openOffsets(0, math.MaxUint64)
 	for i, d := range open {
 		if _, back := s.returned.get(d.offset); back || i > 0 && open[i-1].offset == d.offset {
 			return errors.New("a message is under two deliveries, or open and returned")
+		}
+	}
+	if s.extended {
+		if err := r.checkExtension(open); err != nil {
+			return err
 		}
 	}
 	return r.checkProducers()
@@ -469,7 +483,7 @@ func (r *Restorer) claimsCount(d *decoder) {
 	n := d.uint()
 	switch {
 	case d.err != nil:
-	case n == 0 || n > uint64(len(r.s.slots)):
+	case n == 0 && !r.s.extended || n > uint64(len(r.s.slots)):
 		d.fail("version 3 with no claims, or with more claims than producers")
 	default:
 		r.left, r.slot = n, 0
@@ -478,8 +492,12 @@ func (r *Restorer) claimsCount(d *decoder) {
 }
 
 func (r *Restorer) nextClaim() {
-	r.step = (*Restorer).claim
-	if r.left == 0 {
+	switch {
+	case r.left > 0:
+		r.step = (*Restorer).claim
+	case r.s.extended:
+		r.step = (*Restorer).extensionHead
+	default:
 		r.step, r.ended = (*Restorer).end, true
 	}
 }

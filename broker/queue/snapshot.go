@@ -2,11 +2,12 @@ package queue
 
 import "encoding/binary"
 
-// The first byte of a snapshot is its version. A state without a claimed producer is written as snapshotVersion, which
-// nodes of cluster version 1 read.
+// The first byte of a snapshot is its version. A state is written in the lowest version that can hold it, so that nodes
+// of an earlier cluster version read it.
 const (
-	snapshotVersion       = 2
-	snapshotVersionClaims = 3
+	snapshotVersion         = 2
+	snapshotVersionClaims   = 3 // with a claimed producer; cluster version 2
+	snapshotVersionExtended = 4 // after a command that is Extended; cluster version 5
 )
 
 // pieceBytes is about how large the pieces of a snapshot are.
@@ -19,23 +20,26 @@ const pieceBytes = 32 << 10
 //	messages    uniform stretches, each as its differences from the previous one (see the flags); a zero byte
 //	returned    count, each: offset minus the previous offset, attempts
 //	subs        count, each: id, session, limit, delivered, count of open deliveries, each: as returned
-//	claims      only in version 3: count, each: slot, epoch, instance, number of digests, each: 8 bytes, big-endian
+//	claims      from version 3 on: count, each: slot, epoch, instance, number of digests, each: 8 bytes, big-endian
 //
-// Derived values are left out. Equal states give equal bytes, whatever their history.
+// Version 4 continues as snapshotext.go describes.
+//
+// Derived values are left out. Equal logs give equal bytes, whatever snapshots were taken and restored on the way.
 
 // The flags of a stretch say which fields follow. An omitted field continues the previous stretch.
 const (
 	hasStretch = 1 << iota // always set: zero ends the list
 	hasGap                 // the offset, minus the end of the previous stretch
 	hasCount               // the count, minus one
-	hasRest                // a byte with restTerm or restLarge
+	hasRest                // a byte with the flags below
 	hasRef                 // the ref's sequence, a difference
 	hasLength
 	hasSlot
 	hasSeq // the producer's sequence, a difference
 
-	restTerm  = 1 << 0 // the term, minus the previous one; the ref's sequence is then a difference from zero
-	restLarge = 1 << 1 // the digest of a large body
+	restTerm    = 1 << 0 // the term, minus the previous one; the ref's sequence is then a difference from zero
+	restLarge   = 1 << 1 // the digest of a large body; with headers, also the optional digest of its payload
+	restHeaders = 1 << 2 // the length of the headers; it follows the term, and only version 4 has it
 )
 
 // Pieces yields the snapshot in pieces until yield returns false. A piece is valid only during its call. Memory use
@@ -48,6 +52,9 @@ func (v *View) Pieces(yield func([]byte) bool) {
 	w.returned(&v.s)
 	w.subs(&v.s)
 	w.claims(&v.s)
+	if v.s.extended {
+		w.extension(&v.s)
+	}
 	if !w.done && len(w.b) > 0 {
 		yield(w.b)
 	}
@@ -81,7 +88,9 @@ func (w *pieces) more() bool {
 
 func (w *pieces) head(s *State) {
 	version := byte(snapshotVersion)
-	if s.claimed > 0 {
+	if s.extended {
+		version = snapshotVersionExtended
+	} else if s.claimed > 0 {
 		version = snapshotVersionClaims
 	}
 	w.b = append(w.b, version)
@@ -176,8 +185,14 @@ func (s *stretch) append(dst []byte, before *stretch) []byte {
 			dst = binary.AppendUvarint(dst, m.ref.Term-before.m.ref.Term)
 			ahead.ref.Seq = 0
 		}
+		if rest&restHeaders != 0 {
+			dst = binary.AppendUvarint(dst, uint64(m.headers))
+		}
 		if rest&restLarge != 0 {
 			dst = append(dst, m.large.Digest[:]...)
+		}
+		if rest&restLarge != 0 && m.headers > 0 {
+			dst = appendOptionalDigest(dst, m.large.PayloadDigest)
 		}
 	}
 	if d := m.ref.Seq - ahead.ref.Seq; d != 0 {
@@ -206,11 +221,14 @@ func (s *stretch) rest(before *stretch) (rest byte) {
 	if s.m.large != nil {
 		rest |= restLarge
 	}
+	if s.m.headers != before.m.headers {
+		rest |= restHeaders
+	}
 	return rest
 }
 
 // decodeStretch reads a stretch; ok is false at the end of the list.
-func decodeStretch(d *decoder, before *stretch) (s stretch, ok bool) {
+func decodeStretch(d *decoder, before *stretch, extended bool) (s stretch, ok bool) {
 	flags := d.byte()
 	if flags&hasStretch == 0 {
 		if flags != 0 {
@@ -234,7 +252,7 @@ func decodeStretch(d *decoder, before *stretch) (s stretch, ok bool) {
 		s.n += differs(d.uint())
 	}
 	if flags&hasRest != 0 {
-		s.decodeRest(d, before)
+		s.decodeRest(d, before, extended)
 	}
 	if flags&hasRef != 0 {
 		s.m.ref.Seq += differs(d.int())
@@ -258,9 +276,9 @@ func decodeStretch(d *decoder, before *stretch) (s stretch, ok bool) {
 	return s, d.err == nil
 }
 
-func (s *stretch) decodeRest(d *decoder, before *stretch) {
+func (s *stretch) decodeRest(d *decoder, before *stretch, extended bool) {
 	rest := d.byte()
-	if d.err == nil && (rest == 0 || rest > restTerm|restLarge) {
+	if d.err == nil && (rest == 0 || rest > restTerm|restLarge|restHeaders || rest&restHeaders != 0 && !extended) {
 		d.fail("an undefined flag")
 	}
 	if rest&restTerm != 0 {
@@ -271,15 +289,23 @@ func (s *stretch) decodeRest(d *decoder, before *stretch) {
 		s.m.ref.Term += v
 		s.m.ref.Seq = 0
 	}
+	if rest&restHeaders != 0 {
+		if s.m.headers = d.uint32(); s.m.headers == before.m.headers {
+			d.fail("a flagged difference is zero")
+		}
+	}
 	if rest&restLarge != 0 {
 		s.m.large = new(Large)
 		copy(s.m.large.Digest[:], d.take(len(s.m.large.Digest)))
+		if s.m.headers > 0 {
+			s.m.large.PayloadDigest = d.optionalDigest()
+		}
 	}
 }
 
-// claims writes the last list of a snapshot of version 3.
+// claims writes the list that version 3 adds.
 func (w *pieces) claims(s *State) {
-	if s.claimed == 0 {
+	if s.claimed == 0 && !s.extended {
 		return
 	}
 	w.b = binary.AppendUvarint(w.b, uint64(s.claimed))

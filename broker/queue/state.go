@@ -3,8 +3,9 @@ package queue
 // State is one queue. The zero value is an empty queue without limits.
 type State struct {
 	next     uint64          // offset of the next message
-	present  messages        // ready and unsettled messages
-	cursor   uint64          // lowest offset that was never assigned
+	present  messages        // every message that is in the queue
+	cursor   uint64          // the messages from here on are ready and were never assigned; see ready.go
+	skipped  ranges          // ready messages below the cursor that were never assigned
 	returned tree[uint64]    // requeued messages: attempts so far, by offset
 	subs     []*subscription // in order of subscribing
 	turn     int             // index in subs at which the next round-robin search starts
@@ -12,10 +13,22 @@ type State struct {
 	producers tree[*producer] // by slot; retired ones while messages of theirs are present
 	slotsUsed uint64          // highest slot given out
 
-	counts Counts // Ready and Bytes are derived
+	counts Counts // In, Ready, Delayed, Dead and Bytes are derived
 	limits limits
-	policy Policy
-	clock  clock
+
+	// extended is set by the first command that needs cluster version 5. Until then, the fields of this group are zero.
+	extended   bool
+	policy     Policy
+	clock      clock
+	published  publishTimes
+	delays     delays
+	expiries   expiries
+	deadlines  column // of open deliveries, by offset
+	dead       column // messages that wait for a move; see packDead
+	move       move
+	leases     []*subscription // see lease.go
+	lastRank   uint64          // highest rank given to a subscription
+	tombstones tombstones
 
 	// Derived: they are not part of a snapshot, and no output follows their order.
 	slots map[string]uint64        // of registered producers, by id
@@ -23,13 +36,14 @@ type State struct {
 	idle  bool                     // no subscription has credit; reset by the next consumer command
 
 	claimed int // derived: registered producers with an epoch
+	polls   int // derived: subscriptions that are polls
 }
 
 // Counts returns the message counts.
 func (s *State) Counts() Counts {
 	c := s.counts
 	c.In, c.Bytes = s.next, s.present.bytes
-	c.Ready = s.present.count - c.Unsettled
+	c.Ready, c.Delayed, c.Dead = s.ready(), uint64(s.delays.due.len), uint64(s.dead.len+len(s.move.messages))
 	return c
 }
 
@@ -50,44 +64,74 @@ func (s *State) Bodies(yield func(Ref) bool) {
 
 // Apply applies one command and appends its effects to out.
 func (s *State) Apply(c Command, out []Effect) []Effect {
+	s.extended = s.extended || c.Extended()
 	switch c.Kind {
 	case Publish, PublishFrom, PublishClaimed:
-		return s.assign(s.publish(c, out))
+		return s.assign(s.publish(&c, out))
 	case Register:
 		return s.register(c, out)
 	case Claim:
 		return s.claim(c, out)
 	case Retire:
 		return s.retire(c, out)
+	case EndProducers:
+		return s.endProducers(&c, out)
 	case Configure:
 		s.limits = limits{c.MaxMessages, c.MaxBytes, c.Closed}
 		return out
 	case Purge:
 		return s.purge(c, out)
-	case Attach:
+	case Settle:
+		out = s.settle(s.sub(c.Subscription), &c, out)
+	case SettleLease:
+		out = s.settle(s.leasesOf(&c.Identity), &c, out)
+	case Tick:
+		out = s.tick(&c, out)
+	case SetPolicy:
+		s.setPolicy(c.policy())
+	case BeginMove:
+		out = s.beginMove(&c, out)
+	case EndMove:
+		out = s.endMove(&c, out)
+	case AbortMove:
+		out = s.abortMove(&c, out)
+	default:
+		out = s.applyToSubscriptions(&c, out)
+	}
+	s.idle = false
+	return s.assign(out)
+}
+
+// applyToSubscriptions applies a command that begins or ends subscriptions, or gives them credit.
+func (s *State) applyToSubscriptions(c *Command, out []Effect) []Effect {
+	switch c.Kind {
+	case Attach, Lease:
 		out = s.attach(c, out)
 	case Detach:
 		if sub := s.sub(c.Subscription); sub != nil && sub.session == c.Session {
-			s.detach(sub)
+			sub.active = s.clock.now
+			out = s.detach(sub, out)
 		}
 	case DetachAll, DetachBelow:
 		for _, sub := range s.subs {
 			if c.Kind == DetachAll || sub.session < c.Session {
-				s.detach(sub)
+				out = s.detach(sub, out)
 			}
 		}
 	case Limit, Grant:
 		// Ignore a grant from a superseded session, because the current holder does not know of that credit.
 		if sub := s.sub(c.Subscription); sub != nil && (c.Kind == Limit || sub.session == c.Session) {
-			sub.limit = max(sub.limit, c.Limit)
+			sub.limit, sub.active = max(sub.limit, c.Limit), s.clock.now
 		}
-	case Settle:
-		out = s.settle(c, out)
+	case Suspend:
+		out = s.suspend(c.Session, out)
 	case Unsubscribe:
-		out = s.unsubscribe(c.Subscription, out)
+		out = s.unsubscribe(s.sub(c.Subscription), out)
+	case EndSubscriptions:
+		out = s.endSubscriptions(c, out)
+	default:
 	}
-	s.idle = false
-	return s.assign(out)
+	return out
 }
 
 // Limits are the values of the last Configure. 0 means no limit.
@@ -102,10 +146,11 @@ func (s *State) Limits() Limits {
 	return Limits{MaxMessages: s.limits.messages, MaxBytes: s.limits.bytes, Closed: s.limits.closed}
 }
 
-// Subscriptions counts the subscriptions, attached or not.
-func (s *State) Subscriptions() int { return len(s.subs) }
+// Subscriptions counts the subscriptions, attached or not, and the identities that hold leases.
+func (s *State) Subscriptions() int { return len(s.subs) + len(s.leases) }
 
-// Attachments yields each subscription, in order of creation, with its attached session or 0.
+// Attachments yields each subscription, in order of creation, with its attached session or 0. It leaves out those that
+// hold leases.
 func (s *State) Attachments(yield func(subscription string, session uint64)) {
 	for _, sub := range s.subs {
 		yield(sub.id, sub.session)

@@ -14,14 +14,25 @@ func (s *State) View() *View {
 	v := &View{*s}
 	v.s.present, v.s.returned = s.present.freeze(), s.returned.freeze()
 	v.s.producers = s.producers.freeze()
-	v.s.subs = make([]*subscription, len(s.subs))
-	for i, sub := range s.subs {
-		c := *sub
-		c.open = sub.open.freeze()
-		v.s.subs[i] = &c
+	v.s.subs, v.s.leases = freezeSubs(s.subs), freezeSubs(s.leases)
+	v.s.skipped.tree = s.skipped.freeze()
+	v.s.tombstones = tombstones{s.tombstones.young.freeze(), s.tombstones.old.freeze()}
+	frozen := v.s.columns()
+	for i, c := range s.columns() {
+		*frozen[i] = c.freeze()
 	}
 	v.s.slots, v.s.byID = nil, nil
 	return v
+}
+
+func freezeSubs(subs []*subscription) []*subscription {
+	frozen := make([]*subscription, len(subs))
+	for i, sub := range subs {
+		c := *sub
+		c.open = sub.open.freeze()
+		frozen[i] = &c
+	}
+	return frozen
 }
 
 // Counts returns the message counts.
@@ -76,10 +87,7 @@ func (v *View) Peek(from uint64, n int) []Message {
 	}
 	s.present.stretches(from, func(offset, count uint64, m message) bool {
 		for i := range count {
-			x := m.shift(i)
-			list = append(list, Message{
-				Offset: offset + i, Ref: x.ref, Large: x.large, Length: x.length, Producer: s.named(x.slot), Seq: x.seq,
-			})
+			list = append(list, s.describe(offset+i, m.shift(i)))
 			if len(list) == n {
 				return false
 			}
@@ -95,11 +103,30 @@ func (v *View) Peek(from uint64, n int) []Message {
 		if len(open) > 0 && open[0].offset == msg.Offset {
 			msg.Attempt, msg.Open = open[0].attempt, true
 			open = open[1:]
-		} else if msg.Offset < s.cursor {
-			msg.Attempt, _ = s.returned.get(msg.Offset)
 		}
 	}
 	return list
+}
+
+// describe returns all that is known of a message, except its open delivery.
+func (s *State) describe(offset uint64, m message) Message {
+	msg := Message{
+		Offset: offset, Ref: m.ref, Large: m.large, Length: m.length, HeaderBytes: m.headers, Seq: m.seq,
+		Producer: s.named(m.slot), Published: s.published.of(offset, s.clock.now), Expires: s.expiries.of(offset),
+	}
+	if offset >= s.cursor {
+		return msg
+	}
+	if i, ok := s.move.find(offset); ok {
+		msg.Attempt, msg.Dead, msg.Moving = s.move.messages[i].attempts, s.move.messages[i].reason, true
+	} else if v, ok := s.dead.get(offset); ok {
+		msg.Attempt, msg.Dead = unpackDead(v)
+	} else if msg.Due, ok = s.delays.due.get(offset); ok {
+		msg.Attempt, _ = s.delays.attempts.get(offset)
+	} else {
+		msg.Attempt, _ = s.returned.get(offset)
+	}
+	return msg
 }
 
 // delivery is one open delivery.
@@ -108,7 +135,7 @@ type delivery struct{ offset, attempt uint64 }
 // openOffsets returns the open deliveries from offset first to last, in order.
 func (s *State) openOffsets(first, last uint64) []delivery {
 	var list []delivery
-	for _, sub := range s.subs {
+	for sub := range s.allSubs {
 		sub.open.from(first, func(offset uint64, attempt *uint64) bool {
 			if offset > last {
 				return false

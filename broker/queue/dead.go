@@ -1,0 +1,72 @@
+package queue
+
+// DeadReason says why a message is dead.
+type DeadReason uint8
+
+// The reasons. Snapshots store their numbers.
+const (
+	DeadRejected DeadReason = iota + 1
+	DeadMaxAttempts
+	DeadExpired
+)
+
+// String returns the reason as a dead letter's header has it, or "" for a message that is not dead.
+func (r DeadReason) String() string {
+	switch r {
+	case DeadRejected:
+		return "rejected"
+	case DeadMaxAttempts:
+		return "max-attempts"
+	case DeadExpired:
+		return "expired"
+	}
+	return ""
+}
+
+// packDead returns the value of a message in State.dead.
+func packDead(attempts uint64, reason DeadReason) uint64 { return attempts<<2 | uint64(reason) }
+
+func unpackDead(v uint64) (attempts uint64, reason DeadReason) { return v >> 2, DeadReason(v & 3) }
+
+// fail decides what becomes of a message whose delivery has been closed without success. It is dead, or it returns
+// after delay.
+func (s *State) fail(offset, attempt, delay uint64, out []Effect) []Effect {
+	switch {
+	case s.policy.MaxAttempts != 0 && attempt >= s.policy.MaxAttempts:
+		return s.kill(offset, attempt, DeadMaxAttempts, out)
+	case s.expired(offset):
+		return s.kill(offset, attempt, DeadExpired, out)
+	case delay != 0:
+		s.delays.add(offset, attempt, s.clock.after(delay))
+	default:
+		s.returned.put(offset, attempt)
+	}
+	s.expiries.resume(offset)
+	return out
+}
+
+// kill makes a message dead that has been taken from its place. Without a dead-letter queue, that removes it.
+func (s *State) kill(offset, attempts uint64, reason DeadReason, out []Effect) []Effect {
+	if s.policy.DeadLetter {
+		s.expiries.remove(offset)
+		s.dead.put(offset, packDead(attempts, reason))
+		return out
+	}
+	switch reason {
+	case DeadRejected:
+		s.counts.Rejected++
+	case DeadMaxAttempts:
+		s.counts.Exhausted++
+	case DeadExpired:
+		s.counts.Expired++
+	}
+	return append(out, freed(s.remove(offset)))
+}
+
+// remove deletes a message that has been taken from its place, and returns its body. The caller counts it.
+func (s *State) remove(offset uint64) Ref {
+	s.expiries.remove(offset)
+	m := s.present.remove(offset)
+	s.leave(m.slot, 1)
+	return m.ref
+}

@@ -1,0 +1,176 @@
+package queue
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// MoveMax limits the messages of one move.
+const MoveMax = 256
+
+// moverPrefix starts the producer ids of moves.
+const moverPrefix = "weida-mover/"
+
+// MoverID returns the producer id with which the messages of the queue with a uid are moved.
+func MoverID(source uint64) string { return moverPrefix + strconv.FormatUint(source, 10) }
+
+// IsMover reports whether a producer id is reserved for moves. Such a producer is never ended for being idle.
+func IsMover(id string) bool { return strings.HasPrefix(id, moverPrefix) }
+
+// MoveRequest says what BeginMove moves.
+type MoveRequest struct {
+	Target uint64 // the uid of the queue that gets the messages
+	// Offsets are the messages to redrive. Those that are not ready are left out. Without offsets, the move takes the
+	// dead messages. Either way it takes the lowest MoveMax.
+	Offsets []uint64
+}
+
+// Move is the move under way. A command changes it only by ending its first messages, or all.
+type Move struct {
+	Target   uint64
+	Seq      uint64 // the first sequence; it names the move in EndMove and AbortMove
+	Redrive  bool
+	Messages []MovedMessage // in order of offset and of sequence
+}
+
+// MovedMessage is a message of a move.
+type MovedMessage struct {
+	Message
+	// TargetSeq is the sequence with which it is published to the target. Only Discard leaves gaps between them.
+	TargetSeq uint64
+}
+
+// move is the state of moves.
+type move struct {
+	lastSeq  uint64 // the highest sequence given out
+	target   uint64
+	messages []moved // none if no move is under way; the elements are never changed, because views share them
+}
+
+// moved is a message of the move under way.
+type moved struct {
+	offset, seq, attempts uint64
+	reason                DeadReason // 0 in a redrive
+}
+
+func (m *move) find(offset uint64) (int, bool) {
+	return slices.BinarySearchFunc(m.messages, offset, func(x moved, offset uint64) int {
+		return cmp.Compare(x.offset, offset)
+	})
+}
+
+// keep replaces the messages of the move. Without any, the move is over.
+func (m *move) keep(messages []moved) {
+	if m.messages = messages; len(messages) == 0 {
+		m.target, m.messages = 0, nil
+	}
+}
+
+// Moving returns the first sequence of the move under way, or 0.
+func (s *State) Moving() uint64 {
+	if len(s.move.messages) == 0 {
+		return 0
+	}
+	return s.move.messages[0].seq
+}
+
+// CanMove reports whether a BeginMove without offsets would start a move.
+func (s *State) CanMove() bool { return s.Moving() == 0 && s.dead.len > 0 && s.policy.DeadLetter }
+
+// Move returns the move under way.
+func (s *State) Move() (m Move, ok bool) {
+	list := s.move.messages
+	if len(list) == 0 {
+		return Move{}, false
+	}
+	m = Move{s.move.target, list[0].seq, list[0].reason == 0, make([]MovedMessage, len(list))}
+	for i, x := range list {
+		stored, _ := s.present.get(x.offset)
+		m.Messages[i] = MovedMessage{s.describe(x.offset, stored), x.seq}
+	}
+	return m, true
+}
+
+func (s *State) beginMove(c *Command, out []Effect) []Effect {
+	e := Effect{Kind: MoveBegun, Session: c.Session}
+	var list []moved
+	switch {
+	case len(c.Move.Offsets) > 0 && s.Moving() == 0:
+		list = s.takeForRedrive(c.Move.Offsets)
+	case s.CanMove():
+		list = s.takeDead()
+	}
+	if len(list) == 0 {
+		return append(out, e)
+	}
+	e.Seq, e.Count = min(max(s.move.lastSeq+1, c.Seq), seqMax+1), uint64(len(list))
+	for i := range list {
+		list[i].seq = e.Seq + uint64(i)
+	}
+	s.move = move{lastSeq: e.Seq + e.Count - 1, target: c.Move.Target, messages: list}
+	return append(out, e)
+}
+
+func (s *State) takeDead() (list []moved) {
+	for s.dead.len > 0 && len(list) < MoveMax {
+		offset, _ := s.dead.first()
+		v, _ := s.dead.take(offset)
+		attempts, reason := unpackDead(v)
+		list = append(list, moved{offset: offset, attempts: attempts, reason: reason})
+	}
+	return list
+}
+
+func (s *State) takeForRedrive(offsets []uint64) (list []moved) {
+	for _, offset := range slices.Sorted(slices.Values(offsets)) {
+		if len(list) < MoveMax && s.isReady(offset) {
+			list = append(list, moved{offset: offset, attempts: s.withdraw(offset)})
+			s.expiries.pause(offset)
+		}
+	}
+	return list
+}
+
+// endMove removes the first messages of the move, or all. The target has confirmed them.
+func (s *State) endMove(c *Command, out []Effect) []Effect {
+	e := Effect{Kind: MoveEnded, Session: c.Session}
+	if c.Seq != s.Moving() {
+		return append(out, e)
+	}
+	list := s.move.messages
+	if e.Count = uint64(len(list)); c.Count != 0 {
+		e.Count = min(e.Count, c.Count)
+	}
+	out = append(out, e)
+	for _, x := range list[:e.Count] {
+		if x.reason == 0 {
+			s.counts.Redriven++
+		} else {
+			s.counts.DeadLettered++
+		}
+		out = append(out, freed(s.remove(x.offset)))
+	}
+	s.move.keep(list[e.Count:])
+	return out
+}
+
+// abortMove puts the messages of the move back. Their sequences are not used again.
+func (s *State) abortMove(c *Command, out []Effect) []Effect {
+	e := Effect{Kind: MoveEnded, Session: c.Session}
+	if c.Seq != s.Moving() {
+		return append(out, e)
+	}
+	for _, x := range s.move.messages {
+		if x.reason == 0 {
+			s.expiries.resume(x.offset)
+			s.requeue(x.offset, x.attempts)
+		} else {
+			s.dead.put(x.offset, packDead(x.attempts, x.reason))
+		}
+		e.Count++
+	}
+	s.move.keep(nil)
+	return append(out, e)
+}
