@@ -33,7 +33,7 @@ const (
 	Lease            // Attach for one poll: Subscription, Session, Identity, Limit, and the ack timeout as Delay
 	SettleLease      // Settle of a leased delivery, with Identity in place of Subscription
 	BeginMove        // starts the move that Move describes, unless one is under way; its sequences are at least Seq
-	EndMove          // removes the first Count messages, or with 0 all, of the move whose first sequence is Seq
+	EndMove          // removes the first Limit messages, or with 0 all, of the move whose first sequence is Seq
 	AbortMove        // takes back the messages of the move whose first sequence is Seq
 	EndSubscriptions // an admin ends Subscription, or with "" those that have been idle for Idle
 	EndProducers     // an admin ends Producer, or with "" those that have been idle for Idle
@@ -72,7 +72,7 @@ type Command struct {
 	// Retire, Purge, SettleLease, the moves and an admin's commands. For DetachBelow it is the lowest session that stays
 	// attached.
 	Session uint64
-	Limit   uint64 // of Attach, Grant, Limit: absolute number of deliveries allowed
+	Limit   uint64 // of Attach, Grant, Limit: absolute number of deliveries allowed; see also EndMove
 	Offset  uint64 // of Settle, with Attempt and Term
 	Attempt uint64
 	Term    uint64
@@ -109,7 +109,6 @@ type Command struct {
 	Time uint64 // of Tick: the new queue time; an earlier one leaves the time as it is
 	Wall int64  // of Tick: the leader's wall clock at Time, since 1970
 
-	Count  uint64       // of EndMove
 	Policy *Policy      // of SetPolicy; nil is the zero policy
 	Move   *MoveRequest // of BeginMove
 }

@@ -76,7 +76,7 @@ func (c *Command) appendExtended(dst []byte) []byte {
 	case Suspend:
 		return appendNumbers(dst, c.Session)
 	case EndMove:
-		return appendNumbers(dst, c.Session, c.Seq, c.Count)
+		return appendNumbers(dst, c.Session, c.Seq, c.Limit)
 	case AbortMove:
 		return appendNumbers(dst, c.Session, c.Seq)
 	case EndSubscriptions:
@@ -115,7 +115,7 @@ func (c *Command) decodeExtended(d *decoder) bool {
 	case Suspend:
 		c.Session = d.uint()
 	case EndMove:
-		c.Session, c.Seq, c.Count = d.uint(), d.uint(), d.uint()
+		c.Session, c.Seq, c.Limit = d.uint(), d.uint(), d.uint()
 	case AbortMove:
 		c.Session, c.Seq = d.uint(), d.uint()
 	case EndSubscriptions:

@@ -140,8 +140,8 @@ func (s *State) endMove(c *Command, out []Effect) []Effect {
 		return append(out, e)
 	}
 	list := s.move.messages
-	if e.Count = uint64(len(list)); c.Count != 0 {
-		e.Count = min(e.Count, c.Count)
+	if e.Count = uint64(len(list)); c.Limit != 0 {
+		e.Count = min(e.Count, c.Limit)
 	}
 	out = append(out, e)
 	for _, x := range list[:e.Count] {
