@@ -33,7 +33,6 @@ var layerTable = []layer{
 	},
 
 	{"internal/input", "internal/input", "go.yaml.in/yaml/v4", "net log"},
-	{"internal/backup", "", "", system},
 	{"internal/spelling", "", "", system},
 	{"internal/asynclog", "internal/asynclog", "", "os net syscall"},
 
@@ -41,6 +40,7 @@ var layerTable = []layer{
 	{"broker/control", "broker/control", "github.com/goccy/go-yaml", system},
 	{"broker/engine", "broker/queue broker/control broker/wire raftstore segment", "", "os net syscall math/rand"},
 	{"broker/wire", "broker/wire", "github.com/quic-go/quic-go/quicvarint", system},
+	{"internal/backup", "broker/wire", "", system},
 	{"broker/internal/udp", "", "golang.org/x/net/ipv4 golang.org/x/sys/unix", "log"},
 	{
 		"broker/endpoint", "broker/endpoint broker/internal/udp fsync internal/input", "github.com/quic-go/quic-go",

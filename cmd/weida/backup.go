@@ -99,12 +99,16 @@ func (b *backupCommand) run(cmd *cobra.Command) (_ *backupReport, err error) {
 	}
 	b.bar = newBar("backup", liveBytes(queues))
 	defer b.bar.done()
+	sortSourcesFirst(queues)
 	for _, it := range queues {
 		line, err := b.watchedQueue(cmd, it)
 		if err != nil {
 			return nil, queueFailure(cmd, it.Metadata.Name, err)
 		}
 		report.add(line)
+	}
+	if err := b.noteRedrives(cmd.Context(), queues, report); err != nil {
+		return nil, err
 	}
 	if err := b.writer.Close(); err != nil {
 		return nil, err
@@ -266,7 +270,7 @@ func (c *queueCopy) run(ctx context.Context) (kept backup.Ranges, err error) {
 	last := before.Offsets[len(before.Offsets)-1]
 	end := last.First + last.Count
 	err = c.read(ctx, func() error {
-		return c.client.Export(ctx, c.name, client.ExportOptions{UID: c.uid, From: c.from, End: end}, c.message)
+		return c.client.ExportMessages(ctx, c.name, client.ExportOptions{UID: c.uid, From: c.from, End: end}, c.message)
 	})
 	if err != nil {
 		return nil, err
@@ -308,13 +312,13 @@ func (c *queueCopy) read(ctx context.Context, request func() error) error {
 	})
 }
 
-func (c *queueCopy) message(offset uint64, length int64, body io.Reader) error {
+func (c *queueCopy) message(m client.Exported, body io.Reader) error {
 	counter := &counted{r: body, b: c.bar}
-	if err := c.writer.Message(offset, length, counter); err != nil {
+	if err := c.writer.Message(m.Offset, m.Length, propertiesOf(&m), counter); err != nil {
 		c.bar.bytes.Add(-counter.n)
 		return err
 	}
-	c.from = offset + 1
+	c.from = m.Offset + 1
 	c.retry.progressed()
 	return nil
 }

@@ -82,6 +82,15 @@ func (r *backupReport) add(line reportLine) {
 	r.Messages += line.Messages
 }
 
+// note adds a note to the line of a resource.
+func (r *backupReport) note(kind control.Kind, name, note string) {
+	for i := range r.Resources {
+		if line := &r.Resources[i]; line.Kind == kind && line.Name == name {
+			line.Notes = append(line.Notes, note)
+		}
+	}
+}
+
 // print writes the report to standard output. In text, the last line begins with summary.
 func (r *backupReport) print(asJSON bool, summary string) error {
 	if asJSON {

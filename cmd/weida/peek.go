@@ -18,7 +18,8 @@ func newPeek() *cobra.Command {
 		Use:   "peek QUEUE",
 		Short: "show messages without consuming them",
 		Long: "Prints messages in queue order without delivering or settling them. The output has the format of\n" +
-			"`sub`; attempt is the number of deliveries so far.",
+			"`sub`; attempt is the number of deliveries so far. Headers, a remaining delay or time to live,\n" +
+			"and the reason why a message is dead go to standard error, or with -o json into the message's object.",
 		Example: "  weida peek demo\n  weida peek demo --from 4211 --count 1 -o json\n" +
 			"  weida peek demo --count 0 --out bodies",
 		Args:              cobra.ExactArgs(1),
@@ -48,7 +49,8 @@ func newPeek() *cobra.Command {
 		}
 		defer c.Close()
 		out := bufio.NewWriterSize(os.Stdout, 64<<10)
-		for d, perr := range c.Peek(cmd.Context(), args[0], client.PeekOptions{From: *from, Count: *count}) {
+		o := client.PeekOptions{From: *from, Count: *count, States: true}
+		for d, perr := range c.Peek(cmd.Context(), args[0], o) {
 			if err = asRead(waits.end(cmd.Context(), perr)); err == nil {
 				err = write(d, out, bodies, asJSON)
 			}

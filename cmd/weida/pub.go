@@ -22,6 +22,10 @@ type pubFlags struct {
 	rate              float64
 	within            time.Duration // 0 means the node's default
 	json              bool
+
+	headerFlags []string
+	headers     wire.Headers // parsed
+	delay, ttl  time.Duration
 }
 
 func newPub() *cobra.Command {
@@ -33,9 +37,11 @@ func newPub() *cobra.Command {
 			"(--lines). Prints the evidence that was reached, which is at least what --want asks for, or the\n" +
 			"reason for the failure.\n\n" +
 			"With --producer, messages have sequence numbers that continue from the highest one the queue has\n" +
-			"seen. A message resent with its original --seq is acknowledged but not stored twice.",
+			"seen. A message resent with its original --seq is acknowledged but not stored twice.\n\n" +
+			"--header, --delay and --ttl apply to every message of the run.",
 		Example: "  weida pub demo hello --want stored:flushed\n" +
 			"  weida pub demo --lines orders.txt -o json\n" +
+			"  weida pub demo hello --header trace=4f1c --delay 10m --ttl 24h\n" +
 			"  weida pub demo hello --producer till-7\n" +
 			"  weida pub demo hello --producer till-7 --seq 1   # safe retry",
 		Args:              cobra.RangeArgs(1, 2),
@@ -53,6 +59,9 @@ func newPub() *cobra.Command {
 		"sequence number `N` of the first message, from 1; by default the producer's next one")
 	cmd.Flags().DurationVar(&f.within, "within", 0, "after the commit, wait up to `D` (at most 1m) for the replicas "+
 		"that --want requires; 0 means 5s")
+	cmd.Flags().StringArrayVar(&f.headerFlags, "header", nil, "add the header `KEY=VALUE`; may be repeated")
+	cmd.Flags().DurationVar(&f.delay, "delay", 0, "deliver a message no earlier than `D` after it is published")
+	cmd.Flags().DurationVar(&f.ttl, "ttl", 0, "let a message expire `D` after it is published; 0 leaves it to the queue")
 	singleFlag(cmd)
 	_ = cmd.RegisterFlagCompletionFunc("want", completeFlag("accepted", "stored:written", "stored:flushed")) // it exists
 	output := outputFlag(cmd)
@@ -66,6 +75,9 @@ func newPub() *cobra.Command {
 		if f.within < 0 || f.within > time.Minute {
 			return fmt.Errorf("--within %v: must be between 1ms and 1m; nothing was sent", f.within)
 		}
+		if err := f.checkTimes(); err != nil {
+			return err
+		}
 		if err := checkNames(args[0], "producer", f.producer); err != nil {
 			return err
 		}
@@ -74,8 +86,20 @@ func newPub() *cobra.Command {
 	return cmd
 }
 
+func (f *pubFlags) checkTimes() error {
+	const unsent = "nothing was sent"
+	if f.ttl > 0 && f.delay >= f.ttl {
+		return fmt.Errorf("--ttl %v counts from the publish, so the message would expire during --delay %v; %s", f.ttl,
+			f.delay, unsent)
+	}
+	return errors.Join(checkDuration("delay", f.delay, unsent), checkDuration("ttl", f.ttl, unsent))
+}
+
 func pub(cmd *cobra.Command, args []string, f pubFlags) error {
 	want, err := parseWant(f)
+	if err == nil {
+		f.headers, err = parseHeaders(f.headerFlags)
+	}
 	if err != nil {
 		return refusedAtOnce(args[0], f, err)
 	}
@@ -164,6 +188,7 @@ func send(ctx context.Context, p *client.Producer, src *source, f pubFlags, r *p
 			}
 		}
 		m.Seq, m.Within = seq, f.within
+		m.Headers, m.Delay, m.TTL = f.headers, f.delay, f.ttl
 		m.Body = r.bar.count(m.Body)
 		if err := p.Send(ctx, m, r.result); err != nil {
 			return &unsentError{r.number, seq, err}

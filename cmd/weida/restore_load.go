@@ -45,7 +45,10 @@ func (r *restoreCommand) load(ctx context.Context, s *restoreStep, progress *bar
 	if _, err := r.progress(ctx, s); err != nil {
 		return err
 	}
-	l := &queueLoader{producer: p, want: p.Offer(), within: r.timeout, progress: progress}
+	l := &queueLoader{
+		producer: p, want: p.Offer(), within: r.timeout, progress: progress,
+		queue: s.queue.Name, hasDeadLetterQueue: deadLetterQueueOf(s.spec()) != "",
+	}
 	if r.majority && l.want.Replicas > 1 {
 		l.want = wire.Replicated(l.want.Replicas/2+1, wire.Flushed)
 	}
@@ -83,6 +86,9 @@ type queueLoader struct {
 	within   time.Duration
 	progress *bar
 	failed   atomic.Pointer[client.Result] // the first result that is not ok
+
+	queue              string
+	hasDeadLetterQueue bool
 }
 
 // run publishes the messages from the sequence first on.
@@ -110,6 +116,7 @@ func (l *queueLoader) run(ctx context.Context, q *backup.Queue, first uint64) er
 
 func (l *queueLoader) send(ctx context.Context, seq uint64, m backup.Message) error {
 	message := client.Message{Seq: seq, Want: l.want, Within: l.within, Bytes: m.Bytes}
+	setProperties(&message, &m.Properties, l.queue, l.hasDeadLetterQueue)
 	if m.Body != nil {
 		message.Body, message.Length = l.progress.count(m.Body), m.Length
 	}

@@ -26,6 +26,14 @@ func (s *restoreStep) note(format string, args ...any) {
 	s.notes = append(s.notes, fmt.Sprintf(format, args...))
 }
 
+// spec returns the spec that the resource has after the restore.
+func (s *restoreStep) spec() json.RawMessage {
+	if s.existing != nil {
+		return s.existing.Spec
+	}
+	return s.manifest.spec
+}
+
 // left returns the number of messages that remain to be stored.
 func (s *restoreStep) left() uint64 {
 	if s.queue == nil {
@@ -56,6 +64,8 @@ type restorePlanner struct {
 	nodes      map[string]bool // names and fingerprints of the members
 	members    int             // that take replicas
 	bodyTaken  int64           // the largest body that the node is known to take, in bytes
+
+	propertiesTaken bool // the cluster is known to take headers, delays and times to live
 }
 
 // plan returns the steps of a restore: the queues first and the connectors last. Its error lists every obstacle.
@@ -68,6 +78,7 @@ func (r *restoreCommand) plan(ctx context.Context, b *backup.Backup) ([]*restore
 	for _, q := range b.Queues {
 		steps = append(steps, p.step(q.Resource, q))
 	}
+	sortTargetsFirst(steps)
 	for _, other := range b.Resources {
 		if s := p.step(other, nil); s.manifest.kind.kind == control.KindConnector {
 			connectors = append(connectors, s)
@@ -230,7 +241,7 @@ func unknownPin(node string) error {
 
 // checkMessages checks that a queue can take its messages, and finds out how many it has from an earlier run.
 func (p *restorePlanner) checkMessages(ctx context.Context, s *restoreStep) error {
-	spec, held := s.manifest.spec, uint64(0)
+	var held uint64
 	if s.existing != nil {
 		inv, err := p.progress(ctx, s)
 		if err != nil {
@@ -239,7 +250,7 @@ func (p *restorePlanner) checkMessages(ctx context.Context, s *restoreStep) erro
 		for _, some := range inv.Offsets {
 			held += some.Count
 		}
-		switch spec = s.existing.Spec; {
+		switch {
 		case s.stored > 0:
 			s.note("an earlier run has stored %d of its %s", s.stored, amount(s.queue.Messages, "message"))
 		case held > 0:
@@ -256,7 +267,10 @@ func (p *restorePlanner) checkMessages(ctx context.Context, s *restoreStep) erro
 				"and apply it again afterwards", c.Metadata.Name)
 		}
 	}
-	if err := checkLimits(s, spec, held); err != nil {
+	if err := checkLimits(s, s.spec(), held); err != nil {
+		return err
+	}
+	if err := p.checkProperties(ctx, s); err != nil {
 		return err
 	}
 	return p.checkNodeLimit(ctx, s)

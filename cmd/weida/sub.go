@@ -23,6 +23,7 @@ type subFlags struct {
 	count                     uint64
 	credit                    int
 	json                      bool
+	delay                     time.Duration // of a release; 0 leaves it to the queue's backoff
 }
 
 // removes reports whether settling takes the messages out of the queue.
@@ -34,9 +35,11 @@ func newSub() *cobra.Command {
 		Use:   "sub QUEUE",
 		Short: "consume messages",
 		Long: "Prints messages in queue order, each followed by a newline, and settles them. Without --count it\n" +
-			"runs until interrupted.",
+			"runs until interrupted. Headers go to standard error, or with -o json into the message's object.\n\n" +
+			"If the queue has an ack timeout, a message that is not settled in time is delivered again. `sub`\n" +
+			"goes on, and reports such messages when it ends.",
 		Example: "  weida sub demo --count 10\n  weida sub demo --subscription billing -o json\n" +
-			"  weida sub demo --out bodies --settle none",
+			"  weida sub demo --out bodies --settle none\n  weida sub demo --count 1 --settle release --delay 5m",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: completeNames(queueKind),
 	}
@@ -44,6 +47,8 @@ func newSub() *cobra.Command {
 		"`ID` of a durable subscription to create or resume; by default the subscription is temporary")
 	cmd.Flags().StringVar(&f.settle, "settle", "accept",
 		"settle messages with `VERB`: accept, release, reject, or none to leave them unsettled")
+	cmd.Flags().DurationVar(&f.delay, "delay", 0,
+		"with --settle release: deliver the message again after `D`; 0 leaves it to the queue's backoff")
 	cmd.Flags().StringVar(&f.out, "out", "-", "write each body to the file `DIR`/OFFSET; - is standard output")
 	cmd.Flags().Uint64Var(&f.count, "count", 0, "stop after `N` messages; 0 is unlimited")
 	cmd.Flags().IntVar(&f.credit, "credit", 256, "allow `N` deliveries in flight")
@@ -72,6 +77,15 @@ func sub(cmd *cobra.Command, name string, f subFlags) error {
 	settle, ok := settlers[f.settle]
 	if !ok {
 		return fmt.Errorf("--settle %q: the verbs are accept, release, reject and none", f.settle)
+	}
+	if err := checkDuration("delay", f.delay, "nothing was consumed"); err != nil {
+		return err
+	}
+	if f.delay > 0 {
+		if f.settle != "release" {
+			return errors.New("--delay requires --settle release; nothing was consumed")
+		}
+		settle = func(d *client.Delivery, ctx context.Context) error { return d.ReleaseAfter(ctx, f.delay) }
 	}
 	if f.credit < 1 {
 		return errors.New("--credit must be at least 1")
@@ -148,6 +162,11 @@ func consume(
 
 // write outputs one delivery as a body, a JSON object or a file.
 func write(d *client.Delivery, out *bufio.Writer, dir *outDir, asJSON bool) error {
+	if !asJSON {
+		if err := writeNote(d, out, os.Stderr); err != nil {
+			return err
+		}
+	}
 	switch {
 	case dir != nil:
 		return writeFile(d, dir, out, asJSON)
@@ -184,6 +203,9 @@ func writeJSON(d *client.Delivery, out *bufio.Writer, body bool) error {
 	}
 	fmt.Fprintf(out, `{"queue":%s,"offset":%d,"attempt":%d,"term":%d,"producer":%s,"seq":%d,"length":%d,"digest":"%x"`,
 		name, d.Offset, d.Attempt, d.Term, producer, d.Seq, d.Length, d.Digest)
+	if err := writeAttributes(d, out); err != nil {
+		return err
+	}
 	if body {
 		if _, err := out.WriteString(`,"body":"`); err != nil {
 			return err

@@ -16,9 +16,11 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"weida/broker/wire"
 )
 
-var update = flag.Bool("update", false, "write testdata/v1.hex again: only with a new format version")
+var update = flag.Bool("update", false, "write testdata/v2.hex again: only with a new format version")
 
 var testHeader = Header{ID: "0123456789abcdef", Created: time.Date(2001, 2, 3, 4, 5, 6, 0, time.UTC)}
 
@@ -35,7 +37,7 @@ func queueNamed(name string) Resource {
 
 func add(t *testing.T, w *Writer, offset uint64, body string) {
 	t.Helper()
-	must(t, w.Message(offset, int64(len(body)), strings.NewReader(body)))
+	must(t, w.Message(offset, int64(len(body)), Properties{}, strings.NewReader(body)))
 }
 
 // written returns the file that fill produces.
@@ -53,6 +55,13 @@ func written(t *testing.T, fill func(*Writer)) []byte {
 	return b
 }
 
+var (
+	delayed = Properties{
+		Headers: wire.Headers{{Key: "trace", Value: "a,b=\xff"}, {Key: "empty"}}, Delay: time.Minute, TTL: time.Hour,
+	}
+	dead = Properties{Dead: wire.ReasonMaxAttempts, Attempts: 5}
+)
+
 func small(t *testing.T) []byte {
 	return written(t, func(w *Writer) {
 		must(t, w.Resource(Resource{Kind: "Connector", Name: "out", Spec: json.RawMessage(`{"queue":"orders"}`)}))
@@ -63,7 +72,9 @@ func small(t *testing.T) []byte {
 		add(t, w, 4, "settled meanwhile")
 		add(t, w, 5, "")
 		add(t, w, 9, "last")
-		must(t, w.EndQueue(Ranges{{3, 4}, {5, 6}, {9, 10}}))
+		must(t, w.Message(10, 5, delayed, strings.NewReader("later")))
+		must(t, w.Message(11, 6, dead, strings.NewReader("poison")))
+		must(t, w.EndQueue(Ranges{{3, 4}, {5, 6}, {9, 12}}))
 	})
 }
 
@@ -84,13 +95,16 @@ func contents(t *testing.T, file []byte) (lines []string) {
 				must(t, err)
 			}
 			lines = append(lines, fmt.Sprintf("%d %s", m.Offset, m.Bytes))
+			if !m.isZero() {
+				lines = append(lines, fmt.Sprintf("%q %v %v %q %d", m.Headers, m.Delay, m.TTL, m.Dead, m.Attempts))
+			}
 		}
 	}
 	return lines
 }
 
 func TestGolden(t *testing.T) {
-	const path = "testdata/v1.hex"
+	const path = "testdata/v2.hex"
 	if *update {
 		var text []byte
 		for b := small(t); len(b) > 0; b = b[min(len(b), 32):] {
@@ -98,19 +112,53 @@ func TestGolden(t *testing.T) {
 		}
 		must(t, os.WriteFile(path, text, 0o644))
 	}
-	text, err := os.ReadFile(path)
-	must(t, err)
-	golden, err := hex.DecodeString(strings.ReplaceAll(string(text), "\n", ""))
-	must(t, err)
+	golden := readHex(t, path)
 	if !bytes.Equal(small(t), golden) {
 		t.Error("the writer no longer produces " + path)
 	}
 	want := []string{
 		`Connector out {"queue":"orders"}`, "empty: 0 messages, 0 bytes, largest 0",
-		"orders: 3 messages, 9 bytes, largest 5", "3 first", "5 ", "9 last",
+		"orders: 5 messages, 39 bytes, largest 6", "3 first", "5 ", "9 last",
+		"10 later", `[{"trace" "a,b=\xff"} {"empty" ""}] 1m0s 1h0m0s "" 0`, "11 poison", `[] 0s 0s "max-attempts" 5`,
 	}
 	if d := cmp.Diff(want, contents(t, golden)); d != "" {
 		t.Error(d)
+	}
+}
+
+// The file was written by a release, and is never written again.
+func TestVersion1IsRead(t *testing.T) {
+	want := []string{
+		`Connector out {"queue":"orders"}`, "empty: 0 messages, 0 bytes, largest 0",
+		"orders: 3 messages, 9 bytes, largest 5", "3 first", "5 ", "9 last",
+	}
+	if d := cmp.Diff(want, contents(t, readHex(t, "testdata/v1.hex"))); d != "" {
+		t.Error(d)
+	}
+}
+
+func readHex(t *testing.T, path string) []byte {
+	text, err := os.ReadFile(path)
+	must(t, err)
+	file, err := hex.DecodeString(strings.ReplaceAll(string(text), "\n", ""))
+	must(t, err)
+	return file
+}
+
+func TestPropertiesOfALargeBody(t *testing.T) {
+	body, p := pattern(2*PieceSize+1), Properties{Headers: delayed.Headers, Delay: time.Microsecond}
+	file := written(t, func(w *Writer) {
+		must(t, w.BeginQueue(queueNamed("q")))
+		must(t, w.Message(0, int64(len(body)), p, strings.NewReader(body)))
+		if err := w.Message(1, 0, Properties{Dead: "bored"}, strings.NewReader("")); err == nil {
+			t.Error("an unknown reason was written")
+		}
+		add(t, w, 1, "next")
+		must(t, w.EndQueue(Ranges{{0, 2}}))
+	})
+	want := []string{"0 " + body, `[{"trace" "a,b=\xff"} {"empty" ""}] 1ms 0s "" 0`, "1 next"}
+	if !cmp.Equal(want, contents(t, file)[1:]) {
+		t.Error("the messages differ")
 	}
 }
 
@@ -200,7 +248,7 @@ func TestBrokenBodyAndDroppedQueueLeaveNothing(t *testing.T) {
 		must(t, w.DropQueue())
 		must(t, w.BeginQueue(queueNamed("q")))
 		broken := io.MultiReader(strings.NewReader(pattern(2*PieceSize)), iotest.ErrReader(io.ErrClosedPipe))
-		if err := w.Message(7, 3*PieceSize, broken); !errors.As(err, new(*BodyError)) {
+		if err := w.Message(7, 3*PieceSize, Properties{}, broken); !errors.As(err, new(*BodyError)) {
 			t.Fatalf("got %v, want a BodyError", err)
 		}
 		add(t, w, 7, "again")
@@ -243,6 +291,11 @@ func TestInvalidContentIsRefused(t *testing.T) {
 		"a short message":     func(w *Writer) { must(t, w.write(kindMessage, []byte{7: 9, 15: 1})) },
 		"a negative length":   func(w *Writer) { must(t, w.write(kindMessage, []byte{7: 9, 8: 0xff, 15: 0})) },
 		"a falling offset":    func(w *Writer) { must(t, w.write(kindMessage, []byte{7: 4, 15: 0})) },
+		"short properties":    func(w *Writer) { must(t, w.write(kindExtended, []byte{7: 9, 41: 0})) },
+		"an endless delay":    func(w *Writer) { must(t, w.write(kindExtended, []byte{7: 9, 16: 1, 42: 0})) },
+		"an unknown reason":   func(w *Writer) { must(t, w.write(kindExtended, []byte{7: 9, 40: 4, 42: 0})) },
+		"short headers":       func(w *Writer) { must(t, w.write(kindExtended, []byte{7: 9, 42: 1})) },
+		"an invalid key":      func(w *Writer) { must(t, w.write(kindExtended, []byte{7: 9, 42: 3, 1, ' ', 0})) },
 		"a missing message":   func(w *Writer) { kept(w, 5, 7) },
 		"an empty range":      func(w *Writer) { kept(w, 5, 5) },
 		"a range twice":       func(w *Writer) { kept(w, 5, 6); kept(w, 5, 6) },

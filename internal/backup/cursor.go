@@ -73,16 +73,22 @@ func (c *cursor) next() (record, error) {
 	return r, nil
 }
 
-// message decodes the record that starts a message.
-func (r record) message() (offset uint64, length int64, first []byte, err error) {
-	if r.kind != kindMessage || len(r.payload) < messageHead {
-		return 0, 0, nil, r.damaged("a message was expected")
+// message decodes the record that starts a message. Bytes is the first piece of the body.
+func (r record) message() (m Message, err error) {
+	if r.kind != kindMessage && r.kind != kindExtended || len(r.payload) < messageHead {
+		return m, r.damaged("a message was expected")
 	}
-	offset, length = binary.BigEndian.Uint64(r.payload), int64(binary.BigEndian.Uint64(r.payload[8:]))
-	if first = r.payload[messageHead:]; offset == math.MaxUint64 || int64(len(first)) != min(length, PieceSize) {
-		return 0, 0, nil, r.damaged("a message has an invalid offset or length")
+	m.Offset, m.Length = binary.BigEndian.Uint64(r.payload), int64(binary.BigEndian.Uint64(r.payload[8:]))
+	m.Bytes = r.payload[messageHead:]
+	if r.kind == kindExtended {
+		if m.Properties, m.Bytes, err = parseProperties(m.Bytes); err != nil {
+			return Message{}, r.damaged("a message has invalid properties: %v", err)
+		}
 	}
-	return offset, length, first, nil
+	if m.Offset == math.MaxUint64 || int64(len(m.Bytes)) != min(m.Length, PieceSize) {
+		return Message{}, r.damaged("a message has an invalid offset or length")
+	}
+	return m, nil
 }
 
 // piece reads the next piece of a body of which left bytes remain.

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// Version is the version of the format that this package reads and writes.
-const Version = 1
+// Version is the version of the format that this package writes. It also reads version 1, which has no Properties.
+const Version = 2
 
 const magic = "WEIDABAK"
 
@@ -35,6 +35,7 @@ const (
 	kindResource = 'R'
 	kindQueue    = 'Q'
 	kindMessage  = 'M'
+	kindExtended = 'X' // a message with properties
 	kindPiece    = 'P'
 	kindKept     = 'K'
 	kindEnd      = 'E'

@@ -10,6 +10,7 @@ import (
 type Message struct {
 	Offset uint64 // in the queue that it was taken from
 	Length int64
+	Properties
 	// Bytes is a body of up to PieceSize bytes. It is valid until the next message is requested.
 	Bytes []byte
 	// Body reads a longer body, and is otherwise nil. It stays valid, and can seek to its start.
@@ -45,7 +46,7 @@ func (c *cursor) message() (m Message, err error) {
 	if err != nil {
 		return m, err
 	}
-	if m.Offset, m.Length, m.Bytes, err = r.message(); err != nil || m.Length <= PieceSize {
+	if m, err = r.message(); err != nil || m.Length <= PieceSize {
 		return m, err
 	}
 	m.Bytes, m.Body = nil, &body{cursor: cursor{file: c.file}, first: r.at, length: m.Length}
@@ -82,8 +83,8 @@ func (b *body) firstPiece() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, _, piece, err := r.message()
-	return piece, err
+	m, err := r.message()
+	return m.Bytes, err
 }
 
 // Seek reports the position, or returns to the start.

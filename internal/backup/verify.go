@@ -22,18 +22,30 @@ type Backup struct {
 type Queue struct {
 	Resource
 	Messages uint64
-	Bytes    uint64 // of all bodies
+	Dead     uint64 // of the messages
+	Bytes    uint64 // of all bodies and headers
 	Largest  int64  // the longest body, in bytes
+
+	// Extended reports whether a message has Properties.
+	Extended bool
 
 	file  io.ReaderAt
 	first position // of the first message
 	kept  Ranges
 }
 
-func (q *Queue) count(length int64) {
+func (q *Queue) count(m *Message) {
 	q.Messages++
-	q.Bytes += uint64(length)
-	q.Largest = max(q.Largest, length)
+	q.Bytes += uint64(m.Length)
+	q.Largest = max(q.Largest, m.Length)
+	if m.isZero() {
+		return
+	}
+	q.Extended = true
+	q.Bytes += uint64(len(m.Headers.Append(nil)))
+	if m.Dead != "" {
+		q.Dead++
+	}
 }
 
 // Verify reads a whole file and returns its contents. The error is a *DamagedError, or one from reading. The file must
@@ -55,7 +67,7 @@ func Verify(file io.ReaderAt) (*Backup, error) {
 			v.backup.Resources = append(v.backup.Resources, resource)
 		case r.kind == kindQueue:
 			err = v.beginQueue(r)
-		case r.kind == kindMessage && v.queue != nil && v.queue.kept == nil:
+		case (r.kind == kindMessage || r.kind == kindExtended && v.version > 1) && v.queue != nil && v.queue.kept == nil:
 			err = v.message(r)
 		case r.kind == kindKept && v.queue != nil:
 			err = v.kept(r)
@@ -76,10 +88,11 @@ func Verify(file io.ReaderAt) (*Backup, error) {
 // verifier is the state of Verify.
 type verifier struct {
 	cursor
-	backup Backup
-	names  map[[2]string]bool // by kind and name
-	queue  *Queue             // the current one
-	stored Ranges             // its messages
+	version uint32
+	backup  Backup
+	names   map[[2]string]bool // by kind and name
+	queue   *Queue             // the current one
+	stored  Ranges             // its messages
 }
 
 func (v *verifier) header() error {
@@ -90,9 +103,9 @@ func (v *verifier) header() error {
 	if string(preamble[:len(magic)]) != magic {
 		return &DamagedError{Cause: "the file is not a weida backup"}
 	}
-	if version := binary.BigEndian.Uint32(preamble[len(magic):]); version != Version {
+	if v.version = binary.BigEndian.Uint32(preamble[len(magic):]); v.version < 1 || v.version > Version {
 		return &DamagedError{At: int64(len(magic)), Cause: fmt.Sprintf(
-			"the file has format version %d, and this build reads version %d", version, Version)}
+			"the file has format version %d, and this build reads versions 1 to %d", v.version, Version)}
 	}
 	v.at = position{int64(preambleSize), crc32.Checksum(preamble, castagnoli)}
 	r, err := v.next()
@@ -133,16 +146,16 @@ func (v *verifier) beginQueue(r record) error {
 }
 
 func (v *verifier) message(r record) error {
-	offset, length, _, err := r.message()
+	m, err := r.message()
 	if err != nil {
 		return err
 	}
-	if offset < v.stored.end() {
-		return r.damaged("the offset %d is out of order", offset)
+	if m.Offset < v.stored.end() {
+		return r.damaged("the offset %d is out of order", m.Offset)
 	}
-	v.stored.Add(Range{offset, offset + 1})
-	v.queue.count(length)
-	for left := length - PieceSize; left > 0; left -= PieceSize {
+	v.stored.Add(Range{m.Offset, m.Offset + 1})
+	v.queue.count(&m)
+	for left := m.Length - PieceSize; left > 0; left -= PieceSize {
 		if _, err := v.piece(left); err != nil {
 			return err
 		}
@@ -176,12 +189,12 @@ func (v *verifier) endQueue(r record) error {
 	if q.kept.Count() == q.Messages {
 		return nil
 	}
-	q.Messages, q.Bytes, q.Largest = 0, 0, 0 // some were settled during the backup, so count again
+	q.Messages, q.Dead, q.Bytes, q.Largest, q.Extended = 0, 0, 0, 0, false // some were settled during the backup, so count again
 	for m, err := range q.All() {
 		if err != nil {
 			return err
 		}
-		q.count(m.Length)
+		q.count(&m)
 	}
 	return nil
 }

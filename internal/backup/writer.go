@@ -81,7 +81,7 @@ func (w *Writer) resource(kind byte, r Resource) error {
 }
 
 // Message writes a message of the current queue. Offsets must rise.
-func (w *Writer) Message(offset uint64, length int64, body io.Reader) error {
+func (w *Writer) Message(offset uint64, length int64, p Properties, body io.Reader) error {
 	if offset < w.stored.end() {
 		return fmt.Errorf("offset %d follows offset %d", offset, w.stored.end()-1)
 	}
@@ -89,6 +89,13 @@ func (w *Writer) Message(offset uint64, length int64, body io.Reader) error {
 	w.begin(kindMessage)
 	w.record = binary.BigEndian.AppendUint64(w.record, offset)
 	w.record = binary.BigEndian.AppendUint64(w.record, uint64(length))
+	if !p.isZero() {
+		if err := p.validate(); err != nil {
+			return fmt.Errorf("offset %d: %w", offset, err)
+		}
+		w.record[0] = kindExtended
+		w.record = p.append(w.record)
+	}
 	for left := length; ; w.begin(kindPiece) {
 		at, n := len(w.record), int(min(left, PieceSize))
 		w.record = slices.Grow(w.record, n+sumSize)[:at+n]
