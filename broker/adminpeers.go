@@ -30,9 +30,11 @@ const (
 
 // nodeRequest is what one node's admin API asks of another's, as JSON.
 type nodeRequest struct {
-	Op    string `json:"op"`              // groups or transfer
+	Op    string `json:"op"`              // groups, transfer or users
 	Group uint64 `json:"group,omitempty"` // of transfer; of groups, the only one wanted, which an older node ignores
 	To    uint64 `json:"to,omitempty"`    // of transfer
+
+	Users *usersRequest `json:"users,omitempty"` // needs control.DeliveryVersion
 }
 
 // nodeReply answers a nodeRequest, as JSON compressed with gzip: the facts of many groups are much alike.
@@ -40,6 +42,7 @@ type nodeReply struct {
 	Facts *admin.Facts `json:"facts,omitempty"`
 	Code  uint64       `json:"code,omitempty"` // of the error, if there is one
 	Text  string       `json:"text,omitempty"`
+	Users usersReply   `json:"users,omitzero"`
 }
 
 // serveNode answers another node's request.
@@ -56,6 +59,14 @@ func (v *adminView) serveNode(ctx context.Context, request []byte) ([]byte, erro
 	case "transfer":
 		if err := v.Transfer(ctx, req.Group, req.To, true); err != nil {
 			reply.Code, reply.Text = uint64(admin.CodeOf(err)), err.Error()
+		}
+	case "users":
+		if req.Users == nil {
+			return nil, errors.New("the admin request about users is empty")
+		}
+		var err *wire.Error
+		if reply.Users, err = v.serveUsers(ctx, *req.Users); err != nil {
+			reply.Code, reply.Text = uint64(err.Code), err.Detail
 		}
 	default:
 		return nil, fmt.Errorf("unknown admin request %q", req.Op)

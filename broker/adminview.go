@@ -174,13 +174,15 @@ func (v *adminView) Live(uid uint64) (admin.Live, bool) {
 	}
 	live := admin.Live{
 		Leader: v.c.Name, Term: uint64(status.Marks.Term), DiskBytes: uint64(status.Store.PhysicalBytes),
-		Consumers: q.Stats().Consumers,
+		Consumers: q.Stats().Consumers, OldestAgeSeconds: q.OldestAge().Seconds(),
 	}
 	q.Read(func(s *queue.State) {
 		k := s.Counts()
 		live.In, live.Ready, live.Unsettled = k.In, k.Ready, k.Unsettled
 		live.Accepted, live.Rejected, live.Purged = k.Accepted, k.Rejected, k.Purged
-		live.Released, live.Bytes = k.Released, k.Bytes-queue.MessageCost*(k.Ready+k.Unsettled)
+		live.Released, live.Bytes = k.Released, k.Bytes-queue.MessageCost*k.Present()
+		live.Delayed, live.Dead, live.TimedOut = k.Delayed, k.Dead, k.TimedOut
+		live.DeadLettered, live.Redriven, live.Expired, live.Exhausted = k.DeadLettered, k.Redriven, k.Expired, k.Exhausted
 		live.Subscriptions, live.Producers = s.Subscriptions(), s.Producers()
 	})
 	if status.ReadOnly != nil {
@@ -211,7 +213,7 @@ func (v *adminView) facts(group uint64) admin.Facts {
 	for _, q := range queues {
 		status, counts := q.Group().Status(), q.Counts()
 		g := admin.GroupOf(status, q.Name(), tickTime)
-		g.Tail = &admin.Tail{Term: uint64(status.LastTerm), Messages: counts.Ready + counts.Unsettled, NextOffset: counts.In}
+		g.Tail = &admin.Tail{Term: uint64(status.LastTerm), Messages: counts.Present(), NextOffset: counts.In}
 		if live, ok := v.Live(g.ID); ok {
 			g.Live = &live
 			var terms []admin.TermStart

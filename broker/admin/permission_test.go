@@ -157,6 +157,9 @@ var openRoutes = map[string]need{
 	"GET /version": anyKey, "GET /v1/openapi.yaml": anyKey, "GET /v1/members": anyKey, "GET /v1/queues": anyKey,
 	"GET /v1/queues/{name}": queueUser,
 	"PUT /v1/queues/{name}": queueAdmin, "DELETE /v1/queues/{name}": queueAdmin, "POST /v1/queues": queueAdmin,
+
+	"GET /v1/queues/{name}/subscriptions": queueAdmin, "DELETE /v1/queues/{name}/subscriptions": queueAdmin,
+	"GET /v1/queues/{name}/producers": queueAdmin, "DELETE /v1/queues/{name}/producers": queueAdmin,
 }
 
 // Every route of the route table refuses a caller with no key, a wrong key, a revoked key, or a key without the route's

@@ -74,6 +74,7 @@ func (h *handler) routesOf() []route {
 	list := append(h.resourceRoutes(queues, Queue{}, List[Queue]{}, QueueRequest{}),
 		h.resourceRoutes(connectors, Connector{}, List[Connector]{}, ConnectorRequest{})...)
 	list = append(list, h.resourceRoutes(clients, Client{}, List[Client]{}, ClientRequest{})...)
+	list = append(list, h.visibilityRoutes()...)
 	list = append(list, h.nodeRoutes()...)
 	list = append(list, h.clusterRoutes()...)
 	list = append(list, h.overviewRoutes()...)

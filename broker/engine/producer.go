@@ -71,6 +71,7 @@ type Producer struct {
 	fenceMu   sync.Mutex    // held while the producer proposes
 	fenced    chan struct{} // closed under fenceMu
 	retired   atomic.Bool   // a client has asked to retire the id
+	ended     atomic.Bool   // an admin ends the id; set before fenced is closed
 
 	highest uint64 // the highest sequence that Admit has seen
 

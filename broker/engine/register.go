@@ -126,6 +126,9 @@ func (p *Producer) FenceErr() *wire.Error {
 	if !closed(p.fenced) {
 		return nil
 	}
+	if p.ended.Load() {
+		return endedError(p.holder.key.id)
+	}
 	return idError(wire.ProducerFenced, p.holder.key.id)
 }
 

@@ -36,16 +36,19 @@ var Codes = []Info{
 		RetryNever,
 	},
 	{
-		UnknownProducer, "unknown_producer", "The queue does not know the producer: it was retired.", notStored,
-		"Open the queue again with the producer's id; resent messages are then not recognized as duplicates.", RetryFix,
+		UnknownProducer, "unknown_producer", "The queue does not know the producer: it was retired or deleted.", notStored,
+		"Open the queue again with the producer's id. Resent messages are then refused if an admin deleted the id, and " +
+			"not recognized as duplicates if its owner retired it.", RetryFix,
 	},
 	{
 		TooManyProducers, "too_many_producers", "The queue has reached its limit of producer ids.",
-		"Nothing was changed.", "Retire an unused id, or publish without an id.", RetryFix,
+		"Nothing was changed.", "Publish without an id, or let an admin list the ids with `weida get producers QUEUE` and " +
+			"free the unused ones with `weida delete producers QUEUE --idle TIME`.", RetryFix,
 	},
 	{
 		ProducerOwned, "producer_owned", "The producer's id belongs to another identity, which used it first.",
-		"Nothing was changed.", "Use an id of your own.", RetryFix,
+		"Nothing was changed.", "Use an id of your own. If that key is out of use, an admin sees it with " +
+			"`weida get producers QUEUE` and frees the id with `weida delete producer QUEUE ID`.", RetryFix,
 	},
 	{
 		QueueFull, "queue_full", "The queue holds as many messages or bytes as it may.", notStored,
@@ -67,7 +70,8 @@ var Codes = []Info{
 			"the current evidence and stores no second copy.", RetryLater,
 	},
 	{
-		ProducerFenced, "producer_fenced", "Another producer opened the queue with the same id, and this one is ended.",
+		ProducerFenced, "producer_fenced",
+		"This producer is ended: another one opened the queue with the same id, or an admin deleted the id.",
 		"Messages that were confirmed are in the queue; those that were refused are not.",
 		"Give each process its own producer id. Opening the queue again with this id ends the other producer.", RetryNever,
 	},
@@ -183,14 +187,15 @@ var Codes = []Info{
 	},
 	{
 		TooManySubs, "too_many_subscriptions", "The queue has reached its limit of subscriptions.",
-		"Nothing was changed.", "Use an existing subscription, or consume without an id.", RetryFix,
+		"Nothing was changed.", "Use an existing subscription, or let an admin list them with `weida get subscriptions " +
+			"QUEUE` and free the unused ones with `weida delete subscriptions QUEUE --idle TIME`.", RetryFix,
 	},
 	{
 		QueueDeleted, "queue_deleted", "The queue was deleted.", "Its unsettled messages were deleted too.",
 		"Use another queue, or create it again; it starts empty.", RetryFix,
 	},
 	{
-		Unsubscribed, "unsubscribed", "The subscription was deleted by an unsubscribe.",
+		Unsubscribed, "unsubscribed", "The subscription was deleted by an unsubscribe or by an admin.",
 		"Its unsettled messages returned to the queue.", "Attach again to create a new subscription.", RetryFix,
 	},
 	{

@@ -58,6 +58,20 @@ func completeTarget(lists bool) completer {
 	}
 }
 
+// withUsers adds the subscriptions and producers of queues to a completer of resources.
+func withUsers(resources completer) completer {
+	return func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+		if len(args) == 0 {
+			words, how := resources(cmd, args, prefix)
+			return append(words, subscriptionUsers.plural, producerUsers.plural), how
+		}
+		if k, ok := userKindOf(args[0]); ok {
+			return completeUsers(cmd, k, args[1:]), cobra.ShellCompDirectiveNoFileComp
+		}
+		return resources(cmd, args, prefix)
+	}
+}
+
 func namesOf(cmd *cobra.Command, k kindInfo) (names []string) {
 	a, err := adminOf(cmd)
 	if err != nil {

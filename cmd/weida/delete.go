@@ -14,21 +14,27 @@ import (
 
 func newDelete() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "delete queue NAME…|connector NAME…|client NAME…",
-		Short: "delete queues, connectors or clients",
+		Use:   "delete queue NAME…|connector NAME…|client NAME…|subscriptions QUEUE ID…|producers QUEUE ID…",
+		Short: "delete resources, or a queue's subscriptions or producer ids",
 		Long: "Deletes resources. A deleted queue refuses new messages, and consumers can drain it until the\n" +
 			"deadline. It is then removed with any remaining messages. Repeating the command can only shorten the\n" +
 			"deadline. A client is deleted at once, which revokes its key.\n\n" +
 			"The command returns once the deletion is committed, after which it survives crashes. Use --wait to\n" +
-			"wait until the resource is gone.",
+			"wait until the resource is gone.\n\n" +
+			"Subscriptions and producer ids are deleted by id, whoever holds them, or with --idle. The unsettled\n" +
+			"messages of a subscription return to the queue. Any key may use a deleted producer id again, but a\n" +
+			"message with one of its old sequence numbers is refused.",
 		Example: "  weida delete queue orders --drain-deadline 10m\n" +
-			"  weida delete queue orders --drain-deadline 0s --wait\n  weida delete queue orders --expected-version 12",
+			"  weida delete queue orders --drain-deadline 0s --wait\n  weida delete queue orders --expected-version 12\n" +
+			"  weida delete subscription orders billing\n  weida delete producers orders --idle 720h --dry-run",
 		Args:              cobra.MinimumNArgs(1),
-		ValidArgsFunction: completeTarget(false),
+		ValidArgsFunction: withUsers(completeTarget(false)),
 	}
 	drain := cmd.Flags().Duration("drain-deadline", 0, "`TIME` that consumers get to drain the queue, such as 30s; "+
 		"overrides the spec's drainDeadline")
 	wait := cmd.Flags().Bool("wait", false, "wait until the resources are gone")
+	idle := cmd.Flags().Duration("idle", 0, "delete the subscriptions or producer ids that are not connected and have "+
+		"been idle for this `TIME`")
 	expected := expectedFlag(cmd)
 	dry := dryFlag(cmd)
 	output := outputFlag(cmd)
@@ -36,6 +42,12 @@ func newDelete() *cobra.Command {
 		asJSON, err := output()
 		if err != nil {
 			return err
+		}
+		if k, ok := userKindOf(args[0]); ok {
+			return (&userDeletion{kind: k, idle: *idle, dry: *dry, json: asJSON}).run(cmd, args[1:])
+		}
+		if cmd.Flags().Changed("idle") {
+			return errors.New("--idle applies only to subscriptions and producers; nothing was changed")
 		}
 		d := deletion{expected: expected(), wait: *wait && !*dry, dry: *dry}
 		if cmd.Flags().Changed("drain-deadline") {

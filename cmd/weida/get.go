@@ -20,17 +20,20 @@ import (
 
 func newGet() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "get queues|queue NAME…|connectors|clients|nodes|all",
+		Use:   "get queues|queue NAME…|connectors|clients|nodes|all|subscriptions QUEUE|producers QUEUE",
 		Short: "list resources",
 		Long: "Lists resources as a table, as one JSON object per line (-o json) or as YAML documents (-o yaml).\n" +
 			"JSON and YAML output can be passed to `apply`. It includes the resource version, so a concurrent\n" +
 			"change causes a conflict.\n\n" +
 			"READY and UNSETTLED count messages; BYTES is the size of their bodies. A limit of 0 means the\n" +
-			"default. --watch prints each change once, in order, until interrupted.",
+			"default. --watch prints each change once, in order, until interrupted.\n\n" +
+			"`get subscriptions QUEUE` and `get producers QUEUE` show who uses a queue, and when each was last\n" +
+			"active. They need the permission admin on the queue.",
 		Example: "  weida get queues\n  weida get queues -o wide\n  weida get queue orders -o yaml\n" +
-			"  weida get all -o json | jq -r .metadata.name\n  weida get queues --watch",
+			"  weida get all -o json | jq -r .metadata.name\n  weida get queues --watch\n" +
+			"  weida get subscriptions orders\n  weida get producers orders -o json",
 		Args:              cobra.MinimumNArgs(1),
-		ValidArgsFunction: completeTarget(true),
+		ValidArgsFunction: withUsers(completeTarget(true)),
 	}
 	format := formatFlag(cmd, "table", "wide", "json", "yaml")
 	follow := cmd.Flags().BoolP("watch", "w", false, "keep running and print each change")
@@ -38,6 +41,9 @@ func newGet() *cobra.Command {
 		form, err := format()
 		if err != nil {
 			return err
+		}
+		if k, ok := userKindOf(args[0]); ok {
+			return getUsers(cmd, k, args[1:], form)
 		}
 		if *follow {
 			return watch(cmd, args, form)
@@ -170,26 +176,28 @@ func fetchAll(cmd *cobra.Command, args []string) (items []*item, err error) {
 
 // printItems prints resources in one of the formats of `get`.
 func printItems(out io.Writer, items []*item, form string, now time.Time) error {
-	switch form {
-	case "json":
-		for _, it := range items {
-			if _, err := fmt.Fprintf(out, "%s\n", it.raw); err != nil {
-				return err
-			}
-		}
-		return nil
-	case "yaml":
-		for i, it := range items {
+	if form == "json" || form == "yaml" {
+		return printDocuments(out, items, form)
+	}
+	return printTables(out, items, form == "wide", now)
+}
+
+// printDocuments prints items as they were received, in the format json or yaml.
+func printDocuments(out io.Writer, items []*item, form string) (err error) {
+	for i, it := range items {
+		if form == "json" {
+			_, err = fmt.Fprintf(out, "%s\n", it.raw)
+		} else {
 			if i > 0 {
 				fmt.Fprintln(out, "---")
 			}
-			if err := printYAML(out, it.raw); err != nil {
-				return err
-			}
+			err = printYAML(out, it.raw)
 		}
-		return nil
+		if err != nil {
+			return err
+		}
 	}
-	return printTables(out, items, form == "wide", now)
+	return nil
 }
 
 // printYAML prints a JSON object as YAML, in the same order.

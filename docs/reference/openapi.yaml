@@ -657,6 +657,156 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/subscriptions:
+    get:
+      summary: list a queue's subscriptions by id
+      x-permission: queue-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: limit
+        in: query
+        description: the most items to return, up to 2000, which is the default
+        schema:
+          type: string
+      - name: after
+        in: query
+        description: the next of the previous page
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/SubscriptionList"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    delete:
+      summary: end subscriptions; their unsettled messages return to the queue
+      x-permission: queue-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: id
+        in: query
+        description: end this one, even if it is connected
+        schema:
+          type: string
+      - name: idle
+        in: query
+        description: end all that are not connected and have been idle for this long, such as 24h
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/EndResponse"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/producers:
+    get:
+      summary: list a queue's producer ids
+      x-permission: queue-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: limit
+        in: query
+        description: the most items to return, up to 2000, which is the default
+        schema:
+          type: string
+      - name: after
+        in: query
+        description: the next of the previous page
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ProducerList"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    delete:
+      summary: end producer ids; any key may use them again, but not their old sequences
+      x-permission: queue-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: id
+        in: query
+        description: end this one, even if it is connected
+        schema:
+          type: string
+      - name: idle
+        in: query
+        description: end all that are not connected and have been idle for this long, such as 24h
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/EndResponse"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /v1/nodes:
     get:
       summary: list the nodes by name, or watch them
@@ -1920,6 +2070,18 @@ components:
       - term
       - nextOffset
       - messages
+    EndResponse:
+      type: object
+      properties:
+        ids:
+          type: array
+          items:
+            type: string
+        dryRun:
+          type: boolean
+      required:
+      - ids
+      - dryRun
     ErrorBody:
       type: object
       properties:
@@ -2931,6 +3093,44 @@ components:
       - what
       - effect
       - remedy
+    Producer:
+      type: object
+      properties:
+        id:
+          type: string
+        client:
+          type: string
+        connected:
+          type: boolean
+        lastActivity:
+          type: string
+        idleSeconds:
+          type: number
+        nextSeq:
+          type: integer
+          format: uint64
+        messages:
+          type: integer
+          format: uint64
+      required:
+      - id
+      - client
+      - connected
+      - lastActivity
+      - idleSeconds
+      - nextSeq
+      - messages
+    ProducerList:
+      type: object
+      properties:
+        items:
+          type: array
+          items:
+            $ref: "#/components/schemas/Producer"
+        next:
+          type: string
+      required:
+      - items
     Queue:
       type: object
       properties:
@@ -3509,6 +3709,43 @@ components:
       - queues
       - connectors
       - counters
+    Subscription:
+      type: object
+      properties:
+        id:
+          type: string
+        client:
+          type: string
+        attached:
+          type: boolean
+        active:
+          type: boolean
+        lastActivity:
+          type: string
+        idleSeconds:
+          type: number
+        unsettled:
+          type: integer
+          format: uint64
+      required:
+      - id
+      - client
+      - attached
+      - active
+      - lastActivity
+      - idleSeconds
+      - unsettled
+    SubscriptionList:
+      type: object
+      properties:
+        items:
+          type: array
+          items:
+            $ref: "#/components/schemas/Subscription"
+        next:
+          type: string
+      required:
+      - items
     Sums:
       type: object
       properties:

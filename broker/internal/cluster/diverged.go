@@ -92,7 +92,7 @@ func (r *Replicas) openDivergence(q *engine.Queue) (admin.Divergence, bool) {
 	marks, counts := q.Group().Status().Marks, q.Counts()
 	d := admin.Divergence{
 		Group: uint64(q.ID()), Replica: q.Replica(), Dir: r.dir.Group(uint64(q.ID())), Index: uint64(marks.Applied),
-		Term: uint64(marks.Term), NextOffset: counts.In, Messages: counts.Ready + counts.Unsettled,
+		Term: uint64(marks.Term), NextOffset: counts.In, Messages: counts.Present(),
 	}
 	if terms := q.TermStarts(); len(terms) > 0 {
 		d.Term = terms[len(terms)-1].Term

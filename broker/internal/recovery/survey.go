@@ -145,7 +145,7 @@ func (s *Survey) read(log *wal.Log, l *Log) error {
 		return err
 	}
 	counts, discarded, err := engine.Preview(&raftstore.LogReader{Log: log})
-	l.Messages, l.Discarded, l.NextOffset = counts.Ready+counts.Unsettled, discarded, counts.In
+	l.Messages, l.Discarded, l.NextOffset = counts.Present(), discarded, counts.In
 	return err
 }
 

@@ -1,0 +1,200 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"weida/broker/admin"
+)
+
+// userKind is the subscriptions or the producer ids of a queue. They are not resources: only the queue knows them.
+type userKind struct {
+	word, plural string
+	columns      string
+}
+
+var (
+	subscriptionUsers = userKind{"subscription", string(admin.Subscriptions), "ID\tCLIENT\tSTATE\tUNSETTLED\tIDLE"}
+	producerUsers     = userKind{"producer", string(admin.Producers), "ID\tCLIENT\tSTATE\tNEXT SEQ\tMESSAGES\tIDLE"}
+)
+
+// userKindOf returns the kind that a command's first argument names.
+func userKindOf(word string) (userKind, bool) {
+	for _, k := range []userKind{subscriptionUsers, producerUsers} {
+		if word == k.word || word == k.plural {
+			return k, true
+		}
+	}
+	return userKind{}, false
+}
+
+func (k userKind) path(queue string) string { return queueKind.path(queue) + "/" + k.plural }
+
+// user is a subscription or a producer id, with the fields of both.
+type user struct {
+	ID           string  `json:"id"`
+	Client       string  `json:"client"`
+	Attached     bool    `json:"attached"`
+	Active       bool    `json:"active"`
+	Connected    bool    `json:"connected"`
+	LastActivity string  `json:"lastActivity"`
+	IdleSeconds  float64 `json:"idleSeconds"`
+	Unsettled    uint64  `json:"unsettled"`
+	NextSeq      uint64  `json:"nextSeq"`
+	Messages     uint64  `json:"messages"`
+
+	raw json.RawMessage // as received
+}
+
+// users reads all subscriptions or producer ids of a queue, in pages.
+func (a *api) users(ctx context.Context, k userKind, queue string) (list []user, _ error) {
+	for q := (url.Values{}); ; {
+		b, _, err := a.do(ctx, http.MethodGet, k.path(queue), q, nil)
+		if err != nil {
+			return nil, explainOldNode(err, k)
+		}
+		var page struct {
+			Items []json.RawMessage `json:"items"`
+			Next  string            `json:"next"`
+		}
+		if err := json.Unmarshal(b, &page); err != nil {
+			return nil, a.badResponse(err)
+		}
+		for _, raw := range page.Items {
+			u := user{raw: raw}
+			if err := json.Unmarshal(raw, &u); err != nil {
+				return nil, a.badResponse(err)
+			}
+			list = append(list, u)
+		}
+		if page.Next == "" || len(page.Items) == 0 {
+			return list, nil
+		}
+		q.Set("after", page.Next)
+	}
+}
+
+// explainOldNode rewords the answer of a node without these routes, which takes their path for the name of a queue.
+func explainOldNode(err error, k userKind) error {
+	if refused, ok := errors.AsType[*apiError](err); ok && strings.HasPrefix(refused.Detail, "a name is one segment") {
+		return &exitError{statusRefused, fmt.Errorf("the node is too old to list or delete %s; nothing was changed; "+
+			"upgrade all nodes of the cluster", k.plural)}
+	}
+	return err
+}
+
+// getUsers runs `get subscriptions` and `get producers`. args are the queue and, optionally, ids.
+func getUsers(cmd *cobra.Command, k userKind, args []string, form string) error {
+	switch {
+	case len(args) == 0:
+		return fmt.Errorf("name the queue: `%s get %s QUEUE`", self(), k.plural)
+	case cmd.Flags().Changed("watch"):
+		return fmt.Errorf("--watch does not apply to %s", k.plural)
+	}
+	if err := checkNames(args[0], "", ""); err != nil {
+		return err
+	}
+	a, err := adminOf(cmd)
+	if err != nil {
+		return err
+	}
+	list, err := a.users(cmd.Context(), k, args[0])
+	if err != nil {
+		return err
+	}
+	var missing error
+	if len(args) > 1 {
+		list, missing = pickUsers(list, k, args[0], args[1:])
+	}
+	switch {
+	case form == "json" || form == "yaml":
+		items := make([]*item, len(list))
+		for i := range list {
+			items[i] = &item{raw: list[i].raw}
+		}
+		err = printDocuments(os.Stdout, items, form)
+	case len(list) > 0:
+		err = printUsers(k, list, form == "wide")
+	case missing == nil:
+		fmt.Fprintf(os.Stderr, "queue/%s has no %s\n", args[0], k.plural)
+	}
+	return errors.Join(err, missing)
+}
+
+// pickUsers returns the users with these ids, and an error for the ids that the list lacks.
+func pickUsers(list []user, k userKind, queue string, ids []string) (picked []user, _ error) {
+	byID := make(map[string]user, len(list))
+	for _, u := range list {
+		byID[u.ID] = u
+	}
+	var missing []error
+	for _, id := range ids {
+		if u, ok := byID[id]; ok {
+			picked = append(picked, u)
+		} else {
+			missing = append(missing, &exitError{statusRefused, fmt.Errorf("queue/%s has no %s %q", queue, k.word, id)})
+		}
+	}
+	return picked, errors.Join(missing...)
+}
+
+func printUsers(k userKind, list []user, wide bool) error {
+	w := tabwriter.NewWriter(os.Stdout, 0, 8, 2, ' ', 0)
+	fmt.Fprintln(w, k.columns+"\tLAST ACTIVITY")
+	for _, u := range list {
+		counts := strconv.FormatUint(u.Unsettled, 10)
+		if k == producerUsers {
+			counts = fmt.Sprintf("%d\t%d", u.NextSeq, u.Messages)
+		}
+		client := orDash(u.Client)
+		if strings.HasPrefix(client, "sha256:") && !wide {
+			client = client[:min(len(client), shortKeyLength)] + "…"
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", printableWord(u.ID), printableWord(client), u.state(), counts,
+			roughSeconds(u.IdleSeconds), orDash(u.LastActivity))
+	}
+	return w.Flush()
+}
+
+// shortKeyLength is how much of a fingerprint the narrow table shows.
+const shortKeyLength = len("sha256:") + 12
+
+func (u *user) state() string {
+	switch {
+	case u.Attached && !u.Active:
+		return "standby"
+	case u.Attached || u.Connected:
+		return "connected"
+	}
+	return "disconnected"
+}
+
+// completeUsers completes the queue, and then the ids of its users. args follow the kind.
+func completeUsers(cmd *cobra.Command, k userKind, args []string) (words []string) {
+	if len(args) == 0 {
+		return namesOf(cmd, queueKind)
+	}
+	a, err := adminOf(cmd)
+	if err != nil {
+		return nil // completion cannot show errors
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(cmd.Context()), completeTimeout)
+	defer cancel()
+	list, _ := a.users(ctx, k, args[0]) // empty after an error
+	for _, u := range list {
+		if printableWord(u.ID) == u.ID {
+			words = append(words, u.ID)
+		}
+	}
+	return words
+}
