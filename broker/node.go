@@ -111,6 +111,7 @@ func (n *Node) sessionOptions() session.Options {
 	o := session.Options{
 		Log: n.c.Log, Identity: n.c.Identity, MessageMax: n.c.MessageMax, Queues: n.cluster, Router: n.c.router,
 		ClusterVersion: n.cluster.Version, Access: n.access, Inner: n.inner.Fingerprint(),
+		AwaitVersion: n.cluster.AwaitVersion,
 		Principal: func(key endpoint.Fingerprint) endpoint.Fingerprint {
 			if key == n.inner.Fingerprint() {
 				return shared

@@ -44,3 +44,6 @@ func (q *Queue) SetSpec(spec control.QueueSpec, closing bool) (configure queue.C
 	q.spec.Store(&spec)
 	return queue.Command{}, true
 }
+
+// Delivery returns the delivery policy of the spec that SetSpec adopted last. Unlike Policy, it takes no lock.
+func (q *Queue) Delivery() control.DeliveryPolicy { return q.spec.Load().Delivery }

@@ -31,6 +31,7 @@ type versionKeeper struct {
 	current  atomic.Uint32 // durable on this node; new formats may be used
 	proposed atomic.Uint32 // by this node as control leader, and possibly in the log
 	stored   uint32        // in versionFile; 0 if the file is absent or damaged
+	waiters  versionWaiters
 }
 
 func (k *versionKeeper) version() uint32 { return max(k.current.Load(), control.FirstClusterVersion) }

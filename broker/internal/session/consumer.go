@@ -2,10 +2,10 @@ package session
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weida/broker/engine"
@@ -29,20 +29,28 @@ type consumer struct {
 	engine   *engine.Consumer
 	out      *outbox // responses to settles; deliveries are written between them
 	requests requests
+	notices  bool // the client takes POLICY and TIMED_OUT
+
+	limit    atomic.Uint64 // the client's credit limit
+	dropped  atomic.Uint64 // deliveries that timed out before they were written
+	refunded uint64        // used only by deliver; the dropped deliveries whose credit was given back
+	policy   wire.Policy   // used only by deliver; what the client was told last
 
 	mu       sync.Mutex
-	wakeup   chan struct{}  // signals that events is not empty
-	events   []queue.Effect // guarded by mu; at most UnsettledMax deliveries and a few more
-	open     int            // guarded by mu; deliveries that no successful settle has ended
-	unsent   int            // guarded by mu; the open deliveries that the client cannot have seen yet
-	charged  int            // guarded by mu; the open deliveries that the key was charged for
-	ahead    int            // guarded by mu; uncharged deliveries, minus two for each settle
-	settling int            // guarded by mu; unanswered settles
-	settled  *sync.Cond     // on mu: settling fell, or ended or failure was set
-	ended    bool           // guarded by mu
-	failure  *wire.Error    // guarded by mu; why the stream ends
-	abort    func()         // ends the reading
-	later    []queue.Effect // used only by deliver; messages whose damaged body is being repaired from another replica
+	wakeup   chan struct{}    // signals that events is not empty
+	events   []queue.Effect   // guarded by mu; at most eventsMax
+	open     int              // guarded by mu; deliveries that no successful settle and no timeout has ended
+	unsent   int              // guarded by mu; the open deliveries that the client cannot have seen yet
+	late     int              // guarded by mu; deliveries that timed out, and whose stale settle may still come
+	timedOut map[attempt]bool // guarded by mu; the deliveries whose TimedOut event deliver has not handled yet
+	charged  int              // guarded by mu; the open deliveries that the key was charged for
+	ahead    int              // guarded by mu; uncharged deliveries, minus two for each settle
+	settling int              // guarded by mu; unanswered settles and extensions
+	settled  *sync.Cond       // on mu: settling fell, or ended or failure was set
+	ended    bool             // guarded by mu
+	failure  *wire.Error      // guarded by mu; why the stream ends
+	abort    func()           // ends the reading
+	later    []queue.Effect   // used only by deliver; messages whose damaged body is being repaired from another replica
 }
 
 // consume serves a consumer's stream.
@@ -144,10 +152,11 @@ func (s *session) openConsumer(ctx context.Context, open wire.OpenConsumer) (*co
 		return nil, refused
 	}
 	c := &consumer{session: s, queue: q, term: term, out: newOutbox(), wakeup: make(chan struct{}, 1)}
-	c.settled = sync.NewCond(&c.mu)
+	c.settled, c.notices = sync.NewCond(&c.mu), open.Notices
 	if c.engine, refused = q.NewConsumer(term, open.Subscription, c); refused != nil {
 		return nil, refused
 	}
+	c.engine.SetIdentity(s.owner)
 	return c, nil
 }
 
@@ -199,10 +208,17 @@ func (c *consumer) Event(e queue.Effect) (waiting int) {
 		return 0
 	}
 	c.mu.Lock()
+	if len(c.events) >= eventsMax {
+		c.mu.Unlock()
+		c.fail(&wire.Error{Code: wire.Overloaded, Detail: "The consumer does not read its deliveries, and they time out"})
+		return eventsMax
+	}
 	c.events = append(c.events, e)
 	if e.Kind == queue.Assigned {
 		c.open++
 		c.unsent++
+	} else if e.Kind == queue.TimedOut {
+		c.noteTimeoutLocked(&e)
 	}
 	waiting = len(c.events)
 	c.mu.Unlock()
@@ -266,6 +282,7 @@ func (c *consumer) deliver(ctx context.Context, stream io.Writer) {
 		if err := write(stream, buf); err != nil {
 			return
 		}
+		c.refund(ctx)
 	}
 }
 
@@ -290,6 +307,7 @@ func write(w io.Writer, b []byte) error {
 func (c *consumer) eventFrame(ctx context.Context, stream io.Writer, buf []byte, e queue.Effect) ([]byte, error) {
 	switch e.Kind {
 	case queue.Attached:
+		c.raiseLimit(e.Limit)
 		return wire.Append(buf, &wire.Opened{
 			Offer: c.queue.Offer(), MessageMax: uint64(c.queue.MessageMax(c.session.server.o.MessageMax)),
 			Delivered: e.Delivered, Limit: e.Limit,
@@ -300,25 +318,28 @@ func (c *consumer) eventFrame(ctx context.Context, stream io.Writer, buf []byte,
 	case queue.Ended:
 		c.fail(&wire.Error{Code: wire.Unsubscribed, Detail: "Its id was " + quote(c.engine.Subscription())})
 		return buf, nil
+	case queue.TimedOut:
+		return c.timeOut(buf, &e), nil
 	case queue.Assigned:
 	default:
 		return buf, nil
 	}
-	f := &wire.Deliver{Offset: e.Offset, Attempt: e.Attempt, Term: e.Ref.Term, Producer: e.Producer, Seq: e.Seq}
-	d := delivery{session: c.session, queue: c.queue, stream: stream, length: e.Length}
-	c.countUnsent(-1) // first, because the settle may arrive while the body is being written
-	buf, err := d.append(ctx, buf, f, e.Ref, e.Large)
+	if !c.beginDelivery(&e) { // first, because the settle may arrive while the body is being written
+		c.dropped.Add(1)
+		return buf, nil
+	}
+	d, m := delivery{session: c.session, queue: c.queue, stream: stream}, engine.MessageOf(e)
+	buf, err := d.append(ctx, c.appendPolicy(buf), &m)
+	if d.gone { // it has timed out just now
+		c.dropped.Add(1)
+	}
 	if d.later {
-		c.countUnsent(1)
+		c.mu.Lock()
+		c.unsent++
+		c.mu.Unlock()
 		c.later = append(c.later, e)
 	}
 	return buf, err
-}
-
-func (c *consumer) countUnsent(n int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.unsent += n
 }
 
 // chargeAhead returns how long a delivery must wait. On a stream that takes far more than it settles, a delivery costs
@@ -335,140 +356,4 @@ func (c *consumer) chargeAhead(e *queue.Effect) time.Duration {
 		return 0
 	}
 	return c.session.throttle.charge(costOf([]queue.Message{{Length: e.Length, Large: e.Large}}))
-}
-
-// requests is what a consumer has read and not yet proposed or paid for. Only read and receiveNow use it, and never at
-// the same time.
-type requests struct {
-	commands []queue.Command
-	granted  uint64 // by this stream
-	noops    int    // frames without effect
-}
-
-// due reports whether the commands must be proposed, or the frames without effect paid for, before the next frame.
-func (q *requests) due() bool { return len(q.commands) == engine.BatchMax || q.noops >= noopFrames }
-
-// read reads settles and credit until the stream ends.
-func (c *consumer) read(ctx context.Context, r *wire.Reader) *wire.Error {
-	for {
-		if c.requests.due() || !r.Buffered() {
-			if err := c.propose(ctx); err != nil {
-				return err
-			}
-		}
-		if c.requests.noops >= noopFrames {
-			c.requests.noops = 0
-			c.session.throttle.pay(ctx, noopFrames*noopCost)
-		}
-		c.out.await()
-		f, err := r.Next()
-		if errors.Is(err, channel.ErrResume) || err == nil && c.take(f, false) {
-			continue
-		}
-		if err := c.propose(ctx); err != nil { // the frames before this one
-			return err
-		}
-		switch _, settles := f.(*wire.Settle); {
-		case err != nil:
-			return readError(err)
-		case !settles:
-			return &wire.Error{Code: wire.Malformed, Detail: "A consumer's stream carries only CREDIT and SETTLE"}
-		case !c.take(f, true):
-			return nil
-		}
-	}
-}
-
-// take handles a CREDIT or SETTLE. It returns false for any other frame, and for a settle that admitSettle leaves open.
-func (c *consumer) take(f wire.Frame, wait bool) bool {
-	q := &c.requests
-	switch f := f.(type) {
-	case *wire.Credit:
-		n := len(q.commands)
-		if f.Limit > q.granted {
-			q.granted = f.Limit
-			q.commands = grant(q.commands, f.Limit)
-		}
-		if len(q.commands) == n {
-			q.noops++
-		}
-		return true
-	case *wire.Settle:
-		admitted, stale := c.admitSettle(wait)
-		if admitted {
-			q.commands = append(q.commands, queue.Command{
-				Kind: queue.Settle, Offset: f.Offset, Attempt: f.Attempt, Term: f.Term, Verb: queue.Verb(f.Verb),
-			})
-		}
-		if stale {
-			c.out.add(&wire.Settled{Offset: f.Offset, Attempt: f.Attempt, Code: wire.StaleSettle})
-			c.out.flush()
-			q.noops++
-		}
-		return admitted || stale
-	}
-	return false
-}
-
-// propose hands the gathered commands to the engine.
-func (c *consumer) propose(ctx context.Context) *wire.Error {
-	commands := c.requests.commands
-	if len(commands) == 0 {
-		return nil
-	}
-	c.requests.commands = commands[:0]
-	if err := c.queue.RetryWhileFull(ctx, func() error { return c.engine.Propose(commands...) }); err != nil {
-		return c.session.server.locator.refusal(c.queue, err)
-	}
-	return nil
-}
-
-// grant appends a credit command to cmds, or raises the limit if the last command is one.
-func grant(cmds []queue.Command, limit uint64) []queue.Command {
-	if n := len(cmds); n > 0 && cmds[n-1].Kind == queue.Grant {
-		cmds[n-1].Limit = limit
-		return cmds
-	}
-	return append(cmds, queue.Command{Kind: queue.Grant, Limit: limit})
-}
-
-// admitSettle reports whether one more settle may enter the log, and counts it if so. Unanswered settles are limited to
-// the stream's open deliveries, because the others could have no effect. With no open delivery, the settle is stale.
-// Without wait, neither result may be known yet. With wait, neither means that the stream is ending.
-//
-// Unsent deliveries do not count as open. Otherwise a client could release them unseen, and make them pile up.
-func (c *consumer) admitSettle(wait bool) (admitted, stale bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for {
-		switch {
-		case c.ended:
-			return false, false
-		case c.open <= c.unsent && c.settling == 0:
-			return false, true // no earlier settle is pending, so the responses stay in order
-		case c.settling < min(c.open-c.unsent, settlesMax):
-			c.settling++
-			return true, false
-		case !wait || c.failure != nil: // after a failure, the pending responses may never come
-			return false, false
-		}
-		c.settled.Wait()
-	}
-}
-
-// Settled implements engine.ConsumerStream.
-func (c *consumer) Settled(f wire.Settled) {
-	c.out.add(&f)
-	if f.Code == wire.OK {
-		c.session.server.counters.settled.Add(1)
-	}
-	c.mu.Lock()
-	c.settling--
-	if f.Code == wire.OK {
-		c.open--
-		c.ahead -= 2
-	}
-	c.mu.Unlock()
-	c.settled.Signal()
-	c.out.flush()
 }

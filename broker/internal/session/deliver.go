@@ -18,14 +18,14 @@ import (
 	"weida/wal"
 )
 
-// delivery writes messages to the stream of a consumer or a peek.
+// delivery writes messages to the stream of a consumer, a receive or a peek.
 type delivery struct {
 	session *session
 	queue   *engine.Queue
 	stream  io.Writer
-	peek    bool   // a missing body is no error: its message was settled meanwhile
-	length  uint64 // of the body
-	later   bool   // set by append: the body is being repaired from another replica, so try again later
+	peek    bool // a damaged body is left out
+	gone    bool // set by append: the message has left the queue meanwhile
+	later   bool // set by append: the body is being repaired from another replica, so try again later
 }
 
 // giveWay lets other goroutines run before every eighth message. Otherwise a dozen consumers that catch up would each
@@ -38,12 +38,14 @@ func giveWay(i int) {
 
 // append appends a message's frame to buf, and writes buf once it is large. A message whose body cannot be read is
 // skipped and stays in the queue.
-func (d *delivery) append(ctx context.Context, buf []byte, f *wire.Deliver, ref queue.Ref, large *queue.Large) (
-	[]byte, error,
-) {
-	body, err := openBody(ctx, d.queue, ref, large)
-	if d.peek && errors.Is(err, wal.ErrAbsent) {
+func (d *delivery) append(ctx context.Context, buf []byte, m *queue.Message) ([]byte, error) {
+	headers, body, err := openMessage(ctx, d.queue, m)
+	d.later, d.gone = false, errors.Is(err, wal.ErrAbsent) && (d.peek || !holds(d.queue, m))
+	if d.gone {
 		return buf, nil
+	}
+	f := &wire.Deliver{
+		Offset: m.Offset, Attempt: m.Attempt, Term: m.Ref.Term, Producer: m.Producer, Seq: m.Seq, Headers: headers,
 	}
 	if err != nil {
 		var damaged *raftstore.DamagedError
@@ -52,15 +54,16 @@ func (d *delivery) append(ctx context.Context, buf []byte, f *wire.Deliver, ref 
 			return buf, nil
 		case damaged != nil && !d.peek:
 			d.queue.Log().Error("a message is damaged", "offset", f.Offset, "err", err)
+			f.Length = payloadLength(m)
 			return d.unreadable(ctx, buf, f)
 		}
 		d.queue.Log().Error("a message cannot be read and is held back", "offset", f.Offset, "err", err)
 		return buf, nil
 	}
 	d.session.server.counters.delivered.Add(1)
-	if large != nil {
+	if m.Large != nil {
 		defer func(body io.Closer) { _ = body.Close() }(body) // read only
-		f.Length, f.Digest = uint64(large.Length), large.Digest
+		f.Length, f.Digest = payloadLength(m), engine.PayloadDigest(*m)
 		return buf[:0], d.streamed(ctx, buf, f, struct{ io.Reader }{body})
 	}
 	whole, err := inlineBytes(body)
@@ -70,7 +73,7 @@ func (d *delivery) append(ctx context.Context, buf []byte, f *wire.Deliver, ref 
 	if f.Digest = segment.DigestOf(whole); len(whole) > wire.InlineMax {
 		f.Length = uint64(len(whole))
 		if !d.session.takeMemory(int64(f.Length)) {
-			return buf[:0], d.streamed(ctx, buf, f, &rereader{ctx: ctx, queue: d.queue, ref: ref, size: len(whole)})
+			return buf[:0], d.streamed(ctx, buf, f, &rereader{ctx: ctx, queue: d.queue, message: *m, size: len(whole)})
 		}
 		defer d.session.giveMemory(int64(f.Length))
 		return buf[:0], d.streamed(ctx, buf, f, bytes.NewReader(whole))
@@ -91,7 +94,7 @@ func (d *delivery) unreadable(ctx context.Context, buf []byte, f *wire.Deliver) 
 		return nil, err
 	}
 	to.CancelWrite(quic.StreamErrorCode(wire.BodyDamaged))
-	f.Large, f.Stream, f.Length = true, uint64(to.StreamID()), d.length
+	f.Large, f.Stream = true, uint64(to.StreamID())
 	return wire.Append(buf, f), nil
 }
 
@@ -149,13 +152,23 @@ func (d *delivery) copyBody(to io.Writer, body io.Reader) (err error) {
 	return err
 }
 
-// openBody opens a body for a delivery. It waits while descriptors or memory are short, so that the message is neither
-// skipped nor overtaken.
-func openBody(ctx context.Context, q *engine.Queue, r queue.Ref, large *queue.Large) (raftstore.BodyReader, error) {
+// payloadLength returns the length of a message as clients see it.
+func payloadLength(m *queue.Message) uint64 { return m.Length - uint64(m.HeaderBytes) }
+
+// holds reports whether a message is still in its queue.
+func holds(q *engine.Queue, m *queue.Message) (held bool) {
+	offset := m.Offset
+	q.Read(func(s *queue.State) { held = s.Holds(offset) })
+	return held
+}
+
+// openMessage returns the encoded headers and the payload of a message. It waits while descriptors or memory are short,
+// so that the message is neither skipped nor overtaken.
+func openMessage(ctx context.Context, q *engine.Queue, m *queue.Message) ([]byte, raftstore.BodyReader, error) {
 	for {
-		body, err := q.OpenBody(r, large)
+		headers, body, err := q.OpenMessage(*m)
 		if !fsync.IsShortage(err) || ctx.Err() != nil {
-			return body, err
+			return headers, body, err
 		}
 		sleep(ctx, ShortagePause)
 	}

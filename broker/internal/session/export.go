@@ -19,17 +19,24 @@ const exportPage = 1024
 func (s *session) current(ctx context.Context, name string, uid uint64) (*engine.Queue, *wire.Error) {
 	loc := s.server.locator
 	q, _, refused := loc.find(ctx, name)
-	switch {
-	case refused != nil:
-		return nil, refused
-	case uint64(q.ID()) > uid:
-		return nil, &wire.Error{Code: wire.QueueDeleted, Detail: "A newer queue has the name " + quote(name)}
-	case uint64(q.ID()) < uid:
-		return nil, &wire.Error{Code: wire.NotReady, Detail: "This node still has an older queue of that name"}
-	case q.Replicated(): // committing an entry proves that this node still leads
+	if refused == nil {
+		refused = checkUID(q, uid)
+	}
+	if refused == nil && q.Replicated() { // committing an entry proves that this node still leads
 		_, refused = loc.ask(ctx, q, queue.Continue())
 	}
 	return q, refused
+}
+
+// checkUID refuses a queue that only has the name of the one that a client means.
+func checkUID(q *engine.Queue, uid uint64) *wire.Error {
+	switch {
+	case uint64(q.ID()) > uid:
+		return &wire.Error{Code: wire.QueueDeleted, Detail: "A newer queue has the name " + quote(q.Name())}
+	case uint64(q.ID()) < uid:
+		return &wire.Error{Code: wire.NotReady, Detail: "This node still has an older queue of that name"}
+	}
+	return nil
 }
 
 // inventory sends the offsets of a queue's messages.
@@ -47,7 +54,7 @@ func (s *session) inventory(ctx context.Context, w io.Writer, f wire.OpenInvento
 		end.Missing, end.Next = state.Sequences(f.Producer)
 	})
 	counts := view.Counts()
-	end.Bytes = counts.Bytes - (counts.Ready+counts.Unsettled)*queue.MessageCost
+	end.Bytes = counts.Bytes - counts.Present()*queue.MessageCost
 	out := frameBuffer{to: w}
 	for first, n := range view.Offsets {
 		if out.add(&wire.Offsets{First: first, Count: n}); out.err != nil {
@@ -61,8 +68,8 @@ func (s *session) inventory(ctx context.Context, w io.Writer, f wire.OpenInvento
 }
 
 // export sends the bodies of a queue's messages. It goes on after a leader change, because committed messages are the
-// same on every replica.
-func (s *session) export(ctx context.Context, w io.Writer, f wire.OpenExport) {
+// same on every replica. With all, it also sends MESSAGE_INFO frames.
+func (s *session) export(ctx context.Context, w io.Writer, f wire.OpenExport, all bool) {
 	q, refused := s.current(ctx, f.Queue, f.Group)
 	if refused != nil {
 		s.refuse(w, refused)
@@ -70,7 +77,7 @@ func (s *session) export(ctx context.Context, w io.Writer, f wire.OpenExport) {
 	}
 	s.auditBackup(&f, f.Queue)
 	e := exporter{
-		queue: q, whyEnd: s.whyNoWork, piece: make([]byte, wire.InlineMax),
+		queue: q, all: all, whyEnd: s.whyNoWork, piece: make([]byte, wire.InlineMax),
 		out: frameBuffer{to: paced(w, s.server.o.InlineBodies)}, // like a large body, it gives way to small messages
 	}
 	if refused = e.run(ctx, f.From, f.End); refused == nil {
@@ -86,6 +93,8 @@ func (s *session) export(ctx context.Context, w io.Writer, f wire.OpenExport) {
 // exporter writes messages as EXPORT_DATA frames.
 type exporter struct {
 	queue  *engine.Queue
+	all    bool               // it also writes MESSAGE_INFO
+	times  describer          // for the current page
 	whyEnd func() *wire.Error // not nil once the node stops or the permission is lost
 	out    frameBuffer
 	piece  []byte
@@ -96,6 +105,7 @@ func (e *exporter) run(ctx context.Context, from, end uint64) *wire.Error {
 	for more := true; more && from < end; {
 		var page []queue.Message
 		page, from, more = e.queue.Peek(from, exportPage)
+		e.times = newDescriber(e.queue)
 		for i := range page {
 			if page[i].Offset >= end || e.out.err != nil {
 				return nil
@@ -111,15 +121,21 @@ func (e *exporter) run(ctx context.Context, from, end uint64) *wire.Error {
 
 // message sends one message, or nothing if it has left the queue and its body is gone.
 func (e *exporter) message(ctx context.Context, m *queue.Message) *wire.Error {
-	body, err := openBody(ctx, e.queue, m.Ref, m.Large)
-	if err != nil && !e.holds(m) {
+	headers, body, err := openMessage(ctx, e.queue, m)
+	if err != nil && !holds(e.queue, m) {
 		return nil
 	}
 	if err != nil {
 		return e.unreadable(m, err)
 	}
 	defer func() { _ = body.Close() }() // read only
-	for left := m.Length; ; {
+	if e.all {
+		info := e.times.describe(m)
+		if info.Attempt, info.Headers = m.Attempt, headers; informs(&info) {
+			e.out.add(&info)
+		}
+	}
+	for left := payloadLength(m); ; {
 		if why := e.whyEnd(); why != nil {
 			return why
 		}
@@ -128,7 +144,7 @@ func (e *exporter) message(ctx context.Context, m *queue.Message) *wire.Error {
 		if err := readPiece(body, piece, left == 0); err != nil {
 			return e.unreadable(m, err)
 		}
-		e.frame = wire.ExportData{Offset: m.Offset, Length: m.Length, Data: piece}
+		e.frame = wire.ExportData{Offset: m.Offset, Length: payloadLength(m), Data: piece}
 		if e.out.add(&e.frame); left == 0 || e.out.err != nil {
 			return nil
 		}
@@ -147,15 +163,10 @@ func readPiece(body io.Reader, piece []byte, last bool) error {
 	return err
 }
 
-func (e *exporter) holds(m *queue.Message) (held bool) {
-	e.queue.Read(func(s *queue.State) { held = s.Holds(m.Offset) })
-	return held
-}
-
 // unreadable returns the error for a body that could not be read. Only the damage of a sole copy is final.
 func (e *exporter) unreadable(m *queue.Message, err error) *wire.Error {
 	e.queue.Log().Warn("a message cannot be exported", "offset", m.Offset, "err", err)
-	if damaged, ok := errors.AsType[*raftstore.DamagedError](err); ok && damaged.Alone && e.holds(m) {
+	if damaged, ok := errors.AsType[*raftstore.DamagedError](err); ok && damaged.Alone && holds(e.queue, m) {
 		return &wire.Error{Code: wire.BodyDamaged, Detail: fmt.Sprintf("Its offset is %d", m.Offset)}
 	}
 	return &wire.Error{Code: wire.NotReady, Detail: fmt.Sprintf("The message at offset %d cannot be read now", m.Offset)}

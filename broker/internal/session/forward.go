@@ -103,7 +103,7 @@ func (o *upstreams) close() {
 // forwarded returns the session for the client that FORWARDED names. This node's own table gives the client's rights.
 // A stream that comes from this node itself is forwarded, as after SINGLE.
 func (s *session) forwarded(ctx context.Context, f *wire.Forwarded) (*session, *wire.Error) {
-	inner := s.conn.Peer() == s.server.o.Inner
+	inner := s.server.isInner(s.conn)
 	if !s.server.delegates(s.conn) {
 		return nil, &wire.Error{Code: wire.NotAllowed, Detail: "Only nodes forward; this key is a client's"}
 	}
@@ -193,6 +193,11 @@ func (s *session) forward(
 	listening, left := context.WithCancel(ctx)
 	defer left()
 	defer context.AfterFunc(down.Context(), left)()
+	if first.Type() == wire.TypeOpenReceive { // the leader waits for a message until its stream is stopped
+		stop := func() { r.up.CancelRead(0) }
+		defer context.AfterFunc(listening, stop)()
+		defer context.AfterFunc(s.work(), stop)()
+	}
 	ended := r.relayResponses(listening, out, answer)
 	if endsBeforeBodies(first) && ended == nil && r.delivered != nil {
 		<-r.delivered // the leader is done before the client has read the last bodies

@@ -48,6 +48,9 @@ func (s *session) retire(ctx context.Context, w io.Writer, f wire.Retire) {
 	var e queue.Effect
 	q, term, err := s.server.locator.find(ctx, f.Queue)
 	if err == nil {
+		err = s.checkProducerID(f.Producer)
+	}
+	if err == nil {
 		e, err = s.server.locator.ask(ctx, q, term.Retire(f.Producer, s.owner))
 	}
 	if err == nil && e.Kind == queue.Owned {
@@ -68,8 +71,8 @@ func (s *session) reply(w io.Writer, f wire.Frame, err *wire.Error) {
 	}
 }
 
-// peek sends the queue's current messages and changes nothing.
-func (s *session) peek(ctx context.Context, stream channel.Stream, f wire.OpenPeek) {
+// peek sends the queue's current messages and changes nothing. With states, it also sends MESSAGE_INFO frames.
+func (s *session) peek(ctx context.Context, stream channel.Stream, f wire.OpenPeek, states bool) {
 	q, _, refused := s.server.locator.find(ctx, f.Queue)
 	if refused == nil && q.Replicated() {
 		// Committing an entry proves that this node still leads, so its state is the latest.
@@ -96,17 +99,19 @@ func (s *session) peek(ctx context.Context, stream channel.Stream, f wire.OpenPe
 				found, end.Next, end.More = found[:i], m.Offset, true
 				break
 			}
-			if m.Large != nil || m.Length > wire.InlineMax {
+			if m.Large != nil || payloadLength(&m) > wire.InlineMax {
 				bodies++
 			}
 		}
 		s.throttle.pay(ctx, costOf(found))
-		for i, m := range found {
+		times := newDescriber(q)
+		for i := range found {
 			giveWay(i)
+			if info := times.describe(&found[i]); states && informs(&info) {
+				buf = wire.Append(buf, &info)
+			}
 			var err error
-			if buf, err = d.append(ctx, buf, &wire.Deliver{
-				Offset: m.Offset, Attempt: m.Attempt, Term: m.Ref.Term, Producer: m.Producer, Seq: m.Seq,
-			}, m.Ref, m.Large); err != nil || s.denial() != nil {
+			if buf, err = d.append(ctx, buf, &found[i]); err != nil || s.denial() != nil {
 				q.Log().Debug("peek ended", "err", err)
 				s.refuse(stream, s.denial())
 				return

@@ -79,11 +79,11 @@ func inlineBytes(body raftstore.BodyReader) ([]byte, error) {
 	return b, err
 }
 
-// rereader reads a medium body without holding it: each Read gets the whole body from the store again.
+// rereader reads the payload of a medium body without holding it: each Read gets the whole body from the store again.
 type rereader struct {
 	ctx      context.Context
 	queue    *engine.Queue
-	ref      queue.Ref
+	message  queue.Message
 	at, size int
 }
 
@@ -92,7 +92,7 @@ func (r *rereader) Read(p []byte) (int, error) {
 	if r.at == r.size {
 		return 0, io.EOF
 	}
-	body, err := openBody(r.ctx, r.queue, r.ref, nil)
+	_, body, err := openMessage(r.ctx, r.queue, &r.message)
 	if err != nil {
 		return 0, err
 	}

@@ -11,6 +11,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/internal/access"
 	"weida/broker/internal/channel"
+	"weida/broker/queue"
 	"weida/broker/wire"
 )
 
@@ -34,6 +35,12 @@ func needOf(f wire.Frame) (need, bool) {
 		return need{access.Consume, f.Queue}, true
 	case *wire.OpenPeek:
 		return need{access.Consume, f.Queue}, true
+	case *wire.OpenPeekAll:
+		return need{access.Consume, f.Queue}, true
+	case *wire.OpenReceive:
+		return need{access.Consume, f.Queue}, true
+	case *wire.OpenLeases:
+		return need{access.Consume, f.Queue}, true
 	case *wire.Unsubscribe:
 		return need{access.Consume, f.Queue}, true
 	case *wire.Purge:
@@ -42,7 +49,9 @@ func needOf(f wire.Frame) (need, bool) {
 		return need{backUp, f.Queue}, true
 	case *wire.OpenExport:
 		return need{backUp, f.Queue}, true
-	case *wire.OpenMembers:
+	case *wire.OpenExportAll:
+		return need{backUp, f.Queue}, true
+	case *wire.OpenMembers, *wire.AskVersion:
 		return need{}, true
 	}
 	return need{}, false
@@ -77,6 +86,14 @@ func (s *session) authorize(ctx context.Context, n need) (access.Principal, *wir
 		p, known = table.Lookup(s.key)
 	}
 	return p, n.check(p, known)
+}
+
+// checkProducerID refuses a mover's producer id to anyone else. Its sequences keep dead letters from being stored twice.
+func (s *session) checkProducerID(id string) *wire.Error {
+	if queue.IsMover(id) && s.key != access.MoverKey {
+		return &wire.Error{Code: wire.NotAllowed, Detail: "The producer id " + quote(id) + " is reserved for dead letters"}
+	}
+	return nil
 }
 
 // leaderDecides reports whether a request goes on to the queue's leader although this node would refuse it. That holds

@@ -39,7 +39,7 @@ type producer struct {
 // batchBuffer is the memory of one proposal. The group frees it after the entry is written and applied.
 type batchBuffer struct {
 	items  []raftstore.Item
-	bodies []byte // the inline bodies, back to back
+	bodies []byte // the inline bodies, each after its headers
 }
 
 var batchBuffers = sync.Pool{New: func() any { return new(batchBuffer) }}
@@ -155,6 +155,12 @@ func (p *producer) whyEnded() *wire.Error {
 // openProducer admits the stream. A producer with an id is first registered in the queue's log.
 func (s *session) openProducer(ctx context.Context, open wire.OpenProducer) (*producer, *wire.Opened, *wire.Error) {
 	q, term, refused := s.server.locator.find(ctx, open.Queue)
+	if refused == nil {
+		refused = s.checkProducerID(open.Producer)
+	}
+	if refused == nil && open.Group != 0 {
+		refused = checkUID(q, open.Group)
+	}
 	if refused != nil {
 		return nil, nil, refused
 	}
@@ -206,6 +212,10 @@ func (p *producer) read(ctx context.Context, r *wire.Reader) *wire.Error {
 			p.propose(ctx)
 			return err
 		}
+		if p.session.needsUpgrade(m) {
+			p.propose(ctx)
+			p.session.awaitVersion(p.reading, wire.DeliveryVersion)
+		}
 		p.publish(ctx, m)
 	}
 }
@@ -231,13 +241,12 @@ func (p *producer) publish(ctx context.Context, m *wire.Publish) {
 		p.publishStreamed(ctx, m, msg)
 		return
 	}
-	item := raftstore.Item{Command: p.engine.Command(m), HasBody: true, Inline: m.Body}
-	if p.batchFull(len(m.Body)) {
+	if p.batchFull(len(m.Headers) + len(m.Body)) {
 		p.propose(ctx)
 	}
 	start := len(p.bodies)
-	p.bodies = append(p.bodies, m.Body...) // if this reallocates, earlier items keep the old array
-	item.Inline = p.bodies[start:len(p.bodies):len(p.bodies)]
+	p.bodies = append(append(p.bodies, m.Headers...), m.Body...) // if this reallocates, earlier items keep the old array
+	item := p.engine.Item(m, p.bodies[start:len(p.bodies):len(p.bodies)])
 	if p.messages == nil {
 		p.messages = make([]engine.Message, 0, p.lastBatch)
 	}
@@ -251,7 +260,7 @@ const itemOverheadMax = 256
 
 // batchFull reports whether the batch may have no space for one more message with an inline body of n bytes.
 func (p *producer) batchFull(n int) bool {
-	return len(p.items) == engine.BatchMax || p.size+int64(n)+itemOverheadMax > raftstore.MaxBatchBytes
+	return len(p.items) == engine.BatchMax || p.size+int64(n)+itemOverheadMax > engine.BatchBytesMax
 }
 
 // reserve counts a message against the stream's in-flight limit.

@@ -18,17 +18,19 @@ import (
 // publishStreamed receives a body that has a stream of its own, and proposes its message. A medium body is read into
 // memory if the cluster version and the memory limits allow that. Any other body gets a file.
 func (p *producer) publishStreamed(ctx context.Context, m *wire.Publish, msg engine.Message) {
-	item, free := raftstore.Item{Command: p.engine.Command(m), HasBody: true}, func() {}
+	var item raftstore.Item
+	free := func() {}
 	store := func(in *bodyStream) (err *wire.Error) {
-		item.Large, err = p.storeFile(in)
+		item, err = p.storeFile(m, in)
 		return err
 	}
-	if n := int64(m.Length); segment.IsMedium(n) && p.session.server.o.ClusterVersion() >= engine.MediumVersion {
+	if n := engine.StoredLength(m); segment.IsMedium(n) && p.session.server.o.ClusterVersion() >= engine.MediumVersion {
 		if _, size := mediumClass(n); p.session.takeMemory(size) {
 			defer p.session.giveMemory(size) // from then on the body counts against the inbox
-			item.Inline, free = newMediumBuffer(n)
-			item.Medium = true
-			store = func(in *bodyStream) *wire.Error { return in.readAll(item.Inline) }
+			var stored []byte
+			stored, free = newMediumBuffer(n)
+			item = p.engine.Item(m, stored)
+			store = func(in *bodyStream) *wire.Error { return in.readAll(stored[copy(stored, m.Headers):]) }
 		}
 	}
 	if err := p.receive(m, store); err != nil {
@@ -72,23 +74,21 @@ func (p *producer) receive(m *wire.Publish, store func(*bodyStream) *wire.Error)
 	return refused
 }
 
-// storeFile copies a body to a file of its own, piece by piece.
-func (p *producer) storeFile(in *bodyStream) (raftstore.BodyWriter, *wire.Error) {
-	body, err := p.engine.NewBody(int64(in.length))
+// storeFile copies a message to a file of its own, piece by piece.
+func (p *producer) storeFile(m *wire.Publish, in *bodyStream) (item raftstore.Item, _ *wire.Error) {
+	file, err := p.engine.NewFile(m)
 	if err != nil {
-		return nil, p.session.server.locator.refusal(p.queue, err)
+		return item, p.session.server.locator.refusal(p.queue, err)
 	}
-	digest, refused := in.copyTo(paced(body, p.session.server.o.InlineBodies))
-	if refused == nil {
-		if err := body.Finish(digest); err != nil {
-			refused = p.session.server.locator.refusal(p.queue, err)
-		}
-	}
+	digest, refused := in.copyTo(paced(file, p.session.server.o.InlineBodies))
 	if refused != nil {
-		body.Abort()
-		return nil, refused
+		file.Abort()
+		return item, refused
 	}
-	return body, nil
+	if item, err = file.Finish(digest); err != nil {
+		return item, p.session.server.locator.refusal(p.queue, err)
+	}
+	return item, nil
 }
 
 // minRateReader fails unless BodyPace bytes, or the end, arrive within each BodyStall. A large body may take long, but

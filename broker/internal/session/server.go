@@ -16,7 +16,7 @@ import (
 	"weida/broker/wire"
 )
 
-// Options connect a Server to its node. All but Members, Inner and InlineBodies are required.
+// Options connect a Server to its node. All but Members, Inner, AwaitVersion and InlineBodies are required.
 type Options struct {
 	Log        *slog.Logger
 	Identity   *endpoint.Identity // the node's key, which it presents when it forwards a stream
@@ -32,6 +32,8 @@ type Options struct {
 	Access *access.Table
 	// ClusterVersion returns the cluster version, which selects the forms of registrations and bodies.
 	ClusterVersion func() uint32
+	// AwaitVersion waits briefly if the cluster is about to reach a version.
+	AwaitVersion func(context.Context, uint32) bool
 	// InlineBodies counts the small messages that the node has written. Large bodies are paced while it rises. If it is
 	// nil, they are never paced.
 	InlineBodies func() uint64
@@ -149,7 +151,12 @@ func (s *Server) enter(conn *endpoint.Conn) (*clientKey, *wire.Error) {
 
 // delegates reports whether a connection's key may act for clients.
 func (s *Server) delegates(conn *endpoint.Conn) bool {
-	return conn.Role() == endpoint.RoleNode || conn.Peer() == s.o.Inner
+	return conn.Role() == endpoint.RoleNode || s.isInner(conn)
+}
+
+// isInner reports whether the node itself has dialed a connection.
+func (s *Server) isInner(conn *endpoint.Conn) bool {
+	return conn.Peer() == s.o.Inner && s.o.Inner != endpoint.Fingerprint{}
 }
 
 func (s *Server) leave(conn *endpoint.Conn) {

@@ -184,13 +184,23 @@ func (s *session) dispatch(ctx context.Context, stream channel.Stream, r *wire.R
 	case *wire.OpenConsumer:
 		s.consume(ctx, stream, r, *f)
 	case *wire.OpenPeek:
-		s.peek(ctx, stream, *f)
+		s.peek(ctx, stream, *f, false)
+	case *wire.OpenPeekAll:
+		s.peek(ctx, stream, wire.OpenPeek(*f), true)
+	case *wire.OpenReceive:
+		s.poll(ctx, stream, *f)
+	case *wire.OpenLeases:
+		s.leases(ctx, stream, r, *f)
+	case *wire.AskVersion:
+		s.version(stream, *f)
 	case *wire.OpenMembers:
 		s.members(ctx, stream)
 	case *wire.OpenInventory:
 		s.inventory(ctx, stream, *f)
 	case *wire.OpenExport:
-		s.export(ctx, stream, *f)
+		s.export(ctx, stream, *f, false)
+	case *wire.OpenExportAll:
+		s.export(ctx, stream, wire.OpenExport(*f), true)
 	case *wire.Purge:
 		s.purge(ctx, stream, *f)
 	case *wire.Unsubscribe:

@@ -17,6 +17,7 @@ const (
 	messageCost    = 10 * time.Microsecond  // sending a message that is not settled
 	byteCost       = 3 * time.Nanosecond    // each inline byte of such a message
 	redeliveryCost = 25 * time.Microsecond  // a delivery that returns to the queue
+	extendCost     = 24 * time.Microsecond  // an extension, or a stale settle of a lease
 	faultCost      = time.Millisecond       // extra, for a stream that a correct client would not have opened
 	noopCost       = 2 * time.Microsecond   // a frame without effect
 )

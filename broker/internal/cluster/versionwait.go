@@ -1,0 +1,57 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"weida/raftstore"
+)
+
+const (
+	// versionWait is how long requests wait for a cluster version that no linked node holds back.
+	versionWait = 5 * time.Second
+	// versionWaitEvery is the time between two such waits. A node that is down may hold the version back for hours, and
+	// the requests in between are refused at once.
+	versionWaitEvery = time.Minute
+	versionPoll      = 10 * time.Millisecond
+)
+
+// versionWaiters gives all waiting requests one deadline. The zero value is ready.
+type versionWaiters struct {
+	mu    sync.Mutex
+	began time.Time // guarded by mu
+}
+
+func (w *versionWaiters) deadline() time.Time {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.began.IsZero() || time.Since(w.began) > versionWaitEvery {
+		w.began = time.Now()
+	}
+	return w.began.Add(versionWait)
+}
+
+// AwaitVersion reports whether a cluster version is in effect on this node. A new cluster raises its version just after
+// its start, so AwaitVersion waits briefly unless a node is known not to support the version.
+func (m *Manager) AwaitVersion(ctx context.Context, version uint32) bool {
+	k := &m.versions
+	for k.version() < version && k.mayReach(version) && time.Now().Before(k.waiters.deadline()) {
+		select {
+		case <-time.After(versionPoll):
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return k.version() >= version
+}
+
+// mayReach reports whether this node and all that are linked to it support a version.
+func (k *versionKeeper) mayReach(version uint32) bool {
+	older := func(id raftstore.NodeID) bool {
+		supported := k.peers.links.Version(id)
+		return supported != 0 && supported < version
+	}
+	return k.max >= version && (k.peers == nil || !slices.ContainsFunc(k.peers.others(), older))
+}

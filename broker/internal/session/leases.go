@@ -1,0 +1,211 @@
+package session
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"weida/broker/engine"
+	"weida/broker/internal/channel"
+	"weida/broker/queue"
+	"weida/broker/wire"
+)
+
+// repairTries limits how often a receive tries a body that is being repaired. The message then returns at its deadline.
+const repairTries = 8
+
+// openLeasing finds the queue of a receive or a stream of leases, and sends OPENED. It returns nil after a refusal.
+func (s *session) openLeasing(ctx context.Context, w io.Writer, name string) (*engine.Queue, *engine.LeaderTerm) {
+	q, term, refused := s.server.locator.find(ctx, name)
+	if refused == nil {
+		s.awaitVersion(s.work(), wire.DeliveryVersion)
+		refused = q.CheckDelivery("leases")
+	}
+	if refused != nil {
+		s.refuse(w, refused)
+		return nil, nil
+	}
+	opened := &wire.Opened{Offer: q.Offer(), MessageMax: uint64(q.MessageMax(s.server.o.MessageMax))}
+	if write(w, wire.Append(nil, opened)) != nil {
+		return nil, nil
+	}
+	return q, term
+}
+
+// leaseError completes an error of the engine: it names the new leader, or the reason why the stream takes no more work.
+func (s *session) leaseError(q *engine.Queue, err *wire.Error) *wire.Error {
+	if why := s.whyNoWork(); why != nil {
+		return why
+	}
+	select {
+	case <-q.Gone():
+		return s.server.locator.gone(q)
+	default:
+	}
+	if err != nil && (err.Code == wire.LedElsewhere || err.Code == wire.ReadOnly && q.Replicated()) {
+		return s.server.locator.moved(q)
+	}
+	return err
+}
+
+// poll serves OPEN_RECEIVE.
+func (s *session) poll(ctx context.Context, stream channel.Stream, f wire.OpenReceive) {
+	if f.Count == 0 || f.Count > wire.ReceiveMax || f.Wait > wire.WaitMax || f.AckTimeout > wire.DurationMax {
+		s.refuse(stream, &wire.Error{Code: wire.OutOfRange, Detail: fmt.Sprintf(
+			"A receive takes 1 to %d messages, waits at most %v, and has an ack timeout of at most 365 days",
+			wire.ReceiveMax, duration(wire.WaitMax))})
+		return
+	}
+	q, term := s.openLeasing(ctx, stream, f.Queue)
+	if q == nil {
+		return
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(stream.Context(), cancel)() // a client that left takes no message
+	defer context.AfterFunc(s.revoked(), cancel)()
+	waiting, stopWaiting := context.WithCancel(ctx)
+	defer stopWaiting()
+	defer context.AfterFunc(s.work(), stopWaiting)()
+	poll := engine.Poll{Identity: s.owner, Max: int(f.Count), AckTimeout: duration(f.AckTimeout)}
+	leases, refused := q.Receive(waiting, term, poll, duration(f.Wait))
+	switch {
+	case len(leases) > 0:
+		if unsent := s.deliverLeases(ctx, stream, q, leases); len(unsent) > 0 {
+			q.ReturnLeases(s.owner, unsent)
+			s.refuse(stream, s.denial())
+		}
+	case stream.Context().Err() == nil:
+		s.reply(stream, &wire.Done{}, s.leaseError(q, refused))
+	}
+}
+
+// deliverLeases writes the answer to a receive. If that fails, it returns the leases that the client cannot have seen.
+func (s *session) deliverLeases(ctx context.Context, w io.Writer, q *engine.Queue, leases []queue.Effect) (
+	unsent []queue.Effect,
+) {
+	d := delivery{session: s, queue: q, stream: w}
+	buf, written := wire.Append(nil, &wire.Leased{Group: uint64(q.ID())}), 0
+	for i, e := range leases {
+		giveWay(i)
+		m := engine.MessageOf(e)
+		if m.Attempt > 1 { // like a release, a lease that runs out brings nobody a message
+			s.throttle.chargeLater(costOf([]queue.Message{m}))
+		}
+		for try := 0; try == 0 || d.later && try < repairTries; try++ {
+			if try > 0 {
+				sleep(ctx, repairRetry)
+			}
+			if ctx.Err() != nil {
+				return leases[written:]
+			}
+			var err error
+			if buf, err = d.append(ctx, buf, &m); err != nil {
+				q.Log().Debug("receive ended", "err", err)
+				return leases[i+1:]
+			}
+		}
+		if len(buf) == 0 {
+			written = i + 1
+		}
+	}
+	if err := write(w, wire.Append(buf, &wire.Done{})); err != nil {
+		q.Log().Debug("receive ended", "err", err)
+	}
+	return nil
+}
+
+// leaseBatch is the settles and extensions that a stream of leases has read and not answered.
+type leaseBatch struct {
+	answers []leaseAnswer       // in the order of the requests
+	list    []engine.Settlement // one for each answer whose code is wire.OK so far
+}
+
+type leaseAnswer struct {
+	wire.Settled
+	extends bool
+}
+
+// add takes a request. stale says that its receipt is of another queue.
+func (b *leaseBatch) add(c queue.Command, stale bool) {
+	a := leaseAnswer{wire.Settled{Offset: c.Offset, Attempt: c.Attempt, Code: checkDelay(&c)}, c.Verb == queue.Extend}
+	settlement := engine.Settlement{Offset: c.Offset, Attempt: c.Attempt, Term: c.Term, Verb: c.Verb}
+	switch {
+	case a.Code != wire.OK:
+	case stale:
+		a.Code = wire.StaleSettle
+	case a.extends:
+		settlement.Extend = duration(c.Delay)
+	default:
+		settlement.Delay = duration(c.Delay)
+	}
+	if b.answers = append(b.answers, a); a.Code == wire.OK {
+		b.list = append(b.list, settlement)
+	}
+}
+
+// leases serves OPEN_LEASES.
+func (s *session) leases(ctx context.Context, stream channel.Stream, r *wire.Reader, open wire.OpenLeases) {
+	q, _ := s.openLeasing(ctx, stream, open.Queue)
+	if q == nil {
+		return
+	}
+	for {
+		var b leaseBatch
+		var f wire.Frame
+		var err error
+		for more := true; more; more = len(b.answers) < engine.BatchMax && r.Buffered() {
+			if f, err = r.Next(); err != nil || !isSettle(f) {
+				break
+			}
+			b.add(settleCommand(f), open.Group != uint64(q.ID()))
+		}
+		refused := s.settleLeases(ctx, stream, q, &b)
+		switch {
+		case refused != nil:
+		case err == io.EOF: //nolint:errorlint // Next returns it as it is
+			s.reply(stream, &wire.Done{}, nil)
+		case err != nil:
+			refused = s.leaseError(q, readError(err))
+		case !isSettle(f):
+			refused = &wire.Error{Code: wire.Malformed, Detail: "A stream of leases carries only SETTLE and EXTEND"}
+		case stream.Context().Err() == nil:
+			continue
+		}
+		s.refuse(stream, refused)
+		return
+	}
+}
+
+// settleLeases proposes a batch and writes its answers.
+func (s *session) settleLeases(ctx context.Context, w io.Writer, q *engine.Queue, b *leaseBatch) *wire.Error {
+	var codes []wire.Code
+	if len(b.list) > 0 {
+		var refused *wire.Error
+		if codes, refused = q.SettleLeases(ctx, s.owner, b.list); refused != nil {
+			return s.leaseError(q, refused)
+		}
+	}
+	var buf []byte
+	var cost time.Duration
+	for _, a := range b.answers {
+		if a.Code == wire.OK {
+			a.Code, codes = codes[0], codes[1:]
+		}
+		if a.Code == wire.OK && !a.extends {
+			s.server.counters.settled.Add(1)
+		} else {
+			cost += extendCost
+		}
+		buf = wire.Append(buf, answerFrame(a.Settled, a.extends))
+	}
+	if err := write(w, buf); err != nil {
+		q.Log().Debug("answers to settles not delivered", "err", err)
+	}
+	s.throttle.pay(ctx, cost)
+	return nil
+}
+
+// duration converts milliseconds of at most wire.DurationMax.
+func duration(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }

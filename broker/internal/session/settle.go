@@ -1,0 +1,216 @@
+package session
+
+import (
+	"context"
+	"errors"
+
+	"weida/broker/engine"
+	"weida/broker/internal/channel"
+	"weida/broker/queue"
+	"weida/broker/wire"
+)
+
+// requests is what a consumer has read and not yet proposed or paid for. Only read and receiveNow use it, and never at
+// the same time.
+type requests struct {
+	commands []queue.Command
+	granted  uint64 // by this stream
+	noops    int    // frames without effect
+}
+
+// due reports whether the commands must be proposed, or the frames without effect paid for, before the next frame.
+func (q *requests) due() bool { return len(q.commands) == engine.BatchMax || q.noops >= noopFrames }
+
+// read reads settles and credit until the stream ends.
+func (c *consumer) read(ctx context.Context, r *wire.Reader) *wire.Error {
+	for {
+		if c.requests.due() || !r.Buffered() {
+			if err := c.propose(ctx); err != nil {
+				return err
+			}
+		}
+		if c.requests.noops >= noopFrames {
+			c.requests.noops = 0
+			c.session.throttle.pay(ctx, noopFrames*noopCost)
+		}
+		c.out.await()
+		f, err := r.Next()
+		if errors.Is(err, channel.ErrResume) || err == nil && c.take(f, false) {
+			continue
+		}
+		if err := c.propose(ctx); err != nil { // the frames before this one
+			return err
+		}
+		switch {
+		case err != nil:
+			return readError(err)
+		case !isSettle(f):
+			return &wire.Error{Code: wire.Malformed, Detail: "A consumer's stream carries only CREDIT, SETTLE and EXTEND"}
+		case !c.take(f, true):
+			return nil
+		}
+	}
+}
+
+// take handles a CREDIT, SETTLE or EXTEND. It returns false for any other frame, and for one that takeSettle leaves.
+func (c *consumer) take(f wire.Frame, wait bool) bool {
+	q := &c.requests
+	switch f := f.(type) {
+	case *wire.Credit:
+		n := len(q.commands)
+		if f.Limit > q.granted {
+			q.granted = f.Limit
+			q.commands = grant(q.commands, c.raiseLimit(f.Limit))
+		}
+		if len(q.commands) == n {
+			q.noops++
+		}
+		return true
+	case *wire.Settle, *wire.Extend:
+		return c.takeSettle(settleCommand(f), wait)
+	}
+	return false
+}
+
+// takeSettle adds a settle or an extension to the commands, or answers it. It returns false if that needs waiting and
+// wait is not set, or if the stream is ending.
+func (c *consumer) takeSettle(command queue.Command, wait bool) bool {
+	q, extends := &c.requests, command.Verb == queue.Extend
+	code := checkDelay(&command)
+	if code == wire.OK && command.Delay > 0 && !c.session.upgraded() {
+		if !wait {
+			return false
+		}
+		if c.session.awaitVersion(c.session.work(), wire.DeliveryVersion); !c.session.upgraded() {
+			code = wire.NeedsUpgrade
+		}
+	}
+	if code == wire.OK {
+		switch admitted, stale := c.admitSettle(wait); {
+		case admitted:
+			if q.commands = append(q.commands, command); extends {
+				q.noops += int(extendCost / noopCost)
+			}
+			return true
+		case !stale:
+			return false
+		}
+		code = wire.StaleSettle
+	}
+	c.out.add(answerFrame(wire.Settled{Offset: command.Offset, Attempt: command.Attempt, Code: code}, extends))
+	c.out.flush()
+	q.noops++
+	return true
+}
+
+func isSettle(f wire.Frame) bool {
+	t := f.Type()
+	return t == wire.TypeSettle || t == wire.TypeSettleAfter || t == wire.TypeExtend
+}
+
+// settleCommand returns the command for a frame that isSettle accepts.
+func settleCommand(f wire.Frame) queue.Command {
+	if f, ok := f.(*wire.Extend); ok {
+		return queue.Command{
+			Kind: queue.Settle, Offset: f.Offset, Attempt: f.Attempt, Term: f.Term, Verb: queue.Extend, Delay: f.Timeout,
+		}
+	}
+	s := f.(*wire.Settle)
+	return queue.Command{
+		Kind: queue.Settle, Offset: s.Offset, Attempt: s.Attempt, Term: s.Term, Verb: queue.Verb(s.Verb), Delay: s.Delay,
+	}
+}
+
+// checkDelay returns wire.OutOfRange for a settle whose delay or extension is not allowed.
+func checkDelay(c *queue.Command) wire.Code {
+	if c.Delay > wire.DurationMax || c.Verb == queue.Extend && c.Delay == 0 {
+		return wire.OutOfRange
+	}
+	return wire.OK
+}
+
+// answerFrame returns the answer to a settle or an extension.
+func answerFrame(f wire.Settled, extends bool) wire.Frame {
+	if extends {
+		return (*wire.Extended)(&f)
+	}
+	return &f
+}
+
+// propose hands the gathered commands to the engine.
+func (c *consumer) propose(ctx context.Context) *wire.Error {
+	commands := c.requests.commands
+	if len(commands) == 0 {
+		return nil
+	}
+	c.requests.commands = commands[:0]
+	if err := c.queue.RetryWhileFull(ctx, func() error { return c.engine.Propose(commands...) }); err != nil {
+		return c.session.server.locator.refusal(c.queue, err)
+	}
+	return nil
+}
+
+// grant appends a credit command to cmds, or raises the limit if the last command is one.
+func grant(cmds []queue.Command, limit uint64) []queue.Command {
+	if n := len(cmds); n > 0 && cmds[n-1].Kind == queue.Grant {
+		cmds[n-1].Limit = limit
+		return cmds
+	}
+	return append(cmds, queue.Command{Kind: queue.Grant, Limit: limit})
+}
+
+// admitSettle reports whether one more settle may enter the log, and counts it if so. Unanswered settles are limited to
+// the stream's open deliveries, because the others could have no effect. With no open delivery, the settle is stale.
+// Without wait, neither result may be known yet. With wait, neither means that the stream is ending.
+//
+// Unsent deliveries do not count as open. Otherwise a client could release them unseen, and make them pile up. A
+// delivery that timed out counts until a stale answer, because its settle tells the queue that the consumer is alive.
+func (c *consumer) admitSettle(wait bool) (admitted, stale bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for {
+		switch known := c.open - c.unsent + c.late; {
+		case c.ended:
+			return false, false
+		case known <= 0 && c.settling == 0:
+			return false, true // no earlier settle is pending, so the responses stay in order
+		case c.settling < min(known, settlesMax):
+			c.settling++
+			return true, false
+		case !wait || c.failure != nil: // after a failure, the pending responses may never come
+			return false, false
+		}
+		c.settled.Wait()
+	}
+}
+
+// Settled implements engine.ConsumerStream.
+func (c *consumer) Settled(f wire.Settled) {
+	c.out.add(&f)
+	if f.Code == wire.OK {
+		c.session.server.counters.settled.Add(1)
+	}
+	c.mu.Lock()
+	c.settling--
+	if f.Code == wire.OK {
+		c.open--
+		c.ahead -= 2
+	} else if c.late > 0 {
+		c.late--
+	}
+	c.mu.Unlock()
+	c.settled.Signal()
+	c.out.flush()
+}
+
+// Extended implements engine.ExtendingStream.
+func (c *consumer) Extended(f wire.Settled) {
+	c.out.add((*wire.Extended)(&f))
+	c.mu.Lock()
+	if c.settling--; f.Code != wire.OK && c.late > 0 {
+		c.late--
+	}
+	c.mu.Unlock()
+	c.settled.Signal()
+	c.out.flush()
+}

@@ -1,0 +1,30 @@
+package session
+
+import (
+	"context"
+	"io"
+	"math"
+
+	"weida/broker/wire"
+)
+
+// upgraded reports whether the cluster version allows headers, delays and leases.
+func (s *session) upgraded() bool { return s.server.o.ClusterVersion() >= wire.DeliveryVersion }
+
+// awaitVersion waits briefly if the cluster is about to reach a version, as it is just after its start.
+func (s *session) awaitVersion(ctx context.Context, version uint32) {
+	if o := &s.server.o; o.AwaitVersion != nil && o.ClusterVersion() < version {
+		o.AwaitVersion(ctx, version)
+	}
+}
+
+// version answers ASK_VERSION.
+func (s *session) version(w io.Writer, f wire.AskVersion) {
+	s.awaitVersion(s.work(), uint32(min(f.Wanted, math.MaxUint32)))
+	s.reply(w, &wire.Version{Cluster: uint64(s.server.o.ClusterVersion())}, nil)
+}
+
+// needsUpgrade reports whether a message uses a feature that the cluster version does not allow yet.
+func (s *session) needsUpgrade(m *wire.Publish) bool {
+	return (len(m.Headers) > 0 || m.Delay|m.TTL != 0) && !s.upgraded()
+}
