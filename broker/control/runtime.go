@@ -104,7 +104,7 @@ type ConnectorRuntime interface {
 
 // Drain is the progress of draining a queue, in messages.
 type Drain struct {
-	Settled   uint64 // accepted or rejected since admission stopped or the node started
+	Settled   uint64 // removed, except by a purge, since admission stopped or the node started
 	Unsettled uint64 // with a consumer now
 	Requeued  uint64 // put back by Disconnect
 	Left      uint64 // in the queue, Unsettled included; 0 is empty

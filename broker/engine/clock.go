@@ -50,12 +50,27 @@ type queueClock struct {
 	now       reading       // the clock advances from here
 	live      reading       // the last Tick that was applied as it was made
 	fromWall  time.Duration // how much of now the wall clock has supplied
+	last      tick          // the last one applied
+	earlier   *pastClock    // nil unless this replica was open in this process before
 	issued    uint64        // the time of the last Tick that this leader made
 	leading   bool
 	policy    timing
 	holds     int      // polls, and policies that are proposed and not yet applied
 	heldAck   uint64   // their shortest ack timeout since there were none, in milliseconds; 0 for none
 	unapplied []uint64 // this leader's Ticks whose entries may start an ack timeout, in rising order
+}
+
+// tick is the content of a Tick.
+type tick struct {
+	time uint64
+	wall int64
+}
+
+// pastClock is the clock of a replica that was closed in order to be opened again.
+type pastClock struct {
+	last     tick
+	now      reading
+	fromWall time.Duration
 }
 
 // timing is what a delivery policy asks of the clock.
@@ -73,8 +88,8 @@ type timing struct {
 //     after the leader received the request. A step of a wall clock, or skew between nodes, changes nothing.
 //  2. A new leader continues from the last Tick, and adds the monotonic time since it applied that Tick. The change
 //     thus loses the time that the Tick took to reach it.
-//  3. The one exception to rule 1 is a new leader that missed the last Tick: it read the Tick from its own disk, got it
-//     in a snapshot, or caught up on it after it had no leader. It also adds the wall time between the Tick and the
+//  3. The one exception to rule 1 is a new leader that missed the last Tick: it read the Tick from disk after a restart,
+//     got it in a snapshot, or caught up on it after it had no leader. It also adds the wall time between the Tick and the
 //     moment at which it applied it, if that is positive. If it had applied an earlier Tick live, it adds at most what
 //     its monotonic clock allows since that one. Deadlines are then early or late by at most the difference between
 //     the errors of the two wall clocks. [Queue.TimeFromWall] reports such a leader.
@@ -94,6 +109,18 @@ func (q *Queue) TimeFromWall() time.Duration {
 	q.clock.mu.Lock()
 	defer q.clock.mu.Unlock()
 	return q.clock.fromWall
+}
+
+// ContinueClock is called before the group of q is opened, if this process has just stopped the same queue as earlier.
+// A change between one replica and several then needs no wall clock.
+func (q *Queue) ContinueClock(earlier *Queue) {
+	from, to := &earlier.clock, &q.clock
+	from.mu.Lock()
+	past, live := pastClock{last: from.last, now: from.now, fromWall: from.fromWall}, from.live
+	from.mu.Unlock()
+	to.mu.Lock()
+	defer to.mu.Unlock()
+	to.earlier, to.live = &past, live
 }
 
 // readLocked returns the queue time. It stops the clock at the limit, so it must be called before the limit changes.
@@ -170,6 +197,11 @@ func (c *queueClock) applied(t uint64, wall int64, missed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.source.Now()
+	c.last = tick{t, wall}
+	if e := c.earlier; e != nil && missed && !c.leading && e.last == c.last {
+		c.now, c.fromWall = e.now, e.fromWall
+		return
+	}
 	var age uint64
 	if missed && !c.leading {
 		age = uint64(max(c.wall().UnixMilli()-wall, 0))

@@ -138,7 +138,8 @@ func (m *Machine) Role(r raftstore.Role, term raftstore.Term, leader raftstore.L
 }
 
 // becomeLeader starts a LeaderTerm. A consumer of the previous leader has ReattachGrace to return to its subscription.
-// After that it is detached, so that other consumers get its messages.
+// After that it is detached, so that other consumers get its messages. Meanwhile it is assigned nothing more, because
+// each such delivery would use up an attempt. The command for that precedes the term's first Tick.
 func (m *Machine) becomeLeader(self raftstore.Leader, term raftstore.Term) {
 	q := m.q
 	l := q.leftovers(uint64(term) << 32)
@@ -147,6 +148,9 @@ func (m *Machine) becomeLeader(self raftstore.Leader, term raftstore.Term) {
 	m.leading, m.marks.Held = true, [raftstore.MaxVoters]raftstore.Index{}
 	q.clock.setLeading(true)
 	m.watchTime()
+	if l.attached && q.Replicated() && q.clock.ticked.Load() {
+		q.proposer.cleanUp(tickNever, queue.Command{Kind: queue.Suspend, Session: firstOwn})
+	}
 	q.leader.set(t, self, term)
 	if !q.Replicated() {
 		return // Start cleans up for an owner

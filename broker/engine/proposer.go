@@ -105,7 +105,11 @@ func (r *proposer) proposeBatches(need tickNeed, commands []queue.Command) error
 
 // proposeCleanup is proposeWithRetry for commands that the next leader, or the next start, proposes again if they fail.
 func (r *proposer) proposeCleanup(commands ...queue.Command) {
-	if err := r.proposeWithRetry(commands...); err != nil && !IsNotLeader(err) {
+	r.cleanUp(tickIfDue, commands...)
+}
+
+func (r *proposer) cleanUp(need tickNeed, commands ...queue.Command) {
+	if err := r.proposeBatches(need, commands); err != nil && !IsNotLeader(err) {
 		log := r.log
 		if len(commands) == 1 && commands[0].Subscription != "" {
 			log = log.With("subscription", commands[0].Subscription)

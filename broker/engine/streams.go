@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"weida/broker/control"
+	"weida/broker/queue"
 )
 
 // streamSet tracks the open streams of a queue, so that a deletion can end them and wait for them.
@@ -105,20 +106,22 @@ func (q *Queue) StopAdmission() { q.closing.Store(true) }
 // StartDrain stops admission and starts counting the settles that Drained reports.
 func (q *Queue) StartDrain() {
 	q.StopAdmission()
-	k := q.Counts()
-	q.drainBase.CompareAndSwap(0, k.Accepted+k.Rejected+1)
+	q.drainBase.CompareAndSwap(0, settled(q.Counts())+1)
 }
 
-// Drained reports how far consumers have emptied the queue. Delayed messages are left until they are delivered, and dead
-// ones until they are moved. An unanswered settle counts as a message that is left,
-// because its consumer must get the answer before the streams end.
+// settled counts the messages that consumers or the delivery policy have removed.
+func settled(k queue.Counts) uint64 { return k.Removed() - k.Purged }
+
+// Drained reports how far consumers have emptied the queue. Delayed messages are left until they are settled, and dead
+// ones until they are moved. An unanswered settle counts as a message that is left, because its consumer must get the
+// answer before the streams end.
 func (q *Queue) Drained() control.Drain {
 	// Read first: a settle is pending from before it is applied.
 	unanswered := q.streams.pendingSettles() + uint64(q.leaseSettles.Load())
 	k := q.Counts()
 	d := control.Drain{Unsettled: k.Unsettled, Left: k.Present()}
 	if base := q.drainBase.Load(); base > 0 {
-		d.Settled = k.Accepted + k.Rejected - (base - 1)
+		d.Settled = settled(k) - (base - 1)
 	}
 	if d.Left == 0 {
 		d.Left = unanswered

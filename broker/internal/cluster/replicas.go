@@ -63,7 +63,7 @@ func (r *Replicas) openAll() {
 		slots <- struct{}{}
 		all.Go(func() {
 			defer func() { <-slots }()
-			q, err := r.open(&k, row)
+			q, err := r.open(&k, row, nil)
 			var reported *control.Trouble
 			switch {
 			case errors.As(err, &reported):
@@ -90,7 +90,8 @@ func (r *Replicas) mustCatchUp(k *control.Queue, row *control.Replica) (bool, er
 }
 
 // open opens this node's replica of a queue, and creates it if it never existed. An open queue is returned as it is.
-func (r *Replicas) open(k *control.Queue, row *control.Replica) (*engine.Queue, error) {
+// earlier is the queue that was closed for this, or nil.
+func (r *Replicas) open(k *control.Queue, row *control.Replica, earlier *engine.Queue) (*engine.Queue, error) {
 	if q := r.queues.Of(k); q != nil {
 		return q, nil
 	}
@@ -102,6 +103,9 @@ func (r *Replicas) open(k *control.Queue, row *control.Replica) (*engine.Queue, 
 		Owned: row.Owner, Log: r.dir.Log, Clock: SystemClock{}, Changed: r.registry.Wake,
 		ClusterVersion: r.version, Observe: r.observe,
 	})
+	if earlier != nil {
+		q.ContinueClock(earlier)
+	}
 	deleting := k.Metadata.DeletionTimestamp != 0
 	if deleting {
 		q.StopAdmission()

@@ -51,7 +51,7 @@ func (rt *reconcilerRuntime) Ensure(k control.Queue) (bool, error) {
 	if q == nil || q.Owned() != row.Owner || q.Replica() != row.Replica || fsync.IsShortage(q.Err()) {
 		return false, rt.jobs.start(uid, func(ctx context.Context) error {
 			rt.queues.close(q)
-			return rt.open(ctx, &k, row)
+			return rt.open(ctx, &k, row, q)
 		})
 	}
 	if configure, adopted := q.SetSpec(k.Spec, deleting); !adopted {
@@ -86,12 +86,14 @@ func (rt *reconcilerRuntime) configure(ctx context.Context, q *engine.Queue, k *
 }
 
 // open opens a replica, or else lets the registry catch up so that the reconciler decides again.
-func (rt *reconcilerRuntime) open(ctx context.Context, k *control.Queue, row *control.Replica) error {
+func (rt *reconcilerRuntime) open(
+	ctx context.Context, k *control.Queue, row *control.Replica, earlier *engine.Queue,
+) error {
 	mustCatchUp, err := rt.replicas.mustCatchUp(k, row)
 	switch {
 	case err != nil:
 	case !mustCatchUp:
-		_, err = rt.replicas.open(k, row)
+		_, err = rt.replicas.open(k, row, earlier)
 	case rt.peers.catchUp(ctx):
 		rt.replicas.caughtUp.Store(true)
 	}
