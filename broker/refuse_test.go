@@ -81,7 +81,7 @@ func TestMessagesThatAreRefused(t *testing.T) {
 	p.send(&wire.Publish{Seq: 3, Low: 1, Body: make([]byte, 1001)})
 	p.refused(3, wire.TooLarge)
 	p.send(&wire.Publish{Seq: 4, Low: 1, Headers: []byte("h"), Body: []byte("x")})
-	p.refused(4, wire.NotOffered)
+	p.refused(4, wire.BadHeaders)
 	if e := p.put(7, "last"); e.Offset != 1 {
 		t.Fatalf("%+v", e)
 	}
