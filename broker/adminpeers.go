@@ -14,6 +14,7 @@ import (
 
 	"weida/broker/admin"
 	"weida/broker/control"
+	"weida/broker/engine"
 	"weida/broker/internal/registry"
 	"weida/broker/wire"
 	"weida/raftstore"
@@ -30,11 +31,12 @@ const (
 
 // nodeRequest is what one node's admin API asks of another's, as JSON.
 type nodeRequest struct {
-	Op    string `json:"op"`              // groups, transfer or users
+	Op    string `json:"op"`              // groups, transfer, users or redrive
 	Group uint64 `json:"group,omitempty"` // of transfer; of groups, the only one wanted, which an older node ignores
 	To    uint64 `json:"to,omitempty"`    // of transfer
 
-	Users *usersRequest `json:"users,omitempty"` // needs control.DeliveryVersion
+	Users   *usersRequest          `json:"users,omitempty"`   // needs control.DeliveryVersion
+	Redrive *engine.RedriveRequest `json:"redrive,omitempty"` // with Group; from control.DeliveryVersion on
 }
 
 // nodeReply answers a nodeRequest, as JSON compressed with gzip: the facts of many groups are much alike.
@@ -43,6 +45,8 @@ type nodeReply struct {
 	Code  uint64       `json:"code,omitempty"` // of the error, if there is one
 	Text  string       `json:"text,omitempty"`
 	Users usersReply   `json:"users,omitzero"`
+
+	Redrive *engine.RedriveResult `json:"redrive,omitempty"`
 }
 
 // serveNode answers another node's request.
@@ -56,6 +60,11 @@ func (v *adminView) serveNode(ctx context.Context, request []byte) ([]byte, erro
 	case "groups":
 		facts := v.facts(req.Group)
 		reply.Facts = &facts
+	case "redrive":
+		if req.Redrive == nil {
+			return nil, errors.New("a redrive without its request")
+		}
+		reply.Redrive = new(v.redriveHere(ctx, req.Group, *req.Redrive))
 	case "transfer":
 		if err := v.Transfer(ctx, req.Group, req.To, true); err != nil {
 			reply.Code, reply.Text = uint64(admin.CodeOf(err)), err.Error()

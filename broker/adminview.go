@@ -188,6 +188,7 @@ func (v *adminView) Live(uid uint64) (admin.Live, bool) {
 	if status.ReadOnly != nil {
 		live.Trouble = status.ReadOnly.Error()
 	}
+	live.DeadLetterTrouble = q.MoveTrouble()
 	return live, true
 }
 

@@ -128,6 +128,7 @@ func TestOpenAPIFields(t *testing.T) {
 		RecoverRequest{},
 		RecoverResponse{},
 		RecoverReplica{},
+		RedriveResponse{},
 		Verdict{},
 		Gone{},
 		MemberList{},

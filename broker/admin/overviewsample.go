@@ -144,7 +144,9 @@ func (s *sample) addHealth(k *Cluster, own Health) {
 		}
 	}
 	for _, n := range status.Notices {
-		s.addProblem(n.Object, strings.ToLower(n.State), n.Reason+": "+n.Message, "")
+		if n.Reason != ReasonDeadLetters { // listed above
+			s.addProblem(n.Object, strings.ToLower(n.State), n.Reason+": "+n.Message, "")
+		}
 	}
 }
 

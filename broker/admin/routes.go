@@ -75,6 +75,7 @@ func (h *handler) routesOf() []route {
 		h.resourceRoutes(connectors, Connector{}, List[Connector]{}, ConnectorRequest{})...)
 	list = append(list, h.resourceRoutes(clients, Client{}, List[Client]{}, ClientRequest{})...)
 	list = append(list, h.visibilityRoutes()...)
+	list = append(list, h.redriveRoute())
 	list = append(list, h.nodeRoutes()...)
 	list = append(list, h.clusterRoutes()...)
 	list = append(list, h.overviewRoutes()...)

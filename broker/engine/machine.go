@@ -233,6 +233,7 @@ func (m *Machine) Moved(marks raftstore.Marks) {
 	q.proposer.retry()
 	m.continueAssigning(durable)
 	q.proposer.signalProgress()
+	m.announceMove()
 	if q.closing.Load() && q.Drained().Left == 0 {
 		q.o.Changed(uint64(q.o.ID))
 	}

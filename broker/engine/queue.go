@@ -40,6 +40,8 @@ type Options struct {
 	// Observe, unless it is nil, is told when messages of one proposal are answered with evidence of storage. latency
 	// counts from the proposal. It is called on the shard, and must not block.
 	Observe func(e wire.Evidence, latency time.Duration, messages int)
+	// MoveDue, unless it is nil, is called on the shard while this node leads and Queue.MoveDue holds. It must not block.
+	MoveDue func(*Queue)
 }
 
 // Queue is one queue on this node. Its methods may be called from any goroutine.
@@ -56,8 +58,10 @@ type Queue struct {
 
 	leaseSettles atomic.Int64 // proposals of ProposeSettlements without an answer
 
-	clock    queueClock
-	timer    deadlineTimer
+	clock       queueClock
+	timer       deadlineTimer
+	moveTrouble atomic.Pointer[string] // set by the Mover
+
 	proposer proposer
 	leader   leaderState
 	streams  streamSet

@@ -106,7 +106,7 @@ func newRoot() *cobra.Command {
 		newSub(), newPeek(), newPurge(), newDiff(), newStatus(), newCheck(), newQuorum(), newNode(),
 		newUnsubscribe(), newRetire(), newClient(), newKey(), newLog(), newDoctor(), newExplain(), newVersion())
 	addVersionFlag(root)
-	root.AddCommand(newBackup(), newRestore())
+	root.AddCommand(newBackup(), newRestore(), newRedrive())
 	usageOnBadArgs(root)
 	decimalFlags(root)
 	refuseLinuxCommands(root, runtime.GOOS)

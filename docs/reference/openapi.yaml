@@ -807,6 +807,64 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/redrive:
+    post:
+      summary: move a dead-letter queue's ready messages back to their origin
+      x-permission: queue-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: to
+        in: query
+        description: the queue that gets all messages, instead of their origin
+        schema:
+          type: string
+      - name: from
+        in: query
+        description: move only the messages that came from this queue
+        schema:
+          type: string
+      - name: count
+        in: query
+        description: the most messages to move
+        schema:
+          type: string
+      - name: start
+        in: query
+        description: the lowest offset; to continue, next of the previous response
+        schema:
+          type: string
+      - name: end
+        in: query
+        description: the offset after the highest one; to continue, end of the previous response
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/RedriveResponse"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /v1/nodes:
     get:
       summary: list the nodes by name, or watch them
@@ -3472,6 +3530,47 @@ components:
       - keep
       - empty
       - loss
+      - dryRun
+    RedriveResponse:
+      type: object
+      properties:
+        queue:
+          type: string
+        moved:
+          type: integer
+          format: uint64
+        pending:
+          type: integer
+          format: uint64
+        targets:
+          type: object
+          additionalProperties:
+            type: integer
+            format: uint64
+        skipped:
+          type: object
+          additionalProperties:
+            type: integer
+            format: uint64
+        done:
+          type: boolean
+        next:
+          type: integer
+          format: uint64
+        end:
+          type: integer
+          format: uint64
+        dryRun:
+          type: boolean
+      required:
+      - queue
+      - moved
+      - pending
+      - targets
+      - skipped
+      - done
+      - next
+      - end
       - dryRun
     ReplaceRequest:
       type: object

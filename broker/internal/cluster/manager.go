@@ -8,6 +8,7 @@
 //   - linker keeps the links in line with the members, and ownAddress decides the address that the node registers.
 //   - [Replicas] opens, closes, sets aside and destroys the replicas of queues. [Queues] lists the open ones.
 //   - reconcilerRuntime and connectorRuntime carry out the decisions of the reconciler in package control.
+//   - [Movers] moves dead letters to their dead-letter queues, and back.
 //   - versionKeeper raises the cluster version.
 //
 // A node without seeds is a cluster of its own. It has no Peers, and owns the control log without Raft.
@@ -60,7 +61,7 @@ type Config struct {
 
 	// Listen opens the node's UDP port, or returns it if it is open.
 	Listen func() (*endpoint.Listener, error)
-	// Client returns the options with which a connector dials this node; false until the node listens.
+	// Client returns the options with which a connector or a mover dials this node; false until the node listens.
 	Client func() (client.Options, bool)
 	// ServeAdmin answers another node's Peers.Ask.
 	ServeAdmin func(ctx context.Context, request []byte) ([]byte, error)
@@ -76,6 +77,7 @@ type Manager struct {
 	Registry *registry.Registry
 	Queues   *Queues
 	Replicas *Replicas
+	Movers   *Movers
 	Peers    *Peers // nil without seeds
 
 	c          Config
@@ -106,9 +108,10 @@ func New(c Config) (_ *Manager, err error) {
 		}}
 		m.Registry.Connect(m.Peers.forward, m.observe)
 	}
+	m.Movers = &Movers{registry: m.Registry, queues: m.Queues, client: moverClient{options: c.Client}}
 	m.Replicas = &Replicas{
 		self: m.self, dir: c.Dir, store: c.Store, registry: m.Registry, queues: m.Queues, alone: m.Peers == nil,
-		version: m.versions.version, observe: c.Observe,
+		version: m.versions.version, observe: c.Observe, moveDue: m.Movers.due,
 	}
 	if err := errors.Join(m.Replicas.load(), m.versions.load()); err != nil {
 		m.Close()
@@ -216,13 +219,17 @@ func (m *Manager) Start(l *endpoint.Listener) {
 		m.tasks.run(m.linker.run)
 	}
 	m.tasks.run(m.Registry.Reconcile)
+	m.Movers.start()
 }
 
 // Go runs f as background work. Its context ends with Stop.
 func (m *Manager) Go(f func(context.Context)) { m.tasks.run(f) }
 
 // Stop ends the background work and waits for it. The links stay up.
-func (m *Manager) Stop() { m.tasks.stop() }
+func (m *Manager) Stop() {
+	m.Movers.stop()
+	m.tasks.stop()
+}
 
 // Close ends the links, which then no longer call the host. It may be called more than once.
 func (m *Manager) Close() {

@@ -31,6 +31,7 @@ type Replicas struct {
 	alone    bool // the node has no seeds
 	version  func() uint32
 	observe  func(wire.Evidence, time.Duration, int) // may be nil
+	moveDue  func(*engine.Queue)
 
 	caughtUp atomic.Bool // the registry has caught up with the control leader since the node started
 	begun    begunSet
@@ -101,7 +102,7 @@ func (r *Replicas) open(k *control.Queue, row *control.Replica, earlier *engine.
 	q := engine.New(engine.Options{
 		Name: k.Metadata.Name, ID: raftstore.GroupID(k.Metadata.UID), Spec: k.Spec, Replica: row.Replica,
 		Owned: row.Owner, Log: r.dir.Log, Clock: SystemClock{}, Changed: r.registry.Wake,
-		ClusterVersion: r.version, Observe: r.observe,
+		ClusterVersion: r.version, Observe: r.observe, MoveDue: r.moveDue,
 	})
 	if earlier != nil {
 		q.ContinueClock(earlier)

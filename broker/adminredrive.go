@@ -1,0 +1,146 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"weida/broker/admin"
+	"weida/broker/control"
+	"weida/broker/engine"
+	"weida/broker/internal/registry"
+	"weida/broker/peer"
+	"weida/broker/wire"
+)
+
+// redriveTime is the time after which a request of a redrive begins no further part.
+const redriveTime = 2 * time.Second
+
+// Redrive implements the optional method of an admin.Node. It asks the queue's leader for one part after another.
+func (v *adminView) Redrive(ctx context.Context, r admin.Redrive) (admin.RedriveResponse, error) {
+	k, _ := v.registry.QueueOf(r.Queue)
+	res := admin.RedriveResponse{
+		Queue: k.Metadata.Name, Targets: map[string]uint64{}, Skipped: map[string]uint64{}, Next: r.Start, End: r.End,
+		DryRun: r.DryRun,
+	}
+	if err := v.awaitRedriveVersion(ctx); err != nil {
+		return res, err
+	}
+	req := engine.RedriveRequest{To: r.To, Allowed: r.Allowed, Denied: r.Denied, From: r.From, DryRun: r.DryRun}
+	var leader uint64
+	start := time.Now()
+	for progress := start; !res.Done && ctx.Err() == nil; {
+		if req.Start, req.End = res.Next, res.End; r.Count != 0 {
+			req.Count = r.Count - res.Moved
+		}
+		part := v.redriveAtLeader(ctx, r.Queue, req, &leader)
+		addPart(&res, &part)
+		res.Done = r.Count != 0 && res.Moved >= r.Count || part.Code == 0 && res.Next >= res.End
+		switch {
+		case part.Code != 0 && part.Code != wire.LedElsewhere && part.Code != wire.LeaderChanged:
+			res.Done = false
+			return res, &wire.Error{Code: part.Code, Detail: part.Detail}
+		case part.Code == 0 || len(part.Moved) > 0:
+			if progress = time.Now(); progress.Sub(start) > redriveTime {
+				return res, nil
+			}
+		case time.Since(progress) > 2*registry.LeaderTimeout && ctx.Err() == nil:
+			return res, &wire.Error{Code: wire.NoQuorum, Detail: "No node that answers leads the queue"}
+		default:
+			select {
+			case <-time.After(registry.RetryInterval):
+			case <-ctx.Done():
+			}
+		}
+	}
+	return res, nil
+}
+
+// awaitRedriveVersion refuses a redrive below its cluster version. A new cluster reaches that just after its start.
+func (v *adminView) awaitRedriveVersion(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, registry.LeaderTimeout)
+	defer cancel()
+	var version uint32
+	if v.registry.Await(ctx, func(s *control.State) bool {
+		version = s.ClusterVersion()
+		return version >= control.DeliveryVersion
+	}) == nil {
+		return nil
+	}
+	return &wire.Error{Code: wire.Unsafe, Detail: fmt.Sprintf("a redrive needs cluster version %d, and the cluster is at "+
+		"version %d; `weida status` names the members that hold the version back", control.DeliveryVersion, version)}
+}
+
+func addPart(res *admin.RedriveResponse, part *engine.RedriveResult) {
+	for name, n := range part.Moved {
+		res.Targets[name] += n
+		res.Moved += n
+	}
+	for reason, n := range part.Skipped {
+		res.Skipped[reason] += n
+	}
+	if part.Code == 0 || len(part.Moved) > 0 { // any earlier move has ended
+		res.Pending = part.Pending
+	}
+	res.Next, res.End = max(res.Next, part.Next), max(res.End, part.End)
+}
+
+// redriveAtLeader offers a part to the nodes of the queue's replicas, until one leads. leader is the number of the node
+// to ask first, and is set to the one that took the part.
+func (v *adminView) redriveAtLeader(ctx context.Context, uid uint64, req engine.RedriveRequest, leader *uint64,
+) engine.RedriveResult {
+	k, found := v.registry.QueueOf(uid)
+	if !found {
+		return engine.RedriveResult{Code: wire.NoSuchResource, Detail: "The queue was deleted"}
+	}
+	rows := k.Status.Placement
+	if i := slices.IndexFunc(rows, func(r control.Replica) bool { return r.Number == *leader }); i > 0 {
+		rows[0], rows[i] = rows[i], rows[0]
+	}
+	me := v.number()
+	for _, row := range rows {
+		part := v.redriveAt(ctx, row.Number, row.Number == me, uid, req)
+		if part.Code != wire.LedElsewhere || len(part.Moved) > 0 {
+			*leader = row.Number
+			return part
+		}
+	}
+	return engine.RedriveResult{Code: wire.LedElsewhere}
+}
+
+func (v *adminView) redriveAt(ctx context.Context, node uint64, here bool, uid uint64, req engine.RedriveRequest,
+) engine.RedriveResult {
+	if here {
+		return v.redriveHere(ctx, uid, req)
+	}
+	reply, err := v.ask(ctx, node, nodeRequest{Op: "redrive", Group: uid, Redrive: &req})
+	var down *peer.DownError
+	var refused *peer.StreamRefusedError
+	switch {
+	case err == nil && reply.Redrive != nil:
+		return *reply.Redrive
+	case req.DryRun || errors.As(err, &down) || errors.As(err, &refused):
+		return engine.RedriveResult{Code: wire.LedElsewhere}
+	}
+	return engine.RedriveResult{
+		Code:   wire.MutationIndeterminate,
+		Detail: fmt.Sprintf("The node of a replica did not answer, and may have moved more messages: %v", err),
+	}
+}
+
+// redriveHere runs a part of a redrive if this node leads the queue.
+func (v *adminView) redriveHere(ctx context.Context, uid uint64, req engine.RedriveRequest) engine.RedriveResult {
+	q := v.openQueue(uid)
+	if q == nil || v.cluster.Version() < control.DeliveryVersion {
+		return engine.RedriveResult{Code: wire.LedElsewhere}
+	}
+	// The caller's registry may be ahead of this one, and a target that is unknown here would be skipped.
+	wait, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	if v.registry.AwaitVersion(wait, slices.Max(slices.Concat(req.Allowed, req.Denied, []uint64{req.To}))) != nil {
+		return engine.RedriveResult{Code: wire.LedElsewhere}
+	}
+	return v.cluster.Movers.Redrive(ctx, q, req)
+}

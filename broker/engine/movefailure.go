@@ -1,0 +1,67 @@
+package engine
+
+import (
+	"fmt"
+	"strings"
+
+	"weida/broker/wire"
+)
+
+// moveFailure is why a step of a move did not succeed.
+type moveFailure struct {
+	code wire.Code
+	text string // for an operator
+}
+
+func failure(code wire.Code, format string, args ...any) *moveFailure {
+	return &moveFailure{code: code, text: fmt.Sprintf(format, args...)}
+}
+
+func sourceFailure(err *wire.Error) *moveFailure {
+	return &moveFailure{code: err.Code, text: "this queue's log does not take the move: " + describe(err)}
+}
+
+// targetFailure describes the error of a producer on the target, or of one of its messages.
+func targetFailure(name string, err *wire.Error) *moveFailure {
+	switch err.Code {
+	case wire.QueueFull:
+		return failure(err.Code, "the queue %q is full; consume its messages or raise its limits", name)
+	case wire.QueueClosing, wire.QueueDeleted:
+		return failure(err.Code, "the queue %q is being deleted; create it again when it is gone", name)
+	case wire.TooLarge:
+		return failure(err.Code, "a message is too large for the queue %q (%s); raise its limits.messageBytes", name,
+			sentence(err.Detail))
+	case wire.NotOffered, wire.NotReached:
+		return failure(err.Code, "too few replicas of the queue %q confirm: %s", name, sentence(err.Detail))
+	default:
+		return failure(err.Code, "the queue %q is unavailable: %s", name, describe(err))
+	}
+}
+
+// passing reports whether the failure is usual while a queue starts or changes its leader.
+func (f *moveFailure) passing() bool {
+	switch f.code {
+	case wire.NotReady, wire.LedElsewhere, wire.LeaderChanged, wire.ProducerFenced, wire.Stopping, wire.ConnectionLost:
+		return true
+	default:
+		return false
+	}
+}
+
+// describe gives an error's meaning and detail without its remedy, which is meant for a client.
+func describe(err *wire.Error) string {
+	info, _ := wire.Lookup(err.Code)
+	text := sentence(info.Meaning)
+	if err.Detail != "" {
+		text += " (" + sentence(err.Detail) + ")"
+	}
+	return fmt.Sprintf("%s [E%d]", text, uint64(err.Code))
+}
+
+// sentence makes a sentence a part of another one.
+func sentence(s string) string {
+	if s != "" && 'A' <= s[0] && s[0] <= 'Z' {
+		s = strings.ToLower(s[:1]) + s[1:]
+	}
+	return strings.TrimSuffix(s, ".")
+}

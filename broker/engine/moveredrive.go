@@ -1,0 +1,262 @@
+package engine
+
+import (
+	"context"
+	"slices"
+
+	"weida/broker/control"
+	"weida/broker/queue"
+	"weida/broker/wire"
+)
+
+// RedriveRequest asks for a part of a redrive: the ready messages among the next queue.MoveMax go back to their origin.
+type RedriveRequest struct {
+	To uint64 `json:"to,omitempty"` // the uid of the queue that gets all messages, whatever their origin
+	// Without To, a message goes only to an origin in Allowed. Denied lists the other queues that name this one as their
+	// dead-letter queue. Both are uids.
+	Allowed []uint64 `json:"allowed,omitempty"`
+	Denied  []uint64 `json:"denied,omitempty"`
+	From    string   `json:"from,omitempty"`  // selects the messages of one origin
+	Start   uint64   `json:"start,omitempty"` // the lowest offset
+	End     uint64   `json:"end,omitempty"`   // the offset after the highest one; 0 is the queue's end now
+	Count   uint64   `json:"count,omitempty"` // the most messages to move; 0 is no limit
+	DryRun  bool     `json:"dryRun,omitempty"`
+}
+
+// RedriveResult says what a RedriveRequest did. After an error the same request can be made again.
+type RedriveResult struct {
+	// Moved counts, by the name of the target, the messages whose move has begun. Pending of them are not confirmed yet;
+	// this leader or the next completes their move.
+	Moved   map[string]uint64 `json:"moved,omitempty"`
+	Pending uint64            `json:"pending,omitempty"`
+	Skipped map[string]uint64 `json:"skipped,omitempty"` // by reason; empty after an error
+	Next    uint64            `json:"next,omitempty"`    // the Start of the next part; End if there is none
+	End     uint64            `json:"end,omitempty"`
+
+	Code   wire.Code `json:"code,omitempty"` // of the error that ended the part; MutationIndeterminate if Moved may be too low
+	Detail string    `json:"detail,omitempty"`
+}
+
+// The reasons why a redrive leaves a message where it is.
+const (
+	SkipNotReady    = "not-ready"    // it is being delivered, delayed or dead
+	SkipNoOrigin    = "no-origin"    // it has no header that names its origin
+	SkipOtherOrigin = "other-origin" // its origin is not RedriveRequest.From
+	SkipNotASource  = "not-a-source" // its origin does not exist, or has another dead-letter queue
+	SkipNotAllowed  = "not-allowed"  // the caller may not publish to its origin
+	SkipTooLarge    = "too-large"    // it exceeds the target's limits.messageBytes
+	SkipUnreadable  = "unreadable"   // its stored headers are damaged
+)
+
+// redriveGroup is the messages of one part that have the same target, in order.
+type redriveGroup struct {
+	target   control.Queue
+	messages []*queue.Message
+}
+
+// Redrive moves a part of the queue's messages back. Each leaves this queue by a move, so it reaches its target exactly
+// once whether or not the caller learns of it.
+func (m *Mover) Redrive(ctx context.Context, req RedriveRequest) RedriveResult {
+	res := RedriveResult{Moved: make(map[string]uint64), Next: req.Start, End: req.End}
+	if f := m.redrive(ctx, &req, &res); f != nil {
+		m.closeStream()
+		res.Code, res.Detail = f.code, f.text
+	}
+	return res
+}
+
+func (m *Mover) redrive(ctx context.Context, req *RedriveRequest, res *RedriveResult) *moveFailure {
+	if !req.DryRun {
+		if f := m.finish(ctx); f != nil {
+			f.text = "an earlier move is not finished: " + f.text
+			return f
+		}
+	}
+	if res.End == 0 {
+		m.q.Read(func(s *queue.State) { res.End = s.Next() })
+	}
+	page, next, _ := m.q.Peek(req.Start, queue.MoveMax)
+	skipped := make(map[string]uint64)
+	var groups []*redriveGroup
+	var selected uint64
+	for i := range page {
+		msg := &page[i]
+		if msg.Offset >= res.End || req.Count != 0 && selected == req.Count {
+			next = msg.Offset
+			break
+		}
+		if reason := m.selectTarget(req, msg, &groups); reason != "" {
+			skipped[reason]++
+		} else {
+			selected++
+		}
+	}
+	for _, g := range groups {
+		begun, f := uint64(len(g.messages)), (*moveFailure)(nil)
+		if !req.DryRun {
+			begun, f = m.redriveGroup(ctx, g, res)
+		}
+		if begun > 0 {
+			res.Moved[g.target.Metadata.Name] += begun
+		}
+		if f != nil {
+			return f
+		}
+		if taken := uint64(len(g.messages)) - begun; taken > 0 { // by a consumer, meanwhile
+			skipped[SkipNotReady] += taken
+		}
+	}
+	if res.Skipped, res.Next = skipped, min(next, res.End); len(page) == 0 {
+		res.Next = res.End
+	}
+	return nil
+}
+
+// selectTarget adds a message to the group of its target, or returns why it is skipped.
+func (m *Mover) selectTarget(req *RedriveRequest, msg *queue.Message, groups *[]*redriveGroup) (reason string) {
+	var headers wire.Headers
+	var err error
+	if req.To == 0 || req.From != "" {
+		headers, err = m.q.headersOf(msg)
+	}
+	origin := headers.Get(wire.HeaderOriginQueue)
+	switch {
+	case err != nil && m.q.holds(msg.Offset):
+		return SkipUnreadable
+	case err == nil && req.From != "" && origin != req.From:
+		return SkipOtherOrigin
+	case err != nil || msg.Open || msg.Due != 0 || msg.Dead != 0 || msg.Moving:
+		return SkipNotReady
+	case req.To == 0 && origin == "":
+		return SkipNoOrigin
+	}
+	i := slices.IndexFunc(*groups, func(g *redriveGroup) bool { return req.To != 0 || g.target.Metadata.Name == origin })
+	if i < 0 {
+		g := new(redriveGroup)
+		if reason := m.lookUpTarget(req, origin, &g.target); reason != "" {
+			return reason
+		}
+		i, *groups = len(*groups), append(*groups, g)
+	}
+	g := (*groups)[i]
+	if most := g.target.Spec.Limits.MessageBytes; most != 0 && msg.Length-uint64(msg.HeaderBytes) > most {
+		return SkipTooLarge
+	}
+	g.messages = append(g.messages, msg)
+	return ""
+}
+
+// lookUpTarget finds the queue for the messages of an origin, or returns why they are skipped.
+func (m *Mover) lookUpTarget(req *RedriveRequest, origin string, target *control.Queue) (reason string) {
+	var found bool
+	m.port.Registry(func(s *control.State) {
+		if req.To != 0 {
+			*target, found = s.QueueOf(req.To)
+		} else {
+			*target, found = s.Queue(origin)
+		}
+	})
+	switch uid := target.Metadata.UID; {
+	case found && (uid == req.To || slices.Contains(req.Allowed, uid)):
+		return ""
+	case found && slices.Contains(req.Denied, uid):
+		return SkipNotAllowed
+	}
+	return SkipNotASource
+}
+
+func (q *Queue) headersOf(m *queue.Message) (wire.Headers, error) {
+	if m.HeaderBytes == 0 {
+		return nil, nil
+	}
+	headers, payload, err := q.openMoved(m)
+	if err != nil {
+		return nil, err
+	}
+	return headers, payload.Close()
+}
+
+// holds reports whether the message at an offset is in the queue.
+func (q *Queue) holds(offset uint64) bool {
+	found, _, _ := q.Peek(offset, 1)
+	return len(found) == 1 && found[0].Offset == offset
+}
+
+// redriveGroup moves the messages of a group that fit into the target, and returns how many it has begun to move.
+func (m *Mover) redriveGroup(ctx context.Context, g *redriveGroup, res *RedriveResult) (begun uint64, f *moveFailure) {
+	if len(g.messages) == 0 {
+		return 0, nil
+	}
+	if f = m.open(ctx, &g.target, true); f != nil {
+		return 0, f
+	}
+	offsets, f := m.fitting(ctx, g)
+	if len(offsets) == 0 {
+		return 0, f
+	}
+	if begun, f = m.begin(ctx, offsets); f != nil {
+		if f.code != wire.LedElsewhere { // the entry may be in the log
+			f.code = wire.MutationIndeterminate
+		}
+		return 0, f
+	}
+	before := m.q.Counts().Redriven
+	f = m.finish(ctx)
+	done := m.q.Counts().Redriven - before
+	switch {
+	case f != nil:
+		res.Pending = begun - done
+	case done < begun:
+		return done, failure(wire.QueueDeleted, "the queue %q was deleted during the move", g.target.Metadata.Name)
+	case len(offsets) < len(g.messages):
+		f = targetFailure(g.target.Metadata.Name, &wire.Error{Code: wire.QueueFull})
+	}
+	return begun, f
+}
+
+// fitting returns the offsets of the first messages of a group, as many as the target has room for. The others would
+// be neither in the target nor available here until it has.
+func (m *Mover) fitting(ctx context.Context, g *redriveGroup) (offsets []uint64, _ *moveFailure) {
+	limits := g.target.Spec.Limits
+	var messages, bytes uint64
+	if limits.Messages != 0 || limits.Bytes != 0 {
+		var err *wire.Error
+		if messages, bytes, err = m.stream.Room(ctx); err != nil {
+			return nil, targetFailure(m.target.Name, err)
+		}
+	}
+	for _, msg := range g.messages {
+		if messages++; limits.Bytes != 0 {
+			bytes += m.q.redrivenLength(msg)
+		}
+		if limits.Messages != 0 && messages > limits.Messages ||
+			limits.Bytes != 0 && bytes+messages*queue.MessageCost > limits.Bytes {
+			return offsets, targetFailure(m.target.Name, &wire.Error{Code: wire.QueueFull})
+		}
+		offsets = append(offsets, msg.Offset)
+	}
+	return offsets, nil
+}
+
+// redrivenLength returns the stored length of a message without its dead-letter headers.
+func (q *Queue) redrivenLength(m *queue.Message) uint64 {
+	headers, err := q.headersOf(m)
+	if err != nil {
+		return m.Length
+	}
+	return m.Length - uint64(m.HeaderBytes) + uint64(len(movedHeaders(q.o.Name, m, headers, true).Append(nil)))
+}
+
+// finish advances the move under way until it has ended or a step fails.
+func (m *Mover) finish(ctx context.Context) *moveFailure {
+	for {
+		var moving bool
+		if m.q.Read(func(s *queue.State) { moving = s.Moving() != 0 }); !moving {
+			return nil
+		}
+		if f := m.advance(ctx); f != nil {
+			m.failed(ctx, f)
+			return &moveFailure{code: f.code, text: f.text}
+		}
+	}
+}

@@ -1,0 +1,258 @@
+package engine
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"io"
+	"log/slog"
+	"testing"
+
+	"weida/broker/control"
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/raftstore"
+	"weida/segment"
+)
+
+// moveWorld is a registry and queues whose commands are applied at once. A target's real state detects duplicates.
+type moveWorld struct {
+	*testing.T
+	registry *control.State
+	queues   map[uint64]*worldQueue // by uid
+	// fault is called before and after each command and publish. If it returns true, the call fails there.
+	fault func() bool
+	wants []wire.Want // of each Open
+}
+
+// worldQueue is a queue of a moveWorld, and the MovePort of its movers.
+type worldQueue struct {
+	*Queue
+	w      *moveWorld
+	bodies [][]byte // by Ref.Seq - 1
+	open   int      // readers of bodies
+}
+
+func newMoveWorld(t *testing.T) *moveWorld {
+	w := &moveWorld{T: t, registry: control.NewState(), queues: map[uint64]*worldQueue{}, fault: func() bool { return false }}
+	w.control(control.Command{Raise: &control.Raise{To: control.DeliveryVersion}})
+	return w
+}
+
+func (w *moveWorld) control(c control.Command) control.Result {
+	w.Helper()
+	res := w.registry.Apply(w.registry.Version()+1, c)
+	if res.Err != nil {
+		w.Fatal(res.Err)
+	}
+	return res
+}
+
+// apply creates or changes a queue.
+func (w *moveWorld) apply(name string, spec control.QueueSpec) *worldQueue {
+	w.Helper()
+	k := w.control(control.Command{Mutation: &control.Mutation{
+		Verb: control.Apply, Kind: control.KindQueue, Name: name, Queue: &spec, At: 1,
+	}}).Queue
+	q := w.queues[k.Metadata.UID]
+	if q == nil {
+		q = &worldQueue{w: w, Queue: New(Options{
+			Name: name, ID: raftstore.GroupID(k.Metadata.UID), Log: slog.New(slog.DiscardHandler), Clock: new(fakeClock),
+		})}
+		q.proposer.group, w.queues[k.Metadata.UID] = worldBodies{q: q}, q
+	}
+	q.spec.Store(&k.Spec)
+	q.do(queue.Command{Kind: queue.Configure, MaxMessages: spec.Limits.Messages, MaxBytes: spec.Limits.Bytes})
+	q.do(queue.Command{Kind: queue.SetPolicy, Policy: &queue.Policy{DeadLetter: spec.Delivery.DeadLetterQueue != ""}})
+	return q
+}
+
+func (w *moveWorld) remove(q *worldQueue) {
+	w.control(control.Command{Mutation: &control.Mutation{
+		Verb: control.Delete, Kind: control.KindQueue, Name: q.Name(), At: 1,
+	}})
+	w.control(control.Command{Remove: &control.Remove{Kind: control.KindQueue, UID: q.uid()}})
+	delete(w.queues, q.uid())
+}
+
+func deadLettersTo(name string) control.QueueSpec {
+	return control.QueueSpec{Delivery: control.DeliveryPolicy{DeadLetterQueue: name}}
+}
+
+func holding(messages uint64) control.QueueSpec {
+	return control.QueueSpec{Limits: control.QueueLimits{Messages: messages}}
+}
+
+func (q *worldQueue) uid() uint64 { return uint64(q.o.ID) }
+
+// do applies a command and returns its first effect.
+func (q *worldQueue) do(c queue.Command) queue.Effect {
+	return append(q.state.Apply(c, nil), queue.Effect{})[0]
+}
+
+// store applies a publish.
+func (q *worldQueue) store(c queue.Command, headers wire.Headers, payload []byte) queue.Effect {
+	body := append(headers.Append(nil), payload...)
+	q.bodies = append(q.bodies, body)
+	digest := sha256.Sum256(body)
+	c.Body, c.Digest = queue.Ref{Term: 1, Seq: uint64(len(q.bodies))}, [16]byte(digest[:])
+	c.Length, c.HeaderBytes = int64(len(body)), uint32(len(body)-len(payload))
+	return q.do(c)
+}
+
+// publish stores messages with the same headers.
+func (q *worldQueue) publish(headers wire.Headers, payloads ...string) {
+	for _, p := range payloads {
+		q.store(queue.Command{Kind: queue.Publish}, headers, []byte(p))
+	}
+}
+
+// reject publishes messages, and rejects all ready ones.
+func (q *worldQueue) reject(payloads ...string) {
+	q.publish(nil, payloads...)
+	q.settle(queue.Reject)
+}
+
+// settle delivers and settles every ready message.
+func (q *worldQueue) settle(verb queue.Verb) {
+	for q.Counts().Ready > 0 {
+		q.settleSome(verb)
+	}
+}
+
+func (q *worldQueue) settleSome(verb queue.Verb) {
+	for _, e := range q.state.Apply(queue.Command{Kind: queue.Attach, Subscription: "s", Session: 1, Limit: 1000}, nil) {
+		if e.Kind == queue.Assigned {
+			q.do(queue.Command{
+				Kind: queue.Settle, Subscription: "s", Session: 1, Offset: e.Offset, Attempt: e.Attempt, Term: 1, Verb: verb,
+			})
+		}
+	}
+	q.do(queue.Command{Kind: queue.Unsubscribe, Subscription: "s"})
+}
+
+// contents returns the payloads and the headers of the present messages.
+func (q *worldQueue) contents() (payloads []string, headers []wire.Headers) {
+	messages, _, _ := q.Peek(0, 10_000)
+	for _, m := range messages {
+		body := q.bodies[m.Ref.Seq-1]
+		h, err := wire.ParseHeaders(body[:m.HeaderBytes])
+		if err != nil {
+			q.w.Fatal(err)
+		}
+		payloads, headers = append(payloads, string(body[m.HeaderBytes:])), append(headers, h)
+	}
+	return payloads, headers
+}
+
+// run steps a mover until it is idle or has to wait, and reports whether it is idle.
+func (q *worldQueue) run(m *Mover) bool {
+	for range 1000 {
+		wait, idle := m.Step(q.w.Context())
+		if q.open != 0 {
+			q.w.Fatalf("%d bodies are open", q.open)
+		}
+		if idle || wait > 0 {
+			return idle
+		}
+	}
+	panic("the mover makes no progress")
+}
+
+// move runs a new mover, as a new leader does.
+func (q *worldQueue) move() bool { return q.run(q.NewMover(q)) }
+
+var errFault = &wire.Error{Code: wire.LeaderChanged}
+
+func (q *worldQueue) Ask(_ context.Context, c queue.Command) (queue.Effect, *wire.Error) {
+	if q.w.fault() {
+		return queue.Effect{}, errFault
+	}
+	c, err := queue.Decode(c.Append(nil))
+	if err != nil {
+		q.w.Fatal(err)
+	}
+	if e := q.do(c); !q.w.fault() {
+		return e, nil
+	}
+	return queue.Effect{}, errFault
+}
+
+func (q *worldQueue) Registry(f func(*control.State)) { f(q.w.registry) }
+
+func (q *worldQueue) Open(_ context.Context, t MoveTarget) (MoveStream, *wire.Error) {
+	q.w.wants = append(q.w.wants, t.Want)
+	target := q.w.queues[t.UID]
+	if target == nil {
+		return nil, &wire.Error{Code: wire.QueueDeleted}
+	}
+	return &worldStream{target: target, claim: target.do(queue.Command{Kind: queue.Claim, Producer: t.Producer})}, nil
+}
+
+// worldBodies is the group of a worldQueue.
+type worldBodies struct {
+	raftstore.Group
+	q *worldQueue
+}
+
+func (g worldBodies) OpenBody(c segment.Commit) (raftstore.BodyReader, error) {
+	g.q.open++
+	return worldBody{bytes.NewReader(g.q.bodies[c.Ref.Seq-1]), g.q}, nil
+}
+
+type worldBody struct {
+	*bytes.Reader
+	q *worldQueue
+}
+
+func (b worldBody) Length() int64 { return b.Size() }
+func (b worldBody) Close() error  { b.q.open--; return nil }
+
+type worldStream struct {
+	target  *worldQueue
+	claim   queue.Effect
+	results []*wire.Error
+}
+
+func (s *worldStream) Next() uint64 { return s.claim.Next }
+func (s *worldStream) Close()       {}
+
+func (s *worldStream) Send(_ context.Context, m MoveMessage) {
+	s.results = append(s.results, s.send(m))
+}
+
+func (s *worldStream) send(m MoveMessage) *wire.Error {
+	w := s.target.w
+	payload, err := io.ReadAll(m.Body)
+	if err != nil || int64(len(payload)) != m.Length || m.Headers.Validate() != nil {
+		w.Fatalf("%d bytes of %d, headers %v: %v", len(payload), m.Length, m.Headers, err)
+	}
+	if w.fault() {
+		return errFault
+	}
+	c := queue.Command{Kind: queue.PublishClaimed, Slot: s.claim.Slot, Epoch: s.claim.Epoch, Seq: m.Seq, Low: m.Low}
+	switch e := s.target.store(c, m.Headers, payload); {
+	case w.fault():
+		return errFault
+	case e.Kind == queue.Refused:
+		return &wire.Error{Code: refusalCodes[e.Reason]}
+	}
+	return nil
+}
+
+func (s *worldStream) Flush(context.Context) (results []*wire.Error) {
+	results, s.results = s.results, nil
+	return results
+}
+
+func (s *worldStream) Room(context.Context) (messages, bytes uint64, _ *wire.Error) {
+	c := s.target.Counts()
+	return c.Present(), c.Bytes - c.Present()*queue.MessageCost, nil
+}
+
+// deposedPort is the port of a leader that can still reach the target, but commits nothing.
+type deposedPort struct{ *worldQueue }
+
+func (deposedPort) Ask(context.Context, queue.Command) (queue.Effect, *wire.Error) {
+	return queue.Effect{}, errFault
+}

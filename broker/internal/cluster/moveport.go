@@ -1,0 +1,148 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/engine"
+	"weida/broker/internal/access"
+	"weida/broker/internal/registry"
+	"weida/broker/queue"
+	"weida/broker/wire"
+)
+
+// moveReconnect is how long a mover's producer looks for the target's leader before the mover reports trouble.
+const moveReconnect = 8 * time.Second
+
+// moverClient is the client of this node that all its movers share. It exists while one of them uses it.
+type moverClient struct {
+	options func() (client.Options, bool)
+
+	mu    sync.Mutex
+	users int            // guarded by mu
+	c     *client.Client // guarded by mu; nil until it is needed
+}
+
+func (s *moverClient) acquire() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.users++
+}
+
+func (s *moverClient) release() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.users--; s.users == 0 && s.c != nil {
+		s.c.Close()
+		s.c = nil
+	}
+}
+
+// get is called between acquire and release.
+func (s *moverClient) get(ctx context.Context) (_ *client.Client, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.c == nil {
+		o, listening := s.options()
+		if !listening {
+			return nil, &wire.Error{Code: wire.NotReady, Detail: "This node is starting"}
+		}
+		o.OnBehalfOf = access.MoverKey
+		s.c, err = client.Dial(ctx, o)
+	}
+	return s.c, err
+}
+
+// movePort implements engine.MovePort. It reaches the target through this node, which forwards to the target's leader.
+type movePort struct {
+	*engine.Queue // for Ask
+	registry      *registry.Registry
+	client        *moverClient
+}
+
+// Registry implements engine.MovePort.
+func (p *movePort) Registry(f func(*control.State)) { p.registry.Read(f) }
+
+// Open implements engine.MovePort.
+func (p *movePort) Open(ctx context.Context, t engine.MoveTarget) (engine.MoveStream, *wire.Error) {
+	c, err := p.client.get(ctx)
+	if err != nil {
+		return nil, moveError(err)
+	}
+	producer, err := c.Producer(ctx, t.Name, client.ProducerOptions{
+		Want: t.Want, ID: t.Producer, UID: t.UID, Window: queue.MoveMax, Patience: moveReconnect,
+	})
+	if err != nil {
+		return nil, moveError(err)
+	}
+	return &moveStream{client: c, producer: producer, target: t}, nil
+}
+
+// moveStream implements engine.MoveStream.
+type moveStream struct {
+	client   *client.Client
+	producer *client.Producer
+	target   engine.MoveTarget
+	results  []chan *wire.Error // one per Send since the last Flush
+	failed   *wire.Error        // a Send was not taken, so the later ones are left out
+}
+
+// Next implements engine.MoveStream.
+func (s *moveStream) Next() uint64 { return s.producer.Next() }
+
+// Send implements engine.MoveStream.
+func (s *moveStream) Send(ctx context.Context, m engine.MoveMessage) {
+	result := make(chan *wire.Error, 1)
+	s.results = append(s.results, result)
+	if s.failed == nil {
+		message := client.Message{Seq: m.Seq, Low: m.Low, Headers: m.Headers, Body: m.Body, Length: m.Length}
+		s.failed = moveError(s.producer.Send(ctx, message, func(r client.Result) {
+			if r.Outcome != client.OK && r.Err == nil {
+				r.Err = &wire.Error{Code: wire.ConnectionLost}
+			}
+			result <- r.Err
+		}))
+	}
+	if s.failed != nil {
+		result <- s.failed
+	}
+}
+
+// Flush implements engine.MoveStream.
+func (s *moveStream) Flush(ctx context.Context) []*wire.Error {
+	defer context.AfterFunc(ctx, s.Close)() // which answers every message
+	list := make([]*wire.Error, len(s.results))
+	for i, result := range s.results {
+		list[i] = <-result
+	}
+	s.results = nil
+	return list
+}
+
+// Room implements engine.MoveStream.
+func (s *moveStream) Room(ctx context.Context) (messages, bytes uint64, _ *wire.Error) {
+	inventory, err := s.client.Inventory(ctx, s.target.Name, client.InventoryOptions{UID: s.target.UID})
+	for _, offsets := range inventory.Offsets {
+		messages += offsets.Count
+	}
+	return messages, inventory.Bytes, moveError(err)
+}
+
+// Close implements engine.MoveStream. It does not wait for answers.
+func (s *moveStream) Close() {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	_ = s.producer.Close(ctx) // the move under way repeats what has no answer
+}
+
+// moveError gives an error of the client a code.
+func moveError(err error) *wire.Error {
+	if coded, ok := errors.AsType[*wire.Error](err); ok || err == nil {
+		return coded
+	}
+	return &wire.Error{Code: wire.ConnectionLost, Detail: err.Error()}
+}

@@ -1,0 +1,225 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/engine"
+	"weida/broker/internal/registry"
+	"weida/broker/wire"
+)
+
+const (
+	// moverLinger is how long a mover that has nothing to do keeps its goroutine and its producer.
+	moverLinger = time.Second
+	// sweepEvery is the least time between two searches for the producer ids of deleted queues.
+	sweepEvery = time.Second
+)
+
+// Movers runs an engine.Mover for each queue that this node leads and that has messages to move. Any goroutine may
+// call its exported methods.
+type Movers struct {
+	registry *registry.Registry
+	queues   *Queues
+	client   moverClient
+
+	mu      sync.Mutex
+	tasks   *tasks                       // guarded by mu; nil unless the node runs
+	running map[*engine.Queue]*moverTask // guarded by mu
+}
+
+// moverTask is the goroutine that moves the messages of one queue.
+type moverTask struct {
+	wake chan struct{} // there may be new work
+	jobs chan func(context.Context, *engine.Mover)
+	done chan struct{}
+}
+
+func (ms *Movers) start() {
+	ms.mu.Lock()
+	ms.tasks, ms.running = newTasks(), make(map[*engine.Queue]*moverTask)
+	ms.tasks.run(ms.sweep)
+	ms.mu.Unlock()
+	for _, q := range ms.queues.All() {
+		if q.MoveDue() {
+			ms.due(q)
+		}
+	}
+}
+
+func (ms *Movers) stop() {
+	ms.mu.Lock()
+	t := ms.tasks
+	ms.tasks = nil
+	ms.mu.Unlock()
+	if t != nil {
+		t.stop()
+	}
+}
+
+// due is engine.Options.MoveDue.
+func (ms *Movers) due(q *engine.Queue) {
+	if t := ms.taskOf(q); t != nil {
+		select {
+		case t.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// taskOf returns the queue's task, which it starts if necessary. It returns nil unless this node serves the queue.
+func (ms *Movers) taskOf(q *engine.Queue) *moverTask {
+	ms.mu.Lock()
+	defer ms.mu.Unlock()
+	t := ms.running[q]
+	if t == nil && ms.tasks != nil && servedTerm(q) != nil {
+		t = &moverTask{
+			wake: make(chan struct{}, 1), jobs: make(chan func(context.Context, *engine.Mover)), done: make(chan struct{}),
+		}
+		ms.running[q] = t
+		ms.tasks.run(func(ctx context.Context) { ms.run(ctx, q, t) })
+	}
+	return t
+}
+
+// servedTerm returns the term in which this node leads a queue, or nil.
+func servedTerm(q *engine.Queue) *engine.LeaderTerm {
+	select {
+	case <-q.Gone():
+		return nil
+	default:
+		return q.Leadership().Local
+	}
+}
+
+// run serves one leader term after another, until the queue has nothing to move or another node leads it.
+func (ms *Movers) run(ctx context.Context, q *engine.Queue, t *moverTask) {
+	defer close(t.done)
+	for again := true; again; {
+		if term := servedTerm(q); term != nil {
+			ms.serve(ctx, q, term, t)
+		}
+		ms.mu.Lock() // a call of due either comes before this check or starts a new task
+		if again = ctx.Err() == nil && servedTerm(q) != nil && q.MoveDue(); !again {
+			delete(ms.running, q)
+		}
+		ms.mu.Unlock()
+	}
+}
+
+// serve runs a Mover until the term ends or it has been idle for moverLinger.
+func (ms *Movers) serve(ctx context.Context, q *engine.Queue, term *engine.LeaderTerm, t *moverTask) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		select {
+		case <-term.Done():
+		case <-q.Gone():
+		case <-ctx.Done():
+		}
+		cancel()
+	}()
+	ms.client.acquire()
+	defer ms.client.release()
+	m := q.NewMover(&movePort{Queue: q, registry: ms.registry, client: &ms.client})
+	defer m.Close()
+	for ctx.Err() == nil {
+		wait, idle := m.Step(ctx)
+		var wake <-chan struct{} // new work does not shorten the wait after a failure
+		if idle {
+			wait, wake = moverLinger, t.wake
+		}
+		select {
+		case job := <-t.jobs:
+			job(ctx, m)
+		case <-time.After(wait):
+			if idle {
+				return
+			}
+		case <-wake:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// Redrive runs a part of a redrive on the queue's Mover. The code wire.LedElsewhere means that the part is to be asked
+// for again: this node does not lead the queue, or ctx has ended.
+func (ms *Movers) Redrive(ctx context.Context, q *engine.Queue, req engine.RedriveRequest) engine.RedriveResult {
+	unchanged := engine.RedriveResult{Next: req.Start, End: req.End}
+	results := make(chan engine.RedriveResult, 1)
+	job := func(termCtx context.Context, m *engine.Mover) {
+		both, cancel := context.WithCancel(termCtx)
+		defer cancel()
+		defer context.AfterFunc(ctx, cancel)()
+		res := m.Redrive(both, req)
+		if res.Code != 0 && res.Code != wire.MutationIndeterminate && both.Err() != nil {
+			res.Code, res.Detail = wire.LedElsewhere, "" // it was interrupted, and can be asked for again
+		}
+		results <- res
+	}
+	for {
+		t := ms.taskOf(q)
+		if t == nil {
+			unchanged.Code = wire.LedElsewhere
+			return unchanged
+		}
+		select {
+		case t.jobs <- job:
+			return <-results
+		case <-t.done:
+		case <-ctx.Done():
+			unchanged.Code = wire.LedElsewhere
+			return unchanged
+		}
+	}
+}
+
+// sweep ends the producer ids of deleted queues' movers in the queues that this node leads, after each deletion. An id
+// whose queue has no leader at that moment is ended after a later deletion.
+func (ms *Movers) sweep(ctx context.Context) {
+	var seen uint64
+	ms.registry.Read(func(s *control.State) { seen = s.Version() })
+	for {
+		changed := ms.registry.Changed()
+		var deleted bool
+		ms.registry.Read(func(s *control.State) {
+			list, held := s.Changes(seen, control.QueuesMax)
+			deleted = !held || slices.ContainsFunc(list, func(c control.Change) bool {
+				return c.Kind == control.KindQueue && c.Event == control.Deleted
+			})
+			seen = s.Version()
+		})
+		if deleted {
+			ms.endOrphans(ctx)
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+		select {
+		case <-time.After(sweepEvery):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (ms *Movers) endOrphans(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, registry.CommitTimeout)
+	defer cancel()
+	for _, q := range ms.queues.All() {
+		if servedTerm(q) == nil {
+			continue
+		}
+		for _, c := range q.EndOrphanedMovers(ms.registry.Read) {
+			if _, err := q.Ask(ctx, c); err != nil {
+				q.Log().Debug("the producer id of a deleted queue's mover stays", "id", c.Producer, "err", err)
+				break
+			}
+		}
+	}
+}
