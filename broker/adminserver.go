@@ -22,7 +22,11 @@ type httpPorts struct{ admin, api, monitor *httpServer }
 
 // listen opens the configured ports. After an error the caller must still call close.
 func (p *httpPorts) listen(c *Config, node admin.Node, keys admin.Keys) (err error) {
-	handlers := admin.NewPorts(node, admin.Options{Version: c.Version, Node: c.Name, Profile: c.Profile, Log: c.Log})
+	o := admin.Options{Version: c.Version, Node: c.Name, Profile: c.Profile, Log: c.Log}
+	if o.Authority, err = c.Identity.Authority(); err != nil {
+		return err
+	}
+	handlers := admin.NewPorts(node, o)
 	if c.Admin != "" {
 		host, _, err := net.SplitHostPort(c.Admin)
 		if ip := net.ParseIP(host); err != nil || ip == nil || !ip.IsLoopback() {
@@ -34,11 +38,23 @@ func (p *httpPorts) listen(c *Config, node admin.Node, keys admin.Keys) (err err
 	if p.admin, err = listenHTTP("admin", c.Admin, handlers.Loopback(), nil, c.Log); err != nil {
 		return err
 	}
-	if p.api, err = listenHTTP("api", c.API, handlers.API(keys), endpoint.ServerTLS(c.Identity), c.Log); err != nil {
+	secure := endpoint.NamedServerTLS(c.Identity, c.ownAddresses()...)
+	if p.api, err = listenHTTP("api", c.API, handlers.API(keys), secure, c.Log); err != nil {
 		return err
 	}
 	p.monitor, err = listenHTTP("monitor", c.Monitor, handlers.Monitor(), nil, c.Log)
 	return err
+}
+
+// ownAddresses returns the addresses at which the configuration says that others reach this node.
+func (c *Config) ownAddresses() []string {
+	addresses := []string{c.Advertise}
+	for _, s := range c.Seeds {
+		if s.Fingerprint == c.Identity.Fingerprint().String() {
+			addresses = append(addresses, s.Address)
+		}
+	}
+	return addresses
 }
 
 // close closes all ports at the same time.

@@ -32,6 +32,8 @@ type Config struct {
 	Name string
 	// Admin is the TCP address of the admin API, on the loopback interface. Port 0 takes a free one; "" disables it.
 	Admin string
+	// AdminMessages lets everybody who can reach Admin publish, peek, receive and settle there, without a key.
+	AdminMessages bool
 	// API is the TCP address of the admin API over TLS, on any interface. Callers are identified by their keys. Port 0
 	// takes a free one; "" disables it.
 	API string

@@ -129,9 +129,9 @@ func (rt *route) audited(c *call) bool {
 	return rt.method != http.MethodGet && rt.path != describePath && c.URL.Query().Get("dryRun") != "1"
 }
 
-// logged shortens a text of a request for the log.
+// logged shortens a text of a request for the log, and removes tokens from it.
 func logged(s string) string {
-	if len(s) > loggedMax {
+	if s = withoutTokens(s); len(s) > loggedMax {
 		return strings.ToValidUTF8(s[:loggedMax], "") + "…"
 	}
 	return s

@@ -31,13 +31,18 @@ const (
 // caller is the sender of a request. The zero value is nobody.
 type caller struct {
 	who  access.Principal // as of the start of the request; it has only a key if that key is unknown
-	keys Keys             // nil unless a known key sent the request
+	keys Keys             // nil unless a known key or token sent the request
+
+	tokenHash string // empty unless the caller showed a token
 }
 
-// principal returns the caller's current rights, or a *refusal if its key has been revoked.
+// principal returns the caller's current rights, or a *refusal if its key or token has been revoked.
 func (c caller) principal() (access.Principal, error) {
 	if c.keys == nil {
 		return c.who, nil
+	}
+	if c.tokenHash != "" {
+		return c.bearer()
 	}
 	who, ok := c.keys.Lookup(c.who.Key)
 	if !ok {
@@ -59,11 +64,11 @@ func unknownKey(key endpoint.Fingerprint) *refusal {
 	return notAllowed("the key %v is not known here: it was never added, or it was revoked or rotated", key)
 }
 
-// identify returns the holder of the key that a request's TLS connection has proved.
+// identify returns the holder of the key that a request's TLS connection has proved, or else of its token.
 func (h *handler) identify(r *http.Request, keys Keys) (caller, error) {
 	key, ok := endpoint.PeerKey(r.TLS)
 	if !ok {
-		return caller{}, notAllowed("no key was shown: use a context file, or send its key as a TLS client certificate")
+		return h.identifyBearer(r, keys)
 	}
 	who, ok := keys.Lookup(key)
 	if !ok {

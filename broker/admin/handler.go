@@ -28,6 +28,8 @@ type Options struct {
 	MutationTime time.Duration
 	// Log receives the audit log, and requests refused by the origin check. Default: silent.
 	Log *slog.Logger
+	// Authority is what GET /v1/ca.pem answers: see endpoint.Identity.Authority. Default: empty.
+	Authority []byte
 }
 
 // Version identifies the node's build.

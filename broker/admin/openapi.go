@@ -63,11 +63,14 @@ func describeAPI(routes []route) []byte {
 			{field("url", "http://localhost:7444"), field("description", "the loopback port, which needs no key")},
 			{field("url", "https://localhost:7443"), field("description", "the api port, on any interface")},
 		}),
-		field("security", []fields{{field("key", []string{})}, {}}),
+		field("security", []fields{{field("key", []string{})}, {field("token", []string{})}, {}}),
 		field("paths", paths),
 		field("components", fields{field("schemas", all), field("securitySchemes", fields{field("key", fields{
 			field("type", "mutualTLS"),
 			field("description", "The client's key, on the api port. It needs the x-permission of the operation."),
+		}), field("token", fields{
+			field("type", "http"), field("scheme", "bearer"),
+			field("description", "A client's token, on the api port, in place of its key."),
 		})})}),
 	})
 	if err != nil {

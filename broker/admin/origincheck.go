@@ -107,7 +107,7 @@ func (d *originCheck) logRefusal(r *http.Request, why string) {
 	d.mu.Unlock()
 	if due {
 		d.log.Warn("admin request turned away", "from", r.RemoteAddr, "method", clip(r.Method),
-			"path", clip(r.URL.EscapedPath()), "why", why, "count", n)
+			"path", clip(withoutTokens(r.URL.EscapedPath())), "why", why, "count", n)
 	}
 }
 

@@ -155,6 +155,7 @@ func (u *user) want(status int, method, target, body string, headers ...string) 
 // openRoutes are the routes that a key without the role admin may use. A route that is not here must refuse it.
 var openRoutes = map[string]need{
 	"GET /version": anyKey, "GET /v1/openapi.yaml": anyKey, "GET /v1/members": anyKey, "GET /v1/queues": anyKey,
+	"GET /v1/ca.pem":        anyKey,
 	"GET /v1/queues/{name}": queueUser,
 	"PUT /v1/queues/{name}": queueAdmin, "DELETE /v1/queues/{name}": queueAdmin, "POST /v1/queues": queueAdmin,
 

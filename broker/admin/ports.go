@@ -111,6 +111,9 @@ func (r *refusal) send(w http.ResponseWriter, req *http.Request) {
 	if r.allow != "" {
 		w.Header().Set("Allow", r.allow)
 	}
+	if r.status == http.StatusUnauthorized {
+		w.Header().Set("WWW-Authenticate", "Bearer")
+	}
 	if r.status == http.StatusServiceUnavailable {
 		w.Header().Set("Retry-After", "1")
 	}

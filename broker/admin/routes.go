@@ -162,6 +162,11 @@ func (h *handler) plainRoutes() []route {
 			h.metrics.queues, clusterAdmin,
 		},
 		{"GET", "/v1/members", "the nodes' keys and addresses", nil, nil, ok(MemberList{}), h.members, anyKey},
+		{
+			"GET", "/v1/ca.pem", "the certificate that verifies this node's api port", nil, nil,
+			[]answered{{http.StatusOK, nil, pemKind}},
+			h.authority, anyKey,
+		},
 		{"GET", "/version", "the node's build", nil, nil, ok(Version{}), h.version, anyKey},
 	}
 	return append(list, pageRoutes()...)

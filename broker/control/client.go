@@ -28,6 +28,8 @@ type ClientSpec struct {
 	Publish     []string `json:"publish,omitempty"`
 	Consume     []string `json:"consume,omitempty"`
 	Admin       []string `json:"admin,omitempty"`
+	// Tokens are the client's bearer tokens. In a change, nil keeps the current ones and an empty list revokes them.
+	Tokens []Token `json:"tokens,omitzero"`
 }
 
 // Client is one client as the registry knows it. No reconciler works on it, so it is ready as soon as it is committed,
@@ -40,6 +42,9 @@ type Client struct {
 }
 
 func newClient(m Metadata, spec ClientSpec) *Client {
+	if len(spec.Tokens) == 0 {
+		spec.Tokens = nil
+	}
 	status := Status{ObservedGeneration: m.Generation, Phase: Ready}
 	return &Client{Kind: KindClient, Metadata: m, Spec: spec, Status: status}
 }
@@ -59,13 +64,14 @@ func (s ClientSpec) WithDefaults() ClientSpec {
 	}
 	s.Fingerprint = strings.ToLower(s.Fingerprint) // so that a key has one spelling
 	s.Publish, s.Consume, s.Admin = cloneList(s.Publish), cloneList(s.Consume), cloneList(s.Admin)
+	s.Tokens = slices.Clone(s.Tokens)
 	return s
 }
 
 // Equal reports whether two specs are the same once their defaults are filled in.
 func (s ClientSpec) Equal(other ClientSpec) bool {
 	s, other = s.WithDefaults(), other.WithDefaults()
-	return slices.Equal(s.append(nil), other.append(nil))
+	return slices.Equal(s.append(nil), other.append(nil)) && slices.Equal(s.Tokens, other.Tokens)
 }
 
 // validateClient is Mutation.validate for a client, apart from the checks that all resources share.
@@ -95,6 +101,9 @@ func ValidateClient(name string, s ClientSpec) *Error {
 	}
 	if s.Role != ClientRole && s.Role != AdminRole {
 		return refuse("spec.role", "%.40q is not known: use %s or %s", s.Role, ClientRole, AdminRole)
+	}
+	if field, why := tokensFlaw(s.Tokens); why != "" {
+		return refuse(field, "%s", why)
 	}
 	entries, bytes := 0, 0
 	for _, list := range []struct {
@@ -142,6 +151,7 @@ func patternFlaw(pattern string) string {
 	return ""
 }
 
+// append encodes the spec without its tokens.
 func (s *ClientSpec) append(b []byte) []byte {
 	b = appendText(appendText(b, s.Fingerprint), s.Role)
 	for _, list := range [][]string{s.Publish, s.Consume, s.Admin} {

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +12,7 @@ import (
 type ClientTable struct {
 	byName  map[string]*Client // a stored client is replaced, never changed
 	byKey   map[string]*Client
+	byToken map[string]*Client // by hash
 	version uint64
 }
 
@@ -37,11 +39,17 @@ func (t *ClientTable) withKey(fingerprint string) *Client {
 func (t *ClientTable) put(c *Client) {
 	insert(&t.byName, c.Metadata.Name, c)
 	insert(&t.byKey, c.Spec.Fingerprint, c)
+	for _, token := range c.Spec.Tokens {
+		insert(&t.byToken, token.Hash, c)
+	}
 }
 
 func (t *ClientTable) remove(c *Client) {
 	delete(t.byName, c.Metadata.Name)
 	delete(t.byKey, c.Spec.Fingerprint)
+	for _, token := range c.Spec.Tokens {
+		delete(t.byToken, token.Hash)
+	}
 }
 
 // mutate applies a valid mutation of a client. t is the table of s.
@@ -57,6 +65,9 @@ func (t *ClientTable) mutate(s *State, m *Mutation) Result {
 		if event = Added; old != nil {
 			if spec.Fingerprint == "" {
 				spec.Fingerprint = old.Spec.Fingerprint
+			}
+			if spec.Tokens == nil {
+				spec.Tokens = old.Spec.Tokens
 			}
 			if spec.Equal(old.Spec) {
 				return Result{Client: old.clone()}
@@ -105,6 +116,9 @@ func (t *ClientTable) admit(s *State, m *Mutation, old *Client) *Error {
 	if other := t.withKey(key); other != nil && other != old {
 		return refuse(Exists, "the key %s belongs to client %q; each client needs its own key", key, other.Metadata.Name)
 	}
+	if other := t.tokenHolder(m.Client.Tokens, old); other != nil {
+		return refuse(Exists, "one of the tokens belongs to client %q; each client needs its own tokens", other.Metadata.Name)
+	}
 	for _, n := range s.nodes.sorted() {
 		if strings.EqualFold(n.Spec.Fingerprint, key) {
 			return refuse(Exists, "the key %s belongs to node %q; a client needs its own key", key, n.Metadata.Name)
@@ -115,7 +129,7 @@ func (t *ClientTable) admit(s *State, m *Mutation, old *Client) *Error {
 
 // CheckVersion returns why the mutation must not enter the log at a cluster version, or nil.
 func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
-	if err := m.checkPolicyVersion(clusterVersion); err != nil {
+	if err := cmp.Or(m.checkPolicyVersion(clusterVersion), m.checkTokenVersion(clusterVersion)); err != nil {
 		return err
 	}
 	if m.Kind != KindClient && m.Client == nil || clusterVersion >= OperationsVersion {
@@ -129,10 +143,13 @@ func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
 // clientSizeMin is the fewest bytes that a client takes in a snapshot.
 const clientSizeMin = 7 + 5
 
-func (t *ClientTable) append(b []byte) []byte {
+func (t *ClientTable) append(b []byte, clusterVersion uint32) []byte {
 	b = appendUints(b, uint64(len(t.byName)))
 	for _, c := range t.List() {
 		b = c.Spec.append(appendMetadata(b, &c.Metadata))
+		if clusterVersion >= DeliveryVersion {
+			b = appendTokens(b, c.Spec.Tokens)
+		}
 	}
 	return b
 }
@@ -142,7 +159,11 @@ func (d *decoder) clients(s *State) {
 	s.clients.version = s.version
 	last := ""
 	for range d.count(clientSizeMin) {
-		c := newClient(d.metadata(), d.clientSpec())
+		meta, spec := d.metadata(), d.clientSpec()
+		if s.ClusterVersion() >= DeliveryVersion {
+			spec.Tokens = d.tokens()
+		}
+		c := newClient(meta, spec)
 		if d.err != nil {
 			return
 		}
@@ -152,6 +173,8 @@ func (d *decoder) clients(s *State) {
 			why = "fingerprint is empty, not in lower case, or duplicate"
 		case c.Spec.Role != ClientRole && c.Spec.Role != AdminRole:
 			why = "unknown role"
+		case s.clients.tokenHolder(c.Spec.Tokens, nil) != nil:
+			why = "duplicate token"
 		}
 		d.check(s, KindClient, &c.Metadata, &c.Status, last, why)
 		s.clients.put(c)

@@ -73,6 +73,7 @@ const (
 	numberRegisterNonce    = 12 // a Register with a nonce
 	numberDamaged          = 13 // a Lost with a kind
 	numberRaise            = 14
+	numberTokenMutation    = 20 // a Mutation, and then its client's tokens
 )
 
 // Flag bits for the optional fields of an encoded mutation.
@@ -105,6 +106,8 @@ func (c Command) Append(dst []byte) []byte {
 	}
 	dst = append(dst, byte(c.rules()))
 	switch {
+	case c.Mutation != nil && c.Mutation.hasTokens():
+		return appendTokens(c.Mutation.append(append(dst, numberTokenMutation)), c.Mutation.Client.Tokens)
 	case c.Mutation != nil:
 		return c.Mutation.append(append(dst, numberMutation))
 	case c.Observe != nil:
@@ -231,6 +234,8 @@ func (d *decoder) command(c *Command, n byte) bool {
 	switch n {
 	case numberMutation:
 		c.Mutation = d.mutation(c.rules())
+	case numberTokenMutation:
+		c.Mutation = d.tokenMutation(c.rules())
 	case numberObserve:
 		c.Observe = d.observe(c.rules())
 	case numberRemove:

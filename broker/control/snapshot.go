@@ -45,7 +45,7 @@ func (s *State) Snapshot() []byte {
 		}
 	}
 	if s.ClusterVersion() >= OperationsVersion {
-		b = s.clients.append(b)
+		b = s.clients.append(b, s.ClusterVersion())
 	}
 	if s.ClusterVersion() >= DeliveryVersion {
 		b = s.appendPolicies(b)

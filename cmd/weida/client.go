@@ -25,7 +25,7 @@ func newClient() *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newClientAdd(), newClientList(), newClientRotate(), newClientRevoke())
+	cmd.AddCommand(newClientAdd(), newClientList(), newClientRotate(), newClientRevoke(), newClientToken(), newClientCA())
 	return cmd
 }
 
@@ -64,7 +64,7 @@ func newClientRotate() *cobra.Command {
 		Use:   "rotate NAME",
 		Short: "give a client a new key",
 		Long: "Makes a new key in a folder, registers it in place of the client's current key, and writes context.yaml.\n" +
-			"The old key stops working. Permissions, producer ids and subscriptions stay with the client.\n\n" +
+			"The old key stops working. Permissions, tokens, producer ids and subscriptions stay with the client.\n\n" +
 			"The folder may be new, or the one that holds the current key. No key is ever overwritten. After an\n" +
 			"interruption, run the same command again.",
 		Example:           "  weida client rotate shop\n  weida client rotate shop --out shop-new",
@@ -172,7 +172,7 @@ func (s *clientSetup) add(ctx context.Context, spec control.ClientSpec) error {
 	if err != nil {
 		return err
 	}
-	spec.Fingerprint = now.Spec.Fingerprint
+	spec.Fingerprint, spec.Tokens = now.Spec.Fingerprint, now.Spec.Tokens
 	switch exists := now.Metadata.UID != 0; {
 	case exists && key == "":
 		return &exitError{statusRefused, fmt.Errorf("client %s exists, and %s does not have its key; nothing was changed; "+

@@ -61,6 +61,9 @@ func (s sheet) client(it *item) error {
 	s.row("publish", "%s", queueList(spec, spec.Publish))
 	s.row("consume", "%s", queueList(spec, spec.Consume))
 	s.row("admin", "%s", queueList(spec, spec.Admin))
+	if len(spec.Tokens) > 0 {
+		s.row("tokens", "%s", tokenNames(spec.Tokens))
+	}
 	return nil
 }
 

@@ -34,6 +34,8 @@ type nodeFile struct {
 	Advertise  string `yaml:"advertise,omitempty"` // where other nodes and clients reach Listen
 	Admin      string `yaml:"admin,omitempty"`     // TCP address of the HTTP side, on the loopback interface
 	MessageMax int64  `yaml:"messageMax,omitempty"`
+	// AdminMessages makes the port Admin serve the message routes. dev sets it unless the file says false.
+	AdminMessages *bool `yaml:"adminMessages,omitempty"`
 	// API is the TCP address of the admin API over TLS.
 	API string `yaml:"api,omitempty"`
 	// Monitor is the TCP address that serves only metrics and probes.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -123,13 +124,13 @@ func dev(ctx context.Context, con *console, dir string) error {
 		if err := writeYAML(contextPath, c); err != nil {
 			return err
 		}
-		announce(con.out, n, dir, contextPath)
+		announce(con.out, n, f, dir, contextPath)
 		return nil
 	})
 }
 
 // announce prints commands that the user can copy and run.
-func announce(w io.Writer, n *broker.Node, dir, contextPath string) {
+func announce(w io.Writer, n *broker.Node, f *nodeFile, dir, contextPath string) {
 	me, with := self(), contextArg(dir, contextPath)
 	data := filepath.Join(dir, "n1")
 	fmt.Fprintf(w, "weida n1 is ready at %v, loopback only, data in %s\n\n", n.Addr(), data)
@@ -139,11 +140,19 @@ func announce(w io.Writer, n *broker.Node, dir, contextPath string) {
 	fmt.Fprintf(w, "publish   %s pub demo 'hello'%s --want stored:flushed\n", me, with)
 	fmt.Fprintf(w, "a file    %s pub demo%s --file README.md --want stored:flushed\n", me, with)
 	fmt.Fprintf(w, "consume   %s sub demo%s --count 2\n", me, with)
+	announceCurl(w, f, "stored:flushed")
 	fmt.Fprintf(w, "kill -9   kill -9 $(cat %s)     # then start dev again: acknowledged messages survive\n",
 		quoted(filepath.Join(data, "pid")))
 	fmt.Fprintf(w, "look      %s log stat %s\n", me, quoted(data))
 	fmt.Fprintf(w, "admin     http://%v/     # a page for your browser\n\nCtrl-C stops the node cleanly.\n",
 		n.AdminAddr())
+}
+
+// announceCurl prints a command that publishes over HTTP, if the node allows that.
+func announceCurl(w io.Writer, f *nodeFile, want string) {
+	if f.adminMessages() {
+		fmt.Fprintf(w, "over HTTP curl -H 'X-Weida: 1' -d hello 'http://%s/v1/queues/demo/messages?want=%s'\n", f.Admin, want)
+	}
 }
 
 // contextArg returns the --context argument for a printed command, or "" if the default is right.
@@ -200,15 +209,15 @@ func prepare(dir, config string) error {
 	}
 	var f nodeFile
 	err = readYAML(config, &f)
-	if err == nil && f.Admin == "" { // written by an earlier release
-		f.Admin = "127.0.0.1:0"
+	if err == nil && (f.Admin == "" || f.AdminMessages == nil) { // written by an earlier release
+		f.Admin, f.AdminMessages = cmp.Or(f.Admin, "127.0.0.1:0"), cmp.Or(f.AdminMessages, new(true))
 		return writeYAML(config, f)
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return writeYAML(config, nodeFile{
-		Name: "n1", Data: "n1", Listen: "127.0.0.1:0", Admin: "127.0.0.1:0",
+		Name: "n1", Data: "n1", Listen: "127.0.0.1:0", Admin: "127.0.0.1:0", AdminMessages: new(true),
 		Trust: trust,
 	})
 }

@@ -94,7 +94,7 @@ func prepareCluster(dir string, nodes int) ([]devNode, error) {
 		}
 	}
 	if !fresh {
-		return list, nil
+		return list, enableMessages(list)
 	}
 	// A node file is missing. Rewrite all of them so that they list the same seeds.
 	ports, err := endpoint.FreePorts(nodes) // stored in the node files, so a restarted node keeps its port
@@ -105,7 +105,7 @@ func prepareCluster(dir string, nodes int) ([]devNode, error) {
 	for i := range list {
 		addr := fmt.Sprint("127.0.0.1:", ports[i])
 		list[i].file = nodeFile{
-			Name: nodeName(i + 1), Data: nodeName(i + 1), Listen: addr, Admin: addr,
+			Name: nodeName(i + 1), Data: nodeName(i + 1), Listen: addr, Admin: addr, AdminMessages: new(true),
 			Trust: trust,
 		}
 		seeds = append(seeds, seedEntry{nodeName(i + 1), addr, list[i].key.String()})
@@ -117,6 +117,19 @@ func prepareCluster(dir string, nodes int) ([]devNode, error) {
 		}
 	}
 	return list, nil
+}
+
+// enableMessages adds adminMessages to the node files of an earlier release.
+func enableMessages(nodes []devNode) error {
+	for i := range nodes {
+		if n := &nodes[i]; n.file.AdminMessages == nil && n.file.Admin != "" {
+			n.file.AdminMessages = new(true)
+			if err := writeYAML(n.config, n.file); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // keyTries limits the keys generated in search of a wanted one.
@@ -214,6 +227,7 @@ func announceCluster(w io.Writer, dir, contextPath string, nodes []devNode) {
 	pid := quoted(filepath.Join(dir, nodes[0].file.Name, "pid"))
 	fmt.Fprintf(w, "\npublish   %s pub demo 'hello'%s --want replicated:2:flushed\n", me, with)
 	fmt.Fprintf(w, "consume   %s sub demo%s --count 1\n", me, with)
+	announceCurl(w, &nodes[0].file, "replicated:2:flushed")
 	fmt.Fprintf(w, "leaders   %s get queues -o wide%s\n", me, with)
 	fmt.Fprintf(w, "watch     %s status --watch%s\n", me, with)
 	fmt.Fprintf(w, "kill -9   kill -9 $(cat %s)     # one node; the others keep running\n", pid)

@@ -26,6 +26,9 @@ func (n *nodeFile) check() error {
 	if n.Key != "" && !strings.HasSuffix(n.Key, keySuffix) {
 		return fmt.Errorf("key: %q is not the path of a key file, whose name ends in %s", n.Key, keySuffix)
 	}
+	if n.adminMessages() && n.Admin == "" {
+		return errors.New("adminMessages: the file has no admin port; set admin to an address such as 127.0.0.1:7444")
+	}
 	if n.Advertise == "" {
 		return nil
 	}
@@ -39,6 +42,8 @@ func (n *nodeFile) check() error {
 	}
 	return nil
 }
+
+func (n *nodeFile) adminMessages() bool { return n.AdminMessages != nil && *n.AdminMessages }
 
 // keyFile returns the path of the node's key, or "" if the node creates its own.
 func (n *nodeFile) keyFile(config string) string {

@@ -102,7 +102,7 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 	n, err := broker.Open(broker.Config{
 		Dir: data, Listen: f.Listen, Trust: trust, MessageMax: f.MessageMax, Keep: []string{"pid"},
 		Name: f.Name, Admin: f.Admin, Version: buildVersion(), Seeds: f.cluster(), Number: raftstore.NodeID(f.Number),
-		API: f.API, Monitor: f.Monitor,
+		API: f.API, Monitor: f.Monitor, AdminMessages: f.adminMessages(),
 		KeyFile: f.keyFile(config), Advertise: f.Advertise, Join: f.join(),
 		Wait:       ctx,
 		Connectors: f.connectors(config), ScrubBytes: scrubBytes, ScrubEvery: scrubEvery,

@@ -10,6 +10,7 @@ servers:
   description: the api port, on any interface
 security:
 - key: []
+- token: []
 - {}
 paths:
   /v1/queues:
@@ -1584,6 +1585,23 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+  /v1/ca.pem:
+    get:
+      summary: the certificate that verifies this node's api port
+      x-permission: any-key
+      responses:
+        "200":
+          description: OK
+          content:
+            application/x-pem-file:
+              schema:
+                type: string
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /version:
     get:
       summary: the node's build
@@ -1778,6 +1796,10 @@ components:
           type: array
           items:
             type: string
+        tokens:
+          type: array
+          items:
+            $ref: "#/components/schemas/Token"
       required:
       - fingerprint
       - role
@@ -3934,6 +3956,16 @@ components:
       required:
       - term
       - offset
+    Token:
+      type: object
+      properties:
+        name:
+          type: string
+        hash:
+          type: string
+      required:
+      - name
+      - hash
     TransferRequest:
       type: object
       properties:
@@ -4024,3 +4056,7 @@ components:
     key:
       type: mutualTLS
       description: The client's key, on the api port. It needs the x-permission of the operation.
+    token:
+      type: http
+      scheme: bearer
+      description: A client's token, on the api port, in place of its key.

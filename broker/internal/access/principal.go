@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/control"
 	"weida/broker/endpoint"
 )
 
@@ -34,6 +35,10 @@ type Principal struct {
 	Owner endpoint.Fingerprint
 	// Permissions apply to the role client. The role admin has all of them.
 	Permissions Permissions
+	// Tokens are the bearer tokens of a Client resource.
+	Tokens []control.Token
+	// Token is the name of the token that the principal was looked up by, or "".
+	Token string
 }
 
 // Loopback returns the principal of a request on the loopback admin port.
@@ -78,6 +83,8 @@ func (p Principal) May(a Action, queue string) bool {
 // String names the principal for logs and errors.
 func (p Principal) String() string {
 	switch {
+	case p.Token != "":
+		return fmt.Sprintf("client %s (token %s)", p.Name, p.Token)
 	case p.Name != "":
 		return fmt.Sprintf("client %s (%v)", p.Name, p.Key)
 	case p.Key != endpoint.Fingerprint{}:

@@ -18,7 +18,14 @@ type Table struct {
 // clientSet is one version of the Client resources. It never changes.
 type clientSet struct {
 	byKey    map[endpoint.Fingerprint]Principal
-	replaced chan struct{} // closed when another set has taken its place
+	byToken  map[string]tokenHolder // by hash
+	replaced chan struct{}          // closed when another set has taken its place
+}
+
+// tokenHolder is the client that has a token, and the token's name.
+type tokenHolder struct {
+	key  endpoint.Fingerprint
+	name string
 }
 
 // NewTable returns a table of the keys in a trust list.
@@ -31,8 +38,12 @@ func NewTable(trust *endpoint.Trust) *Table {
 // SetClients replaces the principals of the Client resources.
 func (t *Table) SetClients(clients []Principal) {
 	set := &clientSet{byKey: make(map[endpoint.Fingerprint]Principal, len(clients)), replaced: make(chan struct{})}
+	set.byToken = make(map[string]tokenHolder)
 	for _, p := range clients {
 		set.byKey[p.Key] = p
+		for _, token := range p.Tokens {
+			set.byToken[token.Hash] = tokenHolder{p.Key, token.Name}
+		}
 	}
 	close(t.clients.Swap(set).replaced)
 }
@@ -45,6 +56,18 @@ func (t *Table) Lookup(key endpoint.Fingerprint) (Principal, bool) {
 	}
 	p, ok := t.clients.Load().byKey[key]
 	return p, ok
+}
+
+// LookupToken returns the principal of the token with a hash, or false if there is none. It never waits.
+func (t *Table) LookupToken(hash string) (Principal, bool) {
+	set := t.clients.Load()
+	holder, ok := set.byToken[hash]
+	if !ok {
+		return Principal{}, false
+	}
+	p := set.byKey[holder.key]
+	p.Token = holder.name
+	return p, true
 }
 
 // Resolve is Lookup for a new connection or request. It calls Refresh before it reports that a key is unknown, because
