@@ -5,24 +5,30 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	stdlog "log"
 	"log/slog"
 	"net"
 	"net/http"
-	"strings"
 	"sync"
 
 	"weida/broker/admin"
 	"weida/broker/endpoint"
+	"weida/broker/internal/gateway"
 	"weida/broker/internal/session"
 )
 
 // httpPorts are the HTTP servers of a node. Each is nil unless it is configured.
-type httpPorts struct{ admin, api, monitor *httpServer }
+type httpPorts struct {
+	admin, api, monitor *httpServer
+	messages            *gateway.Gateway
+}
 
 // listen opens the configured ports. After an error the caller must still call close.
-func (p *httpPorts) listen(c *Config, node admin.Node, keys admin.Keys) (err error) {
-	o := admin.Options{Version: c.Version, Node: c.Name, Profile: c.Profile, Log: c.Log}
+func (p *httpPorts) listen(c *Config, node admin.Node, keys admin.Keys, messages *gateway.Gateway) (err error) {
+	p.messages = messages
+	o := admin.Options{
+		Version: c.Version, Node: c.Name, Profile: c.Profile, Log: c.Log,
+		Messages: messages, LoopbackMessages: c.AdminMessages, StallTime: c.httpStall,
+	}
 	if o.Authority, err = c.Identity.Authority(); err != nil {
 		return err
 	}
@@ -68,6 +74,7 @@ func (p *httpPorts) close() error {
 		}
 	}
 	closing.Wait()
+	p.messages.Close()
 	return errors.Join(errs...)
 }
 
@@ -92,30 +99,14 @@ func listenHTTP(name, address string, h http.Handler, secure *tls.Config, log *s
 	if err != nil {
 		return nil, &endpoint.AddressError{Addr: address, Err: err}
 	}
-	if secure != nil {
-		l = tls.NewListener(l, secure)
-	}
 	s = &httpServer{addr: l.Addr(), log: log.With("port", name), http: admin.NewServer(h)}
-	s.http.ErrorLog = stdlog.New(serverLog{s.log}, "", 0)
+	s.http.ErrorLog = slog.NewLogLogger(s.log.Handler(), slog.LevelWarn)
 	s.serving.Go(func() {
-		if err := s.http.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+		if err := s.http.Serve(admin.NewListener(l, secure, s.log)); !errors.Is(err, http.ErrServerClosed) {
 			s.log.Error("an HTTP port stopped; queues keep serving", "err", err)
 		}
 	})
 	return s, nil
-}
-
-// serverLog logs the lines of an http.Server. Anybody can make a handshake fail, so that is not a warning.
-type serverLog struct{ log *slog.Logger }
-
-// Write implements io.Writer.
-func (l serverLog) Write(line []byte) (int, error) {
-	level, text := slog.LevelWarn, strings.TrimSpace(string(line))
-	if strings.HasPrefix(text, "http: TLS handshake error") {
-		level = slog.LevelDebug
-	}
-	l.log.Log(context.Background(), level, text)
-	return len(line), nil
 }
 
 // address returns nil for a port that is not configured.

@@ -83,6 +83,7 @@ type Config struct {
 	absent       time.Duration // the reconciler's timeout
 	segmentBytes int64         // the size at which a segment is rolled
 	shards       int           // the number of shards
+	httpStall    time.Duration // admin.Options.StallTime
 	versionLimit uint32        // the highest cluster version that the node supports
 }
 

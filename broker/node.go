@@ -97,7 +97,7 @@ func (n *Node) open() (err error) {
 		return err
 	}
 	n.view.listener.Store(n.listener)
-	if err := n.ports.listen(c, n.view, apiKeys{n.access, n.Fingerprint(), n.view.registry}); err != nil {
+	if err := n.ports.listen(c, n.view, apiKeys{n.access, n.Fingerprint(), n.view.registry}, n.newGateway()); err != nil {
 		return errors.Join(err, n.ports.close())
 	}
 	n.cluster.Start(n.listener)

@@ -124,9 +124,11 @@ func (a *auditLog) countDenial(c caller) (skipped uint64, due bool) {
 	return d.skipped.Swap(0), true
 }
 
-// audited reports whether a request is logged even if it is allowed: a change, unless it is a dry run.
+// audited reports whether a request is logged even if it is allowed: a change, unless it is a dry run or is
+// about messages.
 func (rt *route) audited(c *call) bool {
-	return rt.method != http.MethodGet && rt.path != describePath && c.URL.Query().Get("dryRun") != "1"
+	return rt.method != http.MethodGet && rt.path != describePath && !strings.HasPrefix(rt.path, messagesPath) &&
+		c.URL.Query().Get("dryRun") != "1"
 }
 
 // logged shortens a text of a request for the log, and removes tokens from it.

@@ -1,9 +1,9 @@
 package admin
 
 import (
+	"cmp"
 	"container/list"
 	"context"
-	"crypto/tls"
 	"net"
 	"net/http"
 	"net/netip"
@@ -13,6 +13,10 @@ import (
 // connectionsMax limits the connections to one HTTP port, to leave file descriptors for the store.
 const connectionsMax = 256
 
+// messageConnectionsMax limits the connections that have carried a message request. They do not count against
+// connectionsMax. There are more of them than such requests, so one is always idle.
+const messageConnectionsMax = int(requestClasses)*messageRequestsMax + connectionsMax
+
 // connTracker tracks the connections to one HTTP port. It always accepts a new one. Above connectionsMax it closes an
 // idle one, so that silent or slow clients cannot lock others out.
 type connTracker struct {
@@ -20,23 +24,29 @@ type connTracker struct {
 	// guarded by mu; *trackedConn, longest idle first
 	waiting list.List
 	all     map[net.Conn]*trackedConn // guarded by mu
+
+	messages    map[net.Conn]*trackedConn // guarded by mu; the connections that have left all for their own limit
+	messageIdle list.List                 // guarded by mu; like waiting
 }
 
 type trackedConn struct {
-	conn  net.Conn
-	host  netip.Addr    // of the client
-	place *list.Element // in waiting; nil while a request is being served
+	tracker *connTracker
+	conn    net.Conn
+	host    netip.Addr    // of the client
+	place   *list.Element // in waiting or messageIdle; nil while a request is being served
 }
 
 // connKey is the context key of a request's trackedConn.
 type connKey struct{}
 
-func newConnTracker() *connTracker { return &connTracker{all: make(map[net.Conn]*trackedConn)} }
+func newConnTracker() *connTracker {
+	return &connTracker{all: make(map[net.Conn]*trackedConn), messages: make(map[net.Conn]*trackedConn)}
+}
 
 // enter is http.Server's ConnContext.
 func (g *connTracker) enter(ctx context.Context, c net.Conn) context.Context {
 	g.mu.Lock()
-	x := &trackedConn{conn: c}
+	x := &trackedConn{tracker: g, conn: c}
 	if a, ok := c.RemoteAddr().(*net.TCPAddr); ok {
 		x.host = a.AddrPort().Addr()
 	}
@@ -44,25 +54,50 @@ func (g *connTracker) enter(ctx context.Context, c net.Conn) context.Context {
 	g.all[c] = x
 	var out net.Conn
 	if len(g.all) > connectionsMax {
-		out = g.toEvict() // the new one, if all others are busy
+		out = toEvict(&g.waiting) // the new one, if all others are busy
 		g.forget(out)
 	}
 	g.mu.Unlock()
-	if secure, ok := out.(*tls.Conn); ok {
-		out = secure.NetConn() // closing TLS writes to the client, which could block the listener
-	}
-	if out != nil {
-		_ = out.Close() // it is being evicted anyway
-	}
+	evict(out)
 	return context.WithValue(ctx, connKey{}, x)
+}
+
+// evict closes a connection, unless it is nil.
+func evict(c net.Conn) {
+	if secure, ok := c.(interface{ NetConn() net.Conn }); ok {
+		c = secure.NetConn() // closing TLS writes to the client, which could block the listener
+	}
+	if c != nil {
+		_ = c.Close() // it is being evicted anyway
+	}
+}
+
+// countAsMessageConn moves the connection of a request that is being served to the limit of message connections.
+func countAsMessageConn(ctx context.Context) {
+	x, ok := ctx.Value(connKey{}).(*trackedConn)
+	if !ok {
+		return
+	}
+	g := x.tracker
+	var out net.Conn
+	g.mu.Lock()
+	if g.all[x.conn] == x {
+		delete(g.all, x.conn)
+		if g.messages[x.conn] = x; len(g.messages) > messageConnectionsMax && g.messageIdle.Len() > 0 {
+			out = toEvict(&g.messageIdle)
+			g.forget(out)
+		}
+	}
+	g.mu.Unlock()
+	evict(out)
 }
 
 // toEvict returns the longest idle connection of the host that has the most idle ones. A host that opens many
 // connections therefore cannot end the handshakes of others. It is called with mu held.
-func (g *connTracker) toEvict() net.Conn {
+func toEvict(waiting *list.List) net.Conn {
 	idle := make(map[netip.Addr]int)
 	var out *trackedConn
-	for e := g.waiting.Back(); e != nil; e = e.Prev() {
+	for e := waiting.Back(); e != nil; e = e.Prev() {
 		x := e.Value.(*trackedConn)
 		if idle[x.host]++; out == nil || idle[x.host] >= idle[out.host] {
 			out = x
@@ -73,6 +108,9 @@ func (g *connTracker) toEvict() net.Conn {
 
 // changed is http.Server's ConnState.
 func (g *connTracker) changed(c net.Conn, s http.ConnState) {
+	if watcher, ok := c.(requestWatcher); ok && s == http.StateIdle {
+		watcher.setServing(false)
+	}
 	if s == http.StateClosed || s == http.StateHijacked {
 		g.mu.Lock()
 		g.forget(c)
@@ -82,12 +120,19 @@ func (g *connTracker) changed(c net.Conn, s http.ConnState) {
 
 // forget is called with mu held.
 func (g *connTracker) forget(c net.Conn) {
-	if x := g.all[c]; x != nil {
+	if x := cmp.Or(g.all[c], g.messages[c]); x != nil {
 		delete(g.all, c)
-		if x.place != nil {
-			g.waiting.Remove(x.place)
-			x.place = nil
-		}
+		delete(g.messages, c)
+		g.markBusy(x)
+	}
+}
+
+// markBusy takes a connection off its list of idle ones. It is called with mu held.
+func (g *connTracker) markBusy(x *trackedConn) {
+	if x.place != nil {
+		g.waiting.Remove(x.place) // a list ignores the element of another list
+		g.messageIdle.Remove(x.place)
+		x.place = nil
 	}
 }
 
@@ -98,16 +143,18 @@ func (g *connTracker) serve(h http.Handler) http.Handler {
 		if !ok {
 			panic("bug: admin: a request without a connection")
 		}
-		g.mu.Lock()
-		if x.place != nil {
-			g.waiting.Remove(x.place)
-			x.place = nil
+		if watcher, ok := x.conn.(requestWatcher); ok {
+			watcher.setServing(true)
 		}
+		g.mu.Lock()
+		g.markBusy(x)
 		g.mu.Unlock()
 		defer func() {
 			g.mu.Lock()
 			if g.all[x.conn] == x {
 				x.place = g.waiting.PushBack(x)
+			} else if g.messages[x.conn] == x {
+				x.place = g.messageIdle.PushBack(x)
 			}
 			g.mu.Unlock()
 		}()

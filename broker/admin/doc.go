@@ -1,5 +1,5 @@
-// Package admin owns a node's HTTP API: resources as JSON, cluster status, health and metrics. No messages pass
-// through it.
+// Package admin owns a node's HTTP API: resources as JSON, cluster status, health and metrics. It also has the
+// message routes, whose work package gateway does.
 //
 // It has three ports. The loopback port serves only requests whose Host is the loopback interface, and treats them as
 // an admin's. The API port identifies the caller by the key of its TLS connection, and checks the route's permission

@@ -20,6 +20,8 @@ type ErrorBody struct {
 	Retry   string `json:"retry"`   // a wire.Retry
 	Field   string `json:"field"`   // path of the first wrong field, as spec.replicas
 	Now     any    `json:"now"`     // the current resource, or nil
+
+	Outcome string `json:"outcome,omitempty"` // refused, for a publish
 }
 
 // refusal is an error that the handler sends to the client.
@@ -30,6 +32,7 @@ type refusal struct {
 	field  string
 	allow  string // of 405
 	now    any
+	answer []byte // the response, if it is not an ErrorBody
 }
 
 func (r *refusal) Error() string { return r.detail }

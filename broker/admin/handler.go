@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weida/broker/internal/gateway"
 	"weida/internal/spelling"
 )
 
@@ -30,6 +31,12 @@ type Options struct {
 	Log *slog.Logger
 	// Authority is what GET /v1/ca.pem answers: see endpoint.Identity.Authority. Default: empty.
 	Authority []byte
+	// Messages does the work of the message routes. Default: they are refused.
+	Messages *gateway.Gateway
+	// LoopbackMessages serves the message routes on the loopback port too. Default: no.
+	LoopbackMessages bool
+	// StallTime is how long the body of a message request may take for each 128 KiB. Default: 10 s.
+	StallTime time.Duration
 }
 
 // Version identifies the node's build.
@@ -46,6 +53,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.MutationTime == 0 {
 		o.MutationTime = 30 * time.Second
+	}
+	if o.StallTime == 0 {
+		o.StallTime = 10 * time.Second
 	}
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
@@ -72,6 +82,8 @@ type handler struct {
 	audit      *auditLog
 	clients    clientRequests
 	refreshing chan struct{} // a semaphore for the requests that wait in Keys.Refresh
+
+	messageLimits messageLimits
 }
 
 // outcome is what became of a mutation.
@@ -112,11 +124,11 @@ func NewServer(handler http.Handler) *http.Server {
 		Handler:           g.serve(handler),
 		ConnContext:       g.enter,
 		ConnState:         g.changed,
-		ReadHeaderTimeout: 5 * time.Second,
+		ReadHeaderTimeout: headerTimeout,
 		ReadTimeout:       15 * time.Second,
 		WriteTimeout:      60 * time.Second, // more than a mutation may take
 		IdleTimeout:       60 * time.Second,
-		MaxHeaderBytes:    16 << 10,
+		MaxHeaderBytes:    headerBytesMax,
 	}
 }
 

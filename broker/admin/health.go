@@ -103,6 +103,7 @@ type Status struct {
 	Queues          Sums      `json:"queues"`
 	Connectors      Sums      `json:"connectors"`
 	Counters        Counters  `json:"counters"`
+	Messages        bool      `json:"messages"` // this port serves the message routes
 }
 
 // Sums adds up the resources of one kind.
@@ -162,12 +163,12 @@ func (s *Sums) add(l Live) {
 	s.Producers += l.Producers
 }
 
-func (h *handler) status(w http.ResponseWriter, _ *call) error {
+func (h *handler) status(w http.ResponseWriter, c *call) error {
 	reg, health := h.node.Registry(), h.health()
 	s := Status{
 		Node: h.o.Node, Version: h.o.Version, ResourceVersion: reg.Version,
 		Alive: first(health.Alive), Ready: first(health.Ready),
-		Queues: newSums(), Connectors: newSums(), Counters: h.node.Counters(),
+		Queues: newSums(), Connectors: newSums(), Counters: h.node.Counters(), Messages: h.servesMessages(c),
 	}
 	for i := range reg.Queues {
 		s.Queues.phase(reg.Queues[i].Status.Phase)

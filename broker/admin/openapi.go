@@ -56,7 +56,7 @@ func describeAPI(routes []route) []byte {
 		field("openapi", "3.1.0"),
 		field("info", fields{
 			field("title", "weida admin API"),
-			field("description", "Resources, health and metrics of a node. docs/reference/admin.md explains it."),
+			field("description", "Resources, messages, health and metrics. docs/reference/admin.md explains it."),
 			field("version", "v1"),
 		}),
 		field("servers", []fields{
@@ -98,15 +98,22 @@ func (s *schemas) operation(rt route, refused fields) fields {
 	}
 	op := fields{field("summary", rt.does), field("x-permission", rt.needs.String())}
 	if rt.method != http.MethodGet {
-		params = append(params, fields{
-			field("name", Header), field("in", "header"), field("required", true),
+		messages := strings.HasPrefix(rt.path, messagesPath)
+		header := fields{
+			field("name", Header), field("in", "header"), field("required", !messages),
 			field("schema", fields{field("const", "1")}),
-		})
+		}
+		if messages {
+			header = append(header, field("description", "required on the loopback port"))
+		}
+		params = append(params, header)
 	}
 	if len(params) > 0 {
 		op = append(op, field("parameters", params))
 	}
-	if rt.body != nil {
+	if _, raw := rt.body.(rawBody); raw {
+		op = append(op, field("requestBody", fields{field("content", fields{field(anyKind, fields{})})}))
+	} else if rt.body != nil {
 		op = append(op, field("requestBody", fields{
 			field("required", true), field("content", s.content("application/json", rt.body)),
 		}))
@@ -123,6 +130,9 @@ func (s *schemas) operation(rt route, refused fields) fields {
 		}
 		r := responses[i].Value.(fields)
 		r[1].Value = append(r[1].Value.(fields), s.contents(a)...)
+	}
+	if strings.HasPrefix(rt.path, messagesPath) && rt.body != nil { // a refusal by the queue comes as an outcome
+		refused = fields{field("anyOf", []fields{refused, s.of(reflect.TypeOf(rt.answers[0].body))})}
 	}
 	return append(op, field("responses", append(responses, field("default", fields{
 		field("description", "refused"),

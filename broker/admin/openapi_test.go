@@ -132,6 +132,12 @@ func TestOpenAPIFields(t *testing.T) {
 		Verdict{},
 		Gone{},
 		MemberList{},
+		BatchRequest{},
+		BatchResults{},
+		ReceivedMessages{},
+		PeekedMessages{},
+		SettleRequest{},
+		SettleResults{},
 	} {
 		walkFields(t, reflect.TypeOf(v), d, seen)
 	}

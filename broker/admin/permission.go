@@ -13,15 +13,17 @@ import (
 type need int
 
 const (
-	clusterAdmin need = iota // the role admin; a route that declares nothing needs it
-	queueAdmin               // admin on the queue that the request names
-	queueUser                // publish, consume or admin on the queue in the path
-	anyKey                   // any key that the node knows
+	clusterAdmin   need = iota // the role admin; a route that declares nothing needs it
+	queueAdmin                 // admin on the queue that the request names
+	queueUser                  // publish, consume or admin on the queue in the path
+	anyKey                     // any key that the node knows
+	queuePublisher             // publish on the queue in the path
+	queueConsumer              // consume on the queue in the path
 )
 
 // String returns the name of the permission in the OpenAPI description.
 func (n need) String() string {
-	return [...]string{"cluster-admin", "queue-admin", "queue-user", "any-key"}[n]
+	return [...]string{"cluster-admin", "queue-admin", "queue-user", "any-key", "queue-publisher", "queue-consumer"}[n]
 }
 
 // check returns a *refusal unless who has the permission. The queue is "" while its name is not known. The result never
@@ -36,6 +38,15 @@ func (n need) check(who access.Principal, queue string) error {
 			return nil
 		}
 		lacks = "a permission on the queue " + quoted(queue)
+	case n == queuePublisher || n == queueConsumer:
+		action := access.Publish
+		if n == queueConsumer {
+			action = access.Consume
+		}
+		if who.May(action, queue) {
+			return nil
+		}
+		lacks = "the permission " + string(action) + " on the queue " + quoted(queue)
 	case n == queueAdmin && queue == "":
 		if len(who.Permissions.Admin) > 0 {
 			return nil

@@ -155,9 +155,12 @@ func (u *user) want(status int, method, target, body string, headers ...string) 
 // openRoutes are the routes that a key without the role admin may use. A route that is not here must refuse it.
 var openRoutes = map[string]need{
 	"GET /version": anyKey, "GET /v1/openapi.yaml": anyKey, "GET /v1/members": anyKey, "GET /v1/queues": anyKey,
-	"GET /v1/ca.pem":        anyKey,
-	"GET /v1/queues/{name}": queueUser,
-	"PUT /v1/queues/{name}": queueAdmin, "DELETE /v1/queues/{name}": queueAdmin, "POST /v1/queues": queueAdmin,
+	"POST " + messagesPath: queuePublisher, "POST " + messagesPath + "/batch": queuePublisher,
+	"GET " + messagesPath: queueConsumer, "POST " + messagesPath + "/receive": queueConsumer,
+	"POST " + messagesPath + "/settle": queueConsumer,
+	"GET /v1/ca.pem":                   anyKey,
+	"GET /v1/queues/{name}":            queueUser,
+	"PUT /v1/queues/{name}":            queueAdmin, "DELETE /v1/queues/{name}": queueAdmin, "POST /v1/queues": queueAdmin,
 
 	"GET /v1/queues/{name}/subscriptions": queueAdmin, "DELETE /v1/queues/{name}/subscriptions": queueAdmin,
 	"GET /v1/queues/{name}/producers": queueAdmin, "DELETE /v1/queues/{name}/producers": queueAdmin,
@@ -199,6 +202,18 @@ func TestEveryRouteChecksTheKey(t *testing.T) {
 		{
 			"a publisher and consumer", r.add("app", endpoint.RoleClient, access.Permissions{Publish: all, Consume: all}),
 			func(n need) bool { return n == queueAdmin || n == clusterAdmin },
+		},
+		{
+			"a publisher", r.add("publisher", endpoint.RoleClient, access.Permissions{Publish: all}),
+			func(n need) bool { return n == queueConsumer },
+		},
+		{
+			"a consumer", r.add("consumer", endpoint.RoleClient, access.Permissions{Consume: all}),
+			func(n need) bool { return n == queuePublisher },
+		},
+		{
+			"only an admin of queues", r.add("keeper", endpoint.RoleClient, access.Permissions{Admin: all}),
+			func(n need) bool { return n == queuePublisher || n == queueConsumer },
 		},
 		{
 			"an admin of all queues",

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strconv"
 
+	"weida/broker/client"
 	"weida/broker/internal/access"
 	"weida/broker/wire"
 )
@@ -28,10 +30,15 @@ func (p Ports) API(keys Keys) http.Handler {
 				w.Header().Set("Connection", "close")
 				return err
 			}
-			if err := h.origin.admitUnless(r, anotherSite(r), unmarkedChange(r)); err != nil {
+			// The message routes have limits of their own. They need no X-Weida, because anotherSite stops other pages.
+			messages, unmarked := isMessageRequest(r), unmarkedChange(r)
+			if messages && !slices.ContainsFunc(browserHeaders, func(name string) bool { return r.Header[name] != nil }) {
+				unmarked = ""
+			}
+			if err := h.origin.admitUnless(r, anotherSite(r), unmarked); err != nil {
 				return err
 			}
-			if who := c.caller.who; !who.IsAdmin() {
+			if who := c.caller.who; !who.IsAdmin() && !messages {
 				if err := h.clients.begin(r, who.Key); err != nil {
 					return err
 				}
@@ -98,8 +105,10 @@ func (h *handler) serve(out http.ResponseWriter, r *http.Request, port func(*res
 	switch {
 	case err != nil && !errors.As(err, &no):
 		panic("bug: admin: a handler ended in " + err.Error())
-	case w.cut:
+	case w.cut || c.incomplete:
 		panic(http.ErrAbortHandler) // the client must not take a part of the response for the whole
+	case no != nil && isMessageRequest(r) && (c.interrupted || r.ContentLength != 0 && !c.bodyRead):
+		no.sendEarly(w, r, c.caller.who.Role != "")
 	case no != nil:
 		no.send(w, r)
 	}
@@ -114,12 +123,21 @@ func (r *refusal) send(w http.ResponseWriter, req *http.Request) {
 	if r.status == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 	}
-	if r.status == http.StatusServiceUnavailable {
+	if r.status == http.StatusServiceUnavailable || r.status == http.StatusTooManyRequests {
 		w.Header().Set("Retry-After", "1")
 	}
 	if req.Method == http.MethodHead {
 		w.WriteHeader(r.status)
 		return
 	}
-	writeJSON(w, r.status, r.body())
+	answer := r.answer
+	if answer == nil {
+		body := r.body()
+		if isMessageRequest(req) && isPublish(req) {
+			body.Outcome = string(client.Refused)
+		}
+		answer = encode(body)
+	}
+	w.Header().Set("Content-Length", strconv.Itoa(len(answer))) // the client need not wait for the handler's end
+	write(w, r.status, "application/json", answer)
 }

@@ -103,7 +103,7 @@ func (r *refusal) body() ErrorBody {
 	}
 	detail := strings.TrimSuffix(r.detail, ".")
 	return ErrorBody{
-		Code: fmt.Sprintf("E%d", uint64(r.code)), Name: info.Name,
+		Code: codeText(r.code), Name: info.Name,
 		Message: (&wire.Error{Code: r.code, Detail: upper(detail)}).Error(),
 		Detail:  detail, Retry: string(info.Retry), Field: r.field, Now: r.now,
 	}

@@ -23,7 +23,7 @@ func (rt *route) serveWhileAllowed(w *response, c *call) error {
 	body := &checkedBody{ReadCloser: c.Body, allowed: allowed}
 	c.Body = body
 	grace := revocationGrace
-	if reads(c.Request) {
+	if reads(c.Request) || rt.path == messagesPath+"/receive" {
 		grace, w.allowed = 0, allowed
 	}
 	var expired atomic.Bool

@@ -41,6 +41,11 @@ type call struct {
 
 	caller caller
 	audit  auditNote
+
+	// Set by a message route.
+	bodyRead    bool // to its end
+	interrupted bool // a read deadline may have ended the connection's context, so it must not be used again
+	incomplete  bool // a part of the response is missing
 }
 
 func (c *call) given(name string) bool {
@@ -76,6 +81,7 @@ func (h *handler) routesOf() []route {
 	list = append(list, h.resourceRoutes(clients, Client{}, List[Client]{}, ClientRequest{})...)
 	list = append(list, h.visibilityRoutes()...)
 	list = append(list, h.redriveRoute())
+	list = append(list, h.messageRoutes()...)
 	list = append(list, h.nodeRoutes()...)
 	list = append(list, h.clusterRoutes()...)
 	list = append(list, h.overviewRoutes()...)

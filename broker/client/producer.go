@@ -21,6 +21,10 @@ type ProducerOptions struct {
 	// An id has one producer at a time. Opening a producer ends an older one of the same id, in any process, with
 	// wire.ProducerFenced.
 	ID string
+	// Shared lets several producers use ID at the same time; they end only a producer that is not shared. Each message
+	// needs its Seq and Low. Sequences may repeat and come in any order: one that is not above the last waits for the
+	// earlier results. A refusal then says only that this attempt stored nothing. It needs cluster version 5.
+	Shared bool
 	// UID, if not 0, binds the producer to the queue with that uid. A later queue of the same name gives
 	// wire.QueueDeleted, also after a reconnect.
 	UID uint64
@@ -101,6 +105,11 @@ func (c *Client) Producer(ctx context.Context, queue string, o ProducerOptions) 
 	if o.ID != "" {
 		p.instance = newInstance()
 	}
+	if o.Shared {
+		if err := p.share(ctx, opening); err != nil {
+			return nil, err
+		}
+	}
 	first, err := c.begin(ctx, queue, opening, p.opening())
 	if err != nil {
 		return nil, err
@@ -112,7 +121,7 @@ func (c *Client) Producer(ctx context.Context, queue string, o ProducerOptions) 
 	messages := min(uint64(o.Window), first.answer.InFlight, windowMax)
 	bytes := min(uint64(o.WindowBytes), first.answer.InFlightSize)
 	p.window = newWindow(int(messages), int64(bytes), max(first.answer.Next, 1))
-	if o.ID != "" {
+	if o.ID != "" && !o.Shared {
 		p.inherited = p.window.next
 		p.unsent = p.inherited
 	}

@@ -216,7 +216,7 @@ func causeOf(err error) string {
 }
 
 // newInstance draws the number that distinguishes a producer from others with the same id. It is not a secret.
-func newInstance() uint64 { return 1 + rand.Uint64N(wire.InstanceMax) }
+func newInstance() uint64 { return 1 + rand.Uint64N(wire.SharedInstance-1) }
 
 // negotiate opens a stream. An older node refuses OPEN_INSTANCE or OPEN_NOTIFIED as malformed, and is then sent
 // OPEN_PRODUCER or OPEN_CONSUMER.
@@ -256,7 +256,7 @@ func isFencedOrDenied(err error) bool {
 func (p *Producer) overtaken(next uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.instance != 0 && next > p.unsent
+	return p.instance != 0 && !p.o.Shared && next > p.unsent
 }
 
 // refusedRepetition corrects the refusal of a sequence that an earlier producer with the same id may have stored. The

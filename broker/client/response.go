@@ -159,7 +159,7 @@ func (p *Producer) report(first, n uint64, result func(uint64, *slot) Result) {
 			r = refusedRepetition(r)
 		}
 		r.Seq, r.Latency = first+k, now.Sub(u.start)
-		u.keepGap = p.o.ID != "" && !r.Committed && r.Outcome != OK
+		u.keepGap = p.o.ID != "" && !p.o.Shared && !r.Committed && r.Outcome != OK
 		if r.Outcome == Indeterminate {
 			u.doubt = r.Err.Code
 		}

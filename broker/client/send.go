@@ -28,6 +28,9 @@ func (p *Producer) send(ctx context.Context, m Message, done func(Result)) (uint
 			return 0, &wire.Error{Code: wire.NoLevel, Detail: err.Error()}
 		}
 	}
+	if p.o.Shared && (m.Seq == 0 || m.Low == 0) {
+		return 0, &wire.Error{Code: wire.BadSequence, Detail: "A message of a shared producer needs Seq and Low"}
+	}
 	attrs, err := p.attributesOf(ctx, &m)
 	if err != nil {
 		return 0, err
@@ -86,6 +89,11 @@ func (p *Producer) wanted(m *Message) wire.Want {
 func (p *Producer) waitForSlot(ctx context.Context, seq uint64, size int64) (uint64, error) {
 	if seq == 0 {
 		seq = p.window.next
+	}
+	if p.o.Shared && seq < p.window.high {
+		if err := p.restartWindow(ctx); err != nil {
+			return 0, err
+		}
 	}
 	// A caller that done told to resend can get here before done has returned.
 	released := func() bool { u := p.window.get(seq); return u == nil || !u.answered }

@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"fmt"
+	"math"
 
 	"weida/broker/queue"
 	"weida/broker/wire"
@@ -30,6 +31,8 @@ type AskFunc func(context.Context, queue.Command) (queue.Effect, *wire.Error)
 // The older producer is fenced before the registration is proposed. All of its messages therefore precede the
 // registration in the log, and next is really unused. This holds at every cluster version. From ClaimsVersion on the
 // log also records the holder, so a fenced instance stays fenced under the next leader.
+//
+// Producers of wire.SharedInstance do not fence each other. Any other instance fences them all through the log.
 func (p *Producer) Register(ctx context.Context, claim Claim, ask AskFunc) (low, next uint64, _ *wire.Error) {
 	table := &p.term.holders
 	p.instance = claim.Instance
@@ -46,7 +49,8 @@ func (p *Producer) Register(ctx context.Context, claim Claim, ask AskFunc) (low,
 	if err := p.checkResume(ctx, c, instance, ask); err != nil {
 		return 0, 0, err
 	}
-	if older != nil {
+	shared := claim.Instance == wire.SharedInstance && claim.ClusterVersion >= wire.DeliveryVersion
+	if older != nil && !(shared && older.instance == wire.SharedInstance) {
 		older.fence(claim.Instance)
 	}
 	if claim.ClusterVersion >= ClaimsVersion {
@@ -57,6 +61,9 @@ func (p *Producer) Register(ctx context.Context, claim Claim, ask AskFunc) (low,
 		return 0, 0, err
 	}
 	p.slot, p.epoch, p.firstNew = e.Slot, e.Epoch, e.Next
+	if shared {
+		p.firstNew = math.MaxUint64 // another stream may have stored any sequence
+	}
 	if instance = claim.Instance; e.Epoch != 0 {
 		instance = 0 // the log records it
 	}

@@ -19,6 +19,10 @@ type OpenProducer struct {
 // InstanceMax bounds OpenProducer.Instance.
 const InstanceMax = 1<<62 - 1
 
+// SharedInstance is the instance of producers that use one id at the same time. From cluster version 5 on, they do not
+// fence each other.
+const SharedInstance = InstanceMax
+
 // Type is TypeOpenProducer, TypeOpenInstance or TypeOpenBound.
 func (f *OpenProducer) Type() Type {
 	if f != nil && f.Group != 0 {

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"weida/broker/admin"
 	"weida/broker/client"
 	"weida/broker/wire"
 )
@@ -128,25 +129,6 @@ func (r *pubReport) result(res client.Result) {
 	}
 }
 
-// pubLine is one result as JSON. Offset is present only once the message is committed.
-type pubLine struct {
-	Queue     string        `json:"queue"`
-	Seq       uint64        `json:"seq"`
-	Offset    *uint64       `json:"offset,omitempty"`
-	Term      uint64        `json:"term"` // 0 until committed
-	Outcome   string        `json:"outcome"`
-	Evidence  *evidenceLine `json:"evidence"`
-	Code      string        `json:"code"`
-	Detail    string        `json:"detail"`
-	LatencyMS float64       `json:"latency_ms"`
-}
-
-type evidenceLine struct {
-	Level   string `json:"level"`
-	Flushed *bool  `json:"flushed,omitempty"`
-	N       uint32 `json:"n,omitempty"`
-}
-
 func (r *pubReport) print(res client.Result) error {
 	if res.Err != nil && len(r.printed) < printedMax {
 		r.printed[res.Err.Error()] = true
@@ -155,27 +137,7 @@ func (r *pubReport) print(res client.Result) error {
 		r.printText(res)
 		return nil
 	}
-	line := pubLine{
-		Queue: r.queue, Seq: res.Seq, Outcome: string(res.Outcome),
-		LatencyMS: float64(res.Latency.Microseconds()) / 1000,
-	}
-	if res.Committed {
-		line.Offset, line.Term = &res.Offset, res.Term
-	}
-	if !res.Evidence.IsZero() {
-		line.Evidence = &evidenceLine{Level: res.Evidence.Level()}
-		if res.Evidence.Replicas > 0 {
-			flushed := res.Evidence.Persistence == wire.Flushed
-			line.Evidence.Flushed = &flushed
-		}
-		if res.Evidence.Replicas > 1 {
-			line.Evidence.N = res.Evidence.Replicas
-		}
-	}
-	if res.Err != nil {
-		line.Code, line.Detail = fmt.Sprintf("E%d", uint64(res.Err.Code)), res.Err.Error()
-	}
-	b, err := json.Marshal(line)
+	b, err := json.Marshal(admin.PublishResultOf(r.queue, res))
 	if err != nil {
 		return err
 	}

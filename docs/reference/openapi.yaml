@@ -1,7 +1,7 @@
 openapi: 3.1.0
 info:
   title: weida admin API
-  description: Resources, health and metrics of a node. docs/reference/admin.md explains it.
+  description: Resources, messages, health and metrics. docs/reference/admin.md explains it.
   version: v1
 servers:
 - url: http://localhost:7444
@@ -866,6 +866,287 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/messages:
+    post:
+      summary: "publish the body as one message, with its headers as Weida-Header-KEY: VALUE"
+      x-permission: queue-publisher
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: delay
+        in: query
+        description: how long the message waits before its first delivery
+        schema:
+          type: string
+      - name: ttl
+        in: query
+        description: how long after its publish the message expires
+        schema:
+          type: string
+      - name: want
+        in: query
+        description: "the evidence to request: accepted, stored:written, stored:flushed (the default) or replicated:N[:flushed]"
+        schema:
+          type: string
+      - name: within
+        in: query
+        description: how long after the commit to wait for the replicas that want names; 5s by default, at most 1m
+        schema:
+          type: string
+      - name: producer
+        in: query
+        description: a producer id, with which the queue recognizes a repeated seq
+        schema:
+          type: string
+      - name: seq
+        in: query
+        description: the sequence of the first message, from 1; required with producer
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: false
+        schema:
+          const: "1"
+        description: required on the loopback port
+      requestBody:
+        content:
+          "*/*": {}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/PublishResult"
+        "424":
+          description: Failed Dependency
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/PublishResult"
+        "504":
+          description: Gateway Timeout
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/PublishResult"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                anyOf:
+                - $ref: "#/components/schemas/ErrorBody"
+                - $ref: "#/components/schemas/PublishResult"
+    get:
+      summary: peek at messages, and change nothing
+      x-permission: queue-consumer
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: from
+        in: query
+        description: the lowest offset
+        schema:
+          type: string
+      - name: count
+        in: query
+        description: the most messages to return; 10 by default, at most 1000
+        schema:
+          type: string
+      - name: maxBodyBytes
+        in: query
+        description: cut longer bodies to this size; 65536 by default
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/PeekedMessages"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/messages/batch:
+    post:
+      summary: publish several messages, in order
+      x-permission: queue-publisher
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: want
+        in: query
+        description: "the evidence to request: accepted, stored:written, stored:flushed (the default) or replicated:N[:flushed]"
+        schema:
+          type: string
+      - name: within
+        in: query
+        description: how long after the commit to wait for the replicas that want names; 5s by default, at most 1m
+        schema:
+          type: string
+      - name: producer
+        in: query
+        description: a producer id, with which the queue recognizes a repeated seq
+        schema:
+          type: string
+      - name: seq
+        in: query
+        description: the sequence of the first message, from 1; required with producer
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: false
+        schema:
+          const: "1"
+        description: required on the loopback port
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/BatchRequest"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/BatchResults"
+        "424":
+          description: Failed Dependency
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/BatchResults"
+        "504":
+          description: Gateway Timeout
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/BatchResults"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                anyOf:
+                - $ref: "#/components/schemas/ErrorBody"
+                - $ref: "#/components/schemas/BatchResults"
+  /v1/queues/{name}/messages/receive:
+    post:
+      summary: wait for messages, and lease them until they are settled or time out
+      x-permission: queue-consumer
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: max
+        in: query
+        description: the most messages to return; 1 by default, at most 256
+        schema:
+          type: string
+      - name: wait
+        in: query
+        description: how long to wait for the first message; 0s by default, at most 5m
+        schema:
+          type: string
+      - name: ackTimeout
+        in: query
+        description: how long the messages stay leased; by default the queue's ackTimeout, or else 30s
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: false
+        schema:
+          const: "1"
+        description: required on the loopback port
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ReceivedMessages"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/messages/settle:
+    post:
+      summary: accept, release, reject or extend leased messages
+      x-permission: queue-consumer
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: false
+        schema:
+          const: "1"
+        description: required on the loopback port
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/SettleRequest"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/SettleResults"
+        "424":
+          description: Failed Dependency
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/SettleResults"
+        "504":
+          description: Gateway Timeout
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/SettleResults"
+        "409":
+          description: Conflict
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/SettleResults"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                anyOf:
+                - $ref: "#/components/schemas/ErrorBody"
+                - $ref: "#/components/schemas/SettleResults"
   /v1/nodes:
     get:
       summary: list the nodes by name, or watch them
@@ -1704,6 +1985,47 @@ components:
           type: string
       required:
       - initial
+    BatchMessage:
+      type: object
+      properties:
+        body:
+          anyOf:
+          - type: string
+          - type: "null"
+        bodyBase64:
+          anyOf:
+          - type: string
+          - type: "null"
+        headers:
+          type: object
+          additionalProperties:
+            type: string
+        headersBase64:
+          type: object
+          additionalProperties:
+            type: string
+        delay:
+          type: string
+        ttl:
+          type: string
+    BatchRequest:
+      type: object
+      properties:
+        messages:
+          type: array
+          items:
+            $ref: "#/components/schemas/BatchMessage"
+      required:
+      - messages
+    BatchResults:
+      type: object
+      properties:
+        results:
+          type: array
+          items:
+            $ref: "#/components/schemas/PublishResult"
+      required:
+      - results
     Client:
       type: object
       properties:
@@ -2178,6 +2500,8 @@ components:
         field:
           type: string
         now: {}
+        outcome:
+          type: string
       required:
       - code
       - name
@@ -2208,6 +2532,20 @@ components:
       required:
       - type
       - resourceVersion
+    Evidence:
+      type: object
+      properties:
+        level:
+          type: string
+        flushed:
+          anyOf:
+          - type: boolean
+          - type: "null"
+        "n":
+          type: integer
+          format: uint32
+      required:
+      - level
     Facts:
       type: object
       properties:
@@ -2853,6 +3191,57 @@ components:
       - replicas
       - leads
       - disk
+    Message:
+      type: object
+      properties:
+        offset:
+          type: integer
+          format: uint64
+        attempt:
+          type: integer
+          format: uint64
+        receipt:
+          type: string
+        producer:
+          type: string
+        seq:
+          type: integer
+          format: uint64
+        headers:
+          type: object
+          additionalProperties:
+            type: string
+        headersBase64:
+          type: object
+          additionalProperties:
+            type: string
+        delaySeconds:
+          type: number
+        ttlSeconds:
+          type: number
+        dead:
+          type: string
+        size:
+          type: integer
+          format: int64
+        truncated:
+          type: boolean
+        bodyError:
+          type: string
+        body:
+          anyOf:
+          - type: string
+          - type: "null"
+        bodyBase64:
+          anyOf:
+          - type: string
+          - type: "null"
+      required:
+      - offset
+      - attempt
+      - headers
+      - size
+      - truncated
     Metadata:
       type: object
       properties:
@@ -3119,6 +3508,22 @@ components:
       - state
       - why
       - remedy
+    PeekedMessages:
+      type: object
+      properties:
+        messages:
+          type: array
+          items:
+            $ref: "#/components/schemas/Message"
+        next:
+          type: integer
+          format: uint64
+        more:
+          type: boolean
+      required:
+      - messages
+      - next
+      - more
     Placement:
       type: object
       properties:
@@ -3211,6 +3616,43 @@ components:
           type: string
       required:
       - items
+    PublishResult:
+      type: object
+      properties:
+        queue:
+          type: string
+        seq:
+          type: integer
+          format: uint64
+        offset:
+          anyOf:
+          - type: integer
+            format: uint64
+          - type: "null"
+        term:
+          type: integer
+          format: uint64
+        outcome:
+          type: string
+        evidence:
+          anyOf:
+          - $ref: "#/components/schemas/Evidence"
+          - type: "null"
+        code:
+          type: string
+        detail:
+          type: string
+        latency_ms:
+          type: number
+      required:
+      - queue
+      - seq
+      - term
+      - outcome
+      - evidence
+      - code
+      - detail
+      - latency_ms
     Queue:
       type: object
       properties:
@@ -3491,6 +3933,15 @@ components:
       required:
       - in
       - out
+    ReceivedMessages:
+      type: object
+      properties:
+        messages:
+          type: array
+          items:
+            $ref: "#/components/schemas/Message"
+      required:
+      - messages
     RecoverReplica:
       type: object
       properties:
@@ -3797,6 +4248,55 @@ components:
       - found
       - mended
       - open
+    SettleRequest:
+      type: object
+      properties:
+        settlements:
+          type: array
+          items:
+            $ref: "#/components/schemas/Settlement"
+      required:
+      - settlements
+    SettleResult:
+      type: object
+      properties:
+        offset:
+          type: integer
+          format: uint64
+        outcome:
+          type: string
+        code:
+          type: string
+        detail:
+          type: string
+      required:
+      - offset
+      - outcome
+      - code
+      - detail
+    SettleResults:
+      type: object
+      properties:
+        results:
+          type: array
+          items:
+            $ref: "#/components/schemas/SettleResult"
+      required:
+      - results
+    Settlement:
+      type: object
+      properties:
+        receipt:
+          type: string
+        verb:
+          type: string
+        delay:
+          type: string
+        ackTimeout:
+          type: string
+      required:
+      - receipt
+      - verb
     Status:
       type: object
       properties:
@@ -3821,6 +4321,8 @@ components:
           $ref: "#/components/schemas/Sums"
         counters:
           $ref: "#/components/schemas/Counters"
+        messages:
+          type: boolean
       required:
       - node
       - version
@@ -3830,6 +4332,7 @@ components:
       - queues
       - connectors
       - counters
+      - messages
     Subscription:
       type: object
       properties:

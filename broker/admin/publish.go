@@ -1,0 +1,189 @@
+package admin
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/internal/gateway"
+	"weida/broker/wire"
+)
+
+// PublishResult is how one publish ended. `weida pub -o json` prints the same.
+type PublishResult struct {
+	Queue     string    `json:"queue"`
+	Seq       uint64    `json:"seq"`
+	Offset    *uint64   `json:"offset,omitempty"` // only once the message is committed
+	Term      uint64    `json:"term"`             // 0 until then
+	Outcome   string    `json:"outcome"`          // a client.Outcome
+	Evidence  *Evidence `json:"evidence"`
+	Code      string    `json:"code"`
+	Detail    string    `json:"detail"`
+	LatencyMS float64   `json:"latency_ms"`
+}
+
+// Evidence is what a message has reached.
+type Evidence struct {
+	Level   string `json:"level"`
+	Flushed *bool  `json:"flushed,omitempty"`
+	N       uint32 `json:"n,omitempty"`
+}
+
+// PublishResultOf returns the JSON form of a result.
+func PublishResultOf(queue string, res client.Result) PublishResult {
+	r := PublishResult{
+		Queue: queue, Seq: res.Seq, Outcome: string(res.Outcome), LatencyMS: float64(res.Latency.Microseconds()) / 1000,
+	}
+	if res.Committed {
+		r.Offset, r.Term = new(res.Offset), res.Term
+	}
+	if !res.Evidence.IsZero() {
+		r.Evidence = &Evidence{Level: res.Evidence.Level()}
+		if res.Evidence.Replicas > 0 {
+			r.Evidence.Flushed = new(res.Evidence.Persistence == wire.Flushed)
+		}
+		if res.Evidence.Replicas > 1 {
+			r.Evidence.N = res.Evidence.Replicas
+		}
+	}
+	if res.Err != nil {
+		r.Code, r.Detail = codeText(res.Err.Code), res.Err.Error()
+	}
+	return r
+}
+
+func codeText(c wire.Code) string { return fmt.Sprintf("E%d", uint64(c)) }
+
+// outcomeStatus returns the HTTP status of a result. Only ok is a success.
+func outcomeStatus(res client.Result) int {
+	switch res.Outcome {
+	case client.OK:
+		return http.StatusOK
+	case client.BelowRequest:
+		return http.StatusFailedDependency // not 5xx, which proxies and libraries repeat on their own
+	case client.Refused:
+		return statusOf(res.Err.Code)
+	default:
+		return http.StatusGatewayTimeout
+	}
+}
+
+// unsizedBodyMax limits a body without a Content-Length, in bytes. It is held in memory, because a queue must know a
+// message's size before it takes the first byte.
+const unsizedBodyMax = 16 << 20
+
+func (x *exchange) publish() error {
+	r, err := x.publishRequest()
+	if err != nil {
+		return err
+	}
+	var m gateway.Message
+	var delayErr, ttlErr, headersErr error
+	m.Delay, delayErr = x.duration("delay", durationMax)
+	m.TTL, ttlErr = x.duration("ttl", durationMax)
+	m.Headers, headersErr = messageHeaders(x.Header)
+	if err := cmp.Or(delayErr, ttlErr, headersErr); err != nil {
+		return err
+	}
+	if x.ContentLength > wire.InlineMax {
+		r.Upload = x.body
+	} else if m.Body, err = x.readAll(unsizedBodyMax, unsizedTooLarge); err != nil {
+		return err
+	}
+	r.Messages = []gateway.Message{m}
+	res := x.gateway.Publish(x.Context(), x.caller.who.Key, r)[0]
+	if no := x.body.refusal(); no != nil && res.Outcome == client.Refused {
+		return no
+	}
+	return x.answer(outcomeStatus(res), PublishResultOf(x.name, res), res.Err)
+}
+
+func unsizedTooLarge() error {
+	return refuse(http.StatusRequestEntityTooLarge, wire.TooLarge,
+		"a body without a Content-Length may have %d bytes; send that header with a larger one", unsizedBodyMax)
+}
+
+// seqMax is the highest sequence of a request's first message. JavaScript has no larger exact integer.
+const seqMax = 1<<53 - 1
+
+// publishRequest reads the parameters that a publish and a batch share.
+func (x *exchange) publishRequest() (*gateway.Request, error) {
+	r := &gateway.Request{Queue: x.name, Producer: x.query["producer"], Want: wire.Stored(wire.Flushed)}
+	var wantErr, seqErr, withinErr error
+	if x.given("want") {
+		r.Want, wantErr = parseWant(x.query["want"])
+	}
+	r.Seq, seqErr = x.number("seq", 1, 1, seqMax)
+	r.Within, withinErr = x.duration("within", wire.WithinMax*time.Millisecond)
+	switch {
+	case x.given("producer") != x.given("seq"):
+		return nil, bad("producer and seq go together: the queue recognizes a repeat by both")
+	case x.given("producer") && (r.Producer == "" || len(r.Producer) > wire.IDMax):
+		return nil, bad("producer has 1 to %d bytes, not %d", wire.IDMax, len(r.Producer))
+	}
+	return r, cmp.Or(wantErr, seqErr, withinErr)
+}
+
+// parseWant refuses evidence that no queue offers with the same codes as `weida pub`.
+func parseWant(text string) (wire.Want, error) {
+	want, err := wire.ParseWant(text)
+	switch {
+	case err == nil:
+		return want, nil
+	case text == "stored":
+		return want, refusedWith(&wire.Error{Code: wire.NoLevel})
+	case text == "replicated:1" || text == "replicated:1:flushed":
+		return want, refuse(http.StatusBadRequest, wire.NotOffered,
+			"replicated:N needs N of at least 2; for one copy, use stored:flushed")
+	}
+	return want, bad("want is accepted, stored:written, stored:flushed or replicated:N[:flushed], not %q", clip(text))
+}
+
+// headerPrefix begins the name of an HTTP header that becomes a header of the message.
+const headerPrefix = "Weida-Header-"
+
+// formKind is the Content-Type that curl and Python send if the user names none.
+const formKind = "application/x-www-form-urlencoded"
+
+// messageHeaders returns the headers of a message. They are sorted, so that a repeat stores the same bytes.
+func messageHeaders(from http.Header) (wire.Headers, error) {
+	var headers wire.Headers
+	for _, name := range slices.Sorted(maps.Keys(from)) {
+		if key, ok := strings.CutPrefix(name, headerPrefix); ok {
+			for _, value := range from[name] {
+				headers = append(headers, wire.Header{Key: key, Value: value})
+			}
+		}
+	}
+	const key = "content-type"
+	if _, given := headers.Lookup(key); !given && from.Get(key) != "" && from.Get(key) != formKind {
+		headers = append(headers, wire.Header{Key: key, Value: from.Get(key)})
+	}
+	headers, no := checkHeaders(headers)
+	if no != nil {
+		return nil, no
+	}
+	return headers, nil
+}
+
+// checkHeaders returns the headers in lower case and in order, or refuses them.
+func checkHeaders(headers wire.Headers) (wire.Headers, *refusal) {
+	headers = headers.Lower()
+	slices.SortFunc(headers, func(a, b wire.Header) int { return strings.Compare(a.Key, b.Key) })
+	if e, invalid := errors.AsType[*wire.Error](headers.Validate()); invalid {
+		return nil, refusedWith(e)
+	}
+	return headers, nil
+}
+
+// isPublish reports whether a request of a message route would store messages.
+func isPublish(r *http.Request) bool {
+	path := r.URL.EscapedPath()
+	return r.Method == http.MethodPost && (strings.HasSuffix(path, "/messages") || strings.HasSuffix(path, "/batch"))
+}

@@ -1,0 +1,120 @@
+package admin
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"math"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/wire"
+)
+
+// Message is a message as a receive or a peek returns it. It has either Body or BodyBase64, unless it has BodyError.
+type Message struct {
+	Offset        uint64            `json:"offset"`
+	Attempt       uint64            `json:"attempt"`           // of a peek: the deliveries so far
+	Receipt       string            `json:"receipt,omitempty"` // of a receive
+	Producer      string            `json:"producer,omitempty"`
+	Seq           uint64            `json:"seq,omitempty"`
+	Headers       map[string]string `json:"headers"`
+	HeadersBase64 map[string]string `json:"headersBase64,omitempty"` // the headers whose values are not UTF-8
+	DelaySeconds  float64           `json:"delaySeconds,omitempty"`  // of a peek: until it may be delivered
+	TTLSeconds    float64           `json:"ttlSeconds,omitempty"`    // of a peek: until it expires
+	Dead          string            `json:"dead,omitempty"`          // of a peek: why it waits for the dead-letter queue
+	Size          int64             `json:"size"`                    // of the whole body, in bytes
+	Truncated     bool              `json:"truncated"`
+	BodyError     string            `json:"bodyError,omitempty"` // of a peek: why the body cannot be read
+	Body          *string           `json:"body,omitempty"`
+	BodyBase64    *string           `json:"bodyBase64,omitempty"`
+}
+
+// ReceivedMessages is the answer to a receive.
+type ReceivedMessages struct {
+	Messages []Message `json:"messages"`
+}
+
+// PeekedMessages is the answer to a peek.
+type PeekedMessages struct {
+	Messages []Message `json:"messages"`
+	Next     uint64    `json:"next"` // the value of from that continues the peek
+	More     bool      `json:"more"`
+}
+
+func (x *exchange) receive() error {
+	most, maxErr := x.number("max", 1, 1, wire.ReceiveMax)
+	wait, waitErr := x.duration("wait", wire.WaitMax*time.Millisecond)
+	ackTimeout, timeoutErr := x.duration("ackTimeout", durationMax)
+	if err := cmp.Or(maxErr, waitErr, timeoutErr, x.readNothing()); err != nil {
+		return err
+	}
+	list := newMessageList(x)
+	var leased []client.Settlement
+	var damaged error
+	o := client.ReceiveOptions{Max: int(most), Wait: wait, AckTimeout: ackTimeout}
+	failure := x.gateway.Receive(x.Context(), x.caller.who.Key, x.name, o, func(d *client.Delivery) bool {
+		leased = append(leased, client.Settlement{Receipt: d.Receipt(), Verb: wire.Release})
+		if list.err == nil {
+			m := describeMessage(d)
+			m.Receipt = encodeReceipt(d.Receipt())
+			damaged = cmp.Or(list.add(m, d.Body(), d.Length), damaged) // such a message returns at its deadline
+		}
+		return true // also after a failure, to learn the other receipts
+	})
+	switch {
+	case list.count == 0 && failure != nil:
+		return refusedWith(failure)
+	case list.count == 0 && damaged != nil:
+		return refusedWith(bodyFailure(damaged))
+	}
+	list.err = cmp.Or(list.err, x.Context().Err())
+	if !list.end("") && len(leased) > 0 {
+		// The client has no complete answer. If the release fails too, the messages return at their deadline.
+		_, _ = x.gateway.Settle(context.WithoutCancel(x.Context()), x.caller.who.Key, x.name, leased)
+	}
+	return nil
+}
+
+// readNothing reads a body that must be empty. Some libraries cannot send a POST without {}.
+func (x *exchange) readNothing() error {
+	refused := func() error { return bad("this request takes no body; its parameters are in the query") }
+	body, err := x.readAll(16, refused)
+	if text := string(bytes.TrimSpace(body)); text != "" && text != "{}" {
+		return refused()
+	}
+	return err
+}
+
+const (
+	peekCountDefault = 10
+	peekCountMax     = 1000
+)
+
+func (x *exchange) peek() error {
+	next, fromErr := x.number("from", 0, 0, wire.InstanceMax)
+	count, countErr := x.number("count", peekCountDefault, 1, peekCountMax)
+	bodyMax, sizeErr := x.number("maxBodyBytes", wire.InlineMax, 0, math.MaxInt64)
+	if err := cmp.Or(fromErr, countErr, sizeErr, x.readNothing()); err != nil {
+		return err
+	}
+	list, more := newMessageList(x), false
+	o := client.PeekOptions{From: next, Count: count + 1, States: true}
+	failure := x.gateway.Peek(x.Context(), x.caller.who.Key, x.name, o, func(d *client.Delivery) bool {
+		if more = uint64(list.count) == count; more {
+			return false
+		}
+		m := describeMessage(d)
+		if err := list.add(m, d.Body(), min(d.Length, int64(bodyMax))); err != nil {
+			m.BodyError = bodyFailure(err).Error()
+			list.addEncoded(m)
+		}
+		next = d.Offset + 1
+		return list.err == nil
+	})
+	if list.count == 0 && failure != nil {
+		return refusedWith(failure)
+	}
+	list.endPeek(next, more || failure != nil)
+	return nil
+}

@@ -1,0 +1,133 @@
+// Package gateway does the work of the HTTP message routes. It is a Go client of its own node, and acts on behalf of
+// each caller. The node forwards the streams to the queue's leader, which checks the caller's permissions again.
+//
+// Connections and producers are pooled, so a request usually costs no handshake and no commit but its own.
+package gateway
+
+import (
+	"container/list"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/endpoint"
+	"weida/broker/wire"
+)
+
+// Limits of the pools.
+const (
+	// ConnectionsMax limits the connections of all callers. They count against the node's limit of connections.
+	ConnectionsMax = 256
+	// UploadsMax limits the concurrent publishes of one caller that have a body above wire.InlineMax.
+	UploadsMax = callerConnectionsMax * connectionUploadsMax
+	// IdleProducersMax limits the producers that are kept open for later requests.
+	IdleProducersMax = 1024
+	// IdleTime is how long an unused connection or producer is kept, at least.
+	IdleTime = 30 * time.Second
+
+	callerConnectionsMax = 8
+	// connectionUploadsMax is below the body streams that one queue may take, so that no upload waits for a slow one.
+	connectionUploadsMax = endpoint.BodyStreamsMax / 2
+)
+
+// Options connect a Gateway to its node. All are required.
+type Options struct {
+	// Dial returns a client that acts for the holder of a key. The zero key is the caller on the keyless port.
+	Dial func(context.Context, endpoint.Fingerprint) (*client.Client, error)
+	// CheckVersion returns why the cluster cannot serve messages over HTTP yet, or nil. It may wait briefly.
+	CheckVersion func(context.Context) *wire.Error
+	// Running ends when the node begins to stop.
+	Running context.Context
+}
+
+// Gateway publishes, receives, settles and peeks for many callers at a time.
+type Gateway struct {
+	o Options
+
+	mu        sync.Mutex
+	byCaller  map[endpoint.Fingerprint][]*connection // guarded by mu
+	count     int                                    // guarded by mu; of connections
+	producers map[producerKey][]*list.Element        // guarded by mu; the elements of idle, the newest last
+	idle      list.List                              // guarded by mu; *producer, the longest unused first
+	sweeper   *time.Timer                            // guarded by mu; nil while there is no connection
+	closed    bool                                   // guarded by mu
+}
+
+// New returns a gateway without connections. The caller must close it.
+func New(o Options) *Gateway {
+	return &Gateway{
+		o: o, byCaller: make(map[endpoint.Fingerprint][]*connection), producers: make(map[producerKey][]*list.Element),
+	}
+}
+
+// CheckVersion returns why the cluster cannot serve messages over HTTP yet, or nil.
+func (g *Gateway) CheckVersion(ctx context.Context) *wire.Error { return g.o.CheckVersion(ctx) }
+
+// OnStop calls f in its own goroutine when the node begins to stop, unless cancel was called before.
+func (g *Gateway) OnStop(f func()) (cancel func() bool) { return context.AfterFunc(g.o.Running, f) }
+
+// Close closes all connections. Requests that still run fail.
+func (g *Gateway) Close() {
+	g.mu.Lock()
+	g.closed = true
+	if g.sweeper != nil {
+		g.sweeper.Stop()
+	}
+	var all []*connection
+	for _, some := range g.byCaller {
+		all = append(all, some...)
+	}
+	g.mu.Unlock()
+	for _, c := range all {
+		c.close()
+	}
+}
+
+// explain converts the error of a request that changed nothing.
+func (g *Gateway) explain(err error) *wire.Error {
+	if g.o.Running.Err() != nil {
+		return &wire.Error{Code: wire.Stopping}
+	}
+	if e, ok := errors.AsType[*wire.Error](err); ok && !isLost(err) {
+		return e
+	}
+	return &wire.Error{Code: wire.NotReady, Detail: "The queue's leader was not reached"}
+}
+
+func isLost(err error) bool {
+	_, lost := errors.AsType[*client.LostError](err)
+	return lost
+}
+
+// leaderMoves reports whether a request failed because the queue's leader is changing, so that it may succeed soon.
+func leaderMoves(e *wire.Error) bool {
+	return slices.Contains([]wire.Code{
+		wire.LedElsewhere, wire.LeaderChanged, wire.ForwardBroken, wire.Stopping, wire.ConnectionLost,
+	}, e.Code)
+}
+
+// RetryTime is how long a request is tried again while its queue changes its leader.
+const RetryTime = 10 * time.Second
+
+// retrier paces the attempts of one request. The zero value is ready.
+type retrier struct {
+	since time.Time // of the first failure
+	pause time.Duration
+}
+
+// again waits before the next attempt, and reports whether to make one. The second attempt is immediate.
+func (g *Gateway) again(ctx context.Context, r *retrier) bool {
+	if r.since.IsZero() {
+		r.since = time.Now()
+	}
+	select {
+	case <-time.After(r.pause):
+	case <-ctx.Done():
+	case <-g.o.Running.Done():
+	}
+	r.pause = min(2*r.pause+10*time.Millisecond, 500*time.Millisecond)
+	return ctx.Err() == nil && g.o.Running.Err() == nil && time.Since(r.since) < RetryTime
+}

@@ -1,0 +1,95 @@
+package gateway
+
+import (
+	"container/list"
+	"context"
+	"slices"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/wire"
+)
+
+// producerKey says which requests can use a producer.
+type producerKey struct {
+	connection *connection
+	queue, id  string
+}
+
+// producer serves one request at a time, so a slow body delays no other request. The producers of one id are shared,
+// so they do not fence each other, on this node or across nodes.
+type producer struct {
+	*client.Producer
+	key      producerKey
+	lastUsed time.Time // guarded by Gateway.mu
+}
+
+func producerOf(e *list.Element) *producer {
+	p, _ := e.Value.(*producer) // the list holds nothing else
+	return p
+}
+
+// abort ends the producer at once. When it returns, every message has its result.
+func (p *producer) abort() {
+	ended, cancel := context.WithCancel(context.Background())
+	cancel()
+	_ = p.Close(ended) // the results say what became of the messages
+}
+
+// takeProducer returns an idle producer, or opens one. The request must keep or abort it.
+func (g *Gateway) takeProducer(ctx context.Context, key producerKey) (_ *producer, reused bool, _ error) {
+	g.mu.Lock()
+	if idle := g.producers[key]; len(idle) > 0 {
+		defer g.mu.Unlock()
+		return g.takeLocked(idle[len(idle)-1]), true, nil
+	}
+	g.mu.Unlock()
+	// Each message names its evidence. The gateway reconnects by itself, because only it knows what may be resent.
+	p, err := key.connection.client.Producer(ctx, key.queue, client.ProducerOptions{
+		Want: wire.Accepted(), ID: key.id, Shared: key.id != "", Patience: -1,
+	})
+	if err != nil {
+		return nil, false, err
+	}
+	return &producer{Producer: p, key: key}, false, nil
+}
+
+// takeLocked removes a producer from the idle ones.
+func (g *Gateway) takeLocked(e *list.Element) *producer {
+	p := producerOf(e)
+	g.idle.Remove(e)
+	idle := g.producers[p.key]
+	i := slices.Index(idle, e)
+	if g.producers[p.key] = slices.Delete(idle, i, i+1); len(idle) == 1 {
+		delete(g.producers, p.key)
+	}
+	return p
+}
+
+// keepProducer keeps a producer whose messages all have their results.
+func (g *Gateway) keepProducer(p *producer) {
+	var oldest *producer
+	g.mu.Lock()
+	p.lastUsed = time.Now()
+	g.producers[p.key] = append(g.producers[p.key], g.idle.PushBack(p))
+	if g.idle.Len() > IdleProducersMax {
+		oldest = g.takeLocked(g.idle.Front())
+	}
+	g.mu.Unlock()
+	if oldest != nil {
+		oldest.abort()
+	}
+}
+
+// dropProducers ends the idle producers of a key. When one has failed, the others would fail for the same reason.
+func (g *Gateway) dropProducers(key producerKey) {
+	var dropped []*producer
+	g.mu.Lock()
+	for _, e := range slices.Clone(g.producers[key]) {
+		dropped = append(dropped, g.takeLocked(e))
+	}
+	g.mu.Unlock()
+	for _, p := range dropped {
+		p.abort()
+	}
+}

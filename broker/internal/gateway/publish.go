@@ -1,0 +1,191 @@
+package gateway
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"slices"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/endpoint"
+	"weida/broker/queue"
+	"weida/broker/wire"
+)
+
+const (
+	// Window is how many of a producer's latest sequences a request may repeat, or send out of order.
+	Window = queue.SequencesMax
+	// AnswerTime is how long a publish waits for its result, beyond Request.Within. It is then indeterminate.
+	AnswerTime = 30 * time.Second
+)
+
+// Message is a message whose body is in memory.
+type Message struct {
+	Body       []byte
+	Headers    wire.Headers
+	Delay, TTL time.Duration
+}
+
+// Upload is a body above wire.InlineMax that is passed on while it arrives.
+type Upload interface {
+	io.Reader
+	// Length is its size in bytes.
+	Length() int64
+	// Begun reports whether Read was called.
+	Begun() bool
+	// Interrupt makes Read fail. It is called from any goroutine.
+	Interrupt()
+}
+
+// Request publishes messages to one queue, in order.
+type Request struct {
+	Queue    string
+	Want     wire.Want
+	Within   time.Duration
+	Producer string // "" for none
+	Seq      uint64 // of the first message; the others follow. It is 1 without a producer.
+	Messages []Message
+	Upload   Upload // if not nil, it is the body of the only message
+}
+
+// purpose returns what the request needs of its connection.
+func (r *Request) purpose() purpose {
+	if r.Upload != nil || slices.ContainsFunc(r.Messages, func(m Message) bool { return len(m.Body) > wire.InlineMax }) {
+		return forUpload
+	}
+	return forFrames
+}
+
+// message returns message i for one attempt.
+func (r *Request) message(i int) client.Message {
+	from := &r.Messages[i]
+	m := client.Message{Want: r.Want, Within: r.Within, Headers: from.Headers, Delay: from.Delay, TTL: from.TTL}
+	if r.Producer != "" {
+		m.Seq = r.Seq + uint64(i)
+		m.Low = max(m.Seq, Window) - Window + 1
+	}
+	switch {
+	case r.Upload != nil:
+		m.Body, m.Length = r.Upload, r.Upload.Length()
+	case len(from.Body) > wire.InlineMax:
+		m.Body, m.Length = bytes.NewReader(from.Body), int64(len(from.Body))
+	default:
+		m.Bytes = from.Body
+	}
+	return m
+}
+
+// mayResend reports whether another attempt may give a better result, and cannot store a second copy.
+func (r *Request) mayResend(res client.Result) bool {
+	switch {
+	case r.Upload != nil && r.Upload.Begun():
+		return false
+	case res.Outcome == client.Refused:
+		return leaderMoves(res.Err) || outdated(res.Err) || res.Err.Code == wire.BodyBroken
+	}
+	return res.Outcome == client.Indeterminate && r.Producer != "" && leaderMoves(res.Err)
+}
+
+// outdated reports whether a refusal is about the producer that carried the message, which a new one would not get.
+func outdated(e *wire.Error) bool {
+	return e.Code == wire.UnknownProducer || e.Code == wire.ProducerFenced || e.Code == wire.QueueDeleted
+}
+
+// Publish publishes for the holder of a key, and returns the result of each message. While the queue changes its
+// leader, it resends what it safely can. A refusal means that this request did not store the message.
+func (g *Gateway) Publish(ctx context.Context, caller endpoint.Fingerprint, r *Request) []client.Result {
+	start := time.Now()
+	results, pending := make([]client.Result, len(r.Messages)), make([]int, len(r.Messages))
+	for i := range pending {
+		pending[i] = i
+	}
+	record := func(i int, res client.Result) {
+		if res.Outcome == client.Refused && results[i].Outcome == client.Indeterminate {
+			res = results[i] // an earlier attempt may have stored it
+		}
+		res.Seq, res.Latency = r.Seq+uint64(i), time.Since(start)
+		results[i] = res
+	}
+	var retry retrier
+	for {
+		unsent, err := g.attempt(ctx, caller, r, pending, record)
+		for _, i := range unsent {
+			record(i, client.Result{Outcome: client.Refused, Err: g.explain(err)})
+		}
+		if err != nil && !g.passing(err) {
+			return results
+		}
+		// The unsent messages are the last ones.
+		sent := slices.DeleteFunc(slices.Clone(pending[:len(pending)-len(unsent)]), func(i int) bool {
+			return !r.mayResend(results[i])
+		})
+		if pending = append(sent, unsent...); len(pending) == 0 || !g.again(ctx, &retry) {
+			return results
+		}
+	}
+}
+
+// endedError is the end of a producer that had been opened for an earlier request.
+type endedError struct{ error }
+
+func (e endedError) Unwrap() error { return e.error }
+
+// passing reports whether a request that changed nothing may succeed if it is made again soon.
+func (g *Gateway) passing(err error) bool {
+	_, ended := err.(endedError) //nolint:errorlint // it is never wrapped
+	e := g.explain(err)
+	return ended || isLost(err) || leaderMoves(e) || outdated(e)
+}
+
+// attempt sends the pending messages once, and records their results. It returns those that it could not send, and why.
+func (g *Gateway) attempt(
+	ctx context.Context, caller endpoint.Fingerprint, r *Request, pending []int, record func(int, client.Result),
+) (unsent []int, err error) {
+	limited, cancel := context.WithTimeout(ctx, AnswerTime+r.Within)
+	defer cancel()
+	c, err := g.acquire(limited, caller, r.purpose())
+	if err != nil {
+		return pending, err
+	}
+	defer g.release(c, r.purpose())
+	p, reused, err := g.takeProducer(limited, producerKey{c, r.Queue, r.Producer})
+	if err != nil {
+		return pending, err
+	}
+	sending := limited
+	if r.Upload != nil {
+		sending = ctx // an upload takes as long as its body does
+	}
+	failed := false // written by the callbacks, and read after the last one
+	for unsent = pending; len(unsent) > 0; unsent = unsent[1:] {
+		i := unsent[0]
+		err = p.Send(sending, r.message(i), func(res client.Result) {
+			record(i, res)
+			failed = failed || res.Err != nil && (leaderMoves(res.Err) || outdated(res.Err))
+			if r.Upload != nil && !r.mayResend(res) {
+				r.Upload.Interrupt() // a refusal must not wait for the rest of the body
+			}
+		})
+		if err != nil {
+			break
+		}
+	}
+	if r.Upload != nil {
+		limited, cancel = context.WithTimeout(ctx, AnswerTime+r.Within)
+		defer cancel()
+	}
+	switch {
+	case p.Flush(limited) == nil && err == nil && !failed:
+		g.keepProducer(p)
+	case sending.Err() != nil || limited.Err() != nil:
+		p.abort()
+	default:
+		p.abort()
+		g.dropProducers(p.key)
+	}
+	if err != nil && reused {
+		err = endedError{err}
+	}
+	return unsent, err
+}
