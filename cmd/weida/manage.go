@@ -17,9 +17,10 @@ import (
 func newPurge() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "purge QUEUE",
-		Short: "delete all ready messages from a queue",
-		Long: "Permanently deletes all ready messages and counts them as purged. Messages that are being delivered\n" +
-			"stay. Asks for confirmation; without a terminal, --yes is required.",
+		Short: "delete all waiting messages from a queue",
+		Long: "Permanently deletes all ready, delayed and dead messages, and counts them as purged. Messages that\n" +
+			"are being delivered, or moved to another queue, stay. Asks for confirmation; without a terminal,\n" +
+			"--yes is required.",
 		Example:           "  weida purge demo\n  weida purge demo --yes -o json",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: completeNames(queueKind),
@@ -35,7 +36,7 @@ func newPurge() *cobra.Command {
 		if err := checkNames(args[0], "", ""); err != nil {
 			return err
 		}
-		err = confirm(*yes, fmt.Sprintf("Delete all ready messages from %q permanently?", args[0]))
+		err = confirm(*yes, fmt.Sprintf("Delete all ready, delayed and dead messages from %q permanently?", args[0]))
 		if err != nil {
 			return err
 		}

@@ -53,7 +53,12 @@ func (r *restoreCommand) load(ctx context.Context, s *restoreStep, progress *bar
 		l.want = wire.Replicated(l.want.Replicas/2+1, wire.Flushed)
 	}
 	// The last message is always sent, if only as a duplicate: its evidence covers all messages before it.
-	return l.run(ctx, s.queue, min(s.stored+1, s.queue.Messages))
+	err = l.run(ctx, s.queue, min(s.stored+1, s.queue.Messages))
+	if hasCode(err, wire.SequenceRetired) {
+		return fmt.Errorf("%w\nan earlier run stored the messages, and an admin deleted its producer id; pass --skip-queue, "+
+			"or load them a second time after `%s retire %s %s`", err, self(), quoted(s.queue.Name), r.producer)
+	}
+	return err
 }
 
 // awaitReady waits until a queue has all that its spec asks for, so that it offers its strongest evidence.
