@@ -22,8 +22,9 @@ const listTimeout = 3 * time.Second
 // askLeader serves a request here or on the node that leads the queue. It looks for that node for up to
 // session.LeaderTimeout.
 func (v *adminView) askLeader(ctx context.Context, r usersRequest) (usersReply, error) {
-	if err := v.awaitDeliveryVersion(ctx); err != nil {
-		return usersReply{}, err
+	if !v.cluster.AwaitVersion(ctx, control.DeliveryVersion) {
+		return usersReply{}, &wire.Error{Code: wire.NeedsUpgrade, Detail: fmt.Sprintf("Listing and deleting subscriptions "+
+			"and producers needs cluster version %d, and the cluster has %d", control.DeliveryVersion, v.cluster.Version())}
 	}
 	for giveUp := time.Now().Add(session.LeaderTimeout); ; {
 		k, exists := v.registry.QueueOf(r.UID)
@@ -48,21 +49,6 @@ func (v *adminView) askLeader(ctx context.Context, r usersRequest) (usersReply, 
 			return usersReply{}, notLeading()
 		}
 	}
-}
-
-// awaitDeliveryVersion waits briefly for control.DeliveryVersion, which a new cluster reaches just after its start.
-func (v *adminView) awaitDeliveryVersion(ctx context.Context) *wire.Error {
-	ctx, cancel := context.WithTimeout(ctx, registry.LeaderTimeout)
-	defer cancel()
-	for v.cluster.Version() < control.DeliveryVersion {
-		select {
-		case <-time.After(registry.RetryInterval):
-		case <-ctx.Done():
-			return &wire.Error{Code: wire.NeedsUpgrade, Detail: fmt.Sprintf("Listing and deleting subscriptions and "+
-				"producers needs cluster version %d, and the cluster has %d", control.DeliveryVersion, v.cluster.Version())}
-		}
-	}
-	return nil
 }
 
 // leaderCandidates returns the numbers of the nodes that may lead a queue, the likeliest first.

@@ -103,8 +103,9 @@ func sub(cmd *cobra.Command, name string, f subFlags) error {
 		return opening.end(cmd.Context(), interruptedAs(cmd.Context(), err, "nothing was consumed"))
 	}
 	defer c.Close()
-	k, err := c.Consumer(cmd.Context(), name,
-		client.ConsumerOptions{Subscription: f.subscription, Credit: f.credit, Limit: f.count})
+	k, err := c.Consumer(cmd.Context(), name, client.ConsumerOptions{
+		Subscription: f.subscription, Credit: f.credit, Limit: f.count, Patience: clientRetryTime,
+	})
 	if err = opening.end(cmd.Context(), interruptedAs(cmd.Context(), err, "nothing was consumed")); err != nil {
 		return asRead(err)
 	}
