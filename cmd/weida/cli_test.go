@@ -31,7 +31,7 @@ func leaves(t *testing.T) map[string]*cobra.Command {
 
 var (
 	cliHeading = regexp.MustCompile(`(?m)^## (.+)$`)
-	cliFlag    = regexp.MustCompile("(?m)^\\| (?:`-(\\w)`, )?`--([a-z-]+)(?: ([A-Z]+))?` \\| (?:`([^`]*)` )?\\|")
+	cliFlag    = regexp.MustCompile("(?m)^\\| (?:`-(\\w)`, )?`--([a-z-]+)(?: ([A-Z=]+))?` \\| (?:`([^`]*)` )?\\|")
 )
 
 // sections are the parts of the page of the command line, by their headings.
@@ -91,7 +91,7 @@ func TestCLIPage(t *testing.T) {
 }
 
 // usageFlag finds a flag in a help text, with its shorthand and what its value is called.
-var usageFlag = regexp.MustCompile(`(?m)^ +(?:-(\w), )?--([a-z-]+)(?: ([A-Z]+))?(?: |$)`)
+var usageFlag = regexp.MustCompile(`(?m)^ +(?:-(\w), )?--([a-z-]+)(?: ([A-Z=]+))?(?: |$)`)
 
 func flagsOf(cmd *cobra.Command) (flags []string) {
 	set := cmd.LocalNonPersistentFlags()
