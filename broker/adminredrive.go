@@ -25,17 +25,17 @@ func (v *adminView) Redrive(ctx context.Context, r admin.Redrive) (admin.Redrive
 		Queue: k.Metadata.Name, Targets: map[string]uint64{}, Skipped: map[string]uint64{}, Next: r.Start, End: r.End,
 		DryRun: r.DryRun,
 	}
-	if err := v.awaitRedriveVersion(ctx); err != nil {
-		return res, err
+	if !v.cluster.AwaitVersion(ctx, control.DeliveryVersion) {
+		return res, &wire.Error{Code: wire.NeedsUpgrade, Detail: fmt.Sprintf("A redrive needs cluster version %d, and the "+
+			"cluster is at version %d", control.DeliveryVersion, v.cluster.Version())}
 	}
 	req := engine.RedriveRequest{To: r.To, Allowed: r.Allowed, Denied: r.Denied, From: r.From, DryRun: r.DryRun}
-	var leader uint64
 	start := time.Now()
 	for progress := start; !res.Done && ctx.Err() == nil; {
 		if req.Start, req.End = res.Next, res.End; r.Count != 0 {
 			req.Count = r.Count - res.Moved
 		}
-		part := v.redriveAtLeader(ctx, r.Queue, req, &leader)
+		part := v.redriveAtLeader(ctx, r.Queue, req)
 		addPart(&res, &part)
 		res.Done = r.Count != 0 && res.Moved >= r.Count || part.Code == 0 && res.Next >= res.End
 		switch {
@@ -58,21 +58,6 @@ func (v *adminView) Redrive(ctx context.Context, r admin.Redrive) (admin.Redrive
 	return res, nil
 }
 
-// awaitRedriveVersion refuses a redrive below its cluster version. A new cluster reaches that just after its start.
-func (v *adminView) awaitRedriveVersion(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, registry.LeaderTimeout)
-	defer cancel()
-	var version uint32
-	if v.registry.Await(ctx, func(s *control.State) bool {
-		version = s.ClusterVersion()
-		return version >= control.DeliveryVersion
-	}) == nil {
-		return nil
-	}
-	return &wire.Error{Code: wire.Unsafe, Detail: fmt.Sprintf("a redrive needs cluster version %d, and the cluster is at "+
-		"version %d; `weida status` names the members that hold the version back", control.DeliveryVersion, version)}
-}
-
 func addPart(res *admin.RedriveResponse, part *engine.RedriveResult) {
 	for name, n := range part.Moved {
 		res.Targets[name] += n
@@ -87,32 +72,22 @@ func addPart(res *admin.RedriveResponse, part *engine.RedriveResult) {
 	res.Next, res.End = max(res.Next, part.Next), max(res.End, part.End)
 }
 
-// redriveAtLeader offers a part to the nodes of the queue's replicas, until one leads. leader is the number of the node
-// to ask first, and is set to the one that took the part.
-func (v *adminView) redriveAtLeader(ctx context.Context, uid uint64, req engine.RedriveRequest, leader *uint64,
-) engine.RedriveResult {
+// redriveAtLeader offers a part to the nodes of the queue's replicas, until one leads.
+func (v *adminView) redriveAtLeader(ctx context.Context, uid uint64, req engine.RedriveRequest) engine.RedriveResult {
 	k, found := v.registry.QueueOf(uid)
 	if !found {
 		return engine.RedriveResult{Code: wire.NoSuchResource, Detail: "The queue was deleted"}
 	}
-	rows := k.Status.Placement
-	if i := slices.IndexFunc(rows, func(r control.Replica) bool { return r.Number == *leader }); i > 0 {
-		rows[0], rows[i] = rows[i], rows[0]
-	}
-	me := v.number()
-	for _, row := range rows {
-		part := v.redriveAt(ctx, row.Number, row.Number == me, uid, req)
-		if part.Code != wire.LedElsewhere || len(part.Moved) > 0 {
-			*leader = row.Number
+	for _, node := range v.leaderCandidates(&k) {
+		if part := v.redriveAt(ctx, node, uid, req); part.Code != wire.LedElsewhere || len(part.Moved) > 0 {
 			return part
 		}
 	}
 	return engine.RedriveResult{Code: wire.LedElsewhere}
 }
 
-func (v *adminView) redriveAt(ctx context.Context, node uint64, here bool, uid uint64, req engine.RedriveRequest,
-) engine.RedriveResult {
-	if here {
+func (v *adminView) redriveAt(ctx context.Context, node, uid uint64, req engine.RedriveRequest) engine.RedriveResult {
+	if node == v.number() {
 		return v.redriveHere(ctx, uid, req)
 	}
 	reply, err := v.ask(ctx, node, nodeRequest{Op: "redrive", Group: uid, Redrive: &req})

@@ -163,7 +163,7 @@ func redriveRefusal(err error, res *RedriveResponse) *refusal {
 		status = http.StatusGatewayTimeout
 	case wire.NoSuchResource:
 		status = http.StatusNotFound
-	case wire.QueueFull, wire.QueueClosing, wire.QueueDeleted, wire.TooLarge, wire.Unsafe:
+	case wire.QueueFull, wire.QueueClosing, wire.QueueDeleted, wire.TooLarge, wire.NeedsUpgrade:
 		status = http.StatusConflict
 	default:
 	}
