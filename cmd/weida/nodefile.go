@@ -26,9 +26,6 @@ func (n *nodeFile) check() error {
 	if n.Key != "" && !strings.HasSuffix(n.Key, keySuffix) {
 		return fmt.Errorf("key: %q is not the path of a key file, whose name ends in %s", n.Key, keySuffix)
 	}
-	if n.adminMessages() && n.Admin == "" {
-		return errors.New("adminMessages: the file has no admin port; set admin to an address such as 127.0.0.1:7444")
-	}
 	if n.Advertise == "" {
 		return nil
 	}
