@@ -22,6 +22,7 @@ type cluster struct {
 	dir    string
 	data   []string // directories, by node
 	admins []string
+	apis   []string // empty texts unless the child listens there
 	dial   client.Options
 }
 
@@ -68,7 +69,7 @@ func startClusterWith(child, dir string, queues, replicas int, before func() err
 		}
 		n.procs = append(n.procs, p)
 		n.admins, n.data = append(n.admins, ready.Admin), append(n.data, ready.Data)
-		n.dial.Addrs = append(n.dial.Addrs, ready.Addr)
+		n.dial.Addrs, n.apis = append(n.dial.Addrs, ready.Addr), append(n.apis, ready.API)
 	}
 	n.dial.Identity, n.dial.Trust = id, endpoint.NewTrust(keys)
 	if err := n.createQueues(queues, replicas); err != nil {

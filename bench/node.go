@@ -62,7 +62,7 @@ func createQueues(node *broker.Node, n, replicas int) error {
 }
 
 // nodeInfo is what a node child prints when it is ready.
-type nodeInfo struct{ Addr, Admin, Data string }
+type nodeInfo struct{ Addr, Admin, API, Data string }
 
 // nodeOp is an operation that the benchmark requests of a node child.
 type nodeOp int
@@ -87,20 +87,24 @@ type nodeReply struct {
 }
 
 // childNode returns a child that opens a node as `weida serve` does and then serves nodeRequests. Its first argument is
-// the node's index, and the others are the ports of all nodes. The node takes ScrubEvery and MessageMax from settings.
+// the node's index, and the others are the ports of all nodes. settings gives ScrubEvery, MessageMax and API.
 func childNode(settings broker.Config) childFunc {
 	return func(dir string, args []int) error {
 		c, err := nodeConfig(dir, args[0], args[1:])
 		if err != nil {
 			return err
 		}
-		c.ScrubEvery, c.MessageMax = settings.ScrubEvery, settings.MessageMax
+		c.ScrubEvery, c.MessageMax, c.API = settings.ScrubEvery, settings.MessageMax, settings.API
 		defer broker.TuneCollector()()
 		node, err := broker.Open(c)
 		if err != nil {
 			return err
 		}
-		return (&nodeServer{node: node}).serve(nodeInfo{node.Addr().String(), node.AdminAddr().String(), c.Dir})
+		info := nodeInfo{Addr: node.Addr().String(), Admin: node.AdminAddr().String(), Data: c.Dir}
+		if api := node.APIAddr(); api != nil {
+			info.API = api.String()
+		}
+		return (&nodeServer{node: node}).serve(info)
 	}
 }
 

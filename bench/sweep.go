@@ -26,6 +26,7 @@ type sweepOptions struct {
 	consume  bool
 
 	rivals         []string
+	http           bool
 	runs           int
 	warm, duration time.Duration
 	profile        string
@@ -52,6 +53,7 @@ The default plan has four parts:
 --queues, --sizes, --in-flight and --consume describe other points instead.`,
 		Example: `  bench sweep --rival nats --plot sweep.svg --save sweep.json
   bench sweep --from sweep.json --plot sweep.svg
+  bench sweep --http --plan queues,sizes
   bench sweep --plan sizes,window --runs 1
   bench sweep --queues 16,1000 --sizes 256,4KB --rival ./older-bench --profile profiles`,
 		Args: cobra.NoArgs,
@@ -66,6 +68,7 @@ The default plan has four parts:
 	f.BoolVar(&o.consume, "consume", false, "give each queue a consumer that settles")
 	f.StringSliceVar(&o.rivals, "rival", nil, "brokers to run in turns with weida: "+strings.Join(natsRivals, ", ")+
 		", nats for both, or the path of another build of bench")
+	f.BoolVar(&o.http, "http", false, "also publish over HTTP with TLS, one message a request, as "+httpName)
 	f.IntVar(&o.runs, "runs", 3, "passes per point and broker; the report gives their medians")
 	f.DurationVar(&o.duration, "duration", 2*time.Second, "measured time of a pass")
 	f.DurationVar(&o.warm, "warm-up", 500*time.Millisecond,
@@ -117,7 +120,7 @@ func runSweep(c *cobra.Command, o sweepOptions) error {
 }
 
 // measuringFlags are the flags that describe a measurement.
-var measuringFlags = strings.Fields("plan queues sizes in-flight consume rival runs duration warm-up profile")
+var measuringFlags = strings.Fields("plan queues sizes in-flight consume rival http runs duration warm-up profile")
 
 // checkWritable returns an error if the report could not be written to path, so that no measurement is lost.
 func checkWritable(path string) error {
@@ -171,7 +174,7 @@ func measureSweep(c *cobra.Command, o sweepOptions) error {
 	if err != nil {
 		return err
 	}
-	brokers, err := sweepBrokers(o.rivals)
+	brokers, err := sweepBrokers(o.rivals, o.http)
 	if err != nil {
 		return err
 	}

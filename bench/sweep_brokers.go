@@ -31,11 +31,17 @@ var natsRivals = []string{natsAlways, natsDefault}
 
 func (b *sweepBroker) isNATS() bool { return slices.Contains(natsRivals, b.kind) }
 
-// runs reports whether the broker runs a workload. The default window is a property of weida's client.
-func (b *sweepBroker) runs(w workload) bool { return w.InFlight > 0 || !b.isNATS() }
+// runs reports whether the broker runs a workload. The default window is a property of weida's Go client.
+func (b *sweepBroker) runs(w workload) bool {
+	if b.kind == httpName {
+		return w.InFlight > 0 && !w.Consume
+	}
+	return w.InFlight > 0 || !b.isNATS()
+}
 
-// sweepBrokers returns weida and the named rivals. buildNATS sets the program of JetStream's drivers.
-func sweepBrokers(rivals []string) ([]*sweepBroker, error) {
+// sweepBrokers returns weida, the named rivals, and weida over HTTP if that is wanted. buildNATS sets the program of
+// JetStream's drivers.
+func sweepBrokers(rivals []string, overHTTP bool) ([]*sweepBroker, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
@@ -60,6 +66,9 @@ func sweepBrokers(rivals []string) ([]*sweepBroker, error) {
 			b.kind = "sweep"
 		}
 		list = append(list, b)
+	}
+	if overHTTP {
+		list = append(list, &sweepBroker{name: httpName, program: self, kind: httpName})
 	}
 	return list, nil
 }

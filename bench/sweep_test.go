@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -54,6 +55,15 @@ func TestSweep(t *testing.T) {
 	}
 	if image, err := os.ReadFile(plot); err != nil || !bytes.Equal(image, r.plot()) {
 		t.Errorf("the plot is not that of the report: %v", err)
+	}
+}
+
+func TestSweepOverHTTP(t *testing.T) {
+	text, err := executeSweep(t, "--dir", t.TempDir(), "--http", "--in-flight", "3", "--runs", "1", "--duration", "50ms",
+		"--warm-up", "0")
+	measured(t, err)
+	if !regexp.MustCompile(httpName + ` +[1-9]`).MatchString(text) {
+		t.Errorf("no rate over HTTP:\n%s", text)
 	}
 }
 
@@ -112,7 +122,7 @@ func TestScheduleWithManyQueues(t *testing.T) {
 // same at every size, except that it halves at 70 KB.
 func inventedSweep(t *testing.T) *report {
 	t.Helper()
-	brokers, err := sweepBrokers([]string{"nats"})
+	brokers, err := sweepBrokers([]string{"nats"}, false)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -80,16 +80,22 @@ func (d *weidaDriver) Open(ctx context.Context, spec load.Spec, e load.Events) (
 	if err != nil {
 		return nil, err
 	}
-	if s.before, err = d.nodes.messageCounts(); err != nil {
-		return nil, err
+	return s, s.begin(spec)
+}
+
+// begin notes the counts that Verify starts from, and starts the profiles.
+func (s *weidaSession) begin(spec load.Spec) (err error) {
+	nodes := s.driver.nodes
+	if s.before, err = nodes.messageCounts(); err != nil {
+		return err
 	}
-	if s.rounds, err = d.nodes.rounds(); err != nil {
-		return nil, err
+	if s.rounds, err = nodes.rounds(); err != nil {
+		return err
 	}
 	if spec.Profile != "" {
-		s.stopProfile, err = profileAll(d.nodes, spec.Profile)
+		s.stopProfile, err = profileAll(nodes, spec.Profile)
 	}
-	return s, err
+	return err
 }
 
 // weidaSession holds the producers and consumers of one pass.
