@@ -205,13 +205,8 @@ func (v *adminView) facts(group uint64) admin.Facts {
 		Groups: []admin.Group{admin.GroupOf(v.registry.Group().Status(), "", tickTime)},
 	}
 	f.Latency = v.latency.Histograms()
-	var queues []*engine.Queue
-	if group == allGroups {
-		queues = v.cluster.Queues.All()
-	} else if q := v.openQueue(group); q != nil {
-		queues = append(queues, q)
-	}
-	for _, q := range queues {
+	records, open := v.queuesOf(group)
+	for _, q := range open {
 		status, counts := q.Group().Status(), q.Counts()
 		g := admin.GroupOf(status, q.Name(), tickTime)
 		g.Tail = &admin.Tail{Term: uint64(status.LastTerm), Messages: counts.Present(), NextOffset: counts.In}
@@ -227,8 +222,22 @@ func (v *adminView) facts(group uint64) admin.Facts {
 		}
 		f.Groups = append(f.Groups, g)
 	}
-	f.Diverged, f.Failures = v.cluster.Replicas.Divergences(), v.registry.Failures(f.At)
+	f.Diverged, f.Failures = v.cluster.Replicas.Divergences(records), v.registry.Failures(f.At)
 	return f
+}
+
+// queuesOf returns the records of the queues that a group id selects, and their open replicas on this node.
+func (v *adminView) queuesOf(group uint64) (records []control.Queue, open []*engine.Queue) {
+	if group == allGroups {
+		return v.registry.Copy().Queues, v.cluster.Queues.All()
+	}
+	if k, ok := v.registry.QueueOf(group); ok {
+		records = append(records, k)
+		if q := v.cluster.Queues.Of(&k); q != nil {
+			open = append(open, q)
+		}
+	}
+	return records, open
 }
 
 // number returns this node's number in the registry, or 0 before it is registered.

@@ -16,6 +16,8 @@ const (
 	// at least for sampleTimeMin, so that sampling takes a small share of the nodes' time however many readers there are.
 	sampleTimeMin      = time.Second
 	sampleTimePerQueue = time.Millisecond
+	// sampleWaitPerQueue is added to factsTimeout for each queue.
+	sampleWaitPerQueue = 500 * time.Microsecond
 	// rateGapMax is how long a sample may have been out of use and still be the start of a rate.
 	rateGapMax = 30 * time.Second
 	// overviewProblemsMax limits the problems that an overview lists.
@@ -48,8 +50,7 @@ func (h *handler) recentSample(c *call) (*sample, time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if at := s.now(); s.latest == nil || !at.Before(s.latest.until) {
-		// Other requests use the sample too, so the end of this one must not make the nodes look unreachable.
-		k := h.cluster(&call{Request: c.WithContext(context.WithoutCancel(c.Context()))}, true)
+		k := h.sampleCluster(c)
 		next := newSample(k, at, s.latest)
 		next.addHealth(k, h.node.Health())
 		next.overview.Counters = h.node.Counters()
@@ -58,6 +59,17 @@ func (h *handler) recentSample(c *call) (*sample, time.Duration) {
 		s.latest = next
 	}
 	return s.latest, s.now().Sub(s.latest.at)
+}
+
+// sampleCluster collects the facts of all nodes. Other requests use them too, so neither the end of this request nor
+// the time that a busy node needs for many groups may make a node look unreachable.
+func (h *handler) sampleCluster(c *call) *Cluster {
+	k := h.cluster(c, false)
+	timeout := factsTimeout + time.Duration(len(k.Registry.Queues))*sampleWaitPerQueue
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context()), timeout)
+	defer cancel()
+	k.Facts = append(k.Facts, h.node.Others(ctx)...)
+	return k
 }
 
 // newSample computes the rows and totals. The rates are those since the sample before, which may be nil.

@@ -1,20 +1,21 @@
-// The entry point: it selects the view from the URL's fragment, and polls the node while the tab is visible.
+// The entry point: it selects the view from the URL's fragment, and keeps it current.
 
 import { get, Unreachable } from "./modules/api.js";
 import { byId, setText } from "./modules/dom.js";
 import { showCluster, showUnknownHealth } from "./modules/cluster.js";
 import { refreshLatency } from "./modules/chart.js";
+import { Poller } from "./modules/poller.js";
 import * as list from "./modules/queues.js";
 import * as queue from "./modules/queue.js";
 
-const pollMs = 2000;
 const queuePrefix = "#/queues/";
 
 let status = null; // of /v1/status; read again after a failure, because the node may have restarted
-let lastAnswer = null;
-let timer = 0;
-let round = 0; // only the latest round may show its results
 let shown; // the name of the queue in view, or null for the overview
+
+// An overview of many queues can take seconds, and must not hold up the chart or a queue's view.
+const overview = new Poller(readOverview, showConnection);
+const details = new Poller(readDetails, showConnection);
 
 function queueInFragment() {
   if (!location.hash.startsWith(queuePrefix)) return null;
@@ -36,7 +37,8 @@ function navigate() {
     queue.open(shown);
     if (before !== undefined) moveFocus(before);
   }
-  refresh();
+  overview.refresh();
+  details.refresh();
 }
 
 function moveFocus(before) {
@@ -45,52 +47,40 @@ function moveFocus(before) {
   scrollTo(0, 0);
 }
 
-function showNode() {
-  document.title = [shown, "weida " + status.node].filter(Boolean).join(" · ");
-  setText(byId("node"), status.node && "on " + status.node);
-  const { version, commit } = status.version;
-  setText(byId("build"), ["weida " + version, commit && "commit " + commit].filter(Boolean).join(", "));
+function showNode({ node, version }) {
+  document.title = [shown, "weida " + node].filter(Boolean).join(" · ");
+  setText(byId("node"), node && "on " + node);
+  setText(byId("build"), ["weida " + version.version, version.commit && "commit " + version.commit].filter(Boolean).join(", "));
 }
 
-function showFailure(error) {
-  const what = error instanceof Unreachable ? "The node does not answer." : "The node reports an error: " + error.message;
-  const age = lastAnswer ? ` The data below is from ${lastAnswer.toLocaleTimeString()}.` : "";
+async function readOverview(current) {
+  const answer = await get("v1/overview", list.query());
+  if (!current()) return;
+  showCluster(answer);
+  list.show(answer);
+}
+
+async function readDetails(current) {
+  const node = status ??= await get("v1/status");
+  if (!current()) return;
+  showNode(node);
+  await Promise.all([refreshLatency(), queue.refresh(node.messages, current)]);
+}
+
+// showConnection marks the data as old while the latest round of a poller has failed.
+function showConnection() {
+  const failed = [overview, details].find((poller) => poller.error);
+  document.body.classList.toggle("stale", Boolean(failed));
+  byId("offline").hidden = !failed;
+  if (!failed) return;
+  status = null;
+  const { error, succeededAt } = failed;
+  const what = error instanceof Unreachable ? error.message : "The page cannot refresh: " + error.message;
+  const age = succeededAt ? ` The data below is from ${succeededAt.toLocaleTimeString()}.` : "";
   setText(byId("offline"), `${what}${age} Trying again…`);
   showUnknownHealth();
 }
 
-function markStale(stale) {
-  document.body.classList.toggle("stale", stale);
-  byId("offline").hidden = !stale;
-}
-
-async function refresh() {
-  clearTimeout(timer);
-  if (document.hidden) return;
-  const mine = ++round;
-  const started = performance.now();
-  try {
-    const node = status ??= await get("v1/status");
-    const overview = get("v1/overview", list.query()).then((answer) => {
-      if (mine !== round) return;
-      showCluster(answer);
-      list.show(answer);
-    });
-    showNode();
-    await Promise.all([overview, refreshLatency(), queue.refresh(node.messages)]);
-    if (mine !== round) return;
-    lastAnswer = new Date();
-    markStale(false);
-  } catch (error) {
-    if (mine !== round) return;
-    status = null;
-    showFailure(error);
-    markStale(true);
-  }
-  timer = setTimeout(refresh, Math.max(pollMs - (performance.now() - started), pollMs / 4));
-}
-
-list.onChange(refresh);
+list.onChange(() => overview.refresh());
 addEventListener("hashchange", navigate);
-document.addEventListener("visibilitychange", refresh);
 navigate();

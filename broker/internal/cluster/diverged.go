@@ -114,8 +114,8 @@ func (r *Replicas) divergence(open *engine.Queue, group, replica uint64) (admin.
 	return d, exists || err != nil
 }
 
-// Divergences lists the diverged replicas of this node, including that of the control group.
-func (r *Replicas) Divergences() (list []admin.Divergence) {
+// Divergences lists this node's diverged replicas of the given queues and of the control group.
+func (r *Replicas) Divergences(queues []control.Queue) (list []admin.Divergence) {
 	if errors.Is(r.registry.Err(), raftstore.ErrDiverged) {
 		s := r.registry.Group().Status()
 		list = append(list, admin.Divergence{
@@ -123,7 +123,6 @@ func (r *Replicas) Divergences() (list []admin.Divergence) {
 			Index: uint64(s.Marks.Applied), Term: uint64(s.Marks.Term),
 		})
 	}
-	queues := r.registry.Copy().Queues
 	for i := range queues {
 		k := &queues[i]
 		if row := r.self.replica(k); row != nil {

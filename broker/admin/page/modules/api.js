@@ -1,6 +1,6 @@
 // Requests to the node that served the page.
 
-const readTimeoutMs = 10_000;
+const readTimeoutMs = 15_000;
 const writeTimeoutMs = 60_000;
 
 // Unreachable means that no answer came. A publish may still have happened.

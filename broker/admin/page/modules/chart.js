@@ -76,7 +76,7 @@ function draw() {
   if (points.length > 0) setText(byId("chart-empty"), "No publishes yet. The chart starts with the next one.");
   if (values.length === 0 || chart.clientWidth === 0) {
     render(chart);
-    showLegend(points.at(-1));
+    showLegend(null);
     return;
   }
   const s = scales(values);
@@ -84,22 +84,25 @@ function draw() {
   const picked = pointerX !== null && points.reduce((a, b) => distance(b) < distance(a) ? b : a);
   render(chart, axes(s), levels.map((_, level) => [line(s, level, "p99"), line(s, level, "p50")]),
     picked && svg("path", { class: "cursor", d: `M${s.x(picked.at) + 0.5},${margin.top}V${s.y(s.decades[0])}` }));
-  showLegend(picked || points.at(-1));
+  showLegend(picked);
 }
 
-function showLegend(point) {
+// showLegend shows the values of the point under the pointer, or else the latest values of each level.
+function showLegend(picked) {
   render(byId("legend"), levels.map((name, level) => {
+    const point = picked || points.findLast((p) => p.values[level]);
     const v = point?.values[level];
+    const ago = v && point.at < before.at && ` · ${format.age((before.at - point.at) / 1000)} ago`;
     return el("li", el("i.stroke.level-" + level), " ", name,
-      el("small", v ? `p50 ${format.latency(v.p50)} · p99 ${format.latency(v.p99)}` : "no publishes"));
+      el("small", v ? `p50 ${format.latency(v.p50)} · p99 ${format.latency(v.p99)}` : "no publishes", ago));
   }));
 }
 
-function point(x) {
+function pointAt(x) {
   pointerX = x;
   draw();
 }
 
-chart.addEventListener("pointermove", (event) => point(event.clientX - chart.getBoundingClientRect().left));
-chart.addEventListener("pointerleave", () => point(null));
+chart.addEventListener("pointermove", (event) => pointAt(event.clientX - chart.getBoundingClientRect().left));
+chart.addEventListener("pointerleave", () => pointAt(null));
 new ResizeObserver(draw).observe(chart.parentNode);

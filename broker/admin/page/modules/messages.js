@@ -70,16 +70,23 @@ const hex = (base64) => [...atob(base64)].map((c) => c.charCodeAt(0).toString(16
 function messageItem(m) {
   const {
     "weida-reason": reason, "weida-attempts": attempts, "weida-origin-queue": origin, "weida-origin-offset": originOffset,
-    ...headers
-  } = m.headers ?? {};
+    ...others
+  } = m.headers;
+  const isDeadLetter = Boolean(reason && attempts && origin && originOffset);
+  const allHeaders = [
+    ...Object.entries(isDeadLetter ? others : m.headers),
+    ...Object.entries(m.headersBase64 ?? {}).map(([key, value]) => [key + " (binary)", hex(value)]),
+  ];
   const body = m.bodyBase64 ? hex(m.bodyBase64) : m.body;
   const facts = [format.bytes(m.size), m.bodyBase64 && "binary", m.truncated && "only the start is shown",
-    m.attempt > 0 && "delivered " + format.counted(m.attempt, "time")];
+    m.attempt > 0 && "delivered " + format.counted(m.attempt, "time"), m.ttlSeconds > 0 && "expires in " + format.age(m.ttlSeconds)];
   return el("article.message", { "data-key": m.offset },
     el("div.line", el("b", "Offset " + m.offset),
-      reason && [badge(reason, "warn"), el("span", `after ${format.counted(Number(attempts), "attempt")} in `,
-        queueLink(origin ?? ""), `, offset ${originOffset}`)],
+      isDeadLetter && [badge(reason, "warn"),
+        el("span", `after ${attempts} attempt${attempts === "1" ? "" : "s"} in `, queueLink(origin), `, offset ${originOffset}`)],
+      m.dead ? badge("dead: " + m.dead, "warn") : m.delaySeconds > 0 && badge("due in " + format.age(m.delaySeconds), "soft"),
       el("span.soft.end", facts.filter(Boolean).join(" · "))),
-    Object.keys(headers).length > 0 && el("dl.headers", pairs(Object.entries(headers))),
+    allHeaders.length > 0 && el("dl.headers", pairs(allHeaders)),
+    m.bodyError && el("p.bad", "The body cannot be read: ", m.bodyError),
     body && el("pre", body));
 }

@@ -15,15 +15,16 @@ let sending = false;
 export function open(queue, published) {
   target = { queue, published };
   render(result);
+  render(byId("publish-want"));
 }
 
-// offer lists the levels of evidence that a queue with this spec can give.
+// offer lists the levels of evidence that a queue with this spec can give. The first is selected at the start.
 export function offer({ replicas, durability }) {
-  const wants = ["accepted", "stored:written"];
-  if (replicas > 1 || durability === "flushed") wants.push("stored:flushed");
+  const wants = [];
   for (let n = 2; n <= replicas; n++) wants.push(`replicated:${n}:flushed`);
-  render(byId("publish-want"), el("option", { value: "" }, "the queue's default"),
-    wants.map((want) => el("option", { value: want, "data-key": want }, want)));
+  if (replicas > 1 || durability === "flushed") wants.push("stored:flushed");
+  wants.push("stored:written", "accepted");
+  render(byId("publish-want"), wants.map((want) => el("option", { "data-key": want }, want)));
 }
 
 // parseHeaders turns lines of "key: value" or "key=value" into HTTP headers, whose values are strings of bytes.
@@ -58,10 +59,11 @@ function outcomeNotice({ outcome, evidence, offset, detail, latency_ms: ms }) {
 }
 
 function failureNotice(error) {
-  const answer = error instanceof Refusal ? error.body : null;
-  if (answer?.evidence) return outcomeNotice(answer);
-  if (answer && answer.outcome !== "indeterminate") return el("p.notice.bad", el("b", "Refused. "), error.message);
-  return el("p.notice.warn", el("b", "Indeterminate: the message may be stored. "), error.message);
+  const answer = error instanceof Refusal ? error.body : {};
+  if (answer.outcome === "below_request") return outcomeNotice(answer);
+  const why = answer.message ?? [answer.detail, answer.code].filter(Boolean).join(" · ");
+  if (answer.code && answer.outcome !== "indeterminate") return el("p.notice.bad", el("b", "Refused. "), why);
+  return el("p.notice.warn", el("b", "Indeterminate: the message may be stored. "), why || error.message);
 }
 
 async function send() {
@@ -74,7 +76,7 @@ async function send() {
   }
   const mine = target, want = byId("publish-want").value;
   render(result, el("p.soft", "Publishing…"));
-  const notice = await post(queuePath(mine.queue, "messages"), want ? { want } : null, headers,
+  const notice = await post(queuePath(mine.queue, "messages"), { want }, headers,
     utf8.encode(byId("publish-body").value)).then(outcomeNotice).catch(failureNotice);
   if (mine !== target) return;
   render(result, notice);

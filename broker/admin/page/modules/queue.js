@@ -15,11 +15,11 @@ const rateMaxMs = 15_000;
 const peek = new MessageList(byId("peek"), "The queue is empty.");
 const deadLetters = new MessageList(byId("dead"), "The dead-letter queue is empty.");
 
-let view = null; // of the open queue: {name, round, counted, rates, deadLettered}
+let view = null; // of the open queue: {name, counted, rates, deadLettered}
 
 // open shows a queue from the next refresh on. null closes the view.
 export function open(name) {
-  view = name === null ? null : { name, round: 0 };
+  view = name === null ? null : { name };
   setText(byId("queue-name"), name);
   byId("queue-body").hidden = true;
   for (const id of ["queue-health", "queue-notices"]) render(byId(id));
@@ -29,11 +29,10 @@ export function open(name) {
   publish.open(name, () => peek.reload());
 }
 
-// refresh throws if the node does not answer, and shows the node's refusals in the view.
-export async function refresh(messagesEnabled) {
+// refresh throws if the node does not answer, and shows the node's refusals in the view. It shows nothing once current
+// returns false.
+export async function refresh(messagesEnabled, current) {
   if (!view) return;
-  const mine = view, round = ++view.round;
-  const current = () => view === mine && view.round === round;
   if (/^\.\.?$/.test(view.name)) {
     showAbsent(["A browser cannot request this name. Use ", el("code", "weida describe"), "."]);
     return;
