@@ -1,0 +1,193 @@
+// Package pagetest runs the web page in headless Chromium. It has only tests, so that no other package depends on the
+// browser's driver. They skip unless WEIDA_BROWSER=1.
+package pagetest
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+)
+
+// waitTimeout only ends a wait that would never end.
+const waitTimeout = 90 * time.Second
+
+// duringElection matches the browser's log of the answers that an election can cause at any time.
+var duringElection = regexp.MustCompile(`status of (424|503|504)`)
+
+// needBrowser skips the test unless it is enabled, and lets it run in parallel.
+func needBrowser(t *testing.T) {
+	t.Helper()
+	if os.Getenv("WEIDA_BROWSER") != "1" {
+		t.Skip("set WEIDA_BROWSER=1 to run the page in Chromium")
+	}
+	t.Parallel()
+}
+
+// tab is a browser with one page. The test fails if the page logs anything.
+type tab struct {
+	t   *testing.T
+	ctx context.Context
+
+	mu      sync.Mutex
+	console []chromedp.ConsoleMessage // guarded by mu
+	// failingRequests lets the browser log failed requests from now on. It is guarded by mu.
+	failingRequests bool
+}
+
+func openTab(t *testing.T, url string) *tab {
+	t.Helper()
+	// chromedp adds --no-sandbox for root, and for nobody else. The browser resolves no name, so it reaches only the
+	// test's servers.
+	options := append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]), chromedp.ExecPath(findBrowser(t)),
+		chromedp.DisableGPU, chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true),
+		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"), chromedp.Flag("no-proxy-server", true),
+		chromedp.WindowSize(1280, 1000), chromedp.StartTimeout(waitTimeout))
+	allocator, stopBrowser := chromedp.NewExecAllocator(context.Background(), options...)
+	ctx, closeTab := chromedp.NewContext(allocator)
+	p := &tab{t: t, ctx: ctx}
+	messages := chromedp.Console(ctx)
+	var listening sync.WaitGroup
+	listening.Go(func() {
+		for m, err := range messages {
+			if err != nil {
+				return
+			}
+			p.mu.Lock()
+			if m.Source != "network" || !p.failingRequests && !duringElection.MatchString(m.Text) {
+				p.console = append(p.console, m)
+			}
+			p.mu.Unlock()
+		}
+	})
+	t.Cleanup(func() {
+		closeTab()
+		stopBrowser()
+		listening.Wait()
+		for _, m := range p.console {
+			t.Errorf("the page logged %v (%s)", m, m.URL)
+		}
+	})
+	p.do(chromedp.Navigate(url))
+	return p
+}
+
+func findBrowser(t *testing.T) string {
+	t.Helper()
+	names := []string{"chromium", "chromium-browser", "google-chrome"}
+	for _, name := range names {
+		if path, err := exec.LookPath(name); err == nil {
+			return path
+		}
+	}
+	t.Fatalf("none of %v is on PATH", names)
+	return ""
+}
+
+// allowFailingRequests is for the part of a test that makes requests fail.
+func (p *tab) allowFailingRequests() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.failingRequests = true
+}
+
+func (p *tab) do(steps ...chromedp.Action[chromedp.Void]) {
+	p.t.Helper()
+	ctx, cancel := context.WithTimeout(p.ctx, waitTimeout)
+	defer cancel()
+	check(p.t, chromedp.Do(ctx, steps...))
+}
+
+func eval[T any](p *tab, script string) T {
+	p.t.Helper()
+	ctx, cancel := context.WithTimeout(p.ctx, waitTimeout)
+	defer cancel()
+	v, err := chromedp.Run(ctx, chromedp.Evaluate[T](script))
+	if err != nil {
+		p.t.Fatalf("%s: %v", script, err)
+	}
+	return v
+}
+
+// run runs statements in the page.
+func (p *tab) run(script string) {
+	p.t.Helper()
+	eval[bool](p, "{"+script+"}; true")
+}
+
+// await waits until an expression is true in the page.
+func (p *tab) await(expression string) {
+	p.t.Helper()
+	for end := time.Now().Add(waitTimeout); !eval[bool](p, "Boolean("+expression+")"); time.Sleep(50 * time.Millisecond) {
+		if time.Now().After(end) {
+			p.t.Fatalf("never true: %s\nthe page shows:\n%s", expression, eval[string](p, "document.body.innerText"))
+		}
+	}
+}
+
+// assert checks that an expression is true in the page now.
+func (p *tab) assert(expression string) {
+	p.t.Helper()
+	if !eval[bool](p, "Boolean("+expression+")") {
+		p.t.Errorf("not true: %s", expression)
+	}
+}
+
+// shows waits until an element is visible and shows all the texts. Each run of white space counts as one space.
+func (p *tab) shows(selector string, texts ...string) {
+	p.t.Helper()
+	p.await(fmt.Sprintf("%s.every((s) => %s.includes(s))", literal(texts), textOf(selector)))
+}
+
+// matches waits until an element is visible and its text matches a regular expression.
+func (p *tab) matches(selector, pattern string) {
+	p.t.Helper()
+	p.await(fmt.Sprintf("new RegExp(%s).test(%s)", literal(pattern), textOf(selector)))
+}
+
+// press activates an element with the keyboard.
+func (p *tab) press(selector string) {
+	p.t.Helper()
+	p.do(chromedp.Focus(chromedp.CSS(selector)), chromedp.KeyEvent("\r"))
+}
+
+// fill sets the value of a field.
+func (p *tab) fill(selector, value string) {
+	p.t.Helper()
+	p.run(element(selector) + ".value = " + literal(value))
+}
+
+func element(selector string) string { return "document.querySelector(" + literal(selector) + ")" }
+
+func textOf(selector string) string {
+	return `((e) => e?.checkVisibility() ? e.innerText.replace(/\s+/g, " ").trim() : "")(` + element(selector) + ")"
+}
+
+// row selects a queue's row in the overview.
+func row(name string) string {
+	return `#queues tr[data-key="` + strings.ReplaceAll(name, `"`, `\"`) + `"]`
+}
+
+func literal[T string | []string](v T) string {
+	b, err := json.Marshal(v)
+	if err != nil {
+		panic(err)
+	}
+	return string(b)
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,112 @@
+package pagetest
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"weida/broker/admin"
+	"weida/broker/control"
+)
+
+// fakeNode owns queues q00000, q00001 …, each with as many messages as its number says. It implements only what the
+// overview reads.
+type fakeNode struct {
+	admin.Node
+	registry admin.Registry
+	facts    admin.Facts
+}
+
+func newFakeNode(queues int) *fakeNode {
+	n := &fakeNode{facts: admin.Facts{Node: 1, Name: "n1", Groups: []admin.Group{{ID: 1, Role: admin.RoleOwner}}}}
+	n.registry.Nodes = []control.Node{{
+		Metadata: control.Metadata{Name: "n1", UID: 1}, Status: control.NodeStatus{State: control.NodeMember, Voter: true},
+	}}
+	for i := range uint64(queues) {
+		name := fmt.Sprintf("q%05d", i)
+		n.registry.Queues = append(n.registry.Queues, control.Queue{
+			Metadata: control.Metadata{Name: name, UID: 10 + i}, Spec: control.QueueSpec{Replicas: 1},
+			Status: control.Status{Phase: control.Ready},
+		})
+		n.facts.Groups = append(n.facts.Groups, admin.Group{
+			ID: 10 + i, Queue: name, Role: admin.RoleOwner, Live: &admin.Live{Leader: "n1", In: i, Ready: i},
+		})
+	}
+	return n
+}
+
+func (n *fakeNode) Registry() admin.Registry             { return n.registry }
+func (n *fakeNode) Local() admin.Facts                   { return n.facts }
+func (n *fakeNode) Others(context.Context) []admin.Facts { return nil }
+func (n *fakeNode) Live(uint64) (admin.Live, bool)       { return admin.Live{}, false }
+func (n *fakeNode) Health() admin.Health                 { return admin.Health{} }
+func (n *fakeNode) Counters() admin.Counters             { return admin.Counters{} }
+
+// With 10,000 queues the document and the answers stay small, and the keyboard reaches every queue.
+func TestBrowserManyQueues(t *testing.T) {
+	needBrowser(t)
+	var polls atomic.Int64
+	node := admin.NewHandler(newFakeNode(10_000), admin.Options{Node: "n1"})
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/v1/") {
+			polls.Add(1)
+		}
+		node.ServeHTTP(w, r)
+	}))
+	t.Cleanup(server.Close)
+	p := openTab(t, server.URL)
+	p.shows("#totals", "Queues 10,000 Messages 49,995,000")
+	p.shows("#queues-range", "1–25 of 10,000 queues · sampled every 10 s")
+	p.press("#queues-next")
+	p.shows("#queues tr", "q00025")
+	p.press(`[data-sort="depth"]`)
+	p.shows("#queues tr", "q09999 healthy 9,999")
+	p.search("Q004")
+	p.shows("#queues-range", "1–25 of 100 queues")
+	p.shows("#queues tr", "q00499")
+
+	p.do(chromedp.Reload())
+	p.shows("#queues tr", "q00499")
+	p.run(element(row("q00490")+" a") + `.focus(); getSelection().selectAllChildren(` + element(row("q00480")+" a") + `)`)
+	p.awaitRefresh()
+	p.assert(`document.activeElement.innerText === "q00490" && String(getSelection()) === "q00480"`)
+	p.assert(element("#search") + `.value === "Q004"`)
+	p.assert(`document.querySelectorAll("*").length < 1000`)
+	p.assert(`performance.getEntriesByType("resource").every((r) => r.decodedBodySize < 16384)`)
+
+	// The focused row keeps the focus when the order changes under it.
+	p.run(`location.hash = "#/?search=Q0049&sort=depth"`)
+	p.shows("#queues-range", "10 queues")
+	p.shows("#queues tr", "q00490")
+	p.assert(`document.activeElement.innerText === "q00490"`)
+	p.search("x")
+	p.shows("#queues-empty", "No queue's name contains")
+
+	// A headless browser never hides its tab. Each of the two pollers may have a request under way.
+	const setHidden = `Object.defineProperty(document, "hidden", {value: %t, configurable: true});
+		document.dispatchEvent(new Event("visibilitychange"))`
+	p.run(fmt.Sprintf(setHidden, true))
+	before := polls.Load()
+	time.Sleep(4500 * time.Millisecond)
+	if n := polls.Load() - before; n > 2 {
+		t.Errorf("a hidden tab made %d requests", n)
+	}
+	p.run(`performance.clearResourceTimings();` + fmt.Sprintf(setHidden, false))
+	p.await(`performance.getEntriesByType("resource").length > 0`)
+}
+
+// search presses the key that focuses the search field, and replaces the field's text. chromedp types that key too,
+// although the page cancels it.
+func (p *tab) search(text string) {
+	p.t.Helper()
+	p.do(chromedp.KeyEvent("/"))
+	p.run(`document.activeElement.select()`)
+	p.do(chromedp.KeyEvent(text))
+}

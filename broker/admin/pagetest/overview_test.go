@@ -1,0 +1,87 @@
+package pagetest
+
+import (
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"weida/broker/client"
+	"weida/broker/control"
+)
+
+// The overview follows a cluster under load, and through the loss of a node.
+func TestBrowserOverview(t *testing.T) {
+	needBrowser(t)
+	c := newCluster(t, 3, true)
+	c.makeQueue("orders", control.QueueSpec{Replicas: 3})
+	c.makeQueue("backlog", control.QueueSpec{Replicas: 3})
+	// Only another node measures these two levels.
+	onN2 := control.PlacementSpec{Nodes: []string{"n2"}}
+	c.makeQueue("audit", control.QueueSpec{Replicas: 1, Placement: onN2})
+	c.makeQueue("clicks", control.QueueSpec{Replicas: 1, Placement: onN2, Durability: control.Written})
+	c.publish("backlog", "importer", make([]client.Message, 3)...)
+	load := newTraffic(t, c.client)
+	load.publish("orders", control.Flushed, 50*time.Millisecond)
+	load.publish("audit", control.Flushed, 50*time.Millisecond)
+	load.publish("clicks", control.Written, 50*time.Millisecond)
+	load.consume("orders", 0)
+
+	p := openTab(t, c.url)
+	p.shows("#health", "Healthy")
+	p.shows("footer", "weida v9.9.9")
+	p.matches("#nodes", `^n1 \S+ up .* n2 \S+ up 4 replicas .* n3 \S+ up 2 replicas`)
+	const positive = `(0\.)?\d*[1-9][\d.]*`
+	p.matches(row("orders"), `^orders healthy \d+ \d+ `+positive+` `+positive+` `)
+	p.matches(row("audit"), `^audit healthy \S+ 0 `+positive+` 0 .* 0 1 n2$`)
+	p.matches(row("backlog"), `^backlog healthy 3 0 0 0 .*\d s 0 3 n\d$`)
+	p.matches("#totals", `^Queues 4 Messages \S+ In per second `+positive)
+	for _, level := range []string{"stored:written", "stored:flushed", "replicated:flushed"} {
+		p.matches("#legend", level+` p50 [\d.]+ [µm]?s · p99 [\d.]+ [µm]?s`)
+	}
+	p.await(`[...document.querySelectorAll("#chart .p50, #chart .p99")].filter((l) => l.getTotalLength() > 4).length === 6`)
+	load.stop()
+
+	p.do(chromedp.EmulateViewport(360, 700))
+	p.await(`innerWidth === 360 && document.documentElement.scrollWidth <= innerWidth`)
+
+	c.stop(2)
+	p.shows("#problems", "unreachable node/n3", "degraded queue/orders 2 of 3 voters are in sync")
+	p.matches("#health", `^\d problems$`)
+	p.shows("#chart-note", "No measurements from n3.")
+	p.press(`#problems a[href$="/orders"]`)
+	p.shows("#queue-health", "degraded")
+	p.shows("#replicas", "n3 unreachable")
+}
+
+// A new node shows what to do first, and how to enable messages. While it is down, its data is marked as old.
+func TestBrowserOneNodeWithoutMessages(t *testing.T) {
+	needBrowser(t)
+	c := newCluster(t, 1, false)
+	p := openTab(t, c.url)
+	p.shows("#queues-empty", "There are no queues yet.")
+	p.shows("#chart-empty", "No publishes yet.")
+
+	c.makeQueue("jobs", control.QueueSpec{Delivery: control.DeliveryPolicy{DeadLetterQueue: "jobs-dead"}})
+	p.press(row("jobs") + " a")
+	p.shows("#messages-off", "Messages are disabled on this port", "adminMessages: true")
+	p.shows("#dead-summary", "0 moved to jobs-dead")
+	p.shows("#replicas", "n1 in sync owner")
+	p.shows("#consumers", "No consumer is subscribed.")
+	p.assert(`["peek", "publish", "dead"].every((id) => !document.getElementById(id).checkVisibility())`)
+
+	p.allowFailingRequests()
+	c.stop(0)
+	p.shows("#offline", "The node does not answer.", "The data below is from")
+	p.shows("#health", "No connection")
+	p.shows("#policy", "1 replica, flushed")
+	p.assert(`getComputedStyle(` + element("#queue") + `).opacity < 1`)
+
+	c.configs[0].AdminMessages = true
+	c.start(0)
+	p.shows("#publish", "Wanted evidence")
+	p.await(element("#offline") + ".hidden")
+
+	p.run(`location.hash = "#/queues/nothing%"`)
+	p.shows("#queue", "nothing%", "There is no queue with this name.")
+}

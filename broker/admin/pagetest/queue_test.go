@@ -1,0 +1,110 @@
+package pagetest
+
+import (
+	"context"
+	"errors"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/wire"
+)
+
+// markup makes an element and sets a variable if a page takes it for HTML.
+const markup = `<img src=x onerror="window.ran=1">`
+
+// A queue's view shows its state, dead letters and messages, and publishes. All that users wrote stays text.
+func TestBrowserQueueView(t *testing.T) {
+	needBrowser(t)
+	const name, dead = "eu/#?%41 é" + markup, "dead" + markup
+	c := newCluster(t, 3, true)
+	c.makeQueue(dead, control.QueueSpec{Replicas: 3})
+	c.makeQueue(name, control.QueueSpec{Replicas: 3, Delivery: control.DeliveryPolicy{
+		MaxAttempts: 5, DeadLetterQueue: dead, AckTimeout: control.Duration(time.Hour),
+		Backoff: control.Backoff{Initial: control.Duration(time.Second), Max: control.Duration(time.Minute)},
+	}})
+	c.publish(name, "shop"+markup,
+		client.Message{Bytes: []byte("poison" + markup), Headers: wire.Headers{{Key: "trace", Value: "t1"}}},
+		client.Message{Bytes: []byte("held")},
+		client.Message{Bytes: []byte("</pre>" + markup + "\x1b\u202e"), Headers: wire.Headers{{Key: "note", Value: markup}}},
+		client.Message{Bytes: []byte{0xff, 0, 0x3c}, Headers: wire.Headers{{Key: "raw", Value: "\xfe"}}},
+		client.Message{Bytes: []byte(strings.Repeat("long ", 2000))},
+		client.Message{Bytes: []byte("fifth")}, client.Message{Bytes: []byte("sixth")},
+		client.Message{Bytes: []byte("seventh"), Delay: time.Hour})
+	rejectOneAndHoldOne(c, name, "worker"+markup)
+
+	p := openTab(t, c.url+"#/queues/"+url.PathEscape(name))
+	p.shows("#queue-name", name)
+	p.shows("#queue-health", "healthy")
+	p.shows("#policy", "3 replicas, flushed", "at most 5", "1s, doubling up to 1m", "Ack timeout 1h Time", dead)
+	p.shows("#counts", "Published 8")
+	p.shows("#voters", "Current voters n1, n2, n3", "Committed voters n1, n2, n3")
+	p.shows("#replicas", "n1 in sync", "n2 in sync", "n3 in sync", "leader", "follower")
+	p.shows("#consumers", "worker"+markup)
+	p.shows("#producers", "shop"+markup+" disconnected")
+	p.shows("#dead-summary", "1 moved to "+dead+", 0 waiting")
+	p.shows("#dead", " in "+name+", offset 0", "trace t1", "poison"+markup)
+	p.matches("#dead", `rejected after [1-5] attempts? in`)
+	p.shows("#peek", "</pre>"+markup+`\u001b\u202e`, "note "+markup, "raw (binary) fe ff 00 3c",
+		"only the start is shown")
+	p.press("#peek button:last-child")
+	p.shows("#peek", "due in", "seventh")
+
+	p.fill("#publish-headers", "no colon")
+	p.press("#publish-send")
+	p.shows("#publish-result", "Not sent. Line 1 of the headers")
+	p.fill("#publish-headers", "Greeting: grüße "+markup)
+	p.fill("#publish-want", "replicated:3:flushed")
+	p.do(chromedp.SendKeys(chromedp.CSS("#publish-body"), "typed"+markup))
+	p.awaitRefresh()
+	p.assert(`document.activeElement.id === "publish-body"`)
+	c.retry(func(context.Context) error {
+		p.press("#publish-send")
+		p.matches("#publish-result", "^(Confirmed|Below|Refused|Indeterminate)")
+		if result := eval[string](p, textOf("#publish-result")); !strings.HasPrefix(result, "Confirmed") {
+			return errors.New(result)
+		}
+		return nil
+	})
+	p.matches("#publish-result", `^Confirmed: replicated:3:flushed 3 replicas have flushed it\. Offset \d+`)
+	p.shows("#peek", "Offset 8", "greeting grüße "+markup, "typed"+markup)
+
+	p.allowFailingRequests()
+	p.fill("#publish-headers", "big: "+strings.Repeat("x", 8000))
+	p.press("#publish-send")
+	p.shows("#publish-result", "Refused.", "headers")
+
+	p.do(chromedp.EmulateViewport(360, 700))
+	p.await(`innerWidth === 360 && document.documentElement.scrollWidth <= innerWidth`)
+	p.press("#back")
+	p.shows(row(name), name)
+	p.assert(`document.querySelector("img") === null && window.ran === undefined`)
+}
+
+// rejectOneAndHoldOne leaves a consumer attached that takes no further message.
+func rejectOneAndHoldOne(c *cluster, queue, subscription string) {
+	ctx := c.t.Context()
+	k, err := c.client.Consumer(ctx, queue, client.ConsumerOptions{Subscription: subscription, Credit: 1})
+	check(c.t, err)
+	c.t.Cleanup(k.Close)
+	for d, err := range k.Deliveries(ctx) {
+		check(c.t, err)
+		if d.Offset > 0 {
+			return
+		}
+		check(c.t, d.Reject(ctx))
+	}
+}
+
+// awaitRefresh waits until the page has shown an overview that it read after this call. A round starts only after the
+// one before has been shown.
+func (p *tab) awaitRefresh() {
+	p.t.Helper()
+	p.run(`performance.clearResourceTimings()`)
+	p.await(`performance.getEntriesByType("resource").filter((r) => r.name.includes("/v1/overview?")).length >= 2`)
+}
