@@ -160,8 +160,12 @@ func printUsers(k userKind, list []user, wide bool) error {
 		if strings.HasPrefix(client, "sha256:") && !wide {
 			client = client[:min(len(client), shortKeyLength)] + "…"
 		}
+		idle := "-"
+		if u.LastActivity != "" {
+			idle = roughSeconds(u.IdleSeconds)
+		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", printableWord(u.ID), printableWord(client), u.state(), counts,
-			roughSeconds(u.IdleSeconds), orDash(u.LastActivity))
+			idle, orDash(u.LastActivity))
 	}
 	return w.Flush()
 }
