@@ -62,7 +62,7 @@ func (v *adminView) End(ctx context.Context, uid uint64, r admin.EndRequest) ([]
 	return reply.Ended, err
 }
 
-// serveUsers answers a request on the queue's leader. On any other node it returns wire.NotLeader, and has done nothing.
+// serveUsers answers a request on the queue's leader. Any other node does nothing, and returns wire.NotLeader.
 func (v *adminView) serveUsers(ctx context.Context, r usersRequest) (reply usersReply, err *wire.Error) {
 	q := v.openQueue(r.UID)
 	if q == nil || !q.Ready() {
@@ -212,7 +212,7 @@ func choose(list []engine.Use, r *admin.EndRequest) []engine.Use {
 }
 
 // endAll returns those of the list that it has ended. It starts no further command after an error.
-func (l ledUsers) endAll(ctx context.Context, list []engine.Use, how engine.Ending) (ended []engine.Use, _ *wire.Error) {
+func (l ledUsers) endAll(ctx context.Context, list []engine.Use, how engine.Ending) ([]engine.Use, *wire.Error) {
 	end := l.term.EndProducer
 	if l.kind == admin.Subscriptions {
 		end = l.term.EndSubscription
@@ -231,6 +231,7 @@ func (l ledUsers) endAll(ctx context.Context, list []engine.Use, how engine.Endi
 		})
 	}
 	enders.Wait()
+	var ended []engine.Use
 	for i := range list {
 		if done[i] {
 			ended = append(ended, list[i])

@@ -104,7 +104,8 @@ func TestAdminClearsTheLimitOfProducers(t *testing.T) {
 			t.Errorf("dry run %v: ended %d ids, want all but the connected one and the mover's", dry, n)
 		}
 	}
-	if _, err := r.node.view.End(r.ctx, r.demoUID(), admin.EndRequest{Kind: admin.Producers, ID: []byte(mover)}); err == nil {
+	byID := admin.EndRequest{Kind: admin.Producers, ID: []byte(mover)}
+	if _, err := r.node.view.End(r.ctx, r.demoUID(), byID); err == nil {
 		t.Error("the mover's id was ended")
 	}
 	r.named("new")

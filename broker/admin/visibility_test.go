@@ -67,7 +67,8 @@ func TestEndingUsersIsCheckedAndAudited(t *testing.T) {
 	t.Parallel()
 	r := newUsersRig(t)
 	const path = "/v1/queues/eu%2Fq/producers?"
-	for _, query := range []string{"", "id=", "id=a&idle=1s", "idle=", "idle=5", "idle=-1s", "id=" + strings.Repeat("x", 65)} {
+	long := "id=" + strings.Repeat("x", wire.IDMax+1)
+	for _, query := range []string{"", "id=", "id=a&idle=1s", "idle=", "idle=5", "idle=-1s", long} {
 		r.want(http.StatusBadRequest, "DELETE", path+query, "")
 	}
 	if r.end.Kind != "" {

@@ -68,7 +68,9 @@ func sortTargetsFirst(queues []*restoreStep) {
 		specs[s.manifest.name] = s.spec()
 	}
 	n := chainLengths(specs)
-	slices.SortStableFunc(queues, func(a, b *restoreStep) int { return cmp.Compare(n[a.manifest.name], n[b.manifest.name]) })
+	slices.SortStableFunc(queues, func(a, b *restoreStep) int {
+		return cmp.Compare(n[a.manifest.name], n[b.manifest.name])
+	})
 }
 
 // noteRedrives adds a note to each queue from which messages were redriven since before was listed. Such a message may

@@ -57,7 +57,7 @@ func millisecondsOf(d time.Duration) uint64 {
 	return (uint64(max(d, 0)) + uint64(time.Millisecond) - 1) / uint64(time.Millisecond)
 }
 
-// parseProperties decodes the properties at the start of b, and returns the rest of b. The properties do not refer to b.
+// parseProperties decodes the properties at the start of b, and returns the rest of b. They do not alias b.
 func parseProperties(b []byte) (p Properties, rest []byte, err error) {
 	if len(b) < propertiesHead {
 		return p, nil, errors.New("they end early")

@@ -189,7 +189,8 @@ func (v *verifier) endQueue(r record) error {
 	if q.kept.Count() == q.Messages {
 		return nil
 	}
-	q.Messages, q.Dead, q.Bytes, q.Largest, q.Extended = 0, 0, 0, 0, false // some were settled during the backup, so count again
+	// Some were settled during the backup, so count again.
+	q.Messages, q.Dead, q.Bytes, q.Largest, q.Extended = 0, 0, 0, 0, false
 	for m, err := range q.All() {
 		if err != nil {
 			return err
