@@ -2,9 +2,12 @@ package queue
 
 import (
 	"encoding/hex"
+	"reflect"
 	"strings"
 	"testing"
 )
+
+var identity1 = "01" + strings.Repeat("00", 31)
 
 // commands is each command with its bytes.
 var commands = []struct {
@@ -40,6 +43,30 @@ var commands = []struct {
 		"0f0170" + "01" + strings.Repeat("00", 30) + "02" + "05" + "ac02" + "07",
 	},
 	{Command{Kind: PublishClaimed, Slot: 1, Seq: 300, Low: 2, Epoch: 4}, "1001ac020204"},
+
+	{Command{Kind: Publish, Delay: 300, TTL: 5}, "1101" + "00ac0205"},
+	{Command{Kind: PublishFrom, Slot: 1, Seq: 2, Low: 2, HeaderBytes: 9}, "110a010202" + "09000000"},
+	{
+		Command{Kind: PublishClaimed, Slot: 1, Seq: 2, Low: 2, Epoch: 4, HeaderBytes: 9, PayloadDigest: [16]byte{7}},
+		"111001020204" + "090000" + "0107" + strings.Repeat("00", 15),
+	},
+	{Command{Kind: Attach, Subscription: "s", Session: 3, Limit: 2, Identity: [32]byte{1}}, "110201730302" + identity1},
+	{Command{Kind: Settle, Subscription: "s", Session: 3, Attempt: 1, Verb: Release, Delay: 9}, "1106017303000100" + "0209"},
+	{Command{Kind: Settle, Subscription: "s", Session: 3, Attempt: 1, Verb: Extend}, "1106017303000100" + "0400"},
+	{Command{Kind: Tick, Time: 300, Wall: -2}, "12ac0203"},
+	{Command{Kind: SetPolicy, Policy: &Policy{1, 2, 3, 4, 5, true, false}}, "1301020304050100"},
+	{Command{Kind: Lease, Subscription: "s", Identity: [32]byte{1}, Session: 3, Limit: 2, Delay: 9}, "140173" + identity1 + "030209"},
+	{
+		Command{Kind: SettleLease, Identity: [32]byte{1}, Session: 3, Offset: 17, Attempt: 1, Term: 6, Verb: Extend, Delay: 9},
+		"15" + identity1 + "0311010609" + "04",
+	},
+	{Command{Kind: BeginMove, Session: 3, Seq: 5, Move: &MoveRequest{Target: 7}}, "1603050700"},
+	{Command{Kind: BeginMove, Session: 3, Move: &MoveRequest{Target: 7, Offsets: []uint64{9, 8}}}, "16030007" + "021201"},
+	{Command{Kind: EndMove, Session: 3, Seq: 5, Limit: 2}, "17030502"},
+	{Command{Kind: AbortMove, Session: 3, Seq: 5}, "180305"},
+	{Command{Kind: EndSubscriptions, Subscription: "s", Session: 3, Idle: 9}, "1901730309"},
+	{Command{Kind: EndProducers, Session: 3, Idle: 9}, "1a000309"},
+	{Command{Kind: Suspend, Session: 300}, "1bac02"},
 }
 
 // The encoding of commands is stored in logs and must never change.
@@ -49,8 +76,11 @@ func TestCommandBytes(t *testing.T) {
 			t.Errorf("%+v: %s, want %s", c.command, got, c.bytes)
 		}
 		raw, _ := hex.DecodeString(c.bytes)
-		if got, err := Decode(raw); err != nil || got != c.command {
+		if got, err := Decode(raw); err != nil || !reflect.DeepEqual(got, c.command) {
 			t.Errorf("%s: %+v, %v", c.bytes, got, err)
+		}
+		if newer := raw[0] > byte(PublishClaimed); c.command.Extended() != newer {
+			t.Errorf("%s: Extended is not %v", c.bytes, newer)
 		}
 		for cut := range len(raw) {
 			if got, err := Decode(raw[:cut]); err == nil {
@@ -65,6 +95,10 @@ func TestCommandBytes(t *testing.T) {
 		"", "00", "0f", "11", "ff", "0601730311010600", "0601730311010604",
 		"0c8000", "0cffffffffffffffffff02", // a number too long, one too large
 		"0b000002", "0800" + strings.Repeat("00", 33), // a flag of neither kind, no id
+		"1c", "1101000000", "110c03000100", "11110100000100", "111200000100", // options: empty, of another kind, twice
+		"1106017303000100" + "0109", "1106017303000100" + "0509", // an accept with a delay, an undefined verb
+		"1101808080801000" + "0000", "1101090000" + "01" + strings.Repeat("00", 16), // headers too long, a zero digest
+		"15" + identity1 + "0311010609" + "05", "16030007" + "ffffffffffffffff7f",
 	} {
 		b, _ := hex.DecodeString(raw)
 		if got, err := Decode(b); err == nil {

@@ -11,15 +11,51 @@
 //   - A message is assigned to one subscription at a time, lowest offset first, and never beyond its credit. Credit is
 //     an absolute limit on deliveries: it starts at 0 and only rises. One command assigns at most AssignMax messages;
 //     CanAssign reports that another is needed.
-//   - An accepted or rejected message is never assigned again. Any other is assigned again, with the next attempt.
+//   - An accepted or rejected message is never assigned again. Any other is assigned again, with the next attempt,
+//     until it is dead.
 //   - A settle names an offset, an attempt and a term. It changes nothing unless they match the open delivery.
-//   - Only a settle or a purge removes a message. At a limit, new messages are refused.
+//   - Only a settle, a purge, the end of a move, or its death without a dead-letter queue removes a message. At a
+//     limit, new messages are refused.
+//   - A message is not assigned before its delay has ended, or after its time to live.
 //   - A producer's sequence identifies one message. While it is at or above the producer's low, a repeated publish
 //     gets the offset and term of the first, however late it comes. A repeat with another digest is refused. A refused
 //     sequence is not remembered and can be used again.
 //   - A claimed producer id has one holder. A Claim by another instance raises the epoch, and publishes of earlier
 //     epochs are refused.
-//   - Counts always balance: In = Ready + Unsettled + Accepted + Rejected + Purged.
+//   - Counts always balance: In = Present() + Removed().
+//
+// # States of a message
+//
+// A present message is ready, delayed, unsettled or dead. An attempt fails by a release, by its deadline, or by the loss
+// of its consumer. The message is then dead if that was attempt Policy.MaxAttempts or it has expired. Otherwise it is
+// delayed for the release's delay or the backoff; the loss of a consumer has none. A reject makes it dead at once. A
+// ready or delayed message dies when it expires.
+//
+// With Policy.DeadLetter, a dead message waits for a move. Without, it is removed and counted, and so are those that
+// were waiting when the policy changed. A move fixes its messages and a sequence for each, so any leader can repeat it
+// and the target drops the copies. Nothing but EndMove and AbortMove takes a message out of a move.
+//
+// # Time
+//
+// The queue time is in milliseconds. Only Tick moves it, and never backwards. A deadline is the queue time plus a
+// duration, exactly; the caller rounds. A Tick fires at most FireMax deadlines, and NextDeadline says when the next one
+// has work. What happened before the first Tick counts as happening then.
+//
+// # Deadlines of deliveries
+//
+// A delivery that times out has used its credit. Its subscription is stalled until it settles or extends anything, or
+// attaches again. While another consumer is attached, has given credit and is not stalled, a stalled one gets only first
+// attempts, one at a time, and only those for which no other has credit. Under Policy.SingleActiveConsumer it moves to
+// the end of the line instead, and the next one starts when no other delivery is open.
+//
+// A Lease attaches a poll. Its deliveries belong to its identity and always have a deadline. They outlive the poll and
+// the leader, and SettleLease ends them.
+//
+// # Versions
+//
+// Command.Extended reports the commands that need cluster version 5. After the first of them, a state writes snapshots
+// of version 4. Command.Append and commandext.go define the encoding of commands; snapshot.go and snapshotext.go
+// describe that of snapshots.
 //
 // # Memory
 //
@@ -27,7 +63,8 @@
 // message. Otherwise a run holds up to 64 messages, with a column for each field that differs, and a ready message
 // costs at most 16 bytes. A large message is a run of its own, about 150 bytes. An unsettled or returned message costs
 // about 30 bytes more. A producer costs about 260 bytes, plus 8 for each remembered sequence (at most SequencesMax)
-// and 32 for each consecutive range of them.
+// and 32 for each consecutive range of them. A delay, a time to live, a deadline and being dead each cost about 10
+// bytes per message. Publish times take at most about 100 KiB, and a tombstone about 25 bytes.
 //
 // # Use
 //
@@ -40,6 +77,4 @@
 // If a command cannot be decoded, the caller must stop applying the log, because this build does not understand it. A
 // snapshot that no log can produce is refused with the rule that it breaks. A panic that starts with "bug:" means
 // that the caller or this package broke an invariant.
-//
-// There is no dead-lettering, time to live, delay or priority.
 package queue

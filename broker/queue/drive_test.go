@@ -34,6 +34,9 @@ type both struct {
 	ref   Ref
 	log   []Command
 	saved []saved
+
+	options bool // draw headers, delays and times to live
+	audit   audit
 }
 
 // saved is what the queue was at some moment.
@@ -59,14 +62,16 @@ func (b *both) apply(t *rapid.T, c Command) {
 		t.Fatal(err)
 	}
 	back.Body, back.Length, back.Large, back.Digest = c.Body, c.Length, c.Large, c.Digest
-	if back != c {
+	if !reflect.DeepEqual(back, c) {
 		t.Fatalf("decoded %+v as %+v", c, back)
 	}
 	b.log = append(b.log, c)
 	want := b.m.apply(c)
-	if got := b.s.Apply(c, nil); !reflect.DeepEqual(got, want) {
+	got := b.s.Apply(c, nil)
+	if !reflect.DeepEqual(got, want) {
 		t.Fatalf("%+v:\ngot  %+v\nwant %+v", c, got, want)
 	}
+	b.audit.applied(t, c, got)
 }
 
 // body draws the next body: refs mostly rise by one, some are large.
@@ -84,6 +89,9 @@ func (b *both) body(t *rapid.T, c Command) Command {
 	c.Digest[0] = rapid.ByteRange(0, 2).Draw(t, "digest")
 	if c.Large != nil {
 		c.Large.Length = c.Length
+	}
+	if b.options {
+		c = drawOptions(t, c)
 	}
 	return c
 }
@@ -157,10 +165,14 @@ func (b *both) purge(t *rapid.T) {
 }
 
 func (b *both) attach(t *rapid.T) {
-	b.apply(t, Command{
+	c := Command{
 		Kind: Attach, Subscription: subscriptions.Draw(t, "id"), Session: sessions.Draw(t, "session"),
 		Limit: rapid.Uint64Range(0, 40).Draw(t, "limit"),
-	})
+	}
+	if b.options {
+		c.Identity = identities.Draw(t, "identity")
+	}
+	b.apply(t, c)
 }
 
 func (b *both) leave(t *rapid.T) {
@@ -289,7 +301,7 @@ func (b *both) check(t *rapid.T) {
 	if want := b.m.books(); c != want {
 		t.Fatalf("counts %+v, want %+v", c, want)
 	}
-	if c.In != c.Ready+c.Unsettled+c.Accepted+c.Rejected+c.Purged || b.s.Next() != c.In {
+	if c.In != c.Present()+c.Removed() || b.s.Next() != c.In {
 		t.Fatalf("the books do not balance: %+v", c)
 	}
 	from, n := rapid.Uint64Range(0, b.m.next).Draw(t, "from"), rapid.IntRange(0, 20).Draw(t, "n")
@@ -304,6 +316,7 @@ func (b *both) check(t *rapid.T) {
 	if !slices.Equal(bodies, want) {
 		t.Fatalf("bodies %v, want %v", bodies, want)
 	}
+	b.checkExtended(t)
 }
 
 // TestQueueModel compares every effect, count and peek with the model's, through restores and views.
@@ -316,5 +329,8 @@ func TestQueueModel(t *testing.T) {
 			"attach": b.attach, "detach": b.detach, "leave": b.leave, "limit": b.limit, "settle": b.settle,
 			"settle 2": b.settle, "save": b.save, "restore": b.restore, "replay": b.replay, "": b.check,
 		})
+		if v := b.s.Snapshot()[0]; v > snapshotVersionClaims {
+			t.Fatalf("commands of earlier releases gave a snapshot of version %d", v)
+		}
 	})
 }

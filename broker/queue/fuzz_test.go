@@ -12,6 +12,7 @@ func FuzzRestore(f *testing.F) {
 	f.Add((&State{}).Snapshot())
 	f.Add(rich().Snapshot())
 	f.Add(claimed().Snapshot())
+	f.Add(extended().Snapshot())
 	s := &State{}
 	for i := range uint64(300) {
 		s.Apply(Command{Kind: Publish, Body: Ref{1 + i/100, i + 1}, Length: int64(i % 3 * i)}, nil)
@@ -55,7 +56,7 @@ func goOn(t *testing.T, s *State) {
 	s.Apply(Command{Kind: Register, Producer: "p"}, nil)
 	s.Apply(Command{Kind: Retire, Producer: "p"}, nil)
 	check := func(s *State) {
-		if c := s.Counts(); c.In != c.Ready+c.Unsettled+c.Accepted+c.Rejected+c.Purged {
+		if c := s.Counts(); c.In != c.Present()+c.Removed() {
 			t.Fatalf("counts %+v", c)
 		}
 		if _, err := Restore(s.Snapshot()); err != nil {
@@ -63,6 +64,19 @@ func goOn(t *testing.T, s *State) {
 		}
 	}
 	check(s)
+	s.Move()
+	for _, c := range []Command{
+		{Kind: Lease, Subscription: "~1", Session: 4, Limit: 3},
+		{Kind: AbortMove, Seq: s.Moving()},
+		{Kind: Tick, Time: s.Time() + 100_000},
+		{Kind: BeginMove, Move: &MoveRequest{Target: 1}},
+		{Kind: EndProducers},
+		{Kind: EndSubscriptions},
+	} {
+		s.Apply(c, nil)
+		check(s)
+	}
+	s.Apply(Command{Kind: EndMove, Seq: s.Moving()}, nil)
 	s.Apply(Command{Kind: DetachAll}, nil)
 	s.Apply(Command{Kind: Purge}, nil)
 	check(s)

@@ -31,7 +31,7 @@ func (k *kinds) draw(t *rapid.T) []message {
 			m.length = (base*i + 1) % 65_537
 		case "producers":
 			m.slot = i*7%5 + 1
-			m.length = base + i%3
+			m.length, m.headers = base+i%3, uint32(i%4*100)
 		case "one producer":
 			m.slot = 3
 		case "gaps":
@@ -46,6 +46,7 @@ func (k *kinds) draw(t *rapid.T) []message {
 			}
 		case "extreme":
 			m.slot, m.length = math.MaxUint64>>(i%64), 1<<(i%50)
+			m.headers = math.MaxUint32 >> (i % 33)
 			k.seqs[m.slot] = rapid.SampledFrom([]uint64{0, 1 << 40, seqMax}).Draw(t, "seq")
 		case "mixed":
 			m.slot = uint64(rapid.IntRange(0, 2).Draw(t, "slot"))

@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 )
@@ -16,6 +18,13 @@ type model struct {
 	producers map[string]*modelProducer
 	slots     uint64
 	limits    limits
+
+	extended, ticked bool
+	policy           Policy
+	now, ranks       uint64
+	holders          []*modelSub // of leases
+	target, moveSeq  uint64
+	tombstones       map[string]uint64
 }
 
 type modelMessage struct {
@@ -24,13 +33,22 @@ type modelMessage struct {
 	large    *Large
 	producer string
 	seq      uint64
-	sub      string // "" when ready
+	sub      string // "" unless it is under delivery
 	attempts uint64
+
+	headers                           uint32
+	published, due, expires, deadline uint64
+	dead                              DeadReason
+	moveSeq                           uint64 // 0 unless it is being moved
 }
 
 type modelSub struct {
 	id                        string
 	session, limit, delivered uint64
+
+	identity                         [32]byte
+	active, rank, timeout            uint64
+	stalled, suspended, poll, leases bool
 }
 
 type modelProducer struct {
@@ -38,7 +56,7 @@ type modelProducer struct {
 	identity  [32]byte
 	done      map[uint64]modelDone // by sequence
 
-	epoch, instance uint64
+	epoch, instance, active uint64
 }
 
 type modelDone struct {
@@ -56,12 +74,15 @@ func (p *modelProducer) next() uint64 {
 }
 
 func newModel() *model {
-	return &model{messages: map[uint64]*modelMessage{}, producers: map[string]*modelProducer{}}
+	return &model{
+		messages: map[uint64]*modelMessage{}, producers: map[string]*modelProducer{}, tombstones: map[string]uint64{},
+	}
 }
 
 // apply does one command in the plainest way.
 func (m *model) apply(c Command) []Effect {
 	var out []Effect
+	m.extended = m.extended || c.Extended()
 	switch c.Kind {
 	case Publish, PublishFrom, PublishClaimed:
 		out = m.publish(c)
@@ -75,40 +96,35 @@ func (m *model) apply(c Command) []Effect {
 		m.limits = limits{c.MaxMessages, c.MaxBytes, c.Closed}
 	case Purge:
 		out = m.purge(c)
-	case Attach:
+	case Attach, Lease:
 		out = m.attach(c)
 	case Detach:
 		if sub := m.sub(c.Subscription); sub != nil && sub.session == c.Session {
-			m.detach(sub)
+			sub.active = m.now
+			out = m.detach(sub)
 		}
 	case DetachAll, DetachBelow:
 		for _, sub := range m.subs {
-			if c.Kind == DetachAll || sub.session < c.Session {
-				m.detach(sub)
+			if sub.session != 0 && (c.Kind == DetachAll || sub.session < c.Session) {
+				sub.active = m.now
+				out = append(out, m.detach(sub)...)
 			}
 		}
-	case Limit:
-		if sub := m.sub(c.Subscription); sub != nil {
-			sub.limit = max(sub.limit, c.Limit)
-		}
-	case Grant:
-		if sub := m.sub(c.Subscription); sub != nil && sub.session == c.Session {
-			sub.limit = max(sub.limit, c.Limit)
+	case Limit, Grant:
+		if sub := m.sub(c.Subscription); sub != nil && (c.Kind == Limit || sub.session == c.Session) {
+			sub.limit, sub.active = max(sub.limit, c.Limit), m.now
 		}
 	case Settle:
-		out = m.settle(c)
+		out = m.settle(m.sub(c.Subscription), c)
 	case Unsubscribe:
 		if sub := m.sub(c.Subscription); sub != nil {
-			if sub.session != 0 {
-				out = append(out, Effect{Kind: Ended, Session: sub.session})
-			}
-			m.detach(sub)
-			m.subs = slices.DeleteFunc(m.subs, func(x *modelSub) bool { return x == sub })
-			m.turn = 0
+			out = m.unsubscribe(sub)
 		}
+	default:
+		out = m.applyExtended(c)
 	}
 	switch c.Kind {
-	case Register, Claim, Retire, Configure, Purge: // which let nobody take more
+	case Register, Claim, Retire, Configure, Purge, EndProducers: // which let nobody take more
 		return out
 	}
 	return m.assign(out)
@@ -137,7 +153,7 @@ func (m *model) publish(c Command) []Effect {
 		if c.Epoch != p.epoch {
 			return []Effect{{Kind: Refused, Reason: Fenced}, free}
 		}
-		p.low = max(p.low, c.Low)
+		p.low, p.active = max(p.low, c.Low), m.now
 		maps.DeleteFunc(p.done, func(seq uint64, _ modelDone) bool { return seq < p.low })
 		if c.Seq < p.low {
 			return refused(SeqRetired)
@@ -162,6 +178,10 @@ func (m *model) publish(c Command) []Effect {
 	}
 	m.messages[m.next] = &modelMessage{
 		body: c.Body, length: uint64(c.Length), large: c.Large, producer: id, seq: c.Seq,
+		headers: c.HeaderBytes, published: m.now, due: m.after(c.Delay), expires: m.after(c.TTL),
+	}
+	if c.Large != nil {
+		m.messages[m.next].large = &Large{c.Large.Length, c.Large.Digest, c.PayloadDigest}
 	}
 	if p != nil {
 		p.done[c.Seq] = modelDone{m.next, c.Body.Term, c.Digest, c.Kind == PublishFrom}
@@ -176,10 +196,13 @@ func (m *model) register(c Command) Effect {
 		m.slots++
 		p = &modelProducer{slot: m.slots, low: 1, identity: c.Identity, done: map[uint64]modelDone{}}
 		m.producers[c.Producer] = p
+		p.low = max(1, m.tombstones[c.Producer])
+		delete(m.tombstones, c.Producer)
 	}
 	if p.identity != c.Identity {
 		return Effect{Kind: Owned, Session: c.Session}
 	}
+	p.active = m.now
 	return Effect{Kind: Registered, Session: c.Session, Slot: p.slot, Next: p.next(), Low: p.low, Epoch: p.epoch}
 }
 
@@ -227,7 +250,7 @@ func (m *model) purge(c Command) []Effect {
 	out := []Effect{{Kind: Purged, Session: c.Session}}
 	for _, o := range m.offsets() {
 		msg := m.messages[o]
-		if msg.sub != "" {
+		if msg.sub != "" || msg.moveSeq != 0 {
 			out[0].Left++
 			continue
 		}
@@ -273,69 +296,93 @@ func (m *model) attach(c Command) (out []Effect) {
 	if sub.session != 0 && sub.session != c.Session {
 		out = append(out, Effect{Kind: Superseded, Session: sub.session})
 	}
-	m.detach(sub)
-	sub.session, sub.limit = c.Session, max(sub.limit, c.Limit)
-	return append(out, Effect{Kind: Attached, Session: c.Session, Delivered: sub.delivered, Limit: sub.limit})
+	if sub.session == 0 && m.extended {
+		m.ranks++
+		sub.rank = m.ranks
+	}
+	sub.limit = max(sub.limit, c.Limit)
+	out = append(out, Effect{Kind: Attached, Session: c.Session, Delivered: sub.delivered, Limit: sub.limit})
+	out = append(out, m.detach(sub)...)
+	sub.session, sub.identity, sub.active = c.Session, c.Identity, m.now
+	sub.poll, sub.timeout = c.Kind == Lease, c.Delay
+	return out
 }
 
-func (m *model) detach(s *modelSub) {
-	s.session = 0
-	for _, msg := range m.messages {
-		if msg.sub == s.id {
-			msg.sub = ""
+func (m *model) detach(s *modelSub) (out []Effect) {
+	s.session, s.stalled, s.suspended = 0, false, false
+	for _, o := range m.offsets() {
+		if m.messages[o].sub == s.id {
+			out = append(out, m.fail(o, 0)...)
 		}
 	}
+	return out
 }
 
-func (m *model) settle(c Command) []Effect {
-	e := Effect{Kind: Stale, Session: c.Session, Offset: c.Offset, Attempt: c.Attempt}
-	msg := m.messages[c.Offset]
-	if msg == nil || msg.sub == "" || msg.sub != c.Subscription || msg.attempts != c.Attempt || msg.body.Term != c.Term {
-		return []Effect{e}
+func (m *model) unsubscribe(sub *modelSub) (out []Effect) {
+	if sub.session != 0 {
+		out = append(out, Effect{Kind: Ended, Session: sub.session})
 	}
-	e.Kind = Settled
-	msg.sub = ""
+	if !sub.leases {
+		m.subs = slices.DeleteFunc(m.subs, func(x *modelSub) bool { return x == sub })
+		m.turn = 0
+	}
+	return append(out, m.detach(sub)...)
+}
+
+func (m *model) settle(sub *modelSub, c Command) []Effect {
+	out := []Effect{{Kind: Stale, Session: c.Session, Offset: c.Offset, Attempt: c.Attempt}}
+	if sub == nil {
+		return out
+	}
+	sub.stalled, sub.active = false, m.now
+	msg := m.messages[c.Offset]
+	if msg == nil || msg.sub != sub.id || msg.attempts != c.Attempt || msg.body.Term != c.Term {
+		return out
+	}
+	out[0].Kind = Settled
 	switch c.Verb {
+	case Extend:
+		m.startDeadline(sub, msg, c.Delay)
+		return out
 	case Release:
 		m.counts.Released++
-		return []Effect{e}
-	case Accept:
-		m.counts.Accepted++
+		return append(out, m.fail(c.Offset, cmp.Or(c.Delay, m.backoff(msg)))...)
 	case Reject:
-		m.counts.Rejected++
+		return append(out, m.kill(c.Offset, DeadRejected)...)
+	default:
+		return append(out, m.remove(c.Offset, &m.counts.Accepted))
 	}
-	delete(m.messages, c.Offset)
-	return []Effect{e, {Kind: Freed, Ref: msg.body, Count: 1}}
 }
 
 func (m *model) assign(out []Effect) []Effect {
-	n := 0
-	for _, o := range m.offsets() {
-		if n == AssignMax {
+	for range AssignMax {
+		m.dropEmptyHolders()
+		i, o, ok := m.choose()
+		if !ok {
 			break
 		}
-		msg := m.messages[o]
-		if msg.sub != "" {
+		to, msg := m.subs[i], m.messages[o]
+		if m.expired(msg) {
+			out = append(out, m.kill(o, DeadExpired)...)
 			continue
 		}
-		var to *modelSub
-		for k := range m.subs {
-			i := (m.turn + k) % len(m.subs)
-			if s := m.subs[i]; s.session != 0 && s.delivered < s.limit && m.open(s.id) < UnsettledMax {
-				to, m.turn = s, (i+1)%len(m.subs)
-				break
+		holder := to
+		if to.poll {
+			if holder = m.holder(to.identity); holder == nil {
+				holder = &modelSub{id: fmt.Sprintf("~lease-%x", to.identity[:16]), identity: to.identity, leases: true}
+				m.holders = append(m.holders, holder)
 			}
 		}
-		if to == nil {
-			break
+		if m.open(to.id) == 0 && !to.stalled {
+			to.active, holder.active = m.now, m.now
 		}
-		n++
-		msg.sub = to.id
+		m.turn, msg.sub = (i+1)%len(m.subs), holder.id
+		m.startDeadline(holder, msg, to.timeout)
 		msg.attempts++
 		to.delivered++
 		out = append(out, Effect{
-			Kind: Assigned, Session: to.session, Offset: o, Attempt: msg.attempts, Term: msg.body.Term,
-			Ref: msg.body, Large: msg.large, Length: msg.length, Producer: msg.producer, Seq: msg.seq,
+			Kind: Assigned, Session: to.session, Offset: o, Attempt: msg.attempts, Term: msg.body.Term, Seq: msg.seq,
+			Ref: msg.body, Large: msg.large, Length: msg.length, HeaderBytes: msg.headers, Producer: msg.producer,
 		})
 	}
 	return out
@@ -347,10 +394,15 @@ func (m *model) books() Counts {
 	c.In = m.next
 	for _, msg := range m.messages {
 		c.Bytes += msg.length + MessageCost
-		if msg.sub == "" {
-			c.Ready++
-		} else {
+		switch {
+		case msg.sub != "":
 			c.Unsettled++
+		case msg.dead != 0 || msg.moveSeq != 0:
+			c.Dead++
+		case msg.due != 0:
+			c.Delayed++
+		default:
+			c.Ready++
 		}
 	}
 	return c
@@ -361,7 +413,8 @@ func (m *model) peek(from uint64, n int) (list []Message) {
 		if msg := m.messages[o]; o >= from && len(list) < n {
 			list = append(list, Message{
 				Offset: o, Attempt: msg.attempts, Open: msg.sub != "", Ref: msg.body, Large: msg.large,
-				Length: msg.length, Producer: msg.producer, Seq: msg.seq,
+				Length: msg.length, Producer: msg.producer, Seq: msg.seq, HeaderBytes: msg.headers,
+				Dead: msg.dead, Moving: msg.moveSeq != 0, Published: msg.published, Due: msg.due, Expires: msg.expires,
 			})
 		}
 	}

@@ -115,6 +115,9 @@ func (s *State) applyToSubscriptions(c *Command, out []Effect) []Effect {
 	case DetachAll, DetachBelow:
 		for _, sub := range s.subs {
 			if c.Kind == DetachAll || sub.session < c.Session {
+				if sub.session != 0 {
+					sub.active = s.clock.now
+				}
 				out = s.detach(sub, out)
 			}
 		}
