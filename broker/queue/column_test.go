@@ -19,7 +19,8 @@ func checkColumn(t *rapid.T, c *column, want map[uint64]uint64) {
 		got = append(got, k)
 		return true
 	})
-	if first, ok := c.first(); !slices.Equal(got, keys) || c.len != len(keys) || ok != (c.len > 0) || ok && first != keys[0] {
+	first, ok := c.first()
+	if !slices.Equal(got, keys) || c.len != len(keys) || ok != (c.len > 0) || ok && first != keys[0] {
 		t.Fatalf("%d keys from %d: %v, want %v", c.len, first, got, keys)
 	}
 	least, leastKey := uint64(math.MaxUint64), uint64(0)

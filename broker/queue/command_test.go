@@ -51,13 +51,18 @@ var commands = []struct {
 		"111001020204" + "090000" + "0107" + strings.Repeat("00", 15),
 	},
 	{Command{Kind: Attach, Subscription: "s", Session: 3, Limit: 2, Identity: [32]byte{1}}, "110201730302" + identity1},
-	{Command{Kind: Settle, Subscription: "s", Session: 3, Attempt: 1, Verb: Release, Delay: 9}, "1106017303000100" + "0209"},
+	{Command{Kind: Settle, Subscription: "s", Attempt: 1, Verb: Release, Delay: 9}, "1106017300000100" + "0209"},
 	{Command{Kind: Settle, Subscription: "s", Session: 3, Attempt: 1, Verb: Extend}, "1106017303000100" + "0400"},
 	{Command{Kind: Tick, Time: 300, Wall: -2}, "12ac0203"},
 	{Command{Kind: SetPolicy, Policy: &Policy{1, 2, 3, 4, 5, true, false}}, "1301020304050100"},
-	{Command{Kind: Lease, Subscription: "s", Identity: [32]byte{1}, Session: 3, Limit: 2, Delay: 9}, "140173" + identity1 + "030209"},
 	{
-		Command{Kind: SettleLease, Identity: [32]byte{1}, Session: 3, Offset: 17, Attempt: 1, Term: 6, Verb: Extend, Delay: 9},
+		Command{Kind: Lease, Subscription: "s", Identity: [32]byte{1}, Session: 3, Limit: 2, Delay: 9},
+		"140173" + identity1 + "030209",
+	},
+	{
+		Command{
+			Kind: SettleLease, Identity: [32]byte{1}, Session: 3, Offset: 17, Attempt: 1, Term: 6, Verb: Extend, Delay: 9,
+		},
 		"15" + identity1 + "0311010609" + "04",
 	},
 	{Command{Kind: BeginMove, Session: 3, Seq: 5, Move: &MoveRequest{Target: 7}}, "1603050700"},

@@ -5,6 +5,9 @@ import "math"
 // FireMax limits the deadlines that one Tick fires. NextDeadline reports that another Tick is needed.
 const FireMax = 1024
 
+// TickInterval is how far the queue time may be behind, in milliseconds, at a command for which time does not matter.
+const TickInterval = 1000
+
 // delays holds the delayed messages.
 type delays struct {
 	due      column // when each becomes ready

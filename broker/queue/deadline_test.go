@@ -121,6 +121,20 @@ func TestSingleActiveConsumer(t *testing.T) {
 	}
 }
 
+// A message that was published without a Tick of its own does not expire early under a later policy.
+func TestTTLOfEarlierMessages(t *testing.T) {
+	t.Parallel()
+	for setAt, want := range map[uint64]uint64{1400: 6400, 3000: 1000 + TickInterval + 5000} {
+		s := timed(Policy{})
+		publishN(s, 1, Command{})
+		s.Apply(Command{Kind: Tick, Time: setAt}, nil)
+		s.Apply(Command{Kind: SetPolicy, Policy: &Policy{TTL: 5000}}, nil)
+		if next, _ := pass(t, s).NextDeadline(); next != want {
+			t.Errorf("with a policy from %d, it expires at %d, want %d", setAt, next, want)
+		}
+	}
+}
+
 // The largest times and durations do not wrap around.
 func TestExtremeTimes(t *testing.T) {
 	t.Parallel()

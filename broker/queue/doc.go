@@ -26,9 +26,9 @@
 //
 // # States of a message
 //
-// A present message is ready, delayed, unsettled or dead. An attempt fails by a release, by its deadline, or by the loss
-// of its consumer. The message is then dead if that was attempt Policy.MaxAttempts or it has expired. Otherwise it is
-// delayed for the release's delay or the backoff; the loss of a consumer has none. A reject makes it dead at once. A
+// A present message is ready, delayed, unsettled or dead. An attempt fails by a release, by its deadline, or by the
+// loss of its consumer. The message is then dead if that was attempt Policy.MaxAttempts or it has expired. Otherwise it
+// is delayed for the release's delay or the backoff; the loss of a consumer has none. A reject makes it dead at once. A
 // ready or delayed message dies when it expires.
 //
 // With Policy.DeadLetter, a dead message waits for a move. Without, it is removed and counted, and so are those that
@@ -44,9 +44,9 @@
 // # Deadlines of deliveries
 //
 // A delivery that times out has used its credit. Its subscription is stalled until it settles or extends anything, or
-// attaches again. While another consumer is attached, has given credit and is not stalled, a stalled one gets only first
-// attempts, one at a time, and only those for which no other has credit. Under Policy.SingleActiveConsumer it moves to
-// the end of the line instead, and the next one starts when no other delivery is open.
+// attaches again. While another consumer is attached, has given credit and is not stalled, a stalled one gets only
+// first attempts, one at a time, and only those for which no other has credit. Under Policy.SingleActiveConsumer it
+// moves to the end of the line instead, and the next one starts when no other delivery is open.
 //
 // A Lease attaches a poll. Its deliveries belong to its identity and always have a deadline. They outlive the poll and
 // the leader, and SettleLease ends them.

@@ -19,11 +19,11 @@ const (
 	Owned                                   // Session's producer id belongs to another identity; nothing changed
 	ProducersFull                           // Session's producer was not registered: there are ProducersMax
 	RetiredProducer                         // Session's producer is retired; Slot is 0 if it was unknown
-	Purged                                  // Session's purge removed Count messages; Left ones stay: unsettled or being moved
+	Purged                                  // Session's purge removed Count messages; Left are unsettled or moving
 	Ended                                   // Session's subscription was deleted
-	TimedOut                                // Session's delivery of Offset, Attempt passed its deadline; it used its credit
-	MoveBegun                               // Session's move of Count messages has the first sequence Seq; Count 0: no change
-	MoveEnded                               // Session's EndMove or AbortMove took Count messages out of the move; 0: no change
+	TimedOut                                // Session's delivery of Offset, Attempt passed its deadline
+	MoveBegun                               // Session's move of Count messages starts at sequence Seq; 0: no change
+	MoveEnded                               // Session's EndMove or AbortMove applied to Count messages
 	AdminEnded                              // Session's command ended Count subscriptions or producers
 	ProducerEnded                           // an admin ended Producer, which had Slot; Next is its lowest unused sequence
 )

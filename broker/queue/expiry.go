@@ -44,8 +44,14 @@ func (s *State) expired(offset uint64) bool {
 	return s.policy.TTL != 0 && s.expiryByPolicy(offset) <= s.clock.now
 }
 
+// expiryByPolicy returns when a message outlives the policy's time to live. One from before the policy had any counts
+// as published as late as it can have been, so that it does not expire early.
 func (s *State) expiryByPolicy(offset uint64) uint64 {
-	return s.published.of(offset, s.clock.now) + min(s.policy.TTL, durationMax)
+	at := s.published.of(offset, s.clock.now)
+	if at < s.ttlSince {
+		at = min(at+TickInterval, s.ttlSince)
+	}
+	return at + min(s.policy.TTL, durationMax)
 }
 
 // nextExpiryByPolicy returns the message that outlives the policy's time to live first, and when. The time is

@@ -41,7 +41,8 @@ func (m message) joins(n uint64, next message) bool {
 }
 
 // run holds the messages at offsets [key, key+count), where key is its key in the tree. A run without cells is uniform:
-// length, headers and producer are equal, and ref and sequence rise with the offset. A large message is a run of its own.
+// length, headers and producer are equal, and ref and sequence rise with the offset. A large message is a run of its
+// own.
 type run struct {
 	count uint64
 	gone  uint64 // messages removed from the front; 0 with cells

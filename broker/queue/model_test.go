@@ -19,12 +19,12 @@ type model struct {
 	slots     uint64
 	limits    limits
 
-	extended, ticked bool
-	policy           Policy
-	now, ranks       uint64
-	holders          []*modelSub // of leases
-	target, moveSeq  uint64
-	tombstones       map[string]uint64
+	extended, ticked     bool
+	policy               Policy
+	now, ranks, ttlSince uint64
+	holders              []*modelSub // of leases
+	target, moveSeq      uint64
+	tombstones           map[string]uint64
 }
 
 type modelMessage struct {

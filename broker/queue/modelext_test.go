@@ -13,6 +13,9 @@ func (m *model) applyExtended(c Command) (out []Effect) {
 	case Tick:
 		return m.tick(c)
 	case SetPolicy:
+		if m.policy.TTL == 0 {
+			m.ttlSince = m.now
+		}
 		m.policy = *c.Policy
 		for _, msg := range m.messages {
 			if msg.sub != "" && msg.deadline == 0 {
@@ -59,7 +62,11 @@ func (msg *modelMessage) waits() bool { return msg.sub == "" && msg.dead == 0 &&
 func (msg *modelMessage) ready() bool { return msg.waits() && msg.due == 0 }
 
 func (m *model) expired(msg *modelMessage) bool {
-	return msg.expires != 0 && msg.expires <= m.now || m.policy.TTL != 0 && msg.published+m.policy.TTL <= m.now
+	return msg.expires != 0 && msg.expires <= m.now || m.policy.TTL != 0 && m.policyExpiry(msg) <= m.now
+}
+
+func (m *model) policyExpiry(msg *modelMessage) uint64 {
+	return max(msg.published, min(msg.published+TickInterval, m.ttlSince)) + m.policy.TTL
 }
 
 func (m *model) backoff(msg *modelMessage) uint64 {
@@ -130,7 +137,7 @@ func (m *model) deadlines() (list []modelDeadline) {
 		add(modelDue, msg.due != 0, msg.due)
 		add(modelExpiry, msg.waits() && msg.expires != 0, msg.expires)
 		add(modelDrop, msg.dead != 0 && msg.moveSeq == 0 && !m.policy.DeadLetter, m.now)
-		add(modelPolicyExpiry, msg.waits() && m.policy.TTL != 0, msg.published+m.policy.TTL)
+		add(modelPolicyExpiry, msg.waits() && m.policy.TTL != 0, m.policyExpiry(msg))
 	}
 	slices.SortFunc(list, func(a, b modelDeadline) int {
 		return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(a.time, b.time), cmp.Compare(a.offset, b.offset))
@@ -322,7 +329,7 @@ func (m *model) endProducers(c Command) []Effect {
 func (m *model) listProducers() (list []ProducerInfo) {
 	for id := range maps.Keys(m.producers) {
 		p := m.producers[id]
-		list = append(list, ProducerInfo{ID: id, Identity: p.identity, Slot: p.slot, LastActivity: p.active, NextSeq: p.next()})
+		list = append(list, ProducerInfo{id, p.identity, p.slot, p.active, p.next(), 0})
 	}
 	slices.SortFunc(list, func(a, b ProducerInfo) int { return cmp.Compare(a.Slot, b.Slot) })
 	return list

@@ -17,9 +17,12 @@ type Policy struct {
 func (s *State) Policy() Policy { return s.policy }
 
 // setPolicy replaces the policy. Present messages are judged by it from now on: the time to live counts from their
-// publish, and MaxAttempts applies at their next failure. Delays and deadlines that have begun stay as they are. An open
-// delivery without a deadline gets the whole ack timeout.
+// publish, and MaxAttempts applies at their next failure. Delays and deadlines that have begun stay as they are. An
+// open delivery without a deadline gets the whole ack timeout.
 func (s *State) setPolicy(p Policy) {
+	if s.policy.TTL == 0 && p.TTL != 0 {
+		s.ttlSince = s.clock.now
+	}
 	s.policy = p
 	if p.AckTimeout == 0 || uint64(s.deadlines.len) == s.counts.Unsettled {
 		return

@@ -28,8 +28,8 @@ var extensionLists = []extensionList{
 	{"deadlines", offsetMax, columnItem(3, (*State).refuseTime)},
 	{"expiry times", offsetMax, columnItem(4, (*State).refuseRunning)},
 	{"paused expiry times", offsetMax, columnItem(5, (*State).refuseTime)},
-	{"old tombstones", TombstonesMax / 2, func(r *Restorer, d *decoder) string { return r.tombstone(d, &r.s.tombstones.old) }},
-	{"tombstones", TombstonesMax / 2, func(r *Restorer, d *decoder) string { return r.tombstone(d, &r.s.tombstones.young) }},
+	{"old tombstones", TombstonesMax / 2, (*Restorer).oldTombstone},
+	{"tombstones", TombstonesMax / 2, (*Restorer).youngTombstone},
 }
 
 // extensionReader is the Restorer's position in the lists of version 4.
@@ -51,12 +51,12 @@ func (x *extensionReader) nextKey(gap uint64) (key uint64, ok bool) {
 
 func (r *Restorer) extensionHead(d *decoder) {
 	t := clock{ticked: d.bool(), wall: int64(d.int()), now: d.uint(), first: d.uint()}
-	policy, c := decodePolicy(d), r.s.counts
+	ttlSince, policy, c := d.uint(), decodePolicy(d), r.s.counts
 	c.DeadLettered, c.Redriven, c.Expired, c.Exhausted, c.TimedOut = d.uint(), d.uint(), d.uint(), d.uint(), d.uint()
 	lastRank, m := d.uint(), move{lastSeq: d.uint(), target: d.uint()}
 	switch {
 	case d.err != nil:
-	case t.now > timeMax || t.first > t.now || !t.ticked && t != clock{}:
+	case t.now > timeMax || max(t.first, ttlSince) > t.now || !t.ticked && t != clock{}:
 		d.fail("a queue time that no Tick sets")
 	case max(c.DeadLettered, c.Redriven, c.Expired, c.Exhausted) > r.s.next:
 		d.fail("more went out than came in")
@@ -64,7 +64,7 @@ func (r *Restorer) extensionHead(d *decoder) {
 		d.fail("a sequence of a move beyond its bound")
 	default:
 		r.s.clock, r.s.policy, r.s.counts, r.s.lastRank, r.s.move = t, policy, c, lastRank, m
-		r.step = (*Restorer).extensionCount
+		r.s.ttlSince, r.step = ttlSince, (*Restorer).extensionCount
 	}
 }
 
@@ -251,6 +251,9 @@ func columnItem(i int, refuse func(s *State, offset, v uint64) string) func(*Res
 		return cause
 	}
 }
+
+func (r *Restorer) oldTombstone(d *decoder) string   { return r.tombstone(d, &r.s.tombstones.old) }
+func (r *Restorer) youngTombstone(d *decoder) string { return r.tombstone(d, &r.s.tombstones.young) }
 
 func (r *Restorer) tombstone(d *decoder, t *tree[uint64]) string {
 	gap, next := d.uint(), d.uint()

@@ -51,7 +51,7 @@ func TestExtendedSnapshotBytes(t *testing.T) {
 		"29" + "06" + "04" + zeros(16) + "0109" + zeros(15) + "63", // message 5, with two digests
 		"29" + "04" + "00" + "0a", "00",                            // message 6
 		"00", "02", "0161" + "01040401" + "0201", "017e" + "02010100", "00", // returned, subscriptions, claims
-		"01060c0a", "0314003200" + "0100", "0000000000" + "02" + "0507", // clock, policy, counts, rank, move
+		"01060c0a00", "0314003200" + "0100", "0000000000" + "02" + "0507", // clock, policy, counts, rank, move
 		"01" + "040a", "01" + "020a", // publish times, producer activity
 		"02", "01" + zeros(31) + "0c0100" + "000000", "02" + zeros(31) + "0c021e" + "000001", // subscription details
 		"01" + "02" + zeros(31) + "0c", "01" + "000401", // leases
@@ -83,6 +83,7 @@ func TestRestoreRefusesExtension(t *testing.T) {
 		{"that no Tick sets", func(s *State) { s.clock.now = timeMax + 1 }},
 		{"that no Tick sets", func(s *State) { s.clock.first = 13 }},
 		{"that no Tick sets", func(s *State) { s.clock.ticked = false }},
+		{"that no Tick sets", func(s *State) { s.ttlSince = 13 }},
 		{"more went out", func(s *State) { s.counts.Redriven = 8 }},
 		{"do not add up", func(s *State) { s.counts.Expired++ }},
 		{"a sequence of a move", func(s *State) { s.move.lastSeq = 1 << 63 }},

@@ -1,8 +1,8 @@
 package queue
 
-// A snapshot of version 4 has everything that one of version 3 has, but its list of claims may be empty. A second header
-// (see extensionHead) and these lists follow. Each starts with its count. A key is written as its difference from the
-// previous key of the list, and a value of a column as a signed difference from the previous value.
+// A snapshot of version 4 has everything that one of version 3 has, but its list of claims may be empty. A second
+// header (see extensionHead) and these lists follow. Each starts with its count. A key is written as its difference
+// from the previous key of the list, and a value of a column as a signed difference from the previous value.
 //
 //	marks       each: end (a key), time
 //	producers   those with a last activity, each: slot (a key), that time
@@ -60,7 +60,7 @@ func (w *pieces) numbers(list ...uint64) bool {
 
 func (w *pieces) extensionHead(s *State) {
 	w.b = appendInt(appendBool(w.b, s.clock.ticked), uint64(s.clock.wall))
-	w.b = s.policy.append(appendNumbers(w.b, s.clock.now, s.clock.first))
+	w.b = s.policy.append(appendNumbers(w.b, s.clock.now, s.clock.first, s.ttlSince))
 	c := &s.counts
 	w.numbers(c.DeadLettered, c.Redriven, c.Expired, c.Exhausted, c.TimedOut, s.lastRank, s.move.lastSeq, s.move.target)
 }

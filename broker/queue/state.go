@@ -19,6 +19,7 @@ type State struct {
 	// extended is set by the first command that needs cluster version 5. Until then, the fields of this group are zero.
 	extended   bool
 	policy     Policy
+	ttlSince   uint64 // the queue time at which the policy last went from no time to live to one
 	clock      clock
 	published  publishTimes
 	delays     delays

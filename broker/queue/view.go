@@ -65,7 +65,7 @@ type Message struct {
 	// These are queue times.
 	Published uint64 // 0 before the first Tick
 	Due       uint64 // when its delay ends; 0 if it is not delayed
-	Expires   uint64 // when its own time to live ends; 0 without one. The policy's ends at Published + Policy.TTL.
+	Expires   uint64 // when its own time to live ends; 0 without one. The policy's counts from Published.
 }
 
 // Remaining returns what is left of the message's delay and of its own time to live at a queue time, in milliseconds.
