@@ -1,8 +1,11 @@
 package broker
 
 import (
+	"context"
 	"time"
 
+	"weida/broker/client"
+	"weida/broker/endpoint"
 	"weida/fsync"
 )
 
@@ -23,3 +26,8 @@ func SupportVersion(c *Config, version uint32) { c.versionLimit = version }
 
 // ClusterVersionOf returns a node's cluster version.
 func ClusterVersionOf(n *Node) uint32 { return n.cluster.Version() }
+
+// DialAs returns a client of a node that acts as a key.
+func DialAs(ctx context.Context, n *Node, key endpoint.Fingerprint) (*client.Client, error) {
+	return n.dialAs(ctx, key)
+}

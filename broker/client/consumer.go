@@ -19,8 +19,12 @@ type ConsumerOptions struct {
 	Credit int
 	// Limit ends Deliveries after this many messages. Zero means no limit.
 	Limit uint64
-	// Patience is how long the consumer tries to reconnect; the default is 30 s. If it is negative, or there is no
-	// Subscription, the consumer ends with its connection. It also limits opening the consumer, to 30 s by default.
+	// Patience is how long the consumer tries to reconnect; the default is 30 s. If it is negative, the consumer ends
+	// with its stream. It also limits opening the consumer, to 30 s by default.
+	//
+	// Without a Subscription, the consumer ends with its connection or its node, and reconnects only when the queue's
+	// leader changes. Unless Patience is set, it does that only if every delivery that the application took is settled
+	// and answered, so that the application never gets a message twice without an error.
 	Patience time.Duration
 }
 
@@ -38,10 +42,7 @@ func (o *ConsumerOptions) defaults() {
 	if o.Credit <= 0 {
 		o.Credit = defaultCredit
 	}
-	switch {
-	case o.Subscription == "":
-		o.Patience = -1 // the subscription ends with the connection
-	case o.Patience == 0:
+	if o.Patience == 0 {
 		o.Patience = defaultTimeout
 	}
 }
@@ -55,6 +56,8 @@ type Consumer struct {
 	cancel context.CancelFunc
 	ended  sync.WaitGroup
 
+	cautious bool // Patience was not set
+
 	mu       sync.Mutex
 	changed  *sync.Cond      // on mu
 	work     *sync.Cond      // on mu: there are frames to write, or the writer must stop
@@ -62,6 +65,7 @@ type Consumer struct {
 	ready    []*Delivery     // guarded by mu; received and not yet taken; bounded by the credit
 	current  *Delivery       // guarded by mu; the delivery that the application took last
 	handed   uint64          // guarded by mu; deliveries that the application took
+	held     uint64          // guarded by mu; those of the current stream that it has not settled
 	settling []settle        // guarded by mu; unanswered settles, in order
 	stale    []Stale         // guarded by mu
 	err      error           // guarded by mu; why the consumer ended
@@ -84,9 +88,9 @@ func (c *Client) Consumer(ctx context.Context, queue string, o ConsumerOptions) 
 	if err := checkNames(queue, o.Subscription); err != nil {
 		return nil, err
 	}
-	opening := openTimeout(o.Patience)
+	opening, cautious := openTimeout(o.Patience), o.Patience == 0
 	o.defaults()
-	k := &Consumer{c: c, queue: queue, o: o}
+	k := &Consumer{c: c, queue: queue, o: o, cautious: cautious}
 	first, err := c.begin(ctx, queue, opening, k.opening())
 	if err != nil {
 		return nil, err
@@ -169,6 +173,7 @@ func (k *Consumer) takeLocked() *Delivery {
 	}
 	k.current = d
 	k.handed++
+	k.held++
 	return d
 }
 
@@ -205,6 +210,10 @@ func (k *Consumer) settle(ctx context.Context, d *Delivery, v wire.Verb, delay u
 		return streamGone()
 	}
 	k.settling = append(k.settling, settle{d.Offset, d.Attempt})
+	if !d.settled {
+		d.settled = true
+		k.held--
+	}
 	d.stream.frame = wire.Settle{Offset: d.Offset, Attempt: d.Attempt, Term: d.Term, Verb: v, Delay: delay}
 	d.stream.buf = wire.Append(d.stream.buf, &d.stream.frame)
 	k.writeNowLocked(d.stream)

@@ -104,13 +104,12 @@ func (k *Consumer) serve(a *consumerStream) error {
 // detach cleans up after a stream that ended with cause, and reports whether to reopen it. The queue redelivers the
 // unsettled messages.
 func (k *Consumer) detach(a *consumerStream, cause error) bool {
-	var lost *LostError
 	if isStopping(cause) {
 		k.c.retire(a.link)
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.closing || k.o.Patience <= 0 || !isStopping(cause) && !leaderLost(cause) && !errors.As(cause, &lost) {
+	if k.closing || !k.resumesLocked(cause) {
 		return false
 	}
 	k.stream = nil
@@ -118,9 +117,21 @@ func (k *Consumer) detach(a *consumerStream, cause error) bool {
 	for _, s := range k.settling {
 		k.staleLocked(s, &wire.Error{Code: wire.ConnectionLost, Detail: causeOf(cause)})
 	}
-	k.settling = nil
+	k.settling, k.held = nil, 0
 	k.changed.Broadcast()
 	return true
+}
+
+// resumesLocked reports whether ConsumerOptions.Patience allows a new stream after one that ended with cause.
+func (k *Consumer) resumesLocked(cause error) bool {
+	_, lost := errors.AsType[*LostError](cause)
+	switch {
+	case k.o.Patience < 0:
+		return false
+	case k.o.Subscription != "":
+		return lost || isStopping(cause) || leaderLost(cause)
+	}
+	return leaderLost(cause) && (!k.cautious || k.held == 0 && len(k.settling) == 0)
 }
 
 func (k *Consumer) fail(err error) {

@@ -38,6 +38,7 @@ type Delivery struct {
 	verified *verifiedBody   // reads large
 	small    smallBody       // used if large is nil
 
+	settled   bool   // guarded by Consumer.mu
 	timedOut  bool   // guarded by Consumer.mu
 	onTimeout func() // guarded by Consumer.mu; may be nil
 }

@@ -10,9 +10,13 @@
 // Dial connects with the client's key to nodes whose keys it trusts. A Producer publishes to one queue: Publish waits
 // for a message's Result, and Send passes it to a callback. The Result's Outcome is ok (with Evidence), refused,
 // below_request or indeterminate. A Consumer receives Deliveries, each of which is settled by Accept, Release or
-// Reject. With a Subscription it resumes where it stopped.
+// Reject. With a Subscription it resumes where it stopped. Receive takes messages without a lasting stream, and Settle
+// settles them later, from any connection.
 //
-// Inventory and Export read a queue for a backup.
+// A Message can have headers, a delay and a time to live. Delivery.ReleaseAfter delays the next attempt, and
+// Delivery.Extend moves the queue's ack timeout. In a cluster that is not upgraded, these fail with wire.NeedsUpgrade.
+//
+// Inventory, Export and ExportMessages read a queue for a backup.
 //
 // Peek reads messages without taking them, and Purge empties a queue. Unsubscribe and Retire delete a subscription
 // and a producer id. An administrator creates queues; publishing and consuming never do. docs/queues-and-clients.md

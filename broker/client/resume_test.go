@@ -138,7 +138,7 @@ func TestLargeDeliveryOverTwoStreams(t *testing.T) {
 	b.closes(k)
 }
 
-// A superseded consumer does not reconnect, and neither does an ephemeral one.
+// A superseded consumer does not reconnect, and neither does an ephemeral one whose node stops.
 func TestConsumersThatEnd(t *testing.T) {
 	s := newScript(t)
 	k, b := s.consumer(client.ConsumerOptions{Subscription: "s"}, 0, 0)

@@ -221,44 +221,48 @@ func TestLeaderDiesUnderAProducer(t *testing.T) {
 	r.next(1, client.OK)
 }
 
-// A durable consumer resumes at the new leader. An ephemeral one ends, with an error that names the leader.
+// A durable consumer resumes at the new leader. So does an ephemeral one, if it has a Patience or has settled what it
+// took. Otherwise it ends, with an error that names the leader.
 func TestLeadershipMovesUnderAConsumer(t *testing.T) {
-	for _, sub := range []string{"s", ""} {
+	for name, c := range map[string]struct {
+		o                client.ConsumerOptions
+		settles, resumes bool
+	}{
+		"durable":      {o: client.ConsumerOptions{Subscription: "s"}, resumes: true},
+		"patient":      {o: client.ConsumerOptions{Patience: testTimeout}, resumes: true},
+		"all settled":  {settles: true, resumes: true},
+		"holds one":    {},
+		"not resuming": {o: client.ConsumerOptions{Patience: -1}, settles: true},
+	} {
 		h := newMockCluster(t, 3)
 		h.nodes[0].says(&wire.Opened{Offer: flushed, Limit: 0})
 		h.nodes[1].says(&wire.Opened{Offer: flushed, Delivered: 2, Limit: 256})
-		k, err := h.client().Consumer(h.ctx, "demo", client.ConsumerOptions{Subscription: sub})
+		c.o.Limit = 2
+		k, err := h.client().Consumer(h.ctx, "demo", c.o)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer k.Close()
 		defer h.end() // else the consumer waits for the model to end its stream
-		b := h.nodes[0].stream()
-		if f, ok := b.next().(*wire.Credit); !ok || f.Limit != 256 {
-			t.Fatalf("%+v", f)
-		}
-		b.send(delivery(0, "a"), h.nodes[1].to(6))
-		if sub == "" {
-			for d, err := range k.Deliveries(h.ctx) {
-				if err != nil {
-					refusedWith(t, err, wire.LedElsewhere)
-				} else if d.Offset != 0 {
-					t.Errorf("%+v", d)
-				}
-			}
-			continue
-		}
-		b = h.nodes[1].stream()
-		again := delivery(0, "a")
-		again.Attempt = 2
-		b.send(again)
-		for d, err := range k.Deliveries(h.ctx) {
-			if err != nil {
+		b, taken := h.nodes[0].stream(), (&script{t: t, ctx: h.ctx}).pull(k)
+		b.credit(2)
+		b.send(delivery(0, "a"))
+		if d := taken.get(0); c.settles {
+			if err := d.Accept(h.ctx); err != nil {
 				t.Fatal(err)
 			}
-			if d.Attempt == 2 {
-				break
-			}
+			b.settle(0, wire.Accept, wire.OK)
+		}
+		b.send(h.nodes[1].to(6))
+		if !c.resumes {
+			_, err, _ := taken.next()
+			refusedWith(t, err, wire.LedElsewhere)
+			continue
+		}
+		h.nodes[1].stream().send(delivery(1, "b"))
+		taken.get(1)
+		if d, err, ok := taken.next(); ok {
+			t.Errorf("%s: beyond the limit: %+v, %v", name, d, err)
 		}
 		h.asked(1, 1, 0)
 	}

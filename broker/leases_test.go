@@ -1,0 +1,166 @@
+package broker_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"testing"
+	"time"
+
+	"weida/broker"
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/endpoint"
+	"weida/broker/internal/access"
+	"weida/broker/queue"
+	"weida/broker/wire"
+)
+
+func hasWireCode(err error, code wire.Code) bool {
+	e, ok := errors.AsType[*wire.Error](err)
+	return ok && e.Code == code
+}
+
+// actingAs returns a node's own client, which acts as a key.
+func (r *clusterRig) actingAs(node int, key endpoint.Fingerprint) *client.Client {
+	r.t.Helper()
+	c, err := broker.DialAs(r.ctx, r.nodes[node], key)
+	for err != nil && r.ctx.Err() == nil { // a handshake can time out on a slow machine
+		c, err = broker.DialAs(r.ctx, r.nodes[node], key)
+	}
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	r.t.Cleanup(c.Close)
+	return c
+}
+
+// leaseOne receives one message for an hour, and reads its body.
+func leaseOne(ctx context.Context, c *client.Client, name string) (*client.Delivery, []byte, error) {
+	for d, err := range c.Receive(ctx, name, client.ReceiveOptions{Wait: 5 * time.Minute, AckTimeout: time.Hour}) {
+		if err != nil {
+			return nil, nil, err
+		}
+		body, err := io.ReadAll(d.Body())
+		return d, body, err
+	}
+	return nil, nil, errors.New("no message")
+}
+
+// A node acts as a client, with its permissions and identity, on a queue that another node serves.
+func TestLeasesThroughOtherNodes(t *testing.T) {
+	t.Parallel()
+	r := newCluster(t, 3)
+	r.make("jobs", control.QueueSpec{Placement: control.PlacementSpec{Nodes: []string{"n2"}}})
+	r.setClient("worker", "worker", &control.ClientSpec{Consume: []string{"jobs"}})
+	key := r.identity("worker").Fingerprint()
+	worker, loopback := r.actingAs(0, key), r.actingAs(2, access.LoopbackKey)
+	polls := func(n uint64) {
+		r.until("the polls are counted", func() bool {
+			live, _ := r.nodes[1].Live(r.nodes[1].Registry().Queues[0].Metadata.UID)
+			return uint64(live.Consumers) == n
+		})
+	}
+
+	// A forwarded poll ends with its client, so it takes no message.
+	ctx, leave := context.WithCancel(r.ctx)
+	left := make(chan error)
+	go func() { _, _, err := leaseOne(ctx, worker, "jobs"); left <- err }()
+	polls(1)
+	leave()
+	if err := <-left; !errors.Is(err, context.Canceled) {
+		t.Fatal(err)
+	}
+	polls(0)
+
+	m := client.Message{Bytes: bytes.Repeat([]byte("large"), 300_000), Headers: wire.Headers{{Key: "k", Value: "v"}}, TTL: time.Hour}
+	if _, err := worker.PublishMessage(r.ctx, "jobs", m); !denied(err) {
+		t.Errorf("a publish without the permission: %v", err)
+	}
+	if _, err := loopback.PublishMessage(r.ctx, "jobs", m); err != nil {
+		t.Fatal(err)
+	}
+	d, body, err := leaseOne(r.ctx, worker, "jobs")
+	if err != nil || d.Attempt != 1 || !bytes.Equal(body, m.Bytes) || !slices.Equal(d.Headers, m.Headers) {
+		t.Fatalf("%+v with %d bytes: %v", d, len(body), err)
+	}
+	accept := []client.Settlement{{Receipt: d.Receipt(), Verb: wire.Accept}}
+	if codes, err := loopback.Settle(r.ctx, "jobs", accept); err != nil || codes[0] != wire.StaleSettle {
+		t.Errorf("another identity settled with %v, %v", codes, err)
+	}
+	if codes, err := r.clientAs("worker", 2, false).Settle(r.ctx, "jobs", accept); err != nil || codes[0] != wire.OK {
+		t.Errorf("the client itself settled with %v, %v", codes, err)
+	}
+
+	// Only the mover has the mover's ids, and only a node acts for another key.
+	o := client.ProducerOptions{ID: queue.MoverID(1 << 40), Want: flushed}
+	if _, err := loopback.Producer(r.ctx, "jobs", o); !denied(err) {
+		t.Errorf("a mover's id on the loopback port: %v", err)
+	}
+	if p, err := r.actingAs(0, access.MoverKey).Producer(r.ctx, "jobs", o); err != nil || p.Close(r.ctx) != nil {
+		t.Errorf("the mover: %v", err)
+	}
+	if _, err := r.actingAs(0, endpoint.Fingerprint{1}).Publish(r.ctx, "jobs", nil); !denied(err) {
+		t.Errorf("an unknown key: %v", err)
+	}
+	c, err := client.Dial(r.ctx, client.Options{
+		Addrs: []string{r.configs[1].Listen}, Identity: r.key, Trust: r.trust, OnBehalfOf: access.LoopbackKey,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if _, err := c.Publish(r.ctx, "jobs", nil); !denied(err) {
+		t.Errorf("a client that names another key: %v", err)
+	}
+}
+
+// A waiting receive and an idle consumer without a subscription follow the leader, and a lease outlasts the change.
+func TestReceiversFollowTheLeader(t *testing.T) {
+	t.Parallel()
+	r := newCluster(t, 3)
+	r.ledBy("jobs", 0)
+	c := r.client()
+	publish := func() {
+		p, err := c.Producer(r.ctx, "jobs", client.ProducerOptions{ID: "p", Want: flushed, Patience: clusterTimeout})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if res, err := p.Publish(r.ctx, client.Message{}); err != nil || res.Outcome != client.OK || p.Close(r.ctx) != nil {
+			t.Fatalf("%+v, %v", res, err)
+		}
+	}
+	publish()
+	held, _, err := leaseOne(r.ctx, c, "jobs")
+	if err != nil {
+		t.Fatal(err)
+	}
+	k, err := c.Consumer(r.ctx, "jobs", client.ConsumerOptions{Limit: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer k.Close()
+	polled := make(chan error, 1)
+	go func() { _, _, err := leaseOne(r.ctx, c, "jobs"); polled <- err }()
+	r.ledBy("jobs", 1)
+	publish()
+	publish()
+	if err := <-polled; err != nil {
+		t.Fatal(err)
+	}
+	for d, err := range k.Deliveries(r.ctx) {
+		if err != nil || d.Offset == held.Offset {
+			t.Errorf("%+v, %v", d, err)
+		}
+	}
+	// An extension can be repeated if the leader changes once more.
+	r.until("the lease is extended", func() bool {
+		err = held.Extend(r.ctx, time.Hour)
+		return err == nil || hasWireCode(err, wire.StaleSettle)
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}
