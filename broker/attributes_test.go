@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"weida/broker/control"
 	"weida/broker/wire"
@@ -65,6 +66,39 @@ func TestAttributesNeedTheClusterVersion(t *testing.T) {
 		t.Errorf("%+v, %+v", a, b)
 	}
 	c.settle(d, wire.Accept, wire.OK)
+}
+
+// A client of an older release gets no notices. While it does not read a large body, the next delivery times out
+// unwritten. The client never sees that one, and still gets as many deliveries as it has granted.
+func TestUnwrittenDeliveryTimesOut(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, nil)
+	p, body := r.producer(wire.Stored(wire.Written)), make([]byte, 2<<20) // more than a stream's window
+	r.filled(fill(p.large(1, uint64(len(body))), uint64(len(body)), body, segment.DigestOf(body)))
+	frame[*wire.EvidenceFrame](p)
+	p.put(2, "small")
+	policy := control.DeliveryPolicy{AckTimeout: control.Duration(100 * time.Millisecond)}
+	r.make("demo", control.QueueSpec{Delivery: policy})
+	c := r.consumer("", 2)
+	first := *frame[*wire.Deliver](c)
+	stream, err := c.conn.AcceptUniStream(r.ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for r.node.lookup("demo").Counts().Unsettled > 0 && r.ctx.Err() == nil {
+		time.Sleep(time.Millisecond)
+	}
+	r.make("demo", control.QueueSpec{})
+	stream.CancelRead(0)
+	second := *frame[*wire.Deliver](c)
+	if second.Offset != 0 || second.Attempt != first.Attempt+1 {
+		t.Fatalf("delivered %+v after %+v", second, first)
+	}
+	c.settle(&first, wire.Accept, wire.StaleSettle)
+	c.settle(&second, wire.Accept, wire.OK)
+	if k := r.node.lookup("demo").Counts(); k.Ready != 1 || k.Unsettled != 0 {
+		t.Errorf("more was delivered than granted: %+v", k)
+	}
 }
 
 // Damaged headers of a large body are not delivered as valid.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"time"
 
 	"weida/broker/client"
 	"weida/broker/wire"
@@ -198,4 +199,31 @@ func publish(ctx context.Context, c *client.Client, bodies ...string) {
 	if err := p.Close(ctx); err != nil {
 		log.Fatal(err)
 	}
+}
+
+// A handler reads a header, and asks for the message again a little later.
+func ExampleRetryAfter() {
+	ctx, done := context.WithCancel(context.Background())
+	defer done()
+	c, stop := startNode(ctx)
+	defer stop()
+
+	m := client.Message{Bytes: []byte("hello"), Headers: wire.Headers{{Key: "trace", Value: "t1"}}, TTL: time.Hour}
+	if _, err := c.PublishMessage(ctx, "orders", m); err != nil {
+		fmt.Println(err)
+		return
+	}
+	err := c.Work(ctx, "orders", func(_ context.Context, job client.Job) error {
+		fmt.Println("attempt", job.Attempt, "of trace", job.Headers.Get("trace"))
+		if job.Attempt == 1 {
+			return client.RetryAfter(10 * time.Millisecond)
+		}
+		done()
+		return nil
+	})
+	fmt.Println(err)
+	// Output:
+	// attempt 1 of trace t1
+	// attempt 2 of trace t1
+	// context canceled
 }

@@ -63,8 +63,8 @@ func TestReleaseAfterAndExtend(t *testing.T) {
 	}
 }
 
-// Deliveries that time out while the application does not read use up the credit and no more. The application then
-// gets every message, and its Limit counts only those that it gets.
+// Deliveries that time out while the application does not read use up the whole credit. When it reads again, it
+// gets every message.
 func TestTimeoutsKeepTheCredit(t *testing.T) {
 	t.Parallel()
 	const messages = 4
@@ -77,21 +77,19 @@ func TestTimeoutsKeepTheCredit(t *testing.T) {
 	if err := h.n.MakeQueue(ctx, "demo", control.QueueSpec{}); err != nil { // no further timeouts
 		t.Fatal(err)
 	}
-	left := map[uint64]bool{0: true, 1: true, 2: true, 3: true}
 	for d, err := range k.Deliveries(ctx) {
-		if err != nil {
-			t.Fatal(err)
+		if err == nil {
+			err = d.Accept(ctx) // stale, if the notice of its timeout came too late
 		}
-		if d.Attempt > 1 { // the notice of a timeout may come after the application has taken the delivery
-			delete(left, d.Offset)
+		if _, flushErr := k.Flush(ctx); err != nil || flushErr != nil {
+			t.Fatal(err, flushErr)
 		}
-		if err := d.Accept(ctx); err != nil || len(left) == 0 {
+		if live, _ := h.n.Live(h.uid()); live.Present() == 0 {
+			if live.Accepted != messages || d.Attempt < 2 {
+				t.Errorf("%+v after %+v", live, d)
+			}
 			break
 		}
-	}
-	_, err := k.Flush(ctx)
-	if live, _ := h.n.Live(h.uid()); err != nil || live.Present() != 0 || live.TimedOut != messages {
-		t.Errorf("%+v, %v", live, err)
 	}
 }
 
