@@ -73,6 +73,15 @@ func queueLimits() []LimitRow {
 			"messages in one answer to a peek", fmt.Sprintf("%d, and %d large bodies", session.PeekMax, session.PeekBodiesMax),
 			"the client asks again",
 		},
+		{
+			"headers of a message", fmt.Sprintf("%d, with %s in all", wire.HeaderCountMax, size(wire.HeaderBytesMax)),
+			code(wire.HeadersTooLarge),
+		},
+		{"delay, time to live or extension that a client asks for", "365 days", code(wire.OutOfRange)},
+		{
+			"messages of one receive; its wait", fmt.Sprintf("%d; %v", wire.ReceiveMax, wire.WaitMax*time.Millisecond),
+			code(wire.OutOfRange),
+		},
 		{"queues; connectors", fmt.Sprintf("%d; %d", control.QueuesMax, control.ConnectorsMax), code(wire.RegistryFull)},
 		{"clients", fmt.Sprint(control.ClientsMax), code(wire.RegistryFull)},
 		{
