@@ -31,7 +31,8 @@ func TestInvalidAttributesAreRefusedSingly(t *testing.T) {
 	}
 	c := r.consumer("", 1)
 	d := c.get(0, 1, "a")
-	c.send(&wire.Settle{Attempt: 1, Term: d.Term, Verb: wire.Release, Delay: 1<<62 - 1}, &wire.Extend{Attempt: 1, Term: d.Term})
+	c.send(&wire.Settle{Attempt: 1, Term: d.Term, Verb: wire.Release, Delay: 1<<62 - 1},
+		&wire.Extend{Attempt: 1, Term: d.Term})
 	if a, b := frame[*wire.Settled](c), frame[*wire.Extended](c); a.Code != wire.OutOfRange || b.Code != wire.OutOfRange {
 		t.Errorf("%+v, %+v", a, b)
 	}
@@ -61,8 +62,10 @@ func TestAttributesNeedTheClusterVersion(t *testing.T) {
 	r.line(r.dial(), &wire.OpenReceive{Queue: "demo", Count: 1}).end(wire.NeedsUpgrade)
 	c := r.consumer("", 1)
 	d := c.get(0, 1, "a")
-	c.send(&wire.Settle{Attempt: 1, Term: d.Term, Verb: wire.Release, Delay: 1}, &wire.Extend{Attempt: 1, Term: d.Term, Timeout: 1})
-	if a, b := frame[*wire.Settled](c), frame[*wire.Extended](c); a.Code != wire.NeedsUpgrade || b.Code != wire.NeedsUpgrade {
+	c.send(&wire.Settle{Attempt: 1, Term: d.Term, Verb: wire.Release, Delay: 1},
+		&wire.Extend{Attempt: 1, Term: d.Term, Timeout: 1})
+	a, b := frame[*wire.Settled](c), frame[*wire.Extended](c)
+	if a.Code != wire.NeedsUpgrade || b.Code != wire.NeedsUpgrade {
 		t.Errorf("%+v, %+v", a, b)
 	}
 	c.settle(d, wire.Accept, wire.OK)

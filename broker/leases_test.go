@@ -75,7 +75,9 @@ func TestLeasesThroughOtherNodes(t *testing.T) {
 	}
 	polls(0)
 
-	m := client.Message{Bytes: bytes.Repeat([]byte("large"), 300_000), Headers: wire.Headers{{Key: "k", Value: "v"}}, TTL: time.Hour}
+	m := client.Message{
+		Bytes: bytes.Repeat([]byte("large"), 300_000), Headers: wire.Headers{{Key: "k", Value: "v"}}, TTL: time.Hour,
+	}
 	if _, err := worker.PublishMessage(r.ctx, "jobs", m); !denied(err) {
 		t.Errorf("a publish without the permission: %v", err)
 	}

@@ -103,7 +103,8 @@ func TestHeadersAtEveryBodySize(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if inv, err := h.cl.Inventory(ctx, "demo", client.InventoryOptions{UID: o.UID}); err != nil || inv.Bytes != uint64(total) {
+	inv, err := h.cl.Inventory(ctx, "demo", client.InventoryOptions{UID: o.UID})
+	if err != nil || inv.Bytes != uint64(total) {
 		t.Errorf("the inventory has %d bytes, want %d: %v", inv.Bytes, total, err)
 	}
 	_, taken := h.consume(t, client.ConsumerOptions{})

@@ -259,7 +259,11 @@ func TestInvalidLeaseRequests(t *testing.T) {
 		refusedWith(t, err, wire.OutOfRange)
 	}
 	for _, bad := range []client.Settlement{
-		{}, {Verb: 9}, {Verb: wire.Accept, Extend: 1}, {Verb: wire.Accept, Delay: 1}, {Extend: -1},
+		{},
+		{Verb: 9},
+		{Verb: wire.Accept, Extend: 1},
+		{Verb: wire.Accept, Delay: 1},
+		{Extend: -1},
 		{Verb: wire.Accept, Receipt: client.Receipt{Offset: 1 << 63}},
 	} {
 		_, err := s.c.Settle(s.ctx, "demo", []client.Settlement{bad})

@@ -8,8 +8,8 @@ import (
 	"weida/broker/wire"
 )
 
-// A node ends a stream at a frame that it does not know, with wire.Malformed. That is harmless for a first frame. Before
-// the client sends a newer frame in the middle of a stream, it makes sure that every node knows it.
+// A node ends a stream at a frame that it does not know, with wire.Malformed. That is harmless for a first frame.
+// Before the client sends a newer frame in the middle of a stream, it makes sure that every node knows it.
 
 func olderNode() *wire.Error {
 	return &wire.Error{Code: wire.NeedsUpgrade, Detail: "The node runs an older release"}

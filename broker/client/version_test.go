@@ -36,7 +36,8 @@ func TestOlderNodeUnderAProducer(t *testing.T) {
 	s := newScript(t)
 	p, b := s.producer(client.ProducerOptions{Want: written}, 8, 1<<20)
 	var err error
-	during(func() { err = p.Send(s.ctx, client.Message{Delay: time.Second}, nil) }, func() { s.unknown(wire.TypeAskVersion) })
+	during(func() { err = p.Send(s.ctx, client.Message{Delay: time.Second}, nil) },
+		func() { s.unknown(wire.TypeAskVersion) })
 	refusedWith(t, err, wire.NeedsUpgrade)
 	refusedWith(t, p.Send(s.ctx, client.Message{TTL: time.Second}, nil), wire.NeedsUpgrade) // it does not ask again
 	var r client.Result

@@ -51,7 +51,7 @@ func TestHeaderLimits(t *testing.T) {
 		"one too many":          {manyHeaders(wire.HeaderCountMax + 1), wire.HeadersTooLarge},
 		"one byte too large":    {headersOfSize(wire.HeaderBytesMax + 1), wire.HeadersTooLarge},
 		"larger than a frame":   {headersOfSize(1 << 20), wire.HeadersTooLarge},
-		"a large origin":        {wire.Headers{{Key: wire.HeaderReason, Value: strings.Repeat("v", 8180)}}, wire.HeadersTooLarge},
+		"a large origin":        {wire.Headers{{Key: dead[0].Key, Value: strings.Repeat("v", 8180)}}, wire.HeadersTooLarge},
 		"key too long":          {wire.Headers{{Key: strings.Repeat("k", wire.HeaderKeyMax+1)}}, wire.BadHeaders},
 		"empty key":             {wire.Headers{{Value: "v"}}, wire.BadHeaders},
 		"upper case":            {wire.Headers{{Key: "Trace"}}, wire.BadHeaders},

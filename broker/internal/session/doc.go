@@ -1,6 +1,6 @@
 // Package session owns a node's client connections and their streams: producers, consumers, leases, peeks and
-// management requests. It translates frames into calls of package engine, redirects or forwards a stream whose queue has
-// another leader, checks permissions, and limits what each client key may use.
+// management requests. It translates frames into calls of package engine, redirects or forwards a stream whose queue
+// has another leader, checks permissions, and limits what each client key may use.
 //
 // A [Server] accepts the connections. It reaches the rest of the node only through its [Options].
 //

@@ -33,7 +33,7 @@ func (s *session) openLeasing(ctx context.Context, w io.Writer, name string) (*e
 	return q, term
 }
 
-// leaseError completes an error of the engine: it names the new leader, or the reason why the stream takes no more work.
+// leaseError completes an error of the engine: it names the new leader, or says why the stream takes no more work.
 func (s *session) leaseError(q *engine.Queue, err *wire.Error) *wire.Error {
 	if why := s.whyNoWork(); why != nil {
 		return why
