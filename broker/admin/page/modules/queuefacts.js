@@ -67,9 +67,11 @@ function replicaState(r, group) {
   return badge(group.leader ? "catching up" : "no leader", "warn");
 }
 
+const byName = new Intl.Collator("en", { numeric: true }).compare;
+
 export function showReplicas(group, replicas) {
   const nameOf = (number) => replicas.find((r) => r.number === number)?.node ?? "node " + number;
-  const names = (numbers) => numbers.map(nameOf).join(", ") || format.unknown;
+  const names = (numbers) => numbers.map(nameOf).sort(byName).join(", ") || format.unknown;
   const index = (name) => (r) => format.count(r.role ? r[name] : null);
   render(byId("voters"), pairs([
     ["Current voters", names(group.currentVoters)],
@@ -84,5 +86,5 @@ export function showReplicas(group, replicas) {
     ["Role", (r) => r.role || format.unknown],
     ["Flushed index", index("flushed"), ".n"],
     ["Applied index", index("applied"), ".n"],
-  ], replicas, (r) => r.number));
+  ], replicas.toSorted((a, b) => byName(a.node, b.node)), (r) => r.number));
 }
