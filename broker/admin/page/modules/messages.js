@@ -22,7 +22,7 @@ export class MessageList {
   constructor(container, emptyText) {
     this.#emptyText = emptyText;
     const refresh = el("button", "Refresh");
-    container.append(this.#items, el("div.foot", this.#note, el("span", refresh, " ", this.#previousButton, " ", this.#nextButton)));
+    container.append(this.#items, el("div.foot", this.#note, el("span.line", refresh, this.#previousButton, this.#nextButton)));
     onPress(refresh, () => this.reload());
     onPress(this.#previousButton, () => this.#turn(this.#starts.slice(0, -1)));
     onPress(this.#nextButton, () => this.#turn([...this.#starts, this.#next]));

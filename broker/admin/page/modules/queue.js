@@ -100,16 +100,21 @@ function showDeadLetters({ spec, live }, messagesEnabled) {
   view.deadLettered = moved;
 }
 
-const client = ["Client", (item) => el("div.clip", { title: item.client }, item.client || format.unknown)];
+const client = ["Client", (item) => el("div.clip", { title: item.client }, item.client || format.unknown), ".minor"];
 const activity = ["Last activity", (item) => item.lastActivity ? format.age(item.idleSeconds) + " ago" : format.unknown, ".n"];
+
+function subscriptionState({ id, active, attached }) {
+  if (id.startsWith("~lease-")) return badge("leases", "good"); // it holds what one client has received by polling
+  return active ? badge("active", "good") : badge(attached ? "standby" : "detached", "soft");
+}
 
 const holderLists = [{
   id: "consumers",
   route: "subscriptions",
   empty: "No consumer is subscribed.",
   columns: [
-    ["Subscription", (s) => s.id || "(unnamed)"],
-    ["State", (s) => s.active ? badge("active", "good") : badge(s.attached ? "standby" : "detached", "soft")],
+    ["Subscription", (s) => s.id],
+    ["State", subscriptionState],
     client, ["Unsettled", (s) => format.count(s.unsettled), ".n"], activity,
   ],
 }, {
@@ -119,8 +124,8 @@ const holderLists = [{
   columns: [
     ["Producer id", (p) => p.id],
     ["State", (p) => p.connected ? badge("connected", "good") : badge("disconnected", "soft")],
-    client, ["Next sequence", (p) => format.count(p.nextSeq), ".n"], ["In the queue", (p) => format.count(p.messages), ".n"],
-    activity,
+    client, ["Next sequence", (p) => format.count(p.nextSeq), ".n.minor"],
+    ["In the queue", (p) => format.count(p.messages), ".n"], activity,
   ],
 }];
 

@@ -84,7 +84,7 @@ export function showReplicas(group, replicas) {
     ["Node", (r) => r.node],
     ["State", (r) => replicaState(r, group)],
     ["Role", (r) => r.role || format.unknown],
-    ["Flushed index", index("flushed"), ".n"],
-    ["Applied index", index("applied"), ".n"],
+    ["Flushed index", index("flushed"), ".n.minor"],
+    ["Applied index", index("applied"), ".n.minor"],
   ], replicas.toSorted((a, b) => byName(a.node, b.node)), (r) => r.number));
 }
