@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -168,7 +167,7 @@ func (s *sample) addNodeProblem(m *Member) {
 	case !m.Live.Reached && m.Status.State == control.NodeJoining:
 		s.addProblem(object, "joining", "it has not joined yet", "start that node")
 	case !m.Live.Reached:
-		s.addProblem(object, "unreachable", cmp.Or(m.Live.Why, "it does not answer"), "start that node, or check its network")
+		s.addProblem(object, "unreachable", "it does not answer: "+m.Live.Why, "start that node, or check its network")
 	case what != "":
 		s.addProblem(object, "disk "+m.Live.Disk.State, what, remedy)
 	}

@@ -60,7 +60,7 @@ func TestBrowserOneNodeWithoutMessages(t *testing.T) {
 	c := newCluster(t, 1, false)
 	p := openTab(t, c.url)
 	p.shows("#queues-empty", "There are no queues yet.")
-	p.shows("#chart-empty", "No publishes yet.")
+	p.shows("#chart-empty", "No recent publishes.")
 
 	c.makeQueue("jobs", control.QueueSpec{Delivery: control.DeliveryPolicy{DeadLetterQueue: "jobs-dead"}})
 	p.press(row("jobs") + " a")

@@ -73,7 +73,7 @@ function line({ x, y }, level, which) {
 function draw() {
   const values = points.flatMap((p) => p.values).filter(Boolean);
   byId("chart-empty").hidden = values.length > 0;
-  if (points.length > 0) setText(byId("chart-empty"), "No publishes yet. The chart starts with the next one.");
+  if (points.length > 0) setText(byId("chart-empty"), "No recent publishes. The chart starts with the next one.");
   if (values.length === 0 || chart.clientWidth === 0) {
     render(chart);
     showLegend(null);
