@@ -273,3 +273,21 @@ func BenchmarkPolicy(b *testing.B) {
 		}
 	}
 }
+
+// A message does not expire and is not purged while it is being redriven. If the move is aborted, it expires.
+func TestTTLDuringRedrive(t *testing.T) {
+	t.Parallel()
+	s := timed(Policy{})
+	publishN(s, 1, Command{TTL: 5})
+	s.Apply(Command{Kind: BeginMove, Move: &MoveRequest{Target: 1, Offsets: []uint64{0}}}, nil)
+	s.Apply(Command{Kind: Tick, Time: 2000}, nil)
+	s.Apply(Command{Kind: Purge}, nil)
+	s = pass(t, s)
+	if _, waits := s.NextDeadline(); waits || s.Counts().Dead != 1 {
+		t.Errorf("during the move: %+v, a deadline: %v", s.Counts(), waits)
+	}
+	s.Apply(Command{Kind: AbortMove, Seq: 1}, nil)
+	if s.Apply(Command{Kind: Tick}, nil); s.Counts().Expired != 1 {
+		t.Errorf("after the move: %+v", s.Counts())
+	}
+}
