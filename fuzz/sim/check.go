@@ -8,6 +8,8 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"weida/broker/control"
+	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
@@ -22,7 +24,7 @@ import (
 //	Q3 offset        An offset names one message, on every replica and in every answer and delivery.
 //	Q4 agreement     Replicas apply the same entries, and their final states are equal.
 //	Q5 order         Messages that a producer sent once are stored in the order of their sequences.
-//	Q5b deliveries   The first deliveries of a stream have rising offsets.
+//	Q5b deliveries   The first deliveries of a stream have rising offsets, except those of delayed messages.
 //	Q6 duplicates    A producer's sequence is stored once.
 //	Q6c attempts     Each assignment of a message has the next attempt number.
 //	Q7 after settle  A message whose settle was confirmed is not delivered again.
@@ -32,9 +34,18 @@ import (
 //	Q11 counts       The queue's counts match the messages that were stored.
 //	Q12 one answer   An attempt or a settle is answered at most once.
 //	L1 one leader    A term has one leader.
+//	W1 headers       Headers arrive as they were sent. A dead letter gains its origin, reason and attempts.
+//	W2 time          No delay, backoff, ack timeout, extension or time to live ends early (timecheck.go).
+//	W3 attempts      A message has one delivery at a time, and none after a reject or after maxAttempts failures.
+//	W4 removal       A message leaves only for a reason, and a dead one only by a move if there is a dead-letter queue.
+//	W5 move          A message leaves by a move only after its target has confirmed it, at no weaker evidence.
+//	W6 moved once    No queue stores a moved message that a queue has stored before.
+//	W7 single active Only the consumer that has been attached longest gets messages, and only when no other has any.
+//	W8 version       No command of a cluster version is in a log before the cluster has that version.
 type checker struct {
 	*cluster
 	ledgers map[raftstore.GroupID]*ledger
+	copies  map[copyID]*message // that movers have sent
 }
 
 // ledger is the history of one queue, recorded when the first replica applies each entry.
@@ -50,14 +61,20 @@ type ledger struct {
 	offsets  map[sequence]uint64 // of the messages of producers with an id
 	removed  []raftstore.Index   // the flushed ends of the logs of removed replicas
 
-	deleted bool // the queue is being deleted
+	deleted  bool // the queue is being deleted
+	replicas int  // when it was created
+
+	timeline
+	model    *model
+	policies map[queue.Policy]control.DeliveryPolicy // what the user asked for, by what was proposed
 
 	owner   *node          // the node that wrote the last entries as owner; nil in a replicated group
 	mayLose map[*node]bool // the node may have lost unflushed writes since it last opened the queue
 }
 
 type appliedCommand struct {
-	index raftstore.Index
+	index    raftstore.Index
+	proposed micros
 	queue.Command
 }
 
@@ -80,6 +97,8 @@ type stored struct {
 
 	confirmed bool
 	flushed   bool // it was confirmed as flushed
+	// copyEvidence is the strongest that the target of a move has confirmed.
+	copyEvidence wire.Evidence
 
 	settledAt     raftstore.Index // of the entry that accepted or rejected it; 0 if none
 	settleSeen    bool            // the settle was confirmed
@@ -99,15 +118,19 @@ func (k *checker) ledger(g raftstore.GroupID) *ledger {
 		l = &ledger{
 			state: new(queue.State), messages: map[segment.Digest]*message{}, entries: map[raftstore.Index]entrySum{},
 			leaders: map[raftstore.Term]raftstore.NodeID{}, stored: map[uint64]*stored{}, offsets: map[sequence]uint64{},
-			mayLose: map[*node]bool{},
+			mayLose: map[*node]bool{}, policies: map[queue.Policy]control.DeliveryPolicy{},
+			timeline: timeline{proposed: map[wal.Mark][]micros{}, ticks: map[tickID]tickOrigin{}},
 		}
+		l.model = newModel(k, l, g)
 		k.ledgers[g] = l
 	}
 	return l
 }
 
 // created records a message before it is first sent.
-func (k *checker) created(m *message) { k.ledger(m.group).messages[segment.DigestOf(m.body)] = m }
+func (k *checker) created(m *message) {
+	k.ledger(m.group).messages[segment.DigestOf(m.storedBody())] = m
+}
 
 // leads records that a replica serves its queue in a term.
 func (k *checker) leads(r *replica, t raftstore.Term) {
@@ -141,12 +164,21 @@ func (k *checker) applied(r *replica, t raftstore.Term, i raftstore.Index, items
 	if l.highest, l.owner = i, nil; r.queue.Owned() {
 		l.owner = r.n
 	}
-	for _, item := range items {
-		c := commandOf(item)
-		l.commands = append(l.commands, appliedCommand{i, c})
-		for _, e := range l.state.Apply(c, nil) {
-			k.effect(r.id, wal.Mark{Term: t, Index: i}, c, e)
+	entry := wal.Mark{Term: t, Index: i}
+	for n, item := range items {
+		c := appliedCommand{i, k.now, commandOf(item)}
+		if times := l.proposed[entry]; len(times) == len(items) {
+			c.proposed = times[n]
 		}
+		if c.Extended() && k.registry.state.ClusterVersion() < control.DeliveryVersion {
+			k.fail("W8 g%d entry %d has %+v below its cluster version", r.id, i, c.Command)
+		}
+		l.commands = append(l.commands, c)
+		effects := l.state.Apply(c.Command, nil)
+		for _, e := range effects {
+			k.effect(r.id, entry, c.Command, e)
+		}
+		l.model.apply(&c, effects)
 	}
 }
 
@@ -159,7 +191,7 @@ func commandOf(item raftstore.Item) queue.Command {
 	if b := item.Body; item.HasBody {
 		c.Body, c.Length, c.Digest = queue.Ref{Term: uint64(b.Ref.Term), Seq: b.Ref.Seq}, b.Length, b.Digest
 		if b.Large {
-			c.Large = &queue.Large{Length: b.Length, Digest: b.Digest}
+			c.Large = &queue.Large{Length: b.Length, Digest: b.Digest, PayloadDigest: c.PayloadDigest}
 		}
 	}
 	return c
@@ -171,7 +203,10 @@ func (k *checker) effect(g raftstore.GroupID, entry wal.Mark, c queue.Command, e
 	switch s := l.stored[e.Offset]; e.Kind {
 	case queue.Published:
 		m := l.messages[c.Digest]
-		if m == nil {
+		if id := l.state.ProducerIn(c.Slot); queue.IsMover(id) { // a redriven message has the body of its original
+			m = k.copies[copyID{g, sequence{id, c.Seq}}]
+		}
+		if m == nil || segment.DigestOf(m.storedBody()) != c.Digest {
 			k.fail("Q1 g%d entry %d stores a message that no producer created", g, entry.Index)
 			return
 		}
@@ -192,7 +227,7 @@ func (k *checker) effect(g raftstore.GroupID, entry wal.Mark, c queue.Command, e
 		}
 		s.attempt, s.rewound = e.Attempt, false
 	case queue.Settled:
-		if s != nil && c.Verb != queue.Release {
+		if s != nil && (c.Verb == queue.Accept || c.Verb == queue.Reject) {
 			s.settledAt = entry.Index
 		}
 	default:
@@ -234,18 +269,49 @@ func (k *checker) confirmed(r *replica, m *message, c confirmation) {
 	default: // truncated checks that it survives the end of the process
 		s.confirmed = true
 	}
+	if o := m.origin; o != nil && !o.copyEvidence.Covers(wire.Want(c.evidence)) {
+		o.copyEvidence = c.evidence
+	}
 	if c.below {
 		k.stats.below++
 	}
 }
 
-// delivered checks a delivery. nextNew is above the offsets of the stream's earlier first deliveries.
+// deliveredHeaders checks the headers of a delivery, and the digest that the client gets for a large payload.
+func (k *checker) deliveredHeaders(r *replica, e queue.Effect, encoded []byte) {
+	s := k.ledger(r.id).stored[e.Offset]
+	if s == nil || len(s.m.headers)+len(encoded) == 0 { // Q3 reports the first
+		return
+	}
+	if got, err := wire.ParseHeaders(encoded); err != nil || !slices.Equal(got, s.m.headers) {
+		k.fail("W1 %v delivers %v with the headers %.60q: %v", r, s.m, got, err)
+	}
+	if k.stats.rule(headersDelivered); e.Large == nil {
+		return
+	}
+	if k.stats.rule(headersOfLargeBody); engine.PayloadDigest(engine.MessageOf(e)) != segment.DigestOf(s.m.body) {
+		k.fail("W1 %v delivers %v with another digest than that of its payload", r, s.m)
+	}
+}
+
+// hasLeft reports whether a message has been removed from its queue.
+func (k *checker) hasLeft(g raftstore.GroupID, offset uint64) bool {
+	t := k.ledger(g).model.byOff[offset]
+	return t != nil && t.left
+}
+
+// delivered checks a delivery. body includes the headers. nextNew is above the offsets of the stream's earlier first
+// deliveries.
 func (k *checker) delivered(r *replica, e queue.Effect, body []byte, nextNew *uint64) {
 	k.note("%v delivers offset %d, attempt %d, to session %x", r, e.Offset, e.Attempt, e.Session)
 	k.stats.deliveries++
 	l := k.ledger(r.id)
-	switch m, s := l.messages[segment.DigestOf(body)], l.stored[e.Offset]; {
-	case m == nil || !bytes.Equal(m.body, body):
+	m, s := l.messages[segment.DigestOf(body)], l.stored[e.Offset]
+	if s != nil && s.m.origin != nil {
+		m = s.m
+	}
+	switch {
+	case m == nil || !bytes.Equal(m.storedBody(), body):
 		k.fail("Q1 %v delivers a body at offset %d that no producer created: %.40q", r, e.Offset, body)
 	case s == nil || s.m != m:
 		k.fail("Q3 %v delivers %v at offset %d, which holds %+v", r, m, e.Offset, s)
@@ -253,7 +319,7 @@ func (k *checker) delivered(r *replica, e queue.Effect, body []byte, nextNew *ui
 		k.fail("Q3 %v is delivered as sequence %d of %q", m, e.Seq, e.Producer)
 	case s.settleSeen && e.Attempt > s.attempt:
 		k.fail("Q7 %v was settled in attempt %d and is delivered in attempt %d", m, s.attempt, e.Attempt)
-	case e.Attempt > 1:
+	case e.Attempt > 1 || m.delay > 0:
 	case e.Offset < *nextNew:
 		k.fail("Q5b %v first delivers offset %d after offset %d", r, e.Offset, *nextNew-1)
 	default:
@@ -313,11 +379,13 @@ func (k *checker) truncated(r *replica, end raftstore.Index) {
 			delete(l.offsets, sequence{s.m.producer, s.m.seq})
 		}
 	}
-	l.state = new(queue.State)
+	l.state, l.model = new(queue.State), newModel(k, l, r.id)
+	l.model.replay = true
 	l.commands = slices.DeleteFunc(l.commands, func(c appliedCommand) bool { return c.index > end })
 	for _, c := range l.commands {
-		l.state.Apply(c.Command, nil)
+		l.model.apply(&c, l.state.Apply(c.Command, nil))
 	}
+	l.model.replay = false
 }
 
 // finalState checks a replica of an empty queue at the end of a run.
@@ -328,14 +396,15 @@ func (k *checker) finalState(r *replica) {
 			k.fail("Q4 the state of %v differs from the result of the log", r)
 		}
 	})
-	if n := r.queue.Counts(); int(n.In) != len(l.stored) || n.In != n.Accepted+n.Rejected {
+	if n := r.queue.Counts(); int(n.In) != len(l.stored) || n.In != n.Removed() {
 		k.fail("Q11 %v counts %+v, and %d messages were stored", r, n, len(l.stored))
 	}
 	for _, offset := range sortedKeys(l.stored) {
-		if s := l.stored[offset]; s.settledAt == 0 {
-			k.fail("Q2 %v at offset %d was never settled, and the queue is empty", s.m, offset)
+		if !k.hasLeft(r.id, offset) {
+			k.fail("Q2 %v at offset %d was never removed, and the queue is empty", l.stored[offset].m, offset)
 		}
 	}
+	l.model.checkCounts(r, r.queue.Counts())
 }
 
 // history compares what the producers of a queue were told with what is stored.

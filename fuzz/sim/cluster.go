@@ -24,10 +24,16 @@ type options struct {
 	moves         bool   // an operator moves queues and their leaders
 	raiseAt       micros // when the cluster version rises from 1 to the highest; 0 if it starts there
 	mutate        mutations
+
+	work           bool // the queues have delivery policies, and the clients use them (workrun.go)
+	interruptMoves int  // a leader dies after one in so many confirmations of a moved message; 0 for never
 }
 
 // group is one queue.
-type group struct{ id raftstore.GroupID }
+type group struct {
+	id          raftstore.GroupID
+	deadLetters *group // in a work run: the queue that its policies name, or nil
+}
 
 // cluster is the whole world of one run.
 type cluster struct {
@@ -41,7 +47,7 @@ type cluster struct {
 	oracle    *oracle
 	stats     stats
 	producers []*producer
-	instances uint64 // of producers, so far
+	instances uint64 // of producers, pollers and moved messages, so far
 
 	calm        bool // the faults have ended: producers finish, and consumers accept everything
 	keepLeaders bool // reconcilers do not move leadership, so that a scenario can rely on its leader
@@ -50,7 +56,7 @@ type cluster struct {
 func newCluster(o options) *cluster {
 	c := &cluster{loop: &loop{seed: o.seed, rng: mathrand.New(mathrand.NewPCG(o.seed, 99))}, o: o, stats: newStats()}
 	c.net, c.oracle = newNetwork(c), &oracle{cluster: c}
-	c.check = &checker{cluster: c, ledgers: map[raftstore.GroupID]*ledger{}}
+	c.check = &checker{cluster: c, ledgers: map[raftstore.GroupID]*ledger{}, copies: map[copyID]*message{}}
 	for i := range o.nodes {
 		c.nodes = append(c.nodes, newNode(c, raftstore.NodeID(i+1)))
 	}
@@ -79,8 +85,14 @@ func (c *cluster) addQueue(spec control.QueueSpec) *group {
 	q := c.registry.mutate(control.Mutation{Verb: control.Create, Name: fmt.Sprint("q", len(c.groups)), Queue: &spec})
 	g := &group{id: raftstore.GroupID(q.Metadata.UID)}
 	c.groups = append(c.groups, g)
-	c.check.ledger(g.id)
+	c.check.ledger(g.id).replicas = spec.Replicas
 	return g
+}
+
+// deleteQueue deletes a queue in the registry.
+func (c *cluster) deleteQueue(g *group) {
+	c.check.ledger(g.id).deleted = true
+	c.registry.mutate(control.Mutation{Verb: control.Delete, Name: c.registry.queue(g).Metadata.Name})
 }
 
 // start boots the nodes and runs until the reconcilers have made every queue ready.

@@ -3,13 +3,11 @@ package main
 import (
 	"errors"
 	"fmt"
-	"io"
 
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
-	"weida/wal"
 )
 
 // consumer is a consuming client. It keeps one stream open and settles what it gets.
@@ -19,22 +17,28 @@ type consumer struct {
 	subscription string // "" for an ephemeral one
 	credit       uint64
 	target       raftstore.NodeID
+	steady       bool               // it leaves a connection only when that breaks
+	handle       func(queue.Effect) // replaces work, unless it is nil
 
 	stream  *consumerStream // nil between streams
 	limit   uint64          // the credit granted on the stream; 0 until it is attached
 	settles int             // without an answer
 }
 
-func (c *cluster) startConsumer(g *group, subscription string) {
+func (c *cluster) startConsumer(g *group, subscription string) *consumer {
 	s := &consumer{cluster: c, g: g, subscription: subscription, credit: uint64(1 + c.rng.IntN(10)), target: c.anyNode()}
+	if c.o.work {
+		s.handle = s.workOn
+	}
 	c.after(c.between(0, 100*millisecond), s.run)
+	return s
 }
 
 func (c *consumer) String() string { return fmt.Sprintf("g%d consumer %q", c.g.id, c.subscription) }
 
 func (c *consumer) run() {
 	c.after(c.between(50*millisecond, 300*millisecond), c.run)
-	if c.stream != nil && c.stream.givenUp(c.limit == 0 || c.settles > 0) {
+	if s := c.stream; s != nil && (s.broken() || !c.steady && s.givenUp(c.limit == 0 || c.settles > 0)) {
 		c.disconnect()
 	}
 	if c.stream == nil {
@@ -62,6 +66,10 @@ func (c *consumer) grant(limit uint64) queue.Command {
 
 // work settles a delivery after a while.
 func (c *consumer) work(e queue.Effect) {
+	if c.handle != nil {
+		c.handle(e)
+		return
+	}
 	s := c.stream
 	c.after(c.between(millisecond, 40*millisecond), func() {
 		if c.stream != s {
@@ -129,7 +137,7 @@ func (s *consumerStream) poll() bool {
 		s.attached = s.taken(s.engine.Attach(0))
 	case len(s.inbox) > 0 && s.taken(s.engine.Propose(s.inbox...)):
 		for _, c := range s.inbox {
-			if c.Kind == queue.Settle {
+			if c.Kind == queue.Settle && c.Verb != queue.Extend {
 				s.settling[delivery{c.Offset, c.Attempt}] = c.Verb
 			}
 		}
@@ -174,29 +182,14 @@ func (s *consumerStream) Event(e queue.Effect) (backlog int) {
 	case queue.Attached:
 		s.toClient(func() { s.client.send(s.client.grant(max(e.Limit, e.Delivered+s.client.credit))) })
 	case queue.Assigned:
-		s.deliver(e)
+		if s.r.deliver(s.term, e, &s.nextNew) {
+			s.toClient(func() { s.client.work(e) })
+		}
+	case queue.TimedOut: // the client settles it all the same
 	default: // the stream has lost its subscription
 		s.failed = true
 	}
 	return 0
-}
-
-func (s *consumerStream) deliver(e queue.Effect) {
-	var body []byte
-	in, err := s.r.queue.OpenBody(e.Ref, e.Large)
-	if err == nil {
-		body, err = io.ReadAll(in)
-		err = errors.Join(err, in.Close())
-	}
-	switch {
-	case s.n.fs.Dead():
-	case errors.Is(err, wal.ErrAbsent) && isClosed(s.term.Done()): // a follower may never get a body that is settled
-	case err != nil:
-		s.n.fail("Q2 %v cannot read the body of offset %d: %v", s.r, e.Offset, err)
-	default:
-		s.n.check.delivered(s.r, s.r.distort(e, body), body, &s.nextNew)
-		s.toClient(func() { s.client.work(e) })
-	}
 }
 
 // Settled implements engine.ConsumerStream.

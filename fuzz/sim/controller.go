@@ -7,6 +7,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/engine"
+	"weida/broker/queue"
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/raftstore"
@@ -104,13 +105,26 @@ func (c *controller) Ensure(k control.Queue) (bool, error) {
 	if deleting {
 		r.queue.StopAdmission()
 	}
-	if configure, adopted := r.queue.SetSpec(k.Spec, deleting); !adopted {
+	if configure, adopted := r.queue.SetSpec(c.n.o.mutate.spec(k.Spec), deleting); !adopted {
+		if configure.Kind == queue.SetPolicy {
+			return false, c.setPolicy(r, configure, k.Spec.Delivery)
+		}
 		return false, r.configure(configure)
 	}
 	if !deleting && k.Status.ObservedGeneration > 0 {
 		r.queue.SetReady()
 	}
 	return true, nil
+}
+
+// setPolicy logs a policy. Like the real node, it first makes sure that its copy of the registry is current.
+func (c *controller) setPolicy(r *replica, command queue.Command, p control.DeliveryPolicy) error {
+	n := c.n
+	if !n.registry.reaches(n) || n.controlApplied < len(n.registry.log) {
+		return errors.New("the control group has not confirmed the spec")
+	}
+	n.check.ledger(r.id).policies[*command.Policy] = p
+	return r.configure(command)
 }
 
 // failed returns err, and fails the run unless an injected fault explains it.
@@ -132,7 +146,8 @@ func injected(err error) bool {
 func (c *controller) Group(k control.Queue) (control.Group, error) {
 	q := c.replica(k).queue
 	g := engine.GroupOf(q.Group().Status())
-	g.Serves = g.Serves && q.Leadership().Local != nil
+	spec := c.n.o.mutate.spec(k.Spec)
+	g.Serves = g.Serves && q.Leadership().Local != nil && q.Policy() == engine.PolicyOf(&spec)
 	return g, q.Err()
 }
 

@@ -3,6 +3,7 @@
 //
 //	go run ./fuzz/sim --seeds 2000          run many seeds and print statistics; --jobs 2 uses two cores
 //	go run ./fuzz/sim --seed 17 --verbose   replay one seed and print its transcript
+//	go run ./fuzz/sim --runs work           run only the queues with delivery policies
 //	go run ./fuzz/sim --mutations all       disable each safety rule in turn and report which check notices
 //
 // # What is real
@@ -31,12 +32,30 @@
 // Disks never lose flushed data and bytes never rot, so every message that is confirmed as flushed must survive. After
 // the faults end, the cluster must converge within a bound. Then its final state is checked and its queues are deleted.
 //
+// # Work runs
+//
+// Each seed has two runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same faults
+// and adds these:
+//
+//   - Messages have headers, delays and times to live. Consumers release with a delay, extend, reject and hang.
+//     Pollers lease messages, and settle them with later leaders.
+//   - The real engine.Mover takes dead messages to a queue that may be full or without a leader. Leaders die just after
+//     a target has confirmed a message.
+//   - An admin changes policies, redrives, purges, and ends subscriptions and producer ids. A producer that has lost its
+//     id sends old messages again.
+//   - Every node's wall clock is wrong by its own amount, and steps in both directions by up to a day. Monotonic clocks
+//     have different origins and the same rate.
+//
 // # Checks
 //
 // The checker sees what clients were told, what each replica applied, and the disks; check.go lists its rules. For each
 // answer with flushed evidence, the oracle opens copies of the disks as a power cut would leave them. As many of them
 // must hold the entry and its bodies as the evidence says.
 //
-// A failed run prints its seed, the end of its transcript and the command that replays it. Two more checks guard the
-// simulator itself: it must notice each deliberate bug in mutation.go, and each fault in matrix.go must happen.
+// The model (policycheck.go, movecheck.go) follows every message through the log. It compares the true time of each
+// proposal with the durations that the users asked for, and allows only the error that engine.Queue.Time documents.
+//
+// A failed run prints its seed, the end of its transcript and the command that replays it. More checks guard the
+// simulator itself: it must notice each deliberate bug in mutation.go, and each fault in matrix.go and each case in
+// coverage.go must happen.
 package main

@@ -14,7 +14,7 @@ import (
 
 // runJobs divides n seeds, from first on, among child processes, because a process runs one cluster at a time. The
 // first child that fails ends the others.
-func runJobs(first uint64, n, jobs int, out io.Writer) error {
+func runJobs(first uint64, n, jobs int, runs string, out io.Writer) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
@@ -26,7 +26,8 @@ func runJobs(first uint64, n, jobs int, out io.Writer) error {
 	began := time.Now()
 	for j := range jobs {
 		from, to := n*j/jobs, n*(j+1)/jobs
-		job := exec.CommandContext(ctx, self, "--seed", fmt.Sprint(first+uint64(from)), "--seeds", fmt.Sprint(to-from))
+		job := exec.CommandContext(ctx, self, "--seed", fmt.Sprint(first+uint64(from)), "--seeds", fmt.Sprint(to-from),
+			"--runs", runs)
 		all.Go(func() {
 			err := eachLine(job, func(line string) {
 				printing.Lock()

@@ -26,8 +26,12 @@ func command(args []string, out io.Writer) error {
 	broken := f.String("mutations", "", "apply each of these mutations in turn (a,b,…), or all")
 	verbose := f.Bool("verbose", false, "print the transcript of each run")
 	jobs := f.Int("jobs", 1, "how many processes share the seeds; ignored with --verbose and --mutations")
+	runs := f.String("runs", "both", "the runs of each seed: plain (queues without a policy), work (with one) or both")
 	if err := f.Parse(args); err != nil {
 		return err
+	}
+	if *runs != "plain" && *runs != "work" && *runs != "both" {
+		return fmt.Errorf("--runs is %q, and must be plain, work or both", *runs)
 	}
 	named := false
 	f.Visit(func(x *flag.Flag) { named = named || x.Name == "seeds" })
@@ -41,24 +45,33 @@ func command(args []string, out io.Writer) error {
 		return runMutations(max(*seed, 1), *seeds, strings.TrimPrefix(*broken, "all"), out)
 	}
 	if n := min(*jobs, *seeds); n > 1 && !*verbose {
-		return runJobs(first, *seeds, n, out)
+		return runJobs(first, *seeds, n, *runs, out)
 	}
-	return runMany(first, *seeds, *verbose, out)
+	return runMany(first, *seeds, *runs, *verbose, out)
 }
 
 // runMany runs seeds from first on, until one breaks a rule.
-func runMany(first uint64, n int, verbose bool, out io.Writer) error {
+func runMany(first uint64, n int, runs string, verbose bool, out io.Writer) error {
 	fmt.Fprintf(out, "seeds %d to %d\n", first, first+uint64(n)-1)
 	debug.SetGCPercent(400) // a run keeps little memory alive
 	total, began, told := newStats(), time.Now(), time.Now()
+	var changes []func(*options)
+	if runs != "work" {
+		changes = append(changes, nil)
+	}
+	if runs != "plain" {
+		changes = append(changes, workOptions)
+	}
 	for i := range n {
-		o := runSeed(first+uint64(i), nil)
-		total.add(&o.stats)
-		if verbose || len(o.problems) > 0 {
-			fmt.Fprint(out, o.report(verbose))
-		}
-		if len(o.problems) > 0 {
-			return fmt.Errorf("seed %d breaks a rule", o.seed)
+		for _, change := range changes {
+			o := runSeed(first+uint64(i), change)
+			total.add(&o.stats)
+			if verbose || len(o.problems) > 0 {
+				fmt.Fprint(out, o.report(verbose))
+			}
+			if len(o.problems) > 0 {
+				return fmt.Errorf("seed %d breaks a rule", o.seed)
+			}
 		}
 		if time.Since(told) > 5*time.Second {
 			told = time.Now()
@@ -67,5 +80,10 @@ func runMany(first uint64, n int, verbose bool, out io.Writer) error {
 		}
 	}
 	total.table(out, n, time.Since(began))
+	if runs != "plain" {
+		if err := total.exercised(first, n); err != nil || runs == "work" {
+			return err
+		}
+	}
 	return total.complete(out, first, n)
 }

@@ -17,6 +17,10 @@ type message struct {
 	body     []byte
 	want     wire.Want
 
+	headers    wire.Headers
+	delay, ttl micros  // whole milliseconds
+	origin     *stored // in another queue, if a mover sends the message
+
 	sent    int  // attempts
 	refused int  // attempts of which the client was told that they were not stored
 	pending bool // an attempt on the producer's current stream has no answer
@@ -33,6 +37,27 @@ func newMessage(g raftstore.GroupID, producer string, instance, seq uint64, size
 		m.body = append(m.body, byte(rng.Uint32()))
 	}
 	return m
+}
+
+// storedBody returns the headers and the payload, as a queue stores them.
+func (m *message) storedBody() []byte {
+	if len(m.headers) == 0 {
+		return m.body
+	}
+	return append(m.headers.Append(nil), m.body...)
+}
+
+// frame returns a PUBLISH frame without a sequence.
+func (m *message) frame() *wire.Publish {
+	f := &wire.Publish{
+		Want: m.want, Headers: m.headers.Append(nil), Delay: uint64(m.delay / millisecond), TTL: uint64(m.ttl / millisecond),
+	}
+	if f.Large = len(m.body) > wire.InlineMax; f.Large {
+		f.Length = uint64(len(m.body))
+	} else {
+		f.Body = m.body
+	}
+	return f
 }
 
 func (m *message) String() string {

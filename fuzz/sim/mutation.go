@@ -7,6 +7,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/raftstore"
 	"weida/wal"
@@ -17,12 +18,17 @@ type mutations struct {
 	drop, swap, twice, flip, early, again bool
 	overstate, unflushed, keepHeld        bool
 	ignoreFlush, ignoreDirs               bool
+
+	wallAsMonotonic, shortDelay, shortTTL, shortRelease, shortBackoff, shortTimeout bool
+	extraAttempt, noDeadLetters, noSingleActive, forgetEnded                        bool
+	unconfirmedMove, weakCopy, moveAnew, loseHeader                                 bool
 }
 
 // mutation is a disabled safety rule or a deliberate bug, which the checks must notice.
 type mutation struct {
 	name string
 	what string // what goes wrong
+	rule string // the rule that must notice it, or "" for any
 	// directed names a test that notices it. It is empty if random runs notice it within a few seeds.
 	directed string
 	off      func() (restore func())
@@ -41,6 +47,14 @@ func bug(name, what string, change func(*mutations)) mutation {
 	return mutation{name: name, what: what, change: func(o *options) { change(&o.mutate) }}
 }
 
+// workBug is a bug that only work runs can notice.
+func workBug(name, rule, what string, change func(*mutations)) mutation {
+	return mutation{name: name, rule: rule, what: what, change: func(o *options) {
+		workOptions(o)
+		change(&o.mutate)
+	}}
+}
+
 // mutationList lists all mutations. Random runs rarely notice those with a directed test: such a rule only speeds up
 // recovery, or other rules cover for it.
 var mutationList = []mutation{
@@ -55,6 +69,28 @@ var mutationList = []mutation{
 	bug("keepHeld", "a former leader still counts replicas", func(m *mutations) { m.keepHeld = true }),
 	bug("ignoreFlush", "flushes of segments do nothing", func(m *mutations) { m.ignoreFlush = true }),
 	bug("ignoreDirs", "flushes of directories do nothing", func(m *mutations) { m.ignoreDirs = true }),
+	workBug("wallAsMonotonic", "W2", "queue time follows the wall clock",
+		func(m *mutations) { m.wallAsMonotonic = true }),
+	workBug("shortDelay", "W2", "the delay of a message is 2 ms too short",
+		func(m *mutations) { m.shortDelay = true }),
+	workBug("shortTTL", "W2", "the time to live of a message is halved",
+		func(m *mutations) { m.shortTTL = true }),
+	workBug("shortRelease", "W2", "the delay of a release or an extension is too short",
+		func(m *mutations) { m.shortRelease = true }),
+	workBug("shortBackoff", "W2", "the backoff does not double", func(m *mutations) { m.shortBackoff = true }),
+	workBug("shortTimeout", "W2", "the ack timeout is halved", func(m *mutations) { m.shortTimeout = true }),
+	workBug("extraAttempt", "W3", "a message gets one attempt too many",
+		func(m *mutations) { m.extraAttempt = true }),
+	workBug("noDeadLetters", "W4", "dead messages are dropped", func(m *mutations) { m.noDeadLetters = true }),
+	workBug("noSingleActive", "W7", "every consumer is active", func(m *mutations) { m.noSingleActive = true }),
+	workBug("forgetEnded", "Q6", "an ended producer id is forgotten",
+		func(m *mutations) { m.forgetEnded = true }),
+	workBug("unconfirmedMove", "W5", "a move ends without its confirmations",
+		func(m *mutations) { m.unconfirmedMove = true }),
+	workBug("weakCopy", "W5", "a move asks for too little evidence", func(m *mutations) { m.weakCopy = true }),
+	workBug("moveAnew", "W6", "a repeated move has another producer id",
+		func(m *mutations) { m.moveAnew = true }),
+	workBug("loseHeader", "W1", "a moved message loses a header", func(m *mutations) { m.loseHeader = true }),
 	replicaRule("answersWait", "a follower acknowledges an append before its flush", ""),
 	logRule("truncateRecord", "a truncation is not in the log", ""),
 	logRule("advanceEarly", "the flushed index rises before the flush", ""),
@@ -123,7 +159,7 @@ func runMutations(first uint64, seeds int, only string, out io.Writer) error {
 
 // items changes the commands of an entry, in the same way on every replica.
 func (m *mutations) items(items []raftstore.Item) []raftstore.Item {
-	if !m.twice && !m.again {
+	if *m == (mutations{}) {
 		return items
 	}
 	items = slices.Clone(items)
@@ -134,10 +170,41 @@ func (m *mutations) items(items []raftstore.Item) []raftstore.Item {
 			c = queue.Command{Kind: queue.Publish}
 		case m.again && c.Kind == queue.Settle && c.Verb == queue.Accept && c.Offset%20 == 0 && c.Attempt == 1:
 			c.Verb = queue.Release
+		case m.shortDelay && items[i].HasBody && c.Delay > 2:
+			c.Delay -= 2
+		case m.shortTTL && c.TTL > 1:
+			c.TTL /= 2
+		case m.shortRelease && c.Kind == queue.Settle:
+			c.Delay -= c.Delay / 4
 		}
 		items[i].Command = c.Append(nil)
 	}
 	return items
+}
+
+// spec changes the delivery policy that the engine gets. The checker sees the true one.
+func (m *mutations) spec(s control.QueueSpec) control.QueueSpec {
+	switch p := &s.Delivery; {
+	case m.shortBackoff:
+		p.Backoff.Max = p.Backoff.Initial
+	case m.shortTimeout:
+		p.AckTimeout /= 2
+	case m.extraAttempt && p.MaxAttempts > 0:
+		p.MaxAttempts++
+	case m.noDeadLetters:
+		p.DeadLetterQueue = ""
+	case m.noSingleActive:
+		p.SingleActiveConsumer = false
+	}
+	return s
+}
+
+// asked changes a command of an admin.
+func (m *mutations) asked(c queue.Command) queue.Command {
+	if m.forgetEnded && c.Kind == queue.EndProducers {
+		return queue.Command{Kind: queue.Retire, Producer: c.Producer, Session: c.Session}
+	}
+	return c
 }
 
 // marks changes the watermarks from which the engine derives evidence. The checker sees the true ones.

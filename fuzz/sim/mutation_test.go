@@ -22,6 +22,8 @@ func TestMutations(t *testing.T) {
 		t.Run(m.name, func(t *testing.T) {
 			if _, problem := m.notice(1, noticedWithin); problem == "" {
 				t.Errorf("%d seeds, and no rule was broken", noticedWithin)
+			} else if !strings.HasPrefix(problem, m.rule) {
+				t.Errorf("%s is to notice it, and not: %.300s", m.rule, problem)
 			} else {
 				t.Logf("%.300s", problem)
 			}
@@ -81,7 +83,7 @@ func TestBrokenEvidenceIsNoticed(t *testing.T) {
 				t.Fatal(err)
 			}
 			out, err := exec.CommandContext(t.Context(), "go", "run", "-overlay", overlay, ".",
-				"--seed", "1", "--seeds", fmt.Sprint(noticedWithin)).CombinedOutput()
+				"--runs", "plain", "--seed", "1", "--seeds", fmt.Sprint(noticedWithin)).CombinedOutput()
 			found := regexp.MustCompile(`seed \d+: Q8 .*the evidence of .*`).Find(out)
 			if err == nil || found == nil {
 				t.Fatalf("the oracle did not notice (%v):\n%s", err, out)

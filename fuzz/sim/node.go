@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"syscall"
-	"time"
 
 	"weida/fsync"
 	"weida/fsync/faultfs"
@@ -34,7 +33,8 @@ type node struct {
 	logs           map[raftstore.GroupID]bool // that may be on the disk
 	controlApplied int                        // entries of the control log that the node has stored
 	image          image                      // the oracle's copy of the disk
-	speed          float64                    // of its clock
+	speed          float64                    // of its ticks
+	wallError      micros                     // of its wall clock
 	flushTakes     micros                     // on average
 	up             bool
 	incarnation    uint64 // rises at every start and end of the process
@@ -66,25 +66,6 @@ func (n *node) String() string { return nodeName(n.id) }
 
 // key is the node's fingerprint. Keys sort as ids do, so the registry gives each node its id as its number.
 func (n *node) key() string { return fmt.Sprintf("%064d", n.id) }
-
-// Now implements engine.Clock.
-func (n *node) Now() time.Time { return time.UnixMicro(int64(n.now)) }
-
-// AfterFunc implements engine.Clock.
-func (n *node) AfterFunc(d time.Duration, f func()) (stop func() bool) {
-	pending := true
-	stop = func() (was bool) {
-		was, pending = pending, false
-		return was
-	}
-	n.schedule(micros(max(d.Microseconds(), 0)), func() {
-		if stop() {
-			f()
-			n.wake()
-		}
-	})
-	return stop
-}
 
 // boot starts the process on what the disk holds. Its reconciler then opens the replicas.
 func (n *node) boot() {

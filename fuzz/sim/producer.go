@@ -30,6 +30,9 @@ type producer struct {
 	open     []*message // without a final answer, in order
 	replaced bool       // a newer instance has been started
 	stopped  bool
+
+	last   *message // the last confirmed one
+	resent bool     // it has lost its id, and sent old messages again
 }
 
 // wants are the requests that producers choose from. The zero Want takes the stream's default.
@@ -70,11 +73,15 @@ func (p *producer) run() {
 	case p.conn == nil:
 		p.connect()
 	case p.offer.IsZero():
-	case p.id != "" && !p.calm && p.chance(100):
+	case p.id != "" && p.id != resendingID && !p.calm && p.chance(100):
 		p.replace()
 	default:
 		for range pick(p.loop, []int{0, 1, 1, 1, 1, 3}) {
-			if !p.calm && len(p.open) < p.window {
+			switch {
+			case p.calm || len(p.open) >= p.window:
+			case p.o.work:
+				p.add(p.drawSize(), p.drawWant(), p.drawOptions)
+			default:
 				p.add(p.drawSize(), p.drawWant())
 			}
 		}
@@ -121,10 +128,14 @@ func (p *producer) drawWant() wire.Want {
 	}
 }
 
-func (p *producer) add(size int, want wire.Want) *message {
+// add creates a message. The edits are made before the checker learns of it.
+func (p *producer) add(size int, want wire.Want, edits ...func(*message)) *message {
 	p.seq++
 	m := newMessage(p.g.id, p.id, p.instance, p.seq, size)
 	m.want = want
+	for _, edit := range edits {
+		edit(m)
+	}
 	p.open = append(p.open, m)
 	p.check.created(m)
 	return m
@@ -135,7 +146,7 @@ func (p *producer) connect() {
 	if p.claimed {
 		claim.Resume = p.seq + 1
 	}
-	s := &producerStream{conn: dial(p.node(p.target)), client: p, claim: claim, pending: map[uint64]attempt{}}
+	s := newProducerStream(p.node(p.target), p.g, p, claim)
 	p.conn, p.stream, p.sending, p.frames, p.target = s.conn, s, map[uint64]*message{}, 0, p.anyNode()
 	p.conn.toNode(s.open)
 }
@@ -143,7 +154,7 @@ func (p *producer) connect() {
 // opened takes the node's answer to connect. next is the first unused sequence of the id.
 func (p *producer) opened(offer wire.Evidence, next uint64) {
 	if p.id != "" && !p.claimed {
-		p.seq = max(next, 1) - 1
+		p.seq = max(p.seq+1, next) - 1
 	}
 	p.offer, p.claimed = offer, true
 	p.send()
@@ -159,14 +170,10 @@ func (p *producer) send() {
 		m.sent++
 		m.pending = true
 		p.frames++
-		f := &wire.Publish{Seq: p.frames, Want: m.want, Within: pick(p.loop, []uint64{0, 1, 300, 2000})}
+		f := m.frame()
+		f.Seq, f.Within = p.frames, pick(p.loop, []uint64{0, 1, 300, 2000})
 		if p.id != "" {
 			f.Seq, f.Low = m.seq, p.open[0].seq
-		}
-		if f.Large = len(m.body) > wire.InlineMax; f.Large {
-			f.Length = uint64(len(m.body))
-		} else {
-			f.Body = m.body
 		}
 		p.sending[f.Seq] = m
 		frames = append(frames, attempt{m, f})
@@ -190,7 +197,7 @@ func (p *producer) resolve(m *message) {
 
 func (p *producer) confirmed(seq uint64, e wire.Evidence, offset uint64) {
 	m := p.take(seq)
-	m.evidence, m.offset = e, offset
+	m.evidence, m.offset, p.last = e, offset, m
 	p.stats.acks++
 	p.resolve(m)
 }
@@ -206,8 +213,16 @@ func (p *producer) refused(seq uint64, why *wire.Error) {
 	m := p.take(seq)
 	m.refused++
 	p.stats.refusals[why.Code.String()]++
+	if why.Code == wire.SequenceRetired && p.resent {
+		p.stats.rule(endedIDRefused)
+		p.resolve(m)
+		return
+	}
 	switch why.Code {
 	case wire.NotOffered, wire.TooLarge:
+		p.resolve(m)
+	case wire.NeedsUpgrade:
+		p.stats.rule(needsUpgrade)
 		p.resolve(m)
 	case wire.ProducerFenced, wire.UnknownProducer:
 		p.lostID()
@@ -232,6 +247,10 @@ func (p *producer) ended(why *wire.Error, target raftstore.NodeID) {
 func (p *producer) lostID() {
 	p.note("%v has lost its id", p)
 	p.stats.fault("producer fenced")
+	if p.id == resendingID {
+		p.resend()
+		return
+	}
 	if p.stop(); !p.replaced && !p.calm {
 		p.startProducer(p.g, p.id)
 	}

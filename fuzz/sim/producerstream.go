@@ -31,11 +31,21 @@ type attempt struct {
 	frame *wire.Publish
 }
 
+// publisher is the client of a producerStream.
+type publisher interface {
+	opened(offer wire.Evidence, next uint64)
+	confirmed(seq uint64, e wire.Evidence, offset uint64)
+	refused(seq uint64, why *wire.Error)
+	indeterminate(seq uint64)
+	ended(why *wire.Error, target raftstore.NodeID)
+}
+
 // producerStream is the node's side of a producer's stream. It feeds an engine.Producer, shows every answer to the
 // checker at the moment the engine gives it, and sends it to the client.
 type producerStream struct {
 	*conn
-	client *producer
+	g      *group
+	client publisher
 	claim  engine.Claim
 	r      *replica
 	term   *engine.LeaderTerm
@@ -53,9 +63,13 @@ type producerStream struct {
 	ended     bool
 }
 
+func newProducerStream(n *node, g *group, client publisher, claim engine.Claim) *producerStream {
+	return &producerStream{conn: dial(n), g: g, client: client, claim: claim, pending: map[uint64]attempt{}}
+}
+
 func (s *producerStream) open() {
 	var refused *wire.Error
-	if s.r, s.term = s.serving(s.client.g); s.term != nil {
+	if s.r, s.term = s.serving(s.g); s.term != nil {
 		s.engine, refused = s.r.queue.NewProducer(s.term, defaultWant, s)
 	}
 	if s.engine == nil || !s.r.queue.Enter() {
@@ -158,22 +172,20 @@ func (s *producerStream) admit(a attempt) {
 		s.Refused(m, refused)
 	case s.n.o.mutate.drop && s.n.chance(30):
 		s.Evidence(wire.EvidenceFrame{First: m.Seq, Count: 1, Evidence: s.r.queue.Offer(), Offset: s.r.queue.Counts().In}, 0)
-	case a.frame.Large && a.frame.Seq%2 == 0 && s.takesMedium(len(a.m.body)):
-		s.gather(a, m, raftstore.Item{Inline: bytes.Clone(a.m.body), Medium: true})
-	case a.frame.Large:
+	case a.frame.Large && (a.frame.Seq%2 != 0 || !s.takesMedium(engine.StoredLength(a.frame))):
 		s.upload(a, m)
 	default:
-		s.gather(a, m, raftstore.Item{Inline: bytes.Clone(a.m.body)})
+		s.gather(m, s.engine.Item(a.frame, bytes.Clone(a.m.storedBody())))
 	}
 }
 
 // takesMedium reports whether a body of n bytes may be proposed as a medium one.
-func (s *producerStream) takesMedium(n int) bool {
-	return segment.IsMedium(int64(n)) && s.n.controller.state.ClusterVersion() >= engine.MediumVersion
+func (s *producerStream) takesMedium(n int64) bool {
+	return segment.IsMedium(n) && s.n.controller.state.ClusterVersion() >= engine.MediumVersion
 }
 
-func (s *producerStream) gather(a attempt, m engine.Message, item raftstore.Item) {
-	item.Command, item.HasBody = bytes.Clone(s.engine.Command(a.frame)), true
+func (s *producerStream) gather(m engine.Message, item raftstore.Item) {
+	item.Command = bytes.Clone(item.Command)
 	s.batch.Messages, s.batch.Items = append(s.batch.Messages, m), append(s.batch.Items, item)
 }
 
@@ -201,7 +213,8 @@ func (s *producerStream) propose() bool {
 // upload writes a large body into its file: at once, piece by piece, or only in part because the client stalls.
 func (s *producerStream) upload(a attempt, m engine.Message) {
 	n, rest := s.n, a.m.body
-	file, err := s.engine.NewBody(int64(len(rest)))
+	file, err := s.engine.NewFile(a.frame)
+	ref := s.r.lastBody
 	if err != nil {
 		s.engine.RefuseBody(m, engine.Refusal(err))
 		return
@@ -220,26 +233,27 @@ func (s *producerStream) upload(a attempt, m engine.Message) {
 		}
 		k := min(uploadPiece, len(rest)-unsent)
 		_, err := file.Write(rest[:k])
+		var item raftstore.Item
 		if rest = rest[k:]; err == nil && len(rest) == 0 {
-			err = file.Finish(segment.DigestOf(a.m.body))
+			item, err = file.Finish(segment.DigestOf(a.m.body))
 		}
 		switch {
 		case err != nil:
 			s.failUpload(m, file, engine.Refusal(err))
 		case len(rest) == 0:
 			s.uploading = false
-			s.gather(a, m, raftstore.Item{Large: file})
+			s.gather(m, item)
 		case len(rest) > unsent:
 			n.schedule(n.between(1, gap), next)
 		default:
 			n.stats.fault("body stalls")
-			n.schedule(uploadTimeout, func() { s.stalled(a, m, file) })
+			n.schedule(uploadTimeout, func() { s.stalled(a, m, file, ref) })
 		}
 	}
 	n.schedule(n.between(1, gap), next)
 }
 
-func (s *producerStream) failUpload(m engine.Message, file raftstore.BodyWriter, why *wire.Error) {
+func (s *producerStream) failUpload(m engine.Message, file *engine.MessageFile, why *wire.Error) {
 	file.Abort()
 	s.uploading = false
 	s.engine.RefuseBody(m, why)
@@ -247,12 +261,12 @@ func (s *producerStream) failUpload(m engine.Message, file raftstore.BodyWriter,
 }
 
 // stalled refuses a message whose body did not arrive in time, and checks that its file is gone.
-func (s *producerStream) stalled(a attempt, m engine.Message, file raftstore.BodyWriter) {
+func (s *producerStream) stalled(a attempt, m engine.Message, file *engine.MessageFile, ref raftstore.BodyRef) {
 	s.failUpload(m, file, &wire.Error{Code: wire.BodyBroken})
 	if s.n.replicas[s.r.id] != s.r || s.n.died() {
 		return
 	}
-	name := fmt.Sprintf("%016x-%016x.body", uint64(file.Ref().Term), file.Ref().Seq)
+	name := fmt.Sprintf("%016x-%016x.body", uint64(ref.Term), ref.Seq)
 	for _, f := range s.n.disk.Files() {
 		if strings.Contains(f, fmt.Sprintf("/%d/", s.r.id)) && strings.HasSuffix(f, name) {
 			s.n.fail("Q9 %v: a part of the refused %v is still in %s", s.r, a.m, f)

@@ -148,8 +148,14 @@ func pinned(spec control.QueueSpec, nodes ...raftstore.NodeID) control.QueueSpec
 // move asks for a queue to be on these nodes. The reconcilers do the rest.
 func (r *registry) move(g *group, nodes ...raftstore.NodeID) {
 	r.c.note("g%d is to move to %v", g.id, nodes)
+	r.change(g, func(spec *control.QueueSpec) { *spec = pinned(*spec, nodes...) })
+}
+
+// change applies an edit to the spec of a queue.
+func (r *registry) change(g *group, edit func(*control.QueueSpec)) {
 	q := r.queue(g)
-	spec := pinned(q.Spec, nodes...)
+	spec := q.Spec
+	edit(&spec)
 	r.mutate(control.Mutation{Verb: control.Apply, Name: q.Metadata.Name, Queue: &spec})
 }
 

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"slices"
 
@@ -10,6 +12,7 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
+	"weida/wal"
 )
 
 // replica is the real engine of one queue on one node. It sits between raftstore and engine.Machine only to show
@@ -25,8 +28,11 @@ type replica struct {
 	marks       raftstore.Marks
 	role        raftstore.Role
 	ledTerm     raftstore.Term // the last term in which it served
-	configuring bool           // a queue.Configure is in flight
+	configuring bool           // a command from SetSpec is in flight
 	registering map[string]bool
+	lastBody    raftstore.BodyRef // of the last file that was begun
+	mover       *mover            // nil unless it runs
+	time        replicaTime
 }
 
 // stream is the node's side of a client's stream. It does what a goroutine of the real session does.
@@ -38,11 +44,16 @@ type stream interface {
 }
 
 func newReplica(n *node, k control.Queue, row control.Replica) *replica {
-	q := engine.New(engine.Options{
-		Name: k.Metadata.Name, ID: raftstore.GroupID(k.Metadata.UID), Spec: k.Spec, Replica: row.Replica, Owned: row.Owner,
+	r := &replica{n: n, id: raftstore.GroupID(k.Metadata.UID), registering: map[string]bool{}}
+	r.time.proposals = map[uint64][]micros{}
+	r.queue = engine.New(engine.Options{
+		Name: k.Metadata.Name, ID: r.id, Spec: k.Spec, Replica: row.Replica, Owned: row.Owner,
 		Log: slog.New(slog.DiscardHandler), Clock: n, Changed: func(uid uint64) { n.controller.wakeQueue(uid) },
+		ClusterVersion: func() uint32 { return n.controller.state.ClusterVersion() }, WallClock: n.wallClock,
+		MoveDue: func(*engine.Queue) { r.startMover() },
 	})
-	return &replica{Machine: engine.NewMachine(q), n: n, id: q.ID(), queue: q, registering: map[string]bool{}}
+	r.Machine = engine.NewMachine(r.queue)
+	return r
 }
 
 func (r *replica) String() string { return fmt.Sprintf("%v g%d", r.n, r.id) }
@@ -71,7 +82,7 @@ func (r *replica) open(k control.Queue, row control.Replica) (err error) {
 	return nil
 }
 
-// configure proposes the limits of a new spec, one command at a time.
+// configure proposes the limits or the policy of a new spec, one command at a time.
 func (r *replica) configure(c queue.Command) error {
 	if r.configuring {
 		return nil
@@ -90,11 +101,36 @@ func (r *replica) leads() bool { return r.queue.Leadership().Local != nil }
 // poll lets the streams work.
 func (r *replica) poll() { r.streams = slices.DeleteFunc(r.streams, stream.poll) }
 
+// deliver reads an assigned message and shows it to the checker. It reports whether the client gets it.
+func (r *replica) deliver(term *engine.LeaderTerm, e queue.Effect, nextNew *uint64) bool {
+	var body []byte
+	headers, in, err := r.queue.OpenMessage(engine.MessageOf(e))
+	if err == nil {
+		body, err = io.ReadAll(in)
+		err = errors.Join(err, in.Close())
+	}
+	switch {
+	case r.n.fs.Dead():
+	case errors.Is(err, wal.ErrAbsent) && isClosed(term.Done()): // a follower may never get a body that is settled
+	case errors.Is(err, wal.ErrAbsent) && r.n.check.hasLeft(r.id, e.Offset): // a lease has ended before its poll
+	case err != nil:
+		r.n.fail("Q2 %v cannot read the body of offset %d: %v", r, e.Offset, err)
+	default:
+		r.n.check.ledger(r.id).model.handedOver(e.Offset, e.Attempt)
+		e = r.distort(e, body)
+		r.n.check.deliveredHeaders(r, e, headers)
+		r.n.check.delivered(r, e, append(headers, body...), nextNew)
+		return true
+	}
+	return false
+}
+
 // Apply implements raftstore.Machine.
 func (r *replica) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.Item) {
 	items = r.n.o.mutate.items(items)
 	r.n.check.applied(r, t, i, items)
 	r.Machine.Apply(t, i, items)
+	r.noteTick()
 }
 
 // Moved implements raftstore.Machine.
@@ -111,8 +147,12 @@ func (r *replica) Moved(m raftstore.Marks) {
 func (r *replica) Role(role raftstore.Role, t raftstore.Term, l raftstore.Leader) {
 	name := [...]string{"follower", "candidate", "leader", "owner", "learner"}[role]
 	r.n.note("%v is %s in term %d, leader n%d", r, name, t, l.Node)
+	r.noteLeader(l.Node != 0 || role == raftstore.Owner)
 	r.Machine.Role(role, t, l)
 	if r.role = role; r.leads() {
+		if r.ledTerm != t {
+			r.n.check.tookOver(r)
+		}
 		r.ledTerm = t
 		r.n.check.leads(r, t)
 	}
@@ -121,7 +161,8 @@ func (r *replica) Role(role raftstore.Role, t raftstore.Term, l raftstore.Leader
 // Restore implements raftstore.Machine.
 func (r *replica) Restore(s raftstore.Source) error {
 	r.n.note("%v restores a snapshot", r)
-	r.applied = 0
+	r.applied, r.time.joinedAt, r.time.tick = 0, r.n.now, tickID{}
+	defer r.noteTick()
 	return r.Machine.Restore(s)
 }
 

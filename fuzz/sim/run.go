@@ -14,9 +14,18 @@ const (
 	linesShown    = 60
 )
 
+// runName returns the name of a kind of run for the flag --runs.
+func runName(work bool) string {
+	if work {
+		return "work"
+	}
+	return "plain"
+}
+
 // outcome is the result of one run.
 type outcome struct {
 	seed     uint64
+	work     bool
 	problems []string
 	lines    []string
 	hash     uint64
@@ -33,7 +42,7 @@ func runSeed(seed uint64, change func(*options)) (out outcome) {
 		c := newCluster(o)
 		defer c.stop()
 		c.play()
-		out = outcome{seed: seed, problems: c.problems, lines: c.lines, hash: c.hash.Sum64(), stats: c.stats}
+		out = outcome{seed: seed, work: o.work, problems: c.problems, lines: c.lines, hash: c.hash.Sum64(), stats: c.stats}
 		out.stats.events, out.stats.packets, out.stats.images = c.count, c.net.packets, c.oracle.images
 	})
 	return out
@@ -86,10 +95,16 @@ func (c *cluster) startClients(g *group) {
 
 // play runs the clients under faults, lets the cluster recover, and checks the result.
 func (c *cluster) play() {
-	c.addQueues()
-	c.start()
-	for _, g := range c.groups {
-		c.startClients(g)
+	if c.o.work {
+		c.addWorkQueues()
+		c.start()
+		c.startWork()
+	} else {
+		c.addQueues()
+		c.start()
+		for _, g := range c.groups {
+			c.startClients(g)
+		}
 	}
 	var kinds []func(*cluster)
 	for _, f := range faults {
@@ -120,8 +135,7 @@ func (c *cluster) conclude() {
 		for _, row := range q.Status.Placement {
 			c.check.finalState(c.node(raftstore.NodeID(row.Number)).replicas[g.id])
 		}
-		c.check.ledger(g.id).deleted = true
-		c.registry.mutate(control.Mutation{Verb: control.Delete, Name: q.Metadata.Name})
+		c.deleteQueue(g)
 	}
 	c.await("the deletion of the queues", func() string {
 		for _, n := range c.nodes {
@@ -161,6 +175,6 @@ func (o *outcome) report(all bool) string {
 	for _, p := range o.problems {
 		fmt.Fprintf(&b, "seed %d: %s\n", o.seed, p)
 	}
-	fmt.Fprintf(&b, "to replay it: go run ./fuzz/sim --seed %d --verbose\n", o.seed)
+	fmt.Fprintf(&b, "to replay it: go run ./fuzz/sim --seed %d --runs %s --verbose\n", o.seed, runName(o.work))
 	return b.String()
 }

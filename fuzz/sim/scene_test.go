@@ -14,8 +14,9 @@ import (
 // scene is a cluster with one queue, which a test drives step by step.
 type scene struct {
 	*cluster
-	t *testing.T
-	g *group
+	t     *testing.T
+	g     *group
+	atEnd []func() // run after the scenario
 }
 
 // stage plays a scenario, and fails the test if a rule is broken.
@@ -52,6 +53,9 @@ func playScenario(t *testing.T, nodes int, scenario func(s *scene)) (c *cluster)
 			c.keepLeaders = true
 			scenario(s)
 		})
+		for _, end := range s.atEnd {
+			end()
+		}
 		s.consume()
 		c.conclude()
 	})

@@ -14,17 +14,20 @@ type stats struct {
 	events, packets, commits, acks, below, unknown uint64
 	deliveries, settles, proofs, images, transfers uint64
 	recovery                                       micros // from the end of the faults until the cluster converged
-	faults, refusals                               map[string]uint64
+	faults, refusals, rules                        map[string]uint64
 	hostEvents                                     map[raftstore.EventKind]uint64
 }
 
 func newStats() stats {
 	return stats{
 		faults: map[string]uint64{}, refusals: map[string]uint64{}, hostEvents: map[raftstore.EventKind]uint64{},
+		rules: map[rule]uint64{},
 	}
 }
 
 func (s *stats) fault(kind string) { s.faults[kind]++ }
+
+func (s *stats) rule(r rule) { s.rules[r]++ }
 
 // add adds the statistics of another run.
 func (s *stats) add(o *stats) {
@@ -42,6 +45,9 @@ func (s *stats) add(o *stats) {
 	s.recovery = max(s.recovery, o.recovery)
 	for k, v := range o.refusals {
 		s.refusals[k] += v
+	}
+	for k, v := range o.rules {
+		s.rules[k] += v
 	}
 	for k, v := range o.faults {
 		s.faults[k] += v
@@ -76,6 +82,9 @@ func (s *stats) table(out io.Writer, seeds int, took time.Duration) {
 	}
 	for _, k := range sortedKeys(s.hostEvents) {
 		row(string(k), s.hostEvents[k])
+	}
+	for _, k := range sortedKeys(s.rules) {
+		row("checked: "+k, s.rules[k])
 	}
 	row("wall time", took.Round(time.Millisecond))
 	_ = w.Flush() // a failed print changes no result

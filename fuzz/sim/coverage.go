@@ -1,0 +1,68 @@
+package main
+
+import "fmt"
+
+// rule is a case of the delivery rules, as the statistics count it.
+type rule = string
+
+// The cases. A duration counts when it has ended on time.
+const (
+	headersDelivered    rule = "headers"
+	headersOfLargeBody  rule = "headers of a large body"
+	publishDelay        rule = "delay"
+	releaseDelay        rule = "delay of a release"
+	backoff             rule = "backoff"
+	doubledBackoff      rule = "doubled backoff"
+	ackTimeout          rule = "ack timeout"
+	restOfTimeout       rule = "rest of an ack timeout"
+	extension           rule = "extension"
+	leaseTimeout        rule = "timeout of a lease"
+	leaseSettled        rule = "settle of a lease"
+	messageTTL          rule = "time to live"
+	queueTTL            rule = "time to live of the queue"
+	expired             rule = "removed as expired"
+	exhausted           rule = "removed after maxAttempts"
+	singleActive        rule = "single active consumer, while another waits"
+	deadLettered        rule = "dead letter, " // and its reason
+	redriven            rule = "redrive"
+	moveRepeated        rule = "repeated move, copy dropped"
+	targetFull          rule = "move to a full queue"
+	targetLeaderless    rule = "move to a queue without a leader"
+	moveTrouble         rule = "a queue says that its move waits"
+	policyChanged       rule = "new policy for present messages"
+	purged              rule = "purge"
+	producerEnded       rule = "producer id ended"
+	endedIDRefused      rule = "retry refused after the loss of an id"
+	subscriptionEnded   rule = "subscription ended"
+	needsUpgrade        rule = "refused below the cluster version"
+	wallForward         rule = "wall clock steps forward"
+	wallBack            rule = "wall clock steps back"
+	leaderFromMonotonic rule = "new leader during a delay, by its monotonic clock"
+	leaderFromWall      rule = "new leader during a delay, by its wall clock"
+)
+
+var allRules = []rule{
+	headersDelivered, headersOfLargeBody, publishDelay, releaseDelay, backoff, doubledBackoff, ackTimeout, extension,
+	restOfTimeout, leaseTimeout, leaseSettled, messageTTL, queueTTL, expired, exhausted, singleActive, deadLettered + "rejected",
+	deadLettered + "max-attempts", deadLettered + "expired", redriven, moveRepeated, targetFull, targetLeaderless,
+	moveTrouble, policyChanged, purged, producerEnded, endedIDRefused, subscriptionEnded, needsUpgrade, wallForward,
+	wallBack, leaderFromMonotonic, leaderFromWall,
+}
+
+// unchecked returns the cases that never happened.
+func (s *stats) unchecked() (list []rule) {
+	for _, r := range allRules {
+		if s.rules[r] == 0 {
+			list = append(list, r)
+		}
+	}
+	return list
+}
+
+// exercised fails if the work runs never had one of the cases. Like complete, it judges only enough seeds from 1 on.
+func (s *stats) exercised(first uint64, seeds int) error {
+	if list := s.unchecked(); len(list) > 0 && first == 1 && seeds >= enoughSeeds {
+		return fmt.Errorf("these cases never happened in %d seeds: %q", seeds, list)
+	}
+	return nil
+}

@@ -1,0 +1,131 @@
+package main
+
+import (
+	"bytes"
+	"slices"
+	"strconv"
+
+	"weida/broker/engine"
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/raftstore"
+)
+
+// move is the way of one message to another queue.
+type move struct {
+	target raftstore.GroupID
+	seq    uint64
+}
+
+// copyID names the copy of a message in its target.
+type copyID struct {
+	target raftstore.GroupID
+	sequence
+}
+
+func (m *model) moveBegun(e queue.Effect) {
+	if e.Count == 0 {
+		return
+	}
+	begun, _ := m.l.state.Move()
+	for _, x := range begun.Messages {
+		t := m.byOff[x.Offset]
+		if t.holder != nil || t.move != nil || begun.Redrive != (t.dead == 0) {
+			m.k.fail("W5 g%d: a move takes %v, which is not ready for it: %+v", m.g, t.m, t)
+		}
+		if begun.Redrive {
+			m.onTime(t, t.wait, "is redriven")
+			m.counts.Dead++
+		}
+		t.move, m.moves[x.TargetSeq] = &move{raftstore.GroupID(begun.Target), x.TargetSeq}, t
+	}
+}
+
+func (m *model) moveAborted(e queue.Effect) {
+	for _, t := range m.present {
+		if t.move == nil || e.Count == 0 {
+			continue
+		}
+		if !m.k.ledger(t.move.target).deleted {
+			m.k.fail("W6 g%d: the move of %v is given up, and its target exists", m.g, t.m)
+		}
+		if t.move = nil; t.dead == 0 {
+			m.counts.Dead--
+		}
+	}
+}
+
+// sent checks a message that a mover publishes, and returns it as a message of the target. A repeat returns the same.
+func (k *checker) sent(r *replica, to engine.MoveTarget, out engine.MoveMessage, payload []byte) *message {
+	source, target := k.ledger(r.id), raftstore.GroupID(to.UID)
+	t := source.model.moves[out.Seq]
+	if t == nil || !bytes.Equal(t.m.body, payload) {
+		k.fail("W1 %v moves %.40q as sequence %d, which the log gives to %+v", r, payload, out.Seq, t)
+		return nil
+	}
+	want := slices.DeleteFunc(slices.Clone(t.m.headers), func(h wire.Header) bool { return wire.IsDeadLetterHeader(h.Key) })
+	if t.dead != 0 {
+		want = append(want,
+			wire.Header{Key: wire.HeaderOriginQueue, Value: r.queue.Name()},
+			wire.Header{Key: wire.HeaderOriginOffset, Value: strconv.FormatUint(t.offset, 10)},
+			wire.Header{Key: wire.HeaderReason, Value: t.dead.String()},
+			wire.Header{Key: wire.HeaderAttempts, Value: strconv.FormatUint(t.attempts, 10)})
+	}
+	if !slices.Equal(out.Headers, want) {
+		k.fail("W1 %v moves %v with the headers %.60q, and not %.60q", r, t.m, out.Headers, want)
+	}
+	id := copyID{target, sequence{to.Producer, out.Seq}}
+	if k.copies[id] == nil {
+		k.instances++
+		k.copies[id] = &message{
+			group: target, producer: to.Producer, instance: k.instances, seq: out.Seq, body: payload, headers: want,
+			want: to.Want, origin: t.stored,
+		}
+	}
+	return k.copies[id]
+}
+
+// copied checks a message that a mover has stored in this queue.
+func (m *model) copied(t *tracked) {
+	for _, g := range sortedKeys(m.k.ledgers) {
+		if l := m.k.ledgers[g]; l.model.copies[t.m.origin] && (l == m.l || !l.deleted) && !m.replay {
+			m.k.fail("W6 %v is moved to g%d, and g%d has stored it before", t.m.origin.m, m.g, g)
+		}
+	}
+	m.copies[t.m.origin] = true
+}
+
+// moved checks a message that leaves at the end of its move. The target must have confirmed it, and Q8 has then checked
+// that evidence against the disks.
+func (m *model) moved(c *appliedCommand, t *tracked) {
+	need := m.k.committedEvidence(m.g)
+	if t.dead == 0 { // an origin may be weaker than its dead-letter queue
+		need = m.k.committedEvidence(t.move.target)
+		m.counts.Redriven++
+		m.count(redriven)
+	} else {
+		m.counts.DeadLettered++
+		m.count(deadLettered + t.dead.String())
+	}
+	target := m.k.ledger(t.move.target)
+	if c.Kind != queue.EndMove || !target.model.copies[t.stored] || !t.copyEvidence.Covers(need) {
+		m.k.fail("W5 g%d: %v leaves, and g%d has confirmed it as %v, not %v; stored there: %v", m.g, t.m, t.move.target,
+			t.copyEvidence, need, target.model.copies[t.stored])
+	}
+}
+
+// committedEvidence returns the evidence that a queue has for every message that it delivers. The runs that move
+// messages keep the number of replicas constant.
+func (k *checker) committedEvidence(g raftstore.GroupID) wire.Want {
+	if n := k.ledger(g).replicas; n > 1 {
+		return wire.Replicated(uint32(n/2+1), wire.Flushed)
+	}
+	return wire.Stored(wire.Flushed)
+}
+
+// notStored counts the publishes that the queue recognized as repeats.
+func (m *model) notStored(c *appliedCommand, e queue.Effect) {
+	if e.Kind == queue.Duplicate && queue.IsMover(m.l.state.ProducerIn(c.Slot)) {
+		m.count(moveRepeated)
+	}
+}

@@ -1,0 +1,250 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+
+	"weida/broker/control"
+	"weida/broker/engine"
+	"weida/broker/queue"
+	"weida/broker/wire"
+	"weida/raftstore"
+)
+
+// moverLinger is how long a mover that has nothing to do keeps its producer.
+const moverLinger = second
+
+// mover runs the real engine.Mover of one leader term, and is its engine.MovePort.
+type mover struct {
+	*task
+	redrives []engine.RedriveRequest
+}
+
+// startMover starts the replica's mover, unless it runs. It is engine.Options.MoveDue.
+func (r *replica) startMover() {
+	if r.mover != nil {
+		return
+	}
+	m := new(mover)
+	if r.startTask(m.run) {
+		r.mover = m
+	}
+}
+
+func (m *mover) run(t *task) {
+	m.task = t
+	r, real := t.r, t.r.queue.NewMover(m)
+	asked := func() bool { return len(m.redrives) > 0 }
+	for t.ctx.Err() == nil {
+		wait, idle := real.Step(t.ctx)
+		if r.queue.MoveTrouble() != "" {
+			r.n.stats.rule(moveTrouble)
+		}
+		if !idle {
+			t.within(microsOf(wait)+1, asked)
+		} else if !t.within(moverLinger, func() bool { return asked() || r.queue.MoveDue() }) {
+			break
+		}
+		if asked() && t.ctx.Err() == nil {
+			r.n.note("%v redrives: %+v", r, real.Redrive(t.ctx, m.redrives[0]))
+			m.redrives = m.redrives[1:]
+		}
+	}
+	real.Close()
+	if r.mover = nil; r.n.up && r.queue.MoveDue() { // the replica may lead again
+		r.n.schedule(0, r.startMover)
+	}
+}
+
+// Registry implements engine.MovePort.
+func (m *mover) Registry(f func(*control.State)) { f(m.r.n.controller.state) }
+
+// Open implements engine.MovePort. Like the real client, it follows redirects for a while.
+func (m *mover) Open(_ context.Context, to engine.MoveTarget) (engine.MoveStream, *wire.Error) {
+	n, g := m.r.n, &group{id: raftstore.GroupID(to.UID)}
+	if n.o.mutate.moveAnew {
+		to.Producer += fmt.Sprint("/", n.now)
+	}
+	if n.o.mutate.weakCopy {
+		to.Want = wire.Stored(wire.Written)
+	}
+	at := n.id
+	for range 4 {
+		if m.ctx.Err() != nil {
+			break
+		}
+		n.instances++
+		s := &moveStream{mover: m, g: g, to: to, pending: map[uint64]*moveResult{}}
+		s.stream = newProducerStream(n.node(at), g, s, engine.Claim{ID: to.Producer, Instance: n.instances})
+		if s.reachable() {
+			s.stream.toNode(s.stream.open)
+		}
+		if s.await(func() bool { return s.open }) {
+			return s, nil
+		}
+		if s.Close(); s.why != nil {
+			return nil, s.why
+		}
+		if at = s.redirect; at == 0 {
+			at = n.anyNode()
+		}
+	}
+	if n.leader(g) == nil {
+		n.stats.rule(targetLeaderless)
+	}
+	return nil, &wire.Error{Code: wire.NoQuorum}
+}
+
+// moveStream is a mover's producer on its target. It implements engine.MoveStream and publisher.
+type moveStream struct {
+	mover  *mover
+	g      *group
+	to     engine.MoveTarget
+	stream *producerStream
+
+	open, over bool
+	next       uint64
+	why        *wire.Error      // with which the target ended the stream
+	redirect   raftstore.NodeID // where it sent the client
+
+	results []*moveResult // of the messages since the last Flush
+	pending map[uint64]*moveResult
+}
+
+// moveResult is a message of a mover, and why it is not confirmed.
+type moveResult struct {
+	m   *message
+	err *wire.Error
+}
+
+func (s *moveStream) String() string { return fmt.Sprintf("the mover of %v", s.mover.r) }
+
+// reachable reports whether the two nodes are connected. A mover is a client, but its packets take the nodes' network.
+func (s *moveStream) reachable() bool {
+	from, to := s.mover.r.n, s.stream.n
+	return !s.stream.broken() && (from == to || from.net.passes(from, to) && from.net.passes(to, from))
+}
+
+// await waits for a condition, and gives the stream up if it ends or breaks first.
+func (s *moveStream) await(holds func() bool) bool {
+	for !holds() {
+		if s.over || s.mover.ctx.Err() != nil || !s.reachable() || s.stream.givenUp(true) {
+			return false
+		}
+		s.mover.within(100*millisecond, func() bool { return holds() || s.over })
+	}
+	return true
+}
+
+// Next implements engine.MoveStream.
+func (s *moveStream) Next() uint64 { return s.next }
+
+// Send implements engine.MoveStream.
+func (s *moveStream) Send(_ context.Context, out engine.MoveMessage) {
+	r := s.mover.r
+	res := &moveResult{err: &wire.Error{Code: wire.ConnectionLost}}
+	s.results = append(s.results, res)
+	payload, err := io.ReadAll(out.Body)
+	if r.n.fs.Dead() || !r.n.up {
+		return
+	}
+	if err != nil || int64(len(payload)) != out.Length {
+		r.n.fail("Q2 %v reads %d of %d bytes of sequence %d: %v", s, len(payload), out.Length, out.Seq, err)
+	}
+	if r.n.o.mutate.loseHeader {
+		out.Headers = out.Headers[min(1, len(out.Headers)):]
+	}
+	if res.m = r.n.check.sent(r, s.to, out, bytes.Clone(payload)); res.m == nil || s.over || !s.reachable() {
+		return
+	}
+	res.m.sent++
+	s.pending[out.Seq] = res
+	f := res.m.frame()
+	f.Seq, f.Low = out.Seq, out.Low
+	s.stream.toNode(func() { s.stream.inbox = append(s.stream.inbox, attempt{res.m, f}) })
+}
+
+// Flush implements engine.MoveStream.
+func (s *moveStream) Flush(context.Context) (errs []*wire.Error) {
+	s.await(func() bool { return len(s.pending) == 0 })
+	for _, res := range s.results {
+		if s.mover.r.n.o.mutate.unconfirmedMove {
+			res.err = nil
+		}
+		errs = append(errs, res.err)
+	}
+	s.results = nil
+	return errs
+}
+
+// Room implements engine.MoveStream.
+func (s *moveStream) Room(context.Context) (messages, size uint64, _ *wire.Error) {
+	if s.over || !s.reachable() {
+		return 0, 0, &wire.Error{Code: wire.ConnectionLost}
+	}
+	n := s.stream.r.queue.Counts()
+	return n.Present(), n.Bytes - n.Present()*queue.MessageCost, nil
+}
+
+// Close implements engine.MoveStream.
+func (s *moveStream) Close() {
+	s.over, s.stream.closed = true, true
+	s.stream.toNode(func() {
+		if s.stream.engine != nil {
+			s.stream.hangUp()
+		}
+	})
+}
+
+func (s *moveStream) opened(_ wire.Evidence, next uint64) {
+	s.open, s.next = true, next
+	s.mover.r.n.wake()
+}
+
+// answer records the result of a message.
+func (s *moveStream) answer(seq uint64, err *wire.Error) *message {
+	res := s.pending[seq]
+	delete(s.pending, seq)
+	res.err = err
+	s.mover.r.n.wake()
+	return res.m
+}
+
+func (s *moveStream) confirmed(seq uint64, e wire.Evidence, _ uint64) {
+	if !e.Covers(s.to.Want) {
+		s.answer(seq, &wire.Error{Code: wire.NotReached})
+		return
+	}
+	s.answer(seq, nil)
+	s.mover.r.n.interruptMove(s.mover.r.n, s.stream.n)
+}
+
+func (s *moveStream) refused(seq uint64, why *wire.Error) {
+	if s.answer(seq, why).refused++; why.Code == wire.QueueFull {
+		s.mover.r.n.stats.rule(targetFull)
+	}
+}
+
+func (s *moveStream) indeterminate(seq uint64) { s.answer(seq, &wire.Error{Code: wire.LeaderChanged}) }
+
+func (s *moveStream) ended(why *wire.Error, target raftstore.NodeID) {
+	s.over, s.why, s.redirect = true, why, target
+	s.mover.r.n.wake()
+}
+
+// interruptMove sometimes ends the leader of a move's source or target just after the target has confirmed a message.
+// Random faults seldom hit that moment.
+func (c *cluster) interruptMove(source, target *node) {
+	if c.calm || c.o.interruptMoves == 0 || !c.chance(c.o.interruptMoves) {
+		return
+	}
+	if n := pick(c.loop, []*node{source, source, target}); n.up {
+		c.after(c.between(0, 3*millisecond), func() {
+			if n.up && !c.calm {
+				c.withDown(n, pick(c.loop, []func(*node){(*node).killed, (*node).losePower}))
+			}
+		})
+	}
+}

@@ -1,0 +1,413 @@
+package main
+
+import (
+	"cmp"
+	"encoding/hex"
+	"slices"
+
+	"weida/broker/control"
+	"weida/broker/queue"
+	"weida/raftstore"
+)
+
+// model judges what the commands of one queue's log did with its messages. It takes durations from what the users asked
+// for and times from the true clock, never from the log. check.go lists its rules.
+type model struct {
+	k      *checker
+	l      *ledger
+	g      raftstore.GroupID
+	replay bool   // the commands have been counted before
+	now    micros // the latest proposal so far; nothing that a command does can be earlier
+
+	policy  control.DeliveryPolicy
+	ticked  bool
+	present map[queue.Ref]*tracked
+	byOff   map[uint64]*tracked // also those that have left
+	counts  queue.Counts        // Dead, TimedOut and the removals
+
+	holders map[string]*holder // by subscription
+	line    uint64             // places given out in the line of a single active consumer
+
+	moves  map[uint64]*tracked // by the sequence of their move
+	copies map[*stored]bool    // the messages of other queues that were moved here
+}
+
+// tracked is a message that the queue has stored.
+type tracked struct {
+	*stored
+	offset    uint64
+	published micros
+	wait      span // before its next delivery
+
+	attempts uint64
+	holder   *holder // nil unless it is under delivery
+	timeout  span    // of the open delivery; without a length it has none
+	rest     span    // of the timeout, from when the consumer got the delivery
+	doomed   queue.DeadReason
+	dead     queue.DeadReason
+	move     *move // nil unless it is being moved
+	left     bool
+}
+
+// holder is a subscription, or a poll with its leases.
+type holder struct {
+	session  uint64 // 0 while it is detached
+	place    uint64 // in the line; 0 for all that attached before the first Tick
+	poll     bool
+	identity [32]byte
+}
+
+func newModel(k *checker, l *ledger, g raftstore.GroupID) *model {
+	return &model{
+		k: k, l: l, g: g, present: map[queue.Ref]*tracked{}, byOff: map[uint64]*tracked{}, holders: map[string]*holder{},
+		moves: map[uint64]*tracked{}, copies: map[*stored]bool{},
+	}
+}
+
+func (m *model) count(r rule) {
+	if !m.replay {
+		m.k.stats.rule(r)
+	}
+}
+
+// all returns the present messages in order.
+func (m *model) all() []*tracked {
+	list := make([]*tracked, 0, len(m.present))
+	for _, t := range m.present {
+		list = append(list, t)
+	}
+	slices.SortFunc(list, func(a, b *tracked) int { return cmp.Compare(a.offset, b.offset) })
+	return list
+}
+
+// waiting reports whether a message waits for the end of a delay.
+func (m *model) waiting() bool {
+	return slices.ContainsFunc(m.all(), func(t *tracked) bool { return t.wait.from+t.wait.length > m.k.now })
+}
+
+// apply judges one command with its effects. The ledger's state has applied it.
+func (m *model) apply(c *appliedCommand, effects []queue.Effect) {
+	m.now = max(m.now, c.proposed)
+	m.command(c, effects)
+	for _, e := range effects {
+		switch t := m.byOff[e.Offset]; e.Kind {
+		case queue.Published:
+			m.published(c, e.Offset)
+		case queue.Assigned:
+			m.assigned(c, t, e)
+		case queue.Settled:
+			m.settled(c, t)
+		case queue.TimedOut:
+			m.timedOut(c, t)
+		case queue.Freed:
+			for i := range e.Count {
+				if t := m.present[queue.Ref{Term: e.Ref.Term, Seq: e.Ref.Seq + i}]; t != nil {
+					m.removed(c, t)
+					delete(m.present, queue.Ref{Term: e.Ref.Term, Seq: e.Ref.Seq + i})
+				}
+			}
+		case queue.MoveBegun:
+			m.moveBegun(e)
+		case queue.Duplicate, queue.Refused:
+			m.notStored(c, e)
+		case queue.ProducerEnded:
+			m.count(producerEnded)
+		default:
+		}
+	}
+	m.findDead()
+}
+
+// command follows what a command does before its effects: to the policy, the subscriptions and the move.
+func (m *model) command(c *appliedCommand, effects []queue.Effect) {
+	switch h := m.holders[c.Subscription]; c.Kind {
+	case queue.Tick:
+		m.ticked = true
+	case queue.SetPolicy:
+		m.setPolicy(c)
+	case queue.Attach, queue.Lease:
+		if h == nil {
+			h = new(holder)
+			m.holders[c.Subscription] = h
+		}
+		if h.session == 0 {
+			h.place = m.endOfLine()
+		}
+		m.lose(h)
+		h.session, h.poll, h.identity = c.Session, c.Kind == queue.Lease, c.Identity
+	case queue.Detach:
+		if h != nil && h.session == c.Session {
+			m.lose(h)
+		}
+	case queue.DetachBelow, queue.Suspend:
+		for _, id := range sortedKeys(m.holders) {
+			if h := m.holders[id]; h.session < c.Session && (h.poll || c.Kind == queue.DetachBelow) {
+				m.lose(h)
+			}
+		}
+	case queue.Unsubscribe:
+		m.unsubscribe(c.Subscription)
+	case queue.EndSubscriptions:
+		if effects[0].Count > 0 {
+			m.count(subscriptionEnded)
+			m.unsubscribe(c.Subscription)
+			m.endLeases(c.Subscription)
+		}
+	case queue.AbortMove:
+		m.moveAborted(effects[0])
+	default:
+	}
+}
+
+func (m *model) endOfLine() uint64 {
+	if m.ticked {
+		m.line++
+	}
+	return m.line
+}
+
+func (m *model) setPolicy(c *appliedCommand) {
+	if m.policy = m.l.policies[*c.Policy]; len(m.present) > 0 {
+		m.count(policyChanged)
+	}
+	for _, t := range m.present {
+		if t.holder != nil && t.timeout.length == 0 {
+			t.timeout = span{c.proposed, microsOf(m.policy.AckTimeout), ackTimeout}
+		}
+	}
+}
+
+// lose detaches a holder. The deliveries of a subscription fail, and those of a poll stay leased.
+func (m *model) lose(h *holder) {
+	if h.session = 0; h.poll {
+		return
+	}
+	for _, t := range m.present {
+		if t.holder == h {
+			m.failed(t, span{})
+		}
+	}
+}
+
+func (m *model) unsubscribe(id string) {
+	if h := m.holders[id]; h != nil {
+		m.lose(h)
+		delete(m.holders, id)
+	}
+}
+
+// endLeases fails the leases that an admin has ended by the id under which they are listed.
+func (m *model) endLeases(id string) {
+	for _, t := range m.present {
+		if h := t.holder; h != nil && h.poll && id == "~lease-"+hex.EncodeToString(h.identity[:16]) {
+			m.failed(t, span{})
+		}
+	}
+}
+
+func (m *model) published(c *appliedCommand, offset uint64) {
+	s := m.l.stored[offset]
+	if s == nil { // Q1 has failed
+		return
+	}
+	t := &tracked{stored: s, offset: offset, published: c.proposed, wait: span{c.proposed, s.m.delay, publishDelay}}
+	m.present[c.Body], m.byOff[offset] = t, t
+	if s.m.origin != nil {
+		m.copied(t)
+	}
+}
+
+// onTime fails the run if a span has not ended, and otherwise counts it.
+func (m *model) onTime(t *tracked, s span, happens string) {
+	if early := m.l.early(s, m.now); early > 0 {
+		m.k.fail("W2 g%d: %v %s %v early: its %s of %v began at %v", m.g, t.m, happens, early.duration(), s.what,
+			s.length.duration(), s.from)
+	} else if s.length > 0 {
+		m.count(s.what)
+	}
+}
+
+func (m *model) assigned(c *appliedCommand, t *tracked, e queue.Effect) {
+	var h *holder
+	for _, x := range m.holders {
+		if x.session == e.Session {
+			h = x
+		}
+	}
+	switch {
+	case t == nil || h == nil: // Q6c reports the first
+		m.k.fail("W3 g%d: offset %d is assigned to session %x, which is not attached", m.g, e.Offset, e.Session)
+		return
+	case t.holder != nil || t.move != nil || t.left:
+		m.k.fail("W3 g%d: %v is assigned while it is under delivery, being moved or gone", m.g, t.m)
+	case t.doomed != 0 || t.dead != 0:
+		m.k.fail("W3 g%d: %v is assigned for attempt %d, and is dead: %v", m.g, t.m, e.Attempt, cmp.Or(t.dead, t.doomed))
+	}
+	if m.onTime(t, t.wait, "is delivered"); m.policy.SingleActiveConsumer {
+		m.checkSingleActive(t, h)
+	}
+	t.holder, t.wait, t.rest = h, span{}, span{}
+	t.attempts++
+	t.timeout = span{c.proposed, microsOf(m.policy.AckTimeout), ackTimeout}
+	if h.poll {
+		t.timeout.what = leaseTimeout
+		t.timeout.length = cmp.Or(leaseLength(h.identity), t.timeout.length, queue.LeaseTimeout*millisecond)
+	}
+}
+
+// checkSingleActive checks that h is the first in the line, and that nobody else has a delivery.
+func (m *model) checkSingleActive(t *tracked, h *holder) {
+	for _, id := range sortedKeys(m.holders) {
+		switch other := m.holders[id]; {
+		case other == h || other.session == 0:
+		case other.place < h.place:
+			m.k.fail("W7 g%d: %v goes to session %x, and %q has been attached longer", m.g, t.m, h.session, id)
+		default:
+			m.count(singleActive)
+		}
+	}
+	for _, other := range m.all() {
+		if other.holder != nil && other.holder != h {
+			m.k.fail("W7 g%d: %v goes to session %x while another consumer has %v", m.g, t.m, h.session, other.m)
+		}
+	}
+}
+
+func (m *model) settled(c *appliedCommand, t *tracked) {
+	h := t.holder
+	if h == nil || c.Attempt != t.attempts || h.poll != (c.Kind == queue.SettleLease) ||
+		h.poll && h.identity != c.Identity || !h.poll && h != m.holders[c.Subscription] {
+		m.k.fail("W3 g%d: %v is settled by a client that does not hold attempt %d", m.g, t.m, c.Attempt)
+		return
+	}
+	if h.poll {
+		m.count(leaseSettled)
+	}
+	asked := askedDelay(t.offset, t.attempts)
+	switch {
+	case c.Verb == queue.Extend:
+		t.timeout, t.rest = span{c.proposed, asked, extension}, span{}
+	case c.Verb == queue.Reject:
+		t.holder, t.doomed = nil, queue.DeadRejected
+	case c.Verb == queue.Accept:
+		t.holder, t.left = nil, true
+	case c.Delay == 0:
+		m.failed(t, m.backoff(c, t))
+	case micros(c.Delay)*millisecond < askedDelayMin/2: // the engine returns a lease that did not reach its client
+		m.failed(t, span{})
+	default:
+		m.failed(t, span{c.proposed, asked, releaseDelay})
+	}
+}
+
+// backoff returns the wait after a message's last attempt has failed.
+func (m *model) backoff(c *appliedCommand, t *tracked) span {
+	b := m.policy.Backoff
+	s := span{c.proposed, microsOf(b.Initial), backoff}
+	for n := uint64(1); n < t.attempts && s.length < microsOf(b.Max); n++ {
+		s.length, s.what = min(2*s.length, microsOf(b.Max)), doubledBackoff
+	}
+	return s
+}
+
+func (m *model) timedOut(c *appliedCommand, t *tracked) {
+	if t.holder == nil || t.timeout.length == 0 {
+		m.k.fail("W2 g%d: %v times out, and has no delivery with a deadline", m.g, t.m)
+		return
+	}
+	m.onTime(t, t.timeout, "times out")
+	m.onTime(t, t.rest, "times out")
+	if m.counts.TimedOut++; m.policy.SingleActiveConsumer && !t.holder.poll {
+		t.holder.place = m.endOfLine()
+	}
+	m.failed(t, m.backoff(c, t))
+}
+
+// failed ends a delivery without success.
+func (m *model) failed(t *tracked, wait span) {
+	t.holder, t.wait = nil, wait
+	if most := m.policy.MaxAttempts; most != 0 && t.attempts >= most {
+		t.doomed = queue.DeadMaxAttempts
+	}
+}
+
+// died checks that a message has a reason to be dead, and returns it. Expiry is the one that no command announces.
+func (m *model) died(t *tracked) queue.DeadReason {
+	t.wait = span{}
+	if t.doomed != 0 {
+		return t.doomed
+	}
+	life := span{t.published, t.m.ttl, messageTTL}
+	if d := microsOf(m.policy.TTL); d != 0 && (life.length == 0 || d < life.length) {
+		life.length, life.what = d, queueTTL
+	}
+	if life.length == 0 || t.holder != nil || t.move != nil {
+		m.k.fail("W4 g%d: %v is dead or removed without a reason, after %d attempts", m.g, t.m, t.attempts)
+	}
+	m.onTime(t, life, "expires")
+	return queue.DeadExpired
+}
+
+// findDead judges the messages that the last command has left for the dead-letter queue.
+func (m *model) findDead() {
+	if m.l.state.Counts().Dead == m.counts.Dead {
+		return
+	}
+	for _, x := range m.l.state.View().Peek(0, len(m.present)) {
+		if t := m.byOff[x.Offset]; t != nil && x.Dead != 0 && t.dead == 0 {
+			if t.dead = m.died(t); t.dead != x.Dead || !m.hasDeadLetterQueue() {
+				m.k.fail("W4 g%d: %v is dead as %v, for the reason %v and with the policy %+v", m.g, t.m, x.Dead, t.dead, m.policy)
+			}
+			m.counts.Dead++
+		}
+	}
+}
+
+func (m *model) hasDeadLetterQueue() bool { return m.policy.DeadLetterQueue != "" }
+
+// removed checks that a message has a reason to leave the queue.
+func (m *model) removed(c *appliedCommand, t *tracked) {
+	if t.dead != 0 || t.move != nil {
+		m.counts.Dead--
+	}
+	switch {
+	case t.left:
+		m.counts.Accepted++
+	case t.move != nil:
+		m.moved(c, t)
+	case c.Kind == queue.Purge && t.holder == nil:
+		m.counts.Purged++
+		m.count(purged)
+	case m.hasDeadLetterQueue():
+		m.k.fail("W4 g%d: %v is removed, and not moved to the dead-letter queue", m.g, t.m)
+	default:
+		if t.dead == 0 {
+			t.dead = m.died(t)
+		}
+		m.dropped(t.dead)
+	}
+	t.left = true
+}
+
+// dropped counts a dead message of a queue without a dead-letter queue.
+func (m *model) dropped(why queue.DeadReason) {
+	switch why {
+	case queue.DeadRejected:
+		m.counts.Rejected++
+	case queue.DeadMaxAttempts:
+		m.counts.Exhausted++
+		m.count(exhausted)
+	case queue.DeadExpired:
+		m.counts.Expired++
+		m.count(expired)
+	}
+}
+
+// checkCounts compares the counts of an empty queue with what the model has seen.
+func (m *model) checkCounts(r *replica, got queue.Counts) {
+	want := m.counts
+	want.In, want.Released = got.In, got.Released
+	if got != want {
+		m.k.fail("Q11 %v counts %+v, and the log has %+v", r, got, want)
+	}
+}

@@ -1,0 +1,144 @@
+package main
+
+import (
+	"weida/broker/queue"
+	"weida/raftstore"
+	"weida/wal"
+)
+
+// timeline ties the log of one queue to true time. It checks the guarantee of engine.Queue.Time: a duration counts from
+// the proposal of its command, and only a leader that missed the last Tick may end it early, by as much as its wall
+// clock is further ahead than that of the Tick's leader.
+type timeline struct {
+	proposed map[wal.Mark][]micros // when each item of an entry was proposed
+	ticks    map[tickID]tickOrigin
+	leaps    []leap
+}
+
+// tickID names a Tick by what a state keeps of it.
+type tickID struct {
+	time uint64
+	wall int64
+}
+
+// tickOrigin is when a Tick was proposed, and how wrong the wall clock of its leader was.
+type tickOrigin struct{ at, wallError micros }
+
+// leap is the most by which a new leader may have advanced the queue time beyond true time.
+type leap struct{ at, by micros }
+
+// span is a duration that a user has asked for. The zero value has always ended.
+type span struct {
+	from, length micros
+	what         string
+}
+
+// early returns by how much a span that ends at now is too short, beyond what the guarantee allows.
+func (l *timeline) early(s span, now micros) micros {
+	missing := s.from + s.length - now
+	for _, x := range l.leaps {
+		if x.at >= s.from {
+			missing -= x.by
+		}
+	}
+	return max(missing, 0)
+}
+
+// replicaTime is what the checker knows of one replica's part in the timeline.
+type replicaTime struct {
+	proposals map[uint64][]micros // by tag, until they are appended: the time of each item
+	leader    bool                // the replica knows of a leader
+	joinedAt  micros              // when it last learned of one, or restored a snapshot
+	tick      tickID              // the last one that it applied
+	mayLeap   micros              // if it leads now
+}
+
+// watchedGroup shows a replica's proposals to the checker.
+type watchedGroup struct {
+	raftstore.Group
+	r *replica
+}
+
+// Attach implements raftstore.Attacher.
+func (r *replica) Attach(g raftstore.Group) { r.Machine.Attach(watchedGroup{g, r}) }
+
+// Propose implements raftstore.Group.
+func (g watchedGroup) Propose(b *raftstore.Batch) error {
+	r, n := g.r, g.r.n
+	times := make([]micros, len(b.Items))
+	for i := range b.Items {
+		times[i] = n.now
+		if c, err := queue.Decode(b.Items[i].Command); err == nil && c.Kind == queue.Tick {
+			n.check.ledger(r.id).ticks[tickID{c.Time, c.Wall}] = tickOrigin{n.now, n.wallError}
+		}
+	}
+	err := g.Group.Propose(b)
+	if err == nil {
+		r.time.proposals[b.Tag] = times
+	}
+	return err
+}
+
+// NewBody implements raftstore.Group.
+func (g watchedGroup) NewBody(n int64) (raftstore.BodyWriter, error) {
+	body, err := g.Group.NewBody(n)
+	if err == nil {
+		g.r.lastBody = body.Ref()
+	}
+	return body, err
+}
+
+// Appended implements raftstore.Machine.
+func (r *replica) Appended(tag uint64, t raftstore.Term, i raftstore.Index) {
+	l, entry := r.n.check.ledger(r.id), wal.Mark{Term: t, Index: i}
+	l.proposed[entry] = append(l.proposed[entry], r.time.proposals[tag]...)
+	delete(r.time.proposals, tag)
+	r.Machine.Appended(tag, t, i)
+}
+
+// noteLeader records whether the replica knows of a leader.
+func (r *replica) noteLeader(known bool) {
+	if known && !r.time.leader {
+		r.time.joinedAt = r.n.now
+	}
+	r.time.leader = known
+}
+
+// noteTick is called after the state has changed. The replica may have missed a Tick that was proposed before it joined.
+func (r *replica) noteTick() {
+	var id tickID
+	r.queue.Read(func(s *queue.State) {
+		id.time = s.Time()
+		id.wall, _ = s.Wall()
+	})
+	if t := &r.time; id != t.tick {
+		origin := r.n.check.ledger(r.id).ticks[id]
+		if t.tick, t.mayLeap = id, 0; !t.leader || origin.at <= t.joinedAt {
+			t.mayLeap = max(r.n.wallError-origin.wallError, 0)
+		}
+	}
+}
+
+// handedOver notes a delivery that is made now. However slowly its entry was committed, the engine keeps half of
+// the ack timeout for the consumer, or all but 50 ms of a short one.
+func (m *model) handedOver(offset, attempt uint64) {
+	if t := m.byOff[offset]; t != nil && t.holder != nil && t.attempts == attempt && t.timeout.length > 0 {
+		t.rest = span{m.k.now, t.timeout.length - max(t.timeout.length/2, 50*millisecond) - millisecond, restOfTimeout}
+	}
+}
+
+// tookOver records the leap that a new leader is allowed. It is never more than the engine says it took from the wall.
+func (k *checker) tookOver(r *replica) {
+	l, fromWall := k.ledger(r.id), microsOf(r.queue.TimeFromWall())
+	if l.model.waiting() {
+		if fromWall > 0 {
+			k.stats.rule(leaderFromWall)
+		} else {
+			k.stats.rule(leaderFromMonotonic)
+		}
+	}
+	if by := min(r.time.mayLeap, fromWall); by > 0 {
+		k.note("%v may be early by %v", r, by.duration())
+		l.leaps = append(l.leaps, leap{k.now, by})
+	}
+}

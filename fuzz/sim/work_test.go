@@ -1,0 +1,196 @@
+package main
+
+import (
+	"slices"
+	"testing"
+
+	"weida/broker/control"
+	"weida/broker/engine"
+	"weida/broker/queue"
+	"weida/internal/testseed"
+	"weida/raftstore"
+)
+
+// coveringSeeds is how many work runs, from seed 1 on, must have every case of the delivery rules.
+const coveringSeeds = 12
+
+func TestWorkRunsCheckEveryRule(t *testing.T) {
+	total := newStats()
+	for seed := uint64(1); seed <= coveringSeeds && len(total.unchecked()) > 0; seed++ {
+		out := runSeed(seed, workOptions)
+		if len(out.problems) > 0 {
+			t.Fatal(out.report(false))
+		}
+		total.add(&out.stats)
+	}
+	if list := total.unchecked(); len(list) > 0 {
+		t.Errorf("%d seeds never had %q", coveringSeeds, list)
+	}
+	if delete(total.rules, redriven); total.exercised(1, enoughSeeds) == nil {
+		t.Error("a case that never happens is not reported")
+	}
+}
+
+// A work run of a random seed breaks no rule, and is the same when it is repeated.
+func TestSameWorkSeed(t *testing.T) {
+	for _, seed := range testseed.Range(t, 1) {
+		a, b := runSeed(seed, workOptions), runSeed(seed, workOptions)
+		if len(a.problems) > 0 {
+			t.Fatal(a.report(false))
+		}
+		if !slices.Equal(a.lines, b.lines) || a.stats.events != b.stats.events || a.stats.packets != b.stats.packets {
+			t.Fatalf("seed %d: two runs differ, with %d and %d events", seed, a.stats.events, b.stats.events)
+		}
+	}
+}
+
+// SetPolicy waits until the queue has a policy.
+func (s *scene) SetPolicy(p control.DeliveryPolicy) {
+	s.t.Helper()
+	s.registry.change(s.g, func(spec *control.QueueSpec) { spec.Delivery = p })
+	s.RunUntil("the policy is in effect", func() bool { return s.registry.converged(s.g) })
+}
+
+// PublishWith sends a message with options to the leader, and waits until every replica has it.
+func (s *scene) PublishWith(edit func(*message)) *message {
+	s.t.Helper()
+	p := s.newProducer(s.g, "")
+	p.target = s.Leads()
+	m := p.add(100, onThree, edit)
+	p.connect()
+	s.Acked(m)
+	p.stop()
+	return m
+}
+
+// Receives starts a consumer that calls each for its deliveries and settles none, until the faults end.
+func (s *scene) Receives(subscription string, each func(*consumer, queue.Effect)) {
+	c := s.startConsumer(s.g, subscription)
+	c.credit, c.steady = 1, true
+	c.handle = func(e queue.Effect) {
+		if s.calm {
+			c.workOn(e)
+		} else {
+			each(c, e)
+		}
+	}
+	s.atEnd = append(s.atEnd, func() {
+		if c.stream != nil {
+			c.disconnect()
+		}
+	})
+}
+
+// expectDelivery waits for the first delivery of the only message. It must come within a range of true time.
+func (s *scene) expectDelivery(earliest, latest micros) {
+	s.t.Helper()
+	s.RunUntil("the message is delivered", func() bool { return s.stats.deliveries > 0 })
+	if s.now < earliest || s.now > latest {
+		s.fail("W2 the message is delivered at %v, and not from %v to %v", s.now, earliest, latest)
+	}
+}
+
+// Wall clocks that step by a day, in either direction and under two leaders, make a delay neither shorter nor longer.
+// The queue writes nothing while it waits.
+func TestDelayIgnoresWallClocks(t *testing.T) {
+	for _, step := range []micros{24 * hour, -24 * hour} {
+		stage(t, 3, func(s *scene) {
+			s.Receives("s", func(*consumer, queue.Effect) {})
+			s.Run(2 * second)
+			sent := s.now
+			s.PublishWith(func(m *message) { m.delay = 30 * second })
+			s.Run(second)
+			commits := s.stats.commits
+			s.node(1).stepWall(step)
+			s.Run(10 * second)
+			if s.stats.commits != commits {
+				s.fail("Q10 the queue has written %d entries while it waited", s.stats.commits-commits)
+			}
+			s.node(2).stepWall(step)
+			s.node(3).stepWall(2 * step)
+			s.Kill(1)
+			s.Leads(1)
+			s.expectDelivery(sent+30*second, sent+31*second) // a follower may apply an entry a heartbeat late
+		})
+	}
+}
+
+// A delay goes on while all nodes are down. If their wall clocks were set back meanwhile, it only takes longer.
+func TestDelayAcrossBlackout(t *testing.T) {
+	for step, latest := range map[micros]micros{0: 31 * second, -24 * hour: 51 * second} {
+		stage(t, 3, func(s *scene) {
+			s.Receives("s", func(*consumer, queue.Effect) {})
+			s.Run(2 * second)
+			sent := s.now
+			s.PublishWith(func(m *message) { m.delay = 30 * second })
+			for _, n := range s.nodes {
+				s.PowerCut(n.id)
+				n.wallError = step
+			}
+			s.Run(15 * second)
+			for _, n := range s.nodes {
+				s.Boot(n.id)
+			}
+			s.expectDelivery(sent+30*second, sent+latest)
+		})
+	}
+}
+
+// A hung consumer with credit to spare does not get a message back while a healthy one is attached.
+func TestHungConsumerLosesItsMessage(t *testing.T) {
+	stage(t, 3, func(s *scene) {
+		s.SetPolicy(control.DeliveryPolicy{MaxAttempts: 2, AckTimeout: control.Duration(second.duration())})
+		s.Receives("hung", func(c *consumer, _ queue.Effect) { c.send(c.grant(c.limit + 10)) })
+		s.PublishWith(func(*message) {})
+		s.RunUntil("the hung consumer has the message", func() bool { return s.stats.deliveries == 1 })
+		var attempt uint64
+		s.Receives("healthy", func(_ *consumer, e queue.Effect) { attempt = e.Attempt })
+		s.RunUntil("the healthy consumer has the message", func() bool { return attempt == 2 })
+	})
+}
+
+// A lease outlives the leader that gave it, and its holder settles it with the next one.
+func TestLeaseOutlivesItsLeader(t *testing.T) {
+	stage(t, 3, func(s *scene) {
+		s.PublishWith(func(*message) {})
+		p := s.newPoller(s.g, 0)
+		var leased []queue.Effect
+		p.receive(second, func(e queue.Effect) { leased = append(leased, e) })
+		s.RunUntil("the message is leased", func() bool { return len(leased) > 0 })
+		s.Kill(1)
+		p.target = s.Leads(1)
+		s.consume()
+		s.Run(20 * second) // longer than a consumer keeps its deliveries
+		e := leased[0]
+		p.settle(engine.Settlement{Offset: e.Offset, Attempt: e.Attempt, Term: e.Ref.Term, Verb: queue.Accept})
+		s.RunUntil("the lease is settled", func() bool { return s.stats.rules[leaseSettled] == 1 })
+	})
+}
+
+// A move to a dead-letter queue that is deleted goes to the next queue of that name.
+func TestDeadLetterQueueIsReplaced(t *testing.T) {
+	stage(t, 3, func(s *scene) {
+		all, source := []raftstore.NodeID{2, 3, 1}, s.g
+		first := s.addQueue(pinned(control.QueueSpec{
+			Limits: control.QueueLimits{Messages: 1}, DrainDeadline: control.Duration(second.duration()),
+		}, all...))
+		name := s.registry.queue(first).Metadata.Name
+		s.SetPolicy(control.DeliveryPolicy{DeadLetterQueue: name})
+		for range 2 {
+			s.PublishWith(func(m *message) { m.ttl = millisecond })
+		}
+		s.RunUntil("the second dead letter is refused", func() bool { return s.stats.rules[targetFull] > 0 })
+		s.deleteQueue(first)
+		s.RunUntil("the dead-letter queue is gone", func() bool {
+			return !slices.ContainsFunc(s.nodes, func(n *node) bool { return n.logs[first.id] }) &&
+				s.registry.queue(first).Metadata.UID == 0
+		})
+		s.groups = s.groups[:1]
+		next := s.addQueue(pinned(control.QueueSpec{}, all...))
+		s.RunUntil("the second dead letter is moved", func() bool { return s.leader(source).queue.Counts().DeadLettered == 2 })
+		if n := len(s.check.ledger(next.id).stored); n != 1 {
+			s.fail("W6 the new dead-letter queue has stored %d messages, and not 1", n)
+		}
+		s.startConsumer(next, "")
+	})
+}

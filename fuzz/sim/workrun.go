@@ -1,0 +1,203 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"weida/broker/control"
+	"weida/broker/engine"
+	"weida/broker/queue"
+	"weida/broker/wire"
+)
+
+// resendingID is the producer id whose program sends its messages again after it has lost the id.
+const resendingID = "resending"
+
+// workOptions turns the options of a seed into those of a work run.
+func workOptions(o *options) {
+	o.work, o.heldEvery, o.fat, o.pace = true, 0, false, 100*millisecond
+	o.interruptMoves = []int{0, 12, 30}[o.seed%3]
+	if o.raiseAt != 0 {
+		o.raiseAt = 2 * second
+	}
+}
+
+// addWorkQueues creates a queue and its dead-letter queue, and mostly a third queue: a second source, the dead-letter
+// queue of the dead-letter queue, or a queue without one. Policies come with the cluster version.
+func (c *cluster) addWorkQueues() {
+	size := pick(c.loop, []int{1, 3, 3, 3, len(c.nodes)})
+	add := func(size int, limit uint64) *group {
+		spec := pinned(control.QueueSpec{}, c.shuffled()[:size]...)
+		spec.Limits.Messages = limit
+		return c.addQueue(spec)
+	}
+	deadSize := max(size, pick(c.loop, []int{1, 3}))
+	source, dead := add(size, pick(c.loop, []uint64{0, 0, 30})), add(deadSize, pick(c.loop, []uint64{0, 3, 6}))
+	source.deadLetters = dead
+	switch c.rng.IntN(4) {
+	case 0:
+		add(pick(c.loop, []int{1, size}), 0).deadLetters = dead
+	case 1:
+		dead.deadLetters = add(deadSize, 0)
+	case 2:
+		add(pick(c.loop, []int{1, 3}), 0)
+	}
+	for _, n := range c.nodes {
+		if c.chance(2) {
+			n.wallError = c.drawWallStep()
+		}
+	}
+}
+
+// sourcesOf returns the uids of the queues whose dead-letter queue is g.
+func (c *cluster) sourcesOf(g *group) (uids []uint64) {
+	for _, x := range c.groups {
+		if x.deadLetters == g {
+			uids = append(uids, uint64(x.id))
+		}
+	}
+	return uids
+}
+
+// startWork starts the clients and the admin of every queue. A dead-letter queue has no producer, and gets its consumer
+// late, so that it fills up and has messages to redrive.
+func (c *cluster) startWork() {
+	c.after(0, c.stepWalls)
+	for _, g := range c.groups {
+		if c.chance(4) { // messages from before the policy
+			c.after(c.between(0, 2*second), func() { c.changePolicy(g) })
+		} else {
+			c.changePolicy(g)
+		}
+		c.after(c.between(0, second), func() { c.administer(g) })
+		if len(c.sourcesOf(g)) > 0 {
+			c.after(c.between(3*second, faultTime+3*second), func() { c.startConsumer(g, "") })
+			continue
+		}
+		c.startProducer(g, resendingID)
+		if c.chance(2) {
+			c.startProducer(g, pick(c.loop, []string{"p", ""}))
+		}
+		for i := range 1 + c.rng.IntN(2) {
+			c.startConsumer(g, pick(c.loop, []string{fmt.Sprint("s", i), ""}))
+		}
+		if !c.chance(3) {
+			c.after(0, c.newPoller(g, pick(c.loop, []micros{0, 150 * millisecond, 700 * millisecond, 2 * second})).run)
+		}
+	}
+}
+
+// drawDuration returns a duration up to most, or sometimes 0. It is not a whole number of milliseconds.
+func (c *cluster) drawDuration(zeroOneIn int, most micros) control.Duration {
+	if c.chance(zeroOneIn) {
+		return 0
+	}
+	return control.Duration(c.between(most/10, most).duration())
+}
+
+// changePolicy gives a queue a new policy, once the cluster version allows one.
+func (c *cluster) changePolicy(g *group) {
+	if c.registry.state.ClusterVersion() < control.DeliveryVersion {
+		c.after(300*millisecond, func() { c.changePolicy(g) })
+		return
+	}
+	p := control.DeliveryPolicy{
+		MaxAttempts: pick(c.loop, []uint64{0, 1, 2, 3, 3, 5}), AckTimeout: c.drawDuration(4, 800*millisecond),
+		TTL: c.drawDuration(2, 5*second), SingleActiveConsumer: c.chance(4),
+	}
+	p.Backoff.Initial = c.drawDuration(4, 300*millisecond)
+	p.Backoff.Max = p.Backoff.Initial * pick(c.loop, []control.Duration{1, 3, 8})
+	if g.deadLetters != nil && !c.chance(12) {
+		p.DeadLetterQueue = c.registry.queue(g.deadLetters).Metadata.Name
+	}
+	c.registry.change(g, func(s *control.QueueSpec) { s.Delivery = p })
+}
+
+// administer acts as an admin who keeps changing a queue while the faults last.
+func (c *cluster) administer(g *group) {
+	if c.calm {
+		return
+	}
+	c.after(c.between(200*millisecond, 1500*millisecond), func() { c.administer(g) })
+	switch k := c.rng.IntN(20); {
+	case k < 3:
+		c.changePolicy(g)
+	case k < 5 && c.o.moves:
+		c.registry.move(g, c.shuffled()[:c.registry.queue(g).Spec.Replicas]...)
+	case k < 6:
+		c.onLeader(g, func(t *task) { _, _ = t.Ask(t.ctx, queue.Command{Kind: queue.Purge, Session: t.term.NewSession()}) })
+	case k < 9:
+		c.onLeader(g, func(t *task) { c.endOne(t, t.r.queue.Subscriptions(), t.term.EndSubscription) })
+	case len(c.sourcesOf(g)) > 0:
+		c.redrive(g, engine.RedriveRequest{Allowed: c.sourcesOf(g), Count: uint64(c.rng.IntN(4))})
+	case k < 15:
+		c.onLeader(g, func(t *task) { c.endOne(t, t.r.queue.Producers(t.term), t.term.EndProducer) })
+	}
+}
+
+// onLeader runs work on the leader of a queue, if there is one.
+func (c *cluster) onLeader(g *group, work func(*task)) {
+	if r := c.leader(g); r != nil {
+		r.startTask(work)
+	}
+}
+
+// endFunc is engine.LeaderTerm.EndSubscription or EndProducer.
+type endFunc func(context.Context, engine.Use, engine.Ending, engine.AskFunc) (bool, *wire.Error)
+
+// endOne ends a subscription or a producer id of the list. The model and Q6 check the result.
+func (c *cluster) endOne(t *task, list []engine.Use, end endFunc) {
+	if len(list) == 0 {
+		return
+	}
+	u, how := pick(c.loop, list), engine.Ending{IfIdle: c.chance(4), Idle: (200 * millisecond).duration()}
+	if !t.until(func() bool { return !t.r.registering[u.ID] }) { // EndProducer and Register would block each other
+		return
+	}
+	t.r.registering[u.ID] = true
+	defer delete(t.r.registering, u.ID)
+	ended, err := end(t.ctx, u, how, t.Ask)
+	c.note("%v: an admin ends %q, %+v: %v, %v", t.r, u.ID, how, ended, err)
+}
+
+// redrive asks the mover of a queue's leader for a redrive.
+func (c *cluster) redrive(g *group, request engine.RedriveRequest) {
+	if r := c.leader(g); r != nil && r.queue.CheckDelivery("a redrive") == nil {
+		if r.startMover(); r.mover != nil {
+			r.mover.redrives = append(r.mover.redrives, request)
+			r.n.wake()
+		}
+	}
+}
+
+// drawOptions gives some messages headers, a delay or a time to live.
+func (c *cluster) drawOptions(m *message) {
+	if c.chance(2) {
+		m.headers = wire.Headers{{Key: "name", Value: m.String()}, {Key: "empty"}}
+	}
+	if c.chance(30) { // these can make a medium body of an inline payload
+		m.headers = append(m.headers, wire.Header{Key: "long", Value: strings.Repeat("\x00\xff", 3000)})
+		m.body = append(m.body, make([]byte, max(wire.InlineMax-c.rng.IntN(9000)-len(m.body), 0))...)
+	}
+	if c.chance(4) {
+		m.delay = c.between(1, 3000) * millisecond
+	}
+	if c.chance(6) {
+		m.ttl = c.between(1, 2000) * millisecond
+	}
+}
+
+// resend continues a producer that has lost its id, as its program does after a restart: it takes the id again, and
+// repeats its last confirmed message and those without an answer.
+func (p *producer) resend() {
+	p.disconnect(false)
+	p.instances++
+	p.instance, p.claimed, p.resent = p.instances, false, true
+	if m := p.last; m != nil && !slices.Contains(p.open, m) {
+		p.open = append(p.open, m)
+		slices.SortFunc(p.open, func(a, b *message) int { return cmp.Compare(a.seq, b.seq) })
+	}
+}
