@@ -39,7 +39,8 @@ func dyingTo(target string, spec control.QueueSpec) control.QueueSpec {
 // send publishes messages that expire before their delivery, so they are dead without a consumer.
 func (r moveRig) send(queue string, headers wire.Headers, bodies ...[]byte) {
 	r.t.Helper()
-	p, err := r.c.Producer(r.ctx, queue, client.ProducerOptions{Want: wire.Stored(wire.Flushed), ID: "p", Patience: time.Hour})
+	o := client.ProducerOptions{Want: wire.Stored(wire.Flushed), ID: "p", Patience: time.Hour}
+	p, err := r.c.Producer(r.ctx, queue, o)
 	for _, b := range bodies {
 		if err == nil {
 			m := client.Message{
@@ -227,8 +228,10 @@ func TestDeadLetterSizes(t *testing.T) {
 	headers := wire.Headers{{Key: "k", Value: strings.Repeat("v", wire.HeaderBytesMax-4)}}
 	var bodies [][]byte
 	random := rand.NewChaCha8([32]byte{})
-	for _, n := range []int{0, wire.InlineMax - wire.HeaderBytesMax, wire.InlineMax, wire.InlineMax + 1,
-		1<<20 - wire.HeaderBytesMax, 1 << 20, largest, 1} {
+	for _, n := range []int{
+		0, wire.InlineMax - wire.HeaderBytesMax, wire.InlineMax, wire.InlineMax + 1, 1<<20 - wire.HeaderBytesMax, 1 << 20,
+		largest, 1,
+	} {
 		b := make([]byte, n)
 		_, _ = random.Read(b)
 		bodies = append(bodies, b)
@@ -282,7 +285,8 @@ func TestRedriveNeedsClusterVersion(t *testing.T) {
 		broker.SupportVersion(c, control.OperationsVersion)
 	})}
 	r.make("dead", control.QueueSpec{})
-	if status, body := r.redrive(0, "dead"); status != http.StatusConflict || !bytes.Contains(body, []byte("needs_upgrade")) {
+	status, body := r.redrive(0, "dead")
+	if status != http.StatusConflict || !bytes.Contains(body, []byte("needs_upgrade")) {
 		t.Errorf("%d %s", status, body)
 	}
 }

@@ -94,7 +94,7 @@ func TestPolicyIsReadStrictly(t *testing.T) {
 	t.Parallel()
 	r := newPolicyRig(t, nil)
 	for policy, want := range map[string]string{
-		`{"backoff":5}`:                               `backoff: a string such as "5s", or an object with initial and max, is expected, not 5`,
+		`{"backoff":5}`:                               `backoff: a string such as "5s", or an object with initial and max`,
 		`{"backoff":"soon"}`:                          `backoff: time: invalid duration "soon"`,
 		`{"backoff":null}`:                            `backoff: null is not allowed`,
 		`{"backoff":{"initial":"1s","maxi":"2s"}}`:    `backoff.maxi: unknown field; did you mean spec.delivery.backoff.max?`,

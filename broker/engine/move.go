@@ -188,7 +188,8 @@ func (m *Mover) open(ctx context.Context, target *control.Queue, redrive bool) *
 	}
 	if source := m.q.spec.Load(); !redrive {
 		if why := target.Spec.WeakerThan(*source); why != "" {
-			return failure(wire.NotOffered, "the dead-letter queue %q gives weaker evidence than this queue: its %s", t.Name, why)
+			return failure(wire.NotOffered, "the dead-letter queue %q gives weaker evidence than this queue: its %s",
+				t.Name, why)
 		}
 	}
 	if m.stream != nil && m.target == t {

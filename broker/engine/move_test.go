@@ -103,12 +103,13 @@ func TestRestoredDeadMessageKeepsItsReason(t *testing.T) {
 
 func TestMoveWantsTheTargetsCommit(t *testing.T) {
 	t.Parallel()
+	written := control.QueueSpec{Durability: control.Written}
 	for _, c := range []struct {
 		source, target control.QueueSpec
 		want           wire.Want
 	}{
-		{control.QueueSpec{Durability: control.Written}, control.QueueSpec{Durability: control.Written}, wire.Stored(wire.Written)},
-		{control.QueueSpec{Durability: control.Written}, control.QueueSpec{}, wire.Stored(wire.Flushed)},
+		{written, written, wire.Stored(wire.Written)},
+		{written, control.QueueSpec{}, wire.Stored(wire.Flushed)},
 		{control.QueueSpec{Replicas: 3}, control.QueueSpec{Replicas: 3}, wire.Replicated(2, wire.Flushed)},
 		{control.QueueSpec{Replicas: 4}, control.QueueSpec{Replicas: 5}, wire.Replicated(3, wire.Flushed)},
 	} {
@@ -389,7 +390,8 @@ func TestRedriveToAFullTarget(t *testing.T) {
 		q, d := w.apply("q", control.QueueSpec{Limits: limits}), w.apply("d", control.QueueSpec{})
 		q.publish(nil, "x")
 		d.publish(deadLetterHeaders("q", "0", "rejected", "1"), numbered(5)...)
-		if got := d.redrive(RedriveRequest{To: q.uid()}); got.Code != wire.QueueFull || got.Moved["q"] != 2 || got.Pending != 0 {
+		got := d.redrive(RedriveRequest{To: q.uid()})
+		if got.Code != wire.QueueFull || got.Moved["q"] != 2 || got.Pending != 0 {
 			t.Errorf("%+v: %+v", limits, got)
 		}
 		if q.wantPayloads("x", "0", "1"); d.Counts().Ready != 3 {

@@ -55,8 +55,8 @@ func isNumber(s string) bool {
 	return err == nil && s == strconv.FormatUint(n, 10)
 }
 
-// EndOrphanedMovers returns the commands that end the producer ids with which deleted queues moved messages to this one.
-// The ids leave tombstones, so a mover that has not noticed the deletion stores nothing twice.
+// EndOrphanedMovers returns the commands that end the producer ids with which deleted queues moved messages to this
+// one. The ids leave tombstones, so a mover that has not noticed the deletion stores nothing twice.
 func (q *Queue) EndOrphanedMovers(registry func(func(*control.State))) (commands []queue.Command) {
 	var producers []queue.ProducerInfo
 	q.Read(func(s *queue.State) { producers = s.ListProducers() })

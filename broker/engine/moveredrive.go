@@ -33,7 +33,8 @@ type RedriveResult struct {
 	Next    uint64            `json:"next,omitempty"`    // the Start of the next part; End if there is none
 	End     uint64            `json:"end,omitempty"`
 
-	Code   wire.Code `json:"code,omitempty"` // of the error that ended the part; MutationIndeterminate if Moved may be too low
+	// Code is that of the error that ended the part. MutationIndeterminate says that Moved may be too low.
+	Code   wire.Code `json:"code,omitempty"`
 	Detail string    `json:"detail,omitempty"`
 }
 

@@ -34,7 +34,8 @@ type worldQueue struct {
 }
 
 func newMoveWorld(t *testing.T) *moveWorld {
-	w := &moveWorld{T: t, registry: control.NewState(), queues: map[uint64]*worldQueue{}, fault: func() bool { return false }}
+	w := &moveWorld{T: t, registry: control.NewState(), queues: map[uint64]*worldQueue{}}
+	w.fault = func() bool { return false }
 	w.control(control.Command{Raise: &control.Raise{To: control.DeliveryVersion}})
 	return w
 }
