@@ -180,7 +180,8 @@ func TestQueueOverviewOfAStall(t *testing.T) {
 	n.queueOn(1).Waiting = 3
 	n.overview(0, "")
 	n.Facts[0].At += stalledMax
-	if o := decoded[QueueOverview](t, n.want(http.StatusOK, "GET", "/v1/overview/queues/a", "")); o.Group.Health != Unavailable {
+	o := decoded[QueueOverview](t, n.want(http.StatusOK, "GET", "/v1/overview/queues/a", ""))
+	if o.Group.Health != Unavailable {
 		t.Errorf("%+v", o.Group)
 	}
 }

@@ -39,8 +39,9 @@ func TestBrowserOverview(t *testing.T) {
 	for _, level := range []string{"stored:written", "stored:flushed", "replicated:flushed"} {
 		p.matches("#legend", level+` p50 [\d.]+ [µm]?s · p99 [\d.]+ [µm]?s`)
 	}
-	p.await(`[...document.querySelectorAll("#chart .p50, #chart .p99")].filter((l) => l.getTotalLength() > 4).length === 6`)
+	p.await(`[...document.querySelectorAll(".p50, .p99")].filter((l) => l.getTotalLength() > 4).length === 6`)
 	load.stop()
+	checkPercentiles(p)
 
 	p.do(chromedp.EmulateViewport(360, 700))
 	p.await(`innerWidth === 360 && document.documentElement.scrollWidth <= innerWidth`)
@@ -52,6 +53,20 @@ func TestBrowserOverview(t *testing.T) {
 	p.press(`#problems a[href$="/orders"]`)
 	p.shows("#queue-health", "degraded")
 	p.shows("#replicas", "n3 unreachable")
+}
+
+// checkPercentiles gives the chart's arithmetic two nodes that count on, one that restarts and one that appears.
+func checkPercentiles(p *tab) {
+	p.run(`import("./modules/histogram.js").then(({increase, percentile}) => {
+		const node = (node, counts, count) => ({node, levels: {x: {bounds: [1, 2, 4], counts, count}}});
+		const sum = increase(
+			{nodes: [node("a", [5, 5, 5], 5), node("b", [0, 0, 0], 0), node("c", [9, 9, 9], 9)]},
+			{nodes: [node("a", [45, 65, 65], 65), node("b", [0, 0, 39], 40), node("c", [1, 1, 1], 1), node("d", [7, 7, 7], 7)]},
+			"x");
+		window.computed = [sum.count, ...[0.2, 0.5, 0.99, 1].map((share) => percentile(sum, share))].join(" ");
+	})`)
+	p.await(`window.computed`)
+	p.assert(`window.computed === "100 0.5 1.5 4 4"`)
 }
 
 // A new node shows what to do first, and how to enable messages. While it is down, its data is marked as old.

@@ -33,7 +33,8 @@ func TestExtremes(t *testing.T) {
 	for _, d := range []time.Duration{-time.Second, 0, time.Hour} {
 		r.Record(written, d, 1)
 	}
-	if h := r.Histograms()["stored:written"]; h.Counts[0] != 2 || h.Counts[bounds-1] != 2 || h.Count != 3 || h.Sum != 3600 {
+	h := r.Histograms()["stored:written"]
+	if h.Counts[0] != 2 || h.Counts[bounds-1] != 2 || h.Count != 3 || h.Sum != 3600 {
 		t.Errorf("%+v", h)
 	}
 }
