@@ -31,3 +31,6 @@ func ClusterVersionOf(n *Node) uint32 { return n.cluster.Version() }
 func DialAs(ctx context.Context, n *Node, key endpoint.Fingerprint) (*client.Client, error) {
 	return n.dialAs(ctx, key)
 }
+
+// StallHTTPAfter sets how long the body of an HTTP message request may pause.
+func StallHTTPAfter(c *Config, d time.Duration) { c.httpStall = d }

@@ -87,6 +87,11 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if err := h.origin.admit(r); err != nil {
 			return err
 		}
+		if isMessageRequest(r) { // another site could not read a peek, but could time it
+			if err := h.origin.admitUnless(r, anotherSite(r)); err != nil {
+				return err
+			}
+		}
 		return h.route(w, c)
 	})
 }

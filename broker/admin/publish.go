@@ -78,6 +78,9 @@ func outcomeStatus(res client.Result) int {
 // message's size before it takes the first byte.
 const unsizedBodyMax = 16 << 20
 
+// lengthMax is a Content-Length that no queue takes and that a frame can still carry.
+const lengthMax = 1 << 60
+
 func (x *exchange) publish() error {
 	r, err := x.publishRequest()
 	if err != nil {
@@ -90,6 +93,9 @@ func (x *exchange) publish() error {
 	m.Headers, headersErr = messageHeaders(x.Header)
 	if err := cmp.Or(delayErr, ttlErr, headersErr); err != nil {
 		return err
+	}
+	if x.ContentLength > lengthMax {
+		return refuse(http.StatusRequestEntityTooLarge, wire.TooLarge, "it has %d bytes", x.ContentLength)
 	}
 	if x.ContentLength > wire.InlineMax {
 		r.Upload = x.body

@@ -118,6 +118,7 @@ func TestAdministrationFromAnotherHost(t *testing.T) {
 		t.Errorf("the monitor port answers %s", metrics)
 	}
 
+	r.run(0, root, `\A(-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----\n){3}\z`, "client", "ca")
 	r.checkRefusals()
 	r.checkClient(root)
 

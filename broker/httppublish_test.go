@@ -1,0 +1,268 @@
+package broker_test
+
+import (
+	"bytes"
+	"encoding/base64"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+
+	"weida/broker"
+	"weida/broker/admin"
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/wire"
+)
+
+func bodyOfMessage(t *testing.T, m admin.Message) []byte {
+	t.Helper()
+	if m.Body != nil {
+		return []byte(*m.Body)
+	}
+	b, err := base64.StdEncoding.DecodeString(*m.BodyBase64)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+// Bodies around each threshold come back whole, with and without a Content-Length, as text where that is promised.
+func TestHTTPBodies(t *testing.T) {
+	t.Parallel()
+	r := newHTTPRig(t, 1)
+	u := r.keyless(0)
+	for _, size := range []int{0, 1, wire.InlineMax, wire.InlineMax + 1, 256 << 10, 256<<10 + 1, 1<<20 + 1} {
+		for _, sized := range []bool{true, false} {
+			body := bytes.Repeat([]byte("text\n"), size/5+1)[:size]
+			var from io.Reader = bytes.NewReader(body)
+			if !sized {
+				_, _ = rand.NewChaCha8([32]byte{1}).Read(body) // it never fails
+				body = append(body[:max(size-1, 0)], 0xff)[:size]
+				from = io.MultiReader(bytes.NewReader(body))
+			}
+			sent, err := u.try("POST", onQ, from, "Weida-Header-Size", fmt.Sprint(size))
+			r.check(err)
+			r.expect(sent, http.StatusOK, wire.OK)
+			m := u.post(onQ+"/receive?wait=5m&ackTimeout=1h", "").Messages[0]
+			text := size == 0 || sized && size <= 256<<10
+			if m.Offset != *sent.Offset || m.Size != int64(size) || m.Truncated || m.Headers["size"] != fmt.Sprint(size) ||
+				(m.Body != nil) != text || !bytes.Equal(bodyOfMessage(t, m), body) {
+				t.Errorf("%d bytes, with a length: %t: offset %d, size %d, text %t", size, sized, m.Offset, m.Size, m.Body != nil)
+			}
+		}
+	}
+}
+
+func TestHTTPPublishOutcomes(t *testing.T) {
+	t.Parallel()
+	r := newHTTPRig(t, 1)
+	r.make("small", control.QueueSpec{Limits: control.QueueLimits{Messages: 1, MessageBytes: 4}})
+	u := r.keyless(0)
+	a := u.post(onQ, "x", "Content-Type", "text/csv", "Weida-Header-Trace.ID", "a b", "Weida-Header-Raw", "\xff")
+	if a.Queue != "q" || a.Seq != 1 || *a.Offset != 0 || a.Outcome != "ok" || a.Evidence.Level != "stored" ||
+		!*a.Evidence.Flushed {
+		t.Error(a.text)
+	}
+	u.post(onQ+"?delay=1h&ttl=2h", "äö", "Content-Type", "application/x-www-form-urlencoded")
+	a = u.get(onQ + "?count=1")
+	if m := a.Messages[0]; !maps.Equal(m.Headers, map[string]string{"content-type": "text/csv", "trace.id": "a b"}) ||
+		m.HeadersBase64["raw"] != "/w==" || m.Receipt != "" || !a.More || a.Next != 1 {
+		t.Error(a.text)
+	}
+	a = u.get(onQ + "?from=1&count=1&maxBodyBytes=3")
+	if m := a.Messages[0]; len(m.Headers) > 0 || *m.Body != "ä" || !m.Truncated || m.Size != 4 || m.DelaySeconds == 0 ||
+		m.TTLSeconds <= m.DelaySeconds || a.More {
+		t.Error(a.text)
+	}
+
+	const small = "/v1/queues/small/messages"
+	u.post(small, "x")
+	for _, c := range []struct {
+		status       int
+		code         wire.Code
+		target, body string
+		headers      []string
+	}{
+		{404, wire.UnknownQueue, "/v1/queues/absent/messages", "x", nil},
+		{404, wire.UnknownQueue, "/v1/queues/" + strings.Repeat("q", wire.QueueMax+1) + "/messages", "x", nil},
+		{413, wire.TooLarge, small, "12345", nil},
+		{413, wire.TooLarge, small + "?producer=p&seq=1", strings.Repeat("x", 100<<10), nil},
+		{429, wire.QueueFull, small, "x", nil},
+		{400, wire.NotOffered, onQ + "?want=replicated:2", "x", nil},
+		{400, wire.NoLevel, onQ + "?want=stored", "x", nil},
+		{400, wire.BadRequest, onQ + "?want=", "x", nil},
+		{400, wire.BadRequest, onQ + "?producer=p", "x", nil},
+		{400, wire.BadRequest, onQ + "?seq=1", "x", nil},
+		{400, wire.BadRequest, onQ + "?producer=p&seq=0", "x", nil},
+		{400, wire.BadRequest, onQ + "?producer=p&seq=18446744073709551615", "x", nil},
+		{400, wire.BadRequest, onQ + "?producer=&seq=1", "x", nil},
+		{400, wire.BadRequest, onQ + "?delay=5", "x", nil},
+		{400, wire.BadRequest, onQ + "?ttl=9000h", "x", nil},
+		{415, wire.BadRequest, onQ, "x", []string{"Content-Encoding", "gzip"}},
+		{400, wire.BadHeaders, onQ, "x", []string{"Weida-Header-A", "1", "Weida-Header-A", "2"}},
+		{400, wire.BadHeaders, onQ, "x", []string{"Weida-Header-A!", "1"}},
+		{431, wire.HeadersTooLarge, onQ, "x", []string{"Weida-Header-A", strings.Repeat("x", wire.HeaderBytesMax)}},
+	} {
+		if a := u.want(c.status, c.code, "POST", c.target, c.body, c.headers...); a.Outcome != "refused" {
+			t.Errorf("%s: %s", c.target, a.text)
+		}
+	}
+	if n := len(u.get(onQ).Messages) + len(u.get(small).Messages); n != 3 {
+		t.Errorf("the queues have %d messages", n)
+	}
+}
+
+func TestHTTPBatch(t *testing.T) {
+	t.Parallel()
+	r := newHTTPRig(t, 1)
+	u := r.keyless(0)
+	const batch, good = onQ + "/batch", `{"messages":[{"body":"x"},`
+	many := func(n int) string { return `{"messages":[` + strings.Repeat(`{"body":""},`, n-1) + `{"body":""}]}` }
+	for body, field := range map[string]string{
+		"": "", good: "", `[]`: "", `{}`: "messages", many(1001): "messages", many(50_000): "",
+		good + `{}]}`:                            "messages[1].body",
+		good + `{"body":"","bodyBase64":""}]}`:   "messages[1].body",
+		good + `{"body":{"a":1}}]}`:              "messages[1].body",
+		good + `{"bodyBase64":"*"}]}`:            "messages[1].bodyBase64",
+		good + `{"body":"","delay":"-1s"}]}`:     "messages[1].delay",
+		good + `{"body":"","headers":{"a":1}}]}`: "messages[1].headers.a",
+		good + `{"body":"","dellay":"1s"}]}`:     "messages[1].dellay",
+	} {
+		if a := u.want(http.StatusBadRequest, wire.BadRequest, "POST", batch, body); a.Field != field {
+			t.Errorf("%.80s: %s", body, a.text)
+		}
+	}
+	u.want(http.StatusBadRequest, wire.BadHeaders, "POST", batch, good+`{"body":"","headers":{"a":"","A":""}}]}`)
+	u.begin(batch, 8<<20+1).want(http.StatusRequestEntityTooLarge, wire.TooLarge)
+
+	large := strings.Repeat("y", wire.InlineMax+1)
+	body := good + `{"bodyBase64":"/w==","headers":{"B":"1","a":"2"}},{"body":"` + large + `"}]}`
+	for range 2 {
+		for i, res := range u.post(batch+"?producer=p&seq=7", body).Results {
+			if *res.Offset != uint64(i) || res.Seq != uint64(7+i) {
+				t.Errorf("message %d: %+v", i, res)
+			}
+		}
+	}
+	if a := u.post(onQ+"?producer=p&seq=8", "\xff", "Weida-Header-A", "2", "Weida-Header-B", "1"); *a.Offset != 1 {
+		t.Errorf("one message of the batch again: %s", a.text)
+	}
+	for range 2 {
+		if results := u.post(batch+"?producer=p&seq=10", many(1000)).Results; *results[999].Offset != 1002 {
+			t.Errorf("the largest batch: %+v", results[999])
+		}
+	}
+
+	r.make("small", control.QueueSpec{Limits: control.QueueLimits{Messages: 2}})
+	a := u.want(http.StatusFailedDependency, wire.OK, "POST", "/v1/queues/small/messages/batch", many(3))
+	if a.Results[1].Outcome != "ok" || a.Results[2].Outcome != "refused" || a.Results[2].Code != "E1011" {
+		t.Error(a.text)
+	}
+	u.want(http.StatusTooManyRequests, wire.QueueFull, "POST", "/v1/queues/small/messages/batch", many(2))
+}
+
+func TestHTTPSequenceWindow(t *testing.T) {
+	t.Parallel()
+	r := newHTTPRig(t, 1)
+	u := r.keyless(0)
+	at := func(seq int) string { return fmt.Sprint(onQ, "?want=accepted&producer=p&seq=", seq) }
+	for i, seq := range []int{2, 1025, 3} {
+		if a := u.post(at(seq), "x"); *a.Offset != uint64(i) || a.Seq != uint64(seq) {
+			t.Error(a.text)
+		}
+	}
+	// The id belongs to the keyless port.
+	p, err := r.client().Producer(r.ctx, "q", client.ProducerOptions{ID: "p", Want: wire.Accepted()})
+	if err == nil {
+		t.Fatalf("another identity got the id, at sequence %d", p.Next())
+	}
+	for range 2 {
+		if a := u.post(at(2), "x"); *a.Offset != 0 {
+			t.Error(a.text)
+		}
+		u.want(http.StatusConflict, wire.SequenceRetired, "POST", at(1), "x")
+		u.want(http.StatusConflict, wire.SequenceConflict, "POST", at(3), "other")
+		r.stop(0)
+		r.start(0)
+		r.check(r.nodes[0].AwaitQueue(r.ctx, "q"))
+		u = r.keyless(0)
+	}
+	if n := len(u.get(onQ).Messages); n != 3 {
+		t.Errorf("%d messages are stored", n)
+	}
+}
+
+// Each sequence is sent through every node at once, in a random order. It is stored once, and always gets that offset.
+func TestHTTPRetriesThroughEveryNode(t *testing.T) {
+	t.Parallel()
+	r := newHTTPRig(t, 3)
+	r.addClient("app", control.ClientSpec{Publish: []string{"q"}, Consume: []string{"q"}}, "a")
+	const count, sendersPerNode = 30, 2
+	var offsets sync.Map
+	publish := func(u *httpUser, seq int) {
+		a, err := u.insist(fmt.Sprint(onQ, "?producer=p&seq=", seq), fmt.Sprint(seq))
+		if err != nil || a.status != http.StatusOK {
+			t.Errorf("sequence %d: %s, %v", seq, a.text, err)
+		} else if first, _ := offsets.LoadOrStore(seq, *a.Offset); first != *a.Offset {
+			t.Errorf("sequence %d has the offsets %d and %d", seq, first, *a.Offset)
+		}
+	}
+	var senders sync.WaitGroup
+	for i := range 3 * sendersPerNode {
+		u := r.bearer(i%3, tokenOf("a"))
+		senders.Go(func() {
+			for _, n := range rand.New(rand.NewPCG(1, uint64(i))).Perm(count) {
+				publish(u, n+1)
+			}
+		})
+	}
+	senders.Wait()
+
+	r.stop(2)
+	publish(r.bearer(0, tokenOf("a")), 1)
+	publish(r.bearer(1, tokenOf("a")), count)
+	a, err := r.bearer(0, tokenOf("a")).insist(onQ+"?producer=p&seq=100&want=replicated:3&within=1ms", "weak")
+	r.check(err)
+	if r.expect(a, http.StatusFailedDependency, wire.NotReached); a.Outcome != "below_request" || *a.Offset != count {
+		t.Error(a.text)
+	}
+
+	// A lease from one node is settled through another.
+	a, err = r.bearer(0, tokenOf("a")).insist(onQ+"/receive?wait=5m&ackTimeout=1h", "")
+	r.check(err)
+	a, err = r.bearer(1, tokenOf("a")).insist(onQ+"/settle", settlement(a.Messages[0].Receipt, "extend", `,"ackTimeout":"1h"`))
+	r.check(err)
+	r.expect(a, http.StatusOK, wire.OK)
+}
+
+// A Go producer and HTTP requests of the same client take an id from each other, and never store a sequence twice.
+func TestHTTPAndGoProducerShareAnID(t *testing.T) {
+	t.Parallel()
+	r := newHTTPRig(t, 1)
+	r.addClient("app", control.ClientSpec{Publish: []string{"q"}}, "a")
+	u := r.bearer(0, tokenOf("a"))
+	u.post(onQ+"?producer=p&seq=1", "one")
+	r.key = r.identity("app")
+	p, err := r.client().Producer(r.ctx, "q", client.ProducerOptions{ID: "p", Want: wire.Stored(wire.Flushed)})
+	r.check(err)
+	if res, err := p.Publish(r.ctx, client.Message{Bytes: []byte("two")}); err != nil || res.Seq != 2 || res.Offset != 1 {
+		t.Fatal(res, err)
+	}
+	if a := u.post(onQ+"?producer=p&seq=2", "two"); *a.Offset != 1 {
+		t.Error(a.text)
+	}
+	if res, err := p.Publish(r.ctx, client.Message{Bytes: []byte("three")}); err == nil && res.Outcome == client.OK {
+		t.Errorf("the Go producer was not fenced: %+v", res)
+	}
+}
+
+func TestHTTPMessagesNeedClusterVersion(t *testing.T) {
+	t.Parallel()
+	r := newHTTPRig(t, 1, func(c *broker.Config) { broker.SupportVersion(c, control.OperationsVersion) })
+	r.keyless(0).want(http.StatusConflict, wire.NeedsUpgrade, "POST", onQ, "x")
+}

@@ -1,0 +1,22 @@
+package gateway
+
+import (
+	"time"
+
+	"weida/broker/client"
+)
+
+// SweepAll closes what is unused now, and returns how many connections and idle producers are left.
+func (g *Gateway) SweepAll() (connections, producers int) {
+	g.sweep(time.Now().Add(time.Hour))
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return len(g.byCaller) + g.count, len(g.producers) + g.idle.Len()
+}
+
+// NewestProducer returns the idle producer that was used last.
+func (g *Gateway) NewestProducer() *client.Producer {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return producerOf(g.idle.Back()).Producer
+}

@@ -1,0 +1,119 @@
+package gateway_test
+
+import (
+	"context"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+
+	"weida/broker"
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/endpoint"
+	"weida/broker/internal/gateway"
+	"weida/broker/wire"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// newGateway returns a gateway to a node with the queue q. Every caller has the same key there.
+func newGateway(t *testing.T) (g *gateway.Gateway, node *broker.Node, dials *atomic.Int64) {
+	key, err := endpoint.NewIdentity("client")
+	must(t, err)
+	node, err = broker.Open(broker.Config{
+		Dir: filepath.Join(t.TempDir(), "n1"), Listen: "127.0.0.1:0",
+		Trust: endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{key.Fingerprint(): endpoint.RoleClient}),
+	})
+	must(t, err)
+	t.Cleanup(func() { must(t, node.Close()) })
+	must(t, node.MakeQueue(t.Context(), "q", control.QueueSpec{}))
+	dials = new(atomic.Int64)
+	g = gateway.New(gateway.Options{
+		Running: t.Context(),
+		Dial: func(ctx context.Context, _ endpoint.Fingerprint) (*client.Client, error) {
+			dials.Add(1)
+			return client.Dial(ctx, client.Options{
+				Addrs: []string{node.Addr().String()}, Identity: key, Single: true,
+				Trust: endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{node.Fingerprint(): endpoint.RoleNode}),
+			})
+		},
+	})
+	t.Cleanup(g.Close)
+	return g, node, dials
+}
+
+func TestRequestsReuseConnectionAndProducer(t *testing.T) {
+	t.Parallel()
+	g, node, dials := newGateway(t)
+	publish := func(seq, offset uint64) {
+		t.Helper()
+		res := g.Publish(t.Context(), endpoint.Fingerprint{1}, &gateway.Request{
+			Queue: "q", Want: wire.Stored(wire.Flushed), Producer: "p", Seq: seq, Messages: make([]gateway.Message, 1),
+		})[0]
+		if res.Outcome != client.OK || res.Offset != offset {
+			t.Fatalf("sequence %d: %+v, %v", seq, res, res.Err)
+		}
+	}
+	publish(9, 0)
+	first := g.NewestProducer()
+	for i, seq := range []uint64{3, 8, 1} {
+		publish(seq, uint64(i+1))
+		publish(9, 0)
+	}
+	if dials.Load() != 1 || g.NewestProducer() != first {
+		t.Errorf("%d dials, or another producer", dials.Load())
+	}
+	if connections, producers := g.SweepAll(); connections+producers > 0 {
+		t.Errorf("%d connections and %d producers are left", connections, producers)
+	}
+	publish(3, 1)
+	if live, _ := node.Live(node.Registry().Queues[0].Metadata.UID); dials.Load() != 2 || live.In != 4 {
+		t.Errorf("%d dials, %+v", dials.Load(), live)
+	}
+}
+
+// The pool's own rules need no node, so its dials never end here.
+func TestConnectionsAreBounded(t *testing.T) {
+	t.Parallel()
+	running, stop := context.WithCancel(t.Context())
+	dialing := make(chan struct{})
+	g := gateway.New(gateway.Options{
+		Running: running,
+		Dial: func(ctx context.Context, _ endpoint.Fingerprint) (*client.Client, error) {
+			dialing <- struct{}{}
+			<-ctx.Done()
+			return nil, ctx.Err()
+		},
+	})
+	defer g.Close()
+	defer stop()
+	ended := make(chan *wire.Error, gateway.ConnectionsMax+1)
+	settle := func(ctx context.Context, caller int) {
+		_, err := g.Settle(ctx, endpoint.Fingerprint{byte(caller), byte(caller >> 8)}, "q", nil)
+		ended <- err
+	}
+	leaving, leave := context.WithCancel(t.Context())
+	go settle(leaving, 0)
+	<-dialing
+	for caller := 1; caller < gateway.ConnectionsMax; caller++ {
+		go settle(t.Context(), caller)
+		<-dialing
+	}
+	settle(t.Context(), gateway.ConnectionsMax)
+	if err := <-ended; err.Code != wire.Overloaded {
+		t.Errorf("one caller too many: %v", err)
+	}
+	leave()
+	<-ended
+	go settle(t.Context(), gateway.ConnectionsMax)
+	select {
+	case <-dialing: // it took the place of the unused connection
+	case err := <-ended:
+		t.Errorf("after a caller has left: %v", err)
+	}
+}
