@@ -24,7 +24,7 @@ func newClientCA() *cobra.Command {
 		Short: "print the certificates with which HTTP clients verify the nodes",
 		Long: "Asks each member for its certificate authority, and prints them as one PEM file for curl's --cacert.\n" +
 			"The file holds no secret. Write it again after a node was added or replaced.",
-		Example: "  weida client ca > ca.pem",
+		Example: "  weida client ca",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			a, err := adminOf(cmd)
