@@ -48,6 +48,7 @@ func childCommand() *cobra.Command {
 	add("api", cobra.MinimumNArgs(2), childNode(broker.Config{API: "127.0.0.1:0"}))
 	add("broker", cobra.MinimumNArgs(2), childNode(broker.Config{}))
 	add("scrubbed", cobra.MinimumNArgs(2), childNode(broker.Config{ScrubEvery: time.Second}))
+	add("unscrubbed", cobra.MinimumNArgs(2), childNode(broker.Config{ScrubBytes: -1}))
 	add("unlimited", cobra.MinimumNArgs(2), childNode(broker.Config{MessageMax: bodyMax}))
 	return child
 }

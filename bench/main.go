@@ -6,6 +6,7 @@
 //	bench pub     publish rate and latency, compared with the raw disk and with QUIC alone
 //	bench sub     consumers that compete for one queue
 //	bench scale   many queues and many messages
+//	bench delayed many delayed messages
 //	bench body    one large body
 //	bench backup  the memory and speed of a backup
 //	bench beside  the latency of one queue while another has a fault
@@ -26,7 +27,7 @@ func main() {
 		SilenceErrors: true,
 	}
 	root.AddCommand(sweepCommand(), walCommand(), pubCommand(), subCommand(), besideCommand(), scaleCommand(),
-		bodyCommand(), backupCommand(), childCommand())
+		delayedCommand(), bodyCommand(), backupCommand(), childCommand())
 	if err := root.Execute(); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)

@@ -87,14 +87,15 @@ type nodeReply struct {
 }
 
 // childNode returns a child that opens a node as `weida serve` does and then serves nodeRequests. Its first argument is
-// the node's index, and the others are the ports of all nodes. settings gives ScrubEvery, MessageMax and API.
+// the node's index, and the others are the ports of all nodes. settings gives the scrubbing, MessageMax and API.
 func childNode(settings broker.Config) childFunc {
 	return func(dir string, args []int) error {
 		c, err := nodeConfig(dir, args[0], args[1:])
 		if err != nil {
 			return err
 		}
-		c.ScrubEvery, c.MessageMax, c.API = settings.ScrubEvery, settings.MessageMax, settings.API
+		c.ScrubBytes, c.ScrubEvery = settings.ScrubBytes, settings.ScrubEvery
+		c.MessageMax, c.API = settings.MessageMax, settings.API
 		defer broker.TuneCollector()()
 		node, err := broker.Open(c)
 		if err != nil {

@@ -157,6 +157,11 @@ func benchBacklog(ctx context.Context, dir string, messages, restarts int) (_ *b
 
 // fillQueue publishes to the first queue and waits until every message is confirmed as flushed.
 func fillQueue(ctx context.Context, o client.Options, messages int) error {
+	return fillVaried(ctx, o, messages, func(int, *client.Message) {})
+}
+
+// fillVaried is fillQueue with a function that may change each message.
+func fillVaried(ctx context.Context, o client.Options, messages int, vary func(i int, m *client.Message)) error {
 	c, err := client.Dial(ctx, o)
 	if err != nil {
 		return err
@@ -174,6 +179,7 @@ func fillQueue(ctx context.Context, o client.Options, messages int) error {
 	}
 	m := client.Message{Bytes: new(load.Bodies).Next(backlogBytes)}
 	for i := 0; i < messages && err == nil && failed.Load() == nil; i++ {
+		vary(i, &m)
 		err = p.Send(ctx, m, done)
 	}
 	err = errors.Join(err, p.Close(ctx))
