@@ -88,14 +88,14 @@ type timing struct {
 //     after the leader received the request. A step of a wall clock, or skew between nodes, changes nothing.
 //  2. A new leader continues from the last Tick, and adds the monotonic time since it applied that Tick. The change
 //     thus loses the time that the Tick took to reach it.
-//  3. The one exception to rule 1 is a new leader that missed the last Tick: it read the Tick from disk after a restart,
-//     got it in a snapshot, or caught up on it after it had no leader. It also adds the wall time between the Tick and the
-//     moment at which it applied it, if that is positive. If it had applied an earlier Tick live, it adds at most what
-//     its monotonic clock allows since that one. Deadlines are then early or late by at most the difference between
-//     the errors of the two wall clocks. [Queue.TimeFromWall] reports such a leader.
+//  3. The one exception to rule 1 is a new leader that missed the last Tick: it read the Tick from disk after a
+//     restart, got it in a snapshot, or caught up on it after it had no leader. It also adds the wall time between the
+//     Tick and the moment at which it applied it, if that is positive. If it had applied an earlier Tick live, it adds
+//     at most what its monotonic clock allows since that one. Deadlines are then early or late by at most the
+//     difference between the errors of the two wall clocks. [Queue.TimeFromWall] reports such a leader.
 //  4. An ack timeout counts from the proposal of the command that made the delivery. While the log is slow to commit,
-//     queue time stops at half the ack timeout after that proposal, or at 50 ms if that is more. The rest of the timeout
-//     is therefore left when the delivery is made. Other deadlines are late by as long as queue time stopped.
+//     queue time stops at half the ack timeout after that proposal, or at 50 ms if that is more. The rest of the
+//     timeout is therefore left when the delivery is made. Other deadlines are late by as long as queue time stopped.
 func (q *Queue) Time() uint64 {
 	c := &q.clock
 	c.mu.Lock()

@@ -396,8 +396,8 @@ func TestExtendAndReleaseWithADelay(t *testing.T) {
 	check(t, c.settle(queue.Extend, time.Minute))
 	n.run(time.Hour + slack)
 	happenedAt(t, "the redelivery", c.at, due)
-	if !slices.Equal(c.extended, []wire.Code{wire.OK, wire.StaleSettle}) || !slices.Equal(c.settled, []wire.Code{wire.OK}) ||
-		len(c.timedOut) != 0 {
+	if !slices.Equal(c.extended, []wire.Code{wire.OK, wire.StaleSettle}) ||
+		!slices.Equal(c.settled, []wire.Code{wire.OK}) || len(c.timedOut) != 0 {
 		t.Errorf("extensions %v, settles %v, %d timeouts", c.extended, c.settled, len(c.timedOut))
 	}
 	if err := c.settle(queue.Release, 400*day); err == nil || Refusal(err).Code != wire.OutOfRange {

@@ -13,5 +13,8 @@
 //  4. [Machine.Apply] applies the committed entry to the queue's state, which assigns offsets.
 //  5. [Machine.Moved] derives the entry's evidence from the group's watermarks and answers the [ProducerStream].
 //
-// Only [Queue.Ask], [Queue.RetryWhileFull], [Producer.Publish] and [Producer.Register] block.
+// Time enters the queue's state only through Ticks. The leader adds one to a proposal that needs it, and proposes one
+// when a deadline is due. [Queue.Time] states what that guarantees.
+//
+// Only the methods that take a context block.
 package engine

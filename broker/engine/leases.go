@@ -36,8 +36,8 @@ func (s *Settlement) command(identity [32]byte) (queue.Command, *wire.Error) {
 }
 
 // ProposeSettlements settles or extends 1 to BatchMax leases of an identity. Unless it fails, done is called once, on
-// the shard, and must not block. It gets wire.OK or wire.StaleSettle for each settlement, once their entry is as durable
-// as the queue is. The errors are those of StartReceive.
+// the shard, and must not block. It gets wire.OK or wire.StaleSettle for each settlement, once their entry is as
+// durable as the queue is. The errors are those of StartReceive.
 func (q *Queue) ProposeSettlements(identity [32]byte, list []Settlement, done func([]wire.Code, *wire.Error)) error {
 	if err := cmp.Or(q.CheckDelivery("leases"), checkCount("settlements", len(list), BatchMax)); err != nil {
 		return err

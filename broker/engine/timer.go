@@ -61,7 +61,8 @@ func (t *deadlineTimer) update(change func()) {
 		return
 	}
 	failed := func(error) { t.answered(run, true) }
-	p := &proposal{need: tickAlways, durable: func(queue.Effect) { t.answered(run, false) }, dropped: failed, unknown: failed}
+	stored := func(queue.Effect) { t.answered(run, false) }
+	p := &proposal{need: tickAlways, durable: stored, dropped: failed, unknown: failed}
 	if err := t.proposer.propose(p, nil); err != nil {
 		failed(err)
 	}

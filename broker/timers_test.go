@@ -1,0 +1,261 @@
+package broker_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"weida/broker"
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/engine"
+	"weida/broker/queue"
+	"weida/broker/wire"
+)
+
+// serving waits until a node serves a queue, and returns its replica.
+func (r *clusterRig) serving(name string) (q *engine.Queue) {
+	r.t.Helper()
+	r.until("a node serves "+name, func() bool {
+		return slices.ContainsFunc(r.nodes, func(n *broker.Node) bool {
+			if n == nil {
+				return false
+			}
+			q = broker.ReplicaOf(n, name)
+			return q != nil && q.Leadership().Local != nil
+		})
+	})
+	return q
+}
+
+// store publishes each message exactly once, whoever leads.
+func (r *clusterRig) store(c *client.Client, name string, messages ...client.Message) {
+	r.t.Helper()
+	p, err := c.Producer(r.ctx, name, client.ProducerOptions{
+		ID: "p", Want: wire.Stored(wire.Flushed), Patience: clusterTimeout,
+	})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	for _, m := range messages {
+		if res, err := p.Publish(r.ctx, m); err != nil || res.Outcome != client.OK {
+			r.t.Fatalf("%s: %+v, %v", name, res, err)
+		}
+	}
+	if err := p.Close(r.ctx); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// lease receives one message. It repeats a receive that a change of leader has cut off.
+func (r *clusterRig) lease(c *client.Client, name string) *client.Delivery {
+	r.t.Helper()
+	var last error
+	for r.ctx.Err() == nil {
+		for d, err := range c.Receive(r.ctx, name, client.ReceiveOptions{Max: 1, Wait: time.Minute}) {
+			if last = err; err == nil {
+				return d
+			}
+			time.Sleep(10 * time.Millisecond)
+		}
+	}
+	r.t.Fatalf("%s delivered nothing: %v", name, last)
+	return nil
+}
+
+// settleLease reports whether a settlement is known to have taken effect.
+func (r *clusterRig) settleLease(c *client.Client, name string, s client.Settlement) bool {
+	codes, err := c.Settle(r.ctx, name, []client.Settlement{s})
+	return err == nil && codes[0] == wire.OK
+}
+
+// timerCase starts something on a queue of its own, and returns the check that follows the disturbance.
+type timerCase struct {
+	name   string
+	policy control.DeliveryPolicy
+	start  func(r *clusterRig, c *client.Client, name string) (finish func())
+}
+
+// timerWait is long enough for most deadlines to be pending when the disturbance begins.
+const timerWait = time.Second
+
+// comesAfter returns a check that one message becomes ready, and not before timerWait from began.
+func comesAfter(r *clusterRig, name string, began time.Time) func() {
+	return func() {
+		r.until(name+" is ready", func() bool { return r.serving(name).Counts().Ready == 1 })
+		if waited := time.Since(began); waited < timerWait {
+			r.t.Errorf("%s: the message was ready after %v", name, waited)
+		}
+	}
+}
+
+var timerCases = []timerCase{
+	{"single", control.DeliveryPolicy{SingleActiveConsumer: true}, startSingleActive},
+	{"lease", control.DeliveryPolicy{AckTimeout: control.Duration(timerWait)}, startLongLease},
+	{"delay", control.DeliveryPolicy{}, startDelay},
+	{"ttl", control.DeliveryPolicy{TTL: control.Duration(timerWait)}, startTTL},
+	{"ack-timeout", control.DeliveryPolicy{AckTimeout: control.Duration(timerWait)}, startAckTimeout},
+	{"backoff", control.DeliveryPolicy{Backoff: control.Backoff{Initial: control.Duration(timerWait)}}, startBackoff},
+}
+
+func startLongLease(r *clusterRig, c *client.Client, name string) func() {
+	r.store(c, name, client.Message{})
+	receipt := r.lease(c, name).Receipt()
+	r.until("the lease is extended", func() bool {
+		if r.serving(name).Counts().Ready > 0 { // the lease ended first
+			receipt = r.lease(c, name).Receipt()
+		}
+		return r.settleLease(c, name, client.Settlement{Receipt: receipt, Extend: time.Hour})
+	})
+	return func() {
+		r.until("the lease is settled", func() bool {
+			r.settleLease(c, name, client.Settlement{Receipt: receipt, Verb: wire.Accept})
+			return r.serving(name).Counts().Accepted == 1
+		})
+	}
+}
+
+func startDelay(r *clusterRig, c *client.Client, name string) func() {
+	began := time.Now()
+	r.store(c, name, client.Message{Delay: time.Hour}, client.Message{Delay: timerWait})
+	return comesAfter(r, name, began)
+}
+
+func startTTL(r *clusterRig, c *client.Client, name string) func() {
+	began := time.Now()
+	r.store(c, name, client.Message{})
+	return func() {
+		r.until("the message expires", func() bool { return r.serving(name).Counts().Expired == 1 })
+		if waited := time.Since(began); waited < timerWait {
+			r.t.Errorf("the message expired after %v", waited)
+		}
+	}
+}
+
+func startAckTimeout(r *clusterRig, c *client.Client, name string) func() {
+	r.store(c, name, client.Message{})
+	began := time.Now()
+	r.lease(c, name)
+	return comesAfter(r, name, began)
+}
+
+func startBackoff(r *clusterRig, c *client.Client, name string) func() {
+	r.store(c, name, client.Message{})
+	release := client.Settlement{Receipt: r.lease(c, name).Receipt(), Verb: wire.Release}
+	began := time.Now()
+	r.until("the message returns", func() bool {
+		return r.settleLease(c, name, release) || r.serving(name).Counts().Unsettled == 0
+	})
+	return comesAfter(r, name, began)
+}
+
+// startSingleActive attaches two consumers that settle nothing. After the disturbance one of them gets all messages,
+// and the other takes over when that one leaves.
+func startSingleActive(r *clusterRig, c *client.Client, name string) func() {
+	consumers := map[string]*client.Consumer{}
+	for _, id := range []string{"a", "b"} {
+		k, err := c.Consumer(r.ctx, name, client.ConsumerOptions{Subscription: id, Patience: clusterTimeout})
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		consumers[id] = k
+		r.t.Cleanup(k.Close)
+		go func() { // ends with the consumer
+			for _, err := range k.Deliveries(r.ctx) {
+				if err != nil {
+					return
+				}
+			}
+		}()
+	}
+	const messages = 6
+	holder := func(not string) (id string) {
+		r.until("one consumer has all messages", func() bool {
+			var list []queue.SubscriptionInfo
+			r.serving(name).Read(func(s *queue.State) { list = s.ListSubscriptions() })
+			i := slices.IndexFunc(list, func(s queue.SubscriptionInfo) bool { return s.Unsettled == messages && s.ID != not })
+			if i >= 0 {
+				id = list[i].ID
+			}
+			return i >= 0
+		})
+		return id
+	}
+	return func() {
+		r.until("both consumers are back", func() bool { return r.serving(name).Stats().Consumers == 2 })
+		r.store(c, name, make([]client.Message, messages)...)
+		first := holder("")
+		consumers[first].Close()
+		holder(first)
+	}
+}
+
+// Deadlines, leases and the policy outlast the node or the group that began them. No client has to wake the queue.
+func TestTimersSurvive(t *testing.T) {
+	t.Parallel()
+	apply := func(r *clusterRig, replicas int) {
+		specOf := func(c timerCase) control.QueueSpec {
+			spec := control.QueueSpec{Replicas: replicas, Delivery: c.policy}
+			if replicas > 1 {
+				spec.Placement.PreferredLeader = "n1"
+			}
+			return spec
+		}
+		for _, c := range timerCases { // all queues change at the same time
+			r.change(control.Mutation{Verb: control.Apply, Kind: control.KindQueue, Name: c.name, Queue: new(specOf(c))})
+		}
+		for _, c := range timerCases {
+			r.make(c.name, specOf(c))
+		}
+	}
+	for name, c := range map[string]struct {
+		nodes, replicas int
+		disturb         func(*clusterRig)
+	}{
+		"a restart":            {1, 1, func(r *clusterRig) { r.stop(0); r.start(0) }},
+		"the leader's end":     {3, 3, func(r *clusterRig) { r.stop(0) }},
+		"a change of replicas": {3, 1, func(r *clusterRig) { apply(r, 3); apply(r, 1) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := newCluster(t, c.nodes)
+			r.awaitNewestVersion()
+			apply(r, c.replicas)
+			conn := r.client()
+			var checks []func()
+			for _, k := range timerCases {
+				checks = append(checks, k.start(r, conn, k.name))
+			}
+			c.disturb(r)
+			for _, finish := range slices.Backward(checks) {
+				finish()
+			}
+		})
+	}
+}
+
+// A queue that waits for a delay appends nothing and quiesces. Its timer wakes it.
+func TestWaitingQueueIsQuiescent(t *testing.T) {
+	t.Parallel()
+	r := newCluster(t, 3)
+	r.awaitNewestVersion()
+	r.make("q", control.QueueSpec{Replicas: 3, Delivery: control.DeliveryPolicy{AckTimeout: control.Duration(time.Hour)}})
+	const delay = 4 * time.Second
+	r.store(r.client(), "q", client.Message{Delay: time.Hour}, client.Message{Delay: delay})
+	quiescent := func() bool {
+		return !slices.ContainsFunc(r.nodes, func(n *broker.Node) bool {
+			q := broker.ReplicaOf(n, "q")
+			return q == nil || !q.Group().Status().Replication.Quiesced
+		})
+	}
+	r.until("the queue quiesces", quiescent)
+	before := r.serving("q").Group().Status().Marks
+	r.until("the delay ends", func() bool { return r.serving("q").Counts().Ready == 1 })
+	r.until("the queue quiesces again", quiescent)
+	if after := r.serving("q").Group().Status().Marks; after.Term == before.Term && after.Written > before.Written+1 {
+		t.Errorf("one deadline took %d entries", after.Written-before.Written)
+	}
+	if k := r.serving("q").Counts(); k.Delayed != 1 {
+		t.Errorf("%+v", k)
+	}
+}
