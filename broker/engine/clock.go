@@ -6,12 +6,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"weida/broker/queue"
 )
 
 const (
 	// stampEvery is how often proposals get a Tick although no deadline depends on them. It bounds the error of a
 	// message's age and of a client's last activity.
-	stampEvery = time.Second
+	stampEvery = queue.TickInterval * time.Millisecond
 	// leadMin is the least that the clock may run ahead of an unapplied Tick, in milliseconds. Without it, one client's
 	// tiny ack timeout would slow the clock at ordinary commit latencies.
 	leadMin = 50
@@ -171,8 +173,13 @@ func (c *queueClock) stamp() (t uint64, wall int64) {
 		c.unapplied = append(c.unapplied, t)
 	}
 	c.issued = t
-	c.nextStamp.Store(int64(now.Sub(c.epoch) + stampEvery))
 	return t, c.wall().Add(time.Millisecond - 1).UnixMilli()
+}
+
+// proposed notes that the group has taken a Tick that was made at a moment or later. Until then other proposals get
+// their own, because they may reach the log first.
+func (c *queueClock) proposed(made time.Time) {
+	c.nextStamp.Store(int64(made.Sub(c.epoch) + stampEvery))
 }
 
 // resolved notes the end of a Tick from stamp. If the Tick is lost, the next proposal gets one.

@@ -100,6 +100,20 @@ func TestPlainQueueGetsATickPerSecond(t *testing.T) {
 	}
 }
 
+// Of two clients that end a long rest, the one that is stamped second may reach the log first.
+func TestOvertakingProposalGetsATick(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	n := w.owner(noPolicy)
+	n.consumer("s", 0)
+	n.run(day)
+	n.group.before = func() { n.propose(wire.Publish{}) }
+	n.publish(0)
+	if published, _ := n.q.state.Oldest(); n.q.Time()-published > queue.TickInterval {
+		t.Errorf("a new message is %d ms old", n.q.Time()-published)
+	}
+}
+
 // Proposals with and without a Tick share an entry, and a Tick has effects of its own.
 func TestTicksDoNotShiftAnswers(t *testing.T) {
 	t.Parallel()

@@ -47,6 +47,8 @@ func (r *proposer) propose(p *proposal, items []raftstore.Item) error {
 	err := r.group.Propose(&raftstore.Batch{Tag: tag, Items: items, Free: p.free})
 	if err != nil {
 		r.lost(r.take(tag))
+	} else if p.tick != 0 {
+		r.time.proposed(p.began)
 	}
 	return err
 }

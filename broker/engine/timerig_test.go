@@ -57,10 +57,15 @@ func (c *manualClock) advance(d time.Duration, after func()) {
 type inboxGroup struct {
 	raftstore.Group
 	inbox  []*raftstore.Batch
-	refuse error // of Propose
+	refuse error  // of Propose
+	before func() // runs once, inside the next Propose
 }
 
 func (g *inboxGroup) Propose(b *raftstore.Batch) error {
+	if before := g.before; before != nil {
+		g.before = nil
+		before()
+	}
 	if g.refuse == nil {
 		g.inbox = append(g.inbox, b)
 	}
