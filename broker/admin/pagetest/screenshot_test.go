@@ -49,7 +49,7 @@ func TestScreenshot(t *testing.T) {
 		}
 	}
 	p := openTab(t, where.Admin)
-	p.do(chromedp.EmulateViewport(1200, 850))
+	p.do(chromedp.EmulateViewport(1200, 828))
 	time.Sleep(125 * time.Second)
 	p.shows("#health", "Healthy")
 	picture, err := chromedp.Run(p.ctx, chromedp.CaptureScreenshot())
