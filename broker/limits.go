@@ -28,7 +28,21 @@ const (
 type LimitRow struct{ Name, Default, Beyond string }
 
 // Limits lists the limits of a node. A test compares it with the table in docs/reference/limits.md.
-func Limits() []LimitRow { return slices.Concat(queueLimits(), nodeLimits()) }
+func Limits() []LimitRow { return slices.Concat(queueLimits(), nodeLimits(), policyLimits()) }
+
+func policyLimits() []LimitRow {
+	return []LimitRow{
+		{
+			"`maxAttempts` of a delivery policy; its `backoff`, `ackTimeout` and `ttl`",
+			fmt.Sprintf("%d; %v to %.0f days", control.AttemptsMax, control.DelayMin, control.DelayMax.Hours()/24),
+			code(wire.InvalidResource),
+		},
+		{
+			"messages in one move to another queue; their bodies in flight",
+			fmt.Sprintf("%d; %s, or one message", queue.MoveMax, size(engine.MoveBytesMax)), "the others follow",
+		},
+	}
+}
 
 func queueLimits() []LimitRow {
 	return []LimitRow{

@@ -19,8 +19,8 @@ import (
 // same messages with the same sequences, and the target drops the copies.
 
 const (
-	// moveBytesMax bounds the bodies that a mover has open, unless one alone is larger.
-	moveBytesMax = 8 << 20
+	// MoveBytesMax bounds the bodies that a mover has open, unless one alone is larger.
+	MoveBytesMax = 8 << 20
 	// The wait after a failure doubles from moveWaitFirst to moveWaitMax.
 	moveWaitFirst = 50 * time.Millisecond
 	moveWaitMax   = 3 * time.Second
@@ -305,7 +305,7 @@ func (m *Mover) publish(ctx context.Context, move *queue.Move) (confirmed uint64
 	var size uint64
 	for i := range list {
 		msg := &list[i]
-		if size += msg.Length; size > moveBytesMax && i > 0 {
+		if size += msg.Length; size > MoveBytesMax && i > 0 {
 			break
 		}
 		headers, body, err := m.q.openMoved(&msg.Message)

@@ -279,7 +279,7 @@ func TestMoveBoundsItsOpenBodies(t *testing.T) {
 	t.Parallel()
 	w := newMoveWorld(t)
 	q, d := w.apply("q", deadLettersTo("d")), w.apply("d", control.QueueSpec{})
-	half := strings.Repeat("x", moveBytesMax/2)
+	half := strings.Repeat("x", MoveBytesMax/2)
 	q.reject(half, half, half+half+"x", "small")
 	var most int
 	w.fault = func() bool { most = max(most, q.open); return false }
