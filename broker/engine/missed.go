@@ -3,7 +3,7 @@ package engine
 import "weida/raftstore"
 
 // missedEntries tells the entries that a replica applies as they are committed from those that may be old. It looks at
-// no clock, so skew cannot mislead it. Where it cannot tell, an entry counts as new, which can only make deadlines late.
+// no clock, so skew cannot mislead it. Where it cannot tell, an entry counts as new, which never ends a delay early.
 type missedEntries struct {
 	opened    bool            // the replay of the log is over
 	stored    raftstore.Index // the log's last entry when it was opened

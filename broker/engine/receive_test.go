@@ -72,10 +72,11 @@ func TestPollEndsWithItsFirstMessages(t *testing.T) {
 	if n.run(queue.LeaseTimeout * time.Millisecond); n.q.Counts().Unsettled != 2 {
 		t.Errorf("the leases did not last from their delivery: %+v", n.q.Counts())
 	}
-	if codes := n.settleLeases(bob, settlement(got[0], queue.Accept)); !slices.Equal(codes, []wire.Code{wire.StaleSettle}) {
+	codes := n.settleLeases(bob, settlement(got[0], queue.Accept))
+	if !slices.Equal(codes, []wire.Code{wire.StaleSettle}) {
 		t.Errorf("another client's settle: %v", codes)
 	}
-	codes := n.settleLeases(alice, settlement(got[0], queue.Accept), settlement(got[0], queue.Accept))
+	codes = n.settleLeases(alice, settlement(got[0], queue.Accept), settlement(got[0], queue.Accept))
 	if !slices.Equal(codes, []wire.Code{wire.OK, wire.StaleSettle}) {
 		t.Errorf("the same settle twice: %v", codes)
 	}
