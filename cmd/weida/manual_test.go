@@ -24,7 +24,9 @@ var (
 	number        = regexp.MustCompile(`[0-9.]+`)
 
 	// walkThrough lists the pages that a reader follows in order, on one cluster.
-	walkThrough = []string{"docs/getting-started.md", "docs/queues-and-clients.md", "docs/operations.md"}
+	walkThrough = []string{
+		"docs/getting-started.md", "docs/queues-and-clients.md", "docs/work-queues.md", "docs/operations.md",
+	}
 
 	// blockStatuses maps the mark after "sh" to the exit statuses that the block may have.
 	blockStatuses = map[string][]int{
