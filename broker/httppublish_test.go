@@ -192,7 +192,12 @@ func TestHTTPSequenceWindow(t *testing.T) {
 		r.check(r.nodes[0].AwaitQueue(r.ctx, "q"))
 		u = r.keyless(0)
 	}
-	if n := len(u.get(onQ).Messages); n != 3 {
+	// After an admin has ended the id, its old sequences are refused, also on the producer that the node has kept.
+	u.post(at(3), "x")
+	u.want(http.StatusOK, wire.OK, "DELETE", "/v1/queues/q/producers?id=p", "")
+	u.want(http.StatusConflict, wire.SequenceRetired, "POST", at(3), "x")
+	u.post(at(1026), "x")
+	if n := len(u.get(onQ).Messages); n != 4 {
 		t.Errorf("%d messages are stored", n)
 	}
 }
@@ -235,7 +240,8 @@ func TestHTTPRetriesThroughEveryNode(t *testing.T) {
 	// A lease from one node is settled through another.
 	a, err = r.bearer(0, tokenOf("a")).insist(onQ+"/receive?wait=5m&ackTimeout=1h", "")
 	r.check(err)
-	a, err = r.bearer(1, tokenOf("a")).insist(onQ+"/settle", settlement(a.Messages[0].Receipt, "extend", `,"ackTimeout":"1h"`))
+	extend := settlement(a.Messages[0].Receipt, "extend", `,"ackTimeout":"1h"`)
+	a, err = r.bearer(1, tokenOf("a")).insist(settleOnQ, extend)
 	r.check(err)
 	r.expect(a, http.StatusOK, wire.OK)
 }

@@ -83,7 +83,9 @@ var verbs = map[string]wire.Verb{"accept": wire.Accept, "release": wire.Release,
 func (s Settlement) decode() (client.Settlement, *refusal) {
 	verb, known := verbs[s.Verb]
 	receipt, valid := decodeReceipt(s.Receipt)
-	d := client.Settlement{Receipt: receipt, Verb: verb, Delay: time.Duration(s.Delay), Extend: time.Duration(s.AckTimeout)}
+	d := client.Settlement{
+		Receipt: receipt, Verb: verb, Delay: time.Duration(s.Delay), Extend: time.Duration(s.AckTimeout),
+	}
 	switch {
 	case !valid:
 		return d, badField("receipt", "%q is not a receipt; pass on the one that the receive returned", clip(s.Receipt))

@@ -84,7 +84,7 @@ func newTokenRevoke() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:               "revoke CLIENT NAME",
 		Short:             "make a token stop working",
-		Long:              "Revokes a token, and ends its running requests. The client's key and its other tokens keep working.",
+		Long:              "Revokes a token, and ends its running requests. The client's key and other tokens stay.",
 		Example:           "  weida client token revoke shop web-1",
 		Args:              cobra.ExactArgs(2),
 		ValidArgsFunction: completeNames(clientKind),

@@ -109,7 +109,9 @@ func TestConnectionsAreBounded(t *testing.T) {
 		t.Errorf("one caller too many: %v", err)
 	}
 	leave()
-	<-ended
+	if err := <-ended; err == nil {
+		t.Error("a settle without a connection succeeded")
+	}
 	go settle(t.Context(), gateway.ConnectionsMax)
 	select {
 	case <-dialing: // it took the place of the unused connection
