@@ -166,9 +166,11 @@ func (k *checker) applied(r *replica, t raftstore.Term, i raftstore.Index, items
 	}
 	entry := wal.Mark{Term: t, Index: i}
 	for n, item := range items {
-		c := appliedCommand{i, k.now, commandOf(item)}
+		c := appliedCommand{i, l.model.now, commandOf(item)}
 		if times := l.proposed[entry]; len(times) == len(items) {
 			c.proposed = times[n]
+		} else if c.Kind == queue.Tick { // the process died after the write, before it learned of the entry
+			c.proposed = l.ticks[tickID{c.Time, c.Wall}].at
 		}
 		if c.Extended() && k.registry.state.ClusterVersion() < control.DeliveryVersion {
 			k.fail("W8 g%d entry %d has %+v below its cluster version", r.id, i, c.Command)

@@ -116,7 +116,9 @@ func (r *replica) deliver(term *engine.LeaderTerm, e queue.Effect, nextNew *uint
 	case err != nil:
 		r.n.fail("Q2 %v cannot read the body of offset %d: %v", r, e.Offset, err)
 	default:
-		r.n.check.ledger(r.id).model.handedOver(e.Offset, e.Attempt)
+		if !isClosed(term.Done()) { // a former leader does not control the queue time
+			r.n.check.ledger(r.id).model.handedOver(e.Offset, e.Attempt)
+		}
 		e = r.distort(e, body)
 		r.n.check.deliveredHeaders(r, e, headers)
 		r.n.check.delivered(r, e, append(headers, body...), nextNew)
