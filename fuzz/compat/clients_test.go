@@ -47,7 +47,8 @@ func TestClientsAcrossVersions(t *testing.T) {
 			c.start(v.nodes, c.nodes...)
 			c.awaitHealthy()
 			if v.nodes == currentBinary(t) {
-				c.awaitVersion(2, c.nodes...)
+				c.awaitVersion(deliveryVersion, c.nodes...)
+				defer checkHeadersAreHidden(c)
 			}
 			checkSession(c, v.cli)
 			var addresses, keys []string

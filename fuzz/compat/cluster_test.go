@@ -328,6 +328,18 @@ func (c *cluster) run(bin string, args ...string) string {
 	return r.stdout
 }
 
+// apply applies a manifest, and waits until it is in effect.
+func (c *cluster) apply(bin, manifest string) {
+	c.t.Helper()
+	must(c.t, os.WriteFile(filepath.Join(c.dir, "manifest.json"), []byte(manifest), 0o600))
+	eventually(c.t, "a manifest is applied", func() error {
+		if r := c.try(bin, "apply", "-f", "manifest.json", "--wait"); r.status != 0 {
+			return fmt.Errorf("%+v", r)
+		}
+		return nil
+	})
+}
+
 // dial connects today's client. It is closed when the test ends.
 func (c *cluster) dial() *client.Client {
 	c.t.Helper()

@@ -7,7 +7,10 @@
 //	api.txt         the exported Go identifiers
 //	surface.txt     commands, flags, exit codes, admin routes, JSON keys and metric names
 //
-// The keys in stores.tar.zst were made for it and protect nothing.
+// version5.tar.zst has data directories that were written at cluster version 5, with headers, delays, a lease, a move
+// under way, an ended producer id, policies and a token. TestWriteVersion5 wrote it, and does not replace it.
+//
+// The keys in both archives were made for them and protect nothing.
 //
 // With WEIDA_CLUSTER=1 the tests also run released nodes and clients beside today's. They build the release from git
 // and keep it in the user's cache directory. WEIDA_RELEASE_SOURCE names a directory with the release's sources

@@ -17,7 +17,8 @@ import (
 const bulkProducer = "bulk"
 
 // TestRollingUpgrade replaces the binaries of three released nodes one by one under load. Nothing that was confirmed
-// may be lost or stored twice, and the cluster version rises only after the last node.
+// may be lost or stored twice, and the cluster version rises only after the last node. Until then the features of the
+// new version are refused.
 func TestRollingUpgrade(t *testing.T) {
 	needCluster(t)
 	t.Parallel()
@@ -51,10 +52,12 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 	catchUpBySnapshot(l, n1, n3)
 	c.expectVersion(1, n1)
+	c.expectRefusals("refused-by-current", n1)
 
 	c.lead(n2, "control", "orders")
 	l.consume(addQueue(current, "made-by-released", 3))
 	l.awaitProgress("while a released node leads")
+	c.expectRefusals("refused-by-released", n2)
 	c.kill(n2)
 	c.start(current, n2)
 	c.lead(n2, "control")
@@ -77,7 +80,8 @@ func TestRollingUpgrade(t *testing.T) {
 	c.run(current, "create", "queue", "made-while-down")
 	c.expectVersion(1, n1, n2)
 	c.start(current, n3)
-	c.awaitVersion(2, c.nodes...)
+	c.awaitVersion(deliveryVersion, c.nodes...)
+	c.useDelivery("refused-by-released")
 	l.consume(addQueue(released, "made-after", 3))
 	c.lead(n3, "backlog")
 	l.awaitProgress("after the upgrade")

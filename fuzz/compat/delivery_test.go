@@ -1,0 +1,112 @@
+package compat
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"weida/broker/admin"
+	"weida/broker/client"
+	"weida/broker/wire"
+)
+
+// deliveryVersion is the cluster version of headers, delays and delivery policies.
+const deliveryVersion = 5
+
+// exitRefused is the exit status of a command that the cluster has refused.
+const exitRefused = 3
+
+var traceHeader = wire.Headers{{Key: "trace", Value: "4bf9\x00\xff"}}
+
+// awaitLive waits until the counts of a queue's leader satisfy a condition.
+func (c *cluster) awaitLive(queue, what string, so func(admin.Live) bool) {
+	c.t.Helper()
+	eventually(c.t, queue+" "+what, func() error {
+		q, err := getJSON[admin.Queue](c.nodes[0], "/v1/queues/"+queue)
+		if err == nil && (q.Live == nil || !so(*q.Live)) {
+			err = fmt.Errorf("its counts are %+v", q.Live)
+		}
+		return err
+	})
+}
+
+// expectRefusals uses each feature of deliveryVersion in a cluster below it, on a queue that the given node leads. Each
+// use must fail with a message that points to the upgrade, and leave nothing behind.
+func (c *cluster) expectRefusals(queue string, leader *node) {
+	t, current := c.t, currentBinary(c.t)
+	t.Helper()
+	c.run(current, "create", "queue", queue, "--replicas", "3", "--wait")
+	c.lead(leader, queue)
+	for _, command := range []string{
+		"pub Q hello --header k=v", "pub Q hello --delay 1s", "pub Q hello --ttl 1h",
+		"create queue Q-policy --max-attempts 3", "redrive Q", "delete producers Q --idle 1s",
+	} {
+		r := c.try(current, strings.Fields(strings.ReplaceAll(command, "Q", queue))...)
+		if r.status != exitRefused || !strings.Contains(r.stderr, "cluster version") {
+			t.Errorf("%s, while %s leads, ends with %+v", command, leader.name, r)
+		}
+	}
+	conn := c.dial()
+	defer conn.Close()
+	var refusal *wire.Error
+	for _, err := range conn.Receive(bounded(t), queue, client.ReceiveOptions{}) {
+		errors.As(err, &refusal)
+	}
+	if refusal == nil || refusal.Code != wire.NeedsUpgrade {
+		t.Errorf("a lease from %s is refused with %v", leader.name, refusal)
+	}
+	c.awaitLive(queue, "is empty", func(l admin.Live) bool { return l.In == 0 })
+	if answer, err := c.nodes[0].get("/v1/queues/" + queue + "-policy"); err == nil {
+		t.Errorf("the queue with a policy exists: %s", answer)
+	}
+}
+
+// useDelivery gives a queue from before the upgrade a policy. Its message with a header must then expire and
+// reach the dead-letter queue.
+func (c *cluster) useDelivery(queue string) {
+	t, current := c.t, currentBinary(c.t)
+	t.Helper()
+	c.run(current, "create", "queue", queue+"-dead", "--replicas", "3", "--wait")
+	manifest := fmt.Sprintf(`{"kind": "Queue", "metadata": {"name": %q},
+		"spec": {"replicas": 3, "delivery": {"deadLetterQueue": "%[1]s-dead"}}}`, queue)
+	c.apply(current, manifest)
+	c.run(current, "pub", queue, "hello", "--producer", "once", "--header", "k=v", "--ttl", "1ms")
+	c.awaitLive(queue, "has moved its dead letter", func(l admin.Live) bool { return l.DeadLettered == 1 })
+	c.awaitLive(queue+"-dead", "has the dead letter", func(l admin.Live) bool { return l.In == 1 && l.Ready == 1 })
+}
+
+// checkHeadersAreHidden publishes messages with headers, of sizes around each way to store a body. The released command
+// line must see only their payloads. It verifies the digest of each.
+func checkHeadersAreHidden(c *cluster) {
+	t, ctx, released := c.t, bounded(c.t), releasedBinary(c.t)
+	const queue = "headers"
+	c.run(released, "create", "queue", queue, "--replicas", "3", "--wait")
+	lengths := []int{0, 5, wire.InlineMax, wire.InlineMax + 1, 1 << 20, 1<<20 + 1}
+	p, err := c.dial().Producer(ctx, queue, client.ProducerOptions{ID: "till", Want: wire.Stored(wire.Flushed)})
+	must(t, err)
+	for i, length := range lengths {
+		m := messageOf(body("till", uint64(i), length))
+		m.Headers, m.TTL = traceHeader, time.Hour
+		if r, err := p.Publish(ctx, m); err != nil || r.Outcome != client.OK {
+			t.Fatalf("the publish of %d bytes ended with %+v, %v", length, r, err)
+		}
+	}
+	must(t, p.Close(ctx))
+	count := strconv.Itoa(len(lengths))
+	for _, args := range [][]string{{"peek", queue}, {"sub", queue, "--subscription", "old"}} {
+		out := c.run(released, append(args, "--count", count, "-o", "json")...)
+		lines := json.NewDecoder(strings.NewReader(out))
+		for i, length := range lengths {
+			var got struct{ Body []byte }
+			must(t, lines.Decode(&got))
+			if data := got.Body; !bytes.Equal(data, body("till", uint64(i), length)) {
+				t.Errorf("%s shows message %d of %d bytes as %d bytes: %.60q", args[0], i, length, len(data), data)
+			}
+		}
+	}
+	c.awaitLive(queue, "is empty", func(l admin.Live) bool { return l.Accepted == uint64(len(lengths)) })
+}
