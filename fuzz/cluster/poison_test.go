@@ -1,0 +1,326 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"weida/broker/admin"
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/wire"
+)
+
+const (
+	poisonBody     = "poison"
+	poisonAttempts = 5
+)
+
+var poisonHeader = wire.Header{Key: "trace-id", Value: "4bf92f35"}
+
+// One poison message blocks none of 10,000 good ones, although the consumer has a credit of 1.
+func TestPoisonMessage(t *testing.T) {
+	skipUnlessAll(t)
+	t.Parallel() // it mostly waits for flushes
+	three := control.QueueSpec{Replicas: 3}
+	p := newPoisonRun(newRig(t, 3), "orders", 10_000, three, three)
+	p.process(10)
+	p.check()
+}
+
+// The leader of the queue, or that of its dead-letter queue, is killed while the poison message is being moved.
+//
+// The move waits for the full dead-letter queue, so the first kill certainly comes after its beginning. The second
+// comes after the dead-letter queue has stored the message. The source's followers are down by then, so the source
+// cannot end the move.
+func TestLeaderIsKilledDuringMove(t *testing.T) {
+	skipUnlessAll(t)
+	t.Parallel() // it mostly waits for elections
+	for name, victim := range map[string]string{"source": sourceLeader, "target": targetLeader} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := newRig(t, 5)
+			r.voters(5)
+			killBeforeStore(stuckMove(r, "before"), r.named(victim))
+			for try := 1; !killAfterStore(stuckMove(r, fmt.Sprint("after", try)), r.named(victim)); try++ {
+				if try == 20 {
+					t.Fatal("the source's leader always resigned before the dead-letter queue had stored the message")
+				}
+			}
+		})
+	}
+}
+
+// The leaders of a stuckMove. The source's followers are n4 and n5, and the dead-letter queue does not need them.
+const sourceLeader, targetLeader = "n3", "n2"
+
+// stuckMove returns a run whose poison message is being moved to a full queue.
+func stuckMove(r *rig, name string) *poisonRun {
+	r.t.Helper()
+	r.start(r.others(r.alive()...)...)
+	source, dead := pinned(sourceLeader, "n4", "n5"), pinned("n1", targetLeader, sourceLeader)
+	source.Placement.PreferredLeader, dead.Placement.PreferredLeader = sourceLeader, targetLeader
+	p := newPoisonRun(r, name, count(20, 10_000), source, dead)
+	p.awaitLeaders(sourceLeader, targetLeader)
+	p.fill()
+	p.process(p.good - 2) // the mover's pauses are still short afterwards
+	p.awaitRefusal()
+	return p
+}
+
+func killBeforeStore(p *poisonRun, victim *node) {
+	p.t.Helper()
+	p.kill(victim)
+	p.takeFiller()
+	p.check()
+}
+
+// killAfterStore reports false if the source's leader resigned, for lack of followers, before it had sent the message.
+func killAfterStore(p *poisonRun, victim *node) (stored bool) {
+	p.t.Helper()
+	followers := p.nodes[3:]
+	p.kill(followers...)
+	p.takeFiller()
+	stored = p.storedSoon()
+	p.kill(victim)
+	p.start(followers...)
+	p.check()
+	return stored
+}
+
+// poisonRun is a queue with one message that its consumer always releases, among many that it accepts.
+type poisonRun struct {
+	*rig
+	conn         *client.Client
+	source, dead string // the queue and its dead-letter queue
+	good         int
+	poisonOffset uint64
+	fillers      []client.Settlement // that free the dead-letter queue
+}
+
+// newPoisonRun creates both queues. The dead-letter queue takes one message at a time.
+func newPoisonRun(r *rig, name string, good int, source, dead control.QueueSpec) *poisonRun {
+	r.t.Helper()
+	p := &poisonRun{rig: r, source: name, dead: name + "-dead", good: good}
+	r.awaitVersion(control.DeliveryVersion)
+	dead.Limits.Messages = 1
+	source.Delivery = control.DeliveryPolicy{MaxAttempts: poisonAttempts, DeadLetterQueue: p.dead}
+	r.apply(p.dead, dead)
+	r.apply(p.source, source)
+	p.conn = r.client()
+	return p
+}
+
+// awaitVersion waits until every running node has adopted a cluster version.
+func (r *rig) awaitVersion(version uint32) {
+	r.t.Helper()
+	for _, x := range r.alive() {
+		r.within(hang, fmt.Sprintf("%s is at cluster version %d", x.Name, version), func() error {
+			s, err := x.Status(r.ctx)
+			if err == nil && s.ClusterVersion.Current < version {
+				err = fmt.Errorf("it is at %d", s.ClusterVersion.Current)
+			}
+			return err
+		})
+	}
+}
+
+func (p *poisonRun) must(err error) {
+	p.t.Helper()
+	if err != nil {
+		p.t.Fatal(err)
+	}
+}
+
+// publish sends messages with a producer id, so that a change of leader stores none twice. It returns their offsets.
+func (p *poisonRun) publish(queue string, messages ...client.Message) []uint64 {
+	p.t.Helper()
+	producer, err := p.conn.Producer(p.ctx, queue, client.ProducerOptions{
+		ID: "p", Want: wire.Replicated(2, wire.Flushed), Patience: hang,
+	})
+	p.must(err)
+	offsets := make([]uint64, len(messages))
+	for i, m := range messages {
+		p.must(producer.Send(p.ctx, m, func(res client.Result) {
+			if offsets[i] = res.Offset; res.Outcome != client.OK {
+				p.t.Errorf("message %d for %s is %s: %v", i, queue, res.Outcome, res.Err)
+			}
+		}))
+	}
+	p.must(producer.Close(p.ctx))
+	return offsets
+}
+
+// process publishes the messages and consumes with a credit of 1, until every good one is accepted and the poison one
+// is dead. before is the number of good messages in front of it.
+func (p *poisonRun) process(before int) {
+	p.t.Helper()
+	var messages []client.Message
+	for i := range p.good {
+		if i == before {
+			messages = append(messages, client.Message{Bytes: []byte(poisonBody), Headers: wire.Headers{poisonHeader}})
+		}
+		messages = append(messages, client.Message{Bytes: []byte(strconv.Itoa(i))})
+	}
+	p.poisonOffset = p.publish(p.source, messages...)[before]
+
+	began, processed := time.Now(), make([]atomic.Bool, p.good)
+	stop := p.background(func(ctx context.Context) {
+		if err := p.consume(ctx, processed); ctx.Err() == nil {
+			p.t.Errorf("the consumer ended: %v", err)
+		}
+	})
+	defer stop()
+	p.within(2*hang, "the good messages are delivered", func() error { // without a load on the admin port
+		if !processed[p.good-1].Load() && !p.t.Failed() {
+			return errors.New("the last one is missing")
+		}
+		return nil
+	})
+	p.awaitLive(p.source, "has only the poison message left", func(l admin.Live) bool {
+		return p.t.Failed() || l.Accepted == uint64(p.good) && l.Dead+l.DeadLettered == 1
+	})
+	for i := range processed {
+		if !processed[i].Load() {
+			p.t.Fatalf("good message %d was never delivered", i)
+		}
+	}
+	p.t.Logf("%s: %d good messages took %v", p.source, p.good, time.Since(began).Round(time.Millisecond))
+}
+
+func (p *poisonRun) consume(ctx context.Context, processed []atomic.Bool) error {
+	k, err := p.conn.Consumer(ctx, p.source, client.ConsumerOptions{Subscription: "worker", Credit: 1, Patience: hang})
+	if err != nil {
+		return err
+	}
+	defer k.Close()
+	for d, err := range k.Deliveries(ctx) {
+		if err != nil {
+			return err
+		}
+		body, err := io.ReadAll(d.Body())
+		if err != nil {
+			return err
+		}
+		settle := d.Release
+		if i, err := strconv.Atoi(string(body)); err == nil {
+			processed[i].Store(true)
+			settle = d.Accept
+		} else if d.Attempt > poisonAttempts || d.Headers.Get(poisonHeader.Key) != poisonHeader.Value {
+			return fmt.Errorf("%q is delivered in attempt %d with the headers %q", body, d.Attempt, d.Headers)
+		}
+		if err := settle(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// awaitLive waits until the counts of a queue's leader satisfy a condition.
+func (r *rig) awaitLive(queue, what string, so func(admin.Live) bool) {
+	r.t.Helper()
+	r.within(hang, queue+" "+what, func() error {
+		q, err := r.queue(queue)
+		if err == nil && (q.Live == nil || !so(*q.Live)) {
+			err = fmt.Errorf("its counts are %+v", q.Live)
+		}
+		return err
+	})
+}
+
+// fill makes the dead-letter queue full. The filler is leased, so that one settle frees its place.
+func (p *poisonRun) fill() {
+	p.t.Helper()
+	p.publish(p.dead, client.Message{Bytes: []byte("filler")})
+	for d, err := range p.conn.Receive(p.ctx, p.dead, client.ReceiveOptions{Max: 1, Wait: hang, AckTimeout: testTimeout}) {
+		p.must(err)
+		p.fillers = append(p.fillers, client.Settlement{Receipt: d.Receipt(), Verb: wire.Accept})
+	}
+}
+
+// takeFiller accepts the filler. A repeat after a lost answer is stale.
+func (p *poisonRun) takeFiller() {
+	p.t.Helper()
+	p.within(hang, "the filler of "+p.dead+" is accepted", func() error {
+		_, err := p.conn.Settle(p.ctx, p.dead, p.fillers)
+		return err
+	})
+}
+
+// awaitLeaders waits until the named nodes lead the source and the dead-letter queue.
+func (p *poisonRun) awaitLeaders(source, dead string) {
+	p.t.Helper()
+	p.awaitLive(p.source, "is led by "+source, func(l admin.Live) bool { return l.Leader == source })
+	p.awaitLive(p.dead, "is led by "+dead, func(l admin.Live) bool { return l.Leader == dead })
+}
+
+// storedSoon reports whether the dead-letter queue stores the poison message within the mover's longest pause.
+func (p *poisonRun) storedSoon() bool {
+	for end := time.Now().Add(5 * time.Second); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+		if q, err := p.queue(p.dead); err == nil && q.Live != nil && q.Live.In > uint64(len(p.fillers)) {
+			return true
+		}
+	}
+	return false
+}
+
+// awaitRefusal waits until the move has begun and the full dead-letter queue has refused it.
+func (p *poisonRun) awaitRefusal() {
+	p.t.Helper()
+	p.awaitLive(p.source, "reports that its dead letter waits", func(l admin.Live) bool {
+		return l.Dead == 1 && l.DeadLettered == 0 && l.DeadLetterTrouble != ""
+	})
+}
+
+// check waits for the end of the move. The dead-letter queue must then have stored the poison message once.
+func (p *poisonRun) check() {
+	p.t.Helper()
+	p.awaitLive(p.source, "is empty", func(l admin.Live) bool {
+		return l.Present() == 0 && l.DeadLettered == 1 && l.Accepted == uint64(p.good) && l.DeadLetterTrouble == ""
+	})
+	p.awaitLive(p.dead, "has stored one dead letter", func(l admin.Live) bool {
+		letters := int(l.In) - len(p.fillers)
+		if letters > 1 {
+			p.t.Fatalf("%s has stored %d dead letters", p.dead, letters)
+		}
+		return letters == 1 && l.Present() == 1
+	})
+	type letter struct {
+		Body    string
+		Headers map[string]string
+	}
+	var got []letter
+	p.within(hang, p.dead+" can be read", func() error {
+		got = nil
+		for d, err := range p.conn.Peek(p.ctx, p.dead, client.PeekOptions{}) {
+			if err != nil {
+				return err
+			}
+			body, err := io.ReadAll(d.Body())
+			if err != nil {
+				return err
+			}
+			headers := map[string]string{}
+			for _, h := range d.Headers {
+				headers[h.Key] = h.Value
+			}
+			got = append(got, letter{string(body), headers})
+		}
+		return nil
+	})
+	want := []letter{{poisonBody, map[string]string{
+		poisonHeader.Key: poisonHeader.Value, wire.HeaderOriginQueue: p.source,
+		wire.HeaderOriginOffset: fmt.Sprint(p.poisonOffset), wire.HeaderReason: wire.ReasonMaxAttempts,
+		wire.HeaderAttempts: strconv.Itoa(poisonAttempts),
+	}}}
+	if diff := cmp.Diff(want, got); diff != "" {
+		p.t.Errorf("%s (-want +got):\n%s", p.dead, diff)
+	}
+}
