@@ -43,10 +43,10 @@ const (
 
 var allRules = []rule{
 	headersDelivered, headersOfLargeBody, publishDelay, releaseDelay, backoff, doubledBackoff, ackTimeout, extension,
-	restOfTimeout, leaseTimeout, leaseSettled, messageTTL, queueTTL, expired, exhausted, singleActive, deadLettered + "rejected",
-	deadLettered + "max-attempts", deadLettered + "expired", redriven, moveRepeated, targetFull, targetLeaderless,
-	moveTrouble, policyChanged, purged, producerEnded, endedIDRefused, subscriptionEnded, needsUpgrade, wallForward,
-	wallBack, leaderFromMonotonic, leaderFromWall,
+	restOfTimeout, leaseTimeout, leaseSettled, messageTTL, queueTTL, expired, exhausted, singleActive,
+	deadLettered + "rejected", deadLettered + "max-attempts", deadLettered + "expired",
+	redriven, moveRepeated, targetFull, targetLeaderless, moveTrouble, policyChanged, purged, producerEnded,
+	endedIDRefused, subscriptionEnded, needsUpgrade, wallForward, wallBack, leaderFromMonotonic, leaderFromWall,
 }
 
 // unchecked returns the cases that never happened.

@@ -34,15 +34,15 @@
 //
 // # Work runs
 //
-// Each seed has two runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same faults
-// and adds these:
+// Each seed has two runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same
+// faults and adds these:
 //
 //   - Messages have headers, delays and times to live. Consumers release with a delay, extend, reject and hang.
 //     Pollers lease messages, and settle them with later leaders.
 //   - The real engine.Mover takes dead messages to a queue that may be full or without a leader. Leaders die just after
 //     a target has confirmed a message.
-//   - An admin changes policies, redrives, purges, and ends subscriptions and producer ids. A producer that has lost its
-//     id sends old messages again.
+//   - An admin changes policies, redrives, purges, and ends subscriptions and producer ids. A producer that has lost
+//     its id sends old messages again.
 //   - Every node's wall clock is wrong by its own amount, and steps in both directions by up to a day. Monotonic clocks
 //     have different origins and the same rate.
 //

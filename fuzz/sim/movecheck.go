@@ -63,7 +63,8 @@ func (k *checker) sent(r *replica, to engine.MoveTarget, out engine.MoveMessage,
 		k.fail("W1 %v moves %.40q as sequence %d, which the log gives to %+v", r, payload, out.Seq, t)
 		return nil
 	}
-	want := slices.DeleteFunc(slices.Clone(t.m.headers), func(h wire.Header) bool { return wire.IsDeadLetterHeader(h.Key) })
+	ofDeadLetter := func(h wire.Header) bool { return wire.IsDeadLetterHeader(h.Key) }
+	want := slices.DeleteFunc(slices.Clone(t.m.headers), ofDeadLetter)
 	if t.dead != 0 {
 		want = append(want,
 			wire.Header{Key: wire.HeaderOriginQueue, Value: r.queue.Name()},

@@ -53,7 +53,7 @@ type replicaTime struct {
 	mayLeap   micros              // if it leads now
 }
 
-// watchedGroup shows a replica's proposals to the checker.
+// watchedGroup shows a replica's proposals and body files to the checker.
 type watchedGroup struct {
 	raftstore.Group
 	r *replica

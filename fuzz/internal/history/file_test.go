@@ -35,7 +35,9 @@ func samples() []Event {
 		&FaultDone{Ref: 6},
 		&Boot{Node: "n1", Incarnation: 2, BootID: "b"},
 		&Lost{Queue: q, From: 3, To: 5},
-		&Audit{Queue: q, Messages: []Stored{s}, Counters: &Counters{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14}, Final: true},
+		&Audit{Queue: q, Messages: []Stored{s}, Final: true, Counters: &Counters{
+			1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14,
+		}},
 		&Dump{
 			Node: "n1", Group: 7, At: AtStop, Taken: 4, Base: 2, Next: 9, Held: []Run{{1, 2}}, Idle: true,
 		},
