@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 
@@ -75,22 +76,32 @@ func (h *handler) mayChange(c *call, m control.Mutation) error {
 		if err := h.authorize(c, queueAdmin, m.Name); err != nil || m.Queue == nil {
 			return err
 		}
-		return h.mayDeadLetter(c, m.Queue.Delivery.DeadLetterQueue)
+		return mayDeadLetter(c, m.Name, m.Queue.Delivery.DeadLetterQueue)
 	}
 	return h.authorize(c, clusterAdmin, "")
 }
 
-// mayDeadLetter returns a *refusal unless the caller may name a dead-letter queue, which makes the node publish to it.
-func (h *handler) mayDeadLetter(c *call, target string) error {
+// mayDeadLetter returns a *refusal unless the caller may name a dead-letter queue. The node then takes messages from the
+// source and publishes them to the target, so the caller must be allowed both.
+func mayDeadLetter(c *call, source, target string) error {
 	if target == "" {
 		return nil
 	}
 	who, err := c.caller.principal()
-	if err == nil && !who.May(access.Publish, target) {
-		return notAllowed("spec.delivery.deadLetterQueue needs the permission publish on the queue %s, which %v does not "+
-			"have", quoted(target), who)
+	if err != nil {
+		return err
 	}
-	return err
+	const what = "spec.delivery.deadLetterQueue"
+	return cmp.Or(needs(what, who, access.Publish, target), needs(what, who, access.Consume, source))
+}
+
+// needs returns a *refusal unless who may do an action with a queue. what names the thing that needs it.
+func needs(what string, who access.Principal, action access.Action, queue string) error {
+	if who.May(action, queue) {
+		return nil
+	}
+	return notAllowed("%s needs the permission %s on the queue %s, which %v does not have",
+		what, action, quoted(queue), who)
 }
 
 // visible returns the registry without the queues that the caller may not use.

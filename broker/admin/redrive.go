@@ -122,8 +122,11 @@ func (h *handler) findTargets(c *call, r *Redrive) error {
 		return err
 	}
 	to := c.query["to"]
-	if to != "" && !who.May(access.Publish, to) {
-		return notAllowed("a redrive needs the permission publish on the queue %s, which %v does not have", quoted(to), who)
+	if err = needs("a redrive", who, access.Consume, c.name); err == nil && to != "" {
+		err = needs("a redrive", who, access.Publish, to)
+	}
+	if err != nil {
+		return err
 	}
 	reg := h.node.Registry()
 	uidOf := func(name string) (uint64, error) {

@@ -42,7 +42,10 @@ func TestRedriveRoute(t *testing.T) {
 		a := r.want(http.StatusCreated, "PUT", "/v1/queues/"+name, `{"spec":{"delivery":{"deadLetterQueue":"`+target+`"}}}`)
 		uid[name] = decoded[Queue](t, a).Metadata.UID
 	}
-	app := r.add("app", endpoint.RoleClient, access.Permissions{Admin: []string{"d"}, Publish: []string{"mine", "o*"}})
+	app := r.add("app", endpoint.RoleClient, access.Permissions{
+		Admin: []string{"d", "theirs"}, Consume: []string{"d"}, Publish: []string{"mine", "o*"},
+	})
+	app.want(http.StatusForbidden, "POST", "/v1/queues/theirs/redrive?to=mine", "") // it may not consume them
 	for _, c := range []struct {
 		query  string
 		status int
@@ -83,9 +86,12 @@ func TestRedriveRoute(t *testing.T) {
 func TestDeadLetterQueueNeedsPermission(t *testing.T) {
 	t.Parallel()
 	r := newPolicyRig(t, nil)
-	app := r.add("app", endpoint.RoleClient, access.Permissions{Admin: []string{"*"}, Publish: []string{"mine"}})
+	app := r.add("app", endpoint.RoleClient, access.Permissions{
+		Admin: []string{"*"}, Consume: []string{"q"}, Publish: []string{"mine"},
+	})
 	for _, query := range []string{"", "?dryRun=1"} {
 		app.want(http.StatusForbidden, "PUT", "/v1/queues/q"+query, `{"spec":{"delivery":{"deadLetterQueue":"theirs"}}}`)
+		app.want(http.StatusForbidden, "PUT", "/v1/queues/unread"+query, `{"spec":{"delivery":{"deadLetterQueue":"mine"}}}`)
 	}
 	app.want(http.StatusCreated, "PUT", "/v1/queues/q", `{"spec":{"delivery":{"deadLetterQueue":"mine"}}}`)
 }

@@ -41,7 +41,7 @@ func newRedrive() *cobra.Command {
 			"They lose their dead-letter headers, and their attempts start again. Each message is moved exactly\n" +
 			"once, even if this command or a node dies; run the command again to move the rest.\n\n" +
 			"Without --to, a message goes only to an origin that names QUEUE as its dead-letter queue. The command\n" +
-			"needs the permission admin on QUEUE and publish on each target.",
+			"needs the permissions admin and consume on QUEUE, and publish on each target.",
 		Example: "  weida redrive failed --dry-run\n  weida redrive failed --from orders --count 100\n" +
 			"  weida redrive failed --to orders-v2",
 		Args:              cobra.ExactArgs(1),
