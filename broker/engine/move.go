@@ -17,6 +17,9 @@ import (
 //
 // BeginMove fixes the messages, the target's uid and their sequences in the log. Every leader therefore publishes the
 // same messages with the same sequences, and the target drops the copies.
+//
+// A mover publishes only after a commit in this queue that follows its opening of the target. A deposed leader's
+// producer is therefore either fenced by the new leader's, or never publishes.
 
 const (
 	// MoveBytesMax bounds the bodies that a mover has open, unless one alone is larger.
@@ -83,8 +86,13 @@ func (m *Machine) announceMove() {
 
 // MoveTrouble says why messages cannot be moved, or returns "".
 func (q *Queue) MoveTrouble() string {
-	if why := q.moveTrouble.Load(); why != nil && q.MoveDue() {
+	var due, lacks bool
+	q.Read(func(s *queue.State) { due, lacks = moveDue(s), s.LacksDeadLetterQueue() })
+	switch why := q.moveTrouble.Load(); {
+	case due && why != nil:
 		return *why
+	case lacks:
+		return "the policy no longer has a dead-letter queue; name one, or purge this queue"
 	}
 	return ""
 }
@@ -97,9 +105,10 @@ type Mover struct {
 
 	stream MoveStream // nil unless it is open
 	target MoveTarget // of stream
-	// durable is the first sequence of the move under way, once its entry is known to be as durable as the queue.
-	durable uint64
-	wait    time.Duration // after the last failure; 0 if a message has been moved since
+	// committed is set when a command commits while stream is open. The move under way is then as durable as the queue,
+	// and this node has led since it opened stream.
+	committed bool
+	wait      time.Duration // after the last failure; 0 if a message has been moved since
 }
 
 // NewMover returns a Mover for the current LeaderTerm. The caller closes it.
@@ -114,8 +123,18 @@ func (m *Mover) Close() {
 func (m *Mover) closeStream() {
 	if m.stream != nil {
 		m.stream.Close()
-		m.stream = nil
+		m.stream, m.committed = nil, false
 	}
+}
+
+// commit puts a command into this queue's log and waits for its result.
+func (m *Mover) commit(ctx context.Context, c queue.Command) (queue.Effect, *moveFailure) {
+	e, err := m.port.Ask(ctx, c)
+	if err != nil {
+		return e, sourceFailure(err)
+	}
+	m.committed = m.stream != nil
+	return e, nil
 }
 
 // Step begins a move of dead messages or advances the move under way. Unless it is idle, the caller calls it again
@@ -173,24 +192,30 @@ func (m *Mover) beginDeadLetters(ctx context.Context) *moveFailure {
 	case !found:
 		return failure(wire.UnknownQueue, "the dead-letter queue %q does not exist; create it", name)
 	}
-	if f := m.open(ctx, &target, false); f != nil {
+	if f := m.checkEvidence(&target); f != nil {
+		return f
+	}
+	if f := m.open(ctx, &target); f != nil {
 		return f
 	}
 	_, f := m.begin(ctx, nil)
 	return f
 }
 
+// checkEvidence refuses a dead-letter queue that is weaker than this queue.
+func (m *Mover) checkEvidence(target *control.Queue) *moveFailure {
+	if why := target.Spec.WeakerThan(*m.q.spec.Load()); why != "" {
+		return failure(wire.NotOffered, "the dead-letter queue %q gives weaker evidence than this queue: its %s",
+			target.Metadata.Name, why)
+	}
+	return nil
+}
+
 // open makes stream a producer on the target.
-func (m *Mover) open(ctx context.Context, target *control.Queue, redrive bool) *moveFailure {
+func (m *Mover) open(ctx context.Context, target *control.Queue) *moveFailure {
 	t := MoveTarget{
 		Name: target.Metadata.Name, UID: target.Metadata.UID, Producer: queue.MoverID(uint64(m.q.o.ID)),
 		Want: committedEvidence(&target.Spec),
-	}
-	if source := m.q.spec.Load(); !redrive {
-		if why := target.Spec.WeakerThan(*source); why != "" {
-			return failure(wire.NotOffered, "the dead-letter queue %q gives weaker evidence than this queue: its %s",
-				t.Name, why)
-		}
 	}
 	if m.stream != nil && m.target == t {
 		return nil
@@ -221,126 +246,8 @@ func committedEvidence(spec *control.QueueSpec) wire.Want {
 // The sequences start above all that the target has seen. The queue's own counter would not ensure that: a recovery,
 // or a power cut of a queue that is only written, takes it back.
 func (m *Mover) begin(ctx context.Context, offsets []uint64) (uint64, *moveFailure) {
-	e, err := m.port.Ask(ctx, queue.Command{
+	e, f := m.commit(ctx, queue.Command{
 		Kind: queue.BeginMove, Seq: m.stream.Next(), Move: &queue.MoveRequest{Target: m.target.UID, Offsets: offsets},
 	})
-	if err != nil {
-		return 0, sourceFailure(err)
-	}
-	if e.Count > 0 {
-		m.durable = e.Seq
-	}
-	return e.Count, nil
-}
-
-// advance publishes the first messages of the move under way, and removes those that the target confirms.
-func (m *Mover) advance(ctx context.Context) *moveFailure {
-	var move queue.Move
-	var moving bool
-	if m.q.Read(func(s *queue.State) { move, moving = s.Move() }); !moving {
-		return nil
-	}
-	if m.durable != move.Seq { // an owner applies an entry before its flush
-		if _, err := m.port.Ask(ctx, queue.Continue()); err != nil {
-			return sourceFailure(err)
-		}
-		m.durable = move.Seq
-		return nil
-	}
-	var target control.Queue
-	var found, current bool
-	m.port.Registry(func(s *control.State) {
-		target, found = s.QueueOf(move.Target)
-		current = s.Version() >= move.Target // a uid is the index of the entry that created the queue
-	})
-	switch {
-	case !found && current:
-		return m.abort(ctx, move.Seq, "the target was deleted")
-	case !found:
-		return failure(wire.NotReady, "this node has not learned of the target of the move yet, uid %d", move.Target)
-	}
-	f := m.open(ctx, &target, move.Redrive)
-	if f == nil {
-		f = m.transfer(ctx, &move)
-	}
-	if f != nil && !move.Redrive && target.Metadata.Name != m.q.spec.Load().Delivery.DeadLetterQueue {
-		f.text += "; it is no longer the dead-letter queue, but a move that has begun ends only there, or with its deletion"
-	}
-	return f
-}
-
-// transfer is the part of advance that uses the open target.
-func (m *Mover) transfer(ctx context.Context, move *queue.Move) *moveFailure {
-	confirmed, f := m.publish(ctx, move)
-	var rest uint64 // the first sequence that stays
-	if confirmed < uint64(len(move.Messages)) {
-		rest = move.Messages[confirmed].TargetSeq
-	}
-	if confirmed > 0 {
-		end := queue.Command{Kind: queue.EndMove, Seq: move.Seq, Limit: confirmed}
-		if _, err := m.port.Ask(ctx, end); err != nil {
-			return sourceFailure(err)
-		}
-		m.durable = rest
-		if m.wait = 0; f == nil {
-			m.recovered()
-		}
-	}
-	if f != nil && (f.code == wire.SequenceRetired || f.code == wire.SequenceConflict) {
-		// Either a later leader has gone on, and the abort cannot commit, or this queue's log was taken back and the
-		// sequences may belong to other messages. New sequences can cause a copy, but no loss.
-		return m.abort(ctx, rest, "the target knows the sequences from a part of this log that was lost")
-	}
-	return f
-}
-
-// publish sends the first messages of a move. It returns how many of them, from the first on, the target has confirmed,
-// and why not the next.
-func (m *Mover) publish(ctx context.Context, move *queue.Move) (confirmed uint64, f *moveFailure) {
-	list := move.Messages
-	if m.wait > 0 {
-		list = list[:1] // one message shows whether the trouble has ended
-	}
-	var bodies []io.Closer
-	var size uint64
-	for i := range list {
-		msg := &list[i]
-		if size += msg.Length; size > MoveBytesMax && i > 0 {
-			break
-		}
-		headers, body, err := m.q.openMoved(&msg.Message)
-		if err != nil {
-			f = failure(wire.BodyDamaged, "the message at offset %d cannot be read: %v", msg.Offset, err)
-			break
-		}
-		bodies = append(bodies, body)
-		m.stream.Send(ctx, MoveMessage{
-			Seq: msg.TargetSeq, Low: move.Seq, Headers: movedHeaders(m.q.o.Name, &msg.Message, headers, move.Redrive),
-			Length: int64(msg.Length) - int64(msg.HeaderBytes), Body: body,
-		})
-	}
-	results := m.stream.Flush(ctx)
-	for _, body := range bodies {
-		_ = body.Close() // read only
-	}
-	for _, err := range results {
-		if err != nil {
-			return confirmed, targetFailure(m.target.Name, err)
-		}
-		confirmed++
-	}
-	return confirmed, f
-}
-
-// abort takes the messages of a move back. Dead ones then wait for a new move.
-func (m *Mover) abort(ctx context.Context, seq uint64, why string) *moveFailure {
-	m.closeStream()
-	e, err := m.port.Ask(ctx, queue.Command{Kind: queue.AbortMove, Seq: seq})
-	if err != nil {
-		return sourceFailure(err)
-	}
-	if e.Count > 0 {
-		m.q.o.Log.Warn("a move to another queue was given up; its messages stay here", "messages", e.Count, "why", why)
-	}
-	return nil
+	return e.Count, f
 }

@@ -138,18 +138,11 @@ func TestMoveSurvivesAFailureAtEveryPoint(t *testing.T) {
 				break
 			}
 			if deposed {
-				// The old leader keeps the state that it had, and commits nothing.
-				old := *q
-				old.Queue = New(q.o)
-				old.state, _ = queue.Restore(q.state.Snapshot())
-				old.proposer.group = worldBodies{q: &old}
-				old.spec.Store(q.spec.Load())
+				old := q.deposed()
 				q.wantIdle()
 				q.reject("later")
 				q.wantIdle()
-				stale := old.NewMover(deposedPort{&old})
-				stale.durable = old.state.Moving()
-				old.run(stale)
+				old.run(old.NewMover(deposedPort{old}))
 			} else {
 				q.run(m)
 				q.reject("later")
@@ -203,9 +196,6 @@ func TestMoveFollowsItsTarget(t *testing.T) {
 	d := w.apply("d", holding(1))
 	q.reject("a", "b", "c")
 	q.wantTrouble("is full")
-	e := w.apply("e", control.QueueSpec{})
-	w.apply("q", deadLettersTo("e"))
-	q.wantTrouble("it is no longer the dead-letter queue")
 	d.settle(queue.Accept)
 	q.wantTrouble("is full")
 	d.wantPayloads("b")
@@ -213,8 +203,7 @@ func TestMoveFollowsItsTarget(t *testing.T) {
 	w.remove(d)
 	again := w.apply("d", control.QueueSpec{})
 	q.wantIdle()
-	again.wantPayloads()
-	e.wantPayloads("c")
+	again.wantPayloads("c")
 }
 
 // A registry that is too old to know the target does not show that it was deleted.

@@ -231,6 +231,9 @@ func (s *worldStream) send(m MoveMessage) *wire.Error {
 	if w.fault() {
 		return errFault
 	}
+	if most := s.target.spec.Load().Limits.MessageBytes; most != 0 && uint64(m.Length) > most {
+		return &wire.Error{Code: wire.TooLarge}
+	}
 	c := queue.Command{Kind: queue.PublishClaimed, Slot: s.claim.Slot, Epoch: s.claim.Epoch, Seq: m.Seq, Low: m.Low}
 	switch e := s.target.store(c, m.Headers, payload); {
 	case w.fault():
@@ -249,6 +252,16 @@ func (s *worldStream) Flush(context.Context) (results []*wire.Error) {
 func (s *worldStream) Room(context.Context) (messages, bytes uint64, _ *wire.Error) {
 	c := s.target.Counts()
 	return c.Present(), c.Bytes - c.Present()*queue.MessageCost, nil
+}
+
+// deposed returns a copy of the queue that keeps the state and the spec that it has now.
+func (q *worldQueue) deposed() *worldQueue {
+	old := *q
+	old.Queue = New(q.o)
+	old.state, _ = queue.Restore(q.state.Snapshot())
+	old.proposer.group = worldBodies{q: &old}
+	old.spec.Store(q.spec.Load())
+	return &old
 }
 
 // deposedPort is the port of a leader that can still reach the target, but commits nothing.

@@ -31,9 +31,6 @@ func (d *delays) take(offset uint64) (attempts uint64, ok bool) {
 // NextDeadline returns the queue time at which a Tick has work. That is not after Time if the last Tick left some. The
 // queue changes only by other commands until then, or for ever if ok is false.
 func (s *State) NextDeadline() (ms uint64, ok bool) {
-	if s.dead.len > 0 && !s.policy.DeadLetter {
-		return s.clock.now, true
-	}
 	_, byPolicy := s.nextExpiryByPolicy()
 	ms = min(s.deadlines.least(), s.delays.due.least(), s.expiries.running.least(), byPolicy)
 	if ms == math.MaxUint64 {
@@ -80,11 +77,6 @@ func (s *State) fire(out []Effect) ([]Effect, bool) {
 	case s.expiries.running.least() <= now:
 		offset := s.expiries.running.leastKey()
 		return s.kill(offset, s.withdraw(offset), DeadExpired, out), true
-	case s.dead.len > 0 && !s.policy.DeadLetter:
-		offset, _ := s.dead.first()
-		v, _ := s.dead.take(offset)
-		attempts, reason := unpackDead(v)
-		return s.kill(offset, attempts, reason, out), true
 	}
 	if offset, at := s.nextExpiryByPolicy(); at <= now {
 		return s.kill(offset, s.withdraw(offset), DeadExpired, out), true

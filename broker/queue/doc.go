@@ -31,9 +31,10 @@
 // is delayed for the release's delay or the backoff; the loss of a consumer has none. A reject makes it dead at once. A
 // ready or delayed message dies when it expires.
 //
-// With Policy.DeadLetter, a dead message waits for a move. Without, it is removed and counted, and so are those that
-// were waiting when the policy changed. A move fixes its messages and a sequence for each, so any leader can repeat it
-// and the target drops the copies. Nothing but EndMove and AbortMove takes a message out of a move.
+// With Policy.DeadLetter, a dead message waits for a move. Without, it is removed and counted; those that were waiting
+// when the policy changed go on waiting. A move fixes its messages and a sequence for each, so any leader can repeat it
+// and the target drops the copies. Nothing but EndMove and AbortMove takes a message out of a move. A queue stores a
+// mover's sequences without gaps, so the mover's next sequence tells which messages of a move have arrived.
 //
 // # Time
 //

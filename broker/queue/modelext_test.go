@@ -119,7 +119,6 @@ const (
 	modelTimeout = iota
 	modelDue
 	modelExpiry
-	modelDrop
 	modelPolicyExpiry
 )
 
@@ -136,7 +135,6 @@ func (m *model) deadlines() (list []modelDeadline) {
 		add(modelTimeout, msg.deadline != 0, msg.deadline)
 		add(modelDue, msg.due != 0, msg.due)
 		add(modelExpiry, msg.waits() && msg.expires != 0, msg.expires)
-		add(modelDrop, msg.dead != 0 && msg.moveSeq == 0 && !m.policy.DeadLetter, m.now)
 		add(modelPolicyExpiry, msg.waits() && m.policy.TTL != 0, m.policyExpiry(msg))
 	}
 	slices.SortFunc(list, func(a, b modelDeadline) int {
@@ -170,8 +168,6 @@ func (m *model) tick(c Command) (out []Effect) {
 			out = append(out, m.timeOut(o)...)
 		case modelDue:
 			m.messages[o].due = 0
-		case modelDrop:
-			out = append(out, m.kill(o, m.messages[o].dead)...)
 		default:
 			out = append(out, m.kill(o, DeadExpired)...)
 		}

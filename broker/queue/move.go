@@ -79,6 +79,9 @@ func (s *State) Moving() uint64 {
 // CanMove reports whether a BeginMove without offsets would start a move.
 func (s *State) CanMove() bool { return s.Moving() == 0 && s.dead.len > 0 && s.policy.DeadLetter }
 
+// LacksDeadLetterQueue reports whether dead messages wait although the policy no longer has a dead-letter queue.
+func (s *State) LacksDeadLetterQueue() bool { return s.dead.len > 0 && !s.policy.DeadLetter }
+
 // Move returns the move under way.
 func (s *State) Move() (m Move, ok bool) {
 	list := s.move.messages

@@ -45,6 +45,8 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 			e.Kind, e.Offset, e.Term = Duplicate, o.offset+(c.Seq-o.seq), o.term
 		case c.Seq-p.low >= SequencesMax || c.Seq > seqMax:
 			e.Reason = SeqTooFar
+		case s.extended && c.Seq > p.next() && IsMover(p.id): // a move leaves no gap
+			e.Reason = SeqTooFar
 		}
 		m.slot, m.seq = c.Slot, c.Seq
 	}

@@ -130,6 +130,9 @@ func (c *cluster) leader(g *group) (best *replica) {
 func (c *cluster) heal() {
 	c.note("the faults end")
 	c.calm, c.keepLeaders = true, false
+	for _, g := range c.groups {
+		c.restoreDeadLetterQueue(g)
+	}
 	c.net.heal()
 	c.net.loss, c.net.double, c.net.late, c.net.transferCuts, c.net.corrupt, c.net.stalls = 0, 0, 0, 0, 0, 0
 	for _, n := range c.nodes {

@@ -46,8 +46,8 @@ func (m *model) moveAborted(e queue.Effect) {
 		if t.move == nil || e.Count == 0 {
 			continue
 		}
-		if !m.k.ledger(t.move.target).deleted {
-			m.k.fail("W6 g%d: the move of %v is given up, and its target exists", m.g, t.m)
+		if target := m.k.ledger(t.move.target); !target.deleted && target.model.copies[t.stored] && !m.replay {
+			m.k.fail("W6 g%d: the move of %v is given up, and its target has stored it", m.g, t.m)
 		}
 		if t.move = nil; t.dead == 0 {
 			m.counts.Dead--

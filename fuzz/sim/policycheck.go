@@ -378,12 +378,10 @@ func (m *model) removed(c *appliedCommand, t *tracked) {
 	case c.Kind == queue.Purge && t.holder == nil:
 		m.counts.Purged++
 		m.count(purged)
-	case m.hasDeadLetterQueue():
+	case m.hasDeadLetterQueue() || t.dead != 0:
 		m.k.fail("W4 g%d: %v is removed, and not moved to the dead-letter queue", m.g, t.m)
 	default:
-		if t.dead == 0 {
-			t.dead = m.died(t)
-		}
+		t.dead = m.died(t)
 		m.dropped(t.dead)
 	}
 	t.left = true

@@ -110,10 +110,17 @@ func (c *cluster) changePolicy(g *group) {
 	}
 	p.Backoff.Initial = c.drawDuration(4, 300*millisecond)
 	p.Backoff.Max = p.Backoff.Initial * pick(c.loop, []control.Duration{1, 3, 8})
-	if g.deadLetters != nil && !c.chance(12) {
+	if g.deadLetters != nil && (c.calm || !c.chance(12)) {
 		p.DeadLetterQueue = c.registry.queue(g.deadLetters).Metadata.Name
 	}
 	c.registry.change(g, func(s *control.QueueSpec) { s.Delivery = p })
+}
+
+// restoreDeadLetterQueue names a queue's dead-letter queue again, because dead messages may be waiting for one.
+func (c *cluster) restoreDeadLetterQueue(g *group) {
+	if g.deadLetters != nil && c.registry.queue(g).Spec.Delivery.DeadLetterQueue == "" {
+		c.changePolicy(g)
+	}
 }
 
 // administer acts as an admin who keeps changing a queue while the faults last.

@@ -1,0 +1,140 @@
+package engine
+
+import (
+	"context"
+	"io"
+	"slices"
+
+	"weida/broker/control"
+	"weida/broker/queue"
+	"weida/broker/wire"
+)
+
+// advance takes the next step of the move under way.
+func (m *Mover) advance(ctx context.Context) *moveFailure {
+	var move queue.Move
+	var moving bool
+	if m.q.Read(func(s *queue.State) { move, moving = s.Move() }); !moving {
+		return nil
+	}
+	var target control.Queue
+	var found, current bool
+	m.port.Registry(func(s *control.State) {
+		target, found = s.QueueOf(move.Target)
+		current = s.Version() >= move.Target // a uid is the index of the entry that created the queue
+	})
+	switch {
+	case !found && current:
+		return m.abort(ctx, move.Seq, "the target was deleted")
+	case !found:
+		return failure(wire.NotReady, "this node has not learned of the target of the move yet, uid %d", move.Target)
+	case move.Redrive:
+		return m.transfer(ctx, &move, &target)
+	case target.Metadata.Name != m.q.Delivery().DeadLetterQueue:
+		f := m.leave(ctx, &move, &target)
+		if f != nil {
+			f.text += "; it is no longer the dead-letter queue, but must first confirm which messages it has, or be deleted"
+		}
+		return f
+	}
+	if f := m.checkEvidence(&target); f != nil {
+		return f
+	}
+	f := m.transfer(ctx, &move, &target)
+	if f != nil && (f.code == wire.QueueFull || f.code == wire.TooLarge) {
+		f.text += ", or name another dead-letter queue"
+	}
+	return f
+}
+
+// leave ends a move to a former dead-letter queue. The messages that it has stored are confirmed there, and the others
+// are taken back. No earlier mover can store one of those any more, because the open producer has fenced it.
+func (m *Mover) leave(ctx context.Context, move *queue.Move, target *control.Queue) *moveFailure {
+	if f := m.open(ctx, target); f != nil {
+		return f
+	}
+	next := m.stream.Next()
+	move.Messages = slices.DeleteFunc(move.Messages, func(x queue.MovedMessage) bool { return x.TargetSeq >= next })
+	if len(move.Messages) == 0 {
+		return m.abort(ctx, move.Seq, "the target is no longer the dead-letter queue")
+	}
+	return m.transfer(ctx, move, target)
+}
+
+// transfer publishes the first messages of a move, and removes those that the target confirms.
+func (m *Mover) transfer(ctx context.Context, move *queue.Move, target *control.Queue) *moveFailure {
+	if f := m.open(ctx, target); f != nil {
+		return f
+	}
+	if !m.committed { // the next step reads the move again
+		_, f := m.commit(ctx, queue.Continue())
+		return f
+	}
+	confirmed, f := m.publish(ctx, move)
+	if confirmed > 0 {
+		if _, f := m.commit(ctx, queue.Command{Kind: queue.EndMove, Seq: move.Seq, Limit: confirmed}); f != nil {
+			return f
+		}
+		if m.wait = 0; f == nil {
+			m.recovered()
+		}
+	}
+	if f != nil && (f.code == wire.SequenceRetired || f.code == wire.SequenceConflict) {
+		// This queue's log was taken back, and the sequences may belong to other messages. New sequences can cause a
+		// copy, but no loss.
+		rest := move.Messages[confirmed].TargetSeq
+		return m.abort(ctx, rest, "the target knows the sequences from a part of this log that was lost")
+	}
+	return f
+}
+
+// publish sends the first messages of a move. It returns how many of them, from the first on, the target has confirmed,
+// and why not the next.
+func (m *Mover) publish(ctx context.Context, move *queue.Move) (confirmed uint64, f *moveFailure) {
+	list := move.Messages
+	if m.wait > 0 {
+		list = list[:1] // one message shows whether the trouble has ended
+	}
+	var bodies []io.Closer
+	var size uint64
+	for i := range list {
+		msg := &list[i]
+		if size += msg.Length; size > MoveBytesMax && i > 0 {
+			break
+		}
+		headers, body, err := m.q.openMoved(&msg.Message)
+		if err != nil {
+			f = failure(wire.BodyDamaged, "the message at offset %d cannot be read: %v", msg.Offset, err)
+			break
+		}
+		bodies = append(bodies, body)
+		m.stream.Send(ctx, MoveMessage{
+			Seq: msg.TargetSeq, Low: move.Seq, Headers: movedHeaders(m.q.o.Name, &msg.Message, headers, move.Redrive),
+			Length: int64(msg.Length) - int64(msg.HeaderBytes), Body: body,
+		})
+	}
+	results := m.stream.Flush(ctx)
+	for _, body := range bodies {
+		_ = body.Close() // read only
+	}
+	for _, err := range results {
+		if err != nil {
+			return confirmed, targetFailure(m.target.Name, err)
+		}
+		confirmed++
+	}
+	return confirmed, f
+}
+
+// abort takes the messages of a move back. Dead ones then wait for a new move.
+func (m *Mover) abort(ctx context.Context, seq uint64, why string) *moveFailure {
+	if m.closeStream(); ctx.Err() != nil { // the term may be over, and a later leader may have published more
+		return sourceFailure(&wire.Error{Code: wire.LeaderChanged})
+	}
+	e, f := m.commit(ctx, queue.Command{Kind: queue.AbortMove, Seq: seq})
+	if f == nil && e.Count > 0 {
+		m.wait = 0
+		m.q.o.Log.Warn("a move to another queue was given up; its messages stay here", "messages", e.Count, "why", why)
+	}
+	return f
+}
