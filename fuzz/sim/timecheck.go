@@ -104,7 +104,7 @@ func (r *replica) noteLeader(known bool) {
 	r.time.leader = known
 }
 
-// noteTick is called after the state has changed. The replica may have missed a Tick that was proposed before it joined.
+// noteTick is called after the state has changed. The replica may have missed a Tick from before it joined.
 func (r *replica) noteTick() {
 	var id tickID
 	r.queue.Read(func(s *queue.State) {

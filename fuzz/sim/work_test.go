@@ -187,7 +187,9 @@ func TestDeadLetterQueueIsReplaced(t *testing.T) {
 		})
 		s.groups = s.groups[:1]
 		next := s.addQueue(pinned(control.QueueSpec{}, all...))
-		s.RunUntil("the second dead letter is moved", func() bool { return s.leader(source).queue.Counts().DeadLettered == 2 })
+		s.RunUntil("the second dead letter is moved", func() bool {
+			return s.leader(source).queue.Counts().DeadLettered == 2
+		})
 		if n := len(s.check.ledger(next.id).stored); n != 1 {
 			s.fail("W6 the new dead-letter queue has stored %d messages, and not 1", n)
 		}
