@@ -29,9 +29,11 @@ func (p *httpPorts) listen(c *Config, node admin.Node, keys admin.Keys, messages
 		Version: c.Version, Node: c.Name, Profile: c.Profile, Log: c.Log,
 		Messages: messages, LoopbackMessages: c.AdminMessages, StallTime: c.httpStall,
 	}
-	if o.Authority, err = c.Identity.Authority(); err != nil {
+	authority, err := c.Identity.Authority()
+	if err != nil {
 		return err
 	}
+	o.Authority = string(authority)
 	handlers := admin.NewPorts(node, o)
 	if c.Admin != "" {
 		host, _, err := net.SplitHostPort(c.Admin)

@@ -30,7 +30,7 @@ type Options struct {
 	// Log receives the audit log, and requests refused by the origin check. Default: silent.
 	Log *slog.Logger
 	// Authority is what GET /v1/ca.pem answers: see endpoint.Identity.Authority. Default: empty.
-	Authority []byte
+	Authority string
 	// Messages does the work of the message routes. Default: they are refused.
 	Messages *gateway.Gateway
 	// LoopbackMessages serves the message routes on the loopback port too. Default: no.

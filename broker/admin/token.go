@@ -61,7 +61,7 @@ func withoutTokens(text string) string {
 
 // authority serves the certificate with which an ordinary HTTP client verifies the API port.
 func (h *handler) authority(w http.ResponseWriter, _ *call) error {
-	write(w, http.StatusOK, pemKind, h.o.Authority)
+	write(w, http.StatusOK, pemKind, []byte(h.o.Authority))
 	return nil
 }
 
