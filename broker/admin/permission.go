@@ -81,8 +81,8 @@ func (h *handler) mayChange(c *call, m control.Mutation) error {
 	return h.authorize(c, clusterAdmin, "")
 }
 
-// mayDeadLetter returns a *refusal unless the caller may name a dead-letter queue. The node then takes messages from the
-// source and publishes them to the target, so the caller must be allowed both.
+// mayDeadLetter returns a *refusal unless the caller may name a dead-letter queue. The node then takes messages from
+// the source and publishes them to the target, so the caller must be allowed both.
 func mayDeadLetter(c *call, source, target string) error {
 	if target == "" {
 		return nil
