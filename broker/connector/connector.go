@@ -95,7 +95,7 @@ func New(o Options) Connector {
 	return c
 }
 
-// id is the name of its producer, or of its subscription.
+// id is the name of its producer, or of its subscription. By this form the queue exempts a sink from maxAttempts.
 func (c *file) id() string { return fmt.Sprintf("connector-%d", c.o.UID) }
 
 // Status implements Connector.

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"github.com/zeebo/xxh3"
 
 	"weida/broker/client"
+	"weida/broker/wire"
 	"weida/fsync"
 )
 
@@ -20,6 +22,8 @@ const (
 	// unsettledMax and unsettledBytesMax bound what is written and waits for the flush.
 	unsettledMax      = 512
 	unsettledBytesMax = 16 << 20
+	// writtenMax bounds sink.written. It fills up only with messages that timed out and then went elsewhere.
+	writtenMax = 16 * unsettledMax
 )
 
 // sink is one attempt to consume. One goroutine writes records. Another flushes and accepts whatever was written during
@@ -41,11 +45,15 @@ type sink struct {
 	ready   []record // guarded by mu; written and not yet accepted
 	over    bool     // guarded by mu; nothing is written any more
 	failed  error    // guarded by mu; why nothing is accepted any more
+
+	// written is guarded by mu. It has the offsets of the messages that are in the file and still in the queue. One that
+	// comes again after an ack timeout is only accepted.
+	written map[uint64]bool
 }
 
 // consume runs a sink until ctx ends.
 func (c *file) consume(ctx context.Context, cl *client.Client, at place) (err error) {
-	s := &sink{c: c, at: at}
+	s := &sink{c: c, at: at, written: make(map[uint64]bool)}
 	s.moved = sync.NewCond(&s.mu)
 	if err := s.open(); err != nil {
 		return err
@@ -203,6 +211,11 @@ func (s *sink) write(ctx context.Context) error {
 		if !s.awaitCapacity(ctx) {
 			return nil // the message stays in the queue
 		}
+		if d.Attempt > 1 && s.hasWritten(d) {
+			s.w.digest.Reset()
+			s.add(d, s.end) // an empty record
+			continue
+		}
 		if size, err := s.f.Size(); err != nil {
 			return err
 		} else if size != s.end {
@@ -219,13 +232,27 @@ func (s *sink) write(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s.mu.Lock()
-		s.end = end
-		s.ready = append(s.ready, record{d, end, s.w.digest.Sum64()})
-		s.moved.Broadcast()
-		s.mu.Unlock()
+		s.add(d, end)
 	}
 	return nil
+}
+
+func (s *sink) hasWritten(d *client.Delivery) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.written[d.Offset]
+}
+
+// add passes the record that was written last to settle.
+func (s *sink) add(d *client.Delivery, end int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.written) >= writtenMax {
+		clear(s.written)
+	}
+	s.end, s.written[d.Offset] = end, true
+	s.ready = append(s.ready, record{d, end, s.w.digest.Sum64()})
+	s.moved.Broadcast()
 }
 
 // unframed rejects a message that contains a newline, if the spec allows that.
@@ -276,8 +303,11 @@ func (s *sink) settle(ctx context.Context) {
 	}
 }
 
-// accept flushes the records before end, checks that the file still has its name, and accepts their messages.
-func (s *sink) accept(ctx context.Context, batch []record, end int64) error {
+// flush makes the records before end durable, and checks that the file still has its name.
+func (s *sink) flush(batch []record, end int64) error {
+	if end == s.st.End { // all were flushed before; another flush could outlast the ack timeout again
+		return nil
+	}
 	if err := s.f.Sync(); err != nil { // the next attempt truncates at st.End and writes the records again
 		return err
 	}
@@ -285,7 +315,12 @@ func (s *sink) accept(ctx context.Context, batch []record, end int64) error {
 		return err
 	}
 	s.st.End = end
-	if err := s.c.save(s.at, s.f, &s.st); err != nil {
+	return s.c.save(s.at, s.f, &s.st)
+}
+
+// accept flushes the records before end, and accepts their messages.
+func (s *sink) accept(ctx context.Context, batch []record, end int64) error {
+	if err := s.flush(batch, end); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout) // finish the batch even if ctx ends
@@ -296,12 +331,29 @@ func (s *sink) accept(ctx context.Context, batch []record, end int64) error {
 		}
 	}
 	stale, err := s.k.Flush(ctx)
+	accepted := s.forgetAccepted(batch, stale)
 	s.c.update(func(now *Status) {
 		now.Position = uint64(end)
-		now.Messages += uint64(max(len(batch)-len(stale), 0))
+		now.Messages += accepted
 	})
-	if err == nil && len(stale) > 0 {
-		err = fmt.Errorf("connector: accept message %d, attempt %d: %w", stale[0].Offset, stale[0].Attempt, stale[0].Err)
+	for _, x := range stale {
+		if err == nil && x.Err.Code != wire.StaleSettle { // that code means an ack timeout, and the message comes again
+			err = fmt.Errorf("connector: accept message %d, attempt %d: %w", x.Offset, x.Attempt, x.Err)
+		}
 	}
 	return err
+}
+
+// forgetAccepted removes the messages that have left the queue from written, and counts them.
+func (s *sink) forgetAccepted(batch []record, stale []client.Stale) (accepted uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, rec := range batch {
+		d := rec.delivery
+		if !slices.ContainsFunc(stale, func(x client.Stale) bool { return x.Offset == d.Offset && x.Attempt == d.Attempt }) {
+			delete(s.written, d.Offset)
+			accepted++
+		}
+	}
+	return accepted
 }

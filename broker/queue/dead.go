@@ -1,5 +1,7 @@
 package queue
 
+import "strings"
+
 // DeadReason says why a message is dead.
 type DeadReason uint8
 
@@ -28,11 +30,18 @@ func packDead(attempts uint64, reason DeadReason) uint64 { return attempts<<2 | 
 
 func unpackDead(v uint64) (attempts uint64, reason DeadReason) { return v >> 2, DeadReason(v & 3) }
 
-// fail decides what becomes of a message whose delivery has been closed without success. It is dead, or it returns
-// after delay.
-func (s *State) fail(offset, attempt, delay uint64, out []Effect) []Effect {
+// isSink reports whether the subscription has the id of a connector's. A sink fails because of its file and not because
+// of a message, so Policy.MaxAttempts does not apply to it. Otherwise a full disk would empty the queue.
+func (sub *subscription) isSink() bool {
+	uid, ok := strings.CutPrefix(sub.id, "connector-")
+	return ok && uid != "" && strings.Trim(uid, "0123456789") == ""
+}
+
+// fail decides what becomes of a message whose delivery to sub has been closed without success. It is dead, or it
+// returns after delay.
+func (s *State) fail(sub *subscription, offset, attempt, delay uint64, out []Effect) []Effect {
 	switch {
-	case s.policy.MaxAttempts != 0 && attempt >= s.policy.MaxAttempts:
+	case s.policy.MaxAttempts != 0 && attempt >= s.policy.MaxAttempts && !sub.isSink():
 		return s.kill(offset, attempt, DeadMaxAttempts, out)
 	case s.expired(offset):
 		return s.kill(offset, attempt, DeadExpired, out)

@@ -96,7 +96,7 @@ func (s *State) timeOut(offset uint64, out []Effect) []Effect {
 		}
 	}
 	s.closeDelivery(sub, offset)
-	return s.fail(offset, attempt, s.policy.backoff(attempt), out)
+	return s.fail(sub, offset, attempt, s.policy.backoff(attempt), out)
 }
 
 // holder returns the subscription that has a message under delivery, or nil, and the attempt.

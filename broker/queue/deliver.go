@@ -76,7 +76,7 @@ func (s *State) detach(sub *subscription, out []Effect) []Effect {
 			s.returned.put(offset, *attempt)
 		} else {
 			s.deadlines.take(offset)
-			out = s.fail(offset, *attempt, 0, out)
+			out = s.fail(sub, offset, *attempt, 0, out)
 		}
 		return true
 	})
@@ -176,9 +176,9 @@ func (s *State) settle(sub *subscription, c *Command, out []Effect) []Effect {
 	case Release:
 		s.counts.Released++
 		if c.Delay != 0 {
-			return s.fail(c.Offset, attempt, c.Delay, out)
+			return s.fail(sub, c.Offset, attempt, c.Delay, out)
 		}
-		return s.fail(c.Offset, attempt, s.policy.backoff(attempt), out)
+		return s.fail(sub, c.Offset, attempt, s.policy.backoff(attempt), out)
 	case Reject:
 		return s.kill(c.Offset, attempt, DeadRejected, out)
 	default:
