@@ -306,8 +306,10 @@ func (r *relay) relayResponses(ctx context.Context, out *wire.Reader, f wire.Fra
 	for {
 		last := false
 		switch f := f.(type) {
+		case *wire.Settled:
+			r.carried = r.carried || f.Code == wire.OK
 		case *wire.Deliver:
-			if !f.Large {
+			if r.carried = r.carried || f.Attempt == 1; !f.Large {
 				break
 			}
 			// The client frees a body's slot only after it has read the frame, so no frame may be held back here.

@@ -26,6 +26,8 @@ type scriptedGroup struct {
 	q      *engine.Queue
 	m      *engine.Machine
 
+	version atomic.Uint32 // of the cluster
+
 	mu    sync.Mutex
 	asked []*raftstore.Batch // guarded by mu
 	term  raftstore.Term
@@ -56,15 +58,22 @@ func newScriptedGroup(t testingT, replicas int) *scriptedGroup {
 
 // newQueue is a queue that no reconciler watches.
 func newQueue(name string, id raftstore.GroupID, spec control.QueueSpec, clock engine.Clock) *engine.Queue {
-	return engine.New(engine.Options{
+	return engine.New(queueOptions(name, id, spec, clock))
+}
+
+func queueOptions(name string, id raftstore.GroupID, spec control.QueueSpec, clock engine.Clock) engine.Options {
+	return engine.Options{
 		Name: name, ID: id, Spec: spec, Log: slog.New(slog.DiscardHandler), Clock: clock, Changed: func(uint64) {},
-	})
+	}
 }
 
 func newScriptedGroupWith(t testingT, spec control.QueueSpec, clock engine.Clock) *scriptedGroup {
 	t.Helper()
 	d := &scriptedGroup{t: t}
-	d.q = newQueue("demo", 9, spec, clock)
+	d.version.Store(control.FirstClusterVersion)
+	o := queueOptions("demo", 9, spec, clock)
+	o.ClusterVersion = d.version.Load
+	d.q = engine.New(o)
 	d.m = engine.NewMachine(d.q)
 	d.m.Attach(d)
 	d.q.SetReady()
@@ -73,7 +82,7 @@ func newScriptedGroupWith(t testingT, spec control.QueueSpec, clock engine.Clock
 	d.server = NewServer(Options{
 		Log: slog.New(slog.DiscardHandler), MessageMax: 1 << 20, Queues: &d.queues, Router: secondNode{unknown: true},
 		Principal:      func(key endpoint.Fingerprint) endpoint.Fingerprint { return key },
-		ClusterVersion: func() uint32 { return control.FirstClusterVersion },
+		ClusterVersion: d.version.Load,
 	})
 	return d
 }

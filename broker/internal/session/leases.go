@@ -15,6 +15,12 @@ import (
 // repairTries limits how often a receive tries a body that is being repaired. The message then returns at its deadline.
 const repairTries = 8
 
+// usesLeases reports whether a first frame begins a receive or a stream of leases. Such a stream is charged when it
+// ends, unless it has leased a message's first attempt or settled a lease. A loop of releases thus stays throttled.
+func usesLeases(first wire.Frame) bool {
+	return first.Type() == wire.TypeOpenReceive || first.Type() == wire.TypeOpenLeases
+}
+
 // openLeasing finds the queue of a receive or a stream of leases, and sends OPENED. It returns nil after a refusal.
 func (s *session) openLeasing(ctx context.Context, w io.Writer, name string) (*engine.Queue, *engine.LeaderTerm) {
 	q, term, refused := s.server.locator.find(ctx, name)
@@ -92,6 +98,8 @@ func (s *session) deliverLeases(ctx context.Context, w io.Writer, q *engine.Queu
 		m := engine.MessageOf(e)
 		if m.Attempt > 1 { // like a release, a lease that runs out brings nobody a message
 			s.throttle.chargeLater(costOf([]queue.Message{m}))
+		} else {
+			s.carried = true
 		}
 		for try := 0; try == 0 || d.later && try < repairTries; try++ {
 			if try > 0 {
@@ -195,6 +203,7 @@ func (s *session) settleLeases(ctx context.Context, w io.Writer, q *engine.Queue
 		}
 		if a.Code == wire.OK && !a.extends {
 			s.server.counters.settled.Add(1)
+			s.carried = true
 		} else {
 			cost += extendCost
 		}

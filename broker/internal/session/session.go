@@ -35,6 +35,7 @@ type caller struct {
 	permit   *permit              // set by guardStream; nil for a key of the trust list
 	throttle *throttle            // shared by all connections of the key
 	single   bool                 // the client sent SINGLE: forward its stream instead of redirecting it
+	carried  bool                 // the stream has leased a new message or settled a lease; set only after guardStream
 }
 
 // serve runs each stream on its own goroutine until the connection ends. When the node stops, the streams answer what
@@ -80,10 +81,6 @@ func (s *session) stream(ctx context.Context, stream channel.Stream) {
 	// A stopping node reads what has arrived, and no more.
 	keepReading := context.AfterFunc(s.server.work, func() { stream.CancelRead(quic.StreamErrorCode(wire.Stopping)) })
 	defer keepReading()
-	delegated := s.server.delegates(s.conn)
-	if !delegated {
-		s.throttle.pay(ctx, streamCost)
-	}
 	frames := s.bodies.Frames(stream)
 	r := wire.NewReader(frames)
 	r.Trickled = func() { sleep(ctx, trickleWait) } // wait for more bytes, so that one wake-up reads many
@@ -91,6 +88,9 @@ func (s *session) stream(ctx context.Context, stream channel.Stream) {
 		return
 	}
 	as, f, refused := s.first(ctx, r)
+	if f == nil && !s.server.delegates(s.conn) {
+		s.throttle.pay(ctx, streamCost)
+	}
 	if refused != nil {
 		s.refuse(stream, refused)
 		return
@@ -104,7 +104,16 @@ func (s *session) stream(ctx context.Context, stream channel.Stream) {
 	if err := stream.SetReadDeadline(time.Time{}); err != nil {
 		return
 	}
-	if delegated { // the client pays, so that it cannot use up the node's share
+	// The client pays, also for a forwarded stream, so that it cannot use up the node's share.
+	carried := false
+	if usesLeases(f) {
+		as.throttle.pay(ctx, 0) // waits for its earlier streams
+		defer func() {
+			if !carried {
+				as.throttle.pay(ctx, streamCost)
+			}
+		}()
+	} else {
 		as.throttle.pay(ctx, streamCost)
 	}
 	if _, isChannel := stream.(*channel.Channel); isChannel && as != s {
@@ -120,32 +129,33 @@ func (s *session) stream(ctx context.Context, stream channel.Stream) {
 		frames.Watch()
 		defer frames.End()
 	}
-	as.admit(ctx, stream, r, f)
+	carried = as.admit(ctx, stream, r, f)
 }
 
 // admit checks the permission for a stream's first frame, and serves or forwards the stream. The check comes before
-// the queue is looked up, so a refusal says nothing about the queue.
-func (s *session) admit(ctx context.Context, stream channel.Stream, r *wire.Reader, f wire.Frame) {
+// the queue is looked up, so a refusal says nothing about the queue. It returns the stream's caller.carried.
+func (s *session) admit(ctx context.Context, stream channel.Stream, r *wire.Reader, f wire.Frame) (carried bool) {
 	n, ok := needOf(f)
 	if !ok {
 		s.refuse(stream, &wire.Error{Code: wire.Malformed, Detail: "A stream cannot start with " + f.Type().String()})
-		return
+		return false
 	}
 	holder, denied := s.authorize(ctx, n)
 	if denied != nil && !leaderDecides(holder, n) {
 		s.auditDenial(f, n.queue, denied)
 		s.refuse(stream, denied)
-		return
+		return false
 	}
 	s, ctx, release := s.guardStream(ctx, stream, holder, n)
 	defer release()
 	if s.single && n != (need{}) {
 		if _, _, refused := s.server.locator.find(ctx, n.queue); refused != nil && refused.To != nil {
 			s.forward(ctx, stream, r, f, refused.To)
-			return
+			return s.carried
 		}
 	}
 	s.dispatch(ctx, stream, r, f)
+	return s.carried
 }
 
 // first reads a stream's first frame, and the SINGLE or FORWARDED before it. It returns the session that serves the

@@ -34,7 +34,7 @@ const (
 )
 
 // throttle limits a client key to a quarter of a CPU for opening streams, peeking and releasing. Publishes, and
-// deliveries that are settled, are free.
+// deliveries that are settled, are free. See also usesLeases.
 type throttle struct {
 	mu      sync.Mutex    // makes a charge of several reservations atomic
 	limiter *rate.Limiter // one token is a nanosecond of CPU time
