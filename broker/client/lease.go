@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"iter"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -151,25 +153,53 @@ func (c *Client) Settle(ctx context.Context, queue string, settlements []Settlem
 	if err := checkNames(queue, ""); err != nil {
 		return nil, err
 	}
-	// Uids rise, so only the receipts with the highest one can be those of the present queue.
-	var group uint64
-	for _, s := range settlements {
-		group = max(group, s.Group)
-	}
-	var frames []byte
+	frames := make(map[uint64][]byte) // by the uid in the receipt
 	for _, s := range settlements {
 		f, err := s.frame()
 		if err != nil {
 			return nil, err
 		}
-		if s.Group == group {
-			frames = wire.Append(frames, f)
+		frames[s.Group] = wire.Append(frames[s.Group], f)
+	}
+	if len(frames) == 0 {
+		frames[0] = nil // the queue and the permission are still checked
+	}
+	// A stream names one uid, and only the leader knows which is the queue's. Each is tried until one has an effect.
+	codes := slices.Repeat([]wire.Code{wire.ConnectionLost}, len(settlements))
+	for _, group := range slices.Backward(slices.Sorted(maps.Keys(frames))) {
+		if slices.Contains(codes, wire.OK) {
+			for i := range ofGroup(settlements, group) {
+				codes[i] = wire.StaleSettle
+			}
+			continue
+		}
+		o, err := c.begin(ctx, queue, defaultTimeout, &wire.OpenLeases{Queue: queue, Group: group})
+		if err != nil {
+			return nil, err
+		}
+		if err := o.settleLeases(ctx, frames[group], ofGroup(settlements, group), codes); err != nil {
+			_ = c.updateLeader(queue, o.link, err) // err says more than a refused redirect
+			return codes, err
 		}
 	}
-	o, err := c.begin(ctx, queue, defaultTimeout, &wire.OpenLeases{Queue: queue, Group: group})
-	if err != nil {
-		return nil, err
+	return codes, nil
+}
+
+// ofGroup iterates over the settlements whose receipts have a uid, with their indexes.
+func ofGroup(settlements []Settlement, group uint64) iter.Seq2[int, Settlement] {
+	return func(yield func(int, Settlement) bool) {
+		for i, s := range settlements {
+			if s.Group == group && !yield(i, s) {
+				return
+			}
+		}
 	}
+}
+
+// settleLeases sends the frames of some settlements, puts their answers into codes, and ends the stream.
+func (o *opened) settleLeases(ctx context.Context, frames []byte, some iter.Seq2[int, Settlement],
+	codes []wire.Code,
+) error {
 	var writer sync.WaitGroup // a node stops reading while its answers are not read
 	defer writer.Wait()
 	defer o.finish()
@@ -179,23 +209,14 @@ func (c *Client) Settle(ctx context.Context, queue string, settlements []Settlem
 			_ = o.stream.Close()
 		}
 	})
-	codes := make([]wire.Code, len(settlements))
-	for i, s := range settlements {
-		if s.Group != group {
-			codes[i] = wire.StaleSettle
-			continue
-		}
-		if err == nil {
-			codes[i], err = o.readSettlement(ctx, s)
-		}
+	for i, s := range some {
+		code, err := o.readSettlement(ctx, s)
 		if err != nil {
-			codes[i] = wire.ConnectionLost
+			return err
 		}
+		codes[i] = code
 	}
-	if err != nil {
-		_ = c.updateLeader(queue, o.link, err) // err says more than a refused redirect
-	}
-	return codes, err
+	return nil
 }
 
 // readSettlement reads the answer to s.

@@ -225,13 +225,14 @@ func TestLeaderDiesUnderAProducer(t *testing.T) {
 // took. Otherwise it ends, with an error that names the leader.
 func TestLeadershipMovesUnderAConsumer(t *testing.T) {
 	for name, c := range map[string]struct {
-		o                client.ConsumerOptions
-		settles, resumes bool
+		o                            client.ConsumerOptions
+		settles, unanswered, resumes bool
 	}{
 		"durable":      {o: client.ConsumerOptions{Subscription: "s"}, resumes: true},
 		"patient":      {o: client.ConsumerOptions{Patience: testTimeout}, resumes: true},
 		"all settled":  {settles: true, resumes: true},
 		"holds one":    {},
+		"unanswered":   {settles: true, unanswered: true},
 		"not resuming": {o: client.ConsumerOptions{Patience: -1}, settles: true},
 	} {
 		h := newMockCluster(t, 3)
@@ -247,11 +248,14 @@ func TestLeadershipMovesUnderAConsumer(t *testing.T) {
 		b, taken := h.nodes[0].stream(), (&script{t: t, ctx: h.ctx}).pull(k)
 		b.credit(2)
 		b.send(delivery(0, "a"))
-		if d := taken.get(0); c.settles {
-			if err := d.Accept(h.ctx); err != nil {
+		first := taken.get(0)
+		if c.settles {
+			if err := first.Accept(h.ctx); err != nil {
 				t.Fatal(err)
 			}
-			b.settle(0, wire.Accept, wire.OK)
+			if !c.unanswered {
+				b.settle(0, wire.Accept, wire.OK)
+			}
 		}
 		b.send(h.nodes[1].to(6))
 		if !c.resumes {
@@ -259,8 +263,16 @@ func TestLeadershipMovesUnderAConsumer(t *testing.T) {
 			refusedWith(t, err, wire.LedElsewhere)
 			continue
 		}
-		h.nodes[1].stream().send(delivery(1, "b"))
-		taken.get(1)
+		next := delivery(1, "b")
+		if !c.settles { // the message comes again, and its first delivery can no longer be settled
+			next = delivery(0, "a")
+			next.Attempt = 2
+		}
+		h.nodes[1].stream().send(next)
+		if d := taken.get(next.Offset); d.Attempt != next.Attempt {
+			t.Errorf("%s: %+v", name, d)
+		}
+		refusedWith(t, first.Accept(h.ctx), wire.StaleSettle)
 		if d, err, ok := taken.next(); ok {
 			t.Errorf("%s: beyond the limit: %+v, %v", name, d, err)
 		}

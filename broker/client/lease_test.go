@@ -1,0 +1,31 @@
+package client_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/wire"
+)
+
+// Receipts of other queues are stale, and do not keep the others of the call from being settled.
+func TestSettleAmongForeignReceipts(t *testing.T) {
+	t.Parallel()
+	h, ctx := newWorkNode(t, control.DeliveryPolicy{}), t.Context()
+	h.publish(client.Message{})
+	var list []client.Settlement
+	for d, err := range h.cl.Receive(ctx, "demo", client.ReceiveOptions{Wait: time.Minute, AckTimeout: time.Hour}) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		list = slices.Repeat([]client.Settlement{{Receipt: d.Receipt(), Verb: wire.Accept}}, 3)
+	}
+	list[0].Group++
+	list[2].Group--
+	codes, err := h.cl.Settle(ctx, "demo", list)
+	if want := []wire.Code{wire.StaleSettle, wire.OK, wire.StaleSettle}; err != nil || !slices.Equal(codes, want) {
+		t.Errorf("%v, %v; want %v", codes, err, want)
+	}
+}
