@@ -107,9 +107,7 @@ func (b *backupCommand) run(cmd *cobra.Command) (_ *backupReport, err error) {
 		}
 		report.add(line)
 	}
-	if err := b.noteRedrives(cmd.Context(), queues, report); err != nil {
-		return nil, err
-	}
+	b.noteRedrives(cmd.Context(), queues, report)
 	if err := b.writer.Close(); err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -75,26 +76,23 @@ func sortTargetsFirst(queues []*restoreStep) {
 
 // noteRedrives adds a note to each queue from which messages were redriven since before was listed. Such a message may
 // have moved to a queue that was copied already.
-func (b *backupCommand) noteRedrives(ctx context.Context, before []*item, report *backupReport) error {
+func (b *backupCommand) noteRedrives(ctx context.Context, before []*item, report *backupReport) {
 	redriven := make(map[uint64]uint64) // by uid
-	used := false
 	for _, it := range before {
-		used = used || deadLetterQueueOf(it.Spec) != ""
 		if it.Live != nil {
 			redriven[it.Metadata.UID] = it.Live.Redriven
 		}
 	}
-	if !used {
-		return nil
-	}
 	after, err := b.api.list(ctx, queueKind)
+	if err != nil { // the copies are complete, so the backup is kept
+		fmt.Fprintf(os.Stderr, "cannot check whether messages were redriven during the backup: %v\n", err)
+	}
 	for _, it := range after {
 		if n, known := redriven[it.Metadata.UID]; known && it.Live != nil && it.Live.Redriven > n {
 			report.note(it.Kind, it.Metadata.Name, fmt.Sprintf("a redrive moved %s from it during the backup, which may "+
 				"lack them; take another backup", amount(it.Live.Redriven-n, "message")))
 		}
 	}
-	return err
 }
 
 func propertiesOf(m *client.Exported) backup.Properties {

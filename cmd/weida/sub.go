@@ -26,6 +26,16 @@ type subFlags struct {
 	delay                     time.Duration // of a release; 0 leaves it to the queue's backoff
 }
 
+// consumerOptions makes sub follow the queue's leader. A message that is printed twice then has a stale settle, which
+// sub reports. With --settle none nothing would, so a temporary subscription that holds messages ends instead.
+func (f subFlags) consumerOptions() client.ConsumerOptions {
+	o := client.ConsumerOptions{Subscription: f.subscription, Credit: f.credit, Limit: f.count}
+	if f.settle != "none" {
+		o.Patience = clientRetryTime
+	}
+	return o
+}
+
 // removes reports whether settling takes the messages out of the queue.
 func (f subFlags) removes() bool { return f.settle == "accept" || f.settle == "reject" }
 
@@ -103,9 +113,7 @@ func sub(cmd *cobra.Command, name string, f subFlags) error {
 		return opening.end(cmd.Context(), interruptedAs(cmd.Context(), err, "nothing was consumed"))
 	}
 	defer c.Close()
-	k, err := c.Consumer(cmd.Context(), name, client.ConsumerOptions{
-		Subscription: f.subscription, Credit: f.credit, Limit: f.count, Patience: clientRetryTime,
-	})
+	k, err := c.Consumer(cmd.Context(), name, f.consumerOptions())
 	if err = opening.end(cmd.Context(), interruptedAs(cmd.Context(), err, "nothing was consumed")); err != nil {
 		return asRead(err)
 	}
