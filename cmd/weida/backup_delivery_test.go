@@ -42,7 +42,9 @@ func TestBackupNotesARedrive(t *testing.T) {
 		}
 		return notes
 	}
-	want := []string{"demo: a redrive moved 2 messages from it during the backup, which may lack them; take another backup"}
+	want := []string{
+		"demo: a redrive moved 2 messages from it during the backup, which may lack them; take another backup",
+	}
 	if got := notesAfter(2); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -88,7 +88,7 @@ func (s *session) authorize(ctx context.Context, n need) (access.Principal, *wir
 	return p, n.check(p, known)
 }
 
-// checkProducerID refuses a mover's producer id to anyone else. Its sequences keep dead letters from being stored twice.
+// checkProducerID refuses a mover's producer id to anyone else. Its sequences prevent duplicate dead letters.
 func (s *session) checkProducerID(id string) *wire.Error {
 	if queue.IsMover(id) && s.key != access.MoverKey {
 		return &wire.Error{Code: wire.NotAllowed, Detail: "The producer id " + quote(id) + " is reserved for dead letters"}

@@ -73,7 +73,8 @@ func (c *consumer) refund(ctx context.Context) {
 	}
 	c.refunded = c.dropped.Load()
 	grant := queue.Command{Kind: queue.Grant, Limit: c.raiseLimit(0)}
-	if err := c.queue.RetryWhileFull(ctx, func() error { return c.engine.Propose(grant) }); err != nil && ctx.Err() == nil {
+	err := c.queue.RetryWhileFull(ctx, func() error { return c.engine.Propose(grant) })
+	if err != nil && ctx.Err() == nil {
 		c.fail(c.session.server.locator.refusal(c.queue, err))
 	}
 }
