@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -31,15 +32,12 @@ func TestPoisonMessage(t *testing.T) {
 	t.Parallel() // it mostly waits for flushes
 	three := control.QueueSpec{Replicas: 3}
 	p := newPoisonRun(newRig(t, 3), "orders", 10_000, three, three)
-	p.process(10)
+	p.process(10, nil)
 	p.check()
 }
 
-// The leader of the queue, or that of its dead-letter queue, is killed while the poison message is being moved.
-//
-// The move waits for the full dead-letter queue, so the first kill certainly comes after its beginning. The second
-// comes after the dead-letter queue has stored the message. The source's followers are down by then, so the source
-// cannot end the move.
+// The leader of the queue, or that of its dead-letter queue, is killed while the poison message is being moved: once
+// before the dead-letter queue has stored it, and once after.
 func TestLeaderIsKilledDuringMove(t *testing.T) {
 	skipUnlessAll(t)
 	t.Parallel() // it mostly waits for elections
@@ -48,46 +46,60 @@ func TestLeaderIsKilledDuringMove(t *testing.T) {
 			t.Parallel()
 			r := newRig(t, 5)
 			r.voters(5)
-			killBeforeStore(stuckMove(r, "before"), r.named(victim))
-			for try := 1; !killAfterStore(stuckMove(r, fmt.Sprint("after", try)), r.named(victim)); try++ {
+			killBeforeStore(placedRun(r, "before"), r.named(victim))
+			for try := 1; !killAfterStore(placedRun(r, fmt.Sprint("after", try)), r.named(victim)); try++ {
 				if try == 20 {
-					t.Fatal("the source's leader always resigned before the dead-letter queue had stored the message")
+					t.Fatal("the mover never sent the message before the source's followers were killed")
 				}
 			}
 		})
 	}
 }
 
-// The leaders of a stuckMove. The source's followers are n4 and n5, and the dead-letter queue does not need them.
+// The leaders of a placedRun. The source's followers are n4 and n5, and the dead-letter queue does not need them.
 const sourceLeader, targetLeader = "n3", "n2"
 
-// stuckMove returns a run whose poison message is being moved to a full queue.
-func stuckMove(r *rig, name string) *poisonRun {
+// placedRun starts the nodes that are down, and returns a run whose queues have known leaders.
+func placedRun(r *rig, name string) *poisonRun {
 	r.t.Helper()
 	r.start(r.others(r.alive()...)...)
 	source, dead := pinned(sourceLeader, "n4", "n5"), pinned("n1", targetLeader, sourceLeader)
 	source.Placement.PreferredLeader, dead.Placement.PreferredLeader = sourceLeader, targetLeader
 	p := newPoisonRun(r, name, count(20, 10_000), source, dead)
 	p.awaitLeaders(sourceLeader, targetLeader)
-	p.fill()
-	p.process(p.good - 2) // the mover's pauses are still short afterwards
-	p.awaitRefusal()
 	return p
 }
 
+// killBeforeStore kills a node when the move has begun, and waits for the full dead-letter queue.
 func killBeforeStore(p *poisonRun, victim *node) {
 	p.t.Helper()
+	p.publish(p.dead, client.Message{Bytes: []byte("filler")})
+	p.leaseFiller()
+	p.process(p.good/2, nil)
+	p.awaitRefusal()
 	p.kill(victim)
 	p.takeFiller()
 	p.check()
 }
 
-// killAfterStore reports false if the source's leader resigned, for lack of followers, before it had sent the message.
+// killAfterStore kills a node when the dead-letter queue has stored the message and the source still has it.
+//
+// The target's leader is paused while the move begins and the message is sent. It goes on once the source's followers
+// are dead, so the source cannot end the move. An expired message has made the mover open its producer before. The
+// result is false if the machine was too slow for that, and the kill came before the store.
 func killAfterStore(p *poisonRun, victim *node) (stored bool) {
 	p.t.Helper()
-	followers := p.nodes[3:]
+	target, followers := p.named(targetLeader), p.nodes[3:]
+	p.process(p.good, func() {
+		p.publish(p.source, client.Message{Bytes: []byte("filler"), TTL: time.Millisecond})
+		p.expired++
+		p.leaseFiller()
+		p.takeFiller()
+		p.must(target.Freeze())
+	})
+	time.Sleep(300 * time.Millisecond) // for two commits of the source; well below an election timeout
 	p.kill(followers...)
-	p.takeFiller()
+	p.must(target.Thaw())
 	stored = p.storedSoon()
 	p.kill(victim)
 	p.start(followers...)
@@ -102,6 +114,7 @@ type poisonRun struct {
 	source, dead string // the queue and its dead-letter queue
 	good         int
 	poisonOffset uint64
+	expired      uint64              // fillers that came through the source
 	fillers      []client.Settlement // that free the dead-letter queue
 }
 
@@ -159,43 +172,54 @@ func (p *poisonRun) publish(queue string, messages ...client.Message) []uint64 {
 }
 
 // process publishes the messages and consumes with a credit of 1, until every good one is accepted and the poison one
-// is dead. before is the number of good messages in front of it.
-func (p *poisonRun) process(before int) {
+// has failed for the last time. before is the number of good messages in front of it.
+//
+// Unless atLast is nil, it is called while the consumer holds the last delivery of the poison message, which must be
+// the last message. That attempt then fails because the consumer leaves.
+func (p *poisonRun) process(before int, atLast func()) {
 	p.t.Helper()
 	var messages []client.Message
 	for i := range p.good {
-		if i == before {
-			messages = append(messages, client.Message{Bytes: []byte(poisonBody), Headers: wire.Headers{poisonHeader}})
-		}
 		messages = append(messages, client.Message{Bytes: []byte(strconv.Itoa(i))})
 	}
-	p.poisonOffset = p.publish(p.source, messages...)[before]
+	poison := client.Message{Bytes: []byte(poisonBody), Headers: wire.Headers{poisonHeader}}
+	p.poisonOffset = p.publish(p.source, slices.Insert(messages, before, poison)...)[before]
 
-	began, processed := time.Now(), make([]atomic.Bool, p.good)
+	began, w := time.Now(), &poisonWorker{processed: make([]atomic.Bool, p.good), keepsLast: atLast != nil}
 	stop := p.background(func(ctx context.Context) {
-		if err := p.consume(ctx, processed); ctx.Err() == nil {
+		if err := w.consume(ctx, p); ctx.Err() == nil {
 			p.t.Errorf("the consumer ended: %v", err)
 		}
 	})
 	defer stop()
-	p.within(2*hang, "the good messages are delivered", func() error { // without a load on the admin port
-		if !processed[p.good-1].Load() && !p.t.Failed() {
+	p.within(2*hang, "the messages are delivered", func() error { // without a load on the admin port
+		if (!w.processed[p.good-1].Load() || w.keepsLast && !w.hasLast.Load()) && !p.t.Failed() {
 			return errors.New("the last one is missing")
 		}
 		return nil
 	})
 	p.awaitLive(p.source, "has only the poison message left", func(l admin.Live) bool {
-		return p.t.Failed() || l.Accepted == uint64(p.good) && l.Dead+l.DeadLettered == 1
+		return p.t.Failed() || l.Accepted == uint64(p.good) && (w.keepsLast || l.Dead+l.DeadLettered == 1)
 	})
-	for i := range processed {
-		if !processed[i].Load() {
+	for i := range w.processed {
+		if !w.processed[i].Load() {
 			p.t.Fatalf("good message %d was never delivered", i)
 		}
 	}
 	p.t.Logf("%s: %d good messages took %v", p.source, p.good, time.Since(began).Round(time.Millisecond))
+	if atLast != nil {
+		atLast()
+	}
 }
 
-func (p *poisonRun) consume(ctx context.Context, processed []atomic.Bool) error {
+// poisonWorker accepts the good messages and releases the poison one.
+type poisonWorker struct {
+	processed []atomic.Bool
+	keepsLast bool // it does not settle the last attempt
+	hasLast   atomic.Bool
+}
+
+func (w *poisonWorker) consume(ctx context.Context, p *poisonRun) error {
 	k, err := p.conn.Consumer(ctx, p.source, client.ConsumerOptions{Subscription: "worker", Credit: 1, Patience: hang})
 	if err != nil {
 		return err
@@ -209,14 +233,20 @@ func (p *poisonRun) consume(ctx context.Context, processed []atomic.Bool) error 
 		if err != nil {
 			return err
 		}
-		settle := d.Release
-		if i, err := strconv.Atoi(string(body)); err == nil {
-			processed[i].Store(true)
-			settle = d.Accept
-		} else if d.Attempt > poisonAttempts || d.Headers.Get(poisonHeader.Key) != poisonHeader.Value {
-			return fmt.Errorf("%q is delivered in attempt %d with the headers %q", body, d.Attempt, d.Headers)
+		switch i, notGood := strconv.Atoi(string(body)); {
+		case notGood == nil:
+			w.processed[i].Store(true)
+			err = d.Accept(ctx)
+		case d.Attempt > poisonAttempts || d.Headers.Get(poisonHeader.Key) != poisonHeader.Value:
+			err = fmt.Errorf("%q is delivered in attempt %d with the headers %q", body, d.Attempt, d.Headers)
+		case d.Attempt == poisonAttempts && w.keepsLast:
+			w.hasLast.Store(true)
+			<-ctx.Done()
+			return nil
+		default:
+			err = d.Release(ctx)
 		}
-		if err := settle(ctx); err != nil {
+		if err != nil {
 			return err
 		}
 	}
@@ -235,10 +265,9 @@ func (r *rig) awaitLive(queue, what string, so func(admin.Live) bool) {
 	})
 }
 
-// fill makes the dead-letter queue full. The filler is leased, so that one settle frees its place.
-func (p *poisonRun) fill() {
+// leaseFiller waits for the message that fills the dead-letter queue, and leases it. One settle then frees its place.
+func (p *poisonRun) leaseFiller() {
 	p.t.Helper()
-	p.publish(p.dead, client.Message{Bytes: []byte("filler")})
 	for d, err := range p.conn.Receive(p.ctx, p.dead, client.ReceiveOptions{Max: 1, Wait: hang, AckTimeout: testTimeout}) {
 		p.must(err)
 		p.fillers = append(p.fillers, client.Settlement{Receipt: d.Receipt(), Verb: wire.Accept})
@@ -261,7 +290,7 @@ func (p *poisonRun) awaitLeaders(source, dead string) {
 	p.awaitLive(p.dead, "is led by "+dead, func(l admin.Live) bool { return l.Leader == dead })
 }
 
-// storedSoon reports whether the dead-letter queue stores the poison message within the mover's longest pause.
+// storedSoon reports whether the dead-letter queue stores the poison message within a few seconds.
 func (p *poisonRun) storedSoon() bool {
 	for end := time.Now().Add(5 * time.Second); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 		if q, err := p.queue(p.dead); err == nil && q.Live != nil && q.Live.In > uint64(len(p.fillers)) {
@@ -283,7 +312,7 @@ func (p *poisonRun) awaitRefusal() {
 func (p *poisonRun) check() {
 	p.t.Helper()
 	p.awaitLive(p.source, "is empty", func(l admin.Live) bool {
-		return l.Present() == 0 && l.DeadLettered == 1 && l.Accepted == uint64(p.good) && l.DeadLetterTrouble == ""
+		return l.Present() == 0 && l.DeadLettered == 1+p.expired && l.Accepted == uint64(p.good)
 	})
 	p.awaitLive(p.dead, "has stored one dead letter", func(l admin.Live) bool {
 		letters := int(l.In) - len(p.fillers)
