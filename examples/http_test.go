@@ -1,6 +1,7 @@
 package examples_test
 
 import (
+	"encoding/base64"
 	"errors"
 	"net/http"
 	"net/http/httptest"
@@ -9,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -95,8 +97,8 @@ func need(t *testing.T, program string) {
 // Each client verifies the node's certificate, by address and by name.
 func TestHTTPExamples(t *testing.T) {
 	t.Parallel()
-	for _, language := range []struct{ program, dir, suffix, caVariable string }{
-		{"python3", "python", ".py", "SSL_CERT_FILE"}, {"node", "node", ".mjs", "NODE_EXTRA_CA_CERTS"},
+	for _, language := range []struct{ program, dir, suffix string }{
+		{"python3", "python", ".py"}, {"node", "node", ".mjs"},
 	} {
 		t.Run(language.dir, func(t *testing.T) {
 			t.Parallel()
@@ -104,7 +106,7 @@ func TestHTTPExamples(t *testing.T) {
 			n := startHTTPNode(t)
 			at := func(url string) shell {
 				return shell{t: t, dir: language.dir, env: []string{
-					"WEIDA_URL=" + url, "WEIDA_TOKEN=" + n.token, language.caVariable + "=" + n.ca,
+					"WEIDA_URL=" + url, "WEIDA_TOKEN=" + n.token, "WEIDA_CA=" + n.ca,
 					"PYTHONDONTWRITEBYTECODE=1", "no_proxy=*",
 				}}
 			}
@@ -133,6 +135,11 @@ func TestHTTPExamples(t *testing.T) {
 		if out := s.run("curl", append(args, n.ca)...); !strings.Contains(out, `"outcome":"ok"`) {
 			t.Error(out)
 		}
+		key := n.Fingerprint()
+		pin := []string{"--insecure", "--pinnedpubkey", "sha256//" + base64.StdEncoding.EncodeToString(key[:])}
+		if out := s.run("curl", slices.Concat(args[:len(args)-1], pin)...); !strings.Contains(out, `"outcome":"ok"`) {
+			t.Error(out)
+		}
 		other, err := endpoint.NewIdentity("other")
 		must(t, err)
 		authority, err := other.Authority()
@@ -140,6 +147,6 @@ func TestHTTPExamples(t *testing.T) {
 		if out, err := s.command("curl", append(args, n.ca)...).CombinedOutput(); !strings.Contains(string(out), "(60)") {
 			t.Errorf("with the authority of another node: %v: %s", err, out)
 		}
-		n.await(t, 1, 0)
+		n.await(t, 2, 0)
 	})
 }

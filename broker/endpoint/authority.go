@@ -11,12 +11,15 @@ import (
 	"math/big"
 	"net"
 	"slices"
+	"strings"
 	"time"
 )
 
 // An ordinary HTTP client verifies a chain of certificates and a host name. It cannot pin a key. So a node is its own
-// certificate authority: one key signs the authority's certificate and the server's, and is also the key of both. A
-// client that trusts the authority therefore trusts exactly that key, as a client with the fingerprint does.
+// certificate authority: one key signs the authority's certificate and the server's, and is also the key of both. That
+// key can sign for any host name, so a client must trust the authority only for its connections to the cluster.
+//
+// A certificate that names a host comes from the operator. Clients can verify it already, so it is served as it is.
 
 // The certificates are valid whatever the clocks say. Trust ends when the client drops the authority.
 var (
@@ -31,7 +34,16 @@ func (i *Identity) authority() *x509.Certificate {
 		Subject:   pkix.Name{CommonName: "weida authority " + hex.EncodeToString(i.fingerprint[:16])},
 		NotBefore: validFrom, NotAfter: validUntil,
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}, // it cannot vouch for clients or code
 	}
+}
+
+// namesHost reports whether the identity's own certificate has a host's name or address. A generated one has neither:
+// its common name has a space.
+func (i *Identity) namesHost() bool {
+	c := i.cert.Leaf
+	name := c.Subject.CommonName // curl and Python accept it in a certificate without other names
+	return len(c.DNSNames)+len(c.IPAddresses) > 0 || name != "" && !strings.Contains(name, " ")
 }
 
 // sign returns a certificate for the identity's own key, issued by its authority.
@@ -44,19 +56,28 @@ func (i *Identity) sign(template *x509.Certificate) ([]byte, error) {
 }
 
 // Authority returns the certificate, as PEM, with which an ordinary HTTP client verifies a server that uses
-// NamedServerTLS. It depends only on the key.
+// NamedServerTLS. It depends only on the key, unless it is the identity's own certificate.
 func (i *Identity) Authority() ([]byte, error) {
-	der, err := i.sign(i.authority())
-	if err != nil {
-		return nil, err
+	block := &pem.Block{Type: "CERTIFICATE", Bytes: i.cert.Leaf.Raw}
+	if !i.namesHost() {
+		var err error
+		if block.Bytes, err = i.sign(i.authority()); err != nil {
+			return nil, err
+		}
 	}
-	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), nil
+	return pem.EncodeToMemory(block), nil
 }
 
 // NamedServerTLS is ServerTLS with a certificate that the identity's Authority has issued. The certificate names the
 // host that the client asks for, the address on which the connection arrived, the loopback addresses, and the IP
-// addresses among the HOST:PORT addresses given.
+// addresses among the HOST:PORT addresses given. Each handshake signs one, and none is kept.
+//
+// If the identity's own certificate names a host, NamedServerTLS is the same as ServerTLS.
 func NamedServerTLS(id *Identity, addresses ...string) *tls.Config {
+	c := ServerTLS(id)
+	if id.namesHost() {
+		return c
+	}
 	known := []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}
 	for _, address := range addresses {
 		host, _, _ := net.SplitHostPort(address) // a malformed address names no host
@@ -64,7 +85,6 @@ func NamedServerTLS(id *Identity, addresses ...string) *tls.Config {
 			known = append(known, ip)
 		}
 	}
-	c := ServerTLS(id)
 	c.Certificates = nil
 	c.GetCertificate = func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 		template := &x509.Certificate{ // it gets a random serial number

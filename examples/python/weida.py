@@ -1,5 +1,7 @@
-"""Sends requests to a weida node. Set WEIDA_URL; for https also WEIDA_TOKEN, and SSL_CERT_FILE=ca.pem."""
-import http.client, json, os, sys, time, urllib.error, urllib.parse, urllib.request
+"""Sends requests to a weida node. Set WEIDA_URL; for https also WEIDA_TOKEN, and WEIDA_CA=ca.pem."""
+import http.client, json, os, ssl, sys, time, urllib.error, urllib.parse, urllib.request
+
+tls = ssl.create_default_context(cafile=os.environ.get("WEIDA_CA"))  # other connections do not trust the nodes
 
 
 def post(queue, route, body, **query):
@@ -11,7 +13,7 @@ def post(queue, route, body, **query):
     request = urllib.request.Request(url + "?" + urllib.parse.urlencode(query), body, headers)
     for attempt in range(10):
         try:
-            with urllib.request.urlopen(request, timeout=60) as response:
+            with urllib.request.urlopen(request, timeout=60, context=tls) as response:
                 return json.load(response)
         except urllib.error.HTTPError as error:
             if error.code not in (408, 429) and error.code < 500:
