@@ -37,6 +37,18 @@ type BatchResults struct {
 	Results []PublishResult `json:"results"`
 }
 
+// headerCost is about how many bytes a decoded header takes in memory, beyond its text.
+const headerCost = 64
+
+// overhead estimates the bytes that a batch takes in memory beyond its text. With small messages that is most of them.
+func (b *BatchRequest) overhead() (n int) {
+	for i := range b.Messages {
+		m := &b.Messages[i]
+		n += gateway.MessageCost + headerCost*(len(m.Headers)+len(m.HeadersBase64))
+	}
+	return n
+}
+
 func (x *exchange) publishBatch() error {
 	r, err := x.publishRequest()
 	if err != nil {
@@ -48,6 +60,9 @@ func (x *exchange) publishBatch() error {
 	}
 	if n := len(batch.Messages); n == 0 || n > batchMax {
 		return badField("messages", "a batch has 1 to %d messages, not %d", batchMax, n)
+	}
+	if err := x.share.reserve(batch.overhead()); err != nil {
+		return err
 	}
 	r.Messages = make([]gateway.Message, len(batch.Messages))
 	for i := range batch.Messages {

@@ -12,7 +12,7 @@ import (
 const (
 	callerMessageRequestsMax = 256       // of each class
 	messageRequestsMax       = 1024      // of each class, for all callers
-	callerBodyMemoryMax      = 64 << 20  // bytes of request bodies above wire.InlineMax that are held in memory
+	callerBodyMemoryMax      = 64 << 20  // bytes of decoded batches, and of bodies above wire.InlineMax that are held
 	bodyMemoryMax            = 256 << 20 // for all callers
 )
 

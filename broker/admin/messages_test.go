@@ -71,7 +71,7 @@ func TestMessageLimitsAreDocumented(t *testing.T) {
 		fmt.Sprintf("| %d MiB; %d MiB |", callerBodyMemoryMax>>20, bodyMemoryMax>>20),
 		fmt.Sprintf("per port | %d |", messageConnectionsMax),
 		fmt.Sprintf("large bodies | %d |", gateway.ConnectionsMax),
-		fmt.Sprintf("| %d; %v |", gateway.IdleProducersMax, gateway.IdleTime),
+		fmt.Sprintf("| %d; %d MiB; %v |", gateway.IdleProducersMax, gateway.IdleBytesMax>>20, gateway.IdleTime),
 		fmt.Sprintf("| %v; %v and `within` |", gateway.RetryTime, gateway.AnswerTime),
 	} {
 		if !strings.Contains(string(text), row) {

@@ -11,7 +11,14 @@ func (g *Gateway) SweepAll() (connections, producers int) {
 	g.sweep(time.Now().Add(time.Hour))
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return len(g.byCaller) + g.count, len(g.producers) + g.idle.Len()
+	return len(g.byCaller) + g.count, len(g.producers) + g.idle.Len() + g.idleBytes
+}
+
+// IdleProducers returns how many producers are kept.
+func (g *Gateway) IdleProducers() int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.idle.Len()
 }
 
 // NewestProducer returns the idle producer that was used last.

@@ -25,6 +25,8 @@ const (
 	UploadsMax = callerConnectionsMax * connectionUploadsMax
 	// IdleProducersMax limits the producers that are kept open for later requests.
 	IdleProducersMax = 1024
+	// IdleBytesMax limits the buffers that those producers keep from earlier requests.
+	IdleBytesMax = 64 << 20
 	// IdleTime is how long an unused connection or producer is kept, at least.
 	IdleTime = 30 * time.Second
 
@@ -52,6 +54,7 @@ type Gateway struct {
 	count     int                                    // guarded by mu; of connections
 	producers map[producerKey][]*list.Element        // guarded by mu; the elements of idle, the newest last
 	idle      list.List                              // guarded by mu; *producer, the longest unused first
+	idleBytes int                                    // guarded by mu; the sum of their buffers
 	sweeper   *time.Timer                            // guarded by mu; nil while there is no connection
 	closed    bool                                   // guarded by mu
 }

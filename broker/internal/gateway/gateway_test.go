@@ -2,6 +2,7 @@ package gateway_test
 
 import (
 	"context"
+	"fmt"
 	"path/filepath"
 	"sync/atomic"
 	"testing"
@@ -74,6 +75,30 @@ func TestRequestsReuseConnectionAndProducer(t *testing.T) {
 	publish(3, 1)
 	if live, _ := node.Live(node.Registry().Queues[0].Metadata.UID); dials.Load() != 2 || live.In != 4 {
 		t.Errorf("%d dials, %+v", dials.Load(), live)
+	}
+}
+
+// A producer keeps a buffer for each message of a batch, so few such producers stay open.
+func TestIdleProducersAreBoundedInMemory(t *testing.T) {
+	t.Parallel()
+	g, _, _ := newGateway(t)
+	const batch, size = 1000, 4 << 10
+	messages := make([]gateway.Message, batch)
+	messages[0].Body = make([]byte, size) // any slot may have held it
+	const most = gateway.IdleBytesMax / (batch * size)
+	for i := range most + 1 {
+		res := g.Publish(t.Context(), endpoint.Fingerprint{1}, &gateway.Request{
+			Queue: "q", Want: wire.Stored(wire.Written), Producer: fmt.Sprint("p", i), Seq: 1, Messages: messages,
+		})[batch-1]
+		if res.Outcome != client.OK {
+			t.Fatalf("batch %d: %+v, %v", i, res, res.Err)
+		}
+	}
+	if n := g.IdleProducers(); n == 0 || n > most {
+		t.Errorf("%d producers are kept, want 1 to %d", n, most)
+	}
+	if _, left := g.SweepAll(); left != 0 {
+		t.Errorf("%d producers or bytes are left", left)
 	}
 }
 

@@ -22,6 +22,33 @@ type producer struct {
 	*client.Producer
 	key      producerKey
 	lastUsed time.Time // guarded by Gateway.mu
+
+	messages, largest int // the most of any request so far; largest is a message's size in memory
+}
+
+// MessageCost is about how many bytes a message of a request takes in memory, beyond its body and headers.
+const MessageCost = 512
+
+// carry notes a request. A client.Producer keeps the buffers that it has needed.
+func (p *producer) carry(r *Request) {
+	p.messages = max(p.messages, len(r.Messages))
+	for i := range r.Messages {
+		p.largest = max(p.largest, min(len(r.Messages[i].Body), pieceBytes))
+	}
+	if r.Upload != nil {
+		p.largest = pieceBytes
+	}
+}
+
+// What a client.Producer keeps at most, in bytes: of each message that was in its window, and to send a large body.
+const (
+	slotBytes  = 4 << 10
+	pieceBytes = 256 << 10
+)
+
+// buffers estimates the bytes that the producer keeps: its window's slots, and what it writes from.
+func (p *producer) buffers() int {
+	return p.messages*(MessageCost+min(p.largest, slotBytes)) + min(p.messages*p.largest, pieceBytes)
 }
 
 func producerOf(e *list.Element) *producer {
@@ -58,6 +85,7 @@ func (g *Gateway) takeProducer(ctx context.Context, key producerKey) (_ *produce
 func (g *Gateway) takeLocked(e *list.Element) *producer {
 	p := producerOf(e)
 	g.idle.Remove(e)
+	g.idleBytes -= p.buffers()
 	idle := g.producers[p.key]
 	i := slices.Index(idle, e)
 	if g.producers[p.key] = slices.Delete(idle, i, i+1); len(idle) == 1 {
@@ -68,16 +96,17 @@ func (g *Gateway) takeLocked(e *list.Element) *producer {
 
 // keepProducer keeps a producer whose messages all have their results.
 func (g *Gateway) keepProducer(p *producer) {
-	var oldest *producer
+	var oldest []*producer
 	g.mu.Lock()
 	p.lastUsed = time.Now()
 	g.producers[p.key] = append(g.producers[p.key], g.idle.PushBack(p))
-	if g.idle.Len() > IdleProducersMax {
-		oldest = g.takeLocked(g.idle.Front())
+	g.idleBytes += p.buffers()
+	for g.idle.Len() > IdleProducersMax || g.idleBytes > IdleBytesMax {
+		oldest = append(oldest, g.takeLocked(g.idle.Front()))
 	}
 	g.mu.Unlock()
-	if oldest != nil {
-		oldest.abort()
+	for _, p := range oldest {
+		p.abort()
 	}
 }
 

@@ -153,6 +153,7 @@ func (g *Gateway) attempt(
 	if err != nil {
 		return pending, err
 	}
+	p.carry(r)
 	sending := limited
 	if r.Upload != nil {
 		sending = ctx // an upload takes as long as its body does
