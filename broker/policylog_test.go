@@ -1,0 +1,75 @@
+package broker_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"weida/broker"
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/engine"
+	"weida/broker/queue"
+	"weida/broker/wire"
+)
+
+// A queue is ready only when its log has the policy, so that its first message is treated as all others are.
+func TestReadyQueueHasItsPolicy(t *testing.T) {
+	t.Parallel()
+	r := newHTTPRig(t, 3)
+	r.addClient("shop", control.ClientSpec{}) // it waits for the cluster version
+	for i := range 4 {
+		name := fmt.Sprint("q", i)
+		spec := control.QueueSpec{Replicas: 1 + i%2*2, Delivery: control.DeliveryPolicy{MaxAttempts: 3}}
+		r.make(name, spec)
+		if !slices.ContainsFunc(r.nodes, func(n *broker.Node) bool {
+			q := broker.ReplicaOf(n, name)
+			return q != nil && q.Policy() == engine.PolicyOf(&spec)
+		}) {
+			t.Errorf("%s is ready, and no replica has its policy", name)
+		}
+	}
+}
+
+// Without the control group a queue with a policy starts and serves. Its leader cannot know whether its registry is out
+// of date, so it keeps the policy that the log has until the control group confirms the spec.
+func TestPolicyWithoutTheControlGroup(t *testing.T) {
+	t.Parallel()
+	r := newHTTPRig(t, 3)
+	r.addClient("shop", control.ClientSpec{})
+	spec := control.QueueSpec{Replicas: 1, Delivery: control.DeliveryPolicy{TTL: control.Duration(time.Hour)}}
+	r.make("jobs", spec)
+	owner := slices.IndexFunc(r.nodes, func(n *broker.Node) bool { return broker.ReplicaOf(n, "jobs") != nil })
+	for i := range r.nodes {
+		r.stop(i)
+	}
+	serves := func() *engine.Queue {
+		t.Helper()
+		r.start(owner)
+		c, err := client.Dial(r.ctx, client.Options{Addrs: []string{r.configs[owner].Listen}, Identity: r.key, Trust: r.trust})
+		r.check(err)
+		defer c.Close()
+		p, err := c.Producer(r.ctx, "jobs", client.ProducerOptions{Want: wire.Stored(wire.Flushed)})
+		r.check(err)
+		res, err := p.Publish(r.ctx, client.Message{Bytes: []byte("x"), Delay: time.Millisecond})
+		if r.check(err); res.Outcome != client.OK {
+			t.Fatalf("%+v, %v", res, res.Err)
+		}
+		if got := r.consume(c, "jobs", 1); !slices.Equal(got, []string{"x"}) {
+			t.Fatalf("received %q", got)
+		}
+		return broker.ReplicaOf(r.nodes[owner], "jobs")
+	}
+	newer := queue.Policy{MaxAttempts: 7} // as from a leader with a newer registry
+	if _, err := serves().Ask(r.ctx, queue.Command{Kind: queue.SetPolicy, Policy: &newer}); err != nil {
+		t.Fatal(err)
+	}
+	r.stop(owner)
+	q := serves()
+	if got := q.Policy(); got != newer {
+		t.Fatalf("the policy of an unconfirmed spec was written: %+v", got)
+	}
+	r.start((owner + 1) % 3)
+	r.until("the log has the confirmed policy", func() bool { return q.Policy() == engine.PolicyOf(&spec) })
+}
