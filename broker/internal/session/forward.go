@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"sync/atomic"
 
 	"github.com/quic-go/quic-go"
 
@@ -36,6 +37,8 @@ type upstream struct {
 	mu     sync.Mutex // held while dialing
 	conn   *endpoint.Conn
 	bodies *endpoint.BodyStreams
+
+	failure atomic.Pointer[error] // of the last dial that ran to its end and failed
 }
 
 func newUpstreams(identity *endpoint.Identity, router Router) *upstreams {
@@ -53,23 +56,31 @@ func (o *upstreams) get(node endpoint.Fingerprint) *upstream {
 	return r
 }
 
-// to returns the connection to a node of the cluster, and dials it if necessary.
+// to returns the connection to a node of the cluster, and dials it if necessary. Streams that wait for a dial share
+// its failure; otherwise each would wait for the timeouts of all before it.
 func (o *upstreams) to(ctx context.Context, at *wire.Redirect) (*endpoint.Conn, *endpoint.BodyStreams, error) {
 	key := endpoint.Fingerprint(at.Node)
 	if !o.router.Member(key) {
 		return nil, nil, &endpoint.UntrustedError{Peer: key, Wanted: "node"}
 	}
 	r := o.get(key)
+	earlier := r.failure.Load()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.conn != nil && r.conn.Context().Err() == nil {
 		return r.conn, r.bodies, nil
+	}
+	if failure := r.failure.Load(); failure != earlier {
+		return nil, nil, *failure
 	}
 	conn, err := endpoint.DialForwarding(ctx, at.Addr(), endpoint.DialOptions{
 		Identity: o.identity,
 		Trust:    endpoint.NewTrust(map[endpoint.Fingerprint]endpoint.Role{key: endpoint.RoleNode}),
 	})
 	if err != nil {
+		if ctx.Err() == nil {
+			r.failure.Store(&err)
+		}
 		return nil, nil, err
 	}
 	o.mu.Lock()
