@@ -47,7 +47,8 @@ func TestPolicyWithoutTheControlGroup(t *testing.T) {
 	serves := func() *engine.Queue {
 		t.Helper()
 		r.start(owner)
-		c, err := client.Dial(r.ctx, client.Options{Addrs: []string{r.configs[owner].Listen}, Identity: r.key, Trust: r.trust})
+		addrs := []string{r.configs[owner].Listen}
+		c, err := client.Dial(r.ctx, client.Options{Addrs: addrs, Identity: r.key, Trust: r.trust})
 		r.check(err)
 		defer c.Close()
 		p, err := c.Producer(r.ctx, "jobs", client.ProducerOptions{Want: wire.Stored(wire.Flushed)})
