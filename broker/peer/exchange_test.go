@@ -79,12 +79,17 @@ func TestHeartbeatsComeBesideAFullWindow(t *testing.T) {
 	})
 	a, b := r.nodes[0], r.nodes[1]
 	r.meet()
-	const many = 25
+	many := 25
 	big := string(make([]byte, endpoint.PeerStreamWindow))
 	for i := range many {
 		a.links.Raft(2, 0, []raftstore.Frame{frame(1+i, big)})
 	}
-	eventually(t, "saturation", func() bool { return a.stats(b).Saturated > 0 && a.stats(b).Pending > 0 })
+	// Only a send counts as saturated, and all of those above may have come before the first stream was opened.
+	eventually(t, "saturation", func() bool {
+		many++
+		a.links.Raft(2, 0, []raftstore.Frame{frame(many, "small")})
+		return a.stats(b).Saturated > 0 && a.stats(b).Pending > 0
+	})
 	for i := range 20 {
 		a.links.Beat(2, []byte(fmt.Sprint(i)))
 		b.got.until(t, "a heartbeat", func() bool { return len(b.got.beats) == i+1 })
