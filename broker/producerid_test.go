@@ -122,8 +122,8 @@ func TestProducerIdsAreBound(t *testing.T) {
 	p.say(2, 2, "two") // the stream's registration is gone
 	p.refused(2, wire.UnknownProducer)
 	r.client = other
-	if taken := r.named("p"); taken.opened.Next != 1 {
-		t.Errorf("a retired id is not new: %+v", taken.opened)
+	if taken := r.named("p"); taken.opened.Next != 2 {
+		t.Errorf("a retired id does not continue: %+v", taken.opened)
 	}
 }
 
@@ -371,4 +371,18 @@ func TestAbandonedOpeningFencesNobody(t *testing.T) {
 	}
 	p.say(1, 1, "x")
 	p.storedAt(1, 0)
+}
+
+// Below cluster version 5 a retired id starts again, because older nodes cannot read the command with a tombstone.
+func TestRetireBelowDeliveryVersion(t *testing.T) {
+	t.Parallel()
+	const version = wire.DeliveryVersion - 1
+	r := newRig(t, func(c *Config) { c.versionLimit = version })
+	p := r.named("p")
+	p.say(1, 1, "one")
+	p.storedAt(1, 0)
+	frame[*wire.Done](r.line(r.dial(), &wire.Retire{Queue: "demo", Producer: "p"}))
+	if again := r.named("p"); again.opened.Next != 1 {
+		t.Errorf("the id opens as %+v", again.opened)
+	}
 }

@@ -93,7 +93,7 @@ func consume(ctx context.Context, k *client.Consumer, n int) error {
 	return ctx.Err()
 }
 
-// Peek, Purge, Unsubscribe and Retire on a real node; a producer's sequences go on until it is retired.
+// Peek, Purge, Unsubscribe and Retire on a real node; a producer's sequences go on after it is retired.
 func TestManageRealQueue(t *testing.T) {
 	c := newRealNode(t).client()
 	ctx := t.Context()
@@ -156,7 +156,7 @@ func TestManageRealQueue(t *testing.T) {
 	if err := c.Retire(ctx, "demo", "p1"); err != nil {
 		t.Error(err)
 	}
-	publish(1, "d")
+	publish(4, "d")
 	_, err = c.Purge(ctx, "nope")
 	refusedWith(t, err, wire.UnknownQueue)
 }

@@ -192,22 +192,38 @@ func TestSourceIsForgotten(t *testing.T) {
 	u := r.run(r.options(sourceSpec()))
 	u.untilAt(2)
 	u.stop()
-	if err := r.client().Retire(r.ctx, "q", "connector-7"); err != nil {
-		t.Fatal(err)
-	}
-	u = r.run(r.options(sourceSpec()))
+	r.make("anew") // like a recreated queue, it does not know the source's producer
+	spec := sourceSpec()
+	spec.Queue = "anew"
+	u = r.run(r.options(spec))
 	u.untilWhy(control.Degraded, "PositionForgotten")
 	u.stop()
-	r.holds(1, "one", "two")
 	if err := u.Forget(r.ctx); err != nil { // so that it starts over
 		t.Fatal(err)
 	}
-	u = r.run(r.options(sourceSpec()))
+	u = r.run(r.options(spec))
 	u.untilAt(2)
 	u.stop()
-	if got := r.inQueue(); len(got) != 4 {
-		t.Errorf("%d messages", len(got))
+	if got := text(r.drain("anew", 2)); got != "one\ntwo\n" {
+		t.Errorf("the queue has %q", got)
 	}
+}
+
+// A source whose producer id was retired continues, and stores no line twice.
+func TestSourceIsRetired(t *testing.T) {
+	r := newRig(t)
+	r.write("f", "one\ntwo\n")
+	u := r.run(r.options(sourceSpec()))
+	u.untilAt(2)
+	u.stop()
+	if err := r.client().Retire(r.ctx, "q", "connector-7"); err != nil {
+		t.Fatal(err)
+	}
+	r.grow("f", "three\n")
+	u = r.run(r.options(sourceSpec()))
+	u.untilAt(3)
+	u.stop()
+	r.holds(1, "one", "two", "three")
 }
 
 // A line below one that the queue has may be missing there: it was refused for the moment when the source was killed.

@@ -92,3 +92,12 @@ func idError(code wire.Code, id string) *wire.Error {
 	}
 	return &wire.Error{Code: code, Detail: fmt.Sprintf("The id was %.80q", id)}
 }
+
+// refusalError returns the error for a message that the state machine refused.
+func (m *Message) refusalError() *wire.Error {
+	if m.next != 0 {
+		return &wire.Error{Code: m.refusal, Detail: fmt.Sprintf(
+			"The producer id was deleted or retired after it had reached this sequence; its next sequence is %d", m.next)}
+	}
+	return &wire.Error{Code: m.refusal, Detail: refusalDetails[m.refusal]}
+}

@@ -44,6 +44,7 @@ type Message struct {
 	timeout      time.Duration // for want, from the commit on
 	offset, term uint64        // set when it is applied
 	refusal      wire.Code     // set when it is applied and the state machine refuses it
+	next         uint64        // with refusal: the id's next sequence, if Seq is from before it was deleted or retired
 	answered     bool
 	timed        bool // it has a delay or a time to live
 }

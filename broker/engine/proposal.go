@@ -59,7 +59,7 @@ func (p *proposal) applied(k int, effects []queue.Effect) {
 	case queue.Duplicate:
 		m.offset, m.term = e.Offset, e.Term
 	case queue.Refused:
-		m.refusal = refusalCodes[e.Reason]
+		m.refusal, m.next = refusalCodes[e.Reason], e.Next
 	default:
 		panic(fmt.Sprintf("bug: engine: a publish had effect %d", e.Kind))
 	}
@@ -88,7 +88,7 @@ func (p *proposal) sendRefusals() {
 		case !m.unanswered():
 		case m.refusal != wire.OK:
 			m.answered = true
-			p.producer.stream.Refused(*m, &wire.Error{Code: m.refusal, Detail: refusalDetails[m.refusal]})
+			p.producer.stream.Refused(*m, m.refusalError())
 		default:
 			p.open++
 		}

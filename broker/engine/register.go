@@ -61,8 +61,10 @@ func (p *Producer) Register(ctx context.Context, claim Claim, ask AskFunc) (low,
 		return 0, 0, err
 	}
 	p.slot, p.epoch, p.firstNew = e.Slot, e.Epoch, e.Next
-	if shared {
-		p.firstNew = math.MaxUint64 // another stream may have stored any sequence
+	vacant := false
+	p.q.Read(func(s *queue.State) { vacant = s.Vacant(claim.ID) })
+	if shared || vacant {
+		p.firstNew = math.MaxUint64 // another stream may have stored any sequence, or another identity may take the id
 	}
 	if instance = claim.Instance; e.Epoch != 0 {
 		instance = 0 // the log records it
@@ -140,10 +142,17 @@ func (p *Producer) FenceErr() *wire.Error {
 }
 
 // Retire returns the command that makes the queue forget a client's producer id. From this call on, the producer that
-// holds the id gets no answer before its message is applied.
+// holds the id gets no answer before its message is applied. The command leaves no tombstone; see Queue.Retire.
 func (t *LeaderTerm) Retire(id string, client [32]byte) queue.Command {
 	if p, _ := t.holders.current(holderKey{id, client}); p != nil {
 		p.retired.Store(true)
 	}
 	return queue.Command{Kind: queue.Retire, Producer: id, Identity: client, Session: t.NewSession()}
+}
+
+// Retire is LeaderTerm.Retire. From control.DeliveryVersion on, the queue then refuses the id's old sequences.
+func (q *Queue) Retire(t *LeaderTerm, id string, client [32]byte) queue.Command {
+	c := t.Retire(id, client)
+	c.Tombstone = q.proposer.mayTick()
+	return c
 }

@@ -64,6 +64,8 @@ type Command struct {
 	Kind   Kind
 	Verb   Verb // of Settle, SettleLease
 	Closed bool // of Configure: refuse all new messages
+	// Tombstone, of Retire, makes the queue refuse the sequences that the id has used.
+	Tombstone bool
 	// HeaderBytes, of a publish, is the length of the encoded headers at the start of the body.
 	HeaderBytes uint32
 
@@ -114,7 +116,8 @@ type Command struct {
 }
 
 // Extended reports whether the command needs cluster version 5: it is of a kind from Tick on, a publish with
-// HeaderBytes, Delay or TTL, an Attach with an Identity, or a Settle that extends or releases with a Delay.
+// HeaderBytes, Delay or TTL, an Attach with an Identity, a Settle that extends or releases with a Delay, or a Retire
+// with Tombstone.
 func (c *Command) Extended() bool { return c.Kind > withOptions || c.hasOptions() }
 
 // Append appends the encoded command to dst. Body, Length, Large and Digest are not encoded; the log's commit record

@@ -72,6 +72,7 @@ var commands = []struct {
 	{Command{Kind: EndSubscriptions, Subscription: "s", Session: 3, Idle: 9}, "1901730309"},
 	{Command{Kind: EndProducers, Session: 3, Idle: 9}, "1a000309"},
 	{Command{Kind: Suspend, Session: 300}, "1bac02"},
+	{Command{Kind: Retire, Producer: "p", Session: 3, Tombstone: true}, "11090170" + strings.Repeat("00", 32) + "03"},
 }
 
 // The encoding of commands is stored in logs and must never change.

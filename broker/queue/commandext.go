@@ -16,6 +16,8 @@ func (c *Command) hasOptions() bool {
 		return c.Verb == Extend || c.Verb == Release && c.Delay != 0
 	case Attach:
 		return c.Identity != [32]byte{}
+	case Retire:
+		return c.Tombstone
 	default:
 		return false
 	}
@@ -27,6 +29,8 @@ func (c *Command) appendOptions(dst []byte) []byte {
 		return appendNumbers(dst, c.Delay)
 	case Attach:
 		return append(dst, c.Identity[:]...)
+	case Retire: // the prefix says it all
+		return dst
 	default:
 		dst = appendNumbers(dst, uint64(c.HeaderBytes), c.Delay, c.TTL)
 		if c.HeaderBytes > 0 {
@@ -42,6 +46,8 @@ func (c *Command) decodeOptions(d *decoder) {
 		c.Delay = d.uint()
 	case Attach:
 		c.Identity = d.identity()
+	case Retire:
+		c.Tombstone = true
 	default:
 		c.HeaderBytes, c.Delay, c.TTL = d.uint32(), d.uint(), d.uint()
 		if c.HeaderBytes > 0 {

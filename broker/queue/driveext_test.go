@@ -202,6 +202,9 @@ func (b *both) adminEnd(t *rapid.T) {
 	c := Command{Kind: EndProducers, Session: 1, Idle: durations.Draw(t, "idle")}
 	if rapid.Bool().Draw(t, "producers") {
 		c.Producer = rapid.SampledFrom([]string{"", "p", "q"}).Draw(t, "id")
+		if c.Producer != "" && rapid.Bool().Draw(t, "by its owner") {
+			c = Command{Kind: Retire, Producer: c.Producer, Identity: identities.Draw(t, "identity"), Tombstone: true}
+		}
 		b.apply(t, c)
 		b.register(t)
 		return

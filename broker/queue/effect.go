@@ -62,7 +62,7 @@ type Effect struct {
 	Producer  string // "" without one
 	Seq       uint64 // of the producer, 0 without one
 	Slot      uint64 // of the producer
-	Next      uint64 // the sequence that the producer has not used yet
+	Next      uint64 // the sequence that the producer has not used yet; of SeqRetired only below a tombstone
 	Low       uint64 // the lowest sequence that is remembered or may still come
 	Epoch     uint64 // of the producer; 0 if it was never claimed
 	Delivered uint64 // deliveries to the subscription so far

@@ -26,7 +26,7 @@ func (s *State) Holds(offset uint64) bool {
 
 // Sequences returns a producer's lowest sequence that is neither stored nor forgotten, and the sequence after its
 // highest one. They differ if a message was stored after an earlier one was refused. Both are 1 for an unknown id,
-// unless an admin ended it.
+// unless it has a tombstone.
 func (s *State) Sequences(id string) (missing, next uint64) {
 	slot, ok := s.slots[id]
 	if !ok {

@@ -156,7 +156,11 @@ func (m *model) publish(c Command) []Effect {
 		p.low, p.active = max(p.low, c.Low), m.now
 		maps.DeleteFunc(p.done, func(seq uint64, _ modelDone) bool { return seq < p.low })
 		if c.Seq < p.low {
-			return refused(SeqRetired)
+			out := refused(SeqRetired)
+			if c.Seq < m.tombstones[id] && m.tombstones[id] > 1 {
+				out[0].Next = p.next()
+			}
+			return out
 		}
 		if d, ok := p.done[c.Seq]; ok {
 			if none := [16]byte{}; d.digest != none && c.Digest != none && d.digest != c.Digest {
@@ -192,12 +196,11 @@ func (m *model) publish(c Command) []Effect {
 
 func (m *model) register(c Command) Effect {
 	p := m.producers[c.Producer]
-	if p == nil {
+	if p == nil || p.identity != c.Identity && p.next() > 1 && p.next() == m.tombstones[c.Producer] {
 		m.slots++
 		p = &modelProducer{slot: m.slots, low: 1, identity: c.Identity, done: map[uint64]modelDone{}}
 		m.producers[c.Producer] = p
 		p.low = max(1, m.tombstones[c.Producer])
-		delete(m.tombstones, c.Producer)
 	}
 	if p.identity != c.Identity {
 		return Effect{Kind: Owned, Session: c.Session}
@@ -241,6 +244,9 @@ func (m *model) retire(c Command) Effect {
 		return Effect{Kind: RetiredProducer, Session: c.Session}
 	case p.identity != c.Identity:
 		return Effect{Kind: Owned, Session: c.Session}
+	}
+	if c.Tombstone {
+		m.tombstones[c.Producer] = p.next()
 	}
 	delete(m.producers, c.Producer)
 	return Effect{Kind: RetiredProducer, Session: c.Session, Slot: p.slot}

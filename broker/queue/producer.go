@@ -121,6 +121,11 @@ func (s *State) named(slot uint64) string {
 func (s *State) register(c Command, out []Effect) []Effect {
 	e := Effect{Kind: Registered, Session: c.Session}
 	if slot, ok := s.slots[c.Producer]; ok {
+		if p, _ := s.producers.get(slot); p.identity != c.Identity && s.Vacant(p.id) {
+			s.retireSlot(slot)
+		}
+	}
+	if slot, ok := s.slots[c.Producer]; ok {
 		p, _ := s.producers.get(slot)
 		if p.identity != c.Identity {
 			e.Kind = Owned
@@ -138,7 +143,7 @@ func (s *State) register(c Command, out []Effect) []Effect {
 	}
 	s.slotsUsed++
 	p := &producer{gen: s.producers.gen, id: c.Producer, identity: c.Identity, active: s.clock.now}
-	p.low = s.tombstones.take(p.id)
+	p.low = s.tombstones.next(p.id)
 	s.producers.put(s.slotsUsed, p)
 	if s.slots == nil {
 		s.slots = make(map[string]uint64)
@@ -159,7 +164,9 @@ func (s *State) retire(c Command, out []Effect) []Effect {
 		e.Kind = Owned
 		return append(out, e)
 	}
-	e.Slot = slot
+	if e.Slot = slot; c.Tombstone {
+		s.tombstones.add(p.id, p.next())
+	}
 	s.retireSlot(slot)
 	return append(out, e)
 }

@@ -37,7 +37,9 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 		i, known := p.find(c.Seq)
 		switch {
 		case c.Seq < p.low:
-			e.Reason = SeqRetired
+			if e.Reason = SeqRetired; max(c.Seq, 1) < s.tombstones.next(p.id) {
+				e.Next = p.next()
+			}
 		case known && p.conflicts(c.Seq, c.Digest):
 			e.Reason = SeqConflict
 		case known:

@@ -8,8 +8,8 @@ import (
 // TombstonesMax limits the ended producer ids that a queue remembers. It remembers at least the last half as many.
 const TombstonesMax = 1_000_000
 
-// tombstones maps the hashes of producer ids that an admin ended to their next sequence. When the young generation is
-// full, it replaces the old one.
+// tombstones maps the hashes of producer ids that were deleted or retired to their next sequence at that time. A
+// tombstone stays when its id is registered again. When the young generation is full, it replaces the old one.
 type tombstones struct{ young, old tree[uint64] }
 
 func hashID(id string) uint64 {
@@ -28,17 +28,6 @@ func (t *tombstones) next(id string) uint64 {
 	return max(young, old, 1)
 }
 
-// take is next, and forgets the id.
-func (t *tombstones) take(id string) uint64 {
-	next := t.next(id)
-	if next > 1 {
-		hash := hashID(id)
-		t.young.del(hash)
-		t.old.del(hash)
-	}
-	return next
-}
-
 // add remembers an id. One that never used a sequence needs no tombstone.
 func (t *tombstones) add(id string, next uint64) {
 	if next <= 1 {
@@ -48,4 +37,15 @@ func (t *tombstones) add(id string, next uint64) {
 		t.old, t.young = t.young, tree[uint64]{}
 	}
 	t.young.put(hashID(id), next)
+}
+
+// Vacant reports whether a registered id has stored nothing since it was deleted or retired. Any identity may take such
+// an id, so that a late retry by its former owner does not take it back.
+func (s *State) Vacant(id string) bool {
+	slot, ok := s.slots[id]
+	if !ok {
+		return false
+	}
+	p, _ := s.producers.get(slot)
+	return len(p.known) == 0 && p.low > 1 && p.low == s.tombstones.next(id)
 }

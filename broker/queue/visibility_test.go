@@ -53,7 +53,7 @@ func TestTombstonesAreBounded(t *testing.T) {
 		t.Errorf("%d tombstones, the first has %d", n, stones.next("first"))
 	}
 	stones.add("third", 7)
-	if stones.next("first") != 1 || stones.take("second") != 6 || stones.next("second") != 1 || stones.next("third") != 7 {
+	if stones.next("first") != 1 || stones.next("second") != 6 || stones.next("third") != 7 {
 		t.Error("a full generation did not replace the old one")
 	}
 }
@@ -114,5 +114,40 @@ func TestMoveIsBounded(t *testing.T) {
 	}
 	if c := s.Counts(); c.DeadLettered != MoveMax+1 || c.Redriven != MoveMax+1 {
 		t.Errorf("%+v", c)
+	}
+}
+
+// Only a Retire with Tombstone keeps the sequences. Until the id stores a message again, any identity may take it.
+func TestRetiredProducerLeavesTombstone(t *testing.T) {
+	t.Parallel()
+	s := timed(Policy{})
+	register := func(identity byte) Effect {
+		s = pass(t, s)
+		return s.Apply(Command{Kind: Claim, Producer: "p", Identity: [32]byte{identity}}, nil)[0]
+	}
+	var bodies uint64
+	publish := func(as Effect, seq uint64) Effect {
+		bodies++
+		c := Command{Kind: PublishClaimed, Slot: as.Slot, Epoch: as.Epoch, Seq: seq, Low: seq, Body: Ref{1, bodies}}
+		return s.Apply(c, nil)[0]
+	}
+	for _, tombstone := range []bool{false, true} {
+		if e := publish(register(1), 1); e.Kind != Published {
+			t.Fatalf("sequence 1 of an id without a tombstone: %+v", e)
+		}
+		s.Apply(Command{Kind: Retire, Producer: "p", Identity: [32]byte{1}, Tombstone: tombstone}, nil)
+	}
+	stale := register(1)
+	if e := publish(stale, 1); e.Reason != SeqRetired || e.Next != 2 || !s.Vacant("p") {
+		t.Errorf("the retry: %+v", e)
+	}
+	if e := publish(register(2), 2); e.Kind != Published {
+		t.Errorf("another identity: %+v", e)
+	}
+	if e := publish(stale, 2); e.Reason != UnknownProducer {
+		t.Errorf("the former owner's stream: %+v", e)
+	}
+	if e := register(1); e.Kind != Owned {
+		t.Errorf("the former owner: %+v", e)
 	}
 }

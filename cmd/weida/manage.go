@@ -71,8 +71,9 @@ func newRetire() *cobra.Command {
 	return manageCommand(&cobra.Command{
 		Use:   "retire QUEUE PRODUCER",
 		Short: "delete a producer id",
-		Long: "Deletes a producer id and its sequence numbers, which frees a slot for another id. Messages resent\n" +
-			"under it are no longer detected as duplicates. Succeeds if the id does not exist.",
+		Long: "Deletes a producer id, which frees a slot for another id. A message that is resent under it is\n" +
+			"refused. Any client may use the id again, from its next sequence number on. Succeeds if the id\n" +
+			"does not exist.",
 		Example: "  weida retire demo till-7",
 	}, "producer", "retired", (*client.Client).Retire)
 }

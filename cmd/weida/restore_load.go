@@ -55,8 +55,8 @@ func (r *restoreCommand) load(ctx context.Context, s *restoreStep, progress *bar
 	// The last message is always sent, if only as a duplicate: its evidence covers all messages before it.
 	err = l.run(ctx, s.queue, min(s.stored+1, s.queue.Messages))
 	if hasCode(err, wire.SequenceRetired) {
-		return fmt.Errorf("%w\nan earlier run stored the messages, and an admin deleted its producer id; pass --skip-queue, "+
-			"or load them a second time after `%s retire %s %s`", err, self(), quoted(s.queue.Name), r.producer)
+		return fmt.Errorf("%w\nan earlier run stored the messages, and its producer id was deleted or retired; "+
+			"pass --skip-queue, or delete the queue to load them again", err)
 	}
 	return err
 }

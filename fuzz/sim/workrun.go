@@ -140,6 +140,8 @@ func (c *cluster) administer(g *group) {
 		c.onLeader(g, func(t *task) { c.endOne(t, t.r.queue.Subscriptions(), t.term.EndSubscription) })
 	case len(c.sourcesOf(g)) > 0:
 		c.redrive(g, engine.RedriveRequest{Allowed: c.sourcesOf(g), Count: uint64(c.rng.IntN(4))})
+	case k < 11:
+		c.onLeader(g, func(t *task) { c.endOne(t, t.r.queue.Producers(t.term), t.retire) })
 	case k < 15:
 		c.onLeader(g, func(t *task) { c.endOne(t, t.r.queue.Producers(t.term), t.term.EndProducer) })
 	}
@@ -154,6 +156,15 @@ func (c *cluster) onLeader(g *group, work func(*task)) {
 
 // endFunc is engine.LeaderTerm.EndSubscription or EndProducer.
 type endFunc func(context.Context, engine.Use, engine.Ending, engine.AskFunc) (bool, *wire.Error)
+
+// retire is an endFunc with which a producer id's owner retires it.
+func (t *task) retire(ctx context.Context, u engine.Use, _ engine.Ending, ask engine.AskFunc) (bool, *wire.Error) {
+	if err := cmp.Or(t.r.queue.CheckDelivery("a tombstone"), engine.CheckEndProducer(u.ID)); err != nil {
+		return false, err
+	}
+	e, err := ask(ctx, t.r.queue.Retire(t.term, u.ID, u.Identity))
+	return e.Slot != 0, err
+}
 
 // endOne ends a subscription or a producer id of the list. The model and Q6 check the result.
 func (c *cluster) endOne(t *task, list []engine.Use, end endFunc) {

@@ -51,7 +51,7 @@ func (s *session) retire(ctx context.Context, w io.Writer, f wire.Retire) {
 		err = s.checkProducerID(f.Producer)
 	}
 	if err == nil {
-		e, err = s.server.locator.ask(ctx, q, term.Retire(f.Producer, s.owner))
+		e, err = s.server.locator.ask(ctx, q, q.Retire(term, f.Producer, s.owner))
 	}
 	if err == nil && e.Kind == queue.Owned {
 		err = &wire.Error{Code: wire.ProducerOwned, Detail: "The id was " + quote(f.Producer)}
