@@ -103,6 +103,8 @@ func TestHTTPPublishOutcomes(t *testing.T) {
 		{400, wire.BadRequest, onQ + "?producer=&seq=1", "x", nil},
 		{400, wire.BadRequest, onQ + "?delay=5", "x", nil},
 		{400, wire.BadRequest, onQ + "?ttl=9000h", "x", nil},
+		{400, wire.BadRequest, onQ + "?delay=1h&ttl=1h", "x", nil},
+		{400, wire.BadRequest, onQ + "/batch", `{"messages": [{"body": "x", "delay": "1h", "ttl": "1s"}]}`, nil},
 		{415, wire.BadRequest, onQ, "x", []string{"Content-Encoding", "gzip"}},
 		{400, wire.BadHeaders, onQ, "x", []string{"Weida-Header-A", "1", "Weida-Header-A", "2"}},
 		{400, wire.BadHeaders, onQ, "x", []string{"Weida-Header-A!", "1"}},

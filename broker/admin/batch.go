@@ -129,7 +129,7 @@ func (b *BatchMessage) decode() (m gateway.Message, no *refusal) {
 		return m, no
 	}
 	m.Delay, m.TTL = time.Duration(b.Delay), time.Duration(b.TTL)
-	return m, cmp.Or(checkDuration("delay", m.Delay), checkDuration("ttl", m.TTL))
+	return m, cmp.Or(checkDuration("delay", m.Delay), checkDuration("ttl", m.TTL), checkExpiry(&m))
 }
 
 func decodeBase64(field, text string) ([]byte, *refusal) {

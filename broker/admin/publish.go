@@ -94,6 +94,9 @@ func (x *exchange) publish() error {
 	if err := cmp.Or(delayErr, ttlErr, headersErr); err != nil {
 		return err
 	}
+	if no := checkExpiry(&m); no != nil {
+		return no
+	}
 	if x.ContentLength > lengthMax {
 		return refuse(http.StatusRequestEntityTooLarge, wire.TooLarge, "it has %d bytes", x.ContentLength)
 	}
@@ -108,6 +111,15 @@ func (x *exchange) publish() error {
 		return no
 	}
 	return x.answer(outcomeStatus(res), PublishResultOf(x.name, res), res.Err)
+}
+
+// checkExpiry refuses a message that could never be delivered.
+func checkExpiry(m *gateway.Message) *refusal {
+	if m.TTL > 0 && m.Delay >= m.TTL {
+		return badField("ttl", "%v counts from the publish, so the message would expire during its delay of %v",
+			m.TTL, m.Delay)
+	}
+	return nil
 }
 
 func unsizedTooLarge() error {

@@ -29,10 +29,29 @@ func (q *Queue) checkOptions(f *wire.Publish) *wire.Error {
 	if err := checkDuration("time to live", f.TTL); err != nil {
 		return err
 	}
+	if err := q.checkDelay(f); err != nil {
+		return err
+	}
 	if len(f.Headers) == 0 {
 		return nil
 	}
 	return wire.CheckHeaders(f.Headers)
+}
+
+// checkDelay refuses a delay during which the queue's time to live ends. It lets a message pass whose own time to live
+// ends during the delay: its producer means it to expire, as a restore does.
+func (q *Queue) checkDelay(f *wire.Publish) *wire.Error {
+	if f.Delay == 0 || f.TTL != 0 && f.TTL <= f.Delay {
+		return nil
+	}
+	var ttl uint64
+	q.Read(func(s *queue.State) { ttl = s.Policy().TTL })
+	if ttl == 0 || f.Delay < ttl {
+		return nil
+	}
+	return &wire.Error{Code: wire.OutOfRange, Detail: fmt.Sprintf(
+		"The queue's ttl of %v counts from the publish, so the message would expire during its delay of %v",
+		elapsed(0, ttl), elapsed(0, f.Delay))}
 }
 
 // StoredLength returns the length of the body in which an admitted message is stored: its headers and its payload.

@@ -29,6 +29,15 @@ func deadLetterQueueOf(spec json.RawMessage) string {
 	return q.Delivery.DeadLetterQueue
 }
 
+// ttlOf returns the time to live in a queue's spec, or 0.
+func ttlOf(spec json.RawMessage) time.Duration {
+	var q control.QueueSpec
+	if json.Unmarshal(spec, &q) != nil {
+		return 0
+	}
+	return time.Duration(q.Delivery.TTL)
+}
+
 // chainLengths returns, for each queue, how many dead-letter queues follow it. specs has the specs by name.
 func chainLengths(specs map[string]json.RawMessage) map[string]int {
 	next := make(map[string]string)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,7 +48,7 @@ func (r *restoreCommand) load(ctx context.Context, s *restoreStep, progress *bar
 	}
 	l := &queueLoader{
 		producer: p, want: p.Offer(), within: r.timeout, progress: progress,
-		queue: s.queue.Name, hasDeadLetterQueue: deadLetterQueueOf(s.spec()) != "",
+		queue: s.queue.Name, hasDeadLetterQueue: deadLetterQueueOf(s.spec()) != "", ttl: ttlOf(s.spec()),
 	}
 	if r.majority && l.want.Replicas > 1 {
 		l.want = wire.Replicated(l.want.Replicas/2+1, wire.Flushed)
@@ -94,6 +95,7 @@ type queueLoader struct {
 
 	queue              string
 	hasDeadLetterQueue bool
+	ttl                time.Duration // the queue's
 }
 
 // run publishes the messages from the sequence first on.
@@ -122,6 +124,9 @@ func (l *queueLoader) run(ctx context.Context, q *backup.Queue, first uint64) er
 func (l *queueLoader) send(ctx context.Context, seq uint64, m backup.Message) error {
 	message := client.Message{Seq: seq, Want: l.want, Within: l.within, Bytes: m.Bytes}
 	setProperties(&message, &m.Properties, l.queue, l.hasDeadLetterQueue)
+	if l.ttl > 0 && message.Delay >= l.ttl { // the queue takes a message that expires in its delay only if that says so
+		message.TTL = min(cmp.Or(message.TTL, l.ttl), l.ttl)
+	}
 	if m.Body != nil {
 		message.Body, message.Length = l.progress.count(m.Body), m.Length
 	}

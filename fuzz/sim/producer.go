@@ -221,6 +221,11 @@ func (p *producer) refused(seq uint64, why *wire.Error) {
 	switch why.Code {
 	case wire.NotOffered, wire.TooLarge:
 		p.resolve(m)
+	case wire.OutOfRange:
+		if m.delay == 0 {
+			p.fail("Q9 %v has no delay and is refused: %v", m, why)
+		}
+		p.resolve(m) // the queue's ttl ends during the delay
 	case wire.NeedsUpgrade:
 		p.stats.rule(needsUpgrade)
 		p.resolve(m)
