@@ -274,3 +274,35 @@ func TestHTTPMessagesNeedClusterVersion(t *testing.T) {
 	r := newHTTPRig(t, 1, func(c *broker.Config) { broker.SupportVersion(c, control.OperationsVersion) })
 	r.keyless(0).want(http.StatusConflict, wire.NeedsUpgrade, "POST", onQ, "x")
 }
+
+func TestHTTPMistakes(t *testing.T) {
+	t.Parallel()
+	u := newHTTPRig(t, 1).keyless(0)
+	a := u.want(http.StatusBadRequest, wire.BadRequest, "POST", onQ+"?dealy=5s", "x")
+	if !strings.Contains(a.text, "The HTTP request is invalid.") || !strings.Contains(a.text, "mean delay? Nothing") {
+		t.Error(a.text)
+	}
+	a = u.want(http.StatusNotFound, wire.BadRequest, "POST", onQ+"/recieve", "")
+	if !strings.Contains(a.text, "did you mean "+onQ+"/receive?") {
+		t.Error(a.text)
+	}
+}
+
+// With a single active consumer, an open lease holds back every receive.
+func TestHTTPSingleActiveConsumer(t *testing.T) {
+	t.Parallel()
+	r := newHTTPRig(t, 1)
+	r.make("one", control.QueueSpec{Delivery: control.DeliveryPolicy{SingleActiveConsumer: true}})
+	const on = "/v1/queues/one/messages"
+	u := r.keyless(0)
+	u.post(on, "first")
+	u.post(on, "second")
+	first := u.post(on+"/receive?wait=5m&ackTimeout=1h", "").Messages[0]
+	if a := u.post(on+"/receive?wait=50ms", ""); len(a.Messages) != 0 {
+		t.Error(a.text)
+	}
+	u.post(on+"/settle", settlement(first.Receipt, "accept", ""))
+	if a := u.post(on+"/receive?wait=5m", ""); *a.Messages[0].Body != "second" {
+		t.Error(a.text)
+	}
+}

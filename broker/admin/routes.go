@@ -8,6 +8,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/spelling"
 )
 
 // route is one method on one path. The handler and the OpenAPI description use the same table of routes.
@@ -227,6 +228,9 @@ func (h *handler) route(w *response, c *call) error {
 	if found == nil {
 		return refuse(http.StatusNotFound, wire.BadRequest, "there is no %s here", clip(path))
 	}
+	if likely := h.likelyPath(found, path, segment); likely != "" {
+		return refuse(http.StatusNotFound, wire.BadRequest, "there is no %s here; did you mean %s?", clip(path), clip(likely))
+	}
 	for i := range h.routes {
 		rt := &h.routes[i]
 		if rt.path == found.path && (rt.method == r.Method || rt.method == "GET" && reads(r)) {
@@ -234,6 +238,26 @@ func (h *handler) route(w *response, c *call) error {
 		}
 	}
 	return wrongMethod(r, strings.Join(allow, ", "))
+}
+
+// likelyPath returns the path that a request probably means, if the segment that found takes for a name is a name and
+// a misspelled route below it. Otherwise it returns "".
+func (h *handler) likelyPath(found *route, path, segment string) string {
+	_, typed, ok := strings.Cut(segment, "/")
+	if !ok {
+		return ""
+	}
+	var below []string
+	for i := range h.routes {
+		if rest, ok := strings.CutPrefix(h.routes[i].path, found.path+"/"); ok {
+			below = append(below, rest)
+		}
+	}
+	i := spelling.Nearest(typed, below)
+	if i < 0 || below[i] == typed {
+		return ""
+	}
+	return strings.TrimSuffix(path, typed) + below[i]
 }
 
 // dispatch parses the name, checks the caller's permission, parses the query, and serves the request.

@@ -3,6 +3,7 @@ package wire
 import (
 	"fmt"
 	"strconv"
+	"strings"
 )
 
 // Code identifies an error in the table Codes. Numbers are never reused; 0 means no error.
@@ -147,7 +148,9 @@ func (e *Error) Error() string {
 	}
 	s := i.Meaning
 	if e.Detail != "" {
-		s += " " + e.Detail + "."
+		if s += " " + e.Detail; !strings.HasSuffix(s, "?") {
+			s += "."
+		}
 	}
 	return fmt.Sprintf("%s %s %s [E%d: weida explain E%d]", s, i.Effect, i.Remedy, uint64(e.Code), uint64(e.Code))
 }

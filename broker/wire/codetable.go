@@ -242,7 +242,7 @@ var Codes = []Info{
 		RetryNow,
 	},
 	{
-		BadRequest, "bad_request", "The admin request is invalid.", "Nothing was changed.",
+		BadRequest, "bad_request", "The HTTP request is invalid.", "Nothing was changed.",
 		"Correct what the detail names.", RetryFix,
 	},
 	{

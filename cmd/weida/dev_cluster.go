@@ -37,6 +37,10 @@ func devCluster(ctx context.Context, con *console, dir string, nodes int) (err e
 	if err != nil {
 		return err
 	}
+	if firstWithAdmin(files) == nil {
+		return fmt.Errorf("no node file in %s has an admin port, which dev needs; add `admin: %s` to %s", dir,
+			files[0].file.Listen, files[0].config)
+	}
 	f := newSupervisor(dir, files, con.err)
 	defer func() { err = errors.Join(err, f.stop()) }()
 	if err := f.startAll(ctx); err != nil {
@@ -160,15 +164,27 @@ func keyOfNode(files fsync.FS, data string, wanted func(endpoint.Fingerprint) bo
 	return f, nil
 }
 
+// firstWithAdmin returns the first node file that has an admin port, or nil.
+func firstWithAdmin(nodes []devNode) *nodeFile {
+	for i := range nodes {
+		if nodes[i].file.Admin != "" {
+			return &nodes[i].file
+		}
+	}
+	return nil
+}
+
 // clusterContext returns the context file for a dev cluster.
 func clusterContext(nodes []devNode) contextFile {
 	c := contextFile{Keys: "keys", Name: "client"}
-	for i, n := range nodes {
+	for _, n := range nodes {
 		c.Addresses = append(c.Addresses, n.file.Listen)
 		c.Nodes = append(c.Nodes, n.key.String())
-		if base := "http://" + n.file.Admin; i == 0 {
+		switch base := "http://" + n.file.Admin; {
+		case n.file.Admin == "": // the user has removed the port
+		case c.Admin == "":
 			c.Admin = base
-		} else {
+		default:
 			c.Admins = append(c.Admins, base)
 		}
 	}
@@ -227,13 +243,13 @@ func announceCluster(w io.Writer, dir, contextPath string, nodes []devNode) {
 	pid := quoted(filepath.Join(dir, nodes[0].file.Name, "pid"))
 	fmt.Fprintf(w, "\npublish   %s pub demo 'hello'%s --want replicated:2:flushed\n", me, with)
 	fmt.Fprintf(w, "consume   %s sub demo%s --count 1\n", me, with)
-	announceCurl(w, &nodes[0].file, "replicated:2:flushed")
+	announceCurl(w, firstWithAdmin(nodes), "replicated:2:flushed")
 	fmt.Fprintf(w, "leaders   %s get queues -o wide%s\n", me, with)
 	fmt.Fprintf(w, "watch     %s status --watch%s\n", me, with)
 	fmt.Fprintf(w, "kill -9   kill -9 $(cat %s)     # one node; the others keep running\n", pid)
 	fmt.Fprintf(w, "again     %s dev restart %s%s\n", me, nodes[0].file.Name, where)
 	fmt.Fprintf(w, "admin     http://%s/     # a page for your browser\n\nCtrl-C stops all %d nodes cleanly.\n",
-		nodes[0].file.Admin, len(nodes))
+		firstWithAdmin(nodes).Admin, len(nodes))
 }
 
 // names lists the nodes' names for a message.

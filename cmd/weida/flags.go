@@ -20,7 +20,7 @@ var flagWords = map[string]string{
 	"uint64":   "a whole number, 0 or more",
 	"int":      "a whole number",
 	"float64":  "a number such as 100 or 0.5",
-	"duration": "a time: a number with a unit, as 30s, 5m or 1h",
+	"duration": "a time: a number with a unit, as 30s, 5m or 1h; days are not a unit, so write 24h for one",
 	"bool":     "true or false",
 }
 

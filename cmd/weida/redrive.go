@@ -25,7 +25,7 @@ const redriveRetry = 30 * time.Second
 // skipReasons explain why a redrive leaves a message where it is.
 var skipReasons = map[string]string{
 	"not-ready":    "being delivered, delayed or dead",
-	"no-origin":    "no " + wire.HeaderOriginQueue + " header; use --to",
+	"no-origin":    "no " + wire.HeaderOriginQueue + " header, which an earlier redrive removes; use --to QUEUE",
 	"other-origin": "not from the queue that --from names",
 	"not-a-source": "the origin does not exist or has another dead-letter queue; use --to",
 	"not-allowed":  "this key may not publish to the origin",

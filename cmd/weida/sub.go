@@ -9,11 +9,13 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"weida/broker/client"
+	"weida/broker/control"
 	"weida/broker/queue"
 )
 
@@ -56,7 +58,7 @@ func newSub() *cobra.Command {
 	cmd.Flags().StringVar(&f.subscription, "subscription", "",
 		"`ID` of a durable subscription to create or resume; by default the subscription is temporary")
 	cmd.Flags().StringVar(&f.settle, "settle", "accept",
-		"settle messages with `VERB`: accept, release, reject, or none to leave them unsettled")
+		"settle messages with `VERB`: accept, release, reject, or none to leave them unsettled, which uses up an attempt")
 	cmd.Flags().DurationVar(&f.delay, "delay", 0,
 		"with --settle release: deliver the message again after `D`; 0 leaves it to the queue's backoff")
 	cmd.Flags().StringVar(&f.out, "out", "-", "write each body to the file `DIR`/OFFSET; - is standard output")
@@ -107,6 +109,11 @@ func sub(cmd *cobra.Command, name string, f subFlags) error {
 	if err != nil {
 		return err
 	}
+	if f.settle == "none" {
+		var lookup sync.WaitGroup
+		lookup.Go(func() { warnOfAttempts(cmd, name) })
+		defer lookup.Wait()
+	}
 	opening := awaitQueue(cmd, name)
 	c, err := dial(cmd)
 	if err != nil {
@@ -122,6 +129,28 @@ func sub(cmd *cobra.Command, name string, f subFlags) error {
 	err = consume(cmd.Context(), k, out, dir, f, settle)
 	stale, ferr := k.Flush(context.WithoutCancel(cmd.Context()))
 	return consumerError(distinct(err, out.Flush(), ferr, printStale(os.Stderr, name, stale)))
+}
+
+// warnOfAttempts says that --settle none can end messages, if the admin API shows that the queue limits attempts.
+func warnOfAttempts(cmd *cobra.Command, name string) {
+	a, err := adminOf(cmd)
+	if err != nil {
+		return // consuming does not need the admin API
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), lookupTimeout)
+	defer cancel()
+	it, err := a.get(ctx, queueKind, name)
+	var spec control.QueueSpec
+	if err != nil || json.Unmarshal(it.Spec, &spec) != nil || spec.Delivery.MaxAttempts == 0 {
+		return
+	}
+	fate := "removed"
+	if spec.Delivery.DeadLetterQueue != "" {
+		fate = "dead-lettered"
+	}
+	fmt.Fprintf(os.Stderr, "warning: queue/%s has maxAttempts %d, and --settle none uses up an attempt; a message "+
+		"without attempts left is %s; `%s peek %s` changes nothing\n",
+		name, spec.Delivery.MaxAttempts, fate, self(), quoted(name))
 }
 
 // outputSync returns the call that makes written bodies durable before they are settled, or nil if none is needed.

@@ -173,8 +173,15 @@ func printUsers(k userKind, list []user, wide bool) error {
 // shortKeyLength is how much of a fingerprint the narrow table shows.
 const shortKeyLength = len("sha256:") + 12
 
+// leased reports whether u is the subscription that holds the messages which one client has received over HTTP.
+func (u *user) leased() bool {
+	return strings.HasPrefix(u.ID, "~lease-") && !u.Attached && u.Unsettled > 0
+}
+
 func (u *user) state() string {
 	switch {
+	case u.leased():
+		return "leased"
 	case u.Attached && !u.Active:
 		return "standby"
 	case u.Attached || u.Connected:

@@ -33,7 +33,11 @@ func (d *userDeletion) run(cmd *cobra.Command, args []string) (err error) {
 		return err
 	}
 	if d.queue = args[0]; len(args) == 1 {
-		return d.end(cmd, "idle", d.idle.String())
+		if err := d.end(cmd, "idle", d.idle.String()); err != nil {
+			return err
+		}
+		d.noteLeases(cmd)
+		return nil
 	}
 	var unknown []error
 	for _, id := range args[1:] {
@@ -71,6 +75,20 @@ func (d *userDeletion) check(cmd *cobra.Command, args []string) error {
 		}
 	}
 	return checkNames(args[0], "", "")
+}
+
+// noteLeases says why idle subscriptions that hold leases were not deleted.
+func (d *userDeletion) noteLeases(cmd *cobra.Command) {
+	if d.kind != subscriptionUsers {
+		return
+	}
+	list, _ := d.api.users(cmd.Context(), d.kind, d.queue) // empty after an error; the deletion is done
+	for _, u := range list {
+		if u.leased() && u.IdleSeconds >= d.idle.Seconds() {
+			fmt.Fprintf(os.Stderr, "queue/%s subscription %s stays: its leases end by themselves at their ack timeout; "+
+				"delete it by its id to end them now\n", d.queue, printableWord(u.ID))
+		}
+	}
 }
 
 // end sends one request with the parameter id or idle, and prints what has ended.

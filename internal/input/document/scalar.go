@@ -23,7 +23,7 @@ func (s Schema) scalar(v Value, target reflect.Value) (any, error) {
 	// Durations are the only text types in users' documents.
 	if duration, ok := target.Addr().Interface().(encoding.TextUnmarshaler); ok {
 		if duration.UnmarshalText([]byte(text)) != nil {
-			return nil, v.wrong("a time: a number with a unit, as 30s, 5m or 1h")
+			return nil, v.wrong("a time: a number with a unit, as 30s, 5m or 1h; days are not a unit, so write 24h for one")
 		}
 		return text, nil
 	}

@@ -1,0 +1,25 @@
+package main
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+// Neither the context nor the printed commands name the admin port of a node that has none.
+func TestDevNodeWithoutAdminPort(t *testing.T) {
+	t.Parallel()
+	nodes := []devNode{
+		{file: nodeFile{Name: "n1", API: "127.0.0.1:1"}},
+		{file: nodeFile{Name: "n2", Admin: "127.0.0.1:2"}},
+		{file: nodeFile{Name: "n3", Admin: "127.0.0.1:3"}},
+	}
+	c := clusterContext(nodes)
+	if c.Admin != "http://127.0.0.1:2" || !slices.Equal(c.Admins, []string{"http://127.0.0.1:3"}) || len(c.Nodes) != 3 {
+		t.Errorf("the context is %+v", c)
+	}
+	var out strings.Builder
+	if announceCluster(&out, "d", "d/context.yaml", nodes); !strings.Contains(out.String(), " http://127.0.0.1:2/ ") {
+		t.Error(out.String())
+	}
+}
