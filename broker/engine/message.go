@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"weida/broker/queue"
 	"weida/broker/wire"
@@ -44,14 +45,12 @@ func (q *Queue) checkDelay(f *wire.Publish) *wire.Error {
 	if f.Delay == 0 || f.TTL != 0 && f.TTL <= f.Delay {
 		return nil
 	}
-	var ttl uint64
-	q.Read(func(s *queue.State) { ttl = s.Policy().TTL })
-	if ttl == 0 || f.Delay < ttl {
+	ttl, delay := time.Duration(q.Delivery().TTL), time.Duration(f.Delay)*time.Millisecond
+	if ttl == 0 || delay < ttl {
 		return nil
 	}
 	return &wire.Error{Code: wire.OutOfRange, Detail: fmt.Sprintf(
-		"The queue's ttl of %v counts from the publish, so the message would expire during its delay of %v",
-		elapsed(0, ttl), elapsed(0, f.Delay))}
+		"The queue's ttl of %v counts from the publish, so the message would expire during its delay of %v", ttl, delay)}
 }
 
 // StoredLength returns the length of the body in which an admitted message is stored: its headers and its payload.

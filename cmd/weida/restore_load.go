@@ -124,7 +124,8 @@ func (l *queueLoader) run(ctx context.Context, q *backup.Queue, first uint64) er
 func (l *queueLoader) send(ctx context.Context, seq uint64, m backup.Message) error {
 	message := client.Message{Seq: seq, Want: l.want, Within: l.within, Bytes: m.Bytes}
 	setProperties(&message, &m.Properties, l.queue, l.hasDeadLetterQueue)
-	if l.ttl > 0 && message.Delay >= l.ttl { // the queue takes a message that expires in its delay only if that says so
+	// A queue refuses a delay that reaches its ttl, unless the message's own ttl ends as early. Delays are rounded up.
+	if l.ttl > 0 && message.Delay+time.Millisecond > l.ttl {
 		message.TTL = min(cmp.Or(message.TTL, l.ttl), l.ttl)
 	}
 	if m.Body != nil {
