@@ -143,9 +143,11 @@ func TestInvalidAttributes(t *testing.T) {
 // A delay holds one message back and no other. Peek and export say what is left of the times.
 func TestDelayAndTTL(t *testing.T) {
 	t.Parallel()
-	const year, short = 365 * 24 * time.Hour, 50 * time.Millisecond
+	const long, short = 47 * time.Hour, 50 * time.Millisecond
 	h, ctx := newWorkNode(t, control.DeliveryPolicy{TTL: control.Duration(48 * time.Hour)}), t.Context()
-	h.publish(client.Message{Delay: year})
+	h.publish(client.Message{Delay: long})
+	_, err := h.cl.PublishMessage(ctx, "demo", client.Message{Delay: 48 * time.Hour}) // it would expire first
+	refusedWith(t, err, wire.OutOfRange)
 	h.publish(client.Message{Delay: time.Hour, TTL: 2 * time.Hour})
 	began := time.Now()
 	h.publish(client.Message{Delay: short})
@@ -172,7 +174,7 @@ func TestDelayAndTTL(t *testing.T) {
 	near := func(got, want time.Duration) bool { return got <= want+time.Millisecond && got >= want-want/4 }
 	for i, got := range states {
 		want := []client.State{
-			{Delay: year, TTL: 48 * time.Hour}, {Delay: time.Hour, TTL: 2 * time.Hour}, {TTL: 48 * time.Hour},
+			{Delay: long, TTL: 48 * time.Hour}, {Delay: time.Hour, TTL: 2 * time.Hour}, {TTL: 48 * time.Hour},
 		}[i%3]
 		if !near(got.Delay, want.Delay) || !near(got.TTL, want.TTL) || got.Dead != "" {
 			t.Errorf("state %d is %+v, want about %+v", i, got, want)
