@@ -111,7 +111,9 @@ func (r *Registry) ProposeLocked(cmd control.Command, spawn func(func(context.Co
 		return ErrNotLeader
 	default:
 		spawn(func(ctx context.Context) {
-			if _, err := r.Propose(ctx, cmd); err != nil {
+			// The leader answers a Register that changes nothing without an entry, so none will be applied. That happens
+			// when this node's copy of the registry is behind.
+			if res, err := r.Propose(ctx, cmd); err != nil || cmd.Register != nil && !res.Changed {
 				r.notify(func(rec *control.Reconciler) { rec.Dropped(cmd) })
 			}
 		})
