@@ -13,6 +13,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/engine"
+	"weida/broker/internal/access"
 	"weida/broker/internal/cluster"
 	"weida/broker/internal/latency"
 	"weida/broker/internal/registry"
@@ -33,6 +34,7 @@ type adminView struct {
 	cluster    *cluster.Manager
 	registry   *registry.Registry
 	clients    *session.Server
+	access     *access.Table
 	latency    *latency.Recorder
 	logDropped func() uint64
 	listener   atomic.Pointer[endpoint.Listener] // nil until the UDP port is open
@@ -79,6 +81,9 @@ func (v *adminView) Mutate(ctx context.Context, m control.Mutation) (control.Res
 		if q := v.cluster.Queues.Of(k); q != nil {
 			q.StopAdmission()
 		}
+	}
+	if res.Client != nil {
+		v.access.Reload() // once the change is answered, this node must decide by it
 	}
 	return res, err
 }

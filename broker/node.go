@@ -85,7 +85,7 @@ func (n *Node) open() (err error) {
 	n.clients = session.NewServer(n.sessionOptions())
 	n.view = &adminView{
 		c: c, storage: &n.storage, cluster: n.cluster, registry: n.cluster.Registry, clients: n.clients,
-		latency: &n.latency, logDropped: n.log.handler.Dropped,
+		access: n.access, latency: &n.latency, logDropped: n.log.handler.Dropped,
 	}
 	if peers := n.cluster.Peers; peers != nil {
 		n.view.askNode = peers.Ask

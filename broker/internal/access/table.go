@@ -108,5 +108,17 @@ func (t *Table) Refresh(ctx context.Context) {
 	}
 }
 
+// Reload copies this node's registry into the table now, and asks no other node.
+func (t *Table) Reload() {
+	if t.follower == nil {
+		return
+	}
+	select {
+	case <-t.follower.started:
+		t.follower.load()
+	default: // decisions wait for the first load
+	}
+}
+
 // Changed returns a channel that is closed at the next change. Call it before Lookup, so that no change is missed.
 func (t *Table) Changed() <-chan struct{} { return t.clients.Load().replaced }
