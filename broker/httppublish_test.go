@@ -282,7 +282,7 @@ func TestHTTPMistakes(t *testing.T) {
 	if !strings.Contains(a.text, "The HTTP request is invalid.") || !strings.Contains(a.text, "mean delay? Nothing") {
 		t.Error(a.text)
 	}
-	a = u.want(http.StatusNotFound, wire.BadRequest, "POST", onQ+"/recieve", "")
+	a = u.want(http.StatusNotFound, wire.BadRequest, "POST", onQ+"/receives", "")
 	if !strings.Contains(a.text, "did you mean "+onQ+"/receive?") {
 		t.Error(a.text)
 	}
