@@ -89,6 +89,10 @@ type Batch struct {
 	Items []Item
 	// Alone asks for an entry of its own. Otherwise batches that wait together may share one.
 	Alone bool
+	// Written lets the replicas acknowledge the batch's entry once it is written, before it is flushed. Batches that
+	// differ in it never share an entry. Set it only if every node that has or may get a replica reads written entries.
+	// An owner flushes as usual, but reports a possible loss after a power cut to a LossRecorder.
+	Written bool
 	// Free is called once, on the shard, when the group no longer reads the batch's buffers; may be nil.
 	Free func()
 }
@@ -109,11 +113,12 @@ type Marks struct {
 	Committed Index
 	Applied   Index
 	// Held is zero except on the leader of a replicated group. Held[n-1] is the index up to which n voters, including the
-	// leader, have flushed every entry and its bodies. It never increases with n.
+	// leader, hold every entry and its bodies: written if it is a written entry (Batch.Written), and flushed otherwise.
+	// It never increases with n.
 	Held [MaxVoters]Index
 }
 
-// HeldBy returns how many replicas have flushed the entry at i and its bodies: the n of Replicated(n, flushed).
+// HeldBy returns how many replicas hold the entry at i and its bodies as durably as it asks: the n of Replicated(n, …).
 func (m *Marks) HeldBy(i Index) int {
 	n := 0
 	for n < MaxVoters && m.Held[n] >= i && i > 0 {
@@ -203,7 +208,7 @@ type Replication struct {
 // Progress is how far a member is, as the leader knows it.
 type Progress struct {
 	Member
-	Match Index  // it holds everything up to here, flushed
+	Match Index  // it holds everything up to here, as durably as each entry asks
 	State string // raft's progress state: probe, replicate or snapshot
 	// HeardTicks counts the ticks since the member's last response, and CaughtUpTicks since it last held the whole log.
 	// -1 means never in this term. While the group is quiescent, both are 0 if the member's node is up.

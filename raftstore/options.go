@@ -24,6 +24,8 @@ type HostOptions struct {
 	// ParkTicks is the number of idle ticks after which a group closes its files; 10 if zero. A shard that appends at
 	// a high rate waits five times as long.
 	ParkTicks int
+	// FlushTicks is the most ticks that a written entry (Batch.Written) waits until its flush begins; 10 if zero.
+	FlushTicks int
 	// Node is this node's ID, which its owners report as their leader; 0 means unknown.
 	Node NodeID
 	// Transport reaches the other nodes. OpenReplica requires it.
@@ -64,6 +66,9 @@ const (
 	HeartbeatTicksDefault = 2
 )
 
+// FlushTicksDefault is the default of HostOptions.FlushTicks.
+const FlushTicksDefault = 10
+
 const (
 	// InboxMessagesDefault and InboxBytesDefault are the default limits of a group's inbox.
 	InboxMessagesDefault = 4096
@@ -95,6 +100,7 @@ func (o HostOptions) withDefaults() HostOptions {
 	setDefault(&o.JobWorkers, defaultJobWorkers)
 	setDefault(&o.SnapshotBytes, defaultSnapshotBytes)
 	setDefault(&o.ParkTicks, defaultParkTicks)
+	setDefault(&o.FlushTicks, FlushTicksDefault)
 	setDefault(&o.ElectionTicks, ElectionTicksDefault)
 	setDefault(&o.HeartbeatTicks, HeartbeatTicksDefault)
 	setDefault(&o.Transfers, defaultTransfers)

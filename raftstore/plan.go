@@ -23,9 +23,9 @@ type plan struct {
 // build encodes the entry at an index from as many of the pending proposals as fit into one batch, and at least one. It
 // returns their number and size. commit is the commit index that the append records.
 func (p *plan) build(pending []proposal, refs *refs, index, commit Index) (proposals, size int) {
-	items := 0
+	items, written := 0, pending[0].batch.Written
 	for _, q := range pending {
-		if proposals > 0 && (size+q.size > MaxBatchBytes || q.batch.Alone) {
+		if proposals > 0 && (size+q.size > MaxBatchBytes || q.batch.Alone || q.batch.Written != written) {
 			break
 		}
 		proposals++
@@ -36,7 +36,10 @@ func (p *plan) build(pending []proposal, refs *refs, index, commit Index) (propo
 		}
 	}
 	p.clear()
-	p.command = codec.AppendCommandCount(p.command[:0], items)
+	if p.command = p.command[:0]; written {
+		p.command = codec.AppendWrittenMark(p.command) // MaxBatchBytes leaves space, because the count is short
+	}
+	p.command = codec.AppendCommandCount(p.command, items)
 	for _, q := range pending[:proposals] {
 		for i := range q.batch.Items {
 			p.add(refs, &q.batch.Items[i])

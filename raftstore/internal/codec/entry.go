@@ -19,10 +19,33 @@ import (
 
 // The data of a normal entry is segment's commit table, followed by the commands of its items:
 //
+//	00 01     only in a written entry
 //	uvarint   number of items
 //	per item: uvarint of 2*len(command), plus 1 if the item has a body; then the command
 //
 // The n-th item with a body owns the n-th commit record. An entry with empty data has no items.
+//
+// A written entry may be acknowledged before it is flushed. A release without written entries reads the mark as zero
+// items with trailing bytes, and rejects the entry.
+
+// writtenMark precedes the commands of a written entry.
+const writtenMark = "\x00\x01"
+
+// AppendWrittenMark begins the commands of a written entry.
+func AppendWrittenMark(dst []byte) []byte { return append(dst, writtenMark...) }
+
+// IsWritten reports whether data is that of a written entry. It must be the data of a normal entry.
+func IsWritten(data []byte) bool {
+	if len(data) == 0 {
+		return false
+	}
+	b, err := segment.Commands(data)
+	return err == nil && hasWrittenMark(b)
+}
+
+func hasWrittenMark(commands []byte) bool {
+	return len(commands) >= len(writtenMark) && string(commands[:len(writtenMark)]) == writtenMark
+}
 
 // ErrCommands means that the commands of an entry are malformed or do not match its commit table.
 var ErrCommands = errors.New("raftstore: malformed commands in entry")
@@ -44,6 +67,9 @@ func EachCommand(data []byte, fn func(command []byte, hasBody bool)) error {
 	b, err := segment.Commands(data)
 	if err != nil {
 		return err
+	}
+	if hasWrittenMark(b) {
+		b = b[len(writtenMark):]
 	}
 	count, n := binary.Uvarint(b)
 	if n <= 0 || count > uint64(len(b)-n) {
