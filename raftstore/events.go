@@ -52,6 +52,14 @@ const (
 	DamageHarmless EventKind = "damage_harmless"
 	// DamageStays: the repair failed, and this replica has to be rebuilt. Err says why.
 	DamageStays EventKind = "damage_stays"
+	// RecoveryBegan: the replica may have lost entries that it had acknowledged, and is recovering. After a power cut
+	// every group that was in use sends this and one of the next two events, so a log should sum them up.
+	RecoveryBegan EventKind = "recovery_began"
+	// RecoveredFromLeader: the replica has copied the log of the leader on Node up to Index, and takes part again.
+	RecoveredFromLeader EventKind = "recovered_from_leader"
+	// RecoveredFromBestLog: the group had no leader. The replica has copied the best log, which is on Node and ends at
+	// Index, and takes part again. Whether confirmed entries may be gone is told by LossRecorder.
+	RecoveredFromBestLog EventKind = "recovered_from_best_log"
 	// CloseFailed: a log could not be flushed or closed.
 	CloseFailed EventKind = "close_failed"
 )

@@ -203,6 +203,20 @@ type Replication struct {
 	Quiesced bool
 	// WaitingForBodies counts the received entries that wait for a body.
 	WaitingForBodies int
+	// Recovering is nil unless this replica is recovering.
+	Recovering *Recovering
+}
+
+// Recovering describes a replica that may have lost entries which it had acknowledged. It neither votes nor counts
+// until it has copied the log of the leader or, without a leader, the best log of all voters.
+type Recovering struct {
+	// Source is the node whose log is being copied, which may be this node. It is 0 until one is chosen.
+	Source NodeID
+	// WaitingFor lists the nodes of the voters that have not reported their logs, while there is no Source. Without a
+	// leader, the group stays unavailable until they all have.
+	WaitingFor []NodeID
+	// Ticks is how long the replica has been recovering.
+	Ticks int64
 }
 
 // Progress is how far a member is, as the leader knows it.

@@ -365,6 +365,7 @@ func (g *groupBase) applyEntry(p *plan, t Term, i Index, data []byte) error {
 			g.snap.retained(items[j].Body)
 		}
 	}
+	g.noteTerm(t)
 	g.last = wal.Mark{Term: t, Index: i}
 	g.machine.Apply(t, i, items)
 	g.marks.Applied = i

@@ -22,7 +22,8 @@ type Recovery struct {
 	// recovered and replicated again, and is not taken over.
 	Self ReplicaID
 	// SkipTerms is added to the term. It must exceed the number of terms that the lost replicas may have been ahead, so
-	// that no body ref and no (term, index) is used twice.
+	// that no body ref and no (term, index) is used twice. It should be at least ten times LossTerms, so that a
+	// LossRecorder does not take it for the record of a power cut.
 	SkipTerms Term
 	// Done is called when the takeover is durable, with the last entry that was kept and the number of bodies that the
 	// machine discarded.

@@ -34,6 +34,15 @@ var off struct {
 	repair             bool // damage is repaired
 	repairTransfer     bool // a leader that stays damaged transfers its leadership
 	forgot             bool // a replica halts if it has lost entries that it acknowledged
+
+	recovery        bool // a replica that may have lost acknowledged entries recovers before it takes part
+	recoverToLast   bool // it copies the leader's log up to the last index, not only to the commit index
+	recoverConfirm  bool // the leader first confirms its leadership, and its term is not below the replica's
+	recoverStepDown bool // a leader whose term is below the replica's steps down
+	recoverAll      bool // the best log is chosen among all voters, not among a majority
+	recoverFence    bool // reports and appends of a node's earlier incarnation are dropped
+	recoverFlush    bool // the copy is flushed before the recovery ends
+	lossJump        bool // the term jumps if a majority was recovering
 }
 
 // SwitchOff stops applying a rule until restore is called. Only tests call it, and not while a host runs. It panics on
@@ -72,6 +81,14 @@ func SwitchOff(rule string) (restore func()) {
 		"mend":             &off.repair,
 		"mendAside":        &off.repairTransfer,
 		"forgot":           &off.forgot,
+		"recovery":         &off.recovery,
+		"recoverToLast":    &off.recoverToLast,
+		"recoverConfirm":   &off.recoverConfirm,
+		"recoverStepDown":  &off.recoverStepDown,
+		"recoverAll":       &off.recoverAll,
+		"recoverFence":     &off.recoverFence,
+		"recoverFlush":     &off.recoverFlush,
+		"lossJump":         &off.lossJump,
 	}[rule]
 	if !ok {
 		panic("bug: raftstore: no rule is called " + rule)
