@@ -189,6 +189,12 @@ func (v *adminView) Live(uid uint64) (admin.Live, bool) {
 		live.Delayed, live.Dead, live.TimedOut = k.Delayed, k.Dead, k.TimedOut
 		live.DeadLettered, live.Redriven, live.Expired, live.Exhausted = k.DeadLettered, k.Redriven, k.Expired, k.Exhausted
 		live.Subscriptions, live.Producers = s.Subscriptions(), s.Producers()
+		if count, latest := s.Losses(); count > 0 {
+			live.DataLoss = &admin.DataLoss{Count: count}
+			for _, l := range latest {
+				live.DataLoss.Events = append(live.DataLoss.Events, admin.LossEvent(l))
+			}
+		}
 	})
 	if status.ReadOnly != nil {
 		live.Trouble = status.ReadOnly.Error()

@@ -106,6 +106,20 @@ type Live struct {
 	OldestAgeSeconds float64 `json:"oldestAgeSeconds,omitempty"`
 	// DeadLetterTrouble says why dead messages cannot be moved; "" if they can.
 	DeadLetterTrouble string `json:"deadLetterTrouble,omitempty"`
+	// DataLoss is nil unless the queue has had a data-loss event.
+	DataLoss *DataLoss `json:"dataLoss,omitempty"`
+}
+
+// DataLoss lists the power cuts after which a queue of durability written may have lacked confirmed messages.
+type DataLoss struct {
+	Count  uint64      `json:"count"`  // of all events since the queue was created
+	Events []LossEvent `json:"events"` // the last 16, oldest first
+}
+
+// LossEvent says that messages which were confirmed before Term, at FromOffset or above, may be gone.
+type LossEvent struct {
+	FromOffset uint64 `json:"fromOffset"` // later messages use the offsets from here on again
+	Term       uint64 `json:"term"`       // the first term after the event
 }
 
 // Present returns the number of messages that the queue holds.

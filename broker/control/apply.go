@@ -24,7 +24,8 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 		return o.result(s.markDeleted(m, o), nil)
 	}
 	if m.Queue != nil {
-		if err := cmp.Or(m.checkPolicyVersion(s.ClusterVersion()), s.admitDeadLetters(m.Name, m.Queue)); err != nil {
+		v := s.ClusterVersion()
+		if err := cmp.Or(m.checkPolicyVersion(v), m.checkWrittenVersion(v), s.admitDeadLetters(m.Name, m.Queue)); err != nil {
 			return o.result(false, err)
 		}
 	}

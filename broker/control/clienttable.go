@@ -129,7 +129,9 @@ func (t *ClientTable) admit(s *State, m *Mutation, old *Client) *Error {
 
 // CheckVersion returns why the mutation must not enter the log at a cluster version, or nil.
 func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
-	if err := cmp.Or(m.checkPolicyVersion(clusterVersion), m.checkTokenVersion(clusterVersion)); err != nil {
+	err := cmp.Or(
+		m.checkPolicyVersion(clusterVersion), m.checkTokenVersion(clusterVersion), m.checkWrittenVersion(clusterVersion))
+	if err != nil {
 		return err
 	}
 	if m.Kind != KindClient && m.Client == nil || clusterVersion >= OperationsVersion {

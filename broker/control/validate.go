@@ -199,10 +199,6 @@ func validateQueue(name string, s QueueSpec, rules int) *Error {
 	if s.Durability != Flushed && s.Durability != Written {
 		return refuse("spec.durability", "%.40q is not known: use %s or %s", s.Durability, Flushed, Written)
 	}
-	if s.Durability == Written && s.Replicas > 1 {
-		return refuse("spec.durability", "%q with %d replicas: a replica that lost its tail in a power cut would go on "+
-			"counting as one that has it; use %q, or one replica", Written, s.Replicas, Flushed)
-	}
 	if err := validateLimits(s.Limits, refuse); err != nil {
 		return err
 	}

@@ -15,13 +15,32 @@ import (
 // even if its spec asks for more.
 func (q *Queue) Offer() wire.Evidence {
 	spec := q.spec.Load()
-	switch {
-	case q.Replicated() && spec.Replicas > 1:
-		return wire.Replicated(uint32(min(spec.Replicas, raftstore.MaxVoters)), wire.Flushed)
-	case !q.Replicated() && spec.Durability == control.Written:
-		return wire.Stored(wire.Written)
+	if q.Replicated() && spec.Replicas > 1 {
+		return wire.Replicated(uint32(min(spec.Replicas, raftstore.MaxVoters)), persistence(spec))
 	}
-	return wire.Stored(wire.Flushed)
+	return wire.Stored(persistence(spec))
+}
+
+// persistence returns the level at which a queue with this spec counts a replica.
+func persistence(spec *control.QueueSpec) wire.Persistence {
+	if spec.Durability == control.Written {
+		return wire.Written
+	}
+	return wire.Flushed
+}
+
+// mayBeWritten reports whether the entry of a proposal may be acknowledged before it is flushed. A message that wants
+// flushed was admitted just before the durability changed, and still gets what it wants.
+func (r *proposer) mayBeWritten(p *proposal) bool {
+	if r.spec.Load().Durability != control.Written || r.version() < control.WrittenVersion {
+		return false
+	}
+	for i := range p.messages {
+		if p.messages[i].want.Persistence == wire.Flushed {
+			return false
+		}
+	}
+	return true
 }
 
 // checkWant refuses a want that exceeds the offer, and names the setting that limits the offer.
@@ -43,7 +62,7 @@ func (q *Queue) checkWant(want wire.Want) *wire.Error {
 }
 
 // durable returns the index up to which commands have the durability that the queue is configured for. In a replicated
-// group a committed entry is flushed on a majority.
+// group a committed entry is on a majority, as durably as the spec asked when the entry was proposed.
 func (m *Machine) durable() raftstore.Index {
 	if m.q.Replicated() || m.q.spec.Load().Durability == control.Written {
 		return m.marks.Applied
@@ -51,9 +70,12 @@ func (m *Machine) durable() raftstore.Index {
 	return m.marks.Flushed
 }
 
-// reached returns the evidence that the applied entry i has now. It is derived from the watermarks and never copied
-// from a request. The zero value means that no replica is known to hold the entry.
-func (m *Machine) reached(i raftstore.Index) wire.Evidence {
+// reached returns the evidence that the applied entry of p has now. It is derived from the watermarks and the kind of
+// the entry, and never copied from a request. The zero value means that no replica is known to hold the entry.
+//
+// It holds for a duplicate in p too: a log is written and flushed in order, and the first copy is in an earlier entry.
+func (m *Machine) reached(p *proposal) wire.Evidence {
+	i := p.index
 	if !m.q.Replicated() {
 		if i <= m.marks.Flushed {
 			return wire.Stored(wire.Flushed)
@@ -61,8 +83,12 @@ func (m *Machine) reached(i raftstore.Index) wire.Evidence {
 		return wire.Stored(wire.Written)
 	}
 	switch n := m.marks.HeldBy(i); {
+	case n > 1 && p.written:
+		return wire.Replicated(uint32(n), wire.Written)
 	case n > 1:
 		return wire.Replicated(uint32(n), wire.Flushed)
+	case p.written && (n == 1 || i <= m.marks.Written):
+		return wire.Stored(wire.Written)
 	case n == 1 || i <= m.marks.Flushed:
 		return wire.Stored(wire.Flushed)
 	}
@@ -92,10 +118,10 @@ func (w *replicaWait) add(p *proposal) {
 }
 
 // advance answers the messages that have reached their want.
-func (w *replicaWait) advance(reached func(raftstore.Index) wire.Evidence) {
+func (w *replicaWait) advance(reached func(*proposal) wire.Evidence) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.removeLocked(func(p *proposal) bool { return p.advance(reached(p.index)) })
+	w.removeLocked(func(p *proposal) bool { return p.advance(reached(p)) })
 }
 
 // clear removes all proposals and returns them.

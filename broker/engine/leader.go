@@ -186,7 +186,7 @@ func (m *Machine) stepDown(t *LeaderTerm, leader raftstore.Leader, term raftstor
 	m.appended = slices.DeleteFunc(m.appended, func(p *proposal) bool {
 		switch {
 		case p.index <= m.marks.Applied && p.producer != nil: // of an owner, waiting for its flush
-			p.conclude(m.reached(p.index), why)
+			p.conclude(m.reached(p), why)
 		case p.index <= m.marks.Committed && !final:
 			return false // it is answered when it is applied
 		default:
@@ -195,7 +195,7 @@ func (m *Machine) stepDown(t *LeaderTerm, leader raftstore.Leader, term raftstor
 		return true
 	})
 	for _, p := range m.waiting.clear() {
-		p.conclude(m.reached(p.index), why)
+		p.conclude(m.reached(p), why)
 	}
 	close(t.done)
 	q.proposer.signalProgress()

@@ -27,6 +27,7 @@ type Machine struct {
 	pacer    assignPacer
 	missed   missedEntries
 	watched  timeWatch
+	loss     *appliedLoss   // nil unless one waits to be logged
 	effects  []queue.Effect // of the command being applied
 }
 
@@ -217,6 +218,9 @@ func (m *Machine) Moved(marks raftstore.Marks) {
 	}
 	m.marks = marks
 	m.missed.open(&marks)
+	if m.loss != nil {
+		m.logLoss()
+	}
 	m.watchTime()
 	durable := m.durable()
 	m.appended = slices.DeleteFunc(m.appended, func(p *proposal) bool {
@@ -249,13 +253,13 @@ func (m *Machine) answer(p *proposal, durable raftstore.Index) (done bool) {
 			p.durable(p.effect)
 		}
 		return p.index <= durable
-	case p.advance(m.reached(p.index)):
+	case p.advance(m.reached(p)):
 		return true
 	case !m.q.Replicated():
 		return false // either the flush comes or the group halts
 	case !m.leading:
 		l := m.q.Leadership()
-		p.conclude(m.reached(p.index), &raftstore.NotLeaderError{Group: m.q.o.ID, Leader: l.Leader, Term: l.Term})
+		p.conclude(m.reached(p), &raftstore.NotLeaderError{Group: m.q.o.ID, Leader: l.Leader, Term: l.Term})
 		return true
 	}
 	m.waiting.add(p)

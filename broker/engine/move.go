@@ -232,13 +232,10 @@ func (m *Mover) open(ctx context.Context, target *control.Queue) *moveFailure {
 // committedEvidence returns the evidence that a queue has for every message that it delivers. A dead-letter queue is
 // not weaker than its source, so its own evidence covers the source's.
 func committedEvidence(spec *control.QueueSpec) wire.Want {
-	switch {
-	case spec.Replicas > 1:
-		return wire.Replicated(uint32(spec.Replicas/2+1), wire.Flushed)
-	case spec.Durability == control.Written:
-		return wire.Stored(wire.Written)
+	if spec.Replicas > 1 {
+		return wire.Replicated(uint32(spec.Replicas/2+1), persistence(spec))
 	}
-	return wire.Stored(wire.Flushed)
+	return wire.Stored(persistence(spec))
 }
 
 // begin starts a move to the open target, and returns the number of its messages.

@@ -18,6 +18,8 @@ type proposal struct {
 	index raftstore.Index // of its entry, once it is appended
 	term  raftstore.Term
 	began time.Time // when it was handed to the group
+	// written says that replicas may acknowledge the entry before they have flushed it.
+	written bool
 
 	// For commands. Each callback may be nil, runs at most once, on the shard, and must not block.
 	durable func(queue.Effect)      // the entry is applied and as durable as the queue is

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
@@ -24,6 +25,7 @@ type proposer struct {
 	group   raftstore.Group
 	clock   Clock
 	time    *queueClock
+	spec    *atomic.Pointer[control.QueueSpec]
 	version func() uint32
 	log     *slog.Logger
 	tags    atomic.Uint64
@@ -40,11 +42,11 @@ func (r *proposer) propose(p *proposal, items []raftstore.Item) error {
 	tag := r.tags.Add(1)
 	p.began = r.clock.Now()
 	items = r.stamped(p, items)
-	p.items = len(items)
+	p.items, p.written = len(items), r.mayBeWritten(p)
 	r.mu.Lock()
 	r.pending[tag] = p
 	r.mu.Unlock()
-	err := r.group.Propose(&raftstore.Batch{Tag: tag, Items: items, Free: p.free})
+	err := r.group.Propose(&raftstore.Batch{Tag: tag, Items: items, Written: p.written, Free: p.free})
 	if err != nil {
 		r.lost(r.take(tag))
 	} else if p.tick != 0 {

@@ -87,7 +87,7 @@ func New(o Options) *Queue {
 		proposer: proposer{clock: o.Clock, version: o.ClusterVersion, log: o.Log, pending: make(map[uint64]*proposal)},
 		streams:  streamSet{gone: make(chan struct{}), consumers: make(map[uint64]ConsumerStream)},
 	}
-	q.proposer.time, q.timer.proposer = &q.clock, &q.proposer
+	q.proposer.time, q.proposer.spec, q.timer.proposer = &q.clock, &q.spec, &q.proposer
 	q.spec.Store(&o.Spec)
 	return q
 }

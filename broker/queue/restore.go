@@ -102,16 +102,20 @@ func Restore(b []byte) (*State, error) {
 func (r *Restorer) version(d *decoder) {
 	switch v := d.byte(); {
 	case d.err != nil:
+	case v == snapshotVersionLosses && r.s.losses.count == 0:
+		r.step = (*Restorer).lossCount
+	case v == snapshotVersionLosses:
+		d.fail("a second list of data-loss events")
 	case v < snapshotVersion || v > snapshotVersionExtended:
 		d.fail(fmt.Sprintf("it is of version %d and this build reads versions %d to %d; nothing was read or changed: "+
-			"start the build that wrote it", v, snapshotVersion, snapshotVersionExtended))
+			"start the build that wrote it", v, snapshotVersion, snapshotVersionLosses))
 	default:
 		r.step, r.claims, r.s.extended = (*Restorer).head, v >= snapshotVersionClaims, v == snapshotVersionExtended
 	}
 }
 
 func (r *Restorer) head(d *decoder) {
-	s := State{extended: r.s.extended}
+	s := State{extended: r.s.extended, losses: r.s.losses}
 	s.next, s.cursor = d.uint(), d.uint()
 	s.counts.Accepted, s.counts.Rejected, s.counts.Purged, s.counts.Released = d.uint(), d.uint(), d.uint(), d.uint()
 	s.limits.messages, s.limits.bytes = d.uint(), d.uint()
@@ -122,7 +126,7 @@ func (r *Restorer) head(d *decoder) {
 	if d.err != nil {
 		return
 	}
-	if s.next > offsetMax || s.cursor > s.next {
+	if s.next > offsetMax || s.cursor > s.next || s.losses.last().FromOffset > s.next {
 		d.fail("messages beyond the end")
 		return
 	}

@@ -8,6 +8,7 @@ const (
 	snapshotVersion         = 2
 	snapshotVersionClaims   = 3 // with a claimed producer; cluster version 2
 	snapshotVersionExtended = 4 // after a command that is Extended; cluster version 5
+	snapshotVersionLosses   = 5 // after a data-loss event; cluster version 6
 )
 
 // pieceBytes is about how large the pieces of a snapshot are.
@@ -22,7 +23,7 @@ const pieceBytes = 32 << 10
 //	subs        count, each: id, session, limit, delivered, count of open deliveries, each: as returned
 //	claims      from version 3 on: count, each: slot, epoch, instance, number of digests, each: 8 bytes, big-endian
 //
-// Version 4 continues as snapshotext.go describes.
+// Version 4 continues as snapshotext.go describes. loss.go describes version 5.
 //
 // Derived values are left out. Equal logs give equal bytes, whatever snapshots were taken and restored on the way.
 
@@ -46,6 +47,7 @@ const (
 // does not depend on the size of the state.
 func (v *View) Pieces(yield func([]byte) bool) {
 	w := &pieces{yield: yield}
+	w.losses(&v.s.losses)
 	w.head(&v.s)
 	w.producers(&v.s)
 	w.messages(&v.s)

@@ -15,6 +15,7 @@ type State struct {
 
 	counts Counts // In, Ready, Delayed, Dead and Bytes are derived
 	limits limits
+	losses losses
 
 	// extended is set by the first command that needs cluster version 5. Until then, the fields of this group are zero.
 	extended   bool

@@ -1,0 +1,75 @@
+package queue
+
+import "slices"
+
+// LossesMax is how many data-loss events a queue remembers in detail.
+const LossesMax = 16
+
+// Loss is a data-loss event: after a power cut, the queue went on with a log that may lack confirmed entries.
+type Loss struct {
+	// FromOffset is the first offset that may be gone. Messages of Term and later use the offsets from here on again.
+	FromOffset uint64
+	Term       uint64 // the first term after the event
+}
+
+// losses are the data-loss events of a queue.
+type losses struct {
+	count  uint64
+	latest []Loss // oldest first; views share it, so it is replaced and never changed
+}
+
+// RecordLoss records a data-loss event before the first entry of a term, and returns it.
+func (s *State) RecordLoss(term uint64) Loss {
+	l, kept := Loss{FromOffset: s.next, Term: term}, s.losses.latest
+	kept = kept[max(len(kept)+1-LossesMax, 0):]
+	s.losses = losses{s.losses.count + 1, append(slices.Clip(kept), l)}
+	return l
+}
+
+// Losses returns the number of data-loss events, and the last LossesMax of them, oldest first. The caller must not
+// change the list.
+func (s *State) Losses() (count uint64, latest []Loss) { return s.losses.count, s.losses.latest }
+
+// A snapshot of version 5 has the number of events, and the offset and term of each of the last LossesMax. A whole
+// snapshot of an earlier version follows, with its own first byte.
+
+func (w *pieces) losses(l *losses) {
+	if l.count == 0 {
+		return
+	}
+	w.b = appendNumbers(append(w.b, snapshotVersionLosses), l.count)
+	for _, e := range l.latest {
+		w.b = appendNumbers(w.b, e.FromOffset, e.Term)
+	}
+}
+
+func (r *Restorer) lossCount(d *decoder) {
+	switch n := d.uint(); {
+	case d.err != nil:
+	case n == 0 || n > offsetMax:
+		d.fail("the number of data-loss events is out of range")
+	default:
+		r.s.losses.count, r.step = n, (*Restorer).loss
+	}
+}
+
+func (r *Restorer) loss(d *decoder) {
+	e, l := Loss{FromOffset: d.uint(), Term: d.uint()}, &r.s.losses
+	switch last := l.last(); {
+	case d.err != nil:
+	case e.Term <= last.Term || e.FromOffset < last.FromOffset:
+		d.fail("data-loss events that are out of order")
+	default:
+		if l.latest = append(l.latest, e); uint64(len(l.latest)) == min(l.count, LossesMax) {
+			r.step = (*Restorer).version
+		}
+	}
+}
+
+// last returns the latest event, or the zero Loss.
+func (l *losses) last() Loss {
+	if len(l.latest) == 0 {
+		return Loss{}
+	}
+	return l.latest[len(l.latest)-1]
+}
