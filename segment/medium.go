@@ -5,7 +5,7 @@ package segment
 // without medium bodies is therefore of version 1, byte for byte.
 
 const (
-	// VersionMedium is the format version of the records that medium bodies need. It is the newest that this build reads.
+	// VersionMedium is the format version of the records that medium bodies need.
 	VersionMedium = 2
 	// MediumMax is the size limit of a medium body, in bytes.
 	MediumMax = 1 << 20
@@ -15,9 +15,6 @@ const (
 
 // IsMedium reports whether a body of n bytes has the size of a medium body.
 func IsMedium(n int64) bool { return n > InlineMax && n <= MediumMax }
-
-// knownVersion reports whether this build reads format version v.
-func knownVersion(v uint8) bool { return v == Version || v == VersionMedium }
 
 // versionOf returns the format version of a record, given whether it is or covers a medium body.
 func versionOf(medium bool) uint8 {

@@ -13,7 +13,7 @@ import (
 // Sizes of the format, in bytes.
 const (
 	HeaderSize = 56        // of a record header
-	Version    = 1         // the format version of every record that does not need VersionMedium
+	Version    = 1         // the format version of every record that needs no later one
 	BatchMax   = 256 << 10 // of a batch without a medium body, from its header to its trailer: one write
 	InlineMax  = 64 << 10  // of a body's payload in a segment, unless it is a medium body
 	FrameMax   = 64 << 10  // of the content of one frame of a body file or snapshot
@@ -154,7 +154,7 @@ func (t fault) err(f File) error {
 	case short:
 		return ErrShort
 	case foreignVersion:
-		return &VersionError{Group: f.Group, At: at, Got: t.got, Want: VersionMedium}
+		return &VersionError{Group: f.Group, At: at, Got: t.got, Want: VersionNewest}
 	case damaged:
 		return &CorruptError{Group: f.Group, At: at, Cause: t.cause}
 	}
@@ -209,7 +209,7 @@ func parseHead(b []byte, f File, seed uint64, pos int64) (head, fault) {
 	s := seedAt(seed, pos)
 	v := b[offVersion]
 	if !knownVersion(v) {
-		if v != 0 && ours && !hadVersion(b, s, Version) && !hadVersion(b, s, VersionMedium) {
+		if v != 0 && ours && !hadKnownVersion(b, s) {
 			return head{}, fault{code: foreignVersion, got: v, pos: pos}
 		}
 		return bad("the version byte is damaged")
@@ -241,13 +241,17 @@ func parseHead(b []byte, f File, seed uint64, pos int64) (head, fault) {
 	return h, fault{}
 }
 
-// hadVersion reports whether the header verifies once its version byte is set to v. If so, that byte is damaged and
-// the record is not of another version.
-func hadVersion(b []byte, seed uint64, v uint8) bool {
+// hadKnownVersion reports whether the header verifies once its version byte is set to a known version. If so, that byte
+// is damaged and the record is not of another version.
+func hadKnownVersion(b []byte, seed uint64) bool {
 	var h [offHeadSum]byte
 	copy(h[:], b)
-	h[offVersion] = v
-	return xxh3.HashSeed(h[:], seed) == le.Uint64(b[offHeadSum:])
+	for h[offVersion] = Version; knownVersion(h[offVersion]); h[offVersion]++ {
+		if xxh3.HashSeed(h[:], seed) == le.Uint64(b[offHeadSum:]) {
+			return true
+		}
+	}
+	return false
 }
 
 func allZero(b []byte) bool {

@@ -284,7 +284,7 @@ func (s *scan) headAt(b *tail, i int, pos int64, buf []byte) {
 	here := i == s.part && pos == s.pos
 	switch {
 	case bad.code == foreignVersion && b.foreign == nil && (here || Kind(buf[offKind]) == KindBatch):
-		b.foreign = &VersionError{Group: p.File.Group, At: Position{p.File.Segment, pos}, Got: bad.got, Want: VersionMedium}
+		b.foreign = &VersionError{Group: p.File.Group, At: Position{p.File.Segment, pos}, Got: bad.got, Want: VersionNewest}
 	case bad.code != sound:
 	case here:
 		b.boot, b.atPos = h.stamp.Boot, true

@@ -174,6 +174,8 @@ func (ap *appender) append(a *Append) error {
 	ap.apply(&b)
 	if ap.background != nil {
 		ap.flush.buffered(b.end(), b.plan.before, b.plan.after)
+	} else {
+		ap.flush.noteWritten(b.end())
 	}
 	return nil
 }

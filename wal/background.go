@@ -131,6 +131,7 @@ func (bg *Background) advance() {
 		bg.end(ap.writeError(st.err))
 	case b != nil && !st.written.Less(b.end()):
 		ap.apply(b)
+		ap.flush.noteWritten(b.end())
 		ap.flush.unrequested()
 		bg.end(nil)
 	case st.err == nil:

@@ -24,6 +24,7 @@ type logEnv struct {
 	event      func(Event)
 	segBytes   int64
 	firstBytes int64
+	watermarks *watermarkFile
 
 	poisoned atomic.Pointer[error]
 	shortage error // the last one since TakeShortage; owner only
@@ -65,6 +66,9 @@ func (e *logEnv) poison(cause error) {
 			"the log accepts no appends until it is opened again", fsync.ErrPoisoned, cause)
 	}
 	e.poisoned.CompareAndSwap(nil, &err)
+	if !errors.Is(cause, fsync.ErrClosed) && !off.watermarkRevoke {
+		e.watermarks.revoke(e.group)
+	}
 }
 
 // fault wraps the error of a job or of a write in recovery, and poisons the log unless the error is harmless. It

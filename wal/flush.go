@@ -21,6 +21,8 @@ type flushTracker struct {
 	recordsEnd segment.Position // of the last batch that holds records
 	unwritten  []flushMark      // one for each batch in buf, oldest first
 	written    Mark             // last entry before the first of them
+	writtenEnd segment.Position // everything before it is written
+	watermark  watermark        // records writtenEnd while the unflushed flag is set
 	marks      []flushMark      // requested and not confirmed, oldest first
 	lastMark   uint64           // number of the newest mark
 	requested  bool             // a mark covers everything that is written
@@ -47,7 +49,7 @@ func (ft *flushTracker) setWaker(w fsync.Waker) {
 }
 
 // Written returns the last entry that is written with its bodies. It equals Last unless the log writes in the
-// Background, where it moves forward in Advance.
+// Background, where it moves forward in Advance. While the unflushed flag is set, the watermark file already covers it.
 func (l *Log) Written() Mark {
 	if len(l.flush.unwritten) > 0 {
 		return l.flush.written
@@ -98,6 +100,9 @@ func (ft *flushTracker) confirmWritten(end segment.Position) {
 	n := 0
 	for ; n < len(ft.unwritten) && !end.Less(ft.unwritten[n].pos); n++ {
 		ft.written = ft.unwritten[n].last
+	}
+	if n > 0 {
+		ft.noteWritten(ft.unwritten[n-1].pos)
 	}
 	ft.unwritten = slices.Delete(ft.unwritten, 0, n)
 }

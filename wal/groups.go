@@ -51,6 +51,7 @@ type Origin struct {
 // an Origin costs two flush rounds, as an empty one does.
 func (s *Store) createLog(g segment.GroupID, o *Origin) (*Log, error) {
 	l := newLog(s, g)
+	s.watermarks.release(g)
 	tmp := l.dir + newSuffix
 	err := s.fs.Mkdir(tmp)
 	if errors.Is(err, iofs.ErrExist) { // left by an attempt that ran out of space
@@ -111,12 +112,13 @@ func (c *creation) write(o *Origin) error {
 	}
 	l.hard.state = HardState{Term: l.entries.last.Term}
 	if o != nil && o.HardState.Term > l.hard.state.Term {
-		l.hard.state = o.HardState
+		l.hard.state, l.hard.mayHaveLost = o.HardState, o.HardState.Unflushed
 	}
 	l.hard.file = format.NewHardStateFile(l.dir, l.group, l.hard.state)
 	l.flush.requested, l.appender.promised = true, true
 	l.recovered = Recovery{
 		First: l.First(), Last: l.entries.last, Commit: l.entries.commit, HardState: l.hard.state, Snapshot: l.entries.snap,
+		MayHaveLost: l.hard.mayHaveLost,
 	}
 	if err := c.file(format.ManifestName, 0, format.ManifestFile(l.group, &l.manifest.current)); err != nil {
 		return err
@@ -195,6 +197,7 @@ func (s *Store) removeGroup(g segment.GroupID) error {
 	delete(s.known, g)
 	delete(s.held, g)
 	s.mu.Unlock()
+	s.watermarks.release(g)
 	if err != nil {
 		return err
 	}
@@ -312,6 +315,7 @@ func (s *Store) setAside(a Aside, known bool) error {
 		s.asides[a] = true
 	}
 	s.mu.Unlock()
+	s.watermarks.release(a.Group)
 	if err != nil {
 		return err
 	}

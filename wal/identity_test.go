@@ -3,7 +3,6 @@ package wal
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -91,7 +90,7 @@ func TestIncarnationsKept(t *testing.T) {
 	id := Identity{Incarnation: 7}
 	var nonces [][16]byte
 	for range IncarnationsKept + 2 {
-		must(t, format.RaiseIncarnation(b.fs, benchDir, &id, rand.NewChaCha8([32]byte{1})))
+		must(t, format.RaiseIncarnation(b.fs, benchDir, &id, [16]byte{1}))
 		nonces = append(nonces, id.Nonce)
 	}
 	must(t, format.WriteDisk(b.fs, benchDir, [16]byte{1}))

@@ -62,12 +62,13 @@ func newLog(s *Store, g segment.GroupID) *Log {
 	e := &logEnv{
 		fs: s.fs, fl: s.o.Flusher, group: g, dir: s.groupDir(g), boot: s.o.Boot, clean: s.cleanStop(g),
 		rand: s.o.Rand, event: s.o.Event, segBytes: s.o.SegmentBytes, firstBytes: s.o.FirstBytes,
+		watermarks: s.watermarks,
 	}
 	ft := &flushTracker{logEnv: e, buf: writeBuffer{env: e}}
 	ss := &segmentSet{logEnv: e, flush: ft, files: &s.files}
 	et := &entryTable{logEnv: e, flush: ft, segs: ss}
 	bt := &bodyTable{logEnv: e, flush: ft, segs: ss, large: map[segment.BodyRef]*largeBody{}}
-	ms, hs := &manifestStore{logEnv: e}, &hardStateStore{logEnv: e}
+	ms, hs := &manifestStore{logEnv: e}, &hardStateStore{logEnv: e, flush: ft}
 	return &Log{
 		logEnv: e, flush: ft, segs: ss, entries: et, bodies: bt, manifest: ms, hard: hs,
 		snaps:       &snapshotSet{logEnv: e, manifest: ms},
@@ -200,6 +201,8 @@ func (l *Log) Park() error {
 // Close flushes everything, saves the flushed end in the manifest and closes the log. It blocks on flush rounds, and no
 // job may be running. After an error, or if the log is poisoned, the next open recovers as after a crash. Open readers
 // keep what they have and get fsync.ErrClosed for more.
+//
+// Close clears the unflushed flag, unless the log may have lost entries (Recovery.MayHaveLost).
 func (l *Log) Close() error {
 	if l.segs.closed {
 		return nil
@@ -217,6 +220,9 @@ func (l *Log) Close() error {
 	}
 	if err == nil && l.checkpoints.lags() {
 		err = l.checkpoints.save(l.segs.facts(), l.flush.flushedEnd)
+	}
+	if err == nil {
+		err = l.hard.clearAtClose()
 	}
 	if l.flush.target != nil {
 		l.flush.target.Close()

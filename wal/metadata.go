@@ -71,8 +71,10 @@ func (ms *manifestStore) snapshots() []format.SnapshotInfo {
 // hardStateStore holds a log's term and vote.
 type hardStateStore struct {
 	*logEnv
-	state HardState // as the owner sees it
-	work  *work     // handed out by HardStateJob and not yet applied; owner only
+	flush       *flushTracker
+	mayHaveLost bool      // recovery could not prove the log complete, and the owner has not cleared the flag since
+	state       HardState // as the owner sees it
+	work        *work     // handed out by HardStateJob and not yet applied; owner only
 
 	mu   sync.Mutex // held while file is written
 	file *format.HardStateFile
@@ -93,6 +95,9 @@ func (l *Log) SetHardState(h HardState) error {
 // SnapshotWriter. When Run returns nil the state is durable, and HardState returns it after the next Advance. Only then
 // may the owner ask for another such job or close the log.
 //
+// The owner may acknowledge a written entry only while HardState returns the Unflushed flag and no job that clears it is
+// pending. It may clear the flag only when every entry that it has acknowledged is flushed.
+//
 // After a shortage, or fsync.ErrDiskFull without fsync.ErrPoisoned, the old state is still valid. Any other error
 // poisons the log, and the next recovery may find either state.
 func (l *Log) HardStateJob(h HardState) *Job { return l.hard.job(h) }
@@ -101,21 +106,29 @@ func (hs *hardStateStore) job(h HardState) *Job {
 	if hs.work != nil {
 		panic("bug: wal: a hard state is set while another one is pending")
 	}
+	setsFlag, written := h.Unflushed && (!hs.state.Unflushed || hs.mayHaveLost && off.doubtGetsNoSlot), hs.flush.writtenEnd
+	var slot watermark
 	w := &work{
 		kind: JobHardState,
 		run: func() error {
 			if err := hs.failure(); err != nil {
 				return err
 			}
+			if setsFlag && !off.watermarkFirst {
+				slot = hs.claim(written)
+			}
 			hs.mu.Lock()
 			err := hs.file.Set(hs.fs, hs.fl, h)
 			hs.mu.Unlock()
+			if setsFlag && off.watermarkFirst {
+				slot = hs.claim(written)
+			}
 			if err != nil && !format.Harmless(err) {
 				hs.poison(err)
 			}
 			return err
 		},
-		take: func() { hs.state = h },
+		take: func() { hs.took(h, slot) },
 	}
 	hs.work = w
 	return w.job()

@@ -17,6 +17,9 @@ type Options struct {
 	Flusher *fsync.Flusher
 	// Boot identifies the current boot of the machine, and so of the page cache (fsync.BootID).
 	Boot segment.Boot
+	// Watermarks holds the watermark file, which proves after a kill that a log with the unflushed flag lost nothing.
+	// If it is nil, every such log reports Recovery.MayHaveLost.
+	Watermarks fsync.Memory
 	// SegmentBytes is the size at which a new segment begins: 16 MiB if zero, at least 512 KiB.
 	SegmentBytes int64
 	// FirstBytes is the initial allocation of a segment, doubled when used up; 64 KiB if zero. It must be a multiple of
@@ -95,5 +98,6 @@ const (
 	EventCopyRepaired   = "copy_repaired"   // a metadata file with a damaged copy was rewritten
 	EventLeftAlone      = "left_alone"      // an unknown directory or special file was ignored
 	EventRemoved        = "removed"         // the remains of an interrupted creation or deletion were removed
+	EventNoWatermark    = "no_watermark"    // the watermark file cannot be used
 	EventSetAside       = "set_aside"       // a group's directory was renamed, with its content unchanged
 )

@@ -23,6 +23,10 @@ type Recovery struct {
 	Snapshot  Mark          // newest intact snapshot; zero if there is none
 	Cut       *segment.End  // where a crash cut the log, nil if it did not
 	Boot      segment.Boot  // of the last batch; zero if there was none to read
+	// MayHaveLost says that the log may lack entries that its owner acknowledged: the unflushed flag was set, and the
+	// watermark file does not prove the log complete. It equals HardState.Unflushed, because recovery clears the flag of
+	// a complete log. It stays true over every restart until the owner stores a hard state without the flag.
+	MayHaveLost bool
 }
 
 // recoverLog opens an existing log. It changes nothing on disk before step 7.
@@ -42,6 +46,9 @@ func (s *Store) recoverLog(g segment.GroupID) (*Log, error) {
 	r := &recovery{l: newLog(s, g)}
 	err := r.run()
 	if err = errors.Join(err, r.closeFiles()); err != nil {
+		if !format.Harmless(err) && !errors.Is(err, fsync.ErrClosed) && !off.watermarkRevoke {
+			s.watermarks.release(g)
+		}
 		r.l.segs.close()
 		return nil, err
 	}
@@ -70,6 +77,7 @@ func (r *recovery) run() error {
 	if err := r.examine(); err != nil {
 		return err
 	}
+	r.judgeFlag()
 	return r.settle() // step 7
 }
 
@@ -460,12 +468,8 @@ func (r *recovery) settle() error {
 	if err := r.tidy(); err != nil {
 		return err
 	}
-	l.hard.state = l.hard.file.State()
-	if l.entries.last.Term > l.hard.state.Term && !off.termFromLog {
-		l.hard.state = HardState{Term: l.entries.last.Term}
-		if err := l.hard.file.Set(l.fs, l.fl, l.hard.state); err != nil { // flushed before any peer hears of it
-			return err
-		}
+	if err := r.settleHardState(); err != nil {
+		return err
 	}
 	l.flush.flushed = l.entries.last
 	l.flush.requested = true
@@ -477,7 +481,7 @@ func (r *recovery) settle() error {
 	l.manifest.notePromise(l.manifest.current.Promise)
 	l.recovered = Recovery{
 		First: l.First(), Last: l.entries.last, Commit: l.entries.commit,
-		HardState: l.hard.state, Snapshot: l.entries.snap, Boot: r.end.Boot,
+		HardState: l.hard.state, Snapshot: l.entries.snap, Boot: r.end.Boot, MayHaveLost: l.hard.mayHaveLost,
 	}
 	if r.cut {
 		end := r.end

@@ -29,8 +29,9 @@ type Store struct {
 	lock io.Closer
 	id   Identity
 
-	files   fileCache
-	opening semaphore // of logs being opened or removed, each of which needs a few descriptors
+	watermarks *watermarkFile // nil without Options.Watermarks
+	files      fileCache
+	opening    semaphore // of logs being opened or removed, each of which needs a few descriptors
 
 	mu     sync.Mutex
 	closed bool
@@ -72,6 +73,7 @@ func OpenStore(fs fsync.FS, dir string, o Options) (*Store, error) {
 		s.files.limit, s.opening = o.OpenFiles, make(semaphore, max(1, o.OpenFiles/16))
 	}
 	if err := s.open(); err != nil {
+		s.watermarks.close(true)
 		return nil, format.JoinClose(err, lock)
 	}
 	return s, nil
@@ -94,13 +96,15 @@ func (s *Store) open() error {
 		return err
 	}
 	s.id = id
+	s.watermarks = openWatermarks(&s.o, s.dir, &id)
 	if !id.CleanStop {
 		if err := fsync.SyncTree(s.fs, s.dir); err != nil {
+			s.watermarks.close(format.Harmless(err) || off.watermarkRevoke)
 			return fmt.Errorf("wal: open %s: flush the previous process's writes: %w; nothing was changed and flushed "+
 				"data is not affected; check the disk and start again", s.dir, err)
 		}
 	}
-	if err := format.RaiseIncarnation(s.fs, s.dir, &s.id, s.o.Rand); err != nil {
+	if err := s.raiseIncarnation(); err != nil {
 		return err
 	}
 	if err := format.WriteSpare(s.fs, s.dir, s.id); err != nil {
@@ -115,6 +119,7 @@ func (s *Store) open() error {
 	if err := s.tidyGroups(); err != nil {
 		return err
 	}
+	s.watermarks.keepOnly(s.known)
 	for _, g := range held {
 		s.held[g] = true
 	}
@@ -122,6 +127,16 @@ func (s *Store) open() error {
 		maps.Copy(s.held, s.known)
 	}
 	return nil
+}
+
+func (s *Store) raiseIncarnation() error {
+	var nonce [16]byte
+	if _, err := io.ReadFull(s.o.Rand, nonce[:]); err != nil {
+		return fmt.Errorf("wal: open %s: draw a nonce: %w", s.dir, err)
+	}
+	return s.watermarks.handOver(ownerOf(s.o.Boot, s.id.Disk, s.id.Incarnation+1, nonce), func() error {
+		return format.RaiseIncarnation(s.fs, s.dir, &s.id, nonce)
+	})
 }
 
 func (s *Store) repairIdentity(names []string) error {
@@ -152,6 +167,7 @@ func (s *Store) ChangeDisk(disk [16]byte) error {
 		return fmt.Errorf("wal: change the disk id of %s: %w", s.dir, err)
 	}
 	s.id = id
+	s.watermarks.rebind(disk, ownerOf(s.o.Boot, disk, id.Incarnation, id.Nonce))
 	return nil
 }
 
@@ -280,6 +296,7 @@ func (s *Store) Close() error {
 		}
 	}
 	err := errors.Join(append(errs, s.mark(logs))...)
+	s.closeWatermarks()
 	if err = format.JoinClose(err, s.lock); err != nil {
 		return fmt.Errorf("wal: close %s: %w", s.dir, err)
 	}
@@ -325,5 +342,12 @@ func (s *Store) Abandon() error {
 	if _, ok := s.shut(); !ok {
 		return nil
 	}
+	s.closeWatermarks()
 	return s.lock.Close()
+}
+
+// closeWatermarks keeps the watermark file only if a log still needs it and the disk has not failed.
+func (s *Store) closeWatermarks() {
+	err := s.o.Flusher.Err()
+	s.watermarks.close(err == nil || errors.Is(err, fsync.ErrClosed))
 }

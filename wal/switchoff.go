@@ -28,6 +28,18 @@ var off struct {
 	restoreFirst     bool // nothing is dropped between a leader's snapshot and the next Trim
 	passOver         bool // a damaged body does not keep other records from being read
 	termFromLog      bool // the recovered term is at least the last entry's
+
+	watermarkFirst    bool // a log has its slot before the unflushed flag is written
+	watermarkRecord   bool // the slot follows the writes
+	watermarkNeeded   bool // a log with the flag and without a slot may have lost entries
+	watermarkCompare  bool // so may one that ends before its slot's position
+	watermarkOwner    bool // the file counts only for the incarnation and boot that left it
+	watermarkHandOver bool // the file names the next incarnation before that is durable
+	watermarkRelease  bool // a log that may have lost entries loses its slot
+	watermarkRevoke   bool // a failed write or flush revokes the slot
+	doubtGetsNoSlot   bool // a log that may have lost entries gets no slot
+	closeClears       bool // Close clears the flag
+	closeKeepsDoubt   bool // but not that of a log that may have lost entries
 }
 
 // SwitchOff disables a rule of the log until restore is called, so that a test in another package can show that it
@@ -41,6 +53,10 @@ func SwitchOff(rule string) (restore func()) {
 		"createDirFlush": &off.createDirFlush,
 		"largeFlush":     &off.largeFlush,
 		"sealFlush":      &off.sealFlush,
+
+		"watermarkRecord":  &off.watermarkRecord,
+		"watermarkNeeded":  &off.watermarkNeeded,
+		"watermarkCompare": &off.watermarkCompare,
 	}[rule]
 	if !ok {
 		panic("bug: wal: no rule is called " + rule)

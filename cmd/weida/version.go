@@ -58,7 +58,7 @@ func buildVersion() admin.Version {
 	version, commit := recordedVersion(info)
 	return admin.Version{
 		Version: cmp.Or(stampedVersion, version), Commit: cmp.Or(stampedCommit, commit, "unknown"),
-		Go: runtime.Version(), StoreFormat: segment.VersionMedium,
+		Go: runtime.Version(), StoreFormat: segment.VersionNewest,
 	}
 }
 

@@ -77,7 +77,10 @@ func (m *FS) PowerCut(keep Keep, rng *rand.Rand) {
 		m.astray += c.strays.hits
 	}
 	m.incarnation++
-	m.boots++
+	if !m.keepMemory {
+		m.boots++
+		m.regions = nil
+	}
 	m.err = errseq{}
 	m.unflushed = nil
 	clear(m.locks)
@@ -208,6 +211,7 @@ func (m *FS) Clone() *FS {
 	defer m.mu.Unlock()
 	c := &FS{own: new(owner), incarnation: m.incarnation, boots: m.boots, locks: map[*inode]bool{}}
 	c.err, c.capacity, c.used = m.err, m.capacity, m.used
+	c.regions, c.keepMemory = cloneRegions(m.regions), m.keepMemory
 	m.own = new(owner) // all present blocks are shared from now on
 	copies := map[*inode]*inode{}
 	c.root = cloneTree(m.root, copies)

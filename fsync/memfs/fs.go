@@ -29,6 +29,9 @@ type FS struct {
 	capacity  int64  // bytes, 0 = unlimited
 	used      int64
 	astray    int // see Astray
+
+	regions    map[fsync.RegionKey]*words // see Memory
+	keepMemory bool
 }
 
 var _ fsync.FS = (*FS)(nil)

@@ -33,6 +33,9 @@ const (
 type HardState struct {
 	Term segment.Term
 	Vote uint64
+	// Unflushed says that the log's owner may have acknowledged entries that are not flushed. It needs
+	// segment.VersionUnflushed.
+	Unflushed bool
 }
 
 // HardStateFile is a group's hard state and the file that stores it. It holds no descriptor between calls and is not
@@ -66,8 +69,11 @@ func appendSlot(dst []byte, g segment.GroupID, seq uint64, s HardState) []byte {
 	w := words{b: make([]byte, 0, hardStateLen)}
 	w.u64(seq, uint64(s.Term), s.Vote, seq)
 	file, pos := plainFile(g, segment.KindHardState), slotPos(seq)
-	dst = appendCopy(dst, file, pos, segment.KindHardState, w.b)
-	return appendCopy(dst, file, pos+BlockBytes, segment.KindHardState, w.b)
+	for _, at := range [2]int64{pos, pos + BlockBytes} {
+		dst = segment.AppendHardState(dst, file, at, s.Unflushed, w.b)
+		dst = append(dst, make([]byte, BlockBytes-segment.SizeOf(hardStateLen))...)
+	}
+	return dst
 }
 
 func slotPos(seq uint64) int64 { return int64(seq%2) * slotBytes }
@@ -100,7 +106,8 @@ func readHardStateCopies(fs fsync.FS, path string, g segment.GroupID) (c [4]slot
 type HardStateCopy struct {
 	Pos, Size int64
 	Words     [4]uint64 // sequence, term, vote, sequence again
-	Err       error     // why the copy is unusable
+	Unflushed bool
+	Err       error // why the copy is unusable
 }
 
 // HardStateCopies reads the four copies of the hard state without choosing among them.
@@ -110,6 +117,7 @@ func HardStateCopies(fs fsync.FS, dir string, g segment.GroupID) (list [4]HardSt
 		one := HardStateCopy{Pos: int64(i) * BlockBytes, Size: segment.SizeOf(hardStateLen), Err: c.err}
 		if w := (words{b: c.body}); len(c.body) == hardStateLen {
 			one.Words = [4]uint64{w.next(), w.next(), w.next(), w.next()}
+			one.Unflushed = segment.HasUnflushedFlag(c.raw)
 		} else if c.err == nil {
 			one.Err = CorruptAt("", g, one.Pos, "the hard state record has the wrong length")
 		}
@@ -168,7 +176,7 @@ func (h *HardStateFile) decode(c slotCopy, block int) (v version, ok bool, err e
 	}
 	r := words{b: c.body}
 	v.seq = r.next()
-	v.state = HardState{Term: segment.Term(r.next()), Vote: r.next()}
+	v.state = HardState{Term: segment.Term(r.next()), Vote: r.next(), Unflushed: segment.HasUnflushedFlag(c.raw)}
 	if again := r.next(); again != v.seq || slotPos(v.seq) != pos/slotBytes*slotBytes {
 		return version{}, false, CorruptAt(h.path, h.group, pos, "the sequence does not belong to this slot")
 	}

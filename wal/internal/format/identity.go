@@ -3,7 +3,6 @@ package format
 import (
 	"bytes"
 	"fmt"
-	"io"
 	"path/filepath"
 	"slices"
 
@@ -201,11 +200,7 @@ func appendIncarnations(dst []byte, n uint64, nonce [16]byte, before [][16]byte)
 
 // RaiseIncarnation durably removes the clean marker and increments the incarnation. The marker names its incarnation,
 // so the increment invalidates it even if the removal is lost.
-func RaiseIncarnation(fs fsync.FS, dir string, id *Identity, rand io.Reader) error {
-	var nonce [16]byte
-	if _, err := io.ReadFull(rand, nonce[:]); err != nil {
-		return fmt.Errorf("wal: open %s: draw a nonce: %w", dir, err)
-	}
+func RaiseIncarnation(fs fsync.FS, dir string, id *Identity, nonce [16]byte) error {
 	if err := RemoveIfExists(fs, filepath.Join(dir, CleanName)); err != nil {
 		return fmt.Errorf("wal: open %s: %w", dir, err)
 	}
