@@ -28,28 +28,9 @@ func runLong(t *testing.T, seed uint64) {
 		off.urgentSnapshot = true // it would have snapshots taken where a disk is full
 		defer func() { off.urgentSnapshot = false }()
 	}
-	h := &history{
-		cluster: newClusterWith(t, 3, seed, o),
-		g:       1, n: 3, long: true,
-		entries:   map[Index]string{},
-		confirmed: map[Index][]string{},
-		faulty:    map[*node]bool{},
-		watched:   map[*kv]map[uint64]bool{},
-	}
-	fate := map[*nodeStream]int{}
-	h.cutStream = func(s *nodeStream) int {
-		if _, ok := fate[s]; !ok {
-			fate[s] = -1
-			if h.rng.IntN(3) == 0 {
-				fate[s] = h.rng.IntN(150_000)
-			}
-		}
-		return fate[s]
-	}
-	h.drop = func(p *packet) bool { return h.spoil(p, lies) }
-	for _, nd := range h.nodes {
-		h.serve(nd)
-	}
+	h := newHistory(newClusterWith(t, 3, seed, o), 3)
+	h.harmBodies(lies)
+	h.serveAll()
 	installed := 0
 	for range 500 + h.rng.IntN(500) {
 		h.act()
@@ -64,6 +45,22 @@ func runLong(t *testing.T, seed uint64) {
 	}
 	t.Logf("%d entries, %d proofs, %d installed since the last restarts, %d streams, term %d", len(h.entries), h.proofs,
 		installed, h.streams, h.leads(1).kvs[1].term)
+}
+
+// harmBodies makes a history use bodies of all sizes, cut streams, and spoil payload frames.
+func (h *history) harmBodies(lies bool) {
+	h.long = true
+	fate := map[*nodeStream]int{}
+	h.cutStream = func(s *nodeStream) int {
+		if _, ok := fate[s]; !ok {
+			fate[s] = -1
+			if h.rng.IntN(3) == 0 {
+				fate[s] = h.rng.IntN(150_000)
+			}
+		}
+		return fate[s]
+	}
+	h.drop = func(p *packet) bool { return h.spoil(p, lies) }
 }
 
 // spoil drops some payload frames, and corrupts some. It corrupts only where no snapshot is needed, because a
@@ -114,7 +111,7 @@ func (h *history) proposeLong(m *kv) {
 	if len(items) == 0 {
 		return
 	}
-	if _, err := m.propose(items...); err != nil {
+	if _, err := h.propose(m, items...); err != nil {
 		for _, it := range items {
 			if it.Large != nil {
 				it.Large.Abort()

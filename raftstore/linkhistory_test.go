@@ -56,17 +56,9 @@ func runLinkHistory(t *testing.T, seed uint64) {
 		}
 	}()
 	n := 3 + 2*int(seed%3/2)
-	h := &linkHistory{history: &history{
-		cluster: newClusterWith(t, n, seed, HostOptions{Shards: 1, ParkTicks: 2, SnapshotBytes: 256 << 10 << (seed % 3)}),
-		g:       1, n: n,
-		entries:   map[Index]string{},
-		confirmed: map[Index][]string{},
-		faulty:    map[*node]bool{},
-		watched:   map[*kv]map[uint64]bool{},
-	}}
-	for _, nd := range h.nodes {
-		h.serve(nd)
-	}
+	o := HostOptions{Shards: 1, ParkTicks: 2, SnapshotBytes: 256 << 10 << (seed % 3)}
+	h := &linkHistory{history: newHistory(newClusterWith(t, n, seed, o), n)}
+	h.serveAll()
 	for range linkOutages {
 		if h.outage(); t.Failed() {
 			return

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"testing/cryptotest"
 	"testing/iotest"
@@ -32,6 +33,7 @@ type cluster struct {
 	opts      HostOptions
 	prompt    bool // ReplicaOptions.Prompt of every replica
 	unused    bool // new groups may quiesce at once; otherwise they start awake, like groups in use
+	written   bool // the machines propose written entries
 }
 
 // node is a rig with the machines of its current incarnation.
@@ -39,6 +41,7 @@ type node struct {
 	*rig
 	c           *cluster
 	id          NodeID
+	self        ReplicaID // of its replicas
 	kvs         map[GroupID]*kv
 	up          bool
 	incarnation uint64
@@ -70,7 +73,7 @@ func newClusterWith(t *testing.T, n int, seed uint64, o HostOptions) *cluster {
 }
 
 func (c *cluster) addNode(id NodeID) *node {
-	nd := &node{c: c, id: id, kvs: map[GroupID]*kv{}, off: map[GroupID]bool{}}
+	nd := &node{c: c, id: id, self: replicaOn(id), kvs: map[GroupID]*kv{}, off: map[GroupID]bool{}}
 	o := c.opts
 	o.Node, o.Transport = id, nd
 	nd.rig = &rig{t: c.t, disk: memfs.New(), opts: o}
@@ -133,9 +136,9 @@ func genesis(n int) *Genesis { return &Genesis{Term: 3, Index: 100, Members: mem
 func (c *cluster) open(nd *node, g GroupID, gen *Genesis) *kv {
 	c.t.Helper()
 	m := newKV(c.t, fmt.Sprintf("node %d group %d incarnation %d", nd.id, g, nd.incarnation))
-	m.replica = true
+	m.replica, m.written = true, c.written
 	m.name = fmt.Sprintf("n%d", nd.id)
-	o := ReplicaOptions{Self: replicaOn(nd.id), Genesis: gen, Prompt: c.prompt}
+	o := ReplicaOptions{Self: nd.self, Genesis: gen, Prompt: c.prompt}
 	if _, err := nd.host.OpenReplica(g, m, o); err != nil {
 		c.t.Fatalf("node %d: %v", nd.id, err)
 	}
@@ -288,6 +291,9 @@ func (c *cluster) same(g GroupID, all bool) {
 		}
 		if k := len(m.applied); k > len(longest.applied) || fmt.Sprint(m.applied) != fmt.Sprint(longest.applied[:k]) {
 			c.t.Errorf("%s applied %v, %s %v", m.name, m.applied, longest.name, longest.applied)
+		}
+		if m.lastI == longest.lastI && !slices.Equal(m.losses, longest.losses) {
+			c.t.Errorf("%s has the data-loss events %v, %s %v", m.name, m.losses, longest.name, longest.losses)
 		}
 		for i, t := range m.terms {
 			if u, ok := longest.terms[i]; ok && u != t {

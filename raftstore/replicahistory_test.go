@@ -34,6 +34,20 @@ type history struct {
 	changes   int
 	// long: bodies of all sizes, and logs that are trimmed (see bodyhistory_test.go).
 	long bool
+	// power is what written entries add (see writtenhistory_test.go).
+	power powerRecord
+}
+
+// newHistory returns a history of group 1, whose first voters are on the first n nodes.
+func newHistory(c *cluster, n int) *history {
+	return &history{
+		cluster: c, g: 1, n: n,
+		entries:   map[Index]string{},
+		confirmed: map[Index][]string{},
+		faulty:    map[*node]bool{},
+		watched:   map[*kv]map[uint64]bool{},
+		power:     powerRecord{writtenLines: map[string]bool{}, written: map[Index]bool{}, cut: map[*node]bool{}},
+	}
 }
 
 // TestReplicaHistory runs random histories of three or five replicas, with proposals, lost, reordered and cut
@@ -61,19 +75,9 @@ func runHistory(t *testing.T, seed uint64) {
 		}
 	}()
 	n := 3 + 2*int(seed%2)
-	h := &history{
-		cluster: newClusterWith(t, n, seed, HostOptions{
-			Shards: 1 + int(seed%3), ParkTicks: 2, SnapshotBytes: 64 << 10 << (seed % 5),
-		}),
-		g: 1, n: n,
-		entries:   map[Index]string{},
-		confirmed: map[Index][]string{},
-		faulty:    map[*node]bool{},
-		watched:   map[*kv]map[uint64]bool{},
-	}
-	for _, nd := range h.nodes {
-		h.serve(nd)
-	}
+	o := HostOptions{Shards: 1 + int(seed%3), ParkTicks: 2, SnapshotBytes: 64 << 10 << (seed % 5)}
+	h := newHistory(newClusterWith(t, n, seed, o), n)
+	h.serveAll()
 	for range 1000 + h.rng.IntN(1000) {
 		h.act()
 		if t.Failed() {
@@ -84,16 +88,30 @@ func runHistory(t *testing.T, seed uint64) {
 	t.Logf("%d entries, %d confirmed, %d proofs, %d changes", len(h.entries), len(h.confirmed), h.proofs, h.changes)
 }
 
+func (h *history) serveAll() {
+	for _, nd := range h.nodes {
+		h.serve(nd)
+	}
+}
+
 // serve opens the replica of a node and watches what it says.
 func (h *history) serve(nd *node) {
-	m := h.open(nd, h.g, genesis(h.n))
+	gen := genesis(h.n)
+	if int(nd.id) > h.n || nd.self != replicaOn(nd.id) { // it joins later
+		gen = &Genesis{}
+	}
+	m := h.open(nd, h.g, gen)
 	h.watched[m] = map[uint64]bool{}
-	check := func(i Index, t Term, lines string) {
+	h.opened(nd, m)
+	check := func(i Index, t Term, lines []string) {
+		if h.power.gone(wal.Mark{Term: t, Index: i}) {
+			return // the replica is ahead of its group, and has to notice that
+		}
 		now := fmt.Sprint(t, " ", lines)
 		if was, ok := h.entries[i]; ok && was != now {
 			h.t.Errorf("%s applies %q as entry %d, it was %q", m.name, now, i, was)
 		}
-		h.entries[i] = now
+		h.entries[i], h.power.written[i] = now, h.power.allWritten(lines)
 	}
 	at := 0 // the entries after the snapshot that were replayed at the open
 	if len(m.entries) > 0 {
@@ -101,7 +119,7 @@ func (h *history) serve(nd *node) {
 	}
 	for _, i := range m.entries {
 		end := m.upTo[i]
-		check(i, m.terms[i], fmt.Sprint(m.applied[at:end]))
+		check(i, m.terms[i], m.applied[at:end])
 		at = end
 	}
 	m.onApply = func(i Index, items []Item) {
@@ -109,7 +127,7 @@ func (h *history) serve(nd *node) {
 		for _, it := range items {
 			lines = append(lines, string(it.Command))
 		}
-		check(i, m.terms[i], fmt.Sprint(lines))
+		check(i, m.terms[i], lines)
 	}
 	m.onMoved = func(now Marks) { h.moved(nd, m, now) }
 }
@@ -129,7 +147,8 @@ func (h *history) moved(nd *node, m *kv, now Marks) {
 	h.prove(nd, now)
 }
 
-// prove cuts the power of copies of the disks and counts those that hold what Held says.
+// prove cuts the power of copies of the disks and counts those that hold what Held says. A written entry only has to
+// survive the end of the process.
 func (c *cluster) prove(nd *node, now Marks) {
 	for k := MaxVoters; k > 0; k-- {
 		i := now.Held[k-1]
@@ -141,9 +160,14 @@ func (c *cluster) prove(nd *node, now Marks) {
 			c.t.Errorf("node %d: entry %d of which %d hold it: %v", nd.id, i, k, err)
 			continue
 		}
+		entry := wal.Mark{Term: term, Index: i}
+		flushed := entry
+		if c.written {
+			flushed = c.lastFlushedKind(nd, i)
+		}
 		var on []NodeID
 		for _, o := range c.nodes {
-			if c.diskHolds(o, 1, wal.Mark{Term: term, Index: i}) {
+			if (flushed == entry || c.cacheHolds(o, entry)) && (flushed.Index == 0 || c.diskHolds(o, 1, flushed)) {
 				on = append(on, o.id)
 			}
 		}
@@ -156,8 +180,13 @@ func (c *cluster) prove(nd *node, now Marks) {
 // diskHolds reports whether the disk of a node, after a power cut, has the entry, all before it, and their bodies.
 func (c *cluster) diskHolds(nd *node, g GroupID, m wal.Mark) bool {
 	disk := nd.disk.Clone()
-	disk.SetCapacity(0)
 	disk.PowerCut(memfs.KeepNone, rand.New(rand.NewPCG(1, 2)))
+	return c.copyHolds(nd, disk, g, m)
+}
+
+// copyHolds is diskHolds for a copy of the node's disk.
+func (c *cluster) copyHolds(nd *node, disk *memfs.FS, g GroupID, m wal.Mark) bool {
+	disk.SetCapacity(0)
 	root, err := disk.OpenDir("/")
 	if err != nil {
 		c.t.Fatal(err)
@@ -265,7 +294,7 @@ func (h *history) act() {
 	case k < 96:
 		h.fill(nd)
 	case k < 97 && h.rng.IntN(6) == 0:
-		if nd.up {
+		if nd.up && h.mayCut(nd) {
 			h.faulty[nd] = true // until it is started on another cache
 			nd.fs.Fail(faultfs.Match{Op: faultfs.OpSync, Path: groupFiles(h.g)}, 1+h.rng.IntN(3), -1, syscall.EIO)
 		}
@@ -321,7 +350,7 @@ func (h *history) proposeSome() {
 			items = append(items, it)
 		}
 	}
-	_, _ = m.propose(items...) // full or no leader: nothing follows
+	_, _ = h.propose(m, items...) // full or no leader: nothing follows
 }
 
 // change asks for other voters, or for another leader.
@@ -331,7 +360,7 @@ func (h *history) change() {
 		return
 	}
 	list := members(h.n)
-	voters := 1 + 2*h.rng.IntN((h.n+1)/2)
+	voters := max(1+2*h.rng.IntN((h.n+1)/2), 2*h.power.minority+1)
 	for _, i := range h.rng.Perm(h.n)[voters:] {
 		list[i].Learner = true
 	}
@@ -370,7 +399,7 @@ func (h *history) crashSome(nd *node) {
 	nd.disk.SetCapacity(0)
 	if nd.up {
 		keep := []memfs.Keep{memfs.KeepNone, memfs.KeepRandom, memfs.KeepAll}[h.rng.IntN(3)]
-		h.crash(nd, h.rng.IntN(2) == 0 || h.faulty[nd], keep)
+		h.down(nd, h.rng.IntN(2) == 0 && h.mayCut(nd) || h.faulty[nd], keep)
 		delete(h.faulty, nd)
 		return
 	}
@@ -411,12 +440,15 @@ func (h *history) heal() {
 			h.serve(nd)
 		}
 		if nd.fs.DieBefore(0); nd.fs.Dead() || nd.kvs[h.g].halted != nil || h.faulty[nd] {
-			h.crash(nd, h.faulty[nd], memfs.KeepNone)
+			h.down(nd, h.faulty[nd], memfs.KeepNone)
 			h.start(nd)
 			h.serve(nd)
 		}
 	}
 	h.lastWord()
+	if h.written {
+		h.replaceDiverged()
+	}
 	for range 120 { // heartbeats detect what was lost, and it is requested again
 		if h.tick(1); h.atRest() {
 			break
@@ -448,7 +480,7 @@ func (h *history) atRest() bool {
 	}
 	now := lead.kvs[h.g].now()
 	for _, nd := range h.nodes {
-		if nd.kvs[h.g].lastI != now.Written {
+		if nd.kvs[h.g].lastI != now.Written || h.recovering(nd) {
 			return false
 		}
 	}

@@ -56,6 +56,7 @@ func (r *rig) boot() {
 	r.fl = fsync.NewFlusher(fsync.Options{Root: root, Strategy: r.flush})
 	o := r.wal
 	o.Flusher, o.Boot = r.fl, segment.Boot(r.disk.BootID())
+	o.Watermarks = r.fs.Memory(r.disk.Memory())
 	if r.store, err = wal.OpenStore(r.fs, rigDir, o); err != nil {
 		r.t.Fatal(err)
 	}
@@ -175,6 +176,29 @@ type kv struct {
 	replica bool // of a replicated group: its log may start at any index and lose an uncommitted suffix
 	leader  Leader
 	terms   map[Index]Term // of what was applied
+
+	written bool   // Batch.Written of the next proposals
+	losses  []loss // part of the state
+	onLost  func(loss)
+}
+
+// loss is a data-loss event.
+type loss struct {
+	After wal.Mark
+	Term  Term
+}
+
+// covers reports whether an entry is one of those that the event gave up.
+func (l loss) covers(entry wal.Mark) bool { return entry.Index > l.After.Index && entry.Term < l.Term }
+
+func (m *kv) Lost(after wal.Mark, term Term) {
+	if m.lastI != 0 && after.Index != m.lastI {
+		m.t.Errorf("%s: a loss after entry %d, with %d applied", m.name, after.Index, m.lastI)
+	}
+	m.losses = append(m.losses, loss{after, term})
+	if m.onLost != nil {
+		m.onLost(loss{after, term})
+	}
 }
 
 func newKV(t testing.TB, name string) *kv {
@@ -312,7 +336,7 @@ func (m *kv) propose(items ...Item) (uint64, error) {
 	for _, it := range items {
 		m.lines[tag] = append(m.lines[tag], string(it.Command))
 	}
-	err := m.group.Propose(&Batch{Tag: tag, Items: items, Free: func() { m.free(tag, items) }})
+	err := m.group.Propose(&Batch{Tag: tag, Items: items, Written: m.written, Free: func() { m.free(tag, items) }})
 	if err != nil {
 		delete(m.asked, tag)
 	}
@@ -447,10 +471,11 @@ type kvState struct {
 	LastRef BodyRef
 	State   map[string]held
 	Applied []string
+	Losses  []loss `json:",omitempty"`
 }
 
 func (m *kv) Snapshot() Source {
-	b, err := json.Marshal(kvState{m.lastI, m.lastRef, m.state, m.applied})
+	b, err := json.Marshal(kvState{m.lastI, m.lastRef, m.state, m.applied, m.losses})
 	if err != nil {
 		panic(err)
 	}
@@ -491,6 +516,7 @@ func (m *kv) Restore(s Source) error {
 		return err
 	}
 	m.lastI, m.lastRef, m.state, m.applied = st.Index, st.LastRef, st.State, st.Applied
+	m.losses = st.Losses
 	m.upTo[m.lastI] = len(m.applied)
 	return nil
 }
