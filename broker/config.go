@@ -70,6 +70,10 @@ type Config struct {
 	// ScrubEvery is the least time between the starts of two scrub passes. If it is zero, it is 300 times the duration
 	// of a pass, but between half a minute and a day.
 	ScrubEvery time.Duration
+	// WatermarkDir is the directory, on a tmpfs, of the file that proves after a crash of the process that written
+	// queues lost nothing. It is WatermarkDirDefault if empty. With WatermarkDirOff, or if the directory is unusable,
+	// they recover from such a crash as from a power cut.
+	WatermarkDir string
 	// Keep names the process's own files in the data directory, which the store must leave alone.
 	Keep []string
 	// Log receives what an operator should know; nil is silent. Its handler is called from a background goroutine and

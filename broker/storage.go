@@ -55,9 +55,13 @@ func (s *storage) open(c *Config) error {
 	s.flusher.Start()
 	s.store, err = wal.OpenStore(c.files, c.Dir, wal.Options{
 		Flusher: s.flusher, Boot: segment.Boot(boot), SegmentBytes: c.segmentBytes, OpenFiles: max(s.descriptors/3, 8),
-		Keep: slices.Concat(c.Keep, cluster.Files(), []string{spareKeyFile}),
+		Keep: slices.Concat(c.Keep, cluster.Files(), []string{spareKeyFile}), Watermarks: c.watermarks(),
 		Event: func(e wal.Event) {
-			c.Log.Info("store: "+e.Kind, cluster.WithErr(e.Err, "group", uint64(e.Group), "path", e.Path, "detail", e.Detail)...)
+			write := c.Log.Info
+			if e.Kind == wal.EventNoWatermark {
+				write = c.Log.Warn
+			}
+			write("store: "+e.Kind, cluster.WithErr(e.Err, "group", uint64(e.Group), "path", e.Path, "detail", e.Detail)...)
 		},
 	})
 	return err

@@ -159,3 +159,9 @@ func DescriptorLimit() (int, error) { return 0, CheckKernel() }
 
 // KeepDescriptors needs Linux.
 func KeepDescriptors(int) error { return CheckKernel() }
+
+// SharedMemory needs Linux, and returns nil.
+func SharedMemory(string) Memory { return nil }
+
+// CheckSharedMemory needs Linux.
+func CheckSharedMemory(dir string) error { return NewError("statfs", dir, errNeedsLinux) }

@@ -209,7 +209,7 @@ var endCases = []struct {
 	{"another format version", func(l *lab) (Verdict, Position, int) {
 		l.batch(100)
 		w := l.batch(100)
-		l.cur().data[w.pos+offVersion] = 3
+		l.cur().data[w.pos+offVersion] = VersionNewest + 1
 		l.cur().data[w.pos+offHeadSum]++
 		return UnknownVersion, Position{}, 1
 	}},
@@ -218,7 +218,7 @@ var endCases = []struct {
 		w := l.batch(100)
 		v := l.batch(100)
 		flip(l.cur(), w.pos)
-		l.cur().data[v.pos+offVersion] = 3
+		l.cur().data[v.pos+offVersion] = VersionNewest + 1
 		l.cur().data[v.pos+offHeadSum]++
 		otherBoot(l)
 		return UnknownVersion, Position{}, 1
@@ -226,7 +226,7 @@ var endCases = []struct {
 	{"a damaged version byte", func(l *lab) (Verdict, Position, int) {
 		l.batch(100)
 		w := l.batch(100)
-		l.cur().data[w.pos+offVersion] = 3
+		l.cur().data[w.pos+offVersion] = VersionNewest + 1
 		return Corrupt, Position{}, 1
 	}},
 	{"the newest segment was cut at its start", func(l *lab) (Verdict, Position, int) {
@@ -272,7 +272,7 @@ var endCases = []struct {
 	{"a footer of another format version", func(l *lab) (Verdict, Position, int) {
 		l.batch(100)
 		l.footer()
-		l.cur().data[l.cur().pos+offVersion] = 3
+		l.cur().data[l.cur().pos+offVersion] = VersionNewest + 1
 		l.cur().data[l.cur().pos+offHeadSum]++
 		return UnknownVersion, Position{}, 1
 	}},

@@ -101,7 +101,7 @@ func TestForgedBatch(t *testing.T) {
 			g.batch(BatchOverhead+void, 1, Position{})
 			at := len(g.raw)
 			g.record(KindVoid, one...)
-			g.raw[at+offVersion], g.raw[at+offHeadSum] = 3, g.raw[at+offHeadSum]+1
+			g.raw[at+offVersion], g.raw[at+offHeadSum] = VersionNewest+1, g.raw[at+offHeadSum]+1
 			g.trailer(BatchOverhead+void, endMagic)
 		}},
 		{"a body record", "not a batch header", func(g *forger) { g.record(KindVoid, one...) }},

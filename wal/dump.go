@@ -151,7 +151,7 @@ func (d *dumper) hardState() error {
 	for _, c := range copies {
 		if w := c.Words; c.Err == nil {
 			err = d.line(format.HardStateName, c.Pos, c.Size, "hardstate",
-				"sequence", w[0], "term", w[1], "vote", w[2], "sequence again", w[3])
+				"sequence", w[0], "term", w[1], "vote", w[2], "sequence again", w[3], "unflushed", c.Unflushed)
 		} else {
 			err = d.damage(format.HardStateName, c.Pos, c.Err)
 		}

@@ -33,11 +33,11 @@ func flip(t *testing.T, disk *memfs.FS, path string, off int64) {
 	}
 }
 
-// otherVersion makes a record one of format version 3 in a way that this build can't verify.
+// otherVersion makes a record one of format version 4 in a way that this build can't verify.
 func otherVersion(t *testing.T, disk *memfs.FS, path string, pos int64) {
 	t.Helper()
 	err := disk.Corrupt(path, pos, segment.HeaderSize, func(p []byte) {
-		p[4] = 3
+		p[4] = 4
 		p[48] ^= 0xff
 	})
 	if err != nil {

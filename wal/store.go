@@ -134,7 +134,7 @@ func (s *Store) raiseIncarnation() error {
 	if _, err := io.ReadFull(s.o.Rand, nonce[:]); err != nil {
 		return fmt.Errorf("wal: open %s: draw a nonce: %w", s.dir, err)
 	}
-	return s.watermarks.handOver(ownerOf(s.o.Boot, s.id.Disk, s.id.Incarnation+1, nonce), func() error {
+	return s.watermarks.handOver(ownerOf(s.id.Disk, s.id.Incarnation+1, nonce), func() error {
 		return format.RaiseIncarnation(s.fs, s.dir, &s.id, nonce)
 	})
 }
@@ -167,7 +167,7 @@ func (s *Store) ChangeDisk(disk [16]byte) error {
 		return fmt.Errorf("wal: change the disk id of %s: %w", s.dir, err)
 	}
 	s.id = id
-	s.watermarks.rebind(disk, ownerOf(s.o.Boot, disk, id.Incarnation, id.Nonce))
+	s.watermarks.rebind(disk, ownerOf(disk, id.Incarnation, id.Nonce))
 	return nil
 }
 

@@ -33,7 +33,7 @@ var off struct {
 	watermarkRecord   bool // the slot follows the writes
 	watermarkNeeded   bool // a log with the flag and without a slot may have lost entries
 	watermarkCompare  bool // so may one that ends before its slot's position
-	watermarkOwner    bool // the file counts only for the incarnation and boot that left it
+	watermarkOwner    bool // the file counts only for the incarnation that left it
 	watermarkHandOver bool // the file names the next incarnation before that is durable
 	watermarkRelease  bool // a log that may have lost entries loses its slot
 	watermarkRevoke   bool // a failed write or flush revokes the slot

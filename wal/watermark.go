@@ -40,9 +40,12 @@ func unpackPosition(w uint64) (p segment.Position, ok bool) {
 	return segment.Position{Segment: segment.Number(w >> 32), Pos: int64(w & math.MaxUint32)}, w != math.MaxUint64
 }
 
-// ownerOf returns the word that stands for one incarnation of a data directory in one boot. It is never 0.
-func ownerOf(boot segment.Boot, disk [16]byte, incarnation uint64, nonce [16]byte) uint64 {
-	b := append(append(append(make([]byte, 0, 56), boot[:]...), disk[:]...), nonce[:]...)
+// ownerOf returns the word that stands for one incarnation of a data directory. It is never 0.
+//
+// Options.Boot is not part of it. That id also changes with the mount namespace, which a service manager creates for
+// every start. The Memory itself ends with the boot.
+func ownerOf(disk [16]byte, incarnation uint64, nonce [16]byte) uint64 {
+	b := slices.Concat(disk[:], nonce[:])
 	sum := segment.DigestOf(binary.LittleEndian.AppendUint64(b, incarnation))
 	return binary.LittleEndian.Uint64(sum[:]) | 1
 }
@@ -75,14 +78,14 @@ type watermarkFile struct {
 	reported bool // the last attempt to get a slot failed
 }
 
-// openWatermarks adopts the file that the incarnation id left in this boot, and removes any other.
+// openWatermarks adopts the file that the incarnation id left, and removes any other.
 func openWatermarks(o *Options, dir string, id *Identity) *watermarkFile {
-	if o.Watermarks == nil || o.Boot == (segment.Boot{}) {
+	if o.Watermarks == nil {
 		return nil
 	}
 	f := &watermarkFile{
 		memory: o.Watermarks, event: o.Event, key: fsync.RegionKey{Dir: dir, Disk: id.Disk},
-		owner: ownerOf(o.Boot, id.Disk, id.Incarnation, id.Nonce), rows: map[segment.GroupID]int{},
+		owner: ownerOf(id.Disk, id.Incarnation, id.Nonce), rows: map[segment.GroupID]int{},
 	}
 	r, err := f.memory.Open(f.key)
 	switch {

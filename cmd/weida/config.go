@@ -50,6 +50,8 @@ type nodeFile struct {
 	Trust []trustEntry `yaml:"trust"`
 	// HurryLargeBodies disables the throttling of large bodies in favour of small messages.
 	HurryLargeBodies bool `yaml:"hurryLargeBodies,omitempty"`
+	// WatermarkDir is the directory of the watermark file, relative to the node file, or "off".
+	WatermarkDir string `yaml:"watermarkDir,omitempty"`
 	// Connectors lets this node run connectors.
 	Connectors *connectorsEntry `yaml:"connectors,omitempty"`
 	// Scrub configures the background search for damage.

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"weida/broker"
 	"weida/cmd/weida/doctor"
 )
 
@@ -77,6 +79,7 @@ func addDoctorFlags(cmd *cobra.Command) doctorFlags {
 // target returns what to check, and the node file if one was given.
 func (f doctorFlags) target(cmd *cobra.Command) (t doctor.Target, file *nodeFile, err error) {
 	t = doctor.Target{Data: *f.data, Peers: *f.peers, Version: buildVersion()}
+	t.WatermarkDir = watermarkTarget(&nodeFile{}, "")
 	switch {
 	case *f.config == "" && *f.data == "" && namesContext(cmd):
 		t.Cluster, err = clusterOf(cmd)
@@ -103,11 +106,20 @@ func (f doctorFlags) target(cmd *cobra.Command) (t doctor.Target, file *nodeFile
 	}
 	t.Config, t.Name, t.Key = *f.config, file.Name, file.keyFile(*f.config)
 	t.Listen, t.Admin, t.MessageMax, t.Number = file.Listen, file.Admin, file.MessageMax, file.Number
-	t.API, t.Monitor = file.API, file.Monitor
+	t.API, t.Monitor, t.WatermarkDir = file.API, file.Monitor, watermarkTarget(file, *f.config)
 	for _, s := range file.peers() {
 		t.Seeds = append(t.Seeds, doctor.Seed(s))
 	}
 	return t, file, nil
+}
+
+// watermarkTarget returns the directory that a node with this file would use, or "" for none.
+func watermarkTarget(file *nodeFile, config string) string {
+	dir := cmp.Or(file.watermarkDir(config), broker.WatermarkDirDefault)
+	if dir == broker.WatermarkDirOff {
+		return ""
+	}
+	return dir
 }
 
 // progressLine returns a function that shows the current step on a terminal, or nil without one.

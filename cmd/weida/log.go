@@ -58,9 +58,27 @@ func newLogStat() *cobra.Command {
 			fmt.Fprintf(w, "%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t\n", uint64(g.Group), uint64(g.HardState.Term),
 				uint64(g.First), uint64(g.Last), g.Segments, g.Sealed, g.Bodies, g.Bytes, g.Allocated)
 		}
-		return w.Flush()
+		if err := w.Flush(); err != nil {
+			return err
+		}
+		return printUnflushed(s.Groups)
 	}
 	return cmd
+}
+
+// printUnflushed names the groups whose unflushed flag is set.
+func printUnflushed(groups []wal.GroupStat) error {
+	var flagged []segment.GroupID
+	for i := range groups {
+		if groups[i].HardState.Unflushed {
+			flagged = append(flagged, groups[i].Group)
+		}
+	}
+	if len(flagged) == 0 {
+		return nil
+	}
+	_, err := fmt.Printf("groups that may have acknowledged unflushed entries: %s\n", groupWords(flagged))
+	return err
 }
 
 // statJSON is a StoreStat with its errors as text.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker"
 	"weida/broker/control"
 	"weida/broker/endpoint"
 )
@@ -70,6 +71,22 @@ func (n *nodeFile) dataDir(config string) (string, error) {
 			"data there, or set `data` in the node file", local, state)
 	}
 	return state, nil
+}
+
+// watermarkDir returns broker.Config.WatermarkDir. A service gets its runtime directory by default, because systemd may
+// clear the service's files in /dev/shm when its process ends.
+func (n *nodeFile) watermarkDir(config string) string {
+	switch n.WatermarkDir {
+	case "":
+		dir, _, _ := strings.Cut(os.Getenv("RUNTIME_DIRECTORY"), ":")
+		return dir
+	case broker.WatermarkDirOff:
+		return n.WatermarkDir
+	}
+	if dir := beside(config, n.WatermarkDir); dir != broker.WatermarkDirOff {
+		return dir
+	}
+	return "./" + broker.WatermarkDirOff
 }
 
 // holdsNode reports whether a node has run on a directory.

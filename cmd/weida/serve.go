@@ -107,7 +107,7 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 		Wait:       ctx,
 		Connectors: f.connectors(config), ScrubBytes: scrubBytes, ScrubEvery: scrubEvery,
 		Consensus: f.Consensus.numbers(), HurryLargeBodies: f.HurryLargeBodies,
-		Log: log,
+		WatermarkDir: f.watermarkDir(config), Log: log,
 	})
 	var displaced *peer.DisplacedError
 	if errors.As(err, &displaced) {

@@ -8,7 +8,8 @@ import (
 
 // Target is what to check: a data directory, and the settings from its node file.
 type Target struct {
-	Data string // the data directory, which may not be there yet
+	Data         string // the data directory, which may not be there yet
+	WatermarkDir string // "" if the watermark file is turned off
 	// Config is the node file, "" if only the directory was named; then the fields below are empty.
 	Config        string
 	Name          string
@@ -58,6 +59,7 @@ type Facts struct {
 	Peers    []Peer    `json:"peers"`
 
 	FlushMethod FlushMethod `json:"flushMethod"`
+	Watermark   Watermark   `json:"watermark"`
 	// Remote says that a cluster was checked from another host. Only At, Builds and Peers are set.
 	Remote bool `json:"remote,omitempty"`
 }

@@ -33,6 +33,7 @@ func Gather(ctx context.Context, t Target, progress func(string)) *Facts {
 	probeDisk(ctx, f, busy, progress)
 	f.Files = probeFiles(f.Running.PID)
 	f.Memory = probeMemory(f.Running.PID)
+	f.Watermark = probeWatermark(t.WatermarkDir)
 	f.UDP = probeUDP()
 	f.Access = probeAccess(t.Data, t.Config, f.Running.PID)
 	f.Store = probeStore(t.Data)

@@ -74,6 +74,7 @@ func Judge(f *Facts) []Check {
 	add("inodes", inodes(&f.Space))
 	add("open files", openFiles(&f.Files))
 	add("memory", memory(&f.Memory))
+	add("watermark file", watermarkFile(&f.Watermark))
 	add("UDP buffers", udpBuffers(&f.UDP))
 	add("clock", clock(&f.Clock))
 	add("clock jumps", clockJumps(&f.Clock))

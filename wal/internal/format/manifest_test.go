@@ -168,10 +168,10 @@ func TestManifestOtherVersion(t *testing.T) {
 	otherVersion(t, b.fs, path, 0)
 	otherVersion(t, b.fs, path, int64(len(whole)/2))
 	_, _, err = LoadManifest(b.fs, benchDir, fileGroup)
-	if v, ok := errors.AsType[*segment.VersionError](err); !ok || v.Got != 3 || v.Want != 2 {
+	if v, ok := errors.AsType[*segment.VersionError](err); !ok || v.Got != 4 || v.Want != 3 {
 		t.Fatal(err)
 	}
-	mustSay(t, err, path, "format version 3", "start a build that knows it")
+	mustSay(t, err, path, "format version 4", "start a build that knows it")
 }
 
 // A record that verifies but violates an invariant is refused.

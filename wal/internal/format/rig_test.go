@@ -61,8 +61,8 @@ func flip(t *testing.T, disk *memfs.FS, path string, off int64) {
 	must(t, disk.FlipBit(path, off, uint(off%8)))
 }
 
-// otherVersion turns the record at pos into one of format version 3 that this build cannot verify.
+// otherVersion turns the record at pos into one of format version 4 that this build cannot verify.
 func otherVersion(t *testing.T, disk *memfs.FS, path string, pos int64) {
 	t.Helper()
-	must(t, disk.Corrupt(path, pos, segment.HeaderSize, func(p []byte) { p[4], p[48] = 3, ^p[48] }))
+	must(t, disk.Corrupt(path, pos, segment.HeaderSize, func(p []byte) { p[4], p[48] = 4, ^p[48] }))
 }
