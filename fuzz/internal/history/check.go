@@ -148,8 +148,12 @@ func (c *Checker) Add(l *Line) {
 	case *Failure:
 		c.queue(e.Queue).failure(e)
 	case *Lost:
-		r := &c.queue(e.Queue).retention
-		r.reported = append(r.reported, e)
+		r := c.queue(e.Queue).reports
+		r.ranges = append(r.ranges, e)
+	case *DataLoss:
+		c.queue(e.Queue).reports.event(e)
+	case *Recovered:
+		c.faults.recovered(l.T)
 	case *Audit:
 		c.audit(e)
 	case *Change:
@@ -288,6 +292,7 @@ func (c *Checker) change(e *Change) {
 			q.retention.deleting = cmp.Or(q.retention.deleting, c.out.now())
 		} else {
 			q.admission.specs = append(q.admission.specs, e.spec())
+			q.requested(e)
 		}
 	}
 }
@@ -402,6 +407,7 @@ func (c *Checker) Finish() *Report {
 		q := c.queues[uid]
 		if q.retention.deleting == 0 {
 			q.retention.finish()
+			q.reports.check()
 			c.liveness.checkQueue(q.scope, &q.progress)
 		}
 		q.ordering.check(func(*message) bool { return true }) // only an audit proves a gap

@@ -23,6 +23,7 @@ var constructors = func() map[string]func() Event {
 		func() Event { return new(DumpEnd) }, func() Event { return new(Healed) },
 		func() Event { return new(Health) }, func() Event { return new(Opened) },
 		func() Event { return new(Failure) }, func() Event { return new(Lookup) },
+		func() Event { return new(DataLoss) }, func() Event { return new(Recovered) },
 	} {
 		m[f().name()] = f
 	}

@@ -3,6 +3,7 @@ package history
 // deliveries checks Attempts, DeliveryOrder, OneHolder and the part of Settles that consumers observe.
 type deliveries struct {
 	*scope
+	reports  *reports
 	sessions map[string]place // the last first delivery of each session
 }
 
@@ -31,7 +32,11 @@ func (m *message) delivery(attempt, term uint64) *delivery {
 func (x *deliveries) deliver(m *message, e *Deliver) {
 	x.checked(Settles)
 	// With several consumers, an earlier attempt may be recorded after the settle of a later one.
-	if g := m.gone; g != nil && (e.Sole || e.Attempt > g.attempt && e.Term == g.term) && !x.mayUnsettle(g.asked) {
+	switch g := m.gone; {
+	case g == nil || !e.Sole && (e.Attempt <= g.attempt || e.Term != g.term):
+	case x.mayUnsettle(g.asked):
+		x.reports.returned(m)
+	default:
 		x.violate(Settles, m.shown(g.mark, g.settled), "%v is delivered as attempt %d after the %s of attempt %d was "+
 			"confirmed", m, e.Attempt, g.verb, g.attempt)
 	}
@@ -54,14 +59,15 @@ func (x *deliveries) deliver(m *message, e *Deliver) {
 }
 
 // checkOrder checks the first deliveries of a session. A queue that lost unconfirmed messages reuses their offsets in a
-// higher term.
+// higher term. A written queue with several replicas may also lose the first delivery of a message that it keeps.
 func (x *deliveries) checkOrder(e *Deliver) {
 	if e.Attempt != 1 || e.Session == "" {
 		return
 	}
 	x.checked(DeliveryOrder)
 	last, ok := x.sessions[e.Session]
-	if ok && last.offset >= e.Offset && (last.term >= e.Term || !x.mayRewind(last.at)) {
+	if ok && last.offset >= e.Offset && (last.term >= e.Term || !x.mayRewind(last.at)) &&
+		(x.owned || !x.blackout(last.at)) {
 		x.violate(DeliveryOrder, []mark{last.mark}, "%v, session %s: the first delivery of offset %d comes after that of "+
 			"offset %d", x.scope, e.Session, e.Offset, last.offset)
 	}

@@ -78,6 +78,7 @@ type diskGroup struct {
 	o     DiskOptions
 	state *machine.State
 	lines []Event
+	term  segment.Term // of the last entry that state has applied
 }
 
 func dumpGroup(s *wal.Store, g segment.GroupID, o DiskOptions, note func(Event)) error {
@@ -85,7 +86,7 @@ func dumpGroup(s *wal.Store, g segment.GroupID, o DiskOptions, note func(Event))
 	if err != nil {
 		return fmt.Errorf("group %d: %w", uint64(g), err)
 	}
-	d := &diskGroup{log: log, g: g, o: o, state: new(machine.State)}
+	d := &diskGroup{log: log, g: g, o: o, state: new(machine.State), term: log.Recovered().Snapshot.Term}
 	if err := errors.Join(d.base(), d.entries()); err != nil {
 		return fmt.Errorf("group %d: %w", uint64(g), err)
 	}
@@ -160,7 +161,11 @@ func (d *diskGroup) entry(e *segment.Entry) error {
 		Sum: DigestOf(append([]byte{byte(e.Type)}, e.Data...)),
 	}
 	d.lines = append(d.lines, line)
-	if e.Type != segment.EntryNormal {
+	// A larger jump is that of an operator's recovery, which records no event.
+	if e.Term >= d.term+raftstore.LossTerms/2 && e.Term < d.term+10*raftstore.LossTerms {
+		d.state.RecordLoss(uint64(e.Term))
+	}
+	if d.term = e.Term; e.Type != segment.EntryNormal {
 		return nil
 	}
 	items, err := raftstore.ReadItems(e.Data)

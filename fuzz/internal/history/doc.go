@@ -13,6 +13,7 @@
 //
 //	placement    which message is at which offset
 //	retention    which messages must be in the queue, and which must not return
+//	reports      data-loss events, compared with the losses and the faults
 //	deliveries   attempts and settlements
 //	ordering     the order of each producer's messages
 //	accounting   the queue's own counters, and purges

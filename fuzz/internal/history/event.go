@@ -209,6 +209,18 @@ type Lost struct {
 	To   uint64 `json:"to"`
 }
 
+// DataLoss records a queue's data-loss event: what the queue confirmed before Term may be gone, messages from the
+// offset From on. It must be recorded before the queue's next Audit, and may be recorded more than once.
+type DataLoss struct {
+	Queue
+	From uint64 `json:"from"`
+	Term uint64 `json:"term"`
+}
+
+// Recovered records that every replica has recovered from the power cuts that have ended. Power cuts count as
+// simultaneous unless a Recovered lies between them.
+type Recovered struct{}
+
 // Audit lists all messages of a queue. It must be taken while no client uses the queue and no call is outstanding.
 type Audit struct {
 	Queue
@@ -321,6 +333,8 @@ func (*Fault) name() string     { return "fault" }
 func (*FaultDone) name() string { return "fault.done" }
 func (*Boot) name() string      { return "boot" }
 func (*Lost) name() string      { return "lost" }
+func (*DataLoss) name() string  { return "dataloss" }
+func (*Recovered) name() string { return "recovered" }
 func (*Audit) name() string     { return "audit" }
 func (*Dump) name() string      { return "dump" }
 func (*Entry) name() string     { return "entry" }

@@ -35,6 +35,8 @@ func samples() []Event {
 		&FaultDone{Ref: 6},
 		&Boot{Node: "n1", Incarnation: 2, BootID: "b"},
 		&Lost{Queue: q, From: 3, To: 5},
+		&DataLoss{Queue: q, From: 3, Term: 100_002},
+		&Recovered{},
 		&Audit{Queue: q, Messages: []Stored{s}, Final: true, Counters: &Counters{
 			1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14,
 		}},

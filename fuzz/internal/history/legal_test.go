@@ -19,9 +19,10 @@ func checkLines(lines []Line, linear int) *Report {
 }
 
 var shapes = map[string]shape{
-	"Replicated":   {},
-	"OwnedFlushed": {owned: true},
-	"OwnedWritten": {owned: true, written: true},
+	"Replicated":        {},
+	"ReplicatedWritten": {written: true},
+	"OwnedFlushed":      {owned: true},
+	"OwnedWritten":      {owned: true, written: true},
 }
 
 // Random histories of a correct cluster violate no rule.

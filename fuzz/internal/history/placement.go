@@ -9,6 +9,7 @@ type placement struct {
 	messages  map[identity]*message
 	offsets   map[uint64]*message // includes messages that have left the queue
 	producers map[string]sequences
+	reports   *reports
 }
 
 // identity is a producer id with a sequence, or else a digest.
@@ -104,6 +105,7 @@ func (p *placement) locate(m *message, here place, stale bool) (added bool, evic
 	case stale && m.first().term > here.term:
 		return false, nil // it has been stored again since
 	case known != nil && known.term < here.term && p.mayForget(m, known.at):
+		p.reports.lost(m, *known)
 		*known = here
 		return false, nil
 	case known != nil:
@@ -118,6 +120,7 @@ func (p *placement) locate(m *message, here place, stale bool) (added bool, evic
 			p.violate(Offsets, append(m.shown(), other.shown(was.mark)...), "%v is at %v, but %v was at %v", m, here, other, was)
 			return false, nil
 		}
+		p.reports.lost(other, was)
 		other.places = slices.DeleteFunc(other.places, func(x place) bool { return x.offset == here.offset })
 		delete(p.offsets, here.offset)
 		evicted = other
@@ -145,6 +148,7 @@ func (p *placement) allowSecond(m *message, here place) bool {
 		return m.unseenCopies() > 0
 	}
 	if was.term < here.term && p.mayForget(m, was.at) { // the queue lost it and stored it again
+		p.reports.lost(m, was)
 		p.unplace(m)
 		return true
 	}

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"fmt"
 
 	"weida/broker/client"
@@ -12,6 +13,7 @@ type queue struct {
 	*scope
 	placement  placement
 	retention  retention
+	reports    *reports
 	deliveries deliveries
 	ordering   ordering
 	accounting accounting
@@ -27,14 +29,17 @@ type queue struct {
 }
 
 func newQueue(s *scope, o *Options) *queue {
+	r := &reports{scope: s}
 	return &queue{
-		scope: s, options: o,
+		scope: s, options: o, reports: r,
 		placement: placement{
 			scope: s, messages: make(map[identity]*message), offsets: make(map[uint64]*message),
-			producers: make(map[string]sequences),
+			producers: make(map[string]sequences), reports: r,
 		},
-		retention:  retention{scope: s, required: make(map[*message]bool), undecided: make(map[*message]bool)},
-		deliveries: deliveries{scope: s, sessions: make(map[string]place)},
+		retention: retention{
+			scope: s, reports: r, required: make(map[*message]bool), undecided: make(map[*message]bool),
+		},
+		deliveries: deliveries{scope: s, reports: r, sessions: make(map[string]place)},
 		ordering:   ordering{scope: s, streams: make(map[string][]*message)},
 		accounting: accounting{scope: s, since: window{began: s.now()}},
 		admission:  admission{scope: s},
@@ -106,7 +111,8 @@ func (q *queue) answer(c *call, e *Answer) {
 func (q *queue) confirm(c *call, e *Answer) {
 	m := c.publish.m
 	q.operations.record(c.began, op{kind: opPublish, m: m, fate: Done, offset: e.Offset, term: e.Term})
-	q.owned = q.owned || e.Evidence.Level() == "stored"
+	// A written queue with several replicas answers "stored" while it counts only one of them, and is no owner then.
+	q.owned = q.owned || e.Evidence.Level() == "stored" && (!q.written || q.fewest <= 1)
 	if q.closed > 0 && c.began > q.closed {
 		q.checked(Linear)
 		q.violate(Linear, m.shown(c.mark, q.closing), "%v is confirmed although it was sent after the queue's deletion", m)
@@ -120,12 +126,15 @@ func (q *queue) confirm(c *call, e *Answer) {
 		q.report.Counted.Written++
 	}
 	// The position is checked first: only earlier evidence decides whether the message may have moved.
-	evicted := q.locate(m, e.Offset, e.Term, q.faults.mayLose(own))
+	evicted := q.locate(m, e.Offset, e.Term, q.mayLose(own))
 	m.written.raise(own.written)
 	m.flushed.raise(own.flushed)
 	if !m.confirmed {
 		m.confirmed, m.answered, m.answer = true, q.now(), q.here()
 		q.retention.require(m)
+	}
+	if evicted == m { // the answer arrived after its offset was seen with another message
+		q.reports.lost(m, place{e.Offset, e.Term, q.now(), q.here()})
 	}
 	if evicted != nil {
 		q.retention.evicted(evicted)
@@ -276,6 +285,7 @@ func (q *queue) audit(e *Audit) {
 			continue
 		}
 		q.retention.listed(m)
+		q.reports.listed(m, s)
 		if n, ok := e.Attempts[s.Offset]; ok {
 			q.deliveries.counted(m, n)
 		}
@@ -290,6 +300,7 @@ func (q *queue) audit(e *Audit) {
 	})
 	q.accounting.audit(e, q.retention.unseenCopies())
 	q.retention.endAudit()
+	q.reports.check()
 	if q.options.SingleNode {
 		q.admission.audit(uint64(len(e.Messages)))
 	}
@@ -302,10 +313,19 @@ func (q *queue) audit(e *Audit) {
 	}
 }
 
+// requested records a spec whose Change has started. It may take effect before the Change ends.
+func (q *queue) requested(e *Change) {
+	q.written = q.written || e.Durability == "written"
+	q.flushed = q.flushed || e.Durability == "flushed"
+	if e.Replicas > 0 {
+		q.fewest = min(cmp.Or(q.fewest, e.Replicas), e.Replicas)
+	}
+}
+
 // reshape records a spec that is or may be in effect.
 func (q *queue) reshape(e *Change) {
+	q.requested(e)
 	q.owned = q.owned || e.Replicas == 1
-	q.written = q.written || e.Durability == "written"
 	if e.Replicas > 0 {
 		if q.replicas > 0 { // even with the same factor the replicas may be on other disks now
 			q.moved = q.now()

@@ -44,6 +44,8 @@ type Counted struct {
 	OverLimit                     int // sends refused because the queue was full or the message too large
 	AcrossRestart                 int // sends that were confirmed after a node had restarted
 	Found                         int // messages that a queue showed although their outcome was unknown
+	Undone                        int // confirmed messages that a fault took from their offset
+	DataLosses                    int // data-loss events
 	Delivered, Redelivered        int
 	// Settled counts confirmed settles, the sum of Accepted, Released and Rejected.
 	Settled, Accepted, Released, Rejected, SettlesUnknown int
@@ -87,6 +89,9 @@ func (r *Report) Table() string {
 	row("delivered, redelivered, settled\t%d, %d, %d", n.Delivered, n.Redelivered, n.Settled)
 	row("queue audits, disk dumps, log entries\t%d, %d, %d", n.Audits, n.Dumps, n.Entries)
 	row("faults\t%s", r.faults())
+	if n.DataLosses > 0 {
+		row("data-loss events, confirmed messages undone\t%d, %d", n.DataLosses, n.Undone)
+	}
 	row("\t")
 	row("rule\tchecks\tviolations\t")
 	for _, x := range rules {

@@ -6,13 +6,13 @@ import (
 	"slices"
 )
 
-// retention tracks which messages must be in the queue and which must not return. It checks Loss, Silence and the
-// part of Settles that audits reveal.
+// retention tracks which messages must be in the queue and which must not return. It checks Loss and the part of
+// Settles that audits reveal.
 type retention struct {
 	*scope
 	required  map[*message]bool // confirmed or shown, and not known to be removed
 	undecided map[*message]bool // sent since the last audit
-	reported  []*Lost
+	reports   *reports
 	deleting  Time // when a deletion was requested that may take effect; 0 if none
 	purging   int  // purges without an answer
 	purged    Time // end of the last purge that may have had an effect
@@ -56,6 +56,7 @@ func (r *retention) listed(m *message) {
 			"confirmed", m, m.gone.verb, m.gone.attempt)
 	} else {
 		r.checkNotBack(m)
+		r.reports.returned(m)
 	}
 	m.missed, m.audited = nil, r.now()
 	for _, d := range m.deliveries {
@@ -107,7 +108,7 @@ func (r *retention) lose(m *message) {
 	if m.lost {
 		return
 	}
-	m.lost, m.allowed = true, m.confirmed && r.faults.mayLose(m.proofs)
+	m.lost, m.allowed = true, m.confirmed && r.mayLose(m.proofs)
 	delete(r.required, m)
 	switch {
 	case !m.confirmed:
@@ -115,15 +116,8 @@ func (r *retention) lose(m *message) {
 	case !m.allowed:
 		r.violate(Loss, m.shown(m.sighted), "%v is lost: it was confirmed at %v, written on %d and flushed on %d replicas",
 			m, m.first(), m.written.n, m.flushed.n)
-	case m.written.n > 1:
-		r.checked(Silence)
-		covers := func(e *Lost) bool {
-			return slices.ContainsFunc(m.places, func(p place) bool { return p.offset >= e.From && p.offset < e.To })
-		}
-		if !slices.ContainsFunc(r.reported, covers) {
-			r.violate(Silence, m.shown(m.sighted), "%v was confirmed at %v and is lost; the faults permit that, but the "+
-				"loss was not reported", m, m.first())
-		}
+	case len(m.places) > 0: // placement has passed on a position that it took from m
+		r.reports.lost(m, m.first())
 	}
 }
 

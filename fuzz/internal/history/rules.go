@@ -12,9 +12,11 @@ const (
 	// Loss requires that a message that was confirmed or shown stays until it is removed, unless later faults exceed
 	// what its evidence covers.
 	Loss Rule = "Q2"
-	// Silence requires that a permitted loss of a replicated message is reported. A queue with one replica cannot know
-	// what its disk lost.
+	// Silence requires that a permitted loss of a replicated message or settle is reported. So must be the loss of a
+	// message of a written queue with one replica.
 	Silence Rule = "Q2b"
+	// Alarms requires that a data-loss event follows a power cut of a majority, and that its offset is not too low.
+	Alarms Rule = "Q2c"
 	// Offsets requires that an offset and term name the same message in every answer, delivery, audit and dump.
 	Offsets Rule = "Q3"
 	// Agreement requires that replicas hold the same entries and that idle replicas hold all of them.
@@ -71,6 +73,7 @@ var rules = []struct {
 	{Phantom, "no message is invented or changed", false},
 	{Loss, "no confirmed message is lost", false},
 	{Silence, "every permitted loss is reported", false},
+	{Alarms, "every data-loss event has a cause", true},
 	{Offsets, "an offset names one message", false},
 	{Agreement, "replicas agree", false},
 	{Order, "a producer's order is kept", false},

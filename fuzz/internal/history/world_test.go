@@ -19,7 +19,7 @@ type world struct {
 	shape shape
 	q     Queue
 	state       // of the queue
-	flush state // what a power cut leaves, of a queue with one replica
+	flush state // what a power cut leaves, of a queue with one replica or a written one
 	nodes []string
 	held  map[string]int // entries of the log that a replica has
 	term  uint64
@@ -193,6 +193,8 @@ func (w *world) send(m Message, outcome client.Outcome) {
 		want = wire.Stored(wire.Written)
 	case w.shape.owned:
 		want = wire.Stored(wire.Flushed)
+	case w.shape.written:
+		want = wire.Replicated(2, wire.Written)
 	}
 	ref := w.refs()
 	p := &Publish{Ref: ref, Queue: w.q, Message: m, Want: Of(want)}
@@ -208,7 +210,7 @@ func (w *world) send(m Message, outcome client.Outcome) {
 		a.Evidence = Of(want)
 		w.confirm()
 		if !w.shape.owned {
-			a.Evidence = Of(wire.Replicated(uint32(w.replicate()), wire.Flushed))
+			a.Evidence = Of(wire.Replicated(uint32(w.replicate()), want.Persistence))
 		}
 	case outcome == client.Refused:
 		a.Code = wire.QueueFull
@@ -229,7 +231,7 @@ func (w *world) send(m Message, outcome client.Outcome) {
 
 // confirm makes durable what is about to be confirmed.
 func (w *world) confirm() {
-	if w.shape.owned && (!w.shape.written || w.pick(4) == 0) {
+	if w.shape.owned && !w.shape.written || w.shape.written && w.pick(4) == 0 {
 		w.flush = w.clone()
 	}
 }
@@ -333,17 +335,24 @@ func (w *world) settleOne(x try, verb Verb, fate Fate) {
 	w.open = append(w.open, func() { w.note("k", &Settled{Ref: ref, Fate: fate}) })
 }
 
-// fault injects a fault on one node. Only a queue with one replica loses anything.
+// fault injects a fault on one node, or on all of a written queue. Only a power cut of all nodes loses anything.
 func (w *world) fault() {
 	kind := []FaultKind{Kill, PowerCut, Pause}[w.pick(3)]
-	ref := w.refs()
-	w.note("faults", &Fault{Ref: ref, Fault: kind, Nodes: w.nodes[w.pick(len(w.nodes)):][:1]})
-	if kind == PowerCut && w.shape.owned {
-		w.state = w.flush.clone()
+	ref, nodes := w.refs(), w.nodes[w.pick(len(w.nodes)):][:1]
+	if w.shape.written && w.pick(2) == 0 {
+		nodes = w.nodes
 	}
+	w.note("faults", &Fault{Ref: ref, Fault: kind, Nodes: nodes})
 	w.term++
 	w.sess++
+	if kind == PowerCut && len(nodes) == len(w.nodes) {
+		w.state = w.flush.clone()
+		if w.shape.written {
+			w.note("admin", &DataLoss{w.q, uint64(len(w.msgs)), w.term})
+		}
+	}
 	w.note("faults", &FaultDone{ref})
+	w.note("faults", &Recovered{})
 }
 
 func (w *world) audit(final bool) {
