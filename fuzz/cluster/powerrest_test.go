@@ -48,7 +48,7 @@ func TestPowerAfterRest(t *testing.T) {
 				// A short election timeout, because every cut of three nodes is followed by nine elections.
 				o := fleet.Options{
 					Bin: cmp.Or(os.Getenv("WEIDA_BINARY"), weida), Election: 500 * time.Millisecond,
-					Heartbeat: 100 * time.Millisecond,
+					Heartbeat: 100 * time.Millisecond, Released: os.Getenv("WEIDA_BINARY") != "",
 				}
 				s := &restCuts{r: poweredRigOf(t, o, c.nodes, c.fs, rng), rng: rng}
 				s.play(c.cuts)

@@ -20,6 +20,8 @@ type recorder struct {
 	refs  atomic.Uint64
 	// rewinds means that power cuts may undo what the queue has delivered but not confirmed. See allowRewinds.
 	rewinds bool
+	// written means that the queue is or was written, so a blackout may undo confirmations and accepts.
+	written bool
 
 	mu        sync.Mutex
 	checker   *history.Checker
@@ -89,6 +91,13 @@ func (l *recorder) Note(e history.Event) {
 	case *history.Settle:
 		l.accepted[position{e.Offset, e.Term}] = true
 		delete(l.left, position{e.Offset, e.Term})
+	case *history.Audit:
+		if l.written { // the checker has just judged the difference
+			clear(l.left)
+			for _, m := range e.Messages {
+				l.left[position{m.Offset, m.Term}] = true
+			}
+		}
 	}
 	l.wake()
 }
@@ -140,6 +149,7 @@ type tally struct {
 	accepted, settled         int // an accept was sent, and was confirmed
 	left                      int // confirmed, and no accept was sent
 	redelivered, problems     int
+	lost                      int // confirmed, and taken by a fault
 }
 
 // tally returns the counts, and a channel that is closed when they may have changed.
@@ -150,7 +160,7 @@ func (l *recorder) tally() (tally, <-chan struct{}) {
 	return tally{
 		sent: n.Published, answered: n.Confirmed + n.Below + n.Refused + n.Unknown, confirmed: n.Written + n.Flushed,
 		accepted: len(l.accepted), settled: n.Accepted, left: len(l.left), redelivered: n.Redelivered,
-		problems: len(l.errors) + l.checker.Broken(),
+		problems: len(l.errors) + l.checker.Broken(), lost: n.Undone,
 	}, l.changed
 }
 

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,8 @@ type producer struct {
 	window int
 	// below lets messages end as committed below request.
 	below bool
+	// anyOutcome lets messages end in any way. The checker still compares each outcome with the queue.
+	anyOutcome bool
 }
 
 // run publishes.
@@ -45,9 +48,13 @@ func (p *producer) publish(ctx context.Context, c *client.Client) error {
 	}
 	for i := 0; (p.most == 0 || i < p.most) && ctx.Err() == nil; i++ {
 		m := p.l.next(p.id, p.size, p.want)
-		err := prod.Send(p.r.ctx, client.Message{Bytes: m.body}, func(res client.Result) {
+		out := client.Message{Bytes: m.body}
+		if len(m.body) > wire.InlineMax {
+			out = client.Message{Body: bytes.NewReader(m.body), Length: int64(len(m.body))}
+		}
+		err := prod.Send(p.r.ctx, out, func(res client.Result) {
 			p.l.answered(m, res)
-			if res.Outcome != client.OK && (!p.below || res.Outcome != client.BelowRequest) {
+			if res.Outcome != client.OK && !p.anyOutcome && (!p.below || res.Outcome != client.BelowRequest) {
 				p.l.fail("%v ended as %s: %v", m, res.Outcome, res.Err)
 			}
 		})

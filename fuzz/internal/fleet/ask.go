@@ -45,6 +45,16 @@ func (x *Node) Status(ctx context.Context) (s admin.ClusterStatus, err error) {
 	return s, x.read(ctx, "/v1/cluster", &s)
 }
 
+// DataLosses converts a queue's latest data-loss events for a history.
+func DataLosses(id history.Queue, l *admin.Live) (list []*history.DataLoss) {
+	if l.DataLoss != nil {
+		for _, e := range l.DataLoss.Events {
+			list = append(list, &history.DataLoss{Queue: id, From: e.FromOffset, Term: e.Term})
+		}
+	}
+	return list
+}
+
 // Counters converts a queue's live counters for a history.Audit.
 func Counters(l *admin.Live) *history.Counters {
 	return &history.Counters{

@@ -33,6 +33,8 @@ type Options struct {
 	Data func(node int, name string) string
 	// Scrub, Election and Heartbeat override the nodes' intervals if they are not zero.
 	Scrub, Election, Heartbeat time.Duration
+	// Released means that Bin may be a release that knows no watermarkDir in the node file.
+	Released bool
 	// Env is added to the nodes' environment, as NAME=VALUE.
 	Env []string
 	// Ports are the nodes' addresses. The default is free loopback ports.
@@ -56,6 +58,8 @@ type Node struct {
 	config string
 	http   *http.Client
 	output *os.File
+
+	watermarks string // directory of its watermark file
 }
 
 // Fleet is the nodes n1, n2, ... and a client key with the role "admin".
@@ -66,6 +70,8 @@ type Fleet struct {
 	Trust *endpoint.Trust
 	// NodeKeys are the fingerprints of Nodes, in the same order.
 	NodeKeys []endpoint.Fingerprint
+
+	memory string // parent of the nodes' watermark directories
 }
 
 // New creates keys, data directories and node files. It starts no node.
@@ -84,6 +90,9 @@ func New(o Options) (*Fleet, error) {
 		}
 	}
 	keys, err := f.createNodes(o)
+	if err == nil && !o.Released {
+		err = f.createWatermarkDirs()
+	}
 	if err != nil {
 		return nil, errors.Join(err, f.End())
 	}
@@ -203,6 +212,9 @@ func (f *Fleet) configure(x *Node, o *Options, seeds []map[string]string) error 
 	if !o.Standalone {
 		file["seeds"] = seeds
 	}
+	if x.watermarks != "" {
+		file["watermarkDir"] = x.watermarks
+	}
 	if o.Scrub > 0 {
 		file["scrub"] = map[string]string{"every": o.Scrub.String()}
 	}
@@ -231,7 +243,8 @@ func (f *Fleet) Start(list ...*Node) error {
 	return nil
 }
 
-// End kills the running nodes and closes their output files. It fails if a node exits by itself at that moment.
+// End kills the running nodes, closes their output files and removes their watermark files. It fails if a node exits
+// by itself at that moment.
 func (f *Fleet) End() (err error) {
 	for _, x := range f.Nodes {
 		if x.Alive() {
@@ -239,7 +252,7 @@ func (f *Fleet) End() (err error) {
 		}
 		_ = x.output.Close() // only diagnostics
 	}
-	return err
+	return errors.Join(err, os.RemoveAll(f.memory))
 }
 
 // Addrs are all nodes' UDP addresses.

@@ -1,0 +1,182 @@
+package cluster
+
+import (
+	"fmt"
+	"math"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/goccy/go-yaml"
+
+	"weida/broker/admin"
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/fuzz/internal/history"
+)
+
+// One node at a time loses power under load, a queue's leader and a follower in turn. The node recovers its written
+// queues from the others. Nothing is lost and no queue reports a loss.
+func TestPowerOfOneNodeWritten(t *testing.T) {
+	eachWrittenFS(t, 2, 100, func(w *writtenLoad, cuts int) {
+		w.load(control.Written)
+		for i := range cuts {
+			x := w.leader(w.queues[w.rng.IntN(len(w.queues))].queue)
+			if (i+i/2)%2 == 1 { // each role both with and without the watermark file
+				x = w.others(x)[w.rng.IntN(2)]
+			}
+			w.busy()
+			w.cycle(history.PowerCut, x)
+		}
+		if res := w.verify(); res.lost > 0 || res.events > 0 || res.recoveries == 0 {
+			w.t.Errorf("%+v, want recoveries without a loss or an event", res)
+		}
+	})
+}
+
+// All nodes get kill -9 at once under load. The page cache survives, so written queues lose nothing, need no recovery
+// and report no loss.
+func TestPowerKeptAllKilledWritten(t *testing.T) {
+	eachWrittenFS(t, 2, 50, func(w *writtenLoad, kills int) {
+		w.load(control.Written)
+		for range kills {
+			w.busy()
+			w.cycle(history.Kill, w.nodes...)
+		}
+		if res := w.verify(); res.lost > 0 || res.events > 0 || res.recoveries > 0 {
+			w.t.Errorf("%+v, want no loss, event or recovery", res)
+		}
+	})
+}
+
+// All nodes lose power at once under load. Written queues lose confirmed messages, and an event covers each of them.
+// The queues serve again without an operator, and the same producers and consumers go on (nats-server 7564).
+func TestPowerOfAllNodesWritten(t *testing.T) {
+	eachWrittenFS(t, 2, 30, func(w *writtenLoad, blackouts int) {
+		w.load(control.Written)
+		// A blackout directly after a flush loses nothing, so a short run may need more.
+		for w.faults < blackouts || w.lostSoFar() == 0 && w.faults < blackouts+10 {
+			w.busy()
+			w.cycle(history.PowerCut, w.nodes...)
+		}
+		if res := w.verify(); res.lost == 0 || res.events == 0 {
+			w.t.Errorf("%+v: without a loss and an event the test shows nothing", res)
+		}
+	})
+}
+
+// lostSoFar counts the confirmed messages whose offset has been used again.
+func (w *writtenLoad) lostSoFar() (n int) {
+	for _, l := range w.queues {
+		c, _ := l.tally()
+		n += c.lost
+	}
+	return n
+}
+
+// The durability of loaded queues changes back and forth, and one node or all lose power during or after each change.
+// What was confirmed as flushed survives, and an event covers every other loss.
+func TestPowerWhileDurabilityChanges(t *testing.T) {
+	eachWrittenFS(t, 2, 24, func(w *writtenLoad, changes int) {
+		w.load(control.Flushed)
+		// This producer is refused while its queue is written.
+		p := &producer{
+			r: w.rig, l: w.queues[0], id: "flushed", want: wire.Replicated(2, wire.Flushed), size: 100,
+			every: 10 * time.Millisecond, window: 32, anyOutcome: true,
+		}
+		stop := w.background(p.run)
+		w.await(p.l, "it has opened", func(tally) bool { return p.l.sent(p.id) > 0 })
+		for i := range changes {
+			for _, l := range w.queues {
+				w.setDurability(l, []control.Durability{control.Written, control.Flushed}[i%2])
+				w.confirms(w.rng.IntN(10))
+			}
+			if w.rng.IntN(3) == 0 {
+				w.cycle(history.PowerCut, w.nodes[w.rng.IntN(3)])
+			} else {
+				w.cycle(history.PowerCut, w.nodes...)
+			}
+		}
+		stop()
+		w.verify()
+	})
+}
+
+// sent returns how many messages a producer has made.
+func (l *recorder) sent(producer string) uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.sequences[producer]
+}
+
+// After a blackout one node never returns. A written queue waits for it and says so, because that node may hold
+// confirmed messages. `quorum recover` continues without it, and keeps what was flushed.
+func TestPowerNeverReturnsToOneNode(t *testing.T) {
+	powered(t)
+	w := newWrittenLoad(t, "ext4", seeded(t))
+	w.create(control.Flushed, "q")
+	l, c := w.queues[0], w.client()
+	(&producer{r: w.rig, l: l, id: "flushed", want: wire.Replicated(2, wire.Flushed), size: 100, most: 20}).run(w.ctx)
+	w.setDurability(l, control.Written)
+	w.observed(l.queue)
+	p := &producer{
+		r: w.rig, l: l, id: "p", want: wire.Replicated(2, wire.Written), size: 100, every: 5 * time.Millisecond,
+		anyOutcome: true,
+	}
+	ended := make(chan error)
+	go func() { ended <- p.publish(w.ctx, c) }()
+	w.confirms(50)
+
+	gone := w.nodes[w.rng.IntN(3)]
+	done := w.fault(history.PowerCut, w.nodes...)
+	w.fault(history.DiskLost, gone)
+	w.cutPower(w.nodes...)
+	c.Close()
+	<-ended // with the error of its closed client
+	w.start(w.others(gone)...)
+	w.within(hang, "the status names "+gone.Name+" and the command", func() error {
+		g, err := w.group(admin.QueueGroup(l.queue))
+		if err == nil && (g.Leader != "" || !strings.Contains(g.Why, gone.Name) ||
+			!strings.Contains(g.Remedy, "quorum recover")) {
+			err = fmt.Errorf("%+v", g)
+		}
+		return err
+	})
+	w.within(hang, "quorum recover succeeds", func() error { return w.command("quorum", "recover", l.queue, "--yes") })
+	w.within(hang, "the queue serves again", func() error {
+		q, err := w.queue(l.queue)
+		if err != nil || q.Live == nil {
+			return fmt.Errorf("it has no counters: %w", err)
+		}
+		l.Note(&history.Lost{Queue: l.id(), From: q.Live.In, To: math.MaxUint64}) // the operator has accepted that
+		return nil
+	})
+	done()
+	(&producer{r: w.rig, l: l, id: "after", want: wire.Stored(wire.Written), size: 100, most: 100}).run(w.ctx)
+	w.finish(l)
+}
+
+// command runs weida as a client of the running nodes.
+func (r *rig) command(args ...string) error {
+	var keys []string
+	for _, key := range r.NodeKeys {
+		keys = append(keys, key.String())
+	}
+	b, err := yaml.Marshal(map[string]any{
+		"addresses": r.Addrs(), "nodes": keys, "admin": r.alive()[0].Admin, "keys": "keys", "name": "client",
+	})
+	if err != nil {
+		return err
+	}
+	path := filepath.Join(r.dir, "context.yaml")
+	if err := os.WriteFile(path, b, 0o600); err != nil {
+		return err
+	}
+	if out, err := exec.CommandContext(r.ctx, weida, append(args, "--context", path)...).CombinedOutput(); err != nil {
+		return fmt.Errorf("%w: %s", err, out)
+	}
+	return nil
+}

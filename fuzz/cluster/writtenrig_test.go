@@ -1,0 +1,245 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/fuzz/internal/fleet"
+	"weida/fuzz/internal/history"
+	"weida/fuzz/powercut"
+	"weida/segment"
+)
+
+// recoveryLine is in the log of a node that has started with recovering replicas.
+const recoveryLine = "replicas are recovering"
+
+// writtenLoad is a cluster of three nodes on disks whose power can be cut, with load on written queues.
+type writtenLoad struct {
+	*rig
+	rng     *rand.Rand
+	queues  []*recorder
+	stop    func() // ends the load
+	cuts    int
+	faults  int
+	began   time.Time
+	slowest time.Duration // from the restart after a fault until the cluster was healthy and confirmed again
+}
+
+// eachWrittenFS runs a scenario with a number of faults. A long run divides them between ext4 and xfs.
+func eachWrittenFS(t *testing.T, short, large int, story func(w *writtenLoad, faults int)) {
+	if !long {
+		powered(t)
+		story(newWrittenLoad(t, "ext4", seeded(t)), short)
+		return
+	}
+	eachFS(t, func(t *testing.T, fs string, rng *rand.Rand) { story(newWrittenLoad(t, fs, rng), large/2) })
+}
+
+func newWrittenLoad(t *testing.T, fs string, rng *rand.Rand) *writtenLoad {
+	t.Helper()
+	// A short election timeout, because most faults are followed by elections.
+	o := fleet.Options{Bin: weida, Election: 500 * time.Millisecond, Heartbeat: 100 * time.Millisecond}
+	return &writtenLoad{rig: poweredRigOf(t, o, 3, fs, rng), rng: rng, began: time.Now()}
+}
+
+// create creates queues with three replicas.
+func (w *writtenLoad) create(d control.Durability, names ...string) {
+	w.t.Helper()
+	w.applyAll(control.QueueSpec{Replicas: 3, Durability: d}, names...)
+	for _, name := range names {
+		l := w.record(name)
+		l.written, w.queues = true, append(w.queues, l)
+		l.changing(d)()
+	}
+}
+
+// changing records that the queue's durability is about to be set, and returns the function that records the end.
+func (l *recorder) changing(d control.Durability) (done func()) {
+	ref := l.Ref()
+	l.Note(&history.Change{Ref: ref, Name: l.queue, Do: history.Apply, Replicas: 3, Durability: string(d)})
+	return func() { l.Note(&history.Changed{Ref: ref, Fate: history.Done, UID: l.uid}) }
+}
+
+// setDurability changes the spec of a queue, and does not wait until it is in effect.
+func (w *writtenLoad) setDurability(l *recorder, d control.Durability) {
+	w.t.Helper()
+	done := l.changing(d)
+	w.change(http.MethodPut, queuePath(l.queue), map[string]any{"spec": control.QueueSpec{Replicas: 3, Durability: d}})
+	done()
+}
+
+// load creates three queues and loads them. The first keeps its messages, so that an audit misses every lost one. The
+// others have a consumer, and the last one also gets medium and large bodies.
+func (w *writtenLoad) load(d control.Durability) {
+	w.t.Helper()
+	w.create(d, "kept", "consumed", "large")
+	var work []func(context.Context)
+	for i, x := range []struct {
+		queue, size int
+		replicas    uint32
+		every       time.Duration
+	}{
+		{0, 100, 2, 10 * time.Millisecond},
+		{0, 1_000, 3, 20 * time.Millisecond},
+		{1, 100, 2, 10 * time.Millisecond},
+		{1, 4_000, 2, 20 * time.Millisecond},
+		{2, 100, 2, 20 * time.Millisecond},
+		{2, wire.InlineMax + 1, 2, 300 * time.Millisecond},
+		{2, segment.MediumMax + 1, 2, 2 * time.Second},
+	} {
+		p := &producer{
+			r: w.rig, l: w.queues[x.queue], id: fmt.Sprint("p", i), want: wire.Replicated(x.replicas, wire.Written),
+			size: x.size, every: x.every, window: 32, below: true,
+		}
+		work = append(work, p.run)
+	}
+	for _, l := range w.queues[1:] {
+		work = append(work, (&consumer{r: w.rig, l: l, id: "k"}).run)
+	}
+	w.stop = w.background(work...)
+	w.confirms(10)
+}
+
+// confirms waits until every queue has confirmed n more messages. It ends the test at the first problem.
+func (w *writtenLoad) confirms(n int) {
+	w.t.Helper()
+	before := make([]tally, len(w.queues))
+	for i, l := range w.queues {
+		before[i], _ = l.tally()
+	}
+	for i, l := range w.queues {
+		w.await(l, "more are confirmed", func(c tally) bool { return c.confirmed >= before[i].confirmed+n })
+		if l.report(); w.t.Failed() {
+			w.t.Fatalf("after %d faults", w.faults)
+		}
+	}
+}
+
+// fault records the start of a fault in every queue's history, and returns the function that records its end.
+func (w *writtenLoad) fault(kind history.FaultKind, list ...*node) (done func()) {
+	var names []string
+	for _, x := range list {
+		names = append(names, x.Name)
+	}
+	refs := make([]uint64, len(w.queues))
+	for i, l := range w.queues {
+		refs[i] = l.Ref()
+		l.Note(&history.Fault{Ref: refs[i], Fault: kind, Nodes: names})
+	}
+	return func() {
+		for i, l := range w.queues {
+			l.Note(&history.FaultDone{Ref: refs[i]})
+			l.Note(&history.Recovered{})
+		}
+	}
+}
+
+// cutPower cuts the power of some nodes. Every second cut also removes their watermark files, as a reboot does. After
+// the others, a node must detect the cut by comparing that file with its logs.
+func (w *writtenLoad) cutPower(list ...*node) {
+	w.t.Helper()
+	w.cutNow(func() powercut.Keep { return powercut.Keep(w.rng.IntN(3)) }, list...)
+	if w.cuts++; w.cuts%2 == 1 {
+		return
+	}
+	for _, x := range list {
+		if err := x.ClearWatermarks(); err != nil {
+			w.t.Fatal(err)
+		}
+	}
+}
+
+// cycle ends some nodes under load, starts them, and waits until all replicas have recovered and every queue confirms.
+func (w *writtenLoad) cycle(kind history.FaultKind, list ...*node) {
+	w.t.Helper()
+	done := w.fault(kind, list...)
+	if w.faults++; kind == history.PowerCut {
+		w.cutPower(list...)
+	} else {
+		w.killAtOnce(list...)
+	}
+	began := time.Now()
+	w.start(list...)
+	w.confirms(1)
+	w.healthy(hang)
+	w.slowest = max(w.slowest, time.Since(began))
+	done()
+	w.readEvents()
+}
+
+// killAtOnce sends SIGKILL to all nodes before it waits for any.
+func (r *rig) killAtOnce(list ...*node) {
+	r.t.Helper()
+	for _, x := range list {
+		if err := x.KillNoWait(); err != nil {
+			r.t.Fatal(err)
+		}
+	}
+	for _, x := range list {
+		x.Wait()
+	}
+}
+
+// busy lets the load run for a random number of messages, so that a fault finds some that are not flushed.
+func (w *writtenLoad) busy() { w.confirms(5 + w.rng.IntN(15)) }
+
+// readEvents records the data-loss events that the queues report, and returns their number.
+func (w *writtenLoad) readEvents() (n int) {
+	w.t.Helper()
+	for _, l := range w.queues {
+		w.within(hang, "a node serves queue "+l.queue, func() error {
+			q, err := w.queue(l.queue)
+			if err != nil || q.Live == nil {
+				return fmt.Errorf("it has no counters: %w", err)
+			}
+			for _, e := range fleet.DataLosses(l.id(), q.Live) {
+				l.Note(e)
+			}
+			if q.Live.DataLoss != nil {
+				n += int(q.Live.DataLoss.Count)
+			}
+			return nil
+		})
+	}
+	return n
+}
+
+// recoveries returns how often a node has started with recovering replicas.
+func (w *writtenLoad) recoveries() (n int) {
+	for _, x := range w.nodes {
+		n += strings.Count(x.Output(1<<30), recoveryLine)
+	}
+	return n
+}
+
+// writtenResult is what the faults of a run have cost.
+type writtenResult struct{ confirmed, lost, events, recoveries int }
+
+// verify ends the load, audits and drains the queues, stops the nodes and compares their disks.
+func (w *writtenLoad) verify() (res writtenResult) {
+	w.t.Helper()
+	w.stop()
+	res.events = w.readEvents()
+	for _, l := range w.queues {
+		w.finish(l)
+		c, _ := l.tally()
+		res.confirmed, res.lost = res.confirmed+c.confirmed, res.lost+c.lost
+	}
+	w.rig.stop(w.nodes...)
+	disks := w.read(history.AtStop)
+	for _, l := range w.queues {
+		l.underReplicated(disks)
+		l.report()
+	}
+	res.recoveries = w.recoveries()
+	w.t.Logf("%d faults in %v: %+v; healthy again after %v at most", w.faults, time.Since(w.began).Round(time.Second), res,
+		w.slowest.Round(time.Millisecond))
+	return res
+}
