@@ -151,7 +151,7 @@ func (e *drainer) note(ctx context.Context, err error) {
 // mark publishes the marker until it is confirmed.
 func (e *drainer) mark(ctx context.Context) error {
 	m := e.r.message(e.q, "marker", 1, label.MinLength)
-	m.want = wire.Stored(wire.Flushed)
+	m.want = wire.Stored(e.q.slot.persistence())
 	var last error
 	for ctx.Err() == nil {
 		res, err := e.publish(ctx, m)
@@ -233,6 +233,7 @@ func (e *drainer) audit(ctx context.Context) error {
 	case q == nil || q.Live == nil:
 		return errors.New("no node serves the queue after it was drained")
 	}
+	e.r.history.losses(e.q, q.Live)
 	audit.Counters = fleet.Counters(q.Live)
 	e.r.history.Note(audit)
 	return nil

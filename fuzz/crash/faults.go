@@ -96,6 +96,9 @@ func (r *run) play(ctx context.Context, list []fault, watch bool) error {
 			r.history.Note(&history.FaultDone{Ref: ref})
 			ref = 0
 		}
+		if f.Kind == powerOff {
+			r.cuts.Add(1)
+		}
 		r.dumpAfter(f, taken)
 		until := max(b.began+shortest, f.At+f.For)
 		if f.Kind == rollback { // starting it takes a restart
@@ -143,7 +146,7 @@ func (r *run) begin(b *bar) (err error) {
 					return err
 				}
 			}
-			return s.disk.lose(b.How, func() error { return r.killNode(s) })
+			return s.disk.lose(b.How, func() error { return errors.Join(r.killNode(s), s.reboot(&b.fault)) })
 		})
 	case pause:
 		return r.each(b.Nodes, func(_ *run, s *node) error { return s.freeze(true) })

@@ -37,6 +37,8 @@ func (g *operator) work(ctx context.Context) {
 			g.drain(ctx)
 		case s.plan == moved:
 			g.move(s)
+		case s.plan == switched:
+			g.switchDurability(ctx, s)
 		case s.plan == recreated || s.plan == shortLived:
 			g.again(ctx, s)
 		}
@@ -75,9 +77,9 @@ func (g *operator) askWithRetry(ctx context.Context, method, path string, body a
 
 // make creates a queue and waits until it is ready.
 func (g *operator) make(ctx context.Context, s *slot, replicas int) error {
-	spec := map[string]any{"spec": g.r.spec(replicas, g.rng)}
-	ref := g.r.history.changing(s.name, history.Apply, replicas)
-	a, err := g.askWithRetry(ctx, http.MethodPut, fleet.QueuePath(s.name), spec)
+	spec := g.r.spec(s, replicas, g.rng)
+	ref := g.r.history.changing(s.name, history.Apply, spec)
+	a, err := g.askWithRetry(ctx, http.MethodPut, fleet.QueuePath(s.name), map[string]any{"spec": spec})
 	var made admin.Queue // a lagging node may still show another of that name
 	if err == nil && a.Status >= http.StatusBadRequest {
 		err = fmt.Errorf("%v: %s", a.Code, a.Message)
@@ -101,7 +103,7 @@ func (g *operator) make(ctx context.Context, s *slot, replicas int) error {
 		case q.Status.ObservedGeneration != q.Metadata.Generation || q.Status.Phase != control.Ready:
 			err = fmt.Errorf("generation %d of %d, %+v", q.Status.ObservedGeneration, q.Metadata.Generation, q.Status)
 		default:
-			s.assign(q.Metadata.UID, replicas)
+			s.assign(q.Metadata.UID, spec)
 			return nil
 		}
 		if ctx.Err() == nil {
@@ -139,7 +141,7 @@ func (g *operator) again(ctx context.Context, s *slot) {
 
 // replace deletes the queue of a name, if any, and creates a new one.
 func (g *operator) replace(ctx context.Context, s *slot) {
-	ref := g.r.history.changing(s.name, history.Delete, 0)
+	ref := g.r.history.changing(s.name, history.Delete, control.QueueSpec{})
 	for { // the request is idempotent, and its answer says when the queue is gone
 		a, err := g.askWithRetry(ctx, http.MethodDelete, fleet.QueuePath(s.name)+"?drainDeadline=0s", nil)
 		if err == nil && a.Status == http.StatusNotFound {
@@ -176,9 +178,9 @@ func (g *operator) move(s *slot) {
 	if g.r.o.nodes >= 5 {
 		counts = append(counts, 5)
 	}
-	to := counts[g.rng.IntN(len(counts))]
-	ref := g.r.history.changing(s.name, history.Apply, to)
-	body := map[string]any{"spec": g.r.spec(to, g.rng)}
+	spec := g.r.spec(s, counts[g.rng.IntN(len(counts))], g.rng)
+	ref := g.r.history.changing(s.name, history.Apply, spec)
+	body := map[string]any{"spec": spec}
 	watcher := &operator{r: g.r, rng: rand.New(rand.NewPCG(g.rng.Uint64(), 0))}
 	g.r.moves.Go(func() {
 		defer s.moving.Store(false)

@@ -100,7 +100,9 @@ func (p *producer) session(ctx context.Context, q *queue) {
 		return
 	}
 	defer c.Close()
-	o := client.ProducerOptions{Want: wire.Stored(wire.Flushed), Window: 1 + p.rng.IntN(60), Patience: reconnectMax}
+	o := client.ProducerOptions{
+		Want: wire.Stored(q.slot.persistence()), Window: 1 + p.rng.IntN(60), Patience: reconnectMax,
+	}
 	if p.id != "" {
 		o.ID = p.id
 	}

@@ -22,6 +22,7 @@ const (
 	moved                  // its replicas are added, removed and moved
 	recreated              // it is deleted and made again
 	shortLived             // recreated after a few messages, so that rule history.Linear can be checked
+	switched               // its durability changes back and forth
 )
 
 // slot is a queue name, which successive queues may have.
@@ -29,6 +30,8 @@ type slot struct {
 	name string
 	plan plan
 	most int // replicas
+	// written means that its queues are written, at least at times.
+	written bool
 
 	moving atomic.Bool // a move is in progress
 
@@ -44,15 +47,16 @@ type slot struct {
 
 // queue is one of the queues that have a slot's name.
 type queue struct {
-	slot     *slot
-	uid      uint64
-	replicas int             // as it was made
-	taken    atomic.Int64    // messages that producers made for it
-	leaving  context.Context // ends when its deletion is about to be requested
-	leave    context.CancelFunc
+	slot    *slot
+	uid     uint64
+	spec    control.QueueSpec // as it was made
+	taken   atomic.Int64      // messages that producers made for it
+	leaving context.Context   // ends when its deletion is about to be requested
+	leave   context.CancelFunc
 }
 
 // slots returns the queue names of a run. Of every ten, one has a single replica, one is moved, and two are recreated.
+// Three are written, and one of those changes its durability. Every second moved or single-replica one is written too.
 func slots(o options) (list []*slot) {
 	name := "q%03d"
 	if o.target != "" {
@@ -72,6 +76,10 @@ func slots(o options) (list []*slot) {
 		case 6:
 			s.plan = shortLived
 		}
+		s.written = o.withWritten() && slices.Contains([]int{5, 7, 8, 11, 13, 15, 17, 18}, i%20)
+		if s.written && i%10 == 8 {
+			s.plan = switched
+		}
 		s.idle = sync.NewCond(&s.mu)
 		list = append(list, s)
 	}
@@ -90,8 +98,8 @@ func (q *queue) takes() bool { return q.slot.plan != shortLived || q.taken.Add(1
 func (q *queue) String() string { return fmt.Sprintf("queue %s (uid %d)", q.slot.name, q.uid) }
 
 // assign gives the name to a new queue.
-func (s *slot) assign(uid uint64, replicas int) *queue {
-	q := &queue{slot: s, uid: uid, replicas: replicas}
+func (s *slot) assign(uid uint64, spec control.QueueSpec) *queue {
+	q := &queue{slot: s, uid: uid, spec: spec}
 	q.leaving, q.leave = context.WithCancel(context.Background())
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -140,8 +148,8 @@ func (s *slot) queue() *queue {
 }
 
 // spec returns the spec of a new queue. A single replica is never placed on the fragile node.
-func (r *run) spec(replicas int, rng *rand.Rand) control.QueueSpec {
-	spec := control.QueueSpec{Replicas: replicas, Durability: control.Flushed}
+func (r *run) spec(s *slot, replicas int, rng *rand.Rand) control.QueueSpec {
+	spec := control.QueueSpec{Replicas: replicas, Durability: s.durability()}
 	if replicas == 1 && r.o.nodes > 1 && r.o.target == "" {
 		i := rng.IntN(r.o.nodes)
 		if i == r.fragile {
@@ -157,12 +165,12 @@ func (q *queue) want(rng *rand.Rand) wire.Want {
 	switch v := rng.IntN(10); {
 	case v == 0:
 		return wire.Accepted()
-	case v < 4 || q.replicas == 1 || q.slot.plan == moved:
-		return wire.Stored(wire.Flushed)
+	case v < 4 || q.spec.Replicas == 1 || q.slot.plan == moved:
+		return wire.Stored(q.slot.persistence())
 	case v < 6:
-		return wire.Replicated(uint32(q.replicas), wire.Flushed)
+		return wire.Replicated(uint32(q.spec.Replicas), q.slot.persistence())
 	}
-	return wire.Replicated(uint32(q.replicas/2+1), wire.Flushed)
+	return wire.Replicated(uint32(q.spec.Replicas/2+1), q.slot.persistence())
 }
 
 // dial connects to the nodes in random order.

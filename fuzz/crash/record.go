@@ -8,8 +8,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weida/broker/admin"
 	"weida/broker/client"
+	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/fuzz/internal/fleet"
 	"weida/fuzz/internal/history"
 )
 
@@ -107,14 +110,17 @@ func (h *recorder) consumer(q *queue, subscription string, sub *client.Consumer)
 }
 
 // changing records that a queue is about to be created, changed or deleted.
-func (h *recorder) changing(name string, do history.Do, replicas int) uint64 {
+func (h *recorder) changing(name string, do history.Do, spec control.QueueSpec) uint64 {
 	ref := h.Ref()
-	c := &history.Change{Ref: ref, Name: name, Do: do, Replicas: replicas}
-	if do != history.Delete {
-		c.Durability = "flushed"
-	}
-	h.Note(c)
+	h.Note(&history.Change{Ref: ref, Name: name, Do: do, Replicas: spec.Replicas, Durability: string(spec.Durability)})
 	return ref
+}
+
+// losses records the data-loss events that a queue shows.
+func (h *recorder) losses(q *queue, live *admin.Live) {
+	for _, e := range fleet.DataLosses(q.id(), live) {
+		h.Note(e)
+	}
 }
 
 func (h *recorder) changed(ref uint64, fate history.Fate, uid uint64) {

@@ -55,6 +55,7 @@ type run struct {
 	began   time.Time
 	numbers atomic.Int64
 	changes atomic.Int64            // made by the operator
+	cuts    atomic.Int64            // power cuts that have ended
 	looked  map[history.DumpAt]bool // kinds of dump already taken; used by the process lane
 	moves   sync.WaitGroup          // replica moves in progress
 	all     context.Context         // ends when the run gives up waiting
@@ -199,6 +200,8 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 		}
 	}
 	work.Go(func() { g.work(ctx) })
+	watcher := &operator{r: r, rng: draw()}
+	work.Go(func() { watcher.watchLosses(ctx) })
 	work.Go(func() { r.sampling(ctx, cancel) })
 	err := r.attack(ctx, plan)
 	<-ctx.Done()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"weida/broker/admin"
@@ -59,9 +60,13 @@ func (r *run) leaders(ctx context.Context, rng *rand.Rand, was map[string]string
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
+	cuts, allUp := r.cuts.Load(), !slices.ContainsFunc(r.nodes, func(s *node) bool { return !s.usable() })
 	s, err := x.Status(ctx)
 	if err != nil {
 		return // it is down, or cut off
+	}
+	if s.Healthy && allUp {
+		r.noteRecovered(cuts)
 	}
 	for _, g := range s.Groups {
 		if g.Leader == "" {

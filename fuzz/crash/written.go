@@ -1,0 +1,86 @@
+package main
+
+import (
+	"context"
+	"math/rand/v2"
+	"net/http"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/fuzz/internal/fleet"
+	"weida/fuzz/internal/history"
+)
+
+// withWritten reports whether a run has written queues. The faults of a --target cluster are unknown, so no loss there
+// could be judged. After a power cut a written queue waits for a damaged replica until an operator gives that up.
+func (o *options) withWritten() bool { return o.target == "" && (!o.has(bitflip) || !o.has(powerOff)) }
+
+// durability returns the durability with which the slot's queues are created.
+func (s *slot) durability() control.Durability {
+	if s.written {
+		return control.Written
+	}
+	return control.Flushed
+}
+
+// persistence returns the strongest persistence that the slot's queues offer at all times.
+func (s *slot) persistence() wire.Persistence {
+	if s.written {
+		return wire.Written
+	}
+	return wire.Flushed
+}
+
+// switchDurability gives a queue a random durability. It does not wait until that is in effect.
+func (g *operator) switchDurability(ctx context.Context, s *slot) {
+	q := s.queue()
+	if q == nil {
+		return
+	}
+	spec := q.spec
+	spec.Durability = []control.Durability{control.Written, control.Flushed}[g.rng.IntN(2)]
+	ref := g.r.history.changing(s.name, history.Apply, spec)
+	a, err := g.ask(ctx, http.MethodPut, fleet.QueuePath(s.name), map[string]any{"spec": spec})
+	if err != nil || a.Status >= http.StatusBadRequest {
+		g.r.history.changed(ref, history.Unknown, 0)
+		return
+	}
+	g.r.changes.Add(1)
+	g.r.history.changed(ref, history.Done, q.uid)
+}
+
+// watchLosses records the data-loss events of the written queues until ctx ends. A queue shows only its latest ones.
+func (g *operator) watchLosses(ctx context.Context) {
+	for ctx.Err() == nil {
+		sleep(ctx, 5*time.Second)
+		for _, s := range g.r.slots {
+			q := s.queue()
+			if q == nil || !s.written {
+				continue
+			}
+			if now, err := g.look(ctx, s.name); err == nil && now != nil && now.Live != nil {
+				g.r.history.losses(q, now.Live)
+			}
+		}
+	}
+}
+
+// reboot removes the watermark file of a node that has lost power, in half of the cuts. After the others, the node
+// must detect the cut by comparing that file with its logs.
+func (s *node) reboot(f *fault) error {
+	if rand.New(rand.NewPCG(f.Roll, uint64(s.index))).IntN(2) == 0 {
+		return nil
+	}
+	return s.ClearWatermarks()
+}
+
+// noteRecovered records that the cluster was healthy after a number of power cuts had ended, unless another one has
+// begun.
+func (r *run) noteRecovered(ended int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if ended > 0 && ended == int64(r.begun[powerOff]) {
+		r.history.Note(&history.Recovered{})
+	}
+}
