@@ -77,8 +77,8 @@ func (m *FS) PowerCut(keep Keep, rng *rand.Rand) {
 		m.astray += c.strays.hits
 	}
 	m.incarnation++
+	m.boots++
 	if !m.keepMemory {
-		m.boots++
 		m.regions = nil
 	}
 	m.err = errseq{}

@@ -11,7 +11,7 @@ import (
 // unless KeepMemory was called.
 func (m *FS) Memory() fsync.Memory { return memory{m} }
 
-// KeepMemory makes PowerCut keep the Memory and the boot id, as when only the disk loses power.
+// KeepMemory makes PowerCut keep the Memory, as when only the disk loses power and is mounted again.
 func (m *FS) KeepMemory(keep bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
