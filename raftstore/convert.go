@@ -135,12 +135,27 @@ func eachEntry(log *wal.Log, from Index, fn func(*segment.Entry) error) error {
 	return nil
 }
 
-// convert appends and flushes an empty entry of term t, makes that term durable, and commits a snapshot of the group's
-// new kind at the entry.
+// convert appends an empty entry of term t, and commits a snapshot of the group's new kind at the entry.
 func (g *groupBase) convert(t Term) error {
 	if g.holder == nil {
 		return errNoHolder
 	}
+	if err := g.appendEpoch(t); err != nil {
+		return err
+	}
+	m := g.last
+	g.snap.releases.seal()
+	if err := commitSnapshot(g.log, m, g.snap.hooks.wrap(g.machine.Snapshot())); err != nil {
+		return err
+	}
+	g.snap.taken, g.snap.done, g.snap.grown = m.Index, m.Index, 0
+	g.snap.releases.drop(g.log.Release)
+	return nil
+}
+
+// appendEpoch appends, flushes and applies an empty entry of term t, and makes that term durable. It keeps the unflushed
+// flag.
+func (g *groupBase) appendEpoch(t Term) error {
 	m := wal.Mark{Term: t, Index: g.log.Last().Index + 1}
 	if err := appendNow(g.log, &wal.Append{Entries: []segment.Entry{{Term: t, Index: m.Index}}}); err != nil {
 		return fmt.Errorf("entry %d: %w", uint64(m.Index), storeError(err))
@@ -149,23 +164,14 @@ func (g *groupBase) convert(t Term) error {
 	// SetHardState waits for a flush round, which usually covers the entry too. If an earlier flush of the log was still
 	// running, it takes another round.
 	for first := true; first || g.log.Flushed() != m; first = false {
-		if err := g.log.SetHardState(wal.HardState{Term: t}); err != nil {
+		if err := g.log.SetHardState(wal.HardState{Term: t, Unflushed: g.log.HardState().Unflushed}); err != nil {
 			return fmt.Errorf("raise the term to %d: %w", uint64(t), storeError(err))
 		}
 		if err := g.log.Advance(); err != nil {
 			return err
 		}
 	}
-	if err := g.applyEntry(&plan{}, m.Term, m.Index, nil); err != nil {
-		return err
-	}
-	g.snap.releases.seal()
-	if err := commitSnapshot(g.log, m, g.snap.hooks.wrap(g.machine.Snapshot())); err != nil {
-		return err
-	}
-	g.snap.taken, g.snap.done, g.snap.grown = m.Index, m.Index, 0
-	g.snap.releases.drop(g.log.Release)
-	return nil
+	return g.applyEntry(&plan{}, m.Term, m.Index, nil)
 }
 
 // appendNow appends while a group is being opened, and runs the jobs that the log needs first.

@@ -84,6 +84,7 @@ type groupBase struct {
 	extraUnflushed bool             // the log is not flushed up to extraEnd
 	expects        bool             // the bodies of a received snapshot are not flushed
 
+	background  backgroundFlush
 	task        taskKind
 	jobReported bool // a JobFailed event was sent, and no job has succeeded since
 	snap        snapshotter
@@ -313,7 +314,11 @@ func (g *groupBase) awaitsFlush() bool {
 	if g.closed() || g.halted != nil {
 		return false
 	}
-	return g.marks.Flushed < g.log.Last().Index || g.extraUnflushed || g.expects
+	last := g.log.Last().Index
+	if g.background.deferred {
+		last = min(last, g.background.requested)
+	}
+	return g.marks.Flushed < last || g.extraUnflushed || g.expects
 }
 
 // advanceLog takes the results of the finished task and of flushes. It returns false if the log must not be used.

@@ -41,7 +41,7 @@ func (g *groupBase) beginTask() {
 	case g.halted != nil:
 		g.runTask(abortTask, s.writer.Abort)
 		s.writer = nil
-	case s.writer != nil && s.mark.Index <= g.marks.Flushed:
+	case s.writer != nil && (s.mark.Index <= g.marks.Flushed || off.snapshotFlush):
 		g.runTask(commitTask, s.writer.Commit)
 	default:
 		g.beginMaintenance(g.host.clock.Load())

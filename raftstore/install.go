@@ -315,6 +315,7 @@ func (r *replica) installed(s *transfer.Snapshot) error {
 			r.log.Last().Index, s.Mark.Index)
 	}
 	r.raft.storage.forget()
+	r.writer.responses.early, r.background.watched = 0, 0
 	r.members.pending = nil
 	f, err := retryShortage(r.host, r.log.OpenSnapshot)
 	if err != nil {

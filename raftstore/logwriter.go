@@ -1,12 +1,10 @@
 package raftstore
 
 import (
-	"errors"
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"weida/fsync"
 	"weida/raftstore/internal/staging"
 	"weida/segment"
 	"weida/wal"
@@ -118,6 +116,7 @@ func (w *logWriter) prepare(m *raftpb.Message, staged *staging.Area, scratch *ba
 		}
 		b.entries = entries[start : i+1]
 	}
+	a.responses.written = a.acknowledgedEarly(entries)
 	return a
 }
 
@@ -132,7 +131,10 @@ func (w *logWriter) writeBatch(a *logAppend, commit Index) (*batch, error) {
 		return nil, err
 	}
 	if b.app.Truncate != 0 {
-		w.replaced = 0
+		w.replaced, w.responses.early = 0, min(w.responses.early, b.app.Truncate-1)
+	}
+	if a.responses.written {
+		w.hard.flag.end = w.log.End()
 	}
 	a.batches = a.batches[1:]
 	return b, nil
@@ -274,14 +276,18 @@ func (q *tickQuota) left(now int64, limit int) bool {
 
 // pendingResponses holds the responses of MsgStorageAppend until the append is durable: acknowledgements, votes, and
 // raft's messages to itself. They are released in order, so each also waits for all earlier appends.
-type pendingResponses struct{ list []pendingResponse }
+type pendingResponses struct {
+	list  []pendingResponse
+	early Index // last entry whose responses left before its flush
+}
 
 // pendingResponse waits for an entry and a hard state.
 type pendingResponse struct {
-	need Index  // has to be flushed; 0 for no entry
-	hard uint64 // version that has to be durable
-	list []*raftpb.Message
-	at   int64 // tick of the write
+	need    Index  // has to be flushed; 0 for no entry
+	written bool   // it is enough that need is written, if the unflushed flag is durable
+	hard    uint64 // version that has to be durable
+	list    []*raftpb.Message
+	at      int64 // tick of the write
 }
 
 // stalled reports whether the oldest response has waited since before a tick.
@@ -292,19 +298,24 @@ func (p *pendingResponses) stalled(since int64) bool { return len(p.list) > 0 &&
 func (p *pendingResponses) truncated(from, last Index) {
 	for i := range p.list {
 		if p.list[i].need >= from && !off.truncatedResponses {
-			p.list[i].need = last
+			p.list[i].need, p.list[i].written = last, false
 		}
 	}
 }
 
-// next removes and returns the oldest responses, or nil if they still have to wait.
-func (p *pendingResponses) next(flushed Index, hard uint64) []*raftpb.Message {
+// next removes and returns the oldest responses, or nil if they still have to wait. written is
+// logWriter.earlyIndex.
+func (p *pendingResponses) next(flushed, written Index, hard uint64) []*raftpb.Message {
 	if len(p.list) == 0 {
 		return nil
 	}
 	first := p.list[0]
-	if (first.need > flushed && !off.responsesWait) || (first.hard > hard && !off.hardWait) {
+	early := first.written && first.need <= written
+	if (first.need > flushed && !early && !off.responsesWait) || (first.hard > hard && !off.hardWait) {
 		return nil
+	}
+	if early {
+		p.early = first.need
 	}
 	p.list = dropFirst(p.list)
 	return first.list
@@ -324,41 +335,4 @@ func dropFirst[T any](list []T) []T {
 		return list[:0]
 	}
 	return list[1:]
-}
-
-// hardState tracks the term and the vote on their way to the disk. No message may be sent before they are durable, so
-// they are written by a worker of their own and never wait for a snapshot or a job of the log.
-type hardState struct {
-	want    wal.HardState
-	version uint64  // of want
-	done    uint64  // the version that is durable
-	running uint64  // the version that a worker is writing; 0 for none
-	paused  bool    // the last write met a full disk or a shortage, and is repeated at the next tick
-	end     taskEnd // guarded by groupBase.mu
-}
-
-func (h *hardState) set(s wal.HardState) {
-	if s != h.want {
-		h.want = s
-		h.version++
-	}
-}
-
-func (h *hardState) durable() bool { return h.done == h.version }
-
-// begin reports whether want has to be written, and if so counts the write as running.
-func (h *hardState) begin() bool {
-	if h.durable() || h.running != 0 || h.paused {
-		return false
-	}
-	h.running = h.version
-	return true
-}
-
-// finish takes the result of the running write. An error that poisons the log is reported by its Advance.
-func (h *hardState) finish(err error) {
-	if err == nil {
-		h.done = h.running
-	}
-	h.running, h.paused = 0, errors.Is(err, fsync.ErrDiskFull) || fsync.IsShortage(err)
 }

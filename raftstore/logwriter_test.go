@@ -21,14 +21,14 @@ func TestPendingResponsesKeepOrder(t *testing.T) {
 	}
 	want := []*raftpb.Message{finish(logAppend{last: 9}, 0), finish(logAppend{}, 0)}
 	vote := finish(logAppend{truncate: 5, last: 6}, 1)
-	if w.responses.next(5, 1) != nil {
+	if w.responses.next(5, 0, 1) != nil {
 		t.Fatal("a response left before the entries that replaced its own were flushed")
 	}
-	got := slices.Concat(w.responses.next(6, 0), w.responses.next(6, 0), w.responses.next(6, 0))
+	got := slices.Concat(w.responses.next(6, 0, 0), w.responses.next(6, 0, 0), w.responses.next(6, 0, 0))
 	if !slices.Equal(got, want) {
 		t.Fatalf("%d responses left before the hard state was durable, want the first two", len(got))
 	}
-	if got := w.responses.next(6, 1); len(got) != 1 || got[0] != vote || !w.idle() {
+	if got := w.responses.next(6, 0, 1); len(got) != 1 || got[0] != vote || !w.idle() {
 		t.Errorf("after the hard state: %v", got)
 	}
 }

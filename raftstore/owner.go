@@ -19,6 +19,7 @@ type owner struct {
 	refs
 
 	// owned by the shard goroutine
+	hard    hardState
 	writing *pendingEntry // is being written; nil for none
 	toApply *pendingEntry // was written before this round; nil for none
 }
@@ -94,6 +95,7 @@ func (h *Host) openGroup(id GroupID, open func() (Group, error)) (g Group, err e
 func (g *groupBase) join(err error) error {
 	if err == nil {
 		g.writes = wal.InBackground(g.log, g.shard.writer, func() { g.shard.enqueue(g.as) })
+		g.writes.OnWritten(func() { g.shard.enqueueFor(g.as, workWritten) })
 		err = g.host.admit(g.as)
 	}
 	if err != nil {
@@ -120,18 +122,7 @@ func (o *owner) start(opts OwnerOptions) error {
 	if o.holder != nil {
 		o.log.Trim() // the live bodies are known, so a trim that a crash interrupted can finish
 	}
-	o.term = nextEpoch(o.log)
-	switch {
-	case recovers:
-		err = o.takeOver(opts.Recovery)
-	case past.replicated:
-		err = o.convert(o.term)
-	default:
-		if err = o.log.SetHardState(wal.HardState{Term: o.term}); err != nil {
-			err = fmt.Errorf("raise the epoch to %d: %w", uint64(o.term), storeError(err))
-		}
-	}
-	if err != nil {
+	if err := o.raiseEpoch(&past, &opts); err != nil {
 		return err
 	}
 	last := o.log.Last().Index
@@ -181,13 +172,13 @@ func (o *owner) Reconfigure(Change) error { return groupError(o.id, ErrNoGroup) 
 
 // advance is step 2.
 func (o *owner) advance() {
+	o.advanceFlag()
 	if !o.advanceLog() {
 		return
 	}
 	o.takeDamage(0)
 	if o.repairLocally() {
-		o.log.RequestFlush()
-		o.shard.awaitFlush(o)
+		o.requestFlush()
 	}
 }
 
@@ -203,7 +194,7 @@ func (o *owner) writeAll(_ *plan, budget int) (cost int) {
 		o.refuseAll(why)
 		return 0
 	}
-	for o.canWrite() && o.halted == nil && budget > 0 {
+	for o.needFlag(); o.canWrite() && o.halted == nil && budget > 0; o.needFlag() {
 		cost += o.beginWrite()
 	}
 	return cost
@@ -241,6 +232,9 @@ func (o *owner) endWrite() {
 		o.appendFailed(len(e.proposals), err)
 		e.free()
 		return
+	}
+	if e.proposals[0].batch.Written {
+		o.hard.flag.end = o.log.End()
 	}
 	index := o.marks.Written + 1
 	o.countWrite(int64(e.size), len(e.plan.app.Bodies))
@@ -291,9 +285,12 @@ func (o *owner) apply(p *plan) {
 	o.toApply = nil
 }
 
-// beginTask is step 8. A stopping owner first waits for the result of its write.
+// beginTask is step 8. A stopping owner first waits for the results of its writes.
 func (o *owner) beginTask() {
-	if o.phase == phaseOpen || o.writing == nil {
+	if o.running() {
+		o.hard.submit(&o.groupBase)
+	}
+	if o.phase == phaseOpen || o.writing == nil && o.hard.running == 0 {
 		o.groupBase.beginTask()
 	}
 }
@@ -314,13 +311,25 @@ func (o *owner) tick(n int) bool {
 		return false
 	}
 	o.idle += n
-	return o.busy() || o.writing != nil || o.idle <= o.shard.parkTicks() || !o.park()
+	if o.writing == nil || !o.writing.proposals[0].batch.Written {
+		o.hard.flag.tick(&o.groupBase, n)
+	}
+	busy := o.busy() || o.writing != nil || o.hard.running != 0 || o.hard.flag.pending()
+	return busy || o.idle <= o.shard.parkTicks() || !o.park()
+}
+
+func (o *owner) canWrite() bool {
+	return o.hasPending() && !o.stuck && o.writing == nil && o.flagReady()
+}
+
+func (o *owner) ticked(int) bool {
+	paused := o.hard.paused
+	o.hard.paused = false
+	return paused || o.snapshotUrgent() || o.phase == phaseStopping
 }
 
 func (o *owner) wrote() bool                            { return o.toApply != nil }
-func (o *owner) canWrite() bool                         { return o.hasPending() && !o.stuck && o.writing == nil }
 func (o *owner) news(n NodeID) bool                     { return n == o.host.o.Node }
-func (o *owner) ticked(int) bool                        { return o.snapshotUrgent() || o.phase == phaseStopping }
 func (o *owner) shrink()                                {}
 func (o *owner) repairContext() (now int64, alone bool) { return 0, true }
 

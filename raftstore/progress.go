@@ -158,10 +158,10 @@ func (p *peers) unreachable(n NodeID) {
 	}
 }
 
-// heldBy computes a leader's Marks.Held from its flushed index and the match indexes of the other voters. A match
+// heldBy computes a leader's Marks.Held from what it holds itself and the matches of the other voters. A match
 // counts only if it was acknowledged in the current epoch of the voter's node: a node that restarted has to acknowledge
 // again.
-func (p *peers) heldBy(flushed, last Index, clock int64) (held [MaxVoters]Index) {
+func (p *peers) heldBy(own, last Index, clock int64) (held [MaxVoters]Index) {
 	conf := p.members.conf
 	if !conf.votes(p.members.self) {
 		return held
@@ -185,9 +185,9 @@ func (p *peers) heldBy(flushed, last Index, clock int64) (held [MaxVoters]Index)
 		}
 	})
 	slices.Sort(match[:n])
-	held[0] = flushed
+	held[0] = own
 	for k := 1; k < MaxVoters && k <= n; k++ {
-		held[k] = min(flushed, match[n-k])
+		held[k] = min(own, match[n-k])
 	}
 	return held
 }

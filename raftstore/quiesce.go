@@ -85,7 +85,7 @@ func (c *campaignTimer) fires(n int, now int64, hasLeader bool) bool {
 // groups, a round for each at every tick would cost more than their messages do.
 func (r *replica) ticked(n int) bool {
 	r.now += int64(n)
-	if r.quiescer.quiescent && !r.repairs.active() {
+	if r.quiescer.quiescent && !r.repairs.active() && !r.writer.hard.paused {
 		return false
 	}
 	r.ticks += n
@@ -239,8 +239,12 @@ func (r *replica) tick(n int) bool {
 	if q.idle += n; q.idle > 1 && !q.parked {
 		r.writeCommitIndex() // the quotas may have postponed it
 	}
+	w.hard.flag.tick(&r.groupBase, n)
+	if r.background.stalled(r.marks.Flushed, r.host.clock.Load()-r.peers.election*2/3) {
+		r.host.disk.late.Store(true)
+	}
 	busy := r.busy() || r.bodies.busy(r.raft.isLeader()) || w.hard.running != 0 || w.holding() ||
-		len(w.responses.list) > 0 || r.repairs.active()
+		len(w.responses.list) > 0 || r.repairs.active() || w.hard.flag.pending()
 	if !busy && !q.parked && q.idle > r.shard.parkTicks() {
 		// If the node restarts without reaching a peer, it still knows that the last entries are committed.
 		r.log.Committed(w.recordableCommit(r.raft.commit))

@@ -190,8 +190,7 @@ func (r *replica) recordJointEnd() {
 		return // the disk is full, or the log needs a job first: the next round tries again
 	}
 	r.members.recorded, r.extraUnflushed, r.extraEnd = true, true, r.log.End()
-	r.log.RequestFlush()
-	r.shard.awaitFlush(r)
+	r.requestFlush()
 }
 
 // sendKnown tells a candidate which configuration entry is applied here. A candidate that has missed the end of a joint

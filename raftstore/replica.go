@@ -145,7 +145,7 @@ func (r *replica) publishReplication() {
 		r.status.Role, s.rep.Leader = r.lead.told.role, r.lead.told.leader
 	}
 	if s.leading = r.halted == nil && r.lead.active(); s.leading {
-		s.flushed = r.marks.Flushed
+		s.held = r.writer.heldIndex(&r.marks)
 		s.setMembers(&r.peers)
 	}
 }

@@ -138,7 +138,8 @@ func (r *replica) start(g *Genesis, created bool) error {
 		return err
 	}
 	r.raft.storage.loadInitialState(r.members.impliedCommit())
-	r.writer.hard.want = r.raft.storage.hard
+	r.writer.hard.want = wal.HardState{Term: r.raft.storage.hard.Term, Vote: r.raft.storage.hard.Vote}
+	r.writer.hard.flag.load(r.log)
 	r.marks.Written, r.marks.Flushed = r.log.Last().Index, r.log.Flushed().Index
 	r.raft.start(r.rid, r.last.Index, &r.host.o)
 	var p plan

@@ -17,20 +17,15 @@ import (
 
 // advance is step 2: it sends the responses whose appends and hard state have become durable.
 func (r *replica) advance() {
-	if r.work&(workFlush|workOther) == 0 && r.members.recorded {
+	if r.work&(workFlush|workWritten|workOther) == 0 && r.members.recorded {
 		return
 	}
-	if h := &r.writer.hard; h.running != 0 {
-		if end := r.takeEnd(&h.end); end.done {
-			if h.finish(end.err); errors.Is(end.err, fsync.ErrDiskFull) {
-				r.diskFull(end.err)
-			}
-		}
-	}
+	r.writer.hard.collect(&r.groupBase)
 	r.finishInstall()
 	if !r.advanceLog() {
 		return
 	}
+	r.marks.Written = r.log.Written().Index
 	r.releaseResponses()
 	r.extraUnflushed = r.extraUnflushed && r.log.FlushedEnd().Less(r.extraEnd)
 	r.recordJointEnd()
@@ -42,7 +37,7 @@ func (r *replica) releaseResponses() {
 		r.send(m)
 	}
 	for r.halted == nil {
-		list := r.writer.responses.next(r.marks.Flushed, r.writer.hard.done)
+		list := r.writer.responses.next(r.marks.Flushed, r.writer.earlyIndex(r.marks.Written), r.writer.hard.done)
 		if list == nil {
 			return
 		}
@@ -324,12 +319,17 @@ func (r *replica) store(m *raftpb.Message) {
 // write writes the remaining batches of an append and then answers its proposals. It returns false if a batch is left.
 func (r *replica) write(a *logAppend) bool {
 	for len(a.batches) > 0 {
+		background := r.writer.writeMode(&r.groupBase, a.responses.written)
 		b, err := r.writer.writeBatch(a, r.raft.commit)
 		if err != nil {
 			r.writeFailed(err)
 			return false
 		}
-		r.appended = true
+		if background {
+			r.shard.background.add(&r.groupBase)
+		} else {
+			r.appended = true
+		}
 		r.saver.appended(r.now, r.shard.busy())
 		r.countWrite(b.app.Size(), len(b.app.Bodies))
 		if from := b.app.Truncate; from != 0 {
@@ -375,7 +375,7 @@ func (r *replica) writeCommitIndex() {
 	}
 }
 
-// wrote reports whether this round appended to the log, so that step 5 must request a flush.
+// wrote reports whether this round appended something for which step 5 must request a flush.
 func (r *replica) wrote() bool { return r.appended }
 
 // apply is step 6: it applies the committed entries in order, and reports that to raft.
@@ -439,7 +439,7 @@ func (r *replica) moved() {
 		m.Flushed = min(r.log.Flushed().Index, m.Written)
 		m.Committed = max(m.Committed, min(r.writer.storedCommit(r.raft.commit), m.Written))
 		if m.Held = [MaxVoters]Index{}; r.lead.active() {
-			m.Held = r.peers.heldBy(m.Flushed, r.log.Last().Index, r.host.clock.Load())
+			m.Held = r.peers.heldBy(r.writer.heldIndex(m), r.log.Last().Index, r.host.clock.Load())
 		}
 		r.bodies.updateTargets(r.lead.active(), &r.members)
 	}
@@ -457,10 +457,8 @@ func (r *replica) beginTask() {
 		return
 	}
 	h := &r.writer.hard
-	if r.running() && h.begin() {
-		r.submit(r.log.HardStateJob(h.want).Run, &h.end)
-	}
 	if r.running() {
+		h.submit(&r.groupBase)
 		r.bodies.beginFetch(r.host)
 	}
 	if r.phase != phaseOpen && h.running != 0 {

@@ -33,6 +33,7 @@ type shard struct {
 	plan     plan
 	out      outbox
 
+	background   backgroundList
 	waits        waitLists
 	checkpoints  checkpointSpread
 	commitWrites tickQuota
@@ -46,9 +47,10 @@ const (
 	workProposals workSet = 1 << iota // the inbox has proposals
 	workMessages                      // messages or bodies have arrived from peers
 	workFlush                         // a flush has ended
+	workWritten                       // a write of written entries has ended
 	workOther                         // a tick, a task, a read, a change, damage, news of a node, or a retry
 
-	workAll = workProposals | workMessages | workFlush | workOther
+	workAll = workProposals | workMessages | workFlush | workWritten | workOther
 )
 
 // routine reports whether the group is in a round only to move messages.
@@ -142,9 +144,11 @@ func (s *shard) round() bool {
 	s.out.send(s.host.o.Transport, s.id)
 	for _, m := range s.groups {
 		if m.wrote() {
-			m.common().log.RequestFlush()
-			s.awaitFlush(m)
+			m.common().requestFlush()
 		}
+	}
+	if ticks > 0 {
+		s.background.flush(s.host.clock.Load())
 	}
 	s.writer.Kick()
 	// 6. Apply the committed entries. For an owner, that is the one that has been written.

@@ -141,6 +141,9 @@ func (g *groupBase) beginSnapshot() {
 		return
 	}
 	s.begin(g.last, g.host.clock.Load())
+	if g.background.deferred && !off.snapshotFlush { // the commit waits for the flush, and holds the host's slot meanwhile
+		g.requestFlush()
+	}
 	src := s.hooks.wrap(g.machine.Snapshot())
 	g.runTask(snapshotTask, func() error {
 		w, err := newSnapshot(g.log, s.mark, src)

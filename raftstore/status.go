@@ -11,7 +11,7 @@ import (
 type replicationState struct {
 	rep     Replication // without Progress
 	leading bool
-	flushed Index
+	held    Index         // by the leader itself
 	members []memberState // of a leader: the others that raft tracks
 }
 
@@ -53,7 +53,7 @@ func (s *replicationState) describe(nodes nodeView, clock int64) *Replication {
 	for i, m := range rep.Current {
 		row := Progress{Member: m, HeardTicks: -1, CaughtUpTicks: -1}
 		if m.Replica == rep.Self {
-			row = Progress{Member: m, Match: s.flushed, State: "leader"}
+			row = Progress{Member: m, Match: s.held, State: "leader"}
 		} else if k := slices.IndexFunc(s.members, func(o memberState) bool { return o.id == m.Replica }); k >= 0 {
 			s.members[k].describe(&row, rep.Quiesced, clock)
 		}

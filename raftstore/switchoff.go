@@ -34,6 +34,11 @@ var off struct {
 	repair             bool // damage is repaired
 	repairTransfer     bool // a leader that stays damaged transfers its leadership
 	forgot             bool // a replica halts if it has lost entries that it acknowledged
+	changeFlush        bool // a configuration change is acknowledged only after its flush
+	flagFirst          bool // a written entry is acknowledged before its flush only while the unflushed flag is durable
+	flagClearedLast    bool // the flag is cleared only when the written entries are flushed
+	backgroundFlush    bool // written entries are flushed within HostOptions.FlushTicks
+	snapshotFlush      bool // a snapshot is committed only when the log is flushed up to it
 
 	recovery        bool // a replica that may have lost acknowledged entries recovers before it takes part
 	recoverToLast   bool // it copies the leader's log up to the last index, not only to the commit index
@@ -81,6 +86,11 @@ func SwitchOff(rule string) (restore func()) {
 		"mend":             &off.repair,
 		"mendAside":        &off.repairTransfer,
 		"forgot":           &off.forgot,
+		"changeFlush":      &off.changeFlush,
+		"flagFirst":        &off.flagFirst,
+		"flagClearedLast":  &off.flagClearedLast,
+		"backgroundFlush":  &off.backgroundFlush,
+		"snapshotFlush":    &off.snapshotFlush,
 		"recovery":         &off.recovery,
 		"recoverToLast":    &off.recoverToLast,
 		"recoverConfirm":   &off.recoverConfirm,

@@ -19,6 +19,7 @@ type Background struct {
 	ap  *appender
 	buf *writeBuffer
 
+	reports    bool // the last argument of ReportWrites
 	woken      bool
 	refused    error       // why the buffered batches are not written
 	allocating bool        // the buffer holds an allocation
@@ -38,6 +39,27 @@ func InBackground(l *Log, w *fsync.Writer, wake func()) *Background {
 	l.appender.background = &Background{ap: l.appender, buf: buf}
 	return l.appender.background
 }
+
+// OnWritten sets the function that ReportWrites has called. It is called on any goroutine and must not block. The owner
+// sets it before the first append.
+func (bg *Background) OnWritten(report func()) { bg.buf.report = report }
+
+// ReportWrites says whether the owner waits for the writes of the following appends. If so, they go to the page cache,
+// and the function of OnWritten is called after each. Appends that are buffered when it is switched off are still
+// reported.
+func (bg *Background) ReportWrites(on bool) {
+	if bg == nil || bg.reports == on {
+		return
+	}
+	bg.reports = on
+	bg.buf.mu.Lock()
+	defer bg.buf.mu.Unlock()
+	bg.buf.reporting = on
+}
+
+// DescriptorsScarce reports whether the store may soon have to close files for others. A file cannot be closed while it
+// has unflushed writes, so the owner should not postpone its flush.
+func (bg *Background) DescriptorsScarce() bool { return bg.ap.segs.files.halfFull() }
 
 // Begin starts to write a batch that becomes part of the log only when it is written. The owner is then woken, calls
 // Log.Advance, and gets the result from End. Until then it must not change the entries, tombstones and large bodies of

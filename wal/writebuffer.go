@@ -25,6 +25,7 @@ type writeBuffer struct {
 	writer *fsync.Writer // nil if the owner makes the calls itself
 	job    fsync.WriteJob
 	wake   func()
+	report func()        // see Background.OnWritten
 	turn   chan struct{} // capacity 1; full while a goroutine makes the calls
 
 	mu        sync.Mutex
@@ -40,14 +41,16 @@ type writeBuffer struct {
 	awaited   bool // the owner is woken after the next run
 	woken     bool // the owner was woken since the last poll
 	waitedFor bool // the owner has waited for a batch, so writes go to the page cache, where they end sooner
+	reporting bool // new batches are reported when they are written
 	closed    bool
 }
 
 // chunk is consecutive batches that are stored with one write.
 type chunk struct {
-	data *[]byte // nil if there are none
-	at   segment.Position
-	mark uint64 // flush to request after the write; 0 for none
+	data     *[]byte // nil if there are none
+	at       segment.Position
+	mark     uint64 // flush to request after the write; 0 for none
+	reported bool   // the owner is told of its write
 }
 
 func (c *chunk) len() int64 {
@@ -90,7 +93,7 @@ func (b *writeBuffer) add(t *fsync.Target, f fsync.File, batch *builtBatch, awai
 		*b.tail.data = append(*b.tail.data, batch.bytes...)
 	}
 	b.target, b.file, b.awaited = t, f, b.awaited || await
-	b.waitedFor = b.waitedFor || await
+	b.waitedFor, b.tail.reported = b.waitedFor || await, b.tail.reported || b.reporting
 	b.scheduleLocked()
 	return true
 }
@@ -190,7 +193,11 @@ func (b *writeBuffer) runInTurn() (again bool) {
 	if allocates {
 		a.done, a.err = true, allocErr
 	}
-	return b.endRunAndUnlock(wake)
+	again = b.endRunAndUnlock(wake)
+	if c.reported {
+		b.report()
+	}
+	return again
 }
 
 // take offers the next write to the Writer, which then holds turn.
@@ -198,7 +205,8 @@ func (b *writeBuffer) take() (a fsync.Append, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	allocates := b.alloc != nil && !b.alloc.done
-	if b.closed || b.waitedFor || allocates || b.file == nil || b.err != nil || b.env.failure() != nil {
+	cached := b.waitedFor || b.reporting || b.head.reported || b.tail.reported
+	if b.closed || cached || allocates || b.file == nil || b.err != nil || b.env.failure() != nil {
 		return a, false
 	}
 	select {
