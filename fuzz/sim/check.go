@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"slices"
 
 	"github.com/zeebo/xxh3"
 
@@ -27,12 +26,16 @@ import (
 //	Q6 duplicates    A producer's sequence is stored once.
 //	Q6c attempts     Each assignment of a message has the next attempt number.
 //	Q7 after settle  A message whose settle was confirmed is not delivered again.
-//	Q8 evidence      As many disks hold a flushed entry and its bodies as its evidence says (oracle.go).
+//	Q8 evidence      As many disks hold an entry and its bodies, written or flushed, as its evidence says (oracle.go).
 //	Q9 refusal       A message is not stored if all its attempts were refused. A correct client is not blamed.
 //	Q10 liveness     After the faults end, the cluster converges within a bound (run.go).
 //	Q11 counts       The queue's counts match the messages that were stored.
 //	Q12 one answer   An attempt or a settle is answered at most once.
 //	L1 one leader    A term has one leader.
+//	P1 minority      A replicated queue loses only written entries, and only if a majority has lost power (losscheck.go).
+//	P2 reported      A data-loss event covers the offset of every confirmed message that a written queue loses.
+//	P3 false alarm   A queue has no more data-loss events than times at which a majority has lost power.
+//	P4 cheap kill    A replica does not recover after a kill alone.
 //	W1 headers       Headers arrive as they were sent. A dead letter gains its origin, reason and attempts.
 //	W2 time          No delay, backoff, ack timeout, extension or time to live ends early (timecheck.go).
 //	W3 attempts      A message has one delivery at a time, and none after a reject or after maxAttempts failures.
@@ -64,6 +67,7 @@ type ledger struct {
 	replicas int  // when it was created
 
 	timeline
+	lossLedger
 	model    *model
 	policies map[queue.Policy]control.DeliveryPolicy // what the user asked for, by what was proposed
 
@@ -74,12 +78,15 @@ type ledger struct {
 type appliedCommand struct {
 	index    raftstore.Index
 	proposed micros
+	lossTerm raftstore.Term // if it is not 0, this is a data-loss event and no command
 	queue.Command
 }
 
 type entrySum struct {
-	term raftstore.Term
-	sum  uint64
+	term  raftstore.Term
+	sum   uint64
+	items int
+	at    micros // when it was first applied
 }
 
 type sequence struct {
@@ -92,12 +99,13 @@ type stored struct {
 	m       *message
 	entry   wal.Mark
 	attempt uint64 // of the last assignment
-	rewound bool   // attempt is unknown, because an owner lost the end of its log
+	rewound bool   // attempt is unknown, because the end of the log was lost
 
 	confirmed bool
 	flushed   bool // it was confirmed as flushed
 	// copyEvidence is the strongest that the target of a move has confirmed.
 	copyEvidence wire.Evidence
+	moveLost     bool // a data loss took an entry of its move, so it may be moved again
 
 	settledAt     raftstore.Index // of the entry that accepted or rejected it; 0 if none
 	settleSeen    bool            // the settle was confirmed
@@ -118,7 +126,8 @@ func (k *checker) ledger(g raftstore.GroupID) *ledger {
 			state: new(queue.State), messages: map[segment.Digest]*message{}, entries: map[raftstore.Index]entrySum{},
 			leaders: map[raftstore.Term]raftstore.NodeID{}, stored: map[uint64]*stored{}, offsets: map[sequence]uint64{},
 			mayLose: map[*node]bool{}, policies: map[queue.Policy]control.DeliveryPolicy{},
-			timeline: timeline{proposed: map[wal.Mark][]micros{}, ticks: map[tickID]tickOrigin{}},
+			lossLedger: newLossLedger(),
+			timeline:   timeline{proposed: map[wal.Mark][]micros{}, ticks: map[tickID]tickOrigin{}},
 		}
 		l.model = newModel(k, l, g)
 		k.ledgers[g] = l
@@ -145,27 +154,31 @@ func (k *checker) applied(r *replica, t raftstore.Term, i raftstore.Index, items
 	if r.applied != 0 && i != r.applied+1 {
 		k.fail("Q4 %v applies entry %d after entry %d", r, i, r.applied)
 	}
-	r.applied = i
+	r.applied, r.last = i, wal.Mark{Term: t, Index: i}
+	if k.outdated(r) {
+		return
+	}
 	var h xxh3.Hasher
 	for _, item := range items {
 		_, _ = fmt.Fprintf(&h, "%q %v %d %x;", item.Command, item.Body.Ref, item.Body.Length, item.Body.Digest)
 	}
-	l, sum := k.ledger(r.id), entrySum{t, h.Sum64()}
+	l, sum := k.ledger(r.id), entrySum{t, h.Sum64(), len(items), k.now}
 	if other, ok := l.entries[i]; ok && l.owner == r.n && t > other.term {
 		k.truncated(r, i-1) // the entry that converts an owner's log is applied while the log is opened
-	} else if ok && other != sum {
+	} else if ok && (other.term != t || other.sum != sum.sum) {
 		k.fail("Q4 %v applies %+v as entry %d, and another replica applied %+v", r, sum, i, other)
 	}
-	if l.entries[i] = sum; i <= l.highest {
+	if i <= l.highest {
 		return
 	}
+	l.entries[i] = sum
 	k.stats.commits++
 	if l.highest, l.owner = i, nil; r.queue.Owned() {
 		l.owner = r.n
 	}
 	entry := wal.Mark{Term: t, Index: i}
 	for n, item := range items {
-		c := appliedCommand{i, l.model.now, commandOf(item)}
+		c := appliedCommand{index: i, proposed: l.model.now, Command: commandOf(item)}
 		if times := l.proposed[entry]; len(times) == len(items) {
 			c.proposed = times[n]
 		} else if c.Kind == queue.Tick { // the process died after the write, before it learned of the entry
@@ -203,6 +216,7 @@ func (k *checker) effect(g raftstore.GroupID, entry wal.Mark, c queue.Command, e
 	l := k.ledger(g)
 	switch s := l.stored[e.Offset]; e.Kind {
 	case queue.Published:
+		k.checkReported(g)
 		m := l.messages[c.Digest]
 		if id := l.state.ProducerIn(c.Slot); queue.IsMover(id) { // a redriven message has the body of its original
 			m = k.copies[copyID{g, sequence{id, c.Seq}}]
@@ -252,7 +266,7 @@ func (k *checker) confirmed(r *replica, m *message, c confirmation) {
 	if c.evidence.IsZero() || c.evidence.Covers(want) == c.below {
 		k.fail("Q8 %v wanted %v and is answered with %+v", m, want, c)
 	}
-	if c.evidence.Replicas == 0 {
+	if c.evidence.Replicas == 0 || k.outdated(r) {
 		return
 	}
 	s := k.ledger(r.id).stored[c.offset]
@@ -264,9 +278,12 @@ func (k *checker) confirmed(r *replica, m *message, c confirmation) {
 			s.entry.Term)
 	case c.evidence.Persistence == wire.Flushed:
 		s.confirmed, s.flushed = true, true
-		k.oracle.prove(r, int(c.evidence.Replicas), s.entry, "evidence of "+m.String())
+		k.oracle.proveEvidence(r, m, c, s.entry)
+	case r.queue.Replicated():
+		s.confirmed = true
+		k.oracle.proveEvidence(r, m, c, s.entry)
 	case c.evidence.Replicas > 1:
-		k.fail("Q8 %v is confirmed as %v, and replicas count only what they have flushed", m, c.evidence)
+		k.fail("Q8 %v is confirmed as %v by an owner", m, c.evidence)
 	default: // truncated checks that it survives the end of the process
 		s.confirmed = true
 	}
@@ -292,6 +309,7 @@ func (k *checker) reopened(r *replica, end raftstore.Index) {
 		k.truncated(r, end)
 	}
 	delete(l.mayLose, r.n)
+	k.watchRecovery(r)
 }
 
 // truncated checks an owner's log that has lost the entries after end. A power cut or a failed flush may cause that, if
@@ -301,30 +319,8 @@ func (k *checker) truncated(r *replica, end raftstore.Index) {
 	if !l.mayLose[r.n] {
 		k.fail("Q2 %v had applied entry %d, and after a kill its log ends at %d", r, l.highest, end)
 	}
-	k.note("%v has lost the entries from %d to %d", r, end+1, l.highest)
-	for ; l.highest > end; l.highest-- {
-		delete(l.entries, l.highest)
-	}
-	for _, offset := range sortedKeys(l.stored) {
-		s := l.stored[offset]
-		if s.entry.Index > end && s.flushed || s.settledAt > end && s.settleFlushed {
-			k.fail("Q2 %v or its settle was confirmed as flushed, and the log ends at %d: %+v", s.m, end, s)
-		}
-		if s.rewound = true; s.settledAt > end {
-			s.settledAt, s.settleSeen = 0, false
-		}
-		if s.entry.Index > end {
-			delete(l.stored, offset)
-			delete(l.offsets, sequence{s.m.producer, s.m.seq})
-		}
-	}
-	l.state, l.model = new(queue.State), newModel(k, l, r.id)
-	l.model.replay = true
-	l.commands = slices.DeleteFunc(l.commands, func(c appliedCommand) bool { return c.index > end })
-	for _, c := range l.commands {
-		l.model.apply(&c, l.state.Apply(c.Command, nil))
-	}
-	l.model.replay = false
+	k.ownerLost(l, end)
+	l.rewind(k, r.id, end)
 }
 
 // finalState checks a replica of an empty queue at the end of a run.
@@ -349,6 +345,7 @@ func (k *checker) finalState(r *replica) {
 // history compares what the producers of a queue were told with what is stored.
 func (k *checker) history(g raftstore.GroupID) {
 	l := k.ledger(g)
+	k.checkReported(g)
 	last := map[uint64]*message{} // by instance
 	for _, offset := range sortedKeys(l.stored) {
 		m := l.stored[offset].m

@@ -27,6 +27,11 @@ type options struct {
 
 	work           bool // the queues have delivery policies, and the clients use them (workrun.go)
 	interruptMoves int  // a leader dies after one in so many confirmations of a moved message; 0 for never
+
+	written    bool // the queues are replicated, and acknowledge before they flush (writtenrun.go)
+	cuts       powerCuts
+	flushTicks int // of the background flush; 0 for the default
+	proveEvery int // the oracle checks one in so many confirmations; 0 for all
 }
 
 // group is one queue.
@@ -51,6 +56,9 @@ type cluster struct {
 
 	calm        bool // the faults have ended: producers finish, and consumers accept everything
 	keepLeaders bool // reconcilers do not move leadership, so that a scenario can rely on its leader
+
+	idleUntil           micros // producers create no messages before it
+	interruptRecoveries int    // a node goes down in one in so many recoveries; 0 for never
 }
 
 func newCluster(o options) *cluster {

@@ -11,6 +11,7 @@ import (
 	"weida/fsync"
 	"weida/fsync/faultfs"
 	"weida/raftstore"
+	"weida/wal"
 )
 
 // controller steps the real reconciler of one incarnation of a node, and is its control.Runtime.
@@ -91,7 +92,7 @@ func (c *controller) replica(k control.Queue) *replica {
 // Ensure implements control.NodeRuntime.
 func (c *controller) Ensure(k control.Queue) (bool, error) {
 	row := k.Status.Placement[slices.IndexFunc(k.Status.Placement, func(p control.Replica) bool {
-		return p.Number == uint64(c.n.id)
+		return p.Number == uint64(c.n.id) && (p.Lost == "" || k.Status.Destroying)
 	})]
 	r := c.replica(k)
 	if r == nil || r.queue.Owned() != row.Owner {
@@ -148,6 +149,9 @@ func (c *controller) Group(k control.Queue) (control.Group, error) {
 	g := engine.GroupOf(q.Group().Status())
 	spec := c.n.o.mutate.spec(k.Spec)
 	g.Serves = g.Serves && q.Leadership().Local != nil && q.Policy() == engine.PolicyOf(&spec)
+	if errors.Is(q.Err(), raftstore.ErrForgot) {
+		return control.Group{}, &control.Trouble{Reason: "Forgot", Lost: true, Message: q.Err().Error()}
+	}
 	return g, q.Err()
 }
 
@@ -155,6 +159,9 @@ func (c *controller) Group(k control.Queue) (control.Group, error) {
 func (c *controller) Reconfigure(k control.Queue, members []control.Replica) error {
 	err := c.replica(k).queue.Group().Reconfigure(raftstore.Change{Members: engine.Members(members)})
 	c.n.note("%v g%d proposes the members %v: %v", c.n, k.Metadata.UID, engine.Members(members), err)
+	if err == nil {
+		c.n.check.reconfigured(c.replica(k), engine.Members(members))
+	}
 	if errors.Is(err, raftstore.ErrChangePending) {
 		return nil
 	}
@@ -195,13 +202,17 @@ func (c *controller) Disconnect(k control.Queue) (ended bool, d control.Drain, _
 // Destroy implements control.NodeRuntime.
 func (c *controller) Destroy(uid uint64, row control.Replica) (bool, error) {
 	n, id := c.n, raftstore.GroupID(uid)
+	if row.Lost != "" {
+		err := c.setAside(id, row)
+		return err == nil, err
+	}
 	n.closeReplica(n.replicas[id])
 	n.oracle.removing(n, id)
 	if err := n.store.RemoveLog(id); err != nil {
 		return false, c.failed(fmt.Sprintf("remove g%d", id), err)
 	}
 	n.note("%v g%d r%d removed", n, id, row.Replica)
-	delete(n.logs, id)
+	n.forgetLog(id)
 	return true, nil
 }
 
@@ -224,9 +235,32 @@ func (c *controller) ControlGroup() (control.Group, error) {
 	return control.Group{Serves: c.leads, Members: c.n.registry.members}, nil
 }
 
-// SetAside implements control.NodeRuntime. No simulated fault damages a replica for good.
-func (c *controller) SetAside(k control.Queue, r control.Replica) (bool, error) {
-	panic(fmt.Sprintf("replica %d of g%d is set aside, and no replica was reported lost", r.Replica, k.Metadata.UID))
+// SetAside implements control.NodeRuntime. Only a replica that is ahead of the log after a data loss is given up.
+func (c *controller) SetAside(k control.Queue, row control.Replica) (bool, error) {
+	return true, c.setAside(raftstore.GroupID(k.Metadata.UID), row)
+}
+
+func (c *controller) setAside(id raftstore.GroupID, row control.Replica) error {
+	n, aside := c.n, wal.Aside{Group: id, Replica: row.Replica}
+	if n.store.IsAside(aside) {
+		return nil
+	}
+	n.closeReplica(n.replicas[id])
+	n.oracle.removing(n, id)
+	if err := n.store.SetAside(aside); err != nil {
+		return c.failed(fmt.Sprintf("set g%d aside", id), err)
+	}
+	n.note("%v g%d r%d is set aside", n, id, row.Replica)
+	n.stats.rule(replicaReplaced)
+	n.forgetLog(id)
+	return nil
+}
+
+// forgetLog notes that a node has no log of a group any more.
+func (n *node) forgetLog(id raftstore.GroupID) {
+	delete(n.logs, id)
+	n.check.recovered(n, id)
+	delete(n.check.ledger(id).voters, n.id)
 }
 
 // ReconfigureControl implements control.LeaderRuntime. No node joins or leaves a simulated cluster.

@@ -1,8 +1,13 @@
 package main
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
 
-// rule is a case of the delivery rules, as the statistics count it.
+	"weida/raftstore"
+)
+
+// rule is a case of the delivery rules or of written queues, as the statistics count it.
 type rule = string
 
 // The cases. A duration counts when it has ended on time.
@@ -63,6 +68,44 @@ func (s *stats) unchecked() (list []rule) {
 func (s *stats) exercised(first uint64, seeds int) error {
 	if list := s.unchecked(); len(list) > 0 && first == 1 && seeds >= enoughSeeds {
 		return fmt.Errorf("these cases never happened in %d seeds: %q", seeds, list)
+	}
+	return nil
+}
+
+// The cases of written runs.
+const (
+	writtenEvidence   rule = "written evidence of several replicas"
+	durabilityChanged rule = "durability changed to " // and the new one
+	allKilled         rule = "kill -9 of all nodes"
+	watermarksKept    rule = "power cut that keeps the watermarks"
+	cutInRecovery     rule = "power cut of a recovering replica"
+	killedInRecovery  rule = "kill -9 of a recovering replica"
+	eventWithLoss     rule = "data-loss event with a loss"
+	eventWithoutLoss  rule = "data-loss event without a loss"
+	eventOfOwner      rule = "data-loss event of an owner"
+	replicaReplaced   rule = "replica ahead of the adopted log replaced"
+	messageLost       rule = "confirmed message lost and reported"
+	settleLost        rule = "confirmed settle lost and reported"
+)
+
+// writtenCases must all happen in the written runs.
+var writtenCases = []rule{
+	writtenEvidence, durabilityChanged + "written", durabilityChanged + "flushed", allKilled, watermarksKept,
+	cutInRecovery, killedInRecovery, eventWithLoss, eventWithoutLoss, messageLost, settleLost,
+	string(raftstore.RecoveredFromLeader), string(raftstore.RecoveredFromBestLog),
+}
+
+// uncheckedWritten returns the cases of written runs that never happened.
+func (s *stats) uncheckedWritten() []rule {
+	return slices.DeleteFunc(slices.Clone(writtenCases), func(r rule) bool {
+		return s.rules[r]+s.hostEvents[raftstore.EventKind(r)] > 0
+	})
+}
+
+// exercisedWritten is exercised for the written runs.
+func (s *stats) exercisedWritten(first uint64, seeds int) error {
+	if list := s.uncheckedWritten(); len(list) > 0 && first == 1 && seeds >= enoughSeeds {
+		return fmt.Errorf("these cases never happened in the written runs of %d seeds: %q", seeds, list)
 	}
 	return nil
 }

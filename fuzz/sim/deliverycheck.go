@@ -38,7 +38,9 @@ func (k *checker) hasLeft(g raftstore.GroupID, offset uint64) bool {
 // deliveries.
 func (k *checker) delivered(r *replica, e queue.Effect, body []byte, nextNew *uint64) {
 	k.note("%v delivers offset %d, attempt %d, to session %x", r, e.Offset, e.Attempt, e.Session)
-	k.stats.deliveries++
+	if k.stats.deliveries++; k.outdated(r) {
+		return
+	}
 	l := k.ledger(r.id)
 	m, s := l.messages[segment.DigestOf(body)], l.stored[e.Offset]
 	if s != nil && s.m.origin != nil {
@@ -64,11 +66,15 @@ func (k *checker) delivered(r *replica, e queue.Effect, body []byte, nextNew *ui
 // settled checks the confirmation of an accept or a reject.
 func (k *checker) settled(r *replica, d delivery) {
 	k.note("%v confirms the settle of offset %d, attempt %d", r, d.offset, d.attempt)
-	k.stats.settles++
+	if k.stats.settles++; k.outdated(r) {
+		return
+	}
 	s := k.ledger(r.id).stored[d.offset]
 	if s == nil || s.settledAt == 0 {
 		k.fail("Q7 %v confirms the settle of offset %d, which is still in the queue", r, d.offset)
 		return
 	}
-	s.settleSeen, s.settleFlushed = true, r.queue.Offer().Persistence == wire.Flushed
+	// The durability may have changed since the settle was proposed.
+	s.settleSeen = true
+	s.settleFlushed = r.queue.Offer().Persistence == wire.Flushed && !k.ledger(r.id).isWritten(s.settledAt)
 }

@@ -4,6 +4,7 @@
 //	go run ./fuzz/sim --seeds 2000          run many seeds and print statistics; --jobs 2 uses two cores
 //	go run ./fuzz/sim --seed 17 --verbose   replay one seed and print its transcript
 //	go run ./fuzz/sim --runs work           run only the queues with delivery policies
+//	go run ./fuzz/sim --written             run only the replicated queues that acknowledge before they flush
 //	go run ./fuzz/sim --mutations all       disable each safety rule in turn and report which check notices
 //
 // # What is real
@@ -34,7 +35,7 @@
 //
 // # Work runs
 //
-// Each seed has two runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same
+// Each seed has three runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same
 // faults and adds these:
 //
 //   - Messages have headers, delays and times to live. Consumers release with a delay, extend, reject and hang.
@@ -46,11 +47,29 @@
 //   - Every node's wall clock is wrong by its own amount, and steps in both directions by up to a day. Monotonic clocks
 //     have different origins and the same rate.
 //
+// # Written runs
+//
+// The written run (writtenrun.go) has queues of three and five replicas whose durability is written. It has the faults
+// of the plain run and adds these:
+//
+//   - All processes are killed at once. Their watermarks are kept.
+//   - A minority of a queue's nodes, a majority or all nodes lose power at once. A third of the cuts keep the
+//     watermarks, as the power-cut rig does.
+//   - A bare majority confirms messages. Then its followers lose power, and the leader is cut off or paused.
+//   - A recovering replica, or the node that it copies from, is killed or loses power.
+//   - An operator changes the durability in both directions. Producers rest, so that queues park.
+//
+// One written run in five has the policies and the dead-letter queues of a work run.
+// In two of seven seeds no majority ever loses power, and in one no node does. The checker (losscheck.go) knows which
+// replicas have lost power and not recovered. It allows a loss or a data-loss event only after they were a majority.
+//
 // # Checks
 //
 // The checker sees what clients were told, what each replica applied, and the disks; check.go lists its rules. For each
 // answer with flushed evidence, the oracle opens copies of the disks as a power cut would leave them. As many of them
-// must hold the entry and its bodies as the evidence says.
+// must hold the entry and its bodies as the evidence says. For written evidence it opens copies of the disks as they
+// read now. A node that has lost power counts only until the leader's node learns that it is down. To be quick, a
+// written run proves one answer in four.
 //
 // The model (policycheck.go, movecheck.go) follows every message through the log. It compares the true time of each
 // proposal with the durations that the users asked for, and allows only the error that engine.Queue.Time documents.

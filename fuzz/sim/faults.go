@@ -219,10 +219,11 @@ func (c *cluster) fillDisk() {
 // failFlush makes one flush fail. The data that it covered is lost, although reads still return it.
 func (c *cluster) failFlush() {
 	n := c.someUp()
-	if n == nil {
+	if n == nil || c.o.cuts != anyCuts {
 		return
 	}
 	c.stats.fault("failed flush")
+	n.flushFails = true
 	c.check.mayLoseWrites(n)
 	if files := n.disk.Files(); c.chance(2) && len(files) > 0 {
 		name := pick(c.loop, files)

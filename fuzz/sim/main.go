@@ -1,12 +1,14 @@
 package main
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"os"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"time"
 )
@@ -26,12 +28,19 @@ func command(args []string, out io.Writer) error {
 	broken := f.String("mutations", "", "apply each of these mutations in turn (a,b,…), or all")
 	verbose := f.Bool("verbose", false, "print the transcript of each run")
 	jobs := f.Int("jobs", 1, "how many processes share the seeds; ignored with --verbose and --mutations")
-	runs := f.String("runs", "both", "the runs of each seed: plain (queues without a policy), work (with one) or both")
+	runs := f.String("runs", "all", "the runs of each seed: plain, work (queues with a policy), written (replicated "+
+		"queues that acknowledge before they flush), both (plain and work) or all")
+	written := f.Bool("written", false, "the same as --runs written")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
-	if *runs != "plain" && *runs != "work" && *runs != "both" {
-		return fmt.Errorf("--runs is %q, and must be plain, work or both", *runs)
+	if *written && *runs != "all" && *runs != "written" {
+		return fmt.Errorf("--written contradicts --runs %q", *runs)
+	} else if *written {
+		*runs = "written"
+	}
+	if len(kindsOf(*runs)) == 0 {
+		return fmt.Errorf("--runs is %q, and must be plain, work, written, both or all", *runs)
 	}
 	named := false
 	f.Visit(func(x *flag.Flag) { named = named || x.Name == "seeds" })
@@ -50,21 +59,22 @@ func command(args []string, out io.Writer) error {
 	return runMany(first, *seeds, *runs, *verbose, out)
 }
 
+// kindsOf returns the kinds of runs that a value of --runs selects.
+func kindsOf(runs string) []runKind {
+	return slices.DeleteFunc(slices.Clone(runKinds), func(k runKind) bool {
+		return runs != k.name && runs != "all" && (runs != "both" || k.name == "written")
+	})
+}
+
 // runMany runs seeds from first on, until one breaks a rule.
 func runMany(first uint64, n int, runs string, verbose bool, out io.Writer) error {
 	fmt.Fprintf(out, "seeds %d to %d\n", first, first+uint64(n)-1)
 	debug.SetGCPercent(400) // a run keeps little memory alive
 	total, began, told := newStats(), time.Now(), time.Now()
-	var changes []func(*options)
-	if runs != "work" {
-		changes = append(changes, nil)
-	}
-	if runs != "plain" {
-		changes = append(changes, workOptions)
-	}
+	kinds := kindsOf(runs)
 	for i := range n {
-		for _, change := range changes {
-			o := runSeed(first+uint64(i), change)
+		for _, kind := range kinds {
+			o := runSeed(first+uint64(i), kind.change)
 			total.add(&o.stats)
 			if verbose || len(o.problems) > 0 {
 				fmt.Fprint(out, o.report(verbose))
@@ -80,10 +90,16 @@ func runMany(first uint64, n int, runs string, verbose bool, out io.Writer) erro
 		}
 	}
 	total.table(out, n, time.Since(began))
-	if runs != "plain" {
-		if err := total.exercised(first, n); err != nil || runs == "work" {
-			return err
+	var errs []error
+	for _, kind := range kinds {
+		switch kind.name {
+		case "work":
+			errs = append(errs, total.exercised(first, n))
+		case "written":
+			errs = append(errs, total.exercisedWritten(first, n))
+		default:
+			errs = append(errs, total.complete(out, first, n))
 		}
 	}
-	return total.complete(out, first, n)
+	return errors.Join(errs...)
 }

@@ -15,6 +15,7 @@ import (
 type move struct {
 	target raftstore.GroupID
 	seq    uint64
+	begun  raftstore.Index
 }
 
 // copyID names the copy of a message in its target.
@@ -23,7 +24,7 @@ type copyID struct {
 	sequence
 }
 
-func (m *model) moveBegun(e queue.Effect) {
+func (m *model) moveBegun(c *appliedCommand, e queue.Effect) {
 	if e.Count == 0 {
 		return
 	}
@@ -37,7 +38,7 @@ func (m *model) moveBegun(e queue.Effect) {
 			m.onTime(t, t.wait, "is redriven")
 			m.counts.Dead++
 		}
-		t.move, m.moves[x.TargetSeq] = &move{raftstore.GroupID(begun.Target), x.TargetSeq}, t
+		t.move, m.moves[x.TargetSeq] = &move{raftstore.GroupID(begun.Target), x.TargetSeq, c.index}, t
 	}
 }
 
@@ -46,7 +47,8 @@ func (m *model) moveAborted(e queue.Effect) {
 		if t.move == nil || e.Count == 0 {
 			continue
 		}
-		if target := m.k.ledger(t.move.target); !target.deleted && target.model.copies[t.stored] && !m.replay {
+		if target := m.k.ledger(t.move.target); !target.deleted && target.model.copies[t.stored] && !m.replay &&
+			!t.moveLost {
 			m.k.fail("W6 g%d: the move of %v is given up, and its target has stored it", m.g, t.m)
 		}
 		if t.move = nil; t.dead == 0 {
@@ -76,7 +78,7 @@ func (k *checker) sent(r *replica, to engine.MoveTarget, out engine.MoveMessage,
 		k.fail("W1 %v moves %v with the headers %.60q, and not %.60q", r, t.m, out.Headers, want)
 	}
 	id := copyID{target, sequence{to.Producer, out.Seq}}
-	if k.copies[id] == nil {
+	if old := k.copies[id]; old == nil || old.origin.moveLost && (old.origin != t.stored || !slices.Equal(old.headers, want)) {
 		k.instances++
 		k.copies[id] = &message{
 			group: target, producer: to.Producer, instance: k.instances, seq: out.Seq, body: payload, headers: want,
@@ -89,7 +91,8 @@ func (k *checker) sent(r *replica, to engine.MoveTarget, out engine.MoveMessage,
 // copied checks a message that a mover has stored in this queue.
 func (m *model) copied(t *tracked) {
 	for _, g := range sortedKeys(m.k.ledgers) {
-		if l := m.k.ledgers[g]; l.model.copies[t.m.origin] && (l == m.l || !l.deleted) && !m.replay {
+		if l := m.k.ledgers[g]; l.model.copies[t.m.origin] && (l == m.l || !l.deleted) && !m.replay &&
+			!t.m.origin.moveLost {
 			m.k.fail("W6 %v is moved to g%d, and g%d has stored it before", t.m.origin.m, m.g, g)
 		}
 	}
@@ -109,19 +112,24 @@ func (m *model) moved(c *appliedCommand, t *tracked) {
 		m.count(deadLettered + t.dead.String())
 	}
 	target := m.k.ledger(t.move.target)
-	if c.Kind != queue.EndMove || !target.model.copies[t.stored] || !t.copyEvidence.Covers(need) {
+	stored := target.model.copies[t.stored] || target.lostCopies[t.stored]
+	if c.Kind != queue.EndMove || !stored || !t.copyEvidence.Covers(need) {
 		m.k.fail("W5 g%d: %v leaves, and g%d has confirmed it as %v, not %v; stored there: %v", m.g, t.m, t.move.target,
-			t.copyEvidence, need, target.model.copies[t.stored])
+			t.copyEvidence, need, stored)
 	}
 }
 
 // committedEvidence returns the evidence that a queue has for every message that it delivers. The runs that move
 // messages keep the number of replicas constant.
 func (k *checker) committedEvidence(g raftstore.GroupID) wire.Want {
-	if n := k.ledger(g).replicas; n > 1 {
-		return wire.Replicated(uint32(n/2+1), wire.Flushed)
+	persistence := wire.Flushed
+	if k.o.written {
+		persistence = wire.Written
 	}
-	return wire.Stored(wire.Flushed)
+	if n := k.ledger(g).replicas; n > 1 {
+		return wire.Replicated(uint32(n/2+1), persistence)
+	}
+	return wire.Stored(persistence)
 }
 
 // notStored counts the publishes that the queue recognized as repeats.

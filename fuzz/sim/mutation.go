@@ -22,6 +22,8 @@ type mutations struct {
 	wallAsMonotonic, shortDelay, shortTTL, shortRelease, shortBackoff, shortTimeout bool
 	extraAttempt, noDeadLetters, noSingleActive, forgetEnded                        bool
 	unconfirmedMove, weakCopy, moveAnew, loseHeader                                 bool
+
+	hideLoss, lateLoss, alwaysWritten, noWatermarks bool
 }
 
 // mutation is a disabled safety rule or a deliberate bug, which the checks must notice.
@@ -53,6 +55,20 @@ func workBug(name, rule, what string, change func(*mutations)) mutation {
 		workOptions(o)
 		change(&o.mutate)
 	}}
+}
+
+// writtenBug is a bug that only written runs can notice.
+func writtenBug(name, rule, what string, change func(*mutations)) mutation {
+	return mutation{name: name, rule: rule, what: what, change: func(o *options) {
+		writtenOptions(o)
+		change(&o.mutate)
+	}}
+}
+
+// inWrittenRuns makes written runs look for a disabled rule.
+func inWrittenRuns(m mutation) mutation {
+	m.change = writtenOptions
+	return m
 }
 
 // mutationList lists all mutations. Random runs rarely notice those with a directed test: such a rule only speeds up
@@ -91,6 +107,21 @@ var mutationList = []mutation{
 	workBug("moveAnew", "W6", "a repeated move has another producer id",
 		func(m *mutations) { m.moveAnew = true }),
 	workBug("loseHeader", "W1", "a moved message loses a header", func(m *mutations) { m.loseHeader = true }),
+	writtenBug("overstateWritten", "Q8", "the engine is told that one replica too many has written an entry",
+		func(m *mutations) { m.overstate = true }),
+	writtenBug("alwaysWritten", "", "an entry with flushed evidence is acknowledged after its write",
+		func(m *mutations) { m.alwaysWritten = true }),
+	writtenBug("hideLoss", "", "a queue does not record a data-loss event", func(m *mutations) { m.hideLoss = true }),
+	writtenBug("lateLoss", "P2", "a data-loss event begins one offset too late",
+		func(m *mutations) { m.lateLoss = true }),
+	writtenBug("noWatermarks", "P4", "a kill counts as a power cut", func(m *mutations) { m.noWatermarks = true }),
+	inWrittenRuns(replicaRule("recovery", "a replica takes part at once after a power cut", "")),
+	inWrittenRuns(replicaRule("lossJump", "a loss raises no event", "")),
+	inWrittenRuns(replicaRule("recoverToLast", "a recovery ends at the leader's commit index", "")),
+	inWrittenRuns(replicaRule("recoverAll", "the best log is chosen among a majority", "")),
+	inWrittenRuns(replicaRule("recoverFlush", "a recovery ends before its copy is flushed", "")),
+	inWrittenRuns(logRule("watermarkNeeded", "a log without a watermark is trusted", "")),
+	inWrittenRuns(logRule("watermarkCompare", "a log that ends before its watermark is trusted", "")),
 	replicaRule("answersWait", "a follower acknowledges an append before its flush", ""),
 	logRule("truncateRecord", "a truncation is not in the log", ""),
 	logRule("advanceEarly", "the flushed index rises before the flush", ""),

@@ -127,7 +127,7 @@ func (w *network) notify(n, other *node, up bool) {
 		} else {
 			n.host.PeerDown(other.id)
 		}
-		n.peers[other.id] = up
+		n.peers[other.id], n.peerIncarnations[other.id] = up, incarnation
 		n.controller.wakeAll()
 		n.wake()
 	})

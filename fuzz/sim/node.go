@@ -32,7 +32,8 @@ type node struct {
 	disk           *memfs.FS
 	logs           map[raftstore.GroupID]bool // that may be on the disk
 	controlApplied int                        // entries of the control log that the node has stored
-	image          image                      // the oracle's copy of the disk
+	images         images                     // the oracle's copies of the disk
+	flushFails     bool                       // a flush has failed, or is going to
 	speed          float64                    // of its ticks
 	wallError      micros                     // of its wall clock
 	flushTakes     micros                     // on average
@@ -46,18 +47,29 @@ type node struct {
 	host              *raftstore.Host
 	controller        *controller
 	replicas          map[raftstore.GroupID]*replica
-	closing           []*replica                // stopped, with streams that have not ended yet
-	peers             map[raftstore.NodeID]bool // that the node believes to be connected
-	dies              func(*node)               // ends the node when it dies in a file system call
-	stepDue, flushDue bool                      // the event is scheduled
+	closing           []*replica                  // stopped, with streams that have not ended yet
+	peers             map[raftstore.NodeID]bool   // that the node believes to be connected
+	peerIncarnations  map[raftstore.NodeID]uint64 // in which it last saw them connect
+	dies              func(*node)                 // ends the node when it dies in a file system call
+	stepDue, flushDue bool                        // the event is scheduled
 	pausedUntil       micros
 	waiting           []func() // events that came during a pause
 }
 
 func newNode(c *cluster, id raftstore.NodeID) *node {
-	return &node{
+	n := &node{
 		cluster: c, id: id, disk: memfs.New(), logs: map[raftstore.GroupID]bool{}, speed: 1, flushTakes: quickFlush,
 	}
+	n.images.ended = map[uint64]*image{}
+	return n
+}
+
+// watermarks returns the node's watermark file, which outlives a kill.
+func (n *node) watermarks() fsync.Memory {
+	if n.o.mutate.noWatermarks {
+		return nil
+	}
+	return n.fs.Memory(n.disk.Memory())
 }
 
 func nodeName(id raftstore.NodeID) string { return fmt.Sprintf("n%d", id) }
@@ -78,6 +90,7 @@ func (n *node) boot() {
 	n.mutateDisk()
 	n.dies = (*node).killed
 	n.replicas, n.peers = map[raftstore.GroupID]*replica{}, map[raftstore.NodeID]bool{}
+	n.peerIncarnations = map[raftstore.NodeID]uint64{}
 	n.stepDue, n.flushDue, n.pausedUntil, n.waiting = false, false, 0, nil
 	root, err := n.fs.OpenDir("/")
 	if err != nil {
@@ -87,6 +100,7 @@ func (n *node) boot() {
 	n.flush = fsync.NewFlusher(fsync.Options{Root: root, Strategy: fsync.Files, Now: n.Now})
 	n.store, err = wal.OpenStore(n.fs, dataDir, wal.Options{
 		Flusher: n.flush, Boot: segment.Boot(n.disk.BootID()), SegmentBytes: segmentBytes,
+		Watermarks: n.watermarks(),
 	})
 	if err != nil {
 		n.bootFailed(err)
@@ -96,7 +110,7 @@ func (n *node) boot() {
 	n.host = raftstore.NewHost(raftstore.HostOptions{
 		Store: n.store, Shards: 1 + int(n.seed%2), ParkTicks: 5, SnapshotBytes: n.o.snapshotBytes,
 		Node: n.id, Transport: n, TransferBytes: n.o.transferBytes, RoomBytes: 1 << 20,
-		InboxMessages: n.o.inboxMessages, Event: n.hostEvent,
+		InboxMessages: n.o.inboxMessages, Event: n.hostEvent, FlushTicks: n.o.flushTicks,
 		Retired: func(g raftstore.GroupID) bool { return n.controller.state.GroupRetired(uint64(g)) },
 	})
 	n.up = true
@@ -156,11 +170,20 @@ func (n *node) kill(why string) {
 
 // cutPower ends the machine. keep says which unflushed writes survive.
 func (n *node) cutPower(keep memfs.Keep) {
+	if !n.check.mayCut(n) {
+		n.kill("kill -9 instead of a power cut")
+		return
+	}
+	n.check.goesDown(n, true)
 	word := map[memfs.Keep]string{
 		memfs.KeepNone: "nothing", memfs.KeepRandom: "some", memfs.KeepAll: "all", memfs.KeepAstray: "some misplaced",
 	}[keep]
 	n.stats.fault("power cut, " + word + " kept")
 	n.down("power cut, "+word+" kept", func() {
+		diskOnly := n.o.written && n.chance(3) // as on the power-cut rig
+		if n.disk.KeepMemory(diskOnly); diskOnly {
+			n.stats.rule(watermarksKept)
+		}
 		names, astray := n.disk.Files(), n.disk.Astray()
 		n.disk.PowerCut(keep, rand.New(rand.NewPCG(n.rng.Uint64(), 1)))
 		left := n.disk.Files()
@@ -173,6 +196,8 @@ func (n *node) cutPower(keep memfs.Keep) {
 
 func (n *node) down(why string, end func()) {
 	n.note("%v down: %s", n, why)
+	n.check.goesDown(n, n.flushFails)
+	n.oracle.goesDown(n)
 	n.up, n.pausedUntil, n.waiting = false, 0, nil
 	n.incarnation++ // cancels its scheduled events
 	end()

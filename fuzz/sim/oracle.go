@@ -3,81 +3,62 @@ package main
 import (
 	"errors"
 	"io"
-	"math/rand/v2"
+	"slices"
 
-	"weida/fsync"
-	"weida/fsync/memfs"
+	"weida/broker/wire"
 	"weida/raftstore"
 	"weida/segment"
 	"weida/wal"
 )
 
-// oracle checks evidence (Q8) against the disks as a power cut would leave them at this moment.
+// oracle checks evidence (Q8) against the disks: flushed evidence as a power cut would leave them at this moment, and
+// written evidence as they read now.
 type oracle struct {
 	*cluster
-	images uint64 // opened so far
+	opened uint64 // images so far
 }
 
-// image is a copy of one disk after a power cut that kept nothing unflushed. It is valid until the disk changes.
-type image struct {
-	incarnation uint64
-	ops         int
-	store       *wal.Store
-	logs        map[raftstore.GroupID]*wal.Log
+// claim says that some disks hold an entry and its bodies.
+type claim struct {
+	what    string
+	disks   int
+	entry   wal.Mark
+	flushed bool
+	// current says that the claim counts only peers that its node believes to be connected. Otherwise it may repeat
+	// what was true earlier.
+	current bool
 }
 
-func (o *oracle) imageOf(n *node) *image {
-	ops := 0
-	if n.up {
-		ops = n.fs.Ops()
+// proveEvidence proves a sample of the confirmations.
+func (o *oracle) proveEvidence(r *replica, m *message, c confirmation, entry wal.Mark) {
+	if o.o.proveEvery > 0 && !o.chance(o.o.proveEvery) {
+		return
 	}
-	if n.image.store != nil && n.image.incarnation == n.incarnation && n.image.ops == ops {
-		return &n.image
+	flushed := c.evidence.Persistence == wire.Flushed
+	if !flushed && c.evidence.Replicas > 1 {
+		o.stats.rule(writtenEvidence)
 	}
-	o.images++
-	n.image = image{incarnation: n.incarnation, ops: ops, logs: map[raftstore.GroupID]*wal.Log{}}
-	disk := n.disk.Clone()
-	disk.SetCapacity(0)
-	disk.PowerCut(memfs.KeepNone, nil)
-	root, err := disk.OpenDir("/")
-	if err == nil {
-		fl := fsync.NewFlusher(fsync.Options{Root: root, Strategy: fsync.Files})
-		n.image.store, err = wal.OpenStore(disk, dataDir, wal.Options{
-			Flusher: fl, Boot: segment.Boot(disk.BootID()), SegmentBytes: segmentBytes,
-			Rand: rand.NewChaCha8([32]byte{byte(n.id)}),
-		})
-	}
-	if err != nil {
-		o.fail("Q8 %v, if its power were cut now: %v", n, err)
-	}
-	return &n.image
+	o.prove(r, claim{"evidence of " + m.String(), int(c.evidence.Replicas), entry, flushed, !c.below && r.leads()})
 }
 
-func (o *oracle) logOf(n *node, g raftstore.GroupID) *wal.Log {
-	m := o.imageOf(n)
-	if log, ok := m.logs[g]; ok || m.store == nil {
-		return log
+// proveHeld proves every count of replicas in a leader's marks.
+func (o *oracle) proveHeld(r *replica, m *raftstore.Marks) {
+	l := o.check.ledger(r.id)
+	for k := raftstore.MaxVoters; k > 0 && !o.check.outdated(r); k-- {
+		i := m.Held[k-1]
+		if sum, ok := l.entries[i]; ok && (k == raftstore.MaxVoters || m.Held[k] != i) {
+			o.prove(r, claim{"watermark", k, wal.Mark{Term: sum.term, Index: i}, !l.isWritten(i), true})
+		}
 	}
-	var log *wal.Log
-	ok, err := m.store.HasLog(g)
-	if ok && err == nil {
-		log, err = m.store.OpenLog(g)
-	}
-	if err != nil {
-		o.fail("Q8 %v g%d, if its power were cut now: %v", n, g, err)
-		return nil
-	}
-	m.logs[g] = log
-	return log
 }
 
-// prove fails the run unless n disks hold an entry and its bodies, flushed. what names the claim that r has made.
-func (o *oracle) prove(r *replica, n int, entry wal.Mark, what string) {
+// prove fails the run unless a claim that r has made is true.
+func (o *oracle) prove(r *replica, c claim) {
 	o.stats.proofs++
 	var on []raftstore.NodeID
 	for _, other := range o.nodes {
-		if other.logs[r.id] && o.holds(other, r.id, entry) {
-			if on = append(on, other.id); len(on) == n {
+		if other.logs[r.id] && (o.holds(other, r.id, c) || !c.flushed && o.held(r, other, c)) {
+			if on = append(on, other.id); len(on) == c.disks {
 				return
 			}
 		}
@@ -87,24 +68,14 @@ func (o *oracle) prove(r *replica, n int, entry wal.Mark, what string) {
 	held := len(on)
 	if l := o.check.ledger(r.id); l.lastTerm > r.ledTerm || l.deleted {
 		for _, end := range l.removed {
-			if end >= entry.Index {
+			if end >= c.entry.Index {
 				held++
 			}
 		}
 	}
-	if held < n {
-		o.fail("Q8 %v: the %s says that %d disks hold entry %d of term %d, and only those of %v do",
-			r, what, n, entry.Index, entry.Term, on)
-	}
-}
-
-// proveHeld proves every count of replicas in a leader's marks.
-func (o *oracle) proveHeld(r *replica, m *raftstore.Marks) {
-	for k := raftstore.MaxVoters; k > 0; k-- {
-		i := m.Held[k-1]
-		if sum, ok := o.check.ledger(r.id).entries[i]; ok && (k == raftstore.MaxVoters || m.Held[k] != i) {
-			o.prove(r, k, wal.Mark{Term: sum.term, Index: i}, "watermark")
-		}
+	if held < c.disks {
+		o.fail("Q8 %v: the %s says that %d disks hold entry %d of term %d (flushed: %v), and only those of %v do",
+			r, c.what, c.disks, c.entry.Index, c.entry.Term, c.flushed, on)
 	}
 }
 
@@ -113,20 +84,31 @@ func (o *oracle) removing(n *node, g raftstore.GroupID) {
 	if !n.logs[g] {
 		return
 	}
-	if log := o.logOf(n, g); log != nil {
+	if log := o.logOf(o.imageOf(n, !o.o.written), g); log != nil {
 		l := o.check.ledger(g)
 		l.removed = append(l.removed, log.Last().Index)
 	}
-	n.image = image{}
+	n.images.flushed, n.images.written = nil, nil
 }
 
 // holds reports whether a disk has an entry and its bodies. An older image of the same incarnation is tried first,
 // because opening a new one is expensive.
-func (o *oracle) holds(n *node, g raftstore.GroupID, m wal.Mark) bool {
-	if log := n.image.logs[g]; log != nil && n.image.incarnation == n.incarnation && o.inLog(n, g, log, m) {
+func (o *oracle) holds(n *node, g raftstore.GroupID, c claim) bool {
+	if m := *n.images.latest(c.flushed); m != nil && m.incarnation == n.incarnation && o.inLog(n, g, m.logs[g], c.entry) {
 		return true
 	}
-	return o.inLog(n, g, o.logOf(n, g), m)
+	return o.inLog(n, g, o.logOf(o.imageOf(n, c.flushed), g), c.entry)
+}
+
+// held reports whether a node had written an entry before it went down. That counts until r's node learns of it.
+func (o *oracle) held(r *replica, n *node, c claim) bool {
+	for _, incarnation := range slices.Backward(sortedKeys(n.images.ended)) {
+		believed := r.n.peers[n.id] && incarnation >= r.n.peerIncarnations[n.id]
+		if (believed || !c.current) && o.inLog(n, r.id, o.logOf(n.images.ended[incarnation], r.id), c.entry) {
+			return true
+		}
+	}
+	return false
 }
 
 // inLog reports whether a log has an entry and its bodies.
@@ -149,7 +131,7 @@ func (o *oracle) inLog(n *node, g raftstore.GroupID, log *wal.Log, m wal.Mark) b
 		err = segment.EachCommit(list[0].Data, func(c segment.Commit) error { return onDisk(log, c) })
 	}
 	if err != nil {
-		o.note("%v g%d entry %d, if its power were cut now: %v", n, g, m.Index, err)
+		o.note("%v g%d entry %d, in the oracle's image: %v", n, g, m.Index, err)
 		return false
 	}
 	return true

@@ -107,7 +107,7 @@ func (m *model) apply(c *appliedCommand, effects []queue.Effect) {
 				}
 			}
 		case queue.MoveBegun:
-			m.moveBegun(e)
+			m.moveBegun(c, e)
 		case queue.Duplicate, queue.Refused:
 			m.notStored(c, e)
 		case queue.ProducerEnded:

@@ -42,6 +42,9 @@ var wants = []wire.Want{
 	wire.Replicated(2, wire.Written), wire.Replicated(3, wire.Flushed), wire.Replicated(5, wire.Flushed),
 }
 
+// writtenWants are those of a written run.
+var writtenWants = append(slices.Clone(wants), wire.Replicated(3, wire.Written), wire.Replicated(5, wire.Written))
+
 func (c *cluster) newProducer(g *group, id string) *producer {
 	c.instances++
 	return &producer{cluster: c, g: g, id: id, instance: c.instances, window: 1 + c.rng.IntN(8), target: c.anyNode()}
@@ -78,7 +81,7 @@ func (p *producer) run() {
 	default:
 		for range pick(p.loop, []int{0, 1, 1, 1, 1, 3}) {
 			switch {
-			case p.calm || len(p.open) >= p.window:
+			case p.calm || p.now < p.idleUntil || len(p.open) >= p.window:
 			case p.o.work:
 				p.add(p.drawSize(), p.drawWant(), p.drawOptions)
 			default:
@@ -121,8 +124,12 @@ func (p *producer) drawSize() int {
 
 // drawWant mostly returns a want that the queue offers.
 func (p *producer) drawWant() wire.Want {
+	list := wants
+	if p.o.written {
+		list = writtenWants
+	}
 	for {
-		if w := pick(p.loop, wants); w.IsZero() || p.offer.Covers(w) || p.chance(20) {
+		if w := pick(p.loop, list); w.IsZero() || p.offer.Covers(w) || p.chance(20) {
 			return w
 		}
 	}

@@ -171,7 +171,7 @@ func (c *cluster) operate(g *group) {
 	}
 	nodes := c.shuffled()
 	switch {
-	case q.Spec.Durability == control.Written: // such a queue has one replica
+	case q.Spec.Durability == control.Written && !c.o.written: // the cluster version may allow only one replica
 		nodes = nodes[:1]
 	case q.Spec.Replicas > 1 && c.chance(2):
 		c.stats.fault("leadership moved")
@@ -179,6 +179,8 @@ func (c *cluster) operate(g *group) {
 			return !slices.Contains(q.Spec.Placement.Nodes, nodeName(id))
 		})...)
 		return
+	case c.o.written && c.chance(2):
+		nodes = nodes[:pick(c.loop, []int{3, len(nodes)})]
 	default:
 		nodes = nodes[:pick(c.loop, []int{1, 3, 3, 3, len(nodes)})]
 	}

@@ -25,6 +25,10 @@ type replica struct {
 	streams []stream
 
 	applied     raftstore.Index // 0 after a restore
+	last        wal.Mark        // the last entry that it has applied
+	written     map[uint64]bool // Batch.Written by tag, until the batch is appended
+	recovering  bool
+	source      raftstore.NodeID // whose log it copies
 	marks       raftstore.Marks
 	role        raftstore.Role
 	ledTerm     raftstore.Term // the last term in which it served
@@ -45,7 +49,7 @@ type stream interface {
 
 func newReplica(n *node, k control.Queue, row control.Replica) *replica {
 	r := &replica{n: n, id: raftstore.GroupID(k.Metadata.UID), registering: map[string]bool{}}
-	r.time.proposals = map[uint64][]micros{}
+	r.time.proposals, r.written = map[uint64][]micros{}, map[uint64]bool{}
 	r.queue = engine.New(engine.Options{
 		Name: k.Metadata.Name, ID: r.id, Spec: k.Spec, Replica: row.Replica, Owned: row.Owner,
 		Log: slog.New(slog.DiscardHandler), Clock: n, Changed: func(uid uint64) { n.controller.wakeQueue(uid) },
@@ -99,7 +103,12 @@ func (r *replica) configure(c queue.Command) error {
 func (r *replica) leads() bool { return r.queue.Leadership().Local != nil }
 
 // poll lets the streams work.
-func (r *replica) poll() { r.streams = slices.DeleteFunc(r.streams, stream.poll) }
+func (r *replica) poll() {
+	if r.recovering && r.n.replicas[r.id] == r {
+		r.n.check.watchRecovery(r)
+	}
+	r.streams = slices.DeleteFunc(r.streams, stream.poll)
+}
 
 // deliver reads an assigned message and shows it to the checker. It reports whether the client gets it.
 func (r *replica) deliver(term *engine.LeaderTerm, e queue.Effect, nextNew *uint64) bool {
@@ -163,6 +172,7 @@ func (r *replica) Role(role raftstore.Role, t raftstore.Term, l raftstore.Leader
 // Restore implements raftstore.Machine.
 func (r *replica) Restore(s raftstore.Source) error {
 	r.n.note("%v restores a snapshot", r)
+	r.last = wal.Mark{}
 	r.applied, r.time.joinedAt, r.time.tick = 0, r.n.now, tickID{}
 	defer r.noteTick()
 	return r.Machine.Restore(s)
@@ -173,6 +183,10 @@ func (r *replica) Halted(err error) {
 	n := r.n
 	n.note("%v halted: %v", r, err)
 	r.Machine.Halted(err)
+	if errors.Is(err, raftstore.ErrForgot) || errors.Is(err, raftstore.ErrDiverged) {
+		n.check.givenUp(r, err)
+		return
+	}
 	n.check.mayLoseWrites(n)
 	n.schedule(n.between(10*millisecond, second), func() {
 		n.down("a group is read-only", func() { n.disk.Kill() })

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -14,9 +15,20 @@ const (
 	linesShown    = 60
 )
 
-// runName returns the name of a kind of run for the flag --runs.
-func runName(work bool) string {
-	if work {
+// runKind is one of the runs that each seed has.
+type runKind struct {
+	name   string // for the flag --runs
+	change func(*options)
+}
+
+var runKinds = []runKind{{"plain", nil}, {"work", workOptions}, {"written", writtenOptions}}
+
+// runName returns the name of the kind of a run.
+func (o *options) runName() string {
+	switch {
+	case o.written:
+		return "written"
+	case o.work:
 		return "work"
 	}
 	return "plain"
@@ -25,7 +37,7 @@ func runName(work bool) string {
 // outcome is the result of one run.
 type outcome struct {
 	seed     uint64
-	work     bool
+	kind     string
 	problems []string
 	lines    []string
 	hash     uint64
@@ -42,8 +54,10 @@ func runSeed(seed uint64, change func(*options)) (out outcome) {
 		c := newCluster(o)
 		defer c.stop()
 		c.play()
-		out = outcome{seed: seed, work: o.work, problems: c.problems, lines: c.lines, hash: c.hash.Sum64(), stats: c.stats}
-		out.stats.events, out.stats.packets, out.stats.images = c.count, c.net.packets, c.oracle.images
+		out = outcome{
+			seed: seed, kind: o.runName(), problems: c.problems, lines: c.lines, hash: c.hash.Sum64(), stats: c.stats,
+		}
+		out.stats.events, out.stats.packets, out.stats.images = c.count, c.net.packets, c.oracle.opened
 	})
 	return out
 }
@@ -95,20 +109,29 @@ func (c *cluster) startClients(g *group) {
 
 // play runs the clients under faults, lets the cluster recover, and checks the result.
 func (c *cluster) play() {
-	if c.o.work {
+	var kinds []func(*cluster)
+	switch {
+	case c.o.written:
+		c.addWrittenQueues()
+		c.start()
+		kinds = c.startWritten()
+	case c.o.work:
 		c.addWorkQueues()
 		c.start()
 		c.startWork()
-	} else {
+	default:
 		c.addQueues()
 		c.start()
 		for _, g := range c.groups {
 			c.startClients(g)
 		}
 	}
-	var kinds []func(*cluster)
+	share := 2
+	if c.o.written { // its queues must serve most of the time, or a power cut finds nothing unflushed
+		share = 3
+	}
 	for _, f := range faults {
-		if c.chance(2) {
+		if c.chance(share) {
 			kinds = append(kinds, f)
 		}
 	}
@@ -175,6 +198,6 @@ func (o *outcome) report(all bool) string {
 	for _, p := range o.problems {
 		fmt.Fprintf(&b, "seed %d: %s\n", o.seed, p)
 	}
-	fmt.Fprintf(&b, "to replay it: go run ./fuzz/sim --seed %d --runs %s --verbose\n", o.seed, runName(o.work))
+	fmt.Fprintf(&b, "to replay it: go run ./fuzz/sim --seed %d --runs %s --verbose\n", o.seed, cmp.Or(o.kind, "plain"))
 	return b.String()
 }

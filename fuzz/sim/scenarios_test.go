@@ -173,7 +173,7 @@ func twoVotes(s *scene) {
 	s.Cut(2, 3)
 	// Only node 3 can have voted for node 2. If node 2 won, that vote must be on the disk. Otherwise node 3 could vote
 	// again and elect a second leader for the term.
-	won, vote := s.oracle.logOf(s.node(2), s.g.id).Last().Term, s.oracle.logOf(voter, s.g.id).HardState()
+	won, vote := s.FlushedLog(s.node(2)).Last().Term, s.FlushedLog(voter).HardState()
 	if vote.Term < won {
 		s.fail("L1 node 2 was elected in term %d, by a vote of which the disk says %+v", won, vote)
 		return

@@ -9,6 +9,7 @@ import (
 	"weida/broker/wire"
 	"weida/fsync/memfs"
 	"weida/raftstore"
+	"weida/wal"
 )
 
 // scene is a cluster with one queue, which a test drives step by step.
@@ -155,6 +156,11 @@ func (s *scene) Boot(id raftstore.NodeID) { s.node(id).boot() }
 
 // Pause stops a node for a while.
 func (s *scene) Pause(id raftstore.NodeID, d micros) { s.node(id).pauseUntil(s.now + d) }
+
+// FlushedLog returns the queue's log on a node, as a power cut would leave it.
+func (s *scene) FlushedLog(n *node) *wal.Log {
+	return s.oracle.logOf(s.oracle.imageOf(n, true), s.g.id)
+}
 
 func (s *scene) consume() { s.startConsumer(s.g, "") }
 

@@ -72,9 +72,13 @@ func (g watchedGroup) Propose(b *raftstore.Batch) error {
 			n.check.ledger(r.id).ticks[tickID{c.Time, c.Wall}] = tickOrigin{n.now, n.wallError}
 		}
 	}
+	written := b.Written
+	if n.o.mutate.alwaysWritten {
+		b.Written = true
+	}
 	err := g.Group.Propose(b)
 	if err == nil {
-		r.time.proposals[b.Tag] = times
+		r.time.proposals[b.Tag], r.written[b.Tag] = times, written
 	}
 	return err
 }
@@ -92,7 +96,10 @@ func (g watchedGroup) NewBody(n int64) (raftstore.BodyWriter, error) {
 func (r *replica) Appended(tag uint64, t raftstore.Term, i raftstore.Index) {
 	l, entry := r.n.check.ledger(r.id), wal.Mark{Term: t, Index: i}
 	l.proposed[entry] = append(l.proposed[entry], r.time.proposals[tag]...)
+	all, shared := l.written[entry]
+	l.written[entry] = r.written[tag] && (all || !shared)
 	delete(r.time.proposals, tag)
+	delete(r.written, tag)
 	r.Machine.Appended(tag, t, i)
 }
 

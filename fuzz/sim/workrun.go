@@ -31,7 +31,9 @@ func (c *cluster) addWorkQueues() {
 	size := pick(c.loop, []int{1, 3, 3, 3, len(c.nodes)})
 	add := func(size int, limit uint64) *group {
 		spec := pinned(control.QueueSpec{}, c.shuffled()[:size]...)
-		spec.Limits.Messages = limit
+		if spec.Limits.Messages = limit; c.o.written {
+			spec.Durability = control.Written
+		}
 		return c.addQueue(spec)
 	}
 	deadSize := max(size, pick(c.loop, []int{1, 3}))

@@ -1,0 +1,176 @@
+package main
+
+import (
+	"slices"
+
+	"weida/broker/control"
+	"weida/fsync/memfs"
+	"weida/raftstore"
+)
+
+// powerCuts says which power cuts a run has.
+type powerCuts int
+
+const (
+	anyCuts      powerCuts = iota
+	minorityCuts           // a cut that would leave a queue without a majority of unharmed voters is a kill instead
+	noCuts                 // every cut is a kill
+)
+
+// writtenOptions turns the options of a seed into those of a written run. One in five is also a work run.
+func writtenOptions(o *options) {
+	if o.fat = o.seed%11 == 4; o.seed%5 == 0 {
+		workOptions(o)
+	}
+	o.written, o.raiseAt, o.proveEvery = true, 0, 4
+	o.cuts = []powerCuts{anyCuts, minorityCuts, anyCuts, anyCuts, minorityCuts, anyCuts, noCuts}[o.seed%7]
+	o.flushTicks = []int{0, 0, 3, 40}[o.seed/7%4]
+}
+
+// writtenFaults are the faults that a written run adds. It uses about two thirds of them.
+var writtenFaults = []func(*cluster){
+	(*cluster).killAll, (*cluster).cutMinority, (*cluster).cutMajority, (*cluster).cutAll, (*cluster).cutHolders,
+	(*cluster).idle,
+}
+
+// addWrittenQueues creates a queue of three or five replicas whose durability is written, and sometimes a second one.
+func (c *cluster) addWrittenQueues() {
+	if c.registry.raiseVersion(); c.o.work {
+		c.addWorkQueues()
+		return
+	}
+	for i := range pick(c.loop, []int{1, 1, 2}) {
+		size := pick(c.loop, []int{3, len(c.nodes), len(c.nodes)})
+		spec := pinned(control.QueueSpec{Durability: control.Written}, c.shuffled()[:size]...)
+		if i > 0 && c.chance(2) {
+			spec.Durability = control.Flushed
+		}
+		if c.chance(6) {
+			spec.Limits = control.QueueLimits{Messages: 8, MessageBytes: 150_000}
+		}
+		c.addQueue(spec)
+	}
+}
+
+// startWritten starts the clients and the operators of a written run, and returns the faults that it adds.
+func (c *cluster) startWritten() (kinds []func(*cluster)) {
+	if c.o.work { // the durability of its queues is constant, because a dead-letter queue may not be the weaker one
+		c.startWork()
+	} else {
+		for _, g := range c.groups {
+			if c.startClients(g); c.chance(2) {
+				c.after(c.between(second, 5*second), func() { c.changeDurability(g) })
+			}
+		}
+	}
+	c.interruptRecoveries = pick(c.loop, []int{0, 2, 4})
+	for _, f := range writtenFaults {
+		if !c.chance(3) {
+			kinds = append(kinds, f)
+		}
+	}
+	return kinds
+}
+
+// changeDurability switches a queue between written and flushed while the faults last. It is written for longer.
+func (c *cluster) changeDurability(g *group) {
+	if c.calm {
+		return
+	}
+	to, lasts := control.Written, c.between(200*millisecond, 5*second)
+	if c.registry.queue(g).Spec.Durability == control.Written {
+		to, lasts = control.Flushed, c.between(5*millisecond, 2*second)
+	}
+	c.note("g%d is to become %s", g.id, to)
+	c.stats.rule(durabilityChanged + string(to))
+	c.registry.change(g, func(spec *control.QueueSpec) { spec.Durability = to })
+	c.after(lasts, func() { c.changeDurability(g) })
+}
+
+// idle makes the producers rest for about as long as a queue needs to park.
+func (c *cluster) idle() { c.idleUntil = c.now + c.between(300*millisecond, 2*second) }
+
+// briefly takes nodes down at once. They return after a short time each, so that the run goes on under load.
+func (c *cluster) briefly(ids []raftstore.NodeID, how func(*node)) {
+	for _, id := range ids {
+		if n := c.node(id); n.up {
+			how(n)
+			c.after(c.between(10*millisecond, pick(c.loop, []micros{100 * millisecond, second})), n.bootAgain())
+		}
+	}
+}
+
+// losePowerUnderLoad mostly loses unflushed data, which the other kinds of power cut often keep.
+func (n *node) losePowerUnderLoad() {
+	n.cutPower(pick(n.loop, []memfs.Keep{memfs.KeepNone, n.keeps()}))
+}
+
+func (c *cluster) killAll() {
+	if c.chance(2) {
+		c.stats.rule(allKilled)
+		c.briefly(c.shuffled(), (*node).killed)
+	}
+}
+
+// someVoters returns the nodes of a queue's spec, in random order.
+func (c *cluster) someVoters(g *group) []raftstore.NodeID {
+	names := c.registry.queue(g).Spec.Placement.Nodes
+	return slices.DeleteFunc(c.shuffled(), func(id raftstore.NodeID) bool { return !slices.Contains(names, nodeName(id)) })
+}
+
+func (c *cluster) cutMinority() {
+	ids := c.someVoters(pick(c.loop, c.groups))
+	c.briefly(ids[:len(ids)/2], (*node).losePowerUnderLoad)
+}
+
+func (c *cluster) cutMajority() {
+	if ids := c.someVoters(pick(c.loop, c.groups)); c.chance(2) {
+		c.briefly(ids[:len(ids)/2+1], (*node).losePowerUnderLoad)
+	}
+}
+
+func (c *cluster) cutAll() {
+	if c.chance(2) {
+		c.briefly(c.shuffled(), (*node).losePowerUnderLoad)
+	}
+}
+
+// cutHolders lets a bare majority confirm messages. Then the followers among it lose power, and the leader is cut off
+// or paused. The other replicas would elect a leader without those messages if the followers voted at once.
+func (c *cluster) cutHolders() {
+	g := pick(c.loop, c.groups)
+	r := c.leader(g)
+	if r == nil {
+		return
+	}
+	leader := []raftstore.NodeID{r.n.id}
+	followers := slices.DeleteFunc(c.someVoters(g), func(id raftstore.NodeID) bool { return id == r.n.id })
+	holders, others := followers[:len(followers)/2], followers[len(followers)/2:]
+	c.note("%v does not reach %v", r, others)
+	c.cutForAWhile(edges(leader, others))
+	c.after(c.between(50*millisecond, 400*millisecond), func() {
+		if c.calm {
+			return
+		}
+		c.briefly(holders, (*node).losePowerUnderLoad)
+		if r.n.up && c.chance(3) {
+			r.n.pauseUntil(c.now + c.between(second, 4*second))
+		} else {
+			c.cutForAWhile(edges(leader, holders))
+		}
+	})
+}
+
+// interruptRecovery sometimes ends a recovering replica's node, or the node that it copies from, a moment after the
+// replica has chosen its source. Random faults seldom hit a recovery, because it takes only milliseconds.
+func (c *cluster) interruptRecovery(n *node, source raftstore.NodeID) {
+	if c.calm || c.interruptRecoveries == 0 || !c.chance(c.interruptRecoveries) {
+		return
+	}
+	victim := pick(c.loop, []raftstore.NodeID{n.id, source, c.anyNode()})
+	c.after(c.between(0, pick(c.loop, []micros{millisecond, 8 * millisecond})), func() {
+		if !c.calm {
+			c.briefly([]raftstore.NodeID{victim}, pick(c.loop, []func(*node){(*node).killed, (*node).losePowerUnderLoad}))
+		}
+	})
+}
