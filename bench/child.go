@@ -44,6 +44,7 @@ func childCommand() *cobra.Command {
 	add("reopen", cobra.ExactArgs(2), printResult(childReopen))
 	add("quic", cobra.ExactArgs(1), printResult(childQUIC))
 	add("sweep", cobra.ExactArgs(1), childSweep)
+	add(writtenName, cobra.ExactArgs(1), childSweepWritten)
 	add(httpName, cobra.ExactArgs(1), childSweepHTTP)
 	add("api", cobra.MinimumNArgs(2), childNode(broker.Config{API: "127.0.0.1:0"}))
 	add("broker", cobra.MinimumNArgs(2), childNode(broker.Config{}))

@@ -13,17 +13,19 @@ import (
 
 	"weida/bench/internal/load"
 	"weida/broker/client"
+	"weida/broker/control"
 	"weida/broker/endpoint"
 )
 
 // cluster is one or more running node children.
 type cluster struct {
-	procs  []*process
-	dir    string
-	data   []string // directories, by node
-	admins []string
-	apis   []string // empty texts unless the child listens there
-	dial   client.Options
+	procs      []*process
+	dir        string
+	data       []string // directories, by node
+	admins     []string
+	apis       []string // empty texts unless the child listens there
+	dial       client.Options
+	durability control.Durability // of the queues that createQueues creates; empty for the default
 }
 
 // startCluster creates dir, starts one node per replica in it, and creates the queues.
@@ -83,7 +85,7 @@ func startClusterWith(child, dir string, queues, replicas int, before func() err
 
 // createQueues creates queues up to the given count and waits until they serve.
 func (n *cluster) createQueues(queues, replicas int) error {
-	_, err := n.procs[0].call(nodeRequest{Op: opCreateQueues, Queues: queues, Replicas: replicas})
+	_, err := n.procs[0].call(nodeRequest{Op: opCreateQueues, Queues: queues, Replicas: replicas, Durability: n.durability})
 	return err
 }
 

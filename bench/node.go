@@ -42,12 +42,12 @@ func trustKey(dir, name string, role endpoint.Role) (*endpoint.Trust, error) {
 func queueName(i int) string { return fmt.Sprintf("q%04d", i+1) }
 
 // createQueues creates n queues as `weida apply --wait` does: it applies 64 at a time, then waits until all serve.
-func createQueues(node *broker.Node, n, replicas int) error {
+func createQueues(node *broker.Node, n int, spec control.QueueSpec) error {
 	ctx := context.Background()
 	for from := 0; from < n; from += 64 {
 		var applied errgroup.Group
 		for i := from; i < min(from+64, n); i++ {
-			applied.Go(func() error { return node.ApplyQueue(ctx, queueName(i), control.QueueSpec{Replicas: replicas}) })
+			applied.Go(func() error { return node.ApplyQueue(ctx, queueName(i), spec) })
 		}
 		if err := applied.Wait(); err != nil {
 			return err
@@ -77,8 +77,9 @@ const (
 
 type nodeRequest struct {
 	Op               nodeOp
-	Queues, Replicas int    // for opCreateQueues
-	File             string // for opStartProfile
+	Queues, Replicas int                // for opCreateQueues
+	Durability       control.Durability // for opCreateQueues; empty for the default
+	File             string             // for opStartProfile
 }
 
 type nodeReply struct {
@@ -176,7 +177,7 @@ func (s *nodeServer) serve(info nodeInfo) error {
 func (s *nodeServer) handle(req nodeRequest) (reply nodeReply, err error) {
 	switch req.Op {
 	case opCreateQueues:
-		err = createQueues(s.node, req.Queues, req.Replicas)
+		err = createQueues(s.node, req.Queues, control.QueueSpec{Replicas: req.Replicas, Durability: req.Durability})
 	case opListGroups:
 		reply.Groups = s.node.Local().Groups
 	case opCountPendingLeaders:

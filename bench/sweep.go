@@ -25,6 +25,7 @@ type sweepOptions struct {
 	inFlight string
 	consume  bool
 
+	durabilities   []string
 	rivals         []string
 	http           bool
 	runs           int
@@ -39,9 +40,10 @@ func sweepCommand() *cobra.Command {
 	var o sweepOptions
 	c := &cobra.Command{
 		Use:   "sweep",
-		Short: "Replicated, flushed throughput against the number of queues and the body size, beside a rival",
+		Short: "Replicated throughput against the number of queues and the body size, beside a rival",
 		Long: `Runs three node processes and one client process. Every queue has three replicas and one producer, which asks
-for replicated:2:flushed. Bodies are incompressible. The brokers take turns, and only one runs at a time.
+for replicated:2:flushed, or for replicated:2:written if the queue's durability is written. Bodies are incompressible.
+The brokers take turns, and only one runs at a time.
 
 The default plan has four parts:
 
@@ -51,7 +53,7 @@ The default plan has four parts:
   window    one queue; 1 KB to 1 MiB; the producer's default window (JetStream skips such points)
 
 --queues, --sizes, --in-flight and --consume describe other points instead.`,
-		Example: `  bench sweep --rival nats --plot sweep.svg --save sweep.json
+		Example: `  bench sweep --durability flushed,written --rival nats --plot sweep.svg --save sweep.json
   bench sweep --from sweep.json --plot sweep.svg
   bench sweep --http --plan queues,sizes
   bench sweep --plan sizes,window --runs 1
@@ -66,6 +68,8 @@ The default plan has four parts:
 	f.StringVar(&o.inFlight, "in-flight", "auto", "unanswered messages over all queues: a number, window (each "+
 		"producer's default), or auto (256, and 32 from 16 KiB on)")
 	f.BoolVar(&o.consume, "consume", false, "give each queue a consumer that settles")
+	f.StringSliceVar(&o.durabilities, "durability", []string{"flushed"},
+		"durabilities of weida's queues: flushed, written (as "+writtenName+") or both")
 	f.StringSliceVar(&o.rivals, "rival", nil, "brokers to run in turns with weida: "+strings.Join(natsRivals, ", ")+
 		", nats for both, or the path of another build of bench")
 	f.BoolVar(&o.http, "http", false, "also publish over HTTP with TLS, one message a request, as "+httpName)
@@ -120,7 +124,8 @@ func runSweep(c *cobra.Command, o sweepOptions) error {
 }
 
 // measuringFlags are the flags that describe a measurement.
-var measuringFlags = strings.Fields("plan queues sizes in-flight consume rival http runs duration warm-up profile")
+var measuringFlags = strings.Fields(
+	"plan queues sizes in-flight consume durability rival http runs duration warm-up profile")
 
 // checkWritable returns an error if the report could not be written to path, so that no measurement is lost.
 func checkWritable(path string) error {
@@ -174,7 +179,7 @@ func measureSweep(c *cobra.Command, o sweepOptions) error {
 	if err != nil {
 		return err
 	}
-	brokers, err := sweepBrokers(o.rivals, o.http)
+	brokers, err := sweepBrokers(o.durabilities, o.rivals, o.http)
 	if err != nil {
 		return err
 	}

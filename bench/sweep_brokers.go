@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"weida/broker/control"
 )
 
 // sweepBroker is weida or a rival. Its driver is the command `PROGRAM child KIND --dir DIR QUEUES`.
@@ -22,9 +24,10 @@ type sweepBroker struct {
 
 // The names of the brokers.
 const (
-	weidaName   = "weida"
-	natsAlways  = "nats-always"  // JetStream with sync_interval: always
-	natsDefault = "nats-default" // JetStream with its default, which acknowledges before it flushes
+	weidaName   = "weida"         // with flushed queues
+	writtenName = "weida-written" // with written queues; also the name of its driver
+	natsAlways  = "nats-always"   // JetStream with sync_interval: always
+	natsDefault = "nats-default"  // JetStream with its default, which acknowledges before it flushes
 )
 
 var natsRivals = []string{natsAlways, natsDefault}
@@ -39,9 +42,24 @@ func (b *sweepBroker) runs(w workload) bool {
 	return w.InFlight > 0 || !b.isNATS()
 }
 
-// sweepBrokers returns weida, the named rivals, and weida over HTTP if that is wanted. buildNATS sets the program of
-// JetStream's drivers.
-func sweepBrokers(rivals []string, overHTTP bool) ([]*sweepBroker, error) {
+// weidaBrokers returns weida with each of the named durabilities, flushed first.
+func weidaBrokers(self string, durabilities []string) (list []*sweepBroker, err error) {
+	unknown := func(d string) bool { return d != string(control.Flushed) && d != string(control.Written) }
+	if len(durabilities) == 0 || slices.ContainsFunc(durabilities, unknown) {
+		return nil, fmt.Errorf("--durability %q: want flushed, written or both", strings.Join(durabilities, ","))
+	}
+	if slices.Contains(durabilities, string(control.Flushed)) {
+		list = append(list, &sweepBroker{name: weidaName, program: self, kind: "sweep"})
+	}
+	if slices.Contains(durabilities, string(control.Written)) {
+		list = append(list, &sweepBroker{name: writtenName, program: self, kind: writtenName})
+	}
+	return list, nil
+}
+
+// sweepBrokers returns weida with each durability, the named rivals, and weida over HTTP if that is wanted. Another
+// build of bench gets the durability of the first broker. buildNATS sets the program of JetStream's drivers.
+func sweepBrokers(durabilities, rivals []string, overHTTP bool) ([]*sweepBroker, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
@@ -49,7 +67,10 @@ func sweepBrokers(rivals []string, overHTTP bool) ([]*sweepBroker, error) {
 	if i := slices.Index(rivals, "nats"); i >= 0 {
 		rivals = slices.Concat(rivals[:i], natsRivals, rivals[i+1:])
 	}
-	list := []*sweepBroker{{name: weidaName, program: self, kind: "sweep"}}
+	list, err := weidaBrokers(self, durabilities)
+	if err != nil {
+		return nil, err
+	}
 	for _, rival := range rivals {
 		b := &sweepBroker{name: filepath.Base(rival), kind: rival}
 		if slices.ContainsFunc(list, func(other *sweepBroker) bool { return other.name == b.name }) {
@@ -63,7 +84,7 @@ func sweepBrokers(rivals []string, overHTTP bool) ([]*sweepBroker, error) {
 			if b.program, err = exec.LookPath(rival); err != nil {
 				return nil, fmt.Errorf("--rival: %w", err)
 			}
-			b.kind = "sweep"
+			b.kind = list[0].kind
 		}
 		list = append(list, b)
 	}

@@ -31,23 +31,29 @@ text{font:12px -apple-system,"Segoe UI",Helvetica,Arial,"DejaVu Sans",sans-serif
 .page{fill:#fff;stroke:#d1d9e0}.grid{stroke:#e6eaef}
 polyline,.key{fill:none;stroke-width:2;stroke-linejoin:round}
 g{stroke:currentColor;fill:currentColor}
-.b0{color:#0969da}.b1{color:#bc4c00}.b2{color:#818b98}.b3{color:#8250df}
+.b0{color:#0969da}.b1{color:#bc4c00}.b2{color:#818b98}.b3{color:#8250df}.b4{color:#1a7f37}.value.written{fill:#1a7f37}
 .b2 polyline,.b2 .key{stroke-dasharray:5 4}
 @media (prefers-color-scheme:dark){
 text{fill:#9198a1}.title{fill:#f0f6fc}.value{fill:#4493f8;stroke:#0d1117}
 .page{fill:#0d1117;stroke:#3d444d}.grid{stroke:#262c36}
-.b0{color:#4493f8}.b1{color:#f0883e}.b2{color:#9198a1}.b3{color:#ab7df8}
+.b0{color:#4493f8}.b1{color:#f0883e}.b2{color:#9198a1}.b3{color:#ab7df8}.b4{color:#3fb950}.value.written{fill:#3fb950}
 }
 </style>
 `
 
-// plotColours is the number of classes b0, b1 and so on in plotStyle.
-const plotColours = 4
+// colourOf returns the number of a broker's class in plotStyle.
+func colourOf(broker string) int {
+	if i := slices.Index([]string{weidaName, natsAlways, natsDefault, "", writtenName}, broker); i >= 0 {
+		return i
+	}
+	return 3
+}
 
 // legendNames describe the brokers whose names do not.
 var legendNames = map[string]string{
 	weidaName:   "weida, flushed",
-	natsAlways:  "JetStream, flushed (sync_interval: always)",
+	writtenName: "weida, written",
+	natsAlways:  "JetStream, flushed (always)",
 	natsDefault: "JetStream, not flushed (default)",
 }
 
@@ -104,8 +110,8 @@ func (r *report) plot() []byte {
 	fmt.Fprintf(&g, `<rect class="page" x=".5" y=".5" width="%d" height="%d" rx="6"/>`+"\n", width-1, height-1)
 	g.text(20, 30, "title", "start", "Throughput with three replicas")
 	x := 20.0
-	for i, name := range brokers {
-		fmt.Fprintf(&g, `<g class="b%d"><path class="key" d="M%.0f 52h24"/></g>`+"\n", i%plotColours, x)
+	for _, name := range brokers {
+		fmt.Fprintf(&g, `<g class="b%d"><path class="key" d="M%.0f 52h24"/></g>`+"\n", colourOf(name), x)
 		label := cmp.Or(legendNames[name], name)
 		g.text(x+30, 56, "", "start", label)
 		x += 60 + 6.2*float64(len(label))
@@ -195,13 +201,29 @@ func (p panel) draw(g *svg, left, top float64, brokers []string) {
 		g.text(a.x(i), a.y(0)+17, "", "middle", label)
 	}
 	g.text(a.left+axesWidth/2, a.y(0)+34, "", "middle", axis)
-	for i, name := range slices.Backward(brokers) { // weida is drawn last, on top
-		p.drawCurve(g, a, name, i%plotColours)
+	for _, name := range slices.Backward(brokers) { // weida is drawn last, on top
+		p.drawCurve(g, a, name, colourOf(name))
 	}
 	for i, at := range p.points {
-		if r, ok := at.row(weidaName); ok {
-			v := p.value(at, r.Rate.Median)
-			g.text(a.x(i), a.y(p.value(at, r.Rate.Max))-7, "value", "middle", strconv.FormatFloat(v, 'f', 1, 64))
+		p.drawValues(g, a, i, at)
+	}
+}
+
+// drawValues labels weida's marks at one point. Of two, the higher is labelled above and the lower beside its mark.
+func (p panel) drawValues(g *svg, a axes, i int, at sweepPoint) {
+	rows := slices.DeleteFunc(slices.Clone(at.Rows), func(r sweepRow) bool {
+		return r.Broker != weidaName && r.Broker != writtenName
+	})
+	slices.SortFunc(rows, func(a, b sweepRow) int { return cmp.Compare(b.Rate.Median, a.Rate.Median) })
+	for k, r := range rows {
+		class, v := "value", p.value(at, r.Rate.Median)
+		if r.Broker == writtenName {
+			class += " written"
+		}
+		if label := strconv.FormatFloat(v, 'f', 1, 64); k == 0 {
+			g.text(a.x(i), a.y(p.value(at, r.Rate.Max))-7, class, "middle", label)
+		} else {
+			g.text(a.x(i)-6, min(a.y(v)+12, a.y(0)-2), class, "end", label)
 		}
 	}
 }

@@ -36,7 +36,8 @@ type sweepRow struct {
 	PerRound       *float64 `json:"per_flush_round,omitempty"`  // messages per flush round of one node
 	PerDeviceFlush *float64 `json:"per_device_flush,omitempty"` // messages per flush of the disk that all nodes share
 	Others         float64  `json:"others"`                     // share of the machine's CPU time that other programs used
-	Ratio          float64  `json:"weida_ratio,omitempty"`      // weida's rate divided by this rival's
+	Ratio          float64  `json:"weida_ratio,omitempty"`      // the rate of flushed queues divided by this one
+	WrittenRatio   float64  `json:"written_ratio,omitempty"`    // the rate of written queues divided by this one
 }
 
 // fall is the largest loss of MB/s from one body size to the next larger, at the default window.
@@ -56,11 +57,20 @@ func (p sweepPoint) row(broker string) (sweepRow, bool) {
 	return p.Rows[i], true
 }
 
-// summary returns the points for which weida has at least one pass.
+// ratio returns a broker's rate divided by that of another row, or 0 if there is nothing to compare.
+func (p sweepPoint) ratio(broker string, other *sweepRow) float64 {
+	own, ok := p.row(broker)
+	if !ok || other.Broker == broker {
+		return 0
+	}
+	return own.Rate.Median / other.Rate.Median
+}
+
+// summary returns the points for which the first broker has at least one pass.
 func (s *sweepRun) summary(plan []workload, brokers []*sweepBroker) *sweep {
 	result := &sweep{Seconds: s.o.duration.Seconds(), Rivals: make(map[string]string), Repeated: s.repeated}
 	for _, w := range plan {
-		if len(s.passes[passKey{weidaName, w}]) == 0 {
+		if len(s.passes[passKey{brokers[0].name, w}]) == 0 {
 			continue
 		}
 		point := sweepPoint{workload: w}
@@ -69,11 +79,11 @@ func (s *sweepRun) summary(plan []workload, brokers []*sweepBroker) *sweep {
 			if len(passes) == 0 {
 				continue
 			}
-			row := summarizePasses(b.name, w.Bytes, passes)
-			if b.name != weidaName {
-				row.Ratio = point.Rows[0].Rate.Median / row.Rate.Median
-			}
-			point.Rows = append(point.Rows, row)
+			point.Rows = append(point.Rows, summarizePasses(b.name, w.Bytes, passes))
+		}
+		for i := range point.Rows {
+			row := &point.Rows[i]
+			row.Ratio, row.WrittenRatio = point.ratio(weidaName, row), point.ratio(writtenName, row)
 		}
 		result.Points = append(result.Points, point)
 	}
@@ -146,7 +156,14 @@ func (r *report) sweepTables(w io.Writer) error {
 	if s == nil {
 		return nil
 	}
-	fmt.Fprintf(w, "three replicas, replicated:2:flushed; medians of %s of %g s\n", plural(r.Samples, "run"), s.Seconds)
+	fmt.Fprintf(w, "three replicas; medians of %s of %g s\n", plural(r.Samples, "run"), s.Seconds)
+	brokers := s.brokers()
+	if slices.Contains(brokers, weidaName) {
+		fmt.Fprintf(w, "%s: replicated:2:flushed\n", weidaName)
+	}
+	if slices.Contains(brokers, writtenName) {
+		fmt.Fprintf(w, "%s: replicated:2:written\n", writtenName)
+	}
 	for _, name := range natsRivals {
 		if version := s.Rivals[name]; version != "" {
 			fmt.Fprintf(w, "%s: %s\n", name, version)
@@ -161,7 +178,7 @@ func (r *report) sweepTables(w io.Writer) error {
 		fmt.Fprintf(w, "\n%s: %s\n", part[0].Part, what)
 		tw := tabwriter.NewWriter(w, 2, 0, 2, ' ', tabwriter.AlignRight)
 		fmt.Fprint(tw, "queues\tbody\tin flight\tbroker\tmsgs/s\tmin-max\tMB/s\tp50 ms\tp99 ms\tnodes µs\tclient µs\t"+
-			"/round\t/flush\tweida ×\t\n")
+			"/round\t/flush\tweida ×\twritten ×\t\n")
 		for _, p := range part {
 			p.writeRows(tw)
 			for _, row := range p.Rows {
@@ -203,14 +220,16 @@ func (p sweepPoint) writeRows(w io.Writer) {
 		}
 		return fmt.Sprintf("%.1f", *v)
 	}
-	for _, r := range p.Rows {
-		ratio := ""
-		if r.Ratio > 0 {
-			ratio = fmt.Sprintf("%.2f", r.Ratio)
+	ratio := func(v float64) string {
+		if v == 0 {
+			return ""
 		}
-		fmt.Fprintf(w, "%s\t%s\t%.0f\t%.0f-%.0f\t%.1f\t%.1f\t%.1f\t%.1f\t%.1f\t%s\t%s\t%s\t\n", point, r.Broker,
+		return fmt.Sprintf("%.2f", v)
+	}
+	for _, r := range p.Rows {
+		fmt.Fprintf(w, "%s\t%s\t%.0f\t%.0f-%.0f\t%.1f\t%.1f\t%.1f\t%.1f\t%.1f\t%s\t%s\t%s\t%s\t\n", point, r.Broker,
 			r.Rate.Median, r.Rate.Min, r.Rate.Max, r.MB, r.P50, r.P99, r.Nodes, r.Client, optional(r.PerRound),
-			optional(r.PerDeviceFlush), ratio)
+			optional(r.PerDeviceFlush), ratio(r.Ratio), ratio(r.WrittenRatio))
 		point = "\t\t"
 	}
 }

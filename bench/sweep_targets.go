@@ -8,6 +8,9 @@ var (
 	sizesTargets  = map[int]float64{16 << 10: 1, 70_000: 1, 1 << 20: 0.9}
 )
 
+// writtenTargets are the targets of written queues, as a multiple of the rate of JetStream's default.
+var writtenTargets = map[int]float64{1: 1, 16: 1, 128: 1.5, 1000: 1.5}
+
 const (
 	// manyQueuesMin is the number of queues from which weida must be as fast as JetStream without flushes.
 	manyQueuesMin = 128
@@ -36,8 +39,11 @@ func (r *report) checkSweep() {
 	var window []sweepPoint
 	for _, p := range r.Sweep.Points {
 		for _, row := range p.Rows {
-			if want := p.target(row.Broker); want > 0 {
+			if want := p.target(row.Broker); want > 0 && row.Ratio > 0 {
 				r.atLeast(fmt.Sprintf("%v, times %s", p.workload, row.Broker), row.Ratio, want)
+			}
+			if row.Broker == natsDefault && p.Part == partQueues && row.WrittenRatio > 0 {
+				r.atLeast(fmt.Sprintf("%v, written, times %s", p.workload, row.Broker), row.WrittenRatio, writtenTargets[p.Queues])
 			}
 		}
 		if p.Part == partWindow {

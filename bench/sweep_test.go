@@ -67,6 +67,46 @@ func TestSweepOverHTTP(t *testing.T) {
 	}
 }
 
+func TestSweepOfWrittenQueues(t *testing.T) {
+	text, err := executeSweep(t, "--dir", t.TempDir(), "--durability", "written", "--in-flight", "3", "--runs", "1",
+		"--duration", "50ms", "--warm-up", "0")
+	measured(t, err)
+	if !regexp.MustCompile(writtenName + ` +[1-9]`).MatchString(text) {
+		t.Errorf("no rate of written queues:\n%s", text)
+	}
+}
+
+// Written queues have 1.2 times the rate of JetStream's default, and 3 times that of flushed queues.
+func TestSweepComparesWrittenQueues(t *testing.T) {
+	brokers, err := sweepBrokers([]string{"written", "flushed"}, []string{natsDefault}, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	plan, s := defaultPlan()[1:3], &sweepRun{passes: make(map[passKey][]sweepPass)}
+	for _, w := range plan {
+		for name, rate := range map[string]int64{weidaName: 400, writtenName: 1200, natsDefault: 1000} {
+			s.passes[passKey{name, w}] = []sweepPass{{Result: load.Result{Messages: rate, Took: time.Second}}}
+		}
+	}
+	r := &report{Sweep: s.summary(plan, brokers)}
+	r.checkSweep()
+	var got []string
+	for _, g := range r.Gates {
+		got = append(got, fmt.Sprintf("%s: %.1f %v", g.What, g.Got, g.OK))
+	}
+	want := []string{
+		"16 queues, 256 B, written, times nats-default: 1.2 true",
+		"128 queues, 256 B, times nats-default: 0.4 false",
+		"128 queues, 256 B, written, times nats-default: 1.2 false",
+	}
+	if flushed := r.Sweep.Points[0].Rows[0]; !slices.Equal(got, want) || flushed.WrittenRatio != 3 {
+		t.Errorf("%+v; targets:\n%s", flushed, strings.Join(got, "\n"))
+	}
+	if image := string(r.plot()); !strings.Contains(image, "weida, written") || !strings.Contains(image, ">1.2<") {
+		t.Errorf("the plot lacks written queues:\n%s", image)
+	}
+}
+
 func TestSweepRefusesBadFlags(t *testing.T) {
 	for args, want := range map[string]string{
 		"--queues 0":                 "--queues 0: want 1 to 10000",
@@ -76,6 +116,7 @@ func TestSweepRefusesBadFlags(t *testing.T) {
 		"--in-flight 0":              "want auto, window or a number",
 		"--plan all":                 "want some of queues, consume, sizes, window",
 		"--plan sizes --queues 2":    "cannot be combined",
+		"--durability none":          "want flushed, written or both",
 		"--runs 0":                   "want at least 1",
 		"--duration 0s":              "want a positive time",
 		"--rival other":              "want nats",
@@ -122,7 +163,7 @@ func TestScheduleWithManyQueues(t *testing.T) {
 // same at every size, except that it halves at 70 KB.
 func inventedSweep(t *testing.T) *report {
 	t.Helper()
-	brokers, err := sweepBrokers([]string{"nats"}, false)
+	brokers, err := sweepBrokers([]string{"flushed"}, []string{"nats"}, false)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,16 +16,33 @@ import (
 
 	"weida/bench/internal/load"
 	"weida/broker/client"
+	"weida/broker/control"
 	"weida/broker/wire"
 )
 
-// childSweep is weida's driver. Its argument is the number of queues.
-func childSweep(dir string, args []int) (err error) {
-	d := &weidaDriver{queues: args[0]}
-	if d.nodes, err = startCluster(filepath.Join(dir, "weida"), d.queues, load.Nodes); err != nil {
+// childSweep is weida's driver for flushed queues. Its argument is the number of queues.
+func childSweep(dir string, args []int) error {
+	return serveWeida(dir, &weidaDriver{queues: args[0], want: wantOf(load.Nodes)}, control.Flushed)
+}
+
+// childSweepWritten is childSweep for written queues.
+func childSweepWritten(dir string, args []int) error {
+	want := wire.Want(wire.Replicated(2, wire.Written))
+	return serveWeida(dir, &weidaDriver{queues: args[0], want: want}, control.Written)
+}
+
+func serveWeida(dir string, d *weidaDriver, durability control.Durability) (err error) {
+	if d.nodes, err = startCluster(filepath.Join(dir, "weida"), 0, load.Nodes); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, d.nodes.kill()) }()
+	d.nodes.durability = durability
+	if err := d.nodes.createQueues(d.queues, load.Nodes); err != nil {
+		return err
+	}
+	if err := d.nodes.awaitLeaders(context.Background()); err != nil {
+		return err
+	}
 	if d.client, err = client.Dial(context.Background(), d.nodes.dial); err != nil {
 		return err
 	}
@@ -38,6 +55,7 @@ type weidaDriver struct {
 	nodes  *cluster
 	client *client.Client
 	queues int
+	want   wire.Want
 }
 
 // Pids implements load.Cluster.
@@ -74,7 +92,7 @@ func (d *weidaDriver) Open(ctx context.Context, spec load.Spec, e load.Events) (
 		}
 	}
 	err = d.eachQueue(func(i int) (err error) {
-		s.producers[i], err = d.client.Producer(ctx, queueName(i), client.ProducerOptions{Want: wantOf(load.Nodes)})
+		s.producers[i], err = d.client.Producer(ctx, queueName(i), client.ProducerOptions{Want: d.want})
 		return err
 	})
 	if err != nil {
@@ -150,7 +168,7 @@ func (s *weidaSession) Send(ctx context.Context, queue int, body []byte, done fu
 	if len(body) > wire.InlineMax {
 		m = client.Message{Body: bytes.NewReader(body), Length: int64(len(body))}
 	}
-	return s.producers[queue].Send(ctx, m, func(r client.Result) { done(checkResult(r, wantOf(load.Nodes))) })
+	return s.producers[queue].Send(ctx, m, func(r client.Result) { done(checkResult(r, s.driver.want)) })
 }
 
 // checkResult returns an error unless the message was acknowledged with the wanted evidence.
