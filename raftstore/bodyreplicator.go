@@ -367,7 +367,7 @@ func (r *replica) handleBodyEvents() {
 		case transfer.FrameReceived, transfer.BodyReceived, transfer.BodyLost:
 			b.receive(e, &r.members)
 		case transfer.BodiesFetched:
-			leader := r.raft.isLeader() && !off.tombstones
+			leader := (r.raft.isLeader() || r.source.copiedBy(e.Fetched.From)) && !off.tombstones
 			var damage []wal.Damage
 			state := transfer.Responder{Leader: leader, CaughtUp: r.lead.active(), Applied: r.last.Index}
 			damage, cannotServe = b.respond(e.Fetched, state, &r.members)
@@ -378,9 +378,15 @@ func (r *replica) handleBodyEvents() {
 			b.notSent(e)
 			cannotServe = damaged(e.Err)
 		case transfer.SnapshotReceived:
-			r.beginInstall(e.Snapshot)
+			if r.recovery == nil || r.recovery.copy.takesSnapshot(e.Snapshot) {
+				r.beginInstall(e.Snapshot)
+			} else {
+				b.discardSnapshot(e.Snapshot, nil)
+			}
 		case transfer.SnapshotObsolete:
-			r.answerOldSnapshot(e.Snapshot)
+			if r.recovery == nil || r.recovery.copy.takesSnapshot(e.Snapshot) {
+				r.answerOldSnapshot(e.Snapshot)
+			}
 		case transfer.SnapshotSent:
 			if e.Err != nil {
 				b.retrySnapshot(e.To, e.Err)

@@ -33,6 +33,7 @@ type gate struct {
 	now     int           // ticks
 	movedAt int           // tick at which a waiting entry was last admitted
 	claimed gateClaim
+	resent  Index // a recovering replica gets the entries up to here without their bodies
 }
 
 // gateClaim is the state of a gate at the last claim of the waiting entries' bodies.
@@ -140,7 +141,7 @@ func (g *gate) storable(log *wal.Log, m *raftpb.Message) (n int, size int64) {
 // when it was sent is a repetition, which comes without its bodies.
 func (g *gate) hasBodies(e *raftpb.Entry, commit Index) bool {
 	s := fromRaftEntry(e)
-	g.staged.Resent(commit)
+	g.staged.Resent(max(commit, g.resent))
 	return off.gate || g.staged.Ready(&s)
 }
 

@@ -17,7 +17,8 @@ type leadership struct {
 	refs    atomic.Pointer[refs]           // allocates body refs while this replica leads; nil otherwise
 	refusal atomic.Pointer[NotLeaderError] // names the leader in told
 
-	told roleState // what the machine was told last
+	told   roleState // what the machine was told last
+	hidden bool      // the replica is recovering, and the one that raft follows is not known to lead
 }
 
 // roleState holds the arguments of Machine.Role.
@@ -68,7 +69,7 @@ func (l *leadership) role() roleState {
 	if m, ok := l.members.conf.find(l.members.self); ok && m.Learner {
 		now.role = Learner
 	}
-	if id := l.raft.leader(); id != 0 {
+	if id := l.raft.leader(); id != 0 && !l.hidden {
 		if n, ok := l.members.nodeOf(id); ok {
 			now.leader = Leader{Replica: id, Node: n}
 		}

@@ -107,7 +107,7 @@ func (r *replica) needsRound() bool {
 		r.host.anyDiskDegraded() || w.responses.stalled(r.now-r.sender.heartbeat)
 	writing := w.holding() || !w.hard.durable() || len(w.deferred) > 0 || len(r.gate.waiting) > 0 || r.blocked ||
 		r.hasPending() || r.extraUnflushed
-	return degraded || writing || r.phase != phaseOpen || r.bodies.busy(r.raft.isLeader()) ||
+	return degraded || writing || r.recovery.due() || r.phase != phaseOpen || r.bodies.busy(r.raft.isLeader()) ||
 		r.members.removed || r.members.changing() || !r.members.recorded || r.campaign.ticks > 0 ||
 		len(r.reads.waiting) > 0
 }
@@ -132,6 +132,9 @@ func (r *replica) tickRaft() {
 	if r.repairs.active() && r.raft.isLeader() && !r.raft.transferring() && r.repairs.transferDue(r.now) {
 		r.wake()
 		r.peers.transferToBest(r.now)
+	}
+	if r.recovery != nil {
+		return
 	}
 	q := &r.quiescer
 	if q.quiescent = q.quiescent || r.members.removed; q.quiescent {
@@ -207,6 +210,11 @@ func (r *replica) news(n NodeID) bool {
 	switch {
 	case r.ended():
 		return false
+	case r.recovery != nil:
+		if !diskChanged {
+			r.recovery.askSoon(0)
+		}
+		return !diskChanged
 	case r.raft.isLeader():
 		if !diskChanged {
 			r.peers.unreachable(n)

@@ -44,6 +44,16 @@ func (h *Host) epochOf(n NodeID) (epoch uint64, up bool) {
 	return 0, false
 }
 
+// stateOf returns what is known of a node. The incarnation stays when the node goes down.
+func (h *Host) stateOf(n NodeID) nodeState {
+	h.nodes.mu.RLock()
+	defer h.nodes.mu.RUnlock()
+	if s := h.nodes.list[n]; s != nil {
+		return *s
+	}
+	return nodeState{}
+}
+
 // nodesUp returns the nodes that are up, sorted.
 func (h *Host) nodesUp() (list []NodeID) {
 	h.nodes.mu.RLock()
@@ -127,6 +137,10 @@ func (h *Host) ReceiveRaft(from NodeID, frames []Frame) (refused []Refusal) {
 		var err error
 		if codec.IsNotice(f.Data) {
 			l.notice, err = codec.ParseNotice(f.Data)
+		} else if codec.IsRecovery(f.Data) {
+			if l.recovery, err = codec.ParseRecovery(f.Data); err == nil {
+				l.size = messageSize(l.recovery.Append)
+			}
 		} else if l.m, err = codec.ParseMessage(f.Data); err == nil {
 			l.size = messageSize(l.m)
 		}
@@ -219,14 +233,15 @@ func (h *Host) ReceiveBeat(from NodeID, data []byte) {
 	h.receiveDiskState(from, disk)
 }
 
-// inboundMessage is a decoded Raft message, notice or refusal from a peer.
+// inboundMessage is a decoded Raft message, notice, recovery frame or refusal from a peer.
 type inboundMessage struct {
 	from NodeID
 	// epoch is the sender's nodeState.epoch on arrival. An acknowledgement from an earlier epoch is no evidence.
-	epoch  uint64
-	m      *raftpb.Message // nil for a notice or a refusal
-	notice codec.Notice
-	size   int // bytes of entries
+	epoch    uint64
+	m        *raftpb.Message // nil for the other kinds
+	recovery *codec.Recovery
+	notice   codec.Notice
+	size     int // bytes of entries
 	// refused, if not zero, means that the sender does not have this group.
 	refused RefusalKind
 }

@@ -43,6 +43,8 @@ type replica struct {
 	saver      tickSaver
 	campaign   campaignTimer
 	disks      diskPolicy
+	recovery   *recovery  // nil unless the replica is recovering
+	source     *logSource // nil until a recovering replica has asked
 
 	now     int64 // ticks since the replica was opened, except while it is quiescent and parked
 	ticks   int   // not yet given to raft
@@ -142,7 +144,7 @@ func (r *replica) publishReplication() {
 	s.rep.Joint = s.rep.Joint || r.extraUnflushed // see recordJointEnd
 	s.rep.Quiesced, s.rep.WaitingForBodies = r.quiescer.quiescent, r.gate.entries()
 	if r.halted == nil {
-		r.status.Role, s.rep.Leader = r.lead.told.role, r.lead.told.leader
+		r.status.Role, s.rep.Leader, s.rep.Recovering = r.lead.told.role, r.lead.told.leader, r.recovery.status()
 	}
 	if s.leading = r.halted == nil && r.lead.active(); s.leading {
 		s.held = r.writer.heldIndex(&r.marks)

@@ -22,7 +22,8 @@ var (
 //     machine. If the Genesis has no members, the log is empty and waits for the leader's snapshot.
 //  2. The machine gets the newest snapshot, and every entry up to the commit index in the log. That index may lag;
 //     the leader decides about the entries after it.
-//  3. The machine gets Role and Moved, and the group joins its shard. A single voter campaigns at once.
+//  3. The machine gets Role and Moved, and the group joins its shard. A single voter campaigns at once, unless it
+//     is recovering.
 //
 // All of it runs on the caller's goroutine; open many groups from many goroutines. Errors: ErrOpen, ErrNoSuchGroup,
 // ErrStopped, an invalid Genesis. A log that is corrupt or of another version is refused with a *segment.CorruptError
@@ -142,6 +143,7 @@ func (r *replica) start(g *Genesis, created bool) error {
 	r.writer.hard.flag.load(r.log)
 	r.marks.Written, r.marks.Flushed = r.log.Last().Index, r.log.Flushed().Index
 	r.raft.start(r.rid, r.last.Index, &r.host.o)
+	r.beginRecovery()
 	var p plan
 	for progress := true; progress; {
 		before := r.last.Index
@@ -166,7 +168,7 @@ func (r *replica) start(g *Genesis, created bool) error {
 	if founder {
 		r.quiescer.unused, r.campaign.retryUntil = true, r.peers.election
 	}
-	if (founder || len(conf.state.Voters) == 1) && conf.votes(r.rid) {
+	if (founder || len(conf.state.Voters) == 1) && conf.votes(r.rid) && r.recovery == nil {
 		r.campaign.ticks = founderRetryTicks
 		r.raft.campaign()
 	}

@@ -51,9 +51,9 @@ func (r *replica) releaseResponses() {
 	}
 }
 
-// send sends a message of raft's to a peer as soon as the hard state is durable.
+// send sends a message of raft's to a peer as soon as the hard state is durable. A recovering replica sends none.
 func (r *replica) send(m *raftpb.Message) {
-	if r.writer.deferMessage(m) {
+	if r.recovery != nil || r.writer.deferMessage(m) {
 		return
 	}
 	switch to, ok := r.members.nodeOf(ReplicaID(m.GetTo())); {
@@ -128,6 +128,10 @@ func (r *replica) writeAll(p *plan, budget int) (cost int) {
 	}
 	r.releaseResponses() // those that wait for no flush
 	r.ready()
+	r.source.sendConfirmed()
+	if r.recovery != nil && r.halted == nil {
+		r.recovery.step()
+	}
 	r.writeCommitIndex()
 	r.peers.clearProbed()
 	if !r.writer.holding() {
@@ -153,7 +157,15 @@ func (r *replica) failAll(why error) {
 
 // receive checks one message from a peer and passes it on. An append goes to the gate, any other message to raft.
 func (r *replica) receive(in *inboundMessage) (cost int) {
-	if in.refused != 0 {
+	switch {
+	case r.source.fenced(in):
+		return 0
+	case in.recovery != nil:
+		return r.receiveRecovery(in)
+	case r.recovery != nil:
+		r.recovery.observe(in)
+		return 0
+	case in.refused != 0:
 		r.peers.unreachable(in.from)
 		return 0
 	}
