@@ -252,7 +252,7 @@ func (r *replica) tick(n int) bool {
 		r.host.disk.late.Store(true)
 	}
 	busy := r.busy() || r.bodies.busy(r.raft.isLeader()) || w.hard.running != 0 || w.holding() ||
-		len(w.responses.list) > 0 || r.repairs.active() || w.hard.flag.pending()
+		len(w.responses.list) > 0 || r.repairs.active() || w.hard.flag.pending() || r.recovery.copying()
 	if !busy && !q.parked && q.idle > r.shard.parkTicks() {
 		// If the node restarts without reaching a peer, it still knows that the last entries are committed.
 		r.log.Committed(w.recordableCommit(r.raft.commit))
