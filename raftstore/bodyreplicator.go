@@ -378,13 +378,13 @@ func (r *replica) handleBodyEvents() {
 			b.notSent(e)
 			cannotServe = damaged(e.Err)
 		case transfer.SnapshotReceived:
-			if r.recovery == nil || r.recovery.copy.takesSnapshot(e.Snapshot) {
+			if r.recovery.takesSnapshot(e.Snapshot) {
 				r.beginInstall(e.Snapshot)
 			} else {
 				b.discardSnapshot(e.Snapshot, nil)
 			}
 		case transfer.SnapshotObsolete:
-			if r.recovery == nil || r.recovery.copy.takesSnapshot(e.Snapshot) {
+			if r.recovery.takesSnapshot(e.Snapshot) {
 				r.answerOldSnapshot(e.Snapshot)
 			}
 		case transfer.SnapshotSent:

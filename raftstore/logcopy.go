@@ -4,7 +4,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"weida/raftstore/internal/codec"
-	"weida/raftstore/internal/transfer"
 	"weida/wal"
 )
 
@@ -93,16 +92,6 @@ func (c *logCopy) receive(f *codec.Recovery) (cost int) {
 	last := m.GetEntries()[len(m.GetEntries())-1]
 	c.awaited = wal.Mark{Term: Term(last.GetTerm()), Index: Index(last.GetIndex())}
 	return r.gate.offer(m, r.admit)
-}
-
-// takesSnapshot reports whether a received snapshot is from the source, and if so prepares raft for it. c may be nil.
-func (c *logCopy) takesSnapshot(s *transfer.Snapshot) bool {
-	if c == nil || s.Sender != c.source.Replica || s.Node != c.source.Node {
-		return false
-	}
-	c.follow(s.Term)
-	s.Term = c.r.raft.term // the source is not stale, whatever its term
-	return true
 }
 
 // step pulls what is missing, and reports whether the copy is complete and flushed.

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"weida/raftstore/internal/codec"
+	"weida/raftstore/internal/transfer"
 	"weida/wal"
 )
 
@@ -40,6 +41,7 @@ type recovery struct {
 	askPause int64
 	waiting  []NodeID // for Status
 	copy     *logCopy // nil until a log is chosen
+	stored   bool     // the copy is flushed, and the hard state without the flag is being written
 
 	// leader is the last replica that has sent appends or heartbeats. No known configuration may name it.
 	leader     Member
@@ -89,6 +91,7 @@ func (c *recovery) asked(by ReplicaID) {
 func (c *recovery) observe(in *inboundMessage) {
 	r := c.r
 	switch m, q := in.m, in.notice; {
+	case c.stored:
 	case in.refused != 0:
 		if c.copy != nil && c.copy.source.Node == in.from {
 			c.restart()
@@ -111,7 +114,7 @@ func (c *recovery) receiveResponse(in *inboundMessage) (cost int) {
 	r, f := c.r, in.recovery
 	state := r.host.stateOf(in.from)
 	switch {
-	case f.Nonce != c.nonce, state.epoch != in.epoch && !off.recoverFence:
+	case f.Nonce != c.nonce, c.stored, state.epoch != in.epoch && !off.recoverFence:
 	case c.copy != nil:
 		if f.Kind != codec.RecoveryReport && f.From == c.copy.source.Replica {
 			return c.copy.receive(f)
@@ -131,8 +134,28 @@ func (c *recovery) receiveResponse(in *inboundMessage) (cost int) {
 	return 0
 }
 
+// takesSnapshot reports whether a received snapshot may be installed, and if so prepares raft for it. A recovering
+// replica takes only those of its source. c may be nil.
+func (c *recovery) takesSnapshot(s *transfer.Snapshot) bool {
+	if c == nil {
+		return true
+	}
+	if c.copy == nil || c.stored || c.copy.source != (Member{Replica: s.Sender, Node: s.Node}) {
+		return false
+	}
+	c.copy.follow(s.Term)
+	s.Term = c.r.raft.term // the source is not stale, whatever its term
+	return true
+}
+
 // step advances the recovery as far as this round can.
 func (c *recovery) step() {
+	if c.stored {
+		if h := &c.r.writer.hard; h.durable() && !h.flag.stale {
+			c.end()
+		}
+		return
+	}
 	if c.dropRestarted() && c.copy != nil || c.copy != nil && c.copy.failed() {
 		c.restart()
 	}
@@ -140,7 +163,7 @@ func (c *recovery) step() {
 		c.choose()
 	}
 	if c.copy != nil && c.r.halted == nil && c.copy.step() {
-		c.end()
+		c.store()
 	}
 }
 
@@ -203,18 +226,22 @@ func (c *recovery) beginCopy(from *logCopy) {
 	from.begin(c.r, c.nonce)
 }
 
-// end makes the replica take part again. The term and the cleared flag are stored in one write.
-func (c *recovery) end() {
+// store has the new term and the cleared flag stored, in one write.
+func (c *recovery) store() {
 	r, from := c.r, c.copy
 	r.gate.drop()
 	if !from.leads {
 		r.raft.step(newMessage(raftpb.MsgForgetLeader, r.rid, r.rid, max(r.raft.term, from.term, from.endTerm)))
 	}
-	if r.ready(); r.halted != nil {
-		return
-	}
-	r.recovery, r.gate.resent, r.lead.hidden = nil, 0, false
+	r.ready()
 	r.writer.hard.flag.endRecovery()
+	c.stored = true
+}
+
+// end makes the replica take part again.
+func (c *recovery) end() {
+	r, from := c.r, c.copy
+	r.recovery, r.gate.resent, r.lead.hidden = nil, 0, false
 	r.quiescer.active()
 	event := Event{Kind: RecoveredFromBestLog, Group: r.id, Index: from.target.Index, Node: from.source.Node}
 	if from.leads {
