@@ -55,7 +55,7 @@ func newDirectLogs(t *testing.T, n int) (*Flusher, []*directLog) {
 	return f, logs
 }
 
-func noError(t *testing.T, err error) {
+func noError(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

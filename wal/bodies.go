@@ -279,6 +279,9 @@ func (bt *bodyTable) noteBody(s *seg, ref segment.BodyRef, isCopy bool) {
 			continue // an unreadable segment is not counted; Retain pins it
 		}
 		known = true
+		if !off.repeatFlush {
+			o.copied = segment.Position{Segment: s.file.Segment, Pos: s.end + 1} // inside the batch that is being added
+		}
 		if o.kept.Has(ref) {
 			o.kept.Remove(ref)
 			o.live--

@@ -298,6 +298,9 @@ func (cp *compactor) compactWork() *work {
 		if refs := cp.bodies.liveRefs(s); len(refs) > 0 {
 			return cp.readWork(s, refs)
 		}
+		if c.end.Less(s.copied) { // a body of s arrived twice
+			c.end = s.copied
+		}
 	}
 	if len(prefix) > 0 && cp.flush.flushedEnd.Less(c.end) && !off.copyFlush {
 		return cp.flushCopiesWork()

@@ -743,6 +743,7 @@ func (w *world) checkRest(l *Log, s *modelState) error {
 		}
 	}
 	h := got.HardState
+	h.Unflushed = false // flagWorld checks it
 	if h.Term < w.hard.Term || h.Term < l.Last().Term || h.Term == w.hard.Term && h != w.hard && h != w.hardNext {
 		return fmt.Errorf("hard state %+v, want %+v or %+v", h, w.hard, w.hardNext)
 	}

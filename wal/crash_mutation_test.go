@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -164,6 +165,7 @@ func TestRulesAreOn(t *testing.T) {
 		"copyVerify": "TestCompactDamage", "restoreFirst": "TestInstallSnapshotOnEmptyReplica",
 		"passOver":     "TestDamagedBodyAffectsNoOther",
 		"recoverFlush": "TestReopenFlushesTail", "recoverDirFlush": "TestReopenFlushesDirectory",
+		"watermarkRevoke": "TestFailedFlushEndsTrust",
 	}
 	for i := range v.NumField() {
 		name := v.Type().Field(i).Name
@@ -172,7 +174,7 @@ func TestRulesAreOn(t *testing.T) {
 		}
 		field := v.Field(i).Addr().UnsafePointer()
 		found := directed[name] != ""
-		for _, m := range mutations {
+		for _, m := range slices.Concat(mutations, flagMutations) {
 			found = found || m.off != nil && reflect.ValueOf(m.off).UnsafePointer() == field
 		}
 		if !found {

@@ -150,8 +150,11 @@ func (d *dumper) hardState() error {
 	}
 	for _, c := range copies {
 		if w := c.Words; c.Err == nil {
-			err = d.line(format.HardStateName, c.Pos, c.Size, "hardstate",
-				"sequence", w[0], "term", w[1], "vote", w[2], "sequence again", w[3], "unflushed", c.Unflushed)
+			fields := []any{"sequence", w[0], "term", w[1], "vote", w[2], "sequence again", w[3]}
+			if c.Unflushed {
+				fields = append(fields, "unflushed", uint64(1))
+			}
+			err = d.line(format.HardStateName, c.Pos, c.Size, "hardstate", fields...)
 		} else {
 			err = d.damage(format.HardStateName, c.Pos, c.Err)
 		}

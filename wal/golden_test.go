@@ -57,9 +57,10 @@ var update = flag.Bool("update", false, "write missing golden files")
 
 // golden describes one file: its name, the code that writes it and the expected result of reading it.
 type golden struct {
-	name string
-	make func(*testing.T, *bench)
-	read func(*testing.T, *bench)
+	variant string // of a second example of the same file
+	name    string
+	make    func(*testing.T, *bench)
+	read    func(*testing.T, *bench)
 	// loose allows the written bytes to differ, as they may with another compressor. The decoded content may not.
 	loose bool
 }
@@ -116,6 +117,18 @@ func goldens() []golden {
 				}
 			},
 		},
+		{
+			name: format.HardStateName, variant: ".unflushed",
+			make: func(t *testing.T, b *bench) {
+				must(t, firstState(b))
+				must(t, mustLoadState(t, b.fs).Set(b.fs, b.fl, HardState{Term: 9, Vote: 2, Unflushed: true}))
+			},
+			read: func(t *testing.T, b *bench) {
+				if h := mustLoadState(t, b.fs); h.State() != (HardState{Term: 9, Vote: 2, Unflushed: true}) || h.Damaged {
+					t.Errorf("%+v", h)
+				}
+			},
+		},
 		{name: format.DiskName, make: func(t *testing.T, b *bench) { node(t, b) }, read: readNode},
 		{
 			name: format.SpareName,
@@ -156,12 +169,12 @@ func goldens() []golden {
 
 func TestGoldenFiles(t *testing.T) {
 	for _, g := range goldens() {
-		t.Run(g.name, func(t *testing.T) {
+		t.Run(g.name+g.variant, func(t *testing.T) {
 			b := newDisk(t)
 			g.make(t, b)
 			now, err := b.disk.Bytes(under(g.name))
 			must(t, err)
-			path := filepath.Join("testdata", g.name+".hex")
+			path := filepath.Join("testdata", g.name+g.variant+".hex")
 			text, err := os.ReadFile(path)
 			if os.IsNotExist(err) && *update {
 				must(t, os.MkdirAll("testdata", 0o755))
@@ -171,7 +184,7 @@ func TestGoldenFiles(t *testing.T) {
 			must(t, err)
 			kept := parseHex(t, string(text))
 			if d := cmp.Diff(dumpHex(kept), dumpHex(now)); d != "" && !g.loose {
-				t.Errorf("version 1 is written otherwise now: %s", d)
+				t.Errorf("the file is written otherwise now: %s", d)
 			}
 			b = keptDisk(t, g.name, kept)
 			g.read(t, b)

@@ -74,17 +74,31 @@ func (r *recovery) readLog() error {
 	if err := r.read(segment.Boot{}, nil); err != nil {
 		return err
 	}
-	cut, err := r.verifyTail(promise)
-	if err != nil {
+	if err := r.cutAtIncompleteBody(promise); err != nil {
 		return err
 	}
-	if cut != (segment.Position{}) {
+	return r.checkBodies()
+}
+
+// cutAtIncompleteBody ends the log before the first batch of the tail that names an incomplete large body. A cut may
+// remove a truncation or a tombstone, and so make an earlier body count again. The check is therefore repeated.
+func (r *recovery) cutAtIncompleteBody(promise segment.Position) error {
+	for {
+		cut, err := r.verifyTail(promise)
+		if err != nil || cut == (segment.Position{}) {
+			return err
+		}
 		if err := r.read(segment.Boot{}, &cut); err != nil {
 			return err
 		}
 		r.cut, r.cutAt = true, cut
+		if off.largeAgain {
+			return nil
+		}
+		if err := r.flushTail(promise); err != nil {
+			return err
+		}
 	}
-	return r.checkBodies()
 }
 
 // read scans the open segments and rebuilds the indexes. With a zero boot it judges the tail as after a power cut. A
@@ -393,6 +407,10 @@ func (r *recovery) flushLeft(syncers []fsync.Syncer) error {
 	return nil
 }
 
+// folioBytesMax is the largest unit of the page cache. The kernel keeps a unit that the dropped range covers only in
+// part, and a log with the unflushed flag is trusted by what is read next.
+const folioBytesMax = 2 << 20
+
 func (r *recovery) dropTail(promise segment.Position) error {
 	for i, s := range r.open {
 		from := int64(0)
@@ -401,6 +419,9 @@ func (r *recovery) dropTail(promise segment.Position) error {
 			continue
 		case s.file.Segment == promise.Segment:
 			from = promise.Pos
+			if r.l.hard.file.State().Unflushed {
+				from -= from % folioBytesMax
+			}
 		}
 		if from >= s.size {
 			continue

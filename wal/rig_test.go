@@ -51,6 +51,7 @@ type processOptions struct {
 	strategy fsync.Strategy
 	segBytes int64
 	boot     [16]byte
+	memory   fsync.Memory // for the watermark file; nil for none
 }
 
 func openProcess(fs fsync.FS, o processOptions) (*process, error) {
@@ -65,7 +66,7 @@ func openProcess(fs fsync.FS, o processOptions) (*process, error) {
 	l.fl = fsync.NewFlusher(fsync.Options{Root: root, Strategy: o.strategy})
 	l.store, err = OpenStore(fs, "/node/data", Options{
 		Flusher: l.fl, Boot: segment.Boot(o.boot), SegmentBytes: o.segBytes, FirstBytes: 4096,
-		Rand:  seeded{newRand(o.seed)},
+		Rand: seeded{newRand(o.seed)}, Watermarks: o.memory,
 		Event: func(e Event) { l.events = append(l.events, e) },
 	})
 	if err != nil {

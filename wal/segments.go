@@ -28,7 +28,7 @@ type seg struct {
 	live   int64             // size of kept
 	pinned bool              // its live bodies could not be counted, so it is never dropped
 	unread []segment.BodyRef // live bodies that compaction could not read
-	copied segment.Position  // end of the last batch with copies of its bodies
+	copied segment.Position  // the log must be flushed up to here before the copies of its bodies count
 	flawed bool              // sealing waits until a needed record in it is repaired
 	h      *handle
 	// trimming is set when a trim job takes the segment. The job removes the file before the owner forgets the segment.

@@ -23,6 +23,8 @@ var off struct {
 	largeFlush       bool // a large body's file is flushed with the batch that names it
 	largeDirFlush    bool // so is the file's directory entry
 	largeVerify      bool // after an unclean stop large bodies of the tail are read in full
+	largeAgain       bool // and again after a cut
+	repeatFlush      bool // a body that was appended again keeps its older segment until it is flushed
 	copyFlush        bool // copies of live bodies are flushed before what they were copied from is dropped
 	copyVerify       bool // a body is verified before it is copied
 	restoreFirst     bool // nothing is dropped between a leader's snapshot and the next Trim

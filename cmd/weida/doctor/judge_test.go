@@ -36,6 +36,7 @@ func sound() *Facts {
 			List: []Seed{{"n1", "10.0.0.1:7443", "sha256:a"}, {"n2", "10.0.0.2:7443", "sha256:b"}, {"n3", "c:1", "sha256:c"}},
 		},
 		FlushMethod: FlushMethod{SyncFS: true, Reason: "on xfs it is enough"},
+		Watermark:   Watermark{Dir: "/dev/shm"},
 
 		Ports: []Port{{Network: "udp", Address: "0.0.0.0:7443"}, {Network: "tcp", Address: "127.0.0.1:7444"}},
 		Peers: []Peer{{
@@ -151,6 +152,7 @@ var badNodes = []badRow{
 	{"store", func(f *Facts) { f.Store.Bad, f.Store.Foreign = "not a weida data directory", true }, Fail, "not a weida"},
 	{"store", func(f *Facts) { f.Store.Bad, f.Store.Version = "format 9", true }, Fail, "format 9"},
 	{"store", func(f *Facts) { f.Store.Bad = "corrupt" }, Fail, "corrupt"},
+	{"watermark file", func(f *Facts) { f.Watermark = probeWatermark("/proc") }, Warn, "not on a tmpfs"},
 	{"store", func(f *Facts) { f.Store.Left = 2 }, Warn, "2 names"},
 	{"store", func(f *Facts) { f.Store.Why = "no" }, Skipped, "no"},
 	{"version", func(f *Facts) { f.Builds.Node = &admin.Version{Version: "v0", StoreFormat: 1} }, Warn, "is v0"},
