@@ -55,6 +55,13 @@
 // A member that needs compacted entries receives the newest snapshot as a stream, and then requests the live bodies
 // that it lacks. Raft learns of the snapshot only after all of that is flushed (see install).
 //
+// # Recovering replicas
+//
+// A replica whose log may have lost acknowledged entries in a power cut is recovering (Replication.Recovering). It
+// neither votes nor acknowledges until it has copied and flushed the log of a confirmed leader or, without one, the best
+// log of all voters. If a majority was recovering, the term jumps by LossTerms, and every replica's machine is told of
+// the possible loss before the next entry (see LossRecorder).
+//
 // # Damage
 //
 // The scrubber rereads the node's logs at a limited rate. Damage that it or a reader finds is repaired: a body is

@@ -67,7 +67,10 @@ func (r *replica) logReport() *codec.Recovery {
 }
 
 // fenced reports whether a message arrived before the latest report, from a node that has come or gone since.
-func (s *logSource) fenced(in *inboundMessage) bool { return s != nil && in.epoch < s.fences[in.from] }
+// A refusal has no epoch.
+func (s *logSource) fenced(in *inboundMessage) bool {
+	return s != nil && in.epoch < s.fences[in.from] && in.refused == 0
+}
 
 // copiedBy reports whether a node is copying this log. s may be nil.
 func (s *logSource) copiedBy(n NodeID) bool {

@@ -102,6 +102,12 @@ func (c *recovery) observe(in *inboundMessage) {
 			r.divergence.knownDiverges(q.From, known, r.last) {
 			r.halt(ErrDiverged)
 		}
+	case m.GetType() == raftpb.MsgPreVote, m.GetType() == raftpb.MsgVote:
+		// A former voter recovers only from a leader. A candidate that has missed the end of the change would wait for
+		// its vote for ever.
+		if !r.members.conf.votes(r.rid) && r.members.checkAddress(ReplicaID(m.GetTo()), ReplicaID(m.GetFrom()), in.from) {
+			r.sendKnown(in.from, m)
+		}
 	case m.GetType() != raftpb.MsgApp && m.GetType() != raftpb.MsgHeartbeat, Term(m.GetTerm()) <= c.leaderTerm:
 	case r.members.checkAddress(ReplicaID(m.GetTo()), ReplicaID(m.GetFrom()), in.from):
 		c.leader, c.leaderTerm = Member{Replica: ReplicaID(m.GetFrom()), Node: in.from}, Term(m.GetTerm())
