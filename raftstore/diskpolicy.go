@@ -61,7 +61,7 @@ func (p *diskPolicy) mayTransfer(leader bool, now, election int64) bool {
 }
 
 // choose returns the voter that is to take over, or 0. best is the best voter that the leader replicates to. ahead is
-// the best of those that have flushed entries which the leader has not.
+// the best of those that hold entries which the leader does not.
 //
 // The leader stays unless best has a better disk. A full leader that can still write commands also stays if the other
 // voters with free space are no majority, because the next leader could not take messages either.
@@ -135,7 +135,7 @@ func (r *replica) transferIfDegraded() {
 	own.exhausted, own.hung = r.host.disk.isExhausted(), responses.stalled(r.now-hungTimeouts*election)
 	best := r.peers.bestTransferee(r.now, replicating)
 	ahead := r.peers.bestTransferee(r.now, func(pr memberProgress) bool {
-		return replicating(pr) && pr.match > r.marks.Flushed
+		return replicating(pr) && pr.match > r.writer.heldIndex(&r.marks)
 	})
 	if to := r.disks.choose(own, r.peers.countSpace(), best, ahead, r.now); to != 0 {
 		r.wake()

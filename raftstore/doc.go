@@ -16,7 +16,8 @@
 //   - On a replica, an entry at or below Marks.Committed is never undone while a majority of the disks survives. A
 //     later entry may be replaced by another leader's, and Written and Flushed then decrease.
 //   - Marks.Held[n-1] never exceeds what n disks have flushed, bodies included. Terms, votes and acknowledgements leave
-//     a node only after the state that they report is flushed.
+//     a node only after the state that they report is flushed. The exception is a written entry (Batch.Written), which
+//     counts once it is written, and is flushed within HostOptions.FlushTicks.
 //   - Items are applied in log order, each once per run of the process, and never before their bodies are written.
 //   - Body references and (term, index) pairs are never reused. A term has one leader, and an owner increments and
 //     flushes its term each time it is opened.

@@ -18,7 +18,7 @@ func (o *owner) flagReady() bool { return !o.pending[o.next].batch.Written || o.
 // needFlag asks for the flag if the oldest pending proposal needs it.
 func (o *owner) needFlag() {
 	if o.hasPending() && o.pending[o.next].batch.Written {
-		o.hard.flag.need()
+		o.hard.flag.need(o.host)
 	}
 }
 

@@ -248,7 +248,7 @@ func (r *replica) tick(n int) bool {
 		r.writeCommitIndex() // the quotas may have postponed it
 	}
 	w.hard.flag.tick(&r.groupBase, n)
-	if r.background.stalled(r.marks.Flushed, r.host.clock.Load()-r.peers.election*2/3) {
+	if r.background.stalled(r.marks.Flushed, r.host.clock.Load()-backgroundLateTimeouts*r.peers.election) {
 		r.host.disk.late.Store(true)
 	}
 	busy := r.busy() || r.bodies.busy(r.raft.isLeader()) || w.hard.running != 0 || w.holding() ||

@@ -26,7 +26,15 @@ type unflushedFlag struct {
 
 	idle int              // ticks since the last written entry
 	end  segment.Position // of the log after that entry
+	// returnsBy is the host's tick before which a written entry shows that the flag was cleared too early; 0 for none. The
+	// flag then lingers.
+	returnsBy int64
+	lingers   bool
 }
+
+// flagLingerTimes × HostOptions.ParkTicks is how long a group keeps the flag if its written entries come with pauses.
+// Otherwise each of them would wait for a flush, and cost two writes of the hard state.
+const flagLingerTimes = 10
 
 // load takes the flag from a log that was just opened. The log has it only if it may have lost entries.
 func (f *unflushedFlag) load(log *wal.Log) {
@@ -49,14 +57,20 @@ func (f *unflushedFlag) usable() bool {
 }
 
 // need notes that a written entry has arrived.
-func (f *unflushedFlag) need() { f.want, f.idle = true, 0 }
+func (f *unflushedFlag) need(h *Host) {
+	if !f.want {
+		f.lingers = h.clock.Load() < f.returnsBy
+	}
+	f.want, f.idle = true, 0
+}
 
 // pending reports whether the flag has yet to be set or cleared. The group must not park meanwhile.
 func (f *unflushedFlag) pending() bool { return !f.recovering && (f.want || f.stored) }
 
 // tick counts n ticks. It gives the flag up when the written entries have ended and are flushed.
 func (f *unflushedFlag) tick(g *groupBase, n int) {
-	if f.idle += n; !f.want || f.idle <= g.shard.parkTicks() || g.closed() {
+	linger := flagLingerTimes * g.host.o.ParkTicks
+	if f.idle += n; !f.want || f.idle <= g.shard.parkTicks() || f.lingers && f.idle <= linger || g.closed() {
 		return
 	}
 	if g.log.FlushedEnd().Less(f.end) && !off.flagClearedLast {
@@ -65,7 +79,7 @@ func (f *unflushedFlag) tick(g *groupBase, n int) {
 		}
 		return
 	}
-	f.want = false
+	f.want, f.returnsBy = false, g.host.clock.Load()+int64(linger-f.idle)
 	g.shard.enqueue(g.as)
 }
 

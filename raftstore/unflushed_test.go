@@ -127,6 +127,22 @@ func TestIdleGroupFlushesClearsItsFlagAndParks(t *testing.T) {
 	}
 }
 
+func TestFlagLingersForEntriesWithPauses(t *testing.T) {
+	c, m := flaggedGroup(t, HostOptions{})
+	c.tick(3 * defaultParkTicks)
+	wantFlags(c, false)
+	for range 2 {
+		proposeAs(m, true, note("x"))
+		c.tick(3 * defaultParkTicks)
+		wantFlags(c, true)
+	}
+	c.tick(flagLingerTimes * defaultParkTicks)
+	wantFlags(c, false)
+	proposeAs(m, true, note("after a long pause"))
+	c.tick(3 * defaultParkTicks)
+	wantFlags(c, false)
+}
+
 func TestFlagIsClearedWhileOrdinaryEntriesGoOn(t *testing.T) {
 	c, m := flaggedGroup(t, HostOptions{})
 	for range 15 {
@@ -163,7 +179,7 @@ func TestAppendRacesWithClearingTheFlag(t *testing.T) {
 func TestStalledBackgroundFlushMakesTheDiskSlow(t *testing.T) {
 	c, m := flaggedGroup(t, HostOptions{ParkTicks: 1000})
 	proposeAs(m, true, put("a", "body"))
-	for range 60 {
+	for range 80 {
 		for _, n := range c.nodes {
 			n.host.Tick()
 		}

@@ -41,7 +41,7 @@ func (w *logWriter) writeMode(g *groupBase, written bool) (background bool) {
 	if !written {
 		return false
 	}
-	w.hard.flag.need()
+	w.hard.flag.need(g.host)
 	return w.hard.flag.usable() && (g.background.deferred || !g.writes.DescriptorsScarce())
 }
 
@@ -57,6 +57,10 @@ func (w *logWriter) earlyIndex(written Index) Index {
 func (w *logWriter) heldIndex(m *Marks) Index {
 	return max(m.Flushed, min(w.responses.early, m.Written))
 }
+
+// backgroundLateTimeouts is after how many election timeouts a background flush counts towards DiskSlow. It may take
+// longer than other flushes, because it writes more and no response waits for it.
+const backgroundLateTimeouts = 2
 
 // backgroundFlush is a group's part in the background flush of its shard.
 type backgroundFlush struct {
