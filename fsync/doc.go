@@ -3,6 +3,7 @@
 // FS, File and Dir abstract the file system. OS is the real one, package memfs simulates power cuts in memory, and
 // package faultfs injects faults. Package fstest checks all three against one contract. Flusher makes the files of many
 // groups durable together, because one call for a thousand files costs far less than a thousand calls.
+// Memory is memory that outlives the process but not the boot; SharedMemory keeps it on a tmpfs.
 //
 // # Guarantees
 //

@@ -14,6 +14,8 @@
 //   - An entry is never stored without its bodies: Append refuses an entry whose body is missing.
 //   - Recovery returns the log as it was at one moment between the last confirmed flush and the crash. After a process
 //     crash, that moment is no earlier than the last written batch.
+//   - An owner that acknowledges written entries sets HardState.Unflushed first. If the recovered log may lack such an
+//     entry, Recovery.MayHaveLost is true. With Options.Watermarks it is false after a mere crash of the process.
 //   - Recovery cuts off an unfinished tail, but never cuts or skips damage. Damage is a *segment.CorruptError that
 //     gives the file, the position and advice. Every body is verified before any of it is returned.
 //   - Only files that the manifest marks as dropped are deleted. Unknown files are moved to quarantine/.

@@ -29,8 +29,8 @@ func hasWatermarkFile(t *testing.T, disk *memfs.FS, s *Store) bool {
 	return err == nil
 }
 
-// TestFailedFlushEndsTrust fails a flush without losing data, so that only the revoked slot can tell.
-func TestFailedFlushEndsTrust(t *testing.T) {
+// TestPoisonEndsTrust poisons a log without losing an entry, so that only the revoked slot can tell.
+func TestPoisonEndsTrust(t *testing.T) {
 	provesRule(t, &off.watermarkRevoke, func() error {
 		disk := memfs.New()
 		fs := faultfs.New(disk)
@@ -38,9 +38,9 @@ func TestFailedFlushEndsTrust(t *testing.T) {
 		must(t, err)
 		must(t, p.log.SetHardState(flagged))
 		must(t, p.append(numbered(1, 100)))
-		fs.Fail(faultfs.Match{Op: faultfs.OpSync, Path: "*.seg"}, 1, 1, syscall.EIO)
-		if err := p.flush(); !errors.Is(err, fsync.ErrPoisoned) {
-			t.Fatalf("the flush ended with %v", err)
+		fs.Fail(segmentWrites, 1, 1, syscall.EIO)
+		if err := p.append(numbered(2, 100)); !errors.Is(err, fsync.ErrPoisoned) {
+			t.Fatalf("the append ended with %v", err)
 		}
 		disk.Kill()
 		if !openWatched(t, disk).log.Recovered().MayHaveLost {

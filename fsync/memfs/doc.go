@@ -8,7 +8,8 @@
 // open descriptor, and reads return the new bytes until the cache is dropped.
 //
 // Kill invalidates all handles and locks, as kill -9 does, and keeps every byte. PowerCut also decides which volatile
-// data survives. Older handles then return ErrGone. Clone makes a copy-on-write copy of the disk.
+// data survives. Older handles then return ErrGone. Clone makes a copy-on-write copy of the disk. Memory stands for a
+// tmpfs: Kill keeps it, and PowerCut wipes it.
 //
 // One mutex guards the whole file system, so it is safe for concurrent use. No call sleeps.
 package memfs

@@ -10,7 +10,10 @@
 // version5.tar.zst has data directories that were written at cluster version 5, with headers, delays, a lease, a move
 // under way, an ended producer id, policies and a token. TestWriteVersion5 wrote it, and does not replace it.
 //
-// The keys in both archives were made for them and protect nothing.
+// version6.tar.zst has those of a cluster whose written queue has the unflushed flag, and a data-loss event in its
+// snapshot. TestWriteVersion6 wrote it.
+//
+// The keys in the archives were made for them and protect nothing.
 //
 // With WEIDA_CLUSTER=1 the tests also run released nodes and clients beside today's. They build the release from git
 // and keep it in the user's cache directory. WEIDA_RELEASE_SOURCE names a directory with the release's sources
