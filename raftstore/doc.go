@@ -59,9 +59,9 @@
 // # Recovering replicas
 //
 // A replica whose log may have lost acknowledged entries in a power cut is recovering (Replication.Recovering). It
-// neither votes nor acknowledges until it has copied and flushed the log of a confirmed leader or, without one, the best
-// log of all voters. If a majority was recovering, the term jumps by LossTerms, and every replica's machine is told of
-// the possible loss before the next entry (see LossRecorder).
+// neither votes nor acknowledges until it has copied and flushed the log of a confirmed leader or, without one, the
+// best log of all voters. If a majority was recovering, the term jumps by LossTerms, and every replica's machine is
+// told of the possible loss before the next entry (see LossRecorder).
 //
 // # Damage
 //

@@ -44,12 +44,16 @@ func TestSurveyOfReports(t *testing.T) {
 		"the loss is recorded already": {nodes: []NodeID{1, 2, 3}, best: 3, change: func(l logReports) {
 			l[1].Recovering, l[2].Last = true, wal.Mark{Term: 6 + LossTerms, Index: 21}
 		}},
-		"a reporter has missed a restart": {nodes: []NodeID{1, 2, 3}, best: 1, missing: []NodeID{2},
-			change: func(l logReports) { l[1].Nodes[2].Incarnation = 1 }},
-		"the best log adds voters": {nodes: []NodeID{1, 2, 3}, best: 2, missing: []NodeID{4, 5},
+		"a reporter has missed a restart": {
+			nodes: []NodeID{1, 2, 3}, best: 1, missing: []NodeID{2},
+			change: func(l logReports) { l[1].Nodes[2].Incarnation = 1 },
+		},
+		"the best log adds voters": {
+			nodes: []NodeID{1, 2, 3}, best: 2, missing: []NodeID{4, 5},
 			change: func(l logReports) {
 				l[1].Last.Index, l[1].Voters = 21, append(l[1].Voters, codec.VoterSet{Index: 21, Members: others})
-			}},
+			},
+		},
 		"a worse log adds none": {nodes: []NodeID{1, 2, 3}, best: 1, change: func(l logReports) {
 			l[1].Last.Term, l[1].Voters = 4, append(l[1].Voters, codec.VoterSet{Index: 20, Members: others})
 		}},

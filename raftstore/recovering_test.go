@@ -94,7 +94,9 @@ func TestFormerVotersAloneKnowEndOfChange(t *testing.T) {
 	list := members(5)
 	list[1].Learner, list[2].Learner = true, true
 	leave := s.group(a, 1).log.Last().Index + 2
-	s.lose = func(_, to *node, m *raftpb.Message) bool { return (to == d || to == e) && Index(m.GetCommit()) >= leave }
+	s.lose = func(_, to *node, m *raftpb.Message) bool {
+		return (to == d || to == e) && Index(m.GetCommit()) >= leave
+	}
 	s.reconfigure(a, list)
 	s.stepUntil(never, func() bool { return s.group(a, 1).raft.commit >= leave })
 	// The leader's disk does nothing more, while its messages arrive.
