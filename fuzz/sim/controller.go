@@ -95,7 +95,7 @@ func (c *controller) Ensure(k control.Queue) (bool, error) {
 		return p.Number == uint64(c.n.id) && (p.Lost == "" || k.Status.Destroying)
 	})]
 	r := c.replica(k)
-	if r == nil || r.queue.Owned() != row.Owner {
+	if r == nil || r.queue.Owned() != row.Owner || r.queue.Replica() != row.Replica {
 		c.n.closeReplica(r)
 		r = newReplica(c.n, k, row)
 		if err := r.open(k, row); err != nil {
@@ -149,8 +149,10 @@ func (c *controller) Group(k control.Queue) (control.Group, error) {
 	g := engine.GroupOf(q.Group().Status())
 	spec := c.n.o.mutate.spec(k.Spec)
 	g.Serves = g.Serves && q.Leadership().Local != nil && q.Policy() == engine.PolicyOf(&spec)
-	if errors.Is(q.Err(), raftstore.ErrForgot) {
-		return control.Group{}, &control.Trouble{Reason: "Forgot", Lost: true, Message: q.Err().Error()}
+	if errors.Is(q.Err(), raftstore.ErrDiverged) && slices.ContainsFunc(k.Status.Placement, func(p control.Replica) bool {
+		return p.Replica == q.Replica() && p.Learner
+	}) {
+		return control.Group{}, &control.Trouble{Reason: "Diverged", Lost: true, Message: q.Err().Error()}
 	}
 	return g, q.Err()
 }
@@ -235,7 +237,7 @@ func (c *controller) ControlGroup() (control.Group, error) {
 	return control.Group{Serves: c.leads, Members: c.n.registry.members}, nil
 }
 
-// SetAside implements control.NodeRuntime. Only a replica that is ahead of the log after a data loss is given up.
+// SetAside implements control.NodeRuntime. Only a learner that is ahead of the log after a data loss is given up.
 func (c *controller) SetAside(k control.Queue, row control.Replica) (bool, error) {
 	return true, c.setAside(raftstore.GroupID(k.Metadata.UID), row)
 }

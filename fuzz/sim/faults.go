@@ -20,6 +20,11 @@ func (c *cluster) injectFaults(kinds []func(*cluster)) {
 	if c.calm || len(kinds) == 0 {
 		return
 	}
+	// A power cut finds unflushed entries only in a queue that serves, so a written run mostly waits for one.
+	if c.o.written && c.leader(c.groups[0]) == nil && !c.chance(8) {
+		c.after(300*millisecond, func() { c.injectFaults(kinds) })
+		return
+	}
 	pick(c.loop, kinds)(c)
 	c.after(c.between(50*millisecond, 1200*millisecond), func() { c.injectFaults(kinds) })
 }

@@ -183,7 +183,10 @@ func (r *replica) Halted(err error) {
 	n := r.n
 	n.note("%v halted: %v", r, err)
 	r.Machine.Halted(err)
-	if errors.Is(err, raftstore.ErrForgot) || errors.Is(err, raftstore.ErrDiverged) {
+	if errors.Is(err, raftstore.ErrForgot) {
+		n.fail("Q4 %v halts: %v", r, err)
+	}
+	if errors.Is(err, raftstore.ErrDiverged) {
 		n.check.givenUp(r, err)
 		return
 	}

@@ -140,7 +140,9 @@ func (c *cluster) play() {
 		c.net.transferCuts = c.rng.IntN(400)
 	}
 	c.net.stalls = c.rng.IntN(600)
-	c.runUntil(c.now+faultTime, nil)
+	if c.runUntil(c.now+faultTime, nil); c.o.written && !c.o.work {
+		c.runUntil(c.now+faultTime/2, nil) // time for a second blackout after the first
+	}
 	c.conclude()
 }
 

@@ -23,6 +23,8 @@ func writtenOptions(o *options) {
 		workOptions(o)
 	}
 	o.written, o.raiseAt, o.proveEvery = true, 0, 4
+	o.pace /= 2
+	o.snapshotBytes <<= 2 * (o.seed / 2 % 2) // a snapshot flushes the log
 	o.cuts = []powerCuts{anyCuts, minorityCuts, anyCuts, anyCuts, minorityCuts, anyCuts, noCuts}[o.seed%7]
 	o.flushTicks = []int{0, 0, 3, 40}[o.seed/7%4]
 }
@@ -130,9 +132,7 @@ func (c *cluster) cutMajority() {
 }
 
 func (c *cluster) cutAll() {
-	if c.chance(2) {
-		c.briefly(c.shuffled(), (*node).losePowerUnderLoad)
-	}
+	c.briefly(c.shuffled(), pick(c.loop, []func(*node){(*node).losePowerKeepNone, (*node).losePowerUnderLoad}))
 }
 
 // cutHolders lets a bare majority confirm messages. Then the followers among it lose power, and the leader is cut off
