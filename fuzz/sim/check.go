@@ -36,6 +36,7 @@ import (
 //	P2 reported      A data-loss event covers the offset of every confirmed message that a written queue loses.
 //	P3 false alarm   A queue has no more data-loss events than times at which a majority has lost power.
 //	P4 cheap kill    A replica does not recover after a kill alone.
+//	P5 best log      An applied entry that the disk of a voter has kept is not lost.
 //	W1 headers       Headers arrive as they were sent. A dead letter gains its origin, reason and attempts.
 //	W2 time          No delay, backoff, ack timeout, extension or time to live ends early (timecheck.go).
 //	W3 attempts      A message has one delivery at a time, and none after a reject or after maxAttempts failures.
@@ -310,6 +311,7 @@ func (k *checker) reopened(r *replica, end raftstore.Index) {
 	}
 	delete(l.mayLose, r.n)
 	k.watchRecovery(r)
+	k.noteSurvivors(r)
 }
 
 // truncated checks an owner's log that has lost the entries after end. A power cut or a failed flush may cause that, if

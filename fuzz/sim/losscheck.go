@@ -25,6 +25,9 @@ type lossLedger struct {
 	majorityCutAt  micros // the last of them
 	majorityUntil  micros // when a majority was last harmed
 
+	// survived is the last applied entry that a recovering voter has found on its disk.
+	survived wal.Mark
+
 	events []lossEvent
 	// lostCopies are the messages of other queues whose copies were lost here.
 	lostCopies map[*stored]bool
@@ -166,6 +169,18 @@ func (k *checker) recovered(n *node, g raftstore.GroupID) {
 	}
 }
 
+// noteSurvivors records how much of the history a voter that has begun to recover still has.
+func (k *checker) noteSurvivors(r *replica) {
+	l, st := k.ledger(r.id), r.queue.Group().Status()
+	if !r.recovering || st.Replication.Joint || !slices.Contains(votersAmong(st.Replication.Committed), r.n.id) ||
+		!slices.Contains(votersAmong(st.Replication.Current), r.n.id) {
+		return
+	}
+	if i := min(st.Marks.Flushed, l.highest); l.entries[i].term == st.LastTerm && i > l.survived.Index {
+		l.survived = wal.Mark{Term: st.LastTerm, Index: i}
+	}
+}
+
 // watchRecovery follows a replica that has been opened, until it is not recovering.
 func (k *checker) watchRecovery(r *replica) {
 	rep := r.queue.Group().Status().Replication
@@ -230,6 +245,9 @@ func (k *checker) checkLoss(r *replica, e lossEvent) {
 		} else if at := l.entries[i].at; at > l.majorityUntil {
 			k.fail("P1 %v has lost entry %d of %v, and a majority has been unharmed since %v", r, i, at, l.majorityUntil)
 		}
+	}
+	if l.survived.Index > e.after.Index {
+		k.fail("P5 %v continues after entry %d, and a voter's disk had kept %+v", r, e.after.Index, l.survived)
 	}
 	result := eventWithoutLoss
 	for _, offset := range sortedKeys(l.stored) {

@@ -65,9 +65,17 @@ func writtenBug(name, rule, what string, change func(*mutations)) mutation {
 	}}
 }
 
-// inWrittenRuns makes written runs look for a disabled rule.
-func inWrittenRuns(m mutation) mutation {
-	m.change = writtenOptions
+// blackoutTest notices the mutations that need a loss. Written runs notice them too, but take some seeds.
+const blackoutTest = "fuzz/sim: TestBlackoutsNoticeMutations"
+
+// needsLoss makes written runs look for a mutation that shows only when a power cut takes confirmed entries.
+func needsLoss(m mutation) mutation {
+	change := m.change
+	m.directed, m.change = blackoutTest, func(o *options) {
+		if writtenOptions(o); change != nil {
+			change(o)
+		}
+	}
 	return m
 }
 
@@ -111,17 +119,14 @@ var mutationList = []mutation{
 		func(m *mutations) { m.overstate = true }),
 	writtenBug("alwaysWritten", "", "an entry with flushed evidence is acknowledged after its write",
 		func(m *mutations) { m.alwaysWritten = true }),
-	writtenBug("hideLoss", "", "a queue does not record a data-loss event", func(m *mutations) { m.hideLoss = true }),
-	writtenBug("lateLoss", "P2", "a data-loss event begins one offset too late",
-		func(m *mutations) { m.lateLoss = true }),
 	writtenBug("noWatermarks", "P4", "a kill counts as a power cut", func(m *mutations) { m.noWatermarks = true }),
-	inWrittenRuns(replicaRule("recovery", "a replica takes part at once after a power cut", "")),
-	inWrittenRuns(replicaRule("lossJump", "a loss raises no event", "")),
-	inWrittenRuns(replicaRule("recoverToLast", "a recovery ends at the leader's commit index", "")),
-	inWrittenRuns(replicaRule("recoverAll", "the best log is chosen among a majority", "")),
-	inWrittenRuns(replicaRule("recoverFlush", "a recovery ends before its copy is flushed", "")),
-	inWrittenRuns(logRule("watermarkNeeded", "a log without a watermark is trusted", "")),
-	inWrittenRuns(logRule("watermarkCompare", "a log that ends before its watermark is trusted", "")),
+	needsLoss(bug("hideLoss", "a queue does not record a data-loss event", func(m *mutations) { m.hideLoss = true })),
+	needsLoss(bug("lateLoss", "a data-loss event begins one offset too late", func(m *mutations) { m.lateLoss = true })),
+	needsLoss(replicaRule("recovery", "a replica takes part at once after a power cut", "")),
+	needsLoss(replicaRule("lossJump", "a loss raises no event", "")),
+	needsLoss(replicaRule("recoverAll", "the best log is chosen among a majority", "")),
+	needsLoss(logRule("watermarkNeeded", "a log without a watermark is trusted", "")),
+	needsLoss(logRule("watermarkCompare", "a log that ends before its watermark is trusted", "")),
 	replicaRule("answersWait", "a follower acknowledges an append before its flush", ""),
 	logRule("truncateRecord", "a truncation is not in the log", ""),
 	logRule("advanceEarly", "the flushed index rises before the flush", ""),

@@ -174,14 +174,18 @@ func (n *node) cutPower(keep memfs.Keep) {
 		n.kill("kill -9 instead of a power cut")
 		return
 	}
+	n.cutDisk(keep, n.o.written && n.chance(3))
+}
+
+// cutDisk is cutPower. keepWatermarks says that only the disk loses power, as on the power-cut rig.
+func (n *node) cutDisk(keep memfs.Keep, keepWatermarks bool) {
 	n.check.goesDown(n, true)
 	word := map[memfs.Keep]string{
 		memfs.KeepNone: "nothing", memfs.KeepRandom: "some", memfs.KeepAll: "all", memfs.KeepAstray: "some misplaced",
 	}[keep]
 	n.stats.fault("power cut, " + word + " kept")
 	n.down("power cut, "+word+" kept", func() {
-		diskOnly := n.o.written && n.chance(3) // as on the power-cut rig
-		if n.disk.KeepMemory(diskOnly); diskOnly {
+		if n.disk.KeepMemory(keepWatermarks); keepWatermarks {
 			n.stats.rule(watermarksKept)
 		}
 		names, astray := n.disk.Files(), n.disk.Astray()

@@ -34,12 +34,16 @@ var errEnded = errors.New("a rule is broken")
 
 // playScenario runs a scenario on a queue with a replica on every node and node 1 as its leader. Afterwards a consumer
 // empties the queue, and the run ends as a random one does.
-func playScenario(t *testing.T, nodes int, scenario func(s *scene)) (c *cluster) {
+func playScenario(t *testing.T, nodes int, scenario func(s *scene), changes ...func(*options)) (c *cluster) {
 	t.Helper()
 	seeded(1, func() {
-		c = newCluster(options{
+		o := options{
 			seed: 1, nodes: nodes, snapshotBytes: 1 << 20, transferBytes: 8 << 20, pace: 50 * millisecond, heldEvery: 5,
-		})
+		}
+		for _, change := range changes {
+			change(&o)
+		}
+		c = newCluster(o)
 		defer c.stop()
 		all := []raftstore.NodeID{1, 2, 3, 4, 5}[:nodes]
 		s := &scene{cluster: c, t: t, g: c.addQueue(pinned(control.QueueSpec{}, all...))}

@@ -6,6 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/fsync/memfs"
 	"weida/internal/testseed"
 )
 
@@ -53,5 +56,66 @@ func TestRunsAreSelected(t *testing.T) {
 	}
 	if err := command([]string{"--written", "--runs", "work"}, io.Discard); err == nil {
 		t.Error("--written is accepted with --runs work")
+	}
+}
+
+// blackout confirms messages as written on three replicas, and cuts the power of all before the background flush. The
+// disk of node 1 keeps what first says, and the others keep nothing. Node 1 returns last.
+func blackout(first memfs.Keep, keepWatermarks bool) func(*scene) {
+	return func(s *scene) {
+		s.registry.change(s.g, func(spec *control.QueueSpec) { spec.Durability = control.Written })
+		s.RunUntil("the queue is written", func() bool { return s.registry.converged(s.g) })
+		for range 5 { // the first ones are flushed while the replicas set their flags
+			s.Acked(s.Publish(1, wire.Replicated(3, wire.Written)))
+			s.Run(20 * millisecond)
+		}
+		for i, keep := range []memfs.Keep{first, memfs.KeepNone, memfs.KeepNone} {
+			s.nodes[i].cutDisk(keep, keepWatermarks)
+		}
+		s.Boot(2)
+		s.Boot(3)
+		s.Run(5 * second)
+		s.Boot(1)
+		s.Leads()
+		s.Run(second)
+		if lost := s.stats.rules[messageLost]; (lost > 0) != (first == memfs.KeepNone) {
+			s.fail("P5 %d confirmed messages are lost", lost)
+		}
+		s.Acked(s.Publish(s.Leads(), wire.Replicated(3, wire.Written)))
+	}
+}
+
+// Blackouts with and without a loss break no rule. With any of the mutations that need a loss, one of them does.
+func TestBlackoutsNoticeMutations(t *testing.T) {
+	play := func(mutate mutations) *outcome {
+		for _, scenario := range []func(*scene){
+			blackout(memfs.KeepNone, false), blackout(memfs.KeepNone, true), blackout(memfs.KeepAll, false),
+		} {
+			c := playScenario(t, 3, scenario, func(o *options) { o.written, o.flushTicks, o.mutate = true, 10_000, mutate })
+			if len(c.problems) > 0 {
+				return &outcome{problems: c.problems, lines: c.lines}
+			}
+		}
+		return nil
+	}
+	if out := play(mutations{}); out != nil {
+		t.Fatal(out.report(false))
+	}
+	for _, m := range mutationList {
+		if m.directed != blackoutTest {
+			continue
+		}
+		t.Run(m.name, func(t *testing.T) {
+			if m.off != nil {
+				defer m.off()()
+			}
+			var o options
+			m.change(&o)
+			if out := play(o.mutate); out == nil {
+				t.Error("no rule was broken")
+			} else {
+				t.Logf("%.300s", out.problems[0])
+			}
+		})
 	}
 }
