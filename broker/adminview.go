@@ -303,6 +303,8 @@ func (v *adminView) queueProblem(k *control.Queue) string {
 		switch r := status.Replication; {
 		case status.ReadOnly != nil:
 			return status.ReadOnly.Error()
+		case r != nil && r.Recovering != nil:
+			return "its replica on this node may have lost unflushed entries, and is recovering"
 		case r != nil && r.Leader.Node == 0 && !r.Quiesced:
 			return "this node knows no leader of it: a majority of its replicas may be down"
 		}
@@ -345,6 +347,12 @@ func (v *adminView) Counters() admin.Counters {
 		out.Scrub.PassAge = (time.Duration(scrub.SincePass) * tickTime).Seconds()
 	}
 	out.Damaged, out.SetAside = v.cluster.Replicas.Damage.Counts()
+	out.LastDataLoss = v.cluster.Replicas.LastLoss.Load()
+	for _, q := range v.cluster.Queues.All() {
+		if r := q.Group().Status().Replication; r != nil && r.Recovering != nil {
+			out.Recovering++
+		}
+	}
 	out.LyingAside = len(v.storage.store.Asides())
 	if peers := v.cluster.Peers; peers != nil {
 		for _, l := range peers.Links().Stats() {

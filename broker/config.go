@@ -74,6 +74,9 @@ type Config struct {
 	// queues lost nothing. It is WatermarkDirDefault if empty. With WatermarkDirOff, or if the directory is unusable,
 	// they recover from such a crash as from a power cut.
 	WatermarkDir string
+	// FlushInterval is the longest time that a replica of a queue of durability written waits before it begins to flush
+	// what it has acknowledged. It is 1 s if zero, and may be up to a minute, in steps of 100 ms.
+	FlushInterval time.Duration
 	// Keep names the process's own files in the data directory, which the store must leave alone.
 	Keep []string
 	// Log receives what an operator should know; nil is silent. Its handler is called from a background goroutine and
@@ -104,9 +107,15 @@ func (c *Config) setDefaults() (err error) {
 	}
 	c.MessageMax = cmp.Or(c.MessageMax, messageMaxDefault)
 	c.versionLimit = cmp.Or(c.versionLimit, control.MaxClusterVersion)
+	if d := c.FlushInterval; d < 0 || d > flushIntervalMax || d%tickTime != 0 {
+		return fmt.Errorf("flushInterval: %v is not a multiple of %v between %v and %v; nothing was started or changed",
+			d, tickTime, tickTime, flushIntervalMax)
+	}
 	c.Consensus, err = c.Consensus.withDefaults()
 	return err
 }
+
+const flushIntervalMax = time.Minute
 
 // alone is the Router of a node that knows no other.
 type alone struct{}

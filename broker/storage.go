@@ -78,17 +78,21 @@ func onFileSystem(dir string) string {
 }
 
 func (s *storage) startHost(c *Config, m *cluster.Manager) {
+	recoveries := &recoveryLog{log: c.Log}
 	o := raftstore.HostOptions{
 		Store: s.store, Shards: c.shards, JobWorkers: min(max(s.descriptors/16, 2), 64),
 		Pause:      func() { time.Sleep(session.ShortagePause) },
 		ScrubBytes: max(c.ScrubBytes, 0), ScrubOff: c.ScrubBytes < 0,
 		ScrubEvery:    int((c.ScrubEvery + tickTime - 1) / tickTime),
+		FlushTicks:    int(c.FlushInterval / tickTime),
 		ElectionTicks: int(c.Consensus.Election / tickTime), HeartbeatTicks: int(c.Consensus.Heartbeat / tickTime),
 		Event: func(e raftstore.Event) {
 			if fsync.DeviceFailed(e.Err) && s.probing.CompareAndSwap(false, true) {
 				go s.probe(c.files, c.Dir)
 			}
-			groupEvent(c.Log, m.Registry, e)
+			if !recoveries.note(e.Kind) {
+				groupEvent(c.Log, m.Registry, e)
+			}
 		},
 	}
 	m.Configure(&o)

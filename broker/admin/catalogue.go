@@ -101,6 +101,11 @@ var sumFamilies = []metric{
 	},
 	{"weida_replicas_lying_aside", gauge, nil, "Directories of given-up replicas that are kept on this node."},
 	{"weida_replicas_lost", gauge, nil, "Replicas of all queues that were given up and not replaced yet."},
+	{"weida_replicas_recovering", gauge, nil, "Replicas on this node that are recovering after a power cut."},
+	{
+		"weida_data_loss_last_timestamp_seconds", gauge, nil,
+		"When a replica on this node last learned of a data-loss event; 0 if none has since the node started.",
+	},
 
 	{"weida_peer_up", gauge, labels("peer"), "1 if the link to the peer with this node number is up, otherwise 0."},
 	{"weida_peer_round_trip_seconds", gauge, labels("peer"), "Round-trip time to the peer."},
@@ -185,6 +190,14 @@ var queueFamilies = []metric{
 	{
 		"weida_queue_oldest_message_age_seconds", gauge, labels("queue"),
 		"Age of the queue's oldest message; 0 if it is empty.",
+	},
+	{
+		"weida_queue_data_loss_events_total", counter, labels("queue"),
+		"Power cuts after which confirmed messages may be gone, since the queue was created.",
+	},
+	{
+		"weida_queue_data_loss_from_offset", gauge, labels("queue"),
+		"The first offset that may be gone after the latest data-loss event.",
 	},
 	{
 		"weida_queue_dead_letter_troubled", gauge, labels("queue"),

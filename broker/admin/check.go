@@ -92,7 +92,7 @@ func (c *Cluster) canLose(v *Verdict, g *view, node uint64) {
 	}
 	left := 0
 	for _, f := range r.Followers {
-		if !f.Learner && f.Node != node && c.inStep(g.leader, f) {
+		if !f.Learner && f.Node != node && c.inStep(g, f) {
 			left++
 		}
 	}

@@ -121,6 +121,8 @@ type Replication struct {
 	Followers        []Follower `json:"followers"` // of the leader: a row for each current member, itself included
 	Quiesced         bool       `json:"quiesced"`
 	WaitingForBodies int        `json:"waitingForBodies"`
+	// Recovering is nil unless this replica is recovering.
+	Recovering *Recovering `json:"recovering,omitempty"`
 }
 
 // Replica is one member of a group.
@@ -133,7 +135,7 @@ type Replica struct {
 // Follower is a member's progress, as the leader knows it.
 type Follower struct {
 	Replica
-	Match uint64 `json:"match"` // it holds everything up to here, flushed
+	Match uint64 `json:"match"` // it holds everything up to here, at the queue's durability
 	State string `json:"state"` // probe, replicate, snapshot
 	// HeardMS and CaughtUpMS are the times since it last responded and was last at the end of the log. -1 is never under
 	// this leader.
@@ -178,6 +180,12 @@ func GroupOf(s raftstore.Status, queue string, tick time.Duration) Group {
 			Replica: replicaOf(p.Member), Match: uint64(p.Match), State: p.State,
 			HeardMS: ms(p.HeardTicks), CaughtUpMS: ms(p.CaughtUpTicks), Disk: p.Disk.String(),
 		})
+	}
+	if x := r.Recovering; x != nil {
+		t.Recovering = &Recovering{Source: uint64(x.Source), WaitingFor: []uint64{}, SinceMS: ms(x.Ticks)}
+		for _, n := range x.WaitingFor {
+			t.Recovering.WaitingFor = append(t.Recovering.WaitingFor, uint64(n))
+		}
 	}
 	g.Replication = t
 	return g

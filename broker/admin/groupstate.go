@@ -79,6 +79,8 @@ type view struct {
 	damaged []damagedOn
 	// problems are what the nodes report of their own replicas.
 	problems []replicaProblem
+	// recovering are the replicas that say so of themselves.
+	recovering []recoveringOn
 	// replicated says that some node runs it as a Raft group, whatever the spec says.
 	replicated bool
 }
@@ -145,6 +147,9 @@ func (v *view) see(f *Facts, g *Group) {
 	if g.Replication != nil && (v.newest == nil || g.Term > v.newest.Term) {
 		v.newest = g
 	}
+	if g.recovering() {
+		v.recovering = append(v.recovering, recoveringOn{f.Node, g.Replication.Recovering})
+	}
 	if g.Damage != nil && g.Damage.Open > 0 {
 		v.damaged = append(v.damaged, damagedOn{f, g.Damage})
 	}
@@ -181,6 +186,15 @@ func (c *Cluster) Groups() []GroupState {
 
 // state computes the state of one group.
 func (c *Cluster) state(v *view) GroupState {
+	s := c.reportedState(v)
+	if len(v.recovering) > 0 {
+		c.judgeRecovering(v, &s)
+	}
+	return s
+}
+
+// reportedState is the state of a group as far as its leader, or the lack of one, shows it.
+func (c *Cluster) reportedState(v *view) GroupState {
 	s := GroupState{
 		Group: v.name, ID: v.id, Health: Healthy, Factor: v.factor, BehindEntries: -1, BehindMS: -1,
 		CommittedVoters: []uint64{}, CurrentVoters: []uint64{},
@@ -196,7 +210,7 @@ func (c *Cluster) state(v *view) GroupState {
 	if r := g.Replication; r != nil {
 		s.CommittedVoters, s.CurrentVoters = voterNodes(r.CommittedMembers), voterNodes(r.CurrentMembers)
 		s.Changing = changing(r)
-		present = c.follow(&s, g)
+		present = c.follow(&s, v)
 	} else {
 		s.InStep, s.BehindEntries, s.BehindMS = 1, 0, 0
 		s.CommittedVoters, s.CurrentVoters = []uint64{s.LeaderNode}, []uint64{s.LeaderNode}
@@ -365,8 +379,8 @@ type attendance struct {
 
 // follow computes the voters' lag, and counts those that answer. A voter whose node did not answer this request is not
 // in sync, however recently its leader heard from it.
-func (c *Cluster) follow(s *GroupState, g *Group) (a attendance) {
-	unknown := false
+func (c *Cluster) follow(s *GroupState, v *view) (a attendance) {
+	g, unknown := v.leader, false
 	for _, f := range g.Replication.Followers {
 		if f.Learner {
 			continue
@@ -374,13 +388,13 @@ func (c *Cluster) follow(s *GroupState, g *Group) (a attendance) {
 		if c.answers(f.Node) {
 			a.reached++
 		}
-		if heardLately(g, f) {
+		if heardLately(g, f) && !v.recovers(f.Node) {
 			a.heard++
 			if f.Replica.Replica == g.Replication.Self || c.answers(f.Node) {
 				a.answering++
 			}
 		}
-		if c.inStep(g, f) {
+		if c.inStep(v, f) {
 			s.InStep++
 		}
 		if f.Replica.Replica == g.Replication.Self {
@@ -419,9 +433,10 @@ func zeroAsUnknown(n int64) int64 {
 	return n
 }
 
-// inStep reports whether a member keeps up with its leader and its node answers.
-func (c *Cluster) inStep(g *Group, f Follower) bool {
-	return replicating(g, f) && (f.Replica.Replica == g.Replication.Self || c.answers(f.Node))
+// inStep reports whether a member keeps up with its leader, its node answers, and it is not recovering.
+func (c *Cluster) inStep(v *view, f Follower) bool {
+	g := v.leader
+	return replicating(g, f) && (f.Replica.Replica == g.Replication.Self || c.answers(f.Node)) && !v.recovers(f.Node)
 }
 
 // replicating reports whether the leader hears from a member and streams entries to it, without probes or snapshots.

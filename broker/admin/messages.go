@@ -19,7 +19,8 @@ const anyKind = "*/*"
 type rawBody struct{}
 
 var publishParams = []param{
-	{"want", "the evidence to request: accepted, stored:written, stored:flushed (the default) or replicated:N[:flushed]"},
+	{"want", "the evidence to request: accepted, stored:written, stored:flushed or replicated:N[:flushed]; the default " +
+		"is stored, at the queue's durability"},
 	{"within", "how long after the commit to wait for the replicas that want names; 5s by default, at most 1m"},
 	{"producer", "a producer id, with which the queue recognizes a repeated seq"},
 	{"seq", "the sequence of the first message, from 1; required with producer"},

@@ -216,6 +216,8 @@ func emitCounters(e emit, c Counters) {
 	e.each("weida_replicas_damaged_total", c.Damaged)
 	e.count("weida_replicas_set_aside_total", c.SetAside)
 	e.put("weida_replicas_lying_aside", float64(c.LyingAside))
+	e.put("weida_replicas_recovering", float64(c.Recovering))
+	e.put("weida_data_loss_last_timestamp_seconds", float64(c.LastDataLoss))
 	for i := range c.Links {
 		emitLink(e, &c.Links[i])
 	}
@@ -307,6 +309,12 @@ func emitQueue(e emit, q *control.Queue, l Live) {
 	e.count("weida_queue_messages_out_total", l.Purged, name, "purged")
 	e.count("weida_queue_messages_released_total", l.Released, name)
 	e.put("weida_queue_oldest_message_age_seconds", l.OldestAgeSeconds, name)
+	if l.DataLoss != nil || q.Spec.Durability == control.Written {
+		e.count("weida_queue_data_loss_events_total", l.lossEvents(), name)
+	}
+	if d := l.DataLoss; d != nil && len(d.Events) > 0 {
+		e.count("weida_queue_data_loss_from_offset", d.Events[len(d.Events)-1].FromOffset, name)
+	}
 	// Queues that use none of the following leave it out, so that a scrape of many queues stays small.
 	used := l.Delayed|l.Dead|l.DeadLettered|l.Redriven|l.Expired|l.Exhausted|l.TimedOut != 0
 	if used || q.Spec.Delivery != (control.DeliveryPolicy{}) {

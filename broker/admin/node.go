@@ -110,18 +110,6 @@ type Live struct {
 	DataLoss *DataLoss `json:"dataLoss,omitempty"`
 }
 
-// DataLoss lists the power cuts after which a queue of durability written may have lacked confirmed messages.
-type DataLoss struct {
-	Count  uint64      `json:"count"`  // of all events since the queue was created
-	Events []LossEvent `json:"events"` // the last 16, oldest first
-}
-
-// LossEvent says that messages which were confirmed before Term, at FromOffset or above, may be gone.
-type LossEvent struct {
-	FromOffset uint64 `json:"fromOffset"` // later messages use the offsets from here on again
-	Term       uint64 `json:"term"`       // the first term after the event
-}
-
 // Present returns the number of messages that the queue holds.
 func (l Live) Present() uint64 { return l.Ready + l.Unsettled + l.Delayed + l.Dead }
 
@@ -174,6 +162,9 @@ type Counters struct {
 	Damaged    map[string]uint64 `json:"damaged"`    // damaged replicas found on this node, by reason
 	SetAside   uint64            `json:"setAside"`   // replicas whose files were set aside
 	LyingAside int               `json:"lyingAside"` // directories of given-up replicas that are still kept
+
+	Recovering   int   `json:"recovering,omitempty"`   // replicas on this node that are recovering
+	LastDataLoss int64 `json:"lastDataLoss,omitempty"` // when one last learned of a data-loss event; seconds since 1970
 
 	Links []LinkCounters `json:"links,omitempty"` // with the other nodes, in the order of their numbers
 }

@@ -53,6 +53,8 @@ type QueueRow struct {
 	Load     *Load       `json:"load"` // nil: its leader did not answer
 	// DeadLetterTrouble says why its dead messages cannot be moved.
 	DeadLetterTrouble string `json:"deadLetterTrouble,omitempty"`
+	// DataLossEvents is DataLoss.Count.
+	DataLossEvents uint64 `json:"dataLossEvents,omitempty"`
 }
 
 // sampledRow is a row in a sample.

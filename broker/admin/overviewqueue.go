@@ -25,6 +25,8 @@ type ReplicaRow struct {
 	Flushed uint64 `json:"flushed"` // log index
 	Applied uint64 `json:"applied"`
 	Trouble string `json:"trouble"` // why it is lost or takes no proposals, or ""
+	// Recovering says that it may have lost unflushed entries, and neither votes nor counts yet.
+	Recovering bool `json:"recovering,omitempty"`
 }
 
 func (h *handler) queueOverview(w http.ResponseWriter, c *call) error {
@@ -63,10 +65,10 @@ func (c *Cluster) replicaRow(v *view, p control.Replica) ReplicaRow {
 	}
 	g := &groups[i]
 	row.Role, row.Flushed, row.Applied, row.Trouble = string(g.Role), g.Flushed, g.Applied, g.Trouble
-	row.InSync = g == v.leader
+	row.InSync, row.Recovering = g == v.leader, g.recovering()
 	if v.leader != nil && v.leader.Replication != nil {
 		row.InSync = slices.ContainsFunc(v.leader.Replication.Followers, func(f Follower) bool {
-			return f.Node == row.Number && c.inStep(v.leader, f)
+			return f.Node == row.Number && c.inStep(v, f)
 		})
 	}
 	return row

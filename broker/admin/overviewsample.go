@@ -92,6 +92,7 @@ func newSample(k *Cluster, at time.Time, before *sample) *sample {
 			}
 			totals.add(row.Load)
 			row.DeadLetterTrouble = live.DeadLetterTrouble
+			row.DataLossEvents = live.lossEvents()
 		}
 		s.rows = append(s.rows, row)
 	}
@@ -155,7 +156,7 @@ func (s *sample) addHealth(k *Cluster, own Health) {
 		}
 	}
 	for _, n := range status.Notices {
-		if n.Reason != ReasonDeadLetters { // listed above
+		if n.Reason != ReasonDeadLetters && n.Reason != ReasonDataLoss { // listed above, or in the queue's row
 			s.addProblem(n.Object, strings.ToLower(n.State), n.Reason+": "+n.Message, "")
 		}
 	}

@@ -107,7 +107,7 @@ func (c *Cluster) connectorConditions(k *control.Connector) []control.Condition 
 }
 
 // notices lists the connectors that do not run, the nodes that cannot be emptied, the nodes' other lasting errors,
-// and the queues whose dead letters wait.
+// the queues whose dead letters wait, and those that have had a data-loss event.
 func (c *Cluster) notices() []Notice {
 	list := []Notice{}
 	objects := map[uint64]string{controlID: ControlName} // by uid; "" for connectors
@@ -155,7 +155,7 @@ func (c *Cluster) notices() []Notice {
 			}
 		}
 	}
-	return list
+	return append(list, c.lossNotices()...)
 }
 
 // ReasonDeadLetters is the reason of the notice about a queue whose messages cannot be moved to another queue.

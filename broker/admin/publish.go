@@ -132,7 +132,7 @@ const seqMax = 1<<53 - 1
 
 // publishRequest reads the parameters that a publish and a batch share.
 func (x *exchange) publishRequest() (*gateway.Request, error) {
-	r := &gateway.Request{Queue: x.name, Producer: x.query["producer"], Want: wire.Stored(wire.Flushed)}
+	r := &gateway.Request{Queue: x.name, Producer: x.query["producer"]}
 	var wantErr, seqErr, withinErr error
 	if x.given("want") {
 		r.Want, wantErr = parseWant(x.query["want"])

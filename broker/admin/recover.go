@@ -50,9 +50,10 @@ type RecoverReplica struct {
 // candidate is a replica that a recovery may keep.
 type candidate struct {
 	RecoverReplica
-	row    *control.Replica
-	halted bool // it is open, but takes no part in its group
-	damage int  // found in its files and not repaired
+	row        *control.Replica
+	halted     bool // it is open, but takes no part in its group
+	recovering bool // it votes only after it has heard from a leader or from every voter
+	damage     int  // found in its files and not repaired
 }
 
 // compareLogs orders replicas by Raft's rule.
@@ -191,9 +192,7 @@ func (c *Cluster) planRecovery(group string) (a RecoverResponse, command control
 			survivors, names = append(survivors, r), append(names, r.Node)
 		}
 	}
-	if control.HasMajority(q.Status.Step, q.Status.Placement, func(p *control.Replica) bool {
-		return slices.ContainsFunc(survivors, func(r candidate) bool { return r.row.Replica == p.Replica && !r.halted })
-	}) {
+	if goesOn(q, survivors) {
 		return a, command, unsafeRecovery("a majority of the queue's replicas is running (%s), so it needs no recovery",
 			strings.Join(names, ", "))
 	}
@@ -215,6 +214,18 @@ func (c *Cluster) planRecovery(group string) (a RecoverResponse, command control
 	}
 	a.Plan = fmt.Sprintf("%d-%d-%d-%d-%d", command.UID, command.Epoch, command.Number, best.Term, best.Index)
 	return a, command, nil
+}
+
+// goesOn reports whether the survivors can elect a leader without an operator. Recovering ones count only if no voter
+// is missing.
+func goesOn(q *control.Queue, survivors []candidate) bool {
+	running := func(p *control.Replica, orRecovering bool) bool {
+		return slices.ContainsFunc(survivors, func(r candidate) bool {
+			return r.row.Replica == p.Replica && !r.halted && (orRecovering || !r.recovering)
+		})
+	}
+	all := !slices.ContainsFunc(q.Status.Placement, func(p control.Replica) bool { return !p.Learner && !running(&p, true) })
+	return control.HasMajority(q.Status.Step, q.Status.Placement, func(p *control.Replica) bool { return running(p, all) })
 }
 
 // answerOf returns the facts of a node, or nil if it did not answer.
@@ -252,6 +263,7 @@ func (c *Cluster) surveyReplica(q *control.Queue, row *control.Replica) (r candi
 		}
 		r.Term, r.Index, r.Messages, r.NextOffset = g.Tail.Term, g.Written, g.Tail.Messages, g.Tail.NextOffset
 		r.halted = g.Trouble != "" && !g.DiskFull && g.Role != RoleOwner
+		r.recovering = g.recovering()
 		if g.Damage != nil {
 			r.damage = g.Damage.Open
 		}

@@ -99,7 +99,7 @@ func (c *Cluster) transferable(q TransferRequest) (v *view, to uint64, err error
 		if f.Node != to || f.Learner {
 			continue
 		}
-		if !c.inStep(v.leader, f) {
+		if !c.inStep(v, f) {
 			return nil, 0, refuse(http.StatusConflict, wire.Unsafe, "%s does not answer or is catching up, and must be in "+
 				"sync first: `weida quorum describe %s --replication` shows it", q.To, q.Group)
 		}

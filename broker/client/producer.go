@@ -59,13 +59,14 @@ func (o *ProducerOptions) defaults() {
 
 // Producer publishes to one queue.
 type Producer struct {
-	c      *Client
-	queue  string
-	o      ProducerOptions
-	offer  wire.Evidence
-	ctx    context.Context // ends when the producer has ended
-	cancel context.CancelFunc
-	ended  sync.WaitGroup
+	c       *Client
+	queue   string
+	o       ProducerOptions
+	offer   wire.Evidence
+	offered time.Time
+	ctx     context.Context // ends when the producer has ended
+	cancel  context.CancelFunc
+	ended   sync.WaitGroup
 
 	instance  uint64 // distinguishes this producer from others with its id; 0 without an id
 	inherited uint64 // sequences below it may have been stored by an earlier producer of the id
@@ -74,7 +75,7 @@ type Producer struct {
 	small []byte        // guarded by order; buffer for a small body
 	piece []byte        // guarded by order; buffer for copying a large body
 
-	highest uint64 // used only by run; the highest sequence known to be committed
+	confirmed confirmations
 
 	mu       sync.Mutex
 	changed  *sync.Cond      // on mu: window, closing, err or a large body's target changed
@@ -117,7 +118,7 @@ func (c *Client) Producer(ctx context.Context, queue string, o ProducerOptions) 
 	if err := checkOpened(first); err != nil {
 		return nil, err
 	}
-	p.offer = first.answer.Offer
+	p.offer, p.offered = first.answer.Offer, time.Now()
 	messages := min(uint64(o.Window), first.answer.InFlight, windowMax)
 	bytes := min(uint64(o.WindowBytes), first.answer.InFlightSize)
 	p.window = newWindow(int(messages), int64(bytes), max(first.answer.Next, 1))

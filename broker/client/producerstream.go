@@ -142,12 +142,13 @@ func (p *Producer) waitForMessage() bool {
 }
 
 // checkResumed checks that the producer can resume on o. The queue must still know the sequences that it confirmed, or
-// resent messages would be stored twice. No other producer may have used the id meanwhile.
+// resent messages would be stored twice, unless a power cut has taken them. No other producer may have used the id
+// meanwhile.
 func (p *Producer) checkResumed(o *opened) error {
 	if err := checkOpened(o); err != nil {
 		return err
 	}
-	if p.o.ID != "" && o.answer.Next <= p.highest {
+	if p.o.ID != "" && o.answer.Next <= p.confirmed.highest && !p.acceptLoss(o.answer.Next) {
 		o.finish()
 		return &wire.Error{Code: wire.UnknownProducer, Detail: "The queue has forgotten sequences that it confirmed"}
 	}

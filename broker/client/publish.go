@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"weida/broker/wire"
 )
@@ -33,9 +34,9 @@ func (e *PublishError) Error() string {
 // Unwrap returns the cause.
 func (e *PublishError) Unwrap() error { return e.Err }
 
-// Publish sends one message and waits until it is flushed: on a majority of the replicas, if the queue has several. If
-// the error is nil, the result has the evidence. Otherwise the error is a *PublishError, and the result's Outcome says
-// whether the message may be stored.
+// Publish sends one message and waits until it is stored: on a majority of the replicas, if the queue has several, and
+// flushed, unless the queue's durability is written. If the error is nil, the result has the evidence. Otherwise the
+// error is a *PublishError, and the result's Outcome says whether the message may be stored.
 //
 // Publish never sends a message twice, so a lost connection or leader makes it indeterminate. The next call connects
 // again. Concurrent calls share flushes. Use a Producer to request other evidence, or to resend without duplicates.
@@ -62,9 +63,6 @@ func (c *Client) PublishMessage(ctx context.Context, queue string, m Message) (R
 // publish returns an error only if the message was not sent.
 func (c *Client) publish(ctx context.Context, queue string, m Message) (Result, error) {
 	m.Seq, m.Low = 0, 0
-	if m.Body == nil && len(m.Bytes) > wire.InlineMax {
-		m.Body, m.Length = bytes.NewReader(m.Bytes), int64(len(m.Bytes))
-	}
 	if m.Body != nil && !m.large() { // read it once, although Send may be called twice
 		body, err := m.smallBody(new([]byte))
 		if err != nil {
@@ -77,13 +75,46 @@ func (c *Client) publish(ctx context.Context, queue string, m Message) (Result, 
 		if err != nil {
 			return Result{}, err
 		}
-		r, err := s.producer.Publish(ctx, m)
-		ended := err != nil && s.producer.hasEnded()
+		r, err := s.publish(ctx, m)
+		again := err != nil && s.producer.hasEnded()
+		if m.Want.IsZero() && r.Outcome == Refused && r.Err.Code == wire.NotOffered { // the durability has changed
+			c.shared.drop(s)
+			again = m.Body == nil
+		}
 		c.shared.put(s)
-		if !ended || retried || ctx.Err() != nil {
+		if !again || retried || ctx.Err() != nil {
 			return r, err
 		}
 	}
+}
+
+// publish makes one attempt. A message without a want gets the queue's durability.
+func (s *sharedProducer) publish(ctx context.Context, m Message) (Result, error) {
+	if m.Body == nil && len(m.Bytes) > wire.InlineMax {
+		m.Body, m.Length = bytes.NewReader(m.Bytes), int64(len(m.Bytes))
+	}
+	if m.Want.IsZero() {
+		m.Want = s.producer.DefaultWant()
+	}
+	return s.producer.Publish(ctx, m)
+}
+
+// writtenOfferAge is how long DefaultWant relies on an offer of persistence written.
+const writtenOfferAge = time.Second
+
+// DefaultWant returns the evidence for a message whose sender names none: stored, with the persistence that the queue
+// offered when the producer was opened. A replicated queue gives it when a majority has the message.
+func (p *Producer) DefaultWant() wire.Want {
+	if p.offer.Persistence == wire.Written {
+		return wire.Stored(wire.Written)
+	}
+	return wire.Stored(wire.Flushed)
+}
+
+// DefaultWantExpired reports whether DefaultWant is written and older than a second. The queue's durability may be
+// flushed by now, and only a new producer would learn that.
+func (p *Producer) DefaultWantExpired() bool {
+	return p.offer.Persistence == wire.Written && time.Since(p.offered) > writtenOfferAge
 }
 
 func (p *Producer) hasEnded() bool {
@@ -117,15 +148,20 @@ func (all *sharedProducers) take(ctx context.Context, c *Client, queue string) (
 			all.put(s)
 			return nil, err
 		}
-		if opened || !s.producer.hasEnded() {
+		if opened || !s.producer.hasEnded() && !s.producer.DefaultWantExpired() {
 			return s, nil
 		}
-		all.mu.Lock()
-		if all.byQueue[queue] == s {
-			delete(all.byQueue, queue)
-		}
-		all.mu.Unlock()
+		all.drop(s)
 		all.put(s)
+	}
+}
+
+// drop makes later calls open another producer. The caller is a user of s.
+func (all *sharedProducers) drop(s *sharedProducer) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.byQueue[s.queue] == s {
+		delete(all.byQueue, s.queue)
 	}
 }
 
@@ -155,7 +191,7 @@ func (s *sharedProducer) open(ctx context.Context, c *Client) (opened bool, err 
 	if s.producer != nil {
 		return false, nil
 	}
-	s.producer, err = c.Producer(ctx, s.queue, ProducerOptions{Want: wire.Stored(wire.Flushed)})
+	s.producer, err = c.Producer(ctx, s.queue, ProducerOptions{Want: wire.Stored(wire.Written)}) // every queue offers it
 	return err == nil, err
 }
 

@@ -164,7 +164,7 @@ func (p *Producer) report(first, n uint64, result func(uint64, *slot) Result) {
 			u.doubt = r.Err.Code
 		}
 		if r.Committed {
-			p.highest = max(p.highest, r.Seq)
+			p.confirmed.note(r.Seq, r.Evidence)
 		}
 		u.done(r)
 	}

@@ -21,9 +21,14 @@ func (c *Client) requireUpgrade(ctx context.Context, queue string, patience time
 	if c.upgraded.Load() {
 		return nil
 	}
+	return c.requireVersion(ctx, queue, wire.DeliveryVersion, patience)
+}
+
+// requireVersion is requireUpgrade for any version from wire.DeliveryVersion on. It always asks.
+func (c *Client) requireVersion(ctx context.Context, queue string, version uint64, patience time.Duration) error {
 	began := time.Now()
 	for round := 0; ; round++ {
-		err := c.do(ctx, queue, true, func(l *link) error { return l.askVersion(ctx) })
+		err := c.do(ctx, queue, true, func(l *link) error { return l.askVersion(ctx, version) })
 		if err == nil {
 			c.upgraded.Store(true)
 		}
@@ -36,12 +41,12 @@ func (c *Client) requireUpgrade(ctx context.Context, queue string, patience time
 	}
 }
 
-func (l *link) askVersion(ctx context.Context) error {
+func (l *link) askVersion(ctx context.Context, version uint64) error {
 	return l.withFallback(true, func(newer bool) error {
 		if !newer {
 			return olderNode()
 		}
-		f, err := l.request(ctx, &wire.AskVersion{Wanted: wire.DeliveryVersion})
+		f, err := l.request(ctx, &wire.AskVersion{Wanted: version})
 		if err != nil {
 			return err
 		}
@@ -49,9 +54,9 @@ func (l *link) askVersion(ctx context.Context) error {
 		if !ok {
 			return frameError(f, "in response to ASK_VERSION")
 		}
-		if v.Cluster < wire.DeliveryVersion {
+		if v.Cluster < version {
 			return &wire.Error{Code: wire.NeedsUpgrade, Detail: fmt.Sprintf(
-				"The cluster version is %d, and the feature needs %d", v.Cluster, wire.DeliveryVersion)}
+				"The cluster version is %d, and the feature needs %d", v.Cluster, version)}
 		}
 		return nil
 	})

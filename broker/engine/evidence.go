@@ -77,7 +77,7 @@ func (m *Machine) durable() raftstore.Index {
 func (m *Machine) reached(p *proposal) wire.Evidence {
 	i := p.index
 	if !m.q.Replicated() {
-		if i <= m.marks.Flushed {
+		if i <= m.marks.Flushed && !(p.written && p.flush) {
 			return wire.Stored(wire.Flushed)
 		}
 		return wire.Stored(wire.Written)

@@ -34,6 +34,9 @@ func (m *Machine) logLoss() {
 	}
 	m.q.o.Log.Error("confirmed messages may be gone after a power cut; their offsets are used again",
 		"fromOffset", l.FromOffset, "term", l.Term)
+	if lost := m.q.o.Lost; lost != nil {
+		lost()
+	}
 }
 
 // Losses returns the number of the queue's data-loss events, and the latest of them, oldest first. The caller must not

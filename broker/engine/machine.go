@@ -248,6 +248,8 @@ func (m *Machine) answer(p *proposal, durable raftstore.Index) (done bool) {
 	switch {
 	case p.producer == nil && p.durable == nil:
 		return true
+	case p.written && p.flush && p.index > m.marks.Flushed && !m.q.Replicated():
+		return false // an owner applies an entry before its flush
 	case p.producer == nil:
 		if p.index <= durable {
 			p.durable(p.effect)

@@ -72,6 +72,7 @@ type Producer struct {
 	fenceMu   sync.Mutex    // held while the producer proposes
 	fenced    chan struct{} // closed under fenceMu
 	retired   atomic.Bool   // a client has asked to retire the id
+	unused    atomic.Bool   // the id has never stored a message
 	ended     atomic.Bool   // an admin ends the id; set before fenced is closed
 
 	highest uint64 // the highest sequence that Admit has seen
@@ -258,7 +259,8 @@ func (p *Producer) propose(b Batch) error {
 			need = tickAlways
 		}
 	}
-	return p.q.proposer.propose(&proposal{need: need, producer: p, messages: b.Messages, free: b.Free}, b.Items)
+	return p.q.proposer.propose(
+		&proposal{need: need, flush: p.unused.Load(), producer: p, messages: b.Messages, free: b.Free}, b.Items)
 }
 
 // proposed refuses the batch if err is set. Otherwise it answers the messages that want only Accepted, which means a

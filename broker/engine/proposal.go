@@ -18,8 +18,12 @@ type proposal struct {
 	index raftstore.Index // of its entry, once it is appended
 	term  raftstore.Term
 	began time.Time // when it was handed to the group
-	// written says that replicas may acknowledge the entry before they have flushed it.
+	// written says that its evidence is of persistence written. Unless flush is set too, replicas may acknowledge the
+	// entry before they have flushed it.
 	written bool
+	// flush is set for what a power cut must not undo in any queue: who holds a producer id, and that the id has stored a
+	// message. A client can therefore tell a power cut from a fenced id or a new queue.
+	flush bool
 
 	// For commands. Each callback may be nil, runs at most once, on the shard, and must not block.
 	durable func(queue.Effect)      // the entry is applied and as durable as the queue is
@@ -58,6 +62,9 @@ func (p *proposal) applied(k int, effects []queue.Effect) {
 	switch e.Kind {
 	case queue.Published:
 		m.offset, m.term = e.Offset, uint64(p.term)
+		if p.flush {
+			p.producer.unused.Store(false)
+		}
 	case queue.Duplicate:
 		m.offset, m.term = e.Offset, e.Term
 	case queue.Refused:

@@ -46,7 +46,7 @@ func (r *proposer) propose(p *proposal, items []raftstore.Item) error {
 	r.mu.Lock()
 	r.pending[tag] = p
 	r.mu.Unlock()
-	err := r.group.Propose(&raftstore.Batch{Tag: tag, Items: items, Written: p.written, Free: p.free})
+	err := r.group.Propose(&raftstore.Batch{Tag: tag, Items: items, Written: p.written && !p.flush, Free: p.free})
 	if err != nil {
 		r.lost(r.take(tag))
 	} else if p.tick != 0 {
@@ -67,6 +67,7 @@ func (r *proposer) proposeCommands(p *proposal, commands ...queue.Command) error
 			}
 			c.Delay = notEarly(c.Delay)
 		}
+		p.flush = p.flush || c.Kind == queue.Claim
 		items[i].Command = c.Append(nil)
 	}
 	return r.propose(p, items)

@@ -42,6 +42,8 @@ type Options struct {
 	Observe func(e wire.Evidence, latency time.Duration, messages int)
 	// MoveDue, unless it is nil, is called on the shard while this node leads and Queue.MoveDue holds. It must not block.
 	MoveDue func(*Queue)
+	// Lost, unless it is nil, is called on the shard when this node learns of a data-loss event. It must not block.
+	Lost func()
 }
 
 // Queue is one queue on this node. Its methods may be called from any goroutine.

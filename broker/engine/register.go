@@ -61,6 +61,7 @@ func (p *Producer) Register(ctx context.Context, claim Claim, ask AskFunc) (low,
 		return 0, 0, err
 	}
 	p.slot, p.epoch, p.firstNew = e.Slot, e.Epoch, e.Next
+	p.unused.Store(e.Next <= 1)
 	vacant := false
 	p.q.Read(func(s *queue.State) { vacant = s.Vacant(claim.ID) })
 	if shared || vacant {

@@ -3,6 +3,10 @@ package wire
 // DeliveryVersion is the cluster version from which a client may use headers, delays, times to live and leases.
 const DeliveryVersion = 5
 
+// WrittenVersion is the cluster version from which a queue of durability written reports what a power cut may have
+// taken, and keeps its producers' registrations.
+const WrittenVersion = 6
+
 // AskVersion asks a node for the cluster version. A client asks before it sends a frame that an older node would take
 // for malformed in the middle of a stream.
 type AskVersion struct {

@@ -251,4 +251,10 @@ func (s sheet) live(it *item) {
 	if l.DeadLetterTrouble != "" {
 		s.row("trouble", "! its dead messages wait: %s", printable(l.DeadLetterTrouble))
 	}
+	if d := l.DataLoss; d != nil {
+		s.row("data loss", "! %s", d.Summary())
+		for _, e := range slices.Backward(d.Events[:max(len(d.Events)-1, 0)]) {
+			s.row("", "  earlier: from offset %d on, before term %d", e.FromOffset, e.Term)
+		}
+	}
 }

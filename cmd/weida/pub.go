@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -50,7 +51,8 @@ func newPub() *cobra.Command {
 	cmd.Flags().StringVar(&f.file, "file", "", "publish the `FILE` as one message")
 	cmd.Flags().StringVar(&f.lines, "lines", "", "publish each line of the `FILE`, - for standard input")
 	cmd.Flags().StringVar(&f.want, "want", "stored:flushed",
-		"required `EVIDENCE`: accepted, stored:written, stored:flushed, replicated:N[:flushed]")
+		"required `EVIDENCE`: accepted, stored:written, stored:flushed, replicated:N[:flushed]; a queue of "+
+			"durability written lowers the default to stored:written")
 	cmd.Flags().IntVar(&f.count, "count", 1, "publish TEXT `N` times")
 	cmd.Flags().Float64Var(&f.rate, "rate", 0, "publish at most `R` messages per second; 0 is unlimited")
 	cmd.Flags().StringVar(&f.producer, "producer", "", "producer `ID` for deduplicating retries; it belongs to the "+
@@ -115,6 +117,9 @@ func pub(cmd *cobra.Command, args []string, f pubFlags) error {
 	}
 	defer c.Close()
 	p, err := c.Producer(cmd.Context(), args[0], client.ProducerOptions{Want: want, ID: f.producer})
+	if hasCode(err, wire.NotOffered) && !cmd.Flags().Changed("want") { // the queue's durability is written
+		p, err = c.Producer(cmd.Context(), args[0], client.ProducerOptions{Want: wire.Stored(wire.Written), ID: f.producer})
+	}
 	if err = opening.end(cmd.Context(), interruptedAs(cmd.Context(), err, "nothing was sent")); err != nil {
 		return refusedAtOnce(args[0], f, err)
 	}
@@ -133,6 +138,10 @@ func pub(cmd *cobra.Command, args []string, f pubFlags) error {
 	defer cancel()
 	answers := awaitAnswers(cmd, args[0])
 	closed := answers.end(cmd.Context(), p.Close(closeCtx))
+	if seq := p.Forgotten(); seq != 0 {
+		fmt.Fprintf(os.Stderr, "weida: warning: the queue lost confirmed messages from sequence %d on, and they were not "+
+			"sent again; `%s describe queue %s` says more\n", seq, self(), quoted(args[0]))
+	}
 	return r.end(errors.Join(err, closed))
 }
 

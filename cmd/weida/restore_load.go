@@ -51,7 +51,7 @@ func (r *restoreCommand) load(ctx context.Context, s *restoreStep, progress *bar
 		queue: s.queue.Name, hasDeadLetterQueue: deadLetterQueueOf(s.spec()) != "", ttl: ttlOf(s.spec()),
 	}
 	if r.majority && l.want.Replicas > 1 {
-		l.want = wire.Replicated(l.want.Replicas/2+1, wire.Flushed)
+		l.want = wire.Replicated(l.want.Replicas/2+1, l.want.Persistence)
 	}
 	// The last message is always sent, if only as a duplicate: its evidence covers all messages before it.
 	err = l.run(ctx, s.queue, min(s.stored+1, s.queue.Messages))

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -106,7 +107,8 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 		KeyFile: f.keyFile(config), Advertise: f.Advertise, Join: f.join(),
 		Wait:       ctx,
 		Connectors: f.connectors(config), ScrubBytes: scrubBytes, ScrubEvery: scrubEvery,
-		Consensus: f.Consensus.numbers(), HurryLargeBodies: f.HurryLargeBodies,
+		FlushInterval: time.Duration(f.FlushInterval),
+		Consensus:     f.Consensus.numbers(), HurryLargeBodies: f.HurryLargeBodies,
 		WatermarkDir: f.watermarkDir(config), Log: log,
 	})
 	var displaced *peer.DisplacedError

@@ -56,7 +56,7 @@ func TestStatusShowsTroubleWithItsReason(t *testing.T) {
 		{"! control is still available: replica 1 on n1 has diverged", false, func(c *admin.Cluster) {
 			c.Facts[0].Diverged = []admin.Divergence{{Group: 1, Replica: 1, Index: 70}}
 		}},
-		{"cluster version 1; version 5 is held back by n1 (supports only version 1)\n", true, func(*admin.Cluster) {}},
+		{"cluster version 1; version 6 is held back by n1 (supports only version 1)\n", true, func(*admin.Cluster) {}},
 	} {
 		c := oneNode()
 		tc.change(c)

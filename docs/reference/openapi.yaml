@@ -888,7 +888,7 @@ paths:
           type: string
       - name: want
         in: query
-        description: "the evidence to request: accepted, stored:written, stored:flushed (the default) or replicated:N[:flushed]"
+        description: "the evidence to request: accepted, stored:written, stored:flushed or replicated:N[:flushed]; the default is stored, at the queue's durability"
         schema:
           type: string
       - name: within
@@ -991,7 +991,7 @@ paths:
           type: string
       - name: want
         in: query
-        description: "the evidence to request: accepted, stored:written, stored:flushed (the default) or replicated:N[:flushed]"
+        description: "the evidence to request: accepted, stored:written, stored:flushed or replicated:N[:flushed]; the default is stored, at the queue's durability"
         schema:
           type: string
       - name: within
@@ -2380,6 +2380,12 @@ components:
         lyingAside:
           type: integer
           format: int
+        recovering:
+          type: integer
+          format: int
+        lastDataLoss:
+          type: integer
+          format: int64
         links:
           type: array
           items:
@@ -2404,6 +2410,19 @@ components:
       - damaged
       - setAside
       - lyingAside
+    DataLoss:
+      type: object
+      properties:
+        count:
+          type: integer
+          format: uint64
+        events:
+          type: array
+          items:
+            $ref: "#/components/schemas/LossEvent"
+      required:
+      - count
+      - events
     DeliveryPolicy:
       type: object
       properties:
@@ -3099,6 +3118,10 @@ components:
           type: number
         deadLetterTrouble:
           type: string
+        dataLoss:
+          anyOf:
+          - $ref: "#/components/schemas/DataLoss"
+          - type: "null"
       required:
       - leader
       - term
@@ -3139,6 +3162,18 @@ components:
       - consumers
       - oldestAgeSeconds
       - rates
+    LossEvent:
+      type: object
+      properties:
+        fromOffset:
+          type: integer
+          format: uint64
+        term:
+          type: integer
+          format: uint64
+      required:
+      - fromOffset
+      - term
     MemberAddress:
       type: object
       properties:
@@ -3786,6 +3821,9 @@ components:
           - type: "null"
         deadLetterTrouble:
           type: string
+        dataLossEvents:
+          type: integer
+          format: uint64
       required:
       - name
       - health
@@ -4004,6 +4042,24 @@ components:
       - empty
       - loss
       - dryRun
+    Recovering:
+      type: object
+      properties:
+        source:
+          type: integer
+          format: uint64
+        waitingFor:
+          type: array
+          items:
+            type: integer
+            format: uint64
+        sinceMs:
+          type: integer
+          format: int64
+      required:
+      - source
+      - waitingFor
+      - sinceMs
     RedriveResponse:
       type: object
       properties:
@@ -4089,6 +4145,8 @@ components:
           format: uint64
         trouble:
           type: string
+        recovering:
+          type: boolean
       required:
       - node
       - number
@@ -4158,6 +4216,10 @@ components:
         waitingForBodies:
           type: integer
           format: int
+        recovering:
+          anyOf:
+          - $ref: "#/components/schemas/Recovering"
+          - type: "null"
       required:
       - self
       - leaderReplica

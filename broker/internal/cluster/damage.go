@@ -29,6 +29,7 @@ const (
 	reasonUnreadable = "Unreadable" // the disk fails to read one of its files
 	reasonPoisoned   = "Poisoned"   // a flush failed, so the content of the disk is unknown
 	reasonForgot     = "Forgot"     // it lacks entries that it has acknowledged
+	reasonAhead      = "Ahead"      // it is a learner with entries that the voters lost in a power cut
 )
 
 // SetAsideInterval is the least time between setting aside two replicas of one queue on one node.

@@ -16,7 +16,8 @@ import (
 )
 
 // A replica has diverged when the leader's log contradicts entries that are committed here. It may hold the last copy
-// of confirmed messages, so it is never opened again, replaced or removed without the operator.
+// of confirmed messages, so it is never opened again, replaced or removed without the operator. The one exception is
+// aheadOfBlackout.
 
 // divergedFile lists the diverged replicas of this node as JSON. Without it a restarted replica could be overwritten by
 // the leader's snapshot before it notices the divergence again.
@@ -156,4 +157,16 @@ func (r *Replicas) closeDiverged(q *engine.Queue, d admin.Divergence) error {
 // divergedError is the reconciler's error for a diverged replica. It is not marked Lost, so nothing replaces it.
 func divergedError(d *admin.Divergence, node string) error {
 	return &control.Trouble{Reason: admin.ReasonDiverged, Message: d.Why(node, nil) + "; " + d.Remedy(node)}
+}
+
+// aheadOfBlackout gives up a diverged learner of a queue of durability written, and returns nil for any other replica.
+// After a blackout the voters adopt their best log, and a learner may have applied more. The queue's data-loss event
+// covers those entries, and the learner's files are set aside. row may be nil.
+func aheadOfBlackout(k *control.Queue, row *control.Replica) error {
+	if row == nil || !row.Learner || k.Spec.Durability != control.Written {
+		return nil
+	}
+	return &control.Trouble{Reason: reasonAhead, Lost: true, Message: fmt.Sprintf("this learner has entries that the "+
+		"voters lost in a power cut; its files in groups/%d are set aside, and a new replica takes its place",
+		k.Metadata.UID)}
 }

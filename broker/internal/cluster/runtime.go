@@ -171,6 +171,9 @@ func (rt *reconcilerRuntime) Group(k control.Queue) (control.Group, error) {
 		return control.Group{}, errNotOpen
 	}
 	if d, ok := rt.replicas.openDivergence(q); ok {
+		if err := aheadOfBlackout(&k, rt.self.replica(&k)); err != nil {
+			return control.Group{}, err
+		}
 		err := rt.jobs.start(d.Group, func(context.Context) error { return rt.replicas.closeDiverged(q, d) })
 		return control.Group{}, errors.Join(divergedError(&d, rt.self.name), err)
 	}

@@ -63,14 +63,17 @@ func (p *producer) abort() {
 	_ = p.Close(ended) // the results say what became of the messages
 }
 
-// takeProducer returns an idle producer, or opens one. The request must keep or abort it.
-func (g *Gateway) takeProducer(ctx context.Context, key producerKey) (_ *producer, reused bool, _ error) {
-	g.mu.Lock()
-	if idle := g.producers[key]; len(idle) > 0 {
-		defer g.mu.Unlock()
-		return g.takeLocked(idle[len(idle)-1]), true, nil
+// takeProducer returns an idle producer, or opens one. The request must keep or abort it. defaultWant says that
+// the request names no evidence.
+func (g *Gateway) takeProducer(
+	ctx context.Context, key producerKey, defaultWant bool,
+) (_ *producer, reused bool, _ error) {
+	if p := g.takeIdle(key); p != nil {
+		if !defaultWant || !p.DefaultWantExpired() {
+			return p, true, nil
+		}
+		p.abort()
 	}
-	g.mu.Unlock()
 	// Each message names its evidence. The gateway reconnects by itself, because only it knows what may be resent.
 	p, err := key.connection.client.Producer(ctx, key.queue, client.ProducerOptions{
 		Want: wire.Accepted(), ID: key.id, Shared: key.id != "", Patience: -1,
@@ -79,6 +82,16 @@ func (g *Gateway) takeProducer(ctx context.Context, key producerKey) (_ *produce
 		return nil, false, err
 	}
 	return &producer{Producer: p, key: key}, false, nil
+}
+
+// takeIdle returns the idle producer of a key that was used last, or nil.
+func (g *Gateway) takeIdle(key producerKey) *producer {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if idle := g.producers[key]; len(idle) > 0 {
+		return g.takeLocked(idle[len(idle)-1])
+	}
+	return nil
 }
 
 // takeLocked removes a producer from the idle ones.

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"io"
 	"slices"
@@ -41,12 +42,14 @@ type Upload interface {
 // Request publishes messages to one queue, in order.
 type Request struct {
 	Queue    string
-	Want     wire.Want
+	Want     wire.Want // the zero value asks for the queue's durability
 	Within   time.Duration
 	Producer string // "" for none
 	Seq      uint64 // of the first message; the others follow. It is 1 without a producer.
 	Messages []Message
 	Upload   Upload // if not nil, it is the body of the only message
+
+	guessed bool // the last attempt took its want from the offer that an earlier request got
 }
 
 // purpose returns what the request needs of its connection.
@@ -58,9 +61,9 @@ func (r *Request) purpose() purpose {
 }
 
 // message returns message i for one attempt.
-func (r *Request) message(i int) client.Message {
+func (r *Request) message(i int, want wire.Want) client.Message {
 	from := &r.Messages[i]
-	m := client.Message{Want: r.Want, Within: r.Within, Headers: from.Headers, Delay: from.Delay, TTL: from.TTL}
+	m := client.Message{Want: want, Within: r.Within, Headers: from.Headers, Delay: from.Delay, TTL: from.TTL}
 	if r.Producer != "" {
 		m.Seq = r.Seq + uint64(i)
 		m.Low = max(m.Seq, Window) - Window + 1
@@ -82,10 +85,13 @@ func (r *Request) mayResend(res client.Result) bool {
 	case r.Upload != nil && r.Upload.Begun():
 		return false
 	case res.Outcome == client.Refused:
-		return leaderMoves(res.Err) || outdated(res.Err) || res.Err.Code == wire.BodyBroken
+		return leaderMoves(res.Err) || outdated(res.Err) || res.Err.Code == wire.BodyBroken || r.guessedWrong(res.Err)
 	}
 	return res.Outcome == client.Indeterminate && r.Producer != "" && leaderMoves(res.Err)
 }
+
+// guessedWrong reports whether a refusal may come from a change of the queue's durability.
+func (r *Request) guessedWrong(e *wire.Error) bool { return r.guessed && e.Code == wire.NotOffered }
 
 // outdated reports whether a refusal is about the producer that carried the message, which a new one would not get.
 func outdated(e *wire.Error) bool {
@@ -149,11 +155,13 @@ func (g *Gateway) attempt(
 		return pending, err
 	}
 	defer g.release(c, r.purpose())
-	p, reused, err := g.takeProducer(limited, producerKey{c, r.Queue, r.Producer})
+	p, reused, err := g.takeProducer(limited, producerKey{c, r.Queue, r.Producer}, r.Want.IsZero())
 	if err != nil {
 		return pending, err
 	}
 	p.carry(r)
+	want := cmp.Or(r.Want, p.DefaultWant())
+	r.guessed = reused && r.Want.IsZero()
 	sending := limited
 	if r.Upload != nil {
 		sending = ctx // an upload takes as long as its body does
@@ -161,9 +169,9 @@ func (g *Gateway) attempt(
 	failed := false // written by the callbacks, and read after the last one
 	for unsent = pending; len(unsent) > 0; unsent = unsent[1:] {
 		i := unsent[0]
-		err = p.Send(sending, r.message(i), func(res client.Result) {
+		err = p.Send(sending, r.message(i, want), func(res client.Result) {
 			record(i, res)
-			failed = failed || res.Err != nil && (leaderMoves(res.Err) || outdated(res.Err))
+			failed = failed || res.Err != nil && (leaderMoves(res.Err) || outdated(res.Err) || r.guessedWrong(res.Err))
 			if r.Upload != nil && !r.mayResend(res) {
 				r.Upload.Interrupt() // a refusal must not wait for the rest of the body
 			}

@@ -17,7 +17,7 @@ const (
 )
 
 // levels are named as in the counter of publishes. Accepted is not measured, because it waits for no disk or replica.
-var levels = [...]string{"stored:written", "stored:flushed", "replicated:flushed"}
+var levels = [...]string{"stored:written", "stored:flushed", "replicated:flushed", "replicated:written"}
 
 // Recorder holds the histograms of one node. It is safe for concurrent use, and the zero value is ready.
 type Recorder struct{ levels [len(levels)]histogram }
@@ -37,6 +37,8 @@ func (r *Recorder) Record(e wire.Evidence, d time.Duration, n int) {
 
 func levelOf(e wire.Evidence) int {
 	switch {
+	case e.Replicas > 1 && e.Persistence == wire.Written:
+		return 3
 	case e.Replicas > 1:
 		return 2
 	case e.Persistence == wire.Flushed:

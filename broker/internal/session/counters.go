@@ -10,16 +10,17 @@ import (
 
 // counters count the server's work since it started. The zero value is ready.
 type counters struct {
-	connections   atomic.Uint64
-	accepted      atomic.Uint64 // messages answered, by evidence
-	written       atomic.Uint64
-	flushed       atomic.Uint64
-	replicated    atomic.Uint64
-	below         atomic.Uint64
-	indeterminate atomic.Uint64
-	delivered     atomic.Uint64
-	settled       atomic.Uint64
-	bodyBytes     atomic.Int64 // of large bodies being received
+	connections       atomic.Uint64
+	accepted          atomic.Uint64 // messages answered, by evidence
+	written           atomic.Uint64
+	flushed           atomic.Uint64
+	replicated        atomic.Uint64
+	below             atomic.Uint64
+	indeterminate     atomic.Uint64
+	replicatedWritten atomic.Uint64
+	delivered         atomic.Uint64
+	settled           atomic.Uint64
+	bodyBytes         atomic.Int64 // of large bodies being received
 
 	mu       sync.Mutex
 	refusals map[wire.Code]uint64 // guarded by mu
@@ -38,6 +39,8 @@ func (c *counters) confirmed(e wire.Evidence, n uint64) {
 	switch {
 	case e.Replicas == 0:
 		c.accepted.Add(n)
+	case e.Replicas > 1 && e.Persistence == wire.Written:
+		c.replicatedWritten.Add(n)
 	case e.Replicas > 1:
 		c.replicated.Add(n)
 	case e.Persistence == wire.Flushed:
@@ -61,6 +64,7 @@ func (s *Server) Counters() admin.Counters {
 			wire.Stored(wire.Written).String(): c.written.Load(),
 			wire.Stored(wire.Flushed).String(): c.flushed.Load(),
 			"replicated:flushed":               c.replicated.Load(), // for any number of replicas
+			"replicated:written":               c.replicatedWritten.Load(),
 			"below_request":                    c.below.Load(),
 		},
 		Indeterminate: c.indeterminate.Load(), Delivered: c.delivered.Load(), Settled: c.settled.Load(),

@@ -5,7 +5,7 @@ import { byId, el, fill, render, setText } from "./dom.js";
 import * as format from "./format.js";
 import { increase, percentile } from "./histogram.js";
 
-const levels = ["stored:written", "stored:flushed", "replicated:flushed"];
+const levels = ["stored:written", "stored:flushed", "replicated:flushed", "replicated:written"];
 const windowMs = 120_000;
 const stepMinMs = 1500; // typing a search must not add points
 const stepMaxMs = 15_000; // a longer step, as after a hidden tab, leaves a gap

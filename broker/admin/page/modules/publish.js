@@ -21,8 +21,9 @@ export function open(queue, published) {
 // offer lists the levels of evidence that a queue with this spec can give. The first is selected at the start.
 export function offer({ replicas, durability }) {
   const wants = [];
-  for (let n = 2; n <= replicas; n++) wants.push(`replicated:${n}:flushed`);
-  if (replicas > 1 || durability === "flushed") wants.push("stored:flushed");
+  const flushed = durability === "flushed";
+  for (let n = 2; n <= replicas; n++) wants.push(`replicated:${n}${flushed ? ":flushed" : ""}`);
+  if (flushed) wants.push("stored:flushed");
   wants.push("stored:written", "accepted");
   render(byId("publish-want"), wants.map((want) => el("option", { "data-key": want }, want)));
 }

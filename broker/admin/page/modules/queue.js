@@ -62,7 +62,8 @@ function show({ queue, group, replicas }, messagesEnabled) {
   const conditions = (queue.status.conditions ?? []).filter((c) => !group.why || !c.message.includes(group.why));
   render(byId("queue-notices"),
     group.why && el("p.notice." + toneOf(group.health), sentence(group.why), " ", group.remedy && sentence(group.remedy)),
-    conditions.map((c) => el("p.notice.warn", el("b", c.reason + ": "), sentence(c.message))));
+    conditions.map((c) => el("p.notice.warn", el("b", c.reason + ": "), sentence(c.message))),
+    lossNotice(queue.live?.dataLoss));
   updateRates(queue.live);
   showTotals(queue.live, view.rates);
   showPolicy(queue.spec);
@@ -73,6 +74,14 @@ function show({ queue, group, replicas }, messagesEnabled) {
   byId("messages-on").hidden = !messagesEnabled;
   publish.offer(queue.spec);
   peek.open(messagesEnabled ? view.name : null);
+}
+
+function lossNotice(loss) {
+  if (!loss) return null;
+  const latest = loss.events.at(-1);
+  return el("p.notice.warn", el("b", "Data loss: "),
+    `After a power cut, messages that were confirmed from offset ${latest.fromOffset} on, before term ${latest.term}, `,
+    "may be gone.", loss.count > 1 && ` This is the latest of ${format.count(loss.count)} events.`);
 }
 
 function updateRates(live) {

@@ -63,6 +63,7 @@ function replicaState(r, group) {
   if (r.trouble) return el("span.bad", r.trouble);
   if (!r.reached) return badge("unreachable");
   if (!r.role) return badge("not open", "warn");
+  if (r.recovering) return badge("recovering", "warn");
   if (r.inSync) return badge("in sync", "good");
   return badge(group.leader ? "catching up" : "no leader", "warn");
 }

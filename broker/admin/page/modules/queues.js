@@ -50,11 +50,12 @@ export function focusQueue(name) {
   return Boolean(link);
 }
 
-function row({ name, health, leader, replicas, load, deadLetterTrouble }) {
+function row({ name, health, leader, replicas, load, deadLetterTrouble, dataLossEvents }) {
   const number = (text, classes = "") => el("td.n" + classes + (text === "0" || text === format.unknown ? ".soft" : ""), text);
   return el("tr", { "data-key": name },
     el("th", { scope: "row" }, queueLink(name)),
-    el("td", badge(health === "healthy" && deadLetterTrouble ? "dead letters wait" : health)),
+    el("td", badge(health === "healthy" && deadLetterTrouble ? "dead letters wait" : health),
+      dataLossEvents > 0 && [" ", badge("had data loss", "warn")]),
     number(format.count(load?.depth)),
     number(format.count(load?.unsettled), ".minor"),
     number(format.rate(load?.rates?.in)),
