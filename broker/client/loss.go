@@ -21,11 +21,11 @@ func (c *confirmations) note(seq uint64, e wire.Evidence) {
 }
 
 // acceptLoss reports whether the producer goes on although the queue lacks confirmed sequences from next on. It does if
-// a power cut explains that: none of them was confirmed as flushed, and the queue still knew this producer as the
-// holder of its id. An older cluster may not have checked the holder, and reports no loss.
-func (p *Producer) acceptLoss(next uint64) bool {
-	c := &p.confirmed
-	if next <= c.flushed || p.c.requireVersion(p.ctx, p.queue, wire.WrittenVersion, p.o.Patience) != nil {
+// a power cut explains that: the queue's durability is or was written, and none of them was confirmed as flushed. The
+// queue has checked that this producer still holds its id. An older cluster may not have, and reports no loss.
+func (p *Producer) acceptLoss(next uint64, offer wire.Evidence) bool {
+	c, written := &p.confirmed, offer.Persistence == wire.Written || p.offer.Persistence == wire.Written
+	if !written || next <= c.flushed || p.c.requireVersion(p.ctx, p.queue, wire.WrittenVersion, p.o.Patience) != nil {
 		return false
 	}
 	next = max(next, 1)

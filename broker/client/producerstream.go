@@ -148,7 +148,7 @@ func (p *Producer) checkResumed(o *opened) error {
 	if err := checkOpened(o); err != nil {
 		return err
 	}
-	if p.o.ID != "" && o.answer.Next <= p.confirmed.highest && !p.acceptLoss(o.answer.Next) {
+	if p.o.ID != "" && o.answer.Next <= p.confirmed.highest && !p.acceptLoss(o.answer.Next, o.answer.Offer) {
 		o.finish()
 		return &wire.Error{Code: wire.UnknownProducer, Detail: "The queue has forgotten sequences that it confirmed"}
 	}

@@ -57,7 +57,7 @@ func (m *model) apply(index uint64, c Command) (changed bool, why Reason) {
 func (m *model) mutate(c *Mutation) (changed bool, why Reason) {
 	key := string(c.Kind) + " " + c.Name
 	x := m.all[key]
-	if c.Name == "" || c.Queue != nil && (c.Queue.Replicas == 2 || c.Queue.Replicas > 1 && c.Queue.Durability == Written) {
+	if c.Name == "" || c.Queue != nil && c.Queue.Replicas == 2 {
 		return false, Invalid
 	}
 	switch {
@@ -76,6 +76,9 @@ func (m *model) mutate(c *Mutation) (changed bool, why Reason) {
 	switch {
 	case c.Verb == Delete:
 		return m.delete(x, c), ""
+	case c.Queue != nil && c.Queue.Replicas > 1 && c.Queue.Durability == Written &&
+		(x == nil || x.meta.DeletionTimestamp == 0):
+		return false, Unsafe // the model stays at the first cluster version
 	case x == nil:
 		x = &modelResource{kind: c.Kind, meta: Metadata{
 			Name: c.Name, UID: m.version, Generation: 1, ResourceVersion: m.version, CreationTimestamp: c.At,

@@ -44,7 +44,6 @@ var queueRules = []struct {
 	{"four", "a", QueueSpec{Replicas: 4}, "", ""},
 	{"seven", "a", QueueSpec{Replicas: 7}, "", ""},
 	{"eight", "a", QueueSpec{Replicas: 8}, "spec.replicas", "at most 7"},
-	{"written in three", "a", QueueSpec{Replicas: 3, Durability: Written}, "spec.durability", "power cut"},
 	{"durability", "a", QueueSpec{Durability: "fast"}, "spec.durability", "use flushed or written"},
 	{"written", "a", QueueSpec{Durability: Written}, "", ""},
 	{"bytes", "a", QueueSpec{Limits: QueueLimits{Bytes: 255}}, "spec.limits.bytes", "at least 256"},

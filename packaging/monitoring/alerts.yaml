@@ -57,6 +57,19 @@ groups:
         annotations:
           summary: A lost replica has not been replaced.
           description: Run weida status for the cause and the remedy.
+      - alert: WeidaDataLoss
+        expr: time() - max by (job) (weida_data_loss_last_timestamp_seconds > 0) < 86400
+        labels: {severity: critical}
+        annotations:
+          summary: Confirmed messages of written queues may be gone after a power cut.
+          description: Run weida status for the queues and offsets. The alert ends after a day.
+      - alert: WeidaReplicasRecovering
+        expr: weida_replicas_recovering > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Replicas on {{ $labels.instance }} have not recovered from a power cut.
+          description: Run weida status for the nodes that they wait for.
       - alert: WeidaFlushFailed
         expr: increase(weida_flush_errors_total[15m]) > 0
         labels: {severity: critical}

@@ -12,6 +12,29 @@ tests:
         exp_samples:
           - value: 1
             labels: ALERTS{alertname="WeidaNodeDown", alertstate="firing", job="weida", instance="n1", severity="critical"}
+  - name: WeidaDataLoss
+    interval: 1m
+    input_series:
+      - {series: 'weida_data_loss_last_timestamp_seconds{job="weida",instance="n1"}', values: 0x29 1800x1500}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaDataLoss"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaDataLoss"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaDataLoss", alertstate="firing", job="weida", severity="critical"}
+      - {expr: 'ALERTS{alertname="WeidaDataLoss"}', eval_time: 25h, exp_samples: []}
+  - name: WeidaReplicasRecovering
+    interval: 1m
+    input_series:
+      - {series: 'weida_replicas_recovering{job="weida",instance="n1"}', values: 0x29 1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaReplicasRecovering"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaReplicasRecovering"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaReplicasRecovering", alertstate="firing", job="weida", instance="n1", severity="warning"}
   - name: WeidaNotScraped
     interval: 1m
     input_series:

@@ -159,14 +159,15 @@ func divergedError(d *admin.Divergence, node string) error {
 	return &control.Trouble{Reason: admin.ReasonDiverged, Message: d.Why(node, nil) + "; " + d.Remedy(node)}
 }
 
-// aheadOfBlackout gives up a diverged learner of a queue of durability written, and returns nil for any other replica.
-// After a blackout the voters adopt their best log, and a learner may have applied more. The queue's data-loss event
-// covers those entries, and the learner's files are set aside. row may be nil.
-func aheadOfBlackout(k *control.Queue, row *control.Replica) error {
-	if row == nil || !row.Learner || k.Spec.Durability != control.Written {
+// aheadOfBlackout gives up a diverged learner, and returns nil for any other replica. After a blackout the voters of a
+// written queue adopt their best log, and a learner may have applied more. The queue's data-loss event covers those
+// entries, and the learner's files are set aside. The spec cannot tell whether that happened, because the durability
+// may have changed since. row may be nil.
+func aheadOfBlackout(k *control.Queue, row *control.Replica, clusterVersion uint32) error {
+	if row == nil || !row.Learner || clusterVersion < control.WrittenVersion {
 		return nil
 	}
 	return &control.Trouble{Reason: reasonAhead, Lost: true, Message: fmt.Sprintf("this learner has entries that the "+
-		"voters lost in a power cut; its files in groups/%d are set aside, and a new replica takes its place",
+		"voters have lost; its files in groups/%d are set aside, and a new replica takes its place",
 		k.Metadata.UID)}
 }

@@ -171,7 +171,7 @@ func (rt *reconcilerRuntime) Group(k control.Queue) (control.Group, error) {
 		return control.Group{}, errNotOpen
 	}
 	if d, ok := rt.replicas.openDivergence(q); ok {
-		if err := aheadOfBlackout(&k, rt.self.replica(&k)); err != nil {
+		if err := aheadOfBlackout(&k, rt.self.replica(&k), rt.replicas.version()); err != nil {
 			return control.Group{}, err
 		}
 		err := rt.jobs.start(d.Group, func(context.Context) error { return rt.replicas.closeDiverged(q, d) })
