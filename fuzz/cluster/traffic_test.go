@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,7 +20,9 @@ type producer struct {
 	l    *recorder
 	id   string
 	want wire.Want
-	size int // of bodies, in bytes
+	// opens is the want with which the producer opens. The default is want.
+	opens wire.Want
+	size  int // of bodies, in bytes
 	// most is how many messages; 0 is until the context ends.
 	most int
 	// every is the time from one message to the next; 0 is as many as there are places in the window.
@@ -41,16 +44,16 @@ func (p *producer) run(ctx context.Context) {
 
 func (p *producer) publish(ctx context.Context, c *client.Client) error {
 	prod, err := c.Producer(p.r.ctx, p.l.queue, client.ProducerOptions{
-		ID: p.id, Want: p.want, Patience: hang, Window: p.window,
+		ID: p.id, Want: cmp.Or(p.opens, p.want), Patience: hang, Window: p.window,
 	})
 	if err != nil {
 		return err
 	}
 	for i := 0; (p.most == 0 || i < p.most) && ctx.Err() == nil; i++ {
 		m := p.l.next(p.id, p.size, p.want)
-		out := client.Message{Bytes: m.body}
+		out := client.Message{Bytes: m.body, Want: p.want}
 		if len(m.body) > wire.InlineMax {
-			out = client.Message{Body: bytes.NewReader(m.body), Length: int64(len(m.body))}
+			out.Bytes, out.Body, out.Length = nil, bytes.NewReader(m.body), int64(len(m.body))
 		}
 		err := prod.Send(p.r.ctx, out, func(res client.Result) {
 			p.l.answered(m, res)
@@ -100,7 +103,7 @@ func (k *consumer) consume(ctx context.Context, c *client.Client) error {
 			return err
 		}
 		body, err := io.ReadAll(d.Body())
-		if errors.Is(err, client.ErrBodyGone) {
+		if errors.Is(err, client.ErrBodyGone) || interrupts(err) { // the message is delivered again
 			continue
 		}
 		if err != nil {

@@ -82,14 +82,14 @@ func (w *writtenLoad) lostSoFar() (n int) {
 func TestPowerWhileDurabilityChanges(t *testing.T) {
 	eachWrittenFS(t, 2, 24, func(w *writtenLoad, changes int) {
 		w.load(control.Flushed)
-		// This producer is refused while its queue is written.
+		// This producer's messages are refused while its queue is written.
 		p := &producer{
 			r: w.rig, l: w.queues[0], id: "flushed", want: wire.Replicated(2, wire.Flushed), size: 100,
-			every: 10 * time.Millisecond, window: 32, anyOutcome: true,
+			every: 10 * time.Millisecond, window: 32, anyOutcome: true, opens: wire.Stored(wire.Written),
 		}
 		stop := w.background(p.run)
-		w.await(p.l, "it has opened", func(tally) bool { return p.l.sent(p.id) > 0 })
 		for i := range changes {
+			w.busy()
 			for _, l := range w.queues {
 				w.setDurability(l, []control.Durability{control.Written, control.Flushed}[i%2])
 				w.confirms(w.rng.IntN(10))
@@ -103,13 +103,6 @@ func TestPowerWhileDurabilityChanges(t *testing.T) {
 		stop()
 		w.verify()
 	})
-}
-
-// sent returns how many messages a producer has made.
-func (l *recorder) sent(producer string) uint64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.sequences[producer]
 }
 
 // After a blackout one node never returns. A written queue waits for it and says so, because that node may hold

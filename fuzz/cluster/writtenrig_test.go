@@ -9,16 +9,16 @@ import (
 	"testing"
 	"time"
 
+	"weida/broker/admin"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fuzz/internal/fleet"
 	"weida/fuzz/internal/history"
-	"weida/fuzz/powercut"
 	"weida/segment"
 )
 
 // recoveryLine is in the log of a node that has started with recovering replicas.
-const recoveryLine = "replicas are recovering"
+const recoveryLine = "its replicas of written queues are recovering"
 
 // writtenLoad is a cluster of three nodes on disks whose power can be cut, with load on written queues.
 type writtenLoad struct {
@@ -46,7 +46,17 @@ func newWrittenLoad(t *testing.T, fs string, rng *rand.Rand) *writtenLoad {
 	t.Helper()
 	// A short election timeout, because most faults are followed by elections.
 	o := fleet.Options{Bin: weida, Election: 500 * time.Millisecond, Heartbeat: 100 * time.Millisecond}
-	return &writtenLoad{rig: poweredRigOf(t, o, 3, fs, rng), rng: rng, began: time.Now()}
+	w := &writtenLoad{began: time.Now(), rng: rng}
+	w.rig = poweredRigOf(t, o, 3, fs, rng)
+	w.fastDisks()
+	return w
+}
+
+// fastDisks removes the disks' latency. Written messages wait in the page cache, so a cut finds some without it.
+func (w *writtenLoad) fastDisks() {
+	for _, x := range w.nodes {
+		x.disk.Slow(0)
+	}
 }
 
 // create creates queues with three replicas.
@@ -91,8 +101,8 @@ func (w *writtenLoad) load(d control.Durability) {
 		{1, 100, 2, 10 * time.Millisecond},
 		{1, 4_000, 2, 20 * time.Millisecond},
 		{2, 100, 2, 20 * time.Millisecond},
-		{2, wire.InlineMax + 1, 2, 300 * time.Millisecond},
-		{2, segment.MediumMax + 1, 2, 2 * time.Second},
+		{2, wire.InlineMax + 1, 2, 500 * time.Millisecond},
+		{2, segment.MediumMax + 1, 2, 4 * time.Second},
 	} {
 		p := &producer{
 			r: w.rig, l: w.queues[x.queue], id: fmt.Sprint("p", i), want: wire.Replicated(x.replicas, wire.Written),
@@ -145,7 +155,12 @@ func (w *writtenLoad) fault(kind history.FaultKind, list ...*node) (done func())
 // the others, a node must detect the cut by comparing that file with its logs.
 func (w *writtenLoad) cutPower(list ...*node) {
 	w.t.Helper()
-	w.cutNow(func() powercut.Keep { return powercut.Keep(w.rng.IntN(3)) }, list...)
+	if w.rng.IntN(3) == 0 { // during a flush, if one comes soon
+		w.cut(w.rng, anyKeep(w.rng), list...)
+	} else {
+		w.cutNow(anyKeep(w.rng), list...)
+	}
+	w.fastDisks()
 	if w.cuts++; w.cuts%2 == 1 {
 		return
 	}
@@ -168,10 +183,21 @@ func (w *writtenLoad) cycle(kind history.FaultKind, list ...*node) {
 	began := time.Now()
 	w.start(list...)
 	w.confirms(1)
-	w.healthy(hang)
+	w.within(hang, "every replica has recovered", w.unhealthyGroup)
 	w.slowest = max(w.slowest, time.Since(began))
 	done()
 	w.readEvents()
+}
+
+// unhealthyGroup is like unhealthy, but ignores the slow disks of a busy machine.
+func (r *rig) unhealthyGroup() error {
+	s, err := r.status()
+	for _, g := range s.Groups {
+		if g.Health != admin.Healthy {
+			return fmt.Errorf("%s is %s: %s", g.Group, g.Health, g.Why)
+		}
+	}
+	return err
 }
 
 // killAtOnce sends SIGKILL to all nodes before it waits for any.
@@ -187,8 +213,16 @@ func (r *rig) killAtOnce(list ...*node) {
 	}
 }
 
-// busy lets the load run for a random number of messages, so that a fault finds some that are not flushed.
-func (w *writtenLoad) busy() { w.confirms(5 + w.rng.IntN(15)) }
+// busy waits until the consumers receive messages. It then lets the load run for a random number of messages, so that a
+// fault finds some that are not flushed.
+func (w *writtenLoad) busy() {
+	w.t.Helper()
+	for _, l := range w.queues[1:] {
+		before, _ := l.tally()
+		w.await(l, "its consumer goes on", func(c tally) bool { return c.accepted > before.accepted })
+	}
+	w.confirms(5 + w.rng.IntN(15))
+}
 
 // readEvents records the data-loss events that the queues report, and returns their number.
 func (w *writtenLoad) readEvents() (n int) {
@@ -225,6 +259,7 @@ type writtenResult struct{ confirmed, lost, events, recoveries int }
 // verify ends the load, audits and drains the queues, stops the nodes and compares their disks.
 func (w *writtenLoad) verify() (res writtenResult) {
 	w.t.Helper()
+	w.busy()
 	w.stop()
 	res.events = w.readEvents()
 	for _, l := range w.queues {
