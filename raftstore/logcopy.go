@@ -66,6 +66,9 @@ func (c *logCopy) failed() bool {
 
 // reached reports whether the log has the target, or a snapshot beyond it.
 func (c *logCopy) reached() bool {
+	if off.recoverByTerm {
+		return c.r.log.Last().Index >= c.target.Index
+	}
 	return c.r.writer.storedCommit(c.r.raft.commit) >= c.target.Index || c.r.writer.stores(c.target)
 }
 

@@ -33,6 +33,9 @@ func (l logReports) of(id ReplicaID) *logReport {
 
 // compareLogs orders logs by their last entries, as an election does.
 func compareLogs(a, b wal.Mark) int {
+	if off.recoverByTerm {
+		return cmp.Compare(a.Index, b.Index)
+	}
 	return cmp.Or(cmp.Compare(a.Term, b.Term), cmp.Compare(a.Index, b.Index))
 }
 

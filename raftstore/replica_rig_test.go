@@ -19,12 +19,13 @@ import (
 // cluster is several rigs on a network that loses, delays and reorders packets as the test directs. Everything is
 // stepped on the test's goroutine.
 type cluster struct {
-	t     *testing.T
-	rng   *rand.Rand
-	nodes []*node
-	net   []packet
-	cut   map[[2]NodeID]bool // one way
-	drop  func(*packet) bool // returns true to drop the packet
+	t      *testing.T
+	rng    *rand.Rand
+	nodes  []*node
+	net    []packet
+	cut    map[[2]NodeID]bool // one way
+	faulty map[*node]bool     // whose flushes fail
+	drop   func(*packet) bool // returns true to drop the packet
 	// cutStream returns the number of bytes after which a stream fails: 0 fails its opening, and a negative number never.
 	// If it is nil, no stream fails.
 	cutStream func(*nodeStream) int
@@ -66,6 +67,7 @@ func newClusterWith(t *testing.T, n int, seed uint64, o HostOptions) *cluster {
 	t.Helper()
 	cryptotest.SetGlobalRandom(t, seed)
 	c := &cluster{t: t, rng: rand.New(rand.NewPCG(seed, 7)), cut: map[[2]NodeID]bool{}, opts: o}
+	c.faulty = map[*node]bool{}
 	for i := range n {
 		c.addNode(NodeID(i + 1))
 	}

@@ -57,6 +57,23 @@ func TestRulesCarryWeight(t *testing.T) {
 		{"forgot", "TestDirectoryPutBack"},
 		{"mend", "TestDamagedBodyComesBack"},
 		{"mendAside", "TestDamagedLeaderHandsOver"},
+		{"recovery", "TestFollowerLosesPowerUnderSameLeader"},
+		{"recovery", "TestReplicaThatLostEntriesElectsNobody"},
+		{"hardWait", "TestVoteSurvivesPowerCutAndRecovery"},
+		{"recoverToLast", "TestRecoveryCopiesUncommittedEntries"},
+		{"recoverConfirm", "TestDeposedLeaderEndsNoRecovery"},
+		{"recoverFence", "TestAppendFromBeforeBlackoutIsDropped"},
+		{"recoverAll", "TestBlackoutWaitsForEveryVoter"},
+		{"snapshotFlush", "TestCommitIndexAndSnapshotAheadOfFlushedLog"},
+		{"recoverByTerm", "TestReplacedSuffixComesBack"},
+		{"recoverByTerm", "TestBestLogIsNotTheLongest"},
+		{"changeFlush", "TestBlackoutDuringChangeOfVoters"},
+		{"recoverStepDown", "TestLeaderStepsDownForRecoveringReplicaWithLaterTerm"},
+		{"recoverFlush", "TestCrashDuringRecoveryFromLeader"},
+		{"recoverFlush", "TestCrashDuringRecoveryFromBestLog"},
+		{"lossJump", "TestBlackoutRaisesOneEvent"},
+		{"flagFirst", "TestFirstWrittenEntryAfterIdleTime"},
+		{"backgroundFlush", "TestWrittenEntriesAreFlushedInBackground"},
 	} {
 		t.Run(c.rule, func(t *testing.T) {
 			cmd := exec.Command(exe, "-test.run=^"+c.test+"$", "-test.count=1")

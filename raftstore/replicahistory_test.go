@@ -30,7 +30,6 @@ type history struct {
 	confirmed map[Index][]string
 	watched   map[*kv]map[uint64]bool
 	proofs    int
-	faulty    map[*node]bool // whose flushes fail
 	changes   int
 	// long: bodies of all sizes, and logs that are trimmed (see bodyhistory_test.go).
 	long bool
@@ -44,7 +43,6 @@ func newHistory(c *cluster, n int) *history {
 		cluster: c, g: 1, n: n,
 		entries:   map[Index]string{},
 		confirmed: map[Index][]string{},
-		faulty:    map[*node]bool{},
 		watched:   map[*kv]map[uint64]bool{},
 		power:     powerRecord{writtenLines: map[string]bool{}, written: map[Index]bool{}, cut: map[*node]bool{}},
 	}
@@ -480,7 +478,7 @@ func (h *history) atRest() bool {
 	}
 	now := lead.kvs[h.g].now()
 	for _, nd := range h.nodes {
-		if nd.kvs[h.g].lastI != now.Written || h.recovering(nd) {
+		if m := nd.kvs[h.g]; m.lastI != now.Written || h.written && (h.recovering(nd) || m.leader.Node != lead.id) {
 			return false
 		}
 	}

@@ -517,6 +517,9 @@ func (m *kv) Restore(s Source) error {
 	}
 	m.lastI, m.lastRef, m.state, m.applied = st.Index, st.LastRef, st.State, st.Applied
 	m.losses = st.Losses
+	for _, l := range m.losses { // the snapshot may replace the state of a learner that was ahead
+		maps.DeleteFunc(m.terms, func(i Index, t Term) bool { return l.covers(wal.Mark{Term: t, Index: i}) })
+	}
 	m.upTo[m.lastI] = len(m.applied)
 	return nil
 }

@@ -45,6 +45,7 @@ var off struct {
 	recoverConfirm  bool // the leader first confirms its leadership, and its term is not below the replica's
 	recoverStepDown bool // a leader whose term is below the replica's steps down
 	recoverAll      bool // the best log is chosen among all voters, not among a majority
+	recoverByTerm   bool // logs are compared by their last terms, not only by their lengths
 	recoverFence    bool // reports and appends of a node's earlier incarnation are dropped
 	recoverFlush    bool // the copy is flushed before the recovery ends
 	lossJump        bool // the term jumps if a majority was recovering
@@ -96,6 +97,7 @@ func SwitchOff(rule string) (restore func()) {
 		"recoverConfirm":   &off.recoverConfirm,
 		"recoverStepDown":  &off.recoverStepDown,
 		"recoverAll":       &off.recoverAll,
+		"recoverByTerm":    &off.recoverByTerm,
 		"recoverFence":     &off.recoverFence,
 		"recoverFlush":     &off.recoverFlush,
 		"lossJump":         &off.lossJump,

@@ -12,10 +12,23 @@ import (
 	"weida/wal"
 )
 
+// TestWrittenHistory is TestReplicaHistory and TestBodyHistory with written entries among the flushed ones. Any number
+// of nodes is killed, but only a minority is without power or recovering at a time. Nothing that was applied is lost,
+// there is no data-loss event, and a replica that was only killed needs no recovery.
+func TestWrittenHistory(t *testing.T) {
+	histories(t, 3, func(t *testing.T, seed uint64) { runWritten(t, seed, false) })
+}
+
+// TestBlackoutHistory is TestWrittenHistory in which any nodes lose power, also all at once. Every lost entry is a
+// written one and follows a data-loss event, and the group continues once all nodes are back.
+func TestBlackoutHistory(t *testing.T) {
+	histories(t, 3, func(t *testing.T, seed uint64) { runWritten(t, seed, true) })
+}
+
 func runWritten(t *testing.T, seed uint64, blackouts bool) {
-	n, long := 3+2*int(seed%2), seed%4 == 0
+	n, long := 3+2*int(seed%2), seed%5 == 2
 	o := HostOptions{
-		Shards: 1 + int(seed%3), SnapshotBytes: 64 << 10 << (seed % 5),
+		Shards: 1 + int(seed%3), SnapshotBytes: 64 << 10 << (seed % 4),
 		ParkTicks: []int{2, 10, 40}[seed/2%3], FlushTicks: []int{100, 3, 10}[seed/6%3],
 	}
 	acts := 1000
@@ -188,12 +201,12 @@ func (h *history) replaceDiverged() {
 		return lead != nil && !h.replication(lead).changing()
 	})
 	for _, nd := range h.nodes {
-		if !h.power.gone(h.group(nd, h.g).last) {
+		diverged := func() bool { return errors.Is(nd.kvs[h.g].halted, ErrDiverged) }
+		ahead := func() bool { return h.power.gone(h.group(nd, h.g).last) }
+		h.until(fmt.Sprint("node ", nd.id, " halts or gets a snapshot"), func() bool { return !ahead() || diverged() })
+		if !ahead() {
 			continue
 		}
-		h.until(fmt.Sprint("node ", nd.id, " notices that it is ahead"), func() bool {
-			return errors.Is(nd.kvs[h.g].halted, ErrDiverged)
-		})
 		list := slices.Clone(h.replication(h.leader(h.g)).Current)
 		i := slices.IndexFunc(list, func(m Member) bool { return m.Node == nd.id })
 		if !list[i].Learner {
@@ -216,8 +229,12 @@ func (h *history) replaceDiverged() {
 	}
 }
 
-// cacheHolds is diskHolds after the end of the process, which keeps the page cache.
+// cacheHolds is diskHolds after the end of the process, which keeps the page cache. It trusts a node whose flushes
+// fail, because that store does not open without a reboot.
 func (c *cluster) cacheHolds(nd *node, m wal.Mark) bool {
+	if c.faulty[nd] {
+		return true
+	}
 	disk := nd.disk.Clone()
 	disk.Kill()
 	return c.copyHolds(nd, disk, 1, m)
@@ -229,7 +246,9 @@ func (c *cluster) lastFlushedKind(nd *node, i Index) wal.Mark {
 	for ; i >= log.First(); i-- {
 		list, err := log.Entries(i, i+1, 1<<20)
 		if err != nil {
-			c.t.Errorf("node %d, entry %d: %v", nd.id, i, err)
+			if !nd.fs.Dead() {
+				c.t.Errorf("node %d, entry %d: %v", nd.id, i, err)
+			}
 			break
 		}
 		if e := list[0]; e.Type != segment.EntryNormal || !codec.IsWritten(e.Data) {

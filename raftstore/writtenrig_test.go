@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"testing"
 
@@ -242,8 +243,17 @@ func numbered(prefix string, n int) (keys []string) {
 	return keys
 }
 
+// stride returns how many steps lie between two crashes that a test tries: n, or 1 with WEIDA_LONG.
+func stride(n int) int {
+	if os.Getenv("WEIDA_LONG") != "" {
+		return 1
+	}
+	return n
+}
+
 // stepUntil runs single steps in a fixed order, with a tick whenever the cluster is at rest. A step is one delivery,
-// round, job or flush. It stops after the given number of steps or when done holds, and returns whether done holds.
+// round, job, write or flush; a round's jobs overtake its writes. It stops after the given number of steps or when done
+// holds, and returns whether done holds.
 func (s *scenario) stepUntil(steps int, done func() bool) bool {
 	s.t.Helper()
 	parts := []func() bool{func() bool {
@@ -256,7 +266,7 @@ func (s *scenario) stepUntil(steps int, done func() bool) bool {
 	for _, nd := range s.nodes {
 		if h := nd.host; nd.up {
 			one := h.shards[0]
-			parts = append(parts, one.round, one.writer.Step, h.pool.RunInline, h.transfers.Pool.RunInline, nd.fl.Step)
+			parts = append(parts, one.round, h.pool.RunInline, one.writer.Step, h.transfers.Pool.RunInline, nd.fl.Step)
 		}
 	}
 	for ticks := 0; ticks < 200; {
