@@ -228,8 +228,9 @@ func mapRegion(f *os.File) (*sharedRegion, error) {
 	if err != nil {
 		return nil, err
 	}
-	first := (*atomic.Uint64)(unsafe.Pointer(&b[regionHead]))                      //nolint:gosec // the mapping is aligned to a page
-	r := &sharedRegion{f: f, words: unsafe.Slice(first, (regionMax-regionHead)/8)} //nolint:gosec // as long as b
+	//nolint:gosec // the mapping is aligned to a page, and the slice ends with it
+	words := unsafe.Slice((*atomic.Uint64)(unsafe.Pointer(&b[regionHead])), (regionMax-regionHead)/8)
+	r := &sharedRegion{f: f, words: words}
 	if err := r.Grow(int(min(info.Size(), regionMax)-regionHead) / 8); err != nil {
 		return nil, errors.Join(err, unix.Munmap(b))
 	}

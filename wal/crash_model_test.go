@@ -81,6 +81,8 @@ type world struct {
 	held   map[segment.BodyRef]bool
 	gone   map[segment.BodyRef]bool // released, or void
 	void   map[segment.BodyRef]bool
+	// optional are the large bodies that got a tombstone before they were flushed. A power cut may leave only that.
+	optional map[segment.BodyRef]bool
 
 	hard, hardNext HardState
 	snap, snapNext Mark
@@ -92,6 +94,7 @@ func newWorld(mem *memfs.FS, o processOptions) *world {
 		o: o, mem: mem, fs: mem, rng: newRand(o.seed),
 		states: []modelState{{}}, born: map[Mark]int{{}: 0}, term: 1,
 		held: map[segment.BodyRef]bool{}, gone: map[segment.BodyRef]bool{}, void: map[segment.BodyRef]bool{},
+		optional: map[segment.BodyRef]bool{},
 	}
 }
 
@@ -540,7 +543,13 @@ func (w *world) tombstonesAlone() error {
 		}
 	}
 	if len(list) > 0 {
-		a.Voids = append(a.Voids, Void{list[w.rng.IntN(len(list))].Ref, w.commit})
+		c := list[w.rng.IntN(len(list))]
+		a.Voids = append(a.Voids, Void{c.Ref, w.commit})
+		for _, e := range w.now().entries {
+			if c.Large && e.mark.Index > w.log.Flushed().Index && slices.Contains(e.commits, c) {
+				w.optional[c.Ref] = true
+			}
+		}
 	}
 	return w.append(a)
 }
@@ -755,7 +764,7 @@ func (w *world) checkRest(l *Log, s *modelState) error {
 
 func (w *world) checkBody(l *Log, c segment.Commit) error {
 	r, err := l.OpenBody(c)
-	if errors.Is(err, ErrAbsent) && w.gone[c.Ref] {
+	if errors.Is(err, ErrAbsent) && (w.gone[c.Ref] || w.optional[c.Ref]) {
 		return nil
 	}
 	if err != nil {

@@ -95,8 +95,8 @@ func (l *Log) SetHardState(h HardState) error {
 // SnapshotWriter. When Run returns nil the state is durable, and HardState returns it after the next Advance. Only then
 // may the owner ask for another such job or close the log.
 //
-// The owner may acknowledge a written entry only while HardState returns the Unflushed flag and no job that clears it is
-// pending. It may clear the flag only when every entry that it has acknowledged is flushed.
+// The owner may acknowledge a written entry only while HardState returns the Unflushed flag and no job that clears it
+// is pending. It may clear the flag only when every entry that it has acknowledged is flushed.
 //
 // After a shortage, or fsync.ErrDiskFull without fsync.ErrPoisoned, the old state is still valid. Any other error
 // poisons the log, and the next recovery may find either state.

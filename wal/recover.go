@@ -453,6 +453,9 @@ func (r *recovery) loadRefs() error {
 func (r *recovery) settle() error {
 	l := r.l
 	r.placeParts()
+	if err := r.removeUnneeded(); err != nil {
+		return err
+	}
 	if err := r.recordCut(); err != nil {
 		return err
 	}

@@ -22,6 +22,7 @@ type scan struct {
 	batch    segment.Position // where the batch of the last record begins
 	missing  []namedBody
 	larges   []namedBody
+	unneeded []segment.BodyRef // incomplete large bodies that have a tombstone
 	lasts    map[segment.Number]Mark
 }
 
@@ -437,7 +438,7 @@ func (r *recovery) dropTail(promise segment.Position) error {
 func (r *recovery) tailBodies(promise segment.Position) []namedBody {
 	var list []namedBody
 	for _, b := range r.larges {
-		if !b.batch.Less(promise) && !r.l.bodies.voids.Has(b.commit.Ref) {
+		if !b.batch.Less(promise) {
 			list = append(list, b)
 		}
 	}
@@ -445,7 +446,7 @@ func (r *recovery) tailBodies(promise segment.Position) []namedBody {
 }
 
 // verifyTail reads the large bodies of the tail from the disk. If one is incomplete, it returns where the log must end;
-// otherwise zero.
+// otherwise zero. An incomplete body that has a tombstone is not needed, and is only noted in unneeded.
 func (r *recovery) verifyTail(promise segment.Position) (cut segment.Position, err error) {
 	if off.largeVerify {
 		return cut, nil
@@ -454,15 +455,31 @@ func (r *recovery) verifyTail(promise segment.Position) (cut segment.Position, e
 		err := r.verifyBody(b.commit)
 		switch {
 		case err == nil:
-		case errors.Is(err, iofs.ErrNotExist) || format.IsCorrupt(err):
-			if cut == (segment.Position{}) || b.batch.Less(cut) {
-				cut = b.batch
-			}
-		default:
+		case !errors.Is(err, iofs.ErrNotExist) && !format.IsCorrupt(err):
 			return cut, err
+		case r.l.bodies.voids.Has(b.commit.Ref):
+			r.unneeded = append(r.unneeded, b.commit.Ref)
+		case cut == (segment.Position{}) || b.batch.Less(cut):
+			cut = b.batch
 		}
 	}
 	return cut, nil
+}
+
+// removeUnneeded durably removes the incomplete files of bodies that have a tombstone. It precedes every new promise,
+// after which they would count as damaged.
+func (r *recovery) removeUnneeded() error {
+	l := r.l
+	if len(r.unneeded) == 0 || off.largeUnneeded {
+		return nil
+	}
+	for _, ref := range r.unneeded {
+		if err := format.RemoveIfExists(l.fs, l.path(format.BodyName(ref))); err != nil {
+			return err
+		}
+		delete(l.bodies.large, ref)
+	}
+	return format.FlushDir(l.fs, l.fl, l.dir)
 }
 
 // verifyBody reads a whole large body from the disk, not from the page cache.
@@ -482,7 +499,7 @@ func (r *recovery) verifyBody(c segment.Commit) error {
 func (r *recovery) checkBodies() error {
 	l := r.l
 	for _, b := range r.missing {
-		if b.index <= l.entries.snap.Index {
+		if b.index <= l.entries.snap.Index || l.bodies.voids.Has(b.commit.Ref) {
 			continue
 		}
 		if copied, err := l.bodies.holderLocked(b.commit.Ref); err != nil {

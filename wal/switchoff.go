@@ -24,6 +24,7 @@ var off struct {
 	largeDirFlush    bool // so is the file's directory entry
 	largeVerify      bool // after an unclean stop large bodies of the tail are read in full
 	largeAgain       bool // and again after a cut
+	largeUnneeded    bool // an incomplete one that has a tombstone is removed
 	repeatFlush      bool // a body that was appended again keeps its older segment until it is flushed
 	copyFlush        bool // copies of live bodies are flushed before what they were copied from is dropped
 	copyVerify       bool // a body is verified before it is copied

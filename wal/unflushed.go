@@ -5,8 +5,8 @@ import (
 	"weida/wal/internal/format"
 )
 
-// The unflushed flag (HardState.Unflushed) says that the log's owner may have acknowledged entries that are not flushed.
-// The log keeps these rules:
+// The unflushed flag (HardState.Unflushed) says that the log's owner may have acknowledged entries that are not
+// flushed. The log keeps these rules:
 //
 //  1. The log gets a slot in the watermark file before the flag is written, and keeps it until the flag is cleared.
 //  2. The slot says a position before Written returns an entry that ends there.

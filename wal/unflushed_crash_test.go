@@ -303,7 +303,7 @@ const (
 	scriptBlind     = "uaNUua"
 	scriptReplaced  = "u" + "lL" + "lL" + "lLaaa"
 	scriptRepeated  = "uaAAAJfwsfJdT"
-	scriptTombstone = "uafwlwlVVVVaaa"
+	scriptTombstone = "ulwVVVaaaaaa"
 )
 
 // TestUnflushedCrashEverywhere kills the process or cuts the power before every change of the disk and of the watermark
@@ -336,6 +336,7 @@ var flagMutations = []mutation{
 	{name: scriptDoubt + ": before its owner has ended", off: &off.doubtGetsNoSlot},
 	{name: scriptDoubt + ": before its owner has ended", off: &off.closeKeepsDoubt},
 	{name: scriptReplaced + ": is corrupt", off: &off.largeAgain},
+	{name: scriptTombstone + ": is corrupt", off: &off.largeUnneeded},
 	{name: scriptRepeated + ": absent", off: &off.repeatFlush},
 }
 

@@ -82,7 +82,7 @@ func publishWritten(t *testing.T, conn *client.Client, seq uint64, data []byte) 
 		if err != nil {
 			return err
 		}
-		defer p.Close(ctx) //nolint:errcheck // it repeats the result
+		defer p.Close(ctx)
 		m := messageOf(data)
 		m.Seq = seq
 		if r, err = p.Publish(ctx, m); err == nil && r.Outcome != client.OK &&
@@ -94,7 +94,7 @@ func publishWritten(t *testing.T, conn *client.Client, seq uint64, data []byte) 
 	return r
 }
 
-// killWhileWriting publishes messages from the given offset on, and kills all nodes at once. It returns the next offset.
+// killWhileWriting publishes messages from the given offset on, and kills all nodes. It returns the next offset.
 func killWhileWriting(c *cluster, offset uint64) uint64 {
 	c.awaitHealthy()
 	conn, end := c.dial(), offset+20
