@@ -97,7 +97,8 @@ func (s *logSource) serveAsk(from NodeID, ask *codec.Recovery) {
 func (s *logSource) confirm(from NodeID, ask *codec.Recovery) {
 	r := s.r
 	r.wake()
-	r.peers.of(ask.From).acked = 0 // its match index is no evidence until it acknowledges again
+	// Until it responds again, its match index is no evidence, and no reason to transfer the leadership to it.
+	*r.peers.of(ask.From) = peer{id: ask.From, heard: -1, caughtUp: -1}
 	r.raft.reportUnreachable(ask.From)
 	confirmed := confirmedAsk{from, ask, r.raft.term}
 	switch {

@@ -55,6 +55,9 @@ func TestRecoveryLeavesSilentSource(t *testing.T) {
 	s.hold = func(p *packet) bool { return p.kind == "payload" && p.to == b.id }
 	s.restart(b)
 	s.await("the copy begins", func() bool { return s.replication(b).Recovering.Source == a.id })
+	if p := s.replication(a).Progress[1]; p.CaughtUpTicks >= 0 || p.HeardTicks >= 0 {
+		t.Errorf("the leader takes the recovering replica for caught up: %+v", p)
+	}
 	s.confirm(a, "k2")
 	s.pause(a)
 	s.hold = func(p *packet) bool { return p.kind == "payload" && p.to == b.id && s.leads(1) == a }
