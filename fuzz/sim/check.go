@@ -282,6 +282,7 @@ func (k *checker) confirmed(r *replica, m *message, c confirmation) {
 		k.oracle.proveEvidence(r, m, c, s.entry)
 	case r.queue.Replicated():
 		s.confirmed = true
+		k.answered()
 		k.oracle.proveEvidence(r, m, c, s.entry)
 	case c.evidence.Replicas > 1:
 		k.fail("Q8 %v is confirmed as %v by an owner", m, c.evidence)

@@ -57,6 +57,7 @@ type cluster struct {
 	calm        bool // the faults have ended: producers finish, and consumers accept everything
 	keepLeaders bool // reconcilers do not move leadership, so that a scenario can rely on its leader
 
+	afterAnswer         func() // a fault that waits for the next written evidence; may be nil
 	idleUntil           micros // producers create no messages before it
 	interruptRecoveries int    // a node goes down in one in so many recoveries; 0 for never
 }

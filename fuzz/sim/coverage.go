@@ -84,6 +84,7 @@ const (
 	eventWithoutLoss  rule = "data-loss event without a loss"
 	eventOfOwner      rule = "data-loss event of an owner"
 	replicaReplaced   rule = "replica ahead of the adopted log replaced"
+	moveLost          rule = "start of a move lost"
 	messageLost       rule = "confirmed message lost and reported"
 	settleLost        rule = "confirmed settle lost and reported"
 )

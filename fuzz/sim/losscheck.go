@@ -311,6 +311,7 @@ func (l *ledger) rewind(k *checker, g raftstore.GroupID, end raftstore.Index) {
 		}
 		if t := l.model.byOff[offset]; t != nil && t.move != nil && t.move.begun > end {
 			s.moveLost = true
+			k.stats.rule(moveLost)
 		}
 		if s.rewound = true; s.settledAt > end {
 			s.settledAt, s.settleSeen = 0, false

@@ -218,7 +218,7 @@ func (s *moveStream) confirmed(seq uint64, e wire.Evidence, _ uint64) {
 		return
 	}
 	s.answer(seq, nil)
-	s.mover.r.n.interruptMove(s.mover.r.n, s.stream.n)
+	s.mover.r.n.interruptMove(s.mover.r, s.stream.n)
 }
 
 func (s *moveStream) refused(seq uint64, why *wire.Error) {
@@ -235,12 +235,14 @@ func (s *moveStream) ended(why *wire.Error, target raftstore.NodeID) {
 }
 
 // interruptMove sometimes ends the leader of a move's source or target just after the target has confirmed a message.
-// Random faults seldom hit that moment.
-func (c *cluster) interruptMove(source, target *node) {
+// Random faults seldom hit that moment. In a written run, all replicas of the source may lose power instead.
+func (c *cluster) interruptMove(from *replica, target *node) {
 	if c.calm || c.o.interruptMoves == 0 || !c.chance(c.o.interruptMoves) {
 		return
 	}
-	if n := pick(c.loop, []*node{source, source, target}); n.up {
+	if c.o.written && !c.chance(4) {
+		c.after(0, func() { c.briefly(c.someVoters(&group{id: from.id}), (*node).losePowerKeepNone) })
+	} else if n := pick(c.loop, []*node{from.n, from.n, target}); n.up {
 		c.after(c.between(0, 3*millisecond), func() {
 			if n.up && !c.calm {
 				c.withDown(n, pick(c.loop, []func(*node){(*node).killed, (*node).losePower}))

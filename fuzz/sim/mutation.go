@@ -23,7 +23,7 @@ type mutations struct {
 	extraAttempt, noDeadLetters, noSingleActive, forgetEnded                        bool
 	unconfirmedMove, weakCopy, moveAnew, loseHeader                                 bool
 
-	hideLoss, lateLoss, alwaysWritten, noWatermarks bool
+	hideLoss, lateLoss, alwaysWritten, noWatermarks, overstateWritten bool
 }
 
 // mutation is a disabled safety rule or a deliberate bug, which the checks must notice.
@@ -116,7 +116,7 @@ var mutationList = []mutation{
 		func(m *mutations) { m.moveAnew = true }),
 	workBug("loseHeader", "W1", "a moved message loses a header", func(m *mutations) { m.loseHeader = true }),
 	writtenBug("overstateWritten", "Q8", "the engine is told that one replica too many has written an entry",
-		func(m *mutations) { m.overstate = true }),
+		func(m *mutations) { m.overstateWritten = true }),
 	writtenBug("alwaysWritten", "", "an entry with flushed evidence is acknowledged after its write",
 		func(m *mutations) { m.alwaysWritten = true }),
 	writtenBug("noWatermarks", "P4", "a kill counts as a power cut", func(m *mutations) { m.noWatermarks = true }),
@@ -245,7 +245,7 @@ func (m *mutations) asked(c queue.Command) queue.Command {
 
 // marks changes the watermarks from which the engine derives evidence. The checker sees the true ones.
 func (m *mutations) marks(marks raftstore.Marks) raftstore.Marks {
-	if m.overstate {
+	if m.overstate || m.overstateWritten && marks.Held[1] > marks.Flushed {
 		copy(marks.Held[1:], marks.Held[:])
 	}
 	if m.unflushed {

@@ -10,22 +10,38 @@ import (
 	"weida/broker/wire"
 	"weida/fsync/memfs"
 	"weida/internal/testseed"
+	"weida/raftstore"
 )
 
-func TestWrittenRunsHaveEveryCase(t *testing.T) {
+// The first seeds reach both kinds of recovery. The command itself checks that more seeds have every case.
+func TestWrittenRunsRecover(t *testing.T) {
 	total := newStats()
-	for seed := uint64(1); seed <= enoughSeeds && len(total.uncheckedWritten()) > 0; seed++ {
+	both := func() bool {
+		return total.hostEvents[raftstore.RecoveredFromLeader] > 0 && total.hostEvents[raftstore.RecoveredFromBestLog] > 0
+	}
+	for seed := uint64(1); seed <= coveringSeeds && !both(); seed++ {
 		out := runSeed(seed, writtenOptions)
 		if len(out.problems) > 0 {
 			t.Fatal(out.report(false))
 		}
 		total.add(&out.stats)
 	}
-	if err := total.exercisedWritten(1, enoughSeeds); err != nil {
-		t.Error(err)
+	if !both() {
+		t.Errorf("%d seeds had only these events: %v", coveringSeeds, total.hostEvents)
 	}
-	if delete(total.rules, messageLost); total.exercisedWritten(1, enoughSeeds) == nil {
-		t.Error("a case that never happens is not reported")
+}
+
+func TestMissingWrittenCase(t *testing.T) {
+	s := newStats()
+	for _, r := range writtenCases[1:] {
+		s.rule(r)
+	}
+	if err := s.exercisedWritten(1, enoughSeeds); err == nil || !strings.Contains(err.Error(), writtenCases[0]) {
+		t.Errorf("a case that never happens is reported as: %v", err)
+	}
+	s.rule(writtenCases[0])
+	if err := s.exercisedWritten(1, enoughSeeds); err != nil {
+		t.Error(err)
 	}
 }
 

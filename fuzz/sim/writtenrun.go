@@ -131,8 +131,27 @@ func (c *cluster) cutMajority() {
 	}
 }
 
+// cutAll cuts the power of all nodes: now, or just after the next message is confirmed, when most is unflushed.
 func (c *cluster) cutAll() {
-	c.briefly(c.shuffled(), pick(c.loop, []func(*node){(*node).losePowerKeepNone, (*node).losePowerUnderLoad}))
+	how := pick(c.loop, []func(*node){(*node).losePowerKeepNone, (*node).losePowerKeepNone, (*node).losePowerUnderLoad})
+	cut := func() {
+		if !c.calm {
+			c.briefly(c.shuffled(), how)
+		}
+	}
+	if c.chance(3) {
+		cut()
+	} else {
+		c.afterAnswer = cut
+	}
+}
+
+// answered is called when a message is confirmed as written on several replicas.
+func (c *cluster) answered() {
+	if c.afterAnswer != nil {
+		c.after(c.between(0, 2*millisecond), c.afterAnswer)
+		c.afterAnswer = nil
+	}
 }
 
 // cutHolders lets a bare majority confirm messages. Then the followers among it lose power, and the leader is cut off
