@@ -106,7 +106,7 @@ type stored struct {
 	flushed   bool // it was confirmed as flushed
 	// copyEvidence is the strongest that the target of a move has confirmed.
 	copyEvidence wire.Evidence
-	moveLost     bool // a data loss took an entry of its move, so it may be moved again
+	moveLost     bool // a data loss took the start or the end of its move, so it may be moved again
 
 	settledAt     raftstore.Index // of the entry that accepted or rejected it; 0 if none
 	settleSeen    bool            // the settle was confirmed

@@ -309,9 +309,10 @@ func (l *ledger) rewind(k *checker, g raftstore.GroupID, end raftstore.Index) {
 		if s.entry.Index > end && s.flushed || s.settledAt > end && s.settleFlushed {
 			k.fail("Q2 %v or its settle was confirmed as flushed, and the log ends at %d: %+v", s.m, end, s)
 		}
-		if t := l.model.byOff[offset]; t != nil && t.move != nil && t.move.begun > end {
-			s.moveLost = true
-			k.stats.rule(moveLost)
+		if t := l.model.byOff[offset]; t != nil && t.move != nil {
+			if s.moveLost = s.moveLost || t.move.begun > end || t.left; t.move.begun > end {
+				k.stats.rule(moveLost)
+			}
 		}
 		if s.rewound = true; s.settledAt > end {
 			s.settledAt, s.settleSeen = 0, false

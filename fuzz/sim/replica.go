@@ -158,7 +158,7 @@ func (r *replica) Moved(m raftstore.Marks) {
 func (r *replica) Role(role raftstore.Role, t raftstore.Term, l raftstore.Leader) {
 	name := [...]string{"follower", "candidate", "leader", "owner", "learner"}[role]
 	r.n.note("%v is %s in term %d, leader n%d", r, name, t, l.Node)
-	r.noteLeader(l.Node != 0 || role == raftstore.Owner)
+	r.noteLeader(l.Node != 0 || role == raftstore.Owner, t)
 	r.Machine.Role(role, t, l)
 	if r.role = role; r.leads() {
 		if r.ledTerm != t {

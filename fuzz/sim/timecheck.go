@@ -48,6 +48,7 @@ func (l *timeline) early(s span, now micros) micros {
 type replicaTime struct {
 	proposals map[uint64][]micros // by tag, until they are appended: the time of each item
 	leader    bool                // the replica knows of a leader
+	term      raftstore.Term      // of that leader
 	joinedAt  micros              // when it last learned of one, or restored a snapshot
 	tick      tickID              // the last one that it applied
 	mayLeap   micros              // if it leads now
@@ -103,12 +104,13 @@ func (r *replica) Appended(tag uint64, t raftstore.Term, i raftstore.Index) {
 	r.Machine.Appended(tag, t, i)
 }
 
-// noteLeader records whether the replica knows of a leader.
-func (r *replica) noteLeader(known bool) {
-	if known && !r.time.leader {
+// noteLeader records whether the replica knows of a leader. One that was cut off may go from a leader straight to that
+// of a later term.
+func (r *replica) noteLeader(known bool, t raftstore.Term) {
+	if known && (!r.time.leader || t != r.time.term) {
 		r.time.joinedAt = r.n.now
 	}
-	r.time.leader = known
+	r.time.leader, r.time.term = known, t
 }
 
 // noteTick is called after the state has changed. The replica may have missed a Tick from before it joined.
