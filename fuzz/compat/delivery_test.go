@@ -34,8 +34,8 @@ func (c *cluster) awaitLive(queue, what string, so func(admin.Live) bool) {
 	})
 }
 
-// expectRefusals uses each feature of deliveryVersion in a cluster below it, on a queue that the given node leads. Each
-// use must fail with a message that points to the upgrade, and leave nothing behind.
+// expectRefusals uses each feature of deliveryVersion and later in a cluster below it, on a queue that the given node
+// leads. Each use must fail with a message that points to the upgrade, and leave nothing behind.
 func (c *cluster) expectRefusals(queue string, leader *node) {
 	t, current := c.t, currentBinary(c.t)
 	t.Helper()
@@ -44,6 +44,7 @@ func (c *cluster) expectRefusals(queue string, leader *node) {
 	for _, command := range []string{
 		"pub Q hello --header k=v", "pub Q hello --delay 1s", "pub Q hello --ttl 1h",
 		"create queue Q-policy --max-attempts 3", "redrive Q", "delete producers Q --idle 1s",
+		"create queue Q-policy --replicas 3 --durability written",
 	} {
 		r := c.try(current, strings.Fields(strings.ReplaceAll(command, "Q", queue))...)
 		if r.status != exitRefused || !strings.Contains(r.stderr, "cluster version") {

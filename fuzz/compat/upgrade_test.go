@@ -16,6 +16,9 @@ import (
 // bulkProducer is the producer id of the messages that are large enough to cause a snapshot.
 const bulkProducer = "bulk"
 
+// writtenVersion is the cluster version of replicated queues whose durability is written.
+const writtenVersion = 6
+
 // TestRollingUpgrade replaces the binaries of three released nodes one by one under load. Nothing that was confirmed
 // may be lost or stored twice, and the cluster version rises only after the last node. Until then the features of the
 // new version are refused.
@@ -83,6 +86,11 @@ func TestRollingUpgrade(t *testing.T) {
 	c.awaitVersion(deliveryVersion, c.nodes...)
 	c.useDelivery("refused-by-released")
 	l.consume(addQueue(released, "made-after", 3))
+	c.awaitVersion(writtenVersion, c.nodes...)
+	c.run(current, "create", "queue", "written", "--replicas", "3", "--durability", "written", "--wait")
+	written := l.newLedger("written")
+	l.publish(written, "till", wire.Replicated(2, wire.Written))
+	l.consume(written)
 	c.lead(n3, "backlog")
 	l.awaitProgress("after the upgrade")
 

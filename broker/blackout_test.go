@@ -1,0 +1,228 @@
+package broker_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weida/broker"
+	"weida/broker/admin"
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/fsync"
+	"weida/fsync/memfs"
+)
+
+// blackoutRig is a cluster on memory disks with the written queue q, and a producer with an id.
+type blackoutRig struct {
+	*clusterRig
+	disks  []*memfs.FS
+	client *client.Client
+	p      *client.Producer
+	sent   uint64 // messages; each has the offset below its sequence
+}
+
+func newBlackoutRig(t *testing.T) *blackoutRig {
+	const nodes = 3
+	r := new(blackoutRig)
+	r.clusterRig = newClusterWith(t, nodes, func(c *broker.Config) {
+		disk := memfs.New()
+		if err := fsync.MkdirAll(disk, filepath.Dir(c.Dir)); err != nil {
+			t.Fatal(err)
+		}
+		r.disks = append(r.disks, disk)
+		broker.OnFiles(c, disk)
+		c.Admin, c.FlushInterval = "127.0.0.1:0", time.Minute
+	})
+	r.awaitNewestVersion()
+	r.make("q", control.QueueSpec{Replicas: nodes, Durability: control.Written})
+	r.client = r.clusterRig.client()
+	var err error
+	r.p, err = r.client.Producer(r.ctx, "q", client.ProducerOptions{
+		ID: "p", Want: wire.Replicated(nodes, wire.Written), Patience: clusterTimeout,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+func (r *blackoutRig) send(want wire.Want) client.Result {
+	r.t.Helper()
+	m := client.Message{Bytes: fmt.Append(nil, "message ", r.sent), Want: want, Within: time.Minute}
+	res, err := r.p.Publish(r.ctx, m)
+	if err != nil || res.Outcome != client.OK || res.Evidence.Persistence != wire.Written {
+		r.t.Fatalf("message %d: %+v, %v", r.sent, res, err)
+	}
+	r.sent++
+	return res
+}
+
+// logEnds describes the ends of all logs, and reports whether every replica of q has several unflushed entries.
+func (r *blackoutRig) logEnds() (ends string, unflushed bool) {
+	unflushed = true
+	for _, n := range r.nodes {
+		for _, g := range n.Local().Groups {
+			ends += fmt.Sprintln(g.ID, g.Term, g.Written, g.Flushed)
+			unflushed = unflushed && (g.Queue == "" || g.Written >= g.Flushed+5)
+		}
+	}
+	return ends, unflushed
+}
+
+// blackout stops all nodes, and leaves their disks as a power cut does at a moment with confirmed, unflushed messages.
+func (r *blackoutRig) blackout() {
+	for {
+		r.send(wire.Want{})
+		before, unflushed := r.logEnds()
+		if !unflushed {
+			continue
+		}
+		for i, disk := range r.disks {
+			image := disk.Clone()
+			image.PowerCut(memfs.KeepNone, nil)
+			broker.OnFiles(&r.configs[i], image)
+		}
+		if after, _ := r.logEnds(); after == before {
+			break
+		}
+	}
+	for i := range r.nodes {
+		r.stop(i)
+	}
+}
+
+// call makes a request of the first node's admin API.
+func (r *blackoutRig) call(method, path, body string) (status int, answer []byte) {
+	r.t.Helper()
+	req, err := http.NewRequestWithContext(r.ctx, method, fmt.Sprint("http://", r.nodes[0].AdminAddr(), path),
+		strings.NewReader(body))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	req.Header.Set(admin.Header, "1")
+	req.Header.Set("Content-Type", "application/json")
+	req.Close = true
+	res, err := http.DefaultClient.Do(req)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	answer, err = io.ReadAll(res.Body)
+	if res.Body.Close(); err != nil {
+		r.t.Fatal(err)
+	}
+	return res.StatusCode, answer
+}
+
+func (r *blackoutRig) hasMetric(line string) bool {
+	_, text := r.call("GET", "/metrics", "")
+	return bytes.Contains(text, []byte("\n"+line+"\n"))
+}
+
+// awaitMissingVoter waits until the status says that q waits for n3.
+func (r *blackoutRig) awaitMissingVoter() {
+	r.t.Helper()
+	r.awaitStatus(0, "the missing voter", func(s admin.ClusterStatus) bool {
+		return !s.Healthy && slices.ContainsFunc(s.Groups, func(g admin.GroupState) bool {
+			return g.Health == admin.Unavailable && strings.Contains(g.Why, "on n1, n2 may have lost") &&
+				strings.HasSuffix(g.Why, "waits for n3") && strings.Contains(g.Remedy, "`weida quorum recover queue/q`")
+		})
+	})
+}
+
+// After a blackout the queue waits for every voter. It then reports the loss and is healthy, and its producer goes on.
+func TestBlackoutIsReported(t *testing.T) {
+	t.Parallel()
+	r := newBlackoutRig(t)
+	r.blackout()
+	confirmed := r.sent
+	r.start(0)
+	r.start(1)
+	r.awaitMissingVoter()
+	if !r.hasMetric("weida_replicas_recovering 1") {
+		t.Error("the metrics have no recovering replica")
+	}
+	r.start(2)
+
+	res := r.send(wire.Want{})
+	if res.Offset == 0 || res.Offset >= confirmed || r.p.Forgotten() != res.Offset+1 {
+		t.Fatalf("after %d confirmed messages: %+v, forgotten from sequence %d", confirmed, res, r.p.Forgotten())
+	}
+	r.awaitStatus(0, "a healthy cluster with a notice", func(s admin.ClusterStatus) bool {
+		return s.Healthy && len(s.Notices) == 1 && s.Notices[0].Reason == admin.ReasonDataLoss &&
+			strings.Contains(s.Notices[0].Message, fmt.Sprintf("from offset %d on", res.Offset))
+	})
+	var live *admin.Live
+	r.until("the leader answers", func() bool {
+		live = adminGet[admin.Queue](r.clusterRig, 0, "/v1/queues/q").Live
+		return live != nil
+	})
+	if d := live.DataLoss; d == nil || d.Count != 1 || d.Events[0].FromOffset != res.Offset || d.Events[0].Term > res.Term {
+		t.Errorf("the events are %+v, and the next message was %+v", d, res)
+	}
+	if r.hasMetric("weida_data_loss_last_timestamp_seconds 0") || !r.hasMetric("weida_replicas_recovering 0") {
+		t.Error("the metrics have no event, or still have a recovering replica")
+	}
+	got := r.consume(r.client, "q", int(res.Offset)+1)
+	if got[0] != "message 0" || got[res.Offset] != fmt.Sprint("message ", confirmed) {
+		t.Errorf("the queue holds %q", got)
+	}
+}
+
+// If a voter never returns from a blackout, the operator continues the queue although a majority is running.
+func TestRecoverAfterBlackout(t *testing.T) {
+	t.Parallel()
+	r := newBlackoutRig(t)
+	r.blackout()
+	r.start(0)
+	r.start(1)
+	r.awaitMissingVoter()
+	var plan admin.RecoverResponse
+	r.until("the queue is recovered", func() bool {
+		status, answer := r.call("POST", "/v1/quorum/recover?dryRun=1", `{"group":"queue/q"}`)
+		if bytes.Contains(answer, []byte("needs no recovery")) {
+			t.Fatalf("%s", answer)
+		}
+		if status != http.StatusOK || json.Unmarshal(answer, &plan) != nil || plan.Empty {
+			return false // the control group has no leader yet
+		}
+		status, _ = r.call("POST", "/v1/quorum/recover", fmt.Sprintf(`{"group":"queue/q","plan":%q}`, plan.Plan))
+		return status == http.StatusOK || status >= http.StatusInternalServerError && r.recovered()
+	})
+	res := r.send(wire.Stored(wire.Written))
+	got := r.consume(r.client, "q", int(res.Offset)+1)
+	if got[0] != "message 0" || got[res.Offset] != fmt.Sprint("message ", r.sent-1) {
+		t.Errorf("the queue holds %q", got)
+	}
+}
+
+// recovered reports whether a recovery of q is committed. It waits for the proposals before it.
+func (r *blackoutRig) recovered() bool {
+	r.change(control.Mutation{Verb: control.Apply, Kind: control.KindQueue, Name: "z", Queue: new(control.QueueSpec)})
+	st := r.nodes[0].Registry().Queues[0].Status
+	return len(st.Placement) != 3 || st.Step != ""
+}
+
+// A stopped node whose replica would be recovering continues the cluster alone.
+func TestRecoverStoppedNodeAfterBlackout(t *testing.T) {
+	t.Parallel()
+	r := newBlackoutRig(t)
+	r.blackout()
+	r.client.Close()
+	if err := os.Mkdir(r.configs[0].Dir, 0o700); err != nil { // the boot id comes from the real directory
+		t.Fatal(err)
+	}
+	if _, err := recoverAlone(r.configs[0]); err != nil {
+		t.Fatal(err)
+	}
+	r.serves(0)
+}

@@ -1,0 +1,129 @@
+package broker_test
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/wire"
+)
+
+// The durability changes in both directions, also together with the replicas, while a producer goes on. Every
+// confirmed message is there once and in order, and the evidence follows the spec.
+func TestDurabilityChanges(t *testing.T) {
+	t.Parallel()
+	r := newCluster(t, 3)
+	r.awaitNewestVersion()
+	r.make("q", control.QueueSpec{Replicas: 3})
+	c := r.client()
+	p, err := c.Producer(r.ctx, "q", client.ProducerOptions{
+		ID: "p", Want: wire.Stored(wire.Written), Patience: clusterTimeout,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var load sync.WaitGroup
+	var stop atomic.Bool
+	var last atomic.Pointer[wire.Evidence]
+	sent := 0
+	load.Go(func() {
+		for ; !stop.Load(); sent++ {
+			res, err := p.Publish(r.ctx, client.Message{Bytes: fmt.Append(nil, "message ", sent)})
+			if err != nil || res.Outcome != client.OK {
+				t.Errorf("message %d: %+v, %v", sent, res, err)
+				return
+			}
+			last.Store(&res.Evidence)
+		}
+	})
+	defer load.Wait()
+	defer stop.Store(true)
+	levels := map[control.Durability]wire.Persistence{control.Written: wire.Written, control.Flushed: wire.Flushed}
+	for _, spec := range []control.QueueSpec{
+		{Replicas: 3, Durability: control.Written},
+		{Replicas: 3, Durability: control.Flushed},
+		{Replicas: 1, Durability: control.Written},
+		{Replicas: 3, Durability: control.Written},
+		{Replicas: 1, Durability: control.Flushed},
+		{Replicas: 3, Durability: control.Written},
+	} {
+		r.make("q", spec)
+		last.Store(nil)
+		r.until(fmt.Sprintf("the evidence is that of %+v", spec), func() bool {
+			e := last.Load()
+			return t.Failed() || e != nil && (spec.Replicas == 1 && e.Replicas == 1 ||
+				spec.Replicas > 1 && e.Replicas > 1 && e.Persistence == levels[spec.Durability])
+		})
+	}
+	stop.Store(true)
+	load.Wait()
+	for i, body := range r.consume(c, "q", sent) {
+		if body != fmt.Sprint("message ", i) {
+			t.Fatalf("message %d of %d is %q", i, sent, body)
+		}
+	}
+}
+
+// A default follows the queue's durability. A request for flushed is refused while the queue is written, also on a
+// producer that was opened before.
+func TestDefaultWantsFollowTheDurability(t *testing.T) {
+	t.Parallel()
+	r := newHTTPRig(t, 1)
+	r.awaitNewestVersion()
+	c, u := r.client(), r.keyless(0)
+	p, err := c.Producer(r.ctx, "q", client.ProducerOptions{Want: wire.Stored(wire.Flushed)})
+	r.check(err)
+	defaults := func() (flushed bool) {
+		res, err := c.Publish(r.ctx, "q", []byte("a"))
+		r.check(err)
+		return *u.post(onQ, "b").Evidence.Flushed && res.Evidence.Persistence == wire.Flushed
+	}
+	if !defaults() {
+		t.Error("the defaults are not flushed")
+	}
+
+	r.make("q", control.QueueSpec{Durability: control.Written})
+	defaults()
+	if res, err := p.Publish(r.ctx, client.Message{}); err != nil || res.Err == nil || res.Err.Code != wire.NotOffered {
+		t.Errorf("the open producer got %+v, %v", res, err)
+	}
+	_, err = c.PublishMessage(r.ctx, "q", client.Message{Want: wire.Stored(wire.Flushed)})
+	if e, ok := errors.AsType[*wire.Error](err); !ok || e.Code != wire.NotOffered {
+		t.Errorf("PublishMessage returned %v", err)
+	}
+	u.want(http.StatusBadRequest, wire.NotOffered, "POST", onQ+"?want=stored:flushed", "c")
+	if in := r.live().In; in != 4 {
+		t.Errorf("the queue took %d messages, want 4", in)
+	}
+
+	r.make("q", control.QueueSpec{})
+	if res, err := p.Publish(r.ctx, client.Message{}); err != nil || res.Outcome != client.OK {
+		t.Errorf("the open producer got %+v, %v", res, err)
+	}
+	r.until("the defaults are flushed again", defaults)
+}
+
+// Dead messages move between written queues of several replicas.
+func TestDeadLettersOfWrittenReplicas(t *testing.T) {
+	t.Parallel()
+	r := newCluster(t, 3)
+	r.awaitNewestVersion()
+	spec := control.QueueSpec{Replicas: 3, Durability: control.Written}
+	r.make("dead", spec)
+	spec.Delivery = control.DeliveryPolicy{DeadLetterQueue: "dead", TTL: control.Duration(time.Millisecond)}
+	r.make("q", spec)
+	c := r.client()
+	r.until("a message is published", func() bool {
+		_, err := c.Publish(r.ctx, "q", []byte("late"))
+		return err == nil
+	})
+	if got := r.consume(c, "dead", 1); got[0] != "late" {
+		t.Errorf("the dead-letter queue holds %q", got)
+	}
+}
