@@ -85,3 +85,14 @@ func TestBlockingLogger(t *testing.T) {
 	}
 	r.close()
 }
+
+func TestFlushIntervalIsChecked(t *testing.T) {
+	t.Parallel()
+	for d, valid := range map[time.Duration]bool{
+		0: true, tickTime: true, time.Minute: true, -tickTime: false, tickTime / 2: false, time.Minute + tickTime: false,
+	} {
+		if err := (&Config{FlushInterval: d}).setDefaults(); (err == nil) != valid {
+			t.Errorf("%v: %v", d, err)
+		}
+	}
+}

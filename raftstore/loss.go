@@ -10,6 +10,9 @@ const LossTerms Term = 100_000
 // reports its loss itself.
 const lossTermsMax = 10 * LossTerms
 
+// Mark names an entry. The alias saves a LossRecorder from importing wal.
+type Mark = wal.Mark
+
 // LossRecorder is implemented by machines that record data-loss events.
 type LossRecorder interface {
 	// Lost says that confirmed entries after the given one may have been lost in a power cut, and that their indexes are

@@ -88,12 +88,10 @@ func (c *Cluster) judgeRecovering(v *view, s *GroupState) {
 			}
 		}
 	}
-	slices.Sort(nodes)
-	slices.Sort(absent)
-	what := fmt.Sprintf("the replica on %s may have lost unflushed entries and is recovering", c.nameOfNode(nodes[0]))
+	listed := func(list []uint64) string { return strings.Join(slices.Sorted(slices.Values(c.names(list))), ", ") }
+	what := fmt.Sprintf("the replica on %s may have lost unflushed entries and is recovering", listed(nodes))
 	if len(nodes) > 1 {
-		what = fmt.Sprintf("the replicas on %s may have lost unflushed entries and are recovering",
-			strings.Join(c.names(nodes), ", "))
+		what = fmt.Sprintf("the replicas on %s may have lost unflushed entries and are recovering", listed(nodes))
 	}
 	there, of := c.present(v)
 	switch {
@@ -104,8 +102,7 @@ func (c *Cluster) judgeRecovering(v *view, s *GroupState) {
 		}
 	case v.leader != nil || s.Health != Unavailable:
 	case len(absent) > 0 && there-len(nodes) <= of/2:
-		s.Why = fmt.Sprintf("%s; that needs the log of every voter, and waits for %s", what,
-			strings.Join(c.names(absent), ", "))
+		s.Why = fmt.Sprintf("%s; that needs the log of every voter, and waits for %s", what, listed(absent))
 		s.Remedy = "start every node that it waits for; if one never returns, " + v.recovery() +
 			", which gives up what only that node has"
 	case there > of/2:

@@ -3,7 +3,6 @@ package engine
 import (
 	"weida/broker/queue"
 	"weida/raftstore"
-	"weida/wal"
 )
 
 // appliedLoss is a data-loss event that the Machine has applied and not logged yet.
@@ -15,7 +14,7 @@ type appliedLoss struct {
 var _ raftstore.LossRecorder = (*Machine)(nil)
 
 // Lost implements raftstore.LossRecorder.
-func (m *Machine) Lost(after wal.Mark, term raftstore.Term) {
+func (m *Machine) Lost(after raftstore.Mark, term raftstore.Term) {
 	q := m.q
 	q.stateMu.Lock()
 	defer q.stateMu.Unlock()
