@@ -60,6 +60,9 @@ func (r *blackoutRig) send(want wire.Want) client.Result {
 	r.t.Helper()
 	m := client.Message{Bytes: fmt.Append(nil, "message ", r.sent), Want: want, Within: time.Minute}
 	res, err := r.p.Publish(r.ctx, m)
+	for err == nil && res.Outcome == client.Refused && res.Err.Code == wire.Stopping { // its replica is being reopened
+		res, err = r.p.Publish(r.ctx, m)
+	}
 	if err != nil || res.Outcome != client.OK || res.Evidence.Persistence != wire.Written {
 		r.t.Fatalf("message %d: %+v, %v", r.sent, res, err)
 	}
@@ -166,7 +169,8 @@ func TestBlackoutIsReported(t *testing.T) {
 		live = adminGet[admin.Queue](r.clusterRig, 0, "/v1/queues/q").Live
 		return live != nil
 	})
-	if d := live.DataLoss; d == nil || d.Count != 1 || d.Events[0].FromOffset != res.Offset || d.Events[0].Term > res.Term {
+	d := live.DataLoss
+	if d == nil || d.Count != 1 || d.Events[0].FromOffset != res.Offset || d.Events[0].Term > res.Term {
 		t.Errorf("the events are %+v, and the next message was %+v", d, res)
 	}
 	if r.hasMetric("weida_data_loss_last_timestamp_seconds 0") || !r.hasMetric("weida_replicas_recovering 0") {

@@ -224,8 +224,9 @@ func goesOn(q *control.Queue, survivors []candidate) bool {
 			return r.row.Replica == p.Replica && !r.halted && (orRecovering || !r.recovering)
 		})
 	}
-	all := !slices.ContainsFunc(q.Status.Placement, func(p control.Replica) bool { return !p.Learner && !running(&p, true) })
-	return control.HasMajority(q.Status.Step, q.Status.Placement, func(p *control.Replica) bool { return running(p, all) })
+	rows := q.Status.Placement
+	all := !slices.ContainsFunc(rows, func(p control.Replica) bool { return !p.Learner && !running(&p, true) })
+	return control.HasMajority(q.Status.Step, rows, func(p *control.Replica) bool { return running(p, all) })
 }
 
 // answerOf returns the facts of a node, or nil if it did not answer.
