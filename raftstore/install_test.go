@@ -335,3 +335,40 @@ func TestOlderSnapshotIsKnown(t *testing.T) {
 	}
 	c.same(1, true)
 }
+
+// A round may run after the worker has committed a snapshot and before it has said so. The log must not switch to the
+// snapshot in that round: Raft would take it for entries that it has, and panic at the next append.
+func TestRoundBeforeTheInstallReportsItsEnd(t *testing.T) {
+	c, lead, gone := needsSnapshot(t, 31)
+	c.start(gone)
+	m := c.open(gone, 1, nil)
+	r := c.group(gone, 1)
+	for i := 0; !r.bodies.committing(); i++ {
+		if i == 100_000 {
+			t.Fatal("no snapshot is committed")
+		}
+		for len(c.net) > 0 {
+			c.deliver(0)
+		}
+		worked := false
+		for _, n := range c.nodes {
+			worked = n.host.Step() || worked
+			worked = n.fl.Step() || worked
+		}
+		if !worked {
+			lead.host.Tick()
+		}
+	}
+	end := &r.bodies.install.ended
+	if !end.done {
+		t.Fatal("the worker has not run")
+	}
+	end.done = false
+	gone.host.Step()
+	end.done = true
+	r.shard.enqueue(r)
+	lead.kvs[1].must(put("after", "x"))
+	c.settle()
+	c.until("it is up", func() bool { return m.lastI == lead.kvs[1].lastI })
+	c.isUp(lead, gone)
+}

@@ -21,7 +21,10 @@ func (r *replica) advance() {
 		return
 	}
 	r.writer.hard.collect(&r.groupBase)
-	r.finishInstall()
+	// The log learns of a committed snapshot before finishInstall does, and must not switch to it before Raft.
+	if r.finishInstall(); r.bodies.committing() && !r.closed() {
+		return
+	}
 	if !r.advanceLog() {
 		return
 	}
