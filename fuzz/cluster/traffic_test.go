@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"time"
 
 	"weida/broker/client"
@@ -19,6 +20,7 @@ type producer struct {
 	r    *rig
 	l    *recorder
 	id   string
+	c    *client.Client // nil means its own
 	want wire.Want
 	// opens is the want with which the producer opens. The default is want.
 	opens wire.Want
@@ -37,7 +39,7 @@ type producer struct {
 
 // run publishes.
 func (p *producer) run(ctx context.Context) {
-	if err := p.publish(ctx, p.r.client()); err != nil {
+	if err := p.publish(ctx, p.r.clientOr(p.c)); err != nil {
 		p.l.fail("producer %s: %v", p.id, err)
 	}
 }
@@ -79,11 +81,12 @@ type consumer struct {
 	r  *rig
 	l  *recorder
 	id string
+	c  *client.Client // nil means its own
 }
 
 // run consumes until ctx ends.
 func (k *consumer) run(ctx context.Context) {
-	if err := k.consume(ctx, k.r.client()); err != nil {
+	if err := k.consume(ctx, k.r.clientOr(k.c)); err != nil {
 		k.l.fail("consumer %s: %v", k.id, err)
 	}
 }
@@ -103,8 +106,8 @@ func (k *consumer) consume(ctx context.Context, c *client.Client) error {
 			return err
 		}
 		body, err := io.ReadAll(d.Body())
-		if errors.Is(err, client.ErrBodyGone) || interrupts(err) { // the message is delivered again
-			continue
+		if errors.Is(err, client.ErrBodyGone) || interrupts(err) || errors.Is(err, net.ErrClosed) {
+			continue // its stream or connection has ended, so it will be delivered again
 		}
 		if err != nil {
 			return err
@@ -122,6 +125,14 @@ func (k *consumer) consume(ctx context.Context, c *client.Client) error {
 		}
 	}
 	return h.Flush(k.r.ctx)
+}
+
+// clientOr returns c, or a new client if that is nil.
+func (r *rig) clientOr(c *client.Client) *client.Client {
+	if c == nil {
+		return r.client()
+	}
+	return c
 }
 
 // background runs functions until stop is called, which waits for them.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weida/broker/admin"
+	"weida/broker/client"
 	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/fuzz/internal/fleet"
@@ -90,6 +91,9 @@ func (w *writtenLoad) setDurability(l *recorder, d control.Durability) {
 func (w *writtenLoad) load(d control.Durability) {
 	w.t.Helper()
 	w.create(d, "kept", "consumed", "large")
+	// A restarted node resets a connection that sends messages at once, but an idle one lasts for seconds. So a queue's
+	// consumer shares the client of its producers.
+	clients := []*client.Client{w.client(), w.client(), w.client()}
 	var work []func(context.Context)
 	for i, x := range []struct {
 		queue, size int
@@ -106,12 +110,12 @@ func (w *writtenLoad) load(d control.Durability) {
 	} {
 		p := &producer{
 			r: w.rig, l: w.queues[x.queue], id: fmt.Sprint("p", i), want: wire.Replicated(x.replicas, wire.Written),
-			size: x.size, every: x.every, window: 32, below: true,
+			size: x.size, every: x.every, window: 32, below: true, c: clients[x.queue],
 		}
 		work = append(work, p.run)
 	}
-	for _, l := range w.queues[1:] {
-		work = append(work, (&consumer{r: w.rig, l: l, id: "k"}).run)
+	for i := 1; i < len(w.queues); i++ {
+		work = append(work, (&consumer{r: w.rig, l: w.queues[i], id: "k", c: clients[i]}).run)
 	}
 	w.stop = w.background(work...)
 	w.confirms(10)

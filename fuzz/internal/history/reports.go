@@ -23,6 +23,7 @@ type pendingLoss struct {
 	m      *message
 	from   place     // where the message was
 	settle *delivery // if not nil, its confirmed settle is lost and not the message
+	asked  Time      // when that settle was requested; the delivery keeps only its latest
 }
 
 func (e *DataLoss) covers(offset, term uint64) bool { return offset >= e.From && term < e.Term }
@@ -64,7 +65,7 @@ func (r *reports) lost(m *message, from place) {
 // returned records that a message is in the queue again, if a confirmed settle had removed it.
 func (r *reports) returned(m *message) {
 	if m.gone != nil && !m.copied() && r.written && !r.owned {
-		r.pending = append(r.pending, pendingLoss{m: m, from: m.first(), settle: m.gone})
+		r.pending = append(r.pending, pendingLoss{m: m, from: m.first(), settle: m.gone, asked: m.gone.asked})
 	}
 }
 
@@ -87,7 +88,7 @@ func (r *reports) check() {
 func (r *reports) reported(p pendingLoss) bool {
 	if p.settle != nil { // a settle has no offset of its own
 		return len(r.ranges) > 0 ||
-			slices.ContainsFunc(r.events, func(e dataLoss) bool { return e.at > p.settle.asked && e.Term > p.settle.term })
+			slices.ContainsFunc(r.events, func(e dataLoss) bool { return e.at > p.asked && e.Term > p.settle.term })
 	}
 	return slices.ContainsFunc(r.ranges, func(e *Lost) bool { return p.from.offset >= e.From && p.from.offset < e.To }) ||
 		slices.ContainsFunc(r.events, func(e dataLoss) bool { return e.covers(p.from.offset, p.from.term) })

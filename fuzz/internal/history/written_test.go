@@ -118,6 +118,8 @@ func TestSettleOfAWrittenQueue(t *testing.T) {
 			s.note(&Settled{Ref: 100, Fate: Done})
 			c.after(s)
 			s.note(d)
+			s.note(&Settle{101, scripted, 0, 1, 1, Accept})
+			s.note(&Settled{Ref: 101, Fate: Done})
 			s.expect(t, c.want)
 		})
 	}
