@@ -85,7 +85,8 @@ func startClusterWith(child, dir string, queues, replicas int, before func() err
 
 // createQueues creates queues up to the given count and waits until they serve.
 func (n *cluster) createQueues(queues, replicas int) error {
-	_, err := n.procs[0].call(nodeRequest{Op: opCreateQueues, Queues: queues, Replicas: replicas, Durability: n.durability})
+	req := nodeRequest{Op: opCreateQueues, Queues: queues, Replicas: replicas, Durability: n.durability}
+	_, err := n.procs[0].call(req)
 	return err
 }
 

@@ -153,8 +153,8 @@ func (g *groupBase) convert(t Term) error {
 	return nil
 }
 
-// appendEpoch appends, flushes and applies an empty entry of term t, and makes that term durable. It keeps the unflushed
-// flag.
+// appendEpoch appends, flushes and applies an empty entry of term t, and makes that term durable. It keeps the
+// unflushed flag.
 func (g *groupBase) appendEpoch(t Term) error {
 	m := wal.Mark{Term: t, Index: g.log.Last().Index + 1}
 	if err := appendNow(g.log, &wal.Append{Entries: []segment.Entry{{Term: t, Index: m.Index}}}); err != nil {

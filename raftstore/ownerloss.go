@@ -22,7 +22,7 @@ func (o *owner) needFlag() {
 	}
 }
 
-// advanceFlag takes the result of a write of the flag. If the disk was full, the proposals that wait for it are refused.
+// advanceFlag takes the result of a write of the flag. On a full disk, the proposals that wait for it are refused.
 func (o *owner) advanceFlag() {
 	if o.hard.collect(&o.groupBase) && o.hasPending() && !o.flagReady() {
 		o.drop(o.pop(len(o.pending)-o.next), Outcome{Kind: Refused, Err: storeError(fsync.ErrDiskFull)})
