@@ -78,7 +78,8 @@ func (k *checker) sent(r *replica, to engine.MoveTarget, out engine.MoveMessage,
 		k.fail("W1 %v moves %v with the headers %.60q, and not %.60q", r, t.m, out.Headers, want)
 	}
 	id := copyID{target, sequence{to.Producer, out.Seq}}
-	if old := k.copies[id]; old == nil || old.origin.moveLost && (old.origin != t.stored || !slices.Equal(old.headers, want)) {
+	old := k.copies[id] // after a loss, its sequence may be used for another move
+	if old == nil || old.origin.moveLost && (old.origin != t.stored || !slices.Equal(old.headers, want)) {
 		k.instances++
 		k.copies[id] = &message{
 			group: target, producer: to.Producer, instance: k.instances, seq: out.Seq, body: payload, headers: want,

@@ -68,7 +68,7 @@ func TestBrokenEvidenceIsNoticed(t *testing.T) {
 	}
 	for name, edit := range map[string][2]string{
 		"one replica too many": {"n := m.marks.HeldBy(i);", "n := m.marks.HeldBy(i) + 1;"},
-		"flushed when written": {"if i <= m.marks.Flushed {", "if i <= m.marks.Written {"},
+		"flushed when written": {"if i <= m.marks.Flushed &&", "if i <= m.marks.Written &&"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if strings.Count(string(text), edit[0]) != 1 {
