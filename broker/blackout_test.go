@@ -48,7 +48,7 @@ func newBlackoutRig(t *testing.T) *blackoutRig {
 	r.client = r.clusterRig.client()
 	var err error
 	r.p, err = r.client.Producer(r.ctx, "q", client.ProducerOptions{
-		ID: "p", Want: wire.Replicated(nodes, wire.Written), Patience: clusterTimeout,
+		ID: "p", Want: wire.Stored(wire.Written), Patience: clusterTimeout,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -60,10 +60,7 @@ func (r *blackoutRig) send(want wire.Want) client.Result {
 	r.t.Helper()
 	m := client.Message{Bytes: fmt.Append(nil, "message ", r.sent), Want: want, Within: time.Minute}
 	res, err := r.p.Publish(r.ctx, m)
-	for err == nil && res.Outcome == client.Refused && res.Err.Code == wire.Stopping { // its replica is being reopened
-		res, err = r.p.Publish(r.ctx, m)
-	}
-	if err != nil || res.Outcome != client.OK || res.Evidence.Persistence != wire.Written {
+	if err != nil || res.Outcome != client.OK || want.Replicas > 1 && res.Evidence != want {
 		r.t.Fatalf("message %d: %+v, %v", r.sent, res, err)
 	}
 	r.sent++
@@ -85,7 +82,7 @@ func (r *blackoutRig) logEnds() (ends string, unflushed bool) {
 // blackout stops all nodes, and leaves their disks as a power cut does at a moment with confirmed, unflushed messages.
 func (r *blackoutRig) blackout() {
 	for {
-		r.send(wire.Want{})
+		r.send(wire.Replicated(3, wire.Written))
 		before, unflushed := r.logEnds()
 		if !unflushed {
 			continue
@@ -156,7 +153,7 @@ func TestBlackoutIsReported(t *testing.T) {
 	}
 	r.start(2)
 
-	res := r.send(wire.Want{})
+	res := r.send(wire.Replicated(3, wire.Written))
 	if res.Offset == 0 || res.Offset >= confirmed || r.p.Forgotten() != res.Offset+1 {
 		t.Fatalf("after %d confirmed messages: %+v, forgotten from sequence %d", confirmed, res, r.p.Forgotten())
 	}
@@ -202,7 +199,7 @@ func TestRecoverAfterBlackout(t *testing.T) {
 		status, _ = r.call("POST", "/v1/quorum/recover", fmt.Sprintf(`{"group":"queue/q","plan":%q}`, plan.Plan))
 		return status == http.StatusOK || status >= http.StatusInternalServerError && r.recovered()
 	})
-	res := r.send(wire.Stored(wire.Written))
+	res := r.send(wire.Stored(wire.Written)) // the queue has one replica at first
 	got := r.consume(r.client, "q", int(res.Offset)+1)
 	if got[0] != "message 0" || got[res.Offset] != fmt.Sprint("message ", r.sent-1) {
 		t.Errorf("the queue holds %q", got)
