@@ -319,6 +319,7 @@ func TestLeaderHandsOver(t *testing.T) {
 // A replica that has lost its commit index must not restart with a configuration older than one it has acted on. Two
 // such replicas could form an outdated majority and elect a second leader.
 func TestNoOldConfiguration(t *testing.T) {
+	defer wal.SwitchOff("sealCommit")() // earlier releases lose the index when they seal a segment
 	c, lead := threeNodes(t, 28)
 	alone := members(3)
 	for i := range alone {

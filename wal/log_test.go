@@ -471,3 +471,24 @@ func (l *Log) holderOf(ref segment.BodyRef) segment.Number {
 	}
 	return 0
 }
+
+// Recovery reads no batch of a sealed segment, so the commit index in them has to be kept elsewhere.
+func TestSealingKeepsCommitIndex(t *testing.T) {
+	fs := memfs.New()
+	l := mustProcess(t, fs, processOptions{})
+	for i := range segment.Index(3) {
+		a := oneEntry(i+1, 1, uint64(i+1), 100)
+		a.Commit = i
+		must(t, l.append(a))
+	}
+	l.log.Roll()
+	must(t, l.flush())
+	must(t, l.jobs())
+	if l.log.Rolling() {
+		t.Fatal("the segment is not sealed")
+	}
+	fs.PowerCut(memfs.KeepNone, nil)
+	if got := mustProcess(t, fs, processOptions{}).log.Recovered(); got.Commit != 2 || got.Last.Index != 3 {
+		t.Errorf("commit index %d with %d entries, want 2 with 3", got.Commit, got.Last.Index)
+	}
+}

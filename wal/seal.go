@@ -145,7 +145,8 @@ func (sj *segmentJobs) sealWork(s *seg) *work {
 	return &work{
 		kind: JobSeal,
 		run: func() (err error) {
-			footer, err = sj.seal(s, end, chain, last, records)
+			var commit segment.Index
+			footer, commit, err = sj.seal(s, end, chain, last, records)
 			if errors.Is(err, errFlawed) {
 				flaw = err
 				return nil
@@ -156,6 +157,9 @@ func (sj *segmentJobs) sealWork(s *seg) *work {
 			info.State, info.Size, info.FooterPos = format.Sealed, footer.Pos+footer.Size, footer.Pos
 			info.Last, info.Chain = last, chain
 			err = sj.manifest.change(facts, promise, func(m *format.Manifest) {
+				if !off.sealCommit { // recovery reads no batch of a sealed segment
+					m.Dropped.Commit = max(m.Dropped.Commit, commit)
+				}
 				for i := range m.Segments {
 					if m.Segments[i].Number == info.Number {
 						info.Named = max(info.Named, m.Segments[i].Named)
@@ -176,12 +180,15 @@ func (sj *segmentJobs) sealWork(s *seg) *work {
 	}
 }
 
-// seal reads the segment again to build its footer, then writes and flushes the footer.
-func (sj *segmentJobs) seal(s *seg, end int64, chain segment.Chain, last Mark, records int) (segment.Footer, error) {
+// seal reads the segment again to build its footer, then writes and flushes the footer. It also returns the greatest
+// commit index in the batches.
+func (sj *segmentJobs) seal(s *seg, end int64, chain segment.Chain, last Mark, records int) (
+	footer segment.Footer, commit segment.Index, err error,
+) {
 	path := sj.segPath(s.file.Segment)
 	h, err := sj.segs.acquire(s)
 	if err != nil {
-		return segment.Footer{}, err
+		return footer, 0, err
 	}
 	defer sj.segs.release(h)
 	rows := make([]segment.Row, 0, records)
@@ -189,7 +196,7 @@ func (sj *segmentJobs) seal(s *seg, end int64, chain segment.Chain, last Mark, r
 	at := segment.FirstBatch
 	if end > at {
 		at, next, err = segment.EachBatch(h.f, end, s.file, at, func(b *segment.Batch) error {
-			rows = append(rows, b.Rows...)
+			rows, commit = append(rows, b.Rows...), max(commit, b.Stamp.Commit)
 			return nil
 		})
 		if format.IsCorrupt(err) {
@@ -197,10 +204,10 @@ func (sj *segmentJobs) seal(s *seg, end int64, chain segment.Chain, last Mark, r
 			at, next = end, chain
 		}
 		if err != nil {
-			return segment.Footer{}, format.WithPath(err, path)
+			return footer, 0, format.WithPath(err, path)
 		}
 		if at != end || next != chain {
-			return segment.Footer{}, sj.corruptSegment(s.file.Segment, at,
+			return footer, 0, sj.corruptSegment(s.file.Segment, at,
 				fmt.Sprintf("the batches end here, but the segment was written up to byte %d", end))
 		}
 	}
@@ -209,12 +216,13 @@ func (sj *segmentJobs) seal(s *seg, end int64, chain segment.Chain, last Mark, r
 		if format.Harmless(err) && s.limit == 0 {
 			err = errors.Join(err, clearBack(h.f, end, int64(n)))
 		}
-		return segment.Footer{}, err
+		return footer, 0, err
 	}
 	if err := sj.fl.Flush(path, h.f); err != nil {
-		return segment.Footer{}, err
+		return footer, 0, err
 	}
-	return segment.OpenFooter(h.f, s.file, end)
+	footer, err = segment.OpenFooter(h.f, s.file, end)
+	return footer, commit, err
 }
 
 // errFlawed means that a segment cannot be sealed yet, because its footer would hide that a needed record is lost.

@@ -11,6 +11,7 @@ var off struct {
 	reread           bool // after that flush the tail is dropped from the cache and read again
 	cutNewSegment    bool // after a crash cut the log continues in a new segment
 	cutManifest      bool // a crash cut is recorded in the manifest
+	sealCommit       bool // sealing keeps the commit index of the batches in the manifest
 	sealFlush        bool // a segment is flushed before it is sealed
 	trimFlushedVoids bool // a trim waits until every truncation is flushed
 	trimManifest     bool // the manifest says what is dropped before it is unlinked
@@ -57,6 +58,7 @@ func SwitchOff(rule string) (restore func()) {
 		"largeFlush":     &off.largeFlush,
 		"sealFlush":      &off.sealFlush,
 
+		"sealCommit":       &off.sealCommit,
 		"watermarkRecord":  &off.watermarkRecord,
 		"watermarkNeeded":  &off.watermarkNeeded,
 		"watermarkCompare": &off.watermarkCompare,

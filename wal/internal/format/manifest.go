@@ -62,7 +62,7 @@ type Compaction struct{ From, To segment.Number }
 // Dropped describes the prefix of the log that has been trimmed.
 type Dropped struct {
 	Upto   Mark          // last entry dropped
-	Commit segment.Index // durable commit index at the time; at least Upto.Index
+	Commit segment.Index // durable commit index at the last trim or seal; at least Upto.Index
 	Chain  segment.Chain // at the end of the last dropped segment
 }
 
