@@ -128,7 +128,7 @@ func TestPowerNeverReturnsToOneNode(t *testing.T) {
 	w.fault(history.DiskLost, gone)
 	w.cutPower(w.nodes...)
 	c.Close()
-	<-ended // with the error of its closed client
+	t.Logf("the producer has ended: %v", <-ended)
 	w.start(w.others(gone)...)
 	w.within(hang, "the status names "+gone.Name+" and the command", func() error {
 		g, err := w.group(admin.QueueGroup(l.queue))

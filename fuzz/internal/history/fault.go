@@ -115,8 +115,8 @@ func (s *scope) blackout(since Time) bool {
 	return s.written && s.faults.cutAtOnce(since) > cmp.Or(s.fewest, 3)/2
 }
 
-// mayLose reports whether the faults exceed a message's evidence. A written queue with several replicas copies a message
-// back to a replica that has lost it, so power cuts count only if they hit a majority at once.
+// mayLose reports whether the faults exceed a message's evidence. A written queue with several replicas copies a
+// message back to a replica that has lost it, so power cuts count only if they hit a majority at once.
 func (s *scope) mayLose(p proofs) bool {
 	return s.faults.mayLose(p) && (s.owned || !s.written || s.blackout(p.written.since))
 }

@@ -32,7 +32,7 @@ type message struct {
 	gone       *delivery // the delivery whose confirmed settle removed it
 	missed     *mark     // the audit that found it gone
 	lost       bool      // it is gone although nothing removed it
-	undone     bool      // a fault took it from a confirmed position; it may have been settled before or stored again since
+	undone     bool      // a fault took it from a confirmed position; it may be settled or stored again
 	allowed    bool      // the faults permit that loss
 }
 
