@@ -25,7 +25,8 @@ func (c *confirmations) note(seq uint64, e wire.Evidence) {
 // queue has checked that this producer still holds its id. An older cluster may not have, and reports no loss.
 func (p *Producer) acceptLoss(next uint64, offer wire.Evidence) bool {
 	c, written := &p.confirmed, offer.Persistence == wire.Written || p.offer.Persistence == wire.Written
-	if !written || next <= c.flushed || p.c.requireVersion(p.ctx, p.queue, wire.WrittenVersion, p.o.Patience) != nil {
+	if p.o.StopAtLoss || !written || next <= c.flushed ||
+		p.c.requireVersion(p.ctx, p.queue, wire.WrittenVersion, p.o.Patience) != nil {
 		return false
 	}
 	next = max(next, 1)

@@ -37,6 +37,9 @@ type ProducerOptions struct {
 	// with an ID. If it is negative, or zero without an ID, the producer ends with its connection. It also limits opening
 	// the producer, to 30 s by default.
 	Patience time.Duration
+	// StopAtLoss ends the producer with wire.UnknownProducer if it reconnects to a queue that has lost confirmed
+	// messages. It has then sent nothing after the gap, so a new producer can continue at Next. See Producer.Forgotten.
+	StopAtLoss bool
 }
 
 const (

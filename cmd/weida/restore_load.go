@@ -34,6 +34,7 @@ func (r *restoreCommand) load(ctx context.Context, s *restoreStep, progress *bar
 	}
 	p, err := r.client.Producer(ctx, s.queue.Name, client.ProducerOptions{
 		ID: r.producer, Want: wire.Stored(wire.Written), Patience: r.timeout,
+		StopAtLoss: true, // a later run could not fill a gap
 	})
 	if hasCode(err, wire.ProducerOwned) {
 		return fmt.Errorf("%w\nanother key began this restore; use that key's context", err)
