@@ -76,7 +76,7 @@ func (c *Client) publish(ctx context.Context, queue string, m Message) (Result, 
 			return Result{}, err
 		}
 		r, err := s.publish(ctx, m)
-		again := err != nil && s.producer.hasEnded()
+		again := err != nil && s.producer.Ended()
 		if m.Want.IsZero() && r.Outcome == Refused && r.Err.Code == wire.NotOffered { // the durability has changed
 			c.shared.drop(s)
 			again = m.Body == nil
@@ -117,7 +117,8 @@ func (p *Producer) DefaultWantExpired() bool {
 	return p.offer.Persistence == wire.Written && time.Since(p.offered) > writtenOfferAge
 }
 
-func (p *Producer) hasEnded() bool {
+// Ended reports whether the producer has ended, and takes no more messages.
+func (p *Producer) Ended() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.err != nil
@@ -148,7 +149,7 @@ func (all *sharedProducers) take(ctx context.Context, c *Client, queue string) (
 			all.put(s)
 			return nil, err
 		}
-		if opened || !s.producer.hasEnded() && !s.producer.DefaultWantExpired() {
+		if opened || !s.producer.Ended() && !s.producer.DefaultWantExpired() {
 			return s, nil
 		}
 		all.drop(s)

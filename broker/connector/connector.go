@@ -120,6 +120,9 @@ func (c *file) Run(ctx context.Context) error {
 			return nil
 		case err == nil || ctx.Err() != nil && errors.Is(err, ctx.Err()):
 			return nil
+		case errors.Is(err, errDisconnected): // the next attempt reports a queue that stays away
+			n = -1
+			continue
 		}
 		if c.Status().Messages > before {
 			n = 0

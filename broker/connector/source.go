@@ -8,6 +8,7 @@ import (
 	"math"
 
 	"weida/broker/client"
+	"weida/broker/wire"
 	"weida/fsync"
 )
 
@@ -18,6 +19,10 @@ const (
 	// saveEvery is how many confirmed lines may pass before the state file is written.
 	saveEvery = 4096
 )
+
+// errDisconnected ends the attempt of an idle source whose lines may be unflushed. A power cut may have taken some, and
+// only a new producer learns that.
+var errDisconnected = errors.New("connector: the stream to the queue has ended")
 
 // source is one attempt to publish.
 type source struct {
@@ -270,6 +275,9 @@ func (s *source) awaitGrowth(ctx context.Context) error {
 		pause(ctx, s.c.o.Poll)
 		if ctx.Err() != nil {
 			return ctx.Err()
+		}
+		if s.c.plan.want.Persistence < wire.Flushed && s.p.Ended() {
+			return errDisconnected
 		}
 		replaced := s.reopen()
 		size, err := s.f.Size()
