@@ -31,8 +31,10 @@ type blackoutRig struct {
 	sent   uint64 // messages; each has the offset below its sequence
 }
 
-func newBlackoutRig(t *testing.T) *blackoutRig {
-	const nodes = 3
+func newBlackoutRig(t *testing.T) *blackoutRig { return newBlackoutRigOf(t, 3) }
+
+// newBlackoutRigOf places q on the first three of the nodes.
+func newBlackoutRigOf(t *testing.T, nodes int) *blackoutRig {
 	r := new(blackoutRig)
 	r.clusterRig = newClusterWith(t, nodes, func(c *broker.Config) {
 		disk := memfs.New()
@@ -44,7 +46,11 @@ func newBlackoutRig(t *testing.T) *blackoutRig {
 		c.Admin, c.FlushInterval = "127.0.0.1:0", time.Minute
 	})
 	r.awaitNewestVersion()
-	r.make("q", control.QueueSpec{Replicas: nodes, Durability: control.Written})
+	spec := control.QueueSpec{Replicas: 3, Durability: control.Written}
+	if nodes > 3 {
+		spec.Placement.Nodes = []string{"n1", "n2", "n3"}
+	}
+	r.make("q", spec)
 	r.client = r.clusterRig.client()
 	var err error
 	r.p, err = r.client.Producer(r.ctx, "q", client.ProducerOptions{
@@ -71,9 +77,12 @@ func (r *blackoutRig) send(want wire.Want) client.Result {
 func (r *blackoutRig) logEnds() (ends string, unflushed bool) {
 	unflushed = true
 	for _, n := range r.nodes {
+		if n == nil {
+			continue
+		}
 		for _, g := range n.Local().Groups {
 			ends += fmt.Sprintln(g.ID, g.Term, g.Written, g.Flushed)
-			unflushed = unflushed && (g.Queue == "" || g.Written >= g.Flushed+5)
+			unflushed = unflushed && (g.Queue == "" || g.Written >= g.Flushed+12)
 		}
 	}
 	return ends, unflushed
@@ -81,15 +90,24 @@ func (r *blackoutRig) logEnds() (ends string, unflushed bool) {
 
 // blackout stops all nodes, and leaves their disks as a power cut does at a moment with confirmed, unflushed messages.
 func (r *blackoutRig) blackout() {
+	r.blackoutAfter(func() { r.send(wire.Replicated(3, wire.Written)) })
+}
+
+// blackoutAfter is blackout with another load, of which step adds one message. Only the first three disks lose writes.
+func (r *blackoutRig) blackoutAfter(step func()) {
 	for {
-		r.send(wire.Replicated(3, wire.Written))
+		step()
 		before, unflushed := r.logEnds()
 		if !unflushed {
 			continue
 		}
 		for i, disk := range r.disks {
 			image := disk.Clone()
-			image.PowerCut(memfs.KeepNone, nil)
+			if i < 3 {
+				image.PowerCut(memfs.KeepNone, nil)
+			} else {
+				image.PowerCut(memfs.KeepAll, nil)
+			}
 			broker.OnFiles(&r.configs[i], image)
 		}
 		if after, _ := r.logEnds(); after == before {
