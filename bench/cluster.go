@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -197,6 +198,33 @@ func (n *cluster) awaitLeaders(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// awaitBalance waits until the leaderships of the queues are spread as evenly as the cluster wants them, and then for
+// awaitLeaders. Queues that are created while a node is not yet known to be up get their leaders on the other nodes.
+func (n *cluster) awaitBalance(ctx context.Context, queues int) error {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+	defer cancel()
+	for {
+		leads := make([]int, len(n.procs))
+		for i, p := range n.procs {
+			reply, err := p.call(nodeRequest{Op: opListGroups})
+			if err != nil {
+				return err
+			}
+			for _, g := range reply.Groups {
+				if g.Live != nil {
+					leads[i]++
+				}
+			}
+		}
+		if slices.Max(leads)-slices.Min(leads) <= max(1, queues/len(leads)/10) {
+			return n.awaitLeaders(ctx)
+		}
+		if err := load.Pause(ctx, 200*time.Millisecond); err != nil {
+			return fmt.Errorf("the nodes lead %v queues: %w", leads, err)
+		}
+	}
 }
 
 // spent runs f and returns the elapsed time and the CPU time of all nodes, in seconds.

@@ -40,7 +40,7 @@ func serveWeida(dir string, d *weidaDriver, durability control.Durability) (err 
 	if err := d.nodes.createQueues(d.queues, load.Nodes); err != nil {
 		return err
 	}
-	if err := d.nodes.awaitLeaders(context.Background()); err != nil {
+	if err := d.nodes.awaitBalance(context.Background(), d.queues); err != nil {
 		return err
 	}
 	if d.client, err = client.Dial(context.Background(), d.nodes.dial); err != nil {
