@@ -78,13 +78,18 @@ func (w *Writer) Start() {
 }
 
 // Add queues a job. It does not run before Kick or Step, so that many jobs share one hand-off.
-func (w *Writer) Add(j *WriteJob) {
+func (w *Writer) Add(j *WriteJob) { w.add(j, false) }
+
+// AddBuffered is Add for a job whose Take would decline, which saves the attempt.
+func (w *Writer) AddBuffered(j *WriteJob) { w.add(j, true) }
+
+func (w *Writer) add(j *WriteJob, buffered bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if j.running {
 		j.again = true
 	} else {
-		w.queue = append(w.queue, j)
+		w.queue, j.buffered = append(w.queue, j), buffered
 	}
 }
 

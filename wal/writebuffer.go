@@ -107,10 +107,14 @@ func (b *writeBuffer) allocate(a *allocation) {
 }
 
 func (b *writeBuffer) scheduleLocked() {
-	if !b.scheduled {
-		b.scheduled = true
+	switch {
+	case b.scheduled:
+	case b.reporting:
+		b.writer.AddBuffered(&b.job)
+	default:
 		b.writer.Add(&b.job)
 	}
+	b.scheduled = true
 }
 
 // holdsOrAwait reports whether at least n bytes are unwritten. If so, the owner is woken after the next write.
