@@ -116,10 +116,11 @@ func pub(cmd *cobra.Command, args []string, f pubFlags) error {
 		return opening.end(cmd.Context(), interruptedAs(cmd.Context(), err, "nothing was sent"))
 	}
 	defer c.Close()
-	p, err := c.Producer(cmd.Context(), args[0], client.ProducerOptions{Want: want, ID: f.producer})
-	if hasCode(err, wire.NotOffered) && !cmd.Flags().Changed("want") { // the queue's durability is written
-		p, err = c.Producer(cmd.Context(), args[0], client.ProducerOptions{Want: wire.Stored(wire.Written), ID: f.producer})
+	follows := !cmd.Flags().Changed("want")
+	if follows {
+		want = wire.Stored(wire.Written) // a defaultSender gives each message its own want
 	}
+	p, err := c.Producer(cmd.Context(), args[0], client.ProducerOptions{Want: want, ID: f.producer, Window: heldMax})
 	if err = opening.end(cmd.Context(), interruptedAs(cmd.Context(), err, "nothing was sent")); err != nil {
 		return refusedAtOnce(args[0], f, err)
 	}
@@ -130,14 +131,20 @@ func pub(cmd *cobra.Command, args []string, f pubFlags) error {
 	r := newPubReport(args[0], f.json, src.total, first)
 	r.numbered(f.producer)
 	r.begin()
-	err = send(cmd.Context(), p, src, f, r)
+	publish, finish := func(ctx context.Context, m client.Message) error { return p.Send(ctx, m, r.result) }, p.Close
+	if follows {
+		s := newDefaultSender(c, p, r, f.producer != "")
+		s.begin(cmd.Context())
+		publish, finish = s.send, s.close
+	}
+	err = send(cmd.Context(), publish, src, f, r)
 	if cmd.Context().Err() != nil {
 		err = errors.New("interrupted; the messages already sent are reported; the rest were not sent")
 	}
 	closeCtx, cancel := context.WithTimeout(context.WithoutCancel(cmd.Context()), 60*time.Second)
 	defer cancel()
 	answers := awaitAnswers(cmd, args[0])
-	closed := answers.end(cmd.Context(), p.Close(closeCtx))
+	closed := answers.end(cmd.Context(), finish(closeCtx))
 	if seq := p.Forgotten(); seq != 0 {
 		fmt.Fprintf(os.Stderr, "weida: warning: the queue lost confirmed messages from sequence %d on, and they were not "+
 			"sent again; `%s describe queue %s` says more\n", seq, self(), quoted(args[0]))
@@ -178,7 +185,9 @@ func refusedAtOnce(queue string, f pubFlags, err error) error {
 }
 
 // send publishes every message of the source.
-func send(ctx context.Context, p *client.Producer, src *source, f pubFlags, r *pubReport) error {
+func send(
+	ctx context.Context, publish func(context.Context, client.Message) error, src *source, f pubFlags, r *pubReport,
+) error {
 	start := time.Now()
 	for seq := r.first; ; seq++ {
 		m, err := src.next()
@@ -199,7 +208,7 @@ func send(ctx context.Context, p *client.Producer, src *source, f pubFlags, r *p
 		m.Seq, m.Within = seq, f.within
 		m.Headers, m.Delay, m.TTL = f.headers, f.delay, f.ttl
 		m.Body = r.bar.count(m.Body)
-		if err := p.Send(ctx, m, r.result); err != nil {
+		if err := publish(ctx, m); err != nil {
 			return &unsentError{r.number, seq, err}
 		}
 	}
