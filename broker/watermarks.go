@@ -25,7 +25,8 @@ func (c *Config) watermarks() fsync.Memory {
 	if c.WatermarkDir != "" {
 		if err := fsync.CheckSharedMemory(dir); err != nil {
 			c.Log.Warn("the watermark directory is unusable; written queues recover from a crash of this process as "+
-				"from a power cut", "err", err)
+				"from a power cut", "watermarkDir", dir, "err", err,
+				"remedy", "name a directory on a tmpfs, or write off in lower case")
 		}
 	}
 	return fsync.SharedMemory(dir)

@@ -118,6 +118,9 @@ func ParseWant(s string) (Want, error) {
 		return Want{}, fmt.Errorf(
 			"%q is not an evidence level: use accepted, stored:written, stored:flushed or replicated:N[:flushed]", s)
 	}
+	if number, ok := strings.CutSuffix(rest, ":written"); ok {
+		return Want{}, fmt.Errorf("%q: leave out \":written\"; %q already means written", s, "replicated:"+number)
+	}
 	number, flushed := strings.CutSuffix(rest, ":flushed")
 	n, err := strconv.ParseUint(number, 10, 32)
 	if err != nil || n > ReplicasMax || strconv.FormatUint(n, 10) != number {

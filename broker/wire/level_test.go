@@ -75,7 +75,7 @@ func TestWantsAsText(t *testing.T) {
 		"replicated:256":       "between 2 and",
 		"replicated:-3":        "between 2 and",
 		"replicated:3:FLUSHED": "between 2 and",
-		"replicated:3:written": "between 2 and",
+		"replicated:3:written": `"replicated:3" already means written`,
 		"processed":            "is not an evidence level", // reserved, never given to a producer
 	} {
 		if got, err := wire.ParseWant(text); err == nil || !strings.Contains(err.Error(), says) {

@@ -57,7 +57,7 @@ type nodeFile struct {
 	// Scrub configures the background search for damage.
 	Scrub *scrubEntry `yaml:"scrub,omitempty"`
 	// FlushInterval bounds how long a replica of a written queue waits to flush; 1s by default.
-	FlushInterval control.Duration `yaml:"flushInterval,omitempty"`
+	FlushInterval *control.Duration `yaml:"flushInterval,omitempty"`
 	// Consensus holds the Raft settings, which must be the same on all nodes.
 	Consensus consensusEntry `yaml:"consensus,omitempty"`
 }

@@ -174,3 +174,19 @@ func TestLineDiff(t *testing.T) {
 		}
 	}
 }
+
+// A flushInterval of zero is refused, and not taken for the default.
+func TestZeroFlushInterval(t *testing.T) {
+	t.Parallel()
+	for value, says := range map[string]string{"0s": "0s is not between 100ms and 1m", "150ms": "not a multiple"} {
+		path := filepath.Join(t.TempDir(), "n1.yaml")
+		text := "name: n1\ndata: data\nlisten: 127.0.0.1:0\nflushInterval: " + value + "\n"
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		err := serve(t.Context(), path, func(*broker.Node, *nodeFile) error { return errors.New("it started") })
+		if err == nil || !strings.Contains(err.Error(), says) {
+			t.Errorf("%s: %v", value, err)
+		}
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"weida/broker"
 	"weida/broker/control"
@@ -71,6 +72,18 @@ func (n *nodeFile) dataDir(config string) (string, error) {
 			"data there, or set `data` in the node file", local, state)
 	}
 	return state, nil
+}
+
+// flushInterval returns broker.Config.FlushInterval, in which 0 means the default. The broker checks the other values.
+func (n *nodeFile) flushInterval() (time.Duration, error) {
+	switch {
+	case n.FlushInterval == nil:
+		return 0, nil
+	case *n.FlushInterval == 0:
+		return 0, errors.New("flushInterval: 0s is not between 100ms and 1m; to flush before every confirmation, give the " +
+			"queue the durability flushed")
+	}
+	return time.Duration(*n.FlushInterval), nil
 }
 
 // watermarkDir returns broker.Config.WatermarkDir. A service gets its runtime directory by default, because systemd may

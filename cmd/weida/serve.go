@@ -76,6 +76,10 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 	if err == nil {
 		data, err = f.dataDir(config)
 	}
+	var flushInterval time.Duration
+	if err == nil {
+		flushInterval, err = f.flushInterval()
+	}
 	scrubBytes, scrubEvery := f.scrub()
 	if err != nil {
 		return fmt.Errorf("%s: %w; nothing was started", config, err)
@@ -107,7 +111,7 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 		KeyFile: f.keyFile(config), Advertise: f.Advertise, Join: f.join(),
 		Wait:       ctx,
 		Connectors: f.connectors(config), ScrubBytes: scrubBytes, ScrubEvery: scrubEvery,
-		FlushInterval: time.Duration(f.FlushInterval),
+		FlushInterval: flushInterval,
 		Consensus:     f.Consensus.numbers(), HurryLargeBodies: f.HurryLargeBodies,
 		WatermarkDir: f.watermarkDir(config), Log: log,
 	})
