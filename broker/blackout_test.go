@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -122,7 +123,12 @@ func (r *blackoutRig) blackoutAfter(step func()) {
 // call makes a request of the first node's admin API.
 func (r *blackoutRig) call(method, path, body string) (status int, answer []byte) {
 	r.t.Helper()
-	req, err := http.NewRequestWithContext(r.ctx, method, fmt.Sprint("http://", r.nodes[0].AdminAddr(), path),
+	return r.callNode(r.nodes[0], method, path, body)
+}
+
+func (r *blackoutRig) callNode(n *broker.Node, method, path, body string) (status int, answer []byte) {
+	r.t.Helper()
+	req, err := http.NewRequestWithContext(r.ctx, method, fmt.Sprint("http://", n.AdminAddr(), path),
 		strings.NewReader(body))
 	if err != nil {
 		r.t.Fatal(err)
@@ -168,6 +174,13 @@ func TestBlackoutIsReported(t *testing.T) {
 	r.awaitMissingVoter()
 	if !r.hasMetric("weida_replicas_recovering 1") {
 		t.Error("the metrics have no recovering replica")
+	}
+	r.until("the quorum's description names the recovery", func() bool {
+		_, answer := r.call("POST", "/v1/quorum/describe?relay=1", `{"groups":["queue/q"]}`)
+		return bytes.Contains(answer, []byte("recovering from a power cut (2) wait for all voters"))
+	})
+	if text := (&wire.Error{Code: wire.NoQuorum}).Error(); !strings.Contains(text, "`weida status`") {
+		t.Errorf("a publish is told only: %s", text)
 	}
 	r.start(2)
 
@@ -222,6 +235,27 @@ func TestRecoverAfterBlackout(t *testing.T) {
 	if got[0] != "message 0" || got[res.Offset] != fmt.Sprint("message ", r.sent-1) {
 		t.Errorf("the queue holds %q", got)
 	}
+	r.awaitStatus(0, "the data-loss event", func(s admin.ClusterStatus) bool {
+		return slices.ContainsFunc(s.Notices, func(n admin.Notice) bool {
+			return n.Reason == admin.ReasonDataLoss && strings.Contains(n.Message, fmt.Sprintf("offset %d on", res.Offset))
+		})
+	})
+	for _, x := range plan.Replicas {
+		if x.Node == plan.Keep && x.NextOffset > res.Offset {
+			t.Errorf("the plan loses from offset %d on, but the queue continued at %d", x.NextOffset, res.Offset)
+		}
+	}
+	r.until("the alert's metric is set", func() bool {
+		return slices.ContainsFunc(r.nodes[:2], func(n *broker.Node) bool {
+			_, text := r.callNode(n, "GET", "/metrics", "")
+			return regexp.MustCompile(`\nweida_data_loss_last_timestamp_seconds [1-9]`).Match(text)
+		})
+	})
+	r.until("a publish that wants two replicas is stored on one", func() bool { // no node is spare
+		m := client.Message{Want: wire.Replicated(2, wire.Written), Within: 100 * time.Millisecond}
+		res, _ := r.client.PublishMessage(r.ctx, "q", m) // the result has the error
+		return res.Outcome == client.BelowRequest && res.Err.Code == wire.NotReached && res.Evidence.Replicas == 1
+	})
 }
 
 // recovered reports whether a recovery of q is committed. It waits for the proposals before it.

@@ -17,7 +17,7 @@ type Mark = wal.Mark
 type LossRecorder interface {
 	// Lost says that confirmed entries after the given one may have been lost in a power cut, and that their indexes are
 	// used again. It is called directly before the Apply of the next entry, which has the given term. Like Apply, it is
-	// called on every replica, and again when the entry is replayed.
+	// called on every replica, and again when the entry is replayed. A Recovery may call it before its snapshot.
 	Lost(after wal.Mark, term Term)
 }
 

@@ -25,6 +25,8 @@ type Recovery struct {
 	// that no body ref and no (term, index) is used twice. It should be at least ten times LossTerms, so that a
 	// LossRecorder does not take it for the record of a power cut.
 	SkipTerms Term
+	// RecordLoss makes the takeover call LossRecorder.Lost, so that its snapshot holds the event.
+	RecordLoss bool
 	// Done is called when the takeover is durable, with the last entry that was kept and the number of bodies that the
 	// machine discarded.
 	Done func(last wal.Mark, discarded uint64)
@@ -53,6 +55,9 @@ func (o *owner) takeOver(r *Recovery) error {
 		}
 	}
 	o.term += r.SkipTerms
+	if m, ok := o.machine.(LossRecorder); ok && r.RecordLoss {
+		m.Lost(last, o.term)
+	}
 	if err := o.convert(o.term); err != nil {
 		return err
 	}

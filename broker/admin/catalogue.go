@@ -193,7 +193,7 @@ var queueFamilies = []metric{
 	},
 	{
 		"weida_queue_data_loss_events_total", counter, labels("queue"),
-		"Power cuts after which confirmed messages may be gone, since the queue was created.",
+		"Power cuts and quorum recoveries after which confirmed messages may be gone, since the queue was created.",
 	},
 	{
 		"weida_queue_data_loss_from_offset", gauge, labels("queue"),

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// DataLoss lists the power cuts after which a queue of durability written may have lacked confirmed messages.
+// DataLoss lists the power cuts and forced recoveries after which a queue may have lacked confirmed messages.
 type DataLoss struct {
 	Count  uint64      `json:"count"`  // of all events since the queue was created
 	Events []LossEvent `json:"events"` // the last 16, oldest first
@@ -21,11 +21,11 @@ type LossEvent struct {
 // Summary describes the latest event.
 func (d *DataLoss) Summary() string {
 	if len(d.Events) == 0 {
-		return "confirmed messages may be gone after a power cut"
+		return "confirmed messages may be gone after a power cut or `quorum recover`"
 	}
 	e := d.Events[len(d.Events)-1]
-	text := fmt.Sprintf("after a power cut, messages that were confirmed from offset %d on, before term %d, may be gone",
-		e.FromOffset, e.Term)
+	text := fmt.Sprintf("after a power cut or `quorum recover`, messages that were confirmed from offset %d on, "+
+		"before term %d, may be gone", e.FromOffset, e.Term)
 	if d.Count > 1 {
 		text += fmt.Sprintf(" (the latest of %d events)", d.Count)
 	}

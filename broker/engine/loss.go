@@ -31,7 +31,7 @@ func (m *Machine) logLoss() {
 	if m.q.Replicated() && replayed || !m.q.Replicated() && term != m.marks.Term {
 		return
 	}
-	m.q.o.Log.Error("confirmed messages may be gone after a power cut; their offsets are used again",
+	m.q.o.Log.Error("confirmed messages may be gone after a power cut or `quorum recover`; their offsets are used again",
 		"fromOffset", l.FromOffset, "term", l.Term)
 	if lost := m.q.o.Lost; lost != nil {
 		lost()

@@ -5,7 +5,8 @@ import "slices"
 // LossesMax is how many data-loss events a queue remembers in detail.
 const LossesMax = 16
 
-// Loss is a data-loss event: after a power cut, the queue went on with a log that may lack confirmed entries.
+// Loss is a data-loss event: after a power cut or a forced recovery, the queue went on with a log that may lack
+// confirmed entries.
 type Loss struct {
 	// FromOffset is the first offset that may be gone. Messages of Term and later use the offsets from here on again.
 	FromOffset uint64

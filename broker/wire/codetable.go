@@ -145,7 +145,8 @@ var Codes = []Info{
 	{
 		NoQuorum, "no_quorum", "The queue has no leader that could commit: too few of its replicas reach each other.",
 		"Nothing was stored or changed.",
-		"Bring nodes back until more than half of the queue's replicas run; other queues are not affected.", RetryLater,
+		"Bring nodes back until more than half of the queue's replicas run, or all if they are recovering from a power " +
+			"cut; `weida status` says which are missing. Other queues are not affected.", RetryLater,
 	},
 	{
 		LedElsewhere, "led_elsewhere", "Another node leads the queue.", "This node stored and changed nothing.",

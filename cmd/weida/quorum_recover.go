@@ -111,8 +111,11 @@ func recoverQueues(cmd *cobra.Command, queues []string, o *recoverFlags) error {
 		if plans[i], err = a.recoverQueue(cmd, admin.RecoverRequest{Group: p.Group, Plan: p.Plan}, false); err != nil {
 			return fmt.Errorf("%s: %w", p.Group, err)
 		}
-		fmt.Fprintf(out, "%s continues on %s, and grows back to its replicas\n", p.Group, p.Keep)
+		fmt.Fprintf(out, "%s continues on %s with one replica\n", p.Group, p.Keep)
 	}
+	fmt.Fprintf(out, "A queue grows back when enough nodes run. If no node is spare, start the lost ones or run\n"+
+		"`%s node replace NAME`. Until then, a publish that wants replicated:N may be stored\n"+
+		"on one node only, and then ends with E1014.\n", self())
 	return printIfJSON(o, plans)
 }
 

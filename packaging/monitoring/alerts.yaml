@@ -61,7 +61,7 @@ groups:
         expr: time() - max by (job) (weida_data_loss_last_timestamp_seconds > 0) < 86400
         labels: {severity: critical}
         annotations:
-          summary: Confirmed messages of written queues may be gone after a power cut.
+          summary: Confirmed messages may be gone after a power cut or a quorum recovery.
           description: Run weida status for the queues and offsets. The alert ends after a day.
       - alert: WeidaReplicasRecovering
         expr: weida_replicas_recovering > 0

@@ -140,14 +140,17 @@ func (f *fence) check(err error, dir datadir.Dir, d *displacement) {
 }
 
 // ownerRecovery returns how the owner of a queue takes its log over, or nil unless the queue is being recovered.
-func ownerRecovery(dir datadir.Dir, k *control.Queue, row *control.Replica, next func() uint64) *raftstore.Recovery {
+func ownerRecovery(
+	dir datadir.Dir, k *control.Queue, row *control.Replica, clusterVersion uint32, next func() uint64,
+) *raftstore.Recovery {
 	if k.Status.Step != control.Recovering {
 		return nil
 	}
 	return &raftstore.Recovery{
 		Self: raftstore.ReplicaID(row.Replica),
 		// The index of the decision keeps the terms apart if a queue starts empty more than once.
-		SkipTerms: raftstore.Term(control.RecoveryGap + row.Replica/control.ReplicasPerEntry),
+		SkipTerms:  raftstore.Term(control.RecoveryGap + row.Replica/control.ReplicasPerEntry),
+		RecordLoss: clusterVersion >= control.WrittenVersion,
 		Done: func(last wal.Mark, discarded uint64) {
 			loss := admin.LossOfAll
 			if row.Made {

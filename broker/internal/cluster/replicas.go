@@ -116,7 +116,7 @@ func (r *Replicas) open(k *control.Queue, row *control.Replica, earlier *engine.
 	}
 	var err error
 	if row.Owner {
-		recovery := ownerRecovery(r.dir, k, row, func() uint64 { return q.Counts().In })
+		recovery := ownerRecovery(r.dir, k, row, r.version(), func() uint64 { return q.Counts().In })
 		_, err = r.host.OpenOwner(q.ID(), engine.NewMachine(q), raftstore.OwnerOptions{
 			Create:    !row.Made && (k.Status.ObservedGeneration == 0 && !deleting || recovery != nil),
 			Dissolved: true, // the registry says that any earlier Raft group has ended

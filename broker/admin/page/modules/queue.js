@@ -80,7 +80,8 @@ function lossNotice(loss) {
   if (!loss) return null;
   const latest = loss.events.at(-1);
   return el("p.notice.warn", el("b", "Data loss: "),
-    `After a power cut, messages that were confirmed from offset ${latest.fromOffset} on, before term ${latest.term}, `,
+    "After a power cut or a quorum recovery, ",
+    `messages that were confirmed from offset ${latest.fromOffset} on, before term ${latest.term}, `,
     "may be gone.", loss.count > 1 && ` This is the latest of ${format.count(loss.count)} events.`);
 }
 
