@@ -10,6 +10,7 @@ import (
 type confirmations struct {
 	highest   uint64
 	flushed   uint64        // the highest sequence whose evidence was flushed
+	written   bool          // some evidence was replicated and not flushed, which only a written queue gives
 	forgotten atomic.Uint64 // see Producer.Forgotten
 }
 
@@ -17,15 +18,23 @@ func (c *confirmations) note(seq uint64, e wire.Evidence) {
 	c.highest = max(c.highest, seq)
 	if e.Persistence == wire.Flushed {
 		c.flushed = max(c.flushed, seq)
+	} else if e.Replicas > 1 {
+		c.written = true
 	}
 }
 
-// acceptLoss reports whether the producer goes on although the queue lacks confirmed sequences from next on. It does if
-// a power cut explains that: the queue's durability is or was written, and none of them was confirmed as flushed. The
-// queue has checked that this producer still holds its id. An older cluster may not have, and reports no loss.
+// lostToPowerCut reports whether a power cut explains that the queue lacks the sequences from next on. The queue's
+// durability must have been written at some time, and none of them may have been confirmed as flushed. The offers show
+// the durability only at the times when a stream was opened.
+func (c *confirmations) lostToPowerCut(next uint64, before, now wire.Evidence) bool {
+	return next > c.flushed && (c.written || before.Persistence == wire.Written || now.Persistence == wire.Written)
+}
+
+// acceptLoss reports whether the producer goes on although the queue lacks confirmed sequences from next on. The queue
+// has checked that this producer still holds its id. An older cluster may not have, and reports no loss.
 func (p *Producer) acceptLoss(next uint64, offer wire.Evidence) bool {
-	c, written := &p.confirmed, offer.Persistence == wire.Written || p.offer.Persistence == wire.Written
-	if p.o.StopAtLoss || !written || next <= c.flushed ||
+	c := &p.confirmed
+	if p.o.StopAtLoss || !c.lostToPowerCut(next, p.offer, offer) ||
 		p.c.requireVersion(p.ctx, p.queue, wire.WrittenVersion, p.o.Patience) != nil {
 		return false
 	}
