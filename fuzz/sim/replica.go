@@ -67,6 +67,7 @@ func (r *replica) open(k control.Queue, row control.Replica) (err error) {
 	n := r.n
 	n.logs[r.id] = true
 	if row.Owner {
+		n.check.ledger(r.id).voters[n.id] = [][]raftstore.NodeID{{n.id}} // the power may fail during the open
 		_, err = n.host.OpenOwner(r.id, r, raftstore.OwnerOptions{Create: k.Status.ObservedGeneration == 0, Dissolved: true})
 	} else {
 		_, err = n.host.OpenReplica(r.id, r, raftstore.ReplicaOptions{
