@@ -38,7 +38,7 @@ func newDisaster(t *testing.T, size int) *disaster {
 	for name := range d.addresses {
 		d.start(name)
 	}
-	d.until(`"current":5`, 1, "status -o json")
+	d.until(`"current":6`, 1, "status -o json")
 	return d
 }
 
