@@ -165,7 +165,7 @@ func TestRulesAreOn(t *testing.T) {
 		"copyVerify": "TestCompactDamage", "restoreFirst": "TestInstallSnapshotOnEmptyReplica",
 		"passOver":     "TestDamagedBodyAffectsNoOther",
 		"recoverFlush": "TestReopenFlushesTail", "recoverDirFlush": "TestReopenFlushesDirectory",
-		"watermarkRevoke": "TestPoisonEndsTrust",
+		"watermarkRevoke": "TestPoisonEndsTrust", "sealCommit": "TestSealingKeepsCommitIndex",
 	}
 	for i := range v.NumField() {
 		name := v.Type().Field(i).Name
