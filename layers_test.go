@@ -22,6 +22,9 @@ type layer struct {
 // system lists the standard packages that reach the operating system or are not deterministic.
 const system = " os net log syscall math/rand"
 
+// drivers lists the directories that a connector's driver may import.
+const drivers = "broker/connector/driver broker/wire"
+
 // layerTable lists the layers from the bottom up. No layer imports a higher one.
 var layerTable = []layer{
 	{"segment", "segment", "github.com/zeebo/xxh3", "time io/fs io/ioutil sync context" + system},
@@ -73,6 +76,10 @@ var layerTable = []layer{
 		"cmd", "cmd broker raftstore wal segment fsync internal",
 		"github.com/spf13 github.com/goccy/go-yaml github.com/vbauerster/mpb/v8 golang.org/x/sys", "",
 	},
+	{"cmd/weida/internal/rabbitmq", drivers, "github.com/rabbitmq/amqp091-go", "os log"},
+	{"cmd/weida/internal/amqp", drivers, "github.com/Azure/go-amqp", "os log"},
+	{"cmd/weida/internal/kafka", drivers, "github.com/twmb/franz-go", "os log"},
+	{"cmd/weida/internal/jetstream", drivers, "github.com/nats-io/nats.go github.com/nats-io/nkeys", "os log"},
 	{
 		"bench", "bench broker raftstore wal segment fsync fuzz/powercut internal/input",
 		"github.com/HdrHistogram/hdrhistogram-go github.com/spf13/cobra golang.org/x/sys/unix golang.org/x/sync/errgroup",
