@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weida/broker/client"
+	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/fsync"
 )
@@ -25,7 +26,7 @@ type Connector interface {
 	Forget(ctx context.Context) error
 }
 
-// Options say what to run, and as whom. UID, Spec, Dir and Client are required.
+// Options say what to run, and as whom. UID, Spec and Client are required, and Dir if the spec names a file.
 type Options struct {
 	UID    uint64 // of the resource
 	Spec   control.ConnectorSpec
@@ -40,6 +41,12 @@ type Options struct {
 	BackoffMax time.Duration
 	// Jitter returns numbers in [0, 1) that spread the pauses; random if nil.
 	Jitter func() float64
+	// Drivers are the protocols besides file.
+	Drivers []driver.Driver
+	// Cluster identifies the cluster to other brokers. It is the same on every node, and never changes.
+	Cluster string
+	// Probe is how often the other broker is asked for its guarantee; 10 s if zero.
+	Probe time.Duration
 }
 
 // Status is a connector's phase and progress. The counts start at zero with New.
@@ -47,13 +54,22 @@ type Status struct {
 	Phase   control.Phase // Pending, Ready or Degraded
 	Reason  string        // why it is not Ready, in one word such as QueueNotFound; empty if it is
 	Message string        // what happened, what it means for the data, what to do
-	// Position is the number of a source's lines that are in the queue, or the flushed length of a sink's file.
+	// Position is the number of a source's lines that are in the queue, or the flushed length of a sink's file. It is
+	// zero for other protocols.
 	Position uint64
 	Messages uint64 // that the queue confirmed, as published or as accepted
 	Below    uint64 // of them, stored with less evidence than the spec asks for
-	Rejected uint64 // messages that a sink rejected because they contain a newline
+	Rejected uint64 // messages that were rejected because the receiving side can never take them
 	Attempts uint64 // the first attempt and the retries
 	Done     bool   // a source that does not follow its file has reached the end
+
+	// Duplicates counts the messages that another broker delivered again, and that the queue already had.
+	Duplicates uint64
+	// Evidence, Losses and Basis are what the connector last found out about the other broker. They are empty for a file,
+	// and before the first connection.
+	Evidence string // what a sink's confirmation certifies, or what a source asks of the queue
+	Losses   string // the least that spec.loss must say
+	Basis    string // what was found out or assumed
 }
 
 // file implements Connector for the protocol "file".

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/wire"
 )
@@ -57,6 +58,16 @@ type plan struct {
 func Check(s control.ConnectorSpec) error {
 	_, err := parse(s)
 	return err
+}
+
+// CheckWith is like Check, and also knows the protocols of drivers. It connects to nothing.
+func CheckWith(s control.ConnectorSpec, drivers []driver.Driver) error {
+	for _, d := range drivers {
+		if d.Protocol() == s.Protocol {
+			return nil
+		}
+	}
+	return Check(s)
 }
 
 func parse(s control.ConnectorSpec) (plan, error) {
