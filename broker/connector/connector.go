@@ -47,6 +47,17 @@ type Options struct {
 	Cluster string
 	// Probe is how often the other broker is asked for its guarantee; 10 s if zero.
 	Probe time.Duration
+	// Queue, if not nil, returns what this node knows of the spec's queue. It does not wait for the control group.
+	Queue func() QueueInfo
+	// Producers, if not nil, lists the producer ids of the spec's queue. Without it, Forget removes only the producers
+	// that this Connector has used.
+	Producers func(context.Context) ([]string, error)
+}
+
+// QueueInfo is what a sink needs to know of its queue.
+type QueueInfo struct {
+	UID         uint64 // it tells the queue from an earlier one of the same name
+	DeadLetters bool   // it has a dead-letter queue
 }
 
 // Status is a connector's phase and progress. The counts start at zero with New.
@@ -63,6 +74,7 @@ type Status struct {
 	Attempts uint64 // the first attempt and the retries
 	Done     bool   // a source that does not follow its file has reached the end
 
+	Bytes uint64 // of the bodies of Messages; zero for a file
 	// Duplicates counts the messages that another broker delivered again, and that the queue already had.
 	Duplicates uint64
 	// Evidence, Losses and Basis are what the connector last found out about the other broker. They are empty for a file,

@@ -46,6 +46,17 @@ type Options struct {
 	Window int
 	// Evidence is the spec's evidence. A source's messages are acknowledged once weida has given it.
 	Evidence wire.Evidence
+	// Stored tells how far weida's queue has a partition. A source whose broker keeps no position calls it in OpenSource.
+	// It is nil for a sink.
+	Stored func(ctx context.Context, partition string) (Progress, error)
+}
+
+// Progress is how far weida's queue has a partition. Both positions are 0 if it has nothing.
+type Progress struct {
+	// Complete is a position up to which the queue has every message. A source continues after it.
+	Complete uint64
+	// Highest is the highest stored position. A message between the two may be missing.
+	Highest uint64
 }
 
 // Credentials are read from the node's files before each connection. Unset fields are zero.
@@ -80,6 +91,9 @@ type Received struct {
 	// Partition and Position identify the message for ever, if the protocol can. Positions start at 1 and rise within a
 	// partition, possibly with gaps. The connector then stores the message once. Partition is empty otherwise. A topic
 	// or stream that is created again has other partitions.
+	//
+	// Positions stay below 2^62. Only messages within 1024 positions are in flight together, so large gaps are slow.
+	// Every delivery of a position has the same body and headers. A Source that gives no positions names LossDuplicates.
 	Partition string
 	Position  uint64
 	// Unfit, if not nil, says why weida can never take the message.
@@ -91,7 +105,8 @@ type Received struct {
 // Source reads from the other broker. Receive and Acknowledge are each called by one goroutine, at the same time.
 type Source interface {
 	Guarantee() Guarantee
-	// Receive waits for messages and returns at least one. Messages of one partition are in order.
+	// Receive waits for messages and returns at least one. Messages of one partition are in order, from the first
+	// unacknowledged one on: the connector takes a position below an earlier one for a repeat.
 	Receive(context.Context) ([]Received, error)
 	// Acknowledge passes the responsibility for messages to weida. They come in the order of Receive, without bodies.
 	Acknowledge(context.Context, []Received) error
