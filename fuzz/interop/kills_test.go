@@ -1,0 +1,127 @@
+package interop
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"weida/broker/control"
+)
+
+// replicatedQueue has three replicas, and its leader is not the connector's node.
+var replicatedQueue = control.QueueSpec{Replicas: 3, Placement: control.PlacementSpec{PreferredLeader: "n2"}}
+
+// underKills kills the queue's leader, the connector's node and the other server, each while messages pass. No message
+// may be lost, and none repeated unless the spec says so. Nothing else may use the server meanwhile.
+func underKills(t *testing.T, sys system, d direction) {
+	r := newRig(t, 3)
+	f := r.newFlow(sys, d)
+	if !long {
+		f.spec.Policy["window"] = "8" // or the few messages would pass before a kill
+	}
+	f.create(replicatedQueue)
+	n := messageCount()
+	first, second := n/3, n/3*2
+
+	f.feed(numbered(0, first))
+	r.ledBy(f.spec.Queue, "n2")
+	f.apply()
+	f.midFlow("the queue's leader", first/10, first)
+	r.must(r.Nodes[1].Kill())
+	r.within("the connector goes on with another leader", f.hasMoved(first))
+	r.must(r.Start(r.Nodes[1]))
+	r.ledBy(f.spec.Queue, "n2")
+
+	fed := make(chan error, 1)
+	before := f.movedNow()
+	go func() { fed <- f.send(r.ctx, numbered(first, second)) }()
+	f.midFlow("the connector's node", before+first/10, second)
+	r.must(r.Nodes[0].Kill())
+	r.step("feed during the kill", func(ctx context.Context) error {
+		select {
+		case err := <-fed:
+			return err
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	})
+
+	// The bare client must not meet the server's restart, or its own repeats would count against the connector.
+	f.feed(numbered(second, n-1))
+	before = f.movedNow()
+	r.must(r.Start(r.Nodes[0]))
+	f.midFlow("the other server", before+first/10, n-1)
+	r.step("restart the other server", sys.Restart)
+
+	// The last message shows that the connector works again, and follows the repeats of the others.
+	f.feed(numbered(n-1, n))
+	t.Logf("%d messages passed, with %d duplicates; loss: %s", n, f.arrived(n), f.spec.Loss)
+}
+
+// ledBy waits until a node leads a queue.
+func (r *rig) ledBy(queue, node string) {
+	r.t.Helper()
+	r.within(node+" leads "+queue, func() error {
+		l, err := r.live(queue)
+		if err == nil && l.Leader != node {
+			err = fmt.Errorf("the leader is %q", l.Leader)
+		}
+		return err
+	})
+}
+
+func (f *flow) movedNow() (n int) {
+	f.t.Helper()
+	f.within("the queue answers", func() (err error) {
+		n, err = f.moved()
+		return err
+	})
+	return n
+}
+
+// midFlow returns as soon as the connector has moved from messages, of the fed ones.
+func (f *flow) midFlow(victim string, from, fed int) {
+	f.t.Helper()
+	f.poll(time.Millisecond, "messages pass before the kill of "+victim, f.hasMoved(from))
+	f.t.Logf("killing %s after %d of %d messages", victim, f.movedNow(), fed)
+}
+
+// withoutControlQuorum checks that a source and a sink go on after two of three nodes are killed, also after a restart
+// of their own node.
+func withoutControlQuorum(t *testing.T, sys system) {
+	r := newRig(t, 3)
+	r.within("the control group has three voters", func() error {
+		s, err := r.Nodes[0].Status(r.ctx)
+		if err == nil && (!s.Healthy || len(s.Nodes) != 3) {
+			err = fmt.Errorf("%+v", s.Groups)
+		}
+		return err
+	})
+	flows := []*flow{r.newFlow(sys, source), r.newFlow(sys, sink)}
+	for _, f := range flows {
+		f.create(control.QueueSpec{})
+		f.apply()
+	}
+	const batch = 50
+	sent := 0
+	pass := func(when string) {
+		for _, f := range flows {
+			f.feed(numbered(sent, sent+batch))
+		}
+		sent += batch
+		for _, f := range flows {
+			r.within("messages pass "+when, f.hasMoved(sent))
+		}
+	}
+	pass("at first")
+	r.must(r.Nodes[1].Kill())
+	r.must(r.Nodes[2].Kill())
+	pass("without control quorum")
+	r.must(r.Nodes[0].Stop())
+	r.must(r.Start(r.Nodes[0]))
+	pass("after a start without control quorum")
+	for _, f := range flows {
+		f.arrived(sent)
+	}
+}
