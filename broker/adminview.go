@@ -51,7 +51,7 @@ func (v *adminView) CatchUp(ctx context.Context) bool { return v.cluster.CatchUp
 
 func (v *adminView) Try(m control.Mutation) control.Result {
 	m.At = time.Now().UnixMilli()
-	if err := validate(&m, v.c.MessageMax); err != nil {
+	if err := validate(&m, v.c); err != nil {
 		return control.Result{Err: err}
 	}
 	if err := checkClientKey(&m, v.c.Trust); err != nil {
@@ -62,7 +62,7 @@ func (v *adminView) Try(m control.Mutation) control.Result {
 
 func (v *adminView) Mutate(ctx context.Context, m control.Mutation) (control.Result, error) {
 	m.At = time.Now().UnixMilli()
-	if err := validate(&m, v.c.MessageMax); err != nil {
+	if err := validate(&m, v.c); err != nil {
 		return control.Result{Err: err}, nil
 	}
 	// A change that came before the bootstrap entry would found a cluster of this node alone.
@@ -115,7 +115,7 @@ func (v *adminView) commit(ctx context.Context, c control.Command) (control.Resu
 
 // validate makes the checks that package control cannot. It refuses an invalid fingerprint or address, a connector
 // that could never run, and a queue that allows larger messages than this node.
-func validate(m *control.Mutation, messageMax int64) *control.Error {
+func validate(m *control.Mutation, c *Config) *control.Error {
 	invalid := func(field, message string) *control.Error {
 		return &control.Error{Reason: control.Invalid, Kind: m.Kind, Name: m.Name, Field: field, Message: message}
 	}
@@ -128,12 +128,12 @@ func validate(m *control.Mutation, messageMax int64) *control.Error {
 		}
 	}
 	var bad *connector.SpecError
-	if m.Connector != nil && errors.As(connector.Check(*m.Connector), &bad) {
+	if m.Connector != nil && errors.As(checkConnector(m.Connector, c.Drivers), &bad) {
 		return invalid(bad.Field, bad.Field+" "+bad.Why)
 	}
-	if m.Queue != nil && m.Queue.Limits.MessageBytes > uint64(messageMax) {
+	if m.Queue != nil && m.Queue.Limits.MessageBytes > uint64(c.MessageMax) {
 		return invalid("spec.limits.messageBytes", fmt.Sprintf("%d: this node takes messages of at most %d bytes "+
-			"(messageMax in its node file)", m.Queue.Limits.MessageBytes, messageMax))
+			"(messageMax in its node file)", m.Queue.Limits.MessageBytes, c.MessageMax))
 	}
 	return nil
 }
@@ -234,6 +234,9 @@ func (v *adminView) facts(group uint64) admin.Facts {
 		f.Groups = append(f.Groups, g)
 	}
 	f.Diverged, f.Failures = v.cluster.Replicas.Divergences(records), v.registry.Failures(f.At)
+	if group == allGroups {
+		f.Connectors = v.Connectors()
+	}
 	return f
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weida/broker/admin"
+	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/fsync"
@@ -62,8 +63,11 @@ type Config struct {
 	// Advertise is the host:port at which others reach this node. A seed uses its entry in Seeds. If it is empty, it
 	// is Listen; a node that listens on all interfaces keeps the address with which it was added.
 	Advertise string
-	// Connectors is the directory for the files of file connectors; "" runs no connectors on this node.
+	// Connectors is the directory for the files of file connectors, and for the credential files of other connectors.
+	// With "", this node runs only connectors that name no file.
 	Connectors string
+	// Drivers are the protocols of connectors besides file. Every node of a cluster should have the same ones.
+	Drivers []driver.Driver
 	// ScrubBytes limits how many stored bytes are read again per second to find damage; 8 MiB if zero. A negative value
 	// turns scrubbing off.
 	ScrubBytes int64

@@ -67,7 +67,7 @@ func (n *Node) open() (err error) {
 	n.cluster, err = cluster.New(cluster.Config{
 		Dir: dir, Store: n.storage.store, Key: n.Fingerprint(), Name: c.Name, Seeds: c.Seeds, Number: c.Number,
 		Join: c.Join, Advertise: c.Advertise, ListenAddress: c.Listen, Admin: c.Admin, RaftStreams: c.Consensus.Streams,
-		MaxVersion: c.versionLimit, Connectors: c.Connectors, AbsentTimeout: c.absent,
+		MaxVersion: c.versionLimit, Connectors: c.Connectors, Drivers: c.Drivers, AbsentTimeout: c.absent,
 		Listen: n.listen, Client: n.clientOptions, Observe: n.latency.Record,
 		ServeAdmin: func(ctx context.Context, request []byte) ([]byte, error) { return n.view.serveNode(ctx, request) },
 	})

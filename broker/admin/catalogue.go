@@ -135,6 +135,24 @@ var sumFamilies = []metric{
 	{"weida_registry_version", gauge, nil, "Last applied index of the control log."},
 	{"weida_queues", gauge, labels("phase"), "Queues in the registry, by phase."},
 	{"weida_connectors", gauge, labels("phase"), "Connectors in the registry, by phase."},
+	{"weida_connectors_failing", gauge, nil, "Connectors on this node that an error has stopped."},
+	{
+		"weida_connector_up", gauge, labels("connector"),
+		"1 if the connector runs on this node, and 0 while it starts or an error has stopped it.",
+	},
+	{
+		"weida_connector_messages_total", counter, labels("connector"),
+		"Messages that the connector moved since it started on this node.",
+	},
+	{
+		"weida_connector_rejected_total", counter, labels("connector"),
+		"Messages that the connector rejected because the receiving side can never take them.",
+	},
+	{
+		"weida_connector_duplicates_total", counter, labels("connector"),
+		"Messages that the other broker delivered again and that the queue already had.",
+	},
+	{"weida_connector_attempts_total", counter, labels("connector"), "The connector's first attempt and its retries."},
 	{"weida_queues_served", gauge, nil, "Queues that this node serves."},
 	{"weida_queues_troubled", gauge, nil, "Queues that this node serves and that take no messages."},
 	{

@@ -40,6 +40,8 @@ type Facts struct {
 	Failures          []Failure    `json:"failures,omitempty"`
 	// Latency is as in Counters. A node of a version below 5 leaves it out.
 	Latency map[string]Histogram `json:"latency,omitempty"`
+	// Connectors are those that the node runs. A node of an earlier release leaves them out.
+	Connectors []ConnectorActivity `json:"connectors,omitempty"`
 }
 
 // Role is a replica's part in its group.

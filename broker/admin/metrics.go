@@ -174,6 +174,7 @@ func sumsOf(h *handler) func(emit) {
 			others.phase(reg.Connectors[i].Status.Phase)
 		}
 		emitPhases(e, "weida_connectors", others)
+		emitConnectors(e, h.node)
 
 		for o := range h.outcomes {
 			e.count("weida_admin_mutations_total", h.outcomes[o].Load(), outcomeNames[o])

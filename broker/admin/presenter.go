@@ -75,12 +75,19 @@ func (s *presenter) queue(q *control.Queue, how answerOf) *Queue {
 
 func (s *presenter) connector(c *control.Connector) *Connector {
 	out := viewConnector(c, answerOf{})
-	switch {
-	case c.Status.Phase != control.Degraded:
-	case s.k != nil:
-		out.Status.Conditions = s.k.connectorConditions(c)
-	case s.alone != nil:
-		out.Status.Conditions = s.alone().connectorConditions(c)
+	remote, degraded := c.Spec.Protocol != fileProtocol, c.Status.Phase == control.Degraded
+	k := s.k
+	if s.alone != nil && (remote || degraded) {
+		k = s.alone()
+	}
+	if k == nil {
+		return out
+	}
+	if degraded {
+		out.Status.Conditions = k.connectorConditions(c)
+	}
+	if remote {
+		out.Activity = k.activityOf(c)
 	}
 	return out
 }

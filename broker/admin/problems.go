@@ -95,13 +95,19 @@ func (c *Cluster) withProblems(v *view, stored []control.Condition) []control.Co
 // only once.
 func (c *Cluster) connectorConditions(k *control.Connector) []control.Condition {
 	list := slices.Clone(k.Status.Conditions)
+	replace := func(reason, message string) {
+		list = slices.DeleteFunc(list, func(x control.Condition) bool { return x.Type == control.CondGroup })
+		list = append(list, control.Condition{Type: control.CondGroup, Reason: reason, Message: message})
+	}
 	for i := range c.Facts {
 		for _, f := range c.Facts[i].Failures {
 			if f.UID == k.Metadata.UID {
-				list = slices.DeleteFunc(list, func(x control.Condition) bool { return x.Type == control.CondGroup })
-				list = append(list, control.Condition{Type: control.CondGroup, Reason: f.Reason, Message: f.Message})
+				replace(f.Reason, f.Message)
 			}
 		}
+	}
+	if a := c.activityOf(k); a != nil && a.failing() {
+		replace(a.Reason, a.Message)
 	}
 	return list
 }

@@ -18,6 +18,7 @@ type request[Spec any] struct {
 	Spec     *Spec        `json:"spec,omitempty"`
 	Status   ignored      `json:"status,omitzero"`
 	Live     ignored      `json:"live,omitzero"`
+	Activity ignored      `json:"activity,omitzero"`
 	Changed  ignored      `json:"changed,omitzero"`
 	DryRun   ignored      `json:"dryRun,omitzero"`
 }

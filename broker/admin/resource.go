@@ -40,6 +40,9 @@ type Connector struct {
 	Live    *Live `json:"live"`              // nil: this node does not serve it
 	Changed *bool `json:"changed,omitempty"` // of a mutation's answer
 	DryRun  *bool `json:"dryRun,omitempty"`  // set in the response to a dry run
+	// Activity is nil unless the connector's node answers and has started it. It is always nil for a file connector,
+	// because earlier releases of the command line refuse to apply a resource with this field.
+	Activity *ConnectorActivity `json:"activity,omitempty"`
 }
 
 // Gone is the answer to a deletion that left nothing.

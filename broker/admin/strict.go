@@ -86,6 +86,10 @@ func unmarshal(body []byte, into any) error {
 		return wrongField(path, "%v", errNull)
 	case errors.Is(err, json.ErrUnknownName):
 		return wrongField(path, "unknown field; %s", suggest(root, e.JSONPointer))
+	case t.Kind() == reflect.String && (path == "spec.address" || strings.HasPrefix(path, "spec.policy.")):
+		return wrongField(path, "a string is expected") // the value may be a password
+	case path == "spec.policy":
+		return wrongField(path, "an object is expected")
 	}
 	return wrongField(path, "%s", mismatch(t, body[e.ByteOffset:], e.Err))
 }

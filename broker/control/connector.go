@@ -14,10 +14,11 @@ func (r *NodeReconciler) connector(t *task, c *Connector, s *State) outcome {
 	switch {
 	case rt == nil && deleting:
 		return outcome{command: r.stopped(&k)}
-	case rt == nil && why == nil:
-		why = &Condition{CondAttachment, "NotRun", clip(fmt.Sprintf("%s, where it was placed, runs no connectors, because "+
-			"its node file names no directory for them (connectors.dir); nothing was moved; add that and start the node again, "+
-			"or name a node that has it in spec.policy.node", placedOn(s.nodes.get(k.Status.Placement[0].Number))), messageMax)}
+	case why == nil && (rt == nil || r.o.NoConnectorDir && k.Spec.Protocol == "file"):
+		why = &Condition{CondAttachment, "NotRun", clip(fmt.Sprintf("%s, where it was placed, runs no connectors for "+
+			"files, because its node file names no directory for them (connectors.dir); nothing was moved; add that and start "+
+			"the node again, or name a node that has it in spec.policy.node",
+			placedOn(s.nodes.get(k.Status.Placement[0].Number))), messageMax)}
 	}
 	if rt != nil && (deleting || why != nil) {
 		done, err := rt.Stop(k.Metadata.UID)

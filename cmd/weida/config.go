@@ -52,7 +52,7 @@ type nodeFile struct {
 	HurryLargeBodies bool `yaml:"hurryLargeBodies,omitempty"`
 	// WatermarkDir is the directory of the watermark file, relative to the node file, or "off".
 	WatermarkDir string `yaml:"watermarkDir,omitempty"`
-	// Connectors lets this node run connectors.
+	// Connectors lets this node run connectors that name files.
 	Connectors *connectorsEntry `yaml:"connectors,omitempty"`
 	// Scrub configures the background search for damage.
 	Scrub *scrubEntry `yaml:"scrub,omitempty"`
@@ -82,7 +82,7 @@ func (c consensusEntry) numbers() broker.Consensus {
 
 // connectorsEntry says what connectors may touch on this machine.
 type connectorsEntry struct {
-	Dir string `yaml:"dir"` // holds the files of file connectors; relative to the node file
+	Dir string `yaml:"dir"` // holds the data and credential files of connectors; relative to the node file
 }
 
 // seedEntry is one of a cluster's initial nodes.

@@ -35,6 +35,7 @@ type manifestOf[Spec any] struct {
 	Spec     Spec             `json:"spec"`
 	Status   document.Value   `json:"status"`
 	Live     document.Value   `json:"live"`
+	Activity document.Value   `json:"activity"`
 	Changed  document.Value   `json:"changed"`
 }
 

@@ -110,7 +110,7 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 		API: f.API, Monitor: f.Monitor, AdminMessages: f.adminMessages(),
 		KeyFile: f.keyFile(config), Advertise: f.Advertise, Join: f.join(),
 		Wait:       ctx,
-		Connectors: f.connectors(config), ScrubBytes: scrubBytes, ScrubEvery: scrubEvery,
+		Connectors: f.connectors(config), Drivers: connectorDrivers, ScrubBytes: scrubBytes, ScrubEvery: scrubEvery,
 		FlushInterval: flushInterval,
 		Consensus:     f.Consensus.numbers(), HurryLargeBodies: f.HurryLargeBodies,
 		WatermarkDir: f.watermarkDir(config), Log: log,

@@ -2,12 +2,17 @@ package cluster
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
 	"log/slog"
 	"reflect"
 
 	"weida/broker/client"
 	"weida/broker/connector"
+	"weida/broker/connector/driver"
 	"weida/broker/control"
+	"weida/broker/endpoint"
 	"weida/broker/internal/registry"
 	"weida/fsync"
 )
@@ -15,7 +20,9 @@ import (
 // connectorRuntime implements control.ConnectorRuntime. A connector is an ordinary client of this node. It acts as
 // Manager.SharedIdentity, so it keeps its producer or subscription when it moves to another node.
 type connectorRuntime struct {
-	dir      string
+	dir      string // "" if the node has none
+	drivers  []driver.Driver
+	identity endpoint.Fingerprint // Manager.SharedIdentity
 	files    fsync.FS
 	log      *slog.Logger
 	client   func() (client.Options, bool)
@@ -27,6 +34,7 @@ type connectorRuntime struct {
 
 // runningConnector is one connector, from Start until Stop is done.
 type runningConnector struct {
+	name      string
 	spec      control.ConnectorSpec
 	connector connector.Connector
 	cancel    context.CancelFunc
@@ -58,18 +66,32 @@ func (c *connectorRuntime) Start(k control.Connector) (bool, error) {
 	if s.Phase == control.Ready || s.Done {
 		return true, nil
 	}
-	if s.Reason == "" {
+	if starting(&s) {
 		return false, nil
 	}
-	return false, &control.Trouble{Reason: s.Reason, Message: s.Message}
+	return false, &control.Trouble{Reason: s.Reason, Message: oneLine(s.Message)}
+}
+
+// starting reports whether a connector's first attempt is still under way. Another broker may take long to answer.
+func starting(s *connector.Status) bool {
+	return s.Phase == control.Pending && (s.Reason == "" || s.Reason == "NotStarted")
+}
+
+// scope returns connector.Options.Cluster. It covers the connector's creation time, because a cluster that is founded
+// again with the same keys has the same identity and gives out the same uids.
+func (c *connectorRuntime) scope(m *control.Metadata) string {
+	sum := sha256.Sum256(binary.BigEndian.AppendUint64(c.identity[:], uint64(m.CreationTimestamp)))
+	return hex.EncodeToString(sum[:8])
 }
 
 func (c *connectorRuntime) run(k *control.Connector, o client.Options) {
 	uid := k.Metadata.UID
 	ctx, cancel := context.WithCancel(c.tasks.ctx)
-	r := &runningConnector{spec: k.Spec, cancel: cancel, connector: connector.New(connector.Options{
+	r := &runningConnector{name: k.Metadata.Name, spec: k.Spec, cancel: cancel}
+	r.connector = connector.New(connector.Options{
 		UID: uid, Spec: k.Spec, Dir: c.dir, Client: o, Files: c.files, Wake: func() { c.wake(uid) },
-	})}
+		Drivers: c.drivers, Cluster: c.scope(&k.Metadata),
+	})
 	c.running[uid] = r
 	r.done = c.background(uid, func(context.Context) {
 		if err := r.connector.Run(ctx); err != nil && ctx.Err() == nil {

@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"weida/broker/client"
+	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/engine"
@@ -56,6 +57,7 @@ type Config struct {
 	RaftStreams   int
 	MaxVersion    uint32 // the highest cluster version that this node supports
 	Connectors    string
+	Drivers       []driver.Driver
 	// AbsentTimeout replaces the reconciler's default timeout if it is not zero.
 	AbsentTimeout time.Duration
 
@@ -88,6 +90,7 @@ type Manager struct {
 	displaced  displacement
 	linker     linker
 	fence      fence
+	connectors *connectorRuntime
 }
 
 // New reads the node's files and finds its place among the seeds. It starts nothing.
@@ -107,6 +110,10 @@ func New(c Config) (_ *Manager, err error) {
 			c.Dir.Log.Error("cannot link to the nodes of the registry", "err", err)
 		}}
 		m.Registry.Connect(m.Peers.forward, m.observe)
+	}
+	m.connectors = &connectorRuntime{
+		dir: c.Connectors, drivers: c.Drivers, identity: m.SharedIdentity(), files: c.Dir.FS, log: c.Dir.Log,
+		client: c.Client, registry: m.Registry, tasks: m.tasks, running: make(map[uint64]*runningConnector),
 	}
 	m.Movers = &Movers{registry: m.Registry, queues: m.Queues, client: moverClient{options: c.Client}}
 	m.Replicas = &Replicas{
@@ -192,7 +199,7 @@ func (m *Manager) reconcilerOptions() control.Options {
 	s := m.self
 	o := control.Options{
 		Node: s.fingerprint, Name: s.name, Disk: s.disk, Incarnation: s.id.Incarnation, Nonce: s.nonce,
-		Patience: m.c.AbsentTimeout.Milliseconds(),
+		Patience: m.c.AbsentTimeout.Milliseconds(), Connectors: m.connectors, NoConnectorDir: m.c.Connectors == "",
 		LeaderStays: func(queue, node string) {
 			m.c.Dir.Log.Warn("leadership stays on a drained node because the other replicas' nodes are drained too",
 				"queue", queue, "leader", node)
@@ -200,12 +207,6 @@ func (m *Manager) reconcilerOptions() control.Options {
 		Follows: func(incarnation uint64, nonce string) bool {
 			return s.follows(&control.NodeStatus{Disk: s.disk, Incarnation: incarnation, Nonce: nonce})
 		},
-	}
-	if m.c.Connectors != "" {
-		o.Connectors = &connectorRuntime{
-			dir: m.c.Connectors, files: m.c.Dir.FS, log: m.c.Dir.Log, client: m.c.Client, registry: m.Registry,
-			tasks: m.tasks, running: make(map[uint64]*runningConnector),
-		}
 	}
 	return o
 }
