@@ -80,6 +80,8 @@ type item struct {
 	Live     *liveItem        `json:"-"` // queues only
 	Changed  bool             `json:"changed"`
 
+	Activity *admin.ConnectorActivity `json:"activity"` // connectors to other brokers only
+
 	Leader string // queues only: the node's name, or "" if unknown
 
 	raw  json.RawMessage // the response as received

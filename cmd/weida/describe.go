@@ -123,6 +123,8 @@ func describe(out io.Writer, it *item, members map[string]string, now time.Time)
 	}
 	if it.Kind == control.KindQueue {
 		s.live(it)
+	} else {
+		s.activity(it)
 	}
 	return s.w.Flush()
 }

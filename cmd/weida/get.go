@@ -250,6 +250,7 @@ func printTables(out io.Writer, items []*item, wide bool, now time.Time) error {
 				unseen++
 			}
 			warn(k, it)
+			warnOfActivity(it)
 		}
 		if unseen > 0 {
 			fmt.Fprintf(os.Stderr, "! the leader or owner of %d of these queues did not answer (shown as "+
@@ -317,6 +318,7 @@ func connectorRow(it *item, wide bool, now time.Time) []string {
 		head := []string{"NAME", "PHASE", "PROTOCOL", "DIRECTION", "QUEUE", "EVIDENCE", "LOSS", "AGE"}
 		if wide {
 			head = append(head, "UID", "GENERATION", "VERSION", "ADDRESS")
+			head = append(head, activityColumns...)
 		}
 		return head
 	}
@@ -329,6 +331,7 @@ func connectorRow(it *item, wide bool, now time.Time) []string {
 	if wide {
 		row = append(row, strconv.FormatUint(it.Metadata.UID, 10), strconv.FormatUint(it.Metadata.Generation, 10),
 			strconv.FormatUint(it.Metadata.ResourceVersion, 10), spec.Address)
+		row = append(row, activityCells(it.Activity)...)
 	}
 	return row
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"weida/broker/client"
+	"weida/broker/connector"
 	"weida/broker/control"
 	"weida/internal/backup"
 )
@@ -218,8 +219,19 @@ func (p *restorePlanner) fitQueue(s *restoreStep, spec *control.QueueSpec) (chan
 
 // fitConnector is fitQueue for a connector.
 func (p *restorePlanner) fitConnector(s *restoreStep, spec *control.ConnectorSpec) (changed bool, err error) {
-	if spec.Direction == "source" && spec.Policy["startAt"] != "end" {
+	switch remote := spec.Protocol != connector.Protocol; {
+	case remote && spec.Direction == "source":
+		s.note("a restored source starts as a new one, and takes messages from the other broker; --skip-connectors " +
+			"leaves it out")
+	case remote:
+		s.note("a restored sink sends the restored messages to the other broker; --skip-connectors leaves it out")
+	case spec.Direction == "source" && spec.Policy["startAt"] != "end":
 		s.note("a restored source publishes its file from the first line; --skip-connectors leaves it out")
+	}
+	for _, key := range []string{"passwordFile", "tokenFile", "caFile", "certFile", "keyFile"} {
+		if file := spec.Policy[key]; file != "" {
+			s.note("its %s %s is not in the backup; put it in the node's connectors.dir", key, printableWord(file))
+		}
 	}
 	node := spec.Policy["node"]
 	if !p.lacks(node) {

@@ -116,6 +116,14 @@ groups:
         annotations:
           summary: Producers of {{ $labels.instance }} keep getting no outcome for their messages.
           description: Run weida status, and look for leaders that keep changing.
+      - alert: WeidaConnectorFailing
+        # The average also catches a connector that works for a moment between its errors.
+        expr: avg_over_time(weida_connectors_failing[5m]) > 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A connector on {{ $labels.instance }} keeps failing.
+          description: Run weida get connectors for the cause and the remedy.
       - alert: WeidaPacketsDropped
         expr: rate(weida_udp_dropped_total[5m]) > 1
         for: 15m

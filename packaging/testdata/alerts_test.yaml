@@ -193,6 +193,17 @@ tests:
         exp_samples:
           - value: 1
             labels: ALERTS{alertname="WeidaPublishesIndeterminate", alertstate="firing", job="weida", instance="n1", severity="warning"}
+  - name: WeidaConnectorFailing
+    interval: 1m
+    input_series:
+      - {series: 'weida_connectors_failing{job="weida",instance="n1"}', values: 0x20 1 1 0x6 1x22 0 1x6}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaConnectorFailing"}', eval_time: 23m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaConnectorFailing"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaConnectorFailing", alertstate="firing", job="weida", instance="n1", severity="warning"}
   - name: WeidaPacketsDropped
     interval: 1m
     input_series:

@@ -49,7 +49,7 @@ type Left struct {
 
 // never lists what every archive omits.
 var never = []Left{
-	{"private keys", "secret"},
+	{"private keys, and the credential files of connectors", "secret"},
 	{"message bodies, and the logs and snapshots that hold them", "secret; sizes and names of files are there"},
 	{"producer and subscription ids, headers of messages", "they belong to those who chose them"},
 	{"comments of the node file, names of files that the store does not know", "they may contain anything"},

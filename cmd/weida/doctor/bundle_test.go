@@ -56,13 +56,14 @@ func untar(t *testing.T, b []byte) map[string]string {
 // a marker that must survive, to show that the rest is kept.
 var leakyResponses = map[string]string{
 	"/version": `{"version":"mark-version","commit":"c","go":"go1","store_format":1,"builder":"CANARY"}`,
-	"/v1/cluster": `{"healthy":false,
+	"/v1/cluster": `{"healthy":false,"notices":[{"object":"connector/c","message":"CANARY"}],
 		"nodes":[{"metadata":{"name":"mark-cluster"},"spec":{"password":"CANARY"},
 			"live":{"reached":false,"why":"auth token=CANARY"}}],
 		"groups":[{"group":"queue/q","why":"it said \"CANARY\"","body":"CANARY"}]}`,
 	"/v1/status": `{"node":"mark-status","alive":[{"object":"connector c","what":"CANARY"},
 		{"object":"queue q","what":"Authorization: Bearer CANARY"}],"producerIds":["CANARY"]}`,
-	"/v1/local/groups": `{"name":"mark-groups",
+	"/v1/local/groups": `{"name":"mark-groups","failures":[{"uid":7,"message":"CANARY"}],
+		"connectors":[{"uid":7,"message":"CANARY","basis":"CANARY"}],
 		"groups":[{"id":1,"queue":"q","trouble":"open \"CANARY\"","producers":{"CANARY":1}}]}`,
 	"/v1/nodes": `{"kind":"NodeList","items":[{"kind":"Node","metadata":{"name":"mark-nodes"},"secret":"CANARY"}]}`,
 	"/v1/queues": `{"kind":"QueueList","items":[{"kind":"Queue",
@@ -71,6 +72,7 @@ var leakyResponses = map[string]string{
 	"/v1/connectors": `{"kind":"ConnectorList","items":[{"kind":"Connector","metadata":{"name":"mark-connectors"},
 		"spec":{"protocol":"kafka","address":"kafka://me:CANARY@host",
 			"policy":{"password":"CANARY","framing":"CANARY","follow":"true","CANARY":"x"}},
+		"activity":{"message":"CANARY","basis":"CANARY"},
 		"status":{"conditions":[{"type":"A","reason":"R","message":"CANARY"}]}}]}`,
 	"/v1/quorum/describe": `{"version":3,
 		"groups":[{"group":"queue/mark-quorum","errorMessage":"secret=CANARY","note":"CANARY"}]}`,
@@ -129,10 +131,14 @@ func leakyBundle(t *testing.T) (b *Bundle, keyLine string) {
 		t.Fatal(err)
 	}
 	block, _ := pem.Decode(key)
-	log := filepath.Join(dir, "log")
+	log, credentials := filepath.Join(dir, "log"), filepath.Join(data, "files", "credentials")
+	if err := os.MkdirAll(credentials, 0o700); err != nil {
+		t.Fatal(err)
+	}
 	for name, text := range map[string]string{
 		log: withCanary(leakyLog), filepath.Join(data, canary): canary, filepath.Join(data, "groups", canary+".seg"): canary,
 		filepath.Join(data, "node.crt"): canary, filepath.Join(dir, "n1.yaml"): "# " + canary,
+		filepath.Join(credentials, "password"): canary,
 	} {
 		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
 			t.Fatal(err)

@@ -59,6 +59,38 @@ func (d *connectorsDoc) redact() {
 		for j := range c.Status.Conditions {
 			c.Status.Conditions[j].Message = redacted // it may quote the spec
 		}
+		if c.Activity != nil {
+			redactActivity(c.Activity)
+		}
+	}
+}
+
+// redactActivity removes the texts that may quote a connector's spec or the other broker.
+func redactActivity(a *admin.ConnectorActivity) {
+	if a.Message != "" {
+		a.Message = redacted
+	}
+	if a.Basis != "" {
+		a.Basis = redacted
+	}
+}
+
+func (d *factsDoc) redact() {
+	for i := range d.Connectors {
+		redactActivity(&d.Connectors[i])
+		for j := range d.Failures {
+			if d.Failures[j].UID == d.Connectors[i].UID {
+				d.Failures[j].Message = redacted
+			}
+		}
+	}
+}
+
+func (d *clusterDoc) redact() {
+	for i := range d.Notices {
+		if strings.HasPrefix(d.Notices[i].Object, "connector/") {
+			d.Notices[i].Message = redacted
+		}
 	}
 }
 
