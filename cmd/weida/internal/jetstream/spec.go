@@ -36,11 +36,14 @@ type remote struct {
 	atEnd    bool   // a new consumer skips the messages that the stream has
 
 	subjectFromKey bool
+	idFromMessage  bool
+
+	memory memory
 }
 
 var (
 	sourceKeys = []string{"stream", "subject", "consumer", "startAt", "domain"}
-	sinkKeys   = []string{"stream", "subject", "subjectFrom", "domain"}
+	sinkKeys   = []string{"stream", "subject", "subjectFrom", "idFrom", "domain"}
 )
 
 // maxSubject keeps a protocol line below the server's default limit of 4096 bytes.
@@ -51,7 +54,7 @@ func (Driver) Parse(s driver.Spec) (driver.Remote, error) {
 	p := s.Policy
 	r := &remote{
 		source: s.Source, domain: p["domain"], stream: p["stream"], subject: p["subject"], consumer: p["consumer"],
-		atEnd: p["startAt"] == "end", subjectFromKey: p["subjectFrom"] == "key",
+		atEnd: p["startAt"] == "end", subjectFromKey: p["subjectFrom"] == "key", idFromMessage: p["idFrom"] == "message",
 	}
 	if err := r.parseAddress(s.Address); err != nil {
 		return nil, err
@@ -100,6 +103,10 @@ func (r *remote) invalid(key, value string) string {
 	case "subjectFrom":
 		if value != "policy" && value != "key" {
 			return "must be policy or key"
+		}
+	case "idFrom":
+		if value != "queue" && value != "message" {
+			return "must be queue or message"
 		}
 	}
 	return ""
