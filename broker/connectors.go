@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"context"
+	"math"
 	"regexp"
 
 	"weida/broker/admin"
@@ -24,3 +26,14 @@ func checkConnector(spec *control.ConnectorSpec, drivers []driver.Driver) error 
 
 // Connectors implements the optional method of an admin.Node.
 func (v *adminView) Connectors() []admin.ConnectorActivity { return v.cluster.Connectors() }
+
+// producerIDs lists the producer ids of a queue, so that a deleted source can remove its own.
+func (v *adminView) producerIDs(ctx context.Context, uid uint64) ([]string, error) {
+	// One page holds them all: a queue has a limited number, and the answer of its leader is compressed.
+	list, err := v.Producers(ctx, uid, admin.UsersPage{Limit: math.MaxInt32})
+	ids := make([]string, len(list.Items))
+	for i := range list.Items {
+		ids[i] = list.Items[i].ID
+	}
+	return ids, err
+}

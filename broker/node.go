@@ -69,6 +69,7 @@ func (n *Node) open() (err error) {
 		Join: c.Join, Advertise: c.Advertise, ListenAddress: c.Listen, Admin: c.Admin, RaftStreams: c.Consensus.Streams,
 		MaxVersion: c.versionLimit, Connectors: c.Connectors, Drivers: c.Drivers, AbsentTimeout: c.absent,
 		Listen: n.listen, Client: n.clientOptions, Observe: n.latency.Record,
+		Producers:  func(ctx context.Context, uid uint64) ([]string, error) { return n.view.producerIDs(ctx, uid) },
 		ServeAdmin: func(ctx context.Context, request []byte) ([]byte, error) { return n.view.serveNode(ctx, request) },
 	})
 	if err != nil {

@@ -145,6 +145,10 @@ var sumFamilies = []metric{
 		"Messages that the connector moved since it started on this node.",
 	},
 	{
+		"weida_connector_bytes_total", counter, labels("connector"),
+		"Bytes of the message bodies that the connector moved to or from another broker.",
+	},
+	{
 		"weida_connector_rejected_total", counter, labels("connector"),
 		"Messages that the connector rejected because the receiving side can never take them.",
 	},

@@ -23,6 +23,7 @@ type ConnectorActivity struct {
 	Basis    string   `json:"basis"`    // what was found out or assumed
 
 	Messages   uint64 `json:"messages"`   // moved
+	Bytes      uint64 `json:"bytes"`      // of their bodies; 0 for a file
 	Rejected   uint64 `json:"rejected"`   // the receiving side can never take them
 	Duplicates uint64 `json:"duplicates"` // delivered again, and not stored again
 	Attempts   uint64 `json:"attempts"`   // the first attempt and the retries
@@ -70,6 +71,7 @@ func emitConnectors(e emit, n Node) {
 		}
 		e.put("weida_connector_up", up, a.Name)
 		e.count("weida_connector_messages_total", a.Messages, a.Name)
+		e.count("weida_connector_bytes_total", a.Bytes, a.Name)
 		e.count("weida_connector_rejected_total", a.Rejected, a.Name)
 		e.count("weida_connector_duplicates_total", a.Duplicates, a.Name)
 		e.count("weida_connector_attempts_total", a.Attempts, a.Name)

@@ -34,8 +34,8 @@ func (s sheet) activity(it *item) {
 		s.row("found", "evidence %s · loss %s", printable(a.Evidence), foundLoss(a))
 		s.row("basis", "%s", printable(orDash(a.Basis)))
 	}
-	s.row("messages", "%d moved · %d rejected · %d duplicates dropped · %s since it started", a.Messages, a.Rejected,
-		a.Duplicates, amount(a.Attempts, "attempt"))
+	s.row("messages", "%d moved (%s) · %d rejected · %d duplicates dropped · %s since it started", a.Messages,
+		size(a.Bytes), a.Rejected, a.Duplicates, amount(a.Attempts, "attempt"))
 }
 
 // unlistedProblem returns a connector's current error unless its conditions have it. They lack it while the control

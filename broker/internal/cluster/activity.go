@@ -31,7 +31,7 @@ func (m *Manager) Connectors() (list []admin.ConnectorActivity) {
 func activityOf(s connector.Status) admin.ConnectorActivity {
 	a := admin.ConnectorActivity{
 		Phase: s.Phase, Evidence: s.Evidence, Losses: []string{}, Basis: oneLine(s.Basis),
-		Messages: s.Messages, Rejected: s.Rejected, Duplicates: s.Duplicates, Attempts: s.Attempts,
+		Messages: s.Messages, Bytes: s.Bytes, Rejected: s.Rejected, Duplicates: s.Duplicates, Attempts: s.Attempts,
 	}
 	if !starting(&s) {
 		a.Reason, a.Message = s.Reason, oneLine(s.Message)

@@ -20,14 +20,15 @@ import (
 // connectorRuntime implements control.ConnectorRuntime. A connector is an ordinary client of this node. It acts as
 // Manager.SharedIdentity, so it keeps its producer or subscription when it moves to another node.
 type connectorRuntime struct {
-	dir      string // "" if the node has none
-	drivers  []driver.Driver
-	identity endpoint.Fingerprint // Manager.SharedIdentity
-	files    fsync.FS
-	log      *slog.Logger
-	client   func() (client.Options, bool)
-	registry *registry.Registry
-	tasks    *tasks
+	dir       string // "" if the node has none
+	drivers   []driver.Driver
+	identity  endpoint.Fingerprint // Manager.SharedIdentity
+	files     fsync.FS
+	log       *slog.Logger
+	client    func() (client.Options, bool)
+	producers func(ctx context.Context, uid uint64) ([]string, error)
+	registry  *registry.Registry
+	tasks     *tasks
 
 	running map[uint64]*runningConnector // by uid; guarded by the registry's lock, which Start and Stop run under
 }
@@ -85,12 +86,22 @@ func (c *connectorRuntime) scope(m *control.Metadata) string {
 }
 
 func (c *connectorRuntime) run(k *control.Connector, o client.Options) {
-	uid := k.Metadata.UID
+	uid, queue := k.Metadata.UID, k.Spec.Queue
 	ctx, cancel := context.WithCancel(c.tasks.ctx)
 	r := &runningConnector{name: k.Metadata.Name, spec: k.Spec, cancel: cancel}
 	r.connector = connector.New(connector.Options{
 		UID: uid, Spec: k.Spec, Dir: c.dir, Client: o, Files: c.files, Wake: func() { c.wake(uid) },
 		Drivers: c.drivers, Cluster: c.scope(&k.Metadata),
+		Queue: func() connector.QueueInfo {
+			q, _ := c.registry.Queue(queue)
+			return connector.QueueInfo{UID: q.Metadata.UID, DeadLetters: q.Spec.Delivery.DeadLetterQueue != ""}
+		},
+		Producers: func(ctx context.Context) ([]string, error) {
+			if q, ok := c.registry.Queue(queue); ok {
+				return c.producers(ctx, q.Metadata.UID)
+			}
+			return nil, nil
+		},
 	})
 	c.running[uid] = r
 	r.done = c.background(uid, func(context.Context) {

@@ -67,6 +67,8 @@ type Config struct {
 	Client func() (client.Options, bool)
 	// ServeAdmin answers another node's Peers.Ask.
 	ServeAdmin func(ctx context.Context, request []byte) ([]byte, error)
+	// Producers lists the producer ids of the queue with a uid, as its leader knows them.
+	Producers func(ctx context.Context, uid uint64) ([]string, error)
 	// Observe is engine.Options.Observe for every queue. It may be nil.
 	Observe func(e wire.Evidence, latency time.Duration, messages int)
 
@@ -113,7 +115,8 @@ func New(c Config) (_ *Manager, err error) {
 	}
 	m.connectors = &connectorRuntime{
 		dir: c.Connectors, drivers: c.Drivers, identity: m.SharedIdentity(), files: c.Dir.FS, log: c.Dir.Log,
-		client: c.Client, registry: m.Registry, tasks: m.tasks, running: make(map[uint64]*runningConnector),
+		client: c.Client, producers: c.Producers, registry: m.Registry, tasks: m.tasks,
+		running: make(map[uint64]*runningConnector),
 	}
 	m.Movers = &Movers{registry: m.Registry, queues: m.Queues, client: moverClient{options: c.Client}}
 	m.Replicas = &Replicas{

@@ -171,7 +171,7 @@ var metricLine = regexp.MustCompile(`^(# (HELP|TYPE) )?` +
 var metricLabels = map[string]bool{
 	"node": true, "version": true, "commit": true, "evidence": true, "code": true, "check": true, "phase": true,
 	"state": true, "reason": true, "peer": true, "connection": true, "direction": true, "outcome": true, "le": true,
-	"quantile": true,
+	"quantile": true, "connector": true,
 }
 
 var (
