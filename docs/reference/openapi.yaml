@@ -2093,6 +2093,8 @@ components:
           description: set by the node; ignored in a request
         live:
           description: set by the node; ignored in a request
+        activity:
+          description: set by the node; ignored in a request
         changed:
           description: set by the node; ignored in a request
         dryRun:
@@ -2218,12 +2220,75 @@ components:
           anyOf:
           - type: boolean
           - type: "null"
+        activity:
+          anyOf:
+          - $ref: "#/components/schemas/ConnectorActivity"
+          - type: "null"
       required:
       - kind
       - metadata
       - spec
       - status
       - live
+    ConnectorActivity:
+      type: object
+      properties:
+        uid:
+          type: integer
+          format: uint64
+        name:
+          type: string
+        node:
+          type: string
+        phase:
+          type: string
+          enum:
+          - Pending
+          - Ready
+          - Degraded
+          - Deleting
+        reason:
+          type: string
+        message:
+          type: string
+        evidence:
+          type: string
+        losses:
+          type: array
+          items:
+            type: string
+        basis:
+          type: string
+        messages:
+          type: integer
+          format: uint64
+        bytes:
+          type: integer
+          format: uint64
+        rejected:
+          type: integer
+          format: uint64
+        duplicates:
+          type: integer
+          format: uint64
+        attempts:
+          type: integer
+          format: uint64
+      required:
+      - uid
+      - name
+      - node
+      - phase
+      - reason
+      - message
+      - evidence
+      - losses
+      - basis
+      - messages
+      - bytes
+      - rejected
+      - duplicates
+      - attempts
     ConnectorList:
       type: object
       properties:
@@ -2261,6 +2326,8 @@ components:
         status:
           description: set by the node; ignored in a request
         live:
+          description: set by the node; ignored in a request
+        activity:
           description: set by the node; ignored in a request
         changed:
           description: set by the node; ignored in a request
@@ -2601,6 +2668,10 @@ components:
           type: object
           additionalProperties:
             $ref: "#/components/schemas/Histogram"
+        connectors:
+          type: array
+          items:
+            $ref: "#/components/schemas/ConnectorActivity"
       required:
       - node
       - name
@@ -3790,6 +3861,8 @@ components:
         status:
           description: set by the node; ignored in a request
         live:
+          description: set by the node; ignored in a request
+        activity:
           description: set by the node; ignored in a request
         changed:
           description: set by the node; ignored in a request
