@@ -37,8 +37,7 @@ type remote struct {
 	startAt    uint64 // a stream's offset
 	hasStartAt bool
 
-	// bodyMax is the size limit for which RabbitMQ closed the previous sink, or 0. The next sink takes it over.
-	bodyMax atomic.Int64
+	bodyLimit atomic.Pointer[bodyLimit] // passed from one sink to the next
 }
 
 // Parse checks a spec. Its errors repeat no value, because a value may contain a password.

@@ -1,0 +1,218 @@
+package rabbitmq
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"weida/broker/connector/driver"
+)
+
+// The headers for AMQP properties that have no shared name. A sink leaves the last three in the header table, because
+// as properties they would reorder, expire or refuse the message.
+const (
+	headerReplyTo    = "reply-to"
+	headerType       = "amqp-type"
+	headerAppID      = "amqp-app-id"
+	headerTimestamp  = "amqp-timestamp"
+	headerPriority   = "amqp-priority"
+	headerExpiration = "amqp-expiration"
+	headerUserID     = "amqp-user-id"
+)
+
+// inertPrefix is what a sink puts before the name of a header that RabbitMQ would act on. A source removes it.
+const inertPrefix = "weida-header-"
+
+// deliveryHeaders describe one delivery by a quorum queue, not the message.
+var deliveryHeaders = []string{"x-delivery-count", "x-acquired-count"}
+
+// steers reports whether RabbitMQ or a common plugin reads or replaces a header, or the name already has inertPrefix.
+func steers(name string) bool {
+	name = strings.ToLower(name)
+	switch name {
+	case "cc", "bcc", "x-cc", "x-death", "x-delay", "x-deduplication-header", "x-cache-ttl", "x-exchange", "x-routing-key",
+		"x-received-from", "x-shovelled", "x-stream-filter-value", offsetName:
+		return true
+	}
+	return slices.Contains(deliveryHeaders, name) || strings.HasPrefix(name, "x-amqp-1.0-") ||
+		strings.HasPrefix(name, "x-basic-") || strings.HasPrefix(name, inertPrefix)
+}
+
+func receivedFromQueue(d *amqp.Delivery) driver.Received {
+	for _, name := range deliveryHeaders {
+		delete(d.Headers, name)
+	}
+	return received(d)
+}
+
+func received(d *amqp.Delivery) driver.Received {
+	fields := make([]driver.Field, 0, 4+len(d.Headers))
+	add := func(name, value string) {
+		if value != "" {
+			fields = append(fields, driver.Field{Name: name, Value: []byte(value)})
+		}
+	}
+	if _, ok := d.Headers[driver.HeaderKey]; !ok {
+		add(driver.HeaderKey, d.RoutingKey)
+	}
+	add(driver.HeaderContentType, d.ContentType)
+	add(driver.HeaderContentEncoding, d.ContentEncoding)
+	add(driver.HeaderMessageID, d.MessageId)
+	add(driver.HeaderCorrelationID, d.CorrelationId)
+	add(headerReplyTo, d.ReplyTo)
+	add(headerType, d.Type)
+	add(headerAppID, d.AppId)
+	add(headerExpiration, d.Expiration)
+	add(headerUserID, d.UserId)
+	if !d.Timestamp.IsZero() {
+		add(headerTimestamp, d.Timestamp.UTC().Format(time.RFC3339))
+	}
+	if d.Priority != 0 {
+		add(headerPriority, strconv.Itoa(int(d.Priority)))
+	}
+	for _, name := range slices.Sorted(maps.Keys(d.Headers)) {
+		original := name
+		if rest, ok := strings.CutPrefix(name, inertPrefix); ok && steers(rest) {
+			original = rest
+		}
+		for _, value := range texts(d.Headers, name) {
+			fields = append(fields, driver.Field{Name: original, Value: value})
+		}
+	}
+	m := driver.Received{Message: driver.Message{Body: d.Body}, Tag: d.DeliveryTag}
+	m.Headers, m.Unfit = driver.Pack(fields)
+	return m
+}
+
+// texts converts one entry of a table. An array of several strings is a repeated header; other arrays and tables
+// become JSON.
+func texts(table amqp.Table, name string) [][]byte {
+	var text []byte
+	switch v := table[name].(type) {
+	case nil:
+	case string:
+		text = []byte(v)
+	case []byte:
+		text = v
+	case time.Time:
+		text = v.UTC().AppendFormat(nil, time.RFC3339)
+	case amqp.Decimal:
+		text = fmt.Appendf(nil, "%de-%d", v.Value, v.Scale)
+	case []any, amqp.Table:
+		if list := stringsOf(table, name); len(list) > 1 {
+			return list
+		}
+		var err error
+		if text, err = json.Marshal(v); err != nil { // JSON has no NaN
+			text = fmt.Append(nil, v)
+		}
+	default:
+		text = fmt.Append(nil, v)
+	}
+	return [][]byte{text}
+}
+
+// stringsOf returns the elements of an entry that is an array of strings, or nil.
+func stringsOf(table amqp.Table, name string) (list [][]byte) {
+	array, _ := table[name].([]any)
+	for _, element := range array {
+		switch v := element.(type) {
+		case string:
+			list = append(list, []byte(v))
+		case []byte:
+			list = append(list, v)
+		default:
+			return nil
+		}
+	}
+	return list
+}
+
+// publishing returns the routing key and the AMQP form of a message. An error means that the message is unfit.
+func (r *remote) publishing(m driver.Sent) (key string, p amqp.Publishing, err error) {
+	key, p = r.routingKey, amqp.Publishing{Body: m.Body, DeliveryMode: amqp.Persistent}
+	hasKey := false
+	for _, f := range driver.Unpack(m.Headers) {
+		if f.Name == driver.HeaderKey && r.messageKey && !hasKey {
+			if hasKey = true; !isShort(f.Value) {
+				return "", p, fmt.Errorf("a routing key must be at most 255 bytes of UTF-8; the key has %d bytes", len(f.Value))
+			}
+			key = string(f.Value)
+			continue
+		}
+		if setProperty(&p, f) {
+			continue
+		}
+		if steers(f.Name) {
+			f.Name = inertPrefix + f.Name
+		}
+		if !isShort([]byte(f.Name)) {
+			return "", p, fmt.Errorf("a header name must be at most 255 bytes of UTF-8; one has %d bytes", len(f.Name))
+		}
+		addHeader(&p, f)
+	}
+	if _, ok := p.Headers[driver.HeaderMessageID]; !ok && p.MessageId == "" {
+		p.MessageId = m.ID[max(0, len(m.ID)-shortMax):]
+	}
+	return key, p, nil
+}
+
+func isShort(text []byte) bool { return len(text) <= shortMax && utf8.Valid(text) }
+
+// setProperty stores a field in its AMQP property, if it has one that is unset and can hold the value.
+func setProperty(p *amqp.Publishing, f driver.Field) bool {
+	var property *string
+	switch f.Name {
+	case driver.HeaderContentType:
+		property = &p.ContentType
+	case driver.HeaderContentEncoding:
+		property = &p.ContentEncoding
+	case driver.HeaderMessageID:
+		property = &p.MessageId
+	case driver.HeaderCorrelationID:
+		property = &p.CorrelationId
+	case headerType:
+		property = &p.Type
+	case headerAppID:
+		property = &p.AppId
+	case headerReplyTo:
+		if string(f.Value) == "amq.rabbitmq.reply-to" { // RabbitMQ would close the channel
+			return false
+		}
+		property = &p.ReplyTo
+	case headerTimestamp:
+		t, err := time.Parse(time.RFC3339, string(f.Value))
+		if err != nil || t.Unix() < 0 || t.UTC().Format(time.RFC3339) != string(f.Value) || !p.Timestamp.IsZero() {
+			return false
+		}
+		p.Timestamp = t
+		return true
+	}
+	if property == nil || *property != "" || len(f.Value) == 0 || !isShort(f.Value) {
+		return false
+	}
+	*property = string(f.Value)
+	return true
+}
+
+// addHeader adds a field to the header table. A repeated name becomes an array.
+func addHeader(p *amqp.Publishing, f driver.Field) {
+	if p.Headers == nil {
+		p.Headers = amqp.Table{}
+	}
+	switch earlier := p.Headers[f.Name].(type) {
+	case nil:
+		p.Headers[f.Name] = string(f.Value)
+	case []any:
+		p.Headers[f.Name] = append(earlier, string(f.Value))
+	default:
+		p.Headers[f.Name] = []any{earlier, string(f.Value)}
+	}
+}
