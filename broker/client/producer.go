@@ -67,6 +67,7 @@ type Producer struct {
 	o       ProducerOptions
 	offer   wire.Evidence
 	offered time.Time
+	first   wire.Opened     // the answer to the first stream
 	ctx     context.Context // ends when the producer has ended
 	cancel  context.CancelFunc
 	ended   sync.WaitGroup
@@ -122,6 +123,7 @@ func (c *Client) Producer(ctx context.Context, queue string, o ProducerOptions) 
 		return nil, err
 	}
 	p.offer, p.offered = first.answer.Offer, time.Now()
+	p.first = first.answer
 	messages := min(uint64(o.Window), first.answer.InFlight, windowMax)
 	bytes := min(uint64(o.WindowBytes), first.answer.InFlightSize)
 	p.window = newWindow(int(messages), int64(bytes), max(first.answer.Next, 1))
@@ -157,6 +159,12 @@ func checkOpened(o *opened) error {
 
 // Offer returns the strongest evidence that the queue gives.
 func (p *Producer) Offer() wire.Evidence { return p.offer }
+
+// MessageMax returns the largest body that the queue took when the producer was opened, in bytes.
+func (p *Producer) MessageMax() uint64 { return p.first.MessageMax }
+
+// Low returns the lowest sequence of the ID that the queue remembered when the producer was opened. See Message.Low.
+func (p *Producer) Low() uint64 { return p.first.Low }
 
 // Next returns the sequence that the next message without a Seq gets. With an ID, it is above every sequence that the
 // queue has seen from that id or that was sent since.

@@ -2,10 +2,7 @@ package connector
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"math/rand/v2"
-	"sync"
 	"time"
 
 	"weida/broker/client"
@@ -84,16 +81,6 @@ type Status struct {
 	Basis    string // what was found out or assumed
 }
 
-// file implements Connector for the protocol "file".
-type file struct {
-	o    Options
-	plan plan
-	bad  error // why the spec is invalid
-
-	mu     sync.Mutex
-	status Status // guarded by mu
-}
-
 const (
 	backoffFirst = 100 * time.Millisecond
 	backoffMax   = 10 * time.Second
@@ -116,137 +103,12 @@ func New(o Options) Connector {
 	if o.BackoffMax <= 0 {
 		o.BackoffMax = backoffMax
 	}
-	c := &file{o: o, status: Status{
-		Phase: control.Pending, Reason: "NotStarted", Message: "it was not started yet; nothing was moved",
-	}}
-	c.plan, c.bad = parse(o.Spec)
+	for _, d := range o.Drivers {
+		if d.Protocol() == o.Spec.Protocol {
+			return newRemote(o, d)
+		}
+	}
+	c := &file{runner: newRunner(o)}
+	c.plan, c.bad = parse(o.Spec, o.Drivers)
 	return c
-}
-
-// id is the name of its producer, or of its subscription. By this form the queue exempts a sink from maxAttempts.
-func (c *file) id() string { return fmt.Sprintf("connector-%d", c.o.UID) }
-
-// Status implements Connector.
-func (c *file) Status() Status {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.status
-}
-
-// Run implements Connector.
-func (c *file) Run(ctx context.Context) error {
-	if c.bad != nil {
-		c.reportError(c.bad)
-		return c.bad
-	}
-	for n := 0; ; n++ {
-		before := c.Status().Messages
-		err := c.attempt(ctx)
-		switch {
-		case err == nil && ctx.Err() == nil:
-			c.update(func(s *Status) { s.Phase, s.Reason, s.Message, s.Done = control.Ready, "", "", true })
-			return nil
-		case err == nil || ctx.Err() != nil && errors.Is(err, ctx.Err()):
-			return nil
-		case errors.Is(err, errDisconnected): // the next attempt reports a queue that stays away
-			n = -1
-			continue
-		}
-		if c.Status().Messages > before {
-			n = 0
-		}
-		if n > 0 || !errors.Is(err, errRotated) { // report a rotation only if the next attempt moves nothing either
-			c.reportError(err)
-		}
-		pause(ctx, c.backoff(n))
-		if ctx.Err() != nil {
-			return nil
-		}
-	}
-}
-
-// backoff is the pause after n attempts in a row that moved nothing.
-func (c *file) backoff(n int) time.Duration {
-	most := min(backoffFirst<<min(n, 16), c.o.BackoffMax)
-	return most/2 + time.Duration(c.o.Jitter()*float64(most/2))
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
-}
-
-// attempt runs the connector once. It returns nil if ctx ended or nothing is left to do.
-func (c *file) attempt(ctx context.Context) error {
-	c.update(func(s *Status) { s.Attempts++ })
-	if c.plan.source {
-		return c.withClient(ctx, c.publish)
-	}
-	return c.withClient(ctx, c.consume)
-}
-
-// withClient locks the connector's files, dials the node and calls f.
-func (c *file) withClient(ctx context.Context, f func(context.Context, *client.Client, place) error) (err error) {
-	at, err := c.place()
-	if err != nil {
-		return err
-	}
-	lock, err := c.o.Files.Lock(at.lock)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, lock.Close()) }()
-	cl, err := client.Dial(ctx, c.o.Client)
-	if err != nil {
-		return err
-	}
-	defer cl.Close()
-	return f(ctx, cl, at)
-}
-
-// Forget implements Connector.
-func (c *file) Forget(ctx context.Context) error {
-	if c.bad != nil {
-		return nil // it never ran
-	}
-	return c.withClient(ctx, c.forget)
-}
-
-func (c *file) forget(ctx context.Context, cl *client.Client, at place) (err error) {
-	if c.plan.source {
-		err = cl.Retire(ctx, c.plan.queue, c.id())
-	} else {
-		err = cl.Unsubscribe(ctx, c.plan.queue, c.id())
-	}
-	if err != nil && !isNoQueue(err) {
-		return err
-	}
-	return c.removeState(at)
-}
-
-func (c *file) update(change func(*Status)) {
-	c.mu.Lock()
-	was := c.status
-	change(&c.status)
-	moved := was.Phase != c.status.Phase || was.Reason != c.status.Reason || was.Done != c.status.Done
-	c.mu.Unlock()
-	if moved && c.o.Wake != nil {
-		c.o.Wake()
-	}
-}
-
-func (c *file) running(position uint64) {
-	c.update(func(s *Status) {
-		s.Phase, s.Reason, s.Message, s.Position, s.Done = control.Ready, "", "", position, false
-	})
-}
-
-// reportError puts an error into the status.
-func (c *file) reportError(err error) {
-	phase, reason := conditionOf(err)
-	c.update(func(s *Status) { s.Phase, s.Reason, s.Message = phase, reason, err.Error() })
 }

@@ -108,8 +108,14 @@ func conditionOf(err error) (control.Phase, string) {
 		refused     *wire.Error
 		lost        *client.LostError
 		unreachable *endpoint.UnreachableError
+		stop        *stopError
+		foreign     *remoteError
 	)
 	switch {
+	case errors.As(err, &stop):
+		return control.Degraded, stop.reason
+	case errors.As(err, &foreign):
+		return control.Degraded, foreign.reason()
 	case errors.As(err, &spec):
 		return control.Pending, "SpecRefused"
 	case errors.As(err, &path):

@@ -21,27 +21,40 @@ type place struct {
 	lock  string
 }
 
-// place resolves the connector's file, which must be inside the connector directory. No part of the path below that
-// directory may be a link, because a link could lead anywhere.
+// place resolves the connector's file.
 func (c *file) place() (place, error) {
-	if c.o.Dir == "" {
-		return place{}, &PathError{c.plan.path, "cannot be used: the node file sets no connectors.dir"}
+	path, err := confine(c.o.Dir, c.plan.path, false)
+	if err != nil {
+		return place{}, err
 	}
-	dir := filepath.Clean(c.o.Dir)
-	path := filepath.Clean(c.plan.path)
+	dir, own := filepath.Clean(c.o.Dir), ownPrefix+c.id()
+	return place{file: path, dir: dir, state: own + ".state", lock: filepath.Join(dir, own+".lock")}, nil
+}
+
+// confine resolves name, which must be inside the connector directory dir. No part of the path below that directory may
+// be a link, because a link could lead anywhere. Only a credential may be in credentialsDir.
+func confine(dir, name string, credential bool) (string, error) {
+	if dir == "" {
+		return "", &PathError{name, "cannot be used: the node file sets no connectors.dir"}
+	}
+	dir = filepath.Clean(dir)
+	path := filepath.Clean(name)
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(dir, path)
 	}
 	below, err := filepath.Rel(dir, path)
 	if err != nil || !filepath.IsLocal(below) || below == "." {
-		return place{}, &PathError{c.plan.path, "is not in " + dir + ", the node's connector directory"}
+		return "", &PathError{name, "is not in " + dir + ", the node's connector directory"}
 	}
 	parts := strings.Split(below, string(filepath.Separator))
 	if strings.HasPrefix(parts[len(parts)-1], ownPrefix) {
-		return place{}, &PathError{c.plan.path, "begins with " + ownPrefix + ", which is reserved for connector state"}
+		return "", &PathError{name, "begins with " + ownPrefix + ", which is reserved for connector state"}
+	}
+	if !credential && len(parts) > 1 && strings.EqualFold(parts[0], credentialsDir) {
+		return "", &PathError{name, "is in " + credentialsDir + "/, which is reserved for the credentials of connectors"}
 	}
 	if _, err := fsync.Mode(dir); errors.Is(err, fs.ErrNotExist) {
-		return place{}, &PathError{c.plan.path, "cannot be used: " + dir + " (connectors.dir) does not exist on " +
+		return "", &PathError{name, "cannot be used: " + dir + " (connectors.dir) does not exist on " +
 			"the connector's node; create it there (mkdir -m 700), or restart that node, which creates it"}
 	}
 	at := dir
@@ -52,13 +65,12 @@ func (c *file) place() (place, error) {
 		case errors.Is(err, fs.ErrNotExist) && i == len(parts)-1:
 			continue // a sink creates it, and a source fails to open it
 		case err != nil:
-			return place{}, err
+			return "", err
 		case i < len(parts)-1 && !mode.IsDir():
-			return place{}, &PathError{c.plan.path, fmt.Sprintf("goes through %s, which is not a directory", at)}
+			return "", &PathError{name, fmt.Sprintf("goes through %s, which is not a directory", at)}
 		case i == len(parts)-1 && !mode.IsRegular():
-			return place{}, &PathError{c.plan.path, "is not a regular file"}
+			return "", &PathError{name, "is not a regular file"}
 		}
 	}
-	own := ownPrefix + c.id()
-	return place{file: path, dir: dir, state: own + ".state", lock: filepath.Join(dir, own+".lock")}, nil
+	return path, nil
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"weida/broker/connector/driver"
@@ -11,7 +12,7 @@ import (
 	"weida/broker/wire"
 )
 
-// Protocol is the protocol of this package.
+// Protocol is the protocol that needs no driver.
 const Protocol = "file"
 
 // The losses of a file connector. A spec lists those that it accepts, separated by commas, or says none. A spec is
@@ -55,26 +56,35 @@ type plan struct {
 }
 
 // Check returns a *SpecError for an invalid spec. It does not look at the file.
-func Check(s control.ConnectorSpec) error {
-	_, err := parse(s)
-	return err
-}
+func Check(s control.ConnectorSpec) error { return CheckWith(s, nil) }
 
 // CheckWith is like Check, and also knows the protocols of drivers. It connects to nothing.
 func CheckWith(s control.ConnectorSpec, drivers []driver.Driver) error {
 	for _, d := range drivers {
 		if d.Protocol() == s.Protocol {
-			return nil
+			_, err := parseRemote(s, d)
+			return err
 		}
 	}
-	return Check(s)
+	_, err := parse(s, drivers)
+	return err
 }
 
-func parse(s control.ConnectorSpec) (plan, error) {
+// protocols lists the known protocols for an error text.
+func protocols(drivers []driver.Driver) string {
+	list := strconv.Quote(Protocol)
+	for _, d := range drivers {
+		list += ", " + strconv.Quote(d.Protocol())
+	}
+	return list
+}
+
+func parse(s control.ConnectorSpec, drivers []driver.Driver) (plan, error) {
 	p := plan{source: s.Direction == "source", queue: s.Queue, path: s.Address, follow: true}
 	switch {
 	case s.Protocol != Protocol:
-		return p, &SpecError{"spec.protocol", fmt.Sprintf("%.40q is not known: this build has %q", s.Protocol, Protocol)}
+		why := fmt.Sprintf("%.40q is not known: this build has %s", s.Protocol, protocols(drivers))
+		return p, &SpecError{"spec.protocol", why}
 	case s.Direction != "source" && s.Direction != "sink":
 		return p, &SpecError{"spec.direction", fmt.Sprintf("%.40q is not known: use source or sink", s.Direction)}
 	case s.Address == "":
@@ -134,13 +144,9 @@ func (p *plan) policy(policy map[string]string) error {
 func (p *plan) guarantees(evidence, loss string) error {
 	var needed []string
 	if p.source {
-		want, err := wire.ParseWant(evidence)
-		switch {
-		case err != nil:
-			return &SpecError{"spec.evidence", "of a source must be evidence that a queue can give: " + err.Error()}
-		case want == wire.Accepted():
-			return &SpecError{"spec.evidence", "accepted does not say that a line is stored, and a source resumes from " +
-				"what is stored: use stored:written, stored:flushed or replicated:N[:flushed]"}
+		want, err := sourceEvidence(evidence, "line")
+		if err != nil {
+			return err
 		}
 		p.want = want
 		if want.Persistence < wire.Flushed {
@@ -164,13 +170,7 @@ func (p *plan) losses(loss string, needed []string) error {
 			may = append(may, LossUnframed)
 		}
 	}
-	stated := strings.Split(loss, ",")
-	for i, w := range stated {
-		stated[i] = strings.TrimSpace(w)
-	}
-	if slices.Equal(stated, []string{LossNone}) {
-		stated = nil
-	}
+	stated := splitLosses(loss)
 	for _, w := range stated {
 		if !slices.Contains(may, w) {
 			return &SpecError{"spec.loss", fmt.Sprintf("%.40q is not known here: use none, or %s, with commas between", w,
@@ -185,4 +185,29 @@ func (p *plan) losses(loss string, needed []string) error {
 	}
 	p.unframed = slices.Contains(stated, LossUnframed)
 	return nil
+}
+
+// splitLosses returns the values of spec.loss, or nil for none.
+func splitLosses(loss string) []string {
+	stated := strings.Split(loss, ",")
+	for i, w := range stated {
+		stated[i] = strings.TrimSpace(w)
+	}
+	if slices.Equal(stated, []string{LossNone}) {
+		return nil
+	}
+	return stated
+}
+
+// sourceEvidence parses what a source asks of its queue. unit is what the source publishes.
+func sourceEvidence(evidence, unit string) (wire.Want, error) {
+	want, err := wire.ParseWant(evidence)
+	switch {
+	case err != nil:
+		return want, &SpecError{"spec.evidence", "of a source must be evidence that a queue can give: " + err.Error()}
+	case want == wire.Accepted():
+		return want, &SpecError{"spec.evidence", "accepted does not say that a " + unit + " is stored, and a source " +
+			"resumes from what is stored: use stored:written, stored:flushed or replicated:N[:flushed]"}
+	}
+	return want, nil
 }

@@ -1,0 +1,226 @@
+package connector
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"weida/broker/client"
+	"weida/broker/connector/driver"
+)
+
+// importer is one attempt of a source: one connection to the other broker. One goroutine receives, one publishes
+// (publisher.go), and one acknowledges what was stored during its previous call, so there is no timer.
+//
+// A failure on weida's side does not end the connection. Some brokers count each closed connection as a failed delivery,
+// and drop the message after a few.
+type importer struct {
+	c      *remote
+	client *client.Client
+	from   driver.Source
+
+	// Only the publishing goroutine uses these.
+	plain      *partition            // for the messages without a position
+	partitions map[string]*partition // by driver.Received.Partition
+
+	mayReceive, mayPublish, mayAcknowledge signal
+
+	mu       sync.Mutex
+	held     []*imported // guarded by mu; received and not yet acknowledged, in order
+	unsent   []*imported // guarded by mu; those of them that this round has yet to publish
+	bytes    int         // guarded by mu; of the bodies in held
+	inFlight int         // guarded by mu; published and not answered
+	limit    int         // guarded by mu; of inFlight; it is 1 after a failure, and grows with each stored message
+	failed   error       // guarded by mu; why this round ends
+	over     bool        // guarded by mu; nothing is published any more
+}
+
+// outcome is what has become of a received message.
+type outcome uint8
+
+const (
+	undecided outcome = iota
+	stored            // the queue has it, with the spec's evidence
+	unfit             // it is to be rejected
+	rejected          // the other broker has taken the rejection
+)
+
+// imported is a received message. Its outcome, and the fields that an answer sets, are guarded by importer.mu.
+type imported struct {
+	driver.Received
+	outcome outcome
+	why     error  // it is unfit
+	placed  bool   // its partition has seen it
+	seq     uint64 // of its last publish
+	below   bool   // the queue has it under seq, with too little evidence
+}
+
+// importMessages runs a source until ctx ends or the other broker fails.
+func (c *remote) importMessages(ctx context.Context, cl *client.Client, o driver.Options, troubled bool) error {
+	s := &importer{
+		c: c, client: cl, plain: &partition{id: c.id()}, partitions: make(map[string]*partition),
+		mayReceive: newSignal(), mayPublish: newSignal(), mayAcknowledge: newSignal(),
+	}
+	defer s.closeProducers(ctx)
+	if err := s.open(ctx, s.plain); err != nil {
+		return err
+	}
+	var opening sync.Mutex
+	o.Stored = func(ctx context.Context, name string) (driver.Progress, error) {
+		opening.Lock()
+		defer opening.Unlock()
+		return s.progress(ctx, name)
+	}
+	call, cancel := context.WithTimeout(ctx, callTimeout)
+	from, err := c.plan.remote.OpenSource(call, o)
+	cancel()
+	if err != nil {
+		return &remoteError{"connect to the other broker", err}
+	}
+	work, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	defer closer(work, from)()
+	if err := c.found(from.Guarantee()); err != nil {
+		return err
+	}
+	s.from, s.limit = from, c.connected(troubled)
+	acknowledging, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	var all sync.WaitGroup
+	all.Go(func() { stop(s.receive(work)) })
+	all.Go(func() { stop(c.probe(work, from)) })
+	all.Go(func() { stop(s.acknowledge(acknowledging, work)) })
+	stop(s.publish(work))
+	s.mu.Lock()
+	s.over = true
+	s.mu.Unlock()
+	s.mayAcknowledge.send()
+	late, done := linger(work)
+	defer done()
+	context.AfterFunc(late, cancel)
+	all.Wait()
+	return context.Cause(work)
+}
+
+// receive takes messages from the other broker while the window has space.
+func (s *importer) receive(ctx context.Context) error {
+	for ctx.Err() == nil {
+		s.mu.Lock()
+		full := len(s.held) >= s.c.plan.window || s.bytes >= windowBytes
+		s.mu.Unlock()
+		if full {
+			s.mayReceive.wait(ctx)
+			continue
+		}
+		batch, err := s.from.Receive(ctx)
+		if err != nil {
+			return &remoteError{"receive from the other broker", err}
+		}
+		messages := make([]imported, len(batch))
+		s.mu.Lock()
+		for i := range batch {
+			m := &messages[i]
+			m.Received = batch[i]
+			s.held, s.unsent, s.bytes = append(s.held, m), append(s.unsent, m), s.bytes+len(m.Body)
+		}
+		s.mu.Unlock()
+		s.mayPublish.send()
+	}
+	return ctx.Err()
+}
+
+// decideLocked gives a message its outcome, and frees its body.
+func (s *importer) decideLocked(m *imported, o outcome) {
+	s.bytes -= len(m.Body)
+	m.outcome, m.Body = o, nil
+	s.mayAcknowledge.send()
+	s.mayReceive.send()
+}
+
+// acknowledge settles messages with the other broker in the order of their arrival, until publishing is over.
+func (s *importer) acknowledge(ctx, work context.Context) error {
+	for {
+		batch, reject, over := s.decided()
+		switch {
+		case len(batch) == 0 && reject == nil:
+			if over || !s.mayAcknowledge.wait(ctx) {
+				return nil
+			}
+			continue
+		case reject != nil:
+			if err := s.reject(ctx, reject); err != nil {
+				return err
+			}
+		default:
+			call, cancel := context.WithTimeout(ctx, callTimeout)
+			err := s.from.Acknowledge(call, batch)
+			cancel()
+			if err != nil {
+				return &remoteError{"acknowledge to the other broker", err}
+			}
+		}
+		n := max(len(batch), 1)
+		s.mu.Lock()
+		clear(s.held[:n])
+		s.held = s.held[n:]
+		if s.failed == nil && work.Err() == nil {
+			s.c.ready()
+		}
+		s.mu.Unlock()
+		s.mayReceive.send()
+	}
+}
+
+// decided returns the stored messages at the start of held, or else the unfit one there.
+func (s *importer) decided() (batch []driver.Received, reject *imported, over bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n := 0
+	for n < len(s.held) && s.held[n].outcome == stored {
+		n++
+	}
+	if n == 0 && len(s.held) > 0 && s.held[0].outcome == unfit {
+		return nil, s.held[0], s.over
+	}
+	batch = make([]driver.Received, n)
+	for i := range batch {
+		batch[i] = s.held[i].Received
+	}
+	return batch, nil, s.over
+}
+
+func (s *importer) reject(ctx context.Context, m *imported) error {
+	call, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if err := s.from.(driver.Rejecter).Reject(call, m.Received, m.why); err != nil {
+		return &remoteError{"reject a message", err}
+	}
+	s.c.update(func(now *Status) { now.Rejected++ })
+	s.mu.Lock()
+	m.outcome = rejected
+	s.mu.Unlock()
+	s.mayPublish.send()
+	return nil
+}
+
+// refuse has a message rejected that weida can never take. If that is not allowed, it returns why the source stops.
+func (s *importer) refuse(m *imported, why error) error {
+	_, can := s.from.(driver.Rejecter)
+	if can && s.c.plan.claim.allows(LossUnfit) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		m.why = why
+		s.decideLocked(m, unfit)
+		return nil
+	}
+	which, advice := "the next message", "remove it there, or raise the queue's limit if its body is too large"
+	if m.Partition != "" {
+		which = fmt.Sprintf("position %d of %.100q", m.Position, m.Partition)
+	}
+	if can {
+		advice = fmt.Sprintf("add %q to the spec's loss to reject such messages, or raise the queue's limit if its body "+
+			"is too large", LossUnfit)
+	}
+	return &stopError{reasonUnfit, fmt.Sprintf("the queue cannot take %s: %v; the source has stopped at this message, "+
+		"which stays in the other broker; %s", which, why, advice)}
+}

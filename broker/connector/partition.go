@@ -1,0 +1,132 @@
+package connector
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"weida/broker/client"
+	"weida/broker/connector/driver"
+)
+
+const (
+	// partitionHashLength is the length of the part of a producer id that names a partition.
+	partitionHashLength = 32
+	// plainPatience is how long the producer of messages without a position tries to reconnect. Only its own resending
+	// avoids duplicates of them.
+	plainPatience = 5 * time.Second
+)
+
+// errRewind ends an attempt, so that a driver can read again what the queue has lost.
+var errRewind = fmt.Errorf("connector: the queue has lost confirmed messages: %w", errDisconnected)
+
+// partition is the producer of one partition. A message's position is its sequence.
+//
+// Each publish names the lowest position that is not settled as its Low, and the queue stores that with the message.
+// After a crash, every position below the queue's low is therefore settled, and the queue itself recognises the repeats
+// from there on. A refused message keeps the low from passing it.
+type partition struct {
+	id       string
+	producer *client.Producer // nil between rounds
+	opened   bool             // in this attempt
+	low      uint64           // as the queue reported it in this round
+	next     uint64           // likewise
+	before   uint64           // the queue's next sequence when this attempt began
+	last     uint64           // the highest position received; without positions, the last sequence of this round
+
+	confirmed uint64      // guarded by importer.mu; the highest sequence that the queue has had
+	unsettled []*imported // guarded by importer.mu; from the lowest position that is not settled on
+}
+
+// partition returns a partition with its producer open.
+func (s *importer) partition(ctx context.Context, name string) (*partition, error) {
+	p := s.plain
+	if name != "" {
+		if p = s.partitions[name]; p == nil {
+			p = &partition{id: fmt.Sprintf("%s-%x", s.c.id(), xxh3.HashString128(name).Bytes())}
+			s.partitions[name] = p
+		}
+	}
+	return p, s.open(ctx, p)
+}
+
+// open opens the partition's producer, unless it is open.
+func (s *importer) open(ctx context.Context, p *partition) (err error) {
+	if p.producer != nil {
+		return nil
+	}
+	// A producer with positions ends with its stream, so nothing is sent after messages that the queue has lost.
+	o := client.ProducerOptions{Want: s.c.plan.claim.evidence, ID: p.id, Window: sequenceWindow, Patience: -1}
+	if p == s.plain {
+		o.Patience, p.last = plainPatience, 0
+	}
+	s.c.used[p.id] = true
+	if p.producer, err = s.client.Producer(ctx, s.c.plan.queue, o); err != nil {
+		return err
+	}
+	p.low, p.next = max(p.producer.Low(), 1), p.producer.Next()
+	if !p.opened {
+		p.opened, p.before = true, p.next
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if p != s.plain && p.next <= p.confirmed {
+		return errRewind
+	}
+	p.confirmed = p.next - 1
+	return nil
+}
+
+// progress implements driver.Options.Stored.
+func (s *importer) progress(ctx context.Context, name string) (driver.Progress, error) {
+	if name == "" {
+		return driver.Progress{}, errors.New("connector: a partition needs a name")
+	}
+	p, err := s.partition(ctx, name)
+	if err != nil {
+		return driver.Progress{}, err
+	}
+	return driver.Progress{Complete: p.low - 1, Highest: p.next - 1}, nil
+}
+
+// lowestLocked returns the lowest position that is not settled. There must be one.
+func (p *partition) lowestLocked() uint64 {
+	for p.unsettled[0].outcome == stored || p.unsettled[0].outcome == rejected {
+		p.unsettled[0], p.unsettled = nil, p.unsettled[1:]
+	}
+	return p.unsettled[0].Position
+}
+
+// anyEnded reports whether a producer has lost its stream.
+func (s *importer) anyEnded() bool {
+	for _, p := range s.partitions {
+		if p.producer != nil && p.producer.Ended() {
+			return true
+		}
+	}
+	return s.plain.producer.Ended()
+}
+
+// closeProducers waits for the outstanding answers, and closes all producers. Every message then has its answer.
+func (s *importer) closeProducers(ctx context.Context) {
+	late, done := linger(ctx)
+	defer done()
+	late, cancel := context.WithTimeout(late, closeTimeout)
+	defer cancel()
+	var all sync.WaitGroup
+	end := func(p *partition) {
+		if producer := p.producer; producer != nil {
+			p.producer = nil
+			all.Go(func() { _ = producer.Close(late) }) // each message's answer has the error
+		}
+	}
+	end(s.plain)
+	for _, p := range s.partitions {
+		end(p)
+	}
+	all.Wait()
+}

@@ -1,0 +1,111 @@
+package connector
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"weida/broker/control"
+)
+
+// runner is the retry loop and the status, which all protocols share.
+type runner struct {
+	o   Options
+	bad error // why the spec is invalid
+	// describe returns the status text of an error. again says that the status has the error's reason already. It is
+	// called with mu held.
+	describe func(err error, again bool) string
+
+	mu     sync.Mutex
+	status Status // guarded by mu
+}
+
+func newRunner(o Options) *runner {
+	return &runner{
+		o: o, describe: func(err error, _ bool) string { return err.Error() },
+		status: Status{Phase: control.Pending, Reason: "NotStarted", Message: "it was not started yet; nothing was moved"},
+	}
+}
+
+// id is the name of its producer, or of its subscription. By this form the queue exempts a sink from maxAttempts.
+func (c *runner) id() string { return fmt.Sprintf("connector-%d", c.o.UID) }
+
+// Status implements Connector.
+func (c *runner) Status() Status {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.status
+}
+
+// run repeats attempt, which returns nil if ctx ended or nothing is left to do.
+func (c *runner) run(ctx context.Context, attempt func(context.Context) error) error {
+	if c.bad != nil {
+		c.reportError(c.bad)
+		return c.bad
+	}
+	for n := 0; ; n++ {
+		before := c.Status().Messages
+		c.update(func(s *Status) { s.Attempts++ })
+		err := attempt(ctx)
+		switch {
+		case err == nil && ctx.Err() == nil:
+			c.update(func(s *Status) { s.Phase, s.Reason, s.Message, s.Done = control.Ready, "", "", true })
+			return nil
+		case err == nil || ctx.Err() != nil && errors.Is(err, ctx.Err()):
+			return nil
+		case errors.Is(err, errDisconnected): // the next attempt reports a queue that stays away
+			n = -1
+			continue
+		}
+		if c.Status().Messages > before {
+			n = 0
+		}
+		if n > 0 || !errors.Is(err, errRotated) { // report a rotation only if the next attempt moves nothing either
+			c.reportError(err)
+		}
+		pause(ctx, c.backoff(n))
+		if ctx.Err() != nil {
+			return nil
+		}
+	}
+}
+
+// backoff is the pause after n attempts in a row that moved nothing.
+func (c *runner) backoff(n int) time.Duration {
+	most := min(backoffFirst<<min(n, 16), c.o.BackoffMax)
+	return most/2 + time.Duration(c.o.Jitter()*float64(most/2))
+}
+
+func pause(ctx context.Context, d time.Duration) {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+	case <-ctx.Done():
+	}
+}
+
+func (c *runner) update(change func(*Status)) {
+	c.mu.Lock()
+	was := c.status
+	change(&c.status)
+	moved := was.Phase != c.status.Phase || was.Reason != c.status.Reason || was.Done != c.status.Done
+	c.mu.Unlock()
+	if moved && c.o.Wake != nil {
+		c.o.Wake()
+	}
+}
+
+func (c *runner) running(position uint64) {
+	c.update(func(s *Status) {
+		s.Phase, s.Reason, s.Message, s.Position, s.Done = control.Ready, "", "", position, false
+	})
+}
+
+// reportError puts an error into the status.
+func (c *runner) reportError(err error) {
+	phase, reason := conditionOf(err)
+	c.update(func(s *Status) { s.Phase, s.Reason, s.Message = phase, reason, c.describe(err, reason == s.Reason) })
+}
