@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"weida/broker/connector/driver"
 	"weida/broker/wire"
@@ -30,6 +31,8 @@ type remote struct {
 
 	group      string // source; empty for the default
 	startAtEnd bool   // source
+	// started is set once a source has had a position. From then on, startAt end skips nothing.
+	started atomic.Bool
 
 	leaderAck   bool // sink: acks=1
 	compression string

@@ -1,0 +1,174 @@
+package kafka
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"weida/broker/connector/driver"
+	"weida/broker/wire"
+)
+
+func TestRecordsSurviveBothWays(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, 1, nil)
+	v, empty := []byte("v"), []byte{}
+	header := func(key string, value []byte) kgo.RecordHeader { return kgo.RecordHeader{Key: key, Value: value} }
+	records := []*kgo.Record{
+		{Value: v},
+		{Key: empty, Value: empty},
+		{Key: []byte{0, 0xff}},
+		{Key: v, Value: v, Headers: []kgo.RecordHeader{
+			header("Content-Type", []byte("text/plain")), header("a", nil), header("a", empty), header("", v),
+		}},
+		{Value: empty, Headers: []kgo.RecordHeader{
+			header(driver.HeaderKey, v), header("Weida-Tombstone", []byte("true")), header(headerNulls, []byte("3")),
+			header(driver.HeaderNames, empty),
+		}},
+		{Key: v, Headers: []kgo.RecordHeader{header(driver.HeaderKey, empty)}},
+	}
+	must(t, r.bare().ProduceSync(r.ctx, records...).FirstErr())
+	var list []driver.Message
+	for _, m := range r.receive(r.source(nil), len(records)) {
+		must(t, m.Unfit)
+		list = append(list, m.Message)
+	}
+	if h := list[3].Headers; h.Get(driver.HeaderContentType) != "text/plain" || h.Get(driver.HeaderKey) != "v" {
+		t.Errorf("the headers are %q", h)
+	}
+	must(t, r.CreateTopic("copy", 1, nil))
+	must(t, errors.Join(r.send(r.sink(policy{"topic": "copy"}), list...)...))
+	c := r.bare(kgo.ConsumeTopics("copy"))
+	for i, want := range records {
+		fetches := c.PollRecords(r.ctx, 1)
+		must(t, fetches.Err())
+		got := fetches.Records()[0]
+		if len(got.Headers) == 0 {
+			got.Headers = nil
+		}
+		if d := cmp.Diff(want.Key, got.Key) + cmp.Diff(want.Value, got.Value) + cmp.Diff(want.Headers, got.Headers); d != "" {
+			t.Errorf("record %d: %s", i, d)
+		}
+	}
+}
+
+func TestSinkAddsMissingMessageID(t *testing.T) {
+	t.Parallel()
+	for want, headers := range map[string]wire.Headers{"id": nil, "own": {{Key: driver.HeaderMessageID, Value: "own"}}} {
+		h := recordOf(driver.Sent{Message: driver.Message{Headers: headers}, ID: "id"}).Headers
+		if len(h) != 1 || h[0].Key != driver.HeaderMessageID || string(h[0].Value) != want {
+			t.Errorf("got %q, want the id %s", h, want)
+		}
+	}
+}
+
+func TestOnlyTheLargeRecordIsUnfit(t *testing.T) {
+	t.Parallel()
+	for _, acks := range []string{"all", "1"} {
+		for _, hidden := range []bool{false, true} {
+			t.Run(fmt.Sprintf("acks=%s,hidden=%v", acks, hidden), func(t *testing.T) {
+				t.Parallel()
+				r := newRig(t, 1, policy{configMaxBytes: "2000"})
+				if hidden {
+					r.hideConfigs(kerr.TopicAuthorizationFailed)
+				}
+				// A batch of one record is 70 bytes larger than its body.
+				sizes := []int{10, 1931, 900, 900, 900, 1930, 5000, 5000, 1, 1929}
+				var list []driver.Message
+				var fit []string
+				for i, size := range sizes {
+					body := strings.Repeat(string(rune('a'+i)), size)
+					if list = append(list, text(body)); size <= 1930 {
+						fit = append(fit, body)
+					}
+				}
+				for i, err := range r.send(r.sink(policy{"acks": acks, "compression": "none"}), list...) {
+					if _, unfit := errors.AsType[*driver.UnfitError](err); unfit != (sizes[i] > 1930) || !unfit && err != nil {
+						t.Errorf("message %d of %d bytes: %v", i, sizes[i], err)
+					}
+				}
+				r.expect(r.source(nil), strings.Join(fit, " "))
+			})
+		}
+	}
+}
+
+func TestSinkFollowsLeaders(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, 1, nil)
+	s, reader := r.sink(nil), r.source(nil)
+	for _, word := range []string{"a", "b", "c"} {
+		must(t, r.send(s, text(word))[0])
+		must(t, reader.Acknowledge(r.ctx, r.expect(reader, word)))
+		r.ShufflePartitionLeaders()
+	}
+}
+
+func TestSinkReportsTooFewReplicas(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, 1, nil)
+	r.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Topic: testTopic, Err: kerr.NotEnoughReplicas, Count: -1})
+	for _, err := range r.send(r.sink(nil), text("a"), text("b")) {
+		wantReason(t, err, driver.Refused)
+	}
+}
+
+func (r *rig) hideConfigs(err *kerr.Error) *kfake.FaultHandle {
+	return r.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.DescribeConfigs}, Err: err, Count: -1})
+}
+
+func summary(g driver.Guarantee) string { return fmt.Sprint(g.Evidence, g.Losses) }
+
+func TestGuaranteeFollowsConfigs(t *testing.T) {
+	t.Parallel()
+	written, unclean := wire.Stored(wire.Written), []string{driver.LossUncleanElection}
+	safe := configs{configMinInSync: "2", configUnclean: "false"}
+	for _, c := range []struct {
+		leaderAck bool
+		replicas  int
+		configs   configs
+		evidence  wire.Evidence
+		losses    []string
+	}{
+		{false, 3, safe, wire.Replicated(2, wire.Written), nil},
+		{false, 1, safe, written, nil},
+		{false, 2, configs{configMinInSync: "3", configUnclean: "true"}, wire.Replicated(2, wire.Written), unclean},
+		{false, 3, configs{configMinInSync: "1", configUnclean: "false"}, written, nil},
+		{false, 3, configs{configMinInSync: "x", configUnclean: "x"}, written, unclean},
+		{false, 3, nil, written, unclean},
+		{true, 3, safe, written, unclean},
+		{true, 1, safe, written, nil},
+	} {
+		r := &remote{leaderAck: c.leaderAck}
+		g := r.sinkGuarantee(layout{minReplicas: c.replicas, maxReplicas: c.replicas}, c.configs)
+		if summary(g) != fmt.Sprint(c.evidence, c.losses) || !r.Bounds().Evidence.Covers(g.Evidence) {
+			t.Errorf("%+v: got %+v", c, g)
+		}
+	}
+}
+
+func TestProbeReadsConfigsAgain(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, 2, policy{configMinInSync: "2"})
+	s := r.sink(nil)
+	if g := s.Guarantee(); g.Evidence != wire.Replicated(2, wire.Written) {
+		t.Fatalf("got %+v", g)
+	}
+	transient := r.hideConfigs(kerr.RequestTimedOut)
+	_, err := s.Probe(r.ctx)
+	wantReason(t, err, driver.Unreachable)
+	transient.Remove()
+	r.hideConfigs(kerr.TopicAuthorizationFailed)
+	g, err := s.Probe(r.ctx)
+	must(t, err)
+	if g.Evidence != wire.Stored(wire.Written) || len(g.Losses) != 1 || !strings.Contains(g.Basis, "DescribeConfigs") {
+		t.Fatalf("got %+v", g)
+	}
+}

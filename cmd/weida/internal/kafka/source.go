@@ -1,0 +1,283 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"weida/broker/connector/driver"
+)
+
+const (
+	// fetchBytes limits the answer of one broker before decompression, unless its first batch is larger.
+	fetchBytes = 4 << 20
+	// batchBytesMax limits one batch after decompression.
+	batchBytesMax = 128 << 20
+	// renewInterval is how often unchanged offsets are committed again. Kafka deletes those of an idle group.
+	renewInterval = time.Minute
+)
+
+// source reads all partitions of a topic, and keeps its offsets in a consumer group.
+type source struct {
+	*conn
+	group   string
+	window  int
+	checked time.Time // by Receive
+
+	committing sync.Mutex // keeps commits in order, and guards renewed and partition.committed
+	renewed    time.Time
+
+	mu         sync.Mutex
+	partitions []*partition
+	unacked    []receipt // in the order of Receive
+	firstTag   uint64    // of unacked[0]
+}
+
+// partition has three offsets, each of the next record and with the epoch of the record before it.
+type partition struct {
+	name      string
+	read      kgo.EpochOffset // includes transaction markers
+	acked     kgo.EpochOffset
+	committed kgo.EpochOffset
+	unacked   int
+}
+
+type receipt struct {
+	partition *partition
+	next      kgo.EpochOffset
+	acked     bool
+}
+
+// OpenSource connects and continues at the group's offsets.
+func (r *remote) OpenSource(ctx context.Context, o driver.Options) (driver.Source, error) {
+	c, l, err := r.connect(ctx, o,
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
+		// The commits must pass transaction markers. Otherwise their removal would look like the loss of a record.
+		kgo.KeepControlRecords(),
+		kgo.FetchMaxBytes(fetchBytes), kgo.MaxDecompressBatchBytes(batchBytesMax), kgo.FetchMaxWait(time.Second))
+	if err != nil {
+		return nil, err
+	}
+	s := &source{
+		conn: c, group: cmp.Or(r.group, "weida-"+o.Name), window: max(o.Window, 1),
+		checked: time.Now(), renewed: time.Now(),
+	}
+	if err := s.assign(ctx, l); err != nil {
+		c.client.Close()
+		return nil, err
+	}
+	r.started.Store(true)
+	return s, nil
+}
+
+// assign starts to read the partitions that the source does not read yet. It first commits where they begin, so that
+// the next connection neither applies startAt again nor overlooks removed records.
+func (s *source) assign(ctx context.Context, l layout) error {
+	known := int32(len(s.partitions)) // only this method changes the slice
+	if l.partitions <= known {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	offsets, committed, err := s.locate(ctx, l)
+	if err != nil {
+		return err
+	}
+	var added []*partition
+	missing, consume := make(map[int32]kgo.EpochOffset), make(map[int32]kgo.Offset)
+	for i := known; i < l.partitions; i++ {
+		o := offsets[i]
+		if !committed[i] {
+			missing[i] = o
+		}
+		consume[i] = kgo.NoResetOffset().At(o.Offset).WithEpoch(o.Epoch)
+		added = append(added, &partition{name: fmt.Sprintf("%s-%d", s.id, i), read: o, acked: o, committed: o})
+	}
+	if err := s.commit(ctx, missing); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	s.partitions = append(s.partitions, added...)
+	s.mu.Unlock()
+	s.client.AddConsumePartitions(map[string]map[int32]kgo.Offset{s.topic: consume})
+	return nil
+}
+
+func (s *source) Guarantee() driver.Guarantee {
+	if s.id == (topicID{}) {
+		return driver.Guarantee{
+			Losses: []string{driver.LossDuplicates},
+			Basis:  "the brokers report no topic id, so an offset does not identify a record; that needs Kafka 2.8",
+		}
+	}
+	return driver.Guarantee{
+		Basis: "the topic id, leader epoch and offset identify each record; the consumer group is " + s.group,
+	}
+}
+
+func (s *source) Receive(ctx context.Context) ([]driver.Received, error) {
+	for ctx.Err() == nil {
+		if time.Since(s.checked) >= checkInterval {
+			l, err := s.check(ctx)
+			if err == nil {
+				err = s.assign(ctx, l)
+			}
+			if err != nil {
+				return nil, err
+			}
+			s.checked = time.Now()
+		}
+		wait, cancel := context.WithDeadline(ctx, s.checked.Add(checkInterval))
+		fetches := s.client.PollRecords(wait, s.window)
+		cancel()
+		if list, err := s.convert(fetches); err != nil || len(list) > 0 {
+			return list, err
+		}
+	}
+	return nil, ctx.Err()
+}
+
+// convert returns the messages of a poll, or the first error in it.
+func (s *source) convert(fetches kgo.Fetches) (list []driver.Received, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	list = make([]driver.Received, 0, fetches.NumRecords())
+	fetches.EachPartition(func(f kgo.FetchTopicPartition) {
+		if err == nil {
+			err = s.fetchError(f.FetchPartition)
+		}
+		if err != nil {
+			return
+		}
+		for _, r := range f.Records {
+			p := s.partitions[f.Partition]
+			p.read = kgo.EpochOffset{Epoch: r.LeaderEpoch, Offset: r.Offset + 1}
+			if !r.Attrs.IsControl() {
+				list = append(list, s.track(p, r))
+			}
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return list, nil
+}
+
+// fetchError returns why the source cannot use a partition's part of a poll.
+func (s *source) fetchError(f kgo.FetchPartition) error {
+	if isOneOf(f.Err, context.Canceled, context.DeadlineExceeded) {
+		return nil // the poll has ended
+	}
+	if f.Partition >= 0 && int(f.Partition) < len(s.partitions) {
+		next := s.partitions[f.Partition].read.Offset
+		_, truncated := errors.AsType[*kgo.ErrDataLoss](f.Err)
+		switch {
+		case truncated, len(f.Records) > 0 && f.Records[0].Offset < next:
+			return s.positionLost(f.Partition, next, whyTruncated)
+		case errors.Is(f.Err, kerr.OffsetOutOfRange):
+			return s.positionLost(f.Partition, next, "the offset is outside the log")
+		case len(f.Records) > 0 && min(f.Records[0].Offset, f.LogStartOffset) > next:
+			// franz-go moves a first offset into the log's range without an error.
+			return s.positionLost(f.Partition, next, whyRemoved)
+		}
+	}
+	if f.Err != nil {
+		return s.explain("fetch the records", f.Err)
+	}
+	return nil
+}
+
+// track returns a record's message, and notes that it is not acknowledged yet.
+func (s *source) track(p *partition, r *kgo.Record) driver.Received {
+	m := driver.Received{Message: driver.Message{Body: r.Value}, Tag: s.firstTag + uint64(len(s.unacked))}
+	if s.id != (topicID{}) {
+		m.Partition, m.Position = identify(p, r)
+	}
+	var err error
+	if m.Headers, err = headersOf(r); err != nil {
+		m.Unfit = fmt.Errorf("the key and headers at offset %d of partition %d do not fit: %w", r.Offset, r.Partition, err)
+	}
+	p.unacked++
+	s.unacked = append(s.unacked, receipt{partition: p, next: p.read})
+	return m
+}
+
+func (s *source) Acknowledge(ctx context.Context, list []driver.Received) error {
+	if err := s.release(list); err != nil {
+		return err
+	}
+	return s.commitProgress(ctx)
+}
+
+// Reject passes over a record. Kafka has no dead letters, but the record stays in the topic.
+func (s *source) Reject(ctx context.Context, m driver.Received, _ error) error {
+	return s.Acknowledge(ctx, []driver.Received{m})
+}
+
+// release advances the offsets up to the first unacknowledged message, because an offset covers everything before it.
+func (s *source) release(list []driver.Received) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, m := range list {
+		i := m.Tag - s.firstTag
+		if i >= uint64(len(s.unacked)) {
+			return fmt.Errorf("message %d is not outstanding", m.Tag)
+		}
+		s.unacked[i].acked = true
+	}
+	for len(s.unacked) > 0 && s.unacked[0].acked {
+		r := s.unacked[0]
+		r.partition.acked = r.next
+		r.partition.unacked--
+		s.unacked, s.firstTag = s.unacked[1:], s.firstTag+1
+	}
+	return nil
+}
+
+// commitProgress commits the offsets before which every message is acknowledged.
+func (s *source) commitProgress(ctx context.Context) error {
+	s.committing.Lock()
+	defer s.committing.Unlock()
+	renew := time.Since(s.renewed) >= renewInterval
+	offsets := make(map[int32]kgo.EpochOffset)
+	s.mu.Lock()
+	partitions := s.partitions
+	for i, p := range partitions {
+		if p.unacked == 0 {
+			p.acked = p.read
+		}
+		if renew || p.acked != p.committed {
+			offsets[int32(i)] = p.acked
+		}
+	}
+	s.mu.Unlock()
+	if err := s.commit(ctx, offsets); err != nil {
+		return err
+	}
+	for i, o := range offsets {
+		partitions[i].committed = o
+	}
+	if renew {
+		s.renewed = time.Now()
+	}
+	return nil
+}
+
+// Probe also commits for an idle source.
+func (s *source) Probe(ctx context.Context) (driver.Guarantee, error) {
+	if _, err := s.check(ctx); err != nil {
+		return driver.Guarantee{}, err
+	}
+	return s.Guarantee(), s.commitProgress(ctx)
+}
+
+func (s *source) Close() error {
+	s.client.Close()
+	return nil
+}
