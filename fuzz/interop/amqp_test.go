@@ -18,7 +18,22 @@ import (
 func useAMQP(t *testing.T) amqpSystem {
 	t.Helper()
 	t.Parallel()
-	return amqpSystem{useRabbitMQ(t)}
+	return newAMQPSystem(t)
+}
+
+// newAMQPSystem takes the shared server, and gives it the account of the shared scenarios.
+func newAMQPSystem(t *testing.T) amqpSystem {
+	t.Helper()
+	server := useRabbitMQ(t)
+	for _, put := range [][2]string{
+		{"users/" + user, fmt.Sprintf(`{"password":%q,"tags":"administrator"}`, password)},
+		{"permissions/%2F/" + user, `{"configure":".*","write":".*","read":".*"}`},
+	} {
+		if _, err := server.API(http.MethodPut, put[0], put[1]); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return amqpSystem{server}
 }
 
 func TestAMQPSourceUnderKills(t *testing.T)     { underKills(t, useAMQP(t), source) }
@@ -32,7 +47,7 @@ func TestAMQPManual(t *testing.T) {
 
 // It is not parallel, because it measures rates.
 func TestAMQPRoundTripAndRate(t *testing.T) {
-	sys := amqpSystem{useRabbitMQ(t)}
+	sys := newAMQPSystem(t)
 	roundTrip(t, sys)
 	rateBesideBareClient(t, sys, source)
 	rateBesideBareClient(t, sys, sink)
