@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -21,8 +22,8 @@ import (
 
 // The administrator of the test server, and the largest body that the server takes.
 const (
-	rabbitUser     = "tester"
-	rabbitPassword = "rabbit-secret-7f3a"
+	rabbitUser     = user
+	rabbitPassword = password
 	rabbitBodyMax  = 512 << 10
 )
 
@@ -228,4 +229,14 @@ func (s *rabbitServer) Declare(name, queueType string) error {
 	_, err := s.API(http.MethodPut, "queues/%2F/"+name,
 		fmt.Sprintf(`{"durable":true,"arguments":{"x-queue-type":%q}}`, queueType))
 	return err
+}
+
+// Control runs rabbitmqctl on the node.
+func (s *rabbitServer) Control(args ...string) error {
+	cmd := s.command(filepath.Join(filepath.Dir(s.script), "rabbitmqctl"), args...)
+	cmd.Env = append(slices.Clone(s.env), "RABBITMQ_CTL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1}")
+	if output, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("rabbitmqctl %v: %w: %s", args, err, output)
+	}
+	return nil
 }

@@ -1,0 +1,247 @@
+package interop
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net/http"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	"weida/broker/connector/driver"
+	"weida/broker/control"
+)
+
+// rabbitCase is a flow with access to RabbitMQ's management API.
+type rabbitCase struct {
+	*flow
+	server *rabbitServer
+}
+
+func (r *rig) newRabbitCase(server *rabbitServer, queueType string, d direction) rabbitCase {
+	c := rabbitCase{r.newFlow(rabbitQueues{server, queueType}, d), server}
+	r.createQueue(c.spec.Queue, control.QueueSpec{})
+	return c
+}
+
+func (c rabbitCase) api(method, path, body string) {
+	c.t.Helper()
+	_, err := c.server.API(method, path, body)
+	c.must(err)
+}
+
+func (c rabbitCase) declare(arguments string) {
+	c.t.Helper()
+	c.api(http.MethodPut, "queues/%2F/"+c.remote, `{"durable":true,"arguments":`+arguments+`}`)
+}
+
+// viaExchange makes the sink publish to a new direct exchange.
+func (c rabbitCase) viaExchange() {
+	c.api(http.MethodPut, "exchanges/%2F/"+c.remote, `{"type":"direct","durable":true}`)
+	delete(c.spec.Policy, "queue")
+	c.spec.Policy["exchange"], c.spec.Policy["routingKey"] = c.remote, "k"
+	c.spec.Evidence, c.spec.Loss = "accepted", "duplicates,restart"
+}
+
+func (c rabbitCase) bind() {
+	c.api(http.MethodPost, "bindings/%2F/e/"+c.remote+"/q/"+c.remote, `{"routing_key":"k"}`)
+}
+
+// stopsWith waits until the connector is Degraded with a message that contains text, and returns the message.
+func (c rabbitCase) stopsWith(text string) (message string) {
+	c.t.Helper()
+	c.within(c.name+" stops with "+text, func() error {
+		s, err := c.state()
+		message = s.Activity.Message
+		if err == nil && (s.Activity.Phase != string(control.Degraded) || !strings.Contains(message, text)) {
+			err = fmt.Errorf("%+v", s.Activity)
+		}
+		return err
+	})
+	return message
+}
+
+func (c rabbitCase) hasMovedExactly(n int) {
+	c.t.Helper()
+	if moved := c.movedNow(); moved != n {
+		c.t.Errorf("%s has moved %d messages, want %d", c.name, moved, n)
+	}
+}
+
+func TestRabbitMQEvidenceFound(t *testing.T) {
+	server, r := useRabbitMQ(t), newRig(t, 1)
+	for _, want := range []struct {
+		queueType, arguments string
+		management           bool
+		evidence, basis      string
+	}{
+		{"classic", `,"x-max-length":5`, true, "stored:written", "drops confirmed messages by max-length"},
+		{"quorum", "", true, "stored:flushed", "quorum queue with 1 member"},
+		{"stream", "", true, "stored:written", "stream with 1 member"},
+		{"classic", "", false, "accepted", "classic queue that may not be durable; set policy.managementURL"},
+		{"quorum", "", false, "stored:flushed", "members are unknown"},
+		{"stream", "", false, "stored:written", "members are unknown"},
+	} {
+		c := r.newRabbitCase(server, want.queueType, sink)
+		c.declare(`{"x-queue-type":"` + want.queueType + `"` + want.arguments + `}`)
+		c.spec.Evidence, c.spec.Loss = "accepted", "duplicates,restart"
+		if !want.management {
+			delete(c.spec.Policy, "managementURL")
+		}
+		c.apply()
+		r.within("the connector shows its evidence", func() error {
+			s, err := c.state()
+			if a := s.Activity; err == nil && (a.Evidence != want.evidence || !strings.Contains(a.Basis, want.basis)) {
+				err = fmt.Errorf("got %+v, want %+v", a, want)
+			}
+			return err
+		})
+	}
+}
+
+func TestRabbitMQSinkKeepsWhatIsNotConfirmed(t *testing.T) {
+	server := useRabbitMQ(t)
+	start := func(t *testing.T) rabbitCase { return newRig(t, 1).newRabbitCase(server, "classic", sink) }
+
+	t.Run("returned", func(t *testing.T) {
+		c := start(t)
+		c.createRemote()
+		c.viaExchange()
+		c.feed(numbered(0, 50))
+		c.apply()
+		c.degraded(driver.Unroutable)
+		c.hasMovedExactly(0)
+		c.bind()
+		c.arrived(50)
+	})
+	t.Run("nacked", func(t *testing.T) {
+		c := start(t)
+		c.declare(`{"x-max-length":5,"x-overflow":"reject-publish"}`)
+		c.spec.Policy["window"] = "1"
+		c.feed(numbered(0, 8))
+		c.apply()
+		c.stopsWith("basic.nack")
+		c.within("five messages have moved", c.hasMoved(5))
+		c.hasMovedExactly(5)
+		y := newTally(8)
+		c.step("read", func(ctx context.Context) error {
+			return c.sys.Consume(ctx, c.remote, y.add) // the limit does not count unacknowledged messages
+		})
+		c.must(y.incomplete())
+	})
+	t.Run("too large", func(t *testing.T) {
+		c := start(t)
+		c.createRemote()
+		c.feed(append(append(numbered(0, 5), message{Body: make([]byte, rabbitBodyMax+1)}), numbered(5, 10)...))
+		c.apply()
+		c.stopsWith("max_message_size")
+		c.spec.Loss += ",unfit"
+		c.apply()
+		c.arrived(10)
+	})
+	t.Run("key without a binding", func(t *testing.T) {
+		c := start(t)
+		c.createRemote()
+		c.viaExchange()
+		c.bind()
+		c.spec.Policy["routeByKey"], c.spec.Loss = "true", c.spec.Loss+",unfit"
+		c.feed(append(append(numbered(0, 5), message{Body: []byte("x"), Key: "other"}), numbered(5, 10)...))
+		c.apply()
+		c.arrived(10)
+		c.hasMovedExactly(10)
+	})
+	t.Run("alarm", func(t *testing.T) {
+		c := start(t)
+		c.createRemote()
+		alarm := func(limit string) { c.must(server.Control("set_disk_free_limit", limit)) }
+		alarm("1000000GB")
+		defer alarm("50MB")
+		c.feed(numbered(0, 10))
+		c.apply()
+		c.stopsWith("blocked")
+		c.hasMovedExactly(0)
+		alarm("50MB")
+		c.arrived(10)
+	})
+}
+
+func TestRabbitMQSourceAfterItsQueueIsDeleted(t *testing.T) {
+	server := useRabbitMQ(t)
+	c := newRig(t, 1).newRabbitCase(server, "quorum", source)
+	c.createRemote()
+	c.feed(numbered(0, 5))
+	c.apply()
+	c.arrived(5)
+	c.api(http.MethodDelete, "queues/%2F/"+c.remote, "")
+	c.degraded(driver.NotFound)
+	c.createRemote()
+	c.feed(numbered(5, 10))
+	c.arrived(10)
+}
+
+func TestRabbitMQSourceDeadLettersAnUnfitMessage(t *testing.T) {
+	server := useRabbitMQ(t)
+	c := newRig(t, 1).newRabbitCase(server, "quorum", source)
+	dead := uniqueName("dead")
+	c.must(server.Declare(dead, "quorum"))
+	c.declare(`{"x-queue-type":"quorum","x-dead-letter-exchange":"","x-dead-letter-routing-key":"` + dead + `"}`)
+	unfit := message{Body: []byte("unfit"), Headers: map[string]string{"large": strings.Repeat("x", 20_000)}}
+	c.feed(append(append(numbered(0, 5), unfit), numbered(5, 10)...))
+	c.apply()
+	c.stopsWith("header")
+	c.spec.Loss += ",unfit"
+	c.apply()
+	c.arrived(10)
+	c.remote = dead
+	if got := c.firstRemote(); !bytes.Equal(got.Body, unfit.Body) {
+		t.Errorf("the dead letter is %q", got.Body)
+	}
+}
+
+func TestRabbitMQStreamSourceNoticesANewStream(t *testing.T) {
+	server := useRabbitMQ(t)
+	c := newRig(t, 1).newRabbitCase(server, "stream", source)
+	c.createRemote()
+	c.feed(numbered(0, 5))
+	c.apply()
+	c.arrived(5)
+	c.api(http.MethodDelete, "queues/%2F/"+c.remote, "")
+	c.degraded(driver.NotFound)
+	c.createRemote()
+	c.feed(numbered(100, 120))
+	c.degraded(driver.PositionLost)
+	c.hasMovedExactly(5)
+}
+
+func TestRabbitMQStreamSourceNoticesRetention(t *testing.T) {
+	server := useRabbitMQ(t)
+	c := newRig(t, 1).newRabbitCase(server, "stream", source)
+	c.declare(`{"x-queue-type":"stream","x-max-length-bytes":20000,"x-stream-max-segment-size-bytes":5000}`)
+	c.feed(numbered(0, 5))
+	c.apply()
+	c.arrived(5)
+	c.must(c.Nodes[0].Stop())
+	fed := 5
+	c.within("retention has removed unread messages", func() error {
+		c.feed(numbered(fed, fed+30))
+		fed += 30
+		if first, err := strconv.Atoi(string(c.firstRemote().Body[:7])); err != nil || first <= 5 {
+			return fmt.Errorf("the oldest message is number %d", first)
+		}
+		return nil
+	})
+	c.must(c.Start(c.Nodes[0]))
+	advice := regexp.MustCompile(`startAt to "(\d+)"`).FindStringSubmatch(c.stopsWith("retention"))
+	c.hasMovedExactly(5)
+	if advice == nil {
+		t.Fatal("the message names no offset")
+	}
+	first, err := strconv.Atoi(advice[1])
+	c.must(err)
+	c.spec.Policy["startAt"] = advice[1]
+	c.apply()
+	c.within("the rest has moved", c.hasMoved(5+fed-first))
+	c.hasMovedExactly(5 + fed - first)
+}
