@@ -53,7 +53,7 @@ func (r *remote) connect(ctx context.Context, o driver.Options, opts ...kgo.Opt)
 	}
 	c := &conn{remote: r}
 	opts = append(opts,
-		kgo.SeedBrokers(r.brokers...), kgo.ClientID("weida-"+o.Name), kgo.DisableClientMetrics(), kgo.WithHooks(c),
+		kgo.SeedBrokers(r.brokers...), kgo.ClientID(o.Name), kgo.DisableClientMetrics(), kgo.WithHooks(c),
 		kgo.DialTimeout(requestTimeout/2), kgo.RequestRetries(requestRetries), kgo.RetryTimeout(requestTimeout/2),
 		kgo.RetryBackoffFn(func(int) time.Duration { return retryPause }),
 		kgo.MetadataMinAge(retryPause), kgo.MetadataMaxAge(time.Minute))

@@ -41,7 +41,7 @@ func newRig(t *testing.T, partitions int32, configs policy, opts ...kfake.Opt) *
 	t.Cleanup(cancel)
 	return &rig{
 		Cluster: c, t: t, ctx: ctx, address: "kafka://" + strings.Join(c.ListenAddrs(), ","),
-		options: driver.Options{Name: "test", Window: 100, Credentials: driver.Credentials{TLS: &tls.Config{}}},
+		options: driver.Options{Name: testGroup, Window: 100, Credentials: driver.Credentials{TLS: &tls.Config{}}},
 	}
 }
 

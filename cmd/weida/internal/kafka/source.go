@@ -65,7 +65,7 @@ func (r *remote) OpenSource(ctx context.Context, o driver.Options) (driver.Sourc
 		return nil, err
 	}
 	s := &source{
-		conn: c, group: cmp.Or(r.group, "weida-"+o.Name), window: max(o.Window, 1),
+		conn: c, group: cmp.Or(r.group, o.Name), window: max(o.Window, 1),
 		checked: time.Now(), renewed: time.Now(),
 	}
 	if err := s.assign(ctx, l); err != nil {

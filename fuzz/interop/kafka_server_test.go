@@ -1,0 +1,188 @@
+package interop
+
+import (
+	"context"
+	"net"
+	"os"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"weida/broker/connector/driver"
+	"weida/broker/control"
+)
+
+const (
+	kafkaBrokers    = 3
+	kafkaPartitions = 3
+	kafkaBytesMax   = 256 << 10
+)
+
+// kafkaServer is a kfake cluster with a data directory. Its topics have min.insync.replicas=2.
+type kafkaServer struct {
+	dir     string
+	sockets []*os.File // listening; they outlast a restart, so that nothing else can take the ports
+	addr    string
+	unclean atomic.Bool // unclean.leader.election.enable
+
+	mu      sync.Mutex
+	cluster *kfake.Cluster
+}
+
+func newKafka(t *testing.T) *kafkaServer {
+	t.Helper()
+	k := &kafkaServer{dir: t.TempDir()}
+	for range kafkaBrokers {
+		l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		socket, err := l.File()
+		_ = l.Close() // the file has its own descriptor
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = socket.Close() })
+		k.sockets, k.addr = append(k.sockets, socket), l.Addr().String()
+	}
+	if err := k.start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { k.fake().Close() })
+	return k
+}
+
+func (k *kafkaServer) start() error {
+	next := 0
+	c, err := kfake.NewCluster(
+		kfake.NumBrokers(kafkaBrokers), kfake.DataDir(k.dir),
+		kfake.EnableSASL(), kfake.Superuser("SCRAM-SHA-512", user, password),
+		kfake.ListenFn(func(string, string) (net.Listener, error) {
+			next++
+			return net.FileListener(k.sockets[next-1])
+		}))
+	if err != nil {
+		return err
+	}
+	c.ControlKey(kmsg.DescribeConfigs.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		return k.describeConfigs(req.(*kmsg.DescribeConfigsRequest)), nil, true
+	})
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.cluster = c
+	return nil
+}
+
+// describeConfigs answers in place of kfake, which does not know unclean.leader.election.enable.
+func (k *kafkaServer) describeConfigs(req *kmsg.DescribeConfigsRequest) kmsg.Response {
+	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
+	for _, r := range req.Resources {
+		resp.Resources = append(resp.Resources, kmsg.DescribeConfigsResponseResource{
+			ResourceType: r.ResourceType, ResourceName: r.ResourceName,
+			Configs: []kmsg.DescribeConfigsResponseResourceConfig{
+				{Name: "min.insync.replicas", Value: new("2")},
+				{Name: "max.message.bytes", Value: new(strconv.Itoa(kafkaBytesMax))},
+				{Name: "unclean.leader.election.enable", Value: new(strconv.FormatBool(k.unclean.Load()))},
+			},
+		})
+	}
+	return resp
+}
+
+func (k *kafkaServer) fake() *kfake.Cluster {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.cluster
+}
+
+func (k *kafkaServer) Addr() string { return k.addr }
+
+// Restart drops all connections and loads the data directory. kfake runs in this process, so it is stopped, not killed.
+// Every partition then gets a new leader epoch, as after a restart of Kafka.
+func (k *kafkaServer) Restart(context.Context) error {
+	k.fake().Close()
+	if err := k.start(); err != nil {
+		return err
+	}
+	k.fake().ShufflePartitionLeaders()
+	return nil
+}
+
+func (k *kafkaServer) Create(_ context.Context, name string) error {
+	return k.fake().CreateTopic(name, kafkaPartitions, map[string]string{"max.message.bytes": strconv.Itoa(kafkaBytesMax)})
+}
+
+func (k *kafkaServer) Spec(d direction, name string) control.ConnectorSpec {
+	spec := control.ConnectorSpec{
+		Protocol: "kafka", Address: "kafka://" + k.addr, Policy: map[string]string{"topic": name},
+		Evidence: "stored:flushed", Loss: "none",
+	}
+	if d == sink {
+		spec.Evidence, spec.Loss = "replicated:2", "duplicates,power-cut"
+	}
+	return spec
+}
+
+func (k *kafkaServer) Key(string) string { return "customer 7" }
+
+func (k *kafkaServer) client(opts ...kgo.Opt) (*kgo.Client, error) {
+	return kgo.NewClient(append(opts, kgo.SeedBrokers(k.addr), kgo.DisableClientMetrics(),
+		kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha512Mechanism()))...)
+}
+
+func (k *kafkaServer) Publish(ctx context.Context, name string, list []message) error {
+	c, err := k.client(kgo.DefaultProduceTopic(name), kgo.ProducerBatchMaxBytes(kafkaBytesMax))
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	records := make([]*kgo.Record, len(list))
+	for i, m := range list {
+		r := &kgo.Record{Value: m.Body}
+		if m.Key != "" {
+			r.Key = []byte(m.Key)
+		}
+		if m.ContentType != "" {
+			r.Headers = append(r.Headers, kgo.RecordHeader{Key: driver.HeaderContentType, Value: []byte(m.ContentType)})
+		}
+		for name, value := range m.Headers {
+			r.Headers = append(r.Headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
+		}
+		records[i] = r
+	}
+	return c.ProduceSync(ctx, records...).FirstErr()
+}
+
+func (k *kafkaServer) Consume(ctx context.Context, name string, each func(message) bool) error {
+	c, err := k.client(kgo.ConsumeTopics(name), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	for {
+		fetches := c.PollFetches(ctx)
+		if err := fetches.Err(); err != nil {
+			return err
+		}
+		for r := range fetches.RecordsAll() {
+			m := message{Body: r.Value, Key: string(r.Key), Headers: make(map[string]string)}
+			for _, h := range r.Headers {
+				m.Headers[h.Key] = string(h.Value)
+			}
+			if m.ContentType = m.Headers[driver.HeaderContentType]; !each(m) {
+				return nil
+			}
+		}
+		if err := kadm.NewClient(c).CommitAllOffsets(ctx, "bare-"+name, kadm.OffsetsFromFetches(fetches)); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,126 @@
+package interop
+
+import (
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"weida/broker/connector/driver"
+	"weida/broker/control"
+)
+
+func TestKafkaSourceUnderKills(t *testing.T) { kafkaUnderKills(t, source) }
+
+func TestKafkaSinkUnderKills(t *testing.T) { kafkaUnderKills(t, sink) }
+
+func kafkaUnderKills(t *testing.T, d direction) {
+	if long {
+		t.Run("rate", func(t *testing.T) { rateBesideBareClient(t, newKafka(t), d) })
+	}
+	t.Parallel()
+	underKills(t, newKafka(t), d)
+}
+
+func TestKafkaRoundTrip(t *testing.T) {
+	t.Parallel()
+	roundTrip(t, newKafka(t))
+}
+
+func TestKafkaMistakes(t *testing.T) {
+	t.Parallel()
+	withMistakes(t, newKafka(t))
+}
+
+func TestKafkaWithoutControlQuorum(t *testing.T) {
+	t.Parallel()
+	withoutControlQuorum(t, newKafka(t))
+}
+
+func TestKafkaManual(t *testing.T) {
+	t.Parallel()
+	manualManifests(t, newKafka(t), "Kafka", "orders", "invoices")
+}
+
+// A source that reads a topic again in a new group stores no record twice, whichever leader wrote it.
+func TestKafkaSourceAfterRemovedRecords(t *testing.T) {
+	t.Parallel()
+	k, r := newKafka(t), newRig(t, 1)
+	f := r.newFlow(k, source)
+	f.create(control.QueueSpec{})
+	feed := func(from, to int) {
+		list := numbered(from, to)
+		for i := range list {
+			list[i].Key = "one partition"
+		}
+		f.feed(list)
+	}
+	feed(0, 1500)
+	k.fake().ShufflePartitionLeaders()
+	feed(1500, 1510)
+	f.apply()
+	f.arrived(1510)
+	k.fake().ShufflePartitionLeaders()
+	feed(1510, 1520)
+	f.spec.Policy["group"] = "second"
+	f.apply()
+	f.arrived(1520)
+
+	// The source is stopped while Kafka removes a record that it has not read.
+	r.must(r.Nodes[0].Stop())
+	feed(1520, 1521)
+	for p := range int32(kafkaPartitions) {
+		r.must(k.fake().DeleteRecords(f.remote, p, -1))
+	}
+	feed(1520, 1530)
+	r.must(r.Start(r.Nodes[0]))
+	if a := f.degraded(driver.PositionLost).Activity; !strings.Contains(a.Message, "policy.group") {
+		t.Errorf("the message has no remedy: %s", a.Message)
+	}
+	f.spec.Policy["group"] = "third"
+	f.apply()
+	f.arrived(1530)
+}
+
+func TestKafkaSinkNamesUncleanElection(t *testing.T) {
+	t.Parallel()
+	k, r := newKafka(t), newRig(t, 1)
+	k.unclean.Store(true)
+	f := r.newFlow(k, sink)
+	f.create(control.QueueSpec{})
+	f.feed(numbered(0, 10))
+	f.apply()
+	a := f.degraded(evidenceOverstated).Activity
+	if !strings.Contains(a.Message, driver.LossUncleanElection) || f.movedNow() != 0 {
+		t.Errorf("%d messages have moved: %+v", f.movedNow(), a)
+	}
+	f.spec.Loss += "," + driver.LossUncleanElection
+	f.apply()
+	f.arrived(10)
+}
+
+func TestKafkaUnfitMessages(t *testing.T) {
+	t.Parallel()
+	k, r := newKafka(t), newRig(t, 1)
+	noise := make([]byte, 2*kafkaBytesMax) // it does not compress
+	_, _ = rand.Read(noise)
+	for d, unfit := range map[direction]message{
+		source: {Body: []byte("long key"), Key: strings.Repeat("k", 8<<10)},
+		sink:   {Body: noise},
+	} {
+		f := r.newFlow(k, d)
+		f.spec.Loss = strings.TrimPrefix(f.spec.Loss+",unfit", "none,")
+		f.create(control.QueueSpec{})
+		f.feed(slices.Insert(numbered(0, 20), 10, unfit))
+		f.apply()
+		f.arrived(20)
+		r.within("one message is rejected", func() error {
+			s, err := f.state()
+			if err == nil && s.Activity.Rejected != 1 {
+				err = fmt.Errorf("%+v", s.Activity)
+			}
+			return err
+		})
+	}
+}
