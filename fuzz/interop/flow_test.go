@@ -125,7 +125,8 @@ func (f *flow) send(ctx context.Context, list []message) error {
 
 // publish stores each message once in a queue, also if a node fails meanwhile.
 func (r *rig) publish(ctx context.Context, queue string, list []message) error {
-	p, err := r.client.Producer(ctx, queue, client.ProducerOptions{ID: uniqueName("test"), Patience: hang})
+	o := client.ProducerOptions{Want: wire.Stored(wire.Written), ID: uniqueName("test"), Patience: hang}
+	p, err := r.client.Producer(ctx, queue, o)
 	if err != nil {
 		return err
 	}
