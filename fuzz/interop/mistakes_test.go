@@ -28,6 +28,7 @@ type mistake struct {
 	what    string
 	reasons []driver.Reason // one of them is the cause
 	correct func()
+	missing bool // the destination does not exist yet
 	refused bool // at apply
 }
 
@@ -37,6 +38,16 @@ func withMistakes(t *testing.T, sys system) {
 	r := newRig(t, 1)
 	const n = 20
 	list := append(r.mistakes(sys, source, n), r.mistakes(sys, sink, n)...)
+	for _, m := range list {
+		r.queueReady(m.spec.Queue)
+		if !m.missing {
+			m.createRemote()
+		}
+		if !m.missing || m.direction == sink {
+			m.feed(numbered(0, n))
+		}
+	}
+	// The pauses between attempts double, so everything from here to the corrections should be quick.
 	for _, m := range list {
 		a := r.put(m.path(), m.spec)
 		if m.refused = a.Status >= http.StatusBadRequest; !m.refused {
@@ -54,13 +65,12 @@ func withMistakes(t *testing.T, sys system) {
 		t.Logf("%s with %s: %s: %s", m.direction, m.what, a.Reason, a.Message)
 	}
 	r.retriesLeaveControlLog(running)
-	answers := r.refusesPasswordInSpec(sys)
 	for _, m := range list {
 		if moved := m.movedNow(); moved != 0 {
 			t.Errorf("%s with %s has moved %d messages", m.direction, m.what, moved)
 		}
 	}
-	answers += r.command("get", "connectors", "-o", "json") + r.command("describe", "connector", list[0].name)
+	answers := r.command("get", "connectors", "-o", "json") + r.command("describe", "connector", list[0].name)
 
 	for _, m := range list {
 		m.correct()
@@ -68,53 +78,50 @@ func withMistakes(t *testing.T, sys system) {
 	for _, m := range list {
 		m.arrived(n)
 	}
-	r.keepsSecrets(answers)
+	r.keepsSecrets(answers + r.refusesPasswordInSpec(sys))
 }
 
-// mistakes prepares the mistakes of one direction, each with n messages. It applies no connector.
+// mistakes applies a queue for each mistake of one direction. A source's missing destination gets n messages later.
 func (r *rig) mistakes(sys system, d direction, n int) (list []*mistake) {
 	add := func(what string, reasons ...driver.Reason) *mistake {
 		m := &mistake{flow: r.newFlow(sys, d), what: what, reasons: reasons}
 		right := m.spec
 		right.Policy = maps.Clone(right.Policy)
 		m.correct = func() { m.spec = right; m.apply() }
-		r.createQueue(m.spec.Queue, control.QueueSpec{})
+		r.applyQueue(m.spec.Queue, control.QueueSpec{})
 		list = append(list, m)
 		return m
 	}
-	fill := func(m *mistake) *mistake {
-		m.createRemote()
-		m.feed(numbered(0, n))
-		return m
-	}
 
-	m := fill(add("a wrong password", driver.CredentialsWrong))
+	m := add("a wrong password", driver.CredentialsWrong)
 	file := "credentials/" + m.name
 	m.spec.Policy["passwordFile"] = file
 	r.writeCredential(file, wrongPassword)
 	m.correct = func() { r.writeCredential(file, password) }
 
 	missing := add("a missing destination", driver.NotFound, driver.Unroutable)
-	missing.correct = func() { fill(missing) }
-	if d == sink {
-		missing.feed(numbered(0, n))
-		missing.correct = missing.createRemote
+	missing.missing = true
+	missing.correct = func() {
+		missing.createRemote()
+		if d == source {
+			missing.feed(numbered(0, n))
+		}
 	}
 
-	m = fill(add("an unreachable server", driver.Unreachable))
+	m = add("an unreachable server", driver.Unreachable)
 	if !strings.Contains(m.spec.Address, sys.Addr()) {
 		r.t.Fatalf("the address %s does not contain %s", m.spec.Address, sys.Addr())
 	}
 	m.spec.Address = strings.Replace(m.spec.Address, sys.Addr(), refusingAddr(r.t), 1)
 
-	m = fill(add("an omitted loss", evidenceOverstated))
+	m = add("an omitted loss", evidenceOverstated)
 	if d == source && m.spec.Loss == "none" {
 		m.spec.Evidence = "stored:written" // which needs power-cut
 	}
 	m.spec.Loss = "none"
 
 	if d == sink {
-		fill(add("overstated evidence", evidenceOverstated)).spec.Evidence = "replicated:5:flushed"
+		add("overstated evidence", evidenceOverstated).spec.Evidence = "replicated:5:flushed"
 	}
 	return list
 }

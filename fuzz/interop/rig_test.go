@@ -56,7 +56,9 @@ func runTests(m *testing.M) int {
 		return 1
 	}
 	defer func() {
-		stopRabbitMQ()
+		if err := stopRabbitMQ(); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+		}
 		for _, stop := range slices.Backward(exitHooks.list) {
 			stop()
 		}
@@ -180,6 +182,13 @@ func (r *rig) mustPut(path string, spec any) {
 // createQueue creates a queue and waits until it is ready. The default is a flushed queue with one replica on n1.
 func (r *rig) createQueue(name string, spec control.QueueSpec) {
 	r.t.Helper()
+	r.applyQueue(name, spec)
+	r.queueReady(name)
+}
+
+// applyQueue is createQueue without the wait.
+func (r *rig) applyQueue(name string, spec control.QueueSpec) {
+	r.t.Helper()
 	if spec.Replicas == 0 {
 		spec.Replicas, spec.Placement.Nodes = 1, []string{"n1"}
 	}
@@ -187,6 +196,10 @@ func (r *rig) createQueue(name string, spec control.QueueSpec) {
 		spec.Durability = control.Flushed
 	}
 	r.mustPut(fleet.QueuePath(name), spec)
+}
+
+func (r *rig) queueReady(name string) {
+	r.t.Helper()
 	r.within("queue "+name+" is ready", func() error {
 		q, err := r.Nodes[0].Queue(r.ctx, name)
 		if err == nil && (q.Status.Phase != control.Ready || q.Live == nil) {
