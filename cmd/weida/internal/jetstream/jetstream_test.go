@@ -159,7 +159,7 @@ func TestFirstReused(t *testing.T) {
 		"only the last":       {[]int64{1, 2, 3, 9}, 4, 4},
 		"lost after the mark": {[]int64{1, 2, 3, 4, 5, 9}, 8, 5},
 	} {
-		got, err := firstReused(t.Context(), timedStream{times: c.times}, ">", mark{4, 4}, c.delivered)
+		got, err := firstReused(t.Context(), timedStream{times: c.times}, ">", mark{4, 4, false}, c.delivered)
 		if err != nil || got != c.want {
 			t.Errorf("%s: %d, %v; want %d", name, got, err, c.want)
 		}

@@ -14,6 +14,8 @@ import (
 type mark struct {
 	Sequence uint64 `json:"seq"`
 	Time     int64  `json:"time"` // Unix nanoseconds
+	// Cut means that the marked message was lost. Time is then only an upper bound for the messages up to Sequence.
+	Cut bool `json:"cut,omitempty"`
 }
 
 // epoch gives the messages from a sequence on their own partition. One begins where a stream lost its tail and uses
@@ -59,7 +61,7 @@ func (p *progress) epochOf(sequence uint64) int64 {
 func (p *progress) begin(from uint64, id int64) {
 	kept := slices.DeleteFunc(slices.Clone(p.Epochs), func(e epoch) bool { return e.From >= from })
 	p.Epochs = append(kept[max(0, len(kept)-maxEpochs+1):], epoch{from, id})
-	p.Newest = mark{min(p.Newest.Sequence, from-1), p.Newest.Time}
+	p.Newest = mark{min(p.Newest.Sequence, from-1), p.Newest.Time, true}
 }
 
 // firstReused returns the first sequence that the stream has used or will use for a second message, or 0 if there is
@@ -75,7 +77,7 @@ func firstReused(ctx context.Context, stream js.Stream, filter string, newest ma
 		} else if err != nil {
 			return mark{}, err
 		}
-		return mark{m.Sequence, m.Time.UnixNano()}, nil
+		return mark{Sequence: m.Sequence, Time: m.Time.UnixNano()}, nil
 	}
 	shrunk := state.LastSeq < max(delivered, newest.Sequence)
 	if !shrunk && newest.Sequence > 0 {
@@ -94,7 +96,7 @@ func firstReused(ctx context.Context, stream js.Stream, filter string, newest ma
 			return 0, err
 		case m.Sequence == 0 || m.Sequence >= end:
 			high = middle
-		case m.Time > newest.Time || m.Sequence == newest.Sequence && m != newest:
+		case m.Time > newest.Time || m.Sequence == newest.Sequence && m != newest && !newest.Cut:
 			first, high = m.Sequence, middle
 		default:
 			low = m.Sequence + 1

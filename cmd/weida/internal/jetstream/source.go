@@ -147,7 +147,7 @@ func (s *source) Receive(ctx context.Context) ([]driver.Received, error) {
 	s.memory.mu.Lock()
 	defer s.memory.mu.Unlock()
 	if s.last >= s.memory.progress.Newest.Sequence {
-		s.memory.progress.Newest = mark{s.last, s.lastTime}
+		s.memory.progress.Newest = mark{Sequence: s.last, Time: s.lastTime}
 	}
 	return out, nil
 }
