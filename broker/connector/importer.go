@@ -1,7 +1,9 @@
 package connector
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 
@@ -65,17 +67,9 @@ func (c *remote) importMessages(ctx context.Context, cl *client.Client, o driver
 	if err := s.open(ctx, s.plain); err != nil {
 		return err
 	}
-	var opening sync.Mutex
-	o.Stored = func(ctx context.Context, name string) (driver.Progress, error) {
-		opening.Lock()
-		defer opening.Unlock()
-		return s.progress(ctx, name)
-	}
-	call, cancel := context.WithTimeout(ctx, callTimeout)
-	from, err := c.plan.remote.OpenSource(call, o)
-	cancel()
+	from, err := s.openSource(ctx, o)
 	if err != nil {
-		return &remoteError{"connect to the other broker", err}
+		return err
 	}
 	work, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -100,6 +94,33 @@ func (c *remote) importMessages(ctx context.Context, cl *client.Client, o driver
 	context.AfterFunc(late, cancel)
 	all.Wait()
 	return context.Cause(work)
+}
+
+// openSource connects to the other broker. The driver may ask for its progress only meanwhile.
+func (s *importer) openSource(ctx context.Context, o driver.Options) (driver.Source, error) {
+	var (
+		mu     sync.Mutex
+		opened bool
+		failed error
+	)
+	o.Stored = func(ctx context.Context, name string) (p driver.Progress, err error) {
+		mu.Lock()
+		defer mu.Unlock()
+		if opened || name == "" {
+			return p, errors.New("connector: Stored needs a partition, and works only during OpenSource")
+		}
+		p, failed = s.progress(ctx, name)
+		return p, failed
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	from, err := s.c.plan.remote.OpenSource(ctx, o)
+	mu.Lock()
+	defer mu.Unlock()
+	if opened = true; err != nil {
+		return nil, cmp.Or[error](failed, &remoteError{"connect to the other broker", err})
+	}
+	return from, nil
 }
 
 // receive takes messages from the other broker while the window has space.

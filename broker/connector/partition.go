@@ -2,7 +2,6 @@ package connector
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -83,9 +82,6 @@ func (s *importer) open(ctx context.Context, p *partition) (err error) {
 
 // progress implements driver.Options.Stored.
 func (s *importer) progress(ctx context.Context, name string) (driver.Progress, error) {
-	if name == "" {
-		return driver.Progress{}, errors.New("connector: a partition needs a name")
-	}
 	p, err := s.partition(ctx, name)
 	if err != nil {
 		return driver.Progress{}, err

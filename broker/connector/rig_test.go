@@ -25,7 +25,7 @@ const testTimeout = 5 * time.Minute
 
 // rig is a real node with the queue "q", which may stop and start, and a directory for connectors.
 type rig struct {
-	t        *testing.T
+	t        testing.TB
 	ctx      context.Context
 	c        broker.Config
 	key, own *endpoint.Identity
@@ -35,7 +35,7 @@ type rig struct {
 	queue    string // that is looked at
 }
 
-func newRig(t *testing.T) *rig {
+func newRig(t testing.TB) *rig {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)

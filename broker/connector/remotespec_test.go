@@ -1,0 +1,132 @@
+package connector_test
+
+import (
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"strings"
+	"testing"
+
+	"weida/broker/connector"
+	"weida/broker/connector/driver"
+	"weida/broker/control"
+	"weida/broker/wire"
+)
+
+func TestRemoteSpecs(t *testing.T) {
+	t.Parallel()
+	m := newMemory()
+	m.bounds = driver.Guarantee{Evidence: wire.Replicated(5, wire.Written)}
+	for _, c := range []struct {
+		direction, address, evidence, loss string
+		policy                             []string
+		want                               string // empty if the spec is valid
+	}{
+		{policy: []string{"node", "n", "window", "8192", "user", "u", "passwordFile", "credentials/p"}},
+		{loss: "duplicates, restart, unfit", evidence: "accepted"},
+		{direction: "source", evidence: "replicated:3:flushed", loss: "none"},
+		{direction: "source", loss: "none", want: `leaves out "power-cut"`},
+		{direction: "source", evidence: "accepted", want: "spec.evidence"},
+		{direction: "both", want: "spec.direction"},
+		{evidence: "flushed", want: "spec.evidence"},
+		{evidence: "replicated:3:flushed", want: `write evidence: "replicated:3" and loss: "duplicates,power-cut"`},
+		{evidence: "replicated:7", loss: "unfit", want: `"replicated:5" and loss: "duplicates,power-cut,unfit"`},
+		{evidence: "accepted", want: `leaves out "restart"`},
+		{loss: "power-cut", want: `leaves out "duplicates"`},
+		{loss: "none,duplicates", want: "spec.loss"},
+		{address: "amqp://u:SECRET@h", want: "spec.address"},
+		{address: "amqp://h?password=SECRET", want: "spec.address"},
+		{address: "amqp://h\nSECRET", want: "spec.address"},
+		{address: "amqp://h", policy: []string{"caFile", "credentials/ca"}, want: "does not use TLS"},
+		{policy: []string{"Password", "SECRET"}, want: "passwordFile"},
+		{policy: []string{"tokenFile", "SECRET"}, want: "spec.policy.tokenFile"},
+		{policy: []string{"tokenFile", "credentials/../SECRET"}, want: "spec.policy.tokenFile"},
+		{policy: []string{"tokenFile", "/credentials/SECRET"}, want: "spec.policy.tokenFile"},
+		{policy: []string{"passwordFile", "credentials/p"}, want: "needs the policy key user"},
+		{policy: []string{"certFile", "credentials/c"}, want: "keyFile"},
+		{policy: []string{"window", "0"}, want: "spec.policy.window"},
+		{policy: []string{"window", "8193"}, want: "spec.policy.window"},
+		{policy: []string{"odd\x1b", "SECRET"}, want: `odd\x1b is not known`},
+	} {
+		spec := memorySpec("sink", "duplicates,power-cut", c.policy...)
+		spec.Evidence = "stored:written"
+		for field, value := range map[*string]string{
+			&spec.Direction: c.direction, &spec.Address: c.address, &spec.Evidence: c.evidence, &spec.Loss: c.loss,
+		} {
+			if value != "" {
+				*field = value
+			}
+		}
+		err := connector.CheckWith(spec, []driver.Driver{m})
+		_, refused := errors.AsType[*connector.SpecError](err)
+		if text := fmt.Sprint(err); refused != (c.want != "") || !strings.Contains(text, c.want) ||
+			strings.Contains(text, "SECRET") || len(spec.Policy) != len(c.policy)/2 {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+	if err := connector.Check(memorySpec("sink", "duplicates")); !strings.Contains(fmt.Sprint(err), "spec.protocol") {
+		t.Errorf("without the driver: %v", err)
+	}
+}
+
+func TestRemoteCredentialsAreConfinedRedactedAndRotated(t *testing.T) {
+	t.Parallel()
+	r, m := newRig(t), newMemory()
+	m.onOpen = func(o driver.Options) error {
+		c := o.Credentials
+		if c.User == "u" && c.Password == "right" {
+			return nil
+		}
+		plain := base64.StdEncoding.EncodeToString([]byte("\x00u\x00" + c.Password))
+		return &driver.Error{Reason: driver.CredentialsWrong, Advice: "correct the password", Err: fmt.Errorf(
+			"port %d\x1b: %s %[2]q %s %s %s", m.opens, c.Password, url.QueryEscape(c.Password), plain, strings.Repeat("x", 5000))}
+	}
+	o := r.through(m, memorySpec("sink", "duplicates", "user", "u", "passwordFile", "credentials/p"))
+	unreadable := func(u *run, text string) {
+		u.until(text, func(s connector.Status) bool {
+			return s.Reason == "CredentialsUnreadable" && strings.Contains(s.Message, text)
+		})
+	}
+	u := r.run(o)
+	unreadable(u, "sets no connectors.dir")
+	u.stop()
+
+	o.Dir = r.dir
+	r.write("outside", "right")
+	if err := errors.Join(os.Mkdir(r.path("credentials"), 0o700), os.Symlink("../outside", r.path("credentials/p"))); err != nil {
+		t.Fatal(err)
+	}
+	u = r.run(o)
+	unreadable(u, "is not a regular file")
+	r.remove("credentials/p")
+	unreadable(u, "no such file")
+	r.write("credentials/p", "SECRET \"é\"\n")
+	first := u.untilWhy(control.Degraded, "CredentialsRefused")
+	if text := first.Message; strings.Count(text, "[redacted]") != 4 || strings.Contains(text, "SECRET") ||
+		strings.Contains(text, "\x1b") || len(text) > 1000 || !strings.HasSuffix(text, "correct the password") {
+		t.Errorf("%q", text)
+	}
+	if s := u.untilRetried(3); s.Message != first.Message {
+		t.Errorf("%q, after %q", s.Message, first.Message)
+	}
+	r.write("credentials/p", "right\r\n")
+	u.untilWhy(control.Ready, "")
+	u.stop()
+
+	for _, policy := range [][]string{{"caFile", "credentials/p"}, {"certFile", "credentials/p", "keyFile", "credentials/p"}} {
+		o.Spec = memorySpec("sink", "duplicates", policy...)
+		u = r.run(o)
+		unreadable(u, "PEM certificate")
+		u.stop()
+	}
+	for _, spec := range []control.ConnectorSpec{sourceSpec(), sinkSpec()} {
+		for _, spec.Address = range []string{"credentials/p", "x/../credentials/p", r.path("credentials/p")} {
+			u = r.run(r.options(spec))
+			u.untilWhy(control.Pending, "PathRefused")
+			u.stop()
+		}
+	}
+	r.has()
+}
