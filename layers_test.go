@@ -66,6 +66,11 @@ var layerTable = []layer{
 		"github.com/quic-go/quic-go golang.org/x/time/rate", "os syscall",
 	},
 	{
+		"broker/internal/kafkaquorum", "broker/admin broker/wire",
+		"github.com/twmb/franz-go/pkg/kmsg github.com/twmb/franz-go/pkg/kbin github.com/twmb/franz-go/pkg/kerr " +
+			"golang.org/x/time/rate", "os syscall",
+	},
+	{
 		"broker", "broker raftstore wal segment fsync internal",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3 github.com/prometheus/client_golang github.com/goccy/go-yaml " +
 			"github.com/go-json-experiment/json golang.org/x/time/rate",

@@ -20,6 +20,7 @@ import (
 type httpPorts struct {
 	admin, api, monitor *httpServer
 	messages            *gateway.Gateway
+	handlers            admin.Ports
 }
 
 // listen opens the configured ports. After an error the caller must still call close.
@@ -35,6 +36,7 @@ func (p *httpPorts) listen(c *Config, node admin.Node, keys admin.Keys, messages
 	}
 	o.Authority = string(authority)
 	handlers := admin.NewPorts(node, o)
+	p.handlers = handlers
 	if c.Admin != "" {
 		host, _, err := net.SplitHostPort(c.Admin)
 		if ip := net.ParseIP(host); err != nil || ip == nil || !ip.IsLoopback() {

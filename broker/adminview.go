@@ -38,6 +38,8 @@ type adminView struct {
 	latency    *latency.Recorder
 	logDropped func() uint64
 	listener   atomic.Pointer[endpoint.Listener] // nil until the UDP port is open
+	// kafka is nil unless the Kafka listener is open.
+	kafka atomic.Pointer[admin.KafkaListener]
 	// askNode calls serveNode on another node. It is nil on a node without seeds.
 	askNode func(ctx context.Context, to raftstore.NodeID, request []byte) ([]byte, error)
 }
@@ -215,7 +217,7 @@ func (v *adminView) facts(group uint64) admin.Facts {
 		Node: v.number(), Name: v.c.Name, At: time.Now().UnixMilli(), MaxClusterVersion: v.c.versionLimit, Disk: &disk,
 		Groups: []admin.Group{admin.GroupOf(v.registry.Group().Status(), "", tickTime)},
 	}
-	f.Latency = v.latency.Histograms()
+	f.Latency, f.Kafka = v.latency.Histograms(), v.kafka.Load()
 	records, open := v.queuesOf(group)
 	for _, q := range open {
 		status, counts := q.Group().Status(), q.Counts()

@@ -41,6 +41,8 @@ type Config struct {
 	// Monitor is the TCP address, on any interface, that serves only /metrics, /livez and /readyz, without a key. Port 0
 	// takes a free one; "" disables it.
 	Monitor string
+	// Kafka configures the read-only listener for Kafka's admin clients. It is off by default.
+	Kafka KafkaListener
 	// Version is what the admin API reports as the node's version.
 	Version admin.Version
 	// Profile makes the admin API serve profiles.
@@ -114,6 +116,9 @@ func (c *Config) setDefaults() (err error) {
 	if d := c.FlushInterval; d < 0 || d > flushIntervalMax || d%tickTime != 0 {
 		return fmt.Errorf("flushInterval: %v is not a multiple of %v between %v and %v; nothing was started or changed",
 			d, tickTime, tickTime, flushIntervalMax)
+	}
+	if err := c.Kafka.check(); err != nil {
+		return err
 	}
 	c.Consensus, err = c.Consensus.withDefaults()
 	return err

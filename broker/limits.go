@@ -28,7 +28,9 @@ const (
 type LimitRow struct{ Name, Default, Beyond string }
 
 // Limits lists the limits of a node. A test compares it with the table in docs/reference/limits.md.
-func Limits() []LimitRow { return slices.Concat(queueLimits(), nodeLimits(), policyLimits()) }
+func Limits() []LimitRow {
+	return slices.Concat(queueLimits(), nodeLimits(), policyLimits(), kafkaLimits())
+}
 
 func policyLimits() []LimitRow {
 	return []LimitRow{

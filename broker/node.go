@@ -12,6 +12,7 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/cluster"
 	"weida/broker/internal/datadir"
+	"weida/broker/internal/kafkaquorum"
 	"weida/broker/internal/latency"
 	"weida/broker/internal/session"
 )
@@ -28,6 +29,7 @@ type Node struct {
 	latency  latency.Recorder
 	listener *endpoint.Listener
 	ports    httpPorts
+	kafka    *kafkaquorum.Server
 	inner    *endpoint.Identity // the key with which the node dials itself; it exists only in memory
 }
 
@@ -101,6 +103,9 @@ func (n *Node) open() (err error) {
 	if err := n.ports.listen(c, n.view, apiKeys{n.access, n.Fingerprint(), n.view.registry}, n.newGateway()); err != nil {
 		return errors.Join(err, n.ports.close())
 	}
+	if err := n.listenKafka(); err != nil {
+		return errors.Join(err, n.ports.close())
+	}
 	n.cluster.Start(n.listener)
 	n.cluster.Go(follower.Run)
 	n.clients.Start(n.listener, n.cluster.Peers.Accept)
@@ -155,7 +160,7 @@ func (n *Node) Close() error {
 	n.cluster.Stop()
 	err := n.listener.Refuse() // before Stop: a client that is told that the node stops may dial again at once
 	n.clients.Stop()
-	err = errors.Join(err, n.ports.close())
+	err = errors.Join(err, n.closeKafka(), n.ports.close())
 	n.clients.Close()
 	return errors.Join(err, n.release())
 }

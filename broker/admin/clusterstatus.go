@@ -13,12 +13,14 @@ import (
 const factsTimeout = 2 * time.Second
 
 // cluster collects the facts of this node, and with all set those of the other nodes too.
-func (h *handler) cluster(c *call, all bool) *Cluster {
+func (h *handler) cluster(c *call, all bool) *Cluster { return h.gather(c.Context(), all) }
+
+func (h *handler) gather(ctx context.Context, all bool) *Cluster {
 	local := h.node.Local()
 	h.stalls.note(&local)
 	k := &Cluster{Now: local.At, Registry: h.node.Registry(), Facts: []Facts{local}}
 	if all {
-		ctx, cancel := context.WithTimeout(c.Context(), factsTimeout)
+		ctx, cancel := context.WithTimeout(ctx, factsTimeout)
 		defer cancel()
 		k.Facts = append(k.Facts, h.node.Others(ctx)...)
 	}

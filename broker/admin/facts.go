@@ -34,6 +34,8 @@ type Facts struct {
 	Why    string  `json:"why"`  // why the node did not answer, or ""
 	Disk   *Disk   `json:"disk"` // nil: not known
 	Groups []Group `json:"groups"`
+	// Kafka is nil unless the node has a Kafka listener.
+	Kafka *KafkaListener `json:"kafka,omitempty"`
 	// MaxClusterVersion is the highest cluster version that the node supports. A node of version 1 leaves it out.
 	MaxClusterVersion uint32       `json:"maxClusterVersion,omitempty"`
 	Diverged          []Divergence `json:"diverged,omitempty"`

@@ -98,8 +98,12 @@ type AddressError struct {
 }
 
 func (e *AddressError) Error() string {
-	return fmt.Sprintf("cannot listen on UDP %s: %v; nothing was started; choose another address or stop what uses it",
-		e.Addr, e.Err)
+	network := "UDP"
+	if op, ok := errors.AsType[*net.OpError](e.Err); ok && op.Net == "tcp" {
+		network = "TCP"
+	}
+	return fmt.Sprintf("cannot listen on %s %s: %v; nothing was started; choose another address or stop what uses it",
+		network, e.Addr, e.Err)
 }
 
 // Unwrap returns the system's error.

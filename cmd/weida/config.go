@@ -40,6 +40,8 @@ type nodeFile struct {
 	API string `yaml:"api,omitempty"`
 	// Monitor is the TCP address that serves only metrics and probes.
 	Monitor string `yaml:"monitor,omitempty"`
+	// Kafka configures the read-only listener for Kafka's admin clients.
+	Kafka kafkaEntry `yaml:"kafka,omitempty"`
 	// Seeds are the cluster's initial nodes, including this one: one, or at least three. Empty means this node alone.
 	Seeds []seedEntry `yaml:"seeds,omitempty"`
 	// Number is set only on a node that joins later, to the value that `node add` printed.
@@ -67,6 +69,12 @@ type consensusEntry struct {
 	Election  control.Duration `yaml:"election,omitempty"`  // default 1.5s
 	Heartbeat control.Duration `yaml:"heartbeat,omitempty"` // default 200ms
 	Streams   int              `yaml:"streams,omitempty"`   // default 1024
+}
+
+// kafkaEntry is the YAML form of broker.KafkaListener.
+type kafkaEntry struct {
+	Listen    string `yaml:"listen,omitempty"`
+	Advertise string `yaml:"advertise,omitempty"`
 }
 
 type scrubEntry struct {

@@ -107,6 +107,7 @@ func (f doctorFlags) target(cmd *cobra.Command) (t doctor.Target, file *nodeFile
 	t.Config, t.Name, t.Key = *f.config, file.Name, file.keyFile(*f.config)
 	t.Listen, t.Admin, t.MessageMax, t.Number = file.Listen, file.Admin, file.MessageMax, file.Number
 	t.API, t.Monitor, t.WatermarkDir = file.API, file.Monitor, watermarkTarget(file, *f.config)
+	t.Kafka = file.Kafka.Listen
 	for _, s := range file.peers() {
 		t.Seeds = append(t.Seeds, doctor.Seed(s))
 	}

@@ -52,6 +52,9 @@ func newServe() *cobra.Command {
 			if a := n.MonitorAddr(); a != nil {
 				fmt.Fprintf(con.out, "monitor   http://%v/metrics\n", a)
 			}
+			if a := n.KafkaAddr(); a != nil {
+				fmt.Fprintf(con.out, "kafka     %v\n", a)
+			}
 			manager.notify("READY=1")
 			return nil
 		})
@@ -107,7 +110,7 @@ func serve(ctx context.Context, config string, ready func(*broker.Node, *nodeFil
 	n, err := broker.Open(broker.Config{
 		Dir: data, Listen: f.Listen, Trust: trust, MessageMax: f.MessageMax, Keep: []string{"pid"},
 		Name: f.Name, Admin: f.Admin, Version: buildVersion(), Seeds: f.cluster(), Number: raftstore.NodeID(f.Number),
-		API: f.API, Monitor: f.Monitor, AdminMessages: f.adminMessages(),
+		API: f.API, Monitor: f.Monitor, AdminMessages: f.adminMessages(), Kafka: broker.KafkaListener(f.Kafka),
 		KeyFile: f.keyFile(config), Advertise: f.Advertise, Join: f.join(),
 		Wait:       ctx,
 		Connectors: f.connectors(config), Drivers: connectorDrivers, ScrubBytes: scrubBytes, ScrubEvery: scrubEvery,

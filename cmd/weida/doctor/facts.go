@@ -16,7 +16,8 @@ type Target struct {
 	Key           string // the key file that the node file names, or ""
 	Listen, Admin string
 	API, Monitor  string
-	MessageMax    int64 // bytes; 1 GiB if zero
+	Kafka         string // address of the Kafka listener
+	MessageMax    int64  // bytes; 1 GiB if zero
 	Seeds         []Seed
 	Number        uint64 // set only on a node that joins later
 	Peers         []string

@@ -190,7 +190,7 @@ func probePorts(t *Target, busy string) (list []Port) {
 		}
 		list = append(list, p)
 	}
-	for _, address := range []string{t.Admin, t.API, t.Monitor} {
+	for _, address := range []string{t.Admin, t.API, t.Monitor, t.Kafka} {
 		if address == "" {
 			continue
 		}

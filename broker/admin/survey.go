@@ -1,0 +1,113 @@
+package admin
+
+import (
+	"context"
+	"slices"
+
+	"weida/broker/control"
+)
+
+// KafkaListener is where a node serves Kafka's admin clients.
+type KafkaListener struct {
+	Listen    string `json:"listen"`              // the bound TCP address
+	Advertise string `json:"advertise,omitempty"` // from the node file
+}
+
+// Survey is the membership of all groups at one moment. Nodes are given by number.
+type Survey struct {
+	Self   int32           // the node that took it; 0 before that node is registered
+	Groups []SurveyedGroup // the control group, then the queues by name
+	Nodes  []SurveyedNode
+}
+
+// SurveyedGroup is one group of a Survey. Unlike Quorum, the other fields also cover a group that has an owner or no
+// leader.
+type SurveyedGroup struct {
+	ID     uint64
+	Quorum GroupQuorum // as Describe gives it
+	Leader int32       // or the owner; -1 if it did not answer
+	Epoch  int32       // the term, limited like Quorum.LeaderEpoch
+	// Replicas includes learners. InSync are the voters that keep up with the leader. Offline did not answer.
+	Replicas, InSync, Offline []int32
+}
+
+// SurveyedNode is one node of a Survey.
+type SurveyedNode struct {
+	QuorumNode
+	Kafka *KafkaListener // nil if it has none or did not answer
+}
+
+// Survey asks all nodes, as a quorum request with relay=1 does.
+func (p Ports) Survey(ctx context.Context) Survey {
+	s := p.h.gather(ctx, true).Survey()
+	for i := range s.Groups {
+		p.h.seen.keep(&s.Groups[i].Quorum)
+	}
+	return s
+}
+
+// Survey describes all groups. The first of Facts must be this node's.
+func (c *Cluster) Survey() Survey {
+	s := Survey{Self: int32(clamp(c.Facts[0].Node))}
+	for _, v := range c.views() {
+		s.Groups = append(s.Groups, c.surveyGroup(v))
+	}
+	for _, m := range c.Registry.Nodes {
+		n := SurveyedNode{QuorumNode: quorumNode(m)}
+		if f := c.factsOf(m.Number()); f != nil {
+			n.Kafka = f.Kafka
+		}
+		s.Nodes = append(s.Nodes, n)
+	}
+	return s
+}
+
+func (c *Cluster) surveyGroup(v *view) SurveyedGroup {
+	g := SurveyedGroup{ID: v.id, Quorum: GroupQuorum{Group: v.name, LeaderID: -1}, Leader: -1}
+	c.describe(&g.Quorum, v)
+	g.Epoch = g.Quorum.LeaderEpoch
+	add := func(list *[]int32, node uint64) {
+		if n := int32(clamp(node)); !slices.Contains(*list, n) {
+			*list = append(*list, n)
+		}
+	}
+	for _, node := range c.replicaNodes(v) {
+		if add(&g.Replicas, node); !c.answers(node) {
+			add(&g.Offline, node)
+		}
+	}
+	if v.leader == nil {
+		return g
+	}
+	g.Leader, g.Epoch = int32(clamp(v.node.Node)), int32(clamp(v.leader.Term))
+	if v.leader.Replication == nil {
+		add(&g.InSync, v.node.Node)
+		return g
+	}
+	for _, f := range v.leader.Replication.Followers {
+		if !f.Learner && c.inStep(v, f) {
+			add(&g.InSync, f.Node)
+		}
+	}
+	return g
+}
+
+// replicaNodes returns the nodes of a group's replicas: from its leader's report, or else from the registry.
+func (c *Cluster) replicaNodes(v *view) (nodes []uint64) {
+	switch {
+	case v.leader != nil && v.leader.Replication == nil:
+		return []uint64{v.node.Node}
+	case v.leader != nil:
+		for _, m := range v.leader.Replication.CurrentMembers {
+			nodes = append(nodes, m.Node)
+		}
+		return nodes
+	}
+	for _, n := range c.Registry.Nodes {
+		placed := func(r control.Replica) bool { return r.Node == n.Spec.Fingerprint }
+		if v.queue == nil || slices.ContainsFunc(v.queue.Status.Placement, placed) {
+			nodes = append(nodes, n.Number())
+		}
+	}
+	return nodes
+}

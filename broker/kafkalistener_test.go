@@ -1,0 +1,193 @@
+package broker_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+
+	"weida/broker"
+	"weida/broker/admin"
+	"weida/broker/control"
+	"weida/broker/endpoint"
+)
+
+// franz-go reads the values of `quorum describe` through each node that has a listener, in each released version.
+func TestKafkaListenerFranzGo(t *testing.T) {
+	t.Parallel()
+	r := newClusterWith(t, 3, func(c *broker.Config) {
+		c.Admin = "127.0.0.1:0"
+		if c.Name != "n3" {
+			c.Kafka.Listen = "127.0.0.1:0"
+		}
+	})
+	if a := r.nodes[2].KafkaAddr(); a != nil {
+		t.Errorf("a listener that is not configured is at %v", a)
+	}
+	r.make("orders", control.QueueSpec{Replicas: 3})
+	for version := range int16(3) {
+		for _, n := range r.nodes[:2] {
+			r.noDiff(func() string { return r.quorumDiff(r.kafkaClient(n, version), version) })
+		}
+	}
+
+	// Metadata names the nodes that have a listener, and stops naming one that is down.
+	metadata := func(want string, offline int, nodes ...*broker.Node) string {
+		cl := r.kafkaClient(r.nodes[0], 2)
+		defer cl.Close()
+		res, err := kmsg.NewPtrMetadataRequest().RequestWith(r.ctx, cl)
+		if err != nil || len(res.Topics) != 2 {
+			return fmt.Sprint(res, err)
+		}
+		var brokers, listeners []string
+		for _, b := range res.Brokers {
+			brokers = append(brokers, fmt.Sprintf("%d %s:%d", b.NodeID, b.Host, b.Port))
+		}
+		for _, n := range nodes {
+			listeners = append(listeners, fmt.Sprint(n.Local().Node, " ", n.KafkaAddr()))
+		}
+		slices.Sort(brokers)
+		slices.Sort(listeners)
+		p := res.Topics[1].Partitions[0]
+		return cmp.Diff(listeners, brokers) + cmp.Diff(offline, len(p.OfflineReplicas)) +
+			cmp.Diff(want, fmt.Sprintf("%s: %d of %d", *res.Topics[1].Topic, len(p.ISR), len(p.Replicas)))
+	}
+	r.noDiff(func() string { return metadata("orders: 3 of 3", 0, r.nodes[:2]...) })
+	r.stop(1)
+	r.noDiff(func() string { return metadata("orders: 2 of 3", 1, r.nodes[0]) })
+	r.noDiff(func() string { return r.quorumDiff(r.kafkaClient(r.nodes[0], 2), 2) })
+}
+
+// noDiff waits until diff returns "". Leaders and positions may change between two readings.
+func (r *clusterRig) noDiff(diff func() string) {
+	r.t.Helper()
+	deadline := time.Now().Add(2 * time.Minute)
+	for d := diff(); d != ""; d = diff() {
+		if time.Now().After(deadline) {
+			r.t.Fatal(d)
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+}
+
+func (r *clusterRig) kafkaClient(n *broker.Node, quorumVersion int16) *kgo.Client {
+	r.t.Helper()
+	versions := kversion.Stable()
+	versions.SetMaxKeyVersion(int16(kmsg.DescribeQuorum), quorumVersion)
+	cl, err := kgo.NewClient(kgo.SeedBrokers(n.KafkaAddr().String()), kgo.MaxVersions(versions))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return cl
+}
+
+// describeQuorum sends the request of `weida quorum describe` to the third node.
+func (r *clusterRig) describeQuorum(version int16) (res admin.QuorumResponse) {
+	r.t.Helper()
+	req, err := http.NewRequestWithContext(r.ctx, http.MethodPost,
+		fmt.Sprintf("http://%v/v1/quorum/describe?relay=1", r.nodes[2].AdminAddr()),
+		strings.NewReader(fmt.Sprintf(`{"version":%d,"groups":["control","queue/orders"]}`, version)))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	req.Header.Set("X-Weida", "1")
+	req.Header.Set("Content-Type", "application/json")
+	answer, err := http.DefaultClient.Do(req)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	defer answer.Body.Close()
+	if err := json.NewDecoder(answer.Body).Decode(&res); err != nil || answer.StatusCode != http.StatusOK {
+		r.t.Fatal(answer.Status, err)
+	}
+	return res
+}
+
+// quorumDiff compares DescribeQuorum with the admin API, and closes the client.
+func (r *clusterRig) quorumDiff(cl *kgo.Client, version int16) string {
+	defer cl.Close()
+	req := kmsg.NewPtrDescribeQuorumRequest()
+	for _, topic := range []string{"__cluster_metadata", "orders"} {
+		req.Topics = append(req.Topics, kmsg.DescribeQuorumRequestTopic{
+			Topic: topic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{Partition: 0}},
+		})
+	}
+	res, err := req.RequestWith(r.ctx, cl)
+	if err != nil {
+		return err.Error()
+	}
+	want := r.describeQuorum(version)
+	got := admin.QuorumResponse{Version: int(res.Version), ErrorCode: res.ErrorCode}
+	// Timestamps move with each heartbeat, so two readings are only close.
+	near := func(a, b int64) int64 {
+		if a > 0 && max(a-b, b-a) < time.Minute.Milliseconds() {
+			return b
+		}
+		return a
+	}
+	for i, topic := range res.Topics {
+		p, w := topic.Partitions[0], want.Groups[i]
+		if p.ErrorCode != 0 || len(p.CurrentVoters) != 3 || len(w.CurrentVoters) != 3 || len(p.Observers) != 0 {
+			return fmt.Sprintf("not three voters: %+v, %+v", p, w)
+		}
+		g := admin.GroupQuorum{
+			Group: w.Group, LeaderID: p.LeaderID, LeaderEpoch: p.LeaderEpoch, HighWatermark: p.HighWatermark,
+			Observers: []admin.ReplicaState{},
+		}
+		for j, v := range p.CurrentVoters {
+			s := admin.ReplicaState{ReplicaID: v.ReplicaID, LogEndOffset: v.LogEndOffset}
+			if version >= 1 {
+				s.LastFetchTimestamp = near(v.LastFetchTimestamp, w.CurrentVoters[j].LastFetchTimestamp)
+				s.LastCaughtUpTimestamp = near(v.LastCaughtUpTimestamp, w.CurrentVoters[j].LastCaughtUpTimestamp)
+			}
+			if d := v.ReplicaDirectoryID; version >= 2 {
+				s.ReplicaDirectoryID = fmt.Sprintf("%x-%x-%x-%x-%x", d[:4], d[4:6], d[6:8], d[8:10], d[10:])
+			}
+			g.CurrentVoters = append(g.CurrentVoters, s)
+		}
+		got.Groups = append(got.Groups, g)
+	}
+	for _, n := range res.Nodes {
+		node := admin.QuorumNode{NodeID: n.NodeID}
+		for _, l := range n.Listeners {
+			node.Listeners = append(node.Listeners, admin.QuorumListener{Name: l.Name, Host: l.Host, Port: l.Port})
+		}
+		got.Nodes = append(got.Nodes, node)
+	}
+	return cmp.Diff(want, got)
+}
+
+func TestKafkaListenerSettings(t *testing.T) {
+	t.Parallel()
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	const free = "127.0.0.1:0"
+	for k, want := range map[broker.KafkaListener]string{
+		{Listen: "9092"}:                          "kafka.listen",
+		{Advertise: "a.test:9092"}:                "without kafka.listen",
+		{Listen: free, Advertise: "0.0.0.0:9092"}: "kafka.advertise",
+		{Listen: free, Advertise: "a.test"}:       "kafka.advertise",
+		{Listen: free, Advertise: "a.test:0"}:     "kafka.advertise",
+		{Listen: taken.Addr().String()}:           "cannot listen on TCP",
+	} {
+		n, err := broker.Open(broker.Config{Dir: t.TempDir(), Listen: free, Trust: endpoint.NewTrust(nil), Kafka: k})
+		if err == nil {
+			n.Close()
+		}
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%+v: %v, want %q", k, err, want)
+		}
+	}
+}

@@ -1,0 +1,135 @@
+package broker
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"slices"
+	"testing"
+	"time"
+
+	"weida/broker/admin"
+	"weida/broker/internal/kafkaquorum"
+	"weida/raftstore"
+)
+
+// While a leader cannot commit the removal of a voter, version 3 has that voter only among the committed ones. The
+// request and the response are written and read by hand, from the schema of KIP-1204.
+func TestKafkaListenerCommittedVoters(t *testing.T) {
+	t.Parallel()
+	tr := newTrio(t)
+	var during *admin.Cluster
+	var leader, removed int
+	for during == nil { // a leader that is cut off may step down before it is seen with the change
+		tr.net.plug(tr.members)
+		tr.until("it is steady", func() bool { s := tr.state(); return s.Health == admin.Healthy && s.InStep == 3 })
+		leader = tr.leader()
+		removed = (leader + 1) % 3
+		tr.net.cut(raftstore.NodeID(leader + 1))
+		group := tr.members[leader].q.Group()
+		members := slices.DeleteFunc(slices.Clone(group.Status().Replication.Current), func(m raftstore.Member) bool {
+			return m.Node == raftstore.NodeID(removed+1)
+		})
+		if err := group.Reconfigure(raftstore.Change{Members: members}); err != nil {
+			t.Log(err)
+		}
+		tr.until("the change is pending or the leader has stepped down", func() bool {
+			c := tr.look(leader)
+			g := c.Facts[0].Groups[0]
+			if g.Role == admin.RoleLeader && len(g.Replication.CurrentMembers) == 2 {
+				during = c
+			}
+			return during != nil || g.Role != admin.RoleLeader
+		})
+		if during == nil { // the other two must overwrite the change before the old leader returns
+			tr.leader()
+		}
+	}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer kafkaquorum.Serve(l, kafkaquorum.Options{
+		Survey:    func(context.Context) admin.Survey { return during.Survey() },
+		ClusterID: func() string { return "" }, Log: slog.New(slog.DiscardHandler),
+	}).Close()
+	got := describeFarByHand(t, l.Addr())
+
+	want := during.Describe([]string{farGroup}).Groups[0]
+	for _, list := range [][]admin.ReplicaState{want.CurrentVoters, want.CommittedVoters} {
+		for i := range list {
+			list[i].ReplicaDirectoryID, list[i].Disk = "", ""
+		}
+	}
+	if fmt.Sprintf("%+v", got) != fmt.Sprintf("%+v", want) {
+		t.Errorf("got  %+v\nwant %+v", got, want)
+	}
+	current := fmt.Sprint(slices.Delete([]int{1, 2, 3}, removed, removed+1))
+	if got.LeaderID != int32(leader+1) || voterIDs(got.CurrentVoters) != current ||
+		voterIDs(got.CommittedVoters) != "[1 2 3]" {
+		t.Errorf("while n%d removes n%d: %+v", leader+1, removed+1, got)
+	}
+}
+
+// describeFarByHand sends DescribeQuorum in version 3 for the queue "far".
+func describeFarByHand(t *testing.T, to net.Addr) admin.GroupQuorum {
+	t.Helper()
+	c, err := net.Dial("tcp", to.String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if err := c.SetDeadline(time.Now().Add(testTimeout)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.Write([]byte{
+		0, 0, 0, 24, 0, 55, 0, 3, 0, 0, 0, 9, 255, 255, 0, // size, key, version, correlation id, no client id, tags
+		2, 4, 'f', 'a', 'r', 2, 0, 0, 0, 0, 0, 0, 0, // one topic with partition 0, and three times no tags
+	}); err != nil {
+		t.Fatal(err)
+	}
+	in, read := bufio.NewReader(c), 0
+	take := func(n int) []byte {
+		b := make([]byte, n)
+		if _, err := io.ReadFull(in, b); err != nil {
+			t.Fatal(err)
+		}
+		read += n
+		return b
+	}
+	expect := func(what, want string) {
+		if got := string(take(len(want))); got != want {
+			t.Fatalf("%s: %q, want %q", what, got, want)
+		}
+	}
+	int32Of := func() int32 { return int32(binary.BigEndian.Uint32(take(4))) }
+	int64Of := func() int64 { return int64(binary.BigEndian.Uint64(take(8))) }
+	replicas := func() (list []admin.ReplicaState) {
+		for range take(1)[0] - 1 {
+			s := admin.ReplicaState{ReplicaID: int32Of()}
+			take(16) // the directory; the nodes of a trio register none
+			s.LogEndOffset, s.LastFetchTimestamp, s.LastCaughtUpTimestamp = int64Of(), int64Of(), int64Of()
+			expect("tags of a replica", "\x00")
+			list = append(list, s)
+		}
+		return list
+	}
+	size := int32Of()
+	expect("header", "\x00\x00\x00\x09\x00")
+	expect("no error and no message", "\x00\x00\x00")
+	expect("one topic", "\x02\x04far")
+	expect("partition 0, no error and no message", "\x02\x00\x00\x00\x00\x00\x00\x00")
+	g := admin.GroupQuorum{Group: farGroup, LeaderID: int32Of(), LeaderEpoch: int32Of(), HighWatermark: int64Of()}
+	g.CurrentVoters, g.CommittedVoters, g.Observers = replicas(), replicas(), replicas()
+	expect("tags of the partition and the topic", "\x00\x00")
+	expect("three nodes without listeners", "\x04\x00\x00\x00\x01\x01\x00\x00\x00\x00\x02\x01\x00\x00\x00\x00\x03\x01\x00")
+	expect("tags of the response", "\x00")
+	if read != 4+int(size) {
+		t.Fatalf("the response has %d bytes, and the schema covers %d", size, read-4)
+	}
+	return g
+}
