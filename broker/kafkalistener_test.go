@@ -166,6 +166,33 @@ func (r *clusterRig) quorumDiff(cl *kgo.Client, version int16) string {
 	return cmp.Diff(want, got)
 }
 
+// A node without seeds lists itself, also after a restart on the same port with a client connected.
+func TestKafkaListenerWithoutSeeds(t *testing.T) {
+	t.Parallel()
+	r := newClusterWith(t, 1, func(c *broker.Config) { c.Seeds, c.Kafka.Listen = nil, freeAddr(t) })
+	r.make("orders", control.QueueSpec{})
+	cl := r.kafkaClient(r.nodes[0], 2)
+	defer cl.Close()
+	req := &kmsg.DescribeQuorumRequest{Topics: []kmsg.DescribeQuorumRequestTopic{
+		{Topic: "__cluster_metadata", Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)},
+	}}
+	served := func() string {
+		m, err := kmsg.NewPtrMetadataRequest().RequestWith(r.ctx, cl)
+		if err != nil || m.ClusterID == nil || len(m.Topics) != 2 || m.Topics[1].Partitions[0].Leader != m.ControllerID {
+			return fmt.Sprint(m, err)
+		}
+		q, err := req.RequestWith(r.ctx, cl)
+		if err != nil {
+			return err.Error()
+		}
+		return cmp.Diff(new("no group, owner n1"), q.Topics[0].Partitions[0].ErrorMessage)
+	}
+	r.noDiff(served)
+	r.stop(0)
+	r.start(0)
+	r.noDiff(served)
+}
+
 func TestKafkaListenerSettings(t *testing.T) {
 	t.Parallel()
 	taken, err := net.Listen("tcp", "127.0.0.1:0")

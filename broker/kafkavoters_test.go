@@ -8,7 +8,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"slices"
 	"testing"
 	"time"
 
@@ -17,37 +16,40 @@ import (
 	"weida/raftstore"
 )
 
-// While a leader cannot commit the removal of a voter, version 3 has that voter only among the committed ones. The
-// request and the response are written and read by hand, from the schema of KIP-1204.
+// pendingShrink cuts a leader off, has it remove the other voters, and returns its report of that uncommitted change. It
+// returns nil if the leader stepped down before it was seen with the change.
+func pendingShrink(t *testing.T) (during *admin.Cluster) {
+	tr := newTrio(t)
+	tr.until("it is healthy", func() bool { return tr.state().Health == admin.Healthy })
+	leader := tr.leader()
+	node, group := raftstore.NodeID(leader+1), tr.members[leader].q.Group()
+	tr.net.cut(node)
+	members := []raftstore.Member{{Replica: raftstore.ReplicaID(node), Node: node}}
+	if err := group.Reconfigure(raftstore.Change{Members: members}); err != nil {
+		t.Log(err)
+		return nil
+	}
+	tr.until("the change is pending or the leader has stepped down", func() bool {
+		c := tr.look(leader)
+		g := c.Facts[0].Groups[0]
+		if g.Role == admin.RoleLeader && len(g.Replication.CurrentMembers) == 1 {
+			during = c
+		}
+		return during != nil || g.Role != admin.RoleLeader
+	})
+	return during
+}
+
+// While a leader cannot commit the removal of voters, version 3 has them only among the committed ones. The request and
+// the response are written and read by hand, from the schema of KIP-1204.
 func TestKafkaListenerCommittedVoters(t *testing.T) {
 	t.Parallel()
-	tr := newTrio(t)
 	var during *admin.Cluster
-	var leader, removed int
-	for during == nil { // a leader that is cut off may step down before it is seen with the change
-		tr.net.plug(tr.members)
-		tr.until("it is steady", func() bool { s := tr.state(); return s.Health == admin.Healthy && s.InStep == 3 })
-		leader = tr.leader()
-		removed = (leader + 1) % 3
-		tr.net.cut(raftstore.NodeID(leader + 1))
-		group := tr.members[leader].q.Group()
-		members := slices.DeleteFunc(slices.Clone(group.Status().Replication.Current), func(m raftstore.Member) bool {
-			return m.Node == raftstore.NodeID(removed+1)
-		})
-		if err := group.Reconfigure(raftstore.Change{Members: members}); err != nil {
-			t.Log(err)
+	for attempt := 0; during == nil; attempt++ {
+		if attempt == 10 {
+			t.Fatal("no leader was seen with the change")
 		}
-		tr.until("the change is pending or the leader has stepped down", func() bool {
-			c := tr.look(leader)
-			g := c.Facts[0].Groups[0]
-			if g.Role == admin.RoleLeader && len(g.Replication.CurrentMembers) == 2 {
-				during = c
-			}
-			return during != nil || g.Role != admin.RoleLeader
-		})
-		if during == nil { // the other two must overwrite the change before the old leader returns
-			tr.leader()
-		}
+		during = pendingShrink(t)
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -68,10 +70,10 @@ func TestKafkaListenerCommittedVoters(t *testing.T) {
 	if fmt.Sprintf("%+v", got) != fmt.Sprintf("%+v", want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
-	current := fmt.Sprint(slices.Delete([]int{1, 2, 3}, removed, removed+1))
-	if got.LeaderID != int32(leader+1) || voterIDs(got.CurrentVoters) != current ||
+	leader := during.Facts[0].Node
+	if got.LeaderID != int32(leader) || voterIDs(got.CurrentVoters) != fmt.Sprint([]uint64{leader}) ||
 		voterIDs(got.CommittedVoters) != "[1 2 3]" {
-		t.Errorf("while n%d removes n%d: %+v", leader+1, removed+1, got)
+		t.Errorf("while n%d removes the others: %+v", leader, got)
 	}
 }
 

@@ -2653,6 +2653,10 @@ components:
           type: array
           items:
             $ref: "#/components/schemas/Group"
+        kafka:
+          anyOf:
+          - $ref: "#/components/schemas/KafkaListener"
+          - type: "null"
         maxClusterVersion:
           type: integer
           format: uint32
@@ -3057,6 +3061,15 @@ components:
       required:
       - cluster
       - trust
+    KafkaListener:
+      type: object
+      properties:
+        listen:
+          type: string
+        advertise:
+          type: string
+      required:
+      - listen
     LatencyList:
       type: object
       properties:
