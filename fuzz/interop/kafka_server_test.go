@@ -22,7 +22,6 @@ import (
 const (
 	kafkaBrokers    = 3
 	kafkaPartitions = 3
-	kafkaBytesMax   = 256 << 10
 )
 
 // kafkaServer is a kfake cluster with a data directory. Its topics have min.insync.replicas=2.
@@ -89,7 +88,6 @@ func (k *kafkaServer) describeConfigs(req *kmsg.DescribeConfigsRequest) kmsg.Res
 			ResourceType: r.ResourceType, ResourceName: r.ResourceName,
 			Configs: []kmsg.DescribeConfigsResponseResourceConfig{
 				{Name: "min.insync.replicas", Value: new("2")},
-				{Name: "max.message.bytes", Value: new(strconv.Itoa(kafkaBytesMax))},
 				{Name: "unclean.leader.election.enable", Value: new(strconv.FormatBool(k.unclean.Load()))},
 			},
 		})
@@ -117,7 +115,7 @@ func (k *kafkaServer) Restart(context.Context) error {
 }
 
 func (k *kafkaServer) Create(_ context.Context, name string) error {
-	return k.fake().CreateTopic(name, kafkaPartitions, map[string]string{"max.message.bytes": strconv.Itoa(kafkaBytesMax)})
+	return k.fake().CreateTopic(name, kafkaPartitions, nil)
 }
 
 func (k *kafkaServer) Spec(d direction, name string) control.ConnectorSpec {
@@ -139,7 +137,7 @@ func (k *kafkaServer) client(opts ...kgo.Opt) (*kgo.Client, error) {
 }
 
 func (k *kafkaServer) Publish(ctx context.Context, name string, list []message) error {
-	c, err := k.client(kgo.DefaultProduceTopic(name), kgo.ProducerBatchMaxBytes(kafkaBytesMax))
+	c, err := k.client(kgo.DefaultProduceTopic(name))
 	if err != nil {
 		return err
 	}

@@ -103,7 +103,7 @@ func TestKafkaSinkNamesUncleanElection(t *testing.T) {
 func TestKafkaUnfitMessages(t *testing.T) {
 	t.Parallel()
 	k, r := newKafka(t), newRig(t, 1)
-	noise := make([]byte, 2*kafkaBytesMax) // it does not compress
+	noise := make([]byte, 32<<10) // it does not compress
 	_, _ = rand.Read(noise)
 	for d, unfit := range map[direction]message{
 		source: {Body: []byte("long key"), Key: strings.Repeat("k", 8<<10)},
@@ -111,7 +111,8 @@ func TestKafkaUnfitMessages(t *testing.T) {
 	} {
 		f := r.newFlow(k, d)
 		f.spec.Loss = strings.TrimPrefix(f.spec.Loss+",unfit", "none,")
-		f.create(control.QueueSpec{})
+		r.createQueue(f.spec.Queue, control.QueueSpec{})
+		r.must(k.fake().CreateTopic(f.remote, 1, map[string]string{"max.message.bytes": "20000"}))
 		f.feed(slices.Insert(numbered(0, 20), 10, unfit))
 		f.apply()
 		f.arrived(20)

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"slices"
 	"strings"
@@ -27,8 +28,20 @@ func (c *conn) explain(action string, err error) error {
 		return err
 	}
 	reason, advice := c.classify(err)
-	return &driver.Error{Reason: reason, Advice: advice, Err: fmt.Errorf("%s of topic %s: %w", action, c.topic, err)}
+	if reason == driver.CredentialsWrong && errors.Is(err, io.EOF) {
+		err = fmt.Errorf("the broker closed the connection during the SASL authentication: %w", err)
+	}
+	return &driver.Error{
+		Reason: reason, Advice: advice, Err: fmt.Errorf("%s of topic %s: %w", action, c.topic, clause{err}),
+	}
 }
+
+// clause is an error without the full stop that ends Kafka's descriptions, so that advice can follow it.
+type clause struct{ error }
+
+func (c clause) Error() string { return strings.TrimSuffix(c.error.Error(), ".") }
+
+func (c clause) Unwrap() error { return c.error }
 
 func (c *conn) classify(err error) (reason driver.Reason, advice string) {
 	code, answered := errors.AsType[*kerr.Error](err)

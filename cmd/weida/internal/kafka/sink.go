@@ -202,11 +202,11 @@ func (s *sink) deliver(ctx context.Context, round []outgoing) error {
 func (s *sink) unfit(r *kgo.Record, cause error) error {
 	if errors.Is(cause, kerr.InvalidRecord) {
 		return &driver.UnfitError{Err: fmt.Errorf(
-			"topic %s refuses the record (a compacted topic needs the header %s): %w", s.topic, driver.HeaderKey, cause)}
+			"topic %s refuses the record (a compacted topic needs the header %s): %w", s.topic, driver.HeaderKey, clause{cause})}
 	}
 	return &driver.UnfitError{Err: fmt.Errorf(
 		"a record with a body of %d bytes is too large for topic %s (see its %s): %w",
-		len(r.Value), s.topic, configMaxBytes, cause)}
+		len(r.Value), s.topic, configMaxBytes, clause{cause})}
 }
 
 // produce sends a round and returns the result of each message. After an error, any of them may have been written.

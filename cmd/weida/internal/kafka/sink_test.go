@@ -100,6 +100,23 @@ func TestOnlyTheLargeRecordIsUnfit(t *testing.T) {
 	}
 }
 
+// Kafka refuses a batch with INVALID_RECORD if a compacted topic gets a record without a key. kfake does not check that.
+func TestOnlyTheInvalidRecordIsUnfit(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, 1, nil)
+	r.Fault(kfake.Fault{
+		Keys: []kmsg.Key{kmsg.Produce}, Topic: testTopic, Err: kerr.InvalidRecord, Count: -1,
+		When: func(req kmsg.Request) bool { return strings.Contains(string(req.AppendTo(nil)), "invalid") },
+	})
+	results := r.send(r.sink(policy{"compression": "none"}), text("a"), text("b"), text("invalid"), text("c"), text("d"))
+	for i, err := range results {
+		if _, unfit := errors.AsType[*driver.UnfitError](err); unfit != (i == 2) || !unfit && err != nil {
+			t.Errorf("message %d: %v", i, err)
+		}
+	}
+	r.expect(r.source(nil), "a b c d")
+}
+
 func TestSinkFollowsLeaders(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 1, nil)
