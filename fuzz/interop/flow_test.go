@@ -1,6 +1,7 @@
 package interop
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -138,7 +139,11 @@ func (r *rig) publish(ctx context.Context, queue string, list []message) error {
 		}
 	}
 	for _, m := range list {
-		if err = p.Send(ctx, client.Message{Bytes: m.Body, Headers: m.weidaHeaders(), Want: p.DefaultWant()}, done); err != nil {
+		msg := client.Message{Bytes: m.Body, Headers: m.weidaHeaders(), Want: p.DefaultWant()}
+		if len(m.Body) > 64<<10 {
+			msg.Bytes, msg.Body, msg.Length = nil, bytes.NewReader(m.Body), int64(len(m.Body))
+		}
+		if err = p.Send(ctx, msg, done); err != nil {
 			break
 		}
 	}
