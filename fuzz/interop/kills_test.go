@@ -7,37 +7,43 @@ import (
 	"time"
 
 	"weida/broker/control"
+	"weida/fuzz/internal/fleet"
 )
 
 // replicatedQueue has three replicas, and its leader is not the connector's node.
 var replicatedQueue = control.QueueSpec{Replicas: 3, Placement: control.PlacementSpec{PreferredLeader: "n2"}}
 
-// underKills kills the queue's leader, the connector's node and the other server, each while messages pass. No message
+// underKills kills the connector's node, the other server and the queue's leader, each while messages pass. No message
 // may be lost, and none repeated unless the spec says so. Nothing else may use the server meanwhile.
 func underKills(t *testing.T, sys system, d direction) {
 	r := newRig(t, 3)
 	f := r.newFlow(sys, d)
 	if !long {
-		f.spec.Policy["window"] = "8" // or the few messages would pass before a kill
+		f.spec.Policy["window"] = "16" // or the few messages would pass before a kill
 	}
 	f.create(replicatedQueue)
 	n := messageCount()
 	first, second := n/3, n/3*2
 
 	f.feed(numbered(0, first))
-	r.ledBy(f.spec.Queue, "n2")
 	f.apply()
-	f.midFlow("the queue's leader", first/10, first)
-	r.must(r.Nodes[1].Kill())
-	r.within("the connector goes on with another leader", f.hasMoved(first))
-	r.must(r.Start(r.Nodes[1]))
-	r.ledBy(f.spec.Queue, "n2")
-
-	fed := make(chan error, 1)
-	before := f.movedNow()
-	go func() { fed <- f.send(r.ctx, numbered(first, second)) }()
-	f.midFlow("the connector's node", before+first/10, second)
+	f.midFlow("the connector's node", first/10, first)
 	r.must(r.Nodes[0].Kill())
+
+	// The bare client must not meet the server's restart, or its own repeats would count against the connector.
+	f.feed(numbered(first, second))
+	before := f.movedNow()
+	r.must(r.Start(r.Nodes[0]))
+	f.midFlow("the other server", before+first/10, second)
+	r.step("restart the other server", sys.Restart)
+
+	leader := r.leaderOtherThanN1(f.spec.Queue)
+	fed := make(chan error, 1)
+	before = f.movedNow()
+	go func() { fed <- f.send(r.ctx, numbered(second, n-1)) }()
+	f.midFlow("the queue's leader", before+first/10, n-1)
+	r.must(leader.Kill())
+	r.must(r.Start(leader))
 	r.step("feed during the kill", func(ctx context.Context) error {
 		select {
 		case err := <-fed:
@@ -47,28 +53,27 @@ func underKills(t *testing.T, sys system, d direction) {
 		}
 	})
 
-	// The bare client must not meet the server's restart, or its own repeats would count against the connector.
-	f.feed(numbered(second, n-1))
-	before = f.movedNow()
-	r.must(r.Start(r.Nodes[0]))
-	f.midFlow("the other server", before+first/10, n-1)
-	r.step("restart the other server", sys.Restart)
-
 	// The last message shows that the connector works again, and follows the repeats of the others.
 	f.feed(numbered(n-1, n))
 	t.Logf("%d messages passed, with %d duplicates; loss: %s", n, f.arrived(n), f.spec.Loss)
 }
 
-// ledBy waits until a node leads a queue.
-func (r *rig) ledBy(queue, node string) {
+// leaderOtherThanN1 waits until another node than n1 leads a queue, and returns that node.
+func (r *rig) leaderOtherThanN1(queue string) (leader *fleet.Node) {
 	r.t.Helper()
-	r.within(node+" leads "+queue, func() error {
+	r.within("another node than n1 leads "+queue, func() error {
 		l, err := r.live(queue)
-		if err == nil && l.Leader != node {
-			err = fmt.Errorf("the leader is %q", l.Leader)
+		if err != nil {
+			return err
 		}
-		return err
+		for _, leader = range r.Nodes[1:] {
+			if leader.Name == l.Leader {
+				return nil
+			}
+		}
+		return fmt.Errorf("the leader is %q", l.Leader)
 	})
+	return leader
 }
 
 func (f *flow) movedNow() (n int) {
@@ -83,7 +88,7 @@ func (f *flow) movedNow() (n int) {
 // midFlow returns as soon as the connector has moved from messages, of the fed ones.
 func (f *flow) midFlow(victim string, from, fed int) {
 	f.t.Helper()
-	f.poll(time.Millisecond, "messages pass before the kill of "+victim, f.hasMoved(from))
+	f.poll(3*time.Millisecond, "messages pass before the kill of "+victim, f.hasMoved(from))
 	f.t.Logf("killing %s after %d of %d messages", victim, f.movedNow(), fed)
 }
 

@@ -2,6 +2,7 @@ package interop
 
 import (
 	"context"
+	"encoding/json"
 	"flag"
 	"fmt"
 	"net/http"
@@ -31,18 +32,6 @@ var sharedDir string
 // weidaBinary builds weida once.
 var weidaBinary = sync.OnceValues(func() (string, error) { return process.Build(sharedDir) })
 
-var exitHooks struct {
-	sync.Mutex
-	list []func()
-}
-
-// atExit calls stop after all tests. It is for a server that several tests share.
-func atExit(stop func()) {
-	exitHooks.Lock()
-	defer exitHooks.Unlock()
-	exitHooks.list = append(exitHooks.list, stop)
-}
-
 func TestMain(m *testing.M) { os.Exit(runTests(m)) }
 
 func runTests(m *testing.M) int {
@@ -58,9 +47,6 @@ func runTests(m *testing.M) int {
 	defer func() {
 		if err := stopRabbitMQ(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
-		}
-		for _, stop := range slices.Backward(exitHooks.list) {
-			stop()
 		}
 		_ = os.RemoveAll(sharedDir) // what is left is in the system's temporary directory
 	}()
@@ -209,14 +195,21 @@ func (r *rig) queueReady(name string) {
 	})
 }
 
-// live returns a queue's counters from the first node that has them.
+// live returns a queue's counters from its leader. It asks each node for its own view, which waits for no dead node.
 func (r *rig) live(queue string) (*admin.Live, error) {
 	for _, x := range r.Nodes {
 		if !x.Alive() {
 			continue
 		}
-		if q, err := x.Queue(r.ctx, queue); err == nil && q.Live != nil {
-			return q.Live, nil
+		var list admin.List[admin.Queue]
+		a, err := x.Ask(r.ctx, http.MethodGet, "/v1/queues?local=1", nil)
+		if err != nil || json.Unmarshal(a.Body, &list) != nil {
+			continue
+		}
+		for _, q := range list.Items {
+			if q.Metadata.Name == queue && q.Live != nil && q.Live.Leader == x.Name {
+				return q.Live, nil
+			}
 		}
 	}
 	return nil, fmt.Errorf("no node has the counters of queue %s", queue)
