@@ -18,22 +18,7 @@ import (
 func useAMQP(t *testing.T) amqpSystem {
 	t.Helper()
 	t.Parallel()
-	return newAMQPSystem(t)
-}
-
-// newAMQPSystem takes the shared server, and gives it the account of the shared scenarios.
-func newAMQPSystem(t *testing.T) amqpSystem {
-	t.Helper()
-	server := useRabbitMQ(t)
-	for _, put := range [][2]string{
-		{"users/" + user, fmt.Sprintf(`{"password":%q,"tags":"administrator"}`, password)},
-		{"permissions/%2F/" + user, `{"configure":".*","write":".*","read":".*"}`},
-	} {
-		if _, err := server.API(http.MethodPut, put[0], put[1]); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return amqpSystem{server}
+	return amqpSystem{useRabbitMQ(t)}
 }
 
 func TestAMQPSourceUnderKills(t *testing.T)     { underKills(t, useAMQP(t), source) }
@@ -47,7 +32,7 @@ func TestAMQPManual(t *testing.T) {
 
 // It is not parallel, because it measures rates.
 func TestAMQPRoundTripAndRate(t *testing.T) {
-	sys := newAMQPSystem(t)
+	sys := amqpSystem{useRabbitMQ(t)}
 	roundTrip(t, sys)
 	rateBesideBareClient(t, sys, source)
 	rateBesideBareClient(t, sys, sink)

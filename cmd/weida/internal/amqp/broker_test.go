@@ -22,7 +22,7 @@ import (
 // The descriptors of AMQP's frames and outcomes.
 const (
 	codeOpen, codeBegin, codeAttach, codeFlow, codeTransfer = 0x10, 0x11, 0x12, 0x13, 0x14
-	codeDisposition, codeEnd, codeError                     = 0x15, 0x17, 0x1d
+	codeDisposition, codeDetach, codeEnd, codeError         = 0x15, 0x16, 0x17, 0x1d
 	codeAccepted, codeRejected, codeReleased, codeModified  = 0x24, 0x25, 0x26, 0x27
 	codeSource, codeTarget                                  = 0x28, 0x29
 	codeMechanisms, codeInit, codeOutcome                   = 0x40, 0x41, 0x44
@@ -122,6 +122,8 @@ func (b *mockBroker) serve(l *mockLink) {
 		case codeAttach:
 			l.attach(f.raw)
 			b.links <- l
+		case codeDetach:
+			l.write(composite(codeDetach, uintOf(0), yes))
 		case codeEnd:
 			l.write(composite(codeEnd))
 		case codeFlow, codeTransfer, codeDisposition:
@@ -186,6 +188,10 @@ func (l *mockLink) deliver(t *testing.T, m *goamqp.Message) {
 	t.Helper()
 	payload, err := m.MarshalBinary()
 	must(t, err)
+	l.transfer(payload)
+}
+
+func (l *mockLink) transfer(payload []byte) {
 	tag := []byte{0xa0, 1, byte(l.sent)}
 	l.write(append(composite(codeTransfer, uintOf(0), uintOf(l.sent), tag, uintOf(0)), payload...))
 	l.sent++

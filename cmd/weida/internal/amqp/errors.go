@@ -40,10 +40,7 @@ func (r *remote) explain(err error) error {
 		failure.Err = errors.New("the broker refused the SASL credentials")
 		failure.Advice = "check policy.user and the credential files"
 	case errors.As(err, &link):
-		failure.Reason, failure.Advice = driver.Refused, "see the broker's log, and its next message"
-		if !r.source {
-			failure.Advice = "see the broker's log"
-		}
+		failure.Reason, failure.Advice = driver.Refused, "see the broker's log"
 	default:
 		failure.Reason = driver.Unreachable
 		failure.Advice = "check that an AMQP 1.0 broker listens at spec.address, with TLS only for amqps://"

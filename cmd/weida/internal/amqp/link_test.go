@@ -220,6 +220,25 @@ func TestDurableMessageNeedsFlushedEvidence(t *testing.T) {
 	}
 }
 
+func TestUndecodableMessageIsDeliveredOnce(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t, new(mockBroker))
+	r := b.remote(true, nil)
+	s, err := r.OpenSource(deadline(t), options())
+	must(t, err)
+	l := await(t, b.links)
+	_, failed := receiver(t, s)
+	l.next(t, codeFlow)
+	l.transfer([]byte{0, 0x53, 0x77, 0x73, 0, 0, 0, 'a'}) // an amqp-value of the type char
+	if err := await(t, failed); verdict(err) != driver.Refused || !strings.Contains(err.Error(), "cannot be decoded") {
+		t.Errorf("the message gives %v", err)
+	}
+	must(t, s.Close())
+	if _, err := r.OpenSource(deadline(t), options()); verdict(err) != driver.Refused || b.connections.Load() != 1 {
+		t.Errorf("a retry gives %v after %d connections", err, b.connections.Load())
+	}
+}
+
 func TestCreditIsBoundedInBytes(t *testing.T) {
 	t.Parallel()
 	b, o := startBroker(t, new(mockBroker)), options()

@@ -89,13 +89,18 @@ func (s *source) Receive(ctx context.Context) ([]driver.Received, error) {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
+		if isUndecodable(err) {
+			return nil, s.refuse(&driver.Error{
+				Reason: driver.Refused, Err: fmt.Errorf("the next message cannot be decoded: %.200q", err),
+				Advice: "remove it from the broker, and then change the spec or create the connector again",
+			})
+		}
 		return nil, s.remote.explain(err)
 	}
 	var batch []driver.Received
 	for bytes := 0; m != nil; m = s.receiver.Prefetched() {
 		if err := s.check(m); err != nil {
-			s.remote.refusal.Store(&refusal{s.evidence, err})
-			if len(batch) == 0 {
+			if err = s.refuse(err); len(batch) == 0 {
 				return nil, s.afterSettling(ctx, err)
 			}
 			break
@@ -106,6 +111,19 @@ func (s *source) Receive(ctx context.Context) ([]driver.Received, error) {
 		}
 	}
 	return batch, nil
+}
+
+// refuse records err as the answer to later attempts, and returns it.
+func (s *source) refuse(err error) error {
+	s.remote.refusal.Store(&refusal{s.evidence, err})
+	return err
+}
+
+// isUndecodable reports whether go-amqp ended the link because it cannot decode a message.
+func isUndecodable(err error) bool {
+	var link *goamqp.LinkError
+	return errors.As(err, &link) && link.RemoteErr == nil &&
+		strings.HasPrefix(link.Error(), string(goamqp.ErrCondInternalError))
 }
 
 // afterSettling returns err once the earlier messages are settled. The connector closes the source at an error, and the
