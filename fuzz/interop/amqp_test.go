@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -188,7 +190,10 @@ func TestAMQPSinkRejectsTooLargeMessage(t *testing.T) {
 	f := newRig(t, 1).newFlow(sys, sink)
 	f.create(control.QueueSpec{})
 	f.spec.Loss += ",unfit"
-	f.feed(append([]message{{Body: make([]byte, rabbitBodyMax)}}, numbered(0, 3)...))
+	file := filepath.Join(f.Dir, "large")
+	f.must(os.WriteFile(file, make([]byte, rabbitBodyMax), 0o600))
+	f.command("pub", f.spec.Queue, "--file", file)
+	f.feed(numbered(0, 3))
 	f.apply()
 	f.arrived(3)
 	f.within("one message is rejected", func() error {
