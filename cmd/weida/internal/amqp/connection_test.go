@@ -65,7 +65,8 @@ func TestAuthentication(t *testing.T) {
 	cert, pool := selfSigned(t)
 	server := &tls.Config{Certificates: cert}
 	mutual := &tls.Config{Certificates: cert, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert}
-	none, trusting, identified := new(tls.Config), &tls.Config{RootCAs: pool}, &tls.Config{RootCAs: pool, Certificates: cert}
+	none, wary := new(tls.Config), &tls.Config{RootCAs: x509.NewCertPool()}
+	trusting, identified := &tls.Config{RootCAs: pool}, &tls.Config{RootCAs: pool, Certificates: cert}
 	type credentials = driver.Credentials
 	login := func(config *tls.Config) credentials { return credentials{User: "u", Password: "secret", TLS: config} }
 	for name, c := range map[string]struct {
@@ -84,7 +85,7 @@ func TestAuthentication(t *testing.T) {
 		"chosen":         {&mockBroker{tls: mutual}, credentials{TLS: identified}, "anonymous", "anonymous", ""},
 		"wrong password": {&mockBroker{mechanism: "PLAIN", saslCode: 1}, login(none), "", "", "policy.user"},
 		"not offered":    {&mockBroker{}, login(none), "", "", "policy.sasl"},
-		"unknown CA":     {&mockBroker{tls: server}, credentials{TLS: &tls.Config{RootCAs: x509.NewCertPool()}}, "", "", "caFile"},
+		"unknown CA":     {&mockBroker{tls: server}, credentials{TLS: wary}, "", "", "caFile"},
 		"no certificate": {&mockBroker{tls: server}, credentials{TLS: trusting}, "external", "", "policy.certFile"},
 		"no password":    {&mockBroker{}, credentials{User: "u", TLS: none}, "", "", "policy.passwordFile"},
 		"CA without TLS": {&mockBroker{mechanism: "PLAIN"}, login(trusting), "", "", "amqps://"},

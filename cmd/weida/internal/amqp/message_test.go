@@ -89,7 +89,8 @@ func TestHeadersSurvive(t *testing.T) {
 	must(t, err)
 	got, err := decode(transferred(t, sent))
 	must(t, err)
-	if diff := cmp.Diff(want, got.Headers, cmpopts.SortSlices(func(a, b wire.Header) bool { return a.Key < b.Key })); diff != "" {
+	byKey := cmpopts.SortSlices(func(a, b wire.Header) bool { return a.Key < b.Key })
+	if diff := cmp.Diff(want, got.Headers, byKey); diff != "" {
 		t.Error(diff)
 	}
 }

@@ -91,7 +91,7 @@ func (s *source) Receive(ctx context.Context) ([]driver.Received, error) {
 		}
 		if isUndecodable(err) {
 			return nil, s.refuse(&driver.Error{
-				Reason: driver.Refused, Err: fmt.Errorf("the next message cannot be decoded: %.200q", err),
+				Reason: driver.Refused, Err: fmt.Errorf("the next message cannot be decoded: %.200q", err.Error()),
 				Advice: "remove it from the broker, and then change the spec or create the connector again",
 			})
 		}
