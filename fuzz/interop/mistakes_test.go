@@ -145,8 +145,8 @@ func refusingAddr(t *testing.T) string {
 	return fmt.Sprint("127.0.0.1:", inet.Port)
 }
 
-// retriesLeaveControlLog waits until every connector has failed twice more while the control log stayed the same. A late
-// first report may spoil one such period, and reports of the retries would spoil all.
+// retriesLeaveControlLog waits until every connector has failed twice more while the control log stayed the same. A
+// late first report may spoil one such period, and reports of the retries would spoil all.
 func (r *rig) retriesLeaveControlLog(list []*mistake) {
 	r.t.Helper()
 	attempts := make([]uint64, len(list))
