@@ -41,8 +41,8 @@ type credentialFiles struct {
 	files map[string]string // by policy key
 }
 
-// takeCredentials removes the credentials from policy, and returns them. No error repeats a value, which may be a secret
-// in the wrong place.
+// takeCredentials removes the credentials from policy, and returns them. No error repeats a value, which may be a
+// secret in the wrong place.
 func takeCredentials(policy map[string]string, address string) (credentialFiles, error) {
 	c := credentialFiles{user: policy[userKey], files: make(map[string]string)}
 	delete(policy, userKey)

@@ -80,8 +80,9 @@ func TestRemoteCredentialsAreConfinedRedactedAndRotated(t *testing.T) {
 			return nil
 		}
 		plain := base64.StdEncoding.EncodeToString([]byte("\x00u\x00" + c.Password))
-		return &driver.Error{Reason: driver.CredentialsWrong, Advice: "correct the password", Err: fmt.Errorf(
-			"port %d\x1b: %s %[2]q %s %s %s", m.opens, c.Password, url.QueryEscape(c.Password), plain, strings.Repeat("x", 5000))}
+		err := fmt.Errorf("port %d\x1b: %s %[2]q %s %s %s", m.opens, c.Password, url.QueryEscape(c.Password), plain,
+			strings.Repeat("x", 5000))
+		return &driver.Error{Reason: driver.CredentialsWrong, Advice: "correct the password", Err: err}
 	}
 	o := r.through(m, memorySpec("sink", "duplicates", "user", "u", "passwordFile", "credentials/p"))
 	unreadable := func(u *run, text string) {
@@ -95,7 +96,8 @@ func TestRemoteCredentialsAreConfinedRedactedAndRotated(t *testing.T) {
 
 	o.Dir = r.dir
 	r.write("outside", "right")
-	if err := errors.Join(os.Mkdir(r.path("credentials"), 0o700), os.Symlink("../outside", r.path("credentials/p"))); err != nil {
+	err := errors.Join(os.Mkdir(r.path("credentials"), 0o700), os.Symlink("../outside", r.path("credentials/p")))
+	if err != nil {
 		t.Fatal(err)
 	}
 	u = r.run(o)

@@ -138,8 +138,8 @@ type Sink interface {
 	Close() error
 }
 
-// Prober is a Source or Sink whose guarantee can change while it is open. The connector calls Probe periodically, at the
-// same time as the other methods.
+// Prober is a Source or Sink whose guarantee can change while it is open. The connector calls Probe periodically, at
+// the same time as the other methods.
 type Prober interface {
 	// Probe asks the other broker again. An error also tells an idle connector that the broker is gone.
 	Probe(context.Context) (Guarantee, error)

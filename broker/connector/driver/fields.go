@@ -8,7 +8,7 @@ import (
 	"weida/broker/wire"
 )
 
-// HeaderNames has the original name of each header that Pack renamed, in the form of a URL query: x-trace-id=X-Trace-Id.
+// HeaderNames has the original name of each header that Pack renamed, as a URL query: x-trace-id=X-Trace-Id.
 const HeaderNames = "weida-names"
 
 // stemMax leaves room in a key for the number that makes it unique.
