@@ -16,8 +16,8 @@ import (
 	"weida/raftstore"
 )
 
-// pendingShrink cuts a leader off, has it remove the other voters, and returns its report of that uncommitted change. It
-// returns nil if the leader stepped down before it was seen with the change.
+// pendingShrink cuts a leader off, has it remove the other voters, and returns its report of that uncommitted change.
+// It returns nil if the leader stepped down before it was seen with the change.
 func pendingShrink(t *testing.T) (during *admin.Cluster) {
 	tr := newTrio(t)
 	tr.until("it is healthy", func() bool { return tr.state().Health == admin.Healthy })

@@ -63,7 +63,7 @@ func (r request) needsSnapshot() bool {
 	return r.message != nil && r.message.Key() != apiVersionsAPI.ApiKey
 }
 
-// respond decodes the body and returns the whole response, with its length prefix. snap may be nil unless needsSnapshot.
+// respond decodes the body and returns the response, with its length prefix. snap may be nil unless needsSnapshot.
 func (r request) respond(snap *snapshot, via route) ([]byte, error) {
 	out := kbin.AppendInt32(make([]byte, 4, 256), r.correlation)
 	if r.message != nil {
