@@ -10,8 +10,8 @@ import (
 )
 
 // rateBesideBareClient logs a connector's rate and that of the bare client for the same messages. The queue is flushed
-// and has one replica. Without WEIDA_LONG it does nothing, so call it from a test that checks something else, and not in
-// parallel with others.
+// and has one replica. Without WEIDA_LONG it does nothing, so call it from a test that checks something else, and not
+// in parallel with others.
 func rateBesideBareClient(t *testing.T, sys system, d direction) {
 	if !long {
 		return
