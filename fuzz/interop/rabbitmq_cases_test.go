@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"weida/broker/connector/driver"
@@ -157,12 +159,13 @@ func TestRabbitMQSinkKeepsWhatIsNotConfirmed(t *testing.T) {
 		c.createRemote()
 		alarm := func(limit string) { c.must(server.Control("set_disk_free_limit", limit)) }
 		alarm("1000000GB")
-		defer alarm("50MB")
+		endAlarm := sync.OnceFunc(func() { alarm("50MB") })
+		defer endAlarm()
 		c.feed(numbered(0, 10))
 		c.apply()
 		c.stopsWith("blocked")
 		c.hasMovedExactly(0)
-		alarm("50MB")
+		endAlarm()
 		c.arrived(10)
 	})
 }
@@ -242,6 +245,78 @@ func TestRabbitMQStreamSourceNoticesRetention(t *testing.T) {
 	c.must(err)
 	c.spec.Policy["startAt"] = advice[1]
 	c.apply()
-	c.within("the rest has moved", c.hasMoved(5+fed-first))
-	c.hasMovedExactly(5 + fed - first)
+	var got, want []string
+	for _, m := range append(numbered(0, 5), numbered(first, fed)...) {
+		want = append(want, string(m.Body[:7]))
+	}
+	var next uint64
+	c.within("the rest has moved", func() error {
+		err := c.peek(c.spec.Queue, &next, func(m message) { got = append(got, string(m.Body[:7])) })
+		if err == nil && !slices.Contains(got, want[len(want)-1]) {
+			err = fmt.Errorf("the queue has %v", got)
+		}
+		return c.explain(err)
+	})
+	if !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+// The bodies are more than the source holds in memory, so it has to pause and resume its socket.
+func TestRabbitMQSourceWithLargeBodies(t *testing.T) {
+	server := useRabbitMQ(t)
+	c := newRig(t, 1).newRabbitCase(server, "classic", source)
+	c.createRemote()
+	list := slices.Repeat([]message{{Body: make([]byte, rabbitBodyMax)}}, 160)
+	c.feed(list)
+	c.apply()
+	c.within("all have moved", c.hasMoved(len(list)))
+	c.hasMovedExactly(len(list))
+}
+
+func TestRabbitMQPermissionsAndTLS(t *testing.T) {
+	server, r := useRabbitMQ(t), newRig(t, 1)
+	amqpCertificates(r)
+	addr := amqpSystem{server: server}.restartWithTLS(r)
+	secure := func(d direction) rabbitCase {
+		c := r.newRabbitCase(server, "quorum", d)
+		c.spec.Address, c.spec.Policy["caFile"] = "amqps://"+addr, "credentials/ca.pem"
+		delete(c.spec.Policy, "managementURL")
+		c.createRemote()
+		c.feed(numbered(0, 3))
+		return c
+	}
+
+	c := secure(sink)
+	delete(c.spec.Policy, "user")
+	delete(c.spec.Policy, "passwordFile")
+	c.spec.Policy["certFile"], c.spec.Policy["keyFile"] = "credentials/"+user+".pem", "credentials/"+user+".key"
+	c.apply()
+	c.arrived(3)
+
+	c = secure(source)
+	delete(c.spec.Policy, "caFile")
+	c.apply()
+	c.stopsWith("policy.caFile")
+
+	c = secure(source)
+	c.spec.Address += "/missing"
+	c.apply()
+	c.degraded(driver.NotFound)
+
+	writer := uniqueName("writer")
+	c.api(http.MethodPut, "users/"+writer, `{"password":"`+password+`","tags":""}`)
+	c.api(http.MethodPut, "permissions/%2F/"+writer, `{"configure":"","write":".*","read":""}`)
+	c = secure(source)
+	c.spec.Policy["user"] = writer
+	c.apply()
+	c.degraded(driver.PermissionMissing)
+
+	c = secure(sink)
+	c.spec.Policy["user"] = writer
+	c.apply()
+	c.degraded(evidenceOverstated)
+	c.spec.Evidence, c.spec.Loss = "accepted", "duplicates,restart"
+	c.apply()
+	c.arrived(3)
 }

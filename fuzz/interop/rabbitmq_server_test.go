@@ -234,7 +234,8 @@ func (s *rabbitServer) Declare(name, queueType string) error {
 // Control runs rabbitmqctl on the node.
 func (s *rabbitServer) Control(args ...string) error {
 	cmd := s.command(filepath.Join(filepath.Dir(s.script), "rabbitmqctl"), args...)
-	cmd.Env = append(slices.Clone(s.env), "RABBITMQ_CTL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1}")
+	cmd.Env = append(slices.Clone(s.env),
+		"RABBITMQ_CTL_ERL_ARGS=+sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}")
 	if output, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("rabbitmqctl %v: %w: %s", args, err, output)
 	}

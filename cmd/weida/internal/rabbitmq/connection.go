@@ -50,10 +50,7 @@ func (r *remote) dial(ctx context.Context, o driver.Options) (*connection, error
 			}
 			secure := tls.Client(transport, config)
 			if err := secure.HandshakeContext(ctx); err != nil {
-				return &driver.Error{
-					Reason: driver.Unreachable, Err: withoutAddresses(err),
-					Advice: "check that the port speaks TLS, and policy.caFile",
-				}
+				return handshakeError(err)
 			}
 			transport = secure
 		}
@@ -71,6 +68,13 @@ func (r *remote) dial(ctx context.Context, o driver.Options) (*connection, error
 	}
 	go c.watch(c.NotifyClose(make(chan *amqp.Error, 1)), c.NotifyBlocked(make(chan amqp.Blocking, 1)))
 	return c, nil
+}
+
+func handshakeError(err error) error {
+	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return &driver.Error{Reason: driver.CredentialsWrong, Err: err, Advice: "check policy.caFile and the address's host"}
+	}
+	return &driver.Error{Reason: driver.Unreachable, Err: withoutAddresses(err), Advice: "check that the port speaks TLS"}
 }
 
 // authentication chooses the SASL mechanism. There is no default user.
