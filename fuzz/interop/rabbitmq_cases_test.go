@@ -241,7 +241,7 @@ func TestRabbitMQStreamSourceNoticesRetention(t *testing.T) {
 	if advice == nil {
 		t.Fatal("the message names no offset")
 	}
-	first, err := strconv.Atoi(advice[1])
+	first, err := strconv.Atoi(string(c.firstRemote().Body[:7])) // not the offset: RabbitMQ's own entries have some too
 	c.must(err)
 	c.spec.Policy["startAt"] = advice[1]
 	c.apply()
