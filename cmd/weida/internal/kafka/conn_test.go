@@ -137,7 +137,8 @@ func TestPasswords(t *testing.T) {
 
 func TestMissingCredentialsAndPermissions(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, 1, nil, kfake.NumBrokers(1), kfake.EnableSASL(), kfake.EnableACLs(), kfake.User("PLAIN", "bob", "right"))
+	r := newRig(t, 1, nil, kfake.NumBrokers(1), kfake.EnableSASL(), kfake.EnableACLs(),
+		kfake.User("PLAIN", "bob", "right"))
 	_, err := r.openSource(nil)
 	wantReason(t, err, driver.CredentialsWrong)
 	r.options.Credentials = driver.Credentials{User: "bob", Password: "right"}

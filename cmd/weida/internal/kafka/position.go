@@ -14,7 +14,7 @@ import (
 	"weida/broker/connector/driver"
 )
 
-// A position is the leader epoch times offsetSpan, plus the offset, plus 1. The offset alone does not identify a record:
+// A position is the leader epoch times offsetSpan, plus the offset, plus 1. An offset does not identify a record:
 // after a truncation, a later leader gives the same offsets to other records, which the queue would drop as repeats.
 // Queues store positions and partition names, so neither may change between releases.
 const (

@@ -100,7 +100,7 @@ func TestOnlyTheLargeRecordIsUnfit(t *testing.T) {
 	}
 }
 
-// Kafka refuses a batch with INVALID_RECORD if a compacted topic gets a record without a key. kfake does not check that.
+// Kafka refuses a batch with INVALID_RECORD if a compacted topic gets a record without a key. kfake has no such check.
 func TestOnlyTheInvalidRecordIsUnfit(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 1, nil)

@@ -101,7 +101,9 @@ func TestRemovedRecordsArePositionLost(t *testing.T) {
 	must(t, r.source(nil).Close())
 	r.produce(0, "a b c")
 	// The open source gets no answer until the records are gone.
-	held := r.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Fetch}, Topic: testTopic, Err: kerr.NotLeaderForPartition, Count: -1})
+	held := r.Fault(kfake.Fault{
+		Keys: []kmsg.Key{kmsg.Fetch}, Topic: testTopic, Err: kerr.NotLeaderForPartition, Count: -1,
+	})
 	s := r.source(nil)
 	must(t, r.DeleteRecords(testTopic, 0, 2))
 	held.Remove()
