@@ -58,7 +58,8 @@ func (r *rig) natsOperator() (config, credentials string) {
 		account.public, r.natsJWT(operator, account,
 			`"type":"account","limits":{`+limits+`,"conn":-1,"disk_storage":-1,"streams":-1,"consumer":-1}`))
 	return config, "-----BEGIN NATS USER JWT-----\n" + r.natsJWT(account, person, `"type":"user",`+limits) +
-		"\n------END NATS USER JWT------\n\n-----BEGIN USER NKEY SEED-----\n" + person.seed + "\n------END USER NKEY SEED------\n"
+		"\n------END NATS USER JWT------\n\n-----BEGIN USER NKEY SEED-----\n" + person.seed +
+		"\n------END USER NKEY SEED------\n"
 }
 
 // natsCertificate writes a self-signed certificate for both sides, and returns the paths of it and its key.
@@ -108,8 +109,8 @@ func TestJetStreamLogins(t *testing.T) {
 	withToken(begin(source, config, nats.UserCredentialBytes([]byte(credentials))), credentials)
 
 	cert, key := r.natsCertificate()
-	f := begin(source, fmt.Sprintf("%s\ntls { cert_file: %q, key_file: %q, ca_file: %[2]q, verify: true }", natsLogin, cert, key),
-		nats.UserInfo(user, password), nats.RootCAs(cert), nats.ClientCert(cert, key))
+	config = fmt.Sprintf("%s\ntls { cert_file: %q, key_file: %q, ca_file: %[2]q, verify: true }", natsLogin, cert, key)
+	f := begin(source, config, nats.UserInfo(user, password), nats.RootCAs(cert), nats.ClientCert(cert, key))
 	f.spec.Address = strings.Replace(f.spec.Address, "nats:", "tls:", 1)
 	f.apply()
 	if a := f.degraded(driver.Unreachable).Activity; !strings.Contains(a.Message, "certificate") {

@@ -102,7 +102,9 @@ type jetStream struct {
 // newJetStream starts a server for streams with file storage and limits retention.
 func newJetStream(t *testing.T) *jetStream {
 	t.Helper()
-	return &jetStream{servers: []*natsServer{newNATSServer(t, natsLogin)}, login: []nats.Option{nats.UserInfo(user, password)}}
+	return &jetStream{
+		servers: []*natsServer{newNATSServer(t, natsLogin)}, login: []nats.Option{nats.UserInfo(user, password)},
+	}
 }
 
 // newJetStreamCluster starts three servers for streams with three replicas.

@@ -101,8 +101,8 @@ func TestJetStreamMissedDeliveries(t *testing.T) {
 	}
 }
 
-// TestJetStreamReusedSequences replaces a server's files with older ones, as a power cut does. The server then gives new
-// messages the sequences of messages that the queue has.
+// TestJetStreamReusedSequences replaces a server's files with older ones, as a power cut does. The server then gives
+// new messages the sequences of messages that the queue has.
 func TestJetStreamReusedSequences(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

@@ -117,7 +117,7 @@ func TestJetStreamSinkGuarantees(t *testing.T) {
 	full.arrived(n)
 }
 
-// TestJetStreamAwkwardMessages passes what a NATS header cannot hold, what would steer the server, and what is too large.
+// TestJetStreamAwkwardMessages passes what a NATS header cannot hold, what the server acts on, and what is too large.
 func TestJetStreamAwkwardMessages(t *testing.T) {
 	t.Parallel()
 	j, r := newJetStream(t), newRig(t, 1)
@@ -126,7 +126,9 @@ func TestJetStreamAwkwardMessages(t *testing.T) {
 	out.create(control.QueueSpec{})
 	large := make([]byte, 800<<10)
 	want := []message{
-		{Body: []byte("a"), Key: "\x00\xff\r\n", Headers: map[string]string{"message-id": "same", "x": "1\r\nNats-Rollup: all"}},
+		{Body: []byte("a"), Key: "\x00\xff\r\n", Headers: map[string]string{
+			"message-id": "same", "x": "1\r\nNats-Rollup: all",
+		}},
 		{Body: []byte("b"), Headers: map[string]string{"message-id": "same", "x": " padded\t", "empty": ""}},
 		{Body: []byte{}, Headers: map[string]string{
 			"weida-names": "nats-rollup=Nats-Rollup&status=Status", "nats-rollup": "all", "status": "404",

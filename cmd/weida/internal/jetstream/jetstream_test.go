@@ -97,7 +97,8 @@ func TestSinkHeaders(t *testing.T) {
 	if h, err := toNATS(headers, false); err == nil {
 		t.Errorf("a name with a line break became %q", h)
 	}
-	got, err := fromNATS(&nats.Msg{Subject: "s", Header: nats.Header{js.MsgIDHeader: {"7"}, js.ExpectedStreamHeader: {"S"}}})
+	header := nats.Header{js.MsgIDHeader: {"7"}, js.ExpectedStreamHeader: {"S"}}
+	got, err := fromNATS(&nats.Msg{Subject: "s", Header: header})
 	if err != nil || len(got) != 2 || got.Get(driver.HeaderKey) != "s" || got.Get(driver.HeaderMessageID) != "7" {
 		t.Errorf("%v, %v", got, err)
 	}

@@ -65,8 +65,8 @@ func (p *progress) begin(from uint64, id int64) {
 }
 
 // firstReused returns the first sequence that the stream has used or will use for a second message, or 0 if there is
-// none. delivered is the highest sequence that the consumer or the queue has. If newest is older than the loss, the result
-// is too low, which repeats messages and skips none.
+// none. delivered is the highest sequence that the consumer or the queue has. If newest is older than the loss,
+// the result is too low, which repeats messages and skips none.
 func firstReused(ctx context.Context, stream js.Stream, filter string, newest mark, delivered uint64) (uint64, error) {
 	state := stream.CachedInfo().State
 	// next returns the first message at or after a sequence, or a zero mark.
