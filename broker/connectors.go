@@ -2,7 +2,7 @@ package broker
 
 import (
 	"context"
-	"math"
+	"encoding/hex"
 	"regexp"
 
 	"weida/broker/admin"
@@ -28,12 +28,20 @@ func checkConnector(spec *control.ConnectorSpec, drivers []driver.Driver) error 
 func (v *adminView) Connectors() []admin.ConnectorActivity { return v.cluster.Connectors() }
 
 // producerIDs lists the producer ids of a queue, so that a deleted source can remove its own.
-func (v *adminView) producerIDs(ctx context.Context, uid uint64) ([]string, error) {
-	// One page holds them all: a queue has a limited number, and the answer of its leader is compressed.
-	list, err := v.Producers(ctx, uid, admin.UsersPage{Limit: math.MaxInt32})
-	ids := make([]string, len(list.Items))
-	for i := range list.Items {
-		ids[i] = list.Items[i].ID
+func (v *adminView) producerIDs(ctx context.Context, uid uint64) (ids []string, err error) {
+	for page := (admin.UsersPage{Limit: admin.UsersPageMax}); ; {
+		list, err := v.Producers(ctx, uid, page)
+		if err != nil {
+			return nil, err
+		}
+		for i := range list.Items {
+			ids = append(ids, list.Items[i].ID)
+		}
+		if list.Next == "" {
+			return ids, nil
+		}
+		if page.From, err = hex.DecodeString(list.Next); err != nil {
+			return nil, err
+		}
 	}
-	return ids, err
 }

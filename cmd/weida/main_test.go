@@ -86,7 +86,7 @@ func TestScripts(t *testing.T) {
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"node": cmdNode, "said": cmdSaid, "status": cmdStatus, "copied": cmdCopied,
-			"fake": cmdFake, "seen": cmdSeen, "ended": cmdEnded, "until": cmdUntil,
+			"fake": cmdFake, "seen": cmdSeen, "ended": cmdEnded, "until": cmdUntil, "kafka": cmdKafka,
 		},
 	})
 }

@@ -1,0 +1,265 @@
+package broker_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"weida/broker"
+	"weida/broker/admin"
+	"weida/broker/connector/driver"
+	"weida/broker/control"
+)
+
+// bridgeRig is a cluster without a directory for connectors, beside a fake broker.
+type bridgeRig struct {
+	*clusterRig
+	other *fakeBroker
+}
+
+func newBridgeRig(t *testing.T, nodes int, log *slog.Logger) bridgeRig {
+	t.Helper()
+	other := newFakeBroker()
+	return bridgeRig{newClusterWith(t, nodes, func(c *broker.Config) {
+		c.Drivers, c.Admin = []driver.Driver{other}, "127.0.0.1:0"
+		if log != nil {
+			c.Log = log
+		}
+	}), other}
+}
+
+// fakeSpec returns a valid spec for queue q. node may be "".
+func fakeSpec(direction, node string) control.ConnectorSpec {
+	spec := control.ConnectorSpec{
+		Protocol: "fake", Direction: direction, Address: "fake://broker", Queue: "q", Evidence: "stored:flushed", Loss: "none",
+	}
+	if direction == "sink" {
+		spec.Evidence, spec.Loss = "stored:written", "duplicates,power-cut"
+	}
+	if node != "" {
+		spec.Policy = map[string]string{"node": node}
+	}
+	return spec
+}
+
+// request sends a request to a node's admin port.
+func (r bridgeRig) request(node int, method, path, body string) (status int, answer string) {
+	r.t.Helper()
+	url := fmt.Sprint("http://", r.nodes[node].AdminAddr(), path)
+	req, err := http.NewRequestWithContext(r.ctx, method, url, strings.NewReader(body))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	req.Header.Set(admin.Header, "1")
+	req.Close = true
+	res, err := http.DefaultClient.Do(req)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	defer res.Body.Close()
+	b, err := io.ReadAll(res.Body)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return res.StatusCode, string(b)
+}
+
+// activity waits until a node reports an activity of a connector for which holds is true, and returns the connector.
+func (r bridgeRig) activity(node int, name string, holds func(*admin.ConnectorActivity) bool) (k admin.Connector) {
+	r.t.Helper()
+	r.until("the activity of "+name, func() bool {
+		k = admin.Connector{}
+		_, answer := r.request(node, "GET", "/v1/connectors/"+name, "")
+		return json.Unmarshal([]byte(answer), &k) == nil && k.Activity != nil && holds(k.Activity)
+	})
+	return k
+}
+
+// pass lets the fake broker offer n more messages, and waits until all have come back through a sink.
+func (r bridgeRig) pass(n uint64) {
+	r.t.Helper()
+	r.other.with(func() { r.other.offered += n })
+	r.until("all messages have passed", func() (done bool) {
+		r.other.with(func() { done = r.other.acked == r.other.offered && uint64(len(r.other.received)) == r.other.offered })
+		return done
+	})
+}
+
+func TestConnectorActivityAndControlOutage(t *testing.T) {
+	t.Parallel()
+	r := newBridgeRig(t, 3, nil)
+	r.make("q", control.QueueSpec{Replicas: 1, Placement: control.PlacementSpec{Nodes: []string{"n1"}}})
+	r.connect("in", fakeSpec("source", "n1"))
+	r.connect("out", fakeSpec("sink", "n1"))
+	r.pass(20)
+	for node := range r.nodes {
+		a := r.activity(node, "out", func(a *admin.ConnectorActivity) bool { return a.Messages >= 20 }).Activity
+		slices.Sort(a.Losses)
+		if a.Node != "n1" || a.Evidence != "stored:written" || !strings.Contains(a.Basis, fakeBasis) ||
+			!slices.Equal(a.Losses, []string{"duplicates", "power-cut"}) || a.Bytes < 31 {
+			t.Errorf("node %d reports %+v", node, a)
+		}
+	}
+	r.activity(0, "in", func(a *admin.ConnectorActivity) bool { return a.Messages == 20 })
+	_, scrape := r.request(0, "GET", "/metrics", "")
+	for _, line := range []string{`weida_connector_messages_total{connector="in"} 20`, `weida_connector_up{connector="in"} 1`} {
+		if !strings.Contains(scrape, line+"\n") {
+			t.Errorf("the metrics lack %s", line)
+		}
+	}
+	r.becomes("out", control.Ready)
+	_, got := r.request(0, "GET", "/v1/connectors/out", "")
+	if status, answer := r.request(0, "PUT", "/v1/connectors/out?dryRun=1", got); status == http.StatusBadRequest {
+		t.Errorf("a connector with its activity cannot be applied: %s", answer)
+	}
+
+	r.stop(1)
+	r.stop(2)
+	r.pass(20)
+	r.stop(0) // it also starts without a majority
+	r.start(0)
+	r.pass(20)
+	r.other.with(func() {
+		if len(r.other.names) != 2 {
+			t.Errorf("two connectors had the names %v", r.other.names)
+		}
+	})
+}
+
+func TestConnectorLeavesADrainedNode(t *testing.T) {
+	t.Parallel()
+	r := newBridgeRig(t, 3, nil)
+	r.make("q", control.QueueSpec{Replicas: 3})
+	r.connect("in", fakeSpec("source", ""))
+	r.connect("out", fakeSpec("sink", ""))
+	r.pass(20)
+	from := r.activity(0, "in", func(*admin.ConnectorActivity) bool { return true }).Activity.Node
+	r.change(control.Mutation{Verb: control.NodeDrain, Kind: control.KindNode, Name: from})
+	for _, name := range []string{"in", "out"} {
+		r.activity(0, name, func(a *admin.ConnectorActivity) bool { return a.Node != from && a.Phase == control.Ready })
+	}
+	r.pass(20)
+	r.until("the queue has stored each message once", func() bool {
+		var q admin.Queue
+		_, answer := r.request(0, "GET", "/v1/queues/q", "")
+		return json.Unmarshal([]byte(answer), &q) == nil && q.Live != nil && q.Live.In == 40
+	})
+	r.other.with(func() {
+		if len(r.other.names) != 2 {
+			t.Errorf("two connectors had the names %v", r.other.names)
+		}
+	})
+}
+
+// A deleted source removes its producers. If it is created again, the other broker sees a new name.
+func TestDeletedSourceLeavesNothing(t *testing.T) {
+	t.Parallel()
+	r := newBridgeRig(t, 1, nil)
+	r.make("q", control.QueueSpec{})
+	for round := 1; round <= 2; round++ {
+		r.connect("in", fakeSpec("source", ""))
+		r.other.with(func() { r.other.offered++ })
+		r.activity(0, "in", func(a *admin.ConnectorActivity) bool { return a.Messages > 0 })
+		r.stop(0) // the next process has not used the producer
+		r.start(0)
+		r.activity(0, "in", func(a *admin.ConnectorActivity) bool { return a.Phase == control.Ready })
+		r.change(control.Mutation{Verb: control.Delete, Kind: control.KindConnector, Name: "in"})
+		r.until("the connector is gone", func() bool { return len(r.any().Registry().Connectors) == 0 })
+		if _, answer := r.request(0, "GET", "/v1/queues/q/producers", ""); !strings.Contains(answer, `"items":[]`) {
+			t.Errorf("the queue's producers are %s", answer)
+		}
+		r.other.with(func() {
+			if len(r.other.names) != round {
+				t.Errorf("%d connectors had the names %v", round, r.other.names)
+			}
+		})
+	}
+}
+
+func TestFailingConnectorDoesNotGrowTheControlLog(t *testing.T) {
+	t.Parallel()
+	r := newBridgeRig(t, 1, nil)
+	r.other.with(func() { r.other.failing = true })
+	r.make("q", control.QueueSpec{})
+	r.connect("out", fakeSpec("sink", ""))
+	r.becomes("out", control.Degraded)
+	before := r.any().Registry().Connectors[0].Metadata.ResourceVersion
+	k := r.activity(0, "out", func(a *admin.ConnectorActivity) bool { return a.Attempts >= 5 && a.Reason != "" })
+	if grew := k.Metadata.ResourceVersion - before; grew > 1 { // for the second reason
+		t.Errorf("the status was written %d entries after its first error", grew)
+	}
+	if a, c := k.Activity, k.Status.Conditions; len(c) != 1 || c[0].Message != a.Message ||
+		!strings.Contains(a.Message, "failed") || strings.Contains(a.Message, "\x1b") {
+		t.Errorf("the conditions are %+v, and the activity is %+v", c, a)
+	}
+	if _, scrape := r.request(0, "GET", "/metrics", ""); !strings.Contains(scrape, "\nweida_connectors_failing 1\n") {
+		t.Error("the metrics count no failing connector")
+	}
+	r.other.with(func() { r.other.failing = false })
+	r.becomes("out", control.Ready)
+}
+
+func TestCredentialsInASpecAreRefusedAndNotRepeated(t *testing.T) {
+	t.Parallel()
+	const secret = "73914628501"
+	logs := t.TempDir()
+	log, err := os.Create(filepath.Join(logs, "log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	r := newBridgeRig(t, 1, slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})))
+	r.make("q", control.QueueSpec{})
+	for _, fields := range []string{
+		`"protocol":"fake","address":"fake://me:SECRET@broker"`,
+		`"protocol":"fake","address":"fake://SECRET@broker"`,
+		`"protocol":"fake","address":"fake://me:SECRET/%zz@broker"`,
+		`"protocol":"fake","address":"me:SECRET@broker"`,
+		`"protocol":"fake","address":"fake://broker?token=SECRET"`,
+		`"protocol":"fake","address":SECRET`,
+		`"protocol":"pigeon","address":"fake://me:SECRET@broker"`,
+		`"protocol":"fake","address":"fake://broker","policy":{"password":"SECRET"}`,
+		`"protocol":"fake","address":"fake://broker","policy":{"token":SECRET}`,
+		`"protocol":"fake","address":"fake://broker","policy":{"user":"me","passwordFile":"SECRET"}`,
+		`"protocol":"fake","address":"fake://broker","policy":"password=SECRET"`,
+		`"protocol":"fake","address":"fake://broker","password":"SECRET"`,
+		`"protocol":"file","address":"fake://me:SECRET@broker"`,
+	} {
+		body := `{"metadata":{"name":"c"},"spec":{"direction":"source","queue":"q","evidence":"stored:flushed",` +
+			`"loss":"none",` + strings.ReplaceAll(fields, "SECRET", secret) + `}}`
+		for _, how := range []string{"PUT /v1/connectors/c", "PUT /v1/connectors/c?dryRun=1", "POST /v1/connectors"} {
+			method, path, _ := strings.Cut(how, " ")
+			if status, answer := r.request(0, method, path, body); status != http.StatusBadRequest ||
+				strings.Contains(answer, secret) {
+				t.Errorf("%s with %s: %d %s", how, fields, status, answer)
+			}
+		}
+	}
+	r.stop(0)
+	if text, err := os.ReadFile(log.Name()); err != nil || !strings.Contains(string(text), "result=refused") {
+		t.Errorf("the log has no audit record: %v", err)
+	}
+	for _, dir := range []string{logs, r.dir} {
+		err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+			if err != nil || !d.Type().IsRegular() {
+				return err
+			}
+			b, err := os.ReadFile(path)
+			if strings.Contains(string(b), secret) {
+				t.Errorf("%s has the secret", path)
+			}
+			return err
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	}
+}
