@@ -61,6 +61,7 @@ func switchOff(rules string) {
 //	status N COMMAND ARGS  run a command, which has to end with status N
 //	copied WORD            run the command that the node printed after the label WORD
 //	fake broker            start a broker that ends a publish as the body says, in scripted.yaml
+//	kafka USER PASS FILE   start a fake Kafka broker, and put its address in place of $KAFKA in the file
 //	seen FILE PATTERN      wait until the file, which something in the background writes, has a line like that
 //	until COMMAND ARGS     run a command again and again until it ends with status 0
 //	ended FILE             wait until the process whose id is in the file is no more
