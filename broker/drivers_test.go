@@ -39,7 +39,8 @@ func newBridgeRig(t *testing.T, nodes int, log *slog.Logger) bridgeRig {
 // fakeSpec returns a valid spec for queue q. node may be "".
 func fakeSpec(direction, node string) control.ConnectorSpec {
 	spec := control.ConnectorSpec{
-		Protocol: "fake", Direction: direction, Address: "fake://broker", Queue: "q", Evidence: "stored:flushed", Loss: "none",
+		Protocol: "fake", Direction: direction, Address: "fake://broker", Queue: "q",
+		Evidence: "stored:flushed", Loss: "none",
 	}
 	if direction == "sink" {
 		spec.Evidence, spec.Loss = "stored:written", "duplicates,power-cut"
@@ -110,7 +111,9 @@ func TestConnectorActivityAndControlOutage(t *testing.T) {
 	}
 	r.activity(0, "in", func(a *admin.ConnectorActivity) bool { return a.Messages == 20 })
 	_, scrape := r.request(0, "GET", "/metrics", "")
-	for _, line := range []string{`weida_connector_messages_total{connector="in"} 20`, `weida_connector_up{connector="in"} 1`} {
+	for _, line := range []string{
+		`weida_connector_messages_total{connector="in"} 20`, `weida_connector_up{connector="in"} 1`,
+	} {
 		if !strings.Contains(scrape, line+"\n") {
 			t.Errorf("the metrics lack %s", line)
 		}
