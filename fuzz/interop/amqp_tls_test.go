@@ -41,7 +41,8 @@ func amqpCertificates(r *rig) {
 		keyDER, err := x509.MarshalPKCS8PrivateKey(key)
 		r.must(err)
 		r.writeCredential("credentials/"+name+".pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})))
-		r.writeCredential("credentials/"+name+".key", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})))
+		keyPEM := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})
+		r.writeCredential("credentials/"+name+".key", string(keyPEM))
 	}
 }
 
