@@ -77,7 +77,8 @@ func TestValuesSurvive(t *testing.T) {
 func TestSinkHeaders(t *testing.T) {
 	t.Parallel()
 	headers, err := driver.Pack([]driver.Field{
-		{Name: "message-id", Value: []byte("own")}, {Name: "Nats-Msg-Id", Value: []byte("other")},
+		{Name: "message-id", Value: []byte("own")},
+		{Name: "Nats-Msg-Id", Value: []byte("other")},
 		{Name: "Weida-Nats-TTL", Value: []byte("1s")},
 	})
 	if err != nil {
