@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -189,8 +190,10 @@ func (s *sink) finish(number uint64, err error) {
 
 // answered handles a reply. It ignores those of other subscribers to the subject, which are no acknowledgement.
 func (s *sink) answered(m *nats.Msg) {
-	number, err := strconv.ParseUint(m.Subject[len(s.inbox):], 10, 64)
-	if err != nil {
+	// The subject can be any: a consumer that delivers to the inbox keeps the subjects of its messages.
+	suffix, ours := strings.CutPrefix(m.Subject, s.inbox)
+	number, err := strconv.ParseUint(suffix, 10, 64)
+	if !ours || err != nil {
 		return
 	}
 	var ack struct {
