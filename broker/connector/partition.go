@@ -89,11 +89,22 @@ func (s *importer) progress(ctx context.Context, name string) (driver.Progress, 
 	return driver.Progress{Complete: p.low - 1, Highest: p.next - 1}, nil
 }
 
-// lowestLocked returns the lowest position that is not settled. There must be one.
-func (p *partition) lowestLocked() uint64 {
-	for p.unsettled[0].outcome == stored || p.unsettled[0].outcome == rejected {
+// addLocked notes a message with a new position. It trims too, because unfit messages never reach lowestLocked.
+func (p *partition) addLocked(m *imported) {
+	m.placed, p.last, p.unsettled = true, m.Position, append(p.unsettled, m)
+	p.trimLocked()
+}
+
+// trimLocked drops the settled messages at the start of unsettled.
+func (p *partition) trimLocked() {
+	for len(p.unsettled) > 0 && (p.unsettled[0].outcome == stored || p.unsettled[0].outcome == rejected) {
 		p.unsettled[0], p.unsettled = nil, p.unsettled[1:]
 	}
+}
+
+// lowestLocked returns the lowest position that is not settled. There must be one.
+func (p *partition) lowestLocked() uint64 {
+	p.trimLocked()
 	return p.unsettled[0].Position
 }
 

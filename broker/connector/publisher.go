@@ -29,6 +29,11 @@ func (s *importer) publish(ctx context.Context) error {
 		if _, again := errors.AsType[reconnectError](err); again || errors.Is(err, errRewind) || ctx.Err() != nil {
 			return err
 		}
+		// Another node has run the connector, and may have taken messages from under this connection. A later position
+		// would then make the queue count those as settled.
+		if len(s.partitions) > 0 && isFenced(err) {
+			return err
+		}
 		if s.c.Status().Messages > before || errors.Is(err, errDisconnected) {
 			n = 0
 		}
@@ -53,6 +58,12 @@ func isInterruption(err error) bool {
 	}
 	_, lost := errors.AsType[*client.LostError](err)
 	return lost || errors.Is(err, errDisconnected)
+}
+
+// isFenced reports whether err says that a newer producer has taken the id.
+func isFenced(err error) bool {
+	refused, ok := errors.AsType[*wire.Error](err)
+	return ok && refused.Code == wire.ProducerFenced
 }
 
 func (s *importer) fail(err error) {
@@ -111,9 +122,12 @@ func (s *importer) await(ctx context.Context, quiet *time.Ticker, ready func() b
 			s.mu.Lock()
 			idle := len(s.held) == 0
 			s.mu.Unlock()
-			if idle && s.anyEnded() {
+			switch ended := idle && s.anyEnded(); {
+			case ended && len(s.partitions) > 0: // the producer may have been fenced
+				return reconnectError{errDisconnected}
+			case ended:
 				return errDisconnected
-			} else if idle {
+			case idle:
 				s.c.ready()
 			}
 		}
@@ -181,7 +195,7 @@ func (s *importer) isRepeat(p *partition, m *imported) bool {
 		return true
 	}
 	if !m.placed {
-		m.placed, p.last, p.unsettled = true, m.Position, append(p.unsettled, m)
+		p.addLocked(m)
 	}
 	return false
 }
