@@ -57,7 +57,8 @@ var layerTable = []layer{
 			"internal/spelling", "github.com/quic-go/quic-go github.com/zeebo/xxh3", "log syscall",
 	},
 	{
-		"broker/connector", "broker/connector broker/connector/driver broker/client broker/control broker/wire broker/endpoint fsync",
+		"broker/connector",
+		"broker/connector broker/connector/driver broker/client broker/control broker/wire broker/endpoint fsync",
 		"github.com/zeebo/xxh3", "os log syscall",
 	},
 	{

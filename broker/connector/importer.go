@@ -14,8 +14,8 @@ import (
 // importer is one attempt of a source: one connection to the other broker. One goroutine receives, one publishes
 // (publisher.go), and one acknowledges what was stored during its previous call, so there is no timer.
 //
-// A failure on weida's side does not end the connection. Some brokers count each closed connection as a failed delivery,
-// and drop the message after a few.
+// A failure on weida's side does not end the connection. Some brokers count each closed connection as a failed
+// delivery, and drop the message after a few.
 type importer struct {
 	c      *remote
 	client *client.Client

@@ -188,7 +188,8 @@ func TestRemoteSourceStopsAtAnUnfitMessageOrRejectsIt(t *testing.T) {
 		m.add(partition, 1, strings.Repeat("x", 100))
 		m.add(partition, 2, strings.Repeat("x", 101))
 		m.put(driver.Received{Partition: partition, Position: 3, Unfit: errors.New("odd")})
-		m.put(driver.Received{Partition: partition, Position: 4, Message: driver.Message{Headers: wire.Headers{{Key: "a b"}}}})
+		unfit := driver.Message{Headers: wire.Headers{{Key: "a b"}}}
+		m.put(driver.Received{Partition: partition, Position: 4, Message: unfit})
 		m.add(partition, 5, "last")
 		u := r.run(r.through(m, spec))
 		if s := u.untilWhy(control.Degraded, "MessageUnfit"); !strings.Contains(s.Message, "101 bytes") {

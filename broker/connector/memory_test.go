@@ -200,7 +200,8 @@ func (c *memoryConnection) Send(_ context.Context, s driver.Sent, done func(erro
 
 func memorySpec(direction, loss string, policy ...string) control.ConnectorSpec {
 	return with(control.ConnectorSpec{
-		Protocol: "memory", Direction: direction, Address: "memory://here", Queue: "q", Evidence: "stored:flushed", Loss: loss,
+		Protocol: "memory", Direction: direction, Address: "memory://here", Queue: "q",
+		Evidence: "stored:flushed", Loss: loss,
 	}, policy...)
 }
 

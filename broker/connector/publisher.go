@@ -18,8 +18,8 @@ type reconnectError struct{ error }
 
 func (e reconnectError) Unwrap() error { return e.error }
 
-// publish publishes the received messages in rounds. A round ends at the first failure, and the next one begins with the
-// first message that is not stored. It returns why the attempt must end.
+// publish publishes the received messages in rounds. A round ends at the first failure, and the next one begins with
+// the first message that is not stored. It returns why the attempt must end.
 func (s *importer) publish(ctx context.Context) error {
 	for n := 0; ; n++ {
 		before := s.c.Status().Messages
@@ -184,8 +184,8 @@ func (s *importer) place(ctx context.Context, quiet *time.Ticker, m *imported) e
 	return err
 }
 
-// isRepeat settles a message whose position needs no publish. A repeat of a message in flight is acknowledged after that
-// message, because acknowledgements keep their order.
+// isRepeat settles a message whose position needs no publish. A repeat of a message in flight is acknowledged after
+// that message, because acknowledgements keep their order.
 func (s *importer) isRepeat(p *partition, m *imported) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -117,7 +117,10 @@ func TestRemoteCredentialsAreConfinedRedactedAndRotated(t *testing.T) {
 	u.untilWhy(control.Ready, "")
 	u.stop()
 
-	for _, policy := range [][]string{{"caFile", "credentials/p"}, {"certFile", "credentials/p", "keyFile", "credentials/p"}} {
+	for _, policy := range [][]string{
+		{"caFile", "credentials/p"},
+		{"certFile", "credentials/p", "keyFile", "credentials/p"},
+	} {
 		o.Spec = memorySpec("sink", "duplicates", policy...)
 		u = r.run(o)
 		unreadable(u, "PEM certificate")

@@ -27,8 +27,8 @@ const (
 	rabbitBodyMax  = 512 << 10
 )
 
-// rabbitServer is one RabbitMQ node with its own epmd. All its listeners are on loopback, and it keeps its ports and its
-// data across restarts. It speaks AMQP 0-9-1 and 1.0 on the same port.
+// rabbitServer is one RabbitMQ node with its own epmd. All its listeners are on loopback, and it keeps its ports and
+// its data across restarts. It speaks AMQP 0-9-1 and 1.0 on the same port.
 type rabbitServer struct {
 	Addr          string // HOST:PORT of AMQP
 	ManagementURL string

@@ -71,8 +71,11 @@ func TestMetadataOfNamedTopics(t *testing.T) {
 		}
 	}
 	req.Topics = []kmsg.MetadataRequestTopic{
-		{Topic: new("orders")}, {Topic: new("orders")}, {Topic: new("absent")},
-		{TopicID: [16]byte{15: 70}}, {TopicID: [16]byte{15: 99}},
+		{Topic: new("orders")},
+		{Topic: new("orders")},
+		{Topic: new("absent")},
+		{TopicID: [16]byte{15: 70}},
+		{TopicID: [16]byte{15: 99}},
 	}
 	var got []string
 	for _, topic := range ask[*kmsg.MetadataResponse](t, s, req, 11).Topics {

@@ -177,7 +177,8 @@ func classify(err error) error {
 	cause, ok := errors.AsType[*amqp.Error](err)
 	switch {
 	case !ok, cause.Code == amqp.ConnectionForced, cause.Code == amqp.InternalError:
-	case errors.Is(err, amqp.ErrCredentials), errors.Is(err, amqp.ErrSASL), strings.Contains(cause.Reason, "Login was refused"):
+	case errors.Is(err, amqp.ErrCredentials), errors.Is(err, amqp.ErrSASL),
+		strings.Contains(cause.Reason, "Login was refused"):
 		e.Reason, e.Advice = driver.CredentialsWrong, "check policy.user and the files of credentials"
 	case cause.Code == amqp.NotFound:
 		e.Reason, e.Advice = driver.NotFound, "create it in RabbitMQ, or correct spec.policy"

@@ -143,7 +143,8 @@ func (i *inspector) overAMQP(ctx context.Context) (driver.Guarantee, error) {
 	}
 	switch kind {
 	case typeQuorum:
-		return sinkGuarantee(wire.Stored(wire.Flushed), "A quorum queue confirms after a flush, but its members are unknown"), nil
+		const basis = "A quorum queue confirms after a flush, but its members are unknown"
+		return sinkGuarantee(wire.Stored(wire.Flushed), basis), nil
 	case typeStream:
 		return sinkGuarantee(wire.Stored(wire.Written), "A stream confirms without a flush, and its members are unknown"), nil
 	case typeClassic:
@@ -158,9 +159,11 @@ func (q *queueInfo) confirms() (wire.Evidence, string) {
 	var text string
 	switch {
 	case q.Type == typeQuorum:
-		e, text = majority(len(q.Members), wire.Flushed), "a quorum queue with "+q.members()+", which confirms a flushed majority"
+		e = majority(len(q.Members), wire.Flushed)
+		text = "a quorum queue with " + q.members() + ", which confirms a flushed majority"
 	case q.Type == typeStream:
-		e, text = majority(len(q.Members), wire.Written), "a stream with "+q.members()+", which confirms a majority without a flush"
+		e = majority(len(q.Members), wire.Written)
+		text = "a stream with " + q.members() + ", which confirms a majority without a flush"
 	case q.Type != typeClassic:
 		e, text = wire.Accepted(), "of an unknown type"
 	case !q.Durable || q.Exclusive || q.AutoDelete:

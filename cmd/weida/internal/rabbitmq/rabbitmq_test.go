@@ -108,7 +108,8 @@ func TestHeadersSurviveAndDoNotSteer(t *testing.T) {
 	}
 	r := parse(t, driver.Spec{Address: "amqp://h", Policy: policy{"queue": "q"}})
 	key, p, err := r.publishing(driver.Sent{Message: driver.Message{Headers: headers}, ID: "id"})
-	if err != nil || key != "q" || p.DeliveryMode != amqp.Persistent || p.ContentType != "text/plain" || p.Timestamp.IsZero() ||
+	if err != nil || key != "q" || p.DeliveryMode != amqp.Persistent ||
+		p.ContentType != "text/plain" || p.Timestamp.IsZero() ||
 		p.Expiration+p.UserId+p.ReplyTo+p.MessageId != "" || p.Headers.Validate() != nil {
 		t.Fatalf("got %q, %+v, %v", key, p, err)
 	}
@@ -126,13 +127,16 @@ func TestHeadersSurviveAndDoNotSteer(t *testing.T) {
 
 func TestRoutingByKey(t *testing.T) {
 	t.Parallel()
-	r := parse(t, driver.Spec{Address: "amqp://h", Policy: policy{"exchange": "x", "routingKey": "k", "routeByKey": "true"}})
+	r := parse(t, driver.Spec{
+		Address: "amqp://h", Policy: policy{"exchange": "x", "routingKey": "k", "routeByKey": "true"},
+	})
 	if key, p, err := r.publishing(driver.Sent{ID: "id"}); key != "k" || p.MessageId != "id" || err != nil {
 		t.Errorf("without a key: got %q, %+v, %v", key, p, err)
 	}
 	for size, fits := range map[int]bool{0: true, 255: true, 256: false} {
 		want := strings.Repeat("k", size)
-		key, _, err := r.publishing(driver.Sent{Message: driver.Message{Headers: wire.Headers{{Key: driver.HeaderKey, Value: want}}}})
+		keyed := driver.Message{Headers: wire.Headers{{Key: driver.HeaderKey, Value: want}}}
+		key, _, err := r.publishing(driver.Sent{Message: keyed})
 		if fits != (err == nil) || fits && key != want {
 			t.Errorf("a key of %d bytes: got %q, %v", size, key, err)
 		}
@@ -157,9 +161,11 @@ func TestTypedValuesBecomeText(t *testing.T) {
 func TestGuaranteeFromManagement(t *testing.T) {
 	t.Parallel()
 	answers := map[string]string{
-		"queues/q1":        `{"type":"quorum","members":["a"]}`,
-		"queues/q3":        `{"type":"quorum","members":["a","b","c"],"arguments":{"x-max-length":1,"x-overflow":"reject-publish"}}`,
-		"queues/s5":        `{"type":"stream","members":["a","b","c","d","e"],"effective_policy_definition":{"max-age":"1D"}}`,
+		"queues/q1": `{"type":"quorum","members":["a"]}`,
+		"queues/q3": `{"type":"quorum","members":["a","b","c"],` +
+			`"arguments":{"x-max-length":1,"x-overflow":"reject-publish"}}`,
+		"queues/s5": `{"type":"stream","members":["a","b","c","d","e"],` +
+			`"effective_policy_definition":{"max-age":"1D"}}`,
 		"queues/durable":   `{"type":"classic","durable":true,"effective_policy_definition":[]}`,
 		"queues/transient": `{"type":"classic"}`,
 		"exchanges/direct": `{"type":"direct"}`,
@@ -247,7 +253,9 @@ func TestReturnCountsForEveryMessageItMayBe(t *testing.T) {
 	s.published.Store(3)
 	s.returns <- amqp.Return{RoutingKey: "k", MessageId: "a"}
 	a, b := identity{"k", "a"}, identity{"k", "b"}
-	got := []bool{s.wasReturned(a, 1), s.wasReturned(b, 2), s.wasReturned(a, 3), s.wasReturned(a, 4), s.wasReturned(a, 1024)}
+	got := []bool{
+		s.wasReturned(a, 1), s.wasReturned(b, 2), s.wasReturned(a, 3), s.wasReturned(a, 4), s.wasReturned(a, 1024),
+	}
 	if !reflect.DeepEqual(got, []bool{true, false, true, false, false}) || len(s.returned) != 0 {
 		t.Errorf("got %v, and %d returns are kept", got, len(s.returned))
 	}

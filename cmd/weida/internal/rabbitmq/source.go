@@ -143,8 +143,8 @@ func (c *consumer) Probe(context.Context) (driver.Guarantee, error) {
 	return c.guarantee, context.Cause(c.conn.alive)
 }
 
-// Acknowledge sends one frame for messages that directly follow the settled ones. Such a frame covers all lower tags, so
-// every other message gets its own.
+// Acknowledge sends one frame for messages that directly follow the settled ones. Such a frame covers all lower tags,
+// so every other message gets its own.
 func (c *consumer) Acknowledge(ctx context.Context, messages []driver.Received) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
