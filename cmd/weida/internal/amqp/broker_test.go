@@ -51,6 +51,7 @@ type mockBroker struct {
 	mechanism   string
 	saslCode    byte
 	product     string
+	sendMax     uint64 // the max-message-size of a link to a source
 	tls         *tls.Config
 	links       chan *mockLink
 	connections atomic.Int32
@@ -120,7 +121,7 @@ func (b *mockBroker) serve(l *mockLink) {
 		case codeBegin:
 			l.write(composite(codeBegin, []byte{0x60, 0, 0}, uintOf(0), uintOf(5000), uintOf(5000)))
 		case codeAttach:
-			l.attach(f.raw)
+			l.attach(f.raw, b.sendMax)
 			b.links <- l
 		case codeDetach:
 			l.write(composite(codeDetach, uintOf(0), yes))
@@ -132,12 +133,12 @@ func (b *mockBroker) serve(l *mockLink) {
 	}
 }
 
-func (l *mockLink) attach(request []byte) {
+func (l *mockLink) attach(request []byte, sendMax uint64) {
 	fields := request[12:] // after the descriptor and the list's header
 	name := fields[:2+int(fields[1])]
 	isSink := fields[len(name)+1] == no[0] // the role follows a handle of one byte
 	role := map[bool][]byte{true: yes, false: no}[isSink]
-	limit := binary.BigEndian.AppendUint64([]byte{0x80}, map[bool]uint64{true: mockMessageMax}[isSink])
+	limit := binary.BigEndian.AppendUint64([]byte{0x80}, map[bool]uint64{true: mockMessageMax, false: sendMax}[isSink])
 	l.write(composite(codeAttach, name, uintOf(0), role, ubyteOf(0), ubyteOf(0),
 		composite(codeSource, str("q")), composite(codeTarget, str("q")), null, null, uintOf(0), limit))
 	if isSink {

@@ -28,6 +28,10 @@ const (
 	saslAnonymous = "anonymous"
 )
 
+// messageMaxDefault is the default of policy.maxMessageBytes. go-amqp decodes nested values without a depth limit, and
+// uses over 200 bytes of stack for each byte of them. A stack overflow would end the process.
+const messageMaxDefault = 1 << 20
+
 // remote is one node of an AMQP 1.0 broker.
 type remote struct {
 	source       bool
@@ -39,6 +43,7 @@ type remote struct {
 	capabilities []string
 	sasl         string // "" lets the credentials decide
 	durable      bool
+	messageMax   uint64 // of a source's link, in bytes
 
 	// refusal is set when a source has refused a message that it would refuse again.
 	refusal atomic.Pointer[refusal]
@@ -46,7 +51,7 @@ type remote struct {
 
 // Parse implements driver.Driver.
 func (Driver) Parse(spec driver.Spec) (driver.Remote, error) {
-	r := &remote{source: spec.Source, durable: true}
+	r := &remote{source: spec.Source, durable: true, messageMax: messageMaxDefault}
 	if err := r.parseAddress(spec.Address); err != nil {
 		return nil, err
 	}
@@ -121,8 +126,14 @@ func (r *remote) setPolicy(key, value string) string {
 			return `must be "true" or "false"`
 		}
 		r.durable = value == "true"
+	case key == "maxMessageBytes" && r.source:
+		n, err := strconv.ParseUint(value, 10, 31)
+		if err != nil || n == 0 {
+			return "must be a number of bytes from 1 to 2147483647"
+		}
+		r.messageMax = n
 	case r.source:
-		return "is unknown; the keys of an amqp source are source, capabilities and sasl"
+		return "is unknown; the keys of an amqp source are source, capabilities, maxMessageBytes and sasl"
 	default:
 		return "is unknown; the keys of an amqp sink are target, capabilities, durable and sasl"
 	}

@@ -253,3 +253,36 @@ func TestCreditIsBoundedInBytes(t *testing.T) {
 		t.Errorf("the credit is %d messages", n)
 	}
 }
+
+// RabbitMQ ends the session instead of sending the message. Another broker may end the link, or send the message.
+func TestTooLargeMessageStopsSource(t *testing.T) {
+	t.Parallel()
+	exceeded := composite(codeError, symbol(string(goamqp.ErrCondMessageSizeExceeded)), str("too large"))
+	for name, exceed := range map[string]func(*mockLink){
+		"end":      func(l *mockLink) { l.write(composite(codeEnd, exceeded)) },
+		"detach":   func(l *mockLink) { l.write(composite(codeDetach, uintOf(0), yes, exceeded)) },
+		"transfer": func(l *mockLink) { l.deliver(t, goamqp.NewMessage(make([]byte, 100))) },
+	} {
+		b := startBroker(t, &mockBroker{sendMax: 100})
+		r := b.remote(true, map[string]string{"maxMessageBytes": "100"})
+		s, err := r.OpenSource(deadline(t), options())
+		must(t, err)
+		l := await(t, b.links)
+		_, failed := receiver(t, s)
+		l.next(t, codeFlow)
+		exceed(l)
+		err = await(t, failed)
+		if verdict(err) != driver.Refused || !strings.Contains(err.Error(), "policy.maxMessageBytes, which is 100") {
+			t.Errorf("%s: the message gives %v", name, err)
+		}
+		must(t, s.Close())
+		for f := range l.frames {
+			if f.code == codeDisposition {
+				t.Errorf("%s: the message was settled: %v", name, f.fields)
+			}
+		}
+		if _, again := r.OpenSource(deadline(t), options()); !errors.Is(again, err) || b.connections.Load() != 1 {
+			t.Errorf("%s: a retry gives %v after %d connections", name, again, b.connections.Load())
+		}
+	}
+}

@@ -40,6 +40,7 @@ type source struct {
 // a RabbitMQ quorum queue drops a message after 20. The remedy is another spec, which has a new remote.
 type refusal struct {
 	evidence wire.Evidence
+	always   bool // the evidence does not matter
 	err      error
 }
 
@@ -55,6 +56,7 @@ func (r *remote) OpenSource(ctx context.Context, o driver.Options) (driver.Sourc
 	// The link has no credit until the first Receive, so a spec that the connector refuses causes no delivery.
 	receiver, err := c.session.NewReceiver(ctx, r.terminus, &goamqp.ReceiverOptions{
 		Credit:                    -1,
+		MaxMessageSize:            r.messageMax,
 		RequestedSenderSettleMode: goamqp.SenderSettleModeUnsettled.Ptr(),
 		SettlementMode:            goamqp.ReceiverSettleModeFirst.Ptr(),
 		SourceCapabilities:        r.capabilities,
@@ -70,7 +72,7 @@ func (r *remote) OpenSource(ctx context.Context, o driver.Options) (driver.Sourc
 }
 
 func (r *remote) refused(evidence wire.Evidence) error {
-	if last := r.refusal.Load(); last != nil && last.evidence == evidence {
+	if last := r.refusal.Load(); last != nil && (last.always || last.evidence == evidence) {
 		return last.err
 	}
 	return nil
@@ -115,7 +117,7 @@ func (s *source) Receive(ctx context.Context) ([]driver.Received, error) {
 
 // refuse records err as the answer to later attempts, and returns it.
 func (s *source) refuse(err error) error {
-	s.remote.refusal.Store(&refusal{s.evidence, err})
+	s.remote.refusal.Store(&refusal{evidence: s.evidence, err: err})
 	return err
 }
 
@@ -124,6 +126,26 @@ func isUndecodable(err error) bool {
 	var link *goamqp.LinkError
 	return errors.As(err, &link) && link.RemoteErr == nil &&
 		strings.HasPrefix(link.Error(), string(goamqp.ErrCondInternalError))
+}
+
+// endedAtSizeLimit reports whether the broker or go-amqp ended a link or its session at the size limit.
+func endedAtSizeLimit(err error) bool {
+	if condition, ok := errors.AsType[*goamqp.Error](err); ok {
+		return condition.Condition == goamqp.ErrCondMessageSizeExceeded
+	}
+	link, ok := errors.AsType[*goamqp.LinkError](err)
+	return ok && strings.HasPrefix(link.Error(), string(goamqp.ErrCondMessageSizeExceeded))
+}
+
+// refuseTooLarge records that the next message exceeds the link's size limit, and returns the reason.
+func (r *remote) refuseTooLarge() error {
+	err := &driver.Error{
+		Reason: driver.Refused,
+		Err:    fmt.Errorf("the next message is larger than policy.maxMessageBytes, which is %d", r.messageMax),
+		Advice: "the message stays on the broker; raise policy.maxMessageBytes if you trust the queue's publishers",
+	}
+	r.refusal.Store(&refusal{always: true, err: err})
+	return err
 }
 
 // afterSettling returns err once the earlier messages are settled. The connector closes the source at an error, and the
@@ -200,7 +222,10 @@ func (s *source) issueCredit() error {
 	}
 	more := target - s.credit
 	s.credit = target
-	return s.receiver.IssueCredit(uint32(more))
+	if err := s.receiver.IssueCredit(uint32(more)); err != nil {
+		return s.remote.explain(err)
+	}
+	return nil
 }
 
 // Acknowledge implements driver.Source.
