@@ -182,9 +182,13 @@ func waitReady(ctx context.Context, a *api, asked *item) (it *item, err error) {
 	return it, err
 }
 
-// fulfils reports whether the requested generation, or a later one, has taken effect.
+// fulfils reports whether the requested generation, or a later one, has taken effect. A Degraded queue still
+// works, but a Degraded connector does not, even if it has run with this generation before.
 func (it *item) fulfils(asked *item) bool {
-	return it != nil && it.Status.ObservedGeneration >= asked.Metadata.Generation && it.Status.Phase != control.Pending
+	if it == nil || it.Kind == control.KindConnector && it.Status.Phase == control.Degraded {
+		return false
+	}
+	return it.Status.ObservedGeneration >= asked.Metadata.Generation && it.Status.Phase != control.Pending
 }
 
 const (

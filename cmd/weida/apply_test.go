@@ -1,0 +1,27 @@
+package main
+
+import (
+	"testing"
+
+	"weida/broker/control"
+)
+
+func TestWaitDoesNotEndAtDegradedConnector(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		kind  control.Kind
+		phase control.Phase
+		want  bool
+	}{
+		{control.KindConnector, control.Ready, true},
+		{control.KindConnector, control.Degraded, false},
+		{control.KindConnector, control.Pending, false},
+		{control.KindQueue, control.Degraded, true},
+	} {
+		it := &item{Kind: c.kind}
+		it.Metadata.Generation, it.Status.ObservedGeneration, it.Status.Phase = 1, 1, c.phase
+		if got := it.fulfils(it); got != c.want {
+			t.Errorf("the wait for an unchanged %v in the phase %v ends: %v, want %v", c.kind, c.phase, got, c.want)
+		}
+	}
+}
