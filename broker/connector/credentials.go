@@ -89,6 +89,11 @@ func (c credentialFiles) read(files fsync.FS, dir string) (driver.Credentials, e
 	out := driver.Credentials{User: c.user, TLS: &tls.Config{MinVersion: tls.VersionTLS12}}
 	content := make(map[string][]byte)
 	for _, key := range slices.Sorted(maps.Keys(c.files)) {
+		if dir == "" {
+			return out, &stopError{reasonCredentials, "spec.policy." + key + " cannot be used: the node file sets no " +
+				"connectors.dir; nothing was moved; set connectors.dir in the node file of the connector's node, and " +
+				"restart that node"}
+		}
 		path, err := confine(dir, c.files[key], true)
 		if err == nil {
 			content[key], err = fsync.ReadFile(files, path, credentialMax)

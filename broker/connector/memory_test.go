@@ -98,7 +98,7 @@ func (m *memory) Bounds() driver.Guarantee { return m.bounds }
 
 func (m *memory) Parse(s driver.Spec) (driver.Remote, error) {
 	for key := range s.Policy {
-		return nil, &driver.SpecError{Field: "spec.policy", Why: key + " is not known"}
+		return nil, &driver.SpecError{Field: "spec.policy", Why: "has the unknown key " + key}
 	}
 	return m, nil
 }

@@ -53,7 +53,7 @@ func parseRemote(s control.ConnectorSpec, d driver.Driver) (p remotePlan, err er
 	}
 	if p.remote, err = d.Parse(driver.Spec{Source: p.source, Address: s.Address, Policy: policy}); err != nil {
 		if bad, ok := errors.AsType[*driver.SpecError](err); ok {
-			return p, &SpecError{bad.Field, printable(bad.Why)}
+			return p, &SpecError{bad.Field, printable(withSharedKeys(bad.Why))}
 		}
 		return p, &SpecError{"spec", "is invalid: " + printable(err.Error())}
 	}
@@ -61,6 +61,15 @@ func parseRemote(s control.ConnectorSpec, d driver.Driver) (p remotePlan, err er
 		return p, err
 	}
 	return p, p.claim.checkBounds(p.remote.Bounds())
+}
+
+// withSharedKeys completes a driver's list of policy keys. A driver does not know the keys that parseRemote removes.
+func withSharedKeys(why string) string {
+	if !strings.HasPrefix(why, "is unknown;") && !strings.HasPrefix(why, "has the unknown key ") {
+		return why
+	}
+	shared := []string{nodeKey, windowKey, userKey, passwordKey, tokenKey, caKey, certKey, keyKey}
+	return why + "; the keys shared by all protocols are " + strings.Join(shared, ", ")
 }
 
 // checkAddress refuses an address that may contain a secret. No error repeats the address.

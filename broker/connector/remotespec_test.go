@@ -48,7 +48,8 @@ func TestRemoteSpecs(t *testing.T) {
 		{policy: []string{"certFile", "credentials/c"}, want: "keyFile"},
 		{policy: []string{"window", "0"}, want: "spec.policy.window"},
 		{policy: []string{"window", "8193"}, want: "spec.policy.window"},
-		{policy: []string{"odd\x1b", "SECRET"}, want: `odd\x1b is not known`},
+		{policy: []string{"odd\x1b", "SECRET"}, want: `has the unknown key odd\x1b`},
+		{policy: []string{"usr", "SECRET"}, want: "usr; the keys shared by all protocols are node, window, user, "},
 	} {
 		spec := memorySpec("sink", "duplicates,power-cut", c.policy...)
 		spec.Evidence = "stored:written"
@@ -91,7 +92,7 @@ func TestRemoteCredentialsAreConfinedRedactedAndRotated(t *testing.T) {
 		})
 	}
 	u := r.run(o)
-	unreadable(u, "sets no connectors.dir")
+	unreadable(u, "sets no connectors.dir; nothing was moved; set connectors.dir in the node file")
 	u.stop()
 
 	o.Dir = r.dir

@@ -107,5 +107,8 @@ func (c *runner) running(position uint64) {
 // reportError puts an error into the status.
 func (c *runner) reportError(err error) {
 	phase, reason := conditionOf(err)
+	if reason == "NotOffered" && c.o.Spec.Direction == "source" {
+		err = fmt.Errorf("%w; change spec.evidence or the queue", err)
+	}
 	c.update(func(s *Status) { s.Phase, s.Reason, s.Message = phase, reason, c.describe(err, reason == s.Reason) })
 }

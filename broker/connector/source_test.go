@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"weida/broker/client"
+	"weida/broker/connector"
 	"weida/broker/control"
 	"weida/broker/wire"
 )
@@ -285,6 +286,9 @@ func TestSourceIsNotWeakened(t *testing.T) {
 	spec.Evidence = "replicated:3:flushed"
 	u := r.run(r.options(spec))
 	u.untilWhy(control.Degraded, "NotOffered")
+	u.until("the remedy", func(s connector.Status) bool {
+		return strings.HasSuffix(s.Message, "; change spec.evidence or the queue")
+	})
 	u.stop()
 	r.holds(1)
 }

@@ -1,6 +1,7 @@
 package driver
 
-// SpecError says that a field of a spec is invalid.
+// SpecError says that a field of a spec is invalid. For an unknown policy key, Why begins with "is unknown;" or "has
+// the unknown key" and ends with the driver's keys. The connector appends the shared keys.
 type SpecError struct {
 	Field string // such as spec.policy.topic
 	Why   string // continues a sentence that begins with Field, and says what to write
