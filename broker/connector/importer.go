@@ -14,8 +14,8 @@ import (
 // importer is one attempt of a source: one connection to the other broker. One goroutine receives, one publishes
 // (publisher.go), and one acknowledges what was stored during its previous call, so there is no timer.
 //
-// A failure on weida's side does not end the connection. Some brokers count each closed connection as a failed
-// delivery, and drop the message after a few.
+// Unless the messages have positions, a failure on weida's side does not end the connection. Some brokers count each
+// closed connection as a failed delivery, and drop the message after a few.
 type importer struct {
 	c      *remote
 	client *client.Client
@@ -34,6 +34,7 @@ type importer struct {
 	inFlight int         // guarded by mu; published and not answered
 	limit    int         // guarded by mu; of inFlight; it is 1 after a failure, and grows with each stored message
 	failed   error       // guarded by mu; why this round ends
+	moved    bool        // guarded by mu; a message that is no repeat was stored or rejected
 	over     bool        // guarded by mu; nothing is published any more
 }
 
@@ -52,7 +53,6 @@ type imported struct {
 	driver.Received
 	outcome outcome
 	why     error  // it is unfit
-	placed  bool   // its partition has seen it
 	seq     uint64 // of its last publish
 	below   bool   // the queue has it under seq, with too little evidence
 }
@@ -75,6 +75,9 @@ func (c *remote) importMessages(ctx context.Context, cl *client.Client, o driver
 	defer stop(nil)
 	defer closer(work, from)()
 	if err := c.found(from.Guarantee()); err != nil {
+		return err
+	}
+	if err := s.fenceOthers(ctx); err != nil {
 		return err
 	}
 	s.from, s.limit = from, c.connected(troubled)
@@ -184,7 +187,7 @@ func (s *importer) acknowledge(ctx, work context.Context) error {
 		s.mu.Lock()
 		clear(s.held[:n])
 		s.held = s.held[n:]
-		if s.failed == nil && work.Err() == nil {
+		if s.moved && s.failed == nil && work.Err() == nil {
 			s.c.ready()
 		}
 		s.mu.Unlock()
@@ -218,7 +221,7 @@ func (s *importer) reject(ctx context.Context, m *imported) error {
 	}
 	s.c.update(func(now *Status) { now.Rejected++ })
 	s.mu.Lock()
-	m.outcome = rejected
+	m.outcome, s.moved = rejected, true
 	s.mu.Unlock()
 	s.mayPublish.send()
 	return nil

@@ -61,7 +61,7 @@ func TestRemoteSourceAcknowledgesNothingBelowItsEvidence(t *testing.T) {
 	nodes[2].start()
 	s = u.untilTrue("settled", m.allSettled)
 	u.stop()
-	if s.Messages != 2 {
+	if s.Messages+s.Duplicates != 2 { // a new connection counts the first as a repeat
 		t.Errorf("%+v", s)
 	}
 }

@@ -32,6 +32,11 @@ type memory struct {
 	stream   string            // if set, the broker keeps no acknowledgements, and a source resumes this partition
 	onAck    func(n int) error // an error loses the acknowledgement
 
+	reader       int            // the number of the connection that last began to receive
+	missed       map[int]uint64 // by connection: a position that another instance takes from under it
+	onPositioned func(connection int)
+	onFirstRead  func(connection int) // it runs within set
+
 	sent   []driver.Sent
 	onSend func(driver.Sent) error // the confirmation; errHold holds it back
 	held   []func(error)
@@ -64,11 +69,11 @@ func (m *memory) add(partition string, position uint64, body string) {
 	m.put(driver.Received{Message: driver.Message{Body: []byte(body)}, Partition: partition, Position: position})
 }
 
-func (m *memory) put(r driver.Received) {
-	m.set(func() {
-		r.Tag = uint64(len(m.log))
-		m.log, m.settled = append(m.log, r), append(m.settled, false)
-	})
+func (m *memory) put(r driver.Received) { m.set(func() { m.putLocked(r) }) }
+
+func (m *memory) putLocked(r driver.Received) {
+	r.Tag = uint64(len(m.log))
+	m.log, m.settled = append(m.log, r), append(m.settled, false)
 }
 
 // fill adds n messages, with the positions from first on if partition is set, and returns their bodies.
@@ -108,8 +113,9 @@ func (m *memory) open(o driver.Options) (c *memoryConnection, err error) {
 		if m.opens, m.options = m.opens+1, o; m.onOpen != nil {
 			err = m.onOpen(o)
 		}
+		c = &memoryConnection{m: m, number: m.opens}
 	})
-	return &memoryConnection{m: m}, err
+	return c, err
 }
 
 func (m *memory) OpenSink(_ context.Context, o driver.Options) (driver.Sink, error) { return m.open(o) }
@@ -121,12 +127,17 @@ func (m *memory) OpenSource(ctx context.Context, o driver.Options) (driver.Sourc
 		p, err = o.Stored(ctx, m.stream)
 		c.next = int(p.Complete)
 	}
+	if m.onPositioned != nil {
+		m.onPositioned(c.number)
+	}
 	return c, err
 }
 
 type memoryConnection struct {
-	m    *memory
-	next int
+	m       *memory
+	number  int
+	reading bool
+	next    int
 }
 
 func (c *memoryConnection) Close() error { return nil }
@@ -141,9 +152,19 @@ func (c *memoryConnection) Probe(context.Context) (driver.Guarantee, error) {
 }
 
 func (c *memoryConnection) Receive(ctx context.Context) (batch []driver.Received, _ error) {
+	if !c.reading {
+		c.m.set(func() {
+			if c.reading, c.m.reader = true, c.number; c.m.onFirstRead != nil {
+				c.m.onFirstRead(c.number)
+			}
+		})
+	}
 	for {
 		c.m.mu.Lock()
 		for ; c.next < len(c.m.log) && len(batch) < 100; c.next++ {
+			if missed, ok := c.m.missed[c.number]; ok && missed == c.m.log[c.next].Position {
+				continue
+			}
 			if !c.m.settled[c.next] || c.m.stream != "" {
 				batch = append(batch, c.m.log[c.next])
 			}

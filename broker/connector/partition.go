@@ -89,9 +89,23 @@ func (s *importer) progress(ctx context.Context, name string) (driver.Progress, 
 	return driver.Progress{Complete: p.low - 1, Highest: p.next - 1}, nil
 }
 
+// fenceOthers takes the producer ids again that the driver opened before it positioned its reader. Another instance of
+// the connector may have taken them since. That instance must be unable to publish before this one receives anything.
+func (s *importer) fenceOthers(ctx context.Context) error {
+	if len(s.partitions) > 0 {
+		s.closeProducers(ctx)
+	}
+	for _, p := range s.partitions {
+		if err := s.open(ctx, p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // addLocked notes a message with a new position. It trims too, because unfit messages never reach lowestLocked.
 func (p *partition) addLocked(m *imported) {
-	m.placed, p.last, p.unsettled = true, m.Position, append(p.unsettled, m)
+	p.last, p.unsettled = m.Position, append(p.unsettled, m)
 	p.trimLocked()
 }
 

@@ -13,25 +13,25 @@ import (
 	"weida/broker/wire"
 )
 
-// reconnectError is a failure that also ends the connection to the other broker.
-type reconnectError struct{ error }
+// interruptedError ends an attempt whose stream to the queue has ended. A new leader is usually there at once.
+type interruptedError struct{ error }
 
-func (e reconnectError) Unwrap() error { return e.error }
+func (e interruptedError) Unwrap() error { return e.error }
 
 // publish publishes the received messages in rounds. A round ends at the first failure, and the next one begins with
 // the first message that is not stored. It returns why the attempt must end.
+//
+// A source with positions has only one round. While its producers are closed, another node may run the connector and
+// take messages from under this connection. A later position would then make the queue count those as settled.
 func (s *importer) publish(ctx context.Context) error {
 	for n := 0; ; n++ {
 		before := s.c.Status().Messages
 		err := s.round(ctx)
 		s.fail(err)
 		s.closeProducers(ctx)
-		if _, again := errors.AsType[reconnectError](err); again || errors.Is(err, errRewind) || ctx.Err() != nil {
-			return err
-		}
-		// Another node has run the connector, and may have taken messages from under this connection. A later position
-		// would then make the queue count those as settled.
-		if len(s.partitions) > 0 && isFenced(err) {
+		if len(s.partitions) > 0 && isInterruption(err) {
+			return interruptedError{err}
+		} else if len(s.partitions) > 0 || ctx.Err() != nil {
 			return err
 		}
 		if s.c.Status().Messages > before || errors.Is(err, errDisconnected) {
@@ -60,12 +60,6 @@ func isInterruption(err error) bool {
 	return lost || errors.Is(err, errDisconnected)
 }
 
-// isFenced reports whether err says that a newer producer has taken the id.
-func isFenced(err error) bool {
-	refused, ok := errors.AsType[*wire.Error](err)
-	return ok && refused.Code == wire.ProducerFenced
-}
-
 func (s *importer) fail(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -76,13 +70,6 @@ func (s *importer) fail(err error) {
 func (s *importer) round(ctx context.Context) error {
 	if err := s.open(ctx, s.plain); err != nil {
 		return err
-	}
-	if s.c.plan.claim.evidence.Persistence < wire.Flushed { // an idle partition may have lost messages too
-		for _, p := range s.partitions {
-			if err := s.open(ctx, p); err != nil {
-				return err
-			}
-		}
 	}
 	s.fail(nil)
 	quiet := s.c.quiet()
@@ -122,12 +109,9 @@ func (s *importer) await(ctx context.Context, quiet *time.Ticker, ready func() b
 			s.mu.Lock()
 			idle := len(s.held) == 0
 			s.mu.Unlock()
-			switch ended := idle && s.anyEnded(); {
-			case ended && len(s.partitions) > 0: // the producer may have been fenced
-				return reconnectError{errDisconnected}
-			case ended:
+			if idle && s.anyEnded() {
 				return errDisconnected
-			case idle:
+			} else if idle {
 				s.c.ready()
 			}
 		}
@@ -149,15 +133,12 @@ func (s *importer) place(ctx context.Context, quiet *time.Ticker, m *imported) e
 			})
 		}
 	} else if m.Position == 0 || m.Position > wire.InstanceMax {
-		return reconnectError{&remoteError{"receive from the other broker", errors.New("a position is out of range")}}
+		return &remoteError{"receive from the other broker", errors.New("a position is out of range")}
 	} else if s.isRepeat(p, m) {
 		return nil
 	}
 	if why := unfitness(m, p.producer.MessageMax()); why != nil {
-		if err = s.refuse(m, why); err != nil && p != s.plain {
-			return reconnectError{err} // only a new connection shows that somebody has removed the message
-		}
-		return err
+		return s.refuse(m, why)
 	}
 	out := client.Message{Bytes: m.Body, Headers: m.Headers, Seq: m.Position}
 	if len(m.Body) > wire.InlineMax {
@@ -189,14 +170,12 @@ func (s *importer) place(ctx context.Context, quiet *time.Ticker, m *imported) e
 func (s *importer) isRepeat(p *partition, m *imported) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if m.Position < p.low || !m.placed && m.Position <= p.last {
+	if m.Position < p.low || m.Position <= p.last {
 		s.decideLocked(m, stored)
 		s.c.update(func(now *Status) { now.Duplicates++ })
 		return true
 	}
-	if !m.placed {
-		p.addLocked(m)
-	}
+	p.addLocked(m)
 	return false
 }
 
@@ -235,7 +214,7 @@ func (s *importer) answered(p *partition, m *imported, r client.Result) {
 			if p != s.plain && r.Seq < p.before {
 				now.Duplicates++
 			} else {
-				now.Messages, now.Bytes = now.Messages+1, now.Bytes+uint64(len(m.Body))
+				now.Messages, now.Bytes, s.moved = now.Messages+1, now.Bytes+uint64(len(m.Body)), true
 			}
 		})
 		p.confirmed, s.limit = max(p.confirmed, r.Seq), min(s.limit+1, s.c.plan.window)

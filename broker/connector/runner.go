@@ -62,7 +62,8 @@ func (c *runner) run(ctx context.Context, attempt func(context.Context) error) e
 		if c.Status().Messages > before {
 			n = 0
 		}
-		if n > 0 || !errors.Is(err, errRotated) { // report a rotation only if the next attempt moves nothing either
+		// A rotation or an interruption is reported only if the next attempt moves nothing either.
+		if _, interrupted := errors.AsType[interruptedError](err); n > 0 || !interrupted && !errors.Is(err, errRotated) {
 			c.reportError(err)
 		}
 		pause(ctx, c.backoff(n))
