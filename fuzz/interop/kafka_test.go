@@ -2,10 +2,13 @@ package interop
 
 import (
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
@@ -81,6 +84,51 @@ func TestKafkaSourceAfterRemovedRecords(t *testing.T) {
 	f.spec.Policy["group"] = "third"
 	f.apply()
 	f.arrived(1530)
+}
+
+// The source loses its offsets, and later has them reset, each time while its node is stopped.
+func TestKafkaSourceContinuesAtTheQueue(t *testing.T) {
+	t.Parallel()
+	k, r := newKafka(t), newRig(t, 1)
+	f := r.newFlow(k, source)
+	f.spec.Policy["startAt"], f.spec.Policy["group"] = "end", "first"
+	r.createQueue(f.spec.Queue, control.QueueSpec{})
+	r.must(k.fake().CreateTopic(f.remote, 1, nil))
+	f.feed(numbered(100, 105))
+	f.apply()
+	c, err := k.client()
+	r.must(err)
+	defer c.Close()
+	groups := kadm.NewClient(c)
+	r.within("the source has committed its start", func() error {
+		offsets, err := groups.FetchOffsets(r.ctx, "first")
+		if _, ok := offsets.Lookup(f.remote, 0); err == nil && !ok {
+			err = errors.New("the group has no offset")
+		}
+		return err
+	})
+	f.feed(numbered(0, 10))
+	f.arrived(10)
+
+	r.must(r.Nodes[0].Stop())
+	_, err = groups.DeleteGroup(r.ctx, "first")
+	r.must(err)
+	f.feed(numbered(10, 20))
+	r.must(r.Start(r.Nodes[0]))
+	f.arrived(20)
+
+	r.must(r.Nodes[0].Stop())
+	var earliest kadm.Offsets
+	earliest.Add(kadm.Offset{Topic: f.remote, TopicID: k.fake().TopicInfo(f.remote).TopicID, LeaderEpoch: -1})
+	r.must(groups.CommitAllOffsets(r.ctx, "first", earliest))
+	f.feed(numbered(20, 30))
+	r.must(r.Start(r.Nodes[0]))
+	if a := f.degraded(driver.PositionLost).Activity; !strings.Contains(a.Message, "was reset to offset 0") {
+		t.Errorf("the message has no cause: %s", a.Message)
+	}
+	f.spec.Policy["startAt"], f.spec.Policy["group"] = "begin", "second"
+	f.apply()
+	f.arrived(30)
 }
 
 func TestKafkaSinkNamesUncleanElection(t *testing.T) {

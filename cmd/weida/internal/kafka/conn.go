@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -43,6 +44,8 @@ type layout struct {
 	partitions  int32
 	minReplicas int
 	maxReplicas int
+	// leaderless has the partitions that a source leaves aside, in order. It never has all, and is empty for a sink.
+	leaderless []int32
 }
 
 // connect returns a client that has found the topic and reached its leaders.
@@ -85,7 +88,8 @@ func (c *conn) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Du
 	}
 }
 
-// check returns the topic's layout. It fails unless the topic is still the same and every leader answers.
+// check returns the topic's layout. It fails unless the topic is still the same, and every partition answers that is
+// not left aside.
 func (c *conn) check(ctx context.Context) (layout, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -128,7 +132,14 @@ func (c *conn) describe(ctx context.Context) (layout, error) {
 	l := layout{id: t.TopicID, partitions: int32(len(t.Partitions)), minReplicas: len(t.Partitions[0].Replicas)}
 	for _, p := range t.Partitions {
 		l.minReplicas, l.maxReplicas = min(l.minReplicas, len(p.Replicas)), max(l.maxReplicas, len(p.Replicas))
+		if c.source && p.Leader < 0 {
+			l.leaderless = append(l.leaderless, p.Partition)
+		}
 	}
+	if len(l.leaderless) == len(t.Partitions) {
+		return layout{}, kerr.LeaderNotAvailable
+	}
+	slices.Sort(l.leaderless)
 	return l, nil
 }
 
@@ -144,11 +155,14 @@ var (
 	stableEnd = bound{timestamp: -1, isolation: 1} // before the first open transaction
 )
 
-// listOffsets returns an offset for each partition.
-func (c *conn) listOffsets(ctx context.Context, l layout, b bound) ([]kgo.EpochOffset, error) {
+// listOffsets returns an offset for each partition that is not left aside.
+func (c *conn) listOffsets(ctx context.Context, l layout, b bound) (offsets, error) {
 	const action = "list the offsets"
 	topic := kmsg.ListOffsetsRequestTopic{Topic: c.topic}
 	for i := range l.partitions {
+		if slices.Contains(l.leaderless, i) {
+			continue
+		}
 		p := kmsg.NewListOffsetsRequestTopicPartition()
 		p.Partition, p.Timestamp = i, b.timestamp
 		topic.Partitions = append(topic.Partitions, p)
@@ -159,7 +173,7 @@ func (c *conn) listOffsets(ctx context.Context, l layout, b bound) ([]kgo.EpochO
 	if err != nil {
 		return nil, c.explain(action, err)
 	}
-	found := make(map[int32]kgo.EpochOffset)
+	found := make(offsets)
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
@@ -168,13 +182,13 @@ func (c *conn) listOffsets(ctx context.Context, l layout, b bound) ([]kgo.EpochO
 			found[p.Partition] = kgo.EpochOffset{Epoch: p.LeaderEpoch, Offset: p.Offset}
 		}
 	}
-	offsets := make([]kgo.EpochOffset, l.partitions)
-	for i := range l.partitions {
-		o, ok := found[i]
+	listed := make(offsets)
+	for _, p := range topic.Partitions {
+		o, ok := found[p.Partition]
 		if !ok || o.Offset < 0 {
 			return nil, c.explain(action, errIncomplete)
 		}
-		offsets[i] = o
+		listed[p.Partition] = o
 	}
-	return offsets, nil
+	return listed, nil
 }

@@ -33,6 +33,8 @@ type remote struct {
 	startAtEnd bool   // source
 	// started is set once a source has had a position. From then on, startAt end skips nothing.
 	started atomic.Bool
+	// asked has the queue's answers by partition, until an attempt of the source has all that it needs.
+	asked map[string]driver.Progress
 
 	leaderAck   bool // sink: acks=1
 	compression string
@@ -68,6 +70,7 @@ func (Driver) Parse(spec driver.Spec) (driver.Remote, error) {
 	r := &remote{
 		source: spec.Source, topic: p["topic"], mechanism: p["sasl"], group: p["group"],
 		startAtEnd: p["startAt"] == "end", leaderAck: p["acks"] == "1", compression: p["compression"],
+		asked: make(map[string]driver.Progress),
 	}
 	if !r.parseAddress(spec.Address) {
 		return nil, &driver.SpecError{

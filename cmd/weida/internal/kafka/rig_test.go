@@ -29,6 +29,7 @@ type rig struct {
 	ctx     context.Context
 	address string
 	options driver.Options
+	queue   map[string]driver.Progress // by partition
 }
 
 func newRig(t *testing.T, partitions int32, configs policy, opts ...kfake.Opt) *rig {
@@ -39,10 +40,13 @@ func newRig(t *testing.T, partitions int32, configs policy, opts ...kfake.Opt) *
 	must(t, c.CreateTopic(testTopic, partitions, configs))
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
-	return &rig{
+	r := &rig{
 		Cluster: c, t: t, ctx: ctx, address: "kafka://" + strings.Join(c.ListenAddrs(), ","),
 		options: driver.Options{Name: testGroup, Window: 100, Credentials: driver.Credentials{TLS: &tls.Config{}}},
+		queue:   make(map[string]driver.Progress),
 	}
+	r.options.Stored = func(_ context.Context, name string) (driver.Progress, error) { return r.queue[name], nil }
+	return r
 }
 
 func must(t *testing.T, err error) {

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -26,6 +28,7 @@ const (
 // source reads all partitions of a topic, and keeps its offsets in a consumer group.
 type source struct {
 	*conn
+	name    string // of the connector
 	group   string
 	window  int
 	checked time.Time // by Receive
@@ -35,6 +38,7 @@ type source struct {
 
 	mu         sync.Mutex
 	partitions []*partition
+	leaderless []int32   // at the latest Probe
 	unacked    []receipt // in the order of Receive
 	firstTag   uint64    // of unacked[0]
 }
@@ -54,7 +58,7 @@ type receipt struct {
 	acked     bool
 }
 
-// OpenSource connects and continues at the group's offsets.
+// OpenSource connects and continues at the group's offsets, or else where the queue ends.
 func (r *remote) OpenSource(ctx context.Context, o driver.Options) (driver.Source, error) {
 	c, l, err := r.connect(ctx, o,
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
@@ -65,39 +69,34 @@ func (r *remote) OpenSource(ctx context.Context, o driver.Options) (driver.Sourc
 		return nil, err
 	}
 	s := &source{
-		conn: c, group: cmp.Or(r.group, o.Name), window: max(o.Window, 1),
-		checked: time.Now(), renewed: time.Now(),
+		conn: c, name: o.Name, group: cmp.Or(r.group, o.Name), window: max(o.Window, 1),
+		checked: time.Now(), renewed: time.Now(), leaderless: l.leaderless,
 	}
-	if err := s.assign(ctx, l); err != nil {
+	at, committed, err := s.locate(ctx, l, o)
+	if err == nil {
+		err = s.assign(ctx, at, committed)
+	}
+	if err != nil {
 		c.client.Close()
 		return nil, err
 	}
 	r.started.Store(true)
+	stops.forget(s.stopKey())
 	return s, nil
 }
 
-// assign starts to read the partitions that the source does not read yet. It first commits where they begin, so that
-// the next connection neither applies startAt again nor overlooks removed records.
-func (s *source) assign(ctx context.Context, l layout) error {
-	known := int32(len(s.partitions)) // only this method changes the slice
-	if l.partitions <= known {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	offsets, committed, err := s.locate(ctx, l)
-	if err != nil {
-		return err
-	}
+// assign starts to read further partitions. It first commits where they begin, so that the next connection neither
+// applies startAt again, nor overlooks removed records, nor meets the same reset again.
+func (s *source) assign(ctx context.Context, at, committed offsets) error {
 	var added []*partition
-	missing, consume := make(map[int32]kgo.EpochOffset), make(map[int32]kgo.Offset)
-	for i := known; i < l.partitions; i++ {
-		o := offsets[i]
-		if !committed[i] {
+	missing, consume := make(offsets), make(map[int32]kgo.Offset)
+	for _, i := range slices.Sorted(maps.Keys(at)) {
+		o := at[i]
+		if _, ok := committed[i]; !ok {
 			missing[i] = o
 		}
 		consume[i] = kgo.NoResetOffset().At(o.Offset).WithEpoch(o.Epoch)
-		added = append(added, &partition{name: fmt.Sprintf("%s-%d", s.id, i), read: o, acked: o, committed: o})
+		added = append(added, &partition{name: s.partitionName(i), read: o, acked: o, committed: o})
 	}
 	if err := s.commit(ctx, missing); err != nil {
 		return err
@@ -109,16 +108,33 @@ func (s *source) assign(ctx context.Context, l layout) error {
 	return nil
 }
 
-func (s *source) Guarantee() driver.Guarantee {
-	if s.id == (topicID{}) {
-		return driver.Guarantee{
-			Losses: []string{driver.LossDuplicates},
-			Basis:  "the brokers report no topic id, so an offset does not identify a record; that needs Kafka 2.8",
-		}
+// assignAdded reads the partitions that were added to the topic, from their beginning.
+func (s *source) assignAdded(ctx context.Context, l layout) error {
+	added := make(offsets)
+	for i := int32(len(s.partitions)); i < l.partitions; i++ { // only this goroutine changes the slice
+		added[i] = firstOffset
 	}
-	return driver.Guarantee{
+	if len(added) == 0 {
+		return nil
+	}
+	return s.assign(ctx, added, nil)
+}
+
+func (s *source) Guarantee() driver.Guarantee {
+	g := driver.Guarantee{
 		Basis: "the topic id, leader epoch and offset identify each record; the consumer group is " + s.group,
 	}
+	if s.id == (topicID{}) {
+		g.Losses = []string{driver.LossDuplicates}
+		g.Basis = "the brokers report no topic id, so an offset does not identify a record; that needs Kafka 2.8"
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if n := len(s.leaderless); n > 0 {
+		g.Basis += fmt.Sprintf("; partition %d has no leader, and the source waits for %d of %d partitions",
+			s.leaderless[0], n, len(s.partitions))
+	}
+	return g
 }
 
 func (s *source) Receive(ctx context.Context) ([]driver.Received, error) {
@@ -126,7 +142,7 @@ func (s *source) Receive(ctx context.Context) ([]driver.Received, error) {
 		if time.Since(s.checked) >= checkInterval {
 			l, err := s.check(ctx)
 			if err == nil {
-				err = s.assign(ctx, l)
+				err = s.assignAdded(ctx, l)
 			}
 			if err != nil {
 				return nil, err
@@ -245,7 +261,7 @@ func (s *source) commitProgress(ctx context.Context) error {
 	s.committing.Lock()
 	defer s.committing.Unlock()
 	renew := time.Since(s.renewed) >= renewInterval
-	offsets := make(map[int32]kgo.EpochOffset)
+	due := make(offsets)
 	s.mu.Lock()
 	partitions := s.partitions
 	for i, p := range partitions {
@@ -253,14 +269,14 @@ func (s *source) commitProgress(ctx context.Context) error {
 			p.acked = p.read
 		}
 		if renew || p.acked != p.committed {
-			offsets[int32(i)] = p.acked
+			due[int32(i)] = p.acked
 		}
 	}
 	s.mu.Unlock()
-	if err := s.commit(ctx, offsets); err != nil {
+	if err := s.commit(ctx, due); err != nil {
 		return err
 	}
-	for i, o := range offsets {
+	for i, o := range due {
 		partitions[i].committed = o
 	}
 	if renew {
@@ -271,9 +287,13 @@ func (s *source) commitProgress(ctx context.Context) error {
 
 // Probe also commits for an idle source.
 func (s *source) Probe(ctx context.Context) (driver.Guarantee, error) {
-	if _, err := s.check(ctx); err != nil {
+	l, err := s.check(ctx)
+	if err != nil {
 		return driver.Guarantee{}, err
 	}
+	s.mu.Lock()
+	s.leaderless = l.leaderless
+	s.mu.Unlock()
 	return s.Guarantee(), s.commitProgress(ctx)
 }
 

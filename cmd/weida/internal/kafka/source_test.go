@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -217,4 +218,76 @@ func TestPositionsAreStable(t *testing.T) {
 			t.Errorf("%+v: got %s, %d", c, name, position)
 		}
 	}
+}
+
+// removeLeader leaves a partition without a leader, until the function that it returns is called.
+func (r *rig) removeLeader(partition int32) (restore func()) {
+	r.t.Helper()
+	metadata, err := kmsg.NewPtrMetadataRequest().RequestWith(r.ctx, r.bare())
+	must(r.t, err)
+	for i := range metadata.Topics[0].Partitions {
+		if p := &metadata.Topics[0].Partitions[i]; p.Partition == partition {
+			p.Leader, p.ErrorCode = -1, kerr.LeaderNotAvailable.Code
+		}
+	}
+	var restored atomic.Bool
+	r.ControlKey(kmsg.Metadata.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
+		r.KeepControl()
+		return metadata, nil, !restored.Load()
+	})
+	refusal := r.Fault(kfake.Fault{
+		Keys:  []kmsg.Key{kmsg.Fetch, kmsg.ListOffsets, kmsg.OffsetForLeaderEpoch},
+		Topic: testTopic, Partitions: []int32{partition}, Err: kerr.NotLeaderForPartition, Count: -1,
+	})
+	return func() { restored.Store(true); refusal.Remove() }
+}
+
+func TestOtherPartitionsContinueWithoutALeader(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, 2, nil)
+	s := r.source(nil)
+	r.produce(1, "a")
+	r.store(s, "a")
+	wantNamed := func(want bool) {
+		t.Helper()
+		g, err := s.Probe(r.ctx)
+		if must(t, err); strings.Contains(g.Basis, "partition 1 has no leader") != want {
+			t.Fatalf("the basis is %q", g.Basis)
+		}
+	}
+	restore := r.removeLeader(1)
+	wantNamed(true)
+	r.produce(0, "b")
+	r.store(s, "b")
+	must(t, s.Close())
+
+	s = r.source(nil)
+	r.produce(0, "c")
+	r.store(s, "c")
+	restore()
+	wantNamed(false)
+	r.produce(1, "d")
+	r.expect(s, "d")
+}
+
+func TestRemovedRecordsAreNoticedWhenTheLeaderIsBack(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, 2, nil)
+	must(t, r.source(nil).Close())
+	r.produce(1, "a b")
+	must(t, r.DeleteRecords(testTopic, 1, 1))
+	restore := r.removeLeader(1)
+	s := r.source(nil)
+	restore()
+	_, err := s.Receive(r.ctx)
+	wantReason(t, err, driver.PositionLost)
+}
+
+func TestSourceWithoutAnyLeaderStops(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, 1, nil)
+	s := r.source(nil)
+	r.removeLeader(0)
+	_, err := s.Probe(r.ctx)
+	wantReason(t, err, driver.Unreachable)
 }

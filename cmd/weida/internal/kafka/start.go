@@ -1,0 +1,210 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"weida/broker/connector/driver"
+)
+
+// start is what a source knows when it decides where to continue.
+type start struct {
+	own   offsets // that a source has committed in the group
+	reset offsets // that somebody else has committed there
+	fresh bool    // the group has no offsets for the topic's name
+
+	// For the partitions that the queue has and own lacks:
+	complete offsets // the queue has every record before these
+	highest  offsets // and none from these on
+}
+
+// locate returns the offset at which each partition continues, and those of them that the group has as the source's.
+func (s *source) locate(ctx context.Context, l layout, o driver.Options) (at, committed offsets, err error) {
+	st, err := s.readGroup(ctx, l)
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(st.own) < int(l.partitions) {
+		l.leaderless = nil // only its leader can tell where a partition begins
+		if st.complete, st.highest, err = s.askQueue(ctx, l, o, st.own); err != nil {
+			return nil, nil, err
+		}
+	}
+	clear(s.asked)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	first := st.fresh && len(st.highest) == 0
+	if first && s.startAtEnd && !s.started.Load() {
+		at, err = s.listOffsets(ctx, l, stableEnd)
+		return at, nil, err
+	}
+	logs, err := s.listLogs(ctx, l)
+	if err != nil || first {
+		return logs.starts, nil, err
+	}
+	if at, err = s.resume(ctx, l, st, logs); err != nil {
+		return nil, nil, err
+	}
+	lost, err := s.findLost(ctx, logs, at)
+	if len(lost) > 0 {
+		i := slices.Min(slices.Collect(maps.Keys(lost)))
+		err = s.positionLost(i, at[i].Offset, lost[i])
+	}
+	return at, st.own, err
+}
+
+// readGroup returns the group's offsets. It leaves out those of an earlier topic with the same name.
+func (s *source) readGroup(ctx context.Context, l layout) (start, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	group, err := kadm.NewClient(s.client).FetchOffsets(ctx, s.group)
+	if err == nil {
+		err = group.Error()
+	}
+	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+		return start{}, s.explain("read group "+s.group+"'s offsets", err)
+	}
+	st := start{own: make(offsets), reset: make(offsets), fresh: true}
+	for i := range l.partitions {
+		o, ok := group.Lookup(s.topic, i)
+		if !ok || o.At < 0 {
+			continue
+		}
+		st.fresh = false
+		at := kgo.EpochOffset{Epoch: o.LeaderEpoch, Offset: o.At}
+		if id, ours := strings.CutPrefix(o.Metadata, commitPrefix); !ours {
+			st.reset[i] = at
+		} else if id == s.id.String() {
+			st.own[i] = at
+		}
+	}
+	return st, nil
+}
+
+// askQueue returns how far the queue has the partitions that own lacks. Each question opens a producer, which takes a
+// commit. One attempt may be too short for thousands of partitions, so the next one continues.
+func (s *source) askQueue(
+	ctx context.Context, l layout, o driver.Options, own offsets,
+) (complete, highest offsets, err error) {
+	complete, highest = make(offsets), make(offsets)
+	for i := range l.partitions {
+		if _, ok := own[i]; ok || s.id == (topicID{}) {
+			continue
+		}
+		name := s.partitionName(i)
+		p, ok := s.asked[name]
+		if !ok {
+			if p, err = o.Stored(ctx, name); err != nil {
+				return nil, nil, err
+			}
+			s.asked[name] = p
+		}
+		if p.Highest == 0 {
+			continue
+		}
+		last := recordAt(p.Highest)
+		complete[i], highest[i] = recordAt(p.Complete+1), kgo.EpochOffset{Epoch: last.Epoch, Offset: last.Offset + 1}
+		if p.Complete+1 >= p.Highest {
+			complete[i] = highest[i]
+		}
+	}
+	return complete, highest, nil
+}
+
+// resume returns the offsets of a source that has run before. Only a remedy for PositionLost may skip records.
+func (s *source) resume(ctx context.Context, l layout, st start, logs logs) (offsets, error) {
+	lost, err := s.findLost(ctx, logs, st.highest)
+	if err != nil {
+		return nil, err
+	}
+	last, stopped := stops.last(s.stopKey())
+	newGroup := st.fresh && stopped && last.group != s.group && !s.startAtEnd
+	// A reset after a loss usually covers the whole topic, so it also moves back partitions that have lost nothing.
+	afterLoss := len(lost) > 0 || last.lost
+	at := make(offsets)
+	for i := range l.partitions {
+		own, isOwn := st.own[i]
+		reset, isReset := st.reset[i]
+		complete, stored := st.complete[i]
+		intact := stored && lost[i] == "" && complete.Offset >= logs.starts[i].Offset
+		switch {
+		case isOwn:
+			at[i] = own
+		case isReset && (!intact || reset.Offset >= complete.Offset):
+			at[i] = reset
+		case isReset && !afterLoss:
+			return nil, s.rewound(i, reset.Offset, st.highest[i].Offset)
+		case intact:
+			at[i] = complete
+		case newGroup:
+			at[i] = logs.starts[i]
+		case lost[i] != "":
+			return nil, s.positionLost(i, st.highest[i].Offset, lost[i])
+		case logs.starts[i].Offset > 0:
+			return nil, s.positionLost(i, complete.Offset, whyUnsure)
+		default:
+			at[i] = firstOffset
+		}
+	}
+	return at, nil
+}
+
+// logs has the bounds of the partitions that have a leader.
+type logs struct{ starts, ends offsets }
+
+func (s *source) listLogs(ctx context.Context, l layout) (found logs, err error) {
+	if found.starts, err = s.listOffsets(ctx, l, logStart); err != nil {
+		return logs{}, err
+	}
+	for i, o := range found.starts {
+		found.starts[i] = kgo.EpochOffset{Epoch: -1, Offset: o.Offset} // no record precedes the offset
+	}
+	found.ends, err = s.listOffsets(ctx, l, logEnd)
+	return found, err
+}
+
+// findLost returns why, for each log that no longer has its offset with the same records before it. A partition
+// without a leader is checked by its first fetch.
+func (s *source) findLost(ctx context.Context, logs logs, at offsets) (map[int32]string, error) {
+	lost := make(map[int32]string)
+	var req kadm.OffsetForLeaderEpochRequest
+	for i, o := range at {
+		switch end, led := logs.ends[i]; {
+		case !led:
+		case o.Offset < logs.starts[i].Offset:
+			lost[i] = whyRemoved
+		case o.Offset > end.Offset:
+			lost[i] = whyTruncated
+		case o.Epoch >= 0:
+			req.Add(s.topic, i, o.Epoch)
+		}
+	}
+	if len(req) == 0 {
+		return lost, nil
+	}
+	const action = "compare the leader epochs"
+	epochs, err := kadm.NewClient(s.client).OffsetForLeaderEpoch(ctx, req)
+	if err != nil {
+		return nil, s.explain(action, err)
+	}
+	for i, end := range epochs[s.topic] {
+		if end.Err != nil {
+			return nil, s.explain(action, end.Err)
+		}
+		if end.EndOffset >= 0 && end.EndOffset < at[i].Offset {
+			lost[i] = whyTruncated
+		}
+	}
+	return lost, nil
+}
+
+// partitionName is the name by which the queue knows a partition.
+func (s *source) partitionName(i int32) string { return fmt.Sprintf("%s-%d", s.id, i) }
