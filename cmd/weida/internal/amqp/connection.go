@@ -25,6 +25,7 @@ const (
 type connection struct {
 	remote  *remote
 	socket  net.Conn
+	guard   *guard
 	conn    *goamqp.Conn
 	session *goamqp.Session
 }
@@ -66,7 +67,8 @@ func (c *connection) open(ctx context.Context, o driver.Options, mechanism goamq
 	if r.vhost != "" {
 		options.HostName = "vhost:" + r.vhost
 	}
-	if c.conn, err = goamqp.NewConn(ctx, stream, options); err != nil {
+	c.guard = newGuard(stream, r.messageMax)
+	if c.conn, err = goamqp.NewConn(ctx, c.guard, options); err != nil {
 		return err
 	}
 	if c.isRabbitMQ() {
@@ -155,6 +157,7 @@ func (c *connection) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	context.AfterFunc(ctx, func() { _ = c.socket.Close() })
+	c.guard.discard() // the answer comes after the messages that are on their way
 	_ = c.session.Close(ctx)
 	_ = c.conn.Close()
 	return nil

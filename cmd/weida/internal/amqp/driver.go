@@ -28,9 +28,8 @@ const (
 	saslAnonymous = "anonymous"
 )
 
-// messageMaxDefault is the default of policy.maxMessageBytes. go-amqp decodes nested values without a depth limit, and
-// uses over 200 bytes of stack for each byte of them. A stack overflow would end the process.
-const messageMaxDefault = 1 << 20
+// messageMaxDefault is the default of policy.maxMessageBytes.
+const messageMaxDefault = 128 << 20
 
 // remote is one node of an AMQP 1.0 broker.
 type remote struct {
@@ -43,7 +42,7 @@ type remote struct {
 	capabilities []string
 	sasl         string // "" lets the credentials decide
 	durable      bool
-	messageMax   uint64 // of a source's link, in bytes
+	messageMax   uint64 // of a source's encoded messages, in bytes; 0 for a sink
 
 	// refusal is set when a source has refused a message that it would refuse again.
 	refusal atomic.Pointer[refusal]
@@ -51,7 +50,10 @@ type remote struct {
 
 // Parse implements driver.Driver.
 func (Driver) Parse(spec driver.Spec) (driver.Remote, error) {
-	r := &remote{source: spec.Source, durable: true, messageMax: messageMaxDefault}
+	r := &remote{source: spec.Source, durable: true}
+	if r.source {
+		r.messageMax = messageMaxDefault
+	}
 	if err := r.parseAddress(spec.Address); err != nil {
 		return nil, err
 	}

@@ -26,8 +26,6 @@ func (r *remote) explain(err error) error {
 	switch text := err.Error(); {
 	case errors.Is(err, context.Canceled) || errors.As(err, &known):
 		return err
-	case r.source && endedAtSizeLimit(err): // an outcome or a probe may see it before Receive does
-		return r.refuseTooLarge()
 	case errors.As(err, &condition):
 		failure.Err = conditionError(condition)
 		failure.Reason, failure.Advice = r.explainCondition(condition.Condition)

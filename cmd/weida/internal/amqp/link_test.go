@@ -220,25 +220,6 @@ func TestDurableMessageNeedsFlushedEvidence(t *testing.T) {
 	}
 }
 
-func TestUndecodableMessageIsDeliveredOnce(t *testing.T) {
-	t.Parallel()
-	b := startBroker(t, new(mockBroker))
-	r := b.remote(true, nil)
-	s, err := r.OpenSource(deadline(t), options())
-	must(t, err)
-	l := await(t, b.links)
-	_, failed := receiver(t, s)
-	l.next(t, codeFlow)
-	l.transfer([]byte{0, 0x53, 0x77, 0x73, 0, 0, 0, 'a'}) // an amqp-value of the type char
-	if err := await(t, failed); verdict(err) != driver.Refused || !strings.Contains(err.Error(), "cannot be decoded") {
-		t.Errorf("the message gives %v", err)
-	}
-	must(t, s.Close())
-	if _, err := r.OpenSource(deadline(t), options()); verdict(err) != driver.Refused || b.connections.Load() != 1 {
-		t.Errorf("a retry gives %v after %d connections", err, b.connections.Load())
-	}
-}
-
 func TestCreditIsBoundedInBytes(t *testing.T) {
 	t.Parallel()
 	b, o := startBroker(t, new(mockBroker)), options()
@@ -251,38 +232,5 @@ func TestCreditIsBoundedInBytes(t *testing.T) {
 	must(t, s.issueCredit())
 	if n := granted(await(t, b.links).next(t, codeFlow)); n != 4 {
 		t.Errorf("the credit is %d messages", n)
-	}
-}
-
-// RabbitMQ ends the session instead of sending the message. Another broker may end the link, or send the message.
-func TestTooLargeMessageStopsSource(t *testing.T) {
-	t.Parallel()
-	exceeded := composite(codeError, symbol(string(goamqp.ErrCondMessageSizeExceeded)), str("too large"))
-	for name, exceed := range map[string]func(*mockLink){
-		"end":      func(l *mockLink) { l.write(composite(codeEnd, exceeded)) },
-		"detach":   func(l *mockLink) { l.write(composite(codeDetach, uintOf(0), yes, exceeded)) },
-		"transfer": func(l *mockLink) { l.deliver(t, goamqp.NewMessage(make([]byte, 100))) },
-	} {
-		b := startBroker(t, &mockBroker{sendMax: 100})
-		r := b.remote(true, map[string]string{"maxMessageBytes": "100"})
-		s, err := r.OpenSource(deadline(t), options())
-		must(t, err)
-		l := await(t, b.links)
-		_, failed := receiver(t, s)
-		l.next(t, codeFlow)
-		exceed(l)
-		err = await(t, failed)
-		if verdict(err) != driver.Refused || !strings.Contains(err.Error(), "policy.maxMessageBytes, which is 100") {
-			t.Errorf("%s: the message gives %v", name, err)
-		}
-		must(t, s.Close())
-		for f := range l.frames {
-			if f.code == codeDisposition {
-				t.Errorf("%s: the message was settled: %v", name, f.fields)
-			}
-		}
-		if _, again := r.OpenSource(deadline(t), options()); !errors.Is(again, err) || b.connections.Load() != 1 {
-			t.Errorf("%s: a retry gives %v after %d connections", name, again, b.connections.Load())
-		}
 	}
 }

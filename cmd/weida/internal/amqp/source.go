@@ -28,7 +28,7 @@ type source struct {
 	settled  chan struct{} // signalled after each outcome
 
 	mu        sync.Mutex
-	unsettled map[uint64]*goamqp.Message // by tag, without their content
+	unsettled map[uint64]*goamqp.Message // the empty envelopes, by tag
 	lastTag   uint64
 	credit    int // credit issued for messages that Receive has not returned
 	size      int // the largest recent body; it decays with each message
@@ -40,7 +40,6 @@ type source struct {
 // a RabbitMQ quorum queue drops a message after 20. The remedy is another spec, which has a new remote.
 type refusal struct {
 	evidence wire.Evidence
-	always   bool // the evidence does not matter
 	err      error
 }
 
@@ -54,9 +53,9 @@ func (r *remote) OpenSource(ctx context.Context, o driver.Options) (driver.Sourc
 		return nil, err
 	}
 	// The link has no credit until the first Receive, so a spec that the connector refuses causes no delivery.
+	// It states no size limit: a broker would end it at a larger message, which the source could then not reject.
 	receiver, err := c.session.NewReceiver(ctx, r.terminus, &goamqp.ReceiverOptions{
 		Credit:                    -1,
-		MaxMessageSize:            r.messageMax,
 		RequestedSenderSettleMode: goamqp.SenderSettleModeUnsettled.Ptr(),
 		SettlementMode:            goamqp.ReceiverSettleModeFirst.Ptr(),
 		SourceCapabilities:        r.capabilities,
@@ -72,7 +71,7 @@ func (r *remote) OpenSource(ctx context.Context, o driver.Options) (driver.Sourc
 }
 
 func (r *remote) refused(evidence wire.Evidence) error {
-	if last := r.refusal.Load(); last != nil && (last.always || last.evidence == evidence) {
+	if last := r.refusal.Load(); last != nil && last.evidence == evidence {
 		return last.err
 	}
 	return nil
@@ -86,29 +85,24 @@ func (s *source) Receive(ctx context.Context) ([]driver.Received, error) {
 	if err := s.issueCredit(); err != nil {
 		return nil, err
 	}
-	m, err := s.receiver.Receive(ctx, nil)
+	envelope, err := s.receiver.Receive(ctx, nil)
 	if err != nil {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		if isUndecodable(err) {
-			return nil, s.refuse(&driver.Error{
-				Reason: driver.Refused, Err: fmt.Errorf("the next message cannot be decoded: %.200q", err.Error()),
-				Advice: "remove it from the broker, and then change the spec or create the connector again",
-			})
-		}
 		return nil, s.remote.explain(err)
 	}
 	var batch []driver.Received
-	for bytes := 0; m != nil; m = s.receiver.Prefetched() {
-		if err := s.check(m); err != nil {
+	for bytes := 0; envelope != nil; envelope = s.receiver.Prefetched() {
+		received, err := s.take(envelope)
+		if err != nil {
 			if err = s.refuse(err); len(batch) == 0 {
 				return nil, s.afterSettling(ctx, err)
 			}
 			break
 		}
-		batch = append(batch, s.take(m))
-		if bytes += len(batch[len(batch)-1].Body); bytes >= prefetchBytes {
+		batch = append(batch, received)
+		if bytes += len(received.Body); bytes >= prefetchBytes {
 			break
 		}
 	}
@@ -118,33 +112,6 @@ func (s *source) Receive(ctx context.Context) ([]driver.Received, error) {
 // refuse records err as the answer to later attempts, and returns it.
 func (s *source) refuse(err error) error {
 	s.remote.refusal.Store(&refusal{evidence: s.evidence, err: err})
-	return err
-}
-
-// isUndecodable reports whether go-amqp ended the link because it cannot decode a message.
-func isUndecodable(err error) bool {
-	var link *goamqp.LinkError
-	return errors.As(err, &link) && link.RemoteErr == nil &&
-		strings.HasPrefix(link.Error(), string(goamqp.ErrCondInternalError))
-}
-
-// endedAtSizeLimit reports whether the broker or go-amqp ended a link or its session at the size limit.
-func endedAtSizeLimit(err error) bool {
-	if condition, ok := errors.AsType[*goamqp.Error](err); ok {
-		return condition.Condition == goamqp.ErrCondMessageSizeExceeded
-	}
-	link, ok := errors.AsType[*goamqp.LinkError](err)
-	return ok && strings.HasPrefix(link.Error(), string(goamqp.ErrCondMessageSizeExceeded))
-}
-
-// refuseTooLarge records that the next message exceeds the link's size limit, and returns the reason.
-func (r *remote) refuseTooLarge() error {
-	err := &driver.Error{
-		Reason: driver.Refused,
-		Err:    fmt.Errorf("the next message is larger than policy.maxMessageBytes, which is %d", r.messageMax),
-		Advice: "the message stays on the broker; raise policy.maxMessageBytes if you trust the queue's publishers",
-	}
-	r.refusal.Store(&refusal{always: true, err: err})
 	return err
 }
 
@@ -190,21 +157,23 @@ func (s *source) check(m *goamqp.Message) error {
 	return nil
 }
 
-// take converts a message and keeps what is needed to settle it.
-func (s *source) take(m *goamqp.Message) driver.Received {
-	var received driver.Received
-	received.Message, received.Unfit = decode(m)
-	size := len(received.Body)
-	m.Data, m.Value, m.Sequence, m.Properties, m.ApplicationProperties = nil, nil, nil, nil, nil
-	m.Annotations, m.DeliveryAnnotations, m.Footer = nil, nil, nil
+// take converts the message in an envelope, and keeps the envelope to settle it. The error is that of check.
+func (s *source) take(envelope *goamqp.Message) (received driver.Received, _ error) {
+	m, unfit := s.guard.open(envelope)
+	if unfit == nil {
+		if err := s.check(m); err != nil {
+			return received, err
+		}
+		received.Message, unfit = decode(m)
+	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lastTag++
 	s.credit--
-	s.size = max(size, s.size-s.size/64, 1)
-	s.unsettled[s.lastTag], received.Tag = m, s.lastTag
-	return received
+	s.size = max(len(received.Body), s.size-s.size/64, 1)
+	s.unsettled[s.lastTag], received.Tag, received.Unfit = envelope, s.lastTag, unfit
+	return received, nil
 }
 
 // issueCredit lets the broker send as many messages as fit into the window and into prefetchBytes.
