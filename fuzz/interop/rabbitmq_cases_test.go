@@ -3,6 +3,7 @@ package interop
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"regexp"
@@ -11,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker/connector/driver"
 	"weida/broker/control"
@@ -319,4 +322,48 @@ func TestRabbitMQPermissionsAndTLS(t *testing.T) {
 	c.spec.Evidence, c.spec.Loss = "accepted", "duplicates,restart"
 	c.apply()
 	c.arrived(3)
+}
+
+// The client library ends the connection at such headers. The queue drops a message at its third return, so the test
+// fails if each retry receives the messages.
+func TestRabbitMQSourceStopsAtUndecodableHeaders(t *testing.T) {
+	server := useRabbitMQ(t)
+	deep := amqp091.Table{}
+	for range 40 {
+		deep = amqp091.Table{"in": deep}
+	}
+	c := newRig(t, 1).newRabbitCase(server, "quorum", source)
+	c.declare(`{"x-queue-type":"quorum","x-delivery-limit":2}`)
+	c.feed(numbered(0, 5))
+	c.step("publish", func(ctx context.Context) error {
+		return rabbitQueues{server: server}.channel(ctx, func(ch *amqp091.Channel) error {
+			if err := ch.Confirm(false); err != nil {
+				return err
+			}
+			confirm, err := ch.PublishWithDeferredConfirm("", c.remote, true, false, amqp091.Publishing{Headers: deep})
+			if err == nil && !confirm.Wait() {
+				err = errors.New("the message was not confirmed")
+			}
+			return err
+		})
+	})
+	c.feed(numbered(5, 10))
+	c.apply()
+	amqpRetries(c.flow, driver.Refused, "nested more than 32 deep", 4)
+
+	c.spec.Policy["window"] = "1"
+	c.apply()
+	c.within("the earlier messages have moved", func() error {
+		var next uint64
+		y := newTally(5)
+		return errors.Join(c.peek(c.spec.Queue, &next, func(m message) { y.add(m) }), y.incomplete())
+	})
+	c.stopsWith("nested more than 32 deep")
+	c.within("RabbitMQ has the other six messages", func() error {
+		answer, err := server.API(http.MethodGet, "queues/%2F/"+c.remote, "")
+		if err == nil && !bytes.Contains(answer, []byte(`"messages_ready":6,`)) {
+			err = fmt.Errorf("the queue is %s", answer)
+		}
+		return err
+	})
 }

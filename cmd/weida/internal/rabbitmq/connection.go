@@ -21,6 +21,13 @@ const (
 	closeMax = 2 * time.Second
 )
 
+// errUndecodable is why the client library ends the connection at a message whose headers exceed its limits.
+var errUndecodable = &driver.Error{
+	Reason: driver.Refused,
+	Err:    errors.New("a message has headers above 128 KiB, nested more than 32 deep, or with over 8192 entries"),
+	Advice: `remove it in RabbitMQ and then change the spec; policy.window "1" moves the messages before it`,
+}
+
 // connection is an AMQP connection that ends for good at its first failure.
 type connection struct {
 	*amqp.Connection
@@ -189,6 +196,8 @@ func classify(err error) error {
 		e.Reason, e.Advice = driver.PermissionMissing, "give the user the permission in RabbitMQ"
 	case cause.Server:
 		e.Reason, e.Advice = driver.Refused, "see RabbitMQ's log"
+	case cause.Reason == amqp.ErrSyntax.Error(), cause.Reason == amqp.ErrFrameTooLarge.Error():
+		return errUndecodable
 	case cause.Code == amqp.FrameError: // an I/O error, as text that begins with the addresses
 		words := strings.Split(cause.Reason, ": ")
 		e.Err = fmt.Errorf("the connection to RabbitMQ ended: %s", words[len(words)-1])

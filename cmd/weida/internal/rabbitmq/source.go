@@ -14,9 +14,9 @@ import (
 
 // consumer is what the sources of queues and of streams have in common.
 type consumer struct {
+	remote    *remote
 	conn      *connection
 	ch        *amqp.Channel
-	queue     string
 	guarantee driver.Guarantee
 	inbox     *inbox
 
@@ -33,6 +33,9 @@ type queueSource struct {
 
 // OpenSource connects and finds out the queue's type.
 func (r *remote) OpenSource(ctx context.Context, o driver.Options) (_ driver.Source, err error) {
+	if r.undecodable.Load() {
+		return nil, errUndecodable
+	}
 	conn, err := r.dial(ctx, o)
 	if err != nil {
 		return nil, err
@@ -50,7 +53,7 @@ func (r *remote) OpenSource(ctx context.Context, o driver.Options) (_ driver.Sou
 		return nil, err
 	}
 	c := &consumer{
-		conn: conn, queue: r.queue, guarantee: sourceGuarantee(kind), inbox: newInbox(conn.socket),
+		remote: r, conn: conn, guarantee: sourceGuarantee(kind), inbox: newInbox(conn.socket),
 		ahead: make(map[uint64]bool),
 	}
 	err = conn.call(ctx, func() (err error) {
@@ -96,7 +99,7 @@ func (s *queueSource) Reject(ctx context.Context, m driver.Received, _ error) er
 func (c *consumer) consume(ctx context.Context, args amqp.Table, convert func(*amqp.Delivery) driver.Received) error {
 	err := c.conn.call(ctx, func() error {
 		closed := c.ch.NotifyClose(make(chan *amqp.Error, 1))
-		deliveries, err := c.ch.Consume(c.queue, "weida", false, false, false, false, args)
+		deliveries, err := c.ch.Consume(c.remote.queue, "weida", false, false, false, false, args)
 		if err != nil {
 			return err
 		}
@@ -173,5 +176,8 @@ func (c *consumer) markSettled(tag uint64) {
 func (c *consumer) Close() error {
 	c.inbox.take() // resumes reading, for RabbitMQ's answer
 	c.conn.close(c.ch)
+	if errors.Is(context.Cause(c.conn.alive), errUndecodable) {
+		c.remote.undecodable.Store(true)
+	}
 	return nil
 }

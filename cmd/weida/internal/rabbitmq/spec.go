@@ -38,6 +38,9 @@ type remote struct {
 	hasStartAt bool
 
 	bodyLimit atomic.Pointer[bodyLimit] // passed from one sink to the next
+	// undecodable says that a source has ended with errUndecodable. No other one connects, because a quorum queue would
+	// count each attempt against all prefetched messages. The remedy is another spec, which has a new remote.
+	undecodable atomic.Bool
 }
 
 // Parse checks a spec. Its errors repeat no value, because a value may contain a password.

@@ -24,7 +24,6 @@ const storedMax = 10 * time.Second
 // streamSource reads a stream. RabbitMQ keeps no offset for it: weida's queue knows the last stored position.
 type streamSource struct {
 	*consumer
-	remote  *remote
 	options driver.Options
 	cursor  cursor
 	// side is opened at the first gap. The consumer's own connection may be paused.
@@ -57,7 +56,7 @@ func (r *remote) openStream(ctx context.Context, c *consumer, o driver.Options) 
 	if err != nil {
 		return nil, err
 	}
-	s := &streamSource{consumer: c, remote: r, options: o, cursor: r.startOf(stored)}
+	s := &streamSource{consumer: c, options: o, cursor: r.startOf(stored)}
 	args := amqp.Table{offsetName: int64(s.cursor.last)} // RabbitMQ starts at the oldest message if this one is gone
 	err = c.consume(ctx, args, func(d *amqp.Delivery) driver.Received { return receivedFromStream(d, partition) })
 	if err != nil {
@@ -148,7 +147,7 @@ func (s *streamSource) oldest(ctx context.Context) (offset uint64, err error) {
 		if err := ch.Qos(1, 0, false); err != nil {
 			return err
 		}
-		deliveries, err := ch.Consume(s.queue, "weida", false, false, false, false, amqp.Table{offsetName: "first"})
+		deliveries, err := ch.Consume(s.remote.queue, "weida", false, false, false, false, amqp.Table{offsetName: "first"})
 		if err != nil {
 			return err
 		}
