@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -203,4 +204,42 @@ func TestAMQPSinkRejectsTooLargeMessage(t *testing.T) {
 		}
 		return err
 	})
+}
+
+// One message is nested too deeply, and one is too large. RabbitMQ dead-letters both.
+func TestAMQPSourceRejectsWhatItCannotDecode(t *testing.T) {
+	sys := useAMQP(t)
+	f, dead := newRig(t, 1).newFlow(sys, source), uniqueName("dead")
+	f.must(sys.server.Declare(dead, "classic"))
+	sys.declare(f, fmt.Sprintf(`"x-dead-letter-exchange":"","x-dead-letter-routing-key":%q`, dead))
+	deep := &goamqp.Message{Value: []any{}}
+	for range 1000 {
+		deep.Value = []any{deep.Value}
+	}
+	unfit := []*goamqp.Message{deep, goamqp.NewMessage(make([]byte, 200<<10))}
+	f.step("send", func(ctx context.Context) error { return sys.send(ctx, f.remote, unfit...) })
+	f.feed(numbered(0, 5))
+	f.spec.Policy["maxMessageBytes"] = "100000"
+	f.spec.Loss += ",unfit"
+	f.apply()
+	f.arrived(5)
+	left := len(unfit)
+	f.step("read the dead letters", func(ctx context.Context) error {
+		return sys.receive(ctx, dead, func(*goamqp.Message) bool { left--; return left > 0 })
+	})
+}
+
+// The bodies are more than the source holds in memory, so it has to pause and resume its socket.
+func TestAMQPSourceWithLargeBodies(t *testing.T) {
+	sys := useAMQP(t)
+	f := newRig(t, 1).newFlow(sys, source)
+	sys.declare(f, `"x-queue-type":"classic"`)
+	// The small messages earn credit for all the large ones.
+	list := append(numbered(0, 5), slices.Repeat([]message{{Body: make([]byte, rabbitBodyMax-1000)}}, 160)...)
+	f.feed(list)
+	f.apply()
+	f.within("all have moved", f.hasMoved(len(list)))
+	if moved := f.movedNow(); moved != len(list) {
+		t.Errorf("%d of %d messages have moved", moved, len(list))
+	}
 }

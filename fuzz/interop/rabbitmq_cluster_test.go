@@ -1,0 +1,114 @@
+package interop
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// startRabbitCluster starts RabbitMQ nodes that last until the test ends. They all register with the epmd of the first.
+func startRabbitCluster(t *testing.T, size int) (nodes []*rabbitServer) {
+	t.Helper()
+	if os.Getenv("WEIDA_INTEROP") == "" {
+		t.Skip("needs RabbitMQ: set WEIDA_INTEROP=1 and WEIDA_RABBITMQ, or run .ci/run interop")
+	}
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	peers := "cluster_formation.peer_discovery_backend = classic_config\n"
+	for i := 1; i <= size; i++ {
+		s, err := newRabbitServer(os.Getenv("WEIDA_RABBITMQ"))
+		must(err)
+		t.Cleanup(func() {
+			err := errors.Join(s.Kill(), s.epmd.Process.Kill())
+			_ = s.epmd.Wait() // it reports the kill
+			must(errors.Join(err, os.RemoveAll(s.dir)))
+		})
+		nodes = append(nodes, s)
+		epmd := slices.IndexFunc(nodes[0].env, func(v string) bool { return strings.HasPrefix(v, "ERL_EPMD_PORT=") })
+		name := fmt.Sprintf("rabbit%d@localhost", i)
+		s.env = append(s.env, nodes[0].env[epmd], "RABBITMQ_NODENAME="+name) // the last value counts
+		must(os.WriteFile(filepath.Join(s.dir, ".erlang.cookie"), []byte(filepath.Base(nodes[0].dir)), 0o400))
+
+		// A node knows only itself and the earlier ones, so it waits for nobody.
+		peers += fmt.Sprintf("cluster_formation.classic_config.nodes.%d = %s\n", i, name)
+		path := filepath.Join(s.dir, "rabbitmq.conf")
+		conf, err := os.ReadFile(path)
+		must(err)
+		must(os.WriteFile(path, append(conf, peers...), 0o600))
+		must(s.Start())
+	}
+	return nodes
+}
+
+// It is not parallel, because three Erlang machines leave little for other tests.
+func TestRabbitMQClusterEvidence(t *testing.T) {
+	nodes := startRabbitCluster(t, 3)
+	r := newRig(t, 1)
+	type claim struct{ evidence, loss string }
+	const flushed, written = "duplicates", "duplicates,power-cut"
+	cases := []struct {
+		queueType, arguments, basis string
+		overstated, found           claim
+		rabbitCase
+	}{
+		{
+			queueType: "quorum", basis: "quorum queue with 3 members",
+			overstated: claim{"replicated:3:flushed", flushed}, found: claim{"replicated:2:flushed", flushed},
+		},
+		{
+			queueType: "stream", basis: "stream with 3 members",
+			overstated: claim{"replicated:2:flushed", flushed}, found: claim{"replicated:2", written},
+		},
+		{
+			queueType: "quorum", arguments: `,"x-quorum-initial-group-size":1`, basis: "quorum queue with 1 member",
+			overstated: claim{"replicated:2:flushed", flushed}, found: claim{"stored:flushed", flushed},
+		},
+	}
+	for i := range cases {
+		c := &cases[i]
+		c.rabbitCase = r.newRabbitCase(nodes[0], c.queueType, sink)
+		c.declare(`{"x-queue-type":"` + c.queueType + `"` + c.arguments + `}`)
+		c.feed(numbered(0, 20))
+		c.spec.Evidence, c.spec.Loss = c.overstated.evidence, c.overstated.loss
+		c.apply()
+	}
+	shows := func(c rabbitCase, reason, evidence, basis string) {
+		t.Helper()
+		r.within(c.name+" shows "+evidence, func() error {
+			s, err := c.state()
+			a := s.Activity
+			if err == nil && (a.Reason != reason || a.Evidence != evidence || !strings.Contains(a.Basis, basis)) {
+				err = fmt.Errorf("%+v", a)
+			}
+			return err
+		})
+	}
+	for _, c := range cases {
+		shows(c.rabbitCase, string(evidenceOverstated), c.found.evidence, c.basis)
+		c.stopsWith(fmt.Sprintf("write evidence: %q and loss: %q", c.found.evidence, c.found.loss))
+		c.hasMovedExactly(0)
+		c.spec.Evidence, c.spec.Loss = c.found.evidence, c.found.loss
+		c.apply()
+		r.within("the messages have moved", c.hasMoved(20))
+	}
+
+	// A member that is down still counts, and the other two are the majority. A new connection asks again.
+	r.must(nodes[2].Kill())
+	for _, c := range cases {
+		c.spec.Policy["window"] = "100"
+		c.apply()
+		c.feed(numbered(20, 40))
+	}
+	for _, c := range cases {
+		c.arrived(40)
+		shows(c.rabbitCase, "", c.found.evidence, c.basis)
+	}
+}
