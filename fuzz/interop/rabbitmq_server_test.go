@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -64,6 +65,11 @@ func useRabbitMQ(t testing.TB) *rabbitServer {
 	if err := sharedRabbit.server.Start(); err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("RabbitMQ's warnings and errors since its last start:\n%s", sharedRabbit.server.problems())
+		}
+	})
 	return sharedRabbit.server
 }
 
@@ -184,6 +190,16 @@ func (s *rabbitServer) Start() error {
 	}
 }
 
+// problems returns the last warnings and errors of the node's output.
+func (s *rabbitServer) problems() string {
+	output, err := os.ReadFile(filepath.Join(s.dir, "output"))
+	if err != nil {
+		return err.Error()
+	}
+	lines := regexp.MustCompile(`\[(warning|error)\] .{0,200}`).FindAllString(string(output), -1)
+	return strings.Join(lines[max(0, len(lines)-40):], "\n")
+}
+
 // Kill ends the node with SIGKILL.
 func (s *rabbitServer) Kill() error { return s.signal(syscall.SIGKILL) }
 
@@ -228,7 +244,27 @@ func (s *rabbitServer) API(method, path, body string) ([]byte, error) {
 func (s *rabbitServer) Declare(name, queueType string) error {
 	_, err := s.API(http.MethodPut, "queues/%2F/"+name,
 		fmt.Sprintf(`{"durable":true,"arguments":{"x-queue-type":%q}}`, queueType))
-	return err
+	if err != nil || queueType != "quorum" {
+		return err
+	}
+	return s.awaitSaved(name)
+}
+
+// awaitSaved waits until the node has saved its member of a new quorum queue, which takes about a second. If the node
+// is killed before that, the queue loses its confirmed messages and never elects a leader again.
+func (s *rabbitServer) awaitSaved(queue string) error {
+	for deadline := time.Now().Add(hang); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+		files, err := filepath.Glob(filepath.Join(s.dir, "data", "*", "quorum", "*", "names.dets"))
+		if err != nil {
+			return err
+		}
+		for _, file := range files {
+			if names, err := os.ReadFile(file); err != nil || bytes.Contains(names, []byte("%2F_"+queue)) {
+				return err
+			}
+		}
+	}
+	return fmt.Errorf("RabbitMQ did not save the quorum queue %s", queue)
 }
 
 // Control runs rabbitmqctl on the node.
