@@ -51,6 +51,17 @@ func (r *remote) explain(err error) error {
 	return failure
 }
 
+// explainAttach is explain for the attach of a link, before which the broker has answered.
+func (r *remote) explainAttach(err error) error {
+	if !errors.Is(err, context.DeadlineExceeded) {
+		return r.explain(err)
+	}
+	return &driver.Error{
+		Reason: driver.Unreachable, Err: errors.New("the broker did not attach the link in time"),
+		Advice: "check that the queue is available; a replicated one needs a leader",
+	}
+}
+
 func (r *remote) explainCondition(condition goamqp.ErrCond) (driver.Reason, string) {
 	switch condition {
 	case goamqp.ErrCondNotFound, goamqp.ErrCondResourceDeleted:

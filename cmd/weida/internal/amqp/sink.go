@@ -37,7 +37,7 @@ func (r *remote) OpenSink(ctx context.Context, o driver.Options) (driver.Sink, e
 	})
 	if err != nil {
 		_ = c.Close()
-		return nil, r.explain(err)
+		return nil, r.explainAttach(err)
 	}
 	open, stop := context.WithCancel(context.WithoutCancel(ctx))
 	s := &sink{

@@ -62,7 +62,7 @@ func (r *remote) OpenSource(ctx context.Context, o driver.Options) (driver.Sourc
 	})
 	if err != nil {
 		_ = c.Close()
-		return nil, r.explain(err)
+		return nil, r.explainAttach(err)
 	}
 	return &source{
 		connection: c, receiver: receiver, evidence: o.Evidence, window: max(o.Window, 1),

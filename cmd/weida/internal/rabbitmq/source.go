@@ -6,11 +6,15 @@ import (
 	"fmt"
 	"math"
 	"sync"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker/connector/driver"
 )
+
+// consumeMax limits the wait for a consumer. RabbitMQ does not answer while a queue has no leader.
+const consumeMax = 15 * time.Second
 
 // consumer is what the sources of queues and of streams have in common.
 type consumer struct {
@@ -97,6 +101,13 @@ func (s *queueSource) Reject(ctx context.Context, m driver.Received, _ error) er
 }
 
 func (c *consumer) consume(ctx context.Context, args amqp.Table, convert func(*amqp.Delivery) driver.Received) error {
+	late := time.AfterFunc(consumeMax, func() {
+		c.conn.fail(&driver.Error{
+			Reason: driver.Unreachable, Err: fmt.Errorf("RabbitMQ did not start the consumer within %v", consumeMax),
+			Advice: "check that the queue has a leader, and that a majority of its members is running",
+		})
+	})
+	defer late.Stop()
 	err := c.conn.call(ctx, func() error {
 		closed := c.ch.NotifyClose(make(chan *amqp.Error, 1))
 		deliveries, err := c.ch.Consume(c.remote.queue, "weida", false, false, false, false, args)
