@@ -15,6 +15,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/internal/access"
 	"weida/broker/internal/cluster"
+	"weida/broker/internal/kafkaquorum"
 	"weida/broker/internal/latency"
 	"weida/broker/internal/registry"
 	"weida/broker/internal/session"
@@ -39,7 +40,8 @@ type adminView struct {
 	logDropped func() uint64
 	listener   atomic.Pointer[endpoint.Listener] // nil until the UDP port is open
 	// kafka is nil unless the Kafka listener is open.
-	kafka atomic.Pointer[admin.KafkaListener]
+	kafka       atomic.Pointer[admin.KafkaListener]
+	kafkaServer atomic.Pointer[kafkaquorum.Server] // nil until then
 	// askNode calls serveNode on another node. It is nil on a node without seeds.
 	askNode func(ctx context.Context, to raftstore.NodeID, request []byte) ([]byte, error)
 }
@@ -335,6 +337,7 @@ func (v *adminView) Counters() admin.Counters {
 	if l := v.listener.Load(); l != nil {
 		out.UDPDropped = l.DroppedDatagrams()
 	}
+	out.Kafka = v.kafkaServer.Load().Counters()
 	flushes := v.storage.flusher.Stats()
 	out.FlushRounds = flushes.FilesRounds + flushes.WholeRounds + flushes.DeviceRounds + flushes.AloneRounds
 	out.FlushFiles, out.FlushErrors, out.FlushSeconds = flushes.RoundFiles.Sum, flushes.Errors, seconds(flushes.RoundTime)

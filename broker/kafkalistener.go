@@ -52,6 +52,7 @@ func (n *Node) listenKafka() error {
 			return id
 		},
 	})
+	n.view.kafkaServer.Store(n.kafka)
 	n.view.kafka.Store(&admin.KafkaListener{Listen: l.Addr().String(), Advertise: k.Advertise})
 	return nil
 }

@@ -202,6 +202,19 @@ var sumFamilies = []metric{
 		"weida_admin_turned_away_total", counter, nil,
 		"Admin requests refused for their key, permissions or headers since the node started.",
 	},
+
+	{
+		"weida_kafka_connections_open", gauge, nil,
+		"Open connections to the Kafka listener.",
+	},
+	{
+		"weida_kafka_connections_total", counter, nil,
+		"Connections that the Kafka listener accepted since the node started.",
+	},
+	{
+		"weida_kafka_requests_total", counter, labels("outcome"),
+		"Requests to the Kafka listener since the node started: answered, or refused by ending the connection.",
+	},
 }
 
 // queueFamilies are scraped on request: one set of series for each queue.

@@ -187,6 +187,10 @@ func sumsOf(h *handler) func(emit) {
 func emitCounters(e emit, c Counters) {
 	e.put("weida_connections_open", float64(c.Connections))
 	e.count("weida_connections_total", c.ConnectionsTotal)
+	e.put("weida_kafka_connections_open", float64(c.Kafka.Connections))
+	e.count("weida_kafka_connections_total", c.Kafka.ConnectionsTotal)
+	e.count("weida_kafka_requests_total", c.Kafka.Answered, "answered")
+	e.count("weida_kafka_requests_total", c.Kafka.Refused, "refused")
 	e.each("weida_publishes_total", c.Published)
 	emitLatency(e, c.Latency)
 	e.each("weida_refusals_total", c.Refusals)

@@ -159,6 +159,8 @@ type Counters struct {
 
 	Consensus ConsensusSettings `json:"consensus"`
 
+	Kafka KafkaCounters `json:"kafka,omitzero"`
+
 	Damaged    map[string]uint64 `json:"damaged"`    // damaged replicas found on this node, by reason
 	SetAside   uint64            `json:"setAside"`   // replicas whose files were set aside
 	LyingAside int               `json:"lyingAside"` // directories of given-up replicas that are still kept

@@ -7,6 +7,14 @@ import (
 	"weida/broker/control"
 )
 
+// KafkaCounters count the use of a node's Kafka listener.
+type KafkaCounters struct {
+	Connections      int    `json:"connections"`
+	ConnectionsTotal uint64 `json:"connectionsTotal"`
+	Answered         uint64 `json:"answered"` // requests
+	Refused          uint64 `json:"refused"`  // requests whose connection ended without an answer
+}
+
 // KafkaListener is where a node serves Kafka's admin clients.
 type KafkaListener struct {
 	Listen    string `json:"listen"`              // the bound TCP address

@@ -2436,6 +2436,8 @@ components:
           $ref: "#/components/schemas/ScrubCounters"
         consensus:
           $ref: "#/components/schemas/ConsensusSettings"
+        kafka:
+          $ref: "#/components/schemas/KafkaCounters"
         damaged:
           type: object
           additionalProperties:
@@ -3061,6 +3063,26 @@ components:
       required:
       - cluster
       - trust
+    KafkaCounters:
+      type: object
+      properties:
+        connections:
+          type: integer
+          format: int
+        connectionsTotal:
+          type: integer
+          format: uint64
+        answered:
+          type: integer
+          format: uint64
+        refused:
+          type: integer
+          format: uint64
+      required:
+      - connections
+      - connectionsTotal
+      - answered
+      - refused
     KafkaListener:
       type: object
       properties:

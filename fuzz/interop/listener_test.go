@@ -3,6 +3,7 @@ package interop
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -63,4 +64,9 @@ func TestKafkaListenerKcat(t *testing.T) {
 		t.Logf("%s", out)
 		return nil
 	})
+	a, err := x.Ask(r.ctx, http.MethodGet, "/metrics", nil)
+	r.must(err)
+	if !regexp.MustCompile(`(?m)^weida_kafka_requests_total\{outcome="answered"\} [1-9]`).Match(a.Body) {
+		t.Errorf("the metrics count no request:\n%s", a.Body)
+	}
 }

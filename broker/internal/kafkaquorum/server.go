@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -30,7 +31,9 @@ const (
 
 	// workPerSecond is the time in microseconds that decoding and answering may take in each second.
 	workPerSecond = 100_000
-	acceptPause   = 100 * time.Millisecond // after a failed accept
+	// workPerRequest is added for reading a request and writing its response, which are not measured.
+	workPerRequest = 100
+	acceptPause    = 100 * time.Millisecond // after a failed accept
 )
 
 // Options configure a Server. Survey, ClusterID and Log are required.
@@ -57,6 +60,8 @@ type Server struct {
 	surveys  surveyCache
 	working  chan struct{} // a semaphore for the one request that is being answered
 	budget   *rate.Limiter // of workPerSecond
+
+	accepted, answered, refused atomic.Uint64
 }
 
 // Serve answers the connections of a TCP listener until Close, which also closes the listener.
@@ -82,6 +87,17 @@ func (s *Server) Addr() net.Addr {
 		return nil
 	}
 	return s.listener.Addr()
+}
+
+// Counters returns the counts since Serve, or zeros for a nil Server.
+func (s *Server) Counters() admin.KafkaCounters {
+	if s == nil {
+		return admin.KafkaCounters{}
+	}
+	return admin.KafkaCounters{
+		Connections: s.conns.count(), ConnectionsTotal: s.accepted.Load(),
+		Answered: s.answered.Load(), Refused: s.refused.Load(),
+	}
 }
 
 // Close ends all connections and waits for their goroutines. It does nothing for a nil Server.
@@ -111,6 +127,7 @@ func (s *Server) accept() {
 			continue
 		}
 		failing = false
+		s.accepted.Add(1)
 		ctx, end := context.WithCancel(s.ctx)
 		context.AfterFunc(ctx, func() { _ = c.Close() }) // interrupts reads and writes
 		tracked := s.conns.add(addrPort(c.RemoteAddr()).Addr(), end)
@@ -147,14 +164,16 @@ func (s *Server) serve(ctx context.Context, c net.Conn, tracked *connection) err
 			return err
 		}
 		req, err := readRequest(in)
+		var response []byte
+		if err == nil {
+			s.conns.touch(tracked)
+			response, err = s.answer(ctx, req, via)
+		}
 		if err != nil {
+			s.refused.Add(1)
 			return err
 		}
-		s.conns.touch(tracked)
-		response, err := s.answer(ctx, req, via)
-		if err != nil {
-			return err
-		}
+		s.answered.Add(1)
 		if err := c.SetWriteDeadline(time.Now().Add(s.o.transfer)); err != nil {
 			return err
 		}
@@ -201,6 +220,6 @@ func (s *Server) answer(ctx context.Context, req request, via route) (response [
 	start := time.Now()
 	response, err = req.respond(snap, via)
 	// The wait uses the server's context: closing a connection must not return its share of the budget.
-	spent := min(time.Since(start).Microseconds()+1, workPerSecond)
+	spent := min(time.Since(start).Microseconds()+workPerRequest, workPerSecond)
 	return response, errors.Join(err, s.budget.WaitN(s.ctx, int(spent)))
 }

@@ -1,6 +1,7 @@
 package kafkaquorum
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -94,6 +95,10 @@ func TestBadRequestsEndTheirConnection(t *testing.T) {
 	if a, b := correlationOf(t, c), correlationOf(t, c); a != 7 || b != 8 {
 		t.Errorf("responses %d and %d, want 7 and 8", a, b)
 	}
+	want := admin.KafkaCounters{Connections: 1, ConnectionsTotal: 9, Answered: 2, Refused: 8}
+	if got := s.Counters(); got != want {
+		t.Errorf("counted %+v, want %+v", got, want)
+	}
 }
 
 func TestTimeouts(t *testing.T) {
@@ -165,5 +170,19 @@ func TestSurveysAreShared(t *testing.T) {
 				t.Errorf("a survey of %v, request %d: %d surveys, %v", took, i, surveys, err)
 			}
 		}
+	}
+}
+
+// Reading a request and writing its response cost more than a small answer does, so they count against the budget too.
+func TestSmallRequestsWaitForTheBudget(t *testing.T) {
+	t.Parallel()
+	const burst, more = 1000, 200 // at 1000 requests a second
+	s, start := startServer(t, Options{}), time.Now()
+	c := send(t, s, bytes.Repeat(frameOf(kmsg.NewPtrApiVersionsRequest(), 3), burst+more))
+	for range burst + more {
+		correlationOf(t, c)
+	}
+	if took := time.Since(start); took < more*time.Millisecond {
+		t.Errorf("%d requests took only %v", burst+more, took)
 	}
 }
