@@ -136,6 +136,16 @@ func (k *kafkaServer) client(opts ...kgo.Opt) (*kgo.Client, error) {
 		kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha512Mechanism()))...)
 }
 
+func (k *kafkaServer) admin(t *testing.T) *kadm.Client {
+	t.Helper()
+	c, err := k.client()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	return kadm.NewClient(c)
+}
+
 func (k *kafkaServer) Publish(ctx context.Context, name string, list []message) error {
 	c, err := k.client(kgo.DefaultProduceTopic(name))
 	if err != nil {

@@ -2,7 +2,6 @@ package interop
 
 import (
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -46,7 +45,21 @@ func TestKafkaManual(t *testing.T) {
 	manualManifests(t, newKafka(t), "Kafka", "orders", "invoices")
 }
 
-// A source that reads a topic again in a new group stores no record twice, whichever leader wrote it.
+// awaitCommitted waits until the offsets of the spec's group add up to n.
+func (f *flow) awaitCommitted(groups *kadm.Client, n int64) {
+	f.t.Helper()
+	f.within("the source has committed its offsets", func() error {
+		offsets, err := groups.FetchOffsets(f.ctx, f.spec.Policy["group"])
+		var sum int64
+		offsets.Each(func(o kadm.OffsetResponse) { sum += o.At })
+		if err == nil && sum != n {
+			err = fmt.Errorf("they add up to %d, not %d", sum, n)
+		}
+		return f.explain(err)
+	})
+}
+
+// A source with a new group stores no record twice, whichever leader wrote it.
 func TestKafkaSourceAfterRemovedRecords(t *testing.T) {
 	t.Parallel()
 	k, r := newKafka(t), newRig(t, 1)
@@ -68,6 +81,7 @@ func TestKafkaSourceAfterRemovedRecords(t *testing.T) {
 	feed(1510, 1520)
 	f.spec.Policy["group"] = "second"
 	f.apply()
+	f.awaitCommitted(k.admin(t), 1520) // the first group may have moved the last messages
 	f.arrived(1520)
 
 	// The source is stopped while Kafka removes a record that it has not read.
@@ -96,22 +110,13 @@ func TestKafkaSourceContinuesAtTheQueue(t *testing.T) {
 	r.must(k.fake().CreateTopic(f.remote, 1, nil))
 	f.feed(numbered(100, 105))
 	f.apply()
-	c, err := k.client()
-	r.must(err)
-	defer c.Close()
-	groups := kadm.NewClient(c)
-	r.within("the source has committed its start", func() error {
-		offsets, err := groups.FetchOffsets(r.ctx, "first")
-		if _, ok := offsets.Lookup(f.remote, 0); err == nil && !ok {
-			err = errors.New("the group has no offset")
-		}
-		return err
-	})
+	groups := k.admin(t)
+	f.awaitCommitted(groups, 5)
 	f.feed(numbered(0, 10))
 	f.arrived(10)
 
 	r.must(r.Nodes[0].Stop())
-	_, err = groups.DeleteGroup(r.ctx, "first")
+	_, err := groups.DeleteGroup(r.ctx, "first")
 	r.must(err)
 	f.feed(numbered(10, 20))
 	r.must(r.Start(r.Nodes[0]))
