@@ -266,3 +266,33 @@ func TestCredentialsInASpecAreRefusedAndNotRepeated(t *testing.T) {
 		}
 	}
 }
+
+// The queue's leader removes what the connectors' own node cannot, and spares the connector that still exists.
+func TestConnectorDeletedWhileItsNodeIsDownLeavesNothing(t *testing.T) {
+	t.Parallel()
+	r := newBridgeRig(t, 3, nil)
+	r.make("q", control.QueueSpec{Placement: control.PlacementSpec{Nodes: []string{"n1"}}})
+	r.connect("in", fakeSpec("source", "n3"))
+	r.connect("out", fakeSpec("sink", "n3"))
+	r.connect("stays", fakeSpec("sink", "n3"))
+	r.pass(5)
+	r.becomes("out", control.Ready)
+	stays := r.activity(0, "stays", func(a *admin.ConnectorActivity) bool { return a.Phase == control.Ready })
+	r.stop(2)
+	users := func(kind string) string {
+		_, answer := r.request(0, "GET", "/v1/queues/q/"+kind, "")
+		return answer
+	}
+	r.until("the queue has lost the streams", func() bool {
+		return !strings.Contains(users("producers")+users("subscriptions"), `"connected":true`)
+	})
+	for _, name := range []string{"in", "out"} {
+		r.change(control.Mutation{Verb: control.Delete, Kind: control.KindConnector, Name: name})
+	}
+	r.until("one subscription is left", func() bool {
+		return strings.Contains(users("producers"), `"items":[]`) && strings.Count(users("subscriptions"), "connector-") == 1
+	})
+	if left := users("subscriptions"); !strings.Contains(left, fmt.Sprintf(`"connector-%d"`, stays.Metadata.UID)) {
+		t.Errorf("the subscriptions are %s", left)
+	}
+}

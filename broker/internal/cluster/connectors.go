@@ -125,7 +125,7 @@ func (c *connectorRuntime) Stop(uid uint64) (bool, error) {
 		delete(c.running, uid)
 		return true, nil
 	}
-	r.forgotten = true // one attempt only: the state is small, and the queue may be unreachable
+	r.forgotten = true // one attempt only: the queue may be unreachable, and orphans removes what is left
 	r.done = c.background(uid, func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, registry.CommitTimeout)
 		defer cancel()

@@ -9,6 +9,7 @@
 //   - [Replicas] opens, closes, sets aside and destroys the replicas of queues. [Queues] lists the open ones.
 //   - reconcilerRuntime and connectorRuntime carry out the decisions of the reconciler in package control.
 //   - [Movers] moves dead letters to their dead-letter queues, and back.
+//   - orphans removes the producer ids and subscriptions of deleted queues and connectors.
 //   - versionKeeper raises the cluster version.
 //
 // A node without seeds is a cluster of its own. It has no Peers, and owns the control log without Raft.
@@ -118,7 +119,10 @@ func New(c Config) (_ *Manager, err error) {
 		client: c.Client, producers: c.Producers, registry: m.Registry, tasks: m.tasks,
 		running: make(map[uint64]*runningConnector),
 	}
-	m.Movers = &Movers{registry: m.Registry, queues: m.Queues, client: moverClient{options: c.Client}}
+	m.Movers = &Movers{
+		registry: m.Registry, queues: m.Queues, client: moverClient{options: c.Client},
+		orphans: orphans{m.Registry, m.Queues, m.SharedIdentity()},
+	}
 	m.Replicas = &Replicas{
 		self: m.self, dir: c.Dir, store: c.Store, registry: m.Registry, queues: m.Queues, alone: m.Peers == nil,
 		version: m.versions.version, observe: c.Observe, moveDue: m.Movers.due,

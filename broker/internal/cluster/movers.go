@@ -2,22 +2,16 @@ package cluster
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
-	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/internal/registry"
 	"weida/broker/wire"
 )
 
-const (
-	// moverLinger is how long a mover that has nothing to do keeps its goroutine and its producer.
-	moverLinger = time.Second
-	// sweepEvery is the least time between two searches for the producer ids of deleted queues.
-	sweepEvery = time.Second
-)
+// moverLinger is how long a mover that has nothing to do keeps its goroutine and its producer.
+const moverLinger = time.Second
 
 // Movers runs an engine.Mover for each queue that this node leads and that has messages to move. Any goroutine may
 // call its exported methods.
@@ -25,6 +19,7 @@ type Movers struct {
 	registry *registry.Registry
 	queues   *Queues
 	client   moverClient
+	orphans  orphans // sweeps while the movers run
 
 	mu      sync.Mutex
 	tasks   *tasks                       // guarded by mu; nil unless the node runs
@@ -41,7 +36,7 @@ type moverTask struct {
 func (ms *Movers) start() {
 	ms.mu.Lock()
 	ms.tasks, ms.running = newTasks(), make(map[*engine.Queue]*moverTask)
-	ms.tasks.run(ms.sweep)
+	ms.tasks.run(ms.orphans.run)
 	ms.mu.Unlock()
 	for _, q := range ms.queues.All() {
 		if q.MoveDue() {
@@ -173,53 +168,6 @@ func (ms *Movers) Redrive(ctx context.Context, q *engine.Queue, req engine.Redri
 		case <-ctx.Done():
 			unchanged.Code = wire.LedElsewhere
 			return unchanged
-		}
-	}
-}
-
-// sweep ends the producer ids of deleted queues' movers in the queues that this node leads, after each deletion. An id
-// whose queue has no leader at that moment is ended after a later deletion.
-func (ms *Movers) sweep(ctx context.Context) {
-	var seen uint64
-	ms.registry.Read(func(s *control.State) { seen = s.Version() })
-	for {
-		changed := ms.registry.Changed()
-		var deleted bool
-		ms.registry.Read(func(s *control.State) {
-			list, held := s.Changes(seen, control.QueuesMax)
-			deleted = !held || slices.ContainsFunc(list, func(c control.Change) bool {
-				return c.Kind == control.KindQueue && c.Event == control.Deleted
-			})
-			seen = s.Version()
-		})
-		if deleted {
-			ms.endOrphans(ctx)
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return
-		}
-		select {
-		case <-time.After(sweepEvery):
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-func (ms *Movers) endOrphans(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, registry.CommitTimeout)
-	defer cancel()
-	for _, q := range ms.queues.All() {
-		if servedTerm(q) == nil {
-			continue
-		}
-		for _, c := range q.EndOrphanedMovers(ms.registry.Read) {
-			if _, err := q.Ask(ctx, c); err != nil {
-				q.Log().Debug("the producer id of a deleted queue's mover stays", "id", c.Producer, "err", err)
-				break
-			}
 		}
 	}
 }
