@@ -17,6 +17,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"weida/broker/control"
+	"weida/internal/input"
 	"weida/internal/spelling"
 )
 
@@ -88,7 +89,7 @@ func unmarshal(body []byte, into any) error {
 		return wrongField(path, "unknown field; %s", suggest(root, e.JSONPointer))
 	case t.Kind() == reflect.String && (path == "spec.address" || strings.HasPrefix(path, "spec.policy.")):
 		return wrongField(path, "a string is expected") // the value may be a password
-	case path == "spec.policy":
+	case path == "spec.policy", t.Kind() == reflect.Struct && t != backoffType && input.MayHoldSecret(body):
 		return wrongField(path, "an object is expected")
 	}
 	return wrongField(path, "%s", mismatch(t, body[e.ByteOffset:], e.Err))
@@ -120,6 +121,8 @@ func checkSyntax(body []byte) error {
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return at(int64(len(body)), "unexpected end of JSON input")
+	case ok && input.MayHoldSecret(body):
+		return at(e.ByteOffset, "invalid JSON")
 	case ok && surrogate.Match(body[e.ByteOffset:]):
 		return at(e.ByteOffset, "the escape %s is half a character", body[e.ByteOffset:][:6])
 	case ok && bytes.HasPrefix(body[e.ByteOffset:], []byte(`\`)):

@@ -147,6 +147,8 @@ func parseDocument(doc document.Value) (*manifest, error) {
 		whole, spec = reflect.TypeFor[manifestOf[control.ClientSpec]](), reflect.TypeFor[control.ClientSpec]()
 	}
 	switch {
+	case strings.Contains(string(head.Kind), " "): // the next line may have a secret
+		return nil, doc.Errorf("kind has to be one word: Queue, Connector or Client; check the next line's indentation")
 	case !slices.Contains(kinds, kindOf(head.Kind)):
 		return nil, doc.Errorf("kind is %.80q; the kinds are Queue, Connector and Client", head.Kind)
 	case head.Metadata.Name == "":

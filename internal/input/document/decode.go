@@ -49,6 +49,9 @@ func (s Schema) decode(v Value, target reflect.Value) (written any, err error) {
 		target.Set(reflect.ValueOf(v))
 		return nil, nil
 	case v.node.Style&yaml.TaggedStyle != 0 && !slices.Contains(coreTags, v.node.Tag):
+		if v.text.secret() {
+			return nil, v.Errorf("tags are not supported; text that begins with ! needs quotes")
+		}
 		return nil, v.Errorf("the tag %s is not supported; text that begins with ! needs quotes", shown(v.node.Tag))
 	case v.IsNull():
 		return nil, nil
@@ -127,6 +130,9 @@ func (s Schema) entry(parent Value, key, value *yaml.Node, target reflect.Value)
 	}
 	t := target.Type()
 	if t.Kind() == reflect.Map {
+		if err := v.text.strayKey(parent.node, key, value); err != nil {
+			return nil, err
+		}
 		if target.IsNil() {
 			target.Set(reflect.MakeMap(t))
 		}
@@ -140,6 +146,9 @@ func (s Schema) entry(parent Value, key, value *yaml.Node, target reflect.Value)
 			return s.decode(v, target.Field(i))
 		}
 	}
+	if err := v.text.strayKey(parent.node, key, value); err != nil {
+		return nil, err
+	}
 	err := v.text.errorAt(key, "unknown field %q", clip(key.Value))
 	err.UnknownField = clip(key.Value)
 	return nil, err
@@ -151,7 +160,7 @@ func (v Value) wrong(allowed string) error {
 	if path == "" {
 		path = "the document"
 	}
-	if v.node.Kind != yaml.ScalarNode {
+	if v.node.Kind != yaml.ScalarNode || v.text.secret() {
 		return v.Errorf("%s has to be %s", path, allowed)
 	}
 	return v.Errorf("%s is %s; it has to be %s", path, shown(v.node.Value), allowed)

@@ -3,15 +3,19 @@ package document
 import (
 	"bytes"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v4"
+
+	"weida/internal/input"
 )
 
-// Error is a mistake at a position in a file. Its text shows the line with a caret under the position.
+// Error is a mistake at a position in a file. Its text shows the line with a caret under the position, unless the file
+// may hold a secret.
 type Error struct {
 	Line, Column int // from 1; the column counts characters
 	Message      string
@@ -25,6 +29,32 @@ func (e *Error) Error() string {
 
 // source is the text of a file, as input.Text returns it.
 type source []byte
+
+// secret reports whether errors must not repeat the file's values.
+func (s source) secret() bool { return input.MayHoldSecret(s) }
+
+// quotation matches what an error of a parser quotes from the file.
+var quotation = regexp.MustCompile(` '.*'`)
+
+// parserText returns the text of a parser's error.
+func (s source) parserText(text string) string {
+	if s.secret() {
+		return quotation.ReplaceAllString(text, "")
+	}
+	return text
+}
+
+// fieldName matches a key that is unlikely to be a part of a value.
+var fieldName = regexp.MustCompile(`^[\w.-]*$`)
+
+// strayKey returns an error for a key that may be the rest of a secret, as in {password: a,b}, or nil.
+func (s source) strayKey(mapping, key, value *yaml.Node) error {
+	alone := mapping.Style&yaml.FlowStyle != 0 && isNull(value) && value.Value == ""
+	if fieldName.MatchString(key.Value) && !alone || !s.secret() {
+		return nil
+	}
+	return s.errorAt(key, "a field name with a value is expected, as in `name: value`; a value with a comma needs quotes")
+}
 
 func (s source) errorAt(n *yaml.Node, format string, args ...any) *Error {
 	return s.errorAtLine(n.Line, n.Column, fmt.Sprintf(format, args...))
@@ -40,6 +70,9 @@ func (s source) errorAtOffset(offset int, format string, args ...any) *Error {
 const excerptWidth = 60
 
 func (s source) errorAtLine(line, column int, message string) *Error {
+	if s.secret() {
+		return &Error{Line: line, Column: column, Message: message}
+	}
 	text, first := s.line(line), max(column-excerptWidth, 1)
 	var shown strings.Builder
 	for at := 1; len(text) > 0 && at < column+excerptWidth; at++ {

@@ -63,7 +63,7 @@ func countJSON(text source) (int, error) {
 		if syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(rest, &raw)); ok {
 			at += max(int(syntax.Offset)-1, 0)
 		}
-		return 0, text.errorAtOffset(at, "document %d: %v", count+1, err)
+		return 0, text.errorAtOffset(at, "document %d: %s", count+1, text.parserText(err.Error()))
 	}
 }
 

@@ -69,6 +69,9 @@ func (l *limiter) uniqueKeys(mapping *yaml.Node) error {
 			return l.text.errorAt(at, "a key has to be text; if this is a placeholder of a template, fill it in")
 		}
 		if first := seen[key.Value]; first != nil {
+			if err := l.text.strayKey(mapping, at, mapping.Content[i+1]); err != nil {
+				return err
+			}
 			return l.text.errorAt(at, "mapping key %q already defined at [%d:%d]", clip(key.Value), first.Line, first.Column)
 		}
 		seen[key.Value] = at

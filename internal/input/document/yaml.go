@@ -76,7 +76,7 @@ func syntaxError(m maskedText, err error) error {
 	if strings.Contains(e.Message, errTooDeep.Error()) {
 		return m.original.errorAtLine(e.Mark.Line, e.Mark.Column, errTooDeep.Error())
 	}
-	text, at, message := m.original, e.Mark, shown(e.Message)
+	text, at, message := m.original, e.Mark, shown(m.original.parserText(e.Message))
 	if end := len(bytes.TrimRight(text, " \t\n")); at.Line > bytes.Count(text[:end], []byte("\n"))+1 {
 		// The end of the file is no place to look. What was left open is, or else the last character.
 		message = "the file ends too early: " + message
@@ -113,6 +113,8 @@ func syntaxHint(text source, failed int) string {
 			cause = "begins with //; a comment begins with #"
 		case tightKey.MatchString(content):
 			cause = "has a colon without a space after it"
+		case number == failed && reservedStart.MatchString(content) && text.secret():
+			cause = "has a value that begins with a reserved character; put the value in quotes"
 		case number == failed && reservedStart.MatchString(content):
 			cause = "has a value that begins with " + reservedStart.FindStringSubmatch(content)[1] + "; put the value in quotes"
 		default:
