@@ -1,5 +1,13 @@
 package connector
 
+import "time"
+
+// SinkLimits returns the limits of a sink to another broker, which may be changed before it runs.
+func SinkLimits(c Connector) (bodyMax *int64, confirmTimeout *time.Duration) {
+	r := c.(*remote)
+	return &r.bodyMax, &r.confirmTimeout
+}
+
 // PathOf is where a connector's file lies.
 func PathOf(c Connector) (string, error) {
 	at, err := c.(*file).place()

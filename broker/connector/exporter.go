@@ -77,14 +77,14 @@ func (c *remote) exportMessages(ctx context.Context, cl *client.Client, o driver
 	late, cancel := linger(work)
 	defer cancel()
 	var all sync.WaitGroup
-	all.Go(func() {
-		err := c.probe(work, to)
-		if _, overstated := errors.AsType[*stopError](err); overstated {
-			defer cancel() // the outstanding confirmations certify too little
+	abort := func(err error) {
+		if _, hopeless := errors.AsType[*stopError](err); hopeless {
+			defer cancel() // the outstanding confirmations certify too little, or do not come
 		}
 		stop(err)
-	})
-	all.Go(func() { stop(s.watch(work)) })
+	}
+	all.Go(func() { abort(c.probe(work, to)) })
+	all.Go(func() { abort(s.watch(work)) })
 	all.Go(func() { stop(s.settle(late, work)) })
 	stop(s.send(work, late))
 	s.mu.Lock()
@@ -116,8 +116,8 @@ func (s *exporter) send(ctx, late context.Context) error {
 }
 
 func (s *exporter) sendOne(ctx context.Context, m *exported, d *client.Delivery) error {
-	if d.Length > exportedBodyMax {
-		why := fmt.Errorf("its body has %d bytes, and a sink takes %d", d.Length, exportedBodyMax)
+	if d.Length > s.c.bodyMax {
+		why := fmt.Errorf("its body has %d bytes, and a sink takes %d", d.Length, s.c.bodyMax)
 		return &driver.UnfitError{Err: why}
 	}
 	body := make([]byte, d.Length)
@@ -283,7 +283,7 @@ func (s *exporter) watch(ctx context.Context) error {
 		s.mu.Unlock()
 		if idle && ctx.Err() == nil {
 			s.c.ready()
-		} else if !idle && time.Since(waiting) > confirmTimeout {
+		} else if !idle && time.Since(waiting) > s.c.confirmTimeout {
 			return &stopError{string(driver.Unreachable), "the other broker has confirmed nothing for a minute; the " +
 				"messages stay in the queue; check the network, and whether that broker blocks publishers"}
 		}

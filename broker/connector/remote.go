@@ -32,6 +32,10 @@ type remote struct {
 	*runner
 	plan remotePlan
 
+	// The limits of a sink. Tests lower them.
+	bodyMax        int64
+	confirmTimeout time.Duration
+
 	// troubled says that the last attempt failed after it had connected. A new connection then proves nothing: the
 	// connector starts with one message, and is Ready when that has moved or when it is idle.
 	troubled bool
@@ -49,7 +53,7 @@ func newRemote(o Options, d driver.Driver) *remote {
 		o.Queue = func() QueueInfo { return QueueInfo{} }
 	}
 	c := &remote{runner: newRunner(o), used: make(map[string]bool), secrets: strings.NewReplacer()}
-	c.describe = c.describeLocked
+	c.describe, c.bodyMax, c.confirmTimeout = c.describeLocked, exportedBodyMax, confirmTimeout
 	c.plan, c.bad = parseRemote(o.Spec, d)
 	return c
 }

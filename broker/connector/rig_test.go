@@ -140,10 +140,11 @@ type run struct {
 	done chan error
 }
 
-func (r *rig) run(o connector.Options) *run {
+func (r *rig) run(o connector.Options) *run { return r.begin(connector.New(o)) }
+
+func (r *rig) begin(c connector.Connector) *run {
 	ctx, end := context.WithCancel(r.ctx)
-	u := &run{r: r, end: end, done: make(chan error, 1)}
-	u.Connector = connector.New(o)
+	u := &run{Connector: c, r: r, end: end, done: make(chan error, 1)}
 	go func() { u.done <- u.Run(ctx) }()
 	r.t.Cleanup(end)
 	return u
