@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -145,10 +144,7 @@ func pub(cmd *cobra.Command, args []string, f pubFlags) error {
 	defer cancel()
 	answers := awaitAnswers(cmd, args[0])
 	closed := answers.end(cmd.Context(), finish(closeCtx))
-	if seq := p.Forgotten(); seq != 0 {
-		fmt.Fprintf(os.Stderr, "weida: warning: the queue lost confirmed messages from sequence %d on, and they were not "+
-			"sent again; `%s describe queue %s` says more\n", seq, self(), quoted(args[0]))
-	}
+	r.lost = p.Forgotten()
 	return r.end(errors.Join(err, closed))
 }
 

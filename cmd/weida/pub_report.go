@@ -25,6 +25,7 @@ type pubReport struct {
 	// number is the word for a sequence number in the output: "sequence" with a producer id, and otherwise "message",
 	// because it then counts only within this run.
 	number string
+	lost   uint64 // the lowest sequence that the queue confirmed and then lost, or 0; it is set before end
 	bar    *bar
 	now    func() time.Time
 	start  time.Time
@@ -192,12 +193,17 @@ func (r *pubReport) end(err error) error {
 		total += n
 	}
 	if !r.json && r.counts[client.OK] > 0 {
-		fmt.Fprintln(r.out, r.sum(total))
+		fmt.Fprintln(r.out, r.sum(total)+unlessZero(" · the queue then lost some, from sequence %d on", r.lost))
+	}
+	if r.lost != 0 {
+		err = errors.Join(err, fmt.Errorf("the queue lost confirmed messages from sequence %d on, and they were not sent "+
+			"again; a consumer may have received some before; `%s describe queue %s` says more", r.lost, self(),
+			quoted(r.queue)))
 	}
 	err = errors.Join(r.unprinted(err), r.failure, r.out.Flush())
 	worst := 0
 	switch {
-	case r.counts[client.Indeterminate] > 0:
+	case r.counts[client.Indeterminate] > 0 || r.lost != 0:
 		worst = statusIndeterminate
 	case r.counts[client.BelowRequest] > 0:
 		worst = statusBelow

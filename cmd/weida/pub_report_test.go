@@ -180,3 +180,18 @@ func TestStaleFolded(t *testing.T) {
 		t.Error("what a consumer is told is for a publisher, or nothing is something")
 	}
 }
+
+func TestLostMessagesAreNoSuccess(t *testing.T) {
+	var out bytes.Buffer
+	r := newPubReport("q", false, 0, 1)
+	r.out = bufio.NewWriter(&out)
+	for seq := range uint64(3) {
+		r.result(client.Result{Seq: seq + 1, Outcome: client.OK, Evidence: wire.Stored(wire.Written)})
+	}
+	r.lost = 2
+	err := r.end(nil)
+	if err == nil || status(err) != statusIndeterminate || !strings.Contains(err.Error(), "from sequence 2 on") ||
+		!strings.Contains(out.String(), "lost some, from sequence 2 on") {
+		t.Errorf("%v, after %q", err, &out)
+	}
+}
