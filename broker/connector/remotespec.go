@@ -180,19 +180,40 @@ func (c claim) correction(e wire.Evidence, g driver.Guarantee) string {
 
 // overstated returns the field that claims more than g, or nil. instead is the evidence to suggest if g has too little.
 func (c claim) overstated(g driver.Guarantee, instead wire.Evidence) *SpecError {
-	basis := ""
-	if g.Basis != "" {
-		basis = " (" + strings.TrimSuffix(g.Basis, ".") + ")"
-	}
 	if !c.given(g).Covers(c.evidence) {
 		return &SpecError{"spec.evidence", fmt.Sprintf("%q is more than the other broker's confirmation certifies%s: %s",
-			c.evidence.String(), basis, c.correction(instead, g))}
+			c.evidence.String(), inBrackets(g.Basis), c.correction(instead, g))}
 	}
 	if missing := slices.DeleteFunc(c.needed(c.evidence, g), c.allows); len(missing) > 0 {
 		return &SpecError{"spec.loss", fmt.Sprintf("leaves out %q, which this connector cannot rule out%s: %s",
-			joinLosses(missing), basis, c.correction(c.evidence, g))}
+			joinLosses(missing), inBrackets(c.causes(missing, g)), c.correction(c.evidence, g))}
 	}
 	return nil
+}
+
+// causes says why the spec needs these losses. It gives g's basis only for those that do not follow from the spec.
+func (c claim) causes(losses []string, g driver.Guarantee) string {
+	var list []string
+	for _, w := range losses {
+		switch {
+		case w == driver.LossDuplicates && !c.source:
+			list = append(list, "any sink can repeat a message after a failure")
+		case w == driver.LossPowerCut && c.evidence.Persistence < wire.Flushed:
+			list = append(list, "spec.evidence includes no flush")
+		case w == driver.LossRestart && c.evidence.Persistence == wire.None:
+			list = append(list, "spec.evidence includes no disk")
+		case g.Basis != "":
+			return strings.Join(append(list, g.Basis), "; ")
+		}
+	}
+	return strings.Join(list, "; ")
+}
+
+func inBrackets(sentence string) string {
+	if sentence == "" {
+		return ""
+	}
+	return " (" + strings.TrimSuffix(sentence, ".") + ")"
 }
 
 // checkBounds refuses a spec that no server can meet. It suggests the closest evidence that one could.

@@ -136,3 +136,19 @@ func TestRemoteCredentialsAreConfinedRedactedAndRotated(t *testing.T) {
 	}
 	r.has()
 }
+
+func TestMissingLossIsExplainedByItsOwnCause(t *testing.T) {
+	t.Parallel()
+	m := newMemory()
+	m.bounds.Basis, m.bounds.Losses = "The basis.", []string{driver.LossUncleanElection}
+	for loss, want := range map[string]string{
+		"unclean-election":     "(any sink can repeat a message after a failure; spec.evidence includes no flush)",
+		"duplicates,power-cut": "(The basis)",
+	} {
+		spec := memorySpec("sink", loss)
+		spec.Evidence = "stored:written"
+		if err := connector.CheckWith(spec, []driver.Driver{m}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", loss, err)
+		}
+	}
+}

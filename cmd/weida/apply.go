@@ -334,7 +334,7 @@ func warn(k kindInfo, it *item) {
 		return
 	}
 	for _, c := range it.Status.Conditions {
-		fmt.Fprintf(os.Stderr, "  %s/%s: %s (%s): %s\n", k.word, it.Metadata.Name, c.Type, c.Reason, c.Message)
+		fmt.Fprintf(os.Stderr, "  %s/%s: %s\n", k.word, it.Metadata.Name, conditionText(k.kind, c))
 	}
 }
 

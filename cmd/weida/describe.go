@@ -85,11 +85,7 @@ func describe(out io.Writer, it *item, members map[string]string, now time.Time)
 	}
 	m := it.Metadata
 	fmt.Fprintf(s.w, "%s %s\n", it.Kind, m.Name)
-	done := "done"
-	if it.Status.ObservedGeneration < m.Generation {
-		done = fmt.Sprintf("under way, generation %d is done", it.Status.ObservedGeneration)
-	}
-	s.row("phase", "%s · generation %d, %s", it.Status.Phase, m.Generation, done)
+	s.row("phase", "%s · generation %d, %s", it.Status.Phase, m.Generation, generationState(it))
 	s.row("version", "%d · uid %d · made %s (%s ago)", m.ResourceVersion, m.UID, when(m.CreationTimestamp),
 		age(m.CreationTimestamp, now))
 	if m.DeletionTimestamp != 0 {
@@ -116,7 +112,7 @@ func describe(out io.Writer, it *item, members map[string]string, now time.Time)
 		s.row("placement", "none yet")
 	}
 	for i, c := range it.Status.Conditions {
-		s.row(onlyFirst(i, "conditions"), "%s (%s): %s", c.Type, c.Reason, c.Message)
+		s.row(onlyFirst(i, "conditions"), "%s", conditionText(it.Kind, c))
 	}
 	if len(it.Status.Conditions) == 0 {
 		s.row("conditions", "none")
@@ -127,6 +123,26 @@ func describe(out io.Writer, it *item, members map[string]string, now time.Time)
 		s.activity(it)
 	}
 	return s.w.Flush()
+}
+
+// generationState says whether the latest spec has taken effect.
+func generationState(it *item) string {
+	switch observed := it.Status.ObservedGeneration; {
+	case observed >= it.Metadata.Generation:
+		return "done"
+	case observed == 0:
+		return "not yet in effect"
+	default:
+		return fmt.Sprintf("not yet in effect; the last one in effect was %d", observed)
+	}
+}
+
+// conditionText returns a condition as one line. A connector's errors have the type Group, although it has no group.
+func conditionText(kind control.Kind, c control.Condition) string {
+	if kind == control.KindConnector && c.Type == control.CondGroup {
+		return c.Reason + ": " + c.Message
+	}
+	return fmt.Sprintf("%s (%s): %s", c.Type, c.Reason, c.Message)
 }
 
 // roleOf describes a replica's role and any pending change.

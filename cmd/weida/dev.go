@@ -201,6 +201,9 @@ func quoted(path string) string {
 // shellSafe lists the characters that need no quoting in a shell.
 const shellSafe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-+=:@%"
 
+// devConnectors returns the connector directory that all dev nodes share, so that a connector can run on any of them.
+func devConnectors() *connectorsEntry { return &connectorsEntry{Dir: "files"} }
+
 // prepare creates the client key and the node file if they are missing.
 func prepare(dir, config string) error {
 	trust, err := devTrust(dir)
@@ -209,8 +212,9 @@ func prepare(dir, config string) error {
 	}
 	var f nodeFile
 	err = readYAML(config, &f)
-	if err == nil && (f.Admin == "" || f.AdminMessages == nil) { // written by an earlier release
+	if err == nil && (f.Admin == "" || f.AdminMessages == nil || f.Connectors == nil) { // written by an earlier release
 		f.Admin, f.AdminMessages = cmp.Or(f.Admin, "127.0.0.1:0"), cmp.Or(f.AdminMessages, new(true))
+		f.Connectors = cmp.Or(f.Connectors, devConnectors())
 		return writeYAML(config, f)
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -218,7 +222,7 @@ func prepare(dir, config string) error {
 	}
 	return writeYAML(config, nodeFile{
 		Name: "n1", Data: "n1", Listen: "127.0.0.1:0", Admin: "127.0.0.1:0", AdminMessages: new(true),
-		Trust: trust,
+		Connectors: devConnectors(), Trust: trust,
 	})
 }
 

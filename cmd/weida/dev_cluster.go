@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -98,7 +99,7 @@ func prepareCluster(dir string, nodes int) ([]devNode, error) {
 		}
 	}
 	if !fresh {
-		return list, enableMessages(list)
+		return list, completeNodeFiles(list)
 	}
 	// A node file is missing. Rewrite all of them so that they list the same seeds.
 	ports, err := endpoint.FreePorts(nodes) // stored in the node files, so a restarted node keeps its port
@@ -110,7 +111,7 @@ func prepareCluster(dir string, nodes int) ([]devNode, error) {
 		addr := fmt.Sprint("127.0.0.1:", ports[i])
 		list[i].file = nodeFile{
 			Name: nodeName(i + 1), Data: nodeName(i + 1), Listen: addr, Admin: addr, AdminMessages: new(true),
-			Trust: trust,
+			Connectors: devConnectors(), Trust: trust,
 		}
 		seeds = append(seeds, seedEntry{nodeName(i + 1), addr, list[i].key.String()})
 	}
@@ -123,11 +124,16 @@ func prepareCluster(dir string, nodes int) ([]devNode, error) {
 	return list, nil
 }
 
-// enableMessages adds adminMessages to the node files of an earlier release.
-func enableMessages(nodes []devNode) error {
+// completeNodeFiles adds adminMessages and connectors to the node files of an earlier release.
+func completeNodeFiles(nodes []devNode) error {
 	for i := range nodes {
-		if n := &nodes[i]; n.file.AdminMessages == nil && n.file.Admin != "" {
+		n := &nodes[i]
+		noMessages := n.file.AdminMessages == nil && n.file.Admin != ""
+		if noMessages {
 			n.file.AdminMessages = new(true)
+		}
+		if noMessages || n.file.Connectors == nil {
+			n.file.Connectors = cmp.Or(n.file.Connectors, devConnectors())
 			if err := writeYAML(n.config, n.file); err != nil {
 				return err
 			}

@@ -34,12 +34,17 @@ func activityOf(s connector.Status) admin.ConnectorActivity {
 		Messages: s.Messages, Bytes: s.Bytes, Rejected: s.Rejected, Duplicates: s.Duplicates, Attempts: s.Attempts,
 	}
 	if !starting(&s) {
-		a.Reason, a.Message = s.Reason, oneLine(s.Message)
+		a.Reason, a.Message = s.Reason, messageOf(&s)
 	}
 	if s.Losses != "" && s.Losses != connector.LossNone {
 		a.Losses = strings.Split(strings.ReplaceAll(s.Losses, " ", ""), ",")
 	}
 	return a
+}
+
+// messageOf returns a connector's error for users, who already know that it is a connector's.
+func messageOf(s *connector.Status) string {
+	return oneLine(strings.TrimPrefix(s.Message, "connector: "))
 }
 
 // textMax bounds a connector's text in an answer, in bytes.

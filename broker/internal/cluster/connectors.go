@@ -70,7 +70,7 @@ func (c *connectorRuntime) Start(k control.Connector) (bool, error) {
 	if starting(&s) {
 		return false, nil
 	}
-	return false, &control.Trouble{Reason: s.Reason, Message: oneLine(s.Message)}
+	return false, &control.Trouble{Reason: s.Reason, Message: messageOf(&s)}
 }
 
 // starting reports whether a connector's first attempt is still under way. Another broker may take long to answer.

@@ -16,7 +16,7 @@ func (r *remote) Bounds() driver.Guarantee {
 	}
 	return driver.Guarantee{
 		Evidence: wire.Replicated(3, wire.Written),
-		Basis:    "A stream has at most five replicas, and JetStream does not tell a client whether it flushes.",
+		Basis:    "JetStream does not tell a client whether it flushes, and at most 3 replicas acknowledge.",
 	}
 }
 
