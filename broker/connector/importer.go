@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"weida/broker/client"
@@ -35,6 +36,7 @@ type importer struct {
 	limit    int         // guarded by mu; of inFlight; it is 1 after a failure, and grows with each stored message
 	failed   error       // guarded by mu; why this round ends
 	moved    bool        // guarded by mu; a message that is no repeat was stored or rejected
+	stuck    bool        // guarded by mu; a round has failed, and no message was stored or rejected since
 	over     bool        // guarded by mu; nothing is published any more
 }
 
@@ -73,7 +75,8 @@ func (c *remote) importMessages(ctx context.Context, cl *client.Client, o driver
 	}
 	work, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	defer closer(work, from)()
+	closeSource := closer(work, from)
+	defer closeSource()
 	if err := c.found(from.Guarantee()); err != nil {
 		return err
 	}
@@ -96,7 +99,35 @@ func (c *remote) importMessages(ctx context.Context, cl *client.Client, o driver
 	defer done()
 	context.AfterFunc(late, cancel)
 	all.Wait()
+	closeSource()
+	s.awaitQueue(ctx)
 	return context.Cause(work)
+}
+
+// awaitQueue delays the next connection while the queue refuses, by publishing the oldest message until it is stored.
+// That costs one duplicate. A broker that ends stalled connections would otherwise deliver the same messages again and
+// again, and might then drop them.
+func (s *importer) awaitQueue(ctx context.Context) {
+	s.mu.Lock()
+	i := slices.IndexFunc(s.held, func(m *imported) bool { return m.outcome == undecided })
+	wait := s.stuck && i >= 0 && s.c.plan.claim.allows(driver.LossDuplicates)
+	if wait {
+		s.held, s.unsent = []*imported{s.held[i]}, []*imported{s.held[i]}
+	}
+	s.mu.Unlock()
+	if !wait || len(s.partitions) > 0 || ctx.Err() != nil {
+		return
+	}
+	ctx, decided := context.WithCancel(ctx)
+	defer decided()
+	go func() {
+		for s.mayAcknowledge.wait(ctx) {
+			if batch, reject, _ := s.decided(); len(batch) > 0 || reject != nil {
+				decided()
+			}
+		}
+	}()
+	_ = s.publish(ctx) // it has reported its failures, and ends with ctx
 }
 
 // openSource connects to the other broker. The driver may ask for its progress only meanwhile.
@@ -156,7 +187,7 @@ func (s *importer) receive(ctx context.Context) error {
 // decideLocked gives a message its outcome, and frees its body.
 func (s *importer) decideLocked(m *imported, o outcome) {
 	s.bytes -= len(m.Body)
-	m.outcome, m.Body = o, nil
+	m.outcome, m.Body, s.stuck = o, nil, false
 	s.mayAcknowledge.send()
 	s.mayReceive.send()
 }

@@ -34,6 +34,9 @@ func (s *importer) publish(ctx context.Context) error {
 		} else if len(s.partitions) > 0 || ctx.Err() != nil {
 			return err
 		}
+		s.mu.Lock()
+		s.stuck = true
+		s.mu.Unlock()
 		if s.c.Status().Messages > before || errors.Is(err, errDisconnected) {
 			n = 0
 		}
