@@ -367,3 +367,31 @@ func TestRabbitMQSourceStopsAtUndecodableHeaders(t *testing.T) {
 		return err
 	})
 }
+
+// RabbitMQ ends the connection of a consumer that acknowledges nothing for too long. The queue drops a message at its
+// second return, so the test fails if a source consumes again while weida's queue is full.
+func TestRabbitMQSourcesSpareTheDeliveryLimit(t *testing.T) {
+	server, r := useRabbitMQ(t), newRig(t, 1)
+	var cases []rabbitCase
+	for _, sys := range []system{rabbitQueues{server, "quorum"}, amqpSystem{server}} {
+		c := rabbitCase{r.newFlow(sys, source), server}
+		r.createQueue(c.spec.Queue, control.QueueSpec{Limits: control.QueueLimits{Messages: 5}})
+		c.declare(`{"x-queue-type":"quorum","x-delivery-limit":1}`)
+		c.feed(numbered(0, 20))
+		c.apply()
+		amqpRetries(c.flow, "QueueFull", "", 1)
+		cases = append(cases, c)
+	}
+	for range 2 {
+		cases[0].api(http.MethodDelete, "connections/username/"+rabbitUser, "")
+		for _, c := range cases {
+			amqpRetries(c.flow, "QueueFull", "", 2)
+		}
+	}
+	for _, c := range cases {
+		r.applyQueue(c.spec.Queue, control.QueueSpec{})
+	}
+	for _, c := range cases {
+		c.arrived(20)
+	}
+}
