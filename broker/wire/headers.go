@@ -110,7 +110,8 @@ func (h Headers) Validate() error {
 	if size > HeadersMax {
 		return headersTooLarge(size)
 	}
-	if err := CheckHeaders(h.Append(nil)); err != nil {
+	const lengthsMax = 4 // of a key and a value
+	if err := CheckHeaders(h.Append(make([]byte, 0, size+lengthsMax*len(h)))); err != nil {
 		return err
 	}
 	return nil
@@ -149,7 +150,7 @@ func checkHeaders(b []byte) (count int, _ *Error) {
 	if len(b) > HeadersMax {
 		return 0, headersTooLarge(len(b))
 	}
-	keys := make([][]byte, 0, HeaderCountMax+4)
+	keys := make([][]byte, 0, 8) // on the stack; most messages have few headers
 	counted, size := 0, 0
 	for d := (dec{b: b}); len(d.b) > 0; {
 		before := len(d.b)

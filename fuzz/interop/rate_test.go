@@ -48,7 +48,8 @@ func rateBesideBareClient(t *testing.T, sys system, d direction) {
 	f.feed(list)
 	connector := rate(func() {
 		f.apply()
-		r.poll(10*time.Millisecond, "all messages have moved", f.hasMoved(n))
+		// Each poll costs the node and this process about a millisecond.
+		r.poll(50*time.Millisecond, "all messages have moved", f.hasMoved(n))
 	})
 	f.arrived(n)
 	t.Logf("rate of the %s %s: %.0f messages/s; bare client: %.0f messages/s; ratio %.2f (%d messages of %d bytes)",
