@@ -1,6 +1,7 @@
 package jetstream
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -202,6 +203,8 @@ func (s *sink) answered(m *nats.Msg) {
 		Error    *js.APIError `json:"error"`
 	}
 	switch {
+	case isPlainAck(m.Data, s.stream):
+		s.finish(number, nil)
 	case len(m.Data) == 0 && m.Header.Get("Status") == "503":
 		s.finish(number, &driver.Error{
 			Reason: driver.Unroutable, Err: errors.New("no stream received the message"),
@@ -217,6 +220,12 @@ func (s *sink) answered(m *nats.Msg) {
 	default:
 		s.finish(number, s.explain(ack.Error))
 	}
+}
+
+// isPlainAck reports whether a reply is the usual acknowledgement, {"stream":"NAME","seq":N}. That saves decoding it.
+func isPlainAck(reply []byte, stream string) bool {
+	rest, ok := bytes.CutPrefix(reply, []byte(`{"stream":"`+stream+`","seq":`))
+	return ok && len(rest) > 1 && rest[0] != '0' && string(bytes.TrimLeft(rest, "0123456789")) == "}"
 }
 
 // watch fails the connection if a publish gets no answer, and the pending publishes if the connection fails.
