@@ -11,7 +11,7 @@ func TestManifestErrorsRepeatNoSecret(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
 		{head + "spec:\n  address: amqp://me:ZQ@host: x\n", "[4:"},
 		{head + "spec:\n  address: \"amqp://me:ZQ@host\n", "[4:12] the file ends too early"},
-		{head + "spec:\n  adress: amqp://me:ZQ@host\n", `[4:3] unknown field "adress"`},
+		{head + "spec:\n  endpoint: amqp://me:ZQ@host\n", `[4:3] unknown field "endpoint"`},
 		{head + "spec:\n  password: ZQ\n", `[4:3] unknown field "password"`},
 		{head + "spec: {address: 'nats://ZQ@host', queue: [a]}\n", "[3:42] spec.queue has to be one text"},
 		{head + "spec: amqp://me:ZQ@host\n", "[3:7] spec has to be fields with values"},
