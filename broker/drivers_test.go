@@ -279,6 +279,11 @@ func TestConnectorDeletedWhileItsNodeIsDownLeavesNothing(t *testing.T) {
 	r.becomes("out", control.Ready)
 	stays := r.activity(0, "stays", func(a *admin.ConnectorActivity) bool { return a.Phase == control.Ready })
 	r.stop(2)
+	for _, path := range []string{"/v1/connectors/in", "/v1/connectors", "/v1/cluster"} {
+		if _, answer := r.request(0, "GET", path, ""); !strings.Contains(answer, "its node n3 does not answer") {
+			t.Errorf("%s does not say that the connector's node is down: %s", path, answer)
+		}
+	}
 	users := func(kind string) string {
 		_, answer := r.request(0, "GET", "/v1/queues/q/"+kind, "")
 		return answer

@@ -37,12 +37,17 @@ type connectorHost interface {
 	Connectors() []ConnectorActivity
 }
 
-// activityOf returns what the node on which a connector is placed reports of it, or nil.
-func (c *Cluster) activityOf(k *control.Connector) *ConnectorActivity {
+// hostOf returns the facts of the node on which a connector is placed, or nil if there is none or it was not asked.
+func (c *Cluster) hostOf(k *control.Connector) *Facts {
 	if len(k.Status.Placement) == 0 {
 		return nil
 	}
-	f := c.factsOf(k.Status.Placement[0].Number)
+	return c.factsOf(k.Status.Placement[0].Number)
+}
+
+// activityOf returns what the node on which a connector is placed reports of it, or nil.
+func (c *Cluster) activityOf(k *control.Connector) *ConnectorActivity {
+	f := c.hostOf(k)
 	if f == nil {
 		return nil
 	}

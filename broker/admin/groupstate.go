@@ -592,8 +592,8 @@ func (f *Facts) runs(id uint64) bool {
 	return false
 }
 
-// NotServed is the type of the condition of a queue that no answering node serves. It is computed on reading, and is
-// not in the registry.
+// NotServed is the type of the condition of a queue or connector that no answering node serves. It is computed on
+// reading, and is not in the registry.
 const NotServed = "Service"
 
 // unseen returns the NotServed condition of a queue, or false if the queue is served or is not expected to be.

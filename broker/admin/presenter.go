@@ -83,7 +83,7 @@ func (s *presenter) connector(c *control.Connector) *Connector {
 	if k == nil {
 		return out
 	}
-	if degraded {
+	if host := k.hostOf(c); degraded || host != nil && host.Why != "" {
 		out.Status.Conditions = k.connectorConditions(c)
 	}
 	if remote {

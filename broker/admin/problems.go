@@ -109,6 +109,11 @@ func (c *Cluster) connectorConditions(k *control.Connector) []control.Condition 
 	if a := c.activityOf(k); a != nil && a.failing() {
 		replace(a.Reason, a.Message)
 	}
+	if f := c.hostOf(k); f != nil && f.Why != "" {
+		list = append(list, control.Condition{Type: NotServed, Reason: "OutOfSight", Message: fmt.Sprintf(
+			"its node %s does not answer, and a connector pauses while its node is down; start that node, or check "+
+				"its network", c.nameOf(f))})
+	}
 	return list
 }
 

@@ -72,15 +72,17 @@ type putOptions struct {
 	verb     control.Verb
 	expected *uint64
 	wait     bool
+	timeout  time.Duration // of the wait; 0 is none
 	dry      bool
 }
 
-// putFlags adds --expected-version, --wait and --dry-run.
+// putFlags adds --expected-version, --wait, --timeout and --dry-run.
 func putFlags(cmd *cobra.Command, verb control.Verb) func() putOptions {
 	expected := expectedFlag(cmd)
 	wait := cmd.Flags().Bool("wait", false, "wait until the changes take effect")
+	timeout := cmd.Flags().Duration("timeout", 0, "with --wait: give up after this `TIME`; 0s waits forever")
 	dry := dryFlag(cmd)
-	return func() putOptions { return putOptions{verb, expected(), *wait && !*dry, *dry} }
+	return func() putOptions { return putOptions{verb, expected(), *wait, *timeout, *dry} }
 }
 
 // putAll sends every resource and prints the results in order.
@@ -88,6 +90,9 @@ func putAll(cmd *cobra.Command, all []*manifest, o putOptions, asJSON bool) erro
 	if o.expected != nil && len(all) > 1 {
 		return fmt.Errorf("--expected-version applies to one resource, but %d were given; nothing was changed; set "+
 			"metadata.resourceVersion in each instead", len(all))
+	}
+	if o.timeout < 0 || o.timeout > 0 && !o.wait {
+		return errors.New("--timeout requires --wait, and a time that is not negative; nothing was changed")
 	}
 	a, err := adminOf(cmd)
 	if err != nil {
@@ -97,20 +102,10 @@ func putAll(cmd *cobra.Command, all []*manifest, o putOptions, asJSON bool) erro
 	ctx := cmd.Context()
 	applied := sendAll(ctx, a, all, o, r)
 	warnOfPolicies(ctx, a, applied)
-	var under []*item
-	if o.wait {
-		under = applied
-	}
-	listed := make(listing)
-	for i, it := range under {
-		now, err := listed.waitReady(ctx, a, it, len(under)-i)
-		if err != nil && ctx.Err() != nil {
-			return errors.New("interrupted; the change is committed and will still take effect")
+	if o.wait && !o.dry {
+		if err := waitAll(ctx, a, applied, o.timeout, r); err != nil {
+			return err
 		}
-		if r.gaveUp(a, err, len(under)-i) {
-			break
-		}
-		r.follow(kindOf(it.Kind), it.Metadata.Name, "ready", now, err)
 	}
 	return r.end(ctx, len(all))
 }
@@ -153,61 +148,6 @@ func sendAll(ctx context.Context, a *api, all []*manifest, o putOptions, r *resu
 		all = again
 	}
 	return applied
-}
-
-// silentPolls is the number of polls, about a second's worth, before a wait starts to print its reason.
-const silentPolls = 7
-
-// waitReady waits until the requested generation, or a later one, has taken effect. A long wait prints its reason
-// whenever that changes.
-func waitReady(ctx context.Context, a *api, asked *item) (it *item, err error) {
-	k, reason, tries := kindOf(asked.Kind), "", 0
-	err = poll(ctx, func() (bool, error) {
-		it, err = a.get(ctx, k, asked.Metadata.Name)
-		switch {
-		case err != nil:
-			return false, err
-		case it.Metadata.UID != asked.Metadata.UID:
-			return false, fmt.Errorf("the resource was deleted and recreated during the wait")
-		case it.fulfils(asked):
-			return true, nil
-		}
-		tries++
-		if now := fmt.Sprint(it.Status.Conditions); tries > silentPolls && now != reason {
-			reason = now
-			warn(k, it)
-		}
-		return false, nil
-	})
-	return it, err
-}
-
-// fulfils reports whether the requested generation, or a later one, has taken effect. A Degraded queue still
-// works, but a Degraded connector does not, even if it has run with this generation before.
-func (it *item) fulfils(asked *item) bool {
-	if it == nil || it.Kind == control.KindConnector && it.Status.Phase == control.Degraded {
-		return false
-	}
-	return it.Status.ObservedGeneration >= asked.Metadata.Generation && it.Status.Phase != control.Pending
-}
-
-const (
-	pollFirst = 10 * time.Millisecond
-	pollLast  = time.Second
-)
-
-// poll calls ask with exponential backoff until it returns true or an error.
-func poll(ctx context.Context, ask func() (bool, error)) error {
-	for pause := pollFirst; ; pause = min(2*pause, pollLast) {
-		if ok, err := ask(); ok || err != nil {
-			return err
-		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
 }
 
 // outcomeOf names what a change did, or would do in a dry run.

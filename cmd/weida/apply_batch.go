@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"weida/broker/control"
 	"weida/broker/wire"
 )
 
@@ -74,6 +75,9 @@ type listing map[uint64]*item
 
 // waitReady is the function waitReady, served from the cache. left is the number of resources still to wait for.
 func (l listing) waitReady(ctx context.Context, a *api, asked *item, left int) (*item, error) {
+	if asked.Kind == control.KindConnector { // a local list does not show that its node is down
+		return waitReady(ctx, a, asked)
+	}
 	tries := 0
 	err := poll(ctx, func() (bool, error) {
 		if tries++; l[asked.Metadata.UID].fulfils(asked) || left == 1 || tries > silentPolls {

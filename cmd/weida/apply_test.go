@@ -3,6 +3,7 @@ package main
 import (
 	"testing"
 
+	"weida/broker/admin"
 	"weida/broker/control"
 )
 
@@ -23,5 +24,15 @@ func TestWaitDoesNotEndAtDegradedConnector(t *testing.T) {
 		if got := it.fulfils(it); got != c.want {
 			t.Errorf("the wait for an unchanged %v in the phase %v ends: %v, want %v", c.kind, c.phase, got, c.want)
 		}
+	}
+}
+
+func TestWaitDoesNotEndAtConnectorWhoseNodeIsDown(t *testing.T) {
+	t.Parallel()
+	it := &item{Kind: control.KindConnector}
+	it.Metadata.Generation, it.Status.ObservedGeneration, it.Status.Phase = 1, 1, control.Ready
+	it.Status.Conditions = []control.Condition{{Type: admin.NotServed, Reason: "OutOfSight"}}
+	if it.fulfils(it) {
+		t.Error("the wait has ended")
 	}
 }
