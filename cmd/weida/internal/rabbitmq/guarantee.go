@@ -120,7 +120,7 @@ func (i *inspector) inspect(ctx context.Context) (driver.Guarantee, error) {
 		if err == nil {
 			return g, nil
 		}
-		remedy = fmt.Sprintf("policy.managementURL did not tell (%v)", err)
+		remedy = fmt.Sprintf("correct policy.managementURL to let the connector find out (%v)", err)
 	}
 	// RabbitMQ logs each askType as an error, so it is repeated only if the spec relies on the answer.
 	if !i.asked || i.claimed != wire.Accepted() {

@@ -158,6 +158,10 @@ func (r *remote) publishing(m driver.Sent) (key string, p amqp.Publishing, err e
 		}
 		addHeader(&p, f)
 	}
+	// Other brokers carry these as headers, often with capitals. Such a header stays, and also sets the property.
+	for _, name := range []string{driver.HeaderContentType, driver.HeaderContentEncoding} {
+		setProperty(&p, driver.Field{Name: name, Value: []byte(m.Headers.Get(name))})
+	}
 	if _, ok := p.Headers[driver.HeaderMessageID]; !ok && p.MessageId == "" {
 		p.MessageId = m.ID[max(0, len(m.ID)-shortMax):]
 	}

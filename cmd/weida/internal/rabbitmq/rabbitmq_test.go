@@ -125,6 +125,18 @@ func TestHeadersSurviveAndDoNotSteer(t *testing.T) {
 	}
 }
 
+func TestContentTypeWithCapitalsSetsTheProperty(t *testing.T) {
+	t.Parallel()
+	headers, err := driver.Pack([]driver.Field{{Name: "Content-Type", Value: []byte("text/plain")}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, p, err := new(remote).publishing(driver.Sent{Message: driver.Message{Headers: headers}})
+	if err != nil || p.ContentType != "text/plain" || p.Headers["Content-Type"] != "text/plain" {
+		t.Errorf("published %+v, %v", p, err)
+	}
+}
+
 func TestRoutingByKey(t *testing.T) {
 	t.Parallel()
 	r := parse(t, driver.Spec{
