@@ -32,6 +32,10 @@ type Options struct {
 	Files  fsync.FS       // fsync.OS() if nil
 	// Wake, if not nil, is called when the status changes its phase or reason. It must not block.
 	Wake func()
+	// Changed, if not nil, is called likewise, with the new status.
+	Changed func(Status)
+	// Rejected, if not nil, is called after each rejection, with the message's place and the cause. It must not block.
+	Rejected func(where, why string)
 	// Poll is how often a source checks for new lines at the end of its file; 200 ms if zero.
 	Poll time.Duration
 	// BackoffMax bounds the pause after an error, which starts at 100 ms and doubles; 10 s if zero.

@@ -45,8 +45,8 @@ type exporter struct {
 // exported is a message that was sent. Its fields are guarded by exporter.mu.
 type exported struct {
 	delivery *client.Delivery // the latest
-	reject   bool
-	stale    bool // its settle came after the ack timeout, so the queue delivers it again
+	unfit    error            // why it is to be rejected, or nil
+	stale    bool             // its settle came after the ack timeout, so the queue delivers it again
 }
 
 // exportMessages runs a sink until ctx ends or something fails.
@@ -174,7 +174,7 @@ func (s *exporter) answered(m *exported, err error) {
 	s.inFlight, s.bytes, s.waiting = s.inFlight-1, s.bytes-m.delivery.Length, time.Now()
 	switch {
 	case err == nil || reject:
-		m.reject, s.finished, s.limit = reject, append(s.finished, m), min(s.limit+1, s.c.plan.window)
+		m.unfit, s.finished, s.limit = err, append(s.finished, m), min(s.limit+1, s.c.plan.window)
 	case isUnfit:
 		s.stop(&stopError{reasonUnfit, fmt.Sprintf("the other broker cannot take message %d: %v; the sink has stopped at "+
 			"this message, which stays in the queue; give the queue a dead-letter queue, or add %q to the spec's loss to "+
@@ -218,7 +218,7 @@ func (s *exporter) settle(ctx, work context.Context) error {
 func (s *exporter) commit(ctx context.Context, batch []exported) error {
 	for _, m := range batch {
 		settle := m.delivery.Accept
-		if m.reject {
+		if m.unfit != nil {
 			settle = m.delivery.Reject
 		}
 		if err := settle(ctx); err != nil {
@@ -235,13 +235,18 @@ func (s *exporter) commit(ctx context.Context, batch []exported) error {
 			err = fmt.Errorf("connector: settle message %d: %w", x.Offset, x.Err)
 		}
 	}
+	for _, m := range batch {
+		if m.unfit != nil && !stale[m.delivery.Offset] {
+			s.c.rejected(fmt.Sprintf("message %d", m.delivery.Offset), m.unfit)
+		}
+	}
 	s.count(batch, stale)
 	return err
 }
 
-// count counts the messages that have left the queue. The others wait for their next delivery.
+// count counts the accepted messages. The stale ones wait for their next delivery.
 func (s *exporter) count(batch []exported, stale map[uint64]bool) {
-	var messages, bytes, rejected uint64
+	var messages, bytes uint64
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, m := range batch {
@@ -253,9 +258,7 @@ func (s *exporter) count(batch []exported, stale map[uint64]bool) {
 		case stale[d.Offset]:
 			now.stale = true
 			continue
-		case m.reject:
-			rejected++
-		default:
+		case m.unfit == nil:
 			messages, bytes = messages+1, bytes+uint64(d.Length)
 		}
 		delete(s.known, d.Offset)
@@ -263,9 +266,7 @@ func (s *exporter) count(batch []exported, stale map[uint64]bool) {
 	if len(s.known) > 4*s.c.plan.window { // messages that timed out and then went elsewhere
 		maps.DeleteFunc(s.known, func(_ uint64, m *exported) bool { return m.stale })
 	}
-	s.c.update(func(now *Status) {
-		now.Messages, now.Bytes, now.Rejected = now.Messages+messages, now.Bytes+bytes, now.Rejected+rejected
-	})
+	s.c.update(func(now *Status) { now.Messages, now.Bytes = now.Messages+messages, now.Bytes+bytes })
 }
 
 // watch makes an idle sink Ready, and ends an attempt whose confirmations stay away.

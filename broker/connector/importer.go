@@ -247,10 +247,11 @@ func (s *importer) decided() (batch []driver.Received, reject *imported, over bo
 func (s *importer) reject(ctx context.Context, m *imported) error {
 	call, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+	where, _ := s.locate(m)
 	if err := s.from.(driver.Rejecter).Reject(call, m.Received, m.why); err != nil {
 		return &remoteError{"reject a message", err}
 	}
-	s.c.update(func(now *Status) { now.Rejected++ })
+	s.c.rejected(where, m.why)
 	s.mu.Lock()
 	m.outcome, s.moved = rejected, true
 	s.mu.Unlock()
@@ -268,14 +269,23 @@ func (s *importer) refuse(m *imported, why error) error {
 		s.decideLocked(m, unfit)
 		return nil
 	}
-	which, advice := "the next message", "remove it there, or raise the queue's limit if its body is too large"
-	if m.Partition != "" {
-		which = fmt.Sprintf("position %d of %.100q", m.Position, m.Partition)
-	}
+	where, skip := s.locate(m)
 	if can {
-		advice = fmt.Sprintf("add %q to the spec's loss to reject such messages, or raise the queue's limit if its body "+
-			"is too large", LossUnfit)
+		skip = fmt.Sprintf("add %q to the spec's loss to reject such messages", LossUnfit)
 	}
 	return &stopError{reasonUnfit, fmt.Sprintf("the queue cannot take %s: %v; the source has stopped at this message, "+
-		"which stays in the other broker; %s", which, why, advice)}
+		"which stays in the other broker; %s, or raise the queue's limit if its body is too large",
+		where, why, cmp.Or(skip, "remove it there"))}
+}
+
+// locate is driver.Locator.Locate for any source.
+func (s *importer) locate(m *imported) (where, skip string) {
+	if locator, ok := s.from.(driver.Locator); ok {
+		return locator.Locate(m.Received)
+	} else if m.Partition != "" {
+		return fmt.Sprintf("position %d of %.100q", m.Position, m.Partition), ""
+	} else if id := m.Headers.Get(driver.HeaderMessageID); id != "" {
+		return fmt.Sprintf("the message with the id %.100q", id), ""
+	}
+	return "the next message", ""
 }

@@ -203,10 +203,17 @@ func TestRemoteSourceStopsAtAnUnfitMessageOrRejectsIt(t *testing.T) {
 			t.Errorf("settled %v in %d connections", m.settled, m.opens)
 		}
 		spec.Loss = "duplicates,unfit"
-		u = r.run(r.through(m, spec))
+		var reports []string
+		o := r.through(m, spec)
+		o.Rejected = func(where, why string) { reports = append(reports, where+": "+why) }
+		u = r.run(o)
 		u.untilTrue("settled", m.allSettled)
 		u.stop()
 		r.has(strings.Repeat("x", 100), "last")
+		want := map[string]string{"": "the next message: odd", "p": `position 3 of "p": odd`}[partition]
+		if len(reports) != 3 || reports[1] != want {
+			t.Errorf("the rejections were reported as %q", reports)
+		}
 		if len(m.rejected) != 3 || m.rejected[1] != "3: odd" || u.Status().Rejected != 3 {
 			t.Errorf("%q, %+v", m.rejected, u.Status())
 		}

@@ -232,9 +232,10 @@ func (s *importer) answered(p *partition, m *imported, r client.Result) {
 	case r.Err.Code == wire.SequenceConflict && p == s.plain:
 		m.below = false
 	case r.Err.Code == wire.SequenceConflict:
-		err = &stopError{string(driver.PositionLost), fmt.Sprintf("position %d of %.100q is not the message that the "+
-			"queue stored from there: the other broker has replaced messages; nothing more was moved; delete the "+
-			"connector and create it again to start over", m.Position, m.Partition)}
+		where, _ := s.locate(m)
+		err = &stopError{string(driver.PositionLost), where + " is not the message that the queue stored from there: " +
+			"the other broker has replaced messages; nothing more was moved; delete the connector and create it again " +
+			"to start over"}
 	}
 	if s.failed == nil {
 		s.failed = err

@@ -53,7 +53,7 @@ func newRemote(o Options, d driver.Driver) *remote {
 		o.Queue = func() QueueInfo { return QueueInfo{} }
 	}
 	c := &remote{runner: newRunner(o), used: make(map[string]bool), secrets: strings.NewReplacer()}
-	c.describe, c.bodyMax, c.confirmTimeout = c.describeLocked, exportedBodyMax, confirmTimeout
+	c.describe, c.clean, c.bodyMax, c.confirmTimeout = c.describeLocked, c.cleanLocked, exportedBodyMax, confirmTimeout
 	c.plan, c.bad = parseRemote(o.Spec, d)
 	return c
 }
@@ -65,8 +65,11 @@ func (c *remote) describeLocked(err error, again bool) string {
 		return c.status.Message
 	}
 	c.cause = cause
-	return printable(c.secrets.Replace(err.Error()))
+	return c.cleanLocked(err.Error())
 }
+
+// cleanLocked removes secrets and control characters from a text.
+func (c *remote) cleanLocked(text string) string { return printable(c.secrets.Replace(text)) }
 
 // Run implements Connector.
 func (c *remote) Run(ctx context.Context) error { return c.run(ctx, c.attempt) }
@@ -118,7 +121,7 @@ func (c *remote) found(g driver.Guarantee) error {
 	e := c.plan.claim.given(g)
 	losses := joinLosses(c.plan.claim.needed(e, g))
 	c.update(func(s *Status) {
-		s.Evidence, s.Losses, s.Basis = e.String(), losses, printable(c.secrets.Replace(g.Basis))
+		s.Evidence, s.Losses, s.Basis = e.String(), losses, c.cleanLocked(g.Basis)
 	})
 	return c.plan.claim.check(g)
 }

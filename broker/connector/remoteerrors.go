@@ -53,8 +53,6 @@ func (e *remoteError) reason() string {
 func causeOf(err error) string {
 	if stop, ok := errors.AsType[*stopError](err); ok {
 		return stop.text
-	} else if known, ok := errors.AsType[*driver.Error](err); ok {
-		return known.Advice
 	} else if refused, ok := errors.AsType[*wire.Error](err); ok {
 		return refused.Code.String()
 	}

@@ -17,6 +17,8 @@ type runner struct {
 	// describe returns the status text of an error. again says that the status has the error's reason already. It is
 	// called with mu held.
 	describe func(err error, again bool) string
+	// clean makes a text fit to be shown. It is called with mu held.
+	clean func(string) string
 
 	mu     sync.Mutex
 	status Status // guarded by mu
@@ -24,7 +26,7 @@ type runner struct {
 
 func newRunner(o Options) *runner {
 	return &runner{
-		o: o, describe: func(err error, _ bool) string { return err.Error() },
+		o: o, describe: func(err error, _ bool) string { return err.Error() }, clean: printable,
 		status: Status{Phase: control.Pending, Reason: "NotStarted", Message: "it was not started yet; nothing was moved"},
 	}
 }
@@ -92,10 +94,27 @@ func (c *runner) update(change func(*Status)) {
 	c.mu.Lock()
 	was := c.status
 	change(&c.status)
-	moved := was.Phase != c.status.Phase || was.Reason != c.status.Reason || was.Done != c.status.Done
+	now := c.status
 	c.mu.Unlock()
-	if moved && c.o.Wake != nil {
+	if was.Phase == now.Phase && was.Reason == now.Reason && was.Done == now.Done {
+		return
+	}
+	if c.o.Changed != nil {
+		c.o.Changed(now)
+	}
+	if c.o.Wake != nil {
 		c.o.Wake()
+	}
+}
+
+// rejected counts and reports a message that was rejected.
+func (c *runner) rejected(where string, why error) {
+	c.mu.Lock()
+	c.status.Rejected++
+	where, cause := c.clean(where), c.clean(why.Error())
+	c.mu.Unlock()
+	if c.o.Rejected != nil {
+		c.o.Rejected(where, cause)
 	}
 }
 

@@ -263,7 +263,7 @@ func (s *sink) unframed(ctx context.Context, d *client.Delivery) error {
 	if err := d.Reject(ctx); err != nil {
 		return err
 	}
-	s.c.update(func(now *Status) { now.Rejected++ })
+	s.c.rejected(fmt.Sprintf("message %d", d.Offset), errors.New("it contains a newline"))
 	return s.cut() // the start of a large message may have been written
 }
 

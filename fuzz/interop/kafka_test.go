@@ -2,7 +2,11 @@ package interop
 
 import (
 	"crypto/rand"
+	"errors"
 	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -176,5 +180,31 @@ func TestKafkaUnfitMessages(t *testing.T) {
 			}
 			return err
 		})
+		where := map[direction]string{source: "offset 10 of partition 0 of topic " + f.remote, sink: "message "}[d]
+		r.within("the rejection is logged", func() error {
+			line := fmt.Sprintf(`msg="connector rejected a message" connector=%s message="%s`, f.name, where)
+			if output := r.Nodes[0].Output(1 << 20); !strings.Contains(output, line) {
+				return fmt.Errorf("no line has %s", line)
+			}
+			return nil
+		})
+	}
+}
+
+func TestKafkaApplyGivesUpItsWaitAtTheTimeout(t *testing.T) {
+	t.Parallel()
+	k, r := newKafka(t), newRig(t, 1)
+	r.createQueue("q", control.QueueSpec{})
+	path := filepath.Join(r.Dir, "connector.yaml")
+	r.must(os.WriteFile(path, fmt.Appendf(nil, "kind: Connector\nmetadata: {name: in}\nspec: {protocol: kafka, "+
+		"direction: source, address: 'kafka://%s', queue: q, evidence: 'stored:flushed', loss: none, "+
+		"policy: {topic: missing, window: 10}}\n", k.Addr()), 0o600))
+	out, err := r.try("apply", "-f", path, "--wait", "--timeout", "200ms")
+	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 10 ||
+		!strings.Contains(out, "connector/in is not ready after 200ms") {
+		t.Errorf("apply ended with %v:\n%s", err, out)
+	}
+	if out, err := r.try("apply", "-f", path, "--timeout", "1s"); err == nil || !strings.Contains(out, "requires --wait") {
+		t.Errorf("apply without --wait ended with %v:\n%s", err, out)
 	}
 }

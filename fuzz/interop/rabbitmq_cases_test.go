@@ -206,6 +206,19 @@ func TestRabbitMQSourceDeadLettersAnUnfitMessage(t *testing.T) {
 	}
 }
 
+func TestRabbitMQStreamSourceSkipsOnlyTheUnfitMessage(t *testing.T) {
+	c := newRig(t, 1).newRabbitCase(useRabbitMQ(t), "stream", source)
+	c.createRemote()
+	unfit := message{Body: []byte("unfit"), Headers: map[string]string{"large": strings.Repeat("x", 20_000)}}
+	c.feed(slices.Insert(numbered(0, 10), 3, unfit))
+	c.apply()
+	c.stopsWith("offset 3 of stream")
+	c.stopsWith(`set policy.startAt to "4"`)
+	c.spec.Policy["startAt"] = "4"
+	c.apply()
+	c.arrived(10)
+}
+
 func TestRabbitMQStreamSourceNoticesANewStream(t *testing.T) {
 	server := useRabbitMQ(t)
 	c := newRig(t, 1).newRabbitCase(server, "stream", source)

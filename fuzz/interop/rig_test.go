@@ -218,6 +218,16 @@ func (r *rig) live(queue string) (*admin.Live, error) {
 // command runs the weida command as the cluster's administrator, and returns its output.
 func (r *rig) command(args ...string) string {
 	r.t.Helper()
+	out, err := r.try(args...)
+	if err != nil {
+		r.t.Fatalf("weida %s: %v\n%s", strings.Join(args, " "), err, out)
+	}
+	return out
+}
+
+// try is command for one that may fail.
+func (r *rig) try(args ...string) (string, error) {
+	r.t.Helper()
 	file := client.ContextFile{Addresses: r.Addrs(), Admin: r.Nodes[0].Admin, Keys: "keys", Name: "client"}
 	for _, key := range r.NodeKeys {
 		file.Nodes = append(file.Nodes, key.String())
@@ -229,8 +239,5 @@ func (r *rig) command(args ...string) string {
 	cmd := exec.CommandContext(ctx, r.bin, args...)
 	cmd.Env = append(os.Environ(), "WEIDA_CONTEXT="+path)
 	out, err := cmd.CombinedOutput()
-	if err != nil {
-		r.t.Fatalf("weida %s: %v\n%s", strings.Join(args, " "), err, out)
-	}
-	return string(out)
+	return string(out), err
 }

@@ -121,6 +121,13 @@ type Rejecter interface {
 	Reject(ctx context.Context, m Received, why error) error
 }
 
+// Locator is a Source that can name a message as the users of its broker know it.
+type Locator interface {
+	// Locate says where an unacknowledged message is, as in "offset 3 of stream orders". skip says how a user gets the
+	// source past it, and may be empty. Locate does not block, and any goroutine may call it.
+	Locate(Received) (where, skip string)
+}
+
 // Sent is a message for a Sink.
 type Sent struct {
 	Message

@@ -89,9 +89,10 @@ func (c *connectorRuntime) run(k *control.Connector, o client.Options) {
 	uid, queue := k.Metadata.UID, k.Spec.Queue
 	ctx, cancel := context.WithCancel(c.tasks.ctx)
 	r := &runningConnector{name: k.Metadata.Name, spec: k.Spec, cancel: cancel}
+	log := newConnectorLog(c.log, r.name)
 	r.connector = connector.New(connector.Options{
 		UID: uid, Spec: k.Spec, Dir: c.dir, Client: o, Files: c.files, Wake: func() { c.wake(uid) },
-		Drivers: c.drivers, Cluster: c.scope(&k.Metadata),
+		Drivers: c.drivers, Cluster: c.scope(&k.Metadata), Changed: log.changed, Rejected: log.rejected,
 		Queue: func() connector.QueueInfo {
 			q, _ := c.registry.Queue(queue)
 			return connector.QueueInfo{UID: q.Metadata.UID, DeadLetters: q.Spec.Delivery.DeadLetterQueue != ""}

@@ -224,6 +224,11 @@ func (s *source) Acknowledge(ctx context.Context, list []driver.Received) error 
 	return nil
 }
 
+// Locate implements driver.Locator.
+func (s *source) Locate(m driver.Received) (where, skip string) {
+	return fmt.Sprintf("sequence %d of stream %s", m.Position, s.stream), ""
+}
+
 // Reject terminates the message. The server then publishes an advisory with its sequence and the reason.
 func (s *source) Reject(ctx context.Context, m driver.Received, why error) error {
 	return s.settle(ctx, m, fmt.Sprintf("+TERM %.200s", why), true)

@@ -217,7 +217,7 @@ func (s *source) track(p *partition, r *kgo.Record) driver.Received {
 	}
 	var err error
 	if m.Headers, err = headersOf(r); err != nil {
-		m.Unfit = fmt.Errorf("the key and headers at offset %d of partition %d do not fit: %w", r.Offset, r.Partition, err)
+		m.Unfit = fmt.Errorf("its key and headers do not fit: %w", err)
 	}
 	p.unacked++
 	s.unacked = append(s.unacked, receipt{partition: p, next: p.read})
@@ -234,6 +234,19 @@ func (s *source) Acknowledge(ctx context.Context, list []driver.Received) error 
 // Reject passes over a record. Kafka has no dead letters, but the record stays in the topic.
 func (s *source) Reject(ctx context.Context, m driver.Received, _ error) error {
 	return s.Acknowledge(ctx, []driver.Received{m})
+}
+
+// Locate implements driver.Locator.
+func (s *source) Locate(m driver.Received) (where, skip string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	i := m.Tag - s.firstTag
+	if i >= uint64(len(s.unacked)) {
+		return "a record of topic " + s.topic, ""
+	}
+	r := s.unacked[i]
+	partition := slices.Index(s.partitions, r.partition)
+	return fmt.Sprintf("offset %d of partition %d of topic %s", r.next.Offset-1, partition, s.topic), ""
 }
 
 // release advances the offsets up to the first unacknowledged message, because an offset covers everything before it.

@@ -86,6 +86,12 @@ func (s *streamSource) Receive(ctx context.Context) ([]driver.Received, error) {
 	return messages, err
 }
 
+// Locate implements driver.Locator. A message's position is the offset of the next one.
+func (s *streamSource) Locate(m driver.Received) (where, skip string) {
+	return fmt.Sprintf("offset %d of stream %q", m.Position-1, s.remote.queue),
+		fmt.Sprintf(`set policy.startAt to "%d" to skip it`, m.Position)
+}
+
 // nextOrMissing is next, but fails if the last stored message does not come: RabbitMQ lets a consumer wait silently for
 // an offset after the stream's end.
 func (s *streamSource) nextOrMissing(ctx context.Context) ([]driver.Received, error) {
