@@ -48,8 +48,6 @@ type nodeFile struct {
 	Number uint64 `yaml:"number,omitempty"`
 	// Join takes the place of Seeds in the files that `node add --out` and `node replace` write.
 	Join *joinEntry `yaml:"join,omitempty"`
-	// Trust is last so that an entry can be appended to the file.
-	Trust []trustEntry `yaml:"trust"`
 	// HurryLargeBodies disables the throttling of large bodies in favour of small messages.
 	HurryLargeBodies bool `yaml:"hurryLargeBodies,omitempty"`
 	// WatermarkDir is the directory of the watermark file, relative to the node file, or "off".
@@ -62,6 +60,8 @@ type nodeFile struct {
 	FlushInterval *control.Duration `yaml:"flushInterval,omitempty"`
 	// Consensus holds the Raft settings, which must be the same on all nodes.
 	Consensus consensusEntry `yaml:"consensus,omitempty"`
+	// Trust is last so that an entry can be appended to the file.
+	Trust []trustEntry `yaml:"trust"`
 }
 
 // consensusEntry is the YAML form of broker.Consensus.
