@@ -121,8 +121,20 @@ func (osFS) Lock(name string) (io.Closer, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	return d, nil
+	return osLock{d}, nil
 }
+
+// osLock is a file that this process has locked.
+type osLock struct{ *osDir }
+
+// Close unlocks the file first. Closing alone would not end the lock while a child process that is being started has a
+// copy of the descriptor.
+func (l osLock) Close() error {
+	_ = l.call("unlock", unlock) // it fails only if the file is closed, which Close reports
+	return l.osDir.Close()
+}
+
+func unlock(fd int) error { return unix.Flock(fd, unix.LOCK_UN) }
 
 func (osFS) Space(name string) (Space, error) {
 	var st unix.Statfs_t
@@ -174,8 +186,10 @@ func Held(name string) (held bool, err error) {
 	err = control(f, "lock", name, func(fd int) error { return unix.Flock(fd, unix.LOCK_SH|unix.LOCK_NB) })
 	if errors.Is(err, unix.EWOULDBLOCK) {
 		return true, nil
+	} else if err != nil {
+		return false, err
 	}
-	return false, err
+	return false, control(f, "unlock", name, unlock) // see osLock.Close
 }
 
 // Mode returns the mode of a file or directory, without following a symbolic link. Callers use it to check the

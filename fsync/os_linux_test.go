@@ -81,3 +81,23 @@ func TestHeld(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A child process has a copy of every descriptor between its fork and its exec.
+func TestLockEndsAtCloseDespiteACopyOfItsDescriptor(t *testing.T) {
+	t.Parallel()
+	name := filepath.Join(t.TempDir(), "LOCK")
+	for range 2 {
+		l, err := OS().Lock(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		copied, err := unix.FcntlInt(l.(osLock).f.Fd(), unix.F_DUPFD_CLOEXEC, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = unix.Close(copied) })
+		if err := l.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

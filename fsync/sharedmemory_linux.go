@@ -277,7 +277,7 @@ func (r *sharedRegion) Store(i int, v uint64) {
 // Close implements Region. It unlocks the file explicitly, because the mapping would keep the lock.
 func (r *sharedRegion) Close() error {
 	r.closed.Store(true)
-	err := control(r.f, "unlock", r.f.Name(), func(fd int) error { return unix.Flock(fd, unix.LOCK_UN) })
+	err := control(r.f, "unlock", r.f.Name(), unlock)
 	return errors.Join(err, osError("close", r.f.Name(), r.f.Close()))
 }
 
