@@ -205,6 +205,41 @@ func TestEvidenceAgainstDisks(t *testing.T) {
 	}
 }
 
+// The stronger evidence of a repeated publish binds only the dumps that follow it.
+func TestEvidenceOfARepeat(t *testing.T) {
+	for _, c := range []struct {
+		name        string
+		repeatFirst bool
+		on          int
+		want        string
+	}{
+		{"DumpsBeforeTheRepeat", false, 2, ""},
+		{"DumpsAfterTheRepeat", true, 2, "Q8b"},
+		{"FirstEvidenceStillBinds", false, 1, "Q8b"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s := &script{}
+			s.note(&Change{Ref: 100, Name: "q", Do: Create, Replicas: 3, Durability: "flushed"})
+			s.note(&Changed{Ref: 100, Fate: Done, UID: 7})
+			s.stored(1, 0, 1, wire.Replicated(2, wire.Flushed))
+			if c.repeatFirst {
+				s.stored(1, 0, 1, wire.Replicated(3, wire.Flushed))
+			}
+			for i := range 3 {
+				var seqs []uint64
+				if i < c.on {
+					seqs = []uint64{1}
+				}
+				s.dump(fmt.Sprint("n", i+1), AtPowerCut, seqs...)
+			}
+			s.stored(1, 0, 1, wire.Replicated(3, wire.Flushed))
+			if got := strings.Join(s.broken(), " "); got != c.want {
+				t.Errorf("violated %q, want %q", got, c.want)
+			}
+		})
+	}
+}
+
 // A snapshot holds the messages that it lists.
 func TestEvidenceInSnapshots(t *testing.T) {
 	for _, c := range []struct {

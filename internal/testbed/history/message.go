@@ -22,6 +22,7 @@ type message struct {
 	confirmed bool // an answer said committed
 	answered  Time // of the first such answer
 	answer    mark
+	claims    []claim // the first such answer, and each later one that reported more replicas
 
 	places  []place // at most one if it is deduplicated
 	seen    bool    // a delivery, an audit or a dump showed it
@@ -48,6 +49,12 @@ func (p place) String() string { return fmt.Sprintf("offset %d of term %d", p.of
 
 // proofs are the best evidence that a message has for each level of persistence.
 type proofs struct{ flushed, written proof }
+
+// claim is the evidence of one answer, and the time of that answer.
+type claim struct {
+	proofs
+	answered Time
+}
 
 // proof is a number of replicas and the start of the call that reported it.
 type proof struct {

@@ -130,6 +130,9 @@ func (q *queue) confirm(c *call, e *Answer) {
 	}
 	// The position is checked first: only earlier evidence decides whether the message may have moved.
 	evicted := q.locate(m, e.Offset, e.Term, q.mayLose(own))
+	if !m.confirmed || own.written.n > m.written.n || own.flushed.n > m.flushed.n {
+		m.claims = append(m.claims, claim{own, q.now()})
+	}
 	m.written.raise(own.written)
 	m.flushed.raise(own.flushed)
 	if !m.confirmed {

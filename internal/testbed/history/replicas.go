@@ -145,13 +145,21 @@ func (r *replicas) take(id uint64) disks {
 // disks are finished dumps of one group.
 type disks []*dump
 
-// checkHeld checks that as many disks hold m as its evidence says. Only dumps taken after its confirmation count.
-// replicas is the queue's replication factor, or 0. removable means that m may have left the queue.
+// checkHeld checks that as many disks hold m as its evidence says. replicas is the queue's replication factor, or 0.
+// removable means that m may have left the queue.
 func (list disks) checkHeld(q *scope, m *message, replicas int, removable bool) {
+	for _, c := range m.claims {
+		list.checkClaim(q, m, c, replicas, removable)
+	}
+}
+
+// checkClaim compares one answer with the dumps that were taken after it. A repeated publish may report more replicas
+// than an earlier dump shows.
+func (list disks) checkClaim(q *scope, m *message, c claim, replicas int, removable bool) {
 	for _, at := range []DumpAt{AtStop, AtKill, AtPowerCut} {
 		holding, dumped := 0, 0
 		for _, d := range list {
-			if d.At == at && d.taken >= m.answered {
+			if d.At == at && d.taken >= c.answered {
 				if dumped++; d.holds(m, removable) {
 					holding++
 				}
@@ -162,8 +170,8 @@ func (list disks) checkHeld(q *scope, m *message, replicas int, removable bool) 
 		}
 		holding += max(0, replicas-dumped) // a replica that was not dumped may hold it
 		// A power cut may take what was only written.
-		if list.enough(q, m, "flushed", m.flushed.n, holding+q.faults.hit(m.flushed.since, false), at) && at != AtPowerCut {
-			list.enough(q, m, "written", m.written.n, holding+q.faults.hit(m.written.since, true), at)
+		if list.enough(q, m, "flushed", c.flushed.n, holding+q.faults.hit(c.flushed.since, false), at) && at != AtPowerCut {
+			list.enough(q, m, "written", c.written.n, holding+q.faults.hit(c.written.since, true), at)
 		}
 	}
 }
