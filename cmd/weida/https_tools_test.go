@@ -258,7 +258,11 @@ func TestToolsNginxRepeatsNoPost(t *testing.T) {
 func TestJavaAndChromiumVerifyTheAuthority(t *testing.T) {
 	needTLSTools(t)
 	s := newSite(t)
-	shop := s.serveOwn()
+	s.run(0, "", "init --out c n1="+s.address())
+	n1 := s.serve("c/n1", "")
+	s.awaitNewestVersion()
+	s.run(0, "", "client add shop --publish * --consume *")
+	shop := s.httpsFolder("shop")
 	programs := map[string]verifier{
 		"Java": func(s *site, roots, url, token string) []string {
 			return []string{"java", s.write("Get.java", javaGet), roots, url, token}
@@ -285,8 +289,12 @@ func TestJavaAndChromiumVerifyTheAuthority(t *testing.T) {
 	s.check(err)
 	issuer, err := authority.Issue("n1", []string{"localhost"}, time.Now())
 	s.check(err)
+	s.check(n1.stop())
 	s.write("c/n1/issuer.pem", string(issuer))
-	s.untilStatusSays("does not name that host")
+	url := strings.Replace(shop.URLs[0], "127.0.0.1", "localhost", 1)
+	s.write("c/n1/node.yaml", s.text("c/n1/node.yaml")+"httpsAdvertise: "+strings.TrimPrefix(url, "https://")+"\n")
+	s.serve("c/n1", "")
+	s.untilStatusSays("healthy")
 	maps.Copy(programs, verifiers)
-	s.verify(programs, shop, strings.Replace(shop.URLs[0], "127.0.0.1", "localhost", 1))
+	s.verify(programs, shop, url)
 }
