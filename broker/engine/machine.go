@@ -204,6 +204,9 @@ func (m *Machine) dispatch(i raftstore.Index, extends bool) {
 			for k := range e.Count {
 				m.q.Group().Release(raftstore.BodyRef{Term: raftstore.Term(e.Ref.Term), Seq: e.Ref.Seq + k})
 			}
+			if e.Scattered != nil {
+				m.releaseAll(e.Scattered)
+			}
 		case queue.Settled, queue.Stale, queue.Repeated:
 			c := m.q.streams.consumer(e.Session)
 			if c == nil {
@@ -224,6 +227,18 @@ func (m *Machine) dispatch(i raftstore.Index, extends bool) {
 			}
 		default: // the result of a proposal, which itemCursor has recorded
 		}
+	}
+}
+
+// releaseAll releases the bodies of a view.
+func (m *Machine) releaseAll(v *queue.View) {
+	for first, n := range v.BodyRuns {
+		for k := range n {
+			m.q.Group().Release(bodyRef(queue.Ref{Term: first.Term, Seq: first.Seq + k}))
+		}
+	}
+	for ref := range v.LargeBodies {
+		m.q.Group().Release(bodyRef(ref))
 	}
 }
 

@@ -4,8 +4,8 @@ package queue
 // assign the rest; CanAssign reports that one is needed.
 const AssignMax = 256
 
-// assign assigns up to AssignMax messages, lowest offset first, round-robin among the subscriptions with credit. A
-// message that has expired dies instead, and counts towards AssignMax.
+// assign assigns up to AssignMax messages, by priority and then by offset, round-robin among the subscriptions with
+// credit. A message that has expired dies instead, and counts towards AssignMax.
 func (s *State) assign(out []Effect) []Effect {
 	for n := 0; n < AssignMax && !s.subs.idle && s.ready() > 0; n++ {
 		i, offer := s.subs.taker(s.policy.SingleActiveConsumer, s.hasFresh())
@@ -58,8 +58,8 @@ type offer uint8
 const (
 	offerNone  offer = iota // nobody takes any
 	offerLater              // nobody takes a message that is ready now, but a new one would be taken
-	offerFresh              // the lowest that was never assigned
-	offerAny                // the lowest
+	offerFresh              // the first that was never assigned
+	offerAny                // the first
 )
 
 // hasCredit reports whether a subscription may be assigned a message.

@@ -3,20 +3,22 @@ package queue
 import "slices"
 
 // backlog holds the present messages, and records which are ready, delayed or dead. Any other message is under
-// delivery or in a move. A ready message is in one of three places:
+// delivery or in a move. A ready message is in one of four places:
 //
 //   - at or above cursor, where every present message is ready and was never assigned;
-//   - in skipped, if it was never assigned but the cursor has passed it;
-//   - in returned, if it was assigned before.
+//   - in skipped or in priorities, if it was never assigned but the cursor has passed it;
+//   - in returned, if it was assigned before. If its priority is above 0, priorities marks it too.
 //
-// The cursor passes ready messages when a later one is delayed, expires or is moved. So the lowest ready message is
-// found without a search, however many others wait.
+// The cursor passes ready messages when a later one has a priority, is delayed, expires or is moved. So the next
+// message to assign is found without a search, however many others wait. Those at or above the cursor, and those in
+// skipped, have priority 0.
 type backlog struct {
 	next           uint64 // offset of the next message
 	present        messages
 	cursor         uint64
 	skipped        ranges
 	returned       tree[uint64] // attempts so far, by offset
+	priorities     priorities
 	delays         delays
 	dead           column // messages that wait for a move; see packDead
 	trustedOrigins ranges // see backlog_origins.go
@@ -26,7 +28,7 @@ func (b *backlog) freeze() backlog {
 	return backlog{
 		next: b.next, present: b.present.freeze(), cursor: b.cursor, skipped: ranges{b.skipped.freeze()},
 		returned: b.returned.freeze(), delays: delays{b.delays.due.freeze(), b.delays.attempts.freeze()},
-		dead: b.dead.freeze(), trustedOrigins: ranges{b.trustedOrigins.freeze()},
+		dead: b.dead.freeze(), trustedOrigins: ranges{b.trustedOrigins.freeze()}, priorities: b.priorities.freeze(),
 	}
 }
 
@@ -37,7 +39,16 @@ func (b *backlog) holds(offset uint64) bool {
 
 // reset replaces the present messages with some that are all under delivery or in a move.
 func (b *backlog) reset(left messages) {
-	b.present = left
+	var kept priorities
+	left.stretches(0, func(first, n uint64, _ message) bool {
+		for offset := first; offset < first+n; offset++ {
+			if priority := b.priorities.of(offset); priority > 0 {
+				kept.set(offset, priority)
+			}
+		}
+		return true
+	})
+	b.present, b.priorities = left, kept
 	b.returned.clear()
 	b.skipped.clear()
 	b.delays.due.clear()
@@ -48,6 +59,9 @@ func (b *backlog) reset(left messages) {
 // firstReady returns the lowest offset of a ready message.
 func (b *backlog) firstReady() (offset uint64, ok bool) {
 	offset, _, ok = b.skipped.first()
+	if marked, found := b.priorities.lowestFresh(); found && (!ok || marked < offset) {
+		offset, ok = marked, true
+	}
 	if again, _, returned := b.returned.first(); returned && (!ok || again < offset) {
 		return again, true
 	}
@@ -57,9 +71,41 @@ func (b *backlog) firstReady() (offset uint64, ok bool) {
 	return offset, ok
 }
 
-// take removes the lowest ready message from its place, and returns it with its attempts so far. With fresh, it takes
-// only a message that was never assigned. The message must exist.
+// prioritize gives a priority above 0 to the message that was added last, and moves the cursor past it.
+func (b *backlog) prioritize(offset uint64, priority uint8) {
+	// A range in skipped costs as much as many bits. So the cursor leaves a range only if it passes many offsets.
+	if offset-b.cursor <= blockMax {
+		for at, _, _ := b.present.next(b.cursor); at < offset; at, _, _ = b.present.next(at + 1) {
+			b.priorities.markReady(at, readyFresh)
+		}
+		b.cursor = offset + 1
+	} else {
+		b.takeWaiting(offset)
+	}
+	b.priorities.set(offset, priority)
+	b.priorities.markReady(offset, readyFresh)
+}
+
+// nextMarked returns the message that take must return, if priorities marks it.
+func (b *backlog) nextMarked(fresh bool) (offset uint64, ok bool) {
+	offset, priority, ok := b.priorities.highest(fresh)
+	if !ok || priority > 0 {
+		return offset, ok
+	}
+	first, _, skipped := b.skipped.first()
+	again, _, returned := b.returned.first()
+	return offset, (!skipped || offset < first) && (fresh || !returned || offset < again)
+}
+
+// take removes the lowest ready message of the highest priority from its place, and returns it with its attempts so
+// far. With fresh, it takes only a message that was never assigned. The message must exist.
 func (b *backlog) take(fresh bool) (offset, attempts uint64, m message) {
+	if !b.priorities.empty() {
+		if offset, ok := b.nextMarked(fresh); ok {
+			m, _ = b.present.get(offset)
+			return offset, b.takeWaiting(offset), m
+		}
+	}
 	offset, attempts, returned := b.returned.first()
 	first, _, skipped := b.skipped.first()
 	var ok bool
@@ -83,7 +129,7 @@ func (b *backlog) take(fresh bool) (offset, attempts uint64, m message) {
 
 func (b *backlog) isReady(offset uint64) bool {
 	_, returned := b.returned.get(offset)
-	return returned || b.holds(offset) && (offset >= b.cursor || b.skipped.has(offset))
+	return returned || b.holds(offset) && (offset >= b.cursor || b.skipped.has(offset) || b.priorities.isFresh(offset))
 }
 
 // takeWaiting removes a ready or delayed message from its place, and returns its attempts so far. It stays present.
@@ -100,19 +146,28 @@ func (b *backlog) takeWaiting(offset uint64) (attempts uint64) {
 	}
 	if attempts, ok := b.returned.get(offset); ok {
 		b.returned.del(offset)
+		b.priorities.unmarkReady(offset, readyReturned)
 		return attempts
 	}
-	b.skipped.remove(offset, &b.present)
+	if !b.priorities.unmarkReady(offset, readyFresh) {
+		b.skipped.remove(offset, &b.present)
+	}
 	return 0
 }
 
 // requeue makes a message below the cursor ready.
 func (b *backlog) requeue(offset, attempts uint64) {
-	if attempts == 0 {
+	switch prioritized := b.priorities.of(offset) > 0; {
+	case attempts > 0:
+		b.returned.put(offset, attempts)
+		if prioritized {
+			b.priorities.markReady(offset, readyReturned)
+		}
+	case prioritized:
+		b.priorities.markReady(offset, readyFresh)
+	default:
 		b.skipped.add(offset, offset+1)
-		return
 	}
-	b.returned.put(offset, attempts)
 }
 
 // firstDead returns the offsets of the lowest MoveMax dead messages.
@@ -173,6 +228,16 @@ func (r *ranges) has(offset uint64) bool {
 	return ok && offset < end
 }
 
+// word returns one bit for each of the 64 offsets from first on. It is set if a range covers the offset.
+func (r *ranges) word(first uint64) (word uint64) {
+	start, _, _ := r.floor(first)
+	r.from(start, func(from uint64, end *uint64) bool {
+		word |= wordBetween(first, from, *end)
+		return from < first+blockMax
+	})
+	return word
+}
+
 // add adds the messages from first to end, and joins them with adjacent ranges.
 func (r *ranges) add(first, end uint64) {
 	if further, ok := r.get(end); ok {
@@ -183,6 +248,13 @@ func (r *ranges) add(first, end uint64) {
 		first = earlier
 	}
 	r.put(first, end)
+}
+
+// forget takes out a message of the set that is about to leave the queue. It leaves a gap, and never splits a range.
+func (r *ranges) forget(offset uint64, present *messages) {
+	if _, starts := r.get(offset); starts {
+		r.remove(offset, present)
+	}
 }
 
 // remove takes out one message of the set.

@@ -78,6 +78,8 @@ type Command struct {
 	// Codec, of a publish, is not 0 if what follows the headers is stored compressed. Length and Digest then describe
 	// the headers and the original bytes, and are encoded in the command.
 	Codec Codec
+	// Priority, of a publish, is from 0 to 31. Ready messages of a higher one are assigned first.
+	Priority uint8
 	// HeaderBytes, of a publish, is the length of the encoded headers at the start of the body.
 	HeaderBytes uint32
 

@@ -53,7 +53,7 @@ func (s *State) fail(sub *subscription, offset, attempt, delay uint64, out []Eff
 	case delay != 0:
 		s.backlog.delays.add(offset, attempt, s.clock.after(delay))
 	default:
-		s.backlog.returned.put(offset, attempt)
+		s.backlog.requeue(offset, attempt)
 	}
 	s.expiries.resume(offset)
 	return out
@@ -81,8 +81,11 @@ func (s *State) kill(offset, attempts uint64, reason DeadReason, out []Effect) [
 func (s *State) remove(offset uint64) Ref {
 	b := &s.backlog
 	s.expiries.remove(offset)
-	if b.trustedOrigins.len > 0 && b.trustedOrigins.has(offset) {
-		b.trustedOrigins.remove(offset, &b.present)
+	if b.trustedOrigins.len > 0 {
+		b.trustedOrigins.forget(offset, &b.present)
+	}
+	if !b.priorities.empty() {
+		b.priorities.remove(offset)
 	}
 	m := b.present.remove(offset)
 	s.producers.leave(m.slot, 1)

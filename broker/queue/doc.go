@@ -8,9 +8,11 @@
 // # Guarantees
 //
 //   - Offsets have no gaps and follow the commit order.
-//   - A message is assigned to one subscription at a time, lowest offset first, and never beyond its credit. Credit is
-//     an absolute limit on deliveries: it starts at 0, and only a withdrawal or an Attach with a token lowers it. One
-//     command assigns at most AssignMax messages; CanAssign reports that another is needed.
+//   - The ready message with the highest priority is assigned first, and within a priority the lowest offset. A message
+//     keeps its priority while it is present.
+//   - A message is assigned to one subscription at a time, and never beyond its credit. Credit is an absolute limit on
+//     deliveries: it starts at 0, and only a withdrawal or an Attach with a token lowers it. One command assigns at
+//     most AssignMax messages; CanAssign reports that another is needed.
 //   - An accepted or rejected message is never assigned again. Any other is assigned again until it is dead,
 //     with the next attempt unless it was withdrawn.
 //   - A settle names an offset, an attempt and a term. It changes nothing unless they match the open delivery.
@@ -85,13 +87,13 @@
 // about 30 bytes more. A producer costs about 260 bytes, plus 8 for each remembered sequence (at most SequencesMax)
 // and 32 for each consecutive range of them. A delay, a time to live, a deadline and being dead each cost about 10
 // bytes per message. Publish times take at most about 100 KiB, a tombstone about 25 bytes, and an idempotency key
-// about 43.
+// about 43. Priorities cost about one byte for each offset from the first message that has one to the last.
 //
 // # Use
 //
 // The zero State is an empty queue. It is not safe for concurrent use, and no method blocks. Any goroutine may read a
 // View while Apply continues. View.Pieces writes a snapshot and a Restorer reads it back, both incrementally. Effects
-// do not alias the state, except for Effect.Large and Message.Large, which are immutable.
+// do not alias the state, except for Effect.Large, Effect.Scattered and Message.Large, which are immutable.
 //
 // # Errors
 //

@@ -286,7 +286,7 @@ func TestDeliveryModel(t *testing.T) {
 		for _, step := range []func(*rapid.T){b.register, b.publish, b.attach, b.attach, b.settle, b.save} {
 			step(t)
 		}
-		b.options = true
+		b.options, b.priorities = true, priorityMixes.Draw(t, "priorities")
 		b.setPolicy(t)
 		rarely := func(steps ...func(*rapid.T)) func(*rapid.T) {
 			return func(t *rapid.T) { steps[rapid.IntRange(0, len(steps)-1).Draw(t, "which")](t) }

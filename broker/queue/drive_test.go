@@ -36,7 +36,9 @@ type both struct {
 	saved []saved
 
 	options bool // draw headers, delays and times to live
-	audit   audit
+	// priorities are drawn from, if options is set and there are any.
+	priorities []uint8
+	audit      audit
 }
 
 // saved is what the queue was at some moment.
@@ -70,7 +72,7 @@ func (b *both) apply(t *rapid.T, c Command) {
 	b.log = append(b.log, c)
 	b.m.assignedBelow, b.m.withdrawn = b.s.backlog.cursor, nil
 	want := b.m.apply(c)
-	got := b.s.Apply(c, nil)
+	got := listScattered(b.s.Apply(c, nil))
 	if !reflect.DeepEqual(got, want) {
 		t.Fatalf("%+v:\ngot  %+v\nwant %+v", c, got, want)
 	}
@@ -95,6 +97,9 @@ func (b *both) body(t *rapid.T, c Command) Command {
 	}
 	if b.options {
 		c = drawOptions(t, c)
+	}
+	if b.options && len(b.priorities) > 0 {
+		c.Priority = rapid.SampledFrom(b.priorities).Draw(t, "priority")
 	}
 	return c
 }

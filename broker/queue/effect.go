@@ -56,6 +56,10 @@ type Effect struct {
 	// HeaderBytes, of Assigned, is the length of the encoded headers at the start of the body. Length includes it.
 	HeaderBytes uint32
 
+	// Scattered, of Freed, is not nil if the queue had priorities when it was purged. Count is then 0, and all bodies of
+	// this view are no longer needed. They may lie in millions of ranges, which would otherwise need an effect each.
+	Scattered *View
+
 	Session   uint64 // the session to notify, or 0
 	Offset    uint64
 	Attempt   uint64 // 1 is the first

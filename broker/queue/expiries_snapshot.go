@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"errors"
 	"slices"
 
 	"weida/internal/varint"
@@ -31,11 +32,14 @@ func (r *Restorer) mark(d *decoder) string {
 	return ""
 }
 
-func (r *Restorer) refuseRunning(offset, time uint64) string {
-	if !r.s.backlog.isReady(offset) && !r.s.backlog.delays.due.has(offset) {
-		return "the message is neither ready nor delayed"
+// checkRunning needs the whole snapshot, because the extension block has ready messages too.
+func (r *Restorer) checkRunning() error {
+	for offset := range r.s.expiries.running.all {
+		if !r.s.backlog.isReady(offset) && !r.s.backlog.delays.due.has(offset) {
+			return errors.New("expiry times: the message is neither ready nor delayed")
+		}
 	}
-	return r.refuseTime(offset, time)
+	return nil
 }
 
 const marksPerValue = 256

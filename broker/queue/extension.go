@@ -31,6 +31,7 @@ const (
 	tagPolicy        extension.Tag = 12 // of SetPolicy: addedPolicyFields
 	tagCompressed    extension.Tag = 13 // of a publish: Codec, Length and Digest
 	tagKey           extension.Tag = 14 // of a publish
+	tagPriority      extension.Tag = 15 // of a publish
 )
 
 // ClusterVersion returns the lowest cluster version at which the command may be written.
@@ -41,6 +42,8 @@ func (c *Command) ClusterVersion() uint32 {
 	case c.Kind > Suspend || c.Verb == Withdraw || c.Token != 0 || c.Seen != nil || c.suspendsOne():
 		return maintenanceVersion
 	case c.TrustedOrigin || c.Age != 0 || c.Dead != 0 || c.Codec != 0 || c.Move != nil && c.Move.Dead || c.keyed():
+		return maintenanceVersion
+	case c.Priority != 0:
 		return maintenanceVersion
 	case c.Kind > withOptions || c.hasOptions():
 		return deliveryVersion
@@ -87,6 +90,7 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 	if c.keyed() {
 		w.Bytes(tagKey, c.Key[:])
 	}
+	w.Uint(tagPriority, uint64(c.Priority))
 	return w.Finish()
 }
 
@@ -129,6 +133,10 @@ func (c *Command) decodeExtensions(d *decoder) {
 		case tagKey:
 			copy(c.Key[:], value.Take(uint64(len(c.Key))))
 			valid = c.keyed() && c.publishes()
+		case tagPriority:
+			priority := value.Uint()
+			c.Priority = uint8(priority)
+			valid = priority != 0 && priority <= priorityMax && c.publishes()
 		default:
 			return f.Unknown()
 		}
@@ -166,6 +174,7 @@ var snapshotFields = []snapshotField{
 	{12, "idempotency keys", func(s *State, add addValue) { s.keys.write(add) }, (*Restorer).keys},
 	{13, "repeated keys", func(s *State, add addValue) { s.keys.writeRepeats(add) }, (*Restorer).repeats},
 	{14, "sequences of repeats", func(s *State, add addValue) { s.producers.writeRepeated(add) }, (*Restorer).repeatedSeq},
+	{15, "priorities", func(s *State, add addValue) { s.backlog.priorities.write(add) }, (*Restorer).priorityBlock},
 }
 
 // ClusterVersion returns a cluster version that the commands which produced this state must have reached.

@@ -183,6 +183,23 @@ func (s *messages) countBetween(first, end uint64) (count uint64) {
 	return count
 }
 
+// word returns one bit for each of the 64 offsets from first on. It is set if the message is present.
+func (s *messages) word(first uint64) (word uint64) {
+	start, _, _ := s.runs.floor(first)
+	s.runs.from(start, func(key uint64, r *run) bool {
+		switch {
+		case r.cells == nil:
+			word |= wordBetween(first, key+r.gone, key+r.count)
+		case key < first:
+			word |= r.cells.live >> (first - key)
+		default:
+			word |= r.cells.live << (key - first)
+		}
+		return key < first+blockMax
+	})
+	return word
+}
+
 // remove takes out a message that is present.
 func (s *messages) remove(offset uint64) message {
 	key, _, ok := s.runs.floor(offset)

@@ -270,6 +270,9 @@ func (m *model) choose() (sub int, offset uint64, ok bool) {
 		return 0, 0, false
 	}
 	ready := m.where((*modelMessage).ready)
+	slices.SortStableFunc(ready, func(a, b uint64) int {
+		return cmp.Compare(m.messages[b].priority, m.messages[a].priority)
+	})
 	if m.policy.SingleActiveConsumer {
 		return try(ready, func(s *modelSub) bool {
 			return s == m.longestAttached() && uint64(m.open(s.id)) == m.books().Unsettled

@@ -206,6 +206,7 @@ func TestResumeModel(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		b := &both{s: &State{}, m: newModel(), ref: Ref{Term: 1}, options: true}
+		b.priorities = priorityMixes.Draw(t, "priorities")
 		b.setPolicy(t)
 		b.tick(t)
 		t.Repeat(map[string]func(*rapid.T){

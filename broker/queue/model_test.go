@@ -38,6 +38,7 @@ type modelMessage struct {
 	length   uint64
 	large    *Large
 	codec    Codec
+	priority uint8
 	producer string
 	seq      uint64
 	sub      string // "" unless it is under delivery
@@ -197,7 +198,7 @@ func (m *model) publish(c Command) []Effect {
 	msg := &modelMessage{
 		body: c.Body, length: uint64(c.Length), large: c.Large, producer: id, seq: c.Seq,
 		headers: c.HeaderBytes, published: m.now, due: m.after(c.Delay), expires: m.after(c.TTL),
-		trusted: c.TrustedOrigin, dead: c.Dead, attempts: c.Attempt, codec: c.Codec,
+		trusted: c.TrustedOrigin, dead: c.Dead, attempts: c.Attempt, codec: c.Codec, priority: c.Priority,
 	}
 	m.keepAge(msg, c.Age)
 	m.messages[m.next] = msg

@@ -67,6 +67,9 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 	if c.TrustedOrigin {
 		b.trustedOrigins.add(offset, offset+1)
 	}
+	if c.Priority != 0 {
+		b.prioritize(offset, min(c.Priority, priorityMax))
+	}
 	if c.Dead != 0 {
 		b.takeWaiting(offset)
 		b.dead.put(offset, packDead(c.Attempt, c.Dead))

@@ -18,6 +18,7 @@ func (s *State) purge(c *Command, out []Effect) []Effect {
 	out = append(out, Effect{Kind: Purged, Session: c.Session, Left: uint64(len(open))})
 	var left messages
 	var count uint64
+	scattered := !s.backlog.priorities.empty()
 	s.backlog.present.stretches(0, func(offset, n uint64, m message) bool {
 		for n > 0 {
 			take := n
@@ -26,8 +27,10 @@ func (s *State) purge(c *Command, out []Effect) []Effect {
 			}
 			if take > 0 {
 				count += take
-				out = free(out, at+1, m.ref, take)
 				s.producers.leave(m.slot, take)
+			}
+			if take > 0 && !scattered {
+				out = free(out, at+1, m.ref, take)
 			}
 			if take < n {
 				left.add(offset+take, m.shift(take))
@@ -40,9 +43,23 @@ func (s *State) purge(c *Command, out []Effect) []Effect {
 	})
 	out[at].Count = count
 	s.counts.Purged += count
+	if scattered {
+		out = append(out, Effect{Kind: Freed, Scattered: viewWithout(s.backlog.present, &left)})
+	}
 	s.backlog.reset(left)
 	s.expiries.running.clear()
 	return out
+}
+
+// viewWithout returns a view of only the messages of all that are not in some. The caller no longer uses all.
+func viewWithout(all messages, some *messages) *View {
+	some.stretches(0, func(first, n uint64, _ message) bool {
+		for i := range n {
+			all.remove(first + i)
+		}
+		return true
+	})
+	return &View{State{backlog: backlog{present: all}}}
 }
 
 // Discard removes the messages for which lacks returns true, and appends a Freed effect for each. They count as purged.

@@ -8,6 +8,9 @@ import (
 // check verifies the invariants that span several parts of the snapshot.
 func (r *Restorer) check() error {
 	s := &r.s
+	if err := r.checkRunning(); err != nil {
+		return err
+	}
 	settled := s.counts.Accepted + s.counts.Rejected
 	if !r.balances() {
 		return errors.New("the counts of present and removed messages do not add up to the next offset")
@@ -52,14 +55,20 @@ func (r *Restorer) checkLists(open []delivery) error {
 		}
 	}
 	for _, m := range s.move.messages {
+		placed = placed || s.backlog.priorities.isFresh(m.offset)
 		if m.reason == 0 && s.expiries.paused.has(m.offset) {
 			paused++
 		}
 	}
 	s.backlog.returned.from(0, func(offset uint64, _ *uint64) bool {
-		placed = placed || s.backlog.skipped.has(offset)
+		placed = placed || s.backlog.skipped.has(offset) || s.backlog.priorities.isFresh(offset)
 		return !placed
 	})
+	for _, c := range [...]*column{&s.backlog.delays.due, &s.backlog.dead} {
+		for offset := range c.all {
+			placed = placed || s.backlog.priorities.isFresh(offset)
+		}
+	}
 	switch {
 	case placed:
 		return errors.New("a message is in two states")

@@ -28,7 +28,7 @@ type Restorer struct {
 	due        map[uint64]uint64 // by slot: present messages that have to be among its outcomes
 	before     stretch           // the previous stretch
 	below      uint64            // present messages below the cursor
-	inSkipped  uint64            // present messages in the skipped ranges
+	inSkipped  uint64            // present messages in the skipped ranges, and fresh ones in priorities
 	detailed   int               // subscriptions whose details were read
 	claims     bool              // the snapshot has a list of claims
 	counted    bool              // the snapshot has the number of compressed messages
@@ -255,7 +255,7 @@ var snapshotSections = []struct {
 	{snapshotVersionExtended, list("attempts of delayed messages", offsetMax, columnItem(1, (*Restorer).refuseAttempts))},
 	{snapshotVersionExtended, list("dead messages", offsetMax, columnItem(2, (*Restorer).refuseDead))},
 	{snapshotVersionExtended, list("deadlines", offsetMax, columnItem(3, (*Restorer).refuseTime))},
-	{snapshotVersionExtended, list("expiry times", offsetMax, columnItem(4, (*Restorer).refuseRunning))},
+	{snapshotVersionExtended, list("expiry times", offsetMax, columnItem(4, (*Restorer).refuseTime))},
 	{snapshotVersionExtended, list("paused expiry times", offsetMax, columnItem(5, (*Restorer).refuseTime))},
 	{snapshotVersionExtended, list("old tombstones", TombstonesMax/2, (*Restorer).oldTombstone)},
 	{snapshotVersionExtended, list("tombstones", TombstonesMax/2, (*Restorer).youngTombstone)},
