@@ -22,8 +22,7 @@ import (
 type install struct {
 	snapshot  *transfer.Snapshot
 	phase     installPhase
-	run       int              // index in snapshot.Runs of the next body to look up
-	offset    uint64           // of that body in its run
+	run       codec.BodyRun    // what is still to be looked up of the run that was last taken from snapshot.Runs
 	pending   []segment.Commit // requested and not yet appended
 	end       segment.Position // of the log after the last body
 	idleTicks int              // without progress
@@ -131,18 +130,20 @@ func (b *bodyReplicator) appendArrived() (bool, error) {
 // lookUpBodies continues through the snapshot's bodies. It retains those that the log has and claims the others. It
 // reports whether the log has them all.
 func (b *bodyReplicator) lookUpBodies(in *install) (complete bool) {
-	index, runs := in.snapshot.Mark.Index, in.snapshot.Runs
+	index, runs := in.snapshot.Mark.Index, &in.snapshot.Runs
 	for _, c := range in.pending {
 		b.staged.WantLoose(index, c)
 	}
-	more := func() bool { return in.run < len(runs) && len(in.pending) < installPendingMax }
+	left := func() bool { return in.run.N > 0 || runs.Len() > 0 }
+	more := func() bool { return left() && len(in.pending) < installPendingMax }
 	for n := 0; n < installLookupsMax && more(); n++ {
-		run := &runs[in.run]
-		c := run.Large
-		c.Ref = BodyRef{Term: run.First.Term, Seq: run.First.Seq + in.offset}
-		if in.offset++; in.offset == run.N {
-			in.run, in.offset = in.run+1, 0
+		if in.run.N == 0 {
+			in.run = runs.Pop()
 		}
+		c := in.run.Large
+		c.Ref = in.run.First
+		in.run.First.Seq++
+		in.run.N--
 		in.idleTicks = 0
 		if b.stored(c) || off.installBodies {
 			b.log.Retain(c.Ref)
@@ -154,5 +155,5 @@ func (b *bodyReplicator) lookUpBodies(in *install) (complete bool) {
 	if more() {
 		b.wake()
 	}
-	return len(in.pending) == 0 && in.run == len(runs)
+	return len(in.pending) == 0 && !left()
 }

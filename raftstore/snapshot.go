@@ -3,6 +3,7 @@ package raftstore
 import (
 	"errors"
 
+	"weida/raftstore/internal/codec"
 	"weida/segment"
 	"weida/wal"
 )
@@ -143,47 +144,58 @@ func commitSnapshot(log *wal.Log, m wal.Mark, src Source) error {
 // the entries that settled them, because until then a power cut can bring back a state that holds them. They are kept
 // as runs, since bodies are mostly settled in the order of their refs.
 type releases struct {
-	runs []releaseRun
-	cut  int // the snapshot in progress covers runs[:cut]
-}
-
-type releaseRun struct {
-	ref BodyRef
-	n   uint64 // ref.Seq, ref.Seq+1, …
+	runs codec.RunList
+	last codec.BodyRun // follows runs, and may still grow; N is 0 if there is none
+	cut  int           // the snapshot in progress covers this many of runs
 }
 
 func (r *releases) add(ref BodyRef) {
-	if last := len(r.runs) - 1; last >= r.cut {
-		run := &r.runs[last]
-		if run.ref.Term == ref.Term && run.ref.Seq+run.n == ref.Seq {
-			run.n++
-			return
-		}
+	if r.last.N == 0 || ref != (BodyRef{Term: r.last.First.Term, Seq: r.last.First.Seq + r.last.N}) {
+		r.endRun()
+		r.last.First = ref
 	}
-	r.runs = append(r.runs, releaseRun{ref, 1})
+	r.last.N++
+}
+
+func (r *releases) endRun() {
+	if r.last.N > 0 {
+		r.runs.Push(r.last)
+		r.last.N = 0
+	}
 }
 
 // seal separates the bodies that a new snapshot covers from those that are settled later.
-func (r *releases) seal() { r.cut = len(r.runs) }
+func (r *releases) seal() {
+	r.endRun()
+	r.cut = r.runs.Len()
+}
 
 // drop calls release for the bodies that the committed snapshot covers, and forgets them.
 func (r *releases) drop(release func(BodyRef)) {
-	covered := releases{runs: r.runs[:r.cut]}
-	for ref := range covered.all {
-		release(ref)
+	for ; r.cut > 0; r.cut-- {
+		run := r.runs.Pop()
+		for i := range run.N {
+			release(BodyRef{Term: run.First.Term, Seq: run.First.Seq + i})
+		}
 	}
-	r.runs, r.cut = append([]releaseRun(nil), r.runs[r.cut:]...), 0
 }
 
 // all iterates over the settled bodies.
 func (r *releases) all(yield func(BodyRef) bool) {
-	for _, run := range r.runs {
-		for i := range run.n {
-			if !yield(BodyRef{Term: run.ref.Term, Seq: run.ref.Seq + i}) {
-				return
+	each := func(run codec.BodyRun) bool {
+		for i := range run.N {
+			if !yield(BodyRef{Term: run.First.Term, Seq: run.First.Seq + i}) {
+				return false
 			}
 		}
+		return true
 	}
+	for runs := r.runs; runs.Len() > 0; {
+		if !each(runs.Pop()) {
+			return
+		}
+	}
+	each(r.last)
 }
 
-func (r *releases) any() bool { return len(r.runs) > 0 }
+func (r *releases) any() bool { return r.runs.Len() > 0 || r.last.N > 0 }

@@ -310,11 +310,13 @@ func TestReleasesAreCut(t *testing.T) {
 	}
 	add(1, 1, 2, 3, 7)
 	add(2, 8)
-	if len(r.runs) != 3 {
-		t.Fatalf("%d runs, want 3", len(r.runs))
+	if r.seal(); r.runs.Len() != 3 {
+		t.Fatalf("%d runs, want 3", r.runs.Len())
 	}
-	r.seal()
 	add(2, 9, 10) // after the seal, so not part of the run that ends with 2.8
+	if all := slices.Collect(r.all); len(all) != 7 || all[6] != (BodyRef{Term: 2, Seq: 10}) {
+		t.Fatalf("the settled bodies are %v", all)
+	}
 	r.drop(release)
 	if want := []uint64{101, 102, 103, 107, 208}; !slices.Equal(gone, want) {
 		t.Fatalf("released %v, want %v", gone, want)
@@ -338,7 +340,8 @@ func TestReleasesAreCut(t *testing.T) {
 
 func TestSnapshotIsDue(t *testing.T) {
 	const applied, limit = 10, 1000
-	settled := releases{runs: []releaseRun{{n: 1}}}
+	var settled releases
+	settled.add(BodyRef{Term: 1, Seq: 1})
 	for _, c := range []struct {
 		name         string
 		s            snapshotter

@@ -90,7 +90,7 @@ type Snapshot struct {
 	Term   segment.Term   // of the sender
 	Mark   wal.Mark
 	Head   codec.SnapshotHead
-	Runs   []codec.BodyRun // the live bodies
+	Runs   codec.RunList // the live bodies
 	Writer *wal.SnapshotWriter
 }
 
@@ -210,7 +210,7 @@ func (s *Snapshot) read(in io.Reader) error {
 		if !ok {
 			break
 		}
-		s.Runs = append(s.Runs, run)
+		s.Runs.Push(run)
 	}
 	// Hiding Discard's ReadFrom keeps the reads, and so the writes to the file, at chunkBytes.
 	_, err = io.CopyBuffer(struct{ io.Writer }{io.Discard}, f.Machine(), make([]byte, chunkBytes))

@@ -272,7 +272,7 @@ func TestReceiveSnapshot(t *testing.T) {
 		t.Fatal("a snapshot of its own beside one that arrives")
 	}
 	s := l.came[0].Snapshot
-	if s.Mark != h.Mark || s.Sender != 1 || s.Term != 4 || len(s.Runs) != 3 || len(s.Head.Members) != 5 {
+	if s.Mark != h.Mark || s.Sender != 1 || s.Term != 4 || s.Runs.Len() != 3 || len(s.Head.Members) != 5 {
 		t.Fatalf("came %+v", s)
 	}
 	if _, err := l.log.OpenSnapshot(); !errors.Is(err, wal.ErrAbsent) {
