@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"weida/broker/engine"
+	"weida/broker/internal/access"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
@@ -56,10 +57,15 @@ func (s *session) inventory(ctx context.Context, w io.Writer, f wire.OpenInvento
 	counts := view.Counts()
 	end.Bytes = counts.Bytes - counts.Present()*queue.MessageCost
 	out := frameBuffer{to: w}
-	for first, n := range view.Offsets {
-		if out.add(&wire.Offsets{First: first, Count: n}); out.err != nil {
-			break
+	if s.key != access.MoverKey {
+		for first, n := range view.Offsets {
+			if out.add(&wire.Offsets{First: first, Count: n}); out.err != nil {
+				break
+			}
 		}
+	} else if n := counts.Present(); n > 0 {
+		// A mover needs only the number of messages, and asks often. Priorities can leave millions of ranges.
+		out.add(&wire.Offsets{Count: n})
 	}
 	out.add(&end)
 	if out.flush(); out.err != nil {
