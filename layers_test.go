@@ -41,10 +41,14 @@ var layerTable = []layer{
 	{"internal/certs", "internal/input", "", "os syscall math/rand"},
 	{"internal/spelling", "", "", system},
 	{"internal/extension", "internal/varint", "", system},
+	{"internal/routing", "", "", system},
 	{"internal/asynclog", "internal/asynclog", "", "os net syscall"},
 
 	{"broker/queue", "broker/queue internal/extension internal/varint", "", "time io/fs io/ioutil sync context" + system},
-	{"broker/control", "broker/control internal/extension internal/varint internal/duration", "", system},
+	{
+		"broker/control", "broker/control internal/extension internal/varint internal/duration internal/routing", "",
+		system,
+	},
 	{"broker/wire", "broker/wire", "github.com/quic-go/quic-go/quicvarint", system},
 	{"internal/compression", "broker/wire", "github.com/klauspost/compress github.com/zeebo/xxh3", system},
 	{

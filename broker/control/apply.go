@@ -19,6 +19,9 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 	if m.Kind == KindClient {
 		return s.clients.mutate(s, m)
 	}
+	if m.Kind == KindExchange {
+		return s.mutateExchange(m)
+	}
 	o := s.find(m.Kind, m.Name)
 	if err := s.admit(m, o); err != nil {
 		return o.result(false, err)
@@ -54,7 +57,7 @@ func (s *State) admit(m *Mutation, o object) *Error {
 	}
 	if o.meta == nil {
 		if m.Verb == Delete {
-			return refuse(NotFound, "its name was %.200q", m.Name)
+			return notFound(m.Kind, m.Name)
 		}
 		if m.Expected != nil && *m.Expected != 0 {
 			err := refuse(Conflict, "version %d was expected, but no resource has that name",
@@ -68,6 +71,9 @@ func (s *State) admit(m *Mutation, o object) *Error {
 		}
 		if m.Kind == KindClient {
 			count, limit = len(s.clients.byName), ClientsMax
+		}
+		if m.Kind == KindExchange {
+			count, limit = len(s.exchanges), ExchangesMax
 		}
 		if count >= limit {
 			return refuse(TooMany, "the registry is at its limit of %d; delete one first", count)
@@ -159,6 +165,9 @@ func (s *State) markDeleted(m *Mutation, o object) bool {
 		o.status.Conditions = []Condition{draining}
 		if o.queue == nil {
 			o.status.Conditions = []Condition{stopping}
+		}
+		if s.routes.CloseQueue(o.meta.UID) {
+			s.routes.SetVersion(s.version)
 		}
 	}
 	s.bumpVersion(o)
@@ -281,6 +290,7 @@ func (s *State) drop(o object) Result {
 	case o.queue != nil:
 		delete(s.queues, o.meta.Name)
 		s.deadLetters.remove(o.queue)
+		s.dropBindings(o.meta.UID)
 	case o.connector != nil:
 		delete(s.connectors, o.meta.Name)
 	default:

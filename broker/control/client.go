@@ -4,15 +4,13 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"weida/internal/varint"
 )
 
 // Bounds of clients (docs/reference/limits.md).
 const (
 	ClientsMax         = 10_000
 	ClientNameMax      = 128     // bytes
-	PermissionsMax     = 256     // entries of one client's three lists together
+	PermissionsMax     = 256     // entries of one client's lists together
 	PermissionBytesMax = 8 << 10 // bytes of these entries
 )
 
@@ -31,6 +29,8 @@ type ClientSpec struct {
 	Publish     []string `json:"publish,omitempty"`
 	Consume     []string `json:"consume,omitempty"`
 	Admin       []string `json:"admin,omitempty"`
+	// Exchanges are the rights on exchanges. The lists above are about queues.
+	Exchanges ExchangePermissions `json:"exchanges,omitzero"`
 	// Tokens are the client's bearer tokens. In a change, nil keeps the current ones and an empty list revokes them.
 	Tokens []Token `json:"tokens,omitzero"`
 }
@@ -67,6 +67,7 @@ func (s ClientSpec) WithDefaults() ClientSpec {
 	}
 	s.Fingerprint = strings.ToLower(s.Fingerprint) // so that a key has one spelling
 	s.Publish, s.Consume, s.Admin = cloneList(s.Publish), cloneList(s.Consume), cloneList(s.Admin)
+	s.Exchanges = s.Exchanges.clone()
 	s.Tokens = slices.Clone(s.Tokens)
 	return s
 }
@@ -74,7 +75,8 @@ func (s ClientSpec) WithDefaults() ClientSpec {
 // Equal reports whether two specs are the same once their defaults are filled in.
 func (s ClientSpec) Equal(other ClientSpec) bool {
 	s, other = s.WithDefaults(), other.WithDefaults()
-	return slices.Equal(s.append(nil), other.append(nil)) && slices.Equal(s.Tokens, other.Tokens)
+	return slices.Equal(s.append(nil), other.append(nil)) && slices.Equal(s.Tokens, other.Tokens) &&
+		slices.Equal(s.Exchanges.append(nil), other.Exchanges.append(nil))
 }
 
 // validateClient is Mutation.validate for a client, apart from the checks that all resources share.
@@ -112,7 +114,14 @@ func ValidateClient(name string, s ClientSpec) *Error {
 	for _, list := range []struct {
 		field    string
 		patterns []string
-	}{{"spec.publish", s.Publish}, {"spec.consume", s.Consume}, {"spec.admin", s.Admin}} {
+	}{
+		{"spec.publish", s.Publish},
+		{"spec.consume", s.Consume},
+		{"spec.admin", s.Admin},
+		{"spec.exchanges.publish", s.Exchanges.Publish},
+		{"spec.exchanges.consume", s.Exchanges.Consume},
+		{"spec.exchanges.admin", s.Exchanges.Admin},
+	} {
 		if s.Role == AdminRole && len(list.patterns) > 0 {
 			return refuse(list.field, "would not limit the role %s, which has every permission: leave it out, or use "+
 				"the role %s", AdminRole, ClientRole)
@@ -167,29 +176,17 @@ func patternFlaw(pattern string) string {
 		return why
 	}
 	if strings.Contains(strings.TrimSuffix(pattern, "*"), "*") {
-		return fmt.Sprintf("%.80q has a * before its end: write a queue's name, or a prefix followed by *", pattern)
+		return fmt.Sprintf("%.80q has a * before its end: write a name, or a prefix followed by *", pattern)
 	}
 	return ""
 }
 
-// append encodes the spec without its tokens.
+// append encodes the spec without its tokens and its permissions on exchanges.
 func (s *ClientSpec) append(b []byte) []byte {
 	b = appendText(appendText(b, s.Fingerprint), s.Role)
-	for _, list := range [][]string{s.Publish, s.Consume, s.Admin} {
-		b = varint.Append(b, uint64(len(list)))
-		for _, pattern := range list {
-			b = appendText(b, pattern)
-		}
-	}
-	return b
+	return appendTexts(appendTexts(appendTexts(b, s.Publish), s.Consume), s.Admin)
 }
 
 func (d *decoder) clientSpec() ClientSpec {
-	s := ClientSpec{Fingerprint: d.text(), Role: d.text()}
-	for _, list := range []*[]string{&s.Publish, &s.Consume, &s.Admin} {
-		for range d.count(1) {
-			*list = append(*list, d.text())
-		}
-	}
-	return s
+	return ClientSpec{Fingerprint: d.text(), Role: d.text(), Publish: d.texts(), Consume: d.texts(), Admin: d.texts()}
 }

@@ -92,6 +92,7 @@ func (t *ClientTable) mutate(s *State, m *Mutation) Result {
 	} else {
 		t.put(now)
 	}
+	s.reviewBindings(m.Name, old, t.byName[m.Name])
 	return res
 }
 
@@ -133,7 +134,8 @@ func (t *ClientTable) admit(s *State, m *Mutation, old *Client) *Error {
 func (m *Mutation) CheckVersion(clusterVersion uint32) *Error {
 	err := cmp.Or(m.checkPolicyVersion(clusterVersion), m.checkTokenVersion(clusterVersion),
 		m.checkWrittenVersion(clusterVersion), m.checkCompressionVersion(clusterVersion),
-		m.checkRoleVersion(clusterVersion), m.checkDeduplicationVersion(clusterVersion))
+		m.checkRoleVersion(clusterVersion), m.checkDeduplicationVersion(clusterVersion),
+		m.checkExchangeVersion(clusterVersion))
 	if err != nil {
 		return err
 	}

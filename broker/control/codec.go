@@ -15,6 +15,14 @@ func appendText(b []byte, s string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
+func appendTexts(b []byte, list []string) []byte {
+	b = binary.AppendUvarint(b, uint64(len(list)))
+	for _, s := range list {
+		b = appendText(b, s)
+	}
+	return b
+}
+
 func appendMetadata(b []byte, m *Metadata) []byte {
 	b = appendText(b, m.Name)
 	b = varint.Append(b, m.UID, m.Generation, m.ResourceVersion)
@@ -62,6 +70,13 @@ type decoder struct{ varint.Reader }
 func newDecoder(b []byte) decoder { return decoder{varint.Reader{Rest: b}} }
 
 func (d *decoder) text() string { return string(d.Take(d.Uint())) }
+
+func (d *decoder) texts() (list []string) {
+	for range d.count(1) {
+		list = append(list, d.text())
+	}
+	return list
+}
 
 // count reads the length of a list whose elements take at least size bytes each.
 func (d *decoder) count(size int) int {

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"weida/internal/routing"
 )
 
 // fill sets every field to a non-zero value, to expose a field that an encoding omits.
@@ -64,6 +66,7 @@ func commands() []Command {
 	// A command is complete without its extension block, so these have none. Other tests cover its fields.
 	mutation.By, mutation.Queue.Compression, mutation.Queue.Deduplication = "", "", Deduplication{}
 	mutation.Queue.Delivery = addedPolicyFields.Without(mutation.Queue.Delivery)
+	mutation.Exchange, mutation.Client.Exchanges = nil, ExchangePermissions{}
 	old := &Observe{Kind: KindQueue, UID: 7, Generation: 1, Status: Status{
 		Phase: Ready, Placement: []Replica{{Node: "n", Disk: "d", Owner: true}}, Conditions: []Condition{{"t", "r", "m"}},
 	}}
@@ -79,6 +82,8 @@ func commands() []Command {
 		{Lost: filled[Lost]()},
 		{Stuck: filled[Stuck]()},
 		{Recover: filled[Recover]()},
+		{Bind: filled[Bind]()},
+		{Bind: &Bind{}},
 		{Rules: 1, Observe: old},
 		{Rules: 1, Remove: &Remove{Kind: KindQueue, UID: 7}},
 		{Rules: 1, Mutation: &Mutation{Verb: Apply, Kind: KindQueue, Name: "a", Queue: &QueueSpec{Replicas: 3}, At: 1}},
@@ -151,9 +156,14 @@ func TestCommandBytes(t *testing.T) {
 		"0206055175657565" + "070102" + "02" + "010001" + "020100": {
 			Place: &Place{KindQueue, 7, 1, 2, []Spot{{1, false, true}, {2, true, false}}, false},
 		},
-		"0207055175657565" + "0702":              {Reached: &Reached{KindQueue, 7, 2}},
-		"020a055175657565" + "0702":              {Stuck: &Stuck{KindQueue, 7, 2}},
-		"0220" + "07020338":                      {Recover: &Recover{7, 2, 3, 56}},
+		"0207055175657565" + "0702": {Reached: &Reached{KindQueue, 7, 2}},
+		"020a055175657565" + "0702": {Stuck: &Stuck{KindQueue, 7, 2}},
+		"0220" + "07020338":         {Recover: &Recover{7, 2, 3, 56}},
+
+		"0221" + "0178" + "00" + "0162" + "01" + "0171" + "00" + "016b" + "010163": {
+			Bind: &Bind{Exchange: "x", By: "b", Bindings: []Binding{{Queue: "q", Key: "k", CreatedBy: []string{"c"}}}},
+		},
+
 		"0208055175657565" + "0738":              {Gone: &Gone{KindQueue, 7, 56}},
 		"0209" + "0738" + "03426164":             {Lost: &Lost{"", 7, 56, "Bad"}},
 		"020d055175657565" + "0738" + "03426164": {Lost: &Lost{KindQueue, 7, 56, "Bad"}},
@@ -197,7 +207,7 @@ func TestStrict(t *testing.T) {
 
 // Every field survives a JSON round trip.
 func TestResourcesSurviveJSON(t *testing.T) {
-	for _, v := range []any{filled[Queue](), filled[Connector](), filled[Mutation]()} {
+	for _, v := range []any{filled[Queue](), filled[Connector](), filled[Exchange](), filled[Mutation]()} {
 		b, err := json.Marshal(v)
 		if err != nil {
 			t.Fatal(err)
@@ -295,7 +305,7 @@ func TestSnapshotSurvives(t *testing.T) {
 		}
 		s.history, back.history = history{}, history{}
 		if d := cmp.Diff(s, back, cmp.AllowUnexported(State{}, nodeTable{}, retiredSet{}, named{}, history{}),
-			cmp.AllowUnexported(ClientTable{}),
+			cmp.AllowUnexported(ClientTable{}), cmp.Transformer("bindings", func(t routing.Table) int { return t.Len() }),
 			emptyIsNil); d != "" {
 			t.Error(d)
 		}

@@ -33,6 +33,7 @@ type Command struct {
 	Stuck    *Stuck    // from the group's leader
 	Raise    *Raise    // from the control leader
 	Recover  *Recover  // from an operator
+	Bind     *Bind     // from a user
 }
 
 // Observe records a reconciler's report on a resource. For a node only Status.Conditions is used, and for the control
@@ -142,6 +143,8 @@ func (c Command) appendFixed(dst []byte) []byte {
 		return c.Lost.append(dst)
 	case c.Recover != nil:
 		return c.Recover.append(dst)
+	case c.Bind != nil:
+		return c.Bind.append(dst)
 	default:
 		dst = varint.Append(appendText(append(dst, numberRemove), string(c.Remove.Kind)), c.Remove.UID)
 		if c.rules() >= 2 {
@@ -157,6 +160,7 @@ func (c Command) one() {
 	for _, set := range []bool{
 		c.Mutation != nil, c.Observe != nil, c.Remove != nil, c.Found != nil, c.Register != nil, c.Place != nil,
 		c.Reached != nil, c.Gone != nil, c.Lost != nil, c.Stuck != nil, c.Raise != nil, c.Recover != nil,
+		c.Bind != nil,
 	} {
 		if set {
 			n++
@@ -263,6 +267,8 @@ func (d *decoder) command(c *Command, n byte) bool {
 		c.Stuck = &Stuck{Kind: Kind(d.text()), UID: d.Uint(), Epoch: d.Uint()}
 	case numberRecover:
 		c.Recover = &Recover{UID: d.Uint(), Epoch: d.Uint(), Number: d.Uint(), Replica: d.Uint()}
+	case numberBind:
+		c.Bind = d.bind()
 	case numberGone:
 		c.Gone = &Gone{Kind: Kind(d.text()), UID: d.Uint(), Replica: d.Uint()}
 	case numberLost:

@@ -1,5 +1,5 @@
-// Package control owns the registry of queues, connectors and nodes, decides where they are placed, and reconciles
-// each node with those decisions.
+// Package control owns the registry of queues, exchanges, connectors and nodes, decides where they are placed, and
+// reconciles each node with those decisions.
 //
 // # Parts
 //
@@ -29,6 +29,8 @@
 //   - A reconciler can be interrupted or discarded at any time, because all durable state is in the registry or on
 //     disk. An error of one resource delays no other, and the cost of a step depends only on what changed.
 //   - A lasting error is written once, and a command that changed nothing is not repeated on the same registry.
+//   - A binding ends in the entry that deletes the record of either end. It routes only while one of its creators has
+//     the permissions to make it.
 //   - A watch gets every change after its version once and in order, or is told to list again.
 //
 // # Use

@@ -27,12 +27,19 @@ var (
 		{tag: 9, name: "the delivery policy", write: writeMutationPolicy, read: readMutationPolicy},
 		{tag: 10, name: "the compression", write: writeMutationCompression, read: readMutationCompression},
 		{tag: 16, name: "the deduplication", write: writeMutationDeduplication, read: readMutationDeduplication},
+		{tag: 24, name: "the spec of an exchange", write: writeMutationExchange, read: readMutationExchange},
+		{
+			tag: 25, name: "permissions on exchanges", write: writeMutationExchangePermissions, read: readMutationExchangePermissions,
+		},
 	}
 	snapshotFields = []extensionField[State]{
 		{tag: 8, name: "the client that set a resource", write: writeSetters, read: readSetter, list: true},
 		{tag: 9, name: "a delivery policy", write: writeQueuePolicies, read: readQueuePolicy, list: true},
 		{tag: 10, name: "a compression", write: writeQueueCompressions, read: readQueueCompression, list: true},
 		{tag: 16, name: "a deduplication", write: writeQueueDeduplications, read: readQueueDeduplication, list: true},
+		{tag: 24, name: "an exchange", write: writeExchanges, read: readExchange, list: true},
+		{tag: 25, name: "exchange permissions", write: writeExchangePermissions, read: readExchangePermissions, list: true},
+		{tag: 26, name: "a binding", write: writeBindings, read: readBinding, list: true},
 	}
 )
 

@@ -1,7 +1,5 @@
 package control
 
-import "slices"
-
 // HistoryMax is the number of changes kept for watches.
 const HistoryMax = 4096
 
@@ -27,6 +25,7 @@ type Change struct {
 	Connector *Connector
 	Node      *Node
 	Client    *Client
+	Exchange  *Exchange
 	// More says that the next change belongs to the same entry. A watch may resume from this version only after both.
 	More bool
 }
@@ -45,15 +44,16 @@ func (h *history) add(c Change) { h.fresh = append(h.fresh, c) }
 // end finishes an entry. Several changes to one resource are merged: the last state wins, and an Added stays an Added.
 func (h *history) end() {
 	var list []Change
+	index := make(map[uint64]int) // in list, by uid
 	for _, c := range h.fresh {
-		at := slices.IndexFunc(list, func(o Change) bool { return o.UID == c.UID })
-		if at >= 0 {
+		if at, ok := index[c.UID]; ok {
 			if c.Event == Modified {
 				c.Event = list[at].Event
 			}
 			list[at] = c
 			continue
 		}
+		index[c.UID] = len(list)
 		list = append(list, c)
 	}
 	clear(h.fresh)

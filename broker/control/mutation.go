@@ -5,7 +5,7 @@ import "fmt"
 // Verb is what a mutation does.
 type Verb string
 
-// The verbs for queues, connectors and clients.
+// The verbs for queues, exchanges, connectors and clients.
 const (
 	// Apply creates the resource or changes its spec. The same spec again changes nothing.
 	Apply Verb = "apply"
@@ -37,6 +37,7 @@ type Mutation struct {
 	Connector *ConnectorSpec `json:"connector,omitempty"` // of apply and create
 	Node      *NodeSpec      `json:"node,omitempty"`      // of add and replace
 	Client    *ClientSpec    `json:"client,omitempty"`    // of apply and create
+	Exchange  *ExchangeSpec  `json:"exchange,omitempty"`  // of apply and create
 	// Want is the initial placement of a new queue, set by the control leader with Prepare. If it is no longer valid when
 	// the entry is applied, it is ignored and a Place follows.
 	Want []Spot `json:"want,omitempty"`
@@ -57,6 +58,8 @@ type Result struct {
 	Connector *Connector // likewise
 	Node      *Node      // likewise
 	Client    *Client    // likewise; a removed one has the version of the entry that removed it
+	Exchange  *Exchange  `json:",omitempty"` // as Client; of a Bind, its source
+	Bindings  int        `json:",omitempty"` // that a Bind has added, removed or given another creator
 	Changed   bool       // false if there was nothing to do
 	Removed   bool       // this entry deleted the record
 	Err       *Error     // refused; then nothing changed

@@ -17,6 +17,7 @@ const (
 	KindQueue     Kind = "Queue"
 	KindConnector Kind = "Connector"
 	KindClient    Kind = "Client"
+	KindExchange  Kind = "Exchange"
 	// KindNode is a member of the cluster. It has its own verbs.
 	KindNode Kind = "Node"
 	// KindCluster is not a resource. Commands use it to refer to the control group.

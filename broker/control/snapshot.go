@@ -72,6 +72,7 @@ func Restore(b []byte) (*State, error) {
 	}
 	s.version = d.Uint()
 	s.history.floor = s.version
+	s.routes.SetVersion(s.version)
 	if b[0] >= 2 {
 		d.members(s, b[0])
 	}

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"weida/internal/routing"
 )
 
 // Bounds of the registry. Resources that are being deleted count until their record is gone.
@@ -23,6 +25,8 @@ type State struct {
 	connectors     map[string]*Connector
 	nodes          nodeTable
 	clients        ClientTable
+	exchanges      map[string]*Exchange
+	routes         routing.Table // the bindings
 	cluster        Cluster
 	retired        retiredSet
 
@@ -133,6 +137,8 @@ func (s *State) apply(c Command) Result {
 		return s.lost(c.Lost)
 	case c.Recover != nil:
 		return c.Recover.apply(s)
+	case c.Bind != nil:
+		return c.Bind.apply(s)
 	case c.Raise != nil:
 		return s.raise(c.Raise)
 	default:

@@ -79,11 +79,15 @@ func (m *Mutation) validate(rules int) *Error {
 	if m.Client != nil && m.Kind != KindClient {
 		return refuse("spec", "only a client has a client's spec")
 	}
+	if m.Exchange != nil && m.Kind != KindExchange {
+		return refuse("spec", "only an exchange has an exchange's spec")
+	}
 	if m.Kind == KindNode && rules >= 2 {
 		return m.validateNode(refuse)
 	}
-	if m.Kind != KindQueue && m.Kind != KindConnector && m.Kind != KindClient {
-		return refuse("kind", "kind %.40q is not known: use %s, %s or %s", m.Kind, KindClient, KindQueue, KindConnector)
+	if m.Kind != KindQueue && m.Kind != KindConnector && m.Kind != KindClient && m.Kind != KindExchange {
+		return refuse("kind", "kind %.40q is not known: use %s, %s, %s or %s", m.Kind, KindClient, KindQueue,
+			KindExchange, KindConnector)
 	}
 	if m.Verb != Apply && m.Verb != Create && m.Verb != Delete {
 		return refuse("verb", "verb %.40q is not known: use %s, %s or %s", m.Verb, Apply, Create, Delete)
@@ -99,6 +103,9 @@ func (m *Mutation) validate(rules int) *Error {
 	}
 	if m.Kind == KindClient {
 		return m.validateClient(refuse)
+	}
+	if m.Kind == KindExchange {
+		return m.validateExchange(refuse)
 	}
 	if m.Verb == Delete {
 		return m.validateDelete(refuse)

@@ -2280,6 +2280,8 @@ components:
           type: array
           items:
             type: string
+        exchanges:
+          $ref: "#/components/schemas/ExchangePermissions"
         tokens:
           type: array
           items:
@@ -2814,6 +2816,21 @@ components:
           format: uint32
       required:
       - level
+    ExchangePermissions:
+      type: object
+      properties:
+        publish:
+          type: array
+          items:
+            type: string
+        consume:
+          type: array
+          items:
+            type: string
+        admin:
+          type: array
+          items:
+            type: string
     Facts:
       type: object
       properties:

@@ -21,7 +21,7 @@ const (
 // RoleViewer is a role that only a Client resource can have. It has no permission on any queue.
 const RoleViewer endpoint.Role = control.ViewerRole
 
-// Permissions list the queues for each action. An entry is a queue's name, or a prefix followed by "*".
+// Permissions list the queues or exchanges for each action. An entry is a name, or a prefix followed by "*".
 type Permissions struct {
 	Publish, Consume, Admin []string
 }
@@ -36,6 +36,8 @@ type Principal struct {
 	Owner endpoint.Fingerprint
 	// Permissions apply to the role client. The role admin has all of them.
 	Permissions Permissions
+	// Exchanges are the permissions of the role client on exchanges. A key of the trust list has none.
+	Exchanges Permissions
 	// Tokens are the bearer tokens of a Client resource.
 	Tokens []control.Token
 	// Token is the name of the token that the principal was looked up by, or "".
@@ -64,19 +66,26 @@ func (p Principal) SeesStatus() bool { return p.IsAdmin() || p.Role == RoleViewe
 
 // May reports whether the principal may do the action with a queue of that name, whether or not the queue exists.
 func (p Principal) May(a Action, queue string) bool {
-	if p.Role != endpoint.RoleClient {
-		return p.IsAdmin()
-	}
+	return p.IsAdmin() || p.Role == endpoint.RoleClient && p.Permissions.allow(a, queue)
+}
+
+// MayExchange is May for an exchange. Publish sends messages through it, Consume binds targets to it, and Admin creates
+// it, deletes it, or makes it the target of a binding.
+func (p Principal) MayExchange(a Action, exchange string) bool {
+	return p.IsAdmin() || p.Role == endpoint.RoleClient && p.Exchanges.allow(a, exchange)
+}
+
+func (p Permissions) allow(a Action, name string) bool {
 	var patterns []string
 	switch a {
 	case Publish:
-		patterns = p.Permissions.Publish
+		patterns = p.Publish
 	case Consume:
-		patterns = p.Permissions.Consume
+		patterns = p.Consume
 	case Admin:
-		patterns = p.Permissions.Admin
+		patterns = p.Admin
 	}
-	return control.Covers(patterns, queue)
+	return control.Covers(patterns, name)
 }
 
 // String names the principal for logs and errors.

@@ -1,0 +1,275 @@
+package control
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"weida/internal/routing"
+	"weida/internal/varint"
+)
+
+// Bounds of bindings (docs/reference/limits.md).
+const (
+	BindingsMax = 250_000 // in a cluster
+
+	bindCountMax = 1_000     // bindings in one Bind
+	bindBytesMax = 192 << 10 // of their names and keys, so that the command fits a log entry
+	creatorsMax  = 16        // that one binding records
+)
+
+// numberBind is the number of Bind on disk. It needs MaintenanceVersion.
+const numberBind = 33
+
+// Binding leads messages from an exchange to a target. Exactly one of Queue and Exchange names the target.
+type Binding struct {
+	Queue    string `json:"queue,omitempty"`
+	Exchange string `json:"exchange,omitempty"`
+	Key      string `json:"key"` // a fanout exchange keeps it, and ignores it when it routes
+	// CreatedBy names the Clients that made the binding. It routes while one of them has the permissions to make it.
+	// The list is empty once a key of the trust list or the loopback port has made it, and then it always routes.
+	CreatedBy []string `json:"createdBy,omitempty"`
+}
+
+// Bind adds or removes bindings of one exchange: all of them, or none if it is refused. It is idempotent. To add a
+// binding that exists adds its creators. The proposer checks the sender's permissions.
+type Bind struct {
+	Exchange string
+	Remove   bool // whoever has made the bindings
+	Bindings []Binding
+	By       string // the Client that is the creator of the bindings that name none, or ""
+}
+
+// Validate returns why the command is invalid whatever the registry holds, or nil.
+func (c *Bind) Validate() *Error {
+	if err := validateName(KindExchange, c.Exchange); err != nil {
+		return err
+	}
+	if n := len(c.Bindings); n == 0 || n > bindCountMax {
+		return invalid(KindExchange, c.Exchange, "bindings", "bindings has %d entries: between 1 and %d are allowed",
+			n, bindCountMax)
+	}
+	if why := clientNameFlaw(c.By); c.By != "" && why != "" {
+		return invalid(KindExchange, c.Exchange, "createdBy", "createdBy %s", why)
+	}
+	for i := range c.Bindings {
+		if field, why := c.Bindings[i].flaw(); why != "" {
+			field = fmt.Sprintf("bindings[%d].%s", i, field)
+			return invalid(KindExchange, c.Exchange, field, "%s %s", field, why)
+		}
+	}
+	if n := BindBatchLen(c.Bindings); n < len(c.Bindings) {
+		return invalid(KindExchange, c.Exchange, "bindings", "bindings has more than %d bytes of names and keys: send the "+
+			"first %d, and the others in further requests", bindBytesMax, n)
+	}
+	return nil
+}
+
+// BindBatchLen returns how many bindings from the start of a list fit into one Bind. That is at least one, if any.
+func BindBatchLen(list []Binding) int {
+	size := 0
+	for i, b := range list {
+		size += len(b.Queue) + len(b.Exchange) + len(b.Key)
+		for _, name := range b.CreatedBy {
+			size += len(name)
+		}
+		if i == bindCountMax || i > 0 && size > bindBytesMax {
+			return i
+		}
+	}
+	return len(list)
+}
+
+// CheckVersion returns why the command must not enter the log at a cluster version, or nil.
+func (c *Bind) CheckVersion(clusterVersion uint32) *Error {
+	return exchangesTooEarly(KindExchange, c.Exchange, clusterVersion)
+}
+
+// flaw returns the first invalid field of a binding and what is wrong with it, or "".
+func (b *Binding) flaw() (field, why string) {
+	if (b.Queue == "") == (b.Exchange == "") {
+		return "queue", "or exchange must name the target, and not both"
+	}
+	if why := flaw(b.Queue, 0, NameMax); why != "" {
+		return "queue", why
+	}
+	if why := flaw(b.Exchange, 0, NameMax); why != "" {
+		return "exchange", why
+	}
+	if why := flaw(b.Key, 0, routing.KeyMax); why != "" {
+		return "key", why
+	}
+	return "createdBy", creatorsFlaw(b.CreatedBy)
+}
+
+func creatorsFlaw(names []string) string {
+	if len(names) > creatorsMax {
+		return fmt.Sprintf("has %d names: at most %d are allowed", len(names), creatorsMax)
+	}
+	for _, name := range names {
+		if why := clientNameFlaw(name); why != "" {
+			return "has a name that " + why
+		}
+	}
+	return ""
+}
+
+// target returns the binding's target without its uid.
+func (b *Binding) target() routing.End {
+	return routing.End{Name: cmp.Or(b.Queue, b.Exchange), Exchange: b.Exchange != ""}
+}
+
+func (c *Bind) apply(s *State) Result {
+	if err := cmp.Or(c.Validate(), c.CheckVersion(s.ClusterVersion())); err != nil {
+		return Result{Err: err}
+	}
+	e := s.exchanges[c.Exchange]
+	if e == nil {
+		return Result{Err: notFound(KindExchange, c.Exchange)}
+	}
+	var res Result
+	if c.Remove {
+		for i := range c.Bindings {
+			if b := &c.Bindings[i]; s.routes.Delete(e.Metadata.UID, b.target(), b.Key) {
+				res.Bindings++
+			}
+		}
+	} else {
+		res.Bindings, res.Err = s.addBindings(e, c.Bindings, c.By)
+	}
+	if res.Changed = res.Bindings > 0; res.Changed {
+		s.bindingsChanged(e)
+	}
+	res.Exchange = new(*e)
+	return res
+}
+
+func notFound(k Kind, name string) *Error {
+	return &Error{Reason: NotFound, Kind: k, Name: name, Message: fmt.Sprintf("its name was %.200q", name)}
+}
+
+// addBindings adds all bindings or none, and returns how many it has added or given another creator.
+func (s *State) addBindings(e *Exchange, list []Binding, by string) (changed int, err *Error) {
+	type identity struct {
+		target uint64
+		key    string
+	}
+	targets, fresh := make([]routing.End, len(list)), make(map[identity]bool)
+	for i := range list {
+		if targets[i], err = s.bindable(list[i].target()); err != nil {
+			return 0, err
+		}
+		if _, exists := s.routes.Find(e.Metadata.UID, targets[i], list[i].Key); !exists {
+			fresh[identity{targets[i].UID, list[i].Key}] = true
+		}
+	}
+	if len(fresh) > 0 && s.routes.Len()+len(fresh) > BindingsMax {
+		return 0, &Error{Reason: TooMany, Kind: KindExchange, Name: e.Metadata.Name, Message: fmt.Sprintf("the cluster "+
+			"would have more than its limit of %d bindings; remove some first", BindingsMax)}
+	}
+	for i := range list {
+		b := routing.Binding{Source: e.end(), Target: targets[i], Key: list[i].Key}
+		old, exists := s.routes.Find(e.Metadata.UID, b.Target, b.Key)
+		creators := list[i].CreatedBy
+		if len(creators) == 0 && by != "" {
+			creators = []string{by}
+		}
+		if len(creators) > 0 && (!exists || len(old.Creators) > 0) {
+			b.Creators = s.clients.joinCreators(b, old.Creators, creators)
+		}
+		if !exists || !slices.Equal(b.Creators, old.Creators) {
+			b.Suspended = s.clients.suspends(b)
+			s.routes.Put(b)
+			changed++
+		}
+	}
+	return changed, nil
+}
+
+// bindable returns a target with its uid, or why it cannot be bound.
+func (s *State) bindable(target routing.End) (routing.End, *Error) {
+	if target.Exchange {
+		if e := s.exchanges[target.Name]; e != nil {
+			return e.end(), nil
+		}
+		return target, notFound(KindExchange, target.Name)
+	}
+	switch q := s.queues[target.Name]; {
+	case q == nil:
+		return target, notFound(KindQueue, target.Name)
+	case q.Metadata.DeletionTimestamp != 0:
+		return target, &Error{
+			Reason: Removing, Kind: KindQueue, Name: target.Name, Message: "it is being deleted, and cannot be bound",
+		}
+	default:
+		return routing.End{Name: q.Metadata.Name, UID: q.Metadata.UID}, nil
+	}
+}
+
+// bindingsChanged gives an exchange the version of this entry, and records the change.
+func (s *State) bindingsChanged(e *Exchange) {
+	e.Metadata.ResourceVersion = s.version
+	e.Status.Bindings = s.routes.LenFrom(e.Metadata.UID)
+	s.recordExchange(Modified, e)
+}
+
+// dropBindings removes the bindings from and to a queue or an exchange whose record is deleted.
+func (s *State) dropBindings(uid uint64) {
+	for _, source := range s.routes.Remove(uid) {
+		s.bindingsChanged(s.exchanges[source.Name])
+	}
+}
+
+func (c *Bind) append(b []byte) []byte {
+	b = varint.AppendBool(appendText(append(b, numberBind), c.Exchange), c.Remove)
+	b = varint.Append(appendText(b, c.By), uint64(len(c.Bindings)))
+	for _, one := range c.Bindings {
+		b = appendTexts(appendText(appendText(appendText(b, one.Queue), one.Exchange), one.Key), one.CreatedBy)
+	}
+	return b
+}
+
+func (d *decoder) bind() *Bind {
+	c := &Bind{Exchange: d.text(), Remove: d.Bool(), By: d.text()}
+	for range d.count(4) {
+		c.Bindings = append(c.Bindings, Binding{d.text(), d.text(), d.text(), d.texts()})
+	}
+	return c
+}
+
+// writeBindings adds the uids of the ends, the key and the creators of each binding, in the order of routing.Table.From.
+func writeBindings(s *State, add func([]byte)) {
+	var value []byte
+	for _, e := range s.Exchanges() {
+		for b := range s.routes.From(e.Metadata.UID, routing.End{}, "") {
+			value = appendTexts(appendText(varint.Append(value[:0], b.Source.UID, b.Target.UID), b.Key), b.Creators)
+			add(value)
+		}
+	}
+}
+
+func readBinding(s *State, d *decoder) {
+	source, _ := s.routes.End(d.Uint())
+	uid := d.Uint()
+	target, known := s.routes.End(uid)
+	var queue *Queue // set at its first binding
+	if !known {
+		if queue = s.findUID(KindQueue, uid).queue; queue != nil {
+			target, known = routing.End{Name: queue.Metadata.Name, UID: uid}, true
+		}
+	}
+	b := routing.Binding{Source: source, Target: target, Key: d.text(), Creators: d.texts()}
+	if !source.Exchange || !known || flaw(b.Key, 0, routing.KeyMax) != "" || creatorsFlaw(b.Creators) != "" {
+		d.Fail("an end is unknown, or the key or a creator is invalid")
+		return
+	}
+	b.Suspended = s.clients.suspends(b)
+	before := s.routes.Len()
+	if s.routes.Put(b); s.routes.Len() == before {
+		d.Fail("the binding is repeated")
+	}
+	s.exchanges[source.Name].Status.Bindings++
+	if queue != nil && queue.Metadata.DeletionTimestamp != 0 {
+		s.routes.CloseQueue(uid)
+	}
+}

@@ -1,0 +1,189 @@
+package control
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"weida/internal/routing"
+)
+
+// ExchangesMax limits the exchanges of a cluster.
+const ExchangesMax = 10_000
+
+// ExchangeType says how an exchange compares a message's routing key with the keys of its bindings.
+type ExchangeType string
+
+// The types of exchanges.
+const (
+	ExchangeDirect = ExchangeType(routing.Direct) // the keys are equal
+	ExchangeFanout = ExchangeType(routing.Fanout) // every binding matches
+	ExchangeTopic  = ExchangeType(routing.Topic)  // the binding's key is a pattern with * and #
+)
+
+func (t ExchangeType) known() bool {
+	return t == ExchangeDirect || t == ExchangeFanout || t == ExchangeTopic
+}
+
+// ExchangeSpec is what a user wants of an exchange.
+type ExchangeSpec struct {
+	Type ExchangeType `json:"type"` // ExchangeDirect if empty; it never changes
+}
+
+// WithDefaults returns the spec as it is stored.
+func (s ExchangeSpec) WithDefaults() ExchangeSpec {
+	if s.Type == "" {
+		s.Type = ExchangeDirect
+	}
+	return s
+}
+
+// Exchange is one exchange as the registry knows it. It is ready as soon as it is committed, and its deletion is a
+// single entry. Its resource version rises whenever one of its bindings is added, changed or removed.
+type Exchange struct {
+	Kind     Kind           `json:"kind"`
+	Metadata Metadata       `json:"metadata"`
+	Spec     ExchangeSpec   `json:"spec"`
+	Status   ExchangeStatus `json:"status"`
+}
+
+// ExchangeStatus is the status of an exchange.
+type ExchangeStatus struct {
+	ObservedGeneration uint64 `json:"observedGeneration"`
+	Phase              Phase  `json:"phase"`
+	Bindings           int    `json:"bindings"` // whose source it is
+}
+
+func (e *Exchange) end() routing.End {
+	return routing.End{Name: e.Metadata.Name, UID: e.Metadata.UID, Exchange: true}
+}
+
+// RoutesOf returns a registry's exchanges and bindings. The table changes with the state, and callers only read it.
+func RoutesOf(s *State) *routing.Table { return &s.routes }
+
+// Exchange returns a copy of the exchange of that name.
+func (s *State) Exchange(name string) (Exchange, bool) {
+	if e := s.exchanges[name]; e != nil {
+		return *e, true
+	}
+	return Exchange{}, false
+}
+
+// Exchanges returns copies of all exchanges in order of name.
+func (s *State) Exchanges() []Exchange {
+	list := make([]Exchange, 0, len(s.exchanges))
+	for _, name := range slices.Sorted(maps.Keys(s.exchanges)) {
+		list = append(list, *s.exchanges[name])
+	}
+	return list
+}
+
+// validateExchange is Mutation.validate for an exchange, apart from the checks that all resources share.
+func (m *Mutation) validateExchange(refuse func(string, string, ...any) *Error) *Error {
+	switch {
+	case m.Drain != nil:
+		return refuse("drain", "an exchange holds no messages and is deleted at once, so it takes no drain deadline")
+	case m.Queue != nil || m.Connector != nil || m.Node != nil || (m.Exchange == nil) != (m.Verb == Delete):
+		return refuse("spec", "a change of an exchange carries an exchange's spec, and its deletion carries none")
+	case m.Verb != Delete && !m.Exchange.WithDefaults().Type.known():
+		return refuse("spec.type", "spec.type %.40q is not known: use %s, %s or %s", m.Exchange.Type, ExchangeDirect,
+			ExchangeFanout, ExchangeTopic)
+	}
+	return nil
+}
+
+// checkExchangeVersion refuses an exchange, and a permission on exchanges, below MaintenanceVersion.
+func (m *Mutation) checkExchangeVersion(clusterVersion uint32) *Error {
+	if m.Kind != KindExchange && m.Exchange == nil && !m.hasExchangePermissions() {
+		return nil
+	}
+	return exchangesTooEarly(m.Kind, m.Name, clusterVersion)
+}
+
+func exchangesTooEarly(k Kind, name string, clusterVersion uint32) *Error {
+	if clusterVersion >= MaintenanceVersion {
+		return nil
+	}
+	return &Error{Reason: Unsafe, Kind: k, Name: name, Message: fmt.Sprintf("exchanges need cluster version %d, "+
+		"and the cluster is at version %d; start every member with this build; `weida status` names the members that "+
+		"hold the version back", MaintenanceVersion, clusterVersion)}
+}
+
+// mutateExchange applies a valid mutation of an exchange.
+func (s *State) mutateExchange(m *Mutation) Result {
+	if err := m.checkExchangeVersion(s.ClusterVersion()); err != nil {
+		return Result{Err: err}
+	}
+	e := s.exchanges[m.Name]
+	var o object
+	var res Result
+	if e != nil {
+		o.meta, res.Exchange = &e.Metadata, new(*e)
+	}
+	res.Err = s.admit(m, o)
+	switch {
+	case res.Err != nil:
+	case m.Verb == Delete:
+		s.recordExchange(Deleted, e)
+		delete(s.exchanges, m.Name)
+		s.dropBindings(e.Metadata.UID)
+		res.Exchange.Metadata.ResourceVersion = s.version
+		res.Changed, res.Removed = true, true
+	case e == nil:
+		meta := Metadata{Name: m.Name, UID: s.version, Generation: 1, ResourceVersion: s.version, CreationTimestamp: m.At}
+		e = s.putExchange(meta, m.Exchange.WithDefaults())
+		s.recordExchange(Added, e)
+		res = Result{Exchange: new(*e), Changed: true}
+	case m.Exchange.WithDefaults() != e.Spec:
+		res.Err = invalid(KindExchange, m.Name, "spec.type", "spec.type is %s and cannot become %s; delete the exchange, "+
+			"which removes its bindings, and create it again", e.Spec.Type, m.Exchange.WithDefaults().Type)
+	}
+	return res
+}
+
+func (s *State) putExchange(meta Metadata, spec ExchangeSpec) *Exchange {
+	e := &Exchange{KindExchange, meta, spec, ExchangeStatus{ObservedGeneration: meta.Generation, Phase: Ready}}
+	insert(&s.exchanges, meta.Name, e)
+	s.routes.AddExchange(meta.Name, meta.UID, routing.Type(spec.Type))
+	return e
+}
+
+// recordExchange adds a change of an exchange to the history, and gives the routes the version of this entry.
+func (s *State) recordExchange(event Event, e *Exchange) {
+	s.routes.SetVersion(s.version)
+	s.history.add(Change{
+		Version: s.version, Event: event, Kind: KindExchange, Name: e.Metadata.Name, UID: e.Metadata.UID, Exchange: new(*e),
+	})
+}
+
+func writeMutationExchange(c *Command, add func([]byte)) {
+	if c.Mutation != nil && c.Mutation.Exchange != nil {
+		add(appendText(nil, string(c.Mutation.Exchange.Type)))
+	}
+}
+
+func readMutationExchange(c *Command, d *decoder) {
+	if c.Mutation == nil {
+		d.Fail("the command is no mutation")
+		return
+	}
+	c.Mutation.Exchange = &ExchangeSpec{Type: ExchangeType(d.text())}
+}
+
+// writeExchanges adds the metadata and the type of each exchange, in order of name.
+func writeExchanges(s *State, add func([]byte)) {
+	for _, e := range s.Exchanges() {
+		add(appendText(appendMetadata(nil, &e.Metadata), string(e.Spec.Type)))
+	}
+}
+
+func readExchange(s *State, d *decoder) {
+	meta, spec := d.metadata(), ExchangeSpec{Type: ExchangeType(d.text())}
+	why := ""
+	if _, taken := s.routes.End(meta.UID); taken || s.exchanges[meta.Name] != nil || !spec.Type.known() {
+		why = "the name or the uid is repeated, or the type is unknown"
+	}
+	if d.check(s, KindExchange, &meta, &Status{Phase: Ready}, "", why); d.Err == nil {
+		s.putExchange(meta, spec)
+	}
+}

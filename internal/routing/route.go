@@ -1,0 +1,73 @@
+package routing
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// The errors of Route.
+var (
+	ErrTooManyTargets = fmt.Errorf("the routing key reaches more than %d queues", TargetsMax)
+	ErrKeyTooLong     = fmt.Errorf("the routing key has more than %d bytes", KeyMax)
+	ErrNoExchange     = errors.New("the exchange does not exist")
+)
+
+// Route appends to dst the queues that a routing key reaches from an exchange: each once, in order of uid. It follows
+// bindings to other exchanges, and leaves out closed queues. After an error it returns dst unchanged.
+func (t *Table) Route(dst []Target, exchange uint64, key string) ([]Target, error) {
+	start := t.byUID[exchange]
+	switch {
+	case start == nil || !start.Exchange:
+		return dst, ErrNoExchange
+	case len(key) > KeyMax:
+		return dst, ErrKeyTooLong
+	}
+	before := len(dst)
+	seen := idSet{size: len(t.vertices.items)}
+	seen.add(start.id)
+	pending := start.matcher.appendTargets(make([]uint32, 0, 32), key)
+	for len(pending) > 0 {
+		v := t.vertices.items[pending[len(pending)-1]]
+		pending = pending[:len(pending)-1]
+		switch {
+		case v.closed || !seen.add(v.id):
+		case v.Exchange:
+			pending = v.matcher.appendTargets(pending, key)
+		case len(dst)-before == TargetsMax:
+			return dst[:before], ErrTooManyTargets
+		default:
+			dst = append(dst, Target{v.Name, v.UID})
+		}
+	}
+	slices.SortFunc(dst[before:], func(a, b Target) int { return cmp.Compare(a.UID, b.UID) })
+	return dst, nil
+}
+
+// idSet is a set of ids below size. It allocates only when it has many.
+type idSet struct {
+	size  int
+	first [24]uint32
+	len   int      // of first
+	rest  []uint64 // one bit for each id
+}
+
+// add reports whether the id is new.
+func (s *idSet) add(id uint32) bool {
+	if slices.Contains(s.first[:s.len], id) {
+		return false
+	}
+	if s.len < len(s.first) {
+		s.first[s.len] = id
+		s.len++
+		return true
+	}
+	if s.rest == nil {
+		s.rest = make([]uint64, s.size/64+1)
+	}
+	word, bit := &s.rest[id/64], uint64(1)<<(id%64)
+	isNew := *word&bit == 0
+	*word |= bit
+	return isNew
+}

@@ -1,0 +1,268 @@
+// Package routing holds exchanges and their bindings, and finds the queues that a routing key reaches.
+//
+// It knows nothing of permissions or of the control log. Package control decides which bindings exist and which route.
+package routing
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"strings"
+)
+
+// Type says how an exchange compares a routing key with the keys of its bindings.
+type Type string
+
+// The types.
+const (
+	Direct Type = "direct" // the keys are equal
+	Fanout Type = "fanout" // every binding matches
+	Topic  Type = "topic"  // the binding's key is a pattern of words, with * for one word and # for any number
+)
+
+// Limits of routing. Package wire has the same values.
+const (
+	KeyMax     = 255  // bytes of a routing key or of a binding's key
+	TargetsMax = 1024 // queues that one message reaches
+)
+
+// Target is a queue that a message reaches.
+type Target struct {
+	Name string
+	UID  uint64
+}
+
+// End is the source or the target of a binding. No queue has the uid of an exchange.
+type End struct {
+	Name     string
+	UID      uint64
+	Exchange bool // false for a queue
+}
+
+// Binding leads the messages whose routing key matches Key from an exchange to a queue or to another exchange.
+type Binding struct {
+	Source, Target End
+	Key            string
+	Creators       []string // shared, and must not be changed
+	Suspended      bool     // the binding routes nothing
+}
+
+// Table holds exchanges and bindings. The zero value is empty. Many goroutines may read it while none changes it.
+type Table struct {
+	version   uint64
+	exchanges map[string]*vertex
+	byUID     map[uint64]*vertex // all exchanges, and the queues that were ever bound
+	vertices  slab[*vertex]      // by vertex.id
+	bindings  int
+}
+
+// vertex is an exchange or a queue.
+type vertex struct {
+	End
+	id       uint32 // names it in a matcher
+	closed   bool   // a queue that takes no messages
+	matcher  *matcher
+	outgoing bindingSet // in the order of byTarget
+	incoming bindingSet // in the order of bySource
+}
+
+// binding is the stored form of a Binding.
+type binding struct {
+	source, target *vertex
+	key            string
+	creators       []string
+	suspended      bool
+}
+
+func (b *binding) export() Binding {
+	return Binding{b.source.End, b.target.End, b.key, b.creators, b.suspended}
+}
+
+// byTarget orders the bindings of one source: queues before exchanges, then by name and key.
+func byTarget(target *End, key string) position {
+	return func(b *binding) int {
+		switch {
+		case b.target.Exchange == target.Exchange:
+			return compareNames(b.target.Name, b.key, target.Name, key)
+		case target.Exchange:
+			return -1
+		}
+		return 1
+	}
+}
+
+// bySource orders the bindings of one target by the source's name and the key.
+func bySource(source, key string) position {
+	return func(b *binding) int { return compareNames(b.source.Name, b.key, source, key) }
+}
+
+func compareNames(name, key, otherName, otherKey string) int {
+	if name != otherName {
+		return strings.Compare(name, otherName)
+	}
+	return strings.Compare(key, otherKey)
+}
+
+// Version is a number that changes whenever a route may have changed.
+func (t *Table) Version() uint64 { return t.version }
+
+// SetVersion sets what Version returns. The table's owner calls it with every change.
+func (t *Table) SetVersion(version uint64) { t.version = version }
+
+// Exchange returns the uid of the exchange with a name.
+func (t *Table) Exchange(name string) (uid uint64, ok bool) {
+	if v := t.exchanges[name]; v != nil {
+		return v.UID, true
+	}
+	return 0, false
+}
+
+// End returns the exchange or the bound queue with a uid.
+func (t *Table) End(uid uint64) (End, bool) {
+	if v := t.byUID[uid]; v != nil {
+		return v.End, true
+	}
+	return End{}, false
+}
+
+// Len returns the number of all bindings.
+func (t *Table) Len() int { return t.bindings }
+
+// LenFrom returns the number of bindings whose source is an exchange, which must exist.
+func (t *Table) LenFrom(exchange uint64) int { return t.byUID[exchange].outgoing.len }
+
+// AddExchange adds an exchange. Its name and its uid must be new.
+func (t *Table) AddExchange(name string, uid uint64, typ Type) {
+	v := t.addVertex(End{name, uid, true})
+	v.matcher = &matcher{typ: typ}
+	t.exchanges[name] = v
+}
+
+func (t *Table) addVertex(e End) *vertex {
+	if t.byUID == nil {
+		t.byUID, t.exchanges = make(map[uint64]*vertex), make(map[string]*vertex)
+	}
+	v := &vertex{End: e}
+	v.id = t.vertices.add(v)
+	t.byUID[e.UID] = v
+	return v
+}
+
+// CloseQueue leaves a queue out of all routes, and reports whether it was ever bound. Its bindings stay.
+func (t *Table) CloseQueue(uid uint64) bool {
+	v := t.byUID[uid]
+	if v != nil {
+		v.closed = true
+	}
+	return v != nil
+}
+
+// Remove deletes an exchange or a queue with all its bindings. It returns the other exchanges that have lost a binding,
+// in order of name.
+func (t *Table) Remove(uid uint64) (sources []End) {
+	v := t.byUID[uid]
+	if v == nil {
+		return nil
+	}
+	for b := range v.outgoing.all() {
+		b.target.incoming.remove(bySource(v.Name, b.key))
+	}
+	t.bindings -= v.outgoing.len + v.incoming.len
+	for b := range v.incoming.all() {
+		b.source.outgoing.remove(byTarget(&v.End, b.key))
+		b.setSuspended(true)
+		if len(sources) == 0 || sources[len(sources)-1].UID != b.source.UID {
+			sources = append(sources, b.source.End)
+		}
+	}
+	if v.Exchange {
+		delete(t.exchanges, v.Name)
+	}
+	delete(t.byUID, uid)
+	t.vertices.remove(v.id)
+	return sources
+}
+
+// setSuspended takes the binding out of its source's matcher, or puts it in.
+func (b *binding) setSuspended(suspended bool) {
+	switch {
+	case b.suspended == suspended:
+	case suspended:
+		b.source.matcher.remove(b.key, b.target.id)
+	default:
+		b.source.matcher.add(b.key, b.target.id)
+	}
+	b.suspended = suspended
+}
+
+// Find returns the binding from an exchange, which must exist, to a target.
+func (t *Table) Find(source uint64, target End, key string) (Binding, bool) {
+	if b := t.byUID[source].outgoing.find(byTarget(&target, key)); b != nil {
+		return b.export(), true
+	}
+	return Binding{}, false
+}
+
+// Put adds a binding, or replaces the one with the same ends and key. The exchanges that it names must exist, and its
+// key has at most KeyMax bytes.
+func (t *Table) Put(b Binding) {
+	source, target := t.byUID[b.Source.UID], t.byUID[b.Target.UID]
+	if target == nil {
+		target = t.addVertex(b.Target)
+	}
+	fresh := &binding{source: source, target: target, key: b.Key, suspended: true}
+	stored := source.outgoing.insert(fresh, byTarget(&target.End, b.Key))
+	if stored == fresh {
+		target.incoming.insert(fresh, bySource(source.Name, b.Key))
+		t.bindings++
+	}
+	stored.creators = b.Creators
+	stored.setSuspended(b.Suspended)
+}
+
+// Delete removes a binding from an exchange, which must exist. It reports whether there was one.
+func (t *Table) Delete(source uint64, target End, key string) bool {
+	b := t.byUID[source].outgoing.remove(byTarget(&target, key))
+	if b == nil {
+		return false
+	}
+	b.target.incoming.remove(bySource(b.source.Name, key))
+	b.setSuspended(true)
+	t.bindings--
+	return true
+}
+
+// Review asks suspend about each binding that has a creator, and suspends or resumes the binding.
+func (t *Table) Review(creator string, suspend func(Binding) bool) {
+	for _, v := range t.exchanges {
+		for b := range v.outgoing.all() {
+			if slices.Contains(b.creators, creator) {
+				b.setSuspended(suspend(b.export()))
+			}
+		}
+	}
+}
+
+// From returns the bindings of an exchange that follow a target and a key: those to queues and then those to exchanges,
+// each by name and key. The zero End is before the first. The target need not exist, and its uid is ignored.
+func (t *Table) From(exchange uint64, afterTarget End, afterKey string) iter.Seq[Binding] {
+	return exported(&cmp.Or(t.byUID[exchange], &noVertex).outgoing, byTarget(&afterTarget, afterKey))
+}
+
+// To returns the bindings that lead to a queue or an exchange and that follow a source and a key, by source and key.
+func (t *Table) To(target uint64, afterSource, afterKey string) iter.Seq[Binding] {
+	return exported(&cmp.Or(t.byUID[target], &noVertex).incoming, bySource(afterSource, afterKey))
+}
+
+// noVertex has no bindings, and is never changed.
+var noVertex vertex
+
+func exported(s *bindingSet, after position) iter.Seq[Binding] {
+	return func(yield func(Binding) bool) {
+		for b := range s.after(after) {
+			if !yield(b.export()) {
+				return
+			}
+		}
+	}
+}
