@@ -64,7 +64,8 @@ func (v *adminView) Mutate(ctx context.Context, m control.Mutation) (control.Res
 }
 
 // commit proposes a command. It then waits briefly for this node's copy of the registry, so that the caller reads its
-// own write. The command is committed even if that wait ends early.
+// own write; after a change of an exchange, also for the other nodes. The command is committed even if that wait ends
+// early.
 func (v *adminView) commit(ctx context.Context, c control.Command) (control.Result, error) {
 	res, err := v.registry.Propose(ctx, c)
 	var version uint64
@@ -77,6 +78,8 @@ func (v *adminView) commit(ctx context.Context, c control.Command) (control.Resu
 		version = res.Connector.Metadata.ResourceVersion
 	case res.Client != nil:
 		version = res.Client.Metadata.ResourceVersion
+	case res.Exchange != nil:
+		version = res.Exchange.Metadata.ResourceVersion
 	case res.Node != nil:
 		version = res.Node.Metadata.ResourceVersion
 	}
@@ -84,6 +87,9 @@ func (v *adminView) commit(ctx context.Context, c control.Command) (control.Resu
 	defer cancel()
 	if err := v.registry.AwaitVersion(ctx, version); err != nil {
 		v.c.Log.Debug("this node's registry lacks a change that was answered", "version", version, "err", err)
+	}
+	if res.Exchange != nil && res.Err == nil {
+		v.awaitOthers(ctx, version)
 	}
 	return res, nil
 }

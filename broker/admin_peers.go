@@ -27,9 +27,11 @@ const nodeReplyMax = 64 << 20
 
 // nodeRequest is what one node's admin API asks of another's, as JSON.
 type nodeRequest struct {
-	Op    string `json:"op"`              // groups, https, transfer, users or redrive
+	Op    string `json:"op"`              // applied, groups, https, transfer, users or redrive
 	Group uint64 `json:"group,omitempty"` // of transfer; of groups, the only one wanted, which an older node ignores
 	To    uint64 `json:"to,omitempty"`    // of transfer
+
+	Version uint64 `json:"version,omitempty"` // of applied, which needs control.MaintenanceVersion
 
 	Users   *usersRequest          `json:"users,omitempty"`   // needs control.DeliveryVersion
 	Redrive *engine.RedriveRequest `json:"redrive,omitempty"` // with Group; from control.DeliveryVersion on
@@ -54,6 +56,10 @@ func (v *adminView) serveNode(ctx context.Context, request []byte) ([]byte, erro
 	}
 	var reply nodeReply
 	switch req.Op {
+	case "applied":
+		if err := v.serveApplied(ctx, req.Version); err != nil {
+			return nil, err
+		}
 	case "groups":
 		facts := v.facts(req.Group)
 		reply.Facts = &facts

@@ -80,6 +80,8 @@ func (v *adminView) Changes(after uint64, most int) (page admin.Changes) {
 				change.Object = c.Connector
 			} else if c.Client != nil {
 				change.Object = c.Client
+			} else if c.Exchange != nil {
+				change.Object = c.Exchange
 			}
 			page.List = append(page.List, change)
 		}

@@ -56,6 +56,8 @@ func noteMutation(c *httpapi.Call, m control.Mutation) {
 		c.Note("spec", strings.TrimSpace(string(httpapi.Encode(m.Queue))))
 	case m.Client != nil:
 		c.Note("spec", strings.TrimSpace(string(httpapi.Encode(m.Client))))
+	case m.Exchange != nil:
+		c.Note("spec", strings.TrimSpace(string(httpapi.Encode(m.Exchange))))
 	case m.Node != nil:
 		c.Note("spec", strings.TrimSpace(string(httpapi.Encode(m.Node))))
 	}

@@ -6,6 +6,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/access"
 	"weida/broker/internal/httpapi"
+	"weida/internal/status"
 )
 
 // mayChange returns a refusal unless the caller may make a mutation now.
@@ -16,7 +17,30 @@ func (s *resourceRoutes) mayChange(c *httpapi.Call, m control.Mutation) error {
 		}
 		return mayDeadLetter(c, m.Name, m.Queue.Delivery.DeadLetterQueue)
 	}
+	if m.Kind == control.KindExchange {
+		return s.auth.Authorize(c, httpapi.ExchangeAdmin, m.Name)
+	}
 	return s.auth.Authorize(c, httpapi.ClusterAdmin, "")
+}
+
+// mayBind returns a refusal unless the caller may add or remove valid bindings. Both need the same permissions, so
+// nobody removes what they could not make. The route has checked the permission on the source.
+func (s *resourceRoutes) mayBind(c *httpapi.Call, r status.BindRequest, remove bool) error {
+	statesCreators := r.Restore
+	for _, b := range r.Bindings {
+		need, target := httpapi.QueueAdmin, b.Queue
+		if b.Exchange != "" {
+			need, target = httpapi.ExchangeAdmin, b.Exchange
+		}
+		if err := s.auth.Authorize(c, need, target); err != nil {
+			return err
+		}
+		statesCreators = statesCreators || len(b.CreatedBy) > 0
+	}
+	if statesCreators && !remove {
+		return s.auth.Authorize(c, httpapi.ClusterAdmin, "")
+	}
+	return nil
 }
 
 // mayDeadLetter returns a refusal unless the caller may name a dead-letter queue. The node then takes messages from

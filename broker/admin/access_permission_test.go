@@ -176,6 +176,13 @@ var openRoutes = map[string]httpapi.Need{
 	"POST /v1/queues/{name}/acknowledge-loss": httpapi.QueueAdmin,
 	"POST /v1/queues/{name}/purge":            httpapi.QueueAdmin,
 
+	"GET /v1/exchanges": httpapi.AnyKey, "POST /v1/exchanges": httpapi.ExchangeAdmin,
+	"PUT /v1/exchanges/{name}": httpapi.ExchangeAdmin, "DELETE /v1/exchanges/{name}": httpapi.ExchangeAdmin,
+	"GET /v1/exchanges/{name}": httpapi.ExchangeUser, "GET /v1/exchanges/{name}/route": httpapi.ExchangeUser,
+	"GET /v1/exchanges/{name}/bindings": httpapi.ExchangeUser, "GET /v1/queues/{name}/bindings": httpapi.QueueUser,
+	"POST /v1/exchanges/{name}/bindings": httpapi.ExchangeConsumer,
+	"POST /v1/exchanges/{name}/unbind":   httpapi.ExchangeConsumer,
+
 	"GET /": httpapi.AnyKey, "GET /page.css": httpapi.AnyKey, "GET /page.js": httpapi.AnyKey,
 	"GET /modules/{name}": httpapi.AnyKey, "GET /v1/whoami": httpapi.AnyKey, "GET /v1/overview": httpapi.AnyKey,
 	"GET /v1/overview/queues/{name}": httpapi.QueueUser,
@@ -193,7 +200,9 @@ var openRoutes = map[string]httpapi.Need{
 }
 
 // viewerNeeds are the permissions that the role viewer has.
-var viewerNeeds = []httpapi.Need{httpapi.AnyKey, httpapi.QueueUser, httpapi.QueueViewer, httpapi.ClusterViewer}
+var viewerNeeds = []httpapi.Need{
+	httpapi.AnyKey, httpapi.QueueUser, httpapi.QueueViewer, httpapi.ClusterViewer, httpapi.ExchangeUser,
+}
 
 // Every route of the route table refuses a caller with no key, a wrong key, a revoked key, or a key without the route's
 // permission. The refusal changes nothing, and is the same whether or not the resource exists.
@@ -252,7 +261,9 @@ func TestEveryRouteChecksTheKey(t *testing.T) {
 		{
 			"an admin of all queues",
 			r.add("owner", endpoint.RoleClient, access.Permissions{Publish: all, Consume: all, Admin: all}),
-			func(n httpapi.Need) bool { return n == httpapi.ClusterAdmin || n == httpapi.ClusterViewer },
+			func(n httpapi.Need) bool {
+				return n == httpapi.ClusterAdmin || n == httpapi.ClusterViewer || n >= httpapi.ExchangeAdmin // the rest
+			},
 		},
 		{
 			"a viewer", r.add("viewer", access.RoleViewer, access.Permissions{}),

@@ -8,16 +8,21 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/access"
 	"weida/broker/internal/httpapi"
+	"weida/internal/routing"
+	"weida/internal/status"
 )
 
 // This file removes from a response what only an admin may see. Each function copies what it changes, because responses
 // share their data with the registry and with samples.
 
-// visible returns the registry without the queues that who may not see.
+// visible returns the registry without the queues and exchanges that who may not see.
 func visible(who access.Principal, reg Registry) Registry {
 	if !who.SeesStatus() {
 		reg.Queues = slices.DeleteFunc(slices.Clone(reg.Queues), func(q control.Queue) bool {
 			return !httpapi.MaySee(who, q.Metadata.Name)
+		})
+		reg.Exchanges = slices.DeleteFunc(slices.Clone(reg.Exchanges), func(e control.Exchange) bool {
+			return !httpapi.MaySeeExchange(who, e.Metadata.Name)
 		})
 	}
 	return reg
@@ -25,8 +30,32 @@ func visible(who access.Principal, reg Registry) Registry {
 
 // maySee reports whether a watch may show a change to who.
 func maySee(who access.Principal, c Change) bool {
+	if e, ok := c.Object.(*control.Exchange); ok {
+		return httpapi.MaySeeExchange(who, e.Metadata.Name)
+	}
 	q, isQueue := c.Object.(*control.Queue)
 	return who.SeesStatus() || isQueue && httpapi.MaySee(who, q.Metadata.Name)
+}
+
+// maySeeEnd reports whether who may see the source or the target of a binding.
+func maySeeEnd(who access.Principal, end routing.End) bool {
+	if end.Exchange {
+		return httpapi.MaySeeExchange(who, end.Name)
+	}
+	return httpapi.MaySee(who, end.Name)
+}
+
+// redactBinding removes the names of other clients, unless who may see all clients.
+func redactBinding(who access.Principal, b status.BindingStatus) status.BindingStatus {
+	isOther := func(name string) bool { return name != who.Name }
+	if who.SeesStatus() || !slices.ContainsFunc(b.CreatedBy, isOther) {
+		return b
+	}
+	b.CreatedBy = slices.DeleteFunc(slices.Clone(b.CreatedBy), isOther)
+	if !b.Routes {
+		b.Why = "no client that made it has the permissions, or its queue is being deleted; an admin sees which"
+	}
+	return b
 }
 
 // redacted returns a resource of a response or of a watch as who may see it.

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weida/broker/control"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
 )
@@ -43,6 +44,20 @@ func (l *changeLimits) begin() error {
 }
 
 func (l *changeLimits) end() { <-l.slots }
+
+// count records the outcome of a command that was proposed.
+func (l *changeLimits) count(res control.Result, err error) {
+	switch {
+	case err != nil && notAnswered(err).Code == wire.NotCommitted:
+		l.outcomes[outcomeNotCommitted].Add(1)
+	case err != nil:
+		l.outcomes[outcomeIndeterminate].Add(1)
+	case res.Err != nil:
+		l.outcomes[outcomeRefused].Add(1)
+	default:
+		l.outcomes[outcomeDone].Add(1)
+	}
+}
 
 // withTimeout returns the context in which the node works on a change.
 func (l *changeLimits) withTimeout(c *httpapi.Call) (context.Context, context.CancelFunc) {

@@ -35,10 +35,15 @@ func apiPage(t *testing.T) (text string, blocks func(language string) []string) 
 func TestPageExamples(t *testing.T) {
 	_, blocks := apiPage(t)
 	list := blocks("json")
-	if len(list) != 3 {
+	if len(list) != 4 {
 		t.Fatalf("%d examples", len(list))
 	}
-	queue, change, refused := list[0], list[1], list[2]
+	queue, bind, change, refused := list[0], list[1], list[2], list[3]
+
+	command := control.Bind{Exchange: "orders", Bindings: strictly[status.BindRequest](t, bind).Bindings}
+	if err := command.Validate(); err != nil {
+		t.Error(err)
+	}
 
 	q := strictly[Queue](t, queue)
 	r := newRig(t, Options{})

@@ -73,6 +73,12 @@ func (p partialNode) JoinSettings() JoinSettings {
 	return JoinSettings{Trust: []TrustedKey{}}
 }
 
+func (partialNode) ReadState(f func(*control.State)) { f(control.NewState()) }
+
+func (partialNode) Bind(context.Context, control.Bind, bool) (control.Result, error) {
+	return control.Result{}, notImplemented(wire.BadRequest, "has no exchanges")
+}
+
 func (p partialNode) Recover(ctx context.Context, c control.Recover) (control.Result, error) {
 	if n, ok := p.Node.(Recoverer); ok {
 		return n.Recover(ctx, c)

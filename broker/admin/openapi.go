@@ -156,12 +156,13 @@ func (s *schemas) content(kind string, v any) fields {
 // enums lists the values of the string types that have a fixed set.
 var enums = map[reflect.Type][]any{
 	reflect.TypeFor[control.Kind](): {
-		control.KindQueue, control.KindConnector, control.KindClient, control.KindNode,
+		control.KindQueue, control.KindConnector, control.KindClient, control.KindNode, control.KindExchange,
 	},
-	reflect.TypeFor[control.Phase]():      {control.Pending, control.Ready, control.Degraded, control.Deleting},
-	reflect.TypeFor[control.Durability](): {control.Flushed, control.Written},
-	reflect.TypeFor[GroupHealth]():        {Healthy, Changing, Degraded, Unknown, Unavailable},
-	reflect.TypeFor[Role]():               {RoleFollower, RoleCandidate, RoleLeader, RoleOwner, RoleLearner},
+	reflect.TypeFor[control.ExchangeType](): {control.ExchangeDirect, control.ExchangeFanout, control.ExchangeTopic},
+	reflect.TypeFor[control.Phase]():        {control.Pending, control.Ready, control.Degraded, control.Deleting},
+	reflect.TypeFor[control.Durability]():   {control.Flushed, control.Written},
+	reflect.TypeFor[GroupHealth]():          {Healthy, Changing, Degraded, Unknown, Unavailable},
+	reflect.TypeFor[Role]():                 {RoleFollower, RoleCandidate, RoleLeader, RoleOwner, RoleLearner},
 	reflect.TypeFor[control.Compression](): {
 		control.CompressionNone, control.CompressionS2, control.CompressionZstd,
 	},

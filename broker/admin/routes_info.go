@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"weida/broker/internal/access"
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/httpmsg"
 	"weida/internal/status"
@@ -103,14 +104,19 @@ func (s *infoRoutes) whoami(c *httpapi.Call) (status.Caller, error) {
 	case who.Name == "":
 		me.Name = who.Key.String()
 	}
-	me.Permissions = status.AllPermissions()
-	if p := who.Permissions; !who.IsAdmin() {
-		me.Permissions = status.Permissions{
-			Publish: append([]string{}, p.Publish...), Consume: append([]string{}, p.Consume...),
-			Admin: append([]string{}, p.Admin...),
-		}
+	me.Permissions, me.Exchanges = status.AllPermissions(), status.AllPermissions()
+	if !who.IsAdmin() {
+		me.Permissions, me.Exchanges = listed(who.Permissions), listed(who.Exchanges)
 	}
 	return me, nil
+}
+
+// listed returns permissions without nil lists.
+func listed(p access.Permissions) status.Permissions {
+	return status.Permissions{
+		Publish: append([]string{}, p.Publish...), Consume: append([]string{}, p.Consume...),
+		Admin: append([]string{}, p.Admin...),
+	}
 }
 
 func first(problems []Problem) []Problem {

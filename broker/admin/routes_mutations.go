@@ -8,7 +8,6 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
-	"weida/broker/wire"
 	"weida/internal/duration"
 	"weida/internal/status"
 )
@@ -34,8 +33,7 @@ func (s *resourceRoutes) put(w http.ResponseWriter, c *httpapi.Call, k kind, ver
 	return s.mutate(w, c, k, m)
 }
 
-// decode reads a request's body into a pooled buffer. Large bodies are parsed one at a time, so that many of them
-// cannot take the CPUs from message traffic.
+// decode reads a request's body into a pooled buffer.
 func (s *resourceRoutes) decode(r *http.Request, verb control.Verb, kind control.Kind, name *string,
 	expected *uint64,
 ) (control.Mutation, error) {
@@ -48,12 +46,19 @@ func (s *resourceRoutes) decode(r *http.Request, verb control.Verb, kind control
 	if err != nil {
 		return control.Mutation{}, err
 	}
-	const large = 64 << 10 // bytes
-	if len(body) > large {
-		s.parsing.Lock()
-		defer s.parsing.Unlock()
-	}
+	done := s.beginParsing(body)
+	defer done()
 	return decodeMutation(verb, kind, name, expected, body)
+}
+
+// beginParsing lets large bodies be parsed one at a time, so that many of them cannot take the CPUs from messages.
+func (s *resourceRoutes) beginParsing(body []byte) (done func()) {
+	const large = 64 << 10 // bytes
+	if len(body) <= large {
+		return func() {}
+	}
+	s.parsing.Lock()
+	return s.parsing.Unlock
 }
 
 // bodyMemory holds *bytes.Buffer. Decoded values never refer to its bytes.
@@ -129,22 +134,13 @@ func (s *resourceRoutes) propose(c *httpapi.Call, k kind, m control.Mutation, dr
 	ctx, cancel := s.changes.withTimeout(c)
 	defer cancel()
 	res, err := s.node.Mutate(ctx, m)
+	s.changes.count(res, err)
 	if err != nil {
 		no := notAnswered(err)
 		no.Now = s.now(k, m.Name)
-		if no.Code == wire.NotCommitted {
-			s.changes.outcomes[outcomeNotCommitted].Add(1)
-		} else {
-			s.changes.outcomes[outcomeIndeterminate].Add(1)
-		}
 		return res, no
 	}
-	if res.Err != nil {
-		s.changes.outcomes[outcomeRefused].Add(1)
-	} else {
-		s.changes.outcomes[outcomeDone].Add(1)
-		c.Audit.Unchanged = !res.Changed
-	}
+	c.Audit.Unchanged = res.Err == nil && !res.Changed
 	return res, nil
 }
 
@@ -193,6 +189,8 @@ func (s *resourceRoutes) result(res *control.Result, how answerOf) (view any, me
 		return &Connector{Connector: *res.Connector, Changed: how.changed, DryRun: how.dry}, &res.Connector.Metadata
 	case res.Client != nil && !res.Removed:
 		return &Client{Client: *res.Client, Changed: how.changed, DryRun: how.dry}, &res.Client.Metadata
+	case res.Exchange != nil && !res.Removed:
+		return &status.Exchange{Exchange: *res.Exchange, Changed: how.changed, DryRun: how.dry}, &res.Exchange.Metadata
 	case res.Node != nil:
 		return &Member{Node: *res.Node, Changed: how.changed, DryRun: how.dry}, &res.Node.Metadata
 	}

@@ -106,15 +106,21 @@ func usersPage(c *httpapi.Call) (page UsersPage, err error) {
 	if page.From, err = hex.DecodeString(c.Query["after"]); err != nil {
 		return page, httpapi.Bad("after is the next of the previous page, not %q", status.Clip(c.Query["after"]))
 	}
-	page.Limit = UsersPageMax
-	if text, given := c.Query["limit"]; given {
-		n, err := strconv.Atoi(text)
-		if err != nil || n < 1 {
-			return page, httpapi.Bad("limit is a number from 1 on, not %q", status.Clip(text))
-		}
-		page.Limit = min(n, UsersPageMax)
+	page.Limit, err = pageLimit(c, UsersPageMax)
+	return page, err
+}
+
+// pageLimit reads the parameter limit. It returns most if the parameter is absent or higher.
+func pageLimit(c *httpapi.Call, most int) (int, error) {
+	text, given := c.Query["limit"]
+	if !given {
+		return most, nil
 	}
-	return page, nil
+	n, err := strconv.Atoi(text)
+	if err != nil || n < 1 {
+		return 0, httpapi.Bad("limit is a number from 1 on, not %q", status.Clip(text))
+	}
+	return min(n, most), nil
 }
 
 func endRequest(c *httpapi.Call, kind UserKind) (r EndRequest, err error) {

@@ -15,7 +15,7 @@ import (
 	"weida/internal/status"
 )
 
-// resourceRoutes serves the resources of the registry: queues, connectors, clients and nodes.
+// resourceRoutes serves the resources of the registry: queues, exchanges, connectors, clients and nodes.
 type resourceRoutes struct {
 	*observer
 	changes *changeLimits
@@ -43,6 +43,7 @@ func (s *resourceRoutes) routes() []httpapi.Route {
 		s.routesOf(queues, Queue{}, List[Queue]{}, QueueRequest{}),
 		s.routesOf(connectors, Connector{}, List[Connector]{}, ConnectorRequest{}),
 		s.routesOf(clients, Client{}, List[Client]{}, ClientRequest{}),
+		s.routesOf(exchanges, status.Exchange{}, List[status.Exchange]{}, request[control.ExchangeSpec]{}),
 	)
 }
 
@@ -50,14 +51,17 @@ func (s *resourceRoutes) routesOf(k kind, one, list, body any) []httpapi.Route {
 	base := "/v1/" + k.plural
 	paramsList := []httpapi.Param{paramLimit, paramAfter, paramLocal, paramCurrent, paramWatch, paramWatchFrom}
 	paramsCreate := []httpapi.Param{paramExpected, paramDryRun}
-	if k.kind != control.KindClient {
+	if k.kind == control.KindQueue || k.kind == control.KindConnector {
 		paramsCreate = append(paramsCreate, paramSetBy)
 	}
 	gone := httpapi.Answer{Status: http.StatusOK, Body: Gone{}} // where nothing is left
-	// Only queues have permissions of their own. A connector reads and writes files on a node.
+	// Only queues and exchanges have permissions of their own. A connector reads and writes files on a node.
 	toList, toRead, toChange := httpapi.ClusterViewer, httpapi.ClusterViewer, httpapi.ClusterAdmin
 	if k.kind == control.KindQueue {
 		toList, toRead, toChange = httpapi.AnyKey, httpapi.QueueUser, httpapi.QueueAdmin
+	}
+	if k.kind == control.KindExchange {
+		toList, toRead, toChange = httpapi.AnyKey, httpapi.ExchangeUser, httpapi.ExchangeAdmin
 	}
 	return []httpapi.Route{
 		{
@@ -136,6 +140,14 @@ var clients = kind{
 	view:  func(_ *status.Presenter, r *Registry, i int) any { return &Client{Client: r.Clients[i]} },
 }
 
+var exchanges = kind{
+	kind: control.KindExchange, plural: "exchanges",
+	list:  "ExchangeList",
+	count: func(r *Registry) int { return len(r.Exchanges) },
+	meta:  func(r *Registry, i int) *control.Metadata { return &r.Exchanges[i].Metadata },
+	view:  func(_ *status.Presenter, r *Registry, i int) any { return &status.Exchange{Exchange: r.Exchanges[i]} },
+}
+
 var nodes = kind{
 	kind: control.KindNode, plural: "nodes",
 	list:  "NodeList",
@@ -164,6 +176,16 @@ func (s *resourceRoutes) now(k kind, name string) any {
 	return nil
 }
 
+// awaitCurrent catches up with the control group's leader if the query asks for that.
+func (s *resourceRoutes) awaitCurrent(c *httpapi.Call) error {
+	current, err := c.Flag(paramCurrent.Name)
+	if current && !s.node.CatchUp(c.Context()) {
+		return httpapi.Refuse(http.StatusServiceUnavailable, wire.NotCommitted,
+			"no leader of the control group confirms that this node's copy of the registry is current")
+	}
+	return err
+}
+
 // all serves a list. It encodes item by item, so that a long list is not held in memory twice.
 func (s *resourceRoutes) all(w http.ResponseWriter, c *httpapi.Call, k kind) error {
 	watch, err := c.Flag("watch")
@@ -175,11 +197,8 @@ func (s *resourceRoutes) all(w http.ResponseWriter, c *httpapi.Call, k kind) err
 	case c.Given("resourceVersion"):
 		return httpapi.Bad("resourceVersion goes with watch=1")
 	}
-	if current, err := c.Flag(paramCurrent.Name); err != nil {
+	if err := s.awaitCurrent(c); err != nil {
 		return err
-	} else if current && !s.node.CatchUp(c.Context()) {
-		return httpapi.Refuse(http.StatusServiceUnavailable, wire.NotCommitted,
-			"no leader of the control group confirms that this node's copy of the registry is current")
 	}
 	who, err := c.Caller.Principal()
 	if err != nil {
@@ -208,7 +227,7 @@ func (s *resourceRoutes) all(w http.ResponseWriter, c *httpapi.Call, k kind) err
 	seen := s.localPresenter()
 	if local, err := c.Flag(paramLocal.Name); err != nil {
 		return err
-	} else if !local {
+	} else if !local && k.kind != control.KindExchange { // an exchange has no live state
 		seen = s.presenter(c.Context(), reg)
 	}
 	w.Header().Set("Content-Type", "application/json")
@@ -243,6 +262,10 @@ func (s *resourceRoutes) one(w http.ResponseWriter, c *httpapi.Call, k kind) err
 	if !ok {
 		return k.notFound(c.Name)
 	}
-	httpapi.WriteJSON(w, http.StatusOK, redacted(who, k.view(s.presenter(c.Context(), reg), &reg, i)))
+	seen := s.localPresenter()
+	if k.kind != control.KindExchange {
+		seen = s.presenter(c.Context(), reg)
+	}
+	httpapi.WriteJSON(w, http.StatusOK, redacted(who, k.view(seen, &reg, i)))
 	return nil
 }

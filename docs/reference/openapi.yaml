@@ -668,6 +668,407 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+  /v1/exchanges:
+    get:
+      summary: list the resources by name, or watch them
+      x-permission: any-key
+      parameters:
+      - name: limit
+        in: query
+        description: the most items to return
+        schema:
+          type: string
+      - name: after
+        in: query
+        description: return only names after this one
+        schema:
+          type: string
+      - name: local
+        in: query
+        description: 1 asks no other node, so live is set only for what this node serves
+        schema:
+          type: string
+      - name: current
+        in: query
+        description: 1 refuses the list unless this node has caught up with the control group's leader
+        schema:
+          type: string
+      - name: watch
+        in: query
+        description: 1 streams every change after resourceVersion, as server-sent events
+        schema:
+          type: string
+      - name: resourceVersion
+        in: query
+        description: the version after which a watch begins
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ExchangeList"
+            text/event-stream:
+              schema:
+                $ref: "#/components/schemas/Event"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    post:
+      summary: create a resource; refused if the name is taken
+      x-permission: exchange-admin
+      parameters:
+      - name: expectedVersion
+        in: query
+        description: refuse unless the resource has this version; 0 means it must not exist
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/ExchangeRequest"
+      responses:
+        "201":
+          description: Created
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Exchange"
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Exchange"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/exchanges/{name}:
+    get:
+      summary: get a resource
+      x-permission: exchange-user
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Exchange"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    put:
+      summary: create a resource or change its spec; the same spec again changes nothing
+      x-permission: exchange-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: expectedVersion
+        in: query
+        description: refuse unless the resource has this version; 0 means it must not exist
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/ExchangeRequest"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Exchange"
+        "201":
+          description: Created
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Exchange"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    delete:
+      summary: request the deletion of a resource
+      x-permission: exchange-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: expectedVersion
+        in: query
+        description: refuse unless the resource has this version; 0 means it must not exist
+        schema:
+          type: string
+      - name: drainDeadline
+        in: query
+        description: how long consumers may drain the queue; overrides the spec
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      responses:
+        "202":
+          description: Accepted
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Exchange"
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Gone"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/exchanges/{name}/bindings:
+    get:
+      summary: list an exchange's bindings by target and key
+      x-permission: exchange-user
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: limit
+        in: query
+        description: the most items to return; the default and the most is 2000
+        schema:
+          type: string
+      - name: after
+        in: query
+        description: the next of the previous page
+        schema:
+          type: string
+      - name: current
+        in: query
+        description: 1 refuses the list unless this node has caught up with the control group's leader
+        schema:
+          type: string
+      - name: incoming
+        in: query
+        description: 1 lists the bindings that lead to the exchange instead
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/BindingList"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+    post:
+      summary: add bindings, all or none; needs admin on each target
+      x-permission: exchange-consumer
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/BindRequest"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/BindResponse"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/exchanges/{name}/unbind:
+    post:
+      summary: remove bindings, all or none; needs admin on each target
+      x-permission: exchange-consumer
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: dryRun
+        in: query
+        description: 1 returns what would happen, and changes nothing
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/BindRequest"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/BindResponse"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/exchanges/{name}/route:
+    get:
+      summary: list the queues that a routing key reaches
+      x-permission: exchange-user
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: key
+        in: query
+        description: the routing key; the default is the empty key
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/RouteResponse"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/bindings:
+    get:
+      summary: list the bindings that lead to a queue, by exchange and key
+      x-permission: queue-user
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: limit
+        in: query
+        description: the most items to return; the default and the most is 2000
+        schema:
+          type: string
+      - name: after
+        in: query
+        description: the next of the previous page
+        schema:
+          type: string
+      - name: current
+        in: query
+        description: 1 refuses the list unless this node has caught up with the control group's leader
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/BindingList"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /v1/queues/{name}/subscriptions:
     get:
       summary: list a queue's subscriptions by id
@@ -2150,6 +2551,88 @@ components:
             $ref: "#/components/schemas/PublishResult"
       required:
       - results
+    BindRequest:
+      type: object
+      properties:
+        bindings:
+          type: array
+          items:
+            $ref: "#/components/schemas/Binding"
+        restore:
+          type: boolean
+      required:
+      - bindings
+    BindResponse:
+      type: object
+      properties:
+        changed:
+          type: boolean
+        count:
+          type: integer
+          format: int
+        resourceVersion:
+          type: integer
+          format: uint64
+        dryRun:
+          type: boolean
+      required:
+      - changed
+      - count
+      - resourceVersion
+      - dryRun
+    Binding:
+      type: object
+      properties:
+        queue:
+          type: string
+        exchange:
+          type: string
+        key:
+          type: string
+        createdBy:
+          type: array
+          items:
+            type: string
+      required:
+      - key
+    BindingList:
+      type: object
+      properties:
+        resourceVersion:
+          type: integer
+          format: uint64
+        items:
+          type: array
+          items:
+            $ref: "#/components/schemas/BindingStatus"
+        next:
+          type: string
+      required:
+      - resourceVersion
+      - items
+    BindingStatus:
+      type: object
+      properties:
+        source:
+          type: string
+        queue:
+          type: string
+        exchange:
+          type: string
+        key:
+          type: string
+        createdBy:
+          type: array
+          items:
+            type: string
+        routes:
+          type: boolean
+        why:
+          type: string
+      required:
+      - source
+      - key
+      - routes
     Caller:
       type: object
       properties:
@@ -2158,6 +2641,8 @@ components:
         role:
           type: string
         permissions:
+          $ref: "#/components/schemas/Permissions"
+        exchanges:
           $ref: "#/components/schemas/Permissions"
         messages:
           type: boolean
@@ -2194,6 +2679,7 @@ components:
           - Connector
           - Client
           - Node
+          - Exchange
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -2241,6 +2727,7 @@ components:
           - Connector
           - Client
           - Node
+          - Exchange
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
         spec:
@@ -2367,6 +2854,7 @@ components:
           - Connector
           - Client
           - Node
+          - Exchange
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -2482,6 +2970,7 @@ components:
           - Connector
           - Client
           - Node
+          - Exchange
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
         spec:
@@ -2816,6 +3305,54 @@ components:
           format: uint32
       required:
       - level
+    Exchange:
+      type: object
+      properties:
+        kind:
+          type: string
+          enum:
+          - Queue
+          - Connector
+          - Client
+          - Node
+          - Exchange
+        metadata:
+          $ref: "#/components/schemas/Metadata"
+        spec:
+          $ref: "#/components/schemas/ExchangeSpec"
+        status:
+          $ref: "#/components/schemas/ExchangeStatus"
+        changed:
+          anyOf:
+          - type: boolean
+          - type: "null"
+        dryRun:
+          anyOf:
+          - type: boolean
+          - type: "null"
+      required:
+      - kind
+      - metadata
+      - spec
+      - status
+    ExchangeList:
+      type: object
+      properties:
+        kind:
+          type: string
+        resourceVersion:
+          type: integer
+          format: uint64
+        items:
+          type: array
+          items:
+            $ref: "#/components/schemas/Exchange"
+        next:
+          type: string
+      required:
+      - kind
+      - resourceVersion
+      - items
     ExchangePermissions:
       type: object
       properties:
@@ -2831,6 +3368,68 @@ components:
           type: array
           items:
             type: string
+    ExchangeRequest:
+      type: object
+      properties:
+        kind:
+          type: string
+          enum:
+          - Queue
+          - Connector
+          - Client
+          - Node
+          - Exchange
+        metadata:
+          $ref: "#/components/schemas/RequestMetadata"
+        spec:
+          anyOf:
+          - $ref: "#/components/schemas/ExchangeSpec"
+          - type: "null"
+        status:
+          description: set by the node; ignored in a request
+        live:
+          description: set by the node; ignored in a request
+        activity:
+          description: set by the node; ignored in a request
+        changed:
+          description: set by the node; ignored in a request
+        dryRun:
+          description: set by the node; ignored in a request
+        warnings:
+          description: set by the node; ignored in a request
+      required:
+      - metadata
+    ExchangeSpec:
+      type: object
+      properties:
+        type:
+          type: string
+          enum:
+          - direct
+          - fanout
+          - topic
+      required:
+      - type
+    ExchangeStatus:
+      type: object
+      properties:
+        observedGeneration:
+          type: integer
+          format: uint64
+        phase:
+          type: string
+          enum:
+          - Pending
+          - Ready
+          - Degraded
+          - Deleting
+        bindings:
+          type: integer
+          format: int
+      required:
+      - observedGeneration
+      - phase
+      - bindings
     Facts:
       type: object
       properties:
@@ -2966,6 +3565,7 @@ components:
           - Connector
           - Client
           - Node
+          - Exchange
         metadata:
           $ref: "#/components/schemas/Metadata"
         changed:
@@ -3659,6 +4259,7 @@ components:
           - Connector
           - Client
           - Node
+          - Exchange
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -3742,6 +4343,7 @@ components:
           - Connector
           - Client
           - Node
+          - Exchange
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
         spec:
@@ -4084,6 +4686,7 @@ components:
           - Connector
           - Client
           - Node
+          - Exchange
         metadata:
           $ref: "#/components/schemas/Metadata"
         spec:
@@ -4171,6 +4774,7 @@ components:
           - Connector
           - Client
           - Node
+          - Exchange
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
         spec:
@@ -4689,6 +5293,27 @@ components:
       required:
       - observedGeneration
       - phase
+    RouteResponse:
+      type: object
+      properties:
+        exchange:
+          type: string
+        key:
+          type: string
+        queues:
+          type: array
+          items:
+            type: string
+        routable:
+          type: boolean
+        tooManyTargets:
+          type: boolean
+      required:
+      - exchange
+      - key
+      - queues
+      - routable
+      - tooManyTargets
     ScrubCounters:
       type: object
       properties:

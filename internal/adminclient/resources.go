@@ -23,7 +23,7 @@ const pageSize = 1000
 // Word returns a kind as the command line writes it, such as queue. An unknown kind is written as given.
 func Word(kind control.Kind) string {
 	switch kind {
-	case control.KindQueue, control.KindConnector, control.KindClient, control.KindNode:
+	case control.KindQueue, control.KindExchange, control.KindConnector, control.KindClient, control.KindNode:
 		return strings.ToLower(string(kind))
 	default:
 		return string(kind)

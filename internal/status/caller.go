@@ -6,10 +6,12 @@ type Caller struct {
 	Name        string      `json:"name"`
 	Role        string      `json:"role"`
 	Permissions Permissions `json:"permissions"`
-	Messages    bool        `json:"messages"` // this port serves the message routes
+	// Exchanges are the permissions on exchanges. The role client has none unless its spec lists some.
+	Exchanges Permissions `json:"exchanges,omitzero"`
+	Messages  bool        `json:"messages"` // this port serves the message routes
 }
 
-// Permissions list the queues for each action. An entry is a queue's name, or a prefix followed by "*".
+// Permissions list the queues or exchanges for each action. An entry is a name, or a prefix followed by "*".
 type Permissions struct {
 	Publish []string `json:"publish"`
 	Consume []string `json:"consume"`

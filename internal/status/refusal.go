@@ -39,7 +39,7 @@ const (
 	// CauseDeadLetterTooWeak means that the queue is the dead-letter queue of another one, whose evidence is stronger
 	// than the spec would give.
 	CauseDeadLetterTooWeak Cause = "dead_letter_too_weak"
-	// CauseSpecNeedsUpgrade means that the queue's spec uses a feature of a higher cluster version.
+	// CauseSpecNeedsUpgrade means that the queue's spec, or an exchange, needs a higher cluster version.
 	CauseSpecNeedsUpgrade Cause = "spec_needs_upgrade"
 	// CauseUnknownPath means that the node has no route with the request's path.
 	CauseUnknownPath Cause = "unknown_path"
@@ -51,6 +51,8 @@ func CauseOf(m control.Mutation, e *control.Error) Cause {
 	switch {
 	case e.Reason == control.Conflict && m.Expected != nil:
 		return CauseVersionMismatch
+	case m.Kind == control.KindExchange && e.Reason == control.Unsafe:
+		return CauseSpecNeedsUpgrade
 	case m.Queue == nil:
 	case e.Reason == control.Unsafe: // nothing but the cluster version makes a queue's spec unsafe
 		return CauseSpecNeedsUpgrade

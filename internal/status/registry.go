@@ -9,6 +9,7 @@ type Registry struct {
 	Queues     []control.Queue
 	Connectors []control.Connector
 	Clients    []control.Client
+	Exchanges  []control.Exchange
 	// ClusterVersion is the committed cluster version; 0 means 1.
 	ClusterVersion uint32
 }

@@ -27,6 +27,10 @@ type Operations interface {
 	// JoinSettings describes the cluster to a new node.
 	JoinSettings() status.JoinSettings
 
+	// ReadState calls f with the node's registry, which f must not change or keep. The node applies no entry meanwhile.
+	ReadState(f func(*control.State))
+	// Bind commits the command, as admin.Node's Mutate does, or tries it in a dry run.
+	Bind(ctx context.Context, c control.Bind, dry bool) (control.Result, error)
 	// Recover commits the command, as admin.Node's Mutate does.
 	Recover(ctx context.Context, c control.Recover) (control.Result, error)
 	// AcknowledgeLoss acknowledges a queue's data-loss events up to a term. It returns the events as they were before,

@@ -1,4 +1,5 @@
-// Package registry owns a node's copy of the registry: the committed nodes, queues, connectors and clients.
+// Package registry owns a node's copy of the registry: the committed nodes, queues, exchanges, connectors and
+// clients.
 //
 // [Registry] is the state machine of the control group. It applies the control log to a [control.State], proposes
 // commands (through the leader, if that is another node), and drives the node's [control.Reconciler].
@@ -418,6 +419,7 @@ func (r *Registry) Copy() status.Registry {
 		r.copied = status.Registry{
 			Version: r.state.Version(), Nodes: nodes, Queues: r.state.Queues(),
 			Connectors: r.state.Connectors(), Clients: clients, ClusterVersion: r.state.ClusterVersion(),
+			Exchanges: r.state.Exchanges(),
 		}
 	}
 	return r.copied
@@ -425,13 +427,18 @@ func (r *Registry) Copy() status.Registry {
 
 // Try returns the result that a mutation would have. It applies the mutation to a copy of the state.
 func (r *Registry) Try(m control.Mutation) control.Result {
+	return r.TryCommand(control.Command{Mutation: &m})
+}
+
+// TryCommand is Try for any command.
+func (r *Registry) TryCommand(c control.Command) control.Result {
 	var b []byte
 	r.Read(func(s *control.State) { b = s.Snapshot() })
 	s, err := control.Restore(b)
 	if err != nil {
 		panic("bug: broker: the registry cannot restore its own snapshot: " + err.Error())
 	}
-	return s.Apply(s.Version()+1, control.Command{Mutation: &m})
+	return s.Apply(s.Version()+1, c)
 }
 
 // AppliedClusterVersion returns the cluster version of the state. It takes no lock.
