@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"time"
 
 	"weida/broker/wire"
@@ -17,18 +18,20 @@ type attributes struct {
 	codec           wire.Codec
 	originalLength  uint64
 	key             string
+	allowUnroutable bool
 }
 
 // attributesOf validates and copies m's attributes. It returns nil if m has none.
 func (p *Producer) attributesOf(ctx context.Context, m *Message) (_ *attributes, err error) {
-	if len(m.Headers) == 0 && m.Delay == 0 && m.TTL == 0 && m.Low == 0 && m.Restored == nil && m.IdempotencyKey == "" {
+	if len(m.Headers) == 0 && m.Delay == 0 && m.TTL == 0 && m.Low == 0 && m.Restored == nil && m.IdempotencyKey == "" &&
+		m.Priority == 0 && m.RoutingKey == "" && !m.AllowUnroutable {
 		return nil, nil
 	}
-	headers := m.Headers.Lower()
-	if err := headers.Validate(); err != nil {
+	headers, err := p.headersOf(ctx, m)
+	if err != nil {
 		return nil, err
 	}
-	a := &attributes{headers: headers.Append(nil), low: m.Low, key: m.IdempotencyKey}
+	a := &attributes{headers: headers, low: m.Low, key: m.IdempotencyKey, allowUnroutable: m.AllowUnroutable}
 	if a.delay, err = millis("delay", m.Delay); err != nil {
 		return nil, err
 	}
@@ -51,6 +54,32 @@ func (p *Producer) attributesOf(ctx context.Context, m *Message) (_ *attributes,
 		err = p.c.requireUpgrade(ctx, p.queue, p.o.Patience)
 	}
 	return a, err
+}
+
+// headersOf returns the encoded headers of m, with those of its priority and its routing key.
+func (p *Producer) headersOf(ctx context.Context, m *Message) ([]byte, error) {
+	headers := m.Headers.Lower()
+	switch {
+	case m.Priority > wire.PriorityMax:
+		return nil, outOfRange("The priority is %d; it must be from 0 to %d", m.Priority, wire.PriorityMax)
+	case len(m.RoutingKey) > wire.RoutingKeyMax:
+		return nil, &wire.Error{Code: wire.BadRoutingKey, Detail: fmt.Sprintf("It has %d bytes", len(m.RoutingKey))}
+	case p.exchange:
+		headers = headers.With(wire.HeaderRoutingKey, m.RoutingKey)
+	case m.RoutingKey != "":
+		return nil, &wire.Error{Code: wire.BadRoutingKey, Detail: "The message goes to a queue"}
+	}
+	if m.Priority > 0 {
+		if err := p.c.requireMaintenance(ctx, p.queue, p.o.Patience); err != nil {
+			return nil, err
+		}
+		headers = headers.With(wire.HeaderPriority, strconv.Itoa(int(m.Priority)))
+	}
+	encoded, refused := headers.Encode()
+	if refused != nil {
+		return nil, refused
+	}
+	return encoded, nil
 }
 
 // size returns the bytes of the headers.

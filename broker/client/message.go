@@ -43,6 +43,13 @@ type Message struct {
 	// headers is refused with wire.KeyConflict. The client therefore sends the message again if its outcome is unknown.
 	// The key needs wire.MaintenanceVersion, and raises a Want of accepted to stored:written.
 	IdempotencyKey string
+	// Priority is from 0 to wire.PriorityMax. A queue delivers its ready messages of the highest priority first. A
+	// priority above 0 is stored as a header, and needs wire.MaintenanceVersion.
+	Priority uint8
+	// RoutingKey selects the queues of a message to an exchange. It has at most 255 bytes, and is stored as a header.
+	RoutingKey string
+	// AllowUnroutable makes a message to an exchange ok if it matches no queue. It then has no copies and no evidence.
+	AllowUnroutable bool
 }
 
 // within returns Within in milliseconds, clamped to what a frame can carry.
@@ -97,6 +104,7 @@ const (
 	Refused       Outcome = "refused"       // definitely not stored
 	BelowRequest  Outcome = "below_request" // stored, with weaker evidence than requested
 	Indeterminate Outcome = "indeterminate" // may or may not be stored
+	Partial       Outcome = "partial"       // stored in some queues of an exchange, and refused by the others
 )
 
 // Result describes how one publish ended.
@@ -112,4 +120,6 @@ type Result struct {
 	// Repeat says that the message has an IdempotencyKey and was stored before, perhaps by an attempt that the client made
 	// by itself. Offset and Term are those of the first copy, and Evidence is what that has reached now.
 	Repeat bool
+
+	copies *[]wire.Copy // of a message to an exchange; a pointer keeps Result comparable
 }

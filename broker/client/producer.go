@@ -67,10 +67,10 @@ func (o *ProducerOptions) defaults() {
 	}
 }
 
-// Producer publishes to one queue.
+// Producer publishes to one queue or exchange.
 type Producer struct {
 	c       *Client
-	queue   string
+	queue   string // or the exchange
 	o       ProducerOptions
 	offer   wire.Evidence
 	offered time.Time
@@ -79,6 +79,7 @@ type Producer struct {
 	cancel  context.CancelFunc
 	ended   sync.WaitGroup
 
+	exchange  bool   // it publishes to an exchange
 	cautious  bool   // it has neither an id nor a Patience
 	instance  uint64 // distinguishes this producer from others with its id; 0 without an id
 	inherited uint64 // sequences below it may have been stored by an earlier producer of the id
@@ -107,31 +108,34 @@ type Producer struct {
 // ctx's error. Common codes are wire.UnknownQueue, wire.NotOffered and wire.NoLevel for the requested evidence, and
 // wire.ProducerOwned and wire.TooManyProducers for the id.
 func (c *Client) Producer(ctx context.Context, queue string, o ProducerOptions) (*Producer, error) {
-	return c.openProducer(ctx, queue, o, openTimeout(o.Patience))
+	return c.openProducer(ctx, destination{name: queue}, o, openTimeout(o.Patience))
 }
 
 // openProducer tries to open a producer for the time opening.
-func (c *Client) openProducer(ctx context.Context, queue string, o ProducerOptions, opening time.Duration) (
+func (c *Client) openProducer(ctx context.Context, to destination, o ProducerOptions, opening time.Duration) (
 	*Producer, error,
 ) {
-	if err := o.Want.Validate(); err != nil {
+	if err := o.Want.Validate(); err != nil && !(to.exchange && o.Want.IsZero()) {
 		return nil, &wire.Error{Code: wire.NoLevel, Detail: err.Error()}
 	}
-	if err := checkNames(queue, o.ID); err != nil {
+	if err := checkNames(to.name, o.ID); err != nil {
 		return nil, err
 	}
 	cautious := o.ID == "" && o.Patience == 0
 	o.defaults()
-	p := &Producer{c: c, queue: queue, o: o, cautious: cautious, order: make(chan struct{}, 1)}
+	if to.exchange {
+		o.Shared = o.ID != ""
+	}
+	p := &Producer{c: c, queue: to.name, exchange: to.exchange, o: o, cautious: cautious, order: make(chan struct{}, 1)}
 	if o.ID != "" {
 		p.instance = newInstance()
 	}
-	if o.Shared {
+	if o.Shared && !to.exchange {
 		if err := p.share(ctx, opening); err != nil {
 			return nil, err
 		}
 	}
-	first, err := c.begin(ctx, queue, opening, p.opening())
+	first, err := c.begin(ctx, to.name, opening, p.opening())
 	if err != nil {
 		return nil, err
 	}
@@ -143,6 +147,7 @@ func (c *Client) openProducer(ctx context.Context, queue string, o ProducerOptio
 	messages := min(uint64(o.Window), first.answer.InFlight, windowMax)
 	bytes := min(uint64(o.WindowBytes), first.answer.InFlightSize)
 	p.window = newWindow(int(messages), int64(bytes), max(first.answer.Next, 1))
+	p.window.grows = to.exchange && o.ID == ""
 	if o.ID != "" && !o.Shared {
 		p.inherited = p.window.next
 		p.unsent = p.inherited
@@ -154,7 +159,10 @@ func (c *Client) openProducer(ctx context.Context, queue string, o ProducerOptio
 	return p, nil
 }
 
-func (p *Producer) opening() *wire.OpenProducer {
+func (p *Producer) opening() wire.Frame {
+	if p.exchange {
+		return &wire.OpenExchange{Exchange: p.queue, Producer: p.o.ID, Want: p.o.Want}
+	}
 	open := &wire.OpenProducer{
 		Queue: p.queue, Producer: p.o.ID, Want: p.o.Want, Group: min(p.o.UID, wire.InstanceMax), Compresses: true,
 	}

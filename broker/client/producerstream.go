@@ -24,6 +24,7 @@ type producerStream struct {
 	over         bool                 // guarded by Producer.mu; reading has ended
 	writing      bool                 // guarded by Producer.mu; the writer has taken messages that it has not written yet
 	done         bool                 // used only by the reader; DONE has followed the broker's last frame
+	routed       []wire.Copy          // used only by the reader; the copies of a message whose last ROUTED has not arrived
 	piece        []byte               // used only by the writer; buffer for resending large bodies
 	body         transport.SendStream // guarded by Producer.mu; the stream of the large body being sent
 }
@@ -240,7 +241,7 @@ func (l *link) negotiate(ctx context.Context, first wire.Frame) (*opened, error)
 		return l.openConsumer(ctx, *open)
 	case *wire.OpenReceive:
 		return l.openPoll(ctx, *open)
-	case *wire.OpenLeases, *wire.WithdrawPoll:
+	case *wire.OpenLeases, *wire.WithdrawPoll, *wire.OpenExchange:
 		return l.openNewer(ctx, first)
 	}
 	open, ok := first.(*wire.OpenProducer)

@@ -14,9 +14,11 @@ import (
 
 // PublishError reports a call of Client.Publish whose outcome is not ok.
 type PublishError struct {
-	Queue  string
-	Result Result // its Outcome is Refused, BelowRequest or Indeterminate
+	Queue  string // or the exchange
+	Result Result // its Outcome is Refused, BelowRequest, Indeterminate or Partial
 	Err    error  // the cause, such as a *wire.Error or an *endpoint.UnreachableError
+
+	exchange bool
 }
 
 func (e *PublishError) Error() string {
@@ -26,10 +28,16 @@ func (e *PublishError) Error() string {
 		effect = "was not stored"
 	case BelowRequest:
 		effect = "is stored, but only as " + e.Result.Evidence.String()
+	case Partial:
+		effect = "is stored in only some of its queues"
 	default:
 		effect = "may or may not be stored"
 	}
-	return fmt.Sprintf("%s: the message to queue %.80q %s: %v", e.Result.Outcome, e.Queue, effect, e.Err)
+	kind := "queue"
+	if e.exchange {
+		kind = "exchange"
+	}
+	return fmt.Sprintf("%s: the message to %s %.80q %s: %v", e.Result.Outcome, kind, e.Queue, effect, e.Err)
 }
 
 // Unwrap returns the cause.
@@ -51,9 +59,17 @@ func (c *Client) Publish(ctx context.Context, queue string, body []byte) (Result
 //
 // A message with an IdempotencyKey is also tried again while its outcome is unknown, for up to 30 s.
 func (c *Client) PublishMessage(ctx context.Context, queue string, m Message) (Result, error) {
+	return c.publishMessage(ctx, destination{name: queue}, m)
+}
+
+func (c *Client) publishMessage(ctx context.Context, to destination, m Message) (Result, error) {
 	var doubt Result
-	r, err := c.publish(ctx, queue, m, &doubt)
-	if doubt.Outcome != "" && (err != nil || r.Outcome == Refused && r.Err.Code != wire.KeyConflict) {
+	r, err := c.publish(ctx, to, m, &doubt)
+	if doubt.Outcome != "" && r.copies != nil {
+		seq, latency := r.Seq, r.Latency
+		r = resultOf(*r.copies, doubt.Err.Code)
+		r.Seq, r.Latency = seq, latency
+	} else if doubt.Outcome != "" && (err != nil || r.Outcome == Refused && r.Err.Code != wire.KeyConflict) {
 		r, err = doubt, nil // a later attempt stored nothing, but that one may have
 	}
 	switch {
@@ -65,12 +81,12 @@ func (c *Client) PublishMessage(ctx context.Context, queue string, m Message) (R
 	default:
 		err = r.Err
 	}
-	return r, &PublishError{Queue: queue, Result: r, Err: err}
+	return r, &PublishError{Queue: to.name, Result: r, Err: err, exchange: to.exchange}
 }
 
 // publish returns the result of the last attempt, or an error if that did not send the message. It sets doubt to the
 // last indeterminate result.
-func (c *Client) publish(ctx context.Context, queue string, m Message, doubt *Result) (Result, error) {
+func (c *Client) publish(ctx context.Context, to destination, m Message, doubt *Result) (Result, error) {
 	m.Seq, m.Low = 0, 0
 	if m.Body != nil && !m.large() { // read it once, although Send may be called again
 		body, err := m.smallBody(new([]byte))
@@ -81,7 +97,7 @@ func (c *Client) publish(ctx context.Context, queue string, m Message, doubt *Re
 	}
 	rewind, began := rewinder(m.Body), time.Now()
 	for round := 0; ; round++ {
-		s, err := c.shared.take(ctx, c, queue)
+		s, err := c.shared.take(ctx, c, to)
 		if err != nil {
 			if doubt.Outcome != "" && retryable(err) && c.pause(ctx, began, round) {
 				continue
@@ -89,6 +105,10 @@ func (c *Client) publish(ctx context.Context, queue string, m Message, doubt *Re
 			return Result{}, err
 		}
 		r, err := s.publish(ctx, m)
+		if r.copies != nil { // the node has already waited for each queue
+			c.shared.put(s)
+			return r, nil
+		}
 		again := err != nil && (s.producer.Ended() || m.IdempotencyKey != "" && retryable(err)) &&
 			(!errors.As(err, new(*consumedError)) || rewind())
 		if r.Outcome == Indeterminate && m.IdempotencyKey != "" {
@@ -145,8 +165,12 @@ func (s *sharedProducer) publish(ctx context.Context, m Message) (Result, error)
 const writtenOfferAge = time.Second
 
 // DefaultWant returns the evidence for a message whose sender names none: stored, with the persistence that the queue
-// offered when the producer was opened. A replicated queue gives it when a majority has the message.
+// offered when the producer was opened. A replicated queue gives it when a majority has the message. For an exchange it
+// returns the zero Want.
 func (p *Producer) DefaultWant() wire.Want {
+	if p.exchange {
+		return wire.Want{}
+	}
 	if p.offer.Persistence == wire.Written {
 		return wire.Stored(wire.Written)
 	}
@@ -169,23 +193,23 @@ func (p *Producer) Ended() bool {
 // sharedMax is how many producers Client.Publish keeps open while no call uses them.
 const sharedMax = 256
 
-// sharedProducers holds the producers of Client.Publish, one for each queue. The zero value is ready.
+// sharedProducers holds the producers of Client.Publish, one for each destination. The zero value is ready.
 type sharedProducers struct {
-	mu      sync.Mutex
-	byQueue map[string]*sharedProducer // guarded by mu
+	mu     sync.Mutex
+	byName map[destination]*sharedProducer // guarded by mu
 }
 
 type sharedProducer struct {
-	queue    string
+	to       destination
 	lock     chan struct{} // held while the producer is opened
 	producer *Producer     // set once, while lock is held
 	users    int           // guarded by sharedProducers.mu
 }
 
-// take returns the queue's producer, and opens it if it is missing or has ended. The caller must put it back.
-func (all *sharedProducers) take(ctx context.Context, c *Client, queue string) (*sharedProducer, error) {
+// take returns the destination's producer, and opens it if it is missing or has ended. The caller must put it back.
+func (all *sharedProducers) take(ctx context.Context, c *Client, to destination) (*sharedProducer, error) {
 	for {
-		s := all.use(queue)
+		s := all.use(to)
 		opened, err := s.open(ctx, c)
 		if err != nil {
 			all.put(s)
@@ -203,21 +227,21 @@ func (all *sharedProducers) take(ctx context.Context, c *Client, queue string) (
 func (all *sharedProducers) drop(s *sharedProducer) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	if all.byQueue[s.queue] == s {
-		delete(all.byQueue, s.queue)
+	if all.byName[s.to] == s {
+		delete(all.byName, s.to)
 	}
 }
 
-func (all *sharedProducers) use(queue string) *sharedProducer {
+func (all *sharedProducers) use(to destination) *sharedProducer {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	s := all.byQueue[queue]
+	s := all.byName[to]
 	if s == nil {
-		if all.byQueue == nil {
-			all.byQueue = make(map[string]*sharedProducer)
+		if all.byName == nil {
+			all.byName = make(map[destination]*sharedProducer)
 		}
-		s = &sharedProducer{queue: queue, lock: make(chan struct{}, 1)}
-		all.byQueue[queue] = s
+		s = &sharedProducer{to: to, lock: make(chan struct{}, 1)}
+		all.byName[to] = s
 	}
 	s.users++
 	return s
@@ -236,7 +260,10 @@ func (s *sharedProducer) open(ctx context.Context, c *Client) (opened bool, err 
 	}
 	// Every queue offers this want. The producer does not reconnect, so no message is sent after its call has returned.
 	o := ProducerOptions{Want: wire.Stored(wire.Written), Patience: -1}
-	s.producer, err = c.openProducer(ctx, s.queue, o, defaultTimeout)
+	if s.to.exchange {
+		o.Want = wire.Want{}
+	}
+	s.producer, err = c.openProducer(ctx, s.to, o, defaultTimeout)
 	return err == nil, err
 }
 
@@ -247,11 +274,11 @@ func (all *sharedProducers) put(s *sharedProducer) {
 	if s.users--; s.users > 0 {
 		return
 	}
-	if all.byQueue[s.queue] == s {
-		if s.producer != nil && len(all.byQueue) <= sharedMax {
+	if all.byName[s.to] == s {
+		if s.producer != nil && len(all.byName) <= sharedMax {
 			return
 		}
-		delete(all.byQueue, s.queue)
+		delete(all.byName, s.to)
 	}
 	if s.producer != nil {
 		s.producer.cancel() // nobody waits for a result any more

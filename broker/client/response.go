@@ -39,6 +39,8 @@ func (p *Producer) readResponses(s *producerStream) error {
 				Term: f.Term, Err: &wire.Error{Code: f.Code, Detail: f.Detail},
 			}
 			err = p.finish(s, f.Seq, 1, func(uint64, *slot) Result { return r })
+		case *wire.Routed:
+			err = p.routed(s, f)
 		case *wire.Repeat:
 			err = p.noteRepeat(s, f.Seq)
 		case *wire.Indeterminate:
@@ -121,17 +123,22 @@ func refused(f *wire.Refused, u *slot) Result {
 	if u.large != nil && u.large.cause != nil && f.Code == wire.BodyBroken {
 		detail = bodyCause(u.large.cause)
 	}
+	if f.Code == wire.Unroutable && u.attrs != nil && u.attrs.allowUnroutable {
+		return Result{Outcome: OK}
+	}
 	if u.doubt != wire.OK && f.Code != wire.KeyConflict {
-		return Result{Outcome: Indeterminate, Err: &wire.Error{
-			Code: u.doubt,
-			Detail: "The message was sent again and refused with " + f.Code.String() + " (" + detail +
-				"), but the first attempt may have stored it",
-		}}
+		return Result{Outcome: Indeterminate, Err: &wire.Error{Code: u.doubt, Detail: refusedAgain(f.Code, detail)}}
 	}
 	if f.Code == wire.NotOffered && u.attrs.size() > 0 && strings.HasPrefix(detail, "Headers") {
 		return Result{Outcome: Refused, Err: olderNode()}
 	}
 	return Result{Outcome: Refused, Err: &wire.Error{Code: f.Code, Detail: detail}}
+}
+
+// refusedAgain describes a refusal that follows an attempt with an unknown outcome.
+func refusedAgain(code wire.Code, detail string) string {
+	return "The message was sent again and refused with " + code.String() + " (" + detail +
+		"), but the first attempt may have stored it"
 }
 
 // evidence answers the range of messages in f. Evidence that does not cover a message's request is never a success, and

@@ -28,7 +28,10 @@ func (p *Producer) send(ctx context.Context, m Message, done func(Result)) (uint
 			return 0, &wire.Error{Code: wire.NoLevel, Detail: err.Error()}
 		}
 	}
-	if p.o.Shared && (m.Seq == 0 || m.Low == 0) {
+	if p.o.Shared && p.exchange && m.Seq == 0 {
+		return 0, &wire.Error{Code: wire.BadSequence, Detail: "A message to an exchange needs a Seq with a producer id"}
+	}
+	if p.o.Shared && !p.exchange && (m.Seq == 0 || m.Low == 0) {
 		return 0, &wire.Error{Code: wire.BadSequence, Detail: "A message of a shared producer needs Seq and Low"}
 	}
 	attrs, err := p.attributesOf(ctx, &m)
@@ -199,6 +202,9 @@ func (p *Producer) gatherLocked(s *producerStream, out []byte) []byte {
 func (p *Producer) appendLocked(s *producerStream, out []byte, u *slot) []byte {
 	if u.want != p.o.Want {
 		p.frame.Want = u.want
+	}
+	if p.exchange {
+		p.frame.Low = 0 // the queues keep their whole window, so that the caller can complete a partial message
 	}
 	u.attrs.apply(&p.frame)
 	out = wire.Append(out, &p.frame)

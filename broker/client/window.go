@@ -72,6 +72,10 @@ type window struct {
 	size      int64  // bytes of the small bodies and headers in the state waiting
 	count     int    // slots in the state waiting
 	sizeMax   int64
+	// grows lets the span of sequences exceed countMax. The queues of an exchange answer independently, and a message
+	// that waits for one of them must not stop those for the others.
+	grows    bool
+	countMax int
 
 	queued      []uint64 // the write queue: a ring of sequences, as long as slots
 	first       int      // index of the head of queued
@@ -81,7 +85,7 @@ type window struct {
 func newWindow(messages int, bytes int64, next uint64) window {
 	return window{
 		slots: make([]*slot, messages), low: next, high: next, next: next, fresh: true, sizeMax: bytes,
-		queued: make([]uint64, messages),
+		queued: make([]uint64, messages), countMax: messages,
 	}
 }
 
@@ -121,6 +125,9 @@ func (w *window) makeSpace(seq uint64, size int64) bool {
 	if w.size > 0 && w.size+size > w.sizeMax {
 		return false
 	}
+	if w.grows && !w.fit(seq) {
+		return false
+	}
 	for w.low < w.high && seq >= w.low+uint64(len(w.slots)) {
 		if w.state(w.low) != gap {
 			return false
@@ -129,6 +136,36 @@ func (w *window) makeSpace(seq uint64, size int64) bool {
 		w.trim()
 	}
 	return true
+}
+
+// spanMax limits the slots of a window that grows.
+const spanMax = 1 << 22
+
+// fit reports whether a window that grows may take another message. It adapts the number of slots to the span.
+func (w *window) fit(seq uint64) bool {
+	size, span := uint64(len(w.slots)), max(seq+1, w.high)-w.low
+	switch {
+	case w.count >= w.countMax:
+		return false
+	case w.count > 0 && span > size && span <= 2*size && size < spanMax:
+		w.resize(2 * size)
+	case size > uint64(w.countMax) && span < size/8:
+		w.resize(size / 2)
+	}
+	return true
+}
+
+func (w *window) resize(n uint64) {
+	slots, queued := make([]*slot, n), make([]uint64, 0, n)
+	for seq := w.low; seq < w.high; seq++ {
+		slots[seq%n] = w.at(seq)
+	}
+	for seq, u := w.head(); u != nil; seq, u = w.head() {
+		queued = append(queued, seq)
+		w.pop()
+	}
+	w.slots, w.queued = slots, queued[:n]
+	w.first, w.queuedCount = 0, len(queued)
 }
 
 // refusal returns the reason why seq cannot be sent, or nil. The result stays valid while the caller holds

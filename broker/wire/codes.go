@@ -46,6 +46,11 @@ const (
 	NeedsUpgrade     Code = 1020
 	KeyConflict      Code = 1021
 	BadKey           Code = 1022
+	UnknownExchange  Code = 1023
+	Unroutable       Code = 1024
+	PartlyStored     Code = 1025
+	TooManyTargets   Code = 1026
+	BadRoutingKey    Code = 1027
 	Malformed        Code = 1101
 	BodyMismatch     Code = 1102
 	BodyBroken       Code = 1103

@@ -110,6 +110,28 @@ var Codes = []Info{
 		"Use 1 to 255 visible ASCII characters, without spaces; a UUID will do.", RetryFix,
 	},
 	{
+		UnknownExchange, "unknown_exchange", "There is no exchange of that name.", nothingDone,
+		"Check the name, or create the exchange first: publishing never creates one.", RetryFix,
+	},
+	{
+		Unroutable, "unroutable", "No binding leads from the exchange to a queue for this routing key.", notStored,
+		"Check the key with `weida route EXCHANGE KEY`, bind a queue, or allow unroutable messages.", RetryFix,
+	},
+	{
+		PartlyStored, "partly_stored", "Some of the message's queues refused it.",
+		"The other queues have the message.",
+		"Send it again with its idempotency key, or its producer id and sequence: that adds only the missing copies.",
+		RetryLater,
+	},
+	{
+		TooManyTargets, "too_many_targets", "The routing key leads to more than 1,024 queues.", notStored,
+		"Remove bindings, or spread the queues over several keys.", RetryFix,
+	},
+	{
+		BadRoutingKey, "bad_routing_key", "The routing key is invalid.", notStored,
+		"Use at most 255 bytes, and only in a message to an exchange.", RetryFix,
+	},
+	{
 		Malformed, "malformed", "A frame could not be read; the stream is closed.",
 		"Messages of this stream without an answer are indeterminate.",
 		"Use a client of the same protocol version; if you already do, report a bug.", RetryNever,

@@ -94,6 +94,9 @@ const (
 
 	TypePublishKeyed Type = 80
 	TypeRepeat       Type = 81
+
+	TypeOpenExchange Type = 82
+	TypeRouted       Type = 83
 )
 
 // Limits of a frame's fields, in bytes.
@@ -153,6 +156,8 @@ var frameNames = [...]string{
 	TypePublishCompressed: "PUBLISH_COMPRESSED", TypeDeliverCompressed: "DELIVER_COMPRESSED",
 
 	TypePublishKeyed: "PUBLISH_KEYED", TypeRepeat: "REPEAT",
+
+	TypeOpenExchange: "OPEN_EXCHANGE", TypeRouted: "ROUTED",
 }
 
 // known reports whether a frame has the type. Not all numbers are in use.
@@ -247,6 +252,9 @@ var makers = [...]func() Frame{
 
 	TypePublishKeyed: func() Frame { return &Publish{Key: "?"} },
 	TypeRepeat:       func() Frame { return new(Repeat) },
+
+	TypeOpenExchange: func() Frame { return new(OpenExchange) },
+	TypeRouted:       func() Frame { return new(Routed) },
 }
 
 func newFrame(t Type) Frame { return makers[t]() }

@@ -101,20 +101,41 @@ func (h Headers) Append(dst []byte) []byte {
 	return e.b
 }
 
+// With returns a copy of the headers in which a lower-case key has a value, and comes last. An empty value removes
+// the header.
+func (h Headers) With(key, value string) Headers {
+	with := make(Headers, 0, len(h)+1)
+	for _, header := range h {
+		if header.Key != key {
+			with = append(with, header)
+		}
+	}
+	if value != "" {
+		with = append(with, Header{key, value})
+	}
+	return with
+}
+
 // Validate returns nil, or an *Error with the code BadHeaders or HeadersTooLarge.
 func (h Headers) Validate() error {
+	if _, err := h.Encode(); err != nil {
+		return err
+	}
+	return nil
+}
+
+// Encode validates the headers and returns their encoding. The codes are those of Validate.
+func (h Headers) Encode() ([]byte, *Error) {
 	size := 0
 	for _, header := range h {
 		size += len(header.Key) + len(header.Value)
 	}
 	if size > HeadersMax {
-		return headersTooLarge(size)
+		return nil, headersTooLarge(size)
 	}
 	const lengthsMax = 4 // of a key and a value
-	if err := CheckHeaders(h.Append(make([]byte, 0, size+lengthsMax*len(h)))); err != nil {
-		return err
-	}
-	return nil
+	b := h.Append(make([]byte, 0, size+lengthsMax*len(h)))
+	return b, CheckHeaders(b)
 }
 
 // ParseHeaders decodes and validates the headers field of a frame. The result does not alias b. The errors are those of

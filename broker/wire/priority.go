@@ -1,0 +1,41 @@
+package wire
+
+// HeaderPriority is the header that holds a message's priority, in decimal. It takes effect from MaintenanceVersion on.
+const HeaderPriority = "weida-priority"
+
+// PriorityMax is the highest priority. The lowest, and the default, is 0.
+const PriorityMax = 31
+
+// PriorityOf returns the priority in the headers field of a frame, or false if it has no valid one.
+func PriorityOf(headers []byte) (uint8, bool) {
+	for d := (dec{b: headers}); len(d.b) > 0; {
+		key, value := d.bytes(HeadersMax, "key"), d.bytes(HeadersMax, "value")
+		if string(key) == HeaderPriority {
+			return parsePriority(value)
+		}
+	}
+	return 0, false
+}
+
+// Priority returns the priority in the headers, or 0 if they have no valid one.
+func (h Headers) Priority() uint8 {
+	p, _ := parsePriority(h.Get(HeaderPriority))
+	return p
+}
+
+func parsePriority[T string | []byte](value T) (uint8, bool) {
+	if len(value) == 0 || len(value) > 2 {
+		return 0, false
+	}
+	var p uint8
+	for i := range len(value) {
+		if value[i] < '0' || value[i] > '9' {
+			return 0, false
+		}
+		p = 10*p + value[i] - '0'
+	}
+	if p > PriorityMax {
+		return 0, false
+	}
+	return p, true
+}

@@ -1,0 +1,77 @@
+// Package copies has the rules for the copies of a message that an exchange routes: how a queue recognizes a repeated
+// copy, and what the results of all copies add up to. The node, the client and the simulator share them.
+package copies
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"strings"
+
+	"weida/broker/wire"
+)
+
+// producerPrefix starts the producer ids that are reserved for copies.
+const producerPrefix = "weida-exchange/"
+
+// ProducerID returns the producer id of the copies that an exchange makes for a client's id. It is the same on every
+// node. Queues store it, so it must never change.
+func ProducerID(exchange uint64, client [32]byte, id string) string {
+	return fmt.Sprintf("%s%x", producerPrefix, derive(exchange, client, id))
+}
+
+// IsProducerID reports whether a producer id is reserved for copies.
+func IsProducerID(id string) bool { return strings.HasPrefix(id, producerPrefix) }
+
+// Key is ProducerID for an idempotency key.
+func Key(exchange uint64, client [32]byte, key string) string {
+	return fmt.Sprintf("%x", derive(exchange, client, key))
+}
+
+func derive(exchange uint64, client [32]byte, name string) []byte {
+	b := binary.BigEndian.AppendUint64(make([]byte, 0, 128), exchange)
+	sum := sha256.Sum256(append(append(b, client[:]...), name...))
+	return sum[:20]
+}
+
+// Outcome is how a publish to an exchange ended. Its values are those of client.Outcome.
+type Outcome string
+
+// The outcomes.
+const (
+	OK            Outcome = "ok"            // every queue has the message as requested
+	BelowRequest  Outcome = "below_request" // every queue has it, and at least one with weaker evidence
+	Partial       Outcome = "partial"       // some queues have it, and the others have refused it
+	Refused       Outcome = "refused"       // every queue has refused it
+	Indeterminate Outcome = "indeterminate" // at least one queue may or may not have it
+)
+
+// Combine returns the outcome of a message with these copies. If every queue has the message, the evidence is the
+// lowest persistence and the fewest replicas of any copy. Otherwise there is none.
+func Combine(copies []wire.Copy) (Outcome, wire.Evidence) {
+	outcome, refused := OK, 0
+	persistence, replicas := wire.Flushed, uint32(wire.ReplicasMax)
+	for i := range copies {
+		c := &copies[i]
+		switch c.Answer {
+		case wire.TypeEvidence:
+		case wire.TypeBelow:
+			outcome = BelowRequest
+		case wire.TypeRefused:
+			refused++
+		default:
+			return Indeterminate, wire.Evidence{}
+		}
+		persistence = min(persistence, c.Evidence.Persistence)
+		replicas = min(replicas, c.Evidence.Replicas)
+	}
+	switch {
+	case refused == len(copies):
+		return Refused, wire.Evidence{}
+	case refused > 0:
+		return Partial, wire.Evidence{}
+	case replicas == 0:
+		return outcome, wire.Accepted()
+	}
+	return outcome, wire.Replicated(replicas, persistence)
+}
