@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/raftstore"
@@ -223,6 +224,10 @@ func (p *Producer) describe(c *queue.Command, f *wire.Publish) {
 	}
 	if f.Key != "" {
 		c.Key = hashKey(p.identity, f.Key)
+	}
+	// A header that is no valid priority is an ordinary one, as any is below the cluster version of priorities.
+	if priority, ok := wire.PriorityOf(f.Headers); ok && p.q.proposer.reached(control.MaintenanceVersion) {
+		c.Priority = priority
 	}
 	p.describeRestored(c, f)
 }

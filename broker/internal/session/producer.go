@@ -230,6 +230,10 @@ func (p *producer) read(ctx context.Context, r *wire.Reader) *wire.Error {
 			p.propose(ctx)
 			p.session.awaitVersion(p.reading, versionFor(m))
 		}
+		if p.session.ignoresPriority(m) { // the client may have learned of the version before this node
+			p.propose(ctx)
+			p.session.awaitVersion(p.reading, wire.MaintenanceVersion)
+		}
 		p.publish(ctx, m)
 	}
 }

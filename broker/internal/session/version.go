@@ -30,6 +30,13 @@ func (s *session) needsUpgrade(m *wire.Publish) bool {
 	return needed > 0 && s.server.o.ClusterVersion() < needed
 }
 
+// ignoresPriority reports whether a message has a priority that the cluster version does not allow yet. Such a message
+// is not refused: its header is an ordinary one.
+func (s *session) ignoresPriority(m *wire.Publish) bool {
+	priority, _ := wire.PriorityOf(m.Headers)
+	return priority > 0 && s.server.o.ClusterVersion() < wire.MaintenanceVersion
+}
+
 // versionFor returns the cluster version that a message needs, or 0 if any will do.
 func versionFor(m *wire.Publish) uint32 {
 	switch {
