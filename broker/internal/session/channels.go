@@ -53,7 +53,7 @@ func (p *producer) receiveNow(ctx context.Context, r *wire.Reader, data []byte) 
 		f, size := r.NextIn(data[n:])
 		m, ok := f.(*wire.Publish)
 		if !ok || m.Large || m.OriginalLength > wire.InlineMax ||
-			p.session.needsUpgrade(m) || p.engine.CheckOrder(m.Seq) != nil {
+			p.session.needsUpgrade(m) || p.session.ignoresPriority(m) || p.engine.CheckOrder(m.Seq) != nil {
 			break
 		}
 		if p.batchFull(len(m.Headers)+len(m.Body)) && !p.tryPropose() {
