@@ -50,6 +50,7 @@ var layerTable = []layer{
 		system,
 	},
 	{"broker/wire", "broker/wire", "github.com/quic-go/quic-go/quicvarint", system},
+	{"internal/copies", "broker/wire", "", system},
 	{"internal/compression", "broker/wire", "github.com/klauspost/compress github.com/zeebo/xxh3", system},
 	{
 		"broker/engine", "broker/queue broker/control broker/wire internal/compression raftstore segment", "",
@@ -84,7 +85,7 @@ var layerTable = []layer{
 	{
 		"broker/client", "broker/client broker/wire broker/endpoint broker/internal/channel fsync internal/input " +
 			"internal/spelling broker/internal/transport broker/internal/bodystream broker/internal/liveness " +
-			"internal/compression",
+			"internal/compression internal/copies",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3", "log syscall",
 	},
 	{
@@ -94,10 +95,14 @@ var layerTable = []layer{
 		"github.com/zeebo/xxh3", "os log syscall",
 	},
 	{
+		"broker/internal/exchange",
+		"broker/client broker/control broker/queue broker/wire internal/copies internal/routing", "", system,
+	},
+	{
 		"broker/internal/session", "broker/engine broker/queue broker/wire broker/endpoint internal/status raftstore " +
 			"wal segment fsync broker/internal/channel broker/internal/access broker/internal/transport " +
 			"broker/internal/bodystream broker/internal/memconn broker/internal/liveness " +
-			"internal/compression",
+			"internal/compression broker/internal/exchange internal/copies",
 		"github.com/quic-go/quic-go golang.org/x/time/rate", "os syscall",
 	},
 	{

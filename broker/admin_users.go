@@ -148,6 +148,7 @@ type identityNames map[endpoint.Fingerprint]string
 func (v *adminView) identityNames() identityNames {
 	names := identityNames{
 		{}: "", v.cluster.SharedIdentity(): "(connector)", access.LoopbackKey: "(loopback)", access.MoverKey: "(mover)",
+		access.ExchangeKey: "(exchange)",
 	}
 	for _, c := range v.registry.Copy().Clients {
 		names[access.OwnerOf(c.Metadata.Name)] = c.Metadata.Name

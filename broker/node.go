@@ -14,6 +14,7 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/cluster"
 	"weida/broker/internal/datadir"
+	"weida/broker/internal/exchange"
 	"weida/broker/internal/kafkaquorum"
 	"weida/broker/internal/latency"
 	"weida/broker/internal/session"
@@ -27,6 +28,7 @@ type Node struct {
 	cluster  *cluster.Manager
 	access   *access.Table
 	clients  *session.Server
+	router   *exchange.Router
 	view     *adminView
 	latency  latency.Recorder
 	listener *endpoint.Listener
@@ -83,10 +85,12 @@ func (n *Node) open() (err error) {
 	shared := map[endpoint.Fingerprint]endpoint.Role{
 		n.cluster.SharedIdentity(): endpoint.RoleClient,
 		access.LoopbackKey:         endpoint.RoleAdmin, access.MoverKey: endpoint.RoleAdmin,
+		access.ExchangeKey: endpoint.RoleClient,
 	}
 	n.access = access.NewTable(c.Trust.With(shared))
 	follower := access.NewFollower(n.access, n.cluster.Registry, n.cluster.CatchUp)
 	n.storage.startHost(c, n.cluster)
+	n.router = n.newRouter()
 	n.clients = session.NewServer(n.sessionOptions())
 	n.view = &adminView{
 		c: c, storage: &n.storage, cluster: n.cluster, registry: n.cluster.Registry, clients: n.clients,
@@ -125,7 +129,7 @@ func (n *Node) sessionOptions() session.Options {
 	o := session.Options{
 		Log: n.c.Log, Identity: n.c.Identity, MessageMax: n.c.MessageMax, Queues: n.cluster, Router: n.c.router,
 		ClusterVersion: n.cluster.Version, Access: n.access, Shared: n.cluster.SharedIdentity(),
-		AwaitVersion: n.cluster.AwaitVersion,
+		AwaitVersion: n.cluster.AwaitVersion, Exchanges: n.router,
 	}
 	if n.cluster.Peers != nil {
 		o.Router, o.Members = n.cluster.Peers, &n.cluster.Peers.Members
@@ -163,9 +167,9 @@ const (
 	drainTimeout = 2 * time.Second
 )
 
-// Close stops the node in order. It first hands over its leaderships. Its connectors and HTTP requests then finish what
-// they have begun. After that it takes no new work, and has five seconds to answer the work in flight. Then the
-// sessions end, the logs are flushed, and the directory is marked clean.
+// Close stops the node in order. It first hands over its leaderships. Its connectors, HTTP requests and exchanges then
+// finish what they have begun. After that it takes no new work, and has five seconds to answer the work in flight. Then
+// the sessions end, the logs are flushed, and the directory is marked clean.
 func (n *Node) Close() error {
 	defer n.log.close()
 	n.handOver()
@@ -177,6 +181,8 @@ func (n *Node) Close() error {
 	n.cluster.Stop()
 	ownClients.Wait()
 	err := n.listener.Refuse() // before Stop: a client that is told that the node stops may dial again at once
+	n.clients.DrainExchanges()
+	n.router.Close()
 	n.clients.Stop()
 	err = errors.Join(err, n.closeKafka(), n.ports.close())
 	n.clients.Close()
@@ -189,6 +195,7 @@ func (n *Node) leaveBeforeRemoval(ctx context.Context) {
 	select {
 	case <-n.cluster.Vacated():
 		n.ports.messages.Drain(drainTimeout)
+		n.clients.DrainExchanges()
 		n.clients.StopForwarding()
 	case <-ctx.Done():
 	}

@@ -8,6 +8,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/internal/access"
+	"weida/broker/internal/exchange"
 	"weida/broker/internal/gateway"
 	"weida/broker/internal/memconn"
 	"weida/broker/internal/transport"
@@ -47,6 +48,14 @@ func (n *Node) newGateway() *gateway.Gateway {
 			}
 			return n.dialAs(ctx, caller)
 		},
+	})
+}
+
+// newRouter returns the router of the messages to exchanges.
+func (n *Node) newRouter() *exchange.Router {
+	return exchange.NewRouter(exchange.Options{
+		Read: n.cluster.Registry.Read, CatchUp: n.cluster.CatchUp,
+		Dial: func(ctx context.Context) (*client.Client, error) { return n.dialAs(ctx, access.ExchangeKey) },
 	})
 }
 

@@ -16,7 +16,8 @@ import (
 //
 // A zero Want asks each queue for its own durability. An exchange stores no sequences, so with an ID every message
 // needs its Seq, and the producer is always Shared. A message that is sent again with one of the id's latest 1,024
-// sequences adds only its missing copies. UID and StopAtLoss have no effect.
+// sequences adds only its missing copies. Without an ID, Window limits the number of unanswered messages instead of
+// their span, and its default is 4096. UID and StopAtLoss have no effect.
 func (c *Client) ExchangeProducer(ctx context.Context, exchange string, o ProducerOptions) (*Producer, error) {
 	return c.openProducer(ctx, destination{exchange, true}, o, openTimeout(o.Patience))
 }

@@ -50,9 +50,10 @@ type ProducerOptions struct {
 }
 
 const (
-	windowDefault      = 1024
-	windowMax          = 1 << 16
-	windowBytesDefault = 16 << 20
+	windowDefault         = 1024
+	exchangeWindowDefault = 4096
+	windowMax             = 1 << 16
+	windowBytesDefault    = 16 << 20
 )
 
 func (o *ProducerOptions) defaults() {
@@ -122,6 +123,9 @@ func (c *Client) openProducer(ctx context.Context, to destination, o ProducerOpt
 		return nil, err
 	}
 	cautious := o.ID == "" && o.Patience == 0
+	if to.exchange && o.ID == "" && o.Window <= 0 {
+		o.Window = exchangeWindowDefault
+	}
 	o.defaults()
 	if to.exchange {
 		o.Shared = o.ID != ""
@@ -146,6 +150,9 @@ func (c *Client) openProducer(ctx context.Context, to destination, o ProducerOpt
 	p.first = first.answer
 	messages := min(uint64(o.Window), first.answer.InFlight, windowMax)
 	bytes := min(uint64(o.WindowBytes), first.answer.InFlightSize)
+	if to.exchange && o.ID != "" { // the queues recognize no older sequence
+		messages = min(messages, windowDefault)
+	}
 	p.window = newWindow(int(messages), int64(bytes), max(first.answer.Next, 1))
 	p.window.grows = to.exchange && o.ID == ""
 	if o.ID != "" && !o.Shared {

@@ -13,6 +13,9 @@ type Counters struct {
 	LogDropped       uint64            `json:"logDropped"`           // log lines that the log's reader did not take
 	UDPDropped       uint64            `json:"udpDropped,omitempty"` // drops of received packets by the kernel
 
+	// Routed counts the messages that this node has routed through exchanges, by outcome.
+	Routed map[string]uint64 `json:"routed,omitempty"`
+
 	// Latency is the time from a message's proposal on the queue's leader to its evidence of storage, by level.
 	Latency map[string]Histogram `json:"latency,omitempty"`
 

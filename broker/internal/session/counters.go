@@ -1,10 +1,12 @@
 package session
 
 import (
+	"maps"
 	"sync"
 	"sync/atomic"
 
 	"weida/broker/wire"
+	"weida/internal/copies"
 	"weida/internal/status"
 )
 
@@ -24,6 +26,7 @@ type counters struct {
 
 	mu       sync.Mutex
 	refusals map[wire.Code]uint64 // guarded by mu
+	outcomes map[string]uint64    // guarded by mu; of the messages that exchanges have routed
 }
 
 func (c *counters) refused(code wire.Code) {
@@ -33,6 +36,15 @@ func (c *counters) refused(code wire.Code) {
 		c.refusals = make(map[wire.Code]uint64)
 	}
 	c.refusals[code]++
+}
+
+func (c *counters) routed(outcome copies.Outcome) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.outcomes == nil {
+		c.outcomes = make(map[string]uint64)
+	}
+	c.outcomes[string(outcome)]++
 }
 
 func (c *counters) confirmed(e wire.Evidence, n uint64) {
@@ -71,6 +83,7 @@ func (s *Server) Counters() status.Counters {
 		BodyBytes: uint64(max(0, c.bodyBytes.Load())),
 	}
 	c.mu.Lock()
+	out.Routed = maps.Clone(c.outcomes)
 	for code, k := range c.refusals {
 		out.Refusals[code.String()] = k
 	}

@@ -11,6 +11,8 @@
 //  3. producer.read gathers PUBLISH frames into a batch, and producer.propose hands it to the engine.
 //  4. The engine calls producer.Evidence on the queue's shard, and outbox.run writes the EVIDENCE frame.
 //
+// A stream to an exchange is served by exchangeProducer, which leaves the copies to package exchange.
+//
 // A channel is served like a stream, by session.serveChannels. Unless something has to wait, producer.receiveNow does
 // step 3 on the goroutine that reads all channels, and outbox.flush gives the frame to the one that writes them.
 package session

@@ -16,6 +16,8 @@ const (
 	ChannelWindowBudget = 64 << 20
 	// InFlightMessagesMax and InFlightBytesMax limit the unanswered messages of a producer's stream.
 	InFlightMessagesMax, InFlightBytesMax = 1024, 16 << 20
+	// ExchangeInFlightMax replaces InFlightMessagesMax for a stream to an exchange, whose queues answer independently.
+	ExchangeInFlightMax = 4096
 	// PeekMax limits the messages in one response to a peek.
 	PeekMax = 1000
 	// PeekBodiesMax limits the large bodies among them. A peek has no credit, so the client has to buffer them all.

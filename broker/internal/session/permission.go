@@ -13,22 +13,28 @@ import (
 	"weida/broker/internal/channel"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/copies"
 )
 
 // need is the permission that a stream requires. The zero value requires only a known key.
 type need struct {
 	action access.Action
-	queue  string
+	queue  string // or the exchange
 }
 
 // backUp is an action that no list of permissions names, so only the role admin may do it.
 const backUp access.Action = "back up"
+
+// publishToExchange is access.Publish where the need names an exchange.
+const publishToExchange access.Action = "publish to an exchange"
 
 // needOf returns the permission for a stream's first frame, or false if a stream cannot start with that frame.
 func needOf(f wire.Frame) (need, bool) {
 	switch f := f.(type) {
 	case *wire.OpenProducer:
 		return need{access.Publish, f.Queue}, true
+	case *wire.OpenExchange:
+		return need{publishToExchange, f.Exchange}, true
 	case *wire.Retire:
 		return need{access.Publish, f.Queue}, true
 	case *wire.OpenConsumer:
@@ -70,6 +76,12 @@ func (n need) check(p access.Principal, known bool) *wire.Error {
 		detail = "The node does not trust this key: it was revoked, replaced or never added"
 	case n == need{} || p.May(n.action, n.queue):
 		return nil
+	case n.action == publishToExchange && p.MayExchange(access.Publish, n.queue):
+		return nil
+	case n.action == publishToExchange && p.Name == "":
+		detail = "A key of the trust list needs the role admin for an exchange; `weida client add` gives finer permissions"
+	case n.action == publishToExchange:
+		detail = fmt.Sprintf("Client %s has no publish permission for the exchange %s", p.Name, quote(n.queue))
 	case n.action == backUp:
 		detail = "A backup or restore needs the role admin"
 	case p.Name == "":
@@ -98,8 +110,11 @@ func (s *session) IsAdmin() bool {
 	return p.IsAdmin()
 }
 
-// checkProducerID refuses a mover's producer id to anyone else. Its sequences prevent duplicate dead letters.
+// checkProducerID refuses the producer ids of movers and exchanges to anyone else. Their sequences prevent duplicates.
 func (s *session) checkProducerID(id string) *wire.Error {
+	if copies.IsProducerID(id) && s.key != access.ExchangeKey {
+		return &wire.Error{Code: wire.NotAllowed, Detail: "The producer id " + quote(id) + " is reserved for exchanges"}
+	}
 	if queue.IsMover(id) && s.key != access.MoverKey {
 		return &wire.Error{Code: wire.NotAllowed, Detail: "The producer id " + quote(id) + " is reserved for dead letters"}
 	}

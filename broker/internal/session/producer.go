@@ -252,7 +252,7 @@ func (p *producer) publish(ctx context.Context, m *wire.Publish) {
 		err = p.reserve(msg.Size)
 	}
 	if err != nil {
-		p.out.add(p.refusal(msg.Seq, err))
+		p.out.add(p.session.refusal(msg.Seq, err))
 		p.Flush()
 		p.refusals++
 		if m.Large {
@@ -457,11 +457,13 @@ var _ engine.RepeatStream = (*producer)(nil)
 func (p *producer) Repeat(m engine.Message) { p.out.add(&wire.Repeat{Seq: m.Seq}) }
 
 // Refused implements engine.ProducerStream.
-func (p *producer) Refused(m engine.Message, why *wire.Error) { p.answer(m, p.refusal(m.Seq, why)) }
+func (p *producer) Refused(m engine.Message, why *wire.Error) {
+	p.answer(m, p.session.refusal(m.Seq, why))
+}
 
 // refusal counts a refusal and returns its frame.
-func (p *producer) refusal(seq uint64, err *wire.Error) wire.Frame {
-	p.session.server.counters.refused(err.Code)
+func (s *session) refusal(seq uint64, err *wire.Error) wire.Frame {
+	s.server.counters.refused(err.Code)
 	return &wire.Refused{Seq: seq, Code: err.Code, Detail: clip(err.Detail)}
 }
 

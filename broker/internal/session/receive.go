@@ -23,7 +23,7 @@ func (p *producer) publishStreamed(ctx context.Context, m *wire.Publish, msg eng
 	defer memory.release() // from then on the body counts against the inbox
 	var item raftstore.Item
 	free := func() {}
-	err := p.receive(m, func(in *bodyStream) (err *wire.Error) {
+	err := p.session.receive(p.reading, p.whyEnded, m, func(in *bodyStream) (err *wire.Error) {
 		if err := in.readHead(); err != nil {
 			return err
 		}
@@ -84,23 +84,25 @@ func (p *producer) storeMemory(m *wire.Publish, in *bodyStream, buf []byte) (ite
 	return p.engine.CompressedItem(m, buf, original), err
 }
 
-// receive waits for the stream of a body and has store read it.
-func (p *producer) receive(m *wire.Publish, store func(*bodyStream) *wire.Error) *wire.Error {
-	waiting, cancel := context.WithTimeout(p.reading, BodyStall)
+// receive waits for the stream of a body and has store read it. When reading ends, whyEnded may say why.
+func (s *session) receive(
+	reading context.Context, whyEnded func() *wire.Error, m *wire.Publish, store func(*bodyStream) *wire.Error,
+) *wire.Error {
+	waiting, cancel := context.WithTimeout(reading, BodyStall)
 	defer cancel()
-	stream, err := p.session.bodies.Take(waiting, m.Stream)
+	stream, err := s.bodies.Take(waiting, m.Stream)
 	if err != nil {
-		if why := p.whyEnded(); why != nil {
+		if why := whyEnded(); why != nil {
 			return why
 		}
 		return &wire.Error{Code: wire.BodyBroken, Detail: "The body's stream did not arrive"}
 	}
 	defer stream.ReleaseStreamCredit()
-	p.session.server.counters.bodyBytes.Add(int64(m.Length))
-	defer p.session.server.counters.bodyBytes.Add(-int64(m.Length))
-	defer context.AfterFunc(p.reading, func() {
+	s.server.counters.bodyBytes.Add(int64(m.Length))
+	defer s.server.counters.bodyBytes.Add(-int64(m.Length))
+	defer context.AfterFunc(reading, func() {
 		code := wire.ConnectionLost
-		if why := p.whyEnded(); why != nil {
+		if why := whyEnded(); why != nil {
 			code = why.Code
 		}
 		stream.CancelRead(quic.StreamErrorCode(code))
@@ -109,7 +111,7 @@ func (p *producer) receive(m *wire.Publish, store func(*bodyStream) *wire.Error)
 	if refused == nil {
 		return nil
 	}
-	if why := p.whyEnded(); why != nil {
+	if why := whyEnded(); why != nil {
 		refused = why
 	}
 	stream.CancelRead(quic.StreamErrorCode(refused.Code))

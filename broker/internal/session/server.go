@@ -15,6 +15,7 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/bodystream"
 	"weida/broker/internal/channel"
+	"weida/broker/internal/exchange"
 	"weida/broker/internal/memconn"
 	"weida/broker/internal/transport"
 	"weida/broker/wire"
@@ -27,6 +28,7 @@ type Options struct {
 	MessageMax int64              // the node's limit on a body, in bytes
 	Queues     Queues
 	Router     Router
+	Exchanges  *exchange.Router
 	Members    *MemberList
 	Links      Links
 	// Leaving reports whether the node with a key stops or cannot be reached.
@@ -65,6 +67,7 @@ type Server struct {
 	// forwarding ends before work, when the server forwards no more streams.
 	forwarding     context.Context
 	stopForwarding context.CancelFunc
+	exchanges      exchangeStreams
 	served         sync.WaitGroup
 
 	mu    sync.Mutex
@@ -92,6 +95,7 @@ func NewServer(o Options) *Server {
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.work, s.stopWork = context.WithCancel(s.ctx)
 	s.forwarding, s.stopForwarding = context.WithCancel(s.work)
+	s.exchanges.ctx, s.exchanges.stop = context.WithCancel(s.forwarding)
 	s.locator = locator{queues: o.Queues, router: o.Router, work: s.work}
 	return s
 }
@@ -231,6 +235,9 @@ func (s *Server) forgetRevokedKeys() {
 func (s *Server) keyLocked(f endpoint.Fingerprint) *clientKey {
 	if s.keys[f] == nil {
 		s.keys[f] = &clientKey{throttle: newThrottle()}
+		if f == access.ExchangeKey { // the clients whose messages it copies have paid
+			s.keys[f].throttle.limiter.SetLimit(rate.Inf)
+		}
 	}
 	return s.keys[f]
 }

@@ -153,7 +153,8 @@ func (s *session) stream(ctx context.Context, stream channel.Stream) {
 		s.serveChannels(ctx, stream, r)
 		return
 	}
-	if _, publishes := f.(*wire.OpenProducer); publishes {
+	switch f.(type) {
+	case *wire.OpenProducer, *wire.OpenExchange:
 		frames.Watch()
 		defer frames.End()
 	}
@@ -177,7 +178,7 @@ func (s *session) admit(ctx context.Context, stream channel.Stream, r *wire.Read
 	s, ctx, release := s.guardStream(ctx, stream, holder, n)
 	defer release()
 	var to *wire.Redirect
-	if s.single && n != (need{}) {
+	if s.single && n != (need{}) && n.action != publishToExchange {
 		if _, _, refused := s.server.locator.find(ctx, n.queue); refused != nil {
 			to = refused.To
 		}
@@ -224,6 +225,8 @@ func (s *session) dispatch(ctx context.Context, stream channel.Stream, r *wire.R
 	switch f := f.(type) {
 	case *wire.OpenProducer:
 		s.produce(ctx, stream, r, *f)
+	case *wire.OpenExchange:
+		s.produceToExchange(ctx, stream, r, *f)
 	case *wire.OpenConsumer:
 		s.consume(ctx, stream, r, *f)
 	case *wire.OpenPeek:

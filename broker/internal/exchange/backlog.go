@@ -1,0 +1,157 @@
+package exchange
+
+import (
+	"sync"
+	"time"
+
+	"weida/broker/wire"
+)
+
+const (
+	// Patience is how long a queue may leave all its copies unanswered. It then counts as unavailable.
+	Patience = 4500 * time.Millisecond
+	// stallTime is how long a queue may leave all its copies unanswered before its backlog is limited.
+	stallTime = time.Second
+	// StalledCopiesMax and StalledBytesMax are those limits. They leave a client's stream room for other queues.
+	StalledCopiesMax, StalledBytesMax = 1024, 8 << 20
+)
+
+// backlog holds the copies for one target that have no result yet. Its methods may be called from any goroutine.
+type backlog struct {
+	added chan struct{} // capacity 1; a copy may be waiting
+
+	mu       sync.Mutex
+	waiting  []messageCopy // guarded by mu; not yet given to the producer, oldest first
+	count    int           // guarded by mu; those, and the copies that the producer has
+	bytes    int           // guarded by mu; their size
+	grace    time.Duration // guarded by mu; the longest messageCopy.grace since count was 0
+	progress time.Time     // guarded by mu; the last answer, or the arrival of the first copy after it
+	used     time.Time     // guarded by mu; the arrival of the last copy
+	refusal  *wire.Error   // guarded by mu; the answer to new copies while the queue is unavailable
+	closed   bool          // guarded by mu
+}
+
+// add takes a copy, or refuses it at once. It does neither and returns false if the backlog is closed.
+func (b *backlog) add(c messageCopy) bool {
+	b.mu.Lock()
+	closed, refusal := b.closed, b.refusal
+	b.used = c.began
+	if refusal == nil && b.count > 0 && b.overfullLocked(c.began, 1, c.size()) {
+		refusal = stalled()
+	}
+	if !closed && refusal == nil {
+		if b.count == 0 {
+			b.progress, b.grace = c.began, 0
+		}
+		b.waiting = append(b.waiting, c)
+		b.count++
+		b.bytes += c.size()
+		b.grace = max(b.grace, c.grace())
+	}
+	b.mu.Unlock()
+	switch {
+	case closed:
+		return false
+	case refusal != nil:
+		c.refuse(refusal)
+	default:
+		select {
+		case b.added <- struct{}{}:
+		default:
+		}
+	}
+	return true
+}
+
+func stalled() *wire.Error {
+	return &wire.Error{Code: wire.Overloaded, Detail: "The queue has not answered for a second, and many copies wait for it"}
+}
+
+// overfullLocked reports whether the queue has stalled, and the backlog with further copies would exceed its limits.
+func (b *backlog) overfullLocked(now time.Time, count, bytes int) bool {
+	return (b.count+count > StalledCopiesMax || b.bytes+bytes > StalledBytesMax) && now.Sub(b.progress) > stallTime+b.grace
+}
+
+// next removes the oldest waiting copy. It counts until release is called.
+func (b *backlog) next() (c messageCopy, ok bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.waiting) == 0 {
+		return c, false
+	}
+	c, b.waiting[0] = b.waiting[0], messageCopy{}
+	b.waiting = b.waiting[1:]
+	return c, true
+}
+
+// putBack undoes next.
+func (b *backlog) putBack(c messageCopy) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.waiting = append([]messageCopy{c}, b.waiting...)
+}
+
+// release ends the count of a copy that next has returned. answered says that its result is the queue's answer.
+func (b *backlog) release(c messageCopy, answered bool) {
+	now := time.Now()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.count--
+	b.bytes -= c.size()
+	if answered {
+		b.progress = now
+	}
+}
+
+// hasWaiting reports whether next would return a copy.
+func (b *backlog) hasWaiting() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.waiting) > 0
+}
+
+// refuseNewest refuses the newest waiting copies while more returns true. more is called with the lock held.
+func (b *backlog) refuseNewest(why *wire.Error, more func() bool) {
+	var refused []messageCopy
+	b.mu.Lock()
+	for last := len(b.waiting) - 1; last >= 0 && more(); last-- {
+		refused = append(refused, b.waiting[last])
+		b.count--
+		b.bytes -= b.waiting[last].size()
+		b.waiting[last] = messageCopy{}
+		b.waiting = b.waiting[:last]
+	}
+	b.mu.Unlock()
+	for _, c := range refused {
+		c.refuse(why)
+	}
+}
+
+// refuseWaiting refuses all waiting copies.
+func (b *backlog) refuseWaiting(why *wire.Error) { b.refuseNewest(why, func() bool { return true }) }
+
+// refuseNew sets the answer to further copies. With nil they are taken again.
+func (b *backlog) refuseNew(why *wire.Error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.refusal = why
+}
+
+// review refuses the copies beyond the limits of a stalled queue. It returns how much of the patience is left.
+func (b *backlog) review(now time.Time) time.Duration {
+	b.refuseNewest(stalled(), func() bool { return b.overfullLocked(now, 0, 0) })
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.count == 0 {
+		return Patience
+	}
+	return Patience + b.grace - now.Sub(b.progress)
+}
+
+// closeIfUnused closes an empty backlog at which no copy has arrived for a time, and reports whether it is closed.
+func (b *backlog) closeIfUnused(d time.Duration) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.closed = b.closed || b.count == 0 && time.Since(b.used) >= d
+	return b.closed
+}

@@ -1,0 +1,71 @@
+package exchange
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// routesAge is how long a node routes by its registry after it has compared that with the control leader's. It is less
+// than the time for which a change of a binding waits for a silent node.
+const routesAge = time.Second
+
+// follower keeps a node that was stopped, paused or cut off from routing by bindings that have changed meanwhile. It
+// asks the control leader only while messages arrive. While the leader does not answer, no message waits for it.
+type follower struct {
+	ctx     context.Context
+	catchUp func(context.Context) bool
+	spawn   func(func())
+
+	mu      sync.Mutex
+	current time.Time     // guarded by mu; the registry has every change from before this time
+	asking  chan struct{} // guarded by mu; closed when the leader has answered; nil if it is not being asked
+	silent  bool          // guarded by mu; the leader has not answered in time
+}
+
+// await waits until the registry is no older than routesAge at the time now, but for at most routesAge.
+func (f *follower) await(now time.Time) {
+	f.mu.Lock()
+	age := now.Sub(f.current)
+	if age > routesAge/2 && f.asking == nil {
+		f.asking = make(chan struct{})
+		f.spawn(f.ask)
+	}
+	asking, silent := f.asking, f.silent
+	f.mu.Unlock()
+	if age <= routesAge || silent {
+		return
+	}
+	select {
+	case <-asking:
+	case <-time.After(routesAge):
+		f.mu.Lock()
+		f.silent = f.asking == asking
+		f.mu.Unlock()
+	}
+}
+
+// ask catches up, however long that takes.
+func (f *follower) ask() {
+	began := time.Now()
+	for !f.catchUp(f.ctx) && pause(f.ctx) {
+		began = time.Now()
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	close(f.asking)
+	f.current, f.asking, f.silent = began, nil, false
+}
+
+// retryInterval is the time between two attempts to reach a leader.
+const retryInterval = 100 * time.Millisecond
+
+// pause waits for retryInterval. It returns false if ctx ends first.
+func pause(ctx context.Context) bool {
+	select {
+	case <-time.After(retryInterval):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,128 @@
+package exchange
+
+import (
+	"bytes"
+	"cmp"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/wire"
+)
+
+const (
+	// copyWithin is how long a copy waits for further replicas, unless its message says otherwise. It ends before the
+	// target's patience, so that a stored copy is below_request instead of indeterminate.
+	copyWithin = 3 * time.Second
+	// copyRate is the bytes per second at which the copies of a message have to be stored.
+	copyRate = 8 << 20
+)
+
+// Message is a message that has been routed.
+type Message struct {
+	router   *Router
+	began    time.Time
+	producer string
+	message  client.Message // without a want, each copy asks for its queue's durability
+	queues   []*destination
+
+	results []wire.Copy // by the index in queues
+	left    atomic.Int32
+	done    func([]wire.Copy)
+}
+
+// Send sends the copies without waiting, and returns how many producers it opens for them. It keeps body.
+//
+// Send calls done once, with a result for each queue. A queue that has refused its copy because it is being deleted
+// counts as unbound, so the results may be empty. done may be called from any goroutine, and must not block.
+func (m *Message) Send(body []byte, done func([]wire.Copy)) (opened int) {
+	m.message.Bytes, m.done = body, done
+	m.results = make([]wire.Copy, len(m.queues))
+	m.left.Store(int32(len(m.queues)))
+	for i, q := range m.queues {
+		if m.router.send(targetKey{q.uid, m.producer}, messageCopy{m, i}) {
+			opened++
+		}
+	}
+	return opened
+}
+
+// complete calls done.
+func (m *Message) complete() {
+	bound := m.results[:0]
+	for i, c := range m.results {
+		closing := c.Code == wire.QueueClosing || c.Code == wire.QueueDeleted || c.Code == wire.UnknownQueue
+		if c.Answer != wire.TypeRefused || !closing || !m.router.deleted(m.queues[i].uid) {
+			bound = append(bound, c)
+		}
+	}
+	m.done(bound)
+}
+
+// messageCopy is the copy of a message for one of its queues.
+type messageCopy struct {
+	*Message
+	index int
+}
+
+func (c messageCopy) queue() *destination { return c.queues[c.index] }
+
+func (c messageCopy) size() int { return len(c.message.Bytes) }
+
+// waitsForReplicas reports whether the copy wants more replicas than its commit needs.
+func (c messageCopy) waitsForReplicas() bool {
+	return c.message.Want.Replicas > c.queue().offer.Replicas/2+1
+}
+
+// grace is how much longer than others the copy may take: for its bytes, and for the Within of its message.
+func (c messageCopy) grace() time.Duration {
+	grace := time.Duration(c.size()*len(c.queues)/(copyRate/1000)) * time.Millisecond
+	if c.waitsForReplicas() {
+		grace += c.message.Within
+	}
+	return grace
+}
+
+// forProducer returns the copy as a producer takes it.
+func (c messageCopy) forProducer() client.Message {
+	m := c.message
+	m.Want = cmp.Or(m.Want, wire.Stored(c.queue().offer.Persistence))
+	if c.waitsForReplicas() {
+		m.Within = cmp.Or(m.Within, copyWithin)
+	}
+	if len(m.Bytes) > wire.InlineMax {
+		m.Bytes, m.Body, m.Length = nil, bytes.NewReader(m.Bytes), int64(len(m.Bytes))
+	}
+	return m
+}
+
+// refuse finishes a copy that was not sent.
+func (c messageCopy) refuse(why *wire.Error) {
+	c.finish(&client.Result{Outcome: client.Refused, Err: why})
+}
+
+// finish records the copy's result.
+func (c messageCopy) finish(r *client.Result) {
+	result := wire.Copy{Queue: c.queue().name, Answer: wire.TypeIndeterminate}
+	switch r.Outcome {
+	case client.OK:
+		result.Answer = wire.TypeEvidence
+	case client.BelowRequest:
+		result.Answer = wire.TypeBelow
+	case client.Refused:
+		result.Answer = wire.TypeRefused
+	default:
+	}
+	if result.Answer == wire.TypeEvidence || result.Answer == wire.TypeBelow {
+		result.Evidence, result.Offset, result.Term, result.Repeat = r.Evidence, r.Offset, r.Term, r.Repeat
+	}
+	if r.Err != nil {
+		result.Code = r.Err.Code
+		result.Detail = strings.ToValidUTF8(r.Err.Detail[:min(len(r.Err.Detail), wire.CopyDetailMax)], "")
+	}
+	c.results[c.index] = result
+	if c.left.Add(-1) == 0 {
+		c.complete()
+	}
+}

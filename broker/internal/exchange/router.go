@@ -1,0 +1,121 @@
+// Package exchange publishes the messages that a node receives for exchanges. It routes each message by the node's own
+// registry, and sends one copy to each queue as a client of the node.
+//
+// A message takes this path:
+//
+//  1. Publisher.Route finds its queues, and checks the request against the offer of each.
+//  2. Message.Send appends one copy to the backlog of each target.
+//  3. Each target has a goroutine and a producer of its own, so a queue that does not answer stops no other.
+//  4. The result of the last copy completes the message.
+package exchange
+
+import (
+	"context"
+	"sync"
+
+	"weida/broker/client"
+	"weida/broker/control"
+)
+
+// Options connect a Router to its node. All are required.
+type Options struct {
+	// Read calls its argument with the node's registry.
+	Read func(func(*control.State))
+	// CatchUp waits until the registry has what the control leader has. It gives up after some seconds.
+	CatchUp func(context.Context) bool
+	// Dial returns a client of this node that may publish to every queue.
+	Dial func(context.Context) (*client.Client, error)
+}
+
+// Router holds what the publishers of a node share. Its methods may be called from any goroutine.
+type Router struct {
+	o        Options
+	ctx      context.Context // ends with Close
+	cancel   context.CancelFunc
+	spawning sync.Mutex // orders cancel and running.Go
+	running  sync.WaitGroup
+	follower follower
+
+	dialing sync.Mutex
+	client  *client.Client // guarded by dialing; nil until the first copy
+
+	mu      sync.Mutex
+	targets map[targetKey]*target // guarded by mu
+}
+
+// NewRouter returns a router. The caller must close it.
+func NewRouter(o Options) *Router {
+	r := &Router{o: o, targets: make(map[targetKey]*target)}
+	r.ctx, r.cancel = context.WithCancel(context.Background())
+	r.follower = follower{ctx: r.ctx, catchUp: o.CatchUp, spawn: r.spawn}
+	return r
+}
+
+// Close gives the remaining copies their results. Later ones are refused.
+func (r *Router) Close() {
+	r.spawning.Lock()
+	r.cancel()
+	r.spawning.Unlock()
+	r.running.Wait()
+	r.dialing.Lock()
+	defer r.dialing.Unlock()
+	if r.client != nil {
+		r.client.Close()
+	}
+}
+
+// spawn runs a function that ends with the router. Close waits for it, unless Close came first.
+func (r *Router) spawn(f func()) {
+	r.spawning.Lock()
+	defer r.spawning.Unlock()
+	if r.ctx.Err() == nil {
+		r.running.Go(f)
+	} else {
+		go f()
+	}
+}
+
+func (r *Router) dial(ctx context.Context) (_ *client.Client, err error) {
+	r.dialing.Lock()
+	defer r.dialing.Unlock()
+	if r.client == nil {
+		r.client, err = r.o.Dial(ctx)
+	}
+	return r.client, err
+}
+
+// send gives a copy to its target, and reports whether it had to start one.
+func (r *Router) send(key targetKey, c messageCopy) (started bool) {
+	for {
+		r.mu.Lock()
+		t := r.targets[key]
+		if t == nil {
+			t, started = newTarget(r, key, c.queue().name), true
+			r.targets[key] = t
+			r.spawn(t.run)
+		}
+		r.mu.Unlock()
+		if t.add(c) {
+			return started
+		}
+		r.forget(t)
+	}
+}
+
+// forget removes a target that has ended.
+func (r *Router) forget(t *target) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.targets[t.key] == t {
+		delete(r.targets, t.key)
+	}
+}
+
+// deleted reports whether the registry says that a queue is gone or being deleted.
+func (r *Router) deleted(uid uint64) (deleted bool) {
+	r.o.Read(func(s *control.State) {
+		q, ok := s.QueueOf(uid)
+		deleted = !ok || q.Metadata.DeletionTimestamp != 0
+	})
+	return deleted
+}

@@ -1,0 +1,208 @@
+package exchange
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/wire"
+)
+
+const (
+	// idleTime is how long a target keeps its producer without a copy.
+	idleTime = 10 * time.Second
+	// unavailableTime is how long a target refuses copies at once if none arrives. The next one has the whole Patience.
+	unavailableTime = time.Second
+)
+
+// targetKey names a queue, and the producer id of its copies. All clients without an id share one target.
+type targetKey struct {
+	uid      uint64
+	producer string
+}
+
+// target sends copies to one queue, in the order in which they were added.
+type target struct {
+	backlog
+	router *Router
+	key    targetKey
+	name   string
+}
+
+func newTarget(r *Router, key targetKey, name string) *target {
+	return &target{router: r, key: key, name: name, backlog: backlog{added: make(chan struct{}, 1), used: time.Now()}}
+}
+
+// errUnused and errUnavailable are the reasons for which watch ends a producer.
+var (
+	errUnused      = errors.New("the target is unused")
+	errUnavailable = errors.New("the queue is unavailable")
+)
+
+// unavailable is the refusal of a copy that was not sent to an unavailable queue.
+func unavailable() *wire.Error {
+	return &wire.Error{Code: wire.NoQuorum, Detail: fmt.Sprintf("The queue has not answered for %v", Patience)}
+}
+
+// run serves the backlog with one producer after the other, until the target is unused or the router closes.
+func (t *target) run() {
+	defer t.router.forget(t)
+	for t.router.ctx.Err() == nil && !t.closeIfUnused(idleTime) {
+		ctx, cancel := context.WithCancelCause(t.router.ctx)
+		var watching sync.WaitGroup
+		watching.Go(func() { t.watch(ctx, cancel) })
+		t.serve(ctx, cancel)
+		cancel(nil)
+		watching.Wait()
+		if errors.Is(context.Cause(ctx), errUnavailable) {
+			t.awaitQueue()
+		}
+	}
+	stopping := &wire.Error{Code: wire.Stopping}
+	t.refuseNew(stopping)
+	t.refuseWaiting(stopping)
+}
+
+// watch ends the current producer when the queue has used up the patience, or the target is unused.
+func (t *target) watch(ctx context.Context, end context.CancelCauseFunc) {
+	for {
+		left := t.review(time.Now())
+		switch {
+		case left <= 0:
+			t.refuseNew(unavailable())
+			end(errUnavailable)
+			t.refuseWaiting(unavailable())
+		case t.closeIfUnused(idleTime):
+			end(errUnused)
+		}
+		select {
+		case <-time.After(min(left, stallTime/2)):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// serve opens a producer for the next copy, and gives it copies until it or ctx ends. All those have their results when
+// serve returns.
+func (t *target) serve(ctx context.Context, end context.CancelCauseFunc) {
+	if !t.awaitCopy(ctx) {
+		return
+	}
+	p, err := t.open(ctx, 2*Patience)
+	if err != nil {
+		if why, ok := errors.AsType[*wire.Error](err); ok && ctx.Err() == nil && !passes(why) {
+			t.refuseWaiting(why)
+		} else {
+			pause(ctx)
+		}
+		return
+	}
+	// Close ends the producer at once with a context that has ended. Its error repeats the results of the copies.
+	closed := make(chan struct{})
+	context.AfterFunc(ctx, func() { _ = p.Close(ctx); close(closed) })
+	for first := true; t.awaitCopy(ctx) && t.sendNext(ctx, p, first); first = false {
+	}
+	end(nil)
+	<-closed
+}
+
+// passes reports whether a queue that refuses a producer may soon take one.
+func passes(why *wire.Error) bool {
+	retry := why.Retry()
+	return why.Code != wire.TooManyProducers &&
+		(retry == wire.RetryNow || retry == wire.RetryLater || retry == wire.RetryOther)
+}
+
+func (t *target) open(ctx context.Context, patience time.Duration) (*client.Producer, error) {
+	c, err := t.router.dial(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return c.Producer(ctx, t.name, client.ProducerOptions{
+		Want: wire.Stored(wire.Written), ID: t.key.producer, Shared: t.key.producer != "", UID: t.key.uid,
+		Window: StalledCopiesMax, WindowBytes: StalledBytesMax, Patience: patience,
+	})
+}
+
+// awaitCopy waits until a copy is waiting. It returns false if ctx ends first.
+func (t *target) awaitCopy(ctx context.Context) bool {
+	for !t.hasWaiting() {
+		select {
+		case <-t.added:
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
+}
+
+// sendNext gives the next copy to the producer, and reports whether that takes more. A copy that a producer does not
+// take goes to the next producer, unless it was the first.
+func (t *target) sendNext(ctx context.Context, p *client.Producer, first bool) bool {
+	c, ok := t.next()
+	if !ok {
+		return true
+	}
+	err := p.Send(ctx, c.forProducer(), func(r client.Result) {
+		if r.Outcome != client.OK && errors.Is(context.Cause(ctx), errUnavailable) {
+			r = afterPatience(r)
+		}
+		t.release(c, r.Outcome != client.Indeterminate)
+		c.finish(&r)
+	})
+	if err == nil {
+		return true
+	}
+	why, refused := errors.AsType[*wire.Error](err)
+	switch {
+	case errors.Is(context.Cause(ctx), errUnavailable):
+		why = unavailable()
+	case ctx.Err() != nil || p.Ended() && !first:
+		t.putBack(c)
+		return false
+	case !refused:
+		why = &wire.Error{Code: wire.ForwardBroken, Detail: err.Error()}
+	}
+	t.release(c, false)
+	c.refuse(why)
+	return ctx.Err() == nil && !p.Ended()
+}
+
+// afterPatience explains the result of a copy whose producer was ended because the queue is unavailable.
+func afterPatience(r client.Result) client.Result {
+	switch {
+	case r.Outcome == client.Indeterminate:
+		r.Err = &wire.Error{Code: wire.ConnectionLost, Detail: unavailable().Detail}
+	case r.Outcome == client.Refused && r.Err.Code == wire.BodyBroken:
+		r.Err = unavailable()
+	}
+	return r
+}
+
+// awaitQueue waits until an unavailable queue answers, or no copy has arrived for unavailableTime.
+func (t *target) awaitQueue() {
+	ctx, cancel := context.WithCancel(t.router.ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		for pause(ctx) && !t.closeIfUnused(unavailableTime) {
+		}
+		cancel()
+	})
+	for {
+		p, err := t.open(ctx, -1)
+		if err == nil {
+			cancel()
+			_ = p.Close(ctx) // it has no messages
+		}
+		if why, ok := errors.AsType[*wire.Error](err); ok && !passes(why) || !pause(ctx) {
+			break
+		}
+	}
+	cancel()
+	watching.Wait()
+	t.refuseNew(nil)
+}
