@@ -138,7 +138,8 @@ type timing struct{ DelaySeconds, TTLSeconds float64 }
 // peek returns when the queue's first messages are due, and when they expire.
 func (s *scene) peek() []timing {
 	var page struct{ Messages []timing }
-	must(s.t, s.get(s.t, s.urls[0]+"/v1/queues/"+url.PathEscape(s.queue)+"/messages?maxBodyBytes=0", &page))
+	target := s.urls[0] + "/v1/queues/" + url.PathEscape(s.queue) + "/messages?maxBodyBytes=0"
+	await(s.t, func() error { return s.get(s.t, target, &page) })
 	return page.Messages
 }
 

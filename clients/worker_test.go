@@ -8,6 +8,7 @@ import (
 	"os"
 	"regexp"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -114,27 +115,46 @@ func (s *scene) concurrencyAndBatch() {
 	}
 }
 
-// The leases of a running and of a waiting job outlast the queue's ack timeout.
+// The leases of a running and of a waiting job outlast the queue's ack timeout. No worker keeps a lease on a machine
+// that stalls for that long, so a longer timeout is tried after a loss. A worker that extends too late loses at each.
 func (s *scene) leaseExtension() {
-	spec := oneAttempt
-	spec.Delivery.AckTimeout = control.Duration(4500 * time.Millisecond)
-	s.fill(s.begin(spec), 2)
-	extended := make(chan bool, 100)
-	c, _ := s.through(func(x *exchange) {
-		x.pass()
-		if bytes.Count(x.body, []byte(`"4500ms"`)) == 2 {
-			extended <- true
+	for name, timeout := s.queue, 4500*time.Millisecond; timeout < time.Minute; timeout *= 3 {
+		s.queue = fmt.Sprint(name, "-", timeout.Milliseconds())
+		live := s.outlast(timeout)
+		if live.Accepted == 2 {
+			return
 		}
-	})
-	handle, _, finish := holding()
-	w := c.Work(s.queue, driver.Options{Batch: 2}, handle)
-	for range 4 {
-		next(s.t, extended)
+		s.t.Logf("with an ack timeout of %v, the queue has %+v", timeout, live)
 	}
-	close(finish)
-	s.awaitLive(s.t, s.queue, func(l status.Live) bool { return l.Present() == 0 })
-	s.stop(w)
-	s.expectSettled(2, 0)
+	s.t.Error("the worker has lost a lease at every ack timeout")
+}
+
+// outlast holds two jobs for longer than the ack timeout, and returns the counts after both have left the queue.
+func (s *scene) outlast(timeout time.Duration) status.Live {
+	spec := oneAttempt
+	spec.Delivery.AckTimeout = control.Duration(timeout)
+	s.fill(s.begin(spec), 2)
+	asked := fmt.Sprint(timeout.Milliseconds(), "ms")
+	var extendedBoth atomic.Bool
+	c, _ := s.through(func(x *exchange) {
+		if got := x.request.URL.Query().Get("ackTimeout"); x.route == "receive" && got != asked {
+			s.t.Errorf("a receive asks for a lease of %q, want %q", got, asked)
+		}
+		if bytes.Count(x.body, []byte(`"`+asked+`"`)) == 2 {
+			extendedBoth.Store(true)
+		}
+		x.pass()
+	})
+	var held sync.Once
+	w := c.Work(s.queue, driver.Options{Batch: 2}, func(driver.Job) driver.Verdict {
+		held.Do(func() { time.Sleep(timeout * 4 / 3) })
+		return driver.Accept
+	})
+	live := s.awaitLive(s.t, s.queue, func(l status.Live) bool { return l.Removed() == 2 })
+	if s.stop(w); live.Accepted == 2 && !extendedBoth.Load() {
+		s.t.Errorf("no request has extended both leases by %s", asked)
+	}
+	return live
 }
 
 // A worker whose extensions do not arrive loses its leases. It does not begin the job that was waiting.

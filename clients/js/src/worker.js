@@ -13,7 +13,8 @@ const SETTLE_MAX = 1000;
 const DEFAULT_ACK_TIMEOUT_MS = 30_000;
 // A stopping worker waits for its receive. If it left, an answer on its way would cost the messages an attempt.
 const RECEIVE_WAIT_MS = 2000;
-const SETTLE_TIMEOUT_MS = 5000;
+const SETTLE_TIMEOUT_MIN_MS = 1000;
+const SETTLE_TIMEOUT_MAX_MS = 5000;
 // How long a stopping worker tries to store its last settlements.
 const FLUSH_TIMEOUT_MS = 30_000;
 const EXTEND_EVERY_MAX_MS = 3600_000; // a timer takes at most 24 days
@@ -40,6 +41,15 @@ class Job {
   json() {
     return JSON.parse(this.text());
   }
+}
+
+/**
+ * Leaves time to try another node before a lease ends. It grows with failures, because all nodes may be slow.
+ * @param {number} ackTimeoutMs
+ * @param {number} failures
+ */
+function settleTimeoutMs(ackTimeoutMs, failures) {
+  return Math.min(Math.max(ackTimeoutMs / 4, SETTLE_TIMEOUT_MIN_MS) * 2 ** failures, SETTLE_TIMEOUT_MAX_MS);
 }
 
 /** Paces the attempts of a request that is repeated without a limit, and reports an outage. */
@@ -120,7 +130,8 @@ class Leases {
     this.#changed.notify();
   }
 
-  async run() {
+  /** @param {number} ackTimeoutMs */
+  async run(ackTimeoutMs) {
     const retries = new Retries(this.#warn);
     for (;;) {
       await this.#changed.until(() => this.unsent.size > 0 || this.#flushUntil < Infinity);
@@ -130,7 +141,8 @@ class Leases {
         throw new Indeterminate(`no node has confirmed the last ${count} settlements, so their messages may return`);
       }
       try {
-        await this.#send([...this.unsent.values()].slice(0, SETTLE_MAX));
+        const batch = [...this.unsent.values()].slice(0, SETTLE_MAX);
+        await this.#send(batch, settleTimeoutMs(ackTimeoutMs, retries.failures));
         retries.failures = 0;
       } catch (error) {
         await retries.pause(error);
@@ -139,14 +151,17 @@ class Leases {
     }
   }
 
-  /** @param {Json[]} batch */
-  async #send(batch) {
+  /**
+   * @param {Json[]} batch
+   * @param {number} timeoutMs
+   */
+  async #send(batch, timeoutMs) {
     const withdraws = batch.filter(({ verb }) => verb === "withdraw");
     if (!this.#canWithdraw) for (const settlement of withdraws) settlement.verb = "release";
     const [node, body] = [this.#cluster.pick(), JSON.stringify({ settlements: batch })];
     let answer;
     try {
-      answer = await this.#cluster.send(node, { method: "POST", path: this.#path, body }, SETTLE_TIMEOUT_MS);
+      answer = await this.#cluster.send(node, { method: "POST", path: this.#path, body }, timeoutMs);
     } catch (error) {
       const { code } = asFailure(error);
       if (withdraws.length === 0 || !this.#canWithdraw || !["E5009", "E1020"].includes(code)) throw error;
@@ -240,7 +255,8 @@ export class Worker {
         await this.#changed.until(() => this.#running === 0);
         this.#leases.finish();
       });
-      for (const loop of await Promise.allSettled([receiving, this.#leases.run().finally(this.#stop)])) {
+      const settling = this.#leases.run(this.#ackTimeoutMs).finally(this.#stop);
+      for (const loop of await Promise.allSettled([receiving, settling])) {
         if (loop.status === "rejected") throw loop.reason;
       }
     } finally {

@@ -23,10 +23,16 @@ SETTLE_MAX = 1000
 DEFAULT_ACK_TIMEOUT = 30.0
 # A stopping worker waits for its receive. If it left, an answer on its way would cost the messages an attempt.
 RECEIVE_WAIT = 2.0
-SETTLE_TIMEOUT = 5.0
+SETTLE_TIMEOUT_MIN = 1.0
+SETTLE_TIMEOUT_MAX = 5.0
 # How long a stopping worker tries to store its last settlements.
 FLUSH_TIMEOUT = 30.0
 STOP_POLL = 0.05
+
+
+def settle_timeout(ack_timeout: float, failures: int) -> float:
+    """Leaves time to try another node before a lease ends. It grows with failures, because all nodes may be slow."""
+    return min(max(ack_timeout / 4, SETTLE_TIMEOUT_MIN) * 2.0 ** min(failures, 10), SETTLE_TIMEOUT_MAX)
 
 
 class Retries:
@@ -69,20 +75,21 @@ class Leases:
             for receipt in self.held:
                 self.settle(receipt, "extend", ackTimeout=format_duration(ack_timeout))
 
-    async def send_forever(self, changed: asyncio.Event) -> None:
+    async def send_forever(self, ack_timeout: float, changed: asyncio.Event) -> None:
         retries = Retries(self._queue)
         while True:
             await self._wake.wait()
             self._wake.clear()
             while self.unsent:
                 try:
-                    await self._send(list(islice(self.unsent.values(), SETTLE_MAX)))
+                    batch = list(islice(self.unsent.values(), SETTLE_MAX))
+                    await self._send(batch, settle_timeout(ack_timeout, retries.failures))
                     retries.failures = 0
                 except Failure as failure:
                     await retries.pause(failure)
                 changed.set()
 
-    async def _send(self, batch: list[Json]) -> None:
+    async def _send(self, batch: list[Json], timeout: float) -> None:
         withdraws = [settlement for settlement in batch if settlement["verb"] == "withdraw"]
         if not self._can_withdraw:
             for settlement in withdraws:
@@ -90,7 +97,7 @@ class Leases:
         path, node = queue_path(self._queue) + "/messages/settle", self._cluster.pick()
         request = Request("POST", path, body=json.dumps({"settlements": batch}).encode())
         try:
-            results = (await self._cluster.send(node, request, SETTLE_TIMEOUT))["results"]
+            results = (await self._cluster.send(node, request, timeout))["results"]
         except Failure as failure:
             if not (withdraws and self._can_withdraw and failure.code in ("E5009", "E1020")):
                 raise
@@ -163,7 +170,7 @@ class Worker:
         if not await self._read_policy():
             return
         receiver = asyncio.create_task(self._receive())
-        sender = asyncio.create_task(self._leases.send_forever(self._changed))
+        sender = asyncio.create_task(self._leases.send_forever(self._ack_timeout, self._changed))
         extender = asyncio.create_task(self._leases.extend_forever(self._ack_timeout))
         try:
             while not (self._stopping() or receiver.done() or sender.done()):
