@@ -137,6 +137,19 @@ func TestKeys(t *testing.T) {
 	}
 }
 
+// TestExchange runs at sizes without targets. The run fails unless every queue stores every message, and every key
+// reaches one queue.
+func TestExchange(t *testing.T) {
+	t.Parallel()
+	r := measured(t, newCommand(new(exchangeBench)),
+		"--queues 2 --replicas 1 --in-flight 8 --runs 2 --duration 20ms --warm-up 0 --bindings 10,200 --lookups 500",
+		"to 2 queues of 1 replica", "exchange:", "topic:")
+	if len(r.FanOuts) != 1 || r.FanOuts[0].Ratio.N != 2 || r.FanOuts[0].Ratio.Min <= 0 || len(r.Routing) != 2 ||
+		len(r.Gates) > 0 {
+		t.Errorf("%+v", r)
+	}
+}
+
 func TestBody(t *testing.T) {
 	b := measured(t, newCommand(new(bodyBench)), "--size 1MiB --replicas 1").Body
 	if b.Bytes != 1<<20 || b.Published <= 0 || b.Read <= 0 || b.PeakRSS == 0 {

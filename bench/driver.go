@@ -120,6 +120,8 @@ type weidaSession struct {
 	consumers []*client.Consumer
 	cancel    context.CancelFunc // ends the consumers' goroutines
 	consuming sync.WaitGroup
+
+	routingKey string // if the producer is on an exchange
 }
 
 // consume empties a queue and starts its consumer.
@@ -144,6 +146,7 @@ func (s *weidaSession) Send(ctx context.Context, queue int, body []byte, done fu
 	if len(body) > wire.InlineMax {
 		m = client.Message{Body: bytes.NewReader(body), Length: int64(len(body))}
 	}
+	m.RoutingKey = s.routingKey
 	return s.producers[queue].Send(ctx, m, func(r client.Result) {
 		if s.spec.Window > 0 {
 			s.events.Timed(r.Latency)

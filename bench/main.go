@@ -10,6 +10,7 @@
 //	bench failover   the pause of producers after their leader is killed or cut off
 //	bench delayed many delayed messages
 //	bench keys    many idempotency keys
+//	bench exchange   publishing through an exchange, and the time to route a key
 //	bench body    one large body
 //	bench backup  the memory and speed of a backup
 //	bench beside  the latency of one queue while another has a fault
@@ -43,7 +44,7 @@ func main() {
 	for _, b := range []benchmark{
 		&walBench{sizes: walFull}, &pubBench{sizes: pubFull}, new(subBench), &besideBench{warm: 2 * time.Second},
 		new(scaleBench), new(coldStartBench), new(failoverBench), new(delayedBench), new(bodyBench), new(backupBench),
-		new(keysBench),
+		new(keysBench), new(exchangeBench),
 	} {
 		root.AddCommand(newCommand(b))
 	}

@@ -1,0 +1,245 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"weida/bench/internal/load"
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/internal/adminclient"
+	"weida/internal/routing"
+)
+
+// exchangeBench is `bench exchange`.
+type exchangeBench struct {
+	queues, bindings       []int
+	replicas, window, runs int
+	lookups                int
+	bytes                  sizeFlag
+	warm, duration         time.Duration
+	profile                string
+}
+
+// The exchange through which the messages go, the key of its bindings, and the routing key of the messages.
+const (
+	exchangeName    = "orders"
+	exchangePattern = "order.*.paid"
+	exchangeKey     = "order.eu.paid"
+)
+
+// fanOut compares publishing to some queues through an exchange with one direct producer for each queue.
+type fanOut struct {
+	Queues   int      `json:"queues"`
+	Replicas int      `json:"replicas"`
+	Bytes    int      `json:"bytes"`
+	Direct   copyRate `json:"direct"`
+	Routed   copyRate `json:"routed"`
+	Ratio    sample   `json:"ratio"` // of the routed rate to the direct one in the same run
+}
+
+// copyRate is the speed and the cost of storing copies. A copy is one message in one queue.
+type copyRate struct {
+	Rate   sample    `json:"copies_per_second"`
+	Nodes  []float64 `json:"node_us"` // CPU time per copy
+	Client float64   `json:"client_us"`
+}
+
+func (o *exchangeBench) command(r *run) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "exchange",
+		Short: "Publishing through an exchange against direct publishing, and routing time against bindings",
+	}
+	o.bytes = smallBody
+	f := c.Flags()
+	f.IntSliceVar(&o.queues, "queues", []int{1, 10}, "numbers of bound queues; 0 skips this part")
+	f.IntVar(&o.replicas, "replicas", 3, "replicas of each queue, and nodes")
+	f.Var(&o.bytes, "size", "size of each body")
+	f.IntVar(&o.window, "in-flight", 256, "unanswered messages of each producer")
+	f.IntVar(&o.runs, "runs", 5, "repeats of each case")
+	f.DurationVar(&o.duration, "duration", 2*time.Second, "length of the measured part of a pass")
+	f.DurationVar(&o.warm, "warm-up", 500*time.Millisecond, "load before the measured part")
+	f.IntSliceVar(&o.bindings, "bindings", []int{targetFewBindings, targetManyBindings},
+		"the two numbers of bindings whose routing time is compared; 0 skips this part")
+	f.IntVar(&o.lookups, "lookups", 1_000_000, "routing keys in each repeat of that part")
+	f.StringVar(&o.profile, "profile", "", "directory for CPU profiles of the nodes and the client in the last run")
+	f.BoolVar(&r.gate, "gate", false, gateUsage+"; only the default numbers of queues and bindings have targets")
+	return c
+}
+
+func (o *exchangeBench) prepare(r *run) error {
+	r.Samples = o.runs
+	if len(o.queues) == 1 && o.queues[0] == 0 {
+		o.queues = nil
+	}
+	for _, n := range o.queues {
+		if n < 1 || n > wire.TargetsMax {
+			return fmt.Errorf("--queues %d: from 1 to %d", n, wire.TargetsMax)
+		}
+	}
+	switch {
+	case o.window < 1 || o.runs < 1 || o.lookups < 1 || o.duration <= 0 || o.warm < 0:
+		return errors.New("--in-flight, --runs, --lookups and --duration must be positive, and --warm-up not negative")
+	case o.bytes < 1 || o.bytes > wire.RoutedBodyMax:
+		return fmt.Errorf("--size: from 1 B to %s", sizeName(wire.RoutedBodyMax))
+	case len(o.bindings) == 1 && o.bindings[0] == 0:
+		o.bindings = nil
+	case len(o.bindings) != 2 || o.bindings[0] < 1 || o.bindings[1] < o.bindings[0]:
+		return errors.New("--bindings takes two positive numbers, the smaller first, or 0")
+	}
+	return checkReplicas(o.replicas)
+}
+
+func (o *exchangeBench) measure(ctx context.Context, r *run) error {
+	for _, queues := range o.queues {
+		r.announce("an exchange with " + plural(queues, "queue"))
+		spec := clusterSpec{queues: queues, replicas: o.replicas, balanced: true}
+		d, err := startDriver(ctx, r.dir, spec, wantOf(o.replicas), 1)
+		if err != nil {
+			return err
+		}
+		f, err := o.compare(ctx, d)
+		if err := errors.Join(err, d.end()); err != nil {
+			return err
+		}
+		if r.FanOuts = append(r.FanOuts, f); queues == 1 || queues == 10 {
+			r.atLeast("copies through an exchange to "+plural(queues, "queue")+", per direct one", f.Ratio.Median, 0.8)
+		}
+	}
+	if o.bindings == nil {
+		return nil
+	}
+	for _, typ := range []routing.Type{routing.Direct, routing.Topic} {
+		r.announce("routing in a " + string(typ) + " exchange")
+		t, err := compareRouting(typ, o.bindings[0], o.bindings[1], o.lookups, o.runs)
+		if err != nil {
+			return err
+		}
+		if r.Routing = append(r.Routing, t); t.Few == targetFewBindings && t.Many == targetManyBindings {
+			r.atMost(fmt.Sprintf("%s routing time with %d bindings, per that with %d", typ, t.Many, t.Few), t.Ratio.Median, 2)
+		}
+	}
+	return nil
+}
+
+// compare binds all queues to an exchange, and runs direct and routed passes in turn.
+func (o *exchangeBench) compare(ctx context.Context, d *weidaDriver) (fanOut, error) {
+	f := fanOut{Queues: d.spec.queues, Replicas: o.replicas, Bytes: int(o.bytes)}
+	if err := d.bindAll(ctx); err != nil {
+		return f, err
+	}
+	var direct, routed []pass
+	ways := []struct {
+		name      string
+		cluster   load.Cluster
+		producers int
+		passes    *[]pass
+	}{{"direct", d, f.Queues, &direct}, {"exchange", exchangeDriver{d}, 1, &routed}}
+	spec := load.Spec{Bytes: f.Bytes, Window: o.window, Warm: o.warm, Duration: o.duration}
+	ratios := make([]float64, o.runs)
+	for i := range ratios {
+		for _, way := range ways {
+			if o.profile != "" && i == o.runs-1 {
+				spec.Profile = fmt.Sprintf("%s/%s-%d", o.profile, way.name, f.Queues)
+			}
+			m := meter{pids: d.Pids(), dir: d.Dir}
+			result, err := load.Run(ctx, way.cluster, way.producers, spec, m.read)
+			if err == nil {
+				err = d.purgeAll(ctx)
+			}
+			if err != nil {
+				return f, fmt.Errorf("%s: %w", way.name, err)
+			}
+			result.Messages *= int64(f.Queues / way.producers)
+			*way.passes = append(*way.passes, pass{result, m.used})
+		}
+		ratios[i] = routed[i].Rate() / direct[i].Rate()
+		ways[0], ways[1] = ways[1], ways[0]
+	}
+	f.Direct, f.Routed, f.Ratio = o.copyRate(direct), o.copyRate(routed), summarize(ratios)
+	return f, nil
+}
+
+func (o *exchangeBench) copyRate(passes []pass) copyRate {
+	rate, sum := total(passes...)
+	c := copyRate{Rate: rate, Client: sum.perMessage(sum.client)}
+	for _, d := range sum.nodes[:o.replicas] {
+		c.Nodes = append(c.Nodes, sum.perMessage(d))
+	}
+	return c
+}
+
+// bindAll creates the exchange, and binds every queue to it.
+func (d *weidaDriver) bindAll(ctx context.Context) error {
+	if _, err := d.admins[0].ApplyExchange(ctx, exchangeName, control.ExchangeType(routing.Topic)); err != nil {
+		return err
+	}
+	list := make([]control.Binding, d.spec.queues)
+	for i := range list {
+		list[i] = control.Binding{Queue: queueName(i), Key: exchangePattern}
+	}
+	_, err := d.admins[0].Bind(ctx, exchangeName, list, adminclient.BindOptions{})
+	return err
+}
+
+func (d *weidaDriver) purgeAll(ctx context.Context) error {
+	return d.eachQueue(func(i int, c *client.Client) error {
+		_, err := c.Purge(ctx, queueName(i))
+		return err
+	})
+}
+
+// exchangeDriver has one producer, on the exchange. To package load, that is a cluster with one queue.
+type exchangeDriver struct{ *weidaDriver }
+
+// Open implements load.Cluster.
+func (d exchangeDriver) Open(ctx context.Context, spec load.Spec, e load.Events) (load.Session, error) {
+	p, err := d.clients[0].ExchangeProducer(ctx, exchangeName, client.ProducerOptions{Want: d.want, Window: spec.Window})
+	if err != nil {
+		return nil, err
+	}
+	s := &weidaSession{
+		driver: d.weidaDriver, spec: spec, events: e, routingKey: exchangeKey, cancel: func() {},
+		producers: make([]*client.Producer, d.spec.queues),
+	}
+	s.producers[0] = p
+	if s.audit, err = beginAudit(ctx, d.cluster, spec); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return exchangeSession{s}, nil
+}
+
+// exchangeSession is a weidaSession whose messages reach every queue.
+type exchangeSession struct{ *weidaSession }
+
+// Verify implements load.Session.
+func (s exchangeSession) Verify(ctx context.Context, published int64) (float64, error) {
+	return s.weidaSession.Verify(ctx, published*int64(s.driver.spec.queues))
+}
+
+func (r *report) exchangeLines(w io.Writer) {
+	for _, f := range r.FanOuts {
+		fmt.Fprintf(w, "\nmessages of %s to %s of %s\n", sizeName(int64(f.Bytes)), plural(f.Queues, "queue"),
+			plural(f.Replicas, "replica"))
+		line := func(name string, c copyRate) {
+			fmt.Fprintf(w, "  %-9s %.0f copies/s (%.0f to %.0f); CPU µs per copy: nodes %.1f, client %.1f\n", name+":",
+				c.Rate.Median, c.Rate.Min, c.Rate.Max, c.Nodes, c.Client)
+		}
+		line("direct", f.Direct)
+		line("exchange", f.Routed)
+		fmt.Fprintf(w, "  ratio:    %.2f (%.2f to %.2f)\n", f.Ratio.Median, f.Ratio.Min, f.Ratio.Max)
+	}
+	if len(r.Routing) > 0 {
+		fmt.Fprintf(w, "\ntime to route one key\n")
+	}
+	for _, t := range r.Routing {
+		fmt.Fprintf(w, "  %-7s %.0f ns with %s, %.0f ns with %d; ratio %.2f (%.2f to %.2f)\n", t.Type+":",
+			t.FewTime.Median, plural(t.Few, "binding"), t.ManyTime.Median, t.Many, t.Ratio.Median, t.Ratio.Min, t.Ratio.Max)
+	}
+}
