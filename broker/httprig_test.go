@@ -92,6 +92,8 @@ type httpAnswer struct {
 	admin.PublishResult
 	admin.PeekedMessages
 	Results []admin.PublishResult `json:"results"`
+	Copies  []admin.PublishResult `json:"copies"`
+	Seconds *float64              `json:"seconds"`
 	Field   string                `json:"field"`
 }
 

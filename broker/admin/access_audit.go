@@ -125,11 +125,13 @@ const consoleHeader = "X-Weida-Console"
 // noteRoute decides whether a request is logged even if it is allowed. That is a change other than a dry run. Of the
 // requests for messages, it is only a publish or a peek from the web page, so that applications do not fill the log.
 func noteRoute(rt *httpapi.Route, c *httpapi.Call) {
-	if !strings.HasPrefix(rt.Path, httpmsg.Path) {
-		c.Audit.Logged = rt.Method != http.MethodGet && rt.Path != describePath && c.URL.Query().Get("dryRun") != "1"
+	if !httpmsg.IsRoute(rt) {
+		reads := rt.Method == http.MethodGet || rt.Path == describePath || rt.Path == keyWindowPath
+		c.Audit.Logged = !reads && c.URL.Query().Get("dryRun") != "1"
 		return
 	}
-	if rt.Path != httpmsg.Path || c.Header["Sec-Fetch-Site"] == nil && c.Header[consoleHeader] == nil {
+	fromPage := c.Header["Sec-Fetch-Site"] != nil || c.Header[consoleHeader] != nil
+	if !fromPage || rt.Path != httpmsg.Path && rt.Path != httpmsg.ExchangePath {
 		return
 	}
 	verb := "publish"
@@ -138,6 +140,9 @@ func noteRoute(rt *httpapi.Route, c *httpapi.Call) {
 	}
 	c.Audit.Logged = true
 	c.Note("verb", verb)
+	if rt.Path == httpmsg.ExchangePath {
+		c.Note("kind", string(control.KindExchange))
+	}
 	c.Note("name", c.Name)
 }
 

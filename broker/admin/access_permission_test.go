@@ -183,6 +183,9 @@ var openRoutes = map[string]httpapi.Need{
 	"POST /v1/exchanges/{name}/bindings": httpapi.ExchangeConsumer,
 	"POST /v1/exchanges/{name}/unbind":   httpapi.ExchangeConsumer,
 
+	"POST " + httpmsg.ExchangePath: httpapi.ExchangePublisher, "POST " + keyWindowPath: httpapi.ExchangePublisher,
+	"POST " + httpmsg.ExchangePath + "/batch": httpapi.ExchangePublisher,
+
 	"GET /": httpapi.AnyKey, "GET /page.css": httpapi.AnyKey, "GET /page.js": httpapi.AnyKey,
 	"GET /modules/{name}": httpapi.AnyKey, "GET /v1/whoami": httpapi.AnyKey, "GET /v1/overview": httpapi.AnyKey,
 	"GET /v1/overview/queues/{name}": httpapi.QueueUser,

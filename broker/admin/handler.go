@@ -95,8 +95,8 @@ func newHandler(n Node, o Options) *handler {
 	// The OpenAPI description lists the routes in this order.
 	h.routes = slices.Concat(
 		resources.routes(), resources.bindingRoutes(), queue.userRoutes(), queue.redriveRoutes(), queue.lossRoutes(),
-		purgeRoutes{queue, o.Messages}.routes(), messages.Routes(), resources.nodeRoutes(), h.quorum.routes(),
-		h.overview.routes(), info.routes(), pageRoutes(),
+		purgeRoutes{queue, o.Messages}.routes(), messages.Routes(), resources.keyWindowRoutes(), resources.nodeRoutes(),
+		h.quorum.routes(), h.overview.routes(), info.routes(), pageRoutes(),
 	)
 	return h
 }

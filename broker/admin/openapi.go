@@ -92,7 +92,7 @@ func (s *schemas) operation(rt httpapi.Route, refused fields) fields {
 	}
 	op := fields{field("summary", rt.Summary), field("x-permission", rt.Needs.String())}
 	if rt.Method != http.MethodGet {
-		messages := strings.HasPrefix(rt.Path, httpmsg.Path)
+		messages := httpmsg.IsRoute(&rt)
 		header := fields{
 			field("name", Header), field("in", "header"), field("required", !messages),
 			field("schema", fields{field("const", "1")}),
@@ -125,7 +125,7 @@ func (s *schemas) operation(rt httpapi.Route, refused fields) fields {
 		r := responses[i].Value.(fields)
 		r[1].Value = append(r[1].Value.(fields), s.contents(a)...)
 	}
-	if strings.HasPrefix(rt.Path, httpmsg.Path) && rt.Body != nil { // a refusal by the queue comes as an outcome
+	if httpmsg.IsRoute(&rt) && rt.Body != nil { // a refusal by the queue comes as an outcome
 		refused = fields{field("anyOf", []fields{refused, s.of(reflect.TypeOf(rt.Answers[0].Body))})}
 	}
 	return append(op, field("responses", append(responses, field("default", fields{

@@ -1368,6 +1368,11 @@ paths:
         description: how long after its publish the message expires
         schema:
           type: string
+      - name: priority
+        in: query
+        description: from 0, the default, to 31; the highest is delivered first
+        schema:
+          type: string
       - name: want
         in: query
         description: "the evidence to request: accepted, stored:written, stored:flushed or replicated:N[:flushed]; the default is stored, at the queue's durability"
@@ -1634,6 +1639,210 @@ paths:
                 anyOf:
                 - $ref: "#/components/schemas/ErrorBody"
                 - $ref: "#/components/schemas/SettleResults"
+  /v1/exchanges/{name}/messages:
+    post:
+      summary: publish the body to each queue that the routing key reaches; 424 is below_request or partial
+      x-permission: exchange-publisher
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: routingKey
+        in: query
+        description: selects the queues; at most 255 bytes, and empty by default
+        schema:
+          type: string
+      - name: delay
+        in: query
+        description: how long the message waits before its first delivery
+        schema:
+          type: string
+      - name: ttl
+        in: query
+        description: how long after its publish the message expires
+        schema:
+          type: string
+      - name: priority
+        in: query
+        description: from 0, the default, to 31; the highest is delivered first
+        schema:
+          type: string
+      - name: want
+        in: query
+        description: "the evidence to request: accepted, stored:written, stored:flushed or replicated:N[:flushed]; the default is stored, at the queue's durability"
+        schema:
+          type: string
+      - name: within
+        in: query
+        description: how long after the commit to wait for the replicas that want names; 5s by default, at most 1m
+        schema:
+          type: string
+      - name: producer
+        in: query
+        description: a producer id, with which the queue recognizes a repeated seq
+        schema:
+          type: string
+      - name: seq
+        in: query
+        description: the sequence of the first message, from 1; required with producer
+        schema:
+          type: string
+      - name: allowUnroutable
+        in: query
+        description: 1 makes a message ok if it matches no queue
+        schema:
+          type: string
+      - name: Idempotency-Key
+        in: header
+        description: 1 to 255 visible ASCII characters, by which the queue recognizes a repeat
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: false
+        schema:
+          const: "1"
+        description: required on the loopback port
+      requestBody:
+        content:
+          "*/*": {}
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ExchangeResult"
+        "424":
+          description: Failed Dependency
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ExchangeResult"
+        "504":
+          description: Gateway Timeout
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ExchangeResult"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                anyOf:
+                - $ref: "#/components/schemas/ErrorBody"
+                - $ref: "#/components/schemas/ExchangeResult"
+  /v1/exchanges/{name}/messages/batch:
+    post:
+      summary: publish several messages to an exchange, in order
+      x-permission: exchange-publisher
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: want
+        in: query
+        description: "the evidence to request: accepted, stored:written, stored:flushed or replicated:N[:flushed]; the default is stored, at the queue's durability"
+        schema:
+          type: string
+      - name: within
+        in: query
+        description: how long after the commit to wait for the replicas that want names; 5s by default, at most 1m
+        schema:
+          type: string
+      - name: producer
+        in: query
+        description: a producer id, with which the queue recognizes a repeated seq
+        schema:
+          type: string
+      - name: seq
+        in: query
+        description: the sequence of the first message, from 1; required with producer
+        schema:
+          type: string
+      - name: allowUnroutable
+        in: query
+        description: 1 makes a message ok if it matches no queue
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: false
+        schema:
+          const: "1"
+        description: required on the loopback port
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/BatchRequest"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ExchangeResults"
+        "424":
+          description: Failed Dependency
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ExchangeResults"
+        "504":
+          description: Gateway Timeout
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ExchangeResults"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                anyOf:
+                - $ref: "#/components/schemas/ErrorBody"
+                - $ref: "#/components/schemas/ExchangeResults"
+  /v1/exchanges/{name}/key-window:
+    post:
+      summary: how long all queues that some routing keys reach remember an idempotency key; changes nothing
+      x-permission: exchange-publisher
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/KeyWindowRequest"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/KeyWindow"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /v1/nodes:
     get:
       summary: list the nodes by name, or watch them
@@ -2533,6 +2742,11 @@ components:
           anyOf:
           - type: string
           - type: "null"
+        priority:
+          type: integer
+          format: int
+        routingKey:
+          type: string
     BatchRequest:
       type: object
       properties:
@@ -3031,6 +3245,38 @@ components:
       - election
       - heartbeat
       - streams
+    CopyResult:
+      type: object
+      properties:
+        queue:
+          type: string
+        offset:
+          anyOf:
+          - type: integer
+            format: uint64
+          - type: "null"
+        term:
+          type: integer
+          format: uint64
+        outcome:
+          type: string
+        evidence:
+          anyOf:
+          - $ref: "#/components/schemas/Evidence"
+          - type: "null"
+        repeat:
+          type: boolean
+        code:
+          type: string
+        detail:
+          type: string
+      required:
+      - queue
+      - term
+      - outcome
+      - evidence
+      - code
+      - detail
     Counters:
       type: object
       properties:
@@ -3068,6 +3314,11 @@ components:
         udpDropped:
           type: integer
           format: uint64
+        routed:
+          type: object
+          additionalProperties:
+            type: integer
+            format: uint64
         latency:
           type: object
           additionalProperties:
@@ -3399,6 +3650,50 @@ components:
           description: set by the node; ignored in a request
       required:
       - metadata
+    ExchangeResult:
+      type: object
+      properties:
+        exchange:
+          type: string
+        seq:
+          type: integer
+          format: uint64
+        outcome:
+          type: string
+        evidence:
+          anyOf:
+          - $ref: "#/components/schemas/Evidence"
+          - type: "null"
+        repeat:
+          type: boolean
+        code:
+          type: string
+        detail:
+          type: string
+        latency_ms:
+          type: number
+        copies:
+          type: array
+          items:
+            $ref: "#/components/schemas/CopyResult"
+      required:
+      - exchange
+      - seq
+      - outcome
+      - evidence
+      - code
+      - detail
+      - latency_ms
+      - copies
+    ExchangeResults:
+      type: object
+      properties:
+        results:
+          type: array
+          items:
+            $ref: "#/components/schemas/ExchangeResult"
+      required:
+      - results
     ExchangeSpec:
       type: object
       properties:
@@ -3919,6 +4214,24 @@ components:
           type: string
       required:
       - listen
+    KeyWindow:
+      type: object
+      properties:
+        seconds:
+          anyOf:
+          - type: number
+          - type: "null"
+      required:
+      - seconds
+    KeyWindowRequest:
+      type: object
+      properties:
+        routingKeys:
+          type: array
+          items:
+            type: string
+      required:
+      - routingKeys
     LatencyList:
       type: object
       properties:
@@ -4189,6 +4502,13 @@ components:
         seq:
           type: integer
           format: uint64
+        priority:
+          type: integer
+          format: uint8
+        exchange:
+          type: string
+        routingKey:
+          type: string
         headers:
           type: object
           additionalProperties:

@@ -53,3 +53,13 @@ type RouteResponse struct {
 	// TooManyTargets says that the key reaches too many queues. Queues is then empty.
 	TooManyTargets bool `json:"tooManyTargets"`
 }
+
+// KeyWindowRequest is the body of POST /v1/exchanges/NAME/key-window.
+type KeyWindowRequest struct {
+	RoutingKeys []string `json:"routingKeys"`
+}
+
+// KeyWindow is the shortest time for which any queue that the routing keys reach remembers an idempotency key.
+type KeyWindow struct {
+	Seconds *float64 `json:"seconds"` // nil if they reach no queue
+}

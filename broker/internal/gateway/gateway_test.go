@@ -43,7 +43,8 @@ func TestRequestsReuseConnectionAndProducer(t *testing.T) {
 	publish := func(seq, offset uint64) {
 		t.Helper()
 		res := g.Publish(t.Context(), endpoint.Fingerprint{1}, &gateway.Request{
-			Queue: "q", Want: wire.Stored(wire.Flushed), Producer: "p", Seq: seq, Messages: make([]gateway.Message, 1),
+			To: gateway.Destination{Name: "q"}, Want: wire.Stored(wire.Flushed), Producer: "p", Seq: seq,
+			Messages: make([]gateway.Message, 1),
 		})[0]
 		if res.Outcome != client.OK || res.Offset != offset {
 			t.Fatalf("sequence %d: %+v, %v", seq, res, res.Err)
@@ -77,7 +78,8 @@ func TestIdleProducersAreBoundedInMemory(t *testing.T) {
 	const most = gateway.IdleBytesMax / (batch * size)
 	for i := range most + 1 {
 		res := g.Publish(t.Context(), endpoint.Fingerprint{1}, &gateway.Request{
-			Queue: "q", Want: wire.Stored(wire.Written), Producer: fmt.Sprint("p", i), Seq: 1, Messages: messages,
+			To: gateway.Destination{Name: "q"}, Want: wire.Stored(wire.Written), Producer: fmt.Sprint("p", i), Seq: 1,
+			Messages: messages,
 		})[batch-1]
 		if res.Outcome != client.OK {
 			t.Fatalf("batch %d: %+v, %v", i, res, res.Err)

@@ -13,7 +13,8 @@ import (
 // producerKey says which requests can use a producer.
 type producerKey struct {
 	connection *connection
-	queue, id  string
+	to         Destination
+	id         string
 }
 
 // producer serves one request or one share at a time, so a slow body delays no other request. The producers of one id
@@ -79,9 +80,12 @@ func (g *Gateway) takeProducer(
 		p.abort()
 	}
 	// Each message names its evidence. The gateway reconnects by itself, because only it knows what may be resent.
-	p, err := key.connection.client.Producer(ctx, key.queue, client.ProducerOptions{
-		Want: wire.Accepted(), ID: key.id, Shared: key.id != "", Patience: -1,
-	})
+	open := key.connection.client.Producer
+	o := client.ProducerOptions{Want: wire.Accepted(), ID: key.id, Shared: key.id != "", Patience: -1}
+	if key.to.Exchange {
+		open, o.Want, o.Window = key.connection.client.ExchangeProducer, wire.Want{}, Window
+	}
+	p, err := open(ctx, key.to.Name, o)
 	if err != nil {
 		return nil, false, err
 	}

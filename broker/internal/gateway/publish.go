@@ -27,6 +27,8 @@ type Message struct {
 	Headers    wire.Headers
 	Delay, TTL time.Duration
 	Key        string // the idempotency key; "" for none
+	Priority   uint8
+	RoutingKey string // only for an exchange
 }
 
 // Upload is a body above wire.InlineMax that is passed on while it arrives.
@@ -40,15 +42,23 @@ type Upload interface {
 	Interrupt()
 }
 
-// Request publishes messages to one queue, in order.
+// Destination is a queue or an exchange.
+type Destination struct {
+	Name     string
+	Exchange bool
+}
+
+// Request publishes messages to one queue or exchange, in order.
 type Request struct {
-	Queue    string
+	To       Destination
 	Want     wire.Want // the zero value asks for the queue's durability
 	Within   time.Duration
 	Producer string // "" for none
 	Seq      uint64 // of the first message; the others follow. It is 1 without a producer.
 	Messages []Message
 	Upload   Upload // if not nil, it is the body of the only message
+	// AllowUnroutable makes a message to an exchange ok if it matches no queue.
+	AllowUnroutable bool
 
 	guessed bool // the last attempt took its want from the offer that an earlier request got
 	tried   bool // an attempt was made
@@ -73,6 +83,7 @@ func (r *Request) message(i int, want wire.Want) client.Message {
 	from := &r.Messages[i]
 	m := client.Message{
 		Want: want, Within: r.Within, Headers: from.Headers, Delay: from.Delay, TTL: from.TTL, IdempotencyKey: from.Key,
+		Priority: from.Priority, RoutingKey: from.RoutingKey, AllowUnroutable: r.AllowUnroutable,
 	}
 	if r.Producer != "" {
 		m.Seq = r.Seq + uint64(i)
@@ -94,6 +105,8 @@ func (r *Request) mayResend(i int, res client.Result) bool {
 	switch {
 	case r.Upload != nil && r.Upload.Begun():
 		return false
+	case r.To.Exchange: // the node has already tried each queue again
+		return res.Outcome == client.Refused && r.spoils(res)
 	case res.Outcome == client.Refused:
 		return leaderMoves(res.Err) || outdated(res.Err) || res.Err.Code == wire.BodyBroken || r.guessedWrong(res.Err)
 	}
@@ -105,6 +118,9 @@ func (r *Request) guessedWrong(e *wire.Error) bool { return r.guessed && e.Code 
 
 // spoils reports whether a result shows that its producer is of no further use.
 func (r *Request) spoils(res client.Result) bool {
+	if r.To.Exchange { // the failure of a copy, or the offer of its queue, says nothing about the producer
+		return res.Err != nil && res.Copies() == nil && leaderMoves(res.Err)
+	}
 	return res.Err != nil && (leaderMoves(res.Err) || outdated(res.Err) || r.guessedWrong(res.Err))
 }
 
@@ -171,7 +187,7 @@ func (g *Gateway) attempt(
 		return pending, err
 	}
 	defer g.release(c, r.purpose())
-	key := producerKey{c, r.Queue, r.Producer}
+	key := producerKey{c, r.To, r.Producer}
 	if r.shares() {
 		s, reused, err := g.join(limited, shareKey{key, r.Want, r.Within}, r)
 		if s != nil {

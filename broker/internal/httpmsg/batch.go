@@ -32,6 +32,8 @@ type BatchMessage struct {
 	Delay          control.Duration  `json:"delay,omitempty"`
 	TTL            control.Duration  `json:"ttl,omitempty"`
 	IdempotencyKey *string           `json:"idempotencyKey,omitempty"`
+	Priority       int               `json:"priority,omitempty"`
+	RoutingKey     string            `json:"routingKey,omitempty"` // only for an exchange
 }
 
 // BatchResults has the result of each message of a batch, in order.
@@ -51,7 +53,7 @@ func (b *BatchRequest) overhead() (n int) {
 	return n
 }
 
-func (x *exchange) publishBatch() error {
+func (x *call) publishBatch() error {
 	r, err := x.publishRequest()
 	if err != nil {
 		return err
@@ -72,12 +74,15 @@ func (x *exchange) publishBatch() error {
 	r.Messages = make([]gateway.Message, len(batch.Messages))
 	for i := range batch.Messages {
 		var no *httpapi.Refusal
-		if r.Messages[i], no = batch.Messages[i].decode(); no != nil {
+		if r.Messages[i], no = batch.Messages[i].decode(x.to); no != nil {
 			return inItem(no, fmt.Sprintf("messages[%d]", i))
 		}
 	}
 	results := x.gateway.Publish(x.Context(), x.Caller.Who.Key, r)
 	status, failure := batchStatus(results)
+	if x.to.Exchange {
+		return x.answer(status, encodeExchangeResults(x.Name, results), failure)
+	}
 	return x.answer(status, newResultEncoder(x.Name).batch(results), failure)
 }
 
@@ -98,7 +103,7 @@ func batchStatus(results []client.Result) (status int, failure *wire.Error) {
 }
 
 // decode returns the message, or the refusal of one of its fields.
-func (b *BatchMessage) decode() (m gateway.Message, no *httpapi.Refusal) {
+func (b *BatchMessage) decode(to gateway.Destination) (m gateway.Message, no *httpapi.Refusal) {
 	switch {
 	case (b.Body == nil) == (b.BodyBase64 == nil):
 		return m, badField("body", "a message has either body or bodyBase64")
@@ -131,8 +136,12 @@ func (b *BatchMessage) decode() (m gateway.Message, no *httpapi.Refusal) {
 			return m, no
 		}
 	}
+	if b.Priority < 0 || b.Priority > wire.PriorityMax {
+		return m, badField("priority", "%d is not from 0 to %d", b.Priority, wire.PriorityMax)
+	}
+	m.Priority, m.RoutingKey = uint8(b.Priority), b.RoutingKey
 	m.Delay, m.TTL = time.Duration(b.Delay), time.Duration(b.TTL)
-	return m, cmp.Or(checkDuration("delay", m.Delay), checkDuration("ttl", m.TTL), checkExpiry(&m))
+	return m, cmp.Or(checkDuration("delay", m.Delay), checkDuration("ttl", m.TTL), checkExpiry(&m), checkRouting(to, &m))
 }
 
 func decodeBase64(field, text string) ([]byte, *httpapi.Refusal) {

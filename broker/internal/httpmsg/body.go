@@ -133,7 +133,7 @@ func (b *pacedBody) refusal() *httpapi.Refusal {
 
 // readAll reads a body of at most limit bytes into memory. It returns tooLarge for a longer one. Memory is taken as the
 // bytes arrive, so a length that is only announced takes little.
-func (x *exchange) readAll(limit int, tooLarge func() error) ([]byte, error) {
+func (x *call) readAll(limit int, tooLarge func() error) ([]byte, error) {
 	most := limit + 1 // the read that finds the end needs a free byte
 	if x.ContentLength > int64(limit) {
 		return nil, tooLarge()
@@ -168,7 +168,7 @@ const jsonBodyMax = 8 << 20
 const jsonTokensMax = (batchMax + 1) * (2*wire.HeaderCountMax + 32)
 
 // readJSON reads the body into the struct that into points to, as strictly as a resource.
-func (x *exchange) readJSON(into any, example string) error {
+func (x *call) readJSON(into any, example string) error {
 	body, err := x.readAll(jsonBodyMax, func() error {
 		return httpapi.Refuse(http.StatusRequestEntityTooLarge, wire.TooLarge, "the JSON body has more than %d bytes; split "+
 			"it into several requests, and publish a large message by itself", jsonBodyMax)

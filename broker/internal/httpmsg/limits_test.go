@@ -29,7 +29,7 @@ func TestBatchOfEmptyMessagesTakesMemory(t *testing.T) {
 	}
 	w := httptest.NewRecorder()
 	c := &httpapi.Call{Request: httptest.NewRequestWithContext(t.Context(), "POST", "/", strings.NewReader(text))}
-	x := &exchange{Call: c, w: w, share: s, body: newPacedBody(w, c, time.Minute)}
+	x := &call{Call: c, w: w, share: s, body: newPacedBody(w, c, time.Minute)}
 	if no, ok := errors.AsType[*httpapi.Refusal](x.publishBatch()); !ok || no.Code != wire.Overloaded {
 		t.Errorf("the batch was not refused as overloaded: %v", no)
 	}

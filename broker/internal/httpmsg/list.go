@@ -20,13 +20,13 @@ const textBodyMax = 256 << 10
 
 // messageList writes a response that begins with a list of messages. It holds one piece of it in memory at a time.
 type messageList struct {
-	x     *exchange
+	x     *call
 	piece []byte
 	count int
 	err   error // why the response cannot be completed
 }
 
-func newMessageList(x *exchange) *messageList {
+func newMessageList(x *call) *messageList {
 	return &messageList{x: x, piece: []byte(`{"messages":[`)}
 }
 
@@ -46,6 +46,7 @@ func describeMessage(d *client.Delivery) *Message {
 		}
 		m.HeadersBase64[h.Key] = base64.StdEncoding.EncodeToString([]byte(h.Value))
 	}
+	m.Priority, m.Exchange, m.RoutingKey = d.Priority(), m.Headers[wire.HeaderExchange], m.Headers[wire.HeaderRoutingKey]
 	if s := d.State; s != nil {
 		m.DelaySeconds, m.TTLSeconds, m.Dead = s.Delay.Seconds(), s.TTL.Seconds(), s.Dead
 	}

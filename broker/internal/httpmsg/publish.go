@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -44,19 +45,32 @@ func PublishResultOf(queue string, res client.Result) PublishResult {
 	if res.Committed {
 		r.Offset, r.Term = new(res.Offset), res.Term
 	}
-	if !res.Evidence.IsZero() {
-		r.Evidence = &Evidence{Level: res.Evidence.Level()}
-		if res.Evidence.Replicas > 0 {
-			r.Evidence.Flushed = new(res.Evidence.Persistence == wire.Flushed)
-		}
-		if res.Evidence.Replicas > 1 {
-			r.Evidence.N = res.Evidence.Replicas
-		}
-	}
-	if res.Err != nil {
-		r.Code, r.Detail = httpapi.CodeText(res.Err.Code), res.Err.Error()
-	}
+	r.Evidence = evidenceOf(res.Evidence)
+	r.Code, r.Detail = failureText(res.Err)
 	return r
+}
+
+// evidenceOf returns nil if there is no evidence.
+func evidenceOf(from wire.Evidence) *Evidence {
+	if from.IsZero() {
+		return nil
+	}
+	e := &Evidence{Level: from.Level()}
+	if from.Replicas > 0 {
+		e.Flushed = new(from.Persistence == wire.Flushed)
+	}
+	if from.Replicas > 1 {
+		e.N = from.Replicas
+	}
+	return e
+}
+
+// failureText returns empty strings for a success.
+func failureText(e *wire.Error) (code, detail string) {
+	if e == nil {
+		return "", ""
+	}
+	return httpapi.CodeText(e.Code), e.Error()
 }
 
 func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
@@ -66,7 +80,7 @@ func outcomeStatus(res client.Result) int {
 	switch res.Outcome {
 	case client.OK:
 		return http.StatusOK
-	case client.BelowRequest:
+	case client.BelowRequest, client.Partial:
 		return http.StatusFailedDependency // not 5xx, which proxies and libraries repeat on their own
 	case client.Refused:
 		return statusOf(res.Err.Code)
@@ -82,7 +96,7 @@ const unsizedBodyMax = 16 << 20
 // lengthMax is a Content-Length that no queue takes and that a frame can still carry.
 const lengthMax = 1 << 60
 
-func (x *exchange) publish() error {
+func (x *call) publish() error {
 	r, err := x.publishRequest()
 	if err != nil {
 		return err
@@ -93,10 +107,12 @@ func (x *exchange) publish() error {
 	m.TTL, ttlErr = x.Duration("ttl", durationMax)
 	m.Headers, headersErr = messageHeaders(x.Header)
 	m.Key, keyErr = idempotencyKey(x.Header)
-	if err := cmp.Or(delayErr, ttlErr, headersErr, keyErr); err != nil {
+	priority, priorityErr := x.Number("priority", 0, 0, wire.PriorityMax)
+	m.Priority, m.RoutingKey = uint8(priority), x.Query["routingKey"]
+	if err := cmp.Or(delayErr, ttlErr, headersErr, keyErr, priorityErr); err != nil {
 		return err
 	}
-	if no := checkExpiry(&m); no != nil {
+	if no := cmp.Or(checkExpiry(&m), checkRouting(x.to, &m)); no != nil {
 		return no
 	}
 	if x.ContentLength > lengthMax {
@@ -111,6 +127,9 @@ func (x *exchange) publish() error {
 	res := x.gateway.Publish(x.Context(), x.Caller.Who.Key, r)[0]
 	if no := x.body.refusal(); no != nil && res.Outcome == client.Refused {
 		return no
+	}
+	if x.to.Exchange {
+		return x.answer(outcomeStatus(res), httpapi.Encode(exchangeResultOf(x.Name, res)), res.Err)
 	}
 	return x.answer(outcomeStatus(res), newResultEncoder(x.Name).one(res), res.Err)
 }
@@ -142,6 +161,32 @@ func checkExpiry(m *gateway.Message) *httpapi.Refusal {
 	return nil
 }
 
+// checkRouting refuses a routing key, and headers that leave no room for those of the priority and the exchange.
+func checkRouting(to gateway.Destination, m *gateway.Message) *httpapi.Refusal {
+	headers := m.Headers
+	switch {
+	case m.RoutingKey != "" && !to.Exchange:
+		return badField("routingKey", "only a message to an exchange has one")
+	case len(m.RoutingKey) > wire.RoutingKeyMax:
+		no := badField("routingKey", "it has %d bytes, and at most %d are allowed", len(m.RoutingKey), wire.RoutingKeyMax)
+		no.Code = wire.BadRoutingKey
+		return no
+	case to.Exchange:
+		headers = headers.With(wire.HeaderRoutingKey, m.RoutingKey).With(wire.HeaderExchange, to.Name)
+	case m.Priority == 0:
+		return nil
+	}
+	if m.Priority > 0 {
+		headers = headers.With(wire.HeaderPriority, strconv.Itoa(int(m.Priority)))
+	}
+	if _, e := headers.Encode(); e != nil {
+		no := refusedWith(e)
+		no.Field, no.Detail = "headers", "headers: with those of the priority and the exchange: "+no.Detail
+		return no
+	}
+	return nil
+}
+
 func unsizedTooLarge() error {
 	return httpapi.Refuse(http.StatusRequestEntityTooLarge, wire.TooLarge,
 		"a body without a Content-Length may have %d bytes; send that header with a larger one", unsizedBodyMax)
@@ -151,9 +196,10 @@ func unsizedTooLarge() error {
 const seqMax = 1<<53 - 1
 
 // publishRequest reads the parameters that a publish and a batch share.
-func (x *exchange) publishRequest() (*gateway.Request, error) {
-	r := &gateway.Request{Queue: x.Name, Producer: x.Query["producer"]}
-	var wantErr, seqErr, withinErr error
+func (x *call) publishRequest() (*gateway.Request, error) {
+	r := &gateway.Request{To: x.to, Producer: x.Query["producer"]}
+	var wantErr, seqErr, withinErr, unroutableErr error
+	r.AllowUnroutable, unroutableErr = x.Flag("allowUnroutable")
 	if x.Given("want") {
 		r.Want, wantErr = parseWant(x.Query["want"])
 	}
@@ -165,7 +211,7 @@ func (x *exchange) publishRequest() (*gateway.Request, error) {
 	case x.Given("producer") && (r.Producer == "" || len(r.Producer) > wire.IDMax):
 		return nil, httpapi.Bad("producer has 1 to %d bytes, not %d", wire.IDMax, len(r.Producer))
 	}
-	return r, cmp.Or(wantErr, seqErr, withinErr)
+	return r, cmp.Or(wantErr, seqErr, withinErr, unroutableErr)
 }
 
 // parseWant refuses evidence that no queue offers with the same codes as `weida pub`.

@@ -19,6 +19,9 @@ type Message struct {
 	Receipt       string            `json:"receipt,omitempty"` // of a receive
 	Producer      string            `json:"producer,omitempty"`
 	Seq           uint64            `json:"seq,omitempty"`
+	Priority      uint8             `json:"priority,omitempty"`
+	Exchange      string            `json:"exchange,omitempty"`   // that the message was published to
+	RoutingKey    string            `json:"routingKey,omitempty"` // unless it is not UTF-8
 	Headers       map[string]string `json:"headers"`
 	HeadersBase64 map[string]string `json:"headersBase64,omitempty"` // the headers whose values are not UTF-8
 	DelaySeconds  float64           `json:"delaySeconds,omitempty"`  // of a peek: until it may be delivered
@@ -43,7 +46,7 @@ type PeekedMessages struct {
 	More     bool      `json:"more"`
 }
 
-func (x *exchange) receive() error {
+func (x *call) receive() error {
 	most, maxErr := x.Number("max", 1, 1, wire.ReceiveMax)
 	wait, waitErr := x.Duration("wait", wire.WaitMax*time.Millisecond)
 	ackTimeout, timeoutErr := x.Duration("ackTimeout", durationMax)
@@ -100,7 +103,7 @@ func (x *exchange) receive() error {
 }
 
 // readNothing reads a body that must be empty. Some libraries cannot send a POST without {}.
-func (x *exchange) readNothing() error {
+func (x *call) readNothing() error {
 	refused := func() error { return httpapi.Bad("this request takes no body; its parameters are in the query") }
 	body, err := x.readAll(16, refused)
 	if text := string(bytes.TrimSpace(body)); text != "" && text != "{}" {
@@ -114,7 +117,7 @@ const (
 	peekCountMax     = 1000
 )
 
-func (x *exchange) peek() error {
+func (x *call) peek() error {
 	next, fromErr := x.Number("from", 0, 0, wire.InstanceMax)
 	count, countErr := x.Number("count", peekCountDefault, 1, peekCountMax)
 	bodyMax, sizeErr := x.Number("maxBodyBytes", wire.InlineMax, 0, math.MaxInt64)
@@ -147,7 +150,7 @@ func (x *exchange) peek() error {
 const receiveGrace = time.Second
 
 // untilInputEnds returns a context that also ends grace after the client's input has.
-func (x *exchange) untilInputEnds(grace time.Duration) (_ context.Context, release func()) {
+func (x *call) untilInputEnds(grace time.Duration) (_ context.Context, release func()) {
 	ctx, cancel := context.WithCancel(x.Context())
 	stop := context.AfterFunc(x.Input, func() { time.AfterFunc(grace, cancel) })
 	return ctx, func() {

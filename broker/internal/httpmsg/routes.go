@@ -3,6 +3,7 @@ package httpmsg
 import (
 	"context"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -10,8 +11,19 @@ import (
 	"weida/broker/internal/httpapi"
 )
 
-// Path is the path of a publish and a peek. The other message routes are below it.
-const Path = "/v1/queues/{name}/messages"
+const queuePrefix, exchangePrefix = "/v1/queues/", "/v1/exchanges/"
+
+const (
+	// Path is the path of a publish to a queue, and of a peek. The queue's other message routes are below it.
+	Path = queuePrefix + "{name}/messages"
+	// ExchangePath is the path of a publish to an exchange. That of a batch is below it.
+	ExchangePath = exchangePrefix + "{name}/messages"
+)
+
+// IsRoute reports whether a route is a message route.
+func IsRoute(rt *httpapi.Route) bool {
+	return strings.HasPrefix(rt.Path, Path) || strings.HasPrefix(rt.Path, ExchangePath)
+}
 
 // Server serves the message routes. The caller sets the exported fields before it calls a method.
 type Server struct {
@@ -33,6 +45,18 @@ var publishParams = []httpapi.Param{
 	{Name: "seq", Doc: "the sequence of the first message, from 1; required with producer"},
 }
 
+// messageParams and messageHeaderParams describe the message of a publish. A batch has fields for them.
+var (
+	messageParams = []httpapi.Param{
+		{Name: "delay", Doc: "how long the message waits before its first delivery"},
+		{Name: "ttl", Doc: "how long after its publish the message expires"},
+		{Name: "priority", Doc: "from 0, the default, to 31; the highest is delivered first"},
+	}
+	messageHeaderParams = []httpapi.Param{
+		{Name: keyHeader, Doc: "1 to 255 visible ASCII characters, by which the queue recognizes a repeat"},
+	}
+)
+
 // Routes returns the message routes.
 func (s *Server) Routes() []httpapi.Route {
 	// outcomes lists the statuses that an answer with outcomes has.
@@ -42,23 +66,20 @@ func (s *Server) Routes() []httpapi.Route {
 		}
 		return list
 	}
+	routingKey := httpapi.Param{Name: "routingKey", Doc: "selects the queues; at most 255 bytes, and empty by default"}
+	exchangeParams := append(slices.Clone(publishParams),
+		httpapi.Param{Name: "allowUnroutable", Doc: "1 makes a message ok if it matches no queue"})
 	return []httpapi.Route{
 		{
 			Method: "POST", Path: Path, Needs: httpapi.QueuePublisher,
-			Serve:   s.admit(briefRequest, (*exchange).publish),
+			Serve:   s.admit(briefRequest, (*call).publish),
 			Summary: "publish the body as one message, with its headers as " + headerPrefix + "KEY: VALUE",
-			Headers: []httpapi.Param{
-				{Name: keyHeader, Doc: "1 to 255 visible ASCII characters, by which the queue recognizes a repeat"},
-			},
-			Params: append([]httpapi.Param{
-				{Name: "delay", Doc: "how long the message waits before its first delivery"},
-				{Name: "ttl", Doc: "how long after its publish the message expires"},
-			}, publishParams...),
+			Headers: messageHeaderParams, Params: slices.Concat(messageParams, publishParams),
 			Body: httpapi.RawBody{}, Answers: outcomes(PublishResult{}),
 		},
 		{
 			Method: "GET", Path: Path, Needs: httpapi.QueueConsumer,
-			Serve:   s.admit(briefRequest, (*exchange).peek),
+			Serve:   s.admit(briefRequest, (*call).peek),
 			Summary: "peek at messages, and change nothing",
 			Params: []httpapi.Param{
 				{Name: "from", Doc: "the lowest offset"},
@@ -69,13 +90,13 @@ func (s *Server) Routes() []httpapi.Route {
 		},
 		{
 			Method: "POST", Path: Path + "/batch", Needs: httpapi.QueuePublisher,
-			Serve:   s.admit(briefRequest, (*exchange).publishBatch),
+			Serve:   s.admit(briefRequest, (*call).publishBatch),
 			Summary: "publish several messages, in order", Params: publishParams, Body: BatchRequest{},
 			Answers: outcomes(BatchResults{}),
 		},
 		{
 			Method: "POST", Path: Path + "/receive", Needs: httpapi.QueueConsumer,
-			Serve:   s.admit(longPoll, (*exchange).receive),
+			Serve:   s.admit(longPoll, (*call).receive),
 			Summary: "wait for messages, and lease them until they are settled or time out",
 			Params: []httpapi.Param{
 				{Name: "max", Doc: "the most messages to return; 1 by default, at most 256"},
@@ -86,16 +107,33 @@ func (s *Server) Routes() []httpapi.Route {
 		},
 		{
 			Method: "POST", Path: Path + "/settle", Needs: httpapi.QueueConsumer,
-			Serve:   s.admit(briefRequest, (*exchange).settle),
+			Serve:   s.admit(briefRequest, (*call).settle),
 			Summary: "accept, release, reject, withdraw or extend leased messages", Body: SettleRequest{},
 			Answers: append(outcomes(SettleResults{}), httpapi.Answer{Status: http.StatusConflict, Body: SettleResults{}}),
+		},
+		{
+			Method: "POST", Path: ExchangePath, Needs: httpapi.ExchangePublisher,
+			Serve:   s.admit(briefRequest, (*call).publish),
+			Summary: "publish the body to each queue that the routing key reaches; 424 is below_request or partial",
+			Headers: messageHeaderParams, Params: slices.Concat([]httpapi.Param{routingKey}, messageParams, exchangeParams),
+			Body: httpapi.RawBody{}, Answers: outcomes(ExchangeResult{}),
+		},
+		{
+			Method: "POST", Path: ExchangePath + "/batch", Needs: httpapi.ExchangePublisher,
+			Serve:   s.admit(briefRequest, (*call).publishBatch),
+			Summary: "publish several messages to an exchange, in order", Params: exchangeParams, Body: BatchRequest{},
+			Answers: outcomes(ExchangeResults{}),
 		},
 	}
 }
 
 // IsRequest reports whether a request's path is that of a message route, or below it.
 func IsRequest(r *http.Request) bool {
-	rest, ok := strings.CutPrefix(r.URL.EscapedPath(), "/v1/queues/")
+	path := r.URL.EscapedPath()
+	rest, ok := strings.CutPrefix(path, queuePrefix)
+	if !ok {
+		rest, ok = strings.CutPrefix(path, exchangePrefix)
+	}
 	_, rest, _ = strings.Cut(rest, "/")
 	return ok && (rest == "messages" || strings.HasPrefix(rest, "messages/"))
 }

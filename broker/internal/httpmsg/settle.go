@@ -42,7 +42,7 @@ type SettleResult struct {
 	Detail  string `json:"detail"`
 }
 
-func (x *exchange) settle() error {
+func (x *call) settle() error {
 	var r SettleRequest
 	if err := x.readJSON(&r, `one document such as {"settlements": [{"receipt": "…", "verb": "accept"}]}`); err != nil {
 		return err

@@ -3,6 +3,7 @@ package httpmsg
 import (
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"weida/broker/internal/gateway"
@@ -10,11 +11,12 @@ import (
 	"weida/broker/wire"
 )
 
-// exchange is one request of a message route.
-type exchange struct {
+// call is one request of a message route.
+type call struct {
 	*httpapi.Call
 	w       http.ResponseWriter
 	gateway *gateway.Gateway
+	to      gateway.Destination // of the path
 	body    *pacedBody
 	share   *share // of the limits
 	stall   time.Duration
@@ -22,7 +24,7 @@ type exchange struct {
 
 // admit returns a route's function, which admits a request and then calls serve. The request leaves the limits and
 // timeouts of the admin API for those of messages.
-func (s *Server) admit(class requestClass, serve func(*exchange) error) func(http.ResponseWriter, *httpapi.Call) error {
+func (s *Server) admit(class requestClass, serve func(*call) error) func(http.ResponseWriter, *httpapi.Call) error {
 	return func(w http.ResponseWriter, c *httpapi.Call) error {
 		if !s.Serves(c) {
 			return httpapi.Refuse(http.StatusForbidden, wire.MessagesDisabled, "the node file does not have adminMessages: true")
@@ -38,13 +40,18 @@ func (s *Server) admit(class requestClass, serve func(*exchange) error) func(htt
 		}
 		defer leave()
 		s.Admitted(c.Context())
-		x := &exchange{Call: c, w: w, gateway: s.Gateway, share: share, stall: s.StallTime}
+		x := &call{Call: c, w: w, gateway: s.Gateway, share: share, stall: s.StallTime}
+		x.to = gateway.Destination{Name: c.Name, Exchange: strings.HasPrefix(c.URL.EscapedPath(), exchangePrefix)}
 		defer x.allowWrite() // for a refusal
 		if err := x.gateway.CheckVersion(c.Context()); err != nil {
 			return refusedWith(err)
 		}
 		if len(c.Name) > wire.QueueMax {
-			return httpapi.Refuse(http.StatusNotFound, wire.UnknownQueue, "the name exceeds %d bytes", wire.QueueMax)
+			code := wire.UnknownQueue
+			if x.to.Exchange {
+				code = wire.UnknownExchange
+			}
+			return httpapi.Refuse(http.StatusNotFound, code, "the name exceeds %d bytes", wire.QueueMax)
 		}
 		if err := httpapi.CheckEncoding(c.Request); err != nil {
 			return err
@@ -60,13 +67,13 @@ func (s *Server) admit(class requestClass, serve func(*exchange) error) func(htt
 const writeStalls = 3
 
 // allowWrite gives the client a new period in which to read the response.
-func (x *exchange) allowWrite() {
+func (x *call) allowWrite() {
 	// An error means that the connection is closed or has no deadlines.
 	_ = http.NewResponseController(x.w).SetWriteDeadline(time.Now().Add(writeStalls * x.stall))
 }
 
 // answer sends a JSON response. failure is nil for a success; otherwise the response counts as a refusal.
-func (x *exchange) answer(status int, body []byte, failure *wire.Error) error {
+func (x *call) answer(status int, body []byte, failure *wire.Error) error {
 	if failure != nil {
 		return &httpapi.Refusal{Status: status, Code: failure.Code, Detail: failure.Detail, Answer: body}
 	}

@@ -1,0 +1,82 @@
+package admin
+
+import (
+	"net/http"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/internal/httpapi"
+	"weida/broker/wire"
+	"weida/internal/routing"
+	"weida/internal/status"
+)
+
+const keyWindowPath = "/v1/exchanges/{name}/key-window"
+
+// keyWindowKeysMax is as many routing keys as a batch can have.
+const keyWindowKeysMax = 1000
+
+func (s *resourceRoutes) keyWindowRoutes() []httpapi.Route {
+	return []httpapi.Route{httpapi.JSON(s.keyWindow, httpapi.Route{
+		Method: "POST", Path: keyWindowPath, Needs: httpapi.ExchangePublisher, Body: status.KeyWindowRequest{},
+		Summary: "how long all queues that some routing keys reach remember an idempotency key; changes nothing",
+	})}
+}
+
+// keyWindow tells a publisher for how long a retry is safe. The publisher need not have a permission on the queues.
+func (s *resourceRoutes) keyWindow(c *httpapi.Call) (a status.KeyWindow, err error) {
+	var r status.KeyWindowRequest
+	if err := readJSON(c, &r); err != nil {
+		return a, err
+	}
+	if n := len(r.RoutingKeys); n == 0 || n > keyWindowKeysMax {
+		return a, httpapi.WrongField("routingKeys", "a request has 1 to %d keys, not %d", keyWindowKeysMax, n)
+	}
+	reached, err := s.reachedQueues(c, r.RoutingKeys)
+	if err != nil {
+		return a, err
+	}
+	reg := s.node.Registry()
+	presenter := s.presenter(c.Context(), reg)
+	for i := range reg.Queues {
+		q := &reg.Queues[i]
+		if !reached[q.Metadata.UID] {
+			continue
+		}
+		live := presenter.Queue(q).Live
+		if live == nil {
+			return a, httpapi.Refuse(http.StatusServiceUnavailable, wire.NotReady,
+				"this node does not reach the leader of the queue %s", httpapi.Quoted(q.Metadata.Name))
+		}
+		seconds := time.Duration(q.Spec.Deduplication.WithDefaults().Window).Seconds()
+		if live.KeyWindowSeconds != 0 {
+			seconds = min(seconds, live.KeyWindowSeconds)
+		}
+		if a.Seconds == nil || seconds < *a.Seconds {
+			a.Seconds = &seconds
+		}
+	}
+	return a, nil
+}
+
+// reachedQueues returns the uids of the queues that any of the routing keys reaches. It holds the registry for only
+// one key at a time.
+func (s *resourceRoutes) reachedQueues(c *httpapi.Call, keys []string) (map[uint64]bool, error) {
+	reached := make(map[uint64]bool)
+	var targets []routing.Target
+	for _, key := range keys {
+		if len(key) > routing.KeyMax {
+			return nil, httpapi.WrongField("routingKeys", "a key has %d bytes: at most %d are allowed", len(key), routing.KeyMax)
+		}
+		err := s.withResource(c, exchanges, func(state *control.State, uid uint64) {
+			targets, _ = control.RoutesOf(state).Route(targets[:0], uid, key) // with too many targets, no queue gets a copy
+		})
+		if err != nil {
+			return nil, err
+		}
+		for _, t := range targets {
+			reached[t.UID] = true
+		}
+	}
+	return reached, nil
+}
