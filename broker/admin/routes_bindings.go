@@ -124,16 +124,17 @@ func refusedBind(e *control.Error) *httpapi.Refusal {
 // withResource calls f with the registry's state and the uid of the queue or exchange in the path. The node catches up
 // before it reports an unknown name.
 func (s *resourceRoutes) withResource(c *httpapi.Call, k kind, f func(state *control.State, uid uint64)) error {
+	if k.kind == control.KindQueue { // the state of a partialNode lacks its queues
+		uid, err := s.queueUID(c)
+		if err == nil {
+			s.node.ReadState(func(state *control.State) { f(state, uid) })
+		}
+		return err
+	}
 	var found bool
 	read := func(state *control.State) {
 		var uid uint64
-		if k.kind == control.KindExchange {
-			uid, found = control.RoutesOf(state).Exchange(c.Name)
-		} else {
-			q, ok := state.Queue(c.Name)
-			uid, found = q.Metadata.UID, ok
-		}
-		if found {
+		if uid, found = control.RoutesOf(state).Exchange(c.Name); found {
 			f(state, uid)
 		}
 	}

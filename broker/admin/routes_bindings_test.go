@@ -1,0 +1,135 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"weida/broker/control"
+	"weida/broker/endpoint"
+	"weida/broker/internal/access"
+	"weida/internal/status"
+)
+
+// bindingNode gives a rig's node the operations on bindings.
+type bindingNode struct {
+	fullNode
+	r *rig
+}
+
+func (n bindingNode) ReadState(f func(*control.State)) {
+	n.r.mu.Lock()
+	defer n.r.mu.Unlock()
+	f(n.r.state)
+}
+
+func (n bindingNode) Registry() Registry {
+	reg := n.fullNode.Registry()
+	n.ReadState(func(s *control.State) { reg.Exchanges = s.Exchanges() })
+	return reg
+}
+
+func (n bindingNode) Bind(_ context.Context, c control.Bind, _ bool) (res control.Result, _ error) {
+	n.ReadState(func(*control.State) { res = n.r.apply(control.Command{Bind: &c}) })
+	return res, nil
+}
+
+// newBindingRig returns a rig with the fanout exchanges events and secret, and the queues mine and secret. Its client
+// app may bind mine to events.
+func newBindingRig(t *testing.T) (r *apiRig, app *user) {
+	r = newAPIRig(t, func(h *handler) {
+		h.observer.node = bindingNode{h.observer.node, h.observer.node.(partialNode).Node.(*rig)}
+	})
+	r.apply(control.Command{Raise: &control.Raise{To: control.MaintenanceVersion}})
+	for _, name := range []string{"events", "secret"} {
+		r.want(http.StatusCreated, "PUT", "/v1/exchanges/"+name, `{"spec":{"type":"fanout"}}`)
+	}
+	r.want(http.StatusCreated, "PUT", "/v1/queues/mine", `{"spec":{}}`)
+	r.want(http.StatusCreated, "PUT", "/v1/queues/secret", `{"spec":{}}`)
+	r.want(http.StatusCreated, "PUT", "/v1/clients/app",
+		`{"spec":{"fingerprint":"k","admin":["mine"],"exchanges":{"consume":["events"]}}}`)
+	app = r.stranger()
+	r.set(access.Principal{
+		Key: app.key, Name: "app", Role: endpoint.RoleClient,
+		Permissions: access.Permissions{Admin: []string{"mine"}, Publish: []string{"other"}, Consume: []string{"other"}},
+		Exchanges:   access.Permissions{Consume: []string{"events"}},
+	})
+	return r, app
+}
+
+func TestBindNeedsBothEnds(t *testing.T) {
+	r, app := newBindingRig(t)
+	version := r.version()
+	for _, path := range []string{"/v1/exchanges/events/bindings", "/v1/exchanges/events/unbind"} {
+		for _, kind := range []string{"queue", "exchange"} {
+			try := func(name string) string {
+				body := fmt.Sprintf(`{"bindings":[{"queue":"mine"},{%q:%q}]}`, kind, name)
+				return strings.ReplaceAll(string(app.want(http.StatusForbidden, "POST", path, body).body), name, "NAME")
+			}
+			if there, absent := try("secret"), try("absent"); there != absent {
+				t.Errorf("%s discloses a resource:\n%s%s", path, there, absent)
+			}
+		}
+		for _, target := range []string{`"queue":"other"`, `"exchange":"mine"`, `"exchange":"events"`} {
+			app.want(http.StatusForbidden, "POST", path, `{"bindings":[{`+target+`}]}`)
+		}
+		app.want(http.StatusBadRequest, "POST", path, `{"bindings":[{"queue":"secret","exchange":"mine"}]}`)
+		fromSecret := strings.Replace(path, "events", "secret", 1)
+		app.want(http.StatusForbidden, "POST", fromSecret, `{"bindings":[{"queue":"mine"}]}`)
+	}
+	const path = "/v1/exchanges/events/bindings"
+	app.want(http.StatusForbidden, "POST", path, `{"bindings":[{"queue":"mine","createdBy":["root"]}]}`)
+	app.want(http.StatusForbidden, "POST", path, `{"bindings":[{"queue":"mine"}],"restore":true}`)
+	app.want(http.StatusForbidden, "DELETE", "/v1/exchanges/events", "")
+	app.want(http.StatusForbidden, "POST", "/v1/exchanges", `{"metadata":{"name":"mine"},"spec":{}}`)
+	if r.version() != version {
+		t.Error("a refused request made an entry")
+	}
+	r.log.take()
+	app.want(http.StatusOK, "POST", path, `{"bindings":[{"queue":"mine"}]}`)
+	if line := r.log.take(); !strings.Contains(line, "verb=bind kind=Exchange name=events") ||
+		!strings.Contains(line, "count=1 result=done") {
+		t.Errorf("the audit log has %q", line)
+	}
+}
+
+// The console asks for the bindings of each queue that it shows, also on a Node of another module.
+func TestQueueBindingsOfPartialNode(t *testing.T) {
+	r := newRig(t, Options{})
+	r.want(http.StatusCreated, "PUT", "/v1/queues/q", `{"spec":{}}`)
+	list := decoded[status.BindingList](t, r.want(http.StatusOK, "GET", "/v1/queues/q/bindings", ""))
+	if list.Items == nil || len(list.Items) > 0 {
+		t.Errorf("the bindings are %#v", list.Items)
+	}
+	r.want(http.StatusNotFound, "GET", "/v1/queues/absent/bindings", "")
+}
+
+func TestBindingsShowOnlyWhatTheCallerMaySee(t *testing.T) {
+	r, app := newBindingRig(t)
+	app.want(http.StatusOK, "POST", "/v1/exchanges/events/bindings", `{"bindings":[{"queue":"mine"}]}`)
+	for _, exchange := range []string{"events", "secret"} {
+		r.want(http.StatusOK, "POST", "/v1/exchanges/"+exchange+"/bindings", `{"bindings":[{"queue":"secret"},
+			{"exchange":"secret"},{"exchange":"events"},{"queue":"mine","key":"k","createdBy":["secret"]}]}`)
+	}
+	for _, path := range []string{
+		"/v1/exchanges", "/v1/exchanges/events/bindings", "/v1/exchanges/events/bindings?incoming=1",
+		"/v1/exchanges/events/route", "/v1/queues/mine/bindings",
+	} {
+		all, own := string(r.want(http.StatusOK, "GET", path, "").body), string(app.want(http.StatusOK, "GET", path, "").body)
+		if !strings.Contains(all, "secret") || strings.Contains(own, "secret") || !strings.Contains(own, "events") {
+			t.Errorf("%s shows an admin\n%sand the client\n%s", path, all, own)
+		}
+	}
+	var got []string
+	for after := ""; after != "" || got == nil; {
+		page := decoded[status.BindingList](t,
+			app.want(http.StatusOK, "GET", "/v1/exchanges/events/bindings?limit=1&after="+after, ""))
+		got, after = append(got, fmt.Sprint(page.Items[0].Binding, page.Items[0].Routes)), page.Next
+	}
+	if want := "[{mine   [app]} true {mine  k []} false { events  []} true]"; fmt.Sprint(got) != want {
+		t.Errorf("the pages have %v, want %s", got, want)
+	}
+	app.want(http.StatusBadRequest, "GET", "/v1/queues/mine/bindings?after=x", "")
+}
