@@ -6,6 +6,8 @@ import { showCluster, showUnknownHealth } from "./modules/cluster.js";
 import * as connectors from "./modules/connectors.js";
 import { closeDialog, onChangeMade } from "./modules/dialog.js";
 import { byId, setText } from "./modules/dom.js";
+import * as exchange from "./modules/exchange.js";
+import * as exchanges from "./modules/exchanges.js";
 import { showFrame } from "./modules/frame.js";
 import { refreshLatency } from "./modules/latency.js";
 import * as login from "./modules/login.js";
@@ -17,18 +19,20 @@ import * as session from "./modules/session.js";
 /**
  * @typedef {object} Place
  * @property {string} view the id of its element
- * @property {string | null} queue the name of the queue in view
+ * @property {string | null} name of the queue or exchange in view
  */
 
-const queuePrefix = "#/queues/";
+/** @type {Record<string, string>} the tab above each view of one resource */
+const tabs = { queue: "overview", exchange: "exchanges" };
 
 /** @type {Record<string, (current: () => boolean) => Promise<void> | void>} */
 const refreshers = {
-  overview: list.showActions, queue: queue.refresh, connectors: connectors.refresh, clients: clients.refresh,
+  overview: list.showActions, queue: queue.refresh, exchanges: exchanges.refresh, exchange: exchange.refresh,
+  connectors: connectors.refresh, clients: clients.refresh,
 };
 
 /** @type {Place} */
-let place = { view: "", queue: null };
+let place = { view: "", name: null };
 
 // An overview of many queues can take seconds, and must not hold up the other reads.
 const overview = new Poller(readOverview, showConnection);
@@ -37,13 +41,13 @@ const details = new Poller(readDetails, showConnection);
 /** @returns {Place} */
 function placeInFragment() {
   const { hash } = location;
-  if (hash === "#/connectors" || hash === "#/clients") return { view: hash.slice(2), queue: null };
-  const name = hash.startsWith(queuePrefix) && hash.slice(queuePrefix.length);
-  if (!name) return { view: "overview", queue: null };
+  if (/^#\/(exchanges|connectors|clients)$/.test(hash)) return { view: hash.slice(2), name: null };
+  const [, view, name] = /^#\/(queue|exchange)s\/(.+)$/.exec(hash) ?? [];
+  if (!name) return { view: "overview", name: null };
   try {
-    return { view: "queue", queue: decodeURIComponent(name) };
+    return { view, name: decodeURIComponent(name) };
   } catch {
-    return { view: "queue", queue: name };
+    return { view, name };
   }
 }
 
@@ -53,9 +57,10 @@ function navigate() {
   place = placeInFragment();
   showView();
   if (place.view === "overview") list.readFragment();
-  if (place.view !== before.view || place.queue !== before.queue) {
+  if (place.view !== before.view || place.name !== before.name) {
     closeDialog();
-    queue.open(place.queue);
+    queue.open(place.view === "queue" ? place.name : null);
+    exchange.open(place.view === "exchange" ? place.name : null);
     if (before.view) moveFocus(before);
   }
   refresh();
@@ -70,12 +75,12 @@ function refresh() {
 function showView() {
   for (const id of Object.keys(refreshers)) byId(id).hidden = !session.isKnown() || id !== place.view;
   byId("health").hidden = login.isShown();
-  showFrame(place.view === "queue" ? "overview" : place.view, place.queue);
+  showFrame(tabs[place.view] ?? place.view, place.name);
 }
 
 /** @param {Place} before */
 function moveFocus(before) {
-  if (place.view === "overview" && before.queue !== null && list.focusQueue(before.queue)) return;
+  if (place.view === "overview" && before.view === "queue" && list.focusQueue(before.name ?? "")) return;
   byId(place.view + "-title").focus();
   scrollTo(0, 0);
 }
@@ -121,8 +126,7 @@ login.onChange(() => {
   refresh();
 });
 list.onChange(() => overview.refresh());
-clients.onChange(() => details.refresh());
-connectors.onChange(() => details.refresh());
+for (const view of [queue, exchanges, exchange, connectors, clients]) view.onChange(() => details.refresh());
 onChangeMade(refresh);
 addEventListener("hashchange", navigate);
 navigate();

@@ -6,7 +6,7 @@ type Child = Node | string | number | bigint | boolean | null | undefined | Chil
 type Permission = "publish" | "consume" | "admin";
 type Patterns = Partial<Record<Permission, string[]>>;
 
-interface Caller { name: string; role: string; permissions: Patterns; messages: boolean }
+interface Caller { name: string; role: string; permissions: Patterns; exchanges?: Patterns; messages: boolean }
 interface Version { version: string; commit?: string }
 interface NodeStatus { node: string; version: Version; messages: boolean }
 interface MemberList { members: unknown[]; features?: string[] }
@@ -78,7 +78,15 @@ interface PublishResult {
   outcome: string; evidence: Evidence; offset?: number; repeat?: boolean; detail: string; latency_ms: number;
 }
 
-interface ClientSpec extends Patterns { role: string; fingerprint: string; tokens?: { name: string; hash: string }[] }
+interface Exchange extends Resource<{ type: string }> { status: { phase: string; bindings: number } }
+interface Binding {
+  source: string; queue?: string; exchange?: string; key: string; createdBy?: string[]; routes: boolean; why?: string;
+}
+interface Route { key: string; queues: string[]; routable: boolean; tooManyTargets: boolean }
+
+interface ClientSpec extends Patterns {
+  role: string; fingerprint: string; exchanges?: Patterns; tokens?: { name: string; hash: string }[];
+}
 type Client = Resource<ClientSpec>;
 
 interface ConnectorSpec {

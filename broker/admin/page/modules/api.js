@@ -80,3 +80,6 @@ export const get = (path, query) => request("GET", path, { query });
 
 /** @type {(name: string, below?: string) => string} */
 export const queuePath = (name, below) => "v1/queues/" + encodeURIComponent(name) + (below ? "/" + below : "");
+
+/** @type {(name: string, below?: string) => string} */
+export const exchangePath = (name, below) => "v1/exchanges/" + encodeURIComponent(name) + (below ? "/" + below : "");

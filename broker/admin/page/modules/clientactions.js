@@ -28,6 +28,13 @@ const permissions = [
   { path: "admin", label: "Create, edit, purge, delete", kind: lines, blank: "none" },
 ];
 
+/** @type {Field[]} */
+const exchangePermissions = [
+  { path: "exchanges.publish", label: "Publish to exchanges", kind: lines, blank: "none" },
+  { path: "exchanges.consume", label: "Bind to exchanges (consume)", kind: lines, blank: "none" },
+  { path: "exchanges.admin", label: "Create and delete exchanges", kind: lines, blank: "none" },
+];
+
 /** @type {Field} */
 const fingerprint = {
   path: "fingerprint", label: "Key fingerprint", kind: word, blank: "sha256:…", whole: true,
@@ -47,16 +54,18 @@ const isOwn = (client) => client.metadata.name === currentUser()?.name;
  */
 const rightsFields = (form) => [
   form.add([role]),
-  el("div.permissions", form.add(permissions),
+  el("div.permissions", el("h3", "Queues"), form.add(permissions),
     el("small", "One queue a line. A * at the end matches every name that begins so, as in orders.*")),
+  currentUser()?.exchanges && el("div.permissions", el("h3", "Exchanges"), form.add(exchangePermissions),
+    el("small", "One exchange a line. Publishing to one reaches every queue that is bound to it.")),
 ];
 
 /**
  * Only the role client takes lists.
  * @type {(spec: ClientSpec) => ClientSpec}
  */
-const withoutUnusedLists = (spec) =>
-  spec.role === "client" ? spec : { ...spec, publish: undefined, consume: undefined, admin: undefined };
+const withoutUnusedLists = (spec) => spec.role === "client" ? spec :
+  { ...spec, publish: undefined, consume: undefined, admin: undefined, exchanges: undefined };
 
 export function createClient() {
   const form = new SpecForm(/** @type {ClientSpec} */ ({ role: "client" }));
@@ -98,8 +107,8 @@ export function revokeClient(client) {
   openDialog({
     title: `Revoke ${name}?`,
     content: [
-      el("p", "This deletes the client. Its key and its tokens stop working, and its connections end. Connectors and ",
-        "dead-letter queues that it has set up stop moving messages."),
+      el("p", "This deletes the client. Its key and its tokens stop working, and its connections end. Connectors, ",
+        "bindings and dead-letter queues that it has set up stop moving messages."),
       isOwn(client) && el("p.notice.warn", "You are logged in as this client."),
     ],
     submit: "Revoke",

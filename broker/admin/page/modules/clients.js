@@ -11,18 +11,20 @@ function row({ metadata: { name }, spec }) {
   /** @type {(action: string, text: string, classes?: string) => HTMLElement} */
   const button = (action, text, classes) => actionButton(action, text, classes, { "aria-label": `${text}: ${name}` });
   /** @type {(label: string, list?: string[]) => Child[] | undefined} */
-  const queues = (label, list) => list && [label, list.map((pattern) => [el("code", pattern), " "])];
+  const names = (label, list) => list && [label, list.map((pattern) => [el("code", pattern), " "])];
   const tokens = (spec.tokens ?? []).map((token) => el("span.chip", { "data-key": token.name }, token.name,
     isAdmin() && actionButton("remove-token", "×", ".link",
       { "data-token": token.name, "aria-label": `Revoke the token ${token.name} of ${name}`, title: "Revoke" })));
-  const idle = spec.role === "client" && !spec.publish && !spec.consume && !spec.admin;
+  const idle = spec.role === "client" && !spec.publish && !spec.consume && !spec.admin && !spec.exchanges;
   return [
     el("div.line", el("b", name), badge(spec.role, spec.role === "admin" ? "warn" : "soft"),
       name === currentUser()?.name && el("span.soft", "you"),
       isAdmin() && el("span.line.end",
         button("edit", "Edit"), button("add-token", "New token"), button("revoke", "Revoke", ".bad"))),
     el("dl.across", pairs([
-      queues("Publish", spec.publish), queues("Consume", spec.consume), queues("Admin", spec.admin),
+      names("Publish", spec.publish), names("Consume", spec.consume), names("Admin", spec.admin),
+      names("Publish to exchanges", spec.exchanges?.publish), names("Consume from exchanges", spec.exchanges?.consume),
+      names("Admin of exchanges", spec.exchanges?.admin),
       idle && ["Permissions", "none"], ["Tokens", tokens.length > 0 ? tokens : "none"],
     ])),
     el("small", "Key ", spec.fingerprint),

@@ -3,20 +3,22 @@
 import { fetchBlob } from "./api.js";
 import { announceFailure } from "./dialog.js";
 import { byId, el, render, saveFile, setText } from "./dom.js";
-import { currentNode, currentUser, seesCluster } from "./session.js";
+import { currentNode, currentUser, seesCluster, seesExchanges } from "./session.js";
 import { currentToken } from "./token.js";
 
 /**
  * @param {string} tab the view whose link is current
- * @param {string | null} queue the queue in view
+ * @param {string | null} name of the queue or exchange in view
  */
-export function showFrame(tab, queue) {
+export function showFrame(tab, name) {
   const user = currentUser(), node = user && currentNode();
-  for (const id of ["tabs", "cluster-json", "metrics"]) byId(id).hidden = !seesCluster();
+  for (const id of ["tab-connectors", "tab-clients", "cluster-json", "metrics"]) byId(id).hidden = !seesCluster();
+  byId("tab-exchanges").hidden = !seesExchanges();
+  byId("tabs").hidden = !seesCluster() && !seesExchanges();
   for (const link of byId("tabs").children) link.ariaCurrent = link.id === "tab-" + tab ? "page" : null;
   render(byId("user"), user?.name && [el("b", user.name), user.role !== user.name && " · " + user.role]);
   byId("user").title = user?.name ?? "";
-  document.title = [queue, ["weida", node?.name].join(" ").trim()].filter(Boolean).join(" · ");
+  document.title = [name, ["weida", node?.name].join(" ").trim()].filter(Boolean).join(" · ");
   byId("footer").hidden = !node;
   if (!node) return;
   const { version, commit } = node.version;

@@ -20,6 +20,12 @@ export const queueFragment = (name) => "#/queues/" + encodeURIComponent(name);
 /** @param {string} name */
 export const queueLink = (name) => el("a", { href: queueFragment(name) }, name);
 
+/** @param {string} name */
+export const exchangeFragment = (name) => "#/exchanges/" + encodeURIComponent(name);
+
+/** @param {string} name */
+export const exchangeLink = (name) => el("a", { href: exchangeFragment(name) }, name);
+
 /**
  * actionButton makes a button for onAction.
  * @param {string} action

@@ -1,7 +1,8 @@
 // The view of one queue.
 
 import { Activity } from "./activity.js";
-import { get, Refusal } from "./api.js";
+import { get, queuePath, Refusal } from "./api.js";
+import { BindingTable } from "./bindings.js";
 import { byId, el, onAction, render, setText } from "./dom.js";
 import * as format from "./format.js";
 import { MessageList } from "./messages.js";
@@ -12,7 +13,7 @@ import { depthOf, describeLoss, showCounts, showPolicy, showReplicas, showTotals
 import { editQueue } from "./queueform.js";
 import { clearUsers, refreshUsers } from "./queueusers.js";
 import { redrive } from "./redrive.js";
-import { may, servesMessages } from "./session.js";
+import { may, seesExchanges, servesMessages } from "./session.js";
 
 const rateMinMs = 1000;
 const rateMaxMs = 15_000;
@@ -28,10 +29,16 @@ const rateMaxMs = 15_000;
 
 const peek = new MessageList(byId("peek"), "The queue is empty.");
 const deadLetters = new MessageList(byId("dead"), "The dead-letter queue is empty.");
+const bindings = new BindingTable(byId("queue-bindings-card"));
 const activity = new Activity(byId("queue-depth-chart"), byId("queue-rates-chart"));
 
 /** @type {View | null} */
 let view = null;
+
+/** @param {() => void} action is called when the user asks for another page of bindings */
+export function onChange(action) {
+  bindings.changed = action;
+}
 
 /**
  * open shows a queue from the next refresh on.
@@ -43,6 +50,7 @@ export function open(name) {
   showAbsent(null);
   activity.clear();
   clearUsers();
+  bindings.clear();
   publish.open(name ?? "", () => peek.reload());
 }
 
@@ -61,7 +69,10 @@ export async function refresh(current) {
     const answer = await get("v1/overview/queues/" + encodeURIComponent(view.name));
     if (!current()) return;
     show(view, answer);
-    await refreshUsers(answer.queue, current);
+    await Promise.all([
+      refreshUsers(answer.queue, current),
+      seesExchanges() ? bindings.refresh(queuePath(view.name, "bindings"), {}, current) : bindings.clear(),
+    ]);
   } catch (error) {
     if (!(error instanceof Refusal) || error.status >= 500) throw error;
     if (current()) showAbsent(error.status === 404 ? "There is no queue with this name." : error.message);

@@ -37,6 +37,7 @@ export class ResourceList {
    * @param {HTMLInputElement} options.search
    * @param {string} options.plural is the kind's name in paths
    * @param {boolean} options.live asks all nodes, which takes long if there are many queues
+   * @param {boolean} [options.forClients] the role client may list them too, and gets those that it may use
    * @param {string} options.emptyText
    * @param {(item: T) => Child} options.row
    */
@@ -67,8 +68,8 @@ export class ResourceList {
 
   /** @param {() => boolean} current */
   async refresh(current) {
-    const { plural, live, emptyText, row } = this.#options, started = performance.now();
-    if (!seesCluster()) return this.#showOnly(`You need the role admin or viewer to see ${plural}.`);
+    const { plural, live, forClients, emptyText, row } = this.#options, started = performance.now();
+    if (!forClients && !seesCluster()) return this.#showOnly(`You need the role admin or viewer to see ${plural}.`);
     if (started < this.#readAfter) return;
     /** @type {List<T>} */
     let list;

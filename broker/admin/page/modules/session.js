@@ -91,6 +91,18 @@ export const servesMessages = () => Boolean(user?.messages);
  */
 export const patterns = (permission) => isAdmin() ? ["*"] : user?.permissions[permission] ?? [];
 
+/** @param {Permission} permission */
+export const exchangePatterns = (permission) => user?.exchanges?.[permission] ?? [];
+
+/** @type {(list: string[], name: string) => boolean} */
+const covers = (list, name) => list.some((p) => p.endsWith("*") ? name.startsWith(p.slice(0, -1)) : name === p);
+
 /** @type {(permission: Permission, queue: string) => boolean} */
-export const may = (permission, queue) =>
-  patterns(permission).some((p) => p.endsWith("*") ? queue.startsWith(p.slice(0, -1)) : queue === p);
+export const may = (permission, queue) => covers(patterns(permission), queue);
+
+/** @type {(permission: Permission, exchange: string) => boolean} */
+export const mayExchange = (permission, exchange) => covers(exchangePatterns(permission), exchange);
+
+// A node of a release without exchanges states no permissions on them.
+export const seesExchanges = () =>
+  user?.exchanges !== undefined && (seesCluster() || Object.values(user.exchanges).some((list) => list.length > 0));

@@ -1,0 +1,126 @@
+// The view of one exchange.
+
+import { exchangePath, get, Refusal } from "./api.js";
+import { BindingTable } from "./bindings.js";
+import { byId, el, onAction, render, setText } from "./dom.js";
+import { bind, deleteExchange } from "./exchangeactions.js";
+import * as format from "./format.js";
+import { actionButton, badge, queueLink } from "./parts.js";
+import { exchangePatterns, mayExchange, patterns, seesCluster } from "./session.js";
+
+/**
+ * @typedef {object} View
+ * @property {string} name
+ * @property {Exchange} [exchange] as it was last read
+ * @property {string} [key] the routing key that the user has asked about
+ */
+
+const outgoing = new BindingTable(byId("outgoing-card"), "No queue or exchange that you may see is bound.");
+const incoming = new BindingTable(byId("incoming-card"));
+const keyInput = byId("route-key", HTMLInputElement);
+
+/** @type {View | null} */
+let view = null;
+let changed = () => {};
+
+/** @param {() => void} action is called when the user asks for another page, or about a key */
+export function onChange(action) {
+  changed = outgoing.changed = incoming.changed = action;
+}
+
+/**
+ * open shows an exchange from the next refresh on.
+ * @param {string | null} name is null to close the view
+ */
+export function open(name) {
+  view = name === null ? null : { name };
+  setText(byId("exchange-title"), name);
+  showAbsent(null);
+  outgoing.clear();
+  incoming.clear();
+  keyInput.value = "";
+  render(byId("route-result"));
+}
+
+/**
+ * refresh throws if the node fails, and shows its other refusals in the view.
+ * @param {() => boolean} current
+ */
+export async function refresh(current) {
+  if (!view) return;
+  const { name, key } = view;
+  if (/^\.\.?$/.test(name)) {
+    showAbsent(["A browser cannot request this name. Use ", el("code", "weida describe"), "."]);
+    return;
+  }
+  try {
+    /** @type {Exchange} */
+    const exchange = await get(exchangePath(name));
+    if (!current()) return;
+    show(view, exchange);
+    const path = exchangePath(name, "bindings");
+    await Promise.all([
+      outgoing.refresh(path, {}, current), incoming.refresh(path, { incoming: 1 }, current),
+      key !== undefined && refreshRoute(name, key, current),
+    ]);
+  } catch (error) {
+    if (!(error instanceof Refusal) || error.status >= 500) throw error;
+    if (current()) showAbsent(error.status === 404 ? "There is no exchange with this name." : error.message);
+  }
+}
+
+/** @param {Child} why */
+function showAbsent(why) {
+  byId("exchange-body").hidden = true;
+  for (const id of ["exchange-type", "exchange-actions"]) render(byId(id));
+  render(byId("exchange-notices"), why && el("p.notice.warn", why));
+}
+
+/** @type {(view: View, exchange: Exchange) => void} */
+function show(view, exchange) {
+  view.exchange = exchange;
+  byId("exchange-body").hidden = false;
+  render(byId("exchange-notices"));
+  render(byId("exchange-type"), badge(exchange.spec.type, "soft"));
+  setText(byId("outgoing-count"), format.counted(exchange.status.bindings, "binding"));
+  const hasTargets = patterns("admin").length + exchangePatterns("admin").length > 0;
+  render(byId("exchange-actions"),
+    mayExchange("consume", view.name) && hasTargets && actionButton("bind", "Bind"),
+    mayExchange("admin", view.name) && actionButton("delete", "Delete", ".bad"));
+}
+
+/** @type {(name: string, key: string, current: () => boolean) => Promise<void>} */
+async function refreshRoute(name, key, current) {
+  /** @type {Child} */
+  let content;
+  try {
+    content = describeRoute(await get(exchangePath(name, "route"), { key }));
+  } catch (error) {
+    if (!(error instanceof Refusal) || error.status !== 400) throw error;
+    content = el("p.notice.bad", error.message);
+  }
+  if (current()) render(byId("route-result"), content);
+}
+
+/** @param {Route} route */
+function describeRoute({ key, queues, routable, tooManyTargets }) {
+  const subject = key ? ["The key ", el("code.key", key)] : "The empty key";
+  if (tooManyTargets) return el("p.notice.bad", subject, " reaches too many queues, so a publish is refused.");
+  if (!routable) return el("p.notice.warn", subject, " reaches no queue.");
+  if (queues.length === 0) return el("p", subject, " reaches only queues that you may not see.");
+  return [
+    el("p", subject, " reaches ", format.counted(queues.length, "queue"), !seesCluster() && " that you may see", ":"),
+    el("p", queues.map((queue) => el("span.chip", queueLink(queue)))),
+  ];
+}
+
+byId("route").addEventListener("submit", (event) => {
+  event.preventDefault();
+  if (view) view.key = keyInput.value;
+  changed();
+});
+
+onAction(byId("exchange-actions"), {
+  bind: () => view?.exchange && bind(view.exchange),
+  delete: () => view?.exchange && deleteExchange(view.exchange),
+});

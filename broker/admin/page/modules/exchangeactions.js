@@ -1,0 +1,113 @@
+// The dialogs that create and delete an exchange, and add and remove its bindings.
+
+import { exchangePath, Refusal, request } from "./api.js";
+import { FieldError, openDialog } from "./dialog.js";
+import { el } from "./dom.js";
+import { text, word } from "./fields.js";
+import * as format from "./format.js";
+import { stringify } from "./json.js";
+import { exchangeFragment } from "./parts.js";
+import { exchangePatterns, isAdmin, may, mayExchange, patterns } from "./session.js";
+import { labelled } from "./specform.js";
+import { Target } from "./target.js";
+
+/** @type {Record<string, string>} */
+const keyHints = {
+  direct: "A message's routing key must equal it.",
+  topic: "Words with dots between them. * matches one word, and # any number of words, as in order.*.paid",
+  fanout: "A fanout exchange ignores keys.",
+};
+
+export function createExchange() {
+  const hint = isAdmin() ? undefined : "You may create " + exchangePatterns("admin").join(", ");
+  const { input, element } = labelled("metadata.name", { label: "Name", kind: text, hint });
+  const type = labelled("spec.type", {
+    label: "Type", kind: word, hint: "The type cannot be changed later.",
+    options: [
+      ["direct", "direct: routes by equal keys"], ["topic", "topic: routes by patterns"],
+      ["fanout", "fanout: routes to all that are bound"],
+    ],
+  });
+  openDialog({
+    title: "New exchange",
+    content: [element, type.element],
+    submit: "Create",
+    async action(dialog) {
+      const name = input.value;
+      if (name.trim() === "") throw new FieldError(input.name, "An exchange needs a name.");
+      if (name.trim() !== name) throw new FieldError(input.name, "The name begins or ends with a space.");
+      const body = stringify({ metadata: { name }, spec: { type: type.input.value } });
+      await request("POST", "v1/exchanges", { body });
+      if (dialog.isOpen) location.hash = exchangeFragment(name);
+      return `Created ${name}.`;
+    },
+  });
+}
+
+/** @param {Exchange} exchange */
+export function deleteExchange(exchange) {
+  const { metadata: { name }, status } = exchange, target = new Target(exchangePath(name), exchange);
+  openDialog({
+    title: `Delete ${name}?`,
+    content: el("p", "This deletes the exchange, its ", el("b", format.counted(status.bindings, "binding")),
+      " and those that lead to it. Publishes to it are then refused. Queues keep their messages."),
+    submit: "Delete",
+    destroys: true,
+    async action(dialog) {
+      await target.delete();
+      if (dialog.isOpen) location.hash = "#/exchanges";
+      return `Deleted ${name}.`;
+    },
+  });
+}
+
+/** @param {Exchange} exchange */
+export function bind({ metadata: { name }, spec }) {
+  const allowed = Object.entries({ queue: patterns("admin"), exchange: exchangePatterns("admin") })
+    .filter(([, list]) => list.length > 0);
+  const kind = labelled("kind", { label: "Route to", kind: word, options: allowed.map(([noun]) => [noun]) });
+  const hint = isAdmin() ? undefined :
+    "You may bind " + allowed.map(([noun, list]) => `the ${noun}s ${list.join(", ")}`).join(" and ");
+  const target = labelled("target", { label: "Name", kind: text, hint });
+  const key = labelled("key", { label: "Key", kind: text, blank: "empty", hint: keyHints[spec.type] });
+  openDialog({
+    title: `Bind to ${name}`,
+    content: [kind.element, target.element, spec.type !== "fanout" && key.element],
+    submit: "Bind",
+    async action() {
+      const noun = kind.input.value, bound = target.input.value;
+      if (bound === "") throw new FieldError(target.input.name, `Name the ${noun}.`);
+      const body = stringify({ bindings: [{ [noun]: bound, key: key.input.value }] });
+      /** @type {{changed: boolean}} */
+      const { changed } = await request("POST", exchangePath(name, "bindings"), { body }).catch((error) => {
+        if (!(error instanceof Refusal) || !error.body.field?.endsWith(".key")) throw error;
+        throw new FieldError(key.input.name, error.message);
+      });
+      return changed ? `Bound the ${noun} ${bound} to ${name}.` : "This binding exists already.";
+    },
+  });
+}
+
+/** @param {Binding} binding */
+export const targetOf = ({ queue, exchange }) => queue ? "queue " + queue : "exchange " + exchange;
+
+/** @param {Binding} binding */
+export const mayUnbind = ({ source, queue, exchange = "" }) =>
+  mayExchange("consume", source) && (queue ? may("admin", queue) : mayExchange("admin", exchange));
+
+/** @param {Binding} binding */
+export function unbind(binding) {
+  const { source, queue, exchange, key } = binding;
+  openDialog({
+    title: `Unbind the ${targetOf(binding)} from ${source}?`,
+    content: el("p", "This removes the binding with ", key ? ["the key ", el("code.key", key)] : "the empty key",
+      ". Messages that it has routed stay in their queues."),
+    submit: "Unbind",
+    destroys: true,
+    async action() {
+      const body = stringify({ bindings: [{ queue, exchange, key }] });
+      await request("POST", exchangePath(source, "unbind"), { body });
+      return `Unbound the ${targetOf(binding)} from ${source}.`;
+    },
+  });
+}
