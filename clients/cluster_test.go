@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -97,7 +98,7 @@ func run(t *testing.T, dir string, env []string, args ...string) string {
 	return string(out)
 }
 
-// cluster is the nodes of `weida init`, and the client "shop", which may use every queue.
+// cluster is the nodes of `weida init`, and the client "shop", which may use every queue and exchange.
 type cluster struct {
 	bin, dir string
 	nodes    []*testbed.Process
@@ -148,6 +149,13 @@ func startCluster(t *testing.T, nodes int) *cluster {
 	t.Cleanup(c.api.Close)
 	c.weida(t, "status", "--wait", "in-sync", "--timeout", hang.String())
 	c.weida(t, "client", "add", "shop", "--publish", "*", "--consume", "*")
+	all := []string{"*"}
+	spec := control.ClientSpec{Publish: all, Consume: all, Exchanges: control.ExchangePermissions{Publish: all}}
+	manifest := adminclient.NewManifest(control.KindClient, "shop", spec)
+	await(t, func() error {
+		_, err := c.api.Apply(t.Context(), manifest, adminclient.ChangeOptions{})
+		return err
+	})
 	c.folder = filepath.Join(c.dir, "shop")
 	c.token, c.caFile = strings.TrimSpace(read(t, c.folder, "token")), filepath.Join(c.folder, "ca.pem")
 	for _, url := range c.urls {
@@ -218,6 +226,28 @@ func (c *cluster) create(t *testing.T, name string, spec control.QueueSpec) {
 		return err
 	})
 	await(t, func() error { return testbed.QueueReady(t.Context(), c.api, name) })
+}
+
+// createTopic creates a topic exchange, and waits until each node routes by its bindings.
+func (c *cluster) createTopic(t *testing.T, name string, bindings ...control.Binding) {
+	t.Helper()
+	await(t, func() error {
+		_, err := c.api.ApplyExchange(t.Context(), name, control.ExchangeTopic)
+		if err == nil {
+			_, err = c.api.Bind(t.Context(), name, bindings, adminclient.BindOptions{})
+		}
+		return err
+	})
+	for _, node := range c.urls {
+		target := node + adminclient.Path(control.KindExchange, name) + "/route?key=" + url.QueryEscape(bindings[0].Key)
+		await(t, func() error {
+			var route status.RouteResponse
+			if err := c.get(t, target, &route); err != nil || route.Routable {
+				return err
+			}
+			return errors.New(node + " does not have the bindings")
+		})
+	}
 }
 
 // awaitLive waits until a queue's counts meet a condition, and returns them.

@@ -114,8 +114,10 @@ func TestPrograms(t *testing.T) {
 			c := startCluster(t, 1)
 			c.create(t, "orders", control.QueueSpec{})
 			c.create(t, l.name, control.QueueSpec{})
+			c.create(t, "billing", control.QueueSpec{})
+			c.createTopic(t, "events", control.Binding{Queue: "billing", Key: "order.*.paid"})
 			p := c.inCheckout(t, l)
-			prints := []string{"0 stored:flushed ", "order 17 attempt 1", "{'id': "}
+			prints := []string{"0 stored:flushed ", "billing 0 stored:flushed", "order 17 attempt 1", "{'id': "}
 			for i, source := range l.blocks(t, l.fence) {
 				p.run(t, source, prints[i])
 			}

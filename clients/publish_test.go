@@ -122,6 +122,11 @@ func (s *scene) badArguments() {
 	s.expect(c.Publish(s.queue, driver.Message{}, patient), "Argument", "a body is")
 	s.expect(c.Publish(s.queue, driver.Message{Text: "x", Key: "a b"}, patient), "Argument", "visible ASCII")
 	s.expect(c.Publish(s.queue, driver.Message{Text: "x", DelayMS: -1}, patient), "Argument", "delay")
+	s.expect(c.Publish(s.queue, driver.Message{Text: "x", Priority: 32}, patient), "Argument", "from 0 to 31")
+	s.expect(c.PublishBatch(s.queue, []driver.Message{routed("a", "x")}, patient), "Argument", "only a message to an")
+	s.expect(c.PublishToExchange("..", text("x"), patient), "Argument", "name of an exchange")
+	s.expect(c.PublishToExchange(s.queue, routed(strings.Repeat("ü", 128), "x"), patient), "Argument", "255 bytes")
+	s.expect(c.PublishToExchange(s.queue, text("x"), patient), "Refused", "E1023")
 	s.expect(next(s.t, c.Work(s.queue, driver.Options{Batch: 257}, nil).Result), "Argument", "batch")
 	s.expect(next(s.t, c.Work(s.queue, driver.Options{Concurrency: -1}, nil).Result), "Argument", "concurrency")
 	s.expect(next(s.t, c.Work(s.queue, driver.Options{}, nil).Result), "Refused", "E1001")
@@ -253,6 +258,8 @@ func (s *scene) withoutKeys() {
 	}
 	s.expect(c.Publish(s.queue, text("unanswered"), patient), "Indeterminate", "may or may not")
 	s.expect(c.Publish(s.queue, driver.Message{Text: "x", Key: "mine"}, patient), "Refused", "E1020")
+	s.expect(c.Publish(s.queue, driver.Message{Text: "x", Priority: 1}, patient), "Refused", "support priorities")
+	s.expect(c.PublishToExchange(s.queue, text("x"), patient), "Refused", "support exchanges")
 	if s.expectStored(2); p.count("batch") != 3 {
 		s.t.Errorf("%d publishes were sent", p.count("batch"))
 	}

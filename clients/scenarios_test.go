@@ -36,6 +36,11 @@ var scenarios = map[string]func(*scene){
 	"silent nodes":                (*scene).silentNodes,
 	"token and certificate":       (*scene).credentials,
 
+	"exchanges and priorities":  (*scene).exchangesAndPriorities,
+	"missing copies":            (*scene).missingCopies,
+	"copies in doubt":           (*scene).copiesInDoubt,
+	"batch past a waiting copy": (*scene).batchPastWaitingCopy,
+
 	"verdicts":              (*scene).verdicts,
 	"concurrency and batch": (*scene).concurrencyAndBatch,
 	"lease extension":       (*scene).leaseExtension,

@@ -17,6 +17,14 @@ export function queuePath(queue) {
   return `/v1/queues/${encodeURIComponent(queue)}`;
 }
 
+/** @param {string} exchange */
+export function exchangePath(exchange) {
+  if (typeof exchange !== "string" || /^\.*$/.test(exchange)) {
+    throw new TypeError(`${JSON.stringify(exchange)} is not the name of an exchange`);
+  }
+  return `/v1/exchanges/${encodeURIComponent(exchange)}`;
+}
+
 /**
  * Returns the pause after some failures in a row. The first ones are short, because the next node may work.
  * @param {number} failures
@@ -140,6 +148,17 @@ export class Cluster {
       throw new Failure(`${node.url} does not reach the leader of the queue`);
     }
     return Math.min(parseDuration(spec.deduplication?.window ?? "10m"), (live.keyWindowSeconds ?? Infinity) * 1000);
+  }
+
+  /**
+   * Is keyWindowMs for all queues that some routing keys reach.
+   * @param {string} exchange
+   * @param {Set<string>} routingKeys
+   */
+  async routedKeyWindowMs(exchange, routingKeys) {
+    const [path, body] = [`${exchangePath(exchange)}/key-window`, JSON.stringify({ routingKeys: [...routingKeys] })];
+    const { seconds } = await this.send(this.pick(), { method: "POST", path, body }, LOOKUP_TIMEOUT_MS);
+    return (seconds ?? Infinity) * 1000;
   }
 
   /**

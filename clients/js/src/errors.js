@@ -10,10 +10,11 @@ export class WeidaError extends Error {
    * @param {string} message
    * @param {api.ErrorDetails} details
    */
-  constructor(message, { code = "", key } = {}) {
+  constructor(message, { code = "", key, copies = [] } = {}) {
     super(message);
     this.code = code;
     this.key = key;
+    this.copies = copies;
   }
 }
 
@@ -23,6 +24,10 @@ export class Refused extends WeidaError {
 
 export class Indeterminate extends WeidaError {
   name = /** @type {const} */ ("Indeterminate");
+}
+
+export class PartlyStored extends WeidaError {
+  name = /** @type {const} */ ("PartlyStored");
 }
 
 export class BelowRequest extends WeidaError {

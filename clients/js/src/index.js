@@ -2,12 +2,11 @@
 /** @import * as api from "./weida.js" */
 import { Cluster } from "./cluster.js";
 import { loadConfig } from "./config.js";
-import { BatchError, WeidaError } from "./errors.js";
-import { Publication } from "./publish.js";
+import { allPublished, onlyPublished, Publication } from "./publish.js";
 import { refuseUnknown } from "./values.js";
 import { Worker } from "./worker.js";
 
-export { BatchError, BelowRequest, Indeterminate, Refused, Reject, RetryAfter, WeidaError } from "./errors.js";
+export * from "./errors.js";
 
 export class Client {
   #cluster;
@@ -24,18 +23,28 @@ export class Client {
   }
 
   /** @type {api.Client["publish"]} */
-  async publish(queue, body, { headers, key, delayMs, ttlMs, ...options } = {}) {
-    const message = { body, headers, key, delayMs, ttlMs };
-    const [result] = await new Publication(this.#cluster, queue, [message], options).run();
-    if (result instanceof WeidaError) throw result;
-    return result;
+  async publish(queue, body, { headers, key, delayMs, ttlMs, priority, ...options } = {}) {
+    const message = { body, headers, key, delayMs, ttlMs, priority };
+    return onlyPublished(await new Publication(this.#cluster, { name: queue }, [message], options).run());
   }
 
   /** @type {api.Client["publishBatch"]} */
   async publishBatch(queue, messages, options = {}) {
-    const results = await new Publication(this.#cluster, queue, messages, options).run();
-    if (results.some((result) => result instanceof WeidaError)) throw new BatchError(results);
-    return /** @type {api.Published[]} */ (results);
+    return allPublished(await new Publication(this.#cluster, { name: queue }, messages, options).run());
+  }
+
+  /** @type {api.Client["publishToExchange"]} */
+  async publishToExchange(exchange, body, options = {}) {
+    const { headers, key, delayMs, ttlMs, priority, routingKey, allowUnroutable, ...rest } = options;
+    const message = { body, headers, key, delayMs, ttlMs, priority, routingKey };
+    const to = { name: exchange, isExchange: true, allowUnroutable };
+    return onlyPublished(await new Publication(this.#cluster, to, [message], rest).run());
+  }
+
+  /** @type {api.Client["publishBatchToExchange"]} */
+  async publishBatchToExchange(exchange, messages, { allowUnroutable, ...options } = {}) {
+    const to = { name: exchange, isExchange: true, allowUnroutable };
+    return allPublished(await new Publication(this.#cluster, to, messages, options).run());
   }
 
   /** @type {api.Client["work"]} */

@@ -4,32 +4,21 @@
 /** @import { Json, Request } from "./node.js" */
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import { queuePath, retryPause } from "./cluster.js";
-import { BelowRequest, Indeterminate, Refused, WeidaError } from "./errors.js";
+import { exchangePath, queuePath, retryPause } from "./cluster.js";
+import { BatchError, BelowRequest, Indeterminate, PartlyStored, Refused, WeidaError } from "./errors.js";
 import { asFailure, CONNECT_TIMEOUT_MS, Failure } from "./node.js";
+import { Copies, Evidence, isTemporary, nameQueues } from "./results.js";
 import { formatDuration, milliseconds, refuseUnknown } from "./values.js";
 
 const BATCH_MESSAGES = 1000;
 const BATCH_BYTES = 4 << 20; // with Base64, a batch stays below a node's limit of 8 MiB
 // A larger body is sent as the body of a request of its own. A smaller one goes in a batch, which takes any header.
 const INLINE_BYTES = 1 << 20;
+const PRIORITY_MAX = 31;
+const ROUTING_KEY_MAX = 255;
 const PLAIN_HEADER = /^[\w.-]+:([!-~\x80-\xff]([ -~\x80-\xff]*[!-~\x80-\xff])?)?$/;
 
-/** @implements {api.Evidence} */
-class Evidence {
-  /** @param {Json} evidence */
-  constructor({ level, flushed = false, n = level === "stored" ? 1 : 0 }) {
-    this.level = level;
-    this.replicas = n;
-    this.flushed = flushed;
-  }
-
-  toString() {
-    if (this.level === "stored") return this.flushed ? "stored:flushed" : "stored:written";
-    if (this.level === "replicated") return `replicated:${this.replicas}${this.flushed ? ":flushed" : ""}`;
-    return this.level;
-  }
-}
+/** @typedef {{ name: string, isExchange?: boolean, allowUnroutable?: boolean }} Destination */
 
 /**
  * Returns a copy of a string or of bytes, so that every attempt sends the same.
@@ -67,23 +56,33 @@ function entriesOf(headers) {
 class Outgoing {
   /** The start of the first attempt that may have stored the message. */
   uncertainSince = Infinity;
+  copies = new Copies();
   /** @type {api.Published | WeidaError | undefined} */
   result;
 
-  /** @param {api.Message} message */
+  /** @param {api.ExchangeMessage} message */
   constructor(message) {
     if (!("body" in Object(message))) throw new TypeError("a message of a batch is an object with a body");
-    const { body, headers, key, delayMs, ttlMs, ...unknown } = message;
+    const { body, headers, key, delayMs, ttlMs, priority = 0, routingKey = "", ...unknown } = message;
     refuseUnknown(unknown);
     if (key !== undefined && !(typeof key === "string" && /^[!-~]{1,255}$/.test(key))) {
       throw new TypeError("a key is a string of 1 to 255 characters of visible ASCII");
     }
+    if (!Number.isInteger(priority) || priority < 0 || priority > PRIORITY_MAX) {
+      throw new RangeError(`a priority is an integer from 0 to ${PRIORITY_MAX}, not ${priority}`);
+    }
+    const isText = typeof routingKey === "string" && !/\p{Surrogate}/u.test(routingKey);
+    if (!isText || Buffer.byteLength(routingKey) > ROUTING_KEY_MAX) {
+      throw new TypeError(`a routing key is a string of at most ${ROUTING_KEY_MAX} bytes in UTF-8`);
+    }
     this.key = key;
+    this.priority = priority;
+    this.routingKey = routingKey;
     const bytes = bytesOf(body);
     this.body = bytes ?? jsonOf(body);
     /** @type {Map<string, Buffer>} */
     this.headers = new Map(bytes ? [] : [["content-type", Buffer.from("application/json")]]);
-    this.size = this.body.length + 512;
+    this.size = this.body.length + Buffer.byteLength(JSON.stringify(routingKey)) + 512;
     this.large = this.body.length > INLINE_BYTES;
     for (const [name, given] of entriesOf(headers ?? {})) {
       const value = bytesOf(given);
@@ -92,16 +91,23 @@ class Outgoing {
       this.size += name.length + value.length + 8;
       this.large &&= PLAIN_HEADER.test(`${name}:${value.toString("latin1")}`);
     }
-    /** @type {Record<string, string>} */
-    this.times = {};
-    if (delayMs !== undefined) this.times.delay = formatDuration(milliseconds("delayMs", delayMs));
-    if (ttlMs !== undefined) this.times.ttl = formatDuration(milliseconds("ttlMs", ttlMs));
+    /** @type {Json} The fields of a batch that are also parameters. Older nodes refuse the last two. */
+    this.options = {};
+    if (delayMs !== undefined) this.options.delay = formatDuration(milliseconds("delayMs", delayMs));
+    if (ttlMs !== undefined) this.options.ttl = formatDuration(milliseconds("ttlMs", ttlMs));
+    if (priority) this.options.priority = priority;
+    if (routingKey) this.options.routingKey = routingKey;
+  }
+
+  /** Reports whether the message has been routed, and so waits for one of its queues if it has no result. */
+  isRouted() {
+    return this.copies.all.length > 0;
   }
 
   inBatch() {
     const headers = [...this.headers].map(([name, value]) => [name, value.toString("base64")]);
     const headersBase64 = Object.fromEntries(headers);
-    return { bodyBase64: this.body.toString("base64"), headersBase64, idempotencyKey: this.key, ...this.times };
+    return { bodyBase64: this.body.toString("base64"), headersBase64, idempotencyKey: this.key, ...this.options };
   }
 
   /**
@@ -109,16 +115,37 @@ class Outgoing {
    * @param {Json} result
    * @param {number} began
    */
-  record({ outcome, code, detail, offset, evidence, repeat = false }, began) {
+  record(result, began) {
+    const { outcome, code, detail, offset, evidence, repeat = false, copies } = result;
+    if (copies && (copies.length > 0 || outcome === "ok")) return this.#recordCopies(copies, began);
     if (outcome === "ok") {
-      this.result = { offset, evidence: new Evidence(evidence), key: this.key, repeat };
+      this.result = { offset, evidence: new Evidence(evidence), key: this.key, repeat, copies: [] };
     } else if (outcome === "below_request") {
       this.result = new BelowRequest(detail, { code, key: this.key, offset, evidence: new Evidence(evidence) });
     } else {
-      const uncertain = outcome !== "refused";
-      // These codes are about a node or a connection, and not about the message.
-      const temporary = uncertain || /^E(2|4|1005|1103|5016)/.test(code);
-      return this.recordFailure(new Failure(detail, { code, temporary, uncertain }), began);
+      const facts = { code, temporary: isTemporary(result), uncertain: outcome !== "refused" };
+      return this.recordFailure(new Failure(detail, facts), began);
+    }
+    return undefined;
+  }
+
+  /**
+   * @param {Json[]} results
+   * @param {number} began
+   */
+  #recordCopies(results, began) {
+    const temporary = this.copies.merge(results);
+    const [key, copies, evidence] = [this.key, this.copies.all, this.copies.lowestEvidence()];
+    if (copies.some((copy) => copy.outcome !== "refused")) this.uncertainSince = Math.min(this.uncertainSince, began);
+    const [missing] = this.copies.missing();
+    if (missing) return this.recordFailure(new Failure(missing.detail, { code: missing.code, temporary }), began);
+    const weak = copies.filter((copy) => copy.outcome === "below_request");
+    if (weak.length > 0) {
+      const detail = `the evidence is weaker in ${nameQueues(weak)}: ${weak[0].detail}`;
+      this.result = new BelowRequest(detail, { code: weak[0].code, key, evidence, copies });
+    } else {
+      const repeat = copies.length > 0 && copies.every((copy) => copy.repeat);
+      this.result = { offset: undefined, evidence, key, repeat, copies };
     }
     return undefined;
   }
@@ -129,7 +156,10 @@ class Outgoing {
    */
   recordFailure(failure, began) {
     if (this.key && failure.code === "E1020") failure.temporary = true; // the node lags behind the cluster's version
-    if (failure.uncertain) this.uncertainSince = Math.min(this.uncertainSince, began);
+    if (failure.uncertain) {
+      this.uncertainSince = Math.min(this.uncertainSince, began);
+      this.copies.noteUnanswered();
+    }
     if (failure.temporary && (this.key || !failure.uncertain)) return failure;
     this.fail(failure);
     return undefined;
@@ -137,18 +167,25 @@ class Outgoing {
 
   /** @param {Failure} failure */
   fail({ message, code }) {
-    this.result =
-      this.uncertainSince === Infinity
-        ? new Refused(message, { code, key: this.key })
-        : new Indeterminate(`the message may or may not be stored: ${message}`, { code, key: this.key });
+    const [missing, details] = [this.copies.missing(), { code, key: this.key, copies: this.copies.all }];
+    const where = missing.length > 0 ? ` in ${nameQueues(missing)}` : "";
+    if (this.uncertainSince === Infinity) {
+      this.result = new Refused(where ? `the message is not stored${where}: ${message}` : message, details);
+    } else if (this.copies.isPartial()) {
+      details.code = "E1025";
+      this.result = new PartlyStored(`the message is stored, but not${where}: ${message}`, details);
+    } else {
+      this.result = new Indeterminate(`the message may or may not be stored${where}: ${message}`, details);
+    }
   }
 }
 
-/** One call of publish or publishBatch. */
+/** One call that publishes to a queue or an exchange. */
 export class Publication {
   #cluster;
-  #queue;
+  #to;
   #path;
+  /** @type {Outgoing[]} */
   #messages;
   #pending;
   /** @type {Record<string, string>} */
@@ -159,17 +196,21 @@ export class Publication {
 
   /**
    * @param {Cluster} cluster
-   * @param {string} queue
-   * @param {Iterable<api.Message>} messages
+   * @param {Destination} to
+   * @param {Iterable<api.ExchangeMessage>} messages
    * @param {api.PublishOptions} options
    */
-  constructor(cluster, queue, messages, { want, withinMs, timeoutMs = 30_000, ...unknown }) {
+  constructor(cluster, to, messages, { want, withinMs, timeoutMs = 30_000, ...unknown }) {
     refuseUnknown(unknown);
     this.#cluster = cluster;
-    this.#queue = queue;
-    this.#path = `${queuePath(queue)}/messages`;
+    this.#to = to;
+    this.#path = `${to.isExchange ? exchangePath(to.name) : queuePath(to.name)}/messages`;
     this.#messages = [...messages].map((message) => new Outgoing(message));
     this.#pending = [...this.#messages];
+    if (!to.isExchange && this.#messages.some((message) => message.routingKey)) {
+      throw new TypeError("only a message to an exchange has a routing key");
+    }
+    if (to.allowUnroutable) this.#query.allowUnroutable = "1";
     if (want !== undefined) this.#query.want = String(want);
     if (withinMs !== undefined) this.#query.within = formatDuration(milliseconds("withinMs", withinMs));
     this.#timeoutMs = milliseconds("timeoutMs", timeoutMs) + (withinMs ?? 0);
@@ -194,14 +235,21 @@ export class Publication {
 
   async #assignKeys() {
     if (this.#keysAssigned) return;
-    const ownKeys = this.#messages.some((message) => message.key);
-    if (await this.#cluster.supportsKeys(ownKeys)) {
+    const needed = this.#newerFeature();
+    if (await this.#cluster.supportsKeys(needed !== "")) {
       for (const message of this.#messages) message.key ??= randomUUID();
-    } else if (ownKeys) {
-      const detail = "the cluster does not support idempotency keys; upgrade its nodes, or publish without a key";
+    } else if (needed) {
+      const detail = `the cluster does not support ${needed}; upgrade its nodes, or publish without them`;
       throw new Failure(detail, { code: "E1020", temporary: false });
     }
     this.#keysAssigned = true;
+  }
+
+  /** Names what the call needs of the cluster version that has idempotency keys, if anything. */
+  #newerFeature() {
+    if (this.#to.isExchange) return "exchanges";
+    if (this.#messages.some((message) => message.priority)) return "priorities";
+    return this.#messages.some((message) => message.key) ? "idempotency keys" : "";
   }
 
   /** Sends the first pending messages. It throws a Failure if some of them need another attempt. */
@@ -225,7 +273,10 @@ export class Publication {
     } catch (error) {
       failures = batch.map((message) => message.recordFailure(asFailure(error), began));
     }
-    this.#pending.unshift(...batch.filter((message) => !message.result));
+    const unfinished = batch.filter((message) => !message.result);
+    this.#pending.unshift(...unfinished.filter((message) => !message.isRouted()));
+    // A message that waits for one of its queues must not hold up the messages to other queues.
+    this.#pending.push(...unfinished.filter((message) => message.isRouted()));
     if (batch.some(({ result }) => result && !(result instanceof WeidaError))) {
       this.#deadline = performance.now() + this.#timeoutMs;
     }
@@ -238,21 +289,33 @@ export class Publication {
 
   /** Returns when the next attempt must have ended. If that is too soon, it fails messages and returns undefined. */
   async #repeatUntil() {
-    const since = Math.min(...this.#pending.slice(0, BATCH_MESSAGES).map((message) => message.uncertainSince));
-    if (since === Infinity) return Infinity;
-    const windowMs = await this.#cluster.keyWindowMs(this.#queue);
+    const uncertain = this.#nextMessages().filter((message) => message.uncertainSince < Infinity);
+    if (uncertain.length === 0) return Infinity;
+    const since = Math.min(...uncertain.map((message) => message.uncertainSince));
+    const { name, isExchange } = this.#to;
+    const windowMs = await (isExchange
+      ? this.#cluster.routedKeyWindowMs(name, new Set(uncertain.map((message) => message.routingKey)))
+      : this.#cluster.keyWindowMs(name));
     // The other half of the window is for a node that still works on the last attempt.
     if (performance.now() < since + windowMs / 2) return since + windowMs;
-    const failure = new Failure(`the queue remembers its key for only ${windowMs / 1000} s, so it was not sent again`);
+    const queue = isExchange ? "one of its queues" : "the queue";
+    const failure = new Failure(`${queue} remembers its key for only ${windowMs / 1000} s, so it was not sent again`);
     for (const message of this.#pending) if (message.uncertainSince === since) message.fail(failure);
     this.#pending = this.#pending.filter((message) => !message.result);
     return undefined;
   }
 
+  /** Returns those that the next request may have. Messages that wait for a queue are not mixed with others. */
+  #nextMessages() {
+    const next = this.#pending.slice(0, BATCH_MESSAGES);
+    const other = next.findIndex((message) => message.isRouted() !== next[0].isRouted());
+    return other < 0 ? next : next.slice(0, other);
+  }
+
   #takeBatch() {
-    const [first] = this.#pending;
+    const [first, most] = [this.#pending[0], this.#nextMessages().length];
     let count = 1;
-    for (let size = first.size; !first.large && count < Math.min(this.#pending.length, BATCH_MESSAGES); count++) {
+    for (let size = first.size; !first.large && count < most; count++) {
       size += this.#pending[count].size;
       if (size > BATCH_BYTES || this.#pending[count].large) break;
     }
@@ -273,6 +336,18 @@ export class Publication {
       [...first.headers].map(([name, value]) => [`weida-header-${name}`, value.toString("latin1")]),
     );
     if (first.key) headers["idempotency-key"] = first.key;
-    return { method: "POST", path: this.#path, query: { ...this.#query, ...first.times }, body: first.body, headers };
+    return { method: "POST", path: this.#path, query: { ...this.#query, ...first.options }, body: first.body, headers };
   }
+}
+
+/** @param {(api.Published | WeidaError)[]} results */
+export function onlyPublished([result]) {
+  if (result instanceof WeidaError) throw result;
+  return result;
+}
+
+/** @param {(api.Published | WeidaError)[]} results */
+export function allPublished(results) {
+  if (results.some((result) => result instanceof WeidaError)) throw new BatchError(results);
+  return /** @type {api.Published[]} */ (results);
 }

@@ -20,10 +20,22 @@ export interface MessageOptions {
   key?: string;
   delayMs?: number;
   ttlMs?: number;
+  /** From 0, the default, to 31. A queue delivers its ready messages of the highest priority first. */
+  priority?: number;
 }
 
 export interface Message extends MessageOptions {
   body: Body;
+}
+
+export interface ExchangeMessage extends Message {
+  /** Selects the queues. It has at most 255 bytes, and is empty by default. */
+  routingKey?: string;
+}
+
+export interface ExchangeOptions extends PublishOptions {
+  /** A message that reaches no queue succeeds, without copies. By default it is `Refused`. */
+  allowUnroutable?: boolean;
 }
 
 export interface PublishOptions {
@@ -37,21 +49,36 @@ export interface PublishOptions {
 
 /** What a message has reached. `toString` gives the form that `want` takes. */
 export interface Evidence {
-  level: "accepted" | "stored" | "replicated";
+  /** It is "none" for a message that has no queue. */
+  level: "accepted" | "stored" | "replicated" | "none";
   replicas: number;
   flushed: boolean;
   toString(): string;
 }
 
+/** The result of a message to an exchange in one queue. */
+export interface Copy {
+  queue: string;
+  outcome: "ok" | "below_request" | "refused" | "indeterminate";
+  offset: number | undefined;
+  evidence: Evidence | undefined;
+  repeat: boolean;
+  code: string;
+  detail: string;
+}
+
 /** A message that has the requested evidence. */
 export interface Published {
-  /** It is undefined for a message that is only accepted. */
+  /** It is undefined for a message that is only accepted, and for one to an exchange. */
   offset: number | undefined;
+  /** Of a message to an exchange: the minimum over its copies. */
   evidence: Evidence;
   /** It is undefined if the cluster does not support idempotency keys. */
   key: string | undefined;
   /** An earlier attempt or call has stored the message. */
   repeat: boolean;
+  /** Of a message to an exchange: the result in each queue. */
+  copies: Copy[];
 }
 
 /** A message that a worker gives to its handler. */
@@ -63,6 +90,10 @@ export interface Job {
   offset: number;
   /** Counts from 1. */
   attempt: number;
+  priority: number;
+  /** The exchange that the message was published to, or an empty string. */
+  exchange: string;
+  routingKey: string;
   /** Throws if the body is not UTF-8. */
   text(): string;
   json(): unknown;
@@ -94,6 +125,23 @@ export class Client {
   publishBatch(queue: string, messages: Iterable<Message>, options?: PublishOptions): Promise<Published[]>;
 
   /**
+   * Is like `publish`, and resolves once every queue that `routingKey` reaches has the message. A retry adds only the
+   * missing copies. It rejects with `PartlyStored` if some queues have the message, and the others have refused it.
+   */
+  publishToExchange(
+    exchange: string,
+    body: Body,
+    options?: Omit<ExchangeMessage, "body"> & ExchangeOptions,
+  ): Promise<Published>;
+
+  /** Is like `publishBatch`, for an exchange. */
+  publishBatchToExchange(
+    exchange: string,
+    messages: Iterable<ExchangeMessage>,
+    options?: ExchangeOptions,
+  ): Promise<Published[]>;
+
+  /**
    * Calls `handler` for each message, and accepts the message when the handler's promise resolves. An exception is a
    * failed attempt; see also `Reject` and `RetryAfter`. A handler that blocks the event loop may lose its lease.
    *
@@ -109,6 +157,7 @@ export class Client {
 export interface ErrorDetails {
   code?: string;
   key?: string;
+  copies?: Copy[];
 }
 
 /** The base of the client's errors. */
@@ -118,6 +167,8 @@ export class WeidaError extends Error {
   code: string;
   /** The idempotency key with which a later publish is safe. It is undefined if the cluster does not support keys. */
   key: string | undefined;
+  /** What is known about each queue of a message to an exchange. */
+  copies: Copy[];
 }
 
 /** The call has stored nothing. */
@@ -128,6 +179,11 @@ export class Refused extends WeidaError {
 /** The message may or may not be stored. */
 export class Indeterminate extends WeidaError {
   name: "Indeterminate";
+}
+
+/** Some queues of an exchange have the message, and the others have refused it. */
+export class PartlyStored extends WeidaError {
+  name: "PartlyStored";
 }
 
 /** The message is stored, with weaker evidence than requested. */

@@ -24,7 +24,7 @@ const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 /** @implements {api.Job} */
 class Job {
   /** @param {Json} message */
-  constructor({ body, bodyBase64, headers, headersBase64 = {}, offset, attempt }) {
+  constructor({ body, bodyBase64, headers, headersBase64 = {}, offset, attempt, ...routing }) {
     this.body = body === undefined ? Buffer.from(bodyBase64, "base64") : Buffer.from(body);
     this.headers = headers;
     this.binaryHeaders = Object.fromEntries(
@@ -32,6 +32,9 @@ class Job {
     );
     this.offset = offset;
     this.attempt = attempt;
+    this.priority = routing.priority ?? 0;
+    this.exchange = routing.exchange ?? "";
+    this.routingKey = routing.routingKey ?? "";
   }
 
   text() {

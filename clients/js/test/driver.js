@@ -17,8 +17,9 @@ function toMessage({ bytes, text, json, headers = {}, binaryHeaders = {}, ...opt
 }
 
 function describe(result) {
-  const { offset, key, repeat, evidence, code } = result;
-  const described = { offset, key, repeat, evidence: evidence?.toString(), code };
+  const { offset, key, repeat, evidence, code, queue, outcome } = result;
+  const copies = result.copies?.map(describe);
+  const described = { offset, key, repeat, evidence: evidence?.toString(), code, queue, outcome, copies };
   if (!(result instanceof Error)) return described;
   const results = result instanceof BatchError ? result.results.map(describe) : undefined;
   const error = result instanceof TypeError || result instanceof RangeError ? "Argument" : result.name;
@@ -29,7 +30,8 @@ async function handle(id, job) {
   const number = ++jobs;
   const json = job.headers["content-type"] === "application/json" ? job.json() : undefined;
   const headers = mapValues({ ...job.headers, ...job.binaryHeaders }, base64);
-  emit({ id, job: { number, body: base64(job.body), json, headers, offset: job.offset, attempt: job.attempt } });
+  const { offset, attempt, priority, exchange, routingKey } = job;
+  emit({ id, job: { number, body: base64(job.body), json, headers, offset, attempt, priority, exchange, routingKey } });
   const verdict = await new Promise((resolve) => verdicts.set(number, resolve));
   verdicts.delete(number);
   if (verdict === "fail") throw new Error("the handler fails");
@@ -37,17 +39,19 @@ async function handle(id, job) {
   if (verdict === "retry") throw new RetryAfter(3600_000);
 }
 
-async function run({ id, op, client, queue, target, messages = [], options = {}, signals, number, verdict }) {
+async function run({ id, op, client, queue, exchange, target, messages = [], options = {}, signals, number, verdict }) {
   switch (op) {
     case "connect":
       return void clients.set(id, new Client(target, options));
     case "publish": {
       const { body, ...rest } = toMessage(messages[0]);
-      return describe(await clients.get(client).publish(queue, body, { ...rest, ...options }));
+      const method = exchange ? "publishToExchange" : "publish";
+      return describe(await clients.get(client)[method](queue, body, { ...rest, ...options }));
     }
-    case "batch":
-      messages = messages.map(toMessage);
-      return { results: (await clients.get(client).publishBatch(queue, messages, options)).map(describe) };
+    case "batch": {
+      const method = exchange ? "publishBatchToExchange" : "publishBatch";
+      return { results: (await clients.get(client)[method](queue, messages.map(toMessage), options)).map(describe) };
+    }
     case "work":
       if (!signals) options.signal = stops.set(id, new AbortController()).get(id).signal;
       return clients.get(client).work(queue, (job) => handle(id, job), options);

@@ -16,6 +16,8 @@ import weida
 BLOCKING = sys.argv[1] == "blocking"
 NAMES = {
     "caFile": "ca_file",
+    "routingKey": "routing_key",
+    "allowUnroutable": "allow_unroutable",
     "ackTimeoutMs": "ack_timeout",
     **{name + "Ms": name for name in ("delay", "ttl", "within", "timeout")},
 }
@@ -43,8 +45,9 @@ def to_message(fields):
 def describe(result):
     if isinstance(result, list):
         return {"results": [describe(item) for item in result]}
-    described = {name: getattr(result, name, None) for name in ("offset", "key", "repeat", "code")}
-    described["evidence"] = str(getattr(result, "evidence", ""))
+    described = {name: getattr(result, name, None) for name in ("offset", "key", "repeat", "code", "queue", "outcome")}
+    described["evidence"] = str(getattr(result, "evidence", None) or "")
+    described["copies"] = [describe(copy) for copy in getattr(result, "copies", ())]
     if isinstance(result, Exception):
         described["error"] = "Argument" if isinstance(result, TypeError | ValueError) else type(result).__name__
         described["detail"] = "".join(traceback.format_exception(result))
@@ -61,6 +64,9 @@ def announce(work, job):
         "body": base64.b64encode(job.body).decode(),
         "json": job.json() if job.headers.get("content-type") == "application/json" else None,
         "headers": {name: base64.b64encode(value).decode() for name, value in headers.items()},
+        "priority": job.priority,
+        "exchange": job.exchange,
+        "routingKey": job.routing_key,
     }
     emit(id=work, job={"number": number, "offset": job.offset, "attempt": job.attempt, **fields})
     return verdict
@@ -87,10 +93,13 @@ def start(command):
     match command["op"]:
         case "connect":
             clients[command["id"]] = (weida.Client if BLOCKING else weida.AsyncClient)(command["target"], **options)
+        case "publish" if command.get("exchange"):
+            return client.publish_to_exchange(name, **messages[0], **options)
         case "publish":
             return client.publish(name, **messages[0], **options)
         case "batch":
-            return client.publish_batch(name, [weida.Message(**message) for message in messages], **options)
+            publish = client.publish_batch_to_exchange if command.get("exchange") else client.publish_batch
+            return publish(name, [weida.Message(**message) for message in messages], **options)
         case "work":
             return client.work(name, handle if BLOCKING else handle_async, stop=stops.get(command["id"]), **options)
         case "close":

@@ -15,6 +15,8 @@ type Options struct {
 	Concurrency  int    `json:"concurrency,omitzero"`
 	Batch        int    `json:"batch,omitzero"`
 	AckTimeoutMS int    `json:"ackTimeoutMs,omitzero"`
+
+	AllowUnroutable bool `json:"allowUnroutable,omitzero"`
 }
 
 // Message is a message to publish. One of Bytes, Text and JSON is its body.
@@ -27,6 +29,8 @@ type Message struct {
 	Key           string            `json:"key,omitzero"`
 	DelayMS       int               `json:"delayMs,omitzero"`
 	TTLMS         int               `json:"ttlMs,omitzero"`
+	Priority      int               `json:"priority,omitzero"`
+	RoutingKey    string            `json:"routingKey,omitzero"`
 }
 
 // Result is what a call has returned or raised.
@@ -39,6 +43,13 @@ type Result struct {
 	Offset   uint64
 	Repeat   bool
 	Results  []Result // of a batch
+	Copies   []Copy
+}
+
+// Copy is the result of a message to an exchange in one queue.
+type Copy struct {
+	Queue, Outcome, Code, Evidence string
+	Offset                         uint64
 }
 
 // Exited is the Error of a call whose driver has exited.
@@ -60,6 +71,9 @@ type Job struct {
 	Headers map[string][]byte
 	Offset  uint64
 	Attempt uint64
+
+	Priority             int
+	Exchange, RoutingKey string
 }
 
 // Verdict is how a handler ends.
@@ -101,6 +115,17 @@ func (c *Client) Publish(queue string, m Message, o Options) Result {
 // PublishBatch publishes messages in one call.
 func (c *Client) PublishBatch(queue string, list []Message, o Options) Result {
 	return c.d.do(command{Op: "batch", Client: c.id, Queue: queue, Messages: list, Options: o})
+}
+
+// PublishToExchange publishes one message to an exchange.
+func (c *Client) PublishToExchange(exchange string, m Message, o Options) Result {
+	list := []Message{m}
+	return c.d.do(command{Op: "publish", Client: c.id, Queue: exchange, Exchange: true, Messages: list, Options: o})
+}
+
+// PublishBatchToExchange publishes messages to an exchange in one call.
+func (c *Client) PublishBatchToExchange(exchange string, list []Message, o Options) Result {
+	return c.d.do(command{Op: "batch", Client: c.id, Queue: exchange, Exchange: true, Messages: list, Options: o})
 }
 
 // Close closes the client.

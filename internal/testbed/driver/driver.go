@@ -63,6 +63,7 @@ type command struct {
 	Client   int       `json:"client,omitzero"` // the id of its connect
 	Target   any       `json:"target,omitzero"` // a string or a list
 	Queue    string    `json:"queue,omitzero"`
+	Exchange bool      `json:"exchange,omitzero"` // Queue names an exchange
 	Messages []Message `json:"messages,omitzero"`
 	Options  Options   `json:"options"`
 	Signals  bool      `json:"signals,omitzero"`

@@ -2,8 +2,8 @@
 
 from ._async import AsyncClient
 from ._blocking import Client
-from ._errors import BatchError, BelowRequest, Error, Indeterminate, Refused, Reject, RetryAfter
-from ._values import Body, Duration, Evidence, Job, Message, Published
+from ._errors import BatchError, BelowRequest, Error, Indeterminate, PartlyStored, Refused, Reject, RetryAfter
+from ._values import Body, Copy, Duration, Evidence, Job, Message, Published
 
 __all__ = [
     "AsyncClient",
@@ -11,12 +11,14 @@ __all__ = [
     "BelowRequest",
     "Body",
     "Client",
+    "Copy",
     "Duration",
     "Error",
     "Evidence",
     "Indeterminate",
     "Job",
     "Message",
+    "PartlyStored",
     "Published",
     "Refused",
     "Reject",

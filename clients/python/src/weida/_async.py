@@ -6,7 +6,7 @@ from typing import Self
 
 from ._cluster import Cluster
 from ._config import FilePath, Target, load_config
-from ._publish import Publication, all_published, only_published
+from ._publish import Exchange, Publication, all_published, only_published
 from ._signals import StopEvent, stop_condition
 from ._values import Body, Duration, Job, Message, Published
 from ._worker import Worker
@@ -27,12 +27,13 @@ class AsyncClient:
         key: str | None = None,
         delay: Duration | None = None,
         ttl: Duration | None = None,
+        priority: int = 0,
         want: str | None = None,
         within: Duration | None = None,
         timeout: Duration = 30,
     ) -> Published:
         """Is like Client.publish. After a cancellation, the message may or may not be stored."""
-        message = Message(body, headers=headers, key=key, delay=delay, ttl=ttl)
+        message = Message(body, headers=headers, key=key, delay=delay, ttl=ttl, priority=priority)
         return only_published(await Publication(queue, [message], want, within, timeout).run(self._cluster))
 
     async def publish_batch(
@@ -46,6 +47,43 @@ class AsyncClient:
     ) -> list[Published]:
         """Is like Client.publish_batch."""
         return all_published(await Publication(queue, messages, want, within, timeout).run(self._cluster))
+
+    async def publish_to_exchange(
+        self,
+        exchange: str,
+        body: Body,
+        *,
+        routing_key: str = "",
+        allow_unroutable: bool = False,
+        headers: Mapping[str, str | bytes] | None = None,
+        key: str | None = None,
+        delay: Duration | None = None,
+        ttl: Duration | None = None,
+        priority: int = 0,
+        want: str | None = None,
+        within: Duration | None = None,
+        timeout: Duration = 30,
+    ) -> Published:
+        """Is like Client.publish_to_exchange."""
+        message = Message(
+            body, headers=headers, key=key, delay=delay, ttl=ttl, priority=priority, routing_key=routing_key
+        )
+        publication = Publication(Exchange(exchange, allow_unroutable), [message], want, within, timeout)
+        return only_published(await publication.run(self._cluster))
+
+    async def publish_batch_to_exchange(
+        self,
+        exchange: str,
+        messages: Iterable[Body | Message],
+        *,
+        allow_unroutable: bool = False,
+        want: str | None = None,
+        within: Duration | None = None,
+        timeout: Duration = 30,
+    ) -> list[Published]:
+        """Is like Client.publish_batch_to_exchange."""
+        publication = Publication(Exchange(exchange, allow_unroutable), messages, want, within, timeout)
+        return all_published(await publication.run(self._cluster))
 
     async def work(
         self,

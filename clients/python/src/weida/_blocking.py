@@ -14,7 +14,7 @@ from typing import Any, Self, TypeVar
 from ._cluster import Cluster
 from ._config import Config, FilePath, Target, load_config
 from ._errors import Error
-from ._publish import Publication, all_published, only_published
+from ._publish import Exchange, Publication, all_published, only_published
 from ._signals import StopEvent, stop_condition
 from ._values import Body, Duration, Job, Message, Published
 from ._worker import Worker
@@ -124,6 +124,7 @@ class Client:
         key: str | None = None,
         delay: Duration | None = None,
         ttl: Duration | None = None,
+        priority: int = 0,
         want: str | None = None,
         within: Duration | None = None,
         timeout: Duration = 30,
@@ -133,7 +134,7 @@ class Client:
         It tries other nodes for up to timeout, and stores the message at most once. It raises Refused, BelowRequest or
         Indeterminate for any other outcome.
         """
-        message = Message(body, headers=headers, key=key, delay=delay, ttl=ttl)
+        message = Message(body, headers=headers, key=key, delay=delay, ttl=ttl, priority=priority)
         return only_published(self._publish(Publication(queue, [message], want, within, timeout)))
 
     def publish_batch(
@@ -147,6 +148,47 @@ class Client:
     ) -> list[Published]:
         """Publishes any number of messages in few requests. It raises BatchError unless all have the evidence."""
         return all_published(self._publish(Publication(queue, messages, want, within, timeout)))
+
+    def publish_to_exchange(
+        self,
+        exchange: str,
+        body: Body,
+        *,
+        routing_key: str = "",
+        allow_unroutable: bool = False,
+        headers: Mapping[str, str | bytes] | None = None,
+        key: str | None = None,
+        delay: Duration | None = None,
+        ttl: Duration | None = None,
+        priority: int = 0,
+        want: str | None = None,
+        within: Duration | None = None,
+        timeout: Duration = 30,
+    ) -> Published:
+        """Is like publish, and returns once every queue that routing_key reaches has the message.
+
+        A retry adds only the missing copies. It raises PartlyStored if some queues have the message, and the others
+        have refused it. A message that reaches no queue is Refused, unless allow_unroutable is set.
+        """
+        message = Message(
+            body, headers=headers, key=key, delay=delay, ttl=ttl, priority=priority, routing_key=routing_key
+        )
+        publication = Publication(Exchange(exchange, allow_unroutable), [message], want, within, timeout)
+        return only_published(self._publish(publication))
+
+    def publish_batch_to_exchange(
+        self,
+        exchange: str,
+        messages: Iterable[Body | Message],
+        *,
+        allow_unroutable: bool = False,
+        want: str | None = None,
+        within: Duration | None = None,
+        timeout: Duration = 30,
+    ) -> list[Published]:
+        """Is like publish_batch, for an exchange. Each Message has its own routing_key."""
+        publication = Publication(Exchange(exchange, allow_unroutable), messages, want, within, timeout)
+        return all_published(self._publish(publication))
 
     def work(
         self,

@@ -1,6 +1,8 @@
 """The choice of a node for each attempt, and what the client knows of the cluster."""
 
 import asyncio
+import json
+import math
 import random
 import time
 from urllib.parse import quote
@@ -20,6 +22,12 @@ def queue_path(queue: str) -> str:
     if not queue.strip("."):
         raise ValueError(f"{queue!r} is not the name of a queue")
     return "/v1/queues/" + quote(queue, safe="")
+
+
+def exchange_path(exchange: str) -> str:
+    if not exchange.strip("."):
+        raise ValueError(f"{exchange!r} is not the name of an exchange")
+    return "/v1/exchanges/" + quote(exchange, safe="")
 
 
 def retry_pause(failures: int) -> float:
@@ -93,6 +101,13 @@ class Cluster:
             raise Failure(f"{node.url} does not reach the leader of the queue")
         window = parse_duration(resource["spec"].get("deduplication", {}).get("window", "10m"))
         return min(window, float(resource["live"].get("keyWindowSeconds", window)))
+
+    async def routed_key_window(self, exchange: str, routing_keys: set[str]) -> float:
+        """Is key_window for all queues that some routing keys reach."""
+        body = json.dumps({"routingKeys": list(routing_keys)}, ensure_ascii=False).encode()
+        request = Request("POST", exchange_path(exchange) + "/key-window", body=body)
+        window = (await self.send(self.pick(), request, LOOKUP_TIMEOUT))["seconds"]
+        return math.inf if window is None else float(window)
 
     def _look_up(self, path: str) -> asyncio.Task[Json]:
         """Starts a GET, unless the same one is in flight."""

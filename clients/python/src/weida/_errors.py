@@ -2,15 +2,18 @@
 
 from collections.abc import Sequence
 
-from ._values import Duration, Evidence, Published, seconds
+from ._values import Copy, Duration, Evidence, Published, seconds
 
 
 class Error(Exception):
     """The base of the client's errors.
 
     code is the broker's error code, such as "E1011", or "". key is the idempotency key of a message, with which a later
-    publish is safe. It is None if the cluster does not support keys.
+    publish is safe. It is None if the cluster does not support keys. copies has what is known about each queue of a
+    message to an exchange.
     """
+
+    copies: Sequence[Copy] = ()
 
     def __init__(self, message: str, *, code: str = "", key: str | None = None) -> None:
         super().__init__(message)
@@ -24,6 +27,10 @@ class Refused(Error):
 
 class Indeterminate(Error):
     """The message may or may not be stored."""
+
+
+class PartlyStored(Error):
+    """Some queues of an exchange have the message, and the others have refused it."""
 
 
 class BelowRequest(Error):

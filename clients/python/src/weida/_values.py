@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import timedelta
-from typing import Any, TypeAlias
+from typing import Any, Literal, TypeAlias
 
 Body: TypeAlias = bytes | bytearray | memoryview | str | Mapping[str, Any] | Sequence[Any]
 """Bytes are sent as they are, text as UTF-8, and a dict or a list as JSON."""
@@ -25,11 +25,15 @@ class Message:
     key: str | None = None
     delay: Duration | None = None
     ttl: Duration | None = None
+    priority: int = 0
+    """From 0 to 31. A queue delivers its ready messages of the highest priority first."""
+    routing_key: str = ""
+    """Selects the queues of a message to an exchange."""
 
 
 @dataclass(frozen=True)
 class Evidence:
-    """What a message has reached. The level is "accepted", "stored" or "replicated"."""
+    """What a message has reached. The level is "accepted", "stored", "replicated", or "none" if it has no queue."""
 
     level: str
     replicas: int
@@ -44,16 +48,32 @@ class Evidence:
 
 
 @dataclass(frozen=True)
+class Copy:
+    """The result of a message to an exchange in one queue."""
+
+    queue: str
+    outcome: Literal["ok", "below_request", "refused", "indeterminate"]
+    offset: int | None
+    evidence: Evidence | None
+    repeat: bool
+    code: str
+    detail: str
+
+
+@dataclass(frozen=True)
 class Published:
     """A message that has the requested evidence."""
 
     offset: int | None
-    """None for a message that is only accepted."""
+    """None for a message that is only accepted, and for one to an exchange."""
     evidence: Evidence
+    """Of a message to an exchange: the minimum over its copies."""
     key: str | None
     """None if the cluster does not support idempotency keys."""
     repeat: bool
     """An earlier attempt or call has stored the message."""
+    copies: Sequence[Copy] = ()
+    """Of a message to an exchange: the result in each queue."""
 
 
 @dataclass(frozen=True)
@@ -66,6 +86,10 @@ class Job:
     offset: int
     attempt: int
     """Counts from 1."""
+    priority: int = 0
+    exchange: str = ""
+    """The exchange that the message was published to, if any."""
+    routing_key: str = ""
 
     @property
     def text(self) -> str:

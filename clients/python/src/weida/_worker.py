@@ -274,4 +274,5 @@ def _decode_job(message: Json) -> Job:
     headers = message["headers"]
     for name, value in message.get("headersBase64", {}).items():
         headers[name] = base64.b64decode(value).decode(errors="surrogateescape")
-    return Job(body, headers, message["offset"], message["attempt"])
+    routing = message.get("priority", 0), message.get("exchange", ""), headers.get("weida-routing-key", "")
+    return Job(body, headers, message["offset"], message["attempt"], *routing)
