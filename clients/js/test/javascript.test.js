@@ -3,6 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { Client } from "../src/index.js";
+import { Failure } from "../src/node.js";
+import { Worker } from "../src/worker.js";
 
 const QUEUE = "node";
 
@@ -50,4 +52,16 @@ test("more publishes at once than a node takes reach a handler that throws at fi
   await client.work(QUEUE, handle, { batch: 256, signal: stop.signal });
   assert.deepEqual(errors, ["not an Error"]);
   assert.equal(process.listenerCount("SIGTERM"), 0);
+});
+
+test("a settle leaves time for a retry within the lease", async () => {
+  const [timeouts, stop] = [[], new AbortController()];
+  const send = async (_, { path }, timeoutMs) => {
+    if (path.endsWith("/receive")) return { messages: [{ receipt: "receipt", body: "" }] };
+    throw new Failure("slow", { temporary: timeouts.push(timeoutMs) < 4 });
+  };
+  const cluster = { send, pick() {}, supportsKeys() {}, describe: () => ({}) };
+  const worker = new Worker(cluster, console, QUEUE, () => stop.abort(), { ackTimeoutMs: 6000 });
+  await assert.rejects(worker.run(stop.signal), /slow/);
+  assert.deepEqual(timeouts, [1500, 3000, 5000, 5000]);
 });

@@ -8,8 +8,11 @@ import signal
 import threading
 import unittest
 from datetime import timedelta
+from unittest import mock
 
 import weida
+from weida._node import Failure
+from weida._worker import Leases
 
 QUEUE = "python"
 
@@ -119,3 +122,12 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
             self.assertTrue(working.cancelled())
             await client.work(QUEUE, count, stop=stop)
         self.assertEqual(attempts, {"running": 2, "waiting": 1})
+
+    async def test_settle_leaves_time_for_a_retry_within_the_lease(self):
+        cluster = mock.Mock(send=mock.AsyncMock(side_effect=[Failure("slow")] * 3 + [Failure("end", temporary=False)]))
+        leases = Leases(cluster, QUEUE)
+        leases.held.add("receipt")
+        leases.settle("receipt", "extend")
+        with self.assertRaises(weida.Refused):
+            await leases.send_forever(6, asyncio.Event())
+        self.assertEqual([call.args[2] for call in cluster.send.call_args_list], [1.5, 3, 5, 5])
