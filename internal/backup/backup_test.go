@@ -305,7 +305,7 @@ func TestInvalidContentIsRefused(t *testing.T) {
 	for name, fill := range map[string]func(*Writer){
 		"a control character": func(w *Writer) { must(t, w.BeginQueue(queueNamed("a\x1b[2J"))) },
 		"a queue twice":       func(w *Writer) { must(t, w.BeginQueue(queueNamed("q"))) },
-		"a late resource":     func(w *Writer) { must(t, w.Resource(Resource{"Client", "c", []byte("{}"), ""})) },
+		"a late resource":     func(w *Writer) { must(t, w.Resource(exchangeNamed("e"))) },
 		"an unknown record":   func(w *Writer) { must(t, w.write('X', nil)) },
 		"a stray piece":       func(w *Writer) { must(t, w.write(kindPiece, []byte("x"))) },
 		"a short message":     func(w *Writer) { must(t, w.write(kindMessage, []byte{7: 9, 15: 1})) },

@@ -13,7 +13,7 @@ import (
 )
 
 // Version is the version of the format that this package writes. It also reads version 1, which has no Properties, and
-// version 2, which has no Age, Origin and SetBy.
+// version 2, which has no Age, Origin, SetBy and Bindings.
 const Version = 3
 
 const magic = "WEIDABAK"
@@ -34,6 +34,7 @@ const (
 const (
 	kindHeader   = 'H'
 	kindResource = 'R'
+	kindBindings = 'B' // of the exchange before it
 	kindQueue    = 'Q'
 	kindMessage  = 'M'
 	kindExtended = 'X' // a message with properties
@@ -61,7 +62,20 @@ type Resource struct {
 	Spec json.RawMessage `json:"spec"`
 	// SetBy is the client that set a connector, or a queue's dead-letter queue.
 	SetBy string `json:"setBy,omitempty"`
+	// Bindings lead from an exchange. They have records of their own.
+	Bindings []Binding `json:"-"`
 }
+
+// Binding leads from an exchange to a target. Exactly one of Queue and Exchange names the target.
+type Binding struct {
+	Queue     string   `json:"queue,omitempty"`
+	Exchange  string   `json:"exchange,omitempty"`
+	Key       string   `json:"key"`
+	CreatedBy []string `json:"createdBy,omitempty"` // the clients on whose permissions it depends
+}
+
+// bindingsPerRecord keeps a record below payloadMax, even if JSON escapes every byte of the longest names and keys.
+const bindingsPerRecord = 256
 
 // DamagedError reports a file that is truncated, changed, or no backup.
 type DamagedError struct {

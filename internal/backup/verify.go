@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -75,6 +76,8 @@ func Verify(file io.ReaderAt) (*Backup, error) {
 			var resource Resource
 			resource, err = v.resource(r)
 			v.backup.Resources = append(v.backup.Resources, resource)
+		case r.kind == kindBindings && v.version >= 3 && v.queue == nil:
+			err = v.bindings(r)
 		case r.kind == kindQueue:
 			err = v.beginQueue(r)
 		case isMessage(r.kind, v.version) && v.queue != nil && v.queue.kept == nil:
@@ -143,6 +146,21 @@ func (v *verifier) resource(r record) (resource Resource, err error) {
 	}
 	v.names[key] = true
 	return resource, nil
+}
+
+func (v *verifier) bindings(r record) error {
+	n := len(v.backup.Resources)
+	if n == 0 || v.backup.Resources[n-1].Kind != "Exchange" {
+		return r.damaged("bindings follow no exchange")
+	}
+	var some []Binding
+	invalid := func(b Binding) bool { return b.Queue != "" && b.Exchange != "" || !isName(b.Queue+b.Exchange) }
+	if json.Unmarshal(r.payload, &some) != nil || slices.ContainsFunc(some, invalid) {
+		return r.damaged("a list of bindings is invalid")
+	}
+	exchange := &v.backup.Resources[n-1]
+	exchange.Bindings = append(exchange.Bindings, some...)
+	return nil
 }
 
 func (v *verifier) beginQueue(r record) error {

@@ -60,8 +60,22 @@ func NewWriter(f File, h Header) (*Writer, error) {
 // Size returns the bytes of the file so far.
 func (w *Writer) Size() int64 { return w.at.pos }
 
-// Resource writes a resource that is not a queue.
-func (w *Writer) Resource(r Resource) error { return w.resource(kindResource, r) }
+// Resource writes a resource that is not a queue, with its bindings.
+func (w *Writer) Resource(r Resource) error {
+	if err := w.resource(kindResource, r); err != nil {
+		return err
+	}
+	for some := range slices.Chunk(r.Bindings, bindingsPerRecord) {
+		payload, err := json.Marshal(some)
+		if err != nil {
+			return err
+		}
+		if err := w.write(kindBindings, payload); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 // BeginQueue starts a queue. EndQueue or DropQueue must follow its messages.
 func (w *Writer) BeginQueue(r Resource) error {
