@@ -27,6 +27,8 @@ func newApply() *cobra.Command {
 			"If any file is invalid, nothing is sent. Otherwise every resource is tried, and the worst result\n" +
 			"sets the exit status. Long lists are sent in parallel batches of one kind; results are printed in\n" +
 			"input order.\n\n" +
+			"An exchange with spec.bindings gets exactly those bindings, after all other resources. Without that\n" +
+			"field it keeps the ones that it has.\n\n" +
 			"The command returns once the changes are committed. Use --wait to wait until they take effect, and\n" +
 			"`describe` to see why one is pending.",
 		Example: "  weida apply -f orders.yaml\n  weida get queue orders -o yaml | weida apply -f -\n" +
@@ -98,7 +100,7 @@ func outcomeOf(it *adminclient.Resource, dry bool) string {
 	switch {
 	case it == nil:
 		return ""
-	case dry && it.Changed && it.Metadata.Generation == 1 && it.Metadata.UID == it.Metadata.ResourceVersion:
+	case dry && it.Changed && isNew(it):
 		return "would be created"
 	case dry && it.Changed:
 		return "would be configured"
@@ -108,6 +110,14 @@ func outcomeOf(it *adminclient.Resource, dry bool) string {
 		return "configured"
 	}
 	return "unchanged"
+}
+
+// isNew reports whether the change of a dry run would create its resource.
+func isNew(it *adminclient.Resource) bool {
+	if it.Kind == control.KindExchange {
+		return it.Created
+	}
+	return it.Metadata.Generation == 1 && it.Metadata.UID == it.Metadata.ResourceVersion
 }
 
 // waitAll waits until the changes have taken effect, and prints each result.

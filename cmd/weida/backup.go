@@ -18,9 +18,9 @@ func newBackup() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup --out FILE",
 		Short: "copy the resources and unsettled messages to a file",
-		Long: "Copies the queues, connectors and clients of a running cluster, and every message that is not settled.\n" +
-			"Producers and consumers go on meanwhile. The file appears only when it is complete and flushed.\n" +
-			"It needs a key with the role admin.",
+		Long: "Copies the queues, exchanges, bindings, connectors and clients of a running cluster, and every message\n" +
+			"that is not settled. Producers and consumers go on meanwhile. The file appears only when it is complete\n" +
+			"and flushed. It needs a key with the role admin.",
 		Example: "  weida backup --out cluster.backup\n  weida backup --out orders.backup --queue orders --force",
 		Args:    cobra.NoArgs,
 	}
@@ -43,8 +43,10 @@ func newBackup() *cobra.Command {
 
 // selectionFlags adds --queue and --skip-queue.
 func selectionFlags(cmd *cobra.Command, s *backup.Selection) {
-	cmd.Flags().StringArrayVar(&s.Only, "queue", nil, "take only this `QUEUE` and its connectors; may be repeated")
-	cmd.Flags().StringArrayVar(&s.Skip, "skip-queue", nil, "leave out this `QUEUE` and its connectors; may be repeated")
+	cmd.Flags().StringArrayVar(&s.Only, "queue", nil,
+		"take only this `QUEUE`, its connectors and its bindings; may be repeated")
+	cmd.Flags().StringArrayVar(&s.Skip, "skip-queue", nil,
+		"leave out this `QUEUE`, its connectors and its bindings; may be repeated")
 }
 
 // printReport prints the result of a backup or a restore.
@@ -57,6 +59,9 @@ func printReport(r *backup.Report, asJSON bool) error {
 		fmt.Fprintf(&b, "%s/%s %s", adminclient.Word(line.Kind), line.Name, line.Result)
 		if line.Messages > 0 {
 			fmt.Fprintf(&b, ": %s", wording.Amount(line.Messages, "message"))
+		}
+		if line.Bindings > 0 {
+			fmt.Fprintf(&b, ": %s", wording.Amount(line.Bindings, "binding"))
 		}
 		for _, note := range line.Notes {
 			fmt.Fprintf(&b, "\n  %s", note)

@@ -159,7 +159,7 @@ func TestExitStatusPage(t *testing.T) {
 		got = append(got, m[1])
 	}
 	want := fmt.Sprint([]int{
-		0, exit.Usage, exit.Unreachable, exit.Refused, exit.Indeterminate, exit.Below,
+		0, exit.Usage, exit.Unreachable, exit.Refused, exit.Indeterminate, exit.Below, exit.Partial,
 		exit.Unhealthy, exit.Storage, exit.Displaced,
 	})
 	if fmt.Sprint(got) != want {

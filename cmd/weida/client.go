@@ -33,9 +33,10 @@ func newClientAdd() *cobra.Command {
 		Long: "Makes a key in a folder, registers its fingerprint, and writes context.yaml beside it. Copy the folder to\n" +
 			"the client's host. The private key is never sent, and no key is ever overwritten. If the nodes have an\n" +
 			"https port, the folder also gets https.json, token and ca.pem, for programs that use HTTP.\n\n" +
-			"QUEUE is a queue's name, or a prefix followed by *. No permission implies another. After an\n" +
+			"QUEUE and EXCHANGE are a name, or a prefix followed by *. No permission implies another. After an\n" +
 			"interruption, run the same command again.",
 		Example: "  weida client add shop --publish orders --consume 'invoices.*'\n" +
+			"  weida client add billing --consume-exchange events --admin billing --consume billing\n" +
 			"  weida client add ops --role admin --out keys/ops",
 		Args: cobra.ExactArgs(1),
 	}
@@ -44,6 +45,12 @@ func newClientAdd() *cobra.Command {
 	f.StringArrayVar(&spec.Publish, "publish", nil, "may publish to `QUEUE`; can be repeated")
 	f.StringArrayVar(&spec.Consume, "consume", nil, "may consume from `QUEUE` and peek at it; can be repeated")
 	f.StringArrayVar(&spec.Admin, "admin", nil, "may create, change, purge and delete `QUEUE`; can be repeated")
+	f.StringArrayVar(&spec.Exchanges.Publish, "publish-exchange", nil,
+		"may publish to `EXCHANGE`, and so to its bound queues; can be repeated")
+	f.StringArrayVar(&spec.Exchanges.Consume, "consume-exchange", nil,
+		"may bind its own queues and exchanges to `EXCHANGE`; can be repeated")
+	f.StringArrayVar(&spec.Exchanges.Admin, "admin-exchange", nil,
+		"may create and delete `EXCHANGE`, and make it a binding's target; can be repeated")
 	f.StringVar(&spec.Role, "role", control.ClientRole, "`ROLE`: client, viewer for status only, or admin for everything")
 	roles := completeFlag(control.ClientRole, control.ViewerRole, control.AdminRole)
 	_ = cmd.RegisterFlagCompletionFunc("role", roles) // the flag exists

@@ -41,13 +41,23 @@ func completeNames(k control.Kind) completer {
 	}
 }
 
+// completeFlagNames completes a flag's value with the names of a kind's resources.
+func completeFlagNames(k control.Kind) completer {
+	return func(cmd *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
+		return completeNames(k)(cmd, nil, prefix)
+	}
+}
+
 // completeTarget completes a kind, then the names of that kind's resources.
 func completeTarget(lists bool) completer {
 	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(args) == 0 {
-			words := []string{"queue", "connector", "client"}
+			words := []string{"queue", "exchange", "connector", "client"}
 			if lists {
-				words = []string{"queues", "queue", "connectors", "connector", "clients", "client", "nodes", "node", "all"}
+				words = []string{
+					"queues", "queue", "exchanges", "exchange", "connectors", "connector", "clients", "client", "nodes", "node",
+					"all",
+				}
 			}
 			return words, cobra.ShellCompDirectiveNoFileComp
 		}

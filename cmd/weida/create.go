@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,16 +20,17 @@ import (
 
 func newCreate() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "create queue NAME | create -f FILE|DIR|-",
-		Short: "create a queue, or resources from files",
-		Long: "Creates a queue from flags, or resources from files in the format of apply. Omitted settings take\n" +
-			"their defaults. Fails if a resource of that name already exists.",
+		Use:   "create queue NAME | create exchange NAME | create -f FILE|DIR|-",
+		Short: "create a queue or an exchange, or resources from files",
+		Long: "Creates a queue or an exchange from flags, or resources from files in the format of apply. Omitted\n" +
+			"settings take their defaults. Fails if a resource of that name already exists.",
 		Example: "  weida create queue orders\n" +
 			"  weida create queue audit --durability written --messages 100000 --bytes 1GiB\n" +
 			"  weida create queue jobs --max-attempts 5 --backoff 1s --max-backoff 1m --dead-letter-queue failed\n" +
+			"  weida create exchange events --type topic\n" +
 			"  weida create -f orders.yaml",
 		Args:              cobra.MaximumNArgs(2),
-		ValidArgsFunction: completeWords("queue"),
+		ValidArgsFunction: completeWords("queue", "exchange"),
 	}
 	var f createFlags
 	f.add(cmd)
@@ -45,6 +47,7 @@ func newCreate() *cobra.Command {
 // createFlags are the flags of `create`.
 type createFlags struct {
 	files               []string
+	exchangeType        string
 	messages            uint64
 	bytes, messageBytes string
 	replicas            int
@@ -73,8 +76,10 @@ func (f *createFlags) add(cmd *cobra.Command) {
 	cmd.Flags().DurationVar((*time.Duration)(&f.deduplication.Window), "deduplication-window", 0,
 		"remember an idempotency key for `TIME`; 0 uses the default of 10m")
 	f.delivery.add(cmd)
+	cmd.Flags().StringVar(&f.exchangeType, "type", "direct", "`TYPE` of an exchange: direct, fanout or topic")
 	_ = cmd.RegisterFlagCompletionFunc("durability", completeFlag("flushed", "written")) // the flag exists
 	_ = cmd.RegisterFlagCompletionFunc("compression", completeFlag("none", "s2", "zstd"))
+	_ = cmd.RegisterFlagCompletionFunc("type", completeFlag("direct", "fanout", "topic"))
 }
 
 // specFlags are the flags that set a field of the queue's spec.
@@ -84,12 +89,15 @@ var specFlags = append([]string{
 }, policyFlagNames...)
 
 func (f *createFlags) manifests(cmd *cobra.Command, args []string) ([]*adminclient.Manifest, error) {
+	isExchange := len(args) > 0 && strings.HasPrefix(args[0], "exchange")
+	if cmd.Flags().Changed("type") && !isExchange {
+		return nil, errors.New("--type requires `create exchange NAME`; nothing was changed")
+	}
+	queueFlag := slices.IndexFunc(specFlags, cmd.Flags().Changed)
 	if len(f.files) > 0 {
-		for _, name := range specFlags {
-			if cmd.Flags().Changed(name) {
-				return nil, fmt.Errorf("--%s requires `create queue NAME` and cannot be used "+
-					"with -f; nothing was changed", name)
-			}
+		if queueFlag >= 0 {
+			return nil, fmt.Errorf("--%s requires `create queue NAME` and cannot be used with -f; nothing was changed",
+				specFlags[queueFlag])
 		}
 		if len(args) > 0 {
 			return nil, errors.New("specify either -f FILE or `queue NAME`, not both; nothing was changed")
@@ -104,8 +112,16 @@ func (f *createFlags) manifests(cmd *cobra.Command, args []string) ([]*adminclie
 	if err != nil {
 		return nil, err
 	}
-	if t.kind != control.KindQueue || len(t.names) != 1 {
-		return nil, errors.New("create takes `queue NAME`, or -f FILE for anything else; nothing was changed")
+	switch {
+	case t.kind != control.KindQueue && !isExchange || len(t.names) != 1:
+		return nil, errors.New("create takes `queue NAME` or `exchange NAME`, or -f FILE for anything else; nothing was " +
+			"changed")
+	case isExchange && queueFlag >= 0:
+		return nil, fmt.Errorf("--%s applies to queues, and an exchange stores no messages; nothing was changed",
+			specFlags[queueFlag])
+	case isExchange:
+		spec := control.ExchangeSpec{Type: control.ExchangeType(f.exchangeType)}
+		return []*adminclient.Manifest{adminclient.NewManifest(t.kind, t.names[0], spec)}, nil
 	}
 	spec, err := f.spec(cmd)
 	if err != nil {

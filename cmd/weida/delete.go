@@ -14,11 +14,12 @@ import (
 
 func newDelete() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "delete queue NAME…|connector NAME…|client NAME…|subscriptions QUEUE ID…|producers QUEUE ID…",
+		Use:   "delete queue|exchange|connector|client NAME…|subscriptions QUEUE ID…|producers QUEUE ID…",
 		Short: "delete resources, or a queue's subscriptions or producer ids",
 		Long: "Deletes resources. A deleted queue refuses new messages, and consumers can drain it until the\n" +
 			"deadline. It is then removed with any remaining messages. Repeating the command can only shorten the\n" +
-			"deadline. A client is deleted at once, which revokes its key.\n\n" +
+			"deadline. A client is deleted at once, which revokes its key. So is an exchange, with the bindings from\n" +
+			"and to it.\n\n" +
 			"The command returns once the deletion is committed, after which it survives crashes. Use --wait to\n" +
 			"wait until the resource is gone.\n\n" +
 			"Subscriptions and producer ids are deleted by id, whoever holds them, or with --idle. The unsettled\n" +
@@ -78,6 +79,7 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 		return err
 	}
 	r := &resultPrinter{out: os.Stdout, json: asJSON}
+	atOnce := t.kind == control.KindClient || t.kind == control.KindExchange
 	var under []*adminclient.Resource
 	for _, name := range t.names {
 		if cmd.Context().Err() != nil {
@@ -85,7 +87,7 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 		}
 		it, err := a.Delete(cmd.Context(), t.kind, name, d.DeleteOptions)
 		result := "deleting"
-		if t.kind == control.KindClient {
+		if atOnce {
 			result = "deleted"
 		}
 		if d.DryRun {
@@ -97,7 +99,7 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 		if !r.print(t.kind, name, result, it, err) {
 			break
 		}
-		if it != nil && t.kind != control.KindClient {
+		if it != nil && !atOnce {
 			under = append(under, it)
 		}
 	}

@@ -25,10 +25,11 @@ import (
 
 func newDescribe() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "describe queue NAME…|connector NAME…|client NAME…|node NAME…",
+		Use:   "describe queue NAME…|exchange NAME…|connector NAME…|client NAME…|node NAME…",
 		Short: "show the details of a resource",
 		Long: "Shows the spec, status, conditions and placement of a resource. For a queue it also accounts for\n" +
-			"every message, whether it is present or has left, and shows the age of the oldest one.",
+			"every message, whether it is present or has left, and shows the age of the oldest one. A queue or\n" +
+			"an exchange is followed by its bindings.",
 		Example:           "  weida describe queue orders\n  weida describe queue orders -o json",
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: completeTarget(false),
@@ -44,7 +45,7 @@ func newDescribe() *cobra.Command {
 			return ferr
 		}
 		if form != "text" {
-			return errors.Join(printItems(os.Stdout, items, form, time.Now()), ferr)
+			return errors.Join(printManifests(cmd, items, form), ferr)
 		}
 		members := membersOf(cmd, items)
 		for i, it := range items {
@@ -52,6 +53,9 @@ func newDescribe() *cobra.Command {
 				fmt.Println()
 			}
 			if err := describe(os.Stdout, it, members, time.Now()); err != nil {
+				return err
+			}
+			if err := showBindings(cmd, it); err != nil {
 				return err
 			}
 		}
@@ -97,6 +101,8 @@ func describe(out io.Writer, it *adminclient.Resource, members map[string]string
 	switch it.Kind {
 	case control.KindClient:
 		return errors.Join(decoded("spec", it.Spec, s.client), s.w.Flush())
+	case control.KindExchange:
+		return errors.Join(decoded("exchange", it.JSON, s.exchange), s.w.Flush())
 	case control.KindConnector:
 		err = decoded("spec", it.Spec, func(spec control.ConnectorSpec) { s.connector(it, spec) })
 	default:
@@ -239,6 +245,11 @@ func limit(n uint64, text func(uint64) string) string {
 	return text(n)
 }
 
+func (s sheet) exchange(e control.Exchange) {
+	s.row("type", "%s", e.Spec.Type)
+	s.row("bindings", "%d lead from it", e.Status.Bindings)
+}
+
 func (s sheet) connector(it *adminclient.Resource, spec control.ConnectorSpec) {
 	s.row("spec", "%s %s · address %s · queue %s", spec.Protocol, spec.Direction, spec.Address, spec.Queue)
 	s.row("evidence", "%s · loss %s", spec.Evidence, spec.Loss)
@@ -346,9 +357,13 @@ func (s sheet) policy(p control.DeliveryPolicy) {
 func (s sheet) client(spec control.ClientSpec) {
 	s.row("key", "%s", spec.Fingerprint)
 	s.row("role", "%s", spec.Role)
-	s.row("publish", "%s", queueList(spec, spec.Publish))
-	s.row("consume", "%s", queueList(spec, spec.Consume))
-	s.row("admin", "%s", queueList(spec, spec.Admin))
+	s.row("publish", "%s", permissionList(spec, spec.Publish))
+	s.row("consume", "%s", permissionList(spec, spec.Consume))
+	s.row("admin", "%s", permissionList(spec, spec.Admin))
+	if e := spec.Exchanges; listsExchanges(spec) {
+		s.row("exchanges", "publish %s · consume %s · admin %s", permissionList(spec, e.Publish),
+			permissionList(spec, e.Consume), permissionList(spec, e.Admin))
+	}
 	if len(spec.Tokens) > 0 {
 		s.row("tokens", "%s", wording.TokenNames(spec.Tokens))
 	}

@@ -36,9 +36,9 @@ func newDiff() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		worst, differ := 0, false
+		worst, differ, differences := 0, false, apply.NewDiffer(a, all)
 		for _, m := range all {
-			text, err := apply.Diff(cmd.Context(), a, m)
+			text, err := differences.Diff(cmd.Context(), m)
 			fmt.Print(text)
 			if err != nil {
 				fmt.Fprintf(os.Stderr, "%s %s: %v\n", wording.Resource(m.Kind, m.Name), failed(err), err)

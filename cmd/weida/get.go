@@ -25,18 +25,19 @@ import (
 
 func newGet() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "get queues|queue NAME…|connectors|clients|nodes|all|subscriptions QUEUE|producers QUEUE",
+		Use:   "get queues|queue NAME…|exchanges|connectors|clients|nodes|all|subscriptions QUEUE|producers QUEUE",
 		Short: "list resources",
 		Long: "Lists resources as a table, as one JSON object per line (-o json) or as YAML documents (-o yaml).\n" +
 			"JSON and YAML output can be passed to `apply`. It includes the resource version, so a concurrent\n" +
 			"change causes a conflict.\n\n" +
 			"READY and UNSETTLED count messages; BYTES is the size of their bodies. A limit of 0 means the\n" +
 			"default. --watch prints each change once, in order, until interrupted.\n\n" +
+			"`get exchange NAME` also shows the bindings from and to the exchange.\n\n" +
 			"`get subscriptions QUEUE` and `get producers QUEUE` show who uses a queue, and when each was last\n" +
 			"active. They need the permission admin on the queue.",
 		Example: "  weida get queues\n  weida get queues -o wide\n  weida get queue orders -o yaml\n" +
 			"  weida get all -o json | jq -r .metadata.name\n  weida get queues --watch\n" +
-			"  weida get subscriptions orders\n  weida get producers orders -o json",
+			"  weida get exchange events\n  weida get subscriptions orders\n  weida get producers orders -o json",
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: withUsers(completeTarget(true)),
 	}
@@ -61,7 +62,14 @@ func newGet() *cobra.Command {
 			sayEmpty(args[0])
 			return nil
 		}
-		return errors.Join(printItems(os.Stdout, items, form, time.Now()), ferr)
+		if form == "json" || form == "yaml" {
+			return errors.Join(printManifests(cmd, items, form), ferr)
+		}
+		err = printTables(os.Stdout, items, form == "wide", time.Now())
+		if t, _ := parseTarget(args); err == nil && t.kind == control.KindExchange && len(t.names) > 0 {
+			err = showBindings(cmd, items...)
+		}
+		return errors.Join(err, ferr)
 	}
 	return cmd
 }
@@ -72,6 +80,8 @@ func sayEmpty(what string) {
 	switch what {
 	case "all":
 		what = "resources"
+	case "exchange", "exchanges":
+		what, how = "exchanges", "create exchange NAME --type TYPE"
 	case "connector", "connectors":
 		what, how = "connectors", "apply -f FILE"
 	case "client", "clients":
@@ -104,7 +114,8 @@ func (t target) kinds() []control.Kind {
 
 // parseTarget reads `queue NAME…`, `queues`, `queue/NAME…` and `all`.
 func parseTarget(args []string) (target, error) {
-	const forms = "use `queue NAME`, `queues`, `connector NAME`, `connectors`, `clients`, `nodes` or `all`"
+	const forms = "use `queue NAME`, `queues`, `exchange NAME`, `exchanges`, `connector NAME`, `connectors`, " +
+		"`clients`, `nodes` or `all`"
 	if len(args) == 0 {
 		return target{}, fmt.Errorf("no resource specified; %s", forms)
 	}
@@ -147,7 +158,8 @@ func fetchAll(cmd *cobra.Command, args []string) (items []*adminclient.Resource,
 			if t.all && k != control.KindQueue && adminclient.HasCode(err, wire.NotAllowed) {
 				continue // "all" is all that the key may see
 			}
-			tooOld := k == control.KindClient && adminclient.HasCode(err, wire.BadRequest) // the node's build has no clients
+			added := k == control.KindClient || k == control.KindExchange
+			tooOld := added && adminclient.HasCode(err, wire.BadRequest) // the node's build lacks the kind
 			if err != nil && !(t.all && tooOld) {
 				return nil, err
 			}
@@ -169,14 +181,6 @@ func fetchAll(cmd *cobra.Command, args []string) (items []*adminclient.Resource,
 		items = append(items, it)
 	}
 	return items, exit.Silent(worst)
-}
-
-// printItems prints resources in one of the formats of `get`.
-func printItems(out io.Writer, items []*adminclient.Resource, form string, now time.Time) error {
-	if form == "json" || form == "yaml" {
-		return printDocuments(out, items, form)
-	}
-	return printTables(out, items, form == "wide", now)
 }
 
 // printDocuments prints items as they were received, in the format json or yaml.
@@ -221,7 +225,8 @@ func watch(cmd *cobra.Command, args []string, form string) error {
 	case err != nil:
 		return err
 	case t.all:
-		return errors.New("--watch needs a single resource kind; use `queues`, `connectors`, `clients` or `nodes`")
+		return errors.New("--watch needs a single resource kind; use `queues`, `exchanges`, `connectors`, `clients` " +
+			"or `nodes`")
 	case form == "yaml":
 		return errors.New("--watch does not support -o yaml; use a table or -o json")
 	}
@@ -252,6 +257,9 @@ func (w *watcher) print(e adminclient.Event) error {
 		return json.NewEncoder(w.out).Encode(watchLine{e.Type, e.Version, e.Object.JSON})
 	}
 	r := rowOf(e.Object, w.form == "wide", time.Now())
+	if e.Object.Kind == control.KindClient {
+		r.addExchangePermissions(e.Object)
+	}
 	tab := tabwriter.NewWriter(w.out, watchCell, 8, 2, ' ', 0)
 	if !w.headed {
 		fmt.Fprintln(tab, "CHANGE\tVERSION\t"+strings.Join(r.headings, "\t"))

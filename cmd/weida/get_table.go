@@ -34,10 +34,16 @@ func printTables(out io.Writer, items []*adminclient.Resource, wide bool, now ti
 			fmt.Fprintln(out)
 		}
 		w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+		onExchanges := k == control.KindClient && slices.ContainsFunc(some, func(it *adminclient.Resource) bool {
+			return listsExchanges(adminclient.As[control.Client](it).Spec)
+		})
 		for i, it := range some {
 			r := rowOf(it, wide, now)
 			if k == control.KindQueue {
 				r.addCounts(it.Live, some, wide)
+			}
+			if onExchanges {
+				r.addExchangePermissions(it)
 			}
 			if i == 0 {
 				fmt.Fprintln(w, strings.Join(r.headings, "\t"))
@@ -93,6 +99,8 @@ func rowOf(it *adminclient.Resource, wide bool, now time.Time) *row {
 	r.add("NAME", it.Metadata.Name)
 	created := age(it.Metadata.CreationTimestamp, now)
 	switch it.Kind {
+	case control.KindExchange:
+		r.addExchange(it, wide, created)
 	case control.KindConnector:
 		r.addConnector(it, wide, created)
 	case control.KindClient:
@@ -146,6 +154,16 @@ func (r *row) addCounts(live *status.Live, queues []*adminclient.Resource, wide 
 	}
 }
 
+func (r *row) addExchange(it *adminclient.Resource, wide bool, created string) {
+	e := adminclient.As[control.Exchange](it)
+	r.add("TYPE", e.Spec.Type)
+	r.add("BINDINGS", e.Status.Bindings)
+	r.add("AGE", created)
+	if wide {
+		r.addVersions(it)
+	}
+}
+
 func (r *row) addConnector(it *adminclient.Resource, wide bool, created string) {
 	var spec control.ConnectorSpec
 	_ = json.Unmarshal(it.Spec, &spec)
@@ -178,9 +196,9 @@ func (r *row) addClient(it *adminclient.Resource, wide bool, created string) {
 	var spec control.ClientSpec
 	_ = json.Unmarshal(it.Spec, &spec)
 	r.add("ROLE", spec.Role)
-	r.add("PUBLISH", queueList(spec, spec.Publish))
-	r.add("CONSUME", queueList(spec, spec.Consume))
-	r.add("ADMIN", queueList(spec, spec.Admin))
+	r.add("PUBLISH", permissionList(spec, spec.Publish))
+	r.add("CONSUME", permissionList(spec, spec.Consume))
+	r.add("ADMIN", permissionList(spec, spec.Admin))
 	r.add("AGE", created)
 	if wide {
 		r.addVersions(it)
@@ -188,8 +206,20 @@ func (r *row) addClient(it *adminclient.Resource, wide bool, created string) {
 	}
 }
 
-// queueList formats the queues of one permission. It quotes an entry that could be taken for two, or for none.
-func queueList(spec control.ClientSpec, patterns []string) string {
+func listsExchanges(spec control.ClientSpec) bool {
+	return len(spec.Exchanges.Publish)+len(spec.Exchanges.Consume)+len(spec.Exchanges.Admin) > 0
+}
+
+// addExchangePermissions appends the last columns of a client, so that the others keep their positions.
+func (r *row) addExchangePermissions(it *adminclient.Resource) {
+	spec := adminclient.As[control.Client](it).Spec
+	r.add("PUBLISH EXCHANGE", permissionList(spec, spec.Exchanges.Publish))
+	r.add("CONSUME EXCHANGE", permissionList(spec, spec.Exchanges.Consume))
+	r.add("ADMIN EXCHANGE", permissionList(spec, spec.Exchanges.Admin))
+}
+
+// permissionList formats the entries of one permission. It quotes an entry that could be taken for two, or for none.
+func permissionList(spec control.ClientSpec, patterns []string) string {
 	if spec.Role == control.AdminRole {
 		return "*"
 	}

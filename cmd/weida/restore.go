@@ -14,8 +14,9 @@ func newRestore() *cobra.Command {
 		Use:   "restore FILE",
 		Short: "load a backup into a cluster",
 		Long: "Verifies the whole file and checks the cluster before it changes anything. It then creates the queues,\n" +
-			"publishes their messages in order, and creates the clients and connectors last. A resource that exists is\n" +
-			"kept as it is. Run an interrupted restore again: it continues, and stores no message twice.",
+			"publishes their messages in order, and creates the exchanges, clients, bindings and connectors last. A\n" +
+			"resource that exists is kept as it is. Run an interrupted restore again: it continues, and stores no\n" +
+			"message twice.",
 		Example: "  weida restore cluster.backup --dry-run\n  weida restore cluster.backup\n" +
 			"  weida restore cluster.backup --adapt --skip-connectors",
 		Args: cobra.ExactArgs(1),
@@ -28,6 +29,7 @@ func newRestore() *cobra.Command {
 	f.BoolVar(&r.Majority, "majority", false, "wait for a majority of each queue's replicas instead of all")
 	f.BoolVar(&r.SkipConnectors, "skip-connectors", false, "create no connectors")
 	f.BoolVar(&r.SkipClients, "skip-clients", false, "create no clients")
+	f.BoolVar(&r.SkipExchanges, "skip-exchanges", false, "create no exchanges and no bindings")
 	f.DurationVar(&r.Timeout, "timeout", remote.RetryTime, "fail if a queue is unavailable for this `TIME`")
 	selectionFlags(cmd, &r.Selection)
 	singleFlag(cmd)

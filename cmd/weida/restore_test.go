@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -163,4 +164,22 @@ func TestRestoreDryRunSeesANodeThatIsDown(t *testing.T) {
 	s.until("would load", 1, "restore b --dry-run --majority")
 	s.run(exit.Refused, "pass --majority", "restore b --dry-run")
 	s.until("restored", 1, "restore b --majority")
+}
+
+// TestRestoreOfReleasedFormats loads the files that releases have written. Their connector has no valid spec.
+func TestRestoreOfReleasedFormats(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.run(0, "", "init --out c n1="+s.address())
+	s.serve("c/n1", "")
+	s.run(0, "", "status --wait healthy")
+	s.until("would be created", 1, "create exchange e --dry-run") // the cluster version has risen
+	for _, format := range []string{"v1", "v2"} {
+		text := readPage(t, "internal/backup/testdata/"+format+".hex")
+		file, err := hex.DecodeString(strings.ReplaceAll(text, "\n", ""))
+		s.check(err)
+		s.run(0, "queue/orders created", "restore --adapt --skip-connectors "+s.write(format, string(file)))
+		s.run(0, "first\n\nlast\n", "peek orders")
+		s.run(0, "deleted", "delete queue orders --drain-deadline 0s --wait")
+	}
 }

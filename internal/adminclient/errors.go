@@ -51,6 +51,8 @@ func (e *Error) causeFromText() status.Cause {
 	switch {
 	case e.Code == wire.BadRequest && strings.HasPrefix(e.Detail, "a name is one segment"):
 		return status.CauseUnknownPath // the node has taken the route for a part of a queue's name
+	case e.Code == wire.BadRequest && strings.HasPrefix(e.Detail, "there is no /v1/exchanges"):
+		return status.CauseUnknownPath
 	case e.Code == wire.InvalidResource && strings.Contains(e.Detail, "dead-letter queue of"):
 		return status.CauseDeadLetterTooWeak
 	}

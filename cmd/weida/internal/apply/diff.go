@@ -11,14 +11,29 @@ import (
 	"weida/internal/input/document"
 )
 
-// Diff returns how a manifest would change its resource, as a unified diff of the spec. It returns "" for no change.
-func Diff(ctx context.Context, a *adminclient.Client, m *adminclient.Manifest) (string, error) {
+// Differ compares the manifests of one command's input with a cluster.
+type Differ struct{ binder *binder }
+
+// NewDiffer returns a Differ that lets a binding lead to any resource of the input.
+func NewDiffer(a *adminclient.Client, input []*adminclient.Manifest) Differ {
+	return Differ{newDryBinder(a, input)}
+}
+
+// Diff returns how a manifest would change its resource, as a unified diff of the spec. It returns "" for no change. Of
+// an exchange's bindings, it has only those that change.
+func (d Differ) Diff(ctx context.Context, m *adminclient.Manifest) (string, error) {
+	a := d.binder.api
+	m, bindings := splitBindings(m)
 	now, err := a.Get(ctx, m.Kind, m.Name)
 	if err != nil && !adminclient.HasCode(err, wire.NoSuchResource) {
 		return "", err
 	}
 	would, err := a.Apply(ctx, m, adminclient.ChangeOptions{DryRun: true})
-	if err != nil || !would.Changed {
+	var changes bindingChanges
+	if err == nil && bindings != nil {
+		changes, err = d.binder.plan(ctx, m.Name, now != nil, bindings)
+	}
+	if err != nil || !would.Changed && changes.none() {
 		return "", err
 	}
 	var was []string
@@ -34,7 +49,7 @@ func Diff(ctx context.Context, a *adminclient.Client, m *adminclient.Manifest) (
 		return "", err
 	}
 	return fmt.Sprintf("--- %s, %s\n+++ %[1]s, as it would be\n%[3]s\n", wording.Resource(m.Kind, m.Name), head,
-		strings.Join(lineDiff(was, will), "\n")), nil
+		strings.Join(append(lineDiff(was, will), changes.lines()...), "\n")), nil
 }
 
 // specLines is a resource's spec as lines of YAML.

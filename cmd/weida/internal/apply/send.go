@@ -17,21 +17,55 @@ import (
 // stops when that returns false.
 //
 // A queue that conflicts with its dead-letter queue, or with a queue that names it, is sent again after the others for
-// as long as those change something. The order of such queues in the input therefore does not matter.
+// as long as those change something. Bindings are changed last, when all their targets exist. The order of the input
+// therefore does not matter for either.
 func Send(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest, verb control.Verb,
 	o adminclient.ChangeOptions, report func(*adminclient.Manifest, *adminclient.Resource, error) bool,
 ) (applied []*adminclient.Resource) {
-	put := func(m *adminclient.Manifest) (*adminclient.Resource, error) {
-		if verb == control.Create {
-			return a.Create(ctx, m, o)
-		}
-		return a.Apply(ctx, m, o)
-	}
 	show := func(m *adminclient.Manifest, x reply) bool {
 		if x.item != nil {
 			applied = append(applied, x.item)
 		}
 		return report(m, x.item, x.err)
+	}
+	type unboundExchange struct {
+		manifest *adminclient.Manifest
+		item     *adminclient.Resource
+		bindings []control.Binding
+	}
+	var unbound []unboundExchange
+	sendSpecs(ctx, a, all, verb, o, func(m *adminclient.Manifest, x reply) bool {
+		if m.Kind == control.KindExchange && x.item != nil {
+			x.item.Created = x.item.Changed // also in a dry run, because an exchange's own spec never changes
+		}
+		if _, bindings := splitBindings(m); bindings != nil && x.err == nil {
+			unbound = append(unbound, unboundExchange{m, x.item, bindings})
+			return true
+		}
+		return show(m, x)
+	})
+	b := &binder{api: a}
+	if o.DryRun {
+		b = newDryBinder(a, all)
+	}
+	for _, e := range unbound {
+		if !show(e.manifest, b.apply(ctx, e.item, e.bindings, o.DryRun)) || ctx.Err() != nil {
+			break
+		}
+	}
+	return applied
+}
+
+// sendSpecs is Send without the bindings.
+func sendSpecs(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifest, verb control.Verb,
+	o adminclient.ChangeOptions, show func(*adminclient.Manifest, reply) bool,
+) {
+	put := func(m *adminclient.Manifest) (*adminclient.Resource, error) {
+		m, _ = splitBindings(m)
+		if verb == control.Create {
+			return a.Create(ctx, m, o)
+		}
+		return a.Apply(ctx, m, o)
 	}
 	for len(all) > 0 {
 		var again []*adminclient.Manifest
@@ -60,7 +94,6 @@ func Send(ctx context.Context, a *adminclient.Client, all []*adminclient.Manifes
 		}
 		all = again
 	}
-	return applied
 }
 
 // Each change costs a flush on a majority of nodes, and concurrent changes share one. Long lists are therefore sent in

@@ -30,26 +30,38 @@ func SpecWarnings(applied []*adminclient.Resource) (all []string) {
 
 // PermissionWarnings points out permissions from flags that are valid, but probably not what was meant.
 func PermissionWarnings(spec control.ClientSpec) []string {
-	if spec.WithDefaults().Role == control.ClientRole && len(spec.Publish)+len(spec.Consume)+len(spec.Admin) == 0 {
+	if spec.WithDefaults().Role == control.ClientRole && len(queuePatterns(spec))+len(exchangePatterns(spec)) == 0 {
 		return []string{"the client has no permissions; grant them with --publish, --consume or --admin in " +
 			"`client add`, or later with `apply`"}
 	}
 	return patternWarnings(spec, "repeat the flag")
 }
 
+func queuePatterns(spec control.ClientSpec) []string {
+	return slices.Concat(spec.Publish, spec.Consume, spec.Admin)
+}
+
+func exchangePatterns(spec control.ClientSpec) []string {
+	return slices.Concat(spec.Exchanges.Publish, spec.Exchanges.Consume, spec.Exchanges.Admin)
+}
+
 // patternWarnings returns a warning for each permission that looks like a list, or like another broker's wildcard.
 // several says how to name several queues.
-func patternWarnings(spec control.ClientSpec, several string) (warnings []string) {
-	patterns := slices.Concat(spec.Publish, spec.Consume, spec.Admin)
+func patternWarnings(spec control.ClientSpec, several string) []string {
+	return append(listWarnings(queuePatterns(spec), "queues", "a queue's", several),
+		listWarnings(exchangePatterns(spec), "exchanges", "an exchange's", several)...)
+}
+
+func listWarnings(patterns []string, plural, possessive, several string) (warnings []string) {
 	slices.Sort(patterns)
 	for _, pattern := range slices.Compact(patterns) {
 		switch meant := likelyPattern(pattern); {
 		case strings.ContainsAny(pattern, ",|;"):
-			warnings = append(warnings, fmt.Sprintf("%q is one name; for several queues, %s, or write a prefix followed by *",
-				pattern, several))
+			warnings = append(warnings, fmt.Sprintf("%q is one name; for several %s, %s, or write a prefix followed by *",
+				pattern, plural, several))
 		case meant != pattern:
-			warnings = append(warnings, fmt.Sprintf("%q is taken literally; a permission is a queue's name, or a prefix "+
-				"followed by *, such as %q", pattern, meant))
+			warnings = append(warnings, fmt.Sprintf("%q is taken literally; a permission is %s name, or a prefix "+
+				"followed by *, such as %q", pattern, possessive, meant))
 		}
 	}
 	return warnings
@@ -72,6 +84,27 @@ func likelyPattern(pattern string) string {
 		}
 	}
 	return strings.ReplaceAll(p, `\`, "")
+}
+
+// KeyWarning returns why a binding's key probably does not do what was meant in an exchange of a type, or "".
+func KeyWarning(typ control.ExchangeType, key string) string {
+	words := strings.Split(key, ".")
+	isWildcard := func(word string) bool { return word == "*" || word == "#" }
+	isLiteral := func(word string) bool {
+		return word == ">" || word == "+" || !isWildcard(word) && strings.ContainsAny(word, "*#")
+	}
+	switch {
+	case typ == control.ExchangeFanout && key != "" && key != "#":
+		return "a fanout exchange ignores the keys of its bindings, and routes every message by each"
+	case typ == control.ExchangeDirect && slices.ContainsFunc(words, isWildcard):
+		return fmt.Sprintf("a direct exchange takes the key %q literally; only a topic exchange has wildcards", key)
+	case typ == control.ExchangeTopic && key == "":
+		return `a binding without a key matches only messages without a key; "#" matches all`
+	case typ == control.ExchangeTopic && slices.ContainsFunc(words, isLiteral):
+		return fmt.Sprintf("%q is taken literally in the key %q; the wildcards are * and #, each as a whole word "+
+			"between dots", words[slices.IndexFunc(words, isLiteral)], key)
+	}
+	return ""
 }
 
 // PolicyWarnings returns what is allowed in the policies of applied queues, and probably not meant.

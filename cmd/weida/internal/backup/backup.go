@@ -84,6 +84,12 @@ func (b *backupRun) run(ctx context.Context) (_ *Report, err error) {
 		return nil, err
 	}
 	for _, it := range others {
+		if it.Kind == control.KindExchange {
+			if err := b.exchange(ctx, it, report); err != nil {
+				return nil, err
+			}
+			continue
+		}
 		if err := b.writer.Resource(resourceOf(it)); err != nil {
 			return nil, err
 		}
@@ -149,6 +155,8 @@ func (b *backupRun) resources(ctx context.Context, report *Report) (queues, othe
 				names = append(names, it.Metadata.Name)
 			}
 			switch {
+			case k == control.KindExchange: // its bindings decide whether it is selected
+				others = append(others, it)
 			case !b.Selection.takes(resourceOf(it)):
 			case it.Status.Destroying || k != control.KindQueue && it.Metadata.DeletionTimestamp != 0:
 				report.add(Line{Kind: it.Kind, Name: it.Metadata.Name, Result: "deleted"})
@@ -167,6 +175,9 @@ func listCurrent(ctx context.Context, a *adminclient.Client, k control.Kind, cur
 	[]*adminclient.Resource, error,
 ) {
 	items, _, err := a.ListWith(ctx, k, adminclient.ListOptions{Current: current})
+	if k == control.KindExchange && adminclient.HasCode(err, wire.BadRequest) {
+		return nil, nil // a cluster has no exchanges while one of its nodes lacks the route
+	}
 	if current && adminclient.HasCode(err, wire.BadRequest) {
 		err = fmt.Errorf("%w\nthe node may be too old for backups; upgrade the cluster first", err)
 	}

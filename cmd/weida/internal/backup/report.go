@@ -62,6 +62,7 @@ type Line struct {
 	Name     string       `json:"name"`
 	Result   string       `json:"result"`
 	Messages uint64       `json:"messages,omitempty"`
+	Bindings uint64       `json:"bindings,omitempty"`
 	Notes    []string     `json:"notes,omitempty"`
 }
 

@@ -20,6 +20,7 @@ type RestoreOptions struct {
 	Selection      Selection
 	SkipConnectors bool
 	SkipClients    bool
+	SkipExchanges  bool
 	DryRun         bool          // verify the file and check the cluster
 	VerifyOnly     bool          // verify the file
 	Adapt          bool          // lower replica counts to fit the cluster, and drop pins to nodes that it lacks
@@ -103,7 +104,11 @@ func (r *restoreRun) choose(b *archive.Backup) error {
 	for _, other := range others {
 		kind := control.Kind(other.Kind)
 		skipped := r.SkipConnectors && kind == control.KindConnector || r.SkipClients && kind == control.KindClient
-		if !skipped && r.Selection.takes(other) {
+		taken := r.Selection.takes(other)
+		if kind == control.KindExchange {
+			taken = !r.SkipExchanges && r.Selection.narrow(&other)
+		}
+		if taken && !skipped {
 			b.Resources = append(b.Resources, other)
 		}
 	}
@@ -115,20 +120,26 @@ func listContents(report *Report, b *archive.Backup) {
 		report.add(Line{Kind: control.KindQueue, Name: q.Name, Result: "verified", Messages: q.Messages})
 	}
 	for _, other := range b.Resources {
-		report.add(Line{Kind: control.Kind(other.Kind), Name: other.Name, Result: "verified"})
+		report.add(Line{
+			Kind: control.Kind(other.Kind), Name: other.Name, Result: "verified", Bindings: uint64(len(other.Bindings)),
+		})
 	}
 }
 
-// execute creates the queues, loads their messages, and then creates the other resources.
+// execute creates the queues, loads their messages, and then creates the other resources. Connectors come after the
+// bindings, because a source may publish to an exchange at once.
 func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
-	var queues, others []*restoreStep
+	var queues, others, connectors []*restoreStep
 	var total uint64
 	for _, s := range steps {
-		if s.queue == nil {
+		switch {
+		case s.queue != nil:
+			queues, total = append(queues, s), total+s.queue.Bytes
+		case s.manifest.Kind == control.KindConnector:
+			connectors = append(connectors, s)
+		default:
 			others = append(others, s)
-			continue
 		}
-		queues, total = append(queues, s), total+s.queue.Bytes
 	}
 	if err := r.create(ctx, queues); err != nil {
 		return err
@@ -140,7 +151,13 @@ func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
 			return s.failed(err)
 		}
 	}
-	return r.create(ctx, others)
+	if err := r.create(ctx, others); err != nil {
+		return err
+	}
+	if err := r.bind(ctx, others); err != nil {
+		return err
+	}
+	return r.create(ctx, connectors)
 }
 
 // create creates the resources that do not exist.

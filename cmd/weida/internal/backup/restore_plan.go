@@ -28,6 +28,7 @@ type restoreStep struct {
 	existing *adminclient.Resource // the resource in the cluster; nil until it exists
 	queue    *archive.Queue        // nil for other kinds
 	stored   uint64                // messages that an earlier run has stored
+	bindings []control.Binding     // of an exchange: those to add
 	notes    []string
 }
 
@@ -58,10 +59,11 @@ func (s *restoreStep) left() uint64 {
 // line describes a step that has not been executed.
 func (s *restoreStep) line() Line {
 	line := Line{Kind: s.manifest.Kind, Name: s.manifest.Name, Messages: s.left(), Notes: s.notes}
+	line.Bindings = uint64(len(s.bindings))
 	switch {
 	case s.existing == nil:
 		line.Result = "created"
-	case s.left() > 0:
+	case s.left() > 0 || len(s.bindings) > 0:
 		line.Result = "loaded"
 	default:
 		line.Result = "unchanged"
@@ -114,6 +116,9 @@ func (r *restoreRun) plan(ctx context.Context, b *archive.Backup) ([]*restoreSte
 	}
 	if len(obstacles) == 0 {
 		obstacles = p.checkTogether(steps)
+	}
+	if err := p.checkBindings(steps); err != nil {
+		obstacles = append(obstacles, err)
 	}
 	if len(obstacles) > 0 {
 		return nil, exit.With(exit.Refused, errors.Join(obstacles...))
@@ -169,10 +174,14 @@ func (p *restorePlanner) settledStatus(ctx context.Context) (cluster *adminclien
 
 func (p *restorePlanner) step(r archive.Resource, q *archive.Queue) *restoreStep {
 	m := &adminclient.Manifest{Kind: control.Kind(r.Kind), Name: r.Name, Spec: r.Spec}
-	if m.Kind != control.KindClient && p.version >= control.MaintenanceVersion {
+	if m.Kind != control.KindClient && m.Kind != control.KindExchange && p.version >= control.MaintenanceVersion {
 		m.SetBy = &r.SetBy
 	}
-	return &restoreStep{manifest: m, existing: p.existing[wording.Resource(m.Kind, m.Name)], queue: q}
+	s := &restoreStep{manifest: m, existing: p.existing[wording.Resource(m.Kind, m.Name)], queue: q}
+	for _, b := range r.Bindings {
+		s.bindings = append(s.bindings, control.Binding(b))
+	}
+	return s
 }
 
 // check returns why a step cannot be executed.
@@ -180,6 +189,8 @@ func (p *restorePlanner) check(ctx context.Context, s *restoreStep) (err error) 
 	switch {
 	case !slices.Contains(manifest.Kinds, s.manifest.Kind):
 		return errors.New("this build does not know its kind; use the version of weida that took the backup")
+	case s.manifest.Kind == control.KindExchange:
+		return p.checkExchange(ctx, s)
 	case s.existing != nil && s.existing.Metadata.DeletionTimestamp != 0:
 		return errors.New("it is being deleted; wait until it is gone")
 	case s.existing != nil && !bytes.Equal(s.existing.Spec, s.manifest.Spec) && !p.adaptedBefore(s):
@@ -421,6 +432,8 @@ func (p *restorePlanner) checkTogether(steps []*restoreStep) (obstacles []error)
 		switch kind {
 		case control.KindQueue:
 			err = json.Unmarshal(spec, &m.Queue)
+		case control.KindExchange:
+			err = json.Unmarshal(spec, &m.Exchange)
 		case control.KindConnector:
 			err = json.Unmarshal(spec, &m.Connector)
 		default:

@@ -18,6 +18,7 @@ const (
 	Refused       = 3
 	Indeterminate = 4
 	Below         = 5
+	Partial       = 6
 	Unhealthy     = 10
 	Storage       = 12
 	Displaced     = 13
@@ -84,7 +85,7 @@ func Status(err error) int {
 }
 
 // severity orders exit statuses, the worst last.
-var severity = []int{0, Usage, Unreachable, Refused, Below, Indeterminate}
+var severity = []int{0, Usage, Unreachable, Refused, Below, Partial, Indeterminate}
 
 // Worse is the worse of two exit statuses.
 func Worse(a, b int) int {

@@ -17,7 +17,7 @@ import (
 )
 
 // Kinds are the kinds that can be applied.
-var Kinds = []control.Kind{control.KindQueue, control.KindConnector, control.KindClient}
+var Kinds = []control.Kind{control.KindQueue, control.KindExchange, control.KindConnector, control.KindClient}
 
 // manifestMax bounds one file, in bytes.
 const manifestMax = 16 << 20
@@ -124,6 +124,9 @@ func parseDocument(doc document.Value) (*adminclient.Manifest, error) {
 	if err := manifestSchema.Decode(doc, &head); err != nil {
 		return nil, withNearestPath(err, whole)
 	}
+	if head.Kind == control.KindExchange {
+		whole, spec = reflect.TypeFor[manifestOf[ExchangeSpec]](), reflect.TypeFor[ExchangeSpec]()
+	}
 	if head.Kind == control.KindConnector {
 		whole, spec = reflect.TypeFor[manifestOf[control.ConnectorSpec]](), reflect.TypeFor[control.ConnectorSpec]()
 	}
@@ -132,9 +135,10 @@ func parseDocument(doc document.Value) (*adminclient.Manifest, error) {
 	}
 	switch {
 	case strings.Contains(string(head.Kind), " "): // the next line may have a secret
-		return nil, doc.Errorf("kind has to be one word: Queue, Connector or Client; check the next line's indentation")
+		return nil, doc.Errorf("kind has to be one word: Queue, Exchange, Connector or Client; check the next line's " +
+			"indentation")
 	case !slices.Contains(Kinds, head.Kind):
-		return nil, doc.Errorf("kind is %.80q; the kinds are Queue, Connector and Client", head.Kind)
+		return nil, doc.Errorf("kind is %.80q; the kinds are Queue, Exchange, Connector and Client", head.Kind)
 	case head.Metadata.Name == "":
 		return nil, doc.Errorf("metadata.name is missing; a name such as null, ~ or #1 needs quotes")
 	case head.Spec.IsNull():
@@ -142,6 +146,9 @@ func parseDocument(doc document.Value) (*adminclient.Manifest, error) {
 	}
 	// Send only the fields that were written, so that the node fills in the defaults.
 	written, err := manifestSchema.JSON(head.Spec, spec)
+	if err == nil && head.Kind == control.KindExchange {
+		err = checkBindings(head.Spec, written)
+	}
 	if err != nil {
 		return nil, withNearestPath(err, whole)
 	}

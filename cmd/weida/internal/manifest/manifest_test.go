@@ -65,7 +65,9 @@ func TestParseManifests(t *testing.T) {
 			[]string{"a number with a unit"},
 		},
 		{"twice", "kind: Queue\nmetadata: {name: a}\nspec: {replicas: 1, replicas: 2}\n", 0, []string{"already defined"}},
-		{"no kind", "metadata: {name: a}\n", 0, []string{`[1:1] kind is ""; the kinds are Queue, Connector and Client`}},
+		{"no kind", "metadata: {name: a}\n", 0, []string{
+			`[1:1] kind is ""; the kinds are Queue, Exchange, Connector and Client`,
+		}},
 		{"no name", "kind: Queue\nspec: {}\n", 0, []string{"metadata.name is missing"}},
 		{"no spec", "kind: Queue\nmetadata: {name: a}\n", 0, []string{"spec is missing"}},
 		{"a list", "- a\n", 0, []string{"[1:1]"}},

@@ -33,6 +33,11 @@ type PubOptions struct {
 	parsed     wire.Headers // from Headers
 	Delay, TTL time.Duration
 	Key        *string // the idempotency key, or nil; see keyOf
+	Priority   int
+
+	ToExchange      bool // the name is that of an exchange
+	RoutingKey      string
+	AllowUnroutable bool
 }
 
 // keyedPatience is how long a run with an idempotency key tries to reconnect. It is the default with a producer id.
@@ -76,9 +81,24 @@ func (f *PubOptions) checkTimes() error {
 	return errors.Join(checkDuration("delay", f.Delay, unsent), checkDuration("ttl", f.TTL, unsent))
 }
 
-// Publish publishes messages, and prints the evidence of each.
-func Publish(ctx context.Context, cluster remote.Cluster, queue string, f PubOptions) error {
-	if err := cmp.Or(f.checkTimes(), CheckNames(queue, "producer", f.Producer)); err != nil {
+// checkRouting checks the priority, and the options that concern exchanges.
+func (f *PubOptions) checkRouting(name string) error {
+	switch {
+	case f.Priority < 0 || f.Priority > wire.PriorityMax:
+		return fmt.Errorf("--priority %d: must be between 0 and %d; nothing was sent", f.Priority, wire.PriorityMax)
+	case !f.ToExchange:
+	case name == "" || len(name) > wire.QueueMax:
+		return fmt.Errorf("the exchange name has %d bytes; it must have 1 to %d; nothing was sent", len(name), wire.QueueMax)
+	case f.Producer != "" && f.Seq == 0:
+		return errors.New("--producer needs --seq with --exchange, because an exchange stores no next sequence number; " +
+			"nothing was sent; --idempotency-key needs none")
+	}
+	return nil
+}
+
+// Publish publishes messages to a queue or an exchange, and prints the evidence of each.
+func Publish(ctx context.Context, cluster remote.Cluster, name string, f PubOptions) error {
+	if err := cmp.Or(f.checkTimes(), f.checkRouting(name), CheckNames(name, "producer", f.Producer)); err != nil {
 		return err
 	}
 	want, err := parseWant(f)
@@ -86,35 +106,35 @@ func Publish(ctx context.Context, cluster remote.Cluster, queue string, f PubOpt
 		f.parsed, err = parseHeaders(f.Headers)
 	}
 	if err = cmp.Or(err, f.checkKey()); err != nil {
-		return refusedAtOnce(queue, f, err)
+		return refusedAtOnce(name, f, err)
 	}
 	src, err := openSource(f)
 	if err != nil {
 		return err
 	}
 	defer src.close()
-	opening := cluster.AwaitQueue(ctx, queue)
+	opening := remote.NoWait()
+	if !f.ToExchange {
+		opening = cluster.AwaitQueue(ctx, name)
+	}
 	c, err := cluster.Dial(ctx)
 	if err != nil {
 		return opening.End(ctx, interruptedAs(ctx, err, "nothing was sent"))
 	}
 	defer c.Close()
-	o := client.ProducerOptions{Want: want, ID: f.Producer, Window: heldMax}
-	if f.Key != nil {
-		o.Patience = keyedPatience
-	}
 	if !f.WantGiven {
-		o.Want, want = wire.Stored(wire.Written), wire.Want{} // every queue offers that, and the sender chooses
+		want = wire.Want{}
 	}
-	p, err := c.Producer(ctx, queue, o)
+	p, err := f.open(ctx, c, name, want)
 	if err = opening.End(ctx, interruptedAs(ctx, err, "nothing was sent")); err != nil {
-		return refusedAtOnce(queue, f, err)
+		return refusedAtOnce(name, f, err)
 	}
 	first := f.Seq
 	if first == 0 {
 		first = p.Next()
 	}
-	r := newPubReport(queue, f.JSON, src.total, first)
+	r := newPubReport(name, f.JSON, src.total, first)
+	r.routed(&f)
 	r.numbered(f.Producer)
 	r.begin()
 	s := newSender(c, p, r, want, f.Producer != "")
@@ -125,12 +145,30 @@ func Publish(ctx context.Context, cluster remote.Cluster, queue string, f PubOpt
 	}
 	closeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 60*time.Second)
 	defer cancel()
-	answers := cluster.Await(context.WithoutCancel(ctx), queue, nil, func(why string) string {
-		return fmt.Sprintf("queue/%s: still waiting for answers: %s", queue, why)
-	})
+	answers := remote.NoWait()
+	if !f.ToExchange {
+		answers = cluster.Await(context.WithoutCancel(ctx), name, nil, func(why string) string {
+			return fmt.Sprintf("queue/%s: still waiting for answers: %s", name, why)
+		})
+	}
 	closed := answers.End(ctx, s.close(closeCtx))
 	r.lost = p.Forgotten()
 	return r.end(errors.Join(err, closed))
+}
+
+// open opens the run's producer. A zero want follows the durability of each queue.
+func (f *PubOptions) open(ctx context.Context, c *client.Client, name string, want wire.Want) (
+	*client.Producer, error,
+) {
+	o := client.ProducerOptions{Want: want, ID: f.Producer, Window: heldMax}
+	if f.Key != nil {
+		o.Patience = keyedPatience
+	}
+	if f.ToExchange {
+		return c.ExchangeProducer(ctx, name, o)
+	}
+	o.Want = cmp.Or(want, wire.Stored(wire.Written)) // every queue offers that, and the sender chooses
+	return c.Producer(ctx, name, o)
 }
 
 // parseWant parses --want. Evidence that no broker can offer is a refusal; anything else invalid is a usage error.
@@ -151,7 +189,7 @@ func parseWant(f PubOptions) (wire.Want, error) {
 
 // refusedAtOnce reports a refusal that came before any message was sent. With JSON it prints the first message's
 // result, whose sequence number is 0 if only the queue knows it.
-func refusedAtOnce(queue string, f PubOptions, err error) error {
+func refusedAtOnce(name string, f PubOptions, err error) error {
 	var refused *wire.Error
 	if !f.JSON || !errors.As(err, &refused) {
 		return err
@@ -160,7 +198,8 @@ func refusedAtOnce(queue string, f PubOptions, err error) error {
 	if f.Producer == "" {
 		seq = 1
 	}
-	r := newPubReport(queue, true, 0, seq)
+	r := newPubReport(name, true, 0, seq)
+	r.routed(&f)
 	r.result(client.Result{Seq: seq, Outcome: client.Refused, Err: refused})
 	return r.end(nil)
 }
@@ -186,6 +225,7 @@ func send(ctx context.Context, s *sender, src *source, f PubOptions, r *pubRepor
 		}
 		m.Seq, m.Within, m.IdempotencyKey = seq, f.Within, f.keyOf(seq-r.first+1)
 		m.Headers, m.Delay, m.TTL = f.parsed, f.Delay, f.TTL
+		m.Priority, m.RoutingKey, m.AllowUnroutable = uint8(f.Priority), f.RoutingKey, f.AllowUnroutable
 		m.Body = r.bar.Count(m.Body)
 		if err := s.send(ctx, m); err != nil {
 			return &unsentError{r.number, seq, err}

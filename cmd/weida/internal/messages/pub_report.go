@@ -13,6 +13,7 @@ import (
 
 	"weida/broker/admin"
 	"weida/broker/client"
+	"weida/broker/control"
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/terminal"
@@ -21,7 +22,7 @@ import (
 
 // pubReport prints publish results in sequence order and tracks the worst outcome.
 type pubReport struct {
-	queue string
+	queue string // or the exchange
 	json  bool
 	first uint64 // sequence of the first message
 	// number is the word for a sequence number in the output: "sequence" with a producer id, and otherwise "message",
@@ -33,6 +34,8 @@ type pubReport struct {
 	start  time.Time
 	out    *bufio.Writer // of standard output
 	stderr io.Writer     // standard error
+	copies *copyTally    // nil unless the run publishes to an exchange; its contents are guarded by mu
+	retry  string        // how to complete a partial message
 
 	mu      sync.Mutex
 	next    uint64                   // guarded by mu; sequence to print next
@@ -79,6 +82,21 @@ func (r *pubReport) numbered(producer string) {
 	if producer != "" {
 		r.number = "sequence"
 	}
+}
+
+// routed prepares the report for an exchange, if the run publishes to one.
+func (r *pubReport) routed(f *PubOptions) {
+	if f.ToExchange {
+		r.copies, r.retry = &copyTally{byQueue: make(map[string]*queueTally)}, f.retryHint()
+	}
+}
+
+// label names the queue or the exchange in the text output.
+func (r *pubReport) label() string {
+	if r.copies != nil {
+		return wording.Resource(control.KindExchange, r.queue)
+	}
+	return r.queue
 }
 
 // begin flushes results periodically until end.
@@ -144,16 +162,17 @@ func (r *pubReport) print(res client.Result) error {
 		r.printText(res)
 		return nil
 	}
-	b, err := json.Marshal(admin.PublishResultOf(r.queue, res))
-	if err != nil {
-		return err
+	if r.copies != nil {
+		return json.NewEncoder(r.out).Encode(exchangeResultOf(r.queue, res))
 	}
-	_, err = r.out.Write(append(b, '\n'))
-	return err
+	return json.NewEncoder(r.out).Encode(admin.PublishResultOf(r.queue, res))
 }
 
 // printText prints failures, with one line for each run of equal ones.
 func (r *pubReport) printText(res client.Result) {
+	if r.copies != nil {
+		r.copies.add(res)
+	}
 	if res.Outcome == client.OK {
 		r.flushRun()
 		return
@@ -175,14 +194,14 @@ func (r *pubReport) flushRun() {
 	switch {
 	case a.text == "":
 	case a.first == a.last:
-		fmt.Fprintf(r.stderr, "%s: %s %d %s: %s\n", r.queue, r.number, a.first, a.outcome, a.text)
+		fmt.Fprintf(r.stderr, "%s: %s %d %s: %s\n", r.label(), r.number, a.first, a.outcome, a.text)
 	default:
 		of := ""
 		if r.number != "message" {
 			of = r.number + "s "
 		}
-		fmt.Fprintf(r.stderr, "%s: %d messages, %s%d to %d, %s: %s\n", r.queue, a.last-a.first+1, of, a.first, a.last,
-			a.outcome, a.text)
+		fmt.Fprintf(r.stderr, "%s: %d messages, %s%d to %d, %s: %s\n", r.label(), a.last-a.first+1, of, a.first,
+			a.last, a.outcome, a.text)
 	}
 }
 
@@ -198,8 +217,15 @@ func (r *pubReport) end(err error) error {
 	for _, n := range r.counts {
 		total += n
 	}
-	if !r.json && r.counts[client.OK] > 0 {
+	switch {
+	case r.json:
+	case r.copies != nil && (r.counts[client.OK] > 0 || len(r.copies.byQueue) > 0):
+		fmt.Fprintln(r.out, r.exchangeSum(total)+r.copies.lines(total))
+	case r.counts[client.OK] > 0:
 		fmt.Fprintln(r.out, r.sum(total)+wording.UnlessZero(" · the queue then lost some, from sequence %d on", r.lost))
+	}
+	if r.counts[client.Partial] > 0 {
+		err = errors.Join(err, errors.New(r.retry))
 	}
 	if r.lost != 0 {
 		err = errors.Join(err, fmt.Errorf("the queue lost confirmed messages from sequence %d on, and they were not sent "+
@@ -211,6 +237,8 @@ func (r *pubReport) end(err error) error {
 	switch {
 	case r.counts[client.Indeterminate] > 0 || r.lost != 0:
 		worst = exit.Indeterminate
+	case r.counts[client.Partial] > 0:
+		worst = exit.Partial
 	case r.counts[client.BelowRequest] > 0:
 		worst = exit.Below
 	case r.counts[client.Refused] > 0:
@@ -262,15 +290,44 @@ func (r *pubReport) sum(total int) string {
 		line := fmt.Sprintf("%s/%d  %s · term %d · %s", r.queue, r.last.Offset, words(r.last.Evidence),
 			r.last.Term, short(r.last.Latency))
 		if r.last.Repeat {
-			line += " · a repeat, not stored again"
+			line += " · " + repeatNote
 		}
 		return line
 	}
-	const form = "%s  %d messages: %d ok, %d refused, %d below request, %d indeterminate · " +
-		"the last: %s · %s, %.0f/s"
-	return fmt.Sprintf(form, r.queue, total, r.counts[client.OK], r.counts[client.Refused], r.counts[client.BelowRequest],
-		r.counts[client.Indeterminate], words(r.evidence), short(took), float64(total)/took.Seconds()) +
-		wording.UnlessZero(" · repeats that were not stored again: %d", r.repeats)
+	last := ""
+	if r.copies == nil || !r.evidence.IsZero() {
+		last = " · the last: " + words(r.evidence)
+	}
+	return fmt.Sprintf("%s  %d messages: %s%s · %s, %.0f/s%s", r.label(), total, outcomeCounts(r.counts), last,
+		short(took), float64(total)/took.Seconds(), repeatCount(r.repeats))
+}
+
+// exchangeSum is sum for an exchange.
+func (r *pubReport) exchangeSum(total int) string {
+	if total > 1 {
+		return r.sum(total) + wording.UnlessZero(" · matched no queue and were not stored: %d", r.copies.unroutable)
+	}
+	result := string(r.last.Outcome)
+	switch {
+	case r.copies.unroutable > 0:
+		return r.label() + "  matched no queue and was not stored"
+	case r.last.Outcome == client.OK:
+		result = words(r.last.Evidence)
+	}
+	return fmt.Sprintf("%s  %s · %s · %s", r.label(), result, wording.Amount(uint64(len(r.copies.byQueue)), "queue"),
+		short(r.last.Latency))
+}
+
+const repeatNote = "a repeat, not stored again"
+
+func repeatCount(n uint64) string {
+	return wording.UnlessZero(" · repeats that were not stored again: %d", n)
+}
+
+func outcomeCounts(counts map[client.Outcome]int) string {
+	return fmt.Sprintf("%d ok, %d refused, %d below request, %d indeterminate", counts[client.OK], counts[client.Refused],
+		counts[client.BelowRequest], counts[client.Indeterminate]) +
+		wording.UnlessZero(", %d partial", uint64(counts[client.Partial]))
 }
 
 func words(e wire.Evidence) string { return strings.ReplaceAll(e.String(), ":", " ") }

@@ -57,11 +57,12 @@ type heldMessage struct {
 	refusal client.Result
 }
 
-// newSender starts a sender. A zero want follows the queue's durability. The caller must close the sender.
+// newSender starts a sender. A zero want follows the queue's durability. An exchange's node does that by itself.
+// The caller must close the sender.
 func newSender(c *client.Client, p *client.Producer, r *pubReport, want wire.Want, hasID bool) *sender {
 	s := &sender{
 		c: c, p: p, queue: r.queue, hasID: hasID, report: r.result,
-		follows: want.IsZero(), want: cmp.Or(want, p.DefaultWant()), asked: time.Now(),
+		follows: want.IsZero() && r.copies == nil, want: cmp.Or(want, p.DefaultWant()), asked: time.Now(),
 		stop: make(chan struct{}), wake: make(chan struct{}, 1),
 	}
 	for i := range s.slots {

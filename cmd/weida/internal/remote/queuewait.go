@@ -47,6 +47,11 @@ func (r Cluster) AwaitQueue(ctx context.Context, queue string) *QueueWait {
 	return r.Await(ctx, queue, nil, retrying(queue))
 }
 
+// NoWait returns a wait that reports nothing, for a command that depends on no single queue.
+func NoWait() *QueueWait {
+	return &QueueWait{stop: func() {}, why: func(context.Context) string { return "" }}
+}
+
 func retrying(queue string) func(why string) string {
 	return func(why string) string {
 		return fmt.Sprintf("queue/%s: retrying for up to %v: %s", queue, RetryTime, why)

@@ -226,7 +226,8 @@ func (s *clientSetup) finish(file client.ContextFile, key string, spec control.C
 		return nil, fmt.Errorf("client %s has the key %s now, but %w; run the same command again", name,
 			s.folder.keyPath(key), err)
 	}
-	administers := spec.Role == control.AdminRole || spec.Role == control.ViewerRole || len(spec.Admin) > 0
+	administers := spec.Role == control.AdminRole || spec.Role == control.ViewerRole ||
+		len(spec.Admin)+len(spec.Exchanges.Admin) > 0
 	return &ClientKey{
 		control.KindClient, name, result, spec.Fingerprint, s.folder.keyPath(key), path,
 		administers && file.Admin == "" && len(file.Admins) == 0, https, warnings,

@@ -1,0 +1,200 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"weida/broker/control"
+	"weida/cmd/weida/internal/apply"
+	"weida/cmd/weida/internal/wording"
+	"weida/internal/adminclient"
+	"weida/internal/status"
+)
+
+func newBind() *cobra.Command {
+	return runBind(false, &cobra.Command{
+		Use:   "bind EXCHANGE QUEUE|exchange/NAME",
+		Short: "route an exchange's messages to a queue or another exchange",
+		Long: "Adds a binding. A direct exchange routes by it if the message's routing key equals --key, and a fanout\n" +
+			"exchange always does. In a topic exchange, --key is a pattern of words between dots: * matches one word,\n" +
+			"and # any number of words.\n\n" +
+			"It needs the permission consume on the exchange and admin on the target. A client's binding stops routing\n" +
+			"when the client loses them.",
+		Example: "  weida bind orders billing --key 'order.*.paid'\n  weida bind orders exchange/archive --key 'order.*.*'",
+	})
+}
+
+func newUnbind() *cobra.Command {
+	return runBind(true, &cobra.Command{
+		Use:   "unbind EXCHANGE QUEUE|exchange/NAME",
+		Short: "remove a binding",
+		Long: "Removes the binding with this target and key, whoever has made it. It needs the permissions of `bind`, and\n" +
+			"succeeds if there is no such binding. Messages that the binding has routed stay in their queues.",
+		Example: "  weida unbind orders billing --key 'order.*.paid'",
+	})
+}
+
+// bindRun is one run of `bind` or `unbind`.
+type bindRun struct {
+	remove, dry bool
+	exchange    string
+	target      control.Binding // without a key
+	keys        []string
+}
+
+func runBind(remove bool, cmd *cobra.Command) *cobra.Command {
+	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(2), completeBinding
+	keys := cmd.Flags().StringArray("key", nil, "the binding's `KEY`, empty if omitted; can be repeated")
+	_ = cmd.RegisterFlagCompletionFunc("key", completeBindingKeys) // the flag exists
+	dry := dryFlag(cmd)
+	return runWithOutput(cmd, func(args []string, asJSON bool) error {
+		r := bindRun{remove: remove, dry: *dry, exchange: args[0], target: parseBindingTarget(args[1]), keys: *keys}
+		if _, target := apply.TargetOf(r.target); r.exchange == "" || target == "" {
+			return errors.New("the name of the exchange or the target is empty; nothing was changed")
+		}
+		if len(r.keys) == 0 {
+			r.keys = []string{""}
+		}
+		a, err := adminOf(cmd)
+		if err != nil {
+			return err
+		}
+		return r.run(cmd.Context(), a, asJSON)
+	})
+}
+
+// parseBindingTarget reads NAME, queue/NAME or exchange/NAME.
+func parseBindingTarget(arg string) control.Binding {
+	if name, ok := strings.CutPrefix(arg, "exchange/"); ok {
+		return control.Binding{Exchange: name}
+	}
+	return control.Binding{Queue: strings.TrimPrefix(arg, "queue/")}
+}
+
+func (r bindRun) run(ctx context.Context, a *adminclient.Client, asJSON bool) error {
+	answer, err := r.send(ctx, a)
+	if err != nil {
+		return explainNoExchanges(err)
+	}
+	if r.remove {
+		r.noteOtherKeys(ctx, a, answer)
+	} else {
+		r.warnOfKeys(ctx, a)
+	}
+	kind, target := apply.TargetOf(r.target)
+	if asJSON {
+		return printJSON("source", r.exchange, adminclient.Word(kind), target, "keys", r.keys, "result", r.result(answer),
+			"count", answer.Count)
+	}
+	_, err = fmt.Printf("%s -> %s %s %s\n", wording.Resource(control.KindExchange, r.exchange),
+		wording.Resource(kind, target), quoteKeys(r.keys), r.result(answer))
+	return err
+}
+
+func (r bindRun) send(ctx context.Context, a *adminclient.Client) (status.BindResponse, error) {
+	list := make([]control.Binding, len(r.keys))
+	for i, key := range r.keys {
+		list[i] = r.target
+		list[i].Key = key
+	}
+	// JSON would replace invalid UTF-8 before the node can refuse it.
+	if invalid := (&control.Bind{Exchange: r.exchange, Bindings: list}).Validate(); invalid != nil {
+		return status.BindResponse{}, fmt.Errorf("%s; nothing was changed", invalid.Message)
+	}
+	if r.remove {
+		return a.Unbind(ctx, r.exchange, list, r.dry)
+	}
+	return a.Bind(ctx, r.exchange, list, adminclient.BindOptions{DryRun: r.dry})
+}
+
+func (r bindRun) result(answer status.BindResponse) string {
+	result := "bound"
+	if r.remove {
+		result = "unbound"
+	}
+	switch {
+	case !answer.Changed:
+		return "unchanged"
+	case r.dry:
+		return "would be " + result
+	}
+	return result
+}
+
+// warnOfKeys points out keys that the exchange's type reads in another way than was probably meant.
+func (r bindRun) warnOfKeys(ctx context.Context, a *adminclient.Client) {
+	e, err := a.Exchange(ctx, r.exchange)
+	if err != nil {
+		return // the bindings are committed
+	}
+	for _, key := range r.keys {
+		if text := apply.KeyWarning(e.Spec.Type, key); text != "" {
+			fmt.Fprintln(os.Stderr, "warning: "+text)
+		}
+	}
+}
+
+// noteOtherKeys names the keys with which the target is bound, if an unbind has found nothing to remove.
+func (r bindRun) noteOtherKeys(ctx context.Context, a *adminclient.Client, answer status.BindResponse) {
+	if answer.Changed {
+		return
+	}
+	if keys := boundKeys(ctx, a, r.exchange, r.target); len(keys) > 0 {
+		fmt.Fprintf(os.Stderr, "there is no such binding; the target stays bound with %s\n", quoteKeys(keys))
+	}
+}
+
+// boundKeys returns the keys of the bindings from an exchange to a target. It returns none after an error.
+func boundKeys(ctx context.Context, a *adminclient.Client, exchange string, target control.Binding) (keys []string) {
+	kind, name := apply.TargetOf(target)
+	list, _ := a.BindingsTo(ctx, kind, name)
+	for _, b := range list {
+		if b.Source == exchange {
+			keys = append(keys, b.Key)
+		}
+	}
+	return keys
+}
+
+// quotedKeysMax is how many keys one line names.
+const quotedKeysMax = 10
+
+func quoteKeys(keys []string) string {
+	quoted := slices.Clone(keys[:min(len(keys), quotedKeysMax)])
+	for i, key := range quoted {
+		quoted[i] = strconv.Quote(key)
+	}
+	if len(keys) == 1 {
+		return "key " + quoted[0]
+	}
+	return "keys " + strings.Join(quoted, ", ") + wording.UnlessZero(" and %d more", uint64(len(keys)-len(quoted)))
+}
+
+// completeBinding completes an exchange, and then a target.
+func completeBinding(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+	if len(args) != 1 {
+		return completeNames(control.KindExchange)(cmd, args, prefix)
+	}
+	targets := namesOf(cmd, control.KindQueue)
+	for _, name := range namesOf(cmd, control.KindExchange) {
+		targets = append(targets, "exchange/"+name)
+	}
+	return targets, cobra.ShellCompDirectiveNoFileComp
+}
+
+func completeBindingKeys(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+	a, err := adminOf(cmd)
+	if err != nil || len(args) != 2 {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(cmd.Context()), completeTimeout)
+	defer cancel()
+	return boundKeys(ctx, a, args[0], parseBindingTarget(args[1])), cobra.ShellCompDirectiveNoFileComp
+}

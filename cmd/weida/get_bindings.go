@@ -1,0 +1,111 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/cmd/weida/internal/apply"
+	"weida/cmd/weida/internal/exit"
+	"weida/cmd/weida/internal/wording"
+	"weida/internal/adminclient"
+	"weida/internal/status"
+)
+
+// explainNoExchanges rewords the answer of a node whose release has no exchanges.
+func explainNoExchanges(err error) error {
+	if refused, ok := errors.AsType[*adminclient.Error](err); ok && refused.Cause == status.CauseUnknownPath {
+		return exit.Errorf(exit.Refused, "the node is too old for exchanges; nothing was changed; upgrade all nodes of "+
+			"the cluster")
+	}
+	return err
+}
+
+// bindingsFrom returns the bindings whose source is a resource. An exchange that was deleted meanwhile has none.
+func bindingsFrom(cmd *cobra.Command, a *adminclient.Client, it *adminclient.Resource) ([]status.BindingStatus, error) {
+	if it.Kind != control.KindExchange || adminclient.As[control.Exchange](it).Status.Bindings == 0 {
+		return nil, nil
+	}
+	list, err := a.Bindings(cmd.Context(), it.Metadata.Name, adminclient.ListOptions{})
+	if adminclient.HasCode(err, wire.NoSuchResource) {
+		return nil, nil
+	}
+	return list, err
+}
+
+// printManifests prints resources as JSON or YAML that `apply` takes. An exchange gets its bindings.
+func printManifests(cmd *cobra.Command, items []*adminclient.Resource, form string) error {
+	a, err := adminOf(cmd)
+	if err != nil {
+		return err
+	}
+	for i, it := range items {
+		if it.Kind != control.KindExchange {
+			continue
+		}
+		list, err := bindingsFrom(cmd, a, it)
+		if err != nil {
+			return err
+		}
+		if items[i], err = apply.WithBindings(it, list); err != nil {
+			return err
+		}
+	}
+	return printDocuments(os.Stdout, items, form)
+}
+
+// showBindings prints the bindings from and to some queues or exchanges, if there are any.
+func showBindings(cmd *cobra.Command, items ...*adminclient.Resource) error {
+	a, err := adminOf(cmd)
+	if err != nil {
+		return err
+	}
+	var all []status.BindingStatus
+	for _, it := range items {
+		if it.Kind != control.KindQueue && it.Kind != control.KindExchange {
+			continue
+		}
+		from, err := bindingsFrom(cmd, a, it)
+		if err != nil {
+			return err
+		}
+		to, err := a.BindingsTo(cmd.Context(), it.Kind, it.Metadata.Name)
+		// The resource may be gone by now. A node of an earlier release refuses the route in one of two ways.
+		if err != nil && !adminclient.HasCode(err, wire.NoSuchResource, wire.BadRequest, wire.NotAllowed) {
+			return err
+		}
+		listed := func(b status.BindingStatus) bool { // among the bindings from its source
+			return slices.ContainsFunc(items, func(source *adminclient.Resource) bool {
+				return source.Kind == control.KindExchange && source.Metadata.Name == b.Source
+			})
+		}
+		all = append(append(all, from...), slices.DeleteFunc(to, listed)...)
+	}
+	if len(all) == 0 {
+		return nil
+	}
+	return printBindings(os.Stdout, all)
+}
+
+func printBindings(out io.Writer, list []status.BindingStatus) error {
+	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	fmt.Fprintln(w, "\nSOURCE\tTARGET\tKEY\tCREATED BY\tROUTES")
+	for _, b := range list {
+		routes := "yes"
+		if !b.Routes {
+			routes = "no: " + wording.Printable(b.Why)
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", wording.Resource(control.KindExchange, b.Source),
+			wording.Resource(apply.TargetOf(b.Binding)), wording.Word(b.Key),
+			wording.OrDash(wording.Printable(strings.Join(b.CreatedBy, ","))), routes)
+	}
+	return w.Flush()
+}

@@ -1,0 +1,228 @@
+package apply
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"weida/broker/control"
+	"weida/cmd/weida/internal/manifest"
+	"weida/cmd/weida/internal/wording"
+	"weida/internal/adminclient"
+	"weida/internal/status"
+)
+
+// splitBindings returns a manifest as the node takes it, and the bindings that it lists. Those are nil unless it is an
+// exchange with spec.bindings.
+func splitBindings(m *adminclient.Manifest) (*adminclient.Manifest, []control.Binding) {
+	var spec manifest.ExchangeSpec
+	if m.Kind != control.KindExchange || json.Unmarshal(m.Spec, &spec) != nil {
+		return m, nil
+	}
+	plain := adminclient.NewManifest(m.Kind, m.Name, control.ExchangeSpec{Type: spec.Type})
+	plain.Version = m.Version
+	return plain, spec.Bindings
+}
+
+// WithBindings returns an exchange with its bindings in spec.bindings, as a manifest has them.
+func WithBindings(it *adminclient.Resource, bindings []status.BindingStatus) (*adminclient.Resource, error) {
+	spec := manifest.ExchangeSpec{Type: typeOf(it), Bindings: make([]control.Binding, len(bindings))}
+	for i := range bindings {
+		spec.Bindings[i] = bindings[i].Binding
+	}
+	encoded, err := json.Marshal(spec)
+	if err != nil {
+		return nil, err
+	}
+	const key = `"spec":` // inside a name, the quotes would be escaped
+	with := *it
+	with.Spec = encoded
+	with.JSON = bytes.Replace(it.JSON, append([]byte(key), it.Spec...), append([]byte(key), encoded...), 1)
+	return &with, nil
+}
+
+func typeOf(exchange *adminclient.Resource) control.ExchangeType {
+	return adminclient.As[control.Exchange](exchange).Spec.Type
+}
+
+// BindingID identifies a binding among those of one exchange.
+type BindingID struct{ queue, exchange, key string }
+
+// IDOf returns a binding's identity.
+func IDOf(b control.Binding) BindingID { return BindingID{b.Queue, b.Exchange, b.Key} }
+
+// TargetOf returns the kind and the name of a binding's target.
+func TargetOf(b control.Binding) (control.Kind, string) {
+	if b.Exchange != "" {
+		return control.KindExchange, b.Exchange
+	}
+	return control.KindQueue, b.Queue
+}
+
+// bindingChanges turn the bindings of an exchange into those of a manifest.
+type bindingChanges struct{ add, remove []control.Binding }
+
+func (c bindingChanges) none() bool { return len(c.add)+len(c.remove) == 0 }
+
+// compareBindings keeps the creators of a binding that routes. One that does not route is bound again by the caller,
+// unless the manifest states its creators. The output of `get` therefore revives no binding of a revoked client.
+func compareBindings(now []status.BindingStatus, wanted []control.Binding) (c bindingChanges) {
+	routes := make(map[BindingID]bool, len(now))
+	for _, b := range now {
+		routes[IDOf(b.Binding)] = b.Routes
+	}
+	listed := make(map[BindingID]bool, len(wanted))
+	for _, b := range wanted {
+		routing, exists := routes[IDOf(b)]
+		if !listed[IDOf(b)] && (!exists || !routing && len(b.CreatedBy) == 0) {
+			c.add = append(c.add, b)
+		}
+		listed[IDOf(b)] = true
+	}
+	for _, b := range now {
+		if !listed[IDOf(b.Binding)] {
+			c.remove = append(c.remove, b.Binding)
+		}
+	}
+	return c
+}
+
+// binder changes the bindings of the exchanges in one command's input.
+type binder struct {
+	api *adminclient.Client
+	// pending are the resources that a dry run may not have created, by KIND/NAME.
+	pending map[string]bool
+}
+
+func newDryBinder(a *adminclient.Client, input []*adminclient.Manifest) *binder {
+	b := &binder{a, make(map[string]bool, len(input))}
+	for _, m := range input {
+		b.pending[wording.Resource(m.Kind, m.Name)] = true
+	}
+	return b
+}
+
+// plan returns the changes that an exchange needs, after the node has checked them as far as it can. exists is false
+// for an exchange that only a dry run has created.
+func (b *binder) plan(ctx context.Context, exchange string, exists bool, wanted []control.Binding) (
+	c bindingChanges, err error,
+) {
+	var now []status.BindingStatus
+	if exists {
+		if now, err = b.api.Bindings(ctx, exchange, adminclient.ListOptions{Current: true}); err != nil {
+			return c, err
+		}
+	}
+	c = compareBindings(now, wanted)
+	if err := b.omitOwnName(ctx, c.add); err != nil {
+		return c, err
+	}
+	checked := slices.DeleteFunc(slices.Clone(c.add), func(one control.Binding) bool {
+		return b.pending[wording.Resource(TargetOf(one))]
+	})
+	if !exists {
+		return c, b.checkTargets(ctx, checked)
+	}
+	if _, err := b.api.Bind(ctx, exchange, checked, adminclient.BindOptions{DryRun: true}); err != nil {
+		return c, err
+	}
+	_, err = b.api.Unbind(ctx, exchange, c.remove, true)
+	return c, err
+}
+
+// omitOwnName leaves it to the node to record the caller as a creator. Only an admin may state creators.
+func (b *binder) omitOwnName(ctx context.Context, list []control.Binding) error {
+	if !slices.ContainsFunc(list, func(one control.Binding) bool { return len(one.CreatedBy) > 0 }) {
+		return nil
+	}
+	me, err := b.api.Whoami(ctx)
+	if err != nil || me.Role == control.AdminRole {
+		return err
+	}
+	for i := range list {
+		if slices.Equal(list[i].CreatedBy, []string{me.Name}) {
+			list[i].CreatedBy = nil
+		}
+	}
+	return nil
+}
+
+func (b *binder) checkTargets(ctx context.Context, list []control.Binding) error {
+	found := make(map[string]bool)
+	for _, one := range list {
+		kind, name := TargetOf(one)
+		if target := wording.Resource(kind, name); !found[target] {
+			if _, err := b.api.Get(ctx, kind, name); err != nil {
+				return err
+			}
+			found[target] = true
+		}
+	}
+	return nil
+}
+
+// apply gives an applied exchange its bindings, and returns the exchange as it is then. It adds before it removes, so
+// a key that both lists match is routed throughout.
+func (b *binder) apply(ctx context.Context, it *adminclient.Resource, wanted []control.Binding, dry bool) reply {
+	name := it.Metadata.Name
+	c, err := b.plan(ctx, name, !dry || !it.Created, wanted)
+	if err != nil {
+		return failedBindings(it, err, dry, 0)
+	}
+	for _, one := range c.add {
+		if text := KeyWarning(typeOf(it), one.Key); text != "" && !slices.Contains(it.Warnings, text) {
+			it.Warnings = append(it.Warnings, text)
+		}
+	}
+	if dry || c.none() {
+		it.Changed = it.Changed || !c.none()
+		return reply{item: it}
+	}
+	added, err := b.api.Bind(ctx, name, c.add, adminclient.BindOptions{})
+	if err != nil {
+		return failedBindings(it, err, dry, added.Count)
+	}
+	removed, err := b.api.Unbind(ctx, name, c.remove, false)
+	if err != nil {
+		return failedBindings(it, err, dry, added.Count+removed.Count)
+	}
+	now, err := b.api.Get(ctx, control.KindExchange, name)
+	if err != nil {
+		now = it // the changes are committed, and only the version is stale
+	}
+	now.Created, now.Changed, now.Warnings = it.Created, true, it.Warnings
+	return reply{item: now}
+}
+
+// failedBindings adds to an error what has been changed nevertheless.
+func failedBindings(it *adminclient.Resource, err error, dry bool, changed int) reply {
+	switch {
+	case changed > 0:
+		err = fmt.Errorf("%w\nbefore that, %s changed; apply the file again to change the others", err,
+			wording.Amount(uint64(changed), "binding"))
+	case it.Created && !dry:
+		err = fmt.Errorf("%w\nthe exchange itself was created; apply the file again to add its bindings", err)
+	}
+	return reply{err: err}
+}
+
+// lines returns the changes as the lines of a diff.
+func (c bindingChanges) lines() []string {
+	if c.none() {
+		return nil
+	}
+	lines := []string{"    bindings:"}
+	write := func(sign string, list []control.Binding) {
+		for _, b := range list {
+			kind, _ := TargetOf(b)
+			lines = append(lines, fmt.Sprintf("%s     - {%s: %q, key: %q}", sign, adminclient.Word(kind),
+				cmp.Or(b.Queue, b.Exchange), b.Key))
+		}
+	}
+	write("-", c.remove)
+	write("+", c.add)
+	return lines
+}

@@ -1,0 +1,130 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/cmd/weida/internal/apply"
+	"weida/cmd/weida/internal/wording"
+	"weida/internal/adminclient"
+	archive "weida/internal/backup"
+)
+
+// This file holds what backup and restore do about exchanges and their bindings.
+
+// narrow removes from an exchange the bindings that lead to what is left out, and reports whether the exchange is
+// selected. If only some queues are, that is an exchange to which one of them is bound.
+func (s *Selection) narrow(exchange *archive.Resource) bool {
+	exchange.Bindings = slices.DeleteFunc(exchange.Bindings, func(b archive.Binding) bool {
+		kind, name := apply.TargetOf(control.Binding(b))
+		return !s.takes(archive.Resource{Kind: string(kind), Name: name})
+	})
+	return len(s.Only) == 0 || len(exchange.Bindings) > 0
+}
+
+// exchange writes an exchange with its bindings, if it is selected.
+func (b *backupRun) exchange(ctx context.Context, it *adminclient.Resource, report *Report) error {
+	list, err := b.api.Bindings(ctx, it.Metadata.Name, adminclient.ListOptions{})
+	if adminclient.HasCode(err, wire.NoSuchResource) {
+		report.add(Line{Kind: it.Kind, Name: it.Metadata.Name, Result: "deleted"})
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", wording.Resource(it.Kind, it.Metadata.Name), err)
+	}
+	r := resourceOf(it)
+	for _, one := range list {
+		r.Bindings = append(r.Bindings, archive.Binding(one.Binding))
+	}
+	if !b.Selection.narrow(&r) {
+		return nil
+	}
+	report.add(Line{Kind: it.Kind, Name: r.Name, Result: "saved", Bindings: uint64(len(r.Bindings))})
+	return b.writer.Resource(r)
+}
+
+// checkExchange checks an exchange's step, and removes the bindings that the cluster has. These keep their creators.
+func (p *restorePlanner) checkExchange(ctx context.Context, s *restoreStep) error {
+	if p.version < control.MaintenanceVersion {
+		return fmt.Errorf("exchanges need cluster version %d; upgrade all nodes, or pass --skip-exchanges",
+			control.MaintenanceVersion)
+	}
+	for some := s.bindings; len(some) > 0; {
+		n := control.BindBatchLen(some)
+		if invalid := (&control.Bind{Exchange: s.manifest.Name, Bindings: some[:n]}).Validate(); invalid != nil {
+			return fmt.Errorf("a binding is invalid: %s", invalid.Message)
+		}
+		some = some[n:]
+	}
+	if s.existing == nil {
+		_, err := p.api.Create(ctx, s.manifest, adminclient.ChangeOptions{DryRun: true})
+		return err
+	}
+	if string(s.existing.Spec) != string(s.manifest.Spec) {
+		return fmt.Errorf("it exists with the type %s, by which the backup's bindings would route other messages; delete "+
+			"it, or pass --skip-exchanges", adminclient.As[control.Exchange](s.existing).Spec.Type)
+	}
+	list, err := p.api.Bindings(ctx, s.manifest.Name, adminclient.ListOptions{})
+	exists := make(map[apply.BindingID]bool, len(list))
+	for _, b := range list {
+		exists[apply.IDOf(b.Binding)] = true
+	}
+	s.bindings = slices.DeleteFunc(s.bindings, func(b control.Binding) bool { return exists[apply.IDOf(b)] })
+	return err
+}
+
+// checkBindings removes the bindings whose target will not exist, and notes those whose creators will not. It returns
+// an error if the cluster cannot hold them all.
+func (p *restorePlanner) checkBindings(steps []*restoreStep) error {
+	present, total := make(map[string]bool), 0
+	for name, it := range p.existing {
+		present[name] = it.Metadata.DeletionTimestamp == 0
+		if it.Kind == control.KindExchange {
+			total += adminclient.As[control.Exchange](it).Status.Bindings
+		}
+	}
+	for _, s := range steps {
+		present[s.name()] = true
+	}
+	isClient := func(name string) bool { return present[wording.Resource(control.KindClient, name)] }
+	for _, s := range steps {
+		var untargeted, orphaned uint64
+		s.bindings = slices.DeleteFunc(s.bindings, func(b control.Binding) bool {
+			if !present[wording.Resource(apply.TargetOf(b))] {
+				untargeted++
+				return true
+			}
+			if len(b.CreatedBy) > 0 && !slices.ContainsFunc(b.CreatedBy, isClient) {
+				orphaned++
+			}
+			return false
+		})
+		if untargeted > 0 {
+			s.note("left out, because the target was created or deleted during the backup: %s",
+				wording.Amount(untargeted, "binding"))
+		}
+		if orphaned > 0 {
+			s.note("made by a client that is missing, and not routing until bound again: %s",
+				wording.Amount(orphaned, "binding"))
+		}
+		total += len(s.bindings)
+	}
+	if total > control.BindingsMax {
+		return fmt.Errorf("the cluster would have %d bindings, and its limit is %d; remove some, or pass --skip-exchanges",
+			total, control.BindingsMax)
+	}
+	return nil
+}
+
+// bind adds the missing bindings, each with the creators that it had.
+func (r *restoreRun) bind(ctx context.Context, steps []*restoreStep) error {
+	for _, s := range steps {
+		if _, err := r.api.Bind(ctx, s.manifest.Name, s.bindings, adminclient.BindOptions{Restore: true}); err != nil {
+			return s.failed(err)
+		}
+	}
+	return nil
+}

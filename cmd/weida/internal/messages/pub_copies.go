@@ -1,0 +1,123 @@
+package messages
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"weida/broker/admin"
+	"weida/broker/client"
+	"weida/cmd/weida/internal/wording"
+)
+
+// exchangeResult is the JSON form of a message to an exchange. The HTTP API answers with the same.
+type exchangeResult struct {
+	Exchange  string          `json:"exchange"`
+	Seq       uint64          `json:"seq"`
+	Outcome   string          `json:"outcome"`
+	Evidence  *admin.Evidence `json:"evidence"`
+	Repeat    bool            `json:"repeat,omitempty"`
+	Code      string          `json:"code"`
+	Detail    string          `json:"detail"`
+	LatencyMS float64         `json:"latency_ms"`
+	Copies    []copyResult    `json:"copies"`
+}
+
+type copyResult struct {
+	Queue    string          `json:"queue"`
+	Offset   *uint64         `json:"offset,omitempty"`
+	Term     uint64          `json:"term"`
+	Outcome  string          `json:"outcome"`
+	Evidence *admin.Evidence `json:"evidence"`
+	Repeat   bool            `json:"repeat,omitempty"`
+	Code     string          `json:"code"`
+	Detail   string          `json:"detail"`
+}
+
+func exchangeResultOf(exchange string, res client.Result) exchangeResult {
+	r := admin.PublishResultOf(exchange, res)
+	copies := []copyResult{}
+	for _, one := range res.Copies() {
+		c := admin.PublishResultOf(one.Queue, client.Result{
+			Outcome: one.Outcome, Evidence: one.Evidence, Committed: one.Committed, Offset: one.Offset, Term: one.Term,
+			Repeat: one.Repeat, Err: one.Err,
+		})
+		copies = append(copies, copyResult{c.Queue, c.Offset, c.Term, c.Outcome, c.Evidence, c.Repeat, c.Code, c.Detail})
+	}
+	return exchangeResult{exchange, r.Seq, r.Outcome, r.Evidence, r.Repeat, r.Code, r.Detail, r.LatencyMS, copies}
+}
+
+// copyTally adds up the copies of a run's messages to an exchange, for the text output.
+type copyTally struct {
+	byQueue    map[string]*queueTally
+	unroutable uint64 // messages that are ok without a copy
+}
+
+type queueTally struct {
+	counts  map[client.Outcome]int
+	repeats uint64
+	last    client.Copy
+}
+
+func (t *copyTally) add(res client.Result) {
+	copies := res.Copies()
+	if len(copies) == 0 && res.Outcome == client.OK {
+		t.unroutable++
+	}
+	for _, c := range copies {
+		q := t.byQueue[c.Queue]
+		if q == nil {
+			q = &queueTally{counts: make(map[client.Outcome]int)}
+			t.byQueue[c.Queue] = q
+		}
+		q.counts[c.Outcome]++
+		if q.last = c; c.Repeat {
+			q.repeats++
+		}
+	}
+}
+
+// lines returns a line for each queue, in order of name: its copy of a single message, or its counts.
+func (t *copyTally) lines(messages int) string {
+	var b strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(t.byQueue)) {
+		q := t.byQueue[name]
+		if messages == 1 {
+			fmt.Fprintf(&b, "\n  %s", copyLine(q.last))
+			continue
+		}
+		fmt.Fprintf(&b, "\n  %s  %s%s", wording.Printable(name), outcomeCounts(q.counts), repeatCount(q.repeats))
+	}
+	return b.String()
+}
+
+func copyLine(c client.Copy) string {
+	line := wording.Printable(c.Queue)
+	if c.Committed {
+		line += fmt.Sprintf("/%d", c.Offset)
+	}
+	var parts []string
+	if !c.Evidence.IsZero() {
+		parts = append(parts, words(c.Evidence))
+	}
+	if c.Committed {
+		parts = append(parts, fmt.Sprint("term ", c.Term))
+	}
+	if c.Repeat {
+		parts = append(parts, repeatNote)
+	}
+	if c.Err != nil {
+		parts = append(parts, fmt.Sprintf("%s: %s", c.Outcome, wording.Error(c.Err)))
+	}
+	return line + "  " + strings.Join(parts, " · ")
+}
+
+// retryHint says how to complete the partial messages of a run.
+func (f *PubOptions) retryHint() string {
+	if f.Key != nil || f.Producer != "" {
+		return "run the same command again to add only the missing copies"
+	}
+	return "the same command would store the message again where it is; publish it to the other queues directly, and " +
+		"next time pass --idempotency-key, with which a second run adds only the missing copies"
+}

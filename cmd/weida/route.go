@@ -1,0 +1,64 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/cmd/weida/internal/wording"
+	"weida/internal/adminclient"
+	"weida/internal/status"
+)
+
+func newRoute() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "route EXCHANGE [KEY]",
+		Short: "show the queues that a routing key reaches",
+		Long: "Prints the queues that would get a message with this routing key, one on each line, and publishes nothing.\n" +
+			"It follows bindings to other exchanges. It lists only the queues on which you have a permission.",
+		Example:           "  weida route orders order.eu.paid\n  weida route orders order.eu.paid -o json",
+		Args:              cobra.RangeArgs(1, 2),
+		ValidArgsFunction: completeNames(control.KindExchange),
+	}
+	return runWithAdmin(cmd, func(a *adminclient.Client, args []string, asJSON bool) error {
+		exchange, key := args[0], ""
+		if len(args) == 2 {
+			key = args[1]
+		}
+		if exchange == "" {
+			return errors.New("the name of the exchange is empty")
+		}
+		route, err := a.Route(cmd.Context(), exchange, key)
+		if err != nil {
+			return explainNoExchanges(wording.AsRead(err))
+		}
+		if asJSON {
+			return json.NewEncoder(os.Stdout).Encode(route)
+		}
+		return printRoute(route)
+	})
+}
+
+func printRoute(r *status.RouteResponse) error {
+	switch {
+	case r.TooManyTargets:
+		fmt.Fprintf(os.Stderr, "the key %q reaches more than %d queues, so a message would be refused\n", r.Key,
+			wire.TargetsMax)
+	case !r.Routable:
+		fmt.Fprintf(os.Stderr, "the key %q reaches no queue; `%s get exchange %s` shows the bindings\n", r.Key,
+			wording.Self(), wording.ShellQuote(r.Exchange))
+	case len(r.Queues) == 0:
+		fmt.Fprintf(os.Stderr, "the key %q reaches only queues on which you have no permission\n", r.Key)
+	}
+	for _, queue := range r.Queues {
+		if _, err := fmt.Println(wording.Printable(queue)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
