@@ -81,7 +81,7 @@ func parseBindingTarget(arg string) control.Binding {
 func (r bindRun) run(ctx context.Context, a *adminclient.Client, asJSON bool) error {
 	answer, err := r.send(ctx, a)
 	if err != nil {
-		return explainNoExchanges(err)
+		return explainOldKind(control.KindExchange, err)
 	}
 	if r.remove {
 		r.noteOtherKeys(ctx, a, answer)

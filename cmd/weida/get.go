@@ -161,7 +161,7 @@ func fetchAll(cmd *cobra.Command, args []string) (items []*adminclient.Resource,
 			added := k == control.KindClient || k == control.KindExchange
 			tooOld := added && adminclient.HasCode(err, wire.BadRequest) // the node's build lacks the kind
 			if err != nil && !(t.all && tooOld) {
-				return nil, err
+				return nil, explainOldKind(k, err)
 			}
 			items = append(items, some...)
 		}
@@ -170,7 +170,7 @@ func fetchAll(cmd *cobra.Command, args []string) (items []*adminclient.Resource,
 	worst := 0
 	for _, name := range t.names {
 		it, err := a.Get(cmd.Context(), t.kind, name)
-		if err != nil {
+		if err = explainOldKind(t.kind, err); err != nil {
 			if len(t.names) == 1 || exit.Status(err) == exit.Unreachable {
 				return items, err
 			}

@@ -20,9 +20,10 @@ import (
 	"weida/internal/status"
 )
 
-// explainNoExchanges rewords the answer of a node whose release has no exchanges.
-func explainNoExchanges(err error) error {
-	if refused, ok := errors.AsType[*adminclient.Error](err); ok && refused.Cause == status.CauseUnknownPath {
+// explainOldKind rewords the answer to a request about exchanges, if the node's release has none.
+func explainOldKind(k control.Kind, err error) error {
+	refused, ok := errors.AsType[*adminclient.Error](err)
+	if ok && k == control.KindExchange && refused.Cause == status.CauseUnknownPath {
 		return exit.Errorf(exit.Refused, "the node is too old for exchanges; nothing was changed; upgrade all nodes of "+
 			"the cluster")
 	}

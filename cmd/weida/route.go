@@ -35,7 +35,7 @@ func newRoute() *cobra.Command {
 		}
 		route, err := a.Route(cmd.Context(), exchange, key)
 		if err != nil {
-			return explainNoExchanges(wording.AsRead(err))
+			return explainOldKind(control.KindExchange, wording.AsRead(err))
 		}
 		if asJSON {
 			return json.NewEncoder(os.Stdout).Encode(route)
