@@ -48,7 +48,8 @@ func (s *State) detach(sub *subscription, out []Effect) []Effect {
 	sub.token, sub.timeouts = 0, timeouts{}
 	s.subs.unsettled -= uint64(sub.open.len)
 	// If all of them simply return, the smaller tree is merged into the larger.
-	simple := s.policy.MaxAttempts|s.policy.TTL == 0 && s.subs.deadlines.len+s.expiries.paused.len == 0
+	simple := s.policy.MaxAttempts|s.policy.TTL == 0 && s.subs.deadlines.len+s.expiries.paused.len == 0 &&
+		s.backlog.priorities.empty()
 	if simple && s.backlog.returned.len < sub.open.len {
 		s.backlog.returned, sub.open = sub.open, s.backlog.returned
 	}

@@ -91,6 +91,23 @@ func TestOrderOfManyPriorities(t *testing.T) {
 	}
 }
 
+// The deliveries of a consumer that is lost return with their priorities, also in a queue without a policy.
+func TestPrioritiesOfALostConsumer(t *testing.T) {
+	var s State
+	for _, priority := range []uint8{0, 5, 31, 0, 5, 1} {
+		publishWith(&s, priority)
+	}
+	if out := s.Apply(Command{Kind: Attach, Subscription: "lost", Session: 2, Limit: 3}, nil); len(out) != 4 {
+		t.Fatalf("the first consumer gets %+v", out)
+	}
+	s.Apply(Command{Kind: Detach, Subscription: "lost", Session: 2}, nil)
+	var got []uint64
+	drain(&s, 6, func(offset uint64) { got = append(got, offset) })
+	if want := []uint64{2, 1, 4, 5, 0, 3}; !slices.Equal(got, want) {
+		t.Fatalf("the offsets came in the order %v, want %v", got, want)
+	}
+}
+
 func TestInvalidPriorityCommands(t *testing.T) {
 	for _, c := range []Command{{Kind: Publish, Priority: priorityMax + 1}, {Kind: Purge, Priority: 1}} {
 		if _, err := Decode(c.Append(nil)); err == nil {
