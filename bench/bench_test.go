@@ -111,6 +111,14 @@ func TestScale(t *testing.T) {
 	}
 }
 
+// The run fails if a delivery is out of order, or if a restart loses a message.
+func TestScaleWithPriorities(t *testing.T) {
+	r := measured(t, newCommand(new(scaleBench)), "--queues 0 --messages 1000 --priorities 32")
+	if b := r.Backlog; b == nil || b.Priorities != 32 || b.DrainRate == 0 || b.HalfRestart == 0 {
+		t.Errorf("%+v", b)
+	}
+}
+
 // TestSub runs a small benchmark, which fails unless every message is settled.
 func TestSub(t *testing.T) {
 	r := measured(t, newCommand(new(subBench)), "--consumers 3 --messages 1000")

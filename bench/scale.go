@@ -10,12 +10,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"weida/bench/internal/load"
+	"weida/broker/wire"
 )
 
 // scaleBench is `bench scale`.
 type scaleBench struct {
-	queues, replicas, messages int
-	rest                       time.Duration
+	queues, replicas, messages, priorities int
+	rest                                   time.Duration
 }
 
 // The sizes that the targets assume.
@@ -38,8 +39,13 @@ type manyQueues struct {
 // backlog is the cost of many ready messages in one queue.
 type backlog struct {
 	Messages int    `json:"messages"`
-	PeakRSS  int64  `json:"peak_rss"` // bytes, while it was filled and in the restarts
+	PeakRSS  int64  `json:"peak_rss"` // bytes, while it was filled, restarted and drained
 	Restart  sample `json:"restart_seconds"`
+
+	// Only a backlog with priorities is drained.
+	Priorities  int     `json:"priorities,omitempty"`
+	DrainRate   float64 `json:"drain_rate,omitempty"` // messages per second
+	HalfRestart float64 `json:"half_drained_restart_seconds,omitempty"`
 }
 
 func (o *scaleBench) command(r *run) *cobra.Command {
@@ -52,6 +58,7 @@ func (o *scaleBench) command(r *run) *cobra.Command {
 	f.IntVar(&o.replicas, "replicas", 1, "replicas per queue, and number of nodes: 1 or 3")
 	f.DurationVar(&o.rest, "rest", 20*time.Second, "how long the queues idle before and during the measurement")
 	f.IntVar(&o.messages, "messages", scaleMessages, "backlog of 256-byte messages in one queue; 0 skips this part")
+	f.IntVar(&o.priorities, "priorities", 1, "priorities that the backlog mixes at random; above 1 it is also drained")
 	f.BoolVar(&r.gate, "gate", false, gateUsage+"; only the default sizes have targets")
 	return c
 }
@@ -60,6 +67,9 @@ func (o *scaleBench) prepare(r *run) error {
 	r.Samples = 3
 	if o.queues < 0 || o.messages < 0 || o.rest <= 0 {
 		return errors.New("--queues and --messages must not be negative, and --rest must be positive")
+	}
+	if o.priorities < 1 || o.priorities > wire.PriorityMax+1 {
+		return fmt.Errorf("--priorities must be from 1 to %d", wire.PriorityMax+1)
 	}
 	return checkReplicas(o.replicas)
 }
@@ -97,34 +107,53 @@ func (o *scaleBench) measureQueues(ctx context.Context, r *run, n *cluster) (err
 }
 
 func (o *scaleBench) measureBacklog(ctx context.Context, r *run, n *cluster) error {
-	if err := n.fill(ctx, smallMessages(o.messages)); err != nil {
+	b, messages := &backlog{Messages: o.messages}, smallMessages(o.messages)
+	if o.priorities > 1 {
+		b.Priorities, messages = o.priorities, withPriorities(messages, o.priorities)
+	}
+	if err := n.fill(ctx, messages); err != nil {
 		return err
 	}
-	b := &backlog{Messages: o.messages}
-	for times := []float64(nil); ; {
-		_, peak, err := n.memory()
-		if err != nil {
+	times := make([]float64, r.Samples)
+	for i := range times {
+		var err error
+		if times[i], err = n.restartWith(ctx, b, o.messages); err != nil {
 			return err
-		}
-		b.PeakRSS = max(b.PeakRSS, peak)
-		if len(times) == r.Samples {
-			b.Restart = summarize(times)
-			r.Backlog = b
-			return nil
-		}
-		seconds, err := n.restart()
-		if err != nil {
-			return err
-		}
-		times = append(times, seconds)
-		q, err := n.leader(ctx, queueName(0))
-		if err != nil {
-			return err
-		}
-		if q.Live.Ready != uint64(o.messages) {
-			return fmt.Errorf("after a restart the queue has %d messages ready, want %d", q.Live.Ready, o.messages)
 		}
 	}
+	if b.Restart = summarize(times); b.Priorities > 0 {
+		if err := n.drainByPriority(ctx, b); err != nil {
+			return err
+		}
+	}
+	r.Backlog = b
+	return nil
+}
+
+// restartWith restarts the node, checks the number of ready messages, and returns the seconds of the restart.
+func (n *cluster) restartWith(ctx context.Context, b *backlog, ready int) (float64, error) {
+	if err := n.notePeak(b); err != nil {
+		return 0, err
+	}
+	seconds, err := n.restart()
+	if err != nil {
+		return 0, err
+	}
+	q, err := n.leader(ctx, queueName(0))
+	if err != nil {
+		return 0, err
+	}
+	if q.Live.Ready != uint64(ready) {
+		return 0, fmt.Errorf("after a restart the queue has %d messages ready, want %d", q.Live.Ready, ready)
+	}
+	return seconds, n.notePeak(b)
+}
+
+// notePeak raises b.PeakRSS to the peak of the running node.
+func (n *cluster) notePeak(b *backlog) error {
+	_, peak, err := n.memory()
+	b.PeakRSS = max(b.PeakRSS, peak)
+	return err
 }
 
 func (r *report) scaleLines(w io.Writer) {
@@ -137,6 +166,10 @@ func (r *report) scaleLines(w io.Writer) {
 	if b := r.Backlog; b != nil {
 		fmt.Fprintf(w, "\n%s of %d B ready in one queue\n  peak RSS %s; restart after kill -9: %.2f s (%.2f to %.2f)\n",
 			plural(b.Messages, "message"), smallBody, mib(b.PeakRSS), b.Restart.Median, b.Restart.Min, b.Restart.Max)
+	}
+	if b := r.Backlog; b != nil && b.Priorities > 0 {
+		fmt.Fprintf(w, "  %d priorities: drained in order at %.0f messages a second; restart when half drained: %.2f s\n",
+			b.Priorities, b.DrainRate, b.HalfRestart)
 	}
 }
 
@@ -154,5 +187,8 @@ func (r *report) checkScale() {
 	if b := r.Backlog; b != nil && b.Messages == scaleMessages {
 		r.below("MiB of RSS with the backlog", float64(b.PeakRSS)/(1<<20), 256)
 		r.below("seconds to restart with the backlog", b.Restart.Median, 10)
+		if b.Priorities > 0 {
+			r.below("seconds to restart with half of the backlog", b.HalfRestart, 10)
+		}
 	}
 }

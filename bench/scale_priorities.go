@@ -1,0 +1,92 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"math/rand/v2"
+	"strconv"
+
+	"weida/broker/client"
+	"weida/broker/wire"
+)
+
+// withPriorities gives each message a random priority below levels.
+func withPriorities(messages iter.Seq[client.Message], levels int) iter.Seq[client.Message] {
+	headers := make([]wire.Headers, levels)
+	for priority := 1; priority < levels; priority++ {
+		headers[priority] = wire.Headers{{Key: wire.HeaderPriority, Value: strconv.Itoa(priority)}}
+	}
+	return func(yield func(client.Message) bool) {
+		random := rand.New(rand.NewPCG(1, 1))
+		for m := range messages {
+			if m.Headers = headers[random.IntN(levels)]; !yield(m) {
+				return
+			}
+		}
+	}
+}
+
+// priorityOrder checks that deliveries come by falling priority, and within one by rising offset.
+type priorityOrder struct {
+	priority uint8
+	from     uint64 // the lowest offset that may follow at that priority
+}
+
+func (o *priorityOrder) check(d *client.Delivery) error {
+	priority := d.Headers.Priority()
+	if priority > o.priority || priority == o.priority && d.Offset < o.from {
+		return fmt.Errorf("offset %d of priority %d came after offset %d of priority %d", d.Offset, priority, o.from-1,
+			o.priority)
+	}
+	o.priority, o.from = priority, d.Offset+1
+	return nil
+}
+
+// drain accepts count messages of the first queue with one consumer, and checks their order.
+func (n *cluster) drain(ctx context.Context, count int, order *priorityOrder) error {
+	if count == 0 {
+		return nil
+	}
+	c, err := n.Dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	k, err := c.Consumer(ctx, queueName(0), client.ConsumerOptions{Limit: uint64(count)})
+	if err != nil {
+		return err
+	}
+	defer k.Close()
+	for d, err := range k.Deliveries(ctx) {
+		if err != nil {
+			return err
+		}
+		if err := order.check(d); err != nil {
+			return err
+		}
+		if err := d.Accept(ctx); err != nil {
+			return err
+		}
+	}
+	return confirmSettles(ctx, k)
+}
+
+// drainByPriority consumes the backlog. It restarts the node after one half, when the settled messages are scattered
+// most.
+func (n *cluster) drainByPriority(ctx context.Context, b *backlog) error {
+	order, half := priorityOrder{priority: wire.PriorityMax}, b.Messages/2
+	first, _, err := n.timed(func() error { return n.drain(ctx, half, &order) })
+	if err != nil {
+		return err
+	}
+	if b.HalfRestart, err = n.restartWith(ctx, b, b.Messages-half); err != nil {
+		return err
+	}
+	second, _, err := n.timed(func() error { return n.drain(ctx, b.Messages-half, &order) })
+	if err != nil {
+		return err
+	}
+	b.DrainRate = float64(b.Messages) / (first + second)
+	return n.notePeak(b)
+}
