@@ -22,7 +22,7 @@ import (
 //	Q3 offset        An offset names one message, on every replica and in every answer and delivery.
 //	Q4 agreement     Replicas apply the same entries, and their final states are equal.
 //	Q5 order         Messages that a producer sent once are stored in the order of their sequences.
-//	Q5b deliveries   The first deliveries of a stream have rising offsets, except those of delayed messages.
+//	Q5b deliveries   The first deliveries of a stream have rising offsets, except with a delay or a priority.
 //	Q6 duplicates    A producer's sequence is stored once.
 //	Q6c attempts     Each assignment of a message has the next attempt number, or the same after a withdrawal.
 //	Q7 after settle  A message whose settle was confirmed is not delivered again.
@@ -33,6 +33,10 @@ import (
 //	Q12 one answer   An attempt or a settle is answered at most once.
 //	K1 key once      A key is not stored again, nor refused as full, within its queue's window and number (keysrun.go).
 //	K2 true repeat   A repeat or a conflict has an earlier message of the same client, and an answer says which it is.
+//	E1 every queue   A confirmed message is in every queue that was bound throughout its attempt (exchangecheck.go).
+//	E2 one copy      A queue stores one copy of a message, however often and through whichever nodes it is sent.
+//	E3 no other      A queue has no copy of a message for whose key it was never bound.
+//	E4 minimum       Every copy has the evidence that the answer states. That covers the request if the answer is ok.
 //	L1 one leader    A term has one leader.
 //	P1 minority      A replicated queue loses only written entries, and only if a majority has lost power (losscheck.go).
 //	P2 reported      A data-loss event covers the offset of every confirmed message that a written queue loses.
@@ -47,6 +51,7 @@ import (
 //	W6 moved once    No queue stores a moved message that a queue has stored before.
 //	W7 single active Only the consumer that has been attached longest gets messages, and only when no other has any.
 //	W8 version       No command of a cluster version is in a log before the cluster has that version.
+//	W9 priority      A message has the priority of its header, and passes no ready one that is before it in order.
 //	H1 true answer   A confirmed settle took effect with its verb. An open delivery's settle or a repeat is not refused.
 //	H2 one handler   No handler sees a delivery that is withdrawn, so no two see the same attempt (handlercheck.go).
 //	H3 resume        A consumer that returns with its token keeps its deliveries, and gets nothing while it is away.
@@ -56,6 +61,7 @@ type checker struct {
 	*cluster
 	ledgers map[raftstore.GroupID]*ledger
 	copies  map[copyID]*message // that movers have sent
+	routed  []*routedMessage
 }
 
 // ledger is the history of one queue, recorded when the first replica applies each entry.
@@ -245,6 +251,9 @@ func (k *checker) effect(g raftstore.GroupID, entry wal.Mark, c queue.Command, e
 			k.fail("Q1 g%d entry %d stores a message that no producer created", g, entry.Index)
 			return
 		}
+		if m.routed != nil {
+			k.copyStored(m.routed)
+		}
 		if s != nil {
 			k.fail("Q3 g%d: offset %d holds both %v and %v", g, e.Offset, s.m, m)
 		}
@@ -255,6 +264,10 @@ func (k *checker) effect(g raftstore.GroupID, entry wal.Mark, c queue.Command, e
 			l.offsets[key] = e.Offset
 		}
 		l.stored[e.Offset] = &stored{m: m, entry: entry}
+	case queue.Duplicate:
+		if m := l.messages[c.Digest]; m != nil && m.routed != nil {
+			k.copyRepeated(m.routed)
+		}
 	case queue.Assigned:
 		if s == nil || s.settledAt != 0 {
 			k.fail("Q6c g%d entry %d assigns offset %d with attempt %d: %+v", g, entry.Index, e.Offset, e.Attempt, s)
@@ -285,6 +298,9 @@ func (k *checker) confirmed(r *replica, m *message, c confirmation) {
 	want := cmp.Or(m.want, defaultWant)
 	if c.evidence.IsZero() || c.evidence.Covers(want) == c.below {
 		k.fail("Q8 %v wanted %v and is answered with %+v", m, want, c)
+	}
+	if m.routed != nil {
+		k.copyConfirmed(r.n, m.routed, c.evidence)
 	}
 	if c.evidence.Replicas == 0 || k.outdated(r) {
 		return

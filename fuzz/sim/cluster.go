@@ -33,6 +33,8 @@ type options struct {
 
 	keys bool // messages have idempotency keys (keysrun.go)
 
+	exchanges bool // the clients publish to exchanges (exchangerun.go)
+
 	written    bool // the queues are replicated, and acknowledge before they flush (writtenrun.go)
 	cuts       powerCuts
 	flushTicks int // of the background flush; 0 for the default
@@ -59,7 +61,12 @@ type cluster struct {
 	oracle    *oracle
 	stats     stats
 	producers []*producer
-	instances uint64 // of producers, consumers, pollers and moved messages, so far
+	instances uint64 // of producers, consumers, pollers, and moved and routed messages, so far
+
+	// Of an exchange run.
+	callers   []*caller
+	routes    *routeHistory
+	afterCopy func(leader *node) // a fault that waits for the next confirmation of a copy; may be nil
 
 	calm        bool // the faults have ended: producers finish, and consumers accept everything
 	keepLeaders bool // reconcilers do not move leadership, so that a scenario can rely on its leader
@@ -171,6 +178,9 @@ func (c *cluster) heal() {
 func (c *cluster) unconverged() string {
 	if i := slices.IndexFunc(c.producers, func(p *producer) bool { return !p.finished() }); i >= 0 {
 		return fmt.Sprintf("%v waits for answers to %v", c.producers[i], c.producers[i].open)
+	}
+	if i := slices.IndexFunc(c.callers, func(p *caller) bool { return !p.finished() }); i >= 0 {
+		return fmt.Sprintf("the retries of %v have not completed them", c.callers[i].open)
 	}
 	for _, g := range c.groups {
 		leader, q := c.leader(g), c.registry.queue(g)

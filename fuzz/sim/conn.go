@@ -24,6 +24,11 @@ func dial(n *node) *conn { return &conn{n: n, incarnation: n.incarnation, heard:
 
 func (c *conn) broken() bool { return !c.n.up || c.n.incarnation != c.incarnation }
 
+// reachableFrom reports whether a client on a node reaches the other end. Its packets take the nodes' network.
+func (c *conn) reachableFrom(from *node) bool {
+	return !c.broken() && (from == c.n || from.net.passes(from, c.n) && from.net.passes(c.n, from))
+}
+
 // givenUp reports whether the client leaves the connection: because it broke, timed out, or for no reason.
 func (c *conn) givenUp(waiting bool) bool {
 	if !waiting {

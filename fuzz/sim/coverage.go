@@ -16,6 +16,7 @@ const (
 	headersOfLargeBody  rule = "headers of a large body"
 	compressedDelivered rule = "compressed body"
 	compressedLargeBody rule = "compressed large body"
+	priorityPasses      rule = "priority passes an earlier message"
 	publishDelay        rule = "delay"
 	releaseDelay        rule = "delay of a release"
 	backoff             rule = "backoff"
@@ -82,7 +83,7 @@ const (
 // workCases must all happen in the work runs.
 var workCases = []rule{
 	headersDelivered, headersOfLargeBody, publishDelay, releaseDelay, backoff, doubledBackoff, ackTimeout, extension,
-	compressedDelivered, compressedLargeBody,
+	compressedDelivered, compressedLargeBody, priorityPasses,
 	restOfTimeout, leaseTimeout, leaseSettled, messageTTL, queueTTL, expired, exhausted, singleActive,
 	deadLettered + "rejected", deadLettered + "max-attempts", deadLettered + "expired",
 	redriven, moveRepeated, targetFull, targetLeaderless, moveTrouble, policyChanged, purged, producerEnded,
@@ -134,6 +135,39 @@ const (
 
 // keysCases must all happen in the keys runs.
 var keysCases = []rule{keyRepeated, keyConflict, keyOutlivesMessage, keyEvicted, keyExpired, repeatWithOtherEvidence}
+
+// The cases of exchange runs.
+const (
+	severalCopies           rule = "message in several queues"
+	evidenceDiffers         rule = "copies with different evidence"
+	copiesBelowRequest      rule = "copies below the request"
+	wantNotOffered          rule = "request that a bound queue does not offer"
+	unroutableRefused       rule = "unroutable message refused"
+	unroutableAllowed       rule = "unroutable message allowed"
+	routeThroughExchange    rule = "route through another exchange"
+	routeHasCycle           rule = "route with a cycle"
+	queueReachedTwice       rule = "two bindings reach one queue"
+	bindingSuspended        rule = "binding whose creator lacks the permission"
+	routeChangesInAttempt   rule = "route changes during an attempt"
+	routeChangesBeforeRetry rule = "route changes before a retry"
+	copyToFullQueue         rule = "copy to a full queue"
+	copyUnsent              rule = "copy to an unreachable queue"
+	leaderDiesAfterCopy     rule = "leader dies after it has confirmed a copy"
+	partialCompleted        rule = "retry completes a partial message"
+	indeterminateCompleted  rule = "retry completes an indeterminate message"
+	missingCopyAdded        rule = "retry adds a missing copy"
+	copyRepeatedBySequence  rule = "repeated copy dropped by its sequence"
+	copyRepeatedByKey       rule = "repeated copy dropped by its key"
+	copyRepeatedByOtherNode rule = "repeated copy from another node"
+)
+
+// exchangeCases must all happen in the exchange runs.
+var exchangeCases = []rule{
+	severalCopies, evidenceDiffers, copiesBelowRequest, wantNotOffered, unroutableRefused, unroutableAllowed,
+	routeThroughExchange, routeHasCycle, queueReachedTwice, bindingSuspended, routeChangesInAttempt,
+	routeChangesBeforeRetry, copyToFullQueue, copyUnsent, leaderDiesAfterCopy, partialCompleted, indeterminateCompleted,
+	missingCopyAdded, copyRepeatedBySequence, copyRepeatedByKey, copyRepeatedByOtherNode, priorityPasses,
+}
 
 // unchecked returns those of the cases that never happened.
 func (s *stats) unchecked(cases []rule) []rule {

@@ -55,7 +55,7 @@ func (k *checker) delivered(r *replica, e queue.Effect, body []byte, nextNew *ui
 		k.fail("Q3 %v is delivered as sequence %d of %q", m, e.Seq, e.Producer)
 	case s.settleSeen && e.Attempt > s.attempt:
 		k.fail("Q7 %v was settled in attempt %d and is delivered in attempt %d", m, s.attempt, e.Attempt)
-	case e.Attempt > 1 || m.delay > 0 || s.withdrawn:
+	case e.Attempt > 1 || m.delay > 0 || m.priority() > 0 || s.withdrawn:
 	case e.Offset < *nextNew:
 		k.fail("Q5b %v first delivers offset %d after offset %d", r, e.Offset, *nextNew-1)
 	default:

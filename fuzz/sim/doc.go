@@ -7,6 +7,7 @@
 //	go run ./fuzz/sim --written             run only the replicated queues that acknowledge before they flush
 //	go run ./fuzz/sim --runs maintenance    run only planned events, which must cost no attempt
 //	go run ./fuzz/sim --runs keys           run only the producers with idempotency keys
+//	go run ./fuzz/sim --runs exchanges      run only the clients that publish to exchanges
 //	go run ./fuzz/sim --mutations all       disable each safety rule in turn and report which check notices
 //
 // # What is real
@@ -45,11 +46,11 @@
 //
 // # Work runs
 //
-// Each seed has five runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same
+// Each seed has six runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same
 // faults and adds these:
 //
-//   - Messages have headers, delays and times to live. Consumers release with a delay, extend, reject and hang.
-//     Pollers lease messages, and settle them with later leaders.
+//   - Messages have headers, priorities, delays and times to live. Consumers release with a delay, extend, reject and
+//     hang. Pollers lease messages, and settle them with later leaders.
 //   - The real engine.Mover takes dead messages to a queue that may be full or without a leader. Leaders die just after
 //     a target has confirmed a message.
 //   - An admin changes policies, redrives, purges, and ends subscriptions and producer ids. A producer that has lost
@@ -85,6 +86,14 @@
 // The keys run (keysrun.go) is a plain, a work or a written run in which most messages have idempotency keys. Producers
 // without an id send such a message again until it is answered. They also repeat confirmed messages, and reuse keys for
 // other bodies. Queues remember as few as five keys, for as little as 300 ms.
+//
+// # Exchange runs
+//
+// The exchange run (exchangerun.go) has the faults of the plain run, and kills leaders just after they have confirmed a
+// copy. An operator changes bindings, deletes an exchange, and revokes the permissions of a binding's creator. Callers
+// (caller.go) retry by sequence or by key, through any node. A node routes by its own control.State, and uses the real
+// internal/routing and internal/copies. The rest of router.go follows broker/internal/exchange, and must repeat a
+// change to its rules. The checker finds the queues of a key with its own code (topology.go).
 //
 // # Checks
 //

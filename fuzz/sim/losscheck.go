@@ -326,6 +326,9 @@ func (l *ledger) rewind(k *checker, g raftstore.GroupID, end raftstore.Index) {
 			s.settledAt, s.settleSeen = 0, false
 		}
 		if s.entry.Index > end {
+			if c := s.m.routed; c != nil {
+				c.stored, c.lost = false, true
+			}
 			l.lostCopies[s.m.origin] = true
 			delete(l.stored, offset)
 			delete(l.offsets, sequence{s.m.producer, s.m.seq})

@@ -22,6 +22,8 @@ type message struct {
 	delay, ttl micros  // whole milliseconds
 	origin     *stored // in another queue, if a mover sends the message
 
+	routed *routedCopy // nil unless an exchange has made it
+
 	sent    int  // attempts
 	refused int  // attempts of which the client was told that they were not stored
 	pending bool // an attempt on the producer's current stream has no answer

@@ -121,11 +121,7 @@ type moveResult struct {
 
 func (s *moveStream) String() string { return fmt.Sprintf("the mover of %v", s.mover.r) }
 
-// reachable reports whether the two nodes are connected. A mover is a client, but its packets take the nodes' network.
-func (s *moveStream) reachable() bool {
-	from, to := s.mover.r.n, s.stream.n
-	return !s.stream.broken() && (from == to || from.net.passes(from, to) && from.net.passes(to, from))
-}
+func (s *moveStream) reachable() bool { return s.stream.reachableFrom(s.mover.r.n) }
 
 // await waits for a condition, and gives the stream up if it ends or breaks first.
 func (s *moveStream) await(holds func() bool) bool {
@@ -190,12 +186,8 @@ func (s *moveStream) Room(context.Context) (messages, size uint64, _ *wire.Error
 
 // Close implements engine.MoveStream.
 func (s *moveStream) Close() {
-	s.over, s.stream.closed = true, true
-	s.stream.toNode(func() {
-		if s.stream.engine != nil {
-			s.stream.hangUp()
-		}
-	})
+	s.over = true
+	s.stream.leave()
 }
 
 func (s *moveStream) opened(_ wire.Evidence, next uint64) {

@@ -9,6 +9,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/queue"
+	"weida/broker/wire"
 	"weida/raftstore"
 	"weida/wal"
 )
@@ -83,6 +84,7 @@ var mutationList = []mutation{
 	bugOf(workOptions, "extraAttempt", "W3", "a message gets one attempt too many"),
 	bugOf(workOptions, "noDeadLetters", "W4", "dead messages are dropped"),
 	bugOf(workOptions, "noSingleActive", "W7", "every consumer is active"),
+	bugOf(workOptions, "lowPriority", "W9", "the highest priority counts as the lowest"),
 	bugOf(workOptions, "forgetEnded", "Q6", "an ended producer id is forgotten"),
 	bugOf(workOptions, "unconfirmedMove", "W5", "a move ends without its confirmations"),
 	bugOf(workOptions, "weakCopy", "W5", "a move asks for too little evidence"),
@@ -96,6 +98,10 @@ var mutationList = []mutation{
 	bugOf(keysOptions, "shortKeyWindow", "K1", "the window of keys is halved"),
 	bugOf(keysOptions, "fewKeys", "K1", "a queue remembers one key too few"),
 	bugOf(keysOptions, "sharedKeys", "K2", "equal keys of two clients match"),
+	bugOf(exchangeOptions, "partialAsOK", "E1", "a refused copy does not count against a message"),
+	bugOf(exchangeOptions, "keyOfNode", "E2", "each node derives another key for a copy"),
+	bugOf(exchangeOptions, "staleRoutes", "E3", "a node keeps a route after its binding has ended"),
+	bugOf(exchangeOptions, "firstEvidence", "E4", "a message has the evidence of its first copy"),
 	bugOf(writtenOptions, "overstateWritten", "Q8",
 		"the engine is told that one replica too many has written an entry"),
 	bugOf(writtenOptions, "alwaysWritten", "", "an entry with flushed evidence is acknowledged after its write"),
@@ -188,6 +194,8 @@ func (m bugName) items(items []raftstore.Item) []raftstore.Item {
 			c.Verb = queue.Release
 		case m == "shortDelay" && items[i].HasBody && c.Delay > 2:
 			c.Delay -= 2
+		case m == "lowPriority" && c.Priority == wire.PriorityMax:
+			c.Priority = 1
 		case m == "shortTTL" && c.TTL > 1:
 			c.TTL /= 2
 		case m == "shortRelease" && c.Kind == queue.Settle:
@@ -233,6 +241,19 @@ func (m bugName) asked(c queue.Command) queue.Command {
 		return queue.Command{Kind: queue.Retire, Producer: c.Producer, Session: c.Session}
 	}
 	return c
+}
+
+// copyResults changes the results of a message's copies before they are combined.
+func (m bugName) copyResults(results []wire.Copy) []wire.Copy {
+	switch m {
+	case "partialAsOK":
+		return slices.DeleteFunc(results, func(c wire.Copy) bool { return c.Answer == wire.TypeRefused })
+	case "firstEvidence":
+		for i := range results {
+			results[i].Evidence = results[0].Evidence
+		}
+	}
+	return results
 }
 
 // marks changes the watermarks from which the engine derives evidence. The checker sees the true ones.

@@ -29,6 +29,8 @@ type model struct {
 	holders map[string]*holder // by subscription
 	line    uint64             // places given out in the line of a single active consumer
 
+	prioritized bool // a message with a priority has been stored
+
 	withdrawnPolls map[uint64]bool // by token
 
 	moves  map[uint64]*tracked // by the sequence of their move
@@ -39,6 +41,7 @@ type model struct {
 type tracked struct {
 	*stored
 	offset    uint64
+	priority  uint8
 	published micros
 	wait      span // before its next delivery
 
@@ -109,10 +112,13 @@ func (m *model) apply(c *appliedCommand, effects []queue.Effect) {
 		case queue.TimedOut:
 			m.timedOut(c, t)
 		case queue.Freed:
-			for i := range e.Count {
-				if t := m.present[queue.Ref{Term: e.Ref.Term, Seq: e.Ref.Seq + i}]; t != nil {
-					m.removed(c, t)
-					delete(m.present, queue.Ref{Term: e.Ref.Term, Seq: e.Ref.Seq + i})
+			m.freed(c, e.Ref, e.Count)
+			if e.Scattered != nil {
+				for first, n := range e.Scattered.BodyRuns {
+					m.freed(c, first, n)
+				}
+				for ref := range e.Scattered.LargeBodies {
+					m.freed(c, ref, 1)
 				}
 			}
 		case queue.MoveBegun:
@@ -125,6 +131,16 @@ func (m *model) apply(c *appliedCommand, effects []queue.Effect) {
 		}
 	}
 	m.findDead()
+}
+
+// freed judges the messages of n bodies that are no longer needed.
+func (m *model) freed(c *appliedCommand, first queue.Ref, n uint64) {
+	for ref := first; ref.Seq < first.Seq+n; ref.Seq++ {
+		if t := m.present[ref]; t != nil {
+			m.removed(c, t)
+			delete(m.present, ref)
+		}
+	}
 }
 
 // command follows what a command does before its effects: to the policy, the subscriptions and the move.
@@ -221,6 +237,7 @@ func (m *model) published(c *appliedCommand, offset uint64) {
 	}
 	t := &tracked{stored: s, offset: offset, published: c.proposed, wait: span{c.proposed, s.m.delay, publishDelay}}
 	m.present[c.Body], m.byOff[offset] = t, t
+	m.notePriority(c, t)
 	if s.m.origin != nil {
 		m.copied(t)
 	}
@@ -256,6 +273,7 @@ func (m *model) assigned(c *appliedCommand, t *tracked, e queue.Effect) {
 	case h.suspended:
 		m.k.fail("H3 g%d: %v is assigned to session %x, which is suspended", m.g, t.m, e.Session)
 	}
+	m.checkPriority(t)
 	if m.onTime(t, t.wait, "is delivered"); m.policy.SingleActiveConsumer {
 		m.checkSingleActive(t, h)
 	}

@@ -287,6 +287,16 @@ func (s *producerStream) stalled(a attempt, m engine.Message, file *engine.Messa
 	}
 }
 
+// leave ends the stream of a client on another node, whose first frame may not have arrived.
+func (s *producerStream) leave() {
+	s.closed = true
+	s.toNode(func() {
+		if s.engine != nil {
+			s.hangUp()
+		}
+	})
+}
+
 // hangUp takes the client's end of the stream.
 func (s *producerStream) hangUp() {
 	if s.cancel != nil {

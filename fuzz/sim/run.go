@@ -28,11 +28,14 @@ var runKinds = []runKind{
 	{"written", writtenOptions, writtenCases},
 	{"maintenance", maintenanceOptions, maintenanceCases},
 	{"keys", keysOptions, keysCases},
+	{"exchanges", exchangeOptions, exchangeCases},
 }
 
 // runName returns the name of the kind of a run.
 func (o *options) runName() string {
 	switch {
+	case o.exchanges:
+		return "exchanges"
 	case o.keys:
 		return "keys"
 	case o.maintenance:
@@ -133,6 +136,10 @@ func (c *cluster) play() {
 		c.runUntil(c.now+faultTime, nil)
 		c.conclude()
 		return
+	case c.o.exchanges:
+		c.addExchanges()
+		c.start()
+		kinds = c.startExchanges()
 	case c.o.written:
 		c.addWrittenQueues()
 		c.start()
@@ -178,6 +185,9 @@ func (c *cluster) conclude() {
 	c.await("the end of the faults", c.unconverged)
 	if c.stats.recovery = c.now - began; len(c.problems) > 0 {
 		return
+	}
+	for _, m := range c.check.routed {
+		c.check.checkCopies(m)
 	}
 	for _, g := range c.groups {
 		if c.check.history(g.id); c.o.maintenance {

@@ -195,3 +195,5 @@ func TestDeadLetterQueueIsReplaced(t *testing.T) {
 }
 
 func TestKeysRunsHaveEveryCase(t *testing.T) { cover(t, keysOptions, keysCases) }
+
+func TestExchangeRunsHaveEveryCase(t *testing.T) { cover(t, exchangeOptions, exchangeCases) }

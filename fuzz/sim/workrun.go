@@ -214,7 +214,7 @@ func (c *cluster) redrive(g *group, request engine.RedriveRequest) {
 	}
 }
 
-// drawOptions gives some messages headers, a delay, a time to live or a compressible body.
+// drawOptions gives some messages headers, a priority, a delay, a time to live or a compressible body.
 func (l *loop) drawOptions(m *message) {
 	m.makeCompressible()
 	if l.chance(2) {
@@ -224,6 +224,7 @@ func (l *loop) drawOptions(m *message) {
 		m.headers = append(m.headers, wire.Header{Key: "long", Value: strings.Repeat("\x00\xff", 3000)})
 		m.body = append(m.body, make([]byte, max(wire.InlineMax-l.rng.IntN(9000)-len(m.body), 0))...)
 	}
+	m.prioritize()
 	if l.chance(4) {
 		m.delay = l.between(1, 3000) * millisecond
 	}
