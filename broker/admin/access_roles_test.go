@@ -268,7 +268,8 @@ func TestOverviewOfAClient(t *testing.T) {
 	o := decoded[Overview](t, a)
 	if o.QueueCount != 2 || o.Matched != 2 || o.Totals.Depth != 37%7+38%7 || o.Counts[status.Healthy] != 2 ||
 		o.ProblemCount != 2 || o.Problems[1].Why != "trouble of q00038" || len(o.Nodes) != 0 ||
-		o.Counters.Connections != 0 || strings.Count(string(a.body), "q000") != 8 {
+		o.Counters.Connections != 0 || o.Counters.Refusals == nil || o.Counters.FlushSeconds.Bounds == nil ||
+		strings.Count(string(a.body), "q000") != 8 {
 		t.Errorf("a client gets %s", a.body)
 	}
 	if o := decoded[Overview](t, app.want(http.StatusOK, "GET", "/v1/overview?search=q00001", "")); o.Matched != 0 {

@@ -27,6 +27,12 @@ func field(name string, value any) yaml.Entry { return yaml.Entry{Key: name, Val
 func describeAPI(routes []httpapi.Route) []byte {
 	s := schemas{named: make(map[string]fields)}
 	refused := s.of(reflect.TypeFor[status.Refusal]())
+	for _, rt := range routes {
+		for _, a := range rt.Answers {
+			s.contents(a)
+		}
+	}
+	requests := schemas{named: s.named, answered: maps.Clone(s.named)}
 	var paths fields
 	for _, rt := range routes {
 		i := slices.IndexFunc(paths, func(p yaml.Entry) bool { return p.Key == rt.Path })
@@ -34,7 +40,8 @@ func describeAPI(routes []httpapi.Route) []byte {
 			i = len(paths)
 			paths = append(paths, field(rt.Path, fields{}))
 		}
-		paths[i].Value = append(paths[i].Value.(fields), field(strings.ToLower(rt.Method), s.operation(rt, refused)))
+		operation := s.operation(rt, &requests, refused)
+		paths[i].Value = append(paths[i].Value.(fields), field(strings.ToLower(rt.Method), operation))
 	}
 	var all fields
 	for _, name := range slices.Sorted(maps.Keys(s.named)) {
@@ -67,10 +74,26 @@ func describeAPI(routes []httpapi.Route) []byte {
 	return b
 }
 
-// schemas collects the named schemas.
-type schemas struct{ named map[string]fields }
+// schemas collects the named schemas, either of responses or of requests. A request may leave out more than a response
+// does, and must have no null and no unknown field.
+type schemas struct {
+	named    map[string]fields
+	answered map[string]fields // the schemas of responses; nil unless these are the schemas of requests
+}
 
-func (s *schemas) operation(rt httpapi.Route, refused fields) fields {
+func (s *schemas) ofRequests() bool { return s.answered != nil }
+
+// inputSuffix ends the name of a request's schema if responses have the same type.
+const inputSuffix = "Input"
+
+// requiredInRequests lists the fields that a request needs, for the types whose JSON tags say otherwise.
+var requiredInRequests = map[string][]string{
+	"QueueRequest": {"spec"}, "ConnectorRequest": {"spec"}, "ClientRequest": {"spec"}, "ExchangeRequest": {"spec"},
+	"NodeRequest": {"metadata", "spec"}, "ReplaceRequest": {"spec"}, "NodeSpec": {"fingerprint"}, "QuorumRequest": nil,
+	"QueueSpec": nil, "QueueLimits": nil, "Backoff": nil, "ClientSpec": nil, "ExchangeSpec": nil, "Binding": nil,
+}
+
+func (s *schemas) operation(rt httpapi.Route, requests *schemas, refused fields) fields {
 	var params []fields
 	if strings.Contains(rt.Path, "{name}") {
 		params = append(params, fields{
@@ -93,12 +116,12 @@ func (s *schemas) operation(rt httpapi.Route, refused fields) fields {
 	op := fields{field("summary", rt.Summary), field("x-permission", rt.Needs.String())}
 	if rt.Method != http.MethodGet {
 		messages := httpmsg.IsRoute(&rt)
-		header := fields{
-			field("name", Header), field("in", "header"), field("required", !messages),
-			field("schema", fields{field("const", "1")}),
-		}
+		header := fields{field("name", Header), field("in", "header"), field("required", !messages)}
 		if messages {
-			header = append(header, field("description", "required on the loopback port"))
+			header = append(header, field("schema", fields{field("type", "string")}),
+				field("description", "must be 1 on the loopback port"))
+		} else {
+			header = append(header, field("schema", fields{field("const", "1")}))
 		}
 		params = append(params, header)
 	}
@@ -109,7 +132,7 @@ func (s *schemas) operation(rt httpapi.Route, refused fields) fields {
 		op = append(op, field("requestBody", fields{field("content", fields{field(anyKind, fields{})})}))
 	} else if rt.Body != nil {
 		op = append(op, field("requestBody", fields{
-			field("required", true), field("content", s.content("application/json", rt.Body)),
+			field("required", true), field("content", requests.content("application/json", rt.Body)),
 		}))
 	}
 	responses := fields{}
@@ -123,7 +146,9 @@ func (s *schemas) operation(rt httpapi.Route, refused fields) fields {
 			}))
 		}
 		r := responses[i].Value.(fields)
-		r[1].Value = append(r[1].Value.(fields), s.contents(a)...)
+		for _, content := range s.contents(a) {
+			r[1].Value = withContent(r[1].Value.(fields), content)
+		}
 	}
 	if httpmsg.IsRoute(&rt) && rt.Body != nil { // a refusal by the queue comes as an outcome
 		refused = fields{field("anyOf", []fields{refused, s.of(reflect.TypeOf(rt.Answers[0].Body))})}
@@ -134,12 +159,26 @@ func (s *schemas) operation(rt httpapi.Route, refused fields) fields {
 	}))))
 }
 
+// withContent adds a media type to those of a response. If the response has it already, either schema may apply.
+func withContent(list fields, added yaml.Entry) fields {
+	i := slices.IndexFunc(list, func(e yaml.Entry) bool { return e.Key == added.Key })
+	if i < 0 {
+		return append(list, added)
+	}
+	schema := func(e yaml.Entry) fields { return e.Value.(fields)[0].Value.(fields) }
+	list[i].Value = fields{field("schema", fields{field("anyOf", []fields{schema(list[i]), schema(added)})})}
+	return list
+}
+
 // contents returns the media types of a response: JSON, another type, or both.
 func (s *schemas) contents(a httpapi.Answer) (c fields) {
 	if a.Kind != "" {
 		schema := fields{field("type", "string")}
-		if a.Kind == eventKind {
-			schema = s.of(reflect.TypeOf(a.Body))
+		switch a.Kind {
+		case eventKind:
+			schema = serverSentEvent(s.of(reflect.TypeOf(a.Body)))
+		case yamlKind: // some tools parse it, and others take it as text
+			schema = fields{field("type", []string{"string", "object"})}
 		}
 		c = append(c, field(a.Kind, fields{field("schema", schema)}))
 	}
@@ -147,6 +186,18 @@ func (s *schemas) contents(a httpapi.Answer) (c fields) {
 		c = append(c, s.content("application/json", a.Body)...)
 	}
 	return c
+}
+
+// serverSentEvent returns the schema of one event of a stream. Its data is JSON with the given schema.
+func serverSentEvent(data fields) fields {
+	text := fields{field("type", "string")}
+	return fields{
+		field("type", "object"),
+		field("properties", fields{field("id", text), field("event", text), field("data", fields{
+			field("type", "string"), field("contentMediaType", "application/json"), field("contentSchema", data),
+		})}),
+		field("required", []string{"event", "data"}),
+	}
 }
 
 func (s *schemas) content(kind string, v any) fields {
@@ -179,6 +230,9 @@ func (s *schemas) of(t reflect.Type) fields {
 		for i, w := range words {
 			texts[i] = fmt.Sprint(w)
 		}
+		if s.ofRequests() {
+			texts = append(texts, "") // it selects the default
+		}
 		return fields{field("type", "string"), field("enum", texts)}
 	}
 	if t == reflect.TypeFor[httpapi.Ignored]() {
@@ -204,6 +258,9 @@ func (s *schemas) of(t reflect.Type) fields {
 	case reflect.Interface:
 		return fields{}
 	case reflect.Pointer:
+		if s.ofRequests() {
+			return s.of(t.Elem())
+		}
 		return fields{field("anyOf", []fields{s.of(t.Elem()), {field("type", "null")}})}
 	case reflect.Struct:
 		return s.object(t)
@@ -217,6 +274,9 @@ func (s *schemas) of(t reflect.Type) fields {
 
 func (s *schemas) object(t reflect.Type) fields {
 	name := schemaName(t)
+	if _, shared := s.answered[name]; shared {
+		name += inputSuffix
+	}
 	ref := fields{field("$ref", "#/components/schemas/"+name)}
 	if _, known := s.named[name]; known {
 		return ref
@@ -226,11 +286,23 @@ func (s *schemas) object(t reflect.Type) fields {
 	var required []string
 	s.properties(t, nil, &properties, &required)
 	o := fields{field("type", "object"), field("properties", properties)}
+	if s.ofRequests() {
+		o = append(o, field("additionalProperties", false))
+		if list, differs := requiredInRequests[schemaName(t)]; differs {
+			required = list
+		}
+	}
 	if len(required) > 0 {
 		o = append(o, field("required", required))
 	}
 	s.named[name] = o
 	return ref
+}
+
+// versioned lists the types whose later fields are left out of an earlier version of the answer; see sinceVersion.
+var versioned = []reflect.Type{
+	reflect.TypeFor[status.QuorumResponse](), reflect.TypeFor[status.GroupQuorum](),
+	reflect.TypeFor[status.ReplicaState](),
 }
 
 // properties adds the fields of a struct as encoding/json does: an embedded struct's fields are promoted, unless an
@@ -251,7 +323,7 @@ func (s *schemas) properties(t reflect.Type, hidden []string, properties *fields
 			continue
 		}
 		*properties = append(*properties, field(name, s.of(f.Type)))
-		if how == "" {
+		if how == "" && (sinceVersion[name] == 0 || !slices.Contains(versioned, t)) {
 			*required = append(*required, name)
 		}
 	}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"maps"
 	"net/http"
 	"os"
 	"reflect"
@@ -110,9 +111,14 @@ func TestOpenAPIFields(t *testing.T) {
 			walkFields(t, reflect.TypeOf(v), d, seen)
 		}
 	}
-	for name := range d.Components.Schemas {
-		if !seen[name] {
+	for name, schema := range d.Components.Schemas {
+		answered := strings.TrimSuffix(name, inputSuffix)
+		if !seen[answered] {
 			t.Errorf("the schema %s is of no type", name)
+		}
+		want := slices.Sorted(maps.Keys(d.Components.Schemas[answered].Properties))
+		if got := slices.Sorted(maps.Keys(schema.Properties)); !slices.Equal(got, want) {
+			t.Errorf("%s: described are %v, there are %v", name, got, want)
 		}
 	}
 }

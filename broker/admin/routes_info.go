@@ -30,6 +30,8 @@ func (s *infoRoutes) routes() []httpapi.Route {
 		{Status: http.StatusOK, Body: HealthBody{}, Kind: textKind},
 		{Status: http.StatusServiceUnavailable, Body: HealthBody{}, Kind: textKind},
 	}
+	scraped := append(httpapi.OKAs(metricKind),
+		httpapi.Answer{Status: http.StatusServiceUnavailable, Kind: textKind}) // too many scrapes are under way
 	verbose := []httpapi.Param{{Name: "verbose", Doc: "also show the effect and remedy of each problem"}}
 	return []httpapi.Route{
 		httpapi.JSON(s.status, httpapi.Route{
@@ -47,11 +49,11 @@ func (s *infoRoutes) routes() []httpapi.Route {
 		{
 			Method: "GET", Path: "/metrics", Needs: httpapi.ClusterViewer, Serve: s.metrics.sums,
 			Summary: "Prometheus text", Params: []httpapi.Param{{Name: "queues", Doc: "1 adds each queue"}},
-			Answers: httpapi.OKAs(metricKind),
+			Answers: scraped,
 		},
 		{
 			Method: "GET", Path: "/metrics/queues", Needs: httpapi.ClusterViewer, Serve: s.metrics.queues,
-			Summary: "Prometheus text of each queue", Answers: httpapi.OKAs(metricKind),
+			Summary: "Prometheus text of each queue", Answers: scraped,
 		},
 		httpapi.JSON(s.members, httpapi.Route{
 			Method: "GET", Path: "/v1/members", Needs: httpapi.AnyKey, Summary: "the nodes' keys and addresses",

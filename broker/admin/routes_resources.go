@@ -54,7 +54,13 @@ func (s *resourceRoutes) routesOf(k kind, one, list, body any) []httpapi.Route {
 	if k.kind == control.KindQueue || k.kind == control.KindConnector {
 		paramsCreate = append(paramsCreate, paramSetBy)
 	}
-	gone := httpapi.Answer{Status: http.StatusOK, Body: Gone{}} // where nothing is left
+	deleted := []httpapi.Answer{
+		{Status: http.StatusAccepted, Body: one},
+		{Status: http.StatusOK, Body: Gone{}}, // where nothing is left
+	}
+	if k.kind == control.KindQueue || k.kind == control.KindConnector {
+		deleted = append(deleted, httpapi.Answer{Status: http.StatusOK, Body: one}) // of a dry run
+	}
 	// Only queues and exchanges have permissions of their own. A connector reads and writes files on a node.
 	toList, toRead, toChange := httpapi.ClusterViewer, httpapi.ClusterViewer, httpapi.ClusterAdmin
 	if k.kind == control.KindQueue {
@@ -93,7 +99,7 @@ func (s *resourceRoutes) routesOf(k kind, one, list, body any) []httpapi.Route {
 			Serve:   func(w http.ResponseWriter, c *httpapi.Call) error { return s.remove(w, c, k) },
 			Summary: "request the deletion of a resource",
 			Params:  []httpapi.Param{paramExpected, paramDrainDeadline, paramDryRun},
-			Answers: []httpapi.Answer{{Status: http.StatusAccepted, Body: one}, gone},
+			Answers: deleted,
 		},
 	}
 }

@@ -57,7 +57,20 @@ paths:
                 $ref: "#/components/schemas/QueueList"
             text/event-stream:
               schema:
-                $ref: "#/components/schemas/Event"
+                type: object
+                properties:
+                  id:
+                    type: string
+                  event:
+                    type: string
+                  data:
+                    type: string
+                    contentMediaType: application/json
+                    contentSchema:
+                      $ref: "#/components/schemas/Event"
+                required:
+                - event
+                - data
         default:
           description: refused
           content:
@@ -226,7 +239,9 @@ paths:
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Gone"
+                anyOf:
+                - $ref: "#/components/schemas/Gone"
+                - $ref: "#/components/schemas/Queue"
         default:
           description: refused
           content:
@@ -277,7 +292,20 @@ paths:
                 $ref: "#/components/schemas/ConnectorList"
             text/event-stream:
               schema:
-                $ref: "#/components/schemas/Event"
+                type: object
+                properties:
+                  id:
+                    type: string
+                  event:
+                    type: string
+                  data:
+                    type: string
+                    contentMediaType: application/json
+                    contentSchema:
+                      $ref: "#/components/schemas/Event"
+                required:
+                - event
+                - data
         default:
           description: refused
           content:
@@ -446,7 +474,9 @@ paths:
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Gone"
+                anyOf:
+                - $ref: "#/components/schemas/Gone"
+                - $ref: "#/components/schemas/Connector"
         default:
           description: refused
           content:
@@ -497,7 +527,20 @@ paths:
                 $ref: "#/components/schemas/ClientList"
             text/event-stream:
               schema:
-                $ref: "#/components/schemas/Event"
+                type: object
+                properties:
+                  id:
+                    type: string
+                  event:
+                    type: string
+                  data:
+                    type: string
+                    contentMediaType: application/json
+                    contentSchema:
+                      $ref: "#/components/schemas/Event"
+                required:
+                - event
+                - data
         default:
           description: refused
           content:
@@ -712,7 +755,20 @@ paths:
                 $ref: "#/components/schemas/ExchangeList"
             text/event-stream:
               schema:
-                $ref: "#/components/schemas/Event"
+                type: object
+                properties:
+                  id:
+                    type: string
+                  event:
+                    type: string
+                  data:
+                    type: string
+                    contentMediaType: application/json
+                    contentSchema:
+                      $ref: "#/components/schemas/Event"
+                required:
+                - event
+                - data
         default:
           description: refused
           content:
@@ -1402,8 +1458,8 @@ paths:
         in: header
         required: false
         schema:
-          const: "1"
-        description: required on the loopback port
+          type: string
+        description: must be 1 on the loopback port
       requestBody:
         content:
           "*/*": {}
@@ -1505,8 +1561,8 @@ paths:
         in: header
         required: false
         schema:
-          const: "1"
-        description: required on the loopback port
+          type: string
+        description: must be 1 on the loopback port
       requestBody:
         required: true
         content:
@@ -1569,8 +1625,8 @@ paths:
         in: header
         required: false
         schema:
-          const: "1"
-        description: required on the loopback port
+          type: string
+        description: must be 1 on the loopback port
       responses:
         "200":
           description: OK
@@ -1598,8 +1654,8 @@ paths:
         in: header
         required: false
         schema:
-          const: "1"
-        description: required on the loopback port
+          type: string
+        description: must be 1 on the loopback port
       requestBody:
         required: true
         content:
@@ -1703,8 +1759,8 @@ paths:
         in: header
         required: false
         schema:
-          const: "1"
-        description: required on the loopback port
+          type: string
+        description: must be 1 on the loopback port
       requestBody:
         content:
           "*/*": {}
@@ -1774,8 +1830,8 @@ paths:
         in: header
         required: false
         schema:
-          const: "1"
-        description: required on the loopback port
+          type: string
+        description: must be 1 on the loopback port
       requestBody:
         required: true
         content:
@@ -1877,7 +1933,20 @@ paths:
                 $ref: "#/components/schemas/NodeList"
             text/event-stream:
               schema:
-                $ref: "#/components/schemas/Event"
+                type: object
+                properties:
+                  id:
+                    type: string
+                  event:
+                    type: string
+                  data:
+                    type: string
+                    contentMediaType: application/json
+                    contentSchema:
+                      $ref: "#/components/schemas/Event"
+                required:
+                - event
+                - data
         default:
           description: refused
           content:
@@ -2428,7 +2497,9 @@ paths:
           content:
             application/yaml:
               schema:
-                type: string
+                type:
+                - string
+                - object
         default:
           description: refused
           content:
@@ -2522,6 +2593,12 @@ paths:
             text/plain; version=0.0.4:
               schema:
                 type: string
+        "503":
+          description: Service Unavailable
+          content:
+            text/plain; charset=utf-8:
+              schema:
+                type: string
         default:
           description: refused
           content:
@@ -2537,6 +2614,12 @@ paths:
           description: OK
           content:
             text/plain; version=0.0.4:
+              schema:
+                type: string
+        "503":
+          description: Service Unavailable
+          content:
+            text/plain; charset=utf-8:
               schema:
                 type: string
         default:
@@ -2715,17 +2798,21 @@ components:
           type: string
       required:
       - initial
+    BackoffInput:
+      type: object
+      properties:
+        initial:
+          type: string
+        max:
+          type: string
+      additionalProperties: false
     BatchMessage:
       type: object
       properties:
         body:
-          anyOf:
-          - type: string
-          - type: "null"
+          type: string
         bodyBase64:
-          anyOf:
-          - type: string
-          - type: "null"
+          type: string
         headers:
           type: object
           additionalProperties:
@@ -2739,14 +2826,13 @@ components:
         ttl:
           type: string
         idempotencyKey:
-          anyOf:
-          - type: string
-          - type: "null"
+          type: string
         priority:
           type: integer
           format: int
         routingKey:
           type: string
+      additionalProperties: false
     BatchRequest:
       type: object
       properties:
@@ -2754,6 +2840,7 @@ components:
           type: array
           items:
             $ref: "#/components/schemas/BatchMessage"
+      additionalProperties: false
       required:
       - messages
     BatchResults:
@@ -2774,6 +2861,7 @@ components:
             $ref: "#/components/schemas/Binding"
         restore:
           type: boolean
+      additionalProperties: false
       required:
       - bindings
     BindResponse:
@@ -2807,8 +2895,7 @@ components:
           type: array
           items:
             type: string
-      required:
-      - key
+      additionalProperties: false
     BindingList:
       type: object
       properties:
@@ -2942,12 +3029,11 @@ components:
           - Client
           - Node
           - Exchange
+          - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
         spec:
-          anyOf:
-          - $ref: "#/components/schemas/ClientSpec"
-          - type: "null"
+          $ref: "#/components/schemas/ClientSpecInput"
         status:
           description: set by the node; ignored in a request
         live:
@@ -2960,8 +3046,9 @@ components:
           description: set by the node; ignored in a request
         warnings:
           description: set by the node; ignored in a request
+      additionalProperties: false
       required:
-      - metadata
+      - spec
     ClientSpec:
       type: object
       properties:
@@ -2990,6 +3077,32 @@ components:
       required:
       - fingerprint
       - role
+    ClientSpecInput:
+      type: object
+      properties:
+        fingerprint:
+          type: string
+        role:
+          type: string
+        publish:
+          type: array
+          items:
+            type: string
+        consume:
+          type: array
+          items:
+            type: string
+        admin:
+          type: array
+          items:
+            type: string
+        exchanges:
+          $ref: "#/components/schemas/ExchangePermissionsInput"
+        tokens:
+          type: array
+          items:
+            $ref: "#/components/schemas/TokenInput"
+      additionalProperties: false
     ClusterStatus:
       type: object
       properties:
@@ -3185,12 +3298,11 @@ components:
           - Client
           - Node
           - Exchange
+          - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
         spec:
-          anyOf:
-          - $ref: "#/components/schemas/ConnectorSpec"
-          - type: "null"
+          $ref: "#/components/schemas/ConnectorSpecInput"
         status:
           description: set by the node; ignored in a request
         live:
@@ -3203,8 +3315,9 @@ components:
           description: set by the node; ignored in a request
         warnings:
           description: set by the node; ignored in a request
+      additionalProperties: false
       required:
-      - metadata
+      - spec
     ConnectorSpec:
       type: object
       properties:
@@ -3224,6 +3337,33 @@ components:
           type: string
         loss:
           type: string
+      required:
+      - protocol
+      - direction
+      - address
+      - queue
+      - evidence
+      - loss
+    ConnectorSpecInput:
+      type: object
+      properties:
+        protocol:
+          type: string
+        direction:
+          type: string
+        address:
+          type: string
+        policy:
+          type: object
+          additionalProperties:
+            type: string
+        queue:
+          type: string
+        evidence:
+          type: string
+        loss:
+          type: string
+      additionalProperties: false
       required:
       - protocol
       - direction
@@ -3412,6 +3552,15 @@ components:
           format: uint64
         window:
           type: string
+    DeduplicationInput:
+      type: object
+      properties:
+        keys:
+          type: integer
+          format: uint64
+        window:
+          type: string
+      additionalProperties: false
     DeliveryPolicy:
       type: object
       properties:
@@ -3430,6 +3579,25 @@ components:
           type: string
         singleActiveConsumer:
           type: boolean
+    DeliveryPolicyInput:
+      type: object
+      properties:
+        maxAttempts:
+          type: integer
+          format: uint64
+        backoff:
+          oneOf:
+          - type: string
+          - $ref: "#/components/schemas/BackoffInput"
+        ackTimeout:
+          type: string
+        deadLetterQueue:
+          type: string
+        ttl:
+          type: string
+        singleActiveConsumer:
+          type: boolean
+      additionalProperties: false
     Disk:
       type: object
       properties:
@@ -3619,6 +3787,22 @@ components:
           type: array
           items:
             type: string
+    ExchangePermissionsInput:
+      type: object
+      properties:
+        publish:
+          type: array
+          items:
+            type: string
+        consume:
+          type: array
+          items:
+            type: string
+        admin:
+          type: array
+          items:
+            type: string
+      additionalProperties: false
     ExchangeRequest:
       type: object
       properties:
@@ -3630,12 +3814,11 @@ components:
           - Client
           - Node
           - Exchange
+          - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
         spec:
-          anyOf:
-          - $ref: "#/components/schemas/ExchangeSpec"
-          - type: "null"
+          $ref: "#/components/schemas/ExchangeSpecInput"
         status:
           description: set by the node; ignored in a request
         live:
@@ -3648,8 +3831,9 @@ components:
           description: set by the node; ignored in a request
         warnings:
           description: set by the node; ignored in a request
+      additionalProperties: false
       required:
-      - metadata
+      - spec
     ExchangeResult:
       type: object
       properties:
@@ -3705,6 +3889,17 @@ components:
           - topic
       required:
       - type
+    ExchangeSpecInput:
+      type: object
+      properties:
+        type:
+          type: string
+          enum:
+          - direct
+          - fanout
+          - topic
+          - ""
+      additionalProperties: false
     ExchangeStatus:
       type: object
       properties:
@@ -4014,12 +4209,10 @@ components:
       required:
       - group
       - errorCode
-      - errorMessage
       - leaderId
       - leaderEpoch
       - highWatermark
       - currentVoters
-      - committedVoters
       - observers
     GroupState:
       type: object
@@ -4230,6 +4423,7 @@ components:
           type: array
           items:
             type: string
+      additionalProperties: false
       required:
       - routingKeys
     LatencyList:
@@ -4664,12 +4858,11 @@ components:
           - Client
           - Node
           - Exchange
+          - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
         spec:
-          anyOf:
-          - $ref: "#/components/schemas/NodeSpec"
-          - type: "null"
+          $ref: "#/components/schemas/NodeSpecInput"
         status:
           description: set by the node; ignored in a request
         live:
@@ -4678,8 +4871,10 @@ components:
           description: set by the node; ignored in a request
         dryRun:
           description: set by the node; ignored in a request
+      additionalProperties: false
       required:
       - metadata
+      - spec
     NodeSpec:
       type: object
       properties:
@@ -4693,6 +4888,18 @@ components:
       - fingerprint
       - address
       - admin
+    NodeSpecInput:
+      type: object
+      properties:
+        fingerprint:
+          type: string
+        address:
+          type: string
+        admin:
+          type: string
+      additionalProperties: false
+      required:
+      - fingerprint
     NodeStatus:
       type: object
       properties:
@@ -4885,6 +5092,16 @@ components:
             type: string
         preferredLeader:
           type: string
+    PlacementSpecInput:
+      type: object
+      properties:
+        nodes:
+          type: array
+          items:
+            type: string
+        preferredLeader:
+          type: string
+      additionalProperties: false
     Problem:
       type: object
       properties:
@@ -5051,6 +5268,19 @@ components:
       - messages
       - bytes
       - messageBytes
+    QueueLimitsInput:
+      type: object
+      properties:
+        messages:
+          type: integer
+          format: uint64
+        bytes:
+          type: integer
+          format: uint64
+        messageBytes:
+          type: integer
+          format: uint64
+      additionalProperties: false
     QueueList:
       type: object
       properties:
@@ -5095,12 +5325,11 @@ components:
           - Client
           - Node
           - Exchange
+          - ""
         metadata:
           $ref: "#/components/schemas/RequestMetadata"
         spec:
-          anyOf:
-          - $ref: "#/components/schemas/QueueSpec"
-          - type: "null"
+          $ref: "#/components/schemas/QueueSpecInput"
         status:
           description: set by the node; ignored in a request
         live:
@@ -5113,8 +5342,9 @@ components:
           description: set by the node; ignored in a request
         warnings:
           description: set by the node; ignored in a request
+      additionalProperties: false
       required:
-      - metadata
+      - spec
     QueueRow:
       type: object
       properties:
@@ -5181,6 +5411,36 @@ components:
       - limits
       - placement
       - drainDeadline
+    QueueSpecInput:
+      type: object
+      properties:
+        replicas:
+          type: integer
+          format: int
+        durability:
+          type: string
+          enum:
+          - flushed
+          - written
+          - ""
+        limits:
+          $ref: "#/components/schemas/QueueLimitsInput"
+        placement:
+          $ref: "#/components/schemas/PlacementSpecInput"
+        drainDeadline:
+          type: string
+        delivery:
+          $ref: "#/components/schemas/DeliveryPolicyInput"
+        compression:
+          type: string
+          enum:
+          - none
+          - s2
+          - zstd
+          - ""
+        deduplication:
+          $ref: "#/components/schemas/DeduplicationInput"
+      additionalProperties: false
     QueueStatus:
       type: object
       properties:
@@ -5252,16 +5512,13 @@ components:
       type: object
       properties:
         version:
-          anyOf:
-          - type: integer
-            format: int
-          - type: "null"
+          type: integer
+          format: int
         groups:
           type: array
           items:
             type: string
-      required:
-      - groups
+      additionalProperties: false
     QuorumResponse:
       type: object
       properties:
@@ -5286,9 +5543,7 @@ components:
       required:
       - version
       - errorCode
-      - errorMessage
       - groups
-      - nodes
     Rates:
       type: object
       properties:
@@ -5341,6 +5596,7 @@ components:
           type: string
         plan:
           type: string
+      additionalProperties: false
       required:
       - group
     RecoverResponse:
@@ -5433,9 +5689,10 @@ components:
       type: object
       properties:
         spec:
-          anyOf:
-          - $ref: "#/components/schemas/NodeSpec"
-          - type: "null"
+          $ref: "#/components/schemas/NodeSpecInput"
+      additionalProperties: false
+      required:
+      - spec
     Replica:
       type: object
       properties:
@@ -5507,12 +5764,7 @@ components:
           type: string
       required:
       - replicaId
-      - replicaDirectoryId
       - logEndOffset
-      - lastFetchTimestamp
-      - lastCaughtUpTimestamp
-      - disk
-      - lost
     Replication:
       type: object
       properties:
@@ -5576,6 +5828,7 @@ components:
           description: set by the node; ignored in a request
         drainUntil:
           description: set by the node; ignored in a request
+      additionalProperties: false
     ResourceStatus:
       type: object
       properties:
@@ -5668,6 +5921,7 @@ components:
           type: array
           items:
             $ref: "#/components/schemas/Settlement"
+      additionalProperties: false
       required:
       - settlements
     SettleResult:
@@ -5707,6 +5961,7 @@ components:
           type: string
         ackTimeout:
           type: string
+      additionalProperties: false
       required:
       - receipt
       - verb
@@ -5887,6 +6142,17 @@ components:
       required:
       - name
       - hash
+    TokenInput:
+      type: object
+      properties:
+        name:
+          type: string
+        hash:
+          type: string
+      additionalProperties: false
+      required:
+      - name
+      - hash
     TransferRequest:
       type: object
       properties:
@@ -5894,6 +6160,7 @@ components:
           type: string
         to:
           type: string
+      additionalProperties: false
       required:
       - group
       - to

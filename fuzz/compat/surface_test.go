@@ -103,6 +103,7 @@ type schema struct {
 	Items                *schema
 	Properties           map[string]schema
 	AdditionalProperties json.RawMessage
+	ContentSchema        *schema
 }
 
 type content struct {
@@ -152,6 +153,9 @@ func listRoutes(c *cluster, f facts) {
 
 // listKeys lists keys by their path, so that schemas may be renamed.
 func (api *openAPI) listKeys(f facts, path string, s schema) {
+	if data := s.Properties["data"].ContentSchema; data != nil { // a server-sent event
+		s = *data
+	}
 	if name, ok := strings.CutPrefix(s.Ref, "#/components/schemas/"); ok {
 		s = api.Components.Schemas[name]
 	}

@@ -79,7 +79,7 @@ func (c *Cluster) notices() []Notice {
 		}
 	}
 	views := c.views()
-	return slices.Concat(list, unmetNotices(views), lossNotices(views), c.certificateNotices())
+	return append(list, slices.Concat(unmetNotices(views), lossNotices(views), c.certificateNotices())...)
 }
 
 // unmetNotices lists the queues that keep their replicas because their latest spec cannot be met.

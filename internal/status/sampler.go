@@ -58,6 +58,10 @@ func (s *sample) limitedTo(only func(queue string) bool) (o Overview, rows []sam
 	o = Overview{
 		RefreshSeconds: s.overview.RefreshSeconds, Counts: map[GroupHealth]int{}, Problems: []OverviewProblem{},
 		Nodes: []Member{},
+		Counters: Counters{
+			Refusals: map[string]uint64{}, Published: map[string]uint64{}, Damaged: map[string]uint64{},
+			FlushSeconds: Histogram{Bounds: []float64{}, Counts: []uint64{}},
+		},
 	}
 	if s.overview.Totals.Rates != nil {
 		o.Totals.Rates = new(Rates)
