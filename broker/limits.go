@@ -10,6 +10,7 @@ import (
 	"weida/broker/engine"
 	"weida/broker/internal/channel"
 	"weida/broker/internal/cluster"
+	"weida/broker/internal/exchange"
 	"weida/broker/internal/registry"
 	"weida/broker/internal/session"
 	"weida/broker/queue"
@@ -30,7 +31,44 @@ type LimitRow struct{ Name, Default, Beyond string }
 
 // Limits lists the limits of a node. A test compares it with the table in docs/reference/limits.md.
 func Limits() []LimitRow {
-	return slices.Concat(queueLimits(), nodeLimits(), policyLimits(), kafkaLimits())
+	return slices.Concat(queueLimits(), routingLimits(), nodeLimits(), policyLimits(), kafkaLimits())
+}
+
+func routingLimits() []LimitRow {
+	return []LimitRow{
+		{
+			"exchanges; bindings in a cluster", fmt.Sprintf("%d; %d", control.ExchangesMax, control.BindingsMax),
+			code(wire.RegistryFull),
+		},
+		{
+			"key of a binding", fmt.Sprintf("%d bytes of UTF-8 without control characters", wire.RoutingKeyMax),
+			code(wire.InvalidResource),
+		},
+		{"routing key", fmt.Sprintf("%d bytes", wire.RoutingKeyMax), code(wire.BadRoutingKey)},
+		{"queues that one message is routed to", fmt.Sprint(wire.TargetsMax), code(wire.TooManyTargets)},
+		{
+			"body of a message to an exchange", size(wire.RoutedBodyMax) + "; on a node it counts as a medium body",
+			code(wire.TooLarge) + "; a body waits for memory",
+		},
+		{
+			"in flight per producer of an exchange",
+			fmt.Sprintf("%d messages and %s", session.ExchangeInFlightMax, size(session.InFlightBytesMax)),
+			code(wire.InFlightExceeded) + "; the client library waits",
+		},
+		{
+			"copies that wait on a node for a queue that has not answered for a second",
+			fmt.Sprintf("%d, with %s", exchange.StalledCopiesMax, size(exchange.StalledBytesMax)), code(wire.Overloaded),
+		},
+		{
+			"time for a queue to answer any of its copies", fmt.Sprint(exchange.Patience, "; more for large bodies"),
+			code(wire.NoQuorum) + "; a copy that was sent is indeterminate",
+		},
+		{
+			"time for a copy's replicas beyond the commit", fmt.Sprint(exchange.CopyWithin, ", unless the message sets one"),
+			code(wire.NotReached) + ", with the evidence reached",
+		},
+		{"priority", fmt.Sprint("0 to ", wire.PriorityMax), code(wire.OutOfRange)},
+	}
 }
 
 func policyLimits() []LimitRow {
@@ -114,7 +152,8 @@ func queueLimits() []LimitRow {
 		{"queues; connectors", fmt.Sprintf("%d; %d", control.QueuesMax, control.ConnectorsMax), code(wire.RegistryFull)},
 		{"clients", fmt.Sprint(control.ClientsMax), code(wire.RegistryFull)},
 		{
-			"permissions of a client", fmt.Sprintf("%d, with %s", control.PermissionsMax, size(control.PermissionBytesMax)),
+			"permissions of a client, on queues and exchanges together",
+			fmt.Sprintf("%d, with %s", control.PermissionsMax, size(control.PermissionBytesMax)),
 			code(wire.InvalidResource),
 		},
 		{"replicas of a queue", fmt.Sprintf("1, or 3 to %d", control.ReplicasMax), code(wire.InvalidResource)},

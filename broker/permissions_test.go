@@ -39,6 +39,9 @@ func cannotStart(f wire.Frame) frameCase {
 // roleAdmin is the permission that only the role admin has.
 const roleAdmin access.Action = "role"
 
+// onExchange is the permission to publish on an exchange.
+const onExchange access.Action = "exchange"
+
 var flushed = wire.Stored(wire.Flushed)
 
 var frameCases = map[wire.Type]frameCase{
@@ -48,6 +51,7 @@ var frameCases = map[wire.Type]frameCase{
 	wire.TypeOpenInstance: {needs: access.Publish, frame: func(q string) wire.Frame {
 		return &wire.OpenProducer{Queue: q, Producer: "p", Want: flushed, Instance: 7}
 	}},
+	wire.TypeOpenExchange: {needs: onExchange, frame: func(q string) wire.Frame { return &wire.OpenExchange{Exchange: q} }},
 	wire.TypeRetire: {needs: access.Publish, frame: func(q string) wire.Frame {
 		return &wire.Retire{Queue: q, Producer: "kept"}
 	}},
@@ -110,6 +114,8 @@ var frameCases = map[wire.Type]frameCase{
 
 	wire.TypePublishRestored: cannotStart(&wire.Publish{Seq: 1, Low: 1, Restored: &wire.Restored{}}),
 	wire.TypeBackupInfo:      cannotStart(&wire.MessageInfo{Backup: &wire.BackupInfo{}}),
+
+	wire.TypeRouted: cannotStart(&wire.Routed{}),
 
 	wire.TypeCompression:       cannotStart(&wire.Compression{}),
 	wire.TypePublishCompressed: cannotStart(&wire.Publish{Seq: 1, Low: 1, Codec: wire.S2, OriginalLength: 1}),
@@ -263,6 +269,7 @@ func TestFramesNeedPermission(t *testing.T) {
 	r := newCluster(t, 3)
 	r.MakeQueue("here", on("n1"))
 	r.MakeQueue("away", on("n2"))
+	r.MakeExchange("here", control.ExchangeFanout, control.Binding{Queue: "here"})
 	c := r.Client()
 	for _, queue := range []string{"here", "away"} {
 		r.publishOne(c, queue, "kept", []byte("secret"))
@@ -280,7 +287,11 @@ func TestFramesNeedPermission(t *testing.T) {
 			access.Consume: {Publish: all, Consume: others, Admin: all},
 			access.Admin:   {Publish: all, Consume: all, Admin: others},
 			roleAdmin:      {Publish: all, Consume: all, Admin: all},
-			"":             {},
+			onExchange: {
+				Publish: all, Consume: all, Admin: all,
+				Exchanges: control.ExchangePermissions{Publish: others, Consume: all, Admin: all},
+			},
+			"": {},
 		} {
 			name := "no-" + string(action)
 			r.setClient(name, name, spec)
@@ -375,6 +386,9 @@ func checkRefusals(t *testing.T, via entrance, lacks access.Action) {
 				}
 				if lacks == roleAdmin {
 					want.Detail = "A backup or restore needs the role admin"
+				}
+				if lacks == onExchange {
+					want.Detail = fmt.Sprintf("Client no-exchange has no publish permission for the exchange %q", queue)
 				}
 				f, err := via.ask(c.frame(queue))
 				if e, ok := f.(*wire.ErrorFrame); !ok || *e != want {

@@ -81,6 +81,8 @@ func wireSeeds() [][]byte {
 		&wire.Compression{Codec: wire.Zstd},
 		&wire.Publish{Seq: 1, Low: 1, Key: "order-17", Body: []byte("hello")},
 		&wire.Repeat{Seq: 1},
+		&wire.OpenExchange{Exchange: "orders", Producer: "p"},
+		&wire.Routed{Seq: 1, Copies: []wire.Copy{{Queue: "q", Answer: wire.TypeRefused, Code: wire.QueueFull}}},
 		&wire.Publish{Seq: 1, Low: 1, Codec: wire.S2, OriginalLength: 1500, Body: []byte("hello")},
 		&wire.Deliver{Offset: 17, Attempt: 1, Term: 6, Codec: wire.S2, OriginalLength: 1500, Body: []byte("hello")},
 		&wire.Credit{Limit: 512},

@@ -83,6 +83,7 @@ func filled(t *testing.T) *rig {
 		Latency: map[string]Histogram{"stored:flushed": {
 			Bounds: []float64{0.001, 0.0015, 0.002}, Counts: []uint64{60, 80, 89}, Count: 90, Sum: 0.1,
 		}},
+		Routed:        map[string]uint64{"ok": 7, "partial": 1},
 		Indeterminate: 1, Delivered: 63, Settled: 50, BodyBytes: 1 << 20,
 		FlushRounds: 9, FlushFiles: 20, FlushErrors: 1,
 		Kafka:   KafkaCounters{Connections: 2, ConnectionsTotal: 6, Answered: 31, Refused: 4},

@@ -48,6 +48,7 @@ func emitCounters(e emit, c Counters) {
 	emitLatency(e, c.Latency)
 	e.each("weida_refusals_total", c.Refusals)
 	e.count("weida_publishes_indeterminate_total", c.Indeterminate)
+	e.each("weida_routed_total", c.Routed)
 	e.count("weida_deliveries_total", c.Delivered)
 	e.count("weida_settles_total", c.Settled)
 	e.count("weida_bodies_in_flight_bytes", c.BodyBytes)

@@ -160,7 +160,7 @@ func (p *Producer) waitForMessage() bool {
 // resent messages would be stored twice, unless a power cut has taken them. No other producer may have used the id
 // meanwhile.
 func (p *Producer) checkResumed(o *opened) error {
-	if err := checkOpened(o); err != nil {
+	if err := checkOpened(o); err != nil || p.exchange { // an exchange stores no sequences
 		return err
 	}
 	if p.o.ID != "" && o.answer.Next <= p.confirmed.highest && !p.acceptLoss(o.answer.Next, o.answer.Offer) {

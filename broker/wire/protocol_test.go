@@ -147,6 +147,7 @@ func TestPageReadsTheVectors(t *testing.T) {
 		"queue": wire.QueueMax, "producer": wire.IDMax, "subscription": wire.IDMax, "headers": wire.HeadersMax,
 		"detail": wire.DetailMax, "host": wire.HostMax, "data": wire.ChannelDataMax, "dead": wire.IDMax,
 		"open": wire.SubscribedMax, "seen": wire.ReceiveMax, "key": wire.IdempotencyKeyMax,
+		"exchange": wire.QueueMax, "copies": wire.RoutedCopiesMax,
 	}
 	for _, s := range samples {
 		d := frames[slices.Index(allTypes, s.frame.Type())]
@@ -251,6 +252,12 @@ func (v *vector) field(f field, got map[string]any) {
 			list = append(list, wire.DeliveryID{Offset: v.number(), Attempt: v.number(), Term: v.number()})
 		}
 		got[name] = list
+	case "copies":
+		var list []wire.Copy
+		for range v.number() {
+			list = append(list, v.copy())
+		}
+		got[name] = list
 	case "text":
 		got[name] = string(v.take(v.number()))
 	case "bytes":
@@ -285,6 +292,18 @@ func (v *vector) field(f field, got map[string]any) {
 	default:
 		v.t.Fatalf("%s has an encoding that the page does not describe: %q", f.name, f.encoding)
 	}
+}
+
+func (v *vector) copy() wire.Copy {
+	v.t.Helper()
+	c := wire.Copy{Queue: string(v.take(v.number())), Answer: wire.Type(v.number()), Evidence: v.evidence(true)}
+	if c.Evidence.Replicas > 0 {
+		c.Offset, c.Term, c.Repeat = v.number(), v.number(), v.take(1)[0] == 1
+	}
+	if c.Answer != wire.TypeEvidence {
+		c.Code, c.Detail = wire.Code(v.number()), string(v.take(v.number()))
+	}
+	return c
 }
 
 func (v *vector) evidence(mayBeNone bool) wire.Evidence {

@@ -144,6 +144,11 @@ var samples = []sample{
 		Seq: 3, Low: 1, TTL: 1500, Key: "k", Codec: wire.Zstd, OriginalLength: 1500, Body: []byte("hello"),
 	}},
 	{"repeat", &wire.Repeat{Seq: 3}},
+	{"open exchange", &wire.OpenExchange{Exchange: "orders", Producer: "p1"}},
+	{"routed", &wire.Routed{Seq: 3, Copies: []wire.Copy{
+		{Queue: "a", Answer: wire.TypeEvidence, Evidence: wire.Replicated(2, wire.Flushed), Offset: 17, Term: 6},
+		{Queue: "b", Answer: wire.TypeRefused, Code: wire.QueueFull, Detail: "full"},
+	}}},
 }
 
 var trace = wire.Headers{{Key: "trace", Value: "t1"}}.Append(nil)
@@ -469,6 +474,26 @@ func anyCompressionFrame(t *rapid.T, kind wire.Type) wire.Frame {
 		f := &wire.Deliver{Offset: a, Term: b, Producer: id, Headers: headers, Codec: codec, OriginalLength: length}
 		f.Large, f.Stream, f.Length, f.Body = anyBody(t)
 		return f
+	}
+	return anyExchangeFrame(t, kind)
+}
+
+func anyExchangeFrame(t *rapid.T, kind wire.Type) wire.Frame {
+	name, n := string(blob(t, wire.QueueMax, "name")), number(t, "n")
+	switch kind {
+	case wire.TypeOpenExchange:
+		return &wire.OpenExchange{Exchange: name, Producer: string(blob(t, wire.IDMax, "id")), Want: anyEvidence(t)}
+	case wire.TypeRouted:
+		detail, stored := string(blob(t, wire.CopyDetailMax, "detail")), wire.Stored(wire.Written)
+		c := rapid.SampledFrom([]wire.Copy{
+			{Queue: name, Answer: wire.TypeEvidence, Evidence: wire.Accepted()},
+			{Queue: name, Answer: wire.TypeEvidence, Evidence: stored, Offset: n, Term: n, Repeat: true},
+			{Queue: name, Answer: wire.TypeBelow, Evidence: stored, Offset: n, Term: n, Code: wire.NotReached, Detail: detail},
+			{Queue: name, Answer: wire.TypeRefused, Code: wire.QueueFull, Detail: detail},
+			{Queue: name, Answer: wire.TypeIndeterminate, Code: wire.ConnectionLost},
+		}).Draw(t, "copy")
+		count := rapid.IntRange(1, wire.RoutedCopiesMax).Draw(t, "copies")
+		return &wire.Routed{Seq: n, More: n%2 == 0, Copies: slices.Repeat([]wire.Copy{c}, count)}
 	}
 	panic("no generator for " + kind.String())
 }

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// copyWithin is how long a copy waits for further replicas, unless its message says otherwise. It ends before the
+	// CopyWithin is how long a copy waits for further replicas, unless its message says otherwise. It ends before the
 	// target's patience, so that a stored copy is below_request instead of indeterminate.
-	copyWithin = 3 * time.Second
+	CopyWithin = 3 * time.Second
 	// copyRate is the bytes per second at which the copies of a message have to be stored.
 	copyRate = 8 << 20
 )
@@ -89,7 +89,7 @@ func (c messageCopy) forProducer() client.Message {
 	m := c.message
 	m.Want = cmp.Or(m.Want, wire.Stored(c.queue().offer.Persistence))
 	if c.waitsForReplicas() {
-		m.Within = cmp.Or(m.Within, copyWithin)
+		m.Within = cmp.Or(m.Within, CopyWithin)
 	}
 	if len(m.Bytes) > wire.InlineMax {
 		m.Bytes, m.Body, m.Length = nil, bytes.NewReader(m.Bytes), int64(len(m.Bytes))
