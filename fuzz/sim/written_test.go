@@ -60,7 +60,8 @@ func TestSameWrittenSeed(t *testing.T) {
 
 func TestRunsAreSelected(t *testing.T) {
 	for runs, want := range map[string]string{
-		"all": "plain work written maintenance keys", "both": "plain work", "written": "written", "plain": "plain", "": "",
+		"all": "plain work written maintenance keys exchanges", "both": "plain work", "written": "written",
+		"plain": "plain", "": "",
 	} {
 		var names []string
 		for _, kind := range kindsOf(runs) {
