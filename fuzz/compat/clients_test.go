@@ -29,12 +29,20 @@ func TestClientsAcrossVersions(t *testing.T) {
 			checkHeadersAreHidden(c, released)
 			checkCompressionIsHidden(c, released, current)
 			checkKeysAreHidden(c, released, current)
+			if r.has(deliveryVersion) {
+				checkPriorityHeader(c, released, released, 3, 2, 0, 1)
+			} else {
+				checkPriorityHeader(c, current, released, 3, 2, 0, 1)
+			}
 		})
 		t.Run("released nodes", func(t *testing.T) {
 			t.Parallel()
 			c := startCluster(t, released, r)
 			checkClients(c, r, current, programs)
 			checkKeysAreRefused(c, current)
+			if r.has(deliveryVersion) {
+				checkPriorityHeader(c, current, current, 0, 1, 2, 3)
+			}
 		})
 	})
 }
