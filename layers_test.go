@@ -91,7 +91,7 @@ var layerTable = []layer{
 	{
 		"broker/connector",
 		"broker/connector broker/connector/driver broker/client broker/control broker/wire broker/endpoint fsync " +
-			"internal/input",
+			"internal/input internal/copies",
 		"github.com/zeebo/xxh3", "os log syscall",
 	},
 	{
@@ -120,7 +120,8 @@ var layerTable = []layer{
 	},
 	{ // broker/admin is above every package in broker/internal
 		"broker/internal", "broker/client broker/connector broker/control broker/endpoint broker/engine broker/internal " +
-			"broker/peer broker/queue broker/wire raftstore wal segment fsync internal/status",
+			"broker/peer broker/queue broker/wire raftstore wal segment fsync internal/status internal/copies " +
+			"internal/routing",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3 golang.org/x/time/rate", "syscall",
 	},
 	{

@@ -12,11 +12,13 @@ import (
 	"time"
 
 	"weida/broker/admin"
+	"weida/broker/connector/driver"
 	"weida/broker/endpoint"
 	"weida/broker/engine"
 	"weida/broker/internal/access"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/copies"
 )
 
 // This file lists and ends the subscriptions and producer ids of a queue that this node leads.
@@ -46,6 +48,7 @@ func (r *usersRequest) changes() bool {
 type usersReply struct {
 	Subscriptions admin.SubscriptionList `json:"subscriptions,omitzero"`
 	Producers     admin.ProducerList     `json:"producers,omitzero"`
+	Lows          map[string]uint64      `json:"lows,omitempty"` // of the Producers that are a connector's copies
 	Ended         []string               `json:"ended,omitempty"`
 	Loss          *admin.DataLoss        `json:"loss,omitempty"`
 }
@@ -90,8 +93,22 @@ func (v *adminView) serveUsers(ctx context.Context, r usersRequest) (reply users
 		reply.Subscriptions = v.subscriptionList(pageOf(users.list(), r.Page))
 	default:
 		reply.Producers = v.producerList(pageOf(users.list(), r.Page))
+		reply.Lows = lowsOf(q, reply.Producers.Items)
 	}
 	return reply, err
+}
+
+// lowsOf returns the lowest remembered sequence of each producer that holds the copies of a connector.
+func lowsOf(q *engine.Queue, producers []admin.Producer) map[string]uint64 {
+	lows := make(map[string]uint64)
+	q.Read(func(s *queue.State) {
+		for i := range producers {
+			if _, ok := copies.ConnectorOf(producers[i].ID); ok {
+				lows[producers[i].ID] = s.Low(producers[i].ID)
+			}
+		}
+	})
+	return lows
 }
 
 func notLeading() *wire.Error {
@@ -278,14 +295,17 @@ func causeOf(err *wire.Error) string {
 }
 
 // producerIDs lists the producer ids of a queue, so that a deleted source can remove its own.
-func (v *adminView) producerIDs(ctx context.Context, uid uint64) (ids []string, err error) {
+func (v *adminView) producerIDs(ctx context.Context, uid uint64) (map[string]driver.Progress, error) {
+	ids := make(map[string]driver.Progress)
 	for page := (admin.UsersPage{Limit: admin.UsersPageMax}); ; {
-		list, err := v.Producers(ctx, uid, page)
+		reply, err := v.askLeader(ctx, usersRequest{UID: uid, Kind: admin.Producers, Page: &page})
 		if err != nil {
 			return nil, err
 		}
-		for i := range list.Items {
-			ids = append(ids, list.Items[i].ID)
+		list := reply.Producers
+		for _, p := range list.Items {
+			complete := max(reply.Lows[p.ID], 1) - 1
+			ids[p.ID] = driver.Progress{Complete: complete, Highest: max(p.NextSeq-1, complete)}
 		}
 		if list.Next == "" {
 			return ids, nil

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weida/broker/admin"
+	"weida/broker/connector/driver"
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/internal/access"
@@ -75,7 +76,9 @@ func (n *Node) open() (err error) {
 		Join: c.Join, Advertise: c.Advertise, ListenAddress: c.Listen, Admin: c.Admin, RaftStreams: c.Consensus.Streams,
 		MaxVersion: c.versionLimit, Connectors: c.Connectors, Drivers: c.Drivers, AbsentTimeout: c.absent,
 		Listen: n.listen, Client: n.clientOptions, Observe: n.latency.Record,
-		Producers:  func(ctx context.Context, uid uint64) ([]string, error) { return n.view.producerIDs(ctx, uid) },
+		Producers: func(ctx context.Context, uid uint64) (map[string]driver.Progress, error) {
+			return n.view.producerIDs(ctx, uid)
+		},
 		ServeAdmin: func(ctx context.Context, request []byte) ([]byte, error) { return n.view.serveNode(ctx, request) },
 	})
 	if err != nil {
@@ -88,6 +91,7 @@ func (n *Node) open() (err error) {
 		access.ExchangeKey: endpoint.RoleClient,
 	}
 	n.access = access.NewTable(c.Trust.With(shared))
+	n.access.Connectors = n.cluster.SharedIdentity()
 	follower := access.NewFollower(n.access, n.cluster.Registry, n.cluster.CatchUp)
 	n.storage.startHost(c, n.cluster)
 	n.router = n.newRouter()

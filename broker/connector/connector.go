@@ -53,6 +53,8 @@ type Options struct {
 	// Producers, if not nil, lists the producer ids of the spec's queue. Without it, Forget removes only the producers
 	// that this Connector has used, and a source knows only the topics that this Connector has read.
 	Producers func(context.Context) ([]string, error)
+	// Reach, if not nil, asks the queues behind the spec's exchange. Without it, a source takes them for empty.
+	Reach func(context.Context) Reach
 }
 
 // QueueInfo is what a sink needs to know of its queue.
@@ -71,7 +73,7 @@ type Status struct {
 	Position uint64
 	Messages uint64 // that the queue confirmed, as published or as accepted
 	Below    uint64 // of them, stored with less evidence than the spec asks for
-	Rejected uint64 // messages that were rejected because the receiving side can never take them
+	Rejected uint64 // messages that the receiving side can never take, or that an exchange routed to no queue
 	Attempts uint64 // the first attempt and the retries
 	Done     bool   // a source that does not follow its file has reached the end
 

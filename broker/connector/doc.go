@@ -12,6 +12,12 @@
 // message only after the other broker confirmed it. Both compare the spec with the driver's guarantee before they move
 // anything, and periodically. Neither keeps state on disk.
 //
+// # Exchanges
+//
+// A source may publish to an exchange. A message then counts as stored when all its copies are, and keeps its sequence
+// until then, so a retry adds only the missing copies. See exchange.go and importerexchange.go. The queues' leaders
+// remove the producers of such a source after its deletion, and Forget does not.
+//
 // # File sources
 //
 // Every complete line of the file is stored in the queue once, with at least the spec's evidence. The producer id is

@@ -92,8 +92,13 @@ func (e *StateError) Unwrap() error { return e.Err }
 
 // isNoQueue reports whether the queue does not exist or is being deleted.
 func isNoQueue(err error) bool {
-	var refused *wire.Error
-	return errors.As(err, &refused) && (refused.Code == wire.UnknownQueue || refused.Code == wire.QueueDeleted)
+	return isRefusal(err, wire.UnknownQueue) || isRefusal(err, wire.QueueDeleted)
+}
+
+// isRefusal reports whether err is weida's answer with a code.
+func isRefusal(err error, code wire.Code) bool {
+	refused, ok := errors.AsType[*wire.Error](err)
+	return ok && refused.Code == code
 }
 
 // conditionOf returns the phase and the reason that users see for an error.
@@ -130,6 +135,8 @@ func conditionOf(err error) (control.Phase, string) {
 		return control.Degraded, "StateDamaged"
 	case isNoQueue(err):
 		return control.Pending, "QueueNotFound"
+	case isRefusal(err, wire.UnknownExchange):
+		return control.Pending, "ExchangeNotFound"
 	case errors.Is(err, fsync.ErrLocked):
 		return control.Pending, "Locked"
 	case errors.Is(err, fsync.ErrDiskFull):

@@ -19,3 +19,9 @@ var Word = word
 
 // Pause is pause.
 var Pause = pause
+
+// RoutedProducerID is the id with which a source publishes messages without positions to an exchange.
+func RoutedProducerID(c Connector) string {
+	r := c.(*remote)
+	return r.plan.route.producerID(r.o.UID, r.id())
+}

@@ -52,9 +52,11 @@ func (c *file) Forget(ctx context.Context) error {
 }
 
 func (c *file) forget(ctx context.Context, cl *client.Client, at place) (err error) {
-	if c.plan.source {
+	switch {
+	case c.plan.route.routed(): // the queues' leaders remove its producer
+	case c.plan.source:
 		err = cl.Retire(ctx, c.plan.queue, c.id())
-	} else {
+	default:
 		err = cl.Unsubscribe(ctx, c.plan.queue, c.id())
 	}
 	if err != nil && !isNoQueue(err) {

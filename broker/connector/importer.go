@@ -29,6 +29,8 @@ type importer struct {
 	plain      *partition            // for the messages without a position
 	partitions map[string]*partition // by driver.Received.Partition
 	markers    []*partition          // see markers.go
+	reach      *Reach                // nil unless the source has asked the queues behind its exchange
+	fence      *partition            // with reach, if it has a queue
 
 	mayReceive, mayPublish, mayAcknowledge signal
 
@@ -60,14 +62,19 @@ type imported struct {
 	driver.Received
 	outcome outcome
 	why     error  // it is unfit
-	seq     uint64 // of its last publish
+	seq     uint64 // its position, or the sequence of its last publish
 	below   bool   // the queue has it under seq, with too little evidence
+}
+
+// settled reports whether Low may pass the message. An unfit position that it had passed would be taken for a repeat.
+func (m *imported) settled() bool {
+	return m.outcome != undecided && (m.outcome != unfit || m.Partition == "")
 }
 
 // importMessages runs a source until ctx ends or the other broker fails.
 func (c *remote) importMessages(ctx context.Context, cl *client.Client, o driver.Options, troubled bool) error {
 	s := &importer{
-		c: c, client: cl, plain: &partition{id: c.id()}, partitions: make(map[string]*partition),
+		c: c, client: cl, plain: &partition{id: c.id(), queue: c.plan.queue}, partitions: make(map[string]*partition),
 		mayReceive: newSignal(), mayPublish: newSignal(), mayAcknowledge: newSignal(),
 	}
 	defer s.closeProducers(ctx)

@@ -2,7 +2,6 @@ package connector
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"weida/broker/connector/driver"
@@ -27,7 +26,7 @@ func (s *importer) recall(ctx context.Context, name, id string) (known, replaced
 	c := s.c
 	this, all, again := c.markerID(name, id), c.markerID(name, anyTopic), c.markerID(name, replacedTopic)
 	if known = c.used[this]; !known {
-		registered, err := c.registered(ctx)
+		registered, err := s.registered(ctx, this)
 		if err != nil {
 			return false, false, err
 		}
@@ -43,24 +42,49 @@ func (s *importer) recall(ctx context.Context, name, id string) (known, replaced
 			string(driver.PositionLost), c.replacement + "; the source continues with the new one",
 		}
 	}
-	s.markers = nil
-	if c.replacement != "" { // first, because a registered topic is not found to be new again
-		s.markers = append(s.markers, &partition{id: again})
+	queue, err := s.markerQueue(ctx)
+	if s.markers = nil; err != nil || queue == "" {
+		return known, replaced, err
 	}
-	s.markers = append(s.markers, &partition{id: this})
+	if c.replacement != "" { // first, because a registered topic is not found to be new again
+		s.markers = append(s.markers, &partition{id: again, queue: queue})
+	}
+	s.markers = append(s.markers, &partition{id: this, queue: queue})
 	if id != "" { // otherwise a broker that is upgraded to have ids would seem to have another topic
-		s.markers = append(s.markers, &partition{id: all})
+		s.markers = append(s.markers, &partition{id: all, queue: queue})
 	}
 	return known, replaced, nil
 }
 
-// registered lists the queue's producer ids, if the cluster can.
-func (c *remote) registered(ctx context.Context) ([]string, error) {
-	if c.o.Producers == nil {
+// markerQueue returns the queue for the markers, or "" for an exchange without one.
+func (s *importer) markerQueue(ctx context.Context) (string, error) {
+	if !s.c.plan.route.routed() {
+		return s.c.plan.queue, nil
+	}
+	if _, err := s.survey(ctx); err != nil || s.fence == nil {
+		return "", err
+	}
+	return s.fence.queue, nil
+}
+
+// registered lists the producer ids of the queue, if the cluster can, or those of the queues behind the exchange. All
+// of these must answer, unless one has the wanted id.
+func (s *importer) registered(ctx context.Context, wanted string) ([]string, error) {
+	if s.c.plan.route.routed() {
+		reach, err := s.survey(ctx)
+		switch {
+		case err != nil:
+			return nil, err
+		case slices.Contains(reach.Producers, wanted):
+			return reach.Producers, nil
+		}
+		return reach.Producers, reach.Failure
+	}
+	if s.c.o.Producers == nil {
 		return nil, nil
 	}
-	ids, err := c.o.Producers(ctx)
-	if refused, ok := errors.AsType[*wire.Error](err); ok && refused.Code == wire.NeedsUpgrade {
+	ids, err := s.c.o.Producers(ctx)
+	if isRefusal(err, wire.NeedsUpgrade) {
 		return nil, nil
 	}
 	return ids, err

@@ -30,6 +30,7 @@ var errRewind = fmt.Errorf("connector: the queue has lost confirmed messages: %w
 // from there on. A refused message keeps the low from passing it.
 type partition struct {
 	id       string
+	queue    string           // empty if it publishes to an exchange
 	producer *client.Producer // nil between rounds
 	opened   bool             // in this attempt
 	low      uint64           // as the queue reported it in this round
@@ -38,7 +39,8 @@ type partition struct {
 	last     uint64           // the highest position received; without positions, the last sequence of this round
 
 	confirmed uint64      // guarded by importer.mu; the highest sequence that the queue has had
-	unsettled []*imported // guarded by importer.mu; from the lowest position that is not settled on
+	unsettled []*imported // guarded by importer.mu; from the lowest sequence that is not settled on
+	outrun    bool        // guarded by importer.mu; without positions: a queue behind the exchange has higher sequences
 }
 
 // producerID returns the id of a partition's producer.
@@ -51,7 +53,7 @@ func (s *importer) partition(ctx context.Context, name string) (*partition, erro
 	p := s.plain
 	if name != "" {
 		if p = s.partitions[name]; p == nil {
-			p = &partition{id: s.c.producerID(name)}
+			p = &partition{id: s.c.producerID(name), queue: s.c.plan.queue}
 			s.partitions[name] = p
 		}
 	}
@@ -63,13 +65,16 @@ func (s *importer) open(ctx context.Context, p *partition) (err error) {
 	if p.producer != nil {
 		return nil
 	}
+	if p.queue == "" {
+		return s.openRouted(ctx, p)
+	}
 	// A producer with positions ends with its stream, so nothing is sent after messages that the queue has lost.
 	o := client.ProducerOptions{Want: s.c.plan.claim.evidence, ID: p.id, Window: sequenceWindow, Patience: -1}
 	if p == s.plain {
 		o.Patience, p.last = plainPatience, 0
 	}
 	s.c.used[p.id] = true
-	if p.producer, err = s.client.Producer(ctx, s.c.plan.queue, o); err != nil {
+	if p.producer, err = s.client.Producer(ctx, p.queue, o); err != nil {
 		return err
 	}
 	p.low, p.next = max(p.producer.Low(), 1), p.producer.Next()
@@ -91,12 +96,18 @@ func (s *importer) progress(ctx context.Context, name string) (driver.Progress, 
 	if err != nil {
 		return driver.Progress{}, err
 	}
+	if route := s.c.plan.route; route.routed() {
+		return s.reach.progress(route.producerID(s.c.o.UID, p.id))
+	}
 	return driver.Progress{Complete: p.low - 1, Highest: p.next - 1}, nil
 }
 
 // fenceOthers takes the producer ids again that the driver opened before it positioned its reader. Another instance of
 // the connector may have taken them since. That instance must be unable to publish before this one receives anything.
 func (s *importer) fenceOthers(ctx context.Context) error {
+	if s.c.plan.route.routed() { // its fence has been open all the time
+		return s.checkFence()
+	}
 	if len(s.partitions) > 0 {
 		s.closeProducers(ctx)
 	}
@@ -108,23 +119,23 @@ func (s *importer) fenceOthers(ctx context.Context) error {
 	return nil
 }
 
-// addLocked notes a message with a new position. It trims too, because unfit messages never reach lowestLocked.
-func (p *partition) addLocked(m *imported) {
-	p.last, p.unsettled = m.Position, append(p.unsettled, m)
+// addLocked notes a message with a new sequence. It trims too, because unfit messages never reach lowestLocked.
+func (p *partition) addLocked(m *imported, seq uint64) {
+	m.seq, p.last, p.unsettled = seq, seq, append(p.unsettled, m)
 	p.trimLocked()
 }
 
 // trimLocked drops the settled messages at the start of unsettled.
 func (p *partition) trimLocked() {
-	for len(p.unsettled) > 0 && (p.unsettled[0].outcome == stored || p.unsettled[0].outcome == rejected) {
+	for len(p.unsettled) > 0 && p.unsettled[0].settled() {
 		p.unsettled[0], p.unsettled = nil, p.unsettled[1:]
 	}
 }
 
-// lowestLocked returns the lowest position that is not settled. There must be one.
+// lowestLocked returns the lowest sequence that is not settled. There must be one.
 func (p *partition) lowestLocked() uint64 {
 	p.trimLocked()
-	return p.unsettled[0].Position
+	return p.unsettled[0].seq
 }
 
 // anyEnded reports whether a producer has lost its stream.
@@ -151,6 +162,9 @@ func (s *importer) closeProducers(ctx context.Context) {
 		}
 	}
 	end(s.plain)
+	if s.fence != nil {
+		end(s.fence)
+	}
 	for _, p := range s.partitions {
 		end(p)
 	}

@@ -69,6 +69,13 @@ func (s *importer) fail(err error) {
 	s.failed = err
 }
 
+// failLocked keeps the round's first failure.
+func (s *importer) failLocked(err error) {
+	if s.failed == nil {
+		s.failed = err
+	}
+}
+
 // round publishes until something fails.
 func (s *importer) round(ctx context.Context) error {
 	if err := s.open(ctx, s.plain); err != nil {
@@ -137,30 +144,41 @@ func (s *importer) place(ctx context.Context, quiet *time.Ticker, m *imported) e
 		}
 	} else if m.Position == 0 || m.Position > wire.InstanceMax {
 		return &remoteError{"receive from the other broker", errors.New("a position is out of range")}
+	} else if err := s.checkFence(); err != nil {
+		return err
 	} else if s.isRepeat(p, m) {
 		return nil
 	}
-	if why := unfitness(m, p.producer.MessageMax()); why != nil {
+	route, answered := s.c.plan.route, s.answered
+	if why := unfitness(m, p.producer.MessageMax(), route); why != nil {
 		return s.refuse(m, why)
 	}
-	out := client.Message{Bytes: m.Body, Headers: m.Headers, Seq: m.Position}
+	out := client.Message{Bytes: m.Body, Headers: m.Headers}
+	if route.routed() {
+		out.RoutingKey, out.AllowUnroutable, answered = route.keyOf(m.Headers), route.drops, s.answeredRouted
+	}
 	if len(m.Body) > wire.InlineMax {
 		out.Bytes, out.Body, out.Length = nil, bytes.NewReader(m.Body), int64(len(m.Body))
 	}
 	err = s.await(ctx, quiet, func() bool {
-		if p == s.plain {
-			out.Seq = p.sequenceLocked(m)
-		} else if out.Low = p.lowestLocked(); m.Position-out.Low >= sequenceWindow {
-			return false
+		if p == s.plain && !route.routed() {
+			m.seq = p.sequenceLocked(m)
+		} else {
+			if m.seq == 0 {
+				p.addLocked(m, p.last+1)
+			}
+			if out.Low = p.lowestLocked(); m.seq-out.Low >= sequenceWindow {
+				return false
+			}
 		}
-		m.seq = out.Seq
+		out.Seq = m.seq
 		s.inFlight++
 		return true
 	})
 	if err != nil {
 		return err
 	}
-	if err = p.producer.Send(ctx, out, func(r client.Result) { s.answered(p, m, r) }); err != nil {
+	if err = p.producer.Send(ctx, out, func(r client.Result) { answered(p, m, r) }); err != nil {
 		s.mu.Lock()
 		s.inFlight--
 		s.mu.Unlock()
@@ -178,7 +196,7 @@ func (s *importer) isRepeat(p *partition, m *imported) bool {
 		s.c.update(func(now *Status) { now.Duplicates++ })
 		return true
 	}
-	p.addLocked(m)
+	p.addLocked(m, m.Position)
 	return false
 }
 
@@ -194,12 +212,14 @@ func (p *partition) sequenceLocked(m *imported) uint64 {
 }
 
 // unfitness returns why the queue can never take m, or nil.
-func unfitness(m *imported, bodyMax uint64) error {
+func unfitness(m *imported, bodyMax uint64, to route) error {
 	switch {
 	case m.Unfit != nil:
 		return m.Unfit
 	case uint64(len(m.Body)) > bodyMax:
 		return fmt.Errorf("its body has %d bytes, and the limit is %d", len(m.Body), bodyMax)
+	case to.routed():
+		return to.unfitness(m.Headers)
 	case len(m.Headers) == 0:
 		return nil
 	}
@@ -237,7 +257,5 @@ func (s *importer) answered(p *partition, m *imported, r client.Result) {
 			"the other broker has replaced messages; nothing more was moved; delete the connector and create it again " +
 			"to start over"}
 	}
-	if s.failed == nil {
-		s.failed = err
-	}
+	s.failLocked(err)
 }

@@ -203,8 +203,8 @@ func (c *remote) probe(ctx context.Context, conn connection) error {
 
 // Forget implements Connector. It leaves the other broker alone.
 func (c *remote) Forget(ctx context.Context) error {
-	if c.bad != nil {
-		return nil // it never ran
+	if c.bad != nil || c.plan.route.routed() {
+		return nil // it never ran, or the queues' leaders remove its producers
 	}
 	cl, err := client.Dial(ctx, c.o.Client)
 	if err != nil {

@@ -54,6 +54,10 @@ func causeOf(err error) string {
 	if stop, ok := errors.AsType[*stopError](err); ok {
 		return stop.text
 	} else if refused, ok := errors.AsType[*wire.Error](err); ok {
+		if refused.Code == wire.Unroutable || refused.Code == wire.PartlyStored {
+			before, _, _ := strings.Cut(refused.Detail, ". ") // it names the key or the queues
+			return before
+		}
 		return refused.Code.String()
 	}
 	return strings.Map(func(r rune) rune {

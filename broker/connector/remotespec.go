@@ -26,6 +26,7 @@ const (
 type remotePlan struct {
 	source      bool
 	queue       string
+	route       route
 	remote      driver.Remote
 	window      int
 	credentials credentialFiles
@@ -34,11 +35,11 @@ type remotePlan struct {
 
 func parseRemote(s control.ConnectorSpec, d driver.Driver) (p remotePlan, err error) {
 	p = remotePlan{source: s.Direction == "source", queue: s.Queue}
-	switch {
-	case s.Direction != "source" && s.Direction != "sink":
+	if s.Direction != "source" && s.Direction != "sink" {
 		return p, &SpecError{"spec.direction", fmt.Sprintf("%.40q is not known: use source or sink", s.Direction)}
-	case s.Queue == "":
-		return p, &SpecError{"spec.queue", "is empty"}
+	}
+	if p.route, err = parseRoute(s); err != nil {
+		return p, err
 	}
 	if err := checkAddress(s.Address); err != nil {
 		return p, err
@@ -107,7 +108,7 @@ const LossUnfit = "unfit"
 // remoteLosses are the known losses, in the order in which texts list them.
 var remoteLosses = []string{
 	driver.LossDuplicates, driver.LossPowerCut, driver.LossRestart, driver.LossUncleanElection, driver.LossCompaction,
-	LossUnfit,
+	LossUnfit, lossUnroutable,
 }
 
 // claim is what a spec states about evidence and loss.
@@ -170,14 +171,17 @@ func joinLosses(losses []string) string {
 	return strings.Join(losses, ",")
 }
 
-// correction says what a spec with the evidence e must state. It keeps the spec's choice about unfit messages.
+// correction says what a spec with the evidence e must state. It keeps the spec's choices about unfit and unroutable
+// messages.
 func (c claim) correction(e wire.Evidence, g driver.Guarantee) string {
 	losses := c.needed(e, g)
 	if slices.Contains(losses, driver.LossRestart) { // it covers a power cut
 		losses = slices.DeleteFunc(losses, func(w string) bool { return w == driver.LossPowerCut })
 	}
-	if c.allows(LossUnfit) && !slices.Contains(losses, LossUnfit) {
-		losses = append(losses, LossUnfit)
+	for _, chosen := range []string{LossUnfit, lossUnroutable} {
+		if c.allows(chosen) && !slices.Contains(losses, chosen) {
+			losses = append(losses, chosen)
+		}
 	}
 	return fmt.Sprintf("write evidence: %q and loss: %q", e.String(), joinLosses(losses))
 }

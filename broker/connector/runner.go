@@ -10,6 +10,7 @@ import (
 	"weida/broker/client"
 	"weida/broker/connector/driver"
 	"weida/broker/control"
+	"weida/broker/wire"
 )
 
 // runner is the retry loop and the status, which all protocols share.
@@ -142,6 +143,10 @@ func (c *runner) reportError(err error) {
 	phase, reason := conditionOf(err)
 	if reason == "NotOffered" && c.o.Spec.Direction == "source" {
 		err = fmt.Errorf("%w; change spec.evidence or the queue", err)
+	}
+	if isRefusal(err, wire.Unroutable) {
+		err = fmt.Errorf("%w; the source waits at this message; bind a queue for its key, or add %q to the spec's loss "+
+			"to drop such messages", err, lossUnroutable)
 	}
 	c.update(func(s *Status) { s.Phase, s.Reason, s.Message = phase, reason, c.describe(err, reason == s.Reason) })
 }

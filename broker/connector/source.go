@@ -8,6 +8,7 @@ import (
 	"math"
 
 	"weida/broker/client"
+	"weida/broker/connector/driver"
 	"weida/broker/wire"
 	"weida/fsync"
 )
@@ -50,9 +51,15 @@ func (c *file) publish(ctx context.Context, cl *client.Client, at place) (err er
 		return err
 	}
 	defer func() { err = errors.Join(err, s.f.Close()) }()
-	s.p, err = cl.Producer(ctx, c.plan.queue, client.ProducerOptions{
+	o := client.ProducerOptions{
 		Want: c.plan.want, ID: c.id(), Window: sequenceWindow, Patience: -1, // Run retries, not the client
-	})
+	}
+	if route := c.plan.route; route.routed() {
+		o.ID = route.producerID(c.o.UID, o.ID)
+		s.p, err = cl.ExchangeProducer(ctx, route.exchange, o)
+	} else {
+		s.p, err = cl.Producer(ctx, c.plan.queue, o)
+	}
 	if err != nil {
 		return err
 	}
@@ -94,9 +101,27 @@ func (c *file) confirmed(below bool) {
 	}
 }
 
+// progress returns how far weida has the file. Behind an exchange, the state file knows that better than the queues:
+// they have nothing of a dropped line, and may be others than before.
+func (s *source) progress(ctx context.Context, st *state) (driver.Progress, error) {
+	switch route := s.c.plan.route; {
+	case !route.routed():
+		known := s.p.Next() - 1
+		return driver.Progress{Complete: known - min(known, sequenceWindow), Highest: known}, nil
+	case st != nil:
+		return driver.Progress{Complete: st.Lines, Highest: st.Lines}, nil
+	default:
+		return s.c.reach(ctx).progress(route.producerID(s.c.o.UID, s.c.id()))
+	}
+}
+
 // begin finds the first line that the queue may not have.
 func (s *source) begin(ctx context.Context, st *state) error {
-	s.known = s.p.Next() - 1
+	stored, err := s.progress(ctx, st)
+	if err != nil {
+		return err
+	}
+	s.known = stored.Highest
 	switch {
 	case st != nil:
 		s.st = *st
@@ -113,12 +138,10 @@ func (s *source) begin(ctx context.Context, st *state) error {
 	if s.known < s.line { // the queue lost confirmed lines, as a power cut can if they were not flushed
 		s.line, s.pos = s.st.Base, s.st.BaseEnd
 	}
-	if s.known > sequenceWindow {
-		if err := s.skip(ctx, s.known-sequenceWindow); errors.Is(err, io.EOF) {
-			return s.tooFew()
-		} else if err != nil {
-			return err
-		}
+	if err := s.skip(ctx, stored.Complete); errors.Is(err, io.EOF) {
+		return s.tooFew()
+	} else if err != nil {
+		return err
 	}
 	if s.line == s.st.Lines {
 		return nil
@@ -239,7 +262,11 @@ func (s *source) sendLine(ctx context.Context, ln line) error {
 		m.Length = ln.end - ln.start
 		m.Body = io.NewSectionReader(s.f, ln.start, m.Length)
 	}
-	if err := s.p.Send(ctx, m, s.track.result); err != nil {
+	if route := s.c.plan.route; route.routed() {
+		confirmed, _, _ := s.track.at()
+		m.Low, m.RoutingKey, m.AllowUnroutable = confirmed+1, route.key, route.drops
+	}
+	if err := s.p.Send(ctx, m, s.answered); err != nil {
 		return &LineError{s.line, err}
 	}
 	if s.st.End == 0 { // without an anchor, the next attempt would take any file for this one
@@ -252,6 +279,16 @@ func (s *source) sendLine(ctx context.Context, ln line) error {
 		return s.save()
 	}
 	return nil
+}
+
+// answered takes the answer for one line.
+func (s *source) answered(r client.Result) {
+	if isDropped(r) {
+		s.c.rejected(fmt.Sprint("line ", r.Seq), droppedError(s.c.plan.route.key))
+		s.track.drop(r.Seq)
+		return
+	}
+	s.track.result(asOneQueue(r))
 }
 
 // save records the last line up to which the queue has every line.

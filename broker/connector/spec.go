@@ -46,6 +46,7 @@ const (
 type plan struct {
 	source bool
 	queue  string
+	route  route
 	path   string    // as in the spec
 	want   wire.Want // of a source
 	follow bool      // of a source
@@ -89,10 +90,11 @@ func parse(s control.ConnectorSpec, drivers []driver.Driver) (plan, error) {
 		return p, &SpecError{"spec.direction", fmt.Sprintf("%.40q is not known: use source or sink", s.Direction)}
 	case s.Address == "":
 		return p, &SpecError{"spec.address", "is empty: it is the path of the file"}
-	case s.Queue == "":
-		return p, &SpecError{"spec.queue", "is empty"}
 	}
 	var err error
+	if p.route, err = parseRoute(s); err != nil {
+		return p, err
+	}
 	if err = p.policy(s.Policy); err == nil {
 		err = p.guarantees(s.Evidence, s.Loss)
 	}
@@ -164,6 +166,9 @@ func (p *plan) guarantees(evidence, loss string) error {
 
 func (p *plan) losses(loss string, needed []string) error {
 	may := []string{LossPowerCut}
+	if p.route.routed() {
+		may = append(may, lossUnroutable)
+	}
 	if !p.source {
 		may = []string{LossDuplicates}
 		if p.framing == framedByNewline {

@@ -98,7 +98,21 @@ func (t *tracker) result(r client.Result) {
 	if !stored {
 		return
 	}
-	t.flight[r.Seq%flightMax].done = true
+	t.confirmLocked(r.Seq)
+	if !retired {
+		t.onDone(below)
+	}
+}
+
+// drop confirms a line that an exchange has routed to no queue.
+func (t *tracker) drop(line uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.confirmLocked(line)
+}
+
+func (t *tracker) confirmLocked(line uint64) {
+	t.flight[line%flightMax].done = true
 	for t.confirmed < t.sent {
 		next := &t.flight[(t.confirmed+1)%flightMax]
 		if !next.done {
@@ -106,9 +120,6 @@ func (t *tracker) result(r client.Result) {
 		}
 		t.confirmed++
 		t.end = next.end
-	}
-	if !retired {
-		t.onDone(below)
 	}
 	t.moved.Broadcast()
 }

@@ -37,6 +37,9 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 			return o.result(false, err)
 		}
 	}
+	if err := m.checkExchangeVersion(s.ClusterVersion()); err != nil {
+		return o.result(false, err)
+	}
 	if o.meta == nil {
 		return s.create(m).result(true, nil)
 	}

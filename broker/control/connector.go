@@ -80,12 +80,16 @@ func (r *NodeReconciler) stopped(c *Connector) *Command {
 	return &Command{Remove: &Remove{KindConnector, c.Metadata.UID, c.Status.Placement[0].Replica}}
 }
 
-// unattached returns why a connector cannot attach to its queue, or nil.
+// unattached returns why a connector cannot attach to its queue or exchange, or nil.
 func (s *State) unattached(c *Connector) *Condition {
 	if why := s.denial(c.object()); why != "" {
 		return &Condition{CondAttachment, "NotAllowed", clip(why, messageMax)}
 	}
 	switch q := s.queues[c.Spec.Queue]; {
+	case c.Spec.Exchange != "" && s.exchanges[c.Spec.Exchange] == nil:
+		return &Condition{CondAttachment, "ExchangeNotFound", clip(fmt.Sprintf(
+			"there is no exchange %q; it attaches when there is", c.Spec.Exchange), messageMax)}
+	case c.Spec.Exchange != "":
 	case q == nil:
 		return &Condition{CondAttachment, "QueueNotFound", clip(fmt.Sprintf("there is no queue %q; it attaches when there is",
 			c.Spec.Queue), messageMax)}

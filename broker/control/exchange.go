@@ -94,7 +94,7 @@ func (m *Mutation) validateExchange(refuse func(string, string, ...any) *Error) 
 
 // checkExchangeVersion refuses an exchange, and a permission on exchanges, below MaintenanceVersion.
 func (m *Mutation) checkExchangeVersion(clusterVersion uint32) *Error {
-	if m.Kind != KindExchange && m.Exchange == nil && !m.hasExchangePermissions() {
+	if m.Kind != KindExchange && m.Exchange == nil && !m.hasExchangePermissions() && !m.Connector.namesExchange() {
 		return nil
 	}
 	return exchangesTooEarly(m.Kind, m.Name, clusterVersion)

@@ -31,6 +31,7 @@ var (
 		{
 			tag: 25, name: "permissions on exchanges", write: writeMutationExchangePermissions, read: readMutationExchangePermissions,
 		},
+		{tag: 27, name: "a source's exchange", write: writeMutationConnectorExchange, read: readMutationConnectorExchange},
 	}
 	snapshotFields = []extensionField[State]{
 		{tag: 8, name: "the client that set a resource", write: writeSetters, read: readSetter, list: true},
@@ -40,6 +41,7 @@ var (
 		{tag: 24, name: "an exchange", write: writeExchanges, read: readExchange, list: true},
 		{tag: 25, name: "exchange permissions", write: writeExchangePermissions, read: readExchangePermissions, list: true},
 		{tag: 26, name: "a binding", write: writeBindings, read: readBinding, list: true},
+		{tag: 27, name: "a source's exchange", write: writeConnectorExchanges, read: readConnectorExchange, list: true},
 	}
 )
 

@@ -28,7 +28,7 @@ type loop struct {
 	ready         []uint64         // FIFO of the tasks that are queued
 	timers        timers           // tasks that wait for a time
 	all           bool             // the next step schedules every resource
-	changedQueues map[string]bool  // names of queues that were created or deleted, for their connectors
+	changedQueues map[string]bool  // names of queues and exchanges that were created or deleted, for connectors
 	now           int64            // of the last step
 
 	dampers map[uint64]*statusDamper // by uid; of resources that had an error
@@ -222,14 +222,14 @@ func (r *loop) clockWentBack() {
 	}
 }
 
-// recheck schedules the connectors of queues that were created or deleted.
+// recheck schedules the connectors of queues and exchanges that were created or deleted.
 func (r *loop) recheck(s *State) {
 	if len(r.changedQueues) == 0 {
 		return
 	}
 	var uids []uint64
 	for _, c := range s.connectors {
-		if r.changedQueues[c.Spec.Queue] {
+		if r.changedQueues[c.Spec.Queue] || r.changedQueues[c.Spec.Exchange] {
 			uids = append(uids, c.Metadata.UID)
 		}
 	}
@@ -361,6 +361,9 @@ func earlier(a, b int64) int64 {
 
 // resource schedules the resource that an entry has changed.
 func (r *loop) resource(c Command, res Result) {
+	if res.Exchange != nil && c.Mutation != nil {
+		r.changedQueues[res.Exchange.Metadata.Name] = true
+	}
 	m := res.meta()
 	if m == nil {
 		if c.Gone != nil {

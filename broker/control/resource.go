@@ -86,9 +86,13 @@ type ConnectorSpec struct {
 	Direction string            `json:"direction"` // source or sink
 	Address   string            `json:"address"`
 	Policy    map[string]string `json:"policy,omitempty"`
-	Queue     string            `json:"queue"`
+	Queue     string            `json:"queue,omitempty"` // empty only with Exchange
 	Evidence  string            `json:"evidence"`
 	Loss      string            `json:"loss"`
+	// Exchange is where a source publishes, instead of Queue. It needs MaintenanceVersion.
+	Exchange string `json:"exchange,omitempty"`
+	// RoutingKey is the key of every message to Exchange. If it is empty, each message is routed by its own key.
+	RoutingKey string `json:"routingKey,omitempty"`
 }
 
 // Phase summarizes the state of a resource.

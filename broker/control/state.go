@@ -276,7 +276,8 @@ func sameQueueSpec(a, b *QueueSpec) bool {
 }
 
 func sameConnectorSpec(a, b *ConnectorSpec) bool {
-	return string(appendConnectorSpec(nil, a)) == string(appendConnectorSpec(nil, b))
+	return a.Exchange == b.Exchange && a.RoutingKey == b.RoutingKey &&
+		string(appendConnectorSpec(nil, a)) == string(appendConnectorSpec(nil, b))
 }
 
 func sameStatus(a, b *Status) bool {

@@ -324,8 +324,8 @@ func ValidateConnector(name string, s ConnectorSpec) *Error {
 			return refuse("spec.policy", "value of %q %s", k, why)
 		}
 	}
-	if why := flaw(s.Queue, 1, NameMax); why != "" {
-		return refuse("spec.queue", "%s", why)
+	if field, why := s.destinationFlaw(); why != "" {
+		return refuse(field, "%s", why)
 	}
 	if why := flaw(s.Evidence, 1, textMax); why != "" {
 		return refuse("spec.evidence", "%s; say which evidence the other side gives", why)

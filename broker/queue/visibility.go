@@ -79,6 +79,14 @@ func (s *State) ListProducers() []ProducerInfo {
 // ListProducers is State.ListProducers.
 func (v *View) ListProducers() []ProducerInfo { return v.s.ListProducers() }
 
+// Low returns the lowest sequence of a producer that the queue has not forgotten, or 0 for an unknown id.
+func (s *State) Low(id string) uint64 {
+	if _, p := s.producers.find(id); p != nil {
+		return p.low
+	}
+	return 0
+}
+
 // Sequences returns a producer's lowest sequence that is neither stored nor forgotten, and the sequence after its
 // highest one. They differ if a message was stored after an earlier one was refused. Both are 1 for an unknown id,
 // unless it has a tombstone.

@@ -251,7 +251,14 @@ func (s sheet) exchange(e control.Exchange) {
 }
 
 func (s sheet) connector(it *adminclient.Resource, spec control.ConnectorSpec) {
-	s.row("spec", "%s %s · address %s · queue %s", spec.Protocol, spec.Direction, spec.Address, spec.Queue)
+	if spec.Exchange == "" {
+		s.row("spec", "%s %s · address %s · queue %s", spec.Protocol, spec.Direction, spec.Address, spec.Queue)
+	} else {
+		s.row("spec", "%s %s · address %s · exchange %s", spec.Protocol, spec.Direction, spec.Address, spec.Exchange)
+	}
+	if spec.RoutingKey != "" {
+		s.row("key", "%s", spec.RoutingKey)
+	}
 	s.row("evidence", "%s · loss %s", spec.Evidence, spec.Loss)
 	s.setBy(it)
 	for i, name := range slices.Sorted(maps.Keys(spec.Policy)) {

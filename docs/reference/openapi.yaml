@@ -3337,11 +3337,14 @@ components:
           type: string
         loss:
           type: string
+        exchange:
+          type: string
+        routingKey:
+          type: string
       required:
       - protocol
       - direction
       - address
-      - queue
       - evidence
       - loss
     ConnectorSpecInput:

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"weida/broker/wire"
@@ -17,7 +18,41 @@ const producerPrefix = "weida-exchange/"
 // ProducerID returns the producer id of the copies that an exchange makes for a client's id. It is the same on every
 // node. Queues store it, so it must never change.
 func ProducerID(exchange uint64, client [32]byte, id string) string {
-	return fmt.Sprintf("%s%x", producerPrefix, derive(exchange, client, id))
+	sum := derive(exchange, client, id)
+	if uid, ok := uidAfter(connectorPrefix, id); ok {
+		return fmt.Sprintf("%s%d-%x", producerPrefix, uid, sum[:connectorHashBytes])
+	}
+	return fmt.Sprintf("%s%x", producerPrefix, sum)
+}
+
+const (
+	// connectorPrefix starts the ids of ConnectorID.
+	connectorPrefix = "weida-connector/"
+	// connectorHashBytes leaves room for any uid in an id of wire.IDMax bytes.
+	connectorHashBytes = 13
+)
+
+// ConnectorID returns an id with which a connector publishes to an exchange. The producer id of its copies shows the
+// connector's uid, so that a queue can remove it with the connector. It must never change either.
+func ConnectorID(uid uint64, name string) string {
+	sum := sha256.Sum256([]byte(name))
+	return fmt.Sprintf("%s%d-%x", connectorPrefix, uid, sum[:connectorHashBytes])
+}
+
+// ConnectorOf returns the uid of the connector whose copies have a producer id, if there is one.
+func ConnectorOf(producerID string) (uid uint64, ok bool) {
+	return uidAfter(producerPrefix, producerID)
+}
+
+// uidAfter parses an id that has a prefix, a uid and a hyphen.
+func uidAfter(prefix, id string) (uint64, bool) {
+	rest, prefixed := strings.CutPrefix(id, prefix)
+	number, _, cut := strings.Cut(rest, "-")
+	if !prefixed || !cut {
+		return 0, false
+	}
+	uid, err := strconv.ParseUint(number, 10, 64)
+	return uid, err == nil
 }
 
 // IsProducerID reports whether a producer id is reserved for copies.

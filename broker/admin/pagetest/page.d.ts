@@ -90,8 +90,8 @@ interface ClientSpec extends Patterns {
 type Client = Resource<ClientSpec>;
 
 interface ConnectorSpec {
-  protocol: string; direction: string; address: string; queue: string; evidence: string; loss: string;
-  policy?: Record<string, string>;
+  protocol: string; direction: string; address: string; evidence: string; loss: string;
+  queue?: string; exchange?: string; routingKey?: string; policy?: Record<string, string>;
 }
 interface Connector extends Resource<ConnectorSpec> {
   activity?: {

@@ -66,6 +66,8 @@ type Progress struct {
 	Complete uint64
 	// Highest is the highest stored position. A message between the two may be missing.
 	Highest uint64
+	// Partial says that the message at Highest may be missing too: some queues behind an exchange may lack it.
+	Partial bool
 }
 
 // Credentials are read from the node's files before each connection. Unset fields are zero.

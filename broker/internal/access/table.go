@@ -10,6 +10,10 @@ import (
 
 // Table finds the principal of a key on one node. Its methods may be called from any goroutine.
 type Table struct {
+	// Connectors is the key of the trust list that may publish to every exchange. Only an admin can create a connector,
+	// and it stops when its creator loses that role. The field is set before the first lookup.
+	Connectors endpoint.Fingerprint
+
 	trust    *endpoint.Trust
 	clients  atomic.Pointer[clientSet]
 	follower *Follower // nil if no registry fills the table
@@ -54,7 +58,11 @@ func (t *Table) SetClients(clients []Principal) {
 // Client resources. Lookup never waits.
 func (t *Table) Lookup(key endpoint.Fingerprint) (Principal, bool) {
 	if role, ok := t.trust.Role(key); ok {
-		return Trusted(key, role), true
+		p := Trusted(key, role)
+		if key == t.Connectors {
+			p.Exchanges.Publish = allQueues
+		}
+		return p, true
 	}
 	p, ok := t.clients.Load().byKey[key]
 	return p, ok

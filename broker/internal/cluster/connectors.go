@@ -6,7 +6,9 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"log/slog"
+	"maps"
 	"reflect"
+	"slices"
 
 	"weida/broker/client"
 	"weida/broker/connector"
@@ -26,7 +28,7 @@ type connectorRuntime struct {
 	files     fsync.FS
 	log       *slog.Logger
 	client    func() client.Options
-	producers func(ctx context.Context, uid uint64) ([]string, error)
+	producers func(ctx context.Context, uid uint64) (map[string]driver.Progress, error)
 	registry  *registry.Registry
 	tasks     *tasks
 
@@ -86,7 +88,7 @@ func (c *connectorRuntime) scope(m *control.Metadata) string {
 }
 
 func (c *connectorRuntime) run(k *control.Connector) {
-	uid, queue := k.Metadata.UID, k.Spec.Queue
+	uid, queue, exchange := k.Metadata.UID, k.Spec.Queue, k.Spec.Exchange
 	ctx, cancel := context.WithCancel(c.tasks.ctx)
 	r := &runningConnector{name: k.Metadata.Name, spec: k.Spec, cancel: cancel}
 	log := newConnectorLog(c.log, r.name)
@@ -99,10 +101,12 @@ func (c *connectorRuntime) run(k *control.Connector) {
 		},
 		Producers: func(ctx context.Context) ([]string, error) {
 			if q, ok := c.registry.Queue(queue); ok {
-				return c.producers(ctx, q.Metadata.UID)
+				ids, err := c.producers(ctx, q.Metadata.UID)
+				return slices.Collect(maps.Keys(ids)), err
 			}
 			return nil, nil
 		},
+		Reach: func(ctx context.Context) connector.Reach { return c.reach(ctx, exchange) },
 	})
 	c.running[uid] = r
 	r.done = c.background(uid, func(context.Context) {

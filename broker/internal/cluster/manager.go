@@ -70,8 +70,9 @@ type Config struct {
 	Client func() client.Options
 	// ServeAdmin answers another node's Peers.Ask.
 	ServeAdmin func(ctx context.Context, request []byte) ([]byte, error)
-	// Producers lists the producer ids of the queue with a uid, as its leader knows them.
-	Producers func(ctx context.Context, uid uint64) ([]string, error)
+	// Producers lists the producer ids of the queue with a uid, as its leader knows them. Those of the copies of a
+	// connector have their progress.
+	Producers func(ctx context.Context, uid uint64) (map[string]driver.Progress, error)
 	// Observe is engine.Options.Observe for every queue. It may be nil.
 	Observe func(e wire.Evidence, latency time.Duration, messages int)
 

@@ -10,8 +10,10 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/engine"
+	"weida/broker/internal/access"
 	"weida/broker/internal/registry"
 	"weida/broker/queue"
+	"weida/internal/copies"
 )
 
 const (
@@ -97,16 +99,22 @@ func (o orphans) ofConnectors(q *engine.Queue, term *engine.LeaderTerm) (command
 	return commands
 }
 
-// isOrphan reports whether u is unused, and belongs to a deleted connector. Its id is connector-UID[-PARTITION].
+// isOrphan reports whether u is unused, and belongs to a deleted connector.
 func (o orphans) isOrphan(u *engine.Use) (deleted bool) {
-	rest, ok := strings.CutPrefix(u.ID, "connector-")
-	if !ok || u.Connected || u.Identity != o.connectors {
-		return false
-	}
-	number, _, _ := strings.Cut(rest, "-")
-	uid, err := strconv.ParseUint(number, 10, 64)
-	if err == nil {
+	if uid, ok := o.connectorOf(u); ok && !u.Connected {
 		o.registry.Read(func(s *control.State) { deleted = s.GroupRetired(uid) }) // all kinds share the uids
 	}
 	return deleted
+}
+
+// connectorOf returns the uid of the connector that u belongs to. Its id is connector-UID[-PARTITION], or that of the
+// copies that an exchange makes for the connector.
+func (o orphans) connectorOf(u *engine.Use) (uint64, bool) {
+	if u.Identity == access.ExchangeKey {
+		return copies.ConnectorOf(u.ID)
+	}
+	rest, ok := strings.CutPrefix(u.ID, "connector-")
+	number, _, _ := strings.Cut(rest, "-")
+	uid, err := strconv.ParseUint(number, 10, 64)
+	return uid, ok && err == nil && u.Identity == o.connectors
 }

@@ -43,6 +43,9 @@ func decode(m *goamqp.Message) (driver.Message, error) {
 		l.addText(headerTypes, l.types.Encode())
 	}
 	headers, err := driver.Pack(l.fields)
+	if err == nil && m.Header != nil && m.Header.Priority > defaultPriority { // weida has nothing below its default
+		headers = driver.WithPriority(headers, m.Header.Priority)
+	}
 	return driver.Message{Body: body, Headers: headers}, err
 }
 

@@ -11,6 +11,7 @@ import (
 	goamqp "github.com/Azure/go-amqp"
 
 	"weida/broker/connector/driver"
+	"weida/broker/wire"
 )
 
 // encode reverses decode. The error says why AMQP cannot carry the message unchanged.
@@ -53,6 +54,9 @@ func encode(sent driver.Sent, durable bool) (*goamqp.Message, error) {
 			return nil, fmt.Errorf("the header name %.40q occurs twice or is not UTF-8, which AMQP does not allow", f.Name)
 		}
 		properties[f.Name] = v
+	}
+	if p := m.Header.Priority; p > defaultPriority && min(p, wire.PriorityMax) == sent.Headers.Priority() {
+		delete(properties, wire.HeaderPriority) // a source has derived it from the field
 	}
 	m.ApplicationProperties = withoutPrefixes(properties)
 	return m, nil

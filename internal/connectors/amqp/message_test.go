@@ -42,6 +42,7 @@ func TestMessageSurvives(t *testing.T) {
 				AbsoluteExpiryTime: &never, GroupID: new("g"), GroupSequence: new(uint32(0)), ReplyToGroupID: new("h"),
 			},
 		},
+		"priority": {Data: one, Header: &goamqp.MessageHeader{Durable: true, Priority: 200}},
 		"types": {Data: one, ApplicationProperties: map[string]value{
 			"null": nil, "Bool": true, "u8": uint8(255), "u16": uint16(2), "u32": uint32(3), "u64": uint64(math.MaxUint64),
 			"i8": int8(-128), "i16": int16(-2), "i32": int32(-3), "i64": int64(math.MinInt64), "f32": float32(0.1),
@@ -92,6 +93,16 @@ func TestHeadersSurvive(t *testing.T) {
 	byKey := cmpopts.SortSlices(func(a, b wire.Header) bool { return a.Key < b.Key })
 	if diff := cmp.Diff(want, got.Headers, byKey); diff != "" {
 		t.Error(diff)
+	}
+}
+
+func TestPriorityAboveTheDefaultIsKept(t *testing.T) {
+	t.Parallel()
+	for priority, want := range map[uint8]uint8{0: 0, defaultPriority: 0, 5: 5, 200: wire.PriorityMax} {
+		got, err := decode(&goamqp.Message{Value: "", Header: &goamqp.MessageHeader{Priority: priority}})
+		if err != nil || got.Headers.Priority() != want {
+			t.Errorf("priority %d: %q, %v", priority, got.Headers, err)
+		}
 	}
 }
 

@@ -120,7 +120,7 @@ func (s *source) askQueue(
 		}
 		last := recordAt(p.Highest)
 		complete[i], highest[i] = recordAt(p.Complete+1), kgo.EpochOffset{Epoch: last.Epoch, Offset: last.Offset + 1}
-		if p.Complete+1 >= p.Highest {
+		if p.Complete >= p.Highest || p.Complete+1 == p.Highest && !p.Partial {
 			complete[i] = highest[i]
 		}
 	}

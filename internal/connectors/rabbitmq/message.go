@@ -13,10 +13,11 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker/connector/driver"
+	"weida/broker/wire"
 )
 
 // The headers for AMQP properties that have no shared name. A sink leaves the last three in the header table, because
-// as properties they would reorder, expire or refuse the message.
+// as properties they would reorder, expire or refuse the message. Only weida's own priority sets that property.
 const (
 	headerReplyTo    = "reply-to"
 	headerType       = "amqp-type"
@@ -45,11 +46,17 @@ func steers(name string) bool {
 		strings.HasPrefix(name, "x-basic-") || strings.HasPrefix(name, inertPrefix)
 }
 
+// receivedFromQueue also gives the message its priority. A stream has no priorities.
 func receivedFromQueue(d *amqp.Delivery) driver.Received {
 	for _, name := range deliveryHeaders {
 		delete(d.Headers, name)
 	}
-	return received(d)
+	if d.Headers[wire.HeaderPriority] == strconv.Itoa(int(d.Priority)) { // a sink has set the property from the header
+		d.Priority = 0
+	}
+	m := received(d)
+	m.Headers = driver.WithPriority(m.Headers, d.Priority)
+	return m
 }
 
 func received(d *amqp.Delivery) driver.Received {
@@ -137,7 +144,7 @@ func stringsOf(table amqp.Table, name string) (list [][]byte) {
 
 // publishing returns the routing key and the AMQP form of a message. An error means that the message is unfit.
 func (r *remote) publishing(m driver.Sent) (key string, p amqp.Publishing, err error) {
-	key, p = r.routingKey, amqp.Publishing{Body: m.Body, DeliveryMode: amqp.Persistent}
+	key, p = r.routingKey, amqp.Publishing{Body: m.Body, DeliveryMode: amqp.Persistent, Priority: m.Headers.Priority()}
 	hasKey := false
 	for _, f := range driver.Unpack(m.Headers) {
 		if f.Name == driver.HeaderKey && r.messageKey && !hasKey {

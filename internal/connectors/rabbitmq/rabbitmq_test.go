@@ -155,6 +155,24 @@ func TestRoutingByKey(t *testing.T) {
 	}
 }
 
+func TestPriorityPassesBothWays(t *testing.T) {
+	t.Parallel()
+	for priority, want := range map[uint8]uint8{0: 0, 3: 3, 200: wire.PriorityMax} {
+		first := receivedFromQueue(&amqp.Delivery{Priority: priority, MessageId: "m"})
+		_, p, err := new(remote).publishing(driver.Sent{Message: first.Message})
+		if err != nil || first.Headers.Priority() != want || p.Priority != want {
+			t.Errorf("priority %d: stored %q, published %+v, %v", priority, first.Headers, p, err)
+		}
+		second := receivedFromQueue(&amqp.Delivery{Priority: p.Priority, MessageId: p.MessageId, Headers: p.Headers})
+		if !reflect.DeepEqual(byName(second.Headers), byName(first.Headers)) {
+			t.Errorf("%q came back as %q", first.Headers, second.Headers)
+		}
+	}
+	if m := receivedFromStream(&amqp.Delivery{Priority: 3}, "s"); m.Headers.Priority() != 0 {
+		t.Errorf("a stream's message has the headers %q", m.Headers)
+	}
+}
+
 func TestTypedValuesBecomeText(t *testing.T) {
 	t.Parallel()
 	m := received(&amqp.Delivery{Priority: 3, Headers: amqp.Table{

@@ -7,8 +7,9 @@ import { ResourceList } from "./resourcelist.js";
 
 /** @param {Connector} connector */
 function row({ metadata, spec, status, activity }) {
-  const other = el("span", spec.protocol, " ", el("code", spec.address)), queue = ["queue ", queueLink(spec.queue)];
-  const [from, to] = spec.direction === "source" ? [other, queue] : [queue, other];
+  const other = el("span", spec.protocol, " ", el("code", spec.address));
+  const own = spec.queue ? ["queue ", queueLink(spec.queue)] : ["exchange ", el("code", spec.exchange)];
+  const [from, to] = spec.direction === "source" ? [other, own] : [own, other];
   const problems = activity?.reason ? [activity] : status.conditions ?? [];
   const policy = Object.entries(spec.policy ?? {}).map(([key, value]) => `${key}: ${value}`);
   return [
@@ -16,6 +17,7 @@ function row({ metadata, spec, status, activity }) {
       el("span.end", from, " → ", to)),
     el("dl.across", pairs([
       ["Direction", spec.direction], ["Evidence", activity?.evidence || spec.evidence], ["Accepted loss", spec.loss],
+      ...spec.routingKey ? [["Routing key", spec.routingKey]] : [],
       ...activity ? [
         ["Node", activity.node],
         ["Moved", `${format.counted(activity.messages, "message")}, ${format.bytes(activity.bytes)}`],
