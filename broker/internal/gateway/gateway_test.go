@@ -43,7 +43,7 @@ func TestRequestsReuseConnectionAndProducer(t *testing.T) {
 	publish := func(seq, offset uint64) {
 		t.Helper()
 		res := g.Publish(t.Context(), endpoint.Fingerprint{1}, &gateway.Request{
-			To: gateway.Destination{Name: "q"}, Want: wire.Stored(wire.Flushed), Producer: "p", Seq: seq,
+			Queue: "q", Want: wire.Stored(wire.Flushed), Producer: "p", Seq: seq,
 			Messages: make([]gateway.Message, 1),
 		})[0]
 		if res.Outcome != client.OK || res.Offset != offset {
@@ -78,7 +78,7 @@ func TestIdleProducersAreBoundedInMemory(t *testing.T) {
 	const most = gateway.IdleBytesMax / (batch * size)
 	for i := range most + 1 {
 		res := g.Publish(t.Context(), endpoint.Fingerprint{1}, &gateway.Request{
-			To: gateway.Destination{Name: "q"}, Want: wire.Stored(wire.Written), Producer: fmt.Sprint("p", i), Seq: 1,
+			Queue: "q", Want: wire.Stored(wire.Written), Producer: fmt.Sprint("p", i), Seq: 1,
 			Messages: messages,
 		})[batch-1]
 		if res.Outcome != client.OK {

@@ -50,7 +50,8 @@ type Destination struct {
 
 // Request publishes messages to one queue or exchange, in order.
 type Request struct {
-	To       Destination
+	Queue    string    // or the exchange
+	Exchange bool      // Queue names an exchange
 	Want     wire.Want // the zero value asks for the queue's durability
 	Within   time.Duration
 	Producer string // "" for none
@@ -105,7 +106,7 @@ func (r *Request) mayResend(i int, res client.Result) bool {
 	switch {
 	case r.Upload != nil && r.Upload.Begun():
 		return false
-	case r.To.Exchange: // the node has already tried each queue again
+	case r.Exchange: // the node has already tried each queue again
 		return res.Outcome == client.Refused && r.spoils(res)
 	case res.Outcome == client.Refused:
 		return leaderMoves(res.Err) || outdated(res.Err) || res.Err.Code == wire.BodyBroken || r.guessedWrong(res.Err)
@@ -118,7 +119,7 @@ func (r *Request) guessedWrong(e *wire.Error) bool { return r.guessed && e.Code 
 
 // spoils reports whether a result shows that its producer is of no further use.
 func (r *Request) spoils(res client.Result) bool {
-	if r.To.Exchange { // the failure of a copy, or the offer of its queue, says nothing about the producer
+	if r.Exchange { // the failure of a copy, or the offer of its queue, says nothing about the producer
 		return res.Err != nil && res.Copies() == nil && leaderMoves(res.Err)
 	}
 	return res.Err != nil && (leaderMoves(res.Err) || outdated(res.Err) || r.guessedWrong(res.Err))
@@ -187,7 +188,7 @@ func (g *Gateway) attempt(
 		return pending, err
 	}
 	defer g.release(c, r.purpose())
-	key := producerKey{c, r.To, r.Producer}
+	key := producerKey{c, Destination{r.Queue, r.Exchange}, r.Producer}
 	if r.shares() {
 		s, reused, err := g.join(limited, shareKey{key, r.Want, r.Within}, r)
 		if s != nil {

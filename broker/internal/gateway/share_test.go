@@ -17,7 +17,7 @@ import (
 
 func publishOne(ctx context.Context, g *gateway.Gateway, queue string, want wire.Want, body string) client.Result {
 	return g.Publish(ctx, endpoint.Fingerprint{1}, &gateway.Request{
-		To: gateway.Destination{Name: queue}, Want: want, Within: time.Minute, Seq: 1,
+		Queue: queue, Want: want, Within: time.Minute, Seq: 1,
 		Messages: []gateway.Message{{Body: []byte(body)}},
 	})[0]
 }

@@ -197,7 +197,7 @@ const seqMax = 1<<53 - 1
 
 // publishRequest reads the parameters that a publish and a batch share.
 func (x *call) publishRequest() (*gateway.Request, error) {
-	r := &gateway.Request{To: x.to, Producer: x.Query["producer"]}
+	r := &gateway.Request{Queue: x.to.Name, Exchange: x.to.Exchange, Producer: x.Query["producer"]}
 	var wantErr, seqErr, withinErr, unroutableErr error
 	r.AllowUnroutable, unroutableErr = x.Flag("allowUnroutable")
 	if x.Given("want") {
