@@ -51,7 +51,9 @@ var frameCases = map[wire.Type]frameCase{
 	wire.TypeOpenInstance: {needs: access.Publish, frame: func(q string) wire.Frame {
 		return &wire.OpenProducer{Queue: q, Producer: "p", Want: flushed, Instance: 7}
 	}},
-	wire.TypeOpenExchange: {needs: onExchange, frame: func(q string) wire.Frame { return &wire.OpenExchange{Exchange: q} }},
+	wire.TypeOpenExchange: {needs: onExchange, frame: func(q string) wire.Frame {
+		return &wire.OpenExchange{Exchange: q}
+	}},
 	wire.TypeRetire: {needs: access.Publish, frame: func(q string) wire.Frame {
 		return &wire.Retire{Queue: q, Producer: "kept"}
 	}},

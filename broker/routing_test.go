@@ -127,8 +127,9 @@ func TestRoutingRefusesBadInput(t *testing.T) {
 	r.MakeQueue("q", control.QueueSpec{Replicas: 1})
 	r.MakeQueue("small", control.QueueSpec{Replicas: 1, Limits: control.QueueLimits{MessageBytes: 3}})
 	r.MakeExchange("y", control.ExchangeFanout, control.Binding{Queue: "q"})
-	r.MakeExchange("x", control.ExchangeDirect, control.Binding{Queue: "q", Key: "k"}, control.Binding{Exchange: "y", Key: "k"},
-		control.Binding{Queue: "q", Key: "small"}, control.Binding{Queue: "small", Key: "small"})
+	r.MakeExchange("x", control.ExchangeDirect, control.Binding{Queue: "q", Key: "k"},
+		control.Binding{Exchange: "y", Key: "k"}, control.Binding{Queue: "q", Key: "small"},
+		control.Binding{Queue: "small", Key: "small"})
 	r.Bind("y", control.Binding{Exchange: "x"})
 	r.expectRouted(c, withKey("k", "a cycle"), "ok q@0")
 	r.expectRouted(c, withKey("small", "four"), "refused too_large")

@@ -237,7 +237,8 @@ func (d *decoder) bind() *Bind {
 	return c
 }
 
-// writeBindings adds the uids of the ends, the key and the creators of each binding, in the order of routing.Table.From.
+// writeBindings adds the uids of the ends, the key and the creators of each binding, in the order of
+// routing.Table.From.
 func writeBindings(s *State, add func([]byte)) {
 	var value []byte
 	for _, e := range s.Exchanges() {

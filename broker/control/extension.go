@@ -29,7 +29,8 @@ var (
 		{tag: 16, name: "the deduplication", write: writeMutationDeduplication, read: readMutationDeduplication},
 		{tag: 24, name: "the spec of an exchange", write: writeMutationExchange, read: readMutationExchange},
 		{
-			tag: 25, name: "permissions on exchanges", write: writeMutationExchangePermissions, read: readMutationExchangePermissions,
+			tag: 25, name: "permissions on exchanges",
+			write: writeMutationExchangePermissions, read: readMutationExchangePermissions,
 		},
 		{tag: 27, name: "a source's exchange", write: writeMutationConnectorExchange, read: readMutationConnectorExchange},
 	}

@@ -64,7 +64,7 @@ func (b *backlog) add(c messageCopy) bool {
 }
 
 func stalled() *wire.Error {
-	return &wire.Error{Code: wire.Overloaded, Detail: "The queue has not answered for a second, and many copies wait for it"}
+	return &wire.Error{Code: wire.Overloaded, Detail: "The queue has not answered for a second, and many copies wait"}
 }
 
 // overfullLocked reports whether the queue has stalled, and the backlog with further copies would exceed its limits.

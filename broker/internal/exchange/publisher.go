@@ -72,7 +72,7 @@ func (p *Publisher) update(s *control.State) {
 	}
 }
 
-// Route returns a message with its queues, or refuses it as a whole. It keeps nothing of f, and does not look at a body.
+// Route returns a message with its queues, or refuses it as a whole. It keeps nothing of f, and reads no body.
 func (p *Publisher) Route(f *wire.Publish) (*Message, *wire.Error) {
 	m := &Message{router: p.router, began: time.Now()}
 	key, refused := p.describe(&m.message, f)
