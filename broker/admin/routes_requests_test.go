@@ -218,7 +218,7 @@ func TestEveryFieldIsRead(t *testing.T) {
 	}
 	c := control.ConnectorSpec{
 		Protocol: "p", Direction: "d", Address: "a", Policy: map[string]string{"k": "v"}, Queue: "q",
-		Evidence: "e", Loss: "l",
+		Evidence: "e", Loss: "l", Exchange: "x", RoutingKey: "k",
 	}
 	for _, v := range []any{q, c} {
 		for i := range reflect.ValueOf(v).NumField() {

@@ -67,6 +67,7 @@ func commands() []Command {
 	mutation.By, mutation.Queue.Compression, mutation.Queue.Deduplication = "", "", Deduplication{}
 	mutation.Queue.Delivery = addedPolicyFields.Without(mutation.Queue.Delivery)
 	mutation.Exchange, mutation.Client.Exchanges = nil, ExchangePermissions{}
+	mutation.Connector.Exchange, mutation.Connector.RoutingKey = "", ""
 	old := &Observe{Kind: KindQueue, UID: 7, Generation: 1, Status: Status{
 		Phase: Ready, Placement: []Replica{{Node: "n", Disk: "d", Owner: true}}, Conditions: []Condition{{"t", "r", "m"}},
 	}}

@@ -3366,12 +3366,15 @@ components:
           type: string
         loss:
           type: string
+        exchange:
+          type: string
+        routingKey:
+          type: string
       additionalProperties: false
       required:
       - protocol
       - direction
       - address
-      - queue
       - evidence
       - loss
     ConsensusSettings:
