@@ -79,7 +79,8 @@ func (s *scene) exchangesAndPriorities() {
 	o := patient
 	o.AllowUnroutable = true
 	r = c.PublishBatchToExchange(s.queue, []driver.Message{
-		{Text: "small", RoutingKey: "a.small", Priority: 2}, text("unroutable"),
+		{Text: "small", RoutingKey: "a.small", Priority: 2},
+		text("unroutable"),
 		{Bytes: randomBytes(1<<20 + 1), RoutingKey: "a.ü &+", Priority: 31},
 	}, o)
 	must(s.t, r.Err())
