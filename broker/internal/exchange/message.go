@@ -15,8 +15,10 @@ const (
 	// CopyWithin is how long a copy waits for further replicas, unless its message says otherwise. It ends before the
 	// target's patience, so that a stored copy is below_request instead of indeterminate.
 	CopyWithin = 3 * time.Second
-	// copyRate is the bytes per second at which the copies of a message have to be stored.
-	copyRate = 8 << 20
+	// copyRate is the bytes per second at which the copies of a large body have to be stored.
+	copyRate = 1 << 20
+	// copyTimeMax limits the time that they get for that.
+	copyTimeMax = time.Minute
 )
 
 // Message is a message that has been routed.
@@ -75,9 +77,12 @@ func (c messageCopy) waitsForReplicas() bool {
 	return c.message.Want.Replicas > c.queue().offer.Replicas/2+1
 }
 
-// grace is how much longer than others the copy may take: for its bytes, and for the Within of its message.
+// grace is how much longer than others the copy may take: for a large body, and for the Within of its message.
 func (c messageCopy) grace() time.Duration {
-	grace := time.Duration(c.size()*len(c.queues)/(copyRate/1000)) * time.Millisecond
+	var grace time.Duration
+	if c.size() > wire.InlineMax {
+		grace = min(time.Duration(c.size()/(copyRate/1000)*len(c.queues))*time.Millisecond, copyTimeMax)
+	}
 	if c.waitsForReplicas() {
 		grace += c.message.Within
 	}
