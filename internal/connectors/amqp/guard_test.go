@@ -129,20 +129,30 @@ func TestLargeMessagesWaitInBroker(t *testing.T) {
 	body := bytes.Repeat([]byte("large"), 300<<10)
 	opened, _ := s.(*source)
 	opened.guard.waiting.Add(prefetchBytes - int64(len(body)))
+	toSend := make(chan int, 3)
+	defer close(toSend)
 	go func() {
-		for range 3 {
-			l.transferIn(60_000, dataSection(body))
+		for n := range toSend {
+			for range n {
+				l.transferIn(60_000, dataSection(body))
+			}
 		}
 	}()
+	toSend <- 3
 	for range 2 { // Close finds the guard paused
 		for opened.guard.waiting.Load() < prefetchBytes {
 			time.Sleep(time.Millisecond)
 		}
 		time.Sleep(20 * time.Millisecond)
+		if excess := opened.guard.waiting.Load() - prefetchBytes; excess >= int64(len(body)) {
+			t.Fatalf("the guard has read %d bytes beyond its limit", excess)
+		}
+		// The next message may arrive as soon as Receive has taken one, and join the batch.
 		batch, err := s.Receive(deadline(t))
-		if err != nil || len(batch) != 1 || !bytes.Equal(batch[0].Body, body) {
+		if err != nil || len(batch) == 0 || !bytes.Equal(batch[0].Body, body) {
 			t.Fatalf("Receive gives %d messages and %v", len(batch), err)
 		}
+		toSend <- len(batch)
 	}
 }
 
