@@ -41,6 +41,7 @@ type Checker struct {
 
 	registries      map[string]*registry // by name; only with SingleNode
 	registryVersion uint64
+	routing         routing
 	replicas        replicas
 	liveness        liveness
 }
@@ -57,6 +58,7 @@ type call struct {
 	mark
 	queue      *queue
 	publish    publishCall
+	route      *routedSend
 	settle     settleCall
 	purgeBound uint64
 	endFault   func(Time)
@@ -72,6 +74,10 @@ func New(o Options) *Checker {
 	}
 	c.out.report.Rules, c.out.report.Counted.Faults = make(map[Rule]Tally), make(map[FaultKind]int)
 	c.replicas = replicas{findings: &c.out, groups: make(map[uint64]*group), open: make(map[dumpID]*dump)}
+	c.routing = routing{
+		findings: &c.out, bindings: make(map[string][]*binding), messages: make(map[identity]*routed),
+		onDisk: make(map[Digest]*routed),
+	}
 	c.liveness = liveness{findings: &c.out, limit: o.HealMax}
 	return c
 }
@@ -127,6 +133,19 @@ func (c *Checker) Add(l *Line) {
 		if p := end[*Publish](c, e.Ref); p != nil {
 			c.answer(p, e)
 		}
+	case *Route:
+		c.begin(e.Ref, &call{route: c.routing.send(e)})
+	case *Routed:
+		if p := end[*Route](c, e.Ref); p != nil {
+			c.routing.answer(p.route, e, c.answer)
+		}
+	case *Bind:
+		c.begin(e.Ref, &call{})
+		c.routing.bind(e, c.queue(e.Queue))
+	case *Bound:
+		if p := end[*Bind](c, e.Ref); p != nil {
+			c.routing.bound(p.event.(*Bind), p.began)
+		}
 	case *Opened:
 		c.queue(e.Queue).placement.opened(e)
 	case *Deliver:
@@ -169,6 +188,7 @@ func (c *Checker) Add(l *Line) {
 	case *FaultDone:
 		if p := end[*Fault](c, e.Ref); p != nil {
 			p.endFault(l.T)
+			c.routing.crash(p.event.(*Fault).Fault)
 		}
 	case *Boot:
 		c.booted = l.T
@@ -178,7 +198,7 @@ func (c *Checker) Add(l *Line) {
 	case *Dump:
 		c.replicas.begin(e)
 	case *Entry:
-		c.replicas.entry(e)
+		c.replicas.entry(c.routing.withoutHeaders(e))
 	case *DumpEnd:
 		c.dumpEnd(e)
 	case *Healed:
@@ -224,7 +244,7 @@ func (c *Checker) queue(id Queue) *queue {
 			}
 			c.names[id.Name] = nil
 		}
-		q = newQueue(&scope{Queue: id, findings: &c.out, faults: &c.faults}, &c.options)
+		q = newQueue(&scope{Queue: id, findings: &c.out, faults: &c.faults}, &c.options, &c.routing)
 		c.queues[id.UID] = q
 		c.names[id.Name] = append(c.names[id.Name], q)
 	}
@@ -266,6 +286,7 @@ func (c *Checker) audit(e *Audit) {
 func (c *Checker) fault(e *Fault) {
 	c.out.report.Counted.Faults[e.Fault]++
 	c.begin(e.Ref, &call{endFault: c.faults.begin(e, c.out.now())})
+	c.routing.crash(e.Fault)
 	// A running node may store a few messages after it has confirmed a deletion. A restarted one may not.
 	for _, r := range c.registries {
 		if e.Fault == Kill && r.last != nil && r.last.Deleting {
@@ -423,6 +444,9 @@ func (c *Checker) Finish() *Report {
 	c.CheckDisks()
 	for id := range c.replicas.open {
 		c.out.unchecked("the dump of group %d on %s has no end", id.group, id.node)
+	}
+	if c.liveness.healed > 0 {
+		c.routing.checkCompletion()
 	}
 	c.liveness.checkHealth()
 	return &c.out.report

@@ -14,7 +14,8 @@ import (
 var events = []Event{
 	new(Publish), new(Answer), new(Deliver), new(Settle), new(Settled), new(Purge), new(Purged), new(Change),
 	new(Changed), new(Fault), new(FaultDone), new(Boot), new(Lost), new(Audit), new(Dump), new(Entry), new(DumpEnd),
-	new(Healed), new(Health), new(Opened), new(Failure), new(Lookup), new(DataLoss), new(Recovered),
+	new(Healed), new(Health), new(Opened), new(Failure), new(Lookup), new(DataLoss), new(Recovered), new(Route),
+	new(Routed), new(Bind), new(Bound),
 }
 
 // head is the start of every line.

@@ -4,7 +4,12 @@ package history
 type deliveries struct {
 	*scope
 	reports  *reports
-	sessions map[string]place // the last first delivery of each session
+	sessions map[sessionPriority]place // the last first delivery
+}
+
+type sessionPriority struct {
+	session  string
+	priority uint8
 }
 
 // delivery is one attempt of one message.
@@ -64,7 +69,8 @@ func (x *deliveries) checkOrder(m *message, e *Deliver) {
 	if e.Attempt != 1 || e.Session == "" {
 		return
 	}
-	last, ok := x.sessions[e.Session]
+	id := sessionPriority{e.Session, e.Priority}
+	last, ok := x.sessions[id]
 	if ok && last.offset > e.Offset && m.began < e.Withdrawn {
 		return
 	}
@@ -76,7 +82,7 @@ func (x *deliveries) checkOrder(m *message, e *Deliver) {
 		x.violate(DeliveryOrder, []mark{last.mark}, "%v, session %s: the first delivery of offset %d comes after that of "+
 			"offset %d", x.scope, e.Session, e.Offset, last.offset)
 	}
-	x.sessions[e.Session] = place{e.Offset, e.Term, x.now(), x.here()}
+	x.sessions[id] = place{e.Offset, e.Term, x.now(), x.here()}
 }
 
 // counted checks the number of deliveries that an audit shows for m.

@@ -20,6 +20,7 @@
 //	operations   linearizability of small histories
 //	admission    limits and error codes of a single node
 //	registry     versions, generations and specs of queue resources
+//	routing      the queues that an exchange's message reaches, and its retries
 //	replicas     disk dumps, compared with each other and with evidence
 //	liveness     recovery after the last fault
 //

@@ -70,6 +70,48 @@ type Answer struct {
 	Repeat    bool      `json:"repeat,omitempty"` // the queue has recognized the message's key
 }
 
+// Route starts a first or repeated send of a message to an exchange. A history has at most one such exchange.
+type Route struct {
+	Ref        uint64 `json:"ref"`
+	Message           // as the queues show its copies
+	RoutingKey string `json:"routingKey"`
+	Priority   uint8  `json:"priority,omitempty"`
+	// Key is the idempotency key, which a message without a producer id must have.
+	Key  string   `json:"key,omitempty"`
+	Want Evidence `json:"want"` // zero for the durability of each queue
+	// OnDisk is the digest of its encoded headers and its body together. An Entry shows a copy with that digest.
+	OnDisk Digest `json:"onDisk"`
+}
+
+// Routed ends a Route.
+type Routed struct {
+	Ref      uint64         `json:"ref"`
+	Outcome  client.Outcome `json:"outcome"`
+	Evidence Evidence       `json:"evidence,omitzero"`
+	Code     wire.Code      `json:"code,omitempty"` // set unless the outcome is ok
+	Copies   []Copy         `json:"copies,omitempty"`
+}
+
+// Copy is the result of a Route in one queue.
+type Copy struct {
+	Queue  string `json:"queue"`
+	Result Answer `json:"result"` // without Ref
+}
+
+// Bind starts a change of bindings after which a routing key reaches a queue or, with Remove, no longer does. The queue
+// must not be deleted, and the previous Bind of that key and queue must have ended.
+type Bind struct {
+	Ref uint64 `json:"ref"`
+	Queue
+	RoutingKey string `json:"routingKey"`
+	Remove     bool   `json:"remove,omitempty"`
+}
+
+// Bound ends a Bind when every node has applied it. Until then, a node that is cut off routes by its older bindings.
+type Bound struct {
+	Ref uint64 `json:"ref"`
+}
+
 // Opened records the next sequence that a queue reported to a producer.
 type Opened struct {
 	Queue
@@ -84,7 +126,8 @@ type Deliver struct {
 	// Session is unique to one attachment of one consumer. If it is empty, rule DeliveryOrder is not checked.
 	Session string `json:"session"`
 	Stored
-	Attempt uint64 `json:"attempt"` // counts from 1
+	Attempt  uint64 `json:"attempt"` // counts from 1
+	Priority uint8  `json:"priority,omitempty"`
 	// Sole means that the queue has one consumer, so deliveries are recorded in the order the queue made them.
 	Sole bool `json:"sole,omitempty"`
 	// Withdrawn is the latest time in this session at which another subscription may have withdrawn deliveries. A
@@ -331,6 +374,10 @@ type Evidence struct{ wire.Evidence }
 
 func (*Publish) name() string   { return "publish" }
 func (*Answer) name() string    { return "answer" }
+func (*Route) name() string     { return "route" }
+func (*Routed) name() string    { return "routed" }
+func (*Bind) name() string      { return "bind" }
+func (*Bound) name() string     { return "bound" }
 func (*Opened) name() string    { return "opened" }
 func (*Deliver) name() string   { return "deliver" }
 func (*Settle) name() string    { return "settle" }

@@ -45,6 +45,12 @@ func samples() []Event {
 		},
 		&Entry{Node: "n1", Group: 7, Index: 3, Term: 2, Sum: DigestOf(nil), Adds: []Stored{s}, Missing: []uint64{9}},
 		&DumpEnd{Node: "n1", Group: 7, Last: 3, LastTerm: 2, Commit: 2, Next: 10, State: DigestOf(nil)},
+		&Route{Ref: 7, Message: m, RoutingKey: "a.b", Priority: 3, Key: "k", Want: Of(wire.Stored(wire.Written))},
+		&Routed{Ref: 7, Outcome: client.Partial, Code: wire.PartlyStored, Copies: []Copy{
+			{"q", Answer{Outcome: client.Refused, Code: wire.QueueFull}},
+		}},
+		&Bind{Ref: 8, Queue: q, RoutingKey: "a.b", Remove: true},
+		&Bound{Ref: 8},
 		&Healed{},
 		&Opened{q, "p", 4},
 		&Failure{q, "open", wire.NotReady, "text", true},

@@ -52,7 +52,7 @@ type operations struct {
 	limit      int // negative if the rule is disabled
 	list       []porcupine.Operation
 	overflowed bool
-	purged     bool // the model has no purge
+	unmodelled bool // the queue had a purge or copies with priorities, which the model lacks
 }
 
 // record adds an operation that began at a time. If it is done, it ends now.
@@ -74,7 +74,7 @@ func (x *operations) record(began Time, o op) {
 
 // check searches for a linearization. The model does not cover queues that may have lost data.
 func (x *operations) check(o *Options, shown mark) {
-	if len(x.list) == 0 || x.purged || x.mayRewind(0) {
+	if len(x.list) == 0 || x.unmodelled || x.mayRewind(0) {
 		return
 	}
 	model := linearModel(x.list)

@@ -13,6 +13,9 @@ type message struct {
 	gapless bool
 	keyed   bool
 
+	routed   bool // it is a copy that an exchange has made
+	priority uint8
+
 	sends, open, refused int  // all sends, those without an answer, and those refused
 	began                Time // of the first send
 	published            mark
@@ -69,11 +72,17 @@ func (x *proof) raise(y proof) {
 	}
 }
 
+// label names a message in a violation.
+func (m *Message) label() string {
+	if m.Producer == "" {
+		return "with digest " + m.Digest.String()[:8]
+	}
+	return fmt.Sprintf("%s/%d", m.Producer, m.Seq)
+}
+
 func (m *message) String() string {
-	who := "with digest " + m.Digest.String()[:8]
-	if m.Producer != "" {
-		who = fmt.Sprintf("%s/%d", m.Producer, m.Seq)
-	} else if m.stream != "" {
+	who := m.label()
+	if m.Producer == "" && m.stream != "" {
 		who += " of stream " + m.stream
 	}
 	return fmt.Sprintf("message %s of queue %s (uid %d)", who, m.queue.Name, m.queue.UID)

@@ -39,8 +39,8 @@ func (o *ordering) check(excused func(*message) bool) {
 			if m.gapless && len(m.places) == 0 && !m.alwaysRefused() && !excused(m) {
 				skipped = m
 			}
-			if len(m.places) == 0 || m.sends > 1 {
-				continue // a resent message may be stored after later ones
+			if len(m.places) == 0 || m.sends > 1 || m.routed {
+				continue // a resent message may be stored after later ones, and a resend by the client may add a copy
 			}
 			o.checked(Order)
 			if skipped != nil {

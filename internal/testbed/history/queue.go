@@ -22,16 +22,17 @@ type queue struct {
 	progress   progress
 
 	options  *Options
+	routing  *routing
 	replicas int  // 0 if unknown
 	moved    Time // when its replicas were last changed
 	closed   Time // since when it must store no new message; 0 if it is open
 	closing  mark
 }
 
-func newQueue(s *scope, o *Options) *queue {
+func newQueue(s *scope, o *Options, exchange *routing) *queue {
 	r := &reports{scope: s}
 	return &queue{
-		scope: s, options: o, reports: r,
+		scope: s, options: o, reports: r, routing: exchange,
 		placement: placement{
 			scope: s, messages: make(map[identity]*message), offsets: make(map[uint64]*message),
 			producers: make(map[string]sequences), reports: r,
@@ -39,7 +40,7 @@ func newQueue(s *scope, o *Options) *queue {
 		retention: retention{
 			scope: s, reports: r, required: make(map[*message]bool), undecided: make(map[*message]bool),
 		},
-		deliveries: deliveries{scope: s, reports: r, sessions: make(map[string]place)},
+		deliveries: deliveries{scope: s, reports: r, sessions: make(map[sessionPriority]place)},
 		ordering:   ordering{scope: s, streams: make(map[string][]*message)},
 		accounting: accounting{scope: s, since: window{began: s.now()}},
 		admission:  admission{scope: s},
@@ -55,16 +56,31 @@ type publishCall struct {
 }
 
 func (q *queue) publish(e *Publish) publishCall {
-	m := q.placement.send(e)
-	if q.report.Counted.Published++; m.sends > 1 {
+	p := q.send(e)
+	if q.report.Counted.Published++; p.m.sends > 1 {
 		q.report.Counted.Resent++
-	} else {
+	}
+	return p
+}
+
+// send records a send that may reach the queue.
+func (q *queue) send(e *Publish) publishCall {
+	m := q.placement.send(e)
+	if m.sends == 1 {
 		q.ordering.add(m)
 	}
 	p := publishCall{m, e.Want.Evidence, q.admission.send(m)}
 	q.retention.sent(m)
 	q.progress.used, q.progress.lastSend = true, q.here()
 	return p
+}
+
+// unanswered ends a send to an exchange whose answer does not name the queue.
+func (q *queue) unanswered(m *message, refused bool) {
+	if m.open--; refused {
+		m.refused++
+		q.placement.checkRefused(m)
+	}
 }
 
 func (q *queue) answer(c *call, e *Answer) {
@@ -76,7 +92,7 @@ func (q *queue) answer(c *call, e *Answer) {
 	switch e.Outcome {
 	case client.OK, client.BelowRequest:
 		q.checked(Held)
-		if e.Evidence.Covers(want) != (e.Outcome == client.OK) {
+		if !want.IsZero() && e.Evidence.Covers(want) != (e.Outcome == client.OK) {
 			q.violate(Held, m.shown(c.mark), "%v asked for %v and got %v with outcome %s", m, want, e.Evidence, e.Outcome)
 		}
 		if e.Outcome == client.OK {
@@ -163,6 +179,9 @@ func (q *queue) locate(m *message, offset, term uint64, stale bool) *message {
 
 // show checks a message that a delivery, an audit or a dump shows. It returns nil if no such message was published.
 func (q *queue) show(s *Stored, how string) *message {
+	if !q.routing.mayHold(q, s, how) {
+		return nil
+	}
 	m := q.placement.identify(s, how)
 	if m == nil {
 		return nil
@@ -179,6 +198,9 @@ func (q *queue) deliver(e *Deliver) {
 		q.report.Counted.Redelivered++
 	}
 	if m := q.show(&e.Stored, "delivers"); m != nil {
+		if e.Priority != m.priority {
+			q.violate(Phantom, m.shown(), "%v has priority %d, but is delivered with %d", m, m.priority, e.Priority)
+		}
 		q.retention.checkNotBack(m)
 		q.deliveries.deliver(m, e)
 		q.operations.record(m.began, op{kind: opDeliver, m: m, fate: Done, offset: e.Offset, attempt: e.Attempt})
@@ -251,7 +273,7 @@ func (q *queue) settled(c *call, e *Settled) {
 // purge starts a purge and returns the offset below which every message was stored before it.
 func (q *queue) purge() (bound uint64) {
 	q.retention.purging++
-	q.operations.purged = true
+	q.operations.unmodelled = true
 	q.accounting.since.purged.possible += unbounded
 	return max(q.accounting.base.In, q.accounting.since.next)
 }

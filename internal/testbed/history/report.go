@@ -54,7 +54,15 @@ type Counted struct {
 	Changes, ChangesRefused, Created, Deleted             int
 	Audits, Audited, Dumps, Entries                       int
 	Faults                                                map[FaultKind]int
+
+	// Routed counts the messages to an exchange. The counts above have each copy that an answer names.
+	Routed            int
+	Partial, Doubtful Retried // those messages that ended as partial or as indeterminate
+	Binds             int     // changes of bindings that every node has applied
 }
+
+// Retried counts the messages that needed a retry, and those that a retry has completed.
+type Retried struct{ Messages, Completed int }
 
 // Part says where lost messages lie among a producer's surviving ones, which points at the cause.
 type Part string
@@ -87,6 +95,11 @@ func (r *Report) Table() string {
 	row("events, duration\t%d, %v", n.Events, (n.Last - n.First).duration())
 	row("published: confirmed, below request\t%d: %d, %d", n.Published, n.Confirmed, n.Below)
 	row("refused, indeterminate\t%d, %d", n.Refused, n.Unknown)
+	if n.Routed > 0 {
+		row("messages to an exchange, changes of bindings\t%d, %d", n.Routed, n.Binds)
+		row("of these partial, completed by a retry\t%d, %d", n.Partial.Messages, n.Partial.Completed)
+		row("of these indeterminate, completed by a retry\t%d, %d", n.Doubtful.Messages, n.Doubtful.Completed)
+	}
 	row("delivered, redelivered, settled\t%d, %d, %d", n.Delivered, n.Redelivered, n.Settled)
 	row("queue audits, disk dumps, log entries\t%d, %d, %d", n.Audits, n.Dumps, n.Entries)
 	row("faults\t%s", r.faults())

@@ -22,10 +22,10 @@ const (
 	// Agreement requires that replicas hold the same entries and that idle replicas hold all of them.
 	Agreement Rule = "Q4"
 	// Order requires that a producer's messages that were sent once are stored in order, and that a gapless stream
-	// skips none.
+	// skips none. It does not cover the copies that an exchange makes.
 	Order Rule = "Q5"
-	// DeliveryOrder requires that the first deliveries within a session have ascending offsets, except those that
-	// another subscription may have withdrawn.
+	// DeliveryOrder requires that the first deliveries of each priority within a session have ascending offsets,
+	// except those that another subscription may have withdrawn.
 	DeliveryOrder Rule = "Q5b"
 	// Duplicates requires that each sequence of a producer id, and each idempotency key, is stored once.
 	Duplicates Rule = "Q6"
@@ -64,6 +64,15 @@ const (
 	Registry Rule = "Q15"
 )
 
+// The rules for a history with an exchange. The other rules apply to each copy of its messages.
+const (
+	// Routing requires that a message has a copy for every queue that was bound throughout its send, and none in a queue
+	// that was not bound. Its outcome and its evidence must follow from those of its copies.
+	Routing Rule = "Q16"
+	// Completion requires that after the faults a retry completes every partial or indeterminate message.
+	Completion Rule = "Q17"
+)
+
 // rules lists all rules in the order of the report's table.
 var rules = []struct {
 	Rule
@@ -94,4 +103,6 @@ var rules = []struct {
 	{Limit, "limits are enforced exactly", true},
 	{Errors, "every error has a cause", true},
 	{Registry, "resources change only as requested", true},
+	{Routing, "copies go to the bound queues", true},
+	{Completion, "a retry adds the missing copies", true},
 }

@@ -69,7 +69,7 @@ func (a *Attachment) handle(ctx context.Context, d *client.Delivery, verb histor
 	}
 	delivered := &history.Deliver{
 		Queue: a.Queue, Subscription: a.Options.Subscription, Session: a.Session, Stored: stored, Attempt: d.Attempt,
-		Sole: a.Sole,
+		Priority: d.Priority(), Sole: a.Sole,
 	}
 	if a.withdrawn != nil {
 		delivered.Withdrawn = a.withdrawn()

@@ -66,16 +66,24 @@ func (m *Message) body() []byte {
 // producer does not take the message, the result is a refusal and Send also returns the error.
 func (m *Message) Send(ctx context.Context, p *client.Producer, done func(client.Result)) error {
 	answered := m.Record()
+	return sendOrRefuse(ctx, p, m.clientMessage(), func(r client.Result) {
+		answered(r)
+		done(r)
+	})
+}
+
+func (m *Message) clientMessage() client.Message {
 	out := client.Message{Bytes: m.body(), Want: m.Want.Evidence, Seq: m.Seq, Within: m.Within, IdempotencyKey: m.Key}
 	if m.Length > wire.InlineMax || m.number%2 == 0 { // a small body may be passed in either way
 		out.Body, out.Length = bytes.NewReader(out.Bytes), m.Length
 		out.Bytes = nil
 	}
-	report := func(r client.Result) {
-		answered(r)
-		done(r)
-	}
-	err := p.Send(ctx, out, report)
+	return out
+}
+
+// sendOrRefuse is p.Send, but it also reports a message that the producer does not take.
+func sendOrRefuse(ctx context.Context, p *client.Producer, m client.Message, report func(client.Result)) error {
+	err := p.Send(ctx, m, report)
 	if err != nil {
 		report(client.Result{Outcome: client.Refused, Err: &wire.Error{Code: wire.ConnectionLost, Detail: err.Error()}})
 	}
@@ -100,13 +108,16 @@ func (m *Message) Record() (answered func(client.Result)) {
 	e.Ref = m.history.Ref()
 	m.history.Note(&e)
 	return func(r client.Result) {
-		a := &history.Answer{
+		m.history.Note(&history.Answer{
 			Ref: e.Ref, Outcome: r.Outcome, Evidence: history.Of(r.Evidence), Committed: r.Committed, Offset: r.Offset,
-			Term: r.Term, Repeat: r.Repeat,
-		}
-		if r.Err != nil {
-			a.Code = r.Err.Code
-		}
-		m.history.Note(a)
+			Term: r.Term, Code: resultCode(r.Err), Repeat: r.Repeat,
+		})
 	}
+}
+
+func resultCode(err *wire.Error) wire.Code {
+	if err == nil {
+		return wire.OK
+	}
+	return err.Code
 }

@@ -165,24 +165,24 @@ func (p *producer) message(seq uint64, lengthMin int, want wire.Want) *Message {
 		length := CompressibleLength(p.rng.IntN(4000))
 		return NewMessage(p.History, p.queue.Queue, p.id, seq, length, want).Compressible()
 	}
-	return NewMessage(p.History, p.queue.Queue, p.id, seq, max(p.length(), lengthMin), want)
+	return NewMessage(p.History, p.queue.Queue, p.id, seq, max(randomLength(p.rng), lengthMin), want)
 }
 
-// length is mostly small, sometimes zero, and sometimes too large for a frame.
-func (p *producer) length() int {
-	switch v := p.rng.IntN(400); {
+// randomLength is mostly small, sometimes zero, and sometimes too large for a frame.
+func randomLength(rng *rand.Rand) int {
+	switch v := rng.IntN(400); {
 	case v < 1:
-		return 960<<10 + p.rng.IntN(256<<10) // the largest medium bodies, and bodies with a file of their own
+		return 960<<10 + rng.IntN(256<<10) // the largest medium bodies, and bodies with a file of their own
 	case v < 4:
-		return 64<<10 + p.rng.IntN(136<<10)
+		return 64<<10 + rng.IntN(136<<10)
 	case v < 8:
-		return p.rng.IntN(64 << 10)
+		return rng.IntN(64 << 10)
 	case v < 16:
-		return p.rng.IntN(16 << 10)
+		return rng.IntN(16 << 10)
 	case v < 24:
 		return 0
 	}
-	return p.rng.IntN(800)
+	return rng.IntN(800)
 }
 
 // send hands one message to the client.
