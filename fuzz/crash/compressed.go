@@ -21,8 +21,8 @@ var codecs = map[int]control.Compression{
 	2:  control.CompressionZstd, 4: control.CompressionZstd, 11: control.CompressionZstd, 18: control.CompressionZstd,
 }
 
-// awaitNewestVersion reports whether the run has compressed queues and idempotency keys, and waits until the cluster
-// allows them. A release in --bin has neither. Nor has a --target cluster, whose disks cannot show compression.
+// awaitNewestVersion reports whether the run has compressed queues, idempotency keys and exchanges, and waits until the
+// cluster allows them. A release in --bin has none. Nor has a --target cluster, whose disks cannot show compression.
 func (g *operator) awaitNewestVersion(ctx context.Context) (supported bool, err error) {
 	if g.r.o.target != "" {
 		return false, nil

@@ -48,12 +48,16 @@ func (r *run) recover() {
 	}
 }
 
-// drainAll publishes a marker to every queue and consumes until the queue is empty.
+// drainAll publishes a marker to every queue and consumes until the queue is empty. A bound queue is consumed
+// until the retries to the exchange have ended too.
 func (r *run) drainAll(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, r.o.heal)
 	defer cancel()
 	began := time.Now()
-	var work sync.WaitGroup
+	var work, retries sync.WaitGroup
+	if r.exchanges != nil {
+		retries.Go(func() { r.exchanges.complete(ctx) })
+	}
 	for i, s := range r.slots {
 		work.Go(func() {
 			g := r.newOperator(5000 + uint64(i))
@@ -62,13 +66,14 @@ func (r *run) drainAll(ctx context.Context) {
 			}
 			if q := s.Current(); q == nil {
 				r.late("queue %s is not there %v after the last fault", s.name, time.Since(began).Round(time.Second))
-			} else if err := (&drainer{g, s, q.Queue}).run(ctx); err != nil {
+			} else if err := (&drainer{g, s, q.Queue}).run(ctx, &retries); err != nil {
 				r.late("queue %s (uid %d) was not drained %v after the last fault: %v", q.Name, q.UID,
 					time.Since(began).Round(time.Second), err)
 			}
 		})
 	}
 	work.Wait()
+	retries.Wait()
 }
 
 // drainer empties one queue at the end of a run.
@@ -78,23 +83,13 @@ type drainer struct {
 	q    history.Queue
 }
 
-func (e *drainer) run(ctx context.Context) error {
-	marker := load.NewMessage(e.r.history, e.q, "marker", 1, 256, wire.Stored(e.slot.persistence()))
-	if err := testbed.Poll(ctx, 200*time.Millisecond, func() error { return e.publish(ctx, marker) }); err != nil {
-		return fmt.Errorf("publish the marker: %w", err)
-	}
+func (e *drainer) run(ctx context.Context, retries *sync.WaitGroup) error {
 	taking, enough := context.WithCancel(ctx)
 	consumed := make(chan error)
 	go func(rng *rand.Rand) {
 		consumed <- testbed.Poll(taking, 100*time.Millisecond, func() error { return e.take(ctx, taking, rng) })
 	}(rand.New(rand.NewPCG(e.rng.Uint64(), 0)))
-	err := testbed.Poll(ctx, 200*time.Millisecond, func() error {
-		l, err := e.live(ctx, e.q.Name)
-		if err == nil && l.Present() > 0 {
-			err = fmt.Errorf("%d messages are present, and %d of them unsettled", l.Present(), l.Unsettled)
-		}
-		return err
-	})
+	err := e.awaitEmpty(ctx, retries)
 	enough()
 	if last := <-consumed; err != nil {
 		return errors.Join(err, last)
@@ -105,6 +100,24 @@ func (e *drainer) run(ctx context.Context) error {
 		}
 	}
 	return e.audit(ctx)
+}
+
+// awaitEmpty publishes the marker, and waits until the consumer has removed all messages.
+func (e *drainer) awaitEmpty(ctx context.Context, retries *sync.WaitGroup) error {
+	marker := load.NewMessage(e.r.history, e.q, "marker", 1, 256, wire.Stored(e.slot.persistence()))
+	if err := testbed.Poll(ctx, 200*time.Millisecond, func() error { return e.publish(ctx, marker) }); err != nil {
+		return fmt.Errorf("publish the marker: %w", err)
+	}
+	if e.slot.bound {
+		retries.Wait()
+	}
+	return testbed.Poll(ctx, 200*time.Millisecond, func() error {
+		l, err := e.live(ctx, e.q.Name)
+		if err == nil && l.Present() > 0 {
+			err = fmt.Errorf("%d messages are present, and %d of them unsettled", l.Present(), l.Unsettled)
+		}
+		return err
+	})
 }
 
 // publish sends a message once. It fails unless the message is committed.

@@ -33,6 +33,8 @@ type slot struct {
 	written bool
 	codec   control.Compression // empty for none
 	keyed   bool                // one of its producers has idempotency keys instead of an id
+	bound   bool                // an exchange may route to it
+	limit   uint64              // of its messages; 0 for none
 	sampled bool                // its last queue holds the samples of leaveSamples
 
 	moving atomic.Bool // a move is in progress
@@ -45,7 +47,7 @@ type slot struct {
 
 // slots returns the queue names of a run. Of every ten, one has a single replica, one is moved, and two are recreated.
 // Three are written, and one of those changes its durability. Every second moved or single-replica one is written too.
-// With newest, some are compressed, and two of every three have idempotency keys.
+// With newest, some are compressed, some are bound to an exchange, and two of every three have idempotency keys.
 func slots(o options, newest bool) (list []*slot) {
 	name := "q%03d"
 	if o.target != "" {
@@ -70,7 +72,7 @@ func slots(o options, newest bool) (list []*slot) {
 			s.plan = switched
 		}
 		if newest {
-			s.codec, s.keyed = codecs[i%20], i%3 != 2
+			s.codec, s.keyed, s.bound = codecs[i%20], i%3 != 2, isBound(i)
 			s.Compressible = s.codec != ""
 		}
 		list = append(list, s)
@@ -104,7 +106,8 @@ func (s *slot) wants() []wire.Want {
 // spec returns the spec of a new queue. A single replica is never placed on the fragile node.
 func (r *run) spec(s *slot, replicas int, rng *rand.Rand) control.QueueSpec {
 	spec := control.QueueSpec{Replicas: replicas, Durability: s.durability(), Compression: s.codec}
-	if s.keyed {
+	spec.Limits.Messages = s.limit
+	if s.keyed || s.bound {
 		spec.Deduplication.Window = control.Duration(control.DelayMax) // a message may be resent at the end of any run
 	}
 	if replicas == 1 && r.o.nodes > 1 && r.o.target == "" {

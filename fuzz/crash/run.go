@@ -60,6 +60,8 @@ type run struct {
 	all     context.Context         // ends when the run gives up waiting
 	over    context.CancelFunc
 
+	exchanges *exchanges // nil in a run without them
+
 	names   []string // of nodes
 	client  client.Options
 	remotes []*adminclient.Client // admin APIs of a --target cluster
@@ -188,16 +190,22 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 	}
 	r.slots = slots(r.o, newest)
 	r.began = time.Now()
-	for _, s := range r.slots {
-		if err := g.create(making, s); err != nil {
+	err = concurrently(r.slots, func(s *slot) error {
+		return r.newOperator(4000+uint64(slices.Index(r.slots, s))).create(making, s)
+	})
+	if err != nil {
+		return err
+	}
+	if newest {
+		if r.exchanges, err = g.createExchanges(making); err != nil {
 			return err
 		}
 	}
 	ctx, cancel = context.WithTimeout(ctx, r.o.duration)
 	defer cancel()
-	pace := time.Second * time.Duration(3*len(r.slots)) / time.Duration(r.o.rate)
+	pace := time.Second * time.Duration(3*r.o.queues) / time.Duration(r.o.rate)
 	clients := load.New(load.Options{History: r.history, Client: r.client, Seed: r.o.seed, Pace: pace})
-	for _, s := range r.slots {
+	for _, s := range r.slots[:r.o.queues] {
 		clients.Produce(&s.Slot, "p1")
 		if s.keyed {
 			clients.ProduceWithKeys(&s.Slot)
@@ -205,13 +213,16 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 			clients.Produce(&s.Slot, "p2")
 		}
 		clients.Produce(&s.Slot, "")
-		for _, id := range []string{"s1", "s1", ""}[:2+len(r.slots)%2] {
+		for _, id := range []string{"s1", "s1", ""}[:2+r.o.queues%2] {
 			clients.Consume(&s.Slot, id)
 		}
 	}
+	var work sync.WaitGroup
+	if r.exchanges != nil {
+		r.exchanges.start(ctx, clients, &work)
+	}
 	r.began = time.Now()
 	clients.Up()
-	var work sync.WaitGroup
 	work.Go(func() {
 		<-ctx.Done()
 		clients.Stop()
