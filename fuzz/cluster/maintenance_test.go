@@ -31,6 +31,8 @@ const (
 	shortAckTimeout = 3 * time.Second
 	// withID is the name of each publisher that has a producer id.
 	withID = "with an id"
+	// routed is the name of the publisher to an exchange. It has a producer id too.
+	routed = "through an exchange"
 )
 
 // maintenance is a cluster under load, which an operator works on.
@@ -134,6 +136,8 @@ func (m *maintenance) load(longest time.Duration) {
 	q = m.addCompressedQueue("http", shortAckTimeout, control.CompressionS2)
 	m.addWorkers(q, 8, m.http.work, false)
 	m.addPublisher(q, withID, m.http.publish, direct, longest)
+
+	m.addExchangePublisher(direct, m.queues[0], m.queues[2], m.queues[3])
 }
 
 func (m *maintenance) addQueue(name string, ackTimeout time.Duration) *jobQueue {
@@ -186,13 +190,23 @@ func (m *maintenance) connect(single bool) *client.Client {
 }
 
 func (m *maintenance) addPublisher(q *jobQueue, name string, p publisher, c *client.Client, longest time.Duration) {
+	jobs := m.makeJobs(name, q.spec.Compression != "", longest)
+	m.publishers.Go(func() {
+		if err := p(m.ctx, c, q, jobs, m.reporter(q)); err != nil {
+			q.fail("the publisher %q ended: %v", name, err)
+		}
+	})
+}
+
+// makeJobs returns the jobs of a publisher, until the publishing ends. With filled, every second one has a filler.
+func (m *maintenance) makeJobs(name string, filled bool, longest time.Duration) <-chan job {
 	jobs := make(chan job)
 	rng := rand.New(rand.NewPCG(m.rng.Uint64(), 0))
 	m.publishers.Go(func() {
 		defer close(jobs)
 		for seq := uint64(1); testbed.Sleep(m.publishing, publishEvery); seq++ {
 			j := job{Producer: name, Seq: seq, Takes: jobTime(rng, longest)}
-			if q.spec.Compression != "" && seq%2 == 1 {
+			if filled && seq%2 == 1 {
 				j.Filler = load.CompressibleLength(int(seq / 2))
 			}
 			select {
@@ -201,11 +215,7 @@ func (m *maintenance) addPublisher(q *jobQueue, name string, p publisher, c *cli
 			}
 		}
 	})
-	m.publishers.Go(func() {
-		if err := p(m.ctx, c, q, jobs, m.reporter(q)); err != nil {
-			q.fail("the publisher %q ended: %v", name, err)
-		}
-	})
+	return jobs
 }
 
 // jobTime draws the time of a job. Most take 1 to 20 ms. The others take up to longest, and keep one or two handlers
@@ -223,7 +233,7 @@ func (m *maintenance) reporter(q *jobQueue) reporter {
 	return func(j job, r client.Result) {
 		now := time.Now()
 		q.published(j, r.Outcome)
-		if r.Outcome != client.OK && (r.Outcome != client.Indeterminate || j.Producer == withID) {
+		if r.Outcome != client.OK && (r.Outcome != client.Indeterminate || j.Producer == withID || j.Producer == routed) {
 			q.fail("%+v ended as %s: %v", j, r.Outcome, r.Err)
 		}
 		m.mu.Lock()
