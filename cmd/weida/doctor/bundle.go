@@ -88,6 +88,8 @@ var sources = []source{
 	{"quorum.json", "leaders and voters, as `weida quorum describe -o json`", quorum},
 	{"nodes.json", "the members of the cluster", ask[nodesDoc]("/v1/nodes")},
 	{"queues.json", "the registry: queues", ask[queuesDoc]("/v1/queues")},
+	{"exchanges.json", "the registry: exchanges", ask[exchangesDoc]("/v1/exchanges")},
+	{"bindings.json", "the registry: bindings", bindings},
 	{"connectors.json", "the registry: connectors", ask[connectorsDoc]("/v1/connectors")},
 	{"metrics.txt", "metrics, sums over all queues", metrics},
 	{"goroutines.txt", "the node's goroutine stacks", goroutines},
@@ -145,7 +147,7 @@ func (c *Contents) Text() []byte {
 	for _, l := range c.Out {
 		fmt.Fprintf(&b, "  %s: %s\n", l.What, l.Why)
 	}
-	b.WriteString("\nNames of queues and nodes, addresses, fingerprints and paths are in it: " +
+	b.WriteString("\nNames of resources and nodes, keys of bindings, addresses, fingerprints and paths are in it: " +
 		"review it before you send it.\n")
 	return b.Bytes()
 }

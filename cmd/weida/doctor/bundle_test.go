@@ -69,6 +69,12 @@ var leakyResponses = map[string]string{
 	"/v1/queues": `{"kind":"QueueList","items":[{"kind":"Queue",
 		"metadata":{"name":"mark-queues","labels":{"x":"CANARY"}},"spec":{"replicas":3},
 		"status":{"conditions":[{"type":"Group","message":"password: CANARY"}]},"messages":["CANARY"]}]}`,
+	"/v1/exchanges": `{"kind":"ExchangeList","items":[{"kind":"Exchange",
+		"metadata":{"name":"mark-exchanges","labels":{"x":"CANARY"}},"spec":{"type":"topic","secret":"CANARY"}}]}`,
+	"/v1/exchanges/mark-exchanges/bindings": `{"next":"page2","items":[{"source":"mark-exchanges","queue":"q",
+		"key":"mark-first-page","why":"token=CANARY","arguments":{"x":"CANARY"}}]}`,
+	"/v1/exchanges/mark-exchanges/bindings?after=page2": `{"items":[{"source":"mark-exchanges","queue":"q",
+		"key":"mark-last-page","why":"it said \"CANARY\""}]}`,
 	"/v1/connectors": `{"kind":"ConnectorList","items":[{"kind":"Connector","metadata":{"name":"mark-connectors"},
 		"spec":{"protocol":"kafka","address":"kafka://me:CANARY@host",
 			"policy":{"password":"CANARY","framing":"CANARY","follow":"true","CANARY":"x"}},
@@ -157,7 +163,10 @@ func leakyBundle(t *testing.T) (b *Bundle, keyLine string) {
 			URL  string `yaml:"url"`
 			Pass string `yaml:"password"`
 		}{"mark-node", "nats://a:" + canary + "@b", canary},
-		Ask: func(_ context.Context, _, path string, _ url.Values, _ []byte) ([]byte, error) {
+		Ask: func(_ context.Context, _, path string, q url.Values, _ []byte) ([]byte, error) {
+			if q.Has("after") {
+				path += "?" + q.Encode()
+			}
 			return []byte(withCanary(leakyResponses[path])), nil
 		},
 	}, base64.StdEncoding.EncodeToString(block.Bytes)
@@ -195,6 +204,7 @@ func TestNoSecretComesOut(t *testing.T) {
 		"connectors.json": "mark-connectors", "quorum.json": "mark-quorum", "metrics.txt": "weida_mark{code=\"x\"} 1",
 		"goroutines.txt": "mark.goroutines", "node.yaml": "mark-node", "files.txt": "groups/(left out)",
 		"doctor.txt": "write cache", "doctor.json": `"p50_us"`, "kernel.txt": "MemTotal", "CONTENTS.txt": "private keys",
+		"exchanges.json": "mark-exchanges", "bindings.json": "mark-first-page",
 	} {
 		if !strings.Contains(got[name], mark) {
 			t.Errorf("%s has no %q:\n%s", name, mark, got[name])
@@ -203,6 +213,7 @@ func TestNoSecretComesOut(t *testing.T) {
 	for _, want := range []string{
 		"mark-log link up", "node=2 left=1", "weida/mark.trace\n", "/src/mark.go:17", "goroutine 7 [running]:",
 		"kafka", `"framing": "(left out)"`, `"follow": "true"`, "node.key", "weida: open \"…\": no",
+		"mark-last-page",
 	} {
 		if !strings.Contains(fmt.Sprint(got), want) {
 			t.Errorf("%q did not come through:\n%s", want, got["log.txt"])

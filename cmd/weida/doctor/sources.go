@@ -15,7 +15,10 @@ import (
 	"strings"
 
 	"weida/broker/admin"
+	"weida/broker/control"
 	"weida/broker/endpoint"
+	"weida/broker/wire"
+	"weida/internal/adminclient"
 	"weida/internal/input/document"
 	"weida/internal/status"
 )
@@ -28,6 +31,7 @@ type (
 	factsDoc      struct{ status.Facts }
 	nodesDoc      struct{ admin.List[status.Member] }
 	queuesDoc     struct{ admin.List[status.Queue] }
+	exchangesDoc  struct{ admin.List[status.Exchange] }
 	connectorsDoc struct{ admin.List[status.Connector] }
 )
 
@@ -134,6 +138,39 @@ func ask[Doc any](path string) func(context.Context, *Bundle) ([]byte, error) {
 			r.redact()
 		}
 		return tidyJSON(d)
+	}
+}
+
+// bindings lists the bindings of all exchanges.
+func bindings(ctx context.Context, b *Bundle) ([]byte, error) {
+	var exchanges exchangesDoc
+	if err := b.askJSON(ctx, http.MethodGet, "/v1/exchanges", nil, nil, &exchanges); err != nil {
+		return nil, err
+	}
+	all := []status.BindingStatus{}
+	for i := range exchanges.Items {
+		list, err := b.bindingsFrom(ctx, exchanges.Items[i].Metadata.Name)
+		if err != nil && !adminclient.HasCode(err, wire.NoSuchResource) { // it may have been deleted meanwhile
+			return nil, err
+		}
+		all = append(all, list...)
+	}
+	return tidyJSON(all)
+}
+
+// bindingsFrom reads all pages of an exchange's bindings.
+func (b *Bundle) bindingsFrom(ctx context.Context, exchange string) (list []status.BindingStatus, _ error) {
+	path, q := adminclient.Path(control.KindExchange, exchange)+"/bindings", url.Values{}
+	for {
+		var page status.BindingList
+		if err := b.askJSON(ctx, http.MethodGet, path, q, nil, &page); err != nil {
+			return nil, err
+		}
+		list = append(list, page.Items...)
+		if page.Next == "" || len(page.Items) == 0 {
+			return list, nil
+		}
+		q.Set("after", page.Next)
 	}
 }
 
