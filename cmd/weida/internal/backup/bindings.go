@@ -119,6 +119,60 @@ func (p *restorePlanner) checkBindings(steps []*restoreStep) error {
 	return nil
 }
 
+// checkSources checks that no source reaches a queue through an exchange. Its messages would come between the restored
+// ones, and take their room. A queue that the restore creates gets its bindings after its messages.
+func (p *restorePlanner) checkSources(ctx context.Context, s *restoreStep) error {
+	for _, c := range p.connectors {
+		spec := adminclient.As[control.Connector](c).Spec
+		if s.existing == nil || spec.Exchange == "" {
+			continue
+		}
+		reaches, err := p.reaches(ctx, &spec, s.queue.Name)
+		if err != nil {
+			return err
+		}
+		if reaches {
+			return fmt.Errorf("%s would publish to it through %s before the restore is complete; delete the connector, "+
+				"and apply it again afterwards", wording.Resource(c.Kind, c.Metadata.Name),
+				wording.Resource(control.KindExchange, spec.Exchange))
+		}
+	}
+	return nil
+}
+
+// reaches reports whether a source's exchange can route its messages to a queue.
+func (p *restorePlanner) reaches(ctx context.Context, source *control.ConnectorSpec, queue string) (bool, error) {
+	if source.RoutingKey == "" { // each message has its own key
+		exchanges, err := p.exchangesTo(ctx, queue)
+		return slices.Contains(exchanges, source.Exchange), err
+	}
+	route, err := p.api.Route(ctx, source.Exchange, source.RoutingKey)
+	if adminclient.HasCode(err, wire.NoSuchResource) { // the restore creates exchanges after the messages
+		return false, nil
+	}
+	return err == nil && slices.Contains(route.Queues, queue), err
+}
+
+// exchangesTo returns the exchanges from which bindings lead to a queue, also through other exchanges.
+func (p *restorePlanner) exchangesTo(ctx context.Context, queue string) (exchanges []string, _ error) {
+	kind, name := control.KindQueue, queue
+	for next := 0; ; next++ {
+		list, err := p.api.BindingsTo(ctx, kind, name)
+		if err != nil {
+			return nil, err
+		}
+		for _, b := range list {
+			if b.Routes && !slices.Contains(exchanges, b.Source) {
+				exchanges = append(exchanges, b.Source)
+			}
+		}
+		if next == len(exchanges) {
+			return exchanges, nil
+		}
+		kind, name = control.KindExchange, exchanges[next]
+	}
+}
+
 // bind adds the missing bindings, each with the creators that it had.
 func (r *restoreRun) bind(ctx context.Context, steps []*restoreStep) error {
 	for _, s := range steps {

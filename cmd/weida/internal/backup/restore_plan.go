@@ -326,6 +326,9 @@ func (p *restorePlanner) checkMessages(ctx context.Context, s *restoreStep) erro
 				"and apply it again afterwards", c.Metadata.Name)
 		}
 	}
+	if err := p.checkSources(ctx, s); err != nil {
+		return err
+	}
 	var spec control.QueueSpec
 	if err := json.Unmarshal(s.spec(), &spec); err != nil {
 		return err
