@@ -160,6 +160,14 @@ func TestHTTPExchangeRefusals(t *testing.T) {
 			t.Errorf("%.60s: %s", c.target, a.text)
 		}
 	}
+	for query, want := range map[string]string{
+		"key=a": "did you mean routingKey?", "sek=1": "did you mean seq?",
+		"allowUnroutable=true": "parameter allowUnroutable is 0 or 1",
+	} {
+		if a := u.want(400, wire.BadRequest, "POST", onX+"?"+query, ""); !strings.Contains(a.text, want) {
+			t.Errorf("%s: %s", query, a.text)
+		}
+	}
 	if a := u.get(onQ); len(a.Messages) > 0 {
 		t.Error(a.text)
 	}

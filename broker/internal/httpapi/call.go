@@ -56,7 +56,7 @@ func (c *Call) Flag(name string) (bool, error) {
 	case v == "1":
 		return true, nil
 	default:
-		return false, Bad("%s is 0 or 1, not %q", name, status.Clip(v))
+		return false, Bad("the parameter %s is 0 or 1, not %q", name, status.Clip(v))
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"unicode"
 
 	"weida/internal/spelling"
 	"weida/internal/status"
@@ -96,7 +97,7 @@ func query(r *http.Request, known ...string) (map[string]string, error) {
 	for name, list := range values {
 		if !slices.Contains(known, name) {
 			hint := ""
-			if i := spelling.Nearest(name, known); i >= 0 {
+			if i := meant(name, known); i >= 0 {
 				hint = "; did you mean " + known[i] + "?"
 			}
 			return nil, Bad("%q is not a parameter of this route%s", status.Clip(name), hint)
@@ -107,4 +108,15 @@ func query(r *http.Request, known ...string) (map[string]string, error) {
 		m[name] = list[0]
 	}
 	return m, nil
+}
+
+// meant returns the index of the parameter that an unknown name most likely stands for, or -1. A parameter whose last
+// word is the name, as routingKey for key, comes before one with a similar spelling.
+func meant(name string, known []string) int {
+	for i, k := range known {
+		if last := strings.LastIndexFunc(k, unicode.IsUpper); last > 0 && strings.EqualFold(k[last:], name) {
+			return i
+		}
+	}
+	return spelling.Nearest(name, known)
 }
