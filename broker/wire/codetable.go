@@ -35,7 +35,7 @@ var Codes = []Info{
 		SequenceRetired, "sequence_retired", "The sequence is below the producer's lowest unresolved one.",
 		"The message was not stored this time; an earlier attempt may have stored it.",
 		"The queue no longer remembers it. Continue above the highest sequence used; a producer learns the next one " +
-			"when it opens the queue with its id.",
+			"when it opens a queue with its id, but not when it opens an exchange.",
 		RetryNever,
 	},
 	{
@@ -101,9 +101,11 @@ var Codes = []Info{
 		"Upgrade every node: `weida status` shows the cluster version. Requests without the feature work.", RetryFix,
 	},
 	{
-		KeyConflict, "key_conflict", "The queue has stored a different body or other headers under this idempotency key.",
+		KeyConflict, "key_conflict", "The queue has stored a different message under this idempotency key.",
 		"The message was not stored. The earlier one is unchanged.",
-		"Send a new message with a new key; repeat a key only with the same body and headers.", RetryFix,
+		"Send a new message with a new key; repeat a key only with the same body, headers, priority, exchange and " +
+			"routing key.",
+		RetryFix,
 	},
 	{
 		BadKey, "bad_key", "The idempotency key is invalid.", notStored,
@@ -253,7 +255,7 @@ var Codes = []Info{
 	},
 	{
 		AlreadyExists, "already_exists", "There is a resource of that kind and name.", "Nothing was changed.",
-		"Use apply to change a queue, connector or client, or use another name.", RetryFix,
+		"Use apply to change a queue, connector, client or an exchange's bindings, or use another name.", RetryFix,
 	},
 	{
 		InvalidResource, "invalid_resource", "The resource is invalid, or this version does not support it.",
