@@ -69,7 +69,8 @@ class Outgoing {
       throw new TypeError("a key is a string of 1 to 255 characters of visible ASCII");
     }
     if (!Number.isInteger(priority) || priority < 0 || priority > PRIORITY_MAX) {
-      throw new RangeError(`a priority is an integer from 0 to ${PRIORITY_MAX}, not ${priority}`);
+      const given = typeof priority === "number" ? priority : `a value of type ${typeof priority}`;
+      throw new RangeError(`a priority is an integer from 0 to ${PRIORITY_MAX}, not ${given}`);
     }
     const isText = typeof routingKey === "string" && !/\p{Surrogate}/u.test(routingKey);
     if (!isText || Buffer.byteLength(routingKey) > ROUTING_KEY_MAX) {
