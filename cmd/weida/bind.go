@@ -55,7 +55,9 @@ func runBind(remove bool, cmd *cobra.Command) *cobra.Command {
 	_ = cmd.RegisterFlagCompletionFunc("key", completeBindingKeys) // the flag exists
 	dry := dryFlag(cmd)
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {
-		r := bindRun{remove: remove, dry: *dry, exchange: args[0], target: parseBindingTarget(args[1]), keys: *keys}
+		r := bindRun{
+			remove: remove, dry: *dry, exchange: exchangeName(args[0]), target: parseBindingTarget(args[1]), keys: *keys,
+		}
 		if _, target := apply.TargetOf(r.target); r.exchange == "" || target == "" {
 			return errors.New("the name of the exchange or the target is empty; nothing was changed")
 		}
@@ -69,6 +71,9 @@ func runBind(remove bool, cmd *cobra.Command) *cobra.Command {
 		return r.run(cmd.Context(), a, asJSON)
 	})
 }
+
+// exchangeName reads NAME or exchange/NAME.
+func exchangeName(arg string) string { return strings.TrimPrefix(arg, "exchange/") }
 
 // parseBindingTarget reads NAME, queue/NAME or exchange/NAME.
 func parseBindingTarget(arg string) control.Binding {
@@ -84,7 +89,7 @@ func (r bindRun) run(ctx context.Context, a *adminclient.Client, asJSON bool) er
 		return explainOldKind(control.KindExchange, err)
 	}
 	if r.remove {
-		r.noteOtherKeys(ctx, a, answer)
+		r.noteMissing(ctx, a, answer)
 	} else {
 		r.warnOfKeys(ctx, a)
 	}
@@ -106,12 +111,24 @@ func (r bindRun) send(ctx context.Context, a *adminclient.Client) (status.BindRe
 	}
 	// JSON would replace invalid UTF-8 before the node can refuse it.
 	if invalid := (&control.Bind{Exchange: r.exchange, Bindings: list}).Validate(); invalid != nil {
-		return status.BindResponse{}, fmt.Errorf("%s; nothing was changed", invalid.Message)
+		return status.BindResponse{}, fmt.Errorf("%s; nothing was changed", inArguments(invalid))
 	}
 	if r.remove {
 		return a.Unbind(ctx, r.exchange, list, r.dry)
 	}
 	return a.Bind(ctx, r.exchange, list, adminclient.BindOptions{DryRun: r.dry})
+}
+
+// inArguments rewords the flaw of a binding for the command line, which has no list of bindings.
+func inArguments(invalid *control.Error) string {
+	why := strings.TrimPrefix(invalid.Message, invalid.Field)
+	switch _, field, _ := strings.Cut(invalid.Field, "]."); field {
+	case "key":
+		return "--key" + why
+	case "queue", "exchange":
+		return "the name of the target " + field + why
+	}
+	return invalid.Message
 }
 
 func (r bindRun) result(answer status.BindResponse) string {
@@ -141,14 +158,17 @@ func (r bindRun) warnOfKeys(ctx context.Context, a *adminclient.Client) {
 	}
 }
 
-// noteOtherKeys names the keys with which the target is bound, if an unbind has found nothing to remove.
-func (r bindRun) noteOtherKeys(ctx context.Context, a *adminclient.Client, answer status.BindResponse) {
+// noteMissing says that an unbind has found nothing to remove, and names the keys with which the target is bound.
+func (r bindRun) noteMissing(ctx context.Context, a *adminclient.Client, answer status.BindResponse) {
 	if answer.Changed {
 		return
 	}
+	others := ""
 	if keys := boundKeys(ctx, a, r.exchange, r.target); len(keys) > 0 {
-		fmt.Fprintf(os.Stderr, "there is no such binding; the target stays bound with %s\n", quoteKeys(keys))
+		others = "; the target stays bound with " + quoteKeys(keys)
 	}
+	fmt.Fprintf(os.Stderr, "there is no such binding, so nothing was removed%s; `%s get exchange %s` shows the bindings\n",
+		others, wording.Self(), wording.ShellQuote(r.exchange))
 }
 
 // boundKeys returns the keys of the bindings from an exchange to a target. It returns none after an error.
@@ -196,5 +216,5 @@ func completeBindingKeys(cmd *cobra.Command, args []string, _ string) ([]string,
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(cmd.Context()), completeTimeout)
 	defer cancel()
-	return boundKeys(ctx, a, args[0], parseBindingTarget(args[1])), cobra.ShellCompDirectiveNoFileComp
+	return boundKeys(ctx, a, exchangeName(args[0]), parseBindingTarget(args[1])), cobra.ShellCompDirectiveNoFileComp
 }

@@ -139,6 +139,10 @@ func parseTarget(args []string) (target, error) {
 		}
 		return t, nil
 	}
+	if args[0] == "binding" || args[0] == "bindings" {
+		return target{}, fmt.Errorf("bindings belong to their exchange; `%[1]s get exchange NAME` shows them, and "+
+			"`%[1]s bind` and `%[1]s unbind` change them", wording.Self())
+	}
 	return target{}, fmt.Errorf("unknown resource kind %q; %s", args[0], forms)
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +16,7 @@ import (
 	"weida/broker/wire"
 	"weida/cmd/weida/internal/apply"
 	"weida/cmd/weida/internal/exit"
+	"weida/cmd/weida/internal/remote"
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/adminclient"
 	"weida/internal/status"
@@ -28,6 +30,32 @@ func explainOldKind(k control.Kind, err error) error {
 			"the cluster")
 	}
 	return err
+}
+
+// explainExchange adds a hint to the error for an unknown queue, if the name is that of an exchange.
+func explainExchange(cmd *cobra.Command, queue string, err error) error {
+	name := exchangeName(queue)
+	if !adminclient.HasCode(err, wire.UnknownQueue) || !isExchange(cmd, name) {
+		return err
+	}
+	hint := "it stores no messages, and `%s get exchange %s` shows the queues that are bound to it"
+	if cmd.Name() == "pub" {
+		hint = "publish to it with `%s pub --exchange %s`"
+	}
+	return fmt.Errorf("%w\n%s is an exchange; %s", err, wording.Printable(name),
+		fmt.Sprintf(hint, wording.Self(), wording.ShellQuote(name)))
+}
+
+// isExchange reports whether the admin API shows an exchange of that name.
+func isExchange(cmd *cobra.Command, name string) bool {
+	a, err := adminOf(cmd)
+	if err != nil || name == "" {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), remote.LookupTimeout)
+	defer cancel()
+	_, err = a.Exchange(ctx, name)
+	return err == nil
 }
 
 // bindingsFrom returns the bindings whose source is a resource. An exchange that was deleted meanwhile has none.

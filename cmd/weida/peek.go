@@ -29,6 +29,6 @@ func newPeek() *cobra.Command {
 	singleFlag(cmd)
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {
 		o := client.PeekOptions{From: *from, Count: *count, States: true}
-		return messages.Peek(cmd.Context(), remoteOf(cmd), args[0], o, *dir, asJSON)
+		return explainExchange(cmd, args[0], messages.Peek(cmd.Context(), remoteOf(cmd), args[0], o, *dir, asJSON))
 	})
 }

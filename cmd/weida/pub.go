@@ -73,7 +73,7 @@ func newPub() *cobra.Command {
 		case f.ToExchange && len(args) > 1:
 			return errors.New("--exchange takes the place of QUEUE, so TEXT is the only argument; nothing was sent")
 		case f.ToExchange:
-			args = append([]string{*exchange}, args...)
+			args = append([]string{exchangeName(*exchange)}, args...)
 		case cmd.Flags().Changed("key"):
 			return errors.New("--key is a routing key and requires --exchange; nothing was sent; to recognize a repeat, " +
 				"use --idempotency-key")
@@ -81,7 +81,11 @@ func newPub() *cobra.Command {
 			return errors.New("--allow-unroutable requires --exchange; nothing was sent")
 		}
 		f.Text, f.WantGiven = args[1:], cmd.Flags().Changed("want")
-		return messages.Publish(cmd.Context(), remoteOf(cmd), args[0], f)
+		err := messages.Publish(cmd.Context(), remoteOf(cmd), args[0], f)
+		if f.ToExchange {
+			return err
+		}
+		return explainExchange(cmd, args[0], err)
 	})
 }
 

@@ -26,7 +26,7 @@ func newRoute() *cobra.Command {
 		ValidArgsFunction: completeNames(control.KindExchange),
 	}
 	return runWithAdmin(cmd, func(a *adminclient.Client, args []string, asJSON bool) error {
-		exchange, key := args[0], ""
+		exchange, key := exchangeName(args[0]), ""
 		if len(args) == 2 {
 			key = args[1]
 		}

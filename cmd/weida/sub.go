@@ -34,6 +34,6 @@ func newSub() *cobra.Command {
 	_ = cmd.RegisterFlagCompletionFunc("settle", completeFlag("accept", "release", "reject", "none")) // the flag exists
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {
 		f.JSON = asJSON
-		return messages.Consume(cmd.Context(), remoteOf(cmd), args[0], f)
+		return explainExchange(cmd, args[0], messages.Consume(cmd.Context(), remoteOf(cmd), args[0], f))
 	})
 }
