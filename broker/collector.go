@@ -20,6 +20,8 @@ const (
 	// defaultGCPercent is Go's default, and heapMinBytes the heap size below which Go does not collect at that value.
 	defaultGCPercent = 100
 	heapMinBytes     = 4 << 20
+	// minGCPercent is the lowest value that is set.
+	minGCPercent = 25
 )
 
 // TuneCollector makes Go's garbage collector run less often while the process is under load, at the cost of 32 MiB. It
@@ -43,6 +45,7 @@ func TuneCollector() (stop func()) {
 func tuneCollector(done <-chan struct{}) {
 	samples := []metrics.Sample{
 		{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"},
+		{Name: "/gc/scan/total:bytes"},
 	}
 	ticker := time.NewTicker(collectorEvery)
 	defer ticker.Stop()
@@ -55,7 +58,8 @@ func tuneCollector(done <-chan struct{}) {
 			return
 		}
 		metrics.Read(samples)
-		percent, release := policy.next(samples[0].Value.Uint64(), samples[1].Value.Uint64()+samples[2].Value.Uint64())
+		live := samples[1].Value.Uint64() + samples[2].Value.Uint64()
+		percent, release := policy.next(samples[0].Value.Uint64(), live, samples[3].Value.Uint64())
 		if percent != 0 {
 			debug.SetGCPercent(percent)
 		}
@@ -65,20 +69,27 @@ func tuneCollector(done <-chan struct{}) {
 	}
 }
 
-// collectorPolicy chooses the value of GOGC.
+// collectorPolicy chooses the value of GOGC. Under load, the heap may grow by collectorExtraBytes and by the memory with
+// pointers. Memory without pointers costs a collection almost no time, and most of a long backlog's index has none.
 type collectorPolicy struct {
 	allocated uint64 // bytes since the start of the process, at the last interval
+	live      uint64 // at the last interval
+	scanned   uint64 // the part of live that has pointers, or somewhat more
 	restLeft  int    // intervals without load until the default applies again; 0 while it does
 }
 
-// next is called once in each interval, with the bytes allocated so far and the bytes that a collection has to mark. It
-// returns the new value of GOGC or 0 to keep it, and whether to return free memory.
-func (p *collectorPolicy) next(allocated, live uint64) (percent int, release bool) {
+// next is called once in each interval, with the bytes allocated so far, the bytes that the last collection has kept, and
+// the bytes with pointers. It returns the new value of GOGC or 0 to keep it, and whether to return free memory.
+func (p *collectorPolicy) next(allocated, live, scannable uint64) (percent int, release bool) {
+	if live != p.live { // scannable includes the garbage since the last collection, so it is read soon after one
+		p.live, p.scanned = live, min(scannable, live)
+	}
 	busy := allocated-p.allocated >= collectorBusyBytes
 	p.allocated = allocated
 	if busy {
 		p.restLeft = collectorRestIntervals
-		return defaultGCPercent + int(100*collectorExtraBytes/max(live, heapMinBytes)), false
+		growth := max(p.scanned, heapMinBytes) + collectorExtraBytes
+		return max(int(100*growth/max(live, heapMinBytes)), minGCPercent), false
 	}
 	if p.restLeft == 0 {
 		return 0, false

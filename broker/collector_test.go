@@ -9,6 +9,7 @@ func TestCollectorPolicy(t *testing.T) {
 	var total uint64
 	for i, step := range []struct {
 		allocated, live uint64
+		pointerless     uint64 // of live
 		percent         int
 		release         bool
 	}{
@@ -16,6 +17,9 @@ func TestCollectorPolicy(t *testing.T) {
 		{allocated: collectorBusyBytes, live: 8 * mib, percent: 500},
 		{allocated: 100 * mib, live: 0, percent: 900},
 		{allocated: 100 * mib, live: 3200 * mib, percent: 101},
+		{allocated: 100 * mib, live: 128 * mib, pointerless: 96 * mib, percent: 50},
+		{allocated: 100 * mib, live: 128 * mib, percent: 50}, // garbage with pointers, and no collection
+		{allocated: 100 * mib, live: 3200 * mib, pointerless: 3100 * mib, percent: minGCPercent},
 		{live: 8 * mib}, // one pause changes nothing
 		{allocated: 100 * mib, live: 32 * mib, percent: 200},
 		{live: 8 * mib},
@@ -24,7 +28,8 @@ func TestCollectorPolicy(t *testing.T) {
 		{live: 8 * mib},
 	} {
 		total += step.allocated
-		if percent, release := p.next(total, step.live); percent != step.percent || release != step.release {
+		percent, release := p.next(total, step.live, step.live-step.pointerless)
+		if percent != step.percent || release != step.release {
 			t.Errorf("interval %d: GOGC %d and release %v, want %d and %v", i, percent, release, step.percent, step.release)
 		}
 	}

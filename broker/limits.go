@@ -248,7 +248,7 @@ func nodeLimits() []LimitRow {
 		},
 		{
 			"growth of the heap between collections under load",
-			fmt.Sprintf("%s beyond Go's default, returned within %v after the load; `GOGC` or `GOMEMLIMIT` in the "+
+			fmt.Sprintf("%s and the memory with pointers, returned within %v after the load; `GOGC` or `GOMEMLIMIT` in the "+
 				"environment replaces this rule", size(collectorExtraBytes), (collectorRestIntervals+1)*collectorEvery),
 			"the garbage collector runs",
 		},
