@@ -3,7 +3,6 @@ package wire
 import (
 	"fmt"
 	"slices"
-	"strings"
 )
 
 // Header is one key and value of a message.
@@ -83,12 +82,19 @@ func (h Headers) Lower() Headers {
 
 // lowerKey changes only ASCII letters, so that no invalid key becomes valid.
 func lowerKey(key string) string {
-	return strings.Map(func(r rune) rune {
-		if 'A' <= r && r <= 'Z' {
-			return r + 'a' - 'A'
+	var lower []byte
+	for i := range len(key) {
+		if c := key[i]; 'A' <= c && c <= 'Z' {
+			if lower == nil {
+				lower = []byte(key)
+			}
+			lower[i] = c + 'a' - 'A'
 		}
-		return r
-	}, key)
+	}
+	if lower == nil {
+		return key
+	}
+	return string(lower)
 }
 
 // Append appends the encoding of the headers to dst. No headers are no bytes.
@@ -196,14 +202,11 @@ func checkHeaders(b []byte) (count int, _ *Error) {
 }
 
 func checkKey(key []byte, earlier [][]byte) *Error {
-	invalid := func(c byte) bool {
-		return (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '.' && c != '_' && c != '-'
-	}
 	var fault string
 	switch {
 	case len(key) == 0 || len(key) > HeaderKeyMax:
 		fault = fmt.Sprintf("does not have 1 to %d bytes", HeaderKeyMax)
-	case slices.ContainsFunc(key, invalid):
+	case !hasKeyCharacters(key):
 		fault = "has a character other than a-z, 0-9, '.', '_' and '-'"
 	case slices.ContainsFunc(earlier, func(k []byte) bool { return string(k) == string(key) }):
 		fault = "occurs twice"
@@ -211,6 +214,23 @@ func checkKey(key []byte, earlier [][]byte) *Error {
 		return nil
 	}
 	return &Error{Code: BadHeaders, Detail: fmt.Sprintf("The key %.40q %s", string(key), fault)}
+}
+
+// keyCharacters is true for the bytes that a key may have.
+var keyCharacters = func() (allowed [256]bool) {
+	for _, c := range "abcdefghijklmnopqrstuvwxyz0123456789._-" {
+		allowed[c] = true
+	}
+	return allowed
+}()
+
+func hasKeyCharacters(key []byte) bool {
+	for _, c := range key {
+		if !keyCharacters[c] {
+			return false
+		}
+	}
+	return true
 }
 
 func headersTooLarge(size int) *Error {

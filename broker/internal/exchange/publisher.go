@@ -1,6 +1,7 @@
 package exchange
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -28,6 +29,10 @@ type Publisher struct {
 	queues   map[uint64]*destination
 
 	routed []routing.Target // reused by each message
+
+	// The last argument and result of headersOf.
+	lastEncoded []byte
+	lastHeaders wire.Headers
 }
 
 // destination is a queue as the registry describes it. It never changes.
@@ -101,12 +106,8 @@ func (p *Publisher) describe(m *client.Message, f *wire.Publish) (key string, _ 
 	if refused := p.check(f); refused != nil {
 		return "", refused
 	}
-	headers, err := wire.ParseHeaders(f.Headers)
-	if err == nil {
-		headers = headers.With(wire.HeaderExchange, p.open.Exchange)
-		err = headers.Validate()
-	}
-	if refused, ok := errors.AsType[*wire.Error](err); ok {
+	headers, refused := p.headersOf(f.Headers)
+	if refused != nil {
 		return "", refused
 	}
 	if key = headers.Get(wire.HeaderRoutingKey); len(key) > wire.RoutingKeyMax {
@@ -120,6 +121,23 @@ func (p *Publisher) describe(m *client.Message, f *wire.Publish) (key string, _ 
 		m.Seq, m.Low = f.Seq, max(f.Low, f.Seq-min(f.Seq, queue.SequencesMax)+1)
 	}
 	return key, nil
+}
+
+// headersOf returns the headers of a message's copies. Consecutive messages with equal headers share the result.
+func (p *Publisher) headersOf(encoded []byte) (wire.Headers, *wire.Error) {
+	if p.lastHeaders != nil && bytes.Equal(encoded, p.lastEncoded) {
+		return p.lastHeaders, nil
+	}
+	headers, err := wire.ParseHeaders(encoded)
+	if err == nil {
+		headers = headers.With(wire.HeaderExchange, p.open.Exchange)
+		err = headers.Validate()
+	}
+	if refused, ok := errors.AsType[*wire.Error](err); ok {
+		return nil, refused
+	}
+	p.lastEncoded, p.lastHeaders = append(p.lastEncoded[:0], encoded...), headers
+	return headers, nil
 }
 
 func millis(n uint64) time.Duration { return time.Duration(n) * time.Millisecond }
