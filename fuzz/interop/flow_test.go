@@ -27,6 +27,7 @@ type flow struct {
 	name      string // of the connector
 	remote    string // name of the destination
 	spec      control.ConnectorSpec
+	exchange  string // if set, a source publishes to it, and the spec's queue is bound to it
 }
 
 // newFlow prepares a flow whose three parts have one new name. It creates none of them.
@@ -58,7 +59,11 @@ func (f *flow) createRemote() {
 }
 
 func (f *flow) manifest() *adminclient.Manifest {
-	return adminclient.NewManifest(control.KindConnector, f.name, f.spec)
+	spec := f.spec
+	if f.exchange != "" {
+		spec.Queue, spec.Exchange = "", f.exchange
+	}
+	return adminclient.NewManifest(control.KindConnector, f.name, spec)
 }
 
 // apply creates or changes the connector.

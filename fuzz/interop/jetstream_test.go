@@ -17,6 +17,12 @@ func TestJetStreamSourceUnderKills(t *testing.T) {
 	underKills(t, newJetStream(t), source)
 }
 
+func TestJetStreamSourceToAnExchangeUnderKills(t *testing.T) {
+	skipUnlessInterop(t)
+	t.Parallel()
+	routedUnderKills(t, newJetStream(t))
+}
+
 func TestJetStreamSinkUnderKills(t *testing.T) {
 	t.Parallel()
 	underKills(t, newJetStream(t), sink)

@@ -17,6 +17,12 @@ import (
 
 func TestKafkaSourceUnderKills(t *testing.T) { kafkaUnderKills(t, source) }
 
+func TestKafkaSourceToAnExchangeUnderKills(t *testing.T) {
+	skipUnlessInterop(t)
+	t.Parallel()
+	routedUnderKills(t, newKafka(t))
+}
+
 func TestKafkaSinkUnderKills(t *testing.T) { kafkaUnderKills(t, sink) }
 
 func kafkaUnderKills(t *testing.T, d direction) {

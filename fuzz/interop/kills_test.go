@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weida/broker/control"
+	"weida/internal/adminclient"
 	"weida/internal/testbed"
 )
 
@@ -16,8 +17,29 @@ var replicatedQueue = control.QueueSpec{Replicas: 3, Placement: control.Placemen
 // underKills kills the connector's node, the other server and the queue's leader, each while messages pass. No message
 // may be lost, and none repeated unless the spec says so. Nothing else may use the server meanwhile.
 func underKills(t *testing.T, sys system, d direction) {
-	r := newRig(t, 3)
-	f := r.newFlow(sys, d)
+	newRig(t, 3).newFlow(sys, d).underKills()
+}
+
+// routedUnderKills is underKills for a source whose exchange leads to a second queue, which is on the connector's node.
+func routedUnderKills(t *testing.T, sys system) {
+	f := newRig(t, 3).newFlow(sys, source)
+	f.exchange = uniqueName("exchange")
+	second := uniqueName("second")
+	f.createQueue(second, control.QueueSpec{})
+	f.createQueue(f.spec.Queue, replicatedQueue)
+	f.mustPut(adminclient.NewManifest(control.KindExchange, f.exchange, control.ExchangeSpec{Type: "fanout"}))
+	f.within("the queues are bound", func() error {
+		list := []control.Binding{{Queue: f.spec.Queue}, {Queue: second}}
+		_, err := f.Nodes[0].API.Bind(f.ctx, f.exchange, list, adminclient.BindOptions{})
+		return err
+	})
+	f.underKills()
+	f.spec.Queue = second
+	f.arrived(messageCount())
+}
+
+func (f *flow) underKills() {
+	r, t, sys := f.rig, f.t, f.sys
 	if !long {
 		f.spec.Policy["window"] = "16" // or the few messages would pass before a kill
 	}

@@ -149,6 +149,10 @@ func TestRabbitMQStreamSourceUnderKills(t *testing.T) {
 	underKills(t, useRabbitQueues(t, "stream"), source)
 }
 
+func TestRabbitMQStreamSourceToAnExchangeUnderKills(t *testing.T) {
+	routedUnderKills(t, useRabbitQueues(t, "stream"))
+}
+
 func TestRabbitMQStreamSinkUnderKills(t *testing.T) {
 	underKills(t, useRabbitQueues(t, "stream"), sink)
 }
