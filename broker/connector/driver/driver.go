@@ -119,6 +119,7 @@ type Source interface {
 	// Receive waits for messages and returns at least one. Messages of one partition are in order, from the first
 	// unacknowledged one on: the connector takes a position below an earlier one for a repeat. Only another connection
 	// of the same connector may take messages in between, and only of a partition for which it has called Stored.
+	// An exchange does not fence that connection in time, so a source for exchanges must return an error instead.
 	Receive(context.Context) ([]Received, error)
 	// Acknowledge passes the responsibility for messages to weida. They come in the order of Receive, without bodies.
 	Acknowledge(context.Context, []Received) error

@@ -3,6 +3,7 @@ package jetstream
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	js "github.com/nats-io/nats.go/jetstream"
 
 	"weida/broker/connector/driver"
 )
@@ -45,6 +47,7 @@ type source struct {
 	last                    uint64 // the stream sequence that was handed over last
 	lastTime                int64
 	behind                  bool // the last heartbeat counted more deliveries than have arrived
+	pulled                  bool // a request was made after the last message was handed over
 
 	mu      sync.Mutex
 	unacked map[uint64]delivery // by stream sequence
@@ -101,13 +104,17 @@ func (s *source) pull() error {
 	// The server never delivers a message that is larger than the request's limit.
 	s.messagesLeft, s.bytesLeft = s.batch, max(maxBatchBytes, int(s.nc.MaxPayload())+128<<10)
 	s.pulls++
-	api := "$JS.API."
-	if s.domain != "" {
-		api = "$JS." + s.domain + ".API."
-	}
+	s.pulled = true
 	request := fmt.Appendf(nil, `{"batch":%d,"max_bytes":%d,"expires":%d,"idle_heartbeat":%d}`,
 		s.messagesLeft, s.bytesLeft, pullExpiry, heartbeat)
-	return s.nc.PublishRequest(api+"CONSUMER.MSG.NEXT."+s.stream+"."+s.name, s.pullInbox(), request)
+	return s.nc.PublishRequest(s.apiPrefix()+"CONSUMER.MSG.NEXT."+s.stream+"."+s.name, s.pullInbox(), request)
+}
+
+func (s *source) apiPrefix() string {
+	if s.domain != "" {
+		return "$JS." + s.domain + ".API."
+	}
+	return "$JS.API."
 }
 
 func (s *source) pullInbox() string { return s.inbox + strconv.FormatUint(s.pulls, 10) }
@@ -132,7 +139,7 @@ func (s *source) Receive(ctx context.Context) ([]driver.Received, error) {
 			if m.Reply == "" {
 				err = s.status(m)
 			} else {
-				out, err = s.deliver(out, m)
+				out, err = s.deliver(ctx, out, m)
 			}
 			if err != nil {
 				s.fail(err)
@@ -185,7 +192,7 @@ func (s *source) status(m *nats.Msg) error {
 }
 
 // deliver appends a message unless it was handed over before.
-func (s *source) deliver(out []driver.Received, m *nats.Msg) ([]driver.Received, error) {
+func (s *source) deliver(ctx context.Context, out []driver.Received, m *nats.Msg) ([]driver.Received, error) {
 	meta, err := m.Metadata()
 	if err != nil {
 		return out, err
@@ -198,6 +205,11 @@ func (s *source) deliver(out []driver.Received, m *nats.Msg) ([]driver.Received,
 		return out, errOutOfOrder
 	}
 	sequence, stored := meta.Sequence.Stream, meta.Timestamp.UnixNano()
+	if s.pulled && s.last > 0 && sequence > s.last+1 {
+		if err := s.checkGap(ctx, sequence); err != nil {
+			return out, err
+		}
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if sequence <= s.last || meta.NumDelivered > 1 {
@@ -206,12 +218,50 @@ func (s *source) deliver(out []driver.Received, m *nats.Msg) ([]driver.Received,
 		}
 		return out, errOutOfOrder
 	}
-	s.last, s.lastTime = sequence, stored
+	s.last, s.lastTime, s.pulled = sequence, stored, false
 	s.unacked[sequence] = delivery{m.Reply, stored}
 	r := driver.Received{Partition: s.partitionIn(s.progress.epochOf(sequence)), Position: sequence, Tag: sequence}
 	r.Body = m.Data
 	r.Headers, r.Unfit = fromNATS(m)
 	return append(out, r), nil
+}
+
+// checkGap returns an error if the stream has a message for the consumer between the last one and a sequence.
+//
+// The count of deliveries does not show every such message. Another instance of the connector may reset the consumer,
+// and take exactly as many deliveries as this one has had. That can happen only between two requests: the server serves
+// requests in turn, so an open one gets the first delivery after the reset.
+//
+// The library's GetMsg is not used, because it may ask a replica that is behind.
+func (s *source) checkGap(ctx context.Context, sequence uint64) error {
+	request, err := json.Marshal(struct {
+		From   uint64 `json:"seq"`
+		Filter string `json:"next_by_subj"`
+	}{s.last + 1, s.filter()})
+	if err != nil {
+		return err
+	}
+	return s.call(ctx, func(ctx context.Context) error {
+		reply, err := s.nc.RequestWithContext(ctx, s.apiPrefix()+"STREAM.MSG.GET."+s.stream, request)
+		if err != nil {
+			return err
+		}
+		var next struct {
+			Error   *js.APIError `json:"error"`
+			Message struct {
+				Sequence uint64 `json:"seq"`
+			} `json:"message"`
+		}
+		switch err := json.Unmarshal(reply.Data, &next); {
+		case err != nil:
+			return err
+		case next.Error == nil && next.Message.Sequence < sequence:
+			return errOutOfOrder
+		case next.Error != nil && next.Error.ErrorCode != js.JSErrCodeMessageNotFound:
+			return next.Error
+		}
+		return nil
+	})
 }
 
 // Acknowledge waits for the server's confirmation of the last message only. The server handles them in order.
