@@ -57,13 +57,13 @@ func parseRedrive(c *httpapi.Call) (r Redrive, err error) {
 	}{{"count", 1, &r.Count}, {"start", 0, &r.Start}, {"end", 1, &r.End}} {
 		if text, given := c.Query[p.name]; given {
 			if *p.into, err = strconv.ParseUint(text, 10, 64); err != nil || *p.into < p.least {
-				return r, httpapi.Bad("%s is a whole number, %d or more, not %q", p.name, p.least, status.Clip(text))
+				return r, httpapi.Bad("parameter %s is a whole number, %d or more, not %q", p.name, p.least, status.Clip(text))
 			}
 		}
 	}
 	for _, name := range []string{"to", "from"} {
 		if c.Given(name) && c.Query[name] == "" {
-			return r, httpapi.Bad("%s is empty; name a queue, or leave it out", name)
+			return r, httpapi.Bad("parameter %s is empty; name a queue, or leave it out", name)
 		}
 	}
 	if c.Query["to"] == c.Name {

@@ -98,7 +98,7 @@ func (s *resourceRoutes) watch(w http.ResponseWriter, c *httpapi.Call, k kind) e
 func (s *resourceRoutes) watchFrom(c *httpapi.Call, k kind) (uint64, error) {
 	for _, name := range []string{"limit", "after"} {
 		if c.Given(name) {
-			return 0, httpapi.Bad("%s does not go with watch", name)
+			return 0, httpapi.Bad("parameter %s does not go with watch", name)
 		}
 	}
 	text, ok := c.Query["resourceVersion"]
