@@ -44,7 +44,9 @@ func TuneCollector() (stop func()) {
 
 func tuneCollector(done <-chan struct{}) {
 	samples := []metrics.Sample{
-		{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"},
+		{Name: "/gc/heap/allocs:bytes"},
+		{Name: "/gc/heap/live:bytes"},
+		{Name: "/gc/scan/stack:bytes"},
 		{Name: "/gc/scan/total:bytes"},
 	}
 	ticker := time.NewTicker(collectorEvery)
@@ -69,8 +71,8 @@ func tuneCollector(done <-chan struct{}) {
 	}
 }
 
-// collectorPolicy chooses the value of GOGC. Under load, the heap may grow by collectorExtraBytes and by the memory with
-// pointers. Memory without pointers costs a collection almost no time, and most of a long backlog's index has none.
+// collectorPolicy chooses the value of GOGC. Under load, the heap may grow by collectorExtraBytes and by the memory
+// with pointers. Memory without pointers costs a collection almost no time, and most of a backlog's index has none.
 type collectorPolicy struct {
 	allocated uint64 // bytes since the start of the process, at the last interval
 	live      uint64 // at the last interval
@@ -78,8 +80,8 @@ type collectorPolicy struct {
 	restLeft  int    // intervals without load until the default applies again; 0 while it does
 }
 
-// next is called once in each interval, with the bytes allocated so far, the bytes that the last collection has kept, and
-// the bytes with pointers. It returns the new value of GOGC or 0 to keep it, and whether to return free memory.
+// next is called once in each interval, with the bytes allocated so far, the bytes that the last collection has kept,
+// and the bytes with pointers. It returns the new value of GOGC or 0 to keep it, and whether to return free memory.
 func (p *collectorPolicy) next(allocated, live, scannable uint64) (percent int, release bool) {
 	if live != p.live { // scannable includes the garbage since the last collection, so it is read soon after one
 		p.live, p.scanned = live, min(scannable, live)

@@ -123,8 +123,12 @@ func (g *operator) createExchange(ctx context.Context, name string, typ control.
 // commonWants lists the evidence that all of the slots' queues can give at all times.
 func commonWants(slots []*slot) []wire.Want {
 	wants := []wire.Want{
-		{}, wire.Stored(wire.Written), wire.Stored(wire.Flushed), wire.Replicated(2, wire.Written),
-		wire.Replicated(2, wire.Flushed), wire.Replicated(3, wire.Flushed),
+		{},
+		wire.Stored(wire.Written),
+		wire.Stored(wire.Flushed),
+		wire.Replicated(2, wire.Written),
+		wire.Replicated(2, wire.Flushed),
+		wire.Replicated(3, wire.Flushed),
 	}
 	for _, s := range slots {
 		wants = slices.DeleteFunc(wants, func(w wire.Want) bool {
