@@ -76,7 +76,7 @@ func Judge(f *Facts) []Check {
 	probed("own file system", f.Mount.Why, ownFileSystem(&f.Mount))
 	probed("flush method", f.FlushMethod.Why, flushMethod(&f.FlushMethod))
 	probed("write cache", f.Devices.Why, writeCache(&f.Devices))
-	probed("flush honesty", f.Flush.Why, flushHonesty(&f.Flush, &f.Devices))
+	probed("flush honesty", f.Flush.Why, flushHonesty(&f.Flush, f.Mount.Type, &f.Devices))
 	probed("flush speed", f.Flush.Why, flushSpeed(&f.Flush))
 	probed("preallocation", f.Allocate.Why, preallocation(&f.Allocate))
 	probed("space", f.Space.Why, space(&f.Space))

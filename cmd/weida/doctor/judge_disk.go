@@ -124,7 +124,7 @@ func plausible(d Device) (floor float64, why string) {
 // floorAny is the lower bound for any device, in microseconds. The path through the kernel alone takes longer.
 const floorAny = 5
 
-func flushHonesty(f *Flush, d *Devices) Check {
+func flushHonesty(f *Flush, fileSystem string, d *Devices) Check {
 	const lie = "the flush may be a lie"
 	const do = "look for a host cache (such as `cache=unsafe`), a controller cache without a battery, or a library " +
 		"such as eatmydata; until then, expect a power cut to lose acknowledged messages"
@@ -135,6 +135,8 @@ func flushHonesty(f *Flush, d *Devices) Check {
 		}
 	}
 	switch {
+	case len(d.List) == 0 && (fileSystem == "tmpfs" || fileSystem == "ramfs"): // a slow processor can exceed floorAny
+		return fail("put the data directory on a disk", "no flush reaches a device, because %s is in memory", fileSystem)
 	case f.P50 < floorAny && floor > 0:
 		return fail(do, "%s: half of all flushes took less than %s, and no device answers within %s", lie,
 			micros(f.P50), micros(floorAny))

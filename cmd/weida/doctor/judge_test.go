@@ -259,6 +259,13 @@ func TestUnusualButSound(t *testing.T) {
 	}
 }
 
+// A slow processor makes a flush in memory take as long as a fast disk's.
+func TestFlushInMemoryFailsAtAnySpeed(t *testing.T) {
+	if c := flushHonesty(&Flush{P50: 10 * floorAny}, "tmpfs", &Devices{}); c.Verdict != Fail {
+		t.Errorf("the check gives %+v", c)
+	}
+}
+
 // TestText checks that the worst finding comes first, that remedies follow findings, and that lines fit the width.
 func TestText(t *testing.T) {
 	f := sound()
