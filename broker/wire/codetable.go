@@ -101,7 +101,7 @@ var Codes = []Info{
 		"Upgrade every node: `weida status` shows the cluster version. Requests without the feature work.", RetryFix,
 	},
 	{
-		KeyConflict, "key_conflict", "The queue has stored a different message under this idempotency key.",
+		KeyConflict, "key_conflict", "The queue has stored a different body or other headers under this idempotency key.",
 		"The message was not stored. The earlier one is unchanged.",
 		"Send a new message with a new key; repeat a key only with the same body, headers, priority, exchange and " +
 			"routing key.",
