@@ -81,7 +81,15 @@ func (loc *locator) find(ctx context.Context, name string) (*engine.Queue, *engi
 // replica returns the queue's replica on this node, and waits for it if it is being opened.
 func (loc *locator) replica(ctx context.Context, name string, timeout <-chan time.Time) (*engine.Queue, *wire.Error) {
 	q, refused := loc.queues.Local(name)
-	for refused != nil {
+	for current := false; refused != nil; q, refused = loc.queues.Local(name) {
+		if refused.Code == wire.UnknownQueue && !current {
+			// The node may have just started, or the queue was just created. Only a current registry proves its absence.
+			if current = loc.queues.CatchUp(ctx); !current {
+				return nil, &wire.Error{Code: wire.NotReady, Detail: "This node's copy of the registry has no queue of that " +
+					"name, and no leader of the control group confirms that the copy is current; try another node"}
+			}
+			continue
+		}
 		opening := loc.queues.Opening(name)
 		if opening == nil {
 			break
@@ -93,15 +101,6 @@ func (loc *locator) replica(ctx context.Context, name string, timeout <-chan tim
 		case <-ctx.Done():
 			return nil, stopping()
 		}
-		q, refused = loc.queues.Local(name)
-	}
-	if refused != nil && refused.Code == wire.UnknownQueue {
-		// The node may have just started, or the queue was just created. Only a current registry proves its absence.
-		if !loc.queues.CatchUp(ctx) {
-			return nil, &wire.Error{Code: wire.NotReady, Detail: "This node's copy of the registry has no queue of that " +
-				"name, and no leader of the control group confirms that the copy is current; try another node"}
-		}
-		q, refused = loc.queues.Local(name)
 	}
 	if refused != nil {
 		if at, ok := loc.router.Queue(name); ok {
