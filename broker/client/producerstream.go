@@ -25,6 +25,7 @@ type producerStream struct {
 	writing      bool                 // guarded by Producer.mu; the writer has taken messages that it has not written yet
 	done         bool                 // used only by the reader; DONE has followed the broker's last frame
 	routed       []wire.Copy          // used only by the reader; the copies of a message whose last ROUTED has not arrived
+	answering    []*slot              // used only by the reader; the messages whose results are being reported
 	piece        []byte               // used only by the writer; buffer for resending large bodies
 	body         transport.SendStream // guarded by Producer.mu; the stream of the large body being sent
 }

@@ -177,6 +177,7 @@ func (p *Producer) finish(s *producerStream, first, count uint64, result func(ui
 	for count > 0 {
 		n := min(count, answerBatch)
 		p.mu.Lock()
+		s.answering = s.answering[:0]
 		for k := range n {
 			u := p.window.get(first + k)
 			if u == nil || u.stream != s.number {
@@ -184,6 +185,7 @@ func (p *Producer) finish(s *producerStream, first, count uint64, result func(ui
 				break
 			}
 			u.markAnswered()
+			s.answering = append(s.answering, u)
 			s.inFlight--
 			s.inFlightSize -= u.size()
 			if u.large != nil {
@@ -192,7 +194,7 @@ func (p *Producer) finish(s *producerStream, first, count uint64, result func(ui
 			}
 		}
 		p.mu.Unlock()
-		p.report(first, n, result)
+		p.report(first, s.answering, result)
 		p.mu.Lock()
 		for k := range n {
 			p.window.release(first + k)
@@ -211,17 +213,17 @@ func (p *Producer) finish(s *producerStream, first, count uint64, result func(ui
 	return nil
 }
 
-// report calls done for n messages starting at the sequence first. It runs without mu: nothing else touches their slots
-// until they are released.
-func (p *Producer) report(first, n uint64, result func(uint64, *slot) Result) {
+// report calls done for consecutive messages starting at the sequence first. It runs without mu, so it must not read the
+// window. Nothing else touches their slots until they are released.
+func (p *Producer) report(first uint64, slots []*slot, result func(uint64, *slot) Result) {
 	now := time.Now()
-	for k := range n {
-		u := p.window.at(first + k)
-		r := result(first+k, u)
-		if r.Outcome == Refused && first+k < p.inherited {
+	for k, u := range slots {
+		seq := first + uint64(k)
+		r := result(seq, u)
+		if r.Outcome == Refused && seq < p.inherited {
 			r = refusedRepetition(r)
 		}
-		r.Seq, r.Latency = first+k, now.Sub(u.start)
+		r.Seq, r.Latency = seq, now.Sub(u.start)
 		u.keepGap = p.o.ID != "" && !p.o.Shared && !r.Committed && r.Outcome != OK
 		if r.Outcome == Indeterminate {
 			u.doubt = r.Err.Code
@@ -238,7 +240,7 @@ func (p *Producer) report(first, n uint64, result func(uint64, *slot) Result) {
 func (p *Producer) reportLocked(seq uint64, u *slot, r Result) {
 	u.markAnswered()
 	p.mu.Unlock()
-	p.report(seq, 1, func(uint64, *slot) Result { return r })
+	p.report(seq, []*slot{u}, func(uint64, *slot) Result { return r })
 	p.mu.Lock()
 	p.window.release(seq)
 	p.window.trim()
