@@ -68,10 +68,12 @@ func memoryItem(command, stored []byte) raftstore.Item {
 }
 
 // MessageFile stores a message with a large payload in a file of its own. Its user ends with Finish or Abort.
+// Its errors are refusals. They end the producer's stream if the queue has moved.
 type MessageFile struct {
-	body    raftstore.BodyWriter
-	command queue.Command
-	stored  *segment.Hasher // of headers and payload; nil without headers
+	producer *Producer
+	body     raftstore.BodyWriter
+	command  queue.Command
+	stored   *segment.Hasher // of headers and payload; nil without headers
 }
 
 // NewFile starts the file of an admitted message, and writes its headers. The errors are those of NewBody.
@@ -80,7 +82,7 @@ func (p *Producer) NewFile(f *wire.Publish) (*MessageFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	file := &MessageFile{body: body}
+	file := &MessageFile{producer: p, body: body}
 	p.describe(&file.command, f)
 	if len(f.Headers) > 0 {
 		file.stored = new(segment.Hasher)
@@ -97,7 +99,11 @@ func (f *MessageFile) Write(b []byte) (int, error) {
 	if f.stored != nil {
 		f.stored.Write(b)
 	}
-	return f.body.Write(b)
+	n, err := f.body.Write(b)
+	if err != nil {
+		return n, f.producer.explain(err)
+	}
+	return n, nil
 }
 
 // Finish completes the file and returns the item that publishes the message. The caller has verified that payload is
@@ -113,7 +119,7 @@ func (f *MessageFile) finish(stored, original segment.Digest) (raftstore.Item, e
 	}
 	if err := f.body.Finish(stored); err != nil {
 		f.Abort()
-		return raftstore.Item{}, err
+		return raftstore.Item{}, f.producer.explain(err)
 	}
 	return raftstore.Item{Command: f.command.Append(nil), HasBody: true, Large: f.body}, nil
 }

@@ -146,6 +146,36 @@ func storeMessage(t *testing.T, n *node, group *oneBodyGroup, f *wire.Publish, p
 	return item
 }
 
+// stoppedBody is the file of a group that has stopped on this node.
+type stoppedBody struct{ raftstore.BodyWriter }
+
+func (stoppedBody) Write([]byte) (int, error)   { return 0, raftstore.ErrStopped }
+func (stoppedBody) Finish(segment.Digest) error { return raftstore.ErrStopped }
+func (stoppedBody) Abort()                      {}
+
+type movedStream struct{ ProducerStream }
+
+func (movedStream) Explain(error) (*wire.Error, bool) {
+	return &wire.Error{Code: wire.LeaderChanged}, true
+}
+
+// The group may stop before the leader term ends. The stream must end all the same, so that a producer with an id sends
+// the message again instead of getting a refusal.
+func TestFileOfAStoppedGroupEndsTheStream(t *testing.T) {
+	t.Parallel()
+	for name, use := range map[string]func(*MessageFile) error{
+		"Write":  func(f *MessageFile) error { _, err := f.Write(nil); return err },
+		"Finish": func(f *MessageFile) error { _, err := f.Finish(segment.Digest{}); return err },
+	} {
+		p, _ := newWorld(t).owner(noPolicy).producer()
+		p.stream = movedStream{}
+		err := use(&MessageFile{producer: p, body: stoppedBody{}})
+		if err == nil || Refusal(err).Code != wire.LeaderChanged || !closed(p.Moved()) {
+			t.Errorf("%s returned %v; the stream ends: %v", name, err, closed(p.Moved()))
+		}
+	}
+}
+
 func TestTickFitsBesideAFullBatch(t *testing.T) {
 	t.Parallel()
 	longest := queue.Command{Kind: queue.Tick, Time: 1<<64 - 1, Wall: -1 << 63}

@@ -172,7 +172,7 @@ func (c *bodyCopy) Read(p []byte) (int, error) {
 	}
 	c.hash.Write(p[:n])
 	if _, err := c.to.Write(p[:n]); err != nil {
-		c.refused = &wire.Error{Code: engine.Refusal(err).Code, Detail: err.Error()}
+		c.refused = engine.Refusal(err)
 		return 0, c.refused
 	}
 	return n, nil
