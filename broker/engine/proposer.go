@@ -69,7 +69,7 @@ func (r *proposer) proposeCommands(p *proposal, commands ...queue.Command) error
 			}
 			c.Delay = notEarly(c.Delay)
 		}
-		p.flush = p.flush || c.Kind == queue.Claim
+		p.flush = p.flush || c.Kind == queue.Claim || c.Kind == queue.EndMove
 		items[i].Command = c.Append(nil)
 	}
 	return r.propose(p, items)
