@@ -75,10 +75,7 @@ func newMaintenance(t *testing.T, nodes int) *maintenance {
 // drains, adds, replaces and removes nodes, moves leaderships, changes replicas and restarts workers. Every job runs
 // once, none is dead-lettered, no worker or producer ends, and no publish is refused or takes long.
 func TestMaintenance(t *testing.T) {
-	skipUnlessAll(t)
-	if !*gatePause {
-		t.Parallel()
-	}
+	skipUnlessAll(t) // it runs alone: beside other clusters, a large body takes longer to arrive than shortAckTimeout
 	m := newMaintenance(t, 4)
 	m.load(time.Duration(count(2, 20)) * time.Second)
 	m.performEvents(*eventCount)
