@@ -80,6 +80,7 @@ var layerTable = []layer{
 		"broker/peer", "broker/peer broker/wire broker/endpoint broker/internal/liveness raftstore segment",
 		"github.com/quic-go/quic-go", "os log",
 	},
+	{"broker/internal/amqp/frame", "", "", system},
 	{"broker/internal/access", "broker/endpoint broker/control", "", system},
 	{"broker/internal/channel", "broker/wire", "github.com/quic-go/quic-go", "net log syscall math/rand"},
 	{

@@ -1,0 +1,71 @@
+package frame
+
+import (
+	"fmt"
+	"strconv"
+)
+
+// Code is a reply code.
+type Code uint16
+
+// The reply codes.
+const (
+	ReplySuccess       Code = 200
+	ContentTooLarge    Code = 311
+	NoRoute            Code = 312
+	NoConsumers        Code = 313
+	ConnectionForced   Code = 320
+	InvalidPath        Code = 402
+	AccessRefused      Code = 403
+	NotFound           Code = 404
+	ResourceLocked     Code = 405
+	PreconditionFailed Code = 406
+	FrameError         Code = 501
+	SyntaxError        Code = 502
+	CommandInvalid     Code = 503
+	ChannelErrorCode   Code = 504
+	UnexpectedFrame    Code = 505
+	ResourceError      Code = 506
+	NotAllowed         Code = 530
+	NotImplemented     Code = 540
+	InternalError      Code = 541
+)
+
+var codeNames = map[Code]string{
+	ReplySuccess: "REPLY_SUCCESS", ContentTooLarge: "CONTENT_TOO_LARGE", NoRoute: "NO_ROUTE",
+	NoConsumers: "NO_CONSUMERS", ConnectionForced: "CONNECTION_FORCED", InvalidPath: "INVALID_PATH",
+	AccessRefused: "ACCESS_REFUSED", NotFound: "NOT_FOUND", ResourceLocked: "RESOURCE_LOCKED",
+	PreconditionFailed: "PRECONDITION_FAILED", FrameError: "FRAME_ERROR", SyntaxError: "SYNTAX_ERROR",
+	CommandInvalid: "COMMAND_INVALID", ChannelErrorCode: "CHANNEL_ERROR", UnexpectedFrame: "UNEXPECTED_FRAME",
+	ResourceError: "RESOURCE_ERROR", NotAllowed: "NOT_ALLOWED", NotImplemented: "NOT_IMPLEMENTED",
+	InternalError: "INTERNAL_ERROR",
+}
+
+// String returns the code's name, such as NOT_FOUND.
+func (c Code) String() string {
+	if name, ok := codeNames[c]; ok {
+		return name
+	}
+	return strconv.Itoa(int(c))
+}
+
+// Error is an exception of the protocol. It closes a channel or the connection.
+type Error struct {
+	Code       Code
+	Reason     string
+	Connection bool     // whether it closes the connection
+	Method     MethodID // the method that caused it, or 0
+}
+
+// ChannelError returns an exception that closes the channel.
+func ChannelError(code Code, format string, args ...any) *Error {
+	return &Error{Code: code, Reason: fmt.Sprintf(format, args...)}
+}
+
+// ConnectionError returns an exception that closes the connection.
+func ConnectionError(code Code, format string, args ...any) *Error {
+	return &Error{Code: code, Reason: fmt.Sprintf(format, args...), Connection: true}
+}
+
+// Error returns the reply text. It begins with the code's name, as clients expect.
+func (e *Error) Error() string { return e.Code.String() + " - " + e.Reason }
