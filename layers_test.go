@@ -40,6 +40,7 @@ var layerTable = []layer{
 	{"internal/input", "internal/input internal/duration", "go.yaml.in/yaml/v4", "net log"},
 	{"internal/certs", "internal/input", "", "os syscall math/rand"},
 	{"internal/spelling", "", "", system},
+	{"internal/shell", "", "", system},
 	{"internal/extension", "internal/varint", "", system},
 	{"internal/routing", "", "", system},
 	{"internal/asynclog", "internal/asynclog", "", "os net syscall"},

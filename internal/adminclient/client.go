@@ -79,6 +79,11 @@ func (o Options) New(addresses ...string) *Client {
 	return o.newClient(client.Options{Identity: o.Identity, Trust: o.Trust}, addresses)
 }
 
+// Over returns a client that sends its requests through a transport, such as one to a node in the same process.
+func Over(transport http.RoundTripper) *Client {
+	return &Client{addresses: []string{"http://localhost"}, http: &http.Client{Transport: transport}}
+}
+
 func (o Options) newClient(keys client.Options, addresses []string) *Client {
 	return &Client{token: o.Token, addresses: slices.Clone(addresses), http: &http.Client{
 		Timeout: cmp.Or(o.Timeout, requestTimeout),

@@ -11,6 +11,7 @@ import (
 
 	"weida/broker/control"
 	"weida/internal/adminclient"
+	"weida/internal/shell"
 )
 
 // Printable returns a user's text for a terminal. Text with a control character or invalid UTF-8 is quoted.
@@ -95,12 +96,4 @@ func Self() string {
 }
 
 // ShellQuote quotes a path for a shell.
-func ShellQuote(path string) string {
-	if strings.ContainsFunc(path, func(r rune) bool { return !strings.ContainsRune(shellSafe, r) }) {
-		return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
-	}
-	return path
-}
-
-// shellSafe lists the characters that need no quoting in a shell.
-const shellSafe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-+=:@%"
+func ShellQuote(path string) string { return shell.Quote(path) }

@@ -1,0 +1,58 @@
+package httpapi
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+
+	"weida/broker/internal/access"
+)
+
+// InProcess is an http.RoundTripper that passes requests to a handler of this node, on behalf of a principal that
+// another listener has authenticated. The routes check its permissions and write the audit log, as on any port.
+type InProcess struct {
+	Handler http.Handler
+	Who     access.Principal
+	From    string // the origin, for the audit log
+}
+
+type principalKey struct{}
+
+// RoundTrip implements http.RoundTripper. The response is held in memory, so it must not be a watch.
+func (t InProcess) RoundTrip(r *http.Request) (_ *http.Response, err error) {
+	r = r.WithContext(context.WithValue(r.Context(), principalKey{}, t.Who))
+	r.RemoteAddr = t.From
+	defer func() {
+		if p := recover(); p == http.ErrAbortHandler { //nolint:errorlint // net/http compares it in the same way
+			err = errors.New("the response was cut off")
+		} else if p != nil {
+			panic(p)
+		}
+	}()
+	w := &bufferedResponse{header: http.Header{}}
+	t.Handler.ServeHTTP(w, r)
+	status := cmp.Or(w.status, http.StatusOK)
+	return &http.Response{
+		StatusCode: status, Status: http.StatusText(status), Header: w.header, Body: io.NopCloser(&w.body), Request: r,
+	}, nil
+}
+
+// inProcessPrincipal returns the principal of a request that InProcess has sent.
+func inProcessPrincipal(r *http.Request) (access.Principal, bool) {
+	who, ok := r.Context().Value(principalKey{}).(access.Principal)
+	return who, ok
+}
+
+// bufferedResponse is an http.ResponseWriter in memory.
+type bufferedResponse struct {
+	header http.Header
+	status int
+	body   bytes.Buffer
+}
+
+func (w *bufferedResponse) Header() http.Header         { return w.header }
+func (w *bufferedResponse) WriteHeader(status int)      { w.status = cmp.Or(w.status, status) }
+func (w *bufferedResponse) Write(p []byte) (int, error) { return w.body.Write(p) }
