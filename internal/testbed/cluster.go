@@ -37,6 +37,8 @@ type Options struct {
 	FastElections bool
 	// Messages makes the admin ports serve the message routes.
 	Messages bool
+	// AMQP gives each node an AMQP listener on loopback, with declare: admin. AddAMQPClient makes a login.
+	AMQP bool
 	// Released means that Bin may be a release that knows no watermarkDir in the node file.
 	Released bool
 	// Env is added to the nodes' environment, as NAME=VALUE.
@@ -61,6 +63,7 @@ type Node struct {
 	Dir    string // data directory
 	Listen string // UDP address
 	Admin  string // http://HOST:PORT
+	AMQP   string // HOST:PORT; empty without Options.AMQP
 	API    *adminclient.Client
 
 	watermarks string // directory of the watermark file
@@ -112,6 +115,9 @@ func New(o Options) (*Cluster, error) {
 		}
 	}
 	err = c.createNodes(&o)
+	if err == nil && o.AMQP {
+		err = c.chooseAMQPPorts()
+	}
 	if err == nil && !o.Released {
 		err = c.createWatermarkDirs()
 	}

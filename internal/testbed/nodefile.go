@@ -38,6 +38,9 @@ func (c *Cluster) nodeFile(x *Node, o *Options) NodeFile {
 	if o.Messages {
 		file["adminMessages"] = true
 	}
+	if o.AMQP {
+		file["amqp"] = map[string]string{"listen": x.AMQP, "declare": "admin"}
+	}
 	if x.watermarks != "" {
 		file["watermarkDir"] = x.watermarks
 	}
