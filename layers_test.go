@@ -120,6 +120,10 @@ var layerTable = []layer{
 		"broker/internal/httpmsg", "broker/client broker/control broker/endpoint broker/wire broker/internal/gateway " +
 			"broker/internal/httpapi internal/status", "github.com/go-json-experiment/json", "syscall",
 	},
+	{
+		"broker/internal/amqp", "broker/client broker/control broker/endpoint broker/queue broker/wire broker/internal " +
+			"internal/status internal/copies internal/routing internal/spelling", "golang.org/x/time/rate", "syscall",
+	},
 	{ // broker/admin is above every package in broker/internal
 		"broker/internal", "broker/client broker/connector broker/control broker/endpoint broker/engine broker/internal " +
 			"broker/peer broker/queue broker/wire raftstore wal segment fsync internal/status internal/copies " +

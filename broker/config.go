@@ -45,6 +45,8 @@ type Config struct {
 	Monitor string
 	// Kafka configures the read-only listener for Kafka's admin clients. It is off by default.
 	Kafka KafkaListener
+	// AMQP configures the listener for AMQP 0-9-1. It is off by default.
+	AMQP AMQPListener
 	// Version is what the admin API reports as the node's version.
 	Version admin.Version
 	// Profile makes the admin API serve profiles.
@@ -120,6 +122,9 @@ func (c *Config) setDefaults() (err error) {
 			d, tickTime, tickTime, flushIntervalMax)
 	}
 	if err := c.Kafka.check(); err != nil {
+		return err
+	}
+	if err := c.AMQP.check(c.HTTPS.Listen != ""); err != nil {
 		return err
 	}
 	c.Consensus, err = c.Consensus.withDefaults()

@@ -6,7 +6,6 @@ import (
 	"net"
 
 	"weida/broker/admin"
-	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/internal/kafkaquorum"
 )
@@ -47,10 +46,7 @@ func (n *Node) listenKafka() error {
 	}
 	n.kafka = kafkaquorum.Serve(l, kafkaquorum.Options{
 		Survey: n.ports.handlers.Survey, Advertise: k.Advertise, Log: n.c.Log.With("port", "kafka"),
-		ClusterID: func() (id string) {
-			n.cluster.Registry.Read(func(s *control.State) { id = s.Cluster().ID })
-			return id
-		},
+		ClusterID: n.clusterID,
 	})
 	n.view.kafkaServer.Store(n.kafka)
 	n.view.kafka.Store(&admin.KafkaListener{Listen: l.Addr().String(), Advertise: k.Advertise})

@@ -13,6 +13,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/internal/access"
+	"weida/broker/internal/amqp"
 	"weida/broker/internal/cluster"
 	"weida/broker/internal/datadir"
 	"weida/broker/internal/exchange"
@@ -36,6 +37,7 @@ type Node struct {
 	ports    httpPorts
 	https    httpsPort
 	kafka    *kafkaquorum.Server
+	amqp     *amqp.Server
 }
 
 // Open opens the data directory and the queues, and listens. The caller must close the node.
@@ -117,6 +119,10 @@ func (n *Node) open() (err error) {
 	if err := n.listenKafka(); err != nil {
 		return errors.Join(err, n.ports.close())
 	}
+	amqpPort, err := n.c.AMQP.listen()
+	if err != nil {
+		return errors.Join(err, n.closeKafka(), n.ports.close())
+	}
 	n.cluster.Start(n.listener)
 	n.cluster.Go(follower.Run)
 	if n.https.source != nil {
@@ -126,6 +132,7 @@ func (n *Node) open() (err error) {
 	n.cluster.Go(n.leaveBeforeRemoval)
 	n.cluster.Go(func(ctx context.Context) { n.cluster.Revocations.Run(ctx, n.access) })
 	n.clients.Start(n.listener, n.cluster.Peers.Accept)
+	n.serveAMQP(amqpPort, keys)
 	return nil
 }
 
@@ -171,12 +178,14 @@ const (
 	drainTimeout = 2 * time.Second
 )
 
-// Close stops the node in order. It first hands over its leaderships. Its connectors, HTTP requests and exchanges then
-// finish what they have begun. After that it takes no new work, and has five seconds to answer the work in flight. Then
-// the sessions end, the logs are flushed, and the directory is marked clean.
+// Close stops the node in order. It first hands over its leaderships. AMQP consumers get 30 seconds for their acks. Its
+// connectors, HTTP requests and exchanges then finish what they have begun. After that it takes no new work, and has
+// five seconds to answer the work in flight. Then the sessions end,
+// the logs are flushed, and the directory is marked clean.
 func (n *Node) Close() error {
 	defer n.log.close()
 	n.handOver()
+	err := n.amqp.Close()
 	for _, q := range n.cluster.Queues.All() {
 		q.StopTime()
 	}
@@ -184,7 +193,8 @@ func (n *Node) Close() error {
 	ownClients.Go(func() { n.ports.messages.Drain(drainTimeout) })
 	n.cluster.Stop()
 	ownClients.Wait()
-	err := n.listener.Refuse() // before Stop: a client that is told that the node stops may dial again at once
+	// Before Stop, because a client that is told that the node stops may dial again at once.
+	err = errors.Join(err, n.listener.Refuse())
 	n.clients.DrainExchanges()
 	n.router.Close()
 	n.clients.Stop()

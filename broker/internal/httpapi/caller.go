@@ -94,7 +94,7 @@ func (a *Authorizer) Identify(r *http.Request, keys Keys) (Caller, error) {
 	}
 	who, ok := keys.Lookup(key)
 	if !ok {
-		a.refresh(r, keys)
+		a.refresh(r.Context(), keys)
 		who, ok = keys.Lookup(key)
 	}
 	if !ok {
@@ -115,10 +115,14 @@ func (a *Authorizer) identifyBearer(r *http.Request, keys Keys) (Caller, error) 
 	if len(values) > 1 || !strings.EqualFold(scheme, "Bearer") {
 		return Caller{}, Refuse(http.StatusUnauthorized, wire.NotAllowed, "send one header Authorization: Bearer TOKEN")
 	}
+	return a.identifyToken(r.Context(), keys, secret)
+}
+
+func (a *Authorizer) identifyToken(ctx context.Context, keys Keys, secret string) (Caller, error) {
 	c := Caller{Keys: keys, tokenHash: control.HashToken(strings.TrimSpace(secret))}
 	who, err := c.Principal()
 	if err != nil {
-		a.refresh(r, keys)
+		a.refresh(ctx, keys)
 		who, err = c.Principal()
 	}
 	if err != nil {
@@ -128,21 +132,30 @@ func (a *Authorizer) identifyBearer(r *http.Request, keys Keys) (Caller, error) 
 	return c, nil
 }
 
+// IdentifyNamed returns the client with a name, if the token is one of its own.
+func (a *Authorizer) IdentifyNamed(ctx context.Context, keys Keys, name, token string) (Caller, error) {
+	c, err := a.identifyToken(ctx, keys, token)
+	if err == nil && c.Who.Name != name {
+		return Caller{}, NotAllowed("the token belongs to client %s", c.Who.Name)
+	}
+	return c, err
+}
+
 // Authorize returns a *Refusal unless the caller has a permission. A client may have been granted it just now through
 // another node, so this node catches up before it refuses.
 func (a *Authorizer) Authorize(c *Call, n Need, queue string) error {
 	err := c.Caller.May(n, queue)
 	if err != nil && c.Caller.Who.Name != "" {
-		a.refresh(c.Request, c.Caller.Keys)
+		a.refresh(c.Context(), c.Caller.Keys)
 		err = c.Caller.May(n, queue)
 	}
 	return err
 }
 
 // refresh brings the keys up to date, unless too many requests are waiting for that.
-func (a *Authorizer) refresh(r *http.Request, keys Keys) {
+func (a *Authorizer) refresh(ctx context.Context, keys Keys) {
 	defer a.refreshing.Add(-1)
 	if a.refreshing.Add(1) <= refreshesMax {
-		keys.Refresh(r.Context())
+		keys.Refresh(ctx)
 	}
 }

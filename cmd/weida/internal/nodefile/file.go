@@ -32,6 +32,8 @@ type File struct {
 	Monitor string `yaml:"monitor,omitempty"`
 	// Kafka configures the read-only listener for Kafka's admin clients.
 	Kafka Kafka `yaml:"kafka,omitempty"`
+	// AMQP configures the listener for AMQP 0-9-1.
+	AMQP AMQP `yaml:"amqp,omitempty"`
 	// Seeds are the cluster's initial nodes, including this one: one, or at least three. Empty means this node alone.
 	Seeds []Seed `yaml:"seeds,omitempty"`
 	// Number is set only on a node that joins later, to the value that `node add` printed.
@@ -71,6 +73,14 @@ type Certificate struct {
 type Kafka struct {
 	Listen    string `yaml:"listen,omitempty"`
 	Advertise string `yaml:"advertise,omitempty"`
+}
+
+// AMQP is the YAML form of broker.AMQPListener.
+type AMQP struct {
+	Listen    string `yaml:"listen,omitempty"`
+	Declare   string `yaml:"declare,omitempty"`
+	Plaintext bool   `yaml:"plaintext,omitempty"`
+	Guest     bool   `yaml:"guest,omitempty"`
 }
 
 // Scrub configures the background search for damage.

@@ -1,0 +1,117 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+
+	"weida/broker/control"
+	"weida/broker/endpoint"
+	"weida/broker/internal/amqp"
+	"weida/broker/internal/httpapi"
+	"weida/broker/wire"
+)
+
+// AMQPListener configures the port for AMQP 0-9-1. Clients log in with their names and tokens. The port speaks TLS with
+// the certificate of Config.HTTPS, if that is set.
+type AMQPListener struct {
+	// Listen is the TCP address, on any interface. Port 0 takes a free one; "" disables the listener.
+	Listen string
+	// Declare is "check" or "admin". With "check", the default, a declare succeeds only if the resource exists. With
+	// "admin", it may create the resource through the admin API.
+	Declare string
+	// Plaintext also accepts connections without TLS. A loopback address always does.
+	Plaintext bool
+	// Guest makes the user guest with the password guest an admin. It needs a loopback address.
+	Guest bool
+}
+
+// check returns the first mistake. certificate says whether the node has one.
+func (a AMQPListener) check(certificate bool) (err error) {
+	if a == (AMQPListener{}) {
+		return nil
+	}
+	_, port, malformed := net.SplitHostPort(a.Listen)
+	if malformed == nil {
+		_, malformed = strconv.ParseUint(port, 10, 16)
+	}
+	switch {
+	case a.Listen == "":
+		err = errors.New("amqp.listen is missing: set it to HOST:PORT, such as 127.0.0.1:5672")
+	case malformed != nil:
+		err = fmt.Errorf("amqp.listen: %.80q is not of the form HOST:PORT, such as 127.0.0.1:5672", a.Listen)
+	case a.Declare != "" && a.Declare != "check" && a.Declare != "admin":
+		err = fmt.Errorf("amqp.declare: %.80q is neither check nor admin", a.Declare)
+	case a.Guest && !a.loopback():
+		err = fmt.Errorf("amqp.guest lets anybody in as an admin, so amqp.listen must be a loopback address, not %.80q",
+			a.Listen)
+	case !certificate && !a.Plaintext && !a.loopback():
+		err = fmt.Errorf("amqp.listen: %.80q is not a loopback address, and the node has no certificate for TLS; set "+
+			"`https`, or set amqp.plaintext to send tokens and messages unencrypted", a.Listen)
+	default:
+		return nil
+	}
+	return fmt.Errorf("%w; nothing was started", err)
+}
+
+func (a AMQPListener) loopback() bool {
+	host, _, _ := net.SplitHostPort(a.Listen) // a malformed address has no host
+	return host == "localhost" || net.ParseIP(host).IsLoopback()
+}
+
+// listen opens the port. It returns nil if the listener is disabled.
+func (a AMQPListener) listen() (l net.Listener, err error) {
+	if a.Listen == "" {
+		return l, nil
+	}
+	if l, err = net.Listen("tcp", a.Listen); err != nil {
+		return nil, &endpoint.AddressError{Addr: a.Listen, Err: err}
+	}
+	if bound, _ := l.Addr().(*net.TCPAddr); a.loopback() && !bound.IP.IsLoopback() {
+		return nil, errors.Join(fmt.Errorf("amqp.listen: localhost is %v here, which is not a loopback address; nothing "+
+			"was started", bound.IP), l.Close())
+	}
+	return l, nil
+}
+
+// serveAMQP starts the listener on its port, unless that is nil. The node must serve its own clients.
+func (n *Node) serveAMQP(port net.Listener, keys apiKeys) {
+	if port == nil {
+		return
+	}
+	a := n.c.AMQP
+	o := amqp.Options{
+		Plaintext: a.Plaintext || a.loopback(), Guest: a.Guest, DeclareAdmin: a.Declare == "admin",
+		Node: n.c.Name, Version: n.c.Version.Version, ClusterID: n.clusterID, Log: n.c.Log.With("port", "amqp"),
+		Access: n.access, Dial: n.dialAs, CheckVersion: n.checkAMQPVersion,
+		Read: n.cluster.Registry.Read, Changed: n.cluster.Registry.Changed, CatchUp: n.cluster.CatchUp,
+		Login: func(ctx context.Context, from, name, token string) (httpapi.Caller, error) {
+			return n.ports.handlers.Login(ctx, keys, from, name, token)
+		},
+	}
+	if n.https.source != nil {
+		o.TLS = n.https.source.TLS()
+		o.TLS.NextProtos = nil
+	}
+	n.amqp = amqp.Serve(port, o)
+}
+
+func (n *Node) clusterID() (id string) {
+	n.cluster.Registry.Read(func(s *control.State) { id = s.Cluster().ID })
+	return id
+}
+
+// checkAMQPVersion refuses AMQP connections while a member may run a release without the frames that they need.
+func (n *Node) checkAMQPVersion(ctx context.Context) *wire.Error {
+	if n.cluster.AwaitVersion(ctx, control.MaintenanceVersion) {
+		return nil
+	}
+	return &wire.Error{Code: wire.NeedsUpgrade, Detail: fmt.Sprintf(
+		"AMQP needs cluster version %d, and this node knows of version %d; upgrade every node",
+		control.MaintenanceVersion, n.cluster.Version())}
+}
+
+// AMQPAddr is the address of the AMQP listener, or nil if it is disabled.
+func (n *Node) AMQPAddr() net.Addr { return n.amqp.Addr() }

@@ -1,0 +1,167 @@
+package amqptest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"weida/broker"
+	"weida/broker/control"
+	"weida/internal/testbed/inprocess"
+)
+
+// rig is a cluster whose nodes have the listener, with guest and `declare: admin`, and the loopback admin port.
+type rig struct{ *inprocess.Cluster }
+
+// start starts a cluster for one test. Prefer single and trio, unless the test stops a node or changes its settings.
+func start(t testing.TB, nodes int, options ...inprocess.Option) rig {
+	t.Helper()
+	listen := func(c *broker.Config) {
+		c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Declare: "admin", Guest: true}
+		if nodes == 1 {
+			inprocess.Seedless(c)
+		}
+	}
+	r := rig{inprocess.Start(t, nodes, append([]inprocess.Option{listen, inprocess.AdminPort}, options...)...)}
+	for i := range r.Nodes {
+		r.Until("the listener serves", func() bool {
+			conn, err := amqp091.Dial(r.url(i))
+			return err == nil && conn.Close() == nil
+		})
+	}
+	return r
+}
+
+// single returns a node that all tests share. Use unique for the names of resources.
+func single(t testing.TB) rig { return sharedSingle.get(t, 1) }
+
+// trio returns three nodes that all tests share. No test may stop one.
+func trio(t testing.TB) rig { return sharedTrio.get(t, 3) }
+
+var uniqueCount atomic.Int64
+
+// unique returns a name that no other test uses.
+func unique(name string) string { return fmt.Sprint(name, "-", uniqueCount.Add(1)) }
+
+// addr returns the address of a node's listener. It changes when the node restarts.
+func (r rig) addr(node int) string { return r.Nodes[node].AMQPAddr().String() }
+
+// url returns the URL with which guest logs in at a node.
+func (r rig) url(node int) string { return "amqp://guest:guest@" + r.addr(node) + "/" }
+
+// addClient creates or replaces a client with a token, and returns the URL with which it logs in at a node.
+func (r rig) addClient(node int, name string, spec control.ClientSpec) string {
+	r.T.Helper()
+	spec.Fingerprint = r.Identity(name).Fingerprint().String()
+	spec.Tokens = []control.Token{{Name: "t1", Hash: control.HashToken(tokenOf(name))}}
+	r.Change(control.Mutation{Verb: control.Apply, Kind: control.KindClient, Name: name, Client: &spec})
+	return "amqp://" + name + ":" + tokenOf(name) + "@" + r.addr(node) + "/"
+}
+
+func tokenOf(client string) string { return "token-of-" + client }
+
+// connect connects as guest until the test ends.
+func (r rig) connect(node int) *amqp091.Connection {
+	r.T.Helper()
+	return r.connectTo(r.url(node))
+}
+
+// connectTo connects until the test ends. It turns heartbeats down, so that a slow machine misses none.
+func (r rig) connectTo(url string) *amqp091.Connection {
+	r.T.Helper()
+	conn, err := amqp091.DialConfig(url, amqp091.Config{Heartbeat: inprocess.Timeout})
+	r.Check(err)
+	r.T.Cleanup(func() { conn.Close() })
+	return conn
+}
+
+// channel opens a channel.
+func (r rig) channel(conn *amqp091.Connection) *amqp091.Channel {
+	r.T.Helper()
+	ch, err := conn.Channel()
+	r.Check(err)
+	return ch
+}
+
+// wantException fails the test unless an error is an exception with the reply code, whose text has a part.
+func (r rig) wantException(err error, code int, part string) {
+	r.T.Helper()
+	if e, ok := errors.AsType[*amqp091.Error](err); !ok || e == nil || e.Code != code || !strings.Contains(e.Reason, part) {
+		r.T.Fatalf("got %v, want the exception %d with %q", err, code, part)
+	}
+}
+
+// receive returns the next value of a Go channel. It fails the test if that is closed.
+func receive[T any](r rig, values <-chan T) (v T) {
+	r.T.Helper()
+	select {
+	case got, open := <-values:
+		if open {
+			return got
+		}
+		r.T.Fatalf("the Go channel of %T is closed", v)
+	case <-r.Ctx.Done():
+		r.T.Fatalf("timeout while waiting for a %T", v)
+	}
+	return v
+}
+
+var sharedSingle, sharedTrio sharedRig
+
+// sharedRig is a cluster that starts with its first use, and stops after the last test.
+type sharedRig struct {
+	once  sync.Once
+	rig   rig
+	owner sharedOwner
+}
+
+func (s *sharedRig) get(t testing.TB, nodes int) rig {
+	s.once.Do(func() {
+		s.owner.TB = t
+		s.rig = start(&s.owner, nodes)
+	})
+	if s.rig.Cluster == nil {
+		t.Fatal("the shared cluster did not start")
+	}
+	own := *s.rig.Cluster
+	ctx, cancel := context.WithTimeout(t.Context(), inprocess.Timeout)
+	t.Cleanup(cancel)
+	own.T, own.Ctx = t, ctx
+	return rig{&own}
+}
+
+// sharedOwner is the test that started a shared cluster, with the lifetime of the process.
+type sharedOwner struct {
+	testing.TB
+	cleanups []func()
+}
+
+func (o *sharedOwner) Context() context.Context { return context.Background() }
+func (o *sharedOwner) Cleanup(f func())         { o.cleanups = append(o.cleanups, f) }
+func (o *sharedOwner) Output() io.Writer        { return os.Stderr }
+func (o *sharedOwner) Error(args ...any)        { panic(fmt.Sprint(args...)) }
+
+func (o *sharedOwner) TempDir() string {
+	dir, err := os.MkdirTemp("", "amqptest")
+	if err != nil {
+		o.Fatal(err)
+	}
+	o.Cleanup(func() { _ = os.RemoveAll(dir) })
+	return dir
+}
+
+func TestMain(m *testing.M) {
+	m.Run()
+	for _, cleanup := range slices.Backward(append(sharedSingle.owner.cleanups, sharedTrio.owner.cleanups...)) {
+		cleanup()
+	}
+}

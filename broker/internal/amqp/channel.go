@@ -1,0 +1,149 @@
+package amqp
+
+import (
+	"context"
+
+	"weida/broker/internal/amqp/frame"
+)
+
+// channel is one channel of a connection. It allocates nothing in any queue.
+type channel struct {
+	conn   *connection
+	ctx    context.Context // ends when the channel or its connection begins to close
+	cancel context.CancelFunc
+	outlet outlet
+
+	partial partialMessage // guarded by conn.turn
+	ended   bool           // guarded by conn.turn
+
+	publishing
+	consuming
+	declaring
+}
+
+// number returns the channel's number in its connection.
+func (ch *channel) number() uint16 { return ch.outlet.number }
+
+// send queues a method. It may be called from any goroutine and does not block. It returns false if the channel is
+// closing.
+func (ch *channel) send(m frame.Method) bool { return ch.conn.out.send(&ch.outlet, m, false) }
+
+// sendContent is send for a method with a message. A delivery must first wait for conn.out.awaitRoom.
+func (ch *channel) sendContent(m content) bool { return ch.conn.out.sendContent(&ch.outlet, m) }
+
+// fail closes the channel or its connection, as a *frame.Error says. Any other error closes the connection as an
+// internal one, and nil does nothing. It may be called from any goroutine and does not block. Only the first call counts.
+func (ch *channel) fail(err error) {
+	if err == nil || ch.ctx.Err() != nil {
+		return
+	}
+	c, e := ch.conn, exceptionOf(err)
+	if e.Connection {
+		c.fail(e)
+		return
+	}
+	if !c.out.send(&ch.outlet, &frame.ChannelClose{ReplyCode: e.Code, ReplyText: e.Error(), Cause: e.Method}, true) {
+		return
+	}
+	c.server.counters.channelErrors.Add(1)
+	ch.cancel()
+	go func() { // the client may never answer
+		c.turn.Lock()
+		defer c.turn.Unlock()
+		ch.end()
+	}()
+}
+
+// awaitEarlier waits for the outcomes of the channel's publishes and settles so far.
+func (ch *channel) awaitEarlier(ctx context.Context) error {
+	if err := ch.awaitPublishes(ctx); err != nil {
+		return err
+	}
+	return ch.awaitSettles(ctx)
+}
+
+// end releases what the channel holds. The caller holds conn.turn, and may call it again.
+func (ch *channel) end() {
+	if ch.ended {
+		return
+	}
+	ch.ended = true
+	ch.conn.out.close(&ch.outlet)
+	ch.cancel()
+	ch.takePartial()
+	ch.endPublishing()
+	ch.endConsuming()
+	ch.endDeclaring()
+}
+
+// handleChannel handles a frame on a channel other than 0. It returns an error that closes the connection.
+func (c *connection) handleChannel(f frame.Frame) error {
+	var m frame.Method
+	if f.Type == frame.TypeMethod {
+		var err error
+		if m, err = frame.ParseMethod(f.Payload); err != nil {
+			return err
+		}
+	}
+	ch := c.channels[f.Channel]
+	switch m.(type) {
+	case *frame.ChannelOpen:
+		return causedBy(c.openChannel(f.Channel), m.ID())
+	case *frame.ChannelClose:
+		c.closeChannel(f.Channel)
+		return nil
+	case *frame.ChannelCloseOk: // the channel is gone if both sides closed it at the same time
+		if ch != nil && c.out.isClosed(&ch.outlet) {
+			c.removeChannel(ch)
+		}
+		return nil
+	}
+	switch {
+	case ch == nil:
+		return frame.ConnectionError(frame.ChannelErrorCode, "channel %d is not open", f.Channel)
+	case ch.ctx.Err() != nil: // the client has not seen channel.close yet
+	case m == nil:
+		ch.fail(causedBy(ch.receiveContent(f), (*frame.BasicPublish).ID(nil)))
+	default:
+		ch.fail(causedBy(ch.dispatch(m), m.ID()))
+	}
+	return nil
+}
+
+func (c *connection) openChannel(number uint16) error {
+	switch {
+	case c.channels[number] != nil:
+		return frame.ConnectionError(frame.ChannelErrorCode, "channel %d is open already", number)
+	case number > c.channelMax:
+		return limitError("channel %d is above the connection's limit of %d", number, c.channelMax)
+	case c.account.channels.Load() >= ClientChannelsMax:
+		return limitError("the client has %d channels on this node, which is its limit", ClientChannelsMax)
+	}
+	c.account.channels.Add(1)
+	ch := &channel{conn: c, outlet: outlet{number: number}}
+	ch.ctx, ch.cancel = context.WithCancel(c.ctx)
+	c.mu.Lock()
+	c.channels[number] = ch
+	c.mu.Unlock()
+	ch.send(&frame.ChannelOpenOk{})
+	return nil
+}
+
+// closeChannel answers the client's channel.close. The channel is gone if the client has just answered the server's.
+func (c *connection) closeChannel(number uint16) {
+	if ch := c.channels[number]; ch != nil {
+		if ch.ctx.Err() == nil {
+			ch.fail(ch.awaitEarlier(ch.ctx))
+		}
+		c.removeChannel(ch)
+	}
+	c.out.send(&outlet{number: number}, &frame.ChannelCloseOk{}, true)
+}
+
+func (c *connection) removeChannel(ch *channel) {
+	ch.end()
+	c.mu.Lock()
+	delete(c.channels, ch.number())
+	c.mu.Unlock()
+	c.account.channels.Add(-1)
+}

@@ -1,0 +1,317 @@
+package amqp
+
+import (
+	"container/list"
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"net"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/internal/access"
+	"weida/broker/internal/amqp/frame"
+	"weida/broker/internal/httpapi"
+)
+
+// connection is one client's connection.
+type connection struct {
+	server  *Server
+	socket  net.Conn        // below TLS
+	ctx     context.Context // ends when the connection begins to close
+	cancel  context.CancelFunc
+	pending *list.Element // its place in Server.logins
+	input   input
+	in      *frame.Reader
+	out     writer
+	outlet  outlet // of channel 0
+	closing sync.Once
+	timer   atomic.Pointer[time.Timer] // sends the next heartbeat, or closes the socket of a closing connection
+
+	// The handshake sets these fields, and they do not change afterwards.
+	id         uint64 // unique in this run of the node
+	since      time.Time
+	secure     bool
+	user       string         // the name that the client logged in with
+	caller     httpapi.Caller // see principal
+	account    *account
+	client     *client.Client // the account's
+	vhost      string
+	prefix     string // of the names of queues and exchanges: "" or the virtual host and a slash
+	frameMax   int
+	channelMax uint16
+	heartbeat  time.Duration // 0 without heartbeats
+	peer       peerProperties
+
+	// turn is held while a frame is handled, and while a channel or the connection ends.
+	turn         sync.Mutex
+	partialBytes int  // guarded by turn; of the unfinished messages on all channels
+	ended        bool // guarded by turn
+
+	mu       sync.Mutex
+	channels map[uint16]*channel // changed under both turn and mu
+
+	connectionPublishing
+	connectionConsuming
+	connectionDeclaring
+}
+
+func newConnection(s *Server, socket net.Conn) *connection {
+	c := &connection{server: s, socket: socket, since: time.Now(), channels: make(map[uint16]*channel)}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.out.broken = c.abort
+	return c
+}
+
+// principal returns the client's current rights. After a revocation, it may do nothing.
+func (c *connection) principal() access.Principal {
+	who, _ := c.caller.Principal() // an error comes with the zero Principal
+	return who
+}
+
+// remoteAddr returns the client's address.
+func (c *connection) remoteAddr() string { return c.socket.RemoteAddr().String() }
+
+// send queues a method on channel 0. It returns false if the connection is closing.
+func (c *connection) send(m frame.Method) bool { return c.out.send(&c.outlet, m, false) }
+
+// openChannels returns the channels in no order. It may be called from any goroutine.
+func (c *connection) openChannels() []*channel {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Collect(maps.Values(c.channels))
+}
+
+// serve runs the connection from its first byte to its end.
+func (c *connection) serve() {
+	err := c.handshake()
+	if err == nil {
+		c.server.logins.remove(c.pending)
+		c.server.counters.opened.Add(1)
+		err = c.read()
+	} else if !errors.Is(err, io.EOF) { // a probe of the port is no refusal
+		c.server.counters.refused.Add(1)
+	}
+	_, exception := errors.AsType[*frame.Error](err)
+	switch {
+	case exception:
+		c.fail(err)
+	case errors.Is(err, os.ErrDeadlineExceeded) && c.id != 0:
+		c.fail(frame.ConnectionError(frame.ConnectionForced, "the client sent no heartbeat for %v", c.input.patience))
+	case err != nil:
+		c.abort()
+	}
+	c.turn.Lock()
+	c.end()
+	c.turn.Unlock()
+	if exception {
+		c.awaitCloseOk()
+	}
+	c.out.flush()
+	if c.input.conn != nil {
+		_ = c.input.conn.Close() // with TLS, it tells the client that nothing was cut off
+	}
+	c.abort()
+	c.server.logins.remove(c.pending)
+}
+
+// read handles frames until the connection ends. It returns nil after an orderly close.
+func (c *connection) read() error {
+	for {
+		if err := c.out.awaitReplies(c.ctx); err != nil && c.ctx.Err() == nil {
+			return frame.ConnectionError(frame.ConnectionForced, "the client read nothing for %v", StallTimeout)
+		}
+		f, err := c.in.Next()
+		if err != nil {
+			return err
+		}
+		c.turn.Lock()
+		done, err := c.handle(f)
+		c.turn.Unlock()
+		if done || err != nil {
+			return err
+		}
+	}
+}
+
+// handle handles one frame, and reports whether it was the last.
+func (c *connection) handle(f frame.Frame) (done bool, _ error) {
+	switch {
+	case c.ctx.Err() != nil:
+		c.end()
+		return c.answerClose(f), nil
+	case f.Type == frame.TypeHeartbeat && f.Channel == 0:
+		return false, nil
+	case f.Type == frame.TypeHeartbeat:
+		return false, frame.ConnectionError(frame.FrameError, "a heartbeat came on channel %d", f.Channel)
+	case f.Channel != 0:
+		return false, c.handleChannel(f)
+	case f.Type != frame.TypeMethod:
+		return false, frame.ConnectionError(frame.UnexpectedFrame, "a part of a message came on channel 0")
+	}
+	m, err := frame.ParseMethod(f.Payload)
+	if err != nil {
+		return false, err
+	}
+	switch m.(type) {
+	case *frame.ConnectionClose:
+		c.awaitChannels(c.ctx)
+		c.end()
+		c.beginClose(nil)
+		c.out.sendLast(&frame.ConnectionCloseOk{})
+		return true, nil
+	case *frame.ConnectionUpdateSecret:
+		err = frame.ConnectionError(frame.NotImplemented,
+			"update-secret is not supported, because tokens do not expire; connect again with the new token")
+	case *frame.ConnectionBlocked, *frame.ConnectionUnblocked: // a client may send them; its socket has the same effect
+		return false, nil
+	default:
+		err = frame.ConnectionError(frame.CommandInvalid, "%s is not valid on channel 0 of an open connection", m.ID())
+	}
+	return false, causedBy(err, m.ID())
+}
+
+// awaitChannels waits for the publishes and settles of all channels. The caller holds turn.
+func (c *connection) awaitChannels(ctx context.Context) {
+	for _, ch := range c.channels {
+		if ch.ctx.Err() == nil {
+			ch.fail(ch.awaitEarlier(ctx))
+		}
+	}
+}
+
+// answerClose handles a frame of a closing connection, and reports whether it was the last.
+func (c *connection) answerClose(f frame.Frame) bool {
+	if f.Channel != 0 || f.Type != frame.TypeMethod {
+		return false
+	}
+	m, _ := frame.ParseMethod(f.Payload) // anything else is dropped
+	switch m.(type) {
+	case *frame.ConnectionClose:
+		c.out.sendLast(&frame.ConnectionCloseOk{})
+		return true
+	case *frame.ConnectionCloseOk:
+		return true
+	}
+	return false
+}
+
+// awaitCloseOk drops input until the client answers or leaves, or closeTimeout has passed. Closing a socket with unread
+// input would reset the connection, and the client might not learn the reason.
+func (c *connection) awaitCloseOk() {
+	for {
+		f, err := c.in.Next()
+		if err != nil {
+			c.hangUp()
+			return
+		}
+		if c.answerClose(f) {
+			return
+		}
+	}
+}
+
+// hangUp ends the output, and drops input until the client leaves or the socket is closed.
+func (c *connection) hangUp() {
+	c.out.flush()
+	if half, ok := c.input.conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
+		_, _ = io.Copy(io.Discard, c.socket) // any end will do
+	}
+}
+
+// fail closes the connection with an exception. An error that is no *frame.Error is an internal one. It may be called
+// from any goroutine and does not block. Only the first call counts.
+func (c *connection) fail(err error) {
+	e := exceptionOf(err)
+	if !c.beginClose(&frame.ConnectionClose{ReplyCode: e.Code, ReplyText: e.Error(), Cause: e.Method}) {
+		return
+	}
+	if c.id != 0 && e != errStopping {
+		c.server.counters.failed.Add(1)
+		c.server.logClosed(c, e)
+	}
+}
+
+// beginClose sends a last method unless it is nil, and limits the time until the socket is closed. It returns false if
+// the connection is closing already.
+func (c *connection) beginClose(last frame.Method) (first bool) {
+	c.closing.Do(func() {
+		first = true
+		if last != nil {
+			c.out.sendLast(last)
+		}
+		c.cancel()
+		c.setTimer(time.AfterFunc(closeTimeout, c.abort))
+	})
+	return first
+}
+
+// abort closes the socket at once.
+func (c *connection) abort() {
+	c.closing.Do(c.cancel)
+	c.setTimer(nil)
+	_ = c.socket.Close() // it may be closed already
+}
+
+func (c *connection) setTimer(t *time.Timer) {
+	if earlier := c.timer.Swap(t); earlier != nil {
+		earlier.Stop()
+	}
+}
+
+// end releases what the connection holds in the node. The caller holds turn, and may call it again.
+func (c *connection) end() {
+	if c.ended || c.account == nil {
+		return
+	}
+	c.ended = true
+	c.cancel()
+	for _, ch := range c.channels {
+		c.removeChannel(ch)
+	}
+	c.endPublishing()
+	c.endConsuming()
+	c.endDeclaring()
+	c.server.remove(c)
+	c.server.accounts.release(c.account)
+}
+
+// stop ends the connection because the node stops. Deliveries stop first, and the client gets time to ack them while
+// it may still publish. Then no more frames are handled, the confirms are sent, and the connection closes.
+func (c *connection) stop() {
+	acks, cancel := context.WithTimeout(c.ctx, AckTimeout)
+	c.drainDeliveries(acks)
+	cancel()
+	// The timer also ends a method that holds turn.
+	late := time.AfterFunc(confirmTimeout, func() { c.fail(errStopping) })
+	defer late.Stop()
+	c.turn.Lock()
+	defer c.turn.Unlock()
+	c.awaitChannels(c.ctx)
+	c.fail(errStopping)
+}
+
+// exceptionOf returns the exception for an error.
+func exceptionOf(err error) *frame.Error {
+	if e, ok := errors.AsType[*frame.Error](err); ok {
+		return e
+	}
+	return frame.ConnectionError(frame.InternalError, "%v", err)
+}
+
+// causedBy returns the exception for an error of a method.
+func causedBy(err error, id frame.MethodID) error {
+	if err == nil {
+		return nil
+	}
+	e := *exceptionOf(err)
+	if e.Method == 0 {
+		e.Method = id
+	}
+	return &e
+}

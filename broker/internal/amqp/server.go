@@ -1,0 +1,191 @@
+// Package amqp is a node's AMQP 0-9-1 listener. It is a Go client of its own node, and acts on behalf of each client
+// that logs in. The node forwards the streams to the queue's leader, so any node serves any queue.
+//
+// One goroutine reads each connection, and calls a method of channel for each AMQP method. These calls and the hooks
+// that end a channel or a connection hold connection.turn, so they never run at the same time. Frames may be sent from
+// any goroutine, and sending never blocks.
+package amqp
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"log/slog"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/endpoint"
+	"weida/broker/internal/access"
+	"weida/broker/internal/httpapi"
+	"weida/broker/wire"
+)
+
+// Options connect a Server to its node.
+type Options struct {
+	// TLS is nil if the node has no certificate.
+	TLS *tls.Config
+	// Plaintext accepts connections without TLS.
+	Plaintext bool
+	// Guest lets the user guest log in with the password guest, as an admin.
+	Guest bool
+	// DeclareAdmin lets declares create, bind and delete through the admin API. Otherwise they only check.
+	DeclareAdmin bool
+	// Node, Version and ClusterID are told to clients.
+	Node, Version string
+	ClusterID     func() string
+	Log           *slog.Logger
+
+	// Login returns the client with a name and a token. It audits a refusal.
+	Login func(ctx context.Context, from, name, token string) (httpapi.Caller, error)
+	// Access has the clients' current rights.
+	Access *access.Table
+	// Dial returns a client that acts for the holder of a key.
+	Dial func(context.Context, endpoint.Fingerprint) (*client.Client, error)
+	// CheckVersion returns why the cluster cannot serve AMQP yet, or nil. It may wait briefly.
+	CheckVersion func(context.Context) *wire.Error
+	// Read calls its argument with the node's registry, which that must not change or keep.
+	Read func(func(*control.State))
+	// Changed returns a channel that is closed at the registry's next change.
+	Changed func() <-chan struct{}
+	// CatchUp waits until the registry has all that the control leader has, and reports whether it does.
+	CatchUp func(context.Context) bool
+}
+
+// Server serves one port.
+type Server struct {
+	o           Options
+	listener    net.Listener
+	ctx         context.Context // ends when Close has ended all connections
+	cancel      context.CancelFunc
+	counters    counters
+	logins      pendingLogins
+	accounts    accounts
+	closedLines *rate.Limiter  // see logClosed
+	serving     sync.WaitGroup // the goroutines of the connections, and the one that accepts them
+	watching    sync.WaitGroup // the goroutines that run until ctx ends
+
+	mu          sync.Mutex
+	connections map[*connection]struct{} // guarded by mu; those that are open
+	lastID      uint64                   // guarded by mu
+	stopping    bool                     // guarded by mu
+
+	serverPublishing
+	serverConsuming
+	serverDeclaring
+}
+
+// Serve accepts connections until Close is called.
+func Serve(l net.Listener, o Options) *Server {
+	s := &Server{o: o, listener: l, connections: make(map[*connection]struct{}), accounts: accounts{dial: o.Dial}}
+	s.closedLines = rate.NewLimiter(closedPerSecond, closedBurst)
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.serving.Go(s.accept)
+	s.watching.Go(s.followAccess)
+	return s
+}
+
+// Addr returns the port's address. It is nil for a nil Server.
+func (s *Server) Addr() net.Addr {
+	if s == nil {
+		return nil
+	}
+	return s.listener.Addr()
+}
+
+// acceptPause follows a failed accept, such as for lack of file descriptors.
+const acceptPause = 100 * time.Millisecond
+
+func (s *Server) accept() {
+	defer s.logins.closeAll()
+	for failed := false; ; {
+		s.logins.makeRoom()
+		socket, err := s.listener.Accept()
+		switch {
+		case errors.Is(err, net.ErrClosed):
+			return
+		case err == nil:
+			c := newConnection(s, socket)
+			c.pending = s.logins.add(socket)
+			s.serving.Go(c.serve)
+		default:
+			if !failed {
+				s.o.Log.Warn("the AMQP listener cannot accept connections; it keeps trying", "err", err)
+			}
+			time.Sleep(acceptPause)
+		}
+		failed = err != nil
+	}
+}
+
+// add lists a connection that has logged in, or says why it is refused.
+func (s *Server) add(c *connection) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.stopping:
+		return errStopping
+	case len(s.connections) >= ConnectionsMax:
+		return limitError("the node has %d AMQP connections, which is its limit", ConnectionsMax)
+	}
+	s.lastID++
+	c.id = s.lastID
+	s.connections[c] = struct{}{}
+	return nil
+}
+
+func (s *Server) remove(c *connection) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.connections, c)
+}
+
+// openConnections returns the connections that have logged in, in no order.
+func (s *Server) openConnections() []*connection {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Keys(s.connections))
+}
+
+// followAccess applies each change of the clients to the open connections.
+func (s *Server) followAccess() {
+	for {
+		changed := s.o.Access.Changed()
+		for _, c := range s.openConnections() {
+			c.checkLogin()
+		}
+		select {
+		case <-changed:
+		case <-s.ctx.Done():
+			return
+		}
+	}
+}
+
+// Close stops accepting, and ends all connections in order; see connection.stop. The node must still serve its own
+// clients. Close does nothing for a nil Server.
+func (s *Server) Close() error {
+	if s == nil {
+		return nil
+	}
+	s.mu.Lock()
+	s.stopping = true
+	s.mu.Unlock()
+	err := s.listener.Close()
+	var stopping sync.WaitGroup
+	for _, c := range s.openConnections() {
+		stopping.Go(c.stop)
+	}
+	stopping.Wait()
+	s.serving.Wait()
+	s.cancel()
+	s.watching.Wait()
+	s.accounts.closeAll()
+	return err
+}

@@ -1,0 +1,296 @@
+package amqp
+
+import (
+	"context"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weida/broker/internal/amqp/frame"
+)
+
+const (
+	// deliveryBacklog is the unwritten output, in bytes, from which deliveries wait.
+	deliveryBacklog = 256 << 10
+	// replyBacklog is the unwritten output other than deliveries from which the connection is not read. Deliveries do
+	// not count, because a client may have to send acks before it reads on.
+	replyBacklog = 1 << 20
+	// copiedBodyMax is the largest body that is copied when it is sent. A larger one is framed while it is written.
+	copiedBodyMax = 64 << 10
+	// chunkSize is the size at which a chunk takes no further frames.
+	chunkSize = 64 << 10
+)
+
+// content is a method with a message: basic.deliver, basic.get-ok or basic.return.
+type content struct {
+	method     frame.Method
+	properties []byte // encoded; with frame.HeaderOverhead, they must fit into connection.frameMax
+	body       []byte // must not change until the message is written
+	// stream replaces body if it is not nil. The writer reads size bytes from it. An error ends the connection.
+	stream io.Reader
+	size   int64
+	// written, if not nil, is called once the socket has taken the message, or with the error that prevented it. It runs
+	// on the writer's goroutine and must not block. It is not called if sendContent returns false.
+	written func(error)
+}
+
+// chunk is output that is written together: frames, and then perhaps one large body.
+type chunk struct {
+	frames  []byte
+	large   content // only its body, stream and size are set
+	channel uint16  // of the large body
+	bytes   int64   // with the large body
+	replies int64   // those of the bytes that are no deliveries
+	written []func(error)
+}
+
+var chunks = sync.Pool{New: func() any { return new(chunk) }}
+
+// writer is the output of a connection. It has a goroutine and buffers only while there is something to write.
+type writer struct {
+	socket   net.Conn
+	frameMax int
+	broken   func()        // is called after a failed write
+	writes   atomic.Uint64 // counts the completed writes
+
+	mu       sync.Mutex
+	queue    []*chunk      // guarded by mu
+	running  bool          // guarded by mu; a goroutine writes the queue
+	closed   bool          // guarded by mu; only sendLast may add frames
+	progress chan struct{} // guarded by mu; nil, or closed when a chunk is done
+	bytes    atomic.Int64  // changed under mu; the sum over the unwritten chunks
+	replies  atomic.Int64  // likewise
+}
+
+// outlet is a channel's access to the writer.
+type outlet struct {
+	number uint16
+	closed bool // guarded by writer.mu
+}
+
+// send queues a method, unless the outlet or the writer is closed. With last, it also closes the outlet.
+func (w *writer) send(o *outlet, m frame.Method, last bool) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.closed || o.closed {
+		return false
+	}
+	o.closed = last
+	w.add(func(b []byte) []byte { return frame.AppendMethod(b, o.number, m) })
+	return true
+}
+
+// sendLast closes the writer, and queues a method of the connection even if it was closed before.
+func (w *writer) sendLast(m frame.Method) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.closed = true
+	w.add(func(b []byte) []byte { return frame.AppendMethod(b, 0, m) })
+}
+
+// sendHeartbeat queues a heartbeat, unless other output is under way.
+func (w *writer) sendHeartbeat() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.closed && !w.running {
+		w.add(frame.AppendHeartbeat)
+	}
+}
+
+// sendContent queues a message, unless the outlet or the writer is closed.
+func (w *writer) sendContent(o *outlet, m content) bool {
+	if m.stream == nil {
+		m.size = int64(len(m.body))
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.closed || o.closed {
+		return false
+	}
+	k := w.tail()
+	before, large := len(k.frames), int64(0)
+	k.frames = frame.AppendMethod(k.frames, o.number, m.method)
+	k.frames = frame.AppendHeader(k.frames, o.number, uint64(m.size), m.properties)
+	if m.stream == nil && m.size <= copiedBodyMax {
+		k.frames = frame.AppendBody(k.frames, o.number, m.body, w.frameMax)
+	} else {
+		k.large, k.channel, large = content{body: m.body, stream: m.stream, size: m.size}, o.number, m.size
+	}
+	if m.written != nil {
+		k.written = append(k.written, m.written)
+	}
+	_, delivery := m.method.(*frame.BasicDeliver)
+	w.count(k, int64(len(k.frames)-before)+large, !delivery)
+	return true
+}
+
+// close refuses further frames of one outlet.
+func (w *writer) close(o *outlet) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	o.closed = true
+}
+
+// add queues the frames that appendTo adds. The caller holds mu.
+func (w *writer) add(appendTo func([]byte) []byte) {
+	k := w.tail()
+	before := len(k.frames)
+	k.frames = appendTo(k.frames)
+	w.count(k, int64(len(k.frames)-before), true)
+}
+
+// tail returns the chunk that takes the next frames, and makes sure that it will be written. The caller holds mu.
+func (w *writer) tail() *chunk {
+	if !w.running {
+		w.running = true
+		go w.run()
+	}
+	if n := len(w.queue); n == 0 || w.queue[n-1].large.size > 0 || len(w.queue[n-1].frames) >= chunkSize {
+		w.queue = append(w.queue, chunks.Get().(*chunk))
+	}
+	return w.queue[len(w.queue)-1]
+}
+
+func (w *writer) count(k *chunk, n int64, reply bool) {
+	k.bytes += n
+	w.bytes.Add(n)
+	if reply {
+		k.replies += n
+		w.replies.Add(n)
+	}
+}
+
+// run writes chunks until the queue is empty.
+func (w *writer) run() {
+	var err error
+	for k := w.next(nil); k != nil; k = w.next(k) {
+		if err == nil {
+			err = w.writeChunk(k)
+			if err != nil {
+				w.broken()
+			}
+		}
+		for _, written := range k.written {
+			written(err)
+		}
+	}
+}
+
+// next releases a chunk that is done, if there is one, and takes the next from the queue.
+func (w *writer) next(done *chunk) *chunk {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if done != nil {
+		w.bytes.Add(-done.bytes)
+		w.replies.Add(-done.replies)
+		clear(done.written)
+		*done = chunk{frames: done.frames[:0], written: done.written[:0]}
+		chunks.Put(done)
+	}
+	if w.progress != nil {
+		close(w.progress)
+		w.progress = nil
+	}
+	if len(w.queue) == 0 {
+		w.queue, w.running = nil, false
+		return nil
+	}
+	k := w.queue[0]
+	w.queue[0] = nil
+	w.queue = w.queue[1:]
+	return k
+}
+
+func (w *writer) writeChunk(k *chunk) error {
+	if err := w.write(k.frames); err != nil {
+		return err
+	}
+	var buffer []byte
+	if k.large.stream != nil {
+		buffer = make([]byte, min(k.large.size, copiedBodyMax))
+	}
+	for at := int64(0); at < k.large.size; at += copiedBodyMax {
+		n := min(k.large.size-at, copiedBodyMax)
+		var part []byte
+		if k.large.stream == nil {
+			part = k.large.body[at : at+n]
+		} else {
+			part = buffer[:n]
+			if _, err := io.ReadFull(k.large.stream, part); err != nil {
+				return err
+			}
+		}
+		k.frames = frame.AppendBody(k.frames[:0], k.channel, part, w.frameMax)
+		if err := w.write(k.frames); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *writer) write(b []byte) error {
+	_, err := w.socket.Write(b)
+	w.writes.Add(1)
+	return err
+}
+
+// await waits until a condition holds, which it checks under mu.
+func (w *writer) await(ctx context.Context, holds func() bool) error {
+	for {
+		w.mu.Lock()
+		if holds() {
+			w.mu.Unlock()
+			return nil
+		}
+		if w.progress == nil {
+			w.progress = make(chan struct{})
+		}
+		progress := w.progress
+		w.mu.Unlock()
+		select {
+		case <-progress:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// hasRoom reports whether a delivery may be sent now.
+func (w *writer) hasRoom() bool { return w.bytes.Load() < deliveryBacklog }
+
+// awaitRoom waits until a delivery may be sent.
+func (w *writer) awaitRoom(ctx context.Context) error {
+	if w.hasRoom() {
+		return nil
+	}
+	return w.await(ctx, w.hasRoom)
+}
+
+// awaitReplies waits until the client has read enough replies to send more requests. It fails if the client reads
+// nothing for StallTimeout.
+func (w *writer) awaitReplies(ctx context.Context) error {
+	for w.replies.Load() >= replyBacklog {
+		before := w.writes.Load()
+		limited, cancel := context.WithDeadline(ctx, time.Now().Add(StallTimeout))
+		err := w.await(limited, func() bool { return w.replies.Load() < replyBacklog })
+		cancel()
+		if err != nil && (ctx.Err() != nil || w.writes.Load() == before) {
+			return err
+		}
+	}
+	return nil
+}
+
+// flush waits until everything is written or has failed.
+func (w *writer) flush() {
+	_ = w.await(context.Background(), func() bool { return !w.running }) // that context never ends
+}
+
+// isClosed reports whether an outlet is closed.
+func (w *writer) isClosed(o *outlet) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return o.closed
+}
