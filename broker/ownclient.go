@@ -54,7 +54,7 @@ func (n *Node) newGateway() *gateway.Gateway {
 // newRouter returns the router of the messages to exchanges.
 func (n *Node) newRouter() *exchange.Router {
 	return exchange.NewRouter(exchange.Options{
-		Read: n.cluster.Registry.Read, CatchUp: n.cluster.CatchUp,
+		Read: n.cluster.Registry.Read, CatchUp: n.cluster.CatchUp, Node: n.c.Identity.Fingerprint(),
 		Dial: func(ctx context.Context) (*client.Client, error) { return n.dialAs(ctx, access.ExchangeKey) },
 	})
 }

@@ -25,6 +25,13 @@ func ProducerID(exchange uint64, client [32]byte, id string) string {
 	return fmt.Sprintf("%s%x", producerPrefix, sum)
 }
 
+// SenderID returns the producer id of the copies that one node makes for a client that has no ids of its own, such as
+// an AMQP client. It shows the start of the client's name. Queues store it, so it must never change.
+func SenderID(node [32]byte, client string) string {
+	const nameMax, hashBytes = 22, 10 // they fill an id of wire.IDMax bytes
+	return fmt.Sprintf("%samqp-%.*s-%x", producerPrefix, nameMax, client, derive(0, node, client)[:hashBytes])
+}
+
 const (
 	// connectorPrefix starts the ids of ConnectorID.
 	connectorPrefix = "weida-connector/"

@@ -1,6 +1,7 @@
 package exchange
 
 import (
+	"fmt"
 	"sync"
 	"time"
 
@@ -16,8 +17,26 @@ const (
 	StalledCopiesMax, StalledBytesMax = 1024, 8 << 20
 )
 
+// timing has the times of one target.
+type timing struct{ stall, patience, idle time.Duration }
+
+// streamTiming is for the copies from a client's stream.
+var streamTiming = timing{stall: stallTime, patience: Patience, idle: idleTime}
+
+// stalled is the refusal of a copy beyond the limits of a stalled queue.
+func (t timing) stalled() *wire.Error {
+	return &wire.Error{Code: wire.Overloaded, Detail: fmt.Sprintf(
+		"The queue has not answered for %v, and many copies wait", t.stall)}
+}
+
+// unavailable is the refusal of a copy that was not sent to an unavailable queue.
+func (t timing) unavailable() *wire.Error {
+	return &wire.Error{Code: wire.NoQuorum, Detail: fmt.Sprintf("The queue has not answered for %v", t.patience)}
+}
+
 // backlog holds the copies for one target that have no result yet. Its methods may be called from any goroutine.
 type backlog struct {
+	timing
 	added chan struct{} // capacity 1; a copy may be waiting
 
 	mu       sync.Mutex
@@ -37,7 +56,7 @@ func (b *backlog) add(c messageCopy) bool {
 	closed, refusal := b.closed, b.refusal
 	b.used = c.began
 	if refusal == nil && b.count > 0 && b.overfullLocked(c.began, 1, c.size()) {
-		refusal = stalled()
+		refusal = b.stalled()
 	}
 	if !closed && refusal == nil {
 		if b.count == 0 {
@@ -63,13 +82,9 @@ func (b *backlog) add(c messageCopy) bool {
 	return true
 }
 
-func stalled() *wire.Error {
-	return &wire.Error{Code: wire.Overloaded, Detail: "The queue has not answered for a second, and many copies wait"}
-}
-
 // overfullLocked reports whether the queue has stalled, and the backlog with further copies would exceed its limits.
 func (b *backlog) overfullLocked(now time.Time, count, bytes int) bool {
-	return (b.count+count > StalledCopiesMax || b.bytes+bytes > StalledBytesMax) && now.Sub(b.progress) > stallTime+b.grace
+	return (b.count+count > StalledCopiesMax || b.bytes+bytes > StalledBytesMax) && now.Sub(b.progress) > b.stall+b.grace
 }
 
 // next removes the oldest waiting copy. It counts until release is called.
@@ -111,7 +126,7 @@ func (b *backlog) hasWaiting() bool {
 }
 
 // refuseNewest refuses the newest waiting copies while more returns true. more is called with the lock held.
-func (b *backlog) refuseNewest(why *wire.Error, more func() bool) {
+func (b *backlog) refuseNewest(why func() *wire.Error, more func() bool) {
 	var refused []messageCopy
 	b.mu.Lock()
 	for last := len(b.waiting) - 1; last >= 0 && more(); last-- {
@@ -123,12 +138,14 @@ func (b *backlog) refuseNewest(why *wire.Error, more func() bool) {
 	}
 	b.mu.Unlock()
 	for _, c := range refused {
-		c.refuse(why)
+		c.refuse(why())
 	}
 }
 
 // refuseWaiting refuses all waiting copies.
-func (b *backlog) refuseWaiting(why *wire.Error) { b.refuseNewest(why, func() bool { return true }) }
+func (b *backlog) refuseWaiting(why *wire.Error) {
+	b.refuseNewest(func() *wire.Error { return why }, func() bool { return true })
+}
 
 // refuseNew sets the answer to further copies. With nil they are taken again.
 func (b *backlog) refuseNew(why *wire.Error) {
@@ -139,13 +156,13 @@ func (b *backlog) refuseNew(why *wire.Error) {
 
 // review refuses the copies beyond the limits of a stalled queue. It returns how much of the patience is left.
 func (b *backlog) review(now time.Time) time.Duration {
-	b.refuseNewest(stalled(), func() bool { return b.overfullLocked(now, 0, 0) })
+	b.refuseNewest(b.stalled, func() bool { return b.overfullLocked(now, 0, 0) })
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.count == 0 {
-		return Patience
+		return b.patience
 	}
-	return Patience + b.grace - now.Sub(b.progress)
+	return b.patience + b.grace - now.Sub(b.progress)
 }
 
 // closeIfUnused closes an empty backlog at which no copy has arrived for a time, and reports whether it is closed.

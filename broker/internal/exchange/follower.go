@@ -45,6 +45,13 @@ func (f *follower) await(now time.Time) {
 	}
 }
 
+// isSilent reports whether the control leader has not answered in time.
+func (f *follower) isSilent() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.silent
+}
+
 // ask catches up, however long that takes.
 func (f *follower) ask() {
 	began := time.Now()

@@ -26,12 +26,23 @@ type Message struct {
 	router   *Router
 	began    time.Time
 	producer string
+	numbered bool           // the message is a Sender's
 	message  client.Message // without a want, each copy asks for its queue's durability
 	queues   []*destination
 
 	results []wire.Copy // by the index in queues
 	left    atomic.Int32
 	done    func([]wire.Copy)
+}
+
+// check refuses a message with a body of the given size if one of its queues would.
+func (m *Message) check(size uint64) *wire.Error {
+	for _, q := range m.queues {
+		if refused := q.check(m.message.Want, size); refused != nil {
+			return refused
+		}
+	}
+	return nil
 }
 
 // Send sends the copies without waiting, and returns how many producers it opens for them. It keeps body.
@@ -43,7 +54,7 @@ func (m *Message) Send(body []byte, done func([]wire.Copy)) (opened int) {
 	m.results = make([]wire.Copy, len(m.queues))
 	m.left.Store(int32(len(m.queues)))
 	for i, q := range m.queues {
-		if m.router.send(targetKey{q.uid, m.producer}, messageCopy{m, i}) {
+		if m.router.send(targetKey{q.uid, m.producer, m.numbered}, messageCopy{m, i}) {
 			opened++
 		}
 	}
@@ -54,12 +65,28 @@ func (m *Message) Send(body []byte, done func([]wire.Copy)) (opened int) {
 func (m *Message) complete() {
 	bound := m.results[:0]
 	for i, c := range m.results {
-		closing := c.Code == wire.QueueClosing || c.Code == wire.QueueDeleted || c.Code == wire.UnknownQueue
-		if c.Answer != wire.TypeRefused || !closing || !m.router.deleted(m.queues[i].uid) {
+		if c.Answer == wire.TypeEvidence || !m.unbound(m.queues[i], &c) {
 			bound = append(bound, c)
 		}
 	}
 	m.done(bound)
+}
+
+// unbound reports whether a queue whose copy has failed counts as not bound.
+func (m *Message) unbound(q *destination, c *wire.Copy) bool {
+	closing := c.Code == wire.QueueClosing || c.Code == wire.QueueDeleted
+	switch {
+	case q.exclusive && unreachable(c):
+		return true
+	case m.numbered: // its client could not tell a deletion from a fault
+		return closing || m.router.deleted(q.uid)
+	}
+	return c.Answer == wire.TypeRefused && (closing || c.Code == wire.UnknownQueue) && m.router.deleted(q.uid)
+}
+
+// unreachable reports whether a copy has failed because its queue did not answer.
+func unreachable(c *wire.Copy) bool {
+	return c.Code == wire.NoQuorum || c.Code == wire.ConnectionLost || c.Code == wire.ForwardBroken
 }
 
 // messageCopy is the copy of a message for one of its queues.

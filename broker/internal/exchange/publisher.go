@@ -13,7 +13,6 @@ import (
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/copies"
-	"weida/internal/routing"
 )
 
 // Publisher routes the messages of one client's stream to one exchange. One goroutine at a time calls its methods.
@@ -26,26 +25,16 @@ type Publisher struct {
 	version  uint64
 	exchange uint64 // the uid, or 0 if there is no exchange of that name
 	producer string // the id of the copies; "" if the client has none
-	queues   map[uint64]*destination
-
-	routed []routing.Target // reused by each message
+	finder   finder
 
 	// The last argument and result of headersOf.
 	lastEncoded []byte
 	lastHeaders wire.Headers
 }
 
-// destination is a queue as the registry describes it. It never changes.
-type destination struct {
-	name       string
-	uid        uint64
-	offer      wire.Evidence
-	messageMax uint64 // 0 if only the nodes limit a body
-}
-
 // Open returns a publisher for a client that has the permission to publish on the exchange.
 func (r *Router) Open(ctx context.Context, open wire.OpenExchange, owner [32]byte) (*Publisher, *wire.Error) {
-	p := &Publisher{router: r, open: open, owner: owner, queues: make(map[uint64]*destination)}
+	p := &Publisher{router: r, open: open, owner: owner}
 	if r.o.Read(p.update); p.exchange != 0 {
 		return p, nil
 	}
@@ -54,14 +43,18 @@ func (r *Router) Open(ctx context.Context, open wire.OpenExchange, owner [32]byt
 	case p.exchange != 0:
 		return p, nil
 	case !current:
-		return nil, &wire.Error{Code: wire.NoQuorum, Detail: fmt.Sprintf(
-			"This node knows no exchange %.80q, and the control group has no leader that it could ask", open.Exchange)}
+		return nil, cannotAsk("exchange", open.Exchange)
 	}
-	return nil, p.unknown()
+	return nil, unknownExchange(open.Exchange)
 }
 
-func (p *Publisher) unknown() *wire.Error {
-	return &wire.Error{Code: wire.UnknownExchange, Detail: fmt.Sprintf("There is no exchange %.80q", p.open.Exchange)}
+func cannotAsk(kind, name string) *wire.Error {
+	return &wire.Error{Code: wire.NoQuorum, Detail: fmt.Sprintf(
+		"This node knows no %s %.80q, and the control group has no leader that it could ask", kind, name)}
+}
+
+func unknownExchange(name string) *wire.Error {
+	return &wire.Error{Code: wire.UnknownExchange, Detail: fmt.Sprintf("There is no exchange %.80q", name)}
 }
 
 // update forgets what the publisher has read from an earlier version of the registry.
@@ -70,7 +63,6 @@ func (p *Publisher) update(s *control.State) {
 		return
 	}
 	p.version = s.Version()
-	clear(p.queues)
 	p.exchange, _ = control.RoutesOf(s).Exchange(p.open.Exchange)
 	if p.open.Producer != "" {
 		p.producer = copies.ProducerID(p.exchange, p.owner, p.open.Producer)
@@ -85,14 +77,15 @@ func (p *Publisher) Route(f *wire.Publish) (*Message, *wire.Error) {
 		return nil, refused
 	}
 	p.router.follower.await(m.began)
-	p.router.o.Read(func(s *control.State) { m.queues, refused = p.find(s, key) })
+	p.router.o.Read(func(s *control.State) {
+		p.update(s)
+		m.queues, refused = p.finder.route(s, p.exchange, p.open.Exchange, key)
+	})
 	if refused != nil {
 		return nil, refused
 	}
-	for _, q := range m.queues {
-		if refused := q.check(m.message.Want, max(f.Length, uint64(len(f.Body)))); refused != nil {
-			return nil, refused
-		}
+	if refused := m.check(max(f.Length, uint64(len(f.Body)))); refused != nil {
+		return nil, refused
 	}
 	m.producer = p.producer
 	if f.Key != "" {
@@ -157,51 +150,6 @@ func (p *Publisher) check(f *wire.Publish) *wire.Error {
 			"Sequence %d is 0 or below the lowest unresolved sequence, %d", f.Seq, f.Low)}
 	case f.Key != "":
 		return wire.CheckIdempotencyKey(f.Key)
-	}
-	return nil
-}
-
-// find returns the queues that a routing key reaches.
-func (p *Publisher) find(s *control.State, key string) (_ []*destination, _ *wire.Error) {
-	p.update(s)
-	var err error
-	switch p.routed, err = control.RoutesOf(s).Route(p.routed[:0], p.exchange, key); {
-	case errors.Is(err, routing.ErrTooManyTargets):
-		return nil, &wire.Error{Code: wire.TooManyTargets, Detail: fmt.Sprintf("The routing key is %q", key)}
-	case err != nil:
-		return nil, p.unknown()
-	case len(p.routed) == 0:
-		return nil, &wire.Error{Code: wire.Unroutable, Detail: fmt.Sprintf(
-			"The routing key %q reaches no queue from the exchange %q", key, p.open.Exchange)}
-	}
-	list := make([]*destination, len(p.routed))
-	for i, t := range p.routed {
-		if list[i] = p.queues[t.UID]; list[i] == nil {
-			q, _ := s.QueueOf(t.UID) // a binding ends with its queue
-			list[i] = newDestination(t, &q.Spec)
-			p.queues[t.UID] = list[i]
-		}
-	}
-	return list, nil
-}
-
-func newDestination(t routing.Target, spec *control.QueueSpec) *destination {
-	offer := wire.Replicated(uint32(max(spec.Replicas, 1)), wire.Flushed)
-	if spec.Durability == control.Written {
-		offer.Persistence = wire.Written
-	}
-	return &destination{name: t.Name, uid: t.UID, offer: offer, messageMax: spec.Limits.MessageBytes}
-}
-
-// check refuses a want or a size that the queue would refuse.
-func (q *destination) check(want wire.Want, size uint64) *wire.Error {
-	switch {
-	case !want.IsZero() && !q.offer.Covers(want):
-		return &wire.Error{Code: wire.NotOffered, Detail: fmt.Sprintf(
-			"Wanted %v, but the bound queue %q offers at most %v", want, q.name, q.offer)}
-	case q.messageMax > 0 && size > q.messageMax:
-		return &wire.Error{Code: wire.TooLarge, Detail: fmt.Sprintf(
-			"It has %d bytes; the limit of the bound queue %q is %d (its limits.messageBytes)", size, q.name, q.messageMax)}
 	}
 	return nil
 }

@@ -3,7 +3,7 @@
 //
 // A message takes this path:
 //
-//  1. Publisher.Route finds its queues, and checks the request against the offer of each.
+//  1. Publisher.Route, or a Sender, finds its queues, and checks the request against the offer of each.
 //  2. Message.Send appends one copy to the backlog of each target.
 //  3. Each target has a goroutine and a producer of its own, so a queue that does not answer stops no other.
 //  4. The result of the last copy completes the message.
@@ -19,12 +19,14 @@ import (
 
 // Options connect a Router to its node. All are required.
 type Options struct {
-	// Read calls its argument with the node's registry.
+	// Read calls its argument with the node's registry. Its calls exclude each other.
 	Read func(func(*control.State))
 	// CatchUp waits until the registry has what the control leader has. It gives up after some seconds.
 	CatchUp func(context.Context) bool
 	// Dial returns a client of this node that may publish to every queue.
 	Dial func(context.Context) (*client.Client, error)
+	// Node is the node's key. It is part of the producer id of a Sender.
+	Node [32]byte
 }
 
 // Router holds what the publishers of a node share. Its methods may be called from any goroutine.
@@ -35,6 +37,7 @@ type Router struct {
 	spawning sync.Mutex // orders cancel and running.Go
 	running  sync.WaitGroup
 	follower follower
+	finder   finder // of all senders; used only within o.Read
 
 	dialing sync.Mutex
 	client  *client.Client // guarded by dialing; nil until the first copy
@@ -90,7 +93,7 @@ func (r *Router) send(key targetKey, c messageCopy) (started bool) {
 		r.mu.Lock()
 		t := r.targets[key]
 		if t == nil {
-			t, started = newTarget(r, key, c.queue().name), true
+			t, started = newTarget(r, key, c.queue()), true
 			r.targets[key] = t
 			r.spawn(t.run)
 		}

@@ -3,7 +3,6 @@ package exchange
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"time"
 
@@ -22,6 +21,7 @@ const (
 type targetKey struct {
 	uid      uint64
 	producer string
+	numbered bool // the target's producer numbers the copies; see Sender
 }
 
 // target sends copies to one queue, in the order in which they were added.
@@ -32,8 +32,14 @@ type target struct {
 	name   string
 }
 
-func newTarget(r *Router, key targetKey, name string) *target {
-	return &target{router: r, key: key, name: name, backlog: backlog{added: make(chan struct{}, 1), used: time.Now()}}
+func newTarget(r *Router, key targetKey, q *destination) *target {
+	times := streamTiming
+	if key.numbered && !q.exclusive {
+		times = senderTiming
+	}
+	return &target{
+		router: r, key: key, name: q.name, backlog: backlog{timing: times, added: make(chan struct{}, 1), used: time.Now()},
+	}
 }
 
 // errUnused and errUnavailable are the reasons for which watch ends a producer.
@@ -42,15 +48,10 @@ var (
 	errUnavailable = errors.New("the queue is unavailable")
 )
 
-// unavailable is the refusal of a copy that was not sent to an unavailable queue.
-func unavailable() *wire.Error {
-	return &wire.Error{Code: wire.NoQuorum, Detail: fmt.Sprintf("The queue has not answered for %v", Patience)}
-}
-
 // run serves the backlog with one producer after the other, until the target is unused or the router closes.
 func (t *target) run() {
 	defer t.router.forget(t)
-	for t.router.ctx.Err() == nil && !t.closeIfUnused(idleTime) {
+	for t.router.ctx.Err() == nil && !t.closeIfUnused(t.idle) {
 		ctx, cancel := context.WithCancelCause(t.router.ctx)
 		var watching sync.WaitGroup
 		watching.Go(func() { t.watch(ctx, cancel) })
@@ -72,14 +73,14 @@ func (t *target) watch(ctx context.Context, end context.CancelCauseFunc) {
 		left := t.review(time.Now())
 		switch {
 		case left <= 0:
-			t.refuseNew(unavailable())
+			t.refuseNew(t.unavailable())
 			end(errUnavailable)
-			t.refuseWaiting(unavailable())
-		case t.closeIfUnused(idleTime):
+			t.refuseWaiting(t.unavailable())
+		case t.closeIfUnused(t.idle):
 			end(errUnused)
 		}
 		select {
-		case <-time.After(min(left, stallTime/2)):
+		case <-time.After(min(left, t.stall/2)):
 		case <-ctx.Done():
 			return
 		}
@@ -92,7 +93,7 @@ func (t *target) serve(ctx context.Context, end context.CancelCauseFunc) {
 	if !t.awaitCopy(ctx) {
 		return
 	}
-	p, err := t.open(ctx, 2*Patience)
+	p, err := t.open(ctx, t.key.producer, 2*t.patience)
 	if err != nil {
 		if why, ok := errors.AsType[*wire.Error](err); ok && ctx.Err() == nil && !passes(why) {
 			t.refuseWaiting(why)
@@ -117,13 +118,13 @@ func passes(why *wire.Error) bool {
 		(retry == wire.RetryNow || retry == wire.RetryLater || retry == wire.RetryOther)
 }
 
-func (t *target) open(ctx context.Context, patience time.Duration) (*client.Producer, error) {
+func (t *target) open(ctx context.Context, id string, patience time.Duration) (*client.Producer, error) {
 	c, err := t.router.dial(ctx)
 	if err != nil {
 		return nil, err
 	}
 	return c.Producer(ctx, t.name, client.ProducerOptions{
-		Want: wire.Stored(wire.Written), ID: t.key.producer, Shared: t.key.producer != "", UID: t.key.uid,
+		Want: wire.Stored(wire.Written), ID: id, Shared: id != "" && !t.key.numbered, UID: t.key.uid,
 		Window: StalledCopiesMax, WindowBytes: StalledBytesMax, Patience: patience,
 	})
 }
@@ -149,7 +150,7 @@ func (t *target) sendNext(ctx context.Context, p *client.Producer, first bool) b
 	}
 	err := p.Send(ctx, c.forProducer(), func(r client.Result) {
 		if r.Outcome != client.OK && errors.Is(context.Cause(ctx), errUnavailable) {
-			r = afterPatience(r)
+			r = t.afterPatience(r)
 		}
 		t.release(c, r.Outcome != client.Indeterminate)
 		c.finish(&r)
@@ -160,7 +161,7 @@ func (t *target) sendNext(ctx context.Context, p *client.Producer, first bool) b
 	why, refused := errors.AsType[*wire.Error](err)
 	switch {
 	case errors.Is(context.Cause(ctx), errUnavailable):
-		why = unavailable()
+		why = t.unavailable()
 	case ctx.Err() != nil || p.Ended() && !first:
 		t.putBack(c)
 		return false
@@ -173,12 +174,12 @@ func (t *target) sendNext(ctx context.Context, p *client.Producer, first bool) b
 }
 
 // afterPatience explains the result of a copy whose producer was ended because the queue is unavailable.
-func afterPatience(r client.Result) client.Result {
+func (t *target) afterPatience(r client.Result) client.Result {
 	switch {
 	case r.Outcome == client.Indeterminate:
-		r.Err = &wire.Error{Code: wire.ConnectionLost, Detail: unavailable().Detail}
+		r.Err = &wire.Error{Code: wire.ConnectionLost, Detail: t.unavailable().Detail}
 	case r.Outcome == client.Refused && r.Err.Code == wire.BodyBroken:
-		r.Err = unavailable()
+		r.Err = t.unavailable()
 	}
 	return r
 }
@@ -193,7 +194,7 @@ func (t *target) awaitQueue() {
 		cancel()
 	})
 	for {
-		p, err := t.open(ctx, -1)
+		p, err := t.open(ctx, "", -1) // with the id, it could fence the producer of the next target
 		if err == nil {
 			cancel()
 			_ = p.Close(ctx) // it has no messages

@@ -1,0 +1,101 @@
+package exchange
+
+import (
+	"errors"
+	"fmt"
+
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/internal/routing"
+)
+
+// finder finds the queues of messages. It keeps what it has read from one version of the registry. The zero value is
+// ready.
+type finder struct {
+	version uint64
+	byUID   map[uint64]*destination
+	byName  map[string][]*destination // each list has one queue
+	routed  []routing.Target          // reused by each message
+}
+
+// update forgets the queues of an earlier version of the registry.
+func (f *finder) update(s *control.State) {
+	if f.byUID == nil {
+		f.byUID, f.byName = make(map[uint64]*destination), make(map[string][]*destination)
+	}
+	if f.version != s.Version() {
+		f.version = s.Version()
+		clear(f.byUID)
+		clear(f.byName)
+	}
+}
+
+// route returns the queues that a routing key reaches from the exchange with a uid and a name.
+func (f *finder) route(s *control.State, exchange uint64, name, key string) ([]*destination, *wire.Error) {
+	f.update(s)
+	var err error
+	switch f.routed, err = control.RoutesOf(s).Route(f.routed[:0], exchange, key); {
+	case errors.Is(err, routing.ErrTooManyTargets):
+		return nil, &wire.Error{Code: wire.TooManyTargets, Detail: fmt.Sprintf("The routing key is %q", key)}
+	case err != nil:
+		return nil, unknownExchange(name)
+	case len(f.routed) == 0:
+		return nil, &wire.Error{Code: wire.Unroutable, Detail: fmt.Sprintf(
+			"The routing key %q reaches no queue from the exchange %q", key, name)}
+	}
+	list := make([]*destination, len(f.routed))
+	for i, t := range f.routed {
+		if list[i] = f.byUID[t.UID]; list[i] == nil {
+			q, _ := s.QueueOf(t.UID) // a binding ends with its queue
+			list[i] = newDestination(&q)
+			f.byUID[t.UID] = list[i]
+		}
+	}
+	return list, nil
+}
+
+// queue returns a list with the queue of a name, or nil if that is missing or being deleted. The list is shared.
+func (f *finder) queue(s *control.State, name string) []*destination {
+	f.update(s)
+	if list := f.byName[name]; list != nil {
+		return list
+	}
+	q, ok := s.Queue(name)
+	if !ok || q.Metadata.DeletionTimestamp != 0 {
+		return nil
+	}
+	list := []*destination{newDestination(&q)}
+	f.byName[q.Metadata.Name] = list
+	return list
+}
+
+// destination is a queue as the registry describes it. It never changes.
+type destination struct {
+	name       string
+	uid        uint64
+	offer      wire.Evidence
+	messageMax uint64 // 0 if only the nodes limit a body
+	exclusive  bool   // it ends with the connection that has declared it
+}
+
+func newDestination(q *control.Queue) *destination {
+	spec := &q.Spec
+	offer := wire.Replicated(uint32(max(spec.Replicas, 1)), wire.Flushed)
+	if spec.Durability == control.Written {
+		offer.Persistence = wire.Written
+	}
+	return &destination{name: q.Metadata.Name, uid: q.Metadata.UID, offer: offer, messageMax: spec.Limits.MessageBytes}
+}
+
+// check refuses a want or a size that the queue would refuse.
+func (q *destination) check(want wire.Want, size uint64) *wire.Error {
+	switch {
+	case !want.IsZero() && !q.offer.Covers(want):
+		return &wire.Error{Code: wire.NotOffered, Detail: fmt.Sprintf(
+			"Wanted %v, but the bound queue %q offers at most %v", want, q.name, q.offer)}
+	case q.messageMax > 0 && size > q.messageMax:
+		return &wire.Error{Code: wire.TooLarge, Detail: fmt.Sprintf(
+			"It has %d bytes; the limit of the bound queue %q is %d (its limits.messageBytes)", size, q.name, q.messageMax)}
+	}
+	return nil
+}

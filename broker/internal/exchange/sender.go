@@ -1,0 +1,89 @@
+package exchange
+
+import (
+	"context"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/internal/copies"
+)
+
+// The times of a Sender's targets. Its client cannot resend without the risk of a duplicate, so they outlast a slow
+// change of leader.
+const (
+	// SenderStall is how long a queue may leave all its copies unanswered before its backlog is limited.
+	SenderStall = 5 * time.Second
+	// SenderPatience is how long it may do so before it counts as unavailable.
+	SenderPatience = 30 * time.Second
+)
+
+var senderTiming = timing{stall: SenderStall, patience: SenderPatience, idle: time.Minute}
+
+// Sender routes the messages of a client that has no producer ids, for a front end in the node's process. The front end
+// checks the client's permissions, and bounds the memory of unanswered messages. Any goroutine may call the methods.
+//
+// All senders of one client on one node share one producer for each queue. That producer has an id, so it resends after
+// a change of leader without a duplicate. It continues at the queue's next sequence each time it is opened. No sequence
+// is therefore used twice, not even after a restart of the node.
+type Sender struct {
+	router   *Router
+	producer string
+}
+
+// Sender returns the sender of the client with a name.
+func (r *Router) Sender(client string) Sender { return Sender{r, copies.SenderID(r.o.Node, client)} }
+
+// ToQueue returns a message for one queue, or refuses it. A queue that does not exist makes it wire.Unroutable. size is
+// the length of the body.
+func (s Sender) ToQueue(ctx context.Context, queue string, m *client.Message, size int) (*Message, *wire.Error) {
+	routed := s.begin(m)
+	find := func(state *control.State) { routed.queues = s.router.finder.queue(state, queue) }
+	if s.router.o.Read(find); routed.queues == nil {
+		current := s.catchUp(ctx)
+		switch s.router.o.Read(find); {
+		case routed.queues != nil:
+		case current:
+			return nil, &wire.Error{Code: wire.Unroutable, Detail: "There is no such queue"}
+		default:
+			return nil, cannotAsk("queue", queue)
+		}
+	}
+	return routed, routed.check(uint64(size))
+}
+
+// ToExchange is ToQueue for the queues that a routing key reaches. The message must have the headers wire.HeaderExchange
+// and wire.HeaderRoutingKey.
+func (s Sender) ToExchange(ctx context.Context, exchange, key string, m *client.Message, size int) (
+	*Message, *wire.Error,
+) {
+	routed := s.begin(m)
+	var refused *wire.Error
+	find := func(state *control.State) {
+		uid, _ := control.RoutesOf(state).Exchange(exchange)
+		routed.queues, refused = s.router.finder.route(state, uid, exchange, key)
+	}
+	if s.router.o.Read(find); refused != nil && refused.Code == wire.UnknownExchange {
+		current := s.catchUp(ctx)
+		if s.router.o.Read(find); !current && refused != nil && refused.Code == wire.UnknownExchange {
+			refused = cannotAsk("exchange", exchange)
+		}
+	}
+	if refused != nil {
+		return nil, refused
+	}
+	return routed, routed.check(uint64(size))
+}
+
+// begin returns a message without queues, once the registry is recent enough to route it.
+func (s Sender) begin(m *client.Message) *Message {
+	routed := &Message{router: s.router, began: time.Now(), producer: s.producer, numbered: true, message: *m}
+	s.router.follower.await(routed.began)
+	return routed
+}
+
+// catchUp reports whether the registry has what the control leader has. It does not wait for a leader that is silent.
+func (s Sender) catchUp(ctx context.Context) bool {
+	return !s.router.follower.isSilent() && s.router.o.CatchUp(ctx)
+}
