@@ -126,7 +126,7 @@ func (s *exporter) sendOne(ctx context.Context, m *exported, d *client.Delivery)
 	}
 	// A power cut can make a queue use an offset again, so the ID also has the digest.
 	id := fmt.Sprintf("%s%d-%x", s.prefix, d.Offset, d.Digest[:8])
-	sent := driver.Sent{Message: driver.Message{Body: body, Headers: d.Headers}, ID: id}
+	sent := driver.Sent{Message: driver.Message{Body: body, Headers: client.ExpandHeaders(d.Headers)}, ID: id}
 	return s.to.Send(ctx, sent, func(err error) { s.answered(m, err) })
 }
 

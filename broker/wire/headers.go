@@ -33,6 +33,10 @@ const (
 	HeaderAttempts     = "weida-attempts"      // its deliveries there, in decimal
 )
 
+// HeaderAMQPProperties has the properties of a message from an AMQP 0-9-1 publisher, as its content header encodes
+// them: the property flags, and then the list of properties.
+const HeaderAMQPProperties = "amqp.properties"
+
 // The values of HeaderReason.
 const (
 	ReasonRejected    = "rejected"

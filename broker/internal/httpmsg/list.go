@@ -36,7 +36,7 @@ func describeMessage(d *client.Delivery) *Message {
 		Offset: d.Offset, Attempt: d.Attempt, Producer: d.Producer, Seq: d.Seq, Size: d.Length,
 		Headers: make(map[string]string, len(d.Headers)),
 	}
-	for _, h := range d.Headers {
+	for _, h := range client.ExpandHeaders(d.Headers) {
 		if utf8.ValidString(h.Value) {
 			m.Headers[h.Key] = h.Value
 			continue

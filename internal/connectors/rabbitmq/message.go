@@ -94,7 +94,9 @@ func received(d *amqp.Delivery) driver.Received {
 		}
 	}
 	m := driver.Received{Message: driver.Message{Body: d.Body}, Tag: d.DeliveryTag}
-	m.Headers, m.Unfit = driver.Pack(fields)
+	if m.Headers, m.Unfit = driver.Pack(fields); m.Unfit == nil {
+		m.Headers = withTypes(m.Headers, d.Headers)
+	}
 	return m
 }
 
@@ -154,7 +156,7 @@ func (r *remote) publishing(m driver.Sent) (key string, p amqp.Publishing, err e
 			key = string(f.Value)
 			continue
 		}
-		if setProperty(&p, f) {
+		if f.Name == wire.HeaderAMQPProperties || setProperty(&p, f) {
 			continue
 		}
 		if steers(f.Name) {
@@ -165,6 +167,7 @@ func (r *remote) publishing(m driver.Sent) (key string, p amqp.Publishing, err e
 		}
 		addHeader(&p, f)
 	}
+	restoreTypes(p.Headers, m.Headers.Get(wire.HeaderAMQPProperties))
 	// Other brokers carry these as headers, often with capitals. Such a header stays, and also sets the property.
 	for _, name := range []string{driver.HeaderContentType, driver.HeaderContentEncoding} {
 		setProperty(&p, driver.Field{Name: name, Value: []byte(m.Headers.Get(name))})

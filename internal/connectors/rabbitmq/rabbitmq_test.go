@@ -183,7 +183,7 @@ func TestTypedValuesBecomeText(t *testing.T) {
 		"amqp-priority": {"3"}, "n": {"-7"}, "b": {"true"}, "t": {"1970-01-01T00:00:00Z"}, "d": {"150e-2"}, "v": {""},
 		"table": {`{"a":[1,"x"]}`},
 	}
-	if got := byName(m.Headers); !reflect.DeepEqual(got, want) {
+	if got := byName(m.Headers.With(wire.HeaderAMQPProperties, "")); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %q", got)
 	}
 }

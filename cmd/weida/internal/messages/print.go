@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"weida/broker/client"
+	"weida/broker/wire"
 	"weida/cmd/weida/internal/wording"
 )
 
@@ -83,9 +84,9 @@ func writeNote(d *client.Delivery, out *bufio.Writer, stderr io.Writer) error {
 			parts = append(parts, "expires in "+remaining(s.TTL))
 		}
 	}
-	if len(d.Headers) > 0 {
-		words := make([]string, len(d.Headers))
-		for i, h := range d.Headers {
+	if headers := client.ExpandHeaders(d.Headers).With(wire.HeaderAMQPProperties, ""); len(headers) > 0 {
+		words := make([]string, len(headers))
+		for i, h := range headers {
 			words[i] = h.Key + "=" + wording.Word(h.Value)
 		}
 		parts = append(parts, strings.Join(words, " "))
@@ -122,7 +123,7 @@ func writeAttributes(d *client.Delivery, out *bufio.Writer) error {
 	}
 	a := attributes{Headers: make(map[string]string), HeadersBase64: make(map[string][]byte)}
 	a.Priority, a.Exchange, a.RoutingKey = d.Priority(), d.Exchange(), d.RoutingKey()
-	for _, h := range d.Headers {
+	for _, h := range client.ExpandHeaders(d.Headers) {
 		if utf8.ValidString(h.Value) {
 			a.Headers[h.Key] = h.Value
 		} else {

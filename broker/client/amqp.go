@@ -1,0 +1,11 @@
+package client
+
+import (
+	"weida/broker/internal/amqp/properties"
+	"weida/broker/wire"
+)
+
+// ExpandHeaders makes the headers of a message from an AMQP 0-9-1 publisher readable. It adds a header of text for each
+// property in wire.HeaderAMQPProperties, such as correlation-id and reply-to, and for each entry of its header table.
+// It returns the headers of any other message unchanged.
+func ExpandHeaders(h wire.Headers) wire.Headers { return properties.Expand(h) }

@@ -1,0 +1,154 @@
+// Package properties converts between the properties of an AMQP 0-9-1 message and weida's headers.
+//
+// The properties of an AMQP publisher are stored as they arrived, in the header wire.HeaderAMQPProperties. Other
+// producers and consumers use the text form: one header for each property and for each entry of the header table, with
+// the names that the connectors use.
+package properties
+
+import (
+	"slices"
+	"strconv"
+	"time"
+	"unicode/utf8"
+
+	"weida/broker/connector/driver"
+	"weida/broker/internal/amqp/frame"
+	"weida/broker/wire"
+)
+
+// persistent is the delivery mode of a message that survives a restart.
+const persistent = 2
+
+// The headers of the properties that are not strings.
+const (
+	headerPriority  = "amqp-priority"
+	headerTimestamp = "amqp-timestamp"
+)
+
+// textProperty is a property that is a string, and the name of its header.
+type textProperty struct {
+	header string
+	value  *string
+}
+
+func textProperties(p *frame.Properties) []textProperty {
+	return []textProperty{
+		{driver.HeaderContentType, &p.ContentType},
+		{driver.HeaderContentEncoding, &p.ContentEncoding},
+		{driver.HeaderMessageID, &p.MessageID},
+		{driver.HeaderCorrelationID, &p.CorrelationID},
+		{"reply-to", &p.ReplyTo},
+		{"amqp-type", &p.Type},
+		{"amqp-app-id", &p.AppID},
+		{"amqp-expiration", &p.Expiration},
+		{"amqp-user-id", &p.UserID},
+	}
+}
+
+// Headers returns the headers that store properties. raw is their encoding.
+func Headers(raw []byte, p *frame.Properties) wire.Headers {
+	h := append(make(wire.Headers, 0, 3), wire.Header{Key: wire.HeaderAMQPProperties, Value: string(raw)})
+	if p.ContentType != "" {
+		h = append(h, wire.Header{Key: driver.HeaderContentType, Value: p.ContentType})
+	}
+	if p.Priority > 0 {
+		h = append(h, wire.Header{Key: wire.HeaderPriority, Value: strconv.Itoa(int(min(p.Priority, wire.PriorityMax)))})
+	}
+	return h
+}
+
+// Append appends the encoded properties of a message with these headers. Stored properties are appended unchanged,
+// unless a producer has added headers to them. The headers that weida sets itself are left out.
+func Append(dst []byte, h wire.Headers) []byte {
+	start := len(dst)
+	dst = append(dst, h.Get(wire.HeaderAMQPProperties)...)
+	p, stored := parse(dst[start:])
+	added := func(header wire.Header) bool {
+		return !isOwn(header.Key) && (header.Key != driver.HeaderContentType || p.ContentType == "")
+	}
+	if stored && !slices.ContainsFunc(h, added) {
+		return dst
+	}
+	if !stored {
+		p = frame.Properties{DeliveryMode: persistent}
+	}
+	merge(&p, h)
+	return p.Append(dst[:start])
+}
+
+// parse decodes stored properties. Any producer can set their header, so they may be malformed.
+func parse(raw []byte) (p frame.Properties, ok bool) {
+	if len(raw) == 0 {
+		return p, false
+	}
+	p, err := frame.ParseProperties(raw)
+	return p, err == nil
+}
+
+// isOwn reports whether a header has a meaning for weida, and so is no entry of a header table.
+func isOwn(key string) bool {
+	switch key {
+	case wire.HeaderAMQPProperties, wire.HeaderExchange, wire.HeaderRoutingKey, wire.HeaderPriority:
+		return true
+	}
+	return wire.IsDeadLetterHeader(key)
+}
+
+// merge adds the headers to p, except those that repeat what p has.
+func merge(p *frame.Properties, h wire.Headers) {
+	repeats := textForm(p)
+	for _, f := range driver.Unpack(h) {
+		named := func(other driver.Field) bool { return other.Name == f.Name }
+		if !isOwn(f.Name) && !slices.ContainsFunc(repeats, named) && !setProperty(p, f) {
+			p.Headers = addEntry(p.Headers, f)
+		}
+	}
+	if p.Priority == 0 {
+		p.Priority = h.Priority()
+	}
+	// Other brokers carry these as headers with capitals. Such a header stays, and also sets the property.
+	for _, name := range []string{driver.HeaderContentType, driver.HeaderContentEncoding} {
+		setProperty(p, driver.Field{Name: name, Value: []byte(h.Get(name))})
+	}
+}
+
+// setProperty stores a field in its property, if it has one that is unset and can hold the value.
+func setProperty(p *frame.Properties, f driver.Field) bool {
+	text := string(f.Value)
+	switch {
+	case text == "" || len(text) > frame.MaxShortString || !utf8.ValidString(text):
+		return false
+	case f.Name == headerPriority && p.Priority == 0:
+		if n, err := strconv.ParseUint(text, 10, 8); err == nil {
+			p.Priority = uint8(n)
+		}
+		return p.Priority != 0
+	case f.Name == headerTimestamp && p.Timestamp == 0:
+		if t, err := time.Parse(time.RFC3339, text); err == nil && t.Unix() > 0 {
+			p.Timestamp = uint64(t.Unix())
+		}
+		return p.Timestamp != 0
+	}
+	for _, property := range textProperties(p) {
+		if property.header == f.Name && *property.value == "" {
+			*property.value = text
+			return true
+		}
+	}
+	return false
+}
+
+// addEntry adds a field to a header table, as a string. A repeated name becomes an array.
+func addEntry(t frame.Table, f driver.Field) frame.Table {
+	value := frame.String(string(f.Value))
+	i := slices.IndexFunc(t, func(entry frame.Field) bool { return entry.Name == f.Name })
+	if i < 0 {
+		return append(t, frame.Field{Name: f.Name, Value: value})
+	}
+	items, isArray := t[i].Value.Array()
+	if !isArray {
+		items = []frame.Value{t[i].Value}
+	}
+	t[i].Value = frame.Array(append(items, value)...)
+	return t
+}
