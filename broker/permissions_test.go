@@ -168,6 +168,10 @@ var frameCases = map[wire.Type]frameCase{
 	wire.TypeWithdraw:        cannotStart(&wire.Settle{Attempt: 1, Verb: wire.Withdraw}),
 	wire.TypeWithdrawCredit:  cannotStart(&wire.WithdrawCredit{}),
 	wire.TypeCreditWithdrawn: cannotStart(&wire.CreditWithdrawn{}),
+	wire.TypeWithdrawSeen:    cannotStart(&wire.Settle{Attempt: 1, Verb: wire.Withdraw, Seen: true}),
+	wire.TypeRedelivery:      cannotStart(&wire.Redelivery{}),
+	wire.TypeDrain:           cannotStart(&wire.Drain{}),
+	wire.TypeDrained:         cannotStart(&wire.Drained{}),
 }
 
 // A new frame type must get a case, which says what permission it needs.

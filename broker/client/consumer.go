@@ -28,6 +28,8 @@ type ConsumerOptions struct {
 	//
 	// Below cluster version 7, no delivery is kept, and a consumer without a Subscription ends with its connection.
 	Patience time.Duration
+	// Manual leaves the credit to the application, which calls Allow or Pull. Credit is then not used.
+	Manual bool
 }
 
 const (
@@ -73,6 +75,7 @@ type Consumer struct {
 	ready     []*Delivery     // received on stream and not yet taken; bounded by the credit
 	current   *Delivery       // the delivery that the application took last
 	handed    uint64          // deliveries that the application took
+	allowed   uint64          // the argument of Allow
 	// epoch rises when the consumer loses its open deliveries. held, settling and extending are of the current epoch.
 	epoch uint64
 	// held has the deliveries that the application took and that are neither settled nor timed out. Each has the
@@ -103,6 +106,9 @@ type pendingSettle struct {
 	second bool // the application had settled the delivery before; the broker may take this for a repeat
 	repeat bool // an earlier stream ended without the answer, so the settle may have taken effect there
 }
+
+// outlivesStream reports whether the next stream must send the settle. It withdraws unseen deliveries by itself.
+func (s *pendingSettle) outlivesStream() bool { return s.Verb != wire.Withdraw || s.Seen }
 
 func (s *pendingSettle) id() settle { return settle{s.Offset, s.Attempt} }
 
@@ -207,11 +213,11 @@ func (k *Consumer) takeLocked() *Delivery {
 		a.limit = max(a.limit, a.limit+1) // no limit stays no limit
 		return nil
 	}
+	k.handed++
 	if !strict {
 		k.grantLocked(a, 0)
 	}
 	k.current = d
-	k.handed++
 	k.held[d.id()] = nil
 	return d
 }
@@ -242,8 +248,9 @@ func (k *Consumer) wakeAll() {
 	k.mu.Unlock()
 }
 
-// settle queues a SETTLE frame, waiting while settlingMax settles are unanswered.
-func (k *Consumer) settle(ctx context.Context, d *Delivery, v wire.Verb, delay uint64) error {
+// settle queues a SETTLE frame with the verb and the options of f, waiting while settlingMax settles are unanswered.
+func (k *Consumer) settle(ctx context.Context, d *Delivery, f wire.Settle) error {
+	v := f.Verb
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	err := waitFor(ctx, k.changed, &k.err, func() bool {
@@ -265,11 +272,11 @@ func (k *Consumer) settle(ctx context.Context, d *Delivery, v wire.Verb, delay u
 	case d.verb != 0 && v == wire.Withdraw:
 		return &wire.Error{Code: wire.StaleSettle, Detail: "The delivery is settled"}
 	}
-	f := wire.Settle{Offset: d.Offset, Attempt: d.Attempt, Term: d.Term, Verb: v, Delay: delay}
+	f.Offset, f.Attempt, f.Term = d.Offset, d.Attempt, d.Term
 	s := pendingSettle{Settle: f, second: d.verb != 0}
 	d.verb = v
 	delete(k.held, d.id())
-	if k.stream != nil || v != wire.Withdraw { // the next stream withdraws what is not held
+	if k.stream != nil || s.outlivesStream() {
 		k.sendSettleLocked(s)
 	}
 	return nil

@@ -26,6 +26,8 @@ type consumerStream struct {
 	withdrawn bool   // the broker has taken back the credit
 	over      bool   // reading has ended
 	writing   bool   // the writer has taken frames that it has not written yet
+	manual    manualCredit
+	seen      *wire.Redelivery // the notice for the next delivery, or nil
 }
 
 // attach makes o the current stream and grants credit on it, counted from the subscription's deliveries so far. last is
@@ -33,6 +35,7 @@ type consumerStream struct {
 func (k *Consumer) attach(o *opened, last *consumerStream, cause error) bool {
 	delivered := o.answer.Delivered
 	a := &consumerStream{opened: o, received: delivered, taken: delivered, granted: max(o.answer.Limit, delivered)}
+	a.manual.asked = a.granted
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	var inHand uint64
@@ -69,6 +72,10 @@ func (k *Consumer) attach(o *opened, last *consumerStream, cause error) bool {
 // grantLocked raises the credit limit once half of the credit is used. It never lowers the limit, which an earlier
 // consumer of the subscription may have set higher. inHand is how many of the taken deliveries still use credit.
 func (k *Consumer) grantLocked(a *consumerStream, inHand uint64) {
+	if k.o.Manual {
+		k.grantAllowedLocked(a)
+		return
+	}
 	want := min(a.taken+k.credit-inHand, a.limit)
 	if want > a.granted && ((want-a.granted)*2 >= k.credit || want == a.limit) && !k.withdrawing {
 		a.granted = want
@@ -178,6 +185,11 @@ func (k *Consumer) handle(a *consumerStream, f wire.Frame) error {
 	case *wire.CreditWithdrawn:
 		k.creditWithdrawn(a)
 		return nil
+	case *wire.Drained:
+		return k.drained(a, f)
+	case *wire.Redelivery:
+		k.noteRedelivery(a, *f)
+		return nil
 	case *wire.TimedOut:
 		k.timedOut(f)
 		return nil
@@ -210,6 +222,8 @@ func (k *Consumer) deliver(a *consumerStream, f *wire.Deliver) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	d.epoch = k.epoch
+	d.seen = a.seen != nil && a.seen.Offset == d.Offset
+	a.seen = nil
 	if k.ending {
 		d.discard()
 		return nil
@@ -219,14 +233,21 @@ func (k *Consumer) deliver(a *consumerStream, f *wire.Deliver) error {
 		return protocolError("more deliveries than the credit allows")
 	}
 	a.received++
-	if k.withdrawing && k.withdraws {
-		d.discard()
-		k.withdrawOneLocked(d.wireID())
+	if k.withdrawing && k.withdraws || a.manual.unwanted() {
+		k.refuseLocked(a, d)
 		return nil
 	}
+	a.manual.backlog = max(a.manual.backlog, 1) - 1
+	d.behind = a.manual.backlog
 	k.ready = append(k.ready, d)
 	k.changed.Broadcast()
 	return nil
+}
+
+func (k *Consumer) noteRedelivery(a *consumerStream, f wire.Redelivery) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	a.seen = &f
 }
 
 func (k *Consumer) settled(f *wire.Settled) error {

@@ -42,6 +42,8 @@ type Delivery struct {
 	large    *largeBody      // nil for a small body
 	verified *verifiedBody   // reads large, or a small body that is compressed
 	small    smallBody       // used if verified is nil
+	seen     bool            // a REDELIVERY preceded it
+	behind   uint64          // of a message from Pull: the messages that remained ready
 
 	// guarded by Consumer.mu
 	epoch    uint64    // Consumer.epoch when it arrived
@@ -132,7 +134,7 @@ func (b *smallBody) Read(p []byte) (int, error) {
 		return 0, io.EOF
 	}
 	n := copy(p, b.left)
-	b.left = b.left[n:]
+	b.advance(n)
 	return n, nil
 }
 
@@ -145,8 +147,15 @@ func (b *smallBody) WriteTo(w io.Writer) (int64, error) {
 		return 0, err
 	}
 	n, err := w.Write(b.left)
-	b.left = b.left[n:]
+	b.advance(n)
 	return int64(n), err
+}
+
+// advance drops n bytes. It frees the body at its end, because the delivery may stay open for long.
+func (b *smallBody) advance(n int) {
+	if b.left = b.left[n:]; len(b.left) == 0 {
+		b.left = nil
+	}
 }
 
 // ErrBodyGone is returned by a large body that is read after the next delivery was requested, or after Close.
@@ -290,6 +299,7 @@ func (p *verifiedBody) Read(b []byte) (int, error) {
 		if p.err = p.end(); !errors.Is(p.err, io.EOF) {
 			return 0, p.err
 		}
+		p.free()
 		return n, nil
 	case err != nil && errors.As(err, new(*compression.DamagedError)):
 		p.err = &DigestError{p.length}
@@ -303,6 +313,14 @@ func (p *verifiedBody) Read(b []byte) (int, error) {
 		return n, p.err
 	}
 	return n, nil
+}
+
+// free drops the buffers of a body that was read, because the delivery may stay open for long.
+func (p *verifiedBody) free() {
+	p.src, p.h = nil, nil
+	if p.body != nil {
+		p.body.rest = nil
+	}
 }
 
 // continues replaces a stream that has failed, and reports whether it could.

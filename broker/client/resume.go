@@ -24,7 +24,7 @@ func (k *Consumer) detach(a *consumerStream, cause error) bool {
 	}
 	k.stream = nil
 	k.dropReadyLocked()
-	k.settling = slices.DeleteFunc(k.settling, func(s pendingSettle) bool { return s.Verb == wire.Withdraw })
+	k.settling = slices.DeleteFunc(k.settling, func(s pendingSettle) bool { return !s.outlivesStream() })
 	for i := range k.settling {
 		k.settling[i].repeat = true
 	}

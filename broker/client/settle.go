@@ -28,6 +28,19 @@ func (d *Delivery) Reject(ctx context.Context) error { return d.settle(ctx, wire
 // same attempt number. In a cluster that is not upgraded the error is wire.NeedsUpgrade, and the delivery stays open.
 func (d *Delivery) Withdraw(ctx context.Context) error { return d.settle(ctx, wire.Withdraw, 0) }
 
+// Return is Withdraw for a message on which the application may have begun to work. Redelivered is true for its later
+// deliveries. Only a Consumer's delivery can be returned.
+func (d *Delivery) Return(ctx context.Context) error {
+	if d.consumer == nil {
+		return outOfRange("Only a consumer's delivery can be returned")
+	}
+	return d.consumer.settle(ctx, d, wire.Settle{Verb: wire.Withdraw, Seen: true})
+}
+
+// Redelivered reports whether an application may have seen the message before: after an earlier attempt, or, for a
+// Consumer's delivery, after Return.
+func (d *Delivery) Redelivered() bool { return d.Attempt > 1 || d.seen }
+
 func (d *Delivery) settle(ctx context.Context, v wire.Verb, delay time.Duration) error {
 	switch {
 	case d.lessor != nil:
@@ -35,13 +48,13 @@ func (d *Delivery) settle(ctx context.Context, v wire.Verb, delay time.Duration)
 	case d.consumer == nil:
 		return ErrPeeked
 	case delay == 0:
-		return d.consumer.settle(ctx, d, v, 0)
+		return d.consumer.settle(ctx, d, wire.Settle{Verb: v})
 	}
 	ms, err := d.consumer.checkDuration(ctx, "delay", delay)
 	if err != nil {
 		return err
 	}
-	return d.consumer.settle(ctx, d, v, ms)
+	return d.consumer.settle(ctx, d, wire.Settle{Verb: v, Delay: ms})
 }
 
 // Extend moves the delivery's deadline to timeout from now, and waits for the broker's answer. The error is
@@ -177,14 +190,18 @@ func (k *Consumer) timeOutLocked(id settle) {
 	delete(k.held, id)
 }
 
-// afterTimeout calls f when d, which the application has taken and not settled, has timed out. f must not block.
-func (d *Delivery) afterTimeout(f func()) {
+// AfterTimeout calls f when a Consumer's delivery that is not settled has passed its ack timeout. It replaces the
+// function of an earlier call. f must not block, and must not call the consumer or its deliveries.
+func (d *Delivery) AfterTimeout(f func()) {
 	k := d.consumer
+	if k == nil {
+		return
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if _, open := k.held[d.id()]; open {
 		k.held[d.id()] = f
-	} else if d.epoch == k.epoch {
+	} else if d.epoch == k.epoch && d.verb == 0 {
 		f()
 	}
 }

@@ -75,7 +75,7 @@ func (w *worker) take() error {
 // start reads the body of a delivery and starts its job.
 func (w *worker) start(d *Delivery) error {
 	ctx, cancel := context.WithCancelCause(w.running)
-	d.afterTimeout(func() { cancel(ErrTimedOut) })
+	d.AfterTimeout(func() { cancel(ErrTimedOut) })
 	if w.o.ExtendLimit >= 0 {
 		w.jobs.Go(func() { w.keepOpen(ctx, d) })
 	}

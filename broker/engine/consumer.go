@@ -53,15 +53,19 @@ type Consumer struct {
 	dropped      atomic.Bool // the group then dropped it
 }
 
-// NewConsumer returns a consumer that is not attached yet. An empty subscription asks for an ephemeral one.
+// NewConsumer returns a consumer that is not attached yet. An empty subscription and wire.PullSubscription ask for
+// an ephemeral one.
 func (q *Queue) NewConsumer(t *LeaderTerm, subscription string, stream ConsumerStream) (*Consumer, *wire.Error) {
-	if IsEphemeral(subscription) {
+	if IsEphemeral(subscription) && subscription != wire.PullSubscription {
 		detail := "A subscription id must not start with " + queue.EphemeralPrefix
 		return nil, &wire.Error{Code: wire.NotAllowed, Detail: detail}
 	}
 	c := &Consumer{q: q, term: t, stream: stream, session: t.NewSession(), subscription: subscription}
-	if subscription == "" {
+	switch subscription {
+	case "":
 		c.subscription = ephemeralID(c.session)
+	case wire.PullSubscription:
+		c.subscription = fmt.Sprintf("%s-%x", subscription, c.session)
 	}
 	return c, nil
 }

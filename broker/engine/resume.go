@@ -19,7 +19,11 @@ func (c *Consumer) SetToken(token uint64) {
 	c.token = token
 	if token != 0 && IsEphemeral(c.subscription) { // admins see the id, so it does not reveal the token
 		sum := sha256.Sum256(binary.BigEndian.AppendUint64(slices.Clone(c.identity[:]), token))
-		c.subscription = queue.EphemeralPrefix + hex.EncodeToString(sum[:12])
+		prefix := queue.EphemeralPrefix
+		if queue.IsPull(c.subscription) {
+			prefix = wire.PullSubscription + "-"
+		}
+		c.subscription = prefix + hex.EncodeToString(sum[:12])
 	}
 }
 

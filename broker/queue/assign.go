@@ -27,7 +27,7 @@ func (s *State) assign(out []Effect) []Effect {
 		out = append(out, Effect{
 			Kind: Assigned, Session: sub.session, Offset: offset, Attempt: attempts + 1, Term: m.ref.Term,
 			Ref: m.ref, Large: m.large, Length: m.length, HeaderBytes: m.headers, Codec: m.codec, Seq: m.seq,
-			Producer: s.producers.named(m.slot),
+			Producer: s.producers.named(m.slot), Seen: s.backlog.isSeen(offset),
 		})
 	}
 	return out

@@ -1,6 +1,10 @@
 package queue
 
-import "slices"
+import (
+	"slices"
+
+	"weida/internal/varint"
+)
 
 // backlog holds the present messages, and records which are ready, delayed or dead. Any other message is under
 // delivery or in a move. A ready message is in one of four places:
@@ -22,6 +26,7 @@ type backlog struct {
 	delays         delays
 	dead           column // messages that wait for a move; see packDead
 	trustedOrigins ranges // see backlog_origins.go
+	seen           ranges // see backlog_seen.go
 }
 
 func (b *backlog) freeze() backlog {
@@ -29,6 +34,7 @@ func (b *backlog) freeze() backlog {
 		next: b.next, present: b.present.freeze(), cursor: b.cursor, skipped: ranges{b.skipped.freeze()},
 		returned: b.returned.freeze(), delays: delays{b.delays.due.freeze(), b.delays.attempts.freeze()},
 		dead: b.dead.freeze(), trustedOrigins: ranges{b.trustedOrigins.freeze()}, priorities: b.priorities.freeze(),
+		seen: ranges{b.seen.freeze()},
 	}
 }
 
@@ -268,4 +274,37 @@ func (r *ranges) remove(offset uint64, present *messages) {
 	} else {
 		r.del(first)
 	}
+}
+
+// keep forgets all messages but those in a list, which is in order of offset.
+func (r *ranges) keep(list []delivery) {
+	before := ranges{r.freeze()}
+	r.clear()
+	for _, d := range list {
+		if before.has(d.offset) {
+			r.add(d.offset, d.offset+1)
+		}
+	}
+}
+
+// write adds one value for each range: its first offset and its length.
+func (r *ranges) write(add addValue) {
+	var value []byte
+	r.from(0, func(first uint64, end *uint64) bool {
+		value = varint.Append(value[:0], first, *end-first)
+		return add(value)
+	})
+}
+
+// rangeOf reads one value of ranges.write into a set.
+func (r *Restorer) rangeOf(set *ranges, d *decoder) string {
+	first, n := d.Uint(), d.Uint()
+	if !r.s.Holds(first) || n == 0 || n > r.s.backlog.next-first {
+		return "a range is empty, passes the end or starts with a gap"
+	}
+	if _, end, ok := set.floor(r.s.backlog.next); ok && first < end {
+		return outOfOrder
+	}
+	set.put(first, first+n)
+	return ""
 }

@@ -73,6 +73,8 @@ type Command struct {
 	Tombstone bool
 	// TrustedOrigin, of a publish, says that an admin wrote the headers that name the message's origin.
 	TrustedOrigin bool
+	// Redeliver, of a Settle that withdraws, marks the later deliveries of the message as redeliveries.
+	Redeliver bool
 	// Dead, of a publish, restores a message that was dead after Attempt deliveries. It has no Delay and no TTL.
 	Dead DeadReason
 	// Codec, of a publish, is not 0 if what follows the headers is stored compressed. Length and Digest then describe

@@ -84,6 +84,9 @@ func (s *State) remove(offset uint64) Ref {
 	if b.trustedOrigins.len > 0 {
 		b.trustedOrigins.forget(offset, &b.present)
 	}
+	if b.seen.len > 0 {
+		b.seen.forget(offset, &b.present)
+	}
 	if !b.priorities.empty() {
 		b.priorities.remove(offset)
 	}

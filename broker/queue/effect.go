@@ -53,6 +53,7 @@ type Effect struct {
 	Kind   EffectKind
 	Reason Reason
 	Codec  Codec // of Assigned
+	Seen   bool  // of Assigned: a Settle with Redeliver has undone the first attempt
 	// HeaderBytes, of Assigned, is the length of the encoded headers at the start of the body. Length includes it.
 	HeaderBytes uint32
 

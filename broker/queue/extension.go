@@ -23,6 +23,7 @@ const (
 	tagToken        extension.Tag = 1
 	tagSeen         extension.Tag = 2
 	tagSubscription extension.Tag = 3 // of Suspend
+	tagRedeliver    extension.Tag = 4 // of a Settle that withdraws
 
 	tagTrustedOrigin extension.Tag = 8
 	tagAge           extension.Tag = 9
@@ -70,6 +71,9 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 	if c.suspendsOne() {
 		w.Bytes(tagSubscription, appendText(nil, c.Subscription))
 	}
+	if c.Redeliver {
+		w.Uint(tagRedeliver, 1)
+	}
 	if c.TrustedOrigin {
 		w.Uint(tagTrustedOrigin, 1)
 	}
@@ -108,6 +112,9 @@ func (c *Command) decodeExtensions(d *decoder) {
 		case tagSubscription:
 			c.Subscription = value.text()
 			valid = c.suspendsOne()
+		case tagRedeliver:
+			c.Redeliver = value.Uint() == 1
+			valid = c.Redeliver && c.Kind == Settle && c.Verb == Withdraw
 		case tagTrustedOrigin:
 			c.TrustedOrigin = value.Uint() == 1
 			valid = c.TrustedOrigin && c.publishes()
@@ -167,7 +174,8 @@ var snapshotFields = []snapshotField{
 	{2, "polls of leases", func(s *State, add addValue) { s.subs.writePolls(add) }, (*Restorer).poll},
 	{3, "settled leases", func(s *State, add addValue) { s.subs.leaseSettles.write(add) }, (*Restorer).leaseSettles},
 	{4, "acknowledged data-loss events", func(s *State, add addValue) { s.losses.write(add) }, (*Restorer).acknowledged},
-	{8, "trusted origins", func(s *State, add addValue) { s.backlog.writeTrustedOrigins(add) }, (*Restorer).origins},
+	{5, "seen messages", func(s *State, add addValue) { s.backlog.seen.write(add) }, (*Restorer).seen},
+	{8, "trusted origins", func(s *State, add addValue) { s.backlog.trustedOrigins.write(add) }, (*Restorer).origins},
 	{9, "ages", func(s *State, add addValue) { s.expiries.writeAges(add) }, (*Restorer).ages},
 	{10, "policy", func(s *State, add addValue) { s.policy.writeAdded(add) }, (*Restorer).addedPolicyFields},
 	{11, "compressed messages", func(s *State, add addValue) { s.backlog.writeCompressed(add) }, (*Restorer).compressed},

@@ -13,7 +13,8 @@ func (s *State) purge(c *Command, out []Effect) []Effect {
 		open = append(open, delivery{offset: m.offset})
 	}
 	slices.SortFunc(open, func(a, b delivery) int { return cmp.Compare(a.offset, b.offset) })
-	s.backlog.keepTrustedOrigins(open)
+	s.backlog.trustedOrigins.keep(open)
+	s.backlog.seen.keep(open)
 	at := len(out)
 	out = append(out, Effect{Kind: Purged, Session: c.Session, Left: uint64(len(open))})
 	var left messages

@@ -3,6 +3,7 @@ package queue
 import (
 	"math"
 	"slices"
+	"strings"
 )
 
 // A subscription that was attached with a token outlives its stream. Suspend stops assigning to it and keeps its open
@@ -12,6 +13,8 @@ import (
 const (
 	// EphemeralPrefix starts the id of a subscription that ends with its consumer.
 	EphemeralPrefix = "~"
+	// pullPrefix starts the id of an ephemeral subscription that only takes single messages.
+	pullPrefix = EphemeralPrefix + "pull"
 	// resumeMargin is how long a resumed consumer has at least to settle or extend a delivery, in milliseconds.
 	resumeMargin = 1000
 	// timeoutsMax is how many deliveries that timed out a subscription remembers.
@@ -19,6 +22,9 @@ const (
 	// noToken replaces the token of a subscription that must not be resumed. No command has it.
 	noToken = math.MaxUint64
 )
+
+// IsPull reports whether a subscription only takes single messages, and so does not count as a consumer.
+func IsPull(id string) bool { return strings.HasPrefix(id, pullPrefix) }
 
 // Delivery identifies one delivery of a message.
 type Delivery struct{ Offset, Attempt, Term uint64 }

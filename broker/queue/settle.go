@@ -44,6 +44,9 @@ func (s *State) settle(sub *subscription, c *Command, out []Effect) []Effect {
 	case Reject:
 		return s.kill(c.Offset, attempt, DeadRejected, out)
 	case Withdraw:
+		if c.Redeliver && attempt == 1 {
+			s.backlog.markSeen(c.Offset)
+		}
 		s.takeBack(c.Offset, attempt)
 		return out
 	default:

@@ -92,7 +92,7 @@ func (v Verb) String() string {
 }
 
 // Settle settles one delivery. Offset, attempt and term together can never match another message. With Delay it
-// is a SETTLE_AFTER on the wire, and with the verb Withdraw a WITHDRAW.
+// is a SETTLE_AFTER on the wire, and with the verb Withdraw a WITHDRAW or a WITHDRAW_SEEN.
 type Settle struct {
 	Offset  uint64
 	Attempt uint64
@@ -100,10 +100,14 @@ type Settle struct {
 	Verb    Verb
 	Delay   uint64 // of a Release: milliseconds before the next delivery, in place of the queue's backoff
 	Poll    uint64 // of a Withdraw of a lease: the token of its poll
+	Seen    bool   // of a Withdraw on a consumer's stream: the application has seen the message; see Redelivery
 }
 
-// Type is TypeSettle, TypeSettleAfter or TypeWithdraw.
+// Type is TypeSettle, TypeSettleAfter, TypeWithdraw or TypeWithdrawSeen.
 func (f *Settle) Type() Type {
+	if f != nil && f.Verb == Withdraw && f.Seen {
+		return TypeWithdrawSeen
+	}
 	if f != nil && f.Verb == Withdraw {
 		return TypeWithdraw
 	}
@@ -118,7 +122,9 @@ func (f *Settle) encode(e *enc) {
 	e.uint(f.Attempt)
 	e.uint(f.Term)
 	if f.Verb == Withdraw {
-		e.uint(f.Poll)
+		if !f.Seen {
+			e.uint(f.Poll)
+		}
 		return
 	}
 	e.byte(byte(f.Verb))
@@ -133,7 +139,9 @@ func (f *Settle) decode(d *dec) {
 	f.Attempt = d.uint()
 	f.Term = d.uint()
 	if f.Verb == Withdraw {
-		f.Poll = d.uint()
+		if !f.Seen {
+			f.Poll = d.uint()
+		}
 		return
 	}
 	if verb := Verb(d.byte()); Accept <= verb && verb <= Reject {

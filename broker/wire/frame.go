@@ -80,6 +80,10 @@ const (
 	TypeCreditWithdrawn Type = 63
 	TypeOpenPoll        Type = 64
 	TypeWithdrawPoll    Type = 65
+	TypeWithdrawSeen    Type = 66
+	TypeRedelivery      Type = 67
+	TypeDrain           Type = 68
+	TypeDrained         Type = 69
 
 	TypePublishRestored Type = 70
 	TypeOpenBackup      Type = 71
@@ -146,7 +150,8 @@ var frameNames = [...]string{
 	TypePolicy: "POLICY", TypeTimedOut: "TIMED_OUT", TypeLeased: "LEASED", TypeOpenBound: "OPEN_BOUND",
 	TypeOpenResumable: "OPEN_RESUMABLE", TypeSubscribed: "SUBSCRIBED", TypeWithdraw: "WITHDRAW",
 	TypeWithdrawCredit: "WITHDRAW_CREDIT", TypeCreditWithdrawn: "CREDIT_WITHDRAWN", TypeOpenPoll: "OPEN_POLL",
-	TypeWithdrawPoll: "WITHDRAW_POLL",
+	TypeWithdrawPoll: "WITHDRAW_POLL", TypeWithdrawSeen: "WITHDRAW_SEEN", TypeRedelivery: "REDELIVERY",
+	TypeDrain: "DRAIN", TypeDrained: "DRAINED",
 
 	TypePublishRestored: "PUBLISH_RESTORED", TypeOpenBackup: "OPEN_BACKUP", TypeBackupInfo: "BACKUP_INFO",
 
@@ -238,6 +243,10 @@ var makers = [...]func() Frame{
 	TypeCreditWithdrawn: func() Frame { return new(CreditWithdrawn) },
 	TypeOpenPoll:        func() Frame { return &OpenReceive{Token: 1} },
 	TypeWithdrawPoll:    func() Frame { return new(WithdrawPoll) },
+	TypeWithdrawSeen:    func() Frame { return &Settle{Verb: Withdraw, Seen: true} },
+	TypeRedelivery:      func() Frame { return new(Redelivery) },
+	TypeDrain:           func() Frame { return new(Drain) },
+	TypeDrained:         func() Frame { return new(Drained) },
 
 	TypePublishRestored: func() Frame { return &Publish{Restored: new(Restored)} },
 	TypeOpenBackup:      func() Frame { return new(OpenBackup) },

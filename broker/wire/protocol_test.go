@@ -169,6 +169,8 @@ func TestPageReadsTheVectors(t *testing.T) {
 			got["Compresses"] = true
 		case wire.TypeWithdraw:
 			got["Verb"] = wire.Withdraw
+		case wire.TypeWithdrawSeen:
+			got["Verb"], got["Seen"] = wire.Withdraw, true
 		}
 		for _, f := range d.fields {
 			if f.bound != bounds[f.name] {

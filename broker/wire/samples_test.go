@@ -123,6 +123,10 @@ var samples = []sample{
 	{"credit withdrawn", &wire.CreditWithdrawn{}},
 	{"open poll", &wire.OpenReceive{Queue: "q", Count: 10, Wait: 20, AckTimeout: 30, Token: 300}},
 	{"withdraw poll", &wire.WithdrawPoll{Queue: "q", Token: 300, Seen: []uint64{17, 18}}},
+	{"withdraw seen", &wire.Settle{Offset: 17, Attempt: 1, Term: 6, Verb: wire.Withdraw, Seen: true}},
+	{"redelivery", &wire.Redelivery{Offset: 17}},
+	{"drain", &wire.Drain{}},
+	{"drained", &wire.Drained{Ready: 300}},
 	{"publish restored", &wire.Publish{Seq: 3, Low: 1, Headers: trace, Body: []byte("hello"), Restored: &wire.Restored{
 		Age: 1500, Dead: "rejected", Attempts: 2, UntrustedOrigin: true,
 	}}},
@@ -432,6 +436,14 @@ func anyResumeFrame(t *rapid.T, kind wire.Type) wire.Frame {
 		return &wire.Subscribed{Resumed: true, Open: slices.Repeat([]wire.DeliveryID{{Offset: a, Attempt: b, Term: c}}, n)}
 	case wire.TypeWithdraw:
 		return &wire.Settle{Offset: a, Attempt: b, Term: c, Verb: wire.Withdraw, Poll: token - 1}
+	case wire.TypeWithdrawSeen:
+		return &wire.Settle{Offset: a, Attempt: b, Term: c, Verb: wire.Withdraw, Seen: true}
+	case wire.TypeRedelivery:
+		return &wire.Redelivery{Offset: a}
+	case wire.TypeDrain:
+		return &wire.Drain{}
+	case wire.TypeDrained:
+		return &wire.Drained{Ready: a}
 	case wire.TypeWithdrawCredit:
 		return &wire.WithdrawCredit{}
 	case wire.TypeCreditWithdrawn:

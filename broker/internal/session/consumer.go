@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,6 +21,8 @@ const (
 	deliverPiece = 64 << 10
 	// aheadFree is how many deliveries a stream gets without charge before it has settled any.
 	aheadFree = 8
+	// drained is the kind of the event that replaces a queue.Withdrawn which answers a DRAIN. Count is the ready messages.
+	drained queue.EffectKind = math.MaxUint8
 )
 
 // consumer is one stream that consumes from one queue.
@@ -37,6 +40,7 @@ type consumer struct {
 	resumable       bool            // the subscription has a token
 	attachedAnew    atomic.Bool     // the stream is attached, and has not resumed an earlier one
 	withdrawing     atomic.Bool     // the client has sent WITHDRAW_CREDIT
+	drains          atomic.Int64    // its DRAIN frames that the queue has not applied; they precede WITHDRAW_CREDIT
 	creditWithdrawn context.Context // ends when the queue has taken back the credit
 	markWithdrawn   context.CancelFunc
 	readErr         error // why the client's frames ended; nil if this node ended them
@@ -236,7 +240,12 @@ func (c *consumer) Event(e queue.Effect) (waiting int) {
 	case queue.Resumed:
 		resumed = c.engine.OpenDeliveries()
 	case queue.Withdrawn:
-		c.markWithdrawn()
+		if c.drains.Load() == 0 {
+			c.markWithdrawn()
+			break
+		}
+		c.drains.Add(-1)
+		e.Kind, e.Count = drained, c.ready()
 	default:
 	}
 	c.mu.Lock()
@@ -264,6 +273,12 @@ func (c *consumer) Event(e queue.Effect) (waiting int) {
 	c.mu.Unlock()
 	c.wake()
 	return waiting
+}
+
+// ready counts the queue's ready messages.
+func (c *consumer) ready() (n uint64) {
+	c.queue.Read(func(s *queue.State) { n = s.Counts().Ready })
+	return n
 }
 
 // PolicyChanged is called by the engine. A handler that runs needs to know of a new ack timeout.
@@ -374,6 +389,8 @@ func (c *consumer) eventFrame(ctx context.Context, stream io.Writer, buf []byte,
 		return c.appendPolicy(wire.Append(c.appendSubscribed(buf, e.Kind == queue.Resumed), opened)), nil
 	case queue.Withdrawn:
 		return wire.Append(buf, &wire.CreditWithdrawn{}), nil
+	case drained:
+		return wire.Append(buf, &wire.Drained{Ready: e.Count}), nil
 	case queue.SubscriptionsFull:
 		c.fail(&wire.Error{Code: wire.TooManySubs, Detail: fmt.Sprintf("The limit is %d", queue.SubscriptionsMax)})
 		return buf, nil
@@ -394,6 +411,9 @@ func (c *consumer) eventFrame(ctx context.Context, stream io.Writer, buf []byte,
 		return buf, nil
 	}
 	d, m := delivery{session: c.session, queue: c.queue, stream: stream, asStored: c.decompresses}, engine.MessageOf(e)
+	if e.Seen && e.Attempt == 1 && c.withdraws {
+		buf = wire.Append(buf, &wire.Redelivery{Offset: e.Offset})
+	}
 	buf, err := d.append(ctx, c.appendPolicy(buf), &m)
 	if d.gone { // it has timed out just now
 		c.dropped.Add(1)

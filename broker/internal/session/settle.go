@@ -46,7 +46,7 @@ func (c *consumer) read(ctx context.Context, r *wire.Reader) *wire.Error {
 		switch {
 		case err != nil:
 			return readError(err)
-		case !isSettle(f):
+		case !isSettle(f) && f.Type() != wire.TypeWithdrawSeen: // a lease cannot have the latter
 			return &wire.Error{Code: wire.Malformed, Detail: "A consumer's stream carries only credit and settles"}
 		case !c.take(f, true):
 			return nil
@@ -62,6 +62,15 @@ func (c *consumer) take(f wire.Frame, wait bool) bool {
 	switch f := f.(type) {
 	case *wire.WithdrawCredit:
 		if c.withdraws && !c.withdrawing.Swap(true) {
+			q.commands = append(q.commands, queue.Command{Kind: queue.WithdrawCredit})
+			return true
+		}
+	case *wire.Drain:
+		if c.withdraws && !c.withdrawing.Load() {
+			c.drains.Add(1)
+			c.limit.Store(0)
+			q.granted = 0
+			q.noops += int(extendCost / noopCost)
 			q.commands = append(q.commands, queue.Command{Kind: queue.WithdrawCredit})
 			return true
 		}
@@ -125,7 +134,7 @@ func isSettle(f wire.Frame) bool {
 	return t == wire.TypeSettle || t == wire.TypeSettleAfter || t == wire.TypeExtend || t == wire.TypeWithdraw
 }
 
-// settleCommand returns the command for a frame that isSettle accepts.
+// settleCommand returns the command for a settle or an extension.
 func settleCommand(f wire.Frame) queue.Command {
 	if f, ok := f.(*wire.Extend); ok {
 		return queue.Command{
@@ -136,6 +145,7 @@ func settleCommand(f wire.Frame) queue.Command {
 	if s.Verb == wire.Withdraw {
 		return queue.Command{
 			Kind: queue.Settle, Offset: s.Offset, Attempt: s.Attempt, Term: s.Term, Verb: queue.Withdraw, Token: s.Poll,
+			Redeliver: s.Seen,
 		}
 	}
 	return queue.Command{

@@ -1,0 +1,133 @@
+package client
+
+import (
+	"context"
+
+	"weida/broker/wire"
+)
+
+// This file has the credit of a consumer with ConsumerOptions.Manual.
+
+// manualCredit is the part of a consumerStream that only such a consumer uses. Its fields are guarded by Consumer.mu.
+type manualCredit struct {
+	asked   uint64 // the credit limit in force; a DRAIN lowers it to the deliveries so far
+	drains  uint64 // DRAIN frames sent
+	drained uint64 // their answers
+	// unwantedUntil is a count of drained. The deliveries that arrive before it is reached are withdrawn.
+	unwantedUntil uint64
+	backlog       uint64 // the ready messages in the last answer, less the deliveries since
+}
+
+// Allow sets how many deliveries a consumer with ConsumerOptions.Manual gets in all, counted from its beginning. If
+// total is lower than before, the messages that were fetched ahead return to the queue and use up no attempt.
+func (k *Consumer) Allow(total uint64) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	lowered := total < k.allowed
+	k.allowed = total
+	a := k.stream
+	if a == nil {
+		return
+	}
+	if lowered && k.withdraws && !k.withdrawing && a.manual.asked > k.wantedLocked(a) {
+		k.drainLocked(a)
+		a.manual.unwantedUntil = a.manual.drains
+		for _, d := range k.ready {
+			k.refuseLocked(a, d)
+		}
+		k.ready = nil
+	}
+	k.grantLocked(a, 0)
+}
+
+// wantedLocked returns the credit limit that gives the application the deliveries that it has allowed.
+func (k *Consumer) wantedLocked(a *consumerStream) uint64 {
+	return a.taken + k.allowed - min(k.allowed, k.handed)
+}
+
+// grantAllowedLocked raises the credit limit to what the application has allowed. It saves a small step for later
+// while the queue has much unused credit.
+func (k *Consumer) grantAllowedLocked(a *consumerStream) {
+	m, want := &a.manual, min(k.wantedLocked(a), a.limit)
+	asked := max(m.asked, a.received)
+	if want > asked && (want-asked)*4 >= asked-a.received && !k.withdrawing && !m.unwanted() {
+		k.askLocked(a, want)
+	}
+}
+
+func (m *manualCredit) unwanted() bool { return m.drained < m.unwantedUntil }
+
+func (k *Consumer) askLocked(a *consumerStream, limit uint64) {
+	a.manual.asked, a.granted = limit, max(a.granted, limit)
+	a.buf = wire.Append(a.buf, &wire.Credit{Limit: limit})
+	k.writeNowLocked(a)
+}
+
+func (k *Consumer) drainLocked(a *consumerStream) {
+	a.manual.asked = 0
+	a.manual.drains++
+	a.buf = wire.Append(a.buf, &wire.Drain{})
+	k.writeNowLocked(a)
+}
+
+// refuseLocked withdraws a delivery that the application has not taken.
+func (k *Consumer) refuseLocked(a *consumerStream, d *Delivery) {
+	a.taken++
+	d.discard()
+	k.withdrawOneLocked(d.wireID())
+}
+
+func (k *Consumer) drained(a *consumerStream, f *wire.Drained) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if a.manual.drained == a.manual.drains {
+		return protocolError("DRAINED without a DRAIN")
+	}
+	a.manual.drained++
+	a.manual.backlog = f.Ready
+	k.grantLocked(a, 0)
+	k.changed.Broadcast()
+	return nil
+}
+
+// Pull takes one message if the queue has one for this consumer now, and otherwise returns nil. ready is the number of
+// messages that remain ready. Read a large body before the next call. Close the consumer after an error.
+//
+// Pull needs ConsumerOptions.Manual, and replaces Allow and Deliveries. The errors are those of Deliveries, ctx's, and
+// wire.NeedsUpgrade in a cluster that is not upgraded.
+func (k *Consumer) Pull(ctx context.Context) (d *Delivery, ready uint64, err error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if !k.o.Manual {
+		return nil, 0, outOfRange("Pull needs a consumer with manual credit")
+	}
+	k.discardLocked()
+	defer context.AfterFunc(ctx, k.wakeAll)()
+	var asked *consumerStream
+	for {
+		switch a := k.stream; {
+		case k.withdrawing:
+			return nil, 0, ErrClosed
+		case len(k.ready) > 0:
+			if d := k.takeLocked(); d != nil {
+				return d, d.behind, nil
+			}
+			continue
+		case k.err != nil:
+			return nil, 0, k.err
+		case ctx.Err() != nil:
+			return nil, 0, ctx.Err()
+		case !k.withdraws:
+			return nil, 0, cannotWithdraw()
+		case a == nil:
+		case a != asked:
+			asked = a
+			k.drainLocked(a) // for the count, because the second answer waits behind a large body
+			k.askLocked(a, a.received+1)
+			k.drainLocked(a)
+		case a.manual.drained == a.manual.drains:
+			return nil, a.manual.backlog, nil
+		}
+		k.changed.Wait()
+	}
+}
