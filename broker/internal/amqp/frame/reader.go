@@ -6,17 +6,19 @@ import (
 	"sync"
 )
 
-// smallBuffer is the size of the buffer that an idle Reader holds.
-const smallBuffer = 1024
+const (
+	smallBuffer = 1024 // the size of the buffer that an idle Reader holds
+	largeBuffer = MaxSize + Overhead
+)
 
-var largeBuffers = sync.Pool{New: func() any { return new([MaxSize]byte) }}
+var largeBuffers = sync.Pool{New: func() any { return new([largeBuffer]byte) }}
 
 // Reader reads frames from a stream. It borrows a large buffer only while much input arrives, or a large frame.
 type Reader struct {
 	source io.Reader
 	limit  int
 	small  [smallBuffer]byte
-	large  *[MaxSize]byte // nil while the small buffer is in use
+	large  *[largeBuffer]byte // nil while the small buffer is in use
 	unread []byte         // a part of the buffer in use, whose capacity ends with that buffer
 	busy   bool           // the last read filled its space, so more input probably waits
 }
@@ -47,8 +49,8 @@ func (r *Reader) Next() (Frame, error) {
 		return Frame{}, ConnectionError(FrameError, "the frame type %d is unknown", f.Type)
 	}
 	claimed := uint64(binary.BigEndian.Uint32(r.unread[3:])) + Overhead
-	// Some clients do not count the overhead, and RabbitMQ accepts that.
-	if claimed > uint64(min(r.limit+Overhead, MaxSize)) {
+	// The overhead may exceed the limit, because not every client counts it.
+	if claimed > uint64(r.limit+Overhead) {
 		return Frame{}, ConnectionError(FrameError, "a frame has %d bytes, and the limit is %d", claimed, r.limit)
 	}
 	size := int(claimed)
@@ -89,9 +91,9 @@ func (r *Reader) makeRoom(n int) {
 		return
 	}
 	if r.large == nil {
-		r.large = largeBuffers.Get().(*[MaxSize]byte)
+		r.large = largeBuffers.Get().(*[largeBuffer]byte)
 	}
-	if cap(r.unread) < MaxSize {
+	if cap(r.unread) < largeBuffer {
 		r.unread = append(r.large[:0], r.unread...)
 	}
 }
