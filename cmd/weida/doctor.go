@@ -109,6 +109,9 @@ func (f doctorFlags) target(cmd *cobra.Command) (t doctor.Target, file *nodefile
 	t.API, t.Monitor, t.WatermarkDir = file.API, file.Monitor, watermarkTarget(file, *f.config)
 	https := file.HTTPSListener(*f.config)
 	t.Kafka, t.HTTPS = file.Kafka.Listen, https.Listen
+	if file.AMQP != nil {
+		t.AMQP = file.AMQP.Listen
+	}
 	t.Certificate = certs.Files{Chain: https.Chain, Key: https.Key, Issuer: https.Issuer}
 	for _, s := range file.Peers() {
 		t.Seeds = append(t.Seeds, doctor.Seed(s))

@@ -58,6 +58,9 @@ func newServe() *cobra.Command {
 			if a := n.KafkaAddr(); a != nil {
 				fmt.Fprintf(con.out, "kafka     %v\n", a)
 			}
+			if a := n.AMQPAddr(); a != nil {
+				fmt.Fprintf(con.out, "amqp      %v\n", a)
+			}
 			manager.Notify("READY=1")
 			return nil
 		})

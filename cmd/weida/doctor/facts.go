@@ -20,6 +20,7 @@ type Target struct {
 	HTTPS         string
 	Certificate   certs.Files // of HTTPS
 	Kafka         string      // address of the Kafka listener
+	AMQP          string      // address of the AMQP listener
 	MessageMax    int64       // bytes; 1 GiB if zero
 	Seeds         []Seed
 	Number        uint64 // set only on a node that joins later

@@ -175,7 +175,7 @@ func probeKeyPair(pair string) Key {
 // probePorts briefly listens on the node's addresses.
 func probePorts(t *Target, busy string) []Port {
 	list := probePort(nil, Port{Network: "udp", Address: t.Listen, Why: busy}, net.ListenPacket)
-	for _, address := range []string{t.Admin, t.API, t.HTTPS, t.Monitor, t.Kafka} {
+	for _, address := range []string{t.Admin, t.API, t.HTTPS, t.Monitor, t.Kafka, t.AMQP} {
 		list = probePort(list, Port{Network: "tcp", Address: address, Why: busy}, net.Listen)
 	}
 	return list

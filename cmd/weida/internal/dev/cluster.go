@@ -122,6 +122,9 @@ func Prepare(dir string, nodes int) ([]Node, error) {
 	}
 	for i := len(list) - 1; i >= 0; i-- { // n1 last: its file marks the directory as complete
 		list[i].File.Seeds = seeds
+		if _, err := addAMQP(&list[i].File); err != nil {
+			return nil, err
+		}
 		if err := nodefile.Write(list[i].Config, list[i].File); err != nil {
 			return nil, err
 		}
@@ -129,7 +132,7 @@ func Prepare(dir string, nodes int) ([]Node, error) {
 	return list, nil
 }
 
-// completeNodeFiles adds ServesMessages and connectors to the node files of an earlier release.
+// completeNodeFiles adds adminMessages, connectors and amqp to the node files of an earlier release.
 func completeNodeFiles(nodes []Node) error {
 	for i := range nodes {
 		n := &nodes[i]
@@ -137,7 +140,11 @@ func completeNodeFiles(nodes []Node) error {
 		if noMessages {
 			n.File.AdminMessages = new(true)
 		}
-		if noMessages || n.File.Connectors == nil {
+		noAMQP, err := addAMQP(&n.File)
+		if err != nil {
+			return err
+		}
+		if noMessages || noAMQP || n.File.Connectors == nil {
 			n.File.Connectors = cmp.Or(n.File.Connectors, sharedConnectors())
 			if err := nodefile.Write(n.Config, n.File); err != nil {
 				return err
@@ -252,6 +259,9 @@ func announceCluster(w io.Writer, dir, contextPath string, nodes []Node) {
 	fmt.Fprintf(w, "\npublish   %s pub demo 'hello'%s --want replicated:2:flushed\n", me, with)
 	fmt.Fprintf(w, "consume   %s sub demo%s --count 1\n", me, with)
 	announceCurl(w, firstWithAdmin(nodes), "replicated:2:flushed")
+	for i := range nodes {
+		announceAMQP(w, &nodes[i].File)
+	}
 	fmt.Fprintf(w, "leaders   %s get queues -o wide%s\n", me, with)
 	fmt.Fprintf(w, "watch     %s status --watch%s\n", me, with)
 	fmt.Fprintf(w, "kill -9   kill -9 $(cat %s)     # one node; the others keep running\n", pid)

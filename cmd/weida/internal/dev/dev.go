@@ -104,6 +104,9 @@ func runSingle(ctx context.Context, o Options) error {
 				return err
 			}
 		}
+		if a := n.AMQPAddr(); a != nil {
+			f.AMQP.Listen = a.String() // the file may have port 0
+		}
 		if errors.Is(made, fs.ErrNotExist) {
 			if err := n.MakeQueue(ctx, "demo", control.QueueSpec{}); err != nil {
 				return err
@@ -133,6 +136,7 @@ func announce(w io.Writer, n *broker.Node, f *nodefile.File, dir, contextPath st
 	fmt.Fprintf(w, "a file    %s pub demo%s --file README.md --want stored:flushed\n", me, with)
 	fmt.Fprintf(w, "consume   %s sub demo%s --count 2\n", me, with)
 	announceCurl(w, f, "stored:flushed")
+	announceAMQP(w, f)
 	fmt.Fprintf(w, "kill -9   kill -9 $(cat %s)     # then start dev again: acknowledged messages survive\n",
 		wording.ShellQuote(filepath.Join(data, nodefile.PIDFile)))
 	fmt.Fprintf(w, "look      %s log stat %s\n", me, wording.ShellQuote(data))
@@ -192,19 +196,20 @@ func prepare(dir, config string) error {
 		return err
 	}
 	var f nodefile.File
-	err = nodefile.Read(config, &f)
-	if err == nil && (f.Admin == "" || f.AdminMessages == nil || f.Connectors == nil) { // written by an earlier release
-		f.Admin, f.AdminMessages = cmp.Or(f.Admin, "127.0.0.1:0"), cmp.Or(f.AdminMessages, new(true))
-		f.Connectors = cmp.Or(f.Connectors, sharedConnectors())
-		return nodefile.Write(config, f)
-	}
-	if !errors.Is(err, fs.ErrNotExist) {
+	switch err := nodefile.Read(config, &f); {
+	case errors.Is(err, fs.ErrNotExist):
+		f = nodefile.File{Name: "n1", Data: "n1", Listen: "127.0.0.1:0", Trust: trust}
+	case err != nil:
 		return err
 	}
-	return nodefile.Write(config, nodefile.File{
-		Name: "n1", Data: "n1", Listen: "127.0.0.1:0", Admin: "127.0.0.1:0", AdminMessages: new(true),
-		Connectors: sharedConnectors(), Trust: trust,
-	})
+	incomplete := f.Admin == "" || f.AdminMessages == nil || f.Connectors == nil // new, or of an earlier release
+	f.Admin, f.AdminMessages = cmp.Or(f.Admin, "127.0.0.1:0"), cmp.Or(f.AdminMessages, new(true))
+	f.Connectors = cmp.Or(f.Connectors, sharedConnectors())
+	added, err := addAMQP(&f)
+	if err != nil || !added && !incomplete {
+		return err
+	}
+	return nodefile.Write(config, f)
 }
 
 // Reset deletes a directory that dev created, and prints what it held. On a terminal it asks first.

@@ -21,7 +21,10 @@ func (n *File) Config(config string) (c broker.Config, err error) {
 		Listen: n.Listen, Advertise: n.Advertise, Admin: n.Admin, AdminMessages: n.ServesMessages(), API: n.API,
 		Monitor: n.Monitor, Kafka: broker.KafkaListener(n.Kafka), MessageMax: n.MessageMax, Keep: []string{PIDFile},
 		Connectors: n.connectors(config), Consensus: n.Consensus.numbers(), HurryLargeBodies: n.HurryLargeBodies,
-		WatermarkDir: n.WatermarkPath(config), HTTPS: n.HTTPSListener(config), AMQP: broker.AMQPListener(n.AMQP),
+		WatermarkDir: n.WatermarkPath(config), HTTPS: n.HTTPSListener(config),
+	}
+	if n.AMQP != nil {
+		c.AMQP = broker.AMQPListener(*n.AMQP)
 	}
 	if n.Scrub != nil {
 		c.ScrubBytes, c.ScrubEvery = n.Scrub.BytesPerSecond, max(time.Duration(n.Scrub.Every), 0)

@@ -32,8 +32,8 @@ type File struct {
 	Monitor string `yaml:"monitor,omitempty"`
 	// Kafka configures the read-only listener for Kafka's admin clients.
 	Kafka Kafka `yaml:"kafka,omitempty"`
-	// AMQP configures the listener for AMQP 0-9-1.
-	AMQP AMQP `yaml:"amqp,omitempty"`
+	// AMQP configures the listener for AMQP 0-9-1. dev sets it if it is absent.
+	AMQP *AMQP `yaml:"amqp,omitempty"`
 	// Seeds are the cluster's initial nodes, including this one: one, or at least three. Empty means this node alone.
 	Seeds []Seed `yaml:"seeds,omitempty"`
 	// Number is set only on a node that joins later, to the value that `node add` printed.

@@ -1,0 +1,35 @@
+package dev
+
+import (
+	"fmt"
+	"io"
+
+	"weida/broker/endpoint"
+	"weida/cmd/weida/internal/nodefile"
+)
+
+// addAMQP gives a node file the AMQP listener on a free port, and reports whether it has changed the file. It leaves a
+// file alone that has the key amqp, or that turns off messages without a key.
+func addAMQP(f *nodefile.File) (added bool, _ error) {
+	if f.AMQP != nil || !f.ServesMessages() {
+		return false, nil
+	}
+	ports, err := endpoint.FreePorts(1)
+	if err != nil {
+		return false, err
+	}
+	f.AMQP = &nodefile.AMQP{Listen: fmt.Sprint("127.0.0.1:", ports[0]), Declare: "admin", Guest: true}
+	return true, nil
+}
+
+// announceAMQP prints the URL of a node's AMQP listener, if it has one.
+func announceAMQP(w io.Writer, f *nodefile.File) {
+	if f.AMQP == nil || f.AMQP.Listen == "" {
+		return
+	}
+	login := "CLIENT:TOKEN"
+	if f.AMQP.Guest {
+		login = "guest:guest"
+	}
+	fmt.Fprintf(w, "amqp      amqp://%s@%s/     # %s, for RabbitMQ's clients\n", login, f.AMQP.Listen, f.Name)
+}
