@@ -15,6 +15,7 @@ func (v *adminView) Counters() admin.Counters {
 		out.UDPDropped = l.DroppedDatagrams()
 	}
 	out.Kafka = v.kafkaServer.Load().Counters()
+	out.AMQP = v.amqp.Load().Counters()
 	out.Certificate = v.https.certificate(v.address())
 	flushes := v.storage.flusher.Stats()
 	out.FlushRounds = flushes.FilesRounds + flushes.WholeRounds + flushes.DeviceRounds + flushes.AloneRounds

@@ -27,7 +27,7 @@ const nodeReplyMax = 64 << 20
 
 // nodeRequest is what one node's admin API asks of another's, as JSON.
 type nodeRequest struct {
-	Op    string `json:"op"`              // applied, groups, https, transfer, users or redrive
+	Op    string `json:"op"`              // amqp, applied, groups, https, transfer, users or redrive
 	Group uint64 `json:"group,omitempty"` // of transfer; of groups, the only one wanted, which an older node ignores
 	To    uint64 `json:"to,omitempty"`    // of transfer
 
@@ -35,6 +35,7 @@ type nodeRequest struct {
 
 	Users   *usersRequest          `json:"users,omitempty"`   // needs control.DeliveryVersion
 	Redrive *engine.RedriveRequest `json:"redrive,omitempty"` // with Group; from control.DeliveryVersion on
+	AMQP    status.AMQPQuery       `json:"amqp,omitzero"`     // needs control.MaintenanceVersion
 }
 
 // nodeReply answers a nodeRequest, as JSON compressed with gzip: the facts of many groups are much alike.
@@ -46,6 +47,7 @@ type nodeReply struct {
 
 	Redrive *engine.RedriveResult `json:"redrive,omitempty"`
 	HTTPS   status.HTTPSNode      `json:"https,omitzero"`
+	AMQP    status.AMQPAnswer     `json:"amqp,omitzero"`
 }
 
 // serveNode answers another node's request.
@@ -56,6 +58,8 @@ func (v *adminView) serveNode(ctx context.Context, request []byte) ([]byte, erro
 	}
 	var reply nodeReply
 	switch req.Op {
+	case "amqp":
+		reply.AMQP = v.amqp.Load().Describe(req.AMQP)
 	case "applied":
 		if err := v.serveApplied(ctx, req.Version); err != nil {
 			return nil, err

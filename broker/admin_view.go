@@ -10,6 +10,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/engine"
 	"weida/broker/internal/access"
+	"weida/broker/internal/amqp"
 	"weida/broker/internal/cluster"
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/kafkaquorum"
@@ -37,6 +38,7 @@ type adminView struct {
 	// kafka is nil unless the Kafka listener is open.
 	kafka       atomic.Pointer[admin.KafkaListener]
 	kafkaServer atomic.Pointer[kafkaquorum.Server] // nil until then
+	amqp        atomic.Pointer[amqp.Server]        // nil unless the AMQP listener has started
 	// askNode calls serveNode on another node. It is nil on a node without seeds.
 	askNode func(ctx context.Context, to raftstore.NodeID, request []byte) ([]byte, error)
 }

@@ -10,6 +10,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/internal/amqp"
+	"weida/broker/internal/amqp/frame"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
 )
@@ -96,6 +97,7 @@ func (n *Node) serveAMQP(port net.Listener, keys apiKeys) {
 		o.TLS.NextProtos = nil
 	}
 	n.amqp = amqp.Serve(port, o)
+	n.view.amqp.Store(n.amqp)
 }
 
 func (n *Node) clusterID() (id string) {
@@ -115,3 +117,25 @@ func (n *Node) checkAMQPVersion(ctx context.Context) *wire.Error {
 
 // AMQPAddr is the address of the AMQP listener, or nil if it is disabled.
 func (n *Node) AMQPAddr() net.Addr { return n.amqp.Addr() }
+
+func amqpLimits() []LimitRow {
+	const refused, closed = "the connection is refused with 530", "the connection closes with "
+	return []LimitRow{
+		{"AMQP connections of a node", fmt.Sprint(amqp.ConnectionsMax), refused},
+		{"AMQP connections of one client to a node", fmt.Sprint(amqp.ClientConnectionsMax), refused},
+		{
+			"AMQP connections before their login", fmt.Sprint(amqp.PendingLoginsMax),
+			"further ones wait, and replace those that are older than 2 s",
+		},
+		{"time for an AMQP login", fmt.Sprint(amqp.LoginTimeout.Seconds(), " s"), "the connection ends"},
+		{"AMQP channels of a connection", fmt.Sprint(amqp.ChannelsMax), closed + "530"},
+		{"AMQP channels of one client on a node", fmt.Sprint(amqp.ClientChannelsMax), closed + "530"},
+		{"AMQP virtual host", fmt.Sprint(amqp.VirtualHostMax, " bytes"), refused},
+		{"AMQP frame", size(frame.MaxSize), closed + "501"},
+		{"AMQP frame before the login", size(amqp.LoginFrameMax), closed + "501"},
+		{"values in the tables of an AMQP frame", fmt.Sprint(frame.MaxValues), closed + "502"},
+		{"nesting of AMQP tables and arrays", fmt.Sprint(frame.MaxNesting), closed + "502"},
+		{"body published over AMQP", size(amqp.BodyMax), "the channel closes with 406"},
+		{"unfinished messages of an AMQP connection", size(amqp.PartialBytesMax), closed + "506"},
+	}
+}

@@ -31,7 +31,7 @@ type LimitRow struct{ Name, Default, Beyond string }
 
 // Limits lists the limits of a node. A test compares it with the table in docs/reference/limits.md.
 func Limits() []LimitRow {
-	return slices.Concat(queueLimits(), routingLimits(), nodeLimits(), policyLimits(), kafkaLimits())
+	return slices.Concat(queueLimits(), routingLimits(), nodeLimits(), policyLimits(), kafkaLimits(), amqpLimits())
 }
 
 func routingLimits() []LimitRow {

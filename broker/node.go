@@ -208,7 +208,13 @@ func (n *Node) Close() error {
 func (n *Node) leaveBeforeRemoval(ctx context.Context) {
 	select {
 	case <-n.cluster.Vacated():
+		amqpTime, amqpClosed := context.WithTimeout(ctx, drainTimeout)
+		go func() {
+			defer amqpClosed()
+			_ = n.view.amqp.Load().Close() // Node.Close waits for it, and returns its error
+		}()
 		n.ports.messages.Drain(drainTimeout)
+		<-amqpTime.Done()
 		n.clients.DrainExchanges()
 		n.clients.StopForwarding()
 	case <-ctx.Done():

@@ -176,6 +176,8 @@ var openRoutes = map[string]httpapi.Need{
 	"POST /v1/queues/{name}/acknowledge-loss": httpapi.QueueAdmin,
 	"POST /v1/queues/{name}/purge":            httpapi.QueueAdmin,
 
+	"GET /v1/amqp/connections": httpapi.AnyKey, "GET /v1/amqp/consumers": httpapi.AnyKey,
+
 	"GET /v1/exchanges": httpapi.AnyKey, "POST /v1/exchanges": httpapi.ExchangeAdmin,
 	"PUT /v1/exchanges/{name}": httpapi.ExchangeAdmin, "DELETE /v1/exchanges/{name}": httpapi.ExchangeAdmin,
 	"GET /v1/exchanges/{name}": httpapi.ExchangeUser, "GET /v1/exchanges/{name}/route": httpapi.ExchangeUser,

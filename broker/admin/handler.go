@@ -96,7 +96,7 @@ func newHandler(n Node, o Options) *handler {
 	h.routes = slices.Concat(
 		resources.routes(), resources.bindingRoutes(), queue.userRoutes(), queue.redriveRoutes(), queue.lossRoutes(),
 		purgeRoutes{queue, o.Messages}.routes(), messages.Routes(), resources.keyWindowRoutes(), resources.nodeRoutes(),
-		h.quorum.routes(), h.overview.routes(), info.routes(), pageRoutes(),
+		h.quorum.routes(), h.overview.routes(), amqpRoutes{observer}.routes(), info.routes(), pageRoutes(),
 	)
 	return h
 }

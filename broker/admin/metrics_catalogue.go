@@ -144,6 +144,17 @@ var sumFamilies = []metric{
 	gauge("weida_https_certificate_refused",
 		"1 if the files of the https port are unusable, so that an earlier chain is served, otherwise 0."),
 
+	gauge("weida_amqp_connections_open", "Open connections to the AMQP listener."),
+	gauge("weida_amqp_channels_open", "Channels of those connections."),
+	gauge("weida_amqp_consumers", "Consumers on those channels."),
+	gauge("weida_amqp_deliveries_unacked", "Deliveries that those consumers have not acknowledged."),
+	counter("weida_amqp_connections_total",
+		"Connections to the AMQP listener since the node started: opened, or refused before that.", "outcome"),
+	counter("weida_amqp_errors_total",
+		"Errors with which the node closed an open AMQP connection or a channel, since it started.", "closed"),
+	counter("weida_amqp_unconfirmed_refused_total",
+		"AMQP publishes without confirms that failed since the node started. Their publishers got no nack."),
+
 	gauge("weida_kafka_connections_open", "Open connections to the Kafka listener."),
 	counter("weida_kafka_connections_total", "Connections that the Kafka listener accepted since the node started."),
 	counter("weida_kafka_requests_total",

@@ -17,6 +17,7 @@ import (
 
 	"weida/broker/control"
 	"weida/broker/wire"
+	"weida/internal/status"
 )
 
 var update = flag.Bool("update", false, "write the golden files again")
@@ -86,6 +87,10 @@ func filled(t *testing.T) *rig {
 		Routed:        map[string]uint64{"ok": 7, "partial": 1},
 		Indeterminate: 1, Delivered: 63, Settled: 50, BodyBytes: 1 << 20,
 		FlushRounds: 9, FlushFiles: 20, FlushErrors: 1,
+		AMQP: status.AMQPCounters{
+			Connections: 3, Channels: 5, Consumers: 4, Unacked: 17, Opened: 11, Refused: 2, Failed: 1, ChannelErrors: 6,
+			UnconfirmedRefused: 8,
+		},
 		Kafka:   KafkaCounters{Connections: 2, ConnectionsTotal: 6, Answered: 31, Refused: 4},
 		Disk:    Disk{State: "ok", FreeBytes: 7 << 30, TotalBytes: 9 << 30, ReserveBytes: 64 << 20},
 		Damaged: map[string]uint64{"Corrupt": 2, "Poisoned": 1}, SetAside: 3, LyingAside: 4,

@@ -40,6 +40,7 @@ func emitCounters(e emit, c Counters) {
 	e.put("weida_https_certificate_not_after_timestamp_seconds", float64(c.Certificate.NotAfter))
 	e.put("weida_https_certificate_not_before_timestamp_seconds", float64(c.Certificate.NotBefore))
 	e.flag("weida_https_certificate_refused", c.Certificate.Refused)
+	emitAMQP(e, c.AMQP)
 	e.put("weida_kafka_connections_open", float64(c.Kafka.Connections))
 	e.count("weida_kafka_connections_total", c.Kafka.ConnectionsTotal)
 	e.count("weida_kafka_requests_total", c.Kafka.Answered, "answered")
@@ -223,4 +224,16 @@ func emitDelivery(e emit, name string, l Live) {
 	e.count("weida_queue_messages_out_total", l.Expired, name, "expired")
 	e.count("weida_queue_messages_out_total", l.Exhausted, name, "exhausted")
 	e.count("weida_queue_ack_timeouts_total", l.TimedOut, name)
+}
+
+func emitAMQP(e emit, c status.AMQPCounters) {
+	e.put("weida_amqp_connections_open", float64(c.Connections))
+	e.put("weida_amqp_channels_open", float64(c.Channels))
+	e.put("weida_amqp_consumers", float64(c.Consumers))
+	e.put("weida_amqp_deliveries_unacked", float64(c.Unacked))
+	e.count("weida_amqp_connections_total", c.Opened, "opened")
+	e.count("weida_amqp_connections_total", c.Refused, "refused")
+	e.count("weida_amqp_errors_total", c.Failed, "connection")
+	e.count("weida_amqp_errors_total", c.ChannelErrors, "channel")
+	e.count("weida_amqp_unconfirmed_refused_total", c.UnconfirmedRefused)
 }

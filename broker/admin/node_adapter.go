@@ -38,6 +38,8 @@ func (p partialNode) CatchUp(ctx context.Context) bool {
 
 func (partialNode) Features(context.Context) []string { return nil }
 
+func (partialNode) AMQP(context.Context, status.AMQPQuery) []status.AMQPAnswer { return nil }
+
 func (p partialNode) Nodes() []control.Node { return p.Registry().Nodes }
 
 func (p partialNode) GroupFacts(ctx context.Context, group uint64) []Facts {

@@ -84,6 +84,23 @@ func withUsers(resources completer) completer {
 	}
 }
 
+// withAMQP adds the connections and consumers of the AMQP listeners to a completer.
+func withAMQP(others completer) completer {
+	return func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+		switch {
+		case len(args) == 1 && args[0] == amqpConnections.plural:
+			return namesOf(cmd, control.KindClient), cobra.ShellCompDirectiveNoFileComp
+		case len(args) == 1 && args[0] == amqpConsumers.plural:
+			return namesOf(cmd, control.KindQueue), cobra.ShellCompDirectiveNoFileComp
+		}
+		words, how := others(cmd, args, prefix)
+		if len(args) == 0 {
+			words = append(words, amqpConnections.plural, amqpConsumers.plural)
+		}
+		return words, how
+	}
+}
+
 func namesOf(cmd *cobra.Command, k control.Kind) (names []string) {
 	a, err := adminOf(cmd)
 	if err != nil {

@@ -25,7 +25,8 @@ import (
 
 func newGet() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "get queues|queue NAME…|exchanges|connectors|clients|nodes|all|subscriptions QUEUE|producers QUEUE",
+		Use: "get queues|queue NAME…|exchanges|connectors|clients|nodes|all|subscriptions QUEUE|producers QUEUE|" +
+			"connections [CLIENT]|consumers [QUEUE]",
 		Short: "list resources",
 		Long: "Lists resources as a table, as one JSON object per line (-o json) or as YAML documents (-o yaml).\n" +
 			"JSON and YAML output can be passed to `apply`. It includes the resource version, so a concurrent\n" +
@@ -34,12 +35,14 @@ func newGet() *cobra.Command {
 			"default. --watch prints each change once, in order, until interrupted.\n\n" +
 			"`get exchange NAME` also shows the bindings from and to the exchange.\n\n" +
 			"`get subscriptions QUEUE` and `get producers QUEUE` show who uses a queue, and when each was last\n" +
-			"active. They need the permission admin on the queue.",
+			"active. They need the permission admin on the queue.\n\n" +
+			"`get connections` and `get consumers` show who uses the AMQP listeners of all nodes.",
 		Example: "  weida get queues\n  weida get queues -o wide\n  weida get queue orders -o yaml\n" +
 			"  weida get all -o json | jq -r .metadata.name\n  weida get queues --watch\n" +
-			"  weida get exchange events\n  weida get subscriptions orders\n  weida get producers orders -o json",
+			"  weida get exchange events\n  weida get subscriptions orders\n  weida get producers orders -o json\n" +
+			"  weida get connections -o wide\n  weida get consumers orders",
 		Args:              cobra.MinimumNArgs(1),
-		ValidArgsFunction: withUsers(completeTarget(true)),
+		ValidArgsFunction: withAMQP(withUsers(completeTarget(true))),
 	}
 	format := formatFlag(cmd, "table", "wide", "json", "yaml")
 	follow := cmd.Flags().BoolP("watch", "w", false, "keep running and print each change")
@@ -50,6 +53,12 @@ func newGet() *cobra.Command {
 		}
 		if k, ok := userKindOf(args[0]); ok {
 			return getUsers(cmd, k, args[1:], form)
+		}
+		switch args[0] {
+		case "connection", "connections":
+			return amqpConnections.get(cmd, args[1:], form)
+		case "consumer", "consumers":
+			return amqpConsumers.get(cmd, args[1:], form)
 		}
 		if *follow {
 			return watch(cmd, args, form)

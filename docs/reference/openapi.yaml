@@ -2470,6 +2470,77 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+  /v1/amqp/connections:
+    get:
+      summary: list the AMQP connections of all nodes; the role client gets its own
+      x-permission: any-key
+      parameters:
+      - name: client
+        in: query
+        description: return only those of this client
+        schema:
+          type: string
+      - name: limit
+        in: query
+        description: the most items to return, up to 1000, which is the default
+        schema:
+          type: string
+      - name: after
+        in: query
+        description: the next of the previous page
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/AMQPConnectionList"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
+  /v1/amqp/consumers:
+    get:
+      summary: list the AMQP consumers of all nodes; the role client gets its own, and those of queues it administers
+      x-permission: any-key
+      parameters:
+      - name: queue
+        in: query
+        description: return only those of this queue
+        schema:
+          type: string
+      - name: client
+        in: query
+        description: return only those of this client
+        schema:
+          type: string
+      - name: limit
+        in: query
+        description: the most items to return, up to 1000, which is the default
+        schema:
+          type: string
+      - name: after
+        in: query
+        description: the next of the previous page
+        schema:
+          type: string
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/AMQPConsumerList"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /v1/status:
     get:
       summary: a summary of this node
@@ -2789,6 +2860,178 @@ paths:
                 $ref: "#/components/schemas/ErrorBody"
 components:
   schemas:
+    AMQPConnection:
+      type: object
+      properties:
+        node:
+          type: string
+        id:
+          type: integer
+          format: uint64
+        client:
+          type: string
+        token:
+          type: string
+        from:
+          type: string
+        name:
+          type: string
+        product:
+          type: string
+        virtualHost:
+          type: string
+        tls:
+          type: boolean
+        heartbeat:
+          type: integer
+          format: int
+        ageSeconds:
+          type: integer
+          format: int64
+        channels:
+          type: integer
+          format: int
+        consumers:
+          type: integer
+          format: int
+        unacked:
+          type: integer
+          format: int
+      required:
+      - node
+      - id
+      - client
+      - token
+      - from
+      - name
+      - product
+      - virtualHost
+      - tls
+      - heartbeat
+      - ageSeconds
+      - channels
+      - consumers
+      - unacked
+    AMQPConnectionList:
+      type: object
+      properties:
+        items:
+          type: array
+          items:
+            $ref: "#/components/schemas/AMQPConnection"
+        next:
+          type: string
+        nodes:
+          type: array
+          items:
+            $ref: "#/components/schemas/AMQPNode"
+      required:
+      - items
+      - nodes
+    AMQPConsumer:
+      type: object
+      properties:
+        node:
+          type: string
+        connection:
+          type: integer
+          format: uint64
+        client:
+          type: string
+        channel:
+          type: integer
+          format: uint16
+        tag:
+          type: string
+        queue:
+          type: string
+        prefetch:
+          type: integer
+          format: int
+        unacked:
+          type: integer
+          format: int
+        noAck:
+          type: boolean
+      required:
+      - node
+      - connection
+      - client
+      - channel
+      - tag
+      - queue
+      - prefetch
+      - unacked
+      - noAck
+    AMQPConsumerList:
+      type: object
+      properties:
+        items:
+          type: array
+          items:
+            $ref: "#/components/schemas/AMQPConsumer"
+        next:
+          type: string
+        nodes:
+          type: array
+          items:
+            $ref: "#/components/schemas/AMQPNode"
+      required:
+      - items
+      - nodes
+    AMQPCounters:
+      type: object
+      properties:
+        connections:
+          type: integer
+          format: int
+        channels:
+          type: integer
+          format: int
+        consumers:
+          type: integer
+          format: int
+        unacked:
+          type: integer
+          format: int
+        opened:
+          type: integer
+          format: uint64
+        refused:
+          type: integer
+          format: uint64
+        failed:
+          type: integer
+          format: uint64
+        channelErrors:
+          type: integer
+          format: uint64
+        unconfirmedRefused:
+          type: integer
+          format: uint64
+      required:
+      - connections
+      - channels
+      - consumers
+      - unacked
+      - opened
+      - refused
+      - failed
+      - channelErrors
+      - unconfirmedRefused
+    AMQPNode:
+      type: object
+      properties:
+        node:
+          type: string
+        listen:
+          type: string
+        why:
+          type: string
+      required:
+      - node
+      - listen
+      - why
     Backoff:
       type: object
       properties:
@@ -3491,6 +3734,8 @@ components:
           $ref: "#/components/schemas/ConsensusSettings"
         kafka:
           $ref: "#/components/schemas/KafkaCounters"
+        amqp:
+          $ref: "#/components/schemas/AMQPCounters"
         certificate:
           $ref: "#/components/schemas/CertificateState"
         damaged:

@@ -31,6 +31,7 @@ type Counters struct {
 	Consensus ConsensusSettings `json:"consensus"`
 
 	Kafka KafkaCounters `json:"kafka,omitzero"`
+	AMQP  AMQPCounters  `json:"amqp,omitzero"`
 
 	Certificate CertificateState `json:"certificate,omitzero"` // of the https port
 

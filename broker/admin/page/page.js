@@ -3,6 +3,7 @@
 import { get, Unreachable } from "./modules/api.js";
 import * as clients from "./modules/clients.js";
 import { showCluster, showUnknownHealth } from "./modules/cluster.js";
+import * as connections from "./modules/connections.js";
 import * as connectors from "./modules/connectors.js";
 import { closeDialog, onChangeMade } from "./modules/dialog.js";
 import { byId, setText } from "./modules/dom.js";
@@ -28,7 +29,7 @@ const tabs = { queue: "overview", exchange: "exchanges" };
 /** @type {Record<string, (current: () => boolean) => Promise<void> | void>} */
 const refreshers = {
   overview: list.showActions, queue: queue.refresh, exchanges: exchanges.refresh, exchange: exchange.refresh,
-  connectors: connectors.refresh, clients: clients.refresh,
+  connectors: connectors.refresh, clients: clients.refresh, connections: connections.refresh,
 };
 
 /** @type {Place} */
@@ -41,7 +42,7 @@ const details = new Poller(readDetails, showConnection);
 /** @returns {Place} */
 function placeInFragment() {
   const { hash } = location;
-  if (/^#\/(exchanges|connectors|clients)$/.test(hash)) return { view: hash.slice(2), name: null };
+  if (/^#\/(exchanges|connectors|clients|connections)$/.test(hash)) return { view: hash.slice(2), name: null };
   const [, view, name] = /^#\/(queue|exchange)s\/(.+)$/.exec(hash) ?? [];
   if (!name) return { view: "overview", name: null };
   try {
@@ -126,7 +127,9 @@ login.onChange(() => {
   refresh();
 });
 list.onChange(() => overview.refresh());
-for (const view of [queue, exchanges, exchange, connectors, clients]) view.onChange(() => details.refresh());
+for (const view of [queue, exchanges, exchange, connectors, clients, connections]) {
+  view.onChange(() => details.refresh());
+}
 onChangeMade(refresh);
 addEventListener("hashchange", navigate);
 navigate();

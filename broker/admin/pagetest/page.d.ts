@@ -127,3 +127,13 @@ interface Overview {
   problems: Problem[]; problemCount: number; nodes: Member[]; counters: Counters;
   queueCount: number; totals: Load; matched: number; offset: number; queues: QueueRow[];
 }
+
+interface AMQPList<T> extends List<T> { nodes: { node: string; listen: string; why: string }[] }
+interface AMQPConnection {
+  node: string; id: number; client: string; from: string; name: string; product: string; virtualHost: string;
+  tls: boolean; ageSeconds: number; channels: number; consumers: number; unacked: number;
+}
+interface AMQPConsumer {
+  node: string; connection: number; client: string; channel: number; tag: string; queue: string; prefetch: number;
+  unacked: number; noAck: boolean;
+}

@@ -67,7 +67,8 @@ type Server struct {
 	counters    counters
 	logins      pendingLogins
 	accounts    accounts
-	closedLines *rate.Limiter  // see logClosed
+	closedLines *rate.Limiter // see logClosed
+	closeOnce   func() error
 	serving     sync.WaitGroup // the goroutines of the connections, and the one that accepts them
 	watching    sync.WaitGroup // the goroutines that run until ctx ends
 
@@ -85,6 +86,7 @@ type Server struct {
 func Serve(l net.Listener, o Options) *Server {
 	s := &Server{o: o, listener: l, connections: make(map[*connection]struct{}), accounts: accounts{dial: o.Dial}}
 	s.closedLines = rate.NewLimiter(closedPerSecond, closedBurst)
+	s.closeOnce = sync.OnceValue(s.close)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.serving.Go(s.accept)
 	s.watching.Go(s.followAccess)
@@ -169,11 +171,15 @@ func (s *Server) followAccess() {
 }
 
 // Close stops accepting, and ends all connections in order; see connection.stop. The node must still serve its own
-// clients. Close does nothing for a nil Server.
+// clients. Close does nothing for a nil Server. A second call waits for the first.
 func (s *Server) Close() error {
 	if s == nil {
 		return nil
 	}
+	return s.closeOnce()
+}
+
+func (s *Server) close() error {
 	s.mu.Lock()
 	s.stopping = true
 	s.mu.Unlock()

@@ -22,6 +22,8 @@ type Operations interface {
 	Connectors() []status.ConnectorActivity
 	// HTTPS returns the https port of each of the members. With fresh, it asks those too that have answered before.
 	HTTPS(ctx context.Context, members []control.Node, fresh bool) []status.HTTPSNode
+	// AMQP asks every member for its AMQP connections or consumers.
+	AMQP(ctx context.Context, q status.AMQPQuery) []status.AMQPAnswer
 	// Features returns the value of status.MemberList.Features. It waits briefly for a new cluster to raise its version.
 	Features(ctx context.Context) []string
 	// JoinSettings describes the cluster to a new node.

@@ -1,0 +1,75 @@
+package admin
+
+import (
+	"cmp"
+	"encoding/hex"
+	"slices"
+	"strconv"
+
+	"weida/broker/internal/httpapi"
+	"weida/internal/status"
+)
+
+// amqpRoutes lists the users of all nodes' AMQP listeners.
+type amqpRoutes struct{ *observer }
+
+func (s amqpRoutes) routes() []httpapi.Route {
+	params := []httpapi.Param{
+		{Name: "client", Doc: "return only those of this client"},
+		{Name: "limit", Doc: "the most items to return, up to " + strconv.Itoa(status.AMQPPageMax) + ", which is the default"},
+		{Name: "after", Doc: "the next of the previous page"},
+	}
+	return []httpapi.Route{
+		httpapi.JSON(s.connections, httpapi.Route{
+			Method: "GET", Path: "/v1/amqp/connections", Needs: httpapi.AnyKey, Params: params,
+			Summary: "list the AMQP connections of all nodes; the role client gets its own",
+		}),
+		httpapi.JSON(s.consumers, httpapi.Route{
+			Method: "GET", Path: "/v1/amqp/consumers", Needs: httpapi.AnyKey,
+			Params:  slices.Concat([]httpapi.Param{{Name: "queue", Doc: "return only those of this queue"}}, params),
+			Summary: "list the AMQP consumers of all nodes; the role client gets its own, and those of queues it administers",
+		}),
+	}
+}
+
+func (s amqpRoutes) connections(c *httpapi.Call) (list status.AMQPConnectionList, err error) {
+	list.Items, list.Next, list.Nodes, err = amqpPage(c, s.node, status.AMQPQuery{},
+		func(a status.AMQPAnswer) []status.AMQPConnection { return a.Connections })
+	return list, err
+}
+
+func (s amqpRoutes) consumers(c *httpapi.Call) (list status.AMQPConsumerList, err error) {
+	list.Items, list.Next, list.Nodes, err = amqpPage(c, s.node,
+		status.AMQPQuery{Consumers: true, Queue: c.Query["queue"]},
+		func(a status.AMQPAnswer) []status.AMQPConsumer { return a.Consumers })
+	return list, err
+}
+
+// amqpPage completes a query from the request, asks all nodes, and merges their items into one page.
+func amqpPage[T interface{ Cursor() string }](
+	c *httpapi.Call, node fullNode, q status.AMQPQuery, itemsOf func(status.AMQPAnswer) []T,
+) (items []T, next string, nodes []status.AMQPNode, err error) {
+	if q.After, err = hex.DecodeString(c.Query["after"]); err != nil {
+		return nil, "", nil, httpapi.Bad("after is the next of the previous page, not %q", status.Clip(c.Query["after"]))
+	}
+	limit, err := pageLimit(c, status.AMQPPageMax)
+	if err != nil {
+		return nil, "", nil, err
+	}
+	who, err := c.Caller.Principal()
+	if err != nil {
+		return nil, "", nil, err
+	}
+	q.Client, q.Limit = c.Query["client"], limit+1 // one more shows that there is another page
+	q.SeesAll, q.Caller, q.AdminOf = who.SeesStatus(), who.Name, who.Permissions.Admin
+	items, nodes = []T{}, []status.AMQPNode{}
+	answers := node.AMQP(c.Context(), q)
+	slices.SortFunc(answers, func(a, b status.AMQPAnswer) int { return cmp.Compare(a.Node, b.Node) })
+	for _, a := range answers {
+		items, nodes = append(items, itemsOf(a)...), append(nodes, a.AMQPNode)
+	}
+	if len(items) > limit {
+		items, next = items[:limit], hex.EncodeToString([]byte(items[limit-1].Cursor()))
+	}
+	return items, next, nodes, nil
+}
