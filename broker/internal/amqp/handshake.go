@@ -154,7 +154,7 @@ func (c *connection) open(ctx context.Context, vhost string) (err error) {
 		return err
 	}
 	if no := c.server.o.CheckVersion(ctx); no != nil {
-		e := frame.ConnectionError(frame.NotAllowed, "%v: %s", no.Code, no.Detail)
+		e := frame.ConnectionError(frame.NotAllowed, "%s [E%d]", no.Detail, no.Code)
 		c.server.logClosed(c, e)
 		return e
 	}

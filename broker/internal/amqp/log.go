@@ -1,14 +1,13 @@
 package amqp
 
 import (
+	"golang.org/x/time/rate"
+
 	"weida/broker/internal/amqp/frame"
 )
 
-// The log has at most closedBurst lines about closed connections at once, and closedPerSecond after that.
-const (
-	closedPerSecond = 1
-	closedBurst     = 20
-)
+// newClosedLines limits the log lines about closed connections to one a second, after a burst of twenty.
+func newClosedLines() *rate.Limiter { return rate.NewLimiter(1, 20) }
 
 // logClosed logs why the server closes the connection of a client that has logged in. Many libraries hide the reason.
 func (s *Server) logClosed(c *connection, e *frame.Error) {

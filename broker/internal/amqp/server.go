@@ -85,7 +85,7 @@ type Server struct {
 // Serve accepts connections until Close is called.
 func Serve(l net.Listener, o Options) *Server {
 	s := &Server{o: o, listener: l, connections: make(map[*connection]struct{}), accounts: accounts{dial: o.Dial}}
-	s.closedLines = rate.NewLimiter(closedPerSecond, closedBurst)
+	s.closedLines = newClosedLines()
 	s.closeOnce = sync.OnceValue(s.close)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.serving.Go(s.accept)

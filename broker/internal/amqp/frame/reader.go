@@ -19,8 +19,8 @@ type Reader struct {
 	limit  int
 	small  [smallBuffer]byte
 	large  *[largeBuffer]byte // nil while the small buffer is in use
-	unread []byte         // a part of the buffer in use, whose capacity ends with that buffer
-	busy   bool           // the last read filled its space, so more input probably waits
+	unread []byte             // a part of the buffer in use, whose capacity ends with that buffer
+	busy   bool               // the last read filled its space, so more input probably waits
 }
 
 // NewReader returns a Reader that accepts frames of up to limit bytes.
