@@ -86,7 +86,7 @@ func (n *Node) serveAMQP(port net.Listener, keys apiKeys) {
 	o := amqp.Options{
 		Plaintext: a.Plaintext || a.loopback(), Guest: a.Guest, DeclareAdmin: a.Declare == "admin",
 		Node: n.c.Name, Version: n.c.Version.Version, ClusterID: n.clusterID, Log: n.c.Log.With("port", "amqp"),
-		Access: n.access, Dial: n.dialAs, CheckVersion: n.checkAMQPVersion,
+		Access: n.access, Dial: n.dialAs, CheckVersion: n.checkAMQPVersion, Router: n.router,
 		Read: n.cluster.Registry.Read, Changed: n.cluster.Registry.Changed, CatchUp: n.cluster.CatchUp,
 		Login: func(ctx context.Context, from, name, token string) (httpapi.Caller, error) {
 			return n.ports.handlers.Login(ctx, keys, from, name, token)

@@ -22,12 +22,9 @@ type account struct {
 
 	connections int         // guarded by accounts.mu
 	idle        *time.Timer // guarded by accounts.mu; runs while there is no connection
-
-	accountPublishing
 }
 
 func (a *account) close() {
-	a.endPublishing()
 	a.client.Close()
 }
 

@@ -70,8 +70,7 @@ func (ch *channel) end() {
 	ch.ended = true
 	ch.conn.out.close(&ch.outlet)
 	ch.cancel()
-	ch.takePartial()
-	ch.endPublishing()
+	ch.dropPartial()
 	ch.endConsuming()
 	ch.endDeclaring()
 }

@@ -274,7 +274,6 @@ func (c *connection) end() {
 	for _, ch := range c.channels {
 		c.removeChannel(ch)
 	}
-	c.endPublishing()
 	c.endConsuming()
 	c.endDeclaring()
 	c.server.remove(c)

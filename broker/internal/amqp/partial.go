@@ -11,7 +11,8 @@ type partialMessage struct {
 	method     *frame.BasicPublish // nil if there is none
 	properties []byte              // nil before the content header
 	body       []byte
-	size       int // of the whole body
+	size       int   // of the whole body
+	counted    int64 // its part of connection.arrived
 }
 
 // receiveContent adds a header or body frame to the channel's message, and publishes that when it is complete.
@@ -25,13 +26,13 @@ func (ch *channel) receiveContent(f frame.Frame) error {
 	case f.Type == frame.TypeHeader:
 		err = ch.receiveHeader(f.Payload)
 	default:
-		err = p.addBody(f.Payload)
+		err = ch.addBody(f.Payload)
 	}
 	if err != nil || len(p.body) < p.size {
 		return err
 	}
-	m := ch.takePartial()
-	return ch.publish(m.method, m.properties, m.body)
+	defer ch.dropPartial() // the message stays counted while it waits for memory
+	return ch.publish(p.method, p.properties, p.body)
 }
 
 func (ch *channel) receiveHeader(payload []byte) error {
@@ -42,6 +43,9 @@ func (ch *channel) receiveHeader(payload []byte) error {
 	if h.BodySize > BodyMax {
 		return frame.ChannelError(frame.PreconditionFailed, "the body has %d bytes, and the limit over AMQP is %d",
 			h.BodySize, BodyMax)
+	}
+	if err := ch.countPartial(len(h.Properties)); err != nil {
+		return err
 	}
 	ch.partial.properties = slices.Clone(h.Properties)
 	ch.partial.size = int(h.BodySize)
@@ -54,22 +58,35 @@ func (ch *channel) receiveHeader(payload []byte) error {
 }
 
 // addBody allocates in proportion to what has arrived, and not what the header claims.
-func (p *partialMessage) addBody(part []byte) error {
+func (ch *channel) addBody(part []byte) error {
+	p := &ch.partial
 	have := len(p.body) + len(part)
 	if have > p.size {
 		return frame.ConnectionError(frame.FrameError, "the body is longer than the %d bytes that its header states", p.size)
 	}
 	if have > cap(p.body) {
-		p.body = append(make([]byte, 0, min(4*have, p.size)), p.body...)
+		capacity := min(4*have, p.size)
+		if err := ch.countPartial(capacity - cap(p.body)); err != nil {
+			return err
+		}
+		p.body = append(make([]byte, 0, capacity), p.body...)
 	}
 	p.body = append(p.body, part...)
 	return nil
 }
 
-// takePartial removes the channel's message, and returns it.
-func (ch *channel) takePartial() partialMessage {
-	p := ch.partial
+// countPartial waits until the channel's message may have n more bytes.
+func (ch *channel) countPartial(n int) error {
+	err := ch.conn.awaitArriving(ch.ctx, int64(n))
+	if err == nil {
+		ch.partial.counted += int64(n)
+	}
+	return err
+}
+
+// dropPartial removes the channel's message.
+func (ch *channel) dropPartial() {
+	ch.conn.partialBytes -= ch.partial.size + len(ch.partial.properties)
+	ch.conn.releaseArriving(ch.partial.counted)
 	ch.partial = partialMessage{}
-	ch.conn.partialBytes -= p.size + len(p.properties)
-	return p
 }

@@ -23,6 +23,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/endpoint"
 	"weida/broker/internal/access"
+	"weida/broker/internal/exchange"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
 )
@@ -54,6 +55,8 @@ type Options struct {
 	Read func(func(*control.State))
 	// Changed returns a channel that is closed at the registry's next change.
 	Changed func() <-chan struct{}
+	// Router sends the published messages to their queues.
+	Router *exchange.Router
 	// CatchUp waits until the registry has all that the control leader has, and reports whether it does.
 	CatchUp func(context.Context) bool
 }

@@ -50,8 +50,8 @@ func serveOldCluster(t *testing.T, plaintext bool) (dial func() net.Conn) {
 	}
 }
 
-// exchange sends the protocol header and methods, and returns the methods that the server sends until it closes.
-func exchange(t *testing.T, c net.Conn, methods ...frame.Method) (got []frame.Method) {
+// converse sends the protocol header and methods, and returns the methods that the server sends until it closes.
+func converse(t *testing.T, c net.Conn, methods ...frame.Method) (got []frame.Method) {
 	out := []byte(frame.ProtocolHeader)
 	for _, m := range methods {
 		out = frame.AppendMethod(out, 0, m)
@@ -77,13 +77,13 @@ func wantRefusal(t *testing.T, m frame.Method, part string) {
 
 func TestPlainTCPIsRefusedBeforeTheTokenIsSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		wantRefusal(t, exchange(t, serveOldCluster(t, false)())[0], "amqps://")
+		wantRefusal(t, converse(t, serveOldCluster(t, false)())[0], "amqps://")
 	})
 }
 
 func TestOldClusterOpensNoConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		got := exchange(t, serveOldCluster(t, true)(),
+		got := converse(t, serveOldCluster(t, true)(),
 			&frame.ConnectionStartOk{Mechanism: "PLAIN", Response: "\x00guest\x00guest"}, &frame.ConnectionTuneOk{},
 			&frame.ConnectionOpen{})
 		wantRefusal(t, got[len(got)-1], "E1020")
@@ -93,7 +93,7 @@ func TestOldClusterOpensNoConnection(t *testing.T) {
 func TestLoginHasADeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		if got := exchange(t, serveOldCluster(t, true)()); len(got) != 1 || time.Since(began) != LoginTimeout {
+		if got := converse(t, serveOldCluster(t, true)()); len(got) != 1 || time.Since(began) != LoginTimeout {
 			t.Errorf("got %v after %v", got, time.Since(began))
 		}
 	})

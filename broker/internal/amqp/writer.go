@@ -44,6 +44,7 @@ type chunk struct {
 	bytes   int64   // with the large body
 	replies int64   // those of the bytes that are no deliveries
 	written []func(error)
+	lastAck lastAck
 }
 
 var chunks = sync.Pool{New: func() any { return new(chunk) }}

@@ -1,0 +1,132 @@
+package amqp
+
+import (
+	"context"
+	"sync"
+
+	"weida/broker/internal/amqp/frame"
+)
+
+// publishing is a channel's state as a publisher.
+type publishing struct{ outstanding outstanding }
+
+// outstanding lists the messages of a channel that have no outcome yet, oldest first.
+type outstanding struct {
+	mu             sync.Mutex
+	confirms       bool          // guarded by mu; the client has selected confirms
+	lastTag        uint64        // guarded by mu
+	oldest, newest *publication  // guarded by mu
+	drained        chan struct{} // guarded by mu; nil, or closed when the list becomes empty
+}
+
+// add appends a message, and gives it the next tag if the channel has confirms.
+func (o *outstanding) add(p *publication) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.confirms {
+		o.lastTag++
+		p.tag = o.lastTag
+	}
+	if p.earlier = o.newest; p.earlier == nil {
+		o.oldest = p
+	} else {
+		p.earlier.later = p
+	}
+	o.newest = p
+}
+
+// removeLocked takes a message out of the list.
+func (o *outstanding) removeLocked(p *publication) {
+	if p.earlier == nil {
+		o.oldest = p.later
+	} else {
+		p.earlier.later = p.later
+	}
+	if p.later == nil {
+		o.newest = p.earlier
+	} else {
+		p.later.earlier = p.earlier
+	}
+	p.earlier, p.later = nil, nil
+	if o.oldest == nil && o.drained != nil {
+		close(o.drained)
+		o.drained = nil
+	}
+}
+
+func (ch *channel) confirmSelect(m *frame.ConfirmSelect) error {
+	ch.outstanding.mu.Lock()
+	ch.outstanding.confirms = true
+	ch.outstanding.mu.Unlock()
+	if !m.NoWait {
+		ch.send(&frame.ConfirmSelectOk{})
+	}
+	return nil
+}
+
+// finish ends the wait for a message, and sends its confirm if it has a tag. It does not wait for earlier messages, so
+// a slow queue delays no confirm of another.
+func (ch *channel) finish(p *publication, ok bool) {
+	o := &ch.outstanding
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	switch {
+	case p.tag == 0:
+	case ok:
+		ch.conn.out.sendAck(&ch.outlet, p.tag, p == o.oldest)
+	default:
+		ch.send(&frame.BasicNack{DeliveryTag: p.tag})
+	}
+	o.removeLocked(p)
+}
+
+// awaitPublishes waits until the channel's publishes have their outcomes, and their confirms are sent.
+func (ch *channel) awaitPublishes(ctx context.Context) error {
+	o := &ch.outstanding
+	o.mu.Lock()
+	if o.oldest != nil && o.drained == nil {
+		o.drained = make(chan struct{})
+	}
+	drained := o.drained
+	o.mu.Unlock()
+	if drained == nil {
+		return nil
+	}
+	select {
+	case <-drained:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// lastAck describes the last basic.ack in a chunk that was sent for the oldest unanswered message of its channel.
+type lastAck struct {
+	outlet     *outlet // nil if there is none
+	tag        uint64
+	start, end int // of its frame
+}
+
+// sendAck queues the confirm of one message. oldest says that all earlier messages of the channel have theirs.
+//
+// If the unwritten output ends with such a confirm of the previous tag, one cumulative confirm replaces both. It thus
+// never covers an unfinished message. Nor does it span a nack, which some clients would then report as an ack.
+func (w *writer) sendAck(o *outlet, tag uint64, oldest bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.closed || o.closed {
+		return
+	}
+	k := w.tail()
+	last, before := k.lastAck, len(k.frames)
+	ack := frame.BasicAck{DeliveryTag: tag, Multiple: last.outlet == o && last.tag == tag-1 && last.end == before}
+	start := before
+	if ack.Multiple {
+		start = last.start
+	}
+	k.frames = frame.AppendMethod(k.frames[:start], o.number, &ack)
+	w.count(k, int64(len(k.frames)-before), true)
+	if oldest {
+		k.lastAck = lastAck{o, tag, start, len(k.frames)}
+	}
+}
