@@ -52,10 +52,11 @@ var layerTable = []layer{
 	},
 	{"broker/wire", "broker/wire", "github.com/quic-go/quic-go/quicvarint", system},
 	{"internal/copies", "broker/wire", "", system},
+	{"internal/deaths", "broker/wire", "", system},
 	{"internal/compression", "broker/wire", "github.com/klauspost/compress github.com/zeebo/xxh3", system},
 	{
-		"broker/engine", "broker/queue broker/control broker/wire internal/compression raftstore segment", "",
-		"os net syscall math/rand",
+		"broker/engine", "broker/queue broker/control broker/wire internal/compression internal/deaths raftstore segment",
+		"", "os net syscall math/rand",
 	},
 	{
 		"internal/status", "internal/status broker/control broker/wire raftstore", "",

@@ -15,7 +15,7 @@ func (s *resourceRoutes) mayChange(c *httpapi.Call, m control.Mutation) error {
 		if err := s.auth.Authorize(c, httpapi.QueueAdmin, m.Name); err != nil || m.Queue == nil {
 			return err
 		}
-		return mayDeadLetter(c, m.Name, m.Queue.Delivery.DeadLetterQueue)
+		return mayDeadLetter(c, m.Name, &m.Queue.Delivery)
 	}
 	if m.Kind == control.KindExchange {
 		return s.auth.Authorize(c, httpapi.ExchangeAdmin, m.Name)
@@ -43,18 +43,26 @@ func (s *resourceRoutes) mayBind(c *httpapi.Call, r status.BindRequest, remove b
 	return nil
 }
 
-// mayDeadLetter returns a refusal unless the caller may name a dead-letter queue. The node then takes messages from
-// the source and publishes them to the target, so the caller must be allowed both.
-func mayDeadLetter(c *httpapi.Call, source, target string) error {
-	if target == "" {
+// mayDeadLetter returns a refusal unless the caller may name a dead-letter queue or exchange. The node then takes
+// messages from the source and publishes them to the target, so the caller must be allowed both.
+func mayDeadLetter(c *httpapi.Call, source string, p *control.DeliveryPolicy) error {
+	if !p.KeepsDeadLetters() {
 		return nil
 	}
 	who, err := c.Caller.Principal()
 	if err != nil {
 		return err
 	}
-	const what = "spec.delivery.deadLetterQueue"
-	return cmp.Or(needs(what, who, access.Publish, target), needs(what, who, access.Consume, source))
+	if p.DeadLetterExchange == "" {
+		const what = "spec.delivery.deadLetterQueue"
+		return cmp.Or(needs(what, who, access.Publish, p.DeadLetterQueue), needs(what, who, access.Consume, source))
+	}
+	const what = "spec.delivery.deadLetterExchange"
+	if !who.MayExchange(access.Publish, p.DeadLetterExchange) {
+		return httpapi.NotAllowed("%s needs the permission %s on the exchange %s, which %v does not have",
+			what, access.Publish, httpapi.Quoted(p.DeadLetterExchange), who)
+	}
+	return needs(what, who, access.Consume, source)
 }
 
 // setter returns the client on whose behalf a mutation sets a dead-letter queue or a connector, or "". That is the
@@ -66,7 +74,7 @@ func (s *resourceRoutes) setter(c *httpapi.Call, m *control.Mutation) (string, e
 	} else if err := s.auth.Authorize(c, httpapi.ClusterAdmin, ""); err != nil {
 		return "", err
 	}
-	if m.Connector == nil && (m.Queue == nil || m.Queue.Delivery.DeadLetterQueue == "") {
+	if m.Connector == nil && (m.Queue == nil || !m.Queue.Delivery.KeepsDeadLetters()) {
 		return "", nil
 	}
 	return name, nil

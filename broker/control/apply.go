@@ -32,7 +32,8 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 	if m.Queue != nil {
 		v := s.ClusterVersion()
 		err := cmp.Or(m.checkPolicyVersion(v), m.checkWrittenVersion(v), m.checkCompressionVersion(v),
-			m.checkDeduplicationVersion(v), s.admitDeadLetters(m.Name, m.Queue))
+			m.checkDeduplicationVersion(v), m.checkLifetimeVersion(v), s.admitExclusive(m, o.queue),
+			s.admitDeadLetters(m.Name, m.Queue))
 		if err != nil {
 			return o.result(false, err)
 		}
@@ -293,7 +294,7 @@ func (s *State) drop(o object) Result {
 	case o.queue != nil:
 		delete(s.queues, o.meta.Name)
 		s.deadLetters.remove(o.queue)
-		s.dropBindings(o.meta.UID)
+		s.dropExchanges(s.dropBindings(o.meta.UID))
 	case o.connector != nil:
 		delete(s.connectors, o.meta.Name)
 	default:
@@ -307,7 +308,7 @@ func (s *State) drop(o object) Result {
 func (s *State) removalBlocker(n *Node) string {
 	l := s.LoadOf(n.Number())
 	if l != (Load{}) {
-		return fmt.Sprintf("%d replicas and %d connectors are on it: they move first", l.Replicas, l.Connectors)
+		return fmt.Sprintf("%d replicas and %d connectors are on it: they move first", l.Replicas+l.Exclusive, l.Connectors)
 	}
 	if slices.ContainsFunc(s.cluster.Replicas, func(r Replica) bool { return r.Number == n.Number() }) {
 		return "it is in the control group: it leaves that first"

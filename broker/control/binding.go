@@ -141,6 +141,9 @@ func (c *Bind) apply(s *State) Result {
 		s.bindingsChanged(e)
 	}
 	res.Exchange = new(*e)
+	if res.Removed = res.Changed && e.unbound(); res.Removed {
+		s.dropExchanges([]*Exchange{e})
+	}
 	return res
 }
 
@@ -213,11 +216,16 @@ func (s *State) bindingsChanged(e *Exchange) {
 	s.recordExchange(Modified, e)
 }
 
-// dropBindings removes the bindings from and to a queue or an exchange whose record is deleted.
-func (s *State) dropBindings(uid uint64) {
+// dropBindings removes the bindings from and to a queue or an exchange whose record is deleted. It returns the
+// auto-delete exchanges that have lost their last binding, which the caller deletes.
+func (s *State) dropBindings(uid uint64) (unbound []*Exchange) {
 	for _, source := range s.routes.Remove(uid) {
-		s.bindingsChanged(s.exchanges[source.Name])
+		e := s.exchanges[source.Name]
+		if s.bindingsChanged(e); e.unbound() {
+			unbound = append(unbound, e)
+		}
 	}
+	return unbound
 }
 
 func (c *Bind) append(b []byte) []byte {

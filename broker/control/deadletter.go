@@ -51,17 +51,25 @@ func (s QueueSpec) WeakerThan(other QueueSpec) string {
 	return ""
 }
 
-// admitDeadLetters refuses a queue's spec that closes a cycle of dead-letter queues, or that leaves a dead-letter queue
-// with weaker evidence than a queue that names it.
+// admitDeadLetters refuses a queue's spec that closes a cycle in which messages would move for ever, or that leaves a
+// dead-letter queue with weaker evidence than a queue that names it.
+//
+// The queues of a cycle must give the same evidence, so none of them could be changed first. One that stays in its
+// cycle may therefore differ from its neighbours there. Dead letters wait until they are alike again.
 func (s *State) admitDeadLetters(name string, spec *QueueSpec) *Error {
 	refuse := func(field, format string, args ...any) *Error {
 		return invalid(KindQueue, name, field, field+" "+format, args...)
 	}
-	if target := s.queues[spec.Delivery.DeadLetterQueue]; target != nil {
-		if path := s.queues.deadLetterPath(target, name); path != nil {
-			return refuse(fieldDeadLetterQueue, "%q closes a cycle, in which messages would move for ever: %s",
-				target.Metadata.Name, formatCycle(name, path))
-		}
+	target := s.queues[spec.Delivery.DeadLetterQueue]
+	cycle := s.queues.deadLetterPath(target, name)
+	if why := s.cycleFlaw(spec, cycle); why != "" {
+		return refuse(fieldDeadLetterQueue, "%q closes a cycle, in which messages would move for ever: %s; %s",
+			cycle[0], formatCycle(name, cycle), why)
+	}
+	if old := s.queues[name]; old == nil || old.Spec.Delivery.DeadLetterQueue != spec.Delivery.DeadLetterQueue {
+		cycle = nil // it joins the cycle
+	}
+	if target != nil && cycle == nil {
 		if why := target.Spec.WeakerThan(*spec); why != "" && target.Metadata.DeletionTimestamp == 0 {
 			return refuse(fieldDeadLetterQueue, "%q gives weaker evidence than this queue: its %s; change that queue first",
 				target.Metadata.Name, why)
@@ -70,7 +78,7 @@ func (s *State) admitDeadLetters(name string, spec *QueueSpec) *Error {
 	for _, source := range s.DeadLetterSources(name) {
 		q := s.queues[source]
 		why := spec.WeakerThan(q.Spec)
-		if why == "" || q.Metadata.DeletionTimestamp != 0 {
+		if why == "" || q.Metadata.DeletionTimestamp != 0 || slices.Contains(cycle, source) {
 			continue
 		}
 		field := "spec.durability"
@@ -83,10 +91,24 @@ func (s *State) admitDeadLetters(name string, spec *QueueSpec) *Error {
 	return nil
 }
 
+// cycleFlaw returns what a cycle of a queue with a spec and the other queues lacks, or "". others may be empty.
+func (s *State) cycleFlaw(spec *QueueSpec, others []string) string {
+	withoutTTL := func(name string) bool { return s.queues[name].Spec.Delivery.TTL == 0 }
+	switch {
+	case len(others) == 0:
+	case spec.Delivery.TTL != 0 && !slices.ContainsFunc(others, withoutTTL):
+		return "one of its queues must have no ttl"
+	case s.ClusterVersion() < MaintenanceVersion:
+		return fmt.Sprintf("a cycle with a queue that has no ttl needs cluster version %d", MaintenanceVersion)
+	}
+	return ""
+}
+
 // deadLetterPath returns the queues through which dead messages get from a queue to the name, or nil if they do not.
-// The walk ends because the registry has no cycle.
+// from may be nil.
 func (t queueTable) deadLetterPath(from *Queue, name string) (path []string) {
-	for q := from; q != nil; q = t[q.Spec.Delivery.DeadLetterQueue] {
+	// A path that is longer than the table has entered another cycle.
+	for q := from; q != nil && len(path) < len(t); q = t[q.Spec.Delivery.DeadLetterQueue] {
 		path = append(path, q.Metadata.Name)
 		if q.Spec.Delivery.DeadLetterQueue == name {
 			return path
@@ -108,13 +130,14 @@ func formatCycle(name string, path []string) string {
 	return strings.Join(append(words, words[0]), " -> ")
 }
 
-// onCycle returns the name of a queue on a cycle of dead-letter queues, or "". It visits each queue once.
-func (t queueTable) onCycle(targets deadLetterIndex) string {
-	walkOf := make(map[string]int)
-	for walk, start := range slices.Sorted(maps.Keys(targets)) {
+// onRefusedCycle returns the name of a queue on a cycle that admitDeadLetters refuses, or "". It visits each queue at
+// most twice.
+func (s *State) onRefusedCycle() string {
+	t, walkOf := s.queues, make(map[string]int)
+	for walk, start := range slices.Sorted(maps.Keys(s.deadLetters)) {
 		for q := t[start]; q != nil; q = t[q.Spec.Delivery.DeadLetterQueue] {
 			if seen, ok := walkOf[q.Metadata.Name]; ok {
-				if seen == walk {
+				if seen == walk && s.cycleFlaw(&q.Spec, t.deadLetterPath(q, q.Metadata.Name)) != "" {
 					return q.Metadata.Name
 				}
 				break

@@ -35,6 +35,13 @@ type DeliveryPolicy struct {
 	TTL Duration `json:"ttl,omitzero"`
 	// SingleActiveConsumer delivers only to the subscription that has been attached longest.
 	SingleActiveConsumer bool `json:"singleActiveConsumer,omitzero"`
+	// DeadLetterExchange names the exchange that routes dead messages, instead of DeadLetterQueue. It needs
+	// MaintenanceVersion. Each message keeps its routing key, unless one of the next two fields is set.
+	DeadLetterExchange string `json:"deadLetterExchange,omitzero"`
+	// DeadLetterRoutingKey is the routing key of all dead messages.
+	DeadLetterRoutingKey string `json:"deadLetterRoutingKey,omitzero"`
+	// DeadLetterEmptyKey gives all dead messages the empty routing key.
+	DeadLetterEmptyKey bool `json:"deadLetterEmptyKey,omitzero"`
 }
 
 // addedPolicyFields lists the fields of DeliveryPolicy that its fixed layout lacks, by their JSON names. A row gives a
@@ -107,6 +114,9 @@ func (p *DeliveryPolicy) validate(name string, refuse func(string, string, ...an
 	if p.DeadLetterQueue == name {
 		return refuse(fieldDeadLetterQueue, "%q is the queue itself: dead messages would never leave it", name)
 	}
+	if field, why := p.exchangeFlaw(); why != "" {
+		return refuse(field, "%s", why)
+	}
 	return nil
 }
 
@@ -118,6 +128,8 @@ func (m *Mutation) checkPolicyVersion(clusterVersion uint32) *Error {
 	field, needed := "spec.delivery", DeliveryVersion
 	if added := addedPolicyFields.Newest(&m.Queue.Delivery); added.Version != 0 {
 		field, needed = field+"."+added.Name, added.Version
+	} else if m.Queue.Delivery.namesExchange() {
+		field, needed = fieldDeadLetterExchange, MaintenanceVersion
 	}
 	if clusterVersion >= needed {
 		return nil
@@ -130,7 +142,7 @@ func (m *Mutation) checkPolicyVersion(clusterVersion uint32) *Error {
 func (m *Mutation) hasPolicy() bool { return m.Queue != nil && m.Queue.Delivery.usesFixedLayout() }
 
 func (p *DeliveryPolicy) usesFixedLayout() bool {
-	return !p.IsZero() && !addedPolicyFields.Without(*p).IsZero()
+	return !p.IsZero() && !addedPolicyFields.Without(p.withoutExchange()).IsZero()
 }
 
 // append appends the fixed layout, which never changes; see addedPolicyFields. A policy is encoded apart from the rest
@@ -188,7 +200,7 @@ func (d *decoder) policies(s *State) {
 		q.Spec.Delivery, last = p, q.Metadata.Name
 		s.deadLetters.add(q)
 	}
-	if name := s.queues.onCycle(s.deadLetters); name != "" {
+	if name := s.onRefusedCycle(); name != "" {
 		d.Fail(fmt.Sprintf("%s %.80q: a cycle of dead-letter queues", KindQueue, name))
 	}
 }

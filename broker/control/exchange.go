@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"weida/internal/routing"
+	"weida/internal/varint"
 )
 
 // ExchangesMax limits the exchanges of a cluster.
@@ -28,6 +29,8 @@ func (t ExchangeType) known() bool {
 // ExchangeSpec is what a user wants of an exchange.
 type ExchangeSpec struct {
 	Type ExchangeType `json:"type"` // ExchangeDirect if empty; it never changes
+	// AutoDelete deletes the exchange in the entry that removes the last binding whose source it is.
+	AutoDelete bool `json:"autoDelete,omitzero"`
 }
 
 // WithDefaults returns the spec as it is stored.
@@ -124,9 +127,7 @@ func (s *State) mutateExchange(m *Mutation) Result {
 	switch {
 	case res.Err != nil:
 	case m.Verb == Delete:
-		s.recordExchange(Deleted, e)
-		delete(s.exchanges, m.Name)
-		s.dropBindings(e.Metadata.UID)
+		s.dropExchanges([]*Exchange{e})
 		res.Exchange.Metadata.ResourceVersion = s.version
 		res.Changed, res.Removed = true, true
 	case e == nil:
@@ -134,11 +135,47 @@ func (s *State) mutateExchange(m *Mutation) Result {
 		e = s.putExchange(meta, m.Exchange.WithDefaults())
 		s.recordExchange(Added, e)
 		res = Result{Exchange: new(*e), Changed: true}
-	case m.Exchange.WithDefaults() != e.Spec:
+	case m.Exchange.WithDefaults().Type != e.Spec.Type:
 		res.Err = invalid(KindExchange, m.Name, "spec.type", "spec.type is %s and cannot become %s; delete the exchange, "+
 			"which removes its bindings, and create it again", e.Spec.Type, m.Exchange.WithDefaults().Type)
+	case m.Exchange.AutoDelete != e.Spec.AutoDelete:
+		e.Spec.AutoDelete = m.Exchange.AutoDelete
+		e.Metadata.Generation++
+		e.Metadata.ResourceVersion, e.Status.ObservedGeneration = s.version, e.Metadata.Generation
+		s.recordExchange(Modified, e)
+		res = Result{Exchange: new(*e), Changed: true}
 	}
 	return res
+}
+
+// dropExchanges deletes exchanges with their bindings, and then the auto-delete exchanges that this leaves unbound.
+func (s *State) dropExchanges(list []*Exchange) {
+	for i := 0; i < len(list); i++ {
+		e := list[i]
+		s.recordExchange(Deleted, e)
+		delete(s.exchanges, e.Metadata.Name)
+		list = append(list, s.dropBindings(e.Metadata.UID)...)
+	}
+}
+
+// unbound reports whether an exchange that has just lost a binding is to be deleted.
+func (e *Exchange) unbound() bool { return e.Spec.AutoDelete && e.Status.Bindings == 0 }
+
+// append appends the type. A flag follows only if AutoDelete is set.
+func (s *ExchangeSpec) append(b []byte) []byte {
+	if b = appendText(b, string(s.Type)); s.AutoDelete {
+		b = varint.AppendBool(b, true)
+	}
+	return b
+}
+
+// exchangeSpec reads the rest of d.
+func (d *decoder) exchangeSpec() ExchangeSpec {
+	s := ExchangeSpec{Type: ExchangeType(d.text())}
+	if s.AutoDelete = len(d.Rest) > 0; s.AutoDelete && !d.Bool() {
+		d.Fail("a flag has its default")
+	}
+	return s
 }
 
 func (s *State) putExchange(meta Metadata, spec ExchangeSpec) *Exchange {
@@ -158,7 +195,7 @@ func (s *State) recordExchange(event Event, e *Exchange) {
 
 func writeMutationExchange(c *Command, add func([]byte)) {
 	if c.Mutation != nil && c.Mutation.Exchange != nil {
-		add(appendText(nil, string(c.Mutation.Exchange.Type)))
+		add(c.Mutation.Exchange.append(nil))
 	}
 }
 
@@ -167,18 +204,18 @@ func readMutationExchange(c *Command, d *decoder) {
 		d.Fail("the command is no mutation")
 		return
 	}
-	c.Mutation.Exchange = &ExchangeSpec{Type: ExchangeType(d.text())}
+	c.Mutation.Exchange = new(d.exchangeSpec())
 }
 
-// writeExchanges adds the metadata and the type of each exchange, in order of name.
+// writeExchanges adds the metadata and the spec of each exchange, in order of name.
 func writeExchanges(s *State, add func([]byte)) {
 	for _, e := range s.Exchanges() {
-		add(appendText(appendMetadata(nil, &e.Metadata), string(e.Spec.Type)))
+		add(e.Spec.append(appendMetadata(nil, &e.Metadata)))
 	}
 }
 
 func readExchange(s *State, d *decoder) {
-	meta, spec := d.metadata(), ExchangeSpec{Type: ExchangeType(d.text())}
+	meta, spec := d.metadata(), d.exchangeSpec()
 	why := ""
 	if _, taken := s.routes.End(meta.UID); taken || s.exchanges[meta.Name] != nil || !spec.Type.known() {
 		why = "the name or the uid is repeated, or the type is unknown"

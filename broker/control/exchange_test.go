@@ -16,7 +16,7 @@ import (
 func exchangeChange(verb Verb, name string, typ ExchangeType) Command {
 	m := &Mutation{Verb: verb, Kind: KindExchange, Name: name, At: 1}
 	if verb != Delete {
-		m.Exchange = &ExchangeSpec{typ}
+		m.Exchange = &ExchangeSpec{Type: typ}
 	}
 	return Command{Mutation: m}
 }

@@ -33,8 +33,14 @@ var (
 			write: writeMutationExchangePermissions, read: readMutationExchangePermissions,
 		},
 		{tag: 27, name: "a source's exchange", write: writeMutationConnectorExchange, read: readMutationConnectorExchange},
+		{tag: 28, name: "the lifetime", write: writeMutationLifetime, read: readMutationLifetime},
+		{
+			tag: 29, name: "the dead-letter exchange",
+			write: writeMutationDeadLetterExchange, read: readMutationDeadLetterExchange,
+		},
 	}
 	snapshotFields = []extensionField[State]{
+		{tag: 7, name: "a dead-letter exchange", write: writeDeadLetterExchanges, read: readDeadLetterExchange, list: true},
 		{tag: 8, name: "the client that set a resource", write: writeSetters, read: readSetter, list: true},
 		{tag: 9, name: "a delivery policy", write: writeQueuePolicies, read: readQueuePolicy, list: true},
 		{tag: 10, name: "a compression", write: writeQueueCompressions, read: readQueueCompression, list: true},
@@ -43,6 +49,7 @@ var (
 		{tag: 25, name: "exchange permissions", write: writeExchangePermissions, read: readExchangePermissions, list: true},
 		{tag: 26, name: "a binding", write: writeBindings, read: readBinding, list: true},
 		{tag: 27, name: "a source's exchange", write: writeConnectorExchanges, read: readConnectorExchange, list: true},
+		{tag: 28, name: "a lifetime", write: writeLifetimes, read: readLifetime, list: true},
 	}
 )
 

@@ -81,6 +81,8 @@ func (r *LeaderReconciler) work(t *task, s *State) (outcome, bool) {
 	switch {
 	case o.queue != nil && o.meta.DeletionTimestamp != 0:
 		return r.removal(o.queue, s), true
+	case o.queue != nil && o.queue.Spec.IsExclusive():
+		return r.exclusive(t, o.queue, s), true
 	case o.queue != nil:
 		return r.queue(t, o.queue, s), true
 	case o.connector != nil:
@@ -198,7 +200,7 @@ func (r *LeaderReconciler) removal(q *Queue, s *State) outcome {
 		return over(lost.Reason, "draining is over: its messages are on missing disks and are deleted with the queue")
 	case !owner && st.ObservedGeneration == 0:
 		return over("NeverOpened", "draining is over: it was never open, so it holds no messages")
-	case left > 0:
+	case left > 0 && (!q.Spec.IsExclusive() || r.rt.Reachable(st.Placement[0].Number)):
 		return outcome{wait: left}
 	}
 	return over("DrainDeadline", "draining is over: no node served it at the deadline; its messages are deleted with it")
@@ -254,7 +256,10 @@ func (r *LeaderReconciler) node(t *task, n *Node, s *State) outcome {
 		}
 		return outcome{command: &Command{Remove: &Remove{Kind: KindNode, UID: n.Number()}}}
 	}
-	if s.LoadOf(n.Number()) == (Load{}) {
+	if load := s.LoadOf(n.Number()); load.drained() {
+		if removing && load.Exclusive > 0 {
+			r.wakeExclusive(n, s)
+		}
 		if removing {
 			return outcome{} // it must leave the control group first
 		}
@@ -263,7 +268,7 @@ func (r *LeaderReconciler) node(t *task, n *Node, s *State) outcome {
 	plan, looked := s.planner(anywhere), 0
 	for _, q := range s.queues.byUID() {
 		i := slices.IndexFunc(q.Status.Placement, func(p Replica) bool { return p.Number == n.Number() })
-		if i < 0 || q.Metadata.DeletionTimestamp != 0 {
+		if i < 0 || q.Metadata.DeletionTimestamp != 0 || q.Spec.IsExclusive() {
 			continue
 		}
 		if looked++; looked > blockedMax {

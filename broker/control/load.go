@@ -5,7 +5,11 @@ type Load struct {
 	Replicas   int // of queues, including those being added or removed
 	Leads      int // of queues that are to be led or owned there
 	Connectors int
+	Exclusive  int // exclusive queues, which never move and are in none of the other counts
 }
+
+// drained reports whether nothing is left that could move to another node.
+func (l Load) drained() bool { return l == Load{Exclusive: l.Exclusive} }
 
 // LoadOf returns the load of a node.
 func (s *State) LoadOf(number uint64) Load { return s.loads[number] }
@@ -16,7 +20,11 @@ type loadTable map[uint64]Load
 // count adds the placement of a resource to the loads (by = 1), or subtracts it (by = -1).
 func (t *loadTable) count(o object, by int) {
 	for _, r := range o.status.Placement {
-		if r.Number != 0 {
+		if r.Number != 0 && o.queue != nil && o.queue.Spec.IsExclusive() {
+			l := (*t)[r.Number]
+			l.Exclusive += by
+			t.set(r.Number, l)
+		} else if r.Number != 0 {
 			t.add(r.Number, o.connector != nil, r.Lead || r.Owner, by)
 		}
 	}
@@ -33,6 +41,10 @@ func (t *loadTable) add(number uint64, connector, lead bool, by int) {
 	default:
 		l.Replicas += by
 	}
+	t.set(number, l)
+}
+
+func (t *loadTable) set(number uint64, l Load) {
 	if insert((*map[uint64]Load)(t), number, l); l == (Load{}) {
 		delete(*t, number)
 	}

@@ -59,7 +59,8 @@ type outcome struct {
 	status  *Status // nil keeps the current status
 	made    []uint64
 	command *Command
-	wait    int64 // milliseconds until the next attempt; 0 if nothing is outstanding
+	why     string // if command ends a queue's lifetime
+	wait    int64  // milliseconds until the next attempt; 0 if nothing is outstanding
 }
 
 func newLoop(o Options) loop {
@@ -134,6 +135,9 @@ func (r *loop) resolve(c Command, failed bool) *task {
 		return r.enqueue(t.uid)
 	}
 	t.drops = 0
+	if c.Mutation != nil && r.o.Expired != nil {
+		r.o.Expired(c.Mutation.Name, t.last.why)
+	}
 	if c.Observe != nil && c.Observe.Kind != KindCluster {
 		r.wrote(t, &c.Observe.Status)
 		r.enqueue(t.uid)

@@ -95,6 +95,11 @@ func (p planner) unchanged(rows []Replica) []Spot {
 
 // pinned returns the nodes that the spec names, or why a pin cannot be met.
 func (p planner) pinned(q *Queue) (pick []uint64, why *Condition) {
+	if n := p.nodes.byName[q.Spec.Lifetime.Exclusive.Node]; n != nil && n.Status.Disk != "" {
+		return []uint64{n.Number()}, nil // even if the node is drained, because it still has the connection
+	} else if q.Spec.IsExclusive() {
+		return nil, &Condition{CondPlacement, "NodeNotReady", "the node of this exclusive queue has not registered"}
+	}
 	for _, name := range q.Spec.Placement.Nodes {
 		n := p.nodes.find(name)
 		switch {

@@ -25,6 +25,8 @@ type Options struct {
 	// LeaderStays is called on the control leader when a drained node keeps leading a queue because all of the queue's
 	// nodes are drained. It is called once per node, and must not block. It may be nil.
 	LeaderStays func(queue, node string)
+	// Expired is called on the control leader when it has deleted an exclusive queue. It must not block, and may be nil.
+	Expired func(queue, why string)
 
 	BackoffMin int64 // milliseconds before the first retry; 100 if 0
 	BackoffMax int64 // longest wait between retries, in milliseconds; 30,000 if 0

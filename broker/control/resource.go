@@ -65,6 +65,8 @@ type QueueSpec struct {
 	Compression Compression `json:"compression,omitzero"`
 	// Deduplication bounds the idempotency keys that the queue remembers.
 	Deduplication Deduplication `json:"deduplication,omitzero"`
+	// Lifetime says when the queue is deleted without a request.
+	Lifetime Lifetime `json:"lifetime,omitzero"`
 }
 
 // QueueLimits bound what is in a queue; 0 is the default, which the profile of limits names.

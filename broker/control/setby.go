@@ -44,7 +44,7 @@ func (s *State) denial(o object) string {
 		return ""
 	case o.connector != nil:
 		lost = "no longer has the role admin"
-	case !Covers(c.Spec.Publish, o.queue.Spec.Delivery.DeadLetterQueue):
+	case !c.Spec.mayPublishDeadLetters(&o.queue.Spec.Delivery):
 		lost = "may no longer publish there"
 	case !Covers(c.Spec.Consume, o.meta.Name):
 		lost = "may no longer consume from this queue"
@@ -54,19 +54,39 @@ func (s *State) denial(o object) string {
 	if o.connector != nil {
 		return fmt.Sprintf("it was set by client %s, which %s; apply the connector again as an admin", name, lost)
 	}
-	return fmt.Sprintf("the dead-letter queue %q was set by client %s, which %s; apply this queue again with a key "+
-		"that has the permissions", o.queue.Spec.Delivery.DeadLetterQueue, name, lost)
+	return fmt.Sprintf("the %s was set by client %s, which %s; apply this queue again with a key that has the "+
+		"permissions", o.queue.Spec.Delivery.deadLetterTarget(), name, lost)
+}
+
+func (c *ClientSpec) mayPublishDeadLetters(p *DeliveryPolicy) bool {
+	if p.DeadLetterExchange != "" {
+		return Covers(c.Exchanges.Publish, p.DeadLetterExchange)
+	}
+	return Covers(c.Publish, p.DeadLetterQueue)
+}
+
+// deadLetterTarget names the dead-letter queue or exchange.
+func (p *DeliveryPolicy) deadLetterTarget() string {
+	if p.DeadLetterExchange != "" {
+		return fmt.Sprintf("dead-letter exchange %q", p.DeadLetterExchange)
+	}
+	return fmt.Sprintf("dead-letter queue %q", p.DeadLetterQueue)
+}
+
+// sameDeadLetterRoute reports whether two policies send dead letters to the same place.
+func sameDeadLetterRoute(a, b *DeliveryPolicy) bool {
+	return a.DeadLetterQueue == b.DeadLetterQueue && string(a.appendExchange(nil)) == string(b.appendExchange(nil))
 }
 
 // setterAfter returns the Status.SetBy that a queue or connector has after an apply or a create. o is the resource
 // before, if there is one. The sender takes over if it changes where messages go, or if the former client is denied.
 func (s *State) setterAfter(m *Mutation, o object) string {
 	switch {
-	case s.ClusterVersion() < MaintenanceVersion || m.Queue != nil && m.Queue.Delivery.DeadLetterQueue == "":
+	case s.ClusterVersion() < MaintenanceVersion || m.Queue != nil && !m.Queue.Delivery.KeepsDeadLetters():
 		return ""
 	case o.meta == nil || s.denial(o) != "":
 		return m.By
-	case o.queue != nil && o.queue.Spec.Delivery.DeadLetterQueue != m.Queue.Delivery.DeadLetterQueue:
+	case o.queue != nil && !sameDeadLetterRoute(&o.queue.Spec.Delivery, &m.Queue.Delivery):
 		return m.By
 	case o.connector != nil && !sameConnectorSpec(&o.connector.Spec, new(m.Connector.WithDefaults())):
 		return m.By
@@ -103,7 +123,7 @@ func readSetter(s *State, d *decoder) {
 	switch {
 	case o.status == nil || o.status.SetBy != "" || clientNameFlaw(name) != "":
 		d.Fail("the resource is unknown or repeated, or the name is invalid")
-	case o.queue != nil && o.queue.Spec.Delivery.DeadLetterQueue == "":
+	case o.queue != nil && !o.queue.Spec.Delivery.KeepsDeadLetters():
 		d.Fail("the queue has no dead-letter queue")
 	default:
 		o.status.SetBy = name

@@ -272,7 +272,7 @@ func (o object) result(changed bool, err *Error) Result {
 
 func sameQueueSpec(a, b *QueueSpec) bool {
 	return a.Delivery == b.Delivery && a.Compression == b.Compression && a.Deduplication == b.Deduplication &&
-		string(appendQueueSpec(nil, a)) == string(appendQueueSpec(nil, b))
+		a.Lifetime == b.Lifetime && string(appendQueueSpec(nil, a)) == string(appendQueueSpec(nil, b))
 }
 
 func sameConnectorSpec(a, b *ConnectorSpec) bool {

@@ -35,7 +35,9 @@ func (s QueueSpec) WithDefaults() QueueSpec {
 	if s.Replicas == 0 {
 		s.Replicas = 1
 	}
-	if s.Durability == "" {
+	if s.Durability == "" && s.IsExclusive() {
+		s.Durability = Written
+	} else if s.Durability == "" {
 		s.Durability = Flushed
 	}
 	if s.Compression == CompressionNone {
@@ -217,7 +219,7 @@ func validateQueue(name string, s QueueSpec, rules int) *Error {
 	if err := cmp.Or(s.Deduplication.validate(refuse), validateLimits(s.Limits, refuse)); err != nil {
 		return err
 	}
-	if err := validatePlacement(s, refuse); err != nil {
+	if err := cmp.Or(validatePlacement(s, refuse), s.validateLifetime(refuse)); err != nil {
 		return err
 	}
 	if s.DrainDeadline < 0 || s.DrainDeadline > Duration(DrainMax) {

@@ -14,7 +14,7 @@ func PolicyOf(spec *control.QueueSpec) queue.Policy {
 	ms := func(d control.Duration) uint64 { return notEarly(millis(time.Duration(d))) }
 	return queue.Policy{
 		MaxAttempts: d.MaxAttempts, BackoffInitial: ms(d.Backoff.Initial), BackoffMax: ms(d.Backoff.Max),
-		AckTimeout: ms(d.AckTimeout), TTL: ms(d.TTL), DeadLetter: d.DeadLetterQueue != "",
+		AckTimeout: ms(d.AckTimeout), TTL: ms(d.TTL), DeadLetter: d.KeepsDeadLetters(),
 		SingleActiveConsumer: d.SingleActiveConsumer,
 		Keys:                 spec.Deduplication.Keys, KeyWindow: ms(spec.Deduplication.Window),
 	}

@@ -28,6 +28,9 @@ func eachPolicy(yield func(string, control.QueueSpec) bool) {
 		case *control.Backoff:
 			*p = control.Backoff{Initial: control.Duration(time.Second), Max: control.Duration(time.Minute)}
 		}
+		if _, fixed := spec.Delivery.DeadLetterKey(); fixed {
+			spec.Delivery.DeadLetterExchange = "needed"
+		}
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 		yield(name, spec)
 	}
@@ -60,6 +63,9 @@ func TestEveryPolicyField(t *testing.T) {
 		s.Apply(set, nil)
 		if back, restoreErr := queue.Restore(s.Snapshot()); err != nil || restoreErr != nil || back.Policy() != policy {
 			t.Errorf("%s needs a row in addedPolicyFields of broker/queue: %v, %v", name, err, restoreErr)
+		}
+		if spec.Delivery.DeadLetterExchange != "" {
+			continue // the queue's log knows only that dead letters are kept
 		}
 		if v := set.ClusterVersion(); v != s.ClusterVersion() || m.CheckVersion(v) != nil || m.CheckVersion(v-1) == nil {
 			t.Errorf("%s needs cluster version %d in broker/queue, and another in broker/control", name, v)

@@ -56,6 +56,7 @@ type createFlags struct {
 	drain               time.Duration
 	delivery            policyFlags
 	deduplication       control.Deduplication
+	lifetime            control.Lifetime
 }
 
 func (f *createFlags) add(cmd *cobra.Command) {
@@ -76,6 +77,10 @@ func (f *createFlags) add(cmd *cobra.Command) {
 	cmd.Flags().DurationVar((*time.Duration)(&f.deduplication.Window), "deduplication-window", 0,
 		"remember an idempotency key for `TIME`; 0 uses the default of 10m")
 	f.delivery.add(cmd)
+	cmd.Flags().DurationVar((*time.Duration)(&f.lifetime.Expires), "expires", 0,
+		"delete the queue with its messages once it has been unused for `TIME`")
+	cmd.Flags().BoolVar(&f.lifetime.AutoDelete, "auto-delete", false,
+		"delete a queue 5s after its last consumer has left, or an exchange with its last binding")
 	cmd.Flags().StringVar(&f.exchangeType, "type", "direct", "`TYPE` of an exchange: direct, fanout or topic")
 	_ = cmd.RegisterFlagCompletionFunc("durability", completeFlag("flushed", "written")) // the flag exists
 	_ = cmd.RegisterFlagCompletionFunc("compression", completeFlag("none", "s2", "zstd"))
@@ -85,7 +90,7 @@ func (f *createFlags) add(cmd *cobra.Command) {
 // specFlags are the flags that set a field of the queue's spec.
 var specFlags = append([]string{
 	"messages", "bytes", "message-bytes", "replicas", "durability", "compression", "drain-deadline",
-	"deduplication-keys", "deduplication-window",
+	"deduplication-keys", "deduplication-window", "expires",
 }, policyFlagNames...)
 
 func (f *createFlags) manifests(cmd *cobra.Command, args []string) ([]*adminclient.Manifest, error) {
@@ -98,6 +103,9 @@ func (f *createFlags) manifests(cmd *cobra.Command, args []string) ([]*adminclie
 		if queueFlag >= 0 {
 			return nil, fmt.Errorf("--%s requires `create queue NAME` and cannot be used with -f; nothing was changed",
 				specFlags[queueFlag])
+		}
+		if cmd.Flags().Changed("auto-delete") {
+			return nil, errors.New("--auto-delete cannot be used with -f; nothing was changed")
 		}
 		if len(args) > 0 {
 			return nil, errors.New("specify either -f FILE or `queue NAME`, not both; nothing was changed")
@@ -120,7 +128,7 @@ func (f *createFlags) manifests(cmd *cobra.Command, args []string) ([]*adminclie
 		return nil, fmt.Errorf("--%s applies to queues, and an exchange stores no messages; nothing was changed",
 			specFlags[queueFlag])
 	case isExchange:
-		spec := control.ExchangeSpec{Type: control.ExchangeType(f.exchangeType)}
+		spec := control.ExchangeSpec{Type: control.ExchangeType(f.exchangeType), AutoDelete: f.lifetime.AutoDelete}
 		return []*adminclient.Manifest{adminclient.NewManifest(t.kind, t.names[0], spec)}, nil
 	}
 	spec, err := f.spec(cmd)
@@ -167,8 +175,14 @@ func (f *createFlags) spec(cmd *cobra.Command) ([]byte, error) {
 	if f.deduplication != (control.Deduplication{}) {
 		spec["deduplication"] = f.deduplication
 	}
+	if f.lifetime != (control.Lifetime{}) {
+		spec["lifetime"] = f.lifetime
+	}
 	if err := f.delivery.check(cmd); err != nil {
 		return nil, err
+	}
+	if changed("dead-letter-routing-key") && f.delivery.policy.DeadLetterRoutingKey == "" {
+		f.delivery.policy.DeadLetterEmptyKey = true
 	}
 	if !f.delivery.policy.IsZero() {
 		spec["delivery"] = f.delivery.policy
@@ -194,6 +208,7 @@ type policyFlags struct{ policy control.DeliveryPolicy }
 
 var policyFlagNames = []string{
 	"max-attempts", "backoff", "max-backoff", "ack-timeout", "dead-letter-queue", "ttl", "single-active-consumer",
+	"dead-letter-exchange", "dead-letter-routing-key", "dead-letter-empty-key",
 }
 
 func (f *policyFlags) add(cmd *cobra.Command) {
@@ -207,6 +222,11 @@ func (f *policyFlags) add(cmd *cobra.Command) {
 		"take back a message that a consumer has not settled after `TIME`")
 	flags.StringVar(&p.DeadLetterQueue, "dead-letter-queue", "",
 		"move rejected, expired and given-up messages to `QUEUE` instead of removing them")
+	flags.StringVar(&p.DeadLetterExchange, "dead-letter-exchange", "",
+		"move each of those messages to the one queue to which `EXCHANGE` routes it")
+	flags.StringVar(&p.DeadLetterRoutingKey, "dead-letter-routing-key", "",
+		"route dead messages by `KEY` instead of their own routing keys")
+	flags.BoolVar(&p.DeadLetterEmptyKey, "dead-letter-empty-key", false, "route dead messages by the empty routing key")
 	flags.DurationVar((*time.Duration)(&p.TTL), "ttl", 0, "let a message expire `TIME` after its publish")
 	flags.BoolVar(&p.SingleActiveConsumer, "single-active-consumer", false,
 		"deliver only to the consumer that has been attached longest")
@@ -219,6 +239,8 @@ func (f *policyFlags) check(cmd *cobra.Command) error {
 		return errors.New("--max-backoff needs --backoff, the first delay")
 	case cmd.Flags().Changed("dead-letter-queue") && p.DeadLetterQueue == "":
 		return errors.New("--dead-letter-queue is empty; name a queue, or leave the flag out")
+	case cmd.Flags().Changed("dead-letter-exchange") && p.DeadLetterExchange == "":
+		return errors.New("--dead-letter-exchange is empty; name an exchange, or use --dead-letter-queue")
 	}
 	return nil
 }

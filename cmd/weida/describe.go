@@ -206,10 +206,29 @@ func (s sheet) queue(it *adminclient.Resource, spec control.QueueSpec) {
 		s.row("compression", "%s", wording.Printable(string(spec.Compression)))
 	}
 	s.policy(spec.Delivery)
+	s.lifetime(spec.Lifetime)
 	s.deduplication(spec.Deduplication, it.Live)
 	s.setBy(it)
 	if p := spec.Placement; len(p.Nodes) > 0 || p.PreferredLeader != "" {
 		s.row("pinned to", "%s · preferred leader %s", strings.Join(p.Nodes, ", "), cmp.Or(p.PreferredLeader, "none"))
+	}
+}
+
+// lifetime shows when a queue is deleted without a request.
+func (s sheet) lifetime(l control.Lifetime) {
+	var parts []string
+	if owner := l.Exclusive; owner.Node != "" {
+		parts = append(parts, fmt.Sprintf("exclusive to connection %d of node %s", owner.Connection,
+			wording.Printable(owner.Node)))
+	}
+	if l.AutoDelete {
+		parts = append(parts, fmt.Sprintf("deleted %v after its last consumer has left", control.AutoDeleteAfter))
+	}
+	if l.Expires != 0 {
+		parts = append(parts, fmt.Sprint("deleted when unused for ", time.Duration(l.Expires)))
+	}
+	if len(parts) > 0 {
+		s.row("lifetime", "%s", strings.Join(parts, " · "))
 	}
 }
 
@@ -247,6 +266,9 @@ func limit(n uint64, text func(uint64) string) string {
 
 func (s sheet) exchange(e control.Exchange) {
 	s.row("type", "%s", e.Spec.Type)
+	if e.Spec.AutoDelete {
+		s.row("lifetime", "deleted with its last binding")
+	}
 	s.row("bindings", "%d lead from it", e.Status.Bindings)
 }
 
@@ -356,6 +378,11 @@ func (s sheet) policy(p control.DeliveryPolicy) {
 	dead := "dead messages are removed"
 	if p.DeadLetterQueue != "" {
 		dead = "dead-letter queue " + wording.Printable(p.DeadLetterQueue)
+	} else if p.DeadLetterExchange != "" {
+		dead = "dead-letter exchange " + wording.Printable(p.DeadLetterExchange)
+	}
+	if key, fixed := p.DeadLetterKey(); fixed {
+		dead += fmt.Sprintf(" with the routing key %q", key)
 	}
 	s.row("delivery", "%s", strings.Join(append(parts, dead), " · "))
 }

@@ -37,10 +37,14 @@ func printTables(out io.Writer, items []*adminclient.Resource, wide bool, now ti
 		onExchanges := k == control.KindClient && slices.ContainsFunc(some, func(it *adminclient.Resource) bool {
 			return listsExchanges(adminclient.As[control.Client](it).Spec)
 		})
+		temporary := slices.ContainsFunc(some, func(it *adminclient.Resource) bool { return lifetimeOf(it) != "" })
 		for i, it := range some {
 			r := rowOf(it, wide, now)
 			if k == control.KindQueue {
 				r.addCounts(it.Live, some, wide)
+			}
+			if temporary {
+				r.add("LIFETIME", wording.OrDash(lifetimeOf(it)))
 			}
 			if onExchanges {
 				r.addExchangePermissions(it)
@@ -152,6 +156,26 @@ func (r *row) addCounts(live *status.Live, queues []*adminclient.Resource, wide 
 	if slices.ContainsFunc(queues, func(q *adminclient.Resource) bool { return q.Live != nil && q.Live.Dead > 0 }) {
 		r.addIf(known, "DEAD", live.Dead)
 	}
+}
+
+// lifetimeOf returns the words for the lifetime of a queue or an exchange, or "".
+func lifetimeOf(it *adminclient.Resource) string {
+	var spec struct {
+		Lifetime   control.Lifetime `json:"lifetime"`
+		AutoDelete bool             `json:"autoDelete"`
+	}
+	_ = json.Unmarshal(it.Spec, &spec)
+	var words []string
+	if spec.Lifetime.Exclusive.Node != "" {
+		words = append(words, "exclusive")
+	}
+	if spec.AutoDelete || spec.Lifetime.AutoDelete {
+		words = append(words, "auto-delete")
+	}
+	if d := spec.Lifetime.Expires; d != 0 {
+		words = append(words, fmt.Sprint("expires=", time.Duration(d)))
+	}
+	return strings.Join(words, ",")
 }
 
 func (r *row) addExchange(it *adminclient.Resource, wide bool, created string) {

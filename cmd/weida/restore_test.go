@@ -144,10 +144,10 @@ func TestRestoreGivesNoNewPermission(t *testing.T) {
 func TestRestoreDryRunSeesResourcesTogether(t *testing.T) {
 	t.Parallel()
 	s := newRestoreSite(t)
-	s.apply("a", "delivery: {deadLetterQueue: b}", "")
-	s.apply("b", "delivery: {deadLetterQueue: c}", "")
+	s.apply("a", "delivery: {deadLetterQueue: b, ttl: 1h}", "")
+	s.apply("b", "delivery: {deadLetterQueue: c, ttl: 1h}", "")
 	s.run(0, "", "backup --out b")
-	s.apply("c", "delivery: {deadLetterQueue: a}", onTarget)
+	s.apply("c", "delivery: {deadLetterQueue: a, ttl: 1h}", onTarget)
 	s.run(exit.Refused, "closes a cycle", "restore b --dry-run"+onTarget)
 }
 

@@ -3830,6 +3830,12 @@ components:
           type: string
         singleActiveConsumer:
           type: boolean
+        deadLetterExchange:
+          type: string
+        deadLetterRoutingKey:
+          type: string
+        deadLetterEmptyKey:
+          type: boolean
     DeliveryPolicyInput:
       type: object
       properties:
@@ -3847,6 +3853,12 @@ components:
         ttl:
           type: string
         singleActiveConsumer:
+          type: boolean
+        deadLetterExchange:
+          type: string
+        deadLetterRoutingKey:
+          type: string
+        deadLetterEmptyKey:
           type: boolean
       additionalProperties: false
     Disk:
@@ -4138,6 +4150,8 @@ components:
           - direct
           - fanout
           - topic
+        autoDelete:
+          type: boolean
       required:
       - type
     ExchangeSpecInput:
@@ -4150,6 +4164,8 @@ components:
           - fanout
           - topic
           - ""
+        autoDelete:
+          type: boolean
       additionalProperties: false
     ExchangeStatus:
       type: object
@@ -4171,6 +4187,37 @@ components:
       - observedGeneration
       - phase
       - bindings
+    Exclusive:
+      type: object
+      properties:
+        node:
+          type: string
+        incarnation:
+          type: integer
+          format: uint64
+        connection:
+          type: integer
+          format: uint64
+      required:
+      - node
+      - incarnation
+      - connection
+    ExclusiveInput:
+      type: object
+      properties:
+        node:
+          type: string
+        incarnation:
+          type: integer
+          format: uint64
+        connection:
+          type: integer
+          format: uint64
+      additionalProperties: false
+      required:
+      - node
+      - incarnation
+      - connection
     Facts:
       type: object
       properties:
@@ -4686,6 +4733,25 @@ components:
             $ref: "#/components/schemas/NodeLatency"
       required:
       - nodes
+    Lifetime:
+      type: object
+      properties:
+        autoDelete:
+          type: boolean
+        expires:
+          type: string
+        exclusive:
+          $ref: "#/components/schemas/Exclusive"
+    LifetimeInput:
+      type: object
+      properties:
+        autoDelete:
+          type: boolean
+        expires:
+          type: string
+        exclusive:
+          $ref: "#/components/schemas/ExclusiveInput"
+      additionalProperties: false
     LinkCounters:
       type: object
       properties:
@@ -5656,6 +5722,8 @@ components:
           - zstd
         deduplication:
           $ref: "#/components/schemas/Deduplication"
+        lifetime:
+          $ref: "#/components/schemas/Lifetime"
       required:
       - replicas
       - durability
@@ -5691,6 +5759,8 @@ components:
           - ""
         deduplication:
           $ref: "#/components/schemas/DeduplicationInput"
+        lifetime:
+          $ref: "#/components/schemas/LifetimeInput"
       additionalProperties: false
     QueueStatus:
       type: object

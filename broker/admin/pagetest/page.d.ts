@@ -32,10 +32,13 @@ interface QueueSpec {
   limits?: Partial<Record<"messages" | "bytes" | "messageBytes", number | bigint>>;
   delivery?: DeliveryPolicy;
   deduplication?: { keys?: number; window?: string };
+  lifetime?: Lifetime;
 }
+interface Lifetime { autoDelete?: boolean; expires?: string; exclusive?: { node: string; connection: number } }
 interface DeliveryPolicy {
   maxAttempts?: number; backoff?: string | { initial: string; max?: string }; ackTimeout?: string; ttl?: string;
   deadLetterQueue?: string; singleActiveConsumer?: boolean;
+  deadLetterExchange?: string; deadLetterRoutingKey?: string; deadLetterEmptyKey?: boolean;
 }
 interface LiveCounts {
   in: number; ready: number; unsettled: number; accepted: number; rejected: number; purged: number; released: number;

@@ -97,7 +97,7 @@ func (c *connectorRuntime) run(k *control.Connector) {
 		Drivers: c.drivers, Cluster: c.scope(&k.Metadata), Changed: log.changed, Rejected: log.rejected,
 		Queue: func() connector.QueueInfo {
 			q, _ := c.registry.Queue(queue)
-			return connector.QueueInfo{UID: q.Metadata.UID, DeadLetters: q.Spec.Delivery.DeadLetterQueue != ""}
+			return connector.QueueInfo{UID: q.Metadata.UID, DeadLetters: q.Spec.Delivery.KeepsDeadLetters()}
 		},
 		Producers: func(ctx context.Context) ([]string, error) {
 			if q, ok := c.registry.Queue(queue); ok {

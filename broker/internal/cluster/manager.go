@@ -17,6 +17,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -225,6 +226,7 @@ func (m *Manager) reconcilerOptions() control.Options {
 			m.c.Dir.Log.Warn("leadership stays on a drained node because the other replicas' nodes are drained too",
 				"queue", queue, "leader", node)
 		},
+		Expired: func(queue, why string) { m.c.Dir.Log.Info("exclusive queue deleted", "queue", queue, "why", why) },
 		Follows: func(incarnation uint64, nonce string) bool {
 			return s.follows(&control.NodeStatus{Disk: s.disk, Incarnation: incarnation, Nonce: nonce})
 		},
@@ -424,6 +426,15 @@ func (m *Manager) SharedIdentity() endpoint.Fingerprint {
 		seed = m.Peers.birth.ClusterID[:]
 	}
 	return sha256.Sum256(append([]byte("weida nodes\n"), seed...))
+}
+
+// Exclusive returns the owner of the exclusive queues of a connection to this process.
+func (m *Manager) Exclusive(connection uint64) control.Exclusive {
+	var n control.Node
+	m.Registry.Read(func(s *control.State) { n, _ = s.Node(m.self.fingerprint) })
+	return control.Exclusive{
+		Node: cmp.Or(n.Metadata.Name, m.self.name), Incarnation: m.self.id.Incarnation, Connection: connection,
+	}
 }
 
 // WithErr returns the attributes of a log record, followed by err if it is not nil.

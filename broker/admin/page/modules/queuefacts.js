@@ -39,8 +39,21 @@ function backoff(value) {
   return format.duration(value.initial) + (doubles ? ", doubling up to " + format.duration(value.max) : "");
 }
 
+/** @param {DeliveryPolicy} delivery */
+function deadLetterExchange(delivery) {
+  const key = delivery.deadLetterEmptyKey ? "" : delivery.deadLetterRoutingKey;
+  return delivery.deadLetterExchange + (key === undefined ? "" : `, with the routing key "${key}"`);
+}
+
+/** @param {Lifetime} lifetime */
+const endsOf = ({ autoDelete, expires, exclusive }) => [
+  exclusive && `with connection ${exclusive.connection} of ${exclusive.node}`, autoDelete && "after its last consumer",
+  expires && "when unused for " + format.duration(expires),
+].filter(Boolean).join(", or ");
+
 /** @param {QueueSpec} spec */
-export function showPolicy({ replicas, durability, compression, limits = {}, delivery = {}, deduplication = {} }) {
+export function showPolicy(spec) {
+  const { replicas, durability, compression, limits = {}, delivery = {}, deduplication = {}, lifetime } = spec;
   /** @type {(value: Child, otherwise: string) => Child} */
   const or = (value, otherwise) => value || el("span.soft", otherwise);
   const bounds = [
@@ -59,9 +72,11 @@ export function showPolicy({ replicas, durability, compression, limits = {}, del
     ["Backoff", or(backoff(delivery.backoff), "none")],
     ["Ack timeout", or(format.duration(delivery.ackTimeout), "none")],
     ["Time to live", or(format.duration(delivery.ttl), "unlimited")],
-    ["Dead-letter queue", or(delivery.deadLetterQueue && queueLink(delivery.deadLetterQueue), "none")],
+    delivery.deadLetterExchange ? ["Dead-letter exchange", deadLetterExchange(delivery)] :
+      ["Dead-letter queue", or(delivery.deadLetterQueue && queueLink(delivery.deadLetterQueue), "none")],
     ["Single active consumer", or(delivery.singleActiveConsumer && "yes", "no")],
     ["Idempotency keys", or(keys.filter(Boolean).join(" "), "default")],
+    lifetime ? ["Is deleted", endsOf(lifetime)] : false,
   ]));
 }
 

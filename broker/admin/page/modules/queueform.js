@@ -98,7 +98,8 @@ export function createQueue() {
 
 /** @type {(before: QueueSpec, after: QueueSpec) => (string | false)[]} */
 function risks(before, after) {
-  const was = before.delivery ?? {}, now = after.delivery ?? {}, removes = !now.deadLetterQueue;
+  const was = before.delivery ?? {}, now = after.delivery ?? {};
+  const removes = !now.deadLetterQueue && !now.deadLetterExchange;
   return [
     after.replicas < before.replicas && `${before.replicas - after.replicas} of the queue's replicas will be deleted.`,
     before.durability === "flushed" && after.durability === "written" &&

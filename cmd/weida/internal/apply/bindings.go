@@ -22,14 +22,16 @@ func splitBindings(m *adminclient.Manifest) (*adminclient.Manifest, []control.Bi
 	if m.Kind != control.KindExchange || json.Unmarshal(m.Spec, &spec) != nil {
 		return m, nil
 	}
-	plain := adminclient.NewManifest(m.Kind, m.Name, control.ExchangeSpec{Type: spec.Type})
+	plain := adminclient.NewManifest(m.Kind, m.Name, control.ExchangeSpec{Type: spec.Type, AutoDelete: spec.AutoDelete})
 	plain.Version = m.Version
 	return plain, spec.Bindings
 }
 
 // WithBindings returns an exchange with its bindings in spec.bindings, as a manifest has them.
 func WithBindings(it *adminclient.Resource, bindings []status.BindingStatus) (*adminclient.Resource, error) {
-	spec := manifest.ExchangeSpec{Type: typeOf(it), Bindings: make([]control.Binding, len(bindings))}
+	own := adminclient.As[control.Exchange](it).Spec
+	spec := manifest.ExchangeSpec{Type: own.Type, AutoDelete: own.AutoDelete}
+	spec.Bindings = make([]control.Binding, len(bindings))
 	for i := range bindings {
 		spec.Bindings[i] = bindings[i].Binding
 	}

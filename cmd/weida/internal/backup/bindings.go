@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 
@@ -63,9 +64,11 @@ func (p *restorePlanner) checkExchange(ctx context.Context, s *restoreStep) erro
 		_, err := p.api.Create(ctx, s.manifest, adminclient.ChangeOptions{DryRun: true})
 		return err
 	}
-	if string(s.existing.Spec) != string(s.manifest.Spec) {
+	var wanted control.ExchangeSpec
+	typ := adminclient.As[control.Exchange](s.existing).Spec.Type
+	if json.Unmarshal(s.manifest.Spec, &wanted) != nil || wanted.Type != typ {
 		return fmt.Errorf("it exists with the type %s, by which the backup's bindings would route other messages; delete "+
-			"it, or pass --skip-exchanges", adminclient.As[control.Exchange](s.existing).Spec.Type)
+			"it, or pass --skip-exchanges", typ)
 	}
 	list, err := p.api.Bindings(ctx, s.manifest.Name, adminclient.ListOptions{})
 	exists := make(map[apply.BindingID]bool, len(list))

@@ -32,7 +32,7 @@ func (r *restoreRun) targetOf(s *restoreStep) restoreTarget {
 	t := restoreTarget{queue: s.queue.Name, ttl: time.Duration(policy.TTL), exact: r.version >= control.MaintenanceVersion}
 	// Dead messages also wait in a queue that has lost its dead-letter queue. A queue that an operator has created without
 	// one gets them as ready.
-	t.keepsDead = policy.DeadLetterQueue != "" || t.exact && policyOf(s.queue.Spec).DeadLetterQueue == ""
+	t.keepsDead = policy.KeepsDeadLetters() || t.exact && !policyOf(s.queue.Spec).KeepsDeadLetters()
 	return t
 }
 

@@ -11,7 +11,8 @@ import (
 
 // ExchangeSpec is the spec of an exchange in a manifest. In the admin API, the bindings have routes of their own.
 type ExchangeSpec struct {
-	Type control.ExchangeType `json:"type,omitempty"`
+	Type       control.ExchangeType `json:"type,omitempty"`
+	AutoDelete bool                 `json:"autoDelete,omitzero"`
 	// Bindings are all bindings that lead from the exchange. Nil keeps the current ones, and an empty list removes them.
 	Bindings []control.Binding `json:"bindings,omitzero"`
 }
@@ -22,8 +23,9 @@ func checkBindings(spec document.Value, written json.RawMessage) error {
 		return spec.Errorf("spec.bindings has no value; write [] to remove all bindings, or leave it out to keep them")
 	}
 	var parts struct {
-		Type     document.Value   `json:"type"`
-		Bindings []document.Value `json:"bindings"`
+		Type       document.Value   `json:"type"`
+		AutoDelete document.Value   `json:"autoDelete"`
+		Bindings   []document.Value `json:"bindings"`
 	}
 	if err := manifestSchema.Decode(spec, &parts); err != nil {
 		return err

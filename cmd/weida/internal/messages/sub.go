@@ -133,7 +133,7 @@ func warnOfAttempts(ctx context.Context, cluster remote.Cluster, name string) {
 		return
 	}
 	fate := "removed"
-	if q.Spec.Delivery.DeadLetterQueue != "" {
+	if q.Spec.Delivery.KeepsDeadLetters() {
 		fate = "dead-lettered"
 	}
 	fmt.Fprintf(os.Stderr, "warning: queue/%s has maxAttempts %d, and --settle none uses up an attempt; a message "+

@@ -1,0 +1,111 @@
+// Package deaths reads and writes the header that counts how often a message has died, by queue and reason.
+//
+// The header has one entry for each queue and reason, the most recent first. Entries are separated by ",". Each has the
+// fields of a Death, separated by ";", with "%", "," and ";" escaped as in a URL.
+package deaths
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"weida/broker/wire"
+)
+
+// Header is the key of the header. It counts towards the limits of a message's own headers, so that clients which do
+// not know it accept the message.
+const Header = "weida-deaths"
+
+// Bounds of the header. The entries that have not changed for longest are left out first.
+const (
+	entriesMax = 16
+	bytesMax   = 2 << 10
+)
+
+// Death says how often a message has died in one queue for one reason. The last three fields are of the first time.
+type Death struct {
+	Queue      string
+	Reason     string // as in wire.HeaderReason
+	Count      uint64
+	Time       int64  // when its move began, in milliseconds since 1970; 0 if unknown
+	Exchange   string // through which it had reached the queue; "" if none
+	RoutingKey string
+}
+
+var (
+	escape   = strings.NewReplacer("%", "%25", ",", "%2C", ";", "%3B")
+	unescape = strings.NewReplacer("%25", "%", "%2C", ",", "%3B", ";")
+)
+
+// Of returns the deaths of a message, the most recent first. A dead letter without the header has died once. Entries
+// that cannot be read are left out, because any producer can set the header.
+func Of(h wire.Headers) (list []Death) {
+	for entry := range strings.SplitSeq(h.Get(Header), ",") {
+		if d, ok := parse(entry); ok && len(list) < entriesMax {
+			list = append(list, d)
+		}
+	}
+	if origin := h.Get(wire.HeaderOriginQueue); len(list) == 0 && origin != "" {
+		return []Death{{
+			Queue: origin, Reason: h.Get(wire.HeaderReason), Count: 1,
+			Exchange: h.Get(wire.HeaderExchange), RoutingKey: h.Get(wire.HeaderRoutingKey),
+		}}
+	}
+	return list
+}
+
+func parse(entry string) (Death, bool) {
+	f := strings.SplitN(entry, ";", 7)
+	if len(f) != 6 {
+		return Death{}, false
+	}
+	count, countErr := strconv.ParseUint(f[2], 10, 63)
+	at, timeErr := strconv.ParseInt(f[3], 10, 64)
+	d := Death{unescape.Replace(f[0]), unescape.Replace(f[1]), count, at, unescape.Replace(f[4]), unescape.Replace(f[5])}
+	return d, cmp.Or(countErr, timeErr) == nil && count > 0
+}
+
+// First returns the earliest death of a list that is not empty.
+func First(list []Death) Death {
+	first := list[0]
+	for _, d := range list[1:] {
+		if d.Time <= first.Time {
+			first = d
+		}
+	}
+	return first
+}
+
+// Add counts one more death, and returns the list with its entry first. It ignores d.Count, and may change the list.
+func Add(list []Death, d Death) []Death {
+	d.Count = 1
+	if i := slices.IndexFunc(list, func(x Death) bool { return x.Queue == d.Queue && x.Reason == d.Reason }); i >= 0 {
+		now := d.Time
+		d = list[i]
+		d.Count, d.Time = min(d.Count+1, math.MaxInt64), cmp.Or(d.Time, now)
+		list = slices.Delete(list, i, i+1)
+	}
+	return slices.Insert(list, 0, d)
+}
+
+// With returns a copy of the headers with as many entries of the list as their limits allow.
+func With(h wire.Headers, list []Death) wire.Headers {
+	entries := make([]string, min(len(list), entriesMax))
+	for i := range entries {
+		d := &list[i]
+		entries[i] = strings.Join([]string{
+			escape.Replace(d.Queue), escape.Replace(d.Reason), strconv.FormatUint(d.Count, 10),
+			strconv.FormatInt(d.Time, 10), escape.Replace(d.Exchange), escape.Replace(d.RoutingKey),
+		}, ";")
+	}
+	for ; len(entries) > 0; entries = entries[:len(entries)-1] {
+		if value := strings.Join(entries, ","); len(value) <= bytesMax {
+			if with := h.With(Header, value); with.Validate() == nil {
+				return with
+			}
+		}
+	}
+	return h.With(Header, "")
+}
