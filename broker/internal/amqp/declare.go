@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
 )
 
@@ -51,3 +52,20 @@ func (ch *channel) endDeclaring() {}
 
 // endDeclaring is called once, after the connection's channels have ended.
 func (c *connection) endDeclaring() {}
+
+// resolveQueue returns the queue that a client names.
+func (ch *channel) resolveQueue(name string) (q control.Queue, _ error) {
+	found := false
+	ch.conn.server.o.CatchUp(ch.ctx)
+	ch.conn.server.o.Read(func(s *control.State) { q, found = s.Queue(ch.conn.prefix + name) })
+	if !found {
+		return q, frame.ChannelError(frame.NotFound, "no queue '%s'", name)
+	}
+	return q, nil
+}
+
+func (ch *channel) openReplyQueue(bool) (control.Queue, error) {
+	return control.Queue{}, frame.ConnectionError(frame.NotImplemented, "direct reply-to is not supported")
+}
+
+func (ch *channel) closeReplyQueue() {}

@@ -81,7 +81,6 @@ type Server struct {
 	stopping    bool                     // guarded by mu
 
 	serverPublishing
-	serverConsuming
 	serverDeclaring
 }
 

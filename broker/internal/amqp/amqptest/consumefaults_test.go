@@ -1,0 +1,145 @@
+package amqptest
+
+import (
+	"net"
+	"os"
+	"slices"
+	"sync"
+	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"weida/broker/control"
+	"weida/internal/testbed/inprocess"
+)
+
+// stallingLink is a socket whose reads wait while stalled is locked.
+type stallingLink struct {
+	net.Conn
+	stalled sync.RWMutex
+}
+
+func (l *stallingLink) Read(p []byte) (int, error) {
+	l.stalled.RLock()
+	l.stalled.RUnlock() //nolint:staticcheck // only the wait matters
+	return l.Conn.Read(p)
+}
+
+func (r rig) connectStalling(node int) (*amqp091.Connection, *stallingLink) {
+	r.T.Helper()
+	socket, err := net.Dial("tcp", r.addr(node))
+	r.Check(err)
+	r.T.Cleanup(func() { socket.Close() })
+	r.Check(socket.(*net.TCPConn).SetReadBuffer(128 << 10))
+	link := &stallingLink{Conn: socket}
+	conn, err := amqp091.DialConfig(r.url(node), amqp091.Config{
+		Heartbeat: inprocess.Timeout, Dial: func(string, string) (net.Conn, error) { return link, nil },
+	})
+	r.Check(err)
+	return conn, link
+}
+
+// leaderOf returns the node that leads a queue.
+func (r rig) leaderOf(queue string) (node int) {
+	r.T.Helper()
+	r.Until(queue+" has a leader", func() bool {
+		for node = range r.Nodes {
+			if n := r.Nodes[node]; n != nil {
+				if _, serves := n.Live(r.Queue(queue).Metadata.UID); serves {
+					return true
+				}
+			}
+		}
+		return false
+	})
+	return node
+}
+
+// A consumer that does not read takes only a part of the backlog, even without a prefetch count. Another connection of
+// the same client, whose streams are forwarded over the same link, gets the rest.
+func TestConsumerThatDoesNotRead(t *testing.T) {
+	r := trio(t)
+	const n = 32
+	q := r.backlog(control.QueueSpec{Replicas: 1, Durability: control.Written}, 0)
+	node := (r.leaderOf(q) + 1) % len(r.Nodes)
+	conn, link := r.connectStalling(node)
+	stalled := r.subscribe(r.channel(conn), q)
+	link.stalled.Lock()
+	resume := sync.OnceFunc(link.stalled.Unlock)
+	defer resume()
+	r.store(q, slices.Repeat([][]byte{make([]byte, 400<<10)}, n)...)
+	other := r.subscribe(r.channel(r.connect(node)), q)
+	for range n / 4 {
+		r.Check(receive(r, other).Ack(false))
+	}
+	resume()
+	for got := n / 4; got < n; got++ {
+		select {
+		case d := <-stalled:
+			r.Check(d.Ack(false))
+		case d := <-other:
+			r.Check(d.Ack(false))
+		case <-r.Ctx.Done():
+			t.Fatalf("%d of %d messages have arrived", got, n)
+		}
+	}
+	r.awaitCounts(q, 0, 0)
+}
+
+// One consumer stays while the leader stops: it keeps its open deliveries. Another is on the node that stops: it may
+// still ack, and what it leaves returns marked and without using the queue's only attempt.
+func TestConsumersWhileANodeStops(t *testing.T) {
+	r := start(t, 3)
+	q := r.backlog(control.QueueSpec{Replicas: 3, Delivery: control.DeliveryPolicy{MaxAttempts: 1}}, 6)
+	leader := r.leaderOf(q)
+	stays := r.channel(r.connect((leader + 1) % 3))
+	r.Check(stays.Qos(2, 0, false))
+	kept := r.subscribe(stays, q)
+	r.expect(kept, false, 0, 1)
+	conn := r.connect(leader)
+	leaves, probe := r.channel(conn), r.channel(conn)
+	r.Check(leaves.Qos(2, 0, false))
+	r.expect(r.subscribe(leaves, q), false, 2, 3)
+	idle := closure(r.channel(r.connect(leader)))
+	probed := r.backlog(control.QueueSpec{Replicas: 3}, 1)
+
+	node := r.Nodes[leader]
+	r.Nodes[leader] = nil
+	stopped := make(chan error, 1)
+	go func() { stopped <- node.Close() }()
+	r.wantException(receive(r, idle), amqp091.ConnectionForced, "stopping")
+	r.Until("the connection gets no more messages", func() bool {
+		d, ok, err := probe.Get(probed, false)
+		if r.Check(err); ok {
+			r.Check(d.Reject(true))
+		}
+		return !ok
+	})
+	r.Check(leaves.Ack(1, false))
+	r.awaitCounts(q, 2, 3)
+	r.Check(leaves.Close()) // as the node does after 30 s
+	r.Check(receive(r, stopped))
+
+	r.Check(stays.Ack(2, true))
+	if d := r.expect(kept, true, 3); d.Headers["x-delivery-count"] != nil {
+		t.Errorf("the returned message has the headers %v", d.Headers)
+	}
+	r.Check(r.expect(kept, false, 4).Ack(true))
+	r.Check(r.expect(kept, false, 5).Ack(false))
+	r.Until("all are accepted", func() bool { return r.Live(q).Accepted == 6 })
+}
+
+// The node waits for the ack that never comes, and the mark outlives its restart.
+func TestStoppingNodeGivesUpOnAcks(t *testing.T) {
+	if os.Getenv("WEIDA_LONG") == "" {
+		t.Skip("it waits for 30 s; set WEIDA_LONG")
+	}
+	r := start(t, 1)
+	q := r.backlog(control.QueueSpec{Delivery: control.DeliveryPolicy{MaxAttempts: 1}}, 1)
+	ch := r.channel(r.connect(0))
+	closed := closure(ch)
+	r.expect(r.subscribe(ch, q), false, 0)
+	r.Restart(0)
+	r.wantException(receive(r, closed), amqp091.ConnectionForced, "stopping")
+	r.expect(r.subscribe(r.channel(r.connect(0)), q), true, 0)
+}

@@ -1,0 +1,96 @@
+package amqp
+
+import (
+	"context"
+	"slices"
+
+	"weida/broker/client"
+)
+
+// This file decides what becomes of the deliveries when the node stops or a channel ends.
+
+// drainDeliveries stops deliveries for good, and waits until the open ones are settled or ctx ends. It does not hold
+// turn. Exclusive queues go on: nobody else can get their messages, and a handler may be waiting for a reply in one.
+func (c *connection) drainDeliveries(ctx context.Context) {
+	c.draining.Store(true)
+	channels := c.openChannels()
+	for _, ch := range channels {
+		ch.haltShared()
+	}
+	for _, ch := range channels {
+		ch.awaitAcks(ctx)
+	}
+}
+
+func (ch *channel) haltShared() {
+	ch.deliveryMu.Lock()
+	defer ch.deliveryMu.Unlock()
+	for _, s := range ch.subscriptions {
+		if !s.private {
+			s.halt()
+		}
+	}
+}
+
+func (ch *channel) awaitAcks(ctx context.Context) {
+	ch.deliveryMu.Lock()
+	defer ch.deliveryMu.Unlock()
+	ch.awaitLocked(ctx, func() bool {
+		return !slices.ContainsFunc(ch.subscriptions, func(s *subscription) bool { return s.open > 0 && !s.private })
+	})
+}
+
+// endConsuming is called once, after the channel's context has ended. The client may ask for the channel's messages on
+// another one as soon as it has close-ok, so it waits for their return.
+func (ch *channel) endConsuming() {
+	ch.deliveryMu.Lock()
+	list := slices.Clone(ch.subscriptions)
+	ch.deliveryMu.Unlock()
+	if len(list) == 0 {
+		return
+	}
+	for _, s := range list {
+		ch.unlist(s)
+		ch.endLinger(s)
+	}
+	returned := make(chan struct{})
+	ch.conn.returning.Go(func() {
+		ch.returnDeliveries(list)
+		close(returned)
+	})
+	awaitBriefly(ch.conn.ctx, returned)
+}
+
+// returnDeliveries returns the unacked messages of a channel that has ended, and waits for its subscriptions to close.
+// The messages lose an attempt, unless the node stops.
+func (ch *channel) returnDeliveries(list []*subscription) {
+	for _, s := range list {
+		ch.awaitBody(s)
+		if s.idle != nil { // with credit left, the consumer would get the messages again
+			<-s.idle
+		}
+	}
+	v := (*client.Delivery).Release
+	if ch.conn.draining.Load() {
+		v = (*client.Delivery).Return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), settleTimeout)
+	defer cancel()
+	_ = ch.settle(ctx, 0, true, v) // these arguments name no tag that could be unknown
+	for _, s := range list {
+		select {
+		case <-s.closed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// endConsuming is called once, after the connection's channels have ended.
+func (c *connection) endConsuming() {
+	returned := make(chan struct{})
+	go func() {
+		c.returning.Wait()
+		close(returned)
+	}()
+	awaitBriefly(context.Background(), returned)
+}

@@ -1,0 +1,184 @@
+package amqp
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/internal/amqp/frame"
+	"weida/broker/wire"
+	"weida/internal/deaths"
+)
+
+// This file turns a delivery of a queue into a message for the connection's writer.
+
+const (
+	// wholeBodyMax is how many bytes of a body are read before its message is sent. The writer streams the rest.
+	wholeBodyMax = 256 << 10
+	// damagedDelay is how long a message whose body is damaged waits for its next attempt.
+	damagedDelay = time.Minute
+)
+
+// envelope has the fields that basic.deliver and basic.get-ok share.
+type envelope struct {
+	tag           uint64
+	redelivered   bool
+	exchange, key string
+}
+
+// scratch has the buffers of one message, which the writer copies.
+type scratch struct{ properties, body []byte }
+
+var scratches = sync.Pool{New: func() any { return new(scratch) }}
+
+// sendDelivery sends an open delivery with the method that methodOf returns. If it cannot, it gives the delivery back
+// and returns false.
+func (ch *channel) sendDelivery(o openDelivery, methodOf func(envelope) frame.Method) bool {
+	buffers := scratches.Get().(*scratch)
+	defer scratches.Put(buffers)
+	d := o.delivery
+	died := deaths.Of(d.Headers)
+	e := ch.conn.envelopeOf(d, died)
+	buffers.properties = ch.conn.appendProperties(buffers.properties[:0], d, died)
+	d.Headers = nil // the delivery may stay open for long
+	m := content{properties: buffers.properties}
+	if size := len(m.properties) + frame.HeaderOverhead; size > ch.conn.frameMax {
+		ch.fail(frame.ChannelError(frame.PreconditionFailed, "the properties of a message in queue '%s' need a frame of "+
+			"%d bytes; connect with a frame-max above %d", ch.conn.localName(d.Queue), size, ch.conn.frameMax))
+		ch.giveBack(o, nil)
+		return false
+	}
+	err := ch.readBody(&m, d, buffers)
+	if err != nil || !ch.enqueue(o, m, e, methodOf) {
+		ch.giveBack(o, err)
+		return false
+	}
+	if !o.noAck {
+		d.AfterTimeout(func() { ch.fail(ch.ackTimeoutError(d.Queue)) })
+	}
+	return true
+}
+
+func (ch *channel) ackTimeoutError(queue string) error {
+	return frame.ChannelError(frame.PreconditionFailed,
+		"delivery acknowledgement on channel %d timed out: the ack timeout of queue '%s' has passed",
+		ch.number(), ch.conn.localName(queue))
+}
+
+// enqueue gives a message the next delivery tag, and passes it to the writer. It returns false if the subscription has
+// halted.
+func (ch *channel) enqueue(o openDelivery, m content, e envelope, methodOf func(envelope) frame.Method) bool {
+	var streaming chan struct{}
+	if m.stream != nil {
+		streaming = make(chan struct{})
+	}
+	if o.noAck || streaming != nil {
+		m.written = func(err error) {
+			if o.noAck {
+				ch.settleWritten(o, err)
+			}
+			if streaming != nil {
+				close(streaming)
+			}
+		}
+	}
+	ch.deliveryMu.Lock()
+	defer ch.deliveryMu.Unlock()
+	e.tag = ch.lastTag + 1
+	m.method = methodOf(e)
+	if o.from.ctx.Err() != nil || !ch.sendContent(m) {
+		return false
+	}
+	ch.lastTag = e.tag
+	o.from.streaming = streaming
+	if !o.noAck {
+		ch.unacked = append(ch.unacked, unacked{e.tag, o})
+	}
+	return true
+}
+
+// readBody sets the body or the stream of m. It reads the start even of a large body, because only an error before the
+// first frame can leave the connection open.
+func (ch *channel) readBody(m *content, d *client.Delivery, buffers *scratch) error {
+	var start []byte
+	if d.Length <= copiedBodyMax {
+		buffers.body = slices.Grow(buffers.body[:0], int(d.Length))
+		start = buffers.body[:d.Length]
+	} else {
+		start = make([]byte, min(d.Length, wholeBodyMax))
+	}
+	if _, err := io.ReadFull(d.Body(), start); err != nil {
+		return err
+	}
+	if d.Length > wholeBodyMax {
+		m.stream, m.size = io.MultiReader(bytes.NewReader(start), &streamedBody{ch.conn.server, d}), d.Length
+		return nil
+	}
+	m.body = start
+	if _, err := d.Body().Read(nil); !errors.Is(err, io.EOF) { // a body that is lost arrives as an empty one
+		return err
+	}
+	return nil
+}
+
+// streamedBody is the rest of a large body.
+type streamedBody struct {
+	server   *Server
+	delivery *client.Delivery
+}
+
+// Read implements io.Reader. Its error ends the connection, so the client must not get a damaged message again at once.
+func (b *streamedBody) Read(p []byte) (int, error) {
+	n, err := b.delivery.Body().Read(p)
+	if isDamaged(err) {
+		b.server.putOff(b.delivery, err)
+	}
+	return n, err
+}
+
+func isDamaged(err error) bool {
+	_, mismatch := errors.AsType[*client.DigestError](err)
+	return mismatch || wireCodeOf(err) == wire.BodyDamaged
+}
+
+// putOff releases a message whose body is damaged with a delay, so that those behind it are delivered.
+func (s *Server) putOff(d *client.Delivery, cause error) {
+	s.o.Log.Error("a message is damaged and is not delivered; it stays in its queue",
+		"queue", d.Queue, "offset", d.Offset, "err", cause)
+	_ = d.ReleaseAfter(context.Background(), damagedDelay) // it fails only if the delivery has ended
+}
+
+// giveBack ends a delivery that the client has not got. cause is the error of its body, or nil.
+func (ch *channel) giveBack(o openDelivery, cause error) {
+	if isDamaged(cause) {
+		ch.conn.server.putOff(o.delivery, cause)
+	} else {
+		_ = o.delivery.Withdraw(context.Background()) // it fails only if the delivery has ended
+	}
+	ch.endDeliveries(o)
+}
+
+// awaitBody waits until the writer is done with the subscription's last large body, which the next delivery would
+// cancel. A connection that closes has closeTimeout to take it.
+func (ch *channel) awaitBody(s *subscription) {
+	ch.deliveryMu.Lock()
+	streaming := s.streaming
+	ch.deliveryMu.Unlock()
+	if streaming == nil {
+		return
+	}
+	select {
+	case <-streaming:
+		return
+	case <-ch.conn.ctx.Done():
+	}
+	select {
+	case <-streaming:
+	case <-time.After(closeTimeout):
+	}
+}

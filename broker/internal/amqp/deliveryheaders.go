@@ -1,0 +1,119 @@
+package amqp
+
+import (
+	"slices"
+
+	"weida/broker/client"
+	"weida/broker/internal/amqp/frame"
+	"weida/broker/internal/amqp/properties"
+	"weida/broker/wire"
+	"weida/internal/deaths"
+)
+
+// This file has what a consumer learns of a message's way: its exchange and routing key, its deaths and its attempts.
+
+// envelopeOf returns a delivery's envelope without its tag. list has the message's deaths.
+func (c *connection) envelopeOf(d *client.Delivery, list []deaths.Death) envelope {
+	exchange, key := d.Headers.Get(wire.HeaderExchange), d.Headers.Get(wire.HeaderRoutingKey)
+	// A dead-letter exchange replaces these headers. A dead-letter queue does not, and stands for the default exchange.
+	if len(list) > 0 && list[0].Exchange == exchange && list[0].RoutingKey == key && list[0].Queue != d.Queue {
+		exchange = ""
+	}
+	e := envelope{redelivered: d.Redelivered()}
+	e.exchange, e.key = c.routeOf(exchange, key, d.Queue)
+	return e
+}
+
+// routeOf returns the exchange and the routing key with which a message has reached a queue, as the client names them.
+func (c *connection) routeOf(exchange, key, queue string) (localExchange, localKey string) {
+	if exchange == "" {
+		return "", c.localName(queue)
+	}
+	return c.localName(exchange), key
+}
+
+// appendProperties appends the encoded properties of a delivery.
+func (c *connection) appendProperties(dst []byte, d *client.Delivery, list []deaths.Death) []byte {
+	start := len(dst)
+	dst = properties.Append(dst, d.Headers)
+	if len(list) == 0 && d.Attempt == 1 {
+		return dst
+	}
+	p, err := frame.ParseProperties(dst[start:])
+	if err != nil { // they have more values than the listener reads
+		return dst
+	}
+	if len(list) > 0 {
+		c.addDeaths(&p, list)
+	}
+	if d.Attempt > 1 {
+		p.Headers = p.Headers.With("x-delivery-count", frame.Int(int64(d.Attempt-1)))
+	}
+	return p.Append(dst[:start])
+}
+
+// addDeaths writes the headers of a dead letter. It continues the x-death of a message that a client has published
+// again, because retry loops count on that. A dead letter does not expire, so its expiration moves into x-death.
+func (c *connection) addDeaths(p *frame.Properties, list []deaths.Death) {
+	stated, _ := p.Headers.Get("x-death")
+	earlier, _ := stated.Array()
+	first := deaths.First(list)
+	entries := make([]frame.Value, len(list))
+	for i, d := range list {
+		queue, reason := c.localName(d.Queue), deathReason(d.Reason)
+		count := int64(d.Count)
+		if at := slices.IndexFunc(earlier, func(v frame.Value) bool { return isDeathIn(v, queue, reason) }); at >= 0 {
+			n, _ := fieldOf(earlier[at], "count").Int()
+			count = max(count, count+n) // neither a negative count nor an overflow lowers it
+			earlier = slices.Delete(earlier, at, at+1)
+		}
+		exchange, key := c.routeOf(d.Exchange, d.RoutingKey, d.Queue)
+		entry := frame.Table{
+			{Name: "count", Value: frame.Int(count)},
+			{Name: "reason", Value: frame.String(reason)},
+			{Name: "queue", Value: frame.String(queue)},
+			{Name: "time", Value: frame.Timestamp(d.Time / 1000)},
+			{Name: "exchange", Value: frame.String(exchange)},
+			{Name: "routing-keys", Value: frame.Array(frame.String(key))},
+		}
+		if d == first && p.Expiration != "" {
+			entry = entry.With("original-expiration", frame.String(p.Expiration))
+		}
+		entries[i] = frame.Nested(entry)
+	}
+	p.Expiration, p.Flags = "", p.Flags&^frame.HasExpiration
+	p.Headers = p.Headers.With("x-death", frame.Array(append(entries, earlier...)...))
+	if _, stated := p.Headers.Get("x-first-death-queue"); !stated {
+		p.Headers = c.withDeath(p.Headers, "x-first-death-", first)
+	}
+	p.Headers = c.withDeath(p.Headers, "x-last-death-", list[0])
+}
+
+// withDeath returns the headers with three that describe one death.
+func (c *connection) withDeath(h frame.Table, prefix string, d deaths.Death) frame.Table {
+	h = h.With(prefix+"queue", frame.String(c.localName(d.Queue)))
+	h = h.With(prefix+"reason", frame.String(deathReason(d.Reason)))
+	return h.With(prefix+"exchange", frame.String(c.localName(d.Exchange)))
+}
+
+// deathReason returns RabbitMQ's name for a reason.
+func deathReason(reason string) string {
+	if reason == wire.ReasonMaxAttempts {
+		return "delivery_limit"
+	}
+	return reason
+}
+
+// isDeathIn reports whether an entry of x-death has a queue and a reason.
+func isDeathIn(entry frame.Value, queue, reason string) bool {
+	q, _ := fieldOf(entry, "queue").Text()
+	r, _ := fieldOf(entry, "reason").Text()
+	return q == queue && r == reason
+}
+
+// fieldOf returns a field of a table. The value is void if there is no such field, or no table.
+func fieldOf(table frame.Value, name string) frame.Value {
+	t, _ := table.Table()
+	v, _ := t.Get(name)
+	return v
+}
