@@ -126,6 +126,7 @@ func (q *Queue) Start(firstSession uint64) error {
 	if q.Replicated() || q.Leadership().Local == nil { // a replica that joins a group has no role yet
 		return nil
 	}
+	q.graceLifetime()
 	l := q.leftovers(firstSession)
 	q.sessions.skipTo(l.above)
 	detachAll := queue.Command{Kind: queue.DetachBelow, Session: l.above}
@@ -192,7 +193,9 @@ func (m *Machine) becomeLeader(self raftstore.Leader, term raftstore.Term) {
 	if (l.attached || l.leased) && q.Replicated() && q.clock.ticked.Load() {
 		q.suspend(&l, firstOwn)
 	}
+	q.graceLifetime()
 	q.leader.set(t, self, term)
+	m.announceUnused()
 	if !q.Replicated() {
 		return // Start cleans up for an owner
 	}
@@ -222,7 +225,7 @@ func (m *Machine) stepDown(t *LeaderTerm, leader raftstore.Leader, term raftstor
 		m.stopGrace()
 		m.stopGrace = nil
 	}
-	m.leading = false
+	m.leading, m.unusedUntil = false, 0
 	m.pacer.reset()
 	m.appended = slices.DeleteFunc(m.appended, func(p *proposal) bool {
 		switch {

@@ -23,14 +23,15 @@ type Machine struct {
 	// marks are those of the last Moved, except that Committed never falls and Held is the last one seen as leader.
 	marks raftstore.Marks
 
-	appended []*proposal     // have an entry and are not finished; in index order
-	waiting  replicaWait     // are committed and want more replicas
-	settles  []pendingSettle // in index order
-	pacer    assignPacer
-	missed   missedEntries
-	watched  timeWatch
-	loss     *appliedLoss   // nil unless one waits to be logged
-	effects  []queue.Effect // of the command being applied
+	appended    []*proposal     // have an entry and are not finished; in index order
+	waiting     replicaWait     // are committed and want more replicas
+	settles     []pendingSettle // in index order
+	pacer       assignPacer
+	missed      missedEntries
+	watched     timeWatch
+	unusedUntil uint64         // as Options.Unused was last told; 0 for never
+	loss        *appliedLoss   // nil unless one waits to be logged
+	effects     []queue.Effect // of the command being applied
 }
 
 // pendingSettle is the answer to a settle. It is sent when the settle's entry is as durable as the queue is.
@@ -273,6 +274,7 @@ func (m *Machine) Moved(marks raftstore.Marks) {
 	m.continueAssigning(durable)
 	q.proposer.signalProgress()
 	m.announceMove()
+	m.announceUnused()
 	if q.closing.Load() && q.Drained().Left == 0 {
 		q.o.Changed(uint64(q.o.ID))
 	}

@@ -199,19 +199,31 @@ func (m *Mover) recovered() {
 // beginDeadLetters begins a move to the dead-letter queue, unless all dead messages are unfit. It does so only once
 // that queue takes a producer: until then the messages can be purged, and the policy can name another queue.
 func (m *Mover) beginDeadLetters(ctx context.Context) (begun bool, _ *moveFailure) {
-	target, f := m.deadLetterQueue()
-	if f != nil {
-		return false, f
-	}
-	req := m.selectDead(&target)
+	target, req, f := m.nextDeadLetters()
 	if req == nil {
-		return false, nil
-	}
-	if f := m.open(ctx, &target); f != nil {
 		return false, f
+	}
+	if f := m.open(ctx, target); f != nil {
+		return false, f
+	}
+	if m.q.proposer.reached(control.MaintenanceVersion) {
+		req.Stamp.Time = m.q.o.WallClock().UnixMilli()
 	}
 	_, f = m.begin(ctx, req)
 	return true, f
+}
+
+// nextDeadLetters returns the target and the request of the next move. The request is nil if no message can be moved.
+func (m *Mover) nextDeadLetters() (*control.Queue, *queue.MoveRequest, *moveFailure) {
+	if r := m.newRouter(); r != nil {
+		target, req := r.selectDead()
+		return target, req, nil
+	}
+	target, f := m.deadLetterQueue()
+	if f != nil {
+		return nil, nil, f
+	}
+	return &target, m.selectDead(&target), nil
 }
 
 // deadLetterQueue returns the queue to which a move of dead messages may begin now.

@@ -95,7 +95,7 @@ func TestRestoredDeadMessageKeepsItsReason(t *testing.T) {
 			deadLetterHeaders("q", "9", "expired", "0"), deadLetterHeaders("q", "0", "rejected", "1"),
 		},
 	} {
-		if got := movedHeaders("q", c.m, slices.Clone(c.own), false); !slices.Equal(got, c.want) {
+		if got := movedHeaders("q", c.m, slices.Clone(c.own), new(queue.MoveStamp)); !slices.Equal(got, c.want) {
 			t.Errorf("%v became %v, want %v", c.own, got, c.want)
 		}
 	}

@@ -33,7 +33,7 @@ func (m *Mover) advance(ctx context.Context) *moveFailure {
 		return failure(wire.NotReady, "this node has not learned of the target of the move yet, uid %d", move.Target)
 	case move.Redrive:
 		return m.transfer(ctx, &move, &target)
-	case target.Metadata.Name != m.q.Delivery().DeadLetterQueue || m.denied(target.Metadata.Name) != nil:
+	case !m.stillLeadsTo(&move, &target):
 		f := m.leave(ctx, &move, &target)
 		if f != nil {
 			f.text += "; it gets no more dead letters, but must first confirm which messages it has, or be deleted"
@@ -122,7 +122,7 @@ func (m *Mover) publish(ctx context.Context, move *queue.Move) (confirmed uint64
 		_, ttl := msg.Remaining(m.q.Time()) // a dead message has none
 		bodies = append(bodies, body)
 		m.stream.Send(ctx, MoveMessage{
-			Seq: msg.TargetSeq, Low: move.Seq, Headers: movedHeaders(m.q.o.Name, &msg.Message, headers, move.Redrive),
+			Seq: msg.TargetSeq, Low: move.Seq, Headers: movedHeaders(m.q.o.Name, &msg.Message, headers, &move.Stamp),
 			TTL: duration(min(ttl, wire.DurationMax)), Length: int64(payloadLength(&msg.Message)), Body: body,
 		})
 	}

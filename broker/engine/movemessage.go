@@ -8,11 +8,15 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/deaths"
 )
 
 // movedHeaders returns the headers with which a message of the queue source reaches its target. They depend only on the
 // replicated state: the target refuses a repeated sequence whose headers differ.
-func movedHeaders(source string, m *queue.Message, own wire.Headers, redrive bool) wire.Headers {
+func movedHeaders(source string, m *queue.Message, own wire.Headers, stamp *queue.MoveStamp) wire.Headers {
+	if m.Dead == 0 {
+		return redrivenHeaders(own)
+	}
 	reason, attempts := m.Dead.String(), strconv.FormatUint(m.Attempt, 10)
 	if m.Dead == queue.DeadExpired && m.Attempt == 0 && own.Get(wire.HeaderOriginQueue) == source {
 		// The message was dead in a backup. A restore records why, and lets it expire at once.
@@ -20,15 +24,52 @@ func movedHeaders(source string, m *queue.Message, own wire.Headers, redrive boo
 			reason, attempts = r, a
 		}
 	}
-	headers := slices.DeleteFunc(own, func(h wire.Header) bool { return wire.IsDeadLetterHeader(h.Key) })
-	if redrive {
-		return headers
+	if stamp.Time != 0 {
+		own = withDeath(own, source, reason, stamp)
 	}
-	return append(headers,
+	return append(withoutOrigin(own),
 		wire.Header{Key: wire.HeaderOriginQueue, Value: source},
 		wire.Header{Key: wire.HeaderOriginOffset, Value: strconv.FormatUint(m.Offset, 10)},
 		wire.Header{Key: wire.HeaderReason, Value: reason},
 		wire.Header{Key: wire.HeaderAttempts, Value: attempts})
+}
+
+func withoutOrigin(h wire.Headers) wire.Headers {
+	return slices.DeleteFunc(h, func(h wire.Header) bool { return wire.IsDeadLetterHeader(h.Key) })
+}
+
+// withDeath counts a death in the headers, and records the dead-letter exchange. The four headers of a dead letter
+// describe a first death well enough, except for AMQP's consumers, who also expect its time.
+func withDeath(h wire.Headers, source, reason string, stamp *queue.MoveStamp) wire.Headers {
+	earlier := deaths.Of(h)
+	if _, amqp := h.Lookup(wire.HeaderAMQPProperties); earlier == nil && stamp.Exchange == "" && !amqp {
+		return h
+	}
+	list := deaths.Add(earlier, deaths.Death{
+		Queue: source, Reason: reason, Time: stamp.Time,
+		Exchange: h.Get(wire.HeaderExchange), RoutingKey: h.Get(wire.HeaderRoutingKey),
+	})
+	if h = withoutOrigin(h.With(deaths.Header, "")); stamp.Exchange != "" {
+		h = withRoute(h, stamp.Exchange, deadLetterKey(stamp, routingOf(h)))
+	}
+	return deaths.With(h, list)
+}
+
+// withRoute replaces the exchange and the routing key, unless the headers would exceed their limits.
+func withRoute(h wire.Headers, exchange, key string) wire.Headers {
+	if routed := h.With(wire.HeaderRoutingKey, key).With(wire.HeaderExchange, exchange); routed.Validate() == nil {
+		return routed
+	}
+	return h
+}
+
+// redrivenHeaders undoes what movedHeaders has added to a dead letter.
+func redrivenHeaders(h wire.Headers) wire.Headers {
+	list := deaths.Of(h)
+	if _, counted := h.Lookup(deaths.Header); counted && len(list) > 0 {
+		h = withRoute(h.With(deaths.Header, ""), list[0].Exchange, list[0].RoutingKey)
+	}
+	return withoutOrigin(h)
 }
 
 func isReason(s string) bool {

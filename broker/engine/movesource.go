@@ -56,13 +56,14 @@ func (s moveSource) holds(offset uint64) bool {
 	return present
 }
 
-// movedLength returns the length that a message has in its target, with the headers of a dead letter or a redrive.
+// movedLength returns the length that a message has in its target, with the headers of a dead letter or a redrive. It
+// leaves out what the stamp of a move adds.
 func (s moveSource) movedLength(m *queue.Message) uint64 {
 	headers, err := s.headersOf(m)
 	if err != nil {
 		return m.Length
 	}
-	return payloadLength(m) + uint64(len(movedHeaders(s.Name(), m, headers, m.Dead == 0).Append(nil)))
+	return payloadLength(m) + uint64(len(movedHeaders(s.Name(), m, headers, new(queue.MoveStamp)).Append(nil)))
 }
 
 // exceededLimit returns the field of the target's spec.limits that a message exceeds all by itself, or "".

@@ -26,6 +26,7 @@ const (
 type unfitSet struct {
 	unreadable map[uint64]*moveFailure // by offset
 	tooLarge   map[uint64]sizeRefusal  // by the uid of the target
+	unrouted   map[uint64]routedBy     // by offset: the keys that a dead-letter exchange has not led to a target
 
 	summary         string        // of the dead messages that the last selection left out
 	waited, retryAt time.Duration // since the last retry, and when the next one is due
@@ -106,6 +107,7 @@ func (m *Mover) retryUnfit() {
 	}
 	u.waited, u.retryAt = 0, min(2*u.waited, unfitRetryMax)
 	clear(u.tooLarge)
+	maps.DeleteFunc(u.unrouted, func(offset uint64, _ routedBy) bool { return !m.source.holds(offset) })
 	for _, offset := range slices.Sorted(maps.Keys(u.unreadable)) {
 		if msg, present := m.source.messageAt(offset); !present || m.source.isReadable(&msg) {
 			delete(u.unreadable, offset)

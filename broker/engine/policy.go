@@ -12,11 +12,16 @@ import (
 func PolicyOf(spec *control.QueueSpec) queue.Policy {
 	d := &spec.Delivery
 	ms := func(d control.Duration) uint64 { return notEarly(millis(time.Duration(d))) }
+	var autoDelete control.Duration
+	if spec.Lifetime.AutoDelete {
+		autoDelete = control.Duration(control.AutoDeleteAfter)
+	}
 	return queue.Policy{
 		MaxAttempts: d.MaxAttempts, BackoffInitial: ms(d.Backoff.Initial), BackoffMax: ms(d.Backoff.Max),
 		AckTimeout: ms(d.AckTimeout), TTL: ms(d.TTL), DeadLetter: d.KeepsDeadLetters(),
 		SingleActiveConsumer: d.SingleActiveConsumer,
 		Keys:                 spec.Deduplication.Keys, KeyWindow: ms(spec.Deduplication.Window),
+		AutoDelete: ms(autoDelete), Expires: ms(spec.Lifetime.Expires),
 	}
 }
 

@@ -42,6 +42,9 @@ type Options struct {
 	Observe func(e wire.Evidence, latency time.Duration, messages int)
 	// MoveDue, unless it is nil, is called on the shard while this node leads and Queue.MoveDue holds. It must not block.
 	MoveDue func(*Queue)
+	// Unused, unless it is nil, is called on the shard while this node leads, when Queue.UntilUnused has a new time. It
+	// must not block.
+	Unused func(*Queue)
 	// Lost, unless it is nil, is called on the shard when this node learns of a data-loss event. It must not block.
 	Lost func()
 }
@@ -62,7 +65,8 @@ type Queue struct {
 
 	clock       queueClock
 	timer       deadlineTimer
-	moveTrouble atomic.Pointer[string] // set by the Mover
+	moveTrouble atomic.Pointer[string]    // set by the Mover
+	keptUntil   atomic.Pointer[time.Time] // see graceLifetime
 
 	proposer proposer
 	leader   leaderState

@@ -183,7 +183,11 @@ func (s pollStream) Event(e queue.Effect) (backlog int) {
 	case queue.Assigned:
 		s.r.assigned(e)
 	case queue.Ended:
-		s.r.end(nil)
+		var err *wire.Error
+		if e.Reason == queue.Closed {
+			err = &wire.Error{Code: wire.QueueDeleted, Detail: UnusedDetail}
+		}
+		s.r.end(err)
 	case queue.SubscriptionsFull:
 		s.r.end(&wire.Error{Code: wire.TooManySubs, Detail: fmt.Sprintf(
 			"The limit is %d, and each waiting receive counts as one", queue.SubscriptionsMax)})

@@ -8,6 +8,10 @@ import (
 // attach gives a subscription to a session, and creates it if necessary. Its previous holder loses it. Its open
 // deliveries fail, unless the command resumes it.
 func (s *State) attach(c *Command, out []Effect) []Effect {
+	if s.lifetime.ended {
+		return append(out, Effect{Kind: Ended, Reason: Closed, Session: c.Session})
+	}
+	s.used(c.Kind == Attach && !IsPull(c.Subscription))
 	sub := s.subs.get(c.Subscription)
 	if c.Kind == Lease && c.Token != 0 && s.subs.leaseSettles.has(pollKey(c)) { // the withdrawal overtook the poll
 		return append(out, Effect{Kind: Ended, Session: c.Session})

@@ -42,6 +42,8 @@ const (
 	WithdrawCredit  // takes back the credit that Session has not used on Subscription
 	WithdrawPoll    // ends Identity's poll with Token, and withdraws its leases except for those in Seen
 	AcknowledgeLoss // marks the data-loss events up to Term as acknowledged
+	Keep            // counts as a use of the queue; its effect is Refused if the queue has ended
+	EndUnused       // ends the queue if it has been unused for as long as its policy allows; see lifetime.go
 )
 
 // Verb is how a delivery is settled.

@@ -79,7 +79,7 @@ func (c *Command) Append(dst []byte) []byte {
 		dst = varint.Append(append(dst, c.Identity[:]...), c.Session)
 	case AcknowledgeLoss:
 		dst = varint.Append(dst, c.Term)
-	default: // Publish and DetachAll have nothing but the kind
+	default: // Publish, DetachAll, Keep and EndUnused have nothing but the kind
 	}
 	if options {
 		dst = c.appendOptions(dst)
@@ -96,7 +96,7 @@ func Decode(b []byte) (c Command, err error) {
 		c.Kind = Kind(d.Byte())
 	}
 	switch c.Kind {
-	case Publish, DetachAll:
+	case Publish, DetachAll, Keep, EndUnused:
 	case Attach, Grant:
 		c.Subscription, c.Session, c.Limit = d.text(), d.Uint(), d.Uint()
 	case Detach, WithdrawCredit:

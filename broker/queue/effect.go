@@ -20,7 +20,7 @@ const (
 	ProducersFull                           // Session's producer was not registered: there are ProducersMax
 	RetiredProducer                         // Session's producer is retired; Slot is 0 if it was unknown
 	Purged                                  // Session's purge removed Count messages; Left are unsettled or moving
-	Ended                                   // Session's subscription was deleted
+	Ended                                   // Session's subscription was deleted; with Reason Closed, the queue has ended
 	TimedOut                                // Session's delivery of Offset, Attempt passed its deadline
 	MoveBegun                               // Session's move of Count messages starts at sequence Seq; 0: no change
 	MoveEnded                               // Session's EndMove or AbortMove applied to Count messages

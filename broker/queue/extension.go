@@ -33,6 +33,7 @@ const (
 	tagCompressed    extension.Tag = 13 // of a publish: Codec, Length and Digest
 	tagKey           extension.Tag = 14 // of a publish
 	tagPriority      extension.Tag = 15 // of a publish
+	tagMoveStamp     extension.Tag = 16 // MoveRequest.Stamp
 )
 
 // ClusterVersion returns the lowest cluster version at which the command may be written.
@@ -44,7 +45,7 @@ func (c *Command) ClusterVersion() uint32 {
 		return maintenanceVersion
 	case c.TrustedOrigin || c.Age != 0 || c.Dead != 0 || c.Codec != 0 || c.Move != nil && c.Move.Dead || c.keyed():
 		return maintenanceVersion
-	case c.Priority != 0:
+	case c.Priority != 0 || c.stamped():
 		return maintenanceVersion
 	case c.Kind > withOptions || c.hasOptions():
 		return deliveryVersion
@@ -55,6 +56,8 @@ func (c *Command) ClusterVersion() uint32 {
 }
 
 func (c *Command) suspendsOne() bool { return c.Kind == Suspend && c.Subscription != "" }
+
+func (c *Command) stamped() bool { return c.Move != nil && c.Move.Stamp != MoveStamp{} }
 
 func (c *Command) keyed() bool { return c.Key != [16]byte{} }
 
@@ -95,6 +98,9 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 		w.Bytes(tagKey, c.Key[:])
 	}
 	w.Uint(tagPriority, uint64(c.Priority))
+	if c.stamped() {
+		w.Bytes(tagMoveStamp, c.Move.Stamp.append(nil))
+	}
 	return w.Finish()
 }
 
@@ -144,6 +150,8 @@ func (c *Command) decodeExtensions(d *decoder) {
 			priority := value.Uint()
 			c.Priority = uint8(priority)
 			valid = priority != 0 && priority <= priorityMax && c.publishes()
+		case tagMoveStamp:
+			valid = c.decodeStamp(&value)
 		default:
 			return f.Unknown()
 		}
@@ -183,6 +191,8 @@ var snapshotFields = []snapshotField{
 	{13, "repeated keys", func(s *State, add addValue) { s.keys.writeRepeats(add) }, (*Restorer).repeats},
 	{14, "sequences of repeats", func(s *State, add addValue) { s.producers.writeRepeated(add) }, (*Restorer).repeatedSeq},
 	{15, "priorities", func(s *State, add addValue) { s.backlog.priorities.write(add) }, (*Restorer).priorityBlock},
+	{16, "the stamp of the move", func(s *State, add addValue) { s.move.stamp.write(add) }, (*Restorer).moveStamp},
+	{17, "lifetime", func(s *State, add addValue) { s.lifetime.write(add) }, (*Restorer).lifetime},
 }
 
 // ClusterVersion returns a cluster version that the commands which produced this state must have reached.

@@ -2,9 +2,12 @@ package queue
 
 import (
 	"cmp"
+	"encoding/binary"
 	"slices"
 	"strconv"
 	"strings"
+
+	"weida/internal/varint"
 )
 
 // MoveMax limits the messages of one move.
@@ -26,7 +29,53 @@ type MoveRequest struct {
 	// dead messages. Either way it takes the lowest MoveMax.
 	Offsets []uint64
 	// Dead says that Offsets are the dead messages to move. Those that are not dead are left out.
-	Dead bool
+	Dead  bool
+	Stamp MoveStamp
+}
+
+// MoveStamp is what the headers of a move's dead letters take from outside the queue. It is in the log because every
+// leader must publish the same headers. Any value but zero needs cluster version 7.
+type MoveStamp struct {
+	Time     int64  // of day, in milliseconds since 1970
+	Exchange string // the dead-letter exchange, or ""
+	// RoutingKey is the key in Exchange of the messages that have none of their own, or with Fixed of all.
+	RoutingKey string
+	Fixed      bool
+}
+
+func (m *MoveStamp) append(b []byte) []byte {
+	b = binary.AppendVarint(b, m.Time)
+	for _, text := range []string{m.Exchange, m.RoutingKey} {
+		b = append(varint.Append(b, uint64(len(text))), text...)
+	}
+	return varint.AppendBool(b, m.Fixed)
+}
+
+func (d *decoder) moveStamp() MoveStamp {
+	return MoveStamp{d.Int(), string(d.Take(d.Uint())), string(d.Take(d.Uint())), d.Bool()}
+}
+
+// decodeStamp reports whether the stamp is valid.
+func (c *Command) decodeStamp(d *decoder) bool {
+	if c.Kind == BeginMove {
+		c.Move.Stamp = d.moveStamp()
+	}
+	return c.stamped()
+}
+
+func (m *MoveStamp) write(add addValue) {
+	if *m != (MoveStamp{}) {
+		add(m.append(nil))
+	}
+}
+
+func (r *Restorer) moveStamp(d *decoder) string {
+	m := &r.s.move
+	before := m.stamp
+	if m.stamp = d.moveStamp(); before != (MoveStamp{}) || m.stamp == (MoveStamp{}) || len(m.messages) == 0 {
+		return "it is empty or repeated, or no move is under way"
+	}
+	return ""
 }
 
 // Move is the move under way. A command changes it only by ending its first messages, or all.
@@ -35,6 +84,7 @@ type Move struct {
 	Seq      uint64 // the first sequence; it names the move in EndMove and AbortMove
 	Redrive  bool
 	Messages []MovedMessage // in order of offset and of sequence
+	Stamp    MoveStamp
 }
 
 // MovedMessage is a message of a move.
@@ -48,6 +98,7 @@ type MovedMessage struct {
 type move struct {
 	lastSeq  uint64 // the highest sequence given out
 	target   uint64
+	stamp    MoveStamp
 	messages []moved // none if no move is under way; the elements are never changed, because views share them
 }
 
@@ -64,18 +115,18 @@ func (m *move) find(offset uint64) (int, bool) {
 }
 
 // begin starts a move of messages. Their sequences are at least seq.
-func (m *move) begin(target, seq uint64, messages []moved) {
+func (m *move) begin(req *MoveRequest, seq uint64, messages []moved) {
 	seq = min(max(m.lastSeq+1, seq), seqMax+1)
 	for i := range messages {
 		messages[i].seq = seq + uint64(i)
 	}
-	*m = move{lastSeq: messages[len(messages)-1].seq, target: target, messages: messages}
+	*m = move{lastSeq: messages[len(messages)-1].seq, target: req.Target, stamp: req.Stamp, messages: messages}
 }
 
 // keep replaces the messages of the move. Without any, the move is over.
 func (m *move) keep(messages []moved) {
 	if m.messages = messages; len(messages) == 0 {
-		m.target, m.messages = 0, nil
+		*m = move{lastSeq: m.lastSeq}
 	}
 }
 
@@ -101,7 +152,7 @@ func (s *State) Move() (m Move, ok bool) {
 	if len(list) == 0 {
 		return Move{}, false
 	}
-	m = Move{s.move.target, list[0].seq, list[0].reason == 0, make([]MovedMessage, len(list))}
+	m = Move{s.move.target, list[0].seq, list[0].reason == 0, make([]MovedMessage, len(list)), s.move.stamp}
 	for i, x := range list {
 		stored, _ := s.backlog.present.get(x.offset)
 		m.Messages[i] = MovedMessage{s.describe(x.offset, stored), x.seq}
@@ -126,7 +177,7 @@ func (s *State) beginMove(c *Command, out []Effect) []Effect {
 		list = s.backlog.takeDead(s.backlog.firstDead())
 	}
 	if len(list) > 0 {
-		s.move.begin(c.Move.Target, c.Seq, list)
+		s.move.begin(c.Move, c.Seq, list)
 		e.Seq, e.Count = list[0].seq, uint64(len(list))
 	}
 	return append(out, e)

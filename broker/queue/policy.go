@@ -18,6 +18,8 @@ type Policy struct {
 	SingleActiveConsumer       bool   // only the subscription that has been attached longest gets messages
 	// Keys and KeyWindow bound how many idempotency keys the queue remembers, and for how long. 0 means the default.
 	Keys, KeyWindow uint64
+	// Expires is how long the queue may be unused. AutoDelete is the same once it has had a consumer. 0 means for ever.
+	AutoDelete, Expires uint64
 }
 
 // addedPolicyFields lists the fields of Policy that its fixed layout lacks. A row gives a field its encoding in
@@ -33,6 +35,16 @@ var addedPolicyFields = extension.Numbers[Policy]{
 		Get: func(p *Policy) uint64 { return p.KeyWindow },
 		Set: func(p *Policy, v uint64) { p.KeyWindow = v },
 	},
+	{
+		Tag: 3, Name: "autoDelete", Version: maintenanceVersion,
+		Get: func(p *Policy) uint64 { return p.AutoDelete },
+		Set: func(p *Policy, v uint64) { p.AutoDelete = v },
+	},
+	{
+		Tag: 4, Name: "expires", Version: maintenanceVersion,
+		Get: func(p *Policy) uint64 { return p.Expires },
+		Set: func(p *Policy, v uint64) { p.Expires = v },
+	},
 }
 
 // Policy returns what the last SetPolicy set.
@@ -45,7 +57,11 @@ func (s *State) setPolicy(p Policy) {
 	if s.policy.TTL == 0 && p.TTL != 0 {
 		s.expiries.ttlSince = s.clock.now
 	}
+	before := s.policy
 	s.policy = p
+	if p.AutoDelete != before.AutoDelete || p.Expires != before.Expires {
+		s.restartLifetime()
+	}
 	s.forgetKeys()
 	if p.AckTimeout == 0 || uint64(s.subs.deadlines.len) == s.subs.unsettled {
 		return

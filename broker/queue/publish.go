@@ -44,7 +44,9 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 	if c.keyed() && e.Reason == 0 {
 		s.checkKey(c, p, &e)
 	}
-	if e.Kind == Refused && e.Reason == 0 {
+	if e.Kind == Refused && e.Reason == 0 && s.lifetime.ended {
+		e.Reason = Closed
+	} else if e.Kind == Refused && e.Reason == 0 {
 		e.Reason = s.limits.refusal(&b.present, m.length)
 	}
 	if e.Kind == Duplicate || e.Reason != 0 {

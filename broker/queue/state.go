@@ -13,6 +13,7 @@ type State struct {
 	keys      keyTable
 	move      move
 	losses    losses
+	lifetime  lifetime
 
 	counts Counts // In, Ready, Unsettled, Delayed, Dead and Bytes are derived from the parts
 	limits limits
@@ -75,6 +76,11 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 		return out
 	case AcknowledgeLoss:
 		s.losses.acknowledge(c.Term)
+		return out
+	case Keep:
+		return s.keep(out)
+	case EndUnused:
+		s.endUnused()
 		return out
 	case Purge:
 		return s.purge(&c, out)

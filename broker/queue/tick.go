@@ -13,7 +13,7 @@ const TickInterval = 1000
 func (s *State) NextDeadline() (ms uint64, ok bool) {
 	_, byPolicy := s.nextExpiryByPolicy()
 	ms = min(s.subs.deadlines.least(), s.backlog.delays.due.least(), s.expiries.running.least(), byPolicy, s.keysEnd())
-	if ms == math.MaxUint64 {
+	if ms = min(ms, s.nextUnusedTick()); ms == math.MaxUint64 {
 		return 0, false
 	}
 	return ms, true
@@ -36,6 +36,9 @@ func (s *State) tick(c *Command, out []Effect) []Effect {
 		s.clock.now, s.clock.wall = now, c.Wall
 	case now == s.clock.now:
 		s.clock.wall = c.Wall
+	}
+	if s.awaitsTick() {
+		s.lifetime.unusedSince = s.clock.now
 	}
 	s.forgetKeys()
 	s.subs.leaseSettles.age(s.clock.now)

@@ -9,6 +9,7 @@
 //   - [Replicas] opens, closes, sets aside and destroys the replicas of queues. [Queues] lists the open ones.
 //   - reconcilerRuntime and connectorRuntime carry out the decisions of the reconciler in package control.
 //   - [Movers] moves dead letters to their dead-letter queues, and back.
+//   - expirer deletes the queues that have been unused for longer than their lifetime allows.
 //   - orphans removes the producer ids and subscriptions of deleted queues and connectors.
 //   - [Revocations] takes back the deliveries of clients that have lost their permission.
 //   - versionKeeper raises the cluster version.
@@ -102,6 +103,7 @@ type Manager struct {
 	linker     linker
 	fence      fence
 	connectors *connectorRuntime
+	expirer    *expirer
 }
 
 // New reads the node's files and finds its place among the seeds. It starts nothing.
@@ -133,10 +135,11 @@ func New(c Config) (_ *Manager, err error) {
 		registry: m.Registry, queues: m.Queues, client: moverClient{options: c.Client},
 		orphans: orphans{m.Registry, m.Queues, m.SharedIdentity()},
 	}
+	m.expirer = &expirer{registry: m.Registry, queues: m.Queues, catchUp: m.CatchUp}
 	m.Revocations = newRevocations(m.Queues)
 	m.Replicas = &Replicas{
 		self: m.self, dir: c.Dir, store: c.Store, registry: m.Registry, queues: m.Queues, alone: m.Peers == nil,
-		version: m.versions.version, observe: c.Observe, moveDue: m.Movers.due,
+		version: m.versions.version, observe: c.Observe, moveDue: m.Movers.due, unused: m.expirer.watch,
 		changed: func(uid uint64) {
 			m.Registry.Wake(uid)
 			m.Revocations.schedule(uid)
@@ -244,6 +247,7 @@ func (m *Manager) Start(l *endpoint.Listener) {
 	}
 	m.tasks.run(m.Registry.Reconcile)
 	m.Movers.start()
+	m.expirer.start()
 }
 
 // Go runs f as background work. Its context ends with Stop.
@@ -251,6 +255,7 @@ func (m *Manager) Go(f func(context.Context)) { m.tasks.run(f) }
 
 // Stop ends the background work and waits for it. The links stay up.
 func (m *Manager) Stop() {
+	m.expirer.stop()
 	m.Movers.stop()
 	m.tasks.stop()
 }

@@ -32,6 +32,7 @@ type Replicas struct {
 	version  func() uint32
 	observe  func(wire.Evidence, time.Duration, int) // may be nil
 	moveDue  func(*engine.Queue)
+	unused   func(*engine.Queue)
 	changed  func(uid uint64)
 
 	caughtUp atomic.Bool // the registry has caught up with the control leader since the node started
@@ -134,7 +135,7 @@ func (r *Replicas) openLog(k *control.Queue, row *control.Replica, earlier *engi
 	q := engine.New(engine.Options{
 		Name: k.Metadata.Name, ID: raftstore.GroupID(k.Metadata.UID), Spec: k.Spec, Replica: row.Replica,
 		Owned: row.Owner, Log: r.dir.Log, Clock: SystemClock{}, Changed: r.changed,
-		ClusterVersion: r.version, Observe: r.observe, MoveDue: r.moveDue,
+		ClusterVersion: r.version, Observe: r.observe, MoveDue: r.moveDue, Unused: r.unused,
 		Lost: r.LossTimes.recorder(k.Metadata.UID),
 	})
 	if earlier != nil {

@@ -126,6 +126,7 @@ func (r *Registry) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.
 		result = r.state.Apply(uint64(i), c)
 		if r.reconciler != nil {
 			r.unreported = append(r.unreported, appliedEntry{i, c, result})
+			r.logUnbound(&c)
 		}
 	}
 	if v := r.state.ClusterVersion(); r.clusterVersion.Swap(v) != v {
@@ -134,6 +135,19 @@ func (r *Registry) Apply(t raftstore.Term, i raftstore.Index, items []raftstore.
 	if overwritten := r.changes.apply(t, i, result); len(overwritten) > 0 {
 		r.finish(ErrNotLeader, overwritten...)
 		r.proposeWaiting()
+	}
+}
+
+// logUnbound logs, on the leader, the auto-delete exchanges that the last entry has deleted with their last binding.
+func (r *Registry) logUnbound(c *control.Command) {
+	if !r.leadership.Leads {
+		return
+	}
+	changes, _ := r.state.Changes(r.state.Version()-1, control.HistoryMax)
+	for _, x := range changes {
+		if x.Exchange != nil && x.Event == control.Deleted && (c.Mutation == nil || c.Mutation.Name != x.Name) {
+			r.log.Info("auto-delete exchange deleted with its last binding", "exchange", x.Name)
+		}
 	}
 }
 

@@ -395,6 +395,10 @@ func (c *consumer) eventFrame(ctx context.Context, stream io.Writer, buf []byte,
 		c.fail(&wire.Error{Code: wire.TooManySubs, Detail: fmt.Sprintf("The limit is %d", queue.SubscriptionsMax)})
 		return buf, nil
 	case queue.Ended:
+		if e.Reason == queue.Closed {
+			c.fail(&wire.Error{Code: wire.QueueDeleted, Detail: engine.UnusedDetail})
+			return buf, nil
+		}
 		c.fail(&wire.Error{Code: wire.Unsubscribed, Detail: "Its id was " + quote(c.engine.Subscription())})
 		return buf, nil
 	case queue.TimedOut:

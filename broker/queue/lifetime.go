@@ -1,0 +1,109 @@
+package queue
+
+import (
+	"math"
+	"slices"
+
+	"weida/internal/varint"
+)
+
+// A policy may limit how long a queue is unused. The leader then proposes EndUnused, and only afterwards has the queue
+// deleted. The log orders that command with every use, so a queue that is in use is never deleted.
+
+// lifetime is the state of that limit. It is zero while the policy has none.
+type lifetime struct {
+	consumed bool // a consumer has been attached, and the policy has AutoDelete
+	ended    bool // the queue takes no consumer and no message
+	// unusedSince is the time of the first Tick after the last use, or 0. The time of the use itself may be far behind,
+	// because the commands that remove the consumers of an earlier leader precede the new leader's first Tick.
+	unusedSince uint64
+}
+
+// unusedMax returns how long the queue may be unused, or 0 for ever.
+func (s *State) unusedMax() uint64 {
+	p := &s.policy
+	if s.lifetime.consumed && (p.Expires == 0 || p.AutoDelete < p.Expires) {
+		return p.AutoDelete
+	}
+	return p.Expires
+}
+
+func (s *State) inUse() bool {
+	attached := func(sub *subscription) bool { return sub.session != 0 }
+	return s.subs.unsettled > 0 || slices.ContainsFunc(s.subs.list, attached)
+}
+
+func (sub *subscription) isConsumer() bool { return sub.session != 0 && !sub.poll && !IsPull(sub.id) }
+
+// used records a use. consumer says that it is by a consumer.
+func (s *State) used(consumer bool) {
+	s.lifetime.unusedSince = 0
+	s.lifetime.consumed = s.lifetime.consumed || consumer && s.policy.AutoDelete != 0
+}
+
+// awaitsTick reports whether the time without use has yet to begin with a Tick.
+func (s *State) awaitsTick() bool {
+	return s.unusedMax() != 0 && s.lifetime.unusedSince == 0 && !s.inUse()
+}
+
+// nextUnusedTick returns the queue time at which the lifetime needs a Tick.
+func (s *State) nextUnusedTick() uint64 {
+	if s.awaitsTick() {
+		return s.clock.now + 1
+	}
+	return math.MaxUint64
+}
+
+// restartLifetime is called after the policy's limits have changed. The deletion that an EndUnused has prepared is then
+// refused, because it names the former spec.
+func (s *State) restartLifetime() {
+	consumed := s.lifetime.consumed || slices.ContainsFunc(s.subs.list, (*subscription).isConsumer)
+	s.lifetime = lifetime{}
+	s.used(consumed)
+}
+
+// UnusedUntil returns the queue time from which EndUnused takes effect, unless the queue is used before. ok is false
+// while it is in use, has no such limit, or holds messages that wait for a move.
+func (s *State) UnusedUntil() (ms uint64, ok bool) {
+	if s.lifetime.unusedSince == 0 || !s.lifetime.ended && (s.Moving() != 0 || s.CanMove()) {
+		return 0, false
+	}
+	return s.lifetime.unusedSince + min(s.unusedMax(), durationMax), true
+}
+
+// Ended reports whether an EndUnused has taken effect.
+func (s *State) Ended() bool { return s.lifetime.ended }
+
+func (s *State) endUnused() {
+	if at, ok := s.UnusedUntil(); ok && at <= s.clock.now {
+		s.lifetime.ended = true
+	}
+}
+
+func (s *State) keep(out []Effect) []Effect {
+	if s.lifetime.ended {
+		return append(out, Effect{Kind: Refused, Reason: Closed})
+	}
+	s.used(false)
+	return out
+}
+
+func (l *lifetime) write(add addValue) {
+	if *l != (lifetime{}) {
+		add(varint.Append(varint.AppendBool(varint.AppendBool(nil, l.consumed), l.ended), l.unusedSince))
+	}
+}
+
+func (r *Restorer) lifetime(d *decoder) string {
+	s, l := &r.s, lifetime{d.Bool(), d.Bool(), d.Uint()}
+	before := s.lifetime
+	switch s.lifetime = l; {
+	case before != lifetime{} || l == lifetime{}:
+		return "it is empty or repeated"
+	case l.consumed && s.policy.AutoDelete == 0 || l.unusedSince != 0 && s.unusedMax() == 0:
+		return "the policy has no such limit"
+	case l.ended && l.unusedSince == 0 || l.unusedSince > s.clock.now || l.unusedSince != 0 && s.inUse():
+		return "the queue has not been unused since that time"
+	}
+	return ""
+}
