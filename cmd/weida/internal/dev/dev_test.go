@@ -25,3 +25,14 @@ func TestDevNodeWithoutAdminPort(t *testing.T) {
 		t.Error(out.String())
 	}
 }
+
+// A user who has turned off messages without a key gets no guest by an upgrade.
+func TestAMQPIsAddedOnlyWithKeylessMessages(t *testing.T) {
+	t.Parallel()
+	for _, keyless := range []bool{false, true} {
+		f := nodefile.File{AdminMessages: &keyless}
+		if added, err := addAMQP(&f); err != nil || added != keyless || (f.AMQP != nil) != keyless {
+			t.Errorf("with adminMessages %t: %+v, %v", keyless, f.AMQP, err)
+		}
+	}
+}
