@@ -88,6 +88,7 @@ func (n *Node) serveAMQP(port net.Listener, keys apiKeys) {
 		Node: n.c.Name, Version: n.c.Version.Version, ClusterID: n.clusterID, Log: n.c.Log.With("port", "amqp"),
 		Access: n.access, Dial: n.dialAs, CheckVersion: n.checkAMQPVersion, Router: n.router,
 		Read: n.cluster.Registry.Read, Changed: n.cluster.Registry.Changed, CatchUp: n.cluster.CatchUp,
+		AuditDenial: n.ports.handlers.AuditDenial,
 		Login: func(ctx context.Context, from, name, token string) (httpapi.Caller, error) {
 			return n.ports.handlers.Login(ctx, keys, from, name, token)
 		},

@@ -46,6 +46,13 @@ func (ch *channel) fail(err error) {
 		return
 	}
 	c.server.counters.channelErrors.Add(1)
+	if e.Code == frame.AccessRefused {
+		method := "channel" // an open consumer has lost its permission
+		if e.Method != 0 {
+			method = e.Method.String()
+		}
+		c.server.o.AuditDenial(c.caller, c.remoteAddr(), method, e.Reason)
+	}
 	ch.cancel()
 	go func() { // the client may never answer
 		c.turn.Lock()

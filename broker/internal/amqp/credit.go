@@ -25,7 +25,9 @@ type credit struct {
 
 func newCredit() credit { return credit{size: windowBytes / 16} }
 
-func (c *credit) window() uint64 { return uint64(min(max(windowBytes/max(c.size, 1), windowMin), windowMax)) }
+func (c *credit) window() uint64 {
+	return uint64(min(max(windowBytes/max(c.size, 1), windowMin), windowMax))
+}
 
 // limitLocked returns the most open deliveries that one consumer with acks may have, or 0 without a limit.
 func (ch *channel) limitLocked() uint64 {

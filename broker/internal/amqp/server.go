@@ -45,6 +45,8 @@ type Options struct {
 
 	// Login returns the client with a name and a token. It audits a refusal.
 	Login func(ctx context.Context, from, name, token string) (httpapi.Caller, error)
+	// AuditDenial logs that a client lacks the permission for a method.
+	AuditDenial func(caller httpapi.Caller, from, method, why string)
 	// Access has the clients' current rights.
 	Access *access.Table
 	// Dial returns a client that acts for the holder of a key.

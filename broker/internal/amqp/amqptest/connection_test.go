@@ -143,12 +143,16 @@ func TestLargeBodyClosesOnlyItsChannel(t *testing.T) {
 
 func TestSilentClientGetsHeartbeatsAndIsClosed(t *testing.T) {
 	t.Parallel()
-	c := single(t).dialRaw(0)
-	c.write(loginFrames("guest", "guest", frame.ConnectionTuneOk{Heartbeat: 1}, "/"))
-	got, err := io.ReadAll(c.socket)
-	if err != nil || !bytes.Contains(got, frame.AppendHeartbeat(nil)) || !bytes.Contains(got, []byte("no heartbeat for 2s")) {
-		t.Errorf("got %q, %v", got, err)
-	}
+	r := single(t)
+	r.Until("a heartbeat comes before the close", func() bool { // on a stalled machine, both are due at once
+		c := r.dialRaw(0)
+		c.write(loginFrames("guest", "guest", frame.ConnectionTuneOk{Heartbeat: 1}, "/"))
+		got, err := io.ReadAll(c.socket)
+		if err != nil || !bytes.Contains(got, []byte("no heartbeat for 2s")) {
+			t.Fatalf("got %q, %v", got, err)
+		}
+		return bytes.Contains(got, frame.AppendHeartbeat(nil))
+	})
 }
 
 func TestStoppingNodeClosesItsConnections(t *testing.T) {
@@ -210,6 +214,35 @@ func (c *rawClient) checkOutput() {
 			if closed, ok := m.(*frame.ConnectionClose); ok && closed.ReplyCode == frame.InternalError {
 				c.rig.T.Fatal(closed.ReplyText)
 			}
+		}
+	}
+}
+
+// A client that reads nothing holds up no other connection of its own identity, although they share a producer and a
+// stream. Its messages then reach it in the small frames that it asked for.
+func TestClientThatDoesNotReadDelaysNobody(t *testing.T) {
+	r := single(t)
+	const messages, size = 12, 1 << 20 // more than the sockets buffer
+	stuck, other := unique("stuck"), unique("other")
+	r.MakeQueue(stuck, control.QueueSpec{})
+	r.MakeQueue(other, control.QueueSpec{})
+	c := r.openRaw(0, smallLimits)
+	c.in.SetLimit(frame.MinSize - frame.Overhead) // the reader allows for the overhead
+	c.write(methodFrames(1, &frame.BasicConsume{Queue: stuck}))
+	awaitMethod[*frame.BasicConsumeOk](c)
+
+	ch := r.channel(r.connect(0))
+	deliveries, err := ch.Consume(other, "", true, false, false, false, nil)
+	r.Check(err)
+	for range messages {
+		r.Check(ch.Publish("", stuck, false, false, amqp091.Publishing{Body: make([]byte, size)}))
+		r.Check(ch.Publish("", other, false, false, amqp091.Publishing{}))
+		receive(r, deliveries)
+	}
+	for got := 0; got < messages*size; {
+		f, err := c.in.Next()
+		if r.Check(err); f.Type == frame.TypeBody {
+			got += len(f.Payload)
 		}
 	}
 }

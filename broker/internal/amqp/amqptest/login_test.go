@@ -50,7 +50,26 @@ func TestRevocationClosesTheConnection(t *testing.T) {
 	awaitMethod[*frame.ChannelOpenOk](stays)
 }
 
-func TestRefusedLoginsAreAudited(t *testing.T) {
+// The connections of a client share an in-process client, which a revocation must not leave unusable.
+func TestClientWorksAfterItIsAddedAgain(t *testing.T) {
+	r := single(t)
+	name, queue := unique("app"), unique("jobs")
+	r.MakeQueue(queue, control.QueueSpec{})
+	for range 2 {
+		conn := r.connectTo(r.addClient(0, name, control.ClientSpec{Publish: []string{queue}, Consume: []string{queue}}))
+		closed, ch := conn.NotifyClose(make(chan *amqp091.Error, 1)), r.channel(conn)
+		r.Check(ch.Publish("", queue, false, false, amqp091.Publishing{}))
+		_, found, err := ch.Get(queue, true)
+		if r.Check(err); !found {
+			t.Fatal("the queue is empty")
+		}
+		r.Check(ch.Qos(1, 0, false)) // it waits for the settle
+		r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindClient, Name: name})
+		r.wantException(receive(r, closed), amqp091.ConnectionForced, "revoked")
+	}
+}
+
+func TestRefusalsAreAudited(t *testing.T) {
 	t.Parallel()
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	if err != nil {
@@ -61,7 +80,10 @@ func TestRefusedLoginsAreAudited(t *testing.T) {
 	r.Configs[0].AMQP.Guest = false
 	r.Restart(0)
 	r.addClient(0, "app", control.ClientSpec{})
-	r.loginRaw(0, "app")
+	app := r.loginRaw(0, "app")
+	app.write(frame.AppendHeader(methodFrames(1, &frame.ChannelOpen{}, &frame.BasicPublish{RoutingKey: "q"}), 1, 0, nil))
+	awaitMethod[*frame.ChannelClose](app)
+	app.socket.Close()
 	secret := control.TokenPrefix + strings.Repeat("A", 52)
 	for user, password := range map[string]string{"app": secret, "other": tokenOf("app"), "guest": "guest", secret: ""} {
 		c := r.dialRaw(0)
@@ -73,7 +95,8 @@ func TestRefusedLoginsAreAudited(t *testing.T) {
 	text, err := os.ReadFile(log.Name())
 	r.Check(err)
 	if s := string(text); strings.Count(s, `request="AMQP login"`) != 4 || strings.Contains(s, secret) ||
-		strings.Contains(s, tokenOf("app")) || !strings.Contains(s, "user=other result=denied") {
+		strings.Contains(s, tokenOf("app")) || !strings.Contains(s, "user=other result=denied") ||
+		!strings.Contains(s, `request="AMQP basic.publish" result=denied`) {
 		t.Errorf("the log is:\n%s", s)
 	}
 }

@@ -64,6 +64,8 @@ func (r rig) addClient(node int, name string, spec control.ClientSpec) string {
 	spec.Fingerprint = r.Identity(name).Fingerprint().String()
 	spec.Tokens = []control.Token{{Name: "t1", Hash: control.HashToken(tokenOf(name))}}
 	r.Change(control.Mutation{Verb: control.Apply, Kind: control.KindClient, Name: name, Client: &spec})
+	version := r.Any().Registry().Version
+	r.Until("the node has the client", func() bool { return r.Nodes[node].Registry().Version >= version })
 	return "amqp://" + name + ":" + tokenOf(name) + "@" + r.addr(node) + "/"
 }
 
