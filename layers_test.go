@@ -123,7 +123,12 @@ var layerTable = []layer{
 			"broker/internal/httpapi internal/status", "github.com/go-json-experiment/json", "syscall",
 	},
 	{
+		"internal/adminclient", "broker/client broker/control broker/endpoint broker/wire internal/status", "",
+		"os log",
+	},
+	{
 		"broker/internal/amqp", "broker/client broker/control broker/endpoint broker/queue broker/wire broker/internal " +
+			"internal/adminclient internal/shell " +
 			"internal/status internal/copies internal/routing internal/spelling", "golang.org/x/time/rate", "syscall",
 	},
 	{ // broker/admin is above every package in broker/internal
@@ -139,10 +144,6 @@ var layerTable = []layer{
 		"syscall",
 	},
 
-	{
-		"internal/adminclient", "broker/client broker/control broker/endpoint broker/wire internal/status", "",
-		"os log",
-	},
 	{
 		"cmd", "cmd broker raftstore wal segment fsync internal",
 		"github.com/spf13 github.com/vbauerster/mpb/v8 golang.org/x/sys", "",

@@ -16,6 +16,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/engine"
 	"weida/broker/internal/access"
+	"weida/broker/internal/amqp"
 	"weida/broker/queue"
 	"weida/broker/wire"
 	"weida/internal/copies"
@@ -30,13 +31,15 @@ const (
 	endTimeout = 25 * time.Second
 )
 
-// usersRequest is a request about the users of a queue. One of Page, End and Loss is set.
+// usersRequest is a request about the users of a queue. One of Page, End, Loss and Count is set.
 type usersRequest struct {
 	UID  uint64            `json:"uid"`
 	Kind admin.UserKind    `json:"kind"`
 	Page *admin.UsersPage  `json:"page,omitempty"`
 	End  *admin.EndRequest `json:"end,omitempty"`
 	Loss *lossRequest      `json:"loss,omitempty"` // needs control.MaintenanceVersion
+
+	Count *countRequest `json:"count,omitempty"` // needs control.MaintenanceVersion
 }
 
 // changes reports whether the request may change the queue.
@@ -51,6 +54,7 @@ type usersReply struct {
 	Lows          map[string]uint64      `json:"lows,omitempty"` // of the Producers that are a connector's copies
 	Ended         []string               `json:"ended,omitempty"`
 	Loss          *admin.DataLoss        `json:"loss,omitempty"`
+	Counts        amqp.QueueCounts       `json:"counts,omitzero"`
 }
 
 // Subscriptions implements admin.QueueUsers.
@@ -83,6 +87,8 @@ func (v *adminView) serveUsers(ctx context.Context, r usersRequest) (reply users
 	}
 	users := ledUsers{q, term, r.Kind}
 	switch {
+	case r.Count != nil:
+		reply.Counts, err = users.count(ctx, r.Count)
 	case r.Loss != nil:
 		reply.Loss, err = users.acknowledgeLoss(ctx, r.Loss)
 	case r.End != nil:

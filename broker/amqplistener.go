@@ -27,6 +27,11 @@ type AMQPListener struct {
 	Plaintext bool
 	// Guest makes the user guest with the password guest an admin. It needs a loopback address.
 	Guest bool
+	// TemporaryQueues limits the exclusive, auto-delete, expiring and server-named queues that one client has created
+	// through this node. 0 is the default of 1,000.
+	TemporaryQueues int
+	// TemporaryQueuesPerSecond limits how fast it creates them. 0 is the default of 20.
+	TemporaryQueuesPerSecond int
 }
 
 // check returns the first mistake. certificate says whether the node has one.
@@ -45,6 +50,11 @@ func (a AMQPListener) check(certificate bool) (err error) {
 		err = fmt.Errorf("amqp.listen: %.80q is not of the form HOST:PORT, such as 127.0.0.1:5672", a.Listen)
 	case a.Declare != "" && a.Declare != "check" && a.Declare != "admin":
 		err = fmt.Errorf("amqp.declare: %.80q is neither check nor admin", a.Declare)
+	case a.TemporaryQueues < 0 || a.TemporaryQueues > control.QueuesMax:
+		err = fmt.Errorf("amqp.temporaryQueues: %d is not from 1 to %d", a.TemporaryQueues, control.QueuesMax)
+	case a.TemporaryQueuesPerSecond < 0 || a.TemporaryQueuesPerSecond > control.QueuesMax:
+		err = fmt.Errorf("amqp.temporaryQueuesPerSecond: %d is not from 1 to %d", a.TemporaryQueuesPerSecond,
+			control.QueuesMax)
 	case a.Guest && !a.loopback():
 		err = fmt.Errorf("amqp.guest lets anybody in as an admin, so amqp.listen must be a loopback address, not %.80q",
 			a.Listen)
@@ -92,6 +102,11 @@ func (n *Node) serveAMQP(port net.Listener, keys apiKeys) {
 		Login: func(ctx context.Context, from, name, token string) (httpapi.Caller, error) {
 			return n.ports.handlers.Login(ctx, keys, from, name, token)
 		},
+		Declare: amqp.DeclareOptions{
+			Admin: n.ports.handlers.API(keys), NodeKey: n.Fingerprint(), Exclusive: n.cluster.Exclusive,
+			Count: n.view.countQueue, TemporaryQueues: a.TemporaryQueues,
+			TemporaryQueuesPerSecond: a.TemporaryQueuesPerSecond,
+		},
 	}
 	if n.https.source != nil {
 		o.TLS = n.https.source.TLS()
@@ -138,5 +153,14 @@ func amqpLimits() []LimitRow {
 		{"nesting of AMQP tables and arrays", fmt.Sprint(frame.MaxNesting), closed + "502"},
 		{"body published over AMQP", size(amqp.BodyMax), "the channel closes with 406"},
 		{"unfinished messages of an AMQP connection", size(amqp.PartialBytesMax), closed + "506"},
+		{
+			"temporary queues of one AMQP client through a node", fmt.Sprint(amqp.TemporaryQueuesDefault, " by default"),
+			"the channel closes with 506",
+		},
+		{
+			"new temporary queues of one AMQP client on a node",
+			fmt.Sprint(amqp.TemporaryQueuesPerSecondDefault, " a second by default"),
+			"declares wait; after 10 s the channel closes with 506",
+		},
 	}
 }

@@ -199,7 +199,11 @@ func (h *handler) detach(c *httpapi.Call) (release func()) {
 	c.Input = c.Context()
 	ctx, cancel := context.WithCancel(context.WithoutCancel(c.Input))
 	c.Request, c.Cancel = c.WithContext(ctx), cancel
+	_, inProcess := httpapi.InProcessCaller(c.Request)
 	stop := context.AfterFunc(c.Input, func() {
+		if inProcess { // it has no connection, so its caller has given up
+			cancel()
+		}
 		select {
 		case <-h.observer.node.Done():
 			cancel()

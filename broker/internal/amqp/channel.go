@@ -79,7 +79,6 @@ func (ch *channel) end() {
 	ch.cancel()
 	ch.dropPartial()
 	ch.endConsuming()
-	ch.endDeclaring()
 }
 
 // handleChannel handles a frame on a channel other than 0. It returns an error that closes the connection.

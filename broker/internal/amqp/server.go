@@ -61,6 +61,8 @@ type Options struct {
 	Router *exchange.Router
 	// CatchUp waits until the registry has all that the control leader has, and reports whether it does.
 	CatchUp func(context.Context) bool
+
+	Declare DeclareOptions
 }
 
 // Server serves one port.
@@ -92,6 +94,7 @@ func Serve(l net.Listener, o Options) *Server {
 	s.closedLines = newClosedLines()
 	s.closeOnce = sync.OnceValue(s.close)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.startDeclaring()
 	s.serving.Go(s.accept)
 	s.watching.Go(s.followAccess)
 	return s

@@ -85,8 +85,8 @@ type Authorizer struct {
 
 // Identify returns the holder of the key that a request's TLS connection has proved, or else of its token.
 func (a *Authorizer) Identify(r *http.Request, keys Keys) (Caller, error) {
-	if who, ok := inProcessPrincipal(r); ok {
-		return Caller{Who: who, Keys: keys}, nil
+	if c, ok := InProcessCaller(r); ok {
+		return c, nil
 	}
 	key, ok := endpoint.PeerKey(r.TLS)
 	if !ok {

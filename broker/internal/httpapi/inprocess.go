@@ -7,23 +7,21 @@ import (
 	"errors"
 	"io"
 	"net/http"
-
-	"weida/broker/internal/access"
 )
 
-// InProcess is an http.RoundTripper that passes requests to a handler of this node, on behalf of a principal that
+// InProcess is an http.RoundTripper that passes requests to a handler of this node, on behalf of a caller that
 // another listener has authenticated. The routes check its permissions and write the audit log, as on any port.
 type InProcess struct {
 	Handler http.Handler
-	Who     access.Principal
+	Caller Caller
 	From    string // the origin, for the audit log
 }
 
-type principalKey struct{}
+type callerKey struct{}
 
 // RoundTrip implements http.RoundTripper. The response is held in memory, so it must not be a watch.
 func (t InProcess) RoundTrip(r *http.Request) (_ *http.Response, err error) {
-	r = r.WithContext(context.WithValue(r.Context(), principalKey{}, t.Who))
+	r = r.WithContext(context.WithValue(r.Context(), callerKey{}, t.Caller))
 	r.RemoteAddr = t.From
 	defer func() {
 		if p := recover(); p == http.ErrAbortHandler { //nolint:errorlint // net/http compares it in the same way
@@ -40,10 +38,10 @@ func (t InProcess) RoundTrip(r *http.Request) (_ *http.Response, err error) {
 	}, nil
 }
 
-// inProcessPrincipal returns the principal of a request that InProcess has sent.
-func inProcessPrincipal(r *http.Request) (access.Principal, bool) {
-	who, ok := r.Context().Value(principalKey{}).(access.Principal)
-	return who, ok
+// InProcessCaller returns the caller of a request that InProcess has sent, and false for any other request.
+func InProcessCaller(r *http.Request) (Caller, bool) {
+	c, ok := r.Context().Value(callerKey{}).(Caller)
+	return c, ok
 }
 
 // bufferedResponse is an http.ResponseWriter in memory.

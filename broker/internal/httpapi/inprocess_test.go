@@ -20,7 +20,8 @@ func TestInProcess(t *testing.T) {
 		w.WriteHeader(http.StatusCreated)
 		_, _ = io.WriteString(w, caller.Who.Name+" from "+r.RemoteAddr)
 	})
-	client := http.Client{Transport: InProcess{Handler: handler, Who: access.Principal{Name: "shop"}, From: "there"}}
+	shop := Caller{Who: access.Principal{Name: "shop"}}
+	client := http.Client{Transport: InProcess{Handler: handler, Caller: shop, From: "there"}}
 	response, err := client.Get("http://localhost/")
 	if err != nil {
 		t.Fatal(err)

@@ -81,6 +81,9 @@ type AMQP struct {
 	Declare   string `yaml:"declare,omitempty"`
 	Plaintext bool   `yaml:"plaintext,omitempty"`
 	Guest     bool   `yaml:"guest,omitempty"`
+
+	TemporaryQueues          int `yaml:"temporaryQueues,omitempty"`
+	TemporaryQueuesPerSecond int `yaml:"temporaryQueuesPerSecond,omitempty"`
 }
 
 // Scrub configures the background search for damage.

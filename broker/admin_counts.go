@@ -1,0 +1,53 @@
+package broker
+
+import (
+	"context"
+
+	"weida/broker/control"
+	"weida/broker/engine"
+	"weida/broker/internal/amqp"
+	"weida/broker/queue"
+	"weida/broker/wire"
+)
+
+// countRequest asks a queue's leader for the counts that the AMQP listener reports.
+type countRequest struct {
+	Keep bool `json:"keep"` // the request is a use of the queue, which postpones the end of its lifetime
+}
+
+// countQueue implements amqp.DeclareOptions.Count.
+func (v *adminView) countQueue(ctx context.Context, k *control.Queue, keep bool) (amqp.QueueCounts, error) {
+	local, _ := v.cluster.Local(k.Metadata.Name) // it also hastens the election of a queue without a leader
+	reply, err := v.askLeader(ctx, usersRequest{UID: k.Metadata.UID, Count: &countRequest{Keep: keep}})
+	if err != nil && local != nil {
+		return countsOf(local), err
+	}
+	return reply.Counts, err
+}
+
+// count serves a countRequest.
+func (l ledUsers) count(ctx context.Context, r *countRequest) (amqp.QueueCounts, *wire.Error) {
+	if !r.Keep {
+		// A deletion may depend on the counts, so they must not be those of a former leader.
+		if err := l.confirmLeadership(ctx); err != nil {
+			return amqp.QueueCounts{}, err
+		}
+		return countsOf(l.q), nil
+	}
+	err := l.q.Keep(ctx)
+	if err != nil && (err.Code == wire.LedElsewhere || err.Code == wire.LeaderChanged) {
+		err = notLeading()
+	}
+	return countsOf(l.q), err
+}
+
+func countsOf(q *engine.Queue) amqp.QueueCounts {
+	messages := q.Counts()
+	n := amqp.QueueCounts{Ready: messages.Ready, Present: messages.Present()}
+	for _, s := range q.Subscriptions() {
+		if s.Connected && !queue.IsPull(s.ID) {
+			n.Consumers++
+		}
+	}
+	return n
+}

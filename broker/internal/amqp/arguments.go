@@ -1,0 +1,269 @@
+package amqp
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/internal/amqp/frame"
+)
+
+// queueRequest is a queue.declare in weida's terms.
+type queueRequest struct {
+	spec      control.QueueSpec // its Replicas is 0 unless the client states it, and it has no owner
+	exclusive bool
+	prefix    string
+	arguments frame.Table
+}
+
+// argument is an argument of queue.declare that the listener knows.
+type argument struct {
+	// set checks a value and writes it to the request.
+	set func(*queueRequest, frame.Value) error
+	// show returns the value that a spec has. It is nil for an argument that is not compared.
+	show func(*control.QueueSpec) string
+}
+
+const (
+	argDeadLetterExchange = "x-dead-letter-exchange"
+	argDeadLetterKey      = "x-dead-letter-routing-key"
+	argOverflow           = "x-overflow"
+	unset                 = "none"
+)
+
+var queueArguments = map[string]argument{
+	// A time to live of 0 means that only a waiting consumer gets the message. The shortest one comes closest.
+	"x-message-ttl":      milliseconds(0, func(s *control.QueueSpec) *control.Duration { return &s.Delivery.TTL }),
+	"x-consumer-timeout": milliseconds(1, func(s *control.QueueSpec) *control.Duration { return &s.Delivery.AckTimeout }),
+	"x-expires":          milliseconds(1, func(s *control.QueueSpec) *control.Duration { return &s.Lifetime.Expires }),
+
+	"x-max-length":       lengthLimit(1, func(s *control.QueueSpec) *uint64 { return &s.Limits.Messages }),
+	"x-max-length-bytes": lengthLimit(control.MessageOverhead, func(s *control.QueueSpec) *uint64 { return &s.Limits.Bytes }),
+	argOverflow:          oneOf("a full queue refuses new messages and drops none", "reject-publish"),
+
+	"x-delivery-limit": {setDeliveryLimit, showDeliveryLimit},
+	"x-single-active-consumer": {setSingleActiveConsumer, func(s *control.QueueSpec) string {
+		return strconv.FormatBool(s.Delivery.SingleActiveConsumer)
+	}},
+	argDeadLetterExchange:    {setDeadLetterExchange, showDeadLetterExchange},
+	argDeadLetterKey:         {checkDeadLetterKey, showDeadLetterKey},
+	"x-dead-letter-strategy": oneOf("dead letters are never lost", "at-least-once", "at-most-once"),
+
+	"x-queue-type":                oneOf("a queue removes the messages that are acknowledged", "classic", "quorum"),
+	"x-queue-mode":                oneOf("messages are always on disk", "default", "lazy"),
+	"x-queue-version":             integerWithin(1, 2),
+	"x-max-priority":              integerWithin(0, math.MaxUint8),
+	"x-quorum-initial-group-size": {set: setGroupSize},
+	"x-queue-leader-locator":      {set: checkLocator},
+	"x-queue-master-locator":      {set: checkLocator},
+}
+
+// newQueueRequest maps a declare's flags and arguments. It returns an exception for the first that is not supported.
+func newQueueRequest(m *frame.QueueDeclare, prefix string) (*queueRequest, error) {
+	r := &queueRequest{exclusive: m.Exclusive, prefix: prefix, arguments: m.Arguments}
+	r.spec.Lifetime.AutoDelete = m.AutoDelete
+	r.spec.Durability = control.Written
+	if m.Durable && !m.Exclusive {
+		r.spec.Durability = control.Flushed
+	}
+	for i, f := range m.Arguments {
+		a, known := queueArguments[f.Name]
+		if !known {
+			return nil, unsupportedArgument(f.Name, "a queue")
+		}
+		if _, twice := m.Arguments[:i].Get(f.Name); twice {
+			return nil, mismatch("the argument %s is given twice", f.Name)
+		}
+		if err := a.set(r, f.Value); err != nil {
+			return nil, mismatch("the argument %s is %.40s: %v", f.Name, f.Value, err)
+		}
+	}
+	return r, nil
+}
+
+// isTemporary reports whether the queue is deleted without a request.
+func (r *queueRequest) isTemporary() bool {
+	return r.exclusive || r.spec.Lifetime != control.Lifetime{}
+}
+
+// compare returns an exception for the first flag or stated argument in which a queue differs.
+func (r *queueRequest) compare(q *control.Queue) error {
+	name, have, want := q.Metadata.Name, &q.Spec, &r.spec
+	if have.Durability != want.Durability {
+		return differs("queue", name, "durable", have.Durability == control.Flushed, want.Durability == control.Flushed)
+	}
+	if have.Lifetime.AutoDelete != want.Lifetime.AutoDelete {
+		return differs("queue", name, "auto-delete", have.Lifetime.AutoDelete, want.Lifetime.AutoDelete)
+	}
+	for _, f := range r.arguments {
+		if show := queueArguments[f.Name].show; show != nil && show(have) != show(want) {
+			return differs("queue", name, f.Name, show(have), show(want))
+		}
+	}
+	return nil
+}
+
+// differs begins with the words by which client libraries recognize this exception.
+func differs[T ~string | bool](kind, name, what string, have, want T) error {
+	return mismatch("inequivalent arg '%s' for %s %.60q: it is %.60s, and the declare says %.60s", what, kind, name,
+		fmt.Sprint(have), fmt.Sprint(want))
+}
+
+func unsupportedArgument(name, of string) error {
+	return mismatch("the argument %.100q of %s is not supported", name, of)
+}
+
+// noArguments returns an exception for the first argument of an exchange or a binding.
+func noArguments(arguments frame.Table, of string) error {
+	if len(arguments) == 0 {
+		return nil
+	}
+	return unsupportedArgument(arguments[0].Name, of)
+}
+
+func integer(v frame.Value, least, most int64) (int64, error) {
+	if n, ok := v.Int(); ok && least <= n && n <= most {
+		return n, nil
+	}
+	return 0, fmt.Errorf("it must be an integer from %d to %d", least, most)
+}
+
+func integerWithin(least, most int64) argument {
+	return argument{set: func(_ *queueRequest, v frame.Value) error {
+		_, err := integer(v, least, most)
+		return err
+	}}
+}
+
+// oneOf returns an argument that changes nothing, because every queue does what its values ask for.
+func oneOf(reason string, values ...string) argument {
+	return argument{set: func(_ *queueRequest, v frame.Value) error {
+		if text, _ := v.Text(); slices.Contains(values, text) {
+			return nil
+		}
+		return fmt.Errorf("%s, so only %s is supported", reason, strings.Join(values, " or "))
+	}}
+}
+
+func milliseconds(least int64, field func(*control.QueueSpec) *control.Duration) argument {
+	set := func(r *queueRequest, v frame.Value) error {
+		n, err := integer(v, least, control.DelayMax.Milliseconds())
+		*field(&r.spec) = control.Duration(max(time.Duration(n)*time.Millisecond, control.DelayMin))
+		return err
+	}
+	return argument{set, func(s *control.QueueSpec) string {
+		if *field(s) == 0 {
+			return unset
+		}
+		return time.Duration(*field(s)).String()
+	}}
+}
+
+func lengthLimit(least int64, field func(*control.QueueSpec) *uint64) argument {
+	set := func(r *queueRequest, v frame.Value) error {
+		if _, stated := r.arguments.Get(argOverflow); !stated {
+			return errors.New("dropping the oldest message is not supported; add x-overflow: reject-publish")
+		}
+		n, err := integer(v, least, math.MaxInt64-control.MessageOverhead)
+		*field(&r.spec) = uint64(n)
+		return err
+	}
+	return argument{set, func(s *control.QueueSpec) string {
+		if *field(s) == 0 {
+			return unset
+		}
+		return strconv.FormatUint(*field(s), 10)
+	}}
+}
+
+// setDeliveryLimit maps a number of redeliveries to one of attempts. -1 and 0 attempts both mean no limit.
+func setDeliveryLimit(r *queueRequest, v frame.Value) error {
+	n, err := integer(v, -1, control.AttemptsMax-1)
+	r.spec.Delivery.MaxAttempts = uint64(n + 1)
+	return err
+}
+
+func showDeliveryLimit(s *control.QueueSpec) string {
+	if s.Delivery.MaxAttempts == 0 {
+		return unset
+	}
+	return strconv.FormatUint(s.Delivery.MaxAttempts-1, 10)
+}
+
+func setSingleActiveConsumer(r *queueRequest, v frame.Value) error {
+	single, ok := v.Bool()
+	if !ok {
+		return errors.New("it must be a boolean")
+	}
+	r.spec.Delivery.SingleActiveConsumer = single
+	return nil
+}
+
+// setDeadLetterExchange also maps the routing key. With the default exchange, that names a queue.
+func setDeadLetterExchange(r *queueRequest, v frame.Value) error {
+	exchange, ok := v.Text()
+	keyValue, hasKey := r.arguments.Get(argDeadLetterKey)
+	key, _ := keyValue.Text()
+	switch p := &r.spec.Delivery; {
+	case !ok:
+		return errors.New("it must be a string")
+	case exchange != "":
+		p.DeadLetterExchange, p.DeadLetterRoutingKey, p.DeadLetterEmptyKey = r.prefix+exchange, key, hasKey && key == ""
+	case key == "":
+		return errors.New("the default exchange needs the name of a queue in " + argDeadLetterKey)
+	default:
+		p.DeadLetterQueue = r.prefix + key
+	}
+	return nil
+}
+
+func showDeadLetterExchange(s *control.QueueSpec) string {
+	if !s.Delivery.KeepsDeadLetters() {
+		return unset
+	}
+	return strconv.Quote(s.Delivery.DeadLetterExchange)
+}
+
+func checkDeadLetterKey(r *queueRequest, v frame.Value) error {
+	if _, ok := v.Text(); !ok {
+		return errors.New("it must be a string")
+	}
+	if _, stated := r.arguments.Get(argDeadLetterExchange); !stated {
+		return errors.New("it needs " + argDeadLetterExchange)
+	}
+	return nil
+}
+
+func showDeadLetterKey(s *control.QueueSpec) string {
+	if s.Delivery.DeadLetterQueue != "" {
+		return strconv.Quote(s.Delivery.DeadLetterQueue)
+	}
+	if key, fixed := s.Delivery.DeadLetterKey(); fixed {
+		return strconv.Quote(key)
+	}
+	return unset
+}
+
+// setGroupSize sets the replicas of a new queue. An operator may change them later, so they are not compared.
+func setGroupSize(r *queueRequest, v frame.Value) error {
+	if r.exclusive {
+		return errors.New("an exclusive queue has one replica")
+	}
+	n, err := integer(v, 1, control.ReplicasMax)
+	r.spec.Replicas = int(n)
+	return err
+}
+
+func checkLocator(r *queueRequest, v frame.Value) error {
+	switch text, _ := v.Text(); {
+	case text == "balanced" || text == "min-masters" || text == "random" || text == "client-local" && r.exclusive:
+		return nil
+	default:
+		return errors.New("the cluster balances the leaders; only an exclusive queue is client-local")
+	}
+}

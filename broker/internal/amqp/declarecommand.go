@@ -1,0 +1,112 @@
+package amqp
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/internal/amqp/frame"
+	"weida/internal/shell"
+)
+
+// This file writes the commands that a listener with `declare: check` suggests instead of making a change.
+
+// Limits of the log lines about commands that fit no reply.
+const (
+	commandLinesPerSecond = 1
+	commandLinesBurst     = 20
+)
+
+// command is a command of the program weida.
+type command struct {
+	verb     string
+	operands []string
+	flags    []string // each followed by its value, if it takes one
+}
+
+// String returns the command for a POSIX shell.
+func (c command) String() string {
+	words := slices.Concat(c.operands, c.flags)
+	if slices.ContainsFunc(c.operands, func(s string) bool { return strings.HasPrefix(s, "-") }) {
+		words = slices.Concat(c.flags, []string{"--"}, c.operands)
+	}
+	for i := range words {
+		words[i] = shell.Quote(words[i])
+	}
+	return "weida " + c.verb + " " + strings.Join(words, " ")
+}
+
+// flag adds a flag with its value if the condition holds.
+func (c *command) flag(cond bool, words ...string) {
+	if cond {
+		c.flags = append(c.flags, words...)
+	}
+}
+
+func createQueueCommand(name string, spec *control.QueueSpec) command {
+	c := command{verb: "create queue", operands: []string{name}}
+	number := func(flag string, n uint64) { c.flag(n != 0, flag, strconv.FormatUint(n, 10)) }
+	duration := func(flag string, d control.Duration) { c.flag(d != 0, flag, time.Duration(d).String()) }
+	p := &spec.Delivery
+	c.flag(spec.Replicas != 1, "--replicas", strconv.Itoa(spec.Replicas))
+	c.flag(spec.Durability != control.Flushed, "--durability", string(spec.Durability))
+	c.flag(spec.Lifetime.AutoDelete, "--auto-delete")
+	duration("--expires", spec.Lifetime.Expires)
+	number("--messages", spec.Limits.Messages)
+	number("--bytes", spec.Limits.Bytes)
+	duration("--ttl", p.TTL)
+	duration("--ack-timeout", p.AckTimeout)
+	number("--max-attempts", p.MaxAttempts)
+	c.flag(p.SingleActiveConsumer, "--single-active-consumer")
+	c.flag(p.DeadLetterQueue != "", "--dead-letter-queue", p.DeadLetterQueue)
+	c.flag(p.DeadLetterExchange != "", "--dead-letter-exchange", p.DeadLetterExchange)
+	key, fixed := p.DeadLetterKey()
+	c.flag(fixed, "--dead-letter-routing-key", key)
+	return c
+}
+
+func createExchangeCommand(name string, spec control.ExchangeSpec) command {
+	c := command{verb: "create exchange", operands: []string{name}, flags: []string{"--type", string(spec.Type)}}
+	c.flag(spec.AutoDelete, "--auto-delete")
+	return c
+}
+
+// bindCommand returns a command with the verb bind or unbind.
+func bindCommand(verb, source string, b control.Binding) command {
+	// The command reads a kind before a name. Without one, it would misread names that begin with a kind.
+	withKind := func(kind, name string) string {
+		if strings.HasPrefix(name, "queue/") || strings.HasPrefix(name, "exchange/") {
+			return kind + name
+		}
+		return name
+	}
+	c := command{verb: verb, operands: []string{withKind("exchange/", source), withKind("queue/", b.Queue)}}
+	if b.Exchange != "" {
+		c.operands[1] = "exchange/" + b.Exchange
+	}
+	c.flag(b.Key != "", "--key", b.Key)
+	return c
+}
+
+// refuseWithCommand returns the exception for a change that the listener must not make. A command is never cut short:
+// if the reply text has no room for it, it goes to the log.
+func (c *connection) refuseWithCommand(fact string, cmd command) error {
+	why := fact + ", and the node has amqp.declare: check; "
+	for _, lead := range []string{why, fact + "; ", ""} {
+		if e := frame.ChannelError(frame.AccessRefused, "%srun: %v", lead, cmd); len(e.Error()) <= frame.MaxShortString {
+			return e
+		}
+	}
+	if c.server.commandLines.Allow() {
+		c.server.o.Log.Warn("a declare needs a command that is too long for its reply", "who", c.caller.Who.String(),
+			"from", c.remoteAddr(), "command", cmd.String())
+	}
+	return frame.ChannelError(frame.AccessRefused, "%sthe node's log has the long `weida %s` command", why, cmd.verb)
+}
+
+// needsDeclareAdmin returns the exception for something that no command can prepare.
+func needsDeclareAdmin(what string) error {
+	return frame.ChannelError(frame.AccessRefused, "%s needs amqp.declare: admin in the node file", what)
+}

@@ -1,0 +1,185 @@
+package amqp
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/internal/amqp/frame"
+	"weida/internal/adminclient"
+	"weida/internal/routing"
+)
+
+// lastBindingsWait is how long a declare waits for the end of an auto-delete exchange whose queues are being deleted.
+const lastBindingsWait = 5 * time.Second
+
+// standardExchanges are those that clients use without a declare. The first bind creates one. Until then it behaves
+// like an exchange without bindings.
+var standardExchanges = map[string]control.ExchangeType{
+	"amq.direct": control.ExchangeDirect, "amq.fanout": control.ExchangeFanout, "amq.topic": control.ExchangeTopic,
+}
+
+// isStandardExchange takes a name without the connection's prefix.
+func isStandardExchange(name string) bool { return standardExchanges[name] != "" }
+
+var errDefaultExchange = frame.ChannelError(frame.AccessRefused,
+	"the default exchange cannot be declared, deleted or bound")
+
+// fullExchangeName returns the name in the registry, or an exception if the client may not know of the exchange.
+func (c *connection) fullExchangeName(ctx context.Context, name string) (string, error) {
+	if name == "" {
+		return "", errDefaultExchange
+	}
+	return c.prefix + name, c.maySee(ctx, control.KindExchange, c.prefix+name)
+}
+
+// findExchange returns the exchange with a full name, or false if there is none.
+func (s *Server) findExchange(ctx context.Context, name string) (e control.Exchange, found bool, err error) {
+	found, err = s.exists(ctx, func(state *control.State) (ok bool) {
+		e, ok = state.Exchange(name)
+		return ok
+	})
+	return e, found, err
+}
+
+func (ch *channel) exchangeDeclare(m *frame.ExchangeDeclare) error {
+	ctx, cancel := ch.beginDeclare()
+	defer cancel()
+	c := ch.conn
+	name, err := c.fullExchangeName(ctx, m.Exchange)
+	if err != nil {
+		return err
+	}
+	c.server.awaitLastBindings(ctx, name)
+	if m.Passive {
+		err = c.inspectExchange(ctx, m.Exchange)
+	} else {
+		err = untilDecided(func() error { return c.ensureExchange(ctx, m) })
+	}
+	if err != nil {
+		return err
+	}
+	return ch.reply(m.NoWait, &frame.ExchangeDeclareOk{})
+}
+
+// awaitLastBindings waits while an auto-delete exchange is bound only to queues that are being deleted. It is deleted
+// with the last of them, so the bind that follows a declare would not find it.
+func (s *Server) awaitLastBindings(ctx context.Context, name string) {
+	ctx, cancel := context.WithTimeout(ctx, lastBindingsWait)
+	defer cancel()
+	s.awaitRegistry(ctx, func(state *control.State) bool {
+		e, _ := state.Exchange(name)
+		return !e.Spec.AutoDelete || e.Status.Bindings == 0 || isBound(state, name)
+	})
+}
+
+// isBound reports whether an exchange has a binding, apart from those to queues that are being deleted.
+func isBound(state *control.State, name string) bool {
+	routes := control.RoutesOf(state)
+	uid, exists := routes.Exchange(name)
+	if !exists {
+		return false
+	}
+	for b := range routes.From(uid, routing.End{}, "") {
+		if q, _ := state.QueueOf(b.Target.UID); !isDeleting(&q) {
+			return true
+		}
+	}
+	return false
+}
+
+// inspectExchange serves a passive declare, of which only the name counts.
+func (c *connection) inspectExchange(ctx context.Context, name string) error {
+	if isStandardExchange(name) {
+		return nil
+	}
+	_, found, err := c.server.findExchange(ctx, c.prefix+name)
+	if err == nil && !found {
+		return notFound("exchange", c.prefix+name)
+	}
+	return err
+}
+
+// exchangeSpec maps a declare. Every exchange is durable, so that flag is not compared.
+func exchangeSpec(m *frame.ExchangeDeclare) (control.ExchangeSpec, error) {
+	spec := control.ExchangeSpec{Type: control.ExchangeType(m.Type), AutoDelete: m.AutoDelete}
+	switch {
+	case spec.Type != control.ExchangeDirect && spec.Type != control.ExchangeFanout && spec.Type != control.ExchangeTopic:
+		return spec, mismatch("the exchange type %.100q is not supported; use direct, fanout or topic", m.Type)
+	case m.Internal:
+		return spec, mismatch("internal exchanges are not supported; give no client the permission publish on it instead")
+	}
+	return spec, noArguments(m.Arguments, "an exchange")
+}
+
+// ensureExchange compares a declare with the exchange of its name, or creates that exchange.
+func (c *connection) ensureExchange(ctx context.Context, m *frame.ExchangeDeclare) error {
+	want, err := exchangeSpec(m)
+	if err != nil {
+		return err
+	}
+	name := c.prefix + m.Exchange
+	have := control.ExchangeSpec{Type: standardExchanges[m.Exchange]}
+	c.server.o.Read(func(state *control.State) {
+		if e, ok := state.Exchange(name); ok {
+			have = e.Spec
+		}
+	})
+	switch {
+	case have.Type == "" && strings.HasPrefix(m.Exchange, reservedPrefix):
+		return reservedName("exchange", name)
+	case have.Type == "":
+		return c.createExchange(ctx, name, want)
+	case have.Type != want.Type:
+		return differs("exchange", name, "type", have.Type, want.Type)
+	case have.AutoDelete != want.AutoDelete:
+		return differs("exchange", name, "auto-delete", have.AutoDelete, want.AutoDelete)
+	}
+	return nil
+}
+
+func (c *connection) createExchange(ctx context.Context, name string, spec control.ExchangeSpec) error {
+	if c.server.o.DeclareAdmin {
+		_, err := c.admin().create(ctx, adminclient.NewManifest(control.KindExchange, name, spec))
+		return err
+	}
+	if _, found, _ := c.server.findExchange(ctx, name); found { // the command helps also if its absence is not certain
+		return errOvertaken
+	}
+	return c.refuseWithCommand("the exchange does not exist", createExchangeCommand(name, spec))
+}
+
+// exchangeDelete succeeds if there is no such exchange.
+func (ch *channel) exchangeDelete(m *frame.ExchangeDelete) error {
+	ctx, cancel := ch.beginDeclare()
+	defer cancel()
+	c := ch.conn
+	name, err := c.fullExchangeName(ctx, m.Exchange)
+	if err != nil {
+		return err
+	}
+	if strings.HasPrefix(m.Exchange, reservedPrefix) {
+		return reservedName("exchange", name)
+	}
+	if err := untilDecided(func() error { return c.deleteExchange(ctx, name, m.IfUnused) }); err != nil {
+		return err
+	}
+	return ch.reply(m.NoWait, &frame.ExchangeDeleteOk{})
+}
+
+func (c *connection) deleteExchange(ctx context.Context, name string, ifUnused bool) error {
+	e, found, err := c.server.findExchange(ctx, name)
+	var bound bool
+	c.server.o.Read(func(state *control.State) { bound = isBound(state, name) })
+	switch {
+	case !found:
+		return err
+	case !c.server.o.DeclareAdmin:
+		return c.refuseWithCommand("the exchange exists", command{verb: "delete exchange", operands: []string{name}})
+	case ifUnused && bound:
+		return mismatch("the exchange %.160q is in use: it has bindings", name)
+	}
+	// A new binding changes the exchange's version, and so stops the deletion.
+	return c.admin().remove(ctx, control.KindExchange, e.Metadata, nil)
+}

@@ -1,0 +1,142 @@
+package amqp
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"weida/broker/control"
+	"weida/broker/endpoint"
+	"weida/broker/internal/access"
+	"weida/broker/internal/amqp/frame"
+	"weida/broker/internal/httpapi"
+)
+
+// This file keeps other connections from an exclusive queue, and deletes it when its connection has ended. The control
+// leader deletes those of a node that has restarted or is gone.
+
+const (
+	// exclusiveEndWait is how long the end of a connection waits for the deletion of its queues.
+	exclusiveEndWait = 2 * time.Second
+	// unlockWait is how long a declare waits for the deletion of an exclusive queue whose connection may have ended. A
+	// client may connect again before its node has deleted the queue.
+	unlockWait = time.Second
+	// sweepInterval is the time between the searches for exclusive queues whose deletion has failed.
+	sweepInterval = 5 * time.Second
+)
+
+func (c *connection) owner() control.Exclusive { return c.server.o.Declare.Exclusive(c.id) }
+
+// isLockedOut reports whether a queue is exclusive to another connection.
+func (c *connection) isLockedOut(q *control.Queue) bool {
+	return q.Spec.IsExclusive() && q.Spec.Lifetime.Exclusive != c.owner()
+}
+
+func locked(q *control.Queue) error {
+	return frame.ChannelError(frame.ResourceLocked, "the queue %.160q is exclusive to another connection", q.Metadata.Name)
+}
+
+// awaitUnlocked answers the declare of another connection's queue. It returns errOvertaken if the queue is deleted.
+func (s *Server) awaitUnlocked(ctx context.Context, q *control.Queue) error {
+	owner, wait := q.Spec.Lifetime.Exclusive, unlockWait
+	if owner == s.o.Declare.Exclusive(owner.Connection) {
+		if s.liveConnections()[owner.Connection] {
+			return locked(q)
+		}
+		wait = deletionWait // this node is about to delete it
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	deleted := s.awaitRegistry(ctx, func(state *control.State) bool {
+		now, exists := state.QueueOf(q.Metadata.UID)
+		return !exists || isDeleting(&now)
+	})
+	if deleted {
+		return errOvertaken
+	}
+	return locked(q)
+}
+
+// liveConnections returns the ids of the connections that have not begun to close.
+func (s *Server) liveConnections() map[uint64]bool {
+	ids := make(map[uint64]bool)
+	for _, c := range s.openConnections() {
+		ids[c.id] = c.ctx.Err() == nil
+	}
+	return ids
+}
+
+// endDeclaring deletes the connection's exclusive queues. It waits briefly, so that a client that has closed its
+// connection finds them gone. sweepExclusive deletes what is left.
+func (c *connection) endDeclaring() {
+	if !c.hasExclusive {
+		return
+	}
+	ctx, cancel := context.WithTimeout(c.server.ctx, exclusiveEndWait)
+	defer cancel()
+	c.server.deleteExclusive(ctx, c.server.temporary.exclusiveTo(c.caller.Who.Owner, c.id), c.admin().from)
+}
+
+// deleteExclusive deletes queues as the node, because their client may have lost its permissions. The audit log has the
+// failures.
+func (s *Server) deleteExclusive(ctx context.Context, uids []uint64, from string) {
+	node := requester{s, httpapi.Caller{Who: access.Trusted(s.o.Declare.NodeKey, endpoint.RoleAdmin)}, from}
+	var deleting sync.WaitGroup
+	for _, uid := range uids {
+		deleting.Go(func() {
+			_ = untilDecided(func() error { // the next sweep tries again
+				var q control.Queue
+				var exists bool
+				if s.o.Read(func(state *control.State) { q, exists = state.QueueOf(uid) }); !exists || isDeleting(&q) {
+					return nil
+				}
+				return node.remove(ctx, control.KindQueue, q.Metadata, new(time.Duration))
+			})
+		})
+	}
+	deleting.Wait()
+}
+
+// sweepExclusive deletes the exclusive queues that have outlived their connections, until the server closes. Their
+// deletion has failed for lack of a control majority, or their creation was committed late.
+func (s *Server) sweepExclusive() {
+	ticker := time.NewTicker(sweepInterval)
+	defer ticker.Stop()
+	var queues []control.Queue // the exclusive ones of this process
+	var version uint64         // of the registry that they are from
+	for {
+		select {
+		case <-ticker.C:
+		case <-s.ctx.Done():
+			return
+		}
+		process := s.o.Declare.Exclusive(0)
+		s.o.Read(func(state *control.State) {
+			if state.Version() != version {
+				queues, version = state.Queues(), state.Version()
+			}
+		})
+		queues = slices.Clone(slices.DeleteFunc(queues, func(q control.Queue) bool {
+			owner := q.Spec.Lifetime.Exclusive
+			return owner.Node != process.Node || owner.Incarnation != process.Incarnation || isDeleting(&q)
+		}))
+		if orphans := s.orphansOf(queues); len(orphans) > 0 && s.o.CatchUp(s.ctx) {
+			s.deleteExclusive(s.ctx, orphans, "amqp")
+		}
+	}
+}
+
+// orphansOf returns the uids of those exclusive queues whose connections have ended.
+func (s *Server) orphansOf(queues []control.Queue) (uids []uint64) {
+	if len(queues) == 0 {
+		return nil
+	}
+	live := s.liveConnections()
+	for i := range queues {
+		if !live[queues[i].Spec.Lifetime.Exclusive.Connection] {
+			uids = append(uids, queues[i].Metadata.UID)
+		}
+	}
+	return uids
+}
