@@ -69,7 +69,7 @@ func leaderless(s *raftstore.Status) bool {
 
 // queueProblem returns why a queue takes no messages on this node although it should, or "".
 func (v *adminView) queueProblem(k *control.Queue) string {
-	if k.Metadata.DeletionTimestamp != 0 {
+	if k.Metadata.DeletionTimestamp != 0 || k.Spec.IsExclusive() {
 		return ""
 	}
 	if q := v.cluster.Queues.Of(k); q != nil {

@@ -31,13 +31,14 @@ const (
 	endTimeout = 25 * time.Second
 )
 
-// usersRequest is a request about the users of a queue. One of Page, End, Loss and Count is set.
+// usersRequest is a request about the users of a queue. One of its pointers is set.
 type usersRequest struct {
 	UID  uint64            `json:"uid"`
 	Kind admin.UserKind    `json:"kind"`
 	Page *admin.UsersPage  `json:"page,omitempty"`
 	End  *admin.EndRequest `json:"end,omitempty"`
 	Loss *lossRequest      `json:"loss,omitempty"` // needs control.MaintenanceVersion
+	Hold *holdRequest      `json:"hold,omitempty"` // needs control.MaintenanceVersion
 
 	Count *countRequest `json:"count,omitempty"` // needs control.MaintenanceVersion
 }
@@ -53,6 +54,7 @@ type usersReply struct {
 	Producers     admin.ProducerList     `json:"producers,omitzero"`
 	Lows          map[string]uint64      `json:"lows,omitempty"` // of the Producers that are a connector's copies
 	Ended         []string               `json:"ended,omitempty"`
+	Moved         uint64                 `json:"moved,omitempty"`
 	Loss          *admin.DataLoss        `json:"loss,omitempty"`
 	Counts        amqp.QueueCounts       `json:"counts,omitzero"`
 }
@@ -91,6 +93,8 @@ func (v *adminView) serveUsers(ctx context.Context, r usersRequest) (reply users
 		reply.Counts, err = users.count(ctx, r.Count)
 	case r.Loss != nil:
 		reply.Loss, err = users.acknowledgeLoss(ctx, r.Loss)
+	case r.Hold != nil:
+		reply.Moved, err = users.holdMoves(ctx, r.Hold)
 	case r.End != nil:
 		reply.Ended, err = users.end(ctx, r.End)
 	case r.Page == nil || r.Page.Limit < 1:

@@ -95,6 +95,7 @@ func newHandler(n Node, o Options) *handler {
 	// The OpenAPI description lists the routes in this order.
 	h.routes = slices.Concat(
 		resources.routes(), resources.bindingRoutes(), queue.userRoutes(), queue.redriveRoutes(), queue.lossRoutes(),
+		queue.holdRoutes(),
 		purgeRoutes{queue, o.Messages}.routes(), messages.Routes(), resources.keyWindowRoutes(), resources.nodeRoutes(),
 		h.quorum.routes(), h.overview.routes(), amqpRoutes{observer}.routes(), info.routes(), pageRoutes(),
 	)

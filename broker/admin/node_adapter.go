@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"net/http"
+	"time"
 
 	"weida/broker/control"
 	"weida/broker/internal/httpapi"
@@ -86,6 +87,10 @@ func (p partialNode) Recover(ctx context.Context, c control.Recover) (control.Re
 		return n.Recover(ctx, c)
 	}
 	return control.Result{}, httpapi.Bad("this node cannot recover queues")
+}
+
+func (partialNode) HoldMoves(context.Context, uint64, uint64, time.Duration) (uint64, error) {
+	return 0, notImplemented(wire.BadRequest, "cannot hold dead letters")
 }
 
 func (p partialNode) AcknowledgeLoss(ctx context.Context, uid, term uint64, dry bool) (*DataLoss, error) {

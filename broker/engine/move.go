@@ -70,13 +70,13 @@ type MoveMessage struct {
 	Body     io.Reader
 }
 
-// MoveDue reports whether a move is under way or dead messages wait for one.
+// MoveDue reports whether a move is under way or dead messages wait for one, and no backup holds them.
 func (q *Queue) MoveDue() (due bool) {
 	q.Read(func(s *queue.State) { due = moveDue(s) })
 	return due
 }
 
-func moveDue(s *queue.State) bool { return s.Moving() != 0 || s.CanMove() }
+func moveDue(s *queue.State) bool { return (s.Moving() != 0 || s.CanMove()) && !s.MovesHeld() }
 
 // announceMove tells the node that the queue needs a Mover. Only the shard changes the state, so it takes no lock.
 func (m *Machine) announceMove() {
@@ -146,7 +146,7 @@ func (m *Mover) commit(ctx context.Context, c queue.Command) (queue.Effect, *mov
 // after wait.
 func (m *Mover) Step(ctx context.Context) (wait time.Duration, idle bool) {
 	var moving, dead bool
-	m.q.Read(func(s *queue.State) { moving, dead = s.Moving() != 0, s.CanMove() })
+	m.q.Read(func(s *queue.State) { moving, dead = moveDue(s) && s.Moving() != 0, moveDue(s) })
 	var failure *moveFailure
 	switch {
 	case moving:

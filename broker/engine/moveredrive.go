@@ -262,8 +262,10 @@ func (m *Mover) fitting(ctx context.Context, g *redriveGroup) (offsets []uint64,
 // finish advances the move under way until it has ended or a step fails.
 func (m *Mover) finish(ctx context.Context) *moveFailure {
 	for {
-		var moving bool
-		if m.q.Read(func(s *queue.State) { moving = s.Moving() != 0 }); !moving {
+		var moving, held bool
+		if m.q.Read(func(s *queue.State) { moving, held = s.Moving() != 0, s.MovesHeld() }); held {
+			return failure(wire.NotReady, "a backup or a restore holds the moves of this queue; try again when it is done")
+		} else if !moving {
 			return nil
 		}
 		if f := m.advance(ctx); f != nil && f.takenBack {

@@ -44,6 +44,7 @@ const (
 	AcknowledgeLoss // marks the data-loss events up to Term as acknowledged
 	Keep            // counts as a use of the queue; its effect is Refused if the queue has ended
 	EndUnused       // ends the queue if it has been unused for as long as its policy allows; see lifetime.go
+	HoldMoves       // makes the hold with Token last for Delay, or ends it with 0; see hold.go
 )
 
 // Verb is how a delivery is settled.

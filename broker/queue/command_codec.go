@@ -79,6 +79,8 @@ func (c *Command) Append(dst []byte) []byte {
 		dst = varint.Append(append(dst, c.Identity[:]...), c.Session)
 	case AcknowledgeLoss:
 		dst = varint.Append(dst, c.Term)
+	case HoldMoves:
+		dst = varint.Append(dst, c.Delay)
 	default: // Publish, DetachAll, Keep and EndUnused have nothing but the kind
 	}
 	if options {
@@ -160,6 +162,8 @@ func Decode(b []byte) (c Command, err error) {
 		c.Identity, c.Session = d.identity(), d.Uint()
 	case AcknowledgeLoss:
 		c.Term = d.Uint()
+	case HoldMoves:
+		c.Delay = d.Uint()
 	default:
 		return Command{}, fmt.Errorf("queue: command of unknown kind %d", c.Kind)
 	}

@@ -30,6 +30,7 @@ const (
 	Repeated                                // Session's settle of Offset, Attempt had taken effect before
 	Withdrawn                               // Session has no credit left, or its WithdrawPoll withdrew Count leases
 	ResumedElsewhere                        // another session of Session's consumer has resumed the subscription
+	MovesHeld                               // a HoldMoves took effect; moves have removed Count messages so far
 )
 
 // Reason says why a publish or a Claim was refused.

@@ -193,6 +193,7 @@ var snapshotFields = []snapshotField{
 	{15, "priorities", func(s *State, add addValue) { s.backlog.priorities.write(add) }, (*Restorer).priorityBlock},
 	{16, "the stamp of the move", func(s *State, add addValue) { s.move.stamp.write(add) }, (*Restorer).moveStamp},
 	{17, "lifetime", func(s *State, add addValue) { s.lifetime.write(add) }, (*Restorer).lifetime},
+	{18, "holds", func(s *State, add addValue) { s.holds.write(add) }, (*Restorer).hold},
 }
 
 // ClusterVersion returns a cluster version that the commands which produced this state must have reached.

@@ -164,6 +164,7 @@ func (s *State) beginMove(c *Command, out []Effect) []Effect {
 	e := Effect{Kind: MoveBegun, Session: c.Session}
 	var list []moved
 	switch {
+	case s.MovesHeld():
 	case c.Move.Dead:
 		if s.CanMove() {
 			list = s.backlog.takeDead(c.Move.Offsets)
@@ -186,7 +187,7 @@ func (s *State) beginMove(c *Command, out []Effect) []Effect {
 // endMove removes the first messages of the move, or all. The target has confirmed them.
 func (s *State) endMove(c *Command, out []Effect) []Effect {
 	e := Effect{Kind: MoveEnded, Session: c.Session}
-	if c.Seq != s.Moving() {
+	if c.Seq != s.Moving() || s.MovesHeld() {
 		return append(out, e)
 	}
 	list := s.move.messages

@@ -12,6 +12,7 @@ type State struct {
 	producers producerTable
 	keys      keyTable
 	move      move
+	holds     holds
 	losses    losses
 	lifetime  lifetime
 
@@ -77,6 +78,9 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 	case AcknowledgeLoss:
 		s.losses.acknowledge(c.Term)
 		return out
+	case HoldMoves:
+		s.holdMoves(&c)
+		return append(out, Effect{Kind: MovesHeld, Count: s.counts.DeadLettered + s.counts.Redriven})
 	case Keep:
 		return s.keep(out)
 	case EndUnused:

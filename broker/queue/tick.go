@@ -13,7 +13,7 @@ const TickInterval = 1000
 func (s *State) NextDeadline() (ms uint64, ok bool) {
 	_, byPolicy := s.nextExpiryByPolicy()
 	ms = min(s.subs.deadlines.least(), s.backlog.delays.due.least(), s.expiries.running.least(), byPolicy, s.keysEnd())
-	if ms = min(ms, s.nextUnusedTick()); ms == math.MaxUint64 {
+	if ms = min(ms, s.nextUnusedTick(), s.holds.nextEnd()); ms == math.MaxUint64 {
 		return 0, false
 	}
 	return ms, true
@@ -40,6 +40,7 @@ func (s *State) tick(c *Command, out []Effect) []Effect {
 	if s.awaitsTick() {
 		s.lifetime.unusedSince = s.clock.now
 	}
+	s.holds.expire(s.clock.now)
 	s.forgetKeys()
 	s.subs.leaseSettles.age(s.clock.now)
 	s.subs.postponeLeases(&s.clock)

@@ -99,3 +99,13 @@ func (c *Client) Purge(ctx context.Context, queue string, dry bool) (*status.Pur
 		Method: http.MethodPost, Path: Path(control.KindQueue, queue) + "/purge", Query: dryQuery(dry), ReadOnly: dry,
 	})
 }
+
+// Hold keeps a queue's dead letters in it for a time. With 0 it ends the hold with that id.
+func (c *Client) Hold(ctx context.Context, queue string, id uint64, d time.Duration) (*status.Hold, error) {
+	query := set(url.Values{}, "id", id)
+	if d != 0 {
+		query.Set("for", d.String())
+	}
+	path := Path(control.KindQueue, queue) + "/hold"
+	return call[status.Hold](ctx, c, Request{Method: http.MethodPost, Path: path, Query: query})
+}

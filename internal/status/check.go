@@ -47,7 +47,7 @@ func (v *Verdict) done() Verdict {
 // check: a group is a finding if its members are changing or its leader did not answer.
 func (c *Cluster) CanStop(node uint64) Verdict {
 	v := newVerdict(CheckCanStop)
-	for _, g := range c.views() {
+	for _, g := range c.judgedViews() {
 		c.canLose(v, g, node)
 	}
 	return v.done()
@@ -121,7 +121,7 @@ func names(list []Replica, node uint64) bool {
 // Leaderless finds the groups for which no node reports a leader.
 func (c *Cluster) Leaderless() Verdict {
 	v := newVerdict(CheckLeaderless)
-	for _, g := range c.views() {
+	for _, g := range c.judgedViews() {
 		if g.leader != nil || g.unplaceable() {
 			continue
 		}
@@ -135,7 +135,7 @@ func (c *Cluster) Leaderless() Verdict {
 // UnderReplicated finds the groups that have fewer voters in sync than are wanted.
 func (c *Cluster) UnderReplicated() Verdict {
 	v := newVerdict(CheckUnderReplicated)
-	for _, g := range c.views() {
+	for _, g := range c.judgedViews() {
 		s := c.state(g)
 		if s.InStep < s.Factor && !g.unplaceable() {
 			why := fmt.Sprintf("%d of %d voters are in sync", s.InStep, s.Factor)

@@ -36,15 +36,15 @@ func (c *Cluster) Status() ClusterStatus {
 	for _, x := range healths {
 		s.Counts[x] = 0
 	}
-	unplaceable := make(map[uint64]bool)
+	ignored := make(map[uint64]bool)
 	for i := range c.Registry.Queues {
 		v := c.queueView(&c.Registry.Queues[i])
-		unplaceable[v.id] = v.unplaceable()
+		ignored[v.id] = v.unplaceable() || v.exclusive()
 	}
 	for i := range s.Groups {
 		g := &s.Groups[i]
 		s.Counts[g.Health]++
-		s.InSync = s.InSync && (g.Health == Healthy || unplaceable[g.ID])
+		s.InSync = s.InSync && (g.Health == Healthy || ignored[g.ID])
 	}
 	for _, n := range c.Registry.Nodes {
 		m := Member{Node: n, Live: c.live(n.Number())}
@@ -63,7 +63,16 @@ func (c *Cluster) live(number uint64) *MemberLive {
 		return &MemberLive{Why: "nobody asked it"}
 	}
 	l := &MemberLive{Reached: f.Why == "", Why: f.Why, Disk: f.Disk}
+	exclusive := make(map[uint64]bool)
+	for i := range c.Registry.Queues {
+		if q := &c.Registry.Queues[i]; q.Spec.IsExclusive() {
+			exclusive[q.Metadata.UID] = true
+		}
+	}
 	for i := range f.Groups {
+		if exclusive[f.Groups[i].ID] {
+			continue // a drain does not move it
+		}
 		if f.Groups[i].ID != ControlID {
 			l.Replicas++
 		}

@@ -62,6 +62,8 @@ func (c *Cluster) unserved(v *view, s *GroupState) {
 	switch {
 	case v.queue.Metadata.DeletionTimestamp != 0:
 		s.Health, s.Why, s.Remedy = Changing, "it is being deleted", "wait"
+	case v.exclusive():
+		s.Health, s.Why, s.Remedy = Changing, "it is exclusive, and its node does not serve it", "wait: it ends with its node"
 	case v.unplaceable():
 		s.Why, s.Remedy = v.unmet.Message, "it starts by itself once it can be placed"
 	case lost && voters == 1:

@@ -116,7 +116,7 @@ func CheckReplacing(c *Cluster, m control.Mutation, force bool) error {
 // its voters, either set may be the one in force.
 func (c *Cluster) needsNode(q *control.Queue, n *control.Node) bool {
 	st := &q.Status
-	return st.ObservedGeneration > 0 && !st.Destroying &&
+	return st.ObservedGeneration > 0 && !st.Destroying && !q.Spec.IsExclusive() &&
 		(c.needsVoter(st.Placement, n) || c.needsVoter(control.Members(st.Step, st.Placement), n))
 }
 

@@ -35,3 +35,10 @@ type PurgeResponse struct {
 	Left   uint64 `json:"left"`   // messages kept because they are being delivered
 	DryRun bool   `json:"dryRun"`
 }
+
+// Hold is the response of POST /v1/queues/NAME/hold.
+type Hold struct {
+	UID uint64 `json:"uid"` // of the queue
+	// Moved counts the messages that have left the queue as dead letters or by a redrive. It stands still during a hold.
+	Moved uint64 `json:"moved"`
+}

@@ -74,6 +74,11 @@ func (c *Cluster) views() []*view {
 	return list
 }
 
+// judgedViews is views without the exclusive queues. Such a queue ends with its node, so it fails no check.
+func (c *Cluster) judgedViews() []*view { return slices.DeleteFunc(c.views(), (*view).exclusive) }
+
+func (v *view) exclusive() bool { return v.queue != nil && v.queue.Spec.IsExclusive() }
+
 // viewOf returns the group with a name, or nil.
 func (c *Cluster) viewOf(name string) *view {
 	views := c.views()

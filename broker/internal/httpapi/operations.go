@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"time"
 
 	"weida/broker/control"
 	"weida/internal/status"
@@ -38,6 +39,9 @@ type Operations interface {
 	// AcknowledgeLoss acknowledges a queue's data-loss events up to a term. It returns the events as they were before,
 	// or nil if there are none.
 	AcknowledgeLoss(ctx context.Context, uid, term uint64, dry bool) (*status.DataLoss, error)
+	// HoldMoves keeps a queue's dead letters in it for a time, or ends the hold with that id if the time is 0. It returns
+	// how many messages have left the queue by a move.
+	HoldMoves(ctx context.Context, uid, id uint64, d time.Duration) (moved uint64, _ error)
 	// Redrive works for a few seconds at most, unless one message takes longer. After an error, the response says what
 	// was done before it.
 	Redrive(ctx context.Context, r status.Redrive) (status.RedriveResponse, error)

@@ -36,17 +36,19 @@ type Options struct {
 // backupRun is one backup.
 type backupRun struct {
 	Options
-	cluster remote.Cluster
-	api     *adminclient.Client
-	client  *client.Client
-	writer  *archive.Writer
-	bar     *terminal.Bar
-	awaited string // the queue that the backup was waiting for when it failed
+	cluster   remote.Cluster
+	api       *adminclient.Client
+	client    *client.Client
+	writer    *archive.Writer
+	bar       *terminal.Bar
+	graph     deadLetterGraph
+	exclusive map[string]bool // the names of the queues that are left out for that reason
+	awaited   string          // the queue that the backup was waiting for when it failed
 }
 
 // Take writes a backup file. The file appears only when it is complete and flushed.
 func Take(ctx context.Context, cluster remote.Cluster, o Options) (*Report, error) {
-	b := &backupRun{Options: o, cluster: cluster}
+	b := &backupRun{Options: o, cluster: cluster, graph: make(deadLetterGraph), exclusive: make(map[string]bool)}
 	report, err := b.run(ctx)
 	if err != nil && ctx.Err() != nil {
 		err = b.interrupted()
@@ -97,19 +99,47 @@ func (b *backupRun) run(ctx context.Context) (_ *Report, err error) {
 	}
 	b.bar = terminal.NewBar("backup", liveBytes(queues))
 	defer b.bar.Done()
-	sortSourcesFirst(queues)
-	for _, it := range queues {
-		line, err := b.watchedQueue(ctx, it)
-		if err != nil {
-			return nil, b.queueFailure(ctx, it.Metadata.Name, err)
-		}
-		report.add(line)
+	if err := b.queues(ctx, queues, report); err != nil {
+		return nil, err
 	}
 	b.noteRedrives(ctx, queues, report)
 	if err := b.writer.Close(); err != nil {
 		return nil, err
 	}
 	return report, file.commit()
+}
+
+// queues copies the queues, so that a dead letter that moves meanwhile is in at least one copy.
+func (b *backupRun) queues(ctx context.Context, queues []*adminclient.Resource, report *Report) error {
+	for _, it := range queues {
+		b.graph.addQueue(it.Metadata.Name, it.Spec)
+	}
+	toHold, held := b.graph.sortSourcesFirst(queues), make(holds)
+	defer held.abandon(ctx)
+	for i, it := range queues {
+		for _, source := range slices.DeleteFunc(toHold[i], neverPlaced) {
+			h, err := beginHold(ctx, b.api, source, b.Timeout)
+			if err == nil {
+				held[source.Metadata.Name] = h
+			} else if !errors.Is(err, errQueueDeleted) {
+				return b.queueFailure(ctx, source.Metadata.Name, err)
+			}
+		}
+		line, err := b.watchedQueue(ctx, it)
+		if err == nil {
+			err = held.end(ctx, it.Metadata.Name)
+		}
+		if err != nil && !errors.Is(err, errQueueDeleted) {
+			return b.queueFailure(ctx, it.Metadata.Name, err)
+		}
+		report.add(line)
+	}
+	return nil
+}
+
+// neverPlaced reports whether a queue has had no replica, and so has no messages.
+func neverPlaced(it *adminclient.Resource) bool {
+	return it.Status.Phase == control.Pending && it.Status.Epoch == 0 && len(it.Status.Placement) == 0
 }
 
 // refuseViewer prevents a backup without the hashes of tokens. A viewer may list every resource, but does not get them.
@@ -151,6 +181,10 @@ func (b *backupRun) resources(ctx context.Context, report *Report) (queues, othe
 			return nil, nil, err
 		}
 		for _, it := range items {
+			if k == control.KindQueue && adminclient.As[control.Queue](it).Spec.IsExclusive() {
+				b.exclusive[it.Metadata.Name] = true
+				continue // it ends with its connection
+			}
 			if k == control.KindQueue {
 				names = append(names, it.Metadata.Name)
 			}
@@ -231,8 +265,8 @@ func (b *backupRun) queue(ctx context.Context, it *adminclient.Resource) (Line, 
 	if err := b.writer.BeginQueue(resourceOf(it)); err != nil {
 		return line, err
 	}
-	if it.Status.Phase == control.Pending && it.Status.Epoch == 0 && len(it.Status.Placement) == 0 {
-		return line, b.writer.EndQueue(nil) // it was never placed, so it has no messages
+	if neverPlaced(it) {
+		return line, b.writer.EndQueue(nil)
 	}
 	if it.Metadata.DeletionTimestamp != 0 {
 		line.Notes = append(line.Notes, "it is being deleted; a restore creates it as an ordinary queue")

@@ -38,7 +38,11 @@ func (b *backupRun) exchange(ctx context.Context, it *adminclient.Resource, repo
 	}
 	r := resourceOf(it)
 	for _, one := range list {
+		if b.exclusive[one.Queue] {
+			continue
+		}
 		r.Bindings = append(r.Bindings, archive.Binding(one.Binding))
+		b.graph.addBinding(r.Name, one.Binding)
 	}
 	if !b.Selection.narrow(&r) {
 		return nil

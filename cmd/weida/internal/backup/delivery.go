@@ -1,12 +1,10 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"os"
-	"slices"
 	"time"
 
 	"weida/broker/client"
@@ -26,41 +24,6 @@ func policyOf(spec json.RawMessage) control.DeliveryPolicy {
 		return control.DeliveryPolicy{}
 	}
 	return q.Delivery
-}
-
-// sortByChain sorts queues by how many dead-letter queues follow each: ascending if order is 1, descending if it is -1.
-func sortByChain[Q any](queues []Q, order int, nameAndSpec func(Q) (string, json.RawMessage)) {
-	next := make(map[string]string)
-	for _, q := range queues {
-		name, spec := nameAndSpec(q)
-		next[name] = policyOf(spec).DeadLetterQueue
-	}
-	lengths := make(map[string]int)
-	var measure func(name string) int
-	measure = func(name string) int {
-		if n, seen := lengths[name]; seen || next[name] == "" {
-			return n
-		}
-		lengths[name] = 0 // ends a cycle, which only a forged file has
-		lengths[name] = 1 + measure(next[name])
-		return lengths[name]
-	}
-	slices.SortStableFunc(queues, func(a, b Q) int {
-		first, _ := nameAndSpec(a)
-		second, _ := nameAndSpec(b)
-		return order * cmp.Compare(measure(first), measure(second))
-	})
-}
-
-// sortSourcesFirst puts each queue before its dead-letter queue. A message that moves during the backup is then in at
-// least one of the copies.
-func sortSourcesFirst(queues []*adminclient.Resource) {
-	sortByChain(queues, -1, func(it *adminclient.Resource) (string, json.RawMessage) { return it.Metadata.Name, it.Spec })
-}
-
-// sortTargetsFirst puts each queue after its dead-letter queue, which is thus loaded before dead letters arrive.
-func sortTargetsFirst(queues []*restoreStep) {
-	sortByChain(queues, 1, func(s *restoreStep) (string, json.RawMessage) { return s.manifest.Name, s.spec() })
 }
 
 // noteRedrives adds a note to each queue from which messages were redriven since before was listed. Such a message may

@@ -141,15 +141,15 @@ func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
 			others = append(others, s)
 		}
 	}
+	expiring, err := postponeExpiry(queues)
+	if err != nil {
+		return err
+	}
 	if err := r.create(ctx, queues); err != nil {
 		return err
 	}
-	progress := terminal.NewBar("restore", int64(total))
-	defer progress.Done()
-	for _, s := range queues {
-		if err := r.load(ctx, s, progress); err != nil {
-			return s.failed(err)
-		}
+	if err := r.loadAll(ctx, queues, total); err != nil {
+		return err
 	}
 	if err := r.create(ctx, others); err != nil {
 		return err
@@ -157,7 +157,55 @@ func (r *restoreRun) execute(ctx context.Context, steps []*restoreStep) error {
 	if err := r.bind(ctx, others); err != nil {
 		return err
 	}
-	return r.create(ctx, connectors)
+	if err := r.create(ctx, connectors); err != nil {
+		return err
+	}
+	for _, m := range expiring {
+		if _, err := r.api.Apply(ctx, m, adminclient.ChangeOptions{}); err != nil {
+			return fmt.Errorf("%s: %w", wording.Resource(m.Kind, m.Name), err)
+		}
+	}
+	return nil
+}
+
+// postponeExpiry takes the lifetime from the new queues that could expire before the restore is complete. It returns
+// their manifests as they were.
+func postponeExpiry(queues []*restoreStep) (expiring []*adminclient.Manifest, _ error) {
+	for _, s := range queues {
+		whole := *s.manifest
+		err := changeSpec(s, func(_ *restoreStep, spec *control.QueueSpec) (changed bool, _ error) {
+			if changed = s.existing == nil && spec.Lifetime.Expires != 0; changed {
+				spec.Lifetime, expiring = control.Lifetime{}, append(expiring, &whole)
+			}
+			return changed, nil
+		})
+		if err != nil {
+			return nil, s.failed(err)
+		}
+	}
+	return expiring, nil
+}
+
+// loadAll loads the messages of the queues. In a cycle, a queue holds its dead letters until its dead-letter queue is
+// loaded. They would come between the restored messages there, and take their room.
+func (r *restoreRun) loadAll(ctx context.Context, queues []*restoreStep, bytes uint64) error {
+	progress := terminal.NewBar("restore", int64(bytes))
+	defer progress.Done()
+	held := make(holds)
+	defer held.abandon(ctx)
+	for _, s := range queues {
+		if s.earlyFor != nil && s.earlyFor.left() > 0 {
+			h, err := beginHold(ctx, r.api, s.existing, r.Timeout)
+			if err != nil {
+				return s.failed(err)
+			}
+			held[s.manifest.Name] = h
+		}
+		if err := r.load(ctx, s, progress); err != nil {
+			return s.failed(err)
+		}
+	}
+	return nil
 }
 
 // create creates the resources that do not exist.

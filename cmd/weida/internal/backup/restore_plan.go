@@ -30,6 +30,10 @@ type restoreStep struct {
 	stored   uint64                // messages that an earlier run has stored
 	bindings []control.Binding     // of an exchange: those to add
 	notes    []string
+	// earlyFor is the queue's dead-letter queue if that is loaded later, which happens only in a cycle. That queue has
+	// closesCycle set.
+	earlyFor    *restoreStep
+	closesCycle bool
 }
 
 func (s *restoreStep) name() string { return wording.Resource(s.manifest.Kind, s.manifest.Name) }
@@ -79,6 +83,7 @@ type restorePlanner struct {
 	nodes      map[string]bool // names and fingerprints of the members
 	members    int             // that take replicas
 	silent     map[string]bool // fingerprints of those of them that do not answer
+	resumed    bool            // a queue that was checked has messages from an earlier run
 	bodyTaken  int64           // the largest body that the node is known to take, in bytes
 }
 
@@ -311,7 +316,10 @@ func (p *restorePlanner) checkMessages(ctx context.Context, s *restoreStep) erro
 		heldBytes = inv.Bytes + held*control.MessageOverhead
 		switch {
 		case s.stored > 0:
+			p.resumed = true
 			s.note("an earlier run has stored %d of its %s", s.stored, wording.Amount(s.queue.Messages, "message"))
+		case held > 0 && s.closesCycle && p.resumed:
+			s.note("it holds %s, which may be dead letters from an earlier run", wording.Amount(held, "message"))
 		case held > 0:
 			return fmt.Errorf("it holds %s already; purge or delete it, or leave it out with --skip-queue",
 				wording.Amount(held, "message"))

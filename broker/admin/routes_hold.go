@@ -1,0 +1,52 @@
+package admin
+
+import (
+	"cmp"
+	"math"
+	"strconv"
+	"time"
+
+	"weida/broker/internal/httpapi"
+	"weida/internal/status"
+)
+
+// holdMax is the longest hold on a queue's dead letters.
+const holdMax = 10 * time.Minute
+
+func (s *queueRoutes) holdRoutes() []httpapi.Route {
+	return []httpapi.Route{httpapi.JSON(s.hold, httpapi.Route{
+		Method: "POST", Path: "/v1/queues/{name}/hold", Needs: httpapi.ClusterAdmin,
+		Summary: "keep a queue's dead letters in it for a while, as a backup of a cycle does",
+		Params: []httpapi.Param{
+			{Name: "id", Doc: "a number from 1 that names the hold; a later request with it replaces the time"},
+			{Name: "for", Doc: "how long the hold lasts, at most 10m; without it the hold ends now"},
+		},
+	})}
+}
+
+func (s *queueRoutes) hold(c *httpapi.Call) (h status.Hold, err error) {
+	c.Note("verb", "hold")
+	c.Note("name", c.Name)
+	id, idErr := c.Number("id", 1, 1, math.MaxInt64)
+	d, forErr := c.Duration("for", holdMax)
+	if err := cmp.Or(idErr, forErr); err != nil {
+		return h, err
+	}
+	c.Note("id", strconv.FormatUint(id, 10))
+	c.Note("for", d.String())
+	if err := s.changes.begin(); err != nil {
+		return h, err
+	}
+	defer s.changes.end()
+	uid, err := s.queueUID(c)
+	if err != nil {
+		return h, err
+	}
+	ctx, cancel := s.changes.withTimeout(c)
+	defer cancel()
+	if h.Moved, err = s.node.HoldMoves(ctx, uid, id, d); err != nil {
+		return h, refusedByQueue(err)
+	}
+	h.UID = uid
+	return h, nil
+}
