@@ -43,7 +43,7 @@ import (
 //	P3 false alarm   A queue has no more data-loss events than times at which a majority has lost power.
 //	P4 cheap kill    A replica does not recover after a kill alone.
 //	P5 best log      An applied entry that the disk of a voter has kept is not lost.
-//	W1 headers       Headers arrive as they were sent. A dead letter gains its origin, reason and attempts.
+//	W1 headers       Headers arrive as they were sent. A dead letter gains its origin, reason, attempts and deaths.
 //	W2 time          No delay, backoff, ack timeout, extension or time to live ends early (timecheck.go).
 //	W3 attempts      A message has one delivery at a time, and none after a reject or after maxAttempts failures.
 //	W4 removal       A message leaves only for a reason, and a dead one only by a move if there is a dead-letter queue.
@@ -52,6 +52,8 @@ import (
 //	W7 single active Only the consumer that has been attached longest gets messages, and only when no other has any.
 //	W8 version       No command of a cluster version is in a log before the cluster has that version.
 //	W9 priority      A message has the priority of its header, and passes no ready one that is before it in order.
+//	T1 lifetime      A queue ends only after it has been unused for its lifetime, and then refuses every use.
+//	T2 hold          No message leaves by a move while the queue has a hold.
 //	H1 true answer   A confirmed settle took effect with its verb. An open delivery's settle or a repeat is not refused.
 //	H2 one handler   No handler sees a delivery that is withdrawn, so no two see the same attempt (handlercheck.go).
 //	H3 resume        A consumer that returns with its token keeps its deliveries, and gets nothing while it is away.

@@ -31,6 +31,8 @@ type options struct {
 
 	maintenance bool // the only events are planned ones and the deaths of leaders (maintenancerun.go)
 
+	cycles bool // a work run with a cycle of dead-letter queues, and a queue with a lifetime (cyclerun.go)
+
 	keys bool // messages have idempotency keys (keysrun.go)
 
 	exchanges bool // the clients publish to exchanges (exchangerun.go)
@@ -45,6 +47,10 @@ type options struct {
 type group struct {
 	id          raftstore.GroupID
 	deadLetters *group // in a work run: the queue that its policies name, or nil
+	// Of a cycle run.
+	startsCycle bool // it has the producers, and no ttl
+	byExchange  bool // its dead letters go through retryExchange
+	temporary   bool // it has a lifetime, and no messages
 	// deduplication is what a keys run asks for. The queue has the defaults, which are higher, until that takes effect.
 	deduplication control.Deduplication
 }

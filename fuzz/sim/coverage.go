@@ -92,6 +92,18 @@ var workCases = []rule{
 	unwrittenWithdrawn, lateSettleRefused, tokenIgnored,
 }
 
+// The cases of cycle runs.
+const (
+	diedAgain        rule = "second death in one queue for one reason"
+	deadLetterRouted rule = "dead letter through an exchange"
+	lifetimeEnded    rule = "end of an unused queue"
+	consumerKeeps    rule = "consumer keeps a queue from ending"
+	lateUseRefused   rule = "use of a queue that has ended"
+)
+
+// cycleCases must all happen in the cycle runs.
+var cycleCases = []rule{diedAgain, deadLetterRouted, lifetimeEnded, consumerKeeps, lateUseRefused}
+
 // The cases of written runs.
 const (
 	writtenEvidence   rule = "written evidence of several replicas"

@@ -8,6 +8,7 @@
 //	go run ./fuzz/sim --runs maintenance    run only planned events, which must cost no attempt
 //	go run ./fuzz/sim --runs keys           run only the producers with idempotency keys
 //	go run ./fuzz/sim --runs exchanges      run only the clients that publish to exchanges
+//	go run ./fuzz/sim --runs cycles         run only a cycle of dead-letter queues, and a queue with a lifetime
 //	go run ./fuzz/sim --mutations all       disable each safety rule in turn and report which check notices
 //
 // # What is real
@@ -46,7 +47,7 @@
 //
 // # Work runs
 //
-// Each seed has six runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same
+// Each seed has seven runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same
 // faults and adds these:
 //
 //   - Messages have headers, priorities, delays and times to live. Consumers release with a delay, extend, reject and
@@ -94,6 +95,12 @@
 // (caller.go) retry by sequence or by key, through any node. A node routes by its own control.State, and uses the real
 // internal/routing and internal/copies. The rest of router.go follows broker/internal/exchange, and must repeat a
 // change to its rules. The checker finds the queues of a key with its own code (topology.go).
+//
+// # Cycle runs
+//
+// The cycle run (cyclerun.go) is a work run whose two queues are each other's dead-letter queue, in half of the seeds
+// through an exchange whose binding comes and goes. A backup holds their moves at times. A third queue has a lifetime.
+// It is used now and then, and its leader proposes its end at any time. The deletion that follows is not simulated.
 //
 // # Checks
 //

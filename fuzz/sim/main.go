@@ -41,7 +41,8 @@ func command(args []string, out io.Writer) error {
 		*runs = "written"
 	}
 	if len(kindsOf(*runs)) == 0 {
-		return fmt.Errorf("--runs is %q, and must be plain, work, written, maintenance, keys, exchanges, both or all", *runs)
+		return fmt.Errorf("--runs is %q, and must be plain, work, written, maintenance, keys, exchanges, cycles, both or all",
+			*runs)
 	}
 	named := false
 	f.Visit(func(x *flag.Flag) { named = named || x.Name == "seeds" })

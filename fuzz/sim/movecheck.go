@@ -42,6 +42,7 @@ func (m *model) moveBegun(c *appliedCommand, e queue.Effect) {
 			m.counts.Dead++
 		}
 		t.move, m.moves[x.TargetSeq] = &move{raftstore.GroupID(begun.Target), x.TargetSeq, c.index}, t
+		m.stamps[x.TargetSeq] = c.Move.Stamp
 	}
 }
 
@@ -68,8 +69,7 @@ func (k *checker) sent(r *replica, to engine.MoveTarget, out engine.MoveMessage,
 		k.fail("W1 %v moves %.40q as sequence %d, which the log gives to %+v", r, payload, out.Seq, t)
 		return nil
 	}
-	ofDeadLetter := func(h wire.Header) bool { return wire.IsDeadLetterHeader(h.Key) }
-	want := slices.DeleteFunc(slices.Clone(t.m.headers), ofDeadLetter)
+	want := k.countedHeaders(r, t, source.model.stamps[out.Seq], out.Headers)
 	if t.dead != 0 {
 		want = append(want,
 			wire.Header{Key: wire.HeaderOriginQueue, Value: r.queue.Name()},
@@ -114,6 +114,9 @@ func (m *model) moved(c *appliedCommand, t *tracked) {
 	} else {
 		m.counts.DeadLettered++
 		m.count(deadLettered + t.dead.String())
+	}
+	if m.l.state.MovesHeld() {
+		m.k.fail("T2 g%d: %v leaves during a hold", m.g, t.m)
 	}
 	target := m.k.ledger(t.move.target)
 	stored := target.model.copies[t.stored] || target.lostCopies[t.stored]

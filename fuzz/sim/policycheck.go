@@ -33,8 +33,11 @@ type model struct {
 
 	withdrawnPolls map[uint64]bool // by token
 
-	moves  map[uint64]*tracked // by the sequence of their move
-	copies map[*stored]bool    // the messages of other queues that were moved here
+	usage usage
+
+	moves  map[uint64]*tracked        // by the sequence of their move
+	stamps map[uint64]queue.MoveStamp // likewise
+	copies map[*stored]bool           // the messages of other queues that were moved here
 }
 
 // tracked is a message that the queue has stored.
@@ -71,6 +74,7 @@ func newModel(k *checker, l *ledger, g raftstore.GroupID) *model {
 	return &model{
 		k: k, l: l, g: g, present: map[queue.Ref]*tracked{}, byOff: map[uint64]*tracked{}, holders: map[string]*holder{},
 		moves: map[uint64]*tracked{}, copies: map[*stored]bool{}, withdrawnPolls: map[uint64]bool{},
+		stamps: map[uint64]queue.MoveStamp{},
 	}
 }
 
@@ -98,6 +102,9 @@ func (m *model) waiting() bool {
 // apply judges one command with its effects. The ledger's state has applied it.
 func (m *model) apply(c *appliedCommand, effects []queue.Effect) {
 	m.now, m.index = max(m.now, c.proposed), c.index
+	if m.followUse(c, effects) {
+		return
+	}
 	m.command(c, effects)
 	for _, e := range effects {
 		switch t := m.byOff[e.Offset]; e.Kind {
@@ -421,7 +428,7 @@ func (m *model) findDead() {
 	}
 }
 
-func (m *model) hasDeadLetterQueue() bool { return m.policy.DeadLetterQueue != "" }
+func (m *model) hasDeadLetterQueue() bool { return m.policy.KeepsDeadLetters() }
 
 // removed checks that a message has a reason to leave the queue.
 func (m *model) removed(c *appliedCommand, t *tracked) {

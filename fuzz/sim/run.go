@@ -29,6 +29,7 @@ var runKinds = []runKind{
 	{"maintenance", maintenanceOptions, maintenanceCases},
 	{"keys", keysOptions, keysCases},
 	{"exchanges", exchangeOptions, exchangeCases},
+	{"cycles", cycleOptions, cycleCases},
 }
 
 // runName returns the name of the kind of a run.
@@ -36,6 +37,8 @@ func (o *options) runName() string {
 	switch {
 	case o.exchanges:
 		return "exchanges"
+	case o.cycles:
+		return "cycles"
 	case o.keys:
 		return "keys"
 	case o.maintenance:
@@ -144,6 +147,10 @@ func (c *cluster) play() {
 		c.addWrittenQueues()
 		c.start()
 		kinds = c.startWritten()
+	case c.o.cycles:
+		c.addCycleQueues()
+		c.start()
+		c.startWork()
 	case c.o.work:
 		c.addWorkQueues()
 		c.start()

@@ -32,6 +32,8 @@ func cover(t *testing.T, change func(*options), cases []rule) {
 
 func TestWorkRunsCheckEveryRule(t *testing.T) { cover(t, workOptions, workCases) }
 
+func TestCycleRunsCheckEveryRule(t *testing.T) { cover(t, cycleOptions, cycleCases) }
+
 // A work run of a random seed breaks no rule, and is the same when it is repeated.
 func TestSameWorkSeed(t *testing.T) {
 	for _, seed := range testseed.Range(t, 1) {

@@ -69,13 +69,19 @@ func (c *cluster) sourcesOf(g *group) (uids []uint64) {
 func (c *cluster) startWork() {
 	c.after(0, c.stepWalls)
 	for _, g := range c.groups {
+		if g.temporary {
+			c.useTemporary(g)
+			continue
+		} else if c.o.cycles {
+			c.holdMoves(g)
+		}
 		if c.chance(4) { // messages from before the policy
 			c.after(c.between(0, 2*second), func() { c.changePolicy(g) })
 		} else {
 			c.changePolicy(g)
 		}
 		c.after(c.between(0, second), func() { c.administer(g) })
-		if len(c.sourcesOf(g)) > 0 {
+		if len(c.sourcesOf(g)) > 0 && !g.startsCycle {
 			late := c.between(3*second, faultTime+3*second)
 			if c.limitsDeadLetters() { // a full queue would hold up the moves that leave out a message
 				late /= 4
@@ -107,7 +113,9 @@ func (l *loop) drawDuration(zeroOneIn int, most micros) control.Duration {
 
 // changePolicy gives a queue a new policy, once the cluster version allows one.
 func (c *cluster) changePolicy(g *group) {
-	if c.registry.state.ClusterVersion() < control.DeliveryVersion {
+	closesCycle := c.o.cycles && !g.startsCycle
+	v := c.registry.state.ClusterVersion()
+	if v < control.DeliveryVersion || closesCycle && v < control.MaintenanceVersion {
 		c.after(300*millisecond, func() { c.changePolicy(g) })
 		return
 	}
@@ -119,6 +127,9 @@ func (c *cluster) changePolicy(g *group) {
 	p.Backoff.Max = p.Backoff.Initial * pick(c.loop, []control.Duration{1, 3, 8})
 	if g.deadLetters != nil && (c.calm || !c.chance(12)) {
 		p.DeadLetterQueue = c.registry.queue(g.deadLetters).Metadata.Name
+	}
+	if c.o.cycles {
+		c.closeCycle(g, &p)
 	}
 	c.registry.change(g, func(s *control.QueueSpec) { s.Delivery = p })
 }
@@ -159,7 +170,7 @@ func (c *cluster) administer(g *group) {
 		c.onLeader(g, func(t *task) { _, _ = t.Ask(t.ctx, queue.Command{Kind: queue.Purge, Session: t.term.NewSession()}) })
 	case k < 9:
 		c.onLeader(g, func(t *task) { c.endOne(t, t.r.queue.Subscriptions(), t.term.EndSubscription) })
-	case k < 13 && c.limitsDeadLetters() && len(c.sourcesOf(g)) > 0:
+	case k < 13 && c.limitsDeadLetters() && len(c.sourcesOf(g)) > 0 && !g.startsCycle:
 		c.limitMessageBytes(g, pick(c.loop, []uint64{0, smallMessageBytes}))
 	case len(c.sourcesOf(g)) > 0:
 		c.redrive(g, engine.RedriveRequest{Allowed: c.sourcesOf(g), Count: uint64(c.rng.IntN(4))})
