@@ -1371,6 +1371,44 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/ErrorBody"
+  /v1/queues/{name}/hold:
+    post:
+      summary: keep a queue's dead letters in it for a while, as a backup of a cycle does
+      x-permission: cluster-admin
+      parameters:
+      - name: name
+        in: path
+        required: true
+        schema:
+          type: string
+      - name: id
+        in: query
+        description: a number from 1 that names the hold; a later request with it replaces the time
+        schema:
+          type: string
+      - name: for
+        in: query
+        description: how long the hold lasts, at most 10m; without it the hold ends now
+        schema:
+          type: string
+      - name: X-Weida
+        in: header
+        required: true
+        schema:
+          const: "1"
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Hold"
+        default:
+          description: refused
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/ErrorBody"
   /v1/queues/{name}/purge:
     post:
       summary: delete all messages that are not being delivered
@@ -4654,6 +4692,18 @@ components:
       - counts
       - count
       - sum
+    Hold:
+      type: object
+      properties:
+        uid:
+          type: integer
+          format: uint64
+        moved:
+          type: integer
+          format: uint64
+      required:
+      - uid
+      - moved
     JoinSettings:
       type: object
       properties:
