@@ -61,7 +61,11 @@ type runningWorker struct {
 }
 
 func newMaintenance(t *testing.T, nodes int) *maintenance {
-	r := newRigOn(t, testbed.Options{Bin: weida, Messages: true}, make([]*powercut.Disk, nodes))
+	return newMaintenanceWith(t, nodes, testbed.Options{Bin: weida, Messages: true})
+}
+
+func newMaintenanceWith(t *testing.T, nodes int, o testbed.Options) *maintenance {
+	r := newRigOn(t, o, make([]*powercut.Disk, nodes))
 	m := &maintenance{rig: r, rng: seeded(t), added: nodes, event: "none", pauses: make(map[string]time.Duration)}
 	m.publishing, m.stopPublishing = context.WithCancel(r.ctx)
 	t.Cleanup(m.publishers.Wait)
