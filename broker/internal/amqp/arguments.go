@@ -33,6 +33,7 @@ const (
 	argDeadLetterExchange = "x-dead-letter-exchange"
 	argDeadLetterKey      = "x-dead-letter-routing-key"
 	argOverflow           = "x-overflow"
+	bytesMin              = control.MessageOverhead // an empty message counts as many
 	unset                 = "none"
 )
 
@@ -43,7 +44,7 @@ var queueArguments = map[string]argument{
 	"x-expires":          milliseconds(1, func(s *control.QueueSpec) *control.Duration { return &s.Lifetime.Expires }),
 
 	"x-max-length":       lengthLimit(1, func(s *control.QueueSpec) *uint64 { return &s.Limits.Messages }),
-	"x-max-length-bytes": lengthLimit(control.MessageOverhead, func(s *control.QueueSpec) *uint64 { return &s.Limits.Bytes }),
+	"x-max-length-bytes": lengthLimit(bytesMin, func(s *control.QueueSpec) *uint64 { return &s.Limits.Bytes }),
 	argOverflow:          oneOf("a full queue refuses new messages and drops none", "reject-publish"),
 
 	"x-delivery-limit": {setDeliveryLimit, showDeliveryLimit},

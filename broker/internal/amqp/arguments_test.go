@@ -22,7 +22,8 @@ func durableRequest(arguments ...frame.Field) (*queueRequest, error) {
 func wantChannelError(t *testing.T, err error, code frame.Code, part string) {
 	t.Helper()
 	e, ok := errors.AsType[*frame.Error](err)
-	if !ok || e.Code != code || e.Connection || !strings.Contains(e.Reason, part) || len(e.Error()) > frame.MaxShortString {
+	if !ok || e.Code != code || e.Connection || !strings.Contains(e.Reason, part) ||
+		len(e.Error()) > frame.MaxShortString {
 		t.Errorf("got %v, want the channel exception %v with %q in a short string", err, code, part)
 	}
 }

@@ -46,7 +46,7 @@ func (ch *channel) fail(err error) {
 		return
 	}
 	c.server.counters.channelErrors.Add(1)
-	if e.Code == frame.AccessRefused {
+	if e.Code == frame.AccessRefused && !e.Audited {
 		method := "channel" // an open consumer has lost its permission
 		if e.Method != 0 {
 			method = e.Method.String()

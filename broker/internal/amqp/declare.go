@@ -21,7 +21,7 @@ const (
 	// declareTimeout limits one method, with all its waits.
 	declareTimeout = 30 * time.Second
 	// briefCatchUp is how long a method waits for the control leader before it trusts the node's registry.
-	briefCatchUp = time.Second
+	briefCatchUp = 2 * time.Second
 	// catchUpPause is how long no method waits for it after that has failed.
 	catchUpPause = 5 * time.Second
 	// reservedPrefix begins the names that only the server gives.
@@ -59,11 +59,13 @@ type serverDeclaring struct {
 
 type connectionDeclaring struct {
 	hasExclusive bool // it has created an exclusive queue
+	// unboundExchanges are the auto-delete exchanges that it has declared and not bound yet, without the prefix.
+	unboundExchanges map[string]control.ExchangeSpec
 }
 
 type declaring struct {
-	lastQueue string                 // the name that an empty one stands for, without the prefix
-	replyTo   atomic.Pointer[string] // the address of the channel's reply consumer, or nil
+	lastQueue string // the name that an empty one stands for, without the prefix
+	replyTo   string // the address of the channel's reply consumer, or ""
 }
 
 func (s *Server) startDeclaring() {

@@ -39,7 +39,8 @@ func (r requester) call(ctx context.Context, request func(*adminclient.Client) (
 	case <-ctx.Done():
 		return unavailable("too many changes are under way")
 	}
-	version, err := request(adminclient.Over(httpapi.InProcess{Handler: s.o.Declare.Admin, Caller: r.caller, From: r.from}))
+	api := adminclient.Over(httpapi.InProcess{Handler: s.o.Declare.Admin, Caller: r.caller, From: r.from})
+	version, err := request(api)
 	<-s.adminCalls
 	if err == nil {
 		return s.awaitVersion(ctx, version)
@@ -55,7 +56,7 @@ func (r requester) call(ctx context.Context, request func(*adminclient.Client) (
 		}
 		return errOvertaken
 	case wire.NotAllowed:
-		return frame.ChannelError(frame.AccessRefused, "%s", refused.Detail)
+		return &frame.Error{Code: frame.AccessRefused, Reason: refused.Detail, Audited: true}
 	case wire.InvalidResource, wire.BadRequest:
 		return mismatch("%s", refused.Detail)
 	case wire.MutationIndeterminate:
@@ -112,18 +113,11 @@ func (c *connection) maySee(ctx context.Context, kind control.Kind, name string)
 	if c.caller.May(need, name) == nil {
 		return nil
 	}
-	// The route looks for a permission that was granted just now, and audits its refusal.
-	err := c.admin().call(ctx, func(api *adminclient.Client) (uint64, error) {
-		_, err := api.Get(ctx, kind, name)
-		return 0, err
-	})
-	if c.caller.May(need, name) == nil {
-		return nil
+	c.server.o.Access.Refresh(ctx) // it may have been granted just now through another node
+	if err := c.caller.May(need, name); err != nil {
+		return frame.ChannelError(frame.AccessRefused, "%v", err)
 	}
-	if err == nil || errors.Is(err, errOvertaken) {
-		return frame.ChannelError(frame.AccessRefused, "the client has lost its permission on %.160q", name)
-	}
-	return err
+	return nil
 }
 
 // checkName returns an exception for a name that no queue or exchange can have. Both have the same rules.

@@ -58,6 +58,7 @@ func (ch *channel) changeBinding(r bindRequest, noWait bool, answer frame.Method
 	if err := untilDecided(func() error { return step(ctx, r) }); err != nil {
 		return err
 	}
+	delete(ch.conn.unboundExchanges, r.source)
 	return ch.reply(noWait, answer)
 }
 
@@ -126,13 +127,16 @@ func (ch *channel) addBinding(ctx context.Context, r bindRequest) error {
 	})
 }
 
-// requireExchange returns an exception unless an end of a binding exists. It creates a standard exchange.
+// requireExchange returns an exception unless an end of a binding exists. It creates a standard exchange, and one
+// that expectBind has noted.
 func (c *connection) requireExchange(ctx context.Context, name string) error {
 	switch _, found, err := c.server.findExchange(ctx, c.prefix+name); {
 	case found || err != nil:
 		return err
 	case isStandardExchange(name):
 		return c.createExchange(ctx, c.prefix+name, control.ExchangeSpec{Type: standardExchanges[name]})
+	case c.unboundExchanges[name].AutoDelete:
+		return c.createExchange(ctx, c.prefix+name, c.unboundExchanges[name])
 	}
 	return notFound("exchange", c.prefix+name)
 }
@@ -144,7 +148,10 @@ func (ch *channel) removeBinding(ctx context.Context, r bindRequest) error {
 	if err != nil {
 		return err
 	}
-	bound, err := c.server.exists(ctx, func(state *control.State) bool { _, ok := findBinding(state, source, b); return ok })
+	bound, err := c.server.exists(ctx, func(state *control.State) bool {
+		_, ok := findBinding(state, source, b)
+		return ok
+	})
 	switch {
 	case !bound:
 		return err

@@ -73,6 +73,10 @@ func createExchangeCommand(name string, spec control.ExchangeSpec) command {
 	return c
 }
 
+func deleteCommand(kind, name string) command {
+	return command{verb: "delete " + kind, operands: []string{name}}
+}
+
 // bindCommand returns a command with the verb bind or unbind.
 func bindCommand(verb, source string, b control.Binding) command {
 	// The command reads a kind before a name. Without one, it would misread names that begin with a kind.

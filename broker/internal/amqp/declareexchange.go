@@ -11,8 +11,12 @@ import (
 	"weida/internal/routing"
 )
 
-// lastBindingsWait is how long a declare waits for the end of an auto-delete exchange whose queues are being deleted.
-const lastBindingsWait = 5 * time.Second
+const (
+	// lastBindingsWait is how long a declare waits for the end of an auto-delete exchange whose queues are being deleted.
+	lastBindingsWait = 5 * time.Second
+	// unboundExchangesMax limits connectionDeclaring.unboundExchanges.
+	unboundExchangesMax = 256
+)
 
 // standardExchanges are those that clients use without a declare. The first bind creates one. Until then it behaves
 // like an exchange without bindings.
@@ -64,7 +68,7 @@ func (ch *channel) exchangeDeclare(m *frame.ExchangeDeclare) error {
 }
 
 // awaitLastBindings waits while an auto-delete exchange is bound only to queues that are being deleted. It is deleted
-// with the last of them, so the bind that follows a declare would not find it.
+// with the last of them, so a publish that follows the declare would not find it.
 func (s *Server) awaitLastBindings(ctx context.Context, name string) {
 	ctx, cancel := context.WithTimeout(ctx, lastBindingsWait)
 	defer cancel()
@@ -135,8 +139,19 @@ func (c *connection) ensureExchange(ctx context.Context, m *frame.ExchangeDeclar
 		return differs("exchange", name, "type", have.Type, want.Type)
 	case have.AutoDelete != want.AutoDelete:
 		return differs("exchange", name, "auto-delete", have.AutoDelete, want.AutoDelete)
+	case have.AutoDelete:
+		c.expectBind(m.Exchange, have)
 	}
 	return nil
+}
+
+// expectBind notes that a declare has matched an auto-delete exchange. Its last queue may be one whose deletion comes
+// a moment later, such as that of the client's previous connection. The client's bind then creates the exchange again.
+func (c *connection) expectBind(name string, spec control.ExchangeSpec) {
+	if c.unboundExchanges == nil || len(c.unboundExchanges) == unboundExchangesMax {
+		c.unboundExchanges = make(map[string]control.ExchangeSpec)
+	}
+	c.unboundExchanges[name] = spec
 }
 
 func (c *connection) createExchange(ctx context.Context, name string, spec control.ExchangeSpec) error {
@@ -162,6 +177,7 @@ func (ch *channel) exchangeDelete(m *frame.ExchangeDelete) error {
 	if strings.HasPrefix(m.Exchange, reservedPrefix) {
 		return reservedName("exchange", name)
 	}
+	delete(c.unboundExchanges, m.Exchange)
 	if err := untilDecided(func() error { return c.deleteExchange(ctx, name, m.IfUnused) }); err != nil {
 		return err
 	}
@@ -176,7 +192,7 @@ func (c *connection) deleteExchange(ctx context.Context, name string, ifUnused b
 	case !found:
 		return err
 	case !c.server.o.DeclareAdmin:
-		return c.refuseWithCommand("the exchange exists", command{verb: "delete exchange", operands: []string{name}})
+		return c.refuseWithCommand("the exchange exists", deleteCommand("exchange", name))
 	case ifUnused && bound:
 		return mismatch("the exchange %.160q is in use: it has bindings", name)
 	}

@@ -139,7 +139,7 @@ func (c *connection) createQueue(ctx context.Context, name string, r *queueReque
 		return q, err
 	}
 	if q, err = s.awaitReady(ctx, uid); errors.Is(err, errEnding) {
-		err = unavailable("the queue %.160q was deleted right after its creation", name)
+		q.Metadata.Name, err = name, nil // it was created, and has a very short life
 	}
 	return q, err
 }
@@ -311,9 +311,13 @@ func (ch *channel) queueDelete(m *frame.QueueDelete) error {
 func (c *connection) deleteQueue(ctx context.Context, q *control.Queue, m *frame.QueueDelete) (QueueCounts, error) {
 	name := q.Metadata.Name
 	if !c.server.o.DeclareAdmin {
-		return QueueCounts{}, c.refuseWithCommand("the queue exists", command{verb: "delete queue", operands: []string{name}})
+		return QueueCounts{}, c.refuseWithCommand("the queue exists", deleteCommand("queue", name))
 	}
-	counting, cancel := context.WithTimeout(ctx, countTimeout)
+	wait := countTimeout
+	if m.IfUnused || m.IfEmpty {
+		wait = declareTimeout
+	}
+	counting, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	n, err := c.server.o.Declare.Count(counting, q, false)
 	switch {

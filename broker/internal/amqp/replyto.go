@@ -46,8 +46,8 @@ func (ch *channel) replyAddress(replyTo string) (string, error) {
 	if replyTo != replyToName {
 		return replyTo, nil
 	}
-	if address := ch.replyTo.Load(); address != nil {
-		return *address, nil
+	if ch.replyTo != "" {
+		return ch.replyTo, nil
 	}
 	return "", mismatch("a message with reply-to %s needs a consumer of that name on its channel", replyToName)
 }
@@ -61,7 +61,7 @@ func (ch *channel) openReplyQueue(noAck bool) (q control.Queue, err error) {
 		return q, needsDeclareAdmin("direct reply-to")
 	case !noAck:
 		return q, mismatch("a consumer of %s must use no-ack", replyToName)
-	case ch.replyTo.Load() != nil:
+	case ch.replyTo != "":
 		return q, mismatch("the channel has a consumer of %s already", replyToName)
 	}
 	ctx, cancel := context.WithTimeout(ch.ctx, declareTimeout)
@@ -74,13 +74,13 @@ func (ch *channel) openReplyQueue(noAck bool) (q control.Queue, err error) {
 		Lifetime:   control.Lifetime{AutoDelete: true, Expires: control.Duration(replyQueueExpiry)},
 	}}
 	if q, err = c.createQueue(ctx, prefix+name, r, true); err == nil {
-		ch.replyTo.Store(new(replyAddressPrefix + secret + "." + prefix))
+		ch.replyTo = replyAddressPrefix + secret + "." + prefix
 	}
 	return q, err
 }
 
-// closeReplyQueue is called when the reply consumer has ended, from any goroutine. The queue's lifetime deletes it.
-func (ch *channel) closeReplyQueue() { ch.replyTo.Store(nil) }
+// closeReplyQueue is called when the reply consumer has ended. The queue's lifetime deletes it.
+func (ch *channel) closeReplyQueue() { ch.replyTo = "" }
 
 // declareReplyTo creates nothing. With an address, it tells a responder whether the requester still waits.
 func (ch *channel) declareReplyTo(ctx context.Context, m *frame.QueueDeclare) error {

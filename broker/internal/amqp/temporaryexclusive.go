@@ -117,7 +117,7 @@ func (s *Server) sweepExclusive() {
 				queues, version = state.Queues(), state.Version()
 			}
 		})
-		queues = slices.Clone(slices.DeleteFunc(queues, func(q control.Queue) bool {
+		queues = slices.Clone(slices.DeleteFunc(queues, func(q control.Queue) bool { // the copy frees the others
 			owner := q.Spec.Lifetime.Exclusive
 			return owner.Node != process.Node || owner.Incarnation != process.Incarnation || isDeleting(&q)
 		}))

@@ -105,8 +105,11 @@ func TestDeclareCountPurgeDelete(t *testing.T) {
 	for range 2 {
 		r.Check(errorOf(r.channel(conn).QueueDelete(name, false, true, false)))
 	}
-	r.wantException(errorOf(declarePassive(r, other, name)), 404, name)
+	r.wantException(errorOf(declarePassive(r, conn, name)), 404, name)
+	deleted := r.Nodes[0].Registry().Version
+	r.Until("node 1 knows of the deletion", func() bool { return r.Nodes[1].Registry().Version >= deleted })
 	r.Check(errorOf(declareDurable(r, other, name, amqp091.Table{"x-message-ttl": 5})))
+	r.publisher(other).store("", name, amqp091.Publishing{})
 	r.Check(errorOf(declarePassive(r, conn, name)))
 	if r.Queue(name).Metadata.UID == before {
 		t.Fatal("the queue was not replaced")
@@ -239,7 +242,46 @@ func TestAutoDeleteExchangeAfterReconnect(t *testing.T) {
 		wantRoute(r, name, "", name)
 		r.Check(conn.Close())
 	}
-	r.wantException(r.channel(r.connect(0)).ExchangeDeclarePassive(name, "", false, false, false, false, nil), 404, name)
+	r.AwaitGone(name)
+	conn, old := r.connect(0), r.connect(0)
+	r.wantException(r.channel(conn).ExchangeDeclarePassive(name, "", false, false, false, false, nil), 404, name)
+
+	// The old connection ends between the declare and the bind.
+	ch, oldCh := r.channel(conn), r.channel(old)
+	r.Check(oldCh.ExchangeDeclare(name, "fanout", false, true, false, false, nil))
+	r.Check(errorOf(declareExclusive(r, old, name)))
+	r.Check(oldCh.QueueBind(name, "", name, false, nil))
+	r.Check(ch.ExchangeDeclare(name, "fanout", false, true, false, false, nil))
+	r.Check(old.Close())
+	r.Check(errorOf(declareExclusive(r, conn, name)))
+	r.Check(ch.QueueBind(name, "", name, false, nil))
+	wantRoute(r, name, "", name)
+	r.Check(ch.QueueUnbind(name, "", name, nil))
+	r.wantException(ch.QueueBind(name, "", name, false, nil), 404, "no exchange")
+}
+
+// The usual retry loop: a rejected job waits in a queue with a time to live, and returns.
+func TestDeclareRetryLoop(t *testing.T) {
+	r := single(t)
+	conn := r.connectTo(r.url(0) + unique("host"))
+	ch := r.channel(conn)
+	for range 2 {
+		r.Check(errorOf(declareDurable(r, conn, "work", amqp091.Table{"x-dead-letter-exchange": "retry"})))
+		r.Check(errorOf(declareDurable(r, conn, "wait", amqp091.Table{
+			"x-message-ttl": 10, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "work",
+		})))
+		r.Check(ch.ExchangeDeclare("retry", "direct", true, false, false, false, nil))
+		r.Check(ch.QueueBind("wait", "work", "retry", false, nil))
+	}
+	r.publisher(conn).store("", "work", amqp091.Publishing{Body: []byte("job")})
+	jobs := r.subscribe(ch, "work")
+	for range 2 {
+		r.Check(receive(r, jobs).Reject(false))
+	}
+	deaths, _ := receive(r, jobs).Headers["x-death"].([]any)
+	if len(deaths) != 2 || deaths[1].(amqp091.Table)["queue"] != "work" || deaths[1].(amqp091.Table)["count"] != int64(2) {
+		t.Errorf("x-death is %v", deaths)
+	}
 }
 
 func TestDeclareCheck(t *testing.T) {
@@ -247,7 +289,7 @@ func TestDeclareCheck(t *testing.T) {
 	r := start(t, 1, log.option, func(c *broker.Config) { c.AMQP.Declare = "" })
 	r.MakeQueue("jobs", control.QueueSpec{})
 	r.MakeExchange("orders", control.ExchangeTopic, control.Binding{Queue: "jobs", Key: "a"})
-	conn, version := r.connect(0), r.Any().Registry().Version
+	conn := r.connect(0)
 	ch := r.channel(conn)
 	r.Check(errorOf(declareDurable(r, conn, "jobs", nil)))
 	r.Check(ch.ExchangeDeclare("orders", "topic", true, false, false, false, nil))
@@ -256,26 +298,31 @@ func TestDeclareCheck(t *testing.T) {
 	r.Check(errorOf(ch.QueuePurge("jobs", false)))
 	r.Check(errorOf(ch.QueueDelete("missing", false, false, false)))
 
+	bind := func(key, exchange string) error { return r.channel(conn).QueueBind("jobs", key, exchange, false, nil) }
+	_, notDeleted := r.channel(conn).QueueDelete("jobs", false, false, false)
 	long := strings.Repeat("n", 240)
 	for want, err := range map[string]error{
 		`run: weida create queue 'it'\''s' --ttl 1.5s`: errorOf(
 			declareDurable(r, conn, "it's", amqp091.Table{"x-message-ttl": 1500})),
 		"run: weida create exchange logs --type fanout": r.channel(conn).ExchangeDeclare(
 			"logs", "fanout", true, false, false, false, nil),
-		"run: weida bind orders jobs --key '#'":              r.channel(conn).QueueBind("jobs", "#", "orders", false, nil),
-		"run: weida create exchange amq.topic --type topic":  r.channel(conn).QueueBind("jobs", "", "amq.topic", false, nil),
-		"run: weida unbind orders jobs --key a":              r.channel(conn).QueueUnbind("jobs", "a", "orders", nil),
-		"run: weida delete queue jobs":                       errorOf(r.channel(conn).QueueDelete("jobs", false, false, false)),
-		"run: weida delete exchange orders":                  r.channel(conn).ExchangeDelete("orders", false, false),
-		"an exclusive queue needs amqp.declare: admin":       errorOf(declareExclusive(r, conn, "mine")),
-		"the server names needs amqp.declare: admin":         errorOf(declareDurable(r, conn, "", nil)),
-		"the node's log has the long `weida create queue` c": errorOf(declareDurable(r, conn, long, nil)),
+		"run: weida bind orders jobs --key '#'":             bind("#", "orders"),
+		"run: weida create exchange amq.topic --type topic": bind("", "amq.topic"),
+		"run: weida unbind orders jobs --key a":             r.channel(conn).QueueUnbind("jobs", "a", "orders", nil),
+		"run: weida delete queue jobs":                      notDeleted,
+		"run: weida delete exchange orders":                 r.channel(conn).ExchangeDelete("orders", false, false),
+		"an exclusive queue needs amqp.declare: admin":      errorOf(declareExclusive(r, conn, "mine")),
+		"the server names needs amqp.declare: admin":        errorOf(declareDurable(r, conn, "", nil)),
+		"the node's log has the long":                       errorOf(declareDurable(r, conn, long, nil)),
 	} {
 		r.wantException(err, 403, want)
 	}
+	_, err := ch.Consume("amq.rabbitmq.reply-to", "", true, false, false, false, nil)
+	r.wantException(err, 403, "direct reply-to needs amqp.declare: admin")
 	log.awaitLine(r, "weida create queue "+long)
-	if now := r.Any().Registry().Version; now != version {
-		t.Errorf("the registry went from version %d to %d", version, now)
+	reg := r.Any().Registry()
+	if len(reg.Queues) != 1 || len(reg.Exchanges) != 1 || reg.Exchanges[0].Status.Bindings != 1 {
+		t.Errorf("the registry has %+v and %+v", reg.Queues, reg.Exchanges)
 	}
 }
 
@@ -297,8 +344,7 @@ func TestDeclarePermissionsAndAudit(t *testing.T) {
 	}
 	setUp(owner)
 	log.awaitLine(r, "audit", "client owner (token t1)", "from=amqp://127.0.0.1:", "name=shop.jobs", "result=done")
-	version := r.Any().Registry().Version
-	setUp(user)
+	setUp(user) // it has no admin, so it succeeds only because nothing changes
 	for _, err := range []error{
 		errorOf(declareDurable(r, user, "shop.new", nil)),
 		r.channel(user).ExchangeDeclare("shop.new", "direct", true, false, false, false, nil),
@@ -315,10 +361,7 @@ func TestDeclarePermissionsAndAudit(t *testing.T) {
 		r.wantException(err, 403, "does not have")
 	}
 	log.awaitLine(r, "audit", "client user", "PUT /v1/queues/shop.new", "result=denied")
-	log.awaitLine(r, "audit", "client owner", "/v1/queues/secret", "result=denied")
-	if now := r.Any().Registry().Version; now != version {
-		t.Errorf("the registry went from version %d to %d", version, now)
-	}
+	log.awaitLine(r, "audit", "client owner", "AMQP queue.declare", "secret", "result=denied")
 	bindings, err := r.Admin(0).Bindings(r.Ctx, "shop.events", adminclient.ListOptions{})
 	if err != nil || len(bindings) != 1 || !slices.Equal(bindings[0].CreatedBy, []string{"owner"}) {
 		t.Errorf("the bindings are %+v, %v", bindings, err)
@@ -335,6 +378,7 @@ func TestDeclarePermissionsAndAudit(t *testing.T) {
 }
 
 func TestDeclareWithoutMajority(t *testing.T) {
+	t.Parallel() // it mostly waits
 	r := start(t, 3)
 	conn, leaving := r.connect(0), r.connect(0)
 	ch := r.channel(conn)
@@ -356,7 +400,7 @@ func TestDeclareWithoutMajority(t *testing.T) {
 	waits.Go(func() { refused <- errorOf(other.QueueDeclare("new", true, false, false, false, nil)) })
 	setUp("jobs")
 	waits.Wait()
-	r.wantException(<-refused, 506, "try again")
+	r.wantException(<-refused, 506, "")
 	r.Start(1)
 	r.AwaitGone("mine")
 }

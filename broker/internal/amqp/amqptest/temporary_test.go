@@ -1,8 +1,12 @@
 package amqptest
 
 import (
+	"os"
 	"strings"
 	"testing"
+	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker"
 	"weida/broker/control"
@@ -52,4 +56,36 @@ func TestNumberOfTemporaryQueues(t *testing.T) {
 	r.Until("the closed connection's queue does not count", func() bool {
 		return errorOf(declareExclusive(r, second, "mine")) == nil
 	})
+}
+
+// Each declare meets the queue at another point of its deletion.
+func TestDeclareWhileExpiring(t *testing.T) {
+	r := single(t)
+	name, conn := unique("brief"), r.connect(0)
+	for i := range 10 {
+		r.Check(errorOf(declareDurable(r, conn, name, amqp091.Table{"x-expires": 1})))
+		time.Sleep(time.Duration(i) * time.Millisecond)
+	}
+	r.AwaitGone(name)
+}
+
+// A waiting Celery client cancels its consumer and declares its queue again every second.
+func TestDeclareKeepsAutoDeleteQueue(t *testing.T) {
+	if os.Getenv("WEIDA_LONG") == "" {
+		t.Skip("it needs WEIDA_LONG, because it outlasts the delay of an auto-delete queue twice")
+	}
+	r := trio(t)
+	name, ch := unique("results"), r.channel(r.connect(0))
+	r.Check(errorOf(ch.QueueDeclare(name, false, true, false, false, nil)))
+	uid := r.Queue(name).Metadata.UID
+	r.subscribe(ch, name)
+	r.Check(ch.Cancel(name, false))
+	for end := time.Now().Add(control.AutoDeleteAfter + time.Second); time.Now().Before(end); {
+		r.Check(errorOf(ch.QueueDeclare(name, false, true, false, false, nil)))
+		time.Sleep(100 * time.Millisecond)
+	}
+	if r.Queue(name).Metadata.UID != uid {
+		t.Fatal("the queue was replaced")
+	}
+	r.AwaitGone(name)
 }

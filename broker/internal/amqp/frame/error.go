@@ -55,6 +55,7 @@ type Error struct {
 	Reason     string
 	Connection bool     // whether it closes the connection
 	Method     MethodID // the method that caused it, or 0
+	Audited    bool     // whether the audit log has it already
 }
 
 // ChannelError returns an exception that closes the channel.
