@@ -8,6 +8,9 @@ import (
 	"weida/broker/wire"
 )
 
+// firstUseGrace is the least time for which a new queue is ready, so that its creator can use it.
+const firstUseGrace = time.Second
+
 func hasLifetime(p queue.Policy) bool { return p.AutoDelete|p.Expires != 0 }
 
 // graceLifetime gives the clients of an earlier leader ReattachGrace to use the queue again. A new queue has no policy
@@ -43,10 +46,10 @@ func (q *Queue) UntilUnused() (wait time.Duration, ok bool) {
 		return 0, ok
 	}
 	wait = duration(at - min(at, q.Time()))
-	if until := q.keptUntil.Load(); until != nil {
-		wait = max(wait, until.Sub(q.o.Clock.Now()))
+	if !q.Ready() {
+		return max(wait, firstUseGrace), true
 	}
-	return wait, true
+	return max(wait, q.keptUntil.Load().Sub(q.o.Clock.Now())), true
 }
 
 // Keep counts as a use of a queue whose lifetime depends on its use. The code wire.QueueClosing says that it is too

@@ -120,7 +120,12 @@ func (q *Queue) Group() raftstore.Group { return q.proposer.group }
 func (q *Queue) Replicated() bool { return q.replicated.Load() }
 
 // SetReady records that the registry lists the queue as ready, so streams may be opened.
-func (q *Queue) SetReady() { q.ready.Store(true) }
+func (q *Queue) SetReady() {
+	if !q.Ready() {
+		q.keptUntil.CompareAndSwap(nil, new(q.o.Clock.Now().Add(firstUseGrace)))
+		q.ready.Store(true)
+	}
+}
 
 // Ready reports whether SetReady was called.
 func (q *Queue) Ready() bool { return q.ready.Load() }

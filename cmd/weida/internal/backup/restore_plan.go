@@ -198,6 +198,8 @@ func (p *restorePlanner) check(ctx context.Context, s *restoreStep) (err error) 
 		return p.checkExchange(ctx, s)
 	case s.existing != nil && s.existing.Metadata.DeletionTimestamp != 0:
 		return errors.New("it is being deleted; wait until it is gone")
+	case s.existing != nil && s.queue != nil && adminclient.As[control.Queue](s.existing).Spec.IsExclusive():
+		return errors.New("an exclusive queue has its name; close the connection that owns it")
 	case s.existing != nil && !bytes.Equal(s.existing.Spec, s.manifest.Spec) && !p.adaptedBefore(s):
 		s.note("it exists with another spec, which is kept")
 	case s.existing != nil:

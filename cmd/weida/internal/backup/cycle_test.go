@@ -1,0 +1,193 @@
+package backup
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"weida/broker/client"
+	"weida/broker/control"
+	"weida/broker/wire"
+	"weida/cmd/weida/internal/terminal"
+	"weida/internal/adminclient"
+	archive "weida/internal/backup"
+	"weida/internal/testbed/inprocess"
+)
+
+func TestOnlyMovesAgainstTheOrderAreHeld(t *testing.T) {
+	g := make(deadLetterGraph)
+	var queues []*adminclient.Resource
+	for _, q := range [][3]string{
+		{"end", "", ""}, {"chain", "", "shared"}, {"self", "", "loop"}, {"work", "wait", ""}, {"wait", "work", ""},
+	} {
+		spec, err := json.Marshal(control.QueueSpec{
+			Delivery: control.DeliveryPolicy{DeadLetterQueue: q[1], DeadLetterExchange: q[2]},
+		})
+		succeed(t, err)
+		g.addQueue(q[0], spec)
+		queues = append(queues, &adminclient.Resource{Metadata: control.Metadata{Name: q[0]}})
+	}
+	g.addBinding("shared", control.Binding{Exchange: "inner"})
+	g.addBinding("inner", control.Binding{Queue: "end"})
+	g.addBinding("loop", control.Binding{Queue: "self"})
+	var got []string
+	for first, list := range g.sortSourcesFirst(queues) {
+		for _, it := range list {
+			got = append(got, it.Metadata.Name+" from "+queues[first].Metadata.Name)
+		}
+	}
+	slices.Sort(got)
+	if len(got) != 2 || got[0] != "self from self" || got[1] != "wait from work" && got[1] != "work from wait" {
+		t.Errorf("held: %q", got)
+	}
+}
+
+// startCycle creates the queues work and wait, and publishes n messages whose bodies are their numbers.
+func startCycle(t *testing.T, n int, byExchange bool) *testCluster {
+	c := startTestCluster(t, 1)
+	back := control.DeliveryPolicy{DeadLetterQueue: "work", TTL: control.Duration(5 * time.Millisecond)}
+	c.MakeQueue("work", control.QueueSpec{Delivery: control.DeliveryPolicy{DeadLetterQueue: "wait"}})
+	if byExchange {
+		back.DeadLetterQueue, back.DeadLetterExchange = "", "retry"
+		c.MakeExchange("retry", control.ExchangeFanout, control.Binding{Queue: "work"})
+	}
+	c.MakeQueue("wait", control.QueueSpec{Delivery: back})
+	p := c.Producer(c.client, "work", client.ProducerOptions{Want: wire.Stored(wire.Written)})
+	for i := range n {
+		c.Publish(p, client.Message{Bytes: []byte(strconv.Itoa(i))})
+	}
+	return c
+}
+
+// rejectAll keeps the messages moving until the returned function is called.
+func (c *testCluster) rejectAll() (stop func()) {
+	ctx, cancel := context.WithCancel(c.Ctx)
+	k := c.Consumer(c.client, "work", client.ConsumerOptions{Credit: 4})
+	var running sync.WaitGroup
+	running.Go(func() {
+		for d, err := range k.Deliveries(ctx) {
+			if err != nil || d.Reject(ctx) != nil {
+				return
+			}
+		}
+	})
+	return func() {
+		cancel()
+		running.Wait()
+		k.Close()
+	}
+}
+
+// backUpAll writes all exchanges and queues to a file, and returns its contents.
+func (c *testCluster) backUpAll() *archive.Backup {
+	f, err := os.Create(filepath.Join(c.T.TempDir(), "backup"))
+	c.Check(err)
+	c.T.Cleanup(func() { c.Check(f.Close()) })
+	b := &backupRun{
+		api: c.api, client: c.client, bar: &terminal.Bar{}, Options: Options{Timeout: inprocess.Timeout},
+		graph: make(deadLetterGraph), exclusive: make(map[string]bool),
+	}
+	b.writer, err = archive.NewWriter(f, archive.Header{ID: "test"})
+	c.Check(err)
+	report := new(Report)
+	queues, exchanges, err := b.resources(c.Ctx, report)
+	c.Check(err)
+	for _, it := range exchanges {
+		c.Check(b.exchange(c.Ctx, it, report))
+	}
+	c.Check(errors.Join(b.queues(c.Ctx, queues, report), b.writer.Close()))
+	contents, err := archive.Verify(f)
+	c.Check(err)
+	return contents
+}
+
+func (c *testCluster) restoreAll(contents *archive.Backup) {
+	r := &restoreRun{api: c.api, client: c.client, producer: "restore-test"}
+	r.Timeout = inprocess.Timeout
+	steps, err := r.plan(c.Ctx, contents)
+	c.Check(err)
+	c.Check(r.execute(c.Ctx, steps))
+}
+
+func TestBackupAndRestoreLoseNothingInACycle(t *testing.T) {
+	for _, byExchange := range []bool{false, true} {
+		t.Run(fmt.Sprint("by exchange: ", byExchange), func(t *testing.T) {
+			t.Parallel()
+			const count = 20
+			source := startCycle(t, count, byExchange)
+			stop := source.rejectAll()
+			defer stop()
+			var contents *archive.Backup
+			for range 5 {
+				moved := source.Live("wait").DeadLettered
+				source.Until("the messages move", func() bool { return source.Live("wait").DeadLettered > moved+count })
+				contents = source.backUpAll()
+				if found := bodiesOf(t, contents); len(found) != count {
+					t.Fatalf("the backup has %d of %d messages", len(found), count)
+				}
+			}
+			target := startTestCluster(t, 1)
+			target.restoreAll(contents)
+			target.Until("all messages are back in work", func() bool {
+				found := make(map[string]bool)
+				for d := range target.Each(target.client.Peek(target.Ctx, "work", client.PeekOptions{})) {
+					found[string(target.Body(d))] = true
+				}
+				return len(found) == count
+			})
+		})
+	}
+}
+
+func bodiesOf(t *testing.T, contents *archive.Backup) map[string]bool {
+	found := make(map[string]bool)
+	for _, q := range contents.Queues {
+		for m, err := range q.All() {
+			succeed(t, err)
+			found[string(m.Bytes)] = true
+		}
+	}
+	return found
+}
+
+func TestHoldThatHasLapsedIsNoticed(t *testing.T) {
+	t.Parallel()
+	c := startCycle(t, 1, false)
+	wait, err := c.api.Get(c.Ctx, control.KindQueue, "wait")
+	succeed(t, err)
+	h, err := beginHold(c.Ctx, c.api, wait, inprocess.Timeout)
+	succeed(t, err)
+	defer c.rejectAll()()
+	c.Until("the dead letter is held", func() bool { return c.Live("wait").Dead == 1 })
+	_, err = h.set(c.Ctx, time.Millisecond)
+	succeed(t, err)
+	c.Until("the hold has ended by itself", func() bool { return c.Live("wait").DeadLettered > 0 })
+	if err := h.end(c.Ctx); !errors.Is(err, errHoldLapsed) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestTemporaryQueuesInABackup(t *testing.T) {
+	t.Parallel()
+	source, expires := startTestCluster(t, 1), control.Lifetime{Expires: control.Duration(time.Hour)}
+	owner := control.Exclusive{Node: "n1", Incarnation: 1, Connection: 1}
+	source.MakeQueue("replies", control.QueueSpec{Lifetime: control.Lifetime{Exclusive: owner}})
+	source.MakeQueue("expiring", control.QueueSpec{Lifetime: expires})
+	source.MakeExchange("x", control.ExchangeFanout, control.Binding{Queue: "replies"}, control.Binding{Queue: "demo"})
+	contents := source.backUpAll()
+	if len(contents.Queues) != 2 || len(contents.Resources[0].Bindings) != 1 {
+		t.Errorf("%d queues, and %+v", len(contents.Queues), contents.Resources)
+	}
+	target := startTestCluster(t, 1)
+	if target.restoreAll(contents); target.Queue("expiring").Spec.Lifetime != expires {
+		t.Errorf("%+v", target.Queue("expiring").Spec)
+	}
+}
