@@ -145,6 +145,15 @@ func TestKeys(t *testing.T) {
 	}
 }
 
+// TestConnections runs at a size without a target. The run fails unless every connection stays open.
+func TestConnections(t *testing.T) {
+	t.Parallel()
+	r := measured(t, newCommand(new(connectionsBench)), "--connections 3 --rest 1ms")
+	if c := r.Connections; c == nil || !c.TLS || c.RSS == 0 || len(r.Gates) > 0 {
+		t.Errorf("%+v", r)
+	}
+}
+
 // TestExchange runs at sizes without targets. The run fails unless every queue stores every message, and every key
 // reaches one queue.
 func TestExchange(t *testing.T) {

@@ -25,6 +25,7 @@ type clusterSpec struct {
 	deduplication    control.Deduplication
 	bin              string // a weida binary for the nodes; the default is this program
 	balanced         bool   // wait until the leaderships are spread evenly
+	amqp             bool   // each node has an AMQP listener
 
 	// configure and data are the test bed's optional Configure and Data.
 	configure func(*testbed.Node, testbed.NodeFile)
@@ -51,7 +52,7 @@ func startCluster(ctx context.Context, parent string, spec clusterSpec) (n *clus
 	n = &cluster{spec: spec}
 	o := testbed.Options{
 		Bin: cmp.Or(spec.bin, self), Nodes: spec.replicas, Standalone: spec.replicas == 1,
-		Configure: spec.configure, Data: spec.data,
+		Configure: spec.configure, Data: spec.data, AMQP: spec.amqp,
 	}
 	if o.Dir, err = os.MkdirTemp(parent, "nodes-"); err != nil {
 		return nil, err

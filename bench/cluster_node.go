@@ -45,6 +45,9 @@ func readNodeFile(path string) (broker.Config, error) {
 		MessageMax                     int64  `yaml:"messageMax"`
 		WatermarkDir                   string `yaml:"watermarkDir"`
 		Scrub                          scrubSettings
+		HTTPS                          string
+		Certificate                    struct{ Chain, Key string }
+		AMQP                           struct{ Listen, Declare string }
 	}
 	text, err := os.ReadFile(path)
 	if err == nil {
@@ -60,7 +63,9 @@ func readNodeFile(path string) (broker.Config, error) {
 		Name: f.Name, Dir: f.Data, Listen: f.Listen, Admin: f.Admin, API: f.API, Seeds: f.Seeds,
 		Trust: endpoint.NewTrust(admins), MessageMax: f.MessageMax, WatermarkDir: f.WatermarkDir,
 		ScrubBytes: f.Scrub.BytesPerSecond, ScrubEvery: f.Scrub.Every, Profile: true,
-		Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})),
+		HTTPS: broker.HTTPSListener{Listen: f.HTTPS, Chain: f.Certificate.Chain, Key: f.Certificate.Key},
+		AMQP:  broker.AMQPListener{Listen: f.AMQP.Listen, Declare: f.AMQP.Declare},
+		Log:   slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})),
 	}, err
 }
 

@@ -24,6 +24,8 @@ func serveWeida(driver, dir string, spec clusterSpec, batch int) error {
 	switch driver {
 	case httpName:
 		return serveHTTP(dir, spec, batch)
+	case amqpName:
+		return serveAMQP(dir, spec)
 	case writtenName:
 		spec.durability, want = control.Written, wire.Want(wire.Replicated(2, wire.Written))
 	}

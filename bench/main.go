@@ -10,6 +10,7 @@
 //	bench failover   the pause of producers after their leader is killed or cut off
 //	bench delayed many delayed messages
 //	bench keys    many idempotency keys
+//	bench connections  many idle AMQP connections
 //	bench exchange   publishing through an exchange, and the time to route a key
 //	bench body    one large body
 //	bench backup  the memory and speed of a backup
@@ -44,7 +45,7 @@ func main() {
 	for _, b := range []benchmark{
 		&walBench{sizes: walFull}, &pubBench{sizes: pubFull}, new(subBench), &besideBench{warm: 2 * time.Second},
 		new(scaleBench), new(coldStartBench), new(failoverBench), new(delayedBench), new(bodyBench), new(backupBench),
-		new(keysBench), new(exchangeBench),
+		new(keysBench), new(exchangeBench), new(connectionsBench),
 	} {
 		root.AddCommand(newCommand(b))
 	}

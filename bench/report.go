@@ -15,35 +15,36 @@ import (
 
 // report is everything one run measured.
 type report struct {
-	Bench      string        `json:"bench"`
-	Commit     string        `json:"commit"`
-	Go         string        `json:"go"`
-	Kernel     string        `json:"kernel"`
-	CPUs       int           `json:"cpus"`
-	FileSystem string        `json:"file_system"`
-	Samples    int           `json:"samples"`
-	Before     probe         `json:"probe_before"`
-	After      probe         `json:"probe_after"`
-	Rounds     []roundRow    `json:"rounds,omitempty"`
-	Appends    []appendRow   `json:"appends,omitempty"`
-	Memory     *memory       `json:"memory,omitempty"`
-	Reopen     *reopen       `json:"reopen,omitempty"`
-	Publish    []pubCell     `json:"publish,omitempty"`
-	Beside     *beside       `json:"beside,omitempty"`
-	Consume    []subRow      `json:"consume,omitempty"`
-	Queues     *manyQueues   `json:"queues,omitempty"`
-	Backlog    *backlog      `json:"backlog,omitempty"`
-	ColdStarts []coldStart   `json:"cold_starts,omitempty"`
-	Failovers  []failover    `json:"failovers,omitempty"`
-	Delayed    *delayedCost  `json:"delayed,omitempty"`
-	Keys       *keysCost     `json:"keys,omitempty"`
-	FanOuts    []fanOut      `json:"fan_outs,omitempty"`
-	Routing    []routingTime `json:"routing,omitempty"`
-	Sweep      *sweep        `json:"sweep,omitempty"`
-	Body       *oneBody      `json:"body,omitempty"`
-	Backup     *oneBackup    `json:"backup,omitempty"`
-	Profile    *profile      `json:"profile,omitempty"`
-	Gates      []gate        `json:"gates,omitempty"`
+	Bench       string           `json:"bench"`
+	Commit      string           `json:"commit"`
+	Go          string           `json:"go"`
+	Kernel      string           `json:"kernel"`
+	CPUs        int              `json:"cpus"`
+	FileSystem  string           `json:"file_system"`
+	Samples     int              `json:"samples"`
+	Before      probe            `json:"probe_before"`
+	After       probe            `json:"probe_after"`
+	Rounds      []roundRow       `json:"rounds,omitempty"`
+	Appends     []appendRow      `json:"appends,omitempty"`
+	Memory      *memory          `json:"memory,omitempty"`
+	Reopen      *reopen          `json:"reopen,omitempty"`
+	Publish     []pubCell        `json:"publish,omitempty"`
+	Beside      *beside          `json:"beside,omitempty"`
+	Consume     []subRow         `json:"consume,omitempty"`
+	Queues      *manyQueues      `json:"queues,omitempty"`
+	Backlog     *backlog         `json:"backlog,omitempty"`
+	ColdStarts  []coldStart      `json:"cold_starts,omitempty"`
+	Failovers   []failover       `json:"failovers,omitempty"`
+	Delayed     *delayedCost     `json:"delayed,omitempty"`
+	Keys        *keysCost        `json:"keys,omitempty"`
+	Connections *connectionsCost `json:"connections,omitempty"`
+	FanOuts     []fanOut         `json:"fan_outs,omitempty"`
+	Routing     []routingTime    `json:"routing,omitempty"`
+	Sweep       *sweep           `json:"sweep,omitempty"`
+	Body        *oneBody         `json:"body,omitempty"`
+	Backup      *oneBackup       `json:"backup,omitempty"`
+	Profile     *profile         `json:"profile,omitempty"`
+	Gates       []gate           `json:"gates,omitempty"`
 }
 
 // gate is one target and the value that this run reached.
@@ -99,6 +100,7 @@ func (r *report) writeText(w io.Writer) error {
 	r.failoverLines(w)
 	r.delayedLines(w)
 	r.keysLines(w)
+	r.connectionsLines(w)
 	r.exchangeLines(w)
 	if p := r.Profile; p != nil {
 		p.write(w)

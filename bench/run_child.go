@@ -45,7 +45,7 @@ func childCommand() *cobra.Command {
 	child.PersistentFlags().StringVar(&spec.bin, "weida", "", "program of a driver's nodes")
 	child.PersistentFlags().StringVar((*string)(&spec.compression), "compression", "", "of a driver's queues")
 	batch := child.PersistentFlags().Int("batch", 0, "messages in a request of the HTTP driver")
-	for _, name := range []string{flushedDriver, writtenName, httpName} {
+	for _, name := range []string{flushedDriver, writtenName, httpName, amqpName} {
 		add(name, cobra.ExactArgs(1), func(dir string, args []int) error {
 			spec.queues = args[0]
 			return serveWeida(name, dir, spec, *batch)

@@ -75,6 +75,7 @@ describe other points instead.`,
   bench sweep --plan json --compression none,s2,zstd --rival nats-always,nats-always-s2
   bench sweep --queues 1000 --consume=both
   bench sweep --http --plan queues,sizes --rival ./older-weida
+  bench sweep --amqp --plan queues,consume --rival rabbitmq
   bench sweep --plan sizes,window --runs 1
   bench sweep --queues 16,1000 --sizes 256,4KB --rival ./older-bench --profile profiles`,
 	}
@@ -94,6 +95,7 @@ describe other points instead.`,
 	f.StringSliceVar(&o.choice.rivals, "rival", nil, "brokers to run in turns with weida: "+
 		strings.Join(foreignRivals, ", ")+", nats for the first two, or the path of another build of weida or bench")
 	f.BoolVar(&o.choice.http, "http", false, "also publish over HTTP with TLS, one message a request, as "+httpName)
+	f.BoolVar(&o.choice.amqp, "amqp", false, "also drive weida over AMQP with the client of "+rabbitName+", as "+amqpName)
 	f.IntVar(&o.choice.batch, "http-batch", 0, "also publish over HTTP with TLS, `N` messages a request, as "+httpName+
 		batchSuffix+"; each queue needs N in flight")
 	f.IntVar(&o.runs, "runs", 3, "passes per point and broker; the report gives their medians")
@@ -164,8 +166,8 @@ func (o *sweepBench) measure(ctx context.Context, r *run) error {
 
 // measuringFlags are the flags that describe a measurement.
 var measuringFlags = strings.Fields(
-	"plan queues sizes bodies in-flight consume durability compression rival http http-batch runs duration " +
-		"warm-up profile")
+	"plan queues sizes bodies in-flight consume durability compression rival http http-batch amqp runs " +
+		"duration warm-up profile")
 
 // checkWritable returns an error if the report could not be written to path, so that no measurement is lost.
 func checkWritable(path string) error {

@@ -53,18 +53,18 @@ func (b *sweepBroker) runs(w workload) bool {
 	if b.kind == httpName {
 		return w.InFlight > 0 && !w.Consume
 	}
-	return w.InFlight > 0 || !b.isForeign()
+	return w.InFlight > 0 || !b.isForeign() && b.kind != amqpName
 }
 
 // brokerChoice holds the flags that select the brokers.
 type brokerChoice struct {
 	durabilities, compressions, rivals []string
-	http                               bool
+	http, amqp                         bool
 	batch                              int // of --http-batch
 }
 
-// brokers returns this build of weida, the rivals, and then each weida over HTTP if that is wanted. buildNATS sets the
-// program of JetStream's drivers.
+// brokers returns this build of weida, the rivals, and then weida over AMQP and HTTP if that is wanted. buildNATS sets
+// the program of JetStream's drivers.
 func (c brokerChoice) brokers() ([]*sweepBroker, error) {
 	list, err := c.weidaBrokers()
 	if err != nil {
@@ -86,6 +86,9 @@ func (c brokerChoice) brokers() ([]*sweepBroker, error) {
 			twin.name, twin.kind = b.name+"-http", httpName
 			overHTTP = append(overHTTP, &twin)
 		}
+	}
+	if c.amqp {
+		list = append(list, &sweepBroker{name: amqpName, program: self, kind: amqpName})
 	}
 	if c.http {
 		list = append(list, overHTTP...)

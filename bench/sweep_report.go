@@ -234,7 +234,7 @@ func (r *report) sweepTables(w io.Writer) error {
 func evidenceOf(broker string) string {
 	for _, suffix := range []string{"", "-s2", "-zstd"} {
 		switch broker {
-		case weidaName + suffix, httpName, httpName + batchSuffix:
+		case weidaName + suffix, httpName, httpName + batchSuffix, amqpName:
 			return "replicated:2:flushed"
 		case writtenName + suffix:
 			return "replicated:2:written"

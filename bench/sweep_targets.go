@@ -53,6 +53,10 @@ func (r *report) checkSweep() {
 				(row.Broker == natsAlways || row.Broker == natsS2) {
 				r.atLeast(fmt.Sprintf("%v, S2, times %s", p.workload, row.Broker), ratio, jsonTarget)
 			}
+			if ratio := p.ratio(amqpName, row); row.Broker == rabbitName && ratio > 0 &&
+				(p.Part == partQueues || p.Part == partConsume) {
+				r.atLeast(fmt.Sprintf("%v, over AMQP, times %s", p.workload, row.Broker), ratio, 1)
+			}
 			if row.Broker == weidaName && p.Part == partConsume && p.Queues == shareQueues && row.Share > 0 {
 				r.atLeast(fmt.Sprintf("%v, times the rate without", p.workload), row.Share, shareMin)
 			}

@@ -84,7 +84,10 @@ func newDestination(q *control.Queue) *destination {
 	if spec.Durability == control.Written {
 		offer.Persistence = wire.Written
 	}
-	return &destination{name: q.Metadata.Name, uid: q.Metadata.UID, offer: offer, messageMax: spec.Limits.MessageBytes}
+	return &destination{
+		name: q.Metadata.Name, uid: q.Metadata.UID, offer: offer, messageMax: spec.Limits.MessageBytes,
+		exclusive: spec.IsExclusive(),
+	}
 }
 
 // check refuses a want or a size that the queue would refuse.

@@ -1,0 +1,101 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"weida/bench/internal/amqp"
+	"weida/bench/internal/load"
+)
+
+// amqpName is the name of weida with the client that also drives RabbitMQ, and of its driver.
+const amqpName = "weida-amqp"
+
+// amqpDriver is weida's AMQP listener as a load.Cluster.
+type amqpDriver struct {
+	*cluster
+	client *amqp.Driver
+}
+
+// serveAMQP connects each queue's producer and consumer to its leader, as serveRabbitMQ does.
+func serveAMQP(dir string, spec clusterSpec) (err error) {
+	ctx := context.Background()
+	spec.amqp = true
+	n, err := startCluster(ctx, dir, spec)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, n.end()) }()
+	urls, err := n.amqpURLs(ctx)
+	if err != nil {
+		return err
+	}
+	replicas, err := n.replicas(ctx)
+	if err != nil {
+		return err
+	}
+	leaders := make(map[string]int)
+	for _, r := range replicas {
+		if r.Live != nil {
+			leaders[r.Queue] = r.node
+		}
+	}
+	queues := make([]amqp.Queue, spec.queues)
+	for i := range queues {
+		node, led := leaders[queueName(i)]
+		if !led {
+			return fmt.Errorf("queue %s has no leader", queueName(i))
+		}
+		queues[i] = amqp.Queue{Name: queueName(i), Node: node}
+	}
+	client, err := amqp.Dial(urls, queues) // the connections end with the nodes
+	if err != nil {
+		return err
+	}
+	return load.Serve(os.Stdin, os.Stdout, amqpDriver{n, client}, spec.queues, "")
+}
+
+// amqpURLs registers a client, and returns the URL with which it logs in at each node.
+func (n *cluster) amqpURLs(ctx context.Context) (urls []string, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+	defer cancel()
+	login, err := n.AddAMQPClient(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, x := range n.Nodes {
+		urls = append(urls, x.AMQPURL(login))
+	}
+	return urls, nil
+}
+
+// Open implements load.Cluster.
+func (d amqpDriver) Open(ctx context.Context, spec load.Spec, e load.Events) (load.Session, error) {
+	s, err := d.client.Open(ctx, spec, e)
+	if err != nil {
+		return nil, err
+	}
+	a, err := beginAudit(ctx, d.cluster, spec)
+	if err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return amqpSession{s, a}, nil
+}
+
+// amqpSession adds the audit of weida's counters to the one over AMQP.
+type amqpSession struct {
+	load.Session
+	audit *audit
+}
+
+// Verify implements load.Session.
+func (s amqpSession) Verify(ctx context.Context, published int64) (float64, error) {
+	rounds, err := s.audit.Verify(ctx, published)
+	if err == nil {
+		_, err = s.Session.Verify(ctx, published)
+	}
+	return rounds, err
+}

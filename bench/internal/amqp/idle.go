@@ -1,0 +1,34 @@
+package amqp
+
+import (
+	"crypto/tls"
+	"errors"
+
+	"github.com/rabbitmq/amqp091-go"
+)
+
+// Idle is a connection with one channel that has published one message, and now only exchanges heartbeats.
+type Idle struct{ conn *amqp091.Connection }
+
+// DialIdle connects, publishes a body to a queue, and waits for the confirm. config is for a URL with the scheme amqps.
+func DialIdle(url string, config *tls.Config, queue string, body []byte) (*Idle, error) {
+	conn, err := amqp091.DialTLS(url, config.Clone())
+	if err != nil {
+		return nil, err
+	}
+	p, err := openProducer(conn, queue)
+	confirmed := make(chan error, 1)
+	if err == nil {
+		err = p.send(body, func(err error) { confirmed <- err })
+	}
+	if err == nil {
+		err = <-confirmed
+	}
+	if err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+	return &Idle{conn}, nil
+}
+
+// Close closes the connection. It fails unless the broker still answers on it.
+func (c *Idle) Close() error { return c.conn.Close() }
