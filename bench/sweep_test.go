@@ -53,6 +53,15 @@ func TestSweepOverHTTPAndOfWrittenQueues(t *testing.T) {
 	}
 }
 
+func TestSweepOverAMQP(t *testing.T) {
+	r := measured(t, sweepCommand(), shortSweep+"--queues 2 --in-flight 3 --consume=both --amqp", amqpName)
+	for _, p := range r.Sweep.Points {
+		if row, _ := p.row(amqpName); row.Rate.Median <= 0 {
+			t.Errorf("%v has no rate", p.workload)
+		}
+	}
+}
+
 func TestSweepOfJSONWithAndWithoutConsumers(t *testing.T) {
 	r := measured(t, sweepCommand(), shortSweep+"--bodies json --sizes 70KB --in-flight 2 --compression s2 --consume=both",
 		"S2 shrinks 70 KB")

@@ -11,6 +11,7 @@ import (
 	"weida/broker/endpoint"
 	"weida/broker/internal/amqp"
 	"weida/broker/internal/amqp/frame"
+	"weida/broker/internal/exchange"
 	"weida/broker/internal/httpapi"
 	"weida/broker/wire"
 )
@@ -161,6 +162,22 @@ func amqpLimits() []LimitRow {
 			"new temporary queues of one AMQP client on a node",
 			fmt.Sprint(amqp.TemporaryQueuesPerSecondDefault, " a second by default"),
 			"declares wait; after 10 s the channel closes with 506",
+		},
+		{"unfinished AMQP messages of a node", size(amqp.ArrivingBytesMax), "one connection at a time is read"},
+		{
+			"AMQP messages without an outcome, of a connection; of a node",
+			size(amqp.ConnectionUnansweredBytesMax) + "; " + size(amqp.UnansweredBytesMax), "the connection is not read",
+		},
+		{"unread AMQP returns above 64 KiB, of a node", size(amqp.ReturnBytesMax), closed + "506"},
+		{"properties of an AMQP message", size(wire.HeaderBytesMax), "the channel closes with 406"},
+		{
+			"AMQP messages of a client that wait on a node for a queue that has not answered for " +
+				exchange.SenderStall.String(),
+			fmt.Sprintf("%d, with %s", exchange.StalledCopiesMax, size(exchange.StalledBytesMax)), "they are refused",
+		},
+		{
+			"time for a queue to answer any AMQP message", fmt.Sprint(exchange.SenderPatience, "; more for large bodies"),
+			"they are refused; one that was sent is indeterminate",
 		},
 	}
 }

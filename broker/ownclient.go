@@ -54,9 +54,24 @@ func (n *Node) newGateway() *gateway.Gateway {
 // newRouter returns the router of the messages to exchanges.
 func (n *Node) newRouter() *exchange.Router {
 	return exchange.NewRouter(exchange.Options{
-		Read: n.cluster.Registry.Read, CatchUp: n.cluster.CatchUp, Node: n.c.Identity.Fingerprint(),
+		Read: n.cluster.Registry.Read, CatchUp: n.cluster.CatchUp, Node: n.c.Identity.Fingerprint(), Down: n.isDown,
 		Dial: func(ctx context.Context) (*client.Client, error) { return n.dialAs(ctx, access.ExchangeKey) },
 	})
+}
+
+// isDown reports whether the link to another node is down, while this node has links to a majority.
+func (n *Node) isDown(fingerprint string) bool {
+	peers := n.cluster.Peers
+	key, err := endpoint.ParseFingerprint(fingerprint)
+	if err != nil || peers == nil || !peers.Member(key) {
+		return false
+	}
+	select {
+	case <-peers.Down(key):
+		return peers.Majority()
+	default:
+		return false
+	}
 }
 
 // checkMessageVersion refuses the message routes while a member may run a release without them.

@@ -47,7 +47,7 @@ func (f *finder) route(s *control.State, exchange uint64, name, key string) ([]*
 	for i, t := range f.routed {
 		if list[i] = f.byUID[t.UID]; list[i] == nil {
 			q, _ := s.QueueOf(t.UID) // a binding ends with its queue
-			list[i] = newDestination(&q)
+			list[i] = newDestination(s, &q)
 			f.byUID[t.UID] = list[i]
 		}
 	}
@@ -64,30 +64,32 @@ func (f *finder) queue(s *control.State, name string) []*destination {
 	if !ok || q.Metadata.DeletionTimestamp != 0 {
 		return nil
 	}
-	list := []*destination{newDestination(&q)}
+	list := []*destination{newDestination(s, &q)}
 	f.byName[q.Metadata.Name] = list
 	return list
 }
 
 // destination is a queue as the registry describes it. It never changes.
 type destination struct {
-	name       string
-	uid        uint64
-	offer      wire.Evidence
-	messageMax uint64 // 0 if only the nodes limit a body
-	exclusive  bool   // it ends with the connection that has declared it
+	name        string
+	uid         uint64
+	offer       wire.Evidence
+	messageMax  uint64 // 0 if only the nodes limit a body
+	exclusiveTo string // the fingerprint of the node of an exclusive queue; otherwise ""
 }
 
-func newDestination(q *control.Queue) *destination {
+func newDestination(s *control.State, q *control.Queue) *destination {
 	spec := &q.Spec
 	offer := wire.Replicated(uint32(max(spec.Replicas, 1)), wire.Flushed)
 	if spec.Durability == control.Written {
 		offer.Persistence = wire.Written
 	}
-	return &destination{
-		name: q.Metadata.Name, uid: q.Metadata.UID, offer: offer, messageMax: spec.Limits.MessageBytes,
-		exclusive: spec.IsExclusive(),
+	d := &destination{name: q.Metadata.Name, uid: q.Metadata.UID, offer: offer, messageMax: spec.Limits.MessageBytes}
+	if spec.IsExclusive() {
+		node, _ := s.Node(spec.Lifetime.Exclusive.Node) // the queue ends with its node
+		d.exclusiveTo = node.Spec.Fingerprint
 	}
+	return d
 }
 
 // check refuses a want or a size that the queue would refuse.

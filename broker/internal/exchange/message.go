@@ -76,17 +76,12 @@ func (m *Message) complete() {
 func (m *Message) unbound(q *destination, c *wire.Copy) bool {
 	closing := c.Code == wire.QueueClosing || c.Code == wire.QueueDeleted
 	switch {
-	case q.exclusive && unreachable(c):
+	case m.router.abandoned(q):
 		return true
 	case m.numbered: // its client could not tell a deletion from a fault
 		return closing || m.router.deleted(q.uid)
 	}
 	return c.Answer == wire.TypeRefused && (closing || c.Code == wire.UnknownQueue) && m.router.deleted(q.uid)
-}
-
-// unreachable reports whether a copy has failed because its queue did not answer.
-func unreachable(c *wire.Copy) bool {
-	return c.Code == wire.NoQuorum || c.Code == wire.ConnectionLost || c.Code == wire.ForwardBroken
 }
 
 // messageCopy is the copy of a message for one of its queues.

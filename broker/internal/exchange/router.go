@@ -25,6 +25,8 @@ type Options struct {
 	CatchUp func(context.Context) bool
 	// Dial returns a client of this node that may publish to every queue.
 	Dial func(context.Context) (*client.Client, error)
+	// Down reports whether another node, named by its fingerprint, is unreachable although most nodes are not.
+	Down func(fingerprint string) bool
 	// Node is the node's key. It is part of the producer id of a Sender.
 	Node [32]byte
 }
@@ -112,6 +114,11 @@ func (r *Router) forget(t *target) {
 	if r.targets[t.key] == t {
 		delete(r.targets, t.key)
 	}
+}
+
+// abandoned reports whether a queue is exclusive to a connection on a node that is down. It will be deleted unread.
+func (r *Router) abandoned(q *destination) bool {
+	return q.exclusiveTo != "" && r.o.Down(q.exclusiveTo)
 }
 
 // deleted reports whether the registry says that a queue is gone or being deleted.

@@ -53,8 +53,8 @@ func (s Sender) ToQueue(ctx context.Context, queue string, m *client.Message, si
 	return routed, routed.check(uint64(size))
 }
 
-// ToExchange is ToQueue for the queues that a routing key reaches. The message must have the headers wire.HeaderExchange
-// and wire.HeaderRoutingKey.
+// ToExchange is ToQueue for the queues that a routing key reaches. The message must have the headers
+// wire.HeaderExchange and wire.HeaderRoutingKey.
 func (s Sender) ToExchange(ctx context.Context, exchange, key string, m *client.Message, size int) (
 	*Message, *wire.Error,
 ) {

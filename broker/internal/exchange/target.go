@@ -29,16 +29,16 @@ type target struct {
 	backlog
 	router *Router
 	key    targetKey
-	name   string
+	queue  *destination
 }
 
 func newTarget(r *Router, key targetKey, q *destination) *target {
 	times := streamTiming
-	if key.numbered && !q.exclusive {
+	if key.numbered {
 		times = senderTiming
 	}
 	return &target{
-		router: r, key: key, name: q.name, backlog: backlog{timing: times, added: make(chan struct{}, 1), used: time.Now()},
+		router: r, key: key, queue: q, backlog: backlog{timing: times, added: make(chan struct{}, 1), used: time.Now()},
 	}
 }
 
@@ -72,7 +72,7 @@ func (t *target) watch(ctx context.Context, end context.CancelCauseFunc) {
 	for {
 		left := t.review(time.Now())
 		switch {
-		case left <= 0:
+		case left <= 0, t.patience-left > stallTime && t.router.abandoned(t.queue):
 			t.refuseNew(t.unavailable())
 			end(errUnavailable)
 			t.refuseWaiting(t.unavailable())
@@ -80,7 +80,7 @@ func (t *target) watch(ctx context.Context, end context.CancelCauseFunc) {
 			end(errUnused)
 		}
 		select {
-		case <-time.After(min(left, t.stall/2)):
+		case <-time.After(min(left, stallTime/2)):
 		case <-ctx.Done():
 			return
 		}
@@ -123,7 +123,7 @@ func (t *target) open(ctx context.Context, id string, patience time.Duration) (*
 	if err != nil {
 		return nil, err
 	}
-	return c.Producer(ctx, t.name, client.ProducerOptions{
+	return c.Producer(ctx, t.queue.name, client.ProducerOptions{
 		Want: wire.Stored(wire.Written), ID: id, Shared: id != "" && !t.key.numbered, UID: t.key.uid,
 		Window: StalledCopiesMax, WindowBytes: StalledBytesMax, Patience: patience,
 	})

@@ -35,7 +35,8 @@ func withTypes(h wire.Headers, table amqp.Table) wire.Headers {
 	if len(typed) == 0 {
 		return h
 	}
-	encoded := append(appendTable(binary.BigEndian.AppendUint16(nil, flagHeaders|flagDeliveryMode), typed), amqp.Persistent)
+	flags := binary.BigEndian.AppendUint16(nil, flagHeaders|flagDeliveryMode)
+	encoded := append(appendTable(flags, typed), amqp.Persistent)
 	if with := h.With(wire.HeaderAMQPProperties, string(encoded)); with.Validate() == nil {
 		return with
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"reflect"
 	"strconv"
 	"strings"
 	"testing"
@@ -21,7 +22,7 @@ import (
 
 func TestPublishesAreConfirmedAndStoredInOrder(t *testing.T) {
 	r := trio(t)
-	first, second := r.queueForPublishing(control.QueueSpec{}), r.queueForPublishing(control.QueueSpec{})
+	first, second := r.queueForPublishing(control.QueueSpec{Replicas: 3}), r.queueForPublishing(control.QueueSpec{})
 	exchange := unique("fanout")
 	r.MakeExchange(exchange, control.ExchangeFanout, control.Binding{Queue: first}, control.Binding{Queue: second})
 	const each = 100
@@ -108,7 +109,7 @@ func TestUnroutableMessagesAreReturnedIfMandatory(t *testing.T) {
 
 func TestPublishFollowsAQueueThatIsCreatedAgain(t *testing.T) {
 	r := trio(t)
-	queue := r.queueForPublishing(control.QueueSpec{})
+	queue := r.queueForPublishing(control.QueueSpec{Replicas: 3})
 	p := r.publisher(r.connect(1))
 	p.store("", queue, numbered(0))
 	r.Change(control.Mutation{Verb: control.Delete, Kind: control.KindQueue, Name: queue, Drain: new(control.Duration(0))})
@@ -223,6 +224,38 @@ func TestPropertiesAreReadableFromOtherClients(t *testing.T) {
 	for key, value := range want {
 		if client.ExpandHeaders(m.headers).Get(key) != value || peek.Messages[0].Headers[key] != value {
 			t.Errorf("%s is not %q in %q or %s", key, value, client.ExpandHeaders(m.headers), answer.Body)
+		}
+	}
+}
+
+func TestPropertiesReachAnAMQPConsumer(t *testing.T) {
+	r := single(t)
+	queue := r.queueForPublishing(control.QueueSpec{})
+	p := r.publisher(r.connect(0))
+	typed := amqp091.Publishing{
+		ContentType: "a", ContentEncoding: "b", DeliveryMode: amqp091.Transient, Priority: 200, CorrelationId: "c",
+		ReplyTo: "d", Expiration: "86400000", MessageId: "e", Timestamp: time.Unix(1_700_000_000, 0), Type: "f",
+		UserId: "guest", AppId: "g", Headers: amqp091.Table{
+			"Retries": int16(2), "eta": nil, "raw": []byte{0xff}, "in": amqp091.Table{"list": []any{1.5, true}},
+		},
+	}
+	p.store("", queue, typed)
+	_, err := r.Client().PublishMessage(r.Ctx, queue, client.Message{
+		Headers: wire.Headers{{Key: "correlation-id", Value: "c"}, {Key: "retries", Value: "2"}},
+	})
+	r.Check(err)
+	text := amqp091.Publishing{DeliveryMode: amqp091.Persistent, CorrelationId: "c", Headers: amqp091.Table{"retries": "2"}}
+	deliveries, err := p.Consume(queue, "", true, false, false, false, nil)
+	r.Check(err)
+	for _, want := range []amqp091.Publishing{typed, text} {
+		d := receive(r, deliveries)
+		got := amqp091.Publishing{
+			ContentType: d.ContentType, ContentEncoding: d.ContentEncoding, DeliveryMode: d.DeliveryMode,
+			Priority: d.Priority, CorrelationId: d.CorrelationId, ReplyTo: d.ReplyTo, Expiration: d.Expiration,
+			MessageId: d.MessageId, Timestamp: d.Timestamp, Type: d.Type, UserId: d.UserId, AppId: d.AppId, Headers: d.Headers,
+		}
+		if !reflect.DeepEqual(got, want) {
+			t.Errorf("got %+v, want %+v", got, want)
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"weida/broker/connector/driver"
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
+	"weida/internal/deaths"
 )
 
 // persistent is the delivery mode of a message that survives a restart.
@@ -88,7 +89,7 @@ func parse(raw []byte) (p frame.Properties, ok bool) {
 // isOwn reports whether a header has a meaning for weida, and so is no entry of a header table.
 func isOwn(key string) bool {
 	switch key {
-	case wire.HeaderAMQPProperties, wire.HeaderExchange, wire.HeaderRoutingKey, wire.HeaderPriority:
+	case wire.HeaderAMQPProperties, wire.HeaderExchange, wire.HeaderRoutingKey, wire.HeaderPriority, deaths.Header:
 		return true
 	}
 	return wire.IsDeadLetterHeader(key)
