@@ -16,7 +16,7 @@ type amqpRoutes struct{ *observer }
 func (s amqpRoutes) routes() []httpapi.Route {
 	params := []httpapi.Param{
 		{Name: "client", Doc: "return only those of this client"},
-		{Name: "limit", Doc: "the most items to return, up to " + strconv.Itoa(status.AMQPPageMax) + ", which is the default"},
+		{Name: "limit", Doc: "the most items to return, up to the default of " + strconv.Itoa(status.AMQPPageMax)},
 		{Name: "after", Doc: "the next of the previous page"},
 	}
 	return []httpapi.Route{

@@ -2520,7 +2520,7 @@ paths:
           type: string
       - name: limit
         in: query
-        description: the most items to return, up to 1000, which is the default
+        description: the most items to return, up to the default of 1000
         schema:
           type: string
       - name: after
@@ -2558,7 +2558,7 @@ paths:
           type: string
       - name: limit
         in: query
-        description: the most items to return, up to 1000, which is the default
+        description: the most items to return, up to the default of 1000
         schema:
           type: string
       - name: after

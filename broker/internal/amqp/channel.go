@@ -32,7 +32,8 @@ func (ch *channel) send(m frame.Method) bool { return ch.conn.out.send(&ch.outle
 func (ch *channel) sendContent(m content) bool { return ch.conn.out.sendContent(&ch.outlet, m) }
 
 // fail closes the channel or its connection, as a *frame.Error says. Any other error closes the connection as an
-// internal one, and nil does nothing. It may be called from any goroutine and does not block. Only the first call counts.
+// internal one, and nil does nothing. It may be called from any goroutine and does not block. Only the first call
+// counts.
 func (ch *channel) fail(err error) {
 	if err == nil || ch.ctx.Err() != nil {
 		return

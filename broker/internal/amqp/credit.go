@@ -55,7 +55,8 @@ func (ch *channel) grantLocked(s *subscription) {
 }
 
 // admit waits until the prefetch counts allow one more open delivery of a consumer, and counts it. The credit cannot
-// ensure that, because each consumer has credit for the whole of a shared limit. It returns false if the consumer halts.
+// ensure that, because each consumer has credit for the whole of a shared limit. It returns false if the consumer
+// halts.
 func (ch *channel) admit(s *subscription, d *client.Delivery) bool {
 	ch.deliveryMu.Lock()
 	defer ch.deliveryMu.Unlock()

@@ -70,7 +70,8 @@ func converse(t *testing.T, c net.Conn, methods ...frame.Method) (got []frame.Me
 
 func wantRefusal(t *testing.T, m frame.Method, part string) {
 	t.Helper()
-	if m, ok := m.(*frame.ConnectionClose); !ok || m.ReplyCode != frame.NotAllowed || !strings.Contains(m.ReplyText, part) {
+	closed, ok := m.(*frame.ConnectionClose)
+	if !ok || closed.ReplyCode != frame.NotAllowed || !strings.Contains(closed.ReplyText, part) {
 		t.Errorf("got %+v, want 530 with %q", m, part)
 	}
 }

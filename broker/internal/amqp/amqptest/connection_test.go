@@ -33,7 +33,8 @@ func TestUnsupportedMethodsAreRefusedWithTheReason(t *testing.T) {
 func TestServerProperties(t *testing.T) {
 	conn := single(t).connect(0)
 	offered, _ := conn.Properties["capabilities"].(amqp091.Table)
-	if conn.Properties["product"] != "weida" || offered["publisher_confirms"] != true || offered["consumer_priorities"] != nil {
+	if conn.Properties["product"] != "weida" || offered["publisher_confirms"] != true ||
+		offered["consumer_priorities"] != nil {
 		t.Errorf("the properties are %v", conn.Properties)
 	}
 }
@@ -170,7 +171,8 @@ func TestStoppingNodeClosesItsConnections(t *testing.T) {
 // report no internal error, and close the socket after the client has.
 func FuzzConnection(f *testing.F) {
 	const queue = "fuzzed"
-	message := frame.AppendHeader(methodFrames(1, &frame.ConfirmSelect{}, &frame.BasicPublish{RoutingKey: queue}), 1, 1, nil)
+	message := methodFrames(1, &frame.ConfirmSelect{}, &frame.BasicPublish{RoutingKey: queue})
+	message = frame.AppendHeader(message, 1, 1, nil)
 	f.Add(true, slices.Concat(frame.AppendBody(message, 1, []byte("a"), frame.MinSize), methodFrames(1,
 		&frame.QueueDeclare{Queue: queue, Passive: true}, &frame.BasicGet{Queue: queue}, &frame.BasicQos{PrefetchCount: 1},
 		&frame.BasicConsume{Queue: queue}, &frame.BasicAck{DeliveryTag: 1}, &frame.ChannelClose{})))
@@ -245,4 +247,19 @@ func TestClientThatDoesNotReadDelaysNobody(t *testing.T) {
 			got += len(f.Payload)
 		}
 	}
+}
+
+func TestRemovedNodeClosesItsConnections(t *testing.T) {
+	if os.Getenv("WEIDA_LONG") == "" {
+		t.Skip("it needs four nodes of its own; set WEIDA_LONG")
+	}
+	t.Parallel()
+	r := start(t, 4)
+	c := r.openRaw(3, smallLimits)
+	r.Change(control.Mutation{Verb: control.NodeDrain, Kind: control.KindNode, Name: "n4"})
+	r.Until("the node is removed", func() bool {
+		result, err := r.Mutate(control.Mutation{Verb: control.NodeRemove, Kind: control.KindNode, Name: "n4"})
+		return err == nil && result.Err == nil
+	})
+	c.wantClose(frame.ConnectionForced, "stopping")
 }

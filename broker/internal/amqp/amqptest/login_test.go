@@ -104,7 +104,9 @@ func TestRefusalsAreAudited(t *testing.T) {
 func TestTLSFollowsTheCertificateOfTheHTTPSPort(t *testing.T) {
 	t.Parallel()
 	company, dir := testca.New(t), t.TempDir()
-	https := broker.HTTPSListener{Listen: "127.0.0.1:0", Chain: filepath.Join(dir, "chain"), Key: filepath.Join(dir, "key")}
+	https := broker.HTTPSListener{
+		Listen: "127.0.0.1:0", Chain: filepath.Join(dir, "chain"), Key: filepath.Join(dir, "key"),
+	}
 	renew := func() (certificate []byte) {
 		pair := company.Server(x509.ECDSA)
 		for path, text := range map[string]string{https.Chain: pair.Cert + company.Intermediate.Cert, https.Key: pair.Key} {

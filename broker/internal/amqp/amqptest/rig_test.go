@@ -97,7 +97,8 @@ func (r rig) channel(conn *amqp091.Connection) *amqp091.Channel {
 // wantException fails the test unless an error is an exception with the reply code, whose text has a part.
 func (r rig) wantException(err error, code int, part string) {
 	r.T.Helper()
-	if e, ok := errors.AsType[*amqp091.Error](err); !ok || e == nil || e.Code != code || !strings.Contains(e.Reason, part) {
+	e, ok := errors.AsType[*amqp091.Error](err)
+	if !ok || e == nil || e.Code != code || !strings.Contains(e.Reason, part) {
 		r.T.Fatalf("got %v, want the exception %d with %q", err, code, part)
 	}
 }

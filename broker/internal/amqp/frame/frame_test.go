@@ -56,7 +56,8 @@ func TestEveryMethodIsDecodedAsItWasEncoded(t *testing.T) {
 }
 
 func TestLayout(t *testing.T) {
-	b := AppendMethod(nil, 0x102, &QueueDeclare{Queue: "q", Durable: true, NoWait: true, Arguments: Table{{"k", Bool(true)}}})
+	b := AppendMethod(nil, 0x102,
+		&QueueDeclare{Queue: "q", Durable: true, NoWait: true, Arguments: Table{{"k", Bool(true)}}})
 	b = AppendHeader(b, 1, 3, (&Properties{ContentType: "t", Priority: 4}).Append(nil))
 	b = AppendHeartbeat(AppendBody(b, 1, []byte("abc"), Overhead+2))
 	const want = "\x01\x01\x02\x00\x00\x00\x11" + "\x00\x32\x00\x0a\x00\x00\x01q\x12\x00\x00\x00\x04\x01kt\x01\xce" +
@@ -144,7 +145,8 @@ func TestReaderTakesAnyDivisionOfTheStream(t *testing.T) {
 
 func TestReaderRefusesMalformedFrames(t *testing.T) {
 	for stream, part := range map[string]string{
-		"\x01\x00\x00\xff\xff\xff\xff": "limit is 4096", "GET / HTTP/1.1": "type 71", "\x08\x00\x00\x00\x00\x00\x00\x00": "0xCE",
+		"\x01\x00\x00\xff\xff\xff\xff": "limit is 4096", "GET / HTTP/1.1": "type 71",
+		"\x08\x00\x00\x00\x00\x00\x00\x00": "0xCE",
 	} {
 		_, err := NewReader(strings.NewReader(stream), MinSize).Next()
 		wantCode(t, err, FrameError, part)

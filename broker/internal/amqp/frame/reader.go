@@ -31,11 +31,6 @@ func NewReader(source io.Reader, limit int) *Reader {
 // SetLimit changes the size of the largest frame that the Reader accepts.
 func (r *Reader) SetLimit(limit int) { r.limit = min(limit, MaxSize) }
 
-// Buffered reports whether Next can return a frame without reading from the stream.
-func (r *Reader) Buffered() bool {
-	return len(r.unread) >= Overhead && uint64(len(r.unread)-Overhead) >= uint64(binary.BigEndian.Uint32(r.unread[3:]))
-}
-
 // Next returns the next frame. Its payload is valid until the next call. A malformed frame gives an *Error, after which
 // the stream cannot be read further. After an error of the stream, such as a timeout, Next may be called again.
 func (r *Reader) Next() (Frame, error) {
