@@ -31,6 +31,9 @@ type ExchangeSpec struct {
 	Type ExchangeType `json:"type"` // ExchangeDirect if empty; it never changes
 	// AutoDelete deletes the exchange in the entry that removes the last binding whose source it is.
 	AutoDelete bool `json:"autoDelete,omitzero"`
+	// Transient records that an AMQP client has declared the exchange as not durable, so a durable declare differs from
+	// it. The exchange is stored like any other.
+	Transient bool `json:"transient,omitzero"`
 }
 
 // WithDefaults returns the spec as it is stored.
@@ -138,8 +141,8 @@ func (s *State) mutateExchange(m *Mutation) Result {
 	case m.Exchange.WithDefaults().Type != e.Spec.Type:
 		res.Err = invalid(KindExchange, m.Name, "spec.type", "spec.type is %s and cannot become %s; delete the exchange, "+
 			"which removes its bindings, and create it again", e.Spec.Type, m.Exchange.WithDefaults().Type)
-	case m.Exchange.AutoDelete != e.Spec.AutoDelete:
-		e.Spec.AutoDelete = m.Exchange.AutoDelete
+	case m.Exchange.WithDefaults() != e.Spec:
+		e.Spec = m.Exchange.WithDefaults()
 		e.Metadata.Generation++
 		e.Metadata.ResourceVersion, e.Status.ObservedGeneration = s.version, e.Metadata.Generation
 		s.recordExchange(Modified, e)
@@ -161,10 +164,10 @@ func (s *State) dropExchanges(list []*Exchange) {
 // unbound reports whether an exchange that has just lost a binding is to be deleted.
 func (e *Exchange) unbound() bool { return e.Spec.AutoDelete && e.Status.Bindings == 0 }
 
-// append appends the type. A flag follows only if AutoDelete is set.
+// append appends the type. The flags follow only if one is set.
 func (s *ExchangeSpec) append(b []byte) []byte {
-	if b = appendText(b, string(s.Type)); s.AutoDelete {
-		b = varint.AppendBool(b, true)
+	if b = appendText(b, string(s.Type)); s.AutoDelete || s.Transient {
+		b = varint.AppendBool(varint.AppendBool(b, s.AutoDelete), s.Transient)
 	}
 	return b
 }
@@ -172,8 +175,11 @@ func (s *ExchangeSpec) append(b []byte) []byte {
 // exchangeSpec reads the rest of d.
 func (d *decoder) exchangeSpec() ExchangeSpec {
 	s := ExchangeSpec{Type: ExchangeType(d.text())}
-	if s.AutoDelete = len(d.Rest) > 0; s.AutoDelete && !d.Bool() {
-		d.Fail("a flag has its default")
+	if len(d.Rest) == 0 {
+		return s
+	}
+	if s.AutoDelete, s.Transient = d.Bool(), d.Bool(); !s.AutoDelete && !s.Transient {
+		d.Fail("the flags have their defaults")
 	}
 	return s
 }

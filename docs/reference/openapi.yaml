@@ -4190,6 +4190,8 @@ components:
           - topic
         autoDelete:
           type: boolean
+        transient:
+          type: boolean
       required:
       - type
     ExchangeSpecInput:
@@ -4203,6 +4205,8 @@ components:
           - topic
           - ""
         autoDelete:
+          type: boolean
+        transient:
           type: boolean
       additionalProperties: false
     ExchangeStatus:

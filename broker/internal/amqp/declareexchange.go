@@ -105,9 +105,9 @@ func (c *connection) inspectExchange(ctx context.Context, name string) error {
 	return err
 }
 
-// exchangeSpec maps a declare. Every exchange is durable, so that flag is not compared.
+// exchangeSpec maps a declare.
 func exchangeSpec(m *frame.ExchangeDeclare) (control.ExchangeSpec, error) {
-	spec := control.ExchangeSpec{Type: control.ExchangeType(m.Type), AutoDelete: m.AutoDelete}
+	spec := control.ExchangeSpec{Type: control.ExchangeType(m.Type), AutoDelete: m.AutoDelete, Transient: !m.Durable}
 	switch {
 	case spec.Type != control.ExchangeDirect && spec.Type != control.ExchangeFanout && spec.Type != control.ExchangeTopic:
 		return spec, mismatch("the exchange type %.100q is not supported; use direct, fanout or topic", m.Type)
@@ -137,6 +137,8 @@ func (c *connection) ensureExchange(ctx context.Context, m *frame.ExchangeDeclar
 		return c.createExchange(ctx, name, want)
 	case have.Type != want.Type:
 		return differs("exchange", name, "type", have.Type, want.Type)
+	case have.Transient && !want.Transient: // a durable exchange serves a client that asks for less
+		return differs("exchange", name, "durable", false, true)
 	case have.AutoDelete != want.AutoDelete:
 		return differs("exchange", name, "auto-delete", have.AutoDelete, want.AutoDelete)
 	case have.AutoDelete:

@@ -22,7 +22,8 @@ func splitBindings(m *adminclient.Manifest) (*adminclient.Manifest, []control.Bi
 	if m.Kind != control.KindExchange || json.Unmarshal(m.Spec, &spec) != nil {
 		return m, nil
 	}
-	plain := adminclient.NewManifest(m.Kind, m.Name, control.ExchangeSpec{Type: spec.Type, AutoDelete: spec.AutoDelete})
+	own := control.ExchangeSpec{Type: spec.Type, AutoDelete: spec.AutoDelete, Transient: spec.Transient}
+	plain := adminclient.NewManifest(m.Kind, m.Name, own)
 	plain.Version = m.Version
 	return plain, spec.Bindings
 }
@@ -30,7 +31,7 @@ func splitBindings(m *adminclient.Manifest) (*adminclient.Manifest, []control.Bi
 // WithBindings returns an exchange with its bindings in spec.bindings, as a manifest has them.
 func WithBindings(it *adminclient.Resource, bindings []status.BindingStatus) (*adminclient.Resource, error) {
 	own := adminclient.As[control.Exchange](it).Spec
-	spec := manifest.ExchangeSpec{Type: own.Type, AutoDelete: own.AutoDelete}
+	spec := manifest.ExchangeSpec{Type: own.Type, AutoDelete: own.AutoDelete, Transient: own.Transient}
 	spec.Bindings = make([]control.Binding, len(bindings))
 	for i := range bindings {
 		spec.Bindings[i] = bindings[i].Binding

@@ -13,6 +13,7 @@ import (
 type ExchangeSpec struct {
 	Type       control.ExchangeType `json:"type,omitempty"`
 	AutoDelete bool                 `json:"autoDelete,omitzero"`
+	Transient  bool                 `json:"transient,omitzero"`
 	// Bindings are all bindings that lead from the exchange. Nil keeps the current ones, and an empty list removes them.
 	Bindings []control.Binding `json:"bindings,omitzero"`
 }
@@ -25,6 +26,7 @@ func checkBindings(spec document.Value, written json.RawMessage) error {
 	var parts struct {
 		Type       document.Value   `json:"type"`
 		AutoDelete document.Value   `json:"autoDelete"`
+		Transient  document.Value   `json:"transient"`
 		Bindings   []document.Value `json:"bindings"`
 	}
 	if err := manifestSchema.Decode(spec, &parts); err != nil {
