@@ -58,6 +58,13 @@ func (r *run) drainAll(ctx context.Context) {
 	if r.exchanges != nil {
 		retries.Go(func() { r.exchanges.complete(ctx) })
 	}
+	if r.amqp != nil {
+		work.Go(func() {
+			if err := r.amqp.drain(ctx); err != nil {
+				r.late("the AMQP queues were not drained %v after the last fault: %v", time.Since(began).Round(time.Second), err)
+			}
+		})
+	}
 	for i, s := range r.slots {
 		work.Go(func() {
 			g := r.newOperator(5000 + uint64(i))
@@ -111,8 +118,13 @@ func (e *drainer) awaitEmpty(ctx context.Context, retries *sync.WaitGroup) error
 	if e.slot.bound {
 		retries.Wait()
 	}
+	return e.awaitNoMessages(ctx, e.q.Name)
+}
+
+// awaitNoMessages waits until a queue is empty.
+func (g *operator) awaitNoMessages(ctx context.Context, queue string) error {
 	return testbed.Poll(ctx, 200*time.Millisecond, func() error {
-		l, err := e.live(ctx, e.q.Name)
+		l, err := g.live(ctx, queue)
 		if err == nil && l.Present() > 0 {
 			err = fmt.Errorf("%d messages are present, and %d of them unsettled", l.Present(), l.Unsettled)
 		}

@@ -19,6 +19,7 @@ type result struct {
 	compressed int           // queues whose disks were checked for compressed bodies
 	healed     time.Duration // from the last fault until everything was drained
 	report     *history.Report
+	amqpReport amqpReport
 	unhealthy  []string // problems that the cluster reported at the end, excused by a flipped bit
 }
 
@@ -40,6 +41,13 @@ func (r *run) finish() (*result, error) {
 		res.unhealthy = r.healthy(context.Background())
 	} else {
 		r.over()
+	}
+	if r.amqp != nil {
+		r.amqp.stop()
+		res.amqpReport = r.amqp.ledger.check(r.bars)
+		for _, text := range res.amqpReport.violations {
+			r.wrong("AMQP: %s", text)
+		}
 	}
 	stop := time.AfterFunc(r.o.heal-min(time.Since(began), r.o.heal), r.over)
 	r.moves.Wait()
@@ -97,6 +105,10 @@ func (res *result) table() string {
 	row("delivered, settled\t%d, %d", c.Delivered, c.Settled)
 	row("compressed queues, checked on disk\t%d", res.compressed)
 	row("repeats of idempotency keys\t%d", c.Repeats)
+	if a := res.amqpReport; res.amqp != nil {
+		row("AMQP: sent, confirmed\t%d, %d", a.sent, a.confirmed)
+		row("AMQP: delivered, of these again\t%d, %d", a.delivered, a.repeated)
+	}
 	row("faults\t%s", faultsOf(res.begun))
 	cut := 0
 	for _, b := range res.bars {

@@ -61,6 +61,7 @@ type run struct {
 	over    context.CancelFunc
 
 	exchanges *exchanges // nil in a run without them
+	amqp      *amqpLoad  // nil in a run without AMQP clients
 
 	names   []string // of nodes
 	client  client.Options
@@ -130,6 +131,9 @@ func attackAll(ctx context.Context, o options) (res *result, err error) {
 // build creates the network, the disks and the nodes, and starts the nodes.
 func (r *run) build() (err error) {
 	o := testbed.Options{Bin: r.o.bin, Dir: r.dir, Nodes: r.o.nodes}
+	if o.AMQP, err = hasAMQP(r.o.bin); err != nil {
+		return err
+	}
 	if r.o.has(bitflip) {
 		o.Scrub = scrubEvery
 	}
@@ -196,6 +200,13 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 	if err != nil {
 		return err
 	}
+	rate := r.o.rate
+	if newest && r.nodes[0].AMQP != "" {
+		if r.amqp, err = g.createAMQP(making); err != nil {
+			return err
+		}
+		rate -= rate / amqpShare
+	}
 	if newest {
 		if r.exchanges, err = g.createExchanges(making); err != nil {
 			return err
@@ -203,7 +214,7 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 	}
 	ctx, cancel = context.WithTimeout(ctx, r.o.duration)
 	defer cancel()
-	pace := time.Second * time.Duration(3*r.o.queues) / time.Duration(r.o.rate)
+	pace := time.Second * time.Duration(3*r.o.queues) / time.Duration(rate)
 	clients := load.New(load.Options{History: r.history, Client: r.client, Seed: r.o.seed, Pace: pace})
 	for _, s := range r.slots[:r.o.queues] {
 		clients.Produce(&s.Slot, "p1")
@@ -223,6 +234,9 @@ func (r *run) load(ctx context.Context, plan []fault) error {
 	}
 	r.began = time.Now()
 	clients.Up()
+	if r.amqp != nil {
+		r.amqp.start(ctx, &work)
+	}
 	work.Go(func() {
 		<-ctx.Done()
 		clients.Stop()
@@ -284,6 +298,9 @@ func (r *run) faultBegan(b *bar) {
 // cleanUp ends the processes and removes the mounts and namespaces. After a successful run without --keep it also
 // removes all files except the picture, the schedule and the list of faults.
 func (r *run) cleanUp(good bool) (err error) {
+	if r.amqp != nil {
+		r.amqp.stop()
+	}
 	if r.cluster != nil {
 		_ = r.cluster.End() // a node may exit by itself meanwhile
 	}

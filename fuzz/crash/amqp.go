@@ -1,0 +1,250 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/url"
+	"os/exec"
+	"sync"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"weida/broker/control"
+	"weida/internal/adminclient"
+	"weida/internal/testbed"
+)
+
+const (
+	amqpExchange = "amqp"
+	amqpFirst    = "amqp-1"
+	amqpSecond   = "amqp-2"
+
+	// amqpShare is the part of --rate that the AMQP queues get: one copy in amqpShare.
+	amqpShare = 10
+	// amqpHoldMax is how long a consumer may keep a delivery open, so that changes of leader meet open deliveries.
+	amqpHoldMax = 2 * time.Second
+	// amqpWindow bounds a producer's unconfirmed messages and a consumer's open deliveries.
+	amqpWindow = 64
+)
+
+var amqpQueues = []string{amqpFirst, amqpSecond}
+
+// amqpRoute is a destination of AMQP producers, with the queues that it reaches.
+type amqpRoute struct {
+	exchange, key string
+	queues        []string
+}
+
+// amqpRoutes are used equally often, so a message has 1.5 copies on average. The first one reaches all queues.
+var amqpRoutes = []amqpRoute{
+	{amqpExchange, "first.second", amqpQueues},
+	{amqpExchange, "first.second", amqpQueues},
+	{amqpExchange, "first.only", []string{amqpFirst}},
+	{"", amqpSecond, []string{amqpSecond}},
+}
+
+var amqpBindings = []control.Binding{{Queue: amqpFirst, Key: "first.*"}, {Queue: amqpSecond, Key: "*.second"}}
+
+// amqpLoad is the part of a run that uses the AMQP listeners. Each node has a producer, and a consumer for each queue.
+// They connect on the node's loopback interface, so a partition leaves them with their node.
+type amqpLoad struct {
+	r      *run
+	login  *url.Userinfo
+	ledger amqpLedger
+
+	consumers     sync.WaitGroup
+	stopConsumers context.CancelFunc
+}
+
+// hasAMQP reports whether a weida program has the listener. An older one refuses a node file that names it.
+func hasAMQP(bin string) (bool, error) {
+	help, err := exec.Command(bin, "get", "--help").Output()
+	return bytes.Contains(help, []byte("AMQP")), err
+}
+
+// createAMQP creates the client, the queues, the exchange and its bindings.
+func (g *operator) createAMQP(ctx context.Context) (a *amqpLoad, err error) {
+	a = &amqpLoad{r: g.r, stopConsumers: func() {}}
+	if a.login, err = g.r.cluster.AddAMQPClient(ctx); err != nil {
+		return nil, err
+	}
+	spec := control.QueueSpec{Replicas: min(3, g.r.o.nodes), Durability: control.Flushed}
+	for _, name := range amqpQueues {
+		if _, err := g.apply(ctx, &slot{name: name}, spec); err != nil {
+			return nil, fmt.Errorf("make queue %s: %w", name, err)
+		}
+		err := testbed.Poll(ctx, 100*time.Millisecond, func() error {
+			return g.ask(ctx, func(ctx context.Context, api *adminclient.Client) error {
+				return testbed.QueueReady(ctx, api, name)
+			})
+		})
+		if err != nil {
+			return nil, fmt.Errorf("queue %s was made and is not ready: %w", name, err)
+		}
+	}
+	if _, err = g.createExchange(ctx, amqpExchange, control.ExchangeTopic); err == nil {
+		_, err = g.bind(ctx, amqpExchange, amqpBindings, true)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("create exchange %s: %w", amqpExchange, err)
+	}
+	return a, nil
+}
+
+// start starts the producers and the transfers of leadership, which end with ctx, and the consumers, which go on until
+// stop.
+func (a *amqpLoad) start(ctx context.Context, work *sync.WaitGroup) {
+	var consuming context.Context
+	consuming, a.stopConsumers = context.WithCancel(context.Background())
+	for _, s := range a.r.nodes {
+		rng := a.r.newOperator(6000 + uint64(s.index)).rng
+		work.Go(func() { a.reconnect(ctx, s, func(ch *amqp.Channel) { a.produce(ctx, ch, rng) }) })
+		for i, queue := range amqpQueues {
+			rng := a.r.newOperator(6100 + uint64(s.index*len(amqpQueues)+i)).rng
+			a.consumers.Go(func() {
+				a.reconnect(consuming, s, func(ch *amqp.Channel) { a.consume(consuming, ch, s.index, queue, rng) })
+			})
+		}
+	}
+	work.Go(func() {
+		g := a.r.newOperator(1005)
+		for testbed.Sleep(ctx, time.Duration(500+g.rng.IntN(3000))*time.Millisecond) {
+			g.transfer(ctx, &slot{name: amqpQueues[g.rng.IntN(len(amqpQueues))]})
+		}
+	})
+}
+
+// stop ends the consumers.
+func (a *amqpLoad) stop() {
+	a.stopConsumers()
+	a.consumers.Wait()
+}
+
+// reconnect runs one session after another with a node, until ctx ends.
+func (a *amqpLoad) reconnect(ctx context.Context, s *node, session func(*amqp.Channel)) {
+	for testbed.Sleep(ctx, 200*time.Millisecond) {
+		_ = a.withChannel(ctx, s, session) // the node may be down
+	}
+}
+
+// withChannel connects to a node, and runs a session on a channel. The end of ctx cuts the connection.
+func (a *amqpLoad) withChannel(ctx context.Context, s *node, session func(*amqp.Channel)) error {
+	dial := new(net.Dialer).DialContext
+	if a.r.net != nil {
+		dial = a.r.net.spaces[s.index].dial
+	}
+	socket, err := dial(ctx, "tcp", s.AMQP)
+	if err != nil {
+		return err
+	}
+	ctx, cut := context.WithCancel(ctx)
+	defer cut()
+	context.AfterFunc(ctx, func() { _ = socket.Close() }) // the library may have closed it
+	conn, err := amqp.DialConfig(s.AMQPURL(a.login), amqp.Config{
+		Dial: func(string, string) (net.Conn, error) { return socket, nil }, Heartbeat: time.Minute,
+	})
+	if err != nil {
+		return err
+	}
+	ch, err := conn.Channel()
+	if err == nil {
+		session(ch)
+	}
+	return err
+}
+
+// produce publishes until the channel or ctx ends. It never repeats a message, so any duplicate is the cluster's.
+func (a *amqpLoad) produce(ctx context.Context, ch *amqp.Channel, rng *rand.Rand) {
+	if ch.Confirm(false) != nil {
+		return
+	}
+	pace := time.Second * time.Duration(3*amqpShare*a.r.o.nodes) / time.Duration(2*a.r.o.rate)
+	window := make(chan struct{}, amqpWindow)
+	var confirms sync.WaitGroup
+	defer confirms.Wait()
+	for testbed.Sleep(ctx, pace/2+time.Duration(rng.Int64N(int64(pace)+1))) {
+		window <- struct{}{}
+		await, err := a.publish(ctx, ch, &amqpRoutes[rng.IntN(len(amqpRoutes))])
+		if err != nil {
+			return
+		}
+		confirms.Go(func() {
+			await()
+			<-window
+		})
+	}
+}
+
+// publish sends a new message. await waits for its answer, records it, and reports whether it is a confirm. The message
+// is not mandatory, so a node that wrongly finds no queue for it confirms a message that is then missing.
+func (a *amqpLoad) publish(ctx context.Context, ch *amqp.Channel, route *amqpRoute) (await func() bool, err error) {
+	id := a.ledger.add(route)
+	answer, err := ch.PublishWithDeferredConfirm(route.exchange, route.key, false, false, amqpMessageOf(id))
+	return func() bool {
+		confirmed, _ := answer.WaitContext(ctx) // without an answer the outcome is unknown
+		if confirmed {
+			a.ledger.confirm(id)
+		}
+		return confirmed
+	}, err
+}
+
+// consume acknowledges each delivery after a random time, until the channel ends.
+func (a *amqpLoad) consume(ctx context.Context, ch *amqp.Channel, node int, queue string, rng *rand.Rand) {
+	closed := ch.NotifyClose(make(chan *amqp.Error, 1))
+	if ch.Qos(amqpWindow, 0, false) != nil {
+		return
+	}
+	deliveries, err := ch.Consume(queue, "", false, false, false, false, nil)
+	if err != nil {
+		return
+	}
+	for d := range deliveries {
+		if err := a.ledger.deliver(queue, &d, node, a.r.now()); err != nil {
+			a.r.wrong("AMQP: %v", err)
+		}
+		time.AfterFunc(time.Duration(rng.Int64N(int64(amqpHoldMax))), func() {
+			_ = d.Ack(false) // if the channel has ended, the message is delivered again
+		})
+	}
+	if ctx.Err() != nil {
+		return
+	}
+	end := amqpEnd{queue: queue, node: node, at: a.r.now(), cause: "the node has cancelled it"}
+	if ch.IsClosed() {
+		end.cause = fmt.Sprint(<-closed)
+	}
+	a.ledger.end(end)
+}
+
+// drain publishes a last message after the faults, and waits until the consumers have emptied the queues.
+func (a *amqpLoad) drain(ctx context.Context) error {
+	g := a.r.newOperator(1006)
+	err := testbed.Poll(ctx, 200*time.Millisecond, func() error {
+		s, confirmed := a.r.nodes[g.rng.IntN(len(a.r.nodes))], false
+		err := a.withChannel(ctx, s, func(ch *amqp.Channel) {
+			if ch.Confirm(false) == nil {
+				await, err := a.publish(ctx, ch, &amqpRoutes[0])
+				confirmed = err == nil && await()
+			}
+		})
+		if err == nil && !confirmed {
+			err = fmt.Errorf("%s has not confirmed the last message", s.Name)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	for _, queue := range amqpQueues {
+		if err := g.awaitNoMessages(ctx, queue); err != nil {
+			return fmt.Errorf("queue %s: %w", queue, err)
+		}
+	}
+	a.ledger.drained = true
+	return nil
+}
