@@ -89,7 +89,8 @@ public final class ListenerClient {
             ApiKeys key = ApiKeys.forId(api.apiKey());
             for (short version = api.minVersion(); version <= api.maxVersion(); version++) {
                 boolean defined = key.oldestVersion() <= version && version <= key.latestVersion(true);
-                System.out.println(key.name + " " + version + " " + (defined ? exchange(socket, key, version) : "undefined"));
+                System.out.println(key.name + " " + version + " "
+                        + (defined ? exchange(socket, key, version) : "undefined"));
             }
         }
     }
