@@ -128,7 +128,7 @@ var layerTable = []layer{
 	},
 	{
 		"broker/internal/amqp", "broker/client broker/control broker/endpoint broker/queue broker/wire broker/internal " +
-			"internal/adminclient internal/shell " +
+			"internal/adminclient internal/shell internal/deaths " +
 			"internal/status internal/copies internal/routing internal/spelling", "golang.org/x/time/rate", "syscall",
 	},
 	{ // broker/admin is above every package in broker/internal
