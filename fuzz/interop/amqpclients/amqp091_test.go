@@ -22,7 +22,7 @@ type exception struct {
 
 const memoryAlarmTest = "TestConnection_Close_WhenMemoryAlarmIsActive"
 
-var needsRabbitmqctl = exception{"it sets a memory alarm with rabbitmqctl, and skips without it", "rabbitmqctl not found"}
+var needsRabbitmqctl = exception{"it needs rabbitmqctl to set a memory alarm", "rabbitmqctl not found"}
 
 var (
 	rabbitExceptions = map[string]exception{memoryAlarmTest: needsRabbitmqctl}
