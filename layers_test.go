@@ -134,7 +134,7 @@ var layerTable = []layer{
 	{ // broker/admin is above every package in broker/internal
 		"broker/internal", "broker/client broker/connector broker/control broker/endpoint broker/engine broker/internal " +
 			"broker/peer broker/queue broker/wire raftstore wal segment fsync internal/status internal/copies " +
-			"internal/routing",
+			"internal/routing internal/deaths",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3 golang.org/x/time/rate", "syscall",
 	},
 	{

@@ -18,6 +18,7 @@ import (
 	"weida/broker/internal/amqp"
 	"weida/broker/wire"
 	"weida/internal/adminclient"
+	"weida/internal/status"
 )
 
 func TestPublishesAreConfirmedAndStoredInOrder(t *testing.T) {
@@ -121,6 +122,22 @@ func TestPublishFollowsAQueueThatIsCreatedAgain(t *testing.T) {
 	r.wantNumbers(queue, 1, func(int) int { return 2 })
 }
 
+func TestPublishGoesOnAfterItsProducerIDIsDeleted(t *testing.T) {
+	r := single(t)
+	queue := r.queueForPublishing(control.QueueSpec{})
+	p := r.publisher(r.connect(0))
+	p.store("", queue, numbered(7))
+	ended, err := r.Admin(0).EndUsers(r.Ctx, queue, status.Producers, adminclient.EndOptions{
+		ID: r.storedIn(queue)[0].producer,
+	})
+	if r.Check(err); len(ended) != 1 {
+		t.Fatalf("ended %q", ended)
+	}
+	// A message that the old producer still takes is refused.
+	r.Until("a message is confirmed", func() bool { return p.begin("", queue, numbered(7)).Wait() })
+	r.wantNumbers(queue, 2, func(int) int { return 7 })
+}
+
 func TestInvalidPublishesAreRefusedWithTheReason(t *testing.T) {
 	r := single(t)
 	queue := r.queueForPublishing(control.QueueSpec{})
@@ -196,7 +213,8 @@ func TestPublishingNeedsThePermission(t *testing.T) {
 	r.publisher(conn).store("events", "k", numbered(0))
 	r.publisher(conn).wantException("", "own", numbered(0), amqp091.AccessRefused, "no publish permission")
 	list := r.storedIn(other)
-	if len(list) != 1 || list[0].headers.Get(wire.HeaderExchange) != exchange || !strings.Contains(list[0].producer, name) {
+	if len(list) != 1 || list[0].headers.Get(wire.HeaderExchange) != exchange ||
+		!strings.Contains(list[0].producer, name) {
 		t.Errorf("the bound queue has %+v", list)
 	}
 }
@@ -244,7 +262,9 @@ func TestPropertiesReachAnAMQPConsumer(t *testing.T) {
 		Headers: wire.Headers{{Key: "correlation-id", Value: "c"}, {Key: "retries", Value: "2"}},
 	})
 	r.Check(err)
-	text := amqp091.Publishing{DeliveryMode: amqp091.Persistent, CorrelationId: "c", Headers: amqp091.Table{"retries": "2"}}
+	text := amqp091.Publishing{
+		DeliveryMode: amqp091.Persistent, CorrelationId: "c", Headers: amqp091.Table{"retries": "2"},
+	}
 	deliveries, err := p.Consume(queue, "", true, false, false, false, nil)
 	r.Check(err)
 	for _, want := range []amqp091.Publishing{typed, text} {
