@@ -211,6 +211,9 @@ func TestEveryFieldIsRead(t *testing.T) {
 		Placement:     control.PlacementSpec{Nodes: []string{"a", "b"}, PreferredLeader: "a"},
 		DrainDeadline: control.Duration(90 * time.Second), Compression: control.CompressionZstd,
 		Deduplication: control.Deduplication{Keys: 9, Window: 10},
+		Lifetime: control.Lifetime{
+			AutoDelete: true, Expires: 11, Exclusive: control.Exclusive{Node: "a", Incarnation: 12, Connection: 13},
+		},
 		Delivery: control.DeliveryPolicy{
 			MaxAttempts: 4, Backoff: control.Backoff{Initial: 5, Max: 6}, AckTimeout: 7, DeadLetterQueue: "d", TTL: 8,
 			SingleActiveConsumer: true,

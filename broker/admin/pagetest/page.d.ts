@@ -81,7 +81,9 @@ interface PublishResult {
   outcome: string; evidence: Evidence; offset?: number; repeat?: boolean; detail: string; latency_ms: number;
 }
 
-interface Exchange extends Resource<{ type: string }> { status: { phase: string; bindings: number } }
+interface Exchange extends Resource<{ type: string; autoDelete?: boolean }> {
+  status: { phase: string; bindings: number };
+}
 interface Binding {
   source: string; queue?: string; exchange?: string; key: string; createdBy?: string[]; routes: boolean; why?: string;
 }

@@ -202,17 +202,17 @@ func mismatch(t reflect.Type, rest []byte, cause error) string {
 	return want + " is expected, not " + got
 }
 
-// suggest proposes what an unknown field was meant to be: a field of that name elsewhere, else the nearest name in the
-// same object, else it lists that object's fields.
+// suggest proposes what an unknown field was meant to be: a field of that name elsewhere, unless the same object has its
+// plural; else the nearest name in that object; else it lists that object's fields.
 func suggest(root reflect.Type, unknown jsontext.Pointer) string {
 	name := unknown.LastToken()
+	path, t := locate(root, unknown.Parent())
+	here := slices.DeleteFunc(pathsOf(t, ""), func(p string) bool { return strings.Contains(p, ".") })
 	for _, p := range pathsOf(root, "") {
-		if strings.EqualFold(p[strings.LastIndexByte(p, '.')+1:], name) {
+		if strings.EqualFold(p[strings.LastIndexByte(p, '.')+1:], name) && !slices.Contains(here, name+"s") {
 			return "did you mean " + p + "?"
 		}
 	}
-	path, t := locate(root, unknown.Parent())
-	here := slices.DeleteFunc(pathsOf(t, ""), func(p string) bool { return strings.Contains(p, ".") })
 	if i := spelling.Nearest(name, here); i >= 0 {
 		return "did you mean " + join(path, here[i]) + "?"
 	}

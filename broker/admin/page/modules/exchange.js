@@ -81,7 +81,8 @@ function show(view, exchange) {
   view.exchange = exchange;
   byId("exchange-body").hidden = false;
   render(byId("exchange-notices"));
-  render(byId("exchange-type"), badge(exchange.spec.type, "soft"));
+  const { type, autoDelete } = exchange.spec;
+  render(byId("exchange-type"), badge(autoDelete ? type + ", auto-delete" : type, "soft"));
   setText(byId("outgoing-count"), format.counted(exchange.status.bindings, "binding"));
   const hasTargets = patterns("admin").length + exchangePatterns("admin").length > 0;
   render(byId("exchange-actions"),

@@ -12,6 +12,8 @@ import { Target } from "./target.js";
 
 /** @typedef {import("./specform.js").Field} Field */
 
+const noOrYes = [["", "no"], ["true", "yes"]];
+
 /** @type {Field[]} */
 const storage = [
   { path: "replicas", label: "Replicas", kind: count, options: ["1", "3", "4", "5", "6", "7"].map((n) => [n]) },
@@ -34,10 +36,7 @@ const sections = {
     { path: "delivery.ttl", label: "Time to live", kind: duration, blank: "unlimited; such as 7d" },
     { path: "delivery.backoff.initial", label: "Backoff", kind: duration, blank: "none; such as 1s" },
     { path: "delivery.backoff.max", label: "Backoff doubles up to", kind: duration, blank: "constant" },
-    {
-      path: "delivery.singleActiveConsumer", label: "Single active consumer", kind: flag,
-      options: [["", "no"], ["true", "yes"]],
-    },
+    { path: "delivery.singleActiveConsumer", label: "Single active consumer", kind: flag, options: noOrYes },
   ],
   "Limits": [
     { path: "limits.messages", label: "Messages", kind: count, blank: "unlimited" },
@@ -47,6 +46,18 @@ const sections = {
   "Idempotency keys": [
     { path: "deduplication.keys", label: "Keys to remember", kind: count, blank: "100000" },
     { path: "deduplication.window", label: "Time to remember a key", kind: duration, blank: "10m" },
+  ],
+  "Dead-letter exchange": [
+    {
+      path: "delivery.deadLetterExchange", label: "Exchange", kind: text, blank: "none", whole: true,
+      hint: "It replaces the dead-letter queue, and must route each dead message to exactly one queue.",
+    },
+    { path: "delivery.deadLetterRoutingKey", label: "Routing key", kind: text, blank: "each message's own" },
+    { path: "delivery.deadLetterEmptyKey", label: "Use the empty key", kind: flag, options: noOrYes },
+  ],
+  "Lifetime": [
+    { path: "lifetime.autoDelete", label: "Delete after the last consumer", kind: flag, options: noOrYes },
+    { path: "lifetime.expires", label: "Delete when unused for", kind: duration, blank: "never; such as 1h" },
   ],
   "Placement and deletion": [
     { path: "placement.nodes", label: "Nodes", kind: words, blank: "any; such as n1, n2, n3" },
@@ -100,11 +111,15 @@ export function createQueue() {
 function risks(before, after) {
   const was = before.delivery ?? {}, now = after.delivery ?? {};
   const removes = !now.deadLetterQueue && !now.deadLetterExchange;
+  const lived = before.lifetime ?? {}, lives = after.lifetime ?? {};
   return [
+    Boolean(lives.autoDelete && !lived.autoDelete || lives.expires && lives.expires !== lived.expires) &&
+      "The queue will be deleted with its messages once it is unused.",
     after.replicas < before.replicas && `${before.replicas - after.replicas} of the queue's replicas will be deleted.`,
     before.durability === "flushed" && after.durability === "written" &&
       "A power cut may then lose messages that were confirmed.",
-    removes && Boolean(was.deadLetterQueue) && "Without a dead-letter queue, dead messages will be deleted.",
+    removes && Boolean(was.deadLetterQueue || was.deadLetterExchange) &&
+      "Without a dead-letter queue, dead messages will be deleted.",
     removes && Boolean(now.ttl) && now.ttl !== was.ttl &&
       `Messages older than ${now.ttl} will be deleted, because there is no dead-letter queue.`,
     removes && Boolean(now.maxAttempts) && now.maxAttempts !== was.maxAttempts &&

@@ -64,7 +64,9 @@ func NearestKey(err error, t reflect.Type, tag string) (unknown, path string) {
 		return "", ""
 	}
 	names, paths := keysOf(t, tag, "")
-	if i := spelling.Nearest(e.UnknownField, names); i >= 0 {
+	if i := slices.Index(names, e.UnknownField+"s"); i >= 0 { // before a key of the same name elsewhere
+		path = paths[i]
+	} else if i := spelling.Nearest(e.UnknownField, names); i >= 0 {
 		path = paths[i]
 	}
 	return e.UnknownField, path
