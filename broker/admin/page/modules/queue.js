@@ -146,10 +146,11 @@ function measure(view, live) {
 function showDeadLetters(view, { spec, live }) {
   const target = spec.delivery?.deadLetterQueue;
   const moved = live && (live.deadLettered ?? 0), waiting = live && (live.dead ?? 0);
+  const exchange = spec.delivery?.deadLetterExchange;
+  const where = target ? [" moved to ", queueLink(target)] : exchange && [" moved through the exchange ", exchange];
   render(byId("dead-summary"),
-    target ?
-      el("p", el("b", format.count(moved)), " moved to ", queueLink(target), ", ", el("b", format.count(waiting)),
-        " waiting to be moved.") :
+    where ?
+      el("p", el("b", format.count(moved)), where, ", ", el("b", format.count(waiting)), " waiting to be moved.") :
       el("p.soft", "This queue has no dead-letter queue, so it removes the messages that are rejected, expire or run ",
         "out of attempts."),
     live?.deadLetterTrouble && el("p.notice.warn", sentence(live.deadLetterTrouble)));
