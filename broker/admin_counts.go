@@ -45,7 +45,7 @@ func countsOf(q *engine.Queue) amqp.QueueCounts {
 	messages := q.Counts()
 	n := amqp.QueueCounts{Ready: messages.Ready, Present: messages.Present()}
 	for _, s := range q.Subscriptions() {
-		if s.Connected && !queue.IsPull(s.ID) {
+		if s.Connected && !s.Withdrawing && !queue.IsPull(s.ID) {
 			n.Consumers++
 		}
 	}

@@ -176,6 +176,9 @@ const (
 	handOverTimeout = 1500 * time.Millisecond
 	// drainTimeout limits the wait for HTTP requests to finish while the node still serves its clients.
 	drainTimeout = 2 * time.Second
+	// removalAckTime is how long a node that is being removed waits for the acks of its AMQP clients. It must return
+	// their other deliveries while it is still a member.
+	removalAckTime = 250 * time.Millisecond
 )
 
 // Close stops the node in order. It first hands over its leaderships. AMQP consumers get 30 seconds for their acks. Its
@@ -211,7 +214,7 @@ func (n *Node) leaveBeforeRemoval(ctx context.Context) {
 		amqpTime, amqpClosed := context.WithTimeout(ctx, drainTimeout)
 		go func() {
 			defer amqpClosed()
-			_ = n.view.amqp.Load().Close() // Node.Close waits for it, and returns its error
+			_ = n.view.amqp.Load().CloseSoon(removalAckTime) // Node.Close waits for it, and returns its error
 		}()
 		n.ports.messages.Drain(drainTimeout)
 		<-amqpTime.Done()

@@ -18,6 +18,7 @@ func ephemeralID(session uint64) string { return fmt.Sprintf("%s%x", queue.Ephem
 
 // ConsumerStream receives what the queue has for a consumer. Its methods must not block. All but PendingSettles are
 // called on the shard. If it also has a method PolicyChanged(), Queue.SetSpec calls that when Queue.Delivery changes.
+// A method Withdrawing() bool, which any goroutine may call, gives Use.Withdrawing.
 type ConsumerStream interface {
 	// Event passes on a delivery, its timeout, a repeated settle or a change of the subscription. It returns how many
 	// events wait to be written.

@@ -24,6 +24,8 @@ type Use struct {
 	Unsettled uint64 // of a subscription
 	NextSeq   uint64 // of a producer
 	Messages  uint64 // of a producer: those that are in the queue
+	// Withdrawing, of a subscription, says that its consumer takes no more messages, and only settles those it has.
+	Withdrawing bool
 
 	spared bool // it is never ended for being idle
 }
@@ -38,10 +40,13 @@ func (q *Queue) Subscriptions() []Use {
 	q.Read(func(s *queue.State) { all = s.ListSubscriptions() })
 	now, list := q.Time(), make([]Use, len(all))
 	for i, s := range all {
-		connected := s.Session != 0 && q.streams.consumer(s.Session) != nil
+		stream := q.streams.consumer(s.Session)
+		connected := s.Session != 0 && stream != nil
+		w, tells := stream.(interface{ Withdrawing() bool })
 		list[i] = Use{
 			ID: s.ID, Identity: s.Identity, Connected: connected, Idle: elapsed(s.LastActivity, now), Timed: now != 0,
 			Active: connected && s.Active, Unsettled: s.Unsettled, spared: s.Session != 0 || s.Leases,
+			Withdrawing: tells && w.Withdrawing(),
 		}
 	}
 	return sortedByID(list)

@@ -196,7 +196,7 @@ func (a *amqpLoad) work(ctx context.Context, ch *amqp091.Channel, q *jobQueue) e
 	return cmp.Or(err, errors.New("the consumer has ended"))
 }
 
-// addPublisher publishes with confirms to an exchange, which routes to the queues. The default exchange needs one queue.
+// addPublisher publishes with confirms to an exchange, which routes to the queues. The default exchange has one.
 func (a *amqpLoad) addPublisher(name string, x *node, exchange string, queues []*jobQueue) {
 	jobs := a.makeJobs(name, x == a.nodes[1], 500*time.Millisecond) // one publisher has large bodies
 	publish := func(ch *amqp091.Channel, j job) error {

@@ -104,6 +104,9 @@ func TestCancelKeepsOpenDeliveries(t *testing.T) {
 	r.Check(ch.Qos(2, 0, false))
 	r.expect(r.subscribe(ch, q), false, 0, 1)
 	r.Check(ch.Cancel(q, false))
+	if state, err := other.QueueDeclarePassive(q, true, false, false, false, nil); err != nil || state.Consumers != 0 {
+		t.Errorf("after the cancel the queue is %+v: %v", state, err)
+	}
 	r.Check(ch.Cancel("unknown", false))
 	r.Check(ch.Ack(1, false))
 	r.take(other, q, false, 2)
@@ -230,6 +233,36 @@ func TestConsumeRefusals(t *testing.T) {
 	r.subscribe(ch, q)
 	_, err = ch.Consume(q, q, false, false, false, false, nil)
 	r.wantException(err, amqp091.NotAllowed, "reuse consumer tag")
+}
+
+func TestExclusiveConsumerOfAnExclusiveQueue(t *testing.T) {
+	r := single(t)
+	conn := r.connect(0)
+	ch := r.channel(conn)
+	q, err := ch.QueueDeclare("", false, false, true, false, nil)
+	r.Check(err)
+	_, err = ch.Consume(q.Name, "only", true, true, false, false, nil)
+	r.Check(err)
+	_, err = r.channel(conn).Consume(q.Name, "", true, false, false, false, nil)
+	r.wantException(err, amqp091.AccessRefused, "in exclusive use")
+	r.Check(ch.Cancel("only", false))
+	r.subscribe(r.channel(conn), q.Name)
+}
+
+func TestDeletedQueueCancelsItsConsumer(t *testing.T) {
+	r := single(t)
+	q := r.backlog(control.QueueSpec{}, 1)
+	conn := r.connect(0)
+	ch := r.channel(conn)
+	cancelled := ch.NotifyCancel(make(chan string, 1))
+	d := r.expect(r.subscribe(ch, q), false, 0)
+	_, err := r.channel(conn).QueueDelete(q, false, false, false)
+	r.Check(err)
+	if tag := receive(r, cancelled); tag != q {
+		t.Errorf("the consumer %q was cancelled", tag)
+	}
+	r.Check(d.Ack(false))
+	r.Check(ch.Qos(1, 0, false)) // the channel is still open
 }
 
 func TestLostPermissionClosesTheChannel(t *testing.T) {

@@ -1,8 +1,11 @@
 package amqptest
 
 import (
+	"bytes"
+	"errors"
 	"net"
 	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
@@ -10,6 +13,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"weida/broker/control"
+	"weida/broker/internal/amqp/frame"
 	"weida/internal/testbed/inprocess"
 )
 
@@ -140,6 +144,83 @@ func TestStoppingNodeGivesUpOnAcks(t *testing.T) {
 	closed := closure(ch)
 	r.expect(r.subscribe(ch, q), false, 0)
 	r.Restart(0)
+	r.wantException(receive(r, closed), amqp091.ConnectionForced, "stopping")
+	r.expect(r.subscribe(r.channel(r.connect(0)), q), true, 0)
+}
+
+// The body is larger than the sockets' buffers, so it is under way when the channel closes and when the leader changes.
+func TestLargeBodyOutlastsItsChannelAndItsLeader(t *testing.T) {
+	r := trio(t)
+	spec := control.QueueSpec{Replicas: 3, Durability: control.Written}
+	q := r.backlog(spec, 0)
+	body := bytes.Repeat([]byte("0123456"), 1<<20)
+	r.store(q, body)
+	c := r.openRaw(0, frame.ConnectionTuneOk{})
+	r.Check(c.socket.SetReadBuffer(128 << 10))
+	c.write(methodFrames(1, &frame.BasicConsume{Queue: q}))
+	awaitMethod[*frame.BasicDeliver](c)
+	c.write(methodFrames(1, &frame.ChannelClose{}))
+	awaitMethod[*frame.ChannelCloseOk](c)
+	r.awaitCounts(q, 1, 0)
+
+	c.write(methodFrames(1, &frame.ChannelOpen{}, &frame.BasicConsume{Queue: q}))
+	tag := awaitMethod[*frame.BasicDeliver](c).DeliveryTag
+	term := r.Live(q).Term
+	spec.Placement.PreferredLeader = r.Configs[(r.leaderOf(q)+1)%3].Name
+	r.ApplyQueue(q, spec)
+	r.Until("the leader changes", func() bool { return r.Live(q).Term > term })
+	var got []byte
+	for len(got) < len(body) {
+		f, err := c.in.Next()
+		if r.Check(err); f.Type == frame.TypeBody {
+			got = append(got, f.Payload...)
+		}
+	}
+	if !bytes.Equal(got, body) {
+		t.Error("the body has changed")
+	}
+	c.write(methodFrames(1, &frame.BasicAck{DeliveryTag: tag}))
+	r.awaitCounts(q, 0, 0)
+}
+
+// A damaged message stays in its queue, and does not keep the consumer from those behind it.
+func TestDamagedBodyIsPutOff(t *testing.T) {
+	r := start(t, 1)
+	q := r.backlog(control.QueueSpec{}, 0)
+	small, large := []byte("the small body"), []byte("the end of the large body")
+	r.store(q, small, append(make([]byte, 3<<20), large...), []byte("0"))
+	files, err := filepath.Glob(filepath.Join(r.GroupDir(0, q), "*"))
+	r.Check(err)
+	for _, path := range files {
+		content, _ := os.ReadFile(path) // a temporary file may be gone
+		for _, part := range [][]byte{small, large} {
+			if at := bytes.Index(content, part); at >= 0 {
+				f, err := os.OpenFile(path, os.O_WRONLY, 0)
+				r.Check(err)
+				_, err = f.WriteAt([]byte("T"), int64(at))
+				r.Check(errors.Join(err, f.Close()))
+			}
+		}
+	}
+	ch := r.channel(r.connect(0))
+	if d, ok, err := ch.Get(q, false); err == nil {
+		t.Fatalf("a get of damaged messages gives %v, %.20q", ok, d.Body)
+	}
+	r.Until("both are put off", func() bool { return r.Live(q).Delayed == 2 })
+	r.take(r.channel(r.connect(0)), q, false, 0)
+}
+
+// A node that is removed cannot wait for acks. It returns the open deliveries while it is still a member.
+func TestRemovedNodeReturnsItsDeliveries(t *testing.T) {
+	if os.Getenv("WEIDA_LONG") == "" {
+		t.Skip("it needs four nodes; set WEIDA_LONG")
+	}
+	r := start(t, 4)
+	q := r.backlog(control.QueueSpec{Replicas: 3, Delivery: control.DeliveryPolicy{MaxAttempts: 1}}, 1)
+	ch := r.channel(r.connect(3))
+	closed := closure(ch)
+	r.expect(r.subscribe(ch, q), false, 0)
+	r.Change(control.Mutation{Verb: control.NodeRemove, Kind: control.KindNode, Name: r.Configs[3].Name})
 	r.wantException(receive(r, closed), amqp091.ConnectionForced, "stopping")
 	r.expect(r.subscribe(r.channel(r.connect(0)), q), true, 0)
 }
