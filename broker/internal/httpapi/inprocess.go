@@ -13,7 +13,7 @@ import (
 // another listener has authenticated. The routes check its permissions and write the audit log, as on any port.
 type InProcess struct {
 	Handler http.Handler
-	Caller Caller
+	Caller  Caller
 	From    string // the origin, for the audit log
 }
 
@@ -24,7 +24,8 @@ func (t InProcess) RoundTrip(r *http.Request) (_ *http.Response, err error) {
 	r = r.WithContext(context.WithValue(r.Context(), callerKey{}, t.Caller))
 	r.RemoteAddr = t.From
 	defer func() {
-		if p := recover(); p == http.ErrAbortHandler { //nolint:errorlint // net/http compares it in the same way
+		p := recover()
+		if cause, _ := p.(error); errors.Is(cause, http.ErrAbortHandler) {
 			err = errors.New("the response was cut off")
 		} else if p != nil {
 			panic(p)
