@@ -1,4 +1,4 @@
-"""Leaves Celery tasks in the broker of AMQP_URL if BACKLOG is "send". Otherwise runs a worker until it has done them."""
+"""Leaves Celery tasks in the broker of AMQP_URL if BACKLOG is "send". Otherwise runs them in a worker."""
 
 import os
 import signal
