@@ -106,7 +106,8 @@ func (e *drainer) run(ctx context.Context, retries *sync.WaitGroup) error {
 			return err
 		}
 	}
-	return e.audit(ctx)
+	// Leaders still move back to their planned nodes, which can interrupt an audit.
+	return testbed.Poll(ctx, 200*time.Millisecond, func() error { return e.audit(ctx) })
 }
 
 // awaitEmpty publishes the marker, and waits until the consumer has removed all messages.
