@@ -14,7 +14,7 @@ import (
 	"weida/broker/wire"
 )
 
-// aftermath is how long a fault may still affect a consumer after its end.
+// aftermath is how long a fault may still affect a consumer after its end, or be unnoticed by it.
 const aftermath = 5 * time.Second
 
 // amqpLedger records what the AMQP clients of a run have seen, and checks it. AMQP shows no offsets, attempts or
@@ -166,11 +166,9 @@ func disturbed(faults []*bar, node int, from, to time.Duration) bool {
 		switch {
 		case to < b.began:
 			return false
-		case b.Kind == bitflip: // the node may find the damage at any later time
-			return own
-		case b.Kind == partition || b.Kind == pause || b.Kind == diskfull:
-			return from <= b.ended+aftermath
+		case own && (b.Kind == bitflip || b.Kind == diskfull): // the node may exit at any later time
+			return true
 		}
-		return own && from <= b.ended
+		return from <= b.ended+aftermath && (own || b.Kind == partition || b.Kind == pause || b.Kind == diskfull)
 	})
 }
