@@ -70,8 +70,8 @@ func (c *cluster) holdMoves(g *group) {
 	c.onLeader(g, func(t *task) { _, _ = t.Ask(t.ctx, hold) })
 }
 
-// useTemporary uses a queue with a lifetime now and then. It proposes the queue's end at any time, so the log alone must
-// decide. A new lifetime opens a queue that has ended.
+// useTemporary uses a queue with a lifetime now and then. It proposes the queue's end at any time, so the log alone
+// must decide. A new lifetime opens a queue that has ended.
 func (c *cluster) useTemporary(g *group) {
 	if c.calm {
 		return

@@ -202,8 +202,8 @@ func mismatch(t reflect.Type, rest []byte, cause error) string {
 	return want + " is expected, not " + got
 }
 
-// suggest proposes what an unknown field was meant to be: a field of that name elsewhere, unless the same object has its
-// plural; else the nearest name in that object; else it lists that object's fields.
+// suggest proposes what an unknown field was meant to be: a field of that name elsewhere, unless the same object has
+// its plural; else the nearest name in that object; else it lists that object's fields.
 func suggest(root reflect.Type, unknown jsontext.Pointer) string {
 	name := unknown.LastToken()
 	path, t := locate(root, unknown.Parent())

@@ -191,3 +191,34 @@ func TestTemporaryQueuesInABackup(t *testing.T) {
 		t.Errorf("%+v", target.Queue("expiring").Spec)
 	}
 }
+
+// After an interrupted restore the hold ends, and dead letters reach a queue that is not loaded yet.
+func TestRestoreOfACycleContinues(t *testing.T) {
+	t.Parallel()
+	source, target := startTestCluster(t, 1), startTestCluster(t, 1)
+	for name, next := range map[string]string{"a": "b", "b": "c", "c": "a"} {
+		for _, c := range []*testCluster{source, target} {
+			c.MakeQueue(name, control.QueueSpec{Delivery: control.DeliveryPolicy{DeadLetterQueue: next}})
+		}
+		_, err := source.client.Publish(source.Ctx, name, []byte(name))
+		succeed(t, err)
+	}
+	contents := source.backUpAll()
+	r := &restoreRun{api: target.api, client: target.client, producer: "restore-test"}
+	r.Timeout = inprocess.Timeout
+	steps, err := r.plan(target.Ctx, contents)
+	succeed(t, err)
+	steps = slices.DeleteFunc(steps, func(s *restoreStep) bool { return !s.inCycle })
+	succeed(t, r.load(target.Ctx, steps[0], &terminal.Bar{}))
+	for _, s := range []*restoreStep{steps[0], steps[0].earlyFor} { // the message moves on twice
+		target.Until("the message is ready", func() bool { return target.Live(s.manifest.Name).Ready == 1 })
+		for d := range target.Each(target.client.Receive(target.Ctx, s.manifest.Name, client.ReceiveOptions{})) {
+			succeed(t, d.Reject(target.Ctx))
+		}
+	}
+	target.Until("it has arrived", func() bool { return target.Live(steps[1].manifest.Name).Ready == 1 })
+	target.restoreAll(contents)
+	if n := target.Live("a").Ready + target.Live("b").Ready + target.Live("c").Ready; n != 3 {
+		t.Errorf("%d messages are ready", n)
+	}
+}

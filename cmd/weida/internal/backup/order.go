@@ -125,11 +125,15 @@ func sortTargetsFirst(queues []*restoreStep) {
 	slices.SortStableFunc(queues, func(a, b *restoreStep) int {
 		return cmp.Compare(length(a.manifest.Name), length(b.manifest.Name))
 	})
-	loaded := make(map[string]*restoreStep, len(queues))
+	steps := make(map[string]*restoreStep, len(queues))
+	next := func(s *restoreStep) *restoreStep { return steps[policyOf(s.spec()).DeadLetterQueue] }
 	for _, s := range slices.Backward(queues) {
-		s.earlyFor = loaded[policyOf(s.spec()).DeadLetterQueue]
-		if loaded[s.manifest.Name] = s; s.earlyFor != nil {
-			s.earlyFor.closesCycle = true
+		s.earlyFor = next(s) // steps has only the later ones
+		steps[s.manifest.Name] = s
+	}
+	for _, s := range queues {
+		for member := s.earlyFor; member != nil && !member.inCycle; member = next(member) {
+			member.inCycle = true
 		}
 	}
 }

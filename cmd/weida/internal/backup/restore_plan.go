@@ -30,10 +30,9 @@ type restoreStep struct {
 	stored   uint64                // messages that an earlier run has stored
 	bindings []control.Binding     // of an exchange: those to add
 	notes    []string
-	// earlyFor is the queue's dead-letter queue if that is loaded later, which happens only in a cycle. That queue has
-	// closesCycle set.
-	earlyFor    *restoreStep
-	closesCycle bool
+	// earlyFor is the queue's dead-letter queue if that is loaded later, which happens only in a cycle.
+	earlyFor *restoreStep
+	inCycle  bool
 }
 
 func (s *restoreStep) name() string { return wording.Resource(s.manifest.Kind, s.manifest.Name) }
@@ -320,7 +319,7 @@ func (p *restorePlanner) checkMessages(ctx context.Context, s *restoreStep) erro
 		case s.stored > 0:
 			p.resumed = true
 			s.note("an earlier run has stored %d of its %s", s.stored, wording.Amount(s.queue.Messages, "message"))
-		case held > 0 && s.closesCycle && p.resumed:
+		case held > 0 && s.inCycle && p.resumed:
 			s.note("it holds %s, which may be dead letters from an earlier run", wording.Amount(held, "message"))
 		case held > 0:
 			return fmt.Errorf("it holds %s already; purge or delete it, or leave it out with --skip-queue",
