@@ -67,8 +67,12 @@ func (t *target) run() {
 	t.refuseWaiting(stopping)
 }
 
-// watch ends the current producer when the queue has used up the patience, or the target is unused.
+// watch ends the current producer when the queue has used up the patience or is abandoned, or the target is unused.
 func (t *target) watch(ctx context.Context, end context.CancelCauseFunc) {
+	interval := t.stall / 2
+	if t.queue.exclusiveTo != "" {
+		interval = stallTime / 2
+	}
 	for {
 		left := t.review(time.Now())
 		switch {
@@ -80,7 +84,7 @@ func (t *target) watch(ctx context.Context, end context.CancelCauseFunc) {
 			end(errUnused)
 		}
 		select {
-		case <-time.After(min(left, stallTime/2)):
+		case <-time.After(min(left, interval)):
 		case <-ctx.Done():
 			return
 		}
