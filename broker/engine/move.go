@@ -51,7 +51,8 @@ type MoveTarget struct {
 type MoveStream interface {
 	// Next returns a sequence above all that the target has seen of the producer id.
 	Next() uint64
-	// Send publishes a message. Its body stays open until Flush returns.
+	// Send publishes a message, whose sequence must be above all earlier ones of the stream. Its body stays open until
+	// Flush returns.
 	Send(ctx context.Context, m MoveMessage)
 	// Flush returns one result for each Send since the last Flush. nil means that the target has confirmed the message
 	// with the evidence of MoveTarget.Want.

@@ -157,6 +157,30 @@ func TestMoveSurvivesAFailureAtEveryPoint(t *testing.T) {
 	}
 }
 
+// A hold may come between the target's confirmation and the EndMove. The same mover goes on after it.
+func TestMoveSurvivesAHoldAtEveryPoint(t *testing.T) {
+	t.Parallel()
+	for n := 1; ; n++ {
+		w := newMoveWorld(t)
+		q, d := w.apply("q", deadLettersTo("d")), w.apply("d", control.QueueSpec{})
+		q.reject("a", "b")
+		left, m := n, q.NewMover(q)
+		w.fault = func() bool {
+			if left--; left == 0 {
+				q.do(queue.Command{Kind: queue.HoldMoves, Token: 1, Delay: 1000})
+			}
+			return false
+		}
+		if q.run(m); left > 0 {
+			break
+		}
+		q.do(queue.Command{Kind: queue.HoldMoves, Token: 1})
+		q.run(m)
+		q.wantPayloads()
+		d.wantPayloads("a", "b")
+	}
+}
+
 // A full target frees the source as far as it has room.
 func TestMoveToAFullTarget(t *testing.T) {
 	t.Parallel()

@@ -71,8 +71,13 @@ func (m *Mover) transfer(ctx context.Context, move *queue.Move, target *control.
 	}
 	confirmed, f := m.publish(ctx, move)
 	if confirmed > 0 {
-		if _, f := m.commit(ctx, queue.Command{Kind: queue.EndMove, Seq: move.Seq, Limit: confirmed}); f != nil {
-			return f
+		ended, failed := m.commit(ctx, queue.Command{Kind: queue.EndMove, Seq: move.Seq, Limit: confirmed})
+		if failed != nil {
+			return failed
+		}
+		if ended.Count == 0 { // a hold came first; only a new stream can send the same sequences again
+			m.closeStream()
+			return nil
 		}
 		if m.wait = 0; f == nil {
 			m.recovered()

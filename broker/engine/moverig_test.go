@@ -232,6 +232,7 @@ type worldStream struct {
 	target  *worldQueue
 	claim   queue.Effect
 	results []*wire.Error
+	last    uint64 // the highest sequence that was sent
 }
 
 func (s *worldStream) Next() uint64 { return s.claim.Next }
@@ -244,6 +245,10 @@ func (s *worldStream) Send(_ context.Context, m MoveMessage) {
 
 func (s *worldStream) send(m MoveMessage) *wire.Error {
 	w := s.target.w
+	if m.Seq <= s.last {
+		w.Fatalf("sequence %d follows %d on one stream", m.Seq, s.last)
+	}
+	s.last = m.Seq
 	payload, err := io.ReadAll(m.Body)
 	if err != nil {
 		return &wire.Error{Code: wire.BodyBroken}

@@ -105,7 +105,7 @@ type moveStream struct {
 	stream *producerStream
 
 	open, over bool
-	next       uint64
+	next, last uint64           // as the target has answered, and as Send has got
 	why        *wire.Error      // with which the target ended the stream
 	redirect   raftstore.NodeID // where it sent the client
 
@@ -149,6 +149,10 @@ func (s *moveStream) Send(_ context.Context, out engine.MoveMessage) {
 	if err != nil || int64(len(payload)) != out.Length {
 		r.n.fail("Q2 %v reads %d of %d bytes of sequence %d: %v", s, len(payload), out.Length, out.Seq, err)
 	}
+	if out.Seq <= s.last { // the client would refuse it
+		r.n.fail("W6 %v sends sequence %d after %d", s, out.Seq, s.last)
+	}
+	s.last = out.Seq
 	if r.n.o.bug == "loseHeader" {
 		out.Headers = out.Headers[min(1, len(out.Headers)):]
 	}

@@ -134,6 +134,14 @@ func TestBackupAndRestoreLoseNothingInACycle(t *testing.T) {
 					t.Fatalf("the backup has %d of %d messages", len(found), count)
 				}
 			}
+			stop()
+			source.Until("no message waits", func() bool {
+				work, wait := source.Live("work"), source.Live("wait")
+				return wait.Present() == 0 && work.Ready == work.Present() && work.Ready >= count
+			})
+			if live := source.Live("work"); live.Ready != count {
+				t.Errorf("the backups have made %d of %d messages", live.Ready, count)
+			}
 			target := startTestCluster(t, 1)
 			target.restoreAll(contents)
 			target.Until("all messages are back in work", func() bool {
