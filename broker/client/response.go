@@ -213,8 +213,8 @@ func (p *Producer) finish(s *producerStream, first, count uint64, result func(ui
 	return nil
 }
 
-// report calls done for consecutive messages starting at the sequence first. It runs without mu, so it must not read the
-// window. Nothing else touches their slots until they are released.
+// report calls done for consecutive messages starting at the sequence first. It runs without mu, so it must not read
+// the window. Nothing else touches their slots until they are released.
 func (p *Producer) report(first uint64, slots []*slot, result func(uint64, *slot) Result) {
 	now := time.Now()
 	for k, u := range slots {

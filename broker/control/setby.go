@@ -58,11 +58,11 @@ func (s *State) denial(o object) string {
 		"permissions", o.queue.Spec.Delivery.deadLetterTarget(), name, lost)
 }
 
-func (c *ClientSpec) mayPublishDeadLetters(p *DeliveryPolicy) bool {
+func (s *ClientSpec) mayPublishDeadLetters(p *DeliveryPolicy) bool {
 	if p.DeadLetterExchange != "" {
-		return Covers(c.Exchanges.Publish, p.DeadLetterExchange)
+		return Covers(s.Exchanges.Publish, p.DeadLetterExchange)
 	}
-	return Covers(c.Publish, p.DeadLetterQueue)
+	return Covers(s.Publish, p.DeadLetterQueue)
 }
 
 // deadLetterTarget names the dead-letter queue or exchange.

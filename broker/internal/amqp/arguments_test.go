@@ -13,7 +13,8 @@ import (
 )
 
 func intField(name string, n int64) frame.Field { return frame.Field{Name: name, Value: frame.Int(n)} }
-func textField(name, s string) frame.Field      { return frame.Field{Name: name, Value: frame.String(s)} }
+
+func textField(name, s string) frame.Field { return frame.Field{Name: name, Value: frame.String(s)} }
 
 func durableRequest(arguments ...frame.Field) (*queueRequest, error) {
 	return newQueueRequest(&frame.QueueDeclare{Durable: true, Arguments: arguments}, "shop/")

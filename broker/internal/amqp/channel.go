@@ -24,11 +24,11 @@ type channel struct {
 // number returns the channel's number in its connection.
 func (ch *channel) number() uint16 { return ch.outlet.number }
 
-// send queues a method. It may be called from any goroutine and does not block. It returns false if the channel is
-// closing.
-func (ch *channel) send(m frame.Method) bool { return ch.conn.out.send(&ch.outlet, m, false) }
+// send queues a method. It may be called from any goroutine and does not block. A closing channel drops the method.
+func (ch *channel) send(m frame.Method) { ch.conn.out.send(&ch.outlet, m, false) }
 
-// sendContent is send for a method with a message. A delivery must first wait for conn.out.awaitRoom.
+// sendContent is send for a method with a message, and reports whether that was queued. A delivery must first wait for
+// conn.out.awaitRoom.
 func (ch *channel) sendContent(m content) bool { return ch.conn.out.sendContent(&ch.outlet, m) }
 
 // fail closes the channel or its connection, as a *frame.Error says. Any other error closes the connection as an
