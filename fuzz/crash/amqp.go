@@ -27,6 +27,8 @@ const (
 	amqpShare = 10
 	// amqpHoldMax is how long a consumer may keep a delivery open, so that changes of leader meet open deliveries.
 	amqpHoldMax = 2 * time.Second
+	// amqpStayMax is how long the clients stay with a stopping node. It waits for them, and that delays later faults.
+	amqpStayMax = 500 * time.Millisecond
 	// amqpWindow bounds a producer's unconfirmed messages and a consumer's open deliveries.
 	amqpWindow = 64
 )
@@ -58,6 +60,9 @@ type amqpLoad struct {
 
 	consumers     sync.WaitGroup
 	stopConsumers context.CancelFunc
+
+	mu      sync.Mutex
+	sockets map[net.Conn]*node // guarded by mu; the open ones
 }
 
 // hasAMQP reports whether a weida program has the listener. An older one refuses a node file that names it.
@@ -68,7 +73,7 @@ func hasAMQP(bin string) (bool, error) {
 
 // createAMQP creates the client, the queues, the exchange and its bindings.
 func (g *operator) createAMQP(ctx context.Context) (a *amqpLoad, err error) {
-	a = &amqpLoad{r: g.r, stopConsumers: func() {}}
+	a = &amqpLoad{r: g.r, stopConsumers: func() {}, sockets: make(map[net.Conn]*node)}
 	if a.login, err = g.r.cluster.AddAMQPClient(ctx); err != nil {
 		return nil, err
 	}
@@ -143,7 +148,15 @@ func (a *amqpLoad) withChannel(ctx context.Context, s *node, session func(*amqp.
 	}
 	ctx, cut := context.WithCancel(ctx)
 	defer cut()
-	context.AfterFunc(ctx, func() { _ = socket.Close() }) // the library may have closed it
+	a.mu.Lock()
+	a.sockets[socket] = s
+	a.mu.Unlock()
+	context.AfterFunc(ctx, func() {
+		_ = socket.Close() // the library may have closed it
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		delete(a.sockets, socket)
+	})
 	conn, err := amqp.DialConfig(s.AMQPURL(a.login), amqp.Config{
 		Dial: func(string, string) (net.Conn, error) { return socket, nil }, Heartbeat: time.Minute,
 	})
@@ -155,6 +168,17 @@ func (a *amqpLoad) withChannel(ctx context.Context, s *node, session func(*amqp.
 		session(ch)
 	}
 	return err
+}
+
+// leave cuts the connections to a node.
+func (a *amqpLoad) leave(s *node) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for socket, to := range a.sockets {
+		if to == s {
+			_ = socket.Close() // the library may have closed it
+		}
+	}
 }
 
 // produce publishes until the channel or ctx ends. It never repeats a message, so any duplicate is the cluster's.

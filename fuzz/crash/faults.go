@@ -300,6 +300,9 @@ func (r *run) stop(s *node) error {
 		r.ended(s, err)
 		return r.killNode(s)
 	}
+	if r.amqp != nil {
+		defer time.AfterFunc(amqpStayMax, func() { r.amqp.leave(s) }).Stop()
+	}
 	if err := s.Stop(); err != nil {
 		r.ended(s, fmt.Errorf("stop: %w", err))
 	}
