@@ -107,7 +107,7 @@ func (p *Peers) forward(ctx context.Context, leader raftstore.NodeID, command []
 	case errors.As(err, &refused):
 		err = registry.NotCommitted(err.Error())
 	case err != nil:
-		err = registry.Indeterminate(err.Error())
+		err = registry.Indeterminate(registry.WhyNoCommit(err))
 	case reply.NotLeading:
 		err = registry.ErrNotLeader
 	case reply.Code != 0:

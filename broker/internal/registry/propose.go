@@ -96,9 +96,17 @@ func (r *Registry) ProposeLocal(ctx context.Context, command []byte) (control.Re
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.changes.withdraw(c) {
-		return control.Result{}, NotCommitted(ctx.Err().Error())
+		return control.Result{}, NotCommitted(WhyNoCommit(ctx.Err()))
 	}
-	return control.Result{}, Indeterminate("The wait for the commit ended: " + ctx.Err().Error())
+	return control.Result{}, Indeterminate(WhyNoCommit(ctx.Err()))
+}
+
+// WhyNoCommit returns the detail for the error that has ended the wait for a commit.
+func WhyNoCommit(err error) string {
+	if errors.Is(err, context.DeadlineExceeded) {
+		return "The control group did not commit in time, probably because a majority of its members is unavailable"
+	}
+	return "The wait for the commit ended: " + err.Error()
 }
 
 // ProposeLocked proposes a command of the reconciler without waiting. If it returns nil, the reconciler is later told

@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"strings"
@@ -87,6 +88,18 @@ func TestOldChangesDoNotBlockNewOnes(t *testing.T) {
 	}
 	if err := <-c.answer; err != nil {
 		t.Errorf("the new one: %v", err)
+	}
+}
+
+func TestLateCommitNamesTheLikelyCause(t *testing.T) {
+	r, old := formerLeader(t)
+	r.Role(raftstore.LeaderRole, 4, raftstore.Leader{Replica: 1, Node: 1})
+	ctx, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	_, err := r.ProposeLocal(ctx, old.command)
+	if e, ok := errors.AsType[*wire.Error](err); !ok || e.Code != wire.MutationIndeterminate ||
+		!strings.Contains(e.Detail, "a majority of its members is unavailable") {
+		t.Errorf("got %v", err)
 	}
 }
 
