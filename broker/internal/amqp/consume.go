@@ -149,7 +149,7 @@ func (ch *channel) openReplyConsumer(noAck bool) (*subscription, error) {
 // checkExclusiveUse refuses a consumer that would share a queue with an exclusive one. That can be known only for an
 // exclusive queue, whose consumers are all on this connection.
 func (c *connection) checkExclusiveUse(q *control.Queue, exclusive bool) error {
-	name := c.localName(q.Metadata.Name)
+	name := q.Metadata.Name
 	if !q.Spec.IsExclusive() {
 		if exclusive {
 			return frame.ChannelError(frame.AccessRefused, "an exclusive consumer is not supported on the shared queue "+

@@ -98,7 +98,7 @@ func bindCommand(verb, source string, b control.Binding) command {
 // if the reply text has no room for it, it goes to the log.
 func (c *connection) refuseWithCommand(fact string, cmd command) error {
 	why := fact + ", and the node has amqp.declare: check; "
-	for _, lead := range []string{why, fact + "; ", ""} {
+	for _, lead := range []string{why + "set that to admin, or ", why, fact + "; ", ""} {
 		if e := frame.ChannelError(frame.AccessRefused, "%srun: %v", lead, cmd); len(e.Error()) <= frame.MaxShortString {
 			return e
 		}

@@ -78,7 +78,7 @@ func (ch *channel) queueError(queue string, err error) error {
 		return frame.ChannelError(frame.NotFound, "no queue '%s' in vhost '%s'", name, ch.conn.vhost)
 	case wire.NotAllowed:
 		return frame.ChannelError(frame.AccessRefused, "user '%s' lacks the permission consume on queue '%s'",
-			ch.conn.user, name)
+			ch.conn.user, queue)
 	case wire.TooManySubs, wire.Unsubscribed:
 		return frame.ChannelError(frame.PreconditionFailed, "queue '%s': %v", name, err)
 	default:

@@ -1,6 +1,10 @@
 package httpapi
 
-import "weida/broker/internal/access"
+import (
+	"fmt"
+
+	"weida/broker/internal/access"
+)
 
 // Need is the permission that a route requires.
 type Need int
@@ -69,7 +73,15 @@ func (n Need) check(who access.Principal, queue string) error {
 		}
 		lacks = "the permission admin on the queue " + Quoted(queue)
 	}
-	return NotAllowed("this request needs %s, which %v does not have", lacks, who)
+	return NotAllowed("this request needs %s, which %s does not have", lacks, inSentence(who))
+}
+
+// inSentence is who.String with the token's name in quotes. The audit log keeps the form without them.
+func inSentence(who access.Principal) string {
+	if who.Token == "" {
+		return who.String()
+	}
+	return fmt.Sprintf("client %s (token %q)", who.Name, who.Token)
 }
 
 // lackOnExchange returns which permission on an exchange who lacks, or "".

@@ -279,6 +279,37 @@ func TestLostPermissionClosesTheChannel(t *testing.T) {
 	r.wantException(err, amqp091.AccessRefused, "permission consume")
 }
 
+// Permissions and commands take the name with the prefix of the virtual host.
+func TestRefusalsHaveTheFullName(t *testing.T) {
+	r := single(t)
+	vhost := unique("shop")
+	full := "'" + vhost + "/jobs'"
+	admin := r.connectTo(r.url(0) + vhost)
+	r.Check(errorOf(declareDurable(r, admin, "jobs", nil)))
+	r.wantException(errorOf(r.channel(admin).Consume("jobs", "", false, true, false, false, nil)), 403, full)
+
+	spec := control.ClientSpec{Publish: []string{vhost + "/*"}}
+	spec.Exchanges.Publish = spec.Publish
+	conn := r.connectTo(r.addClient(0, unique("publisher"), spec) + vhost)
+	_, _, err := r.channel(conn).Get("jobs", false)
+	r.wantException(err, 403, "permission consume on queue "+full)
+	r.Check(r.channel(admin).ExchangeDeclare("events", "topic", true, false, false, false, nil))
+	for _, c := range []struct {
+		err  error
+		name string
+	}{
+		{errorOf(declareDurable(r, conn, "new", nil)), "new"},
+		{errorOf(r.channel(conn).QueuePurge("jobs", false)), "jobs"},
+		{errorOf(r.channel(conn).QueueDelete("jobs", false, false, false)), "jobs"},
+		{r.channel(conn).ExchangeDeclare("logs", "topic", true, false, false, false, nil), "logs"},
+		{r.channel(conn).ExchangeDelete("events", false, false), "events"},
+		{r.channel(conn).QueueBind("jobs", "k", "events", false, nil), ""}, // it lacks a permission on both
+	} {
+		r.wantException(c.err, 403, vhost+"/"+c.name)
+		r.wantException(c.err, 403, `(token "t1")`)
+	}
+}
+
 func TestAckTimeoutClosesTheChannel(t *testing.T) {
 	r := single(t)
 	timeout := control.Duration(time.Second)
