@@ -32,7 +32,8 @@ func newClientAdd() *cobra.Command {
 		Short: "add a client, and write its key and context file",
 		Long: "Makes a key in a folder, registers its fingerprint, and writes context.yaml beside it. Copy the folder to\n" +
 			"the client's host. The private key is never sent, and no key is ever overwritten. If the nodes have an\n" +
-			"https port, the folder also gets https.json, token and ca.pem, for programs that use HTTP.\n\n" +
+			"https port, the folder also gets https.json, token and ca.pem, for programs that use HTTP or AMQP. The AMQP\n" +
+			"user is NAME, and the password is the token.\n\n" +
 			"QUEUE and EXCHANGE are a name, or a prefix followed by *. No permission implies another. After an\n" +
 			"interruption, run the same command again.",
 		Example: "  weida client add shop --publish orders --consume 'invoices.*'\n" +
@@ -153,6 +154,7 @@ func runClientSetup(cmd *cobra.Command, setUp func(dir, name string) (*setup.Cli
 		}
 		if key.HTTPS != "" {
 			fmt.Fprintf(os.Stderr, "programs that use HTTP find the nodes and a token through %s\n", key.HTTPS)
+			fmt.Fprintf(os.Stderr, "programs that use AMQP log in as %s, with that token as the password\n", key.Name)
 		}
 		if key.LacksAdmin {
 			fmt.Fprintf(os.Stderr, "! %s has no https admin address, because your context has none; commands that "+
@@ -166,8 +168,8 @@ func newClientToken() *cobra.Command {
 	return withSubcommands(&cobra.Command{
 		Use:   "token",
 		Short: "add or revoke a client's bearer tokens",
-		Long: "A token lets a program use the HTTP API with a client's permissions and no key. `describe client` lists\n" +
-			"the names of a client's tokens.",
+		Long: "A token lets a program use the HTTP API with a client's permissions and no key. It is also the client's\n" +
+			"password for AMQP. `describe client` lists the names of a client's tokens.",
 	}, newTokenAdd(), newTokenRevoke())
 }
 

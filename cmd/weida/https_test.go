@@ -139,7 +139,7 @@ func TestHTTPSOfANewCluster(t *testing.T) {
 	s.serveThree()
 	s.awaitNewestVersion()
 	s.run(0, "", "create queue orders --replicas 3 --wait")
-	s.run(0, "shop/https.json", "client add shop --publish orders")
+	s.run(0, "shop/https.json\nprograms that use AMQP log in as shop,", "client add shop --publish orders")
 	s.until("unchanged", 1, "client add shop --publish orders")
 	shop := s.httpsFolder("shop")
 	info, err := os.Stat(s.path("shop/token"))
