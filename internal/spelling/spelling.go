@@ -22,6 +22,16 @@ func Nearest(word string, known []string) int {
 	return best
 }
 
+// Typo is Nearest for a caller that has a better answer than a guess. It also returns -1 if more than half of the
+// longer word would have to change.
+func Typo(word string, known []string) int {
+	i := Nearest(word, known)
+	if i < 0 || 2*distance(strings.ToLower(word), strings.ToLower(known[i])) > max(len(word), len(known[i])) {
+		return -1
+	}
+	return i
+}
+
 // distance returns the Levenshtein distance in bytes.
 func distance(a, b string) int {
 	row := make([]int, len(b)+1)

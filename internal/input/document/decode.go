@@ -141,16 +141,21 @@ func (s Schema) entry(parent Value, key, value *yaml.Node, target reflect.Value)
 		target.SetMapIndex(reflect.ValueOf(key.Value), elem)
 		return written, err
 	}
+	var known []string
 	for i := range t.NumField() {
-		if name, _, _ := strings.Cut(t.Field(i).Tag.Get(s.Tag), ","); name == key.Value && name != "" {
+		switch name, _, _ := strings.Cut(t.Field(i).Tag.Get(s.Tag), ","); name {
+		case "":
+		case key.Value:
 			return s.decode(v, target.Field(i))
+		default:
+			known = append(known, name)
 		}
 	}
 	if err := v.text.strayKey(parent.node, key, value); err != nil {
 		return nil, err
 	}
 	err := v.text.errorAt(key, "unknown field %q", clip(key.Value))
-	err.UnknownField = clip(key.Value)
+	err.UnknownField, err.Section, err.KnownFields = clip(key.Value), parent.path, known
 	return nil, err
 }
 

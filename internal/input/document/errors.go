@@ -19,7 +19,9 @@ import (
 type Error struct {
 	Line, Column int // from 1; the column counts characters
 	Message      string
-	UnknownField string // the key, if the mistake is that no field has its name
+	UnknownField string   // the key, if the mistake is that no field has its name
+	Section      string   // the path of the mapping that has UnknownField; "" for the document
+	KnownFields  []string // the keys that this mapping may have
 	excerpt      string
 }
 

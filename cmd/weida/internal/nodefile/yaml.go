@@ -1,6 +1,8 @@
 package nodefile
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,11 +14,12 @@ import (
 	"weida/fsync"
 	"weida/internal/input"
 	"weida/internal/input/document"
+	"weida/internal/spelling"
 )
 
 const configFileMax = 1 << 20
 
-// Read decodes a file strictly: an unknown key is shown with its line and the nearest known one.
+// Read decodes a file strictly: an unknown key is shown with its line and a hint.
 func Read(path string, into any) error {
 	b, err := input.ReadFile(path, configFileMax)
 	if err != nil {
@@ -47,14 +50,25 @@ func decodeYAML(path string, b []byte, into any) error {
 	if err == nil {
 		return nil
 	}
-	hint := ""
-	switch unknown, near := wording.NearestKey(err, reflect.TypeOf(into), configSchema.Tag); {
-	case unknown == "queues" || unknown == "queue":
-		hint = "\nqueues are not configured in a node file"
-	case near != "":
-		hint = fmt.Sprintf("\ndid you mean %q?", near[strings.LastIndexByte(near, '.')+1:])
+	return fmt.Errorf("%s: %w%s\nnothing was started or changed", path, err, keyHint(err, reflect.TypeOf(into)))
+}
+
+// keyHint returns a further line for an error about an unknown key of a file of the type t, and "" for other errors.
+func keyHint(err error, t reflect.Type) string {
+	e, ok := errors.AsType[*document.Error](err)
+	if !ok || e.UnknownField == "" {
+		return ""
 	}
-	return fmt.Errorf("%s: %w%s\nnothing was started or changed", path, err, hint)
+	unknown, path := wording.NearestKey(err, t, configSchema.Tag)
+	switch i := spelling.Typo(unknown, e.KnownFields); {
+	case unknown == "queues" || unknown == "queue":
+		return "\nqueues are not configured in a node file"
+	case e.Section == "" && strings.HasSuffix(path, "."+unknown): // the key may lack its indentation
+		return fmt.Sprintf("\ndid you mean %q?", path)
+	case i >= 0:
+		return fmt.Sprintf("\ndid you mean %q?", e.KnownFields[i])
+	}
+	return fmt.Sprintf("\nthe keys of %s are %s", cmp.Or(e.Section, "the file"), strings.Join(e.KnownFields, ", "))
 }
 
 // Write replaces a file atomically with the YAML form of v.
