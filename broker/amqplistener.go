@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"strconv"
+	"time"
 
 	"weida/broker/control"
 	"weida/broker/endpoint"
@@ -33,6 +34,8 @@ type AMQPListener struct {
 	TemporaryQueues int
 	// TemporaryQueuesPerSecond limits how fast it creates them. 0 is the default of 20.
 	TemporaryQueuesPerSecond int
+	// StopWait is how long a stopping node waits for the acks of open deliveries. 0 is 30 s, which is also the limit.
+	StopWait time.Duration
 }
 
 // check returns the first mistake. certificate says whether the node has one.
@@ -56,6 +59,8 @@ func (a AMQPListener) check(certificate bool) (err error) {
 	case a.TemporaryQueuesPerSecond < 0 || a.TemporaryQueuesPerSecond > control.QueuesMax:
 		err = fmt.Errorf("amqp.temporaryQueuesPerSecond: %d is not from 1 to %d", a.TemporaryQueuesPerSecond,
 			control.QueuesMax)
+	case a.StopWait < 0 || a.StopWait > amqp.StopWaitMax:
+		err = fmt.Errorf("amqp.stopWait: %v is not from 0s to %v", a.StopWait, amqp.StopWaitMax)
 	case a.Guest && !a.loopback():
 		err = fmt.Errorf("amqp.guest lets anybody in as an admin, so amqp.listen must be a loopback address, not %.80q",
 			a.Listen)
@@ -99,7 +104,7 @@ func (n *Node) serveAMQP(port net.Listener, keys apiKeys) {
 		Node: n.c.Name, Version: n.c.Version.Version, ClusterID: n.clusterID, Log: n.c.Log.With("port", "amqp"),
 		Access: n.access, Dial: n.dialAs, CheckVersion: n.checkAMQPVersion, Router: n.router,
 		Read: n.cluster.Registry.Read, Changed: n.cluster.Registry.Changed, CatchUp: n.cluster.CatchUp,
-		AuditDenial: n.ports.handlers.AuditDenial,
+		AuditDenial: n.ports.handlers.AuditDenial, StopWait: a.StopWait,
 		Login: func(ctx context.Context, from, name, token string) (httpapi.Caller, error) {
 			return n.ports.handlers.Login(ctx, keys, from, name, token)
 		},

@@ -181,7 +181,7 @@ const (
 	removalAckTime = 250 * time.Millisecond
 )
 
-// Close stops the node in order. It first hands over its leaderships. AMQP consumers get 30 seconds for their acks. Its
+// Close stops the node in order. It first hands over its leaderships. AMQP consumers get StopWait for their acks. Its
 // connectors, HTTP requests and exchanges then finish what they have begun. After that it takes no new work, and has
 // five seconds to answer the work in flight. Then the sessions end,
 // the logs are flushed, and the directory is marked clean.

@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"errors"
@@ -283,7 +284,7 @@ func (c *connection) end() {
 // stop ends the connection because the node stops. Deliveries stop first, and the client gets time to ack them while
 // it may still publish. Then no more frames are handled, the confirms are sent, and the connection closes.
 func (c *connection) stop() {
-	acks, cancel := context.WithTimeout(c.ctx, AckTimeout)
+	acks, cancel := context.WithTimeout(c.ctx, cmp.Or(c.server.o.StopWait, StopWaitMax))
 	c.drainDeliveries(acks)
 	cancel()
 	// The timer also ends a method that holds turn.

@@ -16,7 +16,7 @@ type serverConsuming struct {
 	giveUpOnAcks context.CancelFunc
 }
 
-// CloseSoon is Close for a node that cannot wait for AckTimeout. The clients have the time wait for their acks.
+// CloseSoon is Close for a node that cannot wait for StopWait. The clients have the time wait for their acks.
 func (s *Server) CloseSoon(wait time.Duration) error {
 	if s != nil {
 		defer time.AfterFunc(wait, s.giveUpOnAcks).Stop()

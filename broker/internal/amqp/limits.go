@@ -30,8 +30,8 @@ const (
 	Heartbeat = 60 * time.Second
 	// StallTimeout ends a connection whose replies have piled up, if it reads nothing for this long.
 	StallTimeout = 60 * time.Second
-	// AckTimeout is how long a stopping node waits for the acks of open deliveries.
-	AckTimeout = 30 * time.Second
+	// StopWaitMax is the default and the limit of Options.StopWait. The packaged stop timeouts allow for it.
+	StopWaitMax = 30 * time.Second
 
 	// confirmTimeout is how long a stopping node then waits for the outcomes of publishes and settles.
 	confirmTimeout = 5 * time.Second

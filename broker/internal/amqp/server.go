@@ -38,6 +38,8 @@ type Options struct {
 	Guest bool
 	// DeclareAdmin lets declares create, bind and delete through the admin API. Otherwise they only check.
 	DeclareAdmin bool
+	// StopWait is how long Close waits for the acks of open deliveries. 0 is StopWaitMax.
+	StopWait time.Duration
 	// Node, Version and ClusterID are told to clients.
 	Node, Version string
 	ClusterID     func() string

@@ -9,9 +9,11 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"weida/broker"
 	"weida/broker/control"
 	"weida/broker/internal/amqp/frame"
 	"weida/internal/testbed/inprocess"
@@ -135,10 +137,17 @@ func TestConsumersWhileANodeStops(t *testing.T) {
 
 // The node waits for the ack that never comes, and the mark outlives its restart.
 func TestStoppingNodeGivesUpOnAcks(t *testing.T) {
-	if os.Getenv("WEIDA_LONG") == "" {
-		t.Skip("it waits for 30 s; set WEIDA_LONG")
-	}
-	r := start(t, 1)
+	t.Run("short wait", func(t *testing.T) { restartWithoutAck(t, time.Millisecond) })
+	t.Run("default wait", func(t *testing.T) {
+		if os.Getenv("WEIDA_LONG") == "" {
+			t.Skip("it waits for 30 s; set WEIDA_LONG")
+		}
+		restartWithoutAck(t, 0)
+	})
+}
+
+func restartWithoutAck(t *testing.T, stopWait time.Duration) {
+	r := start(t, 1, func(c *broker.Config) { c.AMQP.StopWait = stopWait })
 	q := r.backlog(control.QueueSpec{Delivery: control.DeliveryPolicy{MaxAttempts: 1}}, 1)
 	ch := r.channel(r.connect(0))
 	closed := closure(ch)

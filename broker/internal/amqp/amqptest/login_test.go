@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
@@ -151,6 +152,7 @@ func TestMistakesInTheSettings(t *testing.T) {
 		`"amqp://host:5672" is no`: {Listen: "amqp://host:5672"},
 		`"127.0.0.1:70000" is not`: {Listen: "127.0.0.1:70000"},
 		"neither check nor admin":  {Listen: "127.0.0.1:0", Declare: "true"},
+		"31s is not from 0s to":    {Listen: "127.0.0.1:0", StopWait: 31 * time.Second},
 		"must be a loopback":       {Listen: ":0", Plaintext: true, Guest: true},
 		"no certificate for TLS":   {Listen: "0.0.0.0:0"},
 	} {

@@ -1,6 +1,7 @@
 package nodefile
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -24,7 +25,7 @@ func (n *File) Config(config string) (c broker.Config, err error) {
 		WatermarkDir: n.WatermarkPath(config), HTTPS: n.HTTPSListener(config),
 	}
 	if n.AMQP != nil {
-		c.AMQP = broker.AMQPListener(*n.AMQP)
+		c.AMQP = n.AMQP.listener()
 	}
 	if n.Scrub != nil {
 		c.ScrubBytes, c.ScrubEvery = n.Scrub.BytesPerSecond, max(time.Duration(n.Scrub.Every), 0)
@@ -91,6 +92,17 @@ func (c Consensus) numbers() broker.Consensus {
 	return broker.Consensus{
 		Election: time.Duration(c.Election), Heartbeat: time.Duration(c.Heartbeat), Streams: c.Streams,
 	}
+}
+
+func (a *AMQP) listener() broker.AMQPListener {
+	l := broker.AMQPListener{
+		Listen: a.Listen, Declare: a.Declare, Plaintext: a.Plaintext, Guest: a.Guest,
+		TemporaryQueues: a.TemporaryQueues, TemporaryQueuesPerSecond: a.TemporaryQueuesPerSecond,
+	}
+	if a.StopWait != nil {
+		l.StopWait = cmp.Or(time.Duration(*a.StopWait), time.Nanosecond) // the broker takes 0 for the default
+	}
+	return l
 }
 
 // connectors returns the directory of connector files, or "" if none is set.

@@ -84,6 +84,8 @@ type AMQP struct {
 
 	TemporaryQueues          int `yaml:"temporaryQueues,omitempty"`
 	TemporaryQueuesPerSecond int `yaml:"temporaryQueuesPerSecond,omitempty"`
+
+	StopWait *control.Duration `yaml:"stopWait,omitempty"` // default 30s
 }
 
 // Scrub configures the background search for damage.

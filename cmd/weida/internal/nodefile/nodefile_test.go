@@ -13,17 +13,39 @@ import (
 	"weida/internal/input/document"
 )
 
-// A node file never names a queue, and an unknown key is shown with the nearest known one.
+// A node file never names a queue, and an unknown key is shown with a similar key or all keys of its section.
 func TestNodeFileKeys(t *testing.T) {
 	for text, want := range map[string]string{
 		"name: n1\nqueues: [demo]\n":       "queues are not configured in a node file",
 		"name: n1\nlissten: 127.0.0.1:0\n": `did you mean "listen"?`,
 		"name: n1\nadmins: x\n":            `did you mean "admin"?`,
+		"port: 1":                          "\nthe keys of the file are name, key, data, ",
+		"declare: admin":                   `did you mean "amqp.declare"?`,
+		"amqp: {port: 1}":                  "\nthe keys of amqp are listen, declare, plaintext, ",
+		"amqp: {tls: true}":                "\nthe keys of amqp are listen, ",
+		"amqp: {queues: 1}":                "queues are not configured in a node file",
+		"amqp: {declrae: admin}":           `did you mean "declare"?`,
+		"kafka: {guest: true}":             "\nthe keys of kafka are listen, advertise\n",
+		"trust: [{name: a}]":               " are fingerprint, role\n",
 	} {
 		var f File
 		err := decodeYAML("node.yaml", []byte(text), &f)
 		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "nothing was started") {
 			t.Errorf("%q: %v; want %q", text, err, want)
+		}
+	}
+}
+
+func TestAMQPStopWait(t *testing.T) {
+	for text, want := range map[string]time.Duration{
+		"amqp: {}": 0, "amqp: {stopWait: 2s}": 2 * time.Second, "amqp: {stopWait: 0s}": time.Nanosecond,
+	} {
+		var f File
+		if err := decodeYAML("node.yaml", []byte(text), &f); err != nil {
+			t.Fatal(err)
+		}
+		if got := f.AMQP.listener().StopWait; got != want {
+			t.Errorf("%q gives %v, want %v", text, got, want)
 		}
 	}
 }
