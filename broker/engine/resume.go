@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"slices"
+	"time"
 
 	"weida/broker/queue"
 	"weida/broker/wire"
@@ -35,7 +36,10 @@ func (c *Consumer) OpenDeliveries() (list []queue.Delivery) {
 
 // Suspend ends the session of a consumer with a token that has lost its stream and is expected to resume. The
 // subscription keeps its open deliveries for ReattachGrace. If the leader changes, the next one decides.
-func (c *Consumer) Suspend() {
+func (c *Consumer) Suspend() { c.SuspendFor(ReattachGrace) }
+
+// SuspendFor is Suspend with another grace.
+func (c *Consumer) SuspendFor(grace time.Duration) {
 	q, detach := c.q, c.detach()
 	q.streams.removeConsumer(c.session)
 	if !c.attached() || closed(c.term.done) {
@@ -43,7 +47,7 @@ func (c *Consumer) Suspend() {
 	}
 	q.proposer.proposeCleanup(queue.Command{Kind: queue.Suspend, Subscription: c.subscription, Session: c.session})
 	term := c.term
-	q.o.Clock.AfterFunc(ReattachGrace, func() {
+	q.o.Clock.AfterFunc(grace, func() {
 		if !closed(term.done) {
 			q.proposer.proposeCleanup(detach)
 		}

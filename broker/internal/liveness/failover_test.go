@@ -16,6 +16,7 @@ import (
 	"weida/broker/control"
 	"weida/broker/internal/liveness"
 	"weida/broker/wire"
+	"weida/internal/status"
 	"weida/internal/testbed/inprocess"
 	"weida/internal/testbed/relay"
 )
@@ -246,4 +247,33 @@ func TestSilenceAloneMovesNoClient(t *testing.T) {
 	if sending.Wait(); u.lost.Load() > 0 {
 		t.Error("the client has left the node")
 	}
+}
+
+// attached counts the subscriptions of the queue that have a stream.
+func (r rig) attached(leader int) (n int) {
+	users, err := r.Admin(leader).Users(r.Ctx, "q", status.Subscriptions)
+	r.Check(err)
+	for _, u := range users {
+		if u.Attached {
+			n++
+		}
+	}
+	return n
+}
+
+// Without an idle timeout, a queue's node ends the stream that a silent node forwards. The consumer cannot leave that
+// node. It resumes when the node is back, and keeps its job.
+func TestConsumerOfSilentNodeIsSuspended(t *testing.T) {
+	withoutTimeout(t, &liveness.ClientIdle)
+	r, owner := newRig(t, 1)
+	silent := (owner + 1) % 3
+	users := []*user{r.user(silent, true)}
+	finishJobs := r.startJobs(users)
+	r.Network.Set(relay.Faults{Cut: func(from, to int) bool {
+		return from == relay.Client || to == relay.Client || from == silent || to == silent
+	}})
+	r.Until("the stream has ended", func() bool { return r.attached(owner) == 0 })
+	r.Network.Set(relay.Faults{})
+	r.awaitLost(users)
+	finishJobs()
 }

@@ -39,6 +39,7 @@ type consumer struct {
 	decompresses    bool            // the client takes DELIVER_COMPRESSED
 	resumable       bool            // the subscription has a token
 	attachedAnew    atomic.Bool     // the stream is attached, and has not resumed an earlier one
+	forwarderSilent atomic.Bool     // leaveForwarder has ended the stream
 	withdrawing     atomic.Bool     // the client has sent WITHDRAW_CREDIT
 	drains          atomic.Int64    // its DRAIN frames that the queue has not applied; they precede WITHDRAW_CREDIT
 	creditWithdrawn context.Context // ends when the queue has taken back the credit
@@ -89,6 +90,7 @@ func (s *session) consume(ctx context.Context, stream channel.Stream, r *wire.Re
 		stream.CancelRead(0)
 		limitWrites(stream)
 	}
+	defer s.forwarder.afterSilence(func() { c.leaveForwarder(stream) })()
 	session := ctx
 	ctx, cancel := context.WithCancel(ctx)
 	go func() { // ends with ctx

@@ -161,10 +161,12 @@ func noMember() *wire.Error {
 	return &wire.Error{Code: wire.ForwardBroken, Detail: "The node that forwards is not a member of the cluster"}
 }
 
-// guardNodeConnection closes the connection of a node that forwards once it is no member. The caller must call release
-// when the connection has ended.
+// guardNodeConnection closes the connection of a node that forwards once it is no member, and watches whether that node
+// answers. The caller must call release when the connection has ended.
 func (s *session) guardNodeConnection() (release func()) {
 	var watching sync.WaitGroup
+	s.forwarder = new(forwarder)
+	watching.Go(s.watchForwarder)
 	watching.Go(func() {
 		for changed := s.server.o.Members.changes(); s.fromNode(); changed = s.server.o.Members.changes() {
 			select {

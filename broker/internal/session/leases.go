@@ -85,6 +85,7 @@ func (s *session) poll(ctx context.Context, stream channel.Stream, f wire.OpenRe
 	waiting, stopWaiting := context.WithCancel(ctx)
 	defer stopWaiting()
 	defer context.AfterFunc(s.work(), stopWaiting)()
+	defer s.forwarder.afterSilence(stopWaiting)()
 	poll := engine.Poll{Identity: s.owner, Max: int(f.Count), AckTimeout: duration(f.AckTimeout), Token: f.Token}
 	leases, refused := q.Receive(waiting, term, poll, duration(f.Wait))
 	switch {

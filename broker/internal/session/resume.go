@@ -76,7 +76,11 @@ func (c *consumer) appendSubscribed(buf []byte, resumed bool) []byte {
 // close ends the consumer's session after its stream has ended with the error end, which may be nil.
 func (c *consumer) close(ctx context.Context, end *wire.Error) {
 	if c.resumable && c.expectsResume(end) {
-		c.engine.Suspend()
+		grace := engine.ReattachGrace
+		if c.forwarderSilent.Load() { // a paused node has as long to return as after the idle timeout
+			grace += endpoint.ClientIdleMax
+		}
+		c.engine.SuspendFor(grace)
 		return
 	}
 	c.engine.CloseUnseen(c.unwritten(ctx, end))
@@ -91,7 +95,7 @@ func (c *consumer) expectsResume(end *wire.Error) bool {
 		return false
 	case end != nil:
 		return slices.Contains([]wire.Code{wire.LedElsewhere, wire.LeaderChanged, wire.NoQuorum, wire.Stopping}, end.Code)
-	case !c.attachedAnew.Load() && !c.requests.any, c.session.gaveUp(c.readErr):
+	case !c.attachedAnew.Load() && !c.requests.any, c.session.gaveUp(c.readErr), c.forwarderSilent.Load():
 		return true
 	}
 	conn := c.session.conn

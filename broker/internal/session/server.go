@@ -58,6 +58,7 @@ type Server struct {
 	denials  *auditLimit         // of streams without a permission
 	cleanups *auditLimit         // of UNSUBSCRIBE and RETIRE
 	warn     rate.Sometimes      // keeps a client that retries from filling the log
+	silences rate.Sometimes      // limits the lines about a silent node, which has a connection for each client
 	dialed   chan transport.Conn // passes the connections of Dial to the goroutine that accepts them
 
 	ctx      context.Context // ends when the remaining streams must end
@@ -90,7 +91,7 @@ func NewServer(o Options) *Server {
 		o: o, warn: rate.Sometimes{Interval: time.Second}, denials: newAuditLimit(), cleanups: newAuditLimit(),
 		channels: channel.NewBudget(ChannelBudget), windows: channel.NewBudget(ChannelWindowBudget),
 		conns: make(map[transport.Conn]bool), keys: make(map[endpoint.Fingerprint]*clientKey),
-		dialed: make(chan transport.Conn),
+		dialed: make(chan transport.Conn), silences: rate.Sometimes{Interval: time.Second},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.work, s.stopWork = context.WithCancel(s.ctx)

@@ -24,6 +24,7 @@ type session struct {
 	bodies    *bodystream.Set
 	medium    *mediumMemory
 	upstreams *upstreams
+	forwarder *forwarder // nil unless the connection is from another node
 	channels  *channelStream
 	backups   *rate.Sometimes // limits the audit lines about backups and restores
 	caller
