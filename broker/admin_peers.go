@@ -27,7 +27,7 @@ const nodeReplyMax = 64 << 20
 
 // nodeRequest is what one node's admin API asks of another's, as JSON.
 type nodeRequest struct {
-	Op    string `json:"op"`              // amqp, applied, groups, https, transfer, users or redrive
+	Op    string `json:"op"`              // amqp, applied, closeAMQP, groups, https, transfer, users or redrive
 	Group uint64 `json:"group,omitempty"` // of transfer; of groups, the only one wanted, which an older node ignores
 	To    uint64 `json:"to,omitempty"`    // of transfer
 
@@ -64,6 +64,8 @@ func (v *adminView) serveNode(ctx context.Context, request []byte) ([]byte, erro
 		if err := v.serveApplied(ctx, req.Version); err != nil {
 			return nil, err
 		}
+	case "closeAMQP": // needs control.MaintenanceVersion
+		v.closeAMQP()
 	case "groups":
 		facts := v.facts(req.Group)
 		reply.Facts = &facts

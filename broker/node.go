@@ -38,6 +38,7 @@ type Node struct {
 	https    httpsPort
 	kafka    *kafkaquorum.Server
 	amqp     *amqp.Server
+	drains   clientDrains
 }
 
 // Open opens the data directory and the queues, and listens. The caller must close the node.
@@ -77,7 +78,7 @@ func (n *Node) open() (err error) {
 		Dir: dir, Store: n.storage.store, Key: n.Fingerprint(), Name: c.Name, Seeds: c.Seeds, Number: c.Number,
 		Join: c.Join, Advertise: c.Advertise, ListenAddress: c.Listen, Admin: c.Admin, RaftStreams: c.Consensus.Streams,
 		MaxVersion: c.versionLimit, Connectors: c.Connectors, Drivers: c.Drivers, AbsentTimeout: c.absent,
-		Listen: n.listen, Client: n.clientOptions, Observe: n.latency.Record,
+		Listen: n.listen, Client: n.clientOptions, Observe: n.latency.Record, DrainClients: n.drainClientsOf,
 		Producers: func(ctx context.Context, uid uint64) (map[string]driver.Progress, error) {
 			return n.view.producerIDs(ctx, uid)
 		},
@@ -129,10 +130,10 @@ func (n *Node) open() (err error) {
 		n.cluster.Go(func(ctx context.Context) { n.https.follow(ctx, c.Log, n.view.address) })
 		n.cluster.Go(n.view.learnHTTPS)
 	}
-	n.cluster.Go(n.leaveBeforeRemoval)
 	n.cluster.Go(func(ctx context.Context) { n.cluster.Revocations.Run(ctx, n.access) })
 	n.clients.Start(n.listener, n.cluster.Peers.Accept)
 	n.serveAMQP(amqpPort, keys)
+	n.cluster.Go(n.leaveBeforeRemoval)
 	return nil
 }
 
@@ -176,9 +177,6 @@ const (
 	handOverTimeout = 1500 * time.Millisecond
 	// drainTimeout limits the wait for HTTP requests to finish while the node still serves its clients.
 	drainTimeout = 2 * time.Second
-	// removalAckTime is how long a node that is being removed waits for the acks of its AMQP clients. It must return
-	// their other deliveries while it is still a member.
-	removalAckTime = 250 * time.Millisecond
 )
 
 // Close stops the node in order. It first hands over its leaderships. AMQP consumers get StopWait for their acks. Its
@@ -204,24 +202,6 @@ func (n *Node) Close() error {
 	err = errors.Join(err, n.closeKafka(), n.ports.close())
 	n.clients.Close()
 	return errors.Join(err, n.release())
-}
-
-// leaveBeforeRemoval sends the clients for which this node forwards to other nodes, while the leaders still take it for
-// a member. Its receives can then withdraw what they were leased.
-func (n *Node) leaveBeforeRemoval(ctx context.Context) {
-	select {
-	case <-n.cluster.Vacated():
-		amqpTime, amqpClosed := context.WithTimeout(ctx, drainTimeout)
-		go func() {
-			defer amqpClosed()
-			_ = n.view.amqp.Load().CloseSoon(removalAckTime) // Node.Close waits for it, and returns its error
-		}()
-		n.ports.messages.Drain(drainTimeout)
-		<-amqpTime.Done()
-		n.clients.DrainExchanges()
-		n.clients.StopForwarding()
-	case <-ctx.Done():
-	}
 }
 
 // handOver moves the leaderships to other nodes, as far as there are any to take them.

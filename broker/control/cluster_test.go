@@ -302,6 +302,39 @@ func TestRemovedNodeHandsOverItsQueues(t *testing.T) {
 	}
 }
 
+func noClients(uint64) bool { return false }
+
+// A node that is being removed stays in the control group until its clients have left, or it becomes unreachable.
+func TestRemovalWaitsForClients(t *testing.T) {
+	for _, dies := range []bool{false, true} {
+		f, done := newFleet(t, 4, 0), false
+		for _, n := range f.nodes {
+			n.o.DrainClients = func(node uint64) bool {
+				f.check(node == f.nodes[3].number && n.s.LoadOf(node).drained(), "node %d loses its clients", node)
+				return done
+			}
+			n.boot()
+		}
+		for i := range 4 {
+			f.apply(fmt.Sprint("q", i), QueueSpec{Replicas: 3})
+		}
+		f.settle("made")
+		f.verb(NodeRemove, "n4")
+		for range 500 {
+			f.round()
+		}
+		f.check(len(f.nodes[3].groups) == 0, "n4 has %+v", f.nodes[3].groups)
+		f.check(len(f.truth.cluster.Replicas) == 4, "the control group is %+v", f.truth.cluster.Replicas)
+		if dies {
+			f.nodes[3].die()
+		} else {
+			done = true
+		}
+		f.settle("removed")
+		f.check(f.truth.nodes.byName["n4"] == nil, "n4 stays: %+v", f.truth.nodes.byName["n4"])
+	}
+}
+
 // After nodes join and leave, transfers alone balance the leaderships to within a tenth. Preferred leaders stay.
 func TestLeadersAreBalanced(t *testing.T) {
 	f := newFleet(t, 3, 0)

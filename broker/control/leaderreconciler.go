@@ -296,6 +296,11 @@ func (r *LeaderReconciler) node(t *task, n *Node, s *State) outcome {
 	return report(nodeDraining)
 }
 
+// awaitsClients reports whether the removal of a node must wait for its clients; see Options.DrainClients.
+func (r *LeaderReconciler) awaitsClients(number uint64) bool {
+	return r.o.DrainClients != nil && r.rt.Reachable(number) && !r.o.DrainClients(number)
+}
+
 // cluster reconciles the members of the control group, which this node leads, and schedules the draining nodes.
 func (r *LeaderReconciler) cluster(t *task, s *State) outcome {
 	if s.nodes.len() == 0 {
@@ -317,7 +322,8 @@ func (r *LeaderReconciler) cluster(t *task, s *State) outcome {
 	if made := newlyCaughtUp(c.Replicas, g.Members); len(made) > 0 {
 		return outcome{command: &Command{Observe: &Observe{Kind: KindCluster, Made: made}}}
 	}
-	if want := s.planner(r.rt.Reachable).controlWanted(c.Replicas); want != nil && c.Step != Switching {
+	want := s.planner(r.rt.Reachable).controlWanted(c.Replicas, r.awaitsClients)
+	if want != nil && c.Step != Switching {
 		if place, _ := s.nodes.differs(c.Replicas, want); place {
 			return outcome{command: &Command{Place: &Place{Kind: KindCluster, Epoch: c.Epoch, Want: want}}}
 		}
@@ -348,7 +354,8 @@ func (r *LeaderReconciler) cluster(t *task, s *State) outcome {
 		n := s.nodes.get(p.Number)
 		return n != nil && n.Metadata.DeletionTimestamp != 0 && s.LoadOf(p.Number) == Load{}
 	}) {
-		return outcome{wait: r.o.Poll} // it is destroying its replicas, and leaves at once if it becomes unreachable
+		// The node is destroying its replicas or waiting for its clients. It leaves at once if it becomes unreachable.
+		return outcome{wait: r.o.Poll}
 	}
 	return outcome{}
 }

@@ -86,13 +86,16 @@ func (s *State) admitExclusive(m *Mutation, old *Queue) *Error {
 	return nil
 }
 
-// endOfExclusive returns why an exclusive queue must be deleted, or "". Until then it returns the milliseconds that
-// its node may remain unreachable, or 0.
+// endOfExclusive returns why an exclusive queue must be deleted, or "". Until then it returns the milliseconds
+// after which to check again, or 0.
 func (r *LeaderReconciler) endOfExclusive(t *task, q *Queue, s *State) (why string, left int64) {
 	owner := q.Spec.Lifetime.Exclusive
 	n := s.nodes.byName[owner.Node]
 	switch {
 	case n == nil || n.Metadata.DeletionTimestamp != 0 && s.LoadOf(n.Number()).drained():
+		if n != nil && r.awaitsClients(n.Number()) {
+			return "", r.o.Poll // a handler may be waiting for a reply in the queue
+		}
 		return "its node leaves the cluster", 0
 	case n.Status.Incarnation > owner.Incarnation || s.nodes.dataLoss(&q.Status) != nil:
 		return "its node has restarted", 0

@@ -39,7 +39,7 @@ func (r *registry) cluster() {
 				made = append(made, p.Replica)
 			}
 		}
-		want := r.s.planner(anywhere).controlWanted(c.Replicas)
+		want := r.s.planner(anywhere).controlWanted(c.Replicas, noClients)
 		place, _ := r.s.nodes.differs(c.Replicas, want)
 		switch {
 		case len(made) > 0:

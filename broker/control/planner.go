@@ -269,8 +269,8 @@ func (p planner) warnings(q *Queue) []Condition {
 // controlWanted returns the members that the control group should have, or nil to keep the current ones. Every
 // registered node that is not being removed is a member. An odd number of them vote, at most ControlVotersMax. Current
 // voters are preferred, then available nodes. Draining nodes vote only if no other can. A node that is being removed
-// stays as a learner while it needs the log.
-func (p planner) controlWanted(rows []Replica) []Spot {
+// stays as a learner while it needs the log or waits for its clients.
+func (p planner) controlWanted(rows []Replica, awaitsClients func(node uint64) bool) []Spot {
 	votes, here := make(map[uint64]bool), make(map[uint64]bool)
 	now, fresh := 0, 0
 	for _, r := range rows {
@@ -284,7 +284,7 @@ func (p planner) controlWanted(rows []Replica) []Spot {
 	var leaving []Spot
 	able := 0
 	for _, n := range p.nodes.sorted() {
-		if n.Metadata.DeletionTimestamp != 0 && here[n.Number()] && p.needsLog(n.Number()) {
+		if n.Metadata.DeletionTimestamp != 0 && here[n.Number()] && (p.needsLog(n.Number()) || awaitsClients(n.Number())) {
 			leaving = append(leaving, Spot{Number: n.Number(), Learner: true})
 		}
 		if n.Metadata.DeletionTimestamp != 0 || n.Status.Disk == "" && !here[n.Number()] {

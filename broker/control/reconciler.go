@@ -27,6 +27,10 @@ type Options struct {
 	LeaderStays func(queue, node string)
 	// Expired is called on the control leader when it has deleted an exclusive queue. It must not block, and may be nil.
 	Expired func(queue, why string)
+	// DrainClients is called on the control leader for a reachable node that is being removed, once its replicas and
+	// connectors have moved. The node keeps its membership and its exclusive queues until a call returns true. It must
+	// not block, and may be nil.
+	DrainClients func(node uint64) (done bool)
 
 	BackoffMin int64 // milliseconds before the first retry; 100 if 0
 	BackoffMax int64 // longest wait between retries, in milliseconds; 30,000 if 0

@@ -3,33 +3,15 @@ package amqp
 import (
 	"context"
 	"slices"
-	"time"
 
 	"weida/broker/client"
 )
 
 // This file decides what becomes of the deliveries when the node stops or a channel ends.
 
-// serverConsuming is what a server has for its consumers.
-type serverConsuming struct {
-	awaitingAcks context.Context // ends when Close must wait for no more acks
-	giveUpOnAcks context.CancelFunc
-}
-
-// CloseSoon is Close for a node that cannot wait for StopWait. The clients have the time wait for their acks.
-func (s *Server) CloseSoon(wait time.Duration) error {
-	if s != nil {
-		defer time.AfterFunc(wait, s.giveUpOnAcks).Stop()
-	}
-	return s.Close()
-}
-
 // drainDeliveries stops deliveries for good, and waits until the open ones are settled or ctx ends. It does not hold
 // turn. Exclusive queues go on: nobody else can get their messages, and a handler may be waiting for a reply in one.
 func (c *connection) drainDeliveries(ctx context.Context) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(c.server.awaitingAcks, cancel)()
 	c.draining.Store(true)
 	channels := c.openChannels()
 	for _, ch := range channels {

@@ -87,7 +87,6 @@ type Server struct {
 	stopping    bool                     // guarded by mu
 
 	serverPublishing
-	serverConsuming
 	serverDeclaring
 }
 
@@ -97,7 +96,6 @@ func Serve(l net.Listener, o Options) *Server {
 	s.closedLines = newClosedLines()
 	s.closeOnce = sync.OnceValue(s.close)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.awaitingAcks, s.giveUpOnAcks = context.WithCancel(s.ctx)
 	s.startDeclaring()
 	s.serving.Go(s.accept)
 	s.watching.Go(s.followAccess)

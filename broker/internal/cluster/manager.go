@@ -75,6 +75,8 @@ type Config struct {
 	// Producers lists the producer ids of the queue with a uid, as its leader knows them. Those of the copies of a
 	// connector have their progress.
 	Producers func(ctx context.Context, uid uint64) (map[string]driver.Progress, error)
+	// DrainClients is control.Options.DrainClients.
+	DrainClients func(node uint64) (done bool)
 	// Observe is engine.Options.Observe for every queue. It may be nil.
 	Observe func(e wire.Evidence, latency time.Duration, messages int)
 
@@ -225,6 +227,7 @@ func (m *Manager) reconcilerOptions() control.Options {
 	o := control.Options{
 		Node: s.fingerprint, Name: s.name, Disk: s.disk, Incarnation: s.id.Incarnation, Nonce: s.nonce,
 		Patience: m.c.AbsentTimeout.Milliseconds(), Connectors: m.connectors, NoConnectorDir: m.c.Connectors == "",
+		DrainClients: m.c.DrainClients,
 		LeaderStays: func(queue, node string) {
 			m.c.Dir.Log.Warn("leadership stays on a drained node because the other replicas' nodes are drained too",
 				"queue", queue, "leader", node)

@@ -218,18 +218,3 @@ func TestDamagedBodyIsPutOff(t *testing.T) {
 	r.Until("both are put off", func() bool { return r.Live(q).Delayed == 2 })
 	r.take(r.channel(r.connect(0)), q, false, 0)
 }
-
-// A node that is removed cannot wait for acks. It returns the open deliveries while it is still a member.
-func TestRemovedNodeReturnsItsDeliveries(t *testing.T) {
-	if os.Getenv("WEIDA_LONG") == "" {
-		t.Skip("it needs four nodes; set WEIDA_LONG")
-	}
-	r := start(t, 4)
-	q := r.backlog(control.QueueSpec{Replicas: 3, Delivery: control.DeliveryPolicy{MaxAttempts: 1}}, 1)
-	ch := r.channel(r.connect(3))
-	closed := closure(ch)
-	r.expect(r.subscribe(ch, q), false, 0)
-	r.Change(control.Mutation{Verb: control.NodeRemove, Kind: control.KindNode, Name: r.Configs[3].Name})
-	r.wantException(receive(r, closed), amqp091.ConnectionForced, "stopping")
-	r.expect(r.subscribe(r.channel(r.connect(0)), q), true, 0)
-}
