@@ -40,6 +40,7 @@ type Enrolment struct {
 	members  []status.Member
 	node     plannedNode
 	https    []status.HTTPSNode
+	amqp     []status.AMQPNode
 	ca       *authority // nil if the node gets no https port
 	url      string     // of that port, once the folder is complete
 }
@@ -74,6 +75,9 @@ func (e *Enrolment) Prepare(ctx context.Context, cluster remote.Cluster, arg str
 	}
 	if err := e.readCluster(ctx); err != nil {
 		return err
+	}
+	if list, err := e.api.AMQPConnections(ctx, "", ""); err == nil { // only for a warning; a release lacks the route
+		e.amqp = list.Nodes
 	}
 	if e.https, err = e.api.HTTPS(ctx); err != nil || e.Layout.HTTPS.Off {
 		return err
@@ -115,6 +119,18 @@ func (e Enrolled) HTTPSWarning() string {
 		}
 	}
 	return ""
+}
+
+// AMQPWarning says that another member has an AMQP listener and the node's file has none, or is "".
+func (e *Enrolment) AMQPWarning() string {
+	path := filepath.Join(e.folder(), nodeFileName)
+	var f nodefile.File
+	i := slices.IndexFunc(e.amqp, func(n status.AMQPNode) bool { return n.Listen != "" })
+	if i < 0 || nodefile.Read(path, &f) == nil && f.AMQP != nil {
+		return ""
+	}
+	return fmt.Sprintf("%s has no AMQP listener; to give it one, copy the section amqp from the node file of %s into %s, "+
+		"and adjust amqp.listen", e.node.name, e.amqp[i].Node, path)
 }
 
 // Run makes the change. Its result is valid also after an error.
