@@ -21,7 +21,8 @@ func TestKafkaSourceAcrossUpgrade(t *testing.T) {
 	t.Parallel()
 	forEachRelease(t, writtenVersion, func(t *testing.T, r *release) {
 		const topic = "orders"
-		ctx, released, current := bounded(t), r.binary(t), currentBinary(t)
+		released, current := r.binary(t), currentBinary(t)
+		ctx := bounded(t) // after the builds, which take minutes without a cache
 		server, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, topic))
 		must(t, err)
 		t.Cleanup(server.Close)
