@@ -58,10 +58,16 @@ func poweredRig(t *testing.T, n int, fs string, rng *rand.Rand) *rig {
 // poweredRigOf is one of nodes with these options.
 func poweredRigOf(t *testing.T, o testbed.Options, n int, fs string, rng *rand.Rand) *rig {
 	t.Helper()
+	return newRigOn(t, o, newDisks(t, n, powercut.Options{FS: fs}, rng))
+}
+
+// newDisks returns n disks, each with a seed of its own.
+func newDisks(t *testing.T, n int, o powercut.Options, rng *rand.Rand) (disks []*powercut.Disk) {
+	t.Helper()
 	dir := testbed.KeptDir(t)
-	var disks []*powercut.Disk
 	for i := range n {
-		d, err := powercut.New(filepath.Join(dir, fmt.Sprintf("disk%d", i)), powercut.Options{FS: fs, Seed: rng.Uint64()})
+		o.Seed = rng.Uint64()
+		d, err := powercut.New(filepath.Join(dir, fmt.Sprintf("disk%d", i)), o)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -73,7 +79,7 @@ func poweredRigOf(t *testing.T, o testbed.Options, n int, fs string, rng *rand.R
 		d.Slow(diskLatency)
 		disks = append(disks, d)
 	}
-	return newRigOn(t, o, disks)
+	return disks
 }
 
 // diskLatency is the duration of each write and flush, so that some are in flight at any moment.

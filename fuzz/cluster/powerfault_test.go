@@ -60,7 +60,9 @@ func TestPowerTroubles(t *testing.T) {
 // runDiskFaults injects faults into one cluster, one after the other.
 func runDiskFaults(t *testing.T, fs string, list []diskFault) {
 	rng := seeded(t)
-	r := poweredRig(t, 3, fs, rng)
+	// The producers go on during a recovery, which may take until hang. A full disk would be a second fault.
+	disks := newDisks(t, 3, powercut.Options{FS: fs, Size: 1 << 30}, rng)
+	r := newRigOn(t, testbed.Options{Bin: weida}, disks)
 	for _, x := range list {
 		t.Run(x.name, func(t *testing.T) {
 			outer := r.t
