@@ -49,7 +49,9 @@ func TestAMQPThroughMaintenance(t *testing.T) {
 	for _, q := range both {
 		a.addWorker(q, survivor)
 	}
-	a.addWorker(both[0], m.nodes[2])
+	for _, x := range m.nodes[2:] { // a long run may remove the fourth
+		a.addWorker(both[0], x)
+	}
 	a.addWorker(both[1], victim)
 	a.addPublisher("at the victim", victim, amqpExchange, both)
 	a.addPublisher("at a survivor", survivor, amqpExchange, both)
@@ -74,7 +76,7 @@ func TestAMQPThroughMaintenance(t *testing.T) {
 	}
 	a.killed.Store(true)
 	m.note("SIGKILL %s", victim.Name)
-	m.kill(victim)
+	m.kill(m.named(victim.Name)) // it may have been replaced
 	for _, q := range both {
 		a.awaitMoreRuns(q)
 	}
@@ -83,13 +85,13 @@ func TestAMQPThroughMaintenance(t *testing.T) {
 	m.check()
 }
 
-// chooseEvents returns the events of TestMaintenance in random order. A node that replaces another has no listener. A
-// short run leaves out the events that copy queues.
+// chooseEvents returns the events of TestMaintenance in random order. A short run leaves out the events that copy
+// queues.
 func (a *amqpLoad) chooseEvents() (list []event) {
 	for range count(1, 5) {
 		for _, i := range a.rng.Perm(len(events)) {
 			light := slices.Contains([]string{"rolling restart", "leader transfer", "worker restart"}, events[i].name)
-			if light || long && events[i].name != "node replace" {
+			if light || long {
 				list = append(list, events[i])
 			}
 		}

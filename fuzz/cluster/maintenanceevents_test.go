@@ -129,7 +129,7 @@ func (m *maintenance) addOrRemove() {
 		m.must(err)
 		m.added++
 		name := fmt.Sprint("n", m.added)
-		m.enrol("add", name, fmt.Sprintf("%s=127.0.0.1:%d", name, ports[0]))
+		m.enrol("add", name, fmt.Sprintf("%s=127.0.0.1:%d", name, ports[0]), "")
 		return
 	}
 	x := pick(m, slices.DeleteFunc(slices.Clone(m.nodes), func(x *node) bool {
@@ -148,7 +148,7 @@ func (m *maintenance) replace() {
 	x := pick(m, m.nodes)
 	m.terminate(x)
 	m.forget(x)
-	m.enrol("replace", x.Name, x.Name)
+	m.enrol("replace", x.Name, x.Name, x.AMQP)
 }
 
 func (m *maintenance) forget(x *node) {
@@ -157,13 +157,13 @@ func (m *maintenance) forget(x *node) {
 	m.http.set(m.nodes)
 }
 
-// enrol runs `node add` or `node replace`, and starts the node.
-func (m *maintenance) enrol(verb, name, arg string) {
+// enrol runs `node add` or `node replace`, and starts the node. amqp is the address of its AMQP listener, or "".
+func (m *maintenance) enrol(verb, name, arg, amqp string) {
 	m.t.Helper()
 	out, err := os.MkdirTemp(m.Dir, verb)
 	m.must(err)
 	m.operate("node", verb, arg, "--out", out)
-	x, err := m.Adopt(filepath.Join(out, name))
+	x, err := m.Adopt(filepath.Join(out, name), amqp)
 	m.must(err)
 	m.nodes = append(m.nodes, &node{Node: x})
 	m.http.set(m.nodes)

@@ -200,7 +200,7 @@ func (r *listenerRig) enrol(name string) *testbed.Node {
 	r.must(err)
 	out := r.t.TempDir()
 	r.command("node", "add", name+"="+ports[0].UDP, "--out", out)
-	x, err := r.Adopt(filepath.Join(out, name))
+	x, err := r.Adopt(filepath.Join(out, name), "")
 	r.must(err)
 	return x
 }

@@ -24,6 +24,13 @@ func (c *Cluster) chooseAMQPPorts() error {
 	return err
 }
 
+// configureAMQP adds the listener to the node's file, if the node has a port for it.
+func (x *Node) configureAMQP(file NodeFile) {
+	if x.AMQP != "" {
+		file["amqp"] = map[string]string{"listen": x.AMQP, "declare": "admin"}
+	}
+}
+
 // AddAMQPClient registers a client with all permissions on queues and exchanges, and returns its login. It waits until
 // the cluster's version allows AMQP, and until every running node knows the client. Call it once.
 func (c *Cluster) AddAMQPClient(ctx context.Context) (*url.Userinfo, error) {

@@ -11,15 +11,15 @@ import (
 )
 
 // Adopt adds the node whose folder `weida node add` or `weida node replace` has written, and does not start it. Its
-// admin port needs no key, and serves the message routes.
-func (c *Cluster) Adopt(folder string) (*Node, error) {
+// admin port needs no key, and serves the message routes. amqp is the address of its AMQP listener, or "" for none.
+func (c *Cluster) Adopt(folder, amqp string) (*Node, error) {
 	key, err := Identity(folder, "node")
 	if err != nil {
 		return nil, err
 	}
 	x := &Node{
 		Name: filepath.Base(folder), Dir: filepath.Join(folder, "data"), Key: key.Fingerprint(),
-		File: filepath.Join(folder, "node.yaml"),
+		File: filepath.Join(folder, "node.yaml"), AMQP: amqp,
 	}
 	if x.watermarks, err = os.MkdirTemp(c.memory, x.Name); err != nil {
 		return nil, err
@@ -39,6 +39,7 @@ func (c *Cluster) Adopt(folder string) (*Node, error) {
 	file["admin"] = x.Listen
 	file["adminMessages"] = true
 	file["watermarkDir"] = x.watermarks
+	x.configureAMQP(file)
 	c.add(x)
 	return x, file.write(x.File)
 }

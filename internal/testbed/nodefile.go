@@ -38,9 +38,7 @@ func (c *Cluster) nodeFile(x *Node, o *Options) NodeFile {
 	if o.Messages {
 		file["adminMessages"] = true
 	}
-	if o.AMQP {
-		file["amqp"] = map[string]string{"listen": x.AMQP, "declare": "admin"}
-	}
+	x.configureAMQP(file)
 	if x.watermarks != "" {
 		file["watermarkDir"] = x.watermarks
 	}
