@@ -94,6 +94,7 @@ func (n *Node) leaveBeforeRemoval(ctx context.Context) {
 	case <-ctx.Done():
 		return
 	}
+	n.c.Log.Info("this node is being removed; it waits for open AMQP deliveries, and sends its clients to other nodes")
 	var closing sync.WaitGroup
 	closing.Go(n.view.closeAMQP)
 	n.ports.messages.Drain(drainTimeout)

@@ -30,9 +30,11 @@ func newNode() *cobra.Command {
 			"Existing replicas are not moved back. The node is considered for future placements.",
 			"weida node undrain n3"),
 		newNodeVerb(control.NodeRemove, "remove a node from the cluster permanently",
-			"Fails if a group would lose its majority of committed voters, or if the node holds the only copy of a\n"+
-				"queue; drain the node first. Its key is no longer accepted, and its number is never reused.",
-			"weida node remove n3 --dry-run\n  weida node remove n3"))
+			"The node's replicas move to other nodes, and its AMQP consumers finish their jobs. The node then exits.\n"+
+				"Its key is no longer accepted, and its number is never reused.\n\n"+
+				"Fails if a group would lose its majority of committed voters. A node that holds the only copy of a queue\n"+
+				"must be drained first.",
+			"weida node remove n3 --dry-run\n  weida node remove n3 --wait"))
 	return cmd
 }
 
@@ -88,9 +90,13 @@ func newNodeVerb(verb control.Verb, short, long, example string) *cobra.Command 
 		ValidArgsFunction: completeNames(control.KindNode),
 	}
 	change := changeFlags(cmd)
-	wait := new(bool)
+	wait, await, reached := new(bool), maintenance.WaitDrained, "drained"
 	if verb == control.NodeDrain {
 		wait = cmd.Flags().Bool("wait", false, "wait until the node has no queue replicas")
+	}
+	if verb == control.NodeRemove {
+		wait = cmd.Flags().Bool("wait", false, "wait until the node has left the cluster")
+		await, reached = maintenance.WaitRemoved, "gone"
 	}
 	return runWithAdmin(cmd, func(a *adminclient.Client, args []string, asJSON bool) error {
 		ctx, name, o := cmd.Context(), args[0], change()
@@ -99,14 +105,14 @@ func newNodeVerb(verb control.Verb, short, long, example string) *cobra.Command 
 		if !r.printNodeChange(verb, name, o.DryRun, answer, err) || !*wait || o.DryRun {
 			return r.end(ctx, 1)
 		}
-		err = maintenance.WaitDrained(ctx, a, name, func(why string) {
+		err = await(ctx, a, name, func(why string) {
 			fmt.Fprintf(os.Stderr, "node/%s: the drain is blocked: %s; still waiting\n", name, why)
 		})
 		if err != nil && ctx.Err() != nil {
 			return errors.New("interrupted; the change is committed and will still take effect")
 		}
 		if !r.gaveUp(a, err, 1) {
-			r.follow(control.KindNode, name, "drained", nil, err)
+			r.follow(control.KindNode, name, reached, nil, err)
 		}
 		return r.end(ctx, 1)
 	})
@@ -149,6 +155,8 @@ func (r *resultPrinter) printNodeChange(verb control.Verb, name string, dry bool
 		printVerdict(r.out, &c.Verdict, pauseAway)
 	case verb == control.NodeAdd && c.Changed:
 		fmt.Fprintln(os.Stderr, newAuthorityHint())
+	case verb == control.NodeRemove && c.Changed:
+		fmt.Fprintln(os.Stderr, "If the node runs, do not stop it. It exits once its replicas and clients have left.")
 	}
 	return printed
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weida/broker/control"
+	"weida/broker/wire"
 	"weida/cmd/weida/internal/exit"
 	"weida/cmd/weida/internal/wording"
 	"weida/internal/adminclient"
@@ -51,13 +52,30 @@ type drainWait struct {
 
 // WaitDrained waits until a node has no queue replicas. It calls blocked with each new obstacle.
 func WaitDrained(ctx context.Context, a *adminclient.Client, name string, blocked func(why string)) error {
+	return followDrain(ctx, a, name, blocked, func(n *status.Member) bool {
+		return n.Live != nil && n.Live.Reached && n.Live.Replicas == 0
+	})
+}
+
+// WaitRemoved is WaitDrained for a node that is being removed. It waits until the node has left the registry.
+func WaitRemoved(ctx context.Context, a *adminclient.Client, name string, blocked func(why string)) error {
+	err := followDrain(ctx, a, name, blocked, func(*status.Member) bool { return false })
+	if adminclient.HasCode(err, wire.NoSuchResource) {
+		return nil
+	}
+	return err
+}
+
+func followDrain(ctx context.Context, a *adminclient.Client, name string, blocked func(why string),
+	done func(*status.Member) bool,
+) error {
 	w, told := &drainWait{api: a, lookedAt: time.Now()}, ""
 	return adminclient.Poll(ctx, func() (bool, error) {
 		n, err := a.Node(ctx, name)
 		if err != nil {
 			return false, err
 		}
-		if n.Live != nil && n.Live.Reached && n.Live.Replicas == 0 {
+		if done(n) {
 			return true, nil
 		}
 		if why := w.obstacle(ctx, n); why != "" && why != told {
@@ -79,7 +97,7 @@ func (w *drainWait) obstacle(ctx context.Context, n *status.Member) string {
 		}
 	}
 	switch {
-	case n.Live == nil:
+	case n.Live == nil, !n.Live.Reached && n.Status.State == control.NodeRemoving: // a removal needs no answer
 		return ""
 	case !n.Live.Reached:
 		return "the node does not answer: " + n.Live.Why
