@@ -2,13 +2,14 @@ package interop
 
 import (
 	"context"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
+	"strings"
 	"syscall"
 	"testing"
+
+	"weida/internal/testbed"
 )
 
 // jars is a directory with the jars of a Java server. `.ci/run interop` fills it from a pom.xml in testdata.
@@ -41,15 +42,10 @@ func (j jars) java(ctx context.Context, args ...string) *exec.Cmd {
 }
 
 // freePorts returns loopback ports for a server that cannot take a listening socket or choose its own port.
-func freePorts(n int) ([]string, error) {
-	var ports []string
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer func() { _ = l.Close() }() // held until all are chosen
-		ports = append(ports, strconv.Itoa(l.Addr().(*net.TCPAddr).Port))
+func freePorts(n int) (ports []string, err error) {
+	free, err := testbed.FreePorts(n)
+	for _, p := range free {
+		ports = append(ports, strings.TrimPrefix(p.TCP, "127.0.0.1:"))
 	}
-	return ports, nil
+	return ports, err
 }
