@@ -2,10 +2,15 @@ package client_test
 
 import (
 	"context"
+	"errors"
+	"math"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"weida/broker/client"
+	"weida/broker/endpoint"
+	"weida/broker/internal/transport"
 	"weida/broker/wire"
 )
 
@@ -75,4 +80,46 @@ func TestFirstOpeningEnds(t *testing.T) {
 	h.nodes[0].says(&wire.ErrorFrame{Code: wire.NoLevel})
 	_, err := c.Producer(h.ctx, "demo", client.ProducerOptions{Want: written})
 	refusedWith(t, err, wire.NoLevel)
+}
+
+// outageDialer connects to the first node of a mock cluster, after a number of dials that time out at once.
+type outageDialer struct {
+	client.Resolver
+	h        *mockCluster
+	timeouts atomic.Int64
+	last     *endpoint.Conn
+}
+
+func (d *outageDialer) Dial(ctx context.Context) (_ transport.Conn, err error) {
+	if d.timeouts.Add(-1) >= 0 {
+		return nil, context.DeadlineExceeded
+	}
+	o := endpoint.DialOptions{Identity: d.h.dial.Identity, Trust: d.h.dial.Trust}
+	if d.last, err = endpoint.Dial(ctx, d.h.nodes[0].addr, o); err != nil {
+		return nil, err
+	}
+	return transport.QUIC(d.last), nil
+}
+
+// While no node answers, opening goes on dialing for its whole Patience.
+func TestFirstOpeningOutlivesAnOutage(t *testing.T) {
+	t.Parallel()
+	h := newMockCluster(t, 2)
+	h.nodes[0].says(hallOpened)
+	d := &outageDialer{h: h}
+	h.dial.Resolver = d
+	c := h.client()
+	d.last.Close()
+
+	d.timeouts.Store(math.MaxInt64)
+	_, err := c.Producer(h.ctx, "demo", client.ProducerOptions{Want: written, Patience: 50 * time.Millisecond})
+	if _, ok := errors.AsType[*endpoint.UnreachableError](err); !ok {
+		t.Fatalf("opening returned %v after its Patience, want an UnreachableError", err)
+	}
+
+	d.timeouts.Store(20)
+	_, err = c.Producer(h.ctx, "demo", client.ProducerOptions{Want: written})
+	must(t, err)
+	h.nodes[0].stream()
+	h.end()
 }

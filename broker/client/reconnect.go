@@ -207,8 +207,8 @@ func unserved(err error) bool { return hasCode(err, wire.NoQuorum, wire.NotReady
 // openElsewhere opens a first stream after the nodes in asked failed with firstErr: their redirect may have named a
 // dead node, or they may not know the leader yet. Retrying is safe, because nothing was published.
 //
-// It tries the other nodes, and repeats the round while some node reports a leader change, until ctx or the timeout
-// ends. It then returns the first unserved error, or else firstErr.
+// It tries the other nodes. It repeats the round while some node reports a leader change or no node answers, until ctx
+// or the timeout ends. It then returns the first unserved error, or else firstErr.
 func (c *Client) openElsewhere(
 	ctx context.Context, queue string, timeout time.Duration, first wire.Frame, asked map[*link]bool, firstErr error,
 ) (*opened, error) {
@@ -219,12 +219,15 @@ func (c *Client) openElsewhere(
 		clear(asked) // a node that redirected to a dead leader may know the new one by now
 	}
 	for round := 0; ; round++ {
+		answered := unserved(firstErr)
 		o, err := c.tryRound(within, queue, round, first, asked, func(err error) {
+			answered = true
 			moves = moves || leaderMoving(err)
 			if unserved(err) && !unserved(firstErr) {
 				firstErr = err
 			}
 		})
+		silent := !answered && errors.Is(err, context.DeadlineExceeded)
 		switch {
 		case o != nil:
 			return o, nil
@@ -234,7 +237,7 @@ func (c *Client) openElsewhere(
 			return nil, err
 		case err != nil && within.Err() == nil && !retryable(err):
 			return nil, err
-		case !moves || within.Err() != nil:
+		case !moves && !silent || within.Err() != nil:
 			return nil, firstErr
 		}
 		moves = false
