@@ -250,9 +250,7 @@ func TestClientThatDoesNotReadDelaysNobody(t *testing.T) {
 }
 
 func TestRemovedNodeClosesItsConnections(t *testing.T) {
-	if os.Getenv("WEIDA_LONG") == "" {
-		t.Skip("it needs four nodes of its own; set WEIDA_LONG")
-	}
+	onlyLong(t, "it needs four nodes of its own")
 	t.Parallel()
 	r := start(t, 4)
 	c := r.openRaw(3, smallLimits)

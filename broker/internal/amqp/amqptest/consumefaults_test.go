@@ -139,9 +139,7 @@ func TestConsumersWhileANodeStops(t *testing.T) {
 func TestStoppingNodeGivesUpOnAcks(t *testing.T) {
 	t.Run("short wait", func(t *testing.T) { restartWithoutAck(t, time.Millisecond) })
 	t.Run("default wait", func(t *testing.T) {
-		if os.Getenv("WEIDA_LONG") == "" {
-			t.Skip("it waits for 30 s; set WEIDA_LONG")
-		}
+		onlyLong(t, "it waits for 30 s")
 		restartWithoutAck(t, 0)
 	})
 }

@@ -37,22 +37,43 @@ func TestRestartOfTheNodeDropsNoMessage(t *testing.T) {
 	}
 }
 
-func TestLossOfTheLeaderKeepsThePublisher(t *testing.T) {
-	t.Parallel()
+// startRelayed returns three nodes, and the network between them.
+func startRelayed(t *testing.T) (rig, *inprocess.Relayed) {
+	t.Helper()
 	network := inprocess.Relay(inprocess.New(t, 3, func(c *broker.Config) {
 		c.AMQP = broker.AMQPListener{Listen: "127.0.0.1:0", Guest: true}
 	}))
 	network.StartAll()
 	r := rig{network.Cluster}
+	for node := range r.Nodes {
+		r.Until("the listener serves", func() bool {
+			conn, err := amqp091.Dial(r.url(node))
+			return err == nil && conn.Close() == nil
+		})
+	}
+	return r, network
+}
+
+// A nack would tell the client that the message is not stored.
+func TestIndeterminatePublishClosesTheConnection(t *testing.T) {
+	onlyLong(t, "it waits 30 s for a queue")
+	t.Parallel()
+	r, network := startRelayed(t)
+	r.MakeQueue("far", onNode("n3"))
+	p := r.publisher(r.connect(0))
+	p.store("", "far", numbered(0))
+	r.Check(network.Network.Kill(2))
+	p.wantException("", "far", numbered(1), amqp091.ConnectionForced, "may or may not be stored")
+}
+
+func TestLossOfTheLeaderKeepsThePublisher(t *testing.T) {
+	t.Parallel()
+	r, network := startRelayed(t)
 	r.MakeQueue("first", control.QueueSpec{Replicas: 3})
 	r.MakeQueue("second", control.QueueSpec{Replicas: 3})
 	r.MakeExchange("x", control.ExchangeFanout, control.Binding{Queue: "first"}, control.Binding{Queue: "second"})
 	leader := network.Leader("first")
 	other := (leader + 1) % 3
-	r.Until("the listener serves", func() bool {
-		conn, err := amqp091.Dial(r.url(other))
-		return err == nil && conn.Close() == nil
-	})
 	p := r.publisher(r.connect(other))
 	const count = 600
 	var confirms []*amqp091.DeferredConfirmation

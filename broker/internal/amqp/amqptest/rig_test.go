@@ -71,6 +71,14 @@ func (r rig) addClient(node int, name string, spec control.ClientSpec) string {
 
 func tokenOf(client string) string { return "token-of-" + client }
 
+// onlyLong skips a test unless WEIDA_LONG is set.
+func onlyLong(t *testing.T, reason string) {
+	t.Helper()
+	if os.Getenv("WEIDA_LONG") == "" {
+		t.Skip(reason + "; set WEIDA_LONG")
+	}
+}
+
 // connect connects as guest until the test ends.
 func (r rig) connect(node int) *amqp091.Connection {
 	r.T.Helper()

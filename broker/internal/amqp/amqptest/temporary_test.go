@@ -1,7 +1,6 @@
 package amqptest
 
 import (
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -71,9 +70,7 @@ func TestDeclareWhileExpiring(t *testing.T) {
 
 // A waiting Celery client cancels its consumer and declares its queue again every second.
 func TestDeclareKeepsAutoDeleteQueue(t *testing.T) {
-	if os.Getenv("WEIDA_LONG") == "" {
-		t.Skip("it needs WEIDA_LONG, because it outlasts the delay of an auto-delete queue twice")
-	}
+	onlyLong(t, "it outlasts the delay of an auto-delete queue twice")
 	r := trio(t)
 	name, ch := unique("results"), r.channel(r.connect(0))
 	r.Check(errorOf(ch.QueueDeclare(name, false, true, false, false, nil)))
