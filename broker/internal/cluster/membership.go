@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -146,7 +147,7 @@ type RemovedError struct{ Number raftstore.NodeID }
 
 func (e *RemovedError) Error() string {
 	return fmt.Sprintf("this node, number %d, was removed from its cluster or replaced: its queues were moved to other "+
-		"nodes and its data is no longer used, so it serves nothing; stop it; to bring the machine back, start it with "+
+		"nodes and its data is no longer used, so it serves nothing; to bring the machine back, start it with "+
 		"the folder that `weida node add --out` or `weida node replace` writes", uint64(e.Number))
 }
 
@@ -164,7 +165,11 @@ type displacement struct {
 // set records the first cause and closes the links. The caller may hold any lock.
 func (d *displacement) set(err error) {
 	d.once.Do(func() {
-		d.log.Error("this process is not the node that the cluster knows; it has left the cluster and must exit", "err", err)
+		if _, removed := errors.AsType[*RemovedError](err); removed {
+			d.log.Warn("this node was removed from its cluster or replaced, and serves nothing more")
+		} else {
+			d.log.Error("this process is not the node that the cluster knows; it has left the cluster and must exit", "err", err)
+		}
 		d.err = err
 		close(d.done)
 		go d.closeLinks()

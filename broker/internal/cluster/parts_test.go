@@ -3,10 +3,13 @@ package cluster
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
 	"weida/broker/control"
+	"weida/broker/peer"
 )
 
 func nodes(numbers ...uint64) (list []control.Node) {
@@ -82,5 +85,17 @@ func TestDamageIsCountedOnceAndSetAsideSlowly(t *testing.T) {
 	}
 	if d.cooldown(5, now) != SetAsideInterval || d.cooldown(5, now.Add(time.Hour)) != 0 || d.cooldown(6, now) != 0 {
 		t.Error("the cooldown is not per group, or does not end")
+	}
+}
+
+// An operator has asked for a removal, so it must not set off an alert on errors in the log.
+func TestOnlyUnplannedDisplacementLogsAnError(t *testing.T) {
+	for level, cause := range map[string]error{"WARN": &RemovedError{Number: 4}, "ERROR": &peer.DisplacedError{}} {
+		var log strings.Builder
+		d := displacement{log: slog.New(slog.NewTextHandler(&log, nil)), closeLinks: func() {}, done: make(chan struct{})}
+		d.set(cause)
+		if !strings.Contains(log.String(), "level="+level) || !errors.Is(d.cause(), cause) {
+			t.Errorf("%T: the cause is %v and the log has %q, want the level %s", cause, d.cause(), log.String(), level)
+		}
 	}
 }
