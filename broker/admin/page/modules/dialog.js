@@ -72,7 +72,9 @@ export class Dialog {
       event.preventDefault();
       if (action) this.#run(action);
     });
-    cancel.autofocus = Boolean(destroys);
+    // The browser would give the focus to the content, and not to its first field, if the content scrolls.
+    const focused = destroys ? cancel : form.querySelector("input, select, textarea");
+    focused?.setAttribute("autofocus", "");
     if (destroys) this.#element.setAttribute("aria-describedby", "dialog-content");
     this.#element.append(form);
     this.#element.addEventListener("close", () => this.#element.remove());
