@@ -8,7 +8,7 @@ import (
 
 // TestSeeds runs a few fixed seeds and a random one.
 func TestSeeds(t *testing.T) {
-	for _, seed := range append([]uint64{29, 40, 209, 8372688228556}, testseed.Range(t, 1)...) {
+	for _, seed := range append([]uint64{29, 40, 209, 1057941392, 8372688228556}, testseed.Range(t, 1)...) {
 		out := runSeed(seed, nil)
 		if len(out.problems) > 0 {
 			t.Fatal(out.report(false))

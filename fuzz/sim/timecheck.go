@@ -136,6 +136,17 @@ func (m *model) handedOver(offset, attempt uint64) {
 	}
 }
 
+// countStoppedTime follows a new leader that has added wall time to a Tick. The log does not show for how long the
+// queue time stood still between that Tick and a later delivery, so this time counts against the rest of its timeout.
+// The whole timeout, and the time to settle after a resume, are still due.
+func (m *model) countStoppedTime(tickAt, fromWall micros) {
+	for _, t := range m.present {
+		if t.rest.from > tickAt {
+			t.rest.length -= min(t.rest.from-tickAt, fromWall, t.rest.length)
+		}
+	}
+}
+
 // tookOver records the leap that a new leader is allowed. It is never more than the engine says it took from the wall.
 func (k *checker) tookOver(r *replica) {
 	l, fromWall := k.ledger(r.id), microsOf(r.queue.TimeFromWall())
@@ -146,6 +157,7 @@ func (k *checker) tookOver(r *replica) {
 			k.stats.rule(leaderFromMonotonic)
 		}
 	}
+	l.model.countStoppedTime(l.ticks[r.time.tick].at, fromWall)
 	if by := min(r.time.mayLeap, fromWall); by > 0 {
 		k.note("%v may be early by %v", r, by.duration())
 		l.leaps = append(l.leaps, leap{k.now, by})
