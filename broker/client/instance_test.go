@@ -88,3 +88,39 @@ func TestRefusedRepetitionOfEarlierProducer(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A producer without an id keeps its instance and counts its streams. An older node gets neither number.
+func TestProducerWithoutIDNumbersItsStreams(t *testing.T) {
+	s := newScript(t)
+	p, b := s.opened(client.ProducerOptions{Want: written, Patience: testTimeout}, knows(0, 0))
+	done := sendOne(s, p, 0)
+	b.publish(1)
+	reopen := func() wire.OpenProducer {
+		b.send(&wire.ErrorFrame{Code: wire.LeaderChanged}, &wire.Done{})
+		b.close()
+		var f wire.Frame
+		b, f = s.accept()
+		open, ok := f.(*wire.OpenProducer)
+		if !ok {
+			t.Fatalf("opened again with %+v", f)
+		}
+		return *open
+	}
+	second := reopen()
+	b.send(knows(0, 0))
+	b.publish(1)
+	third := reopen()
+	if second.Instance == 0 || third.Instance != second.Instance || second.Resume != 1 || third.Resume != 2 {
+		t.Errorf("opened with %+v, and then with %+v", second, third)
+	}
+	b.send(&wire.ErrorFrame{Code: wire.Malformed, Detail: "wire: malformed frame: unknown type"})
+	b.close()
+	b, f := s.accept()
+	if f.Type() != wire.TypeOpenProducer {
+		t.Fatalf("asked again with %+v", f)
+	}
+	b.send(&wire.ErrorFrame{Code: wire.NotAllowed})
+	if r := <-done; r.Outcome != client.Refused {
+		t.Errorf("%+v", r)
+	}
+}

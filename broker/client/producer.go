@@ -82,7 +82,7 @@ type Producer struct {
 
 	exchange  bool   // it publishes to an exchange
 	cautious  bool   // it has neither an id nor a Patience
-	instance  uint64 // distinguishes this producer from others with its id; 0 without an id
+	instance  uint64 // tells the broker which streams are of this producer
 	inherited uint64 // sequences below it may have been stored by an earlier producer of the id
 
 	order chan struct{} // a lock that orders the calls of Send, and can be awaited with a context
@@ -131,9 +131,7 @@ func (c *Client) openProducer(ctx context.Context, to destination, o ProducerOpt
 		o.Shared = o.ID != ""
 	}
 	p := &Producer{c: c, queue: to.name, exchange: to.exchange, o: o, cautious: cautious, order: make(chan struct{}, 1)}
-	if o.ID != "" {
-		p.instance = newInstance()
-	}
+	p.instance = newInstance()
 	if o.Shared && !to.exchange {
 		if err := p.share(ctx, opening); err != nil {
 			return nil, err
@@ -173,10 +171,11 @@ func (p *Producer) opening() wire.Frame {
 	open := &wire.OpenProducer{
 		Queue: p.queue, Producer: p.o.ID, Want: p.o.Want, Group: min(p.o.UID, wire.InstanceMax), Compresses: true,
 	}
-	if p.instance != 0 {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		open.Instance, open.Resume = p.instance, min(p.unsent, wire.InstanceMax)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	open.Instance, open.Resume = p.instance, min(p.unsent, wire.InstanceMax)
+	if p.o.ID == "" {
+		open.Resume = p.streams
 	}
 	return open
 }

@@ -232,7 +232,7 @@ func causeOf(err error) string {
 	return err.Error()
 }
 
-// newInstance draws the number that distinguishes a producer from others with the same id. It is not a secret.
+// newInstance draws the number that distinguishes a producer from all others. It is not a secret.
 func newInstance() uint64 { return 1 + rand.Uint64N(wire.SharedInstance-1) }
 
 // negotiate opens a stream. An older node refuses a newer first frame as malformed, and is then sent an older one.
@@ -250,6 +250,9 @@ func (l *link) negotiate(ctx context.Context, first wire.Frame) (*opened, error)
 		return l.openResumable(ctx, open, func() (*opened, error) {
 			older := *open
 			older.Compresses = false
+			if older.Producer == "" { // the older frames have an instance only with an id
+				older.Instance, older.Resume = 0, 0
+			}
 			return l.negotiate(ctx, &older)
 		})
 	}
@@ -281,7 +284,7 @@ func isFencedOrDenied(err error) bool {
 func (p *Producer) overtaken(next uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.instance != 0 && !p.o.Shared && next > p.unsent
+	return p.o.ID != "" && !p.o.Shared && next > p.unsent
 }
 
 // refusedRepetition corrects the refusal of a sequence that an earlier producer with the same id may have stored. The

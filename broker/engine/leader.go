@@ -17,11 +17,12 @@ const ReattachGrace = 10 * time.Second
 // LeaderTerm is one period in which this node serves a queue, as its owner or as the Raft leader of one term.
 // Producers and consumers belong to one LeaderTerm and end with it.
 type LeaderTerm struct {
-	term     raftstore.Term
-	done     chan struct{}
-	sessions *sessionCounter
-	holders  holders
-	polls    pollSet
+	term      raftstore.Term
+	done      chan struct{}
+	sessions  *sessionCounter
+	holders   holders
+	anonymous anonymousStreams
+	polls     pollSet
 }
 
 // ended returns the error for something that is asked of the term after its end.

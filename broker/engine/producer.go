@@ -78,6 +78,7 @@ type Producer struct {
 	closeOnce sync.Once     // closes moved
 	fenceMu   sync.Mutex    // held while the producer proposes
 	fenced    chan struct{} // closed under fenceMu
+	replaced  bool          // guarded by fenceMu; a later stream of the same instance has opened
 	retired   atomic.Bool   // a client has asked to retire the id
 	unused    atomic.Bool   // the id has never stored a message
 	ended     atomic.Bool   // an admin ends the id; set before fenced is closed
@@ -87,6 +88,7 @@ type Producer struct {
 	// Set by Register.
 	holder   *holder
 	instance uint64 // 0 if the client names none
+	number   uint64 // without an id, how many streams the instance had before
 	slot     uint64 // 0 without an id
 	epoch    uint64 // 0 at cluster version 1
 	firstNew uint64 // above every sequence that the queue had seen at the registration
@@ -109,6 +111,8 @@ func (q *Queue) NewProducer(t *LeaderTerm, want wire.Want, stream ProducerStream
 func (p *Producer) Close() {
 	if p.holder != nil {
 		p.term.holders.release(p.holder, p)
+	} else if p.instance != 0 {
+		p.term.anonymous.remove(p)
 	}
 }
 
@@ -294,7 +298,7 @@ func (p *Producer) propose(b Batch) error {
 		return errFenced
 	}
 	// The node may lead again. Registrations of that term do not fence p, and its messages would overtake refused ones.
-	if closed(p.term.done) {
+	if closed(p.term.done) || p.replaced {
 		return p.term.ended(p.q)
 	}
 	need := tickIfDue

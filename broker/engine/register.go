@@ -33,9 +33,16 @@ type AskFunc func(context.Context, queue.Command) (queue.Effect, *wire.Error)
 // log also records the holder, so a fenced instance stays fenced under the next leader.
 //
 // Producers of wire.SharedInstance do not fence each other. Any other instance fences them all through the log.
+//
+// A claim with an instance and no id only stops the earlier streams of that instance. Call SetIdentity before it.
 func (p *Producer) Register(ctx context.Context, claim Claim, ask AskFunc) (low, next uint64, _ *wire.Error) {
 	table := &p.term.holders
 	p.instance = claim.Instance
+	if claim.ID == "" && claim.Instance != 0 {
+		p.number = claim.Resume
+		p.term.anonymous.add(p)
+		return 0, 0, nil
+	}
 	p.holder = table.acquire(holderKey{claim.ID, claim.Client})
 	if !p.holder.lock(ctx) {
 		return 0, 0, &wire.Error{Code: wire.Stopping}

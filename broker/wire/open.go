@@ -7,10 +7,11 @@ type OpenProducer struct {
 	Producer string // if empty, sequences are local to the stream and the queue does not remember them
 	Want     Want   // the default for the stream's messages; the open fails if the queue cannot offer it
 	// Instance tells apart the users of one producer id. A producer draws it at random, from 1 to InstanceMax, and
-	// names it on each of its streams. It is 0 without a producer id.
+	// names it on each of its streams. Without a producer id, it may be 0, and must be 0 unless Compresses is set.
 	Instance uint64
 	// Resume is 0 on an instance's first stream, which takes the id over. On later streams it is above every sequence
-	// that the instance has sent, and at least the first stream's Opened.Next.
+	// that the instance has sent, and at least the first stream's Opened.Next. Without a producer id, it counts the
+	// instance's earlier streams.
 	Resume uint64
 	// Group, if not 0, is the queue's uid. Another queue of that name is refused.
 	Group uint64
@@ -74,7 +75,7 @@ func (f *OpenProducer) decode(d *dec) {
 
 func (f *OpenProducer) decodeBound(d *dec) {
 	instance, resume, group := d.uint(), d.uint(), d.uint()
-	if group == 0 && !f.Compresses || (instance == 0) != (f.Producer == "") {
+	if instance == 0 && f.Producer != "" || !f.Compresses && (group == 0 || instance != 0 && f.Producer == "") {
 		d.fail("the group is 0, or only one of the instance and the producer id is set")
 		return
 	}

@@ -463,7 +463,7 @@ func anyCompressionFrame(t *rapid.T, kind wire.Type) wire.Frame {
 	switch kind {
 	case wire.TypeOpenCompressing:
 		f := &wire.OpenProducer{Queue: "q", Producer: id, Want: anyEvidence(t), Resume: a, Group: b, Compresses: true}
-		if id != "" {
+		if id != "" || a%2 == 0 {
 			f.Instance = length
 		}
 		return f

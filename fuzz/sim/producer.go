@@ -25,6 +25,7 @@ type producer struct {
 	sending map[uint64]*message // the stream's unanswered messages, by their sequence on the wire
 	frames  uint64              // sent on the stream
 
+	streams  uint64     // how many streams have been opened
 	claimed  bool       // a stream of this instance has been opened
 	seq      uint64     // of the last message
 	open     []*message // without a final answer, in order
@@ -157,6 +158,9 @@ func (p *producer) connect() {
 	if p.claimed {
 		claim.Resume = p.seq + 1
 	}
+	if p.id == "" {
+		claim.Resume = p.streams
+	}
 	s := newProducerStream(p.node(p.target), p.g, p, claim)
 	p.conn, p.stream, p.sending, p.frames, p.target = s.conn, s, map[uint64]*message{}, 0, p.anyNode()
 	p.conn.toNode(s.open)
@@ -168,6 +172,7 @@ func (p *producer) opened(offer wire.Evidence, next uint64) {
 		p.seq = max(p.seq+1, next) - 1
 	}
 	p.offer, p.claimed = offer, true
+	p.streams++
 	p.send()
 }
 

@@ -92,7 +92,7 @@ func (s *producerStream) open() {
 // register claims the producer's id and opens the stream. It suspends itself wherever a session would block.
 func (s *producerStream) register(suspend func(struct{}) bool) {
 	var next uint64
-	if id := s.claim.ID; id != "" {
+	if id := s.claim.ID; id != "" || s.claim.Instance != 0 {
 		for s.r.registering[id] { // Register would block on this
 			if !suspend(struct{}{}) {
 				return

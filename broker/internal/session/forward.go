@@ -213,6 +213,9 @@ func (s *session) forward(
 		r.anonymous = open.Producer == ""
 		// Below that version no queue has a codec, and the leader may not know OPEN_COMPRESSING.
 		open.Compresses = open.Compresses && s.server.o.ClusterVersion() >= wire.MaintenanceVersion
+		if r.anonymous && !open.Compresses { // the older frames have an instance only with an id
+			open.Instance, open.Resume = 0, 0
+		}
 	}
 	opening, opened := openingContext(ctx, down, first)
 	out, answer, refused := r.open(opening, first, to)

@@ -189,7 +189,7 @@ func (s *session) openProducer(ctx context.Context, open wire.OpenProducer) (*pr
 	if !q.Enter() {
 		return nil, nil, s.server.locator.gone(q)
 	}
-	if open.Producer != "" {
+	if open.Producer != "" || open.Instance != 0 {
 		if refused := p.register(ctx, open, opened); refused != nil {
 			p.leave()
 			return nil, nil, refused
@@ -359,7 +359,7 @@ func openingContext(ctx context.Context, s channel.Stream, first wire.Frame) (co
 	return ctx, func() { stop(); cancel() }
 }
 
-// register makes the stream the holder of its producer id.
+// register makes the stream the holder of its producer id. Without an id, it replaces the earlier streams.
 func (p *producer) register(ctx context.Context, open wire.OpenProducer, opened *wire.Opened) (err *wire.Error) {
 	s := p.session
 	claim := engine.Claim{
