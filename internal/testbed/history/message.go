@@ -12,6 +12,7 @@ type message struct {
 	stream  string
 	gapless bool
 	keyed   bool
+	limited bool // a limit may have refused a send whose answer was lost
 
 	routed   bool // it is a copy that an exchange has made
 	priority uint8

@@ -47,13 +47,20 @@ func (o *ordering) check(excused func(*message) bool) {
 				o.violate(Order, append(m.shown(), skipped.shown()...), "%v is stored, but %v, which was sent before it on "+
 					"the same connection, is not", m, skipped)
 			}
-			if last != nil && last.first().offset >= m.first().offset && !o.mayForget(last, last.first().at) {
+			if last != nil && last.first().offset >= m.first().offset && !o.mayForget(last, last.first().at) &&
+				!last.resentAfter(m) {
 				o.violate(Order, append(m.shown(m.first().mark), last.shown(last.first().mark)...),
 					"%v is at %v, but %v, which was sent before it, is at %v", m, m.first(), last, last.first())
 			}
 			last = m
 		}
 	}
+}
+
+// resentAfter reports whether the client has sent m again by itself, after a limit refused it and next was stored. The
+// history does not record such a send. A later term shows it, because a stream ends with its term.
+func (m *message) resentAfter(next *message) bool {
+	return m.Producer != "" && m.limited && m.first().term > next.first().term
 }
 
 // prune forgets messages. Lost ones are kept for the report.

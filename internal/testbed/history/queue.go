@@ -87,6 +87,7 @@ func (q *queue) answer(c *call, e *Answer) {
 	m, want, n := c.publish.m, c.publish.want, &q.report.Counted
 	m.open--
 	if q.options.SingleNode {
+		m.limited = m.limited || q.admission.limited()
 		q.admission.answer(m, want, c.publish.ticket, e, q.retention.deleting > 0)
 	}
 	switch e.Outcome {

@@ -399,12 +399,25 @@ func TestLimits(t *testing.T) {
 	bytesLimit := func(n uint64) Event { return &Change{Ref: 105, Name: "q", Do: Apply, Limits: Limits{Bytes: n}} }
 	b := func(n int) content { return body(n, "", 0, uint64(n-1), 0) }
 	two := []Event{send(1, "", 0), send(2, "", 0), ok(1, 0), ok(2, 1)}
+	// overtaken stores the second message in term 7, and then the first one in the given term.
+	overtaken := func(producer string, term uint64) []Event {
+		late, first := ok(1, 1), body(1, producer, 1, 1, 0)
+		late.Term, first.Term = term, term
+		return []Event{
+			send(1, producer, 1), send(2, producer, 2), killed, booted, late, ok(2, 0),
+			listing(Counters{In: 2, Ready: 2}, body(2, producer, 2, 0, 0), first),
+		}
+	}
 	for _, c := range []struct {
 		name string
 		rule Rule
 		list []Event
 	}{
 		{"full", "", steps(limit(Done), two, send(3, "", 0), refusal(3, wire.QueueFull))},
+		{"refused without an answer, and resent", "", steps(limit(Done), overtaken("p", 8))},
+		{"overtaken within a term", Order, steps(limit(Done), overtaken("p", 7))},
+		{"overtaken without a limit", Order, steps(overtaken("p", 8))},
+		{"overtaken without a producer id", Order, steps(limit(Done), overtaken("", 8))},
 		{"perhaps full", "", steps(limit(Unknown), two, send(3, "", 0), refusal(3, wire.QueueFull))},
 		{"refused below the limit", Limit, steps(limit(Done), send(1, "", 0), refusal(1, wire.QueueFull))},
 		{"refused after it was emptied", Limit, steps(limit(Done), two, got(1, 0, 1), settle(0, 1, Accept, Done),
