@@ -87,6 +87,8 @@ func TestTwinProcessIsNotTheNode(t *testing.T) {
 	for i := range r.Nodes {
 		r.registered(i)
 	}
+	// A peer probes the running node over its link. The disks can be registered before two followers are linked.
+	r.Until("all links are up", func() bool { return !slices.ContainsFunc(r.Nodes, hasLinkDown) })
 	for i := range r.Nodes {
 		c := r.Configs[i]
 		c.Dir += "-twin"
