@@ -15,9 +15,13 @@ import (
 // TestKill kills a real node a few times under a mixed load (nats-server 6888). WEIDA_KILLS sets
 // the number of kills and WEIDA_SEED the seed.
 func TestKill(t *testing.T) {
-	o := options{kills: 6, seed: testseed.First(t), dir: os.TempDir(), loadMS: 2000}
+	dir, err := os.MkdirTemp("", "weida-kill") //nolint:usetesting // t.TempDir would remove the files of a failed run
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.Remove(dir) }) // succeeds only if it is empty
+	o := options{kills: 6, seed: testseed.First(t), dir: dir, loadMS: 2000}
 	if text := os.Getenv("WEIDA_KILLS"); text != "" {
-		var err error
 		if o.kills, err = strconv.Atoi(text); err != nil {
 			t.Fatal(err)
 		}
