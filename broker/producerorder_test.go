@@ -34,3 +34,15 @@ func TestReplacedStreamStoresNothing(t *testing.T) {
 	open(leader, 7, 2)
 	second.end(wire.LeaderChanged)
 }
+
+// During an upgrade, a node forwards an older first frame, which cannot have an instance without a producer id.
+func TestInstanceWithoutIDIsForwardedDuringUpgrade(t *testing.T) {
+	t.Parallel()
+	r := &rig{Cluster: newCluster(t, 3, only("n1", atVersion(wire.MaintenanceVersion-1))).Cluster}
+	r.MakeQueue("far", on("n1"))
+	p := r.line(r.dialNode(1), &wire.Single{}, &wire.OpenProducer{
+		Queue: "far", Want: wire.Stored(wire.Flushed), Instance: 7, Resume: 1, Compresses: true,
+	}).admitted()
+	p.say(1, 0, "x")
+	p.storedAt(1, 0)
+}
