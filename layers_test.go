@@ -37,6 +37,7 @@ var layerTable = []layer{
 	},
 
 	{"internal/duration", "", "", system},
+	{"internal/feature", "", "", system},
 	{"internal/input", "internal/input internal/duration", "go.yaml.in/yaml/v4", "net log"},
 	{"internal/certs", "internal/input", "", "os syscall math/rand"},
 	{"internal/spelling", "", "", system},
@@ -208,7 +209,7 @@ func (l layer) violation(p string) string {
 		if within(own, "internal/connectors") && !within(l.dir, "cmd fuzz") {
 			return "only the command links the client libraries of other brokers"
 		}
-		if !within(own, l.own) {
+		if !within(own, l.own) && own != "internal/feature" { // it has only constants
 			return "not a lower layer"
 		}
 		return ""

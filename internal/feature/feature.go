@@ -1,0 +1,13 @@
+// Package feature names the cluster version that each feature needs. A node uses a feature only once the cluster has
+// reached that version, because an older node could not read its commands, snapshots or frames. The features of
+// versions up to 7 are named in package control.
+package feature
+
+const (
+	// RoutedDeadLetters lets a dead letter reach any number of queues.
+	RoutedDeadLetters = 8
+	// LargeHeaders lets a message have more than wire.HeaderBytesMax of headers.
+	LargeHeaders = 8
+	// LongTimes lets a time to live, a delay or an expiry exceed one year.
+	LongTimes = 8
+)
