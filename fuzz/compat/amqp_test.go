@@ -10,11 +10,12 @@ import (
 	"weida/broker/endpoint"
 )
 
-// A node with the listener opens no AMQP connection while a member runs the release, and needs no restart afterwards.
+// A node with the listener opens no AMQP connection while a member runs a release without AMQP, and needs no
+// restart afterwards.
 func TestAMQPAcrossUpgrade(t *testing.T) {
 	needCluster(t)
 	t.Parallel()
-	released, current := latestRelease().binary(t), currentBinary(t)
+	released, current := lastBefore(routingVersion).binary(t), currentBinary(t)
 	c := newCluster(t, released, t.TempDir(), "127.0.0.1", 3)
 	ports, err := endpoint.FreePorts(1)
 	must(t, err)

@@ -39,6 +39,11 @@ func TestClientsAcrossVersions(t *testing.T) {
 			t.Parallel()
 			c := startCluster(t, released, r)
 			checkClients(c, r, current, programs)
+			if r.has(routingVersion) {
+				checkKeysAreHidden(c, released, current)
+				checkPriorityHeader(c, current, current, 3, 2, 0, 1)
+				return
+			}
 			checkKeysAreRefused(c, current)
 			if r.has(deliveryVersion) {
 				checkPriorityHeader(c, current, current, 0, 1, 2, 3)

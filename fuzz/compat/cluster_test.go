@@ -48,6 +48,7 @@ type node struct {
 	dir     string // the data directory; the node file and the log are beside it
 	address string // UDP for messages, TCP for the admin API
 	api     string // TCP with TLS, after serveEverything
+	amqp    string // TCP, after serveEverything with a release of routingVersion
 	key     endpoint.Fingerprint
 	cmd     *exec.Cmd
 	exited  chan struct{}
@@ -140,19 +141,25 @@ func (c *cluster) writeNodeFile(n *node, extra string) {
 }
 
 // serveEverything turns on what a node file must ask for: messages over HTTP, the api port, the Kafka listener and file
-// connectors. The node files then need a release with writtenVersion.
-func (c *cluster) serveEverything() {
+// connectors, which need writtenVersion. It adds the AMQP listener if release r has one.
+func (c *cluster) serveEverything(r *release) {
 	c.t.Helper()
 	const settings = `api: %s
 kafka: {listen: %q}
 adminMessages: true
 connectors: {dir: files}
 `
-	ports, err := endpoint.FreePorts(2 * len(c.nodes))
+	ports, err := endpoint.FreePorts(3 * len(c.nodes))
 	must(c.t, err)
 	for i, n := range c.nodes {
-		n.api = net.JoinHostPort(c.host, strconv.Itoa(ports[2*i]))
-		c.writeNodeFile(n, fmt.Sprintf(settings, n.api, net.JoinHostPort(c.host, strconv.Itoa(ports[2*i+1]))))
+		address := func(k int) string { return net.JoinHostPort(c.host, strconv.Itoa(ports[3*i+k])) }
+		n.api = address(0)
+		text := fmt.Sprintf(settings, n.api, address(1))
+		if r.has(routingVersion) {
+			n.amqp = address(2)
+			text += fmt.Sprintf("amqp: {listen: %q, guest: true, declare: admin}\n", n.amqp)
+		}
+		c.writeNodeFile(n, text)
 	}
 }
 

@@ -11,6 +11,9 @@
 //	clients.tar.zst   data directories with clients, tokens, open deliveries and file connectors
 //	written.tar.zst   data directories with a written queue and a data-loss event
 //	backup.tar.zst    a backup file
+//	routing.tar.zst   data directories and a backup file with exchanges, keys, priorities and messages of AMQP
+//	python.txt        the public names of the Python package that the release added
+//	javascript.txt    those of the JavaScript package
 //
 // Each archive also records what its files hold. The keys and tokens in it were made for it and protect nothing.
 // testdata/version5.tar.zst is a delivery.tar.zst of store format 2, which no release in the list writes.
@@ -19,7 +22,8 @@
 // release. testdata/COMMIT/program is a user's program for that release, with its output.
 //
 // With WEIDA_CLUSTER=1 the tests also run released nodes and clients beside today's. They build each release from git,
-// and keep it in weida-compat/COMMIT in the user's cache directory. WEIDA_LONG=1 raises the load.
+// and keep it in weida-compat/COMMIT in the user's cache directory. WEIDA_LONG=1 raises the load, and
+// -latest leaves out the earlier releases. The tests of the packages also need WEIDA_CLIENTS=1.
 //
 // This command writes the generated files that are missing, such as all those of a release that was just listed. It
 // reads only the release, so it cannot hide a break in today's code:

@@ -31,10 +31,13 @@ func readLines(t *testing.T, file string) []string {
 	})
 }
 
-// readFacts returns the facts that the named file of any of the releases records.
+// readFacts returns the facts that the named file of any of the releases records. Releases from before the
+// file's subject have no such file.
 func readFacts(t *testing.T, name string, of []*release) facts {
 	t.Helper()
 	f := make(facts)
+	since := records()[slices.IndexFunc(records(), func(r record) bool { return r.file == name })].since
+	of = slices.DeleteFunc(slices.Clone(of), func(r *release) bool { return !r.has(since) })
 	for _, r := range of {
 		for _, line := range readLines(t, r.file(name)) {
 			f[line] = true

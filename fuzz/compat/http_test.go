@@ -64,7 +64,7 @@ func (c *cluster) tlsClient() *http.Client {
 }
 
 // httpSession is a program's use of the message routes. RECEIPTn stands for the nth receipt that it has received.
-var httpSession = []string{
+var httpSession = []session{{deliveryVersion, []string{
 	"POST /v1/queues/web/messages?want=replicated:2:flushed&producer=till&seq=1 hello",
 	"POST /v1/queues/web/messages?producer=till&seq=1 hello",
 	"POST /v1/queues/web/messages?producer=till&seq=1 another body",
@@ -83,10 +83,25 @@ var httpSession = []string{
 	"GET /v1/queues/web/subscriptions",
 	"GET /v1/queues/web/producers",
 	"DELETE /v1/queues/web/producers?id=till",
-}
+}}, {routingVersion, []string{
+	"GET /v1/members",
+	`POST /v1/queues/web/messages/batch {"messages": [{"body": "keyed", "idempotencyKey": "k", "priority": 3}]}`,
+	`POST /v1/queues/web/messages/batch {"messages": [{"body": "keyed", "idempotencyKey": "k", "priority": 3}, ` +
+		`{"body": "other", "idempotencyKey": "k"}]}`,
+	"POST /v1/queues/web/messages/receive?wait=20s",
+	`POST /v1/queues/web/messages/settle {"settlements": [{"receipt": "RECEIPT4", "verb": "withdraw"}]}`,
+	"POST /v1/exchanges/events/messages?routingKey=order.eu.paid&priority=1 hello",
+	"POST /v1/exchanges/events/messages?routingKey=nowhere hello",
+	"POST /v1/exchanges/absent/messages hello",
+	`POST /v1/exchanges/events/messages/batch {"messages": [{"body": "one", "routingKey": "order.us.paid"}]}`,
+	`POST /v1/exchanges/events/key-window {"routingKeys": ["order.eu.paid"]}`,
+	"POST /v1/queues/paid/messages/receive?wait=20s",
+	"GET /v1/exchanges/events/bindings",
+	"GET /v1/exchanges/events/route?key=order.eu.paid",
+}}}
 
 // listHTTPSession runs httpSession through a follower of its queue, and lists the statuses and the JSON of the answers.
-func listHTTPSession(c *cluster, f facts, bin string) {
+func listHTTPSession(c *cluster, f facts, bin string, r *release) {
 	c.run(bin, "create", "queue", "web", "--replicas", "3", "--wait")
 	c.awaitPreferredLeaders("web")
 	through := c.nodes[0]
@@ -94,7 +109,7 @@ func listHTTPSession(c *cluster, f facts, bin string) {
 		through = c.nodes[1]
 	}
 	var receipts []string // pairs for strings.NewReplacer
-	for _, line := range httpSession {
+	for _, line := range commandsOf(httpSession, r) {
 		method, rest, _ := strings.Cut(strings.NewReplacer(receipts...).Replace(line), " ")
 		path, body, _ := strings.Cut(rest, " ")
 		a, err := through.send(bounded(c.t), method, path, body)
@@ -123,7 +138,7 @@ func (l *load) eachNode() func() *node {
 // publishOverHTTP starts a publisher that sends each request to another node, and repeats it until it ends with 200.
 func (l *load) publishOverHTTP(q *ledger) {
 	const producer = "http"
-	w, next := l.newWorker(q, producer), l.eachNode()
+	w, next := l.newWorker(q.queue, producer), l.eachNode()
 	attempt := func() error {
 		for {
 			id := messageID{producer, w.done.Load() + 1}
@@ -150,7 +165,7 @@ func (l *load) consumeOverHTTP(q *ledger) {
 		Seq, Offset             uint64
 		BodyBase64              []byte
 	}
-	w, next, path := l.newWorker(q, "http worker"), l.eachNode(), "/v1/queues/"+q.queue+"/messages"
+	w, next, path := l.newWorker(q.queue, "http worker"), l.eachNode(), "/v1/queues/"+q.queue+"/messages"
 	attempt := func() error {
 		for {
 			r, err := postJSON[struct{ Messages []message }](l.ctx, next(), path+"/receive?max=32&wait=1s&ackTimeout=3s", "")

@@ -19,7 +19,7 @@ import (
 func TestHTTPSAcrossUpgrade(t *testing.T) {
 	needCluster(t)
 	t.Parallel()
-	released, current, dir := latestRelease().binary(t), currentBinary(t), t.TempDir()
+	released, current, dir := lastBefore(routingVersion).binary(t), currentBinary(t), t.TempDir()
 	try := func(binary, command string) (string, error) {
 		out, err := runTool(dir, "env", slices.Concat([]string{"WEIDA_CONTEXT=c/admin/context.yaml", binary},
 			strings.Fields(command))...)

@@ -27,6 +27,7 @@ type load struct {
 	step    uint64        // how many messages each worker must handle for progress
 	ledgers []*ledger
 	workers []*worker
+	amqp    *amqpLedger // nil without addAMQP
 
 	ctx                   context.Context // ends with the test
 	stopping              atomic.Bool     // publishers end once their present message is confirmed
@@ -60,8 +61,8 @@ func (l *load) newLedger(queue string) *ledger {
 	return q
 }
 
-func (l *load) newWorker(q *ledger, name string) *worker {
-	w := &worker{name: q.queue + "/" + name}
+func (l *load) newWorker(queue, name string) *worker {
+	w := &worker{name: queue + "/" + name}
 	l.workers = append(l.workers, w)
 	return w
 }
@@ -80,7 +81,7 @@ func (l *load) repeat(w *worker, attempt func() error) {
 
 // publish starts a publisher with today's client. It sends a message again, under its sequence, until it is ok.
 func (l *load) publish(q *ledger, producer string, want wire.Want) {
-	w := l.newWorker(q, producer)
+	w := l.newWorker(q.queue, producer)
 	attempt := func() (err error) {
 		p, err := l.conn.Producer(l.ctx, q.queue, client.ProducerOptions{ID: producer, Want: want})
 		if err != nil {
@@ -123,7 +124,7 @@ func publishOne(ctx context.Context, p *client.Producer, q *ledger, id messageID
 // publishLines starts one `weida pub` that runs until the load ends. Every answer must be ok: the command sends again
 // by itself what a stopped node left unanswered.
 func (l *load) publishLines(q *ledger, bin string) {
-	t, w := l.c.t, l.newWorker(q, cliProducer)
+	t, w := l.c.t, l.newWorker(q.queue, cliProducer)
 	cmd := exec.CommandContext(l.ctx, bin, "pub", q.queue, "--context", "context.yaml", "--lines", "-",
 		"--producer", cliProducer, "--want", "replicated:2:flushed", "-o", "json")
 	var stderr strings.Builder
@@ -166,7 +167,7 @@ func (l *load) publishLines(q *ledger, bin string) {
 
 // consume starts a consumer that accepts every message and waits for the answer.
 func (l *load) consume(q *ledger) {
-	w := l.newWorker(q, "consumer")
+	w := l.newWorker(q.queue, "consumer")
 	attempt := func() error {
 		k, err := l.conn.Consumer(l.ctx, q.queue, client.ConsumerOptions{Subscription: "billing", Credit: 32})
 		if err != nil {
@@ -207,7 +208,7 @@ func (l *load) consume(q *ledger) {
 // consumeLines runs `weida sub` until the test ends. It starts the command again when that gives up, as a supervisor
 // would.
 func (l *load) consumeLines(q *ledger, bin string) {
-	w := l.newWorker(q, "sub")
+	w := l.newWorker(q.queue, "sub")
 	attempt := func() error {
 		cmd := exec.CommandContext(l.ctx, bin, "sub", q.queue, "--context", "context.yaml", "--subscription", "billing",
 			"-o", "json")
@@ -292,5 +293,8 @@ func (l *load) finish() {
 			t.Errorf("%s stored %d messages and confirmed %d", q.queue, live.In, confirmed)
 		}
 		q.checkComplete()
+	}
+	if l.amqp != nil {
+		l.amqp.awaitComplete()
 	}
 }

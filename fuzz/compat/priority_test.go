@@ -8,8 +8,8 @@ import (
 	"weida/broker/wire"
 )
 
-// checkPriorityHeader has one command line publish with the header of priorities, and another consume. Current nodes
-// deliver by priority, and released nodes by offset. No publish fails, whatever the header's value.
+// checkPriorityHeader has one command line publish with the header of priorities, and another consume. Nodes deliver
+// by priority from routingVersion on, and before it by offset. No publish fails, whatever the header's value.
 func checkPriorityHeader(c *cluster, publisher, consumer string, want ...int) {
 	c.run(publisher, "create", "queue", "prioritized", "--replicas", "3", "--wait")
 	for _, value := range []string{"0", "urgent", "3", "31"} {

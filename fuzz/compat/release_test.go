@@ -18,6 +18,7 @@ import (
 var releases = []*release{
 	{commit: "e8dceff", clusterVersion: 1},
 	{commit: "5f86120", clusterVersion: 6},
+	{commit: "c214c2e5", clusterVersion: 7},
 }
 
 // release is a released commit. The files that record it are in testdata/COMMIT.
@@ -32,9 +33,15 @@ type release struct {
 const (
 	deliveryVersion = 5 // headers, delays, leases, delivery policies, tokens and messages over HTTP
 	writtenVersion  = 6 // replicated queues whose durability is written
+	routingVersion  = 7 // exchanges, priorities, idempotency keys, compression, the https port and AMQP
 )
 
 func latestRelease() *release { return releases[len(releases)-1] }
+
+// lastBefore returns the latest release that lacks the features of a cluster version.
+func lastBefore(clusterVersion int) *release {
+	return releases[slices.IndexFunc(releases, func(r *release) bool { return r.has(clusterVersion) })-1]
+}
 
 // has reports whether the release has the features of a cluster version.
 func (r *release) has(clusterVersion int) bool { return r.clusterVersion >= clusterVersion }
@@ -47,10 +54,12 @@ func (r *release) upTo() []*release { return releases[:slices.Index(releases, r)
 
 func (r *release) file(name string) string { return filepath.Join("testdata", r.commit, name) }
 
+var onlyLatest = flag.Bool("latest", false, "test only the latest release")
+
 // forEachRelease runs test in parallel for every release that has the features of a cluster version.
 func forEachRelease(t *testing.T, since int, test func(*testing.T, *release)) {
 	for _, r := range releases {
-		if r.has(since) {
+		if r.has(since) && (!*onlyLatest || r == latestRelease()) {
 			t.Run(r.commit, func(t *testing.T) {
 				t.Parallel()
 				test(t, r)
@@ -59,19 +68,26 @@ func forEachRelease(t *testing.T, since int, test func(*testing.T, *release)) {
 	}
 }
 
-// records are the generated files of testdata/COMMIT.
-var records = []struct {
+// record is a generated file of testdata/COMMIT.
+type record struct {
 	file  string
 	since int // the cluster version that a release needs for the file
 	write func(*testing.T, *release)
-}{
-	{apiFile, 1, generateAPI},
-	{surfaceFile, 1, generateSurface},
-	{storesFile, 1, generateStores},
-	{deliveryFile, deliveryVersion, generateDelivery},
-	{clientsFile, deliveryVersion, generateClients},
-	{backupArchive, deliveryVersion, generateBackup},
-	{writtenFile, writtenVersion, generateWritten},
+}
+
+func records() []record {
+	return []record{
+		{apiFile, 1, generateAPI},
+		{surfaceFile, 1, generateSurface},
+		{storesFile, 1, generateStores},
+		{deliveryFile, deliveryVersion, generateDelivery},
+		{clientsFile, deliveryVersion, generateClients},
+		{backupArchive, deliveryVersion, generateBackup},
+		{writtenFile, writtenVersion, generateWritten},
+		{routingFile, routingVersion, generateRouting},
+		{pythonFile, routingVersion, generatePython},
+		{javaScriptFile, routingVersion, generateJavaScript},
+	}
 }
 
 var generate = flag.Bool("generate", false, "write the files that are missing in testdata from their releases")
@@ -83,7 +99,7 @@ func TestGenerate(t *testing.T) {
 	}
 	for _, r := range releases {
 		must(t, os.MkdirAll(r.file(""), 0o755))
-		for _, record := range records {
+		for _, record := range records() {
 			if _, err := os.Stat(r.file(record.file)); errors.Is(err, fs.ErrNotExist) && r.has(record.since) {
 				t.Run(r.commit+"/"+record.file, func(t *testing.T) { record.write(t, r) })
 			}

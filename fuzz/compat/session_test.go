@@ -107,6 +107,35 @@ var sessions = []session{
 		"node replace n3 --out replaced --dry-run",
 		"quorum recover jobs --dry-run",
 	}},
+	{routingVersion, []string{
+		"create exchange events --type topic --wait -o json",
+		"create exchange copies --type fanout --wait",
+		"create queue paid --replicas 3 --compression s2 --deduplication-keys 9 --deduplication-window 1h " +
+			"--dead-letter-exchange copies --dead-letter-routing-key dead --expires 24h --wait -o json",
+		"bind events paid --key order.*.paid -o json",
+		"bind events paid --key order.*.paid --dry-run -o json",
+		"bind events exchange/copies --key audit.# -o json",
+		"bind absent paid -o json",
+		"route events order.eu.paid -o json",
+		"get exchange events -o json",
+		"describe exchange events",
+		"pub --exchange events hello --key order.eu.paid --idempotency-key k --priority 3 -o json",
+		"pub paid hello --idempotency-key direct -o json",
+		"pub paid hello --idempotency-key direct --count 1 -o json",
+		"pub paid other --idempotency-key direct -o json",
+		"pub --exchange events hello --key nowhere -o json",
+		"pub --exchange events hello --key nowhere --allow-unroutable -o json",
+		"peek paid -o json",
+		"backup --out paid.backup --queue paid -o json",
+		"restore paid.backup --verify-only -o json",
+		"sub paid --count 2 -o json",
+		"client add feed --publish-exchange events --consume-exchange events --admin-exchange copies -o json",
+		"client add watcher --role viewer -o json",
+		"get connections -o json",
+		"get consumers -o json",
+		"unbind events exchange/copies --key audit.# -o json",
+		"delete exchange copies -o json",
+	}},
 }
 
 // listSessions uses a cluster with the command line bin, and over HTTP, as far as release r could. It lists exit codes,
@@ -117,7 +146,7 @@ func listSessions(c *cluster, f facts, bin string, r *release) {
 	c.write("connector.yaml", fileConnector("writer", "sink", "out.txt", "flushed", "duplicates"))
 	listOutputs(c, f, bin, commandsOf(sessions, r))
 	if r.has(deliveryVersion) {
-		listHTTPSession(c, f, bin)
+		listHTTPSession(c, f, bin, r)
 	}
 }
 

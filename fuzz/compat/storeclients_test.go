@@ -33,11 +33,15 @@ type clientsContents struct {
 // heldMessages is the number of messages in each of storedQueues. A named and an unnamed subscription hold one each.
 const heldMessages = 3
 
-func generateClients(t *testing.T, r *release) { packSizes(t, r, clientsFile, writeClients) }
+func generateClients(t *testing.T, r *release) {
+	packSizes(t, r, clientsFile, func(c *cluster, bin, dir string) {
+		c.serveEverything(r)
+		writeClients(c, bin, dir)
+	})
+}
 
 func writeClients(c *cluster, bin, dir string) {
 	replicas := strconv.Itoa(len(c.nodes))
-	c.serveEverything()
 	c.start(bin, c.nodes...)
 	c.awaitHealthy()
 	c.awaitVersion(deliveryVersion, c.nodes...)
@@ -130,7 +134,7 @@ func TestClientsStoreOpens(t *testing.T) {
 	t.Parallel()
 	forEachRelease(t, deliveryVersion, func(t *testing.T, r *release) {
 		forEachSize(t, r.file(clientsFile), func(c *cluster, want *clientsContents) {
-			c.serveEverything()
+			c.serveEverything(r)
 			c.start(currentBinary(c.t), c.nodes...)
 			c.awaitHealthy()
 			c.awaitPreferredLeaders(append(storedQueues, lineQueue)...)

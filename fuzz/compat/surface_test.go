@@ -33,6 +33,7 @@ var offlineCommands = []session{
 	{writtenVersion, []string{
 		"init --out new a=127.0.0.1:7443 --loopback-admin -o json", "quorum recover --config n1.yaml --dry-run -o json",
 	}},
+	{routingVersion, []string{"init --out secure a=127.0.0.1:7443 --https-name mq.example.com -o json"}},
 }
 
 // surface describes what scripts see of a binary when they use the features of release r.
@@ -53,7 +54,7 @@ func startCluster(t *testing.T, bin string, r *release) *cluster {
 	t.Helper()
 	c := newCluster(t, bin, t.TempDir(), "127.0.0.1", 3)
 	if r.has(writtenVersion) {
-		c.serveEverything()
+		c.serveEverything(r)
 	}
 	c.start(bin, c.nodes...)
 	c.awaitHealthy()

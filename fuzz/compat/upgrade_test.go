@@ -42,6 +42,9 @@ func rollingUpgrade(t *testing.T, r *release) {
 	if r.has(writtenVersion) {
 		busy = append(busy, l.addFeatures(released)...)
 	}
+	if r.has(routingVersion) {
+		busy = append(busy, l.addAMQP()...)
+	}
 	l.awaitProgress("before the upgrade")
 
 	c.stop(n1)
@@ -54,7 +57,7 @@ func rollingUpgrade(t *testing.T, r *release) {
 	}
 	catchUpBySnapshot(l, r, n1, n3)
 	c.expectVersion(r.clusterVersion, n1)
-	if r.clusterVersion < int(control.MaintenanceVersion) {
+	if !r.has(routingVersion) {
 		added := c.try(current, "client", "add", "eve", "--role", "viewer")
 		if added.status != exitRefused || !strings.Contains(added.stderr, "cluster version") {
 			t.Errorf("adding a viewer beside released nodes ends with %+v", added)
@@ -236,7 +239,7 @@ func (c *cluster) lead(n *node, groups ...string) {
 			if err != nil || g.Role == "leader" {
 				return err
 			}
-			r := c.try(releases[0].binary(c.t), "quorum", "transfer-leader", name, n.name)
+			r := c.try(latestRelease().binary(c.t), "quorum", "transfer-leader", name, n.name)
 			time.Sleep(50 * time.Millisecond)
 			return fmt.Errorf("it is %s; transfer-leader: %+v", g.Role, r)
 		})

@@ -50,9 +50,11 @@ func Dir(t testing.TB) string {
 }
 
 // PythonEnv returns the variables with which Python finds the package in the checkout, and shows every warning.
-func PythonEnv(t testing.TB) []string {
+func PythonEnv(t testing.TB) []string { return pythonEnv(Dir(t)) }
+
+func pythonEnv(dir string) []string {
 	return []string{
-		"PYTHONPATH=" + filepath.Join(Dir(t), "python", "src"), "PYTHONDONTWRITEBYTECODE=1", "PYTHONWARNINGS=default",
+		"PYTHONPATH=" + filepath.Join(dir, "python", "src"), "PYTHONDONTWRITEBYTECODE=1", "PYTHONWARNINGS=default",
 	}
 }
 
@@ -94,11 +96,17 @@ type Driver struct {
 // Start starts a driver, and kills it when the test ends. A failed test logs the end of its standard error.
 func Start(t testing.TB, form Form) *Driver {
 	t.Helper()
-	cmd := exec.Command("python3", filepath.Join(Dir(t), "python", "tests", "driver.py"), string(form))
+	return StartIn(t, Dir(t), form)
+}
+
+// StartIn is Start with the packages and drivers of another folder clients, such as that of a release.
+func StartIn(t testing.TB, dir string, form Form) *Driver {
+	t.Helper()
+	cmd := exec.Command("python3", filepath.Join(dir, "python", "tests", "driver.py"), string(form))
 	if form == Node {
-		cmd = exec.Command("node", filepath.Join(Dir(t), "js", "test", "driver.js"))
+		cmd = exec.Command("node", filepath.Join(dir, "js", "test", "driver.js"))
 	}
-	cmd.Env = append(cmd.Environ(), PythonEnv(t)...)
+	cmd.Env = append(cmd.Environ(), pythonEnv(dir)...)
 	d := &Driver{cmd: cmd, log: filepath.Join(t.TempDir(), "log"), exited: make(chan struct{}), calls: map[int]*call{}}
 	log, logErr := os.Create(d.log)
 	input, inputErr := cmd.StdinPipe()
