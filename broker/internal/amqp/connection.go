@@ -1,7 +1,6 @@
 package amqp
 
 import (
-	"cmp"
 	"container/list"
 	"context"
 	"errors"
@@ -48,6 +47,8 @@ type connection struct {
 	channelMax uint16
 	heartbeat  time.Duration // 0 without heartbeats
 	peer       peerProperties
+
+	closedByClient bool // used only by serve; the client has sent connection.close
 
 	// turn is held while a frame is handled, and while a channel or the connection ends.
 	turn         sync.Mutex
@@ -98,6 +99,12 @@ func (c *connection) serve() {
 	} else if !errors.Is(err, io.EOF) { // a probe of the port is no refusal
 		c.server.counters.refused.Add(1)
 	}
+	c.finish(err)
+	c.server.logins.remove(c.pending)
+}
+
+// finish ends a connection that is no longer read. err is nil after an orderly close.
+func (c *connection) finish(err error) {
 	_, exception := errors.AsType[*frame.Error](err)
 	switch {
 	case exception:
@@ -114,11 +121,13 @@ func (c *connection) serve() {
 		c.awaitCloseOk()
 	}
 	c.out.flush()
+	if c.closedByClient {
+		c.awaitHangUp()
+	}
 	if c.input.conn != nil {
 		_ = c.input.conn.Close() // with TLS, it tells the client that nothing was cut off
 	}
 	c.abort()
-	c.server.logins.remove(c.pending)
 }
 
 // read handles frames until the connection ends. It returns nil after an orderly close.
@@ -164,7 +173,7 @@ func (c *connection) handle(f frame.Frame) (done bool, _ error) {
 		c.awaitChannels(c.ctx)
 		c.end()
 		c.beginClose(nil)
-		c.out.sendLast(&frame.ConnectionCloseOk{})
+		c.sendCloseOk()
 		return true, nil
 	case *frame.ConnectionUpdateSecret:
 		err = frame.ConnectionError(frame.NotImplemented,
@@ -194,12 +203,23 @@ func (c *connection) answerClose(f frame.Frame) bool {
 	m, _ := frame.ParseMethod(f.Payload) // anything else is dropped
 	switch m.(type) {
 	case *frame.ConnectionClose:
-		c.out.sendLast(&frame.ConnectionCloseOk{})
+		c.sendCloseOk()
 		return true
 	case *frame.ConnectionCloseOk:
 		return true
 	}
 	return false
+}
+
+func (c *connection) sendCloseOk() {
+	c.closedByClient = true
+	c.out.sendLast(&frame.ConnectionCloseOk{})
+}
+
+// awaitHangUp drops input until the client closes the socket, or closeTimeout has passed. Some libraries still write
+// frames after their connection.close, and report an error if the server closes or ends its output first.
+func (c *connection) awaitHangUp() {
+	_, _ = io.Copy(io.Discard, c.input.conn) // any end will do
 }
 
 // awaitCloseOk drops input until the client answers or leaves, or closeTimeout has passed. Closing a socket with unread
@@ -281,12 +301,9 @@ func (c *connection) end() {
 	c.server.accounts.release(c.account)
 }
 
-// stop ends the connection because the node stops. Deliveries stop first, and the client gets time to ack them while
-// it may still publish. Then no more frames are handled, the confirms are sent, and the connection closes.
+// stop ends the connection because the node stops. No more frames are handled, the confirms are sent, and the
+// connection closes.
 func (c *connection) stop() {
-	acks, cancel := context.WithTimeout(c.ctx, cmp.Or(c.server.o.StopWait, StopWaitMax))
-	c.drainDeliveries(acks)
-	cancel()
 	// The timer also ends a method that holds turn.
 	late := time.AfterFunc(confirmTimeout, func() { c.fail(errStopping) })
 	defer late.Stop()

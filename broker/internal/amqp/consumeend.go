@@ -11,25 +11,31 @@ import (
 
 // drainDeliveries stops deliveries for good, and waits until the open ones are settled or ctx ends. It does not hold
 // turn. Exclusive queues go on: nobody else can get their messages, and a handler may be waiting for a reply in one.
-func (c *connection) drainDeliveries(ctx context.Context) {
+//
+// It reports whether the connection has a consumer that gets no more messages.
+func (c *connection) drainDeliveries(ctx context.Context) (consumes bool) {
 	c.draining.Store(true)
 	channels := c.openChannels()
 	for _, ch := range channels {
-		ch.haltShared()
+		consumes = ch.haltShared() || consumes
 	}
 	for _, ch := range channels {
 		ch.awaitAcks(ctx)
 	}
+	return consumes
 }
 
-func (ch *channel) haltShared() {
+// haltShared halts the subscriptions to shared queues, and reports whether one of them is a consumer.
+func (ch *channel) haltShared() (consumes bool) {
 	ch.deliveryMu.Lock()
 	defer ch.deliveryMu.Unlock()
 	for _, s := range ch.subscriptions {
 		if !s.private {
 			s.halt()
+			consumes = consumes || s.listed
 		}
 	}
+	return consumes
 }
 
 func (ch *channel) awaitAcks(ctx context.Context) {

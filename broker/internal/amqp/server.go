@@ -7,6 +7,7 @@
 package amqp
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -179,7 +180,7 @@ func (s *Server) followAccess() {
 	}
 }
 
-// Close stops accepting, and ends all connections in order; see connection.stop. The node must still serve its own
+// Close stops accepting, and ends all connections in order; see stopConnections. The node must still serve its own
 // clients. Close does nothing for a nil Server. A second call waits for the first.
 func (s *Server) Close() error {
 	if s == nil {
@@ -193,14 +194,32 @@ func (s *Server) close() error {
 	s.stopping = true
 	s.mu.Unlock()
 	err := s.listener.Close()
-	var stopping sync.WaitGroup
-	for _, c := range s.openConnections() {
-		stopping.Go(c.stop)
-	}
-	stopping.Wait()
+	s.stopConnections()
 	s.serving.Wait()
 	s.cancel()
 	s.watching.Wait()
 	s.accounts.closeAll()
 	return err
+}
+
+// stopConnections stops the deliveries, gives the clients time to ack them, and closes the connections.
+//
+// A connection that consumes closes after its own last ack, so that it goes on at another node. Any other stays until
+// the node's last ack. A job may publish through it, and a worker that loses it may give up its other connections too.
+func (s *Server) stopConnections() {
+	var draining, stopping sync.WaitGroup
+	connections := s.openConnections()
+	draining.Add(len(connections))
+	for _, c := range connections {
+		stopping.Go(func() {
+			acks, cancel := context.WithTimeout(c.ctx, cmp.Or(s.o.StopWait, StopWaitMax))
+			consumes := c.drainDeliveries(acks)
+			cancel()
+			if draining.Done(); !consumes {
+				draining.Wait()
+			}
+			c.stop()
+		})
+	}
+	stopping.Wait()
 }

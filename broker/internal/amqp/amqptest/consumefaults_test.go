@@ -106,7 +106,9 @@ func TestConsumersWhileANodeStops(t *testing.T) {
 	leaves, probe := r.channel(conn), r.channel(conn)
 	r.Check(leaves.Qos(2, 0, false))
 	r.expect(r.subscribe(leaves, q), false, 2, 3)
-	idle := closure(r.channel(r.connect(leader)))
+	waiting := r.channel(r.connect(leader))
+	idle := closure(waiting)
+	r.subscribe(waiting, r.backlog(control.QueueSpec{Replicas: 3}, 0))
 	probed := r.backlog(control.QueueSpec{Replicas: 3}, 1)
 
 	node := r.Nodes[leader]
