@@ -60,7 +60,7 @@ var layerTable = []layer{
 		"", "os net syscall math/rand",
 	},
 	{
-		"internal/status", "internal/status broker/control broker/wire raftstore", "",
+		"internal/status", "internal/status internal/routing broker/control broker/wire raftstore", "",
 		"os net/http log syscall math/rand",
 	},
 	{"internal/backup", "broker/wire", "", system},

@@ -14,6 +14,7 @@ func (v *adminView) Counters() admin.Counters {
 	if l := v.listener.Load(); l != nil {
 		out.UDPDropped = l.DroppedDatagrams()
 	}
+	out.RoutedStopped = v.router.Stopped()
 	out.Kafka = v.kafkaServer.Load().Counters()
 	out.AMQP = v.amqp.Load().Counters()
 	out.Certificate = v.https.certificate(v.address())

@@ -12,6 +12,7 @@ import (
 	"weida/broker/internal/access"
 	"weida/broker/internal/amqp"
 	"weida/broker/internal/cluster"
+	"weida/broker/internal/exchange"
 	"weida/broker/internal/httpapi"
 	"weida/broker/internal/kafkaquorum"
 	"weida/broker/internal/latency"
@@ -28,6 +29,7 @@ type adminView struct {
 	storage     *storage
 	cluster     *cluster.Manager
 	registry    *registry.Registry
+	router      *exchange.Router
 	clients     *session.Server
 	access      *access.Table
 	latency     *latency.Recorder

@@ -101,7 +101,7 @@ func (n *Node) open() (err error) {
 	n.clients = session.NewServer(n.sessionOptions())
 	n.view = &adminView{
 		c: c, storage: &n.storage, cluster: n.cluster, registry: n.cluster.Registry, clients: n.clients,
-		access: n.access, latency: &n.latency, logDropped: n.log.handler.Dropped, https: &n.https,
+		access: n.access, latency: &n.latency, logDropped: n.log.handler.Dropped, https: &n.https, router: n.router,
 	}
 	if peers := n.cluster.Peers; peers != nil {
 		n.view.askNode = peers.Ask

@@ -21,6 +21,9 @@ func sumsOf(o *observer, changes *changeLimits, turnedAway func() uint64, option
 
 		e.count("weida_registry_version", reg.Version)
 		e.put("weida_replicas_lost", float64(status.LostReplicas(&reg)))
+		for _, stopped := range reg.Stopped {
+			e.put("weida_bindings_stopped", float64(stopped.Count), stopped.Exchange)
+		}
 		sums, flows := t.add(o.node, &reg)
 		emitSums(e, sums, flows)
 		emitPhases(e, "weida_connectors", status.SumConnectors(reg.Connectors))
@@ -50,6 +53,7 @@ func emitCounters(e emit, c Counters) {
 	e.each("weida_refusals_total", c.Refusals)
 	e.count("weida_publishes_indeterminate_total", c.Indeterminate)
 	e.each("weida_routed_total", c.Routed)
+	e.count("weida_routed_stopped_total", c.RoutedStopped)
 	e.count("weida_deliveries_total", c.Delivered)
 	e.count("weida_settles_total", c.Settled)
 	e.count("weida_bodies_in_flight_bytes", c.BodyBytes)

@@ -110,11 +110,41 @@ func (s *resourceRoutes) mutate(w http.ResponseWriter, c *httpapi.Call, k kind, 
 	if err != nil {
 		return err
 	}
-	res, err := s.propose(c, k, m, dry)
+	var res control.Result
+	var warnings []string
+	if m.Kind == control.KindClient && m.Verb != control.Create {
+		res, warnings, err = s.changeClient(c, m, dry)
+	} else {
+		warnings = s.queueWarnings(&m)
+		res, err = s.propose(c, k, m, dry)
+	}
 	if err != nil {
 		return err
 	}
-	return s.answer(w, k, res, m, dry)
+	return s.answer(w, k, res, m, answerOf{dry: flagOf(dry), warnings: warnings})
+}
+
+// flagOf returns a field that a response has only if it is true.
+func flagOf(set bool) *bool {
+	if !set {
+		return nil
+	}
+	return &set
+}
+
+// queueWarnings returns what a mutation of a queue may not have meant to make weak.
+func (s *resourceRoutes) queueWarnings(m *control.Mutation) (warnings []string) {
+	if m.Queue == nil {
+		return nil
+	}
+	s.node.ReadState(func(state *control.State) {
+		if before, exists := state.Queue(m.Name); exists {
+			warnings = status.Weakenings(before.Spec, *m.Queue)
+		} else if text := status.SingleReplicaWarning(*m.Queue, len(state.Nodes())); text != "" {
+			warnings = []string{text}
+		}
+	})
+	return warnings
 }
 
 // propose commits a mutation, or tries it in a dry run. An error is a refusal; a refusal by the registry is in the
@@ -145,7 +175,9 @@ func (s *resourceRoutes) propose(c *httpapi.Call, k kind, m control.Mutation, dr
 }
 
 // answer sends the result of a mutation.
-func (s *resourceRoutes) answer(w http.ResponseWriter, k kind, res control.Result, m control.Mutation, dry bool) error {
+func (s *resourceRoutes) answer(w http.ResponseWriter, k kind, res control.Result, m control.Mutation,
+	how answerOf,
+) error {
 	if res.Err != nil {
 		now, _ := s.result(&res, answerOf{})
 		if now == nil && res.Err.Reason == control.Invalid { // it was refused before it reached the registry
@@ -153,16 +185,14 @@ func (s *resourceRoutes) answer(w http.ResponseWriter, k kind, res control.Resul
 		}
 		return refusedBy(res.Err, now).Because(status.CauseOf(m, res.Err))
 	}
-	how := answerOf{changed: &res.Changed}
-	if dry {
-		how.dry = &dry
-	}
+	how.changed = &res.Changed
 	view, meta := s.result(&res, how)
 	code := http.StatusOK
 	switch {
 	case meta == nil: // deleted, and nothing is left to show
-		view = Gone{Kind: m.Kind, Metadata: control.Metadata{Name: m.Name}, Changed: res.Changed, DryRun: how.dry}
-	case dry:
+		gone := Gone{Kind: m.Kind, Metadata: control.Metadata{Name: m.Name}, Changed: res.Changed, DryRun: how.dry}
+		view = status.Revoked{Gone: gone, Warnings: how.warnings}
+	case how.dry != nil:
 	case meta.DeletionTimestamp != 0:
 		code = http.StatusAccepted
 	case res.Changed && meta.UID == meta.ResourceVersion: // made by the entry that changed it last
@@ -173,7 +203,10 @@ func (s *resourceRoutes) answer(w http.ResponseWriter, k kind, res control.Resul
 }
 
 // answerOf holds the extra fields of a mutation's response. nil fields are omitted.
-type answerOf struct{ changed, dry *bool }
+type answerOf struct {
+	changed, dry *bool
+	warnings     []string
+}
 
 // result returns the resource after a mutation, even a refused one, or nil if there is none.
 func (s *resourceRoutes) result(res *control.Result, how answerOf) (view any, meta *control.Metadata) {
@@ -182,13 +215,14 @@ func (s *resourceRoutes) result(res *control.Result, how answerOf) (view any, me
 		q := s.localPresenter().Queue(res.Queue)
 		q.Changed, q.DryRun = how.changed, how.dry
 		if res.Err == nil {
-			q.Warnings = status.PlacementWarnings(res.Queue, s.node.Nodes())
+			q.Warnings = append(status.PlacementWarnings(res.Queue, s.node.Nodes()), how.warnings...)
 		}
 		return q, &res.Queue.Metadata
 	case res.Connector != nil:
 		return &Connector{Connector: *res.Connector, Changed: how.changed, DryRun: how.dry}, &res.Connector.Metadata
 	case res.Client != nil && !res.Removed:
-		return &Client{Client: *res.Client, Changed: how.changed, DryRun: how.dry}, &res.Client.Metadata
+		client := &Client{Client: *res.Client, Changed: how.changed, DryRun: how.dry, Warnings: how.warnings}
+		return client, &res.Client.Metadata
 	case res.Exchange != nil && !res.Removed:
 		return &status.Exchange{Exchange: *res.Exchange, Changed: how.changed, DryRun: how.dry}, &res.Exchange.Metadata
 	case res.Node != nil:

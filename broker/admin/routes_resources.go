@@ -54,12 +54,18 @@ func (s *resourceRoutes) routesOf(k kind, one, list, body any) []httpapi.Route {
 	if k.kind == control.KindQueue || k.kind == control.KindConnector {
 		paramsCreate = append(paramsCreate, paramSetBy)
 	}
+	paramsApply := []httpapi.Param{paramExpected, paramDryRun}
+	paramsDelete := []httpapi.Param{paramExpected, paramDrainDeadline, paramDryRun}
 	deleted := []httpapi.Answer{
 		{Status: http.StatusAccepted, Body: one},
 		{Status: http.StatusOK, Body: Gone{}}, // where nothing is left
 	}
 	if k.kind == control.KindQueue || k.kind == control.KindConnector {
 		deleted = append(deleted, httpapi.Answer{Status: http.StatusOK, Body: one}) // of a dry run
+	}
+	if k.kind == control.KindClient {
+		paramsApply, paramsDelete = append(paramsApply, paramTakeOver), append(paramsDelete, paramTakeOver)
+		deleted[1].Body = status.Revoked{}
 	}
 	// Only queues and exchanges have permissions of their own. A connector reads and writes files on a node.
 	toList, toRead, toChange := httpapi.ClusterViewer, httpapi.ClusterViewer, httpapi.ClusterAdmin
@@ -91,15 +97,14 @@ func (s *resourceRoutes) routesOf(k kind, one, list, body any) []httpapi.Route {
 			Method: "PUT", Path: base + "/{name}", Needs: toChange,
 			Serve:   func(w http.ResponseWriter, c *httpapi.Call) error { return s.put(w, c, k, control.Apply) },
 			Summary: "create a resource or change its spec; the same spec again changes nothing",
-			Params:  []httpapi.Param{paramExpected, paramDryRun}, Body: body,
+			Params:  paramsApply, Body: body,
 			Answers: []httpapi.Answer{{Status: http.StatusOK, Body: one}, {Status: http.StatusCreated, Body: one}},
 		},
 		{
 			Method: "DELETE", Path: base + "/{name}", Needs: toChange,
 			Serve:   func(w http.ResponseWriter, c *httpapi.Call) error { return s.remove(w, c, k) },
 			Summary: "request the deletion of a resource",
-			Params:  []httpapi.Param{paramExpected, paramDrainDeadline, paramDryRun},
-			Answers: deleted,
+			Params:  paramsDelete, Answers: deleted,
 		},
 	}
 }

@@ -45,8 +45,12 @@ func (s *State) mutate(m *Mutation, rules int) Result {
 		return s.create(m).result(true, nil)
 	}
 	setBy := s.setterAfter(m, o)
+	if m.reroutes(o) || setBy == "" {
+		delete(s.otherSetters, o.meta.UID)
+	}
 	specChanged := s.updateSpec(m, o)
 	if !specChanged && setBy == o.status.SetBy {
+		s.addSetter(o, m.By)
 		return o.result(false, nil)
 	}
 	o.status.SetBy = setBy
@@ -290,6 +294,7 @@ func (s *State) drop(o object) Result {
 	}
 	s.record(Deleted, o)
 	delete(s.names, o.meta.UID)
+	delete(s.otherSetters, o.meta.UID)
 	switch {
 	case o.queue != nil:
 		delete(s.queues, o.meta.Name)

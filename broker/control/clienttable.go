@@ -93,6 +93,7 @@ func (t *ClientTable) mutate(s *State, m *Mutation) Result {
 		t.put(now)
 	}
 	s.reviewBindings(m.Name, old, t.byName[m.Name])
+	s.reviewSetters()
 	return res
 }
 

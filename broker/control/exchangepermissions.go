@@ -60,11 +60,15 @@ func (t *ClientTable) suspends(b routing.Binding) bool {
 	return len(b.Creators) > 0 && !slices.ContainsFunc(b.Creators, allowed)
 }
 
-// joinCreators returns the creators of a binding and the new ones, sorted. In a full list, a new creator takes the
-// place of one that lacks the permissions. If all have them, the binding routes and the new creator is not recorded.
+// joinCreators returns the creators of a binding and the new ones.
 func (t *ClientTable) joinCreators(b routing.Binding, creators, added []string) []string {
+	return joinClients(creators, added, func(name string) bool { return t.bindingDenial(name, b) != "" })
+}
+
+// joinClients returns the names of two lists, sorted. In a full list, a new name takes the place of one that is denied.
+// If none is denied, the new name is left out.
+func joinClients(creators, added []string, denied func(name string) bool) []string {
 	creators = slices.Clone(creators)
-	denied := func(name string) bool { return t.bindingDenial(name, b) != "" }
 	for _, name := range added {
 		if slices.Contains(creators, name) {
 			continue

@@ -50,6 +50,7 @@ var (
 		{tag: 26, name: "a binding", write: writeBindings, read: readBinding, list: true},
 		{tag: 27, name: "a source's exchange", write: writeConnectorExchanges, read: readConnectorExchange, list: true},
 		{tag: 28, name: "a lifetime", write: writeLifetimes, read: readLifetime, list: true},
+		{tag: 30, name: "the other setters", write: writeOtherSetters, read: readOtherSetters, list: true},
 	}
 )
 

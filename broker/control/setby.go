@@ -30,25 +30,29 @@ func (s *State) DeadLettersDenied(uid uint64) string {
 	return ""
 }
 
+// setterDenial returns why the client of a name may not set a connector or a queue's dead-letter route, or "". The
+// empty name stands for a key of the trust list.
+func (t *ClientTable) setterDenial(name string, o object) string {
+	switch c := t.byName[name]; {
+	case name == "":
+	case c == nil:
+		return "does not exist"
+	case c.Spec.Role == AdminRole:
+	case o.connector != nil:
+		return "no longer has the role admin"
+	case !c.Spec.mayPublishDeadLetters(&o.queue.Spec.Delivery):
+		return "may no longer publish there"
+	case !Covers(c.Spec.Consume, o.meta.Name):
+		return "may no longer consume from this queue"
+	}
+	return ""
+}
+
 // denial returns what the client that set a connector or a dead-letter queue has lost, or "".
 func (s *State) denial(o object) string {
 	name := o.status.SetBy
-	if name == "" {
-		return ""
-	}
-	var lost string
-	switch c := s.clients.byName[name]; {
-	case c == nil:
-		lost = "does not exist"
-	case c.Spec.Role == AdminRole:
-		return ""
-	case o.connector != nil:
-		lost = "no longer has the role admin"
-	case !c.Spec.mayPublishDeadLetters(&o.queue.Spec.Delivery):
-		lost = "may no longer publish there"
-	case !Covers(c.Spec.Consume, o.meta.Name):
-		lost = "may no longer consume from this queue"
-	default:
+	lost := s.clients.setterDenial(name, o)
+	if lost == "" {
 		return ""
 	}
 	if o.connector != nil {
@@ -84,14 +88,18 @@ func (s *State) setterAfter(m *Mutation, o object) string {
 	switch {
 	case s.ClusterVersion() < MaintenanceVersion || m.Queue != nil && !m.Queue.Delivery.KeepsDeadLetters():
 		return ""
-	case o.meta == nil || s.denial(o) != "":
-		return m.By
-	case o.queue != nil && !sameDeadLetterRoute(&o.queue.Spec.Delivery, &m.Queue.Delivery):
-		return m.By
-	case o.connector != nil && !sameConnectorSpec(&o.connector.Spec, new(m.Connector.WithDefaults())):
+	case o.meta == nil || s.denial(o) != "" || m.reroutes(o):
 		return m.By
 	}
 	return o.status.SetBy
+}
+
+// reroutes reports whether the mutation of a queue or a connector changes where that sends messages.
+func (m *Mutation) reroutes(o object) bool {
+	if o.queue != nil {
+		return !sameDeadLetterRoute(&o.queue.Spec.Delivery, &m.Queue.Delivery)
+	}
+	return !sameConnectorSpec(&o.connector.Spec, new(m.Connector.WithDefaults()))
 }
 
 func writeMutationBy(c *Command, add func([]byte)) {

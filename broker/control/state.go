@@ -26,7 +26,8 @@ type State struct {
 	nodes          nodeTable
 	clients        ClientTable
 	exchanges      map[string]*Exchange
-	routes         routing.Table // the bindings
+	routes         routing.Table       // the bindings
+	otherSetters   map[uint64][]string // by the uid of a queue or a connector; see othersetters.go
 	cluster        Cluster
 	retired        retiredSet
 

@@ -29,6 +29,8 @@ func newApply() *cobra.Command {
 			"input order.\n\n" +
 			"An exchange with spec.bindings gets exactly those bindings, after all other resources. Without that\n" +
 			"field it keeps the ones that it has.\n\n" +
+			"On a terminal, the command asks before it lowers a queue's replicas or durability, and before a client's\n" +
+			"new permissions stop the bindings, dead letters or connectors that it has set up.\n\n" +
 			"The command returns once the changes are committed. Use --wait to wait until they take effect, and\n" +
 			"`describe` to see why one is pending.",
 		Example: "  weida apply -f orders.yaml\n  weida get queue orders -o yaml | weida apply -f -\n" +
@@ -38,6 +40,8 @@ func newApply() *cobra.Command {
 	files := cmd.Flags().StringArrayP("file", "f", nil,
 		"`FILE` or directory to read, or - for standard input; can be repeated")
 	o := putFlags(cmd, control.Apply)
+	var r review
+	r.addFlags(cmd)
 	return runWithOutput(cmd, func(_ []string, asJSON bool) error {
 		if len(*files) == 0 {
 			return errors.New("apply needs -f FILE; nothing was changed")
@@ -46,7 +50,9 @@ func newApply() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return putAll(cmd, all, o(), asJSON)
+		options := o()
+		options.review = &r
+		return putAll(cmd, all, options, asJSON)
 	})
 }
 
@@ -55,6 +61,7 @@ type putOptions struct {
 	verb    control.Verb
 	wait    bool
 	timeout time.Duration // of the wait; 0 is none
+	review  *review       // nil for a create
 }
 
 // putFlags adds --expected-version, --wait, --timeout and --dry-run.
@@ -62,7 +69,7 @@ func putFlags(cmd *cobra.Command, verb control.Verb) func() putOptions {
 	change := changeFlags(cmd)
 	wait := cmd.Flags().Bool("wait", false, "wait until the changes take effect")
 	timeout := cmd.Flags().Duration("timeout", 0, "with --wait: give up after this `TIME`; 0s waits forever")
-	return func() putOptions { return putOptions{change(), verb, *wait, *timeout} }
+	return func() putOptions { return putOptions{change(), verb, *wait, *timeout, nil} }
 }
 
 // putAll sends every resource and prints the results in order.
@@ -78,9 +85,16 @@ func putAll(cmd *cobra.Command, all []*adminclient.Manifest, o putOptions, asJSO
 	if err != nil {
 		return err
 	}
-	r := &resultPrinter{out: os.Stdout, json: asJSON}
 	ctx := cmd.Context()
+	if o.review != nil {
+		if err := o.review.manifests(ctx, a, all, o.ChangeOptions); err != nil {
+			return err
+		}
+		o.TakeOver = o.review.takeOver
+	}
+	r := &resultPrinter{out: os.Stdout, json: asJSON}
 	show := func(m *adminclient.Manifest, it *adminclient.Resource, err error) bool {
+		defer warnOfStops(it)
 		return r.print(m.Kind, m.Name, outcomeOf(it, o.DryRun), it, err)
 	}
 	applied := apply.Send(ctx, a, all, o.verb, o.ChangeOptions, show)

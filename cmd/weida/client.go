@@ -105,14 +105,17 @@ func newClientRevoke() *cobra.Command {
 		Use:   "revoke NAME…",
 		Short: "delete clients, so that their keys stop working",
 		Long: "Deletes clients, as `delete client` does. Their connections end, and their unsettled messages return to\n" +
-			"the queues. Their producer ids and subscriptions stay.",
-		Example:           "  weida client revoke shop",
+			"the queues. Their producer ids and subscriptions stay.\n\n" +
+			"The bindings, dead letters and connectors that only these clients have set up stop. The command lists them,\n" +
+			"and on a terminal it asks first. With --take-over they go on working on your behalf.",
+		Example:           "  weida client revoke shop --dry-run\n  weida client revoke shop --take-over",
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: completeNames(control.KindClient),
 	}
 	dry := dryFlag(cmd)
+	var d deletion
+	d.review.addFlags(cmd)
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {
-		var d deletion
 		d.DryRun = *dry
 		return d.run(cmd, append([]string{"client"}, args...), asJSON)
 	})

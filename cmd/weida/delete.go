@@ -37,8 +37,10 @@ func newDelete() *cobra.Command {
 	idle := cmd.Flags().Duration("idle", 0, "delete the subscriptions or producer ids that are not connected and have "+
 		"been idle for this `TIME`")
 	change := changeFlags(cmd)
+	var r review
+	r.addFlags(cmd)
 	return runWithOutput(cmd, func(args []string, asJSON bool) error {
-		d := deletion{wait: *wait}
+		d := deletion{wait: *wait, review: r}
 		d.ChangeOptions = change()
 		if k, ok := userKindOf(args[0]); ok {
 			return (&userDeletion{kind: k, idle: *idle, dry: d.DryRun, json: asJSON}).run(cmd, args[1:])
@@ -56,7 +58,8 @@ func newDelete() *cobra.Command {
 // deletion holds the flags of `delete`.
 type deletion struct {
 	adminclient.DeleteOptions
-	wait bool
+	wait   bool
+	review review
 }
 
 func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
@@ -73,10 +76,18 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 			len(t.names))
 	case d.Drain != nil && *d.Drain < 0:
 		return errors.New("--drain-deadline must not be negative; nothing was changed")
+	case d.review.takeOver && t.kind != control.KindClient:
+		return errors.New("--take-over applies only to clients; nothing was changed")
 	}
 	a, err := adminOf(cmd)
 	if err != nil {
 		return err
+	}
+	if t.kind == control.KindClient {
+		if err := d.review.revocations(cmd.Context(), a, t.names, d.ChangeOptions); err != nil {
+			return err
+		}
+		d.TakeOver = d.review.takeOver
 	}
 	r := &resultPrinter{out: os.Stdout, json: asJSON}
 	atOnce := t.kind == control.KindClient || t.kind == control.KindExchange
@@ -99,6 +110,7 @@ func (d deletion) run(cmd *cobra.Command, args []string, asJSON bool) error {
 		if !r.print(t.kind, name, result, it, err) {
 			break
 		}
+		warnOfStops(it)
 		if it != nil && !atOnce {
 			under = append(under, it)
 		}

@@ -633,6 +633,11 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: takeOver
+        in: query
+        description: 1 passes the bindings, dead-letter routes and connectors that would stop to the caller
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -687,6 +692,11 @@ paths:
         description: 1 returns what would happen, and changes nothing
         schema:
           type: string
+      - name: takeOver
+        in: query
+        description: 1 passes the bindings, dead-letter routes and connectors that would stop to the caller
+        schema:
+          type: string
       - name: X-Weida
         in: header
         required: true
@@ -704,7 +714,7 @@ paths:
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Gone"
+                $ref: "#/components/schemas/Revoked"
         default:
           description: refused
           content:
@@ -3276,6 +3286,10 @@ components:
           anyOf:
           - type: boolean
           - type: "null"
+        warnings:
+          type: array
+          items:
+            type: string
       required:
       - kind
       - metadata
@@ -3746,6 +3760,9 @@ components:
           additionalProperties:
             type: integer
             format: uint64
+        routedStopped:
+          type: integer
+          format: uint64
         latency:
           type: object
           additionalProperties:
@@ -6241,6 +6258,33 @@ components:
       required:
       - observedGeneration
       - phase
+    Revoked:
+      type: object
+      properties:
+        kind:
+          type: string
+          enum:
+          - Queue
+          - Connector
+          - Client
+          - Node
+          - Exchange
+        metadata:
+          $ref: "#/components/schemas/Metadata"
+        changed:
+          type: boolean
+        dryRun:
+          anyOf:
+          - type: boolean
+          - type: "null"
+        warnings:
+          type: array
+          items:
+            type: string
+      required:
+      - kind
+      - metadata
+      - changed
     RouteResponse:
       type: object
       properties:

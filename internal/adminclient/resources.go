@@ -257,6 +257,12 @@ func (m *Manifest) body() ([]byte, error) {
 type ChangeOptions struct {
 	Expected *uint64 // refuse unless the resource has this version; 0 means that it must not exist
 	DryRun   bool    // return what would happen, and change nothing
+	TakeOver bool    // of a client: pass what the change would stop to the caller
+}
+
+// queryFor is query for an apply or a deletion.
+func (o ChangeOptions) queryFor(kind control.Kind) url.Values {
+	return set(o.query(), "takeOver", o.TakeOver && kind == control.KindClient)
 }
 
 func (o ChangeOptions) query() url.Values {
@@ -273,7 +279,8 @@ func (c *Client) Apply(ctx context.Context, m *Manifest, o ChangeOptions) (*Reso
 	if err != nil {
 		return nil, err
 	}
-	return c.resource(ctx, Request{Method: http.MethodPut, Path: Path(m.Kind, m.Name), Query: o.query(), Body: body})
+	q := o.queryFor(m.Kind)
+	return c.resource(ctx, Request{Method: http.MethodPut, Path: Path(m.Kind, m.Name), Query: q, Body: body})
 }
 
 // ApplyQueue applies a queue without conditions.
@@ -302,7 +309,7 @@ type DeleteOptions struct {
 
 // Delete requests the deletion of a resource.
 func (c *Client) Delete(ctx context.Context, kind control.Kind, name string, o DeleteOptions) (*Resource, error) {
-	q := o.query()
+	q := o.queryFor(kind)
 	if o.Drain != nil {
 		q.Set("drainDeadline", o.Drain.String())
 	}

@@ -6,6 +6,8 @@ package feature
 const (
 	// RoutedDeadLetters lets a dead letter reach any number of queues.
 	RoutedDeadLetters = 8
+	// OtherSetters lets a dead-letter route or a connector outlast the client that set it, if others have applied it too.
+	OtherSetters = 8
 	// LargeHeaders lets a message have more than wire.HeaderBytesMax of headers.
 	LargeHeaders = 8
 	// LongTimes lets a time to live, a delay or an expiry exceed one year.

@@ -9,6 +9,7 @@ import "strings"
 // shape, however many they are. Patterns with several # are compared with the key; see patternSet.
 type matcher struct {
 	typ      Type
+	len      int      // pairs of a key and a target
 	keys     keyIndex // of Direct, and of Topic with at most one #
 	shapes   countedSet[shape]
 	patterns patternSet
@@ -17,6 +18,7 @@ type matcher struct {
 
 // add adds a pair that the matcher does not have.
 func (m *matcher) add(key string, target uint32) {
+	m.len++
 	switch m.typ {
 	case Fanout:
 		m.fanout.add(target)
@@ -34,6 +36,7 @@ func (m *matcher) add(key string, target uint32) {
 
 // remove removes a pair that the matcher has.
 func (m *matcher) remove(key string, target uint32) {
+	m.len--
 	switch m.typ {
 	case Fanout:
 		m.fanout.remove(target)

@@ -45,6 +45,27 @@ func (t *Table) Route(dst []Target, exchange uint64, key string) ([]Target, erro
 	return dst, nil
 }
 
+// WouldRoute reports whether a routing key would reach a queue if no binding were suspended. Route must accept the
+// arguments.
+func (t *Table) WouldRoute(exchange uint64, key string) bool {
+	seen := idSet{size: len(t.vertices.items)}
+	pending := append(make([]uint32, 0, 32), t.byUID[exchange].id)
+	for len(pending) > 0 {
+		v := t.vertices.items[pending[len(pending)-1]]
+		pending = pending[:len(pending)-1]
+		switch {
+		case v.closed || !seen.add(v.id):
+		case !v.Exchange:
+			return true
+		case v.suspended != nil:
+			pending = v.suspended.appendTargets(v.matcher.appendTargets(pending, key), key)
+		default:
+			pending = v.matcher.appendTargets(pending, key)
+		}
+	}
+	return false
+}
+
 // idSet is a set of ids below size. It allocates only when it has many.
 type idSet struct {
 	size  int

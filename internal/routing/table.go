@@ -59,11 +59,12 @@ type Table struct {
 // vertex is an exchange or a queue.
 type vertex struct {
 	End
-	id       uint32 // names it in a matcher
-	closed   bool   // a queue that takes no messages
-	matcher  *matcher
-	outgoing bindingSet // in the order of byTarget
-	incoming bindingSet // in the order of bySource
+	id        uint32     // names it in a matcher
+	closed    bool       // a queue that takes no messages
+	matcher   *matcher   // of the bindings that route
+	suspended *matcher   // of the others; nil if there are none
+	outgoing  bindingSet // in the order of byTarget
+	incoming  bindingSet // in the order of bySource
 }
 
 // binding is the stored form of a Binding.
@@ -170,7 +171,7 @@ func (t *Table) Remove(uid uint64) (sources []End) {
 	t.bindings -= v.outgoing.len + v.incoming.len
 	for b := range v.incoming.all() {
 		b.source.outgoing.remove(byTarget(&v.End, b.key))
-		b.setSuspended(true)
+		b.leaveMatcher()
 		if len(sources) == 0 || sources[len(sources)-1].UID != b.source.UID {
 			sources = append(sources, b.source.End)
 		}
@@ -183,16 +184,37 @@ func (t *Table) Remove(uid uint64) (sources []End) {
 	return sources
 }
 
-// setSuspended takes the binding out of its source's matcher, or puts it in.
-func (b *binding) setSuspended(suspended bool) {
-	switch {
-	case b.suspended == suspended:
-	case suspended:
-		b.source.matcher.remove(b.key, b.target.id)
-	default:
-		b.source.matcher.add(b.key, b.target.id)
+// enterMatcher adds the binding to one of its source's matchers.
+func (b *binding) enterMatcher() {
+	v := b.source
+	if !b.suspended {
+		v.matcher.add(b.key, b.target.id)
+		return
 	}
-	b.suspended = suspended
+	if v.suspended == nil {
+		v.suspended = &matcher{typ: v.matcher.typ}
+	}
+	v.suspended.add(b.key, b.target.id)
+}
+
+// leaveMatcher undoes enterMatcher.
+func (b *binding) leaveMatcher() {
+	v := b.source
+	if !b.suspended {
+		v.matcher.remove(b.key, b.target.id)
+		return
+	}
+	if v.suspended.remove(b.key, b.target.id); v.suspended.len == 0 {
+		v.suspended = nil
+	}
+}
+
+func (b *binding) setSuspended(suspended bool) {
+	if b.suspended != suspended {
+		b.leaveMatcher()
+		b.suspended = suspended
+		b.enterMatcher()
+	}
 }
 
 // Find returns the binding from an exchange, which must exist, to a target.
@@ -210,10 +232,11 @@ func (t *Table) Put(b Binding) {
 	if target == nil {
 		target = t.addVertex(b.Target)
 	}
-	fresh := &binding{source: source, target: target, key: b.Key, suspended: true}
+	fresh := &binding{source: source, target: target, key: b.Key, suspended: b.Suspended}
 	stored := source.outgoing.insert(fresh, byTarget(&target.End, b.Key))
 	if stored == fresh {
 		target.incoming.insert(fresh, bySource(source.Name, b.Key))
+		fresh.enterMatcher()
 		t.bindings++
 	}
 	stored.creators = b.Creators
@@ -227,7 +250,7 @@ func (t *Table) Delete(source uint64, target End, key string) bool {
 		return false
 	}
 	b.target.incoming.remove(bySource(b.source.Name, key))
-	b.setSuspended(true)
+	b.leaveMatcher()
 	t.bindings--
 	return true
 }
@@ -238,6 +261,22 @@ func (t *Table) Review(creator string, suspend func(Binding) bool) {
 		for b := range v.outgoing.all() {
 			if slices.Contains(b.creators, creator) {
 				b.setSuspended(suspend(b.export()))
+			}
+		}
+	}
+}
+
+// Suspended returns the suspended bindings of an exchange, which must exist, in the order of From. It leaves out those
+// to closed queues.
+func (t *Table) Suspended(exchange uint64) iter.Seq[Binding] {
+	return func(yield func(Binding) bool) {
+		v := t.byUID[exchange]
+		if v.suspended == nil {
+			return
+		}
+		for b := range v.outgoing.all() {
+			if b.suspended && !b.target.closed && !yield(b.export()) {
+				return
 			}
 		}
 	}

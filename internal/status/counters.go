@@ -15,6 +15,8 @@ type Counters struct {
 
 	// Routed counts the messages that this node has routed through exchanges, by outcome.
 	Routed map[string]uint64 `json:"routed,omitempty"`
+	// RoutedStopped counts the messages that only stopped bindings would have led to a queue.
+	RoutedStopped uint64 `json:"routedStopped,omitempty"`
 
 	// Latency is the time from a message's proposal on the queue's leader to its evidence of storage, by level.
 	Latency map[string]Histogram `json:"latency,omitempty"`

@@ -9,7 +9,7 @@ import (
 
 // Notice is something in the cluster's status that is neither a group's health nor a node's disk.
 type Notice struct {
-	Object  string `json:"object"` // connector/NAME, node/NAME, queue/NAME or control
+	Object  string `json:"object"` // connector/NAME, exchange/NAME, node/NAME, queue/NAME or control
 	State   string `json:"state"`  // the phase of a connector, the state of a node, or "failing"
 	Reason  string `json:"reason"`
 	Message string `json:"message"`
@@ -25,8 +25,8 @@ const ReasonDeadLetters = "DeadLetters"
 const ReasonDataLoss = "DataLoss"
 
 // notices lists the connectors that do not run, the nodes that cannot be emptied, the nodes' other lasting errors,
-// the queues whose dead letters wait or whose spec cannot be met, those that have had a data-loss event, and
-// the certificates that need attention.
+// the queues whose dead letters wait or whose spec cannot be met, those that have had a data-loss event, the
+// stopped bindings, and the certificates that need attention.
 func (c *Cluster) notices() []Notice {
 	list := []Notice{}
 	objects := map[uint64]string{ControlID: ControlName} // by uid; "" for connectors
@@ -79,7 +79,8 @@ func (c *Cluster) notices() []Notice {
 		}
 	}
 	views := c.views()
-	return append(list, slices.Concat(unmetNotices(views), lossNotices(views), c.certificateNotices())...)
+	return append(list, slices.Concat(unmetNotices(views), lossNotices(views), c.stoppedNotices(),
+		c.certificateNotices())...)
 }
 
 // unmetNotices lists the queues that keep their replicas because their latest spec cannot be met.

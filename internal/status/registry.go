@@ -10,6 +10,7 @@ type Registry struct {
 	Connectors []control.Connector
 	Clients    []control.Client
 	Exchanges  []control.Exchange
+	Stopped    []StoppedBindings // by exchange
 	// ClusterVersion is the committed cluster version; 0 means 1.
 	ClusterVersion uint32
 }

@@ -9,7 +9,7 @@ type Queue struct {
 	Live    *Live       `json:"live"`              // nil: this node does not serve it
 	Changed *bool       `json:"changed,omitempty"` // of a mutation's answer
 	DryRun  *bool       `json:"dryRun,omitempty"`  // set in the response to a dry run
-	// Warnings, in the response to a change, say why the spec cannot take effect for now.
+	// Warnings, in the response to a change, say why the spec cannot take effect for now, or what it makes weaker.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
@@ -61,6 +61,8 @@ type Client struct {
 	control.Client
 	Changed *bool `json:"changed,omitempty"` // of a mutation's answer
 	DryRun  *bool `json:"dryRun,omitempty"`  // set in the response to a dry run
+	// Warnings, in the response to a change, name the bindings, dead letters and connectors that it stops.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // Member is a node as the API returns it: its committed record and its live state.
@@ -94,4 +96,10 @@ type Gone struct {
 	Metadata control.Metadata `json:"metadata"`
 	Changed  bool             `json:"changed"`
 	DryRun   *bool            `json:"dryRun,omitempty"`
+}
+
+// Revoked is the answer to the deletion of a client.
+type Revoked struct {
+	Gone
+	Warnings []string `json:"warnings,omitempty"` // as those of a Client
 }

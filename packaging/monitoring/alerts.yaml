@@ -57,6 +57,13 @@ groups:
         annotations:
           summary: Queues cannot move their dead messages to their dead-letter queues.
           description: Run weida get queues for the cause. The messages stay in their queues and count against the limits.
+      - alert: WeidaBindingsStopped
+        expr: max by (job, exchange) (weida_bindings_stopped) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Bindings of the exchange {{ $labels.exchange }} route nothing, so their queues miss messages.
+          description: Their creators were revoked or lost a permission. Run weida status, and bind them again or unbind them.
       - alert: WeidaReplicaNotReplaced
         expr: max by (job) (weida_replicas_lost) > 0
         for: 15m

@@ -112,6 +112,17 @@ tests:
         exp_samples:
           - value: 1
             labels: ALERTS{alertname="WeidaDeadLettersWait", alertstate="firing", job="weida", severity="warning"}
+  - name: WeidaBindingsStopped
+    interval: 1m
+    input_series:
+      - {series: 'weida_bindings_stopped{job="weida",instance="n1",exchange="events"}', values: _x30 2x30}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="WeidaBindingsStopped"}', eval_time: 29m, exp_samples: []}
+      - expr: ALERTS{alertname="WeidaBindingsStopped"}
+        eval_time: 55m
+        exp_samples:
+          - value: 1
+            labels: ALERTS{alertname="WeidaBindingsStopped", alertstate="firing", job="weida", severity="critical", exchange="events"}
   - name: WeidaReplicaNotReplaced
     interval: 1m
     input_series:

@@ -55,6 +55,7 @@ type serverDeclaring struct {
 	commandLines  *rate.Limiter // see refuseWithCommand
 	catchUpFailed atomic.Pointer[time.Time]
 	temporary     temporaryQueues
+	unrecorded    unrecorded
 }
 
 type connectionDeclaring struct {
@@ -73,6 +74,7 @@ func (s *Server) startDeclaring() {
 	s.commandLines = rate.NewLimiter(commandLinesPerSecond, commandLinesBurst)
 	s.temporary.most = cmp.Or(s.o.Declare.TemporaryQueues, TemporaryQueuesDefault)
 	s.temporary.perSecond = cmp.Or(s.o.Declare.TemporaryQueuesPerSecond, TemporaryQueuesPerSecondDefault)
+	s.watching.Go(s.recordLater)
 	if s.o.DeclareAdmin {
 		s.watching.Go(s.sweepExclusive)
 	}
@@ -82,7 +84,7 @@ func (s *Server) startDeclaring() {
 // have changed something through another node. Without a control leader, the method goes on with this node's copy.
 func (ch *channel) beginDeclare() (context.Context, context.CancelFunc) {
 	s := ch.conn.server
-	if failed := s.catchUpFailed.Load(); failed == nil || time.Since(*failed) > catchUpPause {
+	if !s.lacksControlLeader() {
 		brief, cancel := context.WithTimeout(ch.ctx, briefCatchUp)
 		defer cancel()
 		if !s.o.CatchUp(brief) && ch.ctx.Err() == nil {
@@ -90,6 +92,12 @@ func (ch *channel) beginDeclare() (context.Context, context.CancelFunc) {
 		}
 	}
 	return context.WithTimeout(ch.ctx, declareTimeout)
+}
+
+// lacksControlLeader reports whether the control leader has recently failed to answer.
+func (s *Server) lacksControlLeader() bool {
+	failed := s.catchUpFailed.Load()
+	return failed != nil && time.Since(*failed) <= catchUpPause
 }
 
 // reply sends a method's answer, unless the client wants none.

@@ -92,7 +92,7 @@ func findBinding(state *control.State, source string, b control.Binding) (routin
 	return routes.Find(uid, routing.End{Name: cmp.Or(b.Queue, b.Exchange), Exchange: b.Exchange != ""}, b.Key)
 }
 
-// addBinding changes nothing if the binding routes. One whose creators have lost their permissions is made again.
+// addBinding adds the client to the creators of a binding that routes. It makes any other binding.
 func (ch *channel) addBinding(ctx context.Context, r bindRequest) error {
 	c := ch.conn
 	source, b, err := ch.bindingOf(ctx, r)
@@ -105,6 +105,7 @@ func (ch *channel) addBinding(ctx context.Context, r bindRequest) error {
 	}
 	var bound bool
 	if c.server.o.Read(func(state *control.State) { bound = routes(state) }); bound {
+		c.recordCreator(ctx, source, b)
 		return nil
 	}
 	if err := c.requireExchange(ctx, r.source); err != nil {
@@ -116,6 +117,7 @@ func (ch *channel) addBinding(ctx context.Context, r bindRequest) error {
 		}
 	}
 	if !c.server.o.DeclareAdmin {
+		c.recordCreator(ctx, source, b) // a stopped binding routes again
 		if bound, _ := c.server.exists(ctx, routes); bound { // the command helps also if its absence is not certain
 			return nil
 		}

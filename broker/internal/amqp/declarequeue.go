@@ -105,6 +105,9 @@ func (c *connection) ensureQueue(ctx context.Context, name string, r *queueReque
 	if err := r.compare(&q); err != nil {
 		return n, err
 	}
+	if r.spec.Delivery.KeepsDeadLetters() {
+		c.recordSetter(ctx, q.Metadata.UID)
+	}
 	if n, err = s.useQueue(ctx, &q); errors.Is(err, errEnding) {
 		return n, s.awaitFreeName(ctx, &q)
 	}

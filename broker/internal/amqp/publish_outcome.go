@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weida/broker/internal/amqp/frame"
+	"weida/broker/internal/exchange"
 	"weida/broker/wire"
 )
 
@@ -33,7 +34,7 @@ func (p *publication) cost() int64 {
 
 // refuse is answer for a message that was sent to no queue.
 func (p *publication) refuse(why *wire.Error) {
-	if why.Code == wire.Unroutable {
+	if why.Code == wire.Unroutable && why != exchange.ErrStopped {
 		p.answer(nil)
 		return
 	}
@@ -42,7 +43,7 @@ func (p *publication) refuse(why *wire.Error) {
 
 // answer tells the client the outcome, given the result in each queue. It does not block.
 func (p *publication) answer(copies []wire.Copy) {
-	if len(copies) == 0 && p.method.Mandatory {
+	if p.method.Mandatory && (len(copies) == 0 || copies[0].Code == wire.Unroutable) {
 		p.sendBack()
 	}
 	worst := worstCopy(copies)
@@ -72,8 +73,8 @@ func worstCopy(copies []wire.Copy) *wire.Copy {
 	return new(slices.MaxFunc(copies, func(a, b wire.Copy) int { return cmp.Compare(severity(a), severity(b)) }))
 }
 
-// reportFailure closes the connection if a nack cannot describe the failure, or the client would get none. Only a full
-// queue drops messages without that, because its limit was asked for.
+// reportFailure closes the connection if a nack cannot describe the failure, or the client would get none. A full queue
+// and stopped bindings are the exceptions: a limit was asked for, and the status names the bindings.
 func (p *publication) reportFailure(c *wire.Copy) {
 	conn := p.ch.conn
 	if p.tag == 0 {
@@ -83,7 +84,7 @@ func (p *publication) reportFailure(c *wire.Copy) {
 	switch {
 	case c.Answer == wire.TypeIndeterminate:
 		e = frame.ConnectionError(frame.ConnectionForced, "a message may or may not be stored: %s", describeFailure(c))
-	case p.tag == 0 && c.Code != wire.QueueFull:
+	case p.tag == 0 && c.Code != wire.QueueFull && c.Code != wire.Unroutable:
 		e = frame.ConnectionError(frame.ResourceError, "a message was not stored as requested: %s", describeFailure(c))
 	default:
 		if conn.server.refusalLog.due() { // a nack has no text

@@ -9,6 +9,10 @@ import (
 	"weida/internal/routing"
 )
 
+// ErrStopped refuses a message that only stopped bindings would lead to a queue. It is shared, and must not be changed.
+var ErrStopped = &wire.Error{Code: wire.Unroutable, Detail: "The bindings that match the routing key are stopped, " +
+	"because no client that made them has the permissions; `weida status` names them"}
+
 // finder finds the queues of messages. It keeps what it has read from one version of the registry. The zero value is
 // ready.
 type finder struct {
@@ -39,6 +43,8 @@ func (f *finder) route(s *control.State, exchange uint64, name, key string) ([]*
 		return nil, &wire.Error{Code: wire.TooManyTargets, Detail: fmt.Sprintf("The routing key is %q", key)}
 	case err != nil:
 		return nil, unknownExchange(name)
+	case len(f.routed) == 0 && control.RoutesOf(s).WouldRoute(exchange, key):
+		return nil, ErrStopped
 	case len(f.routed) == 0:
 		return nil, &wire.Error{Code: wire.Unroutable, Detail: fmt.Sprintf(
 			"The routing key %q reaches no queue from the exchange %q", key, name)}

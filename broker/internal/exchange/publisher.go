@@ -82,7 +82,7 @@ func (p *Publisher) Route(f *wire.Publish) (*Message, *wire.Error) {
 		m.queues, refused = p.finder.route(s, p.exchange, p.open.Exchange, key)
 	})
 	if refused != nil {
-		return nil, refused
+		return nil, p.router.refuse(refused)
 	}
 	if refused := m.check(max(f.Length, uint64(len(f.Body)))); refused != nil {
 		return nil, refused

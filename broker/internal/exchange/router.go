@@ -12,9 +12,11 @@ package exchange
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"weida/broker/client"
 	"weida/broker/control"
+	"weida/broker/wire"
 )
 
 // Options connect a Router to its node. All are required.
@@ -39,7 +41,8 @@ type Router struct {
 	spawning sync.Mutex // orders cancel and running.Go
 	running  sync.WaitGroup
 	follower follower
-	finder   finder // of all senders; used only within o.Read
+	finder   finder        // of all senders; used only within o.Read
+	stopped  atomic.Uint64 // messages that were refused with ErrStopped
 
 	dialing sync.Mutex
 	client  *client.Client // guarded by dialing; nil until the first copy
@@ -67,6 +70,17 @@ func (r *Router) Close() {
 	if r.client != nil {
 		r.client.Close()
 	}
+}
+
+// Stopped returns how many messages were refused with ErrStopped.
+func (r *Router) Stopped() uint64 { return r.stopped.Load() }
+
+// refuse counts the refusal of a message as a whole, and returns it.
+func (r *Router) refuse(why *wire.Error) *wire.Error {
+	if why == ErrStopped {
+		r.stopped.Add(1)
+	}
+	return why
 }
 
 // spawn runs a function that ends with the router. Close waits for it, unless Close came first.

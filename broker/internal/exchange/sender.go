@@ -71,7 +71,7 @@ func (s Sender) ToExchange(ctx context.Context, exchange, key string, m *client.
 		}
 	}
 	if refused != nil {
-		return nil, refused
+		return nil, s.router.refuse(refused)
 	}
 	return routed, routed.check(uint64(size))
 }

@@ -435,6 +435,7 @@ func (r *Registry) Copy() status.Registry {
 			Connectors: r.state.Connectors(), Clients: clients, ClusterVersion: r.state.ClusterVersion(),
 			Exchanges: r.state.Exchanges(),
 		}
+		r.copied.Stopped = status.StoppedBindingsOf(r.state, r.copied.Exchanges)
 	}
 	return r.copied
 }

@@ -5,6 +5,7 @@ import { FieldError, openDialog } from "./dialog.js";
 import { el, onPress, setText } from "./dom.js";
 import { lines, word } from "./fields.js";
 import { stringify } from "./json.js";
+import { sentence } from "./parts.js";
 import { newToken, unusedFingerprint } from "./secrets.js";
 import { currentUser } from "./session.js";
 import { labelled, openEditor, SpecForm } from "./specform.js";
@@ -91,10 +92,11 @@ export function createClient() {
 
 /** @param {Client} client */
 export function editClient(client) {
-  const form = new SpecForm(client.spec);
+  const form = new SpecForm(client.spec), target = targetOf(client);
   openEditor({
-    target: targetOf(client), form, content: rightsFields(form), finish: withoutUnusedLists,
-    risks: (before, after) => [
+    target, form, content: rightsFields(form), finish: withoutUnusedLists,
+    risks: async (before, after) => [
+      ...(await target.warningsOf(after)).map((text) => `With these permissions, ${text}.`),
       before.role === "admin" && after.role !== "admin" && "Connectors that this client has set up will stop.",
       isOwn(client) && after.role !== "admin" && "You are logged in as this client, and could not undo the change.",
     ],
@@ -102,17 +104,24 @@ export function editClient(client) {
 }
 
 /** @param {Client} client */
-export function revokeClient(client) {
+export async function revokeClient(client) {
   const { name } = client.metadata, target = targetOf(client);
+  const stops = await target.warningsOf();
+  const takeOver = async () => {
+    await target.delete({ takeOver: 1 });
+    return `Revoked ${name}. What it had set up goes on working on your behalf.`;
+  };
   openDialog({
     title: `Revoke ${name}?`,
     content: [
-      el("p", "This deletes the client. Its key and its tokens stop working, and its connections end. Connectors, ",
-        "bindings and dead-letter queues that it has set up stop moving messages."),
+      el("p", "This deletes the client. Its key and its tokens stop working, and its connections end."),
+      stops.length > 0 && el("div.notice.warn", el("b", "Only this client has set up the following."),
+        el("ul", stops.map((text) => el("li", sentence(text))))),
       isOwn(client) && el("p.notice.warn", "You are logged in as this client."),
     ],
     submit: "Revoke",
     destroys: true,
+    other: stops.length > 0 && !isOwn(client) ? ["Take over and revoke", takeOver] : undefined,
     async action() {
       await target.delete();
       return `Revoked ${name}.`;

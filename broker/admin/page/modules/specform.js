@@ -137,7 +137,7 @@ function show(input, text) {
  * @param {import("./target.js").Target<Spec>} options.target
  * @param {SpecForm<Spec>} options.form
  * @param {Child} options.content
- * @param {(before: Spec, after: Spec) => (string | false)[]} options.risks
+ * @param {(before: Spec, after: Spec) => (string | false)[] | Promise<(string | false)[]>} options.risks
  * @param {(spec: Spec) => Spec} [options.finish] adjusts the edited spec
  */
 export function openEditor({ target, form, content, risks, finish = (same) => same }) {
@@ -152,7 +152,7 @@ export function openEditor({ target, form, content, risks, finish = (same) => sa
     submit: "Save",
     async action(dialog) {
       const spec = finish(form.edited());
-      const found = risks(target.resource.spec, spec).filter((risk) => risk !== false);
+      const found = (await risks(target.resource.spec, spec)).filter((risk) => risk !== false);
       if (found.length > 0 && found.join() !== accepted) {
         accepted = found.join();
         return dialog.note(warning("Not saved yet.", found, "Press Save again to confirm."));

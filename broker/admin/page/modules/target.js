@@ -27,6 +27,16 @@ export class Target {
     return this.#send("PUT", {}, stringify({ spec }));
   }
 
+  /**
+   * warningsOf returns the warnings of a dry run. It returns none after an error, which the change itself reports.
+   * @param {Spec} [spec] without it, the change is the deletion
+   * @returns {Promise<string[]>}
+   */
+  warningsOf(spec) {
+    return request(spec ? "PUT" : "DELETE", this.#path, { query: { dryRun: 1 }, body: spec && stringify({ spec }) })
+      .then(({ warnings = [] }) => warnings, () => []);
+  }
+
   /** @param {import("./api.js").Query} [query] */
   delete(query = {}) {
     return this.#send("DELETE", query);

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -20,17 +21,42 @@ func Confirm(yes bool, question string) error {
 	case !Is(os.Stdin):
 		return errors.New("cannot ask for confirmation without a terminal; nothing was changed; use --yes")
 	}
-	ask := os.Stderr
-	if tty, err := os.OpenFile("/dev/tty", os.O_WRONLY, 0); err == nil { // standard error may be redirected
-		defer func() { _ = tty.Close() }() // a terminal is unbuffered
-		ask = tty
-	}
-	fmt.Fprintf(ask, "%s [y/N] ", question)
-	line, err := bufio.NewReader(os.Stdin).ReadString('\n')
-	if answer := strings.ToLower(strings.TrimSpace(line)); err != nil || answer != "y" && answer != "yes" {
-		return errors.New("not confirmed; nothing was changed")
+	if answer := ask(question + " [y/N]"); answer != "y" && answer != "yes" {
+		return errNotConfirmed
 	}
 	return nil
+}
+
+var errNotConfirmed = errors.New("not confirmed; nothing was changed")
+
+// Choose prompts on the terminal for one of the choices, which begin with different letters. Any other answer is an
+// error.
+func Choose(question string, choices ...string) (string, error) {
+	answer := ask(fmt.Sprintf("%s [%s/Cancel]", question, strings.Join(choices, "/")))
+	for _, choice := range choices {
+		if answer != "" && strings.HasPrefix(choice, answer) {
+			return choice, nil
+		}
+	}
+	return "", errNotConfirmed
+}
+
+// answers is shared by all questions, because it reads ahead.
+var answers = sync.OnceValue(func() *bufio.Reader { return bufio.NewReader(os.Stdin) })
+
+// ask returns the answer to a prompt in lower case, or "" if there is no complete line.
+func ask(prompt string) string {
+	out := os.Stderr
+	if tty, err := os.OpenFile("/dev/tty", os.O_WRONLY, 0); err == nil { // standard error may be redirected
+		defer func() { _ = tty.Close() }() // a terminal is unbuffered
+		out = tty
+	}
+	fmt.Fprint(out, prompt, " ")
+	line, err := answers().ReadString('\n')
+	if err != nil {
+		return ""
+	}
+	return strings.ToLower(strings.TrimSpace(line))
 }
 
 // Bar is a progress bar. It prints nothing unless standard error is a terminal.
