@@ -41,6 +41,7 @@ var layerTable = []layer{
 	{"internal/input", "internal/input internal/duration", "go.yaml.in/yaml/v4", "net log"},
 	{"internal/certs", "internal/input", "", "os syscall math/rand"},
 	{"internal/spelling", "", "", system},
+	{"internal/memory", "", "", system},
 	{"internal/shell", "", "", system},
 	{"internal/extension", "internal/varint", "", system},
 	{"internal/routing", "", "", system},
@@ -65,6 +66,7 @@ var layerTable = []layer{
 	},
 	{"internal/backup", "broker/wire", "", system},
 	{"broker/internal/udp", "", "golang.org/x/net/ipv4 golang.org/x/sys/unix", "log"},
+	{"broker/internal/tcp", "", "golang.org/x/sys/unix", "log"},
 	{"broker/internal/bodystream", "", "github.com/quic-go/quic-go", system},
 	{"broker/internal/liveness", "", "github.com/quic-go/quic-go", system},
 	{
@@ -90,7 +92,7 @@ var layerTable = []layer{
 	{
 		"broker/client", "broker/client broker/wire broker/endpoint broker/internal/channel fsync internal/input " +
 			"internal/spelling broker/internal/transport broker/internal/bodystream broker/internal/liveness " +
-			"internal/compression internal/copies broker/internal/amqp/properties",
+			"internal/memory internal/compression internal/copies broker/internal/amqp/properties",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3", "log syscall",
 	},
 	{
@@ -107,7 +109,7 @@ var layerTable = []layer{
 		"broker/internal/session", "broker/engine broker/queue broker/wire broker/endpoint internal/status raftstore " +
 			"wal segment fsync broker/internal/channel broker/internal/access broker/internal/transport " +
 			"broker/internal/bodystream broker/internal/memconn broker/internal/liveness " +
-			"internal/compression broker/internal/exchange internal/copies",
+			"internal/memory internal/compression broker/internal/exchange internal/copies",
 		"github.com/quic-go/quic-go golang.org/x/time/rate", "os syscall",
 	},
 	{
@@ -121,7 +123,7 @@ var layerTable = []layer{
 	},
 	{
 		"broker/internal/httpmsg", "broker/client broker/control broker/endpoint broker/wire broker/internal/gateway " +
-			"broker/internal/httpapi internal/status", "github.com/go-json-experiment/json", "syscall",
+			"broker/internal/httpapi internal/status internal/memory", "github.com/go-json-experiment/json", "syscall",
 	},
 	{
 		"internal/adminclient", "broker/client broker/control broker/endpoint broker/wire internal/status", "",
@@ -129,13 +131,13 @@ var layerTable = []layer{
 	},
 	{
 		"broker/internal/amqp", "broker/client broker/control broker/endpoint broker/queue broker/wire broker/internal " +
-			"internal/adminclient internal/shell internal/deaths " +
+			"internal/adminclient internal/memory internal/shell internal/deaths " +
 			"internal/status internal/copies internal/routing internal/spelling", "golang.org/x/time/rate", "syscall",
 	},
 	{ // broker/admin is above every package in broker/internal
 		"broker/internal", "broker/client broker/connector broker/control broker/endpoint broker/engine broker/internal " +
 			"broker/peer broker/queue broker/wire raftstore wal segment fsync internal/status internal/copies " +
-			"internal/routing internal/deaths",
+			"internal/memory internal/routing internal/deaths",
 		"github.com/quic-go/quic-go github.com/zeebo/xxh3 golang.org/x/time/rate", "syscall",
 	},
 	{

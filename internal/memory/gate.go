@@ -1,0 +1,26 @@
+package memory
+
+import "context"
+
+// Gate counts the deliveries of type D that a consumer in the node's own process has fetched ahead. The consumer calls
+// the methods with its lock held, so they must neither block nor call the consumer.
+type Gate[D any] interface {
+	// Keep takes the memory for a delivery that has arrived. Whoever takes the delivery from the consumer releases that.
+	// If Keep returns false, this delivery and the later ones return to their queue, and the consumer has no credit left.
+	Keep(D) bool
+	// Drop releases the memory of a delivery that was kept and that nobody will take.
+	Drop(D)
+}
+
+type gateKey struct{}
+
+// WithGate returns the context with which to open a consumer that has a gate. The consumer must have manual credit.
+func WithGate[D any](ctx context.Context, g Gate[D]) context.Context {
+	return context.WithValue(ctx, gateKey{}, g)
+}
+
+// GateOf returns the argument of WithGate, or nil.
+func GateOf[D any](ctx context.Context) Gate[D] {
+	g, _ := ctx.Value(gateKey{}).(Gate[D])
+	return g
+}
