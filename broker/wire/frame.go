@@ -356,6 +356,10 @@ type Reader struct {
 	at  int // first byte not yet taken
 	end int
 
+	borrowed *[]byte // buf, if that is from readBuffers[class]
+	class    int
+	own      []byte // the buffer for which borrowed stands in
+
 	filled    bool // the last read filled the buffer, so the sender is ahead
 	tinyReads int  // consecutive reads of this frame that returned less than tinyReadBytes
 	dec       dec
@@ -497,16 +501,21 @@ func (r *Reader) more() error {
 		r.end = copy(r.buf, r.buf[r.at:r.end])
 		r.at = 0
 	}
-	if r.end == len(r.buf) || r.filled && len(r.buf) < readMax {
-		grown := make([]byte, min(4*len(r.buf), readMax))
-		copy(grown, r.buf)
-		r.buf = grown
+	if r.end == len(r.buf) || r.filled {
+		r.grow()
+	} else if r.end == 0 && r.borrowed != nil {
+		return r.awaitByte()
 	}
 	if r.tinyReads >= tinyReadsMax && r.Trickled != nil {
 		r.Trickled()
 	}
+	return r.read(r.buf[r.end:])
+}
+
+// read reads at least one byte into space, which begins at the end of the buffer's content.
+func (r *Reader) read(space []byte) error {
 	for range 100 {
-		n, err := r.r.Read(r.buf[r.end:])
+		n, err := r.r.Read(space)
 		r.end += n
 		r.filled = r.end == len(r.buf)
 		if n > 0 {
