@@ -55,6 +55,9 @@ func originalLength(f *wire.Publish) uint64 {
 // CompressedItem is Item for a message with a codec. The caller has computed original from the original bytes.
 func (p *Producer) CompressedItem(f *wire.Publish, stored []byte, original compression.Digests) raftstore.Item {
 	c := queue.Command{Digest: original.Message}
+	if p.ignoresTrace(f) {
+		setUntraced(&c, original.Untraced)
+	}
 	p.describe(&c, f)
 	return memoryItem(c.Append(make([]byte, 0, compressedCommandBytes)), stored)
 }
@@ -65,6 +68,9 @@ const compressedCommandBytes = 48
 // FinishCompressed is Finish for a message with a codec. The caller has computed original from the original bytes.
 func (f *MessageFile) FinishCompressed(payload segment.Digest, original compression.Digests) (raftstore.Item, error) {
 	f.command.Digest = original.Message
+	if f.untraced != nil {
+		setUntraced(&f.command, original.Untraced)
+	}
 	return f.finish(payload, original.Body)
 }
 

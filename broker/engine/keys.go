@@ -6,6 +6,8 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/compression"
+	"weida/internal/feature"
 )
 
 // RepeatStream is a ProducerStream that reports the repeats of idempotency keys.
@@ -45,3 +47,18 @@ func (p *Producer) announceRepeat(m *Message) {
 		s.Repeat(*m)
 	}
 }
+
+// ignoresTrace reports whether the queue compares f with its repeats, and may leave out their trace headers.
+func (p *Producer) ignoresTrace(f *wire.Publish) bool {
+	return len(f.Headers) > 0 && (p.hasID() || f.Key != "") && p.q.proposer.reached(feature.UntracedRepeats)
+}
+
+// untracedHasher returns nil unless f has trace headers that the queue ignores.
+func (p *Producer) untracedHasher(f *wire.Publish) *compression.UntracedHasher {
+	if !p.ignoresTrace(f) {
+		return nil
+	}
+	return compression.NewUntracedHasher(f.Headers)
+}
+
+func setUntraced(c *queue.Command, digest [16]byte) { copy(c.UntracedDigest[:], digest[:]) }

@@ -60,7 +60,15 @@ func StoredLength(f *wire.Publish) int64 { return int64(len(f.Headers)) + int64(
 // Item returns the item that publishes f from memory. stored is f.Headers followed by the payload, and has at most
 // segment.MediumMax bytes. Headers can make a medium body of a payload that came inline.
 func (p *Producer) Item(f *wire.Publish, stored []byte) raftstore.Item {
-	return memoryItem(p.Command(f), stored)
+	untraced := p.untracedHasher(f)
+	if untraced == nil {
+		return memoryItem(p.Command(f), stored)
+	}
+	untraced.Add(stored[len(f.Headers):])
+	var c queue.Command
+	setUntraced(&c, untraced.Sum())
+	p.describe(&c, f)
+	return memoryItem(c.Append(nil), stored)
 }
 
 func memoryItem(command, stored []byte) raftstore.Item {
@@ -73,7 +81,8 @@ type MessageFile struct {
 	producer *Producer
 	body     raftstore.BodyWriter
 	command  queue.Command
-	stored   *segment.Hasher // of headers and payload; nil without headers
+	stored   *segment.Hasher             // of headers and payload; nil without headers
+	untraced *compression.UntracedHasher // of the payload as it is written; nil unless the queue ignores trace headers
 }
 
 // NewFile starts the file of an admitted message, and writes its headers. The errors are those of NewBody.
@@ -91,6 +100,7 @@ func (p *Producer) NewFile(f *wire.Publish) (*MessageFile, error) {
 			return nil, err
 		}
 	}
+	file.untraced = p.untracedHasher(f)
 	return file, nil
 }
 
@@ -99,6 +109,7 @@ func (f *MessageFile) Write(b []byte) (int, error) {
 	if f.stored != nil {
 		f.stored.Write(b)
 	}
+	f.untraced.Add(b)
 	n, err := f.body.Write(b)
 	if err != nil {
 		return n, f.producer.explain(err)
@@ -109,6 +120,7 @@ func (f *MessageFile) Write(b []byte) (int, error) {
 // Finish completes the file and returns the item that publishes the message. The caller has verified that payload is
 // the digest of what it wrote. After an error the file is gone.
 func (f *MessageFile) Finish(payload segment.Digest) (raftstore.Item, error) {
+	setUntraced(&f.command, f.untraced.Sum())
 	return f.finish(payload, payload)
 }
 

@@ -121,6 +121,8 @@ type Command struct {
 
 	// Key, of a publish, is the hash of its idempotency key and its client; zero if it has no key.
 	Key [16]byte
+	// UntracedDigest, of a publish with trace headers, is the start of the Digest that it would have without them.
+	UntracedDigest [8]byte
 
 	// Delay counts from the queue time. A publish is not delivered before it ends. For Release it replaces the backoff.
 	// For Extend and Lease it is the time until the deadline. 0 leaves the choice to the policy.

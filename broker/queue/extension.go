@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"weida/internal/extension"
+	"weida/internal/feature"
 	"weida/internal/varint"
 )
 
@@ -24,6 +25,7 @@ const (
 	tagSeen         extension.Tag = 2
 	tagSubscription extension.Tag = 3 // of Suspend
 	tagRedeliver    extension.Tag = 4 // of a Settle that withdraws
+	tagUntraced     extension.Tag = 5 // of a publish: UntracedDigest
 
 	tagTrustedOrigin extension.Tag = 8
 	tagAge           extension.Tag = 9
@@ -41,6 +43,8 @@ func (c *Command) ClusterVersion() uint32 {
 	switch {
 	case c.Kind == SetPolicy && c.Policy != nil && addedPolicyFields.Newest(c.Policy).Version != 0:
 		return addedPolicyFields.Newest(c.Policy).Version
+	case c.traced():
+		return feature.UntracedRepeats
 	case c.Kind > Suspend || c.Verb == Withdraw || c.Token != 0 || c.Seen != nil || c.suspendsOne():
 		return maintenanceVersion
 	case c.TrustedOrigin || c.Age != 0 || c.Dead != 0 || c.Codec != 0 || c.Move != nil && c.Move.Dead || c.keyed():
@@ -76,6 +80,9 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 	}
 	if c.Redeliver {
 		w.Uint(tagRedeliver, 1)
+	}
+	if c.traced() {
+		w.Bytes(tagUntraced, c.UntracedDigest[:])
 	}
 	if c.TrustedOrigin {
 		w.Uint(tagTrustedOrigin, 1)
@@ -121,6 +128,9 @@ func (c *Command) decodeExtensions(d *decoder) {
 		case tagRedeliver:
 			c.Redeliver = value.Uint() == 1
 			valid = c.Redeliver && c.Kind == Settle && c.Verb == Withdraw
+		case tagUntraced:
+			copy(c.UntracedDigest[:], value.Take(digestBytes))
+			valid = c.traced() && c.publishes()
 		case tagTrustedOrigin:
 			c.TrustedOrigin = value.Uint() == 1
 			valid = c.TrustedOrigin && c.publishes()
@@ -183,6 +193,7 @@ var snapshotFields = []snapshotField{
 	{3, "settled leases", func(s *State, add addValue) { s.subs.leaseSettles.write(add) }, (*Restorer).leaseSettles},
 	{4, "acknowledged data-loss events", func(s *State, add addValue) { s.losses.write(add) }, (*Restorer).acknowledged},
 	{5, "seen messages", func(s *State, add addValue) { s.backlog.seen.write(add) }, (*Restorer).seen},
+	{6, "untraced digests", func(s *State, add addValue) { s.keys.writeUntraced(add) }, (*Restorer).untraced},
 	{8, "trusted origins", func(s *State, add addValue) { s.backlog.trustedOrigins.write(add) }, (*Restorer).origins},
 	{9, "ages", func(s *State, add addValue) { s.expiries.writeAges(add) }, (*Restorer).ages},
 	{10, "policy", func(s *State, add addValue) { s.policy.writeAdded(add) }, (*Restorer).addedPolicyFields},
@@ -200,7 +211,7 @@ var snapshotFields = []snapshotField{
 func (s *State) ClusterVersion() uint32 {
 	switch {
 	case s.hasExtensions():
-		return max(maintenanceVersion, addedPolicyFields.Newest(&s.policy).Version)
+		return max(s.keys.clusterVersion(), addedPolicyFields.Newest(&s.policy).Version)
 	case s.extended:
 		return deliveryVersion
 	}

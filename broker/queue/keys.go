@@ -37,6 +37,8 @@ type keyTable struct {
 	oldest  uint64         // the position of the oldest key
 	count   uint64
 	repeats uint64 // publishes with a key that were answered with an earlier message
+	// untraced says that the queue has stored a publish with an UntracedDigest, under a key or a sequence.
+	untraced bool
 
 	// buckets has the position of each chain's newest key. It is derived, and no output follows its order.
 	buckets []uint64
@@ -77,7 +79,7 @@ func (c *keyChunk) takes(k *keyRecord) bool {
 
 // freeze returns a copy for a View. It cannot find a key.
 func (t *keyTable) freeze() keyTable {
-	return keyTable{chunks: t.chunks.freeze(), oldest: t.oldest, count: t.count, repeats: t.repeats}
+	return keyTable{chunks: t.chunks.freeze(), oldest: t.oldest, count: t.count, repeats: t.repeats, untraced: t.untraced}
 }
 
 // bucketSeed keeps a client from choosing keys that share a chain.
@@ -253,7 +255,7 @@ func (s *State) checkKey(c *Command, p *producer, e *Effect) {
 		if !found {
 			return
 		}
-		if first.digest != [digestBytes]byte(c.Digest[:]) {
+		if !c.repeats(first.digest) {
 			e.Reason = KeyConflict
 			return
 		}
@@ -267,7 +269,8 @@ func (s *State) checkKey(c *Command, p *producer, e *Effect) {
 
 // rememberKey records the key of a publish that has stored a message.
 func (s *State) rememberKey(c *Command, offset uint64) {
-	s.keys.add(&keyRecord{c.Key, [digestBytes]byte(c.Digest[:]), offset, c.Body.Term, s.clock.now})
+	digest := c.lastingDigest()
+	s.keys.add(&keyRecord{c.Key, [digestBytes]byte(digest[:]), offset, c.Body.Term, s.clock.now})
 	if keys, _ := s.policy.keyLimits(); s.keys.count > keys {
 		s.keys.drop(1)
 	}

@@ -90,7 +90,7 @@ func (t *producerTable) admit(c *Command, now uint64, extended bool, e *Effect) 
 		if e.Reason = SeqRetired; max(c.Seq, 1) < t.tombstones.next(p.id) {
 			e.Next = p.next()
 		}
-	case known && p.conflicts(c.Seq, c.Digest):
+	case known && p.conflicts(c.Seq, c.Digest) && p.conflicts(c.Seq, c.lastingDigest()):
 		e.Reason = SeqConflict
 	case known:
 		o := p.known[i]

@@ -60,9 +60,10 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 	b.present.add(offset, m)
 	if p != nil {
 		p.record(c.Seq, offset, c.Body.Term)
-		p.recordDigest(c.Seq, c.Digest)
+		p.recordDigest(c.Seq, c.lastingDigest())
 		p.present++
 	}
+	s.keys.untraced = s.keys.untraced || c.traced()
 	if c.keyed() {
 		s.rememberKey(c, offset)
 	}

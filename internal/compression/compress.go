@@ -46,7 +46,7 @@ func Append(dst []byte, codec wire.Codec, headers, body []byte) (_ []byte, _ Dig
 type Source struct {
 	Body    io.Reader
 	Length  int64
-	Headers []byte // encoded; only Digests.Message depends on them
+	Headers []byte // encoded; only Digests.Message and Digests.Untraced depend on them
 	// Reserve, unless it is nil, is asked before the buffer grows by n bytes. If it refuses, the buffer grows only by the
 	// current block, which is then the last.
 	Reserve func(n int64) bool

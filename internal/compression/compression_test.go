@@ -62,7 +62,7 @@ func sourceOf(body []byte) Source {
 func expectOriginal(t *testing.T, codec wire.Codec, compressed, headers, original []byte, claimed Digests) {
 	t.Helper()
 	n := int64(len(original))
-	want := Digests{xxh3.Hash128(original).Bytes(), xxh3.Hash128(slices.Concat(headers, original)).Bytes()}
+	want := Digests{Body: xxh3.Hash128(original).Bytes(), Message: xxh3.Hash128(slices.Concat(headers, original)).Bytes()}
 	got, err := Verify(iotest.DataErrReader(bytes.NewReader(compressed)), codec, n, headers)
 	if err != nil || got != want || claimed != want || DigestOf(compressed) != want.Body {
 		t.Fatalf("digests %x and %x, want %x: %v", got, claimed, want, err)

@@ -10,6 +10,8 @@ const (
 	OtherSetters = 8
 	// LargeHeaders lets a message have more than wire.HeaderBytesMax of headers.
 	LargeHeaders = 8
+	// UntracedRepeats lets a repeat of a key or a sequence have other trace headers than the first publish.
+	UntracedRepeats = 8
 	// LongTimes lets a time to live, a delay or an expiry exceed one year.
 	LongTimes = 8
 )
