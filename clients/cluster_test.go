@@ -102,7 +102,7 @@ func run(t *testing.T, dir string, env []string, args ...string) string {
 type cluster struct {
 	bin, dir string
 	nodes    []*testbed.Process
-	urls     []string // of the nodes' https ports
+	urls     []string // of the nodes' https ports, with a DNS name
 	api      *adminclient.Client
 
 	folder, token, caFile string // of the client
@@ -120,7 +120,7 @@ func startCluster(t *testing.T, nodes int) *cluster {
 	for i, port := range ports {
 		name := fmt.Sprint("n", i+1)
 		args = append(args, fmt.Sprintf("%s=127.0.0.1:%d", name, port))
-		c.urls = append(c.urls, fmt.Sprint("https://127.0.0.1:", port+1000))
+		c.urls = append(c.urls, fmt.Sprint("https://localhost:", port+1000))
 		c.nodes = append(c.nodes, &testbed.Process{
 			Args: []string{bin, "serve", "--config", name + "/node.yaml"}, WorkDir: c.dir, ReadyText: "is ready at",
 			Log: filepath.Join(c.dir, name+".out"),
@@ -130,7 +130,8 @@ func startCluster(t *testing.T, nodes int) *cluster {
 	for i, node := range c.nodes {
 		// The watermark files of a killed node would otherwise stay in the machine's shared memory.
 		file := filepath.Join(c.dir, fmt.Sprint("n", i+1), "node.yaml")
-		write(t, file, read(t, file)+"watermarkDir: "+watermarkDir(t)+"\n")
+		write(t, file, read(t, file)+"watermarkDir: "+watermarkDir(t)+"\n"+
+			"httpsAdvertise: "+strings.TrimPrefix(c.urls[i], "https://")+"\n")
 		must(t, node.Launch())
 		t.Cleanup(func() {
 			if node.Alive() {

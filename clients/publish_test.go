@@ -368,7 +368,8 @@ func nodeIsKilled(t *testing.T, c *cluster, drivers map[driver.Form]*driver.Driv
 	keys := make(map[*scene]string)
 	for s, client := range clients {
 		r := client.Publish(queue, text("after"), driver.Options{Want: "replicated:3:flushed", WithinMS: 50})
-		if s.expect(r, "BelowRequest", "E1014"); r.Evidence != "replicated:2:flushed" || r.Offset < 3 || r.Key == "" {
+		s.expect(r, "BelowRequest", "E1014")
+		if r.Evidence != "replicated:2:flushed" || int(r.Offset) < len(drivers) || r.Key == "" {
 			t.Errorf("%s got %+v", s.form, r)
 		}
 		keys[s] = r.Key
@@ -380,5 +381,5 @@ func nodeIsKilled(t *testing.T, c *cluster, drivers map[driver.Form]*driver.Driv
 			t.Errorf("%s repeats its key, and gets %+v", s.form, r)
 		}
 	}
-	c.awaitLive(t, queue, func(l status.Live) bool { return l.In == 6 })
+	c.awaitLive(t, queue, func(l status.Live) bool { return l.In == uint64(2*len(drivers)) })
 }

@@ -51,18 +51,24 @@ var scenarios = map[string]func(*scene){
 	"stop by signal":        (*scene).stopBySignal,
 	"second signal":         (*scene).secondSignal,
 	"deleted queue":         (*scene).deletedQueue,
+
+	"hung handler":            (*scene).hungHandler,
+	"extend limit":            (*scene).extendLimit,
+	"replaced token":          (*scene).replacedToken,
+	"forward proxy":           (*scene).throughForwardProxy,
+	"repeat in another trace": (*scene).repeatInAnotherTrace,
 }
 
 // runtimeWarning matches what Python and Node print about a misused task, promise, timer or API.
 var runtimeWarning = regexp.MustCompile(
 	`.*((Runtime|Deprecation|Overflow|Exceeded)Warning|never retrieved|was destroyed|Exception in).*`)
 
-// TestScenarios runs every scenario on every form.
+// TestScenarios runs every scenario on every form, and on the blocking form in the programs that may disturb it.
 func TestScenarios(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	drivers := make(map[driver.Form]*driver.Driver)
-	for _, form := range driver.Forms {
+	for _, form := range append([]driver.Form{driver.Gevent, driver.Forking}, driver.Forms...) {
 		drivers[form] = driver.Start(t, form)
 	}
 	t.Run("healthy", func(t *testing.T) {

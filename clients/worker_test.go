@@ -2,7 +2,6 @@ package clients
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -115,8 +114,9 @@ func (s *scene) concurrencyAndBatch() {
 	}
 }
 
-// The leases of a running and of a waiting job outlast the queue's ack timeout. No worker keeps a lease on a machine
-// that stalls for that long, so a longer timeout is tried after a loss. A worker that extends too late loses at each.
+// The lease of a running job outlasts the queue's ack timeout, and a waiting job loses no attempt. No worker keeps a
+// lease on a machine that stalls for that long, so a longer timeout is tried after a loss. A worker that extends too
+// late loses at each.
 func (s *scene) leaseExtension() {
 	for name, timeout := s.queue, 4500*time.Millisecond; timeout < time.Minute; timeout *= 3 {
 		s.queue = fmt.Sprint(name, "-", timeout.Milliseconds())
@@ -173,12 +173,7 @@ func (s *scene) lostLeases() {
 	next(s.t, begun)
 	s.awaitLive(s.t, s.queue, func(l status.Live) bool { return l.Exhausted == 2 })
 	cut.Store(false)
-	await(s.t, func() error {
-		if !s.logged("the extend of offset 1 had no effect") {
-			return errors.New("the lost lease is not in the log")
-		}
-		return nil
-	})
+	s.awaitLogged("the (extend|withdraw) of offset 1 had no effect")
 	close(finish)
 	s.fill(c, 1)
 	if j := next(s.t, begun); j.Offset != 2 {

@@ -1,7 +1,9 @@
 // The choice of a node for each attempt, and what the client knows of the cluster.
 /** @import { Config } from "./config.js" */
 /** @import { Json, Request } from "./node.js" */
+import { Names } from "./names.js";
 import { asFailure, Failure, Node } from "./node.js";
+import { Token } from "./token.js";
 import { parseDuration } from "./values.js";
 
 const MEMBERS = "/v1/members";
@@ -59,10 +61,13 @@ class Semaphore {
 
 export class Cluster {
   publishing = new Semaphore(PUBLISHES_IN_FLIGHT);
+  /** The cluster has idempotency keys, and the other features of their cluster version. */
+  hasKeys = false;
   #config;
+  #token;
+  #names = new Names();
   #nodes;
   #closed = false;
-  #hasKeys = false;
   /** @type {number | undefined} When the members were last asked for. It is undefined before the first answer. */
   #membersAt;
   /** @type {Map<string, Promise<Json>>} Those in flight, by path. */
@@ -72,7 +77,9 @@ export class Cluster {
   constructor(config) {
     const first = config.followsMembers ? Math.floor(Math.random() * config.urls.length) : 0;
     this.#config = config;
-    this.#nodes = [...config.urls.slice(first), ...config.urls.slice(0, first)].map((url) => new Node(url, config));
+    this.#token = new Token(config.token, config.tokenFile);
+    const urls = [...config.urls.slice(first), ...config.urls.slice(0, first)];
+    this.#nodes = urls.map((url) => new Node(url, config, this.#names));
   }
 
   async close() {
@@ -93,10 +100,13 @@ export class Cluster {
    * @param {number} timeoutMs
    */
   async send(node, request, timeoutMs) {
-    const answer = await node.send(request, timeoutMs).catch((/** @type {Failure} */ failure) => {
-      if (failure.denied && this.#allDeny(failure)) failure.temporary = false;
+    const token = this.#token.value;
+    const answer = await node.send(request, token, timeoutMs).catch((/** @type {Failure} */ failure) => {
+      const mayGetAccess = failure.denied === "token" && this.#mayGetAccess(token);
+      if (failure.denied && !mayGetAccess && this.#allDeny(failure)) failure.temporary = false;
       throw failure;
     });
+    if (token === this.#token.value) this.#token.noteAccepted();
     if (this.#membersAreOutdated()) {
       this.#membersAt = performance.now();
       this.#lookUp(MEMBERS).catch(() => {}); // a later request asks again
@@ -105,11 +115,21 @@ export class Cluster {
   }
 
   /**
+   * Reports whether a denied token has been replaced, or may soon be.
+   * @param {string | undefined} denied
+   */
+  #mayGetAccess(denied) {
+    if (!this.#token.readAgain() && denied === this.#token.value) return this.#token.awaitsReplacement();
+    for (const node of this.#nodes) if (node.state === "denied") node.state = "usable";
+    return true;
+  }
+
+  /**
    * Reports whether a denial is final. One node may lag behind a new token, or have an expired certificate.
    * @param {Failure} failure
    */
   #allDeny(failure) {
-    if (failure.denied === "certificate" && this.#membersAt !== undefined) {
+    if (failure.denied !== "token" && this.#membersAt !== undefined) {
       return this.#nodes.every((node) => node.state === "denied");
     }
     return this.#nodes.every((node) => node.state !== "usable");
@@ -117,15 +137,15 @@ export class Cluster {
 
   #membersAreOutdated() {
     const askedAt = this.#membersAt;
-    if (askedAt === undefined || (this.#hasKeys && !this.#config.followsMembers)) return false;
+    if (askedAt === undefined || (this.hasKeys && !this.#config.followsMembers)) return false;
     const age = performance.now() - askedAt;
     return age > MEMBERS_MAX_AGE_MS || (age > 1000 && this.#nodes.some((node) => node.failedAt > askedAt));
   }
 
   /** Reports whether the cluster deduplicates by key. The first call asks a node, and may throw a Failure. */
   async supportsKeys(askAgain = false) {
-    if (this.#membersAt === undefined || (askAgain && !this.#hasKeys)) await this.#lookUp(MEMBERS);
-    return this.#hasKeys;
+    if (this.#membersAt === undefined || (askAgain && !this.hasKeys)) await this.#lookUp(MEMBERS);
+    return this.hasKeys;
   }
 
   /**
@@ -187,10 +207,15 @@ export class Cluster {
   #learn({ features, members }) {
     this.#membersAt = performance.now();
     // A node that lags may not list the feature yet, but a cluster never loses it.
-    this.#hasKeys ||= features?.includes("idempotency-keys") ?? false;
-    if (!this.#config.followsMembers) return;
-    const urls = new Set([...this.#config.urls, ...(members ?? []).flatMap((member) => member.https || [])]);
+    this.hasKeys ||= features?.includes("idempotency-keys") ?? false;
+    if (this.#config.followsMembers) this.#follow((members ?? []).flatMap((member) => member.https || []));
+    if (!this.#config.proxy) for (const node of this.#nodes) this.#names.prepare(new URL(node.url).hostname);
+  }
+
+  /** @param {string[]} members The URLs of the present members. */
+  #follow(members) {
+    const urls = new Set([...this.#config.urls, ...members]);
     this.#nodes = this.#nodes.filter((node) => urls.delete(node.url)); // a dropped node's idle connections time out
-    for (const url of urls) this.#nodes.push(new Node(url, this.#config));
+    for (const url of urls) this.#nodes.push(new Node(url, this.#config, this.#names));
   }
 }

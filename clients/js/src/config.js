@@ -2,25 +2,44 @@
 import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
+import { unescape } from "node:querystring";
 import { WeidaError } from "./errors.js";
+import { isToken } from "./token.js";
 
-/** @typedef {{ urls: string[], token?: string, ca?: Buffer, followsMembers: boolean }} Config */
+/**
+ * @typedef {object} Config
+ * @property {string[]} urls
+ * @property {boolean} followsMembers
+ * @property {string} [token]
+ * @property {string} [tokenFile]
+ * @property {Buffer} [ca]
+ * @property {{ uri: string, token?: string }} [proxy] Its URL, and the value of Proxy-Authorization.
+ */
 
 /**
  * Reads a context folder, or takes URLs. token and caFile replace those of a folder.
+ * @param {string | readonly string[]} target
+ * @param {{ token?: string, caFile?: string, proxy?: string }} options
+ * @returns {Config}
+ */
+export function loadConfig(target, { token, caFile, proxy }) {
+  return { ...loadTarget(target, token, caFile), proxy: proxy === undefined ? undefined : checkedProxy(proxy) };
+}
+
+/**
  * @param {string | readonly string[]} target
  * @param {string} [token]
  * @param {string} [caFile]
  * @returns {Config}
  */
-export function loadConfig(target, token, caFile) {
+function loadTarget(target, token, caFile) {
   if (typeof target !== "string") return checked(target, token, caFile, false);
   if (target.includes("://")) return checked(target.split(","), token, caFile, false);
   if (["context.yaml", "https.json"].includes(basename(target))) target = dirname(target);
-  let file;
+  let file, tokenFile;
   try {
     file = JSON.parse(readFileSync(resolve(target, "https.json"), "utf8"));
-    if (file.tokenFile) token ??= readFileSync(resolve(target, file.tokenFile), "latin1");
+    if (file.tokenFile) token ??= readFileSync((tokenFile = resolve(target, file.tokenFile)), "latin1");
     if (file.caFile) caFile ??= resolve(target, file.caFile);
   } catch (error) {
     throw new WeidaError(
@@ -28,7 +47,7 @@ export function loadConfig(target, token, caFile) {
         "Pass https://HOST:PORT, or the folder from `weida client add`; with `weida dev`, pass the URL it prints",
     );
   }
-  return checked(file.urls, token, caFile, true);
+  return { ...checked(file.urls, token, caFile, true), tokenFile };
 }
 
 /**
@@ -41,7 +60,7 @@ export function loadConfig(target, token, caFile) {
 function checked(urls, token, caFile, followsMembers) {
   if (!Array.isArray(urls) || urls.length === 0) throw new WeidaError("the client needs the URL of at least one node");
   token = token?.trim();
-  if (token !== undefined && !/^[!-~]+$/.test(token)) {
+  if (token !== undefined && !isToken(token)) {
     throw new WeidaError("the token is empty, or has a character that is not visible ASCII");
   }
   const ca = caFile === undefined ? undefined : readCertificates(caFile);
@@ -68,4 +87,17 @@ function checkedUrl(url) {
     throw new WeidaError(`${JSON.stringify(url)} is not a URL such as https://HOST:PORT`);
   }
   return url.replace(/\/+$/, "");
+}
+
+/**
+ * The error does not quote the URL, which may have a password.
+ * @param {string} text
+ */
+function checkedProxy(text) {
+  const url = URL.canParse(text) ? new URL(text) : undefined;
+  if (url?.protocol !== "http:" || url.pathname !== "/" || url.search) {
+    throw new WeidaError("the proxy is not a URL such as http://HOST:PORT or http://USER:PASSWORD@HOST:PORT");
+  }
+  const login = Buffer.from(unescape(`${url.username}:${url.password}`)).toString("base64");
+  return { uri: url.origin, token: url.username || url.password ? `Basic ${login}` : undefined };
 }

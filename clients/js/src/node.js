@@ -1,10 +1,12 @@
 // One request to one node.
 /** @import { Config } from "./config.js" */
+/** @import { Names } from "./names.js" */
 import { setTimeout as sleep } from "node:timers/promises";
-import { Pool } from "undici";
+import { Pool, ProxyAgent } from "undici";
 
 /**
  * @typedef {Record<string, any>} Json
+ * @typedef {"token" | "certificate" | "proxy"} Denial
  * @typedef {object} Request
  * @property {"GET" | "POST"} method
  * @property {string} path
@@ -24,6 +26,8 @@ const PROBE_STEP_MS = 250;
 const PROBE_STEPS = 8;
 // Other nodes are preferred to a silent one for this long, even if they fail.
 const SILENT_PENALTY_MS = 10_000;
+// A request gives up sooner. This only closes the connection to a proxy that does not answer.
+const TUNNEL_TIMEOUT_MS = 10_000;
 const TIMER_MAX_MS = 2 ** 31 - 1;
 const CERTIFICATE_ERROR = /CERT|^UNABLE_TO_|^INVALID_(CA|PURPOSE)$|^PATH_LENGTH|^HOSTNAME_MISMATCH$|^UNSPECIFIED$/;
 
@@ -31,7 +35,7 @@ const CERTIFICATE_ERROR = /CERT|^UNABLE_TO_|^INVALID_(CA|PURPOSE)$|^PATH_LENGTH|
 export class Failure extends Error {
   /**
    * @param {string} detail
-   * @param {{ code?: string, temporary?: boolean, uncertain?: boolean, denied?: "token" | "certificate" }} facts
+   * @param {{ code?: string, temporary?: boolean, uncertain?: boolean, denied?: Denial }} facts
    */
   constructor(detail, { code = "", temporary = true, uncertain = false, denied } = {}) {
     super(detail);
@@ -51,6 +55,26 @@ export function asFailure(error) {
   throw error;
 }
 
+/**
+ * Returns the connections to a node.
+ * @param {string} origin
+ * @param {Config} config
+ * @param {Names} names
+ * @returns {import("undici").Dispatcher}
+ */
+function connections(origin, { ca, proxy }, { lookup }) {
+  const timeouts = { headersTimeout: IDLE_TIMEOUT_MS, bodyTimeout: IDLE_TIMEOUT_MS };
+  const connect = { ca, lookup, timeout: CONNECT_TIMEOUT_MS };
+  if (!proxy) return new Pool(origin, { connect, ...timeouts });
+  return new ProxyAgent({
+    ...proxy,
+    ...timeouts,
+    requestTls: connect,
+    proxyTls: connect,
+    clientFactory: (url, options) => new Pool(url, { ...options, headersTimeout: TUNNEL_TIMEOUT_MS }),
+  });
+}
+
 export class Node {
   failedAt = 0;
   /** @type {"usable" | "unreachable" | "denied"} */
@@ -59,23 +83,20 @@ export class Node {
   /** @type {Promise<boolean> | undefined} */
   #probe;
   #pool;
+  #origin;
   #prefix;
-  #headers;
 
   /**
    * @param {string} url
    * @param {Config} config
+   * @param {Names} names
    */
-  constructor(url, { token, ca }) {
+  constructor(url, config, names) {
     const { origin, pathname } = new URL(url);
     this.url = url;
+    this.#origin = origin;
     this.#prefix = pathname.replace(/\/$/, "");
-    this.#headers = { "x-weida": "1", ...(token && { authorization: `Bearer ${token}` }) };
-    this.#pool = new Pool(origin, {
-      connect: { ca, timeout: CONNECT_TIMEOUT_MS },
-      headersTimeout: IDLE_TIMEOUT_MS,
-      bodyTimeout: IDLE_TIMEOUT_MS,
-    });
+    this.#pool = connections(origin, config, names);
   }
 
   close() {
@@ -90,14 +111,15 @@ export class Node {
   /**
    * Returns a success, or the results of a batch or a settle. It throws a Failure for anything else.
    * @param {Request} request
+   * @param {string | undefined} token
    * @param {number} timeoutMs
    */
-  async send(request, timeoutMs) {
-    const exchange = this.#start(request);
+  async send(request, token, timeoutMs) {
+    const exchange = this.#start(request, token);
     const limit = setTimeout(exchange.expire, Math.min(timeoutMs, TIMER_MAX_MS));
     let ended = false;
     const watch = async () => {
-      const silent = await this.#isSilent();
+      const silent = await this.#isSilent(token);
       if (ended) return;
       if (silent) exchange.expire();
       else watching = setTimeout(watch, PROBE_AFTER_MS);
@@ -123,8 +145,10 @@ export class Node {
   /**
    * Starts a request. It uses dispatch, which alone tells whether a failed request was sent.
    * @param {Request} request
+   * @param {string | undefined} token
    */
-  #start({ method, path, query, body, headers }) {
+  #start({ method, path, query, body, headers: own }, token) {
+    const headers = { "x-weida": "1", ...(token && { authorization: `Bearer ${token}` }), ...own };
     /** @type {import("undici").Dispatcher.DispatchController | undefined} */
     let controller;
     /** @type {Error | undefined} */
@@ -140,7 +164,7 @@ export class Node {
       let status = 0;
       /** @type {Buffer[]} */
       const chunks = [];
-      const options = { method, path: this.#prefix + path, query, body, headers: { ...this.#headers, ...headers } };
+      const options = { origin: this.#origin, method, path: this.#prefix + path, query, body, headers };
       this.#pool.dispatch(options, {
         onRequestStart: (started) => (timeout ? started.abort(timeout) : (controller = started)),
         onResponseStart: (_, statusCode) => (status = statusCode),
@@ -156,8 +180,14 @@ export class Node {
    * @param {Error & { code?: string }} error
    * @param {boolean} uncertain
    */
-  #explain({ code = "", message }, uncertain) {
+  #explain(error, uncertain) {
+    const { code = "", message } = error.code === "UND_ERR_PRX_TLS" ? /** @type {typeof error} */ (error.cause) : error;
     this.state = "unreachable";
+    const [, status] = /^Proxy response \((\d+)\)/.exec(message) ?? []; // undici has no field for it
+    if (status) {
+      const denied = ["403", "407"].includes(status) ? "proxy" : undefined;
+      return new Failure(`the proxy answered with status ${status} for ${this.url}`, { denied });
+    }
     if (CERTIFICATE_ERROR.test(code)) {
       return new Failure(`the certificate of ${this.url} is not trusted: ${message}`, { denied: "certificate" });
     }
@@ -172,14 +202,18 @@ export class Node {
     return this.#answeredAt > performance.now() - PROBE_AFTER_MS;
   }
 
-  async #isSilent() {
+  /** @param {string | undefined} token */
+  async #isSilent(token) {
     if (this.#answeredLately()) return false;
-    return (this.#probe ??= this.#probeTimesOut().finally(() => (this.#probe = undefined)));
+    return (this.#probe ??= this.#probeTimesOut(token).finally(() => (this.#probe = undefined)));
   }
 
-  /** Only a timeout counts. A node that refuses connections may still be finishing its requests. */
-  async #probeTimesOut() {
-    const probe = this.#start({ method: "GET", path: "/v1/members" });
+  /**
+   * Only a timeout counts. A node that refuses connections may still be finishing its requests.
+   * @param {string | undefined} token
+   */
+  async #probeTimesOut(token) {
+    const probe = this.#start({ method: "GET", path: "/v1/members" }, token);
     let pending = true;
     probe.response.then(
       () => {

@@ -5,6 +5,8 @@ export interface ClientOptions {
   token?: string;
   /** The path of the certificates to trust. The default is the folder's `ca.pem`, or Node's roots. */
   caFile?: string;
+  /** The URL of a forward proxy, such as `http://USER:PASSWORD@HOST:PORT`. */
+  proxy?: string;
   /** Gets failed attempts of handlers, outages and lost leases. The default is `console`. */
   logger?: Logger;
 }
@@ -94,6 +96,8 @@ export interface Job {
   /** The exchange that the message was published to, or an empty string. */
   exchange: string;
   routingKey: string;
+  /** Is aborted when the lease has ended after `extendLimitMs`. Every job of a worker has it. */
+  readonly signal?: AbortSignal;
   /** Throws if the body is not UTF-8. */
   text(): string;
   json(): unknown;
@@ -106,6 +110,8 @@ export interface WorkOptions {
   batch?: number;
   /** The length of a lease, which the worker extends. The default is the queue's ack timeout, or 30,000. */
   ackTimeoutMs?: number;
+  /** How long the lease of a running job is extended. The default, 0, is no limit. If it is negative, none is. */
+  extendLimitMs?: number;
   /** Stops the worker. Without it, SIGINT and SIGTERM do. */
   signal?: AbortSignal;
 }
@@ -144,6 +150,7 @@ export class Client {
   /**
    * Calls `handler` for each message, and accepts the message when the handler's promise resolves. An exception is a
    * failed attempt; see also `Reject` and `RetryAfter`. A handler that blocks the event loop may lose its lease.
+   * Messages that find no free handler within the ack timeout return to the queue.
    *
    * A stopped worker withdraws the messages that it has not begun, waits for the running handlers, and resolves. It
    * rejects with `Refused` at an error that no retry cures.

@@ -1,30 +1,32 @@
-// The worker loop: it receives messages, runs handlers, extends leases and settles.
+// The worker loop: it receives messages, runs handlers, and decides which leases to keep.
 /** @import * as api from "./weida.js" */
 /** @import { Cluster } from "./cluster.js" */
 /** @import { Json, Request } from "./node.js" */
-import { setTimeout as sleep } from "node:timers/promises";
-import { queuePath, retryPause } from "./cluster.js";
-import { Indeterminate, Refused, Reject, RetryAfter } from "./errors.js";
-import { asFailure, Failure } from "./node.js";
+import { queuePath } from "./cluster.js";
+import { Refused, Reject, RetryAfter } from "./errors.js";
+import { Condition, Leases, Retries, SETTLE_MAX } from "./leases.js";
+import { asFailure } from "./node.js";
 import { formatDuration, milliseconds, parseDuration, refuseUnknown } from "./values.js";
 
 const RECEIVE_MAX = 256;
-const SETTLE_MAX = 1000;
 const DEFAULT_ACK_TIMEOUT_MS = 30_000;
 // A stopping worker waits for its receive. If it left, an answer on its way would cost the messages an attempt.
 const RECEIVE_WAIT_MS = 2000;
-const SETTLE_TIMEOUT_MIN_MS = 1000;
-const SETTLE_TIMEOUT_MAX_MS = 5000;
-// How long a stopping worker tries to store its last settlements.
-const FLUSH_TIMEOUT_MS = 30_000;
-const EXTEND_EVERY_MAX_MS = 3600_000; // a timer takes at most 24 days
+// How often a worker looks at the times of its leases, unless they are very short.
+const LEASE_POLL_MS = 50;
 
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /** @implements {api.Job} */
 class Job {
-  /** @param {Json} message */
-  constructor({ body, bodyBase64, headers, headersBase64 = {}, offset, attempt, ...routing }) {
+  #interrupt;
+
+  /**
+   * @param {Json} message
+   * @param {AbortController} interrupt
+   */
+  constructor({ body, bodyBase64, headers, headersBase64 = {}, offset, attempt, ...routing }, interrupt) {
+    this.#interrupt = interrupt;
     this.body = body === undefined ? Buffer.from(bodyBase64, "base64") : Buffer.from(body);
     this.headers = headers;
     this.binaryHeaders = Object.fromEntries(
@@ -37,6 +39,10 @@ class Job {
     this.routingKey = routing.routingKey ?? "";
   }
 
+  get signal() {
+    return this.#interrupt.signal;
+  }
+
   text() {
     return utf8.decode(this.body);
   }
@@ -46,151 +52,7 @@ class Job {
   }
 }
 
-/**
- * Leaves time to try another node before a lease ends. It grows with failures, because all nodes may be slow.
- * @param {number} ackTimeoutMs
- * @param {number} failures
- */
-function settleTimeoutMs(ackTimeoutMs, failures) {
-  return Math.min(Math.max(ackTimeoutMs / 4, SETTLE_TIMEOUT_MIN_MS) * 2 ** failures, SETTLE_TIMEOUT_MAX_MS);
-}
-
-/** Paces the attempts of a request that is repeated without a limit, and reports an outage. */
-class Retries {
-  failures = 0;
-  #warn;
-
-  /** @param {(text: string) => void} warn */
-  constructor(warn) {
-    this.#warn = warn;
-  }
-
-  /** @param {unknown} error */
-  async pause(error) {
-    const { message, code, temporary } = asFailure(error);
-    if (!temporary) throw new Refused(message, { code });
-    if (++this.failures % 60 === 5) this.#warn(`trying again: ${message}`);
-    await sleep(retryPause(this.failures));
-  }
-}
-
-/** Lets the loops of a worker wait for a change of its state. */
-class Condition {
-  /** @type {((value?: unknown) => void)[]} */
-  #waiting = [];
-
-  notify = () => {
-    for (const resolve of this.#waiting.splice(0)) resolve();
-  };
-
-  /** @param {() => unknown} holds */
-  async until(holds) {
-    while (!holds()) await new Promise((resolve) => this.#waiting.push(resolve));
-  }
-}
-
-/** Stores the settlements and extensions of a worker's messages. */
-class Leases {
-  /** @type {Set<string>} The receipts that are neither settled nor lost. */
-  held = new Set();
-  /** @type {Map<string, Json>} By receipt. A settlement stays here until a node has answered it. */
-  unsent = new Map();
-  #cluster;
-  #path;
-  #changed;
-  #warn;
-  #canWithdraw = true;
-  #flushUntil = Infinity;
-
-  /**
-   * @param {Cluster} cluster
-   * @param {string} queue
-   * @param {Condition} changed
-   * @param {(text: string) => void} warn
-   */
-  constructor(cluster, queue, changed, warn) {
-    this.#cluster = cluster;
-    this.#path = `${queuePath(queue)}/messages/settle`;
-    this.#changed = changed;
-    this.#warn = warn;
-  }
-
-  /**
-   * @param {string} receipt
-   * @param {"accept" | "release" | "reject" | "withdraw" | "extend"} verb
-   * @param {{ delay?: string, ackTimeout?: string }} [fields]
-   */
-  settle(receipt, verb, fields) {
-    if (!this.held.has(receipt)) return;
-    if (verb !== "extend") this.held.delete(receipt);
-    this.unsent.set(receipt, { receipt, verb, ...fields });
-    this.#changed.notify();
-  }
-
-  /** Makes run return once the settlements are stored. */
-  finish() {
-    this.#flushUntil = performance.now() + FLUSH_TIMEOUT_MS;
-    this.#changed.notify();
-  }
-
-  /** @param {number} ackTimeoutMs */
-  async run(ackTimeoutMs) {
-    const retries = new Retries(this.#warn);
-    for (;;) {
-      await this.#changed.until(() => this.unsent.size > 0 || this.#flushUntil < Infinity);
-      if (this.unsent.size === 0) return;
-      if (performance.now() > this.#flushUntil) {
-        const count = this.unsent.size;
-        throw new Indeterminate(`no node has confirmed the last ${count} settlements, so their messages may return`);
-      }
-      try {
-        const batch = [...this.unsent.values()].slice(0, SETTLE_MAX);
-        await this.#send(batch, settleTimeoutMs(ackTimeoutMs, retries.failures));
-        retries.failures = 0;
-      } catch (error) {
-        await retries.pause(error);
-      }
-      this.#changed.notify();
-    }
-  }
-
-  /**
-   * @param {Json[]} batch
-   * @param {number} timeoutMs
-   */
-  async #send(batch, timeoutMs) {
-    const withdraws = batch.filter(({ verb }) => verb === "withdraw");
-    if (!this.#canWithdraw) for (const settlement of withdraws) settlement.verb = "release";
-    const [node, body] = [this.#cluster.pick(), JSON.stringify({ settlements: batch })];
-    let answer;
-    try {
-      answer = await this.#cluster.send(node, { method: "POST", path: this.#path, body }, timeoutMs);
-    } catch (error) {
-      const { code } = asFailure(error);
-      if (withdraws.length === 0 || !this.#canWithdraw || !["E5009", "E1020"].includes(code)) throw error;
-      this.#warn("the cluster cannot withdraw messages, so each of them loses an attempt");
-      this.#canWithdraw = false;
-      return;
-    }
-    let again;
-    for (const [i, settlement] of batch.entries()) {
-      const { outcome, code, detail, offset } = answer.results[i];
-      if (outcome === "indeterminate" || /^E[24]/.test(code)) {
-        again = new Failure(detail, { code });
-        continue;
-      }
-      if (this.unsent.get(settlement.receipt) === settlement) this.unsent.delete(settlement.receipt);
-      if (outcome !== "ok") {
-        this.held.delete(settlement.receipt);
-        this.#warn(`the ${settlement.verb} of offset ${offset} had no effect: ${detail}`);
-      }
-    }
-    if (again) {
-      node.avoid();
-      throw again;
-    }
-  }
-}
+/** @typedef {{ offset: number, extendUntil: number, leaseEnd: number, interrupt: AbortController }} Running */
 
 export class Worker {
   #cluster;
@@ -200,11 +62,15 @@ export class Worker {
   #concurrency;
   #batch;
   #ackTimeoutMs;
+  #extendLimitMs;
   #leases;
   #hasBackoff = false;
-  /** @type {Json[]} The messages that are received, and not begun. */
+  /** @type {Json[]} The messages that are received, and not begun. They are all from one receive. */
   #waiting = [];
-  #running = 0;
+  #receivedAt = 0;
+  #extendedAt = 0;
+  /** @type {Map<string, Running>} By receipt. */
+  #running = new Map();
   #stopping = false;
   #changed = new Condition();
 
@@ -215,7 +81,8 @@ export class Worker {
    * @param {(job: api.Job) => unknown} handler
    * @param {Omit<api.WorkOptions, "signal">} options
    */
-  constructor(cluster, logger, queue, handler, { concurrency = 1, batch = 1, ackTimeoutMs = 0, ...unknown }) {
+  constructor(cluster, logger, queue, handler, options) {
+    const { concurrency = 1, batch = 1, ackTimeoutMs = 0, extendLimitMs = 0, ...unknown } = options;
     refuseUnknown(unknown);
     if (typeof handler !== "function") throw new TypeError("the handler must be a function");
     if (!Number.isInteger(concurrency) || concurrency < 1) {
@@ -231,6 +98,7 @@ export class Worker {
     this.#concurrency = concurrency;
     this.#batch = batch;
     this.#ackTimeoutMs = milliseconds("ackTimeoutMs", ackTimeoutMs);
+    this.#extendLimitMs = extendLimitMs < 0 ? 0 : milliseconds("extendLimitMs", extendLimitMs) || Infinity;
     this.#leases = new Leases(cluster, queue, this.#changed, this.#warn);
   }
 
@@ -247,15 +115,13 @@ export class Worker {
   async run(signal) {
     if (signal.aborted) return;
     signal.addEventListener("abort", this.#stop);
-    let extending;
+    let keeping;
     try {
       await this.#readPolicy();
-      const extension = { ackTimeout: formatDuration(this.#ackTimeoutMs) };
-      const extend = () => this.#leases.held.forEach((receipt) => this.#leases.settle(receipt, "extend", extension));
-      extending = setInterval(extend, Math.min(this.#ackTimeoutMs / 3, EXTEND_EVERY_MAX_MS));
+      keeping = setInterval(() => this.#keepLeases(), Math.min(LEASE_POLL_MS, this.#ackTimeoutMs / 6));
       const receiving = this.#receive().finally(async () => {
         this.#stop();
-        await this.#changed.until(() => this.#running === 0);
+        await this.#changed.until(() => this.#running.size === 0);
         this.#leases.finish();
       });
       const settling = this.#leases.run(this.#ackTimeoutMs).finally(this.#stop);
@@ -263,7 +129,7 @@ export class Worker {
         if (loop.status === "rejected") throw loop.reason;
       }
     } finally {
-      clearInterval(extending);
+      clearInterval(keeping);
       signal.removeEventListener("abort", this.#stop);
     }
   }
@@ -290,7 +156,7 @@ export class Worker {
     const retries = new Retries(this.#warn);
     const path = `${queuePath(this.#queue)}/messages/receive`;
     const times = { wait: formatDuration(RECEIVE_WAIT_MS), ackTimeout: formatDuration(this.#ackTimeoutMs) };
-    const free = () => this.#concurrency - this.#running;
+    const free = () => this.#concurrency - this.#running.size;
     for (;;) {
       await this.#changed.until(() => this.#stopping || (free() > 0 && this.#leases.unsent.size <= SETTLE_MAX));
       if (this.#stopping) return;
@@ -303,6 +169,7 @@ export class Worker {
           this.#waiting.push(message);
         }
         retries.failures = 0;
+        this.#receivedAt = performance.now();
       } catch (error) {
         await retries.pause(error);
       }
@@ -312,11 +179,49 @@ export class Worker {
 
   /** Starts a handler for each waiting message while there is room. A stopping worker withdraws them instead. */
   #dispatch() {
-    while (this.#stopping || this.#running < this.#concurrency) {
+    if (this.#stopping) this.#withdrawWaiting();
+    while (this.#running.size < this.#concurrency) {
       const message = this.#waiting.shift();
       if (!message) return;
-      if (this.#stopping) this.#leases.settle(message.receipt, "withdraw");
-      else if (this.#leases.held.has(message.receipt)) void this.#handle(message);
+      if (this.#leases.held.has(message.receipt)) void this.#handle(message);
+    }
+  }
+
+  #withdrawWaiting() {
+    for (const { receipt } of this.#waiting.splice(0)) this.#leases.settle(receipt, "withdraw");
+  }
+
+  #keepLeases() {
+    const [now, count] = [performance.now(), this.#waiting.length];
+    // A cluster without keys cannot withdraw either, and a release would cost the messages an attempt.
+    if (count > 0 && now > this.#receivedAt + this.#ackTimeoutMs && this.#cluster.hasKeys) {
+      this.#withdrawWaiting();
+      const time = `${this.#ackTimeoutMs / 1000} s`;
+      this.#warn(`${count} messages return to the queue, because no handler became free for them in ${time}`);
+    }
+    if (now > this.#extendedAt + this.#ackTimeoutMs / 3) this.#extend(now);
+    if (this.#extendLimitMs < Infinity) this.#interruptOverdue(now);
+  }
+
+  /** @param {number} now */
+  #extend(now) {
+    const extension = { ackTimeout: formatDuration(this.#ackTimeoutMs) };
+    this.#extendedAt = now;
+    for (const [receipt, running] of this.#running) {
+      if (now >= running.extendUntil) continue;
+      running.leaseEnd = now + this.#ackTimeoutMs;
+      this.#leases.settle(receipt, "extend", extension);
+    }
+    for (const { receipt } of this.#waiting) this.#leases.settle(receipt, "extend", extension);
+  }
+
+  /** @param {number} now */
+  #interruptOverdue(now) {
+    for (const { offset, extendUntil, leaseEnd, interrupt } of this.#running.values()) {
+      if (now <= Math.max(extendUntil, leaseEnd) || interrupt.signal.aborted) continue;
+      const text = `the lease of offset ${offset} has ended, because its handler has passed extendLimitMs`;
+      this.#warn(text);
+      interrupt.abort(new Error(text));
     }
   }
 
@@ -324,9 +229,11 @@ export class Worker {
   async #handle(message) {
     const { receipt, attempt, offset } = message;
     const handler = this.#handler;
-    this.#running++;
+    const interrupt = new AbortController();
+    const leaseEnd = Math.max(this.#receivedAt, this.#extendedAt) + this.#ackTimeoutMs;
+    this.#running.set(receipt, { offset, extendUntil: performance.now() + this.#extendLimitMs, leaseEnd, interrupt });
     try {
-      await (async () => handler(new Job(message)))(); // a synchronous throw must not call dispatch recursively
+      await (async () => handler(new Job(message, interrupt)))(); // a synchronous throw must not dispatch recursively
       this.#leases.settle(receipt, "accept");
     } catch (error) {
       if (error instanceof Reject) {
@@ -341,7 +248,7 @@ export class Worker {
         this.#logger.error(`weida: queue ${queue}: attempt ${attempt} of offset ${offset} failed:`, error);
       }
     } finally {
-      this.#running--;
+      this.#running.delete(receipt);
       this.#dispatch();
       this.#changed.notify();
     }

@@ -1,6 +1,11 @@
 // Tests of what only JavaScript has. TestPrograms runs them beside the context folder shop, with the queue node.
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import { closeSync, openSync } from "node:fs";
+import { open } from "node:fs/promises";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { inspect } from "node:util";
 import { Client } from "../src/index.js";
 import { Failure } from "../src/node.js";
@@ -66,4 +71,32 @@ test("a settle leaves time for a retry within the lease", async () => {
   const worker = new Worker(cluster, console, QUEUE, () => stop.abort(), { ackTimeoutMs: 6000 });
   await assert.rejects(worker.run(stop.signal), /slow/);
   assert.deepEqual(timeouts, [1500, 3000, 5000, 5000]);
+});
+
+test("a new connection needs none of Node's threads, which handlers may fill", async () => {
+  const client = new Client("shop");
+  await client.publish("orders", "x");
+  execFileSync("mkfifo", ["pipe"]);
+  const readers = Array.from({ length: 64 }, () => open("pipe")); // each holds a thread until there is a writer
+  let connections = 0;
+  const count = () => connections++;
+  subscribe("undici:client:connected", count);
+  try {
+    await Promise.all(Array.from({ length: 8 }, () => client.publish("orders", "x")));
+    assert.ok(connections > 0);
+  } finally {
+    unsubscribe("undici:client:connected", count);
+    const writer = openSync("pipe", "r+");
+    for (const reader of await Promise.all(readers)) await reader.close();
+    closeSync(writer);
+  }
+});
+
+test("the signal of a job is aborted when its lease ends after the limit", async () => {
+  const [attempts, stop] = [[], new AbortController()];
+  const client = new Client("shop", { logger: { warn() {}, error() {} } });
+  await client.publish(QUEUE, "x");
+  const hangOnce = (job) => (attempts.push(job.attempt) === 1 ? sleep(3600_000, null, job) : stop.abort());
+  await client.work(QUEUE, hangOnce, { ackTimeoutMs: 2000, extendLimitMs: -1, signal: stop.signal });
+  assert.deepEqual(attempts, [1, 2]);
 });

@@ -1,35 +1,58 @@
-"""Runs the commands of internal/testbed/driver on the client. The argument is "blocking" or "asyncio"."""
+"""Runs the commands of internal/testbed/driver on the client. The argument is one of its forms."""
+
+import sys
+
+if sys.argv[1] == "gevent":
+    import gevent.fileobject
+    import gevent.monkey
+
+    gevent.monkey.patch_all()
 
 import asyncio
 import base64
+import contextlib
 import itertools
 import json
 import logging
+import multiprocessing
+import os
 import queue
-import sys
 import threading
+import time
 import traceback
-from concurrent.futures import Future
+import warnings
+from concurrent.futures import Future, ThreadPoolExecutor
 
 import weida
 
-BLOCKING = sys.argv[1] == "blocking"
+FORM = sys.argv[1]
+BLOCKING = FORM != "asyncio"
 NAMES = {
     "caFile": "ca_file",
     "routingKey": "routing_key",
     "allowUnroutable": "allow_unroutable",
     "ackTimeoutMs": "ack_timeout",
+    "extendLimitMs": "extend_limit",
     **{name + "Ms": name for name in ("delay", "ttl", "within", "timeout")},
 }
 
 clients, stops, verdicts = {}, {}, {}
 job_numbers = itertools.count(1)
 printing = threading.Lock()
+# A child process closes sys.stdin and flushes sys.stdout, whose locks another thread may have held at the fork.
+commands = gevent.fileobject.FileObjectPosix(0, "rb") if FORM == "gevent" else os.fdopen(0, "rb", closefd=False)
+events = os.fdopen(1, "w", closefd=False)
 
 
 def emit(**event):
     with printing:
-        print(json.dumps(event), flush=True)
+        print(json.dumps(event), file=events, flush=True)
+
+
+def use_children() -> None:
+    """A pool ends its children with SIGTERM."""
+    with multiprocessing.get_context("fork").Pool(1) as pool:
+        pool.apply_async(time.sleep, [3600])
 
 
 def arguments(options):
@@ -85,10 +108,12 @@ def start(command):
     messages = [to_message(fields) for fields in command.get("messages", [])]
 
     def handle(job):
+        if FORM == "forking":
+            use_children()
         conclude(announce(command["id"], job).result())
 
     async def handle_async(job):
-        conclude(await asyncio.wrap_future(announce(command["id"], job)))
+        conclude(await asyncio.shield(asyncio.wrap_future(announce(command["id"], job))))
 
     match command["op"]:
         case "connect":
@@ -112,6 +137,8 @@ def run(command):
         result = start(command)
     except Exception as error:
         result = error
+    with contextlib.suppress(RuntimeError):
+        result = AssertionError(f"the blocking client runs {asyncio.get_running_loop()}")  # Django would refuse queries
     emit(id=command["id"], result=describe(result))
 
 
@@ -126,7 +153,7 @@ async def run_async(command):
 
 
 def read(dispatch):
-    for line in sys.stdin:
+    for line in commands:
         command = json.loads(line)
         if command["op"] == "finish":
             verdicts.pop(command["number"]).set_result(command["verdict"])
@@ -153,9 +180,11 @@ def main():
 
 async def main_async():
     loop = asyncio.get_running_loop()
+    loop.set_default_executor(ThreadPoolExecutor(1))  # the next line fills it, as busy handlers would
     await asyncio.to_thread(read, lambda command: asyncio.run_coroutine_threadsafe(run_async(command), loop))
 
 
+warnings.filterwarnings("ignore", "This process .* is multi-threaded")
 logging.basicConfig(level=logging.INFO)
 logging.getLogger("weida").setLevel(logging.DEBUG)
 if BLOCKING:

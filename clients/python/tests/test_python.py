@@ -2,19 +2,30 @@
 
 import asyncio
 import contextlib
+import multiprocessing
 import os
 import pickle
+import random
 import signal
+import socket
+import subprocess
+import sys
 import threading
+import time
 import unittest
 from datetime import timedelta
 from unittest import mock
 
 import weida
+from weida._async_runtime import AsyncRuntime
+from weida._leases import Leases
 from weida._node import Failure
-from weida._worker import Leases
 
 QUEUE = "python"
+
+
+def run_program(source: str) -> None:
+    subprocess.run([sys.executable, "-c", source], check=True, timeout=120)
 
 
 class Blocking(unittest.TestCase):
@@ -51,6 +62,80 @@ class Blocking(unittest.TestCase):
                 os._exit(1)
         self.assertEqual(os.waitpid(pid, 0)[1], 0)
         self.assertEqual([self.receive()[0].text for _ in range(2)], ["parent", "child"])
+
+    def test_signal_ends_a_child_of_a_handler_at_once(self) -> None:
+        statuses = []
+
+        def handle(_: weida.Job) -> None:
+            for _ in range(10):
+                child = multiprocessing.get_context("fork").Process(target=time.sleep, args=[20])
+                child.start()
+                child.terminate()
+                child.join()
+                statuses.append(child.exitcode)
+            signal.raise_signal(signal.SIGTERM)
+
+        self.client.publish(QUEUE, "x")
+        self.client.work(QUEUE, handle)
+        self.assertEqual(statuses, [-signal.SIGTERM] * 10)
+
+    def test_child_that_exits_in_a_handler_leaves_the_job_to_its_parent(self) -> None:
+        run_program("""
+import os, signal, sys, weida
+def handle(job):
+    if (child := os.fork()) == 0:
+        sys.exit(3)
+    assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 3 and job.attempt == 1
+    signal.raise_signal(signal.SIGTERM)
+client = weida.Client("shop")
+client.publish("python", "x")
+client.work("python", handle)
+""")
+
+    def test_signal_handler_that_the_program_sets_meanwhile_stays(self) -> None:
+        def handle(_: weida.Job) -> None:
+            signal.signal(signal.SIGTERM, signal.SIG_IGN)
+            signal.raise_signal(signal.SIGINT)
+
+        self.addCleanup(signal.signal, signal.SIGTERM, signal.getsignal(signal.SIGTERM))
+        self.client.publish(QUEUE, "x")
+        self.client.work(QUEUE, handle)
+        self.assertIs(signal.getsignal(signal.SIGTERM), signal.SIG_IGN)
+
+    def test_client_from_before_the_patches_of_gevent_publishes_in_greenlets(self) -> None:
+        run_program("""
+import weida
+client = weida.Client("shop")
+import gevent.monkey
+gevent.monkey.patch_all()
+gevent.joinall([gevent.spawn(client.publish, "orders", "x") for _ in range(21)], raise_error=True)
+""")
+
+    def test_exit_handler_publishes(self) -> None:
+        run_program('import atexit, weida; atexit.register(weida.Client("shop").publish, "python", "last")')
+        self.assertEqual(self.receive()[0].text, "last")
+
+    def test_random_numbers_of_the_program_stay_the_same(self) -> None:
+        before = random.getstate()
+        with socket.socket() as unused:
+            unused.bind(("127.0.0.1", 0))
+            with weida.Client(f"http://127.0.0.1:{unused.getsockname()[1]}") as client:
+                self.assertRaises(weida.Refused, client.publish, QUEUE, "x", timeout=0.1)
+        self.assertEqual(random.getstate(), before)
+
+    @mock.patch("weida._http.KEEP_ALIVE", 0)
+    def test_name_that_no_longer_resolves_keeps_its_address(self) -> None:
+        def resolve(host: str, *others: object, **named: object) -> object:
+            if host == "localhost":
+                failed.set()
+                raise socket.gaierror("the name server is down")
+            return real(host, *others, **named)
+
+        real, failed = socket.getaddrinfo, threading.Event()
+        self.client.publish("orders", "x")
+        with mock.patch("socket.getaddrinfo", resolve):
+            self.client.publish("orders", "y")
+            self.assertTrue(failed.wait(60))
 
     def test_exit_in_a_handler_releases_the_job_and_restores_the_signals(self):
         def leave(_):
@@ -123,11 +208,27 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
             await client.work(QUEUE, count, stop=stop)
         self.assertEqual(attempts, {"running": 2, "waiting": 1})
 
+    async def test_handler_is_cancelled_when_its_lease_ends_after_the_limit(self) -> None:
+        stop, attempts = asyncio.Event(), []
+
+        async def hang_once(job: weida.Job) -> None:
+            attempts.append(job.attempt)
+            if len(attempts) == 1:
+                await asyncio.Future()
+            stop.set()
+
+        async with weida.AsyncClient("shop") as client:
+            await client.publish(QUEUE, "x")
+            with self.assertLogs("weida"):
+                await client.work(QUEUE, hang_once, ack_timeout=2, extend_limit=timedelta(seconds=-1), stop=stop)
+        self.assertEqual(attempts, [1, 2])
+
     async def test_settle_leaves_time_for_a_retry_within_the_lease(self):
         cluster = mock.Mock(send=mock.AsyncMock(side_effect=[Failure("slow")] * 3 + [Failure("end", temporary=False)]))
-        leases = Leases(cluster, QUEUE)
+        cluster.runtime = AsyncRuntime()
+        leases = Leases(cluster, QUEUE, cluster.runtime.condition())
         leases.held.add("receipt")
         leases.settle("receipt", "extend")
         with self.assertRaises(weida.Refused):
-            await leases.send_forever(6, asyncio.Event())
+            await leases.run(6)
         self.assertEqual([call.args[2] for call in cluster.send.call_args_list], [1.5, 3, 5, 5])

@@ -7,14 +7,16 @@ import (
 
 // Options are those of all calls, under their names in JavaScript.
 type Options struct {
-	Token        string `json:"token,omitzero"`
-	CAFile       string `json:"caFile,omitzero"`
-	Want         string `json:"want,omitzero"`
-	WithinMS     int    `json:"withinMs,omitzero"`
-	TimeoutMS    int    `json:"timeoutMs,omitzero"`
-	Concurrency  int    `json:"concurrency,omitzero"`
-	Batch        int    `json:"batch,omitzero"`
-	AckTimeoutMS int    `json:"ackTimeoutMs,omitzero"`
+	Token         string `json:"token,omitzero"`
+	CAFile        string `json:"caFile,omitzero"`
+	Proxy         string `json:"proxy,omitzero"`
+	Want          string `json:"want,omitzero"`
+	WithinMS      int    `json:"withinMs,omitzero"`
+	TimeoutMS     int    `json:"timeoutMs,omitzero"`
+	Concurrency   int    `json:"concurrency,omitzero"`
+	Batch         int    `json:"batch,omitzero"`
+	AckTimeoutMS  int    `json:"ackTimeoutMs,omitzero"`
+	ExtendLimitMS int    `json:"extendLimitMs,omitzero"`
 
 	AllowUnroutable bool `json:"allowUnroutable,omitzero"`
 }

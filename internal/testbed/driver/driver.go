@@ -25,14 +25,20 @@ const (
 	Node     Form = "node"
 )
 
-// Forms lists all forms.
+// The form Blocking in two kinds of program.
+const (
+	Gevent  Form = "gevent"  // gevent has replaced the threads and sockets
+	Forking Form = "forking" // each handler starts and ends a pool of child processes
+)
+
+// Forms lists the three ways to use a package.
 var Forms = []Form{Blocking, Asyncio, Node}
 
 // Need skips a test unless the packages' dependencies are said to be installed.
 func Need(t testing.TB) {
 	t.Helper()
 	if os.Getenv("WEIDA_CLIENTS") == "" {
-		t.Skip("needs python3 with httpx, and node after npm ci in clients/js; set WEIDA_CLIENTS=1")
+		t.Skip("needs clients/python/requirements-dev.txt, and npm ci in clients/js; set WEIDA_CLIENTS=1")
 	}
 }
 

@@ -1,22 +1,27 @@
 """The client for asyncio."""
 
-import inspect
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Self
 
+from ._async_handlers import AsyncHandlers
+from ._async_http import AsyncHttp
+from ._async_runtime import AsyncRuntime
 from ._cluster import Cluster
 from ._config import FilePath, Target, load_config
 from ._publish import Exchange, Publication, all_published, only_published
 from ._signals import StopEvent, stop_condition
 from ._values import Body, Duration, Job, Message, Published
-from ._worker import Worker
+from ._worker import Options, Worker
 
 
 class AsyncClient:
     """Is like Client, for the tasks of one event loop."""
 
-    def __init__(self, target: Target, *, token: str | None = None, ca_file: FilePath | None = None) -> None:
-        self._cluster = Cluster(load_config(target, token, ca_file))
+    def __init__(
+        self, target: Target, *, token: str | None = None, ca_file: FilePath | None = None, proxy: str | None = None
+    ) -> None:
+        config = load_config(target, token, ca_file, proxy)
+        self._cluster = Cluster(config, AsyncRuntime(), AsyncHttp(config))
 
     async def publish(
         self,
@@ -93,19 +98,17 @@ class AsyncClient:
         concurrency: int = 1,
         batch: int = 1,
         ack_timeout: Duration | None = None,
+        extend_limit: Duration | None = None,
         stop: StopEvent | None = None,
     ) -> None:
         """Is like Client.work, with a task for each job. A handler that blocks the event loop may lose its lease.
 
-        A cancellation stops the worker too. It also cancels the running handlers, whose attempts have then failed.
+        A cancellation stops the worker too. It also cancels the running handlers, whose attempts have then failed. A
+        handler is also cancelled when its lease has ended after extend_limit.
         """
-
-        async def handle(job: Job) -> None:
-            if inspect.isawaitable(result := handler(job)):
-                await result
-
+        options = Options(concurrency, batch, ack_timeout, extend_limit)
         with stop_condition(stop) as stopped:
-            await Worker(self._cluster, queue, handle, stopped, concurrency, batch, ack_timeout).run()
+            await AsyncHandlers(Worker(self._cluster, queue, options, stopped), handler).work()
 
     async def aclose(self) -> None:
         """Closes the connections. Call it after all other calls have returned."""

@@ -1,6 +1,5 @@
 """The choice of a node for each attempt, and what the client knows of the cluster."""
 
-import asyncio
 import json
 import math
 import random
@@ -10,12 +9,16 @@ from urllib.parse import quote
 from ._config import Config
 from ._http import Http, Request
 from ._node import Failure, Json, Node
+from ._runtime import Runtime, Task
+from ._token import Token
 from ._values import parse_duration
 
 MEMBERS = "/v1/members"
 MEMBERS_MAX_AGE = 10.0
 LOOKUP_TIMEOUT = 10.0
 PUBLISHES_IN_FLIGHT = 32
+
+_random = random.SystemRandom()  # the functions of random would change the sequence of a program that has a seed
 
 
 def queue_path(queue: str) -> str:
@@ -32,66 +35,84 @@ def exchange_path(exchange: str) -> str:
 
 def retry_pause(failures: int) -> float:
     """Returns the pause after some failures in a row. The first ones are short, because the next node may work."""
-    return min(0.01 * 2.0 ** min(failures, 10), 1) * random.uniform(0.5, 1)
+    return min(0.01 * 2.0 ** min(failures, 10), 1) * _random.uniform(0.5, 1)
 
 
 class Cluster:
-    def __init__(self, config: Config) -> None:
+    def __init__(self, config: Config, runtime: Runtime, http: Http) -> None:
+        self.runtime = runtime
         self._config = config
-        self._http = Http(config)
-        self._nodes = [Node(url, self._http) for url in config.urls]
+        self._http = http
+        self._token = Token(config.token, config.token_file)
+        self._nodes = [Node(url, runtime, http) for url in config.urls]
         if config.follows_members:
-            random.shuffle(self._nodes)
-        self.publishing = asyncio.Semaphore(PUBLISHES_IN_FLIGHT)
-        self._has_keys = False
+            _random.shuffle(self._nodes)
+        self.publishing = runtime.semaphore(PUBLISHES_IN_FLIGHT)
+        self.has_keys = False  # and the other features of their cluster version
+        self._closed = False
         self._members_at: float | None = None  # when the members were last asked for; None before the first answer
-        self._lookups: dict[str, asyncio.Task[Json]] = {}  # those in flight, by path
+        self._lookups: dict[str, Task[Json]] = {}  # those in flight, by path
 
     async def close(self) -> None:
-        for task in self._lookups.values():
-            task.cancel()
-        await asyncio.gather(*self._lookups.values(), return_exceptions=True)
+        self._closed = True
         await self._http.close()
+        await self.runtime.close()
 
     def pick(self) -> Node:
         """Returns the node whose last failure is longest ago. The client thus stays with a node while that works."""
+        if self._closed:
+            raise RuntimeError("the client is closed")
         return min(self._nodes, key=lambda node: node.failed_at)
 
     async def send(self, node: Node, request: Request, timeout: float | None) -> Json:
         """Makes one attempt, or raises Failure."""
+        token = self._token.value
         try:
-            answer = await node.send(request, timeout)
+            answer = await node.send(request, token, timeout)
         except Failure as failure:
-            if failure.denied and self._all_deny(failure):
-                failure.temporary = False
+            if failure.denied == "token":
+                failure.temporary = self._may_get_access(token) or not self._all_deny(failure)
+            elif failure.denied:
+                failure.temporary = not self._all_deny(failure)
             raise
+        if token == self._token.value:
+            self._token.note_accepted()
         if self._members_are_outdated():
             self._members_at = time.monotonic()
             self._look_up(MEMBERS)
         return answer
 
+    def _may_get_access(self, denied: str | None) -> bool:
+        """Reports whether a denied token has been replaced, or may soon be."""
+        if not self._token.read_again() and denied == self._token.value:
+            return self._token.awaits_replacement()
+        for node in self._nodes:
+            if node.state == "denied":
+                node.state = "usable"
+        return True
+
     def _all_deny(self, failure: Failure) -> bool:
         """Reports whether a denial is final. One node may lag behind a new token, or have an expired certificate."""
         states = {node.state for node in self._nodes}
-        if failure.denied == "certificate" and self._members_at is not None:
+        if failure.denied != "token" and self._members_at is not None:
             return states == {"denied"}
         return "usable" not in states
 
     def _members_are_outdated(self) -> bool:
-        if self._members_at is None or (self._has_keys and not self._config.follows_members):
+        if self._members_at is None or (self.has_keys and not self._config.follows_members):
             return False
         age = time.monotonic() - self._members_at
         return age > MEMBERS_MAX_AGE or (age > 1 and any(node.failed_at > self._members_at for node in self._nodes))
 
     async def supports_keys(self, *, ask_again: bool = False) -> bool:
         """Reports whether the cluster deduplicates by key. The first call asks a node, and may raise Failure."""
-        if self._members_at is None or (ask_again and not self._has_keys):
-            await asyncio.shield(self._look_up(MEMBERS))
-        return self._has_keys
+        if self._members_at is None or (ask_again and not self.has_keys):
+            await self._look_up(MEMBERS).result()
+        return self.has_keys
 
     async def describe(self, queue: str) -> Json:
         """Returns a queue's resource, or raises Failure."""
-        return await asyncio.shield(self._look_up(queue_path(queue)))
+        return await self._look_up(queue_path(queue)).result()
 
     async def key_window(self, queue: str) -> float:
         """Returns how long a queue remembers a key at its present rate, or raises Failure."""
@@ -109,11 +130,11 @@ class Cluster:
         window = (await self.send(self.pick(), request, LOOKUP_TIMEOUT))["seconds"]
         return math.inf if window is None else float(window)
 
-    def _look_up(self, path: str) -> asyncio.Task[Json]:
+    def _look_up(self, path: str) -> Task[Json]:
         """Starts a GET, unless the same one is in flight."""
+        self._lookups = {other: task for other, task in self._lookups.items() if not task.done()}
         if path not in self._lookups:
-            self._lookups[path] = asyncio.create_task(self._get(path))
-            self._lookups[path].add_done_callback(lambda task: task.cancelled() or task.exception())  # nobody may wait
+            self._lookups[path] = self.runtime.spawn(self._get(path))
         return self._lookups[path]
 
     async def _get(self, path: str) -> Json:
@@ -122,8 +143,6 @@ class Cluster:
         except Failure as failure:
             failure.uncertain = False  # a GET changes nothing
             raise
-        finally:
-            del self._lookups[path]
         if path == MEMBERS:
             self._learn(answer)
         return answer
@@ -131,8 +150,9 @@ class Cluster:
     def _learn(self, answer: Json) -> None:
         self._members_at = time.monotonic()
         # A node that lags may not list the feature yet, but a cluster never loses it.
-        self._has_keys = self._has_keys or "idempotency-keys" in (answer.get("features") or [])
+        self.has_keys = self.has_keys or "idempotency-keys" in (answer.get("features") or [])
         if self._config.follows_members:
             urls = {*self._config.urls, *(m["https"] for m in answer.get("members") or [] if m.get("https"))}
             added = urls - {node.url for node in self._nodes}
-            self._nodes = [node for node in self._nodes if node.url in urls] + [Node(url, self._http) for url in added]
+            self._nodes = [node for node in self._nodes if node.url in urls]
+            self._nodes += [Node(url, self.runtime, self._http) for url in added]

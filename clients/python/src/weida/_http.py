@@ -1,16 +1,23 @@
-"""The connections to the nodes."""
+"""A request to a node, for the connections of both clients."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Protocol
 
-import httpcore  # noqa: F401 - httpx imports it at first use, which can fail if threads do that at once
+import httpcore
 import httpx
 
 from ._config import Config
 
+CONNECT_TIMEOUT = 2.0
 # A node answers a publish within 100 s. The timeout counts from the last byte, so it does not limit a large body.
 IDLE_TIMEOUT = 120.0
+KEEP_ALIVE = 5.0
+# How often a request without an answer calls Attempt.give_up.
+POLL = 0.25
+
+TIMEOUTS = (TimeoutError, httpcore.TimeoutException)
+BROKEN = (OSError, httpcore.NetworkError, httpcore.ProtocolError, httpcore.ProxyError)
 
 
 @dataclass(frozen=True)
@@ -24,51 +31,47 @@ class Request:
     """How long the node is asked to hold the request."""
 
 
-class Progress:
-    """Follows a request through httpcore's trace events."""
+@dataclass
+class Attempt:
+    """One request on its way to one node."""
 
-    def __init__(self) -> None:
-        self.sent = False
-        self._stream: Any = None
+    url: str
+    request: Request
+    token: str | None = field(repr=False)
+    timeout: float | None
+    give_up: Callable[[], bool]
+    """Ends the attempt with TimeoutError if it returns True."""
+    connect_timeout: float | None = CONNECT_TIMEOUT
+    sent: bool = False
+    """The request may have reached the node."""
 
-    async def trace(self, event: str, info: dict[str, Any]) -> None:
-        if event.endswith("send_request_headers.started"):
+    def observe(self, event: str, info: dict[str, Any]) -> None:
+        """Takes a trace event of httpcore."""
+        if event.endswith("send_request_headers.started") and info["request"].method != b"CONNECT":
             self.sent = True
-        elif event == "connection.connect_tcp.complete":
-            self._stream = info["return_value"]
-        elif event == "connection.start_tls.failed":
-            await self._stream.aclose()  # httpcore leaves it open after a cancellation
+
+    def arguments(self, trace: Callable[[str, dict[str, Any]], object]) -> dict[str, Any]:
+        """Returns the arguments for the method request of httpcore's pools."""
+        url = httpx.URL(self.url + self.request.path, params=self.request.query)
+        headers = {"Host": url.netloc, "X-Weida": b"1", **self.request.headers}
+        if self.token:
+            headers["Authorization"] = b"Bearer " + self.token.encode()
+        timeouts = {"connect": self.connect_timeout, "read": IDLE_TIMEOUT, "write": IDLE_TIMEOUT}
+        return {
+            "method": self.request.method,
+            "url": httpcore.URL(scheme=url.raw_scheme, host=url.raw_host, port=url.port, target=url.raw_path),
+            "headers": [(name.encode(), value) for name, value in headers.items()],
+            "content": self.request.body or (b"" if self.request.method == "POST" else None),
+            "extensions": {"timeout": timeouts, "trace": trace},
+        }
 
 
-class Http:
-    """Uses the transport of httpx directly, because its client would log every receive."""
+def pool_options(config: Config) -> dict[str, Any]:
+    return {"ssl_context": config.tls, "proxy": config.proxy, "max_connections": None, "keepalive_expiry": KEEP_ALIVE}
 
-    def __init__(self, config: Config) -> None:
-        limits = httpx.Limits(max_connections=None, max_keepalive_connections=None)
-        self._transport = httpx.AsyncHTTPTransport(verify=config.tls, limits=limits)
-        self._headers = {"X-Weida": b"1"}
-        if config.token:
-            self._headers["Authorization"] = b"Bearer " + config.token.encode()
 
-    async def request(
-        self, url: str, request: Request, progress: Progress, connect_timeout: float | None
-    ) -> httpx.Response:
-        timeout = httpx.Timeout(IDLE_TIMEOUT, connect=connect_timeout)
-        response = await self._transport.handle_async_request(
-            httpx.Request(
-                request.method,
-                url + request.path,
-                params=request.query,
-                content=request.body,
-                headers=[(name.encode(), value) for name, value in {**self._headers, **request.headers}.items()],
-                extensions={"timeout": timeout.as_dict(), "trace": progress.trace},
-            )
-        )
-        try:
-            await response.aread()
-        finally:
-            await response.aclose()
-        return response
+class Http(Protocol):
+    async def send(self, attempt: Attempt) -> httpcore.Response:
+        """Returns the whole answer, or raises one of TIMEOUTS and BROKEN."""
 
-    async def close(self) -> None:
-        await self._transport.aclose()
+    async def close(self) -> None: ...

@@ -1,23 +1,24 @@
 """One request to one node."""
 
-import asyncio
+import itertools
+import json
+import math
 import ssl
 import time
 from dataclasses import dataclass
 from typing import Any, Literal, TypeAlias
 
-import httpx
+import httpcore
 
-from ._http import Http, Progress, Request
+from ._http import BROKEN, TIMEOUTS, Attempt, Http, Request
+from ._runtime import Runtime
 
 Json: TypeAlias = dict[str, Any]
 
-CONNECT_TIMEOUT = 2.0
 # A request without an answer is followed by a probe after PROBE_AFTER. The node is silent if it does not answer the
-# probe within PROBE_STEPS steps. The time is counted in steps, so that a blocked event loop uses up only one of them.
+# probe within PROBE_POLLS polls. The time is counted in polls, so that a blocked program uses up only one of them.
 PROBE_AFTER = 1.0
-PROBE_STEP = 0.25
-PROBE_STEPS = 8
+PROBE_POLLS = 8
 # Other nodes are preferred to a silent one for this long, even if they fail.
 SILENT_PENALTY = 10.0
 
@@ -31,22 +32,24 @@ class Failure(Exception):
     temporary: bool = True
     uncertain: bool = False
     """The request may have taken effect."""
-    denied: Literal["token", "certificate", ""] = ""
+    denied: Literal["token", "certificate", "proxy", ""] = ""
 
 
 class Node:
-    def __init__(self, url: str, http: Http) -> None:
+    def __init__(self, url: str, runtime: Runtime, http: Http) -> None:
         self.url = url
         self.failed_at = 0.0
         self.state: Literal["usable", "unreachable", "denied"] = "usable"
+        self._runtime = runtime
         self._http = http
-        self._answered_at = 0.0
-        self._probing = asyncio.Lock()
+        self._answered_at = -math.inf
+        self._silent_at = -math.inf  # when a probe last timed out
+        self._next_probe = -math.inf  # infinite while a probe is in flight
 
-    async def send(self, request: Request, timeout: float | None) -> Json:
+    async def send(self, request: Request, token: str | None, timeout: float | None) -> Json:
         """Returns a success, or the results of a batch or a settle. It raises Failure for anything else."""
         try:
-            response = await self._exchange(request, timeout)
+            response = await self._exchange(request, token, timeout)
             self.state, self._answered_at = "usable", time.monotonic()
             return self._decode(response)
         except Failure as failure:
@@ -60,68 +63,69 @@ class Node:
         """Makes the next attempt prefer another node."""
         self.failed_at = max(self.failed_at, time.monotonic() + penalty)
 
-    async def _exchange(self, request: Request, timeout: float | None) -> httpx.Response:
-        progress = Progress()
+    async def _exchange(self, request: Request, token: str | None, timeout: float | None) -> httpcore.Response:
+        overdue = time.monotonic() + request.wait + PROBE_AFTER
+        attempt = Attempt(self.url, request, token, timeout, lambda: self._is_silent(overdue, token))
         try:
-            async with asyncio.timeout(timeout) as limit:
-                watch = asyncio.create_task(self._expire_on_silence(limit, request.wait))
-                try:
-                    return await self._http.request(self.url, request, progress, CONNECT_TIMEOUT)
-                finally:
-                    watch.cancel()
-        except (TimeoutError, httpx.TimeoutException):
+            return await self._http.send(attempt)
+        except TIMEOUTS:
             self.avoid(SILENT_PENALTY)
-            failure = Failure(f"{self.url} did not answer in time", uncertain=progress.sent)
-        except (httpx.RequestError, OSError) as error:
+            failure = Failure(f"{self.url} did not answer in time", uncertain=attempt.sent)
+        except httpcore.ProxyError as error:
+            status = str(error)[:3]  # the rest is the proxy's own text
+            failure = Failure(f"the proxy answered with status {status} for {self.url}")
+            failure.denied = "proxy" if status in ("403", "407") else ""
+        except BROKEN as error:
             cause = _root_cause(error)
             detail = f"the connection to {self.url} failed: {str(cause) or type(cause).__name__}"
-            failure = Failure(detail, uncertain=progress.sent)
+            failure = Failure(detail, uncertain=attempt.sent)
             if isinstance(cause, ssl.SSLCertVerificationError):
                 failure.detail = f"the certificate of {self.url} is not trusted: {cause.verify_message}"
                 failure.denied = "certificate"
         self.state = "unreachable"
         raise failure
 
-    async def _expire_on_silence(self, limit: asyncio.Timeout, wait: float) -> None:
-        await asyncio.sleep(wait + PROBE_AFTER)
-        while not await self._is_silent():  # noqa: ASYNC110 (each round probes the node)
-            await asyncio.sleep(PROBE_AFTER)
-        if not limit.expired():
-            limit.reschedule(0)
+    def _answered_lately(self) -> bool:
+        return self._answered_at > time.monotonic() - PROBE_AFTER
 
-    async def _is_silent(self) -> bool:
-        """Reports whether a probe times out. A node that refuses connections may still be finishing its requests."""
-        async with self._probing:
-            if self._answered_at > time.monotonic() - PROBE_AFTER:
-                return False
-            if self.failed_at > time.monotonic() + SILENT_PENALTY - PROBE_AFTER:  # another request has just found out
-                return True
-            probe = asyncio.create_task(self._probe())
-            try:
-                for _ in range(PROBE_STEPS):
-                    await asyncio.wait([probe], timeout=PROBE_STEP)
-                if probe.done() or self._answered_at > time.monotonic() - PROBE_AFTER:
-                    return False
+    def _is_silent(self, overdue: float, token: str | None) -> bool:
+        """Reports whether a probe has timed out since a request became overdue. It starts the next probe if due."""
+        if time.monotonic() < overdue or self._answered_lately():
+            return False
+        if self._silent_at > overdue:
+            return True
+        if time.monotonic() > self._next_probe:
+            self._next_probe = math.inf
+            self._runtime.spawn(self._probe(token))
+        return False
+
+    async def _probe(self, token: str | None) -> None:
+        """Only a timeout counts. A node that refuses connections may still be finishing its requests."""
+        polls = itertools.count(1)
+        attempt = Attempt(self.url, Request("GET", "/v1/members"), token, None, lambda: next(polls) >= PROBE_POLLS)
+        attempt.connect_timeout = None
+        try:
+            await self._http.send(attempt)
+            self._answered_at = time.monotonic()
+        except TIMEOUTS:
+            if not self._answered_lately():
+                self._silent_at = time.monotonic()
                 self.avoid(SILENT_PENALTY)
-                return True
-            finally:
-                probe.cancel()
+        except BROKEN:
+            pass
+        finally:
+            self._next_probe = time.monotonic() + PROBE_AFTER
 
-    async def _probe(self) -> None:
+    def _decode(self, response: httpcore.Response) -> Json:
+        status = response.status
         try:
-            await self._http.request(self.url, Request("GET", "/v1/members"), Progress(), None)
-        except (httpx.RequestError, OSError):
-            return
-        self._answered_at = time.monotonic()
-
-    def _decode(self, response: httpx.Response) -> Json:
-        status = response.status_code
-        try:
-            answer = response.json()
+            answer = json.loads(response.content)
         except ValueError:
             answer = None
         if isinstance(answer, dict) and (status == 200 or "results" in answer or "evidence" in answer):
             return answer
+        if status == 407:  # a request to an http URL passes the proxy without a tunnel
+            raise Failure(f"the proxy answered with status 407 for {self.url}", denied="proxy")
         denied: Literal["token", ""] = "token" if status == 401 else ""
         temporary = status in (401, 408, 429) or status >= 500
         if not isinstance(answer, dict) or not str(answer.get("code")).startswith("E"):

@@ -1,6 +1,5 @@
 """The encoding of messages, and the retries of a publish."""
 
-import asyncio
 import base64
 import json
 import math
@@ -14,8 +13,8 @@ from itertools import islice, takewhile
 
 from ._cluster import Cluster, exchange_path, queue_path, retry_pause
 from ._errors import BatchError, BelowRequest, Error, Indeterminate, PartlyStored, Refused
-from ._http import Request
-from ._node import CONNECT_TIMEOUT, Failure, Json
+from ._http import CONNECT_TIMEOUT, Request
+from ._node import Failure, Json
 from ._results import Copies, decode_evidence, is_temporary, name_queues
 from ._values import Body, Duration, Message, Published, format_duration, seconds
 
@@ -190,7 +189,7 @@ class Publication:
                     while self._pending:
                         self._pending.popleft().fail(failure)
                 elif self._pending:
-                    await asyncio.sleep(pause)
+                    await cluster.runtime.sleep(pause)
         return [message.result for message in self._messages if message.result]
 
     async def _assign_keys(self, cluster: Cluster) -> None:
