@@ -27,6 +27,7 @@ type backlog struct {
 	dead           column // messages that wait for a move; see packDead
 	trustedOrigins ranges // see backlog_origins.go
 	seen           ranges // see backlog_seen.go
+	copies         copies // see copies.go
 }
 
 func (b *backlog) freeze() backlog {
@@ -34,7 +35,7 @@ func (b *backlog) freeze() backlog {
 		next: b.next, present: b.present.freeze(), cursor: b.cursor, skipped: ranges{b.skipped.freeze()},
 		returned: b.returned.freeze(), delays: delays{b.delays.due.freeze(), b.delays.attempts.freeze()},
 		dead: b.dead.freeze(), trustedOrigins: ranges{b.trustedOrigins.freeze()}, priorities: b.priorities.freeze(),
-		seen: ranges{b.seen.freeze()},
+		seen: ranges{b.seen.freeze()}, copies: b.copies.freeze(),
 	}
 }
 

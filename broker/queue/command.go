@@ -45,6 +45,11 @@ const (
 	Keep            // counts as a use of the queue; its effect is Refused if the queue has ended
 	EndUnused       // ends the queue if it has been unused for as long as its policy allows; see lifetime.go
 	HoldMoves       // makes the hold with Token last for Delay, or ends it with 0; see hold.go
+
+	// The commands below need cluster version 8; see copies.go.
+
+	EndDead      // removes the dead messages at Move.Offsets, whose targets all have their copies
+	ForgetTarget // forgets which copies Move.Target has, because that queue was deleted
 )
 
 // Verb is how a delivery is settled.
@@ -137,7 +142,7 @@ type Command struct {
 	Wall int64  // of Tick: the leader's wall clock at Time, since 1970
 
 	Policy *Policy      // of SetPolicy; nil is the zero policy
-	Move   *MoveRequest // of BeginMove
+	Move   *MoveRequest // of BeginMove, EndDead and ForgetTarget
 
 	// Token is a number that the client drew at random, or 0. With it, an Attach resumes the subscription that an Attach
 	// with the same token and identity began. Of Lease, WithdrawPoll and a SettleLease that withdraws, it names the poll.

@@ -87,6 +87,9 @@ func (s *State) remove(offset uint64) Ref {
 	if b.seen.len > 0 {
 		b.seen.forget(offset, &b.present)
 	}
+	if len(b.copies) > 0 {
+		b.copies.edit(func(x *targetCopies) { x.offsets.forget(offset, &b.present) })
+	}
 	if !b.priorities.empty() {
 		b.priorities.remove(offset)
 	}

@@ -17,7 +17,7 @@
 //     with the next attempt unless it was withdrawn.
 //   - A settle names an offset, an attempt and a term. It changes nothing unless they match the open delivery.
 //   - Only a settle, a purge, the end of a move, or its death without a dead-letter queue removes a message. At a
-//     limit, new messages are refused.
+//     limit, new messages are refused; OverflowMoverID describes the one exception.
 //   - A message is not assigned before its delay has ended, or after its time to live.
 //   - A producer's sequence identifies one message. While it is at or above the producer's low, a repeated publish
 //     gets the offset and term of the first, however late it comes. A repeat with another digest is refused. A refused
@@ -45,7 +45,8 @@
 // With Policy.DeadLetter, a dead message waits for a move. Without, it is removed and counted; those that were waiting
 // when the policy changed go on waiting. A move fixes its messages and a sequence for each, so any leader can repeat it
 // and the target drops the copies. Nothing but EndMove and AbortMove takes a message out of a move. A queue stores a
-// mover's sequences without gaps, so the mover's next sequence tells which messages of a move have arrived.
+// mover's sequences without gaps, so the mover's next sequence tells which messages of a move have arrived. A dead
+// message with several targets has one move for each; see copies.go.
 //
 // A publish can restore a message of a backup with its age (see expiries.go), or as dead. backlog_origins.go says
 // whose origin headers a redrive may trust.

@@ -35,12 +35,16 @@ const (
 	tagCompressed    extension.Tag = 13 // of a publish: Codec, Length and Digest
 	tagKey           extension.Tag = 14 // of a publish
 	tagPriority      extension.Tag = 15 // of a publish
-	tagMoveStamp     extension.Tag = 16 // MoveRequest.Stamp
+	tagMoveStamp     extension.Tag = 16 // MoveRequest.Stamp, without its flags
+
+	tagMoveFlags extension.Tag = 32 // the flags of MoveRequest.Stamp
 )
 
 // ClusterVersion returns the lowest cluster version at which the command may be written.
 func (c *Command) ClusterVersion() uint32 {
 	switch {
+	case c.Kind == EndDead || c.Kind == ForgetTarget || c.moveFlags() != 0 || IsOverflowMover(c.Producer):
+		return feature.RoutedDeadLetters
 	case c.Kind == SetPolicy && c.Policy != nil && addedPolicyFields.Newest(c.Policy).Version != 0:
 		return addedPolicyFields.Newest(c.Policy).Version
 	case c.traced():
@@ -61,7 +65,14 @@ func (c *Command) ClusterVersion() uint32 {
 
 func (c *Command) suspendsOne() bool { return c.Kind == Suspend && c.Subscription != "" }
 
-func (c *Command) stamped() bool { return c.Move != nil && c.Move.Stamp != MoveStamp{} }
+func (c *Command) stamped() bool { return c.Move != nil && c.Move.Stamp.hasValues() }
+
+func (c *Command) moveFlags() uint64 {
+	if c.Move == nil {
+		return 0
+	}
+	return c.Move.Stamp.flags()
+}
 
 func (c *Command) keyed() bool { return c.Key != [16]byte{} }
 
@@ -108,6 +119,7 @@ func (c *Command) appendExtensions(dst []byte) []byte {
 	if c.stamped() {
 		w.Bytes(tagMoveStamp, c.Move.Stamp.append(nil))
 	}
+	w.Uint(tagMoveFlags, c.moveFlags())
 	return w.Finish()
 }
 
@@ -162,6 +174,8 @@ func (c *Command) decodeExtensions(d *decoder) {
 			valid = priority != 0 && priority <= priorityMax && c.publishes()
 		case tagMoveStamp:
 			valid = c.decodeStamp(&value)
+		case tagMoveFlags:
+			valid = c.Kind == BeginMove && c.Move.Dead && c.Move.Stamp.setFlags(value.Uint())
 		default:
 			return f.Unknown()
 		}
@@ -205,11 +219,15 @@ var snapshotFields = []snapshotField{
 	{16, "the stamp of the move", func(s *State, add addValue) { s.move.stamp.write(add) }, (*Restorer).moveStamp},
 	{17, "lifetime", func(s *State, add addValue) { s.lifetime.write(add) }, (*Restorer).lifetime},
 	{18, "holds", func(s *State, add addValue) { s.holds.write(add) }, (*Restorer).hold},
+	{32, "the flags of the move", func(s *State, add addValue) { s.move.stamp.writeFlags(add) }, (*Restorer).moveFlags},
+	{33, "copies of dead messages", func(s *State, add addValue) { s.backlog.copies.write(add) }, (*Restorer).copies},
 }
 
 // ClusterVersion returns a cluster version that the commands which produced this state must have reached.
 func (s *State) ClusterVersion() uint32 {
 	switch {
+	case s.move.stamp.flags() != 0 || len(s.backlog.copies) > 0:
+		return feature.RoutedDeadLetters
 	case s.hasExtensions():
 		return max(s.keys.clusterVersion(), addedPolicyFields.Newest(&s.policy).Version)
 	case s.extended:

@@ -2,25 +2,32 @@ package queue
 
 import (
 	"cmp"
-	"encoding/binary"
 	"slices"
 	"strconv"
 	"strings"
-
-	"weida/internal/varint"
 )
 
 // MoveMax limits the messages of one move.
 const MoveMax = 256
 
-// moverPrefix starts the producer ids of moves.
-const moverPrefix = "weida-mover/"
+// The starts of the producer ids of all moves, and of those with MoveStamp.Overflow.
+const (
+	moverPrefix    = "weida-mover/"
+	overflowPrefix = moverPrefix + "overflow/"
+)
 
 // MoverID returns the producer id with which the messages of the queue with a uid are moved.
 func MoverID(source uint64) string { return moverPrefix + strconv.FormatUint(source, 10) }
 
 // IsMover reports whether a producer id is reserved for moves. Such a producer is never ended for being idle.
 func IsMover(id string) bool { return strings.HasPrefix(id, moverPrefix) }
+
+// OverflowMoverID is MoverID for a move that may exceed the limits of its target while that has dead messages. Full
+// queues that wait for each other's room could not go on otherwise. The mover bounds the excess.
+func OverflowMoverID(source uint64) string { return overflowPrefix + strconv.FormatUint(source, 10) }
+
+// IsOverflowMover reports whether a producer id is one of OverflowMoverID.
+func IsOverflowMover(id string) bool { return strings.HasPrefix(id, overflowPrefix) }
 
 // MoveRequest says what BeginMove moves.
 type MoveRequest struct {
@@ -31,51 +38,6 @@ type MoveRequest struct {
 	// Dead says that Offsets are the dead messages to move. Those that are not dead are left out.
 	Dead  bool
 	Stamp MoveStamp
-}
-
-// MoveStamp is what the headers of a move's dead letters take from outside the queue. It is in the log because every
-// leader must publish the same headers. Any value but zero needs cluster version 7.
-type MoveStamp struct {
-	Time     int64  // of day, in milliseconds since 1970
-	Exchange string // the dead-letter exchange, or ""
-	// RoutingKey is the key in Exchange of the messages that have none of their own, or with Fixed of all.
-	RoutingKey string
-	Fixed      bool
-}
-
-func (m *MoveStamp) append(b []byte) []byte {
-	b = binary.AppendVarint(b, m.Time)
-	for _, text := range []string{m.Exchange, m.RoutingKey} {
-		b = append(varint.Append(b, uint64(len(text))), text...)
-	}
-	return varint.AppendBool(b, m.Fixed)
-}
-
-func (d *decoder) moveStamp() MoveStamp {
-	return MoveStamp{d.Int(), string(d.Take(d.Uint())), string(d.Take(d.Uint())), d.Bool()}
-}
-
-// decodeStamp reports whether the stamp is valid.
-func (c *Command) decodeStamp(d *decoder) bool {
-	if c.Kind == BeginMove {
-		c.Move.Stamp = d.moveStamp()
-	}
-	return c.stamped()
-}
-
-func (m *MoveStamp) write(add addValue) {
-	if *m != (MoveStamp{}) {
-		add(m.append(nil))
-	}
-}
-
-func (r *Restorer) moveStamp(d *decoder) string {
-	m := &r.s.move
-	before := m.stamp
-	if m.stamp = d.moveStamp(); before != (MoveStamp{}) || m.stamp == (MoveStamp{}) || len(m.messages) == 0 {
-		return "it is empty or repeated, or no move is under way"
-	}
-	return ""
 }
 
 // Move is the move under way. A command changes it only by ending its first messages, or all.
@@ -184,7 +146,7 @@ func (s *State) beginMove(c *Command, out []Effect) []Effect {
 	return append(out, e)
 }
 
-// endMove removes the first messages of the move, or all. The target has confirmed them.
+// endMove takes the first messages out of the move, or all. The target has confirmed them.
 func (s *State) endMove(c *Command, out []Effect) []Effect {
 	e := Effect{Kind: MoveEnded, Session: c.Session}
 	if c.Seq != s.Moving() || s.MovesHeld() {
@@ -196,9 +158,14 @@ func (s *State) endMove(c *Command, out []Effect) []Effect {
 	}
 	out = append(out, e)
 	for _, x := range list[:e.Count] {
-		if x.reason == 0 {
+		switch {
+		case x.reason == 0:
 			s.counts.Redriven++
-		} else {
+		case s.move.stamp.Keep:
+			s.backlog.dead.put(x.offset, packDead(x.attempts, x.reason))
+			s.backlog.copies.add(s.move.target, x.offset)
+			continue
+		default:
 			s.counts.DeadLettered++
 		}
 		out = append(out, freed(s.remove(x.offset)))

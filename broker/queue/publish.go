@@ -49,6 +49,9 @@ func (s *State) publish(c *Command, out []Effect) []Effect {
 	} else if e.Kind == Refused && e.Reason == 0 {
 		e.Reason = s.limits.refusal(&b.present, m.length)
 	}
+	if e.Reason == Full && p != nil && IsOverflowMover(p.id) && b.dead.len+len(s.move.messages) > 0 {
+		e.Reason = 0
+	}
 	if e.Kind == Duplicate || e.Reason != 0 {
 		return append(out, e, freed(c.Body))
 	}

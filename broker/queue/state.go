@@ -102,6 +102,10 @@ func (s *State) Apply(c Command, out []Effect) []Effect {
 		out = s.beginMove(&c, out)
 	case EndMove:
 		out = s.endMove(&c, out)
+	case EndDead:
+		out = s.endDead(&c, out)
+	case ForgetTarget:
+		s.backlog.copies.forgetTarget(c.Move.Target)
 	case AbortMove:
 		out = s.abortMove(&c, out)
 	default:

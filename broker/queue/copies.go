@@ -1,0 +1,110 @@
+package queue
+
+import (
+	"cmp"
+	"slices"
+
+	"weida/internal/varint"
+)
+
+// A dead message may have several targets, and a move has one. A move with MoveStamp.Keep therefore leaves its messages
+// dead, and records that its target has their copies. The last move removes them, or EndDead does.
+
+// copies has an entry for each queue that has a copy of a present dead message, in order of uid.
+type copies []targetCopies
+
+type targetCopies struct {
+	target  uint64
+	offsets ranges // never empty
+}
+
+func (c copies) find(target uint64) (int, bool) {
+	return slices.BinarySearchFunc(c, target, func(x targetCopies, uid uint64) int { return cmp.Compare(x.target, uid) })
+}
+
+func (c copies) freeze() copies {
+	frozen := slices.Clone(c)
+	for i := range c {
+		frozen[i].offsets = ranges{c[i].offsets.freeze()}
+	}
+	return frozen
+}
+
+func (c *copies) add(target, offset uint64) {
+	i, found := c.find(target)
+	if !found {
+		*c = slices.Insert(*c, i, targetCopies{target: target})
+	}
+	if set := &(*c)[i].offsets; !set.has(offset) {
+		set.add(offset, offset+1)
+	}
+}
+
+// edit changes the set of each target, and drops those that are empty then.
+func (c *copies) edit(change func(*targetCopies)) {
+	for i := range *c {
+		change(&(*c)[i])
+	}
+	if *c = slices.DeleteFunc(*c, func(x targetCopies) bool { return x.offsets.len == 0 }); len(*c) == 0 {
+		*c = nil
+	}
+}
+
+// CopyTargets returns the uids of the queues that have copies of dead messages which are still here, in order.
+func (v *View) CopyTargets() (uids []uint64) {
+	for _, x := range v.s.backlog.copies {
+		uids = append(uids, x.target)
+	}
+	return uids
+}
+
+// HasCopy reports whether the queue with the uid target has a copy of the present message at an offset.
+func (v *View) HasCopy(target, offset uint64) bool {
+	c := v.s.backlog.copies
+	i, found := c.find(target)
+	return found && c[i].offsets.has(offset)
+}
+
+// endDead removes dead messages that need no further copy.
+func (s *State) endDead(c *Command, out []Effect) []Effect {
+	var list []moved
+	if !s.MovesHeld() {
+		list = s.backlog.takeDead(c.Move.Offsets)
+	}
+	out = append(out, Effect{Kind: MoveEnded, Session: c.Session, Count: uint64(len(list))})
+	for _, x := range list {
+		s.counts.DeadLettered++
+		out = append(out, freed(s.remove(x.offset)))
+	}
+	return out
+}
+
+func (c *copies) forgetTarget(target uint64) {
+	c.edit(func(x *targetCopies) {
+		if x.target == target {
+			x.offsets.clear()
+		}
+	})
+}
+
+// write adds one value for each range: the target, and then as in ranges.write.
+func (c copies) write(add addValue) {
+	more := true
+	for i := 0; i < len(c) && more; i++ {
+		c[i].offsets.write(func(value []byte) bool {
+			more = add(append(varint.Append(nil, c[i].target), value...))
+			return more
+		})
+	}
+}
+
+func (r *Restorer) copies(d *decoder) string {
+	c, target := &r.s.backlog.copies, d.Uint()
+	switch n := len(*c); {
+	case n > 0 && target < (*c)[n-1].target:
+		return outOfOrder
+	case n == 0 || target > (*c)[n-1].target:
+		*c = append(*c, targetCopies{target: target})
+	}
+	return r.rangeOf(&(*c)[len(*c)-1].offsets, d)
+}

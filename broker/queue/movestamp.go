@@ -1,0 +1,106 @@
+package queue
+
+import (
+	"encoding/binary"
+
+	"weida/internal/varint"
+)
+
+// MoveStamp is what a move of dead letters takes from outside the queue. It is in the log because every leader must
+// publish the same headers in the same way. Any value but zero needs cluster version 7.
+type MoveStamp struct {
+	Time     int64  // of day, in milliseconds since 1970
+	Exchange string // the dead-letter exchange, or ""
+	// RoutingKey is the key in Exchange of the messages that have none of their own, or with Fixed of all.
+	RoutingKey string
+	Fixed      bool
+
+	// The flags below need cluster version 8.
+
+	// Keep says that the messages stay dead after the move, and that the queue records their copies; see copies.go.
+	Keep bool
+	// Overflow says that the move's producer id is that of OverflowMoverID.
+	Overflow bool
+	// DefaultExchange says that the messages go through AMQP's default exchange, which replaces their exchange and their
+	// routing key. DefaultExchangeIfAMQP says so of those that were published over AMQP.
+	DefaultExchange, DefaultExchangeIfAMQP bool
+}
+
+// hasValues reports whether the stamp has anything but flags.
+func (m *MoveStamp) hasValues() bool {
+	return m.Time != 0 || m.Exchange != "" || m.RoutingKey != "" || m.Fixed
+}
+
+// flagFields returns the flags in the order of their bits, from the lowest.
+func (m *MoveStamp) flagFields() [4]*bool {
+	return [...]*bool{&m.Keep, &m.Overflow, &m.DefaultExchange, &m.DefaultExchangeIfAMQP}
+}
+
+func (m *MoveStamp) flags() (bits uint64) {
+	for i, set := range m.flagFields() {
+		if *set {
+			bits |= 1 << i
+		}
+	}
+	return bits
+}
+
+// setFlags reports whether there is a flag, and none that is unknown.
+func (m *MoveStamp) setFlags(bits uint64) bool {
+	for i, set := range m.flagFields() {
+		*set = bits&(1<<i) != 0
+	}
+	return bits != 0 && bits == m.flags()
+}
+
+// append leaves out the flags.
+func (m *MoveStamp) append(b []byte) []byte {
+	b = binary.AppendVarint(b, m.Time)
+	for _, text := range []string{m.Exchange, m.RoutingKey} {
+		b = append(varint.Append(b, uint64(len(text))), text...)
+	}
+	return varint.AppendBool(b, m.Fixed)
+}
+
+func (d *decoder) moveStamp() MoveStamp {
+	return MoveStamp{
+		Time: d.Int(), Exchange: string(d.Take(d.Uint())), RoutingKey: string(d.Take(d.Uint())), Fixed: d.Bool(),
+	}
+}
+
+// decodeStamp reports whether the stamp is valid.
+func (c *Command) decodeStamp(d *decoder) bool {
+	if c.Kind == BeginMove {
+		c.Move.Stamp = d.moveStamp()
+	}
+	return c.stamped()
+}
+
+func (m *MoveStamp) write(add addValue) {
+	if m.hasValues() {
+		add(m.append(nil))
+	}
+}
+
+func (m *MoveStamp) writeFlags(add addValue) {
+	if bits := m.flags(); bits != 0 {
+		add(varint.Append(nil, bits))
+	}
+}
+
+func (r *Restorer) moveStamp(d *decoder) string {
+	m := &r.s.move
+	before := m.stamp
+	if m.stamp = d.moveStamp(); before != (MoveStamp{}) || !m.stamp.hasValues() || len(m.messages) == 0 {
+		return "it is empty or repeated, or no move is under way"
+	}
+	return ""
+}
+
+func (r *Restorer) moveFlags(d *decoder) string {
+	m := &r.s.move
+	if m.stamp.flags() != 0 || !m.stamp.setFlags(d.Uint()) || len(m.messages) == 0 || m.messages[0].reason == 0 {
+		return "they are empty, unknown or repeated, or no move of dead messages is under way"
+	}
+	return ""
+}
