@@ -58,7 +58,8 @@ func mayDeadLetter(c *httpapi.Call, source string, p *control.DeliveryPolicy) er
 		return cmp.Or(needs(what, who, access.Publish, p.DeadLetterQueue), needs(what, who, access.Consume, source))
 	}
 	const what = "spec.delivery.deadLetterExchange"
-	if !who.MayExchange(access.Publish, p.DeadLetterExchange) {
+	// With the default exchange, each move checks the permission on the queue that the message's key names.
+	if _, byKey := p.DefaultExchangePrefix(); !byKey && !who.MayExchange(access.Publish, p.DeadLetterExchange) {
 		return httpapi.NotAllowed("%s needs the permission %s on the exchange %s, which %v does not have",
 			what, access.Publish, httpapi.Quoted(p.DeadLetterExchange), who)
 	}

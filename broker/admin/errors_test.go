@@ -32,7 +32,7 @@ func TestCauses(t *testing.T) {
 		{r, "POST", "/v1/queues", `{"metadata":{"name":"dead"},"spec":{}}`, "E5002", ""},
 		{r, "PUT", "/v1/queues/dead", `{"spec":{"replicas":1}}`, "E5003", status.CauseDeadLetterTooWeak},
 		{
-			r, "PUT", "/v1/queues/dead?dryRun=1", `{"spec":{"replicas":3,"durability":"written"}}`, "E5003",
+			r, "PUT", "/v1/queues/dead?dryRun=1", `{"spec":{"replicas":1,"durability":"written"}}`, "E5003",
 			status.CauseDeadLetterTooWeak,
 		},
 		{r, "PUT", "/v1/queues/dead", `{"spec":{"replicas":2}}`, "E5003", ""},

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"weida/internal/feature"
 )
 
 const fieldDeadLetterQueue = "spec.delivery.deadLetterQueue"
@@ -51,8 +53,21 @@ func (s QueueSpec) WeakerThan(other QueueSpec) string {
 	return ""
 }
 
-// admitDeadLetters refuses a queue's spec that closes a cycle in which messages would move for ever, or that leaves a
-// dead-letter queue with weaker evidence than a queue that names it.
+// tooWeak returns why a queue with the spec target cannot be the dead-letter queue of one with the spec source, or "".
+// From feature.RoutedDeadLetters on, a move waits for the flush of a written queue, and an exclusive queue gets copies
+// that do not replace their originals.
+func (s *State) tooWeak(target, source QueueSpec) string {
+	if s.routesDeadLetters() {
+		if target.IsExclusive() {
+			return ""
+		}
+		target.Durability = Flushed
+	}
+	return target.WeakerThan(source)
+}
+
+// admitDeadLetters refuses a queue's spec that leaves a dead-letter queue too weak for a queue that names it. Below
+// feature.RoutedDeadLetters it also refuses a cycle in which messages would move for ever.
 //
 // The queues of a cycle must give the same evidence, so none of them could be changed first. One that stays in its
 // cycle may therefore differ from its neighbours there. Dead letters wait until they are alike again.
@@ -61,6 +76,13 @@ func (s *State) admitDeadLetters(name string, spec *QueueSpec) *Error {
 		return invalid(KindQueue, name, field, field+" "+format, args...)
 	}
 	target := s.queues[spec.Delivery.DeadLetterQueue]
+	if spec.Delivery.DeadLetterQueue == name {
+		if !s.routesDeadLetters() {
+			return refuse(fieldDeadLetterQueue, "%q is the queue itself, which needs cluster version %d", name,
+				feature.RoutedDeadLetters)
+		}
+		target = nil
+	}
 	cycle := s.queues.deadLetterPath(target, name)
 	if why := s.cycleFlaw(spec, cycle); why != "" {
 		return refuse(fieldDeadLetterQueue, "%q closes a cycle, in which messages would move for ever: %s; %s",
@@ -70,15 +92,15 @@ func (s *State) admitDeadLetters(name string, spec *QueueSpec) *Error {
 		cycle = nil // it joins the cycle
 	}
 	if target != nil && cycle == nil {
-		if why := target.Spec.WeakerThan(*spec); why != "" && target.Metadata.DeletionTimestamp == 0 {
+		if why := s.tooWeak(target.Spec, *spec); why != "" && target.Metadata.DeletionTimestamp == 0 {
 			return refuse(fieldDeadLetterQueue, "%q gives weaker evidence than this queue: its %s; change that queue first",
 				target.Metadata.Name, why)
 		}
 	}
 	for _, source := range s.DeadLetterSources(name) {
 		q := s.queues[source]
-		why := spec.WeakerThan(q.Spec)
-		if why == "" || q.Metadata.DeletionTimestamp != 0 || slices.Contains(cycle, source) {
+		why := s.tooWeak(*spec, q.Spec)
+		if why == "" || source == name || q.Metadata.DeletionTimestamp != 0 || slices.Contains(cycle, source) {
 			continue
 		}
 		field := "spec.durability"
@@ -95,7 +117,7 @@ func (s *State) admitDeadLetters(name string, spec *QueueSpec) *Error {
 func (s *State) cycleFlaw(spec *QueueSpec, others []string) string {
 	withoutTTL := func(name string) bool { return s.queues[name].Spec.Delivery.TTL == 0 }
 	switch {
-	case len(others) == 0:
+	case len(others) == 0 || s.routesDeadLetters():
 	case spec.Delivery.TTL != 0 && !slices.ContainsFunc(others, withoutTTL):
 		return "one of its queues must have no ttl"
 	case s.ClusterVersion() < MaintenanceVersion:

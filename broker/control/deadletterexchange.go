@@ -3,12 +3,14 @@ package control
 import (
 	"fmt"
 
+	"weida/internal/feature"
 	"weida/internal/routing"
 	"weida/internal/varint"
 )
 
-// A queue may name an exchange instead of a dead-letter queue. Each dead letter then goes to the one queue that its
-// routing key reaches, and waits while it reaches none or several. That needs MaintenanceVersion.
+// A queue may name an exchange instead of a dead-letter queue. That needs MaintenanceVersion. Below
+// feature.RoutedDeadLetters, each dead letter goes to the one queue that its routing key reaches, and waits while it
+// reaches none or several. deadletterroute.go has the rules from that version on.
 
 const fieldDeadLetterExchange = "spec.delivery.deadLetterExchange"
 
@@ -50,7 +52,7 @@ func (p *DeliveryPolicy) exchangeFlaw() (field, why string) {
 }
 
 // RouteDeadLetter returns the queue to which the dead-letter exchange of the queue with a uid leads a message with its
-// own routing key, or why the message must wait.
+// own routing key, or why the message must wait. It has the rules of cluster version 7; see DeadLetterTargets.
 func (s *State) RouteDeadLetter(uid uint64, key string) (_ Queue, whyNot string) {
 	source := s.findUID(KindQueue, uid).queue
 	if source == nil || source.Spec.Delivery.DeadLetterExchange == "" {
@@ -89,7 +91,8 @@ func (s *State) nextQueue(q *Queue, key string) (_ *Queue, nextKey, whyNot strin
 	case len(targets) == 0:
 		found = "reaches no queue; bind one"
 	case len(targets) > 1:
-		found = fmt.Sprintf("reaches %d queues, and a dead letter goes to exactly one; unbind the others", len(targets))
+		found = fmt.Sprintf("reaches %d queues, which needs cluster version %d; upgrade all nodes, or unbind all but one",
+			len(targets), feature.RoutedDeadLetters)
 	default:
 		return s.queues[targets[0].Name], key, ""
 	}

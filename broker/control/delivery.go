@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weida/internal/extension"
+	"weida/internal/feature"
 	"weida/internal/varint"
 )
 
@@ -79,8 +80,8 @@ func (b *Backoff) UnmarshalJSON(data []byte) error {
 	return err
 }
 
-// validate returns an error for the first invalid field of the policy of the queue with that name, or nil.
-func (p *DeliveryPolicy) validate(name string, refuse func(string, string, ...any) *Error) *Error {
+// validate returns an error for the first invalid field of the policy, or nil.
+func (p *DeliveryPolicy) validate(refuse func(string, string, ...any) *Error) *Error {
 	if p.MaxAttempts > AttemptsMax {
 		return refuse("spec.delivery.maxAttempts", "%d: at most %d are allowed; 0 is no limit", p.MaxAttempts, AttemptsMax)
 	}
@@ -111,9 +112,6 @@ func (p *DeliveryPolicy) validate(name string, refuse func(string, string, ...an
 	if why := flaw(p.DeadLetterQueue, 0, NameMax); why != "" {
 		return refuse(fieldDeadLetterQueue, "%s", why)
 	}
-	if p.DeadLetterQueue == name {
-		return refuse(fieldDeadLetterQueue, "%q is the queue itself: dead messages would never leave it", name)
-	}
 	if field, why := p.exchangeFlaw(); why != "" {
 		return refuse(field, "%s", why)
 	}
@@ -122,11 +120,13 @@ func (p *DeliveryPolicy) validate(name string, refuse func(string, string, ...an
 
 // checkPolicyVersion refuses a queue's policy below the cluster version that its fields need.
 func (m *Mutation) checkPolicyVersion(clusterVersion uint32) *Error {
-	if m.Queue == nil || m.Queue.Delivery.IsZero() {
+	if m.Queue == nil || m.Queue.Delivery.IsZero() && m.Queue.VirtualHost == "" {
 		return nil
 	}
 	field, needed := "spec.delivery", DeliveryVersion
-	if added := addedPolicyFields.Newest(&m.Queue.Delivery); added.Version != 0 {
+	if m.Queue.VirtualHost != "" {
+		field, needed = fieldVirtualHost, feature.RoutedDeadLetters
+	} else if added := addedPolicyFields.Newest(&m.Queue.Delivery); added.Version != 0 {
 		field, needed = field+"."+added.Name, added.Version
 	} else if m.Queue.Delivery.namesExchange() {
 		field, needed = fieldDeadLetterExchange, MaintenanceVersion

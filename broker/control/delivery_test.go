@@ -139,7 +139,7 @@ func TestPolicyValidation(t *testing.T) {
 		{DeliveryPolicy{DeadLetterQueue: strings.Repeat("x", NameMax)}, ""},
 		{DeliveryPolicy{DeadLetterQueue: strings.Repeat("x", NameMax+1)}, "deadLetterQueue"},
 		{DeliveryPolicy{DeadLetterQueue: "a\nb"}, "deadLetterQueue"},
-		{DeliveryPolicy{DeadLetterQueue: "q"}, "deadLetterQueue"},
+		{DeliveryPolicy{DeadLetterQueue: "q"}, ""}, // the registry decides, by the cluster version
 	} {
 		err := ValidateQueue("q", QueueSpec{Delivery: c.policy})
 		if (err == nil) != (c.field == "") || err != nil && err.Field != "spec.delivery."+c.field {

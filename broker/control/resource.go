@@ -67,6 +67,9 @@ type QueueSpec struct {
 	Deduplication Deduplication `json:"deduplication,omitzero"`
 	// Lifetime says when the queue is deleted without a request.
 	Lifetime Lifetime `json:"lifetime,omitzero"`
+	// VirtualHost is the AMQP virtual host in which the queue was declared; "/" is the default one. Where a dead letter's
+	// routing key is the queue's name, it leaves out the host. It needs cluster version 8.
+	VirtualHost string `json:"virtualHost,omitzero"`
 }
 
 // QueueLimits bound what is in a queue; 0 is the default, which the profile of limits names.

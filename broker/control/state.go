@@ -273,7 +273,8 @@ func (o object) result(changed bool, err *Error) Result {
 
 func sameQueueSpec(a, b *QueueSpec) bool {
 	return a.Delivery == b.Delivery && a.Compression == b.Compression && a.Deduplication == b.Deduplication &&
-		a.Lifetime == b.Lifetime && string(appendQueueSpec(nil, a)) == string(appendQueueSpec(nil, b))
+		a.Lifetime == b.Lifetime && a.VirtualHost == b.VirtualHost &&
+		string(appendQueueSpec(nil, a)) == string(appendQueueSpec(nil, b))
 }
 
 func sameConnectorSpec(a, b *ConnectorSpec) bool {

@@ -226,7 +226,7 @@ func validateQueue(name string, s QueueSpec, rules int) *Error {
 		return refuse("spec.drainDeadline", "%v: above 0s and at most %v are allowed",
 			time.Duration(s.DrainDeadline), DrainMax)
 	}
-	return s.Delivery.validate(name, refuse)
+	return cmp.Or(s.Delivery.validate(refuse), s.validateVirtualHost(name, refuse))
 }
 
 func replicasFlaw(n, rules int) string {

@@ -8,9 +8,10 @@ import (
 	"weida/broker/control"
 	"weida/broker/queue"
 	"weida/broker/wire"
+	"weida/internal/feature"
 )
 
-// A move takes messages from this queue to another one, the target: dead messages to the dead-letter queue, or ready
+// A move takes messages from this queue to another one, the target: dead messages to a dead-letter queue, or ready
 // ones back to their origin. docs/internals/design.md gives the reasons for its steps:
 //
 //	open the target ─▶ BeginMove ─▶ publish, until the target confirms ─▶ EndMove
@@ -44,7 +45,8 @@ type MoveTarget struct {
 	Name     string
 	UID      uint64 // another queue of that name must refuse the producer
 	Producer string
-	Want     wire.Want
+	// Want may ask a written queue for a flush. That queue takes such a want for each message, and not for the stream.
+	Want wire.Want
 }
 
 // MoveStream is a producer on a target. After any failure the Mover only closes it.
@@ -100,7 +102,7 @@ func (q *Queue) MoveTrouble() string {
 }
 
 // Mover moves the messages of one queue during one LeaderTerm. One goroutine at a time calls its methods. It starts no
-// goroutine and reads no clock.
+// goroutine and no timer.
 type Mover struct {
 	q      *Queue
 	source moveSource
@@ -113,11 +115,16 @@ type Mover struct {
 	committed bool
 	wait      time.Duration // after the last failure; 0 if a message has been moved since
 	unfit     *unfitSet
+	blocked   blockedTargets
+	pasts     map[uint64]messagePast // of dead messages, by offset
 }
 
 // NewMover returns a Mover for the current LeaderTerm. The caller closes it.
 func (q *Queue) NewMover(port MovePort) *Mover {
-	return &Mover{q: q, source: moveSource{q}, port: port, unfit: new(unfitSet)}
+	return &Mover{
+		q: q, source: moveSource{q}, port: port, unfit: new(unfitSet), pasts: make(map[uint64]messagePast),
+		blocked: blockedTargets{q.o.Clock, make(map[uint64]*blockedTarget)},
+	}
 }
 
 // Close closes the producer on the target. A move under way stays in the log.
@@ -153,14 +160,16 @@ func (m *Mover) Step(ctx context.Context) (wait time.Duration, idle bool) {
 	case moving:
 		failure = m.advance(ctx)
 	case dead:
-		var begun bool
-		if begun, failure = m.beginDeadLetters(ctx); failure == nil && !begun {
+		var busy bool
+		if busy, failure = m.stepDeadLetters(ctx); !busy {
 			m.recovered()
-			m.retryUnfit()
-			return unfitCheckEvery, false
+			wait = m.blocked.idle(unfitCheckEvery)
+			m.retryUnfit(wait)
+			return wait, false
 		}
 	default:
 		*m.unfit = unfitSet{}
+		clear(m.pasts)
 		m.recovered()
 		return 0, true
 	}
@@ -171,10 +180,14 @@ func (m *Mover) Step(ctx context.Context) (wait time.Duration, idle bool) {
 	return m.wait, false
 }
 
+func nextMoveWait(last time.Duration) time.Duration {
+	return min(max(2*last, moveWaitFirst), moveWaitMax)
+}
+
 // failed records a failure, and logs it if it is new.
 func (m *Mover) failed(ctx context.Context, f *moveFailure) {
 	m.closeStream()
-	m.wait = min(max(2*m.wait, moveWaitFirst), moveWaitMax)
+	m.wait = nextMoveWait(m.wait)
 	if ctx.Err() != nil || f.passing() && m.wait < moveWaitMax/4 {
 		return
 	}
@@ -187,7 +200,7 @@ func (m *Mover) report(trouble string) {
 	}
 }
 
-// recovered records that only unfit messages wait, if any.
+// recovered records that only the messages of the last plan's summary wait, if any.
 func (m *Mover) recovered() {
 	m.wait = 0
 	if m.unfit.summary != "" {
@@ -197,81 +210,20 @@ func (m *Mover) recovered() {
 	}
 }
 
-// beginDeadLetters begins a move to the dead-letter queue, unless all dead messages are unfit. It does so only once
-// that queue takes a producer: until then the messages can be purged, and the policy can name another queue.
-func (m *Mover) beginDeadLetters(ctx context.Context) (begun bool, _ *moveFailure) {
-	target, req, f := m.nextDeadLetters()
-	if req == nil {
-		return false, f
-	}
-	if f := m.open(ctx, target); f != nil {
-		return false, f
-	}
-	if m.q.proposer.reached(control.MaintenanceVersion) {
-		req.Stamp.Time = m.q.o.WallClock().UnixMilli()
-	}
-	_, f = m.begin(ctx, req)
-	return true, f
-}
+// routed reports whether the cluster has reached feature.RoutedDeadLetters.
+func (m *Mover) routed() bool { return m.q.proposer.reached(feature.RoutedDeadLetters) }
 
-// nextDeadLetters returns the target and the request of the next move. The request is nil if no message can be moved.
-func (m *Mover) nextDeadLetters() (*control.Queue, *queue.MoveRequest, *moveFailure) {
-	if r := m.newRouter(); r != nil {
-		target, req := r.selectDead()
-		return target, req, nil
+// producerOn describes the producer of a move to a target; see queue.MoveStamp for overflow.
+func (m *Mover) producerOn(target *control.Queue, overflow bool) MoveTarget {
+	id := queue.MoverID(uint64(m.q.o.ID))
+	if overflow {
+		id = queue.OverflowMoverID(uint64(m.q.o.ID))
 	}
-	target, f := m.deadLetterQueue()
-	if f != nil {
-		return nil, nil, f
-	}
-	return &target, m.selectDead(&target), nil
-}
-
-// deadLetterQueue returns the queue to which a move of dead messages may begin now.
-func (m *Mover) deadLetterQueue() (target control.Queue, _ *moveFailure) {
-	name := m.q.Delivery().DeadLetterQueue
-	var found bool
-	m.port.Registry(func(s *control.State) { target, found = s.Queue(name) })
-	switch denied := m.denied(name); {
-	case name == "": // the log has another policy than the spec, for a moment
-		return target, failure(wire.NotReady, "this node has not learned the name of the dead-letter queue yet")
-	case denied != nil:
-		return target, denied
-	case !found:
-		return target, failure(wire.UnknownQueue, "the dead-letter queue %q does not exist; create it", name)
-	}
-	return target, m.checkEvidence(&target)
-}
-
-// denied returns why dead messages may not go to a queue, or nil. It asks the registry and not the adopted spec,
-// because only the registry has a name together with the client that set it.
-func (m *Mover) denied(target string) (f *moveFailure) {
-	uid := uint64(m.q.o.ID)
-	m.port.Registry(func(s *control.State) {
-		if source, found := s.QueueOf(uid); found && source.Spec.Delivery.DeadLetterQueue != target {
-			f = failure(wire.NotReady, "the queue %q is no longer the dead-letter queue", target)
-		} else if why := s.DeadLettersDenied(uid); why != "" {
-			f = failure(wire.NotAllowed, "%s", why)
-		}
-	})
-	return f
-}
-
-// checkEvidence refuses a dead-letter queue that is weaker than this queue.
-func (m *Mover) checkEvidence(target *control.Queue) *moveFailure {
-	if why := target.Spec.WeakerThan(*m.q.spec.Load()); why != "" {
-		return failure(wire.NotOffered, "the dead-letter queue %q gives weaker evidence than this queue: its %s",
-			target.Metadata.Name, why)
-	}
-	return nil
+	return MoveTarget{Name: target.Metadata.Name, UID: target.Metadata.UID, Producer: id, Want: m.want(target)}
 }
 
 // open makes stream a producer on the target.
-func (m *Mover) open(ctx context.Context, target *control.Queue) *moveFailure {
-	t := MoveTarget{
-		Name: target.Metadata.Name, UID: target.Metadata.UID, Producer: queue.MoverID(uint64(m.q.o.ID)),
-		Want: committedEvidence(&target.Spec),
-	}
+func (m *Mover) open(ctx context.Context, t MoveTarget) *moveFailure {
 	if m.stream != nil && m.target == t {
 		return nil
 	}
@@ -282,15 +234,6 @@ func (m *Mover) open(ctx context.Context, target *control.Queue) *moveFailure {
 	}
 	m.stream, m.target = stream, t
 	return nil
-}
-
-// committedEvidence returns the evidence that a queue has for every message that it delivers. A dead-letter queue is
-// not weaker than its source, so its own evidence covers the source's.
-func committedEvidence(spec *control.QueueSpec) wire.Want {
-	if spec.Replicas > 1 {
-		return wire.Replicated(uint32(spec.Replicas/2+1), persistence(spec))
-	}
-	return wire.Stored(persistence(spec))
 }
 
 // begin starts a move to the open target, and returns the number of its messages.

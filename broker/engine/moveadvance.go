@@ -33,23 +33,14 @@ func (m *Mover) advance(ctx context.Context) *moveFailure {
 		return failure(wire.NotReady, "this node has not learned of the target of the move yet, uid %d", move.Target)
 	case move.Redrive:
 		return m.transfer(ctx, &move, &target)
-	case !m.stillLeadsTo(&move, &target):
-		f := m.leave(ctx, &move, &target)
-		if f != nil {
-			f.text += "; it gets no more dead letters, but must first confirm which messages it has, or be deleted"
-		}
-		return f
 	}
-	if f := m.checkEvidence(&target); f != nil {
-		return f
-	}
-	return m.transfer(ctx, &move, &target).withDeadLetterAdvice()
+	return m.advanceDeadLetters(ctx, &move, &target)
 }
 
 // leave ends a move to a queue that gets no more dead letters. The messages that it has stored are confirmed there, and
 // the others are taken back. No earlier mover can store one of those any more, because the open producer has fenced it.
 func (m *Mover) leave(ctx context.Context, move *queue.Move, target *control.Queue) *moveFailure {
-	if f := m.open(ctx, target); f != nil {
+	if f := m.open(ctx, m.producerOn(target, move.Stamp.Overflow)); f != nil {
 		return f
 	}
 	next := m.stream.Next()
@@ -60,9 +51,9 @@ func (m *Mover) leave(ctx context.Context, move *queue.Move, target *control.Que
 	return m.transfer(ctx, move, target)
 }
 
-// transfer publishes the first messages of a move, and removes those that the target confirms.
+// transfer publishes the first messages of a move, and ends it for those that the target confirms.
 func (m *Mover) transfer(ctx context.Context, move *queue.Move, target *control.Queue) *moveFailure {
-	if f := m.open(ctx, target); f != nil {
+	if f := m.open(ctx, m.producerOn(target, move.Stamp.Overflow)); f != nil {
 		return f
 	}
 	if !m.committed { // the next step reads the move again
@@ -79,6 +70,7 @@ func (m *Mover) transfer(ctx context.Context, move *queue.Move, target *control.
 			m.closeStream()
 			return nil
 		}
+		delete(m.blocked.byUID, move.Target)
 		if m.wait = 0; f == nil {
 			m.recovered()
 		}
@@ -97,9 +89,9 @@ func (m *Mover) transfer(ctx context.Context, move *queue.Move, target *control.
 		return m.abort(ctx, rest.TargetSeq, "the target knows the sequences from a part of this log that was lost")
 	case move.Redrive && (f.unfit() || f.code == wire.QueueFull):
 		// The messages would be available nowhere, hold up dead letters, and arrive long after the permission was checked.
-		return m.takeBack(ctx, rest, target, f)
-	case f.unfit() && m.q.proposer.reached(control.MaintenanceVersion):
-		return m.takeBack(ctx, rest, target, f)
+		return m.takeBack(ctx, rest, f)
+	case f.unfit() && m.q.proposer.reached(control.MaintenanceVersion), f.code == wire.QueueFull && m.routed():
+		return m.takeBack(ctx, rest, f)
 	}
 	return f
 }

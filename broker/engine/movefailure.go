@@ -14,6 +14,9 @@ type moveFailure struct {
 	// takenBack says that the move has ended, and its remaining messages are in this queue again.
 	takenBack bool
 	offset    uint64 // with takenBack: of the message that failed
+
+	ofTarget bool           // the target has refused, or has not answered
+	blocked  *blockedTarget // set if this is the remembered failure of a blocked target
 }
 
 // unfit reports whether the failure is due to one message.
@@ -39,6 +42,12 @@ func sourceFailure(err *wire.Error) *moveFailure {
 
 // targetFailure describes the error of a producer on the target, or of one of its messages.
 func targetFailure(name string, err *wire.Error) *moveFailure {
+	f := describeTargetError(name, err)
+	f.ofTarget = true
+	return f
+}
+
+func describeTargetError(name string, err *wire.Error) *moveFailure {
 	switch err.Code {
 	case wire.QueueFull:
 		return failure(err.Code, "the queue %q is full; consume its messages or raise its limits", name)
@@ -48,7 +57,8 @@ func targetFailure(name string, err *wire.Error) *moveFailure {
 		return failure(err.Code, "a message is too large for the queue %q (%s); raise its limits.messageBytes or "+
 			"the nodes' messageMax", name, sentence(err.Detail))
 	case wire.NotOffered, wire.NotReached:
-		return failure(err.Code, "too few replicas of the queue %q confirm: %s", name, sentence(err.Detail))
+		return failure(err.Code, "too few replicas of the queue %q confirm (%s); start its nodes or add some, and see "+
+			"`weida status`", name, sentence(err.Detail))
 	default:
 		return failure(err.Code, "the queue %q is unavailable: %s", name, describe(err))
 	}

@@ -38,19 +38,25 @@ func withoutOrigin(h wire.Headers) wire.Headers {
 	return slices.DeleteFunc(h, func(h wire.Header) bool { return wire.IsDeadLetterHeader(h.Key) })
 }
 
-// withDeath counts a death in the headers, and records the dead-letter exchange. The four headers of a dead letter
-// describe a first death well enough, except for AMQP's consumers, who also expect its time.
+// withDeath counts a death in the headers, and records the exchange and the routing key of the move. The four headers of
+// a dead letter describe a first death well enough, except for AMQP's consumers, who also expect its time.
 func withDeath(h wire.Headers, source, reason string, stamp *queue.MoveStamp) wire.Headers {
 	earlier := deaths.Of(h)
-	if _, amqp := h.Lookup(wire.HeaderAMQPProperties); earlier == nil && stamp.Exchange == "" && !amqp {
+	_, amqp := h.Lookup(wire.HeaderAMQPProperties)
+	if earlier == nil && stamp.Exchange == "" && !stamp.DefaultExchange && !amqp {
 		return h
 	}
 	list := deaths.Add(earlier, deaths.Death{
 		Queue: source, Reason: reason, Time: stamp.Time,
 		Exchange: h.Get(wire.HeaderExchange), RoutingKey: h.Get(wire.HeaderRoutingKey),
 	})
-	if h = withoutOrigin(h.With(deaths.Header, "")); stamp.Exchange != "" {
-		h = withRoute(h, stamp.Exchange, deadLetterKey(stamp, routingOf(h)))
+	switch h = withoutOrigin(h.With(deaths.Header, "")); {
+	case stamp.Exchange != "" && stamp.Fixed:
+		h = withRoute(h, stamp.Exchange, stamp.RoutingKey)
+	case stamp.Exchange != "":
+		h = withRoute(h, stamp.Exchange, routingOf(h).or(stamp.RoutingKey))
+	case stamp.DefaultExchange || stamp.DefaultExchangeIfAMQP && amqp:
+		h = withRoute(h, "", "") // the key of such a message is the name of its queue
 	}
 	return deaths.With(h, list)
 }

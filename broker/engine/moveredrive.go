@@ -206,7 +206,7 @@ func (m *Mover) redriveGroup(ctx context.Context, g *redriveGroup, res *RedriveR
 	if len(g.messages) == 0 {
 		return 0, nil
 	}
-	if f = m.open(ctx, &g.target); f != nil {
+	if f = m.open(ctx, m.producerOn(&g.target, false)); f != nil {
 		return 0, f
 	}
 	offsets, f := m.fitting(ctx, g)

@@ -24,6 +24,8 @@ type moveWorld struct {
 	fault func() bool
 	wants []wire.Want // of each Open
 	by    string      // the sender of each apply
+	// snapshots restores a queue from its snapshot after each command of its mover.
+	snapshots bool
 
 	// These apply to the message large.
 	nodeRefusesLarge bool
@@ -36,6 +38,7 @@ type worldQueue struct {
 	w      *moveWorld
 	bodies [][]byte // by Ref.Seq - 1
 	open   int      // readers of bodies
+	down   bool     // it answers no mover
 }
 
 func newMoveWorld(t *testing.T) *moveWorld {
@@ -70,7 +73,7 @@ func (w *moveWorld) apply(name string, spec control.QueueSpec) *worldQueue {
 	}
 	q.spec.Store(&k.Spec)
 	q.do(queue.Command{Kind: queue.Configure, MaxMessages: spec.Limits.Messages, MaxBytes: spec.Limits.Bytes})
-	q.do(queue.Command{Kind: queue.SetPolicy, Policy: &queue.Policy{DeadLetter: spec.Delivery.DeadLetterQueue != ""}})
+	q.do(queue.Command{Kind: queue.SetPolicy, Policy: &queue.Policy{DeadLetter: spec.Delivery.KeepsDeadLetters()}})
 	return q
 }
 
@@ -179,7 +182,17 @@ func (q *worldQueue) Ask(_ context.Context, c queue.Command) (queue.Effect, *wir
 	if err != nil {
 		q.w.Fatal(err)
 	}
-	if e := q.do(c); !q.w.fault() {
+	if v := c.ClusterVersion(); v > q.w.registry.ClusterVersion() {
+		q.w.Fatalf("%+v needs cluster version %d", c, v)
+	}
+	e := q.do(c)
+	if q.w.snapshots {
+		snapshot := q.state.Snapshot()
+		if q.state, err = queue.Restore(snapshot); err != nil || !bytes.Equal(q.state.Snapshot(), snapshot) {
+			q.w.Fatalf("the snapshot after %+v: %v", c, err)
+		}
+	}
+	if !q.w.fault() {
 		return e, nil
 	}
 	return queue.Effect{}, errFault
@@ -192,6 +205,9 @@ func (q *worldQueue) Open(_ context.Context, t MoveTarget) (MoveStream, *wire.Er
 	target := q.w.queues[t.UID]
 	if target == nil {
 		return nil, &wire.Error{Code: wire.QueueDeleted}
+	}
+	if target.down {
+		return nil, &wire.Error{Code: wire.NoQuorum}
 	}
 	return &worldStream{target: target, claim: target.do(queue.Command{Kind: queue.Claim, Producer: t.Producer})}, nil
 }
@@ -256,7 +272,7 @@ func (s *worldStream) send(m MoveMessage) *wire.Error {
 	if int64(len(payload)) != m.Length || m.Headers.Validate() != nil {
 		w.Fatalf("%d bytes of %d, headers %v: %v", len(payload), m.Length, m.Headers, err)
 	}
-	if w.fault() {
+	if w.fault() || s.target.down {
 		return errFault
 	}
 	if most := s.target.spec.Load().Limits.MessageBytes; most != 0 && uint64(m.Length) > most ||

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -16,7 +15,7 @@ import (
 // behind it are moved. Only the leader's memory says which messages are unfit, so waiting adds nothing to a log.
 
 const (
-	// unfitCheckEvery is the wait between two looks at the dead messages while all of them are unfit.
+	// unfitCheckEvery is the longest wait between two looks at the dead messages while none of them can be moved.
 	unfitCheckEvery = 500 * time.Millisecond
 	// What only an attempt reveals is tried again after a time that doubles up to unfitRetryMax.
 	unfitRetryMax = time.Minute
@@ -26,9 +25,8 @@ const (
 type unfitSet struct {
 	unreadable map[uint64]*moveFailure // by offset
 	tooLarge   map[uint64]sizeRefusal  // by the uid of the target
-	unrouted   map[uint64]routedBy     // by offset: the keys that a dead-letter exchange has not led to a target
 
-	summary         string        // of the dead messages that the last selection left out
+	summary         string        // of the dead messages that the last plan left out
 	waited, retryAt time.Duration // since the last retry, and when the next one is due
 }
 
@@ -68,46 +66,14 @@ func (m *Mover) unfitness(msg *queue.Message, target *control.Queue) *moveFailur
 	return nil
 }
 
-// selectDead returns the BeginMove request for the first dead messages that are fit, or nil if all are unfit. Below
-// control.MaintenanceVersion a move cannot leave out any.
-func (m *Mover) selectDead(target *control.Queue) *queue.MoveRequest {
-	req := &queue.MoveRequest{Target: target.Metadata.UID}
-	if !m.q.proposer.reached(control.MaintenanceVersion) {
-		return req
-	}
-	var view *queue.View
-	m.q.Read(func(s *queue.State) { view = s.View() })
-	var first *moveFailure
-	var unfit int
-	for msg := range view.Dead {
-		if f := m.unfitness(&msg, target); f == nil {
-			req.Offsets = append(req.Offsets, msg.Offset)
-		} else if unfit++; first == nil {
-			first = f
-		}
-		if len(req.Offsets) == queue.MoveMax {
-			break
-		}
-	}
-	if m.unfit.summary = ""; first == nil {
-		return &queue.MoveRequest{Target: req.Target}
-	}
-	m.unfit.summary = fmt.Sprintf("%d cannot be moved, and the others are: %s", unfit, first.withDeadLetterAdvice().text)
-	if req.Dead = true; len(req.Offsets) == 0 {
-		return nil
-	}
-	return req
-}
-
-// retryUnfit is called before each wait of unfitCheckEvery. From time to time it forgets what may have changed.
-func (m *Mover) retryUnfit() {
+// retryUnfit is called before each wait with dead messages. From time to time it forgets what may have changed.
+func (m *Mover) retryUnfit(wait time.Duration) {
 	u := m.unfit
-	if u.waited += unfitCheckEvery; u.waited < u.retryAt {
+	if u.waited += wait; u.waited < u.retryAt {
 		return
 	}
 	u.waited, u.retryAt = 0, min(2*u.waited, unfitRetryMax)
 	clear(u.tooLarge)
-	maps.DeleteFunc(u.unrouted, func(offset uint64, _ routedBy) bool { return !m.source.holds(offset) })
 	for _, offset := range slices.Sorted(maps.Keys(u.unreadable)) {
 		if msg, present := m.source.messageAt(offset); !present || m.source.isReadable(&msg) {
 			delete(u.unreadable, offset)
@@ -120,10 +86,9 @@ type lowStream interface{ Low() uint64 }
 
 // takeBack ends a move whose first message has failed with f, so that the others do not wait behind it. It returns f
 // with takenBack set, unless the target has that message from an earlier attempt.
-func (m *Mover) takeBack(ctx context.Context, first *queue.MovedMessage, target *control.Queue, f *moveFailure,
-) *moveFailure {
+func (m *Mover) takeBack(ctx context.Context, first *queue.MovedMessage, f *moveFailure) *moveFailure {
 	m.closeStream() // a new producer fences what is in flight, and learns what the target has
-	if f := m.open(ctx, target); f != nil {
+	if f := m.open(ctx, m.target); f != nil {
 		return f
 	}
 	if first.TargetSeq < m.stream.Next() {
@@ -139,6 +104,6 @@ func (m *Mover) takeBack(ctx context.Context, first *queue.MovedMessage, target 
 	if f := m.abort(ctx, first.TargetSeq, f.text); f != nil {
 		return f
 	}
-	m.unfit.learn(&first.Message, target.Metadata.UID, f)
-	return &moveFailure{code: f.code, text: f.text, takenBack: true, offset: first.Offset}
+	m.unfit.learn(&first.Message, m.target.UID, f)
+	return &moveFailure{code: f.code, text: f.text, ofTarget: f.ofTarget, takenBack: true, offset: first.Offset}
 }

@@ -86,6 +86,7 @@ type Producer struct {
 	highest uint64 // the highest sequence that Admit has seen
 
 	// Set by Register.
+	id       string
 	holder   *holder
 	instance uint64 // 0 if the client names none
 	number   uint64 // without an id, how many streams the instance had before
@@ -152,7 +153,7 @@ func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) 
 		m.want = wire.Stored(wire.Written)
 	}
 	p.highest = max(p.highest, f.Seq)
-	if err := p.q.checkWant(m.want); err != nil {
+	if err := p.checkWant(m.want); err != nil {
 		return m, err
 	}
 	if err := p.q.checkOptions(f); err != nil {
@@ -190,10 +191,21 @@ func (p *Producer) Admit(f *wire.Publish, nodeMax int64) (Message, *wire.Error) 
 		return m, nil
 	}
 	err := p.q.checkCapacity(m.stored)
+	if err != nil && err.Code == wire.QueueFull && queue.IsOverflowMover(p.id) { // the state machine decides
+		return m, nil
+	}
 	if err != nil && m.keyed && p.remembers(f.Key) { // nor does a repeat
 		return m, nil
 	}
 	return m, err
+}
+
+// checkWant lets a mover ask a written queue for a flush, because its source gives up a flushed message.
+func (p *Producer) checkWant(want wire.Want) *wire.Error {
+	if want.Persistence == wire.Flushed && queue.IsMover(p.id) {
+		want.Persistence = wire.Written
+	}
+	return p.q.checkWant(want)
 }
 
 // anonymousPublish is the log command of every plain message of a producer without an id.

@@ -37,7 +37,7 @@ type AskFunc func(context.Context, queue.Command) (queue.Effect, *wire.Error)
 // A claim with an instance and no id only stops the earlier streams of that instance. Call SetIdentity before it.
 func (p *Producer) Register(ctx context.Context, claim Claim, ask AskFunc) (low, next uint64, _ *wire.Error) {
 	table := &p.term.holders
-	p.instance = claim.Instance
+	p.id, p.instance = claim.ID, claim.Instance
 	if claim.ID == "" && claim.Instance != 0 {
 		p.number = claim.Resume
 		p.term.anonymous.add(p)

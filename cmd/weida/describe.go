@@ -206,6 +206,9 @@ func (s sheet) queue(it *adminclient.Resource, spec control.QueueSpec) {
 		s.row("compression", "%s", wording.Printable(string(spec.Compression)))
 	}
 	s.policy(spec.Delivery)
+	if spec.VirtualHost != "" {
+		s.row("virtual host", "%s", wording.Printable(spec.VirtualHost))
+	}
 	s.lifetime(spec.Lifetime)
 	s.deduplication(spec.Deduplication, it.Live)
 	s.setBy(it)

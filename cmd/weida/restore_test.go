@@ -140,15 +140,16 @@ func TestRestoreGivesNoNewPermission(t *testing.T) {
 	s.until("weida-origin-queue=own", 1, "peek failed"+onTarget)
 }
 
-// Each queue alone could be created, but together with an existing one they form a cycle.
-func TestRestoreDryRunSeesResourcesTogether(t *testing.T) {
+// A cycle that restored queues form with an existing one is no obstacle, even if all have a ttl.
+func TestRestoreClosesACycle(t *testing.T) {
 	t.Parallel()
 	s := newRestoreSite(t)
 	s.apply("a", "delivery: {deadLetterQueue: b, ttl: 1h}", "")
 	s.apply("b", "delivery: {deadLetterQueue: c, ttl: 1h}", "")
 	s.run(0, "", "backup --out b")
 	s.apply("c", "delivery: {deadLetterQueue: a, ttl: 1h}", onTarget)
-	s.run(exit.Refused, "closes a cycle", "restore b --dry-run"+onTarget)
+	s.run(0, "", "restore b --dry-run"+onTarget)
+	s.run(0, "", "restore b"+onTarget)
 }
 
 // A dry run fails while a node is down whose confirmation the run would wait for.

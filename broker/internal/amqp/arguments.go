@@ -205,7 +205,8 @@ func setSingleActiveConsumer(r *queueRequest, v frame.Value) error {
 	return nil
 }
 
-// setDeadLetterExchange also maps the routing key. With the default exchange, that names a queue.
+// setDeadLetterExchange also maps the routing key. With the default exchange, that names a queue. Without it, the key of
+// each message does.
 func setDeadLetterExchange(r *queueRequest, v frame.Value) error {
 	exchange, ok := v.Text()
 	keyValue, hasKey := r.arguments.Get(argDeadLetterKey)
@@ -216,7 +217,7 @@ func setDeadLetterExchange(r *queueRequest, v frame.Value) error {
 	case exchange != "":
 		p.DeadLetterExchange, p.DeadLetterRoutingKey, p.DeadLetterEmptyKey = r.prefix+exchange, key, hasKey && key == ""
 	case key == "":
-		return errors.New("the default exchange needs the name of a queue in " + argDeadLetterKey)
+		p.DeadLetterExchange, p.DeadLetterEmptyKey = r.prefix+control.DefaultExchange, hasKey
 	default:
 		p.DeadLetterQueue = r.prefix + key
 	}
@@ -226,6 +227,9 @@ func setDeadLetterExchange(r *queueRequest, v frame.Value) error {
 func showDeadLetterExchange(s *control.QueueSpec) string {
 	if !s.Delivery.KeepsDeadLetters() {
 		return unset
+	}
+	if _, byKey := s.Delivery.DefaultExchangePrefix(); byKey {
+		return strconv.Quote("")
 	}
 	return strconv.Quote(s.Delivery.DeadLetterExchange)
 }
@@ -250,13 +254,16 @@ func showDeadLetterKey(s *control.QueueSpec) string {
 	return unset
 }
 
-// setGroupSize sets the replicas of a new queue. An operator may change them later, so they are not compared.
+// setGroupSize sets the replicas of a new queue. An operator may change them later, so they are not compared. Two
+// replicas tolerate no failure, so they become three.
 func setGroupSize(r *queueRequest, v frame.Value) error {
 	if r.exclusive {
 		return errors.New("an exclusive queue has one replica")
 	}
 	n, err := integer(v, 1, control.ReplicasMax)
-	r.spec.Replicas = int(n)
+	if r.spec.Replicas = int(n); n == 2 {
+		r.spec.Replicas = 3
+	}
 	return err
 }
 

@@ -55,6 +55,8 @@ func TestArgumentsAreMapped(t *testing.T) {
 			frame.Table{textField(argDeadLetterKey, "dead"), textField(argDeadLetterExchange, "")},
 			spec{Delivery: policy{DeadLetterQueue: "shop/dead"}},
 		},
+		{frame.Table{textField(argDeadLetterExchange, "")}, spec{Delivery: policy{DeadLetterExchange: "shop/amq.default"}}},
+		{frame.Table{intField("x-quorum-initial-group-size", 2)}, spec{Replicas: 3}},
 		{frame.Table{textField(argDeadLetterExchange, "x")}, spec{Delivery: policy{DeadLetterExchange: "shop/x"}}},
 		{
 			frame.Table{textField(argDeadLetterExchange, "x"), textField(argDeadLetterKey, "")},
@@ -91,7 +93,6 @@ func TestArgumentsAreRefused(t *testing.T) {
 		"x-expires is 0":                          {intField("x-expires", 0)},
 		"given twice":                             {intField("x-expires", 1), intField("x-expires", 2)},
 		"must be a boolean":                       {intField("x-single-active-consumer", 1)},
-		"needs the name of a queue":               {textField(argDeadLetterExchange, "")},
 		"it needs x-dead-letter-exchange":         {textField(argDeadLetterKey, "k")},
 		"is 3: it must be a string":               {textField(argDeadLetterExchange, "x"), intField(argDeadLetterKey, 3)},
 		"only an exclusive queue":                 {textField("x-queue-master-locator", "client-local")},

@@ -64,6 +64,7 @@ func createQueueCommand(name string, spec *control.QueueSpec) command {
 	c.flag(p.DeadLetterExchange != "", "--dead-letter-exchange", p.DeadLetterExchange)
 	key, fixed := p.DeadLetterKey()
 	c.flag(fixed, "--dead-letter-routing-key", key)
+	c.flag(spec.VirtualHost != "", "--virtual-host", spec.VirtualHost)
 	return c
 }
 

@@ -12,6 +12,7 @@ import (
 	"weida/broker/internal/amqp/frame"
 	"weida/broker/wire"
 	"weida/internal/adminclient"
+	"weida/internal/feature"
 )
 
 const (
@@ -124,6 +125,9 @@ func (c *connection) createQueue(ctx context.Context, name string, r *queueReque
 	} else {
 		spec.Replicas = s.replicasFor(spec.Replicas)
 	}
+	if err := c.completeDeadLetters(&spec); err != nil {
+		return q, err
+	}
 	if err := invalid(control.ValidateQueue(name, spec)); err != nil {
 		return q, err
 	}
@@ -147,6 +151,21 @@ func (c *connection) createQueue(ctx context.Context, name string, r *queueReque
 	return q, err
 }
 
+// completeDeadLetters records the virtual host of a queue that keeps dead letters, as their routing keys depend on it.
+func (c *connection) completeDeadLetters(spec *control.QueueSpec) error {
+	var version uint32
+	c.server.o.Read(func(state *control.State) { version = state.ClusterVersion() })
+	_, byKey := spec.Delivery.DefaultExchangePrefix()
+	switch {
+	case version >= feature.RoutedDeadLetters && spec.Delivery.KeepsDeadLetters():
+		spec.VirtualHost = cmp.Or(strings.TrimSuffix(c.prefix, "/"), "/")
+	case byKey:
+		return mismatch("below cluster version %d, the default exchange needs the name of a queue in %s",
+			feature.RoutedDeadLetters, argDeadLetterKey)
+	}
+	return nil
+}
+
 // refuseQueue answers the declare of a missing queue on a listener that creates none.
 func (c *connection) refuseQueue(ctx context.Context, name string, spec *control.QueueSpec) error {
 	if spec.IsExclusive() {
@@ -159,8 +178,8 @@ func (c *connection) refuseQueue(ctx context.Context, name string, spec *control
 	return c.refuseWithCommand("the queue does not exist", createQueueCommand(name, spec))
 }
 
-// replicasFor returns the replicas of a new queue: those wanted or the default, as far as the cluster has nodes. Two
-// replicas tolerate no failure, so they become one.
+// replicasFor returns the replicas of a new queue: those wanted or the default, as far as the cluster has nodes. A
+// cluster of two nodes tolerates no failure, so it gives one.
 func (s *Server) replicasFor(wanted int) int {
 	nodes := 0
 	s.o.Read(func(state *control.State) {

@@ -15,8 +15,12 @@ import (
 	"weida/broker/wire"
 )
 
-// moveReconnect is how long a mover's producer looks for the target's leader before the mover reports trouble.
-const moveReconnect = 8 * time.Second
+const (
+	// moveReconnect is how long a mover's producer looks for the target's leader before the mover reports trouble.
+	moveReconnect = 8 * time.Second
+	// moveReconnectExclusive is the same for an exclusive queue, which gets no other leader.
+	moveReconnectExclusive = 3 * time.Second
+)
 
 // moverClient is the client of this node that all its movers share. It exists while one of them uses it.
 type moverClient struct {
@@ -70,9 +74,14 @@ func (p *movePort) Open(ctx context.Context, t engine.MoveTarget) (engine.MoveSt
 	if err != nil {
 		return nil, moveError(err)
 	}
-	producer, err := c.Producer(ctx, t.Name, client.ProducerOptions{
-		Want: t.Want, ID: t.Producer, UID: t.UID, Window: queue.MoveMax, Patience: moveReconnect,
+	o := client.ProducerOptions{Want: t.Want, ID: t.Producer, UID: t.UID, Window: queue.MoveMax, Patience: moveReconnect}
+	o.Want.Persistence = wire.Written // each message states the whole want
+	p.registry.Read(func(s *control.State) {
+		if q, _ := s.QueueOf(t.UID); q.Spec.IsExclusive() {
+			o.Patience = moveReconnectExclusive
+		}
 	})
+	producer, err := c.Producer(ctx, t.Name, o)
 	if err != nil {
 		return nil, moveError(err)
 	}
@@ -99,7 +108,9 @@ func (s *moveStream) Send(ctx context.Context, m engine.MoveMessage) {
 	result := make(chan *wire.Error, 1)
 	s.results = append(s.results, result)
 	if s.failed == nil {
-		message := client.Message{Seq: m.Seq, Low: m.Low, Headers: m.Headers, TTL: m.TTL, Body: m.Body, Length: m.Length}
+		message := client.Message{
+			Seq: m.Seq, Low: m.Low, Want: s.target.Want, Headers: m.Headers, TTL: m.TTL, Body: m.Body, Length: m.Length,
+		}
 		s.failed = moveError(s.producer.Send(ctx, message, func(r client.Result) {
 			if r.Outcome != client.OK && r.Err == nil {
 				r.Err = &wire.Error{Code: wire.ConnectionLost}

@@ -50,10 +50,11 @@ const sections = {
   "Dead-letter exchange": [
     {
       path: "delivery.deadLetterExchange", label: "Exchange", kind: text, blank: "none", whole: true,
-      hint: "It replaces the dead-letter queue, and must route each dead message to exactly one queue.",
+      hint: "It replaces the dead-letter queue, and gives a copy to each queue that the routing key reaches.",
     },
     { path: "delivery.deadLetterRoutingKey", label: "Routing key", kind: text, blank: "each message's own" },
     { path: "delivery.deadLetterEmptyKey", label: "Use the empty key", kind: flag, options: noOrYes },
+    { path: "virtualHost", label: "AMQP virtual host", kind: text, blank: "none" },
   ],
   "Lifetime": [
     { path: "lifetime.autoDelete", label: "Delete after the last consumer", kind: flag, options: noOrYes },

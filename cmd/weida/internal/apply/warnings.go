@@ -120,6 +120,9 @@ func PolicyWarnings(ctx context.Context, a *adminclient.Client, applied []*admin
 		warning := func(format string, args ...any) {
 			all = append(all, "queue/"+it.Metadata.Name+": "+fmt.Sprintf(format, args...))
 		}
+		if _, byKey := spec.Delivery.DefaultExchangePrefix(); byKey {
+			continue
+		}
 		if name := spec.Delivery.DeadLetterExchange; name != "" {
 			if _, err := a.Get(ctx, control.KindExchange, name); adminclient.HasCode(err, wire.NoSuchResource) {
 				warning("its dead-letter exchange %q does not exist; dead messages wait until it routes them", name)

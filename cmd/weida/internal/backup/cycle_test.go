@@ -27,6 +27,7 @@ func TestOnlyMovesAgainstTheOrderAreHeld(t *testing.T) {
 	var queues []*adminclient.Resource
 	for _, q := range [][3]string{
 		{"end", "", ""}, {"chain", "", "shared"}, {"self", "", "loop"}, {"work", "wait", ""}, {"wait", "work", ""},
+		{"own", "own", ""}, {"host/any", "", "host/amq.default"},
 	} {
 		spec, err := json.Marshal(control.QueueSpec{
 			Delivery: control.DeliveryPolicy{DeadLetterQueue: q[1], DeadLetterExchange: q[2]},
@@ -45,21 +46,30 @@ func TestOnlyMovesAgainstTheOrderAreHeld(t *testing.T) {
 		}
 	}
 	slices.Sort(got)
-	if len(got) != 2 || got[0] != "self from self" || got[1] != "wait from work" && got[1] != "work from wait" {
+	alone := []string{"host/any from host/any", "own from own", "self from self"}
+	if len(got) != 4 || !slices.Equal(got[:3], alone) || got[3] != "wait from work" && got[3] != "work from wait" {
 		t.Errorf("held: %q", got)
 	}
 }
 
 // startCycle creates the queues work and wait, and publishes n messages whose bodies are their numbers.
-func startCycle(t *testing.T, n int, byExchange bool) *testCluster {
+// They return through an exchange, if one is named.
+func startCycle(t *testing.T, n int, exchange string) *testCluster {
 	c := startTestCluster(t, 1)
 	back := control.DeliveryPolicy{DeadLetterQueue: "work", TTL: control.Duration(5 * time.Millisecond)}
-	c.MakeQueue("work", control.QueueSpec{Delivery: control.DeliveryPolicy{DeadLetterQueue: "wait"}})
-	if byExchange {
-		back.DeadLetterQueue, back.DeadLetterExchange = "", "retry"
+	forth := control.DeliveryPolicy{DeadLetterQueue: "wait"}
+	if exchange == control.DefaultExchange { // the messages must have the key work in wait
+		forth = control.DeliveryPolicy{DeadLetterExchange: "park"}
+	}
+	c.MakeQueue("work", control.QueueSpec{Delivery: forth})
+	if exchange != "" {
+		back.DeadLetterQueue, back.DeadLetterExchange = "", exchange
+	}
+	if exchange == "retry" {
 		c.MakeExchange("retry", control.ExchangeFanout, control.Binding{Queue: "work"})
 	}
 	c.MakeQueue("wait", control.QueueSpec{Delivery: back})
+	c.MakeExchange("park", control.ExchangeFanout, control.Binding{Queue: "wait"})
 	p := c.Producer(c.client, "work", client.ProducerOptions{Want: wire.Stored(wire.Written)})
 	for i := range n {
 		c.Publish(p, client.Message{Bytes: []byte(strconv.Itoa(i))})
@@ -118,11 +128,11 @@ func (c *testCluster) restoreAll(contents *archive.Backup) {
 }
 
 func TestBackupAndRestoreLoseNothingInACycle(t *testing.T) {
-	for _, byExchange := range []bool{false, true} {
-		t.Run(fmt.Sprint("by exchange: ", byExchange), func(t *testing.T) {
+	for _, exchange := range []string{"", "retry", control.DefaultExchange} {
+		t.Run(fmt.Sprint("exchange: ", exchange), func(t *testing.T) {
 			t.Parallel()
 			const count = 20
-			source := startCycle(t, count, byExchange)
+			source := startCycle(t, count, exchange)
 			stop := source.rejectAll()
 			defer stop()
 			var contents *archive.Backup
@@ -168,7 +178,7 @@ func bodiesOf(t *testing.T, contents *archive.Backup) map[string]bool {
 
 func TestHoldThatHasLapsedIsNoticed(t *testing.T) {
 	t.Parallel()
-	c := startCycle(t, 1, false)
+	c := startCycle(t, 1, "")
 	wait, err := c.api.Get(c.Ctx, control.KindQueue, "wait")
 	succeed(t, err)
 	h, err := beginHold(c.Ctx, c.api, wait, inprocess.Timeout)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"slices"
+	"strings"
 
 	"weida/broker/control"
 	"weida/cmd/weida/internal/apply"
@@ -36,6 +37,26 @@ func (g deadLetterGraph) addBinding(exchange string, b control.Binding) {
 	source := place{control.KindExchange, exchange}
 	kind, name := apply.TargetOf(b)
 	g[source] = append(g[source], place{kind, name})
+}
+
+// addDefaultExchanges lets each default exchange that a queue names lead to all queues with its prefix.
+func (g deadLetterGraph) addDefaultExchanges(queues []string) {
+	prefixes := make(map[place]string)
+	for _, name := range queues {
+		for _, next := range g[queuePlace(name)] {
+			policy := control.DeliveryPolicy{DeadLetterExchange: next.name}
+			if prefix, ok := policy.DefaultExchangePrefix(); ok && next.kind == control.KindExchange {
+				prefixes[next] = prefix
+			}
+		}
+	}
+	for exchange, prefix := range prefixes {
+		for _, name := range queues {
+			if strings.HasPrefix(name, prefix) {
+				g[exchange] = append(g[exchange], queuePlace(name))
+			}
+		}
+	}
 }
 
 // lengths returns a function that gives the length of the longest way from a queue. It cuts each cycle at one point.
@@ -80,6 +101,11 @@ func (g deadLetterGraph) targets(from place) (queues []string) {
 // The queues of held[i] can move dead letters against that order, to queues[i] at the earliest. Each of them needs a
 // hold from before that copy until after its own.
 func (g deadLetterGraph) sortSourcesFirst(queues []*adminclient.Resource) (held map[int][]*adminclient.Resource) {
+	names := make([]string, len(queues))
+	for i, it := range queues {
+		names[i] = it.Metadata.Name
+	}
+	g.addDefaultExchanges(names)
 	length := g.lengths()
 	slices.SortStableFunc(queues, func(a, b *adminclient.Resource) int {
 		return cmp.Compare(length(b.Metadata.Name), length(a.Metadata.Name))
@@ -115,7 +141,7 @@ func firstOf(queues []string, position map[string]int) int {
 }
 
 // sortTargetsFirst puts each queue after its dead-letter queue, as far as cycles allow. That queue is thus loaded
-// before dead letters arrive. Exchanges route nothing yet, because a restore binds them last.
+// before dead letters arrive. Named exchanges route nothing yet, because a restore binds them last.
 func sortTargetsFirst(queues []*restoreStep) {
 	g := make(deadLetterGraph)
 	for _, s := range queues {
@@ -128,12 +154,32 @@ func sortTargetsFirst(queues []*restoreStep) {
 	steps := make(map[string]*restoreStep, len(queues))
 	next := func(s *restoreStep) *restoreStep { return steps[policyOf(s.spec()).DeadLetterQueue] }
 	for _, s := range slices.Backward(queues) {
-		s.earlyFor = next(s) // steps has only the later ones
 		steps[s.manifest.Name] = s
+		s.earlyFor = next(s) // steps has none of the earlier ones
 	}
 	for _, s := range queues {
 		for member := s.earlyFor; member != nil && !member.inCycle; member = next(member) {
 			member.inCycle = true
+		}
+	}
+	for _, s := range queues {
+		s.markDefaultExchange(queues)
+	}
+}
+
+// markDefaultExchange treats a queue whose dead letters go through the default exchange as part of a cycle with all
+// queues that they can reach. That exchange needs no bindings, so it routes during the restore.
+func (s *restoreStep) markDefaultExchange(queues []*restoreStep) {
+	prefix, ok := policyOf(s.spec()).DefaultExchangePrefix()
+	if !ok {
+		return
+	}
+	for _, other := range queues {
+		if !strings.HasPrefix(other.manifest.Name, prefix) {
+			continue
+		}
+		if other.inCycle = true; other.left() > 0 {
+			s.earlyFor = other
 		}
 	}
 }

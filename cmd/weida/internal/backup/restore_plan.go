@@ -30,7 +30,7 @@ type restoreStep struct {
 	stored   uint64                // messages that an earlier run has stored
 	bindings []control.Binding     // of an exchange: those to add
 	notes    []string
-	// earlyFor is the queue's dead-letter queue if that is loaded later, which happens only in a cycle.
+	// earlyFor is a queue that can get this one's dead letters before it is loaded, which happens only in a cycle.
 	earlyFor *restoreStep
 	inCycle  bool
 }

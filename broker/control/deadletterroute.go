@@ -1,0 +1,134 @@
+package control
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"weida/internal/feature"
+	"weida/internal/routing"
+)
+
+// From feature.RoutedDeadLetters on, a dead letter goes to every queue that a publish to its exchange would reach.
+
+// DefaultExchange, as a dead-letter exchange, leads each message to the queue that its routing key names. The name may
+// follow a prefix that ends with "/", which then precedes the key too. An exchange that has such a name takes its place.
+const DefaultExchange = "amq.default"
+
+// DefaultExchangePrefix returns what precedes DefaultExchange in the name of the dead-letter exchange. ok is false if
+// that has another name.
+func (p DeliveryPolicy) DefaultExchangePrefix() (prefix string, ok bool) {
+	prefix, ok = strings.CutSuffix(p.DeadLetterExchange, DefaultExchange)
+	return prefix, ok && (prefix == "" || strings.HasSuffix(prefix, "/"))
+}
+
+func (s *State) routesDeadLetters() bool { return s.ClusterVersion() >= feature.RoutedDeadLetters }
+
+// deadLettersByKey reports whether the routing keys of a queue's dead letters name their targets.
+func (s *State) deadLettersByKey(q *Queue) bool {
+	_, ok := q.Spec.Delivery.DefaultExchangePrefix()
+	return ok && s.routesDeadLetters() && s.exchanges[q.Spec.Delivery.DeadLetterExchange] == nil
+}
+
+// DeadLetterTargets returns the queues that get a dead letter of the queue with a uid, or why there is none. key is the
+// message's own routing key. The caller also asks DeadLettersDenied.
+func (s *State) DeadLetterTargets(uid uint64, key string) (_ []Queue, whyNot string) {
+	source := s.findUID(KindQueue, uid).queue
+	if source == nil || !source.Spec.Delivery.KeepsDeadLetters() {
+		return nil, "the queue has no dead-letter queue or exchange"
+	}
+	p := &source.Spec.Delivery
+	if fixed, ok := p.DeadLetterKey(); ok {
+		key = fixed
+	}
+	switch {
+	case s.deadLettersByKey(source):
+		return s.targetByKey(source, key)
+	case p.DeadLetterExchange != "":
+		return s.boundTargets(p.DeadLetterExchange, key)
+	case s.queues[p.DeadLetterQueue] == nil:
+		return nil, fmt.Sprintf("the dead-letter queue %q does not exist; create it", p.DeadLetterQueue)
+	}
+	return []Queue{s.queues[p.DeadLetterQueue].clone()}, ""
+}
+
+// targetByKey checks the permission before it tells whether the queue exists.
+func (s *State) targetByKey(source *Queue, key string) (_ []Queue, whyNot string) {
+	if key == "" {
+		return nil, "the empty routing key names no queue in the default exchange; name a dead-letter queue instead"
+	}
+	prefix, _ := source.Spec.Delivery.DefaultExchangePrefix()
+	name, setBy := prefix+key, source.Status.SetBy
+	mayPublish := func(setter string) bool {
+		c := s.clients.byName[setter]
+		return setter == "" || c != nil && (c.Spec.Role == AdminRole ||
+			Covers(c.Spec.Publish, name) && Covers(c.Spec.Consume, source.Metadata.Name))
+	}
+	if !mayPublish(setBy) && !slices.ContainsFunc(s.otherSetters[source.Metadata.UID], mayPublish) {
+		return nil, fmt.Sprintf("the routing key %.255q names the queue %q, to which client %s may not publish; that "+
+			"client set the dead-letter exchange, so give it the permission", key, name, setBy)
+	}
+	if q := s.queues[name]; q != nil {
+		return []Queue{q.clone()}, ""
+	}
+	return nil, fmt.Sprintf("the routing key %.255q names the queue %q, which does not exist; create it", key, name)
+}
+
+func (s *State) boundTargets(exchange, key string) (list []Queue, whyNot string) {
+	e := s.exchanges[exchange]
+	if e == nil {
+		return nil, fmt.Sprintf("the dead-letter exchange %q does not exist; create it, and bind a queue to it", exchange)
+	}
+	targets, err := s.routes.Route(nil, e.Metadata.UID, key)
+	for _, t := range targets {
+		list = append(list, s.queues[t.Name].clone())
+	}
+	where := fmt.Sprintf("the routing key %.255q in the dead-letter exchange %q", key, exchange)
+	switch {
+	case err != nil:
+		return nil, fmt.Sprintf("%s fails: %v; change the bindings, or set deadLetterRoutingKey", where, err)
+	case len(list) == 0 && s.routes.WouldRoute(e.Metadata.UID, key):
+		return nil, where + " has only stopped bindings; `weida get bindings` says why, and `weida bind` starts them again"
+	case len(list) == 0:
+		return nil, where + " reaches no queue; bind one with `weida bind`"
+	}
+	return list, ""
+}
+
+// DeadLettersReach reports whether dead letters of the queue with the uid from can get to the queue with the uid to, by
+// any number of moves and with any routing key.
+func (s *State) DeadLettersReach(from, to uint64) bool {
+	seen, pending := map[uint64]bool{from: true}, []uint64{from}
+	visit := func(uid uint64) {
+		if !seen[uid] {
+			seen[uid], pending = true, append(pending, uid)
+		}
+	}
+	for ; len(pending) > 0 && !seen[to]; pending = pending[1:] {
+		if q := s.findUID(KindQueue, pending[0]).queue; q != nil {
+			s.visitDeadLetterTargets(q, visit)
+			continue
+		}
+		for b := range s.routes.From(pending[0], routing.End{}, "") {
+			visit(b.Target.UID)
+		}
+	}
+	return seen[to]
+}
+
+// visitDeadLetterTargets passes the uid of a queue's dead-letter exchange, or of each queue that can get its dead
+// letters without one.
+func (s *State) visitDeadLetterTargets(q *Queue, visit func(uid uint64)) {
+	p := &q.Spec.Delivery
+	if e := s.exchanges[p.DeadLetterExchange]; e != nil {
+		visit(e.Metadata.UID)
+	} else if target := s.queues[p.DeadLetterQueue]; target != nil {
+		visit(target.Metadata.UID)
+	} else if prefix, ok := p.DefaultExchangePrefix(); ok {
+		for name, target := range s.queues {
+			if strings.HasPrefix(name, prefix) {
+				visit(target.Metadata.UID)
+			}
+		}
+	}
+}

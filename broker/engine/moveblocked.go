@@ -1,0 +1,80 @@
+package engine
+
+import (
+	"maps"
+	"time"
+
+	"weida/broker/wire"
+)
+
+// A target that is full or unavailable is left alone for a while, so that dead messages reach the other targets. Only
+// the leader's memory says which targets are blocked.
+
+const (
+	// persistentAfter is how long a failure that is usual during a change of leader may last.
+	persistentAfter = 2 * time.Second
+	// forgetBlockedAfter is how long a target is remembered after its last failure. It may have been deleted.
+	forgetBlockedAfter = time.Minute
+)
+
+// blockedTargets has the targets whose last attempt has failed.
+type blockedTargets struct {
+	clock Clock
+	byUID map[uint64]*blockedTarget
+}
+
+type blockedTarget struct {
+	why     *moveFailure
+	since   time.Time     // when the first failed attempt began
+	backoff time.Duration // doubles with each failure
+	// The next attempt is due at retryAt, or once the Mover has had nothing to do for idleLeft.
+	retryAt  time.Time
+	idleLeft time.Duration
+	// persistent says that the failure is not that of a change of leader. An optional target then gets no copies.
+	persistent bool
+}
+
+// reportable leaves out what is usual for a moment: a change of leader, and a full queue whose consumers make room.
+func (t *blockedTarget) reportable() bool {
+	return t.backoff >= moveWaitMax/4 || t.persistent && t.why.code != wire.QueueFull
+}
+
+// add records the failure of an attempt that began at a time.
+func (b *blockedTargets) add(target *deadLetterTarget, f *moveFailure, began time.Time) *blockedTarget {
+	now, t := b.clock.Now(), b.byUID[target.Metadata.UID]
+	if t == nil {
+		t = &blockedTarget{since: began}
+		b.byUID[target.Metadata.UID] = t
+	}
+	t.why = &moveFailure{code: f.code, text: f.text, blocked: t}
+	t.persistent = !f.passing() || now.Sub(t.since) >= persistentAfter
+	t.backoff = nextMoveWait(t.backoff)
+	if t.idleLeft = t.backoff; target.optional && t.persistent { // its slow failures would delay the other targets
+		t.idleLeft = max(t.backoff, 4*now.Sub(began))
+	}
+	t.retryAt = now.Add(t.idleLeft)
+	return t
+}
+
+// obstacle returns the failure of a target whose next attempt is not due, or nil.
+func (b *blockedTargets) obstacle(uid uint64) *moveFailure {
+	if t := b.byUID[uid]; t != nil && t.idleLeft > 0 && b.clock.Now().Before(t.retryAt) {
+		return t.why
+	}
+	return nil
+}
+
+// idle returns how long a Mover with nothing to do waits, which is at most longest. It counts that time as over.
+func (b *blockedTargets) idle(longest time.Duration) time.Duration {
+	now, wait := b.clock.Now(), longest
+	maps.DeleteFunc(b.byUID, func(_ uint64, t *blockedTarget) bool { return now.Sub(t.retryAt) > forgetBlockedAfter })
+	for _, t := range b.byUID {
+		if t.idleLeft > 0 {
+			wait = min(wait, t.idleLeft)
+		}
+	}
+	for _, t := range b.byUID {
+		t.idleLeft = max(t.idleLeft-wait, 0)
+	}
+	return wait
+}

@@ -1,0 +1,108 @@
+package engine
+
+import (
+	"context"
+
+	"weida/broker/control"
+	"weida/broker/queue"
+	"weida/broker/wire"
+)
+
+// This file carries out the plans for dead messages.
+
+// stepDeadLetters does the next thing that the dead messages need, and reports whether there was one.
+func (m *Mover) stepDeadLetters(ctx context.Context) (busy bool, f *moveFailure) {
+	if !m.q.proposer.reached(control.MaintenanceVersion) {
+		return true, m.beginOldest(ctx)
+	}
+	switch plan := m.planDeadLetters(); {
+	case plan.deleted != 0:
+		_, f = m.commit(ctx, queue.Command{Kind: queue.ForgetTarget, Move: &queue.MoveRequest{Target: plan.deleted}})
+	case plan.finished != nil:
+		_, f = m.commit(ctx, queue.Command{Kind: queue.EndDead, Move: &queue.MoveRequest{Offsets: plan.finished}})
+	case plan.target != nil:
+		began := m.q.o.Clock.Now()
+		if f = m.beginPlanned(ctx, plan); f != nil && f.ofTarget && ctx.Err() == nil {
+			m.closeStream()
+			m.blocked.add(plan.target, f, began)
+			return true, nil
+		}
+	default:
+		return false, nil
+	}
+	return true, f
+}
+
+// beginOldest begins a move below control.MaintenanceVersion, where it cannot leave out any of the oldest messages.
+func (m *Mover) beginOldest(ctx context.Context) *moveFailure {
+	route := m.newRouter().routeKey("")
+	if route.why != nil {
+		return route.why
+	}
+	return m.openAndBegin(ctx, &route.targets[0].Queue, new(queue.MoveRequest))
+}
+
+// beginPlanned begins the move of a plan.
+func (m *Mover) beginPlanned(ctx context.Context, plan *deadLetterPlan) *moveFailure {
+	req, list := &queue.MoveRequest{Dead: true, Stamp: plan.stamp}, plan.messages
+	if t := m.blocked.byUID[plan.target.Metadata.UID]; t != nil {
+		var n int
+		if t.why.code == wire.QueueFull && m.routed() {
+			var f *moveFailure
+			if n, f = m.overflow(ctx, &plan.target.Queue, list); f != nil {
+				return f
+			}
+		}
+		req.Stamp.Overflow, list = n > 0, list[:max(n, 1)] // one message shows whether the trouble has ended
+	}
+	for i := range list {
+		req.Offsets = append(req.Offsets, list[i].Offset)
+	}
+	req.Stamp.Time = m.q.o.WallClock().UnixMilli()
+	return m.openAndBegin(ctx, &plan.target.Queue, req)
+}
+
+// openAndBegin begins a move only once the target takes a producer. Until then the messages can be purged, and the
+// policy can name another queue.
+func (m *Mover) openAndBegin(ctx context.Context, target *control.Queue, req *queue.MoveRequest) *moveFailure {
+	if f := m.open(ctx, m.producerOn(target, req.Stamp.Overflow)); f != nil {
+		return f
+	}
+	req.Target = target.Metadata.UID
+	_, f := m.begin(ctx, req)
+	return f
+}
+
+// advanceDeadLetters takes the next step of a move of dead messages.
+func (m *Mover) advanceDeadLetters(ctx context.Context, move *queue.Move, target *control.Queue) (f *moveFailure) {
+	began := m.q.o.Clock.Now()
+	if m.stillLeadsTo(move) {
+		if f = m.transfer(ctx, move, target); f != nil && !f.takenBack && m.q.Delivery().DeadLetterQueue != "" {
+			f = f.withDeadLetterAdvice()
+		}
+	} else if f = m.leave(ctx, move, target); f != nil {
+		f.text += "; it gets no more dead letters, but must first confirm which messages it has, or be deleted"
+	}
+	if f == nil || !f.ofTarget || f.unfit() || ctx.Err() != nil {
+		return f
+	}
+	switch t := m.rate(target); {
+	case f.takenBack:
+		m.blocked.add(&t, f, began)
+	case t.optional && m.routed() && m.blocked.add(&t, f, began).persistent:
+		return m.abandon(ctx)
+	}
+	return f
+}
+
+// abandon ends the move to an optional target that does not answer. Its copies count as made, so none arrives twice.
+func (m *Mover) abandon(ctx context.Context) *moveFailure {
+	m.closeStream()
+	var seq uint64
+	m.q.Read(func(s *queue.State) { seq = s.Moving() })
+	_, f := m.commit(ctx, queue.Command{Kind: queue.EndMove, Seq: seq})
+	if f == nil {
+		m.wait = 0
+	}
+	return f
+}

@@ -1,0 +1,63 @@
+package engine
+
+import (
+	"cmp"
+
+	"weida/broker/control"
+	"weida/broker/wire"
+)
+
+// This file decides which evidence a move asks for, and whether that lets the source remove its message.
+
+// sourceStrength says how safe the messages of a mover's own queue are.
+type sourceStrength struct {
+	spec     *control.QueueSpec
+	replicas int // those that it has, but no more than its spec asks for
+}
+
+func (m *Mover) strength(s *control.State) sourceStrength {
+	spec := m.q.spec.Load()
+	source, _ := s.QueueOf(uint64(m.q.o.ID))
+	return sourceStrength{spec, min(spec.Replicas, cmp.Or(len(source.Status.Placement), spec.Replicas))}
+}
+
+// voters returns the replicas whose majority commits a queue's messages now. They are fewer than its spec asks for
+// while it grows, and after a recovery until the cluster has enough nodes again.
+func voters(q *control.Queue) (n int) {
+	for _, r := range q.Status.Placement {
+		if !r.Learner {
+			n++
+		}
+	}
+	return min(q.Spec.Replicas, cmp.Or(n, q.Spec.Replicas))
+}
+
+func majority(replicas int) int { return replicas/2 + 1 }
+
+// rate says what a copy in a queue is worth. The durability of a lasting queue does not matter; see want.
+func (s sourceStrength) rate(target *control.Queue) deadLetterTarget {
+	optional := target.Spec.IsExclusive() && target.Spec.WeakerThan(*s.spec) != ""
+	enough := target.Spec.Replicas >= s.spec.Replicas && majority(voters(target)) >= majority(s.replicas)
+	return deadLetterTarget{Queue: *target, sufficient: enough && !optional, optional: optional}
+}
+
+func (m *Mover) rate(target *control.Queue) (t deadLetterTarget) {
+	m.port.Registry(func(s *control.State) { t = m.strength(s).rate(target) })
+	return t
+}
+
+// want returns the evidence that a move asks of a target: that of a commit there. From feature.RoutedDeadLetters on, a
+// flushed source also waits for the flush of a written target.
+func (m *Mover) want(target *control.Queue) wire.Want {
+	t, replicas, level := m.rate(target), target.Spec.Replicas, persistence(&target.Spec)
+	if t.sufficient || m.routed() { // otherwise the move would remove a message for a weaker copy
+		replicas = voters(target)
+	}
+	if m.routed() && !t.optional && persistence(m.q.spec.Load()) == wire.Flushed {
+		level = wire.Flushed
+	}
+	if replicas > 1 {
+		return wire.Replicated(uint32(majority(replicas)), level)
+	}
+	return wire.Stored(level)
+}

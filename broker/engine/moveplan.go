@@ -1,0 +1,179 @@
+package engine
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"weida/broker/control"
+	"weida/broker/queue"
+	"weida/broker/wire"
+)
+
+// A dead message needs one move for each of its targets. All but the last keep it, and record its copy. It is removed
+// once every target that is not optional has a copy, and one of the copies is sufficient.
+
+// deadLetterPlan is the next thing to do for the dead messages. It has at most one of its three parts.
+type deadLetterPlan struct {
+	deleted  uint64   // the uid of a deleted queue whose copies are still recorded
+	finished []uint64 // the offsets of messages that need no further copy
+
+	target   *deadLetterTarget // of a move
+	messages []queue.Message
+	stamp    queue.MoveStamp
+}
+
+// deadLetterPlanner makes one plan from one view of the queue.
+type deadLetterPlanner struct {
+	m          *Mover
+	router     *deadLetterRouter
+	view       *queue.View
+	sufficient []uint64 // the uids of the queues that have copies, and whose copies are sufficient
+	plan       deadLetterPlan
+
+	waiting uint64       // messages that cannot be moved
+	why     *moveFailure // of the first of them
+}
+
+// planDeadLetters returns the next plan, and records why the other messages wait.
+func (m *Mover) planDeadLetters() *deadLetterPlan {
+	m.forgetPasts()
+	p := &deadLetterPlanner{m: m, router: m.newRouter()}
+	m.q.Read(func(s *queue.State) { p.view = s.View() })
+	p.plan.stamp = p.router.stamp
+	copied := p.view.CopyTargets()
+	if p.rateCopies(copied); p.plan.deleted != 0 {
+		return &p.plan
+	}
+	if why := p.commonObstacle(); why != nil && len(copied) == 0 {
+		p.wait(p.view.Counts().Dead, why)
+	} else {
+		p.selectMessages()
+	}
+	m.unfit.summary = p.summary()
+	return &p.plan
+}
+
+func (p *deadLetterPlanner) rateCopies(targets []uint64) {
+	p.m.port.Registry(func(s *control.State) {
+		source := p.m.strength(s)
+		for _, uid := range targets {
+			if q, found := s.QueueOf(uid); found && source.rate(&q).sufficient {
+				p.sufficient = append(p.sufficient, uid)
+			} else if !found && s.Version() >= uid { // a uid is the index of the entry that created the queue
+				p.plan.deleted = uid
+			}
+		}
+	})
+}
+
+// commonObstacle returns why no message can be moved, if that is clear without a look at each.
+func (p *deadLetterPlanner) commonObstacle() *moveFailure {
+	if !p.router.fixed {
+		return nil
+	}
+	route := p.router.routeKey(p.router.defaultKey)
+	if len(route.targets) == 1 && !route.targets[0].optional {
+		return p.m.blocked.obstacle(route.targets[0].Metadata.UID)
+	}
+	return route.why
+}
+
+// selectMessages plans for the first message that needs anything, and for the next ones that need the same.
+func (p *deadLetterPlanner) selectMessages() {
+	plan, active := &p.plan, 0
+	for msg := range p.view.Dead {
+		target, keep, why := p.next(&msg)
+		switch {
+		case why != nil:
+			p.wait(1, why)
+			continue
+		case target == nil && plan.target == nil:
+			plan.finished = append(plan.finished, msg.Offset)
+		case target == nil || plan.finished != nil:
+		case plan.target == nil:
+			plan.target, plan.stamp.Keep, plan.messages = target, keep, append(plan.messages, msg)
+		case target.Metadata.UID == plan.target.Metadata.UID && keep == plan.stamp.Keep:
+			plan.messages = append(plan.messages, msg)
+		}
+		if active++; active == queue.MoveMax {
+			return
+		}
+	}
+}
+
+// next returns the next target of a message, and whether the message stays after that move. Without a target, the
+// message waits for a reason, or else is finished.
+func (p *deadLetterPlanner) next(msg *queue.Message) (next *deadLetterTarget, keep bool, why *moveFailure) {
+	route := p.router.route(msg)
+	safe := slices.ContainsFunc(p.sufficient, func(uid uint64) bool { return p.view.HasCopy(uid, msg.Offset) })
+	if route.why != nil && (!safe || route.why.code != wire.UnknownQueue) {
+		return nil, false, route.why
+	}
+	lacking := 0
+	for i := 0; i < len(route.targets) && (next == nil || lacking < 2); i++ {
+		t := &route.targets[i]
+		if p.view.HasCopy(t.Metadata.UID, msg.Offset) {
+			continue
+		}
+		switch obstacle := p.obstacle(msg, t); {
+		case obstacle == nil:
+			next = cmp.Or(next, t)
+		case t.optional && (obstacle.blocked == nil || obstacle.blocked.persistent):
+			continue
+		default:
+			why = cmp.Or(why, obstacle)
+		}
+		lacking++
+	}
+	switch {
+	case next != nil:
+		return next, lacking > 1 || !safe && !next.sufficient, nil
+	case why == nil && !safe:
+		why = p.insufficient(&route.targets[0])
+	}
+	return nil, false, why
+}
+
+// obstacle returns why a message cannot be moved to a target now, or nil.
+func (p *deadLetterPlanner) obstacle(msg *queue.Message, t *deadLetterTarget) *moveFailure {
+	if f := p.m.blocked.obstacle(t.Metadata.UID); f != nil {
+		return f
+	}
+	return cmp.Or(p.m.unfitness(msg, &t.Queue), p.circles(msg, &t.Queue))
+}
+
+// insufficient says why a message stays although it needs no further copy. t is its best target.
+func (p *deadLetterPlanner) insufficient(t *deadLetterTarget) *moveFailure {
+	replicas := p.m.q.spec.Load().Replicas
+	switch name := t.Metadata.Name; {
+	case t.optional:
+		return failure(wire.NotOffered, "only exclusive queues such as %q get copies, and those do not replace an "+
+			"original; let the dead letters reach a lasting queue too, or purge this one", name)
+	case t.Spec.Replicas >= replicas:
+		return failure(wire.NotOffered, "the queue %q has its copy on %d of its %d replicas; add nodes, or wait until it "+
+			"has grown", name, voters(&t.Queue), t.Spec.Replicas)
+	default:
+		return failure(wire.NotOffered, "the queue %q has its copy, but gives weaker evidence than this queue; raise its "+
+			"replicas to %d", name, replicas)
+	}
+}
+
+func (p *deadLetterPlanner) wait(messages uint64, why *moveFailure) {
+	if why.code != wire.NotReady && why.blocked == nil || why.blocked != nil && why.blocked.reportable() {
+		p.waiting, p.why = p.waiting+messages, cmp.Or(p.why, why)
+	}
+}
+
+// summary says why messages wait, or is "".
+func (p *deadLetterPlanner) summary() string {
+	switch {
+	case p.why == nil:
+		return ""
+	case p.router.policy.DeadLetterExchange != "":
+		return fmt.Sprintf("%d cannot be moved: %s", p.waiting, p.why.text)
+	case p.why.unfit():
+		return fmt.Sprintf("%d cannot be moved, and the others are: %s", p.waiting, p.why.withDeadLetterAdvice().text)
+	}
+	return p.why.withDeadLetterAdvice().text
+}

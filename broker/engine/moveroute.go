@@ -1,0 +1,197 @@
+package engine
+
+import (
+	"slices"
+	"strings"
+
+	"weida/broker/control"
+	"weida/broker/queue"
+	"weida/broker/wire"
+)
+
+// This file finds the queues that get a dead message.
+
+// deadLetterRouter routes dead messages during one step of a Mover, and remembers the route of each key.
+type deadLetterRouter struct {
+	m      *Mover
+	policy control.DeliveryPolicy
+	stamp  queue.MoveStamp
+	// defaultKey is the routing key of the messages that have none of their own, or with fixed of all.
+	defaultKey string
+	fixed      bool
+	routes     map[string]*deadLetterRoute // by routing key
+}
+
+// deadLetterRoute has the targets of a routing key, the optional ones last, or says why there is none.
+type deadLetterRoute struct {
+	targets []deadLetterTarget
+	why     *moveFailure
+}
+
+// deadLetterTarget is a queue that gets dead letters.
+type deadLetterTarget struct {
+	control.Queue
+	// sufficient says that a copy in this queue is as safe as its original, which may therefore be removed.
+	sufficient bool
+	// optional says that the queue is exclusive, and weaker than the source. No original waits for it.
+	optional bool
+}
+
+func (m *Mover) newRouter() *deadLetterRouter {
+	spec := m.q.spec.Load()
+	r := &deadLetterRouter{m: m, policy: spec.Delivery, routes: make(map[string]*deadLetterRoute)}
+	r.stamp.DefaultExchangeIfAMQP = m.routed() && r.policy.DeadLetterExchange == ""
+	if r.policy.DeadLetterExchange == "" {
+		r.fixed, r.stamp.DefaultExchange = true, spec.VirtualHost != "" && m.routed()
+		return r
+	}
+	prefix, byKey := r.policy.DefaultExchangePrefix()
+	m.port.Registry(func(s *control.State) {
+		_, exists := s.Exchange(r.policy.DeadLetterExchange)
+		byKey = byKey && !exists && m.routed()
+	})
+	switch r.defaultKey, r.fixed = r.policy.DeadLetterKey(); {
+	case r.fixed:
+	case byKey:
+		r.defaultKey = strings.TrimPrefix(m.q.o.Name, prefix)
+	default:
+		r.defaultKey = r.nameAsKey(spec.VirtualHost)
+	}
+	if r.stamp.DefaultExchange = byKey; !byKey {
+		r.stamp.Exchange, r.stamp.RoutingKey, r.stamp.Fixed = r.policy.DeadLetterExchange, r.defaultKey, r.fixed
+	}
+	return r
+}
+
+// nameAsKey returns the queue's name as an AMQP client knows it, without the virtual host. If the spec names no host,
+// the host may be a prefix that the exchange's name has too.
+func (r *deadLetterRouter) nameAsKey(host string) string {
+	switch name := r.m.q.o.Name; {
+	case host == "/":
+		return name
+	case host != "":
+		return strings.TrimPrefix(name, host+"/")
+	case r.routeKey(name).why == nil:
+		return name
+	default:
+		return withoutSharedPath(name, r.policy.DeadLetterExchange)
+	}
+}
+
+// withoutSharedPath removes from a name the longest prefix that ends with "/" and that the other name has too.
+func withoutSharedPath(name, other string) string {
+	for end := strings.LastIndexByte(name, '/'); end >= 0; end = strings.LastIndexByte(name[:end], '/') {
+		if strings.HasPrefix(other, name[:end+1]) {
+			return name[end+1:]
+		}
+	}
+	return name
+}
+
+// routedBy is a message's own routing key.
+type routedBy struct {
+	key    string
+	routed bool // it has a key, even if that is empty
+}
+
+func routingOf(h wire.Headers) routedBy {
+	key := h.Get(wire.HeaderRoutingKey)
+	return routedBy{key, key != "" || h.Get(wire.HeaderExchange) != ""}
+}
+
+// or returns the message's own key, or the other one if it has none.
+func (own routedBy) or(other string) string {
+	if own.routed {
+		return own.key
+	}
+	return other
+}
+
+// route returns the targets of a message.
+func (r *deadLetterRouter) route(msg *queue.Message) *deadLetterRoute {
+	if r.fixed {
+		return r.routeKey(r.defaultKey)
+	}
+	past, f := r.m.pastOf(msg)
+	if f != nil {
+		return &deadLetterRoute{why: f}
+	}
+	return r.routeKey(past.own.or(r.defaultKey))
+}
+
+// routeKey asks the registry and not the adopted spec, because only the registry has a policy together with the client
+// that set it. If the key has no target, the code of the failure is wire.UnknownQueue.
+func (r *deadLetterRouter) routeKey(key string) *deadLetterRoute {
+	route := r.routes[key]
+	if route != nil {
+		return route
+	}
+	route = new(deadLetterRoute)
+	r.routes[key] = route
+	r.m.port.Registry(func(s *control.State) {
+		if route.why = r.checkPolicy(s); route.why == nil && r.m.routed() {
+			route.targets, route.why = r.allTargets(s, key)
+		} else if route.why == nil {
+			route.targets, route.why = r.onlyTarget(s, key)
+		}
+	})
+	return route
+}
+
+// checkPolicy returns why no dead message may be moved now, or nil.
+func (r *deadLetterRouter) checkPolicy(s *control.State) *moveFailure {
+	uid := uint64(r.m.q.o.ID)
+	source, _ := s.QueueOf(uid)
+	switch have := &source.Spec.Delivery; {
+	case !r.policy.KeepsDeadLetters(): // the log has another policy than the spec, for a moment
+		return failure(wire.NotReady, "this node has not learned the name of the dead-letter queue yet")
+	case have.DeadLetterQueue != r.policy.DeadLetterQueue || have.DeadLetterExchange != r.policy.DeadLetterExchange:
+		return failure(wire.NotReady, "the queue has yet to adopt its new dead-letter queue or exchange")
+	}
+	if why := s.DeadLettersDenied(uid); why != "" {
+		return failure(wire.NotAllowed, "%s", why)
+	}
+	return nil
+}
+
+func (r *deadLetterRouter) allTargets(s *control.State, key string) ([]deadLetterTarget, *moveFailure) {
+	queues, whyNot := s.DeadLetterTargets(uint64(r.m.q.o.ID), key)
+	if whyNot != "" {
+		return nil, failure(wire.UnknownQueue, "%s", whyNot)
+	}
+	var lasting, optional []deadLetterTarget
+	source := r.m.strength(s)
+	for i := range queues {
+		if t := source.rate(&queues[i]); t.optional {
+			optional = append(optional, t)
+		} else {
+			lasting = append(lasting, t)
+		}
+	}
+	return append(lasting, optional...), nil
+}
+
+// onlyTarget routes below feature.RoutedDeadLetters, where a dead letter has one target that is not weaker.
+func (r *deadLetterRouter) onlyTarget(s *control.State, key string) ([]deadLetterTarget, *moveFailure) {
+	target, found := s.Queue(r.policy.DeadLetterQueue)
+	var whyNot string
+	if r.policy.DeadLetterExchange != "" {
+		target, whyNot = s.RouteDeadLetter(uint64(r.m.q.o.ID), key)
+	} else if !found {
+		_, whyNot = s.DeadLetterTargets(uint64(r.m.q.o.ID), key)
+	}
+	if whyNot != "" {
+		return nil, failure(wire.UnknownQueue, "%s", whyNot)
+	}
+	if why := target.Spec.WeakerThan(*r.m.q.spec.Load()); why != "" {
+		return nil, failure(wire.NotOffered, "the dead-letter queue %q gives weaker evidence than this queue: its %s",
+			target.Metadata.Name, why)
+	}
+	return []deadLetterTarget{{Queue: target, sufficient: true}}, nil
+}
+
+// stillLeadsTo reports whether the dead messages of the move under way may go to its target.
+func (m *Mover) stillLeadsTo(move *queue.Move) bool {
+	targets := m.newRouter().route(&move.Messages[0].Message).targets
+	return slices.ContainsFunc(targets, func(t deadLetterTarget) bool { return t.Metadata.UID == move.Target })
+}
