@@ -24,6 +24,7 @@ type options struct {
 	moves         bool   // an operator moves queues and their leaders
 	raiseAt       micros // when the cluster version rises from 1; 0 if it starts higher
 	upgradeAt     micros // until then the cluster version stays below control.MaintenanceVersion
+	routedAt      micros // until then it stays below feature.RoutedDeadLetters
 	bug           bugName
 
 	work           bool // the queues have delivery policies, and the clients use them (workrun.go)
@@ -32,6 +33,7 @@ type options struct {
 	maintenance bool // the only events are planned ones and the deaths of leaders (maintenancerun.go)
 
 	cycles bool // a work run with a cycle of dead-letter queues, and a queue with a lifetime (cyclerun.go)
+	fanOut bool // a work run whose dead letters go to several queues (fanoutrun.go)
 
 	keys bool // messages have idempotency keys (keysrun.go)
 
@@ -46,7 +48,8 @@ type options struct {
 // group is one queue.
 type group struct {
 	id          raftstore.GroupID
-	deadLetters *group // in a work run: the queue that its policies name, or nil
+	deadLetters *group   // in a work run: the queue that its policies name, or nil
+	bound       []*group // in a fan-out run: the other queues that get its dead letters
 	// Of a cycle run.
 	startsCycle bool // it has the producers, and no ttl
 	byExchange  bool // its dead letters go through retryExchange
@@ -133,6 +136,9 @@ func (c *cluster) start() {
 	}
 	if c.o.upgradeAt > c.o.raiseAt {
 		c.after(c.o.upgradeAt, c.registry.raiseVersion)
+	}
+	if c.o.routedAt != 0 {
+		c.after(c.o.routedAt, c.registry.raiseVersion)
 	}
 	for _, n := range c.nodes {
 		c.after(0, n.boot)

@@ -99,10 +99,24 @@ const (
 	lifetimeEnded    rule = "end of an unused queue"
 	consumerKeeps    rule = "consumer keeps a queue from ending"
 	lateUseRefused   rule = "use of a queue that has ended"
+	loopOverflows    rule = "move beyond the limit of a full loop"
 )
 
 // cycleCases must all happen in the cycle runs.
-var cycleCases = []rule{diedAgain, deadLetterRouted, lifetimeEnded, consumerKeeps, lateUseRefused}
+var cycleCases = []rule{diedAgain, deadLetterRouted, lifetimeEnded, consumerKeeps, lateUseRefused, loopOverflows}
+
+// The cases of fan-out runs.
+const (
+	severalTargets rule = "dead letter in several queues"
+	copyRecorded   rule = "dead message stays after a copy"
+	endedWithout   rule = "dead message leaves without a further copy"
+	writtenFlushes rule = "flush of a copy in a written queue"
+)
+
+// fanOutCases must all happen in the fan-out runs.
+var fanOutCases = []rule{
+	severalTargets, copyRecorded, endedWithout, writtenFlushes, moveRepeated, targetFull, targetLeaderless, redriven,
+}
 
 // The cases of written runs.
 const (

@@ -10,7 +10,7 @@ import (
 	"weida/internal/deaths"
 )
 
-// The exchange through which some cycle runs lead dead letters back, and their routing key.
+// The exchange through which the fan-out runs and some cycle runs lead dead letters, and their routing key.
 const (
 	retryExchange = "retry"
 	retryKey      = "again"
@@ -28,7 +28,8 @@ func (c *cluster) addCycleQueues() {
 	add := func(limit uint64) *group {
 		return c.addQueue(pinned(control.QueueSpec{Limits: control.QueueLimits{Messages: limit}}, c.shuffled()[:size]...))
 	}
-	work, wait := add(0), add(pick(c.loop, []uint64{0, 6}))
+	limits := pick(c.loop, [][2]uint64{{0, 0}, {0, 6}, {5, 3}})
+	work, wait := add(limits[0]), add(limits[1])
 	work.deadLetters, wait.deadLetters = wait, work
 	work.startsCycle, wait.byExchange = true, c.chance(2)
 	add(0).temporary = true
@@ -49,15 +50,19 @@ func (c *cluster) closeCycle(g *group, p *control.DeliveryPolicy) {
 	if !g.byExchange || p.DeadLetterQueue == "" {
 		return
 	}
+	c.bindForDeadLetters(p.DeadLetterQueue, !c.calm && c.chance(5))
+	p.DeadLetterQueue, p.DeadLetterExchange, p.DeadLetterRoutingKey = "", retryExchange, retryKey
+}
+
+// bindForDeadLetters binds a queue to retryExchange, or removes that binding.
+func (c *cluster) bindForDeadLetters(name string, remove bool) {
 	c.registry.commit(control.Command{Mutation: &control.Mutation{
 		Verb: control.Apply, Kind: control.KindExchange, Name: retryExchange, Exchange: new(control.ExchangeSpec),
 		At: c.unixMilli(),
 	}})
 	c.registry.commit(control.Command{Bind: &control.Bind{
-		Exchange: retryExchange, Remove: !c.calm && c.chance(5),
-		Bindings: []control.Binding{{Queue: p.DeadLetterQueue, Key: retryKey}},
+		Exchange: retryExchange, Remove: remove, Bindings: []control.Binding{{Queue: name, Key: retryKey}},
 	}})
-	p.DeadLetterQueue, p.DeadLetterExchange, p.DeadLetterRoutingKey = "", retryExchange, retryKey
 }
 
 // holdMoves acts as a backup that holds the moves of a queue, and is sometimes killed.

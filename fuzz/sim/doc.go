@@ -9,6 +9,7 @@
 //	go run ./fuzz/sim --runs keys           run only the producers with idempotency keys
 //	go run ./fuzz/sim --runs exchanges      run only the clients that publish to exchanges
 //	go run ./fuzz/sim --runs cycles         run only a cycle of dead-letter queues, and a queue with a lifetime
+//	go run ./fuzz/sim --runs fanout         run only a queue whose dead letters go to several queues
 //	go run ./fuzz/sim --mutations all       disable each safety rule in turn and report which check notices
 //
 // # What is real
@@ -47,7 +48,7 @@
 //
 // # Work runs
 //
-// Each seed has seven runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same
+// Each seed has eight runs. In the plain one no queue has a delivery policy. The work run (workrun.go) has the same
 // faults and adds these:
 //
 //   - Messages have headers, priorities, delays and times to live. Consumers release with a delay, extend, reject and
@@ -99,8 +100,15 @@
 // # Cycle runs
 //
 // The cycle run (cyclerun.go) is a work run whose two queues are each other's dead-letter queue, in half of the seeds
-// through an exchange whose binding comes and goes. A backup holds their moves at times. A third queue has a lifetime.
-// It is used now and then, and its leader proposes its end at any time. The deletion that follows is not simulated.
+// through an exchange whose binding comes and goes. Both may be full. A backup holds their moves at times. A third queue
+// has a lifetime. It is used now and then, and its leader proposes its end at any time. The deletion that follows is
+// not simulated.
+//
+// # Fan-out runs
+//
+// The fan-out run (fanoutrun.go) is a work run whose dead letters go through an exchange to three queues. These may be
+// full, written, or have fewer replicas, and the binding of one comes and goes. Each dead letter must arrive exactly
+// once in the two others. In a third of the seeds, the cluster gets the version for that during the run.
 //
 // # Checks
 //

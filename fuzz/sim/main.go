@@ -30,7 +30,8 @@ func command(args []string, out io.Writer) error {
 	jobs := f.Int("jobs", 1, "how many processes share the seeds; ignored with --verbose and --mutations")
 	runs := f.String("runs", "all", "the runs of each seed: plain, work (queues with a policy), written (replicated "+
 		"queues that acknowledge before they flush), maintenance (planned events), keys (idempotency keys), "+
-		"exchanges (routed messages), both (plain and work) or all")
+		"exchanges (routed messages), cycles (retry loops), fanout (dead letters for several queues), "+
+		"both (plain and work) or all")
 	written := f.Bool("written", false, "the same as --runs written")
 	if err := f.Parse(args); err != nil {
 		return err
@@ -41,8 +42,8 @@ func command(args []string, out io.Writer) error {
 		*runs = "written"
 	}
 	if len(kindsOf(*runs)) == 0 {
-		return fmt.Errorf("--runs is %q, and must be plain, work, written, maintenance, keys, exchanges, cycles, both or all",
-			*runs)
+		return fmt.Errorf("--runs is %q, and must be plain, work, written, maintenance, keys, exchanges, cycles, fanout, "+
+			"both or all", *runs)
 	}
 	named := false
 	f.Visit(func(x *flag.Flag) { named = named || x.Name == "seeds" })

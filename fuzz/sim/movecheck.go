@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"weida/broker/control"
 	"weida/broker/engine"
 	"weida/broker/queue"
 	"weida/broker/wire"
@@ -28,10 +29,13 @@ func (m *model) moveBegun(c *appliedCommand, e queue.Effect) {
 	if e.Count == 0 {
 		return
 	}
-	if c.Move.Dead {
-		m.count(moveLeavesOut)
-	}
 	begun, _ := m.l.state.Move()
+	for first := range m.l.state.View().Dead {
+		if c.Move.Dead && first.Offset < begun.Messages[0].Offset {
+			m.count(moveLeavesOut)
+		}
+		break
+	}
 	for _, x := range begun.Messages {
 		t := m.byOff[x.Offset]
 		if t.holder != nil || t.move != nil || begun.Redrive != (t.dead == 0) {
@@ -80,6 +84,9 @@ func (k *checker) sent(r *replica, to engine.MoveTarget, out engine.MoveMessage,
 	if !slices.Equal(out.Headers, want) {
 		k.fail("W1 %v moves %v with the headers %.60q, and not %.60q", r, t.m, out.Headers, want)
 	}
+	if q, _ := k.registry.state.QueueOf(to.UID); q.Spec.Durability == control.Written && to.Want.Persistence == wire.Flushed {
+		k.stats.rule(writtenFlushes)
+	}
 	id := copyID{target, sequence{to.Producer, out.Seq}}
 	old := k.copies[id] // after a loss, its sequence may be used for another move
 	if old == nil || old.origin.moveLost && (old.origin != t.stored || !slices.Equal(old.headers, want)) {
@@ -94,16 +101,21 @@ func (k *checker) sent(r *replica, to engine.MoveTarget, out engine.MoveMessage,
 
 // copied checks a message that a mover has stored in this queue.
 func (m *model) copied(t *tracked) {
+	if limit := m.l.state.Limits().MaxMessages; limit != 0 && m.l.state.Counts().Present() > limit {
+		if m.count(loopOverflows); !m.k.o.cycles || m.l.state.Counts().Present() > 2*limit {
+			m.k.fail("W11 g%d holds %+v, and its limit is %d", m.g, m.l.state.Counts(), limit)
+		}
+	}
 	for _, g := range sortedKeys(m.k.ledgers) {
-		if l := m.k.ledgers[g]; l.model.copies[t.m.origin] && (l == m.l || !l.deleted) && !m.replay &&
-			!t.m.origin.moveLost {
+		l := m.k.ledgers[g]
+		if l.model.copies[t.m.origin] && (l == m.l || !l.deleted && !m.k.o.fanOut) && !m.replay && !t.m.origin.moveLost {
 			m.k.fail("W6 %v is moved to g%d, and g%d has stored it before", t.m.origin.m, m.g, g)
 		}
 	}
 	m.copies[t.m.origin] = true
 }
 
-// moved checks a message that leaves at the end of its move. The target must have confirmed it, and Q8 has then checked
+// moved checks a message that leaves after its moves. A target must have confirmed it, and Q8 has then checked
 // that evidence against the disks.
 func (m *model) moved(c *appliedCommand, t *tracked) {
 	need := m.k.committedEvidence(m.g)
@@ -114,15 +126,18 @@ func (m *model) moved(c *appliedCommand, t *tracked) {
 	} else {
 		m.counts.DeadLettered++
 		m.count(deadLettered + t.dead.String())
+		m.reachedAll(t)
 	}
 	if m.l.state.MovesHeld() {
 		m.k.fail("T2 g%d: %v leaves during a hold", m.g, t.m)
 	}
-	target := m.k.ledger(t.move.target)
-	stored := target.model.copies[t.stored] || target.lostCopies[t.stored]
-	if c.Kind != queue.EndMove || !stored || !t.copyEvidence.Covers(need) {
-		m.k.fail("W5 g%d: %v leaves, and g%d has confirmed it as %v, not %v; stored there: %v", m.g, t.m, t.move.target,
-			t.copyEvidence, need, stored)
+	if t.move == nil {
+		m.count(endedWithout)
+	} else if c.Kind != queue.EndMove || !m.k.hasCopy(t.move.target, t) {
+		m.k.fail("W5 g%d: %v leaves, and g%d has not stored it", m.g, t.m, t.move.target)
+	}
+	if !t.copyEvidence.Covers(need) {
+		m.k.fail("W5 g%d: %v leaves, and its best copy is confirmed as %v, not %v", m.g, t.m, t.copyEvidence, need)
 	}
 }
 

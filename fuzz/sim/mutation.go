@@ -90,6 +90,8 @@ var mutationList = []mutation{
 	bugOf(workOptions, "weakCopy", "W5", "a move asks for too little evidence"),
 	bugOf(workOptions, "moveAnew", "W6", "a repeated move has another producer id"),
 	bugOf(workOptions, "loseHeader", "W1", "a moved message loses a header"),
+	bugOf(fanOutOptions, "firstTarget", "W10", "a dead letter leaves after its first copy"),
+	bugOf(fanOutOptions, "forgetCopy", "W6", "a queue does not record a copy"),
 	bugOf(maintenanceOptions, "noResume", "M1", "a queue ignores the token of a consumer"),
 	bugOf(maintenanceOptions, "withdrawFails", "M1", "a withdrawal is a release"),
 	bugOf(maintenanceOptions, "withdrawSeen", "H2",
@@ -206,6 +208,10 @@ func (m bugName) items(items []raftstore.Item) []raftstore.Item {
 			c.Verb = queue.Release
 		case m == "withdrawSeen" && c.Kind == queue.WithdrawPoll:
 			c.Seen = nil
+		case m == "firstTarget" && c.Kind == queue.BeginMove:
+			c.Move.Stamp.Keep = false
+		case m == "forgetCopy" && c.Kind == queue.EndMove:
+			c.Kind = queue.AbortMove
 		case m == "ignoreKey":
 			c.Key = [16]byte{}
 		}

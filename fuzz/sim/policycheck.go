@@ -181,6 +181,8 @@ func (m *model) command(c *appliedCommand, effects []queue.Effect) {
 			m.unsubscribe(c.Subscription)
 			m.endLeases(c.Subscription)
 		}
+	case queue.EndMove:
+		m.moveKept(c, effects[0])
 	case queue.AbortMove:
 		m.moveAborted(effects[0])
 	default:
@@ -438,7 +440,7 @@ func (m *model) removed(c *appliedCommand, t *tracked) {
 	switch {
 	case t.left:
 		m.counts.Accepted++
-	case t.move != nil:
+	case t.move != nil || c.Kind == queue.EndDead && t.dead != 0:
 		m.moved(c, t)
 	case c.Kind == queue.Purge && t.holder == nil:
 		m.counts.Purged++

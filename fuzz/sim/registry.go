@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"weida/broker/control"
+	"weida/internal/feature"
 	"weida/raftstore"
 )
 
@@ -123,6 +124,8 @@ func (r *registry) raiseVersion() {
 	to := control.MaxClusterVersion
 	if r.c.now < r.c.o.upgradeAt {
 		to = control.MaintenanceVersion - 1
+	} else if r.c.now < r.c.o.routedAt {
+		to = feature.RoutedDeadLetters - 1
 	}
 	r.commit(control.Command{Raise: &control.Raise{To: to}})
 }

@@ -30,6 +30,7 @@ var runKinds = []runKind{
 	{"keys", keysOptions, keysCases},
 	{"exchanges", exchangeOptions, exchangeCases},
 	{"cycles", cycleOptions, cycleCases},
+	{"fanout", fanOutOptions, fanOutCases},
 }
 
 // runName returns the name of the kind of a run.
@@ -39,6 +40,8 @@ func (o *options) runName() string {
 		return "exchanges"
 	case o.cycles:
 		return "cycles"
+	case o.fanOut:
+		return "fanout"
 	case o.keys:
 		return "keys"
 	case o.maintenance:
@@ -149,6 +152,10 @@ func (c *cluster) play() {
 		kinds = c.startWritten()
 	case c.o.cycles:
 		c.addCycleQueues()
+		c.start()
+		c.startWork()
+	case c.o.fanOut:
+		c.addFanOutQueues()
 		c.start()
 		c.startWork()
 	case c.o.work:

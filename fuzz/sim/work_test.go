@@ -34,6 +34,8 @@ func TestWorkRunsCheckEveryRule(t *testing.T) { cover(t, workOptions, workCases)
 
 func TestCycleRunsCheckEveryRule(t *testing.T) { cover(t, cycleOptions, cycleCases) }
 
+func TestFanOutRunsCheckEveryRule(t *testing.T) { cover(t, fanOutOptions, fanOutCases) }
+
 // A work run of a random seed breaks no rule, and is the same when it is repeated.
 func TestSameWorkSeed(t *testing.T) {
 	for _, seed := range testseed.Range(t, 1) {

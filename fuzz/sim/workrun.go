@@ -57,7 +57,7 @@ func (c *cluster) addWorkQueues() {
 // sourcesOf returns the uids of the queues whose dead-letter queue is g.
 func (c *cluster) sourcesOf(g *group) (uids []uint64) {
 	for _, x := range c.groups {
-		if x.deadLetters == g {
+		if x.deadLetters == g || slices.Contains(x.bound, g) {
 			uids = append(uids, uint64(x.id))
 		}
 	}
@@ -72,7 +72,7 @@ func (c *cluster) startWork() {
 		if g.temporary {
 			c.useTemporary(g)
 			continue
-		} else if c.o.cycles {
+		} else if c.o.cycles || g.bound != nil {
 			c.holdMoves(g)
 		}
 		if c.chance(4) { // messages from before the policy
@@ -113,9 +113,9 @@ func (l *loop) drawDuration(zeroOneIn int, most micros) control.Duration {
 
 // changePolicy gives a queue a new policy, once the cluster version allows one.
 func (c *cluster) changePolicy(g *group) {
-	closesCycle := c.o.cycles && !g.startsCycle
+	needsMore := c.o.cycles && !g.startsCycle || g.bound != nil // it closes a cycle, or has an exchange
 	v := c.registry.state.ClusterVersion()
-	if v < control.DeliveryVersion || closesCycle && v < control.MaintenanceVersion {
+	if v < control.DeliveryVersion || needsMore && v < control.MaintenanceVersion {
 		c.after(300*millisecond, func() { c.changePolicy(g) })
 		return
 	}
@@ -130,6 +130,8 @@ func (c *cluster) changePolicy(g *group) {
 	}
 	if c.o.cycles {
 		c.closeCycle(g, &p)
+	} else if g.bound != nil {
+		c.fanOut(g, &p)
 	}
 	c.registry.change(g, func(s *control.QueueSpec) { s.Delivery = p })
 }
