@@ -44,23 +44,18 @@ print(opener.open(r.Request(sys.argv[2], headers={"Authorization": "Bearer " + s
 require("https").get(url, {ca: require("fs").readFileSync(roots), headers: {authorization: "Bearer " + token}},
   r => r.pipe(process.stdout));`
 	javaGet = `import java.net.http.*;
-import java.security.cert.CertificateFactory;
-import javax.net.ssl.*;
 class Get {
   public static void main(String[] a) throws Exception {
-    var roots = java.security.KeyStore.getInstance("PKCS12");
-    roots.load(null, null);
-    roots.setCertificateEntry("root",
-      CertificateFactory.getInstance("X.509").generateCertificate(new java.io.FileInputStream(a[0])));
-    var trust = TrustManagerFactory.getInstance("PKIX");
-    trust.init(roots);
-    var tls = SSLContext.getInstance("TLS");
-    tls.init(null, trust.getTrustManagers(), null);
-    var request = HttpRequest.newBuilder(java.net.URI.create(a[1])).header("Authorization", "Bearer " + a[2]).build();
-    System.out.println(HttpClient.newBuilder().sslContext(tls).build()
-      .send(request, HttpResponse.BodyHandlers.ofString()).body());
+    var request = HttpRequest.newBuilder(java.net.URI.create(a[0])).header("Authorization", "Bearer " + a[1]).build();
+    System.out.println(HttpClient.newHttpClient().send(request, HttpResponse.BodyHandlers.ofString()).body());
   }
 }`
+	// erlangGet takes the options of ssl, the URL and the token.
+	erlangGet = `{ok, _} = application:ensure_all_started([ssl, inets]),
+case httpc:request(get, {"%[2]s", [{"authorization", "Bearer %[3]s"}]}, [{ssl, %[1]s}], []) of
+  {ok, {_, _, Body}} -> io:put_chars(Body);
+  Failure -> io:format("~p~n", [Failure])
+end, halt().`
 )
 
 func curl(options ...string) verifier {
@@ -94,7 +89,7 @@ func (s *site) tool(args ...string) (string, error) {
 func (s *site) verify(programs map[string]verifier, f httpsFolder, url string) {
 	s.t.Helper()
 	right, wrong := s.write("right.pem", f.roots), s.write("wrong.pem", testca.New(s.t).Root.Cert)
-	refusal := regexp.MustCompile(`(?i)certificate|certification path|ERR_CERT`)
+	refusal := regexp.MustCompile(`(?i)certificate|certification path|ERR_CERT|unknown_ca`)
 	for name, get := range programs {
 		// Chromium sends no token, so the node's own refusal is its proof of a connection.
 		if out, err := s.tool(get(s, right, url+"/version", f.token)...); !strings.Contains(out, `"commit"`) &&
@@ -117,7 +112,11 @@ func (s *site) serveOwn() httpsFolder {
 	return s.httpsFolder("shop")
 }
 
-var nginxBlock = regexp.MustCompile("(?s)```nginx\n(.*?)```")
+// tlsBlock returns the first block of a language on the manual's page about TLS.
+func (s *site) tlsBlock(language string) string {
+	return regexp.MustCompile("(?s)```" + language + "\n(.*?)```").FindStringSubmatch(
+		readPage(s.t, "docs/operations/tls.md"))[1]
+}
 
 // startNginx runs the manual's configuration on loopback, with a company's certificate, and returns its URL. It
 // verifies the servers with roots and name.
@@ -127,7 +126,7 @@ func (s *site) startNginx(company *testca.Company, roots, name string, servers .
 	s.write("fullchain.pem", pair.Cert+company.Intermediate.Cert)
 	s.write("privkey.pem", pair.Key)
 	s.write("ca.pem", roots)
-	text := nginxBlock.FindStringSubmatch(readPage(s.t, "docs/operations/tls.md"))[1]
+	text := s.tlsBlock("nginx")
 	upstreams := "server " + strings.ReplaceAll(strings.Join(servers, "; server "), "https://", "") + ";"
 	text = regexp.MustCompile(`(\s*server 10\.0\.0\.\d:8443;)+`).ReplaceAllString(text, upstreams)
 	text = strings.NewReplacer("listen 443", "listen "+address, "/etc/nginx", s.dir, "weida.invalid", name).Replace(text)
@@ -265,7 +264,13 @@ func TestJavaAndChromiumVerifyTheAuthority(t *testing.T) {
 	shop := s.httpsFolder("shop")
 	programs := map[string]verifier{
 		"Java": func(s *site, roots, url, token string) []string {
-			return []string{"java", s.write("Get.java", javaGet), roots, url, token}
+			store := s.t.TempDir() + "/trust.p12"
+			paths := strings.NewReplacer("shop/ca.pem", roots, "shop/trust.p12", store, "Main", s.write("Get.java", javaGet))
+			keytool, java, _ := strings.Cut(paths.Replace(s.tlsBlock("sh")), "\n")
+			if out, err := s.tool(strings.Fields(keytool)...); err != nil {
+				s.t.Fatalf("keytool: %v\n%s", err, out)
+			}
+			return append(strings.Fields(java), url, token)
 		},
 		"Chromium": func(s *site, roots, url, _ string) []string {
 			home := s.t.TempDir()
@@ -297,4 +302,25 @@ func TestJavaAndChromiumVerifyTheAuthority(t *testing.T) {
 	s.untilStatusSays("healthy")
 	maps.Copy(programs, verifiers)
 	s.verify(programs, shop, url)
+}
+
+// Erlang reaches a node that has an IP address: by its DNS name with the usual options, and by its address with
+// those of the manual.
+func TestErlangVerifiesTheAuthority(t *testing.T) {
+	prefix := os.Getenv("WEIDA_RABBITMQ")
+	if needTLSTools(t); prefix == "" {
+		t.Skip("set WEIDA_RABBITMQ to the prefix of a RabbitMQ, which has Erlang")
+	}
+	s := newSite(t)
+	shop := s.serveOwn()
+	for url, options := range map[string]string{
+		strings.Replace(shop.URLs[0], "127.0.0.1", "localhost", 1): `[{verify, verify_peer}, {cacertfile, "shop/ca.pem"}]`,
+		shop.URLs[0]: s.tlsBlock("erlang"),
+	} {
+		erlang := func(_ *site, roots, url, token string) []string {
+			program := fmt.Sprintf(erlangGet, strings.Replace(options, "shop/ca.pem", roots, 1), url, token)
+			return []string{prefix + "/bin/erl", "-noshell", "-eval", program}
+		}
+		s.verify(map[string]verifier{"Erlang": erlang}, shop, url)
+	}
 }

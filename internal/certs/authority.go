@@ -95,6 +95,7 @@ func IsAuthority(path string) bool {
 // key can sign only for the hosts, which are DNS names or IP addresses, and for SharedName.
 func (a *Authority) Issue(node string, hosts []string, now time.Time) ([]byte, error) {
 	const nodeNameMax = 40 // a common name has at most 64 characters
+	// The constraints are critical, so a client that cannot enforce them refuses the chain. Java's SunX509 is one.
 	template := &x509.Certificate{
 		Subject:   pkix.Name{CommonName: fmt.Sprintf("weida issuer %.*s %s", nodeNameMax, node, rand.Text()[:8])},
 		NotBefore: now.Add(-clockSkew), NotAfter: now.Add(issuerLifetime),

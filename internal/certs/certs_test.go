@@ -120,10 +120,13 @@ func TestNodeRenewsItsCertificate(t *testing.T) {
 	p := newPort(t, true)
 	p.issue(a, "n1.test.", "10.0.0.1", "2001:db8::1")
 	must(t, p.open())
-	first := p.verified(roots, "n1.test")
+	first := make(map[string]*x509.Certificate)
+	for _, host := range []string{"n1.test", "10.0.0.1", "2001:db8::1", SharedName} {
+		first[host] = p.verified(roots, host)
+	}
 	p.now = p.now.Add(renewAfter - time.Second)
-	for _, host := range []string{"10.0.0.1", "2001:db8::1", SharedName} {
-		if !p.verified(roots, host).Equal(first) {
+	for host, cert := range first {
+		if !p.verified(roots, host).Equal(cert) {
 			t.Fatal("the certificate was renewed early")
 		}
 	}
@@ -150,6 +153,21 @@ func TestNodeRenewsItsCertificate(t *testing.T) {
 	}
 	p.verified(roots, "other.test")
 	p.expectProblem("")
+}
+
+// Erlang/OTP 27 fails on a certificate with an IP address below an issuer that has constraints on addresses.
+func TestClientThatAsksForANameGetsNoAddress(t *testing.T) {
+	a, _ := newAuthority(t)
+	p := newPort(t, true)
+	p.issue(a, "n1.test", "10.0.0.1")
+	must(t, p.open())
+	for name, addresses := range map[string]int{"N1.test": 0, SharedName: 0, "": 1, "10.0.0.1": 1, "other.test": 1} {
+		served, err := p.TLS().GetCertificate(&tls.ClientHelloInfo{ServerName: name})
+		must(t, err)
+		if got := served.Leaf; len(got.IPAddresses) != addresses || len(got.DNSNames) != 2 {
+			t.Errorf("a client that asks for %q gets %v and %v", name, got.DNSNames, got.IPAddresses)
+		}
+	}
 }
 
 func TestIssuerSignsOnlyForItsNode(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"fmt"
+	"net"
 	"slices"
 	"time"
 )
@@ -112,8 +113,9 @@ func (c chain) forTLS() *tls.Certificate {
 	return out
 }
 
-// signServer uses an issuer to make a server's key and certificate, for all the names that the issuer permits.
-func (c chain) signServer(now time.Time) (*tls.Certificate, error) {
+// signServer uses an issuer to make a server's key and certificate, for all the DNS names that the issuer permits
+// and for the addresses.
+func (c chain) signServer(now time.Time, addresses []*net.IPNet) (*tls.Certificate, error) {
 	issuer := c.certs[0]
 	template := &x509.Certificate{
 		Subject:   pkix.Name{CommonName: "weida node"}, // with the space, no client takes it for a host name
@@ -121,7 +123,7 @@ func (c chain) signServer(now time.Time) (*tls.Certificate, error) {
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 		DNSNames: issuer.PermittedDNSDomains,
 	}
-	for _, r := range issuer.PermittedIPRanges {
+	for _, r := range addresses {
 		template.IPAddresses = append(template.IPAddresses, r.IP)
 	}
 	cert, key, err := create(template, issuer, c.key)

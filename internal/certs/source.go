@@ -42,6 +42,9 @@ type loaded struct {
 	contents contents
 	chain    chain
 	served   *tls.Certificate
+	// byName is served instead to a client that asks for one of its DNS names. It has no IP address, because Erlang/OTP
+	// 27 fails when it compares one with the issuer's constraints. It is nil for an operator's chain.
+	byName   *tls.Certificate
 	signedAt time.Time // by the wall clock; zero for an operator's chain
 }
 
@@ -60,11 +63,15 @@ func (f Files) load(c contents, now time.Time) (l loaded, err error) {
 	return l, l.sign(now)
 }
 
-// sign replaces the served certificate, unless it fails.
+// sign replaces the served certificates, unless it fails.
 func (l *loaded) sign(now time.Time) error {
-	served, err := l.chain.signServer(now)
+	served, err := l.chain.signServer(now, l.chain.certs[0].PermittedIPRanges)
+	if err != nil {
+		return err
+	}
+	byName, err := l.chain.signServer(now, nil)
 	if err == nil {
-		l.served, l.signedAt = served, now.Round(0)
+		l.served, l.byName, l.signedAt = served, byName, now.Round(0)
 	}
 	return err
 }
@@ -126,12 +133,15 @@ func (s *Source) TLS() *tls.Config {
 }
 
 // certificate renews at a handshake and not on a timer, so a jump of the clock takes effect at once.
-func (s *Source) certificate(*tls.ClientHelloInfo) (_ *tls.Certificate, err error) {
+func (s *Source) certificate(hello *tls.ClientHelloInfo) (_ *tls.Certificate, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.now()
 	if age := now.Sub(s.current.signedAt); s.files.own() && (age < 0 || age >= renewAfter) {
 		err = s.current.sign(now)
+	}
+	if c := s.current.byName; c != nil && c.Leaf.VerifyHostname(hello.ServerName) == nil {
+		return c, err
 	}
 	return s.current.served, err
 }

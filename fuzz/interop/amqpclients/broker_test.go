@@ -2,6 +2,7 @@ package amqpclients
 
 import (
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"net/url"
@@ -99,7 +100,7 @@ func (a *authority) issuer(node string) string {
 func (a *authority) serverFiles() (chainFile, keyFile string) {
 	source, err := certs.Open(certs.Files{Issuer: a.issuer("server")}, time.Now)
 	must(a.t, err)
-	served, err := source.TLS().GetCertificate(nil)
+	served, err := source.TLS().GetCertificate(&tls.ClientHelloInfo{})
 	must(a.t, err)
 	var chain strings.Builder
 	for _, der := range served.Certificate {

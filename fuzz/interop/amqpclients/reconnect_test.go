@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -18,15 +19,16 @@ import (
 // batch is how many messages a client gets in each step.
 const batch = 20
 
-// checkReconnects runs amqplib, the Java client and Spring AMQP over TLS, while each node stops and starts in turn. The
+// checkReconnects runs amqplib, the Java client and Spring Boot over TLS, while each node stops and starts in turn. The
 // clients reconnect with their own recovery. They must get a confirm for each message, and receive it.
 func checkReconnects(t *testing.T, b *broker) {
-	java := compileJava(t)
+	java, trust := compileJava(t), trustSettings(t, b)
 	// amqplib takes one address, so it waits until its node is back.
 	amqplib := startApplication(t, b, "amqplib", "node", "testdata/amqplib_client.js")
 	failingOver := []*application{
-		startApplication(t, b, "java", append(java, "JavaClient")...),
-		startApplication(t, b, "spring", append(java, "SpringClient")...),
+		startApplication(t, b, "java", slices.Concat(java, trust.java, []string{"JavaClient"})...),
+		startApplication(t, b, "spring-bundle", slices.Concat(java, springCommand(b), trust.springBundle)...),
+		startApplication(t, b, "spring-store", slices.Concat(java, springCommand(b), trust.springStore)...),
 	}
 	all := append(failingOver, amqplib)
 	send := func() {

@@ -1,6 +1,7 @@
 import com.rabbitmq.client.Address;
 import com.rabbitmq.client.Channel;
 import com.rabbitmq.client.Connection;
+import com.rabbitmq.client.ConnectionFactory;
 import com.rabbitmq.client.MessageProperties;
 import com.rabbitmq.client.Recoverable;
 import com.rabbitmq.client.RecoveryListener;
@@ -8,13 +9,18 @@ import com.rabbitmq.client.ShutdownSignalException;
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
 import java.util.concurrent.TimeoutException;
+import javax.net.ssl.SSLContext;
 
-/** An application with RabbitMQ's Java client and its automatic recovery. */
+/** An application with RabbitMQ's Java client and its automatic recovery. It uses Java's default trust. */
 final class JavaClient {
   private JavaClient() {}
 
   public static void main(String[] args) throws Exception {
-    try (Connection connection = Settings.factory().newConnection(Address.parseAddresses(Settings.ADDRESSES))) {
+    ConnectionFactory factory = new ConnectionFactory();
+    factory.setUri(Settings.URL);
+    factory.useSslProtocol(SSLContext.getDefault());
+    factory.enableHostnameVerification();
+    try (Connection connection = factory.newConnection(Address.parseAddresses(Settings.ADDRESSES))) {
       System.out.println("connected");
       ((Recoverable) connection).addRecoveryListener(new Recoveries());
       consume(connection.createChannel());

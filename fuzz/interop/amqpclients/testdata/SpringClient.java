@@ -7,16 +7,22 @@ import org.springframework.amqp.rabbit.connection.CorrelationData;
 import org.springframework.amqp.rabbit.core.RabbitAdmin;
 import org.springframework.amqp.rabbit.core.RabbitTemplate;
 import org.springframework.amqp.rabbit.listener.SimpleMessageListenerContainer;
+import org.springframework.boot.SpringApplication;
+import org.springframework.boot.autoconfigure.ssl.SslAutoConfiguration;
+import org.springframework.boot.rabbitmq.autoconfigure.RabbitAutoConfiguration;
+import org.springframework.context.ConfigurableApplicationContext;
 
-/** An application with Spring AMQP: a template with correlated confirms, and a listener container. */
+/**
+ * An application with Spring AMQP: a template with correlated confirms, and a listener container. Spring Boot makes its
+ * connections from the properties in the arguments.
+ */
 final class SpringClient {
   private SpringClient() {}
 
   public static void main(String[] args) throws Exception {
-    CachingConnectionFactory connections = new CachingConnectionFactory(Settings.factory());
-    connections.getRabbitConnectionFactory().setAutomaticRecoveryEnabled(false); // Spring has its own recovery
-    connections.setAddresses(Settings.ADDRESSES);
-    connections.setPublisherConfirmType(CachingConnectionFactory.ConfirmType.CORRELATED);
+    ConfigurableApplicationContext boot = SpringApplication.run(
+        new Class<?>[] {SslAutoConfiguration.class, RabbitAutoConfiguration.class}, args);
+    CachingConnectionFactory connections = boot.getBean(CachingConnectionFactory.class);
     connections.addConnectionListener(connection -> System.out.println("connected"));
     new RabbitAdmin(connections).declareQueue(new Queue(Settings.QUEUE));
 
@@ -34,7 +40,7 @@ final class SpringClient {
       System.out.println("confirmed " + body);
     }
     container.stop();
-    connections.destroy();
+    boot.close();
   }
 
   /** Publishes once, and reports whether the broker has confirmed the message. */
