@@ -179,6 +179,9 @@ func TestIssuerSignsOnlyForItsNode(t *testing.T) {
 		p.issue(a, host)
 		must(t, p.open())
 		issuer := p.current.chain
+		if !issuer.certs[0].PermittedDNSDomainsCritical {
+			t.Error("a client may ignore the constraints")
+		}
 		verify := func(template x509.Certificate) error {
 			template.NotAfter = p.now.Add(day)
 			cert, _, err := create(&template, issuer.certs[0], issuer.key)
