@@ -111,6 +111,11 @@ gevent.monkey.patch_all()
 gevent.joinall([gevent.spawn(client.publish, "orders", "x") for _ in range(21)], raise_error=True)
 """)
 
+    def test_publish_inside_another_call_of_the_client_returns(self) -> None:
+        with self.client._process().runtime.lock:  # as when a signal's handler interrupts that call
+            self.client.publish(QUEUE, "x")
+        self.assertEqual(self.receive()[0].text, "x")
+
     def test_exit_handler_publishes(self) -> None:
         run_program('import atexit, weida; atexit.register(weida.Client("shop").publish, "python", "last")')
         self.assertEqual(self.receive()[0].text, "last")

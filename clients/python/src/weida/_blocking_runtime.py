@@ -25,14 +25,22 @@ class Blocking(Generic[T]):
 
 
 class _Task(Generic[T]):
-    def __init__(self) -> None:
+    def __init__(self, ended: threading.Condition) -> None:
+        self._ended = ended
         self.future: Future[T] = Future()
+        self.future.add_done_callback(self._notify)
+
+    def _notify(self, _: Future[T]) -> None:
+        with self._ended:
+            self._ended.notify_all()
 
     def done(self) -> bool:
         return self.future.done()
 
     async def result(self) -> T:
-        return await Blocking(self.future.result)
+        # This also releases the lock if an outer call holds it, as when a handler of the log publishes.
+        self._ended.wait_for(self.future.done)
+        return self.future.result()
 
     def cancel(self) -> None:
         pass
@@ -91,7 +99,7 @@ class BlockingRuntime:
         return _Semaphore(size)
 
     def spawn(self, call: Call[T]) -> _Task[T]:
-        task: _Task[T] = _Task()
+        task: _Task[T] = _Task(threading.Condition(self.lock))
         thread = start_thread(task.future, lambda: self.run(call))
         self._threads = {other for other in self._threads if other.is_alive()} | ({thread} if thread else set())
         return task
