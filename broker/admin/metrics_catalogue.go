@@ -120,6 +120,8 @@ var sumFamilies = []metric{
 		"Messages in the queues that this node serves: ready, unsettled, delayed or dead.", "state"),
 	gauge("weida_queues_oldest_message_age_seconds", "Age of the oldest message in the queues that this node serves."),
 	gauge("weida_queues_dead_letter_troubled", "Queues that this node serves and that cannot move their dead messages."),
+	gauge("weida_dead_letters_waiting",
+		"Dead messages of a queue that cannot move them. Only such queues appear, and at most 20 on a node.", "queue"),
 	gauge("weida_queues_body_bytes", "Size of the message bodies in the queues that this node serves."),
 	gauge("weida_queues_disk_bytes", "Size of the directories of the queues that this node serves."),
 	gauge("weida_queues_subscriptions", "Subscriptions of the queues that this node serves."),

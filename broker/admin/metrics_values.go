@@ -26,6 +26,7 @@ func sumsOf(o *observer, changes *changeLimits, turnedAway func() uint64, option
 		}
 		sums, flows := t.add(o.node, &reg)
 		emitSums(e, sums, flows)
+		emitWaitingDeadLetters(e, o.node, reg.Queues, sums.DeadLetterTroubled)
 		emitPhases(e, "weida_connectors", status.SumConnectors(reg.Connectors))
 		emitConnectors(e, o.node.Connectors())
 
@@ -113,6 +114,20 @@ func emitLink(e emit, l *LinkCounters) {
 		e.count("weida_peer_dropped_total", n, peer, reason)
 	}
 	e.count("weida_peer_dials_total", l.Dials, peer)
+}
+
+// waitingQueuesMax bounds the series of weida_dead_letters_waiting, so that they do not grow with the queues.
+const waitingQueuesMax = 20
+
+// emitWaitingDeadLetters names the first queues that cannot move their dead messages. troubled is how many there are.
+func emitWaitingDeadLetters(e emit, n Node, queues []control.Queue, troubled int) {
+	left := min(troubled, waitingQueuesMax)
+	for i := 0; i < len(queues) && left > 0; i++ {
+		if l, ok := n.Live(queues[i].Metadata.UID); ok && l.DeadLetterTrouble != "" {
+			e.count("weida_dead_letters_waiting", l.Dead, queues[i].Metadata.Name)
+			left--
+		}
+	}
 }
 
 func emitPhases(e emit, name string, s Sums) {

@@ -38,6 +38,7 @@ var (
 			tag: 29, name: "the dead-letter exchange",
 			write: writeMutationDeadLetterExchange, read: readMutationDeadLetterExchange,
 		},
+		{tag: 32, name: "the virtual host", write: writeMutationVirtualHost, read: readMutationVirtualHost},
 	}
 	snapshotFields = []extensionField[State]{
 		{tag: 7, name: "a dead-letter exchange", write: writeDeadLetterExchanges, read: readDeadLetterExchange, list: true},
@@ -51,6 +52,7 @@ var (
 		{tag: 27, name: "a source's exchange", write: writeConnectorExchanges, read: readConnectorExchange, list: true},
 		{tag: 28, name: "a lifetime", write: writeLifetimes, read: readLifetime, list: true},
 		{tag: 30, name: "the other setters", write: writeOtherSetters, read: readOtherSetters, list: true},
+		{tag: 32, name: "a virtual host", write: writeVirtualHosts, read: readVirtualHost, list: true},
 	}
 )
 

@@ -19,7 +19,8 @@ func (s *State) settersWith(o object, client string) []string {
 	if s.ClusterVersion() < feature.OtherSetters || o.status.SetBy == "" || o.status.SetBy == client {
 		return others
 	}
-	return joinClients(others, []string{client}, func(name string) bool { return s.clients.setterDenial(name, o) != "" })
+	denied := func(name string) bool { return s.setterDenial(&s.clients, name, o) != "" }
+	return joinClients(others, []string{client}, denied)
 }
 
 func (s *State) addSetter(o object, client string) {
@@ -29,18 +30,18 @@ func (s *State) addSetter(o object, client string) {
 }
 
 // allowedSetter returns the index of the first name that may set a resource, or -1.
-func (t *ClientTable) allowedSetter(names []string, o object) int {
-	return slices.IndexFunc(names, func(name string) bool { return t.setterDenial(name, o) == "" })
+func (s *State) allowedSetter(t *ClientTable, names []string, o object) int {
+	return slices.IndexFunc(names, func(name string) bool { return s.setterDenial(t, name, o) == "" })
 }
 
 // reviewSetters replaces each Status.SetBy that lacks a permission, if another setter has them all.
 func (s *State) reviewSetters() {
 	for _, uid := range slices.Sorted(maps.Keys(s.otherSetters)) {
 		o, others := s.objectOf(uid), s.otherSetters[uid]
-		if s.clients.setterDenial(o.status.SetBy, o) == "" {
+		if s.setterDenial(&s.clients, o.status.SetBy, o) == "" {
 			continue
 		}
-		i := s.clients.allowedSetter(others, o)
+		i := s.allowedSetter(&s.clients, others, o)
 		if i < 0 {
 			continue
 		}
@@ -56,7 +57,7 @@ func (s *State) reviewSetters() {
 // it applied the queue unchanged. The empty name stands for a key of the trust list.
 func (s *State) AddsSetter(uid uint64, client string) bool {
 	o := s.findUID(KindQueue, uid)
-	if o.queue == nil || o.meta.DeletionTimestamp != 0 || s.clients.setterDenial(client, o) != "" {
+	if o.queue == nil || o.meta.DeletionTimestamp != 0 || s.setterDenial(&s.clients, client, o) != "" {
 		return false
 	}
 	if c := s.clients.byName[client]; c != nil && c.Spec.Role != AdminRole && !Covers(c.Spec.Admin, o.meta.Name) {
@@ -99,7 +100,7 @@ func (s *State) StoppedBy(client string, spec *ClientSpec) (bindings []routing.B
 	for _, uid := range slices.Sorted(maps.Keys(s.names)) {
 		switch o := s.objectOf(uid); {
 		case o.status == nil || o.status.SetBy != client || o.meta.DeletionTimestamp != 0 || s.denial(o) != "":
-		case after.setterDenial(client, o) == "" || after.allowedSetter(s.otherSetters[uid], o) >= 0:
+		case s.setterDenial(&after, client, o) == "" || s.allowedSetter(&after, s.otherSetters[uid], o) >= 0:
 		case o.queue != nil:
 			queues = append(queues, o.queue.clone())
 		default:

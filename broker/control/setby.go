@@ -32,7 +32,7 @@ func (s *State) DeadLettersDenied(uid uint64) string {
 
 // setterDenial returns why the client of a name may not set a connector or a queue's dead-letter route, or "". The
 // empty name stands for a key of the trust list.
-func (t *ClientTable) setterDenial(name string, o object) string {
+func (s *State) setterDenial(t *ClientTable, name string, o object) string {
 	switch c := t.byName[name]; {
 	case name == "":
 	case c == nil:
@@ -40,7 +40,7 @@ func (t *ClientTable) setterDenial(name string, o object) string {
 	case c.Spec.Role == AdminRole:
 	case o.connector != nil:
 		return "no longer has the role admin"
-	case !c.Spec.mayPublishDeadLetters(&o.queue.Spec.Delivery):
+	case !s.deadLettersByKey(o.queue) && !c.Spec.mayPublishDeadLetters(&o.queue.Spec.Delivery):
 		return "may no longer publish there"
 	case !Covers(c.Spec.Consume, o.meta.Name):
 		return "may no longer consume from this queue"
@@ -51,7 +51,7 @@ func (t *ClientTable) setterDenial(name string, o object) string {
 // denial returns what the client that set a connector or a dead-letter queue has lost, or "".
 func (s *State) denial(o object) string {
 	name := o.status.SetBy
-	lost := s.clients.setterDenial(name, o)
+	lost := s.setterDenial(&s.clients, name, o)
 	if lost == "" {
 		return ""
 	}

@@ -53,6 +53,7 @@ type createFlags struct {
 	replicas            int
 	durability          string
 	compression         string
+	virtualHost         string
 	drain               time.Duration
 	delivery            policyFlags
 	deduplication       control.Deduplication
@@ -77,6 +78,8 @@ func (f *createFlags) add(cmd *cobra.Command) {
 	cmd.Flags().DurationVar((*time.Duration)(&f.deduplication.Window), "deduplication-window", 0,
 		"remember an idempotency key for `TIME`; 0 uses the default of 10m")
 	f.delivery.add(cmd)
+	cmd.Flags().StringVar(&f.virtualHost, "virtual-host", "",
+		"the AMQP virtual `HOST` of the queue, which the routing keys of its dead letters leave out")
 	cmd.Flags().DurationVar((*time.Duration)(&f.lifetime.Expires), "expires", 0,
 		"delete the queue with its messages once it has been unused for `TIME`")
 	cmd.Flags().BoolVar(&f.lifetime.AutoDelete, "auto-delete", false,
@@ -90,7 +93,7 @@ func (f *createFlags) add(cmd *cobra.Command) {
 // specFlags are the flags that set a field of the queue's spec.
 var specFlags = append([]string{
 	"messages", "bytes", "message-bytes", "replicas", "durability", "compression", "drain-deadline",
-	"deduplication-keys", "deduplication-window", "expires",
+	"deduplication-keys", "deduplication-window", "expires", "virtual-host",
 }, policyFlagNames...)
 
 func (f *createFlags) manifests(cmd *cobra.Command, args []string) ([]*adminclient.Manifest, error) {
@@ -169,6 +172,9 @@ func (f *createFlags) spec(cmd *cobra.Command) ([]byte, error) {
 	if changed("compression") {
 		spec["compression"] = f.compression
 	}
+	if f.virtualHost != "" {
+		spec["virtualHost"] = f.virtualHost
+	}
 	if changed("drain-deadline") {
 		spec["drainDeadline"] = f.drain.String()
 	}
@@ -223,7 +229,7 @@ func (f *policyFlags) add(cmd *cobra.Command) {
 	flags.StringVar(&p.DeadLetterQueue, "dead-letter-queue", "",
 		"move rejected, expired and given-up messages to `QUEUE` instead of removing them")
 	flags.StringVar(&p.DeadLetterExchange, "dead-letter-exchange", "",
-		"move each of those messages to the one queue to which `EXCHANGE` routes it")
+		"move each of those messages to the queues to which `EXCHANGE` routes it")
 	flags.StringVar(&p.DeadLetterRoutingKey, "dead-letter-routing-key", "",
 		"route dead messages by `KEY` instead of their own routing keys")
 	flags.BoolVar(&p.DeadLetterEmptyKey, "dead-letter-empty-key", false, "route dead messages by the empty routing key")
@@ -240,7 +246,8 @@ func (f *policyFlags) check(cmd *cobra.Command) error {
 	case cmd.Flags().Changed("dead-letter-queue") && p.DeadLetterQueue == "":
 		return errors.New("--dead-letter-queue is empty; name a queue, or leave the flag out")
 	case cmd.Flags().Changed("dead-letter-exchange") && p.DeadLetterExchange == "":
-		return errors.New("--dead-letter-exchange is empty; name an exchange, or use --dead-letter-queue")
+		return errors.New("--dead-letter-exchange is empty; name an exchange, or " + control.DefaultExchange +
+			" for the default one")
 	}
 	return nil
 }

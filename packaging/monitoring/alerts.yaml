@@ -51,12 +51,14 @@ groups:
           summary: Queues are not as their spec says.
           description: Run weida status for the cause and the remedy.
       - alert: WeidaDeadLettersWait
-        expr: sum by (job) (weida_queues_dead_letter_troubled) > 0
+        expr: max by (job, queue) (weida_dead_letters_waiting) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Queues cannot move their dead messages to their dead-letter queues.
-          description: Run weida get queues for the cause. The messages stay in their queues and count against the limits.
+          summary: The queue {{ $labels.queue }} cannot move its dead messages, which count against its limits.
+          description: >-
+            Bind a queue to its dead-letter exchange, or create its dead-letter queue or make room there. Run weida status
+            for the cause and its remedy.
       - alert: WeidaBindingsStopped
         expr: max by (job, exchange) (weida_bindings_stopped) > 0
         for: 1m

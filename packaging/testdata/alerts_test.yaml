@@ -104,14 +104,14 @@ tests:
   - name: WeidaDeadLettersWait
     interval: 1m
     input_series:
-      - {series: 'weida_queues_dead_letter_troubled{job="weida",instance="n1"}', values: 0x29 1x30}
+      - {series: 'weida_dead_letters_waiting{job="weida",instance="n1",queue="jobs"}', values: _x30 7x30}
     promql_expr_test:
       - {expr: 'ALERTS{alertname="WeidaDeadLettersWait"}', eval_time: 29m, exp_samples: []}
       - expr: ALERTS{alertname="WeidaDeadLettersWait"}
         eval_time: 55m
         exp_samples:
           - value: 1
-            labels: ALERTS{alertname="WeidaDeadLettersWait", alertstate="firing", job="weida", severity="warning"}
+            labels: ALERTS{alertname="WeidaDeadLettersWait", alertstate="firing", job="weida", severity="warning", queue="jobs"}
   - name: WeidaBindingsStopped
     interval: 1m
     input_series:

@@ -19,6 +19,9 @@ func (c *connection) envelopeOf(d *client.Delivery, list []deaths.Death) envelop
 	if len(list) > 0 && list[0].Exchange == exchange && list[0].RoutingKey == key && list[0].Queue != d.Queue {
 		exchange = ""
 	}
+	if len(list) > 0 && key == list[0].Queue { // the spec of that queue does not name its virtual host
+		key = c.localName(key)
+	}
 	e := envelope{redelivered: d.Redelivered()}
 	e.exchange, e.key = c.routeOf(exchange, key, d.Queue)
 	return e
