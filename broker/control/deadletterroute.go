@@ -12,7 +12,7 @@ import (
 // From feature.RoutedDeadLetters on, a dead letter goes to every queue that a publish to its exchange would reach.
 
 // DefaultExchange, as a dead-letter exchange, leads each message to the queue that its routing key names. The name may
-// follow a prefix that ends with "/", which then precedes the key too. An exchange that has such a name takes its place.
+// follow a prefix that ends with "/", which then precedes the key too. A real exchange of that name takes its place.
 const DefaultExchange = "amq.default"
 
 // DefaultExchangePrefix returns what precedes DefaultExchange in the name of the dead-letter exchange. ok is false if

@@ -28,6 +28,8 @@ const (
 	// The wait after a failure doubles from moveWaitFirst to moveWaitMax.
 	moveWaitFirst = 50 * time.Millisecond
 	moveWaitMax   = 3 * time.Second
+	// waitPerPassed lengthens the wait between two plans, so that a large backlog of dead messages uses little CPU.
+	waitPerPassed = 2 * time.Microsecond
 )
 
 // MovePort connects a Mover to the cluster. The Mover blocks only in its methods and in those of a MoveStream.
@@ -117,6 +119,7 @@ type Mover struct {
 	unfit     *unfitSet
 	blocked   blockedTargets
 	pasts     map[uint64]messagePast // of dead messages, by offset
+	passed    int                    // how many dead messages the last plan has examined and left waiting
 }
 
 // NewMover returns a Mover for the current LeaderTerm. The caller closes it.
@@ -163,7 +166,7 @@ func (m *Mover) Step(ctx context.Context) (wait time.Duration, idle bool) {
 		var busy bool
 		if busy, failure = m.stepDeadLetters(ctx); !busy {
 			m.recovered()
-			wait = m.blocked.idle(unfitCheckEvery)
+			wait = m.blocked.idle(unfitCheckEvery) + time.Duration(m.passed)*waitPerPassed
 			m.retryUnfit(wait)
 			return wait, false
 		}

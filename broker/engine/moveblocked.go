@@ -13,6 +13,8 @@ import (
 const (
 	// persistentAfter is how long a failure that is usual during a change of leader may last.
 	persistentAfter = 2 * time.Second
+	// slowPauseFactor gives the other targets this many times as long as a failed attempt has taken.
+	slowPauseFactor = 4
 	// forgetBlockedAfter is how long a target is remembered after its last failure. It may have been deleted.
 	forgetBlockedAfter = time.Minute
 )
@@ -49,10 +51,10 @@ func (b *blockedTargets) add(target *deadLetterTarget, f *moveFailure, began tim
 	t.why = &moveFailure{code: f.code, text: f.text, blocked: t}
 	t.persistent = !f.passing() || now.Sub(t.since) >= persistentAfter
 	t.backoff = nextMoveWait(t.backoff)
-	if t.idleLeft = t.backoff; target.optional && t.persistent { // its slow failures would delay the other targets
-		t.idleLeft = max(t.backoff, 4*now.Sub(began))
+	pause := max(t.backoff, slowPauseFactor*now.Sub(began))
+	if t.retryAt, t.idleLeft = now.Add(pause), t.backoff; target.optional && t.persistent {
+		t.idleLeft = pause
 	}
-	t.retryAt = now.Add(t.idleLeft)
 	return t
 }
 

@@ -38,8 +38,8 @@ func withoutOrigin(h wire.Headers) wire.Headers {
 	return slices.DeleteFunc(h, func(h wire.Header) bool { return wire.IsDeadLetterHeader(h.Key) })
 }
 
-// withDeath counts a death in the headers, and records the exchange and the routing key of the move. The four headers of
-// a dead letter describe a first death well enough, except for AMQP's consumers, who also expect its time.
+// withDeath counts a death in the headers, and records the exchange and the routing key of the move. The four headers
+// of a dead letter describe a first death well enough, except for AMQP's consumers, who also expect its time.
 func withDeath(h wire.Headers, source, reason string, stamp *queue.MoveStamp) wire.Headers {
 	earlier := deaths.Of(h)
 	_, amqp := h.Lookup(wire.HeaderAMQPProperties)

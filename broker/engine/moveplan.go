@@ -38,6 +38,7 @@ type deadLetterPlanner struct {
 // planDeadLetters returns the next plan, and records why the other messages wait.
 func (m *Mover) planDeadLetters() *deadLetterPlan {
 	m.forgetPasts()
+	m.passed = 0
 	p := &deadLetterPlanner{m: m, router: m.newRouter()}
 	m.q.Read(func(s *queue.State) { p.view = s.View() })
 	p.plan.stamp = p.router.stamp
@@ -87,6 +88,7 @@ func (p *deadLetterPlanner) selectMessages() {
 		switch {
 		case why != nil:
 			p.wait(1, why)
+			p.m.passed++
 			continue
 		case target == nil && plan.target == nil:
 			plan.finished = append(plan.finished, msg.Offset)

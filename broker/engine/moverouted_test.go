@@ -78,7 +78,8 @@ func TestEachTargetGetsOneCopy(t *testing.T) {
 			w := newRoutedWorld(t)
 			targets := []*worldQueue{
 				w.exclusive("exclusive", control.QueueLimits{}), w.apply("weak", control.QueueSpec{}),
-				w.apply("strong", control.QueueSpec{Replicas: 3}), w.apply("written", control.QueueSpec{Durability: control.Written}),
+				w.apply("strong", control.QueueSpec{Replicas: 3}),
+				w.apply("written", control.QueueSpec{Durability: control.Written}),
 			}
 			q := w.fanOut("q", control.QueueSpec{Replicas: 3}, targets...)
 			q.reject("same", "same", "other")

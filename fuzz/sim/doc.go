@@ -100,9 +100,9 @@
 // # Cycle runs
 //
 // The cycle run (cyclerun.go) is a work run whose two queues are each other's dead-letter queue, in half of the seeds
-// through an exchange whose binding comes and goes. Both may be full. A backup holds their moves at times. A third queue
-// has a lifetime. It is used now and then, and its leader proposes its end at any time. The deletion that follows is
-// not simulated.
+// through an exchange whose binding comes and goes. Both may be full. A backup holds their moves at times. A third
+// queue has a lifetime. It is used now and then, and its leader proposes its end at any time. The deletion that follows
+// is not simulated.
 //
 // # Fan-out runs
 //

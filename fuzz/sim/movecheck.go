@@ -84,7 +84,8 @@ func (k *checker) sent(r *replica, to engine.MoveTarget, out engine.MoveMessage,
 	if !slices.Equal(out.Headers, want) {
 		k.fail("W1 %v moves %v with the headers %.60q, and not %.60q", r, t.m, out.Headers, want)
 	}
-	if q, _ := k.registry.state.QueueOf(to.UID); q.Spec.Durability == control.Written && to.Want.Persistence == wire.Flushed {
+	q, _ := k.registry.state.QueueOf(to.UID)
+	if q.Spec.Durability == control.Written && to.Want.Persistence == wire.Flushed {
 		k.stats.rule(writtenFlushes)
 	}
 	id := copyID{target, sequence{to.Producer, out.Seq}}

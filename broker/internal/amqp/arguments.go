@@ -205,8 +205,8 @@ func setSingleActiveConsumer(r *queueRequest, v frame.Value) error {
 	return nil
 }
 
-// setDeadLetterExchange also maps the routing key. With the default exchange, that names a queue. Without it, the key of
-// each message does.
+// setDeadLetterExchange also maps the routing key. With the default exchange, that names a queue. Without it, the key
+// of each message does.
 func setDeadLetterExchange(r *queueRequest, v frame.Value) error {
 	exchange, ok := v.Text()
 	keyValue, hasKey := r.arguments.Get(argDeadLetterKey)
