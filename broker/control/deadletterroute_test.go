@@ -65,3 +65,14 @@ func TestDeadLetterTargets(t *testing.T) {
 		t.Error("the ways of dead letters are wrong")
 	}
 }
+
+func TestDeadLettersReportStoppedBindings(t *testing.T) {
+	r := newPolicyRegistry(t, feature.RoutedDeadLetters)
+	uid := r.apply("q", QueueSpec{Delivery: DeliveryPolicy{DeadLetterExchange: "x"}}, "").Queue.Metadata.UID
+	r.do(exchangeChange(Apply, "x", ""))
+	r.apply("d", QueueSpec{}, "")
+	r.bind("x", false, Binding{Queue: "d", Key: "a", CreatedBy: []string{"revoked"}})
+	r.leads(uid, "a", "only stopped bindings")
+	r.bind("x", false, Binding{Queue: "d", Key: "a"})
+	r.leads(uid, "a", "d")
+}

@@ -240,3 +240,27 @@ func TestRestoreOfACycleContinues(t *testing.T) {
 		t.Errorf("%d messages are ready", n)
 	}
 }
+
+// A dead message has reached one of its two targets when the backup is made. The restore gives it to the other.
+func TestRestoreCompletesTheTargetsOfADeadLetter(t *testing.T) {
+	t.Parallel()
+	source, target := startTestCluster(t, 1), startTestCluster(t, 1)
+	source.MakeQueue("shop/free", control.QueueSpec{})
+	source.MakeQueue("shop/small", control.QueueSpec{Limits: control.QueueLimits{MessageBytes: 1}})
+	source.MakeExchange("shop/dead", control.ExchangeDirect,
+		control.Binding{Queue: "shop/free", Key: "jobs"}, control.Binding{Queue: "shop/small", Key: "jobs"})
+	source.MakeQueue("shop/jobs", control.QueueSpec{
+		VirtualHost: "shop", Delivery: control.DeliveryPolicy{DeadLetterExchange: "shop/dead"},
+	})
+	_, err := source.client.PublishMessage(source.Ctx, "shop/jobs", client.Message{
+		Bytes: []byte("job"), TTL: time.Millisecond,
+	})
+	succeed(t, err)
+	source.Until("one target has its copy", func() bool { return source.Live("shop/free").Ready == 1 })
+	target.restoreAll(source.backUpAll())
+	target.MakeQueue("shop/small", control.QueueSpec{})
+	target.Until("the original has left", func() bool { return target.Live("shop/jobs").DeadLettered == 1 })
+	if host := target.Queue("shop/jobs").Spec.VirtualHost; host != "shop" || target.Live("shop/small").In != 1 {
+		t.Errorf("the host is %q, and the second target has %+v", host, target.Live("shop/small"))
+	}
+}
